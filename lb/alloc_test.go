@@ -117,6 +117,7 @@ func steadyCases() []steadyCase {
 	return []steadyCase{
 		{name: "proxy"},
 		{name: "post", request: post},
+		{name: "spliced", reply: "HTTP/1.1 200 OK\r\nContent-Length: 66000\r\n\r\n" + strings.Repeat("y", 66000)},
 		{name: "chunked", reply: "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n"},
 		{name: "access_log", http: "access_log access.log combined;"},
 		{name: "access_log upstream variables", http: `log_format f '$remote_addr [$time_local] "$request" $status $upstream_addr $upstream_status $upstream_response_time $request_time'; access_log access.log f;`},

@@ -17,6 +17,10 @@ const bufferSize = 128 << 10
 // fills it goes on in a large one.
 const small = 16 << 10
 
+// headOnly is how much is read at first of a reply that the kernel is likely to
+// move: what is read must be copied three times.
+const headOnly = 1 << 10
+
 var (
 	smallBuffers = sync.Pool{New: func() any { b := make([]byte, small); return &b }}
 	largeBuffers = sync.Pool{New: func() any { b := make([]byte, bufferSize); return &b }}
@@ -30,6 +34,8 @@ type Conn struct {
 	// over it before.
 	Peer   *upstream.Peer
 	Reused bool
+	// Spliced says that the kernel has moved the last reply, as it may the next.
+	Spliced bool
 
 	profile  *Profile
 	born     int64 // wire.Now
@@ -165,13 +171,16 @@ func (c *Conn) Enlarge() {
 func (c *Conn) Exchange(out []byte) error {
 	c.Begin()
 	n, err := c.Stream.Exchange(out, c)
-	c.w += n
+	c.w, c.Spliced = c.w+n, false
 	return err
 }
 
 // Lend implements wire.Lender: it returns an empty buffer, held from now on.
 func (c *Conn) Lend() []byte {
 	c.hold()
+	if c.Spliced {
+		return (*c.buf)[:headOnly]
+	}
 	return *c.buf
 }
 
@@ -187,6 +196,7 @@ func (c *Conn) Begin() {
 // Fill waits for more bytes behind the buffered ones. io.EOF is the end of the
 // peer's side, io.ErrShortBuffer a buffer that is full.
 func (c *Conn) Fill() error {
+	c.Spliced = false
 	if c.r == c.w {
 		c.Free()
 		n, err := c.Stream.ReadLent(c)

@@ -46,6 +46,14 @@ func (f *Front) newConn(nc net.Conn, socket *listen.Socket) (*conn, error) {
 	return c, c.Init(f.clients, nc, socket)
 }
 
+// callbackFD is the descriptor of the Serve callback; 0 outside of it.
+func (c *conn) callbackFD() uintptr {
+	if c.inside {
+		return c.fd
+	}
+	return 0
+}
+
 // locate finds the virtual servers of the connection's address in a
 // generation; false where that has none, so that the connection must end.
 func (c *conn) locate(g *site.Generation) bool {

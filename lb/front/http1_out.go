@@ -182,11 +182,7 @@ func (x *http1Exchange) offer(p []byte) (behind bool, err error) {
 
 // give writes what the client takes at once.
 func (x *http1Exchange) give(p []byte) (int, error) {
-	var fd uintptr
-	if x.c.inside {
-		fd = x.c.fd
-	}
-	n, err := x.c.Stream.Offer(fd, p)
+	n, err := x.c.Stream.Offer(x.c.callbackFD(), p)
 	x.r.Reply.Sent += int64(n)
 	return n, err
 }
@@ -256,11 +252,7 @@ func (x *http1Exchange) SendFile(f *os.File, offset, n int64) error {
 	if n <= int64(cap(x.out)-len(x.out)) || x.chunked || !x.c.Plain() {
 		return x.copyFile(x, f, offset, n)
 	}
-	fd := uintptr(0)
-	if x.c.inside {
-		fd = x.c.fd
-	}
-	sent, moved, err := x.c.SendFile(fd, x.out, f, offset, n)
+	sent, moved, err := x.c.SendFile(x.c.callbackFD(), x.out, f, offset, n)
 	x.out = x.out[:0]
 	x.r.Reply.Sent += int64(sent) + moved
 	x.r.Reply.BodySent += moved
@@ -274,15 +266,10 @@ func (x *http1Exchange) Splice(src *wire.Socket, n int64, patience time.Duration
 	if r.Reply.NoBody || x.chunked || !x.c.Plain() {
 		return done
 	}
-	if done.Peer = x.Flush(); done.Peer != nil {
-		return done
-	}
-	fd := uintptr(0)
-	if x.c.inside {
-		fd = x.c.fd
-	}
-	done = x.c.SpliceFrom(src, n, patience, fd)
-	r.Reply.Sent += done.Moved
+	head := x.out
+	x.out = x.out[:0] // a pause of src flushes
+	sent, done := x.c.SpliceFrom(x.c.callbackFD(), head, src, n, patience)
+	r.Reply.Sent += int64(sent) + done.Moved
 	r.Reply.BodySent += done.Moved
 	return done
 }

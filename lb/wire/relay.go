@@ -238,7 +238,7 @@ func (x *Relay) finish(over bool, err error) (ended bool) {
 		x.timer.Stop()
 	}
 	x.loop.forget(x)                  // closing the sockets ends their events
-	x.up.pipe, x.down.pipe = nil, nil // with bytes in it the finalizer closes it
+	x.up.pipe, x.down.pipe = nil, nil // with bytes in it the collector closes it
 	x.mu.Unlock()
 	return true
 }
@@ -323,19 +323,13 @@ func (f *flow) copy(piece []byte) (n int, err error) {
 
 // drain empties the pipe and gives it back, unless the other side takes no more.
 func (f *flow) drain() error {
-	for f.pipe.held > 0 {
-		n, err := splice(uintptr(f.pipe.r), uintptr(f.to), f.pipe.held)
-		if err == syscall.EAGAIN {
-			return nil
-		}
-		if err != nil {
-			f.refused = true
-			return err
-		}
-		f.pipe.held -= n
-		f.moved += int64(n)
+	p, held := f.pipe, f.pipe.held
+	p.drainTo(uintptr(f.to))
+	f.moved += int64(held - p.held)
+	if f.refused = p.err != nil; p.held > 0 {
+		return p.err
 	}
-	pipes.Put(f.pipe)
+	pipes.Put(p)
 	f.pipe = nil
 	return nil
 }

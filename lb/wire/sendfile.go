@@ -11,19 +11,12 @@ import (
 // without copying them through the process; sent and moved tell how much of
 // each went. In a Serve callback of s, fd is its descriptor; otherwise it is 0.
 func (s *Socket) SendFile(fd uintptr, head []byte, f *os.File, offset, n int64) (sent int, moved int64, err error) {
-	if fd == 0 {
-		if sent, err = s.Write(head); err == nil {
-			moved, err = s.sendFileSlowly(f, offset, n)
-		}
-		return sent, moved, err
+	if sent, err = s.writeHead(fd, head, true); err != nil {
+		return sent, 0, err
 	}
-	if sent, err = writeNow(fd, head, syscall.MSG_NOSIGNAL|syscall.MSG_MORE); sent < len(head) {
-		if err != nil && err != syscall.EAGAIN {
-			return sent, 0, err
-		}
-		if sent, err = s.writeSlowly(head, sent); err != nil {
-			return sent, 0, err
-		}
+	if fd == 0 {
+		moved, err = s.sendFileSlowly(f, offset, n)
+		return sent, moved, err
 	}
 	for moved < n {
 		m, err := sendFile(int(fd), f, offset+moved, int(min(n-moved, sendPiece)))

@@ -330,6 +330,22 @@ func (s *Socket) WriteFrom(fd uintptr, p []byte) (int, error) {
 	return s.writeSlowly(p, n)
 }
 
+// writeHead writes what stands before bytes that the kernel moves. more says that these follow at once: in a Serve callback, whose
+// descriptor is fd, both then leave in one segment.
+func (s *Socket) writeHead(fd uintptr, head []byte, more bool) (int, error) {
+	if fd == 0 {
+		return s.Write(head)
+	}
+	if !more {
+		return s.WriteFrom(fd, head)
+	}
+	n, err := writeNow(fd, head, syscall.MSG_NOSIGNAL|syscall.MSG_MORE)
+	if err != nil && err != syscall.EAGAIN {
+		return n, err
+	}
+	return s.writeSlowly(head, n)
+}
+
 // writeSlowly waits for the peer to take the rest of p.
 func (s *Socket) writeSlowly(p []byte, n int) (int, error) {
 	const piece = 256 << 10

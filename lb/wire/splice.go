@@ -19,6 +19,12 @@ import (
 type pipe struct {
 	r, w int
 	held int // bytes inside
+
+	// What SpliceFrom works on.
+	fill, drain func(fd uintptr) bool // p.fillFrom and p.drainTo, bound once
+	most        int                   // bytes that fill may take
+	waits       bool                  // for the first of them
+	err         error                 // of the last fill or drain
 }
 
 // pipeSize is what a pipe can hold: large enough that a body of usual size
@@ -36,13 +42,12 @@ func openPipe() *pipe {
 	// An unprivileged process may be over its quota; the default size works too.
 	_, _, _ = syscall.RawSyscall(syscall.SYS_FCNTL, uintptr(fds[0]), syscall.F_SETPIPE_SZ, pipeSize)
 	p := &pipe{r: fds[0], w: fds[1]}
-	runtime.SetFinalizer(p, (*pipe).close)
+	p.fill, p.drain = p.fillFrom, p.drainTo
+	runtime.AddCleanup(p, func(fds [2]int) {
+		_ = syscall.Close(fds[0]) // nobody waits for what is in a pipe that nobody uses
+		_ = syscall.Close(fds[1])
+	}, fds)
 	return p
-}
-
-func (p *pipe) close() {
-	_ = syscall.Close(p.r) // nothing is held in a pipe that nobody uses
-	_ = syscall.Close(p.w)
 }
 
 // spliceFlags are those of splice(2): move, do not block. That more follows
@@ -73,38 +78,44 @@ type Splicing struct {
 	Source, Peer error
 }
 
-// SpliceFrom moves n bytes that src receives to the peer of s without copying
-// them through the process, as long as the peer takes what comes. Between two
-// arrivals as much time may pass as patience allows (0: any). Where the kernel
-// gives no pipe, nothing is moved and nothing has failed. In a Serve callback
-// of s, fd is its descriptor; otherwise it is 0.
-func (s *Socket) SpliceFrom(src *Socket, n int64, patience time.Duration, fd uintptr) (done Splicing) {
+// SpliceFrom sends a head, of which sent tells how much went, and behind it n
+// bytes that src receives, without copying these through the process, as long
+// as the peer of s takes what comes. Between two arrivals as much time may pass
+// as patience allows (0: any). Where the kernel gives no pipe, nothing is moved
+// and nothing has failed. In a Serve callback of s, fd is its descriptor;
+// otherwise it is 0.
+func (s *Socket) SpliceFrom(fd uintptr, head []byte, src *Socket, n int64, patience time.Duration) (sent int, done Splicing) {
 	p, _ := pipes.Get().(*pipe)
 	if p == nil {
-		return done
+		sent, done.Peer = s.writeHead(fd, head, false)
+		return sent, done
 	}
-	defer func() {
-		if p.held == 0 {
-			pipes.Put(p)
-		} // else its finalizer closes it with the bytes in it
-	}()
-	for done.Moved < n {
-		src.ReadWithin(Now(), patience)
-		if done.Source = src.fillPipe(p, int(min(n-done.Moved, pipeSize))); done.Source != nil {
-			return done
+	defer p.free()
+	src.ReadWithin(Now(), patience)
+	done.Source = src.fillPipe(p, n, false)
+	sent, done.Peer = s.writeHead(fd, head, p.held > 0)
+	for done.Source == nil && done.Peer == nil && done.Moved < n {
+		held := p.held
+		if held == 0 {
+			src.ReadWithin(Now(), patience)
+			done.Source = src.fillPipe(p, n-done.Moved, true)
+			continue
 		}
-		m, err := s.drainPipe(p, fd)
-		done.Moved += int64(m)
-		if err != nil {
-			done.Peer = err
-			return done
-		}
-		if p.held > 0 {
+		done.Peer = s.drainPipe(p, fd)
+		done.Moved += int64(held - p.held)
+		if done.Peer == nil && p.held > 0 {
 			done.Rest, done.Peer = p.take()
-			return done
+			break
 		}
 	}
-	return done
+	return sent, done
+}
+
+// free gives an empty pipe back. Another one is closed by the collector, with the bytes in it.
+func (p *pipe) free() {
+	if p.held == 0 {
+		pipes.Put(p)
+	}
 }
 
 // take reads what the pipe holds.
@@ -118,40 +129,46 @@ func (p *pipe) take() ([]byte, error) {
 	return buf[:n], err
 }
 
-// fillPipe waits for bytes and takes what is there.
-func (s *Socket) fillPipe(p *pipe, n int) error {
-	var failed error
-	err := s.wait(func(fd uintptr) bool {
-		m, err := splice(fd, uintptr(p.w), n)
-		if err == syscall.EAGAIN {
-			return false
-		}
-		p.held += m
-		if failed = err; err == nil && m == 0 {
-			failed = io.ErrUnexpectedEOF
-		}
-		return true
-	})
-	return errors.Join(err, failed)
+// fillPipe takes what is there of n bytes into an empty pipe; waits: at least one.
+func (s *Socket) fillPipe(p *pipe, n int64, waits bool) error {
+	p.most, p.waits = int(min(n, pipeSize)), waits
+	if err := s.wait(p.fill); err != nil {
+		return err
+	}
+	return p.err
+}
+
+// fillFrom is the callback of fillPipe.
+func (p *pipe) fillFrom(fd uintptr) bool {
+	switch p.held, p.err = splice(fd, uintptr(p.w), p.most); {
+	case p.err == syscall.EAGAIN:
+		p.err = nil
+		return !p.waits
+	case p.err == nil && p.held == 0:
+		p.err = io.ErrUnexpectedEOF
+	}
+	return true
 }
 
 // drainPipe moves into the socket what it takes at once.
-func (s *Socket) drainPipe(p *pipe, fd uintptr) (moved int, err error) {
-	step := func(fd uintptr) bool {
-		for p.held > 0 && err == nil {
-			var m int
-			m, err = splice(uintptr(p.r), fd, p.held)
-			moved, p.held = moved+m, p.held-m
-		}
-		return true
-	}
+func (s *Socket) drainPipe(p *pipe, fd uintptr) error {
 	if fd != 0 {
-		step(fd)
-	} else if err := s.raw.Write(step); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-		return moved, err
+		p.drainTo(fd)
+	} else if err := s.raw.Write(p.drain); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		return err
 	}
-	if err == syscall.EAGAIN {
-		err = nil
+	return p.err
+}
+
+// drainTo is the callback of drainPipe.
+func (p *pipe) drainTo(fd uintptr) bool {
+	for p.err = nil; p.held > 0 && p.err == nil; {
+		var n int
+		n, p.err = splice(uintptr(p.r), fd, p.held)
+		p.held -= n
 	}
-	return moved, err
+	if p.err == syscall.EAGAIN {
+		p.err = nil
+	}
+	return true
 }

@@ -454,7 +454,7 @@ func TestSplice(t *testing.T) {
 		if reading {
 			close(begin)
 		}
-		done := dst.SpliceFrom(&src.Socket, size, patience, 0)
+		_, done := dst.SpliceFrom(0, nil, &src.Socket, size, patience)
 		if done.Source != nil || done.Peer != nil {
 			t.Fatalf("%v %v", done.Source, done.Peer)
 		}

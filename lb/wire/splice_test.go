@@ -1,0 +1,45 @@
+package wire_test
+
+import (
+	"io"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/lb/wire"
+)
+
+// A head leaves in one segment with a body that is there, and does not wait for one that is not.
+func TestHeadOfSplicedBody(t *testing.T) {
+	t.Parallel()
+	for name, there := range map[string]bool{"there": true, "late": false} {
+		t.Run(name, func(t *testing.T) {
+			src, feeder := pair(t)
+			dst, reader := pair(t)
+			feed := func() {
+				if _, err := io.WriteString(feeder, "body"); err != nil {
+					t.Error(err)
+				}
+			}
+			before, want := segments(t, reader), uint32(1)
+			if there {
+				feed()
+			} else {
+				want = 2
+				src.OnPause(wire.Now(), 50*time.Millisecond, feed)
+			}
+			err := dst.Serve(func(fd uintptr) bool {
+				if sent, done := dst.SpliceFrom(fd, []byte("head "), &src.Socket, 4, patience); sent != 5 || done.Moved != 4 {
+					t.Errorf("%d, %+v", sent, done)
+				}
+				return true
+			})
+			got := make([]byte, 9)
+			if _, failed := io.ReadFull(reader, got); err != nil || failed != nil || string(got) != "head body" {
+				t.Fatalf("%q, %v, %v", got, err, failed)
+			}
+			if n := segments(t, reader) - before; n != want {
+				t.Errorf("%d segments came", n)
+			}
+		})
+	}
+}
