@@ -2,18 +2,16 @@ package wire
 
 import (
 	"errors"
-	"io"
 	"runtime"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
-// Relays moves bytes between pairs of plain sockets, both ways, without copying them through the process and without a
-// goroutine for any pair: an idle pair is a Relay, two descriptors, and nothing else.
+// Relays moves bytes between pairs of plain sockets, both ways, without a goroutine for any pair: an idle pair is a Relay, two
+// descriptors, and nothing else.
 type Relays struct {
 	loops []*relayLoop
 	next  atomic.Uint32
@@ -78,18 +76,6 @@ type Relay struct {
 	done  bool
 }
 
-// flow is one direction of a Relay.
-type flow struct {
-	from, to int32
-	pipe     *pipe // while it holds bytes that to did not take
-	bulk     bool  // much came at once
-	moved    int64
-	ending   bool // an event has told the end of from, or its failure: it is read up to there
-	ended    bool // all that from has sent until its end has been passed on
-	shuts    bool // the end is, too
-	refused  bool // to has failed, not from
-}
-
 // Start begins to relay. On an error nothing has begun.
 func (r *Relays) Start(x *Relay) error {
 	x.loop = r.loops[int(r.next.Add(1))%len(r.loops)]
@@ -127,9 +113,6 @@ func (s *Socket) descriptor() (int32, error) {
 const (
 	relayEvents = epoll.Readable | epoll.HungUp | epoll.Edge
 	roomEvents  = relayEvents | epoll.Writable // of a side that did not take all
-	// relayPiece is how much is copied through the process at once. A message below that takes two system calls, through a pipe
-	// it would take three, each of which costs more; what fills it is the begin of something larger, which goes through one.
-	relayPiece = 16 << 10
 )
 
 func (l *relayLoop) add(x *Relay) error {
@@ -174,9 +157,6 @@ func (l *relayLoop) serve(list []epoll.Event) {
 	l.over = l.over[:0]
 }
 
-// relayTurns is how often a flow fills its pipe before other pairs have their turn.
-const relayTurns = 16
-
 // move moves what can be moved since something is new of one side.
 func (x *Relay) move(e epoll.Event) (ended bool) {
 	x.mu.Lock()
@@ -210,7 +190,7 @@ func (x *Relay) move(e epoll.Event) (ended bool) {
 
 // turn lets a flow go on if what is new concerns it, and has the rest of what it can do told once more.
 func (x *Relay) turn(f *flow, e epoll.Event) error {
-	if f.from != e.Fd && f.pipe == nil || f.ended {
+	if f.from != e.Fd && !f.stalled() || f.ended {
 		return nil
 	}
 	f.ending = f.ending || f.from == e.Fd && e.Events&^(epoll.Readable|epoll.Writable) != 0
@@ -220,7 +200,7 @@ func (x *Relay) turn(f *flow, e epoll.Event) error {
 		return err
 	case more:
 		return x.loop.epoll.Again(int(f.from), roomEvents)
-	case f.pipe != nil:
+	case f.stalled():
 		return x.loop.epoll.Again(int(f.to), roomEvents)
 	}
 	return nil
@@ -254,99 +234,3 @@ func (x *Relay) expire() {
 		x.Ended()
 	}
 }
-
-// move moves what is there until one side has nothing, or takes nothing, which leaves a pipe; more tells that both could go on.
-func (f *flow) move(buf []byte) (more bool, err error) {
-	for range relayTurns {
-		if f.pipe == nil && !f.bulk {
-			n, err := f.copy(buf)
-			if n == 0 {
-				return false, f.stop(err)
-			}
-			if err != nil {
-				return false, err
-			}
-			if f.pipe == nil && !f.bulk && !f.ending {
-				return false, nil // what comes from now on will be told
-			}
-			if f.pipe == nil {
-				continue
-			}
-		}
-		if f.pipe == nil {
-			if f.pipe, _ = pipes.Get().(*pipe); f.pipe == nil {
-				return false, errNoPipe
-			}
-		}
-		if f.pipe.held == 0 {
-			n, err := splice(uintptr(f.from), uintptr(f.pipe.w), pipeSize)
-			if n == 0 { // nothing, the end, or an error
-				pipes.Put(f.pipe)
-				f.pipe = nil
-				return false, f.stop(err)
-			}
-			f.pipe.held, f.bulk = n, n >= len(buf)
-		}
-		if err := f.drain(); err != nil || f.pipe != nil {
-			return false, err
-		}
-	}
-	return true, nil
-}
-
-// copy moves what is there, up to a piece. What the other side does not take is in a pipe then.
-func (f *flow) copy(piece []byte) (n int, err error) {
-	n, err = ReadNow(uintptr(f.from), piece)
-	if err != nil {
-		return 0, err
-	}
-	f.bulk = n == len(piece)
-	flags := uintptr(syscall.MSG_NOSIGNAL)
-	if f.ending && !f.bulk {
-		flags |= syscall.MSG_MORE // the end is passed on next, and leaves with these bytes
-	}
-	sent, err := writeNow(uintptr(f.to), piece[:n], flags)
-	f.moved += int64(sent)
-	if err != nil && err != syscall.EAGAIN {
-		f.refused = true
-		return n, err
-	}
-	if sent == n {
-		return n, nil
-	}
-	if f.pipe, _ = pipes.Get().(*pipe); f.pipe == nil {
-		return n, errNoPipe
-	}
-	f.pipe.held, err = syscall.Write(f.pipe.w, piece[sent:n]) // which it has room for
-	return n, err
-}
-
-// drain empties the pipe and gives it back, unless the other side takes no more.
-func (f *flow) drain() error {
-	p, held := f.pipe, f.pipe.held
-	p.drainTo(uintptr(f.to))
-	f.moved += int64(held - p.held)
-	if f.refused = p.err != nil; p.held > 0 {
-		return p.err
-	}
-	pipes.Put(p)
-	f.pipe = nil
-	return nil
-}
-
-// stop tells what it means that a side has sent nothing. Its end is passed on.
-func (f *flow) stop(err error) error {
-	if err == syscall.EAGAIN {
-		return nil
-	}
-	if f.ended = err == nil || err == io.EOF; !f.ended {
-		return err
-	}
-	if f.shuts {
-		_ = syscall.Shutdown(int(f.to), syscall.SHUT_WR) // fails only where to has gone, which its own flow finds
-	}
-	return nil
-}
-
-// errNoPipe says that the process has no descriptors left.
-var errNoPipe = errors.New("no pipe could be opened")

@@ -1,0 +1,109 @@
+package wire
+
+import (
+	"bytes"
+	"crypto/rand"
+	"io"
+	"net"
+	"runtime"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// usePipes has all pipes made by open until the end of a test, which no other may run beside.
+func usePipes(t *testing.T, open func() any) {
+	use := func(open func() any) {
+		pipes.New = open
+		runtime.GC()
+		runtime.GC() // which has emptied the pool
+	}
+	before := pipes.New
+	t.Cleanup(func() { use(before) })
+	use(open)
+}
+
+// A slow reader gets every byte, whatever pipes there are: a user who has many gets small ones (pipe(7)), and none without
+// descriptors.
+func TestFlowWithoutLargePipes(t *testing.T) {
+	for name, open := range map[string]func() any{
+		"none": func() any { return (*pipe)(nil) },
+		"small": func() any {
+			p := openPipe()
+			if _, err := unix.FcntlInt(uintptr(p.r), syscall.F_SETPIPE_SZ, 4096); err != nil {
+				t.Error(err)
+			}
+			return p
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			usePipes(t, open)
+			from, sender := pair(t)
+			to, reader := pair(t)
+			if err := syscall.SetsockoptInt(to, syscall.SOL_SOCKET, syscall.SO_SNDBUF, 1); err != nil {
+				t.Fatal(err)
+			}
+			sent := make([]byte, 100<<10)
+			rand.Read(sent)
+			if _, err := sender.Write(sent); err != nil {
+				t.Fatal(err)
+			}
+			sender.Close()
+			f, buf := flow{from: int32(from), to: int32(to), ending: true}, make([]byte, relayPiece)
+			var got []byte
+			for !f.ended {
+				if _, err := f.move(buf); err != nil {
+					t.Fatal(err)
+				}
+				for int64(len(got)) < f.moved {
+					n, err := reader.Read(buf)
+					if err != nil {
+						t.Fatal(err)
+					}
+					got = append(got, buf[:n]...)
+				}
+			}
+			if !bytes.Equal(got, sent) {
+				t.Errorf("%d bytes came, which are not the %d that were sent", len(got), len(sent))
+			}
+		})
+	}
+}
+
+// A server's last words reach a client that has not ceased to send, whose connection is reset when it is closed.
+func TestLastBytesBeforeReset(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(err)
+	defer l.Close()
+	client, err := net.Dial("tcp", l.Addr().String())
+	must(err)
+	defer client.Close()
+	accepted, err := l.Accept()
+	must(err)
+	var s Socket
+	must(s.Init(accepted))
+	to, err := s.descriptor()
+	must(err)
+	_, err = io.WriteString(client, "unread")
+	must(err)
+	_, err = s.PeekByte()
+	must(err)
+
+	from, server := pair(t)
+	_, err = io.WriteString(server, "last")
+	must(err)
+	must(server.Close())
+	_, err = (&flow{from: int32(from), to: to, ending: true}).move(make([]byte, relayPiece))
+	must(err)
+	must(s.Close())
+	if got, err := io.ReadAll(client); string(got) != "last" {
+		t.Errorf("%q, %v", got, err)
+	}
+}
