@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"time"
 	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 // listener is a listening descriptor. It does what those of package net do at less cost: the calls that cannot block are not
@@ -29,6 +31,7 @@ type listener struct {
 	drained func() // called before Accept waits; nil: nothing is
 
 	take func(fd uintptr) bool // l.takeOne, bound once
+	took bool                  // it has found something the last time
 	fd   int                   // what it found
 	err  error
 	from syscall.RawSockaddrAny
@@ -108,8 +111,25 @@ func (l *listener) acceptNow() (*Conn, error) {
 	return l.newConn()
 }
 
-// takeOne is the callback of Accept. The descriptor is non-blocking, see lane.run.
+// takeOne is the callback of Accept.
 func (l *listener) takeOne(fd uintptr) bool {
+	l.took = (!l.took || queued(fd)) && l.accept(fd)
+	if !l.took && l.drained != nil {
+		l.drained()
+	}
+	return l.took
+}
+
+// queued tells whether anybody may be. To hear from accept4 that nobody is costs several times as much: the kernel makes a socket
+// before it looks.
+func queued(fd uintptr) bool {
+	ask, now := unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}, syscall.Timespec{}
+	n, _, errno := syscall.RawSyscall6(syscall.SYS_PPOLL, uintptr(unsafe.Pointer(&ask)), 1, uintptr(unsafe.Pointer(&now)), 0, 0, 0)
+	return n != 0 || errno != 0
+}
+
+// accept sets fd or err; false: nobody is queued. The descriptor is non-blocking, see lane.run.
+func (l *listener) accept(fd uintptr) bool {
 	for {
 		size := uint32(unsafe.Sizeof(l.from))
 		got, _, errno := syscall.RawSyscall6(syscall.SYS_ACCEPT4, fd, uintptr(unsafe.Pointer(&l.from)), uintptr(unsafe.Pointer(&size)),
@@ -119,9 +139,6 @@ func (l *listener) takeOne(fd uintptr) bool {
 			l.fd = int(got)
 			return true
 		case syscall.EAGAIN:
-			if l.drained != nil {
-				l.drained()
-			}
 			return false
 		case syscall.EINTR, syscall.ECONNABORTED: // the client left while it was queued
 		default:
