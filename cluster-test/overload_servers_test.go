@@ -4,8 +4,6 @@ import (
 	"io"
 	"net"
 	"strings"
-	"syscall"
-	"testing"
 	"time"
 )
 
@@ -56,24 +54,6 @@ func drip(piece string) func(net.Conn) {
 			if _, err := io.WriteString(conn, piece); err != nil {
 				return
 			}
-		}
-	}
-}
-
-// fill has a listener take no connections any more.
-func fill(t *testing.T, l *net.TCPListener) {
-	t.Helper()
-	raw, err := l.SyscallConn()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := raw.Control(func(fd uintptr) { err = syscall.Listen(int(fd), 0) }); err != nil {
-		t.Fatal(err)
-	}
-	for err == nil { // one has room, and a few that the kernel answers and forgets
-		var conn net.Conn
-		if conn, err = net.DialTimeout("tcp", l.Addr().String(), tenth); err == nil {
-			t.Cleanup(func() { conn.Close() })
 		}
 	}
 }

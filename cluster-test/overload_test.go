@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/cluster-test/loopback"
 	"github.com/weir-lb/weir/cluster-test/measured"
 	"github.com/weir-lb/weir/cluster-test/process"
 	"github.com/weir-lb/weir/cluster-test/program"
@@ -127,10 +128,10 @@ func listenTCP(t *testing.T) *net.TCPListener {
 
 func rudeServer(t *testing.T, o *overload) string {
 	t.Helper()
-	l := listenTCP(t)
 	if o.server == nil && o.shared {
-		fill(t, l)
+		return loopback.Hanging(t).String()
 	}
+	l := listenTCP(t)
 	go func() {
 		for o.server != nil {
 			conn, err := l.Accept()

@@ -46,7 +46,7 @@ func TestRelieve(t *testing.T) {
 	for _, idle := range []*connect.Group{named, asked.Idle} {
 		for _, since := range []time.Duration{time.Minute, -time.Minute} {
 			idle.Enter()
-			c, err := connect.Dial(t.Context(), peer, &connect.Profile{}, 0, false)
+			c, err := connect.Dial(t.Context(), peer, &connect.Profile{}, 0)
 			if err != nil {
 				t.Fatal(err)
 			}

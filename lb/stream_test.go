@@ -169,6 +169,21 @@ func TestStreamOpener(t *testing.T) {
 	}
 }
 
+// TestStreamConnectTimeout: a server that does not answer is left for the next, whichever way that is connected.
+func TestStreamConnectTimeout(t *testing.T) {
+	t.Parallel()
+	hanging, next := loopback.Hanging(t), startLineServer(t, "next")
+	for _, way := range []string{"", "proxy_socket_keepalive on;", "proxy_download_rate 1m;"} {
+		b := lbtest.Start(t, streamConf(`upstream u { server %s; server %s backup; }
+			server { listen 127.0.0.1:9000; proxy_pass u; proxy_connect_timeout 500ms; %s }`, hanging, next.Addr(), way))
+		c := b.Dial("127.0.0.1:9000")
+		if got := readLine(t, c) + ", " + says(t, c, "a"); got != "next, next a" {
+			t.Errorf("%q: %q", way, got)
+		}
+		c.Close()
+	}
+}
+
 // TestStreamAttempts: a server that refuses connections counts as failed and another one is taken, backup servers last.
 func TestStreamAttempts(t *testing.T) {
 	t.Parallel()

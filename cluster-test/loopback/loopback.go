@@ -7,8 +7,10 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"os"
 	"syscall"
 	"testing"
+	"time"
 )
 
 // Where Free looks: below what Linux takes for outgoing connections and for port 0 (ip_local_port_range, from 32768).
@@ -46,19 +48,47 @@ func FreeRun(t testing.TB, ports int) netip.AddrPort {
 // address of IPv4, and nobody listens.
 func Refusing(t testing.TB) netip.AddrPort {
 	t.Helper()
+	_, at := bound(t, netip.IPv4Unspecified())
+	return at
+}
+
+// bound returns a socket of TCP that has a port of an address until the test ends, and where it is reached.
+func bound(t testing.TB, to netip.Addr) (int, netip.AddrPort) {
+	t.Helper()
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { syscall.Close(fd) })
-	if err := syscall.Bind(fd, &syscall.SockaddrInet4{}); err != nil {
+	if err := syscall.Bind(fd, &syscall.SockaddrInet4{Addr: to.As4()}); err != nil {
 		t.Fatal(err)
 	}
 	name, err := syscall.Getsockname(fd)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return netip.AddrPortFrom(host, uint16(name.(*syscall.SockaddrInet4).Port))
+	return fd, netip.AddrPortFrom(host, uint16(name.(*syscall.SockaddrInet4).Port))
+}
+
+// Hanging returns an address at which attempts to connect get no answer until the test ends: its queue is full.
+func Hanging(t testing.TB) netip.AddrPort {
+	t.Helper()
+	fd, at := bound(t, host)
+	if err := syscall.Listen(fd, 0); err != nil {
+		t.Fatal(err)
+	}
+	for range 20 {
+		c, err := net.DialTimeout("tcp", at.String(), time.Second)
+		if os.IsTimeout(err) {
+			return at
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.Close() })
+	}
+	t.Fatal("connections are taken without end")
+	return at
 }
 
 // Network returns the first three numbers of addresses 127.x.y.1 to 127.x.y.254, with a point behind each, which no other

@@ -38,10 +38,15 @@ type Profile struct {
 func (f *Profile) same(o *Profile) bool { return f == o || f.Key == o.Key && f.Files == o.Files }
 
 // Dial connects to a peer before ctx ends, the TLS handshake included, which
-// has the limit handshake of its own. hold: see wire.HoldAck.
-func Dial(ctx context.Context, p *upstream.Peer, f *Profile, handshake time.Duration, hold bool) (*Conn, error) {
+// has the limit handshake of its own.
+func Dial(ctx context.Context, p *upstream.Peer, f *Profile, handshake time.Duration) (*Conn, error) {
+	return DialFor(ctx, nil, p, f, handshake)
+}
+
+// DialFor is Dial for the server's side of a relay, which waits for the connection at less cost, but does not heed ctx meanwhile.
+func DialFor(ctx context.Context, relay *wire.Relay, p *upstream.Peer, f *Profile, handshake time.Duration) (*Conn, error) {
 	c := &Conn{Peer: p, profile: f, born: wire.Now()}
-	nc, err := dial(ctx, &p.Addr, f, hold)
+	nc, err := dial(ctx, &p.Addr, f, relay)
 	if err == nil {
 		err = begin(ctx, &c.Stream, nc, f, handshake)
 	}
@@ -52,11 +57,11 @@ func Dial(ctx context.Context, p *upstream.Peer, f *Profile, handshake time.Dura
 }
 
 // dial connects a socket, for which others may have to end.
-func dial(ctx context.Context, to *upstream.Addr, f *Profile, hold bool) (net.Conn, error) {
-	nc, err := dialSocket(ctx, to, f, hold)
+func dial(ctx context.Context, to *upstream.Addr, f *Profile, relay *wire.Relay) (net.Conn, error) {
+	nc, err := dialSocket(ctx, to, f, relay)
 	for tries := 0; tries < relieveTries && errors.Is(err, syscall.EMFILE) && f.Relieve != nil && f.Relieve(); tries++ {
 		time.Sleep(relievePause)
-		nc, err = dialSocket(ctx, to, f, hold)
+		nc, err = dialSocket(ctx, to, f, relay)
 	}
 	if err != nil {
 		return nil, dialError(err)
@@ -94,9 +99,9 @@ func Blameless(err error) bool {
 }
 
 // dialSocket connects a socket.
-func dialSocket(ctx context.Context, to *upstream.Addr, f *Profile, hold bool) (net.Conn, error) {
+func dialSocket(ctx context.Context, to *upstream.Addr, f *Profile, relay *wire.Relay) (net.Conn, error) {
 	if to.Path == "" && !f.Bind.IsValid() && !f.Keepalive && to.AddrPort.Addr().Zone() == "" {
-		return dialTCP(ctx, to.AddrPort, f.Within, hold)
+		return dialTCP(ctx, to.AddrPort, f.Within, relay)
 	}
 	d := net.Dialer{KeepAlive: -1, Timeout: f.Within}
 	if f.Keepalive {

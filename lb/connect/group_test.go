@@ -78,7 +78,7 @@ func poolOf(t *testing.T, addr upstream.Addr) (*upstream.Pool, *upstream.Peer) {
 func dial(t *testing.T, g *connect.Group, p *upstream.Peer, f *connect.Profile) *connect.Conn {
 	t.Helper()
 	g.Enter()
-	c, err := connect.Dial(t.Context(), p, f, time.Second, false)
+	c, err := connect.Dial(t.Context(), p, f, time.Second)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -276,7 +276,7 @@ func TestDialErrors(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			_, peer := poolOf(t, c.addr)
-			_, err := connect.Dial(c.ctx, peer, &connect.Profile{TLS: c.tls}, 50*time.Millisecond, false)
+			_, err := connect.Dial(c.ctx, peer, &connect.Profile{TLS: c.tls}, 50*time.Millisecond)
 			if !errors.Is(err, c.want) || err.Error() != c.text {
 				t.Errorf("%v, want %v", err, c.text)
 			}

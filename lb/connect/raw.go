@@ -12,18 +12,22 @@ import (
 
 // sockaddr is an address as the system takes it.
 type sockaddr struct {
-	family int
-	v4     syscall.RawSockaddrInet4
-	v6     syscall.RawSockaddrInet6
+	family   int
+	loopback bool
+	v4       syscall.RawSockaddrInet4
+	v6       syscall.RawSockaddrInet6
 }
 
 // sockaddrOf makes one of an address without a zone.
 func sockaddrOf(to netip.AddrPort) *sockaddr {
 	port := to.Port()<<8 | to.Port()>>8 // in network order
+	sa := &sockaddr{loopback: to.Addr().IsLoopback()}
 	if addr := to.Addr().Unmap(); addr.Is4() {
-		return &sockaddr{family: syscall.AF_INET, v4: syscall.RawSockaddrInet4{Family: syscall.AF_INET, Port: port, Addr: addr.As4()}}
+		sa.family, sa.v4 = syscall.AF_INET, syscall.RawSockaddrInet4{Family: syscall.AF_INET, Port: port, Addr: addr.As4()}
+	} else {
+		sa.family, sa.v6 = syscall.AF_INET6, syscall.RawSockaddrInet6{Family: syscall.AF_INET6, Port: port, Addr: addr.As16()}
 	}
-	return &sockaddr{family: syscall.AF_INET6, v6: syscall.RawSockaddrInet6{Family: syscall.AF_INET6, Port: port, Addr: to.Addr().As16()}}
+	return sa
 }
 
 // raw is where the system finds the address, and its size.
@@ -36,7 +40,7 @@ func (sa *sockaddr) raw() (p unsafe.Pointer, size uint32) {
 
 // isOf tells whether it is the address of a socket's own side.
 func (sa *sockaddr) isOf(fd int) bool {
-	own := sockaddr{family: sa.family}
+	own := sockaddr{family: sa.family, loopback: sa.loopback}
 	p, size := own.raw()
 	_, _, errno := syscall.RawSyscall(syscall.SYS_GETSOCKNAME, uintptr(fd), uintptr(p), uintptr(unsafe.Pointer(&size)))
 	return errno == 0 && own == *sa
@@ -49,6 +53,11 @@ func (sa *sockaddr) connect(fd int) error {
 	switch _, _, errno := syscall.RawSyscall(syscall.SYS_CONNECT, uintptr(fd), uintptr(p), uintptr(size)); errno {
 	case 0, syscall.EISCONN:
 		return nil
+	case syscall.EINPROGRESS:
+		if sa.loopback { // it is there by now, or refused
+			return sa.connect(fd)
+		}
+		return errno
 	case syscall.EALREADY, syscall.EINTR:
 		return syscall.EINPROGRESS
 	default:
@@ -62,14 +71,6 @@ func setNoDelay(fd int) error {
 	_, _, errno := syscall.RawSyscall6(syscall.SYS_SETSOCKOPT, uintptr(fd), syscall.IPPROTO_TCP, syscall.TCP_NODELAY,
 		uintptr(unsafe.Pointer(&on)), unsafe.Sizeof(on), 0)
 	if errno != 0 {
-		return errno
-	}
-	return nil
-}
-
-// closeNow closes a descriptor that the runtime does not know.
-func closeNow(fd int) error {
-	if _, _, errno := syscall.RawSyscall(syscall.SYS_CLOSE, uintptr(fd), 0, 0); errno != 0 && errno != syscall.EINTR {
 		return errno
 	}
 	return nil

@@ -146,7 +146,7 @@ func (g *Group) share(ctx context.Context, d *dialing, p *upstream.Peer, f *Prof
 
 // connect dials; over TLS the peer must choose HTTP/2.
 func (c *shared) connect(ctx context.Context, handshake time.Duration) error {
-	nc, err := dial(ctx, &c.peer.Addr, c.profile, false)
+	nc, err := dial(ctx, &c.peer.Addr, c.profile, nil)
 	if err == nil {
 		err = begin(ctx, &c.stream, nc, c.profile, handshake)
 	}

@@ -24,7 +24,7 @@ func Adopt(to net.Conn) (*Conn, error) {
 // connection on loopback, both ends counted, where this takes 80. Requests to
 // peers that keep none cost a tenth less for it, and so does whatever needs one
 // for each client.
-func dialTCP(ctx context.Context, to netip.AddrPort, within time.Duration, hold bool) (net.Conn, error) {
+func dialTCP(ctx context.Context, to netip.AddrPort, within time.Duration, relay *wire.Relay) (net.Conn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -33,25 +33,16 @@ func dialTCP(ctx context.Context, to netip.AddrPort, within time.Duration, hold 
 	if err != nil {
 		return nil, err
 	}
-	if hold {
-		wire.HoldAck(fd)
-	}
-	err = sa.connect(fd)
-	if err == syscall.EINPROGRESS && to.Addr().IsLoopback() {
-		err = sa.connect(fd) // it is there by now, or refused
-	}
-	if err != nil && err != syscall.EINPROGRESS {
-		_ = closeNow(fd) // never used
-		return nil, err
-	}
 	c := listen.NewConn(fd, to)
-	if err == syscall.EINPROGRESS {
+	if relay != nil {
+		err = relay.Connect(fd, within, sa.connect)
+	} else {
 		err = await(ctx, c, sa, within)
 	}
 	if err == nil {
 		err = setNoDelay(fd)
 	}
-	if err == nil && to.Addr().IsLoopback() && sa.isOf(fd) {
+	if err == nil && sa.loopback && sa.isOf(fd) {
 		err = syscall.ECONNREFUSED // nobody listens: by chance it has connected to itself
 	}
 	if err != nil {
@@ -61,9 +52,12 @@ func dialTCP(ctx context.Context, to netip.AddrPort, within time.Duration, hold 
 	return c, nil
 }
 
-// await waits until the connection is there. Often it is at once, and then
-// there is nothing to guard.
+// await connects, and waits until the connection is there. Often it is at once,
+// and then there is nothing to guard.
 func await(ctx context.Context, c *listen.Conn, sa *sockaddr, within time.Duration) error {
+	if err := sa.connect(int(c.Descriptor())); err != syscall.EINPROGRESS {
+		return err
+	}
 	if within > 0 {
 		var cancel func()
 		ctx, cancel = context.WithTimeout(ctx, within)

@@ -2,14 +2,13 @@ package connect_test
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net"
 	"net/netip"
-	"syscall"
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/cluster-test/loopback"
 	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
@@ -30,7 +29,7 @@ func TestTCP(t *testing.T) {
 			at := netip.MustParseAddrPort(ln.Addr().String())
 			written := netip.AddrPortFrom(netip.MustParseAddrPort(host).Addr(), at.Port())
 			_, peer := poolOf(t, upstream.Addr{AddrPort: written})
-			c, err := connect.Dial(t.Context(), peer, &connect.Profile{}, 0, false)
+			c, err := connect.Dial(t.Context(), peer, &connect.Profile{}, 0)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -66,58 +65,23 @@ func TestTCP(t *testing.T) {
 	}
 }
 
-// fullListener listens and takes no more connections: an attempt to connect
-// hangs.
-func fullListener(t *testing.T) netip.AddrPort {
-	t.Helper()
-	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { syscall.Close(fd) })
-	err = syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}})
-	if err == nil {
-		err = syscall.Listen(fd, 0)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	sa, err := syscall.Getsockname(fd)
-	if err != nil {
-		t.Fatal(err)
-	}
-	at := netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(sa.(*syscall.SockaddrInet4).Port))
-	for range 20 {
-		c, err := net.DialTimeout("tcp", at.String(), time.Second)
-		if late, ok := errors.AsType[net.Error](err); ok && late.Timeout() {
-			return at
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { c.Close() })
-	}
-	t.Fatal("connections are taken without end")
-	return at
-}
-
 // TestTCPWaits: the wait for a connection ends with the context, or with the profile's time.
 func TestTCPWaits(t *testing.T) {
 	t.Parallel()
-	_, peer := poolOf(t, upstream.Addr{AddrPort: fullListener(t)})
+	_, peer := poolOf(t, upstream.Addr{AddrPort: loopback.Hanging(t)})
 	short, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	if _, err := connect.Dial(short, peer, &connect.Profile{}, 0, false); err != wire.ErrTimeout {
+	if _, err := connect.Dial(short, peer, &connect.Profile{}, 0); err != wire.ErrTimeout {
 		t.Errorf("%v", err)
 	}
 	for _, f := range []connect.Profile{{Within: 20 * time.Millisecond}, {Within: 20 * time.Millisecond, Keepalive: true}} {
-		if _, err := connect.Dial(t.Context(), peer, &f, 0, false); err != wire.ErrTimeout {
+		if _, err := connect.Dial(t.Context(), peer, &f, 0); err != wire.ErrTimeout {
 			t.Errorf("%+v: %v", f, err)
 		}
 	}
 	ended, end := context.WithCancel(t.Context())
 	time.AfterFunc(20*time.Millisecond, end)
-	if _, err := connect.Dial(ended, peer, &connect.Profile{}, 0, false); err != wire.ErrInterrupted {
+	if _, err := connect.Dial(ended, peer, &connect.Profile{}, 0); err != wire.ErrInterrupted {
 		t.Errorf("%v", err)
 	}
 }
@@ -134,7 +98,7 @@ func TestNobody(t *testing.T) {
 	free := ln.Addr().(*net.TCPAddr).AddrPort().Port() - 1 // Linux gives odd ports to who listens, and even ones to who connects
 	_, peer := poolOf(t, upstream.Addr{AddrPort: netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), free)})
 	for try := range 1 << 14 { // by then it has tried all of them
-		c, err := connect.Dial(t.Context(), peer, &connect.Profile{}, 0, false)
+		c, err := connect.Dial(t.Context(), peer, &connect.Profile{}, 0)
 		if err != nil {
 			continue
 		}

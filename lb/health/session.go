@@ -58,7 +58,7 @@ func (s *Session) Probe(ctx context.Context, p *Place) Finding {
 // dial gets a connection, or a socket for datagrams.
 func (s *Session) dial(ctx context.Context, p *Place) (io.ReadWriteCloser, error) {
 	if !s.UDP {
-		c, err := connect.Dial(ctx, p.peer, s.Profile, s.Timeout, false)
+		c, err := connect.Dial(ctx, p.peer, s.Profile, s.Timeout)
 		if err != nil {
 			return nil, err
 		}

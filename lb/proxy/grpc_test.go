@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-lb/weir/cluster-test/loopback"
 )
 
 // grpcPeer answers as the path says, and tells in X-Saw what it was asked.
@@ -181,7 +183,7 @@ func TestGRPCTrailers(t *testing.T) {
 // TestGRPCConnectTimeout and what it is called in the log.
 func TestGRPCConnectTimeout(t *testing.T) {
 	t.Parallel()
-	addr := crowded(t)
+	addr := loopback.Hanging(t).String()
 	f := start(t, "grpc_connect_timeout 1h; server { listen LISTEN; location / { grpc_connect_timeout 60ms; grpc_pass "+addr+"; } }")
 	if reply := f.get("/"); status(reply) != "504 Gateway Time-out" {
 		t.Error(reply)

@@ -5,7 +5,6 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/weir-lb/weir/cluster-test/loopback"
 )
@@ -128,7 +127,7 @@ func TestFailureWords(t *testing.T) {
 	t.Run("connect timeout", func(t *testing.T) {
 		t.Parallel()
 		// A listener whose queue is full lets a further client wait.
-		f := start(t, "server { listen LISTEN; location / { proxy_connect_timeout 60ms; proxy_pass http://"+crowded(t)+"; } }")
+		f := start(t, "server { listen LISTEN; location / { proxy_connect_timeout 60ms; proxy_pass http://"+loopback.Hanging(t).String()+"; } }")
 		if s := status(f.get("/")); s != "504 Gateway Time-out" {
 			t.Error(s)
 		}
@@ -223,19 +222,4 @@ func TestPassiveFailures(t *testing.T) {
 	if n := len(bad.heads); n != 2 {
 		t.Errorf("%d requests went to the bad peer", n)
 	}
-}
-
-// crowded is the address of a listener that accepts nothing and whose queue
-// is full.
-func crowded(t *testing.T) string {
-	t.Helper()
-	addr, fill := fullListener(t)
-	for range fill {
-		c, err := net.DialTimeout("tcp", addr, time.Second)
-		if err != nil {
-			break // full
-		}
-		t.Cleanup(func() { _ = c.Close() })
-	}
-	return addr
 }

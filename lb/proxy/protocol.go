@@ -76,7 +76,7 @@ func (ownConnection) reach(x *exchange, peer *upstream.Peer, fresh bool) *failur
 	}
 	var c *connect.Conn
 	err := x.dialing(func(ctx context.Context) (err error) {
-		c, err = connect.Dial(ctx, peer, x.profile, x.h.ReadTimeout, false)
+		c, err = connect.Dial(ctx, peer, x.profile, x.h.ReadTimeout)
 		return err
 	})
 	if err != nil {

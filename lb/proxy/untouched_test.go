@@ -4,6 +4,8 @@ import (
 	"net"
 	"strings"
 	"testing"
+
+	"github.com/weir-lb/weir/cluster-test/loopback"
 )
 
 // echo is a peer that says whom it serves and returns what it gets, line by line.
@@ -84,7 +86,7 @@ func TestConnect(t *testing.T) {
 func TestTunnelDirectives(t *testing.T) {
 	t.Parallel()
 	p := echo(t)
-	full, dead := crowded(t), refusing(t)
+	full, dead := loopback.Hanging(t).String(), refusing(t)
 	group := func(addr string) string {
 		return "upstream u { server " + addr + " max_fails=0; server " + addr + " max_fails=0; server " + addr + " max_fails=0; } "
 	}

@@ -25,7 +25,6 @@ type conn struct {
 	client.Conn
 	*session
 	peer  *connect.Conn // nil until a server has answered
-	held  bool          // see wire.HoldAck
 	relay wire.Relay
 	first []byte // what was read of the client ahead of its server
 }
@@ -99,13 +98,22 @@ func (c *conn) answer() {
 
 // connect gets a connection to a server.
 func (c *conn) connect(p *upstream.Peer, f *connect.Profile) (err error) {
-	c.held = c.holds(f)
-	c.peer, err = connect.Dial(context.Background(), p, f, f.Within, c.held)
+	var relay *wire.Relay // nil: the bytes will be copied
+	if c.streams.relays != nil && c.Plain() && f.TLS == nil {
+		relay = &c.relay
+		if len(c.first)+len(f.First) == 0 {
+			relay.Opener = &c.server.opener
+		}
+	}
+	if c.peer, err = connect.DialFor(context.Background(), relay, p, f, f.Within); err != nil {
+		c.relay.Abandon()
+	}
 	return err
 }
 
 // finish ends the session.
 func (c *conn) finish(status int) {
+	c.relay.Abandon()
 	if c.peer != nil {
 		if c.server.Conf.Stream.SessionDrop {
 			c.streams.unwatch(c)

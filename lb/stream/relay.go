@@ -24,7 +24,7 @@ func (c *conn) join() {
 			return
 		}
 	}
-	c.relay = wire.Relay{Client: &c.Stream.Socket, Server: &c.peer.Stream.Socket, HalfClose: true, Held: c.held, Ended: c.relayed}
+	c.relay.Client, c.relay.Server, c.relay.HalfClose, c.relay.Ended = &c.Stream.Socket, &c.peer.Stream.Socket, true, c.relayed
 	if c.on { // else it goes on in this process, which knows itself how long to wait
 		c.relay.Patience, c.relay.HalfClose = conf.Timeout, conf.HalfClose
 		if conf.SessionDrop {
@@ -32,12 +32,10 @@ func (c *conn) join() {
 		}
 	}
 	rates := c.rates()
-	if c.streams.relays != nil && rates == [2]int64{} && c.Plain() && c.peer.Plain() && c.streams.relays.Start(&c.relay) == nil {
+	if c.streams.relays != nil && rates == [2]int64{} && c.Plain() && c.peer.Plain() && c.relay.Start() == nil {
 		return // the session has no goroutine from here on
 	}
-	if c.held {
-		c.peer.QuickAck()
-	}
+	c.relay.Abandon()
 	x := &copying{Relay: &c.relay, sides: [2]*wire.Stream{&c.Stream, &c.peer.Stream}, rates: rates}
 	x.run()
 	c.relayed()
@@ -58,9 +56,6 @@ func (c *conn) rates() (rates [2]int64) {
 func (c *conn) relayed() {
 	defer c.survive()
 	x, r := &c.relay, &c.r
-	if len(c.first) == 0 {
-		c.server.opener.learn(x)
-	}
 	x.Sent += int64(len(c.first))
 	if c.on {
 		a := &r.Attempts[len(r.Attempts)-1]

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-lb/weir/lb/route"
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/variable"
+	"github.com/weir-lb/weir/lb/wire"
 )
 
 // Site is what one generation has for sessions.
@@ -55,5 +56,5 @@ type Server struct {
 
 	ClientID, Username, Password *variable.Text // what clients of MQTT say to the server; nil: their own
 
-	opener opener
+	opener wire.Opener
 }

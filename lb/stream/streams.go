@@ -144,6 +144,9 @@ func (s *Streams) Serve(nc net.Conn, socket *listen.Socket) bool {
 	}
 	defer c.survive()
 	c.Generation = uint32(site.Number)
+	if s.relays != nil {
+		s.relays.Add(&c.relay)
+	}
 	c.run()
 	return true
 }

@@ -56,14 +56,12 @@ func (r *Relays) Close() error {
 type Relay struct {
 	Client, Server *Socket
 	Patience       time.Duration
-	HalfClose      bool   // the end of one side is passed on, and the other goes on
-	Held           bool   // Server waits for a QuickAck, which it gets with its first bytes
-	Ended          func() // is called once, on whatever goroutine, when both sockets are the caller's again
+	HalfClose      bool    // the end of one side is passed on, and the other goes on
+	Opener         *Opener // set before Connect; nil: bytes go ahead of those that are relayed
+	Ended          func()  // is called once, on whatever goroutine, when both sockets are the caller's again
 
 	Sent, Received int64 // bytes to the server and back
 	FirstByte      int64 // Now when the server's first bytes came; 0: none did
-	ClientFirst    bool  // the first bytes of all were the client's
-	ServerFirst    bool  // they were the server's
 	ByServer       bool  // its side ended or failed first
 	Err            error // nil: a side has ended; ErrTimeout, or what failed
 
@@ -73,12 +71,21 @@ type Relay struct {
 	down  flow
 	last  int64 // Now when something moved last
 	timer *time.Timer
-	done  bool
+	runs  bool // from Start to the end
+
+	connects bool      // the loop knows the server's socket by Connect
+	news     sync.Cond // of that socket, before Start
+	early    bool      // they told of bytes or an end
+	held     bool      // it puts its acknowledgements off, see Opener
+}
+
+// Add gives a relay the goroutine that is to serve it. It comes before all else.
+func (r *Relays) Add(x *Relay) {
+	x.loop, x.news.L = r.loops[r.next.Add(1)%uint32(len(r.loops))], &x.mu
 }
 
 // Start begins to relay. On an error nothing has begun.
-func (r *Relays) Start(x *Relay) error {
-	x.loop = r.loops[int(r.next.Add(1))%len(r.loops)]
+func (x *Relay) Start() error {
 	client, err := x.Client.descriptor()
 	if err != nil {
 		return err
@@ -87,17 +94,36 @@ func (r *Relays) Start(x *Relay) error {
 	if err != nil {
 		return err
 	}
-	x.up, x.down = flow{from: client, to: server, shuts: x.HalfClose}, flow{from: server, to: client, shuts: x.HalfClose}
-	x.last = Now()
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if err := x.loop.add(x); err != nil {
+	x.up, x.down = flow{from: client, to: server, shuts: x.HalfClose}, flow{from: server, to: client, shuts: x.HalfClose}
+	if !x.connects {
+		err = x.loop.add(x, server, relayEvents)
+	} else if x.early {
+		err = x.loop.epoll.Again(int(server), relayEvents)
+	}
+	if err == nil {
+		err = x.loop.add(x, client, relayEvents)
+	}
+	if err != nil {
+		x.loop.forget(x)
 		return err
 	}
-	if x.Patience > 0 {
-		x.timer = time.AfterFunc(x.Patience, x.expire)
-	}
+	x.runs, x.connects, x.last = true, false, Now()
+	x.alarm(x.Patience)
 	return nil
+}
+
+// alarm has expire called after a time; 0: never.
+func (x *Relay) alarm(after time.Duration) {
+	switch {
+	case after > 0 && x.timer == nil:
+		x.timer = time.AfterFunc(after, x.expire)
+	case after > 0:
+		x.timer.Reset(after)
+	case x.timer != nil:
+		x.timer.Stop()
+	}
 }
 
 // descriptor returns the socket's, which stays the same until it is closed.
@@ -115,29 +141,26 @@ const (
 	roomEvents  = relayEvents | epoll.Writable // of a side that did not take all
 )
 
-func (l *relayLoop) add(x *Relay) error {
+// add has a relay told of the events of one of its sockets.
+func (l *relayLoop) add(x *Relay, fd int32, events uint32) error {
 	l.mu.Lock()
-	if most := int(max(x.up.from, x.down.from)); most >= len(l.pairs) {
-		l.pairs = append(l.pairs, make([]*Relay, most+64)...)
+	if int(fd) >= len(l.pairs) {
+		l.pairs = append(l.pairs, make([]*Relay, fd+64)...)
 	}
-	l.pairs[x.up.from], l.pairs[x.down.from] = x, x
+	l.pairs[fd] = x
 	l.mu.Unlock()
-	err := l.epoll.Add(int(x.up.from), relayEvents)
-	if err == nil {
-		if err = l.epoll.Add(int(x.down.from), relayEvents); err != nil {
-			_ = l.epoll.Remove(int(x.up.from)) // it was added just now
-		}
-	}
-	if err != nil {
-		l.forget(x)
-	}
-	return err
+	return l.epoll.Add(int(fd), events)
 }
 
+// forget ends that for both sockets, whose descriptors may be those of others by now. Closing them ends their events.
 func (l *relayLoop) forget(x *Relay) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.pairs[x.up.from], l.pairs[x.down.from] = nil, nil
+	for _, fd := range [...]int32{x.up.from, x.down.from} {
+		if int(fd) < len(l.pairs) && l.pairs[fd] == x {
+			l.pairs[fd] = nil
+		}
+	}
 }
 
 // serve moves what can be moved for descriptors of which something is new.
@@ -160,8 +183,10 @@ func (l *relayLoop) serve(list []epoll.Event) {
 // move moves what can be moved since something is new of one side.
 func (x *Relay) move(e epoll.Event) (ended bool) {
 	x.mu.Lock()
-	if x.done {
+	if !x.runs {
+		x.early = x.early || e.Events != epoll.Writable
 		x.mu.Unlock()
+		x.news.Signal()
 		return false
 	}
 	sent, received := x.up.moved, x.down.moved
@@ -173,12 +198,12 @@ func (x *Relay) move(e epoll.Event) (ended bool) {
 	}
 	if x.up.moved != sent || x.down.moved != received {
 		x.last = Now()
-		if sent+received == 0 {
-			x.ClientFirst, x.ServerFirst = x.up.moved > 0, x.up.moved == 0
+		if sent+received == 0 && x.Opener != nil {
+			x.Opener.learn(x.up.moved > 0)
 		}
-		if x.Held && x.up.moved > 0 {
-			x.Held = false
-			x.Server.QuickAck()
+		if x.held && x.down.moved > 0 && !x.down.ended {
+			x.held = false
+			setQuickAck(x.down.from, 1)
 		}
 		if received == 0 && x.down.moved > 0 {
 			x.FirstByte = x.last
@@ -208,16 +233,14 @@ func (x *Relay) turn(f *flow, e epoll.Event) error {
 
 // finish ends the relay if it is over, and unlocks it.
 func (x *Relay) finish(over bool, err error) (ended bool) {
-	if !over || x.done {
+	if !over {
 		x.mu.Unlock()
 		return false
 	}
-	x.done, x.Err = true, err
+	x.runs, x.Err = false, err
 	x.Sent, x.Received = x.up.moved, x.down.moved
-	if x.timer != nil {
-		x.timer.Stop()
-	}
-	x.loop.forget(x)                  // closing the sockets ends their events
+	x.alarm(0)
+	x.loop.forget(x)
 	x.up.pipe, x.down.pipe = nil, nil // with bytes in it the collector closes it
 	x.mu.Unlock()
 	return true
@@ -226,8 +249,13 @@ func (x *Relay) finish(over bool, err error) (ended bool) {
 // expire runs when nothing may have moved for too long.
 func (x *Relay) expire() {
 	x.mu.Lock()
+	if !x.runs || x.Patience <= 0 { // it is the time of Connect that has passed
+		x.mu.Unlock()
+		x.news.Signal()
+		return
+	}
 	left := x.Patience - time.Duration(Now()-x.last)
-	if left > 0 && !x.done {
+	if left > 0 {
 		x.timer.Reset(left)
 	}
 	if x.finish(left <= 0, ErrTimeout) {

@@ -1,9 +1,13 @@
 package wire_test
 
 import (
+	"errors"
 	"io"
+	"math"
 	"net"
+	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -31,7 +35,8 @@ func TestEndLeavesWithLastBytes(t *testing.T) {
 			before := segments(t, farClient)
 			x := &wire.Relay{Client: &client.Socket, Server: &server.Socket, HalfClose: half}
 			x.Ended = func() { _, _ = client.Close(), server.Close() }
-			if err := relays.Start(x); err != nil {
+			relays.Add(x)
+			if err := x.Start(); err != nil {
 				t.Fatal(err)
 			}
 			got, err := io.ReadAll(farClient)
@@ -63,4 +68,44 @@ func segments(t *testing.T, c *net.TCPConn) (n uint32) {
 		t.Fatal(err, failed)
 	}
 	return n
+}
+
+// Connect gives up in time, another may follow, and what that server does before Start is not missed.
+func TestConnect(t *testing.T) {
+	t.Parallel()
+	relays, err := wire.NewRelays()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = relays.Close() })
+	client, farClient := pair(t)
+	server, farServer := pair(t)
+	x := &wire.Relay{Client: &client.Socket, Server: &server.Socket, Ended: func() { _ = client.Close() }}
+	relays.Add(x)
+	connect := func(s *wire.Stream, within time.Duration, calls int) (err error) {
+		_ = s.Serve(func(fd uintptr) bool {
+			err = x.Connect(int(fd), within, func(int) error {
+				if calls--; calls > 0 {
+					return syscall.EINPROGRESS
+				}
+				return nil
+			})
+			return true
+		})
+		return err
+	}
+	hanging, _ := pair(t)
+	if err := connect(hanging, time.Millisecond, math.MaxInt); err != wire.ErrTimeout {
+		t.Fatal(err)
+	}
+	x.Abandon()
+	if _, err := io.WriteString(farServer, "hello"); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(farServer.Close(), connect(server, patience, 2), x.Start()); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := io.ReadAll(farClient); string(got) != "hello" || err != nil {
+		t.Errorf("%q, %v", got, err)
+	}
 }
