@@ -13,11 +13,12 @@
 // none while it has been idle for a second (client/park.go); their story is
 // front/serve.go. A request walks one way:
 //
-//	 1  accept     listen/accept.go hands over the connection; client/conn.go wraps it
+//	 1  accept     listen/accept.go hands the connection to a goroutine of
+//	               client/worker.go, which runs front/serve.go
 //	 2  handshake  client/conn.go, with the server that front/tls.go finds for the
 //	               client's name; before it the PROXY header, listen/proxyproto.go
-//	 3  parse      http1/read_request.go, whose framing is decided in
-//	               http1/framing.go; front/http1_exchange.go holds the bytes.
+//	 3  parse      readable in front/serve.go reads into front/http1_exchange.go;
+//	               http1/read_request.go parses, http1/framing.go decides the framing.
 //	               400, 413, 414, 501, 505 end here, in front/serve.go
 //	 4  host       front/chain.go: route/host.go finds the virtual server
 //	 5  route      there: route/rewrite.go, then route/location.go, again for
@@ -26,14 +27,18 @@
 //	               access/satisfy.go
 //	 7  content    static/tryfiles.go, then one of proxy/handler.go,
 //	               static/files.go, stub.go; location.go lists the handlers
-//	 8  pick       connect/attempts.go, upstream/pool.go, after proxy/sticky.go has read whose
-//	               client it is
-//	 9  connect    connect/idle.go, else connect/dial.go; with HTTP/2 connect/share.go
-//	10  exchange   proxy/attempt.go; proxy/next.go decides on another attempt
+//	 8  pick       proxy/fetch.go: connect/attempts.go asks upstream/pool.go, after
+//	               proxy/sticky.go has read whose client it is
+//	 9  connect    proxy/protocol.go: connect/idle.go, else connect/dial.go; with HTTP/2
+//	               connect/share.go
+//	10  exchange   proxy/attempt.go: proxy/over_http1.go sends and reads, by
+//	               wire/exchange.go; proxy/next.go decides on another attempt
 //	11  reply      proxy/deliver.go or static/reply.go into front/http1_out.go, which
 //	               writes the head by http1/write_head.go. Both pass the filters
 //	               that filter/filter.go lists. A status without a reply becomes
-//	               one in front/errorpage.go, which may lead back to 5
+//	               one in front/errorpage.go, which may lead back to 5. Bytes leave by
+//	               WriteFrom in wire/socket.go; the long rest of a plain body of known
+//	               length by proxy/incoming.go and wire/splice.go
 //	12  log        finish in front/serve.go: the rest of the body, accesslog/log.go, and
 //	               the generation is let go. Every request that was read
 //	               gets here
@@ -67,8 +72,8 @@
 // A port of stream has sessions instead of requests: what a client sends goes to a
 // server and back unread. Package stream serves them (stream/doc.go tells their
 // way) with the upstreams, limits, access rules, variables, certificates and logs
-// that requests have; stream.go compiles its block. A session of plain TCP is
-// relayed by the kernel (wire/relay.go) and has no goroutine.
+// that requests have; stream.go compiles its block. A session of plain TCP has
+// no goroutine: one loop for each processor relays all of them (wire/relay.go).
 //
 // # Generations and upstreams
 //

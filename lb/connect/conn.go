@@ -144,8 +144,8 @@ func (c *Conn) Widen(size int) {
 // much as a connection of HTTP/2 holds of one for a slow client.
 const ahead = 256 << 10
 
-// Open lets the peer send much of a long reply before any is read.
-func (c *Conn) Open() {
+// AllowAhead lets the peer send much of a long reply before any is read.
+func (c *Conn) AllowAhead() {
 	if !c.open {
 		c.open = true
 		c.OpenWindow(ahead)
@@ -156,7 +156,7 @@ func (c *Conn) Open() {
 // connection is put back: the next reads are large ones, and find much.
 func (c *Conn) Enlarge() {
 	c.long = true
-	c.Open()
+	c.AllowAhead()
 	switch {
 	case c.buf == nil || len(*c.buf) != small:
 	case c.r == c.w:

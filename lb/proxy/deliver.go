@@ -9,11 +9,11 @@ import (
 
 // delivery is the state of one reply on its way to the client.
 type delivery struct {
-	h     *Handler
-	r     *request.Request
-	body  request.Incoming
-	spool *spool // between a slow client and the body; nil: none is needed
-	slow  bool   // the client does not keep up with the upstream
+	h      *Handler
+	r      *request.Request
+	body   request.Incoming
+	spool  *spool // between a slow client and the body; nil: none is needed
+	copies bool   // nothing more is spliced: the client does not keep up, or its bytes must be seen
 }
 
 // splicing is a body of which the kernel can move a long rest to the client;
@@ -34,7 +34,7 @@ func (d *delivery) pass() request.Verdict {
 		if err == nil {
 			err = d.forward(p)
 		}
-		if err == nil && in != nil && !d.slow {
+		if err == nil && in != nil && !d.copies {
 			err = d.splice(in)
 		}
 		if err != nil {
@@ -50,7 +50,7 @@ func (d *delivery) splice(in splicing) error {
 	if err != nil {
 		return err
 	}
-	d.slow = !whole
+	d.copies = !whole
 	if len(rest) > 0 {
 		return d.forward(request.Piece{Bytes: rest})
 	}

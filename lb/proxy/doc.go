@@ -10,7 +10,8 @@
 //
 //	fetch.go     the way of one request towards its upstream
 //	attempt.go   one exchange with one peer
-//	protocol.go  what may be spoken with peers: over_http1.go and over_http2.go
+//	protocol.go  what may be spoken with peers: over_http1.go, over_http2.go, untouched.go
+//	admit.go     whether a peer may be asked at all
 //	queue.go     waiting until a peer is free
 //	next.go      whether another attempt may follow, and how failures are told
 //	head.go      the request's head as the peer gets it

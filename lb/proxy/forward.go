@@ -65,7 +65,7 @@ func (d *delivery) startSpool() {
 		body.Describe()
 		r.LogError(errorlog.Crit, call+" \""+h.tempDir+"\" failed ("+errno.Text(err)+") while reading upstream")
 	}
-	d.spool, d.slow, r.Reply.Aside = s, true, true
+	d.spool, d.copies, r.Reply.Aside = s, true, true
 	s.run()
 }
 

@@ -25,7 +25,7 @@ func (overHTTP1) send(x *exchange) *failure {
 	whole := x.body.whole()
 	x.sent = true
 	if x.r.Version == request.HTTP20 && x.h.limitRate == nil {
-		c.Open() // a long reply will pass through memory
+		c.AllowAhead() // a long reply will pass through memory
 	}
 	if x.body.small() {
 		x.doing = readingHeader

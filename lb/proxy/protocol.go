@@ -40,7 +40,7 @@ type protocol interface {
 // connector is how a protocol uses connections: ownConnection for most.
 type connector interface {
 	// reach gets a connection to the peer into x.peer or, with fresh, one that
-	// has not died while it was idle; x.reused tells whether it is new.
+	// has not died while it was idle; x.reused tells whether it was used before.
 	reach(x *exchange, peer *upstream.Peer, fresh bool) *failure
 	// release ends the use of x.peer; clean tells that both messages are whole.
 	release(x *exchange, clean bool)

@@ -235,7 +235,6 @@ func addBody(t *variable.Table) {
 	})
 }
 
-// requestBody is the body where all of it is in memory.
 // requestBody is known once the body was taken in for an upstream, as in nginx; what of a long one is in memory is no body.
 func requestBody(r *Request) ([]byte, bool) {
 	if !r.Body.Kept || r.Body.File != nil {

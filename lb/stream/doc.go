@@ -2,7 +2,7 @@
 // into it.
 //
 // A session is a request.Request of which nothing of HTTP is set, so that addresses, limits, access rules, variables, logs and
-// upstreams are those of HTTP. Its way, in session.go:
+// upstreams are those of HTTP. Its way, from run in conn.go on:
 //
 //	1  accept     lb/listen hands the connection over at once: the server may speak first
 //	2  address    the PROXY header; the address leads to its default server

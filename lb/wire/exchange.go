@@ -1,6 +1,9 @@
 package wire
 
-import "syscall"
+import (
+	"cmp"
+	"syscall"
+)
 
 // reading is one Exchange, Read or Idle.
 type reading struct {
@@ -8,8 +11,8 @@ type reading struct {
 	step     func(fd uintptr) bool // r.advance, bound once
 	look     func(fd uintptr)      // r.lookOnce, bound once
 	out, in  []byte
-	sent     together // the write of out, which may leave with those of others
-	lender   Lender   // where in comes from, if not from the caller
+	sent     batchedWrite // the write of out, which may leave with those of others
+	lender   Lender       // where in comes from, if not from the caller
 	wrote, n int
 	phase    phase
 	err      error
@@ -19,7 +22,7 @@ type phase uint8
 
 const (
 	phaseWrite phase = iota // write, then wait
-	phaseSent               // look how the write went, which another goroutine makes; then as phaseRead
+	phaseSent               // look how the write went; then as phaseRead
 	phaseRead               // try to read, then wait
 )
 
@@ -81,7 +84,7 @@ func (s *Socket) reader() *reading {
 	r := s.reading.Load()
 	if r == nil {
 		r = &reading{s: s}
-		r.step, r.look, r.sent.asks = r.advance, r.lookOnce, s
+		r.step, r.look, r.sent.waiter = r.advance, r.lookOnce, s
 		s.reading.Store(r)
 	}
 	return r
@@ -91,15 +94,13 @@ func (s *Socket) reader() *reading {
 func (r *reading) advance(fd uintptr) bool {
 	switch r.phase {
 	case phaseWrite:
-		if r.writeAside(fd) {
-			return false
-		}
-		r.phase = phaseRead
-		r.wrote, r.err = WriteNow(fd, r.out)
-		return r.halted()
+		r.phase = phaseSent
+		r.sent.start(fd, r.out)
+		return false // until the answer comes, or the write falls short
 	case phaseSent:
 		r.phase = phaseRead
-		if r.wrote, r.err = r.sent.result(); r.halted() {
+		if r.wrote, r.err = r.sent.result(); r.wrote < len(r.out) {
+			r.err = cmp.Or[error](r.err, syscall.EAGAIN)
 			return true
 		}
 	}
@@ -115,28 +116,4 @@ func (r *reading) advance(fd uintptr) bool {
 	}
 	r.s.begun()
 	return false
-}
-
-// writeAside begins a write that leaves with those of others, if there may be any. The wait for the answer can begin, too.
-func (r *reading) writeAside(fd uintptr) bool {
-	g := gatheringFor(len(r.out))
-	if g == nil {
-		return false
-	}
-	r.sent.underway.Lock()
-	if r.s.closed.Load() {
-		r.sent.underway.Unlock()
-		return false
-	}
-	r.phase = phaseSent
-	g.write(&r.sent, fd, r.out)
-	return true
-}
-
-// halted tells whether less than all of out was written, for which r.err tells the reason.
-func (r *reading) halted() bool {
-	if r.err == nil && r.wrote < len(r.out) {
-		r.err = syscall.EAGAIN
-	}
-	return r.err != nil
 }

@@ -125,7 +125,7 @@ func (r *ring) mapIn(p *ringParams) error {
 }
 
 // write makes at most ringSize writes, each as WriteNow would, and returns how many the kernel let it make.
-func (r *ring) write(list []*together) (made int) {
+func (r *ring) write(list []*batchedWrite) (made int) {
 	first := *r.sqTail
 	for i, w := range list {
 		r.sqes[(first+uint32(i))&r.sqMask] = submission{
@@ -149,7 +149,7 @@ func (r *ring) write(list []*together) (made int) {
 }
 
 // collect notes how writes went.
-func (r *ring) collect(list []*together) (n int) {
+func (r *ring) collect(list []*batchedWrite) (n int) {
 	head := *r.cqHead
 	for ; head != atomic.LoadUint32(r.cqTail); head++ {
 		c := &r.cqes[head&r.cqMask]

@@ -321,9 +321,10 @@ func (w *writing) writeOnce(fd uintptr) bool {
 	return true
 }
 
-// WriteFrom is Write from inside a Serve callback, which knows the descriptor.
+// WriteFrom is Write from inside a Serve callback, which knows the descriptor. A small write may leave in a batch, for which
+// other goroutines run first.
 func (s *Socket) WriteFrom(fd uintptr, p []byte) (int, error) {
-	n, err := writeTogether(fd, p)
+	n, err := writeBatched(fd, p)
 	if n == len(p) || err != nil && err != syscall.EAGAIN {
 		return n, err
 	}

@@ -43,7 +43,7 @@ func needRing(t *testing.T) *ring {
 // Each write through the ring ends as the same one by a system call of its own does.
 func TestRingWritesAsTheSystemCallDoes(t *testing.T) {
 	r := needRing(t)
-	piece := bytes.Repeat([]byte("x"), mostTogether)
+	piece := bytes.Repeat([]byte("x"), maxBatched)
 	fill := func(write func(fd int) (int, error)) (all []int, last error) {
 		fd, _ := pair(t)
 		for range 1000 {
@@ -56,8 +56,8 @@ func TestRingWritesAsTheSystemCallDoes(t *testing.T) {
 		return all, nil
 	}
 	byRing := func(fd int) (int, error) {
-		w := &together{fd: uintptr(fd), p: piece}
-		if made := r.write([]*together{w}); made != 1 {
+		w := &batchedWrite{fd: uintptr(fd), p: piece}
+		if made := r.write([]*batchedWrite{w}); made != 1 {
 			t.Fatalf("%d writes made of one", made)
 		}
 		return w.n, w.err
@@ -78,17 +78,18 @@ func TestRingWritesAsTheSystemCallDoes(t *testing.T) {
 
 // Writes of many goroutines all arrive, each at its peer, and none waits for ever.
 func TestWritesTogether(t *testing.T) {
-	g := &gathering{ring: needRing(t)}
+	g := &batch{ring: needRing(t)}
 	const goroutines, writes = 2*ringSize + 5, 200
 	var all sync.WaitGroup
 	for i := range goroutines {
 		fd, peer := pair(t)
 		want := bytes.Repeat([]byte{byte(i)}, writes*(i+1))
 		all.Go(func() {
-			w := new(together)
+			w := new(batchedWrite)
 			for range writes {
 				w.underway.Lock()
-				g.write(w, uintptr(fd), want[:i+1])
+				w.fd, w.p = uintptr(fd), want[:i+1]
+				g.add(w)
 				if n, err := w.result(); n != i+1 || err != nil {
 					t.Errorf("a write of %d bytes gave %d, %v", i+1, n, err)
 				}
@@ -134,13 +135,13 @@ type lent []byte
 func (l lent) Lend() []byte { return l }
 func (l lent) Reclaim()     {}
 
-// exchangeAside is an Exchange whose write looks for others.
-func exchangeAside(t *testing.T, s *Socket, out []byte) (string, error) {
+// exchangeBatched is an Exchange whose write looks for others.
+func exchangeBatched(t *testing.T, s *Socket, out []byte) (string, error) {
 	t.Helper()
 	needRing(t)
-	g := gatherings.Get().(*gathering)
-	g.alone.Store(0)
-	gatherings.Put(g)
+	g := batches.Get().(*batch)
+	g.skip.Store(0)
+	batches.Put(g)
 	in := make(lent, 16)
 	n, err := s.Exchange(out, in)
 	return string(in[:n]), err
@@ -154,7 +155,7 @@ func TestExchangeOfWhichAPartIsTaken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	out := make([]byte, mostTogether)
+	out := make([]byte, maxBatched)
 	sent := &s.reader().sent
 	go func() {
 		for n, err := sent.result(); n == 0 && err == nil && Now() < s.ReadUntil(); n, err = sent.result() {
@@ -164,7 +165,7 @@ func TestExchangeOfWhichAPartIsTaken(t *testing.T) {
 			_, _ = peer.Write([]byte("answer"))
 		}
 	}()
-	if got, err := exchangeAside(t, s, out); got != "answer" || err != nil {
+	if got, err := exchangeBatched(t, s, out); got != "answer" || err != nil {
 		t.Errorf("got %q, %v", got, err)
 	}
 }
@@ -185,7 +186,7 @@ func TestCloseAwaitsWrites(t *testing.T) {
 	if err := <-closed; err != nil {
 		t.Error(err)
 	}
-	if _, err := exchangeAside(t, s, []byte("late")); err != net.ErrClosed {
+	if _, err := exchangeBatched(t, s, []byte("late")); err != net.ErrClosed {
 		t.Errorf("an exchange afterwards gave %v", err)
 	}
 }
