@@ -16,6 +16,7 @@ import (
 const (
 	Readable = syscall.EPOLLIN      // there are bytes, or the end
 	Writable = syscall.EPOLLOUT     // there is room for bytes
+	Urgent   = syscall.EPOLLPRI     // there is an urgent byte of TCP
 	HungUp   = syscall.EPOLLRDHUP   // the peer has ended its side, or all of the connection
 	Once     = syscall.EPOLLONESHOT // nothing more is told after the first event
 	Edge     = 1 << 31              // (EPOLLET) something is told when it becomes so, not as long as it is

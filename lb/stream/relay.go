@@ -156,6 +156,9 @@ func (x *copying) flow(i int, moved *int64) {
 			x.last[i].Store(now + int64(max(rest, 0)))
 			x.hold(rest)
 		}
+		if err != nil && !x.HalfClose {
+			x.hold(lastWords)
+		}
 		return err
 	}, x.alive)
 	if x.first.CompareAndSwap(false, true) {
@@ -172,7 +175,10 @@ func (x *copying) flow(i int, moved *int64) {
 	}
 }
 
-// hold waits until the rate allows more, and no longer than the session lasts.
+// lastWords is how long the other direction has to pass on why a side takes no more.
+const lastWords = 200 * time.Millisecond
+
+// hold waits, but no longer than the session lasts.
 func (x *copying) hold(d time.Duration) {
 	if d <= 0 {
 		return

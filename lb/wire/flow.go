@@ -8,15 +8,17 @@ import (
 
 // flow is one direction of a Relay. Small messages are copied through the process, and long ones spliced.
 type flow struct {
-	from, to int32
-	pipe     *pipe  // while it holds bytes that to did not take
-	rest     []byte // likewise, of those that were copied
-	moved    int64
-	bulk     bool // much came at once
-	ending   bool // an event has told the end of from, or its failure: it is read up to there
-	ended    bool // all that from has sent until its end has been passed on
-	shuts    bool // the end is, too
-	refused  bool // to has failed, not from
+	from, to   int32
+	pipe       *pipe  // while it holds bytes that to did not take
+	rest       []byte // likewise, of those that were copied
+	moved      int64
+	bulk       bool // much came at once
+	ending     bool // an event has told the end of from, or its failure: it is read up to there
+	ended      bool // all that from has sent until its end has been passed on
+	shuts      bool // the end is, too
+	refused    bool // to has failed, not from
+	urgent     bool // from has had an urgent byte, at which reads stop short, and splicing for good
+	awaitsRoom bool // events tell when to has some
 }
 
 const (
@@ -38,7 +40,7 @@ func (f *flow) move(buf []byte) (more bool, err error) {
 			f.rest, err = f.write(f.rest, 0)
 		case f.pipe != nil:
 			err = f.drain()
-		case f.bulk:
+		case f.bulk && !f.urgent:
 			err = f.splice()
 		default:
 			err = f.copy(buf)
@@ -54,6 +56,7 @@ func (f *flow) move(buf []byte) (more bool, err error) {
 func (f *flow) copy(piece []byte) error {
 	n, err := ReadNow(uintptr(f.from), piece)
 	if err != nil {
+		f.ending = false // if it has not ended, the event was of who had the descriptor before
 		return err
 	}
 	var flags uintptr
@@ -63,7 +66,7 @@ func (f *flow) copy(piece []byte) error {
 	}
 	rest, err := f.write(piece[:n], flags)
 	f.rest = bytes.Clone(rest)
-	if err == nil && !f.bulk && !f.ending {
+	if err == nil && !f.bulk && !f.ending && !f.urgent {
 		return syscall.EAGAIN // what comes from now on will be told
 	}
 	return err
@@ -90,9 +93,8 @@ func (f *flow) splice() (err error) {
 		f.pipe, f.bulk = p, p.held >= relayPiece
 		return f.drain()
 	}
-	if p.free(); err == nil {
-		return io.EOF
-	}
+	p.free()
+	f.bulk = err != nil // whether it is the end, or an urgent byte before it, only a read tells
 	return err
 }
 

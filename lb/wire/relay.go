@@ -137,7 +137,7 @@ func (s *Socket) descriptor() (int32, error) {
 }
 
 const (
-	relayEvents = epoll.Readable | epoll.HungUp | epoll.Edge
+	relayEvents = epoll.Readable | epoll.Urgent | epoll.HungUp | epoll.Edge
 	roomEvents  = relayEvents | epoll.Writable // of a side that did not take all
 )
 
@@ -190,10 +190,10 @@ func (x *Relay) move(e epoll.Event) (ended bool) {
 		return false
 	}
 	sent, received := x.up.moved, x.down.moved
-	err := x.turn(&x.up, e)
+	err := x.turn(&x.up, &x.down, e)
 	x.ByServer = x.ByServer || x.up.refused
 	if err == nil {
-		err = x.turn(&x.down, e)
+		err = x.turn(&x.down, &x.up, e)
 		x.ByServer = x.ByServer || !x.up.ended && (x.down.ended || err != nil && !x.down.refused)
 	}
 	if x.up.moved != sent || x.down.moved != received {
@@ -214,18 +214,25 @@ func (x *Relay) move(e epoll.Event) (ended bool) {
 }
 
 // turn lets a flow go on if what is new concerns it, and has the rest of what it can do told once more.
-func (x *Relay) turn(f *flow, e epoll.Event) error {
+func (x *Relay) turn(f, back *flow, e epoll.Event) error {
 	if f.from != e.Fd && !f.stalled() || f.ended {
 		return nil
 	}
-	f.ending = f.ending || f.from == e.Fd && e.Events&^(epoll.Readable|epoll.Writable) != 0
+	if f.from == e.Fd {
+		f.ending = f.ending || e.Events&^(epoll.Readable|epoll.Writable|epoll.Urgent) != 0
+		f.urgent = f.urgent || e.Events&epoll.Urgent != 0
+	}
 	more, err := f.move(x.loop.buf[:])
 	switch {
+	case f.refused && !back.ended:
+		_, _ = back.move(x.loop.buf[:]) // who takes no more may have said why
+		return err
 	case err != nil:
 		return err
 	case more:
 		return x.loop.epoll.Again(int(f.from), roomEvents)
-	case f.stalled():
+	case f.stalled() && !f.awaitsRoom: // once: each time tells anew of the bytes that wait in to
+		f.awaitsRoom = true
 		return x.loop.epoll.Again(int(f.to), roomEvents)
 	}
 	return nil
@@ -241,7 +248,8 @@ func (x *Relay) finish(over bool, err error) (ended bool) {
 	x.Sent, x.Received = x.up.moved, x.down.moved
 	x.alarm(0)
 	x.loop.forget(x)
-	x.up.pipe, x.down.pipe = nil, nil // with bytes in it the collector closes it
+	x.up.pipe.free()
+	x.down.pipe.free()
 	x.mu.Unlock()
 	return true
 }

@@ -17,15 +17,9 @@ import (
 // What a server says last reaches the client in one segment with the end, whether that is passed on or both sides are closed.
 func TestEndLeavesWithLastBytes(t *testing.T) {
 	t.Parallel()
-	relays, err := wire.NewRelays()
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = relays.Close() })
 	for name, half := range map[string]bool{"half closed": true, "closed": false} {
 		t.Run(name, func(t *testing.T) {
-			client, farClient := pair(t)
-			server, farServer := pair(t)
+			x, farClient, farServer := relayed(t)
 			if _, err := farServer.Write([]byte("last")); err != nil {
 				t.Fatal(err)
 			}
@@ -33,9 +27,7 @@ func TestEndLeavesWithLastBytes(t *testing.T) {
 				t.Fatal(err)
 			}
 			before := segments(t, farClient)
-			x := &wire.Relay{Client: &client.Socket, Server: &server.Socket, HalfClose: half}
-			x.Ended = func() { _, _ = client.Close(), server.Close() }
-			relays.Add(x)
+			x.HalfClose = half
 			if err := x.Start(); err != nil {
 				t.Fatal(err)
 			}
@@ -73,16 +65,8 @@ func segments(t *testing.T, c *net.TCPConn) (n uint32) {
 // Connect gives up in time, another may follow, and what that server does before Start is not missed.
 func TestConnect(t *testing.T) {
 	t.Parallel()
-	relays, err := wire.NewRelays()
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = relays.Close() })
-	client, farClient := pair(t)
-	server, farServer := pair(t)
-	x := &wire.Relay{Client: &client.Socket, Server: &server.Socket, Ended: func() { _ = client.Close() }}
-	relays.Add(x)
-	connect := func(s *wire.Stream, within time.Duration, calls int) (err error) {
+	x, farClient, farServer := relayed(t)
+	connect := func(s *wire.Socket, within time.Duration, calls int) (err error) {
 		_ = s.Serve(func(fd uintptr) bool {
 			err = x.Connect(int(fd), within, func(int) error {
 				if calls--; calls > 0 {
@@ -95,14 +79,14 @@ func TestConnect(t *testing.T) {
 		return err
 	}
 	hanging, _ := pair(t)
-	if err := connect(hanging, time.Millisecond, math.MaxInt); err != wire.ErrTimeout {
+	if err := connect(&hanging.Socket, time.Millisecond, math.MaxInt); err != wire.ErrTimeout {
 		t.Fatal(err)
 	}
 	x.Abandon()
 	if _, err := io.WriteString(farServer, "hello"); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(farServer.Close(), connect(server, patience, 2), x.Start()); err != nil {
+	if err := errors.Join(farServer.Close(), connect(x.Server, patience, 2), x.Start()); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := io.ReadAll(farClient); string(got) != "hello" || err != nil {

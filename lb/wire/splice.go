@@ -17,8 +17,9 @@ import (
 // pipe is a kernel buffer between two sockets: bytes pass through it without
 // entering the process.
 type pipe struct {
-	r, w int
-	held int // bytes inside
+	r, w    int
+	held    int             // bytes inside
+	cleanup runtime.Cleanup // closes one that the pool has dropped
 
 	// What SpliceFrom works on.
 	fill, drain func(fd uintptr) bool // p.fillFrom and p.drainTo, bound once
@@ -43,11 +44,25 @@ func openPipe() *pipe {
 	_, _, _ = syscall.RawSyscall(syscall.SYS_FCNTL, uintptr(fds[0]), syscall.F_SETPIPE_SZ, pipeSize)
 	p := &pipe{r: fds[0], w: fds[1]}
 	p.fill, p.drain = p.fillFrom, p.drainTo
-	runtime.AddCleanup(p, func(fds [2]int) {
-		_ = syscall.Close(fds[0]) // nobody waits for what is in a pipe that nobody uses
-		_ = syscall.Close(fds[1])
-	}, fds)
+	p.cleanup = runtime.AddCleanup(p, closePipe, fds)
 	return p
+}
+
+func closePipe(fds [2]int) {
+	_ = syscall.Close(fds[0]) // nobody waits for what is in it
+	_ = syscall.Close(fds[1])
+}
+
+// free gives an empty pipe back, and closes another; p may be nil.
+func (p *pipe) free() {
+	switch {
+	case p == nil:
+	case p.held == 0:
+		pipes.Put(p)
+	default:
+		p.cleanup.Stop()
+		closePipe([2]int{p.r, p.w})
+	}
 }
 
 // spliceFlags are those of splice(2): move, do not block. That more follows
@@ -109,13 +124,6 @@ func (s *Socket) SpliceFrom(fd uintptr, head []byte, src *Socket, n int64, patie
 		}
 	}
 	return sent, done
-}
-
-// free gives an empty pipe back. Another one is closed by the collector, with the bytes in it.
-func (p *pipe) free() {
-	if p.held == 0 {
-		pipes.Put(p)
-	}
 }
 
 // take reads what the pipe holds.
