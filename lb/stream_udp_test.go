@@ -14,7 +14,12 @@ import (
 // startPacketServer answers each datagram with its name and what it got, and returns its address.
 func startPacketServer(t *testing.T, name string) string {
 	t.Helper()
-	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
+	return startPacketServerAt(t, name, "udp", "127.0.0.1:0")
+}
+
+func startPacketServerAt(t *testing.T, name, network, address string) string {
+	t.Helper()
+	conn, err := net.ListenPacket(network, address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,6 +185,59 @@ func TestStreamUDPDrop(t *testing.T) {
 			t.Errorf("the first server%s: %q, want %q", step.how, got, step.want)
 		}
 	}
+}
+
+// TestStreamUDPHealth: a server that does not say what is expected gets no clients; one at a unix socket is as good as others.
+func TestStreamUDPHealth(t *testing.T) {
+	t.Parallel()
+	for _, healthy := range []string{"two", "one"} {
+		b := lbtest.New(t)
+		one, two := startPacketServer(t, "one"), startPacketServerAt(t, "two", "unixgram", b.Dir+"/s")
+		reload(t, b, streamConf(`match m { send a; expect "%s a"; } upstream u { zone u 64k; server %s; server unix:%s; }
+			server { listen 127.0.0.1:9000 udp; proxy_pass u; proxy_responses 1; health_check udp interval=20ms match=m; health_check_timeout 1s; }`,
+			healthy, one, two))
+		c, got := dialPackets(t, b, "127.0.0.1:9000"), ""
+		lbtest.Await(t, func() bool {
+			got = c.ask("b") + c.ask("b") + c.ask("b")
+			return got == strings.Repeat(healthy+" b", 3)
+		}, func() string { return got })
+	}
+}
+
+// TestStreamUDPRates: as under nginx, a client's datagrams beyond a rate are dropped, and a server's wait, also for longer than a
+// session may be silent.
+func TestStreamUDPRates(t *testing.T) {
+	t.Parallel()
+	b := lbtest.Start(t, streamConf(`proxy_timeout 500ms; server { listen 127.0.0.1:9000 udp; proxy_pass %s; proxy_download_rate 100; }
+		server { listen 127.0.0.1:9001 udp; proxy_pass %[1]s; proxy_upload_rate 1; }`, startPacketServer(t, "one")))
+	long := strings.Repeat("a", 196)
+	c := dialPackets(t, b, "127.0.0.1:9001")
+	for _, words := range []string{long, "dropped"} {
+		if _, err := c.Write([]byte(words)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if line := b.Access.AwaitLines(t, 1)[0]; !strings.HasPrefix(line, "200 200 196 ") {
+		t.Errorf("the log: %q", line)
+	}
+	c, begun := dialPackets(t, b, "127.0.0.1:9000"), time.Now()
+	if got := c.ask(long) + c.ask("b"); got != "one "+long+"one b" || time.Since(begun) < time.Second {
+		t.Errorf("%q after %v", got, time.Since(begun))
+	}
+}
+
+// TestStreamUDPWithoutPort: no server is blamed where weir gets no port to speak from.
+func TestStreamUDPWithoutPort(t *testing.T) {
+	t.Parallel()
+	one, two := startPacketServer(t, "one"), startPacketServer(t, "two")
+	b := lbtest.Start(t, streamConf(`upstream u { server %s; server %s; } server { listen 127.0.0.1:9000 udp; proxy_pass u; proxy_bind %[1]s; }
+		server { listen 127.0.0.1:9001 udp; proxy_pass u; }`, one, two))
+	if _, err := dialPackets(t, b, "127.0.0.1:9000").Write([]byte("a")); err != nil {
+		t.Fatal(err)
+	}
+	b.Access.AwaitLines(t, 1)
+	b.Errors.Await(t, "bind() failed (98: Address already in use)")
+	dialPackets(t, b, "127.0.0.1:9001").ask("b")
 }
 
 // TestStreamUDPReuse: new clients leave little garbage, for which those that are known would have to wait in a flood.

@@ -29,13 +29,13 @@ type decision struct {
 }
 
 // Aside has a newcomer decided on by a goroutine of its own, since that may take its time, as names do that are looked up. Open
-// returns false then. What the client sends meanwhile is dropped, but for its first datagram. False: too many wait already.
+// returns false then. Some of what the client sends meanwhile is kept. False: too many wait already.
 func (n *Newcomer) Aside(decide func() (f Flow, answer []byte, ok bool)) bool {
 	l := n.listener
 	if len(l.aside) >= mostAside {
 		return false
 	}
-	l.aside[*n.from] = struct{}{}
+	l.aside[*n.from] = nil
 	d := decision{from: *n.from, first: bytes.Clone(n.First)}
 	go func() {
 		d.flow, d.answer, d.ok = decide()
@@ -55,6 +55,22 @@ func (n *Newcomer) Aside(decide func() (f Flow, answer []byte, ok bool)) bool {
 	return true
 }
 
+// mostKeptAside is how many bytes a newcomer may send while it is decided on; as many datagrams as a batch has at most.
+const mostKeptAside = 32 << 10
+
+// keepAside tells whether a client is being decided on, and keeps its datagram if there is room.
+func (l *Listener) keepAside(from *client, data []byte) bool {
+	kept, waits := l.aside[*from]
+	size := len(data)
+	for _, one := range kept {
+		size += len(one)
+	}
+	if waits && len(kept) < batchSize && size <= mostKeptAside {
+		l.aside[*from] = append(kept, bytes.Clone(data))
+	}
+	return waits
+}
+
 // drop ends a flow that has not begun.
 func (d *decision) drop() {
 	if d.ok {
@@ -71,6 +87,7 @@ func (l *Listener) adopt() {
 	l.mu.Unlock()
 	for i := range decided {
 		d := &decided[i]
+		since := l.aside[d.from]
 		delete(l.aside, d.from)
 		switch {
 		case d.ok:
@@ -81,6 +98,9 @@ func (l *Listener) adopt() {
 			l.requests.renew(1)
 		case d.answer != nil:
 			l.answer(&d.from, d.answer)
+		}
+		for _, data := range since {
+			l.passKept(&d.from, data)
 		}
 	}
 }

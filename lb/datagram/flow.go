@@ -17,6 +17,7 @@ type Opener interface {
 // Flow says where the datagrams of one client go, and until when.
 type Flow struct {
 	Server      netip.AddrPort
+	Path        string         // of a unix socket, in its place
 	From        netip.AddrPort // of ours; invalid: as the system chooses
 	Transparent bool           // From may be an address of another machine
 	Head        []byte         // put in front of the first datagram, as the header of the PROXY protocol is
@@ -24,6 +25,8 @@ type Flow struct {
 	Timeout   time.Duration // without a datagram in either direction
 	Requests  int           // datagrams after which the client's next one begins another flow; 0: none does
 	Responses int           // datagrams that answer each of the client's; the flow ends with the last. -1: any number
+
+	UploadRate, DownloadRate int64 // in bytes a second, to the server and back; 0: any
 
 	Owner Owner
 }
@@ -72,6 +75,8 @@ type flow struct {
 	turn   int    // of the listener, when replies were taken last
 	bound  bool   // the client's next datagram belongs here
 	first  []byte // the client's first datagram, until a server has answered; nil: there was no room for it
+
+	uploadDue, downloadDue int64 // when the rates allow the next datagram
 
 	queue      *queue
 	prev, next *flow
@@ -179,11 +184,16 @@ func (l *Listener) makeRoom() {
 // expire ends the flows that were silent for too long, and sees to it that the next such is noticed.
 func (l *Listener) expire() {
 	l.due = 0
+	l.resume()
 	for _, q := range l.queues {
 		for f := q.first(); f != nil; f = q.first() {
 			if end := f.last + q.timeout; end > l.now {
 				l.wakeAt(end)
 				break
+			}
+			if f.downloadDue > l.now && q.timeout > 0 { // it is not silent by itself
+				l.touch(f)
+				continue
 			}
 			var err error
 			if !f.answered() {

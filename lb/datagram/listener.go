@@ -2,6 +2,7 @@ package datagram
 
 import (
 	"errors"
+	"math"
 	"net/netip"
 	"os"
 	"slices"
@@ -52,7 +53,8 @@ type Listener struct {
 	newcomers waiting
 	turn      int                 // how often datagrams were taken
 	taken     int                 // how many the last time
-	aside     map[client]struct{} // newcomers who are decided on elsewhere
+	aside     map[client][][]byte // newcomers who are decided on elsewhere, and what they have sent since
+	paced     []*flow             // whose servers are not listened to for a while; the next to go on first
 
 	news    atomic.Bool // there is something in decided
 	mu      sync.Mutex
@@ -72,7 +74,7 @@ func Serve(socket *os.File, o Options) (*Listener, error) {
 	if o.Budget == nil {
 		o.Budget = NewBudget()
 	}
-	l := &Listener{Options: o, socket: socket, ended: make(chan struct{}), clients: make(map[client]*flow), aside: make(map[client]struct{})}
+	l := &Listener{Options: o, socket: socket, ended: make(chan struct{}), clients: make(map[client]*flow), aside: make(map[client][][]byte)}
 	raw, err := socket.SyscallConn()
 	if err != nil {
 		return nil, err
@@ -216,12 +218,14 @@ func (l *Listener) take(list []epoll.Event) {
 
 // collect takes replies of a server: one, which is most often all there is, and all if there were more the last time.
 func (l *Listener) collect(f *flow) {
-	n, err := l.replies.receive(int(f.fd), l.gathered, f.turn != l.turn-1)
+	n, err := l.replies.receive(int(f.fd), l.gathered, f.turn != l.turn-1 || f.DownloadRate > 0)
 	f.turn = l.turn
+	if err == unix.EMSGSIZE { // a router tells of one that was sent; the next are cut to its size
+		l.lost(os.NewSyscallError("send", err))
+	} else if err != nil && err != unix.EAGAIN {
+		l.move(f, os.NewSyscallError("recv", err))
+	}
 	if err != nil {
-		if err != unix.EAGAIN {
-			l.move(f, os.NewSyscallError("recv", err))
-		}
 		return
 	}
 	l.taken += n
@@ -238,6 +242,8 @@ func (l *Listener) collect(f *flow) {
 	l.touch(f)
 	if l.complete(f) {
 		l.end(f, nil)
+	} else if f.DownloadRate > 0 {
+		l.pace(f, int(l.replies.messages[l.gathered-1].Len))
 	}
 	if l.gathered == batchSize {
 		l.deliver()
@@ -285,17 +291,22 @@ func (l *Listener) receive() {
 	l.requests.renew(n)
 }
 
-// welcome begins flows for some of those who stood back.
+// welcome begins flows for some of those who stood back. All that one of them has sent goes with it, lest the next overtake it.
 func (l *Listener) welcome() {
 	for range newFlows {
-		from, data := l.newcomers.next()
-		if from == nil {
-			return
+		for n := l.newcomers.next(); n != nil; n = l.newcomers.behind(n) {
+			if l.passKept(&n.client, l.newcomers.data(n)); l.clients[n.client] == nil {
+				break
+			}
 		}
-		l.load(data)
-		l.pass(from, 0, 1)
-		l.requests.renew(1)
 	}
+}
+
+// passKept is pass for a datagram that was kept.
+func (l *Listener) passKept(from *client, data []byte) {
+	l.load(data)
+	l.pass(from, 0, 1)
+	l.requests.renew(1)
 }
 
 // load makes a datagram that was kept the first of requests.
@@ -333,6 +344,12 @@ func (l *Listener) forward(f *flow, i, end int) (n int) {
 	if f.Flow.Responses == 0 || f.Counts.Requests.Datagrams == 0 { // each datagram is all of a flow, or the first is kept
 		end = i + 1
 	}
+	if f.UploadRate > 0 {
+		if f.uploadDue > l.now {
+			return 1 // dropped: the socket is that of all clients, and cannot wait for one
+		}
+		f.uploadDue, end = l.dueAfter(f.uploadDue, len(l.requests.data(i)), f.UploadRate), i+1
+	}
 	for k := i; k < end; k++ {
 		l.requests.forward(k)
 	}
@@ -366,7 +383,11 @@ func (l *Listener) send(f *flow, i, end int) (n int, err error) {
 		l.requests.messages[i].Hdr.Iov = &l.headed[0]
 		l.requests.messages[i].Hdr.SetIovlen(len(l.headed))
 	}
-	n, err = send(int(f.fd), l.requests.messages[i:end])
+	if f.Path == "" {
+		n, err = send(int(f.fd), l.requests.messages[i:end])
+	} else { // it is full for as long as its server reads nothing
+		n, err = transfer(unix.SYS_SENDMMSG, int(f.fd), l.requests.messages[i:end])
+	}
 	if len(f.Head) > 0 {
 		l.requests.messages[i].Len = uint32(l.headed[1].Len) // the kernel counts the head, too
 	}
@@ -381,9 +402,9 @@ func (l *Listener) send(f *flow, i, end int) (n int, err error) {
 	return 0, os.NewSyscallError("send", err)
 }
 
-// begin opens a flow for a client; nil: the datagram is dropped.
+// begin opens a flow for a client; nil: the datagram is dropped, or waits.
 func (l *Listener) begin(from *client, i int) *flow {
-	if _, waits := l.aside[*from]; waits {
+	if l.keepAside(from, l.requests.data(i)) {
 		return nil
 	}
 	way, answer, ok := l.Opener.Open(&Newcomer{
@@ -405,9 +426,9 @@ func (l *Listener) install(from *client, way Flow) *flow {
 			l.makeRoom()
 		}
 	}
-	f := &flow{Flow: way, client: *from, bound: true, fd: -1}
+	f := &flow{Flow: way, client: *from, bound: true, fd: -1, uploadDue: math.MinInt64, downloadDue: math.MinInt64}
 	err := l.connect(f)
-	if errors.Is(err, unix.EMFILE) && l.open > 0 { // for which no server is to blame
+	if (errors.Is(err, unix.EMFILE) || errors.Is(err, unix.EAGAIN)) && l.open > 0 { // no descriptor is left, or no port
 		l.makeRoom()
 		err = l.connect(f)
 	}
@@ -481,6 +502,7 @@ func (l *Listener) answer(to *client, words []byte) {
 func (l *Listener) end(f *flow, why error) {
 	l.release(f)
 	f.leave()
+	l.unpace(f)
 	l.forget(f)
 	l.disconnect(f)
 	l.open--

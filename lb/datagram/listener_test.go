@@ -114,7 +114,9 @@ func serve(t testing.TB, address string, h *house, o Options) netip.AddrPort {
 	if err := unix.Bind(fd, sa); err != nil {
 		t.Fatal(err)
 	}
-	o.Opener, o.Report = h, func(err error) { t.Errorf("reported: %v", err) }
+	if o.Opener = h; o.Report == nil {
+		o.Report = func(err error) { t.Errorf("reported: %v", err) }
+	}
 	l, err := Serve(socket, o)
 	if err != nil {
 		t.Fatal(err)
@@ -317,20 +319,21 @@ func TestNext(t *testing.T) {
 	}
 }
 
-// Who waits for a decision holds nobody up, and gets the answer to the first datagram.
+// Who waits for a decision holds nobody up, and gets the answers to what it has sent meanwhile.
 func TestAside(t *testing.T) {
 	t.Parallel()
 	h := &house{slow: make(chan struct{}), flow: Flow{Responses: -1}, servers: []netip.AddrPort{server(t, "", 1)}}
 	at := serve(t, "127.0.0.1:0", h, Options{})
 	waiting, other := dialUDP(t, at), dialUDP(t, at)
 	say(t, waiting, "slow")
-	say(t, waiting, "slow")
+	say(t, waiting, "second")
 	for range 3 {
 		say(t, other, "hello")
 		hear(t, other, "hello")
 	}
 	close(h.slow)
 	hear(t, waiting, "slow")
+	hear(t, waiting, "second")
 	say(t, waiting, "quick")
 	hear(t, waiting, "quick")
 	if n, _ := h.seen(); n != 2 {
@@ -426,6 +429,25 @@ func TestBurst(t *testing.T) {
 		for _, c := range clients {
 			hear(t, c, "hello")
 		}
+	}
+}
+
+// The datagrams of a newcomer keep their order, though the first ones stand back.
+func TestOrderOfNewcomer(t *testing.T) {
+	t.Parallel()
+	far := listenUDP(t, "127.0.0.1:0")
+	h := &house{flow: Flow{Responses: -1}, servers: []netip.AddrPort{addressOf(far)}}
+	at := serve(t, "127.0.0.1:0", h, Options{})
+	first, c := dialUDP(t, at), dialUDP(t, at)
+	h.mu.Lock() // which holds the listener up
+	say(t, first, "first")
+	for i := range 3 * batchSize {
+		say(t, c, fmt.Sprint(i))
+	}
+	h.mu.Unlock()
+	hear(t, far, "first")
+	for i := range 3 * batchSize {
+		hear(t, far, fmt.Sprint(i))
 	}
 }
 

@@ -13,11 +13,16 @@ import (
 // dial makes the socket of a flow.
 func dial(f *Flow) (fd int, err error) {
 	family, to := sockaddr(f.Server)
+	if f.Path != "" {
+		family, to = unix.AF_UNIX, &unix.SockaddrUnix{Name: f.Path}
+	}
 	fd, err = unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return -1, os.NewSyscallError("socket", err)
 	}
-	if f.From.IsValid() {
+	if f.Path != "" { // the kernel finds it a name, to which the server can answer
+		err = os.NewSyscallError("bind", unix.Bind(fd, &unix.SockaddrUnix{}))
+	} else if f.From.IsValid() {
 		err = bind(fd, family, f)
 	}
 	if err == nil {

@@ -3,6 +3,7 @@ package health
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"io"
 	"net"
@@ -66,7 +67,11 @@ func (s *Session) dial(ctx context.Context, p *Place) (io.ReadWriteCloser, error
 		c.WriteWithin(s.Timeout)
 		return c, nil
 	}
-	c, err := (&net.Dialer{}).DialContext(ctx, "udp", p.peer.Addr.AddrPort.String())
+	d, network, to := net.Dialer{}, "udp", p.peer.Addr.AddrPort.String()
+	if path := p.peer.Addr.Path; path != "" { // the answer needs a name to come to
+		d.LocalAddr, network, to = &net.UnixAddr{Net: "unixgram", Name: "@" + rand.Text()}, "unixgram", path
+	}
+	c, err := d.DialContext(ctx, network, to)
 	if err != nil {
 		return nil, err
 	}

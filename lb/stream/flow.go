@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"runtime/debug"
+	"syscall"
 	"time"
 
 	"github.com/weir-lb/weir/config/errno"
@@ -116,14 +117,11 @@ func (x *flow) open() (to datagram.Flow, answer []byte, ok bool) {
 
 // choose notes a server. UDP knows no connections: whether it is there is seen by its answers.
 func (x *flow) choose(p *upstream.Peer, f *connect.Profile) error {
-	if p.Addr.Path != "" {
-		return errors.New("a unix socket takes no datagrams")
-	}
-	conf := &x.server.Conf.Stream
+	conf, rates := &x.server.Conf.Stream, x.rates()
 	x.peer, x.pool = p, x.way.Pool
 	x.to = datagram.Flow{
-		Server: p.Addr.AddrPort, From: f.Bind, Transparent: f.Transparent, Head: f.First,
-		Timeout: conf.Timeout, Requests: conf.Requests, Responses: conf.Responses, Owner: x,
+		Server: p.Addr.AddrPort, Path: p.Addr.Path, From: f.Bind, Transparent: f.Transparent, Head: f.First,
+		Timeout: conf.Timeout, Requests: conf.Requests, Responses: conf.Responses, UploadRate: rates[0], DownloadRate: rates[1], Owner: x,
 	}
 	return nil
 }
@@ -180,7 +178,8 @@ func (x *flow) fail(why error) {
 	r.Proxying = []byte(a.Addr)
 	r.Logf(errorlog.Error, "%v while proxying %s", failureOf(why), doing)
 	x.on = false
-	if x.way.End(upstream.Outcome{Now: wire.Now(), Failed: true, HeaderTime: -1, ResponseTime: a.Response}) {
+	own := connect.Blameless(why) || errors.Is(why, syscall.EAGAIN) || errors.Is(why, syscall.EADDRINUSE) // these are for want of a port
+	if x.way.End(upstream.Outcome{Now: wire.Now(), Failed: !own, HeaderTime: -1, ResponseTime: a.Response}) {
 		x.Disabled()
 	}
 }

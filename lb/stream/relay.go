@@ -41,17 +41,6 @@ func (c *conn) join() {
 	c.relayed()
 }
 
-// rates are proxy_upload_rate and proxy_download_rate; 0: any.
-func (c *conn) rates() (rates [2]int64) {
-	for i, text := range c.server.Rates {
-		value := text.Value(&c.r)
-		if len(value) > 0 && value[0] != '0' {
-			rates[i], _ = config.ParseSize(string(value)) // what is none is no limit, as in nginx
-		}
-	}
-	return rates
-}
-
 // relayed ends the session when its relay has ended.
 func (c *conn) relayed() {
 	defer c.survive()

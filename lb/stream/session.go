@@ -3,6 +3,7 @@ package stream
 import (
 	"net/netip"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/request"
@@ -59,6 +60,17 @@ func (x *session) admit() (status int) {
 		}
 	}
 	return 0
+}
+
+// rates are proxy_upload_rate and proxy_download_rate; 0: any.
+func (x *session) rates() (rates [2]int64) {
+	for i, text := range x.server.Rates {
+		value := text.Value(&x.r)
+		if len(value) > 0 && value[0] != '0' {
+			rates[i], _ = config.ParseSize(string(value)) // what is none is no limit, as in nginx
+		}
+	}
+	return rates
 }
 
 // end counts the session and writes it down. Its connections have ended.

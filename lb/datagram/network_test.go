@@ -1,0 +1,100 @@
+package datagram
+
+import (
+	"encoding/binary"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+
+	"golang.org/x/net/icmp"
+	"golang.org/x/net/ipv4"
+
+	"github.com/weir-lb/weir/cluster-test/program"
+)
+
+// inOwnNetwork tells whether the test runs in a network namespace of its own, with 64 ports to hand out; else it runs it there.
+func inOwnNetwork(t *testing.T) bool {
+	t.Helper()
+	if os.Getenv("WEIR_OWN_NETWORK") != "" {
+		return true
+	}
+	t.Parallel()
+	program.Root(t)
+	unshare := program.Need(t, "unshare")
+	program.Permitted(t, "network namespaces", exec.Command(unshare, "-n", "true").Run())
+	const setup = `"$0" link set lo up && echo 40000 40063 >/proc/sys/net/ipv4/ip_local_port_range && WEIR_OWN_NETWORK=1 exec "$@"`
+	there := exec.CommandContext(t.Context(), unshare, "-n", "sh", "-c", setup, program.Need(t, "ip"), os.Args[0], "-test.run=^"+t.Name()+"$")
+	if out, err := there.CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
+	}
+	return false
+}
+
+// A flood leaves the machine some of its ports, and where others take these, old flows make room for new ones.
+func TestPortsRunOut(t *testing.T) {
+	if !inOwnNetwork(t) {
+		return
+	}
+	h := &house{flow: Flow{Responses: -1}, servers: []netip.AddrPort{server(t, "", 1)}}
+	port := 1000
+	flood := func(at netip.AddrPort) {
+		for range 100 {
+			port++
+			c, err := net.DialUDP("udp", &net.UDPAddr{Port: port}, net.UDPAddrFromAddrPort(at))
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.SetDeadline(time.Now().Add(patience))
+			say(t, c, "once")
+			hear(t, c, "once")
+			c.Close()
+		}
+	}
+	flood(serve(t, "127.0.0.1:53", h, Options{}))
+	listenUDP(t, "127.0.0.1:0")
+	flood(serve(t, "127.0.0.1:54", &house{flow: h.flow, servers: h.servers}, Options{})) // by a budget of its own
+}
+
+// A router that tells of a datagram too long for its link has lost that one, and no more.
+func TestDatagramTooLongForThePath(t *testing.T) {
+	if !inOwnNetwork(t) {
+		return
+	}
+	far, reported := listenUDP(t, "127.0.0.1:0"), make(chan error, 1)
+	h := &house{flow: Flow{Responses: -1}, servers: []netip.AddrPort{addressOf(far)}}
+	c := dialUDP(t, serve(t, "127.0.0.1:0", h, Options{Report: func(err error) { reported <- err }}))
+	say(t, c, "long")
+	_, from, err := far.ReadFromUDPAddrPort(make([]byte, 9))
+	if err != nil {
+		t.Fatal(err)
+	}
+	// RFC 1191, 4: the size that the link takes, and how the datagram began.
+	body := []byte{0, 0, 5, 0, 0x45, 0, 5, 220, 0, 0, 0x40, 0, 64, 17, 0, 0, 127, 0, 0, 1, 127, 0, 0, 1}
+	for _, field := range []uint16{from.Port(), addressOf(far).Port(), 1480, 0} {
+		body = binary.BigEndian.AppendUint16(body, field)
+	}
+	message, err := (&icmp.Message{Type: ipv4.ICMPTypeDestinationUnreachable, Code: 4, Body: &icmp.RawBody{Data: body}}).Marshal(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	router, err := net.Dial("ip4:icmp", "127.0.0.1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer router.Close()
+	say(t, router, string(message))
+	select {
+	case <-reported:
+	case e := <-h.ended:
+		t.Fatalf("ended by %v", e.err)
+	case <-time.After(patience):
+		t.Fatal("no loss is reported")
+	}
+	if _, err := far.WriteToUDPAddrPort([]byte("still here"), from); err != nil {
+		t.Fatal(err)
+	}
+	hear(t, c, "still here")
+}
