@@ -3,59 +3,128 @@ package clustertest
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
-	"sync"
+	"slices"
+	"sync/atomic"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/weir-lb/weir/cluster-test/loopback"
+	"github.com/weir-lb/weir/cluster-test/process"
 	"github.com/weir-lb/weir/cluster-test/program"
-	"github.com/weir-lb/weir/discovery/dnstest"
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// Many clients ask two name servers, each by a socket of its own, and go on asking while one is taken out.
+// Many clients ask two name servers, each by a socket of its own, and go on asking while one is taken out, and when one is killed.
 func TestStreamDNS(t *testing.T) {
 	t.Parallel()
-	one, two := dnstest.Start(t), dnstest.Start(t)
-	one.Host("shop.example", 60, "192.0.2.1")
-	two.Host("shop.example", 60, "192.0.2.1")
-	conf := func(more string) string {
-		return fmt.Sprintf(`events {} stream { upstream dns { server %s; server %s%s; }
-			server { listen 127.0.0.1:5300 udp; proxy_pass dns; proxy_requests 1; proxy_responses 1; proxy_timeout 10s; } }`, one.Addr, two.Addr, more)
+	start := func(answer string) (netip.AddrPort, *process.Process) {
+		at := loopback.Free(t)
+		return at, startServer(t, at, program.Need(t, "dnsmasq"), "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts",
+			"--bind-interfaces", "--listen-address=127.0.0.1", fmt.Sprint("--port=", at.Port()), "--host-record=shop.example,"+answer)
 	}
-	b := lbtest.Start(t, conf(""))
-	at := b.Addr("127.0.0.1:5300")
-	ask := func() {
-		var clients sync.WaitGroup
+	one, first := start("192.0.2.1")
+	two, _ := start("192.0.2.2")
+	b := lbtest.New(t)
+	ask := func(more string) map[string]int {
+		_, err := b.Reload(fmt.Sprintf(`events {} stream { upstream dns { server %s; server %s%s; }
+			server { listen 127.0.0.1:5300 udp; proxy_pass dns; proxy_requests 1; proxy_responses 1; proxy_timeout 10s; } }`, one, two, more))
+		if err != nil {
+			t.Fatal(err)
+		}
+		at, answers := b.Addr("127.0.0.1:5300"), make(chan string)
 		for range 50 {
 			r := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 				return new(net.Dialer).DialContext(ctx, "udp", at)
 			}}
-			clients.Go(func() {
+			go func() {
 				for range 4 {
-					if got, err := r.LookupNetIP(t.Context(), "ip4", "shop.example."); err != nil || fmt.Sprint(got) != "[192.0.2.1]" {
-						t.Errorf("%v, %v", got, err)
-					}
+					answers <- fmt.Sprint(r.LookupNetIP(t.Context(), "ip4", "shop.example."))
 				}
-			})
+			}()
 		}
-		clients.Wait()
+		got := map[string]int{}
+		for range 200 {
+			got[<-answers]++
+		}
+		return got
 	}
-	ask()
-	if a, b := len(one.Asked()), len(two.Asked()); a < 90 || b < 90 {
-		t.Errorf("of 200 questions the servers got %d and %d", a, b)
+	const ofOne, ofTwo = "[192.0.2.1] <nil>", "[192.0.2.2] <nil>"
+	if got := ask(""); len(got) != 2 || got[ofOne] < 90 || got[ofTwo] < 90 {
+		t.Errorf("of two servers: %v", got)
 	}
-	before := len(two.Asked())
-	if _, err := b.Reload(conf(" down")); err != nil {
-		t.Fatal(err)
+	if got := ask(" down"); got[ofOne] != 200 {
+		t.Errorf("the second is down: %v", got)
 	}
-	ask()
-	if n := len(two.Asked()) - before; n != 0 {
-		t.Errorf("a server that is down got %d questions", n)
+	first.Stop(syscall.SIGKILL, limit)
+	if got := ask(""); got[ofTwo] != 200 {
+		t.Errorf("the first was killed: %v", got)
 	}
+}
+
+// startNamed starts a server that says what name holds, and hangs up.
+func startNamed(t *testing.T, name *atomic.Value) string {
+	l := listenTCP(t)
+	go func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			fmt.Fprint(conn, name.Load())
+			conn.Close()
+		}
+	}()
+	return l.Addr().String()
+}
+
+// greetings tells what clients of a hundred addresses hear at a node.
+func greetings(n *clusterNode) (all []string) {
+	for i := range byte(100) {
+		var said []byte
+		if conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IP{127, 0, 0, 1 + i}}}).Dial("tcp", n.addr); err == nil {
+			conn.SetDeadline(time.Now().Add(limit))
+			said, _ = io.ReadAll(conn) // the caller misses it
+			conn.Close()
+		}
+		all = append(all, string(said))
+	}
+	return all
+}
+
+// Every node takes a client to the same server, also when one was added at a single node, and when one falls ill. There are more
+// nodes than check a server.
+func TestStreamInCluster(t *testing.T) {
+	t.Parallel()
+	var names [3]atomic.Value
+	for i := range names {
+		names[i].Store(fmt.Sprint("well", i))
+	}
+	c, one, two := newCluster(t, 4), startNamed(t, &names[0]), startNamed(t, &names[1])
+	for _, n := range c.nodes {
+		n.http = fmt.Sprintf(`} stream { match m { expect well; } upstream u { zone u 64k; hash $remote_addr consistent; server %s; server %s; }
+			server { listen %s; proxy_pass u; health_check interval=200ms match=m; }`, one, two, n.addr)
+		n.write()
+	}
+	c.start()
+	alike := func(servers ...string) {
+		t.Helper()
+		c.await(fmt.Sprint("all nodes to use ", servers), func() error {
+			want := greetings(c.nodes[0])
+			for _, n := range c.nodes[1:] {
+				if got := greetings(n); !slices.Equal(got, want) || !slices.Equal(slices.Compact(slices.Sorted(slices.Values(got))), servers) {
+					return fmt.Errorf("%s: %v, the first node: %v", n.name, got, want)
+				}
+			}
+			return nil
+		})
+	}
+	alike("well0", "well1")
+	c.nodes[1].order("upstream", "add", "stream/u", startNamed(t, &names[2]))
+	alike("well0", "well1", "well2")
+	names[0].Store("ill")
+	alike("well1", "well2")
 }
 
 // nginx behind weir learns by the PROXY protocol who its clients are.

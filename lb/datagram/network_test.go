@@ -9,9 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/net/icmp"
-	"golang.org/x/net/ipv4"
-
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
@@ -71,15 +68,14 @@ func TestDatagramTooLongForThePath(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// RFC 1191, 4: the size that the link takes, and how the datagram began.
-	body := []byte{0, 0, 5, 0, 0x45, 0, 5, 220, 0, 0, 0x40, 0, 64, 17, 0, 0, 127, 0, 0, 1, 127, 0, 0, 1}
-	for _, field := range []uint16{from.Port(), addressOf(far).Port(), 1480, 0} {
-		body = binary.BigEndian.AppendUint16(body, field)
+	// RFC 1191, 4: "fragmentation needed", a checksum, the size that the link takes, and the heads of the datagram.
+	words := []uint16{0x0304, 0, 0, 1280, 0x4500, 1500, 0, 0x4000, 0x4011, 0, 0x7f00, 1, 0x7f00, 1, from.Port(), addressOf(far).Port(), 1480, 0}
+	sum := 0
+	for _, w := range words {
+		sum += int(w)
 	}
-	message, err := (&icmp.Message{Type: ipv4.ICMPTypeDestinationUnreachable, Code: 4, Body: &icmp.RawBody{Data: body}}).Marshal(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	words[1] = ^uint16(sum % 0xffff)
+	message, _ := binary.Append(nil, binary.BigEndian, words) // which have a fixed size
 	router, err := net.Dial("ip4:icmp", "127.0.0.1")
 	if err != nil {
 		t.Fatal(err)
