@@ -164,9 +164,16 @@ const (
 // Pause says that the connection may be woken. What would have woken it a
 // moment ago does so now.
 func (c *Conn) Pause() {
-	c.state.Store(idle)
+	c.become(idle)
 	if c.Leaving() && !c.hurried || uint32(c.set.generation.Load()) != c.Generation {
 		c.wake()
+	}
+}
+
+// become changes the state, unless the connection was woken: only by that does Resume know of the Interrupt.
+func (c *Conn) become(state int32) {
+	for was := c.state.Load(); was != woken && !c.state.CompareAndSwap(was, state); {
+		was = c.state.Load()
 	}
 }
 

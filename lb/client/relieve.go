@@ -37,7 +37,7 @@ func (c *Conn) Rests(now int64, answered bool) {
 // descriptors run out, and for no other reason.
 func (c *Conn) Dawdles(since int64) {
 	c.Rests(since, false)
-	c.state.Store(dawdling)
+	c.become(dawdling)
 }
 
 // Unneeded tells whether a connection that was woken is to end for the sake of others. One that its client uses again is not.

@@ -58,3 +58,17 @@ func TestRelieveAwaited(t *testing.T) {
 		t.Error("it does not end when there is no other")
 	}
 }
+
+// TestWokenWhileLooking: a connection that is woken while it looks for bytes, finds none and rests on, can wait again afterwards.
+func TestWokenWhileLooking(t *testing.T) {
+	t.Parallel()
+	for name, rest := range map[string]func(*Conn){"idle": (*Conn).Pause, "dawdling": func(c *Conn) { c.Dawdles(wire.Now()) }} {
+		c, _ := resting(t, NewSet(nil, nil), time.Millisecond)
+		c.wake()
+		rest(c)
+		c.Resume()
+		if _, err := c.PeekByte(); err != wire.ErrTimeout {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
