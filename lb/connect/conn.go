@@ -36,6 +36,8 @@ type Conn struct {
 	Reused bool
 	// Spliced says that the kernel has moved the last reply, as it may the next.
 	Spliced bool
+	// Bodiless says that the last reply was to have no body, which some peers send all the same.
+	Bodiless bool
 
 	profile  *Profile
 	born     int64 // wire.Now
@@ -230,11 +232,12 @@ func (c *Conn) Close() error {
 }
 
 // warm is how long after an exchange a connection is taken without a look whether
-// the peer has closed it, which costs a system call.
+// the peer has closed it or said something, which costs a system call.
 const warm = 10 * time.Millisecond
 
-// Warm tells whether another exchange ended on the connection a moment ago.
-func (c *Conn) Warm(now int64) bool { return now-c.since < int64(warm) }
+// Warm tells whether another exchange ended on the connection a moment ago, with
+// a read that would have found what the peer sent too much.
+func (c *Conn) Warm(now int64) bool { return now-c.since < int64(warm) && !c.Spliced && !c.Bodiless }
 
 // outlived tells whether a connection has been idle for too long: by our own
 // limit, 0 for none, or so long that the peer is about to close it, and may do

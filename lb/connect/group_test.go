@@ -334,7 +334,7 @@ func TestEnlarge(t *testing.T) {
 		want int
 	}{
 		{"at first", func() {}, 16 << 10},
-		{"with room for what is sent ahead", c.Open, 16 << 10},
+		{"with room for what is sent ahead", c.AllowAhead, 16 << 10},
 		{"enlarged amid a reply", func() { exchanged(t, c, end); c.Enlarge() }, 128 << 10},
 		{"before the next part", func() { exchanged(t, c, end) }, 128 << 10},
 		{"kept", func() { g.Put(c, wire.Now()) }, 16 << 10},

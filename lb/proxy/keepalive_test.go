@@ -92,6 +92,42 @@ func TestKeepaliveCutOff(t *testing.T) {
 	}
 }
 
+// TestKeepaliveUnasked: what a peer says on an idle connection is nobody's reply.
+func TestKeepaliveUnasked(t *testing.T) {
+	t.Parallel()
+	const long = "HTTP/1.1 200 OK\r\nContent-Length: 60000\r\n\r\n"
+	for _, c := range []struct {
+		name, method, reply string
+		idle                time.Duration
+	}{
+		{"after a while", "GET", ok, 20 * time.Millisecond},
+		{"as the body of HEAD", "HEAD", long, 0},
+		{"behind a spliced body", "GET", long + strings.Repeat("x", 60000), 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			first := make(chan *wireClient, 1)
+			p := newPeer(t, func(cl *wireClient) {
+				for head, _ := cl.message(); head != ""; head, _ = cl.message() {
+					if strings.Contains(head, "/first") {
+						cl.send(c.reply)
+						first <- cl
+					} else {
+						cl.send(ok)
+					}
+				}
+			})
+			f := proxied(t, p, "")
+			f.ask(c.method + " /first HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
+			(<-first).send("HTTP/1.1 408 Request Timeout\r\nContent-Length: 0\r\n\r\n")
+			<-time.After(c.idle)
+			if s := status(f.get("/")); s != "200 OK" {
+				t.Error(s)
+			}
+		})
+	}
+}
+
 // TestKeepaliveReload: idle connections outlive a reload, those of servers
 // that are gone are closed.
 func TestKeepaliveReload(t *testing.T) {

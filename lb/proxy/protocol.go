@@ -65,7 +65,7 @@ func (ownConnection) reach(x *exchange, peer *upstream.Peer, fresh bool) *failur
 			if c == nil {
 				break
 			}
-			if x.r.Verb.Repeatable() || c.Warm(x.Now) && x.body.small() || c.Idle() == nil {
+			if c.Warm(x.Now) && x.body.small() || c.Idle() == nil {
 				x.conn, x.peer, x.reused = c, c, true
 				return nil
 			}
