@@ -13,8 +13,8 @@
 // none while it has been idle for a second (client/park.go); their story is
 // front/serve.go. A request walks one way:
 //
-//	 1  accept     listen/accept.go hands the connection to a goroutine of
-//	               client/worker.go, which runs front/serve.go
+//	 1  accept     listen/accept.go takes the connection, listen/deferral.go holds it until
+//	               its first bytes, a goroutine of client/worker.go runs front/serve.go
 //	 2  handshake  client/conn.go, with the server that front/tls.go finds for the
 //	               client's name; before it the PROXY header, listen/proxyproto.go
 //	 3  parse      readable in front/serve.go reads into front/http1_exchange.go;
@@ -36,9 +36,10 @@
 //	11  reply      proxy/deliver.go or static/reply.go into front/http1_out.go, which
 //	               writes the head by http1/write_head.go. Both pass the filters
 //	               that filter/filter.go lists. A status without a reply becomes
-//	               one in front/errorpage.go, which may lead back to 5. Bytes leave by
-//	               WriteFrom in wire/socket.go; the long rest of a plain body of known
-//	               length by proxy/incoming.go and wire/splice.go
+//	               one in front/errorpage.go, which may lead back to 5. A small reply leaves
+//	               by WriteFrom in wire/socket.go; a long one by proxy/forward.go and
+//	               wire/offer.go, or, if it is plain and its length known, by
+//	               proxy/incoming.go and wire/splice.go
 //	12  log        finish in front/serve.go: the rest of the body, accesslog/log.go, and
 //	               the generation is let go. Every request that was read
 //	               gets here
@@ -65,7 +66,8 @@
 // in front/http2_conn.go: its goroutine reads frames (package http2 tells their
 // way), and each stream becomes a request on a goroutine of its own.
 // front/http2_exchange.go is what front/http1_exchange.go and front/http1_out.go are
-// for HTTP/1; steps 4 to 10 are the same.
+// for HTTP/1; steps 4 to 10 are the same. Nothing is spliced: the frames of all
+// streams leave together, by http2/output.go and wire/offer.go.
 //
 // # Sessions
 //
