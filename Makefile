@@ -12,6 +12,9 @@ PKG         ?= ./...
 # Whether the binary can tell its commit: git refuses checkouts that belong to someone else.
 VCS := $(shell git rev-parse HEAD >/dev/null 2>&1 && echo true || echo false)
 
+# With cmd/weir/default.pgo all that the program imports would be compiled a second time for its tests, and for vet.
+NOPGO := -pgo=off
+
 .PHONY: all build run pages packages package-tools test cluster soak race fuzz h2spec h2spec-fetch bench compare measure profile lint staticcheck vet cover clean help need-go
 
 all: build test
@@ -42,14 +45,14 @@ package-tools: need-go # fetch and build them
 
 test: need-go ## Run every test. PKG=./lb/... narrows it, here and below.
 	@[ '$(PKG)' != ./... ] || echo 'running all tests, which takes some minutes'
-	@$(GO) test $(PKG)
+	@$(GO) test $(NOPGO) $(PKG)
 
 # A failed check of the race detector's own, in tests in simulated time, is no finding: golang.org/issue/78156. Those packages
 # run again.
 race: need-go ## Run the tests with the race detector, stopping at the first race.
 	@mkdir -p bin; log=bin/race.log; pkgs='$(PKG)'; \
 	for try in 1 2 3; do \
-	  { GORACE=halt_on_error=1 $(GO) test -race $$pkgs 2>&1; echo "exit $$?"; } | tee $$log | grep -v '^exit '; \
+	  { GORACE=halt_on_error=1 $(GO) test $(NOPGO) -race $$pkgs 2>&1; echo "exit $$?"; } | tee $$log | grep -v '^exit '; \
 	  grep -qx 'exit 0' $$log && exit 0; \
 	  grep -q '^ThreadSanitizer: CHECK failed' $$log && ! grep -q 'DATA RACE\|^ *--- FAIL' $$log || exit 1; \
 	  pkgs=$$(awk '$$1 == "FAIL" && $$2 { print $$2 }' $$log); \
@@ -61,7 +64,7 @@ fuzz: need-go ## Fuzz every target for FUZZTIME (10s) each.
 	@mkdir -p bin/fuzz; $(GO) list -f '{{.ImportPath}} {{.Dir}}' $(PKG) | { while read -r pkg dir; do \
 	  targets=$$(sed -n 's/^func \(Fuzz[A-Za-z0-9_]*\)(.*/\1/p' "$$dir"/*_test.go 2>/dev/null); \
 	  [ -n "$$targets" ] || continue; \
-	  $(GO) test -c -fuzz . -o bin/fuzz/program "$$pkg" || exit 1; \
+	  $(GO) test $(NOPGO) -c -fuzz . -o bin/fuzz/program "$$pkg" || exit 1; \
 	  for target in $$targets; do \
 	    echo "fuzz $$pkg $$target"; \
 	    for try in 1 2 3; do \
@@ -113,10 +116,10 @@ staticcheck: need-go # fetch and build it
 	@$(GO) run $(STATICCHECK) -version
 
 vet: need-go ## Run go vet.
-	$(GO) vet $(PKG)
+	$(GO) vet $(NOPGO) $(PKG)
 
 cover: need-go ## Show which part of each package the tests reach.
-	$(GO) test -cover $(PKG)
+	$(GO) test $(NOPGO) -cover $(PKG)
 
 clean: ## Remove what was built and what make run wrote.
 	rm -rf bin run
