@@ -18,6 +18,7 @@ import (
 // outcome is how long replies to polite clients took, and what the program had in memory at most.
 type outcome struct {
 	calm, beside measured.Times
+	elsewhere    measured.Times // beside it, at another process that it is not aimed at
 	memory       footprint
 	waited       time.Duration
 }
@@ -61,6 +62,11 @@ func (o *overload) try(t *testing.T, path string, asks int) (got outcome) {
 	got.waited = measured.Waited(s.ID(), os.Getpid()) - waited
 	close(stop)
 	<-watched
+	if o.control { // only now: it would take half of the pages of the program on its account
+		control := newPolite(startSite(t, path, &overload{}), o)
+		control.ask(t, 10)
+		got.elsewhere = control.ask(t, asks)
+	}
 	if t.Failed() { // some were not served
 		t.FailNow()
 	}
@@ -112,16 +118,16 @@ func TestMeasureOverload(t *testing.T) {
 	weir, nginx := buildWeir(t), program.Need(t, "nginx")
 	for _, o := range slices.Concat(clientOverloads(), http2Overloads(), serverOverloads(), machineOverloads()) {
 		t.Run(o.name, func(t *testing.T) {
-			o.peers = max(o.peers, o.most)
+			o.peers, o.control = max(o.peers, o.most), true
 			ours := o.try(t, weir, 300)
 			if os.Geteuid() == 0 {
 				o.user = "user root;"
 			}
-			o.other = true
+			o.other, o.control = true, false
 			theirs := o.try(t, nginx, 300)
 			t.Logf("weir  calm %s; beside %s; %s", ours.calm, ours.beside, ours.memory)
 			t.Logf("nginx calm %s; beside %s; %s", theirs.calm, theirs.beside, theirs.memory)
-			measured.Row(t, o.name, fmt.Sprintf("%d | %s | %s", o.peers, theirs.cells(), ours.cells()))
+			measured.Row(t, o.name, fmt.Sprintf("%d | %s | %s | %.1f", o.peers, theirs.cells(), ours.cells(), 1000*ours.elsewhere.Near().Seconds()))
 		})
 	}
 }

@@ -35,6 +35,8 @@ type overload struct {
 	user   string         // the directive, where the program would serve as somebody who may not read the files
 	full   bool           // the disk of its logs has room for a few lines
 	other  bool           // the program is not weir: a polite client that it fails asks no more, and the test goes on
+
+	control bool // polite clients also ask a second process, which only shares the machine with the overload
 }
 
 // site is a balancer between servers of the test's own, and its clients.
