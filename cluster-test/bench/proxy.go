@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -194,15 +195,19 @@ func (in *instance) stop() {
 	}
 }
 
-// freePorts finds one or two ports in a row that nobody uses.
-func freePorts(n int) (port int, err error) {
+// freePorts finds one or two ports in a row that nobody uses. Two are looked for below those that Linux gives to connections: after
+// a case with many, every other of these is taken for a minute.
+func freePorts(n int) (int, error) {
+	if n == 1 {
+		return freePort()
+	}
+	free := func(port int) bool {
+		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+		return err == nil && l.Close() == nil
+	}
 	for range 100 {
-		if port, err = freePort(); err != nil || n == 1 {
-			return port, err
-		}
-		next, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port+1))
-		if err == nil {
-			return port, next.Close()
+		if port := 10_000 + rand.IntN(1999); free(port) && free(port+1) {
+			return port, nil
 		}
 	}
 	return 0, fmt.Errorf("there are no two free ports in a row")
