@@ -389,10 +389,17 @@ func TestNamedFileIsFollowedWithoutReopen(t *testing.T) {
 
 func TestConcurrentWriters(t *testing.T) {
 	t.Parallel()
-	path := filepath.Join(t.TempDir(), "log")
+	a := to(filepath.Join(t.TempDir(), "log"), "a")
+	writeConcurrently(t, a)
+	a.Path.Value, a.Buffer, a.Flush = a.Path.Value+"-buffered", 256, time.Millisecond
+	writeConcurrently(t, a)
+}
+
+// writeConcurrently holds that a log has the lines of each writer, in their order.
+func writeConcurrently(t *testing.T, a config.AccessLog) {
+	t.Helper()
 	s, _ := newSet(t, nil)
-	a := to(path, "a")
-	a.Buffer, a.Flush = 256, time.Millisecond
+	defer s.Close()
 	l := mustOpen(t, s, a)
 	const writers, each = 8, 200
 	var wg sync.WaitGroup
@@ -404,11 +411,9 @@ func TestConcurrentWriters(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	s.WriteThrough() // of a buffer that was asked for
 	next := make([]int, writers)
-	for text := range bytes.Lines([]byte(contents(t, path))) {
+	for text := range bytes.Lines([]byte(contents(t, a.Path.Value))) {
 		var w, i int
 		if _, err := fmt.Sscanf(string(text), "writer %d line %d\n", &w, &i); err != nil || next[w] != i {
 			t.Fatalf("line %q: %v, expected number %d", text, err, next[w])

@@ -1,6 +1,7 @@
 package accesslog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -117,12 +118,13 @@ func (s *Set) file(a *config.AccessLog, path string) (sink, error) {
 	if err != nil {
 		return nil, at(a.Pos, err)
 	}
-	report := &reporter{log: s.opts.Errors}
-	var made sink = &direct{f, report}
-	if b.size > 0 {
-		if made, err = newBuffered(f, b, report); err != nil {
-			return nil, errors.Join(err, f.Close())
-		}
+	buffer, err := newBuffered(f, cmp.Or(b, bufferOptions{size: batchSize}), &reporter{log: s.opts.Errors})
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	var made sink = buffer
+	if b.size == 0 {
+		made = &batched{buffered: buffer}
 	}
 	s.sinks[path] = opened{made, b}
 	return made, nil

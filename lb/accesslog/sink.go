@@ -14,7 +14,7 @@ type sink interface {
 	close() error
 }
 
-// direct hands each line on at once: a file without buffer=, or syslog.
+// direct hands each line on at once, to syslog.
 type direct struct {
 	out    io.WriteCloser
 	report *reporter

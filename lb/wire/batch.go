@@ -3,7 +3,6 @@ package wire
 import (
 	"runtime"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -62,14 +61,13 @@ func writeBatched(fd uintptr, p []byte) (int, error) {
 // batch makes the writes of goroutines that run one after the other by one system call: the first of them lets the others run
 // before it writes, for itself and for them.
 type batch struct {
-	ring *ring        // nil: the kernel gives none, and each writes for itself
-	skip atomic.Int32 // how many writes do not look for others, since of late there were few
+	ring    *ring // nil: the kernel gives none, and each writes for itself
+	backoff Backoff
 
-	mu      sync.Mutex
-	list    []*batchedWrite
-	spare   []*batchedWrite // a list that nobody uses
-	began   int64           // when its first write came
-	backoff int32           // what skip was set to last
+	mu    sync.Mutex
+	list  []*batchedWrite
+	spare []*batchedWrite // a list that nobody uses
+	began int64           // when its first write came
 
 	writing sync.Mutex // held by who uses the ring
 }
@@ -79,10 +77,6 @@ const (
 	maxBatched = 16 << 10
 	// maxBatchAge is the age at which a list is written by the next who comes.
 	maxBatchAge = int64(500 * time.Microsecond)
-	// maxBackoff is after how many writes at most it is tried again whether there are others.
-	maxBackoff = 256
-	// minBatch is the number of writes from which on a call for all of them is cheaper than one for each.
-	minBatch = 4
 )
 
 // batches has one for each processor of Go, which finds its own when it asks for any.
@@ -99,7 +93,7 @@ var batches = sync.Pool{New: func() any {
 func batchFor(n int) *batch {
 	b := batches.Get().(*batch)
 	batches.Put(b)
-	if b.ring == nil || n == 0 || n > maxBatched || b.skip.Load() > 0 && b.skip.Add(-1) >= 0 {
+	if b.ring == nil || n == 0 || n > maxBatched || !b.backoff.Due() {
 		return nil
 	}
 	return b
@@ -146,11 +140,7 @@ func (b *batch) join(w *batchedWrite) []*batchedWrite {
 func (b *batch) take() []*batchedWrite {
 	list := b.list
 	b.list, b.spare = b.spare, nil
-	b.backoff = min(2*b.backoff+1, maxBackoff)
-	if len(list) >= minBatch {
-		b.backoff = 0
-	}
-	b.skip.Store(b.backoff)
+	b.backoff.Found(len(list))
 	return list
 }
 

@@ -140,7 +140,7 @@ func exchangeBatched(t *testing.T, s *Socket, out []byte) (string, error) {
 	t.Helper()
 	needRing(t)
 	g := batches.Get().(*batch)
-	g.skip.Store(0)
+	g.backoff.Found(minBatch)
 	batches.Put(g)
 	in := make(lent, 16)
 	n, err := s.Exchange(out, in)

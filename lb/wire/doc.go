@@ -34,7 +34,7 @@
 //	offer.go     writes that do not wait for the peer
 //	stream.go    the same with or without TLS, whose records pass feed.go
 //	raw.go       the system calls that read and write
-//	batch.go     writes of several connections at once, by ring.go
+//	batch.go     writes of several connections at once, by ring.go; backoff.go tells when
 //	splice.go    long bodies from socket to socket; sendfile.go from a file
 //	watch.go     peers that hang up while nobody reads from them
 //	relay.go     sessions of TCP without a goroutine; flow.go moves their bytes
