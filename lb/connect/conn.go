@@ -10,8 +10,13 @@ import (
 )
 
 // bufferSize is that of the buffers for long replies, of which it makes few
-// reads. No more of them are in use than replies are in work at a time.
+// reads.
 const bufferSize = 128 << 10
+
+// mostLarge is how many of them the replies of one upstream have at a time. They
+// have one for a moment only, unless their client makes them wait; then further
+// replies do with small ones.
+const mostLarge = 32
 
 // small is the size of the buffer that an exchange starts with; a reply that
 // fills it goes on in a large one.
@@ -45,8 +50,9 @@ type Conn struct {
 
 	buf  *[]byte // nil while idle, and while bytes are waited for and none are buffered
 	r, w int
-	long bool // a long reply is expected: the next buffer lent is a large one
-	open bool // the peer may send much ahead
+	long *Group // a long reply is expected, and may have one of the large buffers of this; nil: none is
+	lent bool   // buf is one of these
+	open bool   // the peer may send much ahead
 
 	// The lists of a Group; see there.
 	older, newer *Conn // of the same peer
@@ -80,7 +86,8 @@ func (c *Conn) hold() {
 	if c.buf != nil {
 		return
 	}
-	if c.long {
+	if c.lent = c.long != nil && c.long.large.Load() < mostLarge; c.lent {
+		c.long.large.Add(1)
 		c.buf = largeBuffers.Get().(*[]byte)
 	} else {
 		c.buf = smallBuffers.Get().(*[]byte)
@@ -98,7 +105,10 @@ func (c *Conn) Free() {
 	case len(*c.buf) == bufferSize:
 		largeBuffers.Put(c.buf)
 	}
-	c.buf = nil
+	if c.lent {
+		c.long.large.Add(-1)
+	}
+	c.buf, c.lent = nil, false
 	c.r, c.w = 0, 0
 }
 
@@ -155,17 +165,11 @@ func (c *Conn) AllowAhead() {
 }
 
 // Enlarge prepares for a long reply that is read into memory, until the
-// connection is put back: the next reads are large ones, and find much.
-func (c *Conn) Enlarge() {
-	c.long = true
+// connection is put back into its group: reads that follow when nothing is buffered
+// are large ones, and find much.
+func (c *Conn) Enlarge(g *Group) {
+	c.long = g
 	c.AllowAhead()
-	switch {
-	case c.buf == nil || len(*c.buf) != small:
-	case c.r == c.w:
-		c.Free()
-	default:
-		c.grow()
-	}
 }
 
 // Exchange sends a request and waits for the first bytes of the reply, which

@@ -319,6 +319,32 @@ func TestBuffer(t *testing.T) {
 	}
 }
 
+// TestFewLargeBuffers: replies that keep their buffers, since their clients take nothing, get small ones from some on, until another
+// has given its own back.
+func TestFewLargeBuffers(t *testing.T) {
+	t.Parallel()
+	g := connect.NewGroup(connect.Keepalive{})
+	f := listen(t)
+	_, peer := poolOf(t, upstream.Addr{AddrPort: f.addr})
+	var conns []*connect.Conn
+	held := 0
+	for range 50 {
+		c := dial(t, g, peer, &connect.Profile{})
+		<-f.come
+		c.Enlarge(g)
+		conns, held = append(conns, c), held+len(c.Lend())
+	}
+	if want := 32*128<<10 + 18*16<<10; held != want {
+		t.Errorf("they hold %d bytes, want %d", held, want)
+	}
+	g.Drop(conns[0])
+	last := conns[len(conns)-1]
+	last.Reclaim()
+	if n := len(last.Lend()); n != 128<<10 {
+		t.Errorf("%d bytes when a large buffer has come back", n)
+	}
+}
+
 // TestEnlarge: a connection reads a long reply in large pieces, but only the
 // one that it was enlarged for, and holds no buffer between its pieces.
 func TestEnlarge(t *testing.T) {
@@ -335,7 +361,7 @@ func TestEnlarge(t *testing.T) {
 	}{
 		{"at first", func() {}, 16 << 10},
 		{"with room for what is sent ahead", c.AllowAhead, 16 << 10},
-		{"enlarged amid a reply", func() { exchanged(t, c, end); c.Enlarge() }, 128 << 10},
+		{"enlarged amid a reply", func() { exchanged(t, c, end); c.Enlarge(g); c.Free() }, 128 << 10},
 		{"before the next part", func() { exchanged(t, c, end) }, 128 << 10},
 		{"kept", func() { g.Put(c, wire.Now()) }, 16 << 10},
 	} {

@@ -2,6 +2,7 @@ package connect
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/lb/upstream"
@@ -37,6 +38,8 @@ type Group struct {
 	turn           int64
 
 	shared []*shared // see share.go
+
+	large atomic.Int32 // buffers that its connections have, see mostLarge
 }
 
 // peerConns is what hangs on a Peer: its idle connections, newest first, and those
@@ -107,7 +110,7 @@ func (g *Group) Put(c *Conn, now int64) {
 		return
 	}
 	c.Free()
-	c.long = false
+	c.long = nil
 	c.ClearInterrupt()
 	s := connsOf(c.Peer)
 	var victim *Conn

@@ -153,7 +153,7 @@ func (overHTTP1) piece(x *exchange) ([]byte, error) {
 
 func (overHTTP1) fill(x *exchange) error {
 	if x.limit == 0 && (x.attemptNow().Length > 32<<10 || x.decoder.Left() > 32<<10) {
-		x.conn.Enlarge()
+		x.conn.Enlarge(x.Target.Idle)
 	}
 	err := x.conn.Fill()
 	if errors.Is(err, io.EOF) && x.decoder.Close() == nil {
