@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -37,6 +38,15 @@ const wrkText = `Running 2s test @ http://127.0.0.1:9000/1k
 Requests/sec:  39904.76
 Transfer/sec:     47.19MB
 `
+
+// TestMain lets the tests' program be the floor, as bench is.
+func TestMain(m *testing.M) {
+	if slices.Index(os.Args, "floor") == 1 {
+		main()
+		return
+	}
+	m.Run()
+}
 
 func TestParseWrk(t *testing.T) {
 	t.Parallel()

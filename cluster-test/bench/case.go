@@ -40,8 +40,10 @@ type benchCase struct {
 	key       key
 	close     bool   // a connection, and handshake, for each request
 	realistic bool   // many servers, locations and header rules, and an access log
+	logged    bool   // each request is written to an access log without a buffer, as by default
 	clustered bool   // weir is a node of a cluster
 	nodes     bool   // in place of proxies, weir takes part as a node of clusters of different sizes
+	sizes     bool   // or with configurations of different sizes
 	full      bool   // realistic, with limits; for weir also zones, metrics, health checks and sticky cookies
 	cached    bool   // every reply but the first comes from the cache
 	alone     bool   // the proxy answers by itself, without a server
@@ -55,6 +57,7 @@ type benchCase struct {
 	relayed bool // the proxy passes TCP on, or UDP, and knows nothing of HTTP
 
 	quick  bool // part of QUICK=1
+	floor  bool // a relay that knows no HTTP takes part
 	others bool // HAProxy and Caddy take part without being asked for
 }
 
@@ -80,13 +83,14 @@ func browserFields() []string {
 func cases() []benchCase {
 	browser := browserFields()
 	return []benchCase{
-		{name: "get-1k", about: "1 KB GET, keepalive, 64 connections", conns: 64, path: "/1k", quick: true, others: true},
+		{name: "get-1k", about: "1 KB GET, keepalive, 64 connections", conns: 64, path: "/1k", quick: true, others: true, floor: true},
 		{name: "get-1k-c16", about: "1 KB GET, keepalive, 16 connections", conns: 16, path: "/1k"},
 		{name: "get-1k-c256", about: "1 KB GET, keepalive, 256 connections", conns: 256, path: "/1k"},
 		{name: "browser", about: "1 KB GET with a browser's header, 64 connections", conns: 64, path: "/1k", fields: browser},
+		{name: "logged", about: "1 KB GET with an access log that has no buffer, 64 connections", conns: 64, path: "/1k", logged: true},
 		{name: "steady-4k", about: "1 KB GET, 4,000 each second over 32 connections", load: steady, rate: 4000, conns: 32, path: "/1k"},
 		{name: "half", about: "1 KB GET over 64 connections, half as many as nginx can answer", load: steady, share: 0.5, conns: 64, path: "/1k", others: true},
-		{name: "get-100k", about: "100 KB GET, keepalive, 64 connections", conns: 64, path: "/100k", quick: true},
+		{name: "get-100k", about: "100 KB GET, keepalive, 64 connections", conns: 64, path: "/100k", quick: true, others: true, floor: true},
 		{name: "post-200", about: "POST of 200 bytes, keepalive, 64 connections", conns: 64, path: "/1k", post: 200},
 		{name: "https-1k", about: "1 KB GET over HTTPS, keepalive, 64 connections", conns: 64, path: "/1k", key: ecdsa, quick: true, others: true},
 		{name: "new-conn", about: "1 KB GET, a new connection for each", conns: 64, path: "/1k", close: true},
@@ -96,6 +100,7 @@ func cases() []benchCase {
 		{name: "realistic-full", about: "the same with limits, and under weir zones, metrics, health checks, sticky cookies and a cluster", conns: 64, host: "shop.example.org", path: "/area37/1k", fields: browser, realistic: true, full: true, clustered: true},
 		{name: "nodes", about: "3,000 each second at the leader of a cluster of 1, 3 and 50 nodes, whose limits count together", load: steady, rate: 3000, conns: 32, host: "shop.example.org", path: "/area37/1k", fields: browser, realistic: true, full: true, clustered: true, nodes: true},
 		{name: "nodes-busy", about: "the same with as many as the leader can answer, over 64 connections", conns: 64, host: "shop.example.org", path: "/area37/1k", fields: browser, realistic: true, full: true, clustered: true, nodes: true},
+		{name: "sizes", about: "1 KB GET with ten hosts, locations and servers, and with 10,000 of one kind", conns: 64, host: "shop0.example.org", path: "/area7/1k", sizes: true},
 		{name: "h2-1k", about: "1 KB GET by HTTP/2 over TLS, 16 connections of 32 streams", conns: 16, streams: 32, path: "/1k", key: ecdsa, others: true},
 		{name: "h2-alone", about: "the same, answered by the proxy itself (return 200)", conns: 16, streams: 32, path: "/1k", key: ecdsa, alone: true},
 		{name: "h2-100k", about: "100 KB GET by HTTP/2 over TLS, 16 connections of 32 streams", conns: 16, streams: 32, path: "/100k", key: ecdsa, others: true},

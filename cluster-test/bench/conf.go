@@ -71,12 +71,15 @@ events { worker_connections 12000; }
 		b.WriteString(clusterConf(s))
 	}
 	b.WriteString("http {\n")
-	if s.realistic || s.many {
+	switch {
+	case s.realistic || s.many:
 		fmt.Fprintf(&b, `    log_format site '$remote_addr - $remote_user [$time_local] "$request" $status $body_bytes_sent '
                     '"$http_referer" "$http_user_agent" $request_time $upstream_addr $upstream_response_time';
     access_log %s/logs/access.log site buffer=64k flush=1s;
 `, s.dir)
-	} else {
+	case s.logged:
+		fmt.Fprintf(&b, "    access_log %s/logs/access.log;\n", s.dir)
+	default:
 		b.WriteString("    access_log off;\n")
 	}
 	if s.full {
@@ -119,6 +122,8 @@ events { worker_connections 12000; }
 	switch {
 	case s.many:
 		writeMany(&b, s)
+	case s.size != size{}:
+		writeSized(&b, s)
 	case s.realistic:
 		writeRealisticServers(&b, s)
 	case s.alone:

@@ -21,12 +21,9 @@ const joinLimit = 30 * time.Second
 // mostNodes is the size of the largest cluster.
 const mostNodes = 50
 
-// sizes puts nodes of clusters of different sizes in the place of proxies, the one that is alone first.
-func (b *bench) sizes() (list []proxy) {
-	for _, p := range b.proxies {
-		if p.name != "weir" && p.name != "before" {
-			continue
-		}
+// clusterSizes puts nodes of clusters of different sizes in the place of proxies, the one that is alone first.
+func (b *bench) clusterSizes() (list []proxy) {
+	for _, p := range b.weirs() {
 		for _, nodes := range []int{1, 3, mostNodes} {
 			size := p
 			size.name, size.nodes = fmt.Sprint(p.name, "-", nodes), nodes

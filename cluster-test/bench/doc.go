@@ -8,5 +8,5 @@
 //
 // The files: main.go reads the wishes; run.go is the story of a measurement; case.go lists what is measured; proxy.go
 // and conf*.go tell how each proxy is started; load*.go make requests; account.go reads the kernel's accounts; table.go
-// prints; profile.go looks inside weir.
+// prints; profile.go looks inside weir; floor.go is the least that a proxy can do.
 package main

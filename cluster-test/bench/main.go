@@ -24,7 +24,7 @@ cost has the proxies take turns of 40 ms. It resolves differences of 0.02, and t
   QUICK=1        three cases in a minute
   ROUNDS=n       rounds of each case (15)
   SECONDS=n      length of one run (2)
-  PROXIES=a,b    measure these proxies only, in every case (nginx weir haproxy caddy); nginx is always there
+  PROXIES=a,b    measure these proxies only, in every case (nginx weir haproxy caddy floor); nginx is always there
   WEIR=file      the binary of weir (bin/weir)
   BEFORE=file    another binary of weir, to be measured beside it`
 
@@ -53,6 +53,8 @@ func mainError(ctx context.Context, args []string) error {
 		return loadMain(runSteady, args[1:])
 	case "datagrams":
 		return loadMain(runDatagrams, args[1:])
+	case "floor":
+		return floorMain(ctx, args[1:])
 	case "echo":
 		return echoMain(ctx, args[1:])
 	case "", "cost", "profile", "parts":
@@ -136,7 +138,7 @@ func newBench(getenv func(string) string) (*bench, error) {
 func (b *bench) keepAsked(names []string) error {
 	for _, name := range names {
 		if !slices.ContainsFunc(b.proxies, func(p proxy) bool { return p.name == name }) {
-			return fmt.Errorf("there is no proxy %q in PROXIES, only nginx, weir, haproxy and caddy", name)
+			return fmt.Errorf("there is no proxy %q in PROXIES, only nginx, weir, haproxy, caddy and floor", name)
 		}
 	}
 	b.proxies = slices.DeleteFunc(b.proxies, func(p proxy) bool { return !slices.Contains(names, p.name) && p.name != "nginx" && p.name != "before" })

@@ -26,10 +26,13 @@ type setup struct {
 	h2        bool
 	resume    bool // whether TLS sessions may be resumed
 	realistic bool
+	logged    bool
 	cached    bool
 	alone     bool
 	gzip      int // level; 0: none
 	relayed   bool
+	spliced   bool // replies are long
+	size      size // zero: the case tells
 	udp       bool
 	echoes    [2]int // ports of servers that answer datagrams
 
@@ -56,14 +59,17 @@ type proxy struct {
 	env     []string
 	reload  syscall.Signal
 	fits    func(c benchCase) bool
-	nodes   int // of its cluster, see conf_nodes.go
+	nodes   int  // of its cluster, see conf_nodes.go
+	size    size // of its configuration, see conf_sizes.go
 }
 
 // proxies returns all programs that can be measured; nginx is what the others are compared with. before is another
 // binary of weir, empty for none.
 func proxies(weir, before string) []proxy {
 	all := func(benchCase) bool { return true }
-	simple := func(c benchCase) bool { return !c.realistic && !c.cached && !c.alone && c.gzip == 0 && !c.clustered }
+	simple := func(c benchCase) bool {
+		return !c.realistic && !c.logged && !c.cached && !c.alone && c.gzip == 0 && !c.clustered && !c.sizes
+	}
 	haproxy := func(c benchCase) bool { return simple(c) && c.load != datagrams }
 	// Caddy has no switch for session tickets, with which wrk spares itself and Caddy the handshake.
 	caddy := func(c benchCase) bool { return simple(c) && !c.relayed && !c.many() && !(c.close && c.key != plain) }
@@ -100,6 +106,10 @@ func proxies(weir, before string) []proxy {
 				return []string{"run", "--adapter", "caddyfile", "--config", conf}
 			},
 			env: []string{"GOMAXPROCS=1"},
+		},
+		{
+			name: "floor", program: os.Args[0], version: []string{"floor"}, conf: floorConf, fits: func(c benchCase) bool { return c.floor },
+			args: func(conf string, _ setup) []string { return []string{"floor", conf} },
 		},
 	}
 	if before != "" {
@@ -158,7 +168,8 @@ func (p proxy) launch(s setup, c benchCase, cpus string) (*instance, error) {
 	s.resume, s.h2 = !c.close, c.streams > 0
 	s.relayed, s.udp = c.relayed, c.load == datagrams
 	s.many, s.edition, s.clustered = c.many(), 1, c.clustered
-	s.full, s.sync = c.full, c.nodes
+	s.full, s.sync, s.logged = c.full, c.nodes, c.logged
+	s.size, s.spliced = p.size, c.path != "/1k"
 	s.checks = s.many || s.full
 	s.dir = filepath.Join(s.dir, p.name+"-"+c.name)
 	if err := os.MkdirAll(filepath.Join(s.dir, "logs"), 0o755); err != nil {

@@ -145,13 +145,21 @@ func (b *bench) run(ctx context.Context) ([]row, error) {
 
 // entrants are the proxies that take part in a case.
 func (b *bench) entrants(c benchCase) []proxy {
-	if c.nodes {
-		return b.sizes()
+	switch {
+	case c.nodes:
+		return b.clusterSizes()
+	case c.sizes:
+		return b.configurationSizes()
 	}
 	return slices.DeleteFunc(slices.Clone(b.proxies), func(p proxy) bool {
 		usual := p.name == "nginx" || p.name == "weir" || p.name == "before" || c.others
 		return !p.fits(c) || !usual && !b.asked
 	})
+}
+
+// weirs are the binaries of weir among the proxies.
+func (b *bench) weirs() []proxy {
+	return slices.DeleteFunc(slices.Clone(b.proxies), func(p proxy) bool { return p.name != "weir" && p.name != "before" })
 }
 
 // measure runs all rounds of a case.
