@@ -63,8 +63,11 @@ func (o *overload) try(t *testing.T, path string, asks int) (got outcome) {
 	close(stop)
 	<-watched
 	if o.control { // only now: it would take half of the pages of the program on its account
-		control := newPolite(startSite(t, path, &overload{}), o)
+		end()
+		control := newPolite(startSite(t, path, &overload{servers: o.servers}), o)
 		control.ask(t, 10)
+		defer o.begin(s)() // anew, since some are at their worst in the beginning
+		control.ask(t, 20)
 		got.elsewhere = control.ask(t, asks)
 	}
 	if t.Failed() { // some were not served

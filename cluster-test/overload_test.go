@@ -36,7 +36,8 @@ type overload struct {
 	full   bool           // the disk of its logs has room for a few lines
 	other  bool           // the program is not weir: a polite client that it fails asks no more, and the test goes on
 
-	control bool // polite clients also ask a second process, which only shares the machine with the overload
+	control bool   // polite clients also ask a second process, which shares only machine and servers with the overload
+	servers string // the lines of those that are polite; empty: there are none yet
 }
 
 // site is a balancer between servers of the test's own, and its clients.
@@ -48,13 +49,13 @@ type site struct {
 }
 
 // siteConf is understood by nginx 1.22, too. Everything that is not here has its default.
-const siteConf = `daemon off; %[11]s worker_processes 2; worker_rlimit_nofile %[1]d; error_log logs/error.log info; pid pid;
+const siteConf = `daemon off; %[10]s worker_processes 2; worker_rlimit_nofile %[1]d; error_log logs/error.log info; pid pid;
 events { worker_connections %[2]d; }
 http { access_log logs/access.log; ssl_certificate c.pem; ssl_certificate_key k.pem; %[3]s
 	client_body_temp_path t1; proxy_temp_path t2; fastcgi_temp_path t3; uwsgi_temp_path t4; scgi_temp_path t5;
-	upstream servers { server %[4]s; server %[5]s; %[6]s }
-	server { listen %[8]s backlog=4096; listen %[9]s ssl http2 backlog=4096; listen %[10]s http2 backlog=4096;
-		location / { proxy_pass http://servers; } location /rude { proxy_pass http://%[7]s; proxy_read_timeout 60s; } } }`
+	upstream servers { %[4]s %[5]s }
+	server { listen %[7]s backlog=4096; listen %[8]s ssl http2 backlog=4096; listen %[9]s http2 backlog=4096;
+		location / { proxy_pass http://servers; } location /rude { proxy_pass http://%[6]s; proxy_read_timeout 60s; } } }`
 
 // conf is that of a site with the servers that an overload needs.
 func (o *overload) conf(s *site) string {
@@ -65,7 +66,10 @@ func (o *overload) conf(s *site) string {
 	if o.shared {
 		timeouts, third = "proxy_connect_timeout 1s; proxy_read_timeout 1s;", "server "+rude+";"
 	}
-	return fmt.Sprintf(siteConf, files, files*7/8, timeouts, politeServer(s.t), politeServer(s.t), third, rude, s.plain, s.secure, s.h2c, o.user)
+	if o.servers == "" {
+		o.servers = fmt.Sprintf("server %s; server %s;", politeServer(s.t), politeServer(s.t))
+	}
+	return fmt.Sprintf(siteConf, files, files*7/8, timeouts, o.servers, third, rude, s.plain, s.secure, s.h2c, o.user)
 }
 
 // startSite starts weir, or another program with the options of nginx.
