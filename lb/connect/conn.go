@@ -50,6 +50,8 @@ type Conn struct {
 
 	buf  *[]byte // nil while idle, and while bytes are waited for and none are buffered
 	r, w int
+	end  int    // of buf, up to where the last read could go
+	full bool   // it went there, so that more may be waiting
 	long *Group // a long reply is expected, and may have one of the large buffers of this; nil: none is
 	lent bool   // buf is one of these
 	open bool   // the peer may send much ahead
@@ -177,17 +179,23 @@ func (c *Conn) Enlarge(g *Group) {
 func (c *Conn) Exchange(out []byte) error {
 	c.Begin()
 	n, err := c.Stream.Exchange(out, c)
-	c.w, c.Spliced = c.w+n, false
+	c.got(n)
 	return err
+}
+
+// got takes note of a read.
+func (c *Conn) got(n int) {
+	c.w += n
+	c.full, c.Spliced = c.w == c.end, false
 }
 
 // Lend implements wire.Lender: it returns an empty buffer, held from now on.
 func (c *Conn) Lend() []byte {
 	c.hold()
-	if c.Spliced {
-		return (*c.buf)[:headOnly]
+	if c.end = len(*c.buf); c.Spliced {
+		c.end = headOnly
 	}
-	return *c.buf
+	return (*c.buf)[:c.end]
 }
 
 // Reclaim implements wire.Lender.
@@ -206,7 +214,7 @@ func (c *Conn) Fill() error {
 	if c.r == c.w {
 		c.Free()
 		n, err := c.Stream.ReadLent(c)
-		c.w += n
+		c.got(n)
 		return err
 	}
 	p, err := c.room()
@@ -214,7 +222,8 @@ func (c *Conn) Fill() error {
 		return err
 	}
 	n, err := c.Stream.Read(p)
-	c.w += n
+	c.end = len(*c.buf)
+	c.got(n)
 	return err
 }
 
@@ -241,7 +250,9 @@ const warm = 10 * time.Millisecond
 
 // Warm tells whether another exchange ended on the connection a moment ago, with
 // a read that would have found what the peer sent too much.
-func (c *Conn) Warm(now int64) bool { return now-c.since < int64(warm) && !c.Spliced && !c.Bodiless }
+func (c *Conn) Warm(now int64) bool {
+	return now-c.since < int64(warm) && !c.full && !c.Spliced && !c.Bodiless
+}
 
 // outlived tells whether a connection has been idle for too long: by our own
 // limit, 0 for none, or so long that the peer is about to close it, and may do
