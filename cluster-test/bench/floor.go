@@ -59,10 +59,10 @@ func (f *floor) run(ctx context.Context, listener int) (err error) {
 	if err := errors.Join(syscall.Pipe(f.pipe[:]), f.watch(listener)); err != nil {
 		return err
 	}
-	_, _ = call(syscall.SYS_FCNTL, uintptr(f.pipe[0]), syscall.F_SETPIPE_SZ, 256<<10, 0, 0, 0) // a smaller one works, too
+	_, _ = call(syscall.SYS_FCNTL, uintptr(f.pipe[0]), syscall.F_SETPIPE_SZ, 256<<10) // a smaller one works, too
 	events := make([]syscall.EpollEvent, 256)
 	for ctx.Err() == nil && err == nil {
-		n, _ := call(syscall.SYS_EPOLL_PWAIT, uintptr(f.epoll), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), 100, 0, 0)
+		n, _ := call(syscall.SYS_EPOLL_PWAIT, uintptr(f.epoll), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), 100)
 		for _, e := range events[:n] {
 			if from := int(e.Fd); from == listener {
 				err = f.accept(listener)
@@ -101,18 +101,18 @@ func (f *floor) accept(listener int) error {
 
 // move passes on what has come; false: a side has ended.
 func (f *floor) move(from, to int) bool {
-	buf := uintptr(unsafe.Pointer(&f.buf))
+	buf := unsafe.Pointer(&f.buf)
 	if !f.spliced || !f.replies[from] {
-		n, _ := call(syscall.SYS_RECVFROM, uintptr(from), buf, uintptr(len(f.buf)), syscall.MSG_DONTWAIT, 0, 0)
-		sent, _ := call(syscall.SYS_SENDTO, uintptr(to), buf, n, syscall.MSG_NOSIGNAL, 0, 0)
+		n, _ := call(syscall.SYS_RECVFROM, uintptr(from), uintptr(buf), uintptr(len(f.buf)), syscall.MSG_DONTWAIT)
+		sent, _ := call(syscall.SYS_SENDTO, uintptr(to), uintptr(buf), n, syscall.MSG_NOSIGNAL)
 		return n > 0 && sent == n
 	}
-	held, _ := call(syscall.SYS_SPLICE, uintptr(from), 0, uintptr(f.pipe[1]), 0, 256<<10, 0)
+	held, _ := call(syscall.SYS_SPLICE, uintptr(from), 0, uintptr(f.pipe[1]), 0, 256<<10)
 	open := held > 0
 	for held > 0 {
-		n, err := call(syscall.SYS_SPLICE, uintptr(f.pipe[0]), 0, uintptr(to), 0, held, 0)
+		n, err := call(syscall.SYS_SPLICE, uintptr(f.pipe[0]), 0, uintptr(to), 0, held)
 		if err != nil && err != syscall.EINTR { // the pipe must be empty for the next
-			n, _ = call(syscall.SYS_READ, uintptr(f.pipe[0]), buf, uintptr(len(f.buf)), 0, 0, 0)
+			n, _ = call(syscall.SYS_READ, uintptr(f.pipe[0]), uintptr(buf), uintptr(len(f.buf)))
 			open = false
 		}
 		held -= n
@@ -123,8 +123,10 @@ func (f *floor) move(from, to int) bool {
 // call is a system call of which Go's scheduler does not hear; it returns 0 with an error.
 //
 //go:uintptrescapes
-func call(number, a, b, c, d, e, g uintptr) (uintptr, error) {
-	n, _, errno := syscall.RawSyscall6(number, a, b, c, d, e, g)
+func call(number uintptr, args ...uintptr) (uintptr, error) {
+	var a [6]uintptr
+	copy(a[:], args)
+	n, _, errno := syscall.RawSyscall6(number, a[0], a[1], a[2], a[3], a[4], a[5])
 	if errno != 0 {
 		return 0, errno
 	}
