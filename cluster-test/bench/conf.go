@@ -260,6 +260,7 @@ func caddyConf(s setup) string {
     auto_https off
 }
 %s {
+    bind 127.0.0.1
 %s    reverse_proxy 127.0.0.1:%d 127.0.0.1:%d {
         lb_policy round_robin
         transport http {
