@@ -13,36 +13,49 @@
 // none while it has been idle for a second (client/park.go); their story is
 // front/serve.go. A request walks one way:
 //
-//	 1  accept     listen/accept.go takes the connection, listen/deferral.go holds it until
-//	               its first bytes, a goroutine of client/worker.go runs front/serve.go
+//	 1  accept     listen/listener.go takes the connection for listen/accept.go, and
+//	               listen/deferral.go holds it until its first bytes, 0.2 s at most. A
+//	               goroutine of client/worker.go runs serve in front/serve.go
 //	 2  handshake  client/conn.go, with the server that front/tls.go finds for the
 //	               client's name; before it the PROXY header, listen/proxyproto.go
-//	 3  parse      readable in front/serve.go reads into front/http1_exchange.go;
-//	               http1/read_request.go parses, http1/framing.go decides the framing.
-//	               400, 413, 414, 501, 505 end here, in front/serve.go
+//	 3  parse      readable in front/serve.go reads into front/http1_exchange.go. Within
+//	               site/headlimits.go, http1/read_request.go parses and http1/framing.go
+//	               decides the framing. 400, 414, 501, 505 end here, in front/serve.go
 //	 4  host       front/chain.go: route/host.go finds the virtual server
 //	 5  route      there: route/rewrite.go, then route/location.go, again for
-//	               each changed path, at most ten times
+//	               each changed path, at most ten times; 413 ends here
 //	 6  access     access/realip.go, limit/requests.go, limit/connections.go, then
 //	               access/satisfy.go
 //	 7  content    static/tryfiles.go, then one of proxy/handler.go,
-//	               static/files.go, stub.go; location.go lists the handlers
-//	 8  pick       proxy/fetch.go: connect/attempts.go asks upstream/pool.go, after
-//	               proxy/sticky.go has read whose client it is
+//	               static/files.go, stub.go; lb/location.go lists the handlers
+//	 8  pick       proxy/fetch.go: Run in connect/attempts.go, the loop of steps 8 to 10,
+//	               asks upstream/pool.go, after proxy/sticky.go has read whose client it is
 //	 9  connect    proxy/protocol.go: connect/idle.go, else connect/dial.go; with HTTP/2
 //	               connect/share.go
-//	10  exchange   proxy/attempt.go: proxy/over_http1.go sends and reads, by
-//	               wire/exchange.go; proxy/next.go decides on another attempt
-//	11  reply      proxy/deliver.go or static/reply.go into front/http1_out.go, which
-//	               writes the head by http1/write_head.go. Both pass the filters
-//	               that filter/filter.go lists. A status without a reply becomes
-//	               one in front/errorpage.go, which may lead back to 5. A small reply leaves
-//	               by WriteFrom in wire/socket.go; a long one by proxy/forward.go and
-//	               wire/offer.go, or, if it is plain and its length known, by
-//	               proxy/incoming.go and wire/splice.go
-//	12  log        finish in front/serve.go: the rest of the body, accesslog/log.go, and
-//	               the generation is let go. Every request that was read
-//	               gets here
+//	10  exchange   proxy/attempt.go: proxy/over_http1.go sends and reads, by connect/conn.go
+//	               and wire/exchange.go; proxy/next.go decides on another attempt
+//	11  reply      proxy/deliver.go and proxy/forward.go, or static/reply.go, into
+//	               front/http1_out.go, which makes the head by http1/write_head.go. Both
+//	               pass the filters that filter/filter.go lists. A status without a reply
+//	               becomes one in front/errorpage.go, which may lead back to 5
+//	12  log        finish in front/serve.go: the rest of the body, log in front/chain.go
+//	               into accesslog/log.go, and the generation is let go. Every request
+//	               that was read gets here
+//
+// Bytes reach the kernel in package wire:
+//
+//	what is read             ReadNow in wire/raw.go
+//	a small request          Exchange in wire/exchange.go
+//	a reply of up to 16 KB   WriteFrom in wire/socket.go, when it is whole
+//	a longer one             wire/offer.go; what the client leaves goes to proxy/spool.go
+//	its rest, from 32 KB on  proxy/incoming.go and wire/splice.go, if its length is known
+//	                         and neither side speaks TLS
+//
+// Exchange, WriteFrom and the access log gather writes in the same way, which no
+// caller sees: a goroutine that is about to write lets those run first that are
+// ready, and makes one system call for all. wire/batch.go does so for sockets,
+// accesslog/batch.go for lines, and wire/backoff.go stops both while few come. A
+// write to a socket that is alone is WriteNow in wire/raw.go.
 //
 // On the way other paths may be asked for in the request's name, by steps 5 and 7
 // on: whether it may go in, or for a part of the reply (front/subrequest.go).
@@ -67,15 +80,17 @@
 // way), and each stream becomes a request on a goroutine of its own.
 // front/http2_exchange.go is what front/http1_exchange.go and front/http1_out.go are
 // for HTTP/1; steps 4 to 10 are the same. Nothing is spliced: the frames of all
-// streams leave together, by http2/output.go and wire/offer.go.
+// streams leave together, by http2/output.go and wire/offer.go, when do in
+// http2/server_stream.go has served one.
 //
 // # Sessions
 //
 // A port of stream has sessions instead of requests: what a client sends goes to a
 // server and back unread. Package stream serves them (stream/doc.go tells their
 // way) with the upstreams, limits, access rules, variables, certificates and logs
-// that requests have; stream.go compiles its block. A session of plain TCP has
-// no goroutine: one loop for each processor relays all of them (wire/relay.go).
+// that requests have; stream.go compiles its block. A session of plain TCP
+// without a rate has no goroutine: one loop for each processor relays all of them
+// (wire/relay.go).
 //
 // # Generations and upstreams
 //

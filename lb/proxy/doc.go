@@ -1,9 +1,10 @@
 // Package proxy sends requests on to upstreams and brings the replies back.
 //
 // It has two halves, between which a cache may stand. fetch.go tells the story
-// of a request: its body is taken in, a peer is picked, an attempt is made, and
-// next.go decides whether another follows. handler.go tells that of the reply,
-// which is delivered as it comes. The halves meet as request.Fetcher and
+// of a request: its body is taken in, and connect.Attempts, whose loop is that of
+// stream too, calls back for a peer and for an attempt until next.go says that
+// no other follows. handler.go tells that of the reply, which is delivered as it
+// comes. The halves meet as request.Fetcher and
 // request.Incoming: the first knows nothing of what a location does to replies,
 // the second nothing of peers. An exchange is the state of one fetch; it is
 // pooled and holds everything that must not be allocated anew.
@@ -21,6 +22,7 @@
 //	sticky.go    whose client it is, and what tells it next time
 //	target.go    the upstream that a request is for
 //	probe.go     the exchange of a health check
+//	explain.go   where a made-up request would go
 //	settings.go  the directives about all this made ready
 //	handler.go   the walk of one reply to its client
 //	rules.go     the directives about that made ready

@@ -4,14 +4,15 @@
 // A session is a request.Request of which nothing of HTTP is set, so that addresses, limits, access rules, variables, logs and
 // upstreams are those of HTTP. Its way, from run in conn.go on:
 //
-//	1  accept     lb/listen hands the connection over at once: the server may speak first
+//	1  accept     lb/listen hands the connection over at once, since the server may speak first; package front offers each
+//	              to Serve in streams.go
 //	2  address    the PROXY header; the address leads to its default server
 //	3  admission  realip, limit_conn, allow and deny
 //	4  handshake  with the server that the client names, if the address is for TLS
 //	5  preread    what the client says first, if its server wants to know, in preread.go; then set
 //	6  content    return, pass, or proxy_pass: connect.go finds a server that answers
-//	7  relay      relay.go; an idle session of plain TCP has no goroutine (package wire)
-//	8  end        the server is given back, the session counted and logged
+//	7  relay      relay.go; a session of plain TCP without a rate has no goroutine (package wire)
+//	8  end        finish in conn.go closes; end in session.go gives the server back, counts and logs
 //
 // One of UDP is told in flow.go, and relayed by package datagram.
 //

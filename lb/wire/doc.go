@@ -4,18 +4,19 @@
 //
 // Five things set it apart from net.Conn, which it wraps:
 //
-//   - A small request needs no read that ends in EAGAIN. Serve keeps one raw
+//   - Under load a small request needs no read that ends in EAGAIN. Serve keeps one raw
 //     read callback for the life of a connection: the runtime's readiness flag
 //     is consumed by waiting and never reset, so that a short read may be
 //     trusted to have emptied the socket. Exchange writes a request from inside
 //     the callback in which it then waits for the reply: the flag is reset
 //     before the peer can answer.
 //   - The first wait of a new connection first looks whether its bytes are
-//     there: one whose only request is, ends without the runtime's poller
-//     having known it.
+//     there. If that request is its only one, the runtime's poller never
+//     hears of the connection.
 //   - Reads and writes are raw system calls that do not tell the scheduler,
 //     which is safe because they never block. Told of each, it takes a sixth
-//     more for a request of 1 KB (get-1k of the bench).
+//     more for a request of 1 KB (get-1k of the bench). Only a write that has
+//     to wait for room is that of the net.Conn.
 //   - Small writes of WriteFrom and Exchange leave in a batch with those of
 //     other connections, by one system call on an io_uring, where the kernel
 //     gives one. Each still ends as a write of its own. An Exchange waits for
@@ -34,8 +35,12 @@
 //	offer.go     writes that do not wait for the peer
 //	stream.go    the same with or without TLS, whose records pass feed.go
 //	raw.go       the system calls that read and write
-//	batch.go     writes of several connections at once, by ring.go; backoff.go tells when
+//	batch.go     writes of several connections at once, when backoff.go says so
+//	ring.go      the io_uring that makes them
 //	splice.go    long bodies from socket to socket; sendfile.go from a file
+//	window.go    how much the peer may send ahead
+//	late.go      whether a request came too late for a peer that has closed
 //	watch.go     peers that hang up while nobody reads from them
-//	relay.go     sessions of TCP without a goroutine; flow.go moves their bytes
+//	relay.go     sessions of TCP without a goroutine; flow.go moves their bytes,
+//	             relay_connect.go and opener.go connect their servers
 package wire
