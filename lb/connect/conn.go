@@ -1,60 +1,29 @@
 package connect
 
 import (
-	"io"
-	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// bufferSize is that of the buffers for long replies, of which it makes few
-// reads.
-const bufferSize = 128 << 10
-
-// mostLarge is how many of them the replies of one upstream have at a time. They
-// have one for a moment only, unless their client makes them wait; then further
-// replies do with small ones.
-const mostLarge = 32
-
-// small is the size of the buffer that an exchange starts with; a reply that
-// fills it goes on in a large one.
-const small = 16 << 10
-
-// headOnly is how much is read at first of a reply that the kernel is likely to
-// move: what is read must be copied three times.
-const headOnly = 1 << 10
-
-var (
-	smallBuffers = sync.Pool{New: func() any { b := make([]byte, small); return &b }}
-	largeBuffers = sync.Pool{New: func() any { b := make([]byte, bufferSize); return &b }}
-)
-
 // Conn is one connection to a peer. It is used by one exchange at a time.
 type Conn struct {
 	wire.Stream
+	buffer
 
 	// Peer is the peer it was made for; Reused tells that an exchange went
 	// over it before.
 	Peer   *upstream.Peer
 	Reused bool
-	// Spliced says that the kernel has moved the last reply, as it may the next.
-	Spliced bool
-	// Bodiless says that the last reply was to have no body, which some peers send all the same.
-	Bodiless bool
+	// Unread says that the peer may have sent more than the reply that was read:
+	// the last read had no room for more, or could not have found it.
+	Unread bool
 
 	profile  *Profile
 	born     int64 // wire.Now
 	requests int
-
-	buf  *[]byte // nil while idle, and while bytes are waited for and none are buffered
-	r, w int
-	end  int    // of buf, up to where the last read could go
-	full bool   // it went there, so that more may be waiting
-	long *Group // a long reply is expected, and may have one of the large buffers of this; nil: none is
-	lent bool   // buf is one of these
-	open bool   // the peer may send much ahead
+	open     bool // the peer may send much ahead
 
 	// The lists of a Group; see there.
 	older, newer *Conn // of the same peer
@@ -64,94 +33,6 @@ type Conn struct {
 	// Patience is for how long the peer says that it keeps the connection when it
 	// is idle (Keep-Alive: timeout); 0: it does not say.
 	Patience time.Duration
-}
-
-// Buffered returns the bytes received and not yet consumed. They are void
-// after the next Fill, Exchange or Free.
-func (c *Conn) Buffered() []byte {
-	if c.buf == nil {
-		return nil
-	}
-	return (*c.buf)[c.r:c.w]
-}
-
-// Consume drops the first n buffered bytes.
-func (c *Conn) Consume(n int) {
-	c.r += n
-	if c.r == c.w {
-		c.r, c.w = 0, 0
-	}
-}
-
-// hold takes a buffer where there is none.
-func (c *Conn) hold() {
-	if c.buf != nil {
-		return
-	}
-	if c.lent = c.long != nil && c.long.large.Load() < mostLarge; c.lent {
-		c.long.large.Add(1)
-		c.buf = largeBuffers.Get().(*[]byte)
-	} else {
-		c.buf = smallBuffers.Get().(*[]byte)
-	}
-	c.r, c.w = 0, 0
-}
-
-// Free gives the buffer back; what it held is lost.
-func (c *Conn) Free() {
-	switch {
-	case c.buf == nil:
-		return
-	case len(*c.buf) == small:
-		smallBuffers.Put(c.buf)
-	case len(*c.buf) == bufferSize:
-		largeBuffers.Put(c.buf)
-	}
-	if c.lent {
-		c.long.large.Add(-1)
-	}
-	c.buf, c.lent = nil, false
-	c.r, c.w = 0, 0
-}
-
-// room makes space behind the buffered bytes. Bodies move to the large
-// buffer; bytes only move when they are a message's beginning.
-func (c *Conn) room() ([]byte, error) {
-	c.hold()
-	if c.r == c.w {
-		c.r, c.w = 0, 0
-	}
-	if c.w < len(*c.buf) {
-		return (*c.buf)[c.w:], nil
-	}
-	if c.r > 0 {
-		c.w = copy(*c.buf, (*c.buf)[c.r:c.w])
-		c.r = 0
-		return (*c.buf)[c.w:], nil
-	}
-	if len(*c.buf) >= bufferSize {
-		return nil, io.ErrShortBuffer
-	}
-	c.grow()
-	return (*c.buf)[c.w:], nil
-}
-
-// grow moves to the large buffer.
-func (c *Conn) grow() {
-	large := largeBuffers.Get().(*[]byte)
-	c.w = copy(*large, (*c.buf)[c.r:c.w])
-	c.r = 0
-	smallBuffers.Put(c.buf)
-	c.buf = large
-}
-
-// Widen makes room for a head that the largest pooled buffer does not hold;
-// what is buffered stays.
-func (c *Conn) Widen(size int) {
-	wide := make([]byte, size)
-	n := copy(wide, c.Buffered())
-	c.Free()
-	c.buf, c.w = &wide, n
 }
 
 // ahead is how much of a long reply the peer may send before any is read: as
@@ -170,7 +51,7 @@ func (c *Conn) AllowAhead() {
 // connection is put back into its group: reads that follow when nothing is buffered
 // are large ones, and find much.
 func (c *Conn) Enlarge(g *Group) {
-	c.long = g
+	c.larges = &g.larges
 	c.AllowAhead()
 }
 
@@ -179,27 +60,9 @@ func (c *Conn) Enlarge(g *Group) {
 func (c *Conn) Exchange(out []byte) error {
 	c.Begin()
 	n, err := c.Stream.Exchange(out, c)
-	c.got(n)
+	c.Unread = c.took(n)
 	return err
 }
-
-// got takes note of a read.
-func (c *Conn) got(n int) {
-	c.w += n
-	c.full, c.Spliced = c.w == c.end, false
-}
-
-// Lend implements wire.Lender: it returns an empty buffer, held from now on.
-func (c *Conn) Lend() []byte {
-	c.hold()
-	if c.end = len(*c.buf); c.Spliced {
-		c.end = headOnly
-	}
-	return (*c.buf)[:c.end]
-}
-
-// Reclaim implements wire.Lender.
-func (c *Conn) Reclaim() { c.Free() }
 
 // Begin counts a request that is sent with Write instead of Exchange.
 func (c *Conn) Begin() {
@@ -210,11 +73,11 @@ func (c *Conn) Begin() {
 // Fill waits for more bytes behind the buffered ones. io.EOF is the end of the
 // peer's side, io.ErrShortBuffer a buffer that is full.
 func (c *Conn) Fill() error {
-	c.Spliced = false
+	c.HeadOnly = false
 	if c.r == c.w {
 		c.Free()
 		n, err := c.Stream.ReadLent(c)
-		c.got(n)
+		c.Unread = c.took(n)
 		return err
 	}
 	p, err := c.room()
@@ -222,8 +85,7 @@ func (c *Conn) Fill() error {
 		return err
 	}
 	n, err := c.Stream.Read(p)
-	c.end = len(*c.buf)
-	c.got(n)
+	c.Unread = c.took(n)
 	return err
 }
 
@@ -248,11 +110,9 @@ func (c *Conn) Close() error {
 // the peer has closed it or said something, which costs a system call.
 const warm = 10 * time.Millisecond
 
-// Warm tells whether another exchange ended on the connection a moment ago, with
-// a read that would have found what the peer sent too much.
-func (c *Conn) Warm(now int64) bool {
-	return now-c.since < int64(warm) && !c.full && !c.Spliced && !c.Bodiless
-}
+// Warm tells whether another exchange ended on the connection a moment ago, and
+// left nothing unread.
+func (c *Conn) Warm(now int64) bool { return now-c.since < int64(warm) && !c.Unread }
 
 // outlived tells whether a connection has been idle for too long: by our own
 // limit, 0 for none, or so long that the peer is about to close it, and may do

@@ -39,7 +39,7 @@ type Group struct {
 
 	shared []*shared // see share.go
 
-	large atomic.Int32 // buffers that its connections have, see mostLarge
+	larges atomic.Int32 // the large buffers that its connections have, see mostLarge
 }
 
 // peerConns is what hangs on a Peer: its idle connections, newest first, and those
@@ -110,7 +110,7 @@ func (g *Group) Put(c *Conn, now int64) {
 		return
 	}
 	c.Free()
-	c.long = nil
+	c.larges = nil
 	c.ClearInterrupt()
 	s := connsOf(c.Peer)
 	var victim *Conn

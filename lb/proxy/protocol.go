@@ -65,7 +65,8 @@ func (ownConnection) reach(x *exchange, peer *upstream.Peer, fresh bool) *failur
 			if c == nil {
 				break
 			}
-			if c.Warm(x.Now) && x.body.small() || c.Idle() == nil {
+			trusted := c.Warm(x.Now) && x.body.small() // should it be closed, a small request can be sent again
+			if trusted || c.Idle() == nil {
 				x.conn, x.peer, x.reused = c, c, true
 				return nil
 			}
