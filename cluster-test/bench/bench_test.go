@@ -278,6 +278,10 @@ func TestParts(t *testing.T) {
 
 	      1234 sendmsg_later (nginx)
 
+	      2345 runtime.memmove (weir)
+
+	      3456 runtime.findRunnable (weir)
+
 	ffffffff05 pick_next_task ([kernel.kallsyms])
 	ffffffff06 do_epoll_wait ([kernel.kallsyms])
 
@@ -287,7 +291,7 @@ func TestParts(t *testing.T) {
 	if err := countParts(strings.NewReader(stacks), counts); err != nil {
 		t.Fatal(err)
 	}
-	if want := map[string]int{"sending": 1, "program": 1, "waiting": 1, "other calls": 1}; !maps.Equal(counts, want) {
+	if want := map[string]int{"sending": 1, "program": 2, "Go's runtime": 1, "waiting": 1, "other calls": 1}; !maps.Equal(counts, want) {
 		t.Errorf("%v, want %v", counts, want)
 	}
 }

@@ -16,7 +16,7 @@ import (
 
 // parts is what a proxy does, in the order of the table.
 func parts() []string {
-	return []string{"program", "sending", "receiving", "waiting", "connecting", "accepting", "closing", "other calls"}
+	return []string{"program", "Go's runtime", "sending", "receiving", "waiting", "connecting", "accepting", "closing", "other calls"}
 }
 
 // partFor is how long each proxy is looked at in a round, and partRounds how often, in reversed order every other time.
@@ -133,10 +133,19 @@ func countParts(r io.Reader, counts map[string]int) error {
 	return lines.Err()
 }
 
+// inRuntime tells of a frame that waits, wakes, locks or allocates for goroutines; to copy memory is the program's work.
+func inRuntime(frame string) bool {
+	in := func(prefix string) bool { return strings.Contains(frame, " "+prefix) }
+	return in("runtime.") && !in("runtime.mem") || in("internal/poll.") || in("sync.") || in("internal/sync.")
+}
+
 // partOf finds the outermost function of the kernel that tells why it was called: sending over loopback, it does the receiver's
 // work, too.
 func partOf(stack []string) string {
 	if !strings.Contains(stack[0], "[kernel") {
+		if inRuntime(stack[0]) {
+			return "Go's runtime"
+		}
 		return "program"
 	}
 	for _, frame := range slices.Backward(stack) {
