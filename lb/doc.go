@@ -14,8 +14,9 @@
 // front/serve.go. A request walks one way:
 //
 //	 1  accept     listen/listener.go takes the connection for listen/accept.go, and
-//	               listen/deferral.go holds it until its first bytes, 0.2 s at most. A
-//	               goroutine of client/worker.go runs serve in front/serve.go
+//	               listen/deferral.go holds it a while for its first bytes (listen/rush.go
+//	               has the kernel do that when many come). A goroutine of
+//	               client/worker.go runs serve in front/serve.go
 //	 2  handshake  client/conn.go, with the server that front/tls.go finds for the
 //	               client's name; before it the PROXY header, listen/proxyproto.go
 //	 3  parse      readable in front/serve.go reads into front/http1_exchange.go. Within
@@ -46,10 +47,10 @@
 //
 //	what is read             ReadNow in wire/raw.go
 //	a small request          Exchange in wire/exchange.go
-//	a reply of up to 16 KB   WriteFrom in wire/socket.go, when it is whole
+//	a reply of up to 16 KB   WriteFrom in wire/socket.go; aside (see below) Write
 //	a longer one             wire/offer.go; what the client leaves goes to proxy/spool.go
-//	its rest, from 32 KB on  proxy/incoming.go and wire/splice.go, if its length is known
-//	                         and neither side speaks TLS
+//	32 KB or more that are   wire/splice.go instead, behind what is held back, where splice
+//	known to be still due    in proxy/incoming.go finds that nobody has to see the bytes
 //
 // Exchange, WriteFrom and the access log gather writes in the same way, which no
 // caller sees: a goroutine that is about to write lets those run first that are
@@ -81,7 +82,7 @@
 // front/http2_exchange.go is what front/http1_exchange.go and front/http1_out.go are
 // for HTTP/1; steps 4 to 10 are the same. Nothing is spliced: the frames of all
 // streams leave together, by http2/output.go and wire/offer.go, when do in
-// http2/server_stream.go has served one.
+// http2/server_stream.go has served one, or one has to wait.
 //
 // # Sessions
 //

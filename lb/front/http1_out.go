@@ -267,7 +267,7 @@ func (x *http1Exchange) Splice(src *wire.Socket, n int64, patience time.Duration
 		return done
 	}
 	head := x.out
-	x.out = x.out[:0] // a pause of src flushes
+	x.out = x.out[:0] // or a Flush while src is waited for would send the head again
 	sent, done := x.c.SpliceFrom(x.c.callbackFD(), head, src, n, patience)
 	r.Reply.Sent += int64(sent) + done.Moved
 	r.Reply.BodySent += done.Moved

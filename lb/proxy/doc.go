@@ -1,13 +1,13 @@
 // Package proxy sends requests on to upstreams and brings the replies back.
 //
-// It has two halves, between which a cache may stand. fetch.go tells the story
-// of a request: its body is taken in, and connect.Attempts, whose loop is that of
-// stream too, calls back for a peer and for an attempt until next.go says that
-// no other follows. handler.go tells that of the reply, which is delivered as it
-// comes. The halves meet as request.Fetcher and
-// request.Incoming: the first knows nothing of what a location does to replies,
-// the second nothing of peers. An exchange is the state of one fetch; it is
-// pooled and holds everything that must not be allocated anew.
+// It has two halves, between which a cache may stand. fetch.go tells the story of
+// a request: its body is taken in, and connect.Attempts, whose loop is that of
+// stream too, calls back for a peer and for an attempt until one has answered,
+// tries or time are spent, or next.go allows no other. handler.go tells that of
+// the reply, which is delivered as it comes. The halves meet as request.Fetcher
+// and request.Incoming: the first knows nothing of what a location does to
+// replies, the second nothing of peers. An exchange is the state of one fetch; it
+// is pooled and holds everything that must not be allocated anew.
 //
 //	fetch.go     the way of one request towards its upstream
 //	attempt.go   one exchange with one peer

@@ -44,8 +44,10 @@ func (d *delivery) offer(p []byte) error {
 		behind, err := d.r.Out.Offer(p[:n])
 		p = p[n:]
 		switch {
-		case err != nil || len(p) == 0 && (!behind || d.body.Left() == 0):
+		case err != nil:
 			return err
+		case len(p) == 0 && (!behind || d.body.Left() == 0): // nothing is left that a spool would have to take
+			return nil
 		case behind:
 			d.startSpool()
 			return d.spool.put(p)

@@ -92,7 +92,7 @@ var batches = sync.Pool{New: func() any {
 // batchFor returns where a write of n bytes finds others; nil: it had better be made alone.
 func batchFor(n int) *batch {
 	b := batches.Get().(*batch)
-	batches.Put(b)
+	batches.Put(b) // at once: it is shared, and the pool only finds that of this processor
 	if b.ring == nil || n == 0 || n > maxBatched || !b.backoff.Due() {
 		return nil
 	}

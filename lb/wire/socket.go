@@ -92,7 +92,8 @@ func (s *Socket) Close() error {
 	return s.conn.Close()
 }
 
-// stir makes who waits for bytes look again.
+// stir makes who waits for bytes look again: wait takes the deadline for a timer that
+// has fired too early, and runs its callback once more.
 func (s *Socket) stir() {
 	_ = s.conn.SetReadDeadline(longAgo()) // fails only on a closed connection, whose waits end anyway
 }
