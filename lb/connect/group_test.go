@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/loopback"
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/examples/selfsigned"
 	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
@@ -206,6 +207,41 @@ func TestGroupDropsWhatIsNotClean(t *testing.T) {
 	}
 	if g.Put(c, wire.Now()); g.Idle() != 0 {
 		t.Error("a connection with unread bytes was kept")
+	}
+}
+
+// TestGroupDropsRecordsTooMany: over TLS what a peer has sent too much may have left the socket with the reply, and wait unread.
+func TestGroupDropsRecordsTooMany(t *testing.T) {
+	t.Parallel()
+	pair, err := selfsigned.Make(selfsigned.ECDSA, "127.0.0.1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	certificate, err := tls.X509KeyPair(pair.Certificate, pair.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := listen(t)
+	_, peer := poolOf(t, upstream.Addr{AddrPort: f.addr})
+	for records, kept := range map[int]int{1: 1, 2: 0} {
+		sent := make(chan struct{})
+		go func() {
+			defer close(sent)
+			end := tls.Server(<-f.come, &tls.Config{Certificates: []tls.Certificate{certificate}})
+			for range records {
+				_, _ = end.Write([]byte("x"))
+			}
+		}()
+		g := connect.NewGroup(connect.Keepalive{Connections: 1, Requests: 100})
+		c := dial(t, g, peer, &connect.Profile{TLS: &tls.Config{InsecureSkipVerify: true}})
+		<-sent
+		if err := c.Fill(); err != nil || string(c.Buffered()) != "x" {
+			t.Fatalf("%q %v", c.Buffered(), err)
+		}
+		c.Consume(1)
+		if g.Put(c, wire.Now()); g.Idle() != kept {
+			t.Errorf("%d connections are kept after %d records", g.Idle(), records)
+		}
 	}
 }
 

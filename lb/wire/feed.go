@@ -38,7 +38,7 @@ type Feed struct {
 	fd       uintptr
 	inside   bool
 	apart    bool            // writes come from other goroutines than reads
-	drained  bool            // the last read emptied the socket
+	drained  bool            // the socket is not asked: the last read of this callback emptied it
 	first    []byte          // the first bytes read, up to its capacity
 	buf      *[feedSize]byte // nil while nothing is held
 	r, w     int
@@ -56,7 +56,7 @@ func NewFeed(s *Socket) *Feed { return &Feed{Conn: s.conn, s: s} }
 func (f *Feed) Enter(fd uintptr) { f.fd, f.inside, f.drained = fd, true, false }
 
 // Leave ends it.
-func (f *Feed) Leave() { f.inside = false }
+func (f *Feed) Leave() { f.inside, f.drained = false, false }
 
 // Read implements net.Conn.
 func (f *Feed) Read(p []byte) (int, error) {
@@ -77,7 +77,7 @@ func (f *Feed) Read(p []byte) (int, error) {
 }
 
 func (f *Feed) fill() (err error) {
-	if f.inside && f.drained {
+	if f.drained {
 		return errAgain
 	}
 	if f.buf == nil {

@@ -102,6 +102,19 @@ func (s *Stream) Drained(n, size int) bool {
 	return false
 }
 
+// Holds tells whether TLS has taken more from the socket than was read, or the
+// peer's end. It costs no system call, and leaves such a stream of no use.
+func (s *Stream) Holds() bool {
+	if s.feed == nil {
+		return false
+	}
+	s.feed.drained = true
+	defer s.feed.Leave()
+	var one [1]byte
+	_, err := s.readTLS(one[:])
+	return !IsAgain(err)
+}
+
 // Serve is Socket.Serve for both kinds of stream.
 func (s *Stream) Serve(ready func(fd uintptr) bool) error {
 	if s.feed == nil {
