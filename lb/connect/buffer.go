@@ -9,8 +9,8 @@ import (
 const (
 	// small is the size of the buffer that an exchange starts with, large that for long replies, of which it makes few reads.
 	small, large = 16 << 10, 128 << 10
-	// headOnly is how much is read at first of a reply that the kernel is likely to move: what is read must be copied three times.
-	headOnly = 1 << 10
+	// headRoom is how much is read at first of a reply that the kernel is likely to move: what is read must be copied three times.
+	headRoom = 1 << 10
 	// mostLarge is how many large buffers the replies of one upstream have at a time. They have one for a moment only, unless
 	// their client makes them wait; then further replies do with small ones.
 	mostLarge = 32
@@ -21,16 +21,14 @@ var (
 	largeBuffers = sync.Pool{New: func() any { b := make([]byte, large); return &b }}
 )
 
-// buffer is what a connection has received and nobody has consumed yet. While that is nothing it has no memory.
+// buffer is what a connection has received and nobody has consumed yet. It has memory from a read until Free, and a plain
+// connection none while it waits with nothing buffered.
 type buffer struct {
-	buf  *[]byte
-	r, w int
-
-	// HeadOnly keeps the next read short. It is set by who has spliced a reply: the next is likely to be spliced, too.
-	HeadOnly bool
-
-	larges  *atomic.Int32 // counts the large buffers of the upstream; nil: no long reply is expected
-	counted bool          // buf is one of these
+	buf      *[]byte
+	r, w     int
+	headOnly bool          // the next Exchange reads no more than headRoom
+	larges   *atomic.Int32 // counts the large buffers of the upstream; nil: no long reply is expected
+	counted  bool          // buf is one of these
 }
 
 // Buffered returns the bytes received and not yet consumed. They are void after the next Fill, Exchange or Free.
@@ -67,8 +65,8 @@ func (b *buffer) Reclaim() { b.Free() }
 
 // end is how far a read may go.
 func (b *buffer) end() int {
-	if b.HeadOnly {
-		return headOnly
+	if b.headOnly {
+		return headRoom
 	}
 	return len(*b.buf)
 }
@@ -76,7 +74,7 @@ func (b *buffer) end() int {
 // took takes in n bytes that were read, and tells whether there was room for no more.
 func (b *buffer) took(n int) (full bool) {
 	b.w += n
-	full, b.HeadOnly = n > 0 && b.w == b.end(), false
+	full, b.headOnly = n > 0 && b.w == b.end(), false
 	return full
 }
 

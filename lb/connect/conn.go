@@ -49,11 +49,17 @@ func (c *Conn) AllowAhead() {
 
 // Enlarge prepares for a long reply that is read into memory, until the
 // connection is put back into its group: reads that follow when nothing is buffered
-// are large ones, and find much.
+// are large ones, and find much. One of TLS never finds more than a record.
 func (c *Conn) Enlarge(g *Group) {
-	c.larges = &g.larges
+	if c.Plain() {
+		c.larges = &g.larges
+	}
 	c.AllowAhead()
 }
+
+// Spliced takes note that the kernel has moved a reply's rest, or some of it. What
+// stands behind that is not known, and the next reply is likely to be a long one, too.
+func (c *Conn) Spliced(whole bool) { c.Unread, c.headOnly = true, whole }
 
 // Exchange sends a request and waits for the first bytes of the reply, which
 // are buffered then.
@@ -73,7 +79,7 @@ func (c *Conn) Begin() {
 // Fill waits for more bytes behind the buffered ones. io.EOF is the end of the
 // peer's side, io.ErrShortBuffer a buffer that is full.
 func (c *Conn) Fill() error {
-	c.HeadOnly = false
+	c.headOnly = false
 	if c.r == c.w {
 		c.Free()
 		n, err := c.Stream.ReadLent(c)

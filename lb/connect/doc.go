@@ -10,8 +10,8 @@
 // peer; only one of the same Profile fits an exchange. A Group outlives reloads
 // together with its upstream, and so do its connections.
 //
-// A connection of HTTP/1 belongs to one exchange at a time (conn.go), and has
-// memory only for what is not consumed yet (buffer.go). Those of HTTP/2 are
+// A connection of HTTP/1 belongs to one exchange at a time (conn.go), and
+// borrows memory for what it receives (buffer.go). Those of HTTP/2 are
 // shared (share.go), and only as many are made as the exchanges that run at a
 // time need.
 package connect

@@ -119,7 +119,7 @@ func (x *exchange) splice(out request.Out) (rest []byte, whole bool, err error) 
 	a.Received += got
 	a.Length += got
 	x.decoder.Advance(got)
-	x.conn.HeadOnly, x.conn.Unread = got == left, true
+	x.conn.Spliced(got == left)
 	x.Now = wire.Now()
 	switch {
 	case done.Source != nil:
