@@ -47,8 +47,9 @@
 //
 //	what is read             ReadNow in wire/raw.go
 //	a small request          Exchange in wire/exchange.go
-//	a reply of up to 16 KB   WriteFrom in wire/socket.go; aside (see below) Write
-//	a longer one             wire/offer.go; what the client leaves goes to proxy/spool.go
+//	a reply that is whole,   WriteFrom in wire/socket.go, which waits for the client;
+//	or not to be buffered    aside (see below) Write
+//	one with more to come    wire/offer.go; what the client leaves goes to proxy/spool.go
 //	32 KB or more that are   wire/splice.go instead, behind what is held back, where splice
 //	known to be still due    in proxy/incoming.go finds that nobody has to see the bytes
 //
@@ -116,4 +117,5 @@
 // log is of level debug.
 //
 // The memory that a burst of handshakes leaves is given back by client/trim.go.
+// When descriptors run out, listen/scarce.go has client/relieve.go end idle connections.
 package lb

@@ -248,7 +248,7 @@ func (w *world) ask(lines []string) {
 		return
 	}
 	r.Reply.Head = &r.Upstream
-	r.Reply.Frame() // as whoever passes the head on does
+	r.Reply.AnnounceParts() // as whoever passes the head on does
 	text, err := readAll(body, r)
 	body.Close()
 	w.told = append(w.told, strings.TrimSpace(fmt.Sprintf("< %d %s", r.Reply.Status, r.Cached.Status)))

@@ -24,7 +24,7 @@ type Conn struct {
 	// Generation is the number of the configuration in which the connection was
 	// given a place last, as far as 32 bits tell it.
 	Generation uint32
-	rests      atomic.Int32 // since when, see Rests
+	rests      atomic.Int32 // since when, see IdleSince
 
 	hurried bool // it waits for a last request while the set drains
 	state   atomic.Int32
@@ -77,7 +77,7 @@ type Place func() bool
 // wire.ErrInterrupted.
 func (c *Conn) firstByte(within time.Duration, place Place) (byte, error) {
 	c.ReadWithin(wire.Now(), within)
-	c.Rests(wire.Now(), false)
+	c.IdleSince(wire.Now(), false)
 	for {
 		c.Pause()
 		first, err := c.PeekByte()

@@ -24,8 +24,8 @@ const (
 	unneeded = 4
 )
 
-// Rests notes that a connection has been idle since now; it may end when descriptors run out. answered: its client has had a reply.
-func (c *Conn) Rests(now int64, answered bool) {
+// IdleSince notes that a connection has been idle since now; it may end when descriptors run out. answered: its client has had a reply.
+func (c *Conn) IdleSince(now int64, answered bool) {
 	rests := int32(now/int64(time.Millisecond)) | timed | awaited
 	if answered {
 		rests &^= awaited
@@ -36,7 +36,7 @@ func (c *Conn) Rests(now int64, answered bool) {
 // Dawdles notes that a request has begun to come at a time, and is not here whole. Like an idle connection this one may end when
 // descriptors run out, and for no other reason.
 func (c *Conn) Dawdles(since int64) {
-	c.Rests(since, false)
+	c.IdleSince(since, false)
 	c.become(dawdling)
 }
 

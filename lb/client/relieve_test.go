@@ -16,7 +16,7 @@ func TestRelieve(t *testing.T) {
 		c, _ := resting(t, s, time.Minute)
 		s.conns[c] = struct{}{}
 		all = append(all, c)
-		c.Rests(wire.Now()-int64(time.Duration(60-i)*time.Minute), true)
+		c.IdleSince(wire.Now()-int64(time.Duration(60-i)*time.Minute), true)
 	}
 	all[0].Resume() // a request has come
 	all[1].Resume()
@@ -48,8 +48,8 @@ func TestRelieveAwaited(t *testing.T) {
 	awaited, _ := resting(t, s, time.Minute)
 	answered, _ := resting(t, s, time.Minute)
 	now := wire.Now()
-	awaited.Rests(now-int64(time.Minute), false)
-	answered.Rests(now-int64(time.Minute-100*time.Millisecond), true)
+	awaited.IdleSince(now-int64(time.Minute), false)
+	answered.IdleSince(now-int64(time.Minute-100*time.Millisecond), true)
 	s.conns[awaited], s.conns[answered] = struct{}{}, struct{}{}
 	if s.Relieve(); awaited.Unneeded() || !answered.Unneeded() {
 		t.Error("it ends before one that has rested for nearly as long after a reply")

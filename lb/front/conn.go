@@ -106,7 +106,7 @@ func (c *conn) rest(now int64) {
 	silent := c.silent()
 	if !c.resting { // else the wait goes on
 		c.resting = true
-		c.Rests(now, c.requests > 0)
+		c.IdleSince(now, c.requests > 0)
 		if c.requests > 0 { // else the time of the first one runs since the start
 			c.ReadWithin(now, c.keepFor)
 		}

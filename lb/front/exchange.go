@@ -118,7 +118,7 @@ func (x *exchange) finalize() {
 		p.NoBody = true
 	}
 	x.loc.Filters.Head(r)
-	p.Frame()
+	p.AnnounceParts()
 }
 
 // hasNoBody tells whether replies of a status have none (RFC 9110, 6.4.1).

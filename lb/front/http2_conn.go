@@ -101,7 +101,7 @@ func (m *http2Conn) greet(first []byte) {
 	if m.Leaving() {
 		m.core.Drain()
 	}
-	m.Rests(m.began, false)
+	m.IdleSince(m.began, false)
 	m.Pause() // it may be woken whenever its goroutine waits
 	m.receive(first)
 	if m.exchange != nil {
@@ -182,7 +182,7 @@ func (m *http2Conn) limit(now int64) {
 	case m.since == 0 || m.taken != st.Taken:
 		m.since, m.taken = now, st.Taken
 	}
-	m.Rests(now, m.requests > 0)
+	m.IdleSince(now, m.requests > 0)
 	m.ReadWithin(now, m.patience(now, &st))
 	rests := !st.Active && !st.Partial && !st.Draining
 	if m.parks = m.still && rests && m.Paused(); !m.still || !rests {

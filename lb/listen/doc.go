@@ -11,9 +11,9 @@
 //
 // The package runs one accepting goroutine per listening descriptor, one for connections whose first bytes are awaited (see
 // deferral) and none per connection. While many come, the kernel waits for these itself, see rush. An accepted TCP connection
-// costs accept4, a look whether bytes are there, one epoll_ctl where they are not, close, and getsockname where the socket is
-// bound to a wildcard; none of them is announced to the scheduler. Go's poller hears of a connection only when it is waited for once
-// more, as those are that serve further requests: that costs two more epoll_ctl, one fcntl of package os and dup3, and closing is
-// done for many of them at a time, see reaper.
+// costs accept4, a ppoll for the next one, a look whether bytes are there, one epoll_ctl where they are not, close, and getsockname
+// where the socket is bound to a wildcard; none of them is announced to the scheduler. Go's poller hears of a connection only when it
+// is waited for once more, as those are that serve further requests: that costs two more epoll_ctl, one fcntl of package os and dup3,
+// and closing is done for many of them at a time, see reaper.
 // Options that an accepted socket inherits, such as TCP_NODELAY, keepalive and buffer sizes, are set on the listener only.
 package listen

@@ -28,9 +28,9 @@ func NewMultipart(ranges []Range, length int64) *Multipart {
 	return m
 }
 
-// Frame makes the head one of several parts, if there are any. They have the
+// AnnounceParts makes the head one of several parts, if there are any. They have the
 // type that filters have given the reply, which has one of its own.
-func (p *Reply) Frame() {
+func (p *Reply) AnnounceParts() {
 	m := p.Parts
 	if m == nil {
 		return

@@ -69,7 +69,7 @@ func TestMultipartLength(t *testing.T) {
 	for _, contentType := range []string{"", "text/plain"} {
 		m := NewMultipart(ranges, 999999)
 		p := Reply{ContentType: []byte(contentType), Parts: m}
-		p.Frame()
+		p.AnnounceParts()
 		want := int64(len(m.AppendEnd(nil)))
 		for _, r := range ranges {
 			want += int64(len(m.AppendPart(nil, r))) + r.Len()

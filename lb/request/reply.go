@@ -26,7 +26,7 @@ type Reply struct {
 	Date         []byte       // when a stored reply was made; nil: now
 	Added        []AddedField // further fields, in order
 	Trailers     *Head        // what follows the body; nil: nothing
-	Parts        *Multipart   // the body is several ranges of a resource, see Frame; nil: it is not
+	Parts        *Multipart   // the body is several ranges of a resource, see AnnounceParts; nil: it is not
 	NoBody       bool         // HEAD, 204, 304: a head only, whatever Length says
 	Ranges       bool         // Accept-Ranges is offered and Range honoured
 	Local        bool         // the reply was made by weir, not by an upstream

@@ -35,7 +35,7 @@ func (o *output) Begin() error {
 		p.Status = o.r.ErrStatus
 	}
 	p.NoBody = p.NoBody || o.r.Verb == request.VerbHead
-	p.Frame()
+	p.AnnounceParts()
 	o.head = *p
 	return nil
 }

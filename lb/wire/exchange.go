@@ -96,7 +96,7 @@ func (r *reading) advance(fd uintptr) bool {
 	case phaseWrite:
 		r.phase = phaseSent
 		r.sent.start(fd, r.out)
-		return false // until the answer comes, or the write falls short
+		return false // until the answer comes, or finish finds the write short and calls stir
 	case phaseSent:
 		r.phase = phaseRead
 		if r.wrote, r.err = r.sent.result(); r.wrote < len(r.out) {

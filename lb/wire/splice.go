@@ -107,7 +107,7 @@ func (s *Socket) SpliceFrom(fd uintptr, head []byte, src *Socket, n int64, patie
 	}
 	defer p.free()
 	src.ReadWithin(Now(), patience)
-	done.Source = src.fillPipe(p, n, false)
+	done.Source = src.fillPipe(p, n, false) // what is there already, for the head to leave with it
 	sent, done.Peer = s.writeHead(fd, head, p.held > 0)
 	for done.Source == nil && done.Peer == nil && done.Moved < n {
 		held := p.held
