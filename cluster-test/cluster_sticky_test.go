@@ -172,6 +172,9 @@ func (l *loyalty) check(limit int64) {
 	}
 	if n := l.sessionsLost.Load() - l.youngLost.Load(); n*10_000 > limit*l.sessions.Load() {
 		t.Errorf("%d of %d visits with sessions came to another server", n, l.sessions.Load())
+		for _, node := range l.c.nodes {
+			t.Logf("%s:\n%s", node.name, node.log())
+		}
 	}
 }
 
