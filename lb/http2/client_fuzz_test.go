@@ -17,6 +17,7 @@ func FuzzClient(f *testing.F) {
 		{"settings", "headers 1 :status=200 a=b", "data 1 abc", "data 3 end x", "headers 1 end x=y"},
 		{"settings window=5 streams=1 frame=20000", "part 3 end :status=204", "continuation 3 a=b", "window 0 5", "window 1 6"},
 		{"settings", "headers 1 :status=103 link=a", "rst 1 CANCEL", "goaway 1 NO_ERROR", "ping"},
+		{"settings", "headers 1 :status=200", "headers 1 end cache-control=a x=y"},
 		{"settings", "push 1", "headers 2 :status=200"},
 	} {
 		var wire []byte
@@ -89,14 +90,17 @@ func drain(t *testing.T, s *ClientStream) {
 }
 
 func checkHead(t *testing.T, h *request.Head) {
-	lines := bytes.Split(h.AppendFields(nil), []byte("\r\n"))
-	if len(lines) != len(h.Fields)+1 {
-		t.Errorf("%d lines of %d fields: %q", len(lines)-1, len(h.Fields), h.Buf)
-	}
+	kept := 0 // some fields are no trailers, and are not passed on as such
 	for i := range h.Fields {
 		f := &h.Fields[i]
+		if !h.Skips(f) {
+			kept++
+		}
 		if len(h.Name(f)) == 0 || bytes.ContainsAny(h.Name(f), " :\r\n\x00") || bytes.ContainsAny(h.Value(f), "\r\n\x00") {
 			t.Errorf("field %q: %q", h.Name(f), h.Value(f))
 		}
+	}
+	if lines := bytes.Count(h.AppendFields(nil), []byte("\r\n")); lines != kept {
+		t.Errorf("%d lines of %d fields: %q", lines, kept, h.Buf)
 	}
 }
