@@ -51,8 +51,9 @@ func (b *bench) profile(ctx context.Context, w io.Writer) error {
 		return err
 	}
 	defer stop()
-	if c.nodes {
-		weir.nodes = mostNodes
+	if c.nodes || c.sizes { // the largest
+		all := b.entrants(c)
+		weir.nodes, weir.size = all[len(all)-1].nodes, all[len(all)-1].size
 	}
 	in, err := b.enter(ctx, weir, &c)
 	if in != nil {
