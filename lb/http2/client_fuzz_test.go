@@ -17,7 +17,6 @@ func FuzzClient(f *testing.F) {
 		{"settings", "headers 1 :status=200 a=b", "data 1 abc", "data 3 end x", "headers 1 end x=y"},
 		{"settings window=5 streams=1 frame=20000", "part 3 end :status=204", "continuation 3 a=b", "window 0 5", "window 1 6"},
 		{"settings", "headers 1 :status=103 link=a", "rst 1 CANCEL", "goaway 1 NO_ERROR", "ping"},
-		{"settings", "headers 1 :status=200", "headers 1 end cache-control=a x=y"},
 		{"settings", "push 1", "headers 2 :status=200"},
 	} {
 		var wire []byte
@@ -26,6 +25,9 @@ func FuzzClient(f *testing.F) {
 		}
 		f.Add(wire, 20)
 	}
+	// A reply whose trailers are two fields of cache-control.
+	f.Add([]byte("\x00\x00\x00\x040\x00\x00\x00\x00\x00\x00\x06\x01\x04\x00\x00\x00\x01\x88@\x010\x010\x00\x00\x03\x000\x00\x00\x00\x01000"+
+		"\x00\x00\x01\x000\x00\x00\x00\x030\x00\x00\x05\x01\x05\x00\x00\x00\x01X\x00X\x010"), 0)
 	f.Fuzz(func(t *testing.T, in []byte, cut int) {
 		m := newMemory()
 		c := NewClient(m)
