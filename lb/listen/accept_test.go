@@ -10,29 +10,39 @@ import (
 	"time"
 )
 
-// scripted is a listener whose Accept gives the results of a script, one after another, and then waits to be closed.
+// scripted is a descriptor whose accept gives the results of a script, one after another, and then waits to be closed.
 type scripted struct {
-	net.Listener
+	descriptor
 	script chan error
 	closed chan struct{}
 	calls  int
 }
 
-func (l *scripted) Accept() (net.Conn, error) {
+func (l *scripted) accept(int) ([]*Conn, error) {
 	l.calls++
 	select {
 	case err := <-l.script:
 		if err != nil {
-			return nil, &net.OpError{Op: "accept", Net: "tcp", Err: os.NewSyscallError("accept4", err)}
+			return nil, os.NewSyscallError("accept4", err)
 		}
-		c, _ := net.Pipe()
-		return c, nil
+		return []*Conn{{}}, nil
 	case <-l.closed:
 		return nil, net.ErrClosed
 	}
 }
 
 func (l *scripted) Close() error { close(l.closed); return nil }
+
+// run has an acceptor follow the script; nobody makes room for it unless it says so.
+func (l *scripted) run(a *acceptor) *lane {
+	a.socket, a.accept, a.headroom.reaper = &Socket{name: "0.0.0.0:80"}, l.accept, &reaper{}
+	if a.headroom.relieve == nil {
+		a.headroom.relieve = func() bool { return false }
+	}
+	lane := &lane{ln: l}
+	lane.run(a)
+	return lane
+}
 
 func TestAcceptOutlivesExhaustion(t *testing.T) {
 	t.Parallel()
@@ -43,9 +53,8 @@ func TestAcceptOutlivesExhaustion(t *testing.T) {
 		}
 		var conns int
 		var reports []string
-		lane := &lane{ln: l}
 		start := time.Now()
-		lane.run(&Socket{name: "0.0.0.0:80"}, func(net.Conn, *Socket) { conns++ }, func(err error) { reports = append(reports, err.Error()) })
+		lane := l.run(&acceptor{handle: func(*Conn, *Socket) { conns++ }, report: func(err error) { reports = append(reports, err.Error()) }})
 		<-time.After(10 * time.Second) // of the bubble's time
 		synctest.Wait()
 		if conns != 3 {
@@ -68,8 +77,7 @@ func TestCloseEndsPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &scripted{script: make(chan error, 1), closed: make(chan struct{})}
 		l.script <- syscall.EMFILE
-		lane := &lane{ln: l}
-		lane.run(&Socket{}, nil, func(error) {})
+		lane := l.run(&acceptor{report: func(error) {}})
 		synctest.Wait()
 		start := time.Now()
 		if err := lane.close(); err != nil || time.Since(start) > 0 {

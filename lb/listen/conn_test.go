@@ -31,12 +31,12 @@ func acceptOne(t *testing.T, r *reaper, spec Spec) (client net.Conn, c *Conn) {
 	}
 	t.Cleanup(func() { client.Close() })
 	client.SetDeadline(time.Now().Add(30 * time.Second))
-	accepted, err := ln.Accept()
+	accepted, err := ln.accept(1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { accepted.Close() })
-	return client, accepted.(*Conn)
+	t.Cleanup(func() { accepted[0].Close() })
+	return client, accepted[0]
 }
 
 func TestConnAddresses(t *testing.T) {

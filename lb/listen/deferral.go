@@ -17,9 +17,9 @@ import (
 // deferFor is how long a connection waits for its first bytes before it is handed over without; it may be twice as long.
 const deferFor = 100 * time.Millisecond
 
-// deferral holds accepted connections back until their first bytes are here, as the kernel does in a rush, but without any
-// difference to the client. The first request comes moments after its connection: who gets the connection then can serve it
-// at once. Waiting here costs one epoll_ctl for each connection; in Go's poller it costs more than twice that, and memory.
+// deferral holds accepted connections back until their first bytes are here. The first request comes moments after its
+// connection: who gets the connection then can serve it at once. Waiting here costs one epoll_ctl for each connection; in Go's
+// poller it costs more than twice that, and memory.
 type deferral struct {
 	handle func(net.Conn, *Socket)
 	epoll  *epoll.Instance
@@ -51,15 +51,12 @@ func newDeferral(handle func(net.Conn, *Socket), held *atomic.Int64) (*deferral,
 }
 
 // take hands a connection over, at once if its first bytes are here or cannot be waited for.
-func (d *deferral) take(conn net.Conn, s *Socket) {
-	c, ok := conn.(*Conn)
-	if ok && c.silent() && d.add(c, s) {
+func (d *deferral) take(c *Conn, s *Socket) {
+	if c.silent() && d.add(c, s) {
 		return
 	}
-	if ok {
-		c.of.rush.note(c.of, s)
-	}
-	d.handle(conn, s)
+	c.of.countForRush(s)
+	d.handle(c, s)
 }
 
 // add holds a connection back; false: it cannot.
@@ -98,7 +95,7 @@ func (d *deferral) arrived(list []epoll.Event) {
 	defer d.handing.Unlock()
 	for _, e := range list {
 		if one, ok := d.remove(e.Fd); ok { // else it was handed over meanwhile
-			one.conn.of.rush.note(one.conn.of, one.socket)
+			one.conn.of.countForRush(one.socket)
 			d.handle(one.conn, one.socket)
 		}
 	}

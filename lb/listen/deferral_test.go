@@ -142,9 +142,6 @@ func TestEndedDeferralHandsOverAtOnce(t *testing.T) {
 	if h.take(c, nil); len(h.handed) != 1 {
 		t.Error("it is held back")
 	}
-	if h.take(nil, nil); len(h.handed) != 2 {
-		t.Error("what is no *Conn is held back")
-	}
 }
 
 // TestStopHandsOver: nobody is forgotten who has connected and said nothing.
@@ -164,7 +161,7 @@ func TestStopHandsOver(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	for until := time.Now().Add(patience); s.deferral.count() == 0 && len(handed) == 0; {
+	for until := time.Now().Add(patience); s.deferral.Load().count() == 0 && len(handed) == 0; {
 		if time.Now().After(until) {
 			t.Fatal("the connection is not accepted")
 		}

@@ -9,11 +9,13 @@
 // Which virtual servers a connection belongs to is told by a [Binding]: when one of the addresses on a port is the wildcard,
 // only the wildcard is bound, and connections to the more specific addresses are told apart by their local address.
 //
-// The package runs one accepting goroutine per listening descriptor, one for connections whose first bytes are awaited (see
-// deferral) and none per connection. While many come, the kernel waits for these itself, see rush. An accepted TCP connection
-// costs accept4, a ppoll for the next one, a look whether bytes are there, one epoll_ctl where they are not, close, and getsockname
-// where the socket is bound to a wildcard; none of them is announced to the scheduler. Go's poller hears of a connection only when it
-// is waited for once more, as those are that serve further requests: that costs two more epoll_ctl, one fcntl of package os and dup3,
-// and closing is done for many of them at a time, see reaper.
+// The package runs one goroutine for each listening descriptor, one for all connections whose first bytes are awaited, and none
+// for a connection. Its system calls do not block, and are not announced to the scheduler. The way of a connection:
+//
+//	accept.go    the loop, which takes as many as are queued (listener.go) and descriptors allow (headroom.go)
+//	deferral.go  holds one back until its first bytes are here; rush.go lets the kernel do that while many come
+//	conn.go      a Conn, of which Go's poller hears only when it has to be waited for
+//	reaper.go    closes those of which the poller has heard
+//
 // Options that an accepted socket inherits, such as TCP_NODELAY, keepalive and buffer sizes, are set on the listener only.
 package listen

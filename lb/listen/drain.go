@@ -35,7 +35,7 @@ func (s *Set) Drain() error {
 	var errs []error
 	for _, socket := range s.sockets {
 		for _, l := range socket.lanes {
-			errs = append(errs, l.empty(socket, s.accept(), s.report))
+			errs = append(errs, l.empty(socket, s.handle, s.report))
 		}
 	}
 	s.mu.Unlock()
@@ -89,7 +89,7 @@ func (s *Set) fence() bool {
 			fenced = true
 			ln, ok := l.ln.(*listener)
 			if !ok {
-				continue // a listener without a descriptor, as tests use
+				continue // one of UDP
 			}
 			// Multipath TCP has no filters, and newer kernels leave them to root: then the queue is only emptied.
 			err := s.config.Fence(ln.file, netip.Addr{})
@@ -147,22 +147,18 @@ func noNewConnections() []unix.SockFilter {
 
 // empty hands over what has not been accepted yet, unless the socket is lent. The filter of an inherited socket ends with it, as its first
 // owner may still have it.
-func (l *lane) empty(s *Socket, handle func(net.Conn, *Socket), report func(error)) error {
+func (l *lane) empty(s *Socket, handle func(*Conn, *Socket), report func(error)) error {
 	err := l.halt()
 	ln, ok := l.ln.(*listener)
 	if !ok || l.lent {
 		return err
 	}
-	ln.drained = nil
-	for {
-		conn, failed := ln.acceptNow()
-		if failed != nil {
-			report(&AcceptError{Name: s.Name(), Err: failed})
-		}
-		if conn == nil {
-			break
-		}
-		handle(conn, s)
+	conns, failed := ln.acceptNow()
+	if failed != nil {
+		report(&AcceptError{Name: s.Name(), Err: failed})
+	}
+	for _, c := range conns {
+		handle(c, s)
 	}
 	if l.inherited && s.path == "" {
 		_ = unfence(ln.file) // fails where there is none

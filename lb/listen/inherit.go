@@ -16,7 +16,7 @@ func (s *Set) Export() (own, lent []*os.File, err error) {
 	defer s.mu.Unlock()
 	for _, socket := range s.sockets {
 		for _, l := range socket.lanes {
-			f, err := l.ln.(interface{ File() (*os.File, error) }).File()
+			f, err := l.ln.File()
 			if err != nil {
 				for _, f := range append(own, lent...) {
 					_ = f.Close() // duplicates nobody uses: a failure changes nothing
@@ -72,7 +72,7 @@ func (s *Set) Succeed() {
 	s.held, s.succeeds, s.handedOn = true, true, true
 }
 
-func importListener(fd uintptr, r *reaper) (net.Listener, error) {
+func importListener(fd uintptr, r *reaper) (descriptor, error) {
 	syscall.CloseOnExec(int(fd))
 	if kind, err := syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_TYPE); err == nil && kind == syscall.SOCK_DGRAM {
 		return newPackets(os.NewFile(fd, "listener"))
@@ -84,7 +84,7 @@ func importListener(fd uintptr, r *reaper) (net.Listener, error) {
 }
 
 // listenerKey returns the key of the Spec that a listener was opened for.
-func listenerKey(ln net.Listener) string {
+func listenerKey(ln descriptor) string {
 	spec := Spec{}
 	switch addr := ln.Addr().(type) {
 	case *net.TCPAddr:

@@ -2,6 +2,7 @@ package listen
 
 import (
 	"errors"
+	"math"
 	"net"
 	"net/netip"
 	"os"
@@ -28,19 +29,17 @@ type listener struct {
 	closed   atomic.Bool
 	rush     rush
 
-	drained func() // called before Accept waits; nil: nothing is
-
-	take func(fd uintptr) bool // l.takeOne, bound once
-	took bool                  // it has found something the last time
-	fd   int                   // what it found
-	err  error
-	from syscall.RawSockaddrAny
+	// What accept shares with its callback.
+	take  func(fd uintptr) bool // l.takeQueued, bound once
+	most  int
+	conns []*Conn
+	err   error
 }
 
 // newListener makes a listener of a bound socket, which is non-blocking. It closes the file if it fails.
 func newListener(file *os.File, r *reaper) (*listener, error) {
 	l := &listener{file: file, reaper: r, opened: time.Now()}
-	l.take = l.takeOne
+	l.take = l.takeQueued
 	var err error
 	if l.raw, err = file.SyscallConn(); err == nil {
 		err = l.raw.Control(func(fd uintptr) { l.addr, l.err = boundTo(int(fd)) })
@@ -55,10 +54,10 @@ func newListener(file *os.File, r *reaper) (*listener, error) {
 	return l, nil
 }
 
-// Addr implements net.Listener.
+// Addr implements descriptor.
 func (l *listener) Addr() net.Addr { return l.addr }
 
-// Close implements net.Listener.
+// Close implements descriptor.
 func (l *listener) Close() error {
 	l.closed.Store(true)
 	return l.file.Close()
@@ -86,41 +85,41 @@ func (l *listener) File() (*os.File, error) {
 	return os.NewFile(fd, "listener"), nil
 }
 
-// Accept implements net.Listener; the connection is a *Conn.
-func (l *listener) Accept() (net.Conn, error) {
-	l.err = nil
+// accept waits for a connection, and returns it and those queued behind it, most in all. The list is void at the next call. There
+// may be some with an error.
+func (l *listener) accept(most int) ([]*Conn, error) {
+	l.most = most
 	if err := l.raw.Read(l.take); err != nil {
 		if l.closed.Load() {
 			err = net.ErrClosed
 		}
 		return nil, err
 	}
-	if l.err != nil { // perhaps for want of descriptors
-		return nil, errors.Join(l.err, l.reaper.reap())
-	}
-	return l.newConn()
+	return l.conns, l.err
 }
 
-// acceptNow is Accept without waiting; it returns nil where nobody is queued.
-func (l *listener) acceptNow() (*Conn, error) {
-	taken := false
-	l.err = nil
-	if err := l.raw.Control(func(fd uintptr) { taken = l.takeOne(fd) }); err != nil || !taken || l.err != nil {
-		return nil, errors.Join(err, l.err)
+// acceptNow is accept without waiting, for all that are queued.
+func (l *listener) acceptNow() ([]*Conn, error) {
+	l.most = math.MaxInt
+	if err := l.raw.Control(func(fd uintptr) { l.takeQueued(fd) }); err != nil {
+		return nil, err
 	}
-	return l.newConn()
+	return l.conns, l.err
 }
 
-// takeOne is the callback of Accept.
-func (l *listener) takeOne(fd uintptr) bool {
-	l.took = (!l.took || queued(fd)) && l.accept(fd)
-	if !l.took && l.drained != nil {
-		l.drained()
+// takeQueued is the callback of accept; false: nobody is queued.
+func (l *listener) takeQueued(fd uintptr) bool {
+	l.conns, l.err = l.conns[:0], nil
+	for len(l.conns) < l.most && l.err == nil && queued(fd) {
+		var c *Conn
+		if c, l.err = l.accept4(fd); c != nil {
+			l.conns = append(l.conns, c)
+		}
 	}
-	return l.took
+	return len(l.conns) > 0 || l.err != nil
 }
 
-// queued tells whether anybody may be. To hear from accept4 that nobody is costs several times as much: the kernel makes a socket
+// queued tells whether a client may be. To hear from accept4 that nobody is costs several times as much: the kernel makes a socket
 // before it looks.
 func queued(fd uintptr) bool {
 	ask, now := unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}, syscall.Timespec{}
@@ -128,52 +127,34 @@ func queued(fd uintptr) bool {
 	return n != 0 || errno != 0
 }
 
-// accept sets fd or err; false: nobody is queued. The descriptor is non-blocking, see lane.run.
-func (l *listener) accept(fd uintptr) bool {
-	for {
-		size := uint32(unsafe.Sizeof(l.from))
-		got, _, errno := syscall.RawSyscall6(syscall.SYS_ACCEPT4, fd, uintptr(unsafe.Pointer(&l.from)), uintptr(unsafe.Pointer(&size)),
-			syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0, 0)
-		switch errno {
-		case 0:
-			l.fd = int(got)
-			return true
-		case syscall.EAGAIN:
-			return false
-		case syscall.EINTR, syscall.ECONNABORTED: // the client left while it was queued
-		default:
-			l.err = os.NewSyscallError("accept4", errno)
-			return true
-		}
+// accept4 returns nothing where the client has left while it was queued, or another process has taken it.
+func (l *listener) accept4(listening uintptr) (*Conn, error) {
+	var sa syscall.RawSockaddrAny
+	size := uint32(unsafe.Sizeof(sa))
+	fd, _, errno := syscall.RawSyscall6(syscall.SYS_ACCEPT4, listening, uintptr(unsafe.Pointer(&sa)), uintptr(unsafe.Pointer(&size)),
+		syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0, 0)
+	switch errno {
+	case 0:
+	case syscall.EAGAIN, syscall.EINTR, syscall.ECONNABORTED:
+		return nil, nil
+	default:
+		return nil, os.NewSyscallError("accept4", errno)
 	}
-}
-
-func (l *listener) newConn() (*Conn, error) {
-	c := &Conn{fd: int32(l.fd), of: l, local: &l.local}
-	if l.local.AddrPort().IsValid() {
-		c.remote = endpoint(addrPortOf(&l.from))
-	}
+	c := &Conn{fd: int32(fd), of: l, local: &l.local, remote: endpoint(addrPortOf(&sa))}
 	if l.wildcard {
-		size := uint32(unsafe.Sizeof(l.from))
-		if _, _, errno := syscall.RawSyscall(syscall.SYS_GETSOCKNAME, uintptr(l.fd), uintptr(unsafe.Pointer(&l.from)),
-			uintptr(unsafe.Pointer(&size))); errno != 0 {
-			return nil, errors.Join(os.NewSyscallError("getsockname", errno), syscall.Close(l.fd))
+		size = uint32(unsafe.Sizeof(sa))
+		if _, _, errno := syscall.RawSyscall(syscall.SYS_GETSOCKNAME, fd, uintptr(unsafe.Pointer(&sa)), uintptr(unsafe.Pointer(&size))); errno != 0 {
+			return nil, errors.Join(os.NewSyscallError("getsockname", errno), c.Close())
 		}
-		reached := endpoint(addrPortOf(&l.from))
+		reached := endpoint(addrPortOf(&sa))
 		c.local = &reached
 	}
 	return c, nil
 }
 
-// setNonblock makes sure of what takeOne relies on, which another owner of the same socket could have changed.
-func setNonblock(ln net.Listener) error {
-	conn, ok := ln.(*listener)
-	if !ok {
-		return nil // a listener without a descriptor, as tests use
-	}
-	var set error
-	err := conn.raw.Control(func(fd uintptr) { set = syscall.SetNonblock(int(fd), true) })
-	return errors.Join(err, set)
+// setNonblock makes sure of what accept4 relies on, which another owner of the same socket could have changed.
+func (l *listener) setNonblock() error {
+	return control(l.file, func(fd int) error { return syscall.SetNonblock(fd, true) })
 }
 
 // addrPortOf reads an internet address as the kernel writes it; IPv4 in the form of IPv6 is read as IPv4.

@@ -2,7 +2,6 @@ package listen
 
 import (
 	"errors"
-	"net"
 	"syscall"
 	"time"
 )
@@ -92,12 +91,8 @@ func (s *sockopt) set(fd uintptr) error {
 
 // tune sets the changeable options of a bound socket, reports those it could not set, and lets the socket listen. One that listens
 // already only gets another length of its queue.
-func tune(ln net.Listener, spec *Spec, report func(error)) error {
-	conn, ok := ln.(syscall.Conn)
-	if !ok {
-		return nil // a listener without a descriptor, as tests use
-	}
-	raw, err := conn.SyscallConn()
+func tune(ln descriptor, spec *Spec, report func(error)) error {
+	raw, err := ln.SyscallConn()
 	if err != nil {
 		return err
 	}
@@ -119,8 +114,8 @@ func tune(ln net.Listener, spec *Spec, report func(error)) error {
 }
 
 // setReusePort lets further sockets be bound to the address of a socket that is already open.
-func setReusePort(ln net.Listener) error {
-	raw, err := ln.(syscall.Conn).SyscallConn()
+func setReusePort(ln descriptor) error {
+	raw, err := ln.SyscallConn()
 	if err != nil {
 		return err
 	}

@@ -56,13 +56,10 @@ func (p *packets) pause() error {
 	return p.server.Pause()
 }
 
-// Accept implements net.Listener.
-func (p *packets) Accept() (net.Conn, error) { return nil, syscall.EOPNOTSUPP }
-
-// Addr implements net.Listener.
+// Addr implements descriptor.
 func (p *packets) Addr() net.Addr { return p.addr }
 
-// Close implements net.Listener.
+// Close implements descriptor.
 func (p *packets) Close() error {
 	var err error
 	if p.server != nil {

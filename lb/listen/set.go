@@ -51,7 +51,7 @@ type Datagrams interface {
 type Set struct {
 	config   Config
 	reaper   *reaper
-	deferral *deferral // nil until something is accepted, or where there cannot be one
+	deferral atomic.Pointer[deferral] // nil until something is accepted, or where there cannot be one
 	deferred atomic.Int64
 	taken    atomic.Int64 // connections, so far
 
@@ -93,7 +93,7 @@ func New(config Config) *Set {
 }
 
 // open makes one descriptor for a spec.
-func (s *Set) open(spec *Spec) (net.Listener, error) {
+func (s *Set) open(spec *Spec) (descriptor, error) {
 	file, err := s.config.Bind(spec)
 	if err != nil {
 		return nil, err
@@ -244,8 +244,8 @@ func (s *Set) Stop() error {
 
 // flush hands over the connections that are held back.
 func (s *Set) flush() {
-	if s.deferral != nil {
-		s.deferral.flush()
+	if d := s.deferral.Load(); d != nil {
+		d.flush()
 	}
 }
 
@@ -272,8 +272,8 @@ func (s *Set) Close() error {
 		errs = append(errs, s.end(socket))
 		delete(s.sockets, key)
 	}
-	if s.deferral != nil {
-		errs = append(errs, s.deferral.end())
+	if d := s.deferral.Load(); d != nil {
+		errs = append(errs, d.end())
 	}
 	return errors.Join(errs...)
 }
@@ -289,36 +289,50 @@ func (s *Set) end(socket *Socket) error {
 }
 
 func (s *Set) run(socket *Socket) {
-	if s.deferral == nil {
-		var err error
-		if s.deferral, err = newDeferral(s.config.Accept, &s.deferred); err != nil {
+	if s.deferral.Load() == nil {
+		d, err := newDeferral(s.config.Accept, &s.deferred)
+		if err != nil {
 			s.report(err) // connections are handed over at once, then
 		}
+		s.deferral.Store(d)
 	}
 	for _, l := range socket.lanes {
-		if p, ok := l.ln.(*packets); ok {
-			p.run(socket, s.config.Datagrams, s.report)
-		} else {
-			l.relieve = s.relieve
-			l.run(socket, s.accept(), s.report)
+		switch ln := l.ln.(type) {
+		case *packets:
+			ln.run(socket, s.config.Datagrams, s.report)
+		case *listener:
+			if l.stopped != nil {
+				continue // it runs
+			}
+			if err := ln.setNonblock(); err != nil { // it could block the whole process
+				s.report(&OptionError{Option: "O_NONBLOCK", Name: socket.Name(), Err: err})
+				continue
+			}
+			l.run(&acceptor{
+				socket: socket, accept: ln.accept, handle: s.handle, report: s.report,
+				headroom: headroom{relieve: s.relieve, reaper: s.reaper},
+			})
 		}
 	}
 }
 
-// accept is what takes new connections.
-func (s *Set) accept() func(net.Conn, *Socket) {
-	next := s.config.Accept
-	if s.deferral != nil {
-		next = s.deferral.take
+// handle takes a new connection to [Config].Accept, by way of the deferral unless its socket is prompt.
+func (s *Set) handle(c *Conn, socket *Socket) {
+	s.taken.Add(1)
+	if d := s.deferral.Load(); d != nil && !socket.prompt.Load() {
+		d.take(c, socket)
+	} else {
+		s.config.Accept(c, socket)
 	}
-	return func(conn net.Conn, socket *Socket) {
-		s.taken.Add(1)
-		if socket.prompt.Load() {
-			s.config.Accept(conn, socket)
-		} else {
-			next(conn, socket)
-		}
+}
+
+// relieve makes room where descriptors run out. Connections that are held back are handed over first: they can be done without, too.
+func (s *Set) relieve() bool {
+	held := s.deferred.Load() > 0
+	if held {
+		s.deferral.Load().flush()
 	}
+	return s.config.Relieve != nil && s.config.Relieve() || held
 }
 
 // Deferred is how many accepted connections are held back until their first bytes are here.

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -22,15 +23,21 @@ type Socket struct {
 	lent   bool // its file is another's
 }
 
+// descriptor is a bound socket: a *listener, or *packets.
+type descriptor interface {
+	syscall.Conn
+	Addr() net.Addr
+	File() (*os.File, error)
+	Close() error
+}
+
 // lane is one listening descriptor with its accepting goroutine.
 type lane struct {
-	ln        net.Listener  // a *listener, or *packets
+	ln        descriptor
 	inherited bool          // made by another process, not by this one
 	lent      bool          // by one that keeps it; see [Set.Import]
 	stop      chan struct{} // closed when accepting shall end
 	stopped   chan struct{} // closed when the accepting goroutine is gone; nil while there is none
-	relieve   func() bool   // [Config].Relieve
-	unlooked  int           // connections that may come before the next look at what is free; see scarce
 }
 
 // Name returns the address as nginx prints it, for example "0.0.0.0:80".
@@ -43,7 +50,7 @@ func (s *Socket) Key() string { return s.key }
 func (s *Socket) Addr() net.Addr { return s.addr }
 
 // openLanes brings a socket to n descriptors and returns those it opened. On failure it leaves the socket as it was.
-func (s *Socket) openLanes(spec *Spec, n int, open func(*Spec) (net.Listener, error)) ([]*lane, error) {
+func (s *Socket) openLanes(spec *Spec, n int, open func(*Spec) (descriptor, error)) ([]*lane, error) {
 	var opened []*lane
 	if len(s.lanes) > 0 && len(s.lanes) < n {
 		if err := setReusePort(s.lanes[0].ln); err != nil {
@@ -65,18 +72,11 @@ func (s *Socket) openLanes(spec *Spec, n int, open func(*Spec) (net.Listener, er
 }
 
 // run starts the accepting goroutine of a lane.
-func (l *lane) run(s *Socket, accept func(net.Conn, *Socket), report func(error)) {
-	if l.stopped != nil {
-		return
-	}
-	if err := setNonblock(l.ln); err != nil {
-		report(&OptionError{Option: "O_NONBLOCK", Name: s.Name(), Err: err})
-		return // it could block the whole process
-	}
+func (l *lane) run(a *acceptor) {
 	l.stop, l.stopped = make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(l.stopped)
-		l.accept(s, accept, report)
+		a.run(l.stop)
 	}()
 }
 

@@ -1,7 +1,6 @@
 package listen
 
 import (
-	"net"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -19,8 +18,10 @@ func TestRelieve(t *testing.T) {
 		room, reports := 1, 0
 		var times []time.Duration
 		start := time.Now()
-		lane := &lane{ln: l, relieve: func() bool { room--; return room >= 0 }}
-		lane.run(&Socket{}, func(net.Conn, *Socket) { times = append(times, time.Since(start)) }, func(error) { reports++ })
+		lane := l.run(&acceptor{
+			handle: func(*Conn, *Socket) { times = append(times, time.Since(start)) }, report: func(error) { reports++ },
+			headroom: headroom{relieve: func() bool { room--; return room >= 0 }},
+		})
 		<-time.After(10 * time.Second) // of the bubble's time
 		synctest.Wait()
 		if len(times) != 2 || times[0] != relievePause || times[1] != relievePause+acceptPause || reports != 1 {
@@ -32,23 +33,20 @@ func TestRelieve(t *testing.T) {
 	})
 }
 
-// TestScarce: connections end ahead of need where few descriptors are left, and nobody is accepted where they are the last.
-func TestScarce(t *testing.T) {
+// TestHeadroom: connections end ahead of need where few descriptors are left, and nobody is accepted where they are the last.
+func TestHeadroom(t *testing.T) {
 	t.Parallel()
 	all, free := descriptors(3)
 	if free <= 0 || free >= all {
 		t.Errorf("%d of %d are free", free, all)
 	}
 	relieved := 0
-	ln := &listener{reaper: newReaper()}
-	l := &lane{ln: ln, relieve: func() bool { relieved++; return true }}
-	for _, c := range []struct {
-		part, relieved int
-		err            error
-	}{{2, 0, nil}, {fewPart + 1, 1, nil}, {lastPart + 1, 1, syscall.EMFILE}} {
-		ln.fd, l.unlooked = all-all/c.part, 0
-		if err := l.scarce(); err != c.err || relieved != c.relieved {
-			t.Errorf("with 1/%d left: %v, %d times relieved", c.part, err, relieved)
+	for _, c := range []struct{ part, relieved, allowed int }{
+		{2, 0, all / 2 / 4}, {relievePart + 1, 1, all / (relievePart + 1) / 4}, {lastPart + 1, 1, 0},
+	} {
+		r := headroom{relieve: func() bool { relieved++; return true }, reaper: &reaper{}, newest: all - all/c.part}
+		if allowed := r.allowance(); allowed != c.allowed || relieved != c.relieved {
+			t.Errorf("with 1/%d left: %d allowed, %d times relieved", c.part, allowed, relieved)
 		}
 	}
 }
