@@ -13,13 +13,12 @@
 // none while it has been idle for a second (client/park.go); their story is
 // front/serve.go. A request walks one way:
 //
-//	 1  accept     listen/listener.go takes the connection for listen/accept.go, and
-//	               listen/deferral.go holds it a while for its first bytes (listen/rush.go
-//	               has the kernel do that when many come). A goroutine of
-//	               client/worker.go runs serve in front/serve.go
+//	 1  accept     listen/accept.go takes the connection, and listen/deferral.go holds it
+//	               a while for its first bytes. A goroutine of client/worker.go runs
+//	               serve in front/serve.go
 //	 2  handshake  client/conn.go, with the server that front/tls.go finds for the
 //	               client's name; before it the PROXY header, listen/proxyproto.go
-//	 3  parse      readable in front/serve.go reads into front/http1_exchange.go. Within
+//	 3  parse      readInput in front/serve.go reads into front/http1_exchange.go. Within
 //	               site/headlimits.go, http1/read_request.go parses and http1/framing.go
 //	               decides the framing. 400, 414, 501, 505 end here, in front/serve.go
 //	 4  host       front/chain.go: route/host.go finds the virtual server
@@ -33,8 +32,8 @@
 //	               asks upstream/pool.go, after proxy/sticky.go has read whose client it is
 //	 9  connect    proxy/protocol.go: connect/idle.go, else connect/dial.go; with HTTP/2
 //	               connect/share.go
-//	10  exchange   proxy/attempt.go: proxy/over_http1.go sends and reads, by connect/conn.go
-//	               and wire/exchange.go; proxy/next.go decides on another attempt
+//	10  exchange   proxy/attempt.go: proxy/over_http1.go sends and reads, by connect/conn.go;
+//	               proxy/next.go decides on another attempt
 //	11  reply      proxy/deliver.go and proxy/forward.go, or static/reply.go, into
 //	               front/http1_out.go, which makes the head by http1/write_head.go. Both
 //	               pass the filters that filter/filter.go lists. A status without a reply
@@ -45,19 +44,15 @@
 //
 // Bytes reach the kernel in package wire:
 //
-//	what is read             ReadNow in wire/raw.go
-//	a small request          Exchange in wire/exchange.go
-//	a reply that is whole,   WriteFrom in wire/socket.go, which waits for the client;
-//	or not to be buffered    aside (see below) Write
-//	one with more to come    wire/offer.go; what the client leaves goes to proxy/spool.go
-//	32 KB or more that are   wire/splice.go instead, behind what is held back, where splice
-//	known to be still due    in proxy/incoming.go finds that nobody has to see the bytes
+//	a client's request       Serve in wire/read.go calls back, and ReadNow in wire/raw.go reads
+//	to a server and back     Exchange in wire/read.go
+//	a reply that is whole    Write in wire/write.go, which waits for the client
+//	one with more to come    Offer in wire/write.go; what the client leaves goes to proxy/spool.go
+//	32 KB or more that are   wire/splice.go instead, where splice in proxy/incoming.go finds
+//	known to be still due    that nobody has to see the bytes
 //
-// Exchange, WriteFrom and the access log gather writes in the same way, which no
-// caller sees: a goroutine that is about to write lets those run first that are
-// ready, and makes one system call for all. wire/batch.go does so for sockets,
-// accesslog/batch.go for lines, and wire/backoff.go stops both while few come. A
-// write to a socket that is alone is WriteNow in wire/raw.go.
+// Under load the small writes of several connections share one system call
+// (package batch), and so do lines of the access log. No caller has to know.
 //
 // On the way other paths may be asked for in the request's name, by steps 5 and 7
 // on: whether it may go in, or for a part of the reply (front/subrequest.go).
@@ -82,7 +77,7 @@
 // way), and each stream becomes a request on a goroutine of its own.
 // front/http2_exchange.go is what front/http1_exchange.go and front/http1_out.go are
 // for HTTP/1; steps 4 to 10 are the same. Nothing is spliced: the frames of all
-// streams leave together, by http2/output.go and wire/offer.go, when do in
+// streams leave together, by http2/output.go and Offer in wire/write.go, when do in
 // http2/server_stream.go has served one, or one has to wait.
 //
 // # Sessions
@@ -117,5 +112,5 @@
 // log is of level debug.
 //
 // The memory that a burst of handshakes leaves is given back by client/trim.go.
-// When descriptors run out, listen/scarce.go has client/relieve.go end idle connections.
+// When descriptors run out, listen/headroom.go has client/relieve.go end idle connections.
 package lb

@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"sync/atomic"
 
-	"github.com/weir-lb/weir/lb/wire"
+	"github.com/weir-lb/weir/lb/batch"
 )
 
 // batchSize is PIPE_BUF: a pipe takes so much in one piece, whoever else writes to it.
@@ -15,7 +15,7 @@ const batchSize = 4096
 type batched struct {
 	*buffered
 	lines   atomic.Int32 // that have come since the first
-	backoff wire.Backoff
+	backoff batch.Backoff
 }
 
 func (b *batched) write(line []byte) {
@@ -23,9 +23,9 @@ func (b *batched) write(line []byte) {
 	if b.lines.Add(1) > 1 {
 		return
 	}
-	if b.backoff.Due() {
+	if b.backoff.Try() {
 		runtime.Gosched()
-		b.backoff.Found(int(b.lines.Load()))
+		b.backoff.Note(int(b.lines.Load()))
 	}
 	b.lines.Store(0)
 	b.Flush()

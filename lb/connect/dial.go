@@ -76,12 +76,12 @@ func begin(ctx context.Context, s *wire.Stream, nc net.Conn, f *Profile, limit t
 	}
 	if len(f.First) > 0 {
 		if _, err := s.Write(f.First); err != nil {
-			return errors.Join(err, nc.Close())
+			return errors.Join(err, s.Close())
 		}
 	}
 	if f.TLS != nil {
 		if err := handshake(ctx, s, f.TLS, limit); err != nil {
-			return errors.Join(err, nc.Close())
+			return errors.Join(err, s.Close())
 		}
 	}
 	return nil
@@ -119,7 +119,7 @@ func dialSocket(ctx context.Context, to *upstream.Addr, f *Profile, relay *wire.
 	return d.DialContext(ctx, "tcp", to.AddrPort.String())
 }
 
-// handshake runs over a Feed, so that the socket's own limits hold.
+// handshake runs over the stream, so that the socket's own limits hold.
 func handshake(ctx context.Context, s *wire.Stream, cfg *tls.Config, limit time.Duration) error {
 	stop := context.AfterFunc(ctx, s.Interrupt)
 	defer stop()

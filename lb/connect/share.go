@@ -217,7 +217,7 @@ func (c *shared) read() error {
 }
 
 // Offer implements http2.Transport.
-func (c *shared) Offer(p []byte) (int, error) { return c.stream.Offer(0, p) }
+func (c *shared) Offer(p []byte) (int, error) { return c.stream.Offer(p) }
 
 // Pending implements http2.Transport.
 func (c *shared) Pending() bool { return c.stream.Pending() }

@@ -23,17 +23,12 @@ type conn struct {
 
 	exchange *http1Exchange        // the request in work or partly received; nil while idle
 	ready    func(fd uintptr) bool // c.readable, bound once
-	fd       uintptr               // of the Serve callback, if one runs:
-	inside   bool
-	aside    bool // the request must be served outside of the callback
-	strayed  bool // a request was, where other goroutines may use the connection
-	ended    bool // no further request is served
-	resting  bool // the wait for the next request has begun, and its end is set
-	parks    bool // it has lasted so long that it needs no goroutine
-	// prefaced: the client has begun with the preface of HTTP/2
-	prefaced bool
-	reset    bool // it is closed so that the kernel forgets it at once
-	cut      bool // the last reply was not completed, which the client must see
+	next     step                  // with which the callback has ended
+	inside   bool                  // it runs
+	strayed  bool                  // a request was served aside, where other goroutines may use the connection
+	resting  bool                  // the wait for the next request has begun, and its end is set
+	reset    bool                  // it is closed so that the kernel forgets it at once
+	cut      bool                  // the last reply was not completed, which the client must see
 	// misdirected: plain HTTP came where TLS is spoken
 	misdirected bool
 	requests    uint32 // so far, the one in work included
@@ -44,14 +39,6 @@ func (f *Front) newConn(nc net.Conn, socket *listen.Socket) (*conn, error) {
 	c := &conn{front: f}
 	c.ready = c.readable
 	return c, c.Init(f.clients, nc, socket)
-}
-
-// callbackFD is the descriptor of the Serve callback; 0 outside of it.
-func (c *conn) callbackFD() uintptr {
-	if c.inside {
-		return c.fd
-	}
-	return 0
 }
 
 // locate finds the virtual servers of the connection's address in a
@@ -96,8 +83,8 @@ func (c *conn) complain(level errorlog.Level, format string, args ...any) {
 }
 
 // rest prepares for the wait for the next request: everything that only a
-// request needs is given back.
-func (c *conn) rest(now int64) {
+// request needs is given back. It tells whether the connection is to be parked.
+func (c *conn) rest(now int64) (park bool) {
 	if c.exchange != nil {
 		c.front.putExchange(c.exchange)
 		c.exchange = nil
@@ -112,8 +99,8 @@ func (c *conn) rest(now int64) {
 		}
 		c.OnPause(now, probeAfter, nil)
 	}
-	c.parks = silent || c.Paused()
 	c.Pause()
+	return silent || c.Paused()
 }
 
 // silent tells whether a connection begins to wait that was held back for its first bytes and came without. It is parked at once:

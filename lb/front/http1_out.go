@@ -182,7 +182,7 @@ func (x *http1Exchange) offer(p []byte) (behind bool, err error) {
 
 // give writes what the client takes at once.
 func (x *http1Exchange) give(p []byte) (int, error) {
-	n, err := x.c.Stream.Offer(x.c.callbackFD(), p)
+	n, err := x.c.Stream.Offer(p)
 	x.r.Reply.Sent += int64(n)
 	return n, err
 }
@@ -208,13 +208,8 @@ func (x *http1Exchange) Push() (rest bool, err error) {
 	return len(x.out) > 0 || x.c.Pending(), err
 }
 
-func (x *http1Exchange) send(p []byte) (err error) {
-	var n int
-	if x.c.inside {
-		n, err = x.c.WriteFrom(x.c.fd, p)
-	} else {
-		n, err = x.c.Stream.Write(p)
-	}
+func (x *http1Exchange) send(p []byte) error {
+	n, err := x.c.Stream.Write(p)
 	x.r.Reply.Sent += int64(n)
 	return err
 }
@@ -252,7 +247,7 @@ func (x *http1Exchange) SendFile(f *os.File, offset, n int64) error {
 	if n <= int64(cap(x.out)-len(x.out)) || x.chunked || !x.c.Plain() {
 		return x.copyFile(x, f, offset, n)
 	}
-	sent, moved, err := x.c.SendFile(x.c.callbackFD(), x.out, f, offset, n)
+	sent, moved, err := x.c.SendFile(x.out, f, offset, n)
 	x.out = x.out[:0]
 	x.r.Reply.Sent += int64(sent) + moved
 	x.r.Reply.BodySent += moved
@@ -268,7 +263,7 @@ func (x *http1Exchange) Splice(src *wire.Socket, n int64, patience time.Duration
 	}
 	head := x.out
 	x.out = x.out[:0] // or a Flush while src is waited for would send the head again
-	sent, done := x.c.SpliceFrom(x.c.callbackFD(), head, src, n, patience)
+	sent, done := x.c.SpliceFrom(head, src, n, patience)
 	r.Reply.Sent += int64(sent) + done.Moved
 	r.Reply.BodySent += done.Moved
 	return done
@@ -328,7 +323,6 @@ func (x *http1Exchange) Tunnel() (request.Tunnel, bool) {
 		return nil, false
 	}
 	x.giveBack()
-	x.c.PartWrites()
 	x.gen.EnterTunnel()
 	x.tunnel = true
 	return &http1Tunnel{x}, true

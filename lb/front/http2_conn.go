@@ -23,6 +23,7 @@ type http2Conn struct {
 	ready  func(fd uintptr) bool // m.readable and m.conn.Rest, bound once
 	silent func()
 	still  bool   // since the wait began nothing has come or was in work
+	parks  bool   // it has lasted so long that it needs no goroutine
 	began  int64  // wire.Now at the start
 	since  int64  // wire.Now when what has not come whole began; 0: nothing
 	taken  uint64 // frames that had come then
@@ -80,7 +81,6 @@ func (m *http2Conn) serveAgain() {
 func newHTTP2Conn(c *conn) *http2Conn {
 	m := &http2Conn{conn: c, began: wire.Now()}
 	m.ready, m.silent = m.readable, c.Rest
-	c.PartWrites()
 	c.WriteWithin(m.server().Own.Conf.SendTimeout) // the handshake had a limit of its own
 	c.strayed = true                               // other goroutines use it
 	m.core = http2.NewServerConn(m, m, &c.front.workers, c.address.HTTP2Limits(m.server()), c.Number)
@@ -133,7 +133,6 @@ func (m *http2Conn) serve() (parked bool) {
 
 // readable is the Serve callback.
 func (m *http2Conn) readable(fd uintptr) bool {
-	m.inside, m.fd = true, fd
 	input := m.server().Input // what is received may bring a later one
 	buf := input.Get().(*[]byte)
 	for !m.over {
@@ -286,9 +285,6 @@ func (m *http2Conn) end() {
 	}
 	m.close(nil)
 }
-
-// Offer implements http2.Wire.
-func (m *http2Conn) Offer(p []byte) (int, error) { return m.conn.Stream.Offer(0, p) }
 
 // Write implements http2.Wire.
 func (m *http2Conn) Write(p []byte) error {

@@ -86,13 +86,19 @@ func (c *conn) converse() {
 	c.converseOn()
 }
 
+// step is what a connection of HTTP/1 does next.
+type step uint8
+
+const (
+	stepRead  step = iota // wait for requests, and serve those that are here whole
+	stepAside             // serve one that is not
+	stepPark              // go on waiting without a goroutine
+	stepHTTP2             // the client has begun with its preface
+	stepClose
+)
+
 // converseOn serves requests, one after the other, and closes the connection;
 // or it parks it, to be called again when something comes.
-//
-// Requests that are here whole are served inside one read callback that lasts
-// as long as the connection (see package wire). One whose body is still to
-// come, or that may leave HTTP, is served outside of it, where its connection
-// can be read; then the callback is entered anew.
 func (c *conn) converseOn() {
 	parked := false
 	defer func() {
@@ -106,29 +112,21 @@ func (c *conn) converseOn() {
 		return
 	}
 	c.OnPause(wire.Now(), probeAfter, nil)
-	for !c.ended {
-		err := c.Serve(c.ready)
-		c.inside = false
-		if c.parks {
-			c.parks = false
+	for next := stepRead; next != stepClose; {
+		switch next {
+		case stepRead:
+			next = c.serveInside()
+		case stepAside:
+			next = c.serveAside()
+		case stepPark:
 			if parked = c.Park(c.front.watcher, c.converseOn); parked {
 				return // another goroutine may have it already
 			}
 			c.OnPause(wire.Now(), probeAfter, nil)
-			continue
-		}
-		c.Resume()
-		if err != nil {
-			c.interrupted(err)
-			continue
-		}
-		if c.prefaced {
+			next = stepRead
+		case stepHTTP2:
 			parked = c.serveHTTP2(c.exchange.in[:c.exchange.end])
 			return
-		}
-		if c.aside {
-			c.aside, c.strayed = false, true
-			c.finishAside()
 		}
 	}
 	var linger *site.Location
@@ -164,10 +162,43 @@ func (c *conn) survive() {
 	}
 }
 
-// readable is the Serve callback: it reads what has arrived and serves every
-// request that is here whole. It returns true to leave the callback.
+// serveInside serves requests inside one read callback, which waits between them
+// and may last as long as the connection (see package wire).
+func (c *conn) serveInside() step {
+	c.inside = true
+	err := c.Serve(c.ready)
+	c.inside = false
+	if err == nil && c.next == stepPark {
+		return stepPark
+	}
+	c.Resume()
+	if err != nil {
+		return c.interrupted(err)
+	}
+	return c.next
+}
+
+// serveAside serves a request whose body is still to come, or that may leave
+// HTTP, outside of the callback, where its connection can be read; and those that
+// came together with it.
+func (c *conn) serveAside() step {
+	c.strayed = true
+	if !c.serveRequest() {
+		return stepClose
+	}
+	return c.serveInput()
+}
+
+// readable is the callback of serveInside; true leaves it.
 func (c *conn) readable(fd uintptr) bool {
-	c.inside, c.fd = true, fd
+	if c.next = c.readInput(fd); c.next == stepRead {
+		c.next = c.prepareWait()
+	}
+	return c.next != stepRead
+}
+
+// readInput reads all that has arrived, and serves it.
+func (c *conn) readInput(fd uintptr) step {
 	if c.exchange == nil {
 		c.exchange = c.front.takeExchange()
 	}
@@ -175,108 +206,84 @@ func (c *conn) readable(fd uintptr) bool {
 	for {
 		room := x.room(c.address.MaxHead())
 		if room == nil {
-			return c.serveHead() // too large: parsing says how
+			return c.serveInput() // too large: parsing says how
 		}
 		n, err := c.ReadNow(fd, room)
 		if err == syscall.EAGAIN {
-			return c.await()
+			return stepRead
 		}
 		if err != nil {
-			c.ended = true
 			c.hungUp(err)
-			return true
+			return stepClose
 		}
 		c.Resume()
 		c.resting = false
-		drained := c.Drained(n, len(room))
 		x.end += n
-		if c.serveHead() {
-			return true
-		}
-		if drained {
-			return c.await()
+		if next := c.serveInput(); next != stepRead || c.Drained(n, len(room)) {
+			return next
 		}
 	}
 }
 
-// await prepares for the next wait, for the rest of a head or for the next
-// request, and returns false for the callback to go on.
-func (c *conn) await() bool {
+// prepareWait sets the limits of the wait for the rest of a head, or for the next
+// request.
+func (c *conn) prepareWait() step {
 	now := wire.Now()
-	switch {
-	case c.exchange.end > 0:
-		if c.exchange.began == 0 {
-			c.front.beginHead(c.exchange, now)
+	if x := c.exchange; x.end > 0 {
+		if x.began == 0 {
+			c.front.beginHead(x, now)
 			c.ReadWithin(now, c.address.Default.Conf.ClientHeaderTimeout)
 		}
-		c.Dawdles(c.exchange.began)
-	default:
-		if c.rest(now); c.parks {
-			return true
-		}
+		c.Dawdles(x.began)
+	} else if c.rest(now) {
+		return stepPark
 	}
-	if err := c.Rearm(); err != nil {
-		c.ended = true
-		return true
+	if c.Rearm() != nil {
+		return stepClose
 	}
-	return false
+	return stepRead
 }
 
-// serveHead serves the requests that lie in the input; true leaves the
-// callback, since the connection ends or a request must be served aside.
-func (c *conn) serveHead() bool {
+// serveInput parses what has been read, and serves the requests that are whole.
+func (c *conn) serveInput() step {
 	x := c.exchange
 	if c.requests == 0 {
-		if whole, part := c.startsHTTP2(x.in[:x.end]); part {
-			c.prefaced = whole
-			return whole
+		switch whole, part := c.startsHTTP2(x.in[:x.end]); {
+		case whole:
+			return stepHTTP2
+		case part:
+			return stepRead
 		}
 	}
 	for x.end > 0 {
 		g := c.front.acquire()
 		if !c.locate(g) {
 			g.Release()
-			c.ended = true
-			return true
+			return stepClose
 		}
 		x.begin(c, g)
 		n, bad := c.address.ParseRequest(&x.r, x.in[:x.end])
-		if n == 0 && bad == nil {
+		if n == 0 && bad == nil { // the rest of the head is still to come
 			c.requests--
 			g.Release()
-			return false
+			return stepRead
 		}
 		if bad != nil {
 			x.accept(x.end) // what there is of it can be logged; nothing follows
 			x.cutOff = c.requests == 1 && bad.Status == 400 && len(x.r.Head.Fields) == 0 && c.mayPreface()
 			x.refuse(bad)
 			x.finish()
-			c.ended = true
-			return true
+			return stepClose
 		}
 		x.accept(n)
 		if !x.whole() {
-			c.aside = true
-			return true
+			return stepAside
 		}
 		if !c.serveRequest() {
-			return true
+			return stepClose
 		}
 	}
-	return false
-}
-
-// finishAside serves the request that could not be served inside the
-// callback, and those that came together with it.
-func (c *conn) finishAside() {
-	if c.serveRequest() && c.exchange.end > 0 {
-		for c.serveHead() && c.aside && !c.ended {
-			c.aside = false
-			if !c.serveRequest() {
-				return
-			}
-		}
-	}
+	return stepRead
 }
 
 // serveRequest takes one request through the chain and to the log. It returns
@@ -286,8 +293,7 @@ func (c *conn) serveRequest() bool {
 	x.count()
 	x.handle()
 	x.uncount()
-	c.ended = !x.finish()
-	return !c.ended
+	return x.finish()
 }
 
 // accept notes what of the input is the request's head, and readies its body.
@@ -340,20 +346,20 @@ func (x *http1Exchange) finish() bool {
 	return true
 }
 
-// interrupted ends a connection whose wait was ended.
-func (c *conn) interrupted(err error) {
+// interrupted decides about a connection whose wait was ended.
+func (c *conn) interrupted(err error) step {
 	switch {
-	case err == wire.ErrInterrupted && !c.ended && c.stays():
-		return
+	case err == wire.ErrInterrupted && c.stays():
+		return stepRead
 	case err == wire.ErrTimeout && c.exchange != nil && c.exchange.end > 0:
 		c.headCutOff(408, "client timed out (110: Connection timed out)")
 	case err == wire.ErrTimeout && c.requests == 0 && !c.Hurried():
 		c.complain(errorlog.Info, "client timed out (110: Connection timed out) while waiting for request")
 	}
-	c.ended = true
+	return stepClose
 }
 
-// hungUp ends a connection whose client has gone.
+// hungUp logs the request of a client that has gone, if one had begun.
 func (c *conn) hungUp(err error) {
 	if c.exchange != nil && c.exchange.end > 0 && err == io.EOF {
 		c.headCutOff(400, "client prematurely closed connection")

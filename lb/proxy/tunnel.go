@@ -57,7 +57,6 @@ func (x *exchange) relay(client request.Tunnel) {
 	}
 	var sent int64
 	done := make(chan struct{})
-	c.PartWrites()
 	go func() {
 		defer close(done)
 		_ = client.Each(func(p []byte) error { // every end of a tunnel is the same

@@ -95,7 +95,6 @@ func (x *copying) run() {
 	x.last[0].Store(wire.Now())
 	x.over = make(chan struct{})
 	for _, s := range x.sides {
-		s.PartWrites()
 		s.WriteWithin(x.Patience)
 	}
 	other := make(chan string)

@@ -2,7 +2,6 @@ package wire
 
 import (
 	"crypto/tls"
-	"math"
 	"net"
 	"sync"
 	"syscall"
@@ -19,47 +18,41 @@ func (againError) Error() string   { return "no bytes yet" }
 func (againError) Timeout() bool   { return true }
 func (againError) Temporary() bool { return true }
 
-// IsAgain tells whether a read through a Feed ended for want of bytes.
-func IsAgain(err error) bool { return err == errAgain }
-
 // feedSize holds one whole record, so that a small message is one read.
 const feedSize = 17 << 10
 
 var feedBuffers = sync.Pool{New: func() any { return new([feedSize]byte) }}
 
-// Feed is the net.Conn that crypto/tls reads records from and writes them to.
-// During the handshake it blocks like any connection; between Enter and Leave
-// it works inside a Serve callback, where it reads without waiting. While
-// corked it gathers records, to be written at once.
-type Feed struct {
-	net.Conn // of the socket; its addresses and Close
+// feed is the net.Conn that crypto/tls reads records from and writes them to.
+// Its reads wait like any connection's, but not inside a Serve callback. While
+// it is corked it gathers records, to be written at once.
+type feed struct {
+	net.Conn // of the socket, for its addresses
 	s        *Socket
 	tls      *tls.Conn
-	fd       uintptr
-	inside   bool
-	apart    bool            // writes come from other goroutines than reads
-	drained  bool            // the socket is not asked: the last read of this callback emptied it
-	first    []byte          // the first bytes read, up to its capacity
-	buf      *[feedSize]byte // nil while nothing is held
-	r, w     int
 
-	mu     sync.Mutex // a reader may have to answer a key update while another goroutine writes
-	corked bool
-	most   int // while corked: a longer record need not wait for others
-	out    []byte
+	inside  bool            // a Serve callback runs
+	drained bool            // the socket is not asked: the last read of this callback emptied it
+	first   []byte          // the first bytes read, up to its capacity
+	buf     *[feedSize]byte // nil while nothing is held
+	r, w    int
+
+	mu      sync.Mutex // a reader may have to answer a key update while another goroutine writes
+	corked  bool
+	message int    // while corked: the length of what is being written
+	out     []byte // records that wait
 }
 
-// NewFeed returns the Feed of a socket.
-func NewFeed(s *Socket) *Feed { return &Feed{Conn: s.conn, s: s} }
+func newFeed(s *Socket) *feed { return &feed{Conn: s.conn, s: s} }
 
-// Enter begins the work of one Serve callback.
-func (f *Feed) Enter(fd uintptr) { f.fd, f.inside, f.drained = fd, true, false }
+// enter begins the work of one Serve callback.
+func (f *feed) enter() { f.inside, f.drained = true, false }
 
-// Leave ends it.
-func (f *Feed) Leave() { f.inside, f.drained = false, false }
+// leave ends it.
+func (f *feed) leave() { f.inside, f.drained = false, false }
 
 // Read implements net.Conn.
-func (f *Feed) Read(p []byte) (int, error) {
+func (f *feed) Read(p []byte) (int, error) {
 	if f.r == f.w {
 		if err := f.fill(); err != nil {
 			return 0, err
@@ -76,7 +69,7 @@ func (f *Feed) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (f *Feed) fill() (err error) {
+func (f *feed) fill() (err error) {
 	if f.drained {
 		return errAgain
 	}
@@ -86,7 +79,7 @@ func (f *Feed) fill() (err error) {
 	f.r, f.w = 0, 0
 	var n int
 	if f.inside {
-		n, err = ReadNow(f.fd, f.buf[:])
+		n, err = ReadNow(uintptr(f.s.fd), f.buf[:])
 		f.drained = n < feedSize
 	} else {
 		n, err = f.s.Read(f.buf[:])
@@ -101,7 +94,7 @@ func (f *Feed) fill() (err error) {
 	return err
 }
 
-func (f *Feed) release() {
+func (f *feed) release() {
 	if f.buf != nil {
 		feedBuffers.Put(f.buf)
 		f.buf = nil
@@ -109,26 +102,34 @@ func (f *Feed) release() {
 	f.r, f.w = 0, 0
 }
 
-// Cork gathers what is written until Uncork.
-func (f *Feed) Cork() { f.cork(math.MaxInt) }
-
-// cork is Cork for the records of n bytes. One that holds them all is longer,
-// and written at once.
-func (f *Feed) cork(n int) {
+// cork gathers the records of a message of n bytes, until uncork or offer.
+func (f *feed) cork(n int) {
 	f.mu.Lock()
-	f.corked, f.most = true, n
-	f.mu.Unlock()
+	defer f.mu.Unlock()
+	f.corked, f.message = true, n
 }
 
-// Uncork writes what was gathered.
-func (f *Feed) Uncork() error {
+// Write implements net.Conn; p is one record.
+func (f *feed) Write(p []byte) (int, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	only := !f.corked || len(p) > f.message // a record that is longer than its message holds all of it
+	if only && len(f.out) == 0 {
+		return f.s.Write(p)
+	}
+	f.out = append(f.out, p...)
+	return len(p), nil
+}
+
+// uncork writes what was gathered.
+func (f *feed) uncork() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.corked = false
 	if len(f.out) == 0 {
 		return nil
 	}
-	_, err := f.write(f.out)
+	_, err := f.s.Write(f.out)
 	if cap(f.out) > 4*feedSize {
 		f.out = nil
 	}
@@ -136,9 +137,25 @@ func (f *Feed) Uncork() error {
 	return err
 }
 
-// Drop frees the memory of an idle connection. Records that still wait to be
+// offer is uncork without waiting: what the socket does not take stays.
+func (f *feed) offer() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.corked = false
+	n, err := f.s.Offer(f.out)
+	f.out = f.out[:copy(f.out, f.out[n:])]
+	return err
+}
+
+func (f *feed) pending() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.out) > 0
+}
+
+// drop frees the memory of an idle connection. Records that still wait to be
 // written stay; the reader, who calls it, is not held up by a write.
-func (f *Feed) Drop() {
+func (f *feed) drop() {
 	if f.mu.TryLock() { // else a write is underway, which needs the memory
 		if len(f.out) == 0 {
 			f.out = nil
@@ -150,29 +167,14 @@ func (f *Feed) Drop() {
 	}
 }
 
-// Write implements net.Conn.
-func (f *Feed) Write(p []byte) (int, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if (!f.corked || len(p) > f.most) && len(f.out) == 0 { // what waits for room goes first
-		return f.write(p)
-	}
-	f.out = append(f.out, p...)
-	return len(p), nil
-}
-
-func (f *Feed) write(p []byte) (int, error) {
-	if !f.apart && f.inside {
-		return f.s.WriteFrom(f.fd, p)
-	}
-	return f.s.Write(p)
-}
+// Close implements net.Conn.
+func (f *feed) Close() error { return f.s.Close() }
 
 // SetDeadline implements net.Conn; the Socket's own limits hold instead.
-func (f *Feed) SetDeadline(time.Time) error { return nil }
+func (f *feed) SetDeadline(time.Time) error { return nil }
 
 // SetReadDeadline implements net.Conn, see SetDeadline.
-func (f *Feed) SetReadDeadline(time.Time) error { return nil }
+func (f *feed) SetReadDeadline(time.Time) error { return nil }
 
 // SetWriteDeadline implements net.Conn, see SetDeadline.
-func (f *Feed) SetWriteDeadline(time.Time) error { return nil }
+func (f *feed) SetWriteDeadline(time.Time) error { return nil }

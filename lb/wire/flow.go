@@ -74,7 +74,7 @@ func (f *flow) copy(piece []byte) error {
 
 // write returns what to does not take at once.
 func (f *flow) write(p []byte, flags uintptr) (rest []byte, err error) {
-	n, err := writeNow(uintptr(f.to), p, flags|syscall.MSG_NOSIGNAL)
+	n, err := writeNow(uintptr(f.to), p, flags)
 	f.moved += int64(n)
 	if f.refused = err != nil && err != syscall.EAGAIN; f.refused || n == len(p) {
 		return nil, err
@@ -100,13 +100,12 @@ func (f *flow) splice() (err error) {
 
 // drain empties the pipe and gives it back, unless to takes no more.
 func (f *flow) drain() error {
-	p, held := f.pipe, f.pipe.held
-	p.drainTo(uintptr(f.to))
-	f.moved += int64(held - p.held)
-	if f.refused = p.err != nil; p.held > 0 {
-		return p.err
+	n, err := f.pipe.drain(uintptr(f.to))
+	f.moved += int64(n)
+	if f.refused = err != nil && err != syscall.EAGAIN; err != nil {
+		return err
 	}
-	p.free()
+	f.pipe.free()
 	f.pipe = nil
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"io"
 	"net"
+	"os"
 	"runtime"
 	"syscall"
 	"testing"
@@ -89,8 +90,7 @@ func TestLastBytesBeforeReset(t *testing.T) {
 	must(err)
 	var s Socket
 	must(s.Init(accepted))
-	to, err := s.descriptor()
-	must(err)
+	to := s.fd
 	_, err = io.WriteString(client, "unread")
 	must(err)
 	_, err = s.PeekByte()
@@ -106,4 +106,21 @@ func TestLastBytesBeforeReset(t *testing.T) {
 	if got, err := io.ReadAll(client); string(got) != "last" {
 		t.Errorf("%q, %v", got, err)
 	}
+}
+
+// pair returns two connected sockets: the descriptor of a non-blocking one, and its peer.
+func pair(t *testing.T) (int, net.Conn) {
+	t.Helper()
+	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := os.NewFile(uintptr(fds[1]), "peer")
+	peer, err := net.FileConn(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = file.Close() // peer has a descriptor of its own
+	t.Cleanup(func() { _, _ = syscall.Close(fds[0]), peer.Close() })
+	return fds[0], peer
 }

@@ -12,11 +12,10 @@ func TestRestKeepsWhatWaits(t *testing.T) {
 	t.Parallel()
 	s, raw := pair(t)
 	far := secure(t, s, raw)
-	s.PartWrites()
 	piece := make([]byte, 64<<10)
 	total := 0
 	for ; !s.Pending(); total += len(piece) {
-		if _, err := s.Offer(0, piece); err != nil {
+		if _, err := s.Offer(piece); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -20,12 +20,21 @@ func At(t time.Time) int64 { return int64(t.Sub(started)) }
 
 // ReadNow reads what is there without waiting. The error is syscall.EAGAIN
 // when there is nothing and io.EOF when the peer has ended its side.
-func ReadNow(fd uintptr, p []byte) (int, error) {
+func ReadNow(fd uintptr, p []byte) (int, error) { return readNow(fd, p, 0) }
+
+// peekNow is ReadNow for one byte, which stays where it is.
+func peekNow(fd uintptr) (byte, error) {
+	var one [1]byte
+	_, err := readNow(fd, one[:], syscall.MSG_PEEK)
+	return one[0], err
+}
+
+func readNow(fd uintptr, p []byte, flags uintptr) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
 	for {
-		n, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&p[0])), uintptr(len(p)), 0, 0, 0)
+		n, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&p[0])), uintptr(len(p)), flags, 0, 0)
 		switch {
 		case errno == syscall.EINTR:
 			continue
@@ -38,16 +47,15 @@ func ReadNow(fd uintptr, p []byte) (int, error) {
 	}
 }
 
-// WriteNow writes what the socket takes without waiting. The error is
+// writeNow writes what the socket takes without waiting. The error is
 // syscall.EAGAIN when it takes nothing.
-func WriteNow(fd uintptr, p []byte) (int, error) { return writeNow(fd, p, syscall.MSG_NOSIGNAL) }
-
 func writeNow(fd uintptr, p []byte, flags uintptr) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
 	for {
-		n, _, errno := syscall.RawSyscall6(syscall.SYS_SENDTO, fd, uintptr(unsafe.Pointer(&p[0])), uintptr(len(p)), flags, 0, 0)
+		n, _, errno := syscall.RawSyscall6(syscall.SYS_SENDTO, fd, uintptr(unsafe.Pointer(&p[0])), uintptr(len(p)),
+			flags|syscall.MSG_NOSIGNAL, 0, 0)
 		switch {
 		case errno == syscall.EINTR:
 			continue
@@ -58,28 +66,12 @@ func writeNow(fd uintptr, p []byte, flags uintptr) (int, error) {
 	}
 }
 
-// peekNow tells the state of a socket from which nothing is expected: nil
-// when it is silent and open, io.EOF when the peer has ended its side, and
-// errUnexpected when bytes are waiting.
-func peekNow(fd uintptr) error {
-	var one [1]byte
-	return peekInto(fd, &one)
-}
-
-func peekInto(fd uintptr, one *[1]byte) error {
-	for {
-		n, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(one)), 1,
-			syscall.MSG_PEEK|syscall.MSG_DONTWAIT, 0, 0)
-		switch {
-		case errno == syscall.EINTR:
-			continue
-		case errno == syscall.EAGAIN:
-			return nil
-		case errno != 0:
-			return errno
-		case n == 0:
-			return io.EOF
-		}
-		return errUnexpected
+// unconfirmed is how many bytes a socket holds that it has not sent, or that the
+// peer has not acknowledged.
+func unconfirmed(fd uintptr) (int, error) {
+	var n int32
+	if _, _, errno := syscall.RawSyscall(syscall.SYS_IOCTL, fd, syscall.TIOCOUTQ, uintptr(unsafe.Pointer(&n))); errno != 0 {
+		return 0, errno
 	}
+	return int(n), nil
 }

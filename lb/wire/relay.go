@@ -85,15 +85,8 @@ func (r *Relays) Add(x *Relay) {
 }
 
 // Start begins to relay. On an error nothing has begun.
-func (x *Relay) Start() error {
-	client, err := x.Client.descriptor()
-	if err != nil {
-		return err
-	}
-	server, err := x.Server.descriptor()
-	if err != nil {
-		return err
-	}
+func (x *Relay) Start() (err error) {
+	client, server := x.Client.fd, x.Server.fd
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.up, x.down = flow{from: client, to: server, shuts: x.HalfClose}, flow{from: server, to: client, shuts: x.HalfClose}
@@ -124,16 +117,6 @@ func (x *Relay) alarm(after time.Duration) {
 	case x.timer != nil:
 		x.timer.Stop()
 	}
-}
-
-// descriptor returns the socket's, which stays the same until it is closed.
-func (s *Socket) descriptor() (int32, error) {
-	if c, ok := s.conn.(interface{ Descriptor() int32 }); ok {
-		return c.Descriptor(), nil
-	}
-	var found uintptr
-	err := s.raw.Control(func(fd uintptr) { found = fd })
-	return int32(found), err
 }
 
 const (

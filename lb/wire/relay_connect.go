@@ -23,7 +23,7 @@ func (x *Relay) Connect(fd int, within time.Duration, connect func(fd int) error
 		return err
 	}
 	x.down.from, x.connects, x.early = int32(fd), true, false
-	due := wantAt(Now(), within)
+	due := dueAt(Now(), within)
 	for x.alarm(within); err == syscall.EINPROGRESS; err = connect(fd) {
 		if due != 0 && Now() >= due {
 			return ErrTimeout

@@ -80,7 +80,7 @@ func TestLastWordsAmidUpload(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // so that the relay hears of words and reset at once
-	_ = raw.Control(func(fd uintptr) { _, err = wire.WriteNow(fd, []byte("too long")) })
+	_ = raw.Control(func(fd uintptr) { _, err = syscall.Write(int(fd), []byte("too long")) })
 	if err := errors.Join(err, server.Close()); err != nil {
 		t.Fatal(err)
 	}

@@ -43,23 +43,23 @@ func TestEndLeavesWithLastBytes(t *testing.T) {
 }
 
 // segments is how many a connection has received.
-func segments(t *testing.T, c *net.TCPConn) (n uint32) {
+func segments(t *testing.T, c *net.TCPConn) uint32 {
+	t.Helper()
+	return tcpInfo(t, c).Segs_in
+}
+
+func tcpInfo(t *testing.T, c *net.TCPConn) (info *unix.TCPInfo) {
 	t.Helper()
 	raw, err := c.SyscallConn()
 	if err != nil {
 		t.Fatal(err)
 	}
 	var failed error
-	err = raw.Control(func(fd uintptr) {
-		var info *unix.TCPInfo
-		if info, failed = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); failed == nil {
-			n = info.Segs_in
-		}
-	})
+	err = raw.Control(func(fd uintptr) { info, failed = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) })
 	if err != nil || failed != nil {
 		t.Fatal(err, failed)
 	}
-	return n
+	return info
 }
 
 // Connect gives up in time, another may follow, and what that server does before Start is not missed.

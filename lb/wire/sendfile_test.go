@@ -36,20 +36,20 @@ func TestSendFile(t *testing.T) {
 				err   error
 			}
 			ended := make(chan outcome, 2)
-			send := func(fd uintptr) {
+			send := func() {
 				var o outcome
-				o.sent, o.moved, o.err = s.SendFile(fd, []byte("head "), f, 3, size-3)
+				o.sent, o.moved, o.err = s.SendFile([]byte("head "), f, 3, size-3)
 				ended <- o
-				o.sent, o.moved, o.err = s.SendFile(fd, nil, f, size-10, 11) // more than there is
+				o.sent, o.moved, o.err = s.SendFile(nil, f, size-10, 11) // more than there is
 				ended <- o
 			}
 			go func() {
 				if !inside {
-					send(0)
+					send()
 					return
 				}
-				_ = s.Serve(func(fd uintptr) bool { // send has told what failed
-					send(fd)
+				_ = s.Serve(func(uintptr) bool { // send has told what failed
+					send()
 					return true
 				})
 			}()

@@ -27,15 +27,12 @@ func TestHeadOfSplicedBody(t *testing.T) {
 				want = 2
 				src.OnPause(wire.Now(), 50*time.Millisecond, feed)
 			}
-			err := dst.Serve(func(fd uintptr) bool {
-				if sent, done := dst.SpliceFrom(fd, []byte("head "), &src.Socket, 4, patience); sent != 5 || done.Moved != 4 {
-					t.Errorf("%d, %+v", sent, done)
-				}
-				return true
-			})
+			if sent, done := dst.SpliceFrom([]byte("head "), &src.Socket, 4, patience); sent != 5 || done.Moved != 4 {
+				t.Errorf("%d, %+v", sent, done)
+			}
 			got := make([]byte, 9)
-			if _, failed := io.ReadFull(reader, got); err != nil || failed != nil || string(got) != "head body" {
-				t.Fatalf("%q, %v, %v", got, err, failed)
+			if _, err := io.ReadFull(reader, got); err != nil || string(got) != "head body" {
+				t.Fatalf("%q, %v", got, err)
 			}
 			if n := segments(t, reader) - before; n != want {
 				t.Errorf("%d segments came", n)

@@ -1,9 +1,11 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
+	"math"
 	"sync"
 	"syscall"
 	"time"
@@ -12,13 +14,13 @@ import (
 // Stream is a Socket with or without TLS on it.
 type Stream struct {
 	Socket
-	feed *Feed // with the TLS connection; nil: plain
+	feed *feed // with the TLS connection; nil: plain
 }
 
 // NoteFirst makes StartTLS keep the first n bytes that the peer sends, for
 // First.
 func (s *Stream) NoteFirst(n int) {
-	s.feed = NewFeed(&s.Socket)
+	s.feed = newFeed(&s.Socket)
 	s.feed.first = make([]byte, 0, n)
 }
 
@@ -35,7 +37,7 @@ func (s *Stream) StartTLS(cfg *tls.Config, server bool, limit time.Duration) err
 	s.ReadWithin(Now(), limit)
 	s.WriteWithin(limit)
 	if s.feed == nil {
-		s.feed = NewFeed(&s.Socket)
+		s.feed = newFeed(&s.Socket)
 	}
 	if server {
 		s.feed.tls = tls.Server(s.feed, cfg)
@@ -43,18 +45,8 @@ func (s *Stream) StartTLS(cfg *tls.Config, server bool, limit time.Duration) err
 		s.feed.tls = tls.Client(s.feed, cfg)
 	}
 	err := s.feed.tls.HandshakeContext(context.Background())
-	s.reading.Store(nil) // a connection that waits in Serve needs it no more
-	s.writing = nil      // nor this
+	s.reading = nil // a connection that waits in Serve needs it no more
 	return err
-}
-
-// PartWrites says that from now on writes come from other goroutines than the
-// one that reads, also while a Serve callback runs; they use Write, or Offer
-// with 0, one at a time.
-func (s *Stream) PartWrites() {
-	if s.feed != nil {
-		s.feed.apart = true
-	}
 }
 
 // TLS returns the TLS connection, nil for a plain stream.
@@ -77,7 +69,7 @@ func (s *Stream) ReadNow(fd uintptr, p []byte) (int, error) {
 		return ReadNow(fd, p)
 	}
 	n, err := s.readTLS(p)
-	if err != nil && IsAgain(err) {
+	if err == errAgain {
 		return 0, syscall.EAGAIN
 	}
 	return n, err
@@ -109,10 +101,10 @@ func (s *Stream) Holds() bool {
 		return false
 	}
 	s.feed.drained = true
-	defer s.feed.Leave()
+	defer s.feed.leave()
 	var one [1]byte
 	_, err := s.readTLS(one[:])
-	return !IsAgain(err)
+	return err != errAgain
 }
 
 // Serve is Socket.Serve for both kinds of stream.
@@ -120,19 +112,11 @@ func (s *Stream) Serve(ready func(fd uintptr) bool) error {
 	if s.feed == nil {
 		return s.Socket.Serve(ready)
 	}
-	defer s.feed.Leave()
+	defer s.feed.leave()
 	return s.Socket.Serve(func(fd uintptr) bool {
-		s.feed.Enter(fd)
+		s.feed.enter()
 		return ready(fd)
 	})
-}
-
-// WriteFrom writes all of p from inside a Serve callback.
-func (s *Stream) WriteFrom(fd uintptr, p []byte) (int, error) {
-	if s.feed == nil {
-		return s.Socket.WriteFrom(fd, p)
-	}
-	return s.Write(p)
 }
 
 // Write writes all of p; on TLS all of its records leave at once.
@@ -142,11 +126,23 @@ func (s *Stream) Write(p []byte) (int, error) {
 	}
 	s.feed.cork(len(p))
 	n, err := s.feed.tls.Write(p)
-	if flush := s.feed.Uncork(); err == nil {
-		err = flush
-	}
-	return n, err
+	return n, cmp.Or(err, s.feed.uncork())
 }
+
+// Offer is Socket.Offer for both kinds of stream. Over TLS all of p is taken,
+// and what the socket did not take of its records is kept: see Pending.
+func (s *Stream) Offer(p []byte) (int, error) {
+	if s.feed == nil {
+		return s.Socket.Offer(p)
+	}
+	s.feed.cork(math.MaxInt)
+	n, err := s.feed.tls.Write(p)
+	return n, cmp.Or(err, s.feed.offer())
+}
+
+// Pending tells whether records of an Offer still wait for room; the next
+// Write, even of nothing, sends them first.
+func (s *Stream) Pending() bool { return s.feed != nil && s.feed.pending() }
 
 // Read waits for bytes and reads them.
 func (s *Stream) Read(p []byte) (int, error) {
@@ -177,6 +173,17 @@ func (s *Stream) Exchange(out []byte, from Lender) (int, error) {
 	return s.readTLS(from.Lend())
 }
 
+// CloseNotify tells the peer the end of a TLS session (RFC 8446, 6.1), without
+// waiting for it; nobody else may be writing.
+func (s *Stream) CloseNotify() {
+	if s.TLS() == nil {
+		return
+	}
+	s.feed.cork(math.MaxInt)
+	_ = s.feed.tls.CloseWrite() // fails where the handshake did not end, and there is no session
+	_ = s.feed.offer()          // or the peer has gone
+}
+
 // CloseWrite ends the sending side, so that the peer sees the end.
 func (s *Stream) CloseWrite() error {
 	if s.feed != nil {
@@ -191,7 +198,7 @@ func (s *Stream) CloseWrite() error {
 // Rest frees memory that an idle stream does not need.
 func (s *Stream) Rest() {
 	if s.feed != nil {
-		s.feed.Drop()
+		s.feed.drop()
 	}
 }
 
@@ -223,7 +230,7 @@ func (s *Stream) Each(take func(p []byte) error, alive func() (until int64)) err
 		}
 	}
 	for {
-		s.read.want = alive()
+		s.limit = alive()
 		err := s.Serve(ready)
 		if errors.Is(err, ErrTimeout) && alive() > Now() {
 			continue

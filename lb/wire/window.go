@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"errors"
 	"syscall"
 	"unsafe"
 )
@@ -16,11 +17,7 @@ import (
 // SO_RCVBUF; then the mark is put back. Where the kernel does not do so,
 // messages come as without it.
 func (s *Socket) OpenWindow(n int) {
-	_ = s.raw.Control(func(fd uintptr) { // fails only on a closed connection
-		if setLowMark(fd, n) == nil {
-			_ = setLowMark(fd, 1) // as it was, which cannot fail where the larger one did not
-		}
-	})
+	_, _ = s.withFD(func(fd uintptr) (int, error) { return 0, errors.Join(setLowMark(fd, n), setLowMark(fd, 1)) })
 }
 
 // setLowMark sets from how many bytes on a socket is readable. It does not

@@ -206,7 +206,7 @@ func TestServe(t *testing.T) {
 			if len(got) < size {
 				return false
 			}
-			_, _ = s.WriteFrom(fd, []byte("done"))
+			_, _ = s.Write([]byte("done"))
 			return true
 		})
 		if err != nil || !bytes.Equal(got, sent) {
@@ -239,7 +239,7 @@ func TestOffer(t *testing.T) {
 		piece := bytes.Repeat([]byte("0123456789abcdef"), 4<<10)
 		total := 0
 		for {
-			n, err := s.Offer(0, piece)
+			n, err := s.Offer(piece)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -304,6 +304,8 @@ type trier struct {
 	*net.TCPConn
 	tries, fd int
 }
+
+func (c *trier) Descriptor() int32 { return int32(c.fd) }
 
 func (c *trier) Try(f func(fd uintptr) bool) bool {
 	c.tries++
@@ -454,7 +456,7 @@ func TestSplice(t *testing.T) {
 		if reading {
 			close(begin)
 		}
-		_, done := dst.SpliceFrom(0, nil, &src.Socket, size, patience)
+		_, done := dst.SpliceFrom(nil, &src.Socket, size, patience)
 		if done.Source != nil || done.Peer != nil {
 			t.Fatalf("%v %v", done.Source, done.Peer)
 		}

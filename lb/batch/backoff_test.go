@@ -1,4 +1,4 @@
-package wire
+package batch
 
 import (
 	"slices"
@@ -11,9 +11,9 @@ func TestBackoff(t *testing.T) {
 	var b Backoff
 	var skipped []int
 	for _, found := range []int{1, 1, minBatch - 1, 1, 1, 1, 1, 1, 1, 1, minBatch, 1} {
-		b.Found(found)
+		b.Note(found)
 		n := 0
-		for !b.Due() {
+		for !b.Try() {
 			n++
 		}
 		skipped = append(skipped, n)

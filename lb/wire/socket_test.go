@@ -1,0 +1,39 @@
+package wire
+
+import (
+	"net"
+	"testing"
+	"time"
+)
+
+// A descriptor that somebody is about to write to is not closed, so that it is no other connection's by then.
+func TestCloseAwaitsWrites(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*Socket) error{"Close": (*Socket).Close, "Retire": (*Socket).Retire} {
+		_, conn := pair(t)
+		var s Socket
+		if err := s.Init(retiring{conn.(*net.UnixConn)}); err != nil {
+			t.Fatal(err)
+		}
+		closed := make(chan error, 1)
+		_, err := s.withFD(func(fd uintptr) (int, error) {
+			go func() { closed <- end(&s) }()
+			select {
+			case <-closed:
+				t.Fatalf("%s has ended while a write was underway", name)
+			case <-time.After(20 * time.Millisecond):
+			}
+			return writeNow(fd, []byte("early"), 0)
+		})
+		if failed := <-closed; err != nil || failed != nil {
+			t.Errorf("%s: %v, the write: %v", name, failed, err)
+		}
+		if _, err := s.Write([]byte("late")); err != net.ErrClosed {
+			t.Errorf("a write after %s gave %v", name, err)
+		}
+	}
+}
+
+type retiring struct{ *net.UnixConn }
+
+func (c retiring) Retire() error { return c.Close() }

@@ -1,0 +1,84 @@
+package wire
+
+import (
+	"errors"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/weir-lb/weir/lb/batch"
+)
+
+// WriteWithin sets how long a write may wait for the peer to take bytes, between two bytes taken; 0 is no limit.
+func (s *Socket) WriteWithin(d time.Duration) { s.patience = d }
+
+// Write writes all of p, and waits for the peer where the socket does not take it at once.
+func (s *Socket) Write(p []byte) (int, error) {
+	return s.writeAll(p, func(fd uintptr) (int, error) {
+		if n, err := batch.Write(fd, p); err != batch.ErrAlone {
+			return n, err
+		}
+		return writeNow(fd, p, 0)
+	})
+}
+
+// writeHead is Write for what stands before bytes that the kernel moves at once: both leave in one segment.
+func (s *Socket) writeHead(p []byte) (int, error) {
+	return s.writeAll(p, func(fd uintptr) (int, error) { return writeNow(fd, p, syscall.MSG_MORE) })
+}
+
+// Offer writes what the socket takes of p without waiting, and returns how much that was.
+func (s *Socket) Offer(p []byte) (int, error) {
+	return s.offer(func(fd uintptr) (int, error) { return writeNow(fd, p, 0) })
+}
+
+// offer makes a write that does not wait, for which a full socket is no error.
+func (s *Socket) offer(write func(fd uintptr) (int, error)) (int, error) {
+	n, err := s.withFD(write)
+	if err == syscall.EAGAIN {
+		err = nil
+	}
+	return n, err
+}
+
+// writeAll offers p by write, and leaves the rest to the net.Conn, which waits for room.
+func (s *Socket) writeAll(p []byte, write func(fd uintptr) (int, error)) (int, error) {
+	const piece = 256 << 10
+	n, err := s.offer(write)
+	for err == nil && n < len(p) {
+		if err = s.armWrite(); err != nil {
+			break
+		}
+		var m int
+		m, err = s.conn.Write(p[n:min(len(p), n+piece)])
+		n += m
+		if err = timedOut(err); err == ErrTimeout && m > 0 {
+			err = nil // the peer is slow, and there
+		}
+	}
+	return n, err
+}
+
+// armWrite gives the next write that waits its time.
+func (s *Socket) armWrite() error {
+	var by time.Time
+	if s.patience > 0 {
+		by = time.Now().Add(s.patience)
+	}
+	return s.conn.SetWriteDeadline(by)
+}
+
+// timedOut turns an expired deadline of the net package into ErrTimeout.
+func timedOut(err error) error {
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return ErrTimeout
+	}
+	return err
+}
+
+// Unconfirmed is how many of the bytes written the peer's kernel has not confirmed. A peer that ends its side confirms all that it
+// has got, so that these came too late for it.
+func (s *Socket) Unconfirmed() int {
+	n, _ := s.withFD(unconfirmed) // fails only on a closed connection
+	return n
+}
