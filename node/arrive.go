@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -243,6 +244,8 @@ func (c *cluster) askToArrive(ctx context.Context, addr string) error {
 			err = json.Unmarshal(text, &a)
 		}
 		switch {
+		case err != nil && !isDown(err) && pause(ctx, arrivalPause):
+			continue
 		case err != nil:
 			return err
 		case a.Later && c.meetAgain(ctx, addr) && pause(ctx, arrivalPause):
@@ -253,6 +256,13 @@ func (c *cluster) askToArrive(ctx context.Context, addr string) error {
 		c.feed.sharing.takeRing(&a.keyAnswer)
 		return nil
 	}
+}
+
+// isDown reports whether a call has failed since nothing listens at its address, or
+// no way leads there.
+func isDown(err error) bool {
+	failed, ok := errors.AsType[*net.OpError](err)
+	return ok && failed.Op == "dial"
 }
 
 // meetAgain has the gossip of the node at an address see this one, which it may
