@@ -24,8 +24,10 @@ import (
 // serves nobody: it would tie clients to other servers than the rest does.
 
 const (
-	// arrivalTime is how long the ports stay closed at most for want of answers.
-	arrivalTime = 2 * time.Second
+	// arrivalTime is how long the ports stay closed while nothing is heard of the
+	// others, and arrivalLimit how long at most while they tell or are about to.
+	arrivalTime  = 2 * time.Second
+	arrivalLimit = 10 * time.Second
 	// arrivalPause is the time between two questions to a node that is not ready
 	// to answer, and refusedPause that between two tries of one that is refused.
 	arrivalPause = 50 * time.Millisecond
@@ -69,7 +71,7 @@ func (c *cluster) arrive() <-chan struct{} {
 		settle := sync.OnceFunc(func() { close(settled) })
 		defer settle()
 		for c.life().Err() == nil {
-			why := c.askAround()
+			why := c.askAround(arrivalLimit)
 			if why == "" {
 				c.openPorts()
 				settle()
@@ -92,7 +94,7 @@ func (c *cluster) knock() (refused string) {
 	if c == nil || c.resources.conf == nil {
 		return ""
 	}
-	return c.askAround()
+	return c.askAround(arrivalTime) // that process tells the sessions, too
 }
 
 // openPorts lets clients come.
@@ -121,10 +123,10 @@ func (c *cluster) keptClosed() string {
 	return ""
 }
 
-// askAround asks all other nodes at once for what this one has to know. It returns
-// why the cluster refuses this node, with what is to be done, or nothing.
-func (c *cluster) askAround() (refused string) {
-	ctx, cancel := context.WithTimeout(c.life(), arrivalTime)
+// askAround asks all other nodes at once for what this one has to know, for so long at
+// most. It returns why the cluster refuses this node, with what is to be done, or nothing.
+func (c *cluster) askAround(limit time.Duration) (refused string) {
+	ctx, cancel := context.WithTimeout(c.life(), limit)
 	defer cancel()
 	agreement := c.consensus.Load()
 	met := make(chan struct{})
@@ -132,6 +134,7 @@ func (c *cluster) askAround() (refused string) {
 		defer close(met)
 		select {
 		case <-agreement.Met():
+		case <-time.After(arrivalTime):
 		case <-ctx.Done():
 		}
 		if agreement.Refusal() != nil {
@@ -177,8 +180,13 @@ func (s *answers) add(err error) {
 }
 
 // hearOthers asks the nodes that this one remembers, and those to which `join`
-// leads as soon as that is known, until all have answered or ctx ends.
+// leads as soon as that is known, until all have answered, nothing has been heard
+// for arrivalTime, or ctx ends.
 func (c *cluster) hearOthers(ctx context.Context) (sum answers) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	silence := time.AfterFunc(arrivalTime, cancel)
+	defer silence.Stop()
 	heard, enough := make(chan answer), make(chan struct{})
 	defer close(enough)
 	asked := map[string]bool{config.PeerAddr(c.resources.conf.Listen).String(): true}
@@ -204,6 +212,8 @@ func (c *cluster) hearOthers(ctx context.Context) (sum answers) {
 		case a := <-heard:
 			waiting = slices.DeleteFunc(waiting, func(addr string) bool { return addr == a.addr })
 			sum.add(a.err)
+		case <-c.attended:
+			silence.Reset(arrivalTime)
 		case <-sought:
 			sought = nil
 			ask()
@@ -212,6 +222,17 @@ func (c *cluster) hearOthers(ctx context.Context) (sum answers) {
 		}
 	}
 	return sum
+}
+
+// noteAttended tells hearOthers that another node is at work on its answer. For a
+// node that is refused nothing will come of that.
+func (c *cluster) noteAttended() {
+	if agreement := c.consensus.Load(); agreement != nil && agreement.Refusal() == nil {
+		select {
+		case c.attended <- struct{}{}:
+		default:
+		}
+	}
 }
 
 // noneAlive reports whether gossip sees none of the nodes at some addresses: those
@@ -242,6 +263,9 @@ func (c *cluster) askToArrive(ctx context.Context, addr string) error {
 		}
 		if err == nil {
 			err = json.Unmarshal(text, &a)
+		}
+		if a.Later {
+			c.noteAttended()
 		}
 		switch {
 		case err != nil && !isDown(err) && pause(ctx, arrivalPause):
@@ -308,5 +332,6 @@ func (c *cluster) hearAll(_ context.Context, from link.Node, body []byte) ([]byt
 		return nil, err
 	}
 	c.feed.sharing.hear(zone, list)
+	c.noteAttended()
 	return nil, nil
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"net"
+	"os"
+	"os/exec"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -106,5 +108,46 @@ func TestArriveAsksAgain(t *testing.T) {
 	n := s.begin(t, 1, s.conf(1, 2, learningApp))
 	if !n.knows("a") && time.Since(began) < arrivalTime { // the machine may be busy
 		t.Errorf("it takes clients untold, after %d questions", asked.Load())
+	}
+}
+
+// TestArriveWhileTold: the ports stay closed while sessions keep coming.
+func TestArriveWhileTold(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.informant(t, func(ctx context.Context, i *informant) (arrivalAnswer, error) {
+		for began := time.Now(); time.Since(began) < arrivalTime*3/2 && pause(ctx, arrivalPause); {
+			if _, err := i.tell(ctx, "early"); err != nil {
+				return arrivalAnswer{}, err
+			}
+		}
+		return i.tell(ctx, "last")
+	})
+	if n := s.begin(t, 1, s.conf(1, 2, learningApp)); !n.knows("last") {
+		t.Error("it takes clients before it has been told all")
+	}
+}
+
+// TestArriveWithSlowLog: a node that was killed before it wrote its image has no keys
+// to gossip with until its log is open. The others put it off so long, and it waits.
+func TestArriveWithSlowLog(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	nodes := s.inTable(t, learningApp)
+	nodes[1].end(t)
+	if err := os.RemoveAll(s.dir + "/data1/state/lkg.bin"); err != nil {
+		t.Fatal(err)
+	}
+	for _, l := range []*living{nodes[2], nodes[3]} {
+		l.cluster.feed.balancer.PutSessions("sessions", oneSession("a"))
+	}
+	n := s.begin(t, 1, s.conf(1, 3, learningApp), func(o *Options) {
+		o.StoreCheck = func(string) (*exec.Cmd, error) {
+			pause(t.Context(), arrivalTime*3/2)
+			return exec.Command("/bin/sh", "-c", "exit 0"), nil
+		}
+	})
+	if !n.knows("a") {
+		t.Errorf("it takes clients untold, and sees %d other nodes", len(n.cluster.aliveNodes())-1)
 	}
 }

@@ -41,9 +41,10 @@ type cluster struct {
 	ctx  atomic.Pointer[context.Context] // ends with close; see life
 	busy sync.WaitGroup                  // what goes on until then
 
-	sought  chan struct{}          // closed when it is known where `join` leads
-	closed  atomic.Pointer[string] // why the ports for clients stay closed; nil: they do not
-	arrived atomic.Bool            // clients may come
+	sought   chan struct{}          // closed when it is known where `join` leads
+	attended chan struct{}          // holds word that another node is at work for this one's arrival
+	closed   atomic.Pointer[string] // why the ports for clients stay closed; nil: they do not
+	arrived  atomic.Bool            // clients may come
 
 	withdrawn  atomic.Bool // gossip has ended, since the node was removed
 	rechecking atomic.Bool // is about to be done
@@ -78,7 +79,7 @@ const (
 // start is followed by its stop, and close runs the stops backwards. It returns
 // before others are found: the node serves with what it knows.
 func openCluster(o clusterOptions) (*cluster, error) {
-	c := &cluster{resources: o.resources, feed: o.feed, log: o.log}
+	c := &cluster{resources: o.resources, feed: o.feed, log: o.log, attended: make(chan struct{}, 1)}
 	if c.resources.conf != nil {
 		c.feed.balancer.Hold()
 		c.feed.join(c)

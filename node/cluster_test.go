@@ -62,9 +62,9 @@ type living struct {
 
 // begin starts a node with a configuration, and waits until it takes clients, or
 // says why it does not.
-func (s *site) begin(t *testing.T, i int, conf string) *living {
+func (s *site) begin(t *testing.T, i int, conf string, options ...func(*Options)) *living {
 	t.Helper()
-	l := s.launch(t, i, conf)
+	l := s.launch(t, i, conf, options...)
 	select {
 	case <-l.ready:
 	case err := <-l.ended:
@@ -76,15 +76,19 @@ func (s *site) begin(t *testing.T, i int, conf string) *living {
 }
 
 // launch starts a node, and does not wait.
-func (s *site) launch(t *testing.T, i int, conf string) *living {
+func (s *site) launch(t *testing.T, i int, conf string, options ...func(*Options)) *living {
 	t.Helper()
 	file := filepath.Join(s.dir, fmt.Sprintf("n%d.conf", i))
 	if err := os.WriteFile(file, []byte(conf), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	l := &living{orders: make(chan Order, 1), ready: make(chan struct{}), ended: make(chan error, 1), stderr: &output{}, url: fmt.Sprintf("http://%s%d:8080/", s.net, i)}
+	o := Options{File: file, Prefix: s.dir, ErrorLog: StderrLog, Version: "test", Stderr: l.stderr, Ready: func() error { close(l.ready); return nil }}
+	for _, set := range options {
+		set(&o)
+	}
 	var err error
-	l.Node, err = New(Options{File: file, Prefix: s.dir, ErrorLog: StderrLog, Version: "test", Stderr: l.stderr, Ready: func() error { close(l.ready); return nil }})
+	l.Node, err = New(o)
 	if err != nil {
 		t.Fatal(err)
 	}
