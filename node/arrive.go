@@ -71,8 +71,11 @@ func (c *cluster) arrive() <-chan struct{} {
 		settle := sync.OnceFunc(func() { close(settled) })
 		defer settle()
 		for c.life().Err() == nil {
-			why := c.askAround(arrivalLimit)
+			found, why := c.askAround(arrivalLimit)
 			if why == "" {
+				if c.misses(found) {
+					c.warnUntold(found)
+				}
 				c.openPorts()
 				settle()
 				c.recall()
@@ -94,7 +97,24 @@ func (c *cluster) knock() (refused string) {
 	if c == nil || c.resources.conf == nil {
 		return ""
 	}
-	return c.askAround(arrivalTime) // that process tells the sessions, too
+	_, refused = c.askAround(arrivalTime) // that process tells the sessions, too
+	return refused
+}
+
+// misses reports whether this node has not been told, though there are others that
+// may know something.
+func (c *cluster) misses(found answers) bool {
+	return !found.told && !found.old && (found.late || c.knownNodes() > 1) && c.life().Err() == nil
+}
+
+// warnUntold says that clients are taken without what the others know of them.
+func (c *cluster) warnUntold(found answers) {
+	cause := "none of them runs, or they have just started themselves"
+	if found.late {
+		cause = "they have not answered in time, or have not let it in yet"
+	}
+	c.log.Logf(errorlog.Warn, 0, "cluster: no other node has told this one the learned sessions and the keys of cookies: %s. "+
+		`It takes clients all the same, and may send some to other servers than before; "weir cluster status" shows which nodes it reaches`, cause)
 }
 
 // openPorts lets clients come.
@@ -124,8 +144,9 @@ func (c *cluster) keptClosed() string {
 }
 
 // askAround asks all other nodes at once for what this one has to know, for so long at
-// most. It returns why the cluster refuses this node, with what is to be done, or nothing.
-func (c *cluster) askAround(limit time.Duration) (refused string) {
+// most. It returns what came of it, and why the cluster refuses this node, with what is
+// to be done, or nothing.
+func (c *cluster) askAround(limit time.Duration) (found answers, refused string) {
 	ctx, cancel := context.WithTimeout(c.life(), limit)
 	defer cancel()
 	agreement := c.consensus.Load()
@@ -141,17 +162,17 @@ func (c *cluster) askAround(limit time.Duration) (refused string) {
 			cancel() // nobody tells it anything
 		}
 	}()
-	found := c.hearOthers(ctx)
+	found = c.hearOthers(ctx)
 	<-met
 	if err := agreement.Refusal(); err != nil {
-		return err.Error()
+		return found, err.Error()
 	}
 	// Of two nodes with different secrets either may have the wrong one. A member is
 	// not kept from its clients by a single node.
 	if found.known || found.strangers == 0 || found.strangers == 1 && c.state().Cluster().ID != "" {
-		return ""
+		return found, ""
 	}
-	return found.refused + `. The "cluster" blocks of all nodes need the same "name", and copies of the same "secret" file; if that was rotated, it is "cluster.secret" in the data folder of a node that is let in. Correct it and start this node again`
+	return found, found.refused + `. The "cluster" blocks of all nodes need the same "name", and copies of the same "secret" file; if that was rotated, it is "cluster.secret" in the data folder of a node that is let in. Correct it and start this node again`
 }
 
 // answer is what came of asking the node at an address; without an error it has
@@ -164,6 +185,8 @@ type answer struct {
 // answers sums up what came of asking.
 type answers struct {
 	told      bool   // somebody has told all
+	old       bool   // somebody tells unasked, and does not say when that is done
+	late      bool   // the time was over before all had answered
 	known     bool   // somebody is of this cluster
 	strangers int    // how many are of another
 	refused   string // what one of them says, in each turn the same
@@ -171,6 +194,7 @@ type answers struct {
 
 func (s *answers) add(err error) {
 	s.told = s.told || err == nil
+	s.old = s.old || errors.Is(err, errOld)
 	s.known = s.known || err == nil || errors.Is(err, errUntold)
 	if _, stranger := errors.AsType[*link.StrangerError](err); stranger {
 		if s.strangers++; s.refused == "" || err.Error() < s.refused {
@@ -221,6 +245,7 @@ func (c *cluster) hearOthers(ctx context.Context) (sum answers) {
 			sought, expired = nil, nil
 		}
 	}
+	sum.late = ctx.Err() != nil
 	return sum
 }
 
@@ -244,6 +269,9 @@ func (c *cluster) noneAlive(addrs []string) bool {
 // errUntold says that a node of the cluster has nothing to tell, or not in time.
 var errUntold = errors.New("it has told nothing")
 
+// errOld says so of a program that does not know the question.
+var errOld = fmt.Errorf("%w when asked", errUntold)
+
 // askToArrive has the node at an address tell this one all that there is to know,
 // as soon as it can. The error says why it does not.
 func (c *cluster) askToArrive(ctx context.Context, addr string) error {
@@ -255,7 +283,7 @@ func (c *cluster) askToArrive(ctx context.Context, addr string) error {
 		text, err := c.link.Load().Call(ctx, addr, verbArrive, body)
 		if _, old := errors.AsType[*link.HandlerError](err); old {
 			<-ctx.Done() // a program that does not know the question tells sessions unasked
-			return errUntold
+			return errOld
 		}
 		var a arrivalAnswer
 		if stranger, ok := errors.AsType[*link.StrangerError](err); ok {

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -149,5 +150,34 @@ func TestArriveWithSlowLog(t *testing.T) {
 	})
 	if !n.knows("a") {
 		t.Errorf("it takes clients untold, and sees %d other nodes", len(n.cluster.aliveNodes())-1)
+	}
+}
+
+// untold is what a node says that takes clients without having been told.
+const untold = "cluster: no other node has told this one"
+
+// TestArrivePutOff: a node that is put off for ever takes clients in the end, and says so.
+func TestArrivePutOff(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.informant(t, func(context.Context, *informant) (arrivalAnswer, error) { return arrivalAnswer{Later: true}, nil })
+	n := s.begin(t, 1, s.conf(1, 2, learningApp))
+	if !strings.Contains(n.stderr.String(), untold) {
+		t.Error("it does not say that it is untold")
+	}
+}
+
+// TestArriveAlone: a node whose others are down says so, unless it has never met them.
+func TestArriveAlone(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	for i, l := range s.inTable(t, learningApp) {
+		if l.end(t); i == 1 && strings.Contains(l.stderr.String(), untold) {
+			t.Errorf("the first node of a new cluster misses others:\n%s", l.stderr)
+		}
+	}
+	n := s.begin(t, 1, s.conf(1, 3, learningApp))
+	if log := n.stderr.String(); !strings.Contains(log, untold) || !strings.Contains(log, "none of them runs") {
+		t.Error("it does not say that it is untold, and why")
 	}
 }
