@@ -20,8 +20,8 @@ import (
 
 // A node that starts in a cluster asks the others for what it has to know of
 // clients, the learned sessions and the keys of cookies, before its ports open.
-// Who reaches nobody serves with what it has. Who is refused by those it reaches
-// serves nobody: it would tie clients to other servers than the rest does.
+// Who reaches nobody serves with what it has, and goes on asking. Who is refused by
+// those it reaches serves nobody: it would tie clients to other servers than the rest does.
 
 const (
 	// arrivalTime is how long the ports stay closed while nothing is heard of the
@@ -29,7 +29,7 @@ const (
 	arrivalTime  = 2 * time.Second
 	arrivalLimit = 10 * time.Second
 	// arrivalPause is the time between two questions to a node that is not ready
-	// to answer, and refusedPause that between two tries of one that is refused.
+	// to answer, and refusedPause that between two tries of one that is refused or untold.
 	arrivalPause = 50 * time.Millisecond
 	refusedPause = time.Second
 )
@@ -73,12 +73,16 @@ func (c *cluster) arrive() <-chan struct{} {
 		for c.life().Err() == nil {
 			found, why := c.askAround(arrivalLimit)
 			if why == "" {
-				if c.misses(found) {
+				untold := c.misses(found)
+				if untold {
 					c.warnUntold(found)
 				}
 				c.openPorts()
 				settle()
 				c.recall()
+				if untold {
+					c.catchUp()
+				}
 				return
 			}
 			if before := c.closed.Swap(&why); before == nil || *before != why {
@@ -114,7 +118,24 @@ func (c *cluster) warnUntold(found answers) {
 		cause = "they have not answered in time, or have not let it in yet"
 	}
 	c.log.Logf(errorlog.Warn, 0, "cluster: no other node has told this one the learned sessions and the keys of cookies: %s. "+
-		`It takes clients all the same, and may send some to other servers than before; "weir cluster status" shows which nodes it reaches`, cause)
+		`It takes clients all the same, and may send some to other servers than before until it is told; "weir cluster status" shows which nodes it reaches`, cause)
+}
+
+// catchUp goes on asking while there are others to ask, until one has told all.
+// Gossip hands sessions over only once, which may be before the balancer takes them.
+func (c *cluster) catchUp() {
+	for pause(c.life(), refusedPause) {
+		if len(c.aliveNodes()) == 1 || c.knownNodes() == 0 || c.consensus.Load().Refusal() != nil {
+			continue
+		}
+		found, _ := c.askAround(arrivalLimit)
+		if found.told {
+			c.log.Logf(errorlog.Notice, 0, "cluster: this node has now been told the learned sessions and the keys of cookies")
+		}
+		if found.told || found.old {
+			return
+		}
+	}
 }
 
 // openPorts lets clients come.

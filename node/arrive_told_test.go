@@ -181,3 +181,23 @@ func TestArriveAlone(t *testing.T) {
 		t.Error("it does not say that it is untold, and why")
 	}
 }
+
+// TestArriveCatchesUp: a node that takes clients untold goes on asking. Gossip hands
+// sessions over once, and what is lost of that nothing else brings.
+func TestArriveCatchesUp(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	nodes := s.inTable(t, learningApp)
+	nodes[1].end(t)
+	nodes[3].end(t)
+	other := nodes[2].cluster
+	eventually(t, "it is alone", func() bool { return len(other.aliveNodes()) == 1 })
+	other.arrived.Store(false) // so that it answers that it knows nothing
+	other.feed.balancer.PutSessions("sessions", oneSession("handed over"))
+	n := s.begin(t, 1, s.conf(1, 3, learningApp))
+	eventually(t, "gossip hands over", func() bool { return n.knows("handed over") })
+	other.feed.balancer.PutSessions("sessions", oneSession("missed"))
+	other.arrived.Store(true)
+	eventually(t, "it is told what it has missed", func() bool { return n.knows("missed") })
+	n.stderr.wait(t, "cluster: this node has now been told")
+}
