@@ -3,7 +3,9 @@
 package lb_test
 
 import (
+	"bufio"
 	"fmt"
+	"net"
 	"os"
 	"runtime"
 	"slices"
@@ -19,13 +21,14 @@ import (
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/lbtest"
 	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/wire"
 )
 
 // startShared is a client of a balancer with two servers; with shared set it has been told all that a cluster tells.
 func startShared(tb testing.TB, shared bool) *asker {
 	tb.Helper()
 	reply := "HTTP/1.1 200 OK\r\nContent-Length: 1024\r\n\r\n" + strings.Repeat("y", 1024)
-	servers := []string{steady(tb, reply, 0), steady(tb, reply, 0)}
+	servers := []string{serveUncounted(tb, reply), serveUncounted(tb, reply)}
 	line := servers[0] + " weight=2" // of a cluster an edit says so: then the same requests go to the same servers
 	if shared {
 		line = servers[0]
@@ -44,7 +47,67 @@ func startShared(tb testing.TB, shared bool) *asker {
 		}
 		b.SetTickets([][32]byte{{1}})
 	}
-	return newAsker(tb, b, "GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+	a := newAsker(tb, b, "GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+	a.conn = newUncounted(a.conn)
+	return a
+}
+
+// uncounted is a connection of the test's own whose reads ioCalls does not see: how many of them find nothing depends on
+// what else runs on the machine. They allocate nothing.
+type uncounted struct {
+	net.Conn
+	raw  syscall.RawConn
+	try  func(fd uintptr) (done bool)
+	into []byte
+	n    int
+	err  error
+}
+
+func newUncounted(conn net.Conn) *uncounted {
+	u := &uncounted{Conn: conn}
+	u.raw, _ = conn.(*net.TCPConn).SyscallConn() // fails for a nil connection alone
+	u.try = func(fd uintptr) bool {
+		u.n, u.err = wire.ReadNow(fd, u.into)
+		return u.err != syscall.EAGAIN
+	}
+	return u
+}
+
+func (u *uncounted) Read(p []byte) (int, error) {
+	u.into = p
+	if err := u.raw.Read(u.try); err != nil {
+		return 0, err
+	}
+	return u.n, u.err
+}
+
+// serveUncounted starts a server that answers each head with a reply, over uncounted connections, and returns its address.
+func serveUncounted(tb testing.TB, reply string) string {
+	tb.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() { ln.Close() })
+	serve := func(conn net.Conn) {
+		defer conn.Close()
+		in, out := bufio.NewReader(conn), []byte(reply)
+		for {
+			line, err := in.ReadSlice('\n')
+			if string(line) == "\r\n" {
+				_, err = conn.Write(out)
+			}
+			if err != nil {
+				return
+			}
+		}
+	}
+	go func() {
+		for conn, err := ln.Accept(); err == nil; conn, err = ln.Accept() {
+			go serve(newUncounted(conn))
+		}
+	}()
+	return ln.Addr().String()
 }
 
 // cost is what requests take: time of processors, allocations, and calls that read and write.
@@ -82,7 +145,7 @@ func processorTime(tb testing.TB) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// ioCalls is how often this process has read or written, proc_pid_io(5).
+// ioCalls is how often this process has read or written, proc_pid_io(5). That leaves out recvfrom and sendto.
 func ioCalls(tb testing.TB) (calls int) {
 	tb.Helper()
 	text, err := os.ReadFile("/proc/self/io")
@@ -107,7 +170,7 @@ func TestClusterCostsRequestsNothing(t *testing.T) {
 	alone, shared := startShared(t, false), startShared(t, true)
 	alone.cost(t, warm)
 	shared.cost(t, warm)
-	// What else runs on the machine changes how often a read finds nothing, and adds to a round, not to each.
+	// What else runs on the machine changes how often the runtime wakes its poller, and adds to a round, not to each.
 	without, with := alone.cost(t, n), shared.cost(t, n)
 	for range rounds - 1 {
 		without, with = without.least(alone.cost(t, n)), with.least(shared.cost(t, n))
