@@ -2,6 +2,7 @@ package listen
 
 import (
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -10,7 +11,7 @@ import (
 // connection (new-conn of the bench). Nothing else changes: they are accepted with their first bytes. It is not left on, since a
 // client that says nothing is accepted a second late then, and only then hears that a port has closed.
 const (
-	// A rush is rushSize connections within rushTime. It is over when there was none for rushLasts.
+	// A rush is rushSize connections within rushTime. The kernel helps for rushLasts, and again if it goes on.
 	rushSize  = 100
 	rushTime  = 100 * time.Millisecond
 	rushLasts = time.Second
@@ -21,7 +22,7 @@ type rush struct {
 	mu    sync.Mutex
 	came  int
 	since time.Time
-	end   *time.Timer // of the last rush
+	on    atomic.Bool
 }
 
 // countForRush counts a connection whose first bytes are here. Those of clients who say nothing are no rush: held back in the
@@ -33,12 +34,12 @@ func (l *listener) countForRush(s *Socket) {
 	if r.came++; r.came < rushSize {
 		return
 	}
-	if time.Since(r.since) < rushTime {
-		if r.end != nil {
-			r.end.Stop()
-		}
+	if time.Since(r.since) < rushTime && !r.on.Swap(true) {
 		l.deferInKernel(s, true)
-		r.end = time.AfterFunc(rushLasts, func() { l.deferInKernel(s, false) })
+		time.AfterFunc(rushLasts, func() {
+			l.deferInKernel(s, false)
+			r.on.Store(false)
+		})
 	}
 	r.came, r.since = 0, time.Now()
 }
