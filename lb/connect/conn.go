@@ -16,14 +16,12 @@ type Conn struct {
 	// over it before.
 	Peer   *upstream.Peer
 	Reused bool
-	// Unread says that the peer may have sent more than the reply that was read:
-	// the last read had no room for more, or could not have found it.
-	Unread bool
 
-	profile  *Profile
-	born     int64 // wire.Now
-	requests int
-	open     bool // the peer may send much ahead
+	profile    *Profile
+	born       int64 // wire.Now
+	requests   int
+	distrusted bool // see Distrust
+	open       bool // the peer may send much ahead
 
 	// The lists of a Group; see there.
 	older, newer *Conn // of the same peer
@@ -57,16 +55,16 @@ func (c *Conn) Enlarge(g *Group) {
 	c.AllowAhead()
 }
 
-// Spliced takes note that the kernel has moved a reply's rest, or some of it. What
-// stands behind that is not known, and the next reply is likely to be a long one, too.
-func (c *Conn) Spliced(whole bool) { c.Unread, c.headOnly = true, whole }
+// ExpectSplice has the next Exchange read little more than a head: its reply is
+// likely to be a long one, which the kernel moves.
+func (c *Conn) ExpectSplice() { c.headOnly = true }
 
 // Exchange sends a request and waits for the first bytes of the reply, which
 // are buffered then.
 func (c *Conn) Exchange(out []byte) error {
 	c.Begin()
 	n, err := c.Stream.Exchange(out, c)
-	c.Unread = c.took(n)
+	c.distrusted = c.took(n)
 	return err
 }
 
@@ -83,7 +81,7 @@ func (c *Conn) Fill() error {
 	if c.r == c.w {
 		c.Free()
 		n, err := c.Stream.ReadLent(c)
-		c.Unread = c.took(n)
+		c.distrusted = c.took(n)
 		return err
 	}
 	p, err := c.room()
@@ -91,7 +89,7 @@ func (c *Conn) Fill() error {
 		return err
 	}
 	n, err := c.Stream.Read(p)
-	c.Unread = c.took(n)
+	c.distrusted = c.took(n)
 	return err
 }
 
@@ -116,9 +114,13 @@ func (c *Conn) Close() error {
 // the peer has closed it or said something, which costs a system call.
 const warm = 10 * time.Millisecond
 
-// Warm tells whether another exchange ended on the connection a moment ago, and
-// left nothing unread.
-func (c *Conn) Warm(now int64) bool { return now-c.since < int64(warm) && !c.Unread }
+// Warm tells whether an exchange ended on the connection a moment ago, with a read
+// that would have found it if the peer had sent more than its reply.
+func (c *Conn) Warm(now int64) bool { return now-c.since < int64(warm) && !c.distrusted }
+
+// Distrust says that the peer may have sent more than the last read has found, so
+// that the connection is not Warm afterwards. So does a read that fills its buffer.
+func (c *Conn) Distrust() { c.distrusted = true }
 
 // outlived tells whether a connection has been idle for too long: by our own
 // limit, 0 for none, or so long that the peer is about to close it, and may do

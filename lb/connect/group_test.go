@@ -368,7 +368,7 @@ func TestWarm(t *testing.T) {
 			_, _ = end.Read(make([]byte, 1))
 			_, _ = end.Write(make([]byte, sent))
 		}()
-		c.Spliced(true) // so that 1 KB is read
+		c.ExpectSplice() // so that 1 KB is read
 		c.ReadWithin(wire.Now(), 30*time.Second)
 		if err := c.Exchange([]byte("x")); err != nil {
 			t.Fatal(err)

@@ -72,9 +72,7 @@ func (x *exchange) attempt(peer *upstream.Peer) *failure {
 			if round == freeRetries {
 				return f
 			}
-		// A connection that had died while idle costs nothing: the peer never
-		// saw the request, so it gets it once more over a new connection.
-		case f.stale && x.reused && (!x.sent || x.repeatable() || x.cameTooLate(f)):
+		case x.diedIdle(f):
 			fresh = true
 		default:
 			return f
@@ -83,12 +81,6 @@ func (x *exchange) attempt(peer *upstream.Peer) *failure {
 		x.Now = wire.Now()
 		x.doing = connecting
 	}
-}
-
-// cameTooLate tells whether the peer had closed the connection before anything
-// of the request reached it.
-func (x *exchange) cameTooLate(f *failure) bool {
-	return errors.Is(f.cause, io.EOF) && x.conn != nil && x.body.kept && x.body.upload == nil && x.conn.Unconfirmed() >= len(x.out)
 }
 
 // dialing runs a dial under proxy_connect_timeout, while the client is watched.

@@ -12,6 +12,7 @@
 //	fetch.go     the way of one request towards its upstream
 //	attempt.go   one exchange with one peer
 //	protocol.go  what may be spoken with peers: over_http1.go, over_http2.go, untouched.go
+//	reuse.go     connections that were kept, and may have ended meanwhile
 //	admit.go     whether a peer may be asked at all
 //	queue.go     waiting until a peer is free
 //	next.go      whether another attempt may follow, and how failures are told

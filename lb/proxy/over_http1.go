@@ -54,7 +54,7 @@ func (overHTTP1) send(x *exchange) *failure {
 // smallBody is the size up to which a body leaves in one write with its head.
 const smallBody = 64 << 10
 
-// small tells whether it does. Then it can be told whether a peer that has closed the connection saw any of the request.
+// small tells whether it does.
 func (b *body) small() bool {
 	whole := b.whole()
 	return b.none() || whole != nil && len(whole) <= smallBody
@@ -101,7 +101,7 @@ func (overHTTP1) frame(x *exchange) *failure {
 		x.conn.Patience = patienceOf(&x.r.Upstream)
 	}
 	if f == request.FramingNone { // some peers send a body all the same
-		x.conn.Unread = true
+		x.conn.Distrust()
 	}
 	x.decoder.Reset(f, length, &x.r.Trailers, &x.h.limits)
 	r := x.r

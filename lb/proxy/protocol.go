@@ -59,21 +59,11 @@ type waiting interface {
 type ownConnection struct{}
 
 func (ownConnection) reach(x *exchange, peer *upstream.Peer, fresh bool) *failure {
-	if !fresh {
-		for {
-			c := x.Target.Idle.TakeAt(peer, x.profile, x.Now)
-			if c == nil {
-				break
-			}
-			trusted := c.Warm(x.Now) && x.body.small() // should it be closed, a small request can be sent again
-			if trusted || c.Idle() == nil {
-				x.conn, x.peer, x.reused = c, c, true
-				return nil
-			}
-			x.Target.Idle.Drop(c)
-		}
-	} else {
+	if fresh {
 		x.Target.Idle.Enter()
+	} else if c := x.takeIdle(peer); c != nil {
+		x.conn, x.peer, x.reused = c, c, true
+		return nil
 	}
 	var c *connect.Conn
 	err := x.dialing(func(ctx context.Context) (err error) {
