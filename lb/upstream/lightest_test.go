@@ -51,9 +51,9 @@ func TestLoadsAreKept(t *testing.T) {
 		{}, {Kind: config.LeastConn}, {Kind: config.LeastTime, Time: config.TimeHeader}, {Kind: config.LeastTime, Time: config.TimeLastByte},
 		{Kind: config.LeastTime, Time: config.TimeHeader, Inflight: true}, {Kind: config.LeastTime, Time: config.TimeLastByte, Inflight: true},
 	} {
-		for seed := range uint64(4) {
+		for seed := range uint64(8) {
 			rng := rand.New(rand.NewPCG(seed, uint64(nth)))
-			list := servers(3 + rng.IntN(30))
+			list := servers(3 + rng.IntN(30) + int(seed/4)*mostUnranked) // from the fifth on they are ranked
 			for i := range list {
 				list[i].Weight += rng.IntN(1 + int(seed%4))
 				list[i].MaxConns, list[i].MaxFails, list[i].FailTimeout = rng.IntN(2)*8, rng.IntN(3), time.Duration(1+rng.IntN(3))*time.Second

@@ -13,6 +13,9 @@ const closed = math.MaxInt64
 // leastTime.follow takes care.
 const aging = -1
 
+// mostUnranked is the size of a group up to which a pick looks at every peer.
+const mostUnranked = 32
+
 // loader is a method that compares loads.
 type loader interface {
 	// load returns the load of the peer at position i at time at (ns), closed
@@ -36,7 +39,7 @@ type loads struct {
 	told  bool    // events are told: this belongs to the newest of its pool's groups
 	equal []int32 // a scratch: positions of equal loads
 
-	ranked bool // ranks has all that are not closed
+	ranked bool // the group is a large one, and ranks has all that are not closed
 	ranks  ranks
 }
 
@@ -68,7 +71,8 @@ func (l *loads) update(g *group, a *PickArgs) {
 		g.unrank()
 	}
 	_, drifts := l.of.(leastTime)
-	if l.ranked = l.told && (g.even || !drifts); l.ranked && l.ranks.places == nil {
+	l.ranked = len(l.known) > mostUnranked && l.told && (g.even || !drifts)
+	if l.ranked && l.ranks.places == nil {
 		l.ranks.begin()
 	}
 	if a.tried.n > 0 {

@@ -2,6 +2,10 @@ package upstream
 
 import "math"
 
+// This file makes a pick among 10,000 peers cost about as much as one among ten. Its
+// choices are those of the loops in roundrobin.go and lightest.go, which groups of up
+// to mostUnranked peers run instead.
+
 // ranks finds whose turn it is among the peers with the least load, without
 // looking at each of them. Peers of equal load and weight gain the same with
 // every turn. They are a class, which notes that once, and of which the one that

@@ -37,7 +37,7 @@ func (roundRobin) load(g *group, i int, at int64) (load, until int64) {
 
 // turn is what round robin knows of a peer. The upstream's lock guards it.
 type turn struct {
-	current   int64 // weight
+	current   int64 // weight; of a peer that is ranked, ranks has it instead
 	effective int32 // weight, lowered by failures
 	weight    int32 // of its slot in the pool in use
 }
@@ -47,7 +47,7 @@ type turn struct {
 func (g *group) turn(a *PickArgs) (best int, total int64) {
 	l := g.loads
 	l.update(g, a)
-	if l.ranked {
+	if l.ranked { // the same choice among many, without the loop
 		return l.ranks.turn(0, l.known)
 	}
 	if l.shut > 0 {
