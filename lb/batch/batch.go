@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// ErrAlone says that nothing was written: no batch has come together, and the caller writes for itself.
+// ErrAlone says that nothing was written, and the caller writes for itself: p is long, no others have come, or the kernel has no
+// ring for them.
 var ErrAlone = errors.New("write is in no batch")
 
 const (
@@ -31,7 +32,7 @@ func Write(fd uintptr, p []byte) (int, error) {
 	}
 	w := writes.Get().(*write)
 	defer writes.Put(w)
-	w.fd, w.p, w.n, w.err = fd, p, 0, ErrAlone
+	w.fd, w.p, w.n, w.err = fd, p, 0, ErrAlone // unless the ring tells otherwise
 	w.done.Add(1)
 	switch first, overdue := q.join(w); {
 	case first:

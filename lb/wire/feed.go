@@ -2,6 +2,7 @@ package wire
 
 import (
 	"crypto/tls"
+	"math"
 	"net"
 	"sync"
 	"syscall"
@@ -38,9 +39,8 @@ type feed struct {
 	r, w    int
 
 	mu      sync.Mutex // a reader may have to answer a key update while another goroutine writes
-	corked  bool
-	message int    // while corked: the length of what is being written
-	out     []byte // records that wait
+	gathers int        // records up to this length wait in out; 0 while it is not corked
+	out     []byte     // records that wait
 }
 
 func newFeed(s *Socket) *feed { return &feed{Conn: s.conn, s: s} }
@@ -102,19 +102,21 @@ func (f *feed) release() {
 	f.r, f.w = 0, 0
 }
 
-// cork gathers the records of a message of n bytes, until uncork or offer.
+// allRecords is longer than any.
+const allRecords = math.MaxInt
+
+// cork gathers the records of up to n bytes, until uncork or offer.
 func (f *feed) cork(n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.corked, f.message = true, n
+	f.gathers = n
 }
 
-// Write implements net.Conn; p is one record.
+// Write implements net.Conn; p is one record, which overtakes none that waits.
 func (f *feed) Write(p []byte) (int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	only := !f.corked || len(p) > f.message // a record that is longer than its message holds all of it
-	if only && len(f.out) == 0 {
+	if len(p) > f.gathers && len(f.out) == 0 {
 		return f.s.Write(p)
 	}
 	f.out = append(f.out, p...)
@@ -125,7 +127,7 @@ func (f *feed) Write(p []byte) (int, error) {
 func (f *feed) uncork() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.corked = false
+	f.gathers = 0
 	if len(f.out) == 0 {
 		return nil
 	}
@@ -141,7 +143,7 @@ func (f *feed) uncork() error {
 func (f *feed) offer() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.corked = false
+	f.gathers = 0
 	n, err := f.s.Offer(f.out)
 	f.out = f.out[:copy(f.out, f.out[n:])]
 	return err

@@ -39,7 +39,7 @@ var _ io.ReadWriteCloser = (*Socket)(nil)
 // unpolled is a connection of which Go's poller hears only when it is waited for: a listen.Conn.
 type unpolled interface {
 	Descriptor() int32
-	// Try calls f, which does not wait, as long as the poller does not know of the connection, and returns what f returns.
+	// Try calls f once and returns what that returns; false without a call where the poller knows of the connection.
 	Try(f func(fd uintptr) bool) bool
 }
 
@@ -75,7 +75,7 @@ func (s *Socket) withFD(call func(fd uintptr) (int, error)) (int, error) {
 	return call(uintptr(s.fd))
 }
 
-// Close closes the connection; it may be called from any goroutine.
+// Close closes the connection, behind a withFD that is underway, and ends waits. It may be called from any goroutine.
 func (s *Socket) Close() error {
 	s.setClosed()
 	return s.conn.Close()

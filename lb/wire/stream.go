@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"math"
 	"sync"
 	"syscall"
 	"time"
@@ -124,7 +123,7 @@ func (s *Stream) Write(p []byte) (int, error) {
 	if s.feed == nil {
 		return s.Socket.Write(p)
 	}
-	s.feed.cork(len(p))
+	s.feed.cork(len(p)) // a record that is longer has no others to wait for
 	n, err := s.feed.tls.Write(p)
 	return n, cmp.Or(err, s.feed.uncork())
 }
@@ -135,7 +134,7 @@ func (s *Stream) Offer(p []byte) (int, error) {
 	if s.feed == nil {
 		return s.Socket.Offer(p)
 	}
-	s.feed.cork(math.MaxInt)
+	s.feed.cork(allRecords)
 	n, err := s.feed.tls.Write(p)
 	return n, cmp.Or(err, s.feed.offer())
 }
@@ -179,7 +178,7 @@ func (s *Stream) CloseNotify() {
 	if s.TLS() == nil {
 		return
 	}
-	s.feed.cork(math.MaxInt)
+	s.feed.cork(allRecords)
 	_ = s.feed.tls.CloseWrite() // fails where the handshake did not end, and there is no session
 	_ = s.feed.offer()          // or the peer has gone
 }

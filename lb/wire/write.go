@@ -12,7 +12,8 @@ import (
 // WriteWithin sets how long a write may wait for the peer to take bytes, between two bytes taken; 0 is no limit.
 func (s *Socket) WriteWithin(d time.Duration) { s.patience = d }
 
-// Write writes all of p, and waits for the peer where the socket does not take it at once.
+// Write writes all of p, and waits for the peer where the socket does not take it at once. Under load a small one leaves together with
+// those of other connections, for which it may sleep a moment; its outcome is the same.
 func (s *Socket) Write(p []byte) (int, error) {
 	return s.writeAll(p, func(fd uintptr) (int, error) {
 		if n, err := batch.Write(fd, p); err != batch.ErrAlone {
