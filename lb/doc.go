@@ -30,8 +30,8 @@
 //	               static/files.go, stub.go; lb/location.go lists the handlers
 //	 8  pick       proxy/fetch.go: Run in connect/attempts.go, the loop of steps 8 to 10,
 //	               asks upstream/pool.go, after proxy/sticky.go has read whose client it is
-//	 9  connect    proxy/protocol.go: connect/idle.go, else connect/dial.go; with HTTP/2
-//	               connect/share.go
+//	 9  connect    proxy/protocol.go: one that was kept, proxy/reuse.go, else
+//	               connect/dial.go; with HTTP/2 connect/share.go
 //	10  exchange   proxy/attempt.go: proxy/over_http1.go sends and reads, by connect/conn.go;
 //	               proxy/next.go decides on another attempt
 //	11  reply      proxy/deliver.go and proxy/forward.go, or static/reply.go, into

@@ -22,6 +22,7 @@ import (
 	"github.com/weir-lb/weir/lb/password"
 	"github.com/weir-lb/weir/lb/stream"
 	"github.com/weir-lb/weir/lb/token"
+	"github.com/weir-lb/weir/lb/turns"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -64,7 +65,7 @@ type Balancer struct {
 	front      *front.Front
 	streams    *stream.Streams
 	tickets    *cert.TicketKeys
-	turns      *cert.Turns
+	signing    *turns.Turns
 	responders *cert.Responders
 	keys       *stickyKeys
 	learning   *learning
@@ -111,7 +112,7 @@ func New(o Options) (*Balancer, error) {
 		Report:    func(err error) { o.Log.Logf(errorlog.Alert, 0, "%v", err) },
 	})
 	var err error
-	if b.turns, err = cert.NewTurns(); err != nil {
+	if b.signing, err = turns.New(); err != nil {
 		return nil, err
 	}
 	if b.front, err = front.New(front.Options{
@@ -294,7 +295,7 @@ func (b *Balancer) Close() error {
 		g.writeThrough()
 	}
 	b.transients.close()
-	return errors.Join(err, b.turns.Close())
+	return errors.Join(err, b.signing.Close())
 }
 
 // OverwriteUnkept is for tests, see front.Front.

@@ -76,7 +76,7 @@ func (c *compiler) tellForeign(s *site.Server) {
 
 // files reads what a configuration names.
 func (b *Balancer) files() cert.Files {
-	return cert.Files{ReadFile: b.options.ReadFile, Turns: b.turns, Warn: func(text string) { b.options.Log.Logf(errorlog.Warn, 0, "%s", text) }}
+	return cert.Files{ReadFile: b.options.ReadFile, Turns: b.signing, Warn: func(text string) { b.options.Log.Logf(errorlog.Warn, 0, "%s", text) }}
 }
 
 // tellIgnored tells once what of a list was left out.

@@ -7,13 +7,15 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/weir-lb/weir/lb/turns"
 )
 
 // Deferred loads certificates whose file names are known at the handshake only. A few are kept, each as long as its files stay as
 // they are, so that a renewed certificate is used without a reload. It is safe for use by many goroutines.
 type Deferred struct {
 	passwords [][]byte
-	turns     *Turns
+	turns     *turns.Turns
 
 	mu     sync.Mutex
 	loaded map[Pair]*loaded

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"strings"
+
+	"github.com/weir-lb/weir/lb/turns"
 )
 
 // Files reads all that a configuration names, and remembers it while one generation is built, so that many virtual servers with the
@@ -17,7 +19,7 @@ type Files struct {
 	// Warn takes what is amiss and refuses nothing; nil: nobody is told.
 	Warn func(text string)
 	// Turns has RSA keys sign in turn; nil: at once.
-	Turns *Turns
+	Turns *turns.Turns
 
 	passwords   map[string][][]byte
 	pairs       map[pairKey]*tls.Certificate

@@ -38,7 +38,7 @@ func (f *Files) load(p Pair, passwords [][]byte) (*tls.Certificate, error) {
 	if err := match(c.Leaf, key); err != nil {
 		return nil, &FileError{p.Key, failed(fmt.Sprintf("SSL_CTX_use_PrivateKey(%q)", shown(p.Key)), err.Error()+ownerOf(key, c.Certificate))}
 	}
-	c.PrivateKey = f.Turns.key(key)
+	c.PrivateKey = inTurn(key, f.Turns)
 	f.warnOfDates(fmt.Sprintf("certificate %q", shown(p.Certificate)), c.Leaf)
 	for i, der := range c.Certificate[1:] {
 		if next, err := x509.ParseCertificate(der); err == nil { // else it is the clients' to understand

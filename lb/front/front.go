@@ -14,6 +14,7 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/statuszone"
+	"github.com/weir-lb/weir/lb/turns"
 	"github.com/weir-lb/weir/lb/wire"
 )
 
@@ -34,6 +35,7 @@ type Front struct {
 	http2Exchanges sync.Pool // of *http2Exchange
 	subrequests    sync.Pool // of *subExchange
 	workers        http2.Workers
+	turns          *turns.Turns // of connections of HTTP/2, see http2Conn.takeTurn
 
 	current  atomic.Pointer[site.Generation]
 	busy     atomic.Int64 // requests in work
@@ -66,7 +68,10 @@ func New(o Options) (*Front, error) {
 	f := &Front{
 		log: o.Log, serverToken: []byte("weir/" + o.Version), deferred: o.Deferred, other: o.Other, watcher: watcher, pauses: pauses,
 	}
-	f.clients = client.NewSet(f.serve, f.closeWatchers)
+	if f.turns, err = turns.New(); err != nil {
+		return nil, errors.Join(err, watcher.Close(), pauses.Close())
+	}
+	f.clients = client.NewSet(f.serve, f.closeRest)
 	f.http1Exchanges.New = func() any { return newHTTP1Exchange() }
 	f.outputs.New = func() any { out := make([]byte, outputSize); return &out }
 	f.http2Exchanges.New = func() any { return newHTTP2Exchange() }
@@ -133,12 +138,10 @@ func (f *Front) Close() {
 	f.clients.Close()
 }
 
-// closeWatchers ends what watches clients; there are none any more.
-func (f *Front) closeWatchers() {
-	for _, w := range []*wire.Watcher{f.watcher, f.pauses} {
-		if err := w.Close(); err != nil {
-			f.log.Logf(errorlog.Alert, 0, "%v", err)
-		}
+// closeRest ends what is there for clients, who have all gone.
+func (f *Front) closeRest() {
+	if err := errors.Join(f.watcher.Close(), f.pauses.Close(), f.turns.Close()); err != nil {
+		f.log.Logf(errorlog.Alert, 0, "%v", err)
 	}
 }
 

@@ -20,16 +20,17 @@ type http2Conn struct {
 	*conn
 	core *http2.ServerConn
 
-	ready  func(fd uintptr) bool // m.readable and m.conn.Rest, bound once
-	silent func()
-	still  bool   // since the wait began nothing has come or was in work
-	parks  bool   // it has lasted so long that it needs no goroutine
-	began  int64  // wire.Now at the start
-	since  int64  // wire.Now when what has not come whole began; 0: nothing
-	taken  uint64 // frames that had come then
-	leave  int64  // wire.Now when the client was asked to leave; 0: it was not
-	over   bool
-	failed error // why it ended; nil: the client left, or was asked to
+	ready   func(fd uintptr) bool // m.readable, bound once
+	onPause func()                // m.Rest, likewise
+	turnAt  uint32                // how many requests it had made at its last turn
+	quiet   bool                  // since the wait began nothing has come or was in work
+	parks   bool                  // it has been so for so long that it needs no goroutine
+	began   int64                 // wire.Now at the start
+	since   int64                 // wire.Now when what has not come whole began; 0: nothing
+	taken   uint64                // frames that had come then
+	leave   int64                 // wire.Now when the client was asked to leave; 0: it was not
+	over    bool
+	failed  error // why it ended; nil: the client left, or was asked to
 }
 
 // agreedHTTP2 tells whether the handshake has led to HTTP/2 (RFC 7301).
@@ -80,7 +81,7 @@ func (m *http2Conn) serveAgain() {
 // newHTTP2Conn begins to speak HTTP/2 on a connection.
 func newHTTP2Conn(c *conn) *http2Conn {
 	m := &http2Conn{conn: c, began: wire.Now()}
-	m.ready, m.silent = m.readable, c.Rest
+	m.ready, m.onPause = m.readable, c.Rest
 	c.WriteWithin(m.server().Own.Conf.SendTimeout) // the handshake had a limit of its own
 	c.strayed = true                               // other goroutines use it
 	m.core = http2.NewServerConn(m, m, &c.front.workers, c.address.HTTP2Limits(m.server()), c.Number)
@@ -117,7 +118,7 @@ func (m *http2Conn) serve() (parked bool) {
 	for !m.over {
 		err := m.conn.Serve(m.ready)
 		if m.parks {
-			m.parks, m.still = false, false
+			m.parks, m.quiet = false, false
 			m.core.Rest()
 			if m.Park(m.front.watcher, m.serveAgain) {
 				return true // another goroutine may have it already
@@ -133,6 +134,7 @@ func (m *http2Conn) serve() (parked bool) {
 
 // readable is the Serve callback.
 func (m *http2Conn) readable(fd uintptr) bool {
+	m.takeTurn()
 	input := m.server().Input // what is received may bring a later one
 	buf := input.Get().(*[]byte)
 	for !m.over {
@@ -161,15 +163,35 @@ func (m *http2Conn) readable(fd uintptr) bool {
 	return m.over || m.parks
 }
 
+const (
+	// A connection waits for a turn after so many requests, and for so long at most.
+	requestsOfTurn = 32
+	turnWithin     = 20 * time.Millisecond
+)
+
+// takeTurn lets replies that have come go before further requests. Else all that
+// the clients have sent would be in work at once under load, which is more than the
+// processor's caches hold, and costs an eighth more (h2-1k of the bench).
+func (m *http2Conn) takeTurn() {
+	if m.requests-m.turnAt < requestsOfTurn {
+		return
+	}
+	m.turnAt = m.requests
+	if m.front.turns.TakeWithin(turnWithin) {
+		m.front.turns.End()
+	}
+}
+
 // receive hands bytes to the protocol.
 func (m *http2Conn) receive(p []byte) {
-	m.still = false
+	m.quiet = false
 	if err := m.core.Receive(p); err != nil {
 		m.failed, m.over = err, true
 	}
 }
 
-// limit sets how long the next wait may last.
+// limit sets how long the next wait may last. A connection that is quiet for
+// probeAfter is parked.
 func (m *http2Conn) limit(now int64) {
 	st := m.core.State()
 	if m.over = m.over || st.Over; m.over {
@@ -183,11 +205,13 @@ func (m *http2Conn) limit(now int64) {
 	}
 	m.IdleSince(now, m.requests > 0)
 	m.ReadWithin(now, m.patience(now, &st))
-	rests := !st.Active && !st.Partial && !st.Draining
-	if m.parks = m.still && rests && m.Paused(); !m.still || !rests {
-		m.still = rests
-		m.OnPause(now, probeAfter, m.silent)
+	quiet := !st.Active && !st.Partial && !st.Draining
+	if quiet && m.quiet {
+		m.parks = m.Paused()
+		return
 	}
+	m.quiet, m.parks = quiet, false
+	m.OnPause(now, probeAfter, m.onPause)
 }
 
 // patience is how long the next wait may last.

@@ -4,18 +4,21 @@ import (
 	"crypto"
 	"crypto/rsa"
 	"crypto/sha256"
+	"runtime"
 	"testing"
 	"time"
+
+	"github.com/weir-lb/weir/lb/turns"
 )
 
 // As many signatures of RSA run at a time as there are processors; the next one waits for the end of one.
 func TestTurns(t *testing.T) {
 	t.Parallel()
-	turns, err := NewTurns()
+	all, err := turns.New()
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := (&Files{Turns: turns}).Load(testPair("rsa.crt", "rsa-pkcs1.key"), "")
+	c, err := (&Files{Turns: all}).Load(testPair("rsa.crt", "rsa-pkcs1.key"), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,9 +31,8 @@ func TestTurns(t *testing.T) {
 		}
 		signed <- err
 	}
-	var ends []func()
-	for range cap(turns.free) {
-		ends = append(ends, turns.take())
+	for range runtime.GOMAXPROCS(0) {
+		all.Take()
 	}
 	go sign()
 	select {
@@ -38,16 +40,16 @@ func TestTurns(t *testing.T) {
 		t.Fatal("signed out of turn")
 	case <-time.After(100 * time.Millisecond): // a hundred times what a signature takes
 	}
-	for _, end := range ends {
-		end()
+	for range runtime.GOMAXPROCS(0) {
+		all.End()
 	}
 	if err := <-signed; err != nil {
 		t.Error(err)
 	}
-	if err := turns.Close(); err != nil {
+	if err := all.Close(); err != nil {
 		t.Error(err)
 	}
-	for range 2 * cap(turns.free) { // without turns nobody waits
+	for range 2 * runtime.GOMAXPROCS(0) { // without turns nobody waits
 		if sign(); <-signed != nil {
 			t.Error("no signature after the end")
 		}
