@@ -8,9 +8,19 @@ import (
 // size is how many of each a configuration has. Requests ask for one location of one host, and go to all servers in turn.
 type size struct{ hosts, locations, servers int }
 
+// What is compared: ten of a kind, and ten thousand.
+const few, many = 10, 10_000
+
+// floorSizes is configurationSizes for the floor, which knows of servers only. The backend would not take its connections and weir's.
+func floorSizes() []proxy {
+	small, large := floorProxy(), floorProxy()
+	small.name, small.size.servers = "floor-few", few
+	large.name, large.size.servers = "floor-servers", many
+	return []proxy{small, large}
+}
+
 // configurationSizes puts weir with configurations of different sizes in the place of proxies, the smallest first.
 func (b *bench) configurationSizes() (list []proxy) {
-	const few, many = 10, 10_000
 	for _, p := range b.weirs() {
 		for _, grown := range []struct {
 			name string

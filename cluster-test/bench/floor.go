@@ -2,10 +2,13 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
+	"path/filepath"
 	"syscall"
 	"unsafe"
 )
@@ -19,11 +22,45 @@ type floor struct {
 	servers [2]int      // ports
 	other   map[int]int // the descriptor of each side's other one
 	replies map[int]bool
+	spare   []int       // further connections to servers; each request takes the one that has been idle for longest
+	tls     *tls.Config // nil: clients speak none
+	secured map[int]*tls.Conn
 	buf     [64 << 10]byte
 }
 
+// floorProxy is the floor among the proxies.
+func floorProxy() proxy {
+	return proxy{
+		name: "floor", program: os.Args[0], version: []string{"floor"}, conf: floorConf, fits: func(c benchCase) bool { return c.floor },
+		args: func(conf string, _ setup) []string { return []string{"floor", conf} },
+	}
+}
+
 // floorConf is all that it needs to know.
-func floorConf(s setup) string { return fmt.Sprintln(s.port, s.backends[0], s.backends[1], s.spliced) }
+func floorConf(s setup) string {
+	pair := ""
+	if s.key != plain {
+		pair = filepath.Join(s.ssl, string(s.key)+".pem")
+	}
+	return fmt.Sprintf("%d %d %d %t %d %q", s.port, s.backends[0], s.backends[1], s.spliced, s.size.servers, pair)
+}
+
+// newFloor reads that.
+func newFloor(path string) (f *floor, port int, err error) {
+	f = &floor{other: map[int]int{}, replies: map[int]bool{}, secured: map[int]*tls.Conn{}}
+	var spare int
+	var pair string
+	conf, err := os.ReadFile(path)
+	if err == nil {
+		_, err = fmt.Sscanf(string(conf), "%d %d %d %t %d %q", &port, &f.servers[0], &f.servers[1], &f.spliced, &spare, &pair)
+	}
+	if err == nil && pair != "" {
+		f.tls = &tls.Config{Certificates: make([]tls.Certificate, 1), DynamicRecordSizingDisabled: true}
+		f.tls.Certificates[0], err = tls.LoadX509KeyPair(pair, pair)
+	}
+	f.spare = make([]int, spare)
+	return f, port, err
+}
 
 // floorMain relays until it is told to end.
 func floorMain(ctx context.Context, args []string) error {
@@ -31,12 +68,7 @@ func floorMain(ctx context.Context, args []string) error {
 		fmt.Println("a relay without HTTP") // in the place of a version
 		return nil
 	}
-	f := &floor{other: map[int]int{}, replies: map[int]bool{}}
-	var port int
-	conf, err := os.ReadFile(args[0])
-	if err == nil {
-		_, err = fmt.Sscan(string(conf), &port, &f.servers[0], &f.servers[1], &f.spliced)
-	}
+	f, port, err := newFloor(args[0])
 	if err != nil {
 		return err
 	}
@@ -60,6 +92,9 @@ func (f *floor) run(ctx context.Context, listener int) (err error) {
 		return err
 	}
 	_, _ = call(syscall.SYS_FCNTL, uintptr(f.pipe[0]), syscall.F_SETPIPE_SZ, 256<<10) // a smaller one works, too
+	for i := 0; i < len(f.spare) && err == nil; i++ {
+		f.spare[i], err = f.connect()
+	}
 	events := make([]syscall.EpollEvent, 256)
 	for ctx.Err() == nil && err == nil {
 		n, _ := call(syscall.SYS_EPOLL_PWAIT, uintptr(f.epoll), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), 100)
@@ -67,6 +102,8 @@ func (f *floor) run(ctx context.Context, listener int) (err error) {
 			if from := int(e.Fd); from == listener {
 				err = f.accept(listener)
 			} else if to, open := f.other[from]; open && !f.move(from, to) {
+				delete(f.secured, from)
+				delete(f.secured, to)
 				delete(f.other, from)
 				delete(f.other, to)
 				err = errors.Join(syscall.Close(from), syscall.Close(to))
@@ -86,26 +123,45 @@ func (f *floor) accept(listener int) error {
 	if err != nil {
 		return err
 	}
+	server, err := f.connect()
+	f.other[client], f.other[server], f.replies[client] = server, client, false
+	if f.tls != nil {
+		f.secured[client] = tls.Server(floorConn{fd: uintptr(client)}, f.tls)
+		_ = f.secured[client].Handshake() // the next read tells how it went
+	}
+	return errors.Join(err, syscall.SetsockoptInt(client, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1), f.watch(client))
+}
+
+// connect makes a connection to the next server.
+func (f *floor) connect() (int, error) {
 	server, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	f.other[client], f.other[server], f.replies[client], f.replies[server] = server, client, false, true
+	f.replies[server] = true
 	f.servers[0], f.servers[1] = f.servers[1], f.servers[0]
-	return errors.Join(
+	return server, errors.Join(
 		syscall.Connect(server, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: f.servers[0]}),
-		syscall.SetsockoptInt(client, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1),
-		syscall.SetsockoptInt(server, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1),
-		f.watch(client), f.watch(server))
+		syscall.SetsockoptInt(server, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1), f.watch(server))
+}
+
+// rotate gives a client that asks a spare connection in the place of its last, if there are any.
+func (f *floor) rotate(from, to int) int {
+	if len(f.spare) == 0 || f.replies[from] {
+		return to
+	}
+	next := f.spare[0]
+	f.spare = append(f.spare[1:], to)
+	delete(f.other, to)
+	f.other[from], f.other[next] = next, from
+	return next
 }
 
 // move passes on what has come; false: a side has ended.
 func (f *floor) move(from, to int) bool {
 	buf := unsafe.Pointer(&f.buf)
 	if !f.spliced || !f.replies[from] {
-		n, _ := call(syscall.SYS_RECVFROM, uintptr(from), uintptr(buf), uintptr(len(f.buf)), syscall.MSG_DONTWAIT)
-		sent, _ := call(syscall.SYS_SENDTO, uintptr(to), uintptr(buf), n, syscall.MSG_NOSIGNAL)
-		return n > 0 && sent == n
+		return f.copy(from, to)
 	}
 	held, _ := call(syscall.SYS_SPLICE, uintptr(from), 0, uintptr(f.pipe[1]), 0, 256<<10)
 	open := held > 0
@@ -118,6 +174,47 @@ func (f *floor) move(from, to int) bool {
 		held -= n
 	}
 	return open
+}
+
+// copy is move through the process.
+func (f *floor) copy(from, to int) bool {
+	read := floorConn{fd: uintptr(from)}.Read
+	if secured := f.secured[from]; secured != nil {
+		read = secured.Read
+	}
+	n, _ := read(f.buf[:])
+	if n == 0 {
+		return false
+	}
+	write := floorConn{fd: uintptr(f.rotate(from, to))}.Write
+	if secured := f.secured[to]; secured != nil {
+		write = secured.Write
+	}
+	sent, _ := write(f.buf[:n])
+	return sent == n
+}
+
+// floorConn is a descriptor as far as TLS uses it.
+type floorConn struct {
+	net.Conn
+	fd uintptr
+}
+
+func (c floorConn) Read(p []byte) (int, error) { return c.pass(syscall.SYS_RECVFROM, p) }
+
+func (c floorConn) Write(p []byte) (int, error) { return c.pass(syscall.SYS_SENDTO, p) }
+
+func (c floorConn) pass(number uintptr, p []byte) (int, error) {
+	for {
+		n, _, errno := syscall.RawSyscall6(number, c.fd, uintptr(unsafe.Pointer(unsafe.SliceData(p))), uintptr(len(p)), syscall.MSG_NOSIGNAL, 0, 0)
+		switch {
+		case errno == syscall.EINTR:
+		case errno != 0 || n == 0:
+			return 0, io.EOF
+		default:
+			return int(n), nil
+		}
+	}
 }
 
 // call is a system call of which Go's scheduler does not hear; it returns 0 with an error.

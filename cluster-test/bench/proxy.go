@@ -107,10 +107,7 @@ func proxies(weir, before string) []proxy {
 			},
 			env: []string{"GOMAXPROCS=1"},
 		},
-		{
-			name: "floor", program: os.Args[0], version: []string{"floor"}, conf: floorConf, fits: func(c benchCase) bool { return c.floor },
-			args: func(conf string, _ setup) []string { return []string{"floor", conf} },
-		},
+		floorProxy(),
 	}
 	if before != "" {
 		other := list[1]

@@ -148,6 +148,8 @@ func (b *bench) entrants(c benchCase) []proxy {
 	switch {
 	case c.nodes:
 		return b.clusterSizes()
+	case c.sizes && c.floor:
+		return floorSizes()
 	case c.sizes:
 		return b.configurationSizes()
 	}
