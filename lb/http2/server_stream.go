@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/lb/request"
@@ -76,6 +77,8 @@ type ServerStream struct {
 	heading   bool           // it waits to send a head, for which no window is needed
 	gone      []func()       // one watch within another
 	timers    [2]*time.Timer // that end waits
+
+	timedUnder atomic.Pointer[sync.Mutex] // the lock under which a timer was set last
 }
 
 // open makes a stream ready for a request.
@@ -117,19 +120,30 @@ func (s *ServerStream) wait(kind int, until time.Time) bool {
 		if left <= 0 {
 			return false
 		}
-		if t := s.timers[kind]; t != nil {
-			t.Reset(left)
-		} else {
-			s.timers[kind] = time.AfterFunc(left, s.expired)
-		}
+		s.wakeIn(kind, left)
 	}
 	s.cond.Wait()
 	return true
 }
 
+// wakeIn sets the timer of a wait. The lock is held.
+func (s *ServerStream) wakeIn(kind int, d time.Duration) {
+	s.timedUnder.Store(&s.c.mu)
+	if t := s.timers[kind]; t != nil {
+		t.Reset(d)
+	} else {
+		s.timers[kind] = time.AfterFunc(d, s.expired)
+	}
+}
+
 // expired ends a wait so that it looks at the clock. The stream may serve
 // another request by now: a look too many is harmless.
-func (s *ServerStream) expired() { s.cond.Broadcast() }
+func (s *ServerStream) expired() {
+	mu := s.timedUnder.Load()
+	mu.Lock() // behind the begin of the wait, which would miss this otherwise
+	defer mu.Unlock()
+	s.cond.Broadcast()
+}
 
 // deadline is when a wait of a bounded length that begins now must end.
 func deadline(limit time.Duration) (t time.Time) {
