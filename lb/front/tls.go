@@ -75,7 +75,7 @@ func (x *exchange) misnamed() bool {
 	if s == nil || s == x.srv || !x.srv.Verifies() {
 		return false
 	}
-	_, named := x.c.address.Named(x.c.askedName())
+	_, named := x.address.Named(x.c.askedName())
 	if info, ok := x.c.Info.TLS.(*cert.Info); ok && !named {
 		v := &info.Verification
 		return v.Present && (v.Code != 0 || !s.TLS.SameAuthorities(x.srv.TLS))
