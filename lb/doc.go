@@ -46,13 +46,15 @@
 //
 //	a client's request       Serve in wire/read.go calls back, and ReadNow in wire/raw.go reads
 //	to a server and back     Exchange in wire/read.go
-//	a reply that is whole    Write in wire/write.go, which waits for the client
-//	one with more to come    Offer in wire/write.go; what the client leaves goes to proxy/spool.go
+//	a reply of up to 16 KB   front/http1_out.go holds it back until its End, for one Write in
+//	                         wire/write.go, which waits for the client
+//	more than that           Offer in wire/write.go; what the client leaves goes to proxy/spool.go
 //	32 KB or more that are   wire/splice.go instead, where splice in proxy/incoming.go finds
 //	known to be still due    that nobody has to see the bytes
 //
-// Under load the small writes of several connections share one system call
-// (package batch), and so do lines of the access log. No caller has to know.
+// Under load one goroutine makes the small writes of several by one system call,
+// while these sleep (package batch). So it is with lines of the access log, for
+// which nobody sleeps (accesslog/batch.go).
 //
 // On the way other paths may be asked for in the request's name, by steps 5 and 7
 // on: whether it may go in, or for a part of the reply (front/subrequest.go).
@@ -78,7 +80,8 @@
 // front/http2_exchange.go is what front/http1_exchange.go and front/http1_out.go are
 // for HTTP/1; steps 4 to 10 are the same. Nothing is spliced: the frames of all
 // streams leave together, by http2/output.go and Offer in wire/write.go, when do in
-// http2/server_stream.go has served one, or one has to wait.
+// http2/server_stream.go has served one, or one has to wait. Under load
+// connections read further requests in turn (package turns).
 //
 // # Sessions
 //

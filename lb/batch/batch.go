@@ -69,7 +69,7 @@ type queue struct {
 var queues = sync.Pool{New: func() any { return new(queue) }}
 
 // ownQueue returns the queue that the goroutines of this processor share, so that processors do not meet at one lock. Go has
-// nothing for each processor but a Pool; what is put back at once is what the next goroutine gets.
+// nothing for each processor but a Pool: what is put back at once is what the next goroutine gets. A queue is safe to share.
 func ownQueue() *queue {
 	q := queues.Get().(*queue)
 	queues.Put(q)
@@ -103,7 +103,8 @@ var senders = sync.Pool{New: func() any {
 	return s
 }}
 
-// flush sends the writes that have gathered, and wakes their goroutines. The next batch may begin meanwhile.
+// flush sends the writes that have gathered, and wakes their goroutines. It takes them out of the queue under the lock, so that each
+// is sent once, whoever calls; the next batch may begin meanwhile.
 func (q *queue) flush() {
 	s := senders.Get().(*sender)
 	defer senders.Put(s)

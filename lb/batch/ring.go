@@ -22,7 +22,7 @@ type ring struct {
 // ringSize is how many writes leave by one call, which holds its processor meanwhile. It is a power of two.
 const ringSize = 32
 
-// send makes writes and sets their results. Those that the kernel does not take, for want of memory, stay as they are.
+// send makes writes and sets their results. Those that the kernel does not take, for want of memory, keep their ErrAlone.
 func (r *ring) send(writes []*write) {
 	for part := range slices.Chunk(writes, ringSize) {
 		for range r.submit(part) {

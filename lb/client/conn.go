@@ -24,7 +24,7 @@ type Conn struct {
 	// Generation is the number of the configuration in which the connection was
 	// given a place last, as far as 32 bits tell it.
 	Generation uint32
-	rests      atomic.Int32 // since when, see IdleSince
+	idleness   atomic.Int32 // see IdleSince
 
 	hurried bool // it waits for a last request while the set drains
 	state   atomic.Int32
@@ -79,9 +79,9 @@ func (c *Conn) firstByte(within time.Duration, place Place) (byte, error) {
 	c.ReadWithin(wire.Now(), within)
 	c.IdleSince(wire.Now(), false)
 	for {
-		c.Pause()
+		c.MarkIdle()
 		first, err := c.PeekByte()
-		c.Resume()
+		c.MarkBusy()
 		if err == wire.ErrTimeout && c.hurried {
 			err = wire.ErrInterrupted
 		}
@@ -161,25 +161,25 @@ const (
 	dawdling              // see Dawdles
 )
 
-// Pause says that the connection may be woken. What would have woken it a
+// MarkIdle says that the connection may be woken. What would have woken it a
 // moment ago does so now.
-func (c *Conn) Pause() {
+func (c *Conn) MarkIdle() {
 	c.become(idle)
 	if c.Leaving() && !c.hurried || uint32(c.set.generation.Load()) != c.Generation {
 		c.wake()
 	}
 }
 
-// become changes the state, unless the connection was woken: only by that does Resume know of the Interrupt.
+// become changes the state, unless the connection was woken: only by that does MarkBusy know of the Interrupt.
 func (c *Conn) become(state int32) {
 	for was := c.state.Load(); was != woken && !c.state.CompareAndSwap(was, state); {
 		was = c.state.Load()
 	}
 }
 
-// Resume says that something has begun. If the connection was woken in this
+// MarkBusy says that something has begun. If the connection was woken in this
 // very moment that comes first.
-func (c *Conn) Resume() {
+func (c *Conn) MarkBusy() {
 	if c.state.Swap(busy) == woken {
 		c.set.settle(c, busy)
 	}

@@ -52,12 +52,12 @@ func (e *echo) converse(c *Conn, place Place, served, parked bool) {
 		if !waits { // else the wait goes on
 			c.ReadWithin(wire.Now(), time.Minute)
 		}
-		c.Pause()
+		c.MarkIdle()
 		if e.watcher != nil && !parked && c.Park(e.watcher, func() { e.converse(c, place, served, true) }) {
 			return
 		}
 		n, err := c.Read(buf)
-		c.Resume()
+		c.MarkBusy()
 		if waits = err == wire.ErrInterrupted && c.Stays(served, place); waits {
 			continue
 		}

@@ -30,7 +30,7 @@ func resting(t *testing.T, s *Set, within time.Duration) (*Conn, net.Conn) {
 	}
 	t.Cleanup(func() { c.Close(); far.Close() })
 	c.ReadWithin(wire.Now(), within)
-	c.Pause()
+	c.MarkIdle()
 	return c, far
 }
 

@@ -17,20 +17,31 @@ const (
 	awaitedFor = 200
 )
 
-// What Conn.rests holds: a time with these as its lowest bits, or unneeded.
+// idleness is since when a connection has been idle, in one word that others may read and swap: milliseconds, which wrap around, with
+// the lowest two bits given up for these flags; or unneeded.
+type idleness int32
+
 const (
-	timed    = 1
-	awaited  = 2 // see awaitedFor
-	unneeded = 4
+	timed    idleness = 1 // it holds a time
+	awaited  idleness = 2 // see awaitedFor
+	unneeded idleness = 4 // it is to end for the sake of others
 )
+
+// age is for how many milliseconds it counts as idle.
+func (i idleness) age(now int32) int32 {
+	if i&awaited != 0 {
+		return now - int32(i) - awaitedFor
+	}
+	return now - int32(i)
+}
 
 // IdleSince notes that a connection has been idle since now; it may end when descriptors run out. answered: its client has had a reply.
 func (c *Conn) IdleSince(now int64, answered bool) {
-	rests := int32(now/int64(time.Millisecond)) | timed | awaited
+	since := idleness(now/int64(time.Millisecond)) | timed | awaited
 	if answered {
-		rests &^= awaited
+		since &^= awaited
 	}
-	c.rests.Store(rests)
+	c.idleness.Store(int32(since))
 }
 
 // Dawdles notes that a request has begun to come at a time, and is not here whole. Like an idle connection this one may end when
@@ -41,7 +52,7 @@ func (c *Conn) Dawdles(since int64) {
 }
 
 // Unneeded tells whether a connection that was woken is to end for the sake of others. One that its client uses again is not.
-func (c *Conn) Unneeded() bool { return c.rests.Load() == unneeded && c.Idle() == nil }
+func (c *Conn) Unneeded() bool { return idleness(c.idleness.Load()) == unneeded && c.Idle() == nil }
 
 // Relieve ends some of the connections that are idle or dawdle, those first that have done so for longest, since descriptors run
 // out. It returns how many there are.
@@ -49,8 +60,8 @@ func (s *Set) Relieve() (idlers int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	type idler struct {
-		c          *Conn
-		rests, age int32
+		c     *Conn
+		since idleness
 	}
 	var old []idler
 	now := int32(wire.Now() / int64(time.Millisecond))
@@ -58,25 +69,21 @@ func (s *Set) Relieve() (idlers int) {
 		return s.young.idlers
 	}
 	for c := range s.conns {
-		state, rests := c.state.Load(), c.rests.Load()
-		if state != idle && state != parked && state != dawdling || rests&timed == 0 {
+		state, since := c.state.Load(), idleness(c.idleness.Load())
+		if state != idle && state != parked && state != dawdling || since&timed == 0 {
 			continue
 		}
 		idlers++
-		age := now - rests // which may have wrapped around
-		if rests&awaited != 0 {
-			age -= awaitedFor
-		}
-		if age >= relieveAge {
-			old = append(old, idler{c, rests, age})
+		if since.age(now) >= relieveAge {
+			old = append(old, idler{c, since})
 		}
 	}
 	if len(old) == 0 {
 		s.young.at, s.young.idlers = now, idlers
 	}
-	slices.SortFunc(old, func(a, b idler) int { return int(b.age - a.age) })
+	slices.SortFunc(old, func(a, b idler) int { return int(b.since.age(now) - a.since.age(now)) })
 	for _, one := range old[:min(len(old), (idlers+relievePart-1)/relievePart)] {
-		if one.c.rests.CompareAndSwap(one.rests, unneeded) {
+		if one.c.idleness.CompareAndSwap(int32(one.since), int32(unneeded)) {
 			one.c.state.CompareAndSwap(dawdling, idle)
 			one.c.wake()
 		}

@@ -18,8 +18,8 @@ func TestRelieve(t *testing.T) {
 		all = append(all, c)
 		c.IdleSince(wire.Now()-int64(time.Duration(60-i)*time.Minute), true)
 	}
-	all[0].Resume() // a request has come
-	all[1].Resume()
+	all[0].MarkBusy() // a request has come
+	all[1].MarkBusy()
 	all[1].Dawdles(wire.Now() - int64(time.Hour)) // a part of one
 	if n := s.Relieve(); n != relievePart+1 {
 		t.Errorf("%d were idle", n)
@@ -62,11 +62,11 @@ func TestRelieveAwaited(t *testing.T) {
 // TestWokenWhileLooking: a connection that is woken while it looks for bytes, finds none and rests on, can wait again afterwards.
 func TestWokenWhileLooking(t *testing.T) {
 	t.Parallel()
-	for name, rest := range map[string]func(*Conn){"idle": (*Conn).Pause, "dawdling": func(c *Conn) { c.Dawdles(wire.Now()) }} {
+	for name, rest := range map[string]func(*Conn){"idle": (*Conn).MarkIdle, "dawdling": func(c *Conn) { c.Dawdles(wire.Now()) }} {
 		c, _ := resting(t, NewSet(nil, nil), time.Millisecond)
 		c.wake()
 		rest(c)
-		c.Resume()
+		c.MarkBusy()
 		if _, err := c.PeekByte(); err != wire.ErrTimeout {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -71,13 +71,6 @@ func (b *buffer) end() int {
 	return len(*b.buf)
 }
 
-// took takes in n bytes that were read, and tells whether there was room for no more.
-func (b *buffer) took(n int) (full bool) {
-	b.w += n
-	full, b.headOnly = n > 0 && b.w == b.end(), false
-	return full
-}
-
 // Free gives the memory back; what it held is lost.
 func (b *buffer) Free() {
 	switch {

@@ -64,7 +64,7 @@ func (c *Conn) ExpectSplice() { c.headOnly = true }
 func (c *Conn) Exchange(out []byte) error {
 	c.Begin()
 	n, err := c.Stream.Exchange(out, c)
-	c.distrusted = c.took(n)
+	c.took(n)
 	return err
 }
 
@@ -81,7 +81,7 @@ func (c *Conn) Fill() error {
 	if c.r == c.w {
 		c.Free()
 		n, err := c.Stream.ReadLent(c)
-		c.distrusted = c.took(n)
+		c.took(n)
 		return err
 	}
 	p, err := c.room()
@@ -89,8 +89,15 @@ func (c *Conn) Fill() error {
 		return err
 	}
 	n, err := c.Stream.Read(p)
-	c.distrusted = c.took(n)
+	c.took(n)
 	return err
+}
+
+// took takes in n bytes that were read.
+func (c *Conn) took(n int) {
+	c.w += n
+	c.distrusted = n > 0 && c.w == c.end() // there was no room for more
+	c.headOnly = false
 }
 
 // Read takes buffered bytes first; io.EOF is the end.
@@ -119,7 +126,7 @@ const warm = 10 * time.Millisecond
 func (c *Conn) Warm(now int64) bool { return now-c.since < int64(warm) && !c.distrusted }
 
 // Distrust says that the peer may have sent more than the last read has found, so
-// that the connection is not Warm afterwards. So does a read that fills its buffer.
+// that the connection is not Warm afterwards. The next read decides anew.
 func (c *Conn) Distrust() { c.distrusted = true }
 
 // outlived tells whether a connection has been idle for too long: by our own

@@ -99,7 +99,7 @@ func (c *conn) rest(now int64) (park bool) {
 		}
 		c.OnPause(now, probeAfter, nil)
 	}
-	c.Pause()
+	c.MarkIdle()
 	return silent || c.Paused()
 }
 

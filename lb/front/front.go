@@ -122,7 +122,7 @@ func (f *Front) Drain(ctx context.Context, stop func() error) error {
 	return f.clients.Drain(ctx, stop)
 }
 
-// Relieve ends some idle connections, since descriptors run out, and returns how many.
+// Relieve ends some idle connections, since descriptors run out, and returns how many are idle.
 func (f *Front) Relieve() int { return f.clients.Relieve() }
 
 // Part has clients go elsewhere, or stay again, while new ones are served.

@@ -24,7 +24,6 @@ type http2Conn struct {
 	onPause func()                // m.Rest, likewise
 	turnAt  uint32                // how many requests it had made at its last turn
 	quiet   bool                  // since the wait began nothing has come or was in work
-	parks   bool                  // it has been so for so long that it needs no goroutine
 	began   int64                 // wire.Now at the start
 	since   int64                 // wire.Now when what has not come whole began; 0: nothing
 	taken   uint64                // frames that had come then
@@ -103,7 +102,7 @@ func (m *http2Conn) greet(first []byte) {
 		m.core.Drain()
 	}
 	m.IdleSince(m.began, false)
-	m.Pause() // it may be woken whenever its goroutine waits
+	m.MarkIdle() // it may be woken whenever its goroutine waits
 	m.receive(first)
 	if m.exchange != nil {
 		m.front.putExchange(m.exchange)
@@ -117,8 +116,8 @@ func (m *http2Conn) greet(first []byte) {
 func (m *http2Conn) serve() (parked bool) {
 	for !m.over {
 		err := m.conn.Serve(m.ready)
-		if m.parks {
-			m.parks, m.quiet = false, false
+		if err == nil && !m.over { // the callback was left for this
+			m.quiet = false
 			m.core.Rest()
 			if m.Park(m.front.watcher, m.serveAgain) {
 				return true // another goroutine may have it already
@@ -132,7 +131,7 @@ func (m *http2Conn) serve() (parked bool) {
 	return false
 }
 
-// readable is the Serve callback.
+// readable is the Serve callback; true leaves it, to end or to be parked.
 func (m *http2Conn) readable(fd uintptr) bool {
 	m.takeTurn()
 	input := m.server().Input // what is received may bring a later one
@@ -156,11 +155,11 @@ func (m *http2Conn) readable(fd uintptr) bool {
 		return true
 	}
 	m.core.Flush()
-	m.limit(wire.Now())
+	park := m.limit(wire.Now())
 	if err := m.Rearm(); err != nil {
 		m.over = true
 	}
-	return m.over || m.parks
+	return m.over || park
 }
 
 const (
@@ -177,9 +176,7 @@ func (m *http2Conn) takeTurn() {
 		return
 	}
 	m.turnAt = m.requests
-	if m.front.turns.TakeWithin(turnWithin) {
-		m.front.turns.End()
-	}
+	m.front.turns.Yield(turnWithin)
 }
 
 // receive hands bytes to the protocol.
@@ -190,12 +187,12 @@ func (m *http2Conn) receive(p []byte) {
 	}
 }
 
-// limit sets how long the next wait may last. A connection that is quiet for
-// probeAfter is parked.
-func (m *http2Conn) limit(now int64) {
+// limit sets how long the next wait may last, and tells whether the connection has
+// been quiet for so long that it needs no goroutine.
+func (m *http2Conn) limit(now int64) (park bool) {
 	st := m.core.State()
 	if m.over = m.over || st.Over; m.over {
-		return
+		return false
 	}
 	switch {
 	case !st.Partial:
@@ -207,11 +204,11 @@ func (m *http2Conn) limit(now int64) {
 	m.ReadWithin(now, m.patience(now, &st))
 	quiet := !st.Active && !st.Partial && !st.Draining
 	if quiet && m.quiet {
-		m.parks = m.Paused()
-		return
+		return m.Paused()
 	}
-	m.quiet, m.parks = quiet, false
+	m.quiet = quiet
 	m.OnPause(now, probeAfter, m.onPause)
+	return false
 }
 
 // patience is how long the next wait may last.

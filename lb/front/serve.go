@@ -171,7 +171,7 @@ func (c *conn) serveInside() step {
 	if err == nil && c.next == stepPark {
 		return stepPark
 	}
-	c.Resume()
+	c.MarkBusy()
 	if err != nil {
 		return c.interrupted(err)
 	}
@@ -216,7 +216,7 @@ func (c *conn) readInput(fd uintptr) step {
 			c.hungUp(err)
 			return stepClose
 		}
-		c.Resume()
+		c.MarkBusy()
 		c.resting = false
 		x.end += n
 		if next := c.serveInput(); next != stepRead || c.Drained(n, len(room)) {

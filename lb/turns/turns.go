@@ -47,19 +47,19 @@ func (t *Turns) Close() error { return t.ended.Close() }
 // Take waits for a turn. End must follow.
 func (t *Turns) Take() { <-t.free }
 
-// TakeWithin is Take for so long at most; false: there was none, and End must not follow.
-func (t *Turns) TakeWithin(d time.Duration) bool {
+// Yield waits for a turn, for so long at most, and ends it at once. So no more goroutines go on between two looks at the network than
+// there are processors.
+func (t *Turns) Yield(within time.Duration) {
 	select {
 	case <-t.free: // without a timer
-		return true
 	default:
+		select {
+		case <-t.free:
+		case <-time.After(within):
+			return
+		}
 	}
-	select {
-	case <-t.free:
-		return true
-	case <-time.After(d):
-		return false
-	}
+	t.End()
 }
 
 // End ends a turn.

@@ -15,13 +15,21 @@ func TestTurns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	waits := func(within time.Duration) bool {
+		began := time.Now()
+		turns.Yield(within)
+		return time.Since(began) >= within
+	}
 	for range 3 {
-		for range runtime.GOMAXPROCS(0) {
-			if !turns.TakeWithin(patience) {
+		for range 2 * runtime.GOMAXPROCS(0) {
+			if waits(patience) {
 				t.Fatal("a turn is missing")
 			}
 		}
-		if turns.TakeWithin(10 * time.Millisecond) {
+		for range runtime.GOMAXPROCS(0) {
+			turns.Take()
+		}
+		if !waits(10 * time.Millisecond) {
 			t.Fatal("there is a turn too many")
 		}
 		for range runtime.GOMAXPROCS(0) {
@@ -32,9 +40,8 @@ func TestTurns(t *testing.T) {
 		t.Error(err)
 	}
 	for range 2 * runtime.GOMAXPROCS(0) {
-		if !turns.TakeWithin(patience) {
+		if waits(patience) {
 			t.Fatal("no turn after the end")
 		}
-		turns.End()
 	}
 }
