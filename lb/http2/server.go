@@ -57,7 +57,7 @@ type ServerConn struct {
 	wire    Wire
 	workers *Workers
 	limits  Limits // those that the client was told
-	number  uint64
+	group   int    // of its workers
 
 	// The reader's own.
 	preface int // bytes of the preface received
@@ -112,7 +112,7 @@ const (
 // differs between connections.
 func NewServerConn(h Host, w Wire, workers *Workers, l Limits, number uint64) *ServerConn {
 	c := &ServerConn{
-		host: h, wire: w, workers: workers, limits: l, number: number,
+		host: h, wire: w, workers: workers, limits: l, group: groupOf(number),
 		peer: DefaultSettings(), send: NewSendWindow(65535), recv: NewRecvWindow(connWindow), idle: time.Now(),
 		drained: [8]byte{'w', 'e', 'i', 'r', 'd', 'o', 'n', 'e'},
 	}

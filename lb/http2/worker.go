@@ -1,6 +1,9 @@
 package http2
 
-import "sync"
+import (
+	"runtime"
+	"sync"
+)
 
 // Workers are the goroutines that streams run on. One whose stream has ended
 // waits for another, the one that was busy last goes first, so that stacks
@@ -12,6 +15,12 @@ type Workers struct {
 
 // workerGroups parts the lock; a connection always asks the same group.
 const workerGroups = 16
+
+// groupOf is that of a connection. No more are used than there are processors:
+// the fewer there are, the more lately has the next worker run.
+func groupOf(number uint64) int {
+	return int(number % uint64(min(runtime.GOMAXPROCS(0), workerGroups)))
+}
 
 type workerGroup struct {
 	mu     sync.Mutex
@@ -33,7 +42,7 @@ type task struct {
 
 // run does a task on a goroutine of its own.
 func (w *Workers) run(t task) {
-	g := &w.groups[t.c.number%workerGroups]
+	g := &w.groups[t.c.group]
 	g.mu.Lock()
 	n := len(g.parked)
 	if n == 0 {
