@@ -1,8 +1,11 @@
 package lb_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
@@ -27,6 +30,48 @@ func TestRequestAfterServerClosed(t *testing.T) {
 					t.Fatal(r)
 				}
 				<-closed
+			}
+		})
+	}
+}
+
+// What a faulty server sends behind a reply is no reply to the next request, though that follows at once.
+func TestBytesBehindReply(t *testing.T) {
+	t.Parallel()
+	const surplus = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nstray"
+	sized := func(size int) string {
+		head := "HTTP/1.1 200 OK\r\nContent-Length: %06d\r\n\r\n"
+		body := size - len(fmt.Sprintf(head, 0))
+		return fmt.Sprintf(head, body) + strings.Repeat("x", body)
+	}
+	for name, reply := range map[string]struct{ first, late string }{
+		"with it":            {sized(1000) + surplus, ""},
+		"behind a full read": {sized(connect.FirstRead) + surplus, ""},
+		"behind a splice":    {sized(100<<10) + surplus, ""},
+		"where none belongs": {"HTTP/1.1 204 No Content\r\n\r\n", surplus},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			answered, sent := make(chan struct{}, 1), make(chan struct{}, 1)
+			server := lbtest.StartBackend(t, func(c *lbtest.Call) {
+				if c.Field("Faulty") == "" {
+					c.Answer(200, "right")
+					return
+				}
+				c.Send(reply.first)
+				<-answered
+				c.Send(reply.late)
+				sent <- struct{}{}
+			})
+			b := lbtest.Start(t, "events {} http { upstream u { server "+server.Addr()+"; keepalive 8; } server { listen "+front+"; location / { proxy_pass http://u; } } }")
+			c := b.Dial(front)
+			for range 20 {
+				c.Ask("GET / HTTP/1.1\nHost: a\nFaulty: yes")
+				answered <- struct{}{}
+				<-sent
+				if r := c.Ask("GET / HTTP/1.1\nHost: a"); r.Body != "right" {
+					t.Fatal(r)
+				}
 			}
 		})
 	}

@@ -7,10 +7,10 @@ import (
 )
 
 const (
+	// FirstRead is how much the first read of a reply has room for.
+	FirstRead = small
 	// small is the size of the buffer that an exchange starts with, large that for long replies, of which it makes few reads.
 	small, large = 16 << 10, 128 << 10
-	// headRoom is how much is read at first of a reply that the kernel is likely to move: what is read must be copied three times.
-	headRoom = 1 << 10
 	// mostLarge is how many large buffers the replies of one upstream have at a time. They have one for a moment only, unless
 	// their client makes them wait; then further replies do with small ones.
 	mostLarge = 32
@@ -24,11 +24,12 @@ var (
 // buffer is what a connection has received and nobody has consumed yet. It has memory from a read until Free, and a plain
 // connection none while it waits with nothing buffered.
 type buffer struct {
-	buf      *[]byte
-	r, w     int
-	headOnly bool          // the next Exchange reads no more than headRoom
-	larges   *atomic.Int32 // counts the large buffers of the upstream; nil: no long reply is expected
-	counted  bool          // buf is one of these
+	buf  *[]byte
+	r, w int
+
+	long    bool          // a long reply is read: Lend tries for a large buffer
+	larges  *atomic.Int32 // counts those that the upstream's connections have
+	counted bool          // buf is counted there
 }
 
 // Buffered returns the bytes received and not yet consumed. They are void after the next Fill, Exchange or Free.
@@ -51,25 +52,17 @@ func (b *buffer) Consume(n int) {
 func (b *buffer) Lend() []byte {
 	switch {
 	case b.buf != nil:
-	case b.larges != nil && b.larges.Load() < mostLarge:
+	case b.long && b.larges.Load() < mostLarge:
 		b.larges.Add(1)
 		b.buf, b.counted = largeBuffers.Get().(*[]byte), true
 	default:
 		b.buf = smallBuffers.Get().(*[]byte)
 	}
-	return (*b.buf)[:b.end()]
+	return *b.buf
 }
 
 // Reclaim implements wire.Lender.
 func (b *buffer) Reclaim() { b.Free() }
-
-// end is how far a read may go.
-func (b *buffer) end() int {
-	if b.headOnly {
-		return headRoom
-	}
-	return len(*b.buf)
-}
 
 // Free gives the memory back; what it held is lost.
 func (b *buffer) Free() {

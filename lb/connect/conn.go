@@ -16,12 +16,13 @@ type Conn struct {
 	// over it before.
 	Peer   *upstream.Peer
 	Reused bool
+	// Clean is its user's word that the peer has sent nothing behind the last reply.
+	Clean bool
 
-	profile    *Profile
-	born       int64 // wire.Now
-	requests   int
-	distrusted bool // see Distrust
-	open       bool // the peer may send much ahead
+	profile  *Profile
+	born     int64 // wire.Now
+	requests int
+	open     bool // the peer may send much ahead
 
 	// The lists of a Group; see there.
 	older, newer *Conn // of the same peer
@@ -49,22 +50,16 @@ func (c *Conn) AllowAhead() {
 // connection is put back into its group: reads that follow when nothing is buffered
 // are large ones, and find much. One of TLS never finds more than a record.
 func (c *Conn) Enlarge(g *Group) {
-	if c.Plain() {
-		c.larges = &g.larges
-	}
+	c.long, c.larges = c.Plain(), &g.larges
 	c.AllowAhead()
 }
-
-// ExpectSplice has the next Exchange read little more than a head: its reply is
-// likely to be a long one, which the kernel moves.
-func (c *Conn) ExpectSplice() { c.headOnly = true }
 
 // Exchange sends a request and waits for the first bytes of the reply, which
 // are buffered then.
 func (c *Conn) Exchange(out []byte) error {
 	c.Begin()
 	n, err := c.Stream.Exchange(out, c)
-	c.took(n)
+	c.w += n
 	return err
 }
 
@@ -77,11 +72,10 @@ func (c *Conn) Begin() {
 // Fill waits for more bytes behind the buffered ones. io.EOF is the end of the
 // peer's side, io.ErrShortBuffer a buffer that is full.
 func (c *Conn) Fill() error {
-	c.headOnly = false
 	if c.r == c.w {
 		c.Free()
 		n, err := c.Stream.ReadLent(c)
-		c.took(n)
+		c.w += n
 		return err
 	}
 	p, err := c.room()
@@ -89,15 +83,8 @@ func (c *Conn) Fill() error {
 		return err
 	}
 	n, err := c.Stream.Read(p)
-	c.took(n)
-	return err
-}
-
-// took takes in n bytes that were read.
-func (c *Conn) took(n int) {
 	c.w += n
-	c.distrusted = n > 0 && c.w == c.end() // there was no room for more
-	c.headOnly = false
+	return err
 }
 
 // Read takes buffered bytes first; io.EOF is the end.
@@ -117,23 +104,14 @@ func (c *Conn) Close() error {
 	return c.Stream.Close()
 }
 
-// warm is how long after an exchange a connection is taken without a look whether
-// the peer has closed it or said something, which costs a system call.
-const warm = 10 * time.Millisecond
-
-// Warm tells whether an exchange ended on the connection a moment ago, with a read
-// that would have found it if the peer had sent more than its reply.
-func (c *Conn) Warm(now int64) bool { return now-c.since < int64(warm) && !c.distrusted }
-
-// Distrust says that the peer may have sent more than the last read has found, so
-// that the connection is not Warm afterwards. The next read decides anew.
-func (c *Conn) Distrust() { c.distrusted = true }
+// IdleFor is how long ago the connection was put back into its group.
+func (c *Conn) IdleFor(now int64) time.Duration { return time.Duration(now - c.since) }
 
 // outlived tells whether a connection has been idle for too long: by our own
 // limit, 0 for none, or so long that the peer is about to close it, and may do
 // so while a request is on its way.
 func (c *Conn) outlived(limit time.Duration, now int64) bool {
-	idle := time.Duration(now - c.since)
+	idle := c.IdleFor(now)
 	return limit > 0 && idle >= limit || c.Patience > 0 && idle >= max(c.Patience-time.Second, c.Patience/2)
 }
 

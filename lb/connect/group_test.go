@@ -355,33 +355,6 @@ func TestBuffer(t *testing.T) {
 	}
 }
 
-// TestWarm: a connection is taken without a look only where its last read would have found what the peer has sent too much.
-func TestWarm(t *testing.T) {
-	t.Parallel()
-	f := listen(t)
-	_, peer := poolOf(t, upstream.Addr{AddrPort: f.addr})
-	for sent, warm := range map[int]bool{1000: true, 1100: false} {
-		g := connect.NewGroup(connect.Keepalive{Connections: 1, Requests: 100})
-		c := dial(t, g, peer, &connect.Profile{})
-		end := <-f.come
-		go func() {
-			_, _ = end.Read(make([]byte, 1))
-			_, _ = end.Write(make([]byte, sent))
-		}()
-		c.ExpectSplice() // so that 1 KB is read
-		c.ReadWithin(wire.Now(), 30*time.Second)
-		if err := c.Exchange([]byte("x")); err != nil {
-			t.Fatal(err)
-		}
-		c.Consume(len(c.Buffered()))
-		now := wire.Now()
-		if g.Put(c, now); c.Warm(now) != warm {
-			t.Errorf("%d bytes were sent: warm is %t", sent, !warm)
-		}
-		g.Close()
-	}
-}
-
 // TestFewLargeBuffers: replies that keep their buffers, since their clients take nothing, get small ones from some on, until another
 // has given its own back.
 func TestFewLargeBuffers(t *testing.T) {

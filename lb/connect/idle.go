@@ -110,7 +110,7 @@ func (g *Group) Put(c *Conn, now int64) {
 		return
 	}
 	c.Free()
-	c.larges = nil
+	c.long = false
 	c.ClearInterrupt()
 	s := connsOf(c.Peer)
 	var victim *Conn

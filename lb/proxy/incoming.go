@@ -119,10 +119,6 @@ func (x *exchange) splice(out request.Out) (rest []byte, whole bool, err error) 
 	a.Received += got
 	a.Length += got
 	x.decoder.Advance(got)
-	x.conn.Distrust() // what stands behind the reply was not seen
-	if got == left {
-		x.conn.ExpectSplice()
-	}
 	x.Now = wire.Now()
 	switch {
 	case done.Source != nil:

@@ -100,9 +100,6 @@ func (overHTTP1) frame(x *exchange) *failure {
 	if x.reusing = keep && (!x.h.plainOld || x.asksToKeep()); x.r.Upstream.Has(request.FieldKeepAlive) {
 		x.conn.Patience = patienceOf(&x.r.Upstream)
 	}
-	if f == request.FramingNone { // some peers send a body all the same
-		x.conn.Distrust()
-	}
 	x.decoder.Reset(f, length, &x.r.Trailers, &x.h.limits)
 	r := x.r
 	r.Reply.Length = length

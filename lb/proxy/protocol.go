@@ -88,7 +88,7 @@ func (x *exchange) unreached(err error) *failure {
 
 func (ownConnection) release(x *exchange, clean bool) {
 	if clean {
-		x.Target.Idle.Put(x.conn, x.Now)
+		x.putIdle()
 	} else {
 		x.Target.Idle.Drop(x.conn)
 	}

@@ -3,26 +3,42 @@ package proxy
 import (
 	"errors"
 	"io"
+	"time"
 
 	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
 // A peer may close a connection that is idle, or send on it what nobody has asked
-// for. No client is to notice: such a connection is not used, or the request is
+// for. Such a connection is not used; where that is found too late, the request is
 // sent again over a new one, which counts as no failure of the peer.
 
-// takeIdle returns a kept connection to the peer; nil: there is none. It is looked
-// at first, which costs a system call, unless it was in use a moment ago and the
-// request could be sent again.
+// warm is how long after an exchange a clean connection is taken without a look,
+// which costs a system call. What a faulty peer sends just then is taken for the
+// next reply; no look could exclude that.
+const warm = 10 * time.Millisecond
+
+// takeIdle returns a kept connection to the peer; nil: there is none.
 func (x *exchange) takeIdle(peer *upstream.Peer) *connect.Conn {
 	for {
 		c := x.Target.Idle.TakeAt(peer, x.profile, x.Now)
-		if c == nil || c.Warm(x.Now) && x.repeatable() || c.Idle() == nil {
+		if c == nil {
+			return nil
+		}
+		if trusted := c.Clean && c.IdleFor(x.Now) < warm && x.repeatable(); trusted || c.Idle() == nil {
 			return c
 		}
 		x.Target.Idle.Drop(c)
 	}
+}
+
+// putIdle keeps the connection of an exchange that has ended well. It is clean if
+// the last read had room for more than the reply, and that had a body: some peers
+// send one, a moment later, where none belongs.
+func (x *exchange) putIdle() {
+	a := x.attemptNow()
+	x.conn.Clean = a.Received < connect.FirstRead && a.Length > 0
+	x.Target.Idle.Put(x.conn, x.Now)
 }
 
 // diedIdle tells whether a request has failed only since its kept connection had
