@@ -114,6 +114,9 @@ func (l *listener) takeQueued(fd uintptr) bool {
 		var c *Conn
 		if c, l.err = l.accept4(fd); c != nil {
 			l.conns = append(l.conns, c)
+		} else if l.err == syscall.EAGAIN { // another process has taken it
+			l.err = nil
+			break
 		}
 	}
 	return len(l.conns) > 0 || l.err != nil
@@ -127,7 +130,7 @@ func queued(fd uintptr) bool {
 	return n != 0 || errno != 0
 }
 
-// accept4 returns nothing where the client has left while it was queued, or another process has taken it.
+// accept4 returns nothing where the client has left while it was queued.
 func (l *listener) accept4(listening uintptr) (*Conn, error) {
 	var sa syscall.RawSockaddrAny
 	size := uint32(unsafe.Sizeof(sa))
@@ -135,8 +138,10 @@ func (l *listener) accept4(listening uintptr) (*Conn, error) {
 		syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0, 0)
 	switch errno {
 	case 0:
-	case syscall.EAGAIN, syscall.EINTR, syscall.ECONNABORTED:
+	case syscall.EINTR, syscall.ECONNABORTED:
 		return nil, nil
+	case syscall.EAGAIN:
+		return nil, errno
 	default:
 		return nil, os.NewSyscallError("accept4", errno)
 	}
