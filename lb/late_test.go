@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/lbtest"
@@ -75,4 +76,22 @@ func TestBytesBehindReply(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The head of a long reply does not wait for a body that is late, as the kernel would let it for 200 ms.
+func TestHeadBeforeLateBody(t *testing.T) {
+	t.Parallel()
+	server := lbtest.StartBackend(t, func(c *lbtest.Call) {
+		c.Send("HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\nfirst")
+		c.Hang()
+	})
+	b := lbtest.Start(t, "events {} http { server { listen "+front+"; location / { proxy_pass http://"+server.Addr()+"; } } }")
+	for range 20 { // of which one is not held up by other tests
+		c, began := b.Dial(front), time.Now()
+		c.Send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+		if c.HeadReply(); time.Since(began) < 150*time.Millisecond {
+			return
+		}
+	}
+	t.Error("the head has waited each time")
 }

@@ -114,24 +114,29 @@ func (x *http1Exchange) Write(p []byte) error {
 	return nil
 }
 
-// put holds bytes back while there is room, and writes long ones uncopied.
+// hold holds back as much of p as there is room for, and returns the rest.
+func (x *http1Exchange) hold(p []byte) (rest []byte) {
+	n := max(min(len(p), outputSize-len(x.out)), 0)
+	x.out = append(x.out, p[:n]...)
+	return p[n:]
+}
+
+// uncopied is the length from which on a rest is written where it lies.
+const uncopied = outputSize / 2
+
+// put holds bytes back while there is room, and writes when there is none.
 func (x *http1Exchange) put(p []byte) error {
-	if len(x.out)+len(p) <= outputSize {
-		x.out = append(x.out, p...)
+	if p = x.hold(p); len(p) == 0 {
 		return nil
-	}
-	if n := outputSize - len(x.out); n > 0 { // a full first segment, with the head
-		x.out = append(x.out, p[:n]...)
-		p = p[n:]
 	}
 	if err := x.Flush(); err != nil {
 		return err
 	}
-	if len(p) < outputSize/2 {
-		x.out = append(x.out, p...)
-		return nil
+	if len(p) >= uncopied {
+		return x.send(p)
 	}
-	return x.send(p)
+	x.out = append(x.out, p...)
+	return nil
 }
 
 // Offer is Write without waiting, for upstreams that must not be held up by
@@ -152,31 +157,21 @@ func (x *http1Exchange) Offer(p []byte) (behind bool, err error) {
 	return behind, err
 }
 
-// offer is put without waiting.
+// offer is put without waiting: what the client does not take is held back, too.
 func (x *http1Exchange) offer(p []byte) (behind bool, err error) {
-	if len(x.out)+len(p) <= outputSize {
-		x.out = append(x.out, p...)
+	if p = x.hold(p); len(p) == 0 {
 		return false, nil
 	}
-	if n := outputSize - len(x.out); n > 0 { // a full first segment, with the head
-		x.out = append(x.out, p[:n]...)
+	if behind, err = x.Push(); err == nil && !behind && len(p) >= uncopied {
+		var n int
+		n, err = x.give(p)
 		p = p[n:]
+		behind = len(p) > 0 || x.c.Pending()
 	}
-	n, err := x.give(x.out)
-	x.out = x.out[:copy(x.out, x.out[n:])]
 	if err != nil {
 		return false, err
 	}
-	if n = 0; len(x.out) == 0 && len(p) >= outputSize/2 {
-		if n, err = x.give(p); err != nil {
-			return false, err
-		}
-	} else if len(x.out) == 0 {
-		x.out = append(x.out, p...)
-		return x.c.Pending(), nil
-	}
-	behind = n < len(p) || x.c.Pending()
-	x.out = append(x.out, p[n:]...)
+	x.out = append(x.out, p...)
 	return behind, nil
 }
 
@@ -261,9 +256,15 @@ func (x *http1Exchange) Splice(src *wire.Socket, n int64, patience time.Duration
 	if r.Reply.NoBody || x.chunked || !x.c.Plain() {
 		return done
 	}
-	head := x.out
-	x.out = x.out[:0] // or a Flush while src is waited for would send the head again
-	sent, done := x.c.SpliceFrom(head, src, n, patience)
+	write := x.c.Socket.Write
+	if src.Idle() != nil { // more is there, and need not be waited for
+		write = x.c.WriteAhead
+	}
+	sent, err := write(x.out)
+	x.out = x.out[:0]
+	if done.Peer = err; err == nil {
+		done = x.c.SpliceFrom(src, n, patience)
+	}
 	r.Reply.Sent += int64(sent) + done.Moved
 	r.Reply.BodySent += done.Moved
 	return done

@@ -14,6 +14,7 @@ type deadlines struct {
 	onPause func() // see OnPause
 	pause   int64  // when it is due, 0: it is not
 	atOnce  bool   // it is due when a wait begins
+	paused  bool   // it has been
 
 	interrupted atomic.Bool
 }
@@ -35,14 +36,11 @@ func dueAt(now int64, d time.Duration) int64 {
 // which then calls what it gave Serve once more; nil asks for that alone. With an after of 0 it is called as soon as a Read has to
 // wait, and never if the bytes are there.
 func (s *Socket) OnPause(now int64, after time.Duration, f func()) {
-	s.onPause, s.pause, s.atOnce = f, now+int64(after), after == 0
-	if s.atOnce {
-		s.pause = 0
-	}
+	s.onPause, s.pause, s.atOnce, s.paused = f, dueAt(now, after), after == 0, false
 }
 
 // Paused tells whether the wait for which OnPause was called last has lasted long enough.
-func (s *Socket) Paused() bool { return s.pause == 0 }
+func (s *Socket) Paused() bool { return s.paused }
 
 // beginWait is called when a read has found nothing.
 func (s *Socket) beginWait() {
@@ -62,10 +60,13 @@ func (s *Socket) Interrupt() {
 // longAgo is a deadline that ends a wait at once.
 func longAgo() time.Time { return time.Unix(1, 0) }
 
+// past is the earliest time of Now that is not "never".
+const past = 1
+
 // ClearInterrupt forgets an Interrupt that came too late to end anything. The timer fires too early for the next wait.
 func (s *Socket) ClearInterrupt() {
 	if s.interrupted.Swap(false) {
-		s.timer = 1
+		s.timer = past
 	}
 }
 
@@ -113,7 +114,7 @@ func (s *Socket) timerFired() error {
 		return ErrTimeout
 	}
 	if s.pause != 0 && now >= s.pause {
-		s.pause = 0
+		s.pause, s.paused = 0, true
 		if s.onPause != nil {
 			s.onPause()
 		}

@@ -100,7 +100,7 @@ func (f *flow) splice() (err error) {
 
 // drain empties the pipe and gives it back, unless to takes no more.
 func (f *flow) drain() error {
-	n, err := f.pipe.drain(uintptr(f.to))
+	n, err := f.pipe.spliceTo(uintptr(f.to))
 	f.moved += int64(n)
 	if f.refused = err != nil && err != syscall.EAGAIN; err != nil {
 		return err

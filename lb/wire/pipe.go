@@ -14,9 +14,9 @@ type pipe struct {
 	held    int             // bytes inside
 	cleanup runtime.Cleanup // closes one that the pool has dropped
 
-	// What awaitBytes shares with its callback.
-	ready func(fd uintptr) bool // p.filled, bound once
-	most  int64
+	// What fill shares with its callback.
+	ready func(fd uintptr) bool // p.spliceFrom, bound once
+	most  int
 	err   error
 }
 
@@ -35,7 +35,7 @@ func openPipe() *pipe {
 	// An unprivileged process may be over its quota; the default size works too.
 	_, _, _ = syscall.RawSyscall(syscall.SYS_FCNTL, uintptr(fds[0]), syscall.F_SETPIPE_SZ, pipeSize)
 	p := &pipe{r: fds[0], w: fds[1]}
-	p.ready = p.filled
+	p.ready = p.spliceFrom
 	p.cleanup = runtime.AddCleanup(p, closePipe, fds)
 	return p
 }
@@ -75,19 +75,25 @@ func splice(from, to uintptr, n int) (int, error) {
 	}
 }
 
-// fill takes what a socket has of n bytes into an empty pipe, perhaps nothing.
-func (p *pipe) fill(from uintptr, n int64) (err error) {
-	switch p.held, err = splice(from, uintptr(p.w), int(min(n, pipeSize))); {
-	case err == syscall.EAGAIN:
-		return nil
-	case err == nil && p.held == 0:
-		return io.ErrUnexpectedEOF
+// fill waits for bytes, and takes what src has of n into an empty pipe.
+func (p *pipe) fill(src *Socket, n int64) error {
+	p.most = int(min(n, pipeSize))
+	if err := src.Serve(p.ready); err != nil {
+		return err
 	}
-	return err
+	return p.err
 }
 
-// drain moves into a socket what that takes at once.
-func (p *pipe) drain(to uintptr) (moved int, err error) {
+// spliceFrom is the callback of fill.
+func (p *pipe) spliceFrom(fd uintptr) bool {
+	if p.held, p.err = splice(fd, uintptr(p.w), p.most); p.held == 0 && p.err == nil {
+		p.err = io.ErrUnexpectedEOF
+	}
+	return p.err != syscall.EAGAIN
+}
+
+// spliceTo moves into a socket what that takes at once.
+func (p *pipe) spliceTo(to uintptr) (moved int, err error) {
 	for p.held > 0 && err == nil {
 		var n int
 		n, err = splice(uintptr(p.r), to, p.held)
@@ -100,9 +106,11 @@ func (p *pipe) drain(to uintptr) (moved int, err error) {
 func (p *pipe) take() ([]byte, error) {
 	buf := make([]byte, p.held)
 	n, err := syscall.Read(p.r, buf)
-	p.held -= n
-	if err == nil && p.held > 0 {
-		err = io.ErrUnexpectedEOF
+	if err != nil {
+		return nil, err
 	}
-	return buf[:n], err
+	if p.held -= n; p.held > 0 {
+		return nil, io.ErrUnexpectedEOF
+	}
+	return buf, nil
 }

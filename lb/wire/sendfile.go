@@ -11,7 +11,7 @@ import (
 // without copying them through the process; sent and moved tell how much of
 // each went.
 func (s *Socket) SendFile(head []byte, f *os.File, offset, n int64) (sent int, moved int64, err error) {
-	sent, err = s.writeHead(head)
+	sent, err = s.WriteAhead(head)
 	for err == nil && moved < n {
 		at, piece := offset+moved, int(min(n-moved, sendPiece))
 		var m int

@@ -123,7 +123,7 @@ func (s *Stream) Write(p []byte) (int, error) {
 	if s.feed == nil {
 		return s.Socket.Write(p)
 	}
-	s.feed.cork(len(p)) // a record that is longer has no others to wait for
+	s.feed.cork(len(p)) // the only record of p is longer than p, by its head and tag, and so passes uncopied
 	n, err := s.feed.tls.Write(p)
 	return n, cmp.Or(err, s.feed.uncork())
 }

@@ -456,7 +456,7 @@ func TestSplice(t *testing.T) {
 		if reading {
 			close(begin)
 		}
-		_, done := dst.SpliceFrom(nil, &src.Socket, size, patience)
+		done := dst.SpliceFrom(&src.Socket, size, patience)
 		if done.Source != nil || done.Peer != nil {
 			t.Fatalf("%v %v", done.Source, done.Peer)
 		}

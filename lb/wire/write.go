@@ -23,8 +23,8 @@ func (s *Socket) Write(p []byte) (int, error) {
 	})
 }
 
-// writeHead is Write for what stands before bytes that the kernel moves at once: both leave in one segment.
-func (s *Socket) writeHead(p []byte) (int, error) {
+// WriteAhead is Write for bytes behind which more follow at once: they leave in one segment with these.
+func (s *Socket) WriteAhead(p []byte) (int, error) {
 	return s.writeAll(p, func(fd uintptr) (int, error) { return writeNow(fd, p, syscall.MSG_MORE) })
 }
 
