@@ -23,7 +23,7 @@ type entry struct {
 	climbs    int // how often path itself goes up a folder
 }
 
-// Write logs one finished request or session.
+// Write logs one finished request or session. The line may be written by the Write of another that ends at this moment (batch.go).
 func (l *Log) Write(s variable.Source) {
 	if l == nil {
 		return

@@ -2,7 +2,8 @@
 // load (get-1k of the bench). A caller sees nothing of it but that [Write] may take a moment.
 //
 // It is a group commit: the first goroutine that comes to write lets the others run that are ready. Those that come to write as
-// well join it and sleep. When it runs again it gives all their writes to the kernel at once (ring.go), and wakes them.
+// well join it and sleep. When it runs again it gives all their writes to the kernel at once (ring.go), and wakes them. If nobody has
+// joined, it writes alone after all, and others do for a while without trying (backoff.go).
 package batch
 
 import (

@@ -152,7 +152,7 @@ func (j *joined) advance() error {
 		j.sub = j.r.Detached()
 		j.sub.Start, j.sub.Out = time.Now(), sliceOut{r: j.r}
 	}
-	if j.r.Reply.HeadSent && !j.r.Reply.Aside {
+	if j.r.Reply.HeadSent && !j.r.Reply.Spooled {
 		if err := j.r.Out.Flush(); err != nil {
 			return request.ErrLeft
 		}
@@ -187,7 +187,7 @@ type sliceOut struct {
 
 // Flush implements request.Out.
 func (o sliceOut) Flush() error {
-	if o.r.Reply.Aside {
+	if o.r.Reply.Spooled {
 		return nil
 	}
 	return o.r.Out.Flush()
@@ -195,7 +195,7 @@ func (o sliceOut) Flush() error {
 
 // Push implements request.Out.
 func (o sliceOut) Push() (rest bool, err error) {
-	if o.r.Reply.Aside {
+	if o.r.Reply.Spooled {
 		return false, nil
 	}
 	return o.r.Out.Push()

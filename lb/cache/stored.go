@@ -175,7 +175,7 @@ func (b *arriving) Next() (request.Piece, error) {
 	if b.buf == nil {
 		b.buf = make([]byte, arrivingBuffer)
 	}
-	if b.r.Reply.HeadSent && !b.r.Reply.Aside {
+	if b.r.Reply.HeadSent && !b.r.Reply.Spooled {
 		if err := b.r.Out.Flush(); err != nil { // what comes next may take its time
 			return request.Piece{}, request.ErrLeft
 		}

@@ -152,7 +152,14 @@ func (c *Conn) StartTLS(h *Handshake) (plain bool, err error) {
 	return false, nil
 }
 
-// The states of a connection, as others may see them.
+// The states of a connection, as others may see them. Its own goroutine goes
+//
+//	busy → idle        by MarkIdle, before it waits for a request; IdleSince tells relieve.go from when
+//	busy → dawdling    by Dawdles, before it waits for the rest of a head
+//	idle → parked      by Park, when that wait has lasted for a second
+//	any → busy         by MarkBusy, when bytes have come
+//
+// and others make an idle or parked one woken, by wake.
 const (
 	busy     int32 = iota // something is in work, or has not begun
 	idle                  // nothing is lost when the connection is woken

@@ -90,7 +90,7 @@ func (c *conn) rest(now int64) (park bool) {
 		c.exchange = nil
 	}
 	c.Rest()
-	silent := c.silent()
+	silent := c.cameSilent()
 	if !c.resting { // else the wait goes on
 		c.resting = true
 		c.IdleSince(now, c.requests > 0)
@@ -103,9 +103,9 @@ func (c *conn) rest(now int64) (park bool) {
 	return silent || c.Paused()
 }
 
-// silent tells whether a connection begins to wait that was held back for its first bytes and came without. It is parked at once:
+// cameSilent tells whether a connection begins to wait that was held back for its first bytes and came without. It is parked at once:
 // as many goroutines as there are such clients would take more memory than all else that these do.
-func (c *conn) silent() bool {
+func (c *conn) cameSilent() bool {
 	if c.requests > 0 || c.resting || !c.Plain() {
 		return false
 	}

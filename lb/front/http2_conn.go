@@ -109,25 +109,34 @@ func (m *http2Conn) greet(first []byte) {
 		m.exchange = nil
 	}
 	m.core.Flush()
-	m.limit(wire.Now())
+	m.prepareWait(wire.Now())
 }
 
 // serve is the life of the connection, until it ends or is parked.
 func (m *http2Conn) serve() (parked bool) {
 	for !m.over {
-		err := m.conn.Serve(m.ready)
-		if err == nil && !m.over { // the callback was left for this
-			m.quiet = false
-			m.core.Rest()
-			if m.Park(m.front.watcher, m.serveAgain) {
-				return true // another goroutine may have it already
-			}
+		switch err := m.conn.Serve(m.ready); {
+		case err != nil:
+			m.waited(err)
+		case !m.over && m.park():
+			return true // another goroutine may have it already
 		}
-		m.waited(err)
 	}
 	m.core.Fail(m.failed)
 	m.core.Wait()
 	m.end()
+	return false
+}
+
+// park lets a connection that has been quiet for long wait without a goroutine;
+// false: it goes on as before.
+func (m *http2Conn) park() bool {
+	m.quiet = false
+	m.core.Rest()
+	if m.Park(m.front.watcher, m.serveAgain) {
+		return true
+	}
+	m.prepareWait(wire.Now())
 	return false
 }
 
@@ -155,7 +164,7 @@ func (m *http2Conn) readable(fd uintptr) bool {
 		return true
 	}
 	m.core.Flush()
-	park := m.limit(wire.Now())
+	park := m.prepareWait(wire.Now())
 	if err := m.Rearm(); err != nil {
 		m.over = true
 	}
@@ -187,9 +196,9 @@ func (m *http2Conn) receive(p []byte) {
 	}
 }
 
-// limit sets how long the next wait may last, and tells whether the connection has
-// been quiet for so long that it needs no goroutine.
-func (m *http2Conn) limit(now int64) (park bool) {
+// prepareWait sets how long the next wait may last, and tells whether the connection
+// has been quiet for so long that it needs no goroutine.
+func (m *http2Conn) prepareWait(now int64) (park bool) {
 	st := m.core.State()
 	if m.over = m.over || st.Over; m.over {
 		return false
@@ -235,7 +244,6 @@ func (m *http2Conn) patience(now int64, st *http2.State) time.Duration {
 func (m *http2Conn) waited(err error) {
 	now := wire.Now()
 	switch {
-	case err == nil:
 	case err == wire.ErrInterrupted:
 		m.woken()
 	case err == wire.ErrTimeout:
@@ -244,7 +252,7 @@ func (m *http2Conn) waited(err error) {
 		m.over = true
 	}
 	if !m.over {
-		m.limit(now)
+		m.prepareWait(now)
 	}
 }
 

@@ -219,7 +219,7 @@ func (x *exchange) left() {
 // waits for a client that does not take all of it; else rest tells of such a one.
 func (x *exchange) flush() (rest bool) {
 	p := &x.r.Reply
-	if !p.HeadSent || p.Aside {
+	if !p.HeadSent || p.Spooled {
 		return false
 	}
 	var err error

@@ -67,7 +67,7 @@ func (d *delivery) startSpool() {
 		body.Describe()
 		r.LogError(errorlog.Crit, call+" \""+h.tempDir+"\" failed ("+errno.Text(err)+") while reading upstream")
 	}
-	d.spool, d.copies, r.Reply.Aside = s, true, true
+	d.spool, d.copies, r.Reply.Spooled = s, true, true
 	s.run()
 }
 
@@ -78,6 +78,6 @@ func (d *delivery) endSpool(giveUp bool) error {
 		return nil
 	}
 	err := d.spool.close(giveUp)
-	d.spool, d.r.Reply.Aside = nil, false
+	d.spool, d.r.Reply.Spooled = nil, false
 	return err
 }

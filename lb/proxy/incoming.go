@@ -191,7 +191,7 @@ func (x *exchange) throttle() error {
 			return nil
 		case x.gone.Load():
 			return request.ErrLeft
-		case first && !x.r.Reply.Aside:
+		case first && !x.r.Reply.Spooled:
 			x.paused()
 		}
 		time.Sleep(min(left, pauseAfter))

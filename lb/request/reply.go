@@ -32,7 +32,7 @@ type Reply struct {
 	Local        bool         // the reply was made by weir, not by an upstream
 	Cacheable    bool         // answered from a file: conditional requests apply
 	Hurry        bool         // unbuffered: body bytes leave at once
-	Aside        bool         // another goroutine writes the body: nobody else may use Out
+	Spooled      bool         // another goroutine writes the body: nobody else may use Out
 	Serial       bool         // filters ask for more while the body passes: the request's own goroutine writes it
 	Rewriters    uint32       // which filters make another body of it, by their places in the chain
 	Varies       bool         // which coding the body has depends on the client: "Vary: Accept-Encoding" is said
