@@ -46,6 +46,7 @@ type rig struct {
 	more    *sync.Cond   // room has grown
 	refused []string
 	woken   int
+	open    int // streams that have not been released
 
 	block bytes.Buffer
 	enc   *hpack.Encoder
@@ -69,6 +70,9 @@ func newRig(t testing.TB, serve func(s *ServerStream)) *rig {
 		r.c.Fail(io.EOF)
 		r.c.Wait()
 		workers.Close()
+		if r.open != 0 {
+			t.Errorf("%d streams were never released", r.open)
+		}
 	})
 	return r
 }
@@ -76,6 +80,7 @@ func newRig(t testing.TB, serve func(s *ServerStream)) *rig {
 func (r *rig) Open() *ServerStream {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.open++
 	if n := len(r.ready); n > 0 {
 		s := r.ready[n-1]
 		r.ready = r.ready[:n-1]
@@ -98,6 +103,7 @@ func (r *rig) Release(s *ServerStream) {
 	s.Trim()
 	r.mu.Lock()
 	r.ready = append(r.ready, s)
+	r.open--
 	r.mu.Unlock()
 }
 

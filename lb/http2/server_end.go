@@ -9,7 +9,7 @@ import (
 // everybody who waits for it learns of the end. It is the reader's; what is to
 // be sent still has been offered when it returns.
 func (c *ServerConn) Fail(err error) {
-	if s := c.block.s; s != nil && c.block.stream != 0 && !c.block.trailers {
+	if s := c.block.s; s != nil && !c.block.trailers { // its head was not taken
 		c.host.Release(s)
 		c.block.s = nil
 	}

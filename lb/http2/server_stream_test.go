@@ -2,6 +2,7 @@ package http2
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -24,4 +25,26 @@ func TestTimerBeforeTheWait(t *testing.T) {
 	case <-time.After(10 * time.Second):
 		t.Error("the wait has missed its time")
 	}
+}
+
+// The end of a reply that has filled the output leaves, though another stream waits for its window.
+func TestFinishBesideAStreamThatWaits(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, func(s *ServerStream) {
+			if s.Write(make([]byte, outputFull+turnSize/2), false) == nil {
+				_ = s.Finish(true) // what is in work tells
+			}
+		})
+		r.start()
+		for _, words := range []string{"S 4=0; H1e get", "W0 1000000; H3e get; W3 1000000"} {
+			if err := r.send(words); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+		if n := r.running(); n != 1 {
+			t.Errorf("%d streams are in work", n)
+		}
+	})
 }

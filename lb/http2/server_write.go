@@ -66,6 +66,7 @@ func (s *ServerStream) Finish(end bool) error {
 		return err
 	}
 	for s.held.size > 0 {
+		s.c.flushNow() // which makes room
 		if err := s.await(deadline(s.SendTimeout), 0); err != nil {
 			return s.stall(err)
 		}
