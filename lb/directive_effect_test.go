@@ -1,14 +1,19 @@
 package lb_test
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
 	"os"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/weir-lb/weir/lb/lbtest"
 )
@@ -43,11 +48,53 @@ func TestSendTimeout(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
 	b.Write("html/big", strings.Repeat("x", 16<<20))
-	load(t, b, site("send_timeout 1h; location / { send_timeout 50ms; root html; }"))
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, strings.Repeat("x", 16<<20)) })
+	load(t, b, site(`send_timeout 1h; reset_timedout_connection on;
+		location / { send_timeout 50ms; root html; } location /up { send_timeout 50ms; proxy_pass http://`+be.Addr()+`; }`))
+	for i, path := range []string{"/big", "/up"} {
+		c := b.Dial(front)
+		c.Send("GET " + path + " HTTP/1.1\r\nHost: a\r\n\r\n")
+		if line := b.Access.AwaitLines(t, i+1)[i]; !strings.Contains(line, path+` HTTP/1.1" 200 `) || strings.Contains(line, " 16777216 ") {
+			t.Error(line)
+		}
+		if _, err := io.Copy(io.Discard, c); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("%s: the connection has ended with %v", path, err)
+		}
+	}
+	if log := b.Errors.String(); strings.Count(log, "client timed out (110: Connection timed out) while sending to client") != 2 {
+		t.Error(log)
+	}
+}
+
+// client_body_timeout ends with the body: the connection is kept though the reply has taken longer.
+func TestBodyTimeoutEndsWithBody(t *testing.T) {
+	t.Parallel()
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
+		if c.Method == "POST" {
+			<-time.After(2200 * time.Millisecond)
+		}
+		c.Answer(200, c.Method)
+	})
+	b := lbtest.Start(t, site("client_body_timeout 2s; location / { proxy_pass http://"+be.Addr()+"; }"))
 	c := b.Dial(front)
-	c.Send("GET /big HTTP/1.1\r\nHost: a\r\n\r\n")
-	if line := b.Access.AwaitLines(t, 1)[0]; !strings.Contains(line, `"GET /big HTTP/1.1" 200 `) || strings.Contains(line, " 16777216 ") {
-		t.Error(line)
+	c.Send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n")
+	c.Expect("HTTP/1.1 100 Continue\r\n\r\n")
+	c.Send("hi")
+	if first, second := c.Reply(), c.Ask("GET / HTTP/1.1\nHost: a"); first.Body != "POST" || second.Body != "GET" {
+		t.Error(first, second)
+	}
+}
+
+// $upstream_bytes_sent has the body of an attempt that has failed, too.
+func TestBytesSentInVain(t *testing.T) {
+	t.Parallel()
+	be := lbtest.StartBackend(t, (*lbtest.Call).Close)
+	b := lbtest.Start(t, site("add_header X-Sent $upstream_bytes_sent always; location / { proxy_pass http://"+be.Addr()+"; }"))
+	c := b.Dial(front)
+	c.Send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 200000\r\n\r\n" + strings.Repeat("x", 200_000))
+	r := c.Reply()
+	if sent, _ := strconv.Atoi(r.Field("X-Sent")); r.Status != 502 || sent < 200_000 {
+		t.Error(r)
 	}
 }
 

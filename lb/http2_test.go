@@ -416,3 +416,29 @@ func TestHTTP2ProxyLimitRate(t *testing.T) {
 		t.Errorf("%d bytes in %v", size, took)
 	}
 }
+
+// A reply does not wait for its post_action.
+func TestHTTP2ReplyBeforePostAction(t *testing.T) {
+	t.Parallel()
+	be := lbtest.StartBackend(t, (*lbtest.Call).Hang)
+	b := startH2(t, `location / { return 200 "text"; } location /told { post_action /after; return 200 "text"; }
+		location /after { proxy_pass http://`+be.Addr()+`; }`)
+	transport := &http.Transport{Protocols: new(http.Protocols)}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	defer transport.CloseIdleConnections()
+	took := func(path string) time.Duration {
+		began := time.Now()
+		r, err := (&http.Client{Transport: transport, Timeout: time.Minute}).Get("http://" + b.Addr("127.0.0.1:8080") + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Body.Close()
+		return time.Since(began)
+	}
+	for range 10 { // of which one is not held up by other tests; the connection's reader would send it after a second
+		if took("/"); took("/told") < 700*time.Millisecond {
+			return
+		}
+	}
+	t.Error("the reply has waited each time")
+}

@@ -30,6 +30,7 @@ type http1Exchange struct {
 	behind  bool  // the input came together with the request before
 	began   int64 // of a head that has not come whole
 
+	stalled   bool // the client has taken nothing for send_timeout
 	cancelled bool // the body's reading was interrupted
 }
 
@@ -52,7 +53,7 @@ func (f *Front) OverwriteUnkept() {
 
 // begin makes it ready for the next request of a connection.
 func (x *http1Exchange) begin(c *conn, g *site.Generation) {
-	x.chunked, x.keep = false, false
+	x.chunked, x.keep, x.stalled = false, false, false
 	c.requests++
 	x.exchange.begin(c, g)
 	x.r.Out = x
@@ -137,12 +138,12 @@ func (x *http1Exchange) receive() error {
 // bodyRoom returns the free part of the input behind the head, which is still
 // being read from.
 func (x *http1Exchange) bodyRoom() []byte {
-	start := len(x.r.Head.Buf)
-	if x.end == len(x.in) {
+	const least = inputSize / 4
+	if start := len(x.r.Head.Buf); len(x.in)-x.end < least { // what has been consumed makes room
 		x.end = start + copy(x.in[start:], x.in[x.pos:x.end])
 		x.pos = start
 	}
-	if len(x.in)-x.end < inputSize/4 { // the head alone fills the buffer
+	if len(x.in)-x.end < least { // the head alone fills the buffer
 		larger := make([]byte, len(x.in)+inputSize)
 		copy(larger, x.in[:x.end])
 		x.in = larger

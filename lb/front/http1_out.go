@@ -205,8 +205,14 @@ func (x *http1Exchange) Push() (rest bool, err error) {
 
 func (x *http1Exchange) send(p []byte) error {
 	n, err := x.c.Stream.Write(p)
-	x.r.Reply.Sent += int64(n)
+	x.wrote(int64(n), err)
 	return err
+}
+
+// wrote takes note of how a write went that may wait for the client.
+func (x *http1Exchange) wrote(n int64, err error) {
+	x.r.Reply.Sent += n
+	x.stalled = x.stalled || err == wire.ErrTimeout
 }
 
 // End implements request.Out.
@@ -244,7 +250,7 @@ func (x *http1Exchange) SendFile(f *os.File, offset, n int64) error {
 	}
 	sent, moved, err := x.c.SendFile(x.out, f, offset, n)
 	x.out = x.out[:0]
-	x.r.Reply.Sent += int64(sent) + moved
+	x.wrote(int64(sent)+moved, err)
 	x.r.Reply.BodySent += moved
 	return err
 }
@@ -265,10 +271,13 @@ func (x *http1Exchange) Splice(src *wire.Socket, n int64, patience time.Duration
 	if done.Peer = err; err == nil {
 		done = x.c.SpliceFrom(src, n, patience)
 	}
-	r.Reply.Sent += int64(sent) + done.Moved
+	x.wrote(int64(sent)+done.Moved, done.Peer)
 	r.Reply.BodySent += done.Moved
 	return done
 }
+
+// stalledReply is what the log says of a client that has taken nothing for send_timeout.
+const stalledReply = "client timed out (110: Connection timed out) while sending to client"
 
 // errLeft ends a pause whose client has gone.
 var errLeft = errors.New("client prematurely closed connection")

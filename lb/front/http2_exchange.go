@@ -73,7 +73,7 @@ func (x *http2Exchange) finish() {
 	case x.tunnel:
 		_ = x.stream.Finish(true) // a client that has gone needs no end
 	case errors.Is(x.stream.Err(), http2.ErrStalled):
-		r.LogError(errorlog.Info, "client timed out (110: Connection timed out) while sending to client")
+		r.LogError(errorlog.Info, stalledReply)
 	case x.left:
 		r.LogError(errorlog.Info, errLeft.Error())
 	}
@@ -81,6 +81,9 @@ func (x *http2Exchange) finish() {
 		x.stream.BreakCode = http2.Cancel
 	}
 	r.Reply.Sent = x.stream.Sent()
+	if x.loc != nil && x.loc.Conf.PostAction != "" {
+		_ = x.stream.Flush() // else the reply leaves behind the log; a client that has gone needs none
+	}
 	x.postAction()
 	x.log()
 	r.Body.Release()

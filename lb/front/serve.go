@@ -186,6 +186,7 @@ func (c *conn) serveAside() step {
 	if !c.serveRequest() {
 		return stepClose
 	}
+	c.ReadWithin(wire.Now(), 0) // the last limit may have passed; the callback sets the next
 	return c.serveInput()
 }
 
@@ -327,6 +328,10 @@ func (x *http1Exchange) whole() bool {
 func (x *http1Exchange) finish() bool {
 	if x.left {
 		x.r.LogError(errorlog.Info, errLeft.Error())
+	}
+	if x.stalled {
+		x.r.LogError(errorlog.Info, stalledReply)
+		x.timedOut()
 	}
 	x.giveBack()
 	x.uncancel()

@@ -176,7 +176,9 @@ func (x *exchange) drop() {
 		return
 	}
 	x.unwatch()
+	upload := x.body.upload
 	x.body.stop()
+	x.countUpload(upload)
 	x.via.release(x, false)
 	x.peer = nil
 }

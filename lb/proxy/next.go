@@ -142,7 +142,6 @@ func (x *exchange) fail(f *failure) (upstream.Outcome, connect.Then) {
 		x.r.LogError(errorlog.Error, f.message)
 	}
 	x.drop()
-	x.countUpload()
 	const notTheirFault = config.NextHTTP403 | config.NextHTTP404 | config.NextDenied
 	next := f.kind&notTheirFault != 0
 	then := connect.GiveUp
@@ -177,8 +176,8 @@ func (x *exchange) repeatable() bool {
 
 // countUpload adds what went out of a body that is written beside the wait for
 // the reply.
-func (x *exchange) countUpload() {
-	if u := x.body.upload; u != nil {
+func (x *exchange) countUpload(u *upload) {
+	if u != nil {
 		x.attemptNow().Sent += u.sent.Swap(0)
 	}
 }
@@ -189,7 +188,7 @@ func (x *exchange) succeed() {
 	x.bindLate()
 	a := x.attemptNow()
 	a.Response = time.Duration(x.Now - x.Begun)
-	x.countUpload()
+	x.countUpload(x.body.upload)
 	x.End(upstream.Outcome{
 		Now: x.Now, Status: a.Status, HeaderTime: max(a.Header, 0), ResponseTime: a.Response,
 		Sent: a.Sent, Received: a.Received,
