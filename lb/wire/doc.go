@@ -3,9 +3,9 @@
 //
 // A Socket wraps a net.Conn, and what uses it would work with that as well, at these costs:
 //
-//   - No read ends in EAGAIN for a small request. The Read of a net.Conn forgets what Go's poller has noticed, and so must try before
-//     it waits. Inside one callback of syscall.RawConn nothing is forgotten: who has emptied the socket, or has just written a
-//     request, may wait without trying. Serve is such a callback, and may last as long as the connection.
+//   - A small request on a busy connection needs no read that ends in EAGAIN. The Read of a net.Conn forgets what Go's poller has
+//     noticed, and so must try before it waits. Inside one callback of syscall.RawConn nothing is forgotten: who has emptied the
+//     socket, or has just written a request, may wait without trying. Serve is such a callback, and may last as long as the connection.
 //   - Reads and writes are raw system calls that do not tell the scheduler, which is safe because they never block. Told of each, it
 //     takes a sixth more for a request of 1 KB (get-1k of the bench). Only a write that has to wait for room is the net.Conn's.
 //   - A new connection whose only request is there at once is never made known to Go's poller.
