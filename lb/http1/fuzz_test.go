@@ -211,7 +211,7 @@ func blankInChunkLine(body []byte) bool {
 
 // FuzzChunkedAgainstNetHTTP compares chunked replies in the same way.
 func FuzzChunkedAgainstNetHTTP(f *testing.F) {
-	for _, s := range []string{"5;a=b|hello|0|A: b||", "001|a|0||", "1;|a|0||"} {
+	for _, s := range []string{"5;a=b|hello|0|A: b||", "001|a|0||", "1;|a|0||", "0|0:\x03||"} {
 		f.Add([]byte(crlf(s)))
 	}
 	f.Fuzz(func(t *testing.T, in []byte) {
@@ -229,8 +229,9 @@ func FuzzChunkedAgainstNetHTTP(f *testing.F) {
 		}
 		stdBody, err := io.ReadAll(std.Body)
 		stdRest, restErr := io.ReadAll(reader)
-		if err != nil && strings.Contains(err.Error(), "malformed MIME header") && bytes.IndexByte(in, 0x7f) >= 0 {
-			return // a DEL in a trailer, which is let through as in nginx
+		control := func(r rune) bool { return r == 0x7f || r < ' ' && !strings.ContainsRune("\x00\t\r\n", r) }
+		if err != nil && strings.Contains(err.Error(), "malformed MIME header") && bytes.ContainsFunc(in, control) {
+			return // such a character in a trailer is let through, as in nginx
 		}
 		if err := errors.Join(err, restErr); err != nil || string(stdBody) != body || string(stdRest) != string(rest) {
 			t.Fatalf("body %q, rest %q; net/http: body %q, rest %q, err %v", body, rest, stdBody, stdRest, err)
