@@ -229,7 +229,7 @@ func FuzzChunkedAgainstNetHTTP(f *testing.F) {
 		}
 		stdBody, err := io.ReadAll(std.Body)
 		stdRest, restErr := io.ReadAll(reader)
-		control := func(r rune) bool { return r == 0x7f || r < ' ' && !strings.ContainsRune("\x00\t\r\n", r) }
+		control := func(r rune) bool { return isControl(r) && !strings.ContainsRune("\x00\r\n", r) }
 		if err != nil && strings.Contains(err.Error(), "malformed MIME header") && bytes.ContainsFunc(in, control) {
 			return // such a character in a trailer is let through, as in nginx
 		}

@@ -54,7 +54,7 @@ func (overHTTP1) send(x *exchange) *failure {
 // smallBody is the size up to which a body leaves in one write with its head.
 const smallBody = 64 << 10
 
-// small tells whether it does.
+// small tells whether the body leaves in one write with its head.
 func (b *body) small() bool {
 	whole := b.whole()
 	return b.none() || whole != nil && len(whole) <= smallBody

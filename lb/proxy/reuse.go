@@ -14,8 +14,8 @@ import (
 // sent again over a new one, which counts as no failure of the peer.
 
 // warm is how long after an exchange a clean connection is taken without a look,
-// which costs a system call. What a faulty peer sends just then is taken for the
-// next reply; no look could exclude that.
+// which costs a system call. What a faulty peer sends within that time is taken for
+// the next reply.
 const warm = 10 * time.Millisecond
 
 // takeIdle returns a kept connection to the peer; nil: there is none.

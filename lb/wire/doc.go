@@ -1,7 +1,7 @@
 // Package wire moves bytes through one non-blocking stream socket at the lowest cost that ordinary goroutines allow. Both sides of
 // a proxied request use it: the client's connection and the upstream's.
 //
-// A Socket wraps a net.Conn, and what uses it would work with that as well, at these costs:
+// A Socket wraps a net.Conn, and what uses it would work with that as well, but for these savings:
 //
 //   - A small request on a busy connection needs no read that ends in EAGAIN. The Read of a net.Conn forgets what Go's poller has
 //     noticed, and so must try before it waits. Inside one callback of syscall.RawConn nothing is forgotten: who has emptied the
