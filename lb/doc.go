@@ -52,10 +52,6 @@
 //	32 KB or more that are   wire/splice.go instead, where splice in proxy/incoming.go finds
 //	known to be still due    that nobody has to see the bytes
 //
-// Under load one goroutine makes the small writes of several by one system call,
-// while these sleep (package batch). So it is with lines of the access log, which
-// the others leave behind (accesslog/batch.go).
-//
 // On the way other paths may be asked for in the request's name, by steps 5 and 7
 // on: whether it may go in, or for a part of the reply (front/subrequest.go).
 //

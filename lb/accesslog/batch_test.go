@@ -49,3 +49,26 @@ func TestLinesLeaveTogether(t *testing.T) {
 		t.Errorf("%d of %d lines by %d writes", len(lines), requests, writes)
 	}
 }
+
+// TestLoneLinesSeldomWait: lines that come one by one wait for others ever less often, and a full batch makes up for all of that.
+func TestLoneLinesSeldomWait(t *testing.T) {
+	t.Parallel()
+	var b batched
+	waits := func(lines int32, times int) (n int) {
+		b.lines.Store(lines)
+		for range times {
+			if b.skip == 0 {
+				n++
+			}
+			b.awaitOthers()
+		}
+		return n
+	}
+	if n := waits(minBatch-1, 10*maxBackoff); n < 10 || n > 20 {
+		t.Errorf("%d of %d lone lines have waited", n, 10*maxBackoff)
+	}
+	waits(minBatch, maxBackoff)
+	if n := waits(minBatch, 100); n != 100 {
+		t.Errorf("%d of 100 leaders of full batches have waited", n)
+	}
+}

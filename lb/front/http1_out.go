@@ -262,16 +262,11 @@ func (x *http1Exchange) Splice(src *wire.Socket, n int64, patience time.Duration
 	if r.Reply.NoBody || x.chunked || !x.c.Plain() {
 		return done
 	}
-	write := x.c.Socket.Write
-	if src.Idle() != nil { // more is there, and need not be waited for
-		write = x.c.WriteAhead
+	if done.Peer = x.Flush(); done.Peer != nil {
+		return done
 	}
-	sent, err := write(x.out)
-	x.out = x.out[:0]
-	if done.Peer = err; err == nil {
-		done = x.c.SpliceFrom(src, n, patience)
-	}
-	x.wrote(int64(sent)+done.Moved, done.Peer)
+	done = x.c.SpliceFrom(src, n, patience)
+	x.wrote(done.Moved, done.Peer)
 	r.Reply.BodySent += done.Moved
 	return done
 }

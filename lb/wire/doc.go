@@ -17,7 +17,7 @@
 //	socket.go    a Socket, and its descriptor
 //	read.go      Serve, and Read and Exchange, which are made of it
 //	deadline.go  what ends their waits
-//	write.go     Write, which waits for the peer and tries package batch first; Offer, which does neither
+//	write.go     Write, which waits for the peer; Offer, which does not
 //	raw.go       the system calls of these
 //	stream.go    a Stream is the same with or without TLS, whose records pass feed.go
 //	splice.go    long bodies from socket to socket, through pipe.go; sendfile.go from a file

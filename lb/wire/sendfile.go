@@ -11,7 +11,10 @@ import (
 // without copying them through the process; sent and moved tell how much of
 // each went.
 func (s *Socket) SendFile(head []byte, f *os.File, offset, n int64) (sent int, moved int64, err error) {
-	sent, err = s.WriteAhead(head)
+	// MSG_MORE: the head leaves in one segment with the beginning of the file.
+	if sent, err = s.offer(func(fd uintptr) (int, error) { return writeNow(fd, head, syscall.MSG_MORE) }); err == nil {
+		sent, err = s.writeSlowly(head, sent)
+	}
 	for err == nil && moved < n {
 		at, piece := offset+moved, int(min(n-moved, sendPiece))
 		var m int

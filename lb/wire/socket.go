@@ -64,7 +64,7 @@ func (s *Socket) Init(conn net.Conn) error {
 // Conn returns the connection s wraps.
 func (s *Socket) Conn() net.Conn { return s.conn }
 
-// withFD makes a system call that does not wait for the peer, though perhaps for a batch or the disk. The socket is not closed
+// withFD makes a system call that does not wait for the peer, though perhaps for the disk. The socket is not closed
 // meanwhile, so that the descriptor is no other connection's.
 func (s *Socket) withFD(call func(fd uintptr) (int, error)) (int, error) {
 	s.using.Lock()

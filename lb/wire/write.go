@@ -5,27 +5,18 @@ import (
 	"os"
 	"syscall"
 	"time"
-
-	"github.com/weir-lb/weir/lb/batch"
 )
 
 // WriteWithin sets how long a write may wait for the peer to take bytes, between two bytes taken; 0 is no limit.
 func (s *Socket) WriteWithin(d time.Duration) { s.patience = d }
 
-// Write writes all of p, and waits for the peer where the socket does not take it at once. Under load a small one leaves together with
-// those of other connections, for which it may sleep a moment; its outcome is the same.
+// Write writes all of p, and waits for the peer where the socket does not take it at once.
 func (s *Socket) Write(p []byte) (int, error) {
-	return s.writeAll(p, func(fd uintptr) (int, error) {
-		if n, err := batch.Write(fd, p); err != batch.ErrAlone {
-			return n, err
-		}
-		return writeNow(fd, p, 0)
-	})
-}
-
-// WriteAhead is Write for bytes behind which more follow at once: they leave in one segment with these.
-func (s *Socket) WriteAhead(p []byte) (int, error) {
-	return s.writeAll(p, func(fd uintptr) (int, error) { return writeNow(fd, p, syscall.MSG_MORE) })
+	n, err := s.Offer(p)
+	if err != nil {
+		return n, err
+	}
+	return s.writeSlowly(p, n)
 }
 
 // Offer writes what the socket takes of p without waiting, and returns how much that was.
@@ -42,22 +33,21 @@ func (s *Socket) offer(write func(fd uintptr) (int, error)) (int, error) {
 	return n, err
 }
 
-// writeAll offers p by write, and leaves the rest to the net.Conn, which waits for room.
-func (s *Socket) writeAll(p []byte, write func(fd uintptr) (int, error)) (int, error) {
+// writeSlowly writes p behind its first n bytes by the net.Conn, which waits for room. It returns how much of p has gone in all.
+func (s *Socket) writeSlowly(p []byte, n int) (int, error) {
 	const piece = 256 << 10
-	n, err := s.offer(write)
-	for err == nil && n < len(p) {
-		if err = s.armWrite(); err != nil {
-			break
+	for n < len(p) {
+		if err := s.armWrite(); err != nil {
+			return n, err
 		}
-		var m int
-		m, err = s.conn.Write(p[n:min(len(p), n+piece)])
+		m, err := s.conn.Write(p[n:min(len(p), n+piece)])
 		n += m
-		if err = timedOut(err); err == ErrTimeout && m > 0 {
-			err = nil // the peer is slow, and there
+		err = timedOut(err)
+		if slow := err == ErrTimeout && m > 0; err != nil && !slow {
+			return n, err
 		}
 	}
-	return n, err
+	return n, nil
 }
 
 // armWrite gives the next write that waits its time.
