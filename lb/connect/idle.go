@@ -105,7 +105,7 @@ func (g *Group) Enter() {
 // Put keeps a connection whose exchange has ended cleanly, or closes one; now
 // is wire.Now.
 func (g *Group) Put(c *Conn, now int64) {
-	if len(c.Buffered()) > 0 || c.Holds() { // the peer sent what nobody asked for
+	if len(c.Buffered()) > 0 || c.HasUnread() { // the peer sent what nobody asked for
 		g.Drop(c)
 		return
 	}

@@ -89,7 +89,6 @@ func (c *conn) rest(now int64) (park bool) {
 		c.front.putExchange(c.exchange)
 		c.exchange = nil
 	}
-	c.Rest()
 	silent := c.cameSilent()
 	if !c.resting { // else the wait goes on
 		c.resting = true

@@ -20,16 +20,15 @@ type http2Conn struct {
 	*conn
 	core *http2.ServerConn
 
-	ready   func(fd uintptr) bool // m.readable, bound once
-	onPause func()                // m.Rest, likewise
-	turnAt  uint32                // how many requests it had made at its last turn
-	quiet   bool                  // since the wait began nothing has come or was in work
-	began   int64                 // wire.Now at the start
-	since   int64                 // wire.Now when what has not come whole began; 0: nothing
-	taken   uint64                // frames that had come then
-	leave   int64                 // wire.Now when the client was asked to leave; 0: it was not
-	over    bool
-	failed  error // why it ended; nil: the client left, or was asked to
+	ready  func(fd uintptr) bool // m.readable, bound once
+	turnAt uint32                // how many requests it had made at its last turn
+	quiet  bool                  // since the wait began nothing has come or was in work
+	began  int64                 // wire.Now at the start
+	since  int64                 // wire.Now when what has not come whole began; 0: nothing
+	taken  uint64                // frames that had come then
+	leave  int64                 // wire.Now when the client was asked to leave; 0: it was not
+	over   bool
+	failed error // why it ended; nil: the client left, or was asked to
 }
 
 // agreedHTTP2 tells whether the handshake has led to HTTP/2 (RFC 7301).
@@ -80,7 +79,7 @@ func (m *http2Conn) serveAgain() {
 // newHTTP2Conn begins to speak HTTP/2 on a connection.
 func newHTTP2Conn(c *conn) *http2Conn {
 	m := &http2Conn{conn: c, began: wire.Now()}
-	m.ready, m.onPause = m.readable, c.Rest
+	m.ready = m.readable
 	c.WriteWithin(m.server().Own.Conf.SendTimeout) // the handshake had a limit of its own
 	c.strayed = true                               // other goroutines use it
 	m.core = http2.NewServerConn(m, m, &c.front.workers, c.address.HTTP2Limits(m.server()), c.Number)
@@ -216,7 +215,7 @@ func (m *http2Conn) prepareWait(now int64) (park bool) {
 		return m.Paused()
 	}
 	m.quiet = quiet
-	m.OnPause(now, probeAfter, m.onPause)
+	m.OnPause(now, probeAfter, nil)
 	return false
 }
 

@@ -19,7 +19,7 @@
 //	deadline.go  what ends their waits
 //	write.go     Write, which waits for the peer; Offer, which does not
 //	raw.go       the system calls of these
-//	stream.go    a Stream is the same with or without TLS, whose records pass feed.go
+//	stream.go    a Stream is the same with or without TLS, whose records pass records.go
 //	splice.go    long bodies from socket to socket, through pipe.go; sendfile.go from a file
 //	window.go    how much the peer may send ahead
 //	watch.go     peers that hang up while nobody reads from them

@@ -13,21 +13,21 @@ import (
 // Stream is a Socket with or without TLS on it.
 type Stream struct {
 	Socket
-	feed *feed // with the TLS connection; nil: plain
+	records *records // with the TLS connection; nil: plain
 }
 
 // NoteFirst makes StartTLS keep the first n bytes that the peer sends, for
 // First.
 func (s *Stream) NoteFirst(n int) {
-	s.feed = newFeed(&s.Socket)
-	s.feed.first = make([]byte, 0, n)
+	s.records = newRecords(&s.Socket)
+	s.records.first = make([]byte, 0, n)
 }
 
 // First returns the bytes that NoteFirst asked for, fewer if fewer came, and
 // lets go of them.
 func (s *Stream) First() []byte {
-	first := s.feed.first
-	s.feed.first = nil
+	first := s.records.first
+	s.records.first = nil
 	return first
 }
 
@@ -35,36 +35,36 @@ func (s *Stream) First() []byte {
 func (s *Stream) StartTLS(cfg *tls.Config, server bool, limit time.Duration) error {
 	s.ReadWithin(Now(), limit)
 	s.WriteWithin(limit)
-	if s.feed == nil {
-		s.feed = newFeed(&s.Socket)
+	if s.records == nil {
+		s.records = newRecords(&s.Socket)
 	}
 	if server {
-		s.feed.tls = tls.Server(s.feed, cfg)
+		s.records.tls = tls.Server(s.records, cfg)
 	} else {
-		s.feed.tls = tls.Client(s.feed, cfg)
+		s.records.tls = tls.Client(s.records, cfg)
 	}
-	err := s.feed.tls.HandshakeContext(context.Background())
+	err := s.records.tls.HandshakeContext(context.Background())
 	s.reading = nil // a connection that waits in Serve needs it no more
 	return err
 }
 
 // TLS returns the TLS connection, nil for a plain stream.
 func (s *Stream) TLS() *tls.Conn {
-	if s.feed == nil {
+	if s.records == nil {
 		return nil
 	}
-	return s.feed.tls
+	return s.records.tls
 }
 
 // Plain tells that the bytes on the wire are the messages' own, so that the
 // kernel may move them.
-func (s *Stream) Plain() bool { return s.feed == nil }
+func (s *Stream) Plain() bool { return s.records == nil }
 
 // ReadNow reads without waiting, inside a Serve callback. As with the
 // function of that name, a short read means that nothing is left; on TLS only
 // syscall.EAGAIN does, see Drained.
 func (s *Stream) ReadNow(fd uintptr, p []byte) (int, error) {
-	if s.feed == nil {
+	if s.records == nil {
 		return ReadNow(fd, p)
 	}
 	n, err := s.readTLS(p)
@@ -77,7 +77,7 @@ func (s *Stream) ReadNow(fd uintptr, p []byte) (int, error) {
 // readTLS reads bytes or an error. crypto/tls returns both where the peer's
 // end came together with its last bytes; the next read returns that end again.
 func (s *Stream) readTLS(p []byte) (int, error) {
-	n, err := s.feed.tls.Read(p)
+	n, err := s.records.tls.Read(p)
 	if n > 0 {
 		return n, nil
 	}
@@ -87,20 +87,18 @@ func (s *Stream) readTLS(p []byte) (int, error) {
 // Drained tells whether a ReadNow that returned n of size bytes has left
 // nothing behind.
 func (s *Stream) Drained(n, size int) bool {
-	if s.feed == nil {
-		return n < size
-	}
-	return false
+	return s.Plain() && n < size
 }
 
-// Holds tells whether TLS has taken more from the socket than was read, or the
-// peer's end. It costs no system call, and leaves such a stream of no use.
-func (s *Stream) Holds() bool {
-	if s.feed == nil {
+// HasUnread tells whether TLS has taken more from the socket than was read, or the
+// peer's end. It finds out by a read that does not ask the socket: after true a
+// byte is lost, and the stream can only be closed.
+func (s *Stream) HasUnread() bool {
+	if s.records == nil {
 		return false
 	}
-	s.feed.drained = true
-	defer s.feed.leave()
+	s.records.drained = true
+	defer s.records.leave()
 	var one [1]byte
 	_, err := s.readTLS(one[:])
 	return err != errAgain
@@ -108,44 +106,47 @@ func (s *Stream) Holds() bool {
 
 // Serve is Socket.Serve for both kinds of stream.
 func (s *Stream) Serve(ready func(fd uintptr) bool) error {
-	if s.feed == nil {
+	if s.records == nil {
 		return s.Socket.Serve(ready)
 	}
-	defer s.feed.leave()
+	defer s.records.leave()
 	return s.Socket.Serve(func(fd uintptr) bool {
-		s.feed.enter()
+		s.records.enter()
 		return ready(fd)
 	})
 }
 
 // Write writes all of p; on TLS all of its records leave at once.
 func (s *Stream) Write(p []byte) (int, error) {
-	if s.feed == nil {
+	if s.records == nil {
 		return s.Socket.Write(p)
 	}
-	s.feed.cork(len(p)) // the only record of p is longer than p, by its head and tag, and so passes uncopied
-	n, err := s.feed.tls.Write(p)
-	return n, cmp.Or(err, s.feed.uncork())
+	return s.writeTLS(p, s.Socket.Write)
+}
+
+// writeTLS makes records of p, and gives them to one call of write.
+func (s *Stream) writeTLS(p []byte, write func([]byte) (int, error)) (int, error) {
+	s.records.cork()
+	n, err := s.records.tls.Write(p)
+	return n, cmp.Or(err, s.records.uncork(write))
 }
 
 // Offer is Socket.Offer for both kinds of stream. Over TLS all of p is taken,
 // and what the socket did not take of its records is kept: see Pending.
 func (s *Stream) Offer(p []byte) (int, error) {
-	if s.feed == nil {
+	if s.records == nil {
 		return s.Socket.Offer(p)
 	}
-	s.feed.cork(allRecords)
-	n, err := s.feed.tls.Write(p)
-	return n, cmp.Or(err, s.feed.offer())
+	return s.writeTLS(p, s.Socket.Offer)
 }
 
 // Pending tells whether records of an Offer still wait for room; the next
 // Write, even of nothing, sends them first.
-func (s *Stream) Pending() bool { return s.feed != nil && s.feed.pending() }
+func (s *Stream) Pending() bool { return s.records != nil && s.records.pending() }
 
 // Read waits for bytes and reads them.
 func (s *Stream) Read(p []byte) (int, error) {
-	if s.feed == nil {
+	if s.records == nil {
 		return s.Socket.Read(p)
 	}
 	return s.readTLS(p)
@@ -154,7 +155,7 @@ func (s *Stream) Read(p []byte) (int, error) {
 // ReadLent waits for bytes and reads them into what the lender has; over TLS,
 // which has buffers of its own, it is lent at once.
 func (s *Stream) ReadLent(from Lender) (int, error) {
-	if s.feed == nil {
+	if s.records == nil {
 		return s.Socket.ReadLent(from)
 	}
 	return s.readTLS(from.Lend())
@@ -163,7 +164,7 @@ func (s *Stream) ReadLent(from Lender) (int, error) {
 // Exchange writes out and waits for the first bytes of the answer, which go
 // into what the lender has; see Socket.Exchange.
 func (s *Stream) Exchange(out []byte, from Lender) (int, error) {
-	if s.feed == nil {
+	if s.records == nil {
 		return s.Socket.Exchange(out, from)
 	}
 	if _, err := s.Write(out); err != nil {
@@ -178,27 +179,20 @@ func (s *Stream) CloseNotify() {
 	if s.TLS() == nil {
 		return
 	}
-	s.feed.cork(allRecords)
-	_ = s.feed.tls.CloseWrite() // fails where the handshake did not end, and there is no session
-	_ = s.feed.offer()          // or the peer has gone
+	s.records.cork()
+	_ = s.records.tls.CloseWrite()       // fails where the handshake did not end, and there is no session
+	_ = s.records.uncork(s.Socket.Offer) // or the peer has gone
 }
 
 // CloseWrite ends the sending side, so that the peer sees the end.
 func (s *Stream) CloseWrite() error {
-	if s.feed != nil {
-		return s.feed.tls.CloseWrite()
+	if s.records != nil {
+		return s.records.tls.CloseWrite()
 	}
 	if half, ok := s.conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}
 	return nil
-}
-
-// Rest frees memory that an idle stream does not need.
-func (s *Stream) Rest() {
-	if s.feed != nil {
-		s.feed.drop()
-	}
 }
 
 var pieces = sync.Pool{New: func() any { return new([16 << 10]byte) }}
