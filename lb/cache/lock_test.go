@@ -307,3 +307,26 @@ func TestHeadDoesNotWait(t *testing.T) {
 		}
 	})
 }
+
+// A fault in weir during an update in the background ends that update alone.
+func TestFaultInTheBackground(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "proxy_cache_valid 1s; proxy_cache_use_stale updating; proxy_cache_background_update on;")
+		defer w.z.Close()
+		w.fetch = (&origin{pieces: []string{"a"}}).fetch
+		w.crowd(1, "GET /")
+		time.Sleep(time.Minute)
+		updates := 0
+		w.fetch = func(*request.Request) (request.Incoming, request.Verdict) {
+			updates++
+			panic("fault")
+		}
+		for want := 1; want <= 2; want++ {
+			got := w.crowd(1, "GET /")
+			if synctest.Wait(); got["STALE a 0s"] != 1 || updates != want {
+				t.Errorf("%v after %d updates", got, updates)
+			}
+		}
+	})
+}

@@ -78,13 +78,13 @@ func (l *lookup) update() bool {
 	go func() {
 		defer release() // which may end the zone, that waits for the refreshes
 		defer all.done.Done()
-		own.refresh()
+		_ = own.r.Survive(own.refresh) // which has logged what there is to say
 	}()
 	return true
 }
 
 // refresh fetches a reply for nobody but the cache.
-func (l *lookup) refresh() {
+func (l *lookup) refresh() error {
 	defer l.land(true) // after a fault, which must not keep others waiting
 	l.entry = l.z.Get(l.key, l.text, l.now)
 	l.r.Verb = request.VerbGet
@@ -92,6 +92,7 @@ func (l *lookup) refresh() {
 	if body != nil {
 		body.Close()
 	}
+	return nil
 }
 
 // refreshes are the fetches of a zone for which no client waits.

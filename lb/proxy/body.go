@@ -124,7 +124,11 @@ func (b *body) start(to bodyWriter, gone int) {
 	}
 	go func() {
 		defer close(u.done) // afterwards the peer's connection or stream may be another's
-		if u.err = b.write(u, gone); u.err != nil && !u.answered.Load() && !leftUnread(u.err) {
+		u.err = b.r.Survive(func() error { return b.write(u, gone) })
+		if e, ok := errors.AsType[*request.Error](u.err); ok {
+			u.giveUp(e)
+		}
+		if u.err != nil && !u.answered.Load() && !leftUnread(u.err) {
 			to.Interrupt()
 		}
 	}()
@@ -157,10 +161,8 @@ func (u *upload) send(p []byte, last bool) error {
 
 // giveUp ends the sending of a body that does not come whole. The peer may end
 // its side at once, so the reason is noted first.
-func (u *upload) giveUp(err error) {
-	if e, ok := errors.AsType[*request.Error](err); ok {
-		u.client.Store(e)
-	}
+func (u *upload) giveUp(reason *request.Error) {
+	u.client.Store(reason)
 	u.to.breakOff()
 }
 
@@ -177,7 +179,6 @@ func (b *body) write(u *upload, gone int) error {
 			return u.to.trail(&b.r.Body.Trailers)
 		}
 		if err != nil {
-			u.giveUp(err)
 			return err
 		}
 		sent += int64(len(p))

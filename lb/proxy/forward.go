@@ -68,7 +68,7 @@ func (d *delivery) startSpool() {
 		r.LogError(errorlog.Crit, call+" \""+h.tempDir+"\" failed ("+errno.Text(err)+") while reading upstream")
 	}
 	d.spool, d.copies, r.Reply.Spooled = s, true, true
-	s.run()
+	s.run(r)
 }
 
 // endSpool waits until the client has all that the spool holds, or gives it

@@ -36,13 +36,13 @@ type spool struct {
 
 var errGivenUp = errors.New("reply given up")
 
-// run starts the goroutine that writes.
-func (s *spool) run() {
+// run starts the goroutine that writes the reply to a request.
+func (s *spool) run(r *request.Request) {
 	s.changed.L = &s.mu
 	s.done = make(chan struct{})
 	go func() {
 		defer close(s.done)
-		err := s.drain()
+		err := r.Survive(s.drain)
 		s.mu.Lock()
 		if s.err == nil {
 			s.err = err
@@ -126,15 +126,15 @@ func (s *spool) drain() error {
 // all that is held back for the client is sent.
 func (s *spool) await() error {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.idle() {
-		s.mu.Unlock()
-		err := s.out.Flush()
-		s.mu.Lock()
-		if err != nil {
+	idle := s.idle()
+	s.mu.Unlock()
+	if idle {
+		if err := s.out.Flush(); err != nil {
 			return err
 		}
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for s.idle() {
 		s.changed.Wait()
 	}

@@ -56,15 +56,16 @@ func (x *exchange) relay(client request.Tunnel) {
 		return last.Load() + int64(x.h.ReadTimeout)
 	}
 	var sent int64
+	pass := func(p []byte) error {
+		last.Store(wire.Now())
+		n, err := c.Write(p)
+		sent += int64(n)
+		return err
+	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = client.Each(func(p []byte) error { // every end of a tunnel is the same
-			last.Store(wire.Now())
-			n, err := c.Write(p)
-			sent += int64(n)
-			return err
-		}, alive)
+		_ = x.r.Survive(func() error { return client.Each(pass, alive) }) // every end of a tunnel is the same
 		c.Interrupt()
 	}()
 	take := func(p []byte) error {

@@ -1,6 +1,11 @@
 package request
 
-import "fmt"
+import (
+	"fmt"
+	"runtime/debug"
+
+	"github.com/weir-lb/weir/lb/errorlog"
+)
 
 // Source tells which side an error came from.
 type Source uint8
@@ -32,3 +37,15 @@ func (e *Error) Error() string {
 
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Cause }
+
+// Survive does work for a request on another goroutine than its own. A fault in weir itself, which would end the process there, is
+// logged and returned as an *Error.
+func (r *Request) Survive(work func() error) (err error) {
+	defer func() {
+		if fault := recover(); fault != nil {
+			r.Log.Logf(errorlog.Alert, r.Conn.Number, "request given up after a fault in weir: %v\n%s", fault, debug.Stack())
+			err = &Error{Source: Internal, Status: 500, Reason: "fault in weir"}
+		}
+	}()
+	return work()
+}
