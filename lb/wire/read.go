@@ -82,8 +82,8 @@ func (s *Socket) read(out, in []byte, from Lender) (int, error) {
 
 // step is the callback of read; false waits for bytes.
 func (r *reading) step(fd uintptr) bool {
-	if len(r.out) > 0 { // the first call of an Exchange; if the write has to wait, the limit of writes alone ends that
-		_, r.err = r.s.Write(r.out)
+	if len(r.out) > 0 { // the first call of an Exchange
+		_, r.err = r.s.writeRequest(r.out)
 		r.out = nil
 		return r.err != nil
 	}

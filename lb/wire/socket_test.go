@@ -4,6 +4,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/weir-lb/weir/lb/epoll"
 )
 
 // A descriptor that somebody is about to write to is not closed, so that it is no other connection's by then.
@@ -37,3 +39,23 @@ func TestCloseAwaitsWrites(t *testing.T) {
 type retiring struct{ *net.UnixConn }
 
 func (c retiring) Retire() error { return c.Close() }
+
+// An event of an earlier watch on the same descriptor, which the watcher had taken from the kernel already, calls nobody.
+func TestStaleEvent(t *testing.T) {
+	t.Parallel()
+	w, err := NewWatcher()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	_, conn := pair(t)
+	var s Socket
+	if err := s.Init(conn); err != nil {
+		t.Fatal(err)
+	}
+	if err := w.Watch(&s, func() { t.Error("a peer that is there was taken for gone") }); err != nil {
+		t.Fatal(err)
+	}
+	defer w.Unwatch(&s)
+	w.call([]epoll.Event{{Fd: s.fd, Events: epoll.Readable}, {Fd: s.fd, Events: epoll.HungUp}})
+}

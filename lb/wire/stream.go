@@ -167,7 +167,7 @@ func (s *Stream) Exchange(out []byte, from Lender) (int, error) {
 	if s.records == nil {
 		return s.Socket.Exchange(out, from)
 	}
-	if _, err := s.Write(out); err != nil {
+	if _, err := s.writeTLS(out, s.writeRequest); err != nil {
 		return 0, err
 	}
 	return s.readTLS(from.Lend())

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
@@ -15,7 +17,13 @@ type Watcher struct {
 	epoll *epoll.Instance
 
 	mu      sync.Mutex
-	watched map[int32][]func() // one within another
+	watched map[int32]watch // by descriptor
+}
+
+// watch is what is to be called when one of some events happens.
+type watch struct {
+	events uint32
+	calls  []func() // one within another
 }
 
 // NewWatcher starts a watcher; Close ends it.
@@ -24,7 +32,7 @@ func NewWatcher() (*Watcher, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &Watcher{epoll: instance, watched: map[int32][]func(){}}
+	w := &Watcher{epoll: instance, watched: map[int32]watch{}}
 	go func() { _ = instance.Wait(w.call) }() // until Close
 	return w, nil
 }
@@ -57,10 +65,10 @@ func (w *Watcher) add(s *Socket, events uint32, call func()) error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if failed = w.epoll.Add(int(fd), events); failed == nil {
-			w.watched[int32(fd)] = []func(){call} // there may be one of a connection that was closed
+			w.watched[int32(fd)] = watch{events, []func(){call}} // there may be one of a connection that was closed
 		} else if errors.Is(failed, syscall.EEXIST) {
 			failed = w.epoll.Again(int(fd), events)
-			w.watched[int32(fd)] = append(w.watched[int32(fd)], call)
+			w.watched[int32(fd)] = watch{events, append(w.watched[int32(fd)].calls, call)}
 		}
 	})
 	return errors.Join(err, failed)
@@ -71,8 +79,8 @@ func (w *Watcher) Unwatch(s *Socket) {
 	_ = s.raw.Control(func(fd uintptr) { // fails only when s is closed, which ended the watch
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if calls := w.watched[int32(fd)]; len(calls) > 1 {
-			w.watched[int32(fd)] = calls[:len(calls)-1]
+		if all := w.watched[int32(fd)]; len(all.calls) > 1 {
+			w.watched[int32(fd)] = watch{all.events, all.calls[:len(all.calls)-1]}
 			return
 		}
 		delete(w.watched, int32(fd))
@@ -86,10 +94,19 @@ func (w *Watcher) call(list []epoll.Event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, e := range list {
-		calls := w.watched[e.Fd]
+		due, ok := w.watched[e.Fd]
+		if !ok || !happened(e.Fd, due.events) { // the event is one of an earlier watch
+			continue
+		}
 		delete(w.watched, e.Fd)
-		for _, call := range calls {
+		for _, call := range due.calls {
 			call()
 		}
 	}
+}
+
+// happened tells whether one of the events is so with a descriptor, or might be. poll(2) gives them the numbers that epoll does.
+func happened(fd int32, events uint32) bool {
+	n, err := unix.Poll([]unix.PollFd{{Fd: fd, Events: int16(events &^ epoll.Once)}}, 0)
+	return n > 0 || err != nil
 }

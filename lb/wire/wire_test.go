@@ -113,6 +113,28 @@ func TestExchange(t *testing.T) {
 	})
 }
 
+// The time for an answer begins when the peer has taken what it is asked.
+func TestSlowWriteLeavesTheTimeToAnswer(t *testing.T) {
+	t.Parallel()
+	both(t, func(t *testing.T, s *wire.Stream, far net.Conn) {
+		const within = time.Second
+		if err := s.Conn().(*net.TCPConn).SetWriteBuffer(64 << 10); err != nil {
+			t.Fatal(err)
+		}
+		out := make([]byte, 1<<20)
+		taken := make(chan int64, 1)
+		time.AfterFunc(within, func() {
+			taken <- wire.Now()
+			_, _ = io.Copy(io.Discard, far)
+		})
+		s.ReadWithin(wire.Now(), within)
+		_, err := s.Exchange(out, &lender{buf: make([]byte, 1)})
+		if left := time.Duration(s.ReadUntil() - <-taken); !errors.Is(err, wire.ErrTimeout) || left < within/10 {
+			t.Errorf("%v, with %v to answer", err, left)
+		}
+	})
+}
+
 func TestTimeout(t *testing.T) {
 	t.Parallel()
 	both(t, func(t *testing.T, s *wire.Stream, _ net.Conn) {

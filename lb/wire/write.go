@@ -19,6 +19,20 @@ func (s *Socket) Write(p []byte) (int, error) {
 	return s.writeSlowly(p, n)
 }
 
+// writeRequest is Write, and the time that it waits for room is not counted against the limit of the read that follows.
+func (s *Socket) writeRequest(p []byte) (int, error) {
+	n, err := s.Offer(p)
+	if err != nil || n == len(p) {
+		return n, err
+	}
+	began := Now()
+	n, err = s.writeSlowly(p, n)
+	if s.limit != 0 {
+		s.limit += Now() - began
+	}
+	return n, err
+}
+
 // Offer writes what the socket takes of p without waiting, and returns how much that was.
 func (s *Socket) Offer(p []byte) (int, error) {
 	return s.offer(func(fd uintptr) (int, error) { return writeNow(fd, p, 0) })
