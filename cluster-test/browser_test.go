@@ -140,14 +140,15 @@ func (b *browser) open(url string) {
 func (b *browser) run(script string) string {
 	b.t.Helper()
 	var done struct {
-		Result           struct{ Value string }
+		Result           struct{ Value any } // of an exception it is no text
 		ExceptionDetails json.RawMessage
 	}
 	b.call("Runtime.evaluate", map[string]any{"expression": script, "awaitPromise": true, "returnByValue": true}, &done)
 	if done.ExceptionDetails != nil {
 		b.t.Fatalf("on the page: %s", done.ExceptionDetails)
 	}
-	return done.Result.Value
+	text, _ := done.Result.Value.(string) // else the script has no result
+	return text
 }
 
 // TestBrowser lets a real browser use the example configuration with HTTP/2 switched on as in the guide: page, assets,

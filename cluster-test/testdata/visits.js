@@ -71,8 +71,8 @@ async function visitAll(origin, kind) {
   await events.first();
   events.leave();
   said.push('left: ' + (await (await ask('/gone/' + name + '-leaves')).text()));
-  const cut = await ask('/cut');
-  said.push('cut off: ' + (await cut.text().then(() => false, () => true)));
+  // Where the head and the break arrive together, a browser tells of the break before it gives the head.
+  said.push('cut off: ' + (await ask('/cut').then((cut) => cut.text()).then(() => false, () => true)));
   const again = await ask('/unread');
   await again.text();
   said.push('again: ' + again.status);
