@@ -14,8 +14,9 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Conn is one client's connection. It is for one goroutine; others may only wake
-// it.
+// Conn is one client's connection. One goroutine reads from it and changes its
+// state. The Set wakes it or shuts it down from others; who else may read or
+// write meanwhile is the protocol's matter.
 type Conn struct {
 	Info
 	wire.Stream
@@ -155,17 +156,17 @@ func (c *Conn) StartTLS(h *Handshake) (plain bool, err error) {
 // The states of a connection, as others may see them. Its own goroutine goes
 //
 //	busy → idle        by MarkIdle, before it waits for a request; IdleSince tells relieve.go from when
-//	busy → dawdling    by Dawdles, before it waits for the rest of a head
+//	busy → partial    by MarkPartial, before it waits for the rest of a head
 //	idle → parked      by Park, when that wait has lasted for a second
 //	any → busy         by MarkBusy, when bytes have come
 //
 // and others make an idle or parked one woken, by wake.
 const (
-	busy     int32 = iota // something is in work, or has not begun
-	idle                  // nothing is lost when the connection is woken
-	parked                // likewise, and no goroutine has it
-	woken                 // it was, and looks whether it may stay
-	dawdling              // see Dawdles
+	busy    int32 = iota // something is in work, or has not begun
+	idle                 // nothing is lost when the connection is woken
+	parked               // likewise, and no goroutine has it
+	woken                // it was, and looks whether it may stay
+	partial              // see MarkPartial
 )
 
 // MarkIdle says that the connection may be woken. What would have woken it a

@@ -44,17 +44,19 @@ func (c *Conn) IdleSince(now int64, answered bool) {
 	c.idleness.Store(int32(since))
 }
 
-// Dawdles notes that a request has begun to come at a time, and is not here whole. Like an idle connection this one may end when
+// MarkPartial notes that a request has begun to come at a time, and is not here whole. Like an idle connection this one may end when
 // descriptors run out, and for no other reason.
-func (c *Conn) Dawdles(since int64) {
+func (c *Conn) MarkPartial(since int64) {
 	c.IdleSince(since, false)
-	c.become(dawdling)
+	c.become(partial)
 }
 
 // Unneeded tells whether a connection that was woken is to end for the sake of others. One that its client uses again is not.
-func (c *Conn) Unneeded() bool { return idleness(c.idleness.Load()) == unneeded && c.Idle() == nil }
+func (c *Conn) Unneeded() bool {
+	return idleness(c.idleness.Load()) == unneeded && c.CheckIdle() == nil
+}
 
-// Relieve ends some of the connections that are idle or dawdle, those first that have done so for longest, since descriptors run
+// Relieve ends some of the connections that are idle or partial, those first that have been so for longest, since descriptors run
 // out. It returns how many there are.
 func (s *Set) Relieve() (idlers int) {
 	s.mu.Lock()
@@ -70,7 +72,7 @@ func (s *Set) Relieve() (idlers int) {
 	}
 	for c := range s.conns {
 		state, since := c.state.Load(), idleness(c.idleness.Load())
-		if state != idle && state != parked && state != dawdling || since&timed == 0 {
+		if state != idle && state != parked && state != partial || since&timed == 0 {
 			continue
 		}
 		idlers++
@@ -84,7 +86,7 @@ func (s *Set) Relieve() (idlers int) {
 	slices.SortFunc(old, func(a, b idler) int { return int(b.since.age(now) - a.since.age(now)) })
 	for _, one := range old[:min(len(old), (idlers+relievePart-1)/relievePart)] {
 		if one.c.idleness.CompareAndSwap(int32(one.since), int32(unneeded)) {
-			one.c.state.CompareAndSwap(dawdling, idle)
+			one.c.state.CompareAndSwap(partial, idle)
 			one.c.wake()
 		}
 	}

@@ -20,7 +20,7 @@ func TestRelieve(t *testing.T) {
 	}
 	all[0].MarkBusy() // a request has come
 	all[1].MarkBusy()
-	all[1].Dawdles(wire.Now() - int64(time.Hour)) // a part of one
+	all[1].MarkPartial(wire.Now() - int64(time.Hour)) // a part of one
 	if n := s.Relieve(); n != relievePart+1 {
 		t.Errorf("%d were idle", n)
 	}
@@ -62,7 +62,7 @@ func TestRelieveAwaited(t *testing.T) {
 // TestWokenWhileLooking: a connection that is woken while it looks for bytes, finds none and rests on, can wait again afterwards.
 func TestWokenWhileLooking(t *testing.T) {
 	t.Parallel()
-	for name, rest := range map[string]func(*Conn){"idle": (*Conn).MarkIdle, "dawdling": func(c *Conn) { c.Dawdles(wire.Now()) }} {
+	for name, rest := range map[string]func(*Conn){"idle": (*Conn).MarkIdle, "partial": func(c *Conn) { c.MarkPartial(wire.Now()) }} {
 		c, _ := resting(t, NewSet(nil, nil), time.Millisecond)
 		c.wake()
 		rest(c)

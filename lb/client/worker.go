@@ -58,16 +58,16 @@ func (w *workers) run(a accepted) {
 		} else {
 			w.handle(a.conn, a.socket)
 		}
-		if next = w.rest(next); next == nil {
+		if next = w.standBy(next); next == nil {
 			return
 		}
 		a, more = <-next
 	}
 }
 
-// rest makes a goroutine wait for a connection on the channel returned; nil
+// standBy makes a goroutine wait for a connection on the channel returned; nil
 // where enough of them do. A first connection may last and needs no channel.
-func (w *workers) rest(next chan accepted) chan accepted {
+func (w *workers) standBy(next chan accepted) chan accepted {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.ended || len(w.spare) >= maxSpare {

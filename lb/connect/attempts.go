@@ -19,12 +19,12 @@ type Target struct {
 	Key  *variable.Text // of the hash methods
 }
 
-// Exchange is what a client wants of a peer, whatever is spoken there.
-type Exchange interface {
+// Attempter is what a client wants of a peer, whatever is spoken there.
+type Attempter interface {
 	// Pick takes a peer for the next attempt; Attempts has what it needs.
 	Pick() (*upstream.Peer, error)
 	// Attempt dials the peer and asks it. One that has answered is the
-	// exchange's until it calls End; else the outcome tells what came of it.
+	// Attempter's until it calls End; else the outcome tells what came of it.
 	Attempt(p *upstream.Peer) (upstream.Outcome, Then)
 	// Disabled hears that its failures have shut out the peer that was asked.
 	Disabled()
@@ -85,7 +85,7 @@ func (a *Attempts) Clear() {
 
 // Run is the way of a client to a peer that answers. The error is that of Pick,
 // or ErrSpent.
-func (a *Attempts) Run(x Exchange) error {
+func (a *Attempts) Run(x Attempter) error {
 	for {
 		if a.made > 0 { // the pool may have been swapped since
 			a.Pool = a.Target.Pool.Load()

@@ -32,7 +32,7 @@ type buffer struct {
 	counted bool          // buf is counted there
 }
 
-// Buffered returns the bytes received and not yet consumed. They are void after the next Fill, Exchange or Free.
+// Buffered returns the bytes received and not yet consumed. They are void after the next Fill, RoundTrip or Free.
 func (b *buffer) Buffered() []byte {
 	if b.buf == nil {
 		return nil

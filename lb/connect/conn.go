@@ -54,16 +54,16 @@ func (c *Conn) Enlarge(g *Group) {
 	c.AllowAhead()
 }
 
-// Exchange sends a request and waits for the first bytes of the reply, which
+// RoundTrip sends a request and waits for the first bytes of the reply, which
 // are buffered then.
-func (c *Conn) Exchange(out []byte) error {
+func (c *Conn) RoundTrip(out []byte) error {
 	c.Begin()
-	n, err := c.Stream.Exchange(out, c)
+	n, err := c.Stream.RoundTrip(out, c)
 	c.w += n
 	return err
 }
 
-// Begin counts a request that is sent with Write instead of Exchange.
+// Begin counts a request that is sent with Write instead of RoundTrip.
 func (c *Conn) Begin() {
 	c.requests++
 	c.Free()

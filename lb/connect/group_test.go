@@ -96,7 +96,7 @@ func exchanged(t *testing.T, c *connect.Conn, end net.Conn) {
 		_, _ = end.Write(b)
 	}()
 	c.ReadWithin(wire.Now(), 30*time.Second)
-	if err := c.Exchange([]byte("x")); err != nil || string(c.Buffered()) != "x" {
+	if err := c.RoundTrip([]byte("x")); err != nil || string(c.Buffered()) != "x" {
 		t.Fatalf("%q %v", c.Buffered(), err)
 	}
 	c.Consume(1)
@@ -284,7 +284,7 @@ func TestIdleState(t *testing.T) {
 			if !c.ok {
 				_, _ = conn.PeekByte() // until it has come
 			}
-			if err := conn.Stream.Idle(); (err == nil) != c.ok {
+			if err := conn.Stream.CheckIdle(); (err == nil) != c.ok {
 				t.Errorf("%v", err)
 			}
 		})

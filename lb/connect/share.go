@@ -247,7 +247,7 @@ func (g *Group) sweepShared(now int64) {
 		case timeout > 0 && now-since >= timeout, c.peer.Retired(), idle > g.limit(now):
 			c.client.Retire()
 		case now-since >= restAfter:
-			c.client.Rest()
+			c.client.Trim()
 		}
 	}
 }

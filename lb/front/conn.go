@@ -25,8 +25,8 @@ type conn struct {
 	ready    func(fd uintptr) bool // c.readable, bound once
 	next     step                  // with which the callback has ended
 	inside   bool                  // it runs
-	strayed  bool                  // a request was served aside, where other goroutines may use the connection
-	resting  bool                  // the wait for the next request has begun, and its end is set
+	shared   bool                  // a request was served aside, where other goroutines may use the connection
+	waiting  bool                  // the wait for the next request has begun, and its end is set
 	reset    bool                  // it is closed so that the kernel forgets it at once
 	cut      bool                  // the last reply was not completed, which the client must see
 	// misdirected: plain HTTP came where TLS is spoken
@@ -82,53 +82,14 @@ func (c *conn) complain(level errorlog.Level, format string, args ...any) {
 	}
 }
 
-// rest prepares for the wait for the next request: everything that only a
-// request needs is given back. It tells whether the connection is to be parked.
-func (c *conn) rest(now int64) (park bool) {
-	if c.exchange != nil {
-		c.front.putExchange(c.exchange)
-		c.exchange = nil
-	}
-	silent := c.cameSilent()
-	if !c.resting { // else the wait goes on
-		c.resting = true
-		c.IdleSince(now, c.requests > 0)
-		if c.requests > 0 { // else the time of the first one runs since the start
-			c.ReadWithin(now, c.keepFor)
-		}
-		c.OnPause(now, probeAfter, nil)
-	}
-	c.MarkIdle()
-	return silent || c.Paused()
-}
-
-// cameSilent tells whether a connection begins to wait that was held back for its first bytes and came without. It is parked at once:
-// as many goroutines as there are such clients would take more memory than all else that these do.
-func (c *conn) cameSilent() bool {
-	if c.requests > 0 || c.resting || !c.Plain() {
-		return false
-	}
-	accepted, ok := c.Stream.Conn().(*listen.Conn)
-	return ok && accepted.Waited() > 0
-}
-
-// stays tells whether a connection that was woken goes on waiting. HTTP/2 asks its
-// client to leave instead.
-func (c *conn) stays() bool { return c.Stays(c.requests > 0 || c.strayed, c.place) }
-
-// probeAfter is how long a connection is idle before it is read from once
-// more: a client that ended its side together with its last request causes no
-// event. One that stays idle is parked then.
-const probeAfter = time.Second
-
 // close ends the connection; with linger what the client still sends is read
 // for a while.
 func (c *conn) close(linger *site.Location) {
-	how := client.Ending{Reset: c.reset, Cut: c.cut, Shared: c.strayed}
+	how := client.Ending{Reset: c.reset, Cut: c.cut, Shared: c.shared}
 	switch {
 	case linger != nil:
 		how.Linger, how.Silence = linger.Conf.LingeringTime, linger.Conf.LingeringTimeout
-	case c.resting && c.Leaving(): // a request that is on its way sees the end, not a reset
+	case c.waiting && c.Leaving(): // a request that is on its way sees the end, not a reset
 		how.Linger, how.Silence = farewell, farewell
 	}
 	c.End(how)

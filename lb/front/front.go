@@ -31,7 +31,7 @@ type Front struct {
 	clock          clock
 	pages          sync.Map  // pageKey → []byte
 	http1Exchanges sync.Pool // of *http1Exchange
-	outputs        sync.Pool // of *[]byte, see http1Exchange.borrow
+	outputs        sync.Pool // of *[]byte, see http1Exchange.takeOut
 	http2Exchanges sync.Pool // of *http2Exchange
 	subrequests    sync.Pool // of *subExchange
 	workers        http2.Workers

@@ -24,7 +24,7 @@ type http1Exchange struct {
 	body     http1.Decoder
 
 	out     []byte  // held back for the client
-	lent    *[]byte // where it lies; nil until the reply begins
+	pooled  *[]byte // where it lies; nil until the reply begins
 	chunked bool
 	keep    bool  // the connection stays open after the reply
 	behind  bool  // the input came together with the request before

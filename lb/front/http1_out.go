@@ -16,26 +16,26 @@ import (
 // leaves in one write.
 const outputSize = 16 << 10
 
-// borrow takes the memory for what is held back. It is borrowed for the making
+// takeOut takes the memory for what is held back. It is taken for the making
 // of a reply only: requests that wait for a peer have none, so that the few
 // buffers in use stay in the processor's cache however many requests there are.
-func (x *http1Exchange) borrow() {
-	if x.lent == nil {
-		x.lent = x.c.front.outputs.Get().(*[]byte)
-		x.out = (*x.lent)[:0]
+func (x *http1Exchange) takeOut() {
+	if x.pooled == nil {
+		x.pooled = x.c.front.outputs.Get().(*[]byte)
+		x.out = (*x.pooled)[:0]
 	}
 }
 
-// giveBack ends borrow; what was still held back is lost.
-func (x *http1Exchange) giveBack() {
-	if x.lent == nil {
+// putOut gives it back; what was still held back is lost.
+func (x *http1Exchange) putOut() {
+	if x.pooled == nil {
 		return
 	}
-	if c := cap(x.out); c > cap(*x.lent) && c <= 2*outputSize { // chunks made it grow, and will again
-		*x.lent = x.out
+	if c := cap(x.out); c > cap(*x.pooled) && c <= 2*outputSize { // chunks made it grow, and will again
+		*x.pooled = x.out
 	}
-	x.c.front.outputs.Put(x.lent)
-	x.lent, x.out = nil, nil
+	x.c.front.outputs.Put(x.pooled)
+	x.pooled, x.out = nil, nil
 }
 
 // Begin implements request.Out.
@@ -70,7 +70,7 @@ func (x *http1Exchange) Begin() error {
 	if p.Date != nil {
 		o.Date, o.Lead = p.Date, nil
 	}
-	x.borrow()
+	x.takeOut()
 	from := len(x.out)
 	x.out = http1.AppendReplyHead(x.out, r, &o)
 	r.Out = x.loc.Filters.Body(r, x)
@@ -320,14 +320,14 @@ func (x *http1Exchange) Unwatch() { x.c.front.watcher.Unwatch(&x.c.Socket) }
 func (x *http1Exchange) Tunnel() (request.Tunnel, bool) {
 	x.loc.Filters.Head(&x.r)
 	o := http1.HeadOptions{Server: x.serverToken(), Date: x.c.front.clock.date()}
-	x.borrow()
+	x.takeOut()
 	x.out = http1.AppendReplyHead(x.out, &x.r, &o)
 	x.r.Reply.HeadSent = true
 	x.r.Reply.HeadSize += int64(len(x.out))
 	if err := x.Flush(); err != nil {
 		return nil, false
 	}
-	x.giveBack()
+	x.putOut()
 	x.gen.EnterTunnel()
 	x.tunnel = true
 	return &http1Tunnel{x}, true

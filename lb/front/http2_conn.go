@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/lb/cert"
-	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/http2"
 	"github.com/weir-lb/weir/lb/site"
@@ -81,7 +80,7 @@ func newHTTP2Conn(c *conn) *http2Conn {
 	m := &http2Conn{conn: c, began: wire.Now()}
 	m.ready = m.readable
 	c.WriteWithin(m.server().Own.Conf.SendTimeout) // the handshake had a limit of its own
-	c.strayed = true                               // other goroutines use it
+	c.shared = true                                // other goroutines use it
 	m.core = http2.NewServerConn(m, m, &c.front.workers, c.address.HTTP2Limits(m.server()), c.Number)
 	return m
 }
@@ -131,7 +130,7 @@ func (m *http2Conn) serve() (parked bool) {
 // false: it goes on as before.
 func (m *http2Conn) park() bool {
 	m.quiet = false
-	m.core.Rest()
+	m.core.Trim()
 	if m.Park(m.front.watcher, m.serveAgain) {
 		return true
 	}
@@ -194,98 +193,6 @@ func (m *http2Conn) receive(p []byte) {
 		m.failed, m.over = err, true
 	}
 }
-
-// prepareWait sets how long the next wait may last, and tells whether the connection
-// has been quiet for so long that it needs no goroutine.
-func (m *http2Conn) prepareWait(now int64) (park bool) {
-	st := m.core.State()
-	if m.over = m.over || st.Over; m.over {
-		return false
-	}
-	switch {
-	case !st.Partial:
-		m.since = 0
-	case m.since == 0 || m.taken != st.Taken:
-		m.since, m.taken = now, st.Taken
-	}
-	m.IdleSince(now, m.requests > 0)
-	m.ReadWithin(now, m.patience(now, &st))
-	quiet := !st.Active && !st.Partial && !st.Draining
-	if quiet && m.quiet {
-		return m.Paused()
-	}
-	m.quiet = quiet
-	m.OnPause(now, probeAfter, nil)
-	return false
-}
-
-// patience is how long the next wait may last.
-func (m *http2Conn) patience(now int64, st *http2.State) time.Duration {
-	wait := m.address.Default.Own.Conf.KeepaliveTimeout
-	switch {
-	case m.since != 0:
-		wait = m.server().Conf.ClientHeaderTimeout - time.Duration(now-m.since)
-	case !st.Opened: // from the start, however often the wait is set anew
-		wait = m.server().Conf.ClientHeaderTimeout - time.Duration(now-m.began)
-	case !st.Active:
-		wait -= st.Idle
-	}
-	if st.Draining {
-		if m.leave == 0 {
-			m.leave = now
-		}
-		wait = min(wait, client.LeaveAfter-time.Duration(now-m.leave))
-	}
-	return max(wait, time.Millisecond)
-}
-
-// waited decides what the end of a wait means.
-func (m *http2Conn) waited(err error) {
-	now := wire.Now()
-	switch {
-	case err == wire.ErrInterrupted:
-		m.woken()
-	case err == wire.ErrTimeout:
-		m.timedOut(now)
-	default:
-		m.over = true
-	}
-	if !m.over {
-		m.prepareWait(now)
-	}
-}
-
-// woken looks why the wait was interrupted.
-func (m *http2Conn) woken() {
-	m.Woken()
-	if m.Unneeded() && !m.core.State().Active {
-		m.dismiss()
-		return
-	}
-	if m.Leaving() || !m.place() {
-		m.core.Drain()
-	}
-}
-
-// timedOut looks what has lasted for too long.
-func (m *http2Conn) timedOut(now int64) {
-	st := m.core.State()
-	switch {
-	case st.Draining && m.leave != 0 && now-m.leave >= int64(client.LeaveAfter):
-		m.core.Depart()
-	case m.since != 0 && now-m.since >= int64(m.server().Conf.ClientHeaderTimeout):
-		m.complain(errorlog.Info, "client timed out (110: Connection timed out) while processing HTTP/2 connection")
-		m.dismiss()
-	case !st.Opened:
-		m.complain(errorlog.Info, "client timed out (110: Connection timed out) while waiting for request")
-		m.dismiss()
-	case !st.Active && st.Idle >= m.address.Default.Own.Conf.KeepaliveTimeout:
-		m.dismiss()
-	}
-}
-
-// dismiss ends a connection on which nothing is in work.
-func (m *http2Conn) dismiss() { m.failed, m.over = &http2.ConnError{Code: http2.NoError}, true }
 
 // farewell is how long what an abusive client still sends is read, so that it
 // gets the GOAWAY before the connection is gone.

@@ -2,14 +2,12 @@ package front
 
 import (
 	"errors"
-	"io"
 	"net"
 	"os"
 	"runtime/debug"
 	"syscall"
 
 	"github.com/weir-lb/weir/lb/errorlog"
-	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/site"
@@ -111,7 +109,7 @@ func (c *conn) converseOn() {
 		parked = c.serveHTTP2(nil)
 		return
 	}
-	c.OnPause(wire.Now(), probeAfter, nil)
+	c.OnPause(wire.Now(), probeAfter, nil) // one that was unparked for nothing is parked again
 	for next := stepRead; next != stepClose; {
 		switch next {
 		case stepRead:
@@ -122,7 +120,7 @@ func (c *conn) converseOn() {
 			if parked = c.Park(c.front.watcher, c.converseOn); parked {
 				return // another goroutine may have it already
 			}
-			c.OnPause(wire.Now(), probeAfter, nil)
+			c.OnPause(wire.Now(), probeAfter, nil) // to try again
 			next = stepRead
 		case stepHTTP2:
 			parked = c.serveHTTP2(c.exchange.in[:c.exchange.end])
@@ -182,7 +180,7 @@ func (c *conn) serveInside() step {
 // HTTP, outside of the callback, where its connection can be read; and those that
 // came together with it.
 func (c *conn) serveAside() step {
-	c.strayed = true
+	c.shared = true
 	if !c.serveRequest() {
 		return stepClose
 	}
@@ -190,7 +188,7 @@ func (c *conn) serveAside() step {
 	return c.serveInput()
 }
 
-// readable is the callback of serveInside; true leaves it.
+// readable is the callback of serveInside; false waits for bytes, true leaves it for c.next.
 func (c *conn) readable(fd uintptr) bool {
 	if c.next = c.readInput(fd); c.next == stepRead {
 		c.next = c.prepareWait()
@@ -218,31 +216,12 @@ func (c *conn) readInput(fd uintptr) step {
 			return stepClose
 		}
 		c.MarkBusy()
-		c.resting = false
+		c.waiting = false
 		x.end += n
 		if next := c.serveInput(); next != stepRead || c.Drained(n, len(room)) {
 			return next
 		}
 	}
-}
-
-// prepareWait sets the limits of the wait for the rest of a head, or for the next
-// request.
-func (c *conn) prepareWait() step {
-	now := wire.Now()
-	if x := c.exchange; x.end > 0 {
-		if x.began == 0 {
-			c.front.beginHead(x, now)
-			c.ReadWithin(now, c.address.Default.Conf.ClientHeaderTimeout)
-		}
-		c.Dawdles(x.began)
-	} else if c.rest(now) {
-		return stepPark
-	}
-	if c.Rearm() != nil {
-		return stepClose
-	}
-	return stepRead
 }
 
 // serveInput parses what has been read, and serves the requests that are whole.
@@ -333,7 +312,7 @@ func (x *http1Exchange) finish() bool {
 		x.r.LogError(errorlog.Info, stalledReply)
 		x.timedOut()
 	}
-	x.giveBack()
+	x.putOut()
 	x.uncancel()
 	keep := x.keep && x.r.Reply.Completed && !x.r.Reply.Broken
 	if keep && !x.body.Done() {
@@ -349,54 +328,4 @@ func (x *http1Exchange) finish() bool {
 	}
 	x.advance()
 	return true
-}
-
-// interrupted decides about a connection whose wait was ended.
-func (c *conn) interrupted(err error) step {
-	switch {
-	case err == wire.ErrInterrupted && c.stays():
-		return stepRead
-	case err == wire.ErrTimeout && c.exchange != nil && c.exchange.end > 0:
-		c.headCutOff(408, "client timed out (110: Connection timed out)")
-	case err == wire.ErrTimeout && c.requests == 0 && !c.Hurried():
-		c.complain(errorlog.Info, "client timed out (110: Connection timed out) while waiting for request")
-	}
-	return stepClose
-}
-
-// hungUp logs the request of a client that has gone, if one had begun.
-func (c *conn) hungUp(err error) {
-	if c.exchange != nil && c.exchange.end > 0 && err == io.EOF {
-		c.headCutOff(400, "client prematurely closed connection")
-	}
-}
-
-// headCutOff logs a request of which only a part of the head came; there is
-// nobody to answer.
-func (c *conn) headCutOff(status int, reason string) {
-	g := c.front.acquire()
-	if !c.locate(g) {
-		g.Release() // the address was dropped, and its log with it
-		return
-	}
-	x := c.exchange
-	x.begin(c, g)
-	x.srv, x.loc = c.address.Default, c.address.Default.Own
-	r := &x.r
-	r.ServerName, r.Site = x.srv.Name, x.loc
-	// What there is of the head is for the logs; that it is not whole is known.
-	_, _ = http1.ParseRequest(r, x.in[:x.end], &c.address.Default.Limits)
-	doing := " while reading client request headers"
-	if r.Line.Len() == 0 {
-		r.Line.End = uint32(x.end)
-		doing = " while reading client request line"
-	}
-	r.LogError(errorlog.Info, reason+doing)
-	r.Reply.Status = status
-	if status == 408 {
-		c.reset = c.reset || x.loc.Conf.ResetTimedoutConnection
-	}
-	x.log()
-	g.Release()
-	x.gen = nil
 }

@@ -183,15 +183,15 @@ func (c *Client) Idle() (since int64, ok bool) {
 	return c.since, c.active == 0
 }
 
-// Rest frees memory that an idle connection does not need.
-func (c *Client) Rest() {
+// Trim frees memory that an idle connection does not need.
+func (c *Client) Trim() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.active > 0 || c.writing {
 		return
 	}
-	c.encoder.Rest()
-	c.receiver.frames.Rest()
+	c.encoder.Trim()
+	c.receiver.frames.Trim()
 	if len(c.out) == 0 {
 		c.out = nil
 	}

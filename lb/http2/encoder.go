@@ -39,8 +39,8 @@ func (e *Encoder) SetLimit(n uint32) {
 	}
 }
 
-// Rest gives the table's memory back; the peer will be told to empty its own.
-func (e *Encoder) Rest() {
+// Trim gives the table's memory back; the peer will be told to empty its own.
+func (e *Encoder) Trim() {
 	if e.table == nil {
 		return
 	}

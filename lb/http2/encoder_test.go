@@ -105,7 +105,7 @@ func TestEncoderObeysLimits(t *testing.T) {
 	if n := len(block()); n != 3 {
 		t.Errorf("%d bytes for three known fields", n)
 	}
-	e.Rest()
+	e.Trim()
 	check("after a rest")
 }
 
@@ -141,7 +141,7 @@ func FuzzEncoder(f *testing.F) {
 				e.SetLimit(uint32(op&31) * 200)
 				p.dec.SetAllowedMaxDynamicTableSize(uint32(op&31) * 200)
 			case 7:
-				e.Rest()
+				e.Trim()
 			}
 			block := e.Append(e.Begin(nil), []byte(name), []byte(value))
 			block = e.Append(block, []byte(name), []byte(value))

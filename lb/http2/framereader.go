@@ -70,8 +70,8 @@ func (r *FrameReader) check(h *FrameHead) error {
 // Partial tells whether the beginning of a frame is held.
 func (r *FrameReader) Partial() bool { return len(r.held) > 0 }
 
-// Rest frees the memory that a reader without a partial frame does not need.
-func (r *FrameReader) Rest() {
+// Trim frees the memory that a reader without a partial frame does not need.
+func (r *FrameReader) Trim() {
 	if len(r.held) == 0 {
 		r.held = nil
 	}

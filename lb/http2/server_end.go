@@ -34,7 +34,7 @@ func (c *ServerConn) Wait() {
 		o.now.free()
 		o.now = nil
 	}
-	c.encoder.Rest()
+	c.encoder.Trim()
 }
 
 // Flush sends what Receive has made the connection answer. It never waits.
@@ -107,16 +107,16 @@ func (c *ServerConn) State() State {
 	return st
 }
 
-// Rest gives back the memory that a connection without a stream does not need.
+// Trim gives back the memory that a connection without a stream does not need.
 // It is the reader's.
-func (c *ServerConn) Rest() {
+func (c *ServerConn) Trim() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.running > 0 {
 		return
 	}
-	c.frames.Rest()
-	c.encoder.Rest()
+	c.frames.Trim()
+	c.encoder.Trim()
 	c.block.cookies, c.block.own, c.block.head = nil, nil, nil
 	c.name, c.value, c.ids, c.streams = nil, nil, nil, nil
 	for u := range c.queue.lines {

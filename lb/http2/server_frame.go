@@ -88,7 +88,7 @@ func (c *ServerConn) deliver(s *ServerStream, h *FrameHead, data []byte) error {
 			return c.malform(s, wrongLength)
 		}
 	}
-	switch s.dropped += int64(len(data)); {
+	switch s.received += int64(len(data)); {
 	case !s.discard:
 		s.in = append(s.in, data...)
 	case s.Linger > 0:

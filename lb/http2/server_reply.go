@@ -71,7 +71,7 @@ func (s *ServerStream) WriteInterim(status int, h *request.Head) error {
 // until all that was written before has its place.
 func (s *ServerStream) awaitHead() error {
 	c := s.c
-	if c.output.size() < 2*outputFull {
+	if s.err != nil || c.output.size() < 2*outputFull {
 		return s.err
 	}
 	for until := deadline(s.SendTimeout); s.err == nil; {
@@ -84,7 +84,7 @@ func (s *ServerStream) awaitHead() error {
 		late := !s.wait(writing, until)
 		c.queue.leave(s)
 		if s.heading = false; late {
-			return s.stall(ErrStalled)
+			s.stall()
 		}
 	}
 	return s.err

@@ -65,7 +65,7 @@ type ServerStream struct {
 	sendEnd   bool  // nothing more is sent
 	cancelled bool  // nobody reads any more
 	discard   bool  // nobody will: what comes is dropped
-	dropped   int64 // bytes of the body received
+	received  int64 // bytes of the body received
 	announced int64 // bytes that Content-Length still promises; -1: nothing was said
 	recv      RecvWindow
 	send      SendWindow
@@ -87,7 +87,7 @@ func (s *ServerStream) open(c *ServerConn, id uint32) {
 	s.BreakCode = 0
 	s.c, s.id, s.begun, s.cond.L = c, id, c.conduct.now, &c.mu
 	s.err, s.fault, s.recvEnd, s.sendEnd, s.cancelled, s.discard = nil, nil, false, false, false, false
-	s.announced, s.sent, s.dropped = -1, 0, 0
+	s.announced, s.sent, s.received = -1, 0, 0
 	s.in, s.taken, s.wanted = s.in[:0], s.taken[:0], 0
 	s.priority, s.queued, s.heading, s.gone = defaultPriority(), false, false, s.gone[:0]
 	s.recv = NewRecvWindow(c.limits.Window)
@@ -305,12 +305,12 @@ func (s *ServerStream) readAway() {
 	c.dropInput(s)
 	c.flush()
 	end := time.Now().Add(s.Linger)
-	for until, got := deadline(restPatience), s.dropped; !s.recvEnd; {
+	for until, got := deadline(restPatience), s.received; !s.recvEnd; {
 		if !s.wait(reading, until) {
 			break
 		}
-		if s.dropped != got && time.Now().Before(end) {
-			until, got = deadline(restPatience), s.dropped
+		if s.received != got && time.Now().Before(end) {
+			until, got = deadline(restPatience), s.received
 		}
 	}
 	s.Linger = 0

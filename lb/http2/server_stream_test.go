@@ -32,7 +32,7 @@ func TestFinishBesideAStreamThatWaits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, func(s *ServerStream) {
-			if s.Write(make([]byte, outputFull+turnSize/2), false) == nil {
+			if s.Write(make([]byte, outputFull+quantum/2), false) == nil {
 				_ = s.Finish(true) // what is in work tells
 			}
 		})

@@ -2,9 +2,9 @@ package http2
 
 import "time"
 
-// turnSize is how many bytes a stream may add before others that wait have
+// quantum is how many bytes a stream may add before others that wait have
 // their turn: about a TLS record.
-const turnSize = 16 << 10
+const quantum = 16 << 10
 
 // crumbSize is what a DATA frame that could hold more should hold at least.
 const crumbSize = 64
@@ -28,8 +28,10 @@ func (s *ServerStream) write(p []byte, end bool) error {
 		c.queue.join(s)
 		c.wakeNext()
 	}
-	_, err := s.push(p, end, s.SendTimeout)
-	return err
+	if _, stalled := s.push(p, end, s.SendTimeout); stalled {
+		s.stall()
+	}
+	return s.err
 }
 
 // offerPatience is how long who offers waits for a client that takes nothing:
@@ -47,14 +49,13 @@ func (s *ServerStream) Offer(p []byte, end bool) (behind bool, err error) {
 		s.held.put(p)
 		return false, s.err
 	}
-	rest, err := s.push(p, end, offerPatience)
-	if err == ErrStalled {
+	if rest, stalled := s.push(p, end, offerPatience); stalled {
 		s.held.put(rest)
 		s.held.end = end
 		c.queue.join(s)
 		return true, nil
 	}
-	return false, err
+	return false, s.err
 }
 
 // Finish ends the body, and with end the reply, and waits until the client has
@@ -65,10 +66,10 @@ func (s *ServerStream) Finish(end bool) error {
 	if err := s.write(nil, end); err != nil {
 		return err
 	}
-	for s.held.size > 0 {
+	for s.held.size > 0 && s.err == nil {
 		s.c.flushNow() // which makes room
-		if err := s.await(deadline(s.SendTimeout), 0); err != nil {
-			return s.stall(err)
+		if !s.await(deadline(s.SendTimeout), 0) {
+			s.stall()
 		}
 	}
 	return s.err
@@ -85,19 +86,19 @@ func (s *ServerStream) Flush() error {
 }
 
 // push appends DATA frames as there is room, and then fills the stream's own
-// buffer. Where that is full it waits, but not for longer than patience, and
-// returns what was not taken. The lock is held.
-func (s *ServerStream) push(p []byte, end bool, patience time.Duration) (rest []byte, err error) {
+// buffer. Where that is full it waits, but not for longer than patience: then it
+// has stalled, and returns what was not taken. The lock is held.
+func (s *ServerStream) push(p []byte, end bool, patience time.Duration) (rest []byte, stalled bool) {
 	c := s.c
 	for turn := 0; len(p) > 0 && s.err == nil; {
 		n := 0
-		if s.held.size == 0 && (turn < turnSize || c.queue.n == 0) {
+		if s.held.size == 0 && (turn < quantum || c.queue.n == 0) {
 			if n = s.room(len(p)); n == 0 {
 				c.flushNow()
 				n = s.room(len(p))
 			}
 		}
-		switch space := max(s.Hold, turnSize) - s.held.size; {
+		switch space := max(s.Hold, quantum) - s.held.size; {
 		case s.err != nil:
 		case n > 0:
 			s.data(p[:n], end && n == len(p))
@@ -111,10 +112,8 @@ func (s *ServerStream) push(p []byte, end bool, patience time.Duration) (rest []
 			c.wakeNext()
 		default:
 			c.flushNow()
-			if err := s.await(deadline(patience), max(s.Hold, turnSize)/2); err == ErrStalled && patience == offerPatience {
-				return p, err
-			} else if err != nil {
-				return p, s.stall(err)
+			if !s.await(deadline(patience), max(s.Hold, quantum)/2) {
+				return p, true
 			}
 		}
 	}
@@ -125,12 +124,12 @@ func (s *ServerStream) push(p []byte, end bool, patience time.Duration) (rest []
 			s.data(nil, true)
 		}
 	}
-	return p, s.err
+	return nil, false
 }
 
 // sendHeld moves a turn's worth of what is held into the output.
 func (s *ServerStream) sendHeld() {
-	for turn := 0; turn < turnSize && s.held.size > 0; {
+	for turn := 0; turn < quantum && s.held.size > 0; {
 		p := s.held.first()
 		n := s.room(len(p))
 		if n == 0 {
@@ -192,28 +191,22 @@ func (s *ServerStream) ended() {
 	}
 }
 
-// await waits until no more than so many bytes are held, or until some time.
-func (s *ServerStream) await(until time.Time, most int) error {
+// await waits until the client has taken something or the stream has ended; false: the time has passed first. It is woken when no
+// more than so many bytes are held.
+func (s *ServerStream) await(until time.Time, most int) bool {
 	s.wanted = most
 	defer func() { s.wanted = 0 }()
-	before := s.held.size
-	for s.held.size > most && s.err == nil {
-		if s.held.size < before { // the client has taken something
-			return nil
-		}
+	for before := s.held.size; s.held.size > most && s.held.size >= before && s.err == nil; {
 		if !s.wait(writing, until) {
-			return ErrStalled
+			return false
 		}
 	}
-	return s.err
+	return true
 }
 
-// stall ends a stream for an error; the client that takes nothing has it reset.
-func (s *ServerStream) stall(err error) error {
-	if err == ErrStalled && s.err == nil {
-		s.c.resetStream(s.id, Cancel)
-		s.c.close(s, ErrStalled)
-		s.c.flush()
-	}
-	return s.err
+// stall resets a stream whose client takes nothing.
+func (s *ServerStream) stall() {
+	s.c.resetStream(s.id, Cancel)
+	s.c.close(s, ErrStalled)
+	s.c.flush()
 }

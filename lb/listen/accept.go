@@ -32,7 +32,7 @@ func (a *acceptor) run(stop <-chan struct{}) {
 	var reported string // the failure that lasts
 	for {
 		pause := acceptPause
-		switch err := a.turn(); {
+		switch err := a.acceptSome(); {
 		case err == nil:
 			reported = ""
 			continue
@@ -54,8 +54,8 @@ func (a *acceptor) run(stop <-chan struct{}) {
 	}
 }
 
-// turn waits for connections, and hands them over.
-func (a *acceptor) turn() error {
+// acceptSome waits for connections, and hands them over.
+func (a *acceptor) acceptSome() error {
 	most := min(a.headroom.allowance(), maxArrivals)
 	if most == 0 {
 		return syscall.EMFILE

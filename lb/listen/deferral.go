@@ -122,7 +122,7 @@ func (d *deferral) remove(fd int32) (deferred, bool) {
 func (d *deferral) look() {
 	d.handing.Lock()
 	defer d.handing.Unlock()
-	d.handOver(d.turn())
+	d.handOver(d.age())
 }
 
 // handOver hands many over in parts, so that the goroutines of one can serve the next.
@@ -136,8 +136,8 @@ func (d *deferral) handOver(all map[int32]deferred) {
 	}
 }
 
-// turn returns what is old and makes old what is young.
-func (d *deferral) turn() map[int32]deferred {
+// age returns what is old and makes old what is young.
+func (d *deferral) age() map[int32]deferred {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	late := d.old
@@ -156,7 +156,7 @@ func (d *deferral) flush() {
 	d.handing.Lock()
 	defer d.handing.Unlock()
 	for range 2 {
-		d.handOver(d.turn())
+		d.handOver(d.age())
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 
 // admit tells whether an attempt may be made at a peer (`proxy_allow_upstream`
 // and the like), and chooses the own address where that depends on it.
-func (x *exchange) admit(peer *upstream.Peer) *failure {
+func (x *fetch) admit(peer *upstream.Peer) *failure {
 	h := x.h
 	for _, t := range h.allow {
 		if v := t.Value(x.r); len(v) == 0 || string(v) == "0" {

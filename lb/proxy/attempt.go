@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"syscall"
-	"time"
 
 	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/http1"
@@ -15,16 +14,12 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// pauseAfter is how long a reply is awaited before the client is watched, and
-// sent a head whose body has not begun.
-const pauseAfter = 200 * time.Millisecond
-
 // freeRetries is how often a request is sent again over another connection to
 // the same peer, because that peer tells that it has not looked at it.
 const freeRetries = 2
 
-// Attempt implements connect.Exchange.
-func (x *exchange) Attempt(peer *upstream.Peer) (upstream.Outcome, connect.Then) {
+// Attempt implements connect.Attempter.
+func (x *fetch) Attempt(peer *upstream.Peer) (upstream.Outcome, connect.Then) {
 	if x.r.Explanation != nil { // it only asks where it would go
 		return upstream.Outcome{Now: x.Now, HeaderTime: -1}, connect.GiveUp
 	}
@@ -42,7 +37,7 @@ func (x *exchange) Attempt(peer *upstream.Peer) (upstream.Outcome, connect.Then)
 const mostInterims = 64
 
 // attempt sends the request to a peer and waits for the head of its reply.
-func (x *exchange) attempt(peer *upstream.Peer) *failure {
+func (x *fetch) attempt(peer *upstream.Peer) *failure {
 	x.r.Attempts = append(x.r.Attempts, request.Attempt{
 		Addr: peer.Text, ServerName: peer.Server, Queue: x.queued, Connect: -1, Header: -1, Response: -1,
 		Redirected: x.base > 0 && len(x.r.Attempts) == x.base,
@@ -84,7 +79,7 @@ func (x *exchange) attempt(peer *upstream.Peer) *failure {
 }
 
 // dialing runs a dial under proxy_connect_timeout, while the client is watched.
-func (x *exchange) dialing(dial func(ctx context.Context) error) error {
+func (x *fetch) dialing(dial func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), x.h.ConnectTimeout)
 	defer cancel()
 	x.cancel = cancel
@@ -96,7 +91,7 @@ func (x *exchange) dialing(dial func(ctx context.Context) error) error {
 }
 
 // awaitHead reads until the head of the final reply is complete.
-func (x *exchange) awaitHead() *failure {
+func (x *fetch) awaitHead() *failure {
 	for interims := 0; ; interims++ {
 		if f := x.via.readHead(x); f != nil {
 			return f
@@ -121,23 +116,9 @@ func (x *exchange) awaitHead() *failure {
 	return x.via.frame(x)
 }
 
-// uploading is called every now and then while a body is being written: the
-// time that the peer has for its answer begins when the body has gone.
-func (x *exchange) uploading() {
-	now := wire.Now()
-	switch {
-	case x.doing != sending:
-	case x.body.upload.running():
-		x.peer.OnPause(now, pauseAfter, x.onPause)
-	default:
-		x.doing = readingHeader
-		x.peer.ReadWithin(now, x.h.ReadTimeout)
-	}
-}
-
 // interim takes note of a 1xx reply. 103 goes to the client where the location
 // allows it.
-func (x *exchange) interim() *failure {
+func (x *fetch) interim() *failure {
 	if x.line.Status == 103 && x.passHints() {
 		http1.SkipHopByHop(&x.r.Upstream)
 		if err := x.r.Out.Interim(103, &x.r.Upstream); err != nil {
@@ -148,7 +129,7 @@ func (x *exchange) interim() *failure {
 }
 
 // waitFailed turns the error of a wait for the reply into a failure.
-func (x *exchange) waitFailed(err error) *failure {
+func (x *fetch) waitFailed(err error) *failure {
 	if x.gone.Load() {
 		return x.clientGone()
 	}
@@ -171,7 +152,7 @@ func (x *exchange) waitFailed(err error) *failure {
 }
 
 // drop ends the use of the attempt's connection, which serves no other.
-func (x *exchange) drop() {
+func (x *fetch) drop() {
 	if x.peer == nil {
 		return
 	}
@@ -184,7 +165,7 @@ func (x *exchange) drop() {
 }
 
 // keep gives the attempt's connection back for further exchanges.
-func (x *exchange) keep() {
+func (x *fetch) keep() {
 	if !x.reusing || !x.body.settled() {
 		x.drop()
 		return
@@ -195,7 +176,7 @@ func (x *exchange) keep() {
 }
 
 // verb is the method of the request as the peer gets it.
-func (x *exchange) verb() request.Verb {
+func (x *fetch) verb() request.Verb {
 	if x.h.Method != nil {
 		return request.VerbOf(x.h.Method.Value(x.r))
 	}

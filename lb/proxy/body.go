@@ -41,14 +41,14 @@ type bodyWriter interface {
 	// breakOff ends the body in such a way that the peer does not take it for
 	// the whole.
 	breakOff()
-	// Interrupt wakes the exchange that waits for the reply.
+	// Interrupt wakes the fetch that waits for the reply.
 	Interrupt()
 	// abort makes a send end with an error, from another goroutine.
 	abort()
 }
 
 // open takes the body in, or prepares to pass it on as it comes.
-func (b *body) open(x *exchange) *request.Error {
+func (b *body) open(x *fetch) *request.Error {
 	r, h := x.r, x.h
 	*b = body{r: r, kept: true}
 	if h.SetBody != nil || !h.PassBody { // it may go elsewhere, as $request_body
@@ -255,5 +255,5 @@ func (b *body) stop() {
 	b.upload = nil
 }
 
-// close ends the body's use by this exchange.
+// close ends the body's use by this fetch.
 func (b *body) close() { *b = body{} }

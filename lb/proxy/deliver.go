@@ -17,7 +17,7 @@ type delivery struct {
 }
 
 // splicing is a body of which the kernel can move a long rest to the client;
-// see exchange.splice.
+// see fetch.splice.
 type splicing interface {
 	splice(out request.Out) (rest []byte, whole bool, err error)
 }

@@ -6,11 +6,12 @@
 // tries or time are spent, or next.go allows no other. handler.go tells that of
 // the reply, which is delivered as it comes. The halves meet as request.Fetcher
 // and request.Incoming: the first knows nothing of what a location does to
-// replies, the second nothing of peers. An exchange is the state of one fetch; it
+// replies, the second nothing of peers. A fetch is the state of one request there; it
 // is pooled and holds everything that must not be allocated anew.
 //
 //	fetch.go     the way of one request towards its upstream
 //	attempt.go   one exchange with one peer
+//	pause.go     what is done for the client while a peer lets us wait
 //	protocol.go  what may be spoken with peers: over_http1.go, over_http2.go, untouched.go
 //	reuse.go     connections that were kept, and may have ended meanwhile
 //	admit.go     whether a peer may be asked at all

@@ -6,7 +6,7 @@ import "github.com/weir-lb/weir/lb/upstream"
 const explainedPeers = 100
 
 // pickExplained is the pick of a request whose steps are told.
-func (x *exchange) pickExplained() (*upstream.Peer, error) {
+func (x *fetch) pickExplained() (*upstream.Peer, error) {
 	peer, list, err := x.Pool.PickExplained(&x.Args)
 	x.r.Explainf("upstream: %s, %s", x.Target.Name, x.Pool.Describe())
 	if x.Pool.Sticks() && len(x.r.Attempts) == x.base {
@@ -26,7 +26,7 @@ func (x *exchange) pickExplained() (*upstream.Peer, error) {
 }
 
 // explainTie tells whose client the request says it is.
-func (x *exchange) explainTie(list []upstream.Candidate) {
+func (x *fetch) explainTie(list []upstream.Candidate) {
 	switch {
 	case len(x.presented) == 0:
 		x.r.Explainf("sticky: the request names no server")

@@ -34,8 +34,8 @@ type Fetcher struct {
 	port     []byte
 }
 
-// exchange is the state of one request on its way to an upstream and back.
-type exchange struct {
+// fetch is the state of one request on its way to an upstream and back.
+type fetch struct {
 	connect.Attempts
 	h          *Fetcher
 	r          *request.Request
@@ -84,22 +84,22 @@ type exchange struct {
 	cancel   func() // of a dial; nil otherwise
 }
 
-var exchanges = sync.Pool{New: func() any {
-	x := &exchange{}
-	x.onWait, x.onPause, x.onGone, x.onAbsent = x.waits, x.paused, x.left, func() { x.absent.Store(true) }
+var fetches = sync.Pool{New: func() any {
+	x := &fetch{}
+	x.onWait, x.onPause, x.onGone, x.onAbsent = x.waits, x.paused, x.clientLeft, func() { x.absent.Store(true) }
 	return x
 }}
 
 // Fetch implements request.Fetcher: the story of one request on its way to an
 // upstream.
 func (h *Fetcher) Fetch(r *request.Request) (request.Incoming, request.Verdict) {
-	x := exchanges.Get().(*exchange)
+	x := fetches.Get().(*fetch)
 	defer x.freeUnanswered()
 	x.h, x.r, x.via = h, r, h.via
 	r.Fault = request.FaultNone
 
 	// Where to: the group of the location, or the one its variables name.
-	if status := x.aim(); status != 0 {
+	if status := x.findTarget(); status != 0 {
 		return nil, r.Reject(status)
 	}
 	if h.Method != nil && !isMethod(h.Method.Value(r)) {
@@ -111,26 +111,26 @@ func (h *Fetcher) Fetch(r *request.Request) (request.Incoming, request.Verdict) 
 	if err := x.body.open(x); err != nil {
 		return nil, x.r.RefuseBody(err)
 	}
-	x.render()
+	x.renderURI()
 
 	// One attempt after the other, until a peer has answered.
 	x.Begin(connect.Limits{Tries: h.NextTries, Timeout: h.NextTimeout}, r)
 	x.Args.Client = r.Client
 	x.base = len(r.Attempts)
-	x.follow()
+	x.readSticky()
 	if err := x.Run(x); err == connect.ErrSpent {
 		return nil, x.giveUp()
 	} else if err != nil {
 		return nil, x.noPeer(err)
 	}
 	// The body is read as it is asked for, see incoming.go.
-	x.bind()
+	x.bindSticky()
 	x.answer()
 	return x, request.Next
 }
 
-// Pick implements connect.Exchange: sticky hint first, then the method.
-func (x *exchange) Pick() (*upstream.Peer, error) {
+// Pick implements connect.Attempter: sticky hint first, then the method.
+func (x *fetch) Pick() (*upstream.Peer, error) {
 	x.queued = -1
 	peer, err := x.take()
 	if err != nil {
@@ -140,7 +140,7 @@ func (x *exchange) Pick() (*upstream.Peer, error) {
 }
 
 // take takes a peer, or tells that none can take the request now.
-func (x *exchange) take() (*upstream.Peer, error) {
+func (x *fetch) take() (*upstream.Peer, error) {
 	if x.r.Explains() {
 		return x.pickExplained()
 	}
@@ -148,7 +148,7 @@ func (x *exchange) take() (*upstream.Peer, error) {
 }
 
 // noPeer answers when no peer can take the request.
-func (x *exchange) noPeer(err error) request.Verdict {
+func (x *fetch) noPeer(err error) request.Verdict {
 	x.r.Attempts = append(x.r.Attempts, request.Attempt{
 		Addr: x.Target.Name, Status: 502, Queue: x.queued, Connect: -1, Header: -1, Response: 0,
 	})
@@ -164,85 +164,23 @@ func (x *exchange) noPeer(err error) request.Verdict {
 }
 
 // attemptNow is the attempt that runs.
-func (x *exchange) attemptNow() *request.Attempt { return &x.r.Attempts[len(x.r.Attempts)-1] }
+func (x *fetch) attemptNow() *request.Attempt { return &x.r.Attempts[len(x.r.Attempts)-1] }
 
 // since reads the clock and returns the time from the attempt's begin.
-func (x *exchange) since() time.Duration {
+func (x *fetch) since() time.Duration {
 	x.Now = wire.Now()
 	return time.Duration(x.Now - x.Begun)
 }
 
-// paused runs when an upstream lets us wait for long: what the client has not
-// got yet is sent, and from now on the client is watched, lest an upstream work for
-// someone who has left.
-func (x *exchange) paused() {
-	if rest := x.flush(); rest {
-		x.peer.OnPause(wire.Now(), pauseAfter, x.onPause) // to try again
-	}
-	x.watch()
-	if x.body.upload != nil {
-		x.uploading()
-	}
-}
-
-func (x *exchange) watch() {
-	if x.watching || x.h.IgnoreClientAbort || x.r.Wish.Stay && x.answered {
-		return
-	}
-	x.watching = true
-	if x.r.Wish.Stay { // then it only matters for how a failure is logged
-		x.r.Out.Watch(x.onAbsent)
-	} else {
-		x.r.Out.Watch(x.onGone)
-	}
-}
-
-func (x *exchange) unwatch() {
-	if x.watching {
-		x.r.Out.Unwatch()
-		x.watching = false
-	}
-}
-
-// left runs on another goroutine when the watched client has gone.
-func (x *exchange) left() {
-	x.gone.Store(true)
-	if x.cancel != nil {
-		x.cancel()
-	}
-	if x.peer != nil {
-		x.peer.Interrupt()
-	}
-}
-
-// flush sends the client what is held back for it. Only an unbuffered reply
-// waits for a client that does not take all of it; else rest tells of such a one.
-func (x *exchange) flush() (rest bool) {
-	p := &x.r.Reply
-	if !p.HeadSent || p.Spooled {
-		return false
-	}
-	var err error
-	if p.Hurry {
-		err = x.r.Out.Flush()
-	} else {
-		rest, err = x.r.Out.Push()
-	}
-	if err != nil && !x.r.Wish.Stay {
-		x.left()
-	}
-	return rest && err == nil
-}
-
-// freeUnanswered ends an exchange that brought no reply, or met a fault.
-func (x *exchange) freeUnanswered() {
+// freeUnanswered ends a fetch that brought no reply, or met a fault.
+func (x *fetch) freeUnanswered() {
 	if !x.answered {
 		x.free()
 	}
 }
 
 // free gives everything back.
-func (x *exchange) free() {
+func (x *fetch) free() {
 	x.unwatch()
 	if x.peer != nil { // a way out that did not end the attempt: nothing of it is trusted
 		x.drop()
@@ -258,5 +196,5 @@ func (x *exchange) free() {
 	if cap(x.out) > 64<<10 {
 		x.out = nil
 	}
-	exchanges.Put(x)
+	fetches.Put(x)
 }

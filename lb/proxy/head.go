@@ -60,7 +60,7 @@ var ownFields = request.Set(
 
 // writeHead writes request line and fields into x.out, in the form of HTTP/1
 // whatever the peer speaks.
-func (x *exchange) writeHead() {
+func (x *fetch) writeHead() {
 	r, h := x.r, x.h
 	dst := x.out[:0]
 	if x.asked != nil {
@@ -91,7 +91,7 @@ func (x *exchange) writeHead() {
 }
 
 // appendSet writes the fields that the location sets.
-func (x *exchange) appendSet(dst []byte) []byte {
+func (x *fetch) appendSet(dst []byte) []byte {
 	r, h := x.r, x.h
 	for i := range h.set {
 		f := &h.set[i]
@@ -121,7 +121,7 @@ func isMethod(value []byte) bool {
 }
 
 // writeFraming tells the peer how long the body is.
-func (x *exchange) writeFraming(dst []byte) []byte {
+func (x *fetch) writeFraming(dst []byte) []byte {
 	switch {
 	case x.body.chunked():
 		return append(dst, "Transfer-Encoding: chunked\r\n"...)
@@ -141,7 +141,7 @@ var conditional = request.Set(
 )
 
 // writeWish writes what a cache asks for, unless proxy_set_header decides.
-func (x *exchange) writeWish(dst []byte) []byte {
+func (x *fetch) writeWish(dst []byte) []byte {
 	w := &x.r.Wish
 	if w.ETag == nil && w.LastModified == nil && w.Range == nil {
 		return dst
@@ -162,7 +162,7 @@ func (x *exchange) writeWish(dst []byte) []byte {
 }
 
 // choose marks which of the client's fields stay behind.
-func (x *exchange) choose() {
+func (x *fetch) choose() {
 	head := &x.r.Head
 	head.SkipNone()
 	http1.SkipHopByHop(head)
@@ -173,7 +173,7 @@ func (x *exchange) choose() {
 }
 
 // passHints tells whether 103 replies go to the client (early_hints).
-func (x *exchange) passHints() bool {
+func (x *fetch) passHints() bool {
 	if len(x.h.earlyHints) == 0 || x.r.Version < request.HTTP11 {
 		return false
 	}

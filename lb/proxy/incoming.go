@@ -12,9 +12,9 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// answer makes the exchange the reply's body: it is request.Incoming from now
+// answer makes the fetch the reply's body: it is request.Incoming from now
 // on. What is meant for the connection only ends here.
-func (x *exchange) answer() {
+func (x *fetch) answer() {
 	http1.SkipHopByHop(&x.r.Upstream)
 	x.doing = readingBody
 	x.answered = true
@@ -29,7 +29,7 @@ func (x *exchange) answer() {
 }
 
 // Next implements request.Incoming.
-func (x *exchange) Next() (request.Piece, error) {
+func (x *fetch) Next() (request.Piece, error) {
 	if x.bodyBegan == 0 {
 		x.limit, x.bodyBegan = x.limitedRate(), x.Now
 	}
@@ -60,7 +60,7 @@ func (e *framingError) Error() string {
 }
 
 // receive waits for more of the body.
-func (x *exchange) receive() error {
+func (x *fetch) receive() error {
 	if x.limit > 0 {
 		if err := x.throttle(); err != nil {
 			return err
@@ -76,22 +76,8 @@ func (x *exchange) receive() error {
 	return nil
 }
 
-// waits runs when what comes next of the body is not here yet: the client gets
-// what is. A head alone is held back for its first bytes, until a pause, so that
-// they leave in one write.
-func (x *exchange) waits() {
-	if x.attemptNow().Length > 0 || x.r.Reply.Hurry {
-		x.flush()
-	}
-	now := wire.Now()
-	if now-x.bodyBegan >= int64(pauseAfter) { // it is no longer a matter of moments
-		x.watch()
-	}
-	x.peer.OnPause(now, pauseAfter, x.onPause)
-}
-
 // Left implements request.Incoming.
-func (x *exchange) Left() int64 {
+func (x *fetch) Left() int64 {
 	if x.ended || x.via.done(x) {
 		return 0
 	}
@@ -104,7 +90,7 @@ const spliceFrom = 32 << 10
 // splice lets the kernel move the rest of a long body whose length is known.
 // What it took from the upstream and the client did not take is the rest;
 // whole tells that the client kept up.
-func (x *exchange) splice(out request.Out) (rest []byte, whole bool, err error) {
+func (x *fetch) splice(out request.Out) (rest []byte, whole bool, err error) {
 	if x.conn == nil {
 		return nil, true, nil
 	}
@@ -131,7 +117,7 @@ func (x *exchange) splice(out request.Out) (rest []byte, whole bool, err error) 
 
 // finish ends an attempt whose reply was read whole: the connection is free
 // for others before the client's last bytes are written.
-func (x *exchange) finish() {
+func (x *fetch) finish() {
 	if x.ended {
 		return
 	}
@@ -143,7 +129,7 @@ func (x *exchange) finish() {
 
 // brokenOff ends a reply that the peer did not complete. Where the client broke
 // off its own body before, the peer had reason to.
-func (x *exchange) brokenOff(err error) error {
+func (x *fetch) brokenOff(err error) error {
 	if x.gone.Load() || errors.Is(err, wire.ErrInterrupted) {
 		return request.ErrLeft
 	}
@@ -163,11 +149,11 @@ func (x *exchange) brokenOff(err error) error {
 }
 
 // Describe implements request.Incoming.
-func (x *exchange) Describe() { x.describe(x.attemptNow().Addr) }
+func (x *fetch) Describe() { x.describe(x.attemptNow().Addr) }
 
 // Close implements request.Incoming. A reply whose rest is not wanted costs
 // the connection.
-func (x *exchange) Close() {
+func (x *fetch) Close() {
 	switch {
 	case x.ended:
 	case x.reusing && x.via.done(x):
@@ -182,7 +168,7 @@ func (x *exchange) Close() {
 }
 
 // throttle keeps the reading from the upstream below proxy_limit_rate.
-func (x *exchange) throttle() error {
+func (x *fetch) throttle() error {
 	due := x.bodyBegan + int64(float64(x.attemptNow().Length)/float64(x.limit)*float64(time.Second))
 	for first := true; ; first = false {
 		left := time.Duration(due - wire.Now())
@@ -200,7 +186,7 @@ func (x *exchange) throttle() error {
 
 // limitedRate is proxy_limit_rate for this reply in bytes per second, 0 for
 // none. As in nginx it holds for buffered replies only.
-func (x *exchange) limitedRate() int64 {
+func (x *fetch) limitedRate() int64 {
 	if x.h.limitRate == nil || x.r.Reply.Hurry {
 		return 0
 	}

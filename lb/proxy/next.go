@@ -40,7 +40,7 @@ const (
 )
 
 // failed makes a failure of a system error or of time that ran out.
-func (x *exchange) failed(err error) *failure {
+func (x *fetch) failed(err error) *failure {
 	if x.gone.Load() {
 		return x.clientGone()
 	}
@@ -83,7 +83,7 @@ func isMalformed(err error) bool {
 }
 
 // invalid is the failure of a peer whose reply is not well-formed.
-func (x *exchange) invalid(err *request.Error) *failure {
+func (x *fetch) invalid(err *request.Error) *failure {
 	return &failure{
 		kind: config.NextInvalidHeader, status: http.StatusBadGateway,
 		message: err.Error() + " " + readingHeader, cause: err,
@@ -94,7 +94,7 @@ func (x *exchange) invalid(err *request.Error) *failure {
 // reply; nobody receives it.
 const statusClientGone = 499
 
-func (x *exchange) clientGone() *failure {
+func (x *fetch) clientGone() *failure {
 	return &failure{status: statusClientGone, client: true, cause: request.ErrLeft,
 		message: "client prematurely closed connection, so upstream connection is closed too " + x.doing}
 }
@@ -122,7 +122,7 @@ func nextStatus(status int) config.NextUpstream {
 
 // judge decides whether a reply is passed on: nil, or the failure that it
 // means where its status is listed and another attempt is possible.
-func (x *exchange) judge() *failure {
+func (x *fetch) judge() *failure {
 	kind := nextStatus(x.line.Status)
 	if kind == 0 || !x.mayRepeat(kind) || !x.More() {
 		return nil
@@ -131,7 +131,7 @@ func (x *exchange) judge() *failure {
 }
 
 // fail ends an attempt that failed and tells whether another may follow.
-func (x *exchange) fail(f *failure) (upstream.Outcome, connect.Then) {
+func (x *fetch) fail(f *failure) (upstream.Outcome, connect.Then) {
 	a := x.attemptNow()
 	if a.Status == 0 {
 		a.Status = f.status
@@ -154,20 +154,20 @@ func (x *exchange) fail(f *failure) (upstream.Outcome, connect.Then) {
 	}, then
 }
 
-// Disabled implements connect.Exchange.
-func (x *exchange) Disabled() {
+// Disabled implements connect.Attempter.
+func (x *fetch) Disabled() {
 	x.describe(x.attemptNow().Addr)
 	x.r.LogError(errorlog.Warn, "upstream server temporarily disabled "+x.doing)
 }
 
 // mayRepeat tells whether the request may be sent once more after such a
 // failure: listed, and harmless to repeat.
-func (x *exchange) mayRepeat(kind config.NextUpstream) bool {
+func (x *fetch) mayRepeat(kind config.NextUpstream) bool {
 	return x.h.NextUpstream&kind == kind && (!x.sent || x.repeatable())
 }
 
 // repeatable tells whether a request that was sent may be sent again.
-func (x *exchange) repeatable() bool {
+func (x *fetch) repeatable() bool {
 	if !x.body.kept {
 		return false
 	}
@@ -176,7 +176,7 @@ func (x *exchange) repeatable() bool {
 
 // countUpload adds what went out of a body that is written beside the wait for
 // the reply.
-func (x *exchange) countUpload(u *upload) {
+func (x *fetch) countUpload(u *upload) {
 	if u != nil {
 		x.attemptNow().Sent += u.sent.Swap(0)
 	}
@@ -184,7 +184,7 @@ func (x *exchange) countUpload(u *upload) {
 
 // succeed gives the peer of an attempt back whose reply was passed on; x.Now
 // is when its last byte came.
-func (x *exchange) succeed() {
+func (x *fetch) succeed() {
 	x.bindLate()
 	a := x.attemptNow()
 	a.Response = time.Duration(x.Now - x.Begun)
@@ -196,7 +196,7 @@ func (x *exchange) succeed() {
 }
 
 // giveUp answers after the last attempt.
-func (x *exchange) giveUp() request.Verdict {
+func (x *fetch) giveUp() request.Verdict {
 	f := x.failure
 	if f == nil { // it only asked where it would go
 		return request.Done
@@ -231,7 +231,7 @@ func (f *failure) fault() request.Fault {
 }
 
 // describe notes for the error log which URL an attempt is for.
-func (x *exchange) describe(addr string) {
+func (x *fetch) describe(addr string) {
 	scheme := "http"
 	if x.h.grpc {
 		scheme = "grpc"

@@ -17,7 +17,7 @@ type overHTTP1 struct{ ownConnection }
 
 // send writes the request. A small one goes out with the first wait for the
 // reply.
-func (overHTTP1) send(x *exchange) *failure {
+func (overHTTP1) send(x *fetch) *failure {
 	c := x.conn
 	c.WriteWithin(x.h.SendTimeout)
 	c.OnPause(x.Now, pauseAfter, x.onPause)
@@ -32,7 +32,7 @@ func (overHTTP1) send(x *exchange) *failure {
 		x.out = append(x.out, whole...)
 		x.attemptNow().Sent = int64(len(x.out))
 		c.ReadWithin(x.Now, x.h.ReadTimeout)
-		if err := c.Exchange(x.out); err != nil {
+		if err := c.RoundTrip(x.out); err != nil {
 			return x.waitFailed(err)
 		}
 		return nil
@@ -60,7 +60,7 @@ func (b *body) small() bool {
 	return b.none() || whole != nil && len(whole) <= smallBody
 }
 
-func (overHTTP1) readHead(x *exchange) *failure {
+func (overHTTP1) readHead(x *fetch) *failure {
 	for {
 		buf := x.conn.Buffered()
 		x.r.Upstream.Reset(buf)
@@ -88,7 +88,7 @@ func (overHTTP1) readHead(x *exchange) *failure {
 	}
 }
 
-func (overHTTP1) frame(x *exchange) *failure {
+func (overHTTP1) frame(x *fetch) *failure {
 	if x.line.Status == 101 {
 		x.reusing = false
 		return x.checkUpgrade()
@@ -112,7 +112,7 @@ func (overHTTP1) frame(x *exchange) *failure {
 
 // asksToKeep tells whether a request of HTTP/1.0 says that its connection is to
 // be kept. Where it does not, the peer closes it, whatever its reply says.
-func (x *exchange) asksToKeep() bool {
+func (x *fetch) asksToKeep() bool {
 	for i := range x.h.set {
 		if f := &x.h.set[i]; request.Known([]byte(f.name)) == request.FieldConnection {
 			return request.EqualFold(f.value.Value(x.r), []byte("keep-alive"))
@@ -133,7 +133,7 @@ func patienceOf(h *request.Head) time.Duration {
 	return 0
 }
 
-func (overHTTP1) piece(x *exchange) ([]byte, error) {
+func (overHTTP1) piece(x *fetch) ([]byte, error) {
 	a := x.attemptNow()
 	for b := x.conn.Buffered(); len(b) > 0 && !x.decoder.Done(); b = x.conn.Buffered() {
 		piece, used, bad := x.decoder.Next(b)
@@ -150,7 +150,7 @@ func (overHTTP1) piece(x *exchange) ([]byte, error) {
 	return nil, nil
 }
 
-func (overHTTP1) fill(x *exchange) error {
+func (overHTTP1) fill(x *fetch) error {
 	if x.limit == 0 && (x.attemptNow().Length > 32<<10 || x.decoder.Left() > 32<<10) {
 		x.conn.Enlarge(x.Target.Idle)
 	}
@@ -161,9 +161,9 @@ func (overHTTP1) fill(x *exchange) error {
 	return err
 }
 
-func (overHTTP1) done(x *exchange) bool { return x.decoder.Done() }
+func (overHTTP1) done(x *fetch) bool { return x.decoder.Done() }
 
-func (overHTTP1) left(x *exchange) int64 {
+func (overHTTP1) left(x *fetch) int64 {
 	if left := x.decoder.Left(); left > 0 {
 		return left
 	}

@@ -12,7 +12,7 @@ import (
 // that many share.
 type overHTTP2 struct{}
 
-func (overHTTP2) reach(x *exchange, peer *upstream.Peer, _ bool) *failure {
+func (overHTTP2) reach(x *fetch, peer *upstream.Peer, _ bool) *failure {
 	if x.client = x.Target.Idle.Reserve(peer, x.profile, x.Now); x.client != nil {
 		x.reused = true
 		return nil
@@ -29,7 +29,7 @@ func (overHTTP2) reach(x *exchange, peer *upstream.Peer, _ bool) *failure {
 	return nil
 }
 
-func (overHTTP2) send(x *exchange) *failure {
+func (overHTTP2) send(x *fetch) *failure {
 	x.writeHead()
 	whole := x.body.whole()
 	x.opening = http2.Opening{
@@ -56,7 +56,7 @@ func (overHTTP2) send(x *exchange) *failure {
 	return nil
 }
 
-func (overHTTP2) readHead(x *exchange) *failure {
+func (overHTTP2) readHead(x *fetch) *failure {
 	for {
 		h := &x.r.Upstream
 		status, err := x.stream.Head(h, x.r.Arena().Take())
@@ -75,7 +75,7 @@ func (overHTTP2) readHead(x *exchange) *failure {
 	}
 }
 
-func (overHTTP2) frame(x *exchange) *failure {
+func (overHTTP2) frame(x *fetch) *failure {
 	p := &x.r.Reply
 	p.Length = x.stream.Length()
 	p.NoBody = x.r.Verb == request.VerbHead || x.line.Status == 204 || x.line.Status == 304
@@ -84,7 +84,7 @@ func (overHTTP2) frame(x *exchange) *failure {
 	return nil
 }
 
-func (overHTTP2) piece(x *exchange) ([]byte, error) {
+func (overHTTP2) piece(x *fetch) ([]byte, error) {
 	if x.whole {
 		return nil, nil
 	}
@@ -100,18 +100,18 @@ func (overHTTP2) piece(x *exchange) ([]byte, error) {
 	return p, err
 }
 
-func (overHTTP2) fill(x *exchange) error { return x.stream.Wait() }
+func (overHTTP2) fill(x *fetch) error { return x.stream.Wait() }
 
-func (overHTTP2) done(x *exchange) bool { return x.whole }
+func (overHTTP2) done(x *fetch) bool { return x.whole }
 
-func (overHTTP2) left(x *exchange) int64 {
+func (overHTTP2) left(x *fetch) int64 {
 	if length := x.r.Reply.Length; length >= 0 && !x.r.Reply.NoBody {
 		return length - x.attemptNow().Length
 	}
 	return -1
 }
 
-func (overHTTP2) release(x *exchange, _ bool) {
+func (overHTTP2) release(x *fetch, _ bool) {
 	x.stream.Close()
 	x.stream = nil
 }

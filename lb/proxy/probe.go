@@ -41,8 +41,8 @@ const mostBody = 256 << 10
 // but for Host, which is always sent. The error is about the certificate that
 // variables name.
 func (h *Fetcher) Probe(o ProbeOptions) (*Probe, error) {
-	x := &exchange{h: h, r: o.Request}
-	if status := x.aim(); status != 0 {
+	x := &fetch{h: h, r: o.Request}
+	if status := x.findTarget(); status != 0 {
 		return nil, fmt.Errorf("no certificate for health checks of upstream %q", h.target.Name)
 	}
 	head := append([]byte(nil), o.Request.Head.Bytes(o.Request.Method)...)
@@ -63,7 +63,7 @@ func (h *Fetcher) Probe(o ProbeOptions) (*Probe, error) {
 
 // setsHost reports whether the fields that the location sets have a Host in
 // them: variables may have left nothing of it.
-func (x *exchange) setsHost() bool {
+func (x *fetch) setsHost() bool {
 	return slices.ContainsFunc(x.h.set, func(f setField) bool {
 		return strings.EqualFold(f.name, "Host") && len(f.value.Value(x.r)) > 0
 	})
@@ -79,7 +79,7 @@ func (p *Probe) Key() string {
 // Ask asks a peer. The reply's head goes into r and its body behind body; all of
 // it has to come within the time of one read.
 func (p *Probe) Ask(ctx context.Context, at *connect.Target, peer *upstream.Peer, r *request.Request, body []byte) ([]byte, error) {
-	x := exchanges.Get().(*exchange)
+	x := fetches.Get().(*fetch)
 	defer x.free()
 	x.h, x.r, x.via, x.profile, x.asked = &p.way, r, p.way.via, p.profile, p.Head
 	x.Target, x.queued, x.base = at, -1, 0
@@ -101,7 +101,7 @@ func (p *Probe) Ask(ctx context.Context, at *connect.Target, peer *upstream.Peer
 }
 
 // readProbe reads the body and, if it has come to its end, keeps the connection.
-func (x *exchange) readProbe(body []byte) ([]byte, error) {
+func (x *fetch) readProbe(body []byte) ([]byte, error) {
 	for {
 		piece, err := x.via.piece(x)
 		if bad, ok := errors.AsType[*framingError](err); ok {

@@ -15,35 +15,35 @@ func protocols() map[config.HTTPVersion]protocol {
 	return map[config.HTTPVersion]protocol{config.HTTP10: overHTTP1{}, config.HTTP11: overHTTP1{}, config.HTTP20: overHTTP2{}}
 }
 
-// protocol is how an exchange speaks with its peer, for requests and health
-// checks alike. What it needs to know lies in the exchange.
+// protocol is how a fetch speaks with its peer, for requests and health
+// checks alike. What it needs to know lies in the fetch.
 type protocol interface {
 	connector
 	// send writes the request in the words of the protocol and sends it: a larger
 	// body beside the wait for the reply.
-	send(x *exchange) *failure
+	send(x *fetch) *failure
 	// readHead waits for the next head of a reply and puts it into r.Upstream
 	// and x.line.
-	readHead(x *exchange) *failure
+	readHead(x *fetch) *failure
 	// frame decides where the final reply ends.
-	frame(x *exchange) *failure
+	frame(x *fetch) *failure
 	// piece takes the next piece of the body out of what has come; an empty one
 	// means that more must come, by fill, unless the reply is done.
-	piece(x *exchange) ([]byte, error)
-	fill(x *exchange) error
+	piece(x *fetch) ([]byte, error)
+	fill(x *fetch) error
 	// done tells that the end of the reply has come, and left how much of a
 	// known length is still to come; -1: it is not known.
-	done(x *exchange) bool
-	left(x *exchange) int64
+	done(x *fetch) bool
+	left(x *fetch) int64
 }
 
 // connector is how a protocol uses connections: ownConnection for most.
 type connector interface {
 	// reach gets a connection to the peer into x.peer or, with fresh, one that
 	// has not died while it was idle; x.reused tells whether it was used before.
-	reach(x *exchange, peer *upstream.Peer, fresh bool) *failure
+	reach(x *fetch, peer *upstream.Peer, fresh bool) *failure
 	// release ends the use of x.peer; clean tells that both messages are whole.
-	release(x *exchange, clean bool)
+	release(x *fetch, clean bool)
 }
 
 // waiting is the peer's side of an exchange as far as waiting for it goes: a
@@ -58,7 +58,7 @@ type waiting interface {
 // one exchange's own while that lasts.
 type ownConnection struct{}
 
-func (ownConnection) reach(x *exchange, peer *upstream.Peer, fresh bool) *failure {
+func (ownConnection) reach(x *fetch, peer *upstream.Peer, fresh bool) *failure {
 	if fresh {
 		x.Target.Idle.Enter()
 	} else if c := x.takeIdle(peer); c != nil {
@@ -79,14 +79,14 @@ func (ownConnection) reach(x *exchange, peer *upstream.Peer, fresh bool) *failur
 }
 
 // unreached is the failure of a dial.
-func (x *exchange) unreached(err error) *failure {
+func (x *fetch) unreached(err error) *failure {
 	if _, ok := errors.AsType[*connect.HandshakeError](err); ok || errors.Is(err, connect.ErrSlowHandshake) {
 		x.doing = handshaking
 	}
 	return x.failed(err)
 }
 
-func (ownConnection) release(x *exchange, clean bool) {
+func (ownConnection) release(x *fetch, clean bool) {
 	if clean {
 		x.putIdle()
 	} else {

@@ -11,7 +11,7 @@ import (
 // wait stands in the queue of the upstream, after no peer was found, until one
 // can take the request or the client has left. No goroutine but the request's
 // own is there for it.
-func (x *exchange) wait(reason error) (*upstream.Peer, error) {
+func (x *fetch) wait(reason error) (*upstream.Peer, error) {
 	if !x.Pool.Queues() || x.r.Explanation != nil {
 		return nil, reason
 	}

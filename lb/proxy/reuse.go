@@ -19,13 +19,13 @@ import (
 const warm = 10 * time.Millisecond
 
 // takeIdle returns a kept connection to the peer; nil: there is none.
-func (x *exchange) takeIdle(peer *upstream.Peer) *connect.Conn {
+func (x *fetch) takeIdle(peer *upstream.Peer) *connect.Conn {
 	for {
 		c := x.Target.Idle.TakeAt(peer, x.profile, x.Now)
 		if c == nil {
 			return nil
 		}
-		if trusted := c.Clean && c.IdleFor(x.Now) < warm && x.repeatable(); trusted || c.Idle() == nil {
+		if trusted := c.Clean && c.IdleFor(x.Now) < warm && x.repeatable(); trusted || c.CheckIdle() == nil {
 			return c
 		}
 		x.Target.Idle.Drop(c)
@@ -35,7 +35,7 @@ func (x *exchange) takeIdle(peer *upstream.Peer) *connect.Conn {
 // putIdle keeps the connection of an exchange that has ended well. It is clean if
 // the last read had room for more than the reply, and that had a body: some peers
 // send one, a moment later, where none belongs.
-func (x *exchange) putIdle() {
+func (x *fetch) putIdle() {
 	a := x.attemptNow()
 	x.conn.Clean = a.Received < connect.FirstRead && a.Length > 0
 	x.Target.Idle.Put(x.conn, x.Now)
@@ -43,12 +43,12 @@ func (x *exchange) putIdle() {
 
 // diedIdle tells whether a request has failed only since its kept connection had
 // ended, and may be sent again.
-func (x *exchange) diedIdle(f *failure) bool {
+func (x *fetch) diedIdle(f *failure) bool {
 	return f.stale && x.reused && (!x.sent || x.repeatable() || x.cameTooLate(f))
 }
 
 // cameTooLate tells whether the request has crossed the peer's end on its way, so
 // that the peer has seen nothing of it: with its end it has confirmed all it had got.
-func (x *exchange) cameTooLate(f *failure) bool {
+func (x *fetch) cameTooLate(f *failure) bool {
 	return errors.Is(f.cause, io.EOF) && x.conn != nil && x.body.kept && x.body.upload == nil && x.conn.Unconfirmed() >= len(x.out)
 }

@@ -83,8 +83,8 @@ func first(texts []*variable.Text, r *request.Request) []byte {
 	return nil
 }
 
-// follow binds the request to the peer that it names, if it names one.
-func (x *exchange) follow() {
+// readSticky binds the request to the peer that it names, if it names one.
+func (x *fetch) readSticky() {
 	s := x.sticky
 	if s == nil {
 		return
@@ -99,11 +99,11 @@ func (x *exchange) follow() {
 }
 
 // wall is the time of x.Now, of a request to a sticky upstream.
-func (x *exchange) wall() time.Time { return time.Unix(0, x.epoch+x.Now) }
+func (x *fetch) wall() time.Time { return time.Unix(0, x.epoch+x.Now) }
 
-// bind tells the client, or the table of sessions, which peer has given the
+// bindSticky tells the client, or the table of sessions, which peer has given the
 // reply that it is about to get. Attempts that failed bind nobody.
-func (x *exchange) bind() {
+func (x *fetch) bindSticky() {
 	switch s := x.sticky; {
 	case s == nil:
 	case s.cookie != nil:
@@ -114,7 +114,7 @@ func (x *exchange) bind() {
 }
 
 // bindLate is bind for sessions that are learned when the reply has ended.
-func (x *exchange) bindLate() {
+func (x *fetch) bindLate() {
 	if s := x.sticky; s != nil && s.cookie == nil && !s.afterHeader {
 		x.learn()
 	}
@@ -122,7 +122,7 @@ func (x *exchange) bindLate() {
 
 // learn ties the session that the reply made, or that the request belongs to,
 // to the peer.
-func (x *exchange) learn() {
+func (x *fetch) learn() {
 	id, create := first(x.sticky.create, x.r), true
 	if len(id) == 0 {
 		id, create = x.presented, false
@@ -131,7 +131,7 @@ func (x *exchange) learn() {
 }
 
 // setCookie adds the cookie to the reply, its attributes in nginx's order.
-func (x *exchange) setCookie(k *stickyCookie) {
+func (x *fetch) setCookie(k *stickyCookie) {
 	r := x.r
 	domain, sameSite := k.domain.Value(r), k.sameSiteOf(r)
 	now := x.wall()

@@ -46,7 +46,7 @@ func TestFaultsBesideARequest(t *testing.T) {
 		"spool that writes":  spooled("body"),
 		"spool that flushes": spooled(""),
 		"upload": func(t *testing.T, r *request.Request) {
-			x := &exchange{r: r, via: overHTTP2{}, body: body{r: r, length: -1}}
+			x := &fetch{r: r, via: overHTTP2{}, body: body{r: r, length: -1}}
 			p := &endingPeer{x: x}
 			x.body.start(p, 0)
 			if f := x.waitFailed(wire.ErrInterrupted); !f.client || f.status != 500 || p.seen == nil || !p.interrupted {
@@ -55,7 +55,7 @@ func TestFaultsBesideARequest(t *testing.T) {
 		},
 		"tunnel": func(t *testing.T, r *request.Request) {
 			r.Attempts = make([]request.Attempt, 1)
-			x := &exchange{r: r, h: &Fetcher{}, conn: silentPeer(t)}
+			x := &fetch{r: r, h: &Fetcher{}, conn: silentPeer(t)}
 			x.relay(faultyTunnel{})
 		},
 	} {

@@ -16,9 +16,9 @@ import (
 // there is none; the reason has been logged.
 type Resolve func(r *request.Request, host string, port uint16) (target *Target, status int)
 
-// aim finds the request's upstream, and how its peers are reached; a status that
+// findTarget finds the request's upstream, and how its peers are reached; a status that
 // is not 0 is the answer.
-func (x *exchange) aim() int {
+func (x *fetch) findTarget() int {
 	h, target, secure := x.h, x.h.target, x.h.secure
 	if h.url == nil {
 		x.r.ProxyHost, x.r.ProxyPort = h.host, h.port

@@ -11,7 +11,7 @@ import (
 
 // checkUpgrade accepts a 101 only as the answer to a request that asked for
 // another protocol (RFC 9110, 15.2.2).
-func (x *exchange) checkUpgrade() *failure {
+func (x *fetch) checkUpgrade() *failure {
 	for i := range x.h.set {
 		if f := &x.h.set[i]; request.Known([]byte(f.name)) == request.FieldUpgrade && len(f.value.Value(x.r)) > 0 {
 			return nil
@@ -45,7 +45,7 @@ func (d *delivery) tunnel() request.Verdict {
 
 // relay moves bytes both ways; it returns when both directions have ended. The
 // attempt is over then.
-func (x *exchange) relay(client request.Tunnel) {
+func (x *fetch) relay(client request.Tunnel) {
 	a, c := x.attemptNow(), x.conn
 	var last atomic.Int64
 	last.Store(wire.Now())

@@ -20,7 +20,7 @@ func (badBody) Cancel()               {}
 // endingPeer ends its side as soon as it learns that the body is cut short.
 type endingPeer struct {
 	bodyWriter
-	x           *exchange
+	x           *fetch
 	seen        *failure
 	interrupted bool // in time
 }
@@ -34,7 +34,7 @@ func TestBadBodyIsTheClientsFault(t *testing.T) {
 	t.Parallel()
 	r := &request.Request{}
 	r.Body.Source, r.Body.Framing = badBody{}, request.FramingChunked
-	x := &exchange{r: r, via: overHTTP2{}, body: body{r: r, length: -1}}
+	x := &fetch{r: r, via: overHTTP2{}, body: body{r: r, length: -1}}
 	p := &endingPeer{x: x}
 	x.body.start(p, 0)
 	if f := x.waitFailed(wire.ErrInterrupted); !f.client || f.status != 400 {

@@ -2,7 +2,7 @@ package proxy
 
 import "github.com/weir-lb/weir/lb/request"
 
-// render makes the target that the peer gets, by the rules of proxy_pass:
+// renderURI makes the target that the peer gets, by the rules of proxy_pass:
 //
 //   - without a URI, the client's own target byte for byte, or the path as
 //     rewriting left it;
@@ -10,7 +10,7 @@ import "github.com/weir-lb/weir/lb/request"
 //     "rewrite … break" has set the path: that goes on whole;
 //   - with variables, what they say, and the client's own target when that
 //     names no URI.
-func (x *exchange) render() {
+func (x *fetch) renderURI() {
 	r, h := x.r, x.h
 	replace, whole := h.uri, false
 	if h.url != nil {

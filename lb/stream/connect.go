@@ -42,7 +42,7 @@ func (x *session) try() (status int) {
 	return 502
 }
 
-// Pick implements connect.Exchange.
+// Pick implements connect.Attempter.
 func (x *session) Pick() (*upstream.Peer, error) {
 	if x.r.Explains() {
 		return x.pickExplained()
@@ -50,7 +50,7 @@ func (x *session) Pick() (*upstream.Peer, error) {
 	return x.way.Pool.Pick(&x.way.Args)
 }
 
-// Attempt implements connect.Exchange.
+// Attempt implements connect.Attempter.
 func (x *session) Attempt(p *upstream.Peer) (upstream.Outcome, connect.Then) {
 	r := &x.r
 	if r.Explanation != nil { // it only asks where it would go
@@ -81,7 +81,7 @@ func (x *session) Attempt(p *upstream.Peer) (upstream.Outcome, connect.Then) {
 	return upstream.Outcome{Now: x.way.Now, Failed: !connect.Blameless(err), HeaderTime: -1, ResponseTime: took}, then
 }
 
-// Disabled implements connect.Exchange.
+// Disabled implements connect.Attempter.
 func (x *session) Disabled() {
 	x.r.LogError(errorlog.Warn, "upstream server temporarily disabled while connecting to upstream")
 }

@@ -11,11 +11,11 @@
 //   - A new connection whose only request is there at once is never made known to Go's poller.
 //   - Deadlines are lazy: most requests move no timer.
 //
-// One goroutine at a time may read from a Socket and one may write to it, or one do both in an Exchange; Interrupt and Close may
+// One goroutine at a time may read from a Socket and one may write to it, or one do both in a RoundTrip; Interrupt and Close may
 // be called from others.
 //
 //	socket.go    a Socket, and its descriptor
-//	read.go      Serve, and Read and Exchange, which are made of it
+//	read.go      Serve, and Read and RoundTrip, which are made of it
 //	deadline.go  what ends their waits
 //	write.go     Write, which waits for the peer; Offer, which does not
 //	raw.go       the system calls of these

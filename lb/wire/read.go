@@ -50,14 +50,14 @@ func (s *Socket) Read(in []byte) (int, error) { return s.read(nil, in, nil) }
 // ReadLent is Read into what the lender has when the bytes are there.
 func (s *Socket) ReadLent(from Lender) (int, error) { return s.read(nil, nil, from) }
 
-// Exchange is Write and then ReadLent, without the read between them that would find nothing: the write is made inside the callback
+// RoundTrip is Write and then ReadLent, without the read between them that would find nothing: the write is made inside the callback
 // that then waits for the answer.
-func (s *Socket) Exchange(out []byte, from Lender) (int, error) { return s.read(out, nil, from) }
+func (s *Socket) RoundTrip(out []byte, from Lender) (int, error) { return s.read(out, nil, from) }
 
 // reading is what read shares with its callback, which as a closure would be allocated each time.
 type reading struct {
 	s       *Socket
-	ready   func(fd uintptr) bool // r.step, bound once
+	ready   func(fd uintptr) bool // r.try, bound once
 	out, in []byte
 	lender  Lender
 	n       int
@@ -68,7 +68,7 @@ type reading struct {
 func (s *Socket) read(out, in []byte, from Lender) (int, error) {
 	if s.reading == nil {
 		s.reading = &reading{s: s}
-		s.reading.ready = s.reading.step
+		s.reading.ready = s.reading.try
 	}
 	r := s.reading
 	r.out, r.in, r.lender, r.n, r.err = out, in, from, 0, nil
@@ -80,9 +80,9 @@ func (s *Socket) read(out, in []byte, from Lender) (int, error) {
 	return r.n, r.err
 }
 
-// step is the callback of read; false waits for bytes.
-func (r *reading) step(fd uintptr) bool {
-	if len(r.out) > 0 { // the first call of an Exchange
+// try is the callback of read; false waits for bytes.
+func (r *reading) try(fd uintptr) bool {
+	if len(r.out) > 0 { // the first call of a RoundTrip
 		_, r.err = r.s.writeRequest(r.out)
 		r.out = nil
 		return r.err != nil
@@ -115,8 +115,8 @@ func (s *Socket) PeekByte() (first byte, err error) {
 
 var errUnexpected = errors.New("unexpected bytes")
 
-// Idle tells whether an unused connection is silent and open: nil if it is, else why it must not be used. It costs one system call.
-func (s *Socket) Idle() error {
+// CheckIdle tells whether an unused connection is silent and open: nil if it is, else why it must not be used. It costs one system call.
+func (s *Socket) CheckIdle() error {
 	_, err := s.withFD(func(fd uintptr) (int, error) {
 		_, err := peekNow(fd)
 		return 0, err

@@ -161,11 +161,11 @@ func (s *Stream) ReadLent(from Lender) (int, error) {
 	return s.readTLS(from.Lend())
 }
 
-// Exchange writes out and waits for the first bytes of the answer, which go
-// into what the lender has; see Socket.Exchange.
-func (s *Stream) Exchange(out []byte, from Lender) (int, error) {
+// RoundTrip writes out and waits for the first bytes of the answer, which go
+// into what the lender has; see Socket.RoundTrip.
+func (s *Stream) RoundTrip(out []byte, from Lender) (int, error) {
 	if s.records == nil {
-		return s.Socket.Exchange(out, from)
+		return s.Socket.RoundTrip(out, from)
 	}
 	if _, err := s.writeTLS(out, s.writeRequest); err != nil {
 		return 0, err

@@ -90,7 +90,7 @@ func both(t *testing.T, test func(t *testing.T, s *wire.Stream, far net.Conn)) {
 	})
 }
 
-func TestExchange(t *testing.T) {
+func TestRoundTrip(t *testing.T) {
 	t.Parallel()
 	both(t, func(t *testing.T, s *wire.Stream, far net.Conn) {
 		// Larger than what a socket takes at once.
@@ -102,7 +102,7 @@ func TestExchange(t *testing.T) {
 			}
 		}()
 		in := make([]byte, 100)
-		n, err := s.Exchange(out, &lender{buf: in})
+		n, err := s.RoundTrip(out, &lender{buf: in})
 		if err != nil || string(in[:n]) != "whole" {
 			t.Fatalf("%q %v", in[:n], err)
 		}
@@ -128,7 +128,7 @@ func TestSlowWriteLeavesTheTimeToAnswer(t *testing.T) {
 			_, _ = io.Copy(io.Discard, far)
 		})
 		s.ReadWithin(wire.Now(), within)
-		_, err := s.Exchange(out, &lender{buf: make([]byte, 1)})
+		_, err := s.RoundTrip(out, &lender{buf: make([]byte, 1)})
 		if left := time.Duration(s.ReadUntil() - <-taken); !errors.Is(err, wire.ErrTimeout) || left < within/10 {
 			t.Errorf("%v, with %v to answer", err, left)
 		}
@@ -303,20 +303,20 @@ func TestOffer(t *testing.T) {
 func TestIdle(t *testing.T) {
 	t.Parallel()
 	s, far := pair(t)
-	if err := s.Socket.Idle(); err != nil {
+	if err := s.Socket.CheckIdle(); err != nil {
 		t.Errorf("open: %v", err)
 	}
 	_, _ = far.Write([]byte("x"))
 	if b, err := s.PeekByte(); b != 'x' || err != nil {
 		t.Errorf("%q %v", b, err)
 	}
-	if s.Socket.Idle() == nil {
+	if s.Socket.CheckIdle() == nil {
 		t.Error("bytes are not noticed")
 	}
 	_, _ = s.Read(make([]byte, 1))
 	_ = far.Close()
 	_, _ = s.PeekByte()
-	if err := s.Socket.Idle(); !errors.Is(err, io.EOF) {
+	if err := s.Socket.CheckIdle(); !errors.Is(err, io.EOF) {
 		t.Errorf("closed: %v", err)
 	}
 }
