@@ -11,7 +11,8 @@
 //
 // A connection is served by one goroutine, by another after a handshake, and by
 // none while it has been idle for a second (client/park.go); their story is
-// front/serve.go. A request walks one way, on that goroutine:
+// front/serve.go. A request walks one way, on that goroutine; another helps only to
+// send a long body to the server (proxy/body.go) or to a slow client (proxy/spool.go).
 //
 //	 1  accept     listen/accept.go takes the connection, and listen/deferral.go holds it
 //	               a while for its first bytes. A goroutine of client/worker.go runs
@@ -29,7 +30,8 @@
 //	 7  content    static/tryfiles.go, then one of proxy/handler.go, static/files.go,
 //	               stub.go. lb/location.go makes the list of a location's handlers
 //	               for steps 6 and 7, and content in front/chain.go calls them
-//	 8  pick       Fetch in proxy/fetch.go. Run in connect/attempts.go, the loop of steps
+//	 8  pick       Fetch in proxy/fetch.go takes the body in, by proxy/body.go and
+//	               request/keep.go. Run in connect/attempts.go, the loop of steps
 //	               8 to 10, calls its Pick, which asks upstream/pool.go
 //	 9  connect    attempt in proxy/attempt.go, by reach in proxy/protocol.go: a connection
 //	               that was kept, proxy/reuse.go, else connect/dial.go; with HTTP/2
@@ -60,15 +62,15 @@
 //
 // # To and from the kernel
 //
-// Both connections are a Stream of package wire, with or without TLS. Its system
-// calls are in wire/raw.go.
+// Both connections are a Stream of package wire, with or without TLS. The system
+// calls that read and write are in wire/raw.go.
 //
 //	a client's request       Serve in wire/read.go calls back when bytes have come
 //	to a server and back     RoundTrip in wire/read.go
-//	a reply of up to 16 KB   front/http1_out.go holds it back until its End, for one Write in
-//	                         wire/write.go, which waits for the client
-//	more than that           Offer in wire/write.go, which does not wait; what the client leaves
-//	                         goes to proxy/spool.go
+//	a reply                  is offered to front/http1_out.go, which holds back up to 16 KB
+//	its End                  Write in wire/write.go, which waits for the client
+//	more than 16 KB, or the  Offer in wire/write.go, which does not; what the client leaves
+//	server lets us wait      goes to proxy/spool.go
 //	32 KB or more that are   wire/splice.go instead, where splice in proxy/incoming.go finds
 //	known to be still due    that nobody has to see the bytes
 //

@@ -333,7 +333,7 @@ func (x *http1Exchange) Tunnel() (request.Tunnel, bool) {
 	return &http1Tunnel{x}, true
 }
 
-// tunnel is a client's connection after it left HTTP.
+// http1Tunnel is a client's connection after it left HTTP.
 type http1Tunnel struct{ j *http1Exchange }
 
 // Each implements request.Tunnel.

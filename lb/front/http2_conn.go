@@ -221,7 +221,7 @@ func (m *http2Conn) end() {
 	m.close(nil)
 }
 
-// Write implements http2.Wire.
+// Write implements http2.Wire, whose Offer and Pending are those of the wire.Stream.
 func (m *http2Conn) Write(p []byte) error {
 	_, err := m.conn.Stream.Write(p)
 	return err

@@ -299,7 +299,7 @@ func (x *http2Exchange) Tunnel() (request.Tunnel, bool) {
 	return &http2Tunnel{&x.stream}, true
 }
 
-// streamTunnel is a stream that carries another protocol.
+// http2Tunnel is a stream that carries another protocol.
 type http2Tunnel struct{ s *http2.ServerStream }
 
 // Each implements request.Tunnel.

@@ -38,7 +38,7 @@ var _ net.Conn = (*Conn)(nil)
 func NewConn(fd int, to netip.AddrPort) *Conn { return &Conn{fd: int32(fd), remote: endpoint(to)} }
 
 // Try calls f with the descriptor and returns what f returns, if the poller has not heard of the connection; else it returns
-// false, and f is not called. Nobody may close the connection meanwhile; all else may be done to it, and may take long.
+// false, and f is not called. f may serve a whole request; nobody may close the connection meanwhile.
 func (c *Conn) Try(f func(fd uintptr) bool) bool {
 	if c.file.Load() != nil || c.closed.Load() {
 		return false

@@ -15,8 +15,8 @@ import (
 // overHTTP1 is the protocol of HTTP/1.0 and 1.1.
 type overHTTP1 struct{ ownConnection }
 
-// send writes the request. A small one goes out with the first wait for the
-// reply.
+// send writes the request and waits for the first bytes of the reply: for a small
+// one by a RoundTrip, else while another goroutine writes the body.
 func (overHTTP1) send(x *fetch) *failure {
 	c := x.conn
 	c.WriteWithin(x.h.SendTimeout)

@@ -72,7 +72,7 @@ func (x *fetch) unwatch() {
 	}
 }
 
-// clientLeft runs on another goroutine when the watched client has gone.
+// clientLeft ends the wait for the peer. For a client that is watched it runs on another goroutine.
 func (x *fetch) clientLeft() {
 	x.gone.Store(true)
 	if x.cancel != nil {

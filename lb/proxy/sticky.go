@@ -113,7 +113,7 @@ func (x *fetch) bindSticky() {
 	}
 }
 
-// bindLate is bind for sessions that are learned when the reply has ended.
+// bindLate is bindSticky for sessions that are learned when the reply has ended.
 func (x *fetch) bindLate() {
 	if s := x.sticky; s != nil && s.cookie == nil && !s.afterHeader {
 		x.learn()
