@@ -156,7 +156,7 @@ func (c *Conn) StartTLS(h *Handshake) (plain bool, err error) {
 // The states of a connection, as others may see them. Its own goroutine goes
 //
 //	busy → idle        by MarkIdle, before it waits for a request; IdleSince tells relieve.go from when
-//	busy → partial    by MarkPartial, before it waits for the rest of a head
+//	busy → partial     by MarkPartial, before it waits for the rest of a head
 //	idle → parked      by Park, when that wait has lasted for a second
 //	any → busy         by MarkBusy, when bytes have come
 //
