@@ -107,6 +107,7 @@ func (f *floor) run(ctx context.Context, listener int) (err error) {
 				delete(f.other, from)
 				delete(f.other, to)
 				err = errors.Join(syscall.Close(from), syscall.Close(to))
+				break // further events may be of these descriptors, which the next client gets; the others are told again
 			}
 		}
 	}
@@ -126,8 +127,10 @@ func (f *floor) accept(listener int) error {
 	server, err := f.connect()
 	f.other[client], f.other[server], f.replies[client] = server, client, false
 	if f.tls != nil {
-		f.secured[client] = tls.Server(floorConn{fd: uintptr(client)}, f.tls)
+		conn := &handshaking{floorConn: floorConn{fd: uintptr(client)}}
+		f.secured[client] = tls.Server(conn, f.tls)
 		_ = f.secured[client].Handshake() // the next read tells how it went
+		conn.done = true
 	}
 	return errors.Join(err, syscall.SetsockoptInt(client, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1), f.watch(client))
 }
@@ -215,6 +218,24 @@ func (c floorConn) pass(number uintptr, p []byte) (int, error) {
 			return int(n), nil
 		}
 	}
+}
+
+// handshaking reads the end of a handshake byte by byte: epoll would not tell of a request that TLS has taken in with it.
+type handshaking struct {
+	floorConn
+	answered, done bool
+}
+
+func (c *handshaking) Read(p []byte) (int, error) {
+	if c.answered && !c.done {
+		p = p[:1]
+	}
+	return c.floorConn.Read(p)
+}
+
+func (c *handshaking) Write(p []byte) (int, error) {
+	c.answered = true
+	return c.floorConn.Write(p)
 }
 
 // call is a system call of which Go's scheduler does not hear; it returns 0 with an error.

@@ -1,0 +1,60 @@
+package main
+
+import (
+	"bufio"
+	"crypto/tls"
+	"io"
+	"net"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/cluster-test/program"
+)
+
+// corked is a connection whose writes leave together, at the next read.
+type corked struct {
+	net.Conn
+	out *bufio.Writer
+}
+
+func (c corked) Write(p []byte) (int, error) { return c.out.Write(p) }
+
+func (c corked) Read(p []byte) (int, error) {
+	if err := c.out.Flush(); err != nil {
+		return 0, err
+	}
+	return c.Conn.Read(p)
+}
+
+// The floor answers a request that comes together with the end of its handshake.
+func TestFloorAnswersAtTheHandshake(t *testing.T) {
+	t.Parallel()
+	program.Need(t, "nginx")
+	program.Need(t, "taskset")
+	b := &bench{dir: t.TempDir(), loadCPUs: "0"}
+	stop, err := b.prepare(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stop()
+	c := benchCase{name: "https", path: "/1k", key: ecdsa, floor: true}
+	in, err := floorProxy().start(t.Context(), b.base, c, "0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer in.stop()
+	plain, err := net.Dial("tcp", in.addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer plain.Close()
+	plain.SetDeadline(time.Now().Add(10 * time.Second))
+	conn := tls.Client(corked{plain, bufio.NewWriter(plain)}, &tls.Config{InsecureSkipVerify: true})
+	if _, err := io.WriteString(conn, c.head(in.addr)); err != nil {
+		t.Fatal(err)
+	}
+	if resp, err := http.ReadResponse(bufio.NewReader(conn), nil); err != nil || resp.StatusCode != http.StatusOK {
+		t.Errorf("%v, %v", resp, err)
+	}
+}
