@@ -71,12 +71,12 @@ func (s *ServerStream) WriteInterim(status int, h *request.Head) error {
 // until all that was written before has its place.
 func (s *ServerStream) awaitHead() error {
 	c := s.c
-	if s.err != nil || c.output.size() < 2*outputFull {
+	if c.output.size() < 2*outputFull {
 		return s.err
 	}
 	for until := deadline(s.SendTimeout); s.err == nil; {
 		c.flushNow()
-		if c.output.size() < 2*outputFull {
+		if s.err != nil || c.output.size() < 2*outputFull {
 			break
 		}
 		s.heading = true
