@@ -147,7 +147,10 @@ func (b *browser) run(script string) string {
 	if done.ExceptionDetails != nil {
 		b.t.Fatalf("on the page: %s", done.ExceptionDetails)
 	}
-	text, _ := done.Result.Value.(string) // else the script has no result
+	text, ok := done.Result.Value.(string)
+	if !ok && done.Result.Value != nil {
+		b.t.Fatalf("the page gave %v, which is no text", done.Result.Value)
+	}
 	return text
 }
 
