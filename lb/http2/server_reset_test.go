@@ -20,7 +20,7 @@ func (w busyWire) Offer([]byte) (int, error) {
 func TestResetWhileHeadWaits(t *testing.T) {
 	t.Parallel()
 	c := &ServerConn{workers: &Workers{}}
-	c.workers.groups[0].parked = []worker{make(worker, 1)} // which never sends the rest
+	c.workers.groups[0].parked = []worker{make(worker, 1)}        // which never sends the rest
 	s := &ServerStream{c: c, id: 1, SendTimeout: time.Nanosecond} // which has passed when it would wait
 	s.cond.L = &c.mu
 	fill := func() { c.output.close(append(c.output.open(), make([]byte, 2*outputFull)...)) }
