@@ -148,3 +148,30 @@ func TestStalledClient(t *testing.T) {
 		})
 	}
 }
+
+// A connection is not idle while a request is in work: it gives no room when descriptors run out, and the log claims none. Behind its
+// last reply it does.
+func TestHTTP2Relieve(t *testing.T) {
+	t.Parallel()
+	answer := make(chan struct{})
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
+		<-answer
+		c.Answer(200, "slow", "Connection: close")
+	})
+	b := startH2(t, `location / { proxy_pass http://`+be.Addr()+`; }`)
+	f := speak(t, b.Dial(front))
+	f.head(1, true, "GET /")
+	be.AwaitCalls(t, 1)
+	if b.Relieve() || strings.Contains(b.Errors.String(), "reusing connections") {
+		t.Errorf("it counts as idle:\n%s", b.Errors)
+	}
+	close(answer)
+	if got := f.reply(1); got != "200 slow" {
+		t.Fatal(got)
+	}
+	lbtest.Await(t, b.Relieve, func() string { return "it does not count as idle" })
+	lbtest.Await(t, func() bool { return !b.Relieve() }, func() string { return "it does not end" })
+	if got := f.frames(); got != "goaway NO_ERROR" {
+		t.Error(got)
+	}
+}

@@ -44,6 +44,9 @@ func (c *Conn) IdleSince(now int64, answered bool) {
 	c.idleness.Store(int32(since))
 }
 
+// NotIdle takes IdleSince back, for a connection whose goroutine waits while others serve its requests.
+func (c *Conn) NotIdle() { c.idleness.Store(0) }
+
 // MarkPartial notes that a request has begun to come at a time, and is not here whole. Like an idle connection this one may end when
 // descriptors run out, and for no other reason.
 func (c *Conn) MarkPartial(since int64) {

@@ -227,6 +227,15 @@ func (m *http2Conn) Write(p []byte) error {
 	return err
 }
 
+// Active implements http2.Host.
+func (m *http2Conn) Active(active bool) {
+	if active {
+		m.NotIdle()
+	} else {
+		m.IdleSince(wire.Now(), true)
+	}
+}
+
 // Wake implements http2.Host.
 func (m *http2Conn) Wake() { m.Interrupt() }
 

@@ -26,7 +26,9 @@ func (m *http2Conn) prepareWait(now int64) (park bool) {
 	case m.since == 0 || m.taken != st.Taken:
 		m.since, m.taken = now, st.Taken
 	}
-	m.IdleSince(now, m.requests > 0)
+	if !st.Active {
+		m.IdleSince(now, m.requests > 0)
+	}
 	m.ReadWithin(now, m.patience(now, &st))
 	quiet := !st.Active && !st.Partial && !st.Draining
 	if quiet && m.quiet {
@@ -76,7 +78,7 @@ func (m *http2Conn) waited(err error) {
 // woken looks why the wait was interrupted.
 func (m *http2Conn) woken() {
 	m.Woken()
-	if m.Unneeded() && !m.core.State().Active {
+	if m.Unneeded() {
 		m.dismiss()
 		return
 	}

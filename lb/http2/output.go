@@ -101,7 +101,7 @@ func (c *ServerConn) flushNow() {
 		c.mu.Lock()
 		if left {
 			o.rest, o.restAt = b, n
-			c.running++
+			c.runup()
 			c.workers.run(task{c, nil})
 			return
 		}
@@ -148,12 +148,20 @@ func (c *ServerConn) sendRest() {
 	c.rundown()
 }
 
+// runup counts a task in; the lock is held.
+func (c *ServerConn) runup() {
+	if c.running++; c.running == 1 {
+		c.host.Active(true)
+	}
+}
+
 // rundown counts a task off; the lock is held.
 func (c *ServerConn) rundown() {
 	if c.running--; c.running > 0 {
 		return
 	}
 	c.idle = time.Now()
+	c.host.Active(false)
 	c.ended.Broadcast()
 	if c.leaving == departed || c.err != nil {
 		c.host.Wake()

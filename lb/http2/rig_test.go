@@ -117,6 +117,7 @@ func (r *rig) LimitsOf(authority string) *Limits {
 }
 
 func (r *rig) Refused(reason string) { r.refused = append(r.refused, reason) }
+func (r *rig) Active(bool)           {}
 func (r *rig) Wake()                 { r.woken++ }
 
 // Offer implements Wire.

@@ -32,6 +32,9 @@ type Host interface {
 	Release(s *ServerStream)
 	// Refused tells why a stream was reset before its request was served.
 	Refused(reason string)
+	// Active tells that [State].Active has changed. It must not block, nor call
+	// the connection.
+	Active(active bool)
 	// Wake makes the goroutine that reads look at the connection. It must not
 	// block.
 	Wake()

@@ -33,6 +33,7 @@ func (h *still) Serve(s *ServerStream) {
 func (h *still) Release(*ServerStream)   { h.done <- struct{}{} }
 func (h *still) Refused(string)          {}
 func (h *still) LimitsOf(string) *Limits { return nil }
+func (h *still) Active(bool)             {}
 func (h *still) Wake()                   {}
 
 func (h *still) Offer(p []byte) (int, error) {

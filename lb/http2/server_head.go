@@ -468,7 +468,7 @@ func (c *ServerConn) endHead() error {
 	s.recvEnd = b.endStream
 	s.announced = b.length
 	c.ids, c.streams = append(c.ids, s.id), append(c.streams, s)
-	c.running++
+	c.runup()
 	c.mu.Unlock()
 	c.workers.run(task{c, s})
 	return nil

@@ -19,7 +19,7 @@ func (w busyWire) Offer([]byte) (int, error) {
 // A stream that its client resets while its head waits for room is not reset in turn.
 func TestResetWhileHeadWaits(t *testing.T) {
 	t.Parallel()
-	c := &ServerConn{workers: &Workers{}}
+	c := &ServerConn{workers: &Workers{}, running: 1}
 	c.workers.groups[0].parked = []worker{make(worker, 1)}        // which never sends the rest
 	s := &ServerStream{c: c, id: 1, SendTimeout: time.Nanosecond} // which has passed when it would wait
 	s.cond.L = &c.mu
