@@ -2,11 +2,13 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -20,7 +22,7 @@ func runTime(pid int) (time.Duration, error) {
 	var sum time.Duration
 	for _, file := range files {
 		text, err := os.ReadFile(file)
-		if os.IsNotExist(err) {
+		if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
 			continue // the thread has just ended
 		}
 		if err != nil {

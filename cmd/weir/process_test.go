@@ -155,7 +155,7 @@ func (s *site) end() {
 func (s *site) read(name string) string {
 	s.t.Helper()
 	text, err := os.ReadFile(name)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, syscall.ESRCH) { // a file of /proc whose process has just gone
 		s.t.Fatal(err)
 	}
 	return string(text)
