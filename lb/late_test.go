@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
@@ -47,8 +46,9 @@ func TestBytesBehindReply(t *testing.T) {
 	}
 	for name, reply := range map[string]struct{ first, late string }{
 		"with it":            {sized(1000) + surplus, ""},
-		"behind a full read": {sized(connect.FirstRead) + surplus, ""},
+		"behind a full read": {sized(16<<10) + surplus, ""},
 		"behind a splice":    {sized(100<<10) + surplus, ""},
+		"a moment later":     {sized(1000), surplus},
 		"where none belongs": {"HTTP/1.1 204 No Content\r\n\r\n", surplus},
 	} {
 		t.Run(name, func(t *testing.T) {

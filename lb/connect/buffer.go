@@ -7,8 +7,6 @@ import (
 )
 
 const (
-	// FirstRead is how much the first read of a reply has room for.
-	FirstRead = small
 	// small is the size of the buffer that an exchange starts with, large that for long replies, of which it makes few reads.
 	small, large = 16 << 10, 128 << 10
 	// mostLarge is how many large buffers the replies of one upstream have at a time. They have one for a moment only, unless

@@ -16,8 +16,6 @@ type Conn struct {
 	// over it before.
 	Peer   *upstream.Peer
 	Reused bool
-	// Clean is its user's word that the peer has sent nothing behind the last reply.
-	Clean bool
 
 	profile  *Profile
 	born     int64 // wire.Now
@@ -104,14 +102,11 @@ func (c *Conn) Close() error {
 	return c.Stream.Close()
 }
 
-// IdleFor is how long ago the connection was put back into its group.
-func (c *Conn) IdleFor(now int64) time.Duration { return time.Duration(now - c.since) }
-
 // outlived tells whether a connection has been idle for too long: by our own
 // limit, 0 for none, or so long that the peer is about to close it, and may do
 // so while a request is on its way.
 func (c *Conn) outlived(limit time.Duration, now int64) bool {
-	idle := c.IdleFor(now)
+	idle := time.Duration(now - c.since)
 	return limit > 0 && idle >= limit || c.Patience > 0 && idle >= max(c.Patience-time.Second, c.Patience/2)
 }
 

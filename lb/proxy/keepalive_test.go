@@ -96,13 +96,10 @@ func TestKeepaliveCutOff(t *testing.T) {
 func TestKeepaliveUnasked(t *testing.T) {
 	t.Parallel()
 	const long = "HTTP/1.1 200 OK\r\nContent-Length: 60000\r\n\r\n"
-	for _, c := range []struct {
-		name, method, reply string
-		idle                time.Duration
-	}{
-		{"after a while", "GET", ok, 20 * time.Millisecond},
-		{"as the body of HEAD", "HEAD", long, 0},
-		{"behind a spliced body", "GET", long + strings.Repeat("x", 60000), 0},
+	for _, c := range []struct{ name, method, reply string }{
+		{"behind a short body", "GET", ok},
+		{"as the body of HEAD", "HEAD", long},
+		{"behind a spliced body", "GET", long + strings.Repeat("x", 60000)},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -120,7 +117,6 @@ func TestKeepaliveUnasked(t *testing.T) {
 			f := proxied(t, p, "")
 			f.ask(c.method + " /first HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
 			(<-first).send("HTTP/1.1 408 Request Timeout\r\nContent-Length: 0\r\n\r\n")
-			<-time.After(c.idle)
 			if s := status(f.get("/")); s != "200 OK" {
 				t.Error(s)
 			}

@@ -88,7 +88,7 @@ func (x *fetch) unreached(err error) *failure {
 
 func (ownConnection) release(x *fetch, clean bool) {
 	if clean {
-		x.putIdle()
+		x.Target.Idle.Put(x.conn, x.Now)
 	} else {
 		x.Target.Idle.Drop(x.conn)
 	}

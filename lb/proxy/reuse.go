@@ -3,7 +3,6 @@ package proxy
 import (
 	"errors"
 	"io"
-	"time"
 
 	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -13,32 +12,16 @@ import (
 // for. Such a connection is not used; where that is found too late, the request is
 // sent again over a new one, which counts as no failure of the peer.
 
-// warm is how long after an exchange a clean connection is taken without a look,
-// which costs a system call. What a faulty peer sends within that time is taken for
-// the next reply.
-const warm = 10 * time.Millisecond
-
-// takeIdle returns a kept connection to the peer; nil: there is none.
+// takeIdle returns a kept connection to the peer; nil: there is none. Each is looked
+// at, however short its rest was: what it holds would be this client's reply.
 func (x *fetch) takeIdle(peer *upstream.Peer) *connect.Conn {
 	for {
 		c := x.Target.Idle.TakeAt(peer, x.profile, x.Now)
-		if c == nil {
-			return nil
-		}
-		if trusted := c.Clean && c.IdleFor(x.Now) < warm && x.repeatable(); trusted || c.CheckIdle() == nil {
+		if c == nil || c.CheckIdle() == nil {
 			return c
 		}
 		x.Target.Idle.Drop(c)
 	}
-}
-
-// putIdle keeps the connection of an exchange that has ended well. It is clean if
-// the last read had room for more than the reply, and that had a body: some peers
-// send one, a moment later, where none belongs.
-func (x *fetch) putIdle() {
-	a := x.attemptNow()
-	x.conn.Clean = a.Received < connect.FirstRead && a.Length > 0
-	x.Target.Idle.Put(x.conn, x.Now)
 }
 
 // diedIdle tells whether a request has failed only since its kept connection had
