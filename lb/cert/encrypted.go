@@ -46,7 +46,7 @@ type unknownEncryption string
 
 // Error implements error.
 func (e unknownEncryption) Error() string {
-	return fmt.Sprintf("%s: the key is encrypted by %s, which is not known here; \"openssl pkcs8 -topk8 -v2 aes-256-cbc\" writes it anew", unsupported, string(e))
+	return fmt.Sprintf("%s: the key is encrypted by %s, which is not supported; convert it with \"openssl pkcs8 -topk8 -v2 aes-256-cbc -in OLD.key -out NEW.key\"", unsupported, string(e))
 }
 
 // openTraditional decrypts the form that OpenSSL wrote before version 3: headers Proc-Type and DEK-Info over a PKCS#1 or SEC1 key.

@@ -20,7 +20,7 @@ import (
 
 // authority is a certificate authority made for one test.
 type authority struct {
-	t    *testing.T
+	t    testing.TB
 	cert *x509.Certificate
 	key  crypto.Signer
 }
@@ -34,7 +34,7 @@ type leafOptions struct {
 	isCA       bool
 }
 
-func newAuthority(t *testing.T, name string) *authority {
+func newAuthority(t testing.TB, name string) *authority {
 	t.Helper()
 	a := &authority{t: t}
 	a.cert, a.key = a.issue(leafOptions{name: name, isCA: true})

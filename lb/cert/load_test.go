@@ -27,7 +27,7 @@ func TestLoad(t *testing.T) {
 		{"rsa.crt", "rsa-scrypt.key", "passwords", ""},
 		{"rsa.crt", "rsa-pbes2-sha512.key", "passwords", ""},
 		{"rsa.crt", "rsa-pkcs12-des3.key", "passwords", ""},
-		{"rsa.crt", "rsa-pbes2-camellia.key", "passwords", "the key is encrypted by CAMELLIA-256-CBC, which is not known here"},
+		{"rsa.crt", "rsa-pbes2-camellia.key", "passwords", "the key is encrypted by CAMELLIA-256-CBC, which is not supported; convert it with \"openssl pkcs8 -topk8 -v2 aes-256-cbc -in OLD.key -out NEW.key"},
 		{"rsa.crt", "rsa-traditional-camellia.key", "passwords", "the key is encrypted by CAMELLIA-256-CBC, which"},
 		{"rsa.crt", "rsa-pkcs1.key", "passwords", ""},
 		{"rsa-pss.crt", "rsa-pss.key", "", "the key is of the kind RSA-PSS, which is not known here"},

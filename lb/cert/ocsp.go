@@ -82,19 +82,6 @@ func (r *Responders) ask(c, issuer *x509.Certificate, responder string) ([]byte,
 	return io.ReadAll(io.LimitReader(reply.Body, longestAnswer))
 }
 
-// checkAnswer reads what a responder says of c: signed for its issuer, and of this time.
-func checkAnswer(der []byte, c, issuer *x509.Certificate) (*ocsp.Response, error) {
-	answer, err := ocsp.ParseResponseForCert(der, c, issuer)
-	if err != nil {
-		return nil, err
-	}
-	now := time.Now()
-	if answer.ThisUpdate.After(now.Add(clocksDiffer)) || !answer.NextUpdate.IsZero() && answer.NextUpdate.Before(now.Add(-clocksDiffer)) {
-		return nil, fmt.Errorf("the OCSP response is not of this time: it is valid from %s to %s", timeText(answer.ThisUpdate), timeText(answer.NextUpdate))
-	}
-	return answer, nil
-}
-
 func responderOf(c *x509.Certificate) string {
 	if len(c.OCSPServer) == 0 {
 		return ""

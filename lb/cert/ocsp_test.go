@@ -48,8 +48,8 @@ func TestResponderAnswers(t *testing.T) {
 		{200, say(ca, other, ocsp.Good, -hour, hour), "no response matching"},
 		{200, say(ca, leaf, ocsp.Revoked, -hour, hour), `status "revoked"`},
 		{200, say(ca, leaf, ocsp.Unknown, -hour, hour), `status "unknown"`},
-		{200, say(ca, leaf, ocsp.Good, -3*hour, -2*hour), "not of this time"},
-		{200, say(ca, leaf, ocsp.Good, 2*hour, 3*hour), "not of this time"},
+		{200, say(ca, leaf, ocsp.Good, -3*hour, -2*hour), "not current"},
+		{200, say(ca, leaf, ocsp.Good, 2*hour, 3*hour), "not current"},
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Location", "/elsewhere")

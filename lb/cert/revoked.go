@@ -56,7 +56,7 @@ func (k *checker) status(c, issuer *x509.Certificate) int {
 	response, err := k.By.ask(c, issuer, k.Responder)
 	var answer *ocsp.Response
 	if err == nil {
-		answer, err = checkAnswer(response, c, issuer)
+		answer, err = verifyOCSP(response, c, issuer)
 	}
 	if err != nil {
 		k.By.log(fmt.Sprintf("%v while requesting the status of the client certificate %q", err, c.Subject))

@@ -108,7 +108,7 @@ func (s *staple) fetch() error {
 
 // take checks a response, wherever it is from, and sends it from now on if it is not older than the one before.
 func (s *staple) take(response []byte) error {
-	answer, err := checkAnswer(response, s.leaf, s.issuer)
+	answer, err := verifyOCSP(response, s.leaf, s.issuer)
 	if err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (f *Files) newStaple(o *Stapling, name string, c *tls.Certificate, trusted 
 	if o.File != "" {
 		der, err := f.Read(o.File)
 		if err == nil {
-			_, err = ocsp.ParseResponse(der, nil)
+			_, err = decodeOCSP(der)
 		}
 		if err != nil {
 			return nil, &FileError{o.File, fmt.Errorf("cannot load OCSP response %q: %w", o.File, err)}
