@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"github.com/go-jose/go-jose/v4"
@@ -17,8 +18,16 @@ import (
 
 // Keys are those of one set. They remember the tokens that they opened last.
 type Keys struct {
-	list   []jose.JSONWebKey
+	Skipped []error // why keys of the set are unusable, for the log
+
+	list   []key
 	opened [1024]atomic.Pointer[opened] // by the head of the digest
+}
+
+// key is a JSON Web Key with its "key_ops", which package jose drops.
+type key struct {
+	jose.JSONWebKey
+	operations []string
 }
 
 type opened struct {
@@ -26,8 +35,8 @@ type opened struct {
 	token  *Token
 }
 
-// ParseKeys reads a set of keys, or a single key. Keys of a type that is not
-// known here are passed over, as the standard asks.
+// ParseKeys reads a set of keys, or a single key. Keys of an unknown type and
+// invalid keys are skipped (RFC 7517, 5), unless no valid key is left.
 func ParseKeys(text []byte) (*Keys, error) {
 	plain, err := config.PlainText(text)
 	if err != nil {
@@ -44,19 +53,32 @@ func ParseKeys(text []byte) (*Keys, error) {
 	}
 	k := &Keys{}
 	for i, raw := range set.Keys {
-		var key jose.JSONWebKey
-		err := key.UnmarshalJSON(raw)
-		if secret, ok := key.Key.([]byte); ok && len(secret) == 0 {
-			err = errors.New("the secret is empty")
-		}
-		switch {
+		switch key, err := parseKey(raw); {
 		case err == nil:
 			k.list = append(k.list, key)
 		case !errors.Is(err, jose.ErrUnsupportedKeyType):
-			return nil, fmt.Errorf("key %d of the set cannot be used: %w", i+1, err)
+			k.Skipped = append(k.Skipped, fmt.Errorf("key %d of the set cannot be used: %w", i+1, err))
 		}
 	}
+	if len(k.list) == 0 && len(k.Skipped) > 0 {
+		return nil, k.Skipped[0]
+	}
 	return k, nil
+}
+
+func parseKey(raw []byte) (k key, err error) {
+	if err := k.UnmarshalJSON(raw); err != nil {
+		return k, err
+	}
+	if secret, ok := k.Key.([]byte); ok && len(secret) == 0 {
+		return k, errors.New("the secret is empty")
+	}
+	var extra struct {
+		Operations []string `json:"key_ops"`
+	}
+	err = json.Unmarshal(raw, &extra)
+	k.operations = extra.Operations
+	return k, err
 }
 
 // errNoKey is told of a token that none of the keys fits.
@@ -107,7 +129,7 @@ func (k *Keys) verify(text string) ([]byte, error) {
 	}
 	for i := range k.list {
 		key := &k.list[i]
-		if !fits(key, &signed.Signatures[0].Header, "sig") {
+		if !key.fits(&signed.Signatures[0].Header, "sig", "verify") {
 			continue
 		}
 		if payload, err := signed.Verify(verifying(key)); err == nil {
@@ -119,7 +141,7 @@ func (k *Keys) verify(text string) ([]byte, error) {
 
 // verifying returns what a signature is verified by. A secret that is shorter than
 // the standard asks is filled up with zeros, which HMAC does anyway.
-func verifying(key *jose.JSONWebKey) any {
+func verifying(key *key) any {
 	if secret, ok := key.Key.([]byte); ok {
 		return append(bytes.Clone(secret), make([]byte, max(sha512.Size-len(secret), 0))...)
 	}
@@ -137,7 +159,7 @@ func (k *Keys) decrypt(text string) ([]byte, error) {
 		return nil, err
 	}
 	for i := range k.list {
-		if key := &k.list[i]; fits(key, &sealed.Header, "enc") {
+		if key := &k.list[i]; key.fits(&sealed.Header, "enc", "decrypt", "unwrapKey") {
 			if inner, err := sealed.Decrypt(key.Key); err == nil {
 				return inner, nil
 			}
@@ -146,9 +168,12 @@ func (k *Keys) decrypt(text string) ([]byte, error) {
 	return nil, errNoKey
 }
 
-// fits tells whether a key may be the one that a token names.
-func fits(key *jose.JSONWebKey, h *jose.Header, use string) bool {
-	return (key.KeyID == "" || h.KeyID == "" || key.KeyID == h.KeyID) &&
-		(key.Use == "" || key.Use == use) &&
-		(key.Algorithm == "" || key.Algorithm == h.Algorithm)
+// fits reports whether k may be the key that a header names, for this use and one of these operations.
+func (k *key) fits(h *jose.Header, use string, operations ...string) bool {
+	// A key for direct encryption is usually marked with the content encryption algorithm (RFC 7520, 5.6).
+	direct := h.Algorithm == string(jose.DIRECT) && h.ExtraHeaders["enc"] == k.Algorithm
+	return (k.KeyID == "" || h.KeyID == "" || k.KeyID == h.KeyID) &&
+		(k.Use == "" || k.Use == use) &&
+		(k.Algorithm == "" || k.Algorithm == h.Algorithm || direct) &&
+		(len(k.operations) == 0 || slices.ContainsFunc(operations, func(op string) bool { return slices.Contains(k.operations, op) }))
 }

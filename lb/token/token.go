@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -16,16 +17,16 @@ type Token struct {
 	Claims []byte // as JSON
 	Inner  []byte // what was encrypted; nil: nothing was
 	from   float64
-	until  float64 // seconds since 1970; 0: there is no bound
+	until  float64 // seconds since 1970; infinite without the claim
 }
 
 // Timely tells why a token does not hold at a time, or nothing.
 func (t *Token) Timely(at time.Time, leeway time.Duration) error {
 	now := float64(at.UnixMilli()) / 1000
 	switch {
-	case t.until != 0 && now >= t.until+leeway.Seconds():
+	case now >= t.until+leeway.Seconds():
 		return errors.New("it has expired")
-	case t.from != 0 && now < t.from-leeway.Seconds():
+	case now < t.from-leeway.Seconds():
 		return errors.New("it does not hold yet")
 	}
 	return nil
@@ -37,10 +38,11 @@ func (t *Token) readTimes() error {
 	if err := json.Unmarshal(t.Claims, &all); err != nil || all == nil {
 		return errors.New("its claims are no JSON object")
 	}
+	t.from, t.until = math.Inf(-1), math.Inf(1)
 	for name, to := range map[string]*float64{"exp": &t.until, "nbf": &t.from} {
 		if raw, ok := all[name]; ok {
 			seconds, err := strconv.ParseFloat(string(raw), 64)
-			if err != nil || seconds <= 0 {
+			if err != nil {
 				return fmt.Errorf("its claim %q is no time", name)
 			}
 			*to = seconds

@@ -151,6 +151,10 @@ func TestKeysSayWhatTheyAreFor(t *testing.T) {
 		{`"alg":"HS512"`, `{"alg":"HS256"}`, false},
 		{`"use":"sig"`, `{"alg":"HS256"}`, true},
 		{`"use":"enc"`, `{"alg":"HS256"}`, false},
+		{`"key_ops":["sign","verify"]`, `{"alg":"HS256"}`, true},
+		{`"key_ops":[]`, `{"alg":"HS256"}`, true},
+		{`"key_ops":["encrypt"]`, `{"alg":"HS256"}`, false},
+		{`"key_ops":["sign"]`, `{"alg":"HS256"}`, false},
 		{`"use":"sig"`, `{"alg":"HS256","crit":["x"],"x":1}`, false},
 	} {
 		one := `{"kty":"oct","k":"ZmFudGFzdGljand0",` + c.key + `}`
@@ -212,6 +216,54 @@ func TestEncrypted(t *testing.T) {
 	}
 }
 
+func TestDirectEncryptionKeys(t *testing.T) {
+	t.Parallel()
+	secret := []byte(strings.Repeat("s", 16))
+	e, err := jose.NewEncrypter(jose.A128GCM, jose.Recipient{Algorithm: jose.DIRECT, Key: secret}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	encrypted, err := e.Encrypt([]byte(claims))
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := encrypted.CompactSerialize()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for member, want := range map[string]bool{
+		`"alg":"dir"`: true, `"alg":"A128GCM"`: true, `"alg":"A256GCM"`: false, `"alg":"A128KW"`: false,
+		`"key_ops":["encrypt","decrypt"]`: true, `"key_ops":["verify"]`: false,
+	} {
+		keys, err := ParseKeys([]byte(`{"kty":"oct","k":"` + base64.RawURLEncoding.EncodeToString(secret) + `",` + member + `}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := keys.Open([]byte(text), config.JWTEncrypted); (err == nil) != want {
+			t.Errorf("%s: %v", member, err)
+		}
+	}
+}
+
+func TestInvalidKeyIsSkipped(t *testing.T) {
+	t.Parallel()
+	secret := []byte(strings.Repeat("k", 32))
+	valid := `{"kty":"oct","k":"` + base64.RawURLEncoding.EncodeToString(secret) + `"}`
+	for _, invalid := range []string{
+		`{"kty":"RSA","n":"AQAB","e":"AQAB","x5t":"AAAAAAAAAAAAAAAAAAAAAAAAAAA="}`, `{"kty":"RSA","n":"AQA=","e":"AQAB"}`,
+		`{"kty":"EC","crv":"P-521","x":"AA","y":"AA"}`, `{"kty":"oct","k":"YQ","key_ops":"verify"}`, `{}`, `null`, `7`,
+	} {
+		keys, err := ParseKeys([]byte(`{"keys":[` + invalid + "," + valid + "]}"))
+		if err != nil {
+			t.Errorf("%s: %v", invalid, err)
+			continue
+		}
+		if _, err := keys.Open([]byte(sign(t, jose.HS256, secret, claims)), config.JWTSigned); err != nil || len(keys.Skipped) != 1 {
+			t.Errorf("%s: %v, skipped: %v", invalid, err, keys.Skipped)
+		}
+	}
+}
+
 func TestTimes(t *testing.T) {
 	t.Parallel()
 	secret := []byte(strings.Repeat("k", 32))
@@ -223,6 +275,7 @@ func TestTimes(t *testing.T) {
 		holds  bool
 	}{
 		{`{}`, 1, 0, true},
+		{`{"nbf":0}`, 1, 0, true}, {`{"nbf":-1}`, 1, 0, true}, {`{"exp":0}`, 1, 0, false}, {`{"exp":-1}`, 1, 0, false},
 		{`{"exp":100}`, 99, 0, true}, {`{"exp":100}`, 100, 0, false}, {`{"exp":100}`, 104, 5 * time.Second, true}, {`{"exp":100}`, 105, 5 * time.Second, false},
 		{`{"nbf":100.5}`, 100, 0, false}, {`{"nbf":100.5}`, 101, 0, true}, {`{"nbf":100}`, 95, 5 * time.Second, true}, {`{"nbf":1e2,"exp":2e2}`, 150, 0, true},
 	} {
