@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb/access"
 	"github.com/weir-lb/weir/lb/cache"
 	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/errorlog"
@@ -95,9 +96,10 @@ func New(o Options) (*Balancer, error) {
 	if o.Hostname == "" {
 		o.Hostname, _ = os.Hostname() // a machine without a name only loses $hostname
 	}
+	warn := func(err error) { o.Log.Logf(errorlog.Warn, 0, "%v", err) }
 	b := &Balancer{
 		options: o, tickets: cert.NewTicketKeys(), keys: newStickyKeys(o.Outlet), learning: newLearning(o.Outlet),
-		passwords: password.NewFiles(func(err error) { o.Log.Logf(errorlog.Warn, 0, "%v", err) }), stop: make(chan struct{}),
+		passwords: password.NewFiles(warn), tokenKeys: access.NewKeyFiles(warn), stop: make(chan struct{}),
 	}
 	var share cert.Share
 	if o.Outlet != nil {
@@ -123,7 +125,6 @@ func New(o Options) (*Balancer, error) {
 	}
 	b.streams = stream.New(stream.Options{Log: o.Log, Clients: b.front.Clients(), TLS: &b.front.TLS, Hand: b.sockets.Hand})
 	b.table.Now = wire.Now
-	b.tokenKeys = kept.NewFiles(func(_ string, text []byte) (*token.Keys, error) { return token.ParseKeys(text) })
 	b.checker = newChecker(&o)
 	go b.tick()
 	if o.Outlet != nil {

@@ -43,7 +43,11 @@ func (b *Basic) Check(r *request.Request) int {
 		r.LogError(errorlog.Info, "no user/password was provided for basic authentication")
 		return ask(r, "Basic", realm, "")
 	}
-	file := b.file.of(r)
+	file, err := b.file.of(r)
+	if err != nil {
+		r.Logf(errorlog.Error, "auth_basic_user_file: %v", err)
+		return http.StatusForbidden
+	}
 	users, err := file.Read()
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

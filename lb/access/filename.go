@@ -32,16 +32,19 @@ func newFileName[T any](name config.Text, t *variable.Table, files *kept.Files[T
 	return f, nil
 }
 
-// of returns the file for a request.
-func (f *fileName[T]) of(r *request.Request) *kept.File[T] {
+// of returns the file for a request, or an error if its variables make an unsafe path.
+func (f *fileName[T]) of(r *request.Request) (*kept.File[T], error) {
 	if f.file != nil {
-		return f.file
+		return f.file, nil
 	}
-	name := f.name.Value(r)
+	name, err := f.name.Path(r)
+	if err != nil {
+		return nil, err
+	}
 	if !filepath.IsAbs(string(name)) {
 		name = append([]byte(f.prefix), name...)
 	}
-	return f.files.Get(name)
+	return f.files.Get(name), nil
 }
 
 // logUnread tells why a file cannot be read, in nginx's words.

@@ -121,7 +121,11 @@ func (j *JWT) text(r *request.Request) []byte {
 func (j *JWT) open(r *request.Request, text []byte) (opened *token.Token, status int) {
 	var sets []*token.Keys
 	for i := range j.files {
-		file := j.files[i].of(r)
+		file, err := j.files[i].of(r)
+		if err != nil {
+			r.Logf(errorlog.Error, "JWT is refused: %v", err)
+			return nil, 0
+		}
 		keys, err := file.Read()
 		if err != nil {
 			logUnread(r, file.Name(), err)
@@ -130,7 +134,12 @@ func (j *JWT) open(r *request.Request, text []byte) (opened *token.Token, status
 		sets = append(sets, keys)
 	}
 	for _, q := range j.requests {
-		keys, err := q.keys(r)
+		path, err := q.path.Path(r)
+		if err != nil {
+			r.Logf(errorlog.Error, "JWT is refused: %v", err)
+			return nil, 0
+		}
+		keys, err := q.keys(r, path)
 		if err != nil {
 			r.Logf(errorlog.Error, "keys for JWT cannot be had: %v", err)
 			return nil, http.StatusInternalServerError

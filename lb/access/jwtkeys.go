@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/lb/kept"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/token"
 	"github.com/weir-lb/weir/lb/variable"
@@ -33,8 +35,7 @@ type keyReply struct {
 const mostKeySets = 100
 
 // keys returns the set, which is asked for anew when its time is over.
-func (q *keyRequest) keys(r *request.Request) (*token.Keys, error) {
-	path := q.path.Value(r)
+func (q *keyRequest) keys(r *request.Request, path []byte) (*token.Keys, error) {
 	q.mu.Lock()
 	last := q.byPath[string(path)]
 	q.mu.Unlock()
@@ -58,6 +59,9 @@ func (q *keyRequest) keys(r *request.Request) (*token.Keys, error) {
 		if next.keys, err = token.ParseKeys(body.text); err != nil {
 			return nil, fmt.Errorf("%q: %w", path, err)
 		}
+		for _, err := range next.keys.Skipped {
+			r.Logf(errorlog.Warn, "%q: %v", path, err)
+		}
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -66,6 +70,20 @@ func (q *keyRequest) keys(r *request.Request) (*token.Keys, error) {
 	}
 	q.byPath[string(path)] = next
 	return next.keys, nil
+}
+
+// NewKeyFiles returns the cache of the files of auth_jwt_key_file. Keys that are skipped are reported to warn.
+func NewKeyFiles(warn func(error)) *kept.Files[*token.Keys] {
+	return kept.NewFiles(func(name string, text []byte) (*token.Keys, error) {
+		keys, err := token.ParseKeys(text)
+		if err != nil {
+			return nil, err
+		}
+		for _, err := range keys.Skipped {
+			warn(fmt.Errorf("%q: %w", name, err))
+		}
+		return keys, nil
+	})
 }
 
 // collected is the body of a reply that is wanted in memory.

@@ -1,9 +1,6 @@
 package accesslog
 
 import (
-	"bytes"
-	"fmt"
-
 	"github.com/weir-lb/weir/lb/variable"
 )
 
@@ -20,7 +17,6 @@ type entry struct {
 	condition *variable.Text // of if=; nil: always
 	sink      sink           // nil: path names the file
 	path      *variable.Text
-	climbs    int // how often path itself goes up a folder
 }
 
 // Write logs one finished request or session. The line may be written by the Write of another that ends at this moment (batch.go).
@@ -37,21 +33,11 @@ func (l *Log) Write(s variable.Source) {
 		*line = e.format.Append((*line)[:0], s)
 		if e.sink != nil {
 			e.sink.write(*line)
-		} else if name := e.path.Value(s); climbs(name) > e.climbs { // a client's word may be in it
-			l.set.named.report.failed(fmt.Errorf("%q leads out of the folder of the log, nothing is written there,", name))
+		} else if name, err := e.path.Path(s); err != nil {
+			l.set.named.report.failed(err)
 		} else if l.set.rootExists(s) {
 			l.set.named.write(name, *line)
 		}
 	}
 	l.set.giveBack(line)
-}
-
-// climbs counts the segments of a path that are "..".
-func climbs(path []byte) (n int) {
-	for segment := range bytes.SplitSeq(path, []byte("/")) {
-		if string(segment) == ".." {
-			n++
-		}
-	}
-	return n
 }

@@ -357,7 +357,7 @@ func TestNamedFilesStayInTheirFolder(t *testing.T) {
 	if got := contents(t, dir+"/logs/a/b"); got != "a/b\n" {
 		t.Errorf("%q", got)
 	}
-	const want = `alert "logs/../../up.log" leads out of the folder of the log, nothing is written there, while logging request`
+	const want = `alert unsafe path "logs/../../up.log": a variable contains ".." while logging request`
 	if len(*errs) != 1 || (*errs)[0] != want {
 		t.Errorf("reports: %q", *errs)
 	}

@@ -83,7 +83,6 @@ func (s *Set) entry(a *config.AccessLog) (e entry, err error) {
 	if e.path, err = variable.CompileConfig(s.opts.Variables, a.Path); err != nil {
 		return e, err
 	}
-	e.climbs = climbs([]byte(a.Path.Value))
 	if path, static := e.path.Static(); static {
 		e.sink, err = s.file(a, string(path))
 	} else if a.Buffer > 0 {

@@ -37,10 +37,15 @@ func newIdentity(o *Options) (*identity, error) {
 // of finds the certificate of a client, and its name. A name that comes out
 // empty means none.
 func (id *identity) of(c Client) (name string, shown *tls.Certificate, err error) {
-	if name = string(id.certificate.Value(c)); name == "" {
-		return "", nil, nil
+	certificate, err := id.certificate.Path(c)
+	if name = string(certificate); name == "" {
+		return "", nil, err
 	}
-	shown, err = id.loaded.Load(cert.Pair{Certificate: id.path(name), Key: id.path(string(id.key.Value(c)))})
+	key, err := id.key.Path(c)
+	if err != nil {
+		return "", nil, err
+	}
+	shown, err = id.loaded.Load(cert.Pair{Certificate: id.path(name), Key: id.path(string(key))})
 	return name, shown, err
 }
 

@@ -63,8 +63,12 @@ func matchOrForget(x *variable.Regex, r *request.Request, subject []byte) bool {
 
 // judgeFile looks a file up. What cannot be looked up does not exist.
 func (c *condition) judgeFile(r *request.Request) bool {
-	name := string(c.value.Value(r))
-	info, err := os.Stat(name)
+	name, err := c.value.Path(r)
+	if err != nil {
+		r.Logf(errorlog.Error, "%v", err)
+		return false
+	}
+	info, err := os.Stat(string(name))
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, syscall.ENAMETOOLONG) {
 			r.Logf(errorlog.Crit, "%v", err)

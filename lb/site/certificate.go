@@ -1,6 +1,7 @@
 package site
 
 import (
+	"cmp"
 	"crypto/tls"
 	"path/filepath"
 	"strings"
@@ -44,7 +45,12 @@ func NewCertificates(t *config.TLS, table *variable.Table, files *cert.Files, pr
 func (t *Certificates) Find(r *request.Request, hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	pairs := make([]cert.Pair, len(t.texts))
 	for i, x := range t.texts {
-		pairs[i] = cert.Pair{Certificate: t.path(string(x[0].Value(r))), Key: t.path(string(x[1].Value(r)))}
+		certificate, err := x[0].Path(r)
+		key, keyErr := x[1].Path(r)
+		if err = cmp.Or(err, keyErr); err != nil {
+			return nil, err
+		}
+		pairs[i] = cert.Pair{Certificate: t.path(string(certificate)), Key: t.path(string(key))}
 	}
 	return t.loaded.Find(hello, pairs)
 }
