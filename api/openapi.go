@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // object is a JSON object of a document in OpenAPI's terms.
@@ -29,7 +31,7 @@ func document(c *call) (int, any, error) {
 		}
 		operation := object{"summary": e.about, "responses": object{"200": answerOf(&e), "default": object{"description": "a failure", "content": asJSON(schemaOf(reflect.TypeFor[failureBody]()))}}}
 		parameters, path := []object{}, "/"+e.path
-		for _, name := range strings.Fields(e.names) {
+		for _, name := range ascii.Fields(e.names) {
 			star := "*"
 			if strings.HasSuffix(path, "**") && !strings.Contains(strings.TrimSuffix(path, "**"), "*") {
 				star = "**"

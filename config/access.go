@@ -3,6 +3,8 @@ package config
 import (
 	"net/netip"
 	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // parseCIDR reads an address or a network. The second result says that bits
@@ -96,8 +98,8 @@ func setLimitExcept(s *scope, d *Directive) error {
 		if indexFold(limitMethods(), m) < 0 {
 			return d.Pos.Errorf(`invalid method "%s"`, m)
 		}
-		l.Methods = append(l.Methods, strings.ToUpper(m))
-		if strings.EqualFold(m, "GET") {
+		l.Methods = append(l.Methods, ascii.ToUpper(m))
+		if ascii.EqualFold(m, "GET") {
 			l.Methods = append(l.Methods, "HEAD")
 		}
 	}

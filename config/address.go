@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // VirtualAddress is an address for clients that moves to another node when the one that holds it goes.
@@ -119,7 +121,7 @@ func setDNS(s *scope, d *Directive) error {
 		ok := false
 		switch {
 		case name == "zone" && dns.Zone == "":
-			value = strings.ToLower(strings.TrimSuffix(value, "."))
+			value = ascii.ToLower(strings.TrimSuffix(value, "."))
 			dns.Zone, ok = value+".", isDomain(value)
 		case name == "address":
 			a, err := netip.ParseAddr(value)

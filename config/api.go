@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // This file is what the configuration knows of watching weir and of changing it while it runs: the API, and the zones
@@ -107,7 +109,7 @@ func (l *Location) guarded() bool {
 
 // local tells whether only this machine can reach an address.
 func (l *Listen) local() bool {
-	return l.Unix != "" || l.Addr.Addr().IsLoopback() || strings.EqualFold(l.Host, "localhost")
+	return l.Unix != "" || l.Addr.Addr().IsLoopback() || ascii.EqualFold(l.Host, "localhost")
 }
 
 // apiRows are the directives of this file.

@@ -3,6 +3,8 @@ package config
 import (
 	"slices"
 	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // Browsers says which browsers are modern and which are ancient.
@@ -52,7 +54,7 @@ func setModernBrowser(s *scope, d *Directive) error {
 	if rank(d.Args[0]) < 0 {
 		return d.Pos.Errorf(`unknown browser name "%s"`, d.Args[0])
 	}
-	v := ModernBrowser{Name: strings.ToLower(d.Args[0])}
+	v := ModernBrowser{Name: ascii.ToLower(d.Args[0])}
 	if len(d.Args) == 2 {
 		if strings.Trim(d.Args[1], "0123456789.") != "" {
 			return d.Pos.Errorf(`invalid browser version "%s"`, d.Args[1])

@@ -2,7 +2,8 @@ package config
 
 import (
 	"errors"
-	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // builder walks the tree of directives and fills the model.
@@ -106,7 +107,7 @@ func (s *scope) apply(d *Directive) error {
 	if err != nil {
 		return err
 	}
-	off := len(d.Args) == 1 && strings.EqualFold(d.Args[0], "off")
+	off := len(d.Args) == 1 && ascii.EqualFold(d.Args[0], "off")
 	if r.state == Refused && !(off && r.offOK) {
 		s.refused = append(s.refused, refusal{r, d})
 		return nil

@@ -4,8 +4,9 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
-	"strings"
 	"unicode/utf8"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // CharsetSettings say in which character set replies leave.
@@ -35,7 +36,7 @@ type CharsetMap struct {
 }
 
 // ToUTF8 tells whether To is UTF-8, so that the codes in it are those of Unicode.
-func (m *CharsetMap) ToUTF8() bool { return strings.EqualFold(m.To, "utf-8") }
+func (m *CharsetMap) ToUTF8() bool { return ascii.EqualFold(m.To, "utf-8") }
 
 func defaultCharsetSettings() CharsetSettings {
 	return CharsetSettings{
@@ -83,7 +84,7 @@ func (c *Charsets) Has(name string) bool { return indexFold(c.Names, name) >= 0 
 
 // Joins tells whether m leads from one set to the other or back.
 func (m *CharsetMap) Joins(a, b string) bool {
-	return strings.EqualFold(m.From, a) && strings.EqualFold(m.To, b) || strings.EqualFold(m.From, b) && strings.EqualFold(m.To, a)
+	return ascii.EqualFold(m.From, a) && ascii.EqualFold(m.To, b) || ascii.EqualFold(m.From, b) && ascii.EqualFold(m.To, a)
 }
 
 func setCharsetMap(s *scope, d *Directive) error {
@@ -92,11 +93,11 @@ func setCharsetMap(s *scope, d *Directive) error {
 	all.add(m.From)
 	all.add(m.To)
 	switch {
-	case strings.EqualFold(m.From, m.To):
+	case ascii.EqualFold(m.From, m.To):
 		return d.Pos.Errorf(`"charset_map" between the same charsets "%s" and "%s"`, m.From, m.To)
 	case slices.ContainsFunc(all.Maps, func(other *CharsetMap) bool { return other.Joins(m.From, m.To) }):
 		return d.Pos.Errorf(`duplicate "charset_map" between "%s" and "%s"`, m.From, m.To)
-	case strings.EqualFold(m.From, "utf-8"):
+	case ascii.EqualFold(m.From, "utf-8"):
 		return d.Pos.Errorf(`"charset_map" begins with utf-8, whose characters are no single bytes: name it second`)
 	}
 	for c := range m.Forth {
@@ -155,7 +156,7 @@ func (m *CharsetMap) target(code string) (rune, bool) {
 // check refuses a change of the character set for which there is no table.
 func (c *CharsetSettings) check() error {
 	from, to := c.Source.Value, c.Target.Value
-	if from == "" || to == "" || hasVars(from) || hasVars(to) || strings.EqualFold(from, to) {
+	if from == "" || to == "" || hasVars(from) || hasVars(to) || ascii.EqualFold(from, to) {
 		return nil
 	}
 	if slices.ContainsFunc(c.Sets.Maps, func(m *CharsetMap) bool { return m.Joins(from, to) }) {

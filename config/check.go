@@ -2,7 +2,8 @@ package config
 
 import (
 	"slices"
-	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // address is what all servers say together of one listening address.
@@ -306,8 +307,8 @@ func (b *builder) findUpstream(name string) *Upstream {
 	if b.groups == nil {
 		b.groups = map[string]*Upstream{}
 		for _, u := range slices.Backward(b.cfg.HTTP.Upstreams) { // of names that differ in case only the first one counts
-			b.groups[strings.ToLower(u.Name)] = u
+			b.groups[ascii.ToLower(u.Name)] = u
 		}
 	}
-	return b.groups[strings.ToLower(name)]
+	return b.groups[ascii.ToLower(name)]
 }

@@ -1,8 +1,9 @@
 package config
 
 import (
-	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // Films says which films of a location may be asked for from a place on.
@@ -46,7 +47,7 @@ func filmRows() []row {
 // setFilmRate reads how many times as fast as a film runs it is sent.
 func setFilmRate(s *scope, d *Directive) error {
 	rate := &s.settings.Film.Rate
-	switch strings.ToLower(d.Args[0]) {
+	switch ascii.ToLower(d.Args[0]) {
 	case "off":
 		*rate = 0
 	case "on":

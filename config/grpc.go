@@ -1,6 +1,6 @@
 package config
 
-import "strings"
+import "github.com/weir-lb/weir/config/ascii"
 
 // setGRPCPass reads the address that gRPC requests are passed to. Its scheme
 // may be left out; a port must be written unless it names an upstream block.
@@ -40,7 +40,7 @@ func (p *ProxyPass) setAddress(d *Directive, address string) error {
 
 // cutPrefixFold is strings.CutPrefix without regard to case.
 func cutPrefixFold(s, prefix string) (rest string, ok bool) {
-	if len(s) < len(prefix) || !strings.EqualFold(s[:len(prefix)], prefix) {
+	if len(s) < len(prefix) || !ascii.EqualFold(s[:len(prefix)], prefix) {
 		return s, false
 	}
 	return s[len(prefix):], true

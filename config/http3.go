@@ -3,6 +3,8 @@ package config
 import (
 	"slices"
 	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // http3Rows are the settings of HTTP/3, which weir does not speak. "listen …
@@ -43,12 +45,12 @@ func (b *builder) withoutHTTP3() {
 func withoutHTTP3(list []AddHeader) []AddHeader {
 	var kept []AddHeader
 	for _, h := range list {
-		if strings.EqualFold(h.Name, "Alt-Svc") {
+		if ascii.EqualFold(h.Name, "Alt-Svc") {
 			services := slices.DeleteFunc(strings.Split(h.Value.Value, ","), func(s string) bool {
-				s = strings.TrimSpace(s)
+				s = ascii.TrimSpace(s)
 				return strings.HasPrefix(s, "h3") || strings.HasPrefix(s, "quic=")
 			})
-			if h.Value.Value = strings.TrimSpace(strings.Join(services, ",")); h.Value.Value == "" {
+			if h.Value.Value = ascii.TrimSpace(strings.Join(services, ",")); h.Value.Value == "" {
 				continue
 			}
 		}

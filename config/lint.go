@@ -1,6 +1,9 @@
 package config
 
-import "strings"
+import (
+	"strings"
+	"unicode"
+)
 
 // lint warns of what is legal and hardly meant.
 func (b *builder) lint() {
@@ -99,7 +102,7 @@ func (b *builder) lintLogins() {
 // key is meant: ordinary requests then carry "Connection: upgrade".
 func (b *builder) lintMap(m *Map) {
 	for _, e := range m.Entries {
-		if e.Regex == nil && e.Key != "" && strings.TrimSpace(e.Key) == "" {
+		if e.Regex == nil && e.Key != "" && strings.TrimFunc(e.Key, unicode.IsSpace) == "" {
 			b.cfg.Warnings = append(b.cfg.Warnings, Warning{
 				Pos:  e.Pos,
 				Msg:  `the key of "map" for $` + m.Name + " is blank but not empty, so that an absent value does not match it",

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 func defaultListenOptions() ListenOptions {
@@ -90,7 +92,7 @@ func (l *Listen) Key() string {
 // parseAddress reads the address of a listen and gives the last port, which is
 // the first one too unless a range is written.
 func (l *Listen) parseAddress(s string) (last uint16, bad string) {
-	if len(s) >= 5 && strings.EqualFold(s[:5], "unix:") {
+	if len(s) >= 5 && ascii.EqualFold(s[:5], "unix:") {
 		hp, bad := parseUnix(s[5:], false)
 		l.Unix = hp.unix
 		return 0, bad

@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // Names used where neither the operator nor Options says otherwise.
@@ -61,7 +63,7 @@ func (o Options) complete() (*Options, error) {
 	if o.Hostname == "" {
 		// A machine without a name only loses the meaning of $hostname.
 		name, _ := os.Hostname()
-		o.Hostname = strings.ToLower(name)
+		o.Hostname = ascii.ToLower(name)
 	}
 	if o.DefaultPort == 0 {
 		o.DefaultPort = 8000

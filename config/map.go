@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // variableName gives the name of "$name".
@@ -73,7 +75,7 @@ func (m *Map) line(s *scope, d *Directive) error {
 		pattern, noCase := strings.CutPrefix(d.Name[1:], "*")
 		e.Regex = &Regex{Pattern: pattern, NoCase: noCase, Pos: d.Pos}
 	default:
-		e.Key = strings.ToLower(strings.TrimPrefix(d.Name, `\`))
+		e.Key = ascii.ToLower(strings.TrimPrefix(d.Name, `\`))
 		if m.Hostnames && strings.Contains(e.Key, "*") && !isWildcard(e.Key) {
 			return d.Pos.Errorf(`invalid hostname or wildcard "%s"`, e.Key)
 		}

@@ -2,7 +2,8 @@ package config
 
 import (
 	"slices"
-	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // MediaTypes are the types of the replies that a filter is for, in lower case; "*" stands for all.
@@ -43,7 +44,7 @@ func mediaTypes(at func(*scope) *MediaTypes) setter {
 			*list = MediaTypes{"text/html"}
 		}
 		for _, a := range d.Args {
-			a = strings.ToLower(a)
+			a = ascii.ToLower(a)
 			switch {
 			case a == "*":
 				*list = MediaTypes{"*"}

@@ -1,6 +1,10 @@
 package config
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
+)
 
 // OCSP says whether certificates are revoked (RFC 6960): of the server's own
 // clients are told in the handshake, clients' are asked about.
@@ -46,7 +50,7 @@ func ocspRows() []row {
 
 func setResponder(at func(*scope) *string) setter {
 	return func(s *scope, d *Directive) error {
-		if len(d.Args[0]) < 8 || !strings.EqualFold(d.Args[0][:7], "http://") {
+		if len(d.Args[0]) < 8 || !ascii.EqualFold(d.Args[0][:7], "http://") {
 			return d.Pos.Errorf(`invalid URL prefix in OCSP responder "%s"`, d.Args[0])
 		}
 		*at(s) = d.Args[0]

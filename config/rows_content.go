@@ -2,6 +2,8 @@ package config
 
 import (
 	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // contentRows are the directives that say what becomes of a request: files,
@@ -118,7 +120,7 @@ func setTypes(s *scope, d *Directive) error {
 			return line.Pos.Errorf(`unexpected "{"`)
 		}
 		for _, ext := range line.Args {
-			ext = strings.ToLower(ext)
+			ext = ascii.ToLower(ext)
 			if old, ok := s.settings.Types[ext]; ok {
 				s.warn(line.Pos, `duplicate extension "`+ext+`", content type: "`+line.Name+`", previous content type: "`+old+`"`, "")
 			}

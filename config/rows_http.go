@@ -3,6 +3,8 @@ package config
 import (
 	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // httpRows are the directives of http and server that are not inherited into
@@ -74,7 +76,7 @@ func setServerName(s *scope, d *Directive) error {
 }
 
 func parseServerName(a, hostname string) ServerName {
-	switch name := strings.ToLower(a); {
+	switch name := ascii.ToLower(a); {
 	case strings.HasPrefix(a, "~"):
 		return ServerName{Kind: NameRegex, Name: a[1:]}
 	case name == "$hostname":

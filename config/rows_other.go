@@ -1,11 +1,11 @@
 package config
 
-import "strings"
+import "github.com/weir-lb/weir/config/ascii"
 
 // rowsOf gives one row like r for each name of a list separated by spaces.
 func rowsOf(r row, names string) []row {
 	list := make([]row, 0, 8)
-	for _, n := range strings.Fields(names) {
+	for _, n := range ascii.Fields(names) {
 		r.name = n
 		list = append(list, r)
 	}

@@ -2,13 +2,14 @@ package config
 
 import (
 	"slices"
-	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // alike gives directives of http a place in stream: they mean the same there and are read by the same functions.
 func alike(in Context, from []row, names string) (rows []row) {
-	for _, name := range strings.Fields(names) {
+	for _, name := range ascii.Fields(names) {
 		i := slices.IndexFunc(from, func(r row) bool { return r.name == name })
 		r := from[i]
 		r.in = in

@@ -3,13 +3,15 @@ package config
 import (
 	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // tlsRows are the ssl_* directives of http and server.
 func tlsRows() []row {
 	return []row{
 		{name: "ssl", in: inHTTPServer, args: argsFlag, set: func(s *scope, d *Directive) error {
-			if s.shared.TLS.Pos.On = (Pos{}); !strings.EqualFold(d.Args[0], "off") {
+			if s.shared.TLS.Pos.On = (Pos{}); !ascii.EqualFold(d.Args[0], "off") {
 				s.shared.TLS.Pos.On = d.Pos
 			}
 			s.warn(d.Pos, `the "ssl" directive is deprecated, use the "listen ... ssl" directive instead`, "")

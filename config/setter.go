@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // fail gives the error nginx makes of a setter's complaint about d.
@@ -13,7 +15,7 @@ func fail(d *Directive, complaint string) error {
 
 // onOff reads the single argument of a flag.
 func onOff(d *Directive) (bool, error) {
-	switch strings.ToLower(d.Args[0]) {
+	switch ascii.ToLower(d.Args[0]) {
 	case "on":
 		return true, nil
 	case "off":
@@ -206,7 +208,7 @@ type word[T any] struct {
 
 func lookup[T any](list []word[T], name string) (T, bool) {
 	for _, w := range list {
-		if strings.EqualFold(w.name, name) {
+		if ascii.EqualFold(w.name, name) {
 			return w.value, true
 		}
 	}
@@ -217,7 +219,7 @@ func lookup[T any](list []word[T], name string) (T, bool) {
 // exact is lookup for words whose case matters.
 func exact[T any](list []word[T], name string) (T, bool) {
 	v, ok := lookup(list, name)
-	return v, ok && name == strings.ToLower(name)
+	return v, ok && name == ascii.ToLower(name)
 }
 
 func enum[T any](at func(*scope) *T, list ...word[T]) setter {
@@ -276,7 +278,7 @@ func oneOf(at func(*scope) *[]string, list ...string) setter {
 
 func indexFold(list []string, s string) int {
 	for i, w := range list {
-		if strings.EqualFold(w, s) {
+		if ascii.EqualFold(w, s) {
 			return i
 		}
 	}

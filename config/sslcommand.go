@@ -3,6 +3,8 @@ package config
 import (
 	"slices"
 	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // SSLCommand is an ssl_conf_command or one of its kin: a setting in the words of
@@ -50,7 +52,7 @@ func (t *ProxyTLS) command() error {
 func (t commanded) apply(list []SSLCommand) error {
 	for _, c := range list {
 		ok := true
-		switch strings.ToLower(c.Name) {
+		switch ascii.ToLower(c.Name) {
 		case "minprotocol", "maxprotocol":
 			ok = t.bound(&c)
 		case "protocol":
@@ -80,13 +82,13 @@ func suites13() []string {
 
 // bound leaves the protocols that are within MinProtocol or MaxProtocol.
 func (t commanded) bound(c *SSLCommand) bool {
-	if strings.EqualFold(c.Value, "None") {
+	if ascii.EqualFold(c.Value, "None") {
 		return true
 	}
 	end := indexFold(tlsVersions(), c.Value)
 	*t.protocols = slices.DeleteFunc(slices.Clone(*t.protocols), func(p string) bool {
 		i := slices.Index(tlsVersions(), p)
-		return i < end && strings.EqualFold(c.Name, "MinProtocol") || i > end && strings.EqualFold(c.Name, "MaxProtocol")
+		return i < end && ascii.EqualFold(c.Name, "MinProtocol") || i > end && ascii.EqualFold(c.Name, "MaxProtocol")
 	})
 	return end >= 0
 }
@@ -99,7 +101,7 @@ func (t commanded) choose(c *SSLCommand) bool {
 		these := tlsVersions()[2:]
 		if i := indexFold(tlsVersions(), name); i >= 0 {
 			these = tlsVersions()[i : i+1]
-		} else if !strings.EqualFold(name, "ALL") {
+		} else if !ascii.EqualFold(name, "ALL") {
 			return false
 		}
 		list = slices.DeleteFunc(list, func(p string) bool { return slices.Contains(these, p) })
@@ -123,7 +125,7 @@ func (t commanded) options(c *SSLCommand) bool {
 		if indexFold(known, name) < 0 {
 			return false
 		}
-		if strings.EqualFold(name, known[0]) {
+		if ascii.EqualFold(name, known[0]) {
 			*t.resumes = !strings.HasPrefix(word, "-")
 		}
 	}

@@ -3,6 +3,8 @@ package config
 import (
 	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // setSticky reads how the clients of an upstream are tied to its servers.
@@ -103,7 +105,7 @@ func (c *StickyCookie) setExpires(value string) string {
 }
 
 func isSameSite(value string) bool {
-	switch strings.ToLower(value) {
+	switch ascii.ToLower(value) {
 	case "strict", "lax", "none":
 		return true
 	}

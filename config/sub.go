@@ -2,7 +2,8 @@ package config
 
 import (
 	"reflect"
-	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // SubSettings say what text of replies is replaced.
@@ -42,7 +43,7 @@ func setSubFilter(s *scope, d *Directive) error {
 	}
 	f := SubFilter{Pos: d.Pos, Pattern: d.text(0), With: d.text(1)}
 	if !hasVars(f.Pattern.Value) {
-		f.Pattern.Value = strings.ToLower(f.Pattern.Value)
+		f.Pattern.Value = ascii.ToLower(f.Pattern.Value)
 	}
 	add(s, d.Name, &s.settings.Sub.Filters, f)
 	return nil

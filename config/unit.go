@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // parseNumber reads a decimal number without sign.
@@ -116,7 +118,7 @@ type hostPort struct {
 // by a URI if uri is set (after a unix path it stands behind a colon). The
 // second result is empty or says in nginx's words what is wrong.
 func parseHostPort(s string, port uint16, uri bool) (hostPort, string) {
-	if len(s) >= 5 && strings.EqualFold(s[:5], "unix:") {
+	if len(s) >= 5 && ascii.EqualFold(s[:5], "unix:") {
 		return parseUnix(s[5:], uri)
 	}
 	hp := hostPort{port: port}

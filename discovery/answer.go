@@ -9,6 +9,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // Bounds of what one answer may make us do or keep.
@@ -48,7 +49,7 @@ func answers(q, m *dns.Msg) bool {
 }
 
 // sameName compares names in presentation form, which is ASCII.
-func sameName(a, b string) bool { return strings.EqualFold(a, b) }
+func sameName(a, b string) bool { return ascii.EqualFold(a, b) }
 
 // readAnswer collects the records of a type that m gives for name, following
 // aliases as far as m does. Records of other names, whatever put them there, are
@@ -190,5 +191,5 @@ func hostName(host string) (string, bool) {
 			return "", false
 		}
 	}
-	return strings.ToLower(host) + ".", label > 0
+	return ascii.ToLower(host) + ".", label > 0
 }

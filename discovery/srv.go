@@ -8,6 +8,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // maxTargets bounds the SRV records of one name, each of which may ask for two
@@ -64,7 +65,7 @@ func additional(m *dns.Msg) map[question]answer {
 	for _, rr := range m.Extra {
 		addr, ok := address(rr)
 		if h := rr.Header(); ok && h.Class == dns.ClassINET {
-			k := question{strings.ToLower(h.Name), h.Rrtype}
+			k := question{ascii.ToLower(h.Name), h.Rrtype}
 			a, known := all[k]
 			if !known {
 				a.ttl = maxTTL

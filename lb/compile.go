@@ -7,11 +7,11 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/access"
 	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/errorlog"
@@ -73,7 +73,7 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 		return nil, err
 	}
 	for name, z := range c.g.upstreams {
-		c.g.folded[strings.ToLower(string(name))] = z
+		c.g.folded[ascii.ToLower(string(name))] = z
 	}
 	return c, nil
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/front"
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/stream"
@@ -120,7 +121,7 @@ func (q *Question) head() ([]byte, error) {
 		if !ok || strings.ContainsAny(h, "\r\n") {
 			return nil, fmt.Errorf("the field %q is not of the form NAME: VALUE", h)
 		}
-		named = named || strings.EqualFold(name, "Host")
+		named = named || ascii.EqualFold(name, "Host")
 		out += h + "\r\n"
 	}
 	if !named {

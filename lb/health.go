@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/health"
@@ -164,7 +165,7 @@ func askedBy(head []byte) string {
 	line, rest, _ := strings.Cut(string(head), "\r\n")
 	said := `request: "` + line + `"`
 	for field := range strings.SplitSeq(rest, "\r\n") {
-		if name, value, _ := strings.Cut(field, ": "); strings.EqualFold(name, "Host") {
+		if name, value, _ := strings.Cut(field, ": "); ascii.EqualFold(name, "Host") {
 			return said + `, host: "` + value + `"`
 		}
 	}

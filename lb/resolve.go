@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/request"
@@ -54,7 +55,7 @@ func (c *compiler) resolver() proxy.Resolve {
 // written, or the host and port that another proxy_pass names. Case does not
 // matter; nil if there is none.
 func (g *generation) group(name string, port uint16) *upstreamState {
-	name = strings.ToLower(name)
+	name = ascii.ToLower(name)
 	if z := g.folded[name]; z != nil {
 		return z
 	}
@@ -145,7 +146,7 @@ func (b *Balancer) ask(r *request.Request, host string, conf *config.Resolver) (
 		r.Reply.Broken = true
 		return nil, 499
 	}
-	name := strings.ToLower(strings.TrimSuffix(host, ".")) // what was asked for
+	name := ascii.ToLower(strings.TrimSuffix(host, ".")) // what was asked for
 	if cause := errors.Unwrap(err); cause != nil {
 		r.Logf(errorlog.Info, "%v while resolving %s", cause, name)
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 const (
@@ -91,7 +93,7 @@ func (s *Server) answer(q *dns.Msg) *dns.Msg {
 		return reply
 	}
 	asked := q.Question[0]
-	name := strings.ToLower(asked.Name)
+	name := ascii.ToLower(asked.Name)
 	if asked.Qclass != dns.ClassINET || !dns.IsSubDomain(s.zone, name) {
 		reply.Rcode = dns.RcodeRefused
 		return reply
@@ -127,7 +129,7 @@ func (s *Server) answer(q *dns.Msg) *dns.Msg {
 }
 
 // server is the name of a node in the zone.
-func (s *Server) server(node string) string { return strings.ToLower(node) + "." + s.zone }
+func (s *Server) server(node string) string { return ascii.ToLower(node) + "." + s.zone }
 
 func head(name string, kind uint16, ttl uint32) dns.RR_Header {
 	return dns.RR_Header{Name: name, Rrtype: kind, Class: dns.ClassINET, Ttl: ttl}

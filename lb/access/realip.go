@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"fmt"
 	"net/netip"
-	"strings"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
 )
@@ -80,8 +80,8 @@ func NewRealIP(c config.RealIP, lookup func(host string) ([]netip.Addr, error)) 
 	p := &RealIP{
 		trusted:       trusted,
 		header:        []byte(c.Header),
-		forwardedFor:  strings.EqualFold(c.Header, request.FieldXForwardedFor.String()),
-		proxyProtocol: strings.EqualFold(c.Header, "proxy_protocol"),
+		forwardedFor:  ascii.EqualFold(c.Header, request.FieldXForwardedFor.String()),
+		proxyProtocol: ascii.EqualFold(c.Header, "proxy_protocol"),
 		recursive:     c.Recursive,
 	}
 	if c.Header == "" {

@@ -3,6 +3,7 @@ package cache
 import (
 	"bytes"
 
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/request"
 )
 
@@ -160,7 +161,7 @@ func lists(list, name []byte) bool {
 	for len(list) > 0 {
 		var one []byte
 		one, list, _ = bytes.Cut(list, []byte(","))
-		if request.EqualFold(bytes.TrimSpace(one), name) {
+		if request.EqualFold(ascii.TrimSpace(one), name) {
 			return true
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/cache/store"
 	"github.com/weir-lb/weir/lb/request"
 )
@@ -358,7 +359,7 @@ func (u *rules) apparentAge(k *candidate) (age int64, known bool) {
 		return age, true
 	}
 	first, _, _ := bytes.Cut(v, []byte(","))
-	said := seconds(bytes.TrimSpace(first))
+	said := seconds(ascii.TrimSpace(first))
 	return max(age, said), said >= 0
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/md5"
 
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
 )
@@ -50,7 +51,7 @@ func digest(r *request.Request, vary []byte) [md5.Size]byte {
 	for list := vary; len(list) > 0; {
 		var name []byte
 		name, list, _ = bytes.Cut(list, []byte(","))
-		dst = appendValues(dst, &r.Head, bytes.TrimSpace(name))
+		dst = appendValues(dst, &r.Head, ascii.TrimSpace(name))
 		dst = append(dst, '\n')
 	}
 	return md5.Sum(r.Arena().Keep(dst))
@@ -67,7 +68,7 @@ func appendValues(dst []byte, h *request.Head, name []byte) []byte {
 			var member []byte
 			var more bool
 			member, value, more = bytes.Cut(value, []byte(","))
-			dst = append(append(dst, ','), bytes.TrimSpace(member)...) // ahead of each, so that an empty field differs from none
+			dst = append(append(dst, ','), ascii.TrimSpace(member)...) // ahead of each, so that an empty field differs from none
 			if !more {
 				break
 			}

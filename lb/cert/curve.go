@@ -4,6 +4,8 @@ import (
 	"crypto/tls"
 	"fmt"
 	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // ParseCurves reads the value of ssl_ecdh_curve, names joined by colons, and returns those that are not known here apart. "auto" and
@@ -27,7 +29,7 @@ func ParseCurves(value string) (list []tls.CurveID, ignored []string, err error)
 }
 
 func curveID(name string) (tls.CurveID, bool) {
-	switch strings.ToLower(name) {
+	switch ascii.ToLower(name) {
 	case "x25519":
 		return tls.X25519, true
 	case "prime256v1", "secp256r1", "p-256":

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/preread"
 )
 
@@ -57,7 +58,7 @@ func (h *Hello) KeyType() string {
 	if h == nil || h.shown == nil || h.shown.Leaf == nil {
 		return ""
 	}
-	return strings.ToUpper(h.shown.Leaf.PublicKeyAlgorithm.String())
+	return ascii.ToUpper(h.shown.Leaf.PublicKeyAlgorithm.String())
 }
 
 // Curves is $ssl_curves, the key exchange groups that the client offers.

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // blocks returns the PEM blocks of a text, which may hold other text around them. One that breaks off, or is damaged, is an error, as
@@ -59,7 +60,7 @@ func insteadOf(wanted string, text []byte, found []*pem.Block) string {
 	}
 	at := bytes.Index(text, []byte("-----BEGIN"))
 	switch {
-	case len(bytes.TrimSpace(text)) == 0:
+	case len(ascii.TrimSpace(text)) == 0:
 		return ": the file is empty"
 	case at < 0:
 		return ": the file holds no PEM text, which begins with -----BEGIN"

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // defaultSessionTimeout is nginx's ssl_session_timeout.
@@ -129,7 +131,7 @@ func (s *Server) Names() string {
 func isFor(c *x509.Certificate, name string) bool {
 	below := strings.TrimPrefix(name, "*")
 	return matchesName(c, name) || below[0] == '.' && slices.ContainsFunc(append(c.DNSNames, c.Subject.CommonName), func(own string) bool {
-		return strings.HasSuffix("."+strings.ToLower(own), below)
+		return strings.HasSuffix("."+ascii.ToLower(own), below)
 	})
 }
 

@@ -9,7 +9,8 @@ package errorlog
 
 import (
 	"fmt"
-	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // Level is a severity; lower is worse, as in nginx.
@@ -54,7 +55,7 @@ func (l Level) String() string {
 // the error is nginx's.
 func ParseLevel(word string) (Level, error) {
 	for l := Emerg; l <= Debug; l++ {
-		if strings.EqualFold(l.String(), word) {
+		if ascii.EqualFold(l.String(), word) {
 			return l, nil
 		}
 	}

@@ -3,10 +3,10 @@ package filter
 import (
 	"slices"
 	"strconv"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
 )
@@ -53,9 +53,9 @@ func (d *recoder) way(r *request.Request) int {
 	for i, m := range d.Sets.Maps {
 		switch {
 		case m.ToUTF8() != d.utf8:
-		case strings.EqualFold(m.From, string(from)) && strings.EqualFold(m.To, string(to)):
+		case ascii.EqualFold(m.From, string(from)) && ascii.EqualFold(m.To, string(to)):
 			return 2*i + 2
-		case strings.EqualFold(m.To, string(from)) && strings.EqualFold(m.From, string(to)):
+		case ascii.EqualFold(m.To, string(from)) && ascii.EqualFold(m.From, string(to)):
 			return 2*i + 3
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/request"
 )
@@ -97,7 +98,7 @@ func (w *ssiPage) do(dst []byte) ([]byte, error) {
 
 // set gives a variable of the page its value.
 func (w *ssiPage) set(name, value []byte) {
-	w.shared.Variables[string(bytes.ToLower(name))] = value
+	w.shared.Variables[string(ascii.ToLower(name))] = value
 }
 
 func (w *ssiPage) configure() error {
@@ -217,7 +218,7 @@ func (w *ssiPage) checkInclude() error {
 		return ssiFault(`"set" and "stub" cannot be used together in "include" SSI command`)
 	case wait != nil && virtual == nil:
 		return ssiFaultf(`"wait" cannot be used with file="%s"`, file)
-	case wait != nil && !bytes.EqualFold(wait, []byte("yes")) && !bytes.EqualFold(wait, []byte("no")):
+	case wait != nil && !ascii.EqualFold(wait, []byte("yes")) && !ascii.EqualFold(wait, []byte("no")):
 		return ssiFaultf(`invalid value "%s" in the "wait" parameter`, wait)
 	}
 	return nil

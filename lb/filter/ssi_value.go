@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
@@ -13,7 +14,7 @@ import (
 // lookup returns the value of a variable: a group of the last expression that matched, one that the page has set, or any
 // other of the configuration.
 func (w *ssiPage) lookup(name []byte) (value []byte, found bool) {
-	lower := string(bytes.ToLower(name))
+	lower := string(ascii.ToLower(name))
 	if len(lower) == 1 && '0' <= lower[0] && lower[0] <= '9' {
 		if value, found = w.shared.Captures.Group(int(lower[0] - '0')); found {
 			return value, true
@@ -87,7 +88,7 @@ func (w *ssiPage) holds(expr []byte) (bool, error) {
 	for n < len(expr) && (isWordByte(expr[n]) || strings.IndexByte(`${}"'`, expr[n]) >= 0) {
 		n++
 	}
-	left, err := w.evaluate(bytes.ToLower(expr[:n]))
+	left, err := w.evaluate(ascii.ToLower(expr[:n]))
 	if err != nil {
 		return false, err
 	}

@@ -1,10 +1,10 @@
 package filter
 
 import (
-	"bytes"
 	"sync"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
 )
@@ -57,7 +57,7 @@ func (s *substitution) body(r *request.Request, next request.Out) request.Out {
 	w.once = s.Once
 	for i := range s.pairs {
 		if pattern := s.pairs[i].pattern.Value(r); len(pattern) > 0 {
-			w.terms = append(w.terms, subTerm{bytes.ToLower(pattern), s.pairs[i].with.Value(r)})
+			w.terms = append(w.terms, subTerm{ascii.ToLower(pattern), s.pairs[i].with.Value(r)})
 		}
 	}
 	w.find()

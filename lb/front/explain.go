@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/access"
 	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/limit"
@@ -36,7 +37,7 @@ func (f *Front) Explain(g *site.Generation, m *MadeUp) []string {
 	c.Remote, c.Local = netip.AddrPortFrom(m.Client, 50000), m.Local
 	c.RemoteText = m.Client.AppendTo(nil)
 	if m.TLS {
-		c.sni, _ = m.Address.Named([]byte(strings.ToLower(m.Host)))
+		c.sni, _ = m.Address.Named([]byte(ascii.ToLower(m.Host)))
 		c.Info.TLS = &cert.Info{}
 	}
 	x.begin(c, g)
@@ -104,7 +105,7 @@ func matchesName(n *config.ServerName, host string) bool {
 }
 
 func matchesRegex(n *config.ServerName, host string) bool {
-	x, err := variable.CompileRegex(nil, config.Regex{Pattern: n.Name, NoCase: n.Name != strings.ToLower(n.Name), Pos: n.Pos})
+	x, err := variable.CompileRegex(nil, config.Regex{Pattern: n.Name, NoCase: n.Name != ascii.ToLower(n.Name), Pos: n.Pos})
 	if err != nil {
 		return false
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -147,7 +148,7 @@ func (c *Client) appendFields(dst, lines []byte) []byte {
 		case "host", "connection", "proxy-connection", "keep-alive", "transfer-encoding", "upgrade", "http2-settings":
 			continue
 		case "te":
-			if !request.EqualFold(value, []byte("trailers")) && !bytes.Contains(bytes.ToLower(value), []byte("trailers")) {
+			if !request.EqualFold(value, []byte("trailers")) && !bytes.Contains(ascii.ToLower(value), []byte("trailers")) {
 				continue
 			}
 			value = []byte("trailers")

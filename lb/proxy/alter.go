@@ -3,6 +3,7 @@ package proxy
 import (
 	"bytes"
 
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
@@ -21,7 +22,7 @@ func (d *delivery) redirect(f *request.Field) {
 	value := head.Value(f)
 	at := 0
 	if f.ID == request.FieldRefresh {
-		i := bytes.Index(bytes.ToLower(value), []byte("url="))
+		i := bytes.Index(ascii.ToLower(value), []byte("url="))
 		if i < 0 {
 			return
 		}

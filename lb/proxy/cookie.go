@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
 )
@@ -67,11 +68,11 @@ func (d *delivery) cookie(f *request.Field) {
 	changed := false
 	for i, part := range parts {
 		key, val, _ := bytes.Cut(part, []byte("="))
-		key = bytes.TrimSpace(key)
-		parts[i] = bytes.TrimSpace(part)
+		key = ascii.TrimSpace(key)
+		parts[i] = ascii.TrimSpace(part)
 		if i == 0 {
 			name = key
-		} else if rewritten, ok := d.attribute(key, bytes.TrimSpace(val)); ok {
+		} else if rewritten, ok := d.attribute(key, ascii.TrimSpace(val)); ok {
 			parts[i] = append(append(bytes.Clone(key), '='), rewritten...)
 			changed = true
 		}
@@ -90,13 +91,13 @@ func (d *delivery) cookie(f *request.Field) {
 // attribute rewrites Domain or Path by the first rule that fits.
 func (d *delivery) attribute(key, val []byte) ([]byte, bool) {
 	switch {
-	case bytes.EqualFold(key, []byte("domain")):
+	case ascii.EqualFold(key, []byte("domain")):
 		for i := range d.h.cookies.domains {
 			if out, ok := d.h.cookies.domains[i].domain(d.r, val); ok {
 				return out, true
 			}
 		}
-	case bytes.EqualFold(key, []byte("path")):
+	case ascii.EqualFold(key, []byte("path")):
 		for i := range d.h.cookies.paths {
 			if out, ok := d.h.cookies.paths[i].apply(d.r, val); ok {
 				return out, true
@@ -116,7 +117,7 @@ func (d *redirectRule) domain(r *request.Request, val []byte) ([]byte, bool) {
 		return d.to.Value(r), true
 	}
 	bare := bytes.TrimPrefix(val, []byte("."))
-	if !bytes.EqualFold(bytes.TrimPrefix(d.from.Value(r), []byte(".")), bare) {
+	if !ascii.EqualFold(bytes.TrimPrefix(d.from.Value(r), []byte(".")), bare) {
 		return nil, false
 	}
 	dot := val[:len(val)-len(bare)] // it stays, as in nginx
@@ -127,7 +128,7 @@ func (f *flagRule) fits(r *request.Request, name []byte) bool {
 	if f.regex != nil {
 		return f.regex.Match(r, name)
 	}
-	return bytes.EqualFold(f.name.Value(r), name)
+	return ascii.EqualFold(f.name.Value(r), name)
 }
 
 // apply sets and removes attributes. New ones come in nginx's order, whatever
@@ -135,7 +136,7 @@ func (f *flagRule) fits(r *request.Request, name []byte) bool {
 func (f *flagRule) apply(r *request.Request, parts [][]byte) [][]byte {
 	for _, name := range [...]string{"secure", "httponly", "samesite"} {
 		for _, t := range f.flags {
-			if flag := strings.ToLower(string(t.Value(r))); strings.HasPrefix(strings.TrimPrefix(flag, "no"), name) {
+			if flag := ascii.ToLower(string(t.Value(r))); strings.HasPrefix(strings.TrimPrefix(flag, "no"), name) {
 				parts = applyFlag(parts, flag)
 			}
 		}
@@ -151,7 +152,7 @@ func applyFlag(parts [][]byte, flag string) [][]byte {
 		return setAttribute(parts, flag, "HttpOnly")
 	case "samesite=strict", "samesite=lax", "samesite=none":
 		value := flag[len("samesite="):]
-		return setAttribute(parts, "samesite", "SameSite="+strings.ToUpper(value[:1])+value[1:])
+		return setAttribute(parts, "samesite", "SameSite="+ascii.ToUpper(value[:1])+value[1:])
 	case "nosecure", "nohttponly", "nosamesite":
 		return append(parts[:1], slices.DeleteFunc(parts[1:], isAttribute(flag[len("no"):]))...)
 	}
@@ -161,7 +162,7 @@ func applyFlag(parts [][]byte, flag string) [][]byte {
 // setAttribute writes an attribute where it stands, or at the end.
 func setAttribute(parts [][]byte, name, text string) [][]byte {
 	if i := slices.IndexFunc(parts[1:], isAttribute(name)); i >= 0 {
-		if !strings.EqualFold(string(parts[1+i]), text) {
+		if !ascii.EqualFold(string(parts[1+i]), text) {
 			parts[1+i] = []byte(text)
 		}
 		return parts
@@ -172,6 +173,6 @@ func setAttribute(parts [][]byte, name, text string) [][]byte {
 func isAttribute(name string) func(part []byte) bool {
 	return func(part []byte) bool {
 		key, _, _ := bytes.Cut(part, []byte("="))
-		return strings.EqualFold(string(bytes.TrimSpace(key)), name)
+		return ascii.EqualFold(string(ascii.TrimSpace(key)), name)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strconv"
 
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
@@ -80,7 +81,7 @@ func (x *fetch) writeHead() {
 	dst = x.appendSet(dst)
 	dst = x.writeWish(dst)
 	dst = x.writeFraming(dst)
-	if te, ok := r.Head.Get(request.FieldTE); ok && h.passTE && bytes.Contains(bytes.ToLower(te), []byte("trailers")) {
+	if te, ok := r.Head.Get(request.FieldTE); ok && h.passTE && bytes.Contains(ascii.ToLower(te), []byte("trailers")) {
 		dst = append(dst, "TE: trailers\r\n"...)
 	}
 	if h.PassHeaders {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/request"
@@ -125,7 +126,7 @@ func (x *fetch) asksToKeep() bool {
 func patienceOf(h *request.Head) time.Duration {
 	value, _ := h.Get(request.FieldKeepAlive)
 	for part := range bytes.SplitSeq(value, []byte(",")) {
-		name, seconds, _ := bytes.Cut(bytes.TrimSpace(part), []byte("="))
+		name, seconds, _ := bytes.Cut(ascii.TrimSpace(part), []byte("="))
 		if n, err := strconv.ParseUint(string(seconds), 10, 31); err == nil && request.EqualFold(name, []byte("timeout")) {
 			return time.Duration(n) * time.Second
 		}

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -52,7 +52,7 @@ func (h *Fetcher) Probe(o ProbeOptions) (*Probe, error) {
 	}
 	head = x.appendSet(head)
 	for _, f := range o.Fields {
-		if !slices.ContainsFunc(h.set, func(s setField) bool { return strings.EqualFold(s.name, f[0]) }) {
+		if !slices.ContainsFunc(h.set, func(s setField) bool { return ascii.EqualFold(s.name, f[0]) }) {
 			head = append(head, f[0]+": "+f[1]+"\r\n"...)
 		}
 	}
@@ -65,7 +65,7 @@ func (h *Fetcher) Probe(o ProbeOptions) (*Probe, error) {
 // them: variables may have left nothing of it.
 func (x *fetch) setsHost() bool {
 	return slices.ContainsFunc(x.h.set, func(f setField) bool {
-		return strings.EqualFold(f.name, "Host") && len(f.value.Value(x.r)) > 0
+		return ascii.EqualFold(f.name, "Host") && len(f.value.Value(x.r)) > 0
 	})
 }
 

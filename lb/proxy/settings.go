@@ -2,10 +2,10 @@ package proxy
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/request"
@@ -95,7 +95,7 @@ func newFetcher(conf *config.Location, env *Env) (*Fetcher, error) {
 		h.earlyHints = append(h.earlyHints, c.text(t))
 	}
 	h.set, h.strip = c.setFields(ps)
-	h.passTE = pass.GRPC && !slices.ContainsFunc(ps.SetHeaders, func(s config.SetHeader) bool { return strings.EqualFold(s.Name, "TE") })
+	h.passTE = pass.GRPC && !slices.ContainsFunc(ps.SetHeaders, func(s config.SetHeader) bool { return ascii.EqualFold(s.Name, "TE") })
 	if pass.Vars {
 		h.url = c.text(pass.URL)
 	}

@@ -1,9 +1,8 @@
 package route
 
 import (
-	"strings"
-
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/variable"
 )
 
@@ -34,7 +33,7 @@ func (h *Hosts[T]) Add(t *variable.Table, name config.ServerName, server T) (add
 		return h.names.Add(name.Name, server), nil
 	}
 	// The host is in lower case, so a pattern with capitals must not mind it.
-	noCase := name.Name != strings.ToLower(name.Name)
+	noCase := name.Name != ascii.ToLower(name.Name)
 	re, err := variable.CompileRegex(t, config.Regex{Pattern: name.Name, NoCase: noCase, Pos: name.Pos})
 	if err != nil {
 		return false, err

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/config/errno"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/request"
@@ -32,7 +33,7 @@ func (f *Files) list(r *request.Request, name []byte) request.Verdict {
 	r.Reply.Status, r.Reply.Local, r.Reply.ContentType = http.StatusOK, true, []byte(form.contentType())
 	err := r.Out.Begin()
 	if err == nil && !r.Reply.NoBody {
-		form.utf8 = strings.HasSuffix(strings.ToLower(string(r.Reply.ContentType)), "charset=utf-8")
+		form.utf8 = strings.HasSuffix(ascii.ToLower(string(r.Reply.ContentType)), "charset=utf-8")
 		err = writeList(r, form, &directory{file: file, held: held})
 	}
 	return finish(r, file, err)

@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/connect"
@@ -205,7 +206,7 @@ func (c *conn) choose(hello *tls.ClientHelloInfo, offer *cert.Hello) *cert.Serve
 
 // name leads the session to the server of a name that its client asks for.
 func (c *conn) name(host string) {
-	c.enter(c.address.Hosts.Find([]byte(strings.TrimSuffix(strings.ToLower(host), ".")), &c.r))
+	c.enter(c.address.Hosts.Find([]byte(strings.TrimSuffix(ascii.ToLower(host), ".")), &c.r))
 }
 
 // addrPort is the client's address after realip.

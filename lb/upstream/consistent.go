@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sort"
 	"strings"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // consistent binds a key to a peer by a ring of points (ketama), compatible
@@ -201,7 +203,7 @@ func (r *ring) draw(points []point, name uint32) []point {
 // splitServer splits a server as written into host and port. The port is empty
 // when none is written: the default is not filled in.
 func splitServer(server string) (host, port string) {
-	if len(server) >= 5 && strings.EqualFold(server[:5], "unix:") {
+	if len(server) >= 5 && ascii.EqualFold(server[:5], "unix:") {
 		return server[5:], ""
 	}
 	digits := len(strings.TrimRight(server, "0123456789"))

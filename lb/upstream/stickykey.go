@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"unicode"
 
 	"golang.org/x/crypto/chacha20poly1305"
 )
@@ -119,7 +120,7 @@ func ParseKey(text []byte) (secret [KeySize]byte, err error) {
 	var digits []byte
 	for line := range bytes.Lines(text) {
 		line, _, _ = bytes.Cut(line, []byte("#"))
-		digits = append(digits, bytes.TrimSpace(line)...)
+		digits = append(digits, bytes.TrimFunc(line, unicode.IsSpace)...)
 	}
 	if len(digits) != hex.EncodedLen(KeySize) {
 		return secret, fmt.Errorf("a sticky key has %d hexadecimal digits or %d bytes, not %d", hex.EncodedLen(KeySize), KeySize, len(digits))

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // Source is what values are read from: one request or one stream session.
@@ -64,7 +66,7 @@ func NewTable() *Table {
 
 // Add puts a variable into the table; a later one of the same name replaces it.
 func (t *Table) Add(v Variable) {
-	t.names[strings.ToLower(v.Name)] = &v
+	t.names[ascii.ToLower(v.Name)] = &v
 }
 
 // AddPrefix puts a family of variables into the table, named by what its
@@ -94,12 +96,12 @@ func (t *Table) AddCached(name string, get Getter) Getter {
 // an earlier one that can be assigned; a name that is read only is an error in
 // nginx's words.
 func (t *Table) AddBlock(name string, get Getter) error {
-	if v, ok := t.names[strings.ToLower(name)]; ok && v.Set == nil {
+	if v, ok := t.names[ascii.ToLower(name)]; ok && v.Set == nil {
 		return duplicate(name)
 	}
 	t.AddCached(name, get)
 	slot := t.slots - 1
-	t.names[strings.ToLower(name)].Set = assign(slot)
+	t.names[ascii.ToLower(name)].Set = assign(slot)
 	return nil
 }
 
@@ -115,7 +117,7 @@ func assign(slot int) Setter {
 // can be assigned already is returned as it is; one that is read only is an
 // error in nginx's words.
 func (t *Table) AddAssigned(name string) (*Variable, error) {
-	if v, ok := t.names[strings.ToLower(name)]; ok {
+	if v, ok := t.names[ascii.ToLower(name)]; ok {
 		if v.Set == nil {
 			return nil, duplicate(name)
 		}
@@ -130,7 +132,7 @@ func (t *Table) AddAssigned(name string) (*Variable, error) {
 		},
 		Set: assign(slot),
 	})
-	return t.names[strings.ToLower(name)], nil
+	return t.names[ascii.ToLower(name)], nil
 }
 
 // NewSlot reserves a Memo in every source.
@@ -171,7 +173,7 @@ func (t *Table) Find(name string) (*Variable, bool) {
 // Lookup finds a variable by its name without the dollar sign; names are not
 // case-sensitive.
 func (t *Table) Lookup(name string) (*Variable, error) {
-	lower := strings.ToLower(name)
+	lower := ascii.ToLower(name)
 	t.used[lower] = true
 	if v, ok := t.names[lower]; ok {
 		return v, nil
