@@ -44,7 +44,7 @@ func (q *keyRequest) keys(r *request.Request, path []byte) (*token.Keys, error) 
 	}
 	var body collected
 	uri, args, _ := bytes.Cut(path, []byte("?"))
-	s := r.Subrequest(uri, args, &body)
+	s := r.AnonymousSubrequest(uri, args, &body)
 	switch {
 	case s == nil:
 		return nil, errors.New("subrequests lead to each other")

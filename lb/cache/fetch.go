@@ -16,7 +16,9 @@ func (l *lookup) through(s request.CacheStatus, why Reason) (request.Incoming, r
 	l.land(false)
 	l.drop()
 	l.r.Cached.Status = s
+	l.r.Wish = request.Wish{Range: l.r.Cached.Slice}
 	body, verdict := l.c.next.Fetch(l.r)
+	l.r.Wish = request.Wish{}
 	if body == nil {
 		return nil, verdict
 	}
@@ -61,7 +63,7 @@ func (l *lookup) anew(s request.CacheStatus) (request.Incoming, request.Verdict)
 	switch {
 	case r.Verb == request.VerbHead && !c.ConvertHead:
 		return l.through(s, HeadReply)
-	case c.MaxRangeOffset >= 0 && c.tooFar(r):
+	case c.MaxRangeOffset >= 0 && !l.alone && c.tooFar(r):
 		return l.through(s, RangeTooFar)
 	}
 	l.status, r.Cached.Status = s, s
@@ -282,7 +284,7 @@ func (l *lookup) unbuffered() bool {
 func (l *lookup) terms(head *request.Head, status int) (m store.Meta, why Reason) {
 	l.now = time.Now().Unix()
 	k := candidate{
-		status: status, head: head, authorized: l.r.Head.Has(request.FieldAuthorization), asked: l.asked, now: l.now,
+		status: status, head: head, authorized: l.authorized(), asked: l.asked, now: l.now,
 		validator: head.Has(request.FieldETag) || head.Has(request.FieldLastModified),
 		sliced:    l.r.Cached.Slice != nil,
 	}
@@ -304,6 +306,13 @@ func (l *lookup) terms(head *request.Head, status int) (m store.Meta, why Reason
 		m.Variant = digest(l.r, m.Vary)
 	}
 	return m, why
+}
+
+// authorized reports whether the request's Authorization header restricts storing (RFC 9111, 3.5). A
+// subrequest is exempt, as in nginx, unless its key would share the response with every other client.
+func (l *lookup) authorized() bool {
+	r := l.r
+	return r.Head.Has(request.FieldAuthorization) && !r.Withheld.Has(request.FieldAuthorization) && (r.Depth == 0 || l.c.keyIsURL)
 }
 
 func noteValidators(m *store.Meta, head *request.Head) {

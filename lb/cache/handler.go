@@ -24,7 +24,8 @@ func (c *Cache) Fetch(r *request.Request) (request.Incoming, request.Verdict) {
 	if r.Explanation != nil {
 		return c.explain(r, z)
 	}
-	if holdsAny(c.purge, r) {
+	// $request_method is the client's, and must not turn a subrequest's GET into a purge.
+	if holdsAny(c.purge, r) && r.Verb == r.Main().Verb {
 		return nil, c.purgeKey(r, z)
 	}
 	if !c.handles(r.Verb) {
@@ -107,11 +108,11 @@ func (l *lookup) fetch() (request.Incoming, request.Verdict) {
 const statusClientGone = 499
 
 // asks reads what the client's Cache-Control says, or Pragma in its place;
-// nginx does not listen to either.
+// nginx does not listen to either. They do not apply to subrequests.
 func (l *lookup) asks() {
 	h := &l.r.Head
 	l.asked = nothingSaid()
-	if !l.c.rfc {
+	if !l.c.rfc || l.r.Depth > 0 {
 		return
 	}
 	if h.Has(request.FieldCacheControl) {

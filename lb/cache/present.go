@@ -171,7 +171,7 @@ func (t *trimmed) Left() int64 { return max(t.to-max(t.at, t.from), 0) }
 // proxy_cache_max_range_offset, or for one that is counted from the end.
 func (c *Cache) tooFar(r *request.Request) bool {
 	v, ok := r.Head.Get(request.FieldRange)
-	if !ok {
+	if !ok || r.Depth > 0 {
 		return false
 	}
 	from, ok := rangeBegins(v)

@@ -47,6 +47,7 @@ type settings struct {
 	slicing                bool
 	backgroundByReply      bool // stale-while-revalidate updates in the background
 	keyTellsSlice          bool
+	keyIsURL               bool   // the key has no variable that could identify a client
 	setRange               string // what proxy_set_header says of Range; empty: nothing, or that there is none
 }
 
@@ -60,6 +61,7 @@ func New(o Options) (*Cache, error) {
 		slicing: conf.Slice > 0, backgroundByReply: conf.RFC,
 	}
 	c.keyTellsSlice = strings.Contains(conf.Key.Value, "$slice_range")
+	c.keyIsURL = !strings.Contains(urlVariables.ReplaceAllString(conf.Key.Value, ""), "$")
 	c.rules = rules{rfc: conf.RFC, valid: conf.Valid, guess: int64(conf.Heuristic / time.Second)}
 	for _, h := range ps.SetHeaders {
 		if request.Known([]byte(h.Name)) == request.FieldRange {

@@ -28,7 +28,9 @@ func (l *lookup) revalidated(body request.Incoming) (request.Incoming, request.V
 	m, why := l.terms(head, old.Status)
 	switch {
 	case why != Stored: // it may be sent this once
-		l.z.Delete(e)
+		if why != RequestNoStore && why != RequestAuthorized { // one client's headers must not evict an entry
+			l.z.Delete(e)
+		}
 		l.land(true)
 		l.tell(why)
 		return l.serve(e, request.CacheRevalidated)
@@ -62,9 +64,8 @@ func (l *lookup) update() bool {
 	}
 	own := &lookup{
 		c: l.c, r: l.r.Detached(), z: l.z, text: bytes.Clone(l.text), main: l.main, key: l.key, now: l.now,
-		asked: l.asked, flight: f, leads: l.key,
+		asked: nothingSaid(), flight: f, leads: l.key,
 	}
-	own.asked.noCacheFields, own.asked.privateFields = nil, nil // they lie in the client's request
 	own.r.Cached.Slice = bytes.Clone(l.r.Cached.Slice)
 	own.r.Out = &refreshOut{all: &l.z.refreshes}
 	own.alone = true

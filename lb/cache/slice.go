@@ -16,7 +16,7 @@ import (
 // by one, as far as the client wants them.
 func (c *Cache) sliced(r *request.Request, z *Zone) (request.Incoming, request.Verdict) {
 	start := int64(0)
-	if v, ok := r.Head.Get(request.FieldRange); ok && !r.Head.Has(request.FieldIfRange) && bytes.IndexByte(v, ',') < 0 {
+	if v, ok := r.Head.Get(request.FieldRange); ok && r.Depth == 0 && !r.Head.Has(request.FieldIfRange) && bytes.IndexByte(v, ',') < 0 {
 		from, _ := rangeBegins(v)
 		start = from / c.Slice * c.Slice
 	}

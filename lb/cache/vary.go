@@ -51,7 +51,9 @@ func digest(r *request.Request, vary []byte) [md5.Size]byte {
 	for list := vary; len(list) > 0; {
 		var name []byte
 		name, list, _ = bytes.Cut(list, []byte(","))
-		dst = appendValues(dst, &r.Head, ascii.TrimSpace(name))
+		if name = ascii.TrimSpace(name); r.Withheld == 0 || !r.Withheld.Has(request.Known(name)) {
+			dst = appendValues(dst, &r.Head, name)
+		}
 		dst = append(dst, '\n')
 	}
 	return md5.Sum(r.Arena().Keep(dst))

@@ -214,10 +214,11 @@ func (x *exchange) addSlash(to []byte) request.Verdict {
 
 // checkLength refuses a body that is too large for the location that a path led
 // to, as far as its length was announced, or is known since another location.
+// The body of a mirror subrequest has passed the limit of the original location.
 func (x *exchange) checkLength() request.Verdict {
 	r, limit := &x.r, x.loc.Conf.ClientMaxBodySize
 	length := max(r.Body.Length, r.Body.Size)
-	if limit == 0 || r.Named != nil || r.Body.Framing == request.FramingNone || length <= limit {
+	if limit == 0 || r.Named != nil || r.Body.Framing == request.FramingNone || r.Parent != nil || length <= limit {
 		return request.Next
 	}
 	r.LogError(errorlog.Error, "client intended to send too large body: "+itoa(length)+" bytes")

@@ -29,7 +29,9 @@ func (x *exchange) Subrequest(path, args []byte, out request.Out) *request.Reque
 	s := x.c.front.subrequests.Get().(*subExchange)
 	r.Lend(s)
 	s.begin(x, path, args)
-	s.to = out
+	if s.to = out; out != nil {
+		s.r.Withheld |= request.RepresentationFields
+	}
 	s.serve()
 	return &s.r
 }

@@ -13,6 +13,7 @@ import (
 // setField is one proxy_set_header, or a default of it.
 type setField struct {
 	name  string
+	id    request.FieldID
 	lead  []byte // "Name: "
 	line  []byte // the whole line, where the value is without variables; else nil
 	value *variable.Text
@@ -101,7 +102,7 @@ func (x *fetch) appendSet(dst []byte) []byte {
 			continue
 		}
 		value := f.value.Value(r)
-		if len(value) == 0 { // which removes the field
+		if len(value) == 0 || r.Withheld != 0 && x.forwardsWithheld(f.id, value) {
 			continue
 		}
 		dst = append(dst, f.lead...)
@@ -109,6 +110,16 @@ func (x *fetch) appendSet(dst []byte) []byte {
 		dst = append(dst, "\r\n"...)
 	}
 	return dst
+}
+
+// forwardsWithheld reports whether a proxy_set_header such as "Range $http_range", often inherited,
+// would send a header that makes the response useless to a subrequest.
+func (x *fetch) forwardsWithheld(id request.FieldID, value []byte) bool {
+	if !(x.r.Withheld & request.RepresentationFields).Has(id) || id == request.FieldRange && x.r.Cached.Slice != nil {
+		return false
+	}
+	sent, _ := x.r.Head.Get(id)
+	return bytes.Equal(sent, value)
 }
 
 // isMethod tells whether a value can stand as a method without ending it.
@@ -133,13 +144,6 @@ func (x *fetch) writeFraming(dst []byte) []byte {
 	}
 	return dst
 }
-
-// conditional are the fields that a cache keeps from the upstream, since it
-// answers them itself from the whole reply.
-var conditional = request.Set(
-	request.FieldIfMatch, request.FieldIfModifiedSince, request.FieldIfNoneMatch,
-	request.FieldIfRange, request.FieldIfUnmodifiedSince, request.FieldRange,
-)
 
 // writeWish writes what a cache asks for, unless proxy_set_header decides.
 func (x *fetch) writeWish(dst []byte) []byte {
@@ -168,8 +172,11 @@ func (x *fetch) choose() {
 	head.SkipNone()
 	http1.SkipHopByHop(head)
 	x.h.strip.skip(head)
-	if x.r.Wish.Whole {
-		head.SkipEach(conditional)
+	head.SkipEach(x.r.Withheld)
+	if x.r.Wish.Whole { // the cache evaluates them itself
+		head.SkipEach(request.ConditionalFields)
+	} else if x.r.Wish.Range != nil {
+		head.SkipAll(request.FieldRange)
 	}
 }
 

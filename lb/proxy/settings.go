@@ -191,7 +191,7 @@ func (c *compiler) setFields(ps *config.ProxySettings) (set []setField, strip fi
 			request.Known([]byte(s.Name)) == request.FieldTransferEncoding {
 			continue // framing is never the operator's to set
 		}
-		f := setField{name: s.Name, lead: []byte(s.Name + ": "), value: c.text(s.Value)}
+		f := setField{name: s.Name, id: request.Known([]byte(s.Name)), lead: []byte(s.Name + ": "), value: c.text(s.Value)}
 		if value, static := f.value.Static(); static { // the operator's own text
 			f.line = append(append(slices.Clone(f.lead), value...), "\r\n"...)
 		}

@@ -13,7 +13,7 @@ import (
 // another protocol (RFC 9110, 15.2.2).
 func (x *fetch) checkUpgrade() *failure {
 	for i := range x.h.set {
-		if f := &x.h.set[i]; request.Known([]byte(f.name)) == request.FieldUpgrade && len(f.value.Value(x.r)) > 0 {
+		if f := &x.h.set[i]; f.id == request.FieldUpgrade && len(f.value.Value(x.r)) > 0 {
 			return nil
 		}
 	}

@@ -115,6 +115,9 @@ type Facts struct {
 	// Parent is the request that a subrequest serves; nil: the client sent r.
 	Parent *Request
 	Depth  int // how many parents there are, one above the other
+	// Withheld are the client's headers that a subrequest neither sends upstream nor
+	// selects a cached response by. Variables, shared with the parent, still see them.
+	Withheld FieldSet
 	// ProxyHost and ProxyPort are what proxy_pass names ($proxy_host, $proxy_port).
 	ProxyHost, ProxyPort []byte
 	Explanation          *Explanation // nil: the request is in earnest

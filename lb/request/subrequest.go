@@ -28,11 +28,25 @@ func (r *Request) Subrequest(path, args []byte, out Out) *Request {
 	return r.Chain.Subrequest(path, args, out)
 }
 
+// AnonymousSubrequest is Subrequest without the client's credentials, for a response that all clients share.
+func (r *Request) AnonymousSubrequest(path, args []byte, out Out) *Request {
+	defer func(own FieldSet) { r.Withheld = own }(r.Withheld)
+	r.Withheld |= Set(FieldAuthorization, FieldCookie) // inherited by the subrequest
+	return r.Subrequest(path, args, out)
+}
+
+// ConditionalFields are the headers by which a client requests less than the whole response.
+var ConditionalFields = Set(FieldIfMatch, FieldIfModifiedSince, FieldIfNoneMatch, FieldIfRange, FieldIfUnmodifiedSince, FieldRange)
+
+// RepresentationFields describe the response that the client wants for itself. They are withheld from
+// subrequests whose body weir reads or embeds, which must be complete and uncompressed.
+var RepresentationFields = ConditionalFields | Set(FieldAcceptEncoding)
+
 // Begin makes s ready as a subrequest of r. It reads r's head, and shares its
 // variables.
 func (r *Request) Begin(s *Request, path, args []byte) {
 	s.Facts = Facts{
-		Parent: r, Depth: r.Depth + 1,
+		Parent: r, Depth: r.Depth + 1, Withheld: r.Withheld,
 		Conn: r.Conn, Requests: r.Requests, Log: r.Log, Explanation: r.Explanation,
 		Line: r.Line, Method: r.Method, Target: r.Target, Scheme: r.Scheme, HostRaw: r.HostRaw,
 		HostName: r.HostName, HostUpper: r.HostUpper, Version: r.Version, Verb: VerbGet, Pipelined: r.Pipelined,
