@@ -38,6 +38,7 @@ func (c *conn) awaitHead(now int64) {
 		c.front.beginHead(x, now)
 		c.ReadWithin(now, c.address.Default.Conf.ClientHeaderTimeout)
 	}
+	c.OnPause(now, probeAfter, nil) // a FIN may have come with the last bytes
 	c.MarkPartial(x.began)
 }
 

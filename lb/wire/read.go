@@ -8,6 +8,7 @@ import (
 
 // Serve calls ready whenever bytes may be there, first at once, until it returns true or a deadline ends the wait. In between the
 // goroutine waits at no cost. ready must read (ReadNow) until a read comes back short or with EAGAIN before it returns false.
+// A FIN that came together with the bytes causes no further call: a caller that stops at a short read must set a pause (OnPause).
 // While Serve runs no other method may read from s; writing is as ever.
 //
 // All other reads of a Socket are made of it.

@@ -40,11 +40,12 @@ type records struct {
 	s        *Socket
 	tls      *tls.Conn
 
-	inside  bool              // a Serve callback runs
-	drained bool              // the socket is not asked: the last read of this callback emptied it
-	first   []byte            // the first bytes read, up to its capacity
-	in      *[recordSize]byte // read from the socket, and from r to w not by crypto/tls; nil: nothing is
-	r, w    int
+	inside     bool              // a Serve callback runs
+	drained    bool              // the socket is not asked: the last read of this callback emptied it
+	untilEmpty bool              // a short read does not set drained, see Each
+	first      []byte            // the first bytes read, up to its capacity
+	in         *[recordSize]byte // read from the socket, and from r to w not by crypto/tls; nil: nothing is
+	r, w       int
 
 	mu     sync.Mutex // a reader may have to answer a key update while another goroutine writes
 	corked bool
@@ -83,7 +84,7 @@ func (c *records) fill() (err error) {
 	c.in, c.r = inBuffers.Get().(*[recordSize]byte), 0
 	if c.inside {
 		c.w, err = ReadNow(uintptr(c.s.fd), c.in[:])
-		c.drained = c.w < recordSize
+		c.drained = c.w < recordSize && !c.untilEmpty
 	} else {
 		c.w, err = c.s.Read(c.in[:])
 	}

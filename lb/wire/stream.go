@@ -202,6 +202,10 @@ var pieces = sync.Pool{New: func() any { return new([16 << 10]byte) }}
 // no later time to wait until (ErrTimeout). While nothing arrives no buffer
 // is held.
 func (s *Stream) Each(take func(p []byte) error, alive func() (until int64)) error {
+	// A short read is not trusted here: a FIN that came together with the last bytes causes no event of its own.
+	if s.records != nil {
+		s.records.untilEmpty = true
+	}
 	var failed error
 	ready := func(fd uintptr) bool {
 		buf := pieces.Get().(*[16 << 10]byte)
@@ -215,8 +219,6 @@ func (s *Stream) Each(take func(p []byte) error, alive func() (until int64)) err
 				failed = err
 				return true
 			}
-			// A short read is not trusted here: the peer's end that came
-			// together with these bytes causes no event of its own.
 			if failed = take(buf[:n]); failed != nil {
 				return true
 			}
