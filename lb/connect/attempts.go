@@ -17,6 +17,8 @@ type Target struct {
 	Pool *atomic.Pointer[upstream.Pool]
 	Idle *Group
 	Key  *variable.Text // of the hash methods
+
+	Transient bool // made for a host that variables name, not by the configuration
 }
 
 // Attempter is what a client wants of a peer, whatever is spoken there.
@@ -36,6 +38,7 @@ type Then uint8
 // What follows an attempt.
 const (
 	Answered Then = iota // nothing: it was the last one
+	Pending              // like Answered, but only a later Confirm shows that the peer is there (UDP)
 	Next                 // another, if one is left
 	GiveUp               // none, since no peer is to blame, or the client's rules say so
 )
@@ -98,7 +101,11 @@ func (a *Attempts) Run(x Attempter) error {
 			return err
 		}
 		outcome, then := x.Attempt(peer)
-		if then == Answered {
+		switch then {
+		case Answered:
+			a.Confirm(a.Now)
+			return nil
+		case Pending:
 			return nil
 		}
 		if a.End(outcome) {
@@ -109,6 +116,9 @@ func (a *Attempts) Run(x Attempter) error {
 		}
 	}
 }
+
+// Confirm records that the peer of the current attempt works, see upstream.Pool.Confirm.
+func (a *Attempts) Confirm(now int64) { a.Pool.Confirm(&a.Args, now) }
 
 // End gives the peer of the current attempt back. It tells whether its failures
 // have shut it out.

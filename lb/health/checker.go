@@ -97,7 +97,8 @@ type subject struct {
 	id      upstream.PeerID
 	key     uint64
 	peer    *upstream.Peer
-	round   uint64 // of the group, when the peer was there last
+	twins   []*upstream.Peer // of equal server lines
+	round   uint64           // of the group, when the peer was there last
 	targets []*target
 
 	probers  probers
@@ -136,6 +137,7 @@ type target struct {
 	rush    bool // while the status changes, probes come as fast as may be
 	again   bool // a probe is wanted that begins after the one on its way
 	asked   bool // another node waits for the result, whatever it is
+	vouches bool // the last probe passed, and began after the peer was last disabled
 	number  int
 	counts  Counts
 }
@@ -243,11 +245,12 @@ func (c *Checker) refresh(g *group, anew bool) {
 			g.subjects[id] = s
 		}
 		if s.round == g.round { // an equal line
+			s.twins = append(s.twins, p)
 			continue
 		}
 		s.round = g.round
 		known := s.peer != nil && s.peer.Same(p)
-		s.peer = p
+		s.peer, s.twins = p, nil
 		if known && !anew {
 			continue
 		}

@@ -49,6 +49,9 @@ func (c *Checker) conclude(t *target, f Finding) {
 	}
 	now := time.Now()
 	c.count(t, f, now)
+	if t.vouches = f.Passed() && !t.again; s.passesAll() {
+		c.reinstate(s)
+	}
 	if s.extra && !s.assigned && s.confirms(f) {
 		c.layDown(s)
 	} else {
@@ -71,7 +74,7 @@ func (s *subject) confirms(f Finding) bool {
 	if s.nodes == StatusDown {
 		return !f.Passed()
 	}
-	return s.own == StatusUp
+	return s.own == StatusUp && !s.disabled()
 }
 
 // count counts a finding.
@@ -145,6 +148,9 @@ func (c *Checker) decide(s *subject) bool {
 	s.reason = c.reasonOf(s, now, verdict)
 	if verdict == s.verdict {
 		return false
+	}
+	if s.verdict == upstream.VerdictUnhealthy && verdict == upstream.VerdictUsable {
+		c.reinstate(s)
 	}
 	s.verdict, s.since = verdict, now
 	return true

@@ -22,6 +22,7 @@
 //	received.go  what other nodes say
 //	share.go     the work of the nodes, as they come and go
 //	suspect.go   looking at once
+//	reinstate.go peers that max_fails has disabled
 //	judge.go     the verdict
 //	hold.go      peers that come and go too often
 //	probe.go     one question to a peer, by the client that requests use, too

@@ -22,15 +22,22 @@ const (
 
 // Suspect says that a request has failed at a peer. Where nodes share the
 // checking, all who check the peer probe it at once, and so does this one: it may
-// be the only one that cannot reach it.
+// be the only one that cannot reach it. A peer that max_fails has disabled is
+// probed at once in any case.
 func (c *Checker) Suspect(id upstream.PeerID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.subject(id)
-	if s == nil || !c.shares(s) || s.verdict == upstream.VerdictUnhealthy {
+	if s == nil || s.verdict == upstream.VerdictUnhealthy {
 		return
 	}
 	now := time.Now()
+	if s.disabled() {
+		c.recheck(s, now)
+	}
+	if !c.shares(s) {
+		return
+	}
 	if now.Sub(s.suspectAt) >= suspectGap {
 		s.suspectAt = now
 		c.publish(s, StatusSuspect, Finding{Reason: ReasonPassive})
@@ -84,14 +91,20 @@ func (c *Checker) doubt(s *subject, now time.Time) bool {
 	if !c.shares(s) || !c.budget.take(now) {
 		return false
 	}
-	if !s.asks() {
-		s.extra = true
-		for _, t := range s.targets {
-			t.tally = tally{status: StatusUp}
-		}
-	}
+	s.checkExtra()
 	c.rouse(s, now, false)
 	return true
+}
+
+// checkExtra makes this node check a peer for a while, if it does not already.
+func (s *subject) checkExtra() {
+	if s.asks() {
+		return
+	}
+	s.extra = true
+	for _, t := range s.targets {
+		t.tally = tally{status: StatusUp}
+	}
 }
 
 // sweep looks for nodes that have fallen silent, whose reports count no longer,

@@ -32,6 +32,7 @@ type PickArgs struct {
 	backup   bool  // the primary servers are exhausted
 	seeded   bool  // hash holds the start of this request
 	counted  bool  // this attempt counts as in flight for least_time
+	failing  bool  // the peer had failures when it was picked, see Pool.Confirm
 	rounds   uint8 // rounds of a hash or random method that found no peer
 	rehashes uint32
 	hash     uint32

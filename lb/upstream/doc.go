@@ -71,5 +71,6 @@
 // than fail_timeout has passed since checked; then one pick moves checked to
 // now, so that exactly one live request per fail_timeout tries the peer. Its
 // success (accessed is older than checked) forgets all fails, its failure
-// starts the next period.
+// starts the next period. [Pool.Confirm] reports that success before the attempt
+// ends, and [Upstream.Reinstate] lets a health check end the period early.
 package upstream

@@ -119,14 +119,26 @@ func (p *Pool) Measures() config.TimeKind { return p.how.Time }
 
 // Serves reports whether a peer, perhaps of an earlier pool, is still there and neither down nor unhealthy.
 func (p *Pool) Serves(peer *Peer) bool {
+	q := p.find(peer)
+	return q != nil && q.admit != admitNone
+}
+
+// Lists is like Serves, but ignores the peer's health.
+func (p *Pool) Lists(peer *Peer) bool {
+	q := p.find(peer)
+	return q != nil && Combine(q.facts) != StateDown
+}
+
+// find returns this pool's version of a peer, or nil.
+func (p *Pool) find(peer *Peer) *Peer {
 	for _, g := range p.groups() {
 		for i := range g.peers {
 			if q := &g.peers[i]; q.Same(peer) {
-				return q.admit != admitNone
+				return q
 			}
 		}
 	}
-	return false
+	return nil
 }
 
 // Single reports that the pool has one server and no backup. Such a peer is
@@ -261,6 +273,7 @@ func (g *group) take(a *PickArgs, i int) *Peer {
 		h.checked = now
 	}
 	h.conns++
+	a.failing = h.fails > 0
 	peer.record.moved()
 	c := &peer.record.counters
 	c.Requests++

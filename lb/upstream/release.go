@@ -33,15 +33,12 @@ func (p *Pool) Release(a *PickArgs, o Outcome) (disabled bool) {
 		peer.shared.zombies--
 	}
 	if o.Failed {
-		peer.suspect(o.Now)
-		return !p.single && peer.fail(o.Now)
+		disabled = !p.single && peer.fail(o.Now)
+		peer.suspect(o.Now, disabled)
+		return disabled
 	}
 	if p.single || r.accessed < r.hot.checked {
-		if r.hot.fails >= peer.slot.failLimit {
-			p.startSlowly(peer, o.Now)
-		}
-		r.hot.fails = 0
-		r.counters.returned(o.Now)
+		p.clearFails(peer, o.Now)
 	}
 	return false
 }

@@ -19,10 +19,11 @@ func (r *Upstream) Suspects(to chan<- PeerID) {
 	shared.suspects = to
 }
 
-// suspect tells that a request has failed at p. The upstream's lock is held.
-func (p *Peer) suspect(now int64) {
+// suspect reports that a request has failed at p; the failure that disables it is
+// always reported. The upstream's lock is held.
+func (p *Peer) suspect(now int64, disabled bool) {
 	r := p.record
-	if p.shared.suspects == nil || now-r.doubted < suspectGap {
+	if p.shared.suspects == nil || now-r.doubted < suspectGap && !disabled {
 		return
 	}
 	select {

@@ -1,0 +1,56 @@
+package upstream
+
+// Confirm records that the peer picked with a has accepted the attempt. If that was the trial after fail_timeout, the peer's
+// failures are cleared now rather than at Release, which for a long session may be hours away.
+func (p *Pool) Confirm(a *PickArgs, now int64) {
+	if a.failing {
+		p.confirm(a, now)
+	}
+}
+
+func (p *Pool) confirm(a *PickArgs, now int64) {
+	a.failing = false
+	if a.peer == nil {
+		return
+	}
+	p.shared.mu.Lock()
+	defer p.shared.mu.Unlock()
+	if r := a.peer.record; r.accessed < r.hot.checked {
+		p.enable(a.peer, now)
+	}
+}
+
+// Disabled reports whether the peer has reached max_fails and has not recovered since.
+func (p *Peer) Disabled() bool {
+	p.shared.mu.Lock()
+	defer p.shared.mu.Unlock()
+	return p.record.counters.Out
+}
+
+// Reinstate clears the failures of a peer that max_fails has disabled, and reports whether it was disabled.
+func (u *Upstream) Reinstate(peer *Peer) bool {
+	peer.shared.mu.Lock()
+	defer peer.shared.mu.Unlock()
+	if !peer.record.counters.Out {
+		return false
+	}
+	u.Pool().enable(peer, u.now())
+	return true
+}
+
+// enable clears the failures of a peer outside of Release. The upstream's lock is held.
+func (p *Pool) enable(peer *Peer, now int64) {
+	peer.record.moved()
+	p.clearFails(peer, now)
+	peer.shared.queue.call(peer.shared.queue.first)
+}
+
+// clearFails forgets the failures of a peer. The upstream's lock is held.
+func (p *Pool) clearFails(peer *Peer, now int64) {
+	r := peer.record
+	if r.hot.fails >= peer.slot.failLimit {
+		p.startSlowly(peer, now)
+	}
+	r.hot.fails = 0
+	r.counters.returned(now)
+}
