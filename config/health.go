@@ -166,8 +166,8 @@ func (m *Match) sessionLine(d *Directive) error {
 	switch {
 	case d.Name != "send" && d.Name != "expect":
 		return d.Pos.Errorf(`unknown directive "%s"`, d.Name)
-	case d.Name == "expect" && len(d.Args) == 2 && d.Args[0] == "~":
-		m.Session.Regex = &Regex{Pattern: d.Args[1], Pos: d.Pos}
+	case d.Name == "expect" && len(d.Args) == 2 && (d.Args[0] == "~" || d.Args[0] == "~*"):
+		m.Session.Regex = &Regex{Pattern: d.Args[1], NoCase: d.Args[0] == "~*", Pos: d.Pos}
 	case len(d.Args) != 1:
 		return wrongCount(d)
 	case d.Name == "send":

@@ -32,13 +32,20 @@ func setStreamServer(s *scope, d *Directive) error {
 			return d.Pos.Errorf(`no "listen" is defined for server`)
 		case srv.Stream.Sync: // nodes have other ways to tell each other, so that no port is needed
 			return nil
-		case srv.Stream.Proxy == nil && srv.Stream.Return == nil && srv.Stream.Pass == nil:
+		case srv.Stream.Proxy == nil && srv.Stream.Return == nil && srv.Stream.Pass == nil && !c.mayLackHandler():
 			return d.Pos.Errorf("no handler for server")
 		}
 		s.http.Servers = append(s.http.Servers, srv)
 		return nil
 	})
 	return nil
+}
+
+// mayLackHandler reports whether a stream server has a purpose without proxy_pass, return or pass: it selects other servers by
+// name, or turns clients away. Sessions that it admits end with 500.
+func (s *scope) mayLackHandler() bool {
+	srv := s.server
+	return srv.servesTLS() || srv.TLS.RejectHandshake || srv.Stream.SSLPreread || len(srv.AccessRules) > 0 || s.seen["server_name"]
 }
 
 // setStreamPass reads where sessions are passed to.
@@ -135,6 +142,9 @@ func (b *builder) checkStream(h *HTTP) {
 func (h *HTTP) checkStreamPass(srv *Server) error {
 	p := srv.Stream.Proxy
 	if p == nil {
+		if list := srv.Stream.HealthChecks; len(list) > 0 && srv.Stream.Return == nil && srv.Stream.Pass == nil {
+			return list[0].Pos.Errorf(`"health_check" requires "proxy_pass" without variables in the same server`)
+		}
 		return nil
 	}
 	if !p.Vars && p.Unix == "" && !p.PortSet && h.upstream(p.Host) == nil {

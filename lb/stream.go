@@ -32,10 +32,11 @@ type ownings struct {
 
 // openLogs makes ready what access_log of a block names.
 func (c *compiler) openLogs(h *config.HTTP) *accesslog.Set {
-	logs := accesslog.NewSet(accesslog.Options{
-		Outputs: c.b.options.Logs, Variables: c.table, Formats: h.LogFormats, Errors: c.b.options.Log,
-		Prefix: c.g.conf.Prefix, RootExists: rootExists,
-	})
+	o := accesslog.Options{Outputs: c.b.options.Logs, Variables: c.table, Formats: h.LogFormats, Errors: c.b.options.Log, Prefix: c.g.conf.Prefix}
+	if c.in != config.InStream { // a session has no root directory
+		o.RootExists = rootExists
+	}
+	logs := accesslog.NewSet(o)
 	c.g.logs = append(c.g.logs, logs)
 	return logs
 }
@@ -92,10 +93,13 @@ func (c *compiler) streamServer(conf *config.Server) (*stream.Server, error) {
 	if s.Script, err = c.scriptOf(conf.Rewrite); err != nil {
 		return nil, err
 	}
-	for _, step := range []func(*site.Location) error{c.logging, c.admitting, c.resolving} {
+	for _, step := range []func(*site.Location) error{c.logging, c.resolving} {
 		if err := step(s.Own); err != nil {
 			return nil, err
 		}
+	}
+	if err := c.admitting(s); err != nil {
+		return nil, err
 	}
 	if conf.Stream.Return != nil {
 		s.Return, err = variable.CompileConfig(c.table, *conf.Stream.Return)
@@ -108,6 +112,9 @@ func (c *compiler) streamServer(conf *config.Server) (*stream.Server, error) {
 		}
 		s.Pass, err = variable.CompileConfig(c.table, to)
 		return s, err
+	}
+	if conf.Stream.Proxy == nil {
+		return s, nil
 	}
 	return s, c.passing(s)
 }
@@ -127,21 +134,18 @@ func addressed(to string) (string, error) {
 }
 
 // admitting compiles which clients of a server of stream may go on.
-func (c *compiler) admitting(l *site.Location) error {
-	real, err := access.NewRealIP(l.Conf.RealIP, func(host string) ([]netip.Addr, error) { return lookup(host) })
-	if err != nil {
+func (c *compiler) admitting(s *stream.Server) (err error) {
+	conf := s.Own.Conf
+	if s.RealIP, err = access.NewRealIP(conf.RealIP, func(host string) ([]netip.Addr, error) { return lookup(host) }); err != nil {
 		return err
 	}
-	if real != nil {
-		l.Handlers = append(l.Handlers, real)
+	if len(conf.AccessRules) > 0 {
+		s.Access = access.NewSatisfy(&conf.Settings, access.Compile(conf.AccessRules))
 	}
-	if err := c.limiting(l); err != nil {
-		return err
+	if len(conf.LimitConn) > 0 {
+		s.Limit, err = limit.NewConnections(&conf.LimitSettings, c.table, c.zones)
 	}
-	if len(l.Conf.AccessRules) > 0 {
-		l.Handlers = append(l.Handlers, access.NewSatisfy(&l.Conf.Settings, access.Compile(l.Conf.AccessRules)))
-	}
-	return nil
+	return err
 }
 
 // passing compiles where the sessions of a server go to, and how.
@@ -149,13 +153,20 @@ func (c *compiler) passing(s *stream.Server) (err error) {
 	conf, pass := &s.Conf.Stream, s.Conf.Stream.Proxy
 	o := connect.Options{
 		Table: c.table, Files: &c.files, ConfPrefix: c.g.conf.ConfPrefix, Bind: s.Conf.ProxySettings.Bind,
-		Keepalive: s.Conf.ProxySettings.SocketKeepalive, ALPN: conf.ProxyALPN, Pos: pass.Pos, Relieve: c.b.relieve,
+		Keepalive: s.Conf.ProxySettings.SocketKeepalive, Pos: pass.Pos, Relieve: c.b.relieve,
 		Within: s.Conf.ProxySettings.ConnectTimeout,
 	}
+	if s.Destination, err = variable.CompileConfig(c.table, pass.URL); err != nil {
+		return err
+	}
 	if conf.SSL {
+		o.ALPN = conf.ProxyALPN
 		t := s.Conf.ProxySettings.TLS
 		if t.Name.IsZero() {
 			t.Name = config.Text{Value: pass.Host, Pos: pass.Pos}
+			if pass.Vars { // cert.Client drops the port
+				t.Name = pass.URL
+			}
 		}
 		o.TLS = &t
 	}
@@ -178,9 +189,8 @@ func (c *compiler) passing(s *stream.Server) (err error) {
 		}
 	}
 	if pass.Vars {
-		s.Waits = true
-		s.Find, err = c.found(pass.URL)
-		return err
+		s.Waits, s.Find = true, c.found(s.Destination)
+		return nil
 	}
 	target, err := c.target(pass)
 	if err != nil {
@@ -191,11 +201,7 @@ func (c *compiler) passing(s *stream.Server) (err error) {
 }
 
 // found finds the upstream or the address that variables name.
-func (c *compiler) found(url config.Text) (func(*request.Request) (*connect.Target, int), error) {
-	text, err := variable.CompileConfig(c.table, url)
-	if err != nil {
-		return nil, err
-	}
+func (c *compiler) found(text *variable.Text) func(*request.Request) (*connect.Target, int) {
 	resolve := c.resolver()
 	return func(r *request.Request) (*connect.Target, int) {
 		written := text.Value(r)
@@ -210,7 +216,7 @@ func (c *compiler) found(url config.Text) (func(*request.Request) (*connect.Targ
 			return nil, status
 		}
 		return &target.Target, 0
-	}, nil
+	}
 }
 
 // streamAddresses groups the servers by the addresses they listen on, and makes their names and certificates ready.

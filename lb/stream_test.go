@@ -31,6 +31,10 @@ func startLineServer(t *testing.T, name string) *lineServer {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return serveLines(t, name, ln)
+}
+
+func serveLines(t *testing.T, name string, ln net.Listener) *lineServer {
 	s := &lineServer{Listener: ln, name: name}
 	t.Cleanup(func() { ln.Close() })
 	go func() {

@@ -81,7 +81,7 @@ func TestStreamUDP(t *testing.T) {
 	if a, b := first.ask("a"), second.ask("b"); a != "one a" || b != "two b" {
 		t.Errorf("%q and %q", a, b)
 	}
-	if _, err := b.Reload(conf("server " + two + ";")); err != nil {
+	if _, err := b.Reload(conf("server " + one + " drain; server " + two + ";")); err != nil {
 		t.Fatal(err)
 	}
 	if got := first.ask("c"); got != "one c" {

@@ -70,6 +70,9 @@ func (c *compiler) streamCheck(s *stream.Server, h *config.HealthCheck, slots in
 				return nil, err
 			}
 			key += " ~ " + m.Regex.Pattern
+			if m.Regex.NoCase {
+				key += " (any case)"
+			}
 		}
 	}
 	return &health.Check{

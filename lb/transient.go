@@ -83,7 +83,7 @@ func (t *transients) add(k transientKey) *transient {
 	}
 	limits := config.DefaultKeepalive()
 	z := &transient{idle: connect.NewGroup(keepalive(&limits))}
-	z.target = &proxy.Target{Target: connect.Target{Name: k.host, Pool: &z.current, Idle: z.idle}}
+	z.target = &proxy.Target{Target: connect.Target{Name: k.host, Pool: &z.current, Idle: z.idle, Transient: true}}
 	t.known[k] = z
 	return z
 }

@@ -4,6 +4,8 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -42,8 +44,9 @@ type Settings struct {
 	fixed  bool         // which is all of it
 	client *cert.Client // nil without TLS
 
-	name     *variable.Text // proxy_ssl_name
-	identity *identity      // the certificate to be shown, where each client has its own; else nil
+	alpn     []*variable.Text // nil where no protocol has variables
+	name     *variable.Text   // proxy_ssl_name
+	identity *identity        // the certificate to be shown, where each client has its own; else nil
 }
 
 // NewSettings makes directives ready. Errors name the place of the one at fault.
@@ -75,7 +78,10 @@ func (s *Settings) compileTLS(o *Options) error {
 	if s.identity, err = newIdentity(o); err != nil {
 		return err
 	}
-	s.fixed = fixed && s.identity == nil
+	if s.alpn, err = compileALPN(o); err != nil {
+		return err
+	}
+	s.fixed = fixed && s.identity == nil && s.alpn == nil
 	t := *o.TLS
 	options := cert.ClientOptions{
 		Pair:         cert.Pair{Certificate: t.Certificate.Value, Key: t.CertificateKey.Value},
@@ -104,6 +110,20 @@ func (s *Settings) compileTLS(o *Options) error {
 		s.secure.Files += mark(own)
 	}
 	return nil
+}
+
+// compileALPN returns the protocols to offer if any of them has variables, and otherwise nil.
+func compileALPN(o *Options) (list []*variable.Text, err error) {
+	if !slices.ContainsFunc(o.ALPN, func(p string) bool { return strings.Contains(p, "$") }) {
+		return nil, nil
+	}
+	list = make([]*variable.Text, len(o.ALPN))
+	for i, protocol := range o.ALPN {
+		if list[i], err = variable.CompileConfig(o.Table, config.Text{Value: protocol, Pos: o.Pos}); err != nil {
+			return nil, err
+		}
+	}
+	return list, nil
 }
 
 // placeOf finds the directive that names a file at fault; else it is proxy_pass.
@@ -154,21 +174,29 @@ func (s *Settings) Profile(c Client, secure bool) (*Profile, error) {
 }
 
 // own returns the profile of a client whose variables give the name that is
-// asked for, the certificate that is shown, or both.
+// asked for, the certificate that is shown, or the protocols that are offered.
 func (s *Settings) own(c Client) (*Profile, error) {
 	p := s.secure
 	name := string(s.name.Value(c))
 	p.Key += " " + name
 	if s.identity == nil {
 		p.TLS = s.client.WithName(name)
-		return &p, nil
+	} else {
+		file, shown, err := s.identity.of(c)
+		if err != nil {
+			return nil, err
+		}
+		p.TLS = s.client.As(name, shown)
+		p.Key += " as " + file
+		p.Files += mark(shown)
 	}
-	file, shown, err := s.identity.of(c)
-	if err != nil {
-		return nil, err
+	if s.alpn != nil {
+		p.TLS.NextProtos = nil
+		for _, text := range s.alpn {
+			if protocol := text.Value(c); len(protocol) > 0 {
+				p.TLS.NextProtos = append(p.TLS.NextProtos, string(protocol))
+			}
+		}
 	}
-	p.TLS = s.client.As(name, shown)
-	p.Key += " as " + file
-	p.Files += mark(shown)
 	return &p, nil
 }

@@ -49,10 +49,15 @@ func (n *Newcomer) Aside(decide func() (f Flow, answer []byte, ok bool)) bool {
 			d.drop()
 			return
 		}
-		l.news.Store(true)
-		_ = l.epoll.SetDeadline(time.Unix(1, 0)) // fails when it was closed, after which nobody waits
+		l.wake()
 	}()
 	return true
+}
+
+// wake makes the listener's goroutine call adopt. It may be called from any goroutine.
+func (l *Listener) wake() {
+	l.news.Store(true)
+	_ = l.epoll.SetDeadline(time.Unix(1, 0)) // fails when it was closed, after which nobody waits
 }
 
 // mostKeptAside is how many bytes a newcomer may send while it is decided on; as many datagrams as a batch has at most.
@@ -78,9 +83,10 @@ func (d *decision) drop() {
 	}
 }
 
-// adopt puts in force what was decided aside.
+// adopt applies what other goroutines have asked for: the budget, and what was decided aside.
 func (l *Listener) adopt() {
 	l.news.Store(false)
+	l.shed()
 	l.mu.Lock()
 	decided := l.decided
 	l.decided = nil

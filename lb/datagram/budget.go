@@ -3,15 +3,21 @@ package datagram
 import (
 	"fmt"
 	"os"
+	"slices"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
 
-// Budget is how many descriptors the flows of several listeners may have, in equal parts: a flood of one port leaves the others theirs.
+// Budget is how many descriptors the flows of several listeners may have together. Any listener may use what is free. When none
+// is, the listener with the most flows ends one, so a flood of one port cannot starve the others.
 type Budget struct {
-	Files     int
-	listeners atomic.Int32
+	Files int
+	used  atomic.Int64
+
+	mu        sync.Mutex
+	listeners []*Listener
 }
 
 // NewBudget is half of the descriptors that the process may have. Each flow takes a port, too, of which the machine keeps an
@@ -30,5 +36,46 @@ func NewBudget() *Budget {
 	return b
 }
 
-// part is that of one listener.
-func (b *Budget) part() int { return b.Files / int(b.listeners.Load()) }
+func (b *Budget) add(l *Listener) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.listeners = append(b.listeners, l)
+}
+
+func (b *Budget) remove(l *Listener) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.listeners = slices.DeleteFunc(b.listeners, func(o *Listener) bool { return o == l })
+}
+
+// largest returns the listener with the most flows; l wins a tie.
+func (b *Budget) largest(l *Listener) *Listener {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, o := range b.listeners {
+		if o.open.Load() > l.open.Load() {
+			l = o
+		}
+	}
+	return l
+}
+
+// count records that n flows have begun, or ended if n is negative.
+func (l *Listener) count(n int64) {
+	l.open.Add(n)
+	l.Budget.used.Add(n)
+}
+
+// shed brings the flows back within the budget. Only a listener's own goroutine can end its flows, so the budget is exceeded for a
+// moment when that has to be woken.
+func (l *Listener) shed() {
+	for b := l.Budget; b.used.Load() > int64(b.Files); {
+		if other := b.largest(l); other != l {
+			other.wake()
+			return
+		}
+		if !l.makeRoom() {
+			return
+		}
+	}
+}

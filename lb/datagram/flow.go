@@ -1,7 +1,6 @@
 package datagram
 
 import (
-	"bytes"
 	"errors"
 	"net/netip"
 	"time"
@@ -35,6 +34,8 @@ type Flow struct {
 type Owner interface {
 	// Over tells, before a datagram of the client is sent, that its flow shall end; the datagram begins another.
 	Over() bool
+	// Reached is called once for each server: when it has answered, or has refused nothing for a second.
+	Reached()
 	// Next is asked for another server when one fails before it has answered.
 	Next(why error) (Flow, bool)
 	// Ended is told once how the flow ended: nil where all was well, ErrSilent, ErrFull, ErrClosed, ErrOver, or the error of its
@@ -74,7 +75,8 @@ type flow struct {
 	fd     int32  // -1: it has none
 	turn   int    // of the listener, when replies were taken last
 	bound  bool   // the client's next datagram belongs here
-	first  []byte // the client's first datagram, until a server has answered; nil: there was no room for it
+	latest []byte // the client's latest datagram, until a server has answered; nil: there was no room for it
+	trial  int64  // when the server counts as reached even without an answer; 0: Owner.Reached has been called
 
 	uploadDue, downloadDue int64 // when the rates allow the next datagram
 
@@ -98,19 +100,35 @@ func (f *flow) answered() bool {
 	return f.Flow.Responses < 0 || f.Counts.Responses.Datagrams >= int64(f.Flow.Responses)*f.Counts.Requests.Datagrams
 }
 
-// mostKept bounds the bytes of first datagrams that are kept for another server.
+// mostKept bounds the bytes of datagrams that are kept for another server.
 const mostKept = 64 << 20
 
-func (l *Listener) keep(f *flow, first []byte) {
-	if l.kept+len(first) <= mostKept {
-		f.first = bytes.Clone(first)
-		l.kept += len(first)
+// keep copies a datagram for the next server, in place of the one before. An ICMP error does not say which datagram was refused,
+// so only the latest is known not to have been delivered.
+func (l *Listener) keep(f *flow, data []byte) {
+	if f.latest == nil || len(data) > cap(f.latest) {
+		if l.forget(f); l.kept+len(data) > mostKept {
+			return
+		}
+		f.latest = make([]byte, len(data))
+		l.kept += len(data)
 	}
+	f.latest = append(f.latest[:0], data...)
 }
 
 func (l *Listener) forget(f *flow) {
-	l.kept -= len(f.first)
-	f.first = nil
+	l.kept -= cap(f.latest)
+	f.latest = nil
+}
+
+// trialTime is how long an ICMP error may take to arrive.
+const trialTime = int64(time.Second)
+
+func (f *flow) reached() {
+	if f.trial != 0 {
+		f.trial = 0
+		f.Owner.Reached()
+	}
 }
 
 // release lets the client begin another flow.
@@ -167,8 +185,8 @@ func (q *queue) first() *flow {
 	return q.ends.next
 }
 
-// makeRoom ends a flow for another.
-func (l *Listener) makeRoom() {
+// makeRoom ends a flow for another, and reports whether there was one.
+func (l *Listener) makeRoom() bool {
 	var out *flow
 	for _, q := range l.queues {
 		f := q.first()
@@ -179,6 +197,7 @@ func (l *Listener) makeRoom() {
 	if out != nil {
 		l.end(out, ErrFull)
 	}
+	return out != nil
 }
 
 // expire ends the flows that were silent for too long, and sees to it that the next such is noticed.

@@ -44,9 +44,9 @@ type Listener struct {
 	replies   *batch
 	gathered  int // replies that wait to be sent
 	clients   map[client]*flow
-	flows     []*flow // by descriptor
-	open      int     // of them
-	kept      int     // bytes of first datagrams
+	flows     []*flow      // by descriptor
+	open      atomic.Int64 // of them; the budget reads it
+	kept      int          // bytes of datagrams kept for another server
 	queues    []*queue
 	told      int64 // when lost has reported last
 	due       int64 // when expire is called at the latest; 0: never
@@ -56,7 +56,7 @@ type Listener struct {
 	aside     map[client][][]byte // newcomers who are decided on elsewhere, and what they have sent since
 	paced     []*flow             // whose servers are not listened to for a while; the next to go on first
 
-	news    atomic.Bool // there is something in decided
+	news    atomic.Bool // there is something in decided, or the budget wants flows ended
 	mu      sync.Mutex
 	decided []decision
 	shut    bool // nobody looks at decided any more
@@ -84,7 +84,7 @@ func Serve(socket *os.File, o Options) (*Listener, error) {
 	if err = errors.Join(err, prepared); err != nil {
 		return nil, errors.Join(err, l.free())
 	}
-	l.Budget.listeners.Add(1)
+	l.Budget.add(l)
 	go l.serve()
 	return l, nil
 }
@@ -157,7 +157,7 @@ func (l *Listener) serve() {
 		l.expire()
 	}
 	l.abandon()
-	defer l.Budget.listeners.Add(-1)
+	defer l.Budget.remove(l)
 	for _, f := range l.flows {
 		if f != nil {
 			l.end(f, ErrClosed)
@@ -237,6 +237,7 @@ func (l *Listener) collect(f *flow) {
 	if f.First == 0 {
 		f.First = l.now
 		l.forget(f)
+		f.reached()
 	}
 	f.Last = l.now
 	l.touch(f)
@@ -341,7 +342,7 @@ func (l *Listener) forward(f *flow, i, end int) (n int) {
 	if f.Flow.Requests > 0 {
 		end = min(end, i+f.Flow.Requests-int(f.Counts.Requests.Datagrams))
 	}
-	if f.Flow.Responses == 0 || f.Counts.Requests.Datagrams == 0 { // each datagram is all of a flow, or the first is kept
+	if f.Flow.Responses == 0 || f.Counts.Requests.Datagrams == 0 { // each datagram is all of a flow, or the first tries the server
 		end = i + 1
 	}
 	if f.UploadRate > 0 {
@@ -360,8 +361,11 @@ func (l *Listener) forward(f *flow, i, end int) (n int) {
 		}
 		n, err = l.send(f, i, end)
 	}
-	if f.Counts.Requests.Datagrams == 0 {
-		l.keep(f, l.requests.data(i))
+	if f.First == 0 {
+		l.keep(f, l.requests.data(i+n-1))
+		if l.now >= f.trial {
+			f.reached()
+		}
 	}
 	for k := range n {
 		f.Counts.Requests.add(int(l.requests.messages[i+k].Len))
@@ -421,18 +425,16 @@ func (l *Listener) begin(from *client, i int) *flow {
 
 // install makes a flow that was opened one at work; nil: no server could be reached.
 func (l *Listener) install(from *client, way Flow) *flow {
-	for range 2 { // fewer may be allowed than there are, since another listener has come
-		if l.open >= min(l.Flows, l.Budget.part()) {
-			l.makeRoom()
-		}
+	if l.open.Load() >= int64(l.Flows) {
+		l.makeRoom()
 	}
+	l.count(1)
+	l.shed()
 	f := &flow{Flow: way, client: *from, bound: true, fd: -1, uploadDue: math.MinInt64, downloadDue: math.MinInt64}
 	err := l.connect(f)
-	if (errors.Is(err, unix.EMFILE) || errors.Is(err, unix.EAGAIN)) && l.open > 0 { // no descriptor is left, or no port
-		l.makeRoom()
+	if (errors.Is(err, unix.EMFILE) || errors.Is(err, unix.EAGAIN)) && l.makeRoom() { // no descriptor is left, or no port
 		err = l.connect(f)
 	}
-	l.open++
 	l.clients[f.client] = f
 	l.touch(f)
 	l.wakeAt(l.now + int64(f.Timeout))
@@ -454,7 +456,7 @@ func (l *Listener) connect(f *flow) error {
 	for fd >= len(l.flows) {
 		l.flows = append(l.flows, make([]*flow, max(64, len(l.flows)))...)
 	}
-	f.fd, l.flows[fd] = int32(fd), f
+	f.fd, l.flows[fd], f.trial = int32(fd), f, l.now+trialTime
 	return nil
 }
 
@@ -478,8 +480,8 @@ func (l *Listener) move(f *flow, why error) bool {
 		}
 		l.disconnect(f)
 		f.Flow = next
-		if why = l.connect(f); why == nil && f.first != nil {
-			_, err := unix.Write(int(f.fd), slices.Concat(f.Head, f.first))
+		if why = l.connect(f); why == nil && f.latest != nil {
+			_, err := unix.Write(int(f.fd), slices.Concat(f.Head, f.latest))
 			f.Head, why = nil, os.NewSyscallError("send", err)
 		}
 		if why == nil {
@@ -505,7 +507,7 @@ func (l *Listener) end(f *flow, why error) {
 	l.unpace(f)
 	l.forget(f)
 	l.disconnect(f)
-	l.open--
+	l.count(-1)
 	f.Owner.Ended(&f.Counts, why)
 }
 

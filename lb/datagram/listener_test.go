@@ -75,6 +75,8 @@ func (h *house) Over() bool {
 	return h.over
 }
 
+func (h *house) Reached() {}
+
 func (h *house) Next(error) (Flow, bool) {
 	if !h.next {
 		return Flow{}, false
@@ -395,21 +397,31 @@ func TestFull(t *testing.T) {
 	}
 }
 
-// TestBudget: what one listener has of the descriptors is not taken by another's clients.
+// TestBudget checks that idle listeners leave their share to a busy one, and get it back when they have clients.
 func TestBudget(t *testing.T) {
 	t.Parallel()
 	servers, budget := []netip.AddrPort{server(t, "", 1)}, &Budget{Files: 20}
-	quiet, flooded := &house{flow: Flow{Responses: -1}, servers: servers}, &house{flow: Flow{Responses: -1}, servers: servers}
-	for _, h := range []*house{quiet, flooded} {
-		at := serve(t, "127.0.0.1:0", h, Options{Budget: budget})
-		for range 12 {
-			c := dialUDP(t, at)
+	var houses [5]*house
+	var addrs [5]netip.AddrPort
+	for i := range houses {
+		houses[i] = &house{flow: Flow{Responses: -1}, servers: servers}
+		addrs[i] = serve(t, "127.0.0.1:0", houses[i], Options{Budget: budget})
+	}
+	const busy, quiet = 0, 1
+	for _, step := range []struct{ listener, clients, ended int }{{busy, 20, 0}, {quiet, 5, 5}, {busy, 10, 10}} {
+		for range step.clients {
+			c := dialUDP(t, addrs[step.listener])
 			say(t, c, "hello")
 			hear(t, c, "hello")
 		}
-	}
-	if a, b := len(quiet.ended), len(flooded.ended); a != 0 || b != 2 {
-		t.Errorf("%d flows of the first and %d of the second have ended", a, b)
+		for range step.ended {
+			if e := houses[busy].end(t); e.err != ErrFull {
+				t.Errorf("ended by %v", e.err)
+			}
+		}
+		if a, b := len(houses[busy].ended), len(houses[quiet].ended); a+b > 0 {
+			t.Fatalf("%+v: %d more flows of the busy listener and %d of the quiet one have ended", step, a, b)
+		}
 	}
 }
 

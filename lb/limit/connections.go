@@ -2,6 +2,7 @@ package limit
 
 import (
 	"math"
+	"slices"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/errorlog"
@@ -43,24 +44,45 @@ func NewConnections(conf *config.LimitSettings, table *variable.Table, zones Zon
 // location on its way, or on that of its subrequests, that has limits, and until its
 // end.
 func (h *Connections) Serve(r *request.Request) request.Verdict {
-	main := r.Main()
-	if main.LimitConns != zone.Unasked || r.Explanation != nil {
+	if r.Main().LimitConns != zone.Unasked {
 		return request.Next
 	}
+	return h.Count(r)
+}
+
+// Count applies the limits even if others have been applied before, as for a stream
+// session whose server is selected by name. A session holds at most one place in a zone.
+func (h *Connections) Count(r *request.Request) request.Verdict {
+	main := r.Main()
+	if r.Explanation != nil || h.dryRun && main.LimitConns == zone.RejectedDryRun {
+		return request.Next
+	}
+	earlier := len(main.Places)
 	for i := range h.limits {
 		l := &h.limits[i]
 		k, ok := l.key.of(r)
 		if !ok {
 			continue
 		}
+		held := slices.IndexFunc(main.Places[:earlier], func(p zone.Place) bool { return p.In(l.Connections) })
+		if held >= 0 {
+			main.Places[held].Leave()
+			main.Places = slices.Delete(main.Places, held, held+1)
+			earlier--
+		}
 		place, entry := l.Enter(k, l.number)
 		if entry == zone.Entered {
 			main.LimitConns = zone.Passed
 			main.Places = append(main.Places, place)
-			l.Note(&k, zone.Passed)
+			if held < 0 {
+				l.Note(&k, zone.Passed)
+			}
 			continue
 		}
-		main.LeavePlaces()
+		for i := earlier; i < len(main.Places); i++ { // a dry run must not lift the limits applied before
+			main.Places[i].Leave()
+		}
+		main.Places = main.Places[:earlier]
 		main.LimitConns = h.outcome(zone.Rejected)
 		l.Note(&k, main.LimitConns)
 		h.log(r, l.name, entry)

@@ -26,22 +26,24 @@ func addUpstream(t *variable.Table) {
 	addAttempts(t, "upstream_response_length", func(dst []byte, a *Attempt) []byte { return strconv.AppendInt(dst, a.Length, 10) })
 	addAttempts(t, "upstream_bytes_sent", func(dst []byte, a *Attempt) []byte { return strconv.AppendInt(dst, a.Sent, 10) })
 	addAttempts(t, "upstream_bytes_received", func(dst []byte, a *Attempt) []byte { return strconv.AppendInt(dst, a.Received, 10) })
-	add(t, "upstream_last_addr", func(r *Request) ([]byte, bool) {
-		if len(r.Attempts) == 0 {
-			return nil, false
-		}
-		addr := r.Attempts[len(r.Attempts)-1].Addr
-		if host, _, err := net.SplitHostPort(addr); err == nil && !strings.HasPrefix(addr, "unix:") {
-			addr = host
-		}
-		return r.arena.Keep(append(r.arena.Take(), addr...)), true
-	})
+	add(t, "upstream_last_addr", upstreamLastAddr)
 	add(t, "upstream_last_server_name", func(r *Request) ([]byte, bool) {
 		if len(r.Attempts) == 0 {
 			return nil, false
 		}
 		return r.arena.Keep(append(r.arena.Take(), r.Attempts[len(r.Attempts)-1].ServerName...)), true
 	})
+}
+
+func upstreamLastAddr(r *Request) ([]byte, bool) {
+	if len(r.Attempts) == 0 {
+		return nil, false
+	}
+	addr := r.Attempts[len(r.Attempts)-1].Addr
+	if host, _, err := net.SplitHostPort(addr); err == nil && !strings.HasPrefix(addr, "unix:") {
+		addr = host
+	}
+	return r.arena.Keep(append(r.arena.Take(), addr...)), true
 }
 
 // addAttempts adds a variable that lists something of each attempt.

@@ -7,9 +7,7 @@ import (
 	"io"
 	"net/netip"
 	"os"
-	"strings"
 
-	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/connect"
@@ -70,11 +68,14 @@ func (c *conn) answerAfterHandshake() {
 
 // answer gives the client what its server has for it.
 func (c *conn) answer() {
-	if status := c.preread(); status != 0 {
+	if status := c.readPreread(); status != 0 {
 		c.finish(status)
 		return
 	}
-	c.server.Script.Run(&c.r, nil)
+	if status := c.readmit(); status != 0 {
+		c.finish(status)
+		return
+	}
 	if text := c.server.Return; text != nil {
 		c.WriteWithin(c.server.Conf.Stream.Timeout)
 		n, _ := c.Write(text.Value(&c.r)) // a client that has gone missed it
@@ -193,20 +194,15 @@ func (c *conn) countTLS(o statuszone.Outcome) {
 
 // choose finds the server by the name that the client asks for.
 func (c *conn) choose(hello *tls.ClientHelloInfo, offer *cert.Hello) *cert.Server {
-	if hello.ServerName != "" {
-		c.name(hello.ServerName)
-	}
+	c.sni = hello.ServerName
+	c.selectServer()
 	s := c.server
 	if s.Certificates == nil {
 		return s.TLS
 	}
 	c.Info.TLS = client.Greeting{Name: hello.ServerName, Offer: offer}
+	s.Script.Run(&c.r, nil) // the certificate's name may come from set
 	return s.TLS.WithCertificate(func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) { return s.Certificates.Find(&c.r, hello) })
-}
-
-// name leads the session to the server of a name that its client asks for.
-func (c *conn) name(host string) {
-	c.enter(c.address.Hosts.Find([]byte(strings.TrimSuffix(ascii.ToLower(host), ".")), &c.r))
 }
 
 // addrPort is the client's address after realip.

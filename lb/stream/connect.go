@@ -17,6 +17,11 @@ import (
 func (x *session) reach(dial func(*upstream.Peer, *connect.Profile) error) (status int) {
 	conf, r := &x.server.Conf.ProxySettings, &x.r
 	x.last()
+	if x.server.Destination == nil {
+		r.LogError(errorlog.Info, "no handler for server")
+		return 500
+	}
+	x.route.destination = x.server.Destination.Value(r)
 	if x.way.Target, status = x.server.Find(r); status != 0 {
 		return status
 	}
@@ -65,9 +70,12 @@ func (x *session) Attempt(p *upstream.Peer) (upstream.Outcome, connect.Then) {
 	x.way.Now = wire.Now()
 	took := time.Duration(x.way.Now - x.way.Begun)
 	if err == nil {
-		a.Connect = took
+		a.Connect, x.route.peer, x.route.pool = took, p, x.way.Pool
 		if x.way.Pool.Measures() == config.TimeConnect {
 			x.way.Pool.HeaderReceived(&x.way.Args, took, x.way.Now)
+		}
+		if r.UDP {
+			return upstream.Outcome{}, connect.Pending
 		}
 		return upstream.Outcome{}, connect.Answered
 	}

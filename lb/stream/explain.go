@@ -3,8 +3,8 @@ package stream
 import (
 	"net/netip"
 
-	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/client"
+	"github.com/weir-lb/weir/lb/preread"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/upstream"
 )
@@ -25,16 +25,23 @@ func (s *Streams) Explain(site *Site, m *MadeUp) []string {
 	r := &x.r
 	r.Explanation = &request.Explanation{}
 	r.Explainf("address: %s", m.Address.Name)
-	if status := x.admit(); status != 0 {
+	status := x.admit()
+	if status == 0 {
+		if m.Address.TLS {
+			info.TLS, x.sni = client.Greeting{Name: m.Host}, m.Host
+		} else if x.server.Conf.Stream.SSLPreread {
+			x.preread, x.sni = &prereadValues{hello: &preread.Hello{ServerName: m.Host}}, m.Host
+		}
+		status = x.readmit()
+		r.Explainf("server: in %s", x.server.Conf.Pos)
+	}
+	if status == 0 && x.server.Return == nil && x.server.Pass == nil && x.server.Destination == nil {
+		status = 500
+	}
+	if status != 0 {
 		r.Explainf("answer: none, the session ends with %d", status)
 		return r.Explanation.Lines
 	}
-	if m.Address.TLS || x.server.Conf.Stream.SSLPreread {
-		info.TLS = &cert.Info{}
-		x.enter(m.Address.Hosts.Find([]byte(m.Host), r))
-	}
-	r.Explainf("server: in %s", x.server.Conf.Pos)
-	x.server.Script.Run(r, nil)
 	if x.server.Return != nil {
 		r.Explainf("answer: %q", x.server.Return.Value(r))
 		return r.Explanation.Lines

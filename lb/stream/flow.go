@@ -24,9 +24,6 @@ type flow struct {
 	session
 	info client.Info
 	to   datagram.Flow
-
-	peer *upstream.Peer
-	pool *upstream.Pool // in which the peer was found to serve last
 }
 
 // port opens flows for the clients of one socket.
@@ -63,7 +60,7 @@ func (p *port) Open(n *datagram.Newcomer) (to datagram.Flow, answer []byte, ok b
 		x = &flow{}
 	}
 	defer x.survive()
-	x.start(s, site, address)
+	x.start(s, site, address, p.socket)
 	x.info = client.Info{
 		Number: s.clients.Number(), Start: time.Now(), Remote: n.Client, RemoteText: n.Client.Addr().AppendTo(x.info.RemoteText[:0]), Local: n.Local,
 	}
@@ -76,7 +73,6 @@ func (p *port) Open(n *datagram.Newcomer) (to datagram.Flow, answer []byte, ok b
 		x.finish(status)
 		return to, nil, false
 	}
-	x.server.Script.Run(&x.r, nil)
 	if text := x.server.Return; text != nil {
 		answer = append([]byte{}, text.Value(&x.r)...)
 		x.r.Reply.Sent = int64(len(answer))
@@ -118,7 +114,6 @@ func (x *flow) open() (to datagram.Flow, answer []byte, ok bool) {
 // choose notes a server. UDP knows no connections: whether it is there is seen by its answers.
 func (x *flow) choose(p *upstream.Peer, f *connect.Profile) error {
 	conf, rates := &x.server.Conf.Stream, x.rates()
-	x.peer, x.pool = p, x.way.Pool
 	x.to = datagram.Flow{
 		Server: p.Addr.AddrPort, Path: p.Addr.Path, From: f.Bind, Transparent: f.Transparent, Head: f.First,
 		Timeout: conf.Timeout, Requests: conf.Requests, Responses: conf.Responses, UploadRate: rates[0], DownloadRate: rates[1], Owner: x,
@@ -131,22 +126,17 @@ var errSilent = errors.New("upstream timed out (110: Connection timed out)")
 
 // Over implements datagram.Owner.
 func (x *flow) Over() (over bool) {
-	if !x.server.Conf.Stream.SessionDrop {
-		return false
-	}
 	defer func() {
 		if fault := recover(); fault != nil {
 			x.tell(fault)
 			over = true // and Ended gives back what it holds; likewise in Next
 		}
 	}()
-	now := x.way.Target.Pool.Load()
-	if now != x.pool && !now.Serves(x.peer) {
-		return true
-	}
-	x.pool = now
-	return false
+	return x.outdated()
 }
+
+// Reached implements datagram.Owner.
+func (x *flow) Reached() { x.way.Confirm(wire.Now()) }
 
 // Next implements datagram.Owner.
 func (x *flow) Next(why error) (to datagram.Flow, ok bool) {

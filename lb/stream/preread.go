@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/preread"
+	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -30,13 +31,33 @@ func NewPreread(t *variable.Table) (p Preread, err error) {
 	return p, nil
 }
 
-// preread waits for what the client says first, as far as its server wants to know. The bytes are kept for whom they are meant.
+// prereadValues are what preread has found.
+type prereadValues struct {
+	hello   *preread.Hello
+	connect *preread.MQTT
+}
+
+// assign sets the variables of a session.
+func (p *Preread) assign(r *request.Request, v *prereadValues) {
+	if h := v.hello; h != nil {
+		p.ServerName.Set(r, []byte(h.ServerName))
+		p.ALPN.Set(r, []byte(strings.Join(h.ALPN, ",")))
+		p.Protocol.Set(r, []byte(h.Protocol))
+	}
+	if c := v.connect; c != nil {
+		p.ClientID.Set(r, []byte(c.ClientID))
+		p.Username.Set(r, []byte(c.Username))
+	}
+}
+
+// readPreread waits for what the client says first, as far as its server wants to know. The bytes are kept for whom they are meant.
 // A status that is not 0 is the session's end.
-func (c *conn) preread() (status int) {
+func (c *conn) readPreread() (status int) {
 	conf := &c.server.Conf.Stream
 	if !conf.SSLPreread && !conf.MQTTPreread {
 		return 0
 	}
+	c.preread = &prereadValues{}
 	return c.readAhead(conf.PrereadBufferSize, conf.PrereadTimeout, func() (more bool) {
 		return conf.SSLPreread && c.lookForHello() || conf.MQTTPreread && c.lookForConnect()
 	})
@@ -99,12 +120,9 @@ func (c *conn) lookForHello() (more bool) {
 	if more && err == nil {
 		return true
 	}
-	v, r := &c.site.Preread, &c.r
-	v.ServerName.Set(r, []byte(hello.ServerName))
-	v.ALPN.Set(r, []byte(strings.Join(hello.ALPN, ",")))
-	v.Protocol.Set(r, []byte(hello.Protocol))
-	if hello.ServerName != "" && !c.address.TLS {
-		c.name(hello.ServerName)
+	c.preread.hello = &hello
+	if !c.address.TLS {
+		c.sni = hello.ServerName
 	}
 	return false
 }
@@ -115,7 +133,6 @@ func (c *conn) lookForConnect() (more bool) {
 	if more && err == nil {
 		return true
 	}
-	c.site.Preread.ClientID.Set(&c.r, []byte(packet.ClientID))
-	c.site.Preread.Username.Set(&c.r, []byte(packet.Username))
+	c.preread.connect = &packet
 	return false
 }

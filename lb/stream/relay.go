@@ -125,29 +125,20 @@ func (x *copying) guarded(i int, moved *int64) (fault string) {
 // flow moves what one side sends to the other: the client's where i is 0, else the server's.
 func (x *copying) flow(i int, moved *int64) {
 	from, to := x.sides[i], x.sides[1-i]
-	began := wire.Now()
+	due := wire.Now() // when the rate allows the next chunk
 	err := from.Each(func(p []byte) error {
-		if !x.HalfClose && x.first.Load() { // there may be no pause in which it could be interrupted
-			return wire.ErrInterrupted
+		for len(p) > 0 {
+			chunk := p
+			if rate := x.rates[i]; rate > 0 { // at most one second's worth at a time, as in nginx
+				chunk = p[:min(int64(len(p)), rate)]
+				due = max(due, wire.Now()-rateSlack) + int64(len(chunk))*int64(time.Second)/rate
+			}
+			if err := x.forward(i, chunk, moved, due); err != nil {
+				return err
+			}
+			p = p[len(chunk):]
 		}
-		now := wire.Now()
-		x.last[i].Store(now)
-		if i == 1 && x.FirstByte == 0 {
-			x.FirstByte = now
-		}
-		n, err := to.Write(p)
-		*moved += int64(n)
-		now = wire.Now()
-		x.last[i].Store(now)
-		if err == nil && x.rates[i] > 0 {
-			rest := time.Duration(float64(*moved)/float64(x.rates[i])*float64(time.Second)) - time.Duration(now-began)
-			x.last[i].Store(now + int64(max(rest, 0)))
-			x.hold(rest)
-		}
-		if err != nil && !x.HalfClose {
-			x.hold(lastWords)
-		}
-		return err
+		return nil
 	}, x.alive)
 	if x.first.CompareAndSwap(false, true) {
 		x.ByServer = i == 1
@@ -161,6 +152,34 @@ func (x *copying) flow(i int, moved *int64) {
 		close(x.over)
 		to.Interrupt()
 	}
+}
+
+// rateSlack is how much unused time counts towards a rate, in nanoseconds. It makes up for timers that fire late; an idle
+// session earns no burst.
+const rateSlack = int64(20 * time.Millisecond)
+
+// forward writes a chunk from side i to the other side, and waits until due.
+func (x *copying) forward(i int, chunk []byte, moved *int64, due int64) error {
+	select {
+	case <-x.over: // there may be no pause in which the read could be interrupted
+		return wire.ErrInterrupted
+	default:
+	}
+	now := wire.Now()
+	x.last[i].Store(now)
+	if i == 1 && x.FirstByte == 0 {
+		x.FirstByte = now
+	}
+	n, err := x.sides[1-i].Write(chunk)
+	*moved += int64(n)
+	now = wire.Now()
+	x.last[i].Store(max(now, due))
+	if err == nil {
+		x.hold(time.Duration(due - now))
+	} else if !x.HalfClose {
+		x.hold(lastWords)
+	}
+	return err
 }
 
 // lastWords is how long the other direction has to pass on why a side takes no more.

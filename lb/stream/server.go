@@ -3,7 +3,9 @@ package stream
 import (
 	"net"
 
+	"github.com/weir-lb/weir/lb/access"
 	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/limit"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/route"
@@ -43,10 +45,17 @@ type Address struct {
 // Server is one compiled server block.
 type Server struct {
 	site.Server // without locations
-	Script      *route.Script
+
+	// The steps of admit; nil where the server has none.
+	RealIP *access.RealIP
+	Script *route.Script
+	Limit  *limit.Connections
+	Access request.Handler
 
 	Return *variable.Text // nil: sessions are passed on
 	Pass   *variable.Text // to an address of this process; nil: to servers
+
+	Destination *variable.Text // proxy_pass; nil: there is none
 
 	// Find returns where a session goes to; a status that is not 0 is its end, and the reason has been logged.
 	Find  func(r *request.Request) (target *connect.Target, status int)

@@ -6,6 +6,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/statuszone"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -20,6 +21,10 @@ type session struct {
 	server  *Server // the default one until the client has named another
 	r       request.Request
 
+	sni     string         // the server name from the TLS handshake or ssl_preread
+	preread *prereadValues // nil without preread
+	route   routing
+
 	dial  func(*upstream.Peer, *connect.Profile) error
 	way   connect.Attempts
 	from  netip.AddrPort // proxy_bind of the first attempt
@@ -28,8 +33,9 @@ type session struct {
 }
 
 // start begins a session, perhaps in the memory of one that has ended.
-func (x *session) start(s *Streams, site *Site, address *Address) {
+func (x *session) start(s *Streams, site *Site, address *Address, socket *listen.Socket) {
 	x.streams, x.site, x.address, x.server, x.on, x.lasts = s, site, address, address.Default, false, false
+	x.sni, x.preread, x.route = "", nil, routing{socket: socket, site: site}
 }
 
 // begin makes the session ready to be asked for variables.
@@ -43,23 +49,13 @@ func (x *session) begin(info *client.Info) {
 // enter makes the settings of a server hold.
 func (x *session) enter(s *Server) {
 	x.server = s
-	x.r.Site, x.r.Log = s.Own, s.Own.Log
+	x.r.Site, x.r.Log, x.r.Host = s.Own, s.Own.Log, s.Name
 }
 
 // last notes that the session has its server, in whose zone it counts as one in work, and may take a while.
 func (x *session) last() {
 	x.lasts = true
 	x.server.Zone.Begin(x.r.Conn.Number)
-}
-
-// admit decides whether the client may go on; a status that is not 0 is its end.
-func (x *session) admit() (status int) {
-	for _, h := range x.server.Own.Handlers {
-		if h.Serve(&x.r) != request.Next {
-			return x.r.Reply.Status
-		}
-	}
-	return 0
 }
 
 // rates are proxy_upload_rate and proxy_download_rate; 0: any.

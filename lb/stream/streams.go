@@ -11,7 +11,6 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/statuszone"
-	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 )
 
@@ -29,7 +28,7 @@ type Streams struct {
 	budget   *datagram.Budget
 
 	mu      sync.Mutex
-	dropped map[*conn]*upstream.Pool // sessions that end with their server, and in which pool it was there last
+	dropped map[*conn]struct{} // sessions with proxy_session_drop
 }
 
 // Options are what Streams need of their process.
@@ -57,14 +56,14 @@ func (s *Streams) Use(next *Site) {
 	s.current.Store(next)
 }
 
-// watch has a session end when its server is removed or unhealthy.
+// watch has a session end when its route is outdated.
 func (s *Streams) watch(c *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.dropped == nil {
-		s.dropped = map[*conn]*upstream.Pool{}
+		s.dropped = map[*conn]struct{}{}
 	}
-	s.dropped[c] = c.way.Pool
+	s.dropped[c] = struct{}{}
 }
 
 func (s *Streams) unwatch(c *conn) {
@@ -77,15 +76,23 @@ func (s *Streams) unwatch(c *conn) {
 func (s *Streams) Tick() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for c, known := range s.dropped {
-		now := c.way.Target.Pool.Load()
-		if now == known {
-			continue
-		}
-		if s.dropped[c] = now; !now.Serves(c.peer.Peer) {
+	for c := range s.dropped {
+		if c.shouldDrop() {
+			delete(s.dropped, c)
 			c.peer.Shutdown() // which ends its relay
 		}
 	}
+}
+
+// shouldDrop is outdated for Tick, whose goroutine must survive a panic in the dry run.
+func (c *conn) shouldDrop() (drop bool) {
+	defer func() {
+		if p := recover(); p != nil {
+			c.streams.log.Logf(errorlog.Alert, c.Number, "session dropped after a panic: %v\n%s", p, debug.Stack())
+			drop = true
+		}
+	}()
+	return c.outdated()
 }
 
 // Close ends what relays; it comes after the last session.
@@ -128,7 +135,7 @@ func (s *Streams) Serve(nc net.Conn, socket *listen.Socket) bool {
 	if x == nil {
 		x = &session{}
 	}
-	x.start(s, site, address)
+	x.start(s, site, address, socket)
 	c := &conn{session: x}
 	if err := c.Init(s.clients, nc, socket); err != nil {
 		s.log.Logf(errorlog.Alert, 0, "%v", err)

@@ -74,6 +74,9 @@ func (p *Place) Leave() {
 	}
 }
 
+// In reports whether the place is in zone z.
+func (p *Place) In(z *Connections) bool { return p.zone == z }
+
 func (z *Connections) shard(key *Key) *connectionShard {
 	return &z.shards[shardOf(key, len(z.shards))]
 }

@@ -1,0 +1,55 @@
+package lb_test
+
+import (
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/weir-lb/weir/lb/lbtest"
+)
+
+// TestHealthCheckReinstatesHTTP checks that servers disabled by max_fails return when their health check passes, long before
+// fail_timeout and the check's interval are over.
+func TestHealthCheckReinstatesHTTP(t *testing.T) {
+	t.Parallel()
+	answer := func(c *lbtest.Call) {
+		if strings.HasPrefix(c.Head, "GET /bad") {
+			c.Close()
+			return
+		}
+		c.Answer(200, "ok")
+	}
+	one, two := lbtest.StartBackend(t, answer), lbtest.StartBackend(t, answer)
+	b := lbtest.Start(t, fmt.Sprintf(`events {} http { upstream u { zone u 64k; server %s fail_timeout=1h; server %s fail_timeout=1h; }
+		server { listen 127.0.0.1:8080; location / { proxy_pass http://u; health_check interval=1h; } } }`, one.Addr(), two.Addr()))
+	for round := 1; round <= 3; round++ {
+		if r := b.Get("127.0.0.1:8080", "/bad"); r.Status != 502 {
+			t.Fatalf("the bad request: %s", r)
+		}
+		lbtest.Await(t, func() bool { return strings.Count(b.Errors.String(), "upstream server enabled again") == 2*round }, b.Errors.String)
+		if r := b.Get("127.0.0.1:8080", "/"); r.Status != 200 {
+			t.Fatalf("the next request: %s", r)
+		}
+	}
+}
+
+func TestHealthCheckReinstatesStream(t *testing.T) {
+	t.Parallel()
+	b := lbtest.New(t)
+	spare := startLineServer(t, "spare")
+	reload(t, b, streamConf(`upstream u { zone u 64k; server unix:%s/s fail_timeout=1h; server %s backup; }
+		server { listen 127.0.0.1:9000; proxy_pass u; health_check interval=50ms fails=100000; }`, b.Dir, spare.Addr()))
+	if got := readLine(t, b.Dial("127.0.0.1:9000")); got != "spare" {
+		t.Fatalf("while the primary is down: %q", got)
+	}
+	ln, err := net.Listen("unix", b.Dir+"/s")
+	if err != nil {
+		t.Fatal(err)
+	}
+	serveLines(t, "primary", ln)
+	b.Errors.Await(t, "upstream server enabled again")
+	if got := readLine(t, b.Dial("127.0.0.1:9000")); got != "primary" {
+		t.Errorf("after its check has passed: %q", got)
+	}
+}
