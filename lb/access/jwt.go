@@ -15,13 +15,14 @@ import (
 
 // JWT lets in who brings a token that one of the keys has signed (`auth_jwt`).
 type JWT struct {
-	realm, token *variable.Text // token is nil where Authorization brings it
-	kind         config.JWTType
-	leeway       time.Duration
-	files        []fileName[*token.Keys]
-	requests     []*keyRequest
-	require      []requirement
-	known        *Tokens
+	realm    *variable.Text
+	token    variable.Getter // nil where Authorization brings it
+	kind     config.JWTType
+	leeway   time.Duration
+	files    []fileName[*token.Keys]
+	requests []*keyRequest
+	require  []requirement
+	known    *Tokens
 }
 
 // NewJWT compiles the settings of a location; nil where nobody is asked for a
@@ -36,9 +37,12 @@ func (t *Tokens) NewJWT(at request.Site, conf *config.JWT, files *kept.Files[*to
 		return nil, err
 	}
 	if !conf.Token.IsZero() {
-		if j.token, err = variable.CompileConfig(t.table, conf.Token); err != nil {
+		text, err := variable.CompileConfig(t.table, conf.Token)
+		if err != nil {
 			return nil, err
 		}
+		// The token may be defined by its own claims.
+		j.token = variable.Guard("token="+text.String(), func(s variable.Source) ([]byte, bool) { return text.Value(s), true })
 	}
 	for _, name := range conf.KeyFiles {
 		f, err := newFileName(name, t.table, files, prefix)
@@ -106,7 +110,8 @@ func (j *JWT) judge(r *request.Request) int {
 // text is the token as the client sent it.
 func (j *JWT) text(r *request.Request) []byte {
 	if j.token != nil {
-		return j.token.Value(r)
+		text, _ := j.token(r)
+		return text
 	}
 	v, _ := r.Head.Get(request.FieldAuthorization)
 	scheme, text, _ := bytes.Cut(v, []byte(" "))

@@ -22,7 +22,7 @@ type referers struct {
 // from which links are welcome, and else "1".
 func NewReferers(t *variable.Table) Referers {
 	all := Referers{}
-	t.AddCached("invalid_referer", func(s variable.Source) ([]byte, bool) {
+	t.AddDerived("invalid_referer", func(s variable.Source) ([]byte, bool) {
 		r := s.(*request.Request)
 		if x := all[r.Site]; x == nil || x.welcome(r) {
 			return nil, true
@@ -79,7 +79,7 @@ func (x *referers) welcome(r *request.Request) bool {
 		return path == "" || bytes.HasPrefix(page[slash:], []byte(path))
 	}
 	for _, re := range x.regexes {
-		if re.Match(nil, page) {
+		if re.Test(r, page) {
 			return true
 		}
 	}

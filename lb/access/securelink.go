@@ -27,7 +27,7 @@ type link struct {
 func NewLinks(t *variable.Table) Links {
 	links := Links{}
 	add := func(name string, get func(*link, *request.Request) ([]byte, bool)) {
-		t.AddCached(name, func(s variable.Source) ([]byte, bool) {
+		t.AddDerived(name, func(s variable.Source) ([]byte, bool) {
 			r := s.(*request.Request)
 			if l := links[r.Site]; l != nil {
 				return get(l, r)

@@ -11,11 +11,15 @@ import (
 // source is a request reduced to the values of some variables.
 type source struct {
 	arena  variable.Arena
+	budget variable.Budget
 	values map[string]string
 }
 
-func (s *source) Arena() *variable.Arena    { return &s.arena }
-func (s *source) Memo(int) *variable.Memo   { return nil }
+func (s *source) Arena() *variable.Arena          { return &s.arena }
+func (s *source) Memo(int) *variable.Memo         { return nil }
+func (s *source) Budget() *variable.Budget        { return &s.budget }
+func (s *source) LogError(errorlog.Level, string) {}
+
 func with(values map[string]string) *source { return &source{values: values} }
 func value(s variable.Source, n string) ([]byte, bool) {
 	v, ok := s.(*source).values[n]

@@ -191,7 +191,7 @@ func (l *lookup) keep(body request.Incoming) (request.Incoming, request.Verdict)
 	if why == Stored && l.unbuffered() {
 		why = PassedUnbuffered
 	}
-	if why == Stored && holdsAny(l.c.noStore, l.r) {
+	if why == Stored && (holdsAny(l.c.noStore, l.r) || l.r.Failed()) {
 		why = ByDirective
 	}
 	if why != Stored {

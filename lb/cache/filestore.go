@@ -80,7 +80,7 @@ func (m *FileStore) file(r *request.Request) (string, bool) {
 		}
 		name = append(append(name, r.Root.Value(r)...), r.Path[cut:]...)
 	}
-	if len(name) == 0 || name[len(name)-1] == '/' || bytes.IndexByte(name, 0) >= 0 || leadsUp(name) {
+	if r.Failed() || len(name) == 0 || name[len(name)-1] == '/' || bytes.IndexByte(name, 0) >= 0 || leadsUp(name) {
 		return "", false
 	}
 	if !filepath.IsAbs(string(name)) {

@@ -10,7 +10,11 @@ import (
 // the upstream: 204, or 404 where there is nothing. A key that ends in "*" stands for all that begin so. Where
 // something may be left, which the store has logged, the answer is 500.
 func (c *Cache) purgeKey(r *request.Request, z *Zone) request.Verdict {
-	found, err := z.Purge(c.keyOf(r))
+	key := c.keyOf(r)
+	if r.Failed() {
+		return r.Reject(http.StatusInternalServerError)
+	}
+	found, err := z.Purge(key)
 	switch {
 	case err != nil:
 		return r.Reject(http.StatusInternalServerError)

@@ -2,6 +2,7 @@ package cache
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"net/http"
 	"strconv"
@@ -148,10 +149,8 @@ func broken() error {
 func (j *joined) advance() error {
 	j.body.Close()
 	j.body = nil
-	if j.sub == nil {
-		j.sub = j.r.Detached()
-		j.sub.Start, j.sub.Out = time.Now(), sliceOut{r: j.r}
-	}
+	j.sub = cmp.Or(j.sub, j.r).Detached() // a new one for each slice, so that memory does not grow with their number
+	j.sub.Start, j.sub.Out = time.Now(), sliceOut{r: j.r}
 	if j.r.Reply.HeadSent && !j.r.Reply.Spooled {
 		if err := j.r.Out.Flush(); err != nil {
 			return request.ErrLeft

@@ -63,7 +63,7 @@ func (t *taker) mayGzip(r *request.Request) bool {
 	}
 	if known {
 		for _, x := range t.disable {
-			if found, err := x.Find(agent); err == nil && found != nil {
+			if found, err := x.Find(agent); err != nil || found != nil { // uncompressed is always safe
 				return false
 			}
 		}

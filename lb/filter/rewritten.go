@@ -20,9 +20,9 @@ type rewriter interface {
 }
 
 // rewrite returns an Out that sends the body through by.
-func rewrite(r *request.Request, next request.Out, by rewriter) request.Out {
+func rewrite(r *request.Request, next request.Out, by rewriter) *rewrittenOut {
 	o := rewrittenOuts.Get().(*rewrittenOut)
-	o.Out, o.r, o.by = next, r, by
+	o.Out, o.r, o.by, o.chunk = next, r, by, rewrittenPiece
 	kind, _ := cutCharset(contentType(&r.Reply))
 	o.events = request.EqualFold(kind, []byte("text/event-stream"))
 	r.Lend(o)
@@ -98,6 +98,7 @@ type rewrittenOut struct {
 	request.Out
 	r     *request.Request
 	by    rewriter
+	chunk int    // how much of the body it gets at a time
 	made  []byte // what the rewriter made and next has not got
 	left  []byte // what came by Offer while the client was behind
 	fresh bool   // the rewriter may hold something that the client lacks
@@ -123,7 +124,7 @@ func (o *rewrittenOut) GiveBack() {
 
 // rewrite has the rewriter take a first piece of p, and returns the rest.
 func (o *rewrittenOut) rewrite(p []byte) (rest []byte, err error) {
-	n := min(len(p), rewrittenPiece)
+	n := min(len(p), o.chunk)
 	o.fresh = true
 	o.made, err = o.by.write(o.made, p[:n])
 	return p[n:], err

@@ -2,6 +2,7 @@ package filter
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -85,6 +86,11 @@ func (w *ssiPage) write(dst, p []byte) ([]byte, error) {
 		if dst, err = w.carryOut(dst); err != nil {
 			return dst, err
 		}
+		if len(dst) > rewrittenKept { // a short command can echo a long value
+			if dst, err = handOn(w.next, dst); err != nil {
+				return dst, err
+			}
+		}
 	}
 	return dst, nil
 }
@@ -145,6 +151,11 @@ func ssiFaultf(format string, args ...any) error { return ssiFault(fmt.Sprintf(f
 // carryOut does what the command says that was read.
 func (w *ssiPage) carryOut(dst []byte) ([]byte, error) {
 	dst, err := w.do(dst)
+	if w.r.Failed() { // the response has begun, so only this command can fail
+		w.r.Budget().ClearFailure()
+		w.shared.Failed = true
+		err = cmp.Or(err, error(ssiFault("")))
+	}
 	fault, ok := errors.AsType[ssiFault](err)
 	if !ok {
 		return dst, err

@@ -2,16 +2,19 @@ package filter
 
 import (
 	"bytes"
+	"cmp"
 	"os"
 
 	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/request"
+	"github.com/weir-lb/weir/lb/variable"
 )
 
 const (
 	ssiKeptLimit  = 1 << 20 // bytes of a block, or of what `include set` takes
 	ssiPartsLimit = 64535   // that a page may include with its parts, as in nginx
+	ssiEntrySize  = 128     // what a variable or block counts for besides its name and value
 )
 
 // ssiBranch is the part of a condition that a page is in.
@@ -79,7 +82,7 @@ func (w *ssiPage) do(dst []byte) ([]byte, error) {
 	case "set":
 		value, err := w.evaluate(c.value("value"))
 		if err == nil {
-			w.set(c.value("var"), value)
+			err = w.set(c.value("var"), value)
 		}
 		return dst, err
 	case "if", "elif":
@@ -91,14 +94,37 @@ func (w *ssiPage) do(dst []byte) ([]byte, error) {
 	case "block":
 		w.block, w.sends = c.value("name"), false
 	case "endblock":
-		w.endBlock()
+		return dst, w.endBlock()
 	}
 	return dst, nil
 }
 
 // set gives a variable of the page its value.
-func (w *ssiPage) set(name, value []byte) {
-	w.shared.Variables[string(ascii.ToLower(name))] = value
+func (w *ssiPage) set(name, value []byte) error {
+	return w.store(w.shared.Variables, string(ascii.ToLower(name)), value)
+}
+
+// store puts a value into the page's variables or blocks, if their total size stays within the limit.
+func (w *ssiPage) store(all map[string][]byte, name string, value []byte) error {
+	growth := ssiEntrySize + len(name) + len(value)
+	if old, ok := all[name]; ok {
+		growth = len(value) - len(old)
+	}
+	if w.shared.Size+growth > variable.MaxSize {
+		return w.tooLarge()
+	}
+	w.shared.Size += growth
+	all[name] = value
+	return nil
+}
+
+// tooLarge marks the page as failed and returns the error, which is logged only once.
+func (w *ssiPage) tooLarge() error {
+	if w.shared.Failed {
+		return ssiFault("")
+	}
+	w.shared.Failed = true
+	return ssiFaultf("SSI variables exceed the limit of %d MB per request", variable.MaxSize>>20)
 }
 
 func (w *ssiPage) configure() error {
@@ -123,7 +149,11 @@ func (w *ssiPage) choose(name string) error {
 		return nil
 	}
 	holds, err := w.holds(w.command.value("expr"))
-	if err == nil {
+	switch {
+	case w.shared.Failed || w.r.Failed(): // any branch may be the wrong one
+		w.sends, w.chosen, w.branch = false, true, ssiInIf
+		return cmp.Or(err, error(ssiFault("")))
+	case err == nil:
 		w.sends, w.chosen, w.branch = holds, holds, ssiInIf
 	}
 	return err
@@ -137,14 +167,15 @@ func (w *ssiPage) keep(text []byte) {
 }
 
 // endBlock makes a block known to `include stub`; of two with one name the first counts.
-func (w *ssiPage) endBlock() {
+func (w *ssiPage) endBlock() (err error) {
 	if w.block == nil {
-		return
+		return nil
 	}
 	if _, known := w.shared.Blocks[string(w.block)]; !known {
-		w.shared.Blocks[string(w.block)] = w.kept
+		err = w.store(w.shared.Blocks, string(w.block), w.kept)
 	}
 	w.block, w.kept, w.sends = nil, nil, true
+	return err
 }
 
 // include puts the reply to a subrequest into the page, or into a variable.
@@ -177,10 +208,13 @@ func (w *ssiPage) include(dst []byte) ([]byte, error) {
 		part = &heldPart{Out: w.next, whole: set != nil}
 		out = part
 	}
+	mark := w.r.MarkSubrequest()
 	s := w.r.Subrequest(path, args, out)
-	switch {
-	case s == nil:
+	if s == nil {
 		return dst, ssiFault("")
+	}
+	defer w.r.ReleaseSubrequest(s, mark)
+	switch {
 	case s.Reply.Broken && !s.Reply.HeadSent:
 		return dst, request.ErrLeft
 	case set != nil:
@@ -190,7 +224,7 @@ func (w *ssiPage) include(dst []byte) ([]byte, error) {
 		if failed(s) {
 			part.held = nil
 		}
-		w.set(set, part.held)
+		err = w.set(set, part.held)
 	case stub != nil && !part.long && (len(part.held) == 0 || failed(s)):
 		inner := w.page(s, w.next) // one deeper, as the part would be
 		if dst, err = inner.write(dst, block); err == nil {

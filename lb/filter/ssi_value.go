@@ -41,6 +41,12 @@ func (w *ssiPage) evaluate(text []byte) ([]byte, error) {
 				return nil, err
 			}
 			value, _ := w.lookup(name)
+			switch {
+			case w.r.Failed():
+				return nil, ssiFault("")
+			case len(out)+len(value) > variable.MaxSize:
+				return nil, w.tooLarge()
+			}
 			out, i = append(out, value...), n
 		case text[i] == '\\':
 			if i++; i == len(text) {
@@ -118,11 +124,18 @@ func (w *ssiPage) holds(expr []byte) (bool, error) {
 	return matched == same, err
 }
 
+// ssiPatternLimit bounds a regular expression into which variables were expanded: compiling can take 1000 times its size.
+const ssiPatternLimit = 1 << 10
+
 // matches holds text against a regular expression, whose groups become variables of the page.
 func (w *ssiPage) matches(text, pattern []byte) (bool, error) {
 	pattern, err := w.evaluate(pattern)
 	if err != nil {
 		return false, err
+	}
+	if len(pattern) > max(ssiPatternLimit, int(w.ValueLength)) {
+		w.shared.Failed = true
+		return false, ssiFaultf(`too long regular expression "%.32s..."`, pattern)
 	}
 	regex, err := variable.CompileRegex(nil, config.Regex{Pattern: string(pattern)})
 	if err != nil {
@@ -130,7 +143,8 @@ func (w *ssiPage) matches(text, pattern []byte) (bool, error) {
 	}
 	pairs, err := regex.Find(text)
 	if err != nil {
-		return false, ssiFaultf(`regular expression "%s" was given up: %v`, pattern, err)
+		w.shared.Failed = true
+		return false, ssiFault(err.Error())
 	}
 	if pairs == nil {
 		return false, nil
@@ -138,7 +152,9 @@ func (w *ssiPage) matches(text, pattern []byte) (bool, error) {
 	w.shared.Captures.Set(text, pairs)
 	for name, group := range regex.Names() {
 		value, _ := w.shared.Captures.Group(group)
-		w.set([]byte(name), value)
+		if err := w.set([]byte(name), bytes.Clone(value)); err != nil { // a view would keep all of text alive
+			return false, err
+		}
 	}
 	return true, nil
 }

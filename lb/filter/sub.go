@@ -61,7 +61,11 @@ func (s *substitution) body(r *request.Request, next request.Out) request.Out {
 		}
 	}
 	w.find()
-	return rewrite(r, next, w)
+	out := rewrite(r, next, w)
+	for _, t := range w.terms { // a long replacement must not multiply a whole chunk
+		out.chunk = min(out.chunk, len(t.pattern)*max(1, rewrittenKept/(1+len(t.with))))
+	}
+	return out
 }
 
 var substitutors = sync.Pool{New: func() any { return new(substitutor) }}

@@ -22,7 +22,7 @@ import (
 //	log       in finish, on every path
 //
 // A phase that answers with a status goes through `error_page`, which may lead
-// back to location.
+// back to location. A failed evaluation overrides the verdict of any phase (abort.go).
 
 // handle takes a parsed request through the phases.
 func (x *exchange) handle() {
@@ -35,7 +35,11 @@ func (x *exchange) handle() {
 
 // follow takes a request through the phases from where a verdict leads to.
 func (x *exchange) follow(v request.Verdict) {
-	for v != request.Done {
+	for v != request.Done || x.r.Failed() {
+		if x.r.Failed() {
+			v = x.abort()
+			continue
+		}
 		switch v {
 		case request.Reroute:
 			if x.r.Redirects > route.MaxRedirects {
@@ -135,6 +139,9 @@ func (x *exchange) route() request.Verdict {
 			return x.cycle()
 		}
 		hit, found := x.find()
+		if r.Failed() {
+			return request.Done
+		}
 		if !found {
 			r.LogError(errorlog.Error, "could not find named location \""+string(r.Named)+"\"")
 			return r.Reject(500)
@@ -263,7 +270,7 @@ func (x *exchange) content() request.Verdict {
 		if x.r.Explains() {
 			x.explainContent(h, i == last)
 		}
-		if v := h.Serve(&x.r); v != request.Next {
+		if v := h.Serve(&x.r); v != request.Next || x.r.Failed() {
 			return x.followed(v)
 		}
 	}

@@ -52,8 +52,8 @@ func (c *conn) locate(g *site.Generation) bool {
 		return false
 	}
 	if c.address != nil && c.sni != nil {
-		next, _ := site.Named(c.askedName())
-		if !c.sni.TLS.SameClients(next.TLS) {
+		next, _, err := site.Named(c.askedName())
+		if err != nil || !c.sni.TLS.SameClients(next.TLS) {
 			return false
 		}
 		c.sni = next

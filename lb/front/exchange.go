@@ -30,6 +30,8 @@ type exchange struct {
 	counted bool // as a request in work
 	once    bool // a location on the way keeps no connection open
 	zoned   bool // as one in work in the zone of its server
+
+	aborts uint8 // how often an evaluation has failed; see abort
 }
 
 // begin makes ready for a request that came by the connection; conn is what
@@ -45,6 +47,7 @@ func (x *exchange) begin(c *conn, g *site.Generation) {
 // place sets where a request is served of which nothing is known yet.
 func (x *exchange) place(c *conn, g *site.Generation, a *site.Address, sni *site.Server) {
 	x.c, x.gen, x.address, x.sni, x.srv, x.loc = c, g, a, sni, nil, nil
+	x.aborts = 0
 	x.paged, x.refused, x.tunnel, x.cutOff, x.reset, x.left, x.once, x.zoned = false, false, false, false, false, false, false, false
 }
 

@@ -37,7 +37,7 @@ func (f *Front) Explain(g *site.Generation, m *MadeUp) []string {
 	c.Remote, c.Local = netip.AddrPortFrom(m.Client, 50000), m.Local
 	c.RemoteText = m.Client.AppendTo(nil)
 	if m.TLS {
-		c.sni, _ = m.Address.Named([]byte(ascii.ToLower(m.Host)))
+		c.sni, _, _ = m.Address.Named([]byte(ascii.ToLower(m.Host)))
 		c.Info.TLS = &cert.Info{}
 	}
 	x.begin(c, g)
@@ -203,6 +203,9 @@ func (x *exchange) explainOutcome(o *route.Outcome) {
 // Begin implements request.Out: it tells of the reply instead of sending it.
 func (x *madeUpExchange) Begin() error {
 	x.finalize()
+	if x.mustAbort() {
+		return request.ErrEvaluation
+	}
 	p := &x.r.Reply
 	p.HeadSent = true
 	if len(p.Location) > 0 {

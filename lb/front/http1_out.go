@@ -73,7 +73,12 @@ func (x *http1Exchange) Begin() error {
 	x.takeOut()
 	from := len(x.out)
 	x.out = http1.AppendReplyHead(x.out, r, &o)
-	r.Out = x.loc.Filters.Body(r, x)
+	out := x.loc.Filters.Body(r, x)
+	if x.mustAbort() {
+		x.out = x.out[:from]
+		return request.ErrEvaluation
+	}
+	r.Out = out
 	p.HeadSent = true
 	p.HeadSize += int64(len(x.out) - from)
 	return nil

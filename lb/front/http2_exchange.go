@@ -160,7 +160,11 @@ func (x *http2Exchange) Begin() error {
 	if !p.LastModified.IsZero() {
 		o.LastModified = r.Arena().Keep(http1.AppendDate(r.Arena().Take(), p.LastModified))
 	}
-	r.Out = x.loc.Filters.Body(r, x)
+	out := x.loc.Filters.Body(r, x)
+	if x.mustAbort() {
+		return request.ErrEvaluation
+	}
+	r.Out = out
 	p.HeadSent = true
 	if o.End {
 		r.LeavePlaces()

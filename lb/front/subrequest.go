@@ -22,6 +22,9 @@ type subExchange struct {
 // Subrequest implements request.Chain.
 func (x *exchange) Subrequest(path, args []byte, out request.Out) *request.Request {
 	r := &x.r
+	if r.Failed() {
+		return nil
+	}
 	if r.Depth == maxDepth {
 		r.LogError(errorlog.Error, "subrequests cycle while processing \""+string(path)+"\"")
 		return nil
@@ -50,8 +53,12 @@ func (s *subExchange) serve() {
 	s.follow(request.Reroute)
 	if s.loc.Conf.LogSubrequest {
 		s.log()
+		s.r.Budget().ClearFailure() // a log line does not fail the parent
 	}
 }
+
+// Request returns the subrequest, for request.ReleaseSubrequest.
+func (s *subExchange) Request() *request.Request { return &s.r }
 
 // GiveBack implements request.Lent.
 func (s *subExchange) GiveBack() {
@@ -66,8 +73,11 @@ func (s *subExchange) GiveBack() {
 // Begin implements request.Out.
 func (s *subExchange) Begin() error {
 	s.finalize()
-	s.r.Reply.HeadSent = true
-	s.r.Out = s.loc.Filters.Body(&s.r, s)
+	out := s.loc.Filters.Body(&s.r, s)
+	if s.mustAbort() {
+		return request.ErrEvaluation
+	}
+	s.r.Out, s.r.Reply.HeadSent = out, true
 	return nil
 }
 

@@ -31,8 +31,11 @@ func (c *conn) handshake() (err error) {
 
 // choose finds the server by the name that the client asks for.
 func (c *conn) choose(hello *tls.ClientHelloInfo, offer *cert.Hello) *cert.Server {
-	s, _ := c.address.Named(serverName(hello.ServerName))
+	s, _, err := c.address.Named(serverName(hello.ServerName))
 	c.sni = s
+	if err != nil {
+		return s.TLS.WithCertificate(func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, certificateError{err} })
+	}
 	t := s.TLS
 	if c.address.HTTP2 || s.Conf.HTTP2.On {
 		t = s.ALPN
@@ -75,7 +78,10 @@ func (x *exchange) misnamed() bool {
 	if s == nil || s == x.srv || !x.srv.Verifies() {
 		return false
 	}
-	_, named := x.address.Named(x.c.askedName())
+	_, named, err := x.address.Named(x.c.askedName())
+	if err != nil {
+		return true
+	}
 	if info, ok := x.c.Info.TLS.(*cert.Info); ok && !named {
 		v := &info.Verification
 		return v.Present && (v.Code != 0 || !s.TLS.SameAuthorities(x.srv.TLS))

@@ -74,11 +74,11 @@ func (m *match) Test(r *request.Request, body []byte) (why Reason, detail string
 		return ReasonStatus, strconv.Itoa(s)
 	}
 	for i := range m.headers {
-		if h := &m.headers[i]; !h.holds(r) {
+		if h := &m.headers[i]; !h.holds(r) || r.Failed() {
 			return ReasonHeader, string(h.name)
 		}
 	}
-	if m.body != nil && m.body.Match(r, body) == m.notBody {
+	if m.body != nil && (m.body.Match(r, body) == m.notBody || r.Failed()) {
 		return ReasonBody, fmt.Sprintf("%d bytes were looked at", len(body))
 	}
 	for _, q := range m.require {

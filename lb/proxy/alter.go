@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/lb/http1"
@@ -49,13 +50,16 @@ func (d *delivery) redirect(f *request.Field) {
 func (d *delivery) replace(f *request.Field, value []byte) {
 	h := &d.r.Upstream
 	name := h.Name(f)
-	buf := append(d.r.Arena().Take(), h.Buf...) // a stored head is not ours to write behind
+	buf := h.Buf
+	if !d.ownsHead { // a stored head is not ours to write behind
+		buf, d.ownsHead = slices.Clip(buf), true
+	}
 	at := uint32(len(buf))
 	buf = append(append(buf, name...), ": "...)
 	f.Name = request.Span{Off: at, End: uint32(len(buf)) - 2}
 	buf = http1.AppendClean(buf, value)
 	f.Value = request.Span{Off: f.Name.End + 2, End: uint32(len(buf))}
-	h.Buf = d.r.Arena().Keep(append(buf, "\r\n"...))
+	h.Buf = append(buf, "\r\n"...)
 	f.LineEnd = uint32(len(h.Buf))
 }
 

@@ -49,6 +49,9 @@ func (x *fetch) attempt(peer *upstream.Peer) *failure {
 	}
 	fresh := false
 	for round := 0; ; round++ {
+		if x.writeHead(); x.r.Failed() {
+			return &failure{status: 500, own: true, cause: request.ErrEvaluation}
+		}
 		if f := x.via.reach(x, peer, fresh); f != nil {
 			return f
 		}

@@ -14,6 +14,8 @@ type delivery struct {
 	body   request.Incoming
 	spool  *spool // between a slow client and the body; nil: none is needed
 	copies bool   // nothing more is spliced: the client does not keep up, or its bytes must be seen
+
+	ownsHead bool // r.Upstream.Buf is a private copy, to which rewritten headers can be appended
 }
 
 // splicing is a body of which the kernel can move a long rest to the client;

@@ -22,7 +22,6 @@ func (overHTTP1) send(x *fetch) *failure {
 	c := x.conn
 	c.WriteWithin(x.h.SendTimeout)
 	c.OnPause(x.Now, pauseAfter, x.onPause)
-	x.writeHead()
 	whole := x.body.whole()
 	x.sent = true
 	if x.r.Version == request.HTTP20 && x.h.limitRate == nil {

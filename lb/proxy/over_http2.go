@@ -30,7 +30,6 @@ func (overHTTP2) reach(x *fetch, peer *upstream.Peer, _ bool) *failure {
 }
 
 func (overHTTP2) send(x *fetch) *failure {
-	x.writeHead()
 	whole := x.body.whole()
 	x.opening = http2.Opening{
 		Head: x.out, Secure: x.profile.TLS != nil, HeadLimit: x.h.limits.TotalSize, Bodyless: x.verb() == request.VerbHead,

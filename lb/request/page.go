@@ -6,6 +6,8 @@ type Page struct {
 	Blocks    map[string][]byte
 	Captures  Captures // of the last regular expression that matched
 	Parts     int      // included so far
+	Size      int      // bytes in Variables and Blocks
+	Failed    bool     // a value or a match is missing, so no condition can be decided any more
 }
 
 // SharedPage returns the page that r's reply is a part of.

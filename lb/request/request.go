@@ -37,9 +37,10 @@ type Request struct {
 	// its body ($upstream_http_NAME, $upstream_trailer_NAME).
 	Upstream, Trailers Head
 
-	arena variable.Arena
-	memos []variable.Memo
-	lent  []Lent
+	arena  variable.Arena
+	budget variable.Budget // used in the main request only
+	memos  []variable.Memo
+	lent   []Lent
 }
 
 // Lent is what a request uses until its end.
@@ -166,6 +167,7 @@ func (r *Request) clear() {
 	r.Upstream.Reset(nil)
 	r.Trailers.Reset(nil)
 	r.arena.Reset()
+	r.budget.Reset()
 }
 
 // Arena implements variable.Source.

@@ -56,6 +56,11 @@ func addCached(t *variable.Table, name string, get getter) {
 	t.AddCached(name, func(s variable.Source) ([]byte, bool) { return get(s.(*Request)) })
 }
 
+// addGuarded is add for a variable that evaluates text from the configuration; see variable.Guard.
+func addGuarded(t *variable.Table, name string, get getter) {
+	t.Add(variable.Variable{Name: name, Get: variable.Guard(name, func(s variable.Source) ([]byte, bool) { return get(s.(*Request)) })})
+}
+
 // addFamily puts a family of variables into the table; get makes the getter
 // for the rest of a name.
 func addFamily(t *variable.Table, prefix string, get func(rest string) getter) {

@@ -165,14 +165,10 @@ func cookieValue(b []byte, name string) ([]byte, bool) {
 	return b, true
 }
 
-// afterCookie is what follows the cookie at the head of b.
+// afterCookie returns what follows the first cookie in b. A comma is part of a value, not a separator.
 func afterCookie(b []byte) []byte {
-	for i, c := range b {
-		if c == ';' || c == ',' {
-			return bytes.TrimLeft(b[i+1:], " ")
-		}
-	}
-	return nil
+	_, rest, _ := bytes.Cut(b, []byte(";"))
+	return bytes.TrimLeft(rest, " ")
 }
 
 // upstreamCookie finds a cookie that the upstream sets.

@@ -191,8 +191,8 @@ func (r *Request) setRateLimit(value []byte) {
 
 // addFile adds where the path lies in the file system.
 func addFile(t *variable.Table) {
-	add(t, "document_root", func(r *Request) ([]byte, bool) { return r.Root.Value(r), true })
-	add(t, "request_filename", func(r *Request) ([]byte, bool) {
+	addGuarded(t, "document_root", func(r *Request) ([]byte, bool) { return r.Root.Value(r), true })
+	addGuarded(t, "request_filename", func(r *Request) ([]byte, bool) {
 		path := r.Path
 		if r.Alias {
 			if r.AliasCut < 0 || r.AliasCut > len(path) {
@@ -202,9 +202,13 @@ func addFile(t *variable.Table) {
 			}
 		}
 		root := r.Root.Value(r)
+		if !variable.Reserve(r, len(root)+len(path)) {
+			return nil, false
+		}
 		return r.arena.Keep(append(append(r.arena.Take(), root...), path...)), true
 	})
-	addCached(t, "realpath_root", func(r *Request) ([]byte, bool) {
+	t.AddDerived("realpath_root", func(s variable.Source) ([]byte, bool) {
+		r := s.(*Request)
 		path, err := filepath.EvalSymlinks(string(r.Root.Value(r)))
 		if err != nil {
 			r.Logf(errorlog.Crit, "realpath of the root failed (%v)", err)

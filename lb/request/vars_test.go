@@ -97,7 +97,7 @@ const someHead = `GET /ret?a=1&b=&empty&A=2&c=3 HTTP/1.1
 Host: Example.COM:8098
 X-Foo: 1
 X-Foo: 2
-Cookie: x=1, a=first; b = 2
+Cookie: x=1, a=inside; a=first; b = 2
 Cookie: d=4; a=second; c
 X-Forwarded-For: 1.1.1.1
 X-Forwarded-For: 2.2.2.2
@@ -129,7 +129,7 @@ func TestRequestVariables(t *testing.T) {
 		http_x_foo 1, 2
 		http_none -
 		http_user_agent tester
-		http_cookie x=1, a=first; b = 2; d=4; a=second; c
+		http_cookie x=1, a=inside; a=first; b = 2; d=4; a=second; c
 		cookie_a first
 		cookie_B 2
 		cookie_c -

@@ -68,7 +68,7 @@ func (c *condition) judgeFile(r *request.Request) bool {
 		r.Logf(errorlog.Error, "%v", err)
 		return false
 	}
-	info, err := os.Stat(string(name))
+	info, err := stat(r, name)
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, syscall.ENAMETOOLONG) {
 			r.Logf(errorlog.Crit, "%v", err)
@@ -84,4 +84,16 @@ func (c *condition) judgeFile(r *request.Request) bool {
 		return info.Mode()&0o100 != 0
 	}
 	return true
+}
+
+// FileSite is a request.Site that applies `disable_symlinks`.
+type FileSite interface {
+	Stat(r *request.Request, name []byte) (fs.FileInfo, error)
+}
+
+func stat(r *request.Request, name []byte) (fs.FileInfo, error) {
+	if site, ok := r.Site.(FileSite); ok {
+		return site.Stat(r, name)
+	}
+	return os.Stat(string(name))
 }

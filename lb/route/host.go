@@ -51,18 +51,31 @@ func (h *Hosts[T]) Find(host []byte, s variable.Source) T {
 	if !h.others {
 		return h.def
 	}
-	server, _ := h.Named(host, s)
+	server, _ := h.find(host, func(x *variable.Regex) bool { return x.Match(s, host) })
 	return server
 }
 
-// Named is Find that tells whether the server has a name which fits, or is the default one for all others.
-func (h *Hosts[T]) Named(host []byte, s variable.Source) (server T, named bool) {
+// Named is Find before there is a request. It reports whether a name matches, as opposed to the default
+// server being chosen. The error reports a regular expression that timed out.
+func (h *Hosts[T]) Named(host []byte) (server T, named bool, err error) {
+	server, named = h.find(host, func(x *variable.Regex) bool {
+		var pairs []int
+		pairs, err = x.Find(host)
+		return pairs != nil || err != nil
+	})
+	if err != nil {
+		return h.def, false, err
+	}
+	return server, named, nil
+}
+
+func (h *Hosts[T]) find(host []byte, match func(*variable.Regex) bool) (server T, named bool) {
 	if server, ok := h.names.Find(host); ok {
 		return server, true
 	}
 	if len(host) > 0 {
 		for i := range h.regexes {
-			if h.regexes[i].regex.Match(s, host) {
+			if match(h.regexes[i].regex) {
 				return h.regexes[i].server, true
 			}
 		}

@@ -63,7 +63,11 @@ func (e escapedCaptures) Lookup(name string) (*variable.Variable, error) {
 			return value, found
 		}
 		a := s.Arena()
-		return a.Keep(AppendEscapedArgs(a.Take(), value)), true
+		escaped := AppendEscapedArgs(a.Take(), value)
+		if !variable.Reserve(s, len(escaped)) {
+			return nil, false
+		}
+		return a.Keep(escaped), true
 	}}, nil
 }
 
@@ -89,6 +93,9 @@ func (s *rewriteStep) run(r *request.Request, o *Outcome, self int) int {
 	}
 	path := s.path.Value(r)
 	s.replaceArgs(r)
+	if r.Failed() {
+		return end
+	}
 	if len(path) == 0 {
 		r.LogError(errorlog.Error, "the rewritten URI has a zero length")
 		o.Action, o.Status = Respond, 500
@@ -123,6 +130,9 @@ func (s *rewriteStep) replaceArgs(r *request.Request) {
 
 // join puts two values together with a byte between them.
 func join(r *request.Request, a []byte, between byte, b []byte) []byte {
+	if !variable.Reserve(r, len(a)+1+len(b)) {
+		return nil
+	}
 	out := r.Arena().Bytes(len(a) + 1 + len(b))
 	n := copy(out, a)
 	out[n] = between

@@ -1,10 +1,11 @@
 package route
 
 import (
+	"sync"
+
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
-	"sync"
 )
 
 // MaxRedirects is how often rewriting and internal redirects together may send
@@ -116,14 +117,15 @@ func (s *Script) compileIf(t *variable.Table, block *config.If) error {
 }
 
 // Run executes the script. Path, Args and assigned variables of the request
-// change; nothing is answered yet. A nil Script changes nothing.
+// change; nothing is answered yet. A nil Script changes nothing. The script stops
+// when an evaluation fails, so the caller must check r.Failed.
 func (s *Script) Run(r *request.Request, site Site) Outcome {
 	if s == nil {
 		return Outcome{}
 	}
 	o := outcomes.Get().(*Outcome)
 	*o = Outcome{site: site}
-	for at := 0; at < len(s.steps); {
+	for at := 0; at < len(s.steps) && !r.Failed(); {
 		at = s.steps[at].run(r, o, at)
 	}
 	result := *o
@@ -163,7 +165,9 @@ func compileSet(t *variable.Table, in *config.Set) (step, error) {
 }
 
 func (s *setStep) run(r *request.Request, _ *Outcome, self int) int {
-	s.set(r, s.value.Value(r))
+	if value := s.value.Value(r); !r.Failed() {
+		s.set(r, value)
+	}
 	return self + 1
 }
 
@@ -175,7 +179,7 @@ type ifStep struct {
 }
 
 func (s *ifStep) run(r *request.Request, o *Outcome, self int) int {
-	if !s.condition.holds(r) {
+	if !s.condition.holds(r) || r.Failed() {
 		return s.otherwise
 	}
 	o.site.EnterIf(s.branch)

@@ -15,9 +15,10 @@ type Address struct {
 }
 
 // Named returns the server that a name in a handshake leads to, and whether it has that name; nil is none.
-func (a *Address) Named(name []byte) (server *Server, named bool) {
+// The error reports a regular expression that timed out.
+func (a *Address) Named(name []byte) (server *Server, named bool, err error) {
 	if name == nil {
-		return a.Default, false
+		return a.Default, false, nil
 	}
-	return a.Hosts.Named(name, nil)
+	return a.Hosts.Named(name)
 }

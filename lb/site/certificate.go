@@ -52,6 +52,9 @@ func (t *Certificates) Find(r *request.Request, hello *tls.ClientHelloInfo) (*tl
 		}
 		pairs[i] = cert.Pair{Certificate: t.path(string(certificate)), Key: t.path(string(key))}
 	}
+	if r.Failed() {
+		return nil, request.ErrEvaluation
+	}
 	return t.loaded.Find(hello, pairs)
 }
 

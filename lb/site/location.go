@@ -2,6 +2,7 @@ package site
 
 import (
 	"bytes"
+	"io/fs"
 	"strconv"
 	"time"
 
@@ -42,6 +43,7 @@ type Location struct {
 	Root            *variable.Text
 	AliasCut        int // bytes of the path that an alias replaces, -1: all
 	shuns           shuns
+	opener          static.Opener
 	Resolver        *config.Resolver // with the addresses of its name servers; nil: none
 }
 
@@ -81,6 +83,8 @@ func NewLocation(conf *config.Location, g *Generation, table *variable.Table, fa
 	fault(l.texts(table))
 	l.Filters = filter.Compile(conf, table, fault)
 	var err error
+	l.opener, err = static.NewOpener(conf.Symlinks, table)
+	fault(err)
 	l.Trailers, err = filter.NewTrailers(conf, table)
 	fault(err)
 	l.Pages, err = route.CompileErrorPages(table, conf.ErrorPages)
@@ -160,6 +164,11 @@ func (l *Location) ServerToken(r *request.Request, full []byte) []byte {
 const tokenOn, tokenBuild = "on", "build"
 
 var tokenOff = []byte("weir")
+
+// Stat implements route.FileSite.
+func (l *Location) Stat(r *request.Request, name []byte) (fs.FileInfo, error) {
+	return l.opener.Stat(r, name)
+}
 
 // UserID implements filter.UserIDSite.
 func (l *Location) UserID() *config.UserID { return &l.Conf.UserID }

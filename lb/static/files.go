@@ -36,7 +36,7 @@ type Files struct {
 	etag        bool
 	logNotFound bool
 	listing     config.Listing
-	opener      opener
+	opener      Opener
 	film        Film
 	escapePath  func(dst, path []byte) []byte
 	location    string
@@ -55,7 +55,7 @@ func NewFiles(s *config.Settings, o Options) (*Files, error) {
 		f.packed = newPacked(s, o.Wants)
 	}
 	var err error
-	if f.opener, err = newOpener(s.Symlinks, o.Variables); err != nil {
+	if f.opener, err = NewOpener(s.Symlinks, o.Variables); err != nil {
 		return nil, err
 	}
 	f.packed.opener = f.opener

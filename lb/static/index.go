@@ -35,7 +35,7 @@ func (f *Files) index(r *request.Request, root, path []byte) request.Verdict {
 		if !ok {
 			return f.refuse(r, append(dir[:len(dir):len(dir)], index...))
 		}
-		_, err := f.opener.stat(r, name)
+		_, err := f.opener.Stat(r, name)
 		if err == nil {
 			arena := r.Arena()
 			return r.RedirectTo(arena.Keep(append(append(arena.Take(), r.Path...), index...)), r.Args)
@@ -60,7 +60,7 @@ func (f *Files) index(r *request.Request, root, path []byte) request.Verdict {
 // testDir tells a directory without the index from one that is not there;
 // name is the index that was looked for.
 func (f *Files) testDir(r *request.Request, dir, name []byte) (request.Verdict, bool) {
-	info, err := f.opener.stat(r, dir)
+	info, err := f.opener.Stat(r, dir)
 	switch {
 	case err == nil && info.IsDir():
 		return request.Next, true

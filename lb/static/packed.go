@@ -10,7 +10,7 @@ import (
 // packed finds files that lie compressed beside the ones asked for (`gzip_static`,
 // `brotli_static`, `zstd_static`).
 type packed struct {
-	opener opener
+	opener Opener
 	kinds  []packedKind // of equal ones the client gets the first
 	wants  func(r *request.Request, coding string) int
 	vary   bool

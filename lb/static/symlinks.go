@@ -14,14 +14,15 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// opener opens files, over those symbolic links only that `disable_symlinks`
+// Opener opens files, over those symbolic links only that `disable_symlinks`
 // allows.
-type opener struct {
+type Opener struct {
 	rule config.SymlinkRule
 	from *variable.Text // what is not checked of a name
 }
 
-func newOpener(conf config.Symlinks, names variable.Names) (o opener, err error) {
+// NewOpener compiles `disable_symlinks`.
+func NewOpener(conf config.Symlinks, names variable.Names) (o Opener, err error) {
 	if conf.Rule == config.SymlinksFollowed {
 		return o, nil
 	}
@@ -32,7 +33,7 @@ func newOpener(conf config.Symlinks, names variable.Names) (o opener, err error)
 
 // call names what failed, for the error log; plain is the name where links are
 // followed.
-func (o *opener) call(plain string) string {
+func (o *Opener) call(plain string) string {
 	if o.rule == config.SymlinksFollowed {
 		return plain
 	}
@@ -40,7 +41,7 @@ func (o *opener) call(plain string) string {
 }
 
 // open opens a file to read it; a pipe does not block the request that asks for it.
-func (o *opener) open(r *request.Request, name []byte) (*os.File, error) {
+func (o *Opener) open(r *request.Request, name []byte) (*os.File, error) {
 	const flags = syscall.O_RDONLY | syscall.O_NONBLOCK
 	if o.rule == config.SymlinksFollowed {
 		return os.OpenFile(string(name), flags, 0)
@@ -56,8 +57,8 @@ func (o *opener) open(r *request.Request, name []byte) (*os.File, error) {
 	return os.NewFile(uintptr(fd), string(name)), nil
 }
 
-// stat tells what lies under a name.
-func (o *opener) stat(r *request.Request, name []byte) (fs.FileInfo, error) {
+// Stat is os.Stat under the rule for symbolic links.
+func (o *Opener) Stat(r *request.Request, name []byte) (fs.FileInfo, error) {
 	if o.rule == config.SymlinksFollowed {
 		return os.Stat(string(name))
 	}
@@ -71,7 +72,7 @@ func (o *opener) stat(r *request.Request, name []byte) (fs.FileInfo, error) {
 
 // unchecked is the length of what `from=` spares, up to a slash; the whole where
 // it is the file itself.
-func (o *opener) unchecked(r *request.Request, name []byte) int {
+func (o *Opener) unchecked(r *request.Request, name []byte) int {
 	from := o.from.Value(r)
 	n := len(from)
 	switch {
@@ -92,12 +93,21 @@ const (
 )
 
 // walk opens a name part by part, from the place in it where checking begins.
-func (o *opener) walk(name string, from, flags int) (fd int, err error) {
+func (o *Opener) walk(name string, from, flags int) (fd int, err error) {
 	parts := strings.FieldsFunc(name[from:], func(c rune) bool { return c == '/' })
 	if strings.HasSuffix(name, "/") {
 		parts = append(parts, ".")
 	}
-	if fd, err = syscall.Open(cmp.Or(name[:from], "/"), searched, 0); err != nil {
+	start := name[:from]
+	switch {
+	case name == "":
+		return -1, syscall.ENOENT
+	case from == 0 && name[0] == '/':
+		start = "/"
+	case from == 0:
+		start = "."
+	}
+	if fd, err = syscall.Open(start, searched, 0); err != nil {
 		return -1, err
 	}
 	for i, part := range parts {
@@ -116,7 +126,7 @@ func (o *opener) walk(name string, from, flags int) (fd int, err error) {
 }
 
 // step opens one part of a name in the directory at.
-func (o *opener) step(at int, part string, flags int) (int, error) {
+func (o *Opener) step(at int, part string, flags int) (int, error) {
 	fd, err := syscall.Openat(at, part, flags|syscall.O_NOFOLLOW, 0)
 	if o.rule == config.SymlinksRefused || err != syscall.ELOOP && err != syscall.ENOTDIR {
 		return fd, err

@@ -30,18 +30,18 @@ func TestSymlinkOfAnother(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	o, err := newOpener(config.Symlinks{Rule: config.SymlinksOwned}, variables())
+	o, err := NewOpener(config.Symlinks{Rule: config.SymlinksOwned}, variables())
 	if err != nil {
 		t.Fatal(err)
 	}
 	r, _, _ := newRequest(t, "GET /")
-	if _, err := o.stat(r, []byte(other)); !errors.Is(err, syscall.ELOOP) {
+	if _, err := o.Stat(r, []byte(other)); !errors.Is(err, syscall.ELOOP) {
 		t.Errorf("the other's link: %v", err)
 	}
-	if info, err := o.stat(r, []byte(own)); err != nil || !info.Mode().IsRegular() {
+	if info, err := o.Stat(r, []byte(own)); err != nil || !info.Mode().IsRegular() {
 		t.Errorf("the file itself: %v", err)
 	}
-	if info, err := o.stat(r, []byte("/")); err != nil || !info.IsDir() {
+	if info, err := o.Stat(r, []byte("/")); err != nil || !info.IsDir() {
 		t.Errorf("the root directory: %v", err)
 	}
 }

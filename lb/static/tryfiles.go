@@ -15,7 +15,7 @@ import (
 // first that exists becomes the request's path, for the location's own content
 // handler. It is immutable and safe for concurrent use.
 type TryFiles struct {
-	opener opener
+	opener Opener
 	files  []candidate
 	code   int            // where no file exists; 0: last
 	last   *variable.Text // a path or a named location
@@ -30,7 +30,7 @@ type candidate struct {
 func NewTryFiles(c *config.TryFiles, links config.Symlinks, names variable.Names) (*TryFiles, error) {
 	t := &TryFiles{code: c.Code}
 	var err error
-	if t.opener, err = newOpener(links, names); err != nil {
+	if t.opener, err = NewOpener(links, names); err != nil {
 		return nil, err
 	}
 	for _, file := range c.Files {
@@ -81,7 +81,7 @@ func (t *TryFiles) Serve(r *request.Request) request.Verdict {
 
 // exists tells whether there is a file, or a directory, of that name.
 func (t *TryFiles) exists(r *request.Request, name []byte, dir bool) bool {
-	info, err := t.opener.stat(r, name)
+	info, err := t.opener.Stat(r, name)
 	if err == nil {
 		return info.IsDir() == dir
 	}

@@ -8,5 +8,8 @@
 // the Arena in which computed values are written, so that evaluating a text
 // allocates nothing once the arena has grown to the size a request needs.
 //
+// Evaluation is bounded by the source's Budget. A cycle yields no value. A value that grows too large and a
+// regular expression that times out mark the source as failed, which ends its request or session with 500.
+//
 // HTTP and stream share this package; it knows nothing of either.
 package variable

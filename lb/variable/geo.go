@@ -36,10 +36,7 @@ type segment struct {
 // is read.
 func NewGeo(t *Table, conf *config.Geo) *Geo {
 	g := &Geo{conf: conf, otherwise: []byte(conf.Default)}
-	g.conflict = t.AddBlock(conf.Name, g.get)
-	if g.conflict == nil && conf.Volatile {
-		t.Add(Variable{Name: conf.Name, Get: g.get})
-	}
+	g.conflict = t.addBlock(conf.Name, g.get, conf.Volatile)
 	return g
 }
 

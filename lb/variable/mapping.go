@@ -35,10 +35,7 @@ type mappedRegex struct {
 // whatever the order of the file; Compile must follow before it is read.
 func NewMapping(t *Table, conf *config.Map) *Mapping {
 	m := &Mapping{conf: conf, plain: map[string]*Text{}}
-	m.conflict = t.AddBlock(conf.Name, m.get)
-	if m.conflict == nil && conf.Volatile {
-		t.Add(Variable{Name: conf.Name, Get: m.get})
-	}
+	m.conflict = t.addBlock(conf.Name, m.get, conf.Volatile)
 	return m
 }
 
@@ -153,6 +150,9 @@ func lowered(s Source, b []byte) []byte {
 	for i, c := range b {
 		if 'A' > c || c > 'Z' {
 			continue
+		}
+		if !Reserve(s, len(b)) {
+			return nil
 		}
 		low := s.Arena().Copy(b)
 		for ; i < len(low); i++ {

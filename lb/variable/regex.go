@@ -1,6 +1,7 @@
 package variable
 
 import (
+	"fmt"
 	"iter"
 	"regexp"
 	"strings"
@@ -20,8 +21,6 @@ type Capturer interface {
 	// subject, the whole match first; pairs is void after the call. An
 	// expression without groups passes none.
 	SetCaptures(subject []byte, pairs []int)
-	// MatchFailed tells of a match that was given up; it counts as no match.
-	MatchFailed(pattern string, err error)
 }
 
 // Regex is a compiled regular expression in PCRE's syntax. It is immutable and
@@ -139,7 +138,8 @@ func (x *Regex) Pos() config.Pos { return x.conf.Pos }
 // Match tells whether the expression matches somewhere in the subject, which
 // must live and stay unchanged as long as the source. A match sets the
 // source's captures and the variables of named groups; s may be nil. Without
-// groups nothing is allocated.
+// groups nothing is allocated. A match that times out returns false and fails
+// the source's evaluation.
 func (x *Regex) Match(s Source, subject []byte) bool {
 	c, _ := s.(Capturer)
 	if x.slow == nil && x.groups == 0 {
@@ -151,10 +151,7 @@ func (x *Regex) Match(s Source, subject []byte) bool {
 		}
 		return true
 	}
-	pairs, err := x.Find(subject)
-	if err != nil && c != nil {
-		c.MatchFailed(x.conf.Pattern, err)
-	}
+	pairs := x.findFor(s, subject)
 	if pairs == nil {
 		return false
 	}
@@ -167,13 +164,37 @@ func (x *Regex) Match(s Source, subject []byte) bool {
 	return true
 }
 
+// Test is Match without setting captures or variables.
+func (x *Regex) Test(s Source, subject []byte) bool {
+	if x.slow == nil {
+		return x.matches(subject)
+	}
+	return x.findFor(s, subject) != nil
+}
+
+// findFor is Find that reports a timeout to s, which may be nil.
+func (x *Regex) findFor(s Source, subject []byte) []int {
+	if x.slow != nil && s != nil && s.Budget().Failed() {
+		return nil // one timeout per request is enough
+	}
+	pairs, err := x.Find(subject)
+	if err != nil && s != nil {
+		Fail(s, err)
+	}
+	return pairs
+}
+
 // Find returns the first match and its groups as pairs of offsets, -1 where a
 // group took no part; nil without a match. Unlike PCRE's, the match as a whole
 // takes in the newline that `$` allows at the end, and what stands before \K.
-// An error tells of a match that was given up.
+// The error reports a timeout.
 func (x *Regex) Find(subject []byte) ([]int, error) {
 	if x.slow != nil {
-		return x.slow.find(subject)
+		pairs, finished := x.slow.find(subject)
+		if !finished {
+			return nil, fmt.Errorf("regular expression %q timed out", x.conf.Pattern)
+		}
+		return pairs, nil
 	}
 	if x.utf || isASCII(subject) {
 		return x.linear.FindSubmatchIndex(subject), nil

@@ -71,10 +71,7 @@ func (b *backtracker) appendRunes(dst []rune, subject []byte) []rune {
 	return dst
 }
 
-func (b *backtracker) find(subject []byte) ([]int, error) {
-	if b.utf && !utf8.Valid(subject) {
-		return nil, nil
-	}
+func (b *backtracker) find(subject []byte) (pairs []int, finished bool) {
 	buf, _ := b.runes.Get().(*[]rune)
 	if buf == nil {
 		buf = new([]rune)
@@ -82,24 +79,33 @@ func (b *backtracker) find(subject []byte) ([]int, error) {
 	defer b.runes.Put(buf)
 	*buf = b.appendRunes((*buf)[:0], subject)
 	m, err := b.engine.FindRunesMatch(*buf)
-	if err != nil || m == nil {
-		return nil, err
+	if err != nil {
+		// The limit is wall-clock time, which a trivial match also exceeds if the process is paused in it.
+		m, err = b.engine.FindRunesMatch(*buf)
 	}
-	pairs := make([]int, 0, 2*m.GroupCount())
+	if err != nil || m == nil {
+		return nil, err == nil
+	}
+	pairs = make([]int, 0, 2*m.GroupCount())
 	for _, g := range m.Groups() {
 		if len(g.Captures) == 0 {
 			pairs = append(pairs, -1, -1)
 			continue
 		}
-		pairs = append(pairs, b.offset(*buf, g.Index), b.offset(*buf, g.Index+g.Length))
+		pairs = append(pairs, b.offset(subject, g.Index), b.offset(subject, g.Index+g.Length))
 	}
-	return pairs, nil
+	return pairs, true
 }
 
 // offset tells where in the subject the n-th rune begins.
-func (b *backtracker) offset(runes []rune, n int) int {
-	if b.utf {
-		return len(string(runes[:n]))
+func (b *backtracker) offset(subject []byte, n int) int {
+	if !b.utf {
+		return n
 	}
-	return n
+	at := 0
+	for range n {
+		_, size := utf8.DecodeRune(subject[at:]) // an invalid byte is one rune
+		at += size
+	}
+	return at
 }

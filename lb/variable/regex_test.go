@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb/errorlog"
 )
 
 // source is a Source of tests.
@@ -17,7 +18,8 @@ type source struct {
 	memos    [64]Memo
 	subject  []byte
 	pairs    []int
-	failures int
+	budget   Budget
+	failures int // lines in the error log
 }
 
 func (s *source) Arena() *Arena       { return &s.arena }
@@ -27,7 +29,8 @@ func (s *source) SetCaptures(subject []byte, pairs []int) {
 	s.subject, s.pairs = subject, append(s.pairs[:0], pairs...)
 }
 
-func (s *source) MatchFailed(string, error) { s.failures++ }
+func (s *source) Budget() *Budget                 { return &s.budget }
+func (s *source) LogError(errorlog.Level, string) { s.failures++ }
 
 func regex(t testing.TB, table *Table, pattern string, noCase bool) *Regex {
 	t.Helper()
@@ -227,7 +230,7 @@ func TestRegexGivesUpInTime(t *testing.T) {
 	if x.Match(s, []byte(strings.Repeat("ab ", 2000)+"!")) {
 		t.Error("matched")
 	}
-	if s.failures != 1 {
+	if s.failures != 1 || !s.budget.Failed() {
 		t.Errorf("reported %d times", s.failures)
 	}
 	if took := time.Since(start); took > 30*time.Second {

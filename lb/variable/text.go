@@ -131,8 +131,9 @@ func (x *Text) Append(dst []byte, s Source) []byte {
 			dst = append(dst, p.literal...)
 			continue
 		}
-		v, _ := p.get(s)
-		dst = append(dst, v...)
+		if v, _ := p.get(s); fits(s, len(dst)+len(v)) {
+			dst = append(dst, v...)
+		}
 	}
 	return dst
 }
@@ -157,12 +158,16 @@ func (x *Text) AppendEscaped(dst []byte, s Source, escape Escape) []byte {
 			continue
 		}
 		v, found := p.get(s)
+		if !fits(s, len(dst)+len(v)) {
+			v, found = nil, false
+		}
 		dst = escape(dst, v, found)
 	}
 	return dst
 }
 
-// Value returns the text's value as a view that lives as long as the source.
+// Value returns the text's value as a view that lives as long as the source. If the value exceeds the
+// source's Budget, the evaluation fails and the result is empty.
 func (x *Text) Value(s Source) []byte {
 	if x == nil {
 		return nil
@@ -184,6 +189,9 @@ func (x *Text) Value(s Source) []byte {
 		}
 		values = append(values, v)
 		total += len(v)
+	}
+	if !Reserve(s, total) {
+		return nil
 	}
 	out := s.Arena().Bytes(total)
 	at := 0

@@ -1,12 +1,14 @@
 package variable
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/lb/errorlog"
 )
 
 // Source is what values are read from: one request or one stream session.
@@ -18,6 +20,10 @@ type Source interface {
 	// Memo is the memory of the variable that holds this slot: its value once
 	// it was computed (map) or set (set, named captures).
 	Memo(slot int) *Memo
+	// Budget bounds the evaluation of the source's variables.
+	Budget() *Budget
+	// LogError writes a line to the source's error log.
+	LogError(level errorlog.Level, message string)
 }
 
 // Memo remembers one variable's value for the life of its source.
@@ -25,6 +31,16 @@ type Memo struct {
 	Value []byte
 	Known bool // the value was computed or set
 	Found bool // false: the variable has no value (logs print "-")
+	owned bool // Value is a private copy
+}
+
+// Own replaces the value with a private copy, unless it is one already, and returns the number of bytes copied.
+func (m *Memo) Own() int {
+	if m.owned || len(m.Value) == 0 {
+		return 0
+	}
+	m.Value, m.owned = bytes.Clone(m.Value), true
+	return len(m.Value)
 }
 
 // Getter returns a view of a variable's value, valid as long as the source;
@@ -53,15 +69,13 @@ type Table struct {
 	prefixes map[string]Prefix
 	slots    int
 	slow     []*Regex
-	used     map[string]bool // names that were looked up
-
-	late  sync.Mutex
-	found sync.Map // by Find: names to variables, nil where there is none
+	used     map[string]bool      // names that were looked up
+	members  map[string]*Variable // of families, as far as they were looked up
 }
 
 // NewTable returns an empty table.
 func NewTable() *Table {
-	return &Table{names: map[string]*Variable{}, prefixes: map[string]Prefix{}, used: map[string]bool{}}
+	return &Table{names: map[string]*Variable{}, prefixes: map[string]Prefix{}, used: map[string]bool{}, members: map[string]*Variable{}}
 }
 
 // Add puts a variable into the table; a later one of the same name replaces it.
@@ -91,17 +105,42 @@ func (t *Table) AddCached(name string, get Getter) Getter {
 	return cached
 }
 
+// AddDerived is AddCached for a variable that evaluates other variables or regular expressions; see Guard.
+func (t *Table) AddDerived(name string, get Getter) {
+	t.Add(Variable{Name: name, Get: derived(name, get, t.NewSlot(), false)})
+}
+
+// derived returns a guarded getter that prefers the value in a slot. It stores its result there, unless the
+// variable is volatile or the evaluation has failed.
+func derived(name string, get Getter, slot int, volatile bool) Getter {
+	get = Guard(name, get)
+	return func(s Source) ([]byte, bool) {
+		m := s.Memo(slot)
+		if m.Known {
+			return m.Value, m.Found
+		}
+		value, found := get(s)
+		*m = Memo{} // a named capture may have assigned it meanwhile
+		if b := s.Budget(); !volatile && !b.failed && !slices.Contains(b.active, name) {
+			*m = Memo{Value: value, Known: true, Found: found}
+		}
+		return value, found
+	}
+}
+
 // AddBlock puts in the variable of a map, geo or split_clients block: computed
 // once per source, unless `set` gave it a value before. It takes the place of
 // an earlier one that can be assigned; a name that is read only is an error in
 // nginx's words.
-func (t *Table) AddBlock(name string, get Getter) error {
+func (t *Table) AddBlock(name string, get Getter) error { return t.addBlock(name, get, false) }
+
+// addBlock is AddBlock; a volatile variable is computed at every use.
+func (t *Table) addBlock(name string, get Getter, volatile bool) error {
 	if v, ok := t.names[ascii.ToLower(name)]; ok && v.Set == nil {
 		return duplicate(name)
 	}
-	t.AddCached(name, get)
-	slot := t.slots - 1
-	t.names[ascii.ToLower(name)].Set = assign(slot)
+	slot := t.NewSlot()
+	t.Add(Variable{Name: name, Get: derived(name, get, slot, volatile), Set: assign(slot)})
 	return nil
 }
 
@@ -113,7 +152,8 @@ func assign(slot int) Setter {
 }
 
 // AddAssigned returns the variable that `set`, a named capture or a module
-// assigns at run time; before the first assignment it is empty. A name that
+// assigns at run time. Before the first assignment it is empty, or has the
+// request's own value if it belongs to a family such as `$arg_…`. A name that
 // can be assigned already is returned as it is; one that is read only is an
 // error in nginx's words.
 func (t *Table) AddAssigned(name string) (*Variable, error) {
@@ -123,11 +163,14 @@ func (t *Table) AddAssigned(name string) (*Variable, error) {
 		}
 		return v, nil
 	}
-	slot := t.NewSlot()
+	slot, member := t.NewSlot(), t.member(ascii.ToLower(name))
 	t.Add(Variable{
 		Name: name,
 		Get: func(s Source) ([]byte, bool) {
 			m := s.Memo(slot)
+			if !m.Known && member != nil {
+				return member.Get(s)
+			}
 			return m.Value, m.Found
 		},
 		Set: assign(slot),
@@ -154,19 +197,14 @@ func (t *Table) Used(names ...string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return t.used[name] })
 }
 
-// Find is Lookup for requests, whose pages may name what the configuration does not. It is safe for concurrent use once
-// the configuration is compiled.
+// Find is Lookup for requests, whose pages may name what the configuration does not. It does not change the
+// table, and is safe for concurrent use once the configuration is compiled.
 func (t *Table) Find(name string) (*Variable, bool) {
-	if v, ok := t.found.Load(name); ok {
-		return v.(*Variable), v.(*Variable) != nil
+	lower := ascii.ToLower(name)
+	v := cmp.Or(t.names[lower], t.members[lower])
+	if v == nil {
+		v = t.member(lower)
 	}
-	t.late.Lock()
-	defer t.late.Unlock()
-	v, err := t.Lookup(name)
-	if err != nil {
-		v = nil
-	}
-	t.found.Store(name, v)
 	return v, v != nil
 }
 
@@ -175,9 +213,18 @@ func (t *Table) Find(name string) (*Variable, bool) {
 func (t *Table) Lookup(name string) (*Variable, error) {
 	lower := ascii.ToLower(name)
 	t.used[lower] = true
-	if v, ok := t.names[lower]; ok {
-		return v, nil
+	v, ok := t.Find(lower)
+	if !ok {
+		return nil, fmt.Errorf("unknown %q variable", name)
 	}
+	if t.names[lower] == nil {
+		t.members[lower] = v
+	}
+	return v, nil
+}
+
+// member returns a new variable of the family with the longest matching prefix, or nil if there is none.
+func (t *Table) member(lower string) *Variable {
 	best := ""
 	for p := range t.prefixes {
 		if strings.HasPrefix(lower, p) && len(lower) > len(p) && len(p) > len(best) {
@@ -185,13 +232,12 @@ func (t *Table) Lookup(name string) (*Variable, error) {
 		}
 	}
 	if best == "" && t.prefixes[lower] == nil {
-		return nil, fmt.Errorf("unknown %q variable", name)
+		return nil
 	}
 	v := Variable{Get: func(Source) ([]byte, bool) { return nil, false }} // as $arg_ is
 	if best != "" {
 		v = t.prefixes[best](lower[len(best):])
 	}
 	v.Name = lower
-	t.names[lower] = &v
-	return &v, nil
+	return &v
 }
