@@ -80,6 +80,9 @@ func Adopt(name, log string, pid int) (*Process, error) {
 	if err == nil {
 		err = proc.Signal(syscall.Signal(0))
 	}
+	if err == nil && !running(pid) { // a zombie still accepts signals
+		err = os.ErrProcessDone
+	}
 	if err != nil {
 		return nil, fmt.Errorf("adopting %s: %w", name, err)
 	}

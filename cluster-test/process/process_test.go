@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -91,6 +92,23 @@ func TestStartFails(t *testing.T) {
 	t.Parallel()
 	if _, err := process.Start(process.Options{Name: "x", Program: "/nowhere/x", Log: filepath.Join(t.TempDir(), "log")}); err == nil {
 		t.Error("a program that is not there was started")
+	}
+}
+
+func TestAdoptRefusesZombie(t *testing.T) {
+	t.Parallel()
+	cmd := exec.Command("sleep", "1000")
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer cmd.Wait() //nolint:errcheck // it was killed
+	p, err := process.Adopt("sleep", os.DevNull, cmd.Process.Pid)
+	if err != nil {
+		t.Fatal(errors.Join(err, cmd.Process.Kill()))
+	}
+	p.Stop(syscall.SIGTERM, patience)
+	if _, err := process.Adopt("sleep", os.DevNull, cmd.Process.Pid); err == nil {
+		t.Error("a process that has exited but is not reaped was adopted")
 	}
 }
 

@@ -59,6 +59,12 @@ func (s *upgradeSite) serving() int {
 	return pid
 }
 
+// exited reports whether a process has exited, even if its parent has not reaped it yet.
+func (s *site) exited(pid int) bool {
+	status := s.read(fmt.Sprintf("/proc/%d/status", pid))
+	return status == "" || strings.Contains(status, "zombie") && strings.Contains(status, "Threads:\t1\n")
+}
+
 // endAll ends the process that serves at last; those of before end with their clients.
 func (s *upgradeSite) endAll() {
 	if pid, err := strconv.Atoi(strings.TrimSpace(s.read(s.pid))); err == nil {
@@ -237,10 +243,7 @@ func TestGoBack(t *testing.T) {
 	successor = begin()
 	signal(old, syscall.SIGSTOP) // so that it hears of both at once
 	signal(successor, syscall.SIGKILL)
-	s.eventually("end of the successor", func() bool {
-		status := s.read(fmt.Sprintf("/proc/%d/status", successor))
-		return status == "" || strings.Contains(status, "zombie") && strings.Contains(status, "Threads:\t1\n")
-	})
+	s.eventually("end of the successor", func() bool { return s.exited(successor) })
 	signal(old, syscall.SIGWINCH)
 	signal(old, syscall.SIGCONT)
 	back()
@@ -277,7 +280,7 @@ func TestStopAmidUpgrade(t *testing.T) {
 			if stderr := <-asked; !strings.Contains(stderr, "shutting down") {
 				t.Errorf("who asked for the upgrade hears %q", stderr)
 			}
-			s.eventually("end", func() bool { return syscall.Kill(old, 0) != nil })
+			s.eventually("end", func() bool { return s.exited(old) })
 			left, err := filepath.Glob(s.dir + "/*")
 			if err != nil || slices.ContainsFunc(left, func(name string) bool { return strings.Contains(name, ".pid") || strings.Contains(name, "sock") }) {
 				t.Errorf("it leaves %q, %v", left, err)
