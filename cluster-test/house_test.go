@@ -131,7 +131,7 @@ func level() map[string]int {
 		"lb/front": 7, "lb/stream": 7,
 		"lb":            8,
 		"api/dashboard": 0,
-		"api":           9, "lb/lbtest": 9,
+		"api":           9, "lb/lbtest": 9, "node/replica": 9,
 		"node":     10,
 		"cmd/weir": 11, "cmd/package": 11, "cmd/entrypoint": 11, "cluster-test": 11,
 	}

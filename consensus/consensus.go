@@ -17,8 +17,8 @@ type Options struct {
 	// Dir is the data folder of the node; below it are raft, state and
 	// quarantine. If it is empty everything is in memory.
 	Dir string
-	// Image is what a node without a Dir begins with: the process that it succeeds
-	// has told it. Nil: nothing.
+	// Image is the state to begin with, unless Dir has a newer one. It comes from
+	// the other process of an upgrade. Nil: none.
 	Image *State
 	ID    NodeID
 	// Name is the node's, as operators call it.
@@ -223,7 +223,7 @@ func (c *Consensus) begin() error {
 			return err
 		}
 	}
-	if c.o.Dir == "" && c.o.Image != nil {
+	if c.o.Image != nil {
 		c.applied.put(c.o.Image)
 	}
 	c.work.Go(c.publish)

@@ -77,14 +77,17 @@ func (b *Balancer) SetAnswer(key config.UpstreamKey, q config.Question, records 
 func (b *Balancer) SetOverlay(o upstream.Overlay) error {
 	failed := b.table.SetOverlay(o)
 	if g := b.current.Load(); g != nil {
-		failed = errors.Join(failed, g.saveStates())
+		failed = errors.Join(failed, b.saveStates(g))
 	}
 	return failed
 }
 
 // saveStates writes the state files of upstreams whose servers are others than
-// these say.
-func (g *generation) saveStates() (failed error) {
+// these say. A replica leaves that to the primary.
+func (b *Balancer) saveStates(g *generation) (failed error) {
+	if b.replica.active.Load() {
+		return nil
+	}
 	for _, z := range g.upstreams {
 		if z.state != nil {
 			failed = errors.Join(failed, z.state.save(z.upstream.Lines()))

@@ -121,7 +121,8 @@ func (b *Balancer) HandOver(w io.Writer) error {
 }
 
 // FollowUp goes on where HandOver has ended, until ctx does: it writes what this
-// process still learns of sessions, each time for one more TakeOver.
+// process still learns of sessions, each time for one more TakeOver. It is for a
+// new process of a version without replication (replica.go).
 func (b *Balancer) FollowUp(ctx context.Context, w io.Writer) error {
 	g := b.current.Load()
 	if g == nil {

@@ -77,6 +77,7 @@ type Balancer struct {
 	passwords  *password.Files
 	tokenKeys  *kept.Files[*token.Keys]
 	pairs      keyval.Set
+	replica    replicaState
 
 	current   atomic.Pointer[generation]
 	numbers   atomic.Uint64 // of generations
@@ -189,7 +190,7 @@ func (p *Prepared) Start() (retired <-chan struct{}) {
 	knock(b.learning.some) // of sessions learned before the generation was there
 	b.checker.Apply(p.c.g.plans)
 	p.c.g.closeForeign(old)
-	if err := errors.Join(p.change.Commit(), p.c.g.saveStates()); err != nil {
+	if err := errors.Join(p.change.Commit(), b.saveStates(p.c.g)); err != nil {
 		b.options.Log.Logf(errorlog.Alert, 0, "%v", err)
 	}
 	if old == nil {
@@ -255,7 +256,7 @@ func (b *Balancer) Addrs() map[string]net.Addr {
 // ends. Clients that have connected are served.
 func (b *Balancer) Drain(ctx context.Context) error {
 	if b.passed.Load() {
-		b.checker.Close() // the successor checks, and WebSockets may last for days
+		b.stopChecks()
 	}
 	return b.front.Drain(ctx, b.sockets.Drain)
 }

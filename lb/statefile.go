@@ -18,8 +18,9 @@ import (
 type stateFile struct {
 	name string
 
-	mu   sync.Mutex
-	text []byte // what the file says
+	mu    sync.Mutex
+	text  []byte // what the file says
+	stale bool   // another process may have written it since
 }
 
 // newStateFile returns the state file of an upstream, nil if it has none. The
@@ -49,12 +50,19 @@ func (s *stateFile) save(lines []upstream.Server) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if bytes.Equal(text, s.text) {
+	if bytes.Equal(text, s.text) && !s.stale {
 		return nil
 	}
 	if err := durable.WriteFile(s.name, text, 0o644); err != nil {
 		return fmt.Errorf("state file: %w", err)
 	}
-	s.text = text
+	s.text, s.stale = text, false
 	return nil
+}
+
+// invalidate makes the next save write the file.
+func (s *stateFile) invalidate() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stale = true
 }

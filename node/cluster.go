@@ -38,6 +38,9 @@ type cluster struct {
 	addresses atomic.Pointer[address.Agent] // nil: the configuration names none
 	stops     []stop
 
+	replicated   atomic.Pointer[consensus.State] // from the primary, while this process is a replica; else nil
+	syncReplicas func()                          // see clusterOptions
+
 	ctx  atomic.Pointer[context.Context] // ends with close; see life
 	busy sync.WaitGroup                  // what goes on until then
 
@@ -62,10 +65,12 @@ type clusterOptions struct {
 	resources *resources
 	feed      *feed
 	log       *errorlog.Logger
-	image     *consensus.State       // what is agreed on already, of a node without a data folder; nil: nothing
+	image     *consensus.State       // what is agreed on already, by the other process of an upgrade; nil: nothing
 	check     func(dir string) error // of the store, in another process; nil: in this one
 	names     lookup
 	keeper    *keeper
+
+	syncReplicas func() // waits until old processes have the active state; may be nil
 }
 
 // Verbs of the calls between nodes, beside those of sharing.go.
@@ -79,7 +84,7 @@ const (
 // start is followed by its stop, and close runs the stops backwards. It returns
 // before others are found: the node serves with what it knows.
 func openCluster(o clusterOptions) (*cluster, error) {
-	c := &cluster{resources: o.resources, feed: o.feed, log: o.log, attended: make(chan struct{}, 1)}
+	c := &cluster{resources: o.resources, feed: o.feed, log: o.log, attended: make(chan struct{}, 1), syncReplicas: o.syncReplicas}
 	if c.resources.conf != nil {
 		c.feed.balancer.Hold()
 		c.feed.join(c)
@@ -113,6 +118,7 @@ func (c *cluster) reopen(o clusterOptions, cfg *config.Config) error {
 	if err := c.open(o); err != nil {
 		return errors.Join(err, c.close())
 	}
+	c.replicated.Store(nil)
 	if err := c.serveZone(o.keeper); err != nil { // without it the node is still better off in its cluster
 		c.log.Logf(errorlog.Alert, 0, "the name server of the cluster does not answer any more: %v", err)
 	}
@@ -204,6 +210,9 @@ func (c *cluster) close() error {
 
 // state is the newest that was agreed on as far as this node knows.
 func (c *cluster) state() *consensus.State {
+	if s := c.replicated.Load(); s != nil {
+		return s
+	}
 	if agreement := c.consensus.Load(); agreement != nil {
 		return agreement.State()
 	}

@@ -18,6 +18,9 @@ func (c *cluster) adopt(s *consensus.State) {
 	if c.feed != nil {
 		c.feed.adopt(s)
 	}
+	if c.syncReplicas != nil {
+		c.syncReplicas()
+	}
 	if c.link.Load() == nil {
 		return
 	}

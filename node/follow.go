@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/node/line"
 )
 
 // course is what is going on in a node that serves. What takes time (building a
@@ -63,6 +64,8 @@ func (n *Node) follow(orders <-chan Order) error {
 			c.hear(m, open)
 		case <-c.late():
 			c.expire()
+		case err := <-c.watchResult():
+			c.endWatch(err)
 		case m, open := <-n.advice():
 			n.heed(m, open)
 		case err := <-c.drained:
@@ -107,8 +110,7 @@ func (c *course) obey(o Order) {
 		}
 		c.drained = c.drain()
 	case o.Verb == Reload && c.heir != nil:
-		c.journal.logf(errorlog.Error, "not reconfiguring: %s", errUpgrading)
-		tell(errUpgrading, o.done)
+		c.reloadDuringUpgrade(o)
 	case o.Verb == Reload && c.drained != nil:
 		c.journal.logf(errorlog.Notice, "not reconfiguring: the process is shutting down")
 		tell(errLeaving, o.done)
@@ -127,7 +129,11 @@ func (c *course) obey(o Order) {
 
 // take puts the result of a reload in force, and begins the next one.
 func (c *course) take(built *candidate) {
-	tell(c.accept(built, c.drained != nil), c.waiting...)
+	err := c.accept(built, c.drained != nil)
+	if err == nil {
+		c.notifyStandby(line.Reloaded)
+	}
+	tell(err, c.waiting...)
 	c.built, c.waiting = nil, nil
 	if c.again && c.drained == nil {
 		c.built, c.waiting = c.build(), c.next

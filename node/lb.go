@@ -1,21 +1,24 @@
 package node
 
 import (
+	"errors"
 	"time"
 
 	"github.com/weir-lb/weir/api"
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/replica"
 )
 
 // dataPlane is package lb behind the interface that a node drives, and what
 // feeds it.
 type dataPlane struct {
 	*lb.Balancer
-	feed  *feed
-	api   *api.Server
-	began time.Time
+	feed        *feed
+	api         *api.Server
+	replication *replica.Process
+	began       time.Time
 }
 
 // newDataPlane makes the balancer that serves in earnest.
@@ -23,8 +26,9 @@ func newDataPlane(o BalancerOptions) (Balancer, error) {
 	names := discovery.New()
 	f := newFeed(names, o.Log)
 	answers := &api.Server{Resolver: names, Version: o.Version}
+	replication := replica.New(replica.Options{Admin: answers, Log: o.Log})
 	options := lb.Options{
-		Admin: answers,
+		Admin: replication,
 		Logs:  o.Logs, Log: o.Log, Version: o.Version, Resolver: names,
 		ReadFile: o.ReadFile, Bind: o.Bind, RemoveSocket: o.RemoveSocket, Fence: o.Fence,
 	}
@@ -35,8 +39,8 @@ func newDataPlane(o BalancerOptions) (Balancer, error) {
 	if f.balancer, err = lb.New(options); err != nil {
 		return nil, err
 	}
-	answers.Balancer = f.balancer
-	return &dataPlane{f.balancer, f, answers, time.Now()}, nil
+	answers.Balancer, replication.Balancer = f.balancer, f.balancer
+	return &dataPlane{f.balancer, f, answers, replication, time.Now()}, nil
 }
 
 // feedOf gives what feeds a balancer with what nodes share; nil for one that
@@ -64,7 +68,7 @@ func (d *dataPlane) Prepare(cfg *config.Config) (Generation, error) {
 // Close implements Balancer.
 func (d *dataPlane) Close() error {
 	d.feed.close()
-	return d.Balancer.Close()
+	return errors.Join(d.Balancer.Close(), d.replication.Close())
 }
 
 // generation is a prepared configuration with what is known of its upstreams.

@@ -1,6 +1,10 @@
 package node
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/weir-lb/weir/node/line"
+)
 
 // part sends the clients of a node elsewhere, for a reboot say, or ends that. The
 // process forgets it with its end.
@@ -9,6 +13,8 @@ func (c *course) part(on bool) error {
 	switch {
 	case c.drained != nil:
 		return errLeaving
+	case c.heir != nil && c.heir.stage > starting:
+		return errUpgrading
 	case !ok:
 		return errors.New("the balancer cannot drain")
 	case c.cluster.keptClosed() != "":
@@ -16,5 +22,10 @@ func (c *course) part(on bool) error {
 	}
 	b.Part(on)
 	c.cluster.setDraining(on)
+	if on {
+		c.notifyStandby(line.Draining, 1)
+	} else {
+		c.notifyStandby(line.Draining, 0)
+	}
 	return nil
 }

@@ -11,16 +11,20 @@ import (
 // over gives them up while it serves, and takes them back if its successor fails.
 
 // giveUp leaves them to a successor, which the pid file of this process stays beside.
-func (n *Node) giveUp() {
+func (n *Node) giveUp(replicated bool) {
 	n.complain("telling the keeper of the successor", n.keeper.pass(true))
 	if n.pidFile != "" {
 		n.complain("writing the pid file", n.keeper.writeOldPID(n.pidFile))
 	}
-	n.vacate()
+	n.vacate(true, replicated)
 }
 
 // vacate gives up all but the pid file. What fails is no reason to go back: who comes next finds out.
-func (n *Node) vacate() {
+// The process goes on as a replica; see replica.Process.Demote for the arguments.
+func (n *Node) vacate(standby, replicated bool) {
+	n.replication().Demote(standby, replicated)
+	defer n.replication().Follow()
+	n.cluster.flushSessions()
 	if n.control != nil {
 		n.complain("closing the control socket", n.control.Leave())
 	}
@@ -65,6 +69,10 @@ func (c *course) takeBack() {
 		c.heir.limit.Reset(seatPause)
 		return
 	}
+	if err == nil {
+		c.cluster.knock() // so that the requests that wait find the other nodes
+	}
+	c.complain("taking back the state files", c.replication().Promote())
 	if err == nil {
 		err = c.openControl()
 	}

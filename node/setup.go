@@ -153,13 +153,15 @@ func (n *Node) enterCluster() error {
 	hand := n.operator(plane)
 	n.cluster.operator.Store(hand)
 	plane.api.SetNode(hand)
+	plane.replication.State, plane.replication.Apply = n.cluster.state, n.cluster.applyReplicated
+	n.onStop("stopping replication", func() error { plane.replication.Stop(); return nil })
 	return nil
 }
 
 func (n *Node) clusterOptions() clusterOptions {
 	return clusterOptions{
 		resources: n.resources, feed: feedOf(n.balancer), log: n.journal.logger(), names: net.DefaultResolver, check: n.opts.checkStore, image: n.image,
-		keeper: n.keeper,
+		keeper: n.keeper, syncReplicas: n.replication().Sync,
 	}
 }
 

@@ -25,6 +25,7 @@ type elder struct {
 	gone     bool              // it has left everything to this process, or has ended
 	// Who waits for its having left everything to this one, by their order.
 	dismissed []chan<- error
+	queue     *line.Queue    // nil: it is a version without replication
 	state     *io.PipeWriter // to who learns what it knows; nil: nobody does
 }
 
@@ -75,7 +76,7 @@ func (n *Node) relieve() error {
 	}
 	var agreed bytes.Buffer
 	defer func() {
-		if agreed.Len() == 0 {
+		if agreed.Len() == 0 || n.cfg.Data != "" { // a data directory has a log of its own
 			return
 		}
 		var err error
@@ -88,6 +89,11 @@ func (n *Node) relieve() error {
 		case line.Agreed:
 			agreed.Write(m.Body)
 			return nil
+		case line.Replicas:
+			var err error
+			e.queue, err = line.OpenQueue(m.Files)
+			m.Files = nil
+			return err
 		case line.Sockets:
 			n.opts.Sockets.Own = append(n.opts.Sockets.Own, m.Files...)
 		case line.Lent:
@@ -125,6 +131,10 @@ func (n *Node) succeed() error {
 		if err := n.takeOver(); err != nil {
 			return err
 		}
+	}
+	if e.queue != nil {
+		n.replication().SetQueue(e.queue)
+		n.replication().Serve(e.greeting.PID)
 	}
 	b := n.balancer.(successors)
 	if n.cluster != nil && n.cluster.resources.conf != nil {
@@ -258,10 +268,17 @@ func (n *Node) resign() {
 	if err := n.balancer.(successors).Pause(); err != nil {
 		n.journal.logf(errorlog.Alert, "%s", err)
 	}
-	n.vacate()
+	n.vacate(false, e.queue != nil)
 	n.complain("telling the keeper of the process of before", n.keeper.pass(true))
 	n.pidFile, n.door = "", madeFile{} // that one makes them anew, and they are not to be removed here
 	_ = e.line.Send(line.Return, nil)  // if it has ended, nobody takes it
+}
+
+// notifyStandby passes on an operator's command that the old process must repeat after a rollback.
+func (n *Node) notifyStandby(kind line.Kind, body ...byte) {
+	if n.elder != nil && !n.elder.gone {
+		_ = n.elder.line.Send(kind, body) // if it has exited, there is no rollback
+	}
 }
 
 // own takes over the files of the sockets.

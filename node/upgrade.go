@@ -2,6 +2,7 @@ package node
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -31,11 +32,16 @@ type heir struct {
 	stage stage
 	watch time.Duration
 	told  control.Upgraded
-	why   string    // it has failed, in its own words or ours
-	order Order     // who waits for the outcome
-	quits bool      // this process is to end as soon as the successor serves
-	part  func()    // ends telling it what is learned of clients
-	over  time.Time // until when what it had is tried to be taken back, when it has failed
+	why   string // it has failed, in its own words or ours
+	order Order  // who waits for the outcome
+	quits bool   // this process is to end as soon as the successor serves
+	part  func() // ends the probes, and FollowUp
+
+	replicated bool       // it is a version with replication
+	probed     chan error // the result of watching it
+	reload     bool       // a reload is due in whichever process goes on
+	drained    bool       // "weir node drain" is active
+	over       time.Time  // until when what it had is tried to be taken back, when it has failed
 }
 
 // stage is how far an upgrade has come.
@@ -89,7 +95,7 @@ func (c *course) startHeir(o *Order) error {
 	if program == "" {
 		program = c.opts.Program
 	}
-	h := &heir{part: func() {}, said: make(chan line.Message), limit: time.NewTimer(within), watch: watch, order: *o}
+	h := &heir{part: func() {}, said: make(chan line.Message), probed: make(chan error, 1), limit: time.NewTimer(within), watch: watch, order: *o}
 	h.told.Before = control.Program{Version: c.opts.Version, PID: os.Getpid()}
 	end := (*os.File)(nil)
 	if c.keeper != nil {
@@ -158,7 +164,7 @@ func (c *course) hear(m line.Message, open bool) {
 	case line.Hello:
 		var g line.Greeting
 		if err = json.Unmarshal(m.Body, &g); err == nil {
-			h.told.After = control.Program{Version: g.Version, PID: g.PID}
+			h.told.After, h.replicated = control.Program{Version: g.Version, PID: g.PID}, g.Line >= line.Replicating
 			err = h.line.SendJSON(line.Hello, line.Greeting{Line: line.Version, Version: c.opts.Version, PID: os.Getpid()})
 		}
 	case line.GiveWay:
@@ -168,9 +174,12 @@ func (c *course) hear(m line.Message, open bool) {
 	case line.Serving:
 		h.stage, err = watched, h.line.Limit(0)
 		c.journal.logf(errorlog.Notice, "process %d (weir/%s) takes the clients; this one stands by for %s", h.told.After.PID, h.told.After.Version, h.watch)
-		if h.limit.Reset(h.watch); h.quits {
-			c.stepDown()
-		}
+		c.standBy()
+	case line.Reloaded:
+		h.reload = true
+	case line.Draining:
+		h.drained = bytes.Equal(m.Body, []byte{1})
+		c.balancer.(successors).Part(h.drained)
 	case line.Return: // it has given everything back, and stays for the clients that it has
 		h.why, h.kill = "it was told to end", func() {}
 		c.lose()
@@ -219,8 +228,15 @@ func (c *course) giveWay() error {
 			_ = f.Close() // duplicates, which have been sent
 		}
 	}()
-	c.heir.stage = opening
-	c.giveUp()
+	queue, err := c.replication().Queue()
+	if err == nil {
+		err = c.heir.line.SendQueue(queue)
+	}
+	if err != nil {
+		return err
+	}
+	c.heir.stage, c.heir.drained = opening, b.Readiness() == lb.Draining
+	c.giveUp(c.heir.replicated)
 	if c.resources.dir == "" && c.cluster != nil { // else the successor finds it there
 		out := bufio.NewWriterSize(c.heir.line.Writer(line.Agreed), stateSize)
 		if err := errors.Join(c.cluster.state().WriteSnapshot(out), out.Flush()); err != nil {
@@ -243,7 +259,7 @@ func (c *course) handOver() error {
 	if err := errors.Join(b.HandOver(out), out.Flush()); err != nil {
 		c.journal.logf(errorlog.Alert, "the successor begins without some of what is known of servers and clients: %s", err)
 	}
-	if b.Readiness() == lb.Draining {
+	if c.heir.drained {
 		if err := c.heir.line.Send(line.Drained, nil); err != nil {
 			return err
 		}
@@ -251,6 +267,11 @@ func (c *course) handOver() error {
 	if err := c.heir.line.Send(line.Go, nil); err != nil {
 		return err
 	}
+	if c.heir.replicated {
+		return nil
+	}
+	// This process gets no updates from that version, so its clients should move on at once.
+	b.Part(true)
 	ctx, cancel := context.WithCancel(context.Background())
 	c.heir.part = cancel
 	to := c.heir.line.Writer(line.State)
@@ -280,6 +301,10 @@ func (c *course) lose() {
 	}
 	h.stage, h.said, h.over = failed, nil, time.Now().Add(seatPatience)
 	c.balancer.(successors).Resume() // clients first
+	if b := c.balancer.(successors); !h.drained && b.Readiness() == lb.Draining {
+		b.Part(false)
+	}
+	c.replication().Stop()
 	c.complain("taking back the pid file", c.reclaim())
 	c.takeBack()
 }
@@ -296,9 +321,12 @@ func (c *course) goOn(trouble error) {
 		c.drained = c.drain()
 	}
 	c.stays = false
+	if h.reload {
+		c.obey(Order{Verb: Reload, Cause: "a reload was requested during the upgrade"})
+	}
 }
 
-// expire ends a stage that has lasted as long as it may: the successor is late, or has proved itself.
+// expire ends a stage that has lasted as long as it may.
 func (c *course) expire() {
 	switch h := c.heir; {
 	case h.stage == failed:
@@ -306,8 +334,6 @@ func (c *course) expire() {
 	case h.stage < watched:
 		h.why = "it was not ready in time"
 		h.kill()
-	default:
-		c.stepDown()
 	}
 }
 
@@ -340,6 +366,7 @@ func (c *course) stepDown() {
 	}
 	h.limit.Stop()
 	h.stage = settled
+	c.replication().Retire()
 	if err := c.opts.Succeeded(h.told.After.PID); err != nil {
 		c.journal.logf(errorlog.Alert, "%s", err)
 	}

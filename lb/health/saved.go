@@ -102,3 +102,16 @@ func (n *Counts) inherit(before Counts) {
 	n.Fails += before.Fails
 	n.Unhealthy += before.Unhealthy
 }
+
+// Verdicts returns the health status of every checked peer.
+func (c *Checker) Verdicts() map[upstream.PeerID]upstream.Verdict {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	verdicts := map[upstream.PeerID]upstream.Verdict{}
+	for _, g := range c.groups {
+		for id, s := range g.subjects {
+			verdicts[id] = s.verdict
+		}
+	}
+	return verdicts
+}

@@ -108,7 +108,7 @@ func (x *fetch) bindSticky() {
 	case s == nil:
 	case s.cookie != nil:
 		x.setCookie(s.cookie)
-	case s.afterHeader:
+	case s.afterHeader || x.Pool.IsReplica(): // the client may reach the other process before the response has ended
 		x.learn()
 	}
 }

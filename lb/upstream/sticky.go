@@ -148,6 +148,13 @@ func (s *stickyPolicy) ring() *Keys {
 // session finds the server of a session, here or elsewhere.
 func (s *stickyPolicy) session(key SessionKey, now int64) ServerID {
 	server := s.Sessions.Find(key, now)
+	if p := s.Sessions.primary.Load(); p != nil {
+		if l, ok := (*p).Find(key, server != 0); ok {
+			s.Sessions.Tie(key, l.Server, true, now)
+			return l.Server
+		}
+		return server
+	}
 	if server != 0 || s.Ask == nil {
 		return server
 	}
@@ -251,5 +258,8 @@ func (p *Pool) Learn(a *PickArgs, id []byte, create bool, now int64) {
 	if a.last == nil || len(id) == 0 || p.sticky.Sessions == nil {
 		return
 	}
-	p.sticky.Sessions.Tie(SessionKeyOf(id), a.last.ID, create, now)
+	key := SessionKeyOf(id)
+	if changed := p.sticky.Sessions.Tie(key, a.last.ID, create, now); changed || create {
+		p.sticky.Sessions.writeThrough(key, changed, now)
+	}
 }

@@ -3,6 +3,7 @@ package upstream
 import (
 	"crypto/sha256"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -42,6 +43,7 @@ type Sessions struct {
 	order   sessionOrder
 	evicted uint64 // sessions dropped for want of room
 	news    sessionNews
+	primary atomic.Pointer[PrimarySessions] // see SetPrimary
 }
 
 // NewSessions returns an empty table that takes about size bytes at most and
@@ -77,19 +79,20 @@ func (s *Sessions) Find(key SessionKey, now int64) ServerID {
 func (s *Sessions) past(i int32, now int64) bool { return now-s.order.at(i).Seen > s.timeout }
 
 // Tie notes the use of a session at a server. Without create it does so only
-// for a session that the table has.
-func (s *Sessions) Tie(key SessionKey, server ServerID, create bool, now int64) {
+// for a session that the table has. It reports whether the session is new or has moved.
+func (s *Sessions) Tie(key SessionKey, server ServerID, create bool, now int64) (changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := s.index[key]
 	if !create && (i == 0 || s.past(i, now)) {
-		return
+		return false
 	}
 	known := i != 0 && s.order.at(i).Server == server
 	i = s.put(i, LearnedSession{Key: key, Server: server, Seen: s.notBefore(now)}, 0)
 	if e := s.order.at(i); !known || e.told == 0 || e.Seen-e.told > s.timeout/2 {
 		s.news.add(e)
 	}
+	return !known
 }
 
 // notBefore returns now, or the last use of any session if that is later: after

@@ -16,28 +16,34 @@ import (
 )
 
 // Version is that of the messages. A program takes over from one that says another version, too: what it does not know it passes over.
-const Version = 1
+const Version = 2
+
+// Replicating is the first version whose processes replicate state over a [Queue].
+const Replicating = 2
 
 // Kind tells what a message says. Those that a program does not know it passes over.
 type Kind uint32
 
 // The kinds of messages, in the order in which they come. The old process is the one that serves when the upgrade begins.
 const (
-	Hello   Kind = iota + 1 // both: who speaks, a [Greeting]
-	GiveWay                 // new: the configuration can be read; leave the cluster and the data folder to me
-	Sockets                 // old: some listening sockets, as files
-	Given                   // old: that is done, and there are no more sockets
-	Ready                   // new: all that can fail is done; take no more clients
-	State                   // old: a part of what is known of servers and clients
-	Go                      // old: no more clients are taken here, and there is no more state
-	Serving                 // new: clients are taken
-	Yours                   // old: your time of trial is over, I go
-	Reopen                  // new: open the logs anew, they were moved away
-	Return                  // new: I was told to end; take everything back, I serve those who have come
-	Failed                  // new: why I end, in words
-	Lent                    // old: as Sockets, those that a supervisor has lent
-	Drained                 // old: before Go, clients are sent to other nodes; see "weir node drain"
-	Agreed                  // old: before Given, a part of the changes made at run time, if no data folder has them
+	Hello    Kind = iota + 1 // both: who speaks, a [Greeting]
+	GiveWay                  // new: the configuration can be read; leave the cluster and the data folder to me
+	Sockets                  // old: some listening sockets, as files
+	Given                    // old: that is done, and there are no more sockets
+	Ready                    // new: all that can fail is done; take no more clients
+	State                    // old: a part of what is known of servers and clients
+	Go                       // old: no more clients are taken here, and there is no more state
+	Serving                  // new: clients are taken
+	Yours                    // old: your time of trial is over, I go
+	Reopen                   // new: open the logs anew, they were moved away
+	Return                   // new: I was told to end; take everything back, I serve those who have come
+	Failed                   // new: why I end, in words
+	Lent                     // old: as Sockets, those that a supervisor has lent
+	Drained                  // old: before Go, clients are sent to other nodes; see "weir node drain"
+	Agreed                   // old: before Given, a part of the changes made at run time, if no data folder has them
+	Replicas                 // old: before Given, the [Queue] by which replicas reach the primary
+	Reloaded                 // new: the configuration was reloaded; reload too after a rollback
+	Draining                 // new: "weir node drain" (body 1) or "weir node up" (body 0), likewise for a rollback
 )
 
 // Greeting is the body of Hello.
@@ -69,6 +75,15 @@ type Line struct {
 
 // Open takes over an end that came as an open file.
 func Open(f *os.File) (*Line, error) {
+	conn, err := unixConn(f)
+	if err != nil {
+		return nil, err
+	}
+	return &Line{conn: conn}, nil
+}
+
+// unixConn converts f to a connection and closes f.
+func unixConn(f *os.File) (*net.UnixConn, error) {
 	defer f.Close()
 	c, err := net.FileConn(f) // on a duplicate
 	if err != nil {
@@ -78,7 +93,7 @@ func Open(f *os.File) (*Line, error) {
 	if !ok {
 		return nil, errors.Join(errors.New("it is no unix socket"), c.Close())
 	}
-	return &Line{conn: conn}, nil
+	return conn, nil
 }
 
 // Close ends the line, which the other end sees.

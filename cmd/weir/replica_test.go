@@ -1,0 +1,359 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/weir-lb/weir/cluster-test/loopback"
+	"github.com/weir-lb/weir/cluster-test/program"
+)
+
+// statefulSite has every kind of runtime state: learned sessions, keyval zones, admin state and health.
+type statefulSite struct {
+	*upgradeSite
+	backends  [2]string
+	unhealthy atomic.Bool // the first backend fails its health check
+	names     atomic.Int64
+}
+
+func newStatefulSite(t *testing.T, main string) *statefulSite {
+	t.Helper()
+	if strings.Contains(main, "user") {
+		program.Root(t)
+	}
+	s := &statefulSite{upgradeSite: &upgradeSite{site: newSite(t), address: loopback.Free(t).String()}}
+	for i := range s.backends {
+		backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if id := r.URL.Query().Get("login"); id != "" {
+				http.SetCookie(w, &http.Cookie{Name: "sid", Value: id})
+			}
+			if i == 0 && r.URL.Path == "/health" && s.unhealthy.Load() {
+				w.WriteHeader(http.StatusInternalServerError)
+			}
+			fmt.Fprint(w, i)
+		}))
+		t.Cleanup(backend.Close)
+		s.backends[i] = backend.Listener.Addr().String()
+	}
+	if strings.Contains(main, "cluster") {
+		main = strings.ReplaceAll(main, "CLUSTER", loopback.FreeRun(t, 2).String())
+		if code := keygen([]string{s.dir + "/secret"}, io.Discard, io.Discard); code != 0 {
+			t.Fatal("no secret")
+		}
+	}
+	s.write("one", main, `listen `+s.address+`; http2 on; keepalive_requests 10000000; add_header X-Pid $pid always;
+		location /app { proxy_pass http://app; health_check uri=/health interval=50ms; }
+		location /value { return 200 "$memory,$file,$synced"; }
+		location /limited { limit_req zone=rate; proxy_pass http://app; }
+		location /api { api write=on; }`)
+	state := s.dir + "/body/keyval.json" // a directory that belongs to the user
+	writeFile(t, s.conf, strings.Replace(s.read(s.conf), "http {", fmt.Sprintf(`http {
+		upstream app { zone app 64k; server %s; server %s; sticky learn create=$upstream_cookie_sid lookup=$arg_sid zone=sessions:1m sync; }
+		limit_req_zone $arg_key zone=rate:1m rate=1r/m;
+		keyval_zone zone=memory:1m; keyval_zone zone=file:1m state=%s; keyval_zone zone=synced:1m sync;
+		keyval $arg_key $memory zone=memory; keyval $arg_key $file zone=file; keyval $arg_key $synced zone=synced;`,
+		s.backends[0], s.backends[1], state), 1))
+	s.start()
+	t.Cleanup(s.endAll)
+	s.eventually("response", func() bool { return s.get() == "one" })
+	return s
+}
+
+func (s *statefulSite) uniqueName() string { return fmt.Sprint("n", s.names.Add(1)) }
+
+// pinnedClient sends requests over a single connection, and so to a single process.
+type pinnedClient struct {
+	s      *statefulSite
+	client *http.Client
+	pid    int
+}
+
+// connect opens a connection to the process that accepts now.
+func (s *statefulSite) connect(http2 bool) *pinnedClient {
+	s.t.Helper()
+	var dialed atomic.Bool
+	transport := &http.Transport{Protocols: &http.Protocols{}, DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+		if dialed.Swap(true) {
+			return nil, errors.New("the connection was closed")
+		}
+		return (&net.Dialer{}).DialContext(ctx, network, address)
+	}}
+	transport.Protocols.SetHTTP1(!http2)
+	transport.Protocols.SetUnencryptedHTTP2(http2)
+	s.t.Cleanup(transport.CloseIdleConnections)
+	c := &pinnedClient{s: s, client: &http.Client{Transport: transport, Timeout: patience}}
+	c.do("GET", "/", "")
+	return c
+}
+
+func (c *pinnedClient) do(method, path, body string) (status int, text string) {
+	t := c.s.t
+	t.Helper()
+	r, err := http.NewRequest(method, "http://"+c.s.address+path, strings.NewReader(body))
+	if err != nil {
+		t.Error(err)
+		return 0, ""
+	}
+	response, err := c.client.Do(r)
+	if err != nil {
+		t.Errorf("process %d: %v\n%s", c.pid, err, c.s.read(c.s.log))
+		return 0, ""
+	}
+	defer response.Body.Close()
+	b, err := io.ReadAll(response.Body)
+	if err != nil {
+		t.Error(err)
+	}
+	c.pid, _ = strconv.Atoi(response.Header.Get("X-Pid"))
+	return response.StatusCode, string(b)
+}
+
+func (c *pinnedClient) get(path string) string {
+	c.s.t.Helper()
+	_, text := c.do("GET", path, "")
+	return text
+}
+
+func keyvalZones() []string { return []string{"memory", "file", "synced"} }
+
+func (c *pinnedClient) addKey(zone, key string) {
+	c.s.t.Helper()
+	if status, text := c.do("POST", "/api/9/http/keyvals/"+zone, fmt.Sprintf(`{%q:"v"}`, key)); status != http.StatusCreated {
+		c.s.t.Errorf("process %d, adding a key to zone %s: %d %s", c.pid, zone, status, text)
+	}
+}
+
+// checkShared checks that what is written through one process holds in the other at once. Each function returns a client of
+// its process for one request.
+func (s *statefulSite) checkShared(writer, reader func() *pinnedClient) (key string) {
+	s.t.Helper()
+	for range 3 {
+		id := s.uniqueName()
+		home := writer().get("/app?login=" + id)
+		for range 2 { // round robin would hit the right backend once
+			if got := reader().get("/app?sid=" + id); got != home {
+				s.t.Errorf("a session of backend %s was routed to backend %s", home, got)
+			}
+		}
+	}
+	key = s.uniqueName()
+	for _, zone := range keyvalZones() {
+		writer().addKey(zone, key)
+	}
+	if got := reader().get("/value?key=" + key); got != "v,v,v" {
+		s.t.Errorf("keyval variables after a write through the other process: %q", got)
+	}
+	s.command("upstream", "down", "app", s.backends[0])
+	if got := reader().get("/app") + reader().get("/app"); got != "11" {
+		s.t.Errorf("with backend 0 down, requests went to %s", got)
+	}
+	s.command("upstream", "up", "app", s.backends[0])
+	return key
+}
+
+func (s *statefulSite) command(args ...string) {
+	s.t.Helper()
+	if stderr, code := s.weir(args...); code != 0 {
+		s.t.Errorf("weir %q: %s", args, stderr)
+	}
+}
+
+// beginUpgrade returns when the new process serves. The channel gets what the command prints to stderr.
+func (s *statefulSite) beginUpgrade(watch string) (pid int, result <-chan string) {
+	s.t.Helper()
+	before := strings.Count(s.read(s.log), "takes the clients")
+	done := make(chan string, 1)
+	go func() {
+		stderr, _ := s.weir("upgrade", "--watch", watch)
+		done <- stderr
+	}()
+	s.eventually("new process", func() bool { return strings.Count(s.read(s.log), "takes the clients") > before })
+	return s.serving(), done
+}
+
+func (s *site) kill(pid int, sig syscall.Signal) {
+	s.t.Helper()
+	if err := syscall.Kill(pid, sig); err != nil {
+		s.t.Fatalf("%v: %v", sig, err)
+	}
+}
+
+func always(c *pinnedClient) func() *pinnedClient { return func() *pinnedClient { return c } }
+
+// pool opens n connections and hands each out once: a draining process closes a connection after its next response.
+func (s *statefulSite) pool(n int) func() *pinnedClient {
+	var clients []*pinnedClient
+	for range n {
+		clients = append(clients, s.connect(false))
+	}
+	return func() *pinnedClient {
+		c := clients[0]
+		clients = clients[1:]
+		return c
+	}
+}
+
+func forEachMain(t *testing.T, test func(t *testing.T, s *statefulSite)) {
+	t.Parallel()
+	for _, name := range []string{"plain", "data", "cluster and user"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, newStatefulSite(t, upgradeMains()[name]))
+		})
+	}
+}
+
+// TestUpgradeSharesState checks both directions while the old process stands by, and after each kind of rollback.
+func TestUpgradeSharesState(t *testing.T) {
+	forEachMain(t, func(t *testing.T, s *statefulSite) {
+		for _, sig := range []syscall.Signal{syscall.SIGQUIT, syscall.SIGKILL} {
+			old := s.connect(sig == syscall.SIGKILL)
+			pid, result := s.beginUpgrade("50s")
+			next, left := s.connect(false), s.pool(20)
+			if old.pid == pid || next.pid != pid {
+				t.Fatalf("the clients are served by %d and %d, the new process is %d", old.pid, next.pid, pid)
+			}
+			keys := []string{s.checkShared(always(next), always(old)), s.checkShared(always(old), always(next))}
+			id := s.uniqueName()
+			home := next.get("/app?login=" + id)
+			keys = append(keys, s.uniqueName())
+			for _, zone := range keyvalZones() {
+				next.addKey(zone, keys[2])
+			}
+			s.command("upstream", "down", "app", s.backends[0])
+			s.command("upstream", "up", "app", s.backends[0])
+
+			s.kill(pid, sig)
+			if stderr := <-result; !strings.Contains(stderr, "goes on") {
+				t.Fatalf("no rollback after %v: %q", sig, stderr)
+			}
+			if got := old.get("/app?sid="+id) + old.get("/app?sid="+id); got != home+home {
+				t.Errorf("after %v, a session of backend %s was routed to %s", sig, home, got)
+			}
+			old.addKey("file", s.uniqueName())
+			for _, key := range keys {
+				if got := old.get("/value?key=" + key); got != "v,v,v" {
+					t.Errorf("after %v, key %s has the values %q", sig, key, got)
+				}
+				if !strings.Contains(s.read(s.dir+"/body/keyval.json"), `"`+key+`"`) {
+					t.Errorf("after %v, the state file lacks key %s", sig, key)
+				}
+			}
+			if sig == syscall.SIGQUIT { // the rolled-back process still has clients
+				s.checkShared(always(old), left)
+				s.checkShared(left, always(old))
+			}
+		}
+	})
+}
+
+// TestOldestProcessFollowsLaterUpgrades keeps clients on the first process until the second one has exited.
+func TestOldestProcessFollowsLaterUpgrades(t *testing.T) {
+	forEachMain(t, func(t *testing.T, s *statefulSite) {
+		oldest := s.pool(24)
+		s.command("upgrade", "--watch", "1ms")
+		second := s.serving()
+		s.eventually("second upgrade", func() bool { _, code := s.weir("upgrade", "--watch", "1ms"); return code == 0 })
+		s.eventually("exit of the second process", func() bool { return s.exited(second) })
+		newest := s.connect(false)
+		oldest().get("/api/9/nginx") // waits until it has found the third process
+		s.checkShared(always(newest), oldest)
+		s.checkShared(oldest, always(newest))
+
+		s.unhealthy.Store(true)
+		s.eventually("failed health check", func() bool { return newest.get("/app")+newest.get("/app") == "11" })
+		oldest().addKey("memory", s.uniqueName()) // returns after an update
+		if got := oldest().get("/app") + oldest().get("/app"); got != "11" {
+			t.Errorf("with backend 0 unhealthy, requests went to %s", got)
+		}
+	})
+}
+
+// TestUpgradeLosesNoWrite writes over keepalive connections throughout an upgrade.
+func TestUpgradeLosesNoWrite(t *testing.T) {
+	forEachMain(t, func(t *testing.T, s *statefulSite) {
+		var writers sync.WaitGroup
+		var stop atomic.Bool
+		written := make([][]string, len(keyvalZones()))
+		for i, zone := range keyvalZones() {
+			c := s.connect(i == 0)
+			writers.Go(func() {
+				for last := false; !last && !t.Failed() && len(written[i]) < 5000; {
+					last = stop.Load()
+					key := s.uniqueName()
+					c.addKey(zone, key)
+					written[i] = append(written[i], key)
+				}
+			})
+		}
+		old := s.serving()
+		_, result := s.beginUpgrade("50s")
+		stop.Store(true)
+		writers.Wait()
+		s.kill(old, syscall.SIGQUIT)
+		if stderr := <-result; stderr != "" {
+			t.Fatal(stderr)
+		}
+		for i, zone := range keyvalZones() {
+			all := s.connect(false).get("/api/9/http/keyvals/" + zone)
+			for _, key := range written[i] {
+				if !strings.Contains(all, `"`+key+`"`) {
+					t.Fatalf("zone %s has lost key %s, one of %d", zone, key, len(written[i]))
+				}
+			}
+		}
+	})
+}
+
+func TestUpgradeRollsBackHungProcess(t *testing.T) {
+	t.Parallel()
+	s := newStatefulSite(t, "")
+	old := s.serving()
+	pid, result := s.beginUpgrade("4s")
+	s.kill(pid, syscall.SIGSTOP)
+	t.Cleanup(func() { _ = syscall.Kill(pid, syscall.SIGCONT) }) // if the test fails, so that it can be stopped
+	if stderr := <-result; !strings.Contains(stderr, "did not respond") {
+		t.Fatalf("weir upgrade printed %q", stderr)
+	}
+	if c := s.connect(false); c.pid != old || s.serving() != old || !s.exited(pid) {
+		t.Errorf("process %d serves, the pid file names %d, want %d", c.pid, s.serving(), old)
+	}
+}
+
+// TestCommandsSurviveUpgrade sends a reload to the old process, and a reload and a drain to a new one that is then rolled back.
+func TestCommandsSurviveUpgrade(t *testing.T) {
+	t.Parallel()
+	s := newStatefulSite(t, "")
+	respond := func(before, word string) {
+		writeFile(t, s.conf, strings.Replace(s.read(s.conf), "return 200 "+before, "return 200 "+word, 1))
+	}
+	old := s.serving()
+	pid, result := s.beginUpgrade("50s")
+	respond("one", "two")
+	s.kill(old, syscall.SIGHUP)
+	s.eventually("reload in the new process", func() bool { return s.get() == "two" })
+	respond("two", "three; } location /ready { ready")
+	s.signal("reload")
+	s.command("node", "drain", "--timeout", "0")
+	s.kill(pid, syscall.SIGKILL)
+	<-result
+	s.eventually("reload after the rollback", func() bool { return s.get() == "three" })
+	response, err := s.client.Get("http://weir/ready")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if response.Body.Close(); response.StatusCode != http.StatusServiceUnavailable {
+		t.Errorf("a drained node is %s after a rollback", response.Status)
+	}
+}

@@ -1,0 +1,54 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weir-lb/weir/consensus"
+	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/node/replica"
+)
+
+// replication returns this process's side of package replica. Only a node with the real balancer takes part in an upgrade.
+func (n *Node) replication() *replica.Process { return n.balancer.(*dataPlane).replication }
+
+// applyReplicated activates a state that the primary has sent while this process is outside the cluster.
+func (c *cluster) applyReplicated(s *consensus.State) {
+	c.replicated.Store(s)
+	c.feed.adopt(s)
+}
+
+const (
+	// recentSessions is how far back gossip may not have delivered learned sessions yet.
+	recentSessions = 2 * time.Second
+	flushTimeout   = 500 * time.Millisecond
+)
+
+// flushSessions sends recently learned sessions to the other nodes, which cannot query this one until the new process has joined.
+func (c *cluster) flushSessions() {
+	if c.resources.conf == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(c.life(), flushTimeout)
+	defer cancel()
+	zones := c.feed.balancer.SessionsSince(time.Now().Add(-recentSessions))
+	var calls sync.WaitGroup
+	for zone, list := range zones {
+		if _, shared := c.feed.balancer.FindSession(zone, list[0].Key); !shared {
+			continue
+		}
+		for _, id := range c.aliveNodes()[1:] {
+			calls.Go(func() {
+				for batch := range slices.Chunk(list, upstream.NewsBatch) {
+					if _, err := c.callNode(ctx, id, verbTell, gossip.EncodeSessions(zone, travelling(batch))); err != nil {
+						return // the new process sends them
+					}
+				}
+			})
+		}
+	}
+	calls.Wait()
+}
