@@ -162,6 +162,7 @@ func (c *cluster) open(o clusterOptions) (err error) {
 		c.busy.Wait()
 		return nil
 	})
+	c.onStop("sending recent sessions", func() error { c.flushSessions(); return nil })
 	c.addresses.Load().Start()
 	c.onStop("giving up virtual addresses", c.closeAddresses)
 	return nil

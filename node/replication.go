@@ -27,9 +27,9 @@ const (
 	flushTimeout   = 500 * time.Millisecond
 )
 
-// flushSessions sends recently learned sessions to the other nodes, which cannot query this one until the new process has joined.
+// flushSessions sends recently learned sessions to the other nodes, before this one leaves and they cannot query it.
 func (c *cluster) flushSessions() {
-	if c.resources.conf == nil {
+	if !c.feed.balancer.Serves() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(c.life(), flushTimeout)
@@ -44,7 +44,7 @@ func (c *cluster) flushSessions() {
 			calls.Go(func() {
 				for batch := range slices.Chunk(list, upstream.NewsBatch) {
 					if _, err := c.callNode(ctx, id, verbTell, gossip.EncodeSessions(zone, travelling(batch))); err != nil {
-						return // the new process sends them
+						return // gossip may still deliver them
 					}
 				}
 			})

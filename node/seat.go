@@ -24,7 +24,6 @@ func (n *Node) giveUp(replicated bool) {
 func (n *Node) vacate(standby, replicated bool) {
 	n.replication().Demote(standby, replicated)
 	defer n.replication().Follow()
-	n.cluster.flushSessions()
 	if n.control != nil {
 		n.complain("closing the control socket", n.control.Leave())
 	}
