@@ -79,7 +79,11 @@ func (x *fetch) writeHead() {
 	dst = append(dst, ' ')
 	dst = append(dst, x.uri...)
 	dst = append(dst, h.versionLine...)
-	dst = x.appendSet(dst)
+	if h.plainOld {
+		dst = x.appendSet(dst, nil)
+	} else {
+		dst = x.appendSet(dst, r.ProxyHost) // Host is mandatory (RFC 9112, 3.2)
+	}
 	dst = x.writeWish(dst)
 	dst = x.writeFraming(dst)
 	if te, ok := r.Head.Get(request.FieldTE); ok && h.passTE && bytes.Contains(ascii.ToLower(te), []byte("trailers")) {
@@ -92,8 +96,8 @@ func (x *fetch) writeHead() {
 	x.out = append(dst, "\r\n"...)
 }
 
-// appendSet writes the fields that the location sets.
-func (x *fetch) appendSet(dst []byte) []byte {
+// appendSet writes the fields that the location sets. defaultHost replaces an empty Host.
+func (x *fetch) appendSet(dst, defaultHost []byte) []byte {
 	r, h := x.r, x.h
 	for i := range h.set {
 		f := &h.set[i]
@@ -102,6 +106,9 @@ func (x *fetch) appendSet(dst []byte) []byte {
 			continue
 		}
 		value := f.value.Value(r)
+		if len(value) == 0 && f.id == request.FieldHost {
+			value = defaultHost
+		}
 		if len(value) == 0 || r.Withheld != 0 && x.forwardsWithheld(f.id, value) {
 			continue
 		}

@@ -47,10 +47,7 @@ func (h *Fetcher) Probe(o ProbeOptions) (*Probe, error) {
 	}
 	head := append([]byte(nil), o.Request.Head.Bytes(o.Request.Method)...)
 	head = append(append(append(head, ' '), o.Request.URI()...), h.versionLine...)
-	if !x.setsHost() {
-		head = append(append(append(head, "Host: "...), o.Request.Host...), "\r\n"...)
-	}
-	head = x.appendSet(head)
+	head = x.appendSet(head, o.Request.Host)
 	for _, f := range o.Fields {
 		if !slices.ContainsFunc(h.set, func(s setField) bool { return ascii.EqualFold(s.name, f[0]) }) {
 			head = append(head, f[0]+": "+f[1]+"\r\n"...)
@@ -59,14 +56,6 @@ func (h *Fetcher) Probe(o ProbeOptions) (*Probe, error) {
 	p := &Probe{Head: append(head, "\r\n"...), way: *h, profile: x.profile, o: o}
 	p.way.Method, p.way.IgnoreClientAbort, p.way.earlyHints, p.way.plainOld = nil, false, nil, false
 	return p, nil
-}
-
-// setsHost reports whether the fields that the location sets have a Host in
-// them: variables may have left nothing of it.
-func (x *fetch) setsHost() bool {
-	return slices.ContainsFunc(x.h.set, func(f setField) bool {
-		return ascii.EqualFold(f.name, "Host") && len(f.value.Value(x.r)) > 0
-	})
 }
 
 // Key tells how it is asked, apart from the head, in which variables may have

@@ -187,12 +187,16 @@ func (c *compiler) setFields(ps *config.ProxySettings) (set []setField, strip fi
 			continue
 		}
 		strip.add(s.Name)
-		if s.Value.Value == "" || request.Known([]byte(s.Name)) == request.FieldContentLength ||
-			request.Known([]byte(s.Name)) == request.FieldTransferEncoding {
+		id := request.Known([]byte(s.Name))
+		switch {
+		case id == request.FieldHost: // the last one wins
+			set = slices.DeleteFunc(set, func(f setField) bool { return f.id == id })
+			s.Name = id.String()
+		case s.Value.Value == "", id == request.FieldContentLength, id == request.FieldTransferEncoding:
 			continue // framing is never the operator's to set
 		}
-		f := setField{name: s.Name, id: request.Known([]byte(s.Name)), lead: []byte(s.Name + ": "), value: c.text(s.Value)}
-		if value, static := f.value.Static(); static { // the operator's own text
+		f := setField{name: s.Name, id: id, lead: []byte(s.Name + ": "), value: c.text(s.Value)}
+		if value, static := f.value.Static(); static && len(value) > 0 { // the operator's own text
 			f.line = append(append(slices.Clone(f.lead), value...), "\r\n"...)
 		}
 		set = append(set, f)
