@@ -58,8 +58,7 @@ func (d *Deferred) Find(hello *tls.ClientHelloInfo, pairs []Pair) (*tls.Certific
 		}
 		list = append(list, c)
 	}
-	sortBySigning(list)
-	return choose(list, hello), nil
+	return choose(byPreference(list), hello), nil
 }
 
 // Load returns one certificate, from memory where its files are as they were.

@@ -209,12 +209,20 @@ func chooser(certificates []tls.Certificate) func(*tls.ClientHelloInfo) (*tls.Ce
 	for i := range certificates {
 		order[i] = &certificates[i]
 	}
-	sortBySigning(order)
+	order = byPreference(order)
 	return func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) { return choose(order, hello), nil }
 }
 
-func sortBySigning(list []*tls.Certificate) {
-	slices.SortStableFunc(list, func(a, b *tls.Certificate) int { return signingCost(a) - signingCost(b) })
+// byPreference returns the certificates that may be served, cheapest signature first. As in
+// OpenSSL, a certificate replaces an earlier one with the same key type.
+func byPreference(list []*tls.Certificate) (order []*tls.Certificate) {
+	for _, c := range list {
+		order = append(slices.DeleteFunc(order, func(earlier *tls.Certificate) bool {
+			return earlier.Leaf.PublicKeyAlgorithm == c.Leaf.PublicKeyAlgorithm
+		}), c)
+	}
+	slices.SortStableFunc(order, func(a, b *tls.Certificate) int { return signingCost(a) - signingCost(b) })
+	return order
 }
 
 // choose returns the first certificate that the client can verify, else the last.
