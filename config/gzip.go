@@ -15,6 +15,7 @@ type CodingSettings struct {
 	GzipDisable      []*Regex
 	GzipDisableMSIE6 bool
 	Gunzip           bool
+	BrotliWindow     int64 `fingerprint:"omitzero"` // in bytes; 0: the default
 }
 
 // Coding is how replies are compressed in one way.
@@ -67,7 +68,7 @@ func defaultCodingSettings() CodingSettings {
 // codingRows are the directives of compression.
 func codingRows() []row {
 	gzip := func(s *scope) *Coding { return &s.settings.Coding.Gzip }
-	const window = "windows are as large as a reply needs"
+	const window = "the gzip encoder has a fixed 32k window and sizes its hash table itself"
 	return join(
 		codingFamily("gzip", 1, 9, gzip),
 		codingFamily("brotli", 0, 11, func(s *scope) *Coding { return &s.settings.Coding.Brotli }),
@@ -87,7 +88,8 @@ func codingRows() []row {
 			{name: "gunzip_buffers", in: inHTTPAll, args: args2, state: Meaningless, why: "its buffers are as large as needed", set: isBuffers},
 			{name: "gzip_window", in: inHTTPAll, args: args1, state: Meaningless, why: window, set: isSize},
 			{name: "gzip_hash", in: inHTTPAll, args: args1, state: Meaningless, why: window, set: isSize},
-			{name: "brotli_window", in: inHTTPAll, args: args1, state: Meaningless, why: window, set: isSize},
+			{name: "brotli_window", in: inHTTPAll, args: args1, set: size(func(s *scope) *int64 { return &s.settings.Coding.BrotliWindow }),
+				why: "64k by default instead of 512k, to save memory; rounded down to a power of two from 1k to 16m"},
 			{name: "postpone_gzipping", in: inHTTPAll, args: args1, state: Meaningless, why: "what is small leaves in one piece anyway", set: isSize},
 			{name: "gzip_no_buffer", in: inHTTPAll, args: argsFlag, state: Meaningless, why: "unbuffered replies are flushed by themselves"},
 		},

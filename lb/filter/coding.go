@@ -2,6 +2,7 @@ package filter
 
 import (
 	"bytes"
+	"math/bits"
 	"sync"
 
 	"github.com/andybalholm/brotli"
@@ -24,35 +25,65 @@ type coding struct {
 	name  string
 	value []byte // of Content-Encoding
 	conf  *config.Coding
-	pool  *sync.Pool // of *packer
+
+	windowBits int // brotli_window as a power of two
+}
+
+// Brotli window sizes as powers of two. Above 64k the encoder switches to a hash table of 2 MB
+// at the default level, and of 32 MB at level 9.
+const minBrotliBits, defaultBrotliBits, maxBrotliBits = 10, 16, 24
+
+// pool returns the compressors for a body of that length, which is -1 if unknown.
+func (c *coding) pool(length int64) *sync.Pool {
+	if c.name != codingBrotli {
+		return packers[c.name][c.conf.Level]
+	}
+	window := c.windowBits
+	if length >= 0 {
+		window = min(window, max(bits.Len64(uint64(length)), defaultBrotliBits))
+	}
+	return brotliPackers[window][c.conf.Level]
 }
 
 // codingsOf returns those of which want holds, the best one first.
 func codingsOf(conf *config.CodingSettings, want func(*config.Coding) bool) (list []coding) {
+	windowBits := defaultBrotliBits
+	if conf.BrotliWindow > 0 {
+		windowBits = min(max(bits.Len64(uint64(conf.BrotliWindow))-1, minBrotliBits), maxBrotliBits)
+	}
 	for _, c := range []struct {
 		name string
 		conf *config.Coding
 	}{{codingBrotli, &conf.Brotli}, {codingZstd, &conf.Zstd}, {codingGzip, &conf.Gzip}} {
 		if want(c.conf) {
-			list = append(list, coding{c.name, []byte(c.name), c.conf, packers[c.name][c.conf.Level]})
+			list = append(list, coding{c.name, []byte(c.name), c.conf, windowBits})
 		}
 	}
 	return list
 }
 
-// packers are the compressors of each coding by their levels.
+// packers are the compressors of gzip and Zstandard by their levels.
 var packers = map[string][]*sync.Pool{
 	codingGzip: packersOf(9, func(level int) encoder {
 		e, _ := gzip.NewWriterLevel(nil, level) // fails for levels that do not exist
 		return e
 	}),
-	codingBrotli: packersOf(11, func(level int) encoder { return brotli.NewWriterLevel(nil, level) }),
 	codingZstd: packersOf(22, func(level int) encoder {
 		e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.EncoderLevelFromZstd(level)), // fails for impossible options
 			zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(zstdWindow))
 		return e
 	}),
 }
+
+// brotliPackers are the Brotli compressors by window bits and level.
+var brotliPackers = func() (all [maxBrotliBits + 1][]*sync.Pool) {
+	for window := minBrotliBits; window <= maxBrotliBits; window++ {
+		all[window] = packersOf(11, func(level int) encoder {
+			return brotli.NewWriterOptions(nil, brotli.WriterOptions{Quality: level, LGWin: window})
+		})
+	}
+	return all
+}()
 
 // zstdWindow bounds the memory of both sides; browsers take 8 MB at most.
 const zstdWindow = 512 << 10

@@ -56,7 +56,7 @@ func (c *compressor) choose(r *request.Request) (best *coding) {
 
 func (c *compressor) head(r *request.Request) {
 	x := c.choose(r)
-	r.Reply.Coding, r.Reply.Unpacked = x.name, 0
+	r.Reply.Coding, r.Reply.Unpacked, r.Reply.PlainLength = x.name, 0, r.Reply.Length
 	r.Reply.Set(request.FieldContentEncoding, x.value)
 	rewriteHead(r)
 }
@@ -64,7 +64,7 @@ func (c *compressor) head(r *request.Request) {
 func (c *compressor) body(r *request.Request, next request.Out) request.Out {
 	for i := range c.codings {
 		if x := &c.codings[i]; x.name == r.Reply.Coding {
-			return rewrite(r, next, pack(r, x.pool))
+			return rewrite(r, next, pack(r, x.pool(r.Reply.PlainLength)))
 		}
 	}
 	return next

@@ -38,6 +38,7 @@ type Reply struct {
 	Varies       bool         // which coding the body has depends on the client: "Vary: Accept-Encoding" is said
 	Coding       string       // the content coding in which weir compresses the body; empty: none
 	Unpacked     int64        // of the body before that, so far
+	PlainLength  int64        // Length before compression
 
 	HeadSent  bool
 	Sent      int64 // all bytes written to the client for this reply
