@@ -75,6 +75,7 @@ func generalDifferences() [][2]string {
 		{"`include`", "includes and blocks may be nested 100 deep"},
 		{"`error_log memory:`", "refused"},
 		{"`merge_slashes`, `underscores_in_headers`, `ignore_invalid_headers`, `large_client_header_buffers`", "those of the server that is asked for hold; nginx goes by the default server's until it has read the name"},
+		{"HTTP/0.9", "a request line without a version (`GET /` alone) gets 400; send `GET / HTTP/1.0` and an empty line instead"},
 		{"`listen … http2`", "works; nginx has deprecated it in favour of `http2 on`"},
 		{"`http2`", "WebSockets over HTTP/2 (RFC 8441) work; a plain connection whose first line is no request line gets no answer; frames of replies never hold more than 16k"},
 		{"`listen … quic`", "there is no HTTP/3: passed over with a warning where the server has another port, and `h3` is left out of `Alt-Svc`; else refused"},

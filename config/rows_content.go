@@ -12,11 +12,12 @@ func contentRows() []row {
 	return join([]row{
 		{name: "root", in: inHTTPAllIf, args: args1, set: setRoot},
 		{name: "alias", in: InLocation, args: args1, set: setAlias},
-		{name: "index", in: inHTTPAll, args: argsMore1, many: true, set: setIndex},
+		{name: "index", in: inHTTPAll, args: argsMore1, many: true, set: setIndex, why: `a name with a ".." segment gives 404; use root or alias to reach another directory`},
 		{name: "disable_symlinks", in: inHTTPAll, args: args1 | args2, set: setSymlinks},
 		{name: "default_type", in: inHTTPAll, args: args1, set: str(func(s *scope) *string { return &s.settings.DefaultType })},
 		{name: "types", in: inHTTPAll, args: args0 | argsBlock, many: true, set: setTypes},
-		{name: "try_files", in: InServer | InLocation, args: argsMore2, set: setTryFiles},
+		{name: "try_files", in: InServer | InLocation, args: argsMore2, set: setTryFiles,
+			why: `a name with a ".." segment counts as missing, and gives 404 as the fallback; use root or alias to reach another directory`},
 		{name: "internal", in: InLocation, args: args0, set: func(s *scope, _ *Directive) error {
 			s.location.Internal = true
 			return nil
@@ -41,7 +42,8 @@ func contentRows() []row {
 		{name: "real_ip_recursive", in: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.RealIP.Recursive })},
 
 		{name: "return", in: inRewrite, args: args1 | args2, many: true, set: setReturn},
-		{name: "rewrite", in: inRewrite, args: args2 | args3, many: true, set: setRewrite},
+		{name: "rewrite", in: inRewrite, args: args2 | args3, many: true, set: setRewrite,
+			why: `a resulting URI with a ".." segment gives 404 if it is served from files; use root or alias to reach another directory`},
 		{name: "set", in: inRewrite, args: args2, many: true, set: setSet},
 		{name: "break", in: inRewrite, args: args0, many: true, set: setBreak},
 		{name: "if", in: InServer | InLocation, args: argsMore1 | argsBlock, many: true, set: setIf},

@@ -53,10 +53,10 @@ func exchangeRows(prefix string, p settingsOf) []row {
 		return row{name: prefix + name, in: inHTTPAll, args: a, many: true, set: set}
 	}
 	return []row{
-		list("set_header", args2, func(s *scope, d *Directive) error {
+		{name: prefix + "set_header", in: inHTTPAll, args: args2, many: true, set: func(s *scope, d *Directive) error {
 			add(s, d.Name, &p(s).SetHeaders, SetHeader{Pos: d.Pos, Name: d.Args[0], Value: d.text(1)})
 			return nil
-		}),
+		}, why: "setting Content-Length or Transfer-Encoding has no effect: weir derives both from the body that it sends"},
 		list("hide_header", args1, words(func(s *scope) *[]string { return &p(s).HideHeaders })),
 		list("pass_header", args1, words(func(s *scope) *[]string { return &p(s).PassFields })),
 		list("ignore_headers", argsMore1, oneOf(func(s *scope) *[]string { return &p(s).IgnoreHeaders },
