@@ -14,6 +14,7 @@ func (b *builder) lint() {
 		b.lintMap(m)
 	}
 	b.lintSchemes()
+	b.lintStickyCookies()
 	b.lintCaches()
 	b.lintLogins()
 	b.lintAPI()
@@ -95,6 +96,19 @@ func (b *builder) lintLogins() {
 			Msg:  `"auth_jwt" without keys lets nobody in`,
 			Hint: `"auth_jwt_key_file" names them, or "auth_jwt_key_request" who has them`,
 		})
+	}
+}
+
+// lintStickyCookies warns of cookies without a path, which browsers scope to the directory of each request (RFC 6265, 5.1.4).
+func (b *builder) lintStickyCookies() {
+	for _, u := range b.cfg.HTTP.Upstreams {
+		if s := &u.Sticky; s.Kind == StickyCookieKind && s.Cookie.Path == "" {
+			b.cfg.Warnings = append(b.cfg.Warnings, Warning{
+				Pos:  s.Pos,
+				Msg:  `"sticky cookie" without "path" gives a browser one cookie per directory, each possibly for another server`,
+				Hint: `add "path=/"`,
+			})
+		}
 	}
 }
 
