@@ -5,10 +5,8 @@ package main
 import (
 	_ "embed" // for the image's default server
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -51,8 +49,8 @@ func say(format string, args ...any) {
 
 // tellScripts names the scripts that nginx's image would run.
 func tellScripts(dir string) {
-	_ = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error { // a folder that is not there holds none
-		if err == nil && !entry.IsDir() && (strings.HasSuffix(path, ".sh") || strings.HasSuffix(path, ".envsh")) {
+	_ = walkFiles(dir, func(path string) error { // only a notice depends on it
+		if strings.HasSuffix(path, ".sh") || strings.HasSuffix(path, ".envsh") {
 			fmt.Fprintf(os.Stderr, "entrypoint: %s does not run: this image has no shell. Do its work while you build your image, or in an init container\n", path)
 		}
 		return nil

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -68,22 +69,16 @@ func nameServers(file string) string {
 // fill writes each file below dir whose name has the suffix, filled, to the same place below out, without the suffix. It
 // returns how many there are.
 func fill(dir, suffix, out string, values map[string]string) (n int, err error) {
-	err = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-		if path == dir && errors.Is(err, fs.ErrNotExist) {
-			return filepath.SkipDir
-		}
-		if err != nil || !strings.HasSuffix(path, suffix) {
-			return err
-		}
-		if info, err := os.Stat(path); err != nil || info.IsDir() { // templates of a Kubernetes volume are links
-			return err
+	err = walkFiles(dir, func(path string) error {
+		if !strings.HasSuffix(path, suffix) {
+			return nil
 		}
 		n++
 		text, err := os.ReadFile(path)
 		if err != nil {
 			return err
 		}
-		to := filepath.Join(out, strings.TrimSuffix(strings.TrimPrefix(path, dir), suffix))
+		to := filepath.Join(out, strings.TrimSuffix(strings.TrimPrefix(path, filepath.Clean(dir)), suffix))
 		if err = os.MkdirAll(filepath.Dir(to), 0o755); err == nil {
 			err = os.WriteFile(to, []byte(substitute(string(text), values)), 0o644)
 		}
@@ -97,6 +92,29 @@ func fill(dir, suffix, out string, values map[string]string) (n int, err error) 
 		return err
 	})
 	return n, err
+}
+
+// walkFiles calls visit for each file below dir, if dir exists. It follows symbolic links, of which a Kubernetes volume consists, and
+// skips such a volume's internal directories, whose names start with "..".
+func walkFiles(dir string, visit func(path string) error, parents ...fs.FileInfo) error {
+	info, err := os.Stat(dir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	case !info.IsDir():
+		return visit(dir)
+	case slices.ContainsFunc(parents, func(parent fs.FileInfo) bool { return os.SameFile(parent, info) }):
+		return nil // a loop of links
+	}
+	entries, err := os.ReadDir(dir)
+	for _, entry := range entries {
+		if err == nil && !strings.HasPrefix(entry.Name(), "..") {
+			err = walkFiles(filepath.Join(dir, entry.Name()), visit, append(parents, info)...)
+		}
+	}
+	return err
 }
 
 // substitute replaces $NAME and ${NAME} by the value of that name. Names without one, as those of nginx's variables, stay.

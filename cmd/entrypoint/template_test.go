@@ -30,7 +30,7 @@ func TestSubstitute(t *testing.T) {
 func TestFill(t *testing.T) {
 	t.Parallel()
 	dir, out := t.TempDir(), t.TempDir()
-	for name, text := range map[string]string{"..data/site.conf.template": "listen $PORT;", "sub/b.conf.template": "b", "other.conf": "$PORT"} {
+	for name, text := range map[string]string{"..data/site.conf.template": "listen $PORT;", "sub/b.conf.template": "b", "..data/linked/c.conf.template": "c", "other.conf": "$PORT"} {
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			t.Fatal(err)
@@ -39,13 +39,15 @@ func TestFill(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := os.Symlink("..data/site.conf.template", filepath.Join(dir, "site.conf.template")); err != nil {
-		t.Fatal(err)
+	for link, target := range map[string]string{"site.conf.template": "..data/site.conf.template", "linked": "..data/linked", "sub/loop": ".."} {
+		if err := os.Symlink(target, filepath.Join(dir, link)); err != nil {
+			t.Fatal(err)
+		}
 	}
-	if _, err := fill(dir, ".template", out, map[string]string{"PORT": "81"}); err != nil {
-		t.Fatal(err)
+	if n, err := fill(dir+"/", ".template", out, map[string]string{"PORT": "81"}); n != 3 || err != nil {
+		t.Fatalf("%d templates, want 3: %v", n, err)
 	}
-	for name, want := range map[string]string{"site.conf": "listen 81;", "sub/b.conf": "b"} {
+	for name, want := range map[string]string{"site.conf": "listen 81;", "sub/b.conf": "b", "linked/c.conf": "c"} {
 		if got, err := os.ReadFile(filepath.Join(out, name)); err != nil || string(got) != want {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
