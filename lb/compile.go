@@ -53,12 +53,14 @@ type compiler struct {
 	links    access.Links
 	referers access.Referers
 	tokens   *access.Tokens
+
+	lacksIPv6 func() bool
 }
 
 // compile turns a configuration into a generation.
 func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 	c := &compiler{b: b, loggers: map[string]*errorlog.Logger{}, tickets: map[string]*cert.TicketKeys{}, told: map[config.Pos]bool{}, asked: map[*config.Resolver]*config.Resolver{},
-		files: b.files()}
+		files: b.files(), lacksIPv6: sync.OnceValue(lacksIPv6)}
 	c.g = &generation{
 		conf: conf, table: variable.NewTable(), upstreams: map[config.UpstreamKey]*upstreamState{}, folded: map[string]*upstreamState{}, sessions: map[string]*sessionZone{},
 		serverZones: map[string]*statuszone.Zone{}, locationZones: map[string]*statuszone.Zone{}, streamZones: map[string]*statuszone.Zone{}, pairs: keyval.Zones{},
@@ -262,6 +264,9 @@ func (c *compiler) addresses(servers []*site.Server) error {
 	for _, s := range servers {
 		for i := range s.Conf.Listens {
 			l := &s.Conf.Listens[i]
+			if c.skipsListen(s.Conf, l) {
+				continue
+			}
 			spec, err := c.spec(l)
 			if err != nil {
 				return err
@@ -296,6 +301,9 @@ func (c *compiler) addresses(servers []*site.Server) error {
 // ready where one of them is for TLS.
 func (c *compiler) join(s *site.Server, byName map[string]*site.Address) error {
 	for i := range s.Conf.Listens {
+		if c.skipsListen(s.Conf, &s.Conf.Listens[i]) {
+			continue
+		}
 		spec, err := c.spec(&s.Conf.Listens[i])
 		if err != nil {
 			return err

@@ -150,7 +150,9 @@ func (r *release) clear() error {
 
 // build makes a program for an architecture. Without cgo it runs on any Linux.
 func build(path, arch, source string) error {
-	cmd := exec.Command("go", "build", "-trimpath", "-ldflags=-s", "-tags=timetzdata", "-o", path, source)
+	// The commit is stamped whatever GOFLAGS says, unless git cannot read the checkout.
+	vcs := fmt.Sprint("-buildvcs=", exec.Command("git", "rev-parse", "HEAD").Run() == nil)
+	cmd := exec.Command("go", "build", vcs, "-trimpath", "-ldflags=-s", "-tags=timetzdata", "-o", path, source)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS=linux", "GOARCH="+arch)
 	return run(cmd)
 }

@@ -13,6 +13,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"syscall"
 
@@ -37,7 +38,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return 1
 	}
 	if f.version {
-		f.printVersion(stderr)
+		f.printVersion(stderr, filepath.Base(args[0]) == "nginx")
 		if !f.test {
 			return 0
 		}
@@ -70,7 +71,7 @@ func serve(args []string, o node.Options, role string) int {
 		succeeds(&o)
 	case daemon:
 		syscall.CloseOnExec(readyFD) // a keeper must not hold it
-	case node.WantsDaemon(&o):
+	case !notifyService() && node.WantsDaemon(&o):
 		if err := startDaemon(args); err != nil {
 			fmt.Fprintf(o.Stderr, "weir: %s\n", err)
 			return 1
@@ -102,6 +103,12 @@ func serve(args []string, o node.Options, role string) int {
 		return 1
 	}
 	return exitCode(n.Run(list))
+}
+
+// notifyService reports whether systemd has started this process as a service of Type=notify, which must not fork into the background.
+// SYSTEMD_EXEC_PID is set since systemd 248.
+func notifyService() bool {
+	return os.Getenv(notifyVariable) != "" && (os.Getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(os.Getpid()) || os.Getppid() == 1)
 }
 
 // successorOf gives what makes the command of a successor, with the environment as it is now.

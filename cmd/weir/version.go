@@ -15,14 +15,17 @@ import (
 // version is that of the next release.
 const version = "0.1.0"
 
-// printVersion answers -v, -h and -V.
-func (f *flags) printVersion(w io.Writer) {
+// nginxVersion is the version of nginx whose directives weir knows.
+const nginxVersion = "1.31.1"
+
+// printVersion answers -v, -h and -V. When weir is run under the name nginx, -V also prints what tools such as certbot look for.
+func (f *flags) printVersion(w io.Writer, asNginx bool) {
 	printVersion(w)
 	if f.help {
 		printHelp(w)
 	}
 	if f.configure {
-		printBuild(w)
+		printBuild(w, asNginx)
 	}
 }
 
@@ -53,7 +56,12 @@ func commit(module string) string {
 
 // printBuild tells how weir was built. Its last line has the form of nginx's, in which
 // scripts look for the place of the configuration file.
-func printBuild(w io.Writer) {
+func printBuild(w io.Writer, asNginx bool) {
+	modules := ""
+	if asNginx {
+		fmt.Fprintf(w, "compatible with nginx version: nginx/%s\n", nginxVersion)
+		modules = " --with-http_ssl_module"
+	}
 	fmt.Fprintf(w, "built with %s for %s/%s", runtime.Version(), runtime.GOOS, runtime.GOARCH)
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {
@@ -63,8 +71,8 @@ func printBuild(w io.Writer) {
 		}
 	}
 	fmt.Fprintf(w, "\nTLS SNI support enabled\n")
-	fmt.Fprintf(w, "configure arguments: --prefix=%s --conf-path=%s --error-log-path=%s --http-log-path=%s --pid-path=%s\n",
-		filepath.Dir(usualFile()), usualFile(), config.DefaultErrorLog, config.DefaultAccessLog, node.DefaultPID)
+	fmt.Fprintf(w, "configure arguments: --prefix=%s --conf-path=%s --error-log-path=%s --http-log-path=%s --pid-path=%s%s\n",
+		filepath.Dir(usualFile()), usualFile(), config.DefaultErrorLog, config.DefaultAccessLog, node.DefaultPID, modules)
 }
 
 // printHelp lists options and commands.

@@ -39,6 +39,7 @@ overrides:
       preremove: cmd/package/linux/deb/prerm
       postremove: cmd/package/linux/deb/postrm
   rpm:
+    depends: [/usr/sbin/groupadd, /usr/sbin/useradd]
     scripts:
       preinstall: cmd/package/linux/rpm/pre
       postinstall: cmd/package/linux/rpm/post
