@@ -20,7 +20,7 @@ data:
     cluster {
         name   shop;
         node   ${POD_NAME};
-        listen ${POD_IP}:7946;
+        listen [${POD_IP}]:7946;    # brackets work for IPv4 and IPv6
         join   weir-nodes;
         expect 3;
         data   /var/lib/weir;
@@ -34,12 +34,14 @@ data:
 
         upstream app {
             zone app 64k;
-            server app:3000 resolve;
-            sticky cookie srv_id expires=1h httponly;
+            # The full name: "resolver" has no search domains. Sticky sessions need a headless service (clusterIP: None).
+            server app.${POD_NAMESPACE}.svc.cluster.local:3000 resolve;
+            sticky cookie srv_id expires=1h path=/ httponly;
         }
 
         server {
             listen 8080;
+            listen [::]:8080;
 
             location / {
                 proxy_pass http://app;
@@ -50,6 +52,7 @@ data:
 
         server {
             listen 8081;
+            listen [::]:8081;
             access_log off;
             location = /ready { ready; }
             location = /live { live; }
@@ -146,6 +149,8 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: NGINX_ENTRYPOINT_LOCAL_RESOLVERS, value: "1"}
