@@ -145,7 +145,7 @@ func TestStateFile(t *testing.T) {
 	if got := open(t, &Set{}, conf).value("plain"); got != "text" {
 		t.Errorf("a value by itself: %s", got)
 	}
-	for _, bad := range []string{`[]`, `{"a":1}`, ``} {
+	for _, bad := range []string{`[]`, `{"a":1}`, `{"a":"b",}`} {
 		if err := os.WriteFile(conf.State, []byte(bad), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -35,7 +35,7 @@ func (s *Set) Open(list []*config.KeyvalZone, shared bool) (Zones, error) {
 			z.store = old
 		case old != nil:
 			z.store = newStore(conf.Type)
-			z.store.replace(old)
+			z.store.set(old.all())
 		default:
 			z.store = newStore(conf.Type)
 			if conf.State != "" && !z.Shared {
@@ -47,31 +47,6 @@ func (s *Set) Open(list []*config.KeyvalZone, shared bool) (Zones, error) {
 		zones[conf.Name] = z
 	}
 	return zones, nil
-}
-
-// fill takes pairs, without those whose keys make no sense here.
-func (s *store) fill(pairs []Pair) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, p := range pairs {
-		if key, err := s.canonical(p.Key); err == nil {
-			p.Key = key
-			s.put(p)
-		}
-	}
-}
-
-// replace puts the pairs of another store in the place of all that there are.
-func (s *store) replace(from *store) {
-	pairs, _ := from.all()
-	s.set(pairs)
-}
-
-func (s *store) set(pairs []Pair) {
-	s.mu.Lock()
-	s.clear()
-	s.mu.Unlock()
-	s.fill(pairs)
 }
 
 // Use keeps the pairs of the zones that are in force from now on, and those that nodes share: a later configuration may have
@@ -88,7 +63,7 @@ func (s *Set) Use(zones Zones) {
 	for name, z := range zones {
 		at := place{name, z.Shared}
 		if old := s.stores[at]; old != nil && old != z.store { // which has what was changed since Open
-			z.store.replace(old)
+			z.store.set(old.all())
 		}
 		next[at] = z.store
 	}
@@ -108,6 +83,8 @@ func (s *Set) Adopt(zone, key string, p *Pair) {
 		to = newStore(config.KeyvalString)
 		s.stores[at] = to
 	}
+	to.writeMu.Lock()
+	defer to.writeMu.Unlock()
 	to.mu.Lock()
 	defer to.mu.Unlock()
 	if p == nil {

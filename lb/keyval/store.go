@@ -1,7 +1,10 @@
 package keyval
 
 import (
+	"container/heap"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -20,6 +23,12 @@ type Pair struct {
 
 func (p *Pair) alive(now int64) bool { return p.Until == 0 || now < p.Until }
 
+// ETag returns an unquoted entity tag for the value and the expiry time. It is the same on every node.
+func (p *Pair) ETag() string {
+	sum := sha256.Sum256([]byte(p.Value))
+	return fmt.Sprintf("%x-%x", sum[:8], p.Until)
+}
+
 // overhead is what a pair takes beside its texts, in bytes, about.
 const overhead = 128
 
@@ -28,26 +37,36 @@ func (p *Pair) size() int64 { return int64(len(p.Key) + len(p.Value) + overhead)
 // stored is a pair as requests read it.
 type stored struct {
 	Pair
-	value []byte // never changed: who has read it may keep it
+	value     []byte // never changed: who has read it may keep it
+	heapIndex int    // position in entries.expiring, if Until is set
 }
 
-// store has the pairs of a zone. Requests read it together; a change holds them up for as long as one pair takes.
+// store holds the entries of a zone. Requests never wait for the disk or for a scan of the zone: those happen under
+// writeMu, and mu is held only to publish one change.
 type store struct {
 	kind config.KeyvalType
 
-	mu      sync.RWMutex
-	pairs   map[string]*stored
-	size    int64
-	version uint64      // grows with each change
-	counts  map[int]int // of pairs, by the length of their keys, or of their networks
-	lengths []int       // those that there are, the longest first
-	expires int64       // when the first pair does, or later; 0: none does
+	writeMu   sync.Mutex // serializes writers; its holder may read entries without mu
+	file      stateFile
+	suspended bool
 
-	file file
+	mu sync.RWMutex // entries change only under both locks
+	entries
+}
+
+// entries is the content of a store.
+type entries struct {
+	pairs    map[string]*stored
+	size     int64
+	counts   map[int]int // of pairs, by the length of their keys, or of their networks
+	lengths  []int       // those that there are, the longest first
+	expiring expiryHeap
 }
 
 func newStore(kind config.KeyvalType) *store {
-	return &store{kind: kind, pairs: map[string]*stored{}, counts: map[int]int{}}
+	s := &store{kind: kind}
+	s.clear()
+	return s
 }
 
 // canonical returns the one text that stands for a key: networks can be written in several ways.
@@ -153,28 +172,65 @@ func (s *store) get(key string) (Pair, bool) {
 	return Pair{}, false
 }
 
-// all returns the pairs that have not expired, sorted by key, and which version of the store they are.
-func (s *store) all() (list []Pair, version uint64) {
+// all returns the entries that have not expired, sorted by key.
+func (s *store) all() []Pair {
+	s.writeMu.Lock()
+	list := s.list()
+	s.writeMu.Unlock()
+	sortPairs(list)
+	return list
+}
+
+// list returns the entries that have not expired, in no order. The caller holds writeMu.
+func (s *store) list() []Pair {
 	now := time.Now().UnixMilli()
-	s.mu.RLock()
-	defer s.mu.RUnlock()
+	list := make([]Pair, 0, len(s.pairs)+1)
 	for _, p := range s.pairs {
 		if p.alive(now) {
 			list = append(list, p.Pair)
 		}
 	}
-	slices.SortFunc(list, func(a, b Pair) int { return strings.Compare(a.Key, b.Key) })
-	return list, s.version
+	return list
 }
 
-// put adds a pair, or replaces the one of its key; mu is held.
+func sortPairs(list []Pair) {
+	slices.SortFunc(list, func(a, b Pair) int { return strings.Compare(a.Key, b.Key) })
+}
+
+// set replaces all entries in memory. The next change rewrites the state file.
+func (s *store) set(pairs []Pair) {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	s.file = stateFile{}
+	s.swap(pairs)
+}
+
+// swap atomically replaces all entries, skipping expired ones and keys that are invalid for the zone's type. It
+// reports whether every key was canonical. The caller holds writeMu.
+func (s *store) swap(pairs []Pair) (canonical bool) {
+	next, now := newStore(s.kind), time.Now().UnixMilli()
+	canonical = true
+	for _, p := range pairs {
+		key, err := s.canonical(p.Key)
+		canonical = canonical && key == p.Key
+		if p.Key = key; err == nil && p.alive(now) {
+			next.put(p)
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.entries = next.entries
+	return canonical
+}
+
+// put adds or replaces an entry. The caller holds both locks.
 func (s *store) put(p Pair) {
 	s.drop(p.Key)
-	s.pairs[p.Key] = &stored{p, []byte(p.Value)}
+	entry := &stored{Pair: p, value: []byte(p.Value)}
+	s.pairs[p.Key] = entry
 	s.size += p.size()
-	s.version++
-	if p.Until != 0 && (s.expires == 0 || p.Until < s.expires) {
-		s.expires = p.Until
+	if p.Until != 0 {
+		heap.Push(&s.expiring, entry)
 	}
 	n := s.lengthOf(p.Key)
 	if s.counts[n]++; s.counts[n] == 1 {
@@ -182,7 +238,7 @@ func (s *store) put(p Pair) {
 	}
 }
 
-// drop removes the pair of a key, if there is one; mu is held.
+// drop removes the entry of a key, if there is one. The caller holds both locks.
 func (s *store) drop(key string) {
 	p := s.pairs[key]
 	if p == nil {
@@ -190,7 +246,9 @@ func (s *store) drop(key string) {
 	}
 	delete(s.pairs, key)
 	s.size -= p.size()
-	s.version++
+	if p.Until != 0 {
+		heap.Remove(&s.expiring, p.heapIndex)
+	}
 	n := s.lengthOf(key)
 	if s.counts[n]--; s.counts[n] == 0 {
 		delete(s.counts, n)
@@ -206,27 +264,42 @@ func (s *store) arrange() {
 	slices.SortFunc(s.lengths, func(a, b int) int { return b - a })
 }
 
-// clear drops all pairs; mu is held.
+// clear removes all entries. The caller holds both locks.
 func (s *store) clear() {
-	s.version++
-	clear(s.pairs)
-	clear(s.counts)
-	s.lengths, s.size = s.lengths[:0], 0
+	s.entries = entries{pairs: map[string]*stored{}, counts: map[int]int{}}
 }
 
-// expire drops what has expired; mu is held.
-func (s *store) expire() {
-	now := time.Now().UnixMilli()
-	if s.expires == 0 || now < s.expires {
-		return
+// expireOldest removes the entry that expired first, and reports whether there was one. The caller holds writeMu.
+func (s *store) expireOldest() bool {
+	if len(s.expiring) == 0 || living(s.expiring[0]) != nil {
+		return false
 	}
-	s.expires = 0
-	for key, p := range s.pairs {
-		switch {
-		case !p.alive(now):
-			s.drop(key)
-		case p.Until != 0 && (s.expires == 0 || p.Until < s.expires):
-			s.expires = p.Until
-		}
-	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.drop(s.expiring[0].Key)
+	return true
+}
+
+// expiryHeap orders entries by expiry time.
+type expiryHeap []*stored
+
+func (h expiryHeap) Len() int           { return len(h) }
+func (h expiryHeap) Less(i, j int) bool { return h[i].Until < h[j].Until }
+
+func (h expiryHeap) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].heapIndex, h[j].heapIndex = i, j
+}
+
+func (h *expiryHeap) Push(x any) {
+	p := x.(*stored)
+	p.heapIndex = len(*h)
+	*h = append(*h, p)
+}
+
+func (h *expiryHeap) Pop() any {
+	last := len(*h) - 1
+	p := (*h)[last]
+	*h = slices.Delete(*h, last, last+1)
+	return p
 }

@@ -1,9 +1,15 @@
 package keyval
 
 import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/errno"
 )
 
 // Zone is a keyval_zone of a configuration.
@@ -16,7 +22,9 @@ type Zone struct {
 // Change is one of the pairs of a zone.
 type Change struct {
 	Op    Op
-	Pairs []Pair // of Clear: none; of Edit and Drop: one
+	Pairs []Pair // of Clear: none; of Edit, Touch and Drop: one
+	// IfMatch makes an Edit, Touch or Drop conditional: the entry's ETag must be one of these.
+	IfMatch []string
 }
 
 // Op is what a change does.
@@ -28,6 +36,7 @@ const (
 	Edit            // another value for a key that is there
 	Drop            // removes a pair that is there
 	Clear           // removes all
+	Touch           // sets the expiry time of an existing entry and keeps its value
 )
 
 // Refusal says why a change is not made.
@@ -40,19 +49,26 @@ const (
 	Several
 	Full
 	BadKey
+	Outdated
+	Suspended
 )
 
 // Error tells the reason in the words of the API.
 func (r Refusal) Error() string {
 	return [...]string{
 		"key already exists", "key not found", "only one key can be added", "the zone is full", "invalid key",
+		"the entry does not match If-Match", "an upgrade is in progress; retry the request",
 	}[r]
 }
 
 // All returns the pairs, sorted by key.
-func (z *Zone) All() []Pair {
-	list, _ := z.store.all()
-	return list
+func (z *Zone) All() []Pair { return z.store.all() }
+
+// Usage returns the number of entries and the bytes of the zone that they occupy.
+func (z *Zone) Usage() (entries int, bytes int64) {
+	z.store.mu.RLock()
+	defer z.store.mu.RUnlock()
+	return len(z.store.pairs), z.store.size
 }
 
 // Load puts pairs, those of the process before this one, in the place of all that there are. What nodes share is left alone.
@@ -82,50 +98,135 @@ func (z *Zone) Lasting(life time.Duration) int64 {
 	return time.Now().Add(life).UnixMilli()
 }
 
-// Check completes a change, and returns a Refusal where it makes no sense by what is known here.
+// Check canonicalizes the keys of a change, and returns a Refusal if the local entries do not allow it.
 func (z *Zone) Check(c *Change) error {
-	for i := range c.Pairs {
-		key, err := z.store.canonical(c.Pairs[i].Key)
-		if err != nil {
-			return BadKey
-		}
-		c.Pairs[i].Key = key
-	}
-	z.store.mu.Lock()
-	defer z.store.mu.Unlock()
+	z.store.writeMu.Lock()
+	defer z.store.writeMu.Unlock()
 	return z.store.check(c, z.Conf.Size)
 }
 
-// Apply makes a change of a zone that is not shared. It is in the file of the zone, if it has one, when it returns.
+// Apply changes a zone that is not shared. The change is written to the state file first; on an error it has no effect.
 func (z *Zone) Apply(c Change) error {
-	if err := z.Check(&c); err != nil {
+	s := z.store
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	if s.suspended {
+		return Suspended
+	}
+	if err := s.check(&c, z.Conf.Size); err != nil {
 		return err
 	}
-	z.store.mu.Lock()
-	err := z.store.check(&c, z.Conf.Size) // others may have been faster
-	if err == nil {
-		z.store.change(&c)
+	if z.Conf.State != "" {
+		if err := s.persist(z.Conf.State, &c); err != nil {
+			return z.writeError(err)
+		}
 	}
-	z.store.mu.Unlock()
-	if err != nil || z.Conf.State == "" {
-		return err
-	}
-	return z.store.save(z.Conf.State)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.change(&c)
+	return nil
 }
 
-// check tells why a change cannot be made; mu is held.
-func (s *store) check(c *Change, room int64) error {
-	s.expire()
+func (z *Zone) writeError(err error) error {
+	return fmt.Errorf("cannot write state file %q (%s); the change was not applied", z.Conf.State, errno.Text(err))
+}
+
+// Fits canonicalizes the keys of pairs in place, and returns BadKey or Full if the zone could not hold them.
+func (z *Zone) Fits(pairs []Pair) error {
+	size, err := z.store.canonicalize(pairs)
+	if err == nil && size > z.Conf.Size {
+		return Full
+	}
+	return err
+}
+
+// Replace atomically replaces all entries of a zone that is not shared. Like Apply, it writes the state file first.
+func (z *Zone) Replace(pairs []Pair) error {
+	pairs = slices.Clone(pairs)
+	if err := z.Fits(pairs); err != nil {
+		return err
+	}
+	s := z.store
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	if s.suspended {
+		return Suspended
+	}
+	if z.Conf.State != "" {
+		if err := s.file.rewrite(z.Conf.State, pairs); err != nil {
+			return z.writeError(err)
+		}
+	}
+	s.swap(pairs)
+	return nil
+}
+
+// Suspend waits for a change in progress, and refuses further ones until Resume. Another process may then write the
+// state file.
+func (z *Zone) Suspend() {
+	z.store.writeMu.Lock()
+	defer z.store.writeMu.Unlock()
+	z.store.suspended = true
+}
+
+// Resume accepts changes again. The entries are replaced by those of the state file, if there is one.
+func (z *Zone) Resume() error {
+	s := z.store
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	s.suspended, s.file = false, stateFile{}
+	if z.Shared || z.Conf.State == "" {
+		return nil
+	}
+	if _, err := os.Stat(z.Conf.State); errors.Is(err, fs.ErrNotExist) {
+		return nil // no process has written it yet
+	}
+	return s.load(z.Conf.State)
+}
+
+// expireBatch is how many expired entries a change removes if it does not need their space.
+const expireBatch = 16
+
+// canonicalize rewrites the keys of pairs and returns their size. Invalid and duplicate keys are refused.
+func (s *store) canonicalize(pairs []Pair) (size int64, err error) {
+	seen := map[string]bool{}
+	for i := range pairs {
+		p := &pairs[i]
+		key, err := s.canonical(p.Key)
+		if err != nil || seen[key] {
+			return 0, BadKey
+		}
+		p.Key, seen[key] = key, true
+		size += p.size()
+	}
+	return size, nil
+}
+
+// check completes a change, and returns why it cannot be made. The caller holds writeMu.
+func (s *store) check(c *Change, capacity int64) error {
+	added, err := s.canonicalize(c.Pairs)
+	if err != nil {
+		return err
+	}
+	for n := 0; n < expireBatch || len(c.Pairs) > 1 || s.size+added > capacity; n++ {
+		if !s.expireOldest() {
+			break
+		}
+	}
 	need := s.size
 	for i := range c.Pairs {
 		p := &c.Pairs[i]
-		old := s.pairs[p.Key]
-		switch {
+		switch old := living(s.pairs[p.Key]); {
 		case c.Op == Add && old != nil:
 			return Exists
-		case c.Op != Add && old == nil:
+		case c.Op == Add:
+		case old == nil:
 			return Missing
-		case old != nil:
+		case len(c.IfMatch) > 0 && !slices.Contains(c.IfMatch, old.ETag()):
+			return Outdated
+		case c.Op == Touch:
+			p.Value = old.Value
+		default:
 			need -= old.size()
 		}
 		need += p.size()
@@ -133,13 +234,13 @@ func (s *store) check(c *Change, room int64) error {
 	switch {
 	case c.Op == Add && len(c.Pairs) > 1 && len(s.pairs) > 0:
 		return Several
-	case (c.Op == Add || c.Op == Edit) && need > room:
+	case (c.Op == Add || c.Op == Edit) && need > capacity:
 		return Full
 	}
 	return nil
 }
 
-// change makes a change that was checked; mu is held.
+// change applies a checked change in memory. The caller holds both locks.
 func (s *store) change(c *Change) {
 	if c.Op == Clear {
 		s.clear()
