@@ -97,7 +97,7 @@ func (c *Consensus) saveImages() {
 		select {
 		case <-tick.C:
 			turns++
-			if s := c.State(); s != seen && turns < imageTurns {
+			if s := c.State(); s != seen && turns < imageTurns || turns < imageDelay(written, s) {
 				seen = s
 				continue
 			}
@@ -108,6 +108,16 @@ func (c *Consensus) saveImages() {
 			return
 		}
 	}
+}
+
+// imageDelay returns the minimum number of pauses between two images. Keyval changes are frequent and the image is
+// written whole, so the delay grows with the number of entries: about half a minute for a million. The log has the
+// changes in the meantime.
+func imageDelay(written, s *State) int {
+	if !s.upstreams.Same(written.upstreams) || !s.nodes.Same(written.nodes) || !s.answers.Same(written.answers) {
+		return 0
+	}
+	return len(s.pairs) / 256
 }
 
 // saveImage replaces the image as a whole.

@@ -28,15 +28,19 @@ func (d *draft) living(zone, key string) bool {
 	return ok && (p.Until == 0 || d.now < p.Until)
 }
 
-// keep leaves only the pairs for which f is true.
-func (d *draft) keep(f func(at string, p *Pair) bool) {
-	var left []pair[string, Pair]
-	for at, p := range d.pairs.All() {
-		if f(at, p) {
-			left = append(left, pair[string, Pair]{at, p})
-		}
-	}
-	d.pairs = tableOf(left)
+// Pair returns the entry of a key, which may have expired.
+func (s *State) Pair(zone, key string) (Pair, bool) { return s.pairs.Get(pairKey(zone, key)) }
+
+// PairCondition requires that an entry is still as it was read. The leader evaluates it; it is not part of the log.
+type PairCondition struct {
+	Zone string `json:"zone"`
+	Key  string `json:"key"`
+	Pair Pair   `json:"pair"`
+}
+
+func (c *PairCondition) holds(s *State) bool {
+	p, ok := s.Pair(c.Zone, c.Key)
+	return ok && p == c.Pair
 }
 
 // pairsSwept is how often pairs are looked through for those that have expired: each write pays a small part.
@@ -53,7 +57,7 @@ func (a *AddPairs) apply(d *draft) *refusal {
 		return refuse(Invalid, "pairs belong to a zone")
 	}
 	if len(a.Pairs) > 1 || d.index%pairsSwept == 0 {
-		d.keep(func(_ string, p *Pair) bool { return p.Until == 0 || d.now < p.Until })
+		d.pairs = d.pairs.withoutFunc(func(p pair[string, Pair]) bool { return p.Value.Until != 0 && d.now >= p.Value.Until })
 	}
 	if len(a.Pairs) > 1 && !d.without(a.Zone) {
 		return refuse(Conflict, "only one key can be added")
@@ -103,6 +107,7 @@ type ClearPairs struct {
 }
 
 func (c *ClearPairs) apply(d *draft) *refusal {
-	d.keep(func(at string, _ *Pair) bool { return !strings.HasPrefix(at, pairKey(c.Zone, "")) })
+	prefix := pairKey(c.Zone, "")
+	d.pairs = d.pairs.withoutFunc(func(p pair[string, Pair]) bool { return strings.HasPrefix(p.Key, prefix) })
 	return nil
 }

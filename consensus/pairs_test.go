@@ -72,3 +72,25 @@ func TestPairsExpire(t *testing.T) {
 		t.Errorf("%d pairs are left, of which one has not expired", n)
 	}
 }
+
+// TestPairSweepSharesPieces checks that removing expired entries does not copy the rest of a large zone, which would
+// make PairChanges compare all of it.
+func TestPairSweepSharesPieces(t *testing.T) {
+	t.Parallel()
+	var list []pair[string, Pair]
+	for i := range 100 * maxPiece {
+		list = append(list, pair[string, Pair]{pairKey("a", fmt.Sprintf("%06d", i)), &Pair{}})
+	}
+	list[500].Value.Until = 1
+	before := &State{pairs: tableOf(list)}
+	for name, c := range map[string]Change{
+		"add":        &AddPairs{Zone: "a", Pairs: map[string]Pair{"x": {}}},
+		"add many":   &AddPairs{Zone: "b", Pairs: map[string]Pair{"x": {}, "y": {}}},
+		"clear zone": &ClearPairs{Zone: "b"},
+	} {
+		after, r := before.Apply(Command{Change: c}, pairsSwept, time.UnixMilli(2))
+		if was, is := unshared(before.pairs, after.pairs); r.Code != Accepted || len(was)+len(is) > 5*maxPiece {
+			t.Errorf("%s: %+v, %d and %d entries are not shared", name, r, len(was), len(is))
+		}
+	}
+}

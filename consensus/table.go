@@ -64,7 +64,7 @@ func (t *table[K, V]) UnmarshalJSON(text []byte) error {
 // one, sorted; nil stands for none. It looks only at the pieces that the two do
 // not share.
 func (t table[K, V]) Changes(before table[K, V], f func(key K, old, now *V)) {
-	was, is := before.own(t), t.own(before)
+	was, is := unshared(before, t)
 	for len(was) > 0 || len(is) > 0 {
 		switch {
 		case len(is) == 0 || len(was) > 0 && was[0].Key < is[0].Key:
@@ -82,18 +82,35 @@ func (t table[K, V]) Changes(before table[K, V], f func(key K, old, now *V)) {
 	}
 }
 
-// own gives the entries of the pieces that are not those of another table, too.
-func (t table[K, V]) own(other table[K, V]) (list []pair[K, V]) {
-	shared := map[*pair[K, V]]int{}
-	for _, piece := range other {
-		shared[&piece[0]] = len(piece)
-	}
-	for _, piece := range t {
-		if shared[&piece[0]] != len(piece) {
-			list = append(list, piece...)
+// unshared returns the entries of each table that are not in a piece which both have.
+func unshared[K cmp.Ordered, V any](a, b table[K, V]) (onlyA, onlyB []pair[K, V]) {
+	for len(a) > 0 || len(b) > 0 {
+		switch {
+		case len(a) > 0 && len(b) > 0 && &a[0][0] == &b[0][0] && len(a[0]) == len(b[0]):
+			a, b = a[1:], b[1:]
+		case len(b) == 0 || len(a) > 0 && a[0][0].Key <= b[0][0].Key:
+			onlyA, a = append(onlyA, a[0]...), a[1:]
+		default:
+			onlyB, b = append(onlyB, b[0]...), b[1:]
 		}
 	}
-	return list
+	return onlyA, onlyB
+}
+
+// withoutFunc returns the table without the entries for which del returns true. Pieces that lose no entry stay
+// shared, so that Changes skips them.
+func (t table[K, V]) withoutFunc(del func(pair[K, V]) bool) (next table[K, V]) {
+	for _, piece := range t {
+		if slices.ContainsFunc(piece, del) {
+			piece = slices.DeleteFunc(slices.Clone(piece), del)
+		}
+		if last := len(next) - 1; last >= 0 && len(next[last])+len(piece) <= maxPiece/2 {
+			next[last] = slices.Concat(next[last], piece)
+		} else if len(piece) > 0 {
+			next = append(next, piece)
+		}
+	}
+	return next
 }
 
 // Same reports whether two tables are one, or copies of one. It may take equal
