@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -36,20 +35,27 @@ func codes() map[string]string {
 // fixed are the members of an object that a client may send back as they are; of them it may change the address alone.
 func fixed() []string { return []string{"backup", "service", "parent", "host", "server"} }
 
-// text reads the request's body, whatever its Content-Type says.
-func (c *call) text() ([]byte, error) {
+// jsonBody reads the request body as JSON, whatever its Content-Type says.
+func (c *call) jsonBody() ([]byte, error) {
 	text, err := io.ReadAll(http.MaxBytesReader(nil, io.NopCloser(c.r.Body), control.MaxBody))
 	if large := (*http.MaxBytesError)(nil); errors.As(err, &large) {
 		return nil, fail(http.StatusRequestEntityTooLarge, "BodyTooLarge", "request body is larger than %d bytes", control.MaxBody)
 	} else if err != nil {
 		return nil, fail(http.StatusBadRequest, "BodyReadError", "failed to read request body")
 	}
+	if text, err = config.PlainJSON(text); err == nil && !utf8.Valid(text) {
+		err = errors.New("the body is not UTF-8")
+	}
+	if err != nil {
+		return nil, fail(http.StatusUnsupportedMediaType, "JsonError", "json error: %v", err)
+	}
 	return text, nil
 }
 
-// body reads the members of the object in the request's body as texts. Numbers may stand in quotes.
+// body reads the members of the object in the request's body as the values of server parameters. Numbers may stand in
+// quotes.
 func (c *call) body() (map[string]string, error) {
-	text, err := c.text()
+	text, err := c.jsonBody()
 	if err != nil {
 		return nil, err
 	}
@@ -57,19 +63,24 @@ func (c *call) body() (map[string]string, error) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
 	if err := d.Decode(&members); err != nil || members == nil {
-		return nil, fail(http.StatusUnsupportedMediaType, "JsonError", "json error")
+		return nil, fail(http.StatusUnsupportedMediaType, "JsonError", "json error: the body is not an object")
 	}
 	out := map[string]string{}
 	for name, v := range members {
 		_, known := codes()[name]
-		if !known && !slices.Contains(fixed(), name) || c.stream && (name == "route" || name == "drain") {
-			return nil, fail(http.StatusBadRequest, "UpstreamConfFormatError", "unknown parameter %q", name)
-		}
+		value := fmt.Sprint(v)
 		switch v.(type) {
 		case string, json.Number, bool:
-			out[name] = fmt.Sprint(v)
 		default:
 			return nil, fail(http.StatusBadRequest, "UpstreamConfFormatError", "invalid value of parameter %q", name)
+		}
+		httpOnly := c.stream && (name == "route" || name == "drain")
+		switch {
+		case httpOnly && (v == "" || v == false), name == "id" && len(c.names) > 1 && value == c.names[1]:
+		case httpOnly || !known && !slices.Contains(fixed(), name):
+			return nil, fail(http.StatusBadRequest, "UpstreamConfFormatError", "unknown parameter %q", name)
+		default:
+			out[name] = value
 		}
 	}
 	return out, nil
@@ -78,7 +89,7 @@ func (c *call) body() (map[string]string, error) {
 // words makes the parameters of a server line of members.
 func words(members map[string]string) (list []string) {
 	for name, v := range members {
-		if v == "true" || v == "false" {
+		if name != "route" && name != "service" && (v == "true" || v == "false") {
 			v = map[string]string{"true": "on", "false": "off"}[v]
 		}
 		list = append(list, name+"="+v)
@@ -118,7 +129,7 @@ func (c *call) write() (control.Write, error) {
 	if user, _, ok := c.r.BasicAuth(); ok {
 		who = user + " at " + who
 	}
-	return control.Write{Request: control.NewRequest(), Actor: "api: " + who, Why: why, If: c.editions(), Patience: -1}, nil
+	return control.Write{Request: control.NewRequest(), Actor: "api: " + who, Why: why, If: control.IfMatch(c.r.Header), Patience: -1}, nil
 }
 
 // hand returns who makes changes, and knows the other nodes.
@@ -157,25 +168,23 @@ func (c *call) change(do func(control.Node, control.Write) (control.Outcome, err
 	return o.Index, nil
 }
 
-// tag tells clients which edition of an upstream they have read, or made.
-func (c *call) tag() {
-	if node, err := c.hand(); err == nil {
-		if edition := node.Edition(string(c.key())); edition != "" {
-			c.header.Set("ETag", strconv.Quote(edition))
+// written returns the response to a change that was committed at index and should have resulted in want. A body and
+// its ETag must describe the same state, so the server is read again; if a later change has overtaken this one, the
+// response is want with a tag that no If-Match can use.
+func (c *call) written(index uint64, want serverObject) *serverObject {
+	var o *serverObject
+	last, err := c.readTagged(func() error {
+		u, err := c.named()
+		if err == nil {
+			_, o, err = c.serverByID(u, want.ID)
 		}
+		return err
+	})
+	if err != nil || last > index {
+		control.SetETag(c.header, control.StaleETag)
+		return &want
 	}
-}
-
-// editions are those that a client wants to change, and no other; none: whichever there is.
-func (c *call) editions() (list []string) {
-	for _, tag := range strings.Split(strings.Join(c.r.Header.Values("If-Match"), ","), ",") {
-		if tag = strings.TrimSpace(tag); tag == "*" {
-			return nil
-		} else if tag != "" {
-			list = append(list, strings.Trim(strings.TrimPrefix(tag, "W/"), `"`)) // compression has made it weak
-		}
-	}
-	return list
+	return o
 }
 
 // told makes a failure of the contract of one of the control socket.
@@ -223,17 +232,22 @@ func addServer(c *call) (int, any, error) {
 	if err != nil {
 		return 0, nil, err
 	}
+	if members["service"] != "" { // the API has no member for it
+		p.Resolve = new(true)
+	}
 	added, err := newServer(u.Config, append([]string{address}, p.Words()...))
 	if err != nil {
 		return 0, nil, err
 	}
 	id := added.LineID(u.Config.Key())
-	_, err = c.change(func(n control.Node, by control.Write) (control.Outcome, error) {
+	index, err := c.change(func(n control.Node, by control.Write) (control.Outcome, error) {
 		return n.AddServer(c.r.Context(), by, string(c.key()), control.NewServer{Server: address, Parameters: p})
 	})
-	c.tag()
+	if err != nil {
+		return 0, nil, err
+	}
 	line := added.Written()
-	return http.StatusCreated, serverObjectOf(&line, id, c.stream), err
+	return http.StatusCreated, c.written(index, serverObjectOf(&line, id, c.stream)), nil
 }
 
 // newServer tells what is wrong with the line of a new server.
@@ -255,6 +269,9 @@ func newServer(u *config.Upstream, words []string) (s upstream.Server, err error
 // changeable returns the server that the path names, with its line. Addresses that a name led to are as the name servers say.
 func (c *call) changeable() (u *lb.UpstreamStatus, o *serverObject, line config.ServerLine, id upstream.ServerID, err error) {
 	if u, o, err = c.serverNamed(); err != nil {
+		if f, ok := errors.AsType[*failure](err); ok && c.stale && f.Code == "UpstreamServerNotFound" {
+			err = fail(http.StatusServiceUnavailable, string(control.NoQuorum), "%v on this node, which cannot reach the leader and may be behind", f)
+		}
 		return nil, nil, line, 0, err
 	}
 	i, id := lineOf(u, o.ID)
@@ -290,19 +307,36 @@ func editServer(c *call) (int, any, error) {
 		}
 		delete(members, name)
 	}
-	edit.Parameters, err = parameters(u.Config, members)
-	if err != nil || len(members) == 0 && edit.Server == nil {
-		return http.StatusOK, o, err
+	if members["route"] == line.Route {
+		delete(members, "route")
+	}
+	if edit.Parameters, err = parameters(u.Config, members); err != nil {
+		return 0, nil, err
+	}
+	if len(members) == 0 && edit.Server == nil {
+		return unchangedServer(c)
 	}
 	if err := edited(u.Config, &line, &edit); err != nil {
 		return 0, nil, err
 	}
 	next := upstream.Server{Name: line.Address, Question: config.Question{Service: line.Service}, ServerParams: line.ServerParams}
-	_, err = c.change(func(n control.Node, by control.Write) (control.Outcome, error) {
+	index, err := c.change(func(n control.Node, by control.Write) (control.Outcome, error) {
 		return n.EditServer(c.r.Context(), by, string(c.key()), byID(id), edit)
 	})
-	c.tag()
-	return http.StatusOK, serverObjectOf(&line, next.LineID(u.Config.Key()), c.stream), err // another address or route gives another id
+	if err != nil {
+		return 0, nil, err
+	}
+	return http.StatusOK, c.written(index, serverObjectOf(&line, next.LineID(u.Config.Key()), c.stream)), nil // another address or route gives another id
+}
+
+// unchangedServer answers a PATCH that changes nothing. Its If-Match still counts.
+func unchangedServer(c *call) (int, any, error) {
+	status, o, err := server(c)
+	if want := control.IfMatch(c.r.Header); err == nil && len(want) > 0 && !slices.Contains(want, strings.Trim(c.header.Get("ETag"), `"`)) {
+		c.header.Del("ETag")
+		err = told(&control.Failure{Code: control.Outdated, Text: fmt.Sprintf("upstream %q has changed since", c.names[0])})
+	}
+	return status, o, err
 }
 
 // edited makes a change of a line, or tells what is wrong with it.

@@ -21,6 +21,9 @@ func keyvals(c *call) collection {
 	out := collection{}
 	for name, z := range c.Balancer.Keyvals() {
 		if z.Conf.Stream == c.stream {
+			if z.Shared {
+				c.catchUp()
+			}
 			out[name] = pairsOf(z)
 		}
 	}
@@ -35,12 +38,16 @@ func pairsOf(z *keyval.Zone) map[string]string {
 	return out
 }
 
-// keyvalZone returns the zone that the path names.
+// keyvalZone returns the zone that the path names, up to date if it is shared.
 func (c *call) keyvalZone() (*keyval.Zone, error) {
-	if z := c.Balancer.Keyvals()[c.names[0]]; z != nil && z.Conf.Stream == c.stream {
-		return z, nil
+	z := c.Balancer.Keyvals()[c.names[0]]
+	if z == nil || z.Conf.Stream != c.stream {
+		return nil, notFound("KeyvalNotFound", "keyval")
 	}
-	return nil, notFound("KeyvalNotFound", "keyval")
+	if z.Shared {
+		c.catchUp()
+	}
+	return z, nil
 }
 
 func pairs(c *call) (int, any, error) {
@@ -55,6 +62,7 @@ func pairs(c *call) (int, any, error) {
 	if !found {
 		return 0, nil, notFound("KeyvalKeyNotFound", "key")
 	}
+	control.SetETag(c.header, p.ETag())
 	return http.StatusOK, map[string]string{p.Key: p.Value}, nil
 }
 
@@ -65,7 +73,7 @@ func addPairs(c *call) (int, any, error) {
 	}
 	change := keyval.Change{Op: keyval.Add}
 	for key, g := range list {
-		if g.Value == nil {
+		if g == nil || g.Value == nil {
 			return 0, nil, keyvalFormat("value required")
 		}
 		change.Pairs = append(change.Pairs, keyval.Pair{Key: key, Value: *g.Value, Until: z.Lasting(g.life())})
@@ -86,13 +94,9 @@ func editPair(c *call) (int, any, error) {
 	for key, g := range list {
 		p := keyval.Pair{Key: key}
 		if g != nil {
-			change.Op = keyval.Edit
-			p.Until = z.Lasting(g.life())
-			if old, found := z.Get(key); found {
-				p.Value = old.Value
-			}
+			change.Op, p.Until = keyval.Touch, z.Lasting(g.life())
 			if g.Value != nil {
-				p.Value = *g.Value
+				change.Op, p.Value = keyval.Edit, *g.Value
 			}
 		}
 		change.Pairs = []keyval.Pair{p}
@@ -127,8 +131,8 @@ func (g *given) life() time.Duration {
 
 // UnmarshalJSON reads a text or an object.
 func (g *given) UnmarshalJSON(text []byte) error {
-	if json.Unmarshal(text, &g.Value) == nil {
-		return nil
+	if text[0] == '"' {
+		return json.Unmarshal(text, &g.Value)
 	}
 	type object given
 	d := json.NewDecoder(bytes.NewReader(text))
@@ -145,16 +149,13 @@ func (c *call) given() (*keyval.Zone, map[string]*given, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	text, err := c.text()
+	text, err := c.jsonBody()
 	if err != nil {
 		return nil, nil, err
 	}
-	if !json.Valid(text) {
-		return nil, nil, fail(http.StatusUnsupportedMediaType, "JsonError", "json error")
-	}
 	var list map[string]*given
 	if json.Unmarshal(text, &list) != nil {
-		return nil, nil, keyvalFormat("invalid JSON: an object of texts, or of objects with value and expire, is expected")
+		return nil, nil, keyvalFormat("invalid JSON: each value must be a string, or an object with \"value\" and \"expire\"")
 	}
 	if len(list) == 0 {
 		return nil, nil, keyvalFormat("key required")
@@ -173,11 +174,16 @@ func (c *call) given() (*keyval.Zone, map[string]*given, error) {
 
 // changePairs makes a change here, or on all nodes; it is in force here when it returns.
 func (c *call) changePairs(z *keyval.Zone, change keyval.Change) error {
+	change.IfMatch = control.IfMatch(c.r.Header)
+	if len(change.IfMatch) > 0 && (change.Op == keyval.Add || change.Op == keyval.Clear) {
+		return fail(http.StatusPreconditionFailed, "PreconditionFailed", "a zone has no ETag: If-Match applies to the PATCH of one key")
+	}
 	if !z.Shared {
 		return refusalOf(z.Apply(change))
 	}
+	// Only the key's syntax and the zone's size are checked here. The leader decides the rest.
 	err := z.Check(&change)
-	if err != nil && !errors.Is(err, keyval.Exists) && !errors.Is(err, keyval.Missing) { // another node may know more
+	if errors.Is(err, keyval.BadKey) || errors.Is(err, keyval.Full) {
 		return refusalOf(err)
 	}
 	_, err = c.change(func(n control.Node, by control.Write) (control.Outcome, error) {
@@ -201,6 +207,10 @@ func refusalOf(err error) error {
 		return fail(http.StatusConflict, "KeyvalKeyExists", "%v", r)
 	case keyval.Missing:
 		return fail(http.StatusNotFound, "KeyvalKeyNotFound", "%v", r)
+	case keyval.Outdated:
+		return fail(http.StatusPreconditionFailed, "PreconditionFailed", "%v", r)
+	case keyval.Suspended:
+		return fail(http.StatusServiceUnavailable, "NotReady", "%v", r)
 	case keyval.Full:
 		return fail(http.StatusRequestEntityTooLarge, "KeyvalOutOfMemory", "%v", r)
 	}

@@ -224,6 +224,7 @@ func changes(c *call, n control.Node) (any, error) {
 			return nil, fail(http.StatusBadRequest, "BadParameter", "limit is not a number from 1 to %d", mostChanges)
 		}
 	}
+	c.catchUp()
 	return n.Changes(limit), nil
 }
 

@@ -87,6 +87,22 @@ type call struct {
 	version int
 	stream  bool     // the path is below stream
 	names   []string // what stands in the path for a star
+
+	triedCatchUp bool
+	stale        bool // the catch-up failed
+}
+
+// catchUp applies every change that any node acknowledged before the request, once per request. Without a quorum
+// the request goes on with local state, and the response says so.
+func (c *call) catchUp() {
+	node := c.node.Load()
+	if c.triedCatchUp || node == nil {
+		return
+	}
+	c.triedCatchUp = true
+	if c.stale = !(*node).TryCatchUp(c.r.Context()); c.stale {
+		c.header.Set(control.HeaderStale, "true")
+	}
 }
 
 // reply makes the reply to a request, whatever comes of it.
@@ -112,6 +128,7 @@ func (s *Server) answer(header http.Header, r *http.Request, path []string, writ
 		return http.StatusOK, versions(), nil
 	}
 	c, list := &call{Server: s, r: r, header: header}, endpoints()
+	c.triedCatchUp = r.RemoteAddr == "" // Get asks for this node's own view, within a short deadline
 	if len(path) > 1 && path[0] == ownName {
 		path, list, c.version = path[1:], ownEndpoints(), lastVersion
 		if path[0] != ownVersion {

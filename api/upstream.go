@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
+	"github.com/weir-lb/weir/node/control"
 )
 
 // numberOf makes a number of an id that programs keep whole which know floating-point numbers only. It is the same on every
@@ -19,6 +20,7 @@ func numberOf(id upstream.ServerID) uint64 { return uint64(id) >> 11 }
 
 // upstreams are those of the block that is asked for.
 func upstreams(c *call) collection {
+	c.catchUp()
 	out := collection{}
 	for _, u := range c.Balancer.Upstreams("") {
 		if u.Config.Zone != "" && u.Config.Stream == c.stream {
@@ -38,6 +40,7 @@ func (c *call) key() config.UpstreamKey {
 
 // named returns the lines of the upstream that the path names.
 func (c *call) named() (*lb.UpstreamStatus, error) {
+	c.catchUp()
 	u, ok := c.Balancer.Lines(c.key())
 	switch {
 	case !ok:
@@ -140,15 +143,31 @@ func latenciesOf(l *upstream.Latencies) *latencyObject {
 	return o
 }
 
-func servers(c *call) (int, any, error) {
-	u, err := c.named()
-	if err == nil && follows(u) {
-		u, err = c.whole()
+// readTagged calls read and sets the ETag of the servers that it saw. It returns the index of their last change.
+func (c *call) readTagged(read func() error) (index uint64, err error) {
+	node := c.node.Load()
+	if node == nil {
+		return 0, read()
 	}
+	c.catchUp()
+	etag, index := (*node).ReadUpstream(c.r.Context(), string(c.key()), func() { err = read() })
+	if err == nil {
+		control.SetETag(c.header, etag)
+	}
+	return index, err
+}
+
+func servers(c *call) (int, any, error) {
+	var u *lb.UpstreamStatus
+	_, err := c.readTagged(func() (err error) {
+		if u, err = c.named(); err == nil && follows(u) {
+			u, err = c.whole()
+		}
+		return err
+	})
 	if err != nil {
 		return 0, nil, err
 	}
-	c.tag()
 	return http.StatusOK, serversOf(u), nil
 }
 
@@ -158,10 +177,11 @@ func follows(u *lb.UpstreamStatus) bool {
 }
 
 func server(c *call) (int, any, error) {
-	_, o, err := c.serverNamed()
-	if err == nil {
-		c.tag()
-	}
+	var o *serverObject
+	_, err := c.readTagged(func() (err error) {
+		_, o, err = c.serverNamed()
+		return err
+	})
 	return http.StatusOK, o, err
 }
 
@@ -175,6 +195,10 @@ func (c *call) serverNamed() (*lb.UpstreamStatus, *serverObject, error) {
 	if err != nil {
 		return nil, nil, fail(http.StatusBadRequest, "UpstreamBadServerId", "invalid server id")
 	}
+	return c.serverByID(u, number)
+}
+
+func (c *call) serverByID(u *lb.UpstreamStatus, number uint64) (_ *lb.UpstreamStatus, _ *serverObject, err error) {
 	if i, id := lineOf(u, number); i >= 0 {
 		line := u.Servers[i].Written()
 		o := serverObjectOf(&line, id, c.stream)
@@ -190,7 +214,7 @@ func (c *call) serverNamed() (*lb.UpstreamStatus, *serverObject, error) {
 			}
 		}
 	}
-	return nil, nil, notFound("UpstreamServerNotFound", "server with id "+c.names[1])
+	return nil, nil, notFound("UpstreamServerNotFound", "server with id "+strconv.FormatUint(number, 10))
 }
 
 // lineOf finds the line with a number, and returns its place and its id; -1: there is none.

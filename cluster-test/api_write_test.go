@@ -104,3 +104,50 @@ func TestAPIWritesAtOnce(t *testing.T) {
 		}
 	}
 }
+
+// TestAPIDefaultsWrittenOut checks that a server object is accepted as it was read, whatever the balancing method.
+func TestAPIDefaultsWrittenOut(t *testing.T) {
+	t.Parallel()
+	w := startWeir(t, `resolver 127.0.0.1:9; upstream app { zone app 64k; hash $uri; server 127.0.0.1:9; server 127.0.0.1:10 route=ten; }
+		server { listen LISTEN; location /api/ { api write=on; } } }
+		stream { upstream app { zone db 64k; hash $remote_addr; server 127.0.0.1:9; }`)
+	const defaults = `"weight":1,"max_conns":0,"max_fails":1,"fail_timeout":"10s","slow_start":"0s","route":"","service":"","backup":false,"down":false,"drain":false}`
+	send := func(method, url, body string, want int) (object map[string]any) {
+		t.Helper()
+		r := apiRequest(t, method, url, body)
+		if r.status != want || json.Unmarshal([]byte(r.body), &object) != nil {
+			t.Fatalf("%s %s %s: %+v", method, url, body, r)
+		}
+		return object
+	}
+	for _, block := range []string{"http", "stream"} {
+		servers := "http://" + w.addr + "/api/9/" + block + "/upstreams/app/servers/"
+		send("POST", servers, `{"server":"127.0.0.1:11",`+defaults, 201)
+		var list []json.RawMessage
+		if err := json.Unmarshal([]byte(apiRequest(t, "GET", servers, "").body), &list); err != nil {
+			t.Fatal(err)
+		}
+		for _, object := range list {
+			var s struct{ ID uint64 }
+			if err := json.Unmarshal(object, &s); err != nil {
+				t.Fatal(err)
+			}
+			if r := apiRequest(t, "PATCH", fmt.Sprint(servers, s.ID), string(object)); r.status != 200 || r.body != string(object) {
+				t.Errorf("%s sent back: %+v", object, r)
+			}
+			got := send("PATCH", fmt.Sprint(servers, s.ID), "{"+defaults, 200)
+			if got["route"] != "" && block == "http" {
+				t.Errorf("the route was not removed: %v", got)
+			}
+		}
+		send("POST", servers, `{"server":"127.0.0.1:12","slow_start":"5s"}`, 400)
+		send("POST", servers, `{"server":"127.0.0.1:12","backup":true}`, 400)
+	}
+	servers := "http://" + w.addr + "/api/9/http/upstreams/app/servers/"
+	if got := send("POST", servers, `{"server":"app.example","service":"http"}`, 201); got["service"] != "http" {
+		t.Errorf("a service: %v", got)
+	}
+	if got := send("POST", servers, `{"server":"127.0.0.1:13","route":"true"}`, 201); got["route"] != "true" {
+		t.Errorf("a route that looks like a boolean: %v", got)
+	}
+}

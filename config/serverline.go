@@ -198,12 +198,22 @@ func setUpstreamServer(s *scope, d *Directive) error {
 }
 
 // ParseServer reads a server line that was not written into the block: its words, the address first. Errors are those of a
-// line in the file, without a place.
+// line in the file, without a place. Unlike there, a parameter may be written out with its zero value.
 func (u *Upstream) ParseServer(words []string) (UpstreamServer, error) {
 	if len(words) == 0 || words[0] == "" {
 		return UpstreamServer{}, (&Error{Msg: `no address of a server`})
 	}
-	return u.server(&Directive{Name: "server", Args: words})
+	args := append(words[:1:1], slices.DeleteFunc(slices.Clone(words[1:]), isZeroParam)...)
+	return u.server(&Directive{Name: "server", Args: args})
+}
+
+// isZeroParam reports whether word switches an optional parameter off, which every upstream allows.
+func isZeroParam(word string) bool {
+	if value, ok := strings.CutPrefix(word, "slow_start="); ok {
+		d, ok := parseTime(value, true)
+		return ok && d == 0
+	}
+	return slices.Contains([]string{"backup=off", "down=off", "drain=off", "resolve=off", "route=", "service="}, word)
 }
 
 // server reads a server line.
@@ -226,7 +236,7 @@ func (u *Upstream) server(d *Directive) (UpstreamServer, error) {
 }
 
 // ParseEdit reads a change of parameters, as they are written in a server line. Those without a value may be taken back by
-// "=off".
+// "=off", and a route by "route=".
 func (u *Upstream) ParseEdit(words []string) (e ServerEdit, err error) {
 	d := &Directive{Name: "server"}
 	for _, word := range words {
@@ -236,7 +246,7 @@ func (u *Upstream) ParseEdit(words []string) (e ServerEdit, err error) {
 		switch {
 		case name == "resolve" || name == "service":
 			err = d.Pos.Errorf(`parameter "%s" cannot be changed`, name)
-		case mark && value == "off":
+		case isZeroParam(word):
 		case mark && valued && value != "on":
 			err = d.Pos.Errorf(`invalid parameter "%s"`, word)
 		case mark:

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"sync"
+	"sync/atomic"
 )
 
 // broadcast wakes everyone who waits for news. The zero value is ready.
@@ -40,6 +41,8 @@ type appliedState struct {
 	history pasts
 	fresh   chan struct{} // there is one to hand on
 	changed broadcast     // notifies when one was handed on
+
+	readFailed atomic.Bool // the last TryRead timed out
 }
 
 func newAppliedState() *appliedState {

@@ -24,6 +24,8 @@ type Command struct {
 	Note Note
 	// If has it refused where something has changed the upstream since; nil: it may.
 	If *Edition
+	// IfPair has it refused if a keyval entry has changed since it was read.
+	IfPair *PairCondition
 	// Change is what it does; nil in one of an unknown kind that may be skipped.
 	Change Change
 }

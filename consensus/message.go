@@ -22,14 +22,15 @@ const maxHops = 2
 
 // message is what one node asks another.
 type message struct {
-	Kind  string   `json:"kind"`
-	Hops  int      `json:"hops,omitempty"`  // how often it has been passed on
-	Entry []byte   `json:"entry,omitempty"` // the command of propose, encoded
-	Note  []byte   `json:"note,omitempty"`  // what is told beside it
-	If    *Edition `json:"if,omitempty"`    // it is refused if there is a newer one
-	Node  NodeID   `json:"node,omitempty"`  // who asks for retire, readmit and promise; who is to lead no more in transfer
-	Set   []NodeID `json:"set,omitempty"`   // who is to form, in promise
-	Hello *hello   `json:"hello,omitempty"` // of who asks
+	Kind   string         `json:"kind"`
+	Hops   int            `json:"hops,omitempty"`    // how often it has been passed on
+	Entry  []byte         `json:"entry,omitempty"`   // the command of propose, encoded
+	Note   []byte         `json:"note,omitempty"`    // what is told beside it
+	If     *Edition       `json:"if,omitempty"`      // it is refused if there is a newer one
+	IfPair *PairCondition `json:"if_pair,omitempty"` // see Command
+	Node   NodeID         `json:"node,omitempty"`    // who asks for retire, readmit and promise; who is to lead no more in transfer
+	Set    []NodeID       `json:"set,omitempty"`     // who is to form, in promise
+	Hello  *hello         `json:"hello,omitempty"`   // of who asks
 }
 
 // What becomes of a message.

@@ -113,7 +113,7 @@ func (c *Consensus) ProposeWithin(ctx context.Context, cmd Command, patience tim
 	if err != nil {
 		return Result{}, err
 	}
-	r, err := c.ask(ctx, message{Kind: askPropose, Entry: entry, Note: cmd.Note.encode(), If: cmd.If}, patience)
+	r, err := c.ask(ctx, message{Kind: askPropose, Entry: entry, Note: cmd.Note.encode(), If: cmd.If, IfPair: cmd.IfPair}, patience)
 	switch {
 	case errors.Is(err, errMaybe):
 		return Result{}, &OutcomeUnknownError{cmd.Request, err}
@@ -145,6 +145,21 @@ func (c *Consensus) Read(ctx context.Context) (*State, error) {
 	}
 	return c.State(), nil
 }
+
+// TryRead is Read for callers that fall back to the local state, and reports whether this node has caught up. It waits
+// long enough for an election, but not at all if there is no leader and none is to be expected.
+func (c *Consensus) TryRead(ctx context.Context) bool {
+	if s := c.Status(); s.Leader == "" && (!s.Quorum() || c.applied.readFailed.Load()) {
+		return false
+	}
+	limit, cancel := context.WithTimeout(ctx, tryReadTimeout)
+	defer cancel()
+	_, err := c.Read(limit)
+	c.applied.readFailed.Store(err != nil && ctx.Err() == nil)
+	return err == nil
+}
+
+const tryReadTimeout = 2 * time.Second
 
 // Between two tries without news of a leader ask waits that long, longer each
 // time: who waits must not keep others from electing one.
@@ -351,7 +366,7 @@ func (c *Consensus) lead(ctx context.Context, e engine, m message) (r reply, err
 // inTurn has a command ordered. One with a condition has the log for itself meanwhile: nothing comes between the look and
 // the change.
 func (c *Consensus) inTurn(ctx context.Context, e engine, m *message) (Result, error) {
-	if m.If == nil {
+	if m.If == nil && m.IfPair == nil {
 		c.turn.RLock()
 		defer c.turn.RUnlock()
 		return e.propose(ctx, m.Entry, m.Note)
@@ -368,8 +383,12 @@ func (c *Consensus) inTurn(ctx context.Context, e engine, m *message) (Result, e
 		return Result{}, err
 	}
 	s := c.State()
-	if _, again := s.Result(cmd.Request); !again && !m.If.holds(s) { // what is tried again has changed it itself
+	switch _, again := s.Result(cmd.Request); {
+	case again: // what is tried again has changed it itself
+	case m.If != nil && !m.If.holds(s):
 		return Result{Code: Outdated, Reason: fmt.Sprintf("upstream %q has changed since", m.If.Upstream)}, nil
+	case m.IfPair != nil && !m.IfPair.holds(s):
+		return Result{Code: Outdated, Reason: fmt.Sprintf("key %q has changed since", m.IfPair.Key)}, nil
 	}
 	return e.propose(ctx, m.Entry, m.Note)
 }

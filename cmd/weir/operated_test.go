@@ -102,6 +102,13 @@ func (o operated) Undo(_ context.Context, w control.Write, index uint64) (contro
 
 func (o operated) CatchUp(context.Context) error { return nil }
 
+func (o operated) TryCatchUp(context.Context) bool { return true }
+
+func (o operated) ReadUpstream(_ context.Context, _ string, read func()) (string, uint64) {
+	read()
+	return "", 0
+}
+
 func (o operated) Outcome(string) (control.Outcome, bool) { return control.Outcome{}, false }
 
 func (o operated) decide(w control.Write, upstream string) (control.Outcome, error) {

@@ -12,6 +12,8 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/config"
 )
 
 // Header fields of the protocol.
@@ -21,27 +23,48 @@ const (
 	headerRequest = "X-Request-Id"         // of a write; see Write.Request
 )
 
-// decode reads one JSON value in which every field is known.
-func decode(from io.Reader, into any) error {
-	d := json.NewDecoder(from)
-	d.DisallowUnknownFields()
-	err := d.Decode(into)
-	if err == nil {
-		if _, more := d.Token(); more == io.EOF {
+// HeaderStale marks a response that comes from local state because the node could not catch up with the leader.
+const HeaderStale = "X-Weir-Stale"
+
+// StaleETag matches no state. It tags a response that later changes have already overtaken.
+const StaleETag = "stale"
+
+// SetETag sets the ETag header, unless tag is empty.
+func SetETag(h http.Header, tag string) {
+	if tag != "" {
+		h.Set("ETag", `"`+tag+`"`)
+	}
+}
+
+// IfMatch returns the unquoted entity tags of the If-Match header, or nil if the request is unconditional.
+func IfMatch(h http.Header) (list []string) {
+	for tag := range strings.SplitSeq(strings.Join(h.Values("If-Match"), ","), ",") {
+		if tag = strings.Trim(tag, " \t"); tag == "*" {
 			return nil
-		} else if err = more; more == nil {
-			err = errors.New("something follows the value")
+		} else if tag != "" {
+			list = append(list, strings.Trim(strings.TrimPrefix(tag, "W/"), `"`)) // compression makes a tag weak
 		}
 	}
-	var large *http.MaxBytesError
-	if errors.As(err, &large) {
+	return list
+}
+
+// decode reads one JSON value in which every field is known.
+func decode(from io.Reader, into any) error {
+	text, err := io.ReadAll(from)
+	if _, large := errors.AsType[*http.MaxBytesError](err); large {
 		return err
 	}
-	var wrong *json.UnmarshalTypeError
-	switch {
-	case errors.Is(err, io.EOF):
-		err = errors.New("there is none")
-	case errors.As(err, &wrong) && wrong.Field != "":
+	if err == nil {
+		text, err = config.PlainJSON(text)
+	}
+	if err == nil {
+		d := json.NewDecoder(bytes.NewReader(text))
+		d.DisallowUnknownFields()
+		if err = d.Decode(into); err == nil {
+			return nil
+		}
+	}
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
 		err = fmt.Errorf("%q may not be a %s", wrong.Field[strings.LastIndexByte(wrong.Field, '.')+1:], wrong.Value)
 	}
 	return &Failure{Code: BadRequest, Text: fmt.Sprintf("JSON in the body: %v", err)}
@@ -87,7 +110,7 @@ const maxPatience = time.Minute
 // write reads how a change is asked for: the argument wait, as a time, 0 for not
 // at all; why, the reason; the field X-Request-Id; and who asks.
 func write(r *http.Request) (Write, error) {
-	w := Write{Request: r.Header.Get(headerRequest), Patience: -1}
+	w := Write{Request: r.Header.Get(headerRequest), If: IfMatch(r.Header), Patience: -1}
 	w.Actor, _ = r.Context().Value(userKey{}).(string)
 	values, err := arguments(r, "wait", "why")
 	if err == nil {

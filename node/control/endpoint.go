@@ -24,19 +24,21 @@ func (s *Socket) members(w http.ResponseWriter, r *http.Request) (int, any, erro
 }
 
 func (s *Socket) upstreams(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	if err := s.read(w, r); err != nil {
+	if err := s.readReplicated(w, r); err != nil {
 		return 0, nil, err
 	}
 	return http.StatusOK, s.o.Node.Upstreams(""), nil
 }
 
 func (s *Socket) upstream(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	if err := s.read(w, r); err != nil {
+	if err := s.readReplicated(w, r); err != nil {
 		return 0, nil, err
 	}
 	name := r.PathValue("upstream")
-	list := s.o.Node.Upstreams(name)
+	var list []Upstream
+	etag, _ := s.o.Node.ReadUpstream(r.Context(), name, func() { list = s.o.Node.Upstreams(name) })
 	if len(list) == 1 {
+		SetETag(w.Header(), etag)
 		return http.StatusOK, list[0], nil
 	}
 	var known []string
@@ -49,6 +51,15 @@ func (s *Socket) upstream(w http.ResponseWriter, r *http.Request) (int, any, err
 // MissingUpstream tells that an upstream is none of those that there are.
 func MissingUpstream(name string, known []string) *Failure {
 	return &Failure{Code: UpstreamNotFound, Text: fmt.Sprintf("there is no upstream %q", name), Known: slices.Sorted(slices.Values(known))}
+}
+
+// readReplicated is read for replicated state. By default it catches up if there is a quorum, and otherwise marks
+// the response as possibly stale.
+func (s *Socket) readReplicated(w http.ResponseWriter, r *http.Request) error {
+	if !r.URL.Query().Has("consistency") && !s.o.Node.TryCatchUp(r.Context()) {
+		w.Header().Set(HeaderStale, "true")
+	}
+	return s.read(w, r)
 }
 
 // read prepares an endpoint that reads: with consistency=linearizable it sees all that
@@ -73,7 +84,7 @@ func (s *Socket) read(w http.ResponseWriter, r *http.Request) error {
 
 // request tells what came of an earlier write.
 func (s *Socket) request(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	if err := s.read(w, r); err != nil {
+	if err := s.readReplicated(w, r); err != nil {
 		return 0, nil, err
 	}
 	id := r.PathValue("request")
@@ -135,7 +146,7 @@ func (s *Socket) removeServer(w http.ResponseWriter, r *http.Request) (int, any,
 
 // changes tells of the last changes of servers, the newest first.
 func (s *Socket) changes(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	if err := s.read(w, r); err != nil {
+	if err := s.readReplicated(w, r); err != nil {
 		return 0, nil, err
 	}
 	return http.StatusOK, s.o.Node.Changes(math.MaxInt), nil

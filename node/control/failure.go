@@ -9,7 +9,7 @@ import (
 // Code says what kind of failure it was.
 type Code string
 
-// The codes. Only NoQuorum and OutcomeUnknown may go away by asking again, and
+// The codes. Only NoQuorum, Contended and OutcomeUnknown may go away by asking again, and
 // NodesOlder when some nodes were upgraded.
 const (
 	BadRequest         Code = "BadRequest"             // what was asked makes no sense
@@ -22,6 +22,7 @@ const (
 	BadParameter       Code = "BadParameter"           // of a server
 	Conflict           Code = "Conflict"               // with what is there, or with a change meanwhile
 	Outdated           Code = "Outdated"               // the upstream has changed since it was read
+	Contended          Code = "Contended"              // not applied because of concurrent changes; may be retried
 	NoCluster          Code = "NoCluster"              // the configuration has no cluster block
 	NodeRefused        Code = "NodeRefused"            // by its cluster: surely not done, another node may be asked
 	NodesOlder         Code = "NodesOlder"             // surely not done: Text names the nodes that would not understand it
@@ -73,7 +74,7 @@ func (c Code) status() int {
 		return http.StatusMethodNotAllowed
 	case TooLarge:
 		return http.StatusRequestEntityTooLarge
-	case NoQuorum:
+	case NoQuorum, Contended:
 		return http.StatusServiceUnavailable
 	case OutcomeUnknown, NodeSilent:
 		return http.StatusGatewayTimeout

@@ -50,7 +50,6 @@ func (f *fakeNode) Upstreams(name string) []Upstream {
 func (f *fakeNode) Nodes(context.Context) []NodeState                       { return nil }
 func (f *fakeNode) Ask(context.Context, string, string) (t Told, err error) { return t, nil }
 func (f *fakeNode) Views(context.Context) []View                            { return nil }
-func (f *fakeNode) Edition(string) string                                   { return "" }
 func (f *fakeNode) Changes(int) []Change                                    { return nil }
 
 func (f *fakeNode) Undo(_ context.Context, w Write, index uint64) (Outcome, error) {
@@ -58,6 +57,13 @@ func (f *fakeNode) Undo(_ context.Context, w Write, index uint64) (Outcome, erro
 }
 
 func (f *fakeNode) CatchUp(context.Context) error { f.hear("catch up"); return nil }
+
+func (f *fakeNode) TryCatchUp(context.Context) bool { return true }
+
+func (f *fakeNode) ReadUpstream(_ context.Context, _ string, read func()) (string, uint64) {
+	read()
+	return "", 0
+}
 
 func (f *fakeNode) Outcome(request string) (Outcome, bool) {
 	return Outcome{Index: 5, Request: request}, strings.HasPrefix(request, "0")

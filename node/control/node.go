@@ -24,14 +24,18 @@ type Node interface {
 	// CatchUp waits until the node has applied all that was acknowledged
 	// anywhere before the call.
 	CatchUp(ctx context.Context) error
+	// TryCatchUp is CatchUp for reads that must answer without a quorum too. It gives up early, and reports whether
+	// the node has caught up.
+	TryCatchUp(ctx context.Context) bool
 	// Nodes returns the nodes with what each says of itself.
 	Nodes(ctx context.Context) []NodeState
 	// Ask has a node, named by name or id, answer a request to read something of its API, at a path behind that of the location.
 	Ask(ctx context.Context, node, path string) (Told, error)
 	// Views returns what each node that answers sees of servers that are not up.
 	Views(ctx context.Context) []View
-	// Edition names what is configured and agreed on about the servers of an upstream; the same on all nodes.
-	Edition(upstream string) string
+	// ReadUpstream calls read, possibly several times, and returns the entity tag of the upstream's servers as the last
+	// call saw them, with the log index of their last change. The tag is the same on all nodes, and empty without a zone.
+	ReadUpstream(ctx context.Context, upstream string, read func()) (etag string, index uint64)
 	// Changes returns the last changes of servers, the newest first, at most limit.
 	Changes(limit int) []Change
 	// Outcome returns what came of an earlier write, if the node knows.
@@ -72,7 +76,7 @@ type Write struct {
 	Request string // 32 hexadecimal digits: what has it is done at most once
 	Actor   string // who asks, for the record
 	Why     string // the reason, likewise
-	// If are editions of the upstream, as Edition returns them: with another one nothing is changed. None: whatever it is.
+	// If are entity tags of the upstream, as ReadUpstream returns them: with another one nothing is changed. None: whatever it is.
 	If []string
 	// Patience is how long to wait for a leader where there is none; negative:
 	// as long as is usual.
