@@ -4,5 +4,6 @@
 //	zone.go      a keyval_zone of a configuration, with its changes
 //	set.go       the stores of all zones, which outlive configurations
 //	file.go      the file of state=
+//	replica.go   changes for the other process during an upgrade
 //	variable.go  the variable
 package keyval

@@ -52,6 +52,7 @@ type store struct {
 
 	mu sync.RWMutex // entries change only under both locks
 	entries
+	log changeLog
 }
 
 // entries is the content of a store.
@@ -220,6 +221,7 @@ func (s *store) swap(pairs []Pair) (canonical bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.entries = next.entries
+	s.log.invalidate()
 	return canonical
 }
 
@@ -229,6 +231,7 @@ func (s *store) put(p Pair) {
 	entry := &stored{Pair: p, value: []byte(p.Value)}
 	s.pairs[p.Key] = entry
 	s.size += p.size()
+	s.log.record(p.Key)
 	if p.Until != 0 {
 		heap.Push(&s.expiring, entry)
 	}
@@ -246,6 +249,7 @@ func (s *store) drop(key string) {
 	}
 	delete(s.pairs, key)
 	s.size -= p.size()
+	s.log.record(key)
 	if p.Until != 0 {
 		heap.Remove(&s.expiring, p.heapIndex)
 	}
@@ -267,6 +271,7 @@ func (s *store) arrange() {
 // clear removes all entries. The caller holds both locks.
 func (s *store) clear() {
 	s.entries = entries{pairs: map[string]*stored{}, counts: map[int]int{}}
+	s.log.invalidate()
 }
 
 // expireOldest removes the entry that expired first, and reports whether there was one. The caller holds writeMu.
