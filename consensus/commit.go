@@ -90,8 +90,13 @@ func (i *instance) tellOnce(to server) (behind bool) {
 	return err == nil && !answer.Success && answer.Term == message.Term
 }
 
+// send sends a message without entries. Unlike replication it does not wait for an unreachable follower.
 func (i *instance) send(to server, message *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
-	return i.trans.AppendEntries(raft.ServerID(to.id), raft.ServerAddress(to.addr), message, answer)
+	id, addr := raft.ServerID(to.id), raft.ServerAddress(to.addr)
+	if t, ok := i.trans.(*transport); ok {
+		return t.again(func() error { return t.NetworkTransport.AppendEntries(id, placeOf(id, addr), message, answer) })
+	}
+	return i.trans.AppendEntries(id, addr, message, answer)
 }
 
 // agreedOn returns the message of a leader that says up to which entry the log is

@@ -32,6 +32,7 @@ type instance struct {
 	news          *broadcast
 	yielding      atomic.Int32 // calls of stepDown that are under way
 	commitNotices *commitNotices
+	lagging       chan struct{} // signals that a follower waits for entries; see resumeReplication
 }
 
 // openInstance opens the log. mux is nil if the node is alone.
@@ -39,6 +40,7 @@ func openInstance(o *Options, b *appliedState, mux *streamMux, news *broadcast) 
 	defer o.late("the log takes long to open")()
 	words := &raftLogger{o.Log}
 	i := &instance{o: o, faults: make(chan error, 1), news: news, commitNotices: newCommitNotices(), verifying: make(chan struct{}, maxVerifying)}
+	i.lagging = make(chan struct{}, 1)
 	files, snapshots, err := o.openStore(words)
 	if err != nil {
 		return nil, err
@@ -140,6 +142,7 @@ func (o *Options) raftConfig(words *raftLogger) *raft.Config {
 	conf.LeaderLeaseTimeout = o.Timeouts.Lease
 	conf.CommitTimeout = o.commitTimeout()
 	conf.SnapshotInterval, conf.SnapshotThreshold, conf.TrailingLogs = time.Minute, 2048, 4096
+	conf.MaxAppendEntries = maxAppendEntries
 	conf.BatchApplyCh = false     // it would void the time limit of Apply
 	conf.ShutdownOnRemove = false // who is removed is told by the table of nodes
 	conf.NoLegacyTelemetry = true

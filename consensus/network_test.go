@@ -225,7 +225,7 @@ func (n *network) heal(node *testNode) {
 func (n *network) reach(from *testNode, addr string) (*testNode, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	err := errors.New("unreachable")
+	err := error(syscall.EHOSTUNREACH)
 	for _, node := range n.nodes {
 		switch {
 		case node.addr != addr:

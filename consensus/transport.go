@@ -72,7 +72,11 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *ra
 	if heartbeat := len(q.Entries) == 0 && q.PrevLogEntry == 0 && q.LeaderCommitIndex == 0; heartbeat { // as the library knows them
 		return t.assure(NodeID(id), a, send)
 	}
-	return t.again(send)
+	err := t.again(send)
+	if i := t.instance.Load(); err != nil && i != nil {
+		return i.retryAppend(NodeID(id), q.Term, err, func() error { return t.again(send) })
+	}
+	return err
 }
 
 // assure sends a heartbeat. A node without a vote only wants to know that there is still a leader, and the library would send it
@@ -137,6 +141,9 @@ func (p *pipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEnt
 		return nil, nil
 	}
 	p.told, p.sent = q.LeaderCommitIndex, time.Now()
+	if n := len(q.Entries); n == maxAppendEntries && i != nil && q.Entries[n-1].Index < i.raft.LastIndex() {
+		wake(i.lagging) // a pipeline sends one batch for each new entry
+	}
 	return p.AppendPipeline.AppendEntries(q, a)
 }
 
@@ -146,6 +153,9 @@ func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
 // Close is that of raft.AppendPipeline.
 func (p *pipeline) Close() error {
 	p.once.Do(func() { close(p.closed) })
+	if i := p.trans.instance.Load(); i != nil {
+		wake(i.lagging) // what the pipeline has lost is sent again only with the next entry
+	}
 	return p.AppendPipeline.Close()
 }
 

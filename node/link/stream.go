@@ -8,11 +8,26 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"syscall"
 	"time"
 )
 
 // dialTimeout bounds a dial whose context has no deadline.
 const dialTimeout = 5 * time.Second
+
+// userTimeout is how long a SYN or data may stay unacknowledged before the kernel drops a connection. TCP doubles the
+// pause between retransmissions, so without it a connection would stall, after a partition has healed, for up to as
+// long as the partition lasted. A new connection works at once.
+const userTimeout = 2 * time.Second
+
+// setUserTimeout is a net.Dialer.Control.
+func setUserTimeout(_, _ string, c syscall.RawConn) error {
+	const tcpUserTimeout = 0x12 // TCP_USER_TIMEOUT
+	return c.Control(func(fd uintptr) {
+		// Some sandboxes lack the option; they only recover more slowly.
+		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, tcpUserTimeout, int(userTimeout.Milliseconds()))
+	})
+}
 
 // Conn is a connection to another node, whose handshake is done.
 type Conn struct {
@@ -109,7 +124,7 @@ func (l *Link) dial(ctx context.Context, addr, protocol string) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	defer context.AfterFunc(l.ctx, cancel)()
-	d := net.Dialer{LocalAddr: l.source(addr)}
+	d := net.Dialer{LocalAddr: l.source(addr), Control: setUserTimeout}
 	raw, err := d.DialContext(ctx, "tcp", addr)
 	if failed, ok := errors.AsType[*net.OpError](err); ok {
 		failed.Source = nil // it says nothing: the port has not been chosen
