@@ -20,6 +20,7 @@ import (
 
 // A node that starts in a cluster asks the others for what it has to know of
 // clients, the learned sessions and the keys of cookies, before its ports open.
+// If a leader is reachable it also waits for the replicated state, see awaitState.
 // Who reaches nobody serves with what it has, and goes on asking. Who is refused by
 // those it reaches serves nobody: it would tie clients to other servers than the rest does.
 
@@ -32,6 +33,10 @@ const (
 	// to answer, and refusedPause that between two tries of one that is refused or untold.
 	arrivalPause = 50 * time.Millisecond
 	refusedPause = time.Second
+	// stateTimeout bounds the wait for the replicated state at a start. stateTimeoutUpgrade bounds it in an upgrade,
+	// where the old process waits meanwhile.
+	stateTimeout        = 30 * time.Second
+	stateTimeoutUpgrade = 3 * time.Second
 )
 
 // Verbs of the calls by which a node arrives.
@@ -50,6 +55,8 @@ type arrival struct {
 type arrivalAnswer struct {
 	// Later says that the node is about to be let in, and is to ask again.
 	Later bool `json:"later,omitempty"`
+	// Leader reports that the responding node knows a leader.
+	Leader bool `json:"leader,omitempty"`
 	keyAnswer
 }
 
@@ -77,6 +84,7 @@ func (c *cluster) arrive() <-chan struct{} {
 				if untold {
 					c.warnUntold(found)
 				}
+				c.awaitState(found, stateTimeout)
 				c.openPorts()
 				settle()
 				c.recall()
@@ -101,8 +109,30 @@ func (c *cluster) knock() (refused string) {
 	if c == nil || c.resources.conf == nil {
 		return ""
 	}
-	_, refused = c.askAround(arrivalTime) // that process tells the sessions, too
+	found, refused := c.askAround(arrivalTime) // that process tells the sessions, too
+	if refused == "" {
+		c.awaitState(found, stateTimeoutUpgrade)
+	}
 	return refused
+}
+
+// awaitState waits until this node has applied every change that the cluster has acknowledged, so that it routes no
+// request by old state. It returns at once unless there is a leader, or enough nodes have responded to elect one.
+func (c *cluster) awaitState(found answers, timeout time.Duration) {
+	agreement := c.consensus.Load()
+	s := agreement.Status()
+	electable := len(s.Voters) > 0 && 2*(1+found.members) > len(s.Voters)
+	if !found.leader && s.Leader == "" && !electable {
+		return
+	}
+	ctx, cancel := context.WithTimeout(c.life(), timeout)
+	defer cancel()
+	if _, err := agreement.Read(ctx); err != nil && c.life().Err() == nil {
+		if noQuorum, ok := errors.AsType[*consensus.NoQuorumError](err); ok {
+			err = noQuorum.Why // the rest of its text is about a change
+		}
+		c.log.Logf(errorlog.Warn, 0, "cluster: cannot catch up with the leader (%v); serving the last known state until that succeeds", err)
+	}
 }
 
 // misses reports whether this node has not been told, though there are others that
@@ -190,7 +220,7 @@ func (c *cluster) askAround(limit time.Duration) (found answers, refused string)
 	}
 	// Of two nodes with different secrets either may have the wrong one. A member is
 	// not kept from its clients by a single node.
-	if found.known || found.strangers == 0 || found.strangers == 1 && c.state().Cluster().ID != "" {
+	if found.members > 0 || found.strangers == 0 || found.strangers == 1 && c.state().Cluster().ID != "" {
 		return found, ""
 	}
 	return found, found.refused + `. The "cluster" blocks of all nodes need the same "name", and copies of the same "secret" file; if that was rotated, it is "cluster.secret" in the data folder of a node that is let in. Correct it and start this node again`
@@ -199,8 +229,9 @@ func (c *cluster) askAround(limit time.Duration) (found answers, refused string)
 // answer is what came of asking the node at an address; without an error it has
 // told all that there is to know.
 type answer struct {
-	addr string
-	err  error
+	addr   string
+	leader bool // the node knows a leader
+	err    error
 }
 
 // answers sums up what came of asking.
@@ -208,15 +239,20 @@ type answers struct {
 	told      bool   // somebody has told all
 	old       bool   // somebody tells unasked, and does not say when that is done
 	late      bool   // the time was over before all had answered
-	known     bool   // somebody is of this cluster
+	leader    bool   // somebody knows a leader
+	members   int    // how many are of this cluster
 	strangers int    // how many are of another
 	refused   string // what one of them says, in each turn the same
 }
 
-func (s *answers) add(err error) {
+func (s *answers) add(a answer) {
+	err := a.err
+	s.leader = s.leader || a.leader
 	s.told = s.told || err == nil
 	s.old = s.old || errors.Is(err, errOld)
-	s.known = s.known || err == nil || errors.Is(err, errUntold)
+	if err == nil || errors.Is(err, errUntold) {
+		s.members++
+	}
 	if _, stranger := errors.AsType[*link.StrangerError](err); stranger {
 		if s.strangers++; s.refused == "" || err.Error() < s.refused {
 			s.refused = err.Error()
@@ -243,8 +279,9 @@ func (c *cluster) hearOthers(ctx context.Context) (sum answers) {
 			}
 			asked[addr], waiting = true, append(waiting, addr)
 			go func() {
+				leader, err := c.askToArrive(ctx, addr)
 				select {
-				case heard <- answer{addr, c.askToArrive(ctx, addr)}:
+				case heard <- answer{addr, leader, err}:
 				case <-enough:
 				}
 			}()
@@ -256,7 +293,7 @@ func (c *cluster) hearOthers(ctx context.Context) (sum answers) {
 		select {
 		case a := <-heard:
 			waiting = slices.DeleteFunc(waiting, func(addr string) bool { return addr == a.addr })
-			sum.add(a.err)
+			sum.add(a)
 		case <-c.attended:
 			silence.Reset(arrivalTime)
 		case <-sought:
@@ -294,21 +331,21 @@ var errUntold = errors.New("it has told nothing")
 var errOld = fmt.Errorf("%w when asked", errUntold)
 
 // askToArrive has the node at an address tell this one all that there is to know,
-// as soon as it can. The error says why it does not.
-func (c *cluster) askToArrive(ctx context.Context, addr string) error {
+// as soon as it can, and reports whether that node knows a leader. The error says why it does not.
+func (c *cluster) askToArrive(ctx context.Context, addr string) (leader bool, err error) {
 	body, err := json.Marshal(arrival{c.resources.identity.Boot})
 	if err != nil {
-		return err
+		return false, err
 	}
 	for {
 		text, err := c.link.Load().Call(ctx, addr, verbArrive, body)
 		if _, old := errors.AsType[*link.HandlerError](err); old {
 			<-ctx.Done() // a program that does not know the question tells sessions unasked
-			return errOld
+			return false, errOld
 		}
 		var a arrivalAnswer
 		if stranger, ok := errors.AsType[*link.StrangerError](err); ok {
-			return fmt.Errorf("the node at %s is of another cluster: %w", addr, stranger)
+			return false, fmt.Errorf("the node at %s is of another cluster: %w", addr, stranger)
 		}
 		if err == nil {
 			err = json.Unmarshal(text, &a)
@@ -320,14 +357,14 @@ func (c *cluster) askToArrive(ctx context.Context, addr string) error {
 		case err != nil && !isDown(err) && pause(ctx, arrivalPause):
 			continue
 		case err != nil:
-			return err
+			return false, err
 		case a.Later && c.meetAgain(ctx, addr) && pause(ctx, arrivalPause):
 			continue
 		case a.Later, a.Index == 0:
-			return errUntold
+			return a.Leader, errUntold
 		}
 		c.feed.sharing.takeRing(&a.keyAnswer)
-		return nil
+		return a.Leader, nil
 	}
 }
 
@@ -355,6 +392,10 @@ func (c *cluster) receive(ctx context.Context, from link.Node, body []byte) ([]b
 		return nil, fmt.Errorf("no question of a node that arrives: %w", err)
 	}
 	var a arrivalAnswer
+	if agreement := c.consensus.Load(); agreement != nil {
+		leader, _ := agreement.Leader()
+		a.Leader = leader != ""
+	}
 	switch s := c.state(); {
 	case !c.arrived.Load() || s.Cluster().ID == "" || c.consensus.Load().Refusal() != nil: // it has heard nothing itself
 	case !s.Admits(consensus.NodeID(from.ID), from.Key) || !c.sees(from.ID, q.Boot) || c.feed.sharing.tellAll(ctx, from.ID) != nil:

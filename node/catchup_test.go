@@ -1,0 +1,59 @@
+package node
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/weir-lb/weir/consensus"
+)
+
+// TestCatchUpBeforeServing checks that the first request to a restarted node, and to a new one, is routed by changes
+// that were made while it was away.
+func TestCatchUpBeforeServing(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	one, two := app(t, "one"), app(t, "two")
+	http := "upstream app { zone app 64k; server " + one + "; }"
+	nodes := s.inTable(t, http)
+	nodes[3].end(t)
+	for i := range 150 { // more than two batches of the log
+		backup := appServer(fmt.Sprintf("127.0.0.1:%d", i+1))
+		backup.Server.Down = true
+		nodes[1].propose(t, backup)
+	}
+	nodes[1].propose(t, appServer(two))
+	last := nodes[1].propose(t, &consensus.GiveOrder{Target: appServer(one).Target, Kind: consensus.OrderDown})
+	for _, i := range []int{3, 4} {
+		var applied uint64
+		var n *living
+		launched := make(chan struct{})
+		n = s.launch(t, i, s.conf(i, 3, http), func(o *Options) {
+			ready := o.Ready
+			o.Ready = func() error {
+				<-launched
+				applied = n.cluster.consensus.Load().Status().Applied
+				return ready()
+			}
+		})
+		close(launched)
+		<-n.ready
+		if got := n.get(t); applied < last.Index || got != "200 OK two" {
+			t.Errorf("node %d opened its ports at index %d of %d, and responds %q", i, applied, last.Index, got)
+		}
+	}
+}
+
+// TestServeWithoutQuorum checks that a node which reaches too few others does not wait for a leader.
+func TestServeWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	http := "upstream app { zone app 64k; server " + app(t, "one") + "; }"
+	for _, n := range s.inTable(t, http) {
+		n.end(t)
+	}
+	n := s.begin(t, 1, s.conf(1, 3, http))
+	if got := n.get(t); got != "200 OK one" || strings.Contains(n.stderr.String(), "cannot catch up") {
+		t.Errorf("it responds %q after:\n%s", got, n.stderr)
+	}
+}
