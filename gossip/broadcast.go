@@ -26,6 +26,16 @@ func (g *Gossip) Put(kind uint8, key uint64, value []byte) error {
 	return nil
 }
 
+// Get returns the value that a node, which may be this one, has published with Put; nil if there is none. The caller
+// must not modify it.
+func (g *Gossip) Get(node string, kind uint8, key uint64) []byte {
+	id, err := parseID(node)
+	if err != nil {
+		return nil
+	}
+	return g.table.get(id, slot{kind, key})
+}
+
 func (g *Gossip) say(e entry) {
 	b, news, full := g.table.say(e)
 	if full {

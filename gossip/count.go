@@ -22,11 +22,11 @@ const (
 // a member cannot be reached within two seconds or much waits for it, not at all.
 func (g *Gossip) SendCounts(to []string, zone string, list []Count) {
 	var messages []message
-	late := time.Now().Add(countsLate)
+	late, timestamp := time.Now().Add(countsLate), g.timestamp()
 	for rest := list; len(rest) > 0; {
 		some := rest[:min(len(rest), countsAtOnce)]
 		rest = rest[len(some):]
-		messages = append(messages, message{kind: messageCounts, payload: encodeCounts(zone, some), late: late})
+		messages = append(messages, message{kind: messageCounts, payload: encodeCounts(zone, some), late: late, timestamp: timestamp})
 	}
 	for _, s := range g.sendersTo(to) {
 		s.queue.put(messages, countsWaiting)

@@ -19,7 +19,7 @@ func TestSendCounts(t *testing.T) {
 	var got []Count
 	a := startOn(t, 0, nil)
 	b := startOn(t, 1, func(o *Options) {
-		o.OnCounts = func(zone string, list []Count) {
+		o.OnCounts = func(zone string, list []Count, _ time.Duration) {
 			mu.Lock()
 			defer mu.Unlock()
 			if zone == "one" {
@@ -44,7 +44,7 @@ func TestCountsAreAcknowledgedTogether(t *testing.T) {
 	const messages = 200
 	var heard, answers atomic.Int64
 	a := startOn(t, 0, func(o *Options) { o.Stream = countingStream{o.Stream, &answers} })
-	b := startOn(t, 1, func(o *Options) { o.OnCounts = func(string, []Count) { heard.Add(1) } })
+	b := startOn(t, 1, func(o *Options) { o.OnCounts = func(string, []Count, time.Duration) { heard.Add(1) } })
 	if n, err := a.Join(t.Context(), []string{b.Addr()}); n != 1 || err != nil {
 		t.Fatal(n, err)
 	}

@@ -19,5 +19,7 @@
 // Learned sessions have no table here, since lb keeps one: they are sent to chosen members, acknowledged, and sent
 // again after a broken connection (sender.go, queue.go).
 //
+// Members that are taken for dead are pinged until they respond, so that a partition ends when it heals (reconnect.go).
+//
 // Packets and streams of strangers are refused, counted (Stats) and told in one line of the log each (log.go).
 package gossip

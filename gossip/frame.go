@@ -16,6 +16,7 @@ const (
 	frameDelta   = 5 // what a node said after a version
 	frameMessage = 6 // number, kind, payload
 	frameAck     = 7 // number of a message that has been taken in
+	frameTime    = 8 // the sender's clock, see delay.go
 )
 
 const (

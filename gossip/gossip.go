@@ -18,6 +18,7 @@ type Gossip struct {
 	o          Options
 	self       nodeID
 	addr       string
+	opened     time.Time
 	list       *memberlist.Memberlist
 	keys       *memberlist.Keyring
 	members    *memberList
@@ -65,7 +66,7 @@ func Open(o Options) (*Gossip, error) {
 	}
 	counts := &counters{}
 	g := &Gossip{
-		o: o, self: self, keys: keys, counts: counts,
+		o: o, self: self, keys: keys, counts: counts, opened: time.Now(),
 		members:  &memberList{self: self, members: map[nodeID]*Member{}},
 		table:    newTable(self, o.Meta.Boot),
 		logger:   newLogger(o.Log, counts),
@@ -106,7 +107,7 @@ func (g *Gossip) openMembership() error {
 }
 
 func (g *Gossip) start() {
-	loops := []func(){g.receive, g.spread, g.push, g.keep, g.deliver}
+	loops := []func(){g.receive, g.spread, g.push, g.keep, g.deliver, g.reconnect}
 	if g.o.Stream != nil {
 		loops = append(loops, g.accept)
 	}

@@ -50,8 +50,9 @@ type Options struct {
 	// is called now and then, reports are not out of date.
 	OnFresh    func(ids []string)
 	OnSessions func(zone string, list []Session) // that another node learned
-	// OnCounts hears what another node has let in. Unlike the others it is called by many goroutines, and must not wait.
-	OnCounts func(zone string, list []Count)
+	// OnCounts receives the counts of another node, and by how much they are later than usual. Unlike the others it is
+	// called by many goroutines, and must not block.
+	OnCounts func(zone string, list []Count, delay time.Duration)
 	// Log takes a line; the level is one of error, warn, notice, info.
 	Log func(level, text string)
 

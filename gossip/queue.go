@@ -19,6 +19,8 @@ type message struct {
 	payload []byte
 	size    int       // in sessions
 	late    time.Time // when it is of no use any more; zero: never
+
+	timestamp []byte // a frameTime that is sent before it; nil: none
 }
 
 func (m *message) encode() []byte {
@@ -61,7 +63,11 @@ func (q *sendQueue) take() (frames [][]byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for size := 0; q.sent < len(q.messages) && size < deltaLimit; q.sent++ {
-		f := q.messages[q.sent].encode()
+		m := &q.messages[q.sent]
+		if m.timestamp != nil {
+			frames = append(frames, m.timestamp)
+		}
+		f := m.encode()
 		frames = append(frames, f)
 		size += len(f)
 	}

@@ -159,6 +159,7 @@ func (s *sender) connect() error {
 		return err
 	}
 	s.g.counts.sessionSent.Add(uint64(s.queue.resume(welcome.last)))
+	t.send(s.g.timestamp()) // the baseline for the delay of counts that have waited in the queue
 	s.mu.Lock()
 	t.sender, s.stream, s.told = s, t, map[nodeID]version{}
 	s.mu.Unlock()

@@ -201,6 +201,7 @@ func TestSessionsOfTheDead(t *testing.T) {
 			}
 			before := a.Stats().SessionDrop
 			s.nodes[1].Close()
+			s.nodes[2].Close()
 			s.pause(20 * time.Second)
 			s.net.cut(func(int) int { return 0 })
 			n := s.begin(1, 2)
@@ -212,7 +213,6 @@ func TestSessionsOfTheDead(t *testing.T) {
 				defer n.mu.Unlock()
 				return n.i != 1 || len(n.sessions["cart"]) > 100_000
 			})
-			s.nodes[2].Close()
 			s.pause(2 * keptForDead)
 			a.Gossip.mu.Lock()
 			senders := len(a.senders)

@@ -30,7 +30,8 @@ type stream struct {
 	conn   net.Conn
 	in     *bufio.Reader
 	other  hello
-	sender *sender // if this end dialed
+	sender *sender    // if this end dialed
+	delay  delayMeter // used by the reader only
 
 	wake   chan struct{}
 	broken chan struct{}
@@ -182,6 +183,10 @@ func (s *stream) frame(what byte, body []byte) error {
 		s.g.onDelta(d)
 	case frameMessage:
 		return s.message(body)
+	case frameTime:
+		r := reader{rest: body}
+		s.delay.observe(time.Duration(r.uvarint())*time.Millisecond, time.Since(s.g.opened))
+		return r.done()
 	case frameAck:
 		r := reader{rest: body}
 		if seq := r.uvarint(); s.sender != nil && !r.bad {
@@ -206,7 +211,7 @@ func (s *stream) message(body []byte) error {
 			return err
 		}
 		if seq > s.g.received.lastOf(s.other.id, s.other.boot) {
-			s.g.o.OnCounts(zone, list)
+			s.g.o.OnCounts(zone, list, s.delay.last)
 		}
 	case kind == messageSessions:
 		zone, list, err := DecodeSessions(r.rest, time.Now())

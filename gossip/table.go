@@ -87,6 +87,16 @@ func (t *table) say(e entry) (b batch, news, full bool) {
 	return batch{t.self, l.boot, []entry{e}}, true, false
 }
 
+// get returns the value in a slot of a writer, or nil.
+func (t *table) get(writer nodeID, at slot) []byte {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if l := t.states[writer]; l != nil && l.entries[at] != nil {
+		return l.entries[at].value
+	}
+	return nil
+}
+
 // said is the number of the last word of this node.
 func (t *table) said() uint64 {
 	t.mu.Lock()

@@ -51,12 +51,12 @@ func (l *learning) tellCounts(g *generation) (gather time.Duration) {
 	return gather
 }
 
-// AddCounts tells the balancer what another node has let in by a limit. A zone
-// that this node's configuration does not have, or does not share, is no mistake.
-func (b *Balancer) AddCounts(name string, list []zone.Count) {
+// AddCounts adds requests that another node accepted under a rate limit; they arrive late by delay. Counts for a zone
+// that this node's configuration does not have, or does not share, are ignored.
+func (b *Balancer) AddCounts(name string, list []zone.Count, delay time.Duration) {
 	if g := b.current.Load(); g != nil {
 		if z := g.limits[name]; z != nil && z.Conf.Sync {
-			z.Requests.Add(list, int64(z.Conf.Rate), wire.Now()/int64(time.Millisecond))
+			z.Requests.Add(list, int64(z.Conf.Rate), (wire.Now()-int64(delay))/int64(time.Millisecond))
 		}
 	}
 }

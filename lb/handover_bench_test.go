@@ -27,7 +27,7 @@ func BenchmarkHandOver(b *testing.B) {
 		counts[i] = zone.Count{Key: zone.KeyOf(id), N: 1}
 	}
 	from.PutSessions("learned", sessions)
-	from.AddCounts("limit", counts)
+	from.AddCounts("limit", counts, 0)
 	ln, err := net.Listen("unix", filepath.Join(b.TempDir(), "line"))
 	if err != nil {
 		b.Fatal(err)

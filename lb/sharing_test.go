@@ -83,7 +83,7 @@ func (n *fakeNode) Learned(zone string, list []upstream.LearnedSession) {
 // Counted implements lb.Outlet.
 func (n *fakeNode) Counted(name string, list []zone.Count) time.Duration {
 	for _, o := range n.others() {
-		o.AddCounts(name, list)
+		o.AddCounts(name, list, 0)
 		o.heard.Add(1)
 	}
 	return n.all.gather
@@ -397,7 +397,7 @@ func TestSharedLimit(t *testing.T) {
 			t.Fatal(r)
 		}
 		if want == 503 { // told a moment later
-			b.AddCounts("of another configuration", []zone.Count{{N: 1}})
+			b.AddCounts("of another configuration", []zone.Count{{N: 1}}, 0)
 			lbtest.Await(t, func() bool { return b.heard.Load() > 0 }, func() string { return "nothing is told" })
 		}
 		if r := b.Get(front, path); r.Status != want {

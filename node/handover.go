@@ -117,9 +117,9 @@ func (m *memberChange) idle() bool {
 	return len(m.fresh) == 0 && len(m.before) <= everyNode && len(m.after) <= everyNode
 }
 
-// newOwners are the nodes that this one has to tell of a session: those that own it
-// now and did not before. Of the owners that stay only the first tells them; where
-// none does, whoever knows the session.
+// newOwners returns the nodes to which this one has to send a session: those that own it now and did not before. One
+// of the remaining owners sends it, or every node that has it if none remains. A node that returns from a partition
+// gets it from every node that has it: the others may have missed the session, or may never have lost that node.
 func (m *memberChange) newOwners(key upstream.SessionKey) (list []string) {
 	var stay []string
 	was := owners(key, m.before)
@@ -132,9 +132,14 @@ func (m *memberChange) newOwners(key upstream.SessionKey) (list []string) {
 		}
 	}
 	if len(stay) > 0 && teller(key, stay) != m.self {
-		return nil
+		return slices.DeleteFunc(list, func(id string) bool { return !m.reconnected(id) })
 	}
 	return slices.DeleteFunc(list, func(id string) bool { return id == m.self })
+}
+
+// reconnected reports whether a node has become reachable while both it and this one were serving.
+func (m *memberChange) reconnected(id string) bool {
+	return m.fresh[id] && !m.young[id] && !m.young[m.self]
 }
 
 // teller chooses one of the nodes that know a session, so that they share the

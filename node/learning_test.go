@@ -144,7 +144,7 @@ func (n *learner) FindSession(_ string, key upstream.SessionKey) (upstream.Learn
 	return n.table.Get(key, time.Now().UnixNano())
 }
 
-func (n *learner) AddCounts(string, []zone.Count) {}
+func (n *learner) AddCounts(string, []zone.Count, time.Duration) {}
 
 func (n *learner) SharedSessions(f func(zone string, list []upstream.LearnedSession) bool) {
 	var at upstream.Page

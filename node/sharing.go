@@ -29,7 +29,7 @@ type stickyTables interface {
 	SetKeys(*upstream.Keys)
 	PutSessions(zone string, list []upstream.LearnedSession)
 	FindSession(zone string, key upstream.SessionKey) (upstream.LearnedSession, bool)
-	AddCounts(name string, list []zone.Count)
+	AddCounts(name string, list []zone.Count, delay time.Duration)
 	SharedSessions(f func(zone string, list []upstream.LearnedSession) bool)
 }
 
@@ -144,12 +144,12 @@ func (s *sharing) Counted(name string, list []zone.Count) (gather time.Duration)
 }
 
 // hearCounts takes over what another node has let in.
-func (s *sharing) hearCounts(name string, list []gossip.Count) {
+func (s *sharing) hearCounts(name string, list []gossip.Count, delay time.Duration) {
 	heard := make([]zone.Count, len(list))
 	for i, c := range list {
 		heard[i] = zone.Count(c)
 	}
-	s.tables.AddCounts(name, heard)
+	s.tables.AddCounts(name, heard, delay)
 }
 
 // Ask asks the owners of a session that this node does not know.

@@ -28,6 +28,7 @@ type sharingNodes struct {
 	gone  map[string]bool
 	boots map[string]uint64
 	since map[string]time.Time
+	young string // it has just started, and is not ready
 	deaf  string // nothing reaches it
 	told  int    // sessions, to one node each
 	full  int    // how many sends find no room yet
@@ -51,7 +52,7 @@ func (c *sharingNode) FindSession(_ string, key upstream.SessionKey) (upstream.L
 	return c.table.Get(key, time.Now().UnixNano())
 }
 
-func (c *sharingNode) AddCounts(string, []zone.Count) {}
+func (c *sharingNode) AddCounts(string, []zone.Count, time.Duration) {}
 
 func (c *sharingNode) SharedSessions(f func(zone string, list []upstream.LearnedSession) bool) {
 	var at upstream.Page
@@ -103,7 +104,7 @@ func (w *sharingNodes) tell() {
 	defer w.mu.Unlock()
 	var list []gossip.Member
 	for id := range w.nodes {
-		list = append(list, gossip.Member{ID: id, Alive: !w.gone[id], Since: w.since[id], Meta: gossip.Meta{Boot: w.boots[id], Ready: true}})
+		list = append(list, gossip.Member{ID: id, Alive: !w.gone[id], Since: w.since[id], Meta: gossip.Meta{Boot: w.boots[id], Ready: id != w.young}})
 	}
 	for _, c := range w.nodes {
 		c.presence.set(list)
@@ -207,10 +208,11 @@ func TestSharing(t *testing.T) {
 				w.tell()
 				check("one has gone")
 				w.settle(ctx, "node0")
-				w.do(func() { w.told, w.full = 0, 7 })
+				w.do(func() { w.told, w.full, w.young = 0, 7, "node0" })
 				w.tell()
 				check("it came back")
 				w.do(func() {
+					w.young = ""
 					if nodes <= everyNode && w.told != sessions {
 						t.Errorf("it was told %d sessions of %d", w.told, sessions)
 					}

@@ -46,13 +46,16 @@ func (z *Requests) News(list []Count) []Count {
 	return list
 }
 
-// Add counts what other zones have let in: it fills the buckets, whether they
-// have room for it or not.
-func (z *Requests) Add(list []Count, rate, now int64) {
+// Add counts requests that another node accepted at a given time, whether or not the buckets have room for them. If a
+// bucket has been used since, only what would not have drained by then is added.
+func (z *Requests) Add(list []Count, rate, at int64) {
 	for _, c := range list {
 		s := z.lock(&c.Key)
-		b := s.find(&c.Key, rate, now)
-		b.excess, b.last = b.with(int64(c.N), rate, now), max(b.last, now)
+		if b := s.find(&c.Key, rate, at); at >= b.last {
+			b.excess, b.last = b.with(int64(c.N), rate, at), at
+		} else {
+			b.excess += max(int64(c.N)*1000-rate*(b.last-at)/1000, 0)
+		}
 		s.mu.Unlock()
 	}
 }

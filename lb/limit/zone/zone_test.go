@@ -108,6 +108,31 @@ func TestShared(t *testing.T) {
 	}
 }
 
+// TestLateCounts checks that delayed counts fill a bucket only as far as they would have on time.
+func TestLateCounts(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		rate, want int64
+		used       bool // by a local request, before the counts arrive
+	}{
+		"within the rate":           {10_000, 0, false},
+		"within the rate, and used": {10_000, 1000, true},
+		"above the rate":            {1000, 27_000, false},
+		"far above it, and used":    {20, 30_070, true},
+	} {
+		z := NewRequests(32 << 10)
+		if c.used {
+			z.Count(key(1), c.rate, 0, 3000)
+		}
+		for at := int64(0); at < 3000; at += 100 {
+			z.Add([]Count{{key(1), 1}}, c.rate, at)
+		}
+		if got := z.Excess(key(1), c.rate, 3000); got != c.want {
+			t.Errorf("%s: the excess is %d, want %d", name, got, c.want)
+		}
+	}
+}
+
 func TestConnections(t *testing.T) {
 	t.Parallel()
 	z := NewConnections(32 << 10)

@@ -1,0 +1,62 @@
+package gossip
+
+import (
+	"context"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// reconnectInterval is the time between two rounds of pings to dead members. It grows with the cluster, where it is
+	// enough that any node finds them.
+	reconnectInterval = 250 * time.Millisecond
+	// reconnectPings is how many dead members are pinged in one round.
+	reconnectPings = 3
+	// reconnectByTCP is the time between two attempts to join one without a ping, for networks that drop UDP.
+	reconnectByTCP = 5 * time.Second
+)
+
+// reconnect rejoins dead members as soon as they respond, until Close. memberlist does not probe them, so the sides of
+// a partition would stay apart until Seek tries again.
+func (g *Gossip) reconnect() {
+	lastTCP := time.Now()
+	for {
+		select {
+		case <-time.After(reconnectInterval * time.Duration(1+len(g.members.others())/5)):
+		case <-g.ctx.Done():
+			return
+		}
+		dead := slices.DeleteFunc(g.members.all(), func(m Member) bool { return m.Alive || g.o.Admit != nil && g.o.Admit(m) != nil })
+		rand.Shuffle(len(dead), func(i, j int) { dead[i], dead[j] = dead[j], dead[i] })
+		if len(dead) == 0 {
+			lastTCP = time.Now()
+		} else if time.Since(lastTCP) > reconnectByTCP {
+			lastTCP = time.Now()
+			id, _ := parseID(dead[0].ID) // it was valid when the member joined
+			g.meet(id)
+		}
+		var pings sync.WaitGroup
+		for _, m := range dead[:min(len(dead), reconnectPings)] {
+			pings.Go(func() { g.rejoin(&m) })
+		}
+		pings.Wait()
+	}
+}
+
+// rejoin exchanges member lists with a dead member if it responds to a ping.
+func (g *Gossip) rejoin(m *Member) {
+	addr, err := netip.ParseAddrPort(m.Addr)
+	if err == nil {
+		_, err = g.list.Ping(m.ID, net.UDPAddrFromAddrPort(addr))
+	}
+	ctx, cancel := context.WithTimeout(g.ctx, time.Second)
+	defer cancel()
+	// In the first exchange each side learns that it is taken for dead, and refutes that. The second carries the refutation.
+	for i := 0; i < 2 && err == nil; i++ {
+		_, err = g.Join(ctx, []string{m.Addr})
+	}
+}

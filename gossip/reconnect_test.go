@@ -1,0 +1,38 @@
+package gossip
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// TestReconnectAfterPartition checks that members see each other again soon after a partition of any length has healed.
+func TestReconnectAfterPartition(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		partition, limit time.Duration
+		udp              bool
+	}{
+		{12 * time.Second, 1500 * time.Millisecond, true},
+		{20 * time.Second, 1500 * time.Millisecond, true},
+		{3 * time.Minute, 1500 * time.Millisecond, true},
+		{time.Minute, 12 * time.Second, false},
+	} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			inFakeTime(t, func(t *testing.T) {
+				simulate(t, 3, 1, func(s *simulation) {
+					s.net.mu.Lock()
+					s.net.udp = c.udp
+					s.net.mu.Unlock()
+					s.net.cut(func(i int) int { return i / 2 })
+					s.pause(c.partition)
+					if !s.nodes[2].sees(1) {
+						t.Fatal("the partition was not detected")
+					}
+					s.net.cut(func(int) int { return 0 })
+					s.await("all members are alive", c.limit, func(n *simNode) bool { return n.sees(3) })
+				})
+			})
+		})
+	}
+}
