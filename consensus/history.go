@@ -182,8 +182,8 @@ type pasts struct {
 	foreign bool // the file is of a newer version, and stays
 }
 
-// note notes what a command has changed, if it was accepted. A log that is followed again, or another one, puts its own in
-// the place of what was noted from there on.
+// note records what a command has changed, if it was accepted. Replaying a known entry changes nothing; an entry of
+// another log replaces the history from its index on.
 func (h *pasts) note(c *Command, text []byte, before, next *State, r Result) {
 	if r.Code != Accepted || r.Index != next.index {
 		return
@@ -197,7 +197,10 @@ func (h *pasts) note(c *Command, text []byte, before, next *State, r Result) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	at, _ := h.find(p.Index)
+	at, known := h.find(p.Index)
+	if known && h.list[at].At == p.At {
+		return
+	}
 	h.list = append(h.list[:at], p)
 	h.list, h.changed = h.list[max(0, len(h.list)-maxHistory):], true
 }
