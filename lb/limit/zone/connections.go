@@ -24,7 +24,7 @@ func NewConnections(size int64) *Connections {
 	keys := max(int(size/connectionSize), 1)
 	z := &Connections{shards: make([]connectionShard, shardsFor(keys))}
 	for i := range z.shards {
-		z.shards[i].limit, z.shards[i].counts = keys/len(z.shards), map[Key]int32{}
+		z.shards[i].limit, z.shards[i].counts = shardLimit(keys, len(z.shards)), map[Key]int32{}
 	}
 	return z
 }

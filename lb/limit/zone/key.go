@@ -8,7 +8,8 @@ package zone
 
 import (
 	"crypto/sha256"
-	"encoding/binary"
+	"hash/maphash"
+	"math"
 )
 
 // Key stands for the value that is counted. All nodes of a cluster make the same
@@ -49,8 +50,21 @@ func shardsFor(keys int) int {
 	return n
 }
 
+// shardLimit returns how many keys each of n shards must hold so that together they hold a number of keys. Keys are
+// spread at random, so a shard gets six standard deviations of headroom: 27 % at most.
+func shardLimit(keys, n int) int {
+	if n == 1 {
+		return keys
+	}
+	mean := float64(keys) / float64(n)
+	return int(mean + 6*math.Sqrt(mean))
+}
+
+// shardSeed keeps clients from choosing keys that fall into one shard. Shards are local to a process: only keys are
+// sent to other nodes.
+var shardSeed = maphash.MakeSeed()
+
 // shardOf returns which of n shards has a key.
 func shardOf(key *Key, n int) int {
-	mixed := (binary.LittleEndian.Uint64(key[:]) ^ binary.LittleEndian.Uint64(key[8:])) * 0x9e3779b97f4a7c15
-	return int(mixed>>32) & (n - 1)
+	return int(maphash.Bytes(shardSeed, key[:]) & uint64(n-1))
 }

@@ -41,7 +41,7 @@ func NewRequests(size int64) *Requests {
 	z := &Requests{shards: make([]requestShard, shardsFor(keys))}
 	for i := range z.shards {
 		s := &z.shards[i]
-		s.limit, s.index, s.buckets = keys/len(z.shards), map[Key]int32{}, make([]bucket, 1)
+		s.limit, s.index, s.buckets = shardLimit(keys, len(z.shards)), map[Key]int32{}, make([]bucket, 1)
 	}
 	return z
 }
