@@ -17,7 +17,7 @@ import (
 
 const (
 	lifetime = 5    // seconds for which a resolver may go by an answer
-	stable   = 3600 // the same of what hardly ever changes
+	stable   = 3600 // the SOA timers for secondary servers
 	// largest is the longest answer by UDP to who can take it: longer ones get cut into pieces on their way.
 	largest = 1232
 	idle    = 10 * time.Second // of a connection
@@ -106,6 +106,8 @@ func (s *Server) answer(q *dns.Msg) *dns.Msg {
 		if name == s.zone && n.Ready || name == s.server(n.Name) {
 			addrs, known = append(addrs, n.Addrs...), true
 		}
+		// NXDOMAIN would deny all names below this one, and a node's name may have dots (RFC 8020).
+		known = known || dns.IsSubDomain(name, s.server(n.Name))
 	}
 	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
 	if !known {
@@ -118,7 +120,7 @@ func (s *Server) answer(q *dns.Msg) *dns.Msg {
 		reply.Answer = []dns.RR{s.soa()}
 	case asked.Qtype == dns.TypeNS:
 		for _, n := range nodes {
-			reply.Answer = append(reply.Answer, &dns.NS{Hdr: head(s.zone, dns.TypeNS, stable), Ns: s.server(n.Name)})
+			reply.Answer = append(reply.Answer, &dns.NS{Hdr: head(s.zone, dns.TypeNS, lifetime), Ns: s.server(n.Name)})
 			reply.Extra = append(addresses(s.server(n.Name), dns.TypeANY, n.Addrs), reply.Extra...)
 		}
 	}

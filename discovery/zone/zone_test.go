@@ -82,6 +82,33 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
+// TestDottedNodeName checks that the names between a node and the zone exist, and that NS records expire as the nodes do.
+func TestDottedNodeName(t *testing.T) {
+	t.Parallel()
+	addr := start(t, nodes("lb1.rack2.fra"))
+	for _, c := range []struct{ name, kind, want string }{
+		{"lb1.rack2.fra.", "A", "NOERROR 10.0.0.1"},
+		{"rack2.fra.", "A", "NOERROR, SOA"},
+		{"FRA.", "NS", "NOERROR, SOA"},
+		{"ra.", "A", "NXDOMAIN, SOA"},
+		{"rack3.fra.", "A", "NXDOMAIN, SOA"},
+		{"", "NS", "NOERROR lb1.rack2.fra.lb.example.com."},
+	} {
+		reply, _, err := new(dns.Client).Exchange(new(dns.Msg).SetQuestion(c.name+"lb.example.com.", dns.StringToType[c.kind]), addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := told(reply); got != c.want {
+			t.Errorf("%s %s: %q, want %q", c.name, c.kind, got, c.want)
+		}
+		for _, r := range reply.Answer {
+			if r.Header().Ttl != 5 {
+				t.Errorf("%v: want a TTL of 5 s", r)
+			}
+		}
+	}
+}
+
 // told sums up a reply.
 func told(reply *dns.Msg) string {
 	var words []string
