@@ -111,10 +111,7 @@ func dialSocket(ctx context.Context, to *upstream.Addr, f *Profile, relay *wire.
 		return d.DialContext(ctx, "unix", to.Path)
 	}
 	if f.Bind.IsValid() {
-		d.LocalAddr = net.TCPAddrFromAddrPort(f.Bind)
-		if f.Transparent {
-			d.Control = beTransparent
-		}
+		d.LocalAddr, d.Control = net.TCPAddrFromAddrPort(f.Bind), f.setBindOptions
 	}
 	return d.DialContext(ctx, "tcp", to.AddrPort.String())
 }

@@ -44,6 +44,11 @@ func bind(fd, family int, f *Flow) error {
 			return os.NewSyscallError("setsockopt(IP_TRANSPARENT)", err)
 		}
 	}
+	if f.From.Port() != 0 { // several sessions may share the port, each to another server
+		if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
+			return os.NewSyscallError("setsockopt(SO_REUSEADDR)", err)
+		}
+	}
 	_, from := sockaddr(f.From)
 	return os.NewSyscallError("bind", unix.Bind(fd, from))
 }
