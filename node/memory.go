@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"path"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -70,10 +72,13 @@ func percentOf(live uint64) int {
 // control group or of the machine, whichever is less; 0 if neither is known.
 func memoryLimit(read func(string) ([]byte, error)) int64 {
 	limit := int64(math.MaxInt64)
-	// A file that is not there or not a number ("max") sets no limit.
-	if text, err := read("/sys/fs/cgroup/memory.max"); err == nil {
-		if n, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil {
-			limit = min(limit, n)
+	groups, _ := read("/proc/self/cgroup") // without it, the root groups remain
+	for _, file := range cgroupLimitFiles(string(groups)) {
+		// A file that is not there or not a number ("max") sets no limit.
+		if text, err := read(file); err == nil {
+			if n, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil {
+				limit = min(limit, n)
+			}
 		}
 	}
 	if text, err := read("/proc/meminfo"); err == nil {
@@ -86,6 +91,32 @@ func memoryLimit(read func(string) ([]byte, error)) int64 {
 		return 0
 	}
 	return limit
+}
+
+// cgroupLimitFiles returns the files that may limit the memory of a process, given its /proc/self/cgroup: those of its
+// control group and of all ancestors, for cgroup v1 and v2. A container may see its own group as the root.
+func cgroupLimitFiles(groups string) (files []string) {
+	v1, v2 := "/", "/"
+	for line := range strings.Lines(groups) {
+		switch f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3); {
+		case len(f) < 3:
+		case f[1] == "":
+			v2 = f[2]
+		case slices.Contains(strings.Split(f[1], ","), "memory"):
+			v1 = f[2]
+		}
+	}
+	add := func(mount, group, name string) {
+		for group = path.Join("/", group); ; group = path.Dir(group) {
+			if files = append(files, path.Join(mount, group, name)); group == "/" {
+				return
+			}
+		}
+	}
+	add("/sys/fs/cgroup", v2, "memory.max")
+	add("/sys/fs/cgroup", v2, "memory.high")
+	add("/sys/fs/cgroup/memory", v1, "memory.limit_in_bytes")
+	return files
 }
 
 // What idleMemory goes by.

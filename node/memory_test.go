@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 )
 
@@ -34,6 +35,29 @@ func TestMemoryLimit(t *testing.T) {
 		}
 		if got := memoryLimit(read); got != tt.want {
 			t.Errorf("%s: %d, want %d", tt.name, got, tt.want)
+		}
+	}
+}
+
+// TestMemoryLimitOfOwnGroup checks that limits of the process's own control group and its ancestors count.
+func TestMemoryLimitOfOwnGroup(t *testing.T) {
+	t.Parallel()
+	const v2, v1 = "0::/system.slice/weir.service\n", "5:cpu,cpuacct:/other\n4:memory:/docker/abc\n0::/\n"
+	for _, c := range []struct {
+		groups, file string
+		want         int64
+	}{
+		{v2, "system.slice/weir.service/memory.max", 4096},
+		{v2, "system.slice/weir.service/memory.high", 4096},
+		{v2, "system.slice/memory.max", 4096},
+		{v2, "user.slice/memory.max", 0},
+		{v1, "memory/docker/abc/memory.limit_in_bytes", 4096},
+		{v1, "memory/memory.limit_in_bytes", 4096},
+		{v1, "memory/other/memory.limit_in_bytes", 0},
+	} {
+		files := fstest.MapFS{"proc/self/cgroup": {Data: []byte(c.groups)}, "sys/fs/cgroup/" + c.file: {Data: []byte("4096\n")}}
+		if got := memoryLimit(func(name string) ([]byte, error) { return files.ReadFile(name[1:]) }); got != c.want {
+			t.Errorf("%s: %d, want %d", c.file, got, c.want)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 	"os"
 	"runtime"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -14,10 +15,12 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// setProcessors applies worker_processes. Auto, which nothing written means, too, is what the runtime finds: the
-// CPUs of the machine, or the share that the control group allows, kept up to
-// date; the environment's GOMAXPROCS has its say in that.
+// setProcessors applies worker_processes. With auto, the default, GOMAXPROCS in the environment decides, or else the
+// runtime: the CPUs of the machine, or the share that the control group allows, kept up to date.
 func setProcessors(n int) {
+	if n <= 0 {
+		n, _ = strconv.Atoi(os.Getenv("GOMAXPROCS")) // SetDefaultGOMAXPROCS ignores it; the runtime ignores invalid values too
+	}
 	if n <= 0 {
 		runtime.SetDefaultGOMAXPROCS()
 		return
