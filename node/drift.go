@@ -22,6 +22,8 @@ type fingerprint struct {
 	HTTP      uint64            `json:"http"`                                    // of the whole http block
 	Stream    uint64            `json:"stream,omitempty" fingerprint:"omitzero"` // likewise; 0: there is none
 	Upstreams map[string]uint64 `json:"upstreams"`                               // of each upstream's lines
+	// Cluster has the lines of the cluster block that must be equal on all nodes. Older versions send none.
+	Cluster map[string]uint64 `json:"cluster" fingerprint:"omitzero"`
 }
 
 // fingerprintOf takes the fingerprint of a configuration. Blocks that differ
@@ -40,27 +42,65 @@ func fingerprintOf(cfg *config.Config) fingerprint {
 	return f
 }
 
-// sum is the fingerprint in a few bytes.
-func (f *fingerprint) sum() uint64 { return hashOf(f) }
+// sharedClusterLines returns the hashes of the lines of a cluster block that must be equal on all nodes, by the
+// beginning of the line. Interface names, programs and a node's own addresses may differ.
+func sharedClusterLines(c *config.Cluster) map[string]uint64 {
+	lines := map[string]uint64{}
+	for _, v := range c.Addresses {
+		lines["address "+v.Addr().String()] = hashOf([]string{v.Prefix.String(), v.Prefer, v.Gateway.String()})
+	}
+	if c.DNS != nil {
+		lines["dns"] = hashOf(c.DNS.Zone)
+	}
+	return lines
+}
+
+// sum is the fingerprint in a few bytes. It leaves out Cluster, so that it equals that of older versions.
+func (f *fingerprint) sum() uint64 {
+	rest := *f
+	rest.Cluster = nil
+	return hashOf(&rest)
+}
+
+// record returns the value of this node's kindConfig record. Older versions read only the first 8 bytes.
+func (f *fingerprint) record() []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, f.sum()), hashOf(f.Cluster))
+}
+
+// differingKeys returns the sorted keys that are missing in one map or have different values.
+func differingKeys(a, b map[string]uint64) (keys []string) {
+	for key, sum := range a {
+		if other, ok := b[key]; !ok || other != sum {
+			keys = append(keys, key)
+		}
+	}
+	for key := range b {
+		if _, ok := a[key]; !ok {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}
 
 // differences names what differs between two fingerprints, "" for nothing.
 func (f *fingerprint) differences(o *fingerprint) string {
-	var names []string
-	for name, sum := range f.Upstreams {
-		if other, ok := o.Upstreams[name]; !ok || other != sum {
-			names = append(names, name)
-		}
+	var parts []string
+	if lines := differingKeys(f.Cluster, o.Cluster); lines != nil && f.Cluster != nil && o.Cluster != nil {
+		parts = append(parts, `"`+strings.Join(lines, `", "`)+`" in the cluster block (a change takes a restart or an upgrade)`)
 	}
-	for name := range o.Upstreams {
-		if _, ok := f.Upstreams[name]; !ok {
-			names = append(names, name)
-		}
+	if what := f.proxyDifferences(o); what != "" {
+		parts = append(parts, what)
 	}
-	switch {
+	return strings.Join(parts, "; ")
+}
+
+// proxyDifferences names what differs in the http and stream blocks, "" for nothing.
+func (f *fingerprint) proxyDifferences(o *fingerprint) string {
+	switch names := differingKeys(f.Upstreams, o.Upstreams); {
 	case len(names) == 1:
 		return fmt.Sprintf("upstream %q", names[0])
 	case len(names) > 1:
-		slices.Sort(names)
 		return fmt.Sprintf("upstreams %q", names)
 	case f.HTTP != o.HTTP:
 		return "the http block, but no upstream"

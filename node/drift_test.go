@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -97,4 +98,36 @@ func parseAt(t *testing.T, file, text string) *config.Config {
 		t.Fatal(err)
 	}
 	return cfg
+}
+
+// TestDriftOfClusterLines checks that differing address and dns lines are named, except against an older version.
+func TestDriftOfClusterLines(t *testing.T) {
+	t.Parallel()
+	of := func(lines string) *fingerprint {
+		cfg := parse(t, "cluster { name s; node x; listen 10.0.0.1; data d; secret s; "+lines+" } http {}")
+		f := fingerprintOf(cfg)
+		f.Cluster = sharedClusterLines(cfg.Cluster)
+		return &f
+	}
+	const a, b = "address 10.0.0.8/24;", "address 10.0.0.9/24;"
+	base, old := of(a+b), of("")
+	old.Cluster = nil
+	for lines, want := range map[string]string{
+		b + a: "",
+		a + "address 10.0.0.9/24 dev ens3 run=/bin/true;": "",
+		a:                                       `"address 10.0.0.9"`,
+		"":                                      `"address 10.0.0.8", "address 10.0.0.9"`,
+		a + "address 10.0.0.9/24 prefer=x;":     `"address 10.0.0.9"`,
+		a + "address 10.0.0.9/25;":              `"address 10.0.0.9"`,
+		a + b + "dns 10.0.0.1 zone=lb.example;": `"dns"`,
+	} {
+		other := of(lines)
+		got, _, _ := strings.Cut(base.differences(other), " in the cluster block")
+		if got != want || bytes.Equal(base.record(), other.record()) != (want == "") {
+			t.Errorf("%s: %q, want %q; records %x and %x", lines, got, want, base.record(), other.record())
+		}
+		if other.sum() != old.sum() || other.differences(old) != "" {
+			t.Errorf("%s: differs from an older version", lines)
+		}
+	}
 }

@@ -65,7 +65,7 @@ func newFeed(names *discovery.Resolver, log *errorlog.Logger) *feed {
 	return &feed{
 		names: names, log: log, subjects: map[consensus.Question]*followed{}, troubles: map[consensus.Question]string{},
 		directory: directory{strange: map[uint64][]gossip.Report{}}, seen: map[string]sighting{},
-		drift: drift{sums: map[string]uint64{}, names: map[string]string{}, unclear: map[string]bool{}},
+		drift: drift{sums: map[string][]byte{}, names: map[string]string{}, unclear: map[string]bool{}},
 	}
 }
 

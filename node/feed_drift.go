@@ -1,8 +1,8 @@
 package node
 
 import (
+	"bytes"
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"time"
@@ -19,7 +19,7 @@ const kindConfig = gossip.KindOwn
 // drift is how the configurations of other nodes differ from that of this one.
 type drift struct {
 	own     fingerprint
-	sums    map[string]uint64 // of other nodes, as heard
+	sums    map[string][]byte // the records of other nodes
 	names   map[string]string // what differs, by node
 	unclear map[string]bool   // of whom it could not be found out
 }
@@ -31,6 +31,9 @@ func (f *feed) configure(cfg *config.Config) {
 	}
 	f.driftMu.Lock()
 	f.drift.own = fingerprintOf(cfg)
+	if running := f.cluster.resources.conf; running != nil { // a reload does not apply the cluster block
+		f.drift.own.Cluster = sharedClusterLines(running)
+	}
 	f.driftMu.Unlock()
 	f.publishConfig()
 	f.compareAll()
@@ -43,9 +46,9 @@ func (f *feed) publishConfig() {
 		return
 	}
 	f.driftMu.Lock()
-	sum := f.drift.own.sum()
+	record := f.drift.own.record()
 	f.driftMu.Unlock()
-	if err := g.Put(kindConfig, 0, binary.BigEndian.AppendUint64(nil, sum)); err != nil {
+	if err := g.Put(kindConfig, 0, record); err != nil {
 		f.log.Logf(errorlog.Error, 0, "cluster: %v", err)
 	}
 }
@@ -71,7 +74,7 @@ func (f *feed) hearRecords(list []gossip.Record) {
 			continue
 		}
 		f.driftMu.Lock()
-		f.drift.sums[r.Node] = binary.BigEndian.Uint64(r.Value)
+		f.drift.sums[r.Node] = bytes.Clone(r.Value)
 		f.driftMu.Unlock()
 		go f.compare(r.Node)
 	}
@@ -103,7 +106,7 @@ func (f *feed) compare(id string) {
 	own, sum := f.drift.own, f.drift.sums[id]
 	f.driftMu.Unlock()
 	what, err := "", error(nil)
-	if sum != own.sum() {
+	if !bytes.HasPrefix(own.record(), sum) {
 		what, err = f.inquire(id, &own)
 	}
 	f.driftMu.Lock()
