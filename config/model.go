@@ -65,6 +65,7 @@ type Main struct {
 	Daemon             bool          // weir's default is off, unlike nginx's
 	ErrorLogs          []ErrorLog    // never empty: the default one stands in
 	Env                []Env
+	Transparent        bool   // a directive binds with "transparent", which needs CAP_NET_RAW
 	Data               string // absolute path of the folder for what outlives a process; empty for none
 }
 

@@ -173,7 +173,7 @@ func setBind(p settingsOf) setter {
 			if d.Args[1] != "transparent" {
 				return d.Pos.Errorf(`invalid parameter "%s"`, d.Args[1])
 			}
-			b.Transparent = true
+			b.Transparent, s.cfg.Transparent = true, true
 		}
 		if d.Args[0] == "off" {
 			return nil

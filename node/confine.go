@@ -224,22 +224,36 @@ func (a *account) owns(path string) bool {
 	})
 }
 
-// ownAll gives the account a folder that weir made, with all that is below.
+// ownAll gives the account a folder that weir made, with all that is below. Root without CAP_DAC_OVERRIDE cannot enter
+// the account's directories, so those are skipped, and the others change their owner last.
 func (a *account) ownAll(path string) error {
+	owned := func(info fs.FileInfo, err error) bool { return err == nil && ownerOf(info) == a.uid }
 	root, err := os.OpenRoot(path)
+	if errors.Is(err, fs.ErrPermission) && owned(os.Stat(path)) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	return fs.WalkDir(root.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil // it was there a moment ago
-		}
-		if err != nil {
+	var dirs []string
+	err = fs.WalkDir(root.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case errors.Is(err, fs.ErrNotExist): // it was there a moment ago
+		case errors.Is(err, fs.ErrPermission) && owned(root.Lstat(name)):
+		case err != nil:
 			return err
+		case entry.IsDir():
+			dirs = append(dirs, name)
+		default:
+			return a.own(root, name)
 		}
-		return a.own(root, name)
+		return nil
 	})
+	for _, name := range slices.Backward(dirs) {
+		err = errors.Join(err, a.own(root, name))
+	}
+	return err
 }
 
 // own gives the account a regular file or a folder. Whoever may write the folder

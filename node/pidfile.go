@@ -103,7 +103,7 @@ func sendSignal(name string, sig syscall.Signal) error {
 	if err != nil {
 		return err
 	}
-	if err := syscall.Kill(pid, sig); err != nil {
+	if err := kill(pid, sig); err != nil {
 		return fmt.Errorf("%w(%d, %d) failed (%w)", errKill, pid, int(sig), errno.Of(err))
 	}
 	return nil

@@ -131,6 +131,9 @@ func (n *Node) warnFixed(former, next *config.Config) {
 	if former.User != next.User || former.Group != next.Group {
 		n.journal.logf(errorlog.Warn, `a changed "user" takes effect at the next start, not by a reload`)
 	}
+	if next.Transparent && n.keeper != nil && !hasNetRaw() {
+		n.journal.logf(errorlog.Warn, `connections with "transparent" will fail until a restart or "weir upgrade": this process has dropped CAP_NET_RAW`)
+	}
 	if !slices.Equal(former.Env, next.Env) {
 		n.journal.logf(errorlog.Warn, `a changed "env" takes effect at the next start, not by a reload`)
 	}

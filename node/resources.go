@@ -32,7 +32,7 @@ func openResources(cfg *config.Config, a *account) (*resources, error) {
 		r.identity = link.NewIdentity()
 		return r, nil
 	}
-	if err := durable.MakeFolder(r.dir, 0o700); err != nil {
+	if err := a.retry(func() error { return durable.MakeFolder(r.dir, 0o700) }); err != nil {
 		return nil, fmt.Errorf("mkdir() %q failed (%w)", r.dir, errno.Of(err))
 	}
 	if r.conf != nil {
@@ -40,7 +40,11 @@ func openResources(cfg *config.Config, a *account) (*resources, error) {
 			return nil, err
 		}
 	}
-	if r.identity, err = link.OpenIdentity(r.dir, a.owner()); err != nil {
+	err = a.retry(func() (err error) {
+		r.identity, err = link.OpenIdentity(r.dir, a.owner())
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
 	if err := r.listen(); err != nil {

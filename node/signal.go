@@ -36,7 +36,7 @@ func Signal(o Options, name string) error {
 	default:
 		return fmt.Errorf("unknown signal %q", name)
 	}
-	set := errorlog.NewSet(errorlog.Options{Stderr: o.Stderr})
+	set := errorlog.NewSet(errorlog.Options{Stderr: o.Stderr, Open: openLogFile})
 	j := openJournal(&o, set)
 	cfg, err := o.load()
 	if err != nil {

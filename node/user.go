@@ -1,14 +1,18 @@
 package node
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/link"
 )
 
@@ -18,6 +22,8 @@ type account struct {
 	uid    int
 	gid    int
 	groups []int // with gid; the groups of which the user is a member
+
+	netRaw bool // the process keeps CAP_NET_RAW
 }
 
 // owner gives whom the files of the data folder belong to; a may be nil.
@@ -28,22 +34,33 @@ func (a *account) owner() link.Owner {
 	return link.Owner{UID: a.uid, GID: a.gid}
 }
 
+// retry calls f, and again as the account if it is denied, as root is without CAP_DAC_OVERRIDE. a may be nil.
+func (a *account) retry(f func() error) error {
+	err := f()
+	if a == nil || !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return control.AsUser(a.uid, a.gid, f)
+}
+
 // findAccount looks up the user directive; nil if there is none.
-func findAccount(cfg *config.Config) (*account, error) {
+func findAccount(cfg *config.Config) (*account, error) { return nameService{getentPath}.account(cfg) }
+
+func (s nameService) account(cfg *config.Config) (*account, error) {
 	if cfg.User == "" {
 		return nil, nil
 	}
-	u, err := user.Lookup(cfg.User)
+	u, err := s.user(cfg.User)
 	if err != nil {
 		return nil, cfg.UserPos.Errorf(`getpwnam("%s") failed`, cfg.User)
 	}
-	a := &account{name: cfg.User}
+	a := &account{name: cfg.User, netRaw: cfg.Transparent}
 	if a.uid, err = strconv.Atoi(u.Uid); err != nil {
 		return nil, cfg.UserPos.Errorf(`user "%s" has no numeric id`, cfg.User)
 	}
 	group := u.Gid
 	if cfg.Group != "" {
-		g, err := user.LookupGroup(cfg.Group)
+		g, err := s.group(cfg.Group)
 		switch {
 		case err == nil:
 			group = g.Gid
@@ -56,13 +73,13 @@ func findAccount(cfg *config.Config) (*account, error) {
 	if a.gid, err = strconv.Atoi(group); err != nil {
 		return nil, cfg.UserPos.Errorf(`group of user "%s" has no numeric id`, cfg.User)
 	}
-	a.groups, err = memberships(u, a.gid)
+	a.groups, err = s.memberships(u, a.gid)
 	return a, err
 }
 
 // memberships gives the ids of all groups of u, gid first.
-func memberships(u *user.User, gid int) ([]int, error) {
-	ids, err := u.GroupIds()
+func (s nameService) memberships(u *user.User, gid int) ([]int, error) {
+	ids, err := s.groupIDs(u)
 	if err != nil {
 		return nil, fmt.Errorf("reading the groups of user %q: %w", u.Username, err)
 	}
@@ -72,7 +89,7 @@ func memberships(u *user.User, gid int) ([]int, error) {
 		if err != nil {
 			return nil, fmt.Errorf("group id %q of user %q: %w", id, u.Username, err)
 		}
-		if n != gid {
+		if !slices.Contains(groups, n) {
 			groups = append(groups, n)
 		}
 	}
@@ -94,6 +111,12 @@ func checkUser(cfg *config.Config, euid int, j *journal) (*account, error) {
 	a, err := findAccount(cfg)
 	if err != nil || a.uid == 0 {
 		return nil, err
+	}
+	if a.netRaw {
+		if err := canKeepNetRaw(); err != nil {
+			j.logf(errorlog.Warn, `connections with "transparent" will fail: %s`, err)
+			a.netRaw = false
+		}
 	}
 	states := map[string]bool{}
 	for _, u := range cfg.Upstreams() {

@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"os/signal"
 	"slices"
 	"syscall"
 
@@ -99,7 +98,7 @@ func newChecker(dir string) (*exec.Cmd, error) {
 func keep(o node.Options) int {
 	// The init system may signal every process of the service; this one ends
 	// when its node has ended.
-	signal.Ignore(syscall.SIGTERM, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGPIPE)
+	discard(syscall.SIGTERM, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGPIPE)
 	conn, err := node.KeeperConn()
 	if err == nil {
 		err = node.Keep(o, conn)

@@ -21,7 +21,13 @@ import (
 	"github.com/weir-lb/weir/node"
 )
 
-func main() { os.Exit(run(os.Args, os.Stdout, os.Stderr)) }
+func main() {
+	weir := func() int { return run(os.Args, os.Stdout, os.Stderr) }
+	if os.Getpid() == 1 {
+		os.Exit(reapOrphans(weir))
+	}
+	os.Exit(weir())
+}
 
 // run is weir with a command line; it returns the exit code.
 func run(args []string, stdout, stderr io.Writer) int {

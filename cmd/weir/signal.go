@@ -21,7 +21,7 @@ const queuedSignals = 16
 // window changes.
 func orders(daemon bool, announcing <-chan struct{}) <-chan node.Order {
 	// Whoever reads our stderr may go away without taking weir along.
-	signal.Ignore(syscall.SIGPIPE)
+	discard(syscall.SIGPIPE)
 	signals := make(chan os.Signal, queuedSignals)
 	heeded := []os.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2}
 	if daemon {
@@ -48,6 +48,9 @@ func orders(daemon bool, announcing <-chan struct{}) <-chan node.Order {
 	}()
 	return list
 }
+
+// discard makes signals have no effect on this process. Unlike with signal.Ignore, programs that it starts get the defaults.
+func discard(signals ...os.Signal) { signal.Notify(make(chan os.Signal, 1), signals...) }
 
 // order translates a signal as nginx does.
 func order(sig syscall.Signal) node.Order {

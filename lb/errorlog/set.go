@@ -5,6 +5,8 @@ import (
 	"io"
 	"os"
 	"sync"
+
+	"golang.org/x/sys/unix"
 )
 
 // Options configures a Set. The zero Options describe the running process.
@@ -41,9 +43,7 @@ func NewSet(o Options) *Set {
 		s.stderr = os.Stderr
 	}
 	if s.open == nil {
-		s.open = func(path string) (*os.File, error) {
-			return os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, filePerm)
-		}
+		s.open = OpenAppend
 	}
 	if s.pid == 0 {
 		s.pid = os.Getpid()
@@ -53,6 +53,28 @@ func NewSet(o Options) *Set {
 		s.hostname, _ = os.Hostname()
 	}
 	return s
+}
+
+// OpenAppend opens a log file for appending, and creates it if it is missing. A path that leads to this process's
+// stdout or stderr also works when that is a socket, as under journald, which Linux cannot open by name.
+func OpenAppend(path string) (*os.File, error) {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, filePerm)
+	var named unix.Stat_t
+	if !errors.Is(err, unix.ENXIO) || unix.Stat(path, &named) != nil {
+		return f, err
+	}
+	for _, fd := range []int{unix.Stdout, unix.Stderr} {
+		var std unix.Stat_t
+		if unix.Fstat(fd, &std) != nil || std.Dev != named.Dev || std.Ino != named.Ino {
+			continue
+		}
+		duplicate, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 3)
+		if err != nil {
+			return nil, err
+		}
+		return os.NewFile(uintptr(duplicate), path), nil
+	}
+	return nil, err
 }
 
 // OpenFile opens a log file for appending, or counts one more user of it if

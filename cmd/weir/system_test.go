@@ -1,0 +1,160 @@
+package main
+
+import (
+	"bufio"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/cluster-test/program"
+)
+
+// needUnshare skips the test unless it may create the namespaces of an unshare option.
+func needUnshare(t *testing.T, options ...string) {
+	t.Helper()
+	program.Root(t)
+	program.Permitted(t, "create namespaces", exec.Command(program.Need(t, "unshare"), append(options, "true")...).Run())
+}
+
+// childrenOf returns the ids of a process's children, zombies included.
+func (s *site) childrenOf(pid int) (ids []int) {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
+	for _, file := range files {
+		for word := range strings.FieldsSeq(s.read(file)) {
+			id, _ := strconv.Atoi(word)
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// TestGOMAXPROCS checks that the variable decides unless worker_processes does.
+func TestGOMAXPROCS(t *testing.T) {
+	t.Parallel()
+	for line, want := range map[string]string{"": ", 77 CPUs", "worker_processes auto;": ", 77 CPUs", "worker_processes 1;": ", 1 CPUs"} {
+		s := newSite(t)
+		s.write("one", line, "")
+		s.startBy("env", "GOMAXPROCS=77").logs(want)
+	}
+}
+
+// TestOrphansAreReaped checks that weir as process 1 leaves no zombies.
+func TestOrphansAreReaped(t *testing.T) {
+	t.Parallel()
+	needUnshare(t, "--pid", "--fork")
+	s := newSite(t)
+	s.write("one", "data DIR/data;", "") // whose check is a child that weir waits for
+	cmd := exec.Command("unshare", "--pid", "--kill-child", weirPath(t), "-c", s.conf)
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
+	s.eventually("response", func() bool { return s.get() == "one" })
+	weir := s.childrenOf(cmd.Process.Pid)[0]
+	orphans := exec.Command(program.Need(t, "nsenter"), "--pid", "--target", fmt.Sprint(weir), "sh", "-c", "for i in 1 2 3; do (true &); done")
+	if out, err := orphans.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	s.eventually("end of the zombies", func() bool { return len(s.childrenOf(weir)) == 0 })
+	syscall.Kill(weir, syscall.SIGQUIT)
+	if err := cmd.Wait(); err != nil || strings.Contains(s.read(s.log), "[alert]") {
+		t.Errorf("%v: %s", err, s.read(s.log))
+	}
+}
+
+// TestNoIgnoredSignals checks that neither process ignores a signal, because the programs of run= would inherit that.
+func TestNoIgnoredSignals(t *testing.T) {
+	t.Parallel()
+	program.Root(t)
+	s := newSite(t)
+	s.write("one", "user nobody;", "")
+	s.startBy("env", "--default-signal")
+	for _, pid := range append(s.childrenOf(s.cmd.Process.Pid), s.cmd.Process.Pid) {
+		if status := s.read(fmt.Sprintf("/proc/%d/status", pid)); !strings.Contains(status, "SigIgn:\t0000000000000000") {
+			t.Errorf("process %d ignores signals:\n%s", pid, status)
+		}
+	}
+}
+
+// TestLogToSocket checks logging to /dev/stdout and /dev/stderr when they are a socket, as under journald.
+func TestLogToSocket(t *testing.T) {
+	t.Parallel()
+	for _, user := range []string{"", "user nobody;"} {
+		fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		journal, out := os.NewFile(uintptr(fds[0]), "journal"), os.NewFile(uintptr(fds[1]), "stdout")
+		defer journal.Close()
+		defer out.Close()
+		s := newSite(t)
+		s.files = []*os.File{out}
+		s.write("one", user+" error_log /dev/stderr notice;", "access_log /dev/stdout;")
+		s.startBy("sh", "-c", `exec "$@" >&3 2>&3 3>&-`, "sh")
+		s.cmd.Process.Signal(syscall.SIGUSR1)
+		s.logs("reopening logs")
+		s.get()
+		journal.SetReadDeadline(time.Now().Add(patience))
+		lines := bufio.NewScanner(journal)
+		for _, want := range []string{"reopening logs", `"GET / HTTP/1.1" 200`} {
+			for !strings.Contains(lines.Text(), want) {
+				if !lines.Scan() {
+					t.Fatalf("%s: no line with %q: %v", user, want, lines.Err())
+				}
+			}
+		}
+	}
+}
+
+// TestTransparentWithUser checks that the process keeps CAP_NET_RAW, and no other capability, for a transparent bind.
+func TestTransparentWithUser(t *testing.T) {
+	t.Parallel()
+	needUnshare(t, "--net")
+	backend, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer backend.Close()
+	go http.Serve(backend, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.RemoteAddr) }))
+	server := fmt.Sprintf("location = / { proxy_bind 127.0.0.9 transparent; proxy_pass http://%s; }", backend.Addr())
+
+	s := newSite(t)
+	s.write("one", "user nobody;", server)
+	if got := s.start().get(); !strings.HasPrefix(got, "127.0.0.9:") {
+		t.Errorf("response: %q\n%s", got, s.read(s.log))
+	}
+	for _, line := range s.threads("CapEff", "CapPrm") {
+		if !strings.HasSuffix(strings.TrimSpace(line), "0000000000002000") {
+			t.Errorf("a thread has %s", line)
+		}
+	}
+
+	s = newSite(t)
+	s.write("one", "user nobody;", "")
+	s.start().write("one", "user nobody;", server)
+	s.signal("reload")
+	s.logs("this process has dropped CAP_NET_RAW")
+}
+
+// TestBindSharesPorts checks that proxy_bind can use each local port once per server.
+func TestBindSharesPorts(t *testing.T) {
+	t.Parallel()
+	needUnshare(t, "--net")
+	s := newSite(t)
+	// With one local port, the second hop connects only if it shares the port of the first.
+	s.write("one", "", `listen 127.0.0.1:81; listen 127.0.0.1:82; proxy_bind 127.0.0.9;
+		location = / { proxy_pass http://127.0.0.1:81/hop; } location = /hop { proxy_pass http://127.0.0.1:82/end; }`)
+	s.startBy("unshare", "--net", "sh", "-c",
+		program.Need(t, "ip")+` link set lo up && echo 40000 40000 >/proc/sys/net/ipv4/ip_local_port_range && exec "$@"`, "sh")
+	if got := s.get(); got != "one" {
+		t.Errorf("response: %q\n%s", got, s.read(s.log))
+	}
+}

@@ -1,0 +1,47 @@
+package control
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// A hardened container gives root CAP_SETUID but neither CAP_DAC_OVERRIDE nor CAP_KILL. There, root can reach the files
+// and the process of the worker user only by acting as that user.
+
+// AsUser calls f on a thread that accesses files and sends signals as another user. The effective user stays root, and
+// that is what the peer of a unix socket sees. Without the right to change users, f runs unchanged.
+func AsUser(uid, gid int, f func() error) error {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	switchTo := func(real, uid, gid int) {
+		const keep = ^uintptr(0)
+		_, _, _ = syscall.RawSyscall(unix.SYS_SETRESUID, uintptr(real), keep, keep) // the wrappers change all threads
+		_ = unix.Setfsgid(gid)
+		_ = unix.Setfsuid(uid)
+	}
+	defer switchTo(os.Getuid(), os.Geteuid(), os.Getegid())
+	switchTo(uid, uid, gid)
+	return f()
+}
+
+// RetryAsOwner calls f, which uses a path. If root is denied, it calls f again as the owner of the path, or of the
+// directory that hides it.
+func RetryAsOwner(path string, f func() error) error {
+	err := f()
+	if !errors.Is(err, fs.ErrPermission) || os.Geteuid() != 0 {
+		return err
+	}
+	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
+		var info syscall.Stat_t
+		if syscall.Lstat(path, &info) == nil {
+			return AsUser(int(info.Uid), int(info.Gid), f)
+		}
+	}
+	return err
+}
