@@ -24,6 +24,8 @@ type logger struct {
 	refusals errorlog.Refusals
 	mu       sync.Mutex
 	keys     map[string]*stretch // of addresses that use a key of which this node does not know
+
+	pingedByTCP atomic.Int64 // when a ping was last acknowledged only by TCP, which memberlist reports only in its log; ns since 1970
 }
 
 // stretch is how long something has been going on, and how often it came before it was clear that it lasts.
@@ -147,6 +149,7 @@ func kinds() []kind {
 		{"Conflicting address", nothing}, // NotifyConflict tells it
 		{"but UDP probes failed", func(l *logger, _, text string) {
 			l.counts.lostPackets.Add(1)
+			l.pingedByTCP.Store(time.Now().UnixNano())
 			l.tell("warn", "packets lost", "gossip: packets get lost that streams do not: "+text+"; is UDP let through?")
 		}},
 		{"handler queue full", func(l *logger, _, text string) {

@@ -23,7 +23,7 @@ func Check(o Options, c CheckOptions) error {
 	if err := o.validate(); err != nil {
 		return err
 	}
-	set := errorlog.NewSet(errorlog.Options{Stderr: o.Stderr})
+	set := errorlog.NewSet(errorlog.Options{Stderr: o.Stderr, Open: openLogFile})
 	j := openJournal(&o, set)
 	if !c.Quiet {
 		j.echo = errorlog.Notice
@@ -60,7 +60,7 @@ func (o *Options) checkLoaded(cfg *config.Config, set *errorlog.Set, j *journal,
 		return err
 	}
 	if cfg.Cluster != nil {
-		for _, trouble := range address.Check(cfg.Cluster.Addresses) {
+		for _, trouble := range append(address.Check(cfg.Cluster.Addresses), gatewayWarnings(cfg.Cluster)...) {
 			j.logf(errorlog.Warn, "%s", trouble)
 		}
 	}

@@ -38,6 +38,7 @@ type keep struct {
 	door    string     // the one that is the control socket
 
 	lines     sync.WaitGroup          // by which virtual addresses are held
+	lineEnds  []*os.File              // this process's ends of them
 	addresses []config.VirtualAddress // those of the start, since a reload changes none; nil: no line was asked for
 	successor *child                  // nil: none was started
 	trial     bool                    // what was made may be the predecessor's again
@@ -339,9 +340,12 @@ func (k *keep) remove(named *inventory) error {
 
 // clean removes all that was made, and gives up what the serving process has held by it.
 func (k *keep) clean() error {
-	k.lines.Wait() // the ends of that process are closed
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	for _, end := range k.lineEnds { // after an upgrade, the serving process may still be using one
+		_ = end.Close() // most are closed already
+	}
+	k.lines.Wait()
 	return k.remove(&inventory{})
 }
 

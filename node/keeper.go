@@ -191,7 +191,7 @@ func (k *keeper) readFile(name string) ([]byte, error) {
 
 // openLog opens a log file for appending, and makes it if it is missing.
 func (k *keeper) openLog(name string) (*os.File, error) {
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_APPEND|os.O_CREATE, logMode)
+	f, err := openLogFile(name)
 	if !k.helps(err) {
 		return f, err
 	}
@@ -241,14 +241,26 @@ func (k *keeper) fence(socket *os.File, to netip.Addr) error {
 	if !k.helps(err) || !k.mu.TryLock() {
 		return err
 	}
-	defer k.mu.Unlock()
 	e := keeperRequest{Verb: verbFence}
 	if to.IsValid() {
 		e.Address = to.As16()
 	}
-	_, _, err = k.say(e, "", socket)
-	return err
+	done := make(chan error, 1)
+	go func() {
+		_, _, err := k.say(e, "", socket)
+		k.mu.Unlock()
+		done <- err
+	}()
+	select {
+	case err = <-done:
+		return err
+	case <-time.After(fenceTimeout):
+		return errKeeperTimeout
+	}
 }
+
+// fenceTimeout keeps a stopped keeper from blocking a drain or the failover of a virtual IP.
+const fenceTimeout = time.Second
 
 // errNoLoad cannot happen: the start has the keeper load first.
 var errNoLoad = errors.New("the keeper knows no configuration")

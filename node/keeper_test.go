@@ -19,6 +19,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/node/address"
 )
 
 // kept is a keeper in this process, with what it said.
@@ -237,7 +238,7 @@ func TestKeeperHoldsAddressesOfTheStart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		states, err := m.Hold(0, false)
+		states, err := m.Hold(0, address.InMajority)
 		if len(states) != len(list) || err != nil {
 			t.Errorf("%s: %d addresses, %v", addresses, len(states), err)
 		}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bufio"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -21,15 +22,16 @@ import (
 
 // addressOrder is what goes to the keeper on that line. It chooses among the addresses that the configuration names.
 type addressOrder struct {
-	Want    uint64 // a set of places
-	Alone   uint32 // 1: this node sees half of its cluster or less
-	Entrust uint32 // not 0: leave the addresses to the kernel for so many milliseconds, and think no more of them
+	Want     uint64 // a set of places
+	Standing address.Standing
+	Entrust  bool // call Entrust instead of Hold
 }
 
 // addressAnswer comes back.
 type addressAnswer struct {
-	States []address.State
-	Error  string `json:",omitempty"`
+	States  []address.State
+	Pending bool   `json:",omitempty"` // the result of Entrust
+	Error   string `json:",omitempty"`
 }
 
 // machine gives what holds the virtual addresses: this process, or the keeper.
@@ -46,48 +48,69 @@ func (k *keeper) machine(list []config.VirtualAddress) (address.Holder, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &keptMachine{conn, json.NewDecoder(conn)}, nil
+	return &keptMachine{conn: conn, answers: bufio.NewReader(conn)}, nil
 }
 
 // keptMachine is the serving process's end of the line.
 type keptMachine struct {
 	conn    net.Conn
-	answers *json.Decoder
+	answers *bufio.Reader
+	late    bool   // the answer to the last order has not been read
+	partial []byte // what was read of it
 }
 
-func (m *keptMachine) ask(o addressOrder) ([]address.State, error) {
-	if err := binary.Write(m.conn, binary.LittleEndian, o); err != nil {
-		return nil, errKeeperGone
+var errKeeperTimeout = errors.New(`the privileged process ("weir: keeper") does not respond; it may be stopped`)
+
+// ask sends an order and waits up to address.HoldTimeout for its answer. Orders do not queue up behind a late one,
+// because they would be stale by the time they are carried out.
+func (m *keptMachine) ask(o addressOrder) (a addressAnswer, err error) {
+	err = m.conn.SetDeadline(time.Now().Add(address.HoldTimeout))
+	if err == nil && m.late {
+		err = m.readAnswer(new(addressAnswer))
 	}
-	var a addressAnswer
-	if err := m.answers.Decode(&a); err != nil {
-		return nil, errKeeperGone
+	if err == nil {
+		err = binary.Write(m.conn, binary.LittleEndian, o)
 	}
-	if a.Error != "" {
-		return nil, errors.New(a.Error)
+	if err == nil {
+		err = m.readAnswer(&a)
 	}
-	return a.States, nil
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return a, errKeeperTimeout
+	case err != nil:
+		return a, errKeeperGone
+	case a.Error != "":
+		return a, errors.New(a.Error)
+	}
+	return a, nil
+}
+
+func (m *keptMachine) readAnswer(a *addressAnswer) error {
+	text, err := m.answers.ReadBytes('\n')
+	text = append(m.partial, text...)
+	if m.late, m.partial = err != nil, nil; m.late {
+		m.partial = text
+		return err
+	}
+	return json.Unmarshal(text, a)
 }
 
 // Hold implements address.Holder.
-func (m *keptMachine) Hold(want address.Set, alone bool) ([]address.State, error) {
-	o := addressOrder{Want: uint64(want)}
-	if alone {
-		o.Alone = 1
-	}
-	return m.ask(o)
+func (m *keptMachine) Hold(want address.Set, standing address.Standing) ([]address.State, error) {
+	a, err := m.ask(addressOrder{Want: uint64(want), Standing: standing})
+	return a.States, err
 }
 
 // Entrust implements address.Holder.
-func (m *keptMachine) Entrust(d time.Duration) error {
-	_, err := m.ask(addressOrder{Entrust: uint32(max(1, d.Milliseconds()))})
-	return err
+func (m *keptMachine) Entrust() (pending bool, err error) {
+	a, err := m.ask(addressOrder{Entrust: true})
+	return a.Pending, err
 }
 
 // Close implements address.Holder. The keeper gives up the addresses when the line ends; the answer to the order before
 // that tells when they are gone.
 func (m *keptMachine) Close() error {
-	_, err := m.Hold(0, false)
+	_, err := m.Hold(0, address.InMajority)
 	return errors.Join(err, m.conn.Close())
 }
 
@@ -102,6 +125,7 @@ func (k *keep) addressLine(named *inventory) (*os.File, error) {
 		k.addresses = named.addresses
 	}
 	m := address.NewMachine(k.addresses)
+	k.lineEnds = append(k.lineEnds, ours)
 	k.lines.Go(func() {
 		defer ours.Close()
 		defer m.Close()
@@ -120,10 +144,10 @@ func serveAddresses(line io.ReadWriter, m *address.Machine) {
 		}
 		var a addressAnswer
 		var err error
-		if o.Entrust > 0 {
-			err = m.Entrust(time.Duration(o.Entrust) * time.Millisecond)
+		if o.Entrust {
+			a.Pending, err = m.Entrust()
 		} else {
-			a.States, err = m.Hold(address.Set(o.Want), o.Alone == 1)
+			a.States, err = m.Hold(address.Set(o.Want), o.Standing)
 		}
 		if err != nil {
 			a.Error = fmt.Sprint(err)

@@ -26,12 +26,13 @@ type following struct {
 	Leader  string `json:"leader,omitempty"`
 	Stopped string `json:"stopped,omitempty"` // why it takes no part in Raft
 	Closed  string `json:"closed,omitempty"`  // why it takes no clients
+	Address string `json:"address,omitempty"` // why it cannot hold a virtual IP
 }
 
 // follows answers verbFollow.
 func (c *cluster) follows() ([]byte, error) {
 	s := c.consensus.Load().Status()
-	f := following{Leader: string(s.Leader), Stopped: s.Stopped}
+	f := following{Leader: string(s.Leader), Stopped: s.Stopped, Address: c.addressProblem()}
 	if why := c.closed.Load(); why != nil {
 		f.Closed = *why
 	}
@@ -94,5 +95,5 @@ func (c *cluster) troubleOf(ctx context.Context, m *gossip.Member, leader consen
 	case f.Closed+f.Stopped == "" && f.Leader == "" && leader != "":
 		return "it finds no leader"
 	}
-	return cmp.Or(f.Closed, f.Stopped)
+	return cmp.Or(f.Closed, f.Stopped, f.Address)
 }

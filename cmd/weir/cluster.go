@@ -76,7 +76,7 @@ func writeStatus(w io.Writer, s *control.Status) {
 			if len(a.Nodes) > 0 {
 				holders = "on " + control.JoinNames(a.Nodes)
 			}
-			t.row("address:", a.Address+" "+holders)
+			t.row("address:", a.Address+" "+holders+behind("; not on this node: ", a.Problem)+behind("; warning: ", a.Warning))
 		}
 	}
 	if s.Stopped != "" {

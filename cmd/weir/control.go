@@ -42,6 +42,7 @@ type nodeOptions struct {
 	socket       string
 	json         bool
 	linearizable bool
+	force        bool
 	request      string
 	why          string
 	clusterID    string // where something cannot be taken back
@@ -189,6 +190,7 @@ func nodeOptionsHelp() [][2]string {
 		{"--linearizable", "read all that was acknowledged before, on whichever node"},
 		{"--wait TIME", "wait so long for a leader, 0 for not at all (5s without it)"},
 		{"--timeout TIME", "wait no longer than that"},
+		{"--force", "drain even if no other node can take over a virtual IP"},
 		{"--request ID", "repeat a change whose outcome is unknown: it is done at most once"},
 		{"--why TEXT", "the reason, which is kept with the change"},
 		{"--cluster-id ID", "the cluster's id, where something cannot be taken back"},
@@ -226,6 +228,9 @@ func (e *nodeCommand) parseOption(word string, rest []string) ([]string, error) 
 		return rest, nil
 	case "--json":
 		o.json = true
+		return rest, nil
+	case "--force":
+		o.force, o.special = true, append(o.special, name)
 		return rest, nil
 	case "--linearizable":
 		o.linearizable, o.special = true, append(o.special, name)

@@ -12,7 +12,7 @@ import (
 // nodeVerbs are the commands of `weir node`.
 func nodeVerbs() []subcommand {
 	return []subcommand{
-		{"drain", "", "send clients to other nodes, for a reboot say, and wait until they have gone", 0, 0, []string{"--timeout"}, drainNode},
+		{"drain", "", "send clients to other nodes, for a reboot say, and wait until they have gone", 0, 0, []string{"--timeout", "--force"}, drainNode},
 		{"up", "", "take clients as before", 0, 0, nil, nodeUp},
 	}
 }
@@ -32,7 +32,27 @@ type drained struct {
 	Requests    int64 `json:"requests"` // in work
 }
 
+// checkStandby returns an error if draining the node would leave a virtual IP on no node.
+func checkStandby(ctx context.Context, c *control.Client) error {
+	s, err := c.Status(ctx)
+	if err != nil || s.Cluster == nil {
+		return err
+	}
+	for _, a := range s.Cluster.Addresses {
+		if a.NoStandby {
+			return &control.Failure{Code: control.Conflict, Text: fmt.Sprintf(
+				"no other node can take over virtual address %s; start or undrain another node first, or use --force", a.Address)}
+		}
+	}
+	return nil
+}
+
 func drainNode(ctx context.Context, e *nodeCommand) error {
+	if !e.option.force {
+		if err := checkStandby(ctx, e.client); err != nil {
+			return err
+		}
+	}
 	if err := e.client.Drain(ctx); err != nil {
 		return err
 	}

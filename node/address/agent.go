@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -14,19 +15,25 @@ const (
 	renewing = lease / 4              // how often addresses are renewed
 	retrying = 100 * time.Millisecond // how often one that somebody else still has is tried
 	patient  = 3 * time.Second        // how long that is no trouble
+
+	entrustInterval = 50 * time.Millisecond // how often entrusted addresses are checked
+
+	// HoldTimeout is how long a Holder in another process may take to answer. It ends shortly before the lease, while
+	// the clients' connections can still be reset.
+	HoldTimeout = lease - renewing - 250*time.Millisecond
 )
 
 // Holder is what an Agent needs of a Machine, which may be in another process.
 type Holder interface {
-	Hold(want Set, alone bool) ([]State, error)
-	Entrust(d time.Duration) error
+	Hold(want Set, standing Standing) ([]State, error)
+	Entrust() (pending bool, err error)
 	Close() error
 }
 
 // View is the cluster as this node sees it.
 type View struct {
-	Nodes []Node // all that are known, alive or not, this one among them
-	Alone bool   // this node sees half of its cluster or less
+	Nodes    []Node // all that are known, alive or not, this one among them
+	Standing Standing
 }
 
 // Options tell an Agent for whom it works.
@@ -53,16 +60,19 @@ type Agent struct {
 	stopped sync.WaitGroup
 	end     sync.Once
 
+	entrusted atomic.Bool              // Entrust closes the machine, not Close
+	problems  atomic.Pointer[[]string] // see Problem
+
 	// What follows belongs to the goroutine that runs.
-	states  []State
-	want    Set
-	alone   bool
-	asked   time.Time           // when the machine was asked last
-	due     time.Time           // when it is to be asked again
-	missing []time.Time         // since when an address is wanted in vain
-	told    []string            // the last trouble of each that was logged
-	former  map[netip.Addr]Node // who had an address last
-	said    string
+	states   []State
+	want     Set
+	standing Standing
+	asked    time.Time           // when the machine was asked last
+	due      time.Time           // when it is to be asked again
+	missing  []time.Time         // since when an address is wanted in vain
+	told     []string            // the last trouble of each that was logged
+	former   map[netip.Addr]Node // who had an address last
+	said     string
 }
 
 // New returns an agent that has asked its machine what is there, and changes nothing before Start.
@@ -71,7 +81,8 @@ func New(o Options) *Agent {
 		o: o, news: make(chan struct{}, 1), claims: make(chan string, 1), stop: make(chan struct{}),
 		missing: make([]time.Time, len(o.Addresses)), told: make([]string, len(o.Addresses)), former: map[netip.Addr]Node{},
 	}
-	a.ask(0, false)
+	a.ask(0, InMajority)
+	a.problems.Store(new(make([]string, len(o.Addresses))))
 	a.said = EncodeClaims(a.own())
 	return a
 }
@@ -88,6 +99,9 @@ func (a *Agent) Start() {
 // Claims is what the node says of itself at the beginning.
 func (a *Agent) Claims() string { return a.said }
 
+// Problem returns why this node cannot hold the address at index i, or fails to take it, and otherwise "".
+func (a *Agent) Problem(i int) string { return (*a.problems.Load())[i] }
+
 // Wake has the agent look at the cluster at once.
 func (a *Agent) Wake() {
 	if a == nil {
@@ -101,7 +115,7 @@ func (a *Agent) Wake() {
 
 // Close gives up all addresses, at once.
 func (a *Agent) Close() error {
-	if a == nil {
+	if a == nil || a.entrusted.Load() {
 		return nil
 	}
 	a.finish()
@@ -109,14 +123,23 @@ func (a *Agent) Close() error {
 	return a.o.Machine.Close()
 }
 
-// Entrust stops, and leaves the addresses to the kernel for d, in which the next process takes them up.
-func (a *Agent) Entrust(d time.Duration) error {
-	if a == nil {
+// Entrust stops the agent and keeps renewing its addresses in the background until the next process adopts them, limit
+// has passed, or this process ends. The addresses then stay for the rest of their lease.
+func (a *Agent) Entrust(limit time.Duration) error {
+	if a == nil || a.entrusted.Swap(true) {
 		return nil
 	}
 	a.finish()
-	clear(a.states)
-	return a.o.Machine.Entrust(d)
+	pending, err := a.o.Machine.Entrust()
+	go func() {
+		// After an error the lease expires and another node takes over.
+		for end := time.Now().Add(limit); pending && time.Now().Before(end); {
+			time.Sleep(entrustInterval)
+			pending, _ = a.o.Machine.Entrust()
+		}
+		_ = a.o.Machine.Close()
+	}()
+	return err
 }
 
 func (a *Agent) finish() {
@@ -144,6 +167,9 @@ func (a *Agent) turn() time.Time {
 	for i := range view.Nodes {
 		if n := &view.Nodes[i]; n.ID == a.o.Self {
 			n.Claims = a.own()
+		} else if view.Standing == Isolated && n.Ready {
+			// Without a third node to confirm it, gossip takes 7 s to declare a node dead. Probes protect what it holds.
+			n.Ready, n.Fate = false, "is unreachable"
 		} else if claims := a.doubt(n.Claims); !slices.Equal(claims, n.Claims) {
 			n.Claims, contested = claims, contested || n.Ready
 		}
@@ -155,12 +181,14 @@ func (a *Agent) turn() time.Time {
 			want |= Of(i)
 		}
 	}
+	// A node that may be cut off must notice quickly that another one takes over.
+	contested = contested || view.Standing.suspect() && want != 0
 	if contested {
 		a.due = earliest(a.due, a.asked.Add(retrying))
 	}
-	if now := time.Now(); want != a.want || view.Alone != a.alone || !now.Before(a.due) {
+	if now := time.Now(); want != a.want || view.Standing != a.standing || !now.Before(a.due) {
 		before, gone := a.states, a.depart(false, func(i int) bool { return !want.Has(i) })
-		a.ask(want, view.Alone)
+		a.ask(want, view.Standing)
 		gone()
 		a.asked, a.due = now, now.Add(renewing)
 		for i := range a.states {
@@ -168,6 +196,7 @@ func (a *Agent) turn() time.Time {
 				a.due = now.Add(retrying)
 			}
 		}
+		a.problems.Store(new(slices.Clone(a.told)))
 		a.publish()
 	}
 	a.remember(&view)
@@ -199,8 +228,8 @@ func (a *Agent) depart(lost bool, leaves func(i int) bool) (gone func()) {
 }
 
 // ask has the machine do what is wanted. Clients of an address that is lost hear of it while the machine can still tell them.
-func (a *Agent) ask(want Set, alone bool) {
-	a.want, a.alone = want, alone
+func (a *Agent) ask(want Set, standing Standing) {
+	a.want, a.standing = want, standing
 	a.hold()
 	for slices.ContainsFunc(a.states, State.lost) {
 		gone := a.depart(true, func(i int) bool { return a.states[i].lost() })
@@ -210,11 +239,12 @@ func (a *Agent) ask(want Set, alone bool) {
 }
 
 func (a *Agent) hold() {
-	states, err := a.o.Machine.Hold(a.want, a.alone)
+	states, err := a.o.Machine.Hold(a.want, a.standing)
 	if err != nil || len(states) != len(a.o.Addresses) {
+		a.depart(true, func(int) bool { return true })() // the leases are about to expire
 		states = make([]State, len(a.o.Addresses))
 		for i := range states {
-			states[i].Why = fmt.Sprintf("the process that has the rights for it does not do it: %v", err)
+			states[i].Why = fmt.Sprintf("cannot manage addresses: %v", err)
 		}
 	}
 	a.states = states
@@ -285,7 +315,7 @@ func (a *Agent) note(i int, held bool, view *View, owners map[netip.Addr]string)
 		if s.Why != a.told[i] && !held {
 			a.o.Log("warn", "virtual address %s cannot be on this node: %s", addr, s.Why)
 		}
-		a.told[i] = s.Why
+		a.missing[i], a.told[i] = time.Time{}, s.Why
 		return false
 	}
 	if s.Held || !a.want.Has(i) {
@@ -293,7 +323,7 @@ func (a *Agent) note(i int, held bool, view *View, owners map[netip.Addr]string)
 		return false
 	}
 	if a.missing[i].IsZero() {
-		a.missing[i] = time.Now()
+		a.missing[i], a.told[i] = time.Now(), ""
 	}
 	if time.Since(a.missing[i]) > patient && s.Why != a.told[i] {
 		a.told[i] = s.Why

@@ -61,40 +61,44 @@ func parseARP(b []byte) (word, bool) {
 		return word{}, false
 	}
 	operation, sender, target := binary.BigEndian.Uint16(b[arpHead+6:]), b[arpHead+8:], b[arpHead+18:]
-	said := word{addr: netip.AddrFrom4([4]byte(sender[6:10])), mac: net.HardwareAddr(sender[:6]).String()}
+	said := word{addr: netip.AddrFrom4([4]byte(sender[6:10]))}
+	said.mac = net.HardwareAddr(sender[:6]).String()
 	if said.addr.IsUnspecified() && operation == arpRequest {
-		said.addr, said.probes = netip.AddrFrom4([4]byte(target[6:10])), true
+		said.addr, said.probes, said.rank = netip.AddrFrom4([4]byte(target[6:10])), true, decodeRank(b[arpSize:])
 	}
 	return said, true
 }
 
 // packet makes a frame for everybody.
-func (a *arp) packet(operation uint16, sender, target netip.Addr) []byte {
+func (a *arp) packet(operation uint16, mac net.HardwareAddr, sender, target netip.Addr) []byte {
 	b := make([]byte, 0, arpSize)
 	b = append(b, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff)
 	b = append(b, a.mac...)
 	b = binary.BigEndian.AppendUint16(b, unix.ETH_P_ARP)
 	b = append(b, 0, 1, 8, 0, 6, 4) // Ethernet and IPv4, with the lengths of their addresses
 	b = binary.BigEndian.AppendUint16(b, operation)
-	b = append(append(b, a.mac...), sender.AsSlice()...)
+	b = append(append(b, mac...), sender.AsSlice()...)
 	if operation == arpReply {
-		return append(append(b, a.mac...), target.AsSlice()...)
+		return append(append(b, mac...), target.AsSlice()...)
 	}
 	return append(append(b, 0, 0, 0, 0, 0, 0), target.AsSlice()...)
 }
 
-// ask sends a probe, which changes nobody's memory.
-func (a *arp) ask(addr netip.Addr) error {
-	_, err := a.file.Write(a.packet(arpRequest, netip.IPv4Unspecified(), addr))
+// ask sends a probe, which changes nobody's memory. The rank goes into the frame's padding, which others ignore.
+func (a *arp) ask(addr netip.Addr, r rank) error {
+	_, err := a.file.Write(append(a.packet(arpRequest, a.mac, netip.IPv4Unspecified(), addr), r.encode()...))
 	return err
 }
 
 // tell announces in both forms, since some machines heed only one.
-func (a *arp) tell(addr netip.Addr) error {
-	if _, err := a.file.Write(a.packet(arpRequest, addr, addr)); err != nil {
+func (a *arp) tell(addr netip.Addr, mac net.HardwareAddr) error {
+	if mac == nil {
+		mac = a.mac
+	}
+	if _, err := a.file.Write(a.packet(arpRequest, mac, addr, addr)); err != nil {
 		return err
 	}
-	_, err := a.file.Write(a.packet(arpReply, addr, addr))
+	_, err := a.file.Write(a.packet(arpReply, mac, addr, addr))
 	return err
 }
 

@@ -7,9 +7,9 @@
 //   - Before a node takes it, nobody may answer for it (wire.go, arp.go, neighbor.go).
 //   - The kernel gets it for two seconds at a time, so it vanishes with the process that renews it. One that was held up
 //     for longer does not renew it, but begins anew.
-//   - Of two that have it all the same, since a cut network is whole again, the one with the lower hardware address
-//     keeps it.
+//   - A holder keeps probing for it, and so finds a second holder after a network partition. The one with the higher rank
+//     keeps it, or else the one with the lower hardware address (standing.go).
 //
 // A node that sees half of its cluster or less may be the one that is cut off. It holds addresses only as long as their
-// gateway answers.
+// gateway answers, and releases them to a node with a higher rank that probes for them.
 package address

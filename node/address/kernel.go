@@ -21,6 +21,7 @@ type system interface {
 	remove(l link, a netip.Addr) error
 	present() (map[netip.Addr]presence, error)
 	gateway(l link, six bool) netip.Addr // not valid: there is none
+	ping(l link, host netip.Addr) bool
 	open(l link, six bool) (wire, error)
 	networks(l link) []netip.Prefix // those of its addresses
 	permitted() bool
@@ -38,11 +39,12 @@ type link struct {
 type presence uint8
 
 const (
-	lent presence = iota + 1 // by weir, for a short while
-	own                      // by others
+	lent     presence = iota + 1 // by weir, for a short while
+	expiring                     // likewise, and half of the lease is over
+	own                          // by others
 )
 
-// longestLoan is the longest time for which weir gives the kernel an address.
+// longestLoan bounds the lifetime that any version of weir gives an address.
 const longestLoan = time.Minute
 
 // kernel is Linux, spoken to by rtnetlink(7).
@@ -60,6 +62,12 @@ func (kernel) link(v *config.VirtualAddress) (link, error) {
 	}
 	const up = unix.IFF_UP | unix.IFF_RUNNING
 	at := found.Attrs()
+	if v.Addr().Is6() {
+		// Without this file, opening the neighbor discovery socket decides.
+		if off, _ := os.ReadFile("/proc/sys/net/ipv6/conf/" + at.Name + "/disable_ipv6"); string(off) == "1\n" {
+			return link{}, fmt.Errorf("IPv6 is disabled on interface %q", at.Name)
+		}
+	}
 	return link{at.Name, at.Index, at.HardwareAddr.String(), at.RawFlags&up == up}, nil
 }
 
@@ -137,8 +145,12 @@ func (kernel) present() (map[netip.Addr]presence, error) {
 	found := map[netip.Addr]presence{}
 	for _, a := range list {
 		if p, ok := prefix(a.IPNet); ok {
-			found[p.Addr()] = own
-			if p.IsSingleIP() && a.Flags&unix.IFA_F_PERMANENT == 0 && a.ValidLft <= int(longestLoan/time.Second) {
+			switch left := time.Duration(a.ValidLft) * time.Second; {
+			case !p.IsSingleIP() || a.Flags&unix.IFA_F_PERMANENT != 0 || left > longestLoan:
+				found[p.Addr()] = own
+			case left <= lease/2:
+				found[p.Addr()] = expiring
+			default:
 				found[p.Addr()] = lent
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
+	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -24,6 +25,10 @@ const (
 	announceSoon  = 250 * time.Millisecond
 	announceFirst = 5 * time.Second
 	announceLater = 30 * time.Second
+	// probeInterval is the shortest time between two probes for an address that this machine holds.
+	probeInterval = 200 * time.Millisecond
+	// failurePause is how long an address that the kernel refused is left to the other nodes.
+	failurePause = time.Minute
 )
 
 // Set is some of the addresses of a configuration, by their places.
@@ -62,10 +67,13 @@ type Machine struct {
 	sys   system
 	hooks *hooks
 
-	mu    sync.Mutex
-	held  []holding // as list
-	wires map[wireKey]*openWire
-	alone time.Time // since when this node has seen half of its cluster or less; zero: it sees more
+	mu       sync.Mutex
+	held     []holding // as list
+	wires    map[wireKey]*openWire
+	uplinks  map[uplinkKey]uplink
+	standing Standing
+	suspect  time.Time // since when this node may be cut off; zero: it is not
+	yielded  Set       // addresses that were lost to another machine and are still wanted
 }
 
 // holding is an address as this machine has it; the zero value: it does not.
@@ -74,7 +82,14 @@ type holding struct {
 	taken     time.Time
 	renewed   time.Time
 	announced time.Time
-	lost      string // why it is given up with the next call
+	probed    time.Time
+	conflict  time.Time // of the last sighting of another holder that was handled
+	lost      string    // why it is given up with the next call
+	winner    string    // the hardware address of the other holder that keeps it
+	adopted   bool      // from the previous process, and this one has not been in a majority since
+	entrusted bool      // not held, but renewed until the next process adopts it
+	failure   string    // why the kernel refused it
+	failed    time.Time
 }
 
 func (h *holding) held() bool { return !h.taken.IsZero() }
@@ -83,21 +98,24 @@ func (h *holding) held() bool { return !h.taken.IsZero() }
 func NewMachine(list []config.VirtualAddress) *Machine { return newMachine(list, kernel{}) }
 
 func newMachine(list []config.VirtualAddress, sys system) *Machine {
-	return &Machine{list: list, sys: sys, hooks: newHooks(), held: make([]holding, len(list)), wires: map[wireKey]*openWire{}}
+	return &Machine{
+		list: list, sys: sys, hooks: newHooks(), held: make([]holding, len(list)),
+		wires: map[wireKey]*openWire{}, uplinks: map[uplinkKey]uplink{},
+	}
 }
 
 // Hold has the machine hold those addresses that are wanted and no others, and tells what came of it. It is to be called
 // about twice a second: what is not renewed vanishes. One that is lost is Held with a Why, and given up by the next call, which
-// is to follow at once. alone says that this node sees half of its cluster or less.
-// The error is that of another process that does it.
-func (m *Machine) Hold(want Set, alone bool) ([]State, error) {
+// is to follow at once. The error is that of another process that does it.
+func (m *Machine) Hold(want Set, standing Standing) ([]State, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.standing, m.yielded = standing, m.yielded&want
 	switch {
-	case !alone:
-		m.alone = time.Time{}
-	case m.alone.IsZero():
-		m.alone = time.Now()
+	case !standing.suspect():
+		m.suspect = time.Time{}
+	case m.suspect.IsZero():
+		m.suspect = time.Now()
 	}
 	present, err := m.sys.present()
 	if err != nil {
@@ -119,10 +137,16 @@ func (m *Machine) Hold(want Set, alone bool) ([]State, error) {
 func (m *Machine) keep(i int, wanted bool, found presence) State {
 	v, h := &m.list[i], &m.held[i]
 	l, why := m.able(v, found)
+	if why == "" && !h.held() {
+		why = m.obstacle(i, l)
+	}
 	s := State{Able: why == "", Why: why}
 	switch {
 	case !h.held():
-		h.link, s.Left = l, s.Able && found == lent
+		h.link, s.Left = l, s.Able && (found == lent || found == expiring)
+		if s.Left && wanted {
+			return m.adopt(i)
+		}
 		return s
 	case h.lost != "":
 		s.Why = h.lost
@@ -164,6 +188,18 @@ func (m *Machine) able(v *config.VirtualAddress, found presence) (l link, why st
 	return l, ""
 }
 
+// obstacle returns why this machine cannot take an address although its interface is up. A node that cannot must not
+// offer to, or the address would be assigned to it and exist nowhere.
+func (m *Machine) obstacle(i int, l link) string {
+	if h := &m.held[i]; time.Since(h.failed) < failurePause {
+		return h.failure
+	}
+	if _, err := m.wire(l, m.list[i].Addr().Is6()); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
 // trouble tells why an address that this machine has is to be given up.
 func (m *Machine) trouble(i int) string {
 	v, h := &m.list[i], &m.held[i]
@@ -171,24 +207,47 @@ func (m *Machine) trouble(i int) string {
 	if err != nil {
 		return "" // it is there nevertheless
 	}
-	if by, at := w.heard(v.Addr()); at.After(h.taken) {
-		if by < h.link.mac {
-			return by + " has it, too"
-		}
-		if at.After(h.announced) {
-			h.announced = time.Time{} // the other one is to hear of this one
-		}
+	self := m.self(v, h.link)
+	if why := h.contest(self, w.heard(v.Addr()), w.rival(v.Addr())); why != "" {
+		m.yielded |= Of(i)
+		return why
 	}
-	if m.alone.IsZero() {
+	if time.Since(h.probed) >= probeInterval { // a second holder answers, as after a network partition
+		h.probed = time.Now()
+		m.probe(w, v, h.link)
+	}
+	h.adopted = h.adopted && m.standing != InMajority
+	if !m.standing.suspect() {
 		return ""
 	}
-	gateway := m.gateway(v, h.link)
-	if !gateway.IsValid() {
+	switch gateway := m.uplink(v, h.link).gateway; {
+	case !gateway.IsValid() && m.standing == InMinority && !h.adopted:
 		return noGateway
-	}
-	_ = w.ask(gateway) // whoever does not answer is not there
-	if _, at := w.heard(gateway); time.Since(at) > silence && time.Since(m.alone) > silence {
+	case gateway.IsValid() && time.Since(w.heard(gateway).at) > silence && time.Since(m.suspect) > silence:
 		return cutOff(gateway)
+	}
+	return ""
+}
+
+// contest returns why an address must go to another machine, given the last other holder and the last prober.
+func (h *holding) contest(self contender, holder, rival sighting) string {
+	if time.Since(rival.at) > silence {
+		rival = sighting{}
+	}
+	if holder.at.After(h.conflict) {
+		h.conflict = holder.at
+		if rival.mac == holder.mac {
+			holder.rank = rival.rank
+		}
+		if holder.beats(self) {
+			h.winner = holder.mac
+			return holder.mac + " has it, too"
+		}
+		h.announced = time.Time{} // the other holder and its clients must learn of this one
+	}
+	// A process that has just adopted the address may not have found the other nodes yet.
+	if rival.rank > self.rank && time.Since(h.taken) > lease {
+		return "this node cannot reach the cluster, and " + rival.mac + ", which is better connected, takes it over"
 	}
 	return ""
 }
@@ -198,7 +257,7 @@ const noRights = "weir has no right to change addresses: start it as root, or gi
 const noGateway = `this node sees half of its cluster or less, and knows no gateway that could tell whether it is cut off: name one by "gateway="`
 
 func cutOff(gateway netip.Addr) string {
-	return fmt.Sprintf("this node seems to be cut off: it sees half of its cluster or less, and the gateway %s does not answer", gateway)
+	return fmt.Sprintf("this node seems to be cut off: it reaches half of its cluster or less, and the gateway %s does not answer", gateway)
 }
 
 // renew has the kernel keep an address for another while. After a time in which this process was held up another node may
@@ -221,7 +280,14 @@ func (m *Machine) renew(i int) string {
 // drop takes an address from the kernel.
 func (m *Machine) drop(i int) {
 	h := &m.held[i]
-	_ = m.sys.remove(h.link, m.list[i].Addr()) // it is gone, or will be when its time is over
+	a := m.list[i].Addr()
+	_ = m.sys.remove(h.link, a) // it is gone, or will be when its time is over
+	// Clients may have cached this machine's hardware address, and the winner may not have noticed the conflict.
+	if mac, err := net.ParseMAC(h.winner); err == nil {
+		if w, err := m.wire(h.link, a.Is6()); err == nil {
+			_ = w.tell(a, mac) // otherwise the winner's next announcement corrects them
+		}
+	}
 	m.hooks.run(&m.list[i], "release", h.link.name)
 	*h = holding{}
 }
@@ -243,23 +309,41 @@ func (m *Machine) take(missing []int, states []State) {
 		if states[i].Why = m.taken(i, asked); states[i].Why != "" {
 			continue
 		}
-		if !states[i].Left { // else the program was told of it by the process before
-			m.hooks.run(v, "take", m.held[i].link.name)
-		}
-		states[i].Held, states[i].Left, states[i].Mute = true, false, checkHook(v.Run)
+		m.hooks.run(v, "take", m.held[i].link.name)
+		states[i].Held, states[i].Mute = true, checkHook(v.Run)
 	}
 }
 
-// question asks for an address, and for the gateway if that counts.
+// adopt holds an address that the previous process left on this machine. No probe is needed, because the kernel has
+// answered for it all along, and the previous process has run the hook.
+func (m *Machine) adopt(i int) State {
+	if why := m.add(i); why != "" {
+		return State{Why: why}
+	}
+	m.held[i].adopted = true
+	return State{Able: true, Held: true, Mute: checkHook(m.list[i].Run)}
+}
+
+// question probes for an address that this machine is about to take.
 func (m *Machine) question(i int) {
 	v, l := &m.list[i], m.held[i].link
-	w, err := m.wire(l, v.Addr().Is6())
-	if err != nil {
-		return // taken finds out
+	if m.standing.suspect() && !m.uplink(v, l).gateway.IsValid() {
+		return // this node will not take it, and its probes would keep others from doing so
 	}
-	_ = w.ask(v.Addr())
-	if gateway := m.gateway(v, l); gateway.IsValid() && !m.alone.IsZero() {
-		_ = w.ask(gateway)
+	if w, err := m.wire(l, v.Addr().Is6()); err == nil { // taken reports the error
+		m.probe(w, v, l)
+	}
+}
+
+// probe asks who has an address, and asks for the gateway if this node may be cut off. A lost probe counts as unanswered.
+func (m *Machine) probe(w *openWire, v *config.VirtualAddress, l link) {
+	r := m.self(v, l).rank
+	_ = w.ask(v.Addr(), r)
+	if !m.standing.suspect() {
+		return
+	}
+	if gateway := m.uplink(v, l).gateway; gateway.IsValid() {
+		_ = w.ask(gateway, r)
 	}
 }
 
@@ -273,26 +357,36 @@ func (m *Machine) taken(i int, asked time.Time) string {
 	if w.opened.After(asked) {
 		return "its interface has just changed"
 	}
-	if by, at := w.heard(v.Addr()); at.After(asked) {
-		return by + " answers for it"
+	if holder := w.heard(v.Addr()); holder.at.After(asked) {
+		return holder.mac + " answers for it"
 	}
-	if by, at := w.rival(v.Addr()); at.After(asked) && by < l.mac {
-		return by + " is about to take it"
+	// The machine to which the address was lost may not receive our probes. Its own show that it still holds it.
+	rival := w.rival(v.Addr())
+	if (rival.at.After(asked) || m.yielded.Has(i) && time.Since(rival.at) < silence) && rival.beats(m.self(v, l)) {
+		return rival.mac + " is about to take it"
 	}
-	if !m.alone.IsZero() {
-		gateway := m.gateway(v, l)
+	if m.standing.suspect() {
+		gateway := m.uplink(v, l).gateway
 		if !gateway.IsValid() {
 			return noGateway
 		}
-		if _, at := w.heard(gateway); !at.After(asked) {
+		if !w.heard(gateway).at.After(asked) {
 			return cutOff(gateway)
 		}
 	}
-	if err := m.sys.put(l, v.Addr(), lease); err != nil {
-		return err.Error()
+	return m.add(i)
+}
+
+// add gives the kernel an address and announces it, or returns why the kernel refuses.
+func (m *Machine) add(i int) string {
+	h := &m.held[i]
+	if err := m.sys.put(h.link, m.list[i].Addr(), lease); err != nil {
+		h.failure, h.failed = err.Error(), time.Now()
+		return h.failure
 	}
 	now := time.Now()
-	m.held[i] = holding{link: l, taken: now, renewed: now}
+	*h = holding{link: h.link, taken: now, renewed: now, conflict: now}
+	m.yielded &^= Of(i)
 	m.announce(i)
 	return ""
 }
@@ -307,32 +401,36 @@ func (m *Machine) announce(i int) {
 		return
 	}
 	a := m.list[i].Addr()
-	if w, err := m.wire(h.link, a.Is6()); err == nil && w.tell(a) == nil {
+	if w, err := m.wire(h.link, a.Is6()); err == nil && w.tell(a, nil) == nil {
 		h.announced = time.Now()
 	}
 }
 
-// gateway is who tells whether this machine is cut off.
-func (m *Machine) gateway(v *config.VirtualAddress, l link) netip.Addr {
-	if v.Gateway.IsValid() {
-		return v.Gateway
-	}
-	return m.sys.gateway(l, v.Addr().Is6())
-}
-
-// Entrust has the kernel keep for d what this machine holds, so that the next process finds it, and forgets it.
-func (m *Machine) Entrust(d time.Duration) error {
+// Entrust stops holding addresses and keeps them on the interface for the next process. Call it every entrustInterval
+// until it returns false. The lease stays as short as ever, so the addresses fail over if both processes die.
+func (m *Machine) Entrust() (pending bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var errs []error
+	now := time.Now()
+	present, err := m.sys.present()
+	if err != nil {
+		return true, err
+	}
 	for i := range m.held {
-		if h := &m.held[i]; h.held() && time.Since(h.renewed) < lease {
-			errs = append(errs, m.sys.put(h.link, m.list[i].Addr(), min(d, longestLoan)))
+		h, a := &m.held[i], m.list[i].Addr()
+		switch found, age := present[a], now.Sub(h.renewed); {
+		case age >= lease || found != lent && found != expiring: // not held, or the next process has released it
+			*h = holding{}
+		case h.held() || found == expiring:
+			err = errors.Join(err, m.sys.put(h.link, a, lease))
+			*h = holding{link: h.link, renewed: time.Now(), entrusted: true}
+		case age > lease/2+entrustInterval: // it would be expiring, had the next process not renewed it
+			*h = holding{}
 		}
-		m.held[i] = holding{}
+		pending = pending || h.entrusted
 	}
 	m.closeWires()
-	return errors.Join(errs...)
+	return pending, err
 }
 
 // Close gives up everything.
@@ -362,9 +460,13 @@ func Check(list []config.VirtualAddress) []string { return check(list, kernel{})
 func check(list []config.VirtualAddress, sys system) (troubles []string) {
 	present, err := sys.present()
 	m := newMachine(list, sys)
+	defer m.closeWires()
 	for i := range list {
 		v := &list[i]
 		l, why := m.able(v, present[v.Addr()])
+		if why == "" {
+			why = m.obstacle(i, l)
+		}
 		switch network := v.Prefix.Masked(); {
 		case why != "":
 		case err != nil:

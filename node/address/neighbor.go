@@ -1,6 +1,7 @@
 package address
 
 import (
+	"encoding/hex"
 	"net"
 	"net/netip"
 	"slices"
@@ -58,8 +59,12 @@ func parseNeighbor(message ndp.Message) (said word, ok bool) {
 		}
 	}
 	for _, o := range options {
-		if mac, ok := o.(*ndp.LinkLayerAddress); ok {
-			said.mac = mac.Addr.String()
+		switch o := o.(type) {
+		case *ndp.LinkLayerAddress:
+			said.mac = o.Addr.String()
+		case *ndp.Nonce:
+			value, _ := hex.DecodeString(o.String()) // the library gives access to the bytes only as hex
+			said.rank = decodeRank(value)
 		}
 	}
 	return said, said.mac != ""
@@ -67,7 +72,7 @@ func parseNeighbor(message ndp.Message) (said word, ok bool) {
 
 const nonce = 14 // the code of that option
 
-func (n *neighbors) ask(a netip.Addr) error {
+func (n *neighbors) ask(a netip.Addr, r rank) error {
 	group, err := ndp.SolicitedNodeMulticast(a)
 	if err != nil {
 		return err
@@ -76,13 +81,19 @@ func (n *neighbors) ask(a netip.Addr) error {
 		n.joined[group] = n.conn.JoinGroup(group) == nil
 	}
 	return n.conn.WriteTo(&ndp.NeighborSolicitation{
-		TargetAddress: a, Options: []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: n.mac}, ndp.NewNonce()},
+		TargetAddress: a,
+		Options: []ndp.Option{
+			&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: n.mac}, &ndp.RawOption{Type: nonce, Length: 1, Value: r.encode()},
+		},
 	}, nil, group)
 }
 
-func (n *neighbors) tell(a netip.Addr) error {
+func (n *neighbors) tell(a netip.Addr, mac net.HardwareAddr) error {
+	if mac == nil {
+		mac = n.mac
+	}
 	return n.conn.WriteTo(&ndp.NeighborAdvertisement{
-		Override: true, TargetAddress: a, Options: []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Target, Addr: n.mac}},
+		Override: true, TargetAddress: a, Options: []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Target, Addr: mac}},
 	}, nil, netip.IPv6LinkLocalAllNodes())
 }
 

@@ -1,8 +1,10 @@
 package address
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"sync"
 	"testing"
@@ -18,43 +20,61 @@ type site struct {
 	addresses []config.VirtualAddress
 	mu        sync.Mutex
 	hosts     []*host
-	router    int // the part of the network in which the gateway is
+	router    int                   // the part of the network in which the gateway is
+	cached    map[netip.Addr]string // the clients' ARP cache
+	noGateway bool                  // the hosts know none
+	noPing    bool                  // the gateway answers ARP only
+	bridged   bool                  // the gateway is in all parts
+	rejoin    time.Time             // gossip between parts that were split resumes only then
 	end       chan struct{}
 	running   sync.WaitGroup
 }
 
-const deadAfter = 2500 * time.Millisecond
+const (
+	deadAfter     = 2500 * time.Millisecond
+	isolatedAfter = 1600 * time.Millisecond
+	// unconfirmedAfter replaces deadAfter for a host that no other host answers, in a site of three or more.
+	unconfirmedAfter = 9 * time.Second
+)
 
 var simGateway = netip.MustParseAddr("10.0.0.254")
 
 // host is a machine with the process on it. It is the kernel of a Machine.
 type host struct {
 	*site
-	id      int
-	part    int // of the network
-	up      bool
-	ready   bool
-	frozen  chan struct{} // closed when the process goes on; nil: it runs
-	inPut   bool          // it is frozen in the middle of giving the kernel an address
-	claims  []Claim
-	seen    map[int]time.Time
-	told    map[int][]Claim
-	addrs   map[netip.Addr]time.Time // with the end of their lives
-	wires   []*simWire
-	agent   *Agent
-	takings int
-	warned  int // addresses whose clients heard that they are lost while the host had them
+	id       int
+	part     int // of the network
+	up       bool
+	ready    bool
+	left     bool          // it has stopped cleanly
+	firewall bool          // drops all IP packets, but no ARP
+	mute     bool          // the other hosts receive nothing from it
+	noWire   bool          // it cannot open a wire
+	refuses  bool          // its kernel accepts no address
+	frozen   chan struct{} // closed when the process goes on; nil: it runs
+	inPut    bool          // it is frozen in the middle of giving the kernel an address
+	claims   []Claim
+	seen     map[int]time.Time
+	told     map[int][]Claim
+	addrs    map[netip.Addr]time.Time // with the end of their lives
+	wires    []*simWire
+	agent    *Agent
+	takings  int
+	warned   int // addresses whose clients heard that they are lost while the host had them
 }
 
 // begin starts a site; f is run in it.
-func begin(t *testing.T, nodes, addresses int, f func(s *site)) {
+func begin(t *testing.T, nodes, addresses int, f func(s *site), prepare ...func(s *site)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &site{t: t, end: make(chan struct{})}
+		s := &site{t: t, end: make(chan struct{}), cached: map[netip.Addr]string{}}
 		for i := range addresses {
 			s.addresses = append(s.addresses, config.VirtualAddress{Prefix: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), 24), Interface: "eth0"})
 		}
 		for i := range nodes {
 			s.hosts = append(s.hosts, &host{site: s, id: i, up: true, ready: true, seen: map[int]time.Time{}, told: map[int][]Claim{}, addrs: map[netip.Addr]time.Time{}})
+		}
+		for _, p := range prepare {
+			p(s)
 		}
 		for _, h := range s.hosts {
 			s.start(h)
@@ -67,6 +87,7 @@ func begin(t *testing.T, nodes, addresses int, f func(s *site)) {
 				h.agent.Close()
 			}
 		}
+		time.Sleep(time.Minute) // entrusted addresses are renewed in the background
 		close(s.end)
 		s.running.Wait()
 	})
@@ -74,7 +95,7 @@ func begin(t *testing.T, nodes, addresses int, f func(s *site)) {
 
 func (s *site) start(h *host) {
 	name := fmt.Sprint("node", h.id)
-	h.agent = New(Options{
+	agent := New(Options{
 		Addresses: s.addresses, Self: name, Name: name, Machine: newMachine(s.addresses, h), View: h.view,
 		Tell: func(said string) {
 			s.mu.Lock()
@@ -99,7 +120,7 @@ func (s *site) start(h *host) {
 			s.t.Logf("%s %s: %s: %s", time.Now().Format("05.000"), name, level, fmt.Sprintf(format, arg...))
 		},
 	})
-	s.change(func() { h.claims = DecodeClaims(h.agent.Claims()) })
+	s.change(func() { h.agent, h.claims = agent, DecodeClaims(agent.Claims()) })
 	h.agent.Start()
 }
 
@@ -114,7 +135,8 @@ func (s *site) gossip() {
 		s.mu.Lock()
 		for _, h := range s.hosts {
 			for _, o := range s.hosts {
-				if h.part == o.part && o.up && o.frozen == nil {
+				split := time.Now().Before(s.rejoin) && time.Since(h.seen[o.id]) > deadAfter
+				if h.part == o.part && o.up && o.frozen == nil && !h.firewall && !o.firewall && !h.mute && !o.mute && !split {
 					h.seen[o.id], h.told[o.id] = time.Now(), o.claims
 				}
 			}
@@ -128,16 +150,24 @@ func (h *host) view() View {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var v View
-	alive := 0
+	alive, left, isolated, timeout := 0, 0, true, deadAfter
+	for _, o := range h.hosts {
+		isolated = isolated && (o == h || time.Since(h.seen[o.id]) > isolatedAfter)
+	}
+	if isolated && len(h.hosts) > 2 {
+		timeout = unconfirmedAfter
+	}
 	for _, o := range h.hosts {
 		n := Node{ID: fmt.Sprint("node", o.id), Name: fmt.Sprint("node", o.id), Fate: "is dead", Claims: h.told[o.id]}
-		if o == h || time.Since(h.seen[o.id]) < deadAfter {
+		if o.left {
+			left++
+		} else if o == h || time.Since(h.seen[o.id]) < timeout {
 			n.Ready, n.Fate = o.ready, "drains"
 			alive++
 		}
 		v.Nodes = append(v.Nodes, n)
 	}
-	v.Alone = 2*alive <= len(h.hosts)
+	v.Standing = StandingOf(len(h.hosts), alive, left, isolated && alive > 1)
 	return v
 }
 
@@ -166,6 +196,9 @@ func (h *host) put(_ link, a netip.Addr, keep time.Duration) error {
 	h.pause(true)
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.refuses {
+		return errors.New("permission denied")
+	}
 	if !h.has(a) {
 		h.takings++
 	}
@@ -185,21 +218,38 @@ func (h *host) present() (map[netip.Addr]presence, error) {
 	defer h.mu.Unlock()
 	found := map[netip.Addr]presence{}
 	for a := range h.addrs {
-		if h.has(a) {
+		if time.Until(h.addrs[a]) > lease/2 {
 			found[a] = lent
+		} else if h.has(a) {
+			found[a] = expiring
 		}
 	}
 	return found, nil
 }
 
-func (h *host) gateway(link, bool) netip.Addr { return simGateway }
-func (h *host) networks(link) []netip.Prefix  { return nil }
-func (h *host) permitted() bool               { return true }
+func (h *host) gateway(link, bool) netip.Addr {
+	if h.noGateway {
+		return netip.Addr{}
+	}
+	return simGateway
+}
+
+func (h *host) ping(link, netip.Addr) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return (h.bridged || h.part == h.router) && !h.firewall && !h.noPing
+}
+
+func (h *host) networks(link) []netip.Prefix { return nil }
+func (h *host) permitted() bool              { return true }
 
 func (h *host) open(link, bool) (wire, error) {
 	w := &simWire{h, make(chan word, 100), make(chan struct{})}
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.noWire {
+		return nil, errors.New("no link-local address")
+	}
 	h.wires = append(h.wires, w)
 	return w, nil
 }
@@ -211,25 +261,26 @@ type simWire struct {
 	closed chan struct{}
 }
 
-func (w *simWire) ask(a netip.Addr) error {
+func (w *simWire) ask(a netip.Addr, r rank) error {
 	w.h.mu.Lock()
 	defer w.h.mu.Unlock()
-	if a == simGateway && w.h.part == w.h.router {
-		w.inbox <- word{addr: a, mac: "02:ff"}
+	if a == simGateway && (w.h.bridged || w.h.part == w.h.router) {
+		w.inbox <- word{addr: a, contender: contender{mac: "02:ff"}}
 	}
 	for _, o := range w.h.hosts {
-		if o != w.h && o.part == w.h.part && o.has(a) {
-			w.inbox <- word{addr: a, mac: o.mac()}
+		if o != w.h && o.part == w.h.part && o.has(a) && !o.mute && !w.h.mute {
+			w.inbox <- word{addr: a, contender: contender{mac: o.mac()}}
 		}
 	}
-	w.spread(word{a, w.h.mac(), true})
+	w.spread(word{a, contender{w.h.mac(), r}, true})
 	return nil
 }
 
-func (w *simWire) tell(a netip.Addr) error {
+func (w *simWire) tell(a netip.Addr, mac net.HardwareAddr) error {
 	w.h.mu.Lock()
 	defer w.h.mu.Unlock()
-	w.spread(word{a, w.h.mac(), false})
+	w.h.cached[a] = cmp.Or(mac.String(), w.h.mac())
+	w.spread(word{a, contender{mac: w.h.cached[a]}, false})
 	return nil
 }
 
@@ -238,7 +289,7 @@ func (h *host) mac() string { return fmt.Sprintf("02:00:00:00:00:%02x", h.id) }
 // spread has all others hear a word; the lock is held.
 func (w *simWire) spread(said word) {
 	for _, o := range w.h.hosts {
-		if o != w.h && o.part == w.h.part {
+		if o != w.h && o.part == w.h.part && !w.h.mute {
 			for _, other := range o.wires {
 				select {
 				case other.inbox <- said:
@@ -271,7 +322,7 @@ func (s *site) watch(d time.Duration) (gap, double time.Duration) {
 		for _, v := range s.addresses {
 			holders := map[int]int{}
 			for _, h := range s.hosts {
-				if h.has(v.Addr()) {
+				if h.has(v.Addr()) && !h.firewall {
 					holders[h.part]++
 				}
 			}
@@ -310,7 +361,7 @@ func (s *site) holder() *host {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, h := range s.hosts {
-		if h.has(s.addresses[0].Addr()) {
+		if h.has(s.addresses[0].Addr()) && !h.firewall {
 			return h
 		}
 	}

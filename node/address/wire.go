@@ -1,6 +1,8 @@
 package address
 
 import (
+	"fmt"
+	"net"
 	"net/netip"
 	"sync"
 	"time"
@@ -8,8 +10,8 @@ import (
 
 // wire speaks on one interface about who has which address: ARP for IPv4, neighbour discovery for IPv6.
 type wire interface {
-	ask(a netip.Addr) error  // who has it?
-	tell(a netip.Addr) error // this machine has it
+	ask(a netip.Addr, r rank) error                // who has it?
+	tell(a netip.Addr, mac net.HardwareAddr) error // the machine with this hardware address has it; nil: this one
 	// next waits until another machine says something of an address. It fails when the wire is closed, or deaf.
 	next() (word, error)
 	close()
@@ -17,9 +19,9 @@ type wire interface {
 
 // word is what a machine says of an address.
 type word struct {
-	addr   netip.Addr
-	mac    string
-	probes bool // it is about to take it, unless somebody has it
+	addr netip.Addr
+	contender
+	probes bool // it holds it, or is about to take it unless somebody has it
 }
 
 // wireKey names a wire: the interface may be another one of the same name later.
@@ -41,8 +43,8 @@ type openWire struct {
 
 // sighting is the last time that another machine said that it has an address; the zero value: none has.
 type sighting struct {
-	mac string
-	at  time.Time
+	contender
+	at time.Time
 }
 
 // listen notes what others say until the wire is closed.
@@ -60,9 +62,9 @@ func (w *openWire) listen(own string) {
 			if said.probes {
 				list = w.rivals
 			}
-			// Of several the lowest counts.
-			if known := list[said.addr]; !said.probes || said.mac <= known.mac || now.Sub(known.at) > probing {
-				list[said.addr] = sighting{said.mac, now}
+			// Of several rivals the strongest counts.
+			if known := list[said.addr]; !said.probes || said.mac == known.mac || said.beats(known.contender) || now.Sub(known.at) > probing {
+				list[said.addr] = sighting{said.contender, now}
 			}
 		}
 		w.mu.Unlock()
@@ -70,29 +72,27 @@ func (w *openWire) listen(own string) {
 }
 
 // ask does what that of wire does, and has the answer noted.
-func (w *openWire) ask(a netip.Addr) error {
+func (w *openWire) ask(a netip.Addr, r rank) error {
 	w.mu.Lock()
 	if _, known := w.others[a]; !known {
 		w.others[a] = sighting{}
 	}
 	w.mu.Unlock()
-	return w.wire.ask(a)
+	return w.wire.ask(a, r)
 }
 
 // heard tells who has last said that it has an address, and when.
-func (w *openWire) heard(a netip.Addr) (mac string, at time.Time) {
+func (w *openWire) heard(a netip.Addr) sighting {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	s := w.others[a]
-	return s.mac, s.at
+	return w.others[a]
 }
 
 // rival tells who has last been about to take an address, and when.
-func (w *openWire) rival(a netip.Addr) (mac string, at time.Time) {
+func (w *openWire) rival(a netip.Addr) sighting {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	s := w.rivals[a]
-	return s.mac, s.at
+	return w.rivals[a]
 }
 
 func (w *openWire) hears() bool {
@@ -113,7 +113,11 @@ func (m *Machine) wire(l link, six bool) (*openWire, error) {
 	}
 	opened, err := m.sys.open(l, six)
 	if err != nil {
-		return nil, err
+		protocol := "ARP"
+		if six {
+			protocol = "IPv6 neighbor discovery"
+		}
+		return nil, fmt.Errorf("%s is not available on interface %q: %w", protocol, l.name, err)
 	}
 	w := &openWire{wire: opened, opened: time.Now(), others: map[netip.Addr]sighting{}, rivals: map[netip.Addr]sighting{}}
 	for i := range m.list {

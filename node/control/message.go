@@ -84,6 +84,11 @@ type ClusterStatus struct {
 type VirtualAddress struct {
 	Address string     `json:"address"`
 	Nodes   []NodeName `json:"nodes"`
+	// Problem is why this node cannot hold the address, and Warning a risk in this node's setup for it.
+	Problem string `json:"problem,omitempty"`
+	Warning string `json:"warning,omitempty"`
+	// NoStandby is set if this node is the only ready one that can hold the address.
+	NoStandby bool `json:"no_standby,omitempty"`
 }
 
 // CheckStatus is how the checks of servers fare on a node.
