@@ -358,7 +358,7 @@ func TestNameServerLost(t *testing.T) {
 	at := s.net + "1:5353"
 	conf := strings.Replace(s.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }"), "expect 1;", "expect 1; dns "+at+" zone=lb.example;", 1)
 	l := s.begin(t, 1, conf)
-	l.vacate()
+	l.vacate(true, false)
 	taken, err := net.ListenPacket("udp", at)
 	if err != nil {
 		t.Fatal(err)
@@ -378,7 +378,7 @@ func TestTakeBack(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	l := s.begin(t, 1, s.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }"))
-	l.vacate()
+	l.vacate(true, false)
 	taken, err := net.Listen("tcp", s.net+"1:7947")
 	if err != nil {
 		t.Fatal(err)
