@@ -85,7 +85,10 @@ func (j *JWT) judge(r *request.Request) int {
 		r.LogError(errorlog.Info, "no token was provided for JWT authentication")
 		return ask(r, "Bearer", realm, "")
 	}
+	j.known.forget(r) // the names of key files depend on this token, not on that of an earlier location
+	unverified := *r.Memo(j.known.unverified)
 	opened, status := j.open(r, text)
+	*r.Memo(j.known.unverified) = unverified // what those names have read is not kept in any variable
 	if status != 0 {
 		return status
 	}
@@ -96,7 +99,11 @@ func (j *JWT) judge(r *request.Request) int {
 		r.Logf(errorlog.Error, "JWT is refused: %v", err)
 		return refuse(r, realm)
 	}
-	j.known.remember(r, opened)
+	if readOther(unverified, text) {
+		r.LogError(errorlog.Error, "JWT is refused: variables were read earlier from another, unverified token of the request")
+		return refuse(r, realm)
+	}
+	j.known.remember(r, text, opened)
 	switch status := unmet(r, j.require); status {
 	case 0:
 		return http.StatusOK

@@ -1,6 +1,9 @@
 package access
 
 import (
+	"bytes"
+	"encoding/json"
+
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/token"
@@ -11,24 +14,29 @@ import (
 // auth_jwt by location. They are filled while a configuration is compiled; from
 // then on nothing changes them.
 //
-// A variable may be asked for before its token was verified: by limit_req, or for
-// the name of the file with its keys.
+// A variable may be read before its token is verified: by limit_req, by `set`, or
+// for the name of the key file. It then describes the token of the current location,
+// which need not be the one that is verified later. So maps of these variables are
+// never cached, and JWT.Check refuses a request that has read another token.
 type Tokens struct {
-	table          *variable.Table
-	sites          map[request.Site]*JWT
-	claims, header int // memos of the JSON
-	inner          int // of what was encrypted
+	table *variable.Table
+	sites map[request.Site]*JWT
+
+	// Memo slots. The first three describe the verified token.
+	text, claims, inner int
+	unverified          int // the token that was read without verification; Found is false if there were several
 }
 
 // NewTokens adds the variables to the table.
 func NewTokens(t *variable.Table) *Tokens {
-	k := &Tokens{table: t, sites: map[request.Site]*JWT{}, claims: t.NewSlot(), header: t.NewSlot(), inner: t.NewSlot()}
+	k := &Tokens{table: t, sites: map[request.Site]*JWT{}, text: t.NewSlot(), claims: t.NewSlot(), inner: t.NewSlot(), unverified: t.NewSlot()}
 	for prefix, object := range map[string]func(*request.Request) []byte{"jwt_claim_": k.claimsOf, "jwt_header_": k.headerOf} {
 		t.AddPrefix(prefix, func(name string) variable.Variable {
 			return variable.Variable{Get: func(s variable.Source) ([]byte, bool) { return token.FindFolded(object(s.(*request.Request)), name) }}
 		})
 	}
 	t.Add(variable.Variable{Name: "jwt_payload", Get: func(s variable.Source) ([]byte, bool) {
+		s.Budget().MarkVolatile()
 		m := s.Memo(k.inner)
 		return m.Value, m.Found
 	}})
@@ -57,35 +65,54 @@ func find(object func(*request.Request) []byte, path ...string) variable.Getter 
 // claimsOf are the claims as far as they are known: those of an encrypted token
 // only when it was opened.
 func (t *Tokens) claimsOf(r *request.Request) []byte {
+	r.Budget().MarkVolatile()
 	if m := r.Memo(t.claims); m.Known {
 		return m.Value
 	}
 	if j := t.sites[r.Site]; j != nil && j.kind == config.JWTSigned {
-		return t.part(r, t.claims, 1)
+		return t.unverifiedPart(r, j, 1)
 	}
 	return nil
 }
 
-func (t *Tokens) headerOf(r *request.Request) []byte { return t.part(r, t.header, 0) }
-
-// part reads a part of the token once.
-func (t *Tokens) part(r *request.Request, slot, number int) []byte {
-	m := r.Memo(slot)
-	if j := t.sites[r.Site]; !m.Known && j != nil {
-		*m = variable.Memo{Value: token.Part(j.text(r), number), Known: true, Found: true}
+func (t *Tokens) headerOf(r *request.Request) []byte {
+	r.Budget().MarkVolatile()
+	if m := r.Memo(t.text); m.Known {
+		return token.Part(m.Value, 0)
 	}
-	return m.Value
+	if j := t.sites[r.Site]; j != nil {
+		return t.unverifiedPart(r, j, 0)
+	}
+	return nil
 }
 
-// forget makes unknown what was read of a token.
+// unverifiedPart decodes a part of j's token, and records the token if the part is JSON.
+func (t *Tokens) unverifiedPart(r *request.Request, j *JWT, number int) []byte {
+	text := j.text(r)
+	part := token.Part(text, number)
+	if !json.Valid(part) {
+		return nil
+	}
+	m := r.Memo(t.unverified)
+	*m = variable.Memo{Value: text, Known: true, Found: !readOther(*m, text)}
+	return part
+}
+
+// readOther reports whether the memo of unverified tokens names any token but text.
+func readOther(unverified variable.Memo, text []byte) bool {
+	return unverified.Known && (!unverified.Found || !bytes.Equal(unverified.Value, text))
+}
+
+// forget drops the verified token.
 func (t *Tokens) forget(r *request.Request) {
-	for _, slot := range []int{t.claims, t.header, t.inner} {
+	for _, slot := range []int{t.text, t.claims, t.inner} {
 		*r.Memo(slot) = variable.Memo{}
 	}
 }
 
-// remember makes known what a token says that was verified.
-func (t *Tokens) remember(r *request.Request, opened *token.Token) {
+// remember stores the verified token.
+func (t *Tokens) remember(r *request.Request, text []byte, opened *token.Token) {
+	*r.Memo(t.text) = variable.Memo{Value: text, Known: true, Found: true}
 	*r.Memo(t.claims) = variable.Memo{Value: opened.Claims, Known: true, Found: true}
 	*r.Memo(t.inner) = variable.Memo{Value: opened.Inner, Known: true, Found: opened.Inner != nil}
 }

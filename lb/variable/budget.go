@@ -32,6 +32,7 @@ type Budget struct {
 
 	active      []string // the variables being evaluated, outermost first
 	steps       int      // evaluations since the outermost one began
+	volatile    int      // calls of MarkVolatile
 	failed      bool
 	cycleLogged bool
 }
@@ -44,6 +45,9 @@ func (b *Budget) Failed() bool { return b.failed }
 
 // ClearFailure allows evaluation again, for the error page and the access log.
 func (b *Budget) ClearFailure() { b.failed = false }
+
+// MarkVolatile is called by a getter whose value may change during the request. Variables derived from it are then not cached.
+func (b *Budget) MarkVolatile() { b.volatile++ }
 
 // Fail logs err and marks the evaluation as failed. Only the first failure is logged.
 func Fail(s Source, err error) {

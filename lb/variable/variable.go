@@ -119,9 +119,11 @@ func derived(name string, get Getter, slot int, volatile bool) Getter {
 		if m.Known {
 			return m.Value, m.Found
 		}
+		b := s.Budget()
+		marks := b.volatile
 		value, found := get(s)
 		*m = Memo{} // a named capture may have assigned it meanwhile
-		if b := s.Budget(); !volatile && !b.failed && !slices.Contains(b.active, name) {
+		if !volatile && b.volatile == marks && !b.failed && !slices.Contains(b.active, name) {
 			*m = Memo{Value: value, Known: true, Found: found}
 		}
 		return value, found
