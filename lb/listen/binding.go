@@ -37,6 +37,9 @@ func (b *Binding) Spec(local net.Addr) int {
 	return b.Specs[last]
 }
 
+// own returns the spec that the socket is bound for.
+func (b *Binding) own(specs []Spec) *Spec { return &specs[b.Specs[len(b.Specs)-1]] }
+
 // plan groups the specs by the sockets they need, in the order of the specs. Sockets are left unset.
 func plan(specs []Spec) ([]Binding, error) {
 	type family struct {

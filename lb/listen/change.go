@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"time"
 )
 
 // Change is a step from the sockets in force to those of a new configuration. What was new is already open and bound, but nothing
@@ -13,6 +14,8 @@ type Change struct {
 	bindings []Binding
 	specs    map[*Socket]Spec    // wanted options of each socket
 	lanes    map[*Socket][]*lane // descriptors opened by this change, not accepting yet
+	sharing  map[string]bool     // keys of the specs that overlap an old socket, see overlap.go
+	retiring []*Socket           // old wildcards that specific addresses replace
 	done     bool
 }
 
@@ -32,8 +35,7 @@ func (c *Change) openAll(specs []Spec) error {
 		if b.Socket != nil {
 			continue // had at an earlier try
 		}
-		spec := &specs[b.Specs[len(b.Specs)-1]]
-		if err := c.open(b, spec); err != nil {
+		if err := c.open(b, b.own(specs)); err != nil {
 			errs = append(errs, err)
 		}
 	}
@@ -46,15 +48,22 @@ func (c *Change) open(b *Binding, spec *Spec) error {
 		socket = &Socket{name: spec.Name(), key: spec.Key(), path: spec.Path}
 		c.set.claim(socket)
 	}
-	lanes, err := socket.openLanes(spec, c.set.lanesFor(spec), c.set.open)
+	bind := *spec
+	bind.Options.ReusePort = spec.Options.ReusePort || c.sharing[spec.Key()]
+	lanes, err := socket.openLanes(&bind, c.set.lanesFor(spec), c.set.open)
 	if err != nil {
 		c.set.unclaim(socket, socket.lanes)
 		return err
 	}
+	if bind.Options.ReusePort && !spec.Options.ReusePort {
+		for _, l := range lanes {
+			c.set.shared = append(c.set.shared, l.ln)
+		}
+	}
 	if !kept {
 		lanes = append(socket.lanes, lanes...) // inherited ones first
 		socket.lanes = nil                     // until Commit
-		socket.addr = lanes[0].ln.Addr()
+		socket.addr, socket.bound = lanes[0].ln.Addr(), specOf(lanes[0].ln)
 	}
 	b.Socket = socket
 	c.specs[socket] = *spec
@@ -87,13 +96,21 @@ func (c *Change) Commit() error {
 			errs = append(errs, s.serve(socket, &spec))
 		}
 	}
+	s.retiring = make(map[*Socket]time.Time)
+	for _, socket := range c.retiring {
+		s.sockets[socket.key], s.retiring[socket] = socket, time.Time{}
+		socket.lanes = append(socket.lanes, c.lanes[socket]...)
+		delete(s.waiting, socket)
+	}
 	errs = append(errs, s.dropInherited())
 	for key, socket := range s.sockets {
-		if _, wanted := c.specs[socket]; !wanted {
+		_, retiring := s.retiring[socket]
+		if _, wanted := c.specs[socket]; !wanted && !retiring {
 			delete(s.sockets, key)
 			errs = append(errs, s.end(socket))
 		}
 	}
+	errs = append(errs, s.endOverlaps())
 	s.flush() // what came by a socket that is closed now must be told so
 	return errors.Join(errs...)
 }
@@ -120,5 +137,5 @@ func (c *Change) discard() error {
 			errs = append(errs, closeLanes(fresh), removeFile(socket.path, c.set.config.Remove))
 		}
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, c.set.endOverlaps())...)
 }

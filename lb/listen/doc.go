@@ -8,6 +8,7 @@
 //
 // Which virtual servers a connection belongs to is told by a [Binding]: when one of the addresses on a port is the wildcard,
 // only the wildcard is bound, and connections to the more specific addresses are told apart by their local address.
+// overlap.go handles a reload that moves a port between the wildcard and a specific address.
 //
 // The package runs one goroutine for each listening descriptor, one for all connections whose first bytes are awaited, and none
 // for a connection. Its system calls do not block, and are not announced to the scheduler. The way of a connection:

@@ -58,7 +58,8 @@ func (s *Set) Import(fds []int, lent bool) error {
 			errs = append(errs, fmt.Errorf("inherited socket %d: %w", fd, err))
 			continue
 		}
-		key := listenerKey(ln)
+		spec := specOf(ln)
+		key := spec.Key()
 		s.inherited[key] = append(s.inherited[key], &lane{ln: ln, inherited: true, lent: lent})
 	}
 	return errors.Join(errs...)
@@ -83,8 +84,8 @@ func importListener(fd uintptr, r *reaper) (descriptor, error) {
 	return newListener(os.NewFile(fd, "listener"), r)
 }
 
-// listenerKey returns the key of the Spec that a listener was opened for.
-func listenerKey(ln descriptor) string {
+// specOf returns the address that a descriptor is bound to. Of the options only DualStack is set.
+func specOf(ln descriptor) Spec {
 	spec := Spec{}
 	switch addr := ln.Addr().(type) {
 	case *net.TCPAddr:
@@ -95,7 +96,11 @@ func listenerKey(ln descriptor) string {
 	case *net.UnixAddr:
 		spec.Path = addr.Name
 	}
-	return spec.Key()
+	if spec.Addr.Addr().Is6() {
+		only, err := getOption(ln, syscall.IPPROTO_IPV6, syscall.IPV6_V6ONLY)
+		spec.Options.DualStack = err == nil && only == 0
+	}
+	return spec
 }
 
 // claim gives a new socket the descriptors inherited for its address, if there are any.

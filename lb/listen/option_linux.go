@@ -113,18 +113,32 @@ func tune(ln descriptor, spec *Spec, report func(error)) error {
 	return errors.Join(err, failed)
 }
 
-// setReusePort lets further sockets be bound to the address of a socket that is already open.
-func setReusePort(ln descriptor) error {
+// setReusePort lets further sockets be bound to the address of a socket that is already open, or ends that.
+func setReusePort(ln descriptor, on bool) error {
 	raw, err := ln.SyscallConn()
 	if err != nil {
 		return err
 	}
 	var set error
-	opt := sockopt{"SO_REUSEPORT", syscall.SOL_SOCKET, soReusePort, 1}
+	opt := sockopt{"SO_REUSEPORT", syscall.SOL_SOCKET, soReusePort, flag(on)}
 	if err := raw.Control(func(fd uintptr) { set = opt.set(fd) }); err != nil {
 		return err
 	}
 	return set
+}
+
+func reusesPort(ln descriptor) (bool, error) {
+	value, err := getOption(ln, syscall.SOL_SOCKET, soReusePort)
+	return value != 0, err
+}
+
+func getOption(ln descriptor, level, option int) (value int, err error) {
+	raw, err := ln.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	failed := raw.Control(func(fd uintptr) { value, err = syscall.GetsockoptInt(int(fd), level, option) })
+	return value, errors.Join(failed, err)
 }
 
 func flag(on bool) int {

@@ -2,13 +2,20 @@ package listen
 
 import (
 	"bytes"
+	"encoding/binary"
 	"os"
 	"strconv"
+	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // answering tells whether the kernel has answered clients on one of the ports whose connections are not complete yet. A connection
 // stays so for as long as there is no room for it among those to be accepted, though its client takes it for open.
 func answering(ports map[uint16]bool) bool {
+	if found, err := queryHalfOpen(ports); err == nil {
+		return found
+	}
 	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		text, err := os.ReadFile(table)
 		if err == nil && halfOpen(text, ports) { // without the table nothing is known
@@ -16,6 +23,56 @@ func answering(ports map[uint16]bool) bool {
 		}
 	}
 	return false
+}
+
+// queryHalfOpen asks sock_diag(7) for connections in the state SYN_RECV. That takes milliseconds, where /proc/net/tcp takes seconds
+// on a busy machine, but not every kernel has it.
+func queryHalfOpen(ports map[uint16]bool) (found bool, err error) {
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
+	if err != nil {
+		return false, err
+	}
+	defer unix.Close(fd)
+	buf := make([]byte, 32<<10)
+	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
+		if _, err := unix.Write(fd, halfOpenRequest(family)); err != nil {
+			return false, err
+		}
+		for done := false; !done; {
+			n, err := unix.Read(fd, buf)
+			if err != nil {
+				return false, err
+			}
+			messages, err := syscall.ParseNetlinkMessage(buf[:n])
+			if err != nil {
+				return false, err
+			}
+			for _, m := range messages {
+				switch {
+				case m.Header.Type == unix.NLMSG_DONE && len(m.Data) >= 4 && binary.NativeEndian.Uint32(m.Data) == 0:
+					done = true
+				case m.Header.Type != unix.SOCK_DIAG_BY_FAMILY || len(m.Data) < 6:
+					return false, syscall.EPROTO
+				case ports[binary.BigEndian.Uint16(m.Data[4:])]: // idiag_sport
+					return true, nil
+				}
+			}
+		}
+	}
+	return false, nil
+}
+
+// halfOpenRequest returns a netlink header followed by a struct inet_diag_req_v2.
+func halfOpenRequest(family byte) []byte {
+	const size, synRecv = unix.SizeofNlMsghdr + 56, 3
+	request := make([]byte, size)
+	binary.NativeEndian.PutUint32(request, size)
+	binary.NativeEndian.PutUint16(request[4:], unix.SOCK_DIAG_BY_FAMILY)
+	binary.NativeEndian.PutUint16(request[6:], unix.NLM_F_REQUEST|unix.NLM_F_DUMP)
+	body := request[unix.SizeofNlMsghdr:]
+	body[0], body[1] = family, unix.IPPROTO_TCP
+	binary.NativeEndian.PutUint32(body[4:], 1<<synRecv)
+	return request
 }
 
 // halfOpen looks for a connection in the state SYN_RECV in a table of proc_net_tcp(5).

@@ -67,6 +67,9 @@ type Set struct {
 	held     bool             // sockets in force do not listen yet
 	succeeds bool             // nor do those of early specs, see [Set.Succeed]
 	waiting  map[*Socket]Spec // those that shall
+
+	shared   []descriptor          // have SO_REUSEPORT only until the change is complete, see overlap.go
+	retiring map[*Socket]time.Time // replaced wildcards, and since when their replacements listen
 }
 
 // New returns a set without sockets.
@@ -126,7 +129,7 @@ func (s *Set) Release() error {
 		errs = append(errs, s.serve(socket, &spec))
 	}
 	clear(s.waiting)
-	return errors.Join(errs...)
+	return errors.Join(append(errs, s.endOverlaps())...)
 }
 
 // serve sets the options of a socket, which may have changed, lets it listen and accepts.
@@ -155,9 +158,12 @@ func (s *Set) Open(specs []Spec) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Change{set: s, bindings: bindings, specs: make(map[*Socket]Spec), lanes: make(map[*Socket][]*lane)}
+	c := &Change{set: s, bindings: bindings, specs: make(map[*Socket]Spec), lanes: make(map[*Socket][]*lane), sharing: map[string]bool{}}
 	if err := s.begin(); err != nil {
 		return nil, err
+	}
+	if err := c.resolveOverlaps(specs); err != nil {
+		return nil, errors.Join(err, c.Abort())
 	}
 	for try := 1; ; try++ {
 		err = c.openAll(specs)
@@ -199,8 +205,8 @@ func (s *Set) Test(specs []Spec) error {
 	}
 	var errs []error
 	for _, b := range bindings {
-		spec := specs[b.Specs[len(b.Specs)-1]]
-		file, err := Bind(&spec)
+		spec := b.own(specs)
+		file, err := Bind(spec)
 		switch {
 		case err == nil:
 			errs = append(errs, file.Close(), removeFile(spec.Path, os.Remove))

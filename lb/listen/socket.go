@@ -18,6 +18,7 @@ type Socket struct {
 	key    string   // see Spec
 	path   string   // of a unix socket
 	addr   net.Addr // really bound
+	bound  Spec     // the same as a Spec, see specOf
 	lanes  []*lane  // guarded by the set's mutex
 	prompt atomic.Bool
 	lent   bool // its file is another's
@@ -53,7 +54,7 @@ func (s *Socket) Addr() net.Addr { return s.addr }
 func (s *Socket) openLanes(spec *Spec, n int, open func(*Spec) (descriptor, error)) ([]*lane, error) {
 	var opened []*lane
 	if len(s.lanes) > 0 && len(s.lanes) < n {
-		if err := setReusePort(s.lanes[0].ln); err != nil {
+		if err := setReusePort(s.lanes[0].ln, true); err != nil {
 			return nil, &OpenError{Call: "setsockopt(SO_REUSEPORT)", Name: spec.Name(), Err: err}
 		}
 	}

@@ -49,11 +49,15 @@ func (g *Generation) Find(socket *listen.Socket, local net.Addr) *Address {
 // Spec returns the place of the address that a connection reached among all that
 // are listened on; -1: the generation does not listen there.
 func (g *Generation) Spec(socket *listen.Socket, local net.Addr) int {
-	b := g.Bindings[socket]
-	if b == nil {
-		return -1
+	if b := g.Bindings[socket]; b != nil {
+		return b.Spec(local)
 	}
-	return b.Spec(local)
+	for _, b := range g.Bindings {
+		if b.Replaces(socket, local) {
+			return b.Spec(local)
+		}
+	}
+	return -1
 }
 
 // Hold keeps the generation from ending until Release.

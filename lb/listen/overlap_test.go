@@ -1,0 +1,98 @@
+package listen
+
+import (
+	"io"
+	"net"
+	"net/netip"
+	"testing"
+	"time"
+)
+
+// overlapping returns a wildcard address and a loopback address on the same free port.
+func overlapping(t *testing.T) (wildcard, specific Spec) {
+	specific = Spec{Addr: freePort(t)}
+	return Spec{Addr: netip.AddrPortFrom(netip.IPv4Unspecified(), specific.Addr.Port())}, specific
+}
+
+// A connection that waits in the old socket during an upgrade is served by the new process.
+func TestOverlapAcrossUpgrade(t *testing.T) {
+	t.Parallel()
+	wildcard, specific := overlapping(t)
+	old := echoName(t)
+	apply(t, old, wildcard)
+	for _, next := range []Spec{specific, wildcard, wildcard, specific} {
+		successor := echoName(t)
+		handOn(t, old, successor)
+		successor.Succeed()
+		apply(t, successor, next)
+		if err := old.Stop(); err != nil {
+			t.Fatal(err)
+		}
+		queued, err := net.Dial("tcp", specific.Name())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer queued.Close()
+		if err := successor.Release(); err != nil {
+			t.Fatal(err)
+		}
+		if err := old.Close(); err != nil {
+			t.Fatal(err)
+		}
+		queued.SetDeadline(time.Now().Add(30 * time.Second))
+		if got, err := io.ReadAll(queued); err != nil || len(got) == 0 {
+			t.Fatalf("to %s: the queued connection got %q, %v", next.Name(), got, err)
+		}
+		old = successor
+	}
+}
+
+// The port is shared only for the moment of the change, and not at all after an aborted one.
+func TestOverlapEndsSharing(t *testing.T) {
+	t.Parallel()
+	wildcard, specific := overlapping(t)
+	s := echoName(t)
+	apply(t, s, wildcard)
+	change, err := s.Open([]Spec{specific})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := change.Abort(); err != nil {
+		t.Fatal(err)
+	}
+	for _, spec := range []Spec{wildcard, specific} {
+		apply(t, s, spec)
+		wantAnswer(t, "tcp", specific.Name(), spec.Name())
+		for _, socket := range s.Sockets() {
+			if on, err := reusesPort(socket.lanes[0].ln); on || err != nil {
+				t.Errorf("%s: SO_REUSEPORT is %v, %v", socket.Name(), on, err)
+			}
+		}
+	}
+}
+
+// A handshake that the old wildcard socket has begun is completed there and served.
+func TestOverlapWaitsForHandshakes(t *testing.T) {
+	t.Parallel()
+	wildcard, specific := overlapping(t)
+	wildcard.Options.Deferred = time.Minute // keeps a silent client in the state SYN_RECV
+	s := echoName(t)
+	apply(t, s, wildcard)
+	c, err := net.Dial("tcp", specific.Name())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if found, err := queryHalfOpen(map[uint16]bool{specific.Addr.Port(): true}); err == nil && !found {
+		t.Error("sock_diag does not report the handshake")
+	}
+	apply(t, s, specific)
+	c.SetDeadline(time.Now().Add(30 * time.Second))
+	got := make([]byte, len(wildcard.Name()))
+	if _, err := io.WriteString(c, "a"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := io.ReadFull(c, got); err != nil || string(got) != wildcard.Name() {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
