@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -169,6 +170,28 @@ func readManifests(t *testing.T) map[string]object {
 	return objects
 }
 
+// serveApp starts the service "app" of the namespace "shop", and a DNS server that knows it by its full name only, as Kubernetes' does.
+func serveApp(t *testing.T, n *network.Network) {
+	t.Helper()
+	host := n.Host("app", "10.88.2.2")
+	l, err := host.Listen("tcp", ":3000")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "from the application") })}
+	go server.Serve(l) //nolint:errcheck // it ends with the test
+	dns := host.Command(program.Need(t, "dnsmasq"), "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--local=/#/",
+		"--host-record=app.shop.svc.cluster.local,10.88.2.2")
+	if err := dns.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		server.Close()
+		dns.Process.Kill()
+		dns.Wait()
+	})
+}
+
 // tryManifests starts the pods of the example for Kubernetes, each on a machine and with what Kubernetes gives it: they have
 // to find each other.
 func (i *image) tryManifests(t *testing.T, n *network.Network) {
@@ -177,12 +200,14 @@ func (i *image) tryManifests(t *testing.T, n *network.Network) {
 	set := objects["StatefulSet"].Spec
 	var secret, hosts string
 	for pod := range set.Replicas {
-		hosts += fmt.Sprintf("10.88.2.%d weir-nodes\n", 10+pod)
+		hosts += fmt.Sprintf("fd88::%d weir-nodes\n", 10+pod)
 	}
+	serveApp(t, n)
 	for pod := range set.Replicas {
-		name, addr := fmt.Sprint("weir-", pod), fmt.Sprint("10.88.2.", 10+pod)
-		m := i.machine(t, n, name, addr)
-		m.Run("cd /image && mkdir -p etc/weir/template etc/weir/secret run/weir && echo nameserver 127.0.0.1 >etc/resolv.conf")
+		name, addr := fmt.Sprint("weir-", pod), fmt.Sprint("fd88::", 10+pod) // IPv6, which asks more of the example
+		m := i.machine(t, n, name, fmt.Sprint("10.88.2.", 10+pod))
+		m.Run("ip address add " + addr + "/64 dev $(ip -o route show 10.88.2.0/24 | cut -d' ' -f3) nodad")
+		m.Run("cd /image && mkdir -p etc/weir/template etc/weir/secret run/weir && echo nameserver 10.88.2.2 >etc/resolv.conf")
 		if secret == "" {
 			secret = m.Run("cd /image/etc/weir/secret && /image/usr/sbin/weir keygen cluster.secret >/dev/null && cat cluster.secret")
 		}
@@ -199,11 +224,14 @@ func (i *image) tryManifests(t *testing.T, n *network.Network) {
 		for _, e := range set.Template.Spec.Containers[0].Env {
 			variables = append(variables, e.Name+"="+e.Value)
 		}
-		variables = append(variables, "POD_NAME="+name, "POD_IP="+addr) // which are references in the file
+		variables = append(variables, "POD_NAME="+name, "POD_NAMESPACE=shop", "POD_IP="+addr) // which are references in the file
 		m.Run("chown -R 101 /image/etc /image/run/weir /image/var/cache/nginx; install -o 101 /dev/null /said")
 		m.Run("setsid env " + strings.Join(i.enter("101", variables...), " ") + " /docker-entrypoint.sh nginx -g 'daemon off;' >/said 2>&1 </dev/null &")
 		if pod == set.Replicas-1 {
-			m.Run("curl -fsS --retry 50 --retry-delay 1 --retry-all-errors http://127.0.0.1:8081/ready")
+			m.Run("curl -fsS --retry 50 --retry-delay 1 --retry-all-errors http://[" + addr + "]:8081/ready -g")
+			if got := m.Run("curl -gifsS --retry 20 --retry-delay 1 http://[" + addr + "]:8080/a/b"); !strings.Contains(got, "from the application") || !strings.Contains(got, "; path=/") {
+				t.Errorf("response through a pod: %s", got)
+			}
 			members := "env " + strings.Join(i.enter("101", variables...), " ") + " weir cluster members"
 			m.Run("timeout 60 bash -c 'until [[ $(" + members + " | grep -c \"voter.*alive\\|leader.*alive\") == 3 ]]; do sleep 0.2; done' || { " + members + "; cat /said; exit 1; }")
 		}

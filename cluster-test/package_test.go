@@ -127,6 +127,7 @@ func TestDebianPackage(t *testing.T) {
 	m.Run(`! readlink /proc/$(cat /run/weir.pid)/exe | grep -q deleted && systemctl show -p MainPID weir | grep -qx MainPID=$(cat /run/weir.pid) && systemctl reload weir && weir status`)
 	m.Run(`grep -q "The Prometheus Authors" /usr/share/doc/weir/copyright`) // from the NOTICE of a library, whose licence names nobody
 	m.Run(`logrotate -f /etc/logrotate.d/weir && test -s /var/log/weir/access.log.1 && test ! -s /var/log/weir/access.log`)
+	m.Run(`curl -fsS http://127.0.0.1/ && test "$(stat -c %a /var/log/weir/access.log)" = 640`)
 
 	m.Run("dpkg -r weir && ! systemctl -q is-active weir && test -e /etc/weir/weir.conf && test -e /var/log/weir/access.log.1")
 	m.Run("dpkg -P weir && test ! -e /etc/weir && test ! -e /var/log/weir && test ! -e /var/lib/weir && test ! -e /etc/logrotate.d/weir")
@@ -141,6 +142,7 @@ func TestRPM(t *testing.T) {
 	for query, want := range map[string]string{
 		"--queryformat=%{NAME} %{VERSION} %{LICENSE}": "weir 1.2~3 Apache-2.0",
 		"--configfiles": "/etc/weir/weir.conf",
+		"--requires":    "/usr/sbin/useradd",
 		"--list":        "/usr/lib/systemd/system/weir.service",
 		"--scripts":     "systemctl --no-reload preset weir.service",
 	} {

@@ -33,6 +33,7 @@ func TestProduction(t *testing.T) {
 	f.certify()
 	f.follow("docs/certificates.md", "## With certbot")
 	f.visit("https://192.168.33.20/")
+	f.addNode()
 	f.served(1, func() {
 		f.follow("docs/upgrade.md", "## Reboot a node")
 		one := *f // which takes ten seconds for each node
@@ -164,6 +165,18 @@ exec "$2"
 	}
 }
 
+// addNode adds lb4 as docs/three-nodes.md describes, checks that it joins and serves HTTPS, and removes it again.
+func (f *follower) addNode() {
+	f.t.Helper()
+	f.follow("docs/three-nodes.md", "## Add a node")
+	lb1, lb4 := f.machines["lb1"], f.machines["lb4"]
+	lb1.Run(`timeout 60 bash -c 'until weir cluster members | grep -q "^lb4 .* alive"; do sleep 0.2; done'`)
+	f.visit("https://192.168.33.24/")
+	lb4.Run("systemctl stop weir")
+	lb1.Run(`timeout 60 bash -c 'until weir cluster remove lb4; do sleep 0.2; done'`)
+	lb4.PowerOff()
+}
+
 // clusterID returns the id that a node knows its cluster by.
 func (f *follower) clusterID(node string) string {
 	status, err := (&control.Client{Path: f.machines[node].Path("/var/lib/weir/control.sock")}).Status(f.t.Context())
@@ -215,7 +228,7 @@ func threeMachines(t *testing.T) *follower {
 		})
 	}
 	var starting sync.WaitGroup
-	for i, name := range f.nodes {
+	for i, name := range []string{"lb1", "lb2", "lb3", "lb4"} {
 		m := net.Machine(name, fmt.Sprint("192.168.33.", 21+i), dir)
 		f.machines[name] = m
 		starting.Go(func() {
