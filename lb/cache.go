@@ -85,7 +85,7 @@ func (s *caches) close() {
 func (c *compiler) cached(l *site.Location, upstream *proxy.Fetcher) (request.Fetcher, error) {
 	conf := &l.Conf.Exchanges().Cache
 	switch {
-	case !conf.Zone.IsZero():
+	case !conf.Zone.IsZero(), !conf.Store.On && cache.UsesSlices(l.Conf.Exchanges()):
 		return cache.New(cache.Options{
 			Location: l.Conf, Table: c.g.table, Zone: c.g.caches.find, Next: upstream, Name: upstream.NameTarget,
 		})

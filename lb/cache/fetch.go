@@ -16,13 +16,21 @@ func (l *lookup) through(s request.CacheStatus, why Reason) (request.Incoming, r
 	l.land(false)
 	l.drop()
 	l.r.Cached.Status = s
+	body, verdict := l.fetchUnstored()
+	if body != nil {
+		l.tell(why)
+	}
+	return body, verdict
+}
+
+// fetchUnstored fetches the response, or the current slice of it, without storing it.
+func (l *lookup) fetchUnstored() (request.Incoming, request.Verdict) {
 	l.r.Wish = request.Wish{Range: l.r.Cached.Slice}
 	body, verdict := l.c.next.Fetch(l.r)
 	l.r.Wish = request.Wish{}
 	if body == nil {
 		return nil, verdict
 	}
-	l.tell(why)
 	return l.c.force(l.r, body)
 }
 
@@ -370,6 +378,9 @@ func (f *filling) Next() (request.Piece, error) {
 		}
 	default:
 		f.bytes += int64(len(p.Bytes))
+		if f.l.flight != nil && len(p.Bytes) > 0 {
+			f.l.flight.recordProgress()
+		}
 		_, bad := f.fill.Write(p.Bytes)
 		if bad != nil {
 			f.fill.Abort()
@@ -383,6 +394,9 @@ func (f *filling) Next() (request.Piece, error) {
 // end lets those who wait for the reply go on.
 func (f *filling) end(kept bool) {
 	f.ended = true
+	if f.l.flight != nil {
+		f.l.flight.stored = kept
+	}
 	f.l.land(true)
 	if kept {
 		f.replaceParts()

@@ -61,6 +61,7 @@ func (f force) cut(r *request.Request, body request.Incoming) (request.Incoming,
 		p.Add("Content-Range", r.Arena().Keep(request.AppendUnsatisfied(r.Arena().Take(), p.Length)))
 		return nil, r.Reject(http.StatusRequestedRangeNotSatisfiable)
 	case request.RangePartial:
+		r.Upstream.SkipAll(request.FieldContentRange)
 		p.Add("Content-Range", r.Arena().Keep(request.AppendContentRange(r.Arena().Take(), ranges[0], p.Length)))
 		p.Status, p.Reason, p.Length, p.Ranges = http.StatusPartialContent, nil, ranges[0].Len(), false
 		return &trimmed{Incoming: body, from: ranges[0].Start, to: ranges[0].End}, request.Next

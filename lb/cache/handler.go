@@ -5,18 +5,17 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/lb/cache/store"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// logUnknown is the level of a zone that variables name and nobody defined.
-const logUnknown = errorlog.Error
-
 // Fetch implements request.Fetcher: the story of one request and the cache.
 func (c *Cache) Fetch(r *request.Request) (request.Incoming, request.Verdict) {
-	z := c.zoneOf(r)
+	z, ok := c.zoneOf(r)
+	if !ok {
+		return nil, r.Reject(http.StatusInternalServerError)
+	}
 	if z == nil {
-		return c.next.Fetch(r)
+		return c.uncached(r)
 	}
 	if c.name != nil {
 		c.name(r)
@@ -39,6 +38,18 @@ func (c *Cache) Fetch(r *request.Request) (request.Incoming, request.Verdict) {
 	}
 	l := lookup{c: c, r: r, z: z, now: r.Start.Unix()}
 	return l.fetch()
+}
+
+// uncached fetches a response while proxy_cache is off. slice and proxy_force_ranges still apply.
+func (c *Cache) uncached(r *request.Request) (request.Incoming, request.Verdict) {
+	if c.slicesUncached && r.Explanation == nil && (r.Verb == request.VerbGet || r.Verb == request.VerbHead) {
+		return c.sliced(r, nil)
+	}
+	body, verdict := c.next.Fetch(r)
+	if body == nil {
+		return nil, verdict
+	}
+	return c.force(r, body)
 }
 
 // fetch finds what is stored, or gets it.
@@ -90,14 +101,13 @@ func (l *lookup) fetch() (request.Incoming, request.Verdict) {
 		case boardAlone:
 			return l.through(l.missed(), LockTimedOut)
 		case boardLeft:
-			l.drop()
-			r.Reply.Broken = true
-			return nil, r.Reject(statusClientGone)
+			return nil, l.clientLeft()
 		case boardShared:
 			if body, verdict, ok := l.share(); ok {
 				return body, verdict
 			}
 			l.drop()
+			l.now = time.Now().Unix()
 			continue
 		}
 		return l.anew(l.missed())
@@ -106,6 +116,13 @@ func (l *lookup) fetch() (request.Incoming, request.Verdict) {
 
 // statusClientGone is what the log shows for a client that left.
 const statusClientGone = 499
+
+// clientLeft ends a request whose client left while it waited for the cache lock.
+func (l *lookup) clientLeft() request.Verdict {
+	l.drop()
+	l.r.Reply.Broken = true
+	return l.r.Reject(statusClientGone)
+}
 
 // asks reads what the client's Cache-Control says, or Pragma in its place;
 // nginx does not listen to either. They do not apply to subrequests.
@@ -197,7 +214,7 @@ func (l *lookup) board() boarding {
 	if limit <= 0 {
 		return boardAlone
 	}
-	switch wait(l.r, f.settled, min(limit, f.began.Add(c.LockAge).Sub(now))) {
+	switch wait(l.r, f.settled, min(limit, c.LockAge-f.idle(now))) {
 	case waitLeft:
 		return boardLeft
 	case waitTimedOut:

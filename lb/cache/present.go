@@ -103,6 +103,7 @@ func (l *lookup) offerRanges(m *store.Meta) {
 func (l *lookup) partial(body request.Incoming, ranges []request.Range, length int64) (request.Incoming, request.Verdict) {
 	r := l.r
 	p := &r.Reply
+	r.Upstream.SkipAll(request.FieldContentRange)
 	if len(ranges) > 1 {
 		if _, ok := body.(*storedBody); !ok {
 			return body, request.Next // its parts may come in another order than asked for

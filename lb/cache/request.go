@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/cache/store"
+	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
 )
@@ -45,20 +46,21 @@ type settings struct {
 	maxRanges              int
 	buffering              bool
 	slicing                bool
+	slicesUncached         bool // slice applies even without a zone
 	backgroundByReply      bool // stale-while-revalidate updates in the background
 	keyTellsSlice          bool
 	keyIsURL               bool   // the key has no variable that could identify a client
 	setRange               string // what proxy_set_header says of Range; empty: nothing, or that there is none
 }
 
-// New compiles the cache of a location whose proxy_cache is on.
+// New compiles the cache of a location whose proxy_cache is on, or that UsesSlices.
 func New(o Options) (*Cache, error) {
 	ps := &o.Location.ProxySettings
 	conf := &ps.Cache
 	c := &Cache{next: o.Next, name: o.Name, zone: o.Zone, keeping: request.NewKeeping(&o.Location.Settings)}
 	c.settings = settings{
 		CacheSettings: conf, modified: o.Location.IfModifiedSince, maxRanges: o.Location.MaxRanges, buffering: ps.Buffering,
-		slicing: conf.Slice > 0, backgroundByReply: conf.RFC,
+		slicing: conf.Slice > 0, slicesUncached: UsesSlices(ps), backgroundByReply: conf.RFC,
 	}
 	c.keyTellsSlice = strings.Contains(conf.Key.Value, "$slice_range")
 	c.keyIsURL = !strings.Contains(urlVariables.ReplaceAllString(conf.Key.Value, ""), "$")
@@ -74,7 +76,7 @@ func New(o Options) (*Cache, error) {
 	if err := c.texts(o.Table, conf); err != nil {
 		return nil, err
 	}
-	if name, ok := c.zoneName.Static(); ok {
+	if name, ok := c.zoneName.Static(); ok && !conf.Zone.IsZero() {
 		if c.one = o.Zone(string(name)); c.one == nil {
 			return nil, fmt.Errorf("cache %q is not there", name)
 		}
@@ -117,20 +119,20 @@ func holdsAny(list []*variable.Text, r *request.Request) bool {
 	return false
 }
 
-// zoneOf finds the zone of a request; nil: the cache is off for it.
-func (c *Cache) zoneOf(r *request.Request) *Zone {
+// zoneOf finds the zone of a request; nil: the cache is off for it. ok is
+// false if a variable names a zone that does not exist.
+func (c *Cache) zoneOf(r *request.Request) (z *Zone, ok bool) {
 	if c.one != nil {
-		return c.one
+		return c.one, true
 	}
 	name := c.zoneName.Value(r)
 	if len(name) == 0 || string(name) == "off" {
-		return nil
+		return nil, true
 	}
-	z := c.zone(string(name))
-	if z == nil {
-		r.LogError(logUnknown, `cache "`+string(name)+`" not found`)
+	if z = c.zone(string(name)); z == nil {
+		r.LogError(errorlog.Error, `cache "`+string(name)+`" not found`)
 	}
-	return z
+	return z, z != nil
 }
 
 // handles tells whether a method is answered from the cache.

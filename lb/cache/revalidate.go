@@ -24,11 +24,14 @@ func (l *lookup) revalidated(body request.Incoming) (request.Incoming, request.V
 	head, reason := &r.Upstream, []byte(nil)
 	if l.c.rfc {
 		head, reason = merged(old.Head, &r.Upstream)
+	} else {
+		head = l.c.renewalHead(old.Head, &r.Upstream, time.Now().Unix())
 	}
 	m, why := l.terms(head, old.Status)
 	switch {
 	case why != Stored: // it may be sent this once
-		if why != RequestNoStore && why != RequestAuthorized { // one client's headers must not evict an entry
+		// Only the backend may evict the entry, not a client's headers or a missing lifetime.
+		if why != RequestNoStore && why != RequestAuthorized && why != NoLifetime {
 			l.z.Delete(e)
 		}
 		l.land(true)
@@ -45,6 +48,32 @@ func (l *lookup) revalidated(body request.Incoming) (request.Incoming, request.V
 	e.Release()
 	l.land(true)
 	return l.serve(next, request.CacheRevalidated)
+}
+
+// renewalHead returns the headers that give an entry its next lifetime with proxy_cache_rfc off. As in
+// nginx they are those of the 304 if it specifies a lifetime, and otherwise the stored ones.
+func (u *rules) renewalHead(stored []byte, confirmed *request.Head, now int64) *request.Head {
+	k := &candidate{head: confirmed, now: now}
+	c := u.controlOf(k)
+	_, accel := u.accelExpires(k)
+	from := confirmed
+	if !accel && c.maxAge < 0 && c.sMaxAge < 0 && !c.noStore && !c.noCache && !c.private &&
+		!(confirmed.Has(request.FieldExpires) && u.heeds(request.FieldExpires)) {
+		from = &request.Head{}
+		readHead(from, stored)
+	}
+	head := &request.Head{}
+	for i := range from.Fields {
+		switch f := &from.Fields[i]; f.ID {
+		case request.FieldExpires: // a stored date that has passed leaves it to proxy_cache_valid
+			if at, _ := request.ParseDate(from.Value(f)); from == confirmed || at.Unix() > now {
+				head.Add(from.Name(f), from.Value(f))
+			}
+		case request.FieldCacheControl, request.FieldXAccelExpires, request.FieldLastModified:
+			head.Add(from.Name(f), from.Value(f))
+		}
+	}
+	return head
 }
 
 // sameTag compares entity tags without regard to weakness.

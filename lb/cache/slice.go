@@ -5,16 +5,27 @@ import (
 	"cmp"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/cache/store"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/request"
 )
 
+// UsesSlices reports whether a location sends $slice_range upstream. Without a cache, an
+// inherited slice directive has no effect unless it does.
+func UsesSlices(ps *config.ProxySettings) bool {
+	return ps.Cache.Slice > 0 && slices.ContainsFunc(ps.SetHeaders, func(h config.SetHeader) bool {
+		return strings.Contains(h.Value.Value, "slice_range")
+	})
+}
+
 // sliced answers from slices: parts of a reply that are fetched and stored one
-// by one, as far as the client wants them.
+// by one, as far as the client wants them. With a nil zone nothing is stored.
 func (c *Cache) sliced(r *request.Request, z *Zone) (request.Incoming, request.Verdict) {
 	start := int64(0)
 	if v, ok := r.Head.Get(request.FieldRange); ok && r.Depth == 0 && !r.Head.Has(request.FieldIfRange) && bytes.IndexByte(v, ',') < 0 {
@@ -59,14 +70,21 @@ type joined struct {
 // slice looks for, or fetches, the slice at j.next.
 func (j *joined) slice(r *request.Request) (request.Incoming, request.Verdict) {
 	r.Cached.Slice = r.Arena().Keep(appendRange(r.Arena().Take(), request.Range{Start: j.next, End: j.next + j.c.Slice}))
-	l := lookup{c: j.c, r: r, z: j.z, now: r.Start.Unix()}
-	body, verdict := l.fetch()
+	body, verdict := j.fetch(r)
 	if body == nil || r.Reply.Status != http.StatusPartialContent {
 		return body, verdict
 	}
 	value, _ := r.Upstream.Get(request.FieldContentRange)
 	j.span, j.total = contentRange(value)
 	return body, verdict
+}
+
+func (j *joined) fetch(r *request.Request) (request.Incoming, request.Verdict) {
+	l := lookup{c: j.c, r: r, z: j.z, now: r.Start.Unix()}
+	if j.z == nil {
+		return l.fetchUnstored()
+	}
+	return l.fetch()
 }
 
 // appendRange writes the value of Range that asks for a span.

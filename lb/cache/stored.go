@@ -132,7 +132,7 @@ func (b *storedBody) pick(ranges []request.Range, parts *request.Multipart) {
 }
 
 // share answers with the reply that another request has begun to store; ok is
-// false where it has arrived meanwhile, and has to be looked for again.
+// false where it has arrived meanwhile, failed or stalled, and has to be looked for again.
 func (l *lookup) share() (body request.Incoming, verdict request.Verdict, ok bool) {
 	f := l.flight
 	fill := f.fill
@@ -147,7 +147,16 @@ func (l *lookup) share() (body request.Incoming, verdict request.Verdict, ok boo
 		wait(l.r, f.landed, l.c.LockTimeout) // it is being put in its place
 		return nil, 0, false
 	}
+	switch l.awaitBody(f) {
+	case boardAgain:
+		reader.Close()
+		return nil, 0, false
+	case boardLeft:
+		reader.Close()
+		return nil, l.clientLeft(), true
+	}
 	l.drop()
+	l.now = time.Now().Unix()
 	l.status, l.r.Cached.Status = request.CacheHit, request.CacheHit
 	l.reply(m, fill.Length())
 	b := &arriving{r: l.r, z: l.z, reader: reader, left: fill.Length()}
