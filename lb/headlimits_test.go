@@ -16,11 +16,14 @@ func TestHeadLimitsOfServers(t *testing.T) {
 		server { listen 127.0.0.1:8080; server_name b; underscores_in_headers on; return 200 "<$http_x_under>"; }
 		server { listen 127.0.0.1:8080; server_name c; large_client_header_buffers 4 64k; return 200 "<$http_x_under>"; }
 		server { listen 127.0.0.1:8080; server_name d; max_headers 2; return 200 "<$http_x_under>"; } }`)
+	if r := b.Dial(front).Ask("GET / HTTP/1.1\nHost: d\ny: 1\ny: 2"); r.Status != 400 {
+		t.Errorf("Host counts for max_headers, unlike :authority: %s", r.Line)
+	}
 	long := "y: " + strings.Repeat("y", 12_000)
 	for _, c := range []struct{ host, field, want string }{
 		{"a", "x_under: 1", "200 <>"}, {"b", "x_under: 1", "200 <1>"}, {"B:80", "x_under: 1", "200 <1>"}, {"none", "x_under: 1", "200 <>"},
 		{"a", long, "400 "}, {"c", long, "200 <>"}, {"c", "x_under: 1", "200 <>"},
-		{"a", "y: 1\ny: 2", "200 <>"}, {"d", "y: 1", "200 <>"}, {"d", "y: 1\ny: 2", "400 "},
+		{"a", "y: 1\ny: 2", "200 <>"}, {"d", "y: 1", "200 <>"}, {"d", "y: 1\ny: 2\ny: 3", "400 "},
 	} {
 		r := b.Dial(front).Ask("GET / HTTP/1.1\nHost: " + c.host + "\n" + c.field)
 		if got := strings.TrimPrefix(r.Line, "HTTP/1.1 ")[:4] + r.Body; !strings.HasPrefix(got, c.want) {

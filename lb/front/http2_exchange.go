@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/http2"
+	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/wire"
@@ -47,6 +48,9 @@ func (x *http2Exchange) serve() {
 		x.refuse(bad)
 	} else {
 		x.handle()
+	}
+	if x.r.LimitConns != zone.Unasked {
+		x.stream.LeavePlaces()
 	}
 	x.uncount()
 	x.finish()
@@ -166,9 +170,6 @@ func (x *http2Exchange) Begin() error {
 	}
 	r.Out = out
 	p.HeadSent = true
-	if o.End {
-		r.LeavePlaces()
-	}
 	return x.stream.WriteHead(&o)
 }
 
@@ -187,15 +188,10 @@ func (x *http2Exchange) tune() {
 	}
 }
 
-// last tells whether the body is complete with what was made of it, and readies the
-// request for its end then.
+// last tells whether the body is complete with what was made of it.
 func (x *http2Exchange) last() bool {
 	p := &x.r.Reply
-	last := p.Length >= 0 && p.BodySent >= p.Length && !x.trailing
-	if last {
-		x.r.LeavePlaces()
-	}
-	return last
+	return p.Length >= 0 && p.BodySent >= p.Length && !x.trailing
 }
 
 // Write implements request.Out.
@@ -242,7 +238,6 @@ func (x *http2Exchange) Flush() error {
 // End implements request.Out.
 func (x *http2Exchange) End(trailers *request.Head) error {
 	r := &x.r
-	r.LeavePlaces()
 	if r.Reply.NoBody {
 		r.Reply.Completed = true
 		return x.stream.Err()
@@ -269,7 +264,9 @@ func (x *http2Exchange) SendFile(f *os.File, offset, n int64) error {
 	if x.r.Reply.NoBody || n == 0 {
 		return nil
 	}
-	return x.copyFile(x, f, offset, n)
+	buf := x.c.front.outputs.Get().(*[]byte) // as large as the largest frame
+	defer x.c.front.outputs.Put(buf)
+	return request.CopyFile(x, f, offset, n, (*buf)[:outputSize])
 }
 
 // Watch implements request.Out.

@@ -10,6 +10,7 @@ type Failure struct {
 	// Unprocessed tells that the peer has done nothing about the request, which
 	// may be sent again whatever it is (RFC 9113, 8.7).
 	Unprocessed bool
+	Reset       bool  // the peer sent RST_STREAM
 	Cancelled   bool  // the peer gave it up, RST_STREAM(CANCEL)
 	Cause       error // of the connection's end; nil: only the exchange failed
 }
@@ -31,6 +32,7 @@ func reset(code ErrorCode) *Failure {
 	return &Failure{
 		Reason:      fmt.Sprintf("upstream rejected request with error %d (%v)", uint32(code), code),
 		Unprocessed: code == RefusedStream,
+		Reset:       true,
 		Cancelled:   code == Cancel,
 	}
 }

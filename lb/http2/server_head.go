@@ -241,13 +241,13 @@ func (b *headBlock) exceeds(l *Limits) bool {
 	return l.FieldSize > 0 && b.largest > l.FieldSize || l.HeadSize > 0 && b.size > l.HeadSize || l.MaxFields > 0 && b.fields > l.MaxFields
 }
 
-// isLine tells whether HTTP/1 would have a line for a field: not for each piece
-// of a cookie, and of the pseudo-header fields only for Host.
+// isLine reports whether a field counts against max_headers: pseudo-headers do not,
+// and all pieces of a cookie count once.
 func (b *headBlock) isLine(name string) bool {
 	if name == "cookie" {
 		return len(b.cookies) == 0
 	}
-	return name == ":authority" || name == "" || name[0] != ':'
+	return name == "" || name[0] != ':'
 }
 
 // pseudo takes a pseudo-header field (RFC 9113, 8.3).

@@ -121,10 +121,10 @@ func TestRules(t *testing.T) {
 		"depends on itself":              {"X 00000b0125000000010000000100828487410161", "R1 PROTOCOL_ERROR"},
 		"too many streams":               {"H1 post; H3 post; H5 post; H7 post; H9e get", "… R9 REFUSED_STREAM"},
 		"too large a field":              {"H1e get a=" + strings.Repeat("x", 1100), "H1 :status=200 content-length=9; D1e too large"},
-		"as many fields as may be":       {"H1e get" + strings.Repeat(" a=b", 28) + strings.Repeat(" cookie=c", 9), echoed + head + strings.Repeat("a: b|", 28) + "cookie: c" + strings.Repeat("; c", 8) + "|"},
+		"as many fields as may be":       {"H1e get" + strings.Repeat(" a=b", 29) + strings.Repeat(" cookie=c", 9), echoed + head + strings.Repeat("a: b|", 29) + "cookie: c" + strings.Repeat("; c", 8) + "|"},
 		"limits of another server":       {"H1e :method=GET :scheme=https :path=/ :authority=narrow a_b=1", echoed + "GET / HTTP/2.0|host: narrow|a_b: 1|"},
 		"too large for that":             {"H1e :method=GET :scheme=https :path=/" + strings.Repeat("x", 200) + " :authority=narrow", "H1 :status=200 content-length=9; D1e too large"},
-		"one field too many":             {"H1e get" + strings.Repeat(" a=b", 30), "H1 :status=200 content-length=9; D1e too large"},
+		"one field too many":             {"H1e get" + strings.Repeat(" a=b", 31), "H1 :status=200 content-length=9; D1e too large"},
 		"too many fields":                {"H1e get" + strings.Repeat(" a=b", 40), "H1 :status=200 content-length=9; D1e too large"},
 		"too large a block":              {"H1e+ get; C1+ a=" + strings.Repeat("x", 15000) + "; C1+ b=" + strings.Repeat("y", 15000), "G 1 ENHANCE_YOUR_CALM"},
 	} {

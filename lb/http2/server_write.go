@@ -183,8 +183,18 @@ func (s *ServerStream) data(p []byte, end bool) {
 	}
 }
 
-// ended notes that the reply is complete.
+// LeavePlaces releases the request's limit_conn slots if the response did not end, and so
+// did not release them. It takes the lock because queued frames may still end it.
+func (s *ServerStream) LeavePlaces() {
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	s.Request.LeavePlaces()
+}
+
+// ended notes that the reply is complete. The request counts for limit_conn until here:
+// as long as flow control holds its response back, but not once the client can have it.
 func (s *ServerStream) ended() {
+	s.Request.LeavePlaces()
 	s.sendEnd = true
 	if s.recvEnd {
 		s.c.remove(s)

@@ -3,6 +3,7 @@ package limit
 import (
 	"math"
 	"slices"
+	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/errorlog"
@@ -17,6 +18,10 @@ type Connections struct {
 	limits []most
 	refusal
 }
+
+// retryGrace is how long an HTTP request waits for a slot before it is rejected. A client that
+// cancels a request and retries at once races the goroutine that releases its slot.
+const retryGrace = 10 * time.Millisecond
 
 // most is one limit_conn.
 type most struct {
@@ -71,6 +76,10 @@ func (h *Connections) Count(r *request.Request) request.Verdict {
 			earlier--
 		}
 		place, entry := l.Enter(k, l.number)
+		if entry != zone.Entered && entry != zone.NoRoom && !h.dryRun && r.Version >= request.HTTP10 {
+			time.Sleep(retryGrace)
+			place, entry = l.Enter(k, l.number)
+		}
 		if entry == zone.Entered {
 			main.LimitConns = zone.Passed
 			main.Places = append(main.Places, place)

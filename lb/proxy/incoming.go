@@ -98,7 +98,7 @@ func (x *fetch) splice(out request.Out) (rest []byte, whole bool, err error) {
 	if left < spliceFrom || len(x.conn.Buffered()) > 0 || !x.conn.Plain() || x.limit > 0 {
 		return nil, true, nil
 	}
-	x.conn.OnPause(wire.Now(), pauseAfter, x.onPause)
+	x.conn.OnPause(wire.Now(), x.watchAfter(), x.onPause)
 	done := out.Splice(&x.conn.Socket, left, x.h.ReadTimeout)
 	a := x.attemptNow()
 	got := done.Moved + int64(len(done.Rest))

@@ -45,7 +45,10 @@ func (x *fetch) failed(err error) *failure {
 		return x.clientGone()
 	}
 	doing := x.doing
-	if e, ok := errors.AsType[*http2.Failure](err); ok && e.Cancelled && x.h.grpc && x.r.Version == request.HTTP20 {
+	e, _ := errors.AsType[*http2.Failure](err)
+	// nginx counts a stream reset as invalid_header. Here "error" covers it as well.
+	retryReset := e != nil && e.Reset && !x.answered && x.mayRepeat(config.NextInvalidHeader) && x.More()
+	if e != nil && e.Cancelled && !retryReset && x.h.grpc && x.r.Version == request.HTTP20 {
 		// The deadline of the call is over, or the server has no use for it any
 		// more: the client's gRPC tells which, if it is cancelled there, too.
 		x.r.Reply.Cancelled = true
@@ -58,7 +61,7 @@ func (x *fetch) failed(err error) *failure {
 	case errors.Is(err, wire.ErrTimeout):
 		f.kind, f.status = config.NextTimeout, http.StatusGatewayTimeout
 		f.message = "upstream timed out (110: Connection timed out) " + doing
-	case isMalformed(err):
+	case e != nil && e.Malformed, retryReset:
 		f.kind, f.message = config.NextInvalidHeader, err.Error()+" "+doing
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		f.message = "upstream prematurely closed connection " + doing
@@ -74,12 +77,6 @@ func (x *fetch) failed(err error) *failure {
 		f.message = err.Error() + " " + doing
 	}
 	return f
-}
-
-// isMalformed tells of a peer that broke the rules of HTTP/2.
-func isMalformed(err error) bool {
-	f, ok := errors.AsType[*http2.Failure](err)
-	return ok && f.Malformed
 }
 
 // invalid is the failure of a peer whose reply is not well-formed.

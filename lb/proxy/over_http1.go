@@ -21,7 +21,7 @@ type overHTTP1 struct{ ownConnection }
 func (overHTTP1) send(x *fetch) *failure {
 	c := x.conn
 	c.WriteWithin(x.h.SendTimeout)
-	c.OnPause(x.Now, pauseAfter, x.onPause)
+	c.OnPause(x.Now, x.watchAfter(), x.onPause)
 	whole := x.body.whole()
 	x.sent = true
 	if x.r.Version == request.HTTP20 && x.h.limitRate == nil {

@@ -43,7 +43,7 @@ func (overHTTP2) send(x *fetch) *failure {
 	x.stream, x.peer, x.sent, x.whole = s, s, true, false
 	x.attemptNow().Sent = s.Sent()
 	s.WriteWithin(x.h.SendTimeout)
-	s.OnPause(x.Now, pauseAfter, x.onPause)
+	s.OnPause(x.Now, x.watchAfter(), x.onPause)
 	if x.opening.End && taken == len(whole) {
 		x.doing = readingHeader
 		s.ReadWithin(x.Now, x.h.ReadTimeout)

@@ -3,6 +3,7 @@ package proxy
 import (
 	"time"
 
+	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/wire"
 )
 
@@ -11,6 +12,15 @@ import (
 // pauseAfter is how long a reply is awaited before the client is watched, and
 // sent a head whose body has not begun.
 const pauseAfter = 200 * time.Millisecond
+
+// watchAfter returns how long the upstream may be silent before the client is watched. It is short
+// for a request with a limit_conn slot, which must be free when a client that left retries.
+func (x *fetch) watchAfter() time.Duration {
+	if !x.watching && x.r.Main().LimitConns == zone.Passed {
+		return 2 * time.Millisecond
+	}
+	return pauseAfter
+}
 
 // paused runs when an upstream lets us wait for long: what the client has not
 // got yet is sent, and from now on the client is watched, lest an upstream work for
@@ -36,7 +46,7 @@ func (x *fetch) waits() {
 	if now-x.bodyBegan >= int64(pauseAfter) { // it is no longer a matter of moments
 		x.watch()
 	}
-	x.peer.OnPause(now, pauseAfter, x.onPause)
+	x.peer.OnPause(now, x.watchAfter(), x.onPause)
 }
 
 // uploading is called every now and then while a body is being written: the

@@ -14,6 +14,9 @@ var limitWords = [zone.Outcomes][]byte{
 // LeavePlaces ends the counting of the request as a connection. It comes before the
 // last bytes of the reply, so that who has these finds the places free.
 func (r *Request) LeavePlaces() {
+	if len(r.Places) == 0 { // no write: an HTTP/2 connection may call this from another goroutine
+		return
+	}
 	for i := range r.Places {
 		r.Places[i].Leave()
 	}

@@ -1,0 +1,70 @@
+package lb_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/weir-lb/weir/lb/http2"
+	"github.com/weir-lb/weir/lb/lbtest"
+)
+
+func TestLimitConnCountsUnsentHTTP2Response(t *testing.T) {
+	t.Parallel()
+	text := strings.Repeat("x", 30_000)
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, text[:len(c.Target)*1000]) })
+	b := lbtest.Start(t, `events {} http { http2 on; limit_conn_zone $binary_remote_addr zone=z:1m;
+		server { listen 127.0.0.1:8080; limit_conn z 1; root .; location /proxied { proxy_pass http://`+be.Addr()+`; } } }`)
+	b.Write("file", text[:8000])
+	for _, path := range []string{"/file", "/proxied"} {
+		f := speak(t, b.Dial(front), http2.Setting{ID: http2.SettingInitialWindowSize, Value: 100})
+		f.window = false
+		f.head(1, true, "GET "+path)
+		f.until(http2.FrameData, 1)
+		if r := b.Get(front, "/file"); r.Status != 503 {
+			t.Errorf("%s is unsent: %s", path, r.Line)
+		}
+		f.Send(string(http2.AppendWindowUpdate(nil, 1, 50_000)))
+		f.reply(1)
+		if r := b.Get(front, "/file"); r.Status != 200 {
+			t.Errorf("%s is complete: %s", path, r.Line)
+		}
+	}
+}
+
+func TestLimitConnAdmitsRetryOfCancelledRequest(t *testing.T) {
+	t.Parallel()
+	arrived := make(chan struct{}, 1)
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { arrived <- struct{}{}; c.Hang() })
+	b := lbtest.Start(t, `events {} http { http2 on; limit_conn_zone $args zone=z:1m;
+		server { listen 127.0.0.1:8080; limit_conn z 1; location / { empty_gif; } location /slow { proxy_pass http://`+be.Addr()+`; } } }`)
+	for proto, retry := range map[string]func(key string) bool{
+		"http1": func(key string) bool {
+			c := b.Dial(front)
+			c.Send("GET /slow?" + key + " HTTP/1.1\r\nHost: a\r\n\r\n")
+			<-arrived
+			c.Close()
+			return b.Get(front, "/?"+key).Status == 200
+		},
+		"http2": func(key string) bool {
+			f := speak(t, b.Dial(front))
+			f.head(1, true, "GET /slow?"+key)
+			<-arrived
+			f.together(func() {
+				f.Send(string(http2.AppendRSTStream(nil, 1, http2.Cancel)))
+				f.head(3, true, "GET /?"+key)
+			})
+			return strings.HasPrefix(f.reply(3), "200")
+		},
+	} {
+		admitted := 0
+		for i := range 20 {
+			if retry(fmt.Sprint(proto, i)) {
+				admitted++
+			}
+		}
+		if admitted < 10 { // all of them, unless the machine is overloaded
+			t.Errorf("%s: %d of 20 retries were admitted", proto, admitted)
+		}
+	}
+}
