@@ -1,6 +1,9 @@
 package config
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // Referers are the pages from which links are welcome (valid_referers).
 type Referers struct {
@@ -16,6 +19,8 @@ type RefererPage struct {
 	Path string
 	// Regex matches what follows the scheme.
 	Regex *Regex
+	// HostOnly is set for a regular expression from server_name, which matches the host alone.
+	HostOnly bool `fingerprint:"omitzero"`
 }
 
 // refererRows are the directives of $invalid_referer.
@@ -39,9 +44,13 @@ func setReferers(s *scope, d *Directive) error {
 		case a == "blocked":
 			r.Blocked = true
 		case a == "server_names":
-			for i := range s.server.Names {
-				r.add(&s.server.Names[i], d.Pos, "")
-			}
+			known := len(s.server.Names)
+			r.addServerNames(s.server.Names, d.Pos)
+			// Names further down in the server block count too, and must be added before locations inherit the list.
+			s.after = slices.Insert(s.after, 0, func() error {
+				r.addServerNames(s.server.Names[known:], d.Pos)
+				return nil
+			})
 		default:
 			name, path := a, ""
 			if slash := strings.IndexByte(a, '/'); slash > 0 && a[0] != '~' {
@@ -74,4 +83,11 @@ func (r *Referers) add(n *ServerName, at Pos, path string) {
 		p.Host, p.Regex = "", &Regex{Pattern: n.Name, NoCase: true, Pos: at}
 	}
 	r.Pages = append(r.Pages, p)
+}
+
+func (r *Referers) addServerNames(names []ServerName, at Pos) {
+	for i := range names {
+		r.add(&names[i], at, "")
+		r.Pages[len(r.Pages)-1].HostOnly = names[i].Kind == NameRegex
+	}
 }

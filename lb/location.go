@@ -238,6 +238,6 @@ func rootExists(s variable.Source) bool {
 	if !ok || r.Root == nil {
 		return false
 	}
-	info, err := os.Stat(string(r.Root.Value(r)))
+	info, err := os.Stat(r.RootDir())
 	return err == nil && info.IsDir()
 }

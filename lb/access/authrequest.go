@@ -65,7 +65,10 @@ func (a *AuthRequest) Check(r *request.Request) int {
 	case status == http.StatusForbidden:
 		return status
 	case status == http.StatusUnauthorized:
-		challenge(r, s)
+		challenge(r, s, request.FieldWWWAuthenticate)
+		return status
+	case status == http.StatusProxyAuthRequired && r.Verb == request.VerbConnect:
+		challenge(r, s, request.FieldProxyAuthenticate)
 		return status
 	default:
 		r.Logf(errorlog.Error, "auth request unexpected status: %d", status)
@@ -74,15 +77,15 @@ func (a *AuthRequest) Check(r *request.Request) int {
 }
 
 // challenge passes on what the client is to prove itself by.
-func challenge(r, s *request.Request) {
-	const field = "WWW-Authenticate"
+func challenge(r, s *request.Request, id request.FieldID) {
+	field := id.String()
 	for _, f := range s.Reply.Added {
 		if f.Name == field {
 			r.Reply.Add(field, f.Value)
 		}
 	}
 	for i := range s.Upstream.Fields {
-		if f := &s.Upstream.Fields[i]; f.ID == request.FieldWWWAuthenticate {
+		if f := &s.Upstream.Fields[i]; f.ID == id {
 			r.Reply.Add(field, s.Upstream.Value(f))
 		}
 	}

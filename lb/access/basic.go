@@ -41,7 +41,7 @@ func (b *Basic) Check(r *request.Request) int {
 	user, secret, ok := r.Credentials()
 	if !ok {
 		r.LogError(errorlog.Info, "no user/password was provided for basic authentication")
-		return ask(r, "Basic", realm, "")
+		return challengeBasic(r, realm)
 	}
 	file, err := b.file.of(r)
 	if err != nil {
@@ -63,7 +63,18 @@ func (b *Basic) Check(r *request.Request) int {
 	default:
 		r.LogError(errorlog.Error, `user "`+string(user)+`" was not found in "`+file.Name()+`"`)
 	}
-	return ask(r, "Basic", realm, "")
+	return challengeBasic(r, realm)
+}
+
+// challengeBasic requests a password. For CONNECT weir acts as a proxy, which has its own
+// status and headers (RFC 9110, 11.7).
+func challengeBasic(r *request.Request, realm []byte) int {
+	status := ask(r, "Basic", realm, "")
+	if r.Verb != request.VerbConnect {
+		return status
+	}
+	r.Reply.Added[len(r.Reply.Added)-1].Name = request.FieldProxyAuthenticate.String()
+	return http.StatusProxyAuthRequired
 }
 
 // ask tells the client how to log in; more follows the realm.

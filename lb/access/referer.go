@@ -15,7 +15,12 @@ type Referers map[request.Site]*referers
 type referers struct {
 	none, blocked bool
 	hosts         variable.Hostnames[string] // with the head of the path
-	regexes       []*variable.Regex
+	regexes       []refererRegex
+}
+
+type refererRegex struct {
+	*variable.Regex
+	hostOnly bool
 }
 
 // NewReferers adds $invalid_referer to the table, which is empty for a page
@@ -49,7 +54,7 @@ func (l Referers) Add(at request.Site, conf *config.Referers) error {
 		if err != nil {
 			return err
 		}
-		x.regexes = append(x.regexes, re)
+		x.regexes = append(x.regexes, refererRegex{re, p.HostOnly})
 	}
 	l[at] = x
 	return nil
@@ -79,6 +84,10 @@ func (x *referers) welcome(r *request.Request) bool {
 		return path == "" || bytes.HasPrefix(page[slash:], []byte(path))
 	}
 	for _, re := range x.regexes {
+		page := page
+		if re.hostOnly {
+			page = host
+		}
 		if re.Test(r, page) {
 			return true
 		}

@@ -12,7 +12,7 @@ import (
 // Check is one way to judge a request.
 type Check interface {
 	// Check returns 0 where it has nothing to say, 200 to let the request in,
-	// 401 or 403 to keep it out, and any other status where the check itself
+	// 401, 403 or 407 to keep it out, and any other status where the check itself
 	// failed and the request ends with that status. Fields it adds to r.Reply
 	// are taken back when another check lets the request in.
 	Check(r *request.Request) int
@@ -24,7 +24,7 @@ type Check interface {
 type Satisfy struct {
 	checks []Check
 	any    bool
-	delay  time.Duration // of replies with 401 (`auth_delay`)
+	delay  time.Duration // of replies with 401 or 407 (`auth_delay`)
 }
 
 // NewSatisfy combines checks in the order in which they are asked.
@@ -47,9 +47,9 @@ func (s *Satisfy) Serve(r *request.Request) request.Verdict {
 				r.Reply.Added = r.Reply.Added[:added]
 				return request.Next
 			}
-		case s.any && (status == http.StatusForbidden || status == http.StatusUnauthorized):
+		case s.any && (status == http.StatusForbidden || isChallenge(status)):
 			// A client that could still present a password is told so.
-			if refused != http.StatusUnauthorized {
+			if !isChallenge(refused) {
 				refused = status
 			}
 		default:
@@ -67,7 +67,7 @@ func (s *Satisfy) refuse(r *request.Request, status int, ruled bool) request.Ver
 	if ruled {
 		r.LogError(errorlog.Error, "access forbidden by rule")
 	}
-	if status == http.StatusUnauthorized && s.delay > 0 {
+	if isChallenge(status) && s.delay > 0 {
 		r.LogError(errorlog.Info, "delaying unauthorized request")
 		if err := r.Out.Pause(s.delay); err != nil {
 			r.Reply.Status, r.Reply.Broken = 499, true
@@ -75,4 +75,9 @@ func (s *Satisfy) refuse(r *request.Request, status int, ruled bool) request.Ver
 		}
 	}
 	return r.Reject(status)
+}
+
+// isChallenge reports whether a status requests credentials.
+func isChallenge(status int) bool {
+	return status == http.StatusUnauthorized || status == http.StatusProxyAuthRequired
 }

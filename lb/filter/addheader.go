@@ -42,7 +42,19 @@ func addHeader(conf *config.Location, table *variable.Table) (Filter, error) {
 	if len(list) == 0 {
 		return Filter{}, err
 	}
-	return Filter{Head: list.head}, nil
+	return Filter{Head: list.head, Validators: list.validators}, nil
+}
+
+func (list added) validators(r *request.Request, v request.Validators) request.Validators {
+	for i := range list {
+		switch h := &list[i]; h.id {
+		case request.FieldETag:
+			v.ETag = h.value.Value(r)
+		case request.FieldLastModified:
+			v.LastModified, _ = request.ParseDate(h.value.Value(r))
+		}
+	}
+	return v
 }
 
 func (list added) head(r *request.Request) {
@@ -88,6 +100,7 @@ func (t Trailers) Any(status int) bool {
 // Append puts them behind the trailers of the upstream, which may be nil.
 func (t Trailers) Append(r *request.Request, trailers *request.Head) *request.Head {
 	for i := range t.added {
+		r.Reply.Trailers = trailers // for $sent_trailer_*
 		h := &t.added[i]
 		if !h.always && !adds(r.Reply.Status) {
 			continue

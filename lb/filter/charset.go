@@ -41,7 +41,7 @@ func (c *charset) head(r *request.Request) {
 	switch {
 	case len(to) > 0 && (len(from) == 0 || request.EqualFold(from, to)):
 		setCharset(r, kind, to)
-	case len(to) > 0 && !isEncoded(&r.Reply):
+	case len(to) > 0 && !declaresCoding(&r.Reply):
 		r.LogError(errorlog.Error, `no "charset_map" between the charsets "`+string(from)+`" and "`+string(to)+`"`)
 	case len(r.Charset) > 0 && len(kind) > 0 && !c.Sets.Has(string(r.Charset)):
 		r.LogError(errorlog.Error, `unknown charset "`+string(r.Charset)+`" to override`)

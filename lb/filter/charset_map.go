@@ -47,7 +47,7 @@ func newRecoder(conf *config.Location, table *variable.Table, utf8 bool) (*recod
 // way is the Recoding of a reply; 0: it stays in its charset.
 func (d *recoder) way(r *request.Request) int {
 	_, from, to := d.choose(r)
-	if len(from) == 0 || len(to) == 0 || isEncoded(&r.Reply) {
+	if len(from) == 0 || len(to) == 0 || declaresCoding(&r.Reply) {
 		return 0
 	}
 	for i, m := range d.Sets.Maps {

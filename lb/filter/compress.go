@@ -37,7 +37,7 @@ func (c *compressor) choose(r *request.Request) (best *coding) {
 		return nil
 	}
 	kind, _ := cutCharset(contentType(p))
-	if len(kind) == 0 || isEncoded(p) {
+	if len(kind) == 0 || declaresCoding(p) {
 		return nil
 	}
 	most := 0

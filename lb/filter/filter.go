@@ -42,6 +42,8 @@ type Filter struct {
 	// Reply.Varies, and is also asked before parts of a body are chosen, which there
 	// are none of then.
 	Rewrites func(r *request.Request) bool
+	// Validators returns the ETag and Last-Modified that Head will give a response that has v.
+	Validators func(r *request.Request, v request.Validators) request.Validators
 	// Head changes the head of a reply, whose status is final.
 	Head func(r *request.Request)
 	// Body returns what the body is written to instead of next, or next itself
@@ -72,6 +74,16 @@ func (c *Chain) Rewrites(r *request.Request) bool {
 		}
 	}
 	return false
+}
+
+// Validators returns the validators that the client will see of a response that has v.
+func (c *Chain) Validators(r *request.Request, v request.Validators) request.Validators {
+	for i := range c.filters {
+		if f := &c.filters[i]; f.Validators != nil {
+			v = f.Validators(r, v)
+		}
+	}
+	return v
 }
 
 // Head changes the head of a reply, whose status is final.

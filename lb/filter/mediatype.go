@@ -45,5 +45,12 @@ func cutCharset(value []byte) (kind, charset []byte) {
 // isEncoded tells whether the body is compressed, so that its text cannot be seen.
 func isEncoded(p *request.Reply) bool {
 	coding, _ := sent(p, request.FieldContentEncoding)
+	return len(coding) > 0 && !request.EqualFold(coding, []byte("identity"))
+}
+
+// declaresCoding reports whether the response has any Content-Encoding. As in nginx, even "identity"
+// turns compression and charset conversion off.
+func declaresCoding(p *request.Reply) bool {
+	coding, _ := sent(p, request.FieldContentEncoding)
 	return len(coding) > 0
 }

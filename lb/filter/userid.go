@@ -28,7 +28,10 @@ const encodedID = 22
 type UserIDSite interface{ UserID() *config.UserID }
 
 // identity finds out who a client is, by $uid_got and $uid_reset.
-type identity struct{ got, reset variable.Getter }
+type identity struct {
+	got   variable.Getter
+	table *variable.Table // a map may redefine $uid_reset later
+}
 
 // AddVariables adds the variables of filters.
 func AddVariables(t *variable.Table) {
@@ -47,7 +50,7 @@ func AddVariables(t *variable.Table) {
 		}
 		return id.text(r, site.UserID()), true
 	})
-	i := &identity{got, reset}
+	i := &identity{got, t}
 	t.AddCached("uid_set", func(s variable.Source) ([]byte, bool) { return i.toSet(s.(*request.Request)) })
 }
 
@@ -78,7 +81,8 @@ func (i *identity) toSet(r *request.Request) ([]byte, bool) {
 	}
 	conf := site.UserID()
 	got, known := i.got(r)
-	reset, _ := i.reset(r)
+	v, _ := i.table.Find("uid_reset")
+	reset, _ := v.Get(r)
 	if known && !variable.True(reset) {
 		cookie, _ := r.Cookie(conf.CookieName())
 		if conf.Mark == "" || len(cookie) > encodedID+1 && string(cookie[encodedID:encodedID+2]) == conf.Mark+"=" {

@@ -21,6 +21,9 @@ func (x *exchange) respond() request.Verdict {
 	if r.Reply.Broken {
 		return request.Done // the client has left; the status is for the log
 	}
+	if status == 444 || endsUnanswered(status) && !x.loc.Catches(status) {
+		return x.closeUnanswered(status)
+	}
 	if closes(status) {
 		r.Reply.Close = true
 	}
@@ -31,6 +34,13 @@ func (x *exchange) respond() request.Verdict {
 		return x.errorRedirect(status, page)
 	}
 	return x.reject(status)
+}
+
+// closeUnanswered ends the request without a response; status is only logged.
+func (x *exchange) closeUnanswered(status int) request.Verdict {
+	x.timedOut()
+	x.r.Reply.Status, x.r.Reply.Broken, x.r.ErrStatus = status, true, 0
+	return request.Done
 }
 
 // errorPage finds the error_page for a status. While one is being made,

@@ -1,6 +1,7 @@
 package front
 
 import (
+	"bytes"
 	"io"
 
 	"github.com/weir-lb/weir/config"
@@ -30,6 +31,7 @@ type http1Exchange struct {
 	behind  bool  // the input came together with the request before
 	began   int64 // of a head that has not come whole
 
+	slow      bool // the client did not accept all of the last non-blocking write
 	stalled   bool // the client has taken nothing for send_timeout
 	cancelled bool // the body's reading was interrupted
 }
@@ -53,7 +55,7 @@ func (f *Front) OverwriteUnkept() {
 
 // begin makes it ready for the next request of a connection.
 func (x *http1Exchange) begin(c *conn, g *site.Generation) {
-	x.chunked, x.keep, x.stalled = false, false, false
+	x.chunked, x.keep, x.slow, x.stalled = false, false, false, false
 	c.requests++
 	x.exchange.begin(c, g)
 	x.r.Out = x
@@ -153,6 +155,9 @@ func (x *http1Exchange) bodyRoom() []byte {
 
 // Whole implements request.BodySource.
 func (x *http1Exchange) Whole() ([]byte, bool) {
+	if x.r.Body.Framing == request.FramingChunked {
+		return x.wholeChunked()
+	}
 	if x.r.Body.Framing != request.FramingLength || x.body.Left() > int64(x.end-x.pos) {
 		return nil, false
 	}
@@ -161,6 +166,34 @@ func (x *http1Exchange) Whole() ([]byte, bool) {
 	x.pos += n
 	x.body.Advance(int64(n))
 	return p, true
+}
+
+// wholeChunked is Whole for a chunked body. It consumes nothing unless the body is complete,
+// valid, within the size limit and without trailers; Next handles the other cases.
+func (x *http1Exchange) wholeChunked() ([]byte, bool) {
+	r, in := &x.r, x.in[x.pos:x.end]
+	if !bytes.Contains(in, []byte("0\r\n\r\n")) {
+		return nil, false
+	}
+	var d http1.Decoder
+	var trailers request.Head
+	var body []byte
+	d.Reset(request.FramingChunked, -1, &trailers, &x.address.Default.Limits)
+	for !d.Done() {
+		piece, used, err := d.Next(in)
+		if err != nil || used == 0 {
+			return nil, false
+		}
+		body, in = append(body, piece...), in[used:]
+	}
+	if limit := x.loc.Conf.ClientMaxBodySize; len(trailers.Fields) > 0 || limit > 0 && int64(len(body)) > limit {
+		return nil, false
+	}
+	used := x.end - x.pos - len(in)
+	x.pos += used
+	r.Body.Framed = int64(used - len(body))
+	x.body.Reset(request.FramingNone, 0, &r.Body.Trailers, &x.address.Default.Limits)
+	return body, true
 }
 
 // Cancel implements request.BodySource.

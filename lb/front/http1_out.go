@@ -183,6 +183,7 @@ func (x *http1Exchange) offer(p []byte) (behind bool, err error) {
 // give writes what the client takes at once.
 func (x *http1Exchange) give(p []byte) (int, error) {
 	n, err := x.c.Stream.Offer(p)
+	x.slow = n < len(p) || x.c.Pending()
 	x.r.Reply.Sent += int64(n)
 	return n, err
 }
@@ -228,7 +229,9 @@ func (x *http1Exchange) End(trailers *request.Head) error {
 		x.r.Reply.Trailers = trailers
 	}
 	x.r.Reply.Completed = true
-	x.r.LeavePlaces()
+	if !x.slow { // otherwise Flush may block, and the request counts until it returns
+		x.r.LeavePlaces()
+	}
 	return x.Flush()
 }
 

@@ -17,7 +17,7 @@ var statusTexts = [...]string{
 	200: "Multiple Choices", 201: "Moved Permanently", 202: "Moved Temporarily", 203: "See Other",
 	204: "Not Modified", 207: "Temporary Redirect", 208: "Permanent Redirect",
 	300: "Bad Request", 301: "Unauthorized", 302: "Payment Required", 303: "Forbidden",
-	304: "Not Found", 305: "Not Allowed", 306: "Not Acceptable", 308: "Request Time-out",
+	304: "Not Found", 305: "Not Allowed", 306: "Not Acceptable", 307: "Proxy Authentication Required", 308: "Request Time-out",
 	309: "Conflict", 310: "Gone", 311: "Length Required", 312: "Precondition Failed",
 	313: "Request Entity Too Large", 314: "Request-URI Too Large", 315: "Unsupported Media Type",
 	316: "Requested Range Not Satisfiable", 321: "Misdirected Request", 329: "Too Many Requests",

@@ -20,6 +20,9 @@ type body struct {
 	kept   bool // it can be sent again
 	length int64
 
+	copyLimit int64  // up to this size an unbuffered body is copied for $request_body; 0: never
+	copied    []byte // set by the upload once the body is complete
+
 	upload *upload // in work beside the wait for the reply; nil: none was begun
 }
 
@@ -74,7 +77,7 @@ func (b *body) open(x *fetch) *request.Error {
 		b.length = r.Body.Size
 		return nil
 	}
-	b.kept = false
+	b.kept, b.copyLimit = false, h.copyLimit
 	b.length = r.Body.Length
 	if r.Body.Expect { // said now, since later the reply is written beside the reading
 		r.Body.Expect = false
@@ -170,9 +173,11 @@ func (b *body) write(u *upload, gone int) error {
 	if b.kept {
 		return b.writeKept(u, gone)
 	}
+	var copied []byte
 	for sent := int64(0); ; {
 		p, err := b.r.Body.Next()
 		if errors.Is(err, io.EOF) {
+			b.copied = copied
 			if sent == b.length { // the last piece said so
 				return nil
 			}
@@ -181,7 +186,14 @@ func (b *body) write(u *upload, gone int) error {
 		if err != nil {
 			return err
 		}
-		sent += int64(len(p))
+		if sent += int64(len(p)); sent <= b.copyLimit {
+			copied = append(copied, p...)
+		} else {
+			copied = nil
+		}
+		if sent == b.length { // the response may end the upload before it sees EOF
+			b.copied = copied
+		}
 		if err := u.send(p, sent == b.length); err != nil {
 			return err
 		}
@@ -193,10 +205,7 @@ func (b *body) writeKept(u *upload, gone int) error {
 		return u.send(p[gone:], true)
 	}
 	body := &b.r.Body
-	if err := u.send(body.Memory, false); err != nil {
-		return err
-	}
-	rest := body.Size - int64(len(body.Memory))
+	rest := body.Size
 	piece := make([]byte, 32<<10)
 	for at := int64(0); at < rest; {
 		n, err := body.File.ReadAt(piece[:min(int64(len(piece)), rest-at)], at)
@@ -256,4 +265,9 @@ func (b *body) stop() {
 }
 
 // close ends the body's use by this fetch.
-func (b *body) close() { *b = body{} }
+func (b *body) close() {
+	if b.copied != nil {
+		b.r.Body.Streamed = b.copied
+	}
+	*b = body{}
+}

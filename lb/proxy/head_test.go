@@ -35,7 +35,7 @@ func TestRequestHead(t *testing.T) {
 		{"set keeps the default Host", "proxy_set_header X-A b;", nil, "Host: PEER|X-A: b|"},
 		{"set replaces the client's", "proxy_set_header X-A b;", []string{"x-a: 1", "X-A: 2"}, "Host: PEER|X-A: b|"},
 		{"an empty value removes", `proxy_set_header X-A ""; proxy_set_header Accept $http_none;`, []string{"X-A: 1", "Accept: 2"}, "Host: PEER|"},
-		{"an empty Host removes", `proxy_set_header Host "";`, nil, ""},
+		{"an empty Host falls back to the upstream's", `proxy_set_header Host "";`, nil, "Host: PEER|"},
 		{"forwarded", "proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;", []string{"X-Forwarded-For: 192.0.2.1"}, "Host: PEER|X-Forwarded-For: 192.0.2.1, 127.0.0.1|"},
 		{"no fields", "proxy_pass_request_headers off; proxy_set_header X-A b;", []string{"X-B: 1"}, "Host: PEER|X-A: b|"},
 		{"HTTP/1.0", "proxy_http_version 1.0;", []string{"X-B: 1"}, "Host: PEER|Connection: close|X-B: 1|"},

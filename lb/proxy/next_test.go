@@ -55,7 +55,8 @@ func TestNext(t *testing.T) {
 		{"time is up", "slow", ok, "proxy_read_timeout 60ms; proxy_next_upstream_timeout 30ms;", "", "504 Gateway Time-out [504] 0"},
 		{"timeout", "slow", ok, "proxy_read_timeout 2s;", "", "200 OK [504, 200] 1"},
 		{"timeout, POST", "slow", ok, "proxy_read_timeout 60ms;", "POST", "504 Gateway Time-out [504] 0"},
-		{"unbuffered body", "", ok, "proxy_request_buffering off;", "PUT, chunked", "502 Bad Gateway [502] 0"},
+		{"unbuffered body", "", ok, "proxy_request_buffering off;", "PUT, streamed", "502 Bad Gateway [502] 0"},
+		{"unbuffered chunked body that is there", "", ok, "proxy_request_buffering off;", "PUT, chunked", "200 OK [502, 200] 1"},
 		{"unbuffered body that is there", "", ok, "proxy_request_buffering off;", "PUT", "200 OK [502, 200] 1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -76,8 +77,10 @@ func TestNext(t *testing.T) {
 			f := start(t, "upstream u { server "+first+" weight=100; server "+addr+"; }"+
 				"server { listen LISTEN; location / { proxy_pass http://u; add_header X-US $upstream_status always; "+c.conf+" } }")
 			raw := request("GET /")
-			if method, chunked := strings.CutSuffix(c.request, ", chunked"); chunked { // as it comes
+			if method, chunked := strings.CutSuffix(c.request, ", chunked"); chunked {
 				raw = request(method+" /", "Transfer-Encoding: chunked") + "4\r\nbody\r\n0\r\n\r\n"
+			} else if method, streamed := strings.CutSuffix(c.request, ", streamed"); streamed { // a body with trailers is never taken whole
+				raw = request(method+" /", "Transfer-Encoding: chunked") + "4\r\nbody\r\n0\r\nX-Sum: 1\r\n\r\n"
 			} else if c.request != "" {
 				raw = request(c.request+" /", "Content-Length: 4") + "body"
 			}

@@ -39,6 +39,7 @@ type settings struct {
 	versionLine []byte   // " HTTP/1.1" and the line's end
 	plainOld    bool     // HTTP/1.0: a body's length must be known
 	keeping     request.Keeping
+	copyLimit   int64 // see body.copyLimit
 	earlyHints  []*variable.Text
 	limits      http1.Limits // of reply heads
 
@@ -96,6 +97,9 @@ func newFetcher(conf *config.Location, env *Env) (*Fetcher, error) {
 	}
 	h.set, h.strip = c.setFields(ps)
 	h.passTE = pass.GRPC && !slices.ContainsFunc(ps.SetHeaders, func(s config.SetHeader) bool { return ascii.EqualFold(s.Name, "TE") })
+	if env.Table.Used("request_body") {
+		h.copyLimit = conf.ClientBodyBufferSize
+	}
 	if pass.Vars {
 		h.url = c.text(pass.URL)
 	}

@@ -26,12 +26,18 @@ type Body struct {
 	Source   BodySource
 	Trailers Head // complete once the body's end was seen
 
-	// Once Keep has taken the body in, it lies in Memory and then in File.
+	// Once Keep has taken the body in, it lies in Memory or in File.
 	Kept    bool
 	Memory  []byte
 	File    *os.File
-	Size    int64 // of both
-	passing bool  // File has a name, and goes with the request
+	Size    int64
+	passing bool // File has a name, and goes with the request
+
+	// Streamed is a copy of a small body that was sent upstream unbuffered, for $request_body.
+	Streamed []byte
+
+	large *Keeping // set if the body exceeds client_body_buffer_size and its file has no name
+	link  string   // the name that $request_body_file gave such a body
 }
 
 // BodySource delivers a body piece by piece. HTTP/1 connections and HTTP/2
@@ -52,7 +58,12 @@ type BodySource interface {
 func (b *Body) reset() {
 	b.Trailers.Reset(nil)
 	b.Framing, b.Length, b.Received, b.Framed, b.Expect, b.Source = FramingNone, 0, 0, 0, false, nil
+	b.clearKept()
+}
+
+func (b *Body) clearKept() {
 	b.Kept, b.Memory, b.File, b.Size, b.passing = false, nil, nil, 0, false
+	b.Streamed, b.large, b.link = nil, nil, ""
 }
 
 // GiveUp ends a body that does not come whole, or was passed on already: whoever

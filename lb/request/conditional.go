@@ -105,14 +105,23 @@ func RangeHolds(h *Head, v Validators) bool {
 // SendsParts tells whether Range applies to the reply that r is about to get, whose
 // fields of the upstream are in head; nil: it has none.
 func (r *Request) SendsParts(head *Head, v Validators) bool {
-	if !r.Head.Has(FieldRange) || !RangeHolds(&r.Head, v) {
+	if !r.Head.Has(FieldRange) {
 		return false
 	}
 	if before := r.Reply.Head; head != nil {
 		r.Reply.Head = head
 		defer func() { r.Reply.Head = before }()
 	}
-	return !r.Site.Rewrites(r)
+	if site, ok := r.Site.(ValidatorSite); ok && r.Head.Has(FieldIfRange) {
+		v = site.Validators(r, v)
+	}
+	return RangeHolds(&r.Head, v) && !r.Site.Rewrites(r)
+}
+
+// ValidatorSite is a Site that may replace the validators of a response (add_header).
+type ValidatorSite interface {
+	// Validators returns those that the client sees in place of v.
+	Validators(r *Request, v Validators) Validators
 }
 
 // Precondition judges like Condition, in the order of RFC 9110, 13.2.2:

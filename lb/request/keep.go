@@ -10,13 +10,15 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/config/errno"
 )
 
 // Keeping says where a body that is taken in goes.
 type Keeping struct {
-	Memory int64  // bytes kept in memory; the rest goes into a file
+	Memory int64  // bytes kept in memory; a larger body goes into a file
 	Dir    string // of the file
 	Named  config.BodyFile
 	Levels [3]int // of the folders in Dir, for files with names
@@ -42,14 +44,17 @@ func (b *Body) Keep(k Keeping) *Error {
 		b.Kept = true
 		return nil
 	case k.Named == config.BodyFileOff && b.KeepArrived():
-		return nil
+	default:
+		if err := b.collect(k); err != nil {
+			b.passing = k.Named != config.BodyFileOff // nobody wants a part
+			b.GiveUp()
+			return err
+		}
 	}
-	err := b.collect(k)
-	if err != nil {
-		b.passing = k.Named != config.BodyFileOff // nobody wants a part
-		b.GiveUp()
+	if k.Named == config.BodyFileOff && b.Size > k.Memory {
+		b.large = new(k)
 	}
-	return err
+	return nil
 }
 
 // KeepArrived is Keep for a body that has arrived whole; false where more of
@@ -100,6 +105,7 @@ func (b *Body) store(p []byte, k Keeping) error {
 			return fmt.Errorf("open() %q failed (%w)", k.Dir, errno.Of(err))
 		}
 		b.File, b.passing = file, k.Named == config.BodyFileClean
+		p, b.Memory = append(b.Memory, p...), nil
 	}
 	if _, err := b.File.Write(p); err != nil {
 		return fmt.Errorf("write() %q failed (%w)", k.Dir, errno.Of(err))
@@ -143,7 +149,7 @@ func (b *Body) Copy() (c Body, err error) {
 	if !b.Kept {
 		return c, nil
 	}
-	c = Body{Framing: b.Framing, Length: b.Length, Received: b.Received, Kept: true, Memory: bytes.Clone(b.Memory), Size: b.Size}
+	c = Body{Framing: b.Framing, Length: b.Length, Received: b.Received, Kept: true, Memory: bytes.Clone(b.Memory), Size: b.Size, large: b.large}
 	if b.File != nil {
 		fd, _, e := syscall.Syscall(syscall.SYS_FCNTL, b.File.Fd(), syscall.F_DUPFD_CLOEXEC, 0)
 		if e != 0 {
@@ -156,10 +162,19 @@ func (b *Body) Copy() (c Body, err error) {
 
 // open makes the file of a body, which has a name only where an application is to
 // read it (`client_body_in_file_only`).
-func (k *Keeping) open() (*os.File, error) {
+func (k *Keeping) open() (file *os.File, err error) {
 	if k.Named == config.BodyFileOff {
 		return OpenTemporary(k.Dir)
 	}
+	_, err = k.create(func(path string) (err error) {
+		file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+		return err
+	})
+	return file, err
+}
+
+// create calls try with random paths below Dir until one does not exist yet, and returns that path.
+func (k *Keeping) create(try func(path string) error) (string, error) {
 	for {
 		name, dir := fmt.Sprintf("%010d", rand.Int64N(1e10)), k.Dir
 		end := len(name)
@@ -169,13 +184,47 @@ func (k *Keeping) open() (*os.File, error) {
 			}
 		}
 		if err := os.MkdirAll(dir, 0o700); err != nil {
-			return nil, err
+			return "", err
 		}
-		file, err := os.OpenFile(filepath.Join(dir, name), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
-		if !errors.Is(err, os.ErrExist) {
-			return file, err
+		path := filepath.Join(dir, name)
+		if err := try(path); err == nil {
+			return path, nil
+		} else if !errors.Is(err, os.ErrExist) {
+			return "", err
 		}
 	}
+}
+
+// fileName returns the name of the file that holds the body, or "" for a body that fits the buffer.
+// A temporary file is named only on demand, so that a crash normally leaves nothing behind.
+func (b *Body) fileName() (name string, err error) {
+	switch {
+	case b.large == nil && b.File != nil:
+		return b.File.Name(), nil
+	case b.large != nil && b.link == "":
+		b.link, err = b.large.create(b.saveAs)
+	}
+	return b.link, err
+}
+
+// saveAs creates a file with the body: a hard link if possible, otherwise a copy.
+func (b *Body) saveAs(path string) error {
+	var body io.Reader = bytes.NewReader(b.Memory)
+	if b.File != nil {
+		if unix.Linkat(unix.AT_FDCWD, fmt.Sprint("/proc/self/fd/", b.File.Fd()), unix.AT_FDCWD, path, unix.AT_SYMLINK_FOLLOW) == nil {
+			return nil
+		}
+		body = io.NewSectionReader(b.File, 0, b.Size)
+	}
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(file, body)
+	if err = errors.Join(err, file.Close()); err != nil {
+		_ = os.Remove(path) // err is the cause worth reporting
+	}
+	return err
 }
 
 // Release gives back what Keep holds.
@@ -186,5 +235,8 @@ func (b *Body) Release() {
 		}
 		_ = b.File.Close() // an unnamed file that nobody will read
 	}
-	b.Kept, b.Memory, b.File, b.Size, b.passing = false, nil, nil, 0, false
+	if b.link != "" {
+		_ = os.Remove(b.link) // the application may have moved it
+	}
+	b.clearKept()
 }

@@ -34,7 +34,7 @@ func addReply(t *variable.Table) {
 	})
 }
 
-var textOK = []byte("OK")
+var textOK, textBytes = []byte("OK"), []byte("bytes")
 
 // ratio is how many times shorter a reply became by a coding, with two digits.
 func (r *Request) ratio(coding string) ([]byte, bool) {
@@ -91,6 +91,7 @@ var sentFields = map[string]getter{
 	"content_type":      sentType,
 	"location":          func(r *Request) ([]byte, bool) { return r.Reply.Location, r.Reply.Location != nil },
 	"etag":              func(r *Request) ([]byte, bool) { return r.Reply.ETag, r.Reply.ETag != nil },
+	"accept_ranges":     sentRanges,
 	"content_length":    sentLength,
 	"last_modified":     sentModified,
 	"connection":        sentConnection,
@@ -103,6 +104,11 @@ const httpDate = "Mon, 02 Jan 2006 15:04:05 GMT"
 // sentType is weir's own type, which only stands in for one of the upstream's.
 func sentType(r *Request) ([]byte, bool) {
 	return r.Reply.ContentType, r.Reply.ContentType != nil && !r.Reply.Head.Kept(FieldContentType)
+}
+
+// sentRanges is known only once all filters have run: any of them may withdraw the offer.
+func sentRanges(r *Request) ([]byte, bool) {
+	return textBytes, r.Reply.HeadSent && r.Reply.Ranges && !r.Reply.Head.Kept(FieldAcceptRanges)
 }
 
 func sentLength(r *Request) ([]byte, bool) {

@@ -2,6 +2,7 @@ package request
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"encoding/base64"
 	"encoding/hex"
@@ -76,7 +77,11 @@ func requestID(r *Request) ([]byte, bool) {
 // Credentials returns user and password of basic authentication (RFC 7617),
 // whether or not they were checked; ok is false where the client sent none.
 func (r *Request) Credentials() (user, password []byte, ok bool) {
-	v, ok := r.Head.Get(FieldAuthorization)
+	id := FieldAuthorization
+	if r.Main().Verb == VerbConnect {
+		id = FieldProxyAuthorization
+	}
+	v, ok := r.Head.Get(id)
 	if !ok || len(v) < 6 || !equalFoldString(v[:6], "Basic ") {
 		return nil, nil, false
 	}
@@ -189,6 +194,9 @@ func (r *Request) setRateLimit(value []byte) {
 	r.RateLimit, r.RateSet = n*unit, true
 }
 
+// RootDir returns the document root as a path that can be opened: $document_root is empty for "root /".
+func (r *Request) RootDir() string { return cmp.Or(string(r.Root.Value(r)), "/") }
+
 // addFile adds where the path lies in the file system.
 func addFile(t *variable.Table) {
 	addGuarded(t, "document_root", func(r *Request) ([]byte, bool) { return r.Root.Value(r), true })
@@ -209,7 +217,7 @@ func addFile(t *variable.Table) {
 	})
 	t.AddDerived("realpath_root", func(s variable.Source) ([]byte, bool) {
 		r := s.(*Request)
-		path, err := filepath.EvalSymlinks(string(r.Root.Value(r)))
+		path, err := filepath.EvalSymlinks(r.RootDir())
 		if err != nil {
 			r.Logf(errorlog.Crit, "realpath of the root failed (%v)", err)
 			return nil, false
@@ -222,10 +230,11 @@ func addFile(t *variable.Table) {
 func addBody(t *variable.Table) {
 	add(t, "request_body", requestBody)
 	add(t, "request_body_file", func(r *Request) ([]byte, bool) {
-		if r.Body.File == nil {
-			return nil, false
+		name, err := r.Body.fileName()
+		if err != nil {
+			r.Logf(errorlog.Crit, "cannot create the file for $request_body_file: %v", err)
 		}
-		return r.arena.Keep(append(r.arena.Take(), r.Body.File.Name()...)), true
+		return known(r.arena.Keep(append(r.arena.Take(), name...)))
 	})
 	add(t, "content_type", func(r *Request) ([]byte, bool) { return r.Head.Get(FieldContentType) })
 	add(t, "content_length", func(r *Request) ([]byte, bool) {
@@ -239,10 +248,10 @@ func addBody(t *variable.Table) {
 	})
 }
 
-// requestBody is known once the body was taken in for an upstream, as in nginx; what of a long one is in memory is no body.
+// requestBody is known once the body was taken in for an upstream, as in nginx, unless it went into a file.
 func requestBody(r *Request) ([]byte, bool) {
-	if !r.Body.Kept || r.Body.File != nil {
-		return nil, false
+	if r.Body.Kept && len(r.Body.Memory) > 0 {
+		return r.Body.Memory, true
 	}
-	return r.Body.Memory, len(r.Body.Memory) > 0
+	return known(r.Body.Streamed)
 }

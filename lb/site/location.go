@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io/fs"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -103,6 +104,9 @@ func (l *Location) texts(table *variable.Table) error {
 		if t.conf.IsZero() {
 			continue
 		}
+		if t.to == &l.Root && !l.Conf.Root.Alias { // the URI supplies the slash
+			t.conf.Value = strings.TrimSuffix(t.conf.Value, "/")
+		}
 		x, err := variable.Compile(table, t.conf.Value)
 		if err != nil {
 			return t.conf.Pos.Errorf("%v", err)
@@ -121,6 +125,11 @@ func (l *Location) Catches(status int) bool {
 
 // Rewrites implements request.Site.
 func (l *Location) Rewrites(r *request.Request) bool { return l.Filters.Rewrites(r) }
+
+// Validators implements request.ValidatorSite.
+func (l *Location) Validators(r *request.Request, v request.Validators) request.Validators {
+	return l.Filters.Validators(r, v)
+}
 
 // Hold implements request.Site; it is called while a request holds the
 // generation, so that this has not ended.

@@ -44,7 +44,7 @@ func (f *form) takeCallback(r *request.Request) bool {
 	case len(f.callback) > longest:
 		r.LogError(errorlog.Info, `client sent too long callback name: `+quoted(f.callback))
 		return false
-	case bytes.ContainsFunc(f.callback, func(c rune) bool { return c != '_' && !isLetterOrDigit(byte(min(c, 255))) }):
+	case bytes.ContainsFunc(f.callback, func(c rune) bool { return c != '_' && c != '.' && !isLetterOrDigit(byte(min(c, 255))) }):
 		r.LogError(errorlog.Info, `client sent invalid callback name: `+quoted(f.callback))
 		return false
 	}

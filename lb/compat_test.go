@@ -1,0 +1,27 @@
+package lb_test
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestStatus444SendsNothing(t *testing.T) {
+	forEachProtocol(t, func(t *testing.T, start func(string, string) *siteClient) {
+		c := start("", "try_files /none =444;")
+		if resp, _, err := c.send("GET", "/", nil); err == nil {
+			t.Error(resp.Status)
+		}
+	})
+}
+
+func TestUIDResetFromMap(t *testing.T) {
+	forEachProtocol(t, func(t *testing.T, start func(string, string) *siteClient) {
+		c := start("map $args $uid_reset { reset 1; }", "userid on; return 204;")
+		cookie, _, _ := strings.Cut(c.expect("204", "/").Header.Get("Set-Cookie"), ";")
+		for path, renewed := range map[string]bool{"/": false, "/?reset": true} {
+			if got := c.expect("204", path, "Cookie: "+cookie).Header.Get("Set-Cookie"); (got != "") != renewed {
+				t.Errorf("%s: Set-Cookie %q", path, got)
+			}
+		}
+	})
+}

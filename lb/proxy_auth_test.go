@@ -1,0 +1,47 @@
+package lb_test
+
+import (
+	"encoding/base64"
+	"strings"
+	"testing"
+
+	"github.com/weir-lb/weir/lb/lbtest"
+)
+
+func TestTunnelUsesProxyAuthentication(t *testing.T) {
+	t.Parallel()
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, "inside") })
+	credentials := "Basic " + base64.StdEncoding.EncodeToString([]byte("joe:secret"))
+	auth := lbtest.StartBackend(t, func(c *lbtest.Call) {
+		if c.Field("Proxy-Authorization") == credentials {
+			c.Answer(200, "")
+		} else {
+			c.Answer(407, "", `Proxy-Authenticate: Basic realm="proxy"`)
+		}
+	})
+	const basic = "auth_basic proxy; auth_basic_user_file users;"
+	for _, check := range []string{basic, basic + "satisfy any; deny all; auth_delay 1ms;", "auth_request /auth;"} {
+		b := lbtest.New(t)
+		b.Write("users", "joe:{PLAIN}secret\n")
+		reload(t, b, `events {} http { log_format f '$status $remote_user'; access_log access.log f;
+			server { listen 127.0.0.1:8080; `+check+` location / { tunnel_pass `+be.Addr()+`; }
+				location = /auth { proxy_pass http://`+auth.Addr()+`; } } }`)
+		connect := "CONNECT " + be.Addr() + " HTTP/1.1\nHost: " + be.Addr()
+		for _, header := range []string{"", "\nAuthorization: " + credentials} {
+			r := b.Dial(front).Ask(connect + header)
+			if r.Line != "HTTP/1.1 407 Proxy Authentication Required" || r.Field("Proxy-Authenticate") != `Basic realm="proxy"` || r.Field("WWW-Authenticate") != "" {
+				t.Fatalf("%s: %v", check, r)
+			}
+		}
+		c := b.Dial(front)
+		c.Send(strings.ReplaceAll(connect+"\nProxy-Authorization: "+credentials+"\n\n", "\n", "\r\n"))
+		if r := c.HeadReply(); r.Status != 200 || r.Field("Proxy-Authenticate") != "" {
+			t.Fatalf("%s: %v", check, r)
+		}
+		if r := c.Ask("GET / HTTP/1.1\nHost: a"); r.Body != "inside" {
+			t.Errorf("%s: %v", check, r)
+		}
+		c.Close()
+		b.Access.Await(t, "200 joe")
+	}
+}

@@ -1,0 +1,62 @@
+package lb_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weir-lb/weir/lb/lbtest"
+)
+
+func TestRequestBodyOfStreamedUpload(t *testing.T) {
+	forEachProtocol(t, func(t *testing.T, start func(string, string) *siteClient) {
+		started := make(chan struct{}, 1)
+		be := h2cBackend(t, func(w http.ResponseWriter, r *http.Request) {
+			started <- struct{}{}
+			io.Copy(io.Discard, r.Body)
+		})
+		c := start("log_format f '$uri [$request_body]'; access_log access.log f;",
+			`client_body_buffer_size 1k; location / { proxy_request_buffering off; proxy_pass http://`+be+`; }`)
+		for _, upload := range []struct{ path, rest, logged string }{{"/small", "two", "onetwo"}, {"/large", strings.Repeat("x", 2000), "-"}} {
+			r, w := io.Pipe()
+			go func() {
+				io.WriteString(w, "one")
+				<-started
+				io.WriteString(w, upload.rest)
+				w.Close()
+			}()
+			if _, _, err := c.send("POST", upload.path, r); err != nil {
+				t.Fatal(err)
+			}
+			c.Access.Await(t, upload.path+" ["+upload.logged+"]")
+		}
+	})
+}
+
+func TestRequestBodyFileOfLargeBody(t *testing.T) {
+	forEachProtocol(t, func(t *testing.T, start func(string, string) *siteClient) {
+		be := lbtest.StartBackend(t, func(c *lbtest.Call) {
+			text, err := os.ReadFile(c.Field("X-File"))
+			c.Answer(200, fmt.Sprint(err == nil && string(text) == c.Body, " ", len(c.Body)))
+		})
+		c := start("", `client_body_buffer_size 1k; client_body_temp_path bodies;
+			location / { proxy_set_header X-File $request_body_file; proxy_pass http://`+be.Addr()+`; }`)
+		for size, inFile := range map[int]bool{100: false, 2000: true, 300_000: true} {
+			body := strings.Repeat("0123456789", size/10)
+			for _, r := range []io.Reader{strings.NewReader(body), io.MultiReader(strings.NewReader(body))} { // with and without a length
+				if _, got, err := c.send("POST", "/", r); err != nil || got != fmt.Sprint(inFile, " ", size) {
+					t.Errorf("%d bytes: %q, %v", size, got, err)
+				}
+			}
+		}
+		var left []string
+		lbtest.Await(t, func() bool {
+			left, _ = filepath.Glob(filepath.Join(c.Dir, "bodies", "*"))
+			return len(left) == 0
+		}, func() string { return fmt.Sprint("files left behind: ", left) })
+	})
+}
