@@ -218,13 +218,30 @@ func (f *follow) assess(targets []config.Record) News {
 		t.add(r.Target, err)
 	}
 	if len(records) > 0 {
-		return News{Records: records, Err: t.err()}
+		return News{Records: records, Err: t.err(), Failure: f.failure(&t)}
 	}
 	// Only this goroutine writes what is known.
 	if before := f.news.Records; t.failed || f.key.keep && len(before) > 0 {
-		return News{Records: before, Err: t.err()}
+		return News{Records: before, Err: t.err(), Failure: TotalFailure}
 	}
 	return News{Gone: true, Err: t.err()}
+}
+
+// failure returns how much of a look-up failed that has left some records.
+func (f *follow) failure(t *trouble) Failure {
+	if !t.failed {
+		return NoFailure
+	}
+	qtypes := addressTypes(f.query.Resolver)
+	if f.key.service != "" {
+		qtypes = []uint16{dns.TypeSRV}
+	}
+	for _, qtype := range qtypes {
+		if e := f.cache[question{f.key.host, qtype}]; e.err == nil && len(e.answer.addrs)+len(e.answer.targets) > 0 {
+			return PartialFailure
+		}
+	}
+	return TotalFailure
 }
 
 // locate returns the addresses that are known of a name and what was wrong

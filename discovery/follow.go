@@ -28,7 +28,19 @@ type News struct {
 	Gone bool
 	// Err tells what was wrong with the last look-up; nil: nothing.
 	Err error
+	// Failure is how much of the last look-up failed. A name that does not exist is no failure.
+	Failure Failure
 }
+
+// Failure is how much of a look-up failed. The numbers are sent to other nodes.
+type Failure uint8
+
+// The degrees of failure.
+const (
+	NoFailure      Failure = iota
+	PartialFailure         // one address family, or some targets of a service: the rest of Records is current
+	TotalFailure           // Records are those of an earlier look-up
+)
 
 // Known reports whether the news says what the name stands for, though it may be
 // nothing.
@@ -148,7 +160,7 @@ func (f *follow) refresh(ctx context.Context) time.Duration {
 func (f *follow) publish(n News) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.known && f.news.Gone == n.Gone && sameError(f.news.Err, n.Err) && slices.EqualFunc(f.news.Records, n.Records, config.Record.Equal) {
+	if f.known && f.news.Gone == n.Gone && f.news.Failure == n.Failure && sameError(f.news.Err, n.Err) && slices.EqualFunc(f.news.Records, n.Records, config.Record.Equal) {
 		return
 	}
 	f.news, f.known = n, true

@@ -45,7 +45,7 @@ const (
 // dnsCoordinator is what following names takes of the other nodes. One of them, chosen
 // by rendezvous hashing of the name, asks name servers and has the answer agreed
 // on; a second one asks, too, to confirm what would take away much. All apply
-// what was agreed on. A nil one is that of a node that decides alone.
+// what was agreed on. Nodes whose look-ups fail are chosen last; see dnsfailure.go. A nil one is that of a node that decides alone.
 type dnsCoordinator struct {
 	self    string
 	alive   func() []string // ids of nodes, this one among them
@@ -54,6 +54,7 @@ type dnsCoordinator struct {
 	propose func(ctx context.Context, c consensus.Command) (consensus.Result, error)
 	ask     func(ctx context.Context, node string, body []byte) ([]byte, error) // has it called witnessed
 	log     *errorlog.Logger
+	records gossipRecords // nil: failures are not shared
 
 	wakeup chan struct{} // there may be something to propose
 
@@ -62,6 +63,8 @@ type dnsCoordinator struct {
 	last   time.Time                   // when there was a leader
 	told   map[consensus.Question]bool // of whom it was told that nobody confirms
 	looked time.Time                   // when the second looked last
+
+	published map[consensus.Question]bool // names with a failure record of this node; guarded by feed.changing
 }
 
 func (c *dnsCoordinator) wake() {
@@ -89,11 +92,16 @@ func (c *dnsCoordinator) role(s consensus.Question) dnsRole {
 		return roleAsk | roleApply
 	}
 	_, known := c.state().Answer(s)
-	return dnsRoleOf(c.self, c.alive(), s, known, c.forsaken())
+	first, second := c.resolvers(s)
+	role := dnsRoleOf(c.self, first, second, known, c.forsaken())
+	if failure, _ := c.failure(c.self, s); failure != discovery.NoFailure {
+		role |= roleAsk // or it would never learn that DNS works again
+	}
+	return role
 }
 
 // dnsRoleOf is the rule. It has no side effects.
-func dnsRoleOf(self string, alive []string, s consensus.Question, agreed, forsaken bool) dnsRole {
+func dnsRoleOf(self, first, second string, agreed, forsaken bool) dnsRole {
 	if forsaken {
 		return roleAsk | roleApply
 	}
@@ -101,7 +109,7 @@ func dnsRoleOf(self string, alive []string, s consensus.Question, agreed, forsak
 	if !agreed { // better something by itself than no servers
 		d = roleAsk | roleApply
 	}
-	switch first, second := resolvers(s, alive); self {
+	switch self {
 	case first:
 		d |= roleAsk | rolePropose
 	case second:
@@ -110,10 +118,19 @@ func dnsRoleOf(self string, alive []string, s consensus.Question, agreed, forsak
 	return d
 }
 
-// resolvers chooses who asks about a name and who confirms; "" for nobody.
-func resolvers(s consensus.Question, alive []string) (first, second string) {
-	list := append(health.Probers(hashOf([]string{string(s.Upstream), s.Host, s.Service}), alive), "", "")
+// resolvers chooses who asks about a name and who confirms, from groups of nodes in order of preference; "" for nobody.
+func resolvers(s consensus.Question, groups ...[]string) (first, second string) {
+	var list []string
+	for _, nodes := range groups {
+		list = append(list, health.Probers(questionKey(s), nodes)...)
+	}
+	list = append(list, "", "")
 	return list[0], list[1]
+}
+
+// questionKey identifies a name on all nodes.
+func questionKey(s consensus.Question) uint64 {
+	return hashOf([]string{string(s.Upstream), s.Host, s.Service})
 }
 
 // forsaken reports whether there has been no leader for long.
@@ -154,6 +171,7 @@ func (f *feed) decide(ctx context.Context) {
 func (f *feed) reassign() {
 	f.changing.Lock()
 	defer f.changing.Unlock()
+	f.publishFailures()
 	f.share()
 }
 
@@ -186,7 +204,7 @@ func (f *feed) differing() map[consensus.Question]followed {
 	defer f.mu.Unlock()
 	list := map[consensus.Question]followed{} // without stop
 	for s, known := range f.subjects {
-		if known.role&(rolePropose|roleConfirm) == 0 || !known.news.Known() || known.news.Err != nil && !known.news.Gone {
+		if known.role&(rolePropose|roleConfirm) == 0 || !known.news.Known() || known.news.Failure == discovery.TotalFailure {
 			continue
 		}
 		if agreed, ok := f.dns.agreed(s); !ok || !sameRecords(agreed, known.news.Records) {
@@ -258,14 +276,14 @@ func (c *dnsCoordinator) witness(ctx context.Context, s consensus.Question, n di
 
 // failing reports whether the first resolver of a name does not do its part.
 func (c *dnsCoordinator) failing(ctx context.Context, s consensus.Question) bool {
-	first, _ := resolvers(s, c.alive())
+	first, _ := c.resolvers(s)
 	h, err := c.inquire(ctx, first, s)
 	return err != nil || !h.Known || h.Failing
 }
 
 // others are the resolvers of a name but this node.
 func (c *dnsCoordinator) others(s consensus.Question) []string {
-	first, second := resolvers(s, c.alive())
+	first, second := c.resolvers(s)
 	return slices.DeleteFunc([]string{first, second}, func(id string) bool { return id == c.self || id == "" })
 }
 
@@ -293,7 +311,7 @@ func (f *feed) witnessed(body []byte) ([]byte, error) {
 	f.mu.Lock()
 	for s, known := range f.subjects {
 		if s == q {
-			h = heard{Known: known.news.Known(), Failing: known.news.Err != nil && !known.news.Gone, Records: known.news.Records}
+			h = heard{Known: known.news.Known(), Failing: known.news.Failure == discovery.TotalFailure, Records: known.news.Records}
 		}
 	}
 	f.mu.Unlock()

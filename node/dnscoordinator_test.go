@@ -46,7 +46,7 @@ func TestDuties(t *testing.T) {
 			case self == second:
 				want |= roleAsk | roleConfirm
 			}
-			if got := dnsRoleOf(self, nodes, s, c.agreed, c.forsaken); got != want {
+			if got := dnsRoleOf(self, first, second, c.agreed, c.forsaken); got != want {
 				t.Errorf("%s of %s, %s; %+v: %b, want %b", self, first, second, c, got, want)
 			}
 		}

@@ -84,7 +84,7 @@ func (f *feed) join(c *cluster) {
 		count: func(to []string, zone string, list []gossip.Count) { c.gossip.Load().SendCounts(to, zone, list) },
 	}
 	f.dns = &dnsCoordinator{
-		self: string(c.self()), alive: c.aliveNodes, state: c.state, log: f.log,
+		self: string(c.self()), alive: c.aliveNodes, state: c.state, log: f.log, records: c,
 		led: func() bool {
 			agreement := c.consensus.Load()
 			if agreement == nil {
