@@ -14,6 +14,9 @@ const (
 	// learnDelay is how long news of learned sessions wait for more, where there
 	// are many. Those that come alone do not wait.
 	learnDelay = 20 * time.Millisecond
+	// sessionQueryTimeout bounds how long a request waits for other nodes to look up its session. Giving up loses a
+	// login, so it allows for a busy node and a TLS handshake. It passes only if a node that counts as alive is silent.
+	sessionQueryTimeout = 250 * time.Millisecond
 	// maxAsks bounds how many requests wait for what other nodes know of their
 	// sessions; the others are balanced as if nobody knew.
 	maxAsks = 256
@@ -137,7 +140,7 @@ func (l *learning) asker(zone string) func(upstream.SessionKey) (upstream.Learne
 			l.spare.Add(1)
 			return told, false
 		}
-		ctx, end := context.WithTimeout(context.Background(), askTime)
+		ctx, end := context.WithTimeout(context.Background(), sessionQueryTimeout)
 		defer end()
 		l.asked.Add(1)
 		if told, ok = l.outlet.Ask(ctx, zone, key); ok {

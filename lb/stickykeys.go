@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// askTime is how long a request waits for what other nodes know.
+	// askTime is how long a request waits for a key that other nodes may have.
 	askTime = 15 * time.Millisecond
 	// askAgain is how long a key that was not found is not asked for again.
 	askAgain = time.Second
