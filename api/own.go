@@ -364,7 +364,7 @@ func requests(c *call, n control.Node) (any, error) {
 			return
 		}
 		for _, o := range list {
-			o.Node = node
+			o.Node, o.URI = node, lb.RedactURI(o.URI) // a node of an older version sends it whole
 			all = append(all, o)
 		}
 	})

@@ -40,7 +40,7 @@ func TestAPIRequests(t *testing.T) {
 	}); err != nil || got.ID == "" {
 		t.Fatal(err)
 	}
-	if got.ID != repeated || got.URI != "/repeated?a=1" || got.Status != 200 || got.Upstream != "app" || len(got.Attempts) != 2 || got.Attempts[0].Error != "no connection" || got.Attempts[1].Status != 200 {
+	if got.ID != repeated || got.URI != "/repeated?a=…" || got.Status != 200 || got.Upstream != "app" || len(got.Attempts) != 2 || got.Attempts[0].Error != "no connection" || got.Attempts[1].Status != 200 {
 		t.Errorf("%+v", got)
 	}
 	if len(got.LeftOut) != 2 || got.LeftOut[0].Reason != "unavail" || got.LeftOut[1].Reason != "down" {

@@ -1,6 +1,7 @@
 package lb
 
 import (
+	"strings"
 	"sync"
 	"time"
 
@@ -16,7 +17,7 @@ type Traced struct {
 	Time       time.Time       `json:"time"`
 	Method     string          `json:"method"`
 	Host       string          `json:"host"`
-	URI        string          `json:"uri"`
+	URI        string          `json:"uri"` // see RedactURI
 	Status     int             `json:"status"`
 	DurationMS int64           `json:"duration_ms"`
 	Upstream   string          `json:"upstream"`
@@ -102,10 +103,10 @@ func (t *tracer) Ended(r *request.Request) {
 
 // traced copies what is told of a request.
 func (t *tracer) traced(r *request.Request, took time.Duration) *Traced {
-	uri, method, host := r.URI(), r.MethodName(), r.Host
+	uri, method, host := RedactURI(string(r.URI())), r.MethodName(), r.Host
 	o := &Traced{
 		ID: string(t.id.Value(r)), Time: r.Start.UTC().Truncate(time.Millisecond),
-		Method: string(method[:min(len(method), tracedName)]), Host: string(host[:min(len(host), tracedName)]), URI: string(uri[:min(len(uri), tracedURI)]),
+		Method: string(method[:min(len(method), tracedName)]), Host: string(host[:min(len(host), tracedName)]), URI: strings.Clone(uri[:min(len(uri), tracedURI)]),
 		Status: r.Reply.Status, DurationMS: took.Milliseconds(), Attempts: []TracedAttempt{}, LeftOut: []LeftOut{},
 	}
 	for i := range r.Attempts[:min(len(r.Attempts), tracedServers)] {
@@ -128,6 +129,41 @@ func (t *tracer) traced(r *request.Request, took time.Duration) *Traced {
 		}
 	}
 	return o
+}
+
+// redacted stands for a value that a trace does not show.
+const redacted = "…"
+
+// RedactURI removes the values of query parameters, of path parameters such as ";jsessionid=", and the fragment. They
+// often hold credentials, and traces are visible through the read-only API.
+func RedactURI(uri string) string {
+	uri, _, _ = strings.Cut(uri, "#")
+	path, query, hasQuery := strings.Cut(uri, "?")
+	segments := strings.Split(path, "/")
+	for i, segment := range segments {
+		if name, params, ok := strings.Cut(segment, ";"); ok {
+			segments[i] = name + ";" + redactParams(params, ";")
+		}
+	}
+	if path = strings.Join(segments, "/"); hasQuery {
+		return path + "?" + redactParams(query, "&")
+	}
+	return path
+}
+
+// redactParams keeps the names of parameters. A token may also stand alone, or end in the "=" of Base64, so a name
+// without a value is kept only if it is a short word.
+func redactParams(text, separator string) string {
+	params := strings.Split(text, separator)
+	for i, param := range params {
+		switch name, value, _ := strings.Cut(param, "="); {
+		case strings.Trim(value, "=") != "":
+			params[i] = name + "=" + redacted
+		case len(name) > 12 || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz_-") != "":
+			params[i] = redacted
+		}
+	}
+	return strings.Join(params, separator)
 }
 
 func tracedTime(d time.Duration) int64 {
