@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-lb/weir/lb/cache"
 	"github.com/weir-lb/weir/lb/health"
+	"github.com/weir-lb/weir/lb/limit"
 	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/statuszone"
@@ -106,14 +107,7 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	for name, z := range a.Caches {
 		c.cache(name, z)
 	}
-	for name, z := range a.Limits {
-		c.limit(name, z.Tally().Counts())
-	}
-	for name, z := range a.StreamLimits {
-		if a.Limits[name] == nil { // no series may come twice
-			c.limit(name, z.Tally().Counts())
-		}
-	}
+	c.limits(a.Limits, a.StreamLimits)
 	c.certificates()
 	c.resolvers()
 	c.upstreams()
@@ -175,6 +169,23 @@ func (c *collecting) certificates() {
 	}
 }
 
+// limits adds up zones of http and stream that have the same name, because they share their series.
+func (c *collecting) limits(blocks ...limit.Zones) {
+	sums := map[string][zone.Outcomes]uint64{}
+	for _, zones := range blocks {
+		for name, z := range zones {
+			sum := sums[name]
+			for outcome, n := range z.Tally().Counts() {
+				sum[outcome] += n
+			}
+			sums[name] = sum
+		}
+	}
+	for name, sum := range sums {
+		c.limit(name, sum)
+	}
+}
+
 func (c *collecting) limit(name string, n [zone.Outcomes]uint64) {
 	for outcome, word := range map[zone.Outcome]string{
 		zone.Passed: "passed", zone.Delayed: "delayed", zone.Rejected: "rejected", zone.DelayedDryRun: "delayed_dry_run", zone.RejectedDryRun: "rejected_dry_run",
@@ -214,41 +225,57 @@ func (c *collecting) upstreams() {
 		c.gauge(queued, float64(u.Queued), name)
 		checks := map[string]health.Counts{}
 		for _, p := range c.Balancer.Checked(u.Config.Key()) {
-			checks[p.Peer.Addr] = p.Counts
+			sum := checks[p.Peer.Addr]
+			checks[p.Peer.Addr] = health.Counts{Checks: sum.Checks + p.Counts.Checks, Fails: sum.Fails + p.Counts.Fails}
 		}
-		told := map[string]bool{} // of equal lines the first is told
+		byAddr := map[string][]*upstream.PeerStatus{}
 		for i := range u.Pool.Peers {
-			if p := &u.Pool.Peers[i]; !told[p.Addr] {
-				told[p.Addr] = true
-				n, checked := checks[p.Addr]
-				c.peer(name, p)
-				if checked {
-					c.counter(serverChecks, float64(n.Checks-n.Fails), name, p.Addr, "passed")
-					c.counter(serverChecks, float64(n.Fails), name, p.Addr, "failed")
-				}
+			p := &u.Pool.Peers[i]
+			byAddr[p.Addr] = append(byAddr[p.Addr], p)
+		}
+		for addr, peers := range byAddr {
+			c.server(name, addr, peers)
+			if n, checked := checks[addr]; checked {
+				c.counter(serverChecks, float64(n.Checks-n.Fails), name, addr, "passed")
+				c.counter(serverChecks, float64(n.Fails), name, addr, "failed")
 			}
 		}
 	}
 }
 
-func (c *collecting) peer(name string, p *upstream.PeerStatus) {
-	c.gauge(serverState, 1, name, p.Addr, p.State.String())
-	c.counter(serverRequests, float64(p.Requests), name, p.Addr)
-	c.gauge(serverActive, float64(p.Active), name, p.Addr)
-	c.counter(serverFails, float64(p.Fails), name, p.Addr)
-	c.counter(serverUnavail, float64(p.Unavail), name, p.Addr)
-	for status, n := range p.Responses {
+// server reports the peers that have one address as one server: the sums of their counters, and their most usable state.
+func (c *collecting) server(name, addr string, peers []*upstream.PeerStatus) {
+	sum := upstream.PeerStatus{State: peers[0].State, Responses: map[int]uint64{}}
+	buckets, timed := map[float64]uint64{}, uint64(0)
+	for _, p := range peers {
+		sum.State = min(sum.State, p.State)
+		sum.Requests += p.Requests
+		sum.Active += p.Active
+		sum.Fails += p.Fails
+		sum.Unavail += p.Unavail
+		sum.Latencies.Sum += p.Latencies.Sum
+		for status, n := range p.Responses {
+			sum.Responses[status] += n
+		}
+		p.Latencies.Classes(func(bound time.Duration, upTo uint64) {
+			if bound > 0 {
+				buckets[bound.Seconds()] += upTo
+			} else {
+				timed += upTo
+			}
+		})
+	}
+	c.gauge(serverState, 1, name, addr, sum.State.String())
+	c.counter(serverRequests, float64(sum.Requests), name, addr)
+	c.gauge(serverActive, float64(sum.Active), name, addr)
+	c.counter(serverFails, float64(sum.Fails), name, addr)
+	c.counter(serverUnavail, float64(sum.Unavail), name, addr)
+	for status, n := range sum.Responses {
 		if status != 0 {
-			c.counter(serverResponses, float64(n), name, p.Addr, strconv.Itoa(status))
+			c.counter(serverResponses, float64(n), name, addr, strconv.Itoa(status))
 		}
 	}
-	buckets, all := map[float64]uint64{}, uint64(0)
-	p.Latencies.Classes(func(bound time.Duration, upTo uint64) {
-		if all = upTo; bound > 0 {
-			buckets[bound.Seconds()] = upTo
-		}
-	})
-	c.out <- prometheus.MustNewConstHistogram(serverSeconds.desc(), all, p.Latencies.Sum.Seconds(), buckets, texts([]string{name, p.Addr})...)
+	c.out <- prometheus.MustNewConstHistogram(serverSeconds.desc(), timed, sum.Latencies.Sum.Seconds(), buckets, texts([]string{name, addr})...)
 }
 
 func (c *collecting) cluster() {

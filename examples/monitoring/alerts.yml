@@ -10,7 +10,8 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
 
       - alert: WeirUpstreamWithoutServers
-        expr: count by (instance, upstream) (weir_upstream_server_state) unless count by (instance, upstream) (weir_upstream_server_state{state="up"})
+        # Every upstream has the queue gauge, also one without any server.
+        expr: count by (instance, upstream) (weir_upstream_queued_requests) unless count by (instance, upstream) (weir_upstream_server_state{state="up"})
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -51,11 +52,12 @@ groups:
           description: "Requests are served. `weir status` names the nodes that are missing."
 
       - alert: WeirNodeGone
-        expr: max by (node) (weir_cluster_node_alive) == 0
+        # A node that is cut off still reports itself as alive.
+        expr: avg by (node) (weir_cluster_node_alive) < 0.5
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "No other node hears of {{ $labels.node }}"
+          summary: "{{ $labels.node }} is unreachable for most nodes"
 
       - alert: WeirAddressOnNoNode
         expr: max by (address) (weir_cluster_address_nodes) == 0
