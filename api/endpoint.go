@@ -35,7 +35,7 @@ func endpoints() []endpoint {
 		{path: "workers", since: 9, get: shown(func(c *call) any { return []workerObject{c.worker()} }), delete: reset(resetWorker)},
 		{path: "workers/*", since: 9, get: worker, delete: reset(resetWorker)},
 		{path: "slabs", get: all(slabs)},
-		{path: "slabs/*", get: one(slabs, "SlabNotFound", "slab"), delete: reset(func(*call) {})},
+		{path: "slabs/*", get: one(slabs, "SlabNotFound", "slab"), delete: resetOne(slabs, "SlabNotFound", "slab", func(*call, string) {})},
 		{path: "resolvers", since: 5, get: all(resolvers)},
 		{path: "resolvers/*", since: 5, get: one(resolvers, "ResolverZoneNotFound", "resolver zone"), delete: resetOne(resolvers, "ResolverZoneNotFound", "resolver zone",
 			func(c *call, name string) { c.Resolver.ResetStatistics(name) })},
@@ -60,7 +60,8 @@ func endpoints() []endpoint {
 		{path: "http/upstreams/*", get: upstreamOf, delete: resetUpstream},
 		{path: "http/upstreams/*/servers", get: servers, post: addServer},
 		{path: "http/upstreams/*/servers/*", get: server, patch: editServer, delete: removeServer},
-		{path: "stream", get: list("server_zones", "limit_conns", "upstreams", "keyvals")},
+		{path: "stream", get: list("server_zones", "limit_conns", "upstreams", "keyvals", "zone_sync")},
+		{path: "stream/zone_sync", get: zoneSync},
 		{path: "stream/keyvals", get: all(keyvals)},
 		{path: "stream/keyvals/*", get: pairs, post: addPairs, patch: editPair, delete: clearPairs},
 		{path: "stream/server_zones", get: all(streamZones)},
@@ -80,7 +81,8 @@ func list(names ...string) action {
 	return func(c *call) (int, any, error) {
 		here := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 			return c.version < 5 && (name == "location_zones" || name == "resolvers") || c.version < 6 && (name == "limit_conns" || name == "limit_reqs") ||
-				c.version < 9 && (name == "workers" || name == "license") || name == "stream" && !c.Balancer.Streams()
+				c.version < 9 && (name == "workers" || name == "license") || name == "stream" && !c.Balancer.Streams() ||
+				name == "zone_sync" && !c.Balancer.HasZoneSync()
 		})
 		return http.StatusOK, here, nil
 	}

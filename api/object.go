@@ -72,6 +72,16 @@ type slotObject struct {
 	Fails    int64 `json:"fails"`
 }
 
+type zoneSyncObject struct {
+	Zones  map[string]syncZoneObject `json:"zones"`
+	Status SyncStatus                `json:"status"`
+}
+
+type syncZoneObject struct {
+	Pending int64 `json:"records_pending"`
+	Total   int64 `json:"records_total"`
+}
+
 type responsesObject struct {
 	Informational uint64            `json:"1xx"`
 	Success       uint64            `json:"2xx"`
@@ -189,17 +199,17 @@ type peerObject struct {
 	commonPeerObject
 	Requests     uint64          `json:"requests"`
 	Responses    responsesObject `json:"responses"`
-	HeaderTime   int64           `json:"header_time,omitempty"`
-	ResponseTime int64           `json:"response_time,omitempty"`
+	HeaderTime   *int64          `json:"header_time,omitempty"`
+	ResponseTime *int64          `json:"response_time,omitempty"`
 	Latencies    *latencyObject  `json:"response_time_hist,omitempty"`
 }
 
 type streamPeerObject struct {
 	commonPeerObject
 	Connections   uint64 `json:"connections"`
-	ConnectTime   int64  `json:"connect_time,omitempty"`
-	FirstByteTime int64  `json:"first_byte_time,omitempty"`
-	ResponseTime  int64  `json:"response_time,omitempty"`
+	ConnectTime   *int64 `json:"connect_time,omitempty"`
+	FirstByteTime *int64 `json:"first_byte_time,omitempty"`
+	ResponseTime  *int64 `json:"response_time,omitempty"`
 }
 
 type commonPeerObject struct {

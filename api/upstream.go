@@ -120,9 +120,16 @@ func (c *call) upstream(u *lb.UpstreamStatus) upstreamObject {
 
 // peer adds what is told of a server by the kind of its upstream.
 func (c *call) peer(o commonPeerObject, p *upstream.PeerStatus) any {
-	header, response := p.HeaderTime.Milliseconds(), p.ResponseTime.Milliseconds()
+	// A time is omitted until an attempt has succeeded; below a millisecond it is 0.
+	ms := func(d time.Duration) *int64 {
+		if d == 0 && p.Requests <= p.Fails {
+			return nil
+		}
+		return new(d.Milliseconds())
+	}
+	header, response := ms(p.HeaderTime), ms(p.ResponseTime)
 	if c.stream {
-		return streamPeerObject{o, p.Requests, p.ConnectTime.Milliseconds(), p.FirstByte.Milliseconds(), response}
+		return streamPeerObject{o, p.Requests, ms(p.ConnectTime), ms(p.FirstByte), response}
 	}
 	whole := peerObject{commonPeerObject: o, Requests: p.Requests, Responses: c.responses(p.Responses), HeaderTime: header, ResponseTime: response}
 	if c.version >= 9 {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"net/http"
 	"strconv"
 
 	"github.com/weir-lb/weir/lb/cache"
@@ -102,29 +103,53 @@ func stored(z *cache.Zone, s request.CacheStatus) servedStoreObject {
 	return servedStoreObject{served(z, s), n.ResponsesKept, n.BytesKept}
 }
 
-// page and peerSize say how much memory the servers of an upstream take, in the units of the contract. No zone of weir is
-// ever full for want of memory.
-const page, peerSize = 4096, 512
+// page is the unit in which the API reports the memory of zones, in bytes.
+const page = 4096
 
+// slabs reports each zone as one slot class: the power of two that holds its average entry.
 func slabs(c *call) collection {
 	out := collection{}
-	add := func(name string, size, entries int64) {
-		used := entries*peerSize/page + 1
-		free := max(size/page-used, 0)
-		room := (used + free) * page / peerSize
+	for name, z := range c.Balancer.Zones() {
+		used := z.Used/page + 1
+		free := max(z.Size/page-used, 0)
+		slot := int64(64)
+		for z.Entries > 0 && slot*z.Entries < z.Used {
+			slot *= 2
+		}
 		out[name] = slabObject{
 			Pages: usedObject{used, free},
-			Slots: map[string]slotObject{strconv.Itoa(peerSize): {usedObject: usedObject{entries, room - entries}, Requests: entries}},
+			Slots: map[string]slotObject{strconv.FormatInt(slot, 10): {usedObject: usedObject{z.Entries, max(z.Size-z.Used, 0) / slot}, Requests: z.Entries}},
 		}
-	}
-	for _, u := range c.Balancer.Upstreams("") {
-		if u.Config.Zone != "" {
-			add(u.Config.Zone, u.Config.ZoneSize, int64(len(u.Pool.Peers)))
-		}
-	}
-	for name, z := range c.Balancer.Activity().Caches {
-		size := z.Stats()
-		add(name, size.MaxKeys*peerSize/4, size.Keys/4) // a key takes a fourth of a server
 	}
 	return out
+}
+
+// SyncStatus describes a node's traffic with the other nodes of its cluster.
+type SyncStatus struct {
+	BytesIn     uint64 `json:"bytes_in"`
+	MessagesIn  uint64 `json:"msgs_in"`
+	MessagesOut uint64 `json:"msgs_out"`
+	BytesOut    uint64 `json:"bytes_out"`
+	NodesOnline int    `json:"nodes_online"` // without this one
+}
+
+// SyncReporter reports the SyncStatus. The node that SetNode names may be one.
+type SyncReporter interface{ SyncStatus() SyncStatus }
+
+func zoneSync(c *call) (int, any, error) {
+	if !c.Balancer.HasZoneSync() {
+		return 0, nil, pathNotFound()
+	}
+	o := zoneSyncObject{Zones: map[string]syncZoneObject{}}
+	for name, z := range c.Balancer.Zones() {
+		if z.Sync {
+			o.Zones[name] = syncZoneObject{Pending: z.Pending, Total: z.Entries}
+		}
+	}
+	if node := c.node.Load(); node != nil {
+		if reporter, ok := (*node).(SyncReporter); ok {
+			o.Status = reporter.SyncStatus()
+		}
+	}
+	return http.StatusOK, o, nil
 }

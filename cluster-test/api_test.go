@@ -137,6 +137,9 @@ func TestAPIStream(t *testing.T) {
 	if p := stats.StreamUpstreams["late"].Peers[0]; p.FirstByteTime < int(after.Milliseconds()) || int(p.ResponseTime) < p.FirstByteTime || p.ConnectTime >= p.FirstByteTime {
 		t.Errorf("%+v", p)
 	}
+	if got := w.get("/api/9/stream/zone_sync"); got != "404" || stats.StreamZoneSync != nil {
+		t.Errorf("zone_sync is not configured: %s, %+v", got, stats.StreamZoneSync)
+	}
 	if z := stats.StreamServerZones["db"]; z.Connections != 1 || z.Sessions.Sessions5xx != 1 || stats.StreamLimitConnections["many"].Passed != 1 {
 		t.Errorf("%+v, %+v", z, stats.StreamLimitConnections)
 	}

@@ -89,7 +89,7 @@ func (b *builder) lintAPI() {
 			continue
 		}
 		for _, l := range withInner(srv.Locations) {
-			if l.API != APIWrite || l.Kind == MatchLimitExcept || l.Internal || l.guarded() || l.LimitExcept != nil && l.LimitExcept.Body.guarded() {
+			if l.API != APIWrite || l.Kind == MatchLimitExcept || l.Kind == MatchIf || l.Internal || l.guarded() || l.LimitExcept != nil && l.LimitExcept.Body.guarded() {
 				continue
 			}
 			b.cfg.Warnings = append(b.cfg.Warnings, Warning{
@@ -124,4 +124,10 @@ func apiRows() []row {
 			why: "weir's own: keeps the ways of requests that fail, are repeated or take long, for the API"},
 		{name: "status_zone", in: InServer | InLocation | InLocationIf, args: args1, set: setStatusZone},
 	}
+}
+
+// HasZoneSync reports whether a server of the stream block has the zone_sync directive. Such a server opens no port
+// and is not in the model, so only its note is left.
+func (c *Config) HasZoneSync() bool {
+	return slices.ContainsFunc(c.Notes, func(n Note) bool { return n.Directive == "zone_sync" })
 }

@@ -141,13 +141,14 @@ type SessionsStatus struct {
 	Used, Limit int    // sessions
 	Evicted     uint64 // sessions dropped for want of room
 	Untold      uint64 // changes that other nodes do not hear of, for want of room for news
+	Pending     int    // changes that the other nodes have not been sent yet
 }
 
 // Status returns what the table looks like.
 func (s *Sessions) Status() SessionsStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return SessionsStatus{Used: len(s.index), Limit: s.limit, Evicted: s.evicted, Untold: s.news.untold}
+	return SessionsStatus{Used: len(s.index), Limit: s.limit, Evicted: s.evicted, Untold: s.news.untold, Pending: len(s.news.list)}
 }
 
 // Expire drops what is past its time. It is to be called every now and then;

@@ -64,6 +64,7 @@ type Link struct {
 	served sync.WaitGroup
 
 	outside atomic.Uint64
+	in, out trafficCounter
 
 	mu          sync.Mutex
 	authorities []*authority

@@ -1,0 +1,65 @@
+package lb
+
+import "github.com/weir-lb/weir/lb/limit"
+
+// ZoneUsage describes a named zone of the configuration, which nginx would keep in shared memory.
+type ZoneUsage struct {
+	Size, Used int64 // bytes: as configured, and taken by the entries
+	Entries    int64
+	Sync       bool  // the zone has the sync parameter
+	Pending    int64 // changes that the other nodes have not been sent yet
+}
+
+// peerSize is roughly what a server of an upstream takes, in bytes. The size of its zone does not limit an upstream.
+const peerSize = 512
+
+// Zones returns the zones of upstreams, caches, limits, learned sessions and keyval by name. Zones with one name are
+// added up.
+func (b *Balancer) Zones() map[string]ZoneUsage {
+	g, zones := b.current.Load(), map[string]ZoneUsage{}
+	add := func(name string, z ZoneUsage) {
+		sum := zones[name]
+		zones[name] = ZoneUsage{max(sum.Size, z.Size), sum.Used + z.Used, sum.Entries + z.Entries, sum.Sync || z.Sync, sum.Pending + z.Pending}
+	}
+	for _, u := range g.conf.Upstreams() {
+		if u.Zone != "" {
+			n := int64(len(g.upstreams[u.Key()].upstream.Pool().Peers()))
+			add(u.Zone, ZoneUsage{Size: u.ZoneSize, Used: n * peerSize, Entries: n})
+		}
+	}
+	if g.conf.HTTP != nil {
+		for _, conf := range g.conf.HTTP.CachePaths {
+			usage := ZoneUsage{Size: conf.Size}
+			if z := g.caches.zones[conf.Zone]; z != nil {
+				s := z.Stats()
+				usage.Used, usage.Entries = s.Keys*conf.Size/s.MaxKeys, s.Keys
+			}
+			add(conf.Zone, usage)
+		}
+	}
+	for _, limits := range []limit.Zones{g.limits, g.streamLimits} {
+		for name, z := range limits {
+			usage := z.Connections.Usage
+			if z.Requests != nil {
+				usage = z.Requests.Usage
+			}
+			u := usage()
+			add(name, ZoneUsage{z.Conf.Size, int64(u.Keys * u.KeySize), int64(u.Keys), z.Conf.Sync, int64(u.Pending)})
+		}
+	}
+	for name, z := range g.sessions {
+		s := z.table.Status()
+		add(name, ZoneUsage{z.conf.Size, int64(s.Used) * (z.conf.Size / int64(s.Limit)), int64(s.Used), z.conf.Sync, int64(s.Pending)})
+	}
+	for name, z := range g.pairs {
+		entries, used := z.Usage()
+		add(name, ZoneUsage{Size: z.Conf.Size, Used: used, Entries: int64(entries), Sync: z.Conf.Sync})
+	}
+	return zones
+}
+
+// HasZoneSync reports whether the active configuration has the zone_sync directive.
+func (b *Balancer) HasZoneSync() bool {
+	g := b.current.Load()
+	return g != nil && g.conf.HasZoneSync()
+}
