@@ -166,7 +166,10 @@ func (s *sharing) Ask(ctx context.Context, zone string, key upstream.SessionKey)
 		}
 		return ok
 	})
-	return found, ok
+	if !ok { // a node that was leaving may have sent it instead of responding
+		return s.tables.FindSession(zone, key)
+	}
+	return found, true
 }
 
 // AskKey asks other nodes for a sticky key. It is none if all that are asked

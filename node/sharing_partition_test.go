@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -44,4 +45,18 @@ func TestSessionsAfterPartition(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestSessionOfLeavingNode checks that a query finds a session which its node sends just before it stops responding.
+func TestSessionOfLeavingNode(t *testing.T) {
+	t.Parallel()
+	w := newSharingNodes()
+	n, leaving := w.settle(t.Context(), "a"), w.settle(t.Context(), "b")
+	n.ask = func(context.Context, string, string, []byte) ([]byte, error) {
+		leaving.learn(0, 1)
+		return nil, net.ErrClosed
+	}
+	if l, ok := n.Ask(t.Context(), "zone", sessionOf(0)); !ok || l.Server != 1 {
+		t.Errorf("%+v, %t", l, ok)
+	}
 }
