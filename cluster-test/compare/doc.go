@@ -14,4 +14,12 @@
 //	proxy.go    nginx and weir as processes
 //	trial.go    one case on both, and the difference
 //	shrink.go   making a case smaller
+//
+// Each number also stands for a case of stream: TCP, TLS and UDP sessions, compared by the bytes that arrive, the backend
+// that answers and the access log.
+//
+//	stream_conf.go     configurations
+//	stream_session.go  sessions and their client
+//	stream_backend.go  the backends
+//	stream.go          one case on both, the known differences, and making a case smaller
 package main

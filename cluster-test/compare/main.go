@@ -83,7 +83,11 @@ func compare(ctx context.Context, getenv func(string) string, w io.Writer) error
 	}
 	fmt.Fprintf(w, "%d cases from number %d with %d requests in %.0f s: %d passed, %d failed, %d skipped\n",
 		count, seed, tried, time.Since(begun).Seconds(), int(count)-found-useless, found, useless)
-	if found > 0 {
+	inStream, err := p.compareStream(ctx, seed, count, w)
+	if err != nil {
+		return err
+	}
+	if found += inStream; found > 0 {
 		return fmt.Errorf("%d cases differ", found)
 	}
 	return ctx.Err()

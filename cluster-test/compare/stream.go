@@ -1,0 +1,251 @@
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// streamPair is nginx and weir with what their stream configurations refer to.
+type streamPair struct {
+	*pair
+	ports    []string // of the generated servers, the same for both proxies
+	backends []string
+}
+
+// sessionResult is what a session came to at one proxy.
+type sessionResult struct{ seen, logged string }
+
+// streamDifference is the first thing in which the proxies differed.
+type streamDifference struct {
+	session     *session // nil: weir refused the configuration
+	what        string
+	nginx, weir string
+}
+
+// compareStream runs the stream cases of count numbers from seed on, and returns how many differ.
+func (p *pair) compareStream(ctx context.Context, seed, count uint64, w io.Writer) (found int, err error) {
+	s, stop, err := newStreamPair(p)
+	defer stop()
+	if err != nil {
+		return 0, err
+	}
+	begun := time.Now()
+	for n := seed; n < seed+count && ctx.Err() == nil; n++ {
+		c := newStreamCase(n)
+		d, err := s.run(ctx, &c)
+		if err == nil && d != nil {
+			d, err = s.shrink(ctx, &c, d)
+		}
+		if err != nil {
+			return found, fmt.Errorf("stream case %d: %w", n, err)
+		}
+		if d != nil {
+			found++
+			c.report(w, n, d)
+		}
+	}
+	fmt.Fprintf(w, "%d stream cases from number %d with %d sessions in %.0f s: %d passed, %d failed\n",
+		count, seed, count*streamSessions, time.Since(begun).Seconds(), int(count)-found, found)
+	return found, nil
+}
+
+// newStreamPair starts the backends. stop ends them, and must be called after an error, too.
+func newStreamPair(p *pair) (s *streamPair, stop func(), err error) {
+	var stops []func()
+	stop = func() {
+		for _, f := range stops {
+			f()
+		}
+	}
+	cert, err := tls.LoadX509KeyPair(filepath.Join(p.files, "a.crt"), filepath.Join(p.files, "a.key"))
+	if err != nil {
+		return nil, stop, err
+	}
+	var ports []string
+	taken := func(port string) bool { // by the pair, which does not hold its ports between cases
+		return slices.ContainsFunc([]string{p.nginx.plain, p.nginx.secure, p.refusing}, func(addr string) bool { return strings.HasSuffix(addr, ":"+port) })
+	}
+	if ports, err = freePorts(streamServers + 6); err != nil {
+		return nil, stop, err
+	}
+	ports = slices.DeleteFunc(ports, taken)
+	s = &streamPair{pair: p, ports: ports[:streamServers]}
+	for i, port := range ports[streamServers:][:3] {
+		addr := "127.0.0.5:" + port
+		f, err := serveBackend(fmt.Sprint("backend", i), addr, &tls.Config{Certificates: []tls.Certificate{cert}})
+		if err != nil {
+			return nil, stop, err
+		}
+		stops, s.backends = append(stops, f), append(s.backends, addr)
+	}
+	return s, stop, nil
+}
+
+func (s *streamPair) listenAddr(x *proxy, index int) string {
+	host, _, _ := net.SplitHostPort(x.plain) // newPair has joined them
+	return net.JoinHostPort(host, s.ports[index])
+}
+
+// start runs a proxy on a configuration, with an empty access log.
+func (s *streamPair) start(ctx context.Context, x *proxy, text string) error {
+	log := filepath.Join(x.dir, "sessions.log")
+	if err := os.WriteFile(log, nil, 0o644); err != nil {
+		return err
+	}
+	var names []string
+	for i := range s.ports {
+		names = append(names, fmt.Sprint("LISTEN", i), s.listenAddr(x, i))
+	}
+	for i, addr := range s.backends {
+		names = append(names, fmt.Sprint("BACKEND", i), addr)
+	}
+	text = x.text(strings.NewReplacer(names...).Replace(text), s.files, s.refusing)
+	if x == s.nginx {
+		text = loadStreamModule() + text
+	}
+	return x.start(ctx, strings.ReplaceAll(text, "SESSIONLOG", log))
+}
+
+// run runs a case on both proxies at once.
+func (s *streamPair) run(ctx context.Context, c *streamCase) (*streamDifference, error) {
+	text, _ := render(c.conf, c.gone)
+	var results [2][]sessionResult
+	var errs [2]error
+	var both sync.WaitGroup
+	for i, x := range []*proxy{s.nginx, s.weir} {
+		both.Go(func() {
+			defer x.stop()
+			if errs[i] = s.start(ctx, x, text); errs[i] == nil {
+				results[i] = s.runSessions(ctx, x, c.sessions)
+			}
+		})
+	}
+	both.Wait()
+	switch {
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case errs[0] != nil:
+		return nil, fmt.Errorf("nginx does not start; it needs its stream module (apt-get install libnginx-mod-stream): %w", errs[0])
+	case errs[1] != nil:
+		return &streamDifference{what: "configuration", nginx: "is accepted", weir: errs[1].Error()}, nil
+	}
+	for i, q := range c.sessions {
+		nginx, weir := results[0][i], results[1][i]
+		if nginx.seen != weir.seen {
+			return &streamDifference{q, "bytes", nginx.seen, weir.seen}, nil
+		}
+		if q.comparable(nginx.logged) != q.comparable(weir.logged) {
+			return &streamDifference{q, "access log", nginx.logged, weir.logged}, nil
+		}
+	}
+	return nil, nil
+}
+
+// comparable removes the known differences from the session's log line.
+func (s *session) comparable(line string) string {
+	f := strings.Split(line, "|")
+	if len(f) <= logPrereadProtocol {
+		return line
+	}
+	if s.version == tls.VersionTLS12 { // nginx reports TLSv1.3 for any hello with supported_versions, whatever is listed there
+		f[logPrereadProtocol] = strings.Replace(f[logPrereadProtocol], "TLSv1.3", "TLSv1.2", 1)
+	}
+	if f[logStatus] == "500" { // crypto/tls does not reveal the version of a handshake that failed
+		f[logSSLProtocol] = ""
+	}
+	if len(f) > logBytesReceived && !s.server.udp && f[logStatus] != "200" {
+		f[logBytesReceived] = "" // nginx counts what it happens to have read before a session ends without a server
+	}
+	return strings.Join(f, "|")
+}
+
+// runSessions starts each session when the one before has been logged or stays open, so that both proxies are in the same state.
+func (s *streamPair) runSessions(ctx context.Context, x *proxy, sessions []*session) []sessionResult {
+	results, open := make([]sessionResult, len(sessions)), make([]net.Conn, len(sessions))
+	logLine := func(q *session) string {
+		text, _ := os.ReadFile(filepath.Join(x.dir, "sessions.log")) // a missing line shows as a difference
+		for line := range strings.Lines(string(text)) {
+			if strings.HasPrefix(line, q.client+"|") && strings.HasSuffix(line, "\n") {
+				return line
+			}
+		}
+		return ""
+	}
+	awaitLog := func(i int) {
+		for end := time.Now().Add(sessionTimeout); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(200 * time.Microsecond) {
+			if results[i].logged = logLine(sessions[i]); results[i].logged != "" {
+				return
+			}
+		}
+	}
+	for i, q := range sessions {
+		if addr := s.listenAddr(x, q.server.index); q.server.udp {
+			results[i].seen = q.runUDP(addr, func() bool {
+				line := logLine(q)
+				return line != "" && !strings.HasPrefix(line, q.client+"|UDP|200|")
+			})
+		} else {
+			results[i].seen, open[i] = q.runTCP(addr)
+		}
+		if open[i] == nil {
+			awaitLog(i)
+		}
+	}
+	for i, conn := range open {
+		if conn != nil {
+			conn.Close()
+			awaitLog(i)
+		}
+	}
+	return results
+}
+
+// shrink makes a case smaller for as long as the same session differs in the same way. It returns nil if the difference does not
+// come again.
+func (s *streamPair) shrink(ctx context.Context, c *streamCase, of *streamDifference) (last *streamDifference, err error) {
+	try := func(smaller streamCase) bool {
+		d, _ := s.run(ctx, &smaller) // an error means that what was removed is needed
+		if d == nil || d.session != of.session || d.what != of.what {
+			return false
+		}
+		last, *c = d, smaller
+		return true
+	}
+	if !try(*c) {
+		return nil, ctx.Err()
+	}
+	for _, q := range slices.Backward(slices.Clone(c.sessions)) {
+		if q != of.session {
+			try(streamCase{c.conf, c.gone, slices.DeleteFunc(slices.Clone(c.sessions), func(o *session) bool { return o == q })})
+		}
+	}
+	t := &trial{conf: c.conf, gone: c.gone}
+	t.halve(c.conf.removable(), func(smaller trial) bool {
+		ok := try(streamCase{c.conf, smaller.gone, c.sessions})
+		t.gone = c.gone
+		return ok
+	})
+	return last, ctx.Err()
+}
+
+func (c *streamCase) report(w io.Writer, number uint64, d *streamDifference) {
+	text, _ := render(c.conf, c.gone)
+	fmt.Fprintf(w, "=== stream case %d differs in %s\n%s", number, d.what, text)
+	for _, q := range c.sessions {
+		mark := "  "
+		if q == d.session {
+			mark = "> "
+		}
+		fmt.Fprintf(w, "%s%s\n", mark, q)
+	}
+	fmt.Fprintf(w, "nginx: %q\nweir:  %q\n\n", d.nginx, d.weir)
+}
