@@ -226,3 +226,22 @@ func TestStreamDropOnChangedProxyPass(t *testing.T) {
 		t.Errorf("a session whose route has not changed: %q", got)
 	}
 }
+
+// TestStreamLogsAsNginx checks that $upstream_bytes_sent includes the PROXY header, and that a rejected handshake has its name.
+func TestStreamLogsAsNginx(t *testing.T) {
+	t.Parallel()
+	b := lbtest.Start(t, streamConf(`log_format own "$status $ssl_server_name $upstream_bytes_sent"; proxy_protocol v2;
+		server { listen 127.0.0.1:9000 ssl; ssl_reject_handshake on; access_log own.log own; }
+		server { listen 127.0.0.1:9001; proxy_pass %s; access_log own.log own; }
+		server { listen 127.0.0.1:9001 udp; proxy_pass %s; proxy_responses 1; access_log own.log own; }`,
+		startLineServer(t, "one").Addr(), startPacketServer(t, "one")))
+	log := lbtest.FileLog(b.Dir + "/own.log")
+	dialSNI(t, b, "127.0.0.1:9000", "a.test")
+	log.Await(t, "500 a.test -\n")
+	c := b.Dial("127.0.0.1:9001")
+	readLine(t, c)
+	c.Close()
+	log.Await(t, "200 - 28\n")
+	dialPackets(t, b, "127.0.0.1:9001").ask("abc")
+	log.Await(t, "200 - 31\n")
+}

@@ -109,8 +109,10 @@ func (c *conn) connect(p *upstream.Peer, f *connect.Profile) (err error) {
 	}
 	if c.peer, err = connect.DialFor(context.Background(), relay, p, f, f.Within); err != nil {
 		c.relay.Abandon()
+		return err
 	}
-	return err
+	c.r.Attempts[len(c.r.Attempts)-1].Sent = int64(len(f.First)) // the PROXY header
+	return nil
 }
 
 // finish ends the session.
@@ -196,11 +198,11 @@ func (c *conn) countTLS(o statuszone.Outcome) {
 func (c *conn) choose(hello *tls.ClientHelloInfo, offer *cert.Hello) *cert.Server {
 	c.sni = hello.ServerName
 	c.selectServer()
+	c.Info.TLS = client.Greeting{Name: hello.ServerName, Offer: offer} // also for the log of a failed handshake
 	s := c.server
 	if s.Certificates == nil {
 		return s.TLS
 	}
-	c.Info.TLS = client.Greeting{Name: hello.ServerName, Offer: offer}
 	s.Script.Run(&c.r, nil) // the certificate's name may come from set
 	return s.TLS.WithCertificate(func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) { return s.Certificates.Find(&c.r, hello) })
 }

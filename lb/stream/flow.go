@@ -114,6 +114,7 @@ func (x *flow) open() (to datagram.Flow, answer []byte, ok bool) {
 // choose notes a server. UDP knows no connections: whether it is there is seen by its answers.
 func (x *flow) choose(p *upstream.Peer, f *connect.Profile) error {
 	conf, rates := &x.server.Conf.Stream, x.rates()
+	x.r.Attempts[len(x.r.Attempts)-1].Sent = int64(len(f.First)) // the PROXY header
 	x.to = datagram.Flow{
 		Server: p.Addr.AddrPort, Path: p.Addr.Path, From: f.Bind, Transparent: f.Transparent, Head: f.First,
 		Timeout: conf.Timeout, Requests: conf.Requests, Responses: conf.Responses, UploadRate: rates[0], DownloadRate: rates[1], Owner: x,
@@ -181,7 +182,7 @@ func (x *flow) Ended(c *datagram.Counts, why error) {
 	r.Length, r.Reply.Sent = c.Requests.Bytes, c.Responses.Bytes
 	if len(r.Attempts) > 0 {
 		a := &r.Attempts[len(r.Attempts)-1]
-		a.Sent, a.Received, a.Response = r.Length, r.Reply.Sent, time.Duration(wire.Now()-x.way.Begun)
+		a.Sent, a.Received, a.Response = a.Sent+r.Length, r.Reply.Sent, time.Duration(wire.Now()-x.way.Begun)
 		if c.First != 0 {
 			a.Header = time.Duration(c.First - x.way.Begun)
 		}

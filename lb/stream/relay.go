@@ -48,7 +48,7 @@ func (c *conn) relayed() {
 	x.Sent += int64(len(c.first))
 	if c.on {
 		a := &r.Attempts[len(r.Attempts)-1]
-		a.Sent, a.Received, a.Response = x.Sent, x.Received, time.Duration(wire.Now()-c.way.Begun)
+		a.Sent, a.Received, a.Response = a.Sent+x.Sent, x.Received, time.Duration(wire.Now()-c.way.Begun)
 		if x.FirstByte != 0 {
 			a.Header = time.Duration(x.FirstByte - c.way.Begun)
 			if c.way.Pool.Measures() == config.TimeHeader {
