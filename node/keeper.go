@@ -205,7 +205,9 @@ func (k *keeper) openLog(name string) (*os.File, error) {
 // bind makes a socket of the configuration.
 func (k *keeper) bind(s *listen.Spec) (*os.File, error) {
 	f, err := listen.Bind(s)
-	if !k.helps(err) && !(k != nil && errors.Is(err, syscall.EADDRINUSE) && mayBeLeft(s.Path)) {
+	// SO_REUSEPORT shares a port only among sockets of one user, and an inherited socket may be root's.
+	inUse := k != nil && errors.Is(err, syscall.EADDRINUSE) && (mayBeLeft(s.Path) || s.Options.ReusePort)
+	if !k.helps(err) && !inUse {
 		return f, err
 	}
 	_, f, err = k.find(err, func(n *inventory) (keeperRequest, bool) {
