@@ -8,7 +8,10 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/lb/keyval"
+	"github.com/weir-lb/weir/lb/limit"
+	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/wire"
 )
 
 // During an upgrade two processes serve. One, the primary, owns the state; the balancer of the other is a replica. This file has
@@ -18,6 +21,8 @@ import (
 type Primary interface {
 	// Sessions returns the table of a sticky learn zone.
 	Sessions(zone string) upstream.PrimarySessions
+	// Limit returns the counter of a limit_req zone.
+	Limit(zone string) limit.PrimaryCounter
 }
 
 // replicaState is what a balancer keeps while it is a replica.
@@ -119,6 +124,9 @@ func (b *Balancer) Demote(p Primary) {
 	for zone, s := range g.sessions {
 		s.table.SetPrimary(p.Sessions(zone))
 	}
+	for name, z := range g.limits {
+		z.SetPrimary(p.Limit(name))
+	}
 	for _, z := range g.pairs {
 		z.Suspend()
 	}
@@ -129,6 +137,9 @@ func (b *Balancer) Promote() (err error) {
 	g := b.current.Load()
 	for _, s := range g.sessions {
 		s.table.SetPrimary(nil)
+	}
+	for _, z := range g.limits {
+		z.SetPrimary(nil)
 	}
 	for _, z := range g.pairs {
 		err = errors.Join(err, z.Resume())
@@ -160,6 +171,16 @@ func (b *Balancer) ImportSessions(zones map[string][]upstream.LearnedSession) {
 			s.table.Import(list, time.Now().UnixNano())
 		}
 	}
+}
+
+// CountRequest counts a replica's request in a limit_req zone. found is false if this configuration has no such zone.
+func (b *Balancer) CountRequest(name string, key zone.Key, rate, burst int64) (excess int64, admitted, found bool) {
+	z := b.current.Load().limits[name]
+	if z == nil || z.Requests == nil {
+		return 0, false, false
+	}
+	excess, admitted = z.Requests.Count(key, rate, burst, wire.Now()/int64(time.Millisecond))
+	return excess, admitted, true
 }
 
 // UseSession looks a session up for a replica's request, on other nodes too, and records its use.

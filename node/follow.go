@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"syscall"
 
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/line"
@@ -88,6 +89,8 @@ func (c *course) obey(o Order) {
 		c.forsake()
 	case o.Verb == Stop && c.heir != nil && c.heir.stage == watched: // a supervisor is to hear who goes on before this one ends
 		c.stepDown()
+	case o.Verb == Stop && c.heir == nil && (c.elder == nil || c.elder.gone): // else the other process goes on
+		c.signalReplicas(syscall.SIGTERM)
 	case o.Verb == Upgrade:
 		c.upgrade(o)
 	case o.Verb == Winch && c.heir == nil:

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -123,6 +124,7 @@ func (n *Node) reopen() error {
 		n.journal.tell(errorlog.Emerg, err)
 	}
 	n.recordCrashes(n.cfg)
+	n.signalReplicas(syscall.SIGUSR1)
 	if n.advice() != nil {
 		_ = n.elder.line.Send(line.Reopen, nil) // it writes into the same logs; if it has ended, it does not
 	}

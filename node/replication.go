@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/weir-lb/weir/consensus"
@@ -14,6 +15,20 @@ import (
 
 // replication returns this process's side of package replica. Only a node with the real balancer takes part in an upgrade.
 func (n *Node) replication() *replica.Process { return n.balancer.(*dataPlane).replication }
+
+// signalReplicas passes a signal on to the old processes that still have clients, however many upgrades ago they were replaced.
+// It leaves out the direct predecessor, which has a connection of its own.
+func (n *Node) signalReplicas(sig syscall.Signal) {
+	plane, ok := n.balancer.(*dataPlane)
+	if !ok {
+		return
+	}
+	for _, pid := range plane.replication.Replicas() {
+		if n.elder == nil || pid != n.elder.greeting.PID {
+			_ = syscall.Kill(pid, sig) // it may have just exited
+		}
+	}
+}
 
 // applyReplicated activates a state that the primary has sent while this process is outside the cluster.
 func (c *cluster) applyReplicated(s *consensus.State) {

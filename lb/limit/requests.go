@@ -22,6 +22,7 @@ type Requests struct {
 // rate is one limit_req. Requests are counted in thousandths.
 type rate struct {
 	*zone.Requests
+	zone                     *Zone
 	name                     string
 	key                      key
 	perSecond, burst, prompt int64 // prompt: of the burst, what does not wait
@@ -37,7 +38,7 @@ func NewRequests(conf *config.LimitSettings, table *variable.Table, zones Zones)
 		if err != nil {
 			return nil, err
 		}
-		h.limits = append(h.limits, rate{z.Requests, l.Zone, k, int64(z.Conf.Rate), int64(l.Burst) * 1000, int64(l.Delay) * 1000})
+		h.limits = append(h.limits, rate{z.Requests, z, l.Zone, k, int64(z.Conf.Rate), int64(l.Burst) * 1000, int64(l.Delay) * 1000})
 	}
 	return h, nil
 }
@@ -99,19 +100,19 @@ func admit(demands []demand, now int64) (worst *demand, excess int64, wait time.
 	last := len(demands) - 1
 	for i := range last {
 		worst = &demands[i]
-		if excess = worst.Excess(worst.key, worst.perSecond, now); excess > worst.burst {
+		if excess = worst.zone.excess(worst.key, worst.perSecond, now); excess > worst.burst {
 			return worst, excess, -1
 		}
 	}
 	worst = &demands[last]
-	excess, ok := worst.Count(worst.key, worst.perSecond, worst.burst, now)
+	excess, ok := worst.zone.count(worst.key, worst.perSecond, worst.burst, now)
 	if !ok {
 		return worst, excess, -1
 	}
 	wait = worst.wait(excess)
 	for i := range last {
 		d := &demands[i]
-		found, _ := d.Count(d.key, d.perSecond, math.MaxInt64, now)
+		found, _ := d.zone.count(d.key, d.perSecond, math.MaxInt64, now)
 		if w := d.wait(found); w > wait {
 			worst, excess, wait = d, found, w
 		}

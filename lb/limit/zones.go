@@ -2,6 +2,7 @@ package limit
 
 import (
 	"iter"
+	"sync/atomic"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/limit/zone"
@@ -12,6 +13,40 @@ type Zone struct {
 	Conf        *config.LimitZone
 	Requests    *zone.Requests    // of limit_req_zone
 	Connections *zone.Connections // of limit_conn_zone
+
+	primary atomic.Pointer[PrimaryCounter] // see SetPrimary
+}
+
+// PrimaryCounter is zone.Requests.Count in the process that owns the buckets during an upgrade. reached is false if it is unavailable.
+type PrimaryCounter func(key zone.Key, rate, burst int64) (excess int64, admitted, reached bool)
+
+// SetPrimary makes limit_req use the buckets of another process. With nil it uses its own again.
+func (z *Zone) SetPrimary(count PrimaryCounter) {
+	if count == nil {
+		z.primary.Store(nil)
+		return
+	}
+	z.primary.Store(&count)
+}
+
+// count is zone.Requests.Count in the process that owns the buckets.
+func (z *Zone) count(key zone.Key, rate, burst, now int64) (excess int64, admitted bool) {
+	if count := z.primary.Load(); count != nil {
+		if excess, admitted, reached := (*count)(key, rate, burst); reached {
+			return excess, admitted
+		}
+	}
+	return z.Requests.Count(key, rate, burst, now)
+}
+
+// excess is zone.Requests.Excess in the process that owns the buckets.
+func (z *Zone) excess(key zone.Key, rate, now int64) int64 {
+	if count := z.primary.Load(); count != nil {
+		if excess, _, reached := (*count)(key, rate, -1); reached { // which admits nothing
+			return excess
+		}
+	}
+	return z.Requests.Excess(key, rate, now)
 }
 
 // Tally counts what became of requests there.

@@ -61,6 +61,18 @@ func (p *Process) Serve(expected int) {
 	}
 }
 
+// Replicas returns the process IDs of the connected replicas.
+func (p *Process) Replicas() (pids []int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for pid, f := range p.followers {
+		if f.conn != nil && pid > 0 {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}
+
 // Sync returns when the replicas have applied all changes made before the call, or after ackTimeout.
 func (p *Process) Sync() {
 	p.mu.Lock()
@@ -93,7 +105,7 @@ func (p *Process) Sync() {
 
 // serveFollower streams updates to a replica until either process changes its role or exits.
 func (p *Process) serveFollower(w http.ResponseWriter, r *http.Request) {
-	pid, _ := strconv.Atoi(r.URL.Query().Get("pid")) // only a name
+	pid, _ := strconv.Atoi(r.URL.Query().Get("pid")) // 0 if it is missing
 	conn, _, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		return

@@ -82,6 +82,7 @@ func New(o Options) *Process {
 	mux.HandleFunc("GET /follow", p.serveFollower)
 	mux.HandleFunc("POST /sessions/find", handle(p, p.findSession))
 	mux.HandleFunc("POST /sessions/put", handle(p, p.putSessions))
+	mux.HandleFunc("POST /limit", handle(p, p.countRequest))
 	mux.HandleFunc("POST /admin", p.serveForwarded)
 	p.server = &http.Server{Handler: mux, ErrorLog: log.New(io.Discard, "", 0)} // broken connections are reported by the replica
 	return p
