@@ -28,6 +28,13 @@ func (a *account) confine(path string) (folder, rest string, err error) { return
 // says that what comes next may be exchanged there, and the rest of the path. Both
 // are empty where there is none.
 func lead(path string, decides func(folder string, entry fs.FileInfo) bool) (folder, rest string, err error) {
+	if !filepath.IsAbs(path) {
+		dir, err := syscall.Getwd()
+		if err != nil {
+			return "", "", err
+		}
+		path = dir + "/" + path // not filepath.Join, which would resolve ".." before links
+	}
 	at, steps := "/", stepsOf(path)
 	for links := 0; len(steps) > 0; {
 		if steps[0] == ".." {

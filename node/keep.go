@@ -90,7 +90,7 @@ func Keep(o Options, conn *net.UnixConn) error {
 
 func (q *question) read(conn *net.UnixConn) (err error) {
 	q.socket, err = receive(conn, &q.keeperRequest)
-	if err != nil || q.Verb != verbSucceed {
+	if err != nil || q.Verb != verbSucceed && q.Verb != verbTest {
 		return err
 	}
 	text := make([]byte, min(q.Item, maxPath))
@@ -108,6 +108,11 @@ func (k *keep) do(e *question) (text []byte, f *os.File, err error) {
 	case verbSucceed:
 		f, err = k.succeed(e.text)
 		return nil, f, err
+	case verbTest:
+		if err := runConfigTest(k.opts.Successor, e.text); err != nil {
+			return nil, nil, &programError{err}
+		}
+		return nil, nil, nil
 	case verbTrial:
 		k.mu.Lock()
 		defer k.mu.Unlock()

@@ -41,13 +41,14 @@ const (
 	verbKeep                 // this configuration is in force: remove pid file and sockets that it does not name
 	verbEnd                  // the serving process ends as it should
 	verbAddresses            // a line by which virtual addresses are held; see keeperaddress.go
-	verbSucceed              // start a successor: the one request with a text behind it, its program's path of Item bytes
+	verbSucceed              // start a successor: a request with a text behind it, its program's path of Item bytes
 	verbKill                 // end it again
 	verbPass                 // it has the sockets and the pid file now
 	verbReturn               // it has failed, they are this process's again
 	verbTrial                // this process succeeds one that takes the files back if it is killed: remove none then, until verbAdopt
 	verbAdopt                // the unix sockets that a predecessor made are this process's
 	verbFence                // keep new connections to Address, or to all where it is ::, off the listening socket that comes with it
+	verbTest                 // test the configuration with a successor's program, whose path follows as in verbSucceed
 )
 
 // itemOld as the Item of verbPID asks for the pid file of a process that hands over.

@@ -20,7 +20,7 @@ func (*programError) objects() {}
 
 // succeed starts a program as the successor of the serving process, and returns the line to it.
 func (k *keep) succeed(path string) (*os.File, error) {
-	c, err := startSuccessor(k.opts.Successor, path)
+	c, err := startSuccessor(k.opts.Successor, path, k.opts.Supervised)
 	if err != nil {
 		return nil, &programError{err}
 	}
@@ -53,11 +53,11 @@ func (k *keep) adopt(named *inventory) error {
 	return errors.Join(errs...)
 }
 
-// succeed has the keeper start a successor's program, and returns the line to it.
-func (k *keeper) succeed(path string) (*os.File, error) {
+// runProgram has the keeper run a successor's program, by verbTest or verbSucceed. The latter returns the line to it.
+func (k *keeper) runProgram(verb uint32, path string) (*os.File, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	_, f, err := k.say(keeperRequest{Verb: verbSucceed, Item: uint32(len(path))}, path, nil)
+	_, f, err := k.say(keeperRequest{Verb: verb, Item: uint32(len(path))}, path, nil)
 	if kept, told := errors.AsType[*keptError](err); told && kept.reason != "" {
 		return nil, errors.New(kept.reason)
 	}

@@ -61,6 +61,9 @@ type Options struct {
 	// Succeeded is told of the process that has taken the place of this one, for
 	// who watches over it; may be nil. Its error is logged.
 	Succeeded func(pid int) error
+	// Supervised says that systemd waits for notifications, and must become the
+	// parent of a successor.
+	Supervised bool
 	// Bound says that systemd ends all others with this process, and cannot be
 	// told of a successor.
 	Bound bool

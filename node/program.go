@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime/debug"
 	"syscall"
 	"time"
@@ -19,8 +20,19 @@ import (
 
 // checkProgram tells whether the program at a path may take the place of this one: it is a weir. With the rights of root it must also be root's
 // alone, with all the folders on the way to it: who could exchange it would be root.
-func checkProgram(path string) error {
-	info, err := os.Stat(path)
+// It returns the path to execute, which has no symbolic links: those in /proc can change although root owns them.
+func checkProgram(path string) (resolved string, err error) {
+	if !filepath.IsAbs(path) {
+		return "", fmt.Errorf("%q is not an absolute path", path)
+	}
+	if resolved, err = filepath.EvalSymlinks(path); err != nil {
+		return "", openError(path, err)
+	}
+	return resolved, checkResolved(path, resolved)
+}
+
+func checkResolved(path, resolved string) error {
+	info, err := os.Stat(resolved)
 	if err != nil {
 		return openError(path, err)
 	}
@@ -31,11 +43,13 @@ func checkProgram(path string) error {
 		if ownerOf(info) != 0 || info.Mode().Perm()&0o022 != 0 {
 			return fmt.Errorf("%q is not started with the rights of root: others than root may write it; install it as root: install -m 755", path)
 		}
-		if folder, _, err := lead(path, rootAlone); err != nil || folder != "" {
-			return errors.Join(err, fmt.Errorf("%q is not started with the rights of root: others than root may write the folder %q, and exchange it", path, folder))
+		for _, way := range []string{path, resolved} {
+			if folder, _, err := lead(way, rootAlone); err != nil || folder != "" {
+				return errors.Join(err, fmt.Errorf("%q is not started with the rights of root: others than root may write the folder %q, and exchange it", path, folder))
+			}
 		}
 	}
-	theirs, err := buildinfo.ReadFile(path)
+	theirs, err := buildinfo.ReadFile(resolved)
 	if err != nil {
 		return fmt.Errorf("%q is no weir: %w", path, err)
 	}
@@ -44,7 +58,7 @@ func checkProgram(path string) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), helpPatience)
 	defer cancel()
-	if err := exec.CommandContext(ctx, path, "help", "upgrade").Run(); err != nil {
+	if err := exec.CommandContext(ctx, resolved, "help", "upgrade").Run(); err != nil {
 		return fmt.Errorf("%q is a version of weir that cannot take over from a running one (%w): stop this one and start that", path, err)
 	}
 	return nil
@@ -64,20 +78,31 @@ func rootAlone(folder string, entry fs.FileInfo) bool {
 
 // child is a program that was started to take the place of this one.
 type child struct {
-	line *os.File // to it
-	cmd  *exec.Cmd
-	gone chan struct{} // closed when it has ended
+	line    *os.File // to it
+	process *os.Process
+	gone    chan struct{} // closed when it has ended
 }
 
-// startSuccessor starts the program at a path as the successor of the one that serves.
-func startSuccessor(command func(program string) (*exec.Cmd, error), path string) (*child, error) {
+// successorCommand checks the program at a path and returns the command that starts it as a successor.
+func successorCommand(command func(program string) (*exec.Cmd, error), path string) (*exec.Cmd, error) {
 	if command == nil {
 		return nil, errors.New("there is no way to start a program")
 	}
-	if err := checkProgram(path); err != nil {
+	resolved, err := checkProgram(path)
+	if err != nil {
 		return nil, err
 	}
 	cmd, err := command(path)
+	if err == nil {
+		cmd.Path = resolved
+	}
+	return cmd, err
+}
+
+// startSuccessor starts the program at a path as the successor of the one that serves. With orphan it does not remain a child of
+// this process; see launcher.go.
+func startSuccessor(command func(program string) (*exec.Cmd, error), path string, orphan bool) (*child, error) {
+	cmd, err := successorCommand(command, path)
 	if err != nil {
 		return nil, err
 	}
@@ -85,19 +110,27 @@ func startSuccessor(command func(program string) (*exec.Cmd, error), path string
 	if err != nil {
 		return nil, os.NewSyscallError("socketpair", err)
 	}
-	c := &child{line: os.NewFile(uintptr(fds[0]), "line"), cmd: cmd, gone: make(chan struct{})}
+	c := &child{line: os.NewFile(uintptr(fds[0]), "line"), gone: make(chan struct{})}
 	theirs := os.NewFile(uintptr(fds[1]), "line")
 	defer theirs.Close()
 	cmd.ExtraFiles = []*os.File{theirs}
-	process := -1
-	cmd.SysProcAttr.PidFD = &process
-	if err := cmd.Start(); err != nil {
+	pidfd := -1
+	if orphan {
+		c.process, pidfd, err = startOrphan(cmd)
+	} else {
+		cmd.SysProcAttr.PidFD = &pidfd
+		err = cmd.Start()
+		c.process = cmd.Process
+	}
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%q does not start (%w)", path, errno.Of(err)), c.line.Close())
 	}
 	go func() {
 		defer close(c.gone)
-		_ = cmd.Wait() // the line tells that it has ended
-		awaitEnd(process)
+		if !orphan {
+			_ = cmd.Wait() // the line tells that it has ended
+		}
+		awaitEnd(pidfd)
 	}()
 	return c, nil
 }
@@ -118,6 +151,6 @@ func awaitEnd(fd int) {
 
 // kill ends the program whatever it does, and waits until it has ended.
 func (c *child) kill() {
-	_ = c.cmd.Process.Kill() // it may have ended
+	_ = c.process.Kill() // it may have ended
 	<-c.gone
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,33 +21,37 @@ const verbProcess = "process"
 
 // succession is the way in which other programs take the place of this one.
 type succession struct {
-	process control.Process
-	program string // by which this one was started
+	process    control.Process
+	testConfig func(program string) error
+	program    string // by which this one was started
 
 	mu  sync.Mutex
 	now control.Running
 }
 
 func newSuccession(n *Node) *succession {
-	return &succession{process: n, program: n.opts.Program, now: control.Running{Program: control.Program{Version: n.opts.Version, PID: os.Getpid()}}}
+	return &succession{process: n, testConfig: n.testConfig, program: n.opts.Program, now: control.Running{Program: control.Program{Version: n.opts.Version, PID: os.Getpid()}}}
 }
 
 // follow begins what an order says, if there is one, and returns the process as it is.
 func (s *succession) follow(order *control.UpgradeOrder) (control.Running, error) {
+	var err error
+	if order != nil { // outside the lock: a test may take long
+		if program := cmp.Or(order.Binary, s.program); order.Check {
+			err = s.testConfig(program)
+		} else if _, err = checkProgram(program); errors.Is(err, fs.ErrPermission) {
+			err = nil // the keeper may read it
+		}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if order == nil {
 		return s.now, nil
 	}
-	program := order.Binary
-	if program == "" {
-		program = s.program
-	}
-	err := checkProgram(program)
 	switch {
 	case s.now.Upgrading:
 		return s.now, &control.Failure{Code: control.Conflict, Text: "an upgrade is under way already"}
-	case err != nil && !errors.Is(err, fs.ErrPermission): // else the keeper may read it
+	case err != nil:
 		return s.now, &control.Failure{Code: control.BadParameter, Text: err.Error()}
 	case order.Check:
 		return s.now, nil

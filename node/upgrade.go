@@ -37,6 +37,7 @@ type heir struct {
 	quits bool   // this process is to end as soon as the successor serves
 	part  func() // ends the probes, and FollowUp
 
+	unmark     func()     // ends control.MarkHandover
 	replicated bool       // it is a version with replication
 	probed     chan error // the result of watching it
 	reload     bool       // a reload is due in whichever process goes on
@@ -95,15 +96,15 @@ func (c *course) startHeir(o *Order) error {
 	if program == "" {
 		program = c.opts.Program
 	}
-	h := &heir{part: func() {}, said: make(chan line.Message), probed: make(chan error, 1), limit: time.NewTimer(within), watch: watch, order: *o}
+	h := &heir{part: func() {}, unmark: func() {}, said: make(chan line.Message), probed: make(chan error, 1), limit: time.NewTimer(within), watch: watch, order: *o}
 	h.told.Before = control.Program{Version: c.opts.Version, PID: os.Getpid()}
 	end := (*os.File)(nil)
 	if c.keeper != nil {
-		end, err = c.keeper.succeed(program)
+		end, err = c.keeper.runProgram(verbSucceed, program)
 		h.kill = func() { _ = c.keeper.kill() } // without a keeper this process ends, too
 	} else {
 		var p *child
-		if p, err = startSuccessor(c.opts.Successor, program); err == nil {
+		if p, err = startSuccessor(c.opts.Successor, program, false); err == nil {
 			end, h.kill = p.line, p.kill
 		}
 	}
@@ -236,6 +237,9 @@ func (c *course) giveWay() error {
 		return err
 	}
 	c.heir.stage, c.heir.drained = opening, b.Readiness() == lb.Draining
+	if marker, err := control.MarkHandover(controlPath(c.cfg)); err == nil { // without it commands fail instead of waiting
+		c.heir.unmark = func() { _ = marker.Close() }
+	}
 	c.giveUp(c.heir.replicated)
 	if c.resources.dir == "" && c.cluster != nil { // else the successor finds it there
 		out := bufio.NewWriterSize(c.heir.line.Writer(line.Agreed), stateSize)
@@ -313,6 +317,7 @@ func (c *course) lose() {
 func (c *course) goOn(trouble error) {
 	h := c.heir
 	c.heir = nil
+	h.unmark()
 	err := errors.Join(fmt.Errorf("the new program has failed, and process %d goes on: %s", os.Getpid(), h.why), trouble)
 	c.journal.tell(errorlog.Alert, err)
 	_ = h.line.Close()
@@ -360,6 +365,7 @@ const hearing = 5 * time.Second
 // stepDown leaves everything to the successor and serves the clients that are left.
 func (c *course) stepDown() {
 	h := c.heir
+	h.unmark() // before the new process may start an upgrade of its own
 	if err := errors.Join(h.line.Limit(hearing), h.line.Send(line.Yours, nil), h.line.Limit(0)); err != nil {
 		c.lose()
 		return

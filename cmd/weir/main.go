@@ -31,6 +31,13 @@ func main() {
 
 // run is weir with a command line; it returns the exit code.
 func run(args []string, stdout, stderr io.Writer) int {
+	if args[0] == node.LauncherName {
+		err := node.Launch(args[1:])
+		if err != nil {
+			fmt.Fprintf(stderr, "weir: %s\n", err)
+		}
+		return exitCode(err)
+	}
 	role := os.Getenv(roleVariable)
 	if role == roleChecker && len(args) == 2 {
 		return node.CheckStore(args[1], stderr)
@@ -53,6 +60,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	switch {
 	case role == roleKeeper:
 		o.Successor = successorOf(args, false) // its parent is the node, which waits for no others
+		o.Supervised = os.Getenv(notifyVariable) != ""
 		return keep(o)
 	case f.signal != "":
 		return exitCode(node.Signal(o, f.signal))

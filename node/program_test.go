@@ -1,0 +1,42 @@
+package node
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weir-lb/weir/cluster-test/program"
+)
+
+// TestProgramInUserDirectory names a file of root in a directory of another user, who could replace it, in several ways.
+func TestProgramInUserDirectory(t *testing.T) {
+	program.Root(t)
+	const nobody = 65534
+	safe := t.TempDir()
+	dir := filepath.Join(safe, "user")
+	file := filepath.Join(dir, "weir")
+	for _, err := range []error{
+		os.Mkdir(dir, 0o755), os.WriteFile(file, nil, 0o755), os.Chown(dir, nobody, nobody), os.Symlink("user/weir", filepath.Join(safe, "link")),
+	} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Chdir(dir)
+	for path, want := range map[string]string{
+		"weir":                      "not an absolute path",
+		"./weir":                    "not an absolute path",
+		"../user/weir":              "not an absolute path",
+		file:                        "others than root may write",
+		filepath.Join(safe, "link"): "others than root may write",
+		"/proc/self/cwd/weir":       "others than root may write",
+	} {
+		if _, err := checkProgram(path); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", path, err, want)
+		}
+	}
+	if folder, rest, err := (&account{uid: nobody}).confine("weir"); folder != dir || rest != "weir" || err != nil {
+		t.Errorf("a relative path is confined to %q, %q, %v", folder, rest, err)
+	}
+}
