@@ -1,12 +1,19 @@
 package clustertest
 
 import (
+	"bytes"
+	"context"
+	"errors"
 	"fmt"
+	"net"
 	"os/exec"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
+	"github.com/weir-lb/weir/cluster-test/loopback"
 	"github.com/weir-lb/weir/cluster-test/measured"
 	"github.com/weir-lb/weir/cluster-test/program"
 )
@@ -161,5 +168,52 @@ func TestRollingStops(t *testing.T) {
 
 	leader.http = "nonsense;"
 	leader.write()
-	refuses([]string{"stopped at node " + leader.name, `unknown directive "nonsense"`, " Done: "}, "restart")
+	before := asked.ID()
+	refuses([]string{"nothing was begun: node " + leader.name, `unknown directive "nonsense"`}, "restart")
+	if asked.ID() != before {
+		t.Errorf("%s was restarted although the configuration of %s is invalid", asked.name, leader.name)
+	}
+
+	taken, err := net.Listen("tcp", loopback.Free(t).String()) // which passes the test of the configuration
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	leader.http = fmt.Sprintf("server { listen %s; }", taken.Addr())
+	leader.write()
+	refuses([]string{"stopped at node " + leader.name, "Address already in use", " Done: "}, "restart")
+}
+
+// TestRollingReportsUnreachableNode kills the leader, which is to be restarted last, during the restart of the first node.
+func TestRollingReportsUnreachableNode(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3)
+	c.write("upstream app { zone app 64k; }")
+	c.start()
+	leader := c.leader()
+	others := slices.DeleteFunc(slices.Clone(c.nodes), func(n *clusterNode) bool { return n == leader })
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // less than the command waits for a node to become ready
+	defer cancel()
+	cmd := exec.CommandContext(ctx, c.program, "cluster", "restart", "--watch", "30s", "-p", others[1].path(""), "-c", "weir.conf")
+	var out bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &out
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	var first *clusterNode
+	c.await("a new process", func() error {
+		for _, n := range others {
+			if strings.Contains(n.log(), "takes the clients") {
+				first = n
+				return nil
+			}
+		}
+		return errors.New("none serves")
+	})
+	leader.kill()
+	if err := cmd.Wait(); err == nil || !strings.Contains(out.String(), "stopped: node "+leader.name+" is unreachable") {
+		t.Errorf("%v: %s", err, &out)
+	}
+	first.Stop(syscall.SIGTERM, limit) // the old process, which stands by
+	first.follow()
 }

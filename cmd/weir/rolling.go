@@ -24,6 +24,12 @@ const (
 	preparePatience = 5 * time.Second
 	// rollingPatience is how long a node may take to be ready again once its new program has begun.
 	rollingPatience = time.Minute
+	// pollTimeout bounds one check of the cluster.
+	pollTimeout = 5 * time.Second
+	// unreachableTimeout is how long another node may be unreachable, and silenceTimeout how long the node being upgraded
+	// may be: that is enough for it to roll back.
+	unreachableTimeout = 2 * time.Second
+	silenceTimeout     = 15 * time.Second
 )
 
 // rolling is a rolling restart on its way.
@@ -112,9 +118,16 @@ func (r *rolling) prepare(ctx context.Context) (err error) {
 	slices.SortStableFunc(r.nodes, func(a, b control.Member) int {
 		return cmp.Compare(slices.Index(order, a.Part), slices.Index(order, b.Part))
 	})
+	return r.checkNodes(context.WithoutCancel(ctx))
+}
+
+// checkNodes has every node test the new binary and its configuration.
+func (r *rolling) checkNodes(ctx context.Context) error {
 	var older []control.Member
 	for _, m := range r.nodes {
-		_, err := r.client.UpgradeNode(ctx, m.ID, control.UpgradeOrder{Upgrade: r.upgrade, Check: true})
+		limit, cancel := context.WithTimeout(ctx, answerLimit)
+		_, err := r.client.UpgradeNode(limit, m.ID, control.UpgradeOrder{Upgrade: r.upgrade, Check: true})
+		cancel()
 		if told, ok := errors.AsType[*control.Failure](err); ok && told.Code == control.NodesOlder {
 			older = append(older, m)
 		} else if err != nil {
@@ -165,55 +178,119 @@ func (r *rolling) trouble(ctx context.Context, index uint64) (string, error) {
 	return "", nil
 }
 
-// next upgrades one node, and returns when the cluster has been whole for as long as the old program stands by.
+// next upgrades one node, and returns when the cluster has been healthy for as long as the old process stands by.
 func (r *rolling) next(ctx context.Context, m *control.Member) error {
 	began := time.Now()
-	s, err := r.client.Status(ctx)
+	limit, cancel := context.WithTimeout(ctx, answerLimit)
+	defer cancel()
+	s, err := r.client.Status(limit)
 	if err != nil {
 		return err
 	}
-	before, err := r.client.UpgradeNode(ctx, m.ID, control.UpgradeOrder{Upgrade: r.upgrade})
+	before, err := r.client.UpgradeNode(limit, m.ID, control.UpgradeOrder{Upgrade: r.upgrade})
 	if err != nil {
 		return err
 	}
 	r.tell("%s: a new program takes the place of weir/%s, process %d", m, before.Version, before.PID)
-	now := before
-	whole, trouble := time.Time{}, "the new program is not there yet"
-	for limit := began.Add(r.within + r.watch + rollingPatience); time.Since(whole) <= r.watch+time.Second || whole.IsZero(); pause(ctx, rollingLook) {
-		told, err := r.client.Running(ctx, m.ID)
+	p := &progress{node: m, before: before, now: before, index: s.Applied, responded: time.Now()}
+	for deadline := began.Add(r.within + r.watch + rollingPatience); p.healthy.IsZero() || time.Since(p.healthy) <= r.watch+time.Second; pause(ctx, rollingLook) {
+		problem, err := r.poll(ctx, p)
+		if other, ok := errors.AsType[*unreachableError](err); ok && p.now.PID != before.PID {
+			other.upgraded = true
+			return other
+		}
 		switch {
-		case err != nil: // while one process takes the place of another, nobody may answer
-			trouble = err.Error()
-		case told.PID == before.PID && told.Failed != "":
-			return errors.New(told.Failed)
-		case told.PID == before.PID:
-			trouble = "the new program is not there yet"
-		default:
-			now = told
-			if trouble, err = r.trouble(ctx, s.Applied); err != nil {
-				trouble = err.Error()
-			}
-		}
-		if trouble != "" {
-			whole = time.Time{}
-		} else if whole.IsZero() {
-			whole = time.Now()
-		}
-		if trouble != "" && time.Now().After(limit) {
-			return fmt.Errorf("it is not ready after %s: %s", time.Since(began).Round(time.Second), trouble)
+		case err != nil:
+			return err
+		case problem != "" && time.Now().After(deadline):
+			return fmt.Errorf("it is not ready after %s: %s", time.Since(began).Round(time.Second), problem)
+		case problem != "":
+			p.healthy = time.Time{}
+		case p.healthy.IsZero():
+			p.healthy = time.Now()
 		}
 	}
-	done := rolled{m.String(), control.Upgraded{Before: before.Program, After: now.Program}, time.Since(began).Seconds()}
+	done := rolled{m.String(), control.Upgraded{Before: before.Program, After: p.now.Program}, time.Since(began).Seconds()}
 	r.Done = append(r.Done, done)
-	r.tell("%s: weir/%s, process %d, serves and is ready, after %.0f s", m, now.Version, now.PID, done.Seconds)
+	r.tell("%s: weir/%s, process %d, serves and is ready, after %.0f s", m, p.now.Version, p.now.PID, done.Seconds)
 	return nil
 }
 
-// stopped tells how things stand after trouble with a node.
+// progress is the state of the upgrade of one node.
+type progress struct {
+	node        *control.Member
+	before, now control.Running
+	index       uint64    // that every node must have applied
+	healthy     time.Time // since when the cluster is; zero: it is not
+	responded   time.Time // when the node last did
+	missing     time.Time // since when another node is unreachable; zero: none is
+}
+
+// unreachableError reports that a node other than the one being upgraded has failed.
+type unreachableError struct {
+	nodes    []control.Member
+	upgraded bool // the node being upgraded runs its new process
+}
+
+// Error implements error.
+func (e *unreachableError) Error() string {
+	return fmt.Sprintf("node %s is unreachable", names(e.nodes))
+}
+
+// poll checks the cluster once. It returns a problem that may pass, or an error that ends the command.
+func (r *rolling) poll(ctx context.Context, p *progress) (problem string, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	if members, err := r.client.Members(ctx); err == nil {
+		dead := slices.DeleteFunc(members, func(m control.Member) bool {
+			return m.Alive || m.ID == p.node.ID || !slices.ContainsFunc(r.nodes, func(n control.Member) bool { return n.ID == m.ID })
+		})
+		switch {
+		case len(dead) == 0:
+			p.missing = time.Time{}
+		case p.missing.IsZero():
+			p.missing = time.Now()
+		case time.Since(p.missing) > unreachableTimeout:
+			return "", &unreachableError{nodes: dead}
+		}
+	}
+	running, err := r.client.Running(ctx, p.node.ID)
+	if err != nil {
+		limit := silenceTimeout
+		if p.now.PID == p.before.PID { // neither process responds while the new one starts
+			limit += r.within
+		}
+		if time.Since(p.responded) > limit {
+			return "", fmt.Errorf("it has been unreachable for %s: %w", time.Since(p.responded).Round(time.Second), err)
+		}
+		return err.Error(), nil
+	}
+	p.responded, p.now = time.Now(), running
+	switch {
+	case running.PID == p.before.PID && running.Failed != "":
+		return "", errors.New(running.Failed)
+	case running.PID == p.before.PID:
+		return "the new program is not there yet", nil
+	}
+	if problem, err = r.trouble(ctx, p.index); err != nil {
+		return err.Error(), nil
+	}
+	return problem, nil
+}
+
+// stopped tells how things stand after trouble during the upgrade of the node at an index.
 func (r *rolling) stopped(err error, at int) error {
-	text := fmt.Sprintf("stopped at node %s: %v.", r.nodes[at], err)
-	if at > 0 {
-		text += " Done: " + names(r.nodes[:at]) + "."
+	text, done := fmt.Sprintf("stopped at node %s: %v.", r.nodes[at], err), r.nodes[:at]
+	if other, ok := errors.AsType[*unreachableError](err); ok {
+		text = fmt.Sprintf("stopped: %v.", err)
+		if other.upgraded {
+			done = r.nodes[:at+1]
+		} else {
+			text += fmt.Sprintf(" In progress: %s.", r.nodes[at])
+		}
+	}
+	if len(done) > 0 {
+		text += " Done: " + names(done) + "."
 	}
 	if rest := r.nodes[at+1:]; len(rest) > 0 {
 		text += " Not touched: " + names(rest) + "."

@@ -28,7 +28,14 @@ func upgrade(ctx context.Context, e *nodeCommand) error {
 			return err
 		}
 	}
-	done, err := e.client.UpgradeBy(ctx, control.Upgrade{Binary: binary, Within: e.option.within, Watch: e.option.watch})
+	request := control.Upgrade{Binary: binary, Within: e.option.within, Watch: e.option.watch}
+	within, watch, err := request.Times()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), within+watch+answerLimit)
+	defer cancel()
+	done, err := e.client.UpgradeBy(ctx, request)
 	if err != nil {
 		return err
 	}
