@@ -17,6 +17,13 @@
 // for configurations, sharing.go for sessions, dnscoordinator.go for names. In a cluster the
 // configuration is in force before the ports for clients open: arrive.go tells when.
 //
+// # Two processes
+//
+// During an upgrade, and for as long as an old process has clients, several processes serve one node. The one that holds the data
+// directory is the primary and owns all state. The others are replicas: they receive each change before it is acknowledged, and use
+// the primary's session tables, rate limits and API. Package replica implements this and replication.go connects it. The role moves
+// with the data directory: vacate and takeBack in seat.go. standby.go watches the new process until a rollback is no longer possible.
+//
 // # The life of a change
 //
 // What an operator says to one node, such as "weir upstream add" to a follower, all
