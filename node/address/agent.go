@@ -72,7 +72,9 @@ type Agent struct {
 	missing  []time.Time         // since when an address is wanted in vain
 	told     []string            // the last trouble of each that was logged
 	former   map[netip.Addr]Node // who had an address last
-	said     string
+	// withdrawn is set from the loss of an address while this node may be cut off until it takes one or is connected.
+	withdrawn bool
+	said      string
 }
 
 // New returns an agent that has asked its machine what is there, and changes nothing before Start.
@@ -195,7 +197,11 @@ func (a *Agent) turn() time.Time {
 			if a.note(i, before[i].Held, &view, owners) {
 				a.due = now.Add(retrying)
 			}
+			if before[i].Held != a.states[i].Held {
+				a.withdrawn = before[i].Held && want.Has(i)
+			}
 		}
+		a.withdrawn = a.withdrawn && view.Standing.suspect()
 		a.problems.Store(new(slices.Clone(a.told)))
 		a.publish()
 	}
@@ -276,7 +282,13 @@ func (a *Agent) doubt(claims []Claim) []Claim {
 
 // publish has the others hear what is new.
 func (a *Agent) publish() {
-	said := EncodeClaims(a.own())
+	claims := a.own()
+	if a.withdrawn {
+		// A node that receives nothing may still be heard, and each update makes gossip consider it alive again. If it
+		// offered to hold addresses then, the others would leave them to it.
+		claims = slices.DeleteFunc(claims, func(c Claim) bool { return !c.Client })
+	}
+	said := EncodeClaims(claims)
 	if said == a.said {
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -136,7 +137,9 @@ func (s *site) gossip() {
 		for _, h := range s.hosts {
 			for _, o := range s.hosts {
 				split := time.Now().Before(s.rejoin) && time.Since(h.seen[o.id]) > deadAfter
-				if h.part == o.part && o.up && o.frozen == nil && !h.firewall && !o.firewall && !h.mute && !o.mute && !split {
+				// A firewall on input lets updates out, and each one makes its node count as alive again.
+				update := o.firewall && !slices.Equal(h.told[o.id], o.claims)
+				if h.part == o.part && o.up && o.frozen == nil && !h.firewall && (!o.firewall || update) && !h.mute && !o.mute && !split {
 					h.seen[o.id], h.told[o.id] = time.Now(), o.claims
 				}
 			}
