@@ -5,8 +5,6 @@ import (
 	"os/signal"
 	"runtime"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
 // reapOrphans runs weir as process 1, which must reap the orphans of its container, and returns the exit code.
@@ -19,7 +17,7 @@ func reapOrphans(weir func() int) int {
 	signal.Notify(ended, syscall.SIGCHLD)
 	go func() { code <- weir() }()
 	for {
-		if pid, _ := syscall.Wait4(-1, nil, syscall.WNOHANG|unix.WNOTHREAD, nil); pid > 0 {
+		if pid, _ := syscall.Wait4(-1, nil, syscall.WNOHANG|syscall.WNOTHREAD, nil); pid > 0 {
 			continue
 		}
 		select {

@@ -4,8 +4,12 @@ import (
 	"cmp"
 	"strings"
 	"syscall"
+)
 
-	"golang.org/x/sys/unix"
+// Options of ip(7) and ipv6(7) that package syscall lacks.
+const (
+	optionBindAddressNoPort = 24
+	optionIPv6Transparent   = 75
 )
 
 // setBindOptions prepares a TCP socket for binding to f.Bind, with the options that nginx sets.
@@ -13,19 +17,19 @@ func (f *Profile) setBindOptions(network, _ string, c syscall.RawConn) error {
 	var failed error
 	err := c.Control(func(fd uintptr) {
 		// Without this option, bind() reserves a port for all destinations; with it, connect() picks one per destination.
-		level, option := unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT
+		level, option := syscall.IPPROTO_IP, optionBindAddressNoPort
 		if f.Bind.Port() != 0 {
-			level, option = unix.SOL_SOCKET, unix.SO_REUSEADDR
+			level, option = syscall.SOL_SOCKET, syscall.SO_REUSEADDR
 		}
-		_ = unix.SetsockoptInt(int(fd), level, option, 1) // old kernels work without it
+		_ = syscall.SetsockoptInt(int(fd), level, option, 1) // old kernels work without it
 		if !f.Transparent {
 			return
 		}
-		level, option = unix.IPPROTO_IP, unix.IP_TRANSPARENT // needs CAP_NET_RAW or CAP_NET_ADMIN
+		level, option = syscall.IPPROTO_IP, syscall.IP_TRANSPARENT // needs CAP_NET_RAW or CAP_NET_ADMIN
 		if strings.HasSuffix(network, "6") {
-			level, option = unix.IPPROTO_IPV6, unix.IPV6_TRANSPARENT
+			level, option = syscall.IPPROTO_IPV6, optionIPv6Transparent
 		}
-		failed = unix.SetsockoptInt(int(fd), level, option, 1)
+		failed = syscall.SetsockoptInt(int(fd), level, option, 1)
 	})
 	return cmp.Or(err, failed)
 }

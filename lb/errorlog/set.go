@@ -5,8 +5,7 @@ import (
 	"io"
 	"os"
 	"sync"
-
-	"golang.org/x/sys/unix"
+	"syscall"
 )
 
 // Options configures a Set. The zero Options describe the running process.
@@ -59,20 +58,20 @@ func NewSet(o Options) *Set {
 // stdout or stderr also works when that is a socket, as under journald, which Linux cannot open by name.
 func OpenAppend(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, filePerm)
-	var named unix.Stat_t
-	if !errors.Is(err, unix.ENXIO) || unix.Stat(path, &named) != nil {
+	var named syscall.Stat_t
+	if !errors.Is(err, syscall.ENXIO) || syscall.Stat(path, &named) != nil {
 		return f, err
 	}
-	for _, fd := range []int{unix.Stdout, unix.Stderr} {
-		var std unix.Stat_t
-		if unix.Fstat(fd, &std) != nil || std.Dev != named.Dev || std.Ino != named.Ino {
+	for _, fd := range []int{syscall.Stdout, syscall.Stderr} {
+		var std syscall.Stat_t
+		if syscall.Fstat(fd, &std) != nil || std.Dev != named.Dev || std.Ino != named.Ino {
 			continue
 		}
-		duplicate, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 3)
-		if err != nil {
-			return nil, err
+		duplicate, _, failed := syscall.Syscall(syscall.SYS_FCNTL, uintptr(fd), syscall.F_DUPFD_CLOEXEC, 3)
+		if failed != 0 {
+			return nil, failed
 		}
-		return os.NewFile(uintptr(duplicate), path), nil
+		return os.NewFile(duplicate, path), nil
 	}
 	return nil, err
 }

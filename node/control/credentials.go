@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
 // A hardened container gives root CAP_SETUID but neither CAP_DAC_OVERRIDE nor CAP_KILL. There, root can reach the files
@@ -21,9 +19,9 @@ func AsUser(uid, gid int, f func() error) error {
 	defer runtime.UnlockOSThread()
 	switchTo := func(real, uid, gid int) {
 		const keep = ^uintptr(0)
-		_, _, _ = syscall.RawSyscall(unix.SYS_SETRESUID, uintptr(real), keep, keep) // the wrappers change all threads
-		_ = unix.Setfsgid(gid)
-		_ = unix.Setfsuid(uid)
+		_, _, _ = syscall.RawSyscall(syscall.SYS_SETRESUID, uintptr(real), keep, keep) // the wrappers change all threads
+		_ = syscall.Setfsgid(gid)
+		_ = syscall.Setfsuid(uid)
 	}
 	defer switchTo(os.Getuid(), os.Geteuid(), os.Getegid())
 	switchTo(uid, uid, gid)
