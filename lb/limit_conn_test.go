@@ -2,7 +2,9 @@ package lb_test
 
 import (
 	"fmt"
+	"net"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/weir-lb/weir/lb/http2"
@@ -30,6 +32,30 @@ func TestLimitConnCountsUnsentHTTP2Response(t *testing.T) {
 			t.Errorf("%s is complete: %s", path, r.Line)
 		}
 	}
+}
+
+func TestLimitConnCountsUnsentHTTP1Response(t *testing.T) {
+	t.Parallel()
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, strings.Repeat("x", 18_000)) })
+	b := lbtest.Start(t, `events {} http { limit_conn_zone $binary_remote_addr zone=z:1m; server { listen 127.0.0.1:8080 sndbuf=4k;
+		limit_conn z 1; location / { empty_gif; } location /proxied { proxy_buffer_size 64k; proxy_buffers 4 64k; proxy_pass http://`+be.Addr()+`; } } }`)
+	dialer := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
+		return c.Control(func(fd uintptr) { syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 2048) })
+	}}
+	conn, err := dialer.Dial("tcp", b.Addr(front))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := lbtest.NewClient(t, conn)
+	c.Send("GET /proxied HTTP/1.1\r\nHost: a\r\n\r\n")
+	if _, err := conn.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	if r := b.Get(front, "/"); r.Status != 503 {
+		t.Error(r.Line)
+	}
+	c.Close()
+	lbtest.Await(t, func() bool { return b.Get(front, "/").Status == 200 }, func() string { return "the slot is not released" })
 }
 
 func TestLimitConnAdmitsRetryOfCancelledRequest(t *testing.T) {

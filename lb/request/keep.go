@@ -9,8 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
-
-	"golang.org/x/sys/unix"
+	"unsafe"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/config/errno"
@@ -211,7 +210,7 @@ func (b *Body) fileName() (name string, err error) {
 func (b *Body) saveAs(path string) error {
 	var body io.Reader = bytes.NewReader(b.Memory)
 	if b.File != nil {
-		if unix.Linkat(unix.AT_FDCWD, fmt.Sprint("/proc/self/fd/", b.File.Fd()), unix.AT_FDCWD, path, unix.AT_SYMLINK_FOLLOW) == nil {
+		if linkUnnamed(b.File, path) {
 			return nil
 		}
 		body = io.NewSectionReader(b.File, 0, b.Size)
@@ -225,6 +224,17 @@ func (b *Body) saveAs(path string) error {
 		_ = os.Remove(path) // err is the cause worth reporting
 	}
 	return err
+}
+
+// linkUnnamed gives a name to a file opened with O_TMPFILE and reports whether that succeeded.
+// os.Link cannot do it: it does not follow the link in /proc.
+func linkUnnamed(f *os.File, path string) bool {
+	const atSymlinkFollow = 0x400
+	atFDCWD := -100
+	from, to := fmt.Appendf(nil, "/proc/self/fd/%d\x00", f.Fd()), []byte(path+"\x00")
+	_, _, e := syscall.Syscall6(syscall.SYS_LINKAT, uintptr(atFDCWD), uintptr(unsafe.Pointer(&from[0])),
+		uintptr(atFDCWD), uintptr(unsafe.Pointer(&to[0])), atSymlinkFollow, 0)
+	return e == 0
 }
 
 // Release gives back what Keep holds.
