@@ -53,3 +53,28 @@ func TestHealthCheckReinstatesStream(t *testing.T) {
 		t.Errorf("after its check has passed: %q", got)
 	}
 }
+
+// TestRecoveredServerWithLongResponse checks that the headers of a response that goes on clear a server's failures.
+func TestRecoveredServerWithLongResponse(t *testing.T) {
+	t.Parallel()
+	b := lbtest.New(t)
+	spare := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(203, "") })
+	reload(t, b, fmt.Sprintf(`events {} http { upstream u { server unix:%s/s fail_timeout=1s; server %s backup; }
+		server { listen 127.0.0.1:8080; location / { proxy_pass http://u; proxy_buffering off; } } }`, b.Dir, spare.Addr()))
+	c := b.Dial("127.0.0.1:8080")
+	fromPrimary := func() bool {
+		c.Send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+		return c.HeadReply().Status == 200
+	}
+	if fromPrimary() {
+		t.Fatal("a response from a server that is down")
+	}
+	lbtest.StartUnixBackend(t, b.Dir+"/s", func(c *lbtest.Call) {
+		c.Send("HTTP/1.1 200 OK\r\n\r\nthe first event")
+		c.Hang()
+	})
+	lbtest.Await(t, fromPrimary, b.Errors.String)
+	if c = b.Dial("127.0.0.1:8080"); !fromPrimary() {
+		t.Error("the primary is still disabled")
+	}
+}
