@@ -24,6 +24,8 @@ func samples() []Change {
 		&PutAnswer{Question: Question{"shop", config.Question{Host: "a"}}, Records: []config.Record{{Target: "t"}}}, &DropAnswer{Question{Question: config.Question{Host: "b"}}},
 		&CreateKey{ID: 1, Secret: Secret{1}}, &ActivateKey{ID: 2}, &DropKey{ID: 3}, &JoinNode{Name: "lb1"}, &RemoveNode{ID: "x"}, &MarkSeeded{Upstream: "shop"}, &SetTime{},
 		&AddPairs{Zone: "z", Pairs: map[string]Pair{"a": {Value: "1"}}}, &EditPair{Zone: "z", Key: "a"}, &ClearPairs{Zone: "z"},
+		&SetAddressState{GiveOrder{Target: at, Kind: OrderDown}, "192.0.2.1:80"}, &ImportHistory{Past{Actor: "alice"}},
+		&Import{Servers: []ImportedServer{{"shop", SavedServer{ID: 1, Order: &Order{Kind: OrderUp}}, true}}, Entries: []EditPair{{Zone: "z", Key: "a"}}},
 	}
 }
 

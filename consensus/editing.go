@@ -188,7 +188,9 @@ type GiveOrder struct {
 	Why  string    `json:"why,omitempty"`
 }
 
-func (c *GiveOrder) apply(d *draft) *refusal {
+func (c *GiveOrder) apply(d *draft) *refusal { return c.set(d, "") }
+
+func (c *GiveOrder) set(d *draft, address string) *refusal {
 	e, r := c.open(d)
 	if r != nil {
 		return r
@@ -199,7 +201,7 @@ func (c *GiveOrder) apply(d *draft) *refusal {
 	case OrderUp, OrderDrain, OrderDown:
 		// No look whether the server is there: peers come and go with what name
 		// servers say, and an order waits for them.
-		e.Orders = e.Orders.with(c.ID, Order{Kind: c.Kind, Who: d.actor, Why: c.Why, Since: d.now, Modified: d.index})
+		e.Orders = e.Orders.with(c.ID, Order{Kind: c.Kind, Who: d.actor, Why: c.Why, Since: d.now, Modified: d.index, Address: address})
 	default:
 		return refuse(Invalid, "no order %q", c.Kind)
 	}

@@ -22,6 +22,8 @@ type Note struct {
 	Why    string `json:"why,omitempty"`
 	Server string `json:"server,omitempty"` // as its configuration calls it, which may forget it
 	Undoes uint64 `json:"undoes,omitempty"` // index of the change that is taken back
+	// Action names a change, such as "reset", whose servers are listed one by one. Without it several servers are one that moved.
+	Action string `json:"action,omitempty"`
 }
 
 // Edition is what has been agreed on about an upstream at one time. Who leads compares it, so that no log tells of it.
@@ -72,7 +74,8 @@ type Agreed struct {
 	Edit    *config.ServerEdit `json:"edit,omitempty"`
 	Removed bool               `json:"removed,omitempty"`
 	Order   OrderKind          `json:"order,omitempty"`
-	Why     string             `json:"why,omitempty"` // of the order
+	Why     string             `json:"why,omitempty"`     // of the order
+	Address string             `json:"address,omitempty"` // see Order
 }
 
 // Agreed returns what holds of a server.
@@ -85,7 +88,7 @@ func (e *Edits) Agreed(id ServerID) (a Agreed) {
 	}
 	_, a.Removed = e.Removed.Get(id)
 	order, _ := e.Orders.Get(id)
-	a.Order, a.Why = order.Kind, order.Why
+	a.Order, a.Why, a.Address = order.Kind, order.Why, order.Address
 	return a
 }
 
@@ -126,8 +129,8 @@ func (a *Agreed) instead(now *Agreed, at Target) (steps Batch) {
 	switch {
 	case a.Removed:
 		steps = append(steps, &RemoveServer{Target: to(true)})
-	case a.Order != now.Order || a.Why != now.Why || gone && a.Order != OrderNone:
-		steps = append(steps, &GiveOrder{Target: to(false), Kind: a.Order, Why: a.Why})
+	case a.Order != now.Order || a.Why != now.Why || a.Address != now.Address || gone && a.Order != OrderNone:
+		steps = append(steps, a.orderChange(to(false)))
 	}
 	return steps
 }
@@ -136,8 +139,11 @@ func (a *Agreed) instead(now *Agreed, at Target) (steps Batch) {
 // has none.
 const mostServers = 16
 
+// MaxServersPerChange replaces mostServers for a change with a Note.Action. The command that undoes it must fit MaxCommand.
+const MaxServersPerChange = 1000
+
 // changed returns the servers of which something else has been agreed on than in a state before this one.
-func (s *State) changed(before *State) (list []PastServer) {
+func (s *State) changed(before *State, limit int) (list []PastServer) {
 	if s.upstreams.Same(before.upstreams) {
 		return nil
 	}
@@ -155,7 +161,7 @@ func (s *State) changed(before *State) (list []PastServer) {
 			}
 		}
 	})
-	if len(list) > mostServers {
+	if len(list) > limit {
 		return nil
 	}
 	return list
@@ -171,8 +177,8 @@ func (e *Edits) touched(before *Edits) (ids []ServerID) {
 	return slices.Compact(ids)
 }
 
-// maxHistory is how many changes are kept.
-const maxHistory = 1000
+// MaxHistory is how many changes are kept.
+const MaxHistory = 1000
 
 // pasts has the last changes, the oldest first.
 type pasts struct {
@@ -188,12 +194,19 @@ func (h *pasts) note(c *Command, text []byte, before, next *State, r Result) {
 	if r.Code != Accepted || r.Index != next.index {
 		return
 	}
-	p := Past{Index: next.index, At: next.now, Actor: c.Actor, Servers: next.changed(before)}
-	if len(p.Servers) == 0 {
-		return
-	}
-	if len(text) <= maxNote {
+	p, limit := Past{At: next.now, Actor: c.Actor}, mostServers
+	if len(text) > 0 && len(text) <= maxNote {
 		_ = json.Unmarshal(text, &p.Note) // without one it is a change all the same
+	}
+	if p.Action != "" {
+		limit = MaxServersPerChange
+	}
+	p.Servers = next.changed(before, limit)
+	if imported, ok := c.Change.(*ImportHistory); ok {
+		p = imported.Past
+	}
+	if p.Index = next.index; len(p.Servers) == 0 {
+		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -202,7 +215,7 @@ func (h *pasts) note(c *Command, text []byte, before, next *State, r Result) {
 		return
 	}
 	h.list = append(h.list[:at], p)
-	h.list, h.changed = h.list[max(0, len(h.list)-maxHistory):], true
+	h.list, h.changed = h.list[max(0, len(h.list)-MaxHistory):], true
 }
 
 func (h *pasts) all() []Past {
@@ -225,7 +238,7 @@ func (h *pasts) merge(list []Past) {
 			h.list, h.changed = slices.Insert(h.list, at, p), true
 		}
 	}
-	h.list = h.list[max(0, len(h.list)-maxHistory):]
+	h.list = h.list[max(0, len(h.list)-MaxHistory):]
 }
 
 // find returns the place of an index, and whether it is there.

@@ -5,7 +5,7 @@ import "fmt"
 // Level is the newest level of commands that this program understands. One
 // that older programs cannot read has a higher level than theirs, and comes into
 // no log before all nodes have reached it: see State.Level.
-const Level = levelPairs
+const Level = levelImport
 
 // A kind of change keeps the level it came with for ever, so that older
 // programs read what newer ones write as long as it says nothing new.
@@ -13,6 +13,7 @@ const (
 	levelFirst uint16 = iota + 1
 	levelClock
 	levelPairs
+	levelImport
 )
 
 // The kinds of change, as in the log. Numbers are never used again.
@@ -37,6 +38,9 @@ const (
 	kindAddPairs
 	kindEditPair
 	kindClearPairs
+	kindSetAddressState
+	kindImport
+	kindImportHistory
 )
 
 // kind is a row of the table of what commands can do.
@@ -72,6 +76,9 @@ func kinds() kindTable {
 		row[AddPairs](kindAddPairs, levelPairs),
 		row[EditPair](kindEditPair, levelPairs),
 		row[ClearPairs](kindClearPairs, levelPairs),
+		row[SetAddressState](kindSetAddressState, levelImport),
+		row[Import](kindImport, levelImport),
+		row[ImportHistory](kindImportHistory, levelImport),
 	}
 }
 

@@ -54,6 +54,7 @@ type Order struct {
 	Why      string    `json:"why,omitempty"`
 	Since    int64     `json:"since"` // the log's time, Unix milliseconds
 	Modified uint64    `json:"modified"`
+	Address  string    `json:"address,omitempty"` // set by SetAddressState only
 }
 
 // Upstreams calls f with what has been agreed on about each upstream, in the

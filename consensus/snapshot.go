@@ -23,7 +23,7 @@ var ErrSnapshot = errors.New("unreadable snapshot")
 // when all nodes understand it, and has the version grow.
 const (
 	snapshotName    = "weir state "
-	snapshotVersion = 2 // with pairs; without them version 1 is written
+	snapshotVersion = 3 // see State.snapshotVersion
 	maxRecord       = 64 << 20
 )
 
@@ -59,11 +59,7 @@ type ringRecord struct {
 func (s *State) WriteSnapshot(w io.Writer) error {
 	out := &recordWriter{sum: sha256.New()}
 	out.w = io.MultiWriter(w, out.sum)
-	version := snapshotVersion
-	if len(s.pairs) == 0 {
-		version = 1
-	}
-	out.write([]byte(snapshotLine(version)))
+	out.write([]byte(snapshotLine(s.snapshotVersion())))
 	out.record(recordState, base{s.index, s.now, s.cluster})
 	for name, e := range s.upstreams.All() {
 		out.record(recordUpstream, pair[config.UpstreamKey, Edits]{name, e})
@@ -93,6 +89,17 @@ func (s *State) WriteSnapshot(w io.Writer) error {
 		return fmt.Errorf("write snapshot of index %d: %w", s.index, err)
 	}
 	return nil
+}
+
+// snapshotVersion returns the lowest version that can hold s.
+func (s *State) snapshotVersion() int {
+	switch {
+	case s.hasAddressState():
+		return 3
+	case len(s.pairs) > 0:
+		return 2
+	}
+	return 1
 }
 
 // recordWriter stops at its first error.

@@ -1,0 +1,110 @@
+package consensus
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+)
+
+// applyEncoded applies a change as it would come from the log.
+func applyEncoded(t *testing.T, s *State, c Change) (*State, Result) {
+	t.Helper()
+	entry, err := (&Command{Actor: "alice", Change: c}).Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	command, err := Decode(entry)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s.Apply(command, s.index+1, time.UnixMilli(s.now+1))
+}
+
+func randomState(t *testing.T, r *rand.Rand, changes, servers int) *State {
+	s := &State{}
+	for range changes {
+		n := 1 + r.IntN(servers)
+		at, key := Target{Upstream: config.UpstreamKey("ab"[n%2:][:1]), ID: ServerID(n), Written: n%3 == 0}, fmt.Sprint(n)
+		s, _ = applyEncoded(t, s, []Change{
+			&AddServer{Target: at, Server: config.ServerLine{Address: key, ServerParams: config.UnwrittenParams()}},
+			&EditServer{Target: at, Edit: config.ServerEdit{Weight: &n}}, &RemoveServer{at}, &SetAddressState{GiveOrder{Target: at, Kind: OrderDown}, key},
+			&AddPairs{Zone: "z", Pairs: map[string]Pair{key: {Value: strings.Repeat("v", r.IntN(2000))}}},
+		}[r.IntN(5)])
+	}
+	return s
+}
+
+func saveAll(s *State) *SavedState {
+	saved := &SavedState{Upstreams: s.SaveUpstreams(), Zones: map[string]map[string]Pair{"z": {}}}
+	s.PairChanges(&State{}, func(zone, key string, p *Pair) { saved.Zones[zone][key] = *p })
+	return saved
+}
+
+// TestImportMakesStatesEqual also covers the order of added servers, and differences that need several commands.
+func TestImportMakesStatesEqual(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(30) {
+		r, changes, servers := rand.New(rand.NewPCG(seed, 0)), 40, 12
+		if seed == 0 {
+			changes, servers = 3000, 5000
+		}
+		want, s := saveAll(randomState(t, r, changes, servers)), randomState(t, r, changes, servers)
+		plan := s.PlanImport(want)
+		if (len(plan) > 1) != (seed == 0) {
+			t.Errorf("seed %d: %d commands", seed, len(plan))
+		}
+		for _, c := range plan {
+			var result Result
+			if s, result = applyEncoded(t, s, c); result.Code != Accepted {
+				t.Fatalf("seed %d: %+v", seed, result)
+			}
+		}
+		if !reflect.DeepEqual(saveAll(s), want) || len(s.PlanImport(want)) > 0 {
+			t.Fatalf("seed %d: the states differ", seed)
+		}
+	}
+}
+
+func TestImportedKeysRetire(t *testing.T) {
+	t.Parallel()
+	key := func(id uint16, state KeyState, since int64) Key {
+		return Key{ID: id, State: state, Since: since, Secret: bytes.Repeat([]byte{byte(id)}, 32)}
+	}
+	now := (100 * 24 * time.Hour).Milliseconds()
+	s := &State{now: now}
+	s.rings[StickyRing] = Ring{key(9, KeyActive, now)}
+	saved := Ring{key(1, KeyRetiring, 0), key(2, KeyRetiring, now-5), key(3, KeyActive, now-5)}
+	s, _ = applyEncoded(t, s, s.PlanImport(&SavedState{Rings: map[RingKind]Ring{StickyRing: saved, TicketRing: saved, SecretRing: saved}})[0])
+	var got []string
+	for _, ring := range s.rings {
+		for _, k := range ring {
+			got = append(got, fmt.Sprint(k.ID, " ", k.State))
+		}
+	}
+	if want := "2 retiring, 3 retiring, 9 active, 2 retiring, 3 active"; strings.Join(got, ", ") != want {
+		t.Errorf("got %q, want %s", got, want)
+	}
+}
+
+// TestAddressStateIsNewer: older versions must refuse an address state that they would not apply, and only that.
+func TestAddressStateIsNewer(t *testing.T) {
+	t.Parallel()
+	at := Target{Upstream: "app", ID: 1}
+	change := &SetAddressState{GiveOrder{Target: at, Kind: OrderDown}, "192.0.2.1:80"}
+	entry, err := (&Command{Change: change}).Encode()
+	if _, old := kinds()[:kindClearPairs].decode(entry); err != nil || !errors.Is(old, ErrNewer) {
+		t.Errorf("level 3 decodes it: %v, %v", err, old)
+	}
+	set, _ := applyEncoded(t, &State{}, change)
+	cleared, _ := applyEncoded(t, set, &GiveOrder{Target: at})
+	if set.snapshotVersion() != 3 || cleared.snapshotVersion() != 1 {
+		t.Errorf("snapshot versions %d and %d", set.snapshotVersion(), cleared.snapshotVersion())
+	}
+}
