@@ -2,6 +2,7 @@ package lb
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -34,13 +35,6 @@ type Question struct {
 // What only a running process knows, such as failed servers, is not part of it.
 // The error is one of the question or of the configuration.
 func Explain(o Options, conf *config.Config, q Question) (lines []string, err error) {
-	var head []byte
-	port, session := strings.CutPrefix(q.URL, "tcp://")
-	if !session {
-		if head, err = q.head(); err != nil {
-			return nil, err
-		}
-	}
 	o.Logs = nil
 	b, err := New(o)
 	if err != nil {
@@ -61,15 +55,35 @@ func Explain(o Options, conf *config.Config, q Question) (lines []string, err er
 	}
 	c.takeOver()
 	c.g.assumeHealthy()
-	if session {
-		return b.explainSession(c.g, &q, port)
+	return b.explain(c.g, &q)
+}
+
+// Explain is the function Explain for the active configuration, with runtime changes, health, load, sessions and keyval
+// entries as they are now. The request is not counted and does not affect the next pick.
+func (b *Balancer) Explain(q Question) ([]string, error) {
+	g := b.current.Load()
+	if g == nil {
+		return nil, errors.New("no configuration is active yet")
 	}
-	m, err := c.g.asked(&q)
+	g.Hold()
+	defer g.Release()
+	return b.explain(g, &q)
+}
+
+func (b *Balancer) explain(g *generation, q *Question) ([]string, error) {
+	if at, session := strings.CutPrefix(q.URL, "tcp://"); session {
+		return b.explainSession(g, q, at)
+	}
+	head, err := q.head()
+	if err != nil {
+		return nil, err
+	}
+	m, err := g.asked(q)
 	if err != nil {
 		return nil, err
 	}
 	m.Head = head
-	return b.front.Explain(c.g.Generation, m), nil
+	return b.front.Explain(g.Generation, m), nil
 }
 
 // explainSession is Explain for what reaches an address of stream, "host:port". The host also stands for the name in a handshake.

@@ -66,6 +66,10 @@ type netHTTP struct {
 
 // Serve implements request.Handler.
 func (h netHTTP) Serve(r *request.Request) request.Verdict {
+	if r.Explanation != nil { // a dry run must not change anything through the API
+		r.Explainf("reply: from weir itself, not run")
+		return request.Done
+	}
 	h.served.Add(1)
 	ctx, cancel := context.WithCancel(context.WithValue(context.Background(), http.LocalAddrContextKey, net.TCPAddrFromAddrPort(r.Conn.Local)))
 	defer cancel()

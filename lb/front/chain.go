@@ -288,7 +288,7 @@ func (x *exchange) followed(v request.Verdict) request.Verdict {
 // log counts the request in its zones and writes the access log. It is reached on
 // every path of a request that was received.
 func (x *exchange) log() {
-	if x.loc == nil {
+	if x.loc == nil || x.r.Explanation != nil {
 		return
 	}
 	x.countInZones()

@@ -55,7 +55,7 @@ func (f *Front) endHead(x *http1Exchange) {
 
 // enterZone notes that the request is in work in the zone of its server.
 func (x *exchange) enterZone() {
-	if x.srv.Zone != nil {
+	if x.srv.Zone != nil && x.r.Explanation == nil {
 		x.zoned = true
 		x.srv.Zone.Begin(x.c.Number)
 	}

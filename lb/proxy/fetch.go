@@ -115,6 +115,9 @@ func (h *Fetcher) Fetch(r *request.Request) (request.Incoming, request.Verdict) 
 
 	// One attempt after the other, until a peer has answered.
 	x.Begin(connect.Limits{Tries: h.NextTries, Timeout: h.NextTimeout}, r)
+	if r.Explanation != nil {
+		x.Pool = x.Pool.DryRun()
+	}
 	x.Args.Client = r.Client
 	x.base = len(r.Attempts)
 	x.readSticky()

@@ -27,6 +27,9 @@ func (x *session) reach(dial func(*upstream.Peer, *connect.Profile) error) (stat
 	}
 	x.dial = dial
 	x.way.Begin(connect.Limits{Tries: conf.NextUpstreamTries, Timeout: conf.NextUpstreamTimeout}, r)
+	if r.Explanation != nil {
+		x.way.Pool = x.way.Pool.DryRun()
+	}
 	x.way.Args.Client = r.Client
 	return x.try()
 }

@@ -54,8 +54,10 @@ func (x *session) enter(s *Server) {
 
 // last notes that the session has its server, in whose zone it counts as one in work, and may take a while.
 func (x *session) last() {
-	x.lasts = true
-	x.server.Zone.Begin(x.r.Conn.Number)
+	if x.r.Explanation == nil {
+		x.lasts = true
+		x.server.Zone.Begin(x.r.Conn.Number)
+	}
 }
 
 // rates are proxy_upload_rate and proxy_download_rate; 0: any.
