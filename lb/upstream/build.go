@@ -233,7 +233,7 @@ func (g *group) place(n int, upstream config.UpstreamKey, s *Server, at placed) 
 	p.upstream = upstream
 	p.Server, p.Addr, p.Backup, p.plain = s.Name, at.addr, s.Backup, s.plain()
 	if o := at.before; o != nil && p.plain && o.plain && o.Server == s.Name {
-		p.Text, p.SID, p.ID, p.Line = o.Text, o.SID, o.ID, o.Line
+		p.Text, p.SID, p.ID, p.Line, p.AdminID = o.Text, o.SID, o.ID, o.Line, o.AdminID
 	} else {
 		p.name(s)
 	}
@@ -261,6 +261,9 @@ func (p *Peer) name(s *Server) {
 	p.SID, p.ID = routeID(s.Route, p.Text), NewServerID(p.upstream, s.idName(p.Text))
 	if p.Line = s.Line; p.Line == 0 {
 		p.Line = s.LineID(p.upstream)
+	}
+	if p.AdminID = p.Line; p.ID != p.Line {
+		p.AdminID = NewServerID(p.upstream, p.Text)
 	}
 }
 

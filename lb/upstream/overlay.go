@@ -34,7 +34,7 @@ type Edits struct {
 	Changed map[ServerID]config.ServerEdit
 	// Removed are lines that are left out.
 	Removed map[ServerID]bool
-	// Orders are the operator's, by the id of a peer or of a whole line.
+	// Orders are the operator's, by Peer.AdminID or by the id of a whole line.
 	Orders map[ServerID]Order
 }
 

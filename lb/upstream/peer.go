@@ -37,8 +37,11 @@ type Peer struct {
 	SID    string // sticky id: the route, or the hex MD5 of Text
 	ID     ServerID
 	Line   ServerID // id of the line it belongs to, Server.LineID
-	Backup bool
-	plain  bool // Server.plain
+	// AdminID is the key of the peer's own admin state: Line if the line has one fixed address, else the ID of the address.
+	// Unlike ID it does not depend on SRV targets, on the route, or on how many addresses a name has.
+	AdminID ServerID
+	Backup  bool
+	plain   bool // Server.plain
 
 	slot     *slot
 	record   *peerRecord
@@ -141,6 +144,9 @@ func (p *Peer) SetConns(v any) any {
 	}
 	return p.record.conns.Load()
 }
+
+// LineIsOut reports whether the peer's server line has the parameter down or drain.
+func (p *Peer) LineIsOut() bool { return p.facts.Down || p.facts.Drain }
 
 // Same reports whether p and q are one peer in two pools of an upstream.
 func (p *Peer) Same(q *Peer) bool { return p.record == q.record }

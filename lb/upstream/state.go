@@ -42,6 +42,19 @@ const (
 	OrderDown
 )
 
+// Apply returns the down and drain flags of a server line as o overrides them.
+func (o Order) Apply(down, drain bool) (bool, bool) {
+	switch o {
+	case OrderUp:
+		return false, false
+	case OrderDrain:
+		return false, true
+	case OrderDown:
+		return true, drain
+	}
+	return down, drain
+}
+
 // Verdict is what this node concluded from all health checks of a peer. The
 // zero value means usable: a peer is assumed healthy until proven otherwise.
 type Verdict uint8
@@ -64,15 +77,7 @@ type Facts struct {
 // Combine puts the facts about a peer together. Where several hold, the state
 // that lets less traffic through wins. It has no side effects.
 func Combine(f Facts) State {
-	down, drain := f.Down, f.Drain
-	switch f.Order {
-	case OrderUp:
-		down, drain = false, false
-	case OrderDrain:
-		down, drain = false, true
-	case OrderDown:
-		down = true
-	}
+	down, drain := f.Order.Apply(f.Down, f.Drain)
 	switch {
 	case down:
 		return StateDown

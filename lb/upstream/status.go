@@ -25,6 +25,7 @@ type PeerStatus struct {
 	SID       string
 	ID        ServerID
 	Line      ServerID // id of the line it belongs to
+	AdminID   ServerID // see Peer
 	Backup    bool
 	Weight    int
 	MaxConns  int // 0: no limit
@@ -119,7 +120,7 @@ func (p *Peer) state(now int64, single bool) State {
 func (p *Peer) status(now int64, single bool) PeerStatus {
 	h, c := p.slot.hot, &p.record.counters
 	st := PeerStatus{
-		Server: p.Server, Addr: p.Text, SID: p.SID, ID: p.ID, Line: p.Line, Backup: p.Backup,
+		Server: p.Server, Addr: p.Text, SID: p.SID, ID: p.ID, Line: p.Line, AdminID: p.AdminID, Backup: p.Backup,
 		Weight: int(p.weight), Active: int(h.conns),
 		Requests: c.Requests, Responses: c.Responses.byStatus(), Sent: c.Sent, Received: c.Received,
 		Fails: c.Failures, Unavail: c.Unavail, Latencies: Latencies{c.Latency, c.Latencies}, Selected: c.Selected,

@@ -138,14 +138,7 @@ func (u *Upstream) Lines() []Server {
 	}
 	lines := slices.Clone(u.sources.lines())
 	for i := range lines {
-		switch u.sources.edits.Orders[lines[i].LineID(u.name)] {
-		case OrderUp:
-			lines[i].Down, lines[i].Drain = false, false
-		case OrderDrain:
-			lines[i].Down, lines[i].Drain = false, true
-		case OrderDown:
-			lines[i].Down = true
-		}
+		lines[i].Down, lines[i].Drain = u.sources.edits.Orders[lines[i].LineID(u.name)].Apply(lines[i].Down, lines[i].Drain)
 	}
 	return lines
 }
@@ -293,7 +286,7 @@ func (s *sources) orderAndVerdict(p *Peer) (Order, Verdict) {
 	if !judged {
 		verdict = s.file.Unjudged
 	}
-	order, ordered := s.edits.Orders[p.ID]
+	order, ordered := s.edits.Orders[p.AdminID]
 	if !ordered {
 		order = s.edits.Orders[p.Line]
 	}
