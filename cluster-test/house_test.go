@@ -123,7 +123,7 @@ func level() map[string]int {
 		"node/line": 0, "node/link": 1, "gossip": 1, "node/control": 1, "lb/variable": 1, "lb/cache/store": 1, "lb/cert": 1, "lb/upstream": 1, "lb/limit/zone": 1, "consensus": 1, "discovery": 1, "discovery/zone": 1, "node/address": 1,
 		"lb/kept": 0, "lb/mp4": 0, "lb/token": 1, "lb/password": 1, "lb/datagram": 1,
 		"lb/client": 2, "lb/accesslog": 2,
-		"lb/keyval":  2,
+		"lb/keyval": 2, "node/backup": 2,
 		"lb/request": 3,
 		"lb/http1":   4, "lb/http2": 4, "lb/route": 4, "lb/access": 4, "lb/limit": 4, "lb/cache": 4, "lb/static": 4,
 		"lb/connect": 5, "lb/filter": 5,

@@ -19,9 +19,12 @@ import (
 type edited struct {
 	conf   *config.Upstream
 	edits  consensus.Edits
-	called string             // the address of the server that was found last
-	fresh  consensus.ServerID // of the server that was added last
-	leaves consensus.ServerID // of the server that another one takes the place of
+	peers  func() []*upstream.Peer // returns the current addresses in a new slice
+	note   string                  // for control.Outcome
+	action string                  // consensus.Note.Action of the change that was planned last
+	called string                  // the address of the server that was found last
+	fresh  consensus.ServerID      // of the server that was added last
+	leaves consensus.ServerID      // of the server that another one takes the place of
 }
 
 // edit returns an upstream to be changed. One without a zone is what its file
@@ -30,7 +33,7 @@ func edit(conf *config.Upstream, s *consensus.State) (*edited, error) {
 	if conf.Zone == "" {
 		return nil, fmt.Errorf("upstream %q has no zone, so its servers are those of the configuration", conf.Name)
 	}
-	e := &edited{conf: conf}
+	e := &edited{conf: conf, peers: func() []*upstream.Peer { return nil }}
 	e.edits, _ = s.Upstream(conf.Key())
 	return e, nil
 }
@@ -122,7 +125,7 @@ func (e *edited) set(name string, words []string) (consensus.Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	at, err := e.one(name)
+	at, err := e.line(name)
 	if err != nil {
 		return nil, err
 	}
@@ -133,13 +136,19 @@ func (e *edited) set(name string, words []string) (consensus.Change, error) {
 			return nil, &serverExistsError{e.conf.Name, added.Route}
 		}
 	}
+	switch {
+	case given.Down != nil && *given.Down:
+		return e.withAddresses(c, at.ID, consensus.OrderDown), nil
+	case given.Drain != nil && *given.Drain:
+		return e.withAddresses(c, at.ID, consensus.OrderDrain), nil
+	}
 	return c, nil
 }
 
 // move returns the change that gives a server another address, and other parameters if there are any: another server takes
-// its place, whose id is the same if it has a route.
-func (e *edited) move(name, address string, words []string) (consensus.Change, error) {
-	at, err := e.one(name)
+// its place, whose id is the same if it has a route. With keepState it inherits the admin state.
+func (e *edited) move(name, address string, words []string, keepState bool) (consensus.Change, error) {
+	at, err := e.line(name)
 	if err != nil {
 		return nil, err
 	}
@@ -166,7 +175,7 @@ func (e *edited) move(name, address string, words []string) (consensus.Change, e
 		return nil, err
 	}
 	steps := append(consensus.Batch{&consensus.RemoveServer{Target: at}}, *added...)
-	if order, ok := e.edits.Orders.Get(at.ID); ok {
+	if order, ok := e.edits.Orders.Get(at.ID); ok && keepState {
 		line.Address = address
 		steps = append(steps, &consensus.GiveOrder{Target: consensus.Target{Upstream: e.conf.Key(), ID: serverID(e.conf.Key(), &line)}, Kind: order.Kind, Why: order.Why})
 	}
@@ -175,25 +184,11 @@ func (e *edited) move(name, address string, words []string) (consensus.Change, e
 
 // remove returns the change that takes a server out.
 func (e *edited) remove(name string) (consensus.Change, error) {
-	at, err := e.one(name)
+	at, err := e.line(name)
 	if err != nil {
 		return nil, err
 	}
 	return &consensus.RemoveServer{Target: at}, nil
-}
-
-// order returns an operator's order about a server, or about one of the
-// addresses that a name stands for.
-func (e *edited) order(name string, kind consensus.OrderKind, why string) (consensus.Change, error) {
-	at, err := e.one(name)
-	if err != nil {
-		line, bad := e.conf.ParseServer([]string{name})
-		if _, fixed := line.Fixed(); bad != nil || !fixed || !e.follows() {
-			return nil, err
-		}
-		at = consensus.Target{Upstream: e.conf.Key(), ID: consensus.ServerID(upstream.NewServerID(e.conf.Key(), name))}
-	}
-	return &consensus.GiveOrder{Target: at, Kind: kind, Why: why}, nil
 }
 
 // one returns the server of a name.
@@ -275,14 +270,4 @@ func (e *edited) written() []config.UpstreamServer {
 func (e *edited) added(id consensus.ServerID) (config.ServerLine, bool) {
 	a, ok := e.edits.Added.Get(id)
 	return a.Server, ok
-}
-
-// follows reports whether a server of the upstream is a name that is followed.
-func (e *edited) follows() (is bool) {
-	is = slices.ContainsFunc(e.written(), func(s config.UpstreamServer) bool { return s.Resolve })
-	for _, a := range e.edits.Added.All() {
-		line, err := e.conf.ParseServer([]string{a.Server.Address})
-		is = is || err == nil && line.IsName()
-	}
-	return is
 }

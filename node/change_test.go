@@ -88,7 +88,7 @@ func inWords(e *edited, text string) (consensus.Change, error) {
 	case "remove":
 		return e.remove(rest[0])
 	case "move":
-		return e.move(rest[0], rest[1], rest[2:])
+		return e.move(rest[0], rest[1], rest[2:], true)
 	default:
 		return e.order(rest[0], consensus.OrderKind(strings.TrimPrefix(verb, "none")), strings.Join(rest[1:], " "))
 	}
@@ -173,7 +173,8 @@ func TestChanges(t *testing.T) {
 		{"add 10.0.0.9:80 route=z; move z 10.0.0.8:80", one + two + three + app + "server 10.0.0.8:80 route=z;"},
 		{"move 10.0.0.1:80 10.0.0.2:80 route=r", `upstream "u" has server "10.0.0.2:80" already`},
 		{"drain 10.0.0.1:80 new disk; down r", "server 10.0.0.1:80 drain; server 10.0.0.2:80 weight=2 route=r down; " + three + app[:len(app)-1]},
-		{"drain 10.0.0.1:80; none 10.0.0.1:80; down 10.7.7.7:80", one + two + three + app[:len(app)-1]}, // an address of a name
+		{"drain 10.0.0.1:80; none 10.0.0.1:80", one + two + three + app[:len(app)-1]},
+		{"down 10.7.7.7:80", `upstream "u" has no server "10.7.7.7:80"`}, // no name resolves to it
 		{"add 10.0.0.1:80", `upstream "u" has server "10.0.0.1:80" already`},
 		{"add 10.0.0.9:80 weight=0", `invalid parameter "weight=0"`},
 		{"add 10.0.0.9:99999", `invalid port in upstream "10.0.0.9:99999"`},

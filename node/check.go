@@ -40,6 +40,7 @@ func Check(o Options, c CheckOptions) error {
 		return fmt.Errorf("configuration file %s: %w", file, err)
 	}
 	if !c.Quiet {
+		j.printOverrides(cfg)
 		j.say("configuration file %s test is successful", file)
 	}
 	if c.Dump != nil {

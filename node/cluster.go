@@ -355,6 +355,7 @@ func (c *cluster) configure(cfg *config.Config) {
 		return
 	}
 	c.feed.configure(cfg)
+	c.logOverrides(cfg)
 	if c.endSeed != nil {
 		c.endSeed()
 	}

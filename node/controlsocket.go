@@ -28,8 +28,9 @@ func (n *Node) openControl() error {
 		return nil
 	}
 	log := n.journal.logger()
+	admin := n.operator(plane)
 	o := control.Options{
-		Node: n.operator(plane), Process: n,
+		Node: admin, Admin: admin, Process: n,
 		Log: func(text string) { log.Logf(errorlog.Warn, 0, "%s", text) },
 	}
 	if n.resources.dir != "" {
@@ -128,19 +129,6 @@ func replaceSocket(path string) (*net.UnixListener, error) {
 		return nil, errors.Join(fmt.Errorf("chmod() %q failed (%w)", path, errno.Of(err)), l.Close())
 	}
 	return l, nil
-}
-
-// ControlPath returns where the control socket is of a weir with a
-// configuration.
-func ControlPath(o Options) (string, error) {
-	if err := o.validate(); err != nil {
-		return "", err
-	}
-	cfg, err := o.load()
-	if err != nil {
-		return "", fmt.Errorf("%w (name the control socket by --socket to go without the configuration)", err)
-	}
-	return controlPath(cfg), nil
 }
 
 func controlPath(cfg *config.Config) string {

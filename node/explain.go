@@ -1,43 +1,34 @@
 package node
 
 import (
-	"fmt"
-	"io"
-	"strings"
-
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/control"
 )
 
-// Explain writes which way a request would take through the configuration. It
-// starts nothing and opens no log. The error has been told on stderr when it
-// returns.
-func Explain(o Options, q lb.Question, w io.Writer) error {
+// Explain returns the steps that a request would take through the configuration file, without any runtime state. It starts
+// nothing and opens no log.
+func Explain(o Options, asked control.Question) ([]string, error) {
 	if err := o.validate(); err != nil {
-		return err
+		return nil, err
 	}
-	lines, err := o.explain(q)
-	if err != nil {
-		fmt.Fprintf(o.Stderr, "weir: %s\n", strings.ReplaceAll(err.Error(), "\n", "\nweir: ")) // a configuration may have many faults
-		return err
-	}
-	for _, line := range lines {
-		if _, err := fmt.Fprintln(w, line); err != nil {
-			return fmt.Errorf("writing the explanation: %w", err)
-		}
-	}
-	return nil
-}
-
-func (o *Options) explain(q lb.Question) ([]string, error) {
 	cfg, err := o.load()
 	if err != nil {
 		return nil, err
 	}
-	names := discovery.New()
+	q, names := lbQuestion(asked), discovery.New()
 	q.Answer = func(p *lb.Prepared) {
 		stop := newFeed(names, nil).resolveAhead(p)
 		stop()
 	}
 	return lb.Explain(lb.Options{Version: o.Version, Resolver: names}, cfg, q)
+}
+
+// Explain implements control.Admin.
+func (o *operator) Explain(q control.Question) ([]string, error) {
+	return o.balancer.Explain(lbQuestion(q))
+}
+
+func lbQuestion(q control.Question) lb.Question {
+	return lb.Question{Method: q.Method, URL: q.URL, Header: q.Header, Client: q.Client}
 }

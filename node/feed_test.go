@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/discovery/dnstest"
-	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/control"
 )
 
 // An explanation knows the servers that a name stands for.
@@ -22,14 +22,15 @@ func TestExplainAsksNames(t *testing.T) {
 	if err := os.WriteFile(file, []byte(conf), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	var out, stderr bytes.Buffer
+	var stderr bytes.Buffer
 	o := Options{File: file, ErrorLog: StderrLog, Version: "test", Stderr: &stderr}
-	if err := Explain(o, lb.Question{Method: "GET", URL: "http://localhost:8080/"}, &out); err != nil {
+	lines, err := Explain(o, control.Question{Method: "GET", URL: "http://localhost:8080/"})
+	if err != nil {
 		t.Fatal(err, stderr.String())
 	}
 	for _, want := range []string{"10.0.0.1:8080", "10.0.0.2:8080"} {
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("%s is not in\n%s", want, out.String())
+		if out := strings.Join(lines, "\n"); !strings.Contains(out, want) {
+			t.Errorf("%s is not in\n%s", want, out)
 		}
 	}
 }

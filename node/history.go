@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -16,38 +17,65 @@ import (
 // Changes implements control.Node.
 func (o *operator) Changes(limit int) []control.Change {
 	s, past, list := o.cluster.state(), o.agreement().History(), []control.Change{}
-	lines := fileLines{}
+	lines, names := fileLines{}, sync.OnceValue(o.cluster.serverNames)
 	for i := len(past) - 1; i >= 0 && len(list) < limit; i-- {
-		list = append(list, o.change(s, &past[i], lines))
+		p := &past[i]
+		undoable := s.Undo(p) != nil
+		if p.Action == "" {
+			first, last := movedServer(p)
+			list = append(list, o.change(p, first, last, lines, undoable))
+			continue
+		}
+		for j := range p.Servers {
+			server := &p.Servers[j]
+			c := o.change(p, server, server, lines, undoable)
+			if serverName(&c) == "" && (p.Server == "" || len(p.Servers) > 1) {
+				c.Server = cmp.Or(server.Is.Address, names().of(server.ID, &server.Was))
+			}
+			list = append(list, c)
+		}
 	}
-	return list
+	return list[:min(len(list), limit)]
 }
 
-// change tells people of a change.
-func (o *operator) change(s *consensus.State, p *consensus.Past, lines fileLines) control.Change {
-	first, last := &p.Servers[0], &p.Servers[0]
-	for i := range p.Servers[1:] { // one that got another id
+// movedServer returns the server of a change before and after it. They differ if it got another ID.
+func movedServer(p *consensus.Past) (first, last *consensus.PastServer) {
+	first, last = &p.Servers[0], &p.Servers[0]
+	for i := range p.Servers[1:] {
 		if at := &p.Servers[1+i]; at.Is.Removed || at.Is == (consensus.Agreed{}) {
 			first = at
 		} else {
 			last = at
 		}
 	}
+	return first, last
+}
+
+// serverName returns the name in the server line of a change, or "" for an address or a line that the file no longer has.
+func serverName(c *control.Change) (name string) {
+	for _, side := range []*control.ChangedServer{c.Before, c.After} {
+		if side != nil && side.Server != "" {
+			name = side.Server
+		}
+	}
+	return name
+}
+
+// change describes what p did to one server.
+func (o *operator) change(p *consensus.Past, first, last *consensus.PastServer, lines fileLines, undoable bool) control.Change {
 	conf, _ := o.find(string(first.Upstream))
-	c := control.Change{Index: p.Index, Time: time.UnixMilli(p.At).UTC(), Actor: p.Actor, Reason: p.Why, Undoes: p.Undoes, Server: p.Server,
-		Before: changedServer(&first.Was, lines.of(conf, first.ID)), After: changedServer(&last.Is, lines.of(conf, last.ID))}
+	c := control.Change{Index: p.Index, Time: time.UnixMilli(p.At).UTC(), Actor: p.Actor, Reason: p.Why, Undoes: p.Undoes, CanUndo: conf != nil && undoable,
+		Before: changedServer(first, &first.Was, lines.of(conf, first.ID)), After: changedServer(last, &last.Is, lines.of(conf, last.ID))}
 	c.Protocol, c.Upstream = first.Upstream.Split()
 	if at := strings.LastIndex(p.Actor, " on "); at >= 0 {
 		c.Actor, c.Node = p.Actor[:at], p.Actor[at+len(" on "):]
 	}
-	for _, side := range []*control.ChangedServer{c.Before, c.After} {
-		if side != nil && side.Server != "" {
-			c.Server = side.Server
-		}
-	}
+	c.Server = cmp.Or(serverName(&c), p.Server)
 	switch {
 	case p.Undoes != 0:
 		c.Action = "undo"
+	case p.Action != "":
+		c.Action = p.Action
 	case c.Before == nil:
 		c.Action = "add"
 	case c.After == nil:
@@ -55,7 +83,6 @@ func (o *operator) change(s *consensus.State, p *consensus.Past, lines fileLines
 	default:
 		c.Action = "edit"
 	}
-	c.CanUndo = conf != nil && s.Undo(p) != nil
 	return c
 }
 
@@ -77,13 +104,14 @@ func (f fileLines) of(u *config.Upstream, id consensus.ServerID) *config.ServerL
 	return f[u.Key()][id]
 }
 
-// changedServer is a server by what was agreed on about it, and by its line in the file, if it has one; nil: there is none.
-func changedServer(a *consensus.Agreed, line *config.ServerLine) *control.ChangedServer {
+// changedServer returns a, one side of the change of a server, laid over the server's line in the file if it has one. It
+// returns nil if the server does not exist on that side.
+func changedServer(of *consensus.PastServer, a *consensus.Agreed, line *config.ServerLine) *control.ChangedServer {
 	whole := config.ServerLine{ServerParams: config.UnwrittenParams()}
 	switch {
 	case a.Added != nil:
 		whole = *a.Added
-	case a.Removed || line == nil && a.Edit == nil && a.Order == consensus.OrderNone:
+	case a.Removed || of.Was.Added != nil || of.Is.Added != nil: // the file may have been changed since, so it cannot tell
 		return nil
 	case line != nil:
 		whole = *line
@@ -103,7 +131,7 @@ func (o *operator) Undo(ctx context.Context, w control.Write, index uint64) (con
 		if i < 0 {
 			return nil, &control.Failure{Code: control.ChangeNotFound, Text: fmt.Sprintf("there is no change %d among the last ones", index)}
 		}
-		command.Note = consensus.Note{Why: w.Why, Server: past[i].Server, Undoes: index}
+		command.Note = consensus.Note{Why: w.Why, Server: past[i].Server, Action: past[i].Action, Undoes: index}
 		c := o.cluster.state().Undo(&past[i])
 		if c == nil {
 			return nil, &control.Failure{Code: control.Conflict, Text: fmt.Sprintf("the server was changed again since %d: take that back first", index)}
@@ -134,17 +162,4 @@ func (o *editions) of(e *edited) string {
 		hash = 0
 	}
 	return fmt.Sprintf("%x-%x", hash, e.edits.Modified)
-}
-
-// Edition implements control.Node.
-func (o *operator) Edition(name string) string {
-	conf, err := o.find(name)
-	if err != nil {
-		return ""
-	}
-	e, err := edit(conf, o.cluster.state())
-	if err != nil {
-		return ""
-	}
-	return o.editions.of(e)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/control"
 )
 
@@ -24,6 +25,7 @@ type operator struct {
 	version    string
 	began      time.Time
 	editions   editions
+	restoring  sync.Mutex
 	get        func(ctx context.Context, path string) (status int, answer any) // that of api.Server
 }
 
@@ -81,7 +83,7 @@ func (o *operator) EditServer(ctx context.Context, w control.Write, name, server
 	return o.edit(ctx, w, name, func(e *edited) (consensus.Change, error) {
 		var both consensus.Batch
 		if words := c.Words(); c.Server != nil {
-			return e.move(server, *c.Server, words)
+			return e.move(server, *c.Server, words, c.Order == nil)
 		} else if len(words) > 0 {
 			change, err := e.set(server, words)
 			if err != nil {
@@ -100,11 +102,24 @@ func (o *operator) EditServer(ctx context.Context, w control.Write, name, server
 			}
 			both = slices.Insert(both, 0, change) // before an edit that gives the server another id
 		}
-		if len(both) == 1 {
-			return both[0], nil
-		}
-		return &both, nil
+		return joinChanges(both), nil
 	})
+}
+
+// joinChanges returns one change that makes all of a list. Batches cannot be nested.
+func joinChanges(list consensus.Batch) consensus.Change {
+	if len(list) == 1 {
+		return list[0]
+	}
+	var flat consensus.Batch
+	for _, c := range list {
+		if inner, ok := c.(*consensus.Batch); ok {
+			flat = append(flat, *inner...)
+		} else {
+			flat = append(flat, c)
+		}
+	}
+	return &flat
 }
 
 // RemoveServer implements control.Node.
@@ -118,12 +133,13 @@ func (o *operator) edit(ctx context.Context, w control.Write, name string, chang
 	if err != nil {
 		return control.Outcome{}, err
 	}
-	command := consensus.Command{}
-	return o.decide(ctx, w, &command, func() (consensus.Change, error) {
+	command, note := consensus.Command{}, ""
+	outcome, err := o.decide(ctx, w, &command, func() (consensus.Change, error) {
 		e, err := edit(conf, o.cluster.state())
 		if err != nil {
 			return nil, &control.Failure{Code: control.UpstreamStatic, Text: err.Error()}
 		}
+		e.peers = func() []*upstream.Peer { return o.balancer.PeersOf(conf.Key()) }
 		if len(w.If) > 0 {
 			if !slices.Contains(w.If, o.editions.of(e)) {
 				return nil, &control.Failure{Code: control.Outdated, Text: fmt.Sprintf("upstream %q has changed since", conf.Name)}
@@ -134,9 +150,11 @@ func (o *operator) edit(ctx context.Context, w control.Write, name string, chang
 		if err != nil {
 			return nil, editFailure(e, err)
 		}
-		command.Note = consensus.Note{Why: w.Why, Server: e.called}
+		command.Note, note = consensus.Note{Why: w.Why, Server: e.called, Action: e.action}, e.note
 		return c, nil
 	})
+	outcome.Note = cmp.Or(outcome.Note, note)
+	return outcome, err
 }
 
 // decide proposes what is planned by what was acknowledged, which may have been on
@@ -199,7 +217,7 @@ func editFailure(e *edited, err error) *control.Failure {
 	case errors.As(err, &exists):
 		f.Code = control.Conflict
 	case errors.As(err, &missing):
-		f.Code, f.Known = control.ServerNotFound, e.names()
+		f.Code, f.Known = control.ServerNotFound, append(e.names(), e.addresses()...)
 	}
 	return f
 }

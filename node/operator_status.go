@@ -178,7 +178,7 @@ func upstreamStatus(u *lb.UpstreamStatus, edits *consensus.Edits) control.Upstre
 			peer.Why, peer.Since = shutReason, time.Now().Add(-p.OutFor)
 		}
 		if p.ID != p.Line {
-			peer.Order = orders[consensus.ServerID(p.ID)]
+			peer.Order = orders[consensus.ServerID(p.AdminID)]
 		}
 		peers[p.Line] = append(peers[p.Line], peer)
 	}

@@ -194,7 +194,7 @@ func (o *operator) view() control.View {
 		}
 		for _, p := range shut {
 			seen := control.PeerView{State: p.State.String()}
-			order, ordered := edits.Orders.Get(consensus.ServerID(p.ID))
+			order, ordered := edits.Orders.Get(consensus.ServerID(p.AdminID))
 			if !ordered {
 				order, ordered = edits.Orders.Get(consensus.ServerID(p.Line))
 			}

@@ -38,12 +38,21 @@ func Signal(o Options, name string) error {
 	}
 	set := errorlog.NewSet(errorlog.Options{Stderr: o.Stderr, Open: openLogFile})
 	j := openJournal(&o, set)
-	cfg, err := o.load()
+	at, err := o.locate()
+	if err == nil && name == "reload" {
+		err = at.Problem
+	}
 	if err != nil {
 		j.failed(&o, err)
 		return errors.Join(err, j.close())
 	}
-	return errors.Join(o.deliver(cfg, name, sig, set, j), j.close())
+	if at.Problem != nil {
+		j.say("[warn] %s", at.Warning())
+	}
+	if err = o.deliver(at.cfg, name, sig, set, j); err == nil && name == "reload" {
+		j.printOverrides(at.cfg)
+	}
+	return errors.Join(err, j.close())
 }
 
 // deliver has the running weir do what is meant, and logs where cfg wants it. A
@@ -60,7 +69,7 @@ func (o *Options) deliver(cfg *config.Config, name string, sig syscall.Signal, s
 	if err == nil {
 		err = j.replace(log, echoes)
 	}
-	if err != nil {
+	if err != nil && name == "reload" { // the other signals need nothing that the file names
 		j.logf(errorlog.Emerg, "%s", err)
 		return err
 	}

@@ -23,6 +23,8 @@ func commands() []command {
 		{subcommand: subcommand{name: "cluster", about: "how a cluster fares, and changes to it"}, verbs: clusterVerbs()},
 		{subcommand: subcommand{name: "node", about: "take this node out of service for a while, and back"}, verbs: nodeVerbs()},
 		{subcommand: subcommand{name: "upgrade", about: "have a new program take the place of the one that runs, without a lost request", options: upgradeOptions(), do: upgrade}},
+		{subcommand: backupCommand()},
+		{subcommand: restoreCommand()},
 		{subcommand: subcommand{name: "explain", about: "tell which way a request takes, up to the server, and why", arguments: explainArguments}, local: explain},
 		{subcommand: subcommand{name: "keygen", about: "make the secret of a cluster, or a key for sticky cookies, in a new file", arguments: "[sticky] FILE"}, local: keygen},
 		{subcommand: subcommand{name: "completion", about: "write what makes a shell complete commands, servers and nodes", arguments: "bash|zsh|fish"}, local: completion},

@@ -205,10 +205,7 @@ func (v *subcommand) words(at int, e *nodeCommand) (list []candidate) {
 			list = append(list, candidate{u.Name, ""})
 		}
 	case "SERVER":
-		u, _ := e.client.Upstream(ctx, e.words[1])
-		for _, s := range u.Servers {
-			list = append(list, candidate{s.Server, strings.Join(s.Words(), " ")})
-		}
+		return serverCandidates(ctx, v.name, e)
 	}
 	return list
 }

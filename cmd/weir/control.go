@@ -43,6 +43,7 @@ type nodeOptions struct {
 	json         bool
 	linearizable bool
 	force        bool
+	check        bool
 	request      string
 	why          string
 	clusterID    string // where something cannot be taken back
@@ -190,7 +191,8 @@ func nodeOptionsHelp() [][2]string {
 		{"--linearizable", "read all that was acknowledged before, on whichever node"},
 		{"--wait TIME", "wait so long for a leader, 0 for not at all (5s without it)"},
 		{"--timeout TIME", "wait no longer than that"},
-		{"--force", "drain even if no other node can take over a virtual IP"},
+		{"--force", "drain even if no other node can take over a virtual IP; back up without a quorum; restore into a cluster with another name"},
+		{"--check", "only verify the backup file"},
 		{"--request ID", "repeat a change whose outcome is unknown: it is done at most once"},
 		{"--why TEXT", "the reason, which is kept with the change"},
 		{"--cluster-id ID", "the cluster's id, where something cannot be taken back"},
@@ -231,6 +233,9 @@ func (e *nodeCommand) parseOption(word string, rest []string) ([]string, error) 
 		return rest, nil
 	case "--force":
 		o.force, o.special = true, append(o.special, name)
+		return rest, nil
+	case "--check":
+		o.check, o.special = true, append(o.special, name)
 		return rest, nil
 	case "--linearizable":
 		o.linearizable, o.special = true, append(o.special, name)
@@ -299,10 +304,13 @@ func (o *nodeOptions) set(name, value string) error {
 // connect finds the control socket.
 func (e *nodeCommand) connect(stderr io.Writer) error {
 	path := e.option.socket
-	if path == "" {
-		var err error
-		if path, err = node.ControlPath(e.option.options(stderr)); err != nil {
-			return err
+	if path == "" && !e.option.check {
+		at, err := node.Locate(e.option.options(stderr))
+		if err != nil {
+			return fmt.Errorf("%w (name the control socket by --socket to go without the configuration)", err)
+		}
+		if path = at.Socket; at.Problem != nil && !e.option.json {
+			fmt.Fprintf(stderr, "weir: [warn] %s\n", printable(at.Warning()))
 		}
 	}
 	e.client = &control.Client{Path: path, Request: e.option.request, Linearizable: e.option.linearizable, Wait: e.option.wait}

@@ -1,33 +1,93 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/netip"
 	"strings"
+	"syscall"
 
-	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node"
+	"github.com/weir-lb/weir/node/control"
 )
 
 const explainUsage = "usage: weir explain " + explainArguments
 
-const explainArguments = "[-c FILE] [-p PREFIX] [-g DIRECTIVES] [-H 'NAME: VALUE']... [-a ADDRESS] [METHOD] URL"
+const explainArguments = "[-c FILE] [-p PREFIX] [-g DIRECTIVES] [--socket PATH] [--offline] [-H 'NAME: VALUE']... [-a ADDRESS] [METHOD] URL"
 
-// explain is `weir explain …`: which way a request takes, and why.
-func explain(args []string, stdout, stderr io.Writer) int {
-	f, q, err := parseExplain(args)
-	if err != nil {
-		fmt.Fprintf(stderr, "weir: %v\n", err)
-		return exitRefused
-	}
-	return exitCode(node.Explain(f.options(stderr), q, stdout))
+// explainCommand is a parsed `weir explain …`.
+type explainCommand struct {
+	flags
+	socket   string
+	offline  bool
+	question control.Question
+	stderr   io.Writer
 }
 
-// parseExplain reads the arguments; the value of an option may follow it
-// directly, as everywhere in weir.
-func parseExplain(args []string) (f flags, q lb.Question, err error) {
+// explain prints the steps that a request takes. Notes on where the answer comes from go to stderr.
+func explain(args []string, stdout, stderr io.Writer) int {
+	c := &explainCommand{stderr: stderr}
+	var lines []string
+	err := c.parse(args)
+	if err == nil {
+		lines, err = c.run()
+	}
+	if err != nil {
+		return new(nodeCommand).failed(err, stderr)
+	}
+	for _, line := range lines {
+		if _, err := fmt.Fprintln(stdout, printable(line)); err != nil {
+			return exitRefused
+		}
+	}
+	return 0
+}
+
+// run queries the weir that runs the configuration file. If there is none it evaluates the file, and says why.
+func (c *explainCommand) run() ([]string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), answerLimit)
+	defer cancel()
+	o := c.options(c.stderr)
+	switch {
+	case c.offline:
+		return node.Explain(o, c.question)
+	case c.socket != "":
+		lines, err := (&control.Client{Path: c.socket}).Explain(ctx, c.question)
+		return lines, explainUnsupported(err)
+	}
+	at, err := node.Locate(o)
+	if err != nil {
+		return nil, err
+	}
+	client := &control.Client{Path: at.Socket}
+	running, err := client.Configuration(ctx)
+	same, edited := at.Compare(running)
+	var why string
+	switch {
+	case errors.Is(err, syscall.ENOENT), errors.Is(err, syscall.ECONNREFUSED):
+		why = "weir is not running"
+	case control.IsUnsupported(err):
+		why = "the running weir is an older version"
+	case err != nil:
+		why = fmt.Sprintf("cannot query the running weir (%v)", err)
+	case !same:
+		why = "the running weir uses " + running.File
+	default:
+		if edited {
+			c.note("the configuration file has changed since it was loaded; this is the answer of the running weir, --offline evaluates the file")
+		}
+		return client.Explain(ctx, c.question)
+	}
+	c.note(why + "; this answer comes from the configuration file only, without runtime changes, health, sessions or keyval changes")
+	return node.Explain(o, c.question)
+}
+
+func (c *explainCommand) note(text string) { fmt.Fprintf(c.stderr, "weir: %s\n", printable(text)) }
+
+// parse reads the arguments; the value of an option may follow it directly, as everywhere in weir.
+func (c *explainCommand) parse(args []string) error {
 	var words []string
 	for len(args) > 0 {
 		word := args[0]
@@ -36,40 +96,49 @@ func parseExplain(args []string) (f flags, q lb.Question, err error) {
 			words = append(words, word)
 			continue
 		}
-		value := word[2:]
+		if word == "--offline" {
+			c.offline = true
+			continue
+		}
+		name, value := word[:2], word[2:]
+		if name == "--" {
+			name, value, _ = strings.Cut(word, "=")
+		}
 		if value == "" {
 			if len(args) == 0 {
-				return f, q, errors.New(explainUsage)
+				return errors.New(explainUsage)
 			}
 			value, args = args[0], args[1:]
 		}
-		if err := f.explainOption(word[1], value, &q); err != nil {
-			return f, q, err
+		if err := c.set(name, value); err != nil {
+			return err
 		}
 	}
 	switch len(words) {
 	case 1:
-		q.Method, q.URL = "GET", words[0]
+		c.question.Method, c.question.URL = "GET", words[0]
 	case 2:
-		q.Method, q.URL = strings.ToUpper(words[0]), words[1]
+		c.question.Method, c.question.URL = strings.ToUpper(words[0]), words[1]
 	default:
-		return f, q, errors.New(explainUsage)
+		return errors.New(explainUsage)
 	}
-	return f, q, nil
+	return nil
 }
 
-// explainOption takes one option with its value.
-func (f *flags) explainOption(letter byte, value string, q *lb.Question) (err error) {
-	switch letter {
-	case 'H':
-		q.Header = append(q.Header, value)
-	case 'a':
-		if q.Client, err = netip.ParseAddr(value); err != nil {
+// set takes one option with its value.
+func (c *explainCommand) set(name, value string) (err error) {
+	switch name {
+	case "-H":
+		c.question.Header = append(c.question.Header, value)
+	case "-a":
+		if c.question.Client, err = netip.ParseAddr(value); err != nil {
 			return fmt.Errorf("-a takes the address of a client, not %q", value)
 		}
-	case 'c', 'p', 'g':
-		place, _ := f.valued(letter)
+	case "-c", "-p", "-g":
+		place, _ := c.valued(name[1])
 		*place = value
+	case "--socket":
+		c.socket = value
 	default:
 		return errors.New(explainUsage)
 	}

@@ -27,6 +27,7 @@ type report struct {
 	control.Status
 	Well      bool               `json:"well"`
 	Troubles  []trouble          `json:"troubles"`
+	Overrides []control.Override `json:"overrides,omitempty"`
 	members   []control.Member   // none without a cluster
 	upstreams []control.Upstream // all
 }
@@ -53,7 +54,14 @@ func showStatus(ctx context.Context, e *nodeCommand) error {
 	if err != nil {
 		return err
 	}
-	if err = e.show(r, func(w io.Writer) { r.write(w) }); err == nil && !r.Well {
+	if r.Overrides, err = fetchOverrides(ctx, e.client, ""); err != nil {
+		return err
+	}
+	err = e.show(r, func(w io.Writer) {
+		r.write(w)
+		writeOverrides(w, control.DescribeOverrides(r.Overrides))
+	})
+	if err == nil && !r.Well {
 		return errTrouble
 	}
 	return err

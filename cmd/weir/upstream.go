@@ -23,6 +23,7 @@ func upstreamVerbs() []subcommand {
 		{"down", "UPSTREAM SERVER", "order: no requests", 2, 2, reasonOptions(), giveOrder("down")},
 		{"up", "UPSTREAM SERVER", "order: requests, whatever its line says", 2, 2, reasonOptions(), giveOrder("up")},
 		{"remove", "UPSTREAM SERVER", "take a server out", 2, 2, reasonOptions(), removeServer},
+		{"reset", "UPSTREAM [SERVER]", "remove runtime changes, so that the configuration file applies again", 1, 2, reasonOptions(), resetUpstream},
 		{"history", "[UPSTREAM]", "the last changes of servers: what, when, by whom and why", 0, 1, readOptions(), showHistory},
 		{"undo", "CHANGE", "take a change back, by its number in the history", 1, 1, reasonOptions(), undoChange},
 	}
@@ -42,7 +43,14 @@ func listUpstreams(ctx context.Context, e *nodeCommand) error {
 			return err
 		}
 	}
-	return e.show(list, func(w io.Writer) { writeUpstreams(w, list) })
+	overrides, err := fetchOverrides(ctx, e.client, strings.Join(e.words, ""))
+	if err != nil {
+		return err
+	}
+	return e.show(withOverrides(list, overrides), func(w io.Writer) {
+		writeUpstreams(w, list)
+		writeOverrides(w, overrideLines(overrides))
+	})
 }
 
 // writeUpstreams writes a table with a line for each address.

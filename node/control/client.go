@@ -144,7 +144,11 @@ func (c *Client) get(ctx context.Context, path string, into any) error {
 // write asks for a change. Where it was asked for and no answer came, it may
 // have been done.
 func (c *Client) write(ctx context.Context, method, path string, body any) (o Outcome, err error) {
-	values := url.Values{}
+	return o, c.writeInto(ctx, method, path, url.Values{}, body, &o)
+}
+
+// writeInto is write with further arguments, for any type of response.
+func (c *Client) writeInto(ctx context.Context, method, path string, values url.Values, body, into any) error {
 	if c.Wait != nil {
 		values.Set("wait", c.Wait.String())
 	}
@@ -154,13 +158,13 @@ func (c *Client) write(ctx context.Context, method, path string, body any) (o Ou
 	if len(values) > 0 {
 		path += "?" + values.Encode()
 	}
-	request, err := c.ask(ctx, method, path, body, &o)
+	request, err := c.ask(ctx, method, path, body, into)
 	var told *Failure
 	var nobody *UnreachableError
 	if err != nil && !errors.As(err, &told) && !errors.As(err, &nobody) {
-		return o, &Failure{Code: OutcomeUnknown, Text: fmt.Sprintf("no answer to request %s: %v", request, err), Request: request}
+		return &Failure{Code: OutcomeUnknown, Text: fmt.Sprintf("no answer to request %s: %v", request, err), Request: request}
 	}
-	return o, err
+	return err
 }
 
 // maxAnswer bounds what a node may answer, in bytes: an upstream can have ten
@@ -170,8 +174,8 @@ const maxAnswer = 64 << 20
 // ask sends a request, and reads the answer into into. It returns the name under
 // which it asked.
 func (c *Client) ask(ctx context.Context, method, path string, body, into any) (request string, err error) {
-	var text []byte
-	if body != nil {
+	text, raw := body.(rawBody)
+	if body != nil && !raw {
 		if text, err = json.Marshal(body); err != nil {
 			return "", err
 		}
@@ -196,6 +200,10 @@ func (c *Client) ask(ctx context.Context, method, path string, body, into any) (
 		return request, err
 	}
 	defer reply.Body.Close()
+	if file, ok := into.(*rawBody); ok && reply.StatusCode == http.StatusOK {
+		*file, err = io.ReadAll(io.LimitReader(reply.Body, MaxBackup))
+		return request, err
+	}
 	text, err = io.ReadAll(io.LimitReader(reply.Body, maxAnswer))
 	switch {
 	case err != nil:

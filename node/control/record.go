@@ -61,7 +61,7 @@ type Change struct {
 	Time     time.Time      `json:"time"`
 	Actor    string         `json:"actor"`
 	Node     string         `json:"node,omitempty"` // through which it was made
-	Action   string         `json:"action"`         // add, edit, remove, undo
+	Action   string         `json:"action"`         // add, edit, remove, reset, restore, undo
 	Protocol string         `json:"protocol"`       // http, stream
 	Upstream string         `json:"upstream"`
 	Server   string         `json:"server"`

@@ -23,6 +23,7 @@ type Options struct {
 	Listener *net.UnixListener // of one that another has made; nil: Open makes it
 	Node     Node
 	Process  Process
+	Admin    Admin // nil: its routes do not exist
 	// Log hears of refused users and of faults, one line each.
 	Log func(text string)
 }
@@ -96,14 +97,16 @@ type userKey struct{}
 // and what is to be told, or an error.
 type endpoint func(w http.ResponseWriter, r *http.Request) (status int, answer any, err error)
 
+type route struct {
+	method, path string
+	do           endpoint
+}
+
 // routes returns all that can be asked.
 func (s *Socket) routes() http.Handler {
 	mux := http.NewServeMux()
 	known := map[string][]string{} // methods by path
-	for _, route := range []struct {
-		method, path string
-		do           endpoint
-	}{
+	for _, route := range append(s.adminRoutes(), []route{
 		{"GET", "/v1/status", s.status},
 		{"GET", "/v1/members", s.members},
 		{"DELETE", "/v1/members/{node}", s.removeNode},
@@ -127,7 +130,7 @@ func (s *Socket) routes() http.Handler {
 		{"POST", "/v1/process/up", s.up},
 		{"POST", "/v1/process/upgrade", s.upgrade},
 		{"POST", "/v1/process/dismiss", s.dismiss},
-	} {
+	}...) {
 		mux.HandleFunc(route.method+" "+route.path, s.handler(route.do))
 		known[route.path] = append(known[route.path], route.method)
 	}
@@ -149,7 +152,11 @@ func (s *Socket) routes() http.Handler {
 // handler serves an endpoint and tells what came of it.
 func (s *Socket) handler(do endpoint) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		r.Body = http.MaxBytesReader(w, r.Body, MaxBody)
+		limit := int64(MaxBody)
+		if r.URL.Path == restorePath {
+			limit = MaxBackup
+		}
+		r.Body = http.MaxBytesReader(w, r.Body, limit)
 		status, answer, err := do(w, r)
 		if err != nil {
 			f := s.failure(r, err)
@@ -157,6 +164,11 @@ func (s *Socket) handler(do endpoint) http.HandlerFunc {
 				w.Header().Set("Retry-After", "2")
 			}
 			status, answer = f.Code.status(), failureBody{f}
+		}
+		if file, ok := answer.(rawBody); ok {
+			w.Header().Set("Content-Type", "application/octet-stream")
+			_, _ = w.Write(file) // the client verifies the checksum
+			return
 		}
 		writeJSON(w, status, answer)
 	}
@@ -176,7 +188,7 @@ func (s *Socket) failure(r *http.Request, err error) *Failure {
 	case errors.As(err, &f):
 		return f
 	case errors.As(err, &large):
-		return &Failure{Code: TooLarge, Text: fmt.Sprintf("more than %d bytes", MaxBody)}
+		return &Failure{Code: TooLarge, Text: fmt.Sprintf("more than %d bytes", large.Limit)}
 	}
 	s.o.Log(fmt.Sprintf("control socket: %s %q: %v", r.Method, r.URL.Path, err))
 	return &Failure{Code: InternalError, Text: err.Error()}

@@ -1,0 +1,167 @@
+package node
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/weir-lb/weir/discovery/dnstest"
+	"github.com/weir-lb/weir/node/control"
+)
+
+// single returns the configuration of a node without a cluster. It serves upstream app, and the API below /api.
+func (s *site) single(i int, http, rest string) string {
+	return fmt.Sprintf(`data %[1]s/data%[3]d; pid %[1]s/pid%[3]d; error_log stderr notice; events {} %[5]s
+		http { access_log off; %[4]s server { listen %[2]s%[3]d:8080; location / { proxy_pass http://app; } location /api { api write=on; } } }`,
+		s.dir, s.net, i, http, rest)
+}
+
+// api sends a request to the API of a node and returns the status and body of the response.
+func (l *living) api(t *testing.T, method, path, body string) (int, string) {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), method, l.url+"api/"+path, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Close = true
+	response, err := http.DefaultTransport.RoundTrip(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return response.StatusCode, strings.TrimSpace(string(text))
+}
+
+// states returns the addresses of an upstream with their states, sorted and without the site's network.
+func (s *site) states(t *testing.T, i int, name string) string {
+	t.Helper()
+	u, err := s.hand(i).Upstream(t.Context(), name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var list []string
+	for _, server := range u.Servers {
+		for _, p := range server.Peers {
+			list = append(list, strings.TrimPrefix(p.Addr, s.net)+"="+p.State)
+		}
+	}
+	slices.Sort(list)
+	return strings.Join(list, " ")
+}
+
+func (s *site) awaitStates(t *testing.T, i int, name, want string) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("%s on node %d: %s", name, i, want), func() bool { return s.states(t, i, name) == want })
+}
+
+func (s *site) setState(t *testing.T, i int, name, server, state string) control.Outcome {
+	t.Helper()
+	o, err := s.hand(i).EditServer(t.Context(), name, server, control.ServerEdit{Order: &state})
+	if err != nil {
+		t.Fatalf("%s %s %s: %v", state, name, server, err)
+	}
+	return o
+}
+
+// serveSRV publishes the service web of service.consul with one record, on port 9000, for each target.
+func serveSRV(ns *dnstest.Server, targets map[string][]string) {
+	var reply dnstest.Reply
+	for target, addrs := range targets {
+		ns.Host(target, 1, addrs...)
+		reply.Records = append(reply.Records, "_web._tcp.service.consul. 1 IN SRV 1 1 9000 "+target+".")
+	}
+	ns.On("_web._tcp.service.consul", "SRV", reply)
+}
+
+func TestAddressState(t *testing.T) {
+	t.Parallel()
+	s, ns := operatedSite(t), dnstest.Start(t)
+	one, two := s.net+"11", s.net+"12"
+	ns.Host("app.example", 1, one, "2001:db8::1")
+	serveSRV(ns, map[string][]string{"a.example": {one}, "b.example": {two}})
+	resolver, srv := "resolver "+ns.Addr+" valid=1s;", "server service.consul service=web resolve;"
+	conf := s.single(1, resolver+"upstream app { zone app 64k; "+srv+` } upstream hosts { zone hosts 64k; server app.example:9000 resolve; }
+		upstream routed { zone routed 64k; server app.example:9000 resolve route=r; }`, "stream { "+resolver+" upstream app { zone tcp 64k; "+srv+" } }")
+	n := s.begin(t, 1, conf)
+	c := s.hand(1)
+	for _, name := range []string{"app", "stream/app", "hosts", "routed"} {
+		other := "12:9000=up"
+		if name == "hosts" || name == "routed" {
+			other = "[2001:db8::1]:9000=up"
+		}
+		s.awaitStates(t, 1, name, "11:9000=up "+other)
+		down := s.setState(t, 1, name, one+":9000", "down")
+		s.awaitStates(t, 1, name, "11:9000=down "+other)
+		if _, err := c.Undo(t.Context(), strconv.FormatUint(down.Index, 10)); err != nil {
+			t.Fatal(err)
+		}
+		s.awaitStates(t, 1, name, "11:9000=up "+other)
+		changes, err := c.Changes(t.Context())
+		if err != nil || changes[0].Action != "undo" || changes[0].Server != one+":9000" || changes[0].After == nil ||
+			changes[1].Action != "edit" || changes[1].Server != one+":9000" || changes[1].After.Order != "down" {
+			t.Errorf("%s: history %+v, %v", name, changes, err)
+		}
+		for _, state := range []string{"down", "up"} {
+			if _, err := c.EditServer(t.Context(), name, "192.0.2.13:9000", control.ServerEdit{Order: &state}); !strings.HasPrefix(told(err), "UpstreamServerNotFound") || !strings.Contains(told(err), one) {
+				t.Errorf("%s: %s of an unknown address: %v", name, state, err)
+			}
+		}
+	}
+	s.setState(t, 1, "hosts", "[2001:DB8:0::1]:9000", "drain")
+	s.awaitStates(t, 1, "hosts", "11:9000=up [2001:db8::1]:9000=draining")
+	if _, err := c.RemoveServer(t.Context(), "app", one+":9000"); !strings.Contains(told(err), "it can only be set up, drain or down; to change its server, name one of: service.consul") {
+		t.Errorf("removing an address: %v", err)
+	}
+
+	// The state stays with the address when its target is renamed, gains an address, or leaves DNS for a while.
+	s.setState(t, 1, "app", one+":9000", "down")
+	serveSRV(ns, map[string][]string{"c.example": {one, s.net + "13"}, "a.example": {two}})
+	s.awaitStates(t, 1, "app", "11:9000=down 12:9000=up 13:9000=up")
+	serveSRV(ns, map[string][]string{"a.example": {two}})
+	s.awaitStates(t, 1, "app", "12:9000=up")
+	n.end(t)
+	serveSRV(ns, map[string][]string{"a.example": {one}, "b.example": {two}})
+	s.begin(t, 1, conf)
+	s.awaitStates(t, 1, "app", "11:9000=down 12:9000=up")
+
+	// The whole line: an address that is up as an exception does not outlast the next "down".
+	if o := s.setState(t, 1, "app", "service.consul", "drain"); !strings.Contains(o.Note, one+":9000 stays down") {
+		t.Errorf("note: %q", o.Note)
+	}
+	s.awaitStates(t, 1, "app", "11:9000=down 12:9000=draining")
+	s.setState(t, 1, "app", two+":9000", "up")
+	s.awaitStates(t, 1, "app", "11:9000=down 12:9000=up")
+	s.setState(t, 1, "app", "service.consul", "down")
+	s.awaitStates(t, 1, "app", "11:9000=down 12:9000=down")
+	if _, err := c.Reset(t.Context(), "app", "service.consul"); err != nil {
+		t.Fatal(err)
+	}
+	s.awaitStates(t, 1, "app", "11:9000=up 12:9000=up")
+}
+
+// TestAddressStateInCluster: all nodes stop sending requests to the address, including one that joins later.
+func TestAddressStateInCluster(t *testing.T) {
+	t.Parallel()
+	s, ns := operatedSite(t), dnstest.Start(t)
+	s.hosts(t, "one", "two")
+	serveSRV(ns, map[string][]string{"a.example": {s.net + "11"}, "b.example": {s.net + "12"}})
+	conf := "resolver " + ns.Addr + " valid=1s; upstream app { zone app 64k; server service.consul service=web resolve; }"
+	nodes := s.inTable(t, conf)
+	s.awaitStates(t, 2, "app", "11:9000=up 12:9000=up")
+	s.setState(t, 2, "app", s.net+"11:9000", "down")
+	nodes[4] = s.begin(t, 4, s.conf(4, 3, conf))
+	for i, n := range nodes {
+		s.awaitStates(t, i, "app", "11:9000=down 12:9000=up")
+		if got := n.get(t) + ", " + n.get(t); got != "200 OK two, 200 OK two" {
+			t.Errorf("node %d: %s", i, got)
+		}
+	}
+}
