@@ -22,13 +22,6 @@ func TestReloadBetweenWildcardAndAddress(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if strings.Contains(c.wildcard, "::") {
-				ln, err := net.Listen("tcp", "[::1]:0")
-				if err != nil {
-					t.Skip("no IPv6:", err)
-				}
-				ln.Close()
-			}
 			backend := startPacketServer(t, "one")
 			conf := func(listen string) string {
 				web, tcp := fmt.Sprintf(listen, 8080), fmt.Sprintf(listen, 9000)

@@ -89,6 +89,7 @@ func (x *session) end(status int) {
 	} else {
 		x.server.Zone.Count(r.Conn.Number, done)
 	}
+	r.LeavePlaces() // before the log line, which says that the session has ended
 	x.server.Own.Access.Write(r)
 	x.leave()
 }
