@@ -139,6 +139,7 @@ func TestAPIDefaultsWrittenOut(t *testing.T) {
 			if got["route"] != "" && block == "http" {
 				t.Errorf("the route was not removed: %v", got)
 			}
+			send("PATCH", fmt.Sprintf("%s%.0f", servers, got["id"]), `{"weight":2}`, 200) // by the id that follows from the route
 		}
 		send("POST", servers, `{"server":"127.0.0.1:12","slow_start":"5s"}`, 400)
 		send("POST", servers, `{"server":"127.0.0.1:12","backup":true}`, 400)
@@ -149,5 +150,22 @@ func TestAPIDefaultsWrittenOut(t *testing.T) {
 	}
 	if got := send("POST", servers, `{"server":"127.0.0.1:13","route":"true"}`, 201); got["route"] != "true" {
 		t.Errorf("a route that looks like a boolean: %v", got)
+	}
+}
+
+// TestAPIAddressChangeKeepsConcurrentEdit changes the address and the weight of a server at the same time.
+func TestAPIAddressChangeKeepsConcurrentEdit(t *testing.T) {
+	t.Parallel()
+	w := startWeir(t, `upstream app { zone app 64k; server 127.0.0.1:9 route=a; } server { listen LISTEN; location /api/ { api write=on; } }`)
+	var list []apiServer
+	w.ask("GET", "", "", "", &list)
+	path := fmt.Sprint("/", list[0].ID)
+	for round := 2; round < 200; round++ {
+		bodies := []string{fmt.Sprintf(`{"server":"127.0.0.1:%d"}`, 10+round), fmt.Sprintf(`{"weight":%d}`, round)}
+		statuses := w.atOnce(2, "PATCH", path, "", func(i int) string { return bodies[i] })
+		var got apiServer
+		if w.ask("GET", path, "", "", &got); statuses[200] != 2 || got.Weight != round {
+			t.Fatalf("round %d: statuses %v, weight %d", round, statuses, got.Weight)
+		}
 	}
 }

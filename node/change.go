@@ -221,7 +221,7 @@ func (e *edited) find(name string) []consensus.Target {
 // matching returns the servers for which is says so, each once.
 func (e *edited) matching(is func(*config.ServerLine) bool) (list []consensus.Target) {
 	e.each(func(s *config.ServerLine, written bool) {
-		if !is(s) {
+		if !is(s) && !(written && e.matchesRerouted(*s, is)) {
 			return
 		}
 		t := consensus.Target{Upstream: e.conf.Key(), ID: serverID(e.conf.Key(), s), Written: written}
@@ -230,6 +230,17 @@ func (e *edited) matching(is func(*config.ServerLine) bool) (list []consensus.Ta
 		}
 	})
 	return list
+}
+
+// matchesRerouted reports whether a line of the file matches under a route that was set at run time. The API and
+// "weir upstream list" show the line with that route and the id that follows from it.
+func (e *edited) matchesRerouted(s config.ServerLine, is func(*config.ServerLine) bool) bool {
+	changed, ok := e.edits.Changed.Get(serverID(e.conf.Key(), &s))
+	if !ok || changed.Edit.Route == nil {
+		return false
+	}
+	s.Route = *changed.Edit.Route
+	return is(&s)
 }
 
 // each calls f with all servers: those of lines that were not removed, then

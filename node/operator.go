@@ -80,7 +80,7 @@ func (o *operator) AddServer(ctx context.Context, w control.Write, name string, 
 // EditServer implements control.Node.
 func (o *operator) EditServer(ctx context.Context, w control.Write, name, server string, c control.ServerEdit) (control.Outcome, error) {
 	w.Why = cmp.Or(w.Why, c.Why)
-	return o.edit(ctx, w, name, func(e *edited) (consensus.Change, error) {
+	plan := func(e *edited) (consensus.Change, error) {
 		var both consensus.Batch
 		if words := c.Words(); c.Server != nil {
 			return e.move(server, *c.Server, words, c.Order == nil)
@@ -103,6 +103,15 @@ func (o *operator) EditServer(ctx context.Context, w control.Write, name, server
 			both = slices.Insert(both, 0, change) // before an edit that gives the server another id
 		}
 		return joinChanges(both), nil
+	}
+	if c.Server == nil || len(w.If) > 0 {
+		return o.edit(ctx, w, name, plan)
+	}
+	// A new address makes a copy of the server, which must not miss a concurrent change of its parameters.
+	return retryOutdated(ctx, func() (control.Outcome, error) {
+		etag, _ := o.etag(name, o.cluster.state())
+		w.If = []string{etag}
+		return o.edit(ctx, w, name, plan)
 	})
 }
 
