@@ -266,25 +266,19 @@ func newServer(u *config.Upstream, words []string) (s upstream.Server, err error
 	return s, nil
 }
 
-// changeable returns the server that the path names, with its line. Addresses that a name led to are as the name servers say.
-func (c *call) changeable() (u *lb.UpstreamStatus, o *serverObject, line config.ServerLine, id upstream.ServerID, err error) {
-	if u, o, err = c.serverNamed(); err != nil {
-		if f, ok := errors.AsType[*failure](err); ok && c.stale && f.Code == "UpstreamServerNotFound" {
-			err = fail(http.StatusServiceUnavailable, string(control.NoQuorum), "%v on this node, which cannot reach the leader and may be behind", f)
-		}
-		return nil, nil, line, 0, err
+// changeable returns the server or resolved address that the path of a write names.
+func (c *call) changeable() (*lb.UpstreamStatus, *serverObject, error) {
+	u, o, err := c.serverNamed()
+	if f, ok := errors.AsType[*failure](err); ok && c.stale && f.Code == "UpstreamServerNotFound" {
+		err = fail(http.StatusServiceUnavailable, string(control.NoQuorum), "%v on this node, which cannot reach the leader and may be behind", f)
 	}
-	i, id := lineOf(u, o.ID)
-	if i < 0 {
-		return nil, nil, line, 0, fail(http.StatusBadRequest, "UpstreamServerImmutable", "server is immutable")
-	}
-	return u, o, u.Servers[i].Written(), id, nil
+	return u, o, err
 }
 
 func byID(id upstream.ServerID) string { return control.ByID + control.HexID(id) }
 
 func editServer(c *call) (int, any, error) {
-	u, o, line, id, err := c.changeable()
+	u, o, err := c.changeable()
 	if err != nil {
 		return 0, nil, err
 	}
@@ -292,10 +286,20 @@ func editServer(c *call) (int, any, error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	if _, drains := members["drain"]; members["down"] == "false" && !drains && !c.stream { // which ends draining, too
+	if _, drains := members["drain"]; members["down"] == "false" && !drains && (!c.stream || o.draining) { // which ends draining, too
 		members["drain"] = "false"
 	}
-	edit := control.ServerEdit{}
+	if o.Parent != nil {
+		return c.editAddress(u, o, members)
+	}
+	i, id := lineOf(u, o.ID)
+	line, edit := u.Servers[i].Written(), control.ServerEdit{}
+	line.Down, line.Drain = o.Down, o.draining
+	if u.Orders[id] != upstream.OrderNone {
+		if err := replaceAdminState(o, members, &edit); err != nil {
+			return 0, nil, err
+		}
+	}
 	for _, name := range fixed() { // clients send back what they have read
 		v, given := members[name]
 		switch now := o.member(name); {
@@ -371,10 +375,14 @@ func (o *serverObject) member(name string) string {
 }
 
 func removeServer(c *call) (int, any, error) {
-	_, _, _, id, err := c.changeable()
+	u, o, err := c.changeable()
 	if err != nil {
 		return 0, nil, err
 	}
+	if o.Parent != nil {
+		return 0, nil, fail(http.StatusBadRequest, "UpstreamServerImmutable", "server is immutable")
+	}
+	_, id := lineOf(u, o.ID)
 	_, err = c.change(func(n control.Node, by control.Write) (control.Outcome, error) {
 		return n.RemoveServer(c.r.Context(), by, string(c.key()), byID(id))
 	})

@@ -262,4 +262,6 @@ type serverObject struct {
 	Drain       bool    `json:"drain,omitempty"`
 	Parent      *uint64 `json:"parent,omitempty"`
 	Host        string  `json:"host,omitempty"`
+
+	draining bool // Drain, also in stream, whose objects lack that member
 }

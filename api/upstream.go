@@ -206,19 +206,17 @@ func (c *call) serverNamed() (*lb.UpstreamStatus, *serverObject, error) {
 }
 
 func (c *call) serverByID(u *lb.UpstreamStatus, number uint64) (_ *lb.UpstreamStatus, _ *serverObject, err error) {
-	if i, id := lineOf(u, number); i >= 0 {
-		line := u.Servers[i].Written()
-		o := serverObjectOf(&line, id, c.stream)
+	if i, _ := lineOf(u, number); i >= 0 {
+		o := lineObject(u, i)
 		return u, &o, nil
 	}
-	if follows(u) {
-		if u, err = c.whole(); err != nil {
-			return nil, nil, err
-		}
-		for _, o := range serversOf(u) {
-			if o.ID == number {
-				return u, &o, nil
-			}
+	if u, err = c.whole(); err != nil {
+		return nil, nil, err
+	}
+	if at := peerIndex(u, number); at >= 0 {
+		if i, _ := lineOf(u, numberOf(u.Pool.Peers[at].Line)); i >= 0 {
+			o := addressObject(u, lineObject(u, i), &u.Pool.Peers[at])
+			return u, &o, nil
 		}
 	}
 	return nil, nil, notFound("UpstreamServerNotFound", "server with id "+strconv.FormatUint(number, 10))
@@ -244,18 +242,13 @@ func serversOf(u *lb.UpstreamStatus) []serverObject {
 		}
 	}
 	for i := range u.Servers {
-		line := u.Servers[i].Written()
-		id := u.Servers[i].LineID(u.Config.Key())
-		o := serverObjectOf(&line, id, u.Config.Stream)
+		o := lineObject(u, i)
 		out = append(out, o)
-		if !line.Resolve {
+		if !u.Servers[i].Written().Resolve {
 			continue
 		}
-		for _, p := range children[id] {
-			child := o
-			child.ID, child.Server, child.Service, child.Parent, child.Host = numberOf(p.ID), p.Addr, "", &o.ID, line.Address
-			child.Weight, child.Backup = p.Weight, p.Backup
-			out = append(out, child)
+		for _, p := range children[u.Servers[i].LineID(u.Config.Key())] {
+			out = append(out, addressObject(u, o, p))
 		}
 	}
 	return out
@@ -265,10 +258,10 @@ func serverObjectOf(line *config.ServerLine, id upstream.ServerID, stream bool) 
 	seconds := func(d time.Duration) string { return strconv.Itoa(int(d/time.Second)) + "s" }
 	o := serverObject{
 		ID: numberOf(id), Server: line.Address, Service: line.Service, Weight: line.Weight, MaxConns: line.MaxConns, MaxFails: line.MaxFails,
-		FailTimeout: seconds(line.FailTimeout), SlowStart: seconds(line.SlowStart), Backup: line.Backup, Down: line.Down, Drain: line.Drain,
+		FailTimeout: seconds(line.FailTimeout), SlowStart: seconds(line.SlowStart), Backup: line.Backup, Down: line.Down, draining: line.Drain,
 	}
 	if !stream {
-		o.Route = &line.Route
+		o.Route, o.Drain = &line.Route, line.Drain
 	}
 	return o
 }

@@ -1,8 +1,10 @@
 package node
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -164,4 +166,56 @@ func TestAddressStateInCluster(t *testing.T) {
 			t.Errorf("node %d: %s", i, got)
 		}
 	}
+}
+
+func TestAdminStateThroughAPI(t *testing.T) {
+	t.Parallel()
+	s, ns := operatedSite(t), dnstest.Start(t)
+	serveSRV(ns, map[string][]string{"a.example": {s.net + "11"}, "b.example": {s.net + "12"}})
+	n := s.begin(t, 1, s.single(1, "resolver "+ns.Addr+"; upstream app { zone app 64k; server service.consul service=web resolve; server "+s.net+"13:9000; }", ""))
+	s.awaitStates(t, 1, "app", "11:9000=up 12:9000=up 13:9000=up")
+	const servers = "9/http/upstreams/app/servers/"
+	read := func(server string) (path string, object map[string]any) {
+		t.Helper()
+		_, text := n.api(t, "GET", servers, "")
+		d := json.NewDecoder(strings.NewReader(text))
+		d.UseNumber()
+		var list []map[string]any
+		if err := d.Decode(&list); err != nil {
+			t.Fatal(err, text)
+		}
+		object = list[slices.IndexFunc(list, func(o map[string]any) bool { return o["server"] == server })]
+		return servers + fmt.Sprint(object["id"]), object
+	}
+	// patch sends the whole object back with changes, as the NGINX dashboard does.
+	patch := func(server string, changes map[string]any, status int, want string) {
+		t.Helper()
+		path, object := read(server)
+		delete(object, "id")
+		maps.Copy(object, changes)
+		body, _ := json.Marshal(object)
+		if got, text := n.api(t, "PATCH", path, string(body)); got != status || s.states(t, 1, "app") != want {
+			t.Fatalf("PATCH %s: %d %s; states %s", body, got, text, s.states(t, 1, "app"))
+		}
+	}
+	address, fixed := s.net+"11:9000", s.net+"13:9000"
+	patch(address, map[string]any{"down": true}, 200, "11:9000=down 12:9000=up 13:9000=up")
+	if _, o := read(address); o["down"] != true {
+		t.Errorf("after down: %v", o)
+	}
+	patch(address, map[string]any{"down": false, "drain": true}, 200, "11:9000=draining 12:9000=up 13:9000=up")
+	patch(address, map[string]any{"weight": 7}, 400, "11:9000=draining 12:9000=up 13:9000=up")
+	patch(address, map[string]any{"drain": false}, 200, "11:9000=up 12:9000=up 13:9000=up")
+	path, _ := read(address)
+	if status, text := n.api(t, "DELETE", path, ""); status != 400 || !strings.Contains(text, "UpstreamServerImmutable") {
+		t.Errorf("DELETE of an address: %d %s", status, text)
+	}
+
+	// The API shows and changes a state that the CLI has set.
+	s.setState(t, 1, "app", fixed, "down")
+	patch(fixed, map[string]any{"weight": 2}, 200, "11:9000=up 12:9000=up 13:9000=down")
+	patch(fixed, map[string]any{"down": false}, 200, "11:9000=up 12:9000=up 13:9000=up")
+	s.setState(t, 1, "app", fixed, "up")
+	patch(fixed, map[string]any{"down": true}, 200, "11:9000=up 12:9000=up 13:9000=down")
+	patch("service.consul", map[string]any{"drain": true}, 200, "11:9000=draining 12:9000=draining 13:9000=down")
 }
