@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -50,25 +51,33 @@ const locateTimeout = 5 * time.Second
 func (o *Options) findRunning() *config.Config {
 	pids, dirs := config.ScanPaths(config.Options{File: o.File, Prefix: o.Prefix, Globals: o.Globals})
 	if o.File == config.DefaultFile {
-		pids = append(pids, o.defaultPaths.pid)
+		pids, dirs = append(pids, o.defaultPaths.pid), append(dirs, config.DefaultStateDir)
 	}
-	var unconfirmed *config.Config
-	for _, c := range candidates(append(pids, o.defaultPaths.pid), append(dirs, config.DefaultStateDir)) {
+	named := candidates(pids, dirs)
+	// What the file names counts even if it cannot confirm: it may be an older version, hang, or have no control socket.
+	guess, found := &config.Config{File: o.File, Main: config.Main{PID: o.defaultPaths.pid}}, false
+	if i := slices.IndexFunc(pids, func(name string) bool { _, err := readPID(name); return err == nil }); i >= 0 {
+		guess.PID, found = pids[i], true
+	}
+	for i, c := range append(named, candidates([]string{o.defaultPaths.pid}, []string{config.DefaultStateDir})...) {
 		ctx, cancel := context.WithTimeout(context.Background(), locateTimeout)
 		running, err := (&control.Client{Path: controlPath(c)}).Configuration(ctx)
 		cancel()
-		c.File = o.File
 		switch {
 		case err == nil && sameFile(running.File, o.File):
-			c.PID = running.PIDFile
+			c.File, c.PID = o.File, running.PIDFile
 			return c
-		case err == nil || unconfirmed != nil || errors.Is(err, os.ErrNotExist) || len(pids) == 0:
-		case slices.Contains(dirs, c.Data) || c.Data == "" && slices.Contains(pids, c.PID):
-			// The file names it, but it cannot be asked: it is an older version, it hangs, or this user lacks the rights.
-			unconfirmed = &config.Config{File: o.File, Main: config.Main{PID: pids[0], Data: c.Data}}
+		case i >= len(named) || errors.Is(err, os.ErrNotExist):
+		case err == nil:
+			return nil // the paths are those of a weir with another file
+		default:
+			guess.Data, found = cmp.Or(guess.Data, c.Data), true
 		}
 	}
-	return unconfirmed
+	if !found {
+		return nil
+	}
+	return guess
 }
 
 // candidates returns a configuration for each place where a control socket may be.

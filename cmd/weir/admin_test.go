@@ -228,8 +228,10 @@ func TestCommandsWithBrokenConfiguration(t *testing.T) {
 		draft.conf += ".new"
 		writeFile(t, draft.conf, good+"typo;")
 		draft.command("-s stop", 1, `unknown directive "typo"`)
+		// The pid file is enough for a signal, even if the error hides the control socket.
+		writeFile(t, s.conf, strings.Replace(good, "data ", "dta ", 1)+"typo;")
 		s.command("-s quit", 0)
 		s.end()
-		s.command("status", exitRefused, "unexpected end of file")
+		s.command("status", exitRefused, `unknown directive "typo"`)
 	}
 }

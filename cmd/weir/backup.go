@@ -30,6 +30,11 @@ func restoreCommand() subcommand {
 	return subcommand{"restore", "FILE", "replace the runtime state of all nodes by a backup; - is stdin", 1, 1, append(reasonOptions(), "--force", "--check"), restoreBackup}
 }
 
+// forceHelp returns what --force means, by command.
+func forceHelp() map[string]string {
+	return map[string]string{"backup": "save what this node knows if there is no quorum", "restore": "accept a backup from a cluster with another name"}
+}
+
 func saveBackup(ctx context.Context, e *nodeCommand) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), transferTimeout)
 	defer cancel()

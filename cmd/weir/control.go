@@ -177,7 +177,11 @@ func writeOptions(to io.Writer, options [][2]string) {
 
 // optionsHelp are the options that a command takes.
 func (v *subcommand) optionsHelp() [][2]string {
-	return slices.DeleteFunc(nodeOptionsHelp(), func(o [2]string) bool {
+	list := nodeOptionsHelp()
+	if text, own := forceHelp()[v.name]; own {
+		list[slices.IndexFunc(list, func(o [2]string) bool { return o[0] == "--force" })][1] = text
+	}
+	return slices.DeleteFunc(list, func(o [2]string) bool {
 		name, _, _ := strings.Cut(o[0], " ")
 		return !slices.Contains([]string{"-c", "--socket", "--json"}, name) && !slices.Contains(v.options, name)
 	})
@@ -191,7 +195,7 @@ func nodeOptionsHelp() [][2]string {
 		{"--linearizable", "read all that was acknowledged before, on whichever node"},
 		{"--wait TIME", "wait so long for a leader, 0 for not at all (5s without it)"},
 		{"--timeout TIME", "wait no longer than that"},
-		{"--force", "drain even if no other node can take over a virtual IP; back up without a quorum; restore into a cluster with another name"},
+		{"--force", "drain even if no other node can take over a virtual IP"},
 		{"--check", "only verify the backup file"},
 		{"--request ID", "repeat a change whose outcome is unknown: it is done at most once"},
 		{"--why TEXT", "the reason, which is kept with the change"},

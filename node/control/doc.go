@@ -4,6 +4,7 @@
 //	socket.go     who may come in
 //	server.go     the routes; each is an endpoint in endpoint.go
 //	node.go       what the server wants of its node
+//	admin.go      what only this socket offers: backup, restore, reset, explain
 //	message.go    what goes over the socket, with failure.go
 //	client.go     the other end
 //

@@ -3,6 +3,7 @@ package control
 import (
 	"fmt"
 	"strings"
+	"unicode"
 )
 
 // Override is what runtime changes have set for one server or address. It takes precedence over the configuration file.
@@ -55,7 +56,12 @@ func (o *Override) String() string {
 	case o.File != "":
 		text += fmt.Sprintf(" (the file has %q in %s)", o.File, o.Position)
 	}
-	return text
+	return strings.Map(func(r rune) rune { // older versions stored control characters
+		if unicode.IsControl(r) {
+			return unicode.ReplacementChar
+		}
+		return r
+	}, text)
 }
 
 // maxAddedListed bounds the added servers that DescribeOverrides names: a program may have added thousands.
