@@ -31,6 +31,7 @@ type clusterNode struct {
 	of      string        // name of its cluster
 	as      string        // its name in the configuration, where that is another
 	http    string        // what stands in http
+	servers string        // further server blocks, for cluster.write
 	runs    atomic.Bool
 	ends    atomic.Int64          // how often it was ended, or fell silent
 	reach   atomic.Pointer[reach] // of this run
@@ -74,8 +75,10 @@ http { access_log off; %s }
 func (n *clusterNode) start() {
 	t := n.cluster.t
 	t.Helper()
+	started := n.cluster.model.starting(n)
 	n.launch()
 	n.open()
+	started()
 }
 
 // open waits until the node takes clients.
@@ -124,13 +127,16 @@ func (n *clusterNode) shut(why string) {
 // kill ends the node as a power failure does.
 func (n *clusterNode) kill() {
 	n.leave()
+	n.cluster.model.stopping(n)
 	n.Stop(syscall.SIGKILL, limit)
 }
 
 // quit ends the node when its last request is done.
 func (n *clusterNode) quit() {
 	n.leave()
+	stopped := n.cluster.model.stopping(n)
 	n.Stop(syscall.SIGQUIT, limit)
+	stopped()
 }
 
 // freeze stops the node in the middle of what it does, as a machine without memory or a paused virtual one does.

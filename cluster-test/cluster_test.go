@@ -36,6 +36,7 @@ type cluster struct {
 	secret  string // the file
 	nodes   []*clusterNode
 	apps    map[string]string // addresses of the Node.js servers, by name
+	model   *model            // nil unless a failure scenario runs
 }
 
 // newCluster prepares as many nodes on loopback, and starts none.
@@ -145,7 +146,7 @@ func (c *cluster) app(name string) string {
 func (c *cluster) write(upstreams string) {
 	for _, n := range c.nodes {
 		n.http = upstreams + fmt.Sprintf(" server { listen %s; http2 on; location / { proxy_pass http://app; %s } "+
-			"location /wstunnel/ { proxy_pass http://app; proxy_set_header Upgrade websocket; proxy_set_header Connection upgrade; } }", n.addr, c.proxied)
+			"location /wstunnel/ { proxy_pass http://app; proxy_set_header Upgrade websocket; proxy_set_header Connection upgrade; } }", n.addr, c.proxied) + n.servers
 		n.write()
 	}
 }

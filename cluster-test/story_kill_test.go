@@ -49,6 +49,13 @@ func killed() []story {
 				}
 			}
 		}},
+		{"T41", "a follower misses hundreds of writes, and starts again", 3, false, func(d *day) {
+			n := d.others(d.leader())[0]
+			n.kill()
+			d.lasts(5 * time.Second)
+			n.start()
+			d.lasts(time.Second)
+		}},
 		{"T37", "all nodes get but a fifth of a processor", 3, false, func(d *day) {
 			leader := d.leader()
 			d.starve(8 * time.Second)

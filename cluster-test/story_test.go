@@ -23,6 +23,7 @@ import (
 type day struct {
 	*cluster
 	visitors *visitors
+	workload *workload
 	book     *book
 	days     int // how often it has lived
 	measured []string
@@ -55,7 +56,9 @@ func newDay(t *testing.T, s story) *day {
 	}
 	d := &day{cluster: newClusterIn(t, net, s.nodes)}
 	d.proxied = "health_check uri=/health interval=1s; proxy_connect_timeout 1s; proxy_read_timeout 10s;"
-	d.startApps("upstream many { zone many 1m; server 127.0.0.1:1; }")
+	d.workload = newWorkload(d.cluster)
+	d.startApps("upstream many { zone many 1m; server 127.0.0.1:1; } " + d.workload.config)
+	d.workload.prepare()
 	d.visitors = d.visit(someClients)
 	return d
 }
@@ -72,12 +75,15 @@ func (d *day) live(tell func(d *day)) {
 		for who := range someOperators {
 			operators.Go(func() { d.book.work(working, who, someServers) })
 		}
-		tell(d)
-		d.heals()
+		d.workload.run(func() {
+			tell(d)
+			d.heals()
+		})
 		stop()
 		operators.Wait()
 	})
 	d.book.check(d.t)
+	d.measured[len(d.measured)-1] += "; " + d.workload.check()
 	d.await("the same servers on all nodes", d.equal)
 }
 

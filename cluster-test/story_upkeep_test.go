@@ -1,5 +1,26 @@
 package clustertest
 
+import (
+	"cmp"
+	"os"
+	"strconv"
+)
+
+// withoutLoss repeats maintenance as often as the environment variable ROUNDS says, once by default. Meanwhile every
+// write must succeed at a node that runs.
+func withoutLoss(maintain func(d *day)) func(d *day) {
+	return func(d *day) {
+		rounds, err := strconv.Atoi(cmp.Or(os.Getenv("ROUNDS"), "1"))
+		if err != nil {
+			d.t.Fatalf("ROUNDS: %v", err)
+		}
+		d.workload.writesMustSucceed.Store(true)
+		for range rounds {
+			maintain(d)
+		}
+	}
+}
+
 // upkept are the stories of what an operator does to nodes on a good day.
 func upkept() []story {
 	return []story{
@@ -10,12 +31,17 @@ func upkept() []story {
 			n.kill()
 			n.start()
 		}},
-		{"T21b", "all nodes get a new program in place, one after the other", 3, false, func(d *day) {
+		{"T21b", "all nodes get a new program in place, one after the other", 3, false, withoutLoss(func(d *day) {
 			if told, err := d.nodes[0].roll("restart"); err != nil {
 				d.t.Errorf("%v: %s", err, told)
 			}
-		}},
-		{"T21", "all nodes are restarted, one after the other", 3, false, func(d *day) {
+		})},
+		{"T21c", "weir upgrade runs on each node, one after the other", 3, false, withoutLoss(func(d *day) {
+			for _, n := range d.nodes {
+				n.upgrade()
+			}
+		})},
+		{"T21", "all nodes are restarted, one after the other", 3, false, withoutLoss(func(d *day) {
 			for _, n := range d.nodes {
 				n.quit()
 				if n.State() != "exit status 0" {
@@ -24,7 +50,7 @@ func upkept() []story {
 				n.start()
 				d.awaitFormed()
 			}
-		}},
+		})},
 		{"T29", "keys of cookies change while a node hangs", 3, false, func(d *day) {
 			hangs := d.nodes[2]
 			hangs.freeze()

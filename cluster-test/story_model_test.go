@@ -1,0 +1,316 @@
+package clustertest
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/cluster-test/measured"
+)
+
+const (
+	// propagationTime is how soon a write or a login must have reached a connected node.
+	propagationTime = time.Second
+	// reconnectTime is how soon after a partition or a pause nodes must be connected again.
+	reconnectTime = 3 * time.Second
+	// leaderGap is for how long no write may be acknowledged before the model doubts that there is a leader.
+	leaderGap = 500 * time.Millisecond
+	// modelTick is the resolution of the model's clock.
+	modelTick = 100 * time.Millisecond
+
+	longAgo = -time.Hour
+)
+
+// model derives what each node must know from the faults that a scenario has injected; it asks no node. Its clock
+// stands still while a node waits for a CPU, so a busy machine makes checks rarer instead of failing them.
+type model struct {
+	cluster *cluster
+	reaches func(a, b *clusterNode) bool // whether packets pass at present
+
+	mu           sync.Mutex
+	now          time.Duration
+	nodes        map[*clusterNode]*nodeModel
+	runs         int
+	lastFault    map[[2]*clusterNode]time.Duration // when a pair was last apart
+	lastAck      time.Time                         // of a replicated write
+	lastNoLeader time.Duration
+	waits        []time.Duration // for a CPU, in each of the last ticks
+	totalWait    time.Duration
+}
+
+// nodeModel is a run of a node, from its start to its stop. An upgrade does not end it.
+type nodeModel struct {
+	run    int
+	logins map[int]time.Duration // by run of any node: this one must have the logins made there before that time
+}
+
+// stamp is where and when a login was made.
+type stamp struct {
+	run int
+	at  time.Duration
+}
+
+// newModel returns the model of a cluster whose nodes all run.
+func newModel(c *cluster) *model {
+	m := &model{cluster: c, nodes: map[*clusterNode]*nodeModel{}, lastFault: map[[2]*clusterNode]time.Duration{}}
+	m.reaches = func(a, b *clusterNode) bool {
+		return a.reach.Load().Err() == nil && b.reach.Load().Err() == nil && (a == b || c.net.Reaches(a.host, b.host))
+	}
+	for _, n := range c.nodes {
+		m.addRun(n, map[int]time.Duration{})
+		for _, other := range c.nodes {
+			m.lastFault[[2]*clusterNode{n, other}] = longAgo
+		}
+	}
+	return m
+}
+
+func (m *model) addRun(n *clusterNode, logins map[int]time.Duration) {
+	m.runs++
+	logins[m.runs] = math.MaxInt64
+	m.nodes[n] = &nodeModel{m.runs, logins}
+}
+
+// runClock advances the model until stop is closed.
+func (m *model) runClock(stop <-chan struct{}) {
+	waited := map[int]time.Duration{}
+	for last := time.Now(); ; {
+		var longest time.Duration
+		for _, n := range m.cluster.nodes {
+			pid := n.serving()
+			total := measured.Waited(pid)
+			longest, waited[pid] = max(longest, total-waited[pid]), total
+		}
+		elapsed := time.Since(last)
+		last = last.Add(elapsed)
+		late := elapsed - 2*modelTick // the whole machine may have stalled
+		m.advance(elapsed, min(max(longest, late), elapsed))
+		select {
+		case <-stop:
+			return
+		case <-time.After(modelTick):
+		}
+	}
+}
+
+// advance lets time pass, for a part of which some node waited for a CPU.
+func (m *model) advance(elapsed, waited time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.now, m.totalWait = m.now+elapsed-waited, m.totalWait+waited
+	m.waits = append(m.waits[max(0, len(m.waits)-int(reconnectTime/modelTick)):], waited)
+	m.observeFaults()
+	for n, node := range m.nodes {
+		for origin, other := range m.nodes {
+			if m.connectedFor(n, origin, propagationTime) {
+				node.logins[other.run] = max(node.logins[other.run], m.now-propagationTime-modelTick)
+			}
+		}
+	}
+}
+
+func (m *model) observeFaults() {
+	for pair := range m.lastFault {
+		if !m.reaches(pair[0], pair[1]) {
+			m.lastFault[pair] = m.now
+		}
+	}
+	if time.Since(m.lastAck) > leaderGap {
+		m.lastNoLeader = m.now
+	}
+}
+
+// connectedFor reports whether two nodes, if they ran, must have been connected for the last while.
+func (m *model) connectedFor(a, b *clusterNode, while time.Duration) bool {
+	return m.now-m.lastFault[[2]*clusterNode{a, b}] > reconnectTime+while
+}
+
+// starved reports whether nodes have recently waited so long for a CPU that timeouts between nodes may have expired.
+func (m *model) starved() bool {
+	var sum time.Duration
+	for _, waited := range m.waits {
+		sum += waited
+	}
+	return sum > reconnectTime*2/3
+}
+
+// waited returns for how long the clock has stood still.
+func (m *model) waited() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.totalWait
+}
+
+// starting notes that a node is launched. The result is called when its ports are open: it must then have the logins of
+// the nodes that it reached meanwhile. A nil model does nothing.
+func (m *model) starting(n *clusterNode) (started func()) {
+	if m == nil {
+		return func() {}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	sources := map[*clusterNode]nodeModel{}
+	for other, node := range m.nodes {
+		if m.connectedFor(n, other, 0) {
+			sources[other] = nodeModel{node.run, maps.Clone(node.logins)}
+			sources[other].logins[node.run] = m.now - modelTick
+		}
+	}
+	return func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.observeFaults()
+		logins := map[int]time.Duration{}
+		for other, source := range sources {
+			if node := m.nodes[other]; node != nil && node.run == source.run && m.connectedFor(n, other, 0) && !m.starved() {
+				for run, until := range source.logins {
+					logins[run] = max(logins[run], until)
+				}
+			}
+		}
+		m.addRun(n, logins)
+	}
+}
+
+// stopping notes that a node is told to end. The result is called after a graceful shutdown: the nodes that it reached
+// must then have all logins made there. A nil model does nothing.
+func (m *model) stopping(n *clusterNode) (stopped func()) {
+	if m == nil {
+		return func() {}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	ending := m.nodes[n]
+	delete(m.nodes, n)
+	survivors := maps.Clone(m.nodes)
+	return func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.observeFaults()
+		for other, node := range survivors {
+			if ending != nil && m.connectedFor(n, other, propagationTime) && !m.starved() {
+				node.logins[ending.run] = math.MaxInt64
+			}
+		}
+	}
+}
+
+// stamp returns the run of a node, 0 if there is none, and the time.
+func (m *model) stamp(n *clusterNode) stamp {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if node := m.nodes[n]; node != nil {
+		return stamp{node.run, m.now}
+	}
+	return stamp{0, m.now}
+}
+
+// acknowledged notes that a replicated write has succeeded, and returns the time.
+func (m *model) acknowledged() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.observeFaults()
+	m.lastAck = time.Now()
+	return m.now
+}
+
+// hasLogin reports whether a node must have a login, and whether it must reach a node that has it.
+func (m *model) hasLogin(n *clusterNode, login stamp) (itself, nearby bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.observeFaults()
+	for other, node := range m.nodes {
+		if until, known := node.logins[login.run]; known && login.at < until {
+			itself = itself || other == n
+			nearby = nearby || m.connectedFor(n, other, 0) && !m.starved()
+		}
+	}
+	return itself, nearby
+}
+
+// hasWrite reports whether a node must have applied a replicated write that was acknowledged at a time: there has been a
+// leader for propagationTime since, and the node has reached it.
+func (m *model) hasWrite(n *clusterNode, at time.Duration) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.observeFaults()
+	if m.starved() || m.now-max(at, m.lastNoLeader) <= propagationTime+modelTick {
+		return false
+	}
+	return !slices.ContainsFunc(m.cluster.nodes, func(other *clusterNode) bool {
+		return (other == n || m.mayLead(other)) && !m.connectedFor(n, other, propagationTime)
+	})
+}
+
+// mayLead reports whether a node reaches a majority.
+func (m *model) mayLead(n *clusterNode) bool {
+	reached := 0
+	for _, other := range m.cluster.nodes {
+		if m.reaches(n, other) {
+			reached++
+		}
+	}
+	return 2*reached > len(m.cluster.nodes)
+}
+
+// settled reports whether a node has had its network and a CPU for long enough that its requests must succeed.
+func (m *model) settled(n *clusterNode) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.observeFaults()
+	return m.connectedFor(n, n, 0) && !m.starved()
+}
+
+// TestModel checks that the model demands what the scenarios promise, and nothing of a node that is cut off or starved.
+func TestModel(t *testing.T) {
+	t.Parallel()
+	a, b, c := &clusterNode{}, &clusterNode{}, &clusterNode{}
+	m, isolated := newModel(&cluster{nodes: []*clusterNode{a, b, c}}), (*clusterNode)(nil)
+	m.reaches = func(x, y *clusterNode) bool { return x == y || x != isolated && y != isolated }
+	m.lastAck = time.Now().Add(time.Hour) // there is a leader
+	pass := func(elapsed time.Duration, percentWaited time.Duration) {
+		for range elapsed / modelTick {
+			m.advance(modelTick, modelTick*percentWaited/100)
+		}
+	}
+	login := m.stamp(a)
+	expect := func(when string, n *clusterNode, want [3]bool) {
+		t.Helper()
+		itself, nearby := m.hasLogin(n, login)
+		if got := [3]bool{itself, nearby, m.hasWrite(n, login.at)}; got != want {
+			t.Errorf("%s: has the login, reaches it, has the write: %v, want %v", when, got, want)
+		}
+	}
+	expect("at once", b, [3]bool{false, true, false})
+	pass(5*time.Second, 90)
+	expect("starved", b, [3]bool{})
+	pass(2*time.Second, 0)
+	expect("later", b, [3]bool{true, true, true})
+
+	isolated, login = c, m.stamp(a)
+	pass(2*time.Second, 0)
+	expect("in the majority", b, [3]bool{true, true, true})
+	expect("cut off", c, [3]bool{})
+	isolated = nil
+	pass(5*time.Second, 0)
+	isolated = c
+	expect("cut off again", c, [3]bool{true, true, false})
+	m.stopping(c)
+	m.starting(c)()
+	expect("restarted while cut off", c, [3]bool{})
+	m.stopping(b)
+	m.starting(b)()
+	expect("restarted", b, [3]bool{true, true, true})
+
+	login = m.stamp(a)
+	stopped := m.stopping(a)
+	expect("after a kill", b, [3]bool{})
+	stopped()
+	expect("after a graceful stop", b, [3]bool{true, true, false})
+	pass(2*time.Second, 0)
+	m.lastAck = time.Time{}
+	expect("without a leader", b, [3]bool{true, true, false})
+}
