@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/lb/cache"
 	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/lb/limit"
 	"github.com/weir-lb/weir/lb/limit/zone"
@@ -39,6 +40,38 @@ type Update struct {
 	Keyvals  map[string]*keyval.Delta             // of zones without sync; the others come with the cluster state
 	Verdicts map[upstream.PeerID]upstream.Verdict // of all checked peers; nil: unchanged
 	Sessions map[string][]upstream.LearnedSession
+	Purges   []Purge
+}
+
+// Purge is the removal of a key from a cache zone; see cache.PurgeFunc.
+type Purge struct {
+	Zone     string `json:"zone"`
+	Key      []byte `json:"key"`
+	Explicit bool   `json:"explicit"`
+}
+
+// SharePurges has f called after each purge by a client of this process. It reports whether another process had an entry.
+func (b *Balancer) SharePurges(f func(Purge) (found bool)) {
+	b.caches.SharePurges(func(purged *cache.Zone, key string, explicit bool) bool {
+		for name, z := range b.current.Load().caches.zones {
+			if z.Zone == purged {
+				return f(Purge{name, []byte(key), explicit})
+			}
+		}
+		return false
+	})
+}
+
+// ApplyPurge repeats a purge of another process, and reports whether there was an entry. The store logs errors.
+func (b *Balancer) ApplyPurge(p Purge) (found bool) {
+	switch z := b.current.Load().caches.zones[p.Zone]; {
+	case z == nil:
+	case p.Explicit:
+		found, _ = z.Purge(p.Key)
+	default:
+		found, _ = z.Remove(p.Key)
+	}
+	return found
 }
 
 // Cursor marks what one replica has received. The zero value is a replica that has nothing.
@@ -82,6 +115,9 @@ func (b *Balancer) ApplyUpdate(u *Update) {
 		}
 	}
 	b.ImportSessions(u.Sessions)
+	for _, p := range u.Purges {
+		b.ApplyPurge(p)
+	}
 	if u.Verdicts != nil {
 		b.replica.mu.Lock()
 		b.replica.verdicts = u.Verdicts

@@ -134,7 +134,11 @@ func (n *Node) succeed() error {
 	}
 	if e.queue != nil {
 		n.replication().SetQueue(e.queue)
-		n.replication().Serve(e.greeting.PID)
+		if e.gone {
+			n.replication().Serve(0)
+		} else {
+			n.replication().Serve(e.greeting.PID)
+		}
 	}
 	b := n.balancer.(successors)
 	if n.cluster != nil && n.cluster.resources.conf != nil {

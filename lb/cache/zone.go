@@ -73,6 +73,8 @@ type Set struct {
 	stores store.Set
 	mu     sync.Mutex
 	zones  map[*store.Zone]*Zone
+
+	onPurge atomic.Pointer[PurgeFunc] // nil until the first upgrade
 }
 
 // Yield is that of store.Set.

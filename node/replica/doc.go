@@ -6,7 +6,7 @@
 //   - The primary streams cluster state, keyval entries and health status to each replica, and acknowledges a change only when
 //     they have applied it (primary.go, follow.go).
 //   - A replica reads and writes learned sessions in the primary's tables (sessions.go), and counts limit_req there (limit.go).
-//   - A replica forwards API and metrics requests to the primary (admin.go).
+//   - A replica forwards API and metrics requests to the primary (admin.go), and cache purges are repeated in every process (purge.go).
 //
 // Replicas reach the primary by HTTP over a [line.Queue] that is passed on in each upgrade. Only the primary accepts from it, so
 // a replica finds the current one after any number of upgrades and rollbacks.

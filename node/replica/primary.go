@@ -30,6 +30,7 @@ type follower struct {
 	wake    chan struct{}
 	acked   uint64 // the Process.sequence that it has applied
 	lagging bool
+	purges  []lb.Purge // not sent yet
 }
 
 // Serve starts accepting replicas. Writes wait for the process with the ID expected, if not 0, even before it has connected.
@@ -117,6 +118,9 @@ func (p *Process) serveFollower(w http.ResponseWriter, r *http.Request) {
 		p.mu.Unlock()
 		return
 	}
+	if expected := p.followers[pid]; expected != nil {
+		f.purges = expected.purges
+	}
 	p.followers[pid] = f
 	p.mu.Unlock()
 	_ = p.stream(f) // the replica has exited, or reconnects
@@ -136,10 +140,11 @@ func (p *Process) stream(f *follower) error {
 	var reply ack
 	sent, sessionsSent := &consensus.State{}, time.Now().Add(-handoverTimeout)
 	for {
+		var u update
 		p.mu.Lock()
 		sequence := p.sequence
+		u.Balancer.Purges, f.purges = f.purges, nil
 		p.mu.Unlock()
-		var u update
 		if state := p.State(); state != sent {
 			var err error
 			if u.State, err = state.Delta(sent); err != nil {

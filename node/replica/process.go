@@ -83,21 +83,29 @@ func New(o Options) *Process {
 	mux.HandleFunc("POST /sessions/find", handle(p, p.findSession))
 	mux.HandleFunc("POST /sessions/put", handle(p, p.putSessions))
 	mux.HandleFunc("POST /limit", handle(p, p.countRequest))
+	mux.HandleFunc("POST /purge", handle(p, p.applyPurge))
 	mux.HandleFunc("POST /admin", p.serveForwarded)
 	p.server = &http.Server{Handler: mux, ErrorLog: log.New(io.Discard, "", 0)} // broken connections are reported by the replica
 	return p
 }
 
 // Queue returns the queue to pass to a new process, and creates it in the first upgrade.
-func (p *Process) Queue() (_ *line.Queue, err error) {
+func (p *Process) Queue() (*line.Queue, error) {
 	if p.queue == nil {
-		p.queue, err = line.NewQueue()
+		q, err := line.NewQueue()
+		if err != nil {
+			return nil, err
+		}
+		p.SetQueue(q)
 	}
-	return p.queue, err
+	return p.queue, nil
 }
 
 // SetQueue sets the queue that the old process has passed.
-func (p *Process) SetQueue(q *line.Queue) { p.queue = q }
+func (p *Process) SetQueue(q *line.Queue) {
+	p.queue = q
+	p.Balancer.SharePurges(p.sharePurge)
+}
 
 // setRole requires p.mu.
 func (p *Process) setRole(r role) {
