@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/loopback"
 	"github.com/weir-lb/weir/cluster-test/program"
+	"github.com/weir-lb/weir/node/control"
 )
 
 // statefulSite has every kind of runtime state: learned sessions, keyval zones, admin state and health.
@@ -41,6 +43,9 @@ func newStatefulSite(t *testing.T, main string) *statefulSite {
 			if i == 0 && r.URL.Path == "/health" && s.unhealthy.Load() {
 				w.WriteHeader(http.StatusInternalServerError)
 			}
+			if r.URL.Path == "/cached" {
+				fmt.Fprint(w, s.uniqueName())
+			}
 			fmt.Fprint(w, i)
 		}))
 		t.Cleanup(backend.Close)
@@ -56,14 +61,16 @@ func newStatefulSite(t *testing.T, main string) *statefulSite {
 		location /app { proxy_pass http://app; health_check uri=/health interval=50ms; }
 		location /value { return 200 "$memory,$file,$synced"; }
 		location /limited { limit_req zone=rate; proxy_pass http://app; }
+		location /cached { proxy_pass http://app; proxy_cache pages; proxy_cache_key $arg_key; proxy_cache_valid 1h; proxy_cache_purge $arg_purge; }
 		location /api { api write=on; }`)
 	state := s.dir + "/body/keyval.json" // a directory that belongs to the user
 	writeFile(t, s.conf, strings.Replace(s.read(s.conf), "http {", fmt.Sprintf(`http {
 		upstream app { zone app 64k; server %s; server %s; sticky learn create=$upstream_cookie_sid lookup=$arg_sid zone=sessions:1m sync; }
+		proxy_cache_path %s/cache keys_zone=pages:1m;
 		limit_req_zone $arg_key zone=rate:1m rate=1r/m;
 		keyval_zone zone=memory:1m; keyval_zone zone=file:1m state=%s; keyval_zone zone=synced:1m sync;
 		keyval $arg_key $memory zone=memory; keyval $arg_key $file zone=file; keyval $arg_key $synced zone=synced;`,
-		s.backends[0], s.backends[1], state), 1))
+		s.backends[0], s.backends[1], s.dir, state), 1))
 	s.start()
 	t.Cleanup(s.endAll)
 	s.eventually("response", func() bool { return s.get() == "one" })
@@ -154,6 +161,10 @@ func (s *statefulSite) checkShared(writer, reader func() *pinnedClient) (key str
 	if got := reader().get("/value?key=" + key); got != "v,v,v" {
 		s.t.Errorf("keyval variables after a write through the other process: %q", got)
 	}
+	writer().get("/limited?key=" + key)
+	if status, _ := reader().do("GET", "/limited?key="+key, ""); status != http.StatusServiceUnavailable {
+		s.t.Errorf("a request above limit_req's rate got %d", status)
+	}
 	s.command("upstream", "down", "app", s.backends[0])
 	if got := reader().get("/app") + reader().get("/app"); got != "11" {
 		s.t.Errorf("with backend 0 down, requests went to %s", got)
@@ -220,7 +231,7 @@ func TestUpgradeSharesState(t *testing.T) {
 		for _, sig := range []syscall.Signal{syscall.SIGQUIT, syscall.SIGKILL} {
 			old := s.connect(sig == syscall.SIGKILL)
 			pid, result := s.beginUpgrade("50s")
-			next, left := s.connect(false), s.pool(20)
+			next, left := s.connect(false), s.pool(18)
 			if old.pid == pid || next.pid != pid {
 				t.Fatalf("the clients are served by %d and %d, the new process is %d", old.pid, next.pid, pid)
 			}
@@ -261,7 +272,7 @@ func TestUpgradeSharesState(t *testing.T) {
 // TestOldestProcessFollowsLaterUpgrades keeps clients on the first process until the second one has exited.
 func TestOldestProcessFollowsLaterUpgrades(t *testing.T) {
 	forEachMain(t, func(t *testing.T, s *statefulSite) {
-		oldest := s.pool(24)
+		first, oldest := s.serving(), s.pool(24)
 		s.command("upgrade", "--watch", "1ms")
 		second := s.serving()
 		s.eventually("second upgrade", func() bool { _, code := s.weir("upgrade", "--watch", "1ms"); return code == 0 })
@@ -277,7 +288,41 @@ func TestOldestProcessFollowsLaterUpgrades(t *testing.T) {
 		if got := oldest().get("/app") + oldest().get("/app"); got != "11" {
 			t.Errorf("with backend 0 unhealthy, requests went to %s", got)
 		}
+
+		s.signal("reopen")
+		s.logs(fmt.Sprintf("%d#%d: reopening logs", first, first))
+		s.signal("stop")
+		s.logs(fmt.Sprintf("%d#%d: signal 15 (SIGTERM) received", first, first))
 	})
+}
+
+// TestUpgradeSharesPurges purges through each process an entry that the other one holds in memory.
+func TestUpgradeSharesPurges(t *testing.T) {
+	t.Parallel()
+	s := newStatefulSite(t, "")
+	old := s.connect(false)
+	_, result := s.beginUpgrade("50s")
+	next := s.connect(false)
+	for _, pair := range [][2]*pinnedClient{{old, next}, {next, old}} {
+		for _, wildcard := range []string{"", "*"} {
+			purger, reader, path := pair[0], pair[1], "/cached?key="+s.uniqueName()
+			var cached string
+			for _, c := range []*pinnedClient{purger, reader} { // each process has an index of its own
+				s.eventually("cache hits", func() bool {
+					cached = c.get(path)
+					return c.get(path)+c.get(path) == cached+cached
+				})
+			}
+			if status, _ := purger.do("GET", path+wildcard+"&purge=1", ""); status != http.StatusNoContent {
+				t.Errorf("purging %s%s through process %d: status %d", path, wildcard, purger.pid, status)
+			}
+			if reader.get(path) == cached {
+				t.Errorf("process %d still serves %s%s after a purge", reader.pid, path, wildcard)
+			}
+		}
+	}
+	s.kill(old.pid, syscall.SIGQUIT)
+	<-result
 }
 
 // TestUpgradeLosesNoWrite writes over keepalive connections throughout an upgrade.
@@ -328,6 +373,68 @@ func TestUpgradeRollsBackHungProcess(t *testing.T) {
 	}
 	if c := s.connect(false); c.pid != old || s.serving() != old || !s.exited(pid) {
 		t.Errorf("process %d serves, the pid file names %d, want %d", c.pid, s.serving(), old)
+	}
+}
+
+// TestUpgradeOutlastsCommandTimeout checks that --watch may be longer than the timeout that other commands have.
+func TestUpgradeOutlastsCommandTimeout(t *testing.T) {
+	t.Parallel()
+	s := newUpgradeSite(t, "")
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	e := &nodeCommand{client: &control.Client{Path: s.dir + "/weir.control.sock"}, out: io.Discard, option: nodeOptions{watch: "10ms"}}
+	if err := upgrade(ctx, e); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestCommandsWaitForHandover runs commands while neither process has the control socket.
+func TestCommandsWaitForHandover(t *testing.T) {
+	t.Parallel()
+	s := newStatefulSite(t, "data DIR/data;")
+	// The new process opens logs after it has taken over the data directory, and blocks on this one until it has a reader.
+	pipe := s.dir + "/pipe"
+	if err := syscall.Mkfifo(pipe, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	writeFile(t, s.conf, strings.Replace(s.read(s.conf), "access_log off;", "access_log "+pipe+";", 1))
+	var commands sync.WaitGroup
+	commands.Go(func() { s.command("upgrade", "--watch", "1ms") })
+	s.eventually("removal of the control socket", func() bool { _, err := os.Stat(s.dir + "/data/control.sock"); return err != nil })
+	writeFile(t, s.conf, strings.Replace(s.read(s.conf), "return 200 one", "return 200 two", 1))
+	commands.Go(func() { s.command("upstream", "down", "app", s.backends[0]) })
+	commands.Go(func() { s.command("-s", "reload") })
+	s.logs("signal process started")
+	reader, err := os.OpenFile(pipe, os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reader.Close()
+	commands.Wait()
+	c := s.connect(false)
+	if got := s.get() + c.get("/app") + c.get("/app"); got != "two11" {
+		t.Errorf("after a reload and with backend 0 down: %q", got)
+	}
+}
+
+// TestClusterRestartTestsConfiguration checks that the privileged process runs the test: only root can read the file.
+func TestClusterRestartTestsConfiguration(t *testing.T) {
+	t.Parallel()
+	s := newStatefulSite(t, upgradeMains()["cluster and user"])
+	good, old := s.read(s.conf), s.serving()
+	if err := os.Chmod(s.conf, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	restart := func() (string, int) {
+		return s.weir("cluster", "restart", "--watch", "1ms", "--socket", s.dir+"/data/control.sock")
+	}
+	writeFile(t, s.conf, good+"foo bar;\n")
+	if stderr, code := restart(); code != 1 || !strings.Contains(stderr, `nothing was begun: node lb1: [emerg] unknown directive "foo"`) {
+		t.Errorf("exit code %d: %s", code, stderr)
+	}
+	writeFile(t, s.conf, good)
+	if stderr, code := restart(); code != 0 || s.serving() == old {
+		t.Errorf("exit code %d: %s", code, stderr)
 	}
 }
 

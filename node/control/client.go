@@ -220,7 +220,7 @@ func (c *Client) ask(ctx context.Context, method, path string, body, into any) (
 
 func (c *Client) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	var d net.Dialer
-	conn, err := d.DialContext(ctx, "unix", c.Path)
+	conn, err := dialAcrossHandover(ctx, c.Path, func() (net.Conn, error) { return d.DialContext(ctx, "unix", c.Path) })
 	if err != nil {
 		return nil, &UnreachableError{c.Path, err}
 	}

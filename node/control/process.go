@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"path/filepath"
@@ -143,7 +144,7 @@ func (c *Client) Answers(within time.Duration) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
 	_, err := c.ask(ctx, http.MethodGet, "/v1/", nil, nil)
-	return err == nil || ctx.Err() == nil
+	return err == nil || ctx.Err() == nil || errors.As(err, new(*UnreachableError)) // no socket, as during an upgrade
 }
 
 // Reload has the process take the configuration as its files are now, and returns
