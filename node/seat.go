@@ -36,7 +36,7 @@ func (n *Node) vacate(standby, replicated bool) {
 	n.complain("closing the data folder", n.resources.close())
 }
 
-// entrusted is how long virtual addresses live on until the next process has taken them up.
+// entrusted limits how long this process renews its virtual IPs for a new process that has not adopted them.
 const entrusted = 15 * time.Second
 
 func (n *Node) complain(what string, err error) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -112,6 +113,9 @@ func (r *report) judgeCluster() {
 		if len(a.Nodes) == 0 {
 			r.add("cluster", time.Time{}, "virtual address %s is on no node: the error log of each says why", a.Address)
 		}
+		if a.Problem != "" {
+			r.add("node", time.Time{}, "it cannot hold virtual address %s: %s", a.Address, a.Problem)
+		}
 	}
 	for _, text := range c.Straying {
 		r.add("cluster", time.Time{}, "out of step: node %s", text)
@@ -195,6 +199,11 @@ func (r *report) write(w io.Writer) {
 	t.write(w)
 	if more := len(r.Troubles) - mostTroubles; more > 0 {
 		fmt.Fprintf(w, "and %d more: --json has all\n", more)
+	}
+	for _, a := range cmp.Or(r.Cluster, &control.ClusterStatus{}).Addresses {
+		if a.Warning != "" {
+			fmt.Fprintln(w, printable("warning: virtual address "+a.Address+": "+a.Warning))
+		}
 	}
 	fmt.Fprintln(w, printable(r.summary()))
 }
