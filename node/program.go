@@ -151,6 +151,8 @@ func awaitEnd(fd int) {
 
 // kill ends the program whatever it does, and waits until it has ended.
 func (c *child) kill() {
-	_ = c.process.Kill() // it may have ended
+	if errors.Is(c.process.Kill(), syscall.EPERM) { // any other error means that it has ended
+		_ = kill(c.process.Pid, syscall.SIGKILL)
+	}
 	<-c.gone
 }
