@@ -79,6 +79,7 @@ fuzz: need-go ## Fuzz every target for FUZZTIME (10s) each.
 
 cluster: need-go ## Tell stories of bad days to clusters that are used, in network namespaces if root does it. STORY=T05 tells one.
 	@cd cluster-test && WEIR_STORIES=1 $(GO) test -count=1 -parallel 2 -timeout 15m -run 'TestStories/$(STORY)'
+	@[ -n "$(STORY)" ] || { cd cluster-test && WEIR_STORIES=1 $(GO) test -count=1 -parallel 2 -timeout 15m -run TestVirtualIP; }
 
 pages: need-go ## Do what the pages for operators say, on machines in network namespaces, as root.
 	@cd cluster-test && WEIR_STORIES=1 $(GO) test -count=1 -timeout 15m -run 'TestProduction|TestVagrant'

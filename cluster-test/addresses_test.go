@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,6 +30,10 @@ const (
 	gapDead  = 3 * time.Second
 )
 
+// maxExcused bounds how much of a delay is blamed on a busy machine. Waiting times add up over all threads, and would
+// otherwise excuse any delay.
+const maxExcused = 8 * time.Second
+
 // brief is what a request may take so that it does not break off when the address moves.
 const brief = 100 * time.Millisecond
 
@@ -46,7 +49,9 @@ type floating struct {
 	listen  string // 80 unless written
 	nodes   []*floatingNode
 	client  *network.Host
-	router  *network.Host // the gateway
+	router  *network.Host         // the gateway
+	noRoute bool                  // the nodes know no gateway
+	prepare func(n *floatingNode) // runs before a node's first start; may be nil
 
 	mu      sync.Mutex
 	last    time.Time // when the client got an answer last
@@ -61,14 +66,20 @@ type floatingNode struct {
 	cmd  *exec.Cmd
 	done chan struct{}
 	cut  atomic.Bool
+
+	program string // the binary; "": the current one
+	cluster string // replaces the lines of floating.cluster; "": none do
 }
 
 // startFloating starts so many nodes behind an address.
-func startFloating(t *testing.T, nodes int, virtual, main, http string) *floating {
+func startFloating(t *testing.T, nodes int, virtual, main, http string, options ...func(*floating)) *floating {
 	t.Helper()
 	f := &floating{t: t, dir: t.TempDir(), main: main, http: http, net: network.New(t, "10.77.0.0/24"), virtual: virtual}
 	length := map[bool]int{true: 64, false: 24}[strings.Contains(virtual, ":")]
 	f.cluster, f.listen = fmt.Sprintf("address %s/%d;", virtual, length), net.JoinHostPort(virtual, "80")
+	for _, option := range options {
+		option(f)
+	}
 	f.begin(nodes)
 	ctx, cancel := context.WithCancel(t.Context())
 	var watching sync.WaitGroup
@@ -96,9 +107,14 @@ func (f *floating) begin(nodes int) {
 	f.client = f.host("client", 100)
 	for i := range nodes {
 		h := f.host(fmt.Sprint("lb", i+1), i+1)
-		f.run(h, "ip", "route", "add", "default", "via", "10.77.0.254")
-		f.run(h, "ip", "route", "add", "default", "via", "fd77::254")
+		if !f.noRoute {
+			f.run(h, "ip", "route", "add", "default", "via", "10.77.0.254")
+			f.run(h, "ip", "route", "add", "default", "via", "fd77::254")
+		}
 		f.nodes = append(f.nodes, &floatingNode{Host: h})
+		if f.prepare != nil {
+			f.prepare(f.nodes[i])
+		}
 	}
 	for _, n := range f.nodes {
 		f.start(n)
@@ -137,7 +153,7 @@ func (f *floating) start(n *floatingNode) {
 			%[6]s
 		}
 		http { access_log off; server { listen %[7]s; %[8]s location / { return 200 %[3]s; } } server { listen 81; location / { ready; } } }
-	`, f.main, f.dir, n.Name, n.Addr, len(f.nodes), f.cluster, cmp.Or(f.listen, "80"), f.http)
+	`, f.main, f.dir, n.Name, n.Addr, len(f.nodes), cmp.Or(n.cluster, f.cluster), cmp.Or(f.listen, "80"), f.http)
 	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 		f.t.Fatal(err)
 	}
@@ -146,7 +162,7 @@ func (f *floating) start(n *floatingNode) {
 		f.t.Fatal(err)
 	}
 	defer said.Close()
-	n.cmd = n.Command(buildWeir(f.t), "-c", file)
+	n.cmd = n.Command(cmp.Or(n.program, buildWeir(f.t)), "-c", file)
 	n.cmd.Stdout, n.cmd.Stderr = said, said
 	if err := n.cmd.Start(); err != nil {
 		f.t.Fatal(err)
@@ -258,8 +274,11 @@ func (f *floating) count(ctx context.Context) {
 }
 
 // has tells whether the kernel of a node has the address.
-func (n *floatingNode) has(addr string) (found bool) {
-	_ = n.Within(func() error {
+func (n *floatingNode) has(addr string) bool { return hasAddress(n.Host, addr) }
+
+// hasAddress reports whether the interface of a host has an address.
+func hasAddress(h *network.Host, addr string) (found bool) {
+	_ = h.Within(func() error {
 		eth0, err := net.InterfaceByName("eth0")
 		if err != nil {
 			return err
@@ -307,16 +326,24 @@ func (f *floating) holder() *floatingNode {
 	return nil
 }
 
-// killAll kills the process and its keeper.
-func (n *floatingNode) killAll() {
-	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", n.cmd.Process.Pid))
+// descendants returns the ids of all processes below one.
+func descendants(pid int) (ids []int) {
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	for _, thread := range threads {
 		children, _ := os.ReadFile(thread)
 		for child := range strings.FieldsSeq(string(children)) {
 			if id, err := strconv.Atoi(child); err == nil {
-				syscall.Kill(id, syscall.SIGKILL)
+				ids = append(append(ids, id), descendants(id)...)
 			}
 		}
+	}
+	return ids
+}
+
+// killAll kills the process, its keeper, and the processes of an upgrade.
+func (n *floatingNode) killAll() {
+	for _, id := range descendants(n.cmd.Process.Pid) {
+		syscall.Kill(id, syscall.SIGKILL)
 	}
 	n.cmd.Process.Kill()
 }
@@ -335,14 +362,7 @@ func (f *floating) upgrade(n *floatingNode) {
 	}
 	f.t.Cleanup(func() { syscall.Kill(id, syscall.SIGKILL) })
 	<-n.done // the old process
-	// The new one renews the address, which was left to the kernel for longer.
-	renewed := regexp.MustCompile(`valid_lft [12]sec`)
-	for end := time.Now().Add(limit); !renewed.MatchString(f.run(n.Host, "ip", "addr", "show", "to", f.virtual)); {
-		if time.Now().After(end) {
-			f.t.Fatal("the new process does not take the address up")
-		}
-		wait(f.t.Context(), 50*time.Millisecond)
-	}
+	f.awaitLog(n, fmt.Sprintf(`%d#.* is on this node now`, id))
 	f.mu.Lock()
 	gap, cut := f.longest, f.cut
 	f.mu.Unlock()
@@ -380,7 +400,7 @@ func (f *floating) story(what string, most time.Duration, do func(n *floatingNod
 	double := f.double
 	f.mu.Unlock()
 	f.t.Logf("%d nodes, %s: %v without an answer", len(f.nodes), what, gap.Round(time.Millisecond))
-	if gap-waited > most {
+	if gap-min(waited, maxExcused) > most {
 		f.t.Errorf("%s: %v without an answer, more than %v, of which the nodes and the client waited %v for a processor", what, gap, most, waited)
 	}
 	if most == gapMoved && len(cut) > 0 && waited < brief {

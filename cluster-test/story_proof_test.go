@@ -32,7 +32,7 @@ func proofs() []proof {
 		{"T28", "somebody has a wrong certificate, or only the key of gossip", "node TestStrangers; gossip TestImpostors"},
 		{"T30", "DNS is silent, wrong, or says something else each time", "discovery TestFollow TestSilentServer; node TestMassChange"},
 		{"T31", "DNS changes while nobody leads", "node TestNamesWithoutLeader"},
-		{"T33", "the node with the virtual address stops, dies, hangs, is cut off", "cluster-test TestVirtualAddress"},
+		{"T33", "the node with the virtual address stops, dies, hangs, is cut off", "cluster-test TestVirtualAddress TestVirtualIPFirewall TestVirtualIPProcessFailures"},
 		{"T34", "a node dies that learns sessions all the time", "cluster-test TestClusterKeepsClients; node TestSessionsAtRate"},
 		{"T35", "clients of all nodes go beyond a common limit", "cluster-test TestClusterLimitsTogether"},
 		{"T36", "a hundred nodes come, go, and fall apart", "gossip TestLargeCluster TestJoinStorm TestPartition"},

@@ -2,9 +2,11 @@ package network
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/netip"
 	"os/exec"
+	"sync/atomic"
 )
 
 // Host is one machine at the network, as far as sockets and addresses go. Files and processes it shares with the machine.
@@ -15,6 +17,8 @@ type Host struct {
 	Addr    netip.Addr
 	network *Network
 	port    string // its place in the switch
+
+	unplugged atomic.Bool
 }
 
 // Command is exec.Command on the host. It is the program itself, so that signals reach it.
@@ -52,7 +56,29 @@ func (h *Host) Listen(network, addr string) (l net.Listener, err error) {
 }
 
 // Cut pulls the cable of the host.
-func (h *Host) Cut() { h.network.space.ip("link set " + h.port + " down") }
+func (h *Host) Cut() {
+	h.unplugged.Store(true)
+	h.network.space.ip("link set " + h.port + " down")
+}
 
 // Mend plugs it in again.
-func (h *Host) Mend() { h.network.space.ip("link set " + h.port + " up") }
+func (h *Host) Mend() {
+	h.network.space.ip("link set " + h.port + " up")
+	h.unplugged.Store(false)
+}
+
+// Reaches reports whether the switch forwards frames between two hosts in both directions.
+func (h *Host) Reaches(other *Host) bool {
+	n := h.network
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return !h.unplugged.Load() && !other.unplugged.Load() && !n.blocks[[2]*Host{h, other}] && !n.blocks[[2]*Host{other, h}]
+}
+
+// Firewall has the host drop all IP packets except those on loopback at a netfilter hook, "input" or "output". ARP
+// still passes. The returned function removes the rule.
+func (h *Host) Firewall(hook string) (remove func()) {
+	side := map[string]string{"input": "iif", "output": "oif"}[hook]
+	h.feed(fmt.Sprintf("table inet wall { chain packets { type filter hook %s priority 0; %s != lo drop; }; }\n", hook, side), "nft", "-f", "-")
+	return func() { h.feed("delete table inet wall\n", "nft", "-f", "-") }
+}

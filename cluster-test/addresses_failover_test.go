@@ -1,0 +1,274 @@
+package clustertest
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/cluster-test/measured"
+	"github.com/weir-lb/weir/cluster-test/network"
+	"github.com/weir-lb/weir/cluster-test/program"
+)
+
+// until waits for a check to succeed.
+func (f *floating) until(what string, check func() error) {
+	f.t.Helper()
+	if err := waitFor(f.t.Context(), check); err != nil {
+		f.t.Fatalf("waiting for %s: %v", what, err)
+	}
+}
+
+// awaitLog waits until a node's error log matches a regular expression.
+func (f *floating) awaitLog(n *floatingNode, pattern string) {
+	f.t.Helper()
+	f.until("the log of "+n.Name, func() error {
+		text, err := os.ReadFile(filepath.Join(f.dir, n.Name+".log"))
+		if err == nil && !regexp.MustCompile(pattern).Match(text) {
+			err = fmt.Errorf("no match for %q", pattern)
+		}
+		return err
+	})
+}
+
+// cli runs a weir command on a node.
+func (f *floating) cli(n *floatingNode, args ...string) (output string, err error) {
+	out, err := n.Command(buildWeir(f.t), append(args, "-c", filepath.Join(f.dir, n.Name+".conf"))...).CombinedOutput()
+	return string(out), err
+}
+
+// awaitStatus waits until "weir status" on a node prints a text.
+func (f *floating) awaitStatus(n *floatingNode, want string) {
+	f.t.Helper()
+	f.until("the status of "+n.Name, func() error {
+		if out, _ := f.cli(n, "status"); !strings.Contains(out, want) {
+			return fmt.Errorf("%q is missing in:\n%s", want, out)
+		}
+		return nil
+	})
+}
+
+// awaitHolders waits until exactly count nodes have the address on their interface.
+func (f *floating) awaitHolders(count int) (holders []*floatingNode) {
+	f.t.Helper()
+	f.until(fmt.Sprint(count, " holders"), func() error {
+		holders = slices.DeleteFunc(slices.Clone(f.nodes), func(n *floatingNode) bool { return !n.has(f.virtual) })
+		if len(holders) != count {
+			return fmt.Errorf("there are %d", len(holders))
+		}
+		return nil
+	})
+	return holders
+}
+
+// other returns a node that is not n.
+func (f *floating) other(n *floatingNode) *floatingNode {
+	return f.nodes[(slices.Index(f.nodes, n)+1)%len(f.nodes)]
+}
+
+// stays checks that the address is served by n without a break for longer than a failover takes.
+func (f *floating) stays(what string, n *floatingNode) {
+	f.t.Helper()
+	for end := time.Now().Add(gapDead + time.Second); time.Now().Before(end); wait(f.t.Context(), 20*time.Millisecond) {
+		if !n.has(f.virtual) || f.holder() != n {
+			f.t.Fatalf("%s: the address has left %s", what, n.Name)
+		}
+	}
+}
+
+// awaitCluster waits until all nodes have joined.
+func (f *floating) awaitCluster() {
+	f.t.Helper()
+	for _, n := range f.nodes {
+		f.awaitStatus(n, fmt.Sprintf("nodes: %d, leader", len(f.nodes)))
+	}
+	f.settle()
+}
+
+// TestVirtualIPFirewall checks the failover from a holder that drops all IP packets but still answers ARP.
+func TestVirtualIPFirewall(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		nodes         int
+		virtual, hook string
+		long          bool
+	}{
+		{3, "10.77.0.200", "input", false},
+		{2, "10.77.0.200", "input", false},
+		{3, "10.77.0.200", "output", true},
+		{3, "fd77::200", "input", true},
+		{2, "fd77::200", "output", true},
+	} {
+		t.Run(fmt.Sprint(c.nodes, " nodes ", c.virtual, " ", c.hook), func(t *testing.T) {
+			t.Parallel()
+			if c.long {
+				program.Story(t)
+			}
+			f := startFloating(t, c.nodes, c.virtual, "", "")
+			f.awaitCluster()
+			f.story("firewall", gapDead, func(n *floatingNode) { n.cut.Store(true); n.Firewall(c.hook) }, true)
+			f.stays("behind the firewall", f.awaitHolders(1)[0])
+		})
+	}
+}
+
+// TestVirtualIPProcessFailures checks the failover when the privileged process hangs, and when all processes die during
+// an upgrade.
+func TestVirtualIPProcessFailures(t *testing.T) {
+	t.Parallel()
+	f := startFloating(t, 3, "10.77.0.200", "user nobody;", "")
+	f.awaitCluster()
+	keeper := descendants(f.holder().cmd.Process.Pid)[0]
+	t.Cleanup(func() { syscall.Kill(keeper, syscall.SIGCONT) })
+	n := f.story("keeper stopped", gapDead, func(*floatingNode) { syscall.Kill(keeper, syscall.SIGSTOP) }, true)
+	f.awaitStatus(n, "does not respond")
+	f.awaitStatus(f.other(n), "does not respond")
+	syscall.Kill(keeper, syscall.SIGCONT)
+	f.until("the recovery", func() error {
+		if out, _ := f.cli(n, "status"); strings.Contains(out, "does not respond") {
+			return errors.New(out)
+		}
+		return nil
+	})
+
+	// The new process blocks when it opens this log, because the pipe has no reader.
+	n = f.holder()
+	pipe, conf := filepath.Join(f.dir, "pipe"), filepath.Join(f.dir, n.Name+".conf")
+	f.run(n.Host, "mkfifo", "-m", "666", pipe)
+	f.run(n.Host, "sed", "-i", "s|access_log off|access_log "+pipe+"|", conf)
+	t.Cleanup(n.killAll)
+	n.cmd.Process.Signal(syscall.SIGUSR2)
+	f.until("the handover", func() error {
+		_, err := os.Stat(filepath.Join(f.dir, n.Name+".pid.oldbin"))
+		return err
+	})
+	f.stays("slow upgrade", n)
+	f.story("killed during an upgrade", gapDead, (*floatingNode).killAll, true)
+}
+
+// TestVirtualIPWithoutGateway checks the warnings, and that the last node keeps the address after a clean stop of the other.
+func TestVirtualIPWithoutGateway(t *testing.T) {
+	t.Parallel()
+	f := startFloating(t, 2, "10.77.0.200", "", "", func(f *floating) { f.noRoute = true })
+	f.awaitCluster()
+	const warning = "has no gateway"
+	if out, err := f.cli(f.nodes[0], "-t"); err != nil || !strings.Contains(out, warning) {
+		t.Errorf("weir -t: %v: %s", err, out)
+	}
+	f.awaitLog(f.nodes[0], warning)
+	f.awaitStatus(f.nodes[0], warning)
+
+	last := f.other(f.story("stopped", gapMoved, func(n *floatingNode) { n.cmd.Process.Signal(syscall.SIGQUIT) }, true))
+	f.stays("alone", last)
+	if out, err := f.cli(last, "node", "drain", "--timeout", "0"); err == nil || !strings.Contains(out, "--force") {
+		t.Errorf("drain of the last node: %v: %s", err, out)
+	}
+	f.settle()
+	f.upgrade(last)
+	f.stays("upgraded", last)
+	if out, err := f.cli(last, "node", "drain", "--timeout", "0", "--force"); err != nil {
+		t.Errorf("forced drain: %v: %s", err, out)
+	}
+	f.awaitHolders(0)
+}
+
+// healPartition splits a node from the others until both sides hold the address, and checks that one gives way within 2 s.
+func (f *floating) healPartition(n *floatingNode) {
+	f.t.Helper()
+	var others []*network.Host
+	pids := []int{os.Getpid()}
+	for _, o := range f.nodes {
+		if pids = append(pids, o.cmd.Process.Pid); o != n {
+			others = append(others, o.Host)
+		}
+	}
+	f.net.Split([]*network.Host{n.Host}, others)
+	f.awaitHolders(2)
+	wait(f.t.Context(), 6*time.Second) // a new holder announces often for 5 s, which would hide a missing check
+	f.net.Heal()
+	begin, before := time.Now(), measured.Waited(pids...)
+	winner := f.awaitHolders(1)[0]
+	f.until("clients at "+winner.Name, func() error {
+		if f.holder() != winner {
+			return fmt.Errorf("%s answered last", f.holder().Name)
+		}
+		return nil
+	})
+	took, waited := time.Since(begin), max(0, measured.Waited(pids...)-before)
+	f.t.Logf("one holder %v after the partition healed", took.Round(time.Millisecond))
+	if took-min(waited, maxExcused) > 2*time.Second {
+		f.t.Errorf("two holders for %v, of which the nodes waited %v for a processor", took, waited)
+	}
+	f.awaitCluster()
+}
+
+// TestVirtualIPAfterPartition checks that a healed partition leaves one holder.
+func TestVirtualIPAfterPartition(t *testing.T) {
+	t.Parallel()
+	for _, virtual := range []string{"10.77.0.200", "fd77::200"} {
+		t.Run(virtual, func(t *testing.T) {
+			t.Parallel()
+			if strings.Contains(virtual, ":") {
+				program.Story(t)
+			}
+			f := startFloating(t, 3, virtual, "", "")
+			f.awaitCluster()
+			f.healPartition(f.holder())
+		})
+	}
+}
+
+// TestVirtualIPOnUnequalNodes checks that a node without IPv6 leaves IPv6 addresses to the others, and that this and
+// differing address lines are reported.
+func TestVirtualIPOnUnequalNodes(t *testing.T) {
+	t.Parallel()
+	f := startFloating(t, 2, "fd77::200", "", "", func(f *floating) {
+		f.listen, f.cluster = "[fd77::200]:80", "address fd77::200/64 dev eth0 prefer=lb1;"
+		f.prepare = func(n *floatingNode) {
+			if n.Name == "lb1" {
+				f.run(n.Host, "sh", "-c", "echo 1 >/proc/sys/net/ipv6/conf/eth0/disable_ipv6")
+				n.cluster = f.cluster + " address 10.77.0.201/24;"
+			}
+		}
+	})
+	for _, n := range f.nodes {
+		f.awaitStatus(n, "IPv6 is disabled")
+		f.awaitStatus(n, `"address 10.77.0.201" in the cluster block`)
+	}
+}
+
+// TestVirtualIPWithOlderNode checks that a node of the release before ranked probes shares an address with a current one.
+func TestVirtualIPWithOlderNode(t *testing.T) {
+	program.Story(t)
+	t.Parallel()
+	old := buildCommit(t, "262c154")
+	for _, virtual := range []string{"10.77.0.200", "fd77::200"} {
+		for i := range 2 { // either may have the lower hardware address
+			t.Run(fmt.Sprint(virtual, " ", i), func(t *testing.T) {
+				t.Parallel()
+				f := startFloating(t, 2, virtual, "", "", func(f *floating) {
+					f.prepare = func(n *floatingNode) {
+						f.run(n.Host, "ip", "link", "set", "eth0", "address", fmt.Sprint("02:00:00:00:00:0", len(f.nodes)))
+						if len(f.nodes) == i+1 {
+							n.program = old
+						}
+					}
+				})
+				f.awaitCluster()
+				for _, signal := range []syscall.Signal{syscall.SIGQUIT, syscall.SIGQUIT, syscall.SIGKILL, syscall.SIGKILL} {
+					f.restart(f.story(signal.String(), gapDead, func(n *floatingNode) { n.cmd.Process.Signal(signal) }, true))
+				}
+				f.healPartition(f.holder())
+				if out, _ := f.cli(f.nodes[0], "status"); strings.Contains(out, "cluster block") {
+					t.Errorf("equal address lines are reported:\n%s", out)
+				}
+			})
+		}
+	}
+}
