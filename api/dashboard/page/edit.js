@@ -3,6 +3,7 @@
 
 import { Failure, ask, get, segment } from './api.js';
 import { h } from './dom.js';
+import { plural } from './format.js';
 import { icon } from './parts.js';
 
 /** @import { Change, ChangedServer, Group, Server, Vnode } from './types.d.ts' */
@@ -11,7 +12,7 @@ import { icon } from './parts.js';
 /** Editor knows whether the API takes changes, which dialog is open, and the last change that was made here. */
 export class Editor {
   allowed = false;
-  /** @type {{ group: Group, server?: Server } | undefined} */ open; // without a server: one is added
+  /** @type {{ group: Group, server?: Server, whole?: boolean } | undefined} */ open; // without a server: one is added
   /** @type {Change | undefined} */ made;
   failure = '';
   busy = false;
@@ -36,6 +37,12 @@ export class Editor {
     this.#refresh();
   }
 
+  /** scope selects whether a change applies to one resolved address or to its whole server line. @param {boolean} whole */
+  scope(whole) {
+    if (this.open) this.open.whole = whole;
+    this.#refresh();
+  }
+
   close = () => {
     this.open = undefined;
     this.#refresh();
@@ -53,8 +60,8 @@ export class Editor {
   send(method, reason, body) {
     const at = this.open;
     if (!at) return;
-    const { group, server } = at;
-    const path = `9/${group.protocol}/upstreams/${segment(group.name)}/servers${server ? `/${server.parent ?? server.id}` : ''}`;
+    const { group, server, whole } = at;
+    const path = `9/${group.protocol}/upstreams/${segment(group.name)}/servers${server ? `/${whole ? server.parent : server.id}` : ''}`;
     return this.#do(async () => {
       await ask(method, path + (reason ? `?reason=${segment(reason)}` : ''), body);
       /** @type {Change[]} */
@@ -85,15 +92,21 @@ export class Editor {
 /** dialog asks for the change of a server, or for a new one. @param {Editor} editor @returns {Vnode | null} */
 export function dialog(editor) {
   if (!editor.open) return null;
-  const { group, server } = editor.open;
-  const order = server?.state === 'draining' || server?.state === 'down' ? server.state : 'up';
-  const name = server ? (server.parent === undefined ? server.server : server.name) : '';
+  const { group, server, whole } = editor.open;
+  const resolved = server?.parent !== undefined;
+  const address = resolved && !whole; // which has a state of its own, but no parameters
+  const siblings = group.servers.filter((s) => resolved && s.parent === server?.parent);
+  const line = siblings.length > 0 && siblings.every((s) => s.name === server?.name) ? server?.name : 'its server line';
+  const states = new Set((whole ? siblings : [server]).map((s) => (s?.state === 'draining' || s?.state === 'down' ? s.state : 'up')));
+  const order = states.size === 1 ? [...states][0] : null; // none is preselected while the addresses differ
+  const scope = (/** @type {boolean} */ all, /** @type {string} */ text) =>
+    h('label', { class: 'choice' }, h('input', { type: 'radio', name: 'scope', value: all ? 'line' : 'address', checked: all === Boolean(whole), onchange: () => editor.scope(all) }), text);
   const submit = (/** @type {SubmitEvent} */ e) => {
     e.preventDefault();
     const form = new FormData(/** @type {HTMLFormElement} */ (e.target));
     const reason = String(form.get('reason'));
     const gone = /** @type {HTMLButtonElement | null} */ (e.submitter)?.value === 'remove';
-    const weight = Number(form.get('weight'));
+    const weight = Number(form.get('weight') ?? server?.weight);
     const wanted = form.get('order');
     if (!server) editor.send('POST', reason, { server: String(form.get('server')).trim(), weight, backup: form.has('backup') });
     else if (gone) editor.send('DELETE', reason);
@@ -102,17 +115,19 @@ export function dialog(editor) {
   const orders = [['up', 'good', 'Up', 'takes its share'], ['draining', 'leaving', 'Drain', 'only clients that are bound to it'], ['down', 'off', 'Down', 'takes nothing']];
   return h('dialog', { key: `dialog ${group.name} ${server?.id}`, made: (/** @type {HTMLDialogElement} */ d) => d.showModal(), onclose: editor.close, 'aria-labelledby': 'dialog-title' },
     h('form', { onsubmit: submit },
-      h('h2', { id: 'dialog-title' }, server ? name : 'Add a server'), h('p', { class: 'dim' }, `upstream ${group.name}, on all nodes`),
+      h('h2', { id: 'dialog-title' }, whole ? plural(siblings.length, 'server') : server?.server ?? 'Add a server'), h('p', { class: 'dim' }, `upstream ${group.name}, on all nodes`),
+      resolved ? h('fieldset', null, h('legend', null, 'Apply to'), scope(false, 'This address only'), scope(true, `All addresses of ${line} (${siblings.length})`)) : null,
       server
-        ? h('fieldset', null, h('legend', null, 'State'), orders.filter(([value]) => value !== 'draining' || group.protocol === 'http').map(([value, grade, word, meaning]) =>
+        ? h('fieldset', { key: `state ${whole}` }, h('legend', null, 'State'), orders.filter(([value]) => value !== 'draining' || group.protocol === 'http').map(([value, grade, word, meaning]) =>
           h('label', { class: 'choice' }, h('input', { type: 'radio', name: 'order', value, checked: value === order }), icon(/** @type {'good'} */ (grade)), h('b', null, word), h('span', { class: 'dim' }, meaning))))
         : h('label', null, 'Address', h('input', { name: 'server', required: true, autofocus: true, placeholder: '10.0.0.3:8080', autocomplete: 'off' })),
-      h('label', null, 'Weight', h('input', { type: 'number', name: 'weight', min: 1, max: 65535, required: true, value: server?.weight ?? 1 })),
+      whole ? h('p', { key: 'hint', class: 'dim' }, 'An address that was taken out by itself stays out.') : null,
+      address ? null : h('label', { key: 'weight' }, 'Weight', h('input', { type: 'number', name: 'weight', min: 1, max: 65535, required: true, value: server?.weight ?? 1 })),
       server ? null : h('label', { class: 'choice' }, h('input', { type: 'checkbox', name: 'backup' }), 'Backup: takes requests only while the others cannot'),
-      h('label', null, 'Reason', h('input', { name: 'reason', maxlength: 200, placeholder: 'stands in the record of changes', autocomplete: 'off' })),
+      h('label', { key: 'reason' }, 'Reason', h('input', { name: 'reason', maxlength: 200, placeholder: 'stands in the record of changes', autocomplete: 'off' })),
       editor.failure ? h('p', { class: 'refused', role: 'alert' }, icon('bad'), editor.failure) : null,
       h('footer', null,
-        server ? h('button', { type: 'submit', value: 'remove', class: 'danger', disabled: editor.busy }, 'Remove') : null,
+        server && !address ? h('button', { type: 'submit', value: 'remove', class: 'danger', disabled: editor.busy }, 'Remove') : null,
         h('span', null),
         h('button', { type: 'button', onclick: editor.close }, 'Cancel'),
         h('button', { type: 'submit', value: 'save', class: 'primary', disabled: editor.busy }, server ? 'Save' : 'Add'))));
@@ -140,7 +155,7 @@ export function outcome(editor, model) {
 export function describe(change) {
   const { before, after, server, upstream } = change;
   const where = `${server} of ${upstream}`;
-  const back = change.action === 'undo' ? 'Undone: ' : '';
+  const back = { undo: 'Undone: ', reset: 'Reset: ', restore: 'Restored: ' }[change.action] ?? '';
   if (!before && after) return `${back}${where} added`;
   if (!after) return `${back}${where} removed`;
   const said = [orderOf(before) !== orderOf(after) ? orderOf(after) : ''];

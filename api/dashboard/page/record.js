@@ -18,7 +18,7 @@ export function record(model, editor) {
   const list = [
     ...model.happenings.map((e) => ({ key: `${e.at} ${e.text}`, at: e.at, kids: [icon(e.grade), h('div', null, h('span', null, e.text))] })),
     ...model.changes.map((c) => ({
-      key: `change ${c.index}`, at: Date.parse(c.time), kids: [
+      key: `change ${c.index} ${c.upstream} ${c.server}`, at: Date.parse(c.time), kids: [
         h('svg', { class: 'icon hand', viewBox: '0 0 16 16', 'aria-hidden': 'true' }, h('path', { d: 'M8 2.2a2.6 2.6 0 1 1 0 5.2 2.6 2.6 0 0 1 0-5.2ZM2.8 14c.4-3 2.4-4.6 5.2-4.6s4.8 1.6 5.2 4.6Z' })),
         h('div', null, h('span', null, describe(c), c.reason ? h('q', null, c.reason) : null),
           h('small', null, [c.actor, c.node && `on ${c.node}`, arrival(model, c)].filter(Boolean).join(', '))),
