@@ -160,7 +160,7 @@ func leftOut() map[string]string {
 		own: {"metrics", "trace_requests", "dashboard", "proxy_cache_heuristic", "proxy_cache_rfc", "ready", "live", "shutdown_delay", "cluster", "data", "sticky_key", "sticky_accept", "join", "expect", "address", "dns", "node", "name", "secret"},
 		scripts: {"ancient_browser", "ancient_browser_value", "log_subrequest", "modern_browser", "modern_browser_value", "random_index", "secure_link_secret",
 			"userid_expires", "userid_mark"},
-		tested: {"brotli", "brotli_comp_level", "brotli_min_length", "brotli_static", "brotli_types", "zstd", "zstd_comp_level", "zstd_min_length",
+		tested: {"brotli", "brotli_comp_level", "brotli_min_length", "brotli_static", "brotli_types", "brotli_window", "zstd", "zstd_comp_level", "zstd_min_length",
 			"zstd_static", "zstd_types", "mp4", "mp4_max_buffer_size", "mp4_start_key_frame", "geoip2", "geoip2_proxy", "geoip2_proxy_recursive", "geoip_city", "geoip_country", "geoip_org",
 			"geoip_proxy", "geoip_proxy_recursive", "client_body_in_file_only", "mirror", "mirror_request_body", "post_action"},
 		grpc: {"grpc_pass"},
