@@ -241,10 +241,7 @@ func (x *exchange) outcome(o *route.Outcome) request.Verdict {
 		x.explainOutcome(o)
 	}
 	if o.Body == nil && endsUnanswered(o.Status) {
-		x.timedOut()
-		r.Reply.Status = o.Status
-		r.Reply.Broken = true
-		return request.Done
+		return x.closeUnanswered(o.Status)
 	}
 	if o.Location != nil {
 		r.Reply.Location = o.Location
