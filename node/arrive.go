@@ -72,7 +72,7 @@ func (c *cluster) arrive() <-chan struct{} {
 	c.busy.Go(func() {
 		if c.arrived.Load() { // in the place of a process that served
 			close(settled)
-			c.recall()
+			c.syncHistory()
 			return
 		}
 		settle := sync.OnceFunc(func() { close(settled) })
@@ -87,7 +87,7 @@ func (c *cluster) arrive() <-chan struct{} {
 				c.awaitState(found, stateTimeout)
 				c.openPorts()
 				settle()
-				c.recall()
+				c.busy.Go(c.syncHistory)
 				if untold {
 					c.catchUp()
 				}

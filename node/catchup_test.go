@@ -57,3 +57,22 @@ func TestServeWithoutQuorum(t *testing.T) {
 		t.Errorf("it responds %q after:\n%s", got, n.stderr)
 	}
 }
+
+// TestNewNodeFetchesHistory checks that a new node gets changes which are no longer in the log, even if its first request
+// for them fails.
+func TestNewNodeFetchesHistory(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	http := "upstream app { zone app 64k; server 127.0.0.1:1; }"
+	first := s.begin(t, 1, s.conf(1, 1, http))
+	eventually(t, "a cluster", func() bool { return first.inTable() == 1 })
+	first.cluster.consensus.Load().Remember([]consensus.Past{{Index: 1, Actor: "compacted", Servers: make([]consensus.PastServer, 1)}})
+	operator := first.cluster.operator.Swap(nil) // without it the node refuses the request
+	n := s.begin(t, 2, s.conf(2, 1, http))
+	n.propose(t, appServer("127.0.0.1:2"))
+	first.cluster.operator.Store(operator)
+	eventually(t, "both changes", func() bool {
+		history := n.cluster.consensus.Load().History()
+		return len(history) == 2 && history[0].Actor == "compacted"
+	})
+}

@@ -311,7 +311,7 @@ func (c *cluster) openConsensus(o clusterOptions) error {
 	if g.conf != nil {
 		options.Name, options.Addr = g.conf.Node, config.PeerAddr(g.conf.Listen).String()
 		options.Stream = c.link.Load().Raft()
-		options.OnSkip = func() { go c.recall() } // which ends with c.life()
+		options.OnSkip = func() { go c.syncHistory() } // which ends with c.life()
 		options.Cluster, options.Expect = g.conf.Name, g.conf.Expect
 		first := g.secret.StickyKey()
 		options.FirstSticky = consensus.Key{ID: firstStickyID(first), Secret: first}

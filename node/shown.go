@@ -106,14 +106,25 @@ func (c *cluster) gather(ctx context.Context, verb string, f func(id string, ans
 	calls.Wait()
 }
 
-// recall asks the others for changes that this node has not followed.
-func (c *cluster) recall() {
+// recall asks the others for changes that this node has not followed, and reports whether any has responded.
+func (c *cluster) recall() (fetched bool) {
 	c.gather(c.life(), verbPast, func(_ string, answer []byte, err error) {
 		var list []consensus.Past
 		if err == nil && unpack(answer, &list) == nil {
 			c.consensus.Load().Remember(list)
+			fetched = true
 		}
 	})
+	return fetched
+}
+
+// syncHistory repeats recall until it succeeds or the cluster is closed. A snapshot has no history, and a node that has
+// just joined or reconnected may not see the others in gossip yet.
+func (c *cluster) syncHistory() {
+	ctx := c.life()
+	for backoff := arrivalPause; !c.recall() && pause(ctx, backoff); {
+		backoff = min(2*backoff, arrivalLimit)
+	}
 }
 
 // facts are what this node says of itself.
