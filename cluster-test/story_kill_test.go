@@ -49,9 +49,9 @@ func killed() []story {
 				}
 			}
 		}},
-		{"T41", "a follower misses hundreds of writes, and starts again", 3, false, func(d *day) {
+		{"T41", "a follower is stopped, misses many writes, and starts again", 3, false, func(d *day) {
 			n := d.others(d.leader())[0]
-			n.kill()
+			n.quit()
 			d.lasts(5 * time.Second)
 			n.start()
 			d.lasts(time.Second)
