@@ -12,7 +12,7 @@ import (
 func awaitDNSProblem(t *testing.T, n *living, text string) {
 	t.Helper()
 	eventually(t, "DNS problem "+text, func() bool {
-		problems := n.cluster.feed.dnsProblems()
+		problems := n.cluster.operator.Load().Status().DNS
 		return text == "" && len(problems) == 0 || text != "" && strings.Contains(strings.Join(problems, "\n"), text)
 	})
 }

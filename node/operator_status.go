@@ -23,6 +23,7 @@ func (o *operator) Status() control.Status {
 		}
 	}
 	out.Checks, out.Traffic, out.Certificates = o.checks(), o.traffic(), o.certificates()
+	out.DNS = o.cluster.feed.dnsProblems()
 	if g.conf == nil {
 		return out
 	}

@@ -81,6 +81,9 @@ func (r *report) judge(now time.Time) {
 		r.add("node", time.Time{}, "it takes no part in Raft: %s", r.Stopped)
 	}
 	r.judgeCluster()
+	for _, text := range r.DNS {
+		r.add("upstream", time.Time{}, "%s", text)
+	}
 	for i := range r.upstreams {
 		r.judgeUpstream(&r.upstreams[i])
 	}

@@ -30,6 +30,8 @@ type Status struct {
 	Traffic TrafficStatus `json:"traffic"`
 	// Certificates are those that clients are shown.
 	Certificates []CertificateStatus `json:"certificates,omitempty"`
+	// DNS lists problems with the names of upstream servers, on any node.
+	DNS []string `json:"dns,omitempty"`
 }
 
 // TrafficStatus counts what comes from clients.
