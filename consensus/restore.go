@@ -1,8 +1,10 @@
 package consensus
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
+	"maps"
 	"reflect"
 	"slices"
 
@@ -75,6 +77,7 @@ type ImportedServer struct {
 }
 
 // ImportedKey is added to a ring as a retiring key: it decrypts what clients still hold, and the active key stays active.
+// Cookies name their key by its ID, so if the ring has that ID already, the imported secret replaces the one there.
 type ImportedKey struct {
 	Ring RingKind `json:"ring"`
 	Key  Key      `json:"key"`
@@ -91,19 +94,44 @@ func (c *Import) apply(d *draft) *refusal {
 			return r
 		}
 	}
+	changes := make(map[string]*Pair, len(c.Entries))
 	for _, e := range c.Entries {
-		if at := pairKey(e.Zone, e.Key); e.Pair == nil {
-			d.pairs = d.pairs.without(at)
-		} else {
-			d.pairs = d.pairs.with(at, *e.Pair)
-		}
+		changes[pairKey(e.Zone, e.Key)] = e.Pair
 	}
+	d.pairs = d.pairs.withAll(changes)
 	for _, k := range c.Keys {
 		if r := k.store(d); r != nil {
 			return r
 		}
 	}
 	return nil
+}
+
+// withAll returns the table with the given values, and without the keys whose value is nil. Each piece is copied at most once.
+func (t table[K, V]) withAll(changes map[K]*V) (next table[K, V]) {
+	keys := slices.Sorted(maps.Keys(changes))
+	if len(t) == 0 && len(keys) > 0 {
+		t = table[K, V]{nil}
+	}
+	for i, piece := range t {
+		n := len(keys)
+		if i+1 < len(t) {
+			n, _ = slices.BinarySearch(keys, t[i+1][0].Key)
+		}
+		if n == 0 {
+			next = append(next, piece)
+			continue
+		}
+		merged := slices.DeleteFunc(slices.Clone(piece), func(p pair[K, V]) bool { _, changed := changes[p.Key]; return changed })
+		for _, key := range keys[:n] {
+			if v := changes[key]; v != nil {
+				merged = append(merged, pair[K, V]{key, v})
+			}
+		}
+		slices.SortFunc(merged, func(a, b pair[K, V]) int { return cmp.Compare(a.Key, b.Key) })
+		next, keys = append(next, tableOf(merged)...), keys[n:]
+	}
+	return next
 }
 
 func (s *ImportedServer) store(d *draft) *refusal {
@@ -144,8 +172,10 @@ func (c ImportedKey) store(d *draft) *refusal {
 		return refuse(Invalid, "only sticky and ticket keys of 32 bytes can be imported")
 	}
 	ring, k := d.rings[c.Ring], c.Key
-	switch {
-	case ring.find(k.ID) >= 0:
+	switch i := ring.find(k.ID); {
+	case i >= 0:
+		d.rings[c.Ring] = slices.Clone(ring)
+		d.rings[c.Ring][i].Secret = k.Secret
 		return nil
 	case len(ring) == 0: // a ring needs an active key
 		k.State, k.Since = KeyActive, d.now
@@ -178,8 +208,7 @@ func (s *State) PlanImport(saved *SavedState) []*Import {
 	var p importPlan
 	for _, kind := range []RingKind{StickyRing, TicketRing} {
 		for _, k := range slices.Backward(saved.Rings[kind]) {
-			expired := k.State == KeyRetiring && s.now-k.Since >= kind.Rotation().Keep.Milliseconds()
-			if !expired && s.rings[kind].find(k.ID) < 0 {
+			if s.needsKey(kind, &k) {
 				c := p.reserve(k)
 				c.Keys = append(c.Keys, ImportedKey{kind, k})
 			}
@@ -197,6 +226,16 @@ func (s *State) PlanImport(saved *SavedState) []*Import {
 	}
 	p.entries(s, saved.Zones)
 	return p.commands
+}
+
+// needsKey reports whether s lacks a saved key under which clients may still hold something.
+func (s *State) needsKey(kind RingKind, k *Key) bool {
+	life := kind.Rotation().Keep
+	if k.State == KeyActive {
+		life += kind.Rotation().Every
+	}
+	i := s.rings[kind].find(k.ID)
+	return k.State != KeyNext && s.now-k.Since < life.Milliseconds() && (i < 0 || !bytes.Equal(s.rings[kind][i].Secret, k.Secret))
 }
 
 // importPlan splits changes into commands.
@@ -262,7 +301,8 @@ func (p *importPlan) entries(s *State, zones map[string]map[string]Pair) {
 		c.Entries = append(c.Entries, e)
 	}
 	for zone, entries := range zones {
-		for key, entry := range entries {
+		for _, key := range slices.Sorted(maps.Keys(entries)) { // so that a command touches few pieces
+			entry := entries[key]
 			if now, ok := s.pairs.Get(pairKey(zone, key)); !ok || now != entry {
 				add(EditPair{Zone: zone, Key: key, Pair: &entry})
 			}

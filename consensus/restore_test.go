@@ -80,7 +80,7 @@ func TestImportedKeysRetire(t *testing.T) {
 	now := (100 * 24 * time.Hour).Milliseconds()
 	s := &State{now: now}
 	s.rings[StickyRing] = Ring{key(9, KeyActive, now)}
-	saved := Ring{key(1, KeyRetiring, 0), key(2, KeyRetiring, now-5), key(3, KeyActive, now-5)}
+	saved := Ring{key(1, KeyRetiring, 0), key(2, KeyRetiring, now-5), key(3, KeyActive, now-5), key(4, KeyNext, now)}
 	s, _ = applyEncoded(t, s, s.PlanImport(&SavedState{Rings: map[RingKind]Ring{StickyRing: saved, TicketRing: saved, SecretRing: saved}})[0])
 	var got []string
 	for _, ring := range s.rings {
@@ -90,6 +90,24 @@ func TestImportedKeysRetire(t *testing.T) {
 	}
 	if want := "2 retiring, 3 retiring, 9 active, 2 retiring, 3 active"; strings.Join(got, ", ") != want {
 		t.Errorf("got %q, want %s", got, want)
+	}
+}
+
+// TestImportedKeyWithTakenID: every new single node numbers its keys from 1, and a cookie names its key by that number.
+func TestImportedKeyWithTakenID(t *testing.T) {
+	t.Parallel()
+	now := (100 * 24 * time.Hour).Milliseconds()
+	own, saved := bytes.Repeat([]byte{1}, 32), bytes.Repeat([]byte{2}, 32)
+	for since, want := range map[int64][]byte{now - 5: saved, 0: own} { // a key that would have expired by now stays out
+		s := &State{now: now}
+		s.rings[StickyRing] = Ring{{ID: 1, State: KeyActive, Since: now, Secret: own}}
+		before := s
+		for _, c := range s.PlanImport(&SavedState{Rings: map[RingKind]Ring{StickyRing: {{ID: 1, State: KeyActive, Since: since, Secret: saved}}}}) {
+			s, _ = applyEncoded(t, s, c)
+		}
+		if r := s.rings[StickyRing]; len(r) != 1 || r[0].State != KeyActive || !bytes.Equal(r[0].Secret, want) || !bytes.Equal(before.rings[StickyRing][0].Secret, own) {
+			t.Errorf("key from %d: %v, secret %x", since, r, []byte(r[0].Secret))
+		}
 	}
 }
 
