@@ -26,6 +26,7 @@ import (
 	"github.com/weir-lb/weir/lb/route"
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/statuszone"
+	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/variable"
 )
 
@@ -276,6 +277,7 @@ func (c *compiler) addresses(servers []*site.Server) error {
 				a = &site.Address{Spec: len(c.g.specs), Default: s}
 				byName[spec.Name()] = a
 				c.g.Addresses = append(c.g.Addresses, a)
+				c.g.Listeners.Add(upstream.Addr{AddrPort: spec.Addr, Path: spec.Path})
 				c.g.specs = append(c.g.specs, spec)
 			} else if l.OptionsSet {
 				c.g.specs[a.Spec] = spec

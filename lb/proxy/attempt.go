@@ -47,9 +47,13 @@ func (x *fetch) attempt(peer *upstream.Peer) *failure {
 	if f := x.admit(peer); f != nil {
 		return f
 	}
+	hops, f := x.countHop(peer)
+	if f != nil {
+		return f
+	}
 	fresh := false
 	for round := 0; ; round++ {
-		if x.writeHead(); x.r.Failed() {
+		if x.writeHead(hops); x.r.Failed() {
 			return &failure{status: 500, own: true, cause: request.ErrEvaluation}
 		}
 		if f := x.via.reach(x, peer, fresh); f != nil {

@@ -62,7 +62,7 @@ var ownFields = request.Set(
 
 // writeHead writes request line and fields into x.out, in the form of HTTP/1
 // whatever the peer speaks.
-func (x *fetch) writeHead() {
+func (x *fetch) writeHead(hops int) {
 	r, h := x.r, x.h
 	dst := x.out[:0]
 	if x.asked != nil {
@@ -84,6 +84,7 @@ func (x *fetch) writeHead() {
 	} else {
 		dst = x.appendSet(dst, r.ProxyHost) // Host is mandatory (RFC 9112, 3.2)
 	}
+	dst = appendHops(dst, hops)
 	dst = x.writeWish(dst)
 	dst = x.writeFraming(dst)
 	if te, ok := r.Head.Get(request.FieldTE); ok && h.passTE && bytes.Contains(ascii.ToLower(te), []byte("trailers")) {
@@ -179,6 +180,9 @@ func (x *fetch) choose() {
 	head.SkipNone()
 	http1.SkipHopByHop(head)
 	x.h.strip.skip(head)
+	if fromThisHost(x.r) {
+		head.SkipName(hopsHeader)
+	}
 	head.SkipEach(x.r.Withheld)
 	if x.r.Wish.Whole { // the cache evaluates them itself
 		head.SkipEach(request.ConditionalFields)

@@ -15,6 +15,7 @@ type Generation struct {
 	Number    uint64
 	Slots     int // memos of a request
 	Addresses []*Address
+	Listeners Listeners
 	Bindings  map[*listen.Socket]*listen.Binding // to the addresses
 	Retired   chan struct{}                      // closed at the end of the last request
 	Tracer    Tracer                             // hears of each request that has ended; nil: nobody does
@@ -30,7 +31,7 @@ type Tracer interface{ Ended(*request.Request) }
 
 // New returns a generation that is in use; close is called at its end.
 func New(number uint64, close func()) *Generation {
-	g := &Generation{Number: number, Retired: make(chan struct{}), close: close}
+	g := &Generation{Number: number, Listeners: Listeners{}, Retired: make(chan struct{}), close: close}
 	g.users.Store(1)
 	g.tunnels.Store(1)
 	return g
