@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-lb/weir/api/dashboard"
+	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/control"
@@ -161,7 +162,7 @@ func versions() (list []int) {
 // find returns the endpoint of a path, which may have names of things in it.
 func (c *call) find(list []endpoint, path []string) *endpoint {
 	for _, e := range list {
-		want := strings.Fields(strings.ReplaceAll(e.path, "/", " "))
+		want := ascii.Fields(strings.ReplaceAll(e.path, "/", " "))
 		have := path
 		if n := len(want); n > 0 && want[n-1] == "**" && len(path) >= n {
 			have = append(slices.Clone(path[:n-1]), strings.Join(path[n-1:], "/"))

@@ -16,6 +16,8 @@ type builder struct {
 	refused []refusal
 	strays  map[Pos]*stray
 	groups  map[string]*Upstream // by name in lower case, when all have been read
+
+	declarations map[declaration]any
 }
 
 // refusal is a directive that is refused if anything uses it, which only the

@@ -2,7 +2,6 @@ package config
 
 import (
 	"io/fs"
-	"slices"
 	"strings"
 	"time"
 )
@@ -47,14 +46,14 @@ func setCachePath(s *scope, d *Directive) error {
 	if c.Zone == "" {
 		return d.Pos.Errorf(`"%s" must have "keys_zone" parameter`, d.Name)
 	}
-	for _, o := range s.cfg.HTTP.CachePaths {
-		switch {
-		case o.Zone == c.Zone:
-			return d.Pos.Errorf(`duplicate zone "%s"`, c.Zone)
-		case o.Path == c.Path:
-			return d.Pos.Errorf(`the same path name "%s" used in %s and`, c.Path, o.Pos)
-		}
+	if declared[CachePath](s.builder, s.cfg.HTTP, "cache zone", c.Zone) != nil {
+		return d.Pos.Errorf(`duplicate zone "%s"`, c.Zone)
 	}
+	if o := declared[CachePath](s.builder, s.cfg.HTTP, "cache path", c.Path); o != nil {
+		return d.Pos.Errorf(`the same path name "%s" used in %s and`, c.Path, o.Pos)
+	}
+	declare(s.builder, s.cfg.HTTP, "cache zone", c.Zone, c)
+	declare(s.builder, s.cfg.HTTP, "cache path", c.Path, c)
 	s.cfg.HTTP.CachePaths = append(s.cfg.HTTP.CachePaths, c)
 	return nil
 }
@@ -215,17 +214,8 @@ func setStoreAccess(s *scope, d *Directive) error {
 // up per request.
 func (b *builder) checkCache(s *Settings) error {
 	zone := s.ProxySettings.Cache.Zone
-	if zone.IsZero() || hasVars(zone.Value) || b.cfg.CachePath(zone.Value) != nil {
+	if zone.IsZero() || hasVars(zone.Value) || declared[CachePath](b, b.cfg.HTTP, "cache zone", zone.Value) != nil {
 		return nil
 	}
 	return zone.Pos.Errorf(`"proxy_cache" zone "%s" is unknown`, zone.Value)
-}
-
-// CachePath returns the proxy_cache_path of a zone, or nil.
-func (c *Config) CachePath(zone string) *CachePath {
-	i := slices.IndexFunc(c.HTTP.CachePaths, func(p *CachePath) bool { return p.Zone == zone })
-	if i < 0 {
-		return nil
-	}
-	return c.HTTP.CachePaths[i]
 }

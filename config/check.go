@@ -38,7 +38,7 @@ func (b *builder) check() {
 			b.fault(srv.TLS.command())
 		}
 		b.fault(checkTLS(srv))
-		b.fault(b.checkCache(&srv.Settings))
+		b.fault(b.checkCache(srv.Settings))
 		b.fault(srv.Charset.check())
 		b.fault(b.checkProxy(srv.Own()))
 	}
@@ -49,7 +49,7 @@ func (b *builder) check() {
 		for i := range l.HealthChecks {
 			b.fault(b.checkHealth(l, &l.HealthChecks[i]))
 		}
-		b.fault(b.checkCache(&l.Settings))
+		b.fault(b.checkCache(l.Settings))
 		b.fault(l.Charset.check())
 		b.fault(b.checkProxy(l))
 	}
@@ -260,11 +260,11 @@ func (b *builder) proxies() []*ProxyPass {
 func (l *Location) Exchanges() *ProxySettings {
 	switch {
 	case l.Proxy != nil && l.Proxy.GRPC:
-		return &l.GRPCSettings
+		return l.GRPCSettings
 	case l.Proxy != nil && l.Proxy.Tunnel:
 		return l.TunnelSettings
 	}
-	return &l.ProxySettings
+	return l.ProxySettings
 }
 
 // checkProxy refuses a port after the name of an upstream block, a missing one
@@ -281,6 +281,9 @@ func (b *builder) checkProxy(l *Location) error {
 	case p.Port == 0 && !group && !p.Vars && p.Unix == "":
 		return p.Pos.Errorf(`no port in upstream "%s"`, p.Host)
 	case !p.Tunnel && (p.TLS || p.Vars):
+		if len(l.Exchanges().TLS.Commands) > 0 {
+			l.Settings = l.Clone()
+		}
 		if err := l.Exchanges().TLS.command(); err != nil {
 			return err
 		}

@@ -43,8 +43,8 @@ func defaultSettings(o *Options) Settings {
 		FilterSettings:          FilterSettings{Charset: defaultCharsetSettings(), Sub: defaultSubSettings(), SSI: defaultSSISettings(), Addition: defaultAdditionSettings(), Coding: defaultCodingSettings()},
 		Film:                    defaultFilmSettings(),
 		ResolverTimeout:         30 * time.Second,
-		ProxySettings:           defaultProxySettings(o),
-		GRPCSettings:            defaultGRPCSettings(o),
+		ProxySettings:           new(defaultProxySettings(o)),
+		GRPCSettings:            new(defaultGRPCSettings(o)),
 	}
 }
 

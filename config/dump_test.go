@@ -62,6 +62,10 @@ func (d *dumper) value(name string, v, def reflect.Value) {
 		if v.Elem().Kind() == reflect.Pointer {
 			name += " " + strings.ToLower(v.Elem().Elem().Type().Name())
 		}
+		if v.Type() == reflect.TypeFor[*ProxySettings]() && def.IsValid() {
+			d.value(name, v.Elem(), def.Elem())
+			return
+		}
 		d.value(name, v.Elem(), reflect.Value{})
 	case reflect.Slice:
 		if v.Len() == 0 {
@@ -103,7 +107,7 @@ func (d *dumper) fields(name string, v, def reflect.Value) {
 // members writes the fields of a struct, those of embedded ones as its own.
 func (d *dumper) members(v, def reflect.Value) {
 	if s := v.FieldByName("Settings"); s.IsValid() {
-		d.nest(s)
+		d.nest(reflect.Indirect(s))
 	}
 	if s := v.FieldByName("ServerSettings"); s.IsValid() {
 		d.nest(s)

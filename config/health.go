@@ -109,7 +109,7 @@ func (h *HealthCheck) question(name, v string) (ok bool) {
 // setMatch reads a match block.
 func setMatch(s *scope, d *Directive) error {
 	m := &Match{Pos: d.Pos, Name: d.Args[0]}
-	if s.http.match(m.Name) != nil {
+	if declared[Match](s.builder, s.http, "match", m.Name) != nil {
 		return d.Pos.Errorf(`duplicate match "%s"`, m.Name)
 	}
 	for _, line := range d.Block {
@@ -124,16 +124,8 @@ func setMatch(s *scope, d *Directive) error {
 			return err
 		}
 	}
+	declare(s.builder, s.http, "match", m.Name, m)
 	s.http.Matches = append(s.http.Matches, m)
-	return nil
-}
-
-func (h *HTTP) match(name string) *Match {
-	for _, m := range h.Matches {
-		if m.Name == name {
-			return m
-		}
-	}
 	return nil
 }
 
@@ -288,7 +280,7 @@ func wrongCount(d *Directive) error {
 // checkHealth applies what health_check asks of what is around it.
 func (b *builder) checkHealth(l *Location, h *HealthCheck) error {
 	if h.MatchName != "" {
-		if h.Match = b.cfg.HTTP.match(h.MatchName); h.Match == nil {
+		if h.Match = declared[Match](b, b.cfg.HTTP, "match", h.MatchName); h.Match == nil {
 			return h.Pos.Errorf(`unknown match "%s"`, h.MatchName)
 		}
 	}

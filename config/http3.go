@@ -33,11 +33,20 @@ func (b *builder) withoutHTTP3() {
 	if !slices.ContainsFunc(b.cfg.HTTP.Servers, func(srv *Server) bool { return !srv.QUIC.IsZero() }) {
 		return
 	}
+	stripped := map[*Settings]*Settings{} // blocks that share their settings keep doing so
+	strip := func(s *Settings) *Settings {
+		if stripped[s] == nil {
+			own := *s
+			own.AddHeaders = withoutHTTP3(s.AddHeaders)
+			stripped[s] = &own
+		}
+		return stripped[s]
+	}
 	for _, srv := range b.cfg.HTTP.Servers {
-		srv.AddHeaders = withoutHTTP3(srv.AddHeaders)
+		srv.Settings = strip(srv.Settings)
 	}
 	for _, l := range b.locations() {
-		l.AddHeaders = withoutHTTP3(l.AddHeaders)
+		l.Settings = strip(l.Settings)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // PlainJSON returns text without a byte-order mark if it is one valid JSON value. Otherwise the error names the
@@ -16,7 +18,7 @@ func PlainJSON(text []byte) ([]byte, error) {
 		return nil, err
 	case json.Valid(text):
 		return text, nil
-	case len(bytes.TrimSpace(text)) == 0:
+	case len(ascii.TrimSpace(text)) == 0:
 		return nil, errors.New("no JSON value")
 	}
 	err = json.Unmarshal(text, new(json.RawMessage))

@@ -84,17 +84,17 @@ func setKeyvalZone(s *scope, d *Directive) error {
 	if z.Name == "" {
 		return d.Pos.Errorf(`"%s" must have "zone" parameter`, d.Name)
 	}
-	for _, other := range s.http.KeyvalZones {
-		switch {
-		case other.Name == z.Name:
-			return d.Pos.Errorf(`duplicate zone "%s"`, z.Name)
-		case other.State == z.State && z.State != "":
-			return d.Pos.Errorf(`state file "%s" is used by zone "%s" already`, z.State, other.Name)
-		}
+	if declared[KeyvalZone](s.builder, s.http, "keyval_zone", z.Name) != nil {
+		return d.Pos.Errorf(`duplicate zone "%s"`, z.Name)
 	}
-	if s.http.limitZone(z.Name) != nil {
+	if other := declared[KeyvalZone](s.builder, s.http, "keyval state", z.State); other != nil && z.State != "" {
+		return d.Pos.Errorf(`state file "%s" is used by zone "%s" already`, z.State, other.Name)
+	}
+	if s.limitZone(z.Name) != nil {
 		return d.Pos.Errorf(usedOtherwise, z.Name)
 	}
+	declare(s.builder, s.http, "keyval_zone", z.Name, z)
+	declare(s.builder, s.http, "keyval state", z.State, z)
 	s.http.KeyvalZones = append(s.http.KeyvalZones, z)
 	return nil
 }
@@ -112,19 +112,10 @@ func setKeyval(s *scope, d *Directive) error {
 	}
 	s.http.Keyvals = append(s.http.Keyvals, k)
 	s.after = append(s.after, func() error {
-		if s.unread == 0 && s.http.keyvalZone(k.Zone) == nil {
+		if s.unread == 0 && declared[KeyvalZone](s.builder, s.http, "keyval_zone", k.Zone) == nil {
 			return d.Pos.Errorf(`zero size shared memory zone "%s": no "keyval_zone" declares it`, k.Zone)
 		}
 		return nil
 	})
-	return nil
-}
-
-func (k *KeyvalSettings) keyvalZone(name string) *KeyvalZone {
-	for _, z := range k.KeyvalZones {
-		if z.Name == name {
-			return z
-		}
-	}
 	return nil
 }

@@ -112,12 +112,13 @@ func setLimitZone(s *scope, d *Directive) error {
 	if z.Name == "" {
 		return d.Pos.Errorf(`"%s" must have "zone" parameter`, d.Name)
 	}
-	if other := s.http.limitZone(z.Name); other != nil {
+	if other := s.limitZone(z.Name); other != nil {
 		if other.Of != z.Of {
 			return d.Pos.Errorf(usedOtherwise, z.Name)
 		}
 		return d.Pos.Errorf(`%s "%s" is already bound to key "%s"`, d.Name, z.Name, other.Key.Value)
 	}
+	declare(s.builder, s.http, "limit zone", z.Name, z)
 	s.http.LimitZones = append(s.http.LimitZones, z)
 	return nil
 }
@@ -209,7 +210,7 @@ func setLimitConn(s *scope, d *Directive) error {
 // wantLimitZone has a limit's zone looked for once all of them are known.
 func (s *scope) wantLimitZone(d *Directive, name string) {
 	s.after = append(s.after, func() error {
-		switch z := s.http.limitZone(name); {
+		switch z := s.limitZone(name); {
 		case z == nil && s.unread > 0: // its line may be at fault
 		case z == nil:
 			return d.Pos.Errorf(`zero size shared memory zone "%s": no "%s_zone" declares it`, name, d.Name)
@@ -223,11 +224,6 @@ func (s *scope) wantLimitZone(d *Directive, name string) {
 const usedOtherwise = `the shared memory zone "%s" is already declared for a different use`
 
 // limitZone finds a zone by its name, or nil.
-func (h *HTTP) limitZone(name string) *LimitZone {
-	for _, z := range h.LimitZones {
-		if z.Name == name {
-			return z
-		}
-	}
-	return nil
+func (s *scope) limitZone(name string) *LimitZone {
+	return declared[LimitZone](s.builder, s.http, "limit zone", name)
 }

@@ -94,7 +94,7 @@ func Load(opts Options) (*Config, error) {
 	p := &parser{opts: o, base: cfg.ConfPrefix, strays: map[Pos]*stray{}}
 	tree := append(p.parseGlobals(o.Globals), p.parseFile(o.File, Pos{}, 0)...)
 	cfg.Files = p.files
-	b := &builder{opts: o, cfg: cfg, rows: rowIndex(), strays: p.strays}
+	b := &builder{opts: o, cfg: cfg, rows: rowIndex(), strays: p.strays, declarations: map[declaration]any{}}
 	for _, err := range p.faults {
 		b.fault(err)
 	}

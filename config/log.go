@@ -1,8 +1,6 @@
 package config
 
-import (
-	"strings"
-)
+import "strings"
 
 // logLevels are the levels of error_log, from quiet to loud.
 func logLevels() []string {
@@ -144,10 +142,8 @@ func isWord(s string) bool {
 
 func setLogFormat(s *scope, d *Directive) error {
 	f := &LogFormat{Pos: d.Pos, Name: d.Args[0]}
-	for _, old := range s.http.LogFormats {
-		if old.Name == f.Name {
-			return d.Pos.Errorf(`duplicate "log_format" name "%s"`, f.Name)
-		}
+	if s.hasFormat(f.Name) {
+		return d.Pos.Errorf(`duplicate "log_format" name "%s"`, f.Name)
 	}
 	parts := d.Args[1:]
 	if kind, ok := strings.CutPrefix(parts[0], "escape="); ok {
@@ -167,6 +163,7 @@ func setLogFormat(s *scope, d *Directive) error {
 	}
 	f.Format = Text{Value: text.String(), Pos: d.Pos}
 	d.texts = append(d.texts, f.Format)
+	declare(s.builder, s.http, "log_format", f.Name, f)
 	s.http.LogFormats = append(s.http.LogFormats, f)
 	return nil
 }
@@ -196,7 +193,7 @@ func setAccessLog(s *scope, d *Directive) error {
 			a.Path.Value = s.prefixPath(a.Path.Value)
 		}
 	}
-	if len(d.Args) == 1 && !s.http.hasFormat(a.Format) { // stream has no format that needs no definition
+	if len(d.Args) == 1 && !s.hasFormat(a.Format) { // stream has no format that needs no definition
 		return d.Pos.Errorf("log format is not specified")
 	}
 	if len(d.Args) > 1 {
@@ -214,7 +211,7 @@ func setAccessLog(s *scope, d *Directive) error {
 // params reads the format of an access_log and what follows it.
 func (a *AccessLog) params(s *scope, d *Directive) error {
 	a.Format = d.Args[1]
-	if !s.http.hasFormat(a.Format) {
+	if !s.hasFormat(a.Format) {
 		return d.Pos.Errorf(`unknown log format "%s"`, a.Format)
 	}
 	for _, p := range d.Args[2:] {
@@ -264,11 +261,6 @@ func (a *AccessLog) complete(d *Directive) error {
 	return nil
 }
 
-func (h *HTTP) hasFormat(name string) bool {
-	for _, f := range h.LogFormats {
-		if f.Name == name {
-			return true
-		}
-	}
-	return false
+func (s *scope) hasFormat(name string) bool {
+	return declared[LogFormat](s.builder, s.http, "log_format", name) != nil
 }

@@ -156,8 +156,8 @@ type Buffers struct {
 
 // Server is one server block of http.
 type Server struct {
-	Pos Pos
-	Settings
+	Pos       Pos
+	*Settings // may be shared with other blocks; Clone before changing
 	ServerSettings
 
 	Listens   []Listen     // at least one
@@ -268,10 +268,10 @@ func (k MatchKind) String() string {
 // Location is one location block, or the body of an if or limit_except block,
 // which nginx treats as a nameless location.
 type Location struct {
-	Pos     Pos
-	Kind    MatchKind
-	Pattern string // path, regex without tilde, or name with its @
-	Settings
+	Pos       Pos
+	Kind      MatchKind
+	Pattern   string // path, regex without tilde, or name with its @
+	*Settings        // may be shared with other blocks; Clone before changing
 
 	Locations   []*Location
 	Rewrite     []Instruction // set, if, rewrite, return, break in the order of the file

@@ -69,8 +69,8 @@ type Settings struct {
 	Resolver        *Resolver // nil if none is set
 	ResolverTimeout time.Duration
 
-	ProxySettings ProxySettings
-	GRPCSettings  ProxySettings
+	ProxySettings *ProxySettings
+	GRPCSettings  *ProxySettings
 
 	TunnelSettings *ProxySettings `fingerprint:"omitzero"` // nil: no tunnel_* directive was written
 }

@@ -2,7 +2,6 @@ package config
 
 import (
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/weir-lb/weir/config/errno"
@@ -28,11 +27,12 @@ type Directive struct {
 type parser struct {
 	opts    *Options
 	files   []File
-	strays  map[Pos]*stray // by the places of their directives
-	faults  []error        // a file is read up to its first one, the others go on
-	tooDeep bool           // files include each other: nothing more is read
-	base    string         // the conf prefix, for relative includes
-	state   bool           // a state file, which others than root may write: it names no files
+	opened  map[string]bool // the names in files
+	strays  map[Pos]*stray  // by the places of their directives
+	faults  []error         // a file is read up to its first one, the others go on
+	tooDeep bool            // files include each other: nothing more is read
+	base    string          // the conf prefix, for relative includes
+	state   bool            // a state file, which others than root may write: it names no files
 }
 
 // parseFile reads a file and parses it; errors in opening it end with at,
@@ -51,7 +51,11 @@ func (p *parser) parseFile(name string, at Pos, depth int) []*Directive {
 		return nil
 	}
 	// A file that is included twice is kept, and dumped, once.
-	if !slices.ContainsFunc(p.files, func(f File) bool { return f.Name == name }) {
+	if p.opened == nil {
+		p.opened = map[string]bool{}
+	}
+	if !p.opened[name] {
+		p.opened[name] = true
 		p.files = append(p.files, File{Name: name, Text: text, At: at})
 	}
 	l := newLexer(name, text)

@@ -56,7 +56,7 @@ func cutScheme(url string) (rest string, port uint16, ok bool) {
 
 // setProxyRedirect reads "off", "default", or what to replace and by what.
 func setProxyRedirect(s *scope, d *Directive) error {
-	p := &s.settings.ProxySettings
+	p := s.settings.ProxySettings
 	if s.seen["proxy_redirect off"] {
 		return fail(d, "is duplicate")
 	}

@@ -1,6 +1,6 @@
 package config
 
-func grpcSettings(s *scope) *ProxySettings { return &s.settings.GRPCSettings }
+func grpcSettings(s *scope) *ProxySettings { return s.settings.GRPCSettings }
 
 // grpcRows are the grpc_* directives.
 func grpcRows() []row {

@@ -36,11 +36,10 @@ func httpRows() []row {
 // setServer builds a server once the http block's own settings are complete.
 func setServer(s *scope, d *Directive) error {
 	s.after = append(s.after, func() error {
-		srv := &Server{Pos: d.Pos, Settings: s.http.Settings, ServerSettings: s.http.ServerSettings}
+		srv := &Server{Pos: d.Pos, ServerSettings: s.http.ServerSettings}
 		c := s.child(d, InServer)
-		c.server, c.settings, c.shared = srv, &srv.Settings, &srv.ServerSettings
-		c.after = append(c.after, func() error { return c.complete(&s.http.Settings) })
-		c.walk(d.Block)
+		c.server, c.shared = srv, &srv.ServerSettings
+		c.walkInheriting(d.Block, &srv.Settings, &s.http.Settings)
 		if err := c.passOverQUIC(srv); err != nil {
 			return err
 		}
@@ -132,15 +131,12 @@ func setLocation(s *scope, d *Directive) error {
 
 // buildLocation walks the block of a location, or of an if or limit_except.
 func buildLocation(s *scope, d *Directive, loc *Location, in Context) error {
-	loc.Settings = *s.settings
 	if s.location != nil {
 		loc.Internal = s.location.Internal
 	}
 	c := s.child(d, in)
-	c.location, c.settings = loc, &loc.Settings
-	// Child blocks copy the settings, so these must be complete before them.
-	c.after = append(c.after, func() error { return c.complete(s.settings) })
-	c.walk(d.Block)
+	c.location = loc
+	c.walkInheriting(d.Block, &loc.Settings, s.settings)
 	return nil
 }
 

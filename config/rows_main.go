@@ -76,6 +76,7 @@ func setEnv(s *scope, d *Directive) error {
 func setHTTP(s *scope, d *Directive) error {
 	h := &HTTP{Pos: d.Pos, Settings: defaultSettings(s.opts), ServerSettings: defaultServerSettings()}
 	h.LogFormats = []*LogFormat{combinedFormat()}
+	declare(s.builder, h, "log_format", "combined", h.LogFormats[0])
 	c := s.child(d, InHTTP)
 	c.http, c.settings, c.shared = h, &h.Settings, &h.ServerSettings
 	s.after = append(s.after, func() error {

@@ -5,7 +5,7 @@ import "time"
 // settingsOf finds the settings of one kind of upstream, proxy_* or grpc_*.
 type settingsOf func(s *scope) *ProxySettings
 
-func proxySettings(s *scope) *ProxySettings { return &s.settings.ProxySettings }
+func proxySettings(s *scope) *ProxySettings { return s.settings.ProxySettings }
 
 // proxyRows are the proxy_* directives but for the cache.
 func proxyRows() []row {

@@ -13,10 +13,8 @@ func setState(s *scope, d *Directive) error {
 	u := s.upstream
 	u.State = absolute(s.cfg.Prefix, d.Args[0])
 	u.StatePos = d.Pos
-	for _, other := range s.http.Upstreams {
-		if other.State == u.State {
-			return d.Pos.Errorf(`state file "%s" is used by upstream "%s" already`, u.State, other.Name)
-		}
+	if other := declared[Upstream](s.builder, s.http, "state", u.State); other != nil {
+		return d.Pos.Errorf(`state file "%s" is used by upstream "%s" already`, u.State, other.Name)
 	}
 	p := &parser{opts: s.opts, base: s.cfg.ConfPrefix, strays: s.strays, state: true}
 	list := p.parseFile(u.State, d.Pos, 0)

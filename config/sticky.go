@@ -150,10 +150,8 @@ func (t *Sticky) learn(s *scope, d *Directive) error {
 	case l.Timeout == 0:
 		l.Timeout = 10 * time.Minute
 	}
-	for _, u := range s.http.Upstreams {
-		if u.Sticky.Learn.Zone == l.Zone {
-			return d.Pos.Errorf(`sticky zone "%s" is already used in upstream "%s"`, l.Zone, u.Name)
-		}
+	if u := declared[Upstream](s.builder, s.http, "sticky zone", l.Zone); u != nil {
+		return d.Pos.Errorf(`sticky zone "%s" is already used in upstream "%s"`, l.Zone, u.Name)
 	}
 	return nil
 }

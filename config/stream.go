@@ -19,10 +19,10 @@ func setStream(s *scope, d *Directive) error {
 // setStreamServer builds a server of stream once the block's own settings are complete.
 func setStreamServer(s *scope, d *Directive) error {
 	s.after = append(s.after, func() error {
-		srv := &Server{Pos: d.Pos, Settings: s.http.Settings, ServerSettings: s.http.ServerSettings, Stream: StreamServer{StreamSettings: s.http.Stream}}
+		srv := &Server{Pos: d.Pos, ServerSettings: s.http.ServerSettings, Stream: StreamServer{StreamSettings: s.http.Stream}}
 		c := s.child(d, InStreamServer)
-		c.server, c.settings, c.shared, c.stream = srv, &srv.Settings, &srv.ServerSettings, &srv.Stream.StreamSettings
-		whole := c.walk(d.Block)
+		c.server, c.shared, c.stream = srv, &srv.ServerSettings, &srv.Stream.StreamSettings
+		whole := c.walkInheriting(d.Block, &srv.Settings, &s.http.Settings)
 		if len(srv.Names) == 0 {
 			srv.Names = []ServerName{{}}
 		}
@@ -125,7 +125,7 @@ func (b *builder) checkStream(h *HTTP) {
 		}
 	}
 	for _, z := range h.KeyvalZones {
-		if b.cfg.HTTP != nil && b.cfg.HTTP.keyvalZone(z.Name) != nil {
+		if b.cfg.HTTP != nil && declared[KeyvalZone](b, b.cfg.HTTP, "keyval_zone", z.Name) != nil {
 			b.fault(z.Pos.Errorf(usedOtherwise, z.Name))
 		}
 	}
@@ -134,12 +134,12 @@ func (b *builder) checkStream(h *HTTP) {
 			b.fault(srv.TLS.command())
 		}
 		b.fault(checkTLS(srv))
-		b.fault(h.checkStreamPass(srv))
+		b.fault(b.checkStreamPass(h, srv))
 	}
 }
 
 // checkStreamPass refuses addresses without a port that are no upstream's, and TLS settings that are not complete.
-func (h *HTTP) checkStreamPass(srv *Server) error {
+func (b *builder) checkStreamPass(h *HTTP, srv *Server) error {
 	p := srv.Stream.Proxy
 	if p == nil {
 		if list := srv.Stream.HealthChecks; len(list) > 0 && srv.Stream.Return == nil && srv.Stream.Pass == nil {
@@ -147,16 +147,19 @@ func (h *HTTP) checkStreamPass(srv *Server) error {
 		}
 		return nil
 	}
-	if !p.Vars && p.Unix == "" && !p.PortSet && h.upstream(p.Host) == nil {
+	if !p.Vars && p.Unix == "" && !p.PortSet && declared[Upstream](b, h, "upstream", p.Host) == nil {
 		return p.Pos.Errorf(`no port in upstream "%s"`, p.Host)
 	}
 	for i := range srv.Stream.HealthChecks {
-		if err := h.checkSessionHealth(srv, &srv.Stream.HealthChecks[i]); err != nil {
+		if err := b.checkSessionHealth(h, srv, &srv.Stream.HealthChecks[i]); err != nil {
 			return err
 		}
 	}
 	if p.TLS = srv.Stream.SSL; !p.TLS {
 		return nil
+	}
+	if len(srv.ProxySettings.TLS.Commands) > 0 {
+		srv.Settings = srv.Clone()
 	}
 	if err := srv.ProxySettings.TLS.command(); err != nil {
 		return err
@@ -165,13 +168,13 @@ func (h *HTTP) checkStreamPass(srv *Server) error {
 }
 
 // checkSessionHealth applies what health_check asks of what is around it.
-func (h *HTTP) checkSessionHealth(srv *Server, c *HealthCheck) error {
+func (b *builder) checkSessionHealth(h *HTTP, srv *Server, c *HealthCheck) error {
 	if c.MatchName != "" {
-		if c.Match = h.match(c.MatchName); c.Match == nil {
+		if c.Match = declared[Match](b, h, "match", c.MatchName); c.Match == nil {
 			return c.Pos.Errorf(`unknown match "%s"`, c.MatchName)
 		}
 	}
-	u := h.upstream(srv.Stream.Proxy.Host)
+	u := declared[Upstream](b, h, "upstream", srv.Stream.Proxy.Host)
 	switch {
 	case srv.Stream.Proxy.Vars:
 		return c.Pos.Errorf(`"health_check" requires "proxy_pass" without variables in the same server`)
@@ -181,15 +184,5 @@ func (h *HTTP) checkSessionHealth(srv *Server, c *HealthCheck) error {
 		return c.Pos.Errorf(`health checks require upstream "%s" to be in shared memory`, u.Name)
 	}
 	u.CheckFirst = u.CheckFirst || c.Mandatory
-	return nil
-}
-
-// upstream finds an upstream by its name; nil: there is none.
-func (h *HTTP) upstream(name string) *Upstream {
-	for _, u := range h.Upstreams {
-		if u.Name == name {
-			return u
-		}
-	}
 	return nil
 }

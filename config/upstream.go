@@ -20,6 +20,12 @@ func setUpstream(s *scope, d *Directive) error {
 	}
 	c.upstream = u
 	whole := c.walk(d.Block)
+	declare(s.builder, s.http, "upstream", u.Name, u)
+	declare(s.builder, s.http, "state", u.State, u)
+	declare(s.builder, s.http, "sticky zone", u.Sticky.Learn.Zone, u)
+	if u.ZoneSize != 0 {
+		declare(s.builder, s.http, "sized zone", u.Zone, u)
+	}
 	s.http.Upstreams = append(s.http.Upstreams, u)
 	if !whole {
 		return nil
@@ -52,10 +58,8 @@ func setZone(s *scope, d *Directive) error {
 	if n < 8*pageSize {
 		return d.Pos.Errorf(`zone "%s" is too small`, u.Zone)
 	}
-	for _, other := range s.http.Upstreams {
-		if other.Zone == u.Zone && other.ZoneSize != 0 && other.ZoneSize != n {
-			return d.Pos.Errorf(`the size %d of shared memory zone "%s" conflicts with already declared size %d`, n, u.Zone, other.ZoneSize)
-		}
+	if other := declared[Upstream](s.builder, s.http, "sized zone", u.Zone); other != nil && other.ZoneSize != n {
+		return d.Pos.Errorf(`the size %d of shared memory zone "%s" conflicts with already declared size %d`, n, u.Zone, other.ZoneSize)
 	}
 	u.ZoneSize = n
 	return nil

@@ -72,5 +72,5 @@ func locationSettings(t *testing.T, b *lbtest.Balancer, http, server, location s
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &cfg.HTTP.Servers[0].Locations[0].Settings
+	return cfg.HTTP.Servers[0].Locations[0].Settings
 }

@@ -61,7 +61,7 @@ func TestVariableCycles(t *testing.T) {
 	}
 }
 
-// A map may name its own variable in a capture, and `set` overrides a volatile map.
+// A capture may have the name of its map without being a cycle, and `set` overrides a volatile map.
 func TestAssignedMapVariable(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, evalSite(`map $uri $a { ~^/(?<a>.+) <$a>; } map $uri $v { volatile; ~^/(?<v>.+) <$v>; }`,
@@ -215,6 +215,51 @@ func TestRegexTimeoutInSSISendsNoBranch(t *testing.T) {
 		if r := b.Get(front, "/"+page+".html?"+slowSubject); r.Body != "end" {
 			t.Errorf("%s: got %q", page, r.Body)
 		}
+	}
+}
+
+func TestFailedEvaluationEndsSession(t *testing.T) {
+	t.Parallel()
+	for name, server := range map[string]string{
+		"set":        `set $a $slow; PASS`,
+		"return":     `return "[$slow]";`,
+		"pass":       `pass 127.0.0.1:1$slow;`,
+		"proxy_pass": `proxy_pass $to;`,
+		"hash":       `proxy_pass hashed;`,
+		"limit_conn": `limit_conn z 1; PASS`,
+		"rate":       `proxy_download_rate $slow; PASS`,
+		"size":       `set $a x;` + strings.Repeat(`set $a $a$a;`, 26) + `PASS`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			be := startLineServer(t, "backend").Addr().String()
+			b := lbtest.Start(t, streamConf(`map %s $slow { "~%s" 1; } map $slow $to { default %s; } limit_conn_zone $slow zone=z:64k;
+				upstream hashed { hash $slow; server %[3]s; } server { listen 127.0.0.1:9000; %s } server { listen 127.0.0.1:9000 udp; %[4]s }`,
+				slowSubject, slowRegex, be, strings.ReplaceAll(server, "PASS", "proxy_pass "+be+";")))
+			if got := b.Dial("127.0.0.1:9000").Rest(); got != "" {
+				t.Errorf("the client received %q", got)
+			}
+			if _, err := dialPackets(t, b, "127.0.0.1:9000").Write([]byte("x")); err != nil {
+				t.Fatal(err)
+			}
+			for _, line := range b.Access.AwaitLines(t, 2) {
+				if !strings.HasPrefix(line, "500 0 ") {
+					t.Errorf("logged %q, want status 500 and nothing sent", line)
+				}
+			}
+		})
+	}
+}
+
+func TestRegexTimeoutInStreamServerName(t *testing.T) {
+	t.Parallel()
+	b := lbtest.Start(t, streamConf(`ssl_preread on; server { listen 127.0.0.1:9000; return open; }
+		server { listen 127.0.0.1:9000; server_name "~%s"; deny all; return closed; }`, slowRegex))
+	if _, err := b.Dial("127.0.0.1:9000").TLS(&tls.Config{ServerName: slowSubject}); err == nil {
+		t.Error("the handshake succeeded")
+	}
+	if line := b.Access.AwaitLines(t, 1)[0]; !strings.HasPrefix(line, "500 0 ") {
+		t.Errorf("logged %q, want status 500 and nothing sent", line)
 	}
 }
 

@@ -87,7 +87,7 @@ func (c *compiler) entering(l *site.Location) (err error) {
 	}
 	checks, err := c.accessChecks(l)
 	if len(checks) > 0 {
-		l.Handlers = append(l.Handlers, access.NewSatisfy(&l.Conf.Settings, checks...))
+		l.Handlers = append(l.Handlers, access.NewSatisfy(l.Conf.Settings, checks...))
 	}
 	if len(l.Conf.Require) > 0 {
 		q, err := access.NewRequire(l.Conf.Require, c.g.table)
@@ -157,7 +157,7 @@ func (c *compiler) serving(l *site.Location) error {
 		l.Handlers = append(l.Handlers, h)
 	}
 	if len(l.Conf.Mirror) > 0 {
-		l.Handlers = append(l.Handlers, newMirror(&l.Conf.Settings))
+		l.Handlers = append(l.Handlers, newMirror(l.Conf.Settings))
 	}
 	switch {
 	case l.Conf.API != config.APIOff || l.Conf.Metrics || l.Conf.Dashboard:
@@ -186,7 +186,7 @@ func (c *compiler) serving(l *site.Location) error {
 		if err != nil {
 			return err
 		}
-		h, err := static.NewFiles(&l.Conf.Settings, static.Options{
+		h, err := static.NewFiles(l.Conf.Settings, static.Options{
 			Film: filmOf(l.Conf), Missing: c.pageOfAPI(l.Conf),
 			Variables: c.g.table, Location: l.Conf.Pattern, EscapePath: route.AppendEscapedPath, Wants: wants,
 		})

@@ -86,7 +86,7 @@ func (c *compiler) stream(h *config.HTTP) error {
 // streamServer compiles one server of stream.
 func (c *compiler) streamServer(conf *config.Server) (*stream.Server, error) {
 	s := &stream.Server{Server: site.Server{Conf: conf, Name: []byte(firstName(conf)), Zone: c.statusZone(conf.StatusZone, streamZones)}}
-	own := &config.Location{Pos: conf.Pos, Settings: conf.Settings}
+	own := &config.Location{Pos: conf.Pos, Settings: conf.Clone()}
 	own.ProxySettings.IgnoreClientAbort = true // nobody looks after a client of which nothing is expected
 	s.Own = &site.Location{Conf: own, Generation: c.g.Generation}
 	var err error
@@ -140,7 +140,7 @@ func (c *compiler) admitting(s *stream.Server) (err error) {
 		return err
 	}
 	if len(conf.AccessRules) > 0 {
-		s.Access = access.NewSatisfy(&conf.Settings, access.Compile(conf.AccessRules))
+		s.Access = access.NewSatisfy(conf.Settings, access.Compile(conf.AccessRules))
 	}
 	if len(conf.LimitConn) > 0 {
 		s.Limit, err = limit.NewConnections(&conf.LimitSettings, c.table, c.zones)

@@ -98,7 +98,7 @@ func blocks(cfg *config.Config) (list []*config.Settings) {
 	for _, h := range cfg.Blocks() {
 		list = append(list, &h.Settings)
 		for _, s := range h.Servers {
-			list = append(list, &s.Settings)
+			list = append(list, s.Settings)
 			list = appendBlocks(list, s.Locations, s.Rewrite)
 		}
 	}
@@ -112,7 +112,7 @@ func appendBlocks(list []*config.Settings, locations []*config.Location, rewrite
 		}
 	}
 	for _, l := range locations {
-		list = appendBlocks(append(list, &l.Settings), l.Locations, l.Rewrite)
+		list = appendBlocks(append(list, l.Settings), l.Locations, l.Rewrite)
 		if l.LimitExcept != nil {
 			list = appendBlocks(list, []*config.Location{l.LimitExcept.Body}, nil)
 		}

@@ -10,14 +10,18 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
+func emptySettings() *config.Settings {
+	return &config.Settings{ProxySettings: new(config.ProxySettings), GRPCSettings: new(config.ProxySettings)}
+}
+
 func TestFileUses(t *testing.T) {
 	t.Parallel()
 	log := config.ErrorLog{Path: "/l/error.log"}
-	inner := &config.Location{}
+	inner := &config.Location{Settings: emptySettings()}
 	inner.AccessLogs = []config.AccessLog{{Path: config.Text{Value: "/l/inner.log"}}}
 	inner.ProxySettings.TLS.TrustedCertificate = "/c/ca.pem"
 	inner.GRPCSettings.TLS.TrustedCertificate = "/c/grpc.pem"
-	server := &config.Server{Locations: []*config.Location{{Locations: []*config.Location{inner}}}}
+	server := &config.Server{Settings: emptySettings(), Locations: []*config.Location{{Settings: emptySettings(), Locations: []*config.Location{inner}}}}
 	server.TLS = config.TLS{
 		Certificates:    []config.Text{{Value: "/c/a.pem"}, {Value: "/c/$ssl_server_name.pem"}, {Value: "data:x"}},
 		CertificateKeys: []config.Text{{Value: "/c/a.key"}, {Value: "engine:pkcs11:id"}, {Value: "/c/a.key"}},
@@ -25,13 +29,13 @@ func TestFileUses(t *testing.T) {
 	}
 	server.ErrorLogs = []config.ErrorLog{log, {Stderr: true}}
 	named := func(name string) *config.Location {
-		l := &config.Location{}
+		l := &config.Location{Settings: emptySettings()}
 		l.AccessLogs = []config.AccessLog{{Path: config.Text{Value: name}}}
 		return l
 	}
 	server.Rewrite = []config.Instruction{&config.Break{}, &config.If{Body: named("/l/if.log")}}
 	inner.LimitExcept = &config.LimitExcept{Body: named("/l/except.log")}
-	cfg := &config.Config{HTTP: &config.HTTP{Servers: []*config.Server{server}, StickyKeys: []config.StickyKey{{File: "/c/sticky"}}}}
+	cfg := &config.Config{HTTP: &config.HTTP{Settings: *emptySettings(), Servers: []*config.Server{server}, StickyKeys: []config.StickyKey{{File: "/c/sticky"}}}}
 	cfg.ErrorLogs = []config.ErrorLog{log}
 	var got []string
 	for _, u := range fileUses(cfg) {
@@ -76,10 +80,10 @@ func TestCheckUserWarns(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.cfg.User, h.cfg.Group = "nobody", "nobody"
-	server := &config.Server{}
+	server := &config.Server{Settings: emptySettings()}
 	server.TLS.CertificateKeys = []config.Text{{Value: key, Pos: config.Pos{File: "f", Line: 7}}}
 	state := &config.Upstream{State: "/state", StatePos: config.Pos{File: "f", Line: 9}}
-	h.cfg.HTTP = &config.HTTP{Servers: []*config.Server{server}, Upstreams: []*config.Upstream{state}}
+	h.cfg.HTTP = &config.HTTP{Settings: *emptySettings(), Servers: []*config.Server{server}, Upstreams: []*config.Upstream{state}}
 	open := filepath.Join(h.dir, "open.conf")
 	if err := errors.Join(os.WriteFile(open, nil, 0o600), os.Chmod(open, 0o666)); err != nil {
 		t.Fatal(err)

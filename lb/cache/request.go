@@ -55,9 +55,9 @@ type settings struct {
 
 // New compiles the cache of a location whose proxy_cache is on, or that UsesSlices.
 func New(o Options) (*Cache, error) {
-	ps := &o.Location.ProxySettings
+	ps := o.Location.ProxySettings
 	conf := &ps.Cache
-	c := &Cache{next: o.Next, name: o.Name, zone: o.Zone, keeping: request.NewKeeping(&o.Location.Settings)}
+	c := &Cache{next: o.Next, name: o.Name, zone: o.Zone, keeping: request.NewKeeping(o.Location.Settings)}
 	c.settings = settings{
 		CacheSettings: conf, modified: o.Location.IfModifiedSince, maxRanges: o.Location.MaxRanges, buffering: ps.Buffering,
 		slicing: conf.Slice > 0, slicesUncached: UsesSlices(ps), backgroundByReply: conf.RFC,

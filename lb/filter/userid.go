@@ -37,7 +37,7 @@ type identity struct {
 func AddVariables(t *variable.Table) {
 	slot := t.NewSlot()
 	reset := func(s variable.Source) ([]byte, bool) { return s.Memo(slot).Value, true }
-	t.Add(variable.Variable{Name: "uid_reset", Get: reset, Set: func(s variable.Source, value []byte) { s.Memo(slot).Value = value }})
+	t.Add(variable.Variable{Name: "uid_reset", Get: reset, Set: func(s variable.Source, value []byte) { *s.Memo(slot) = variable.Memo{Value: value} }})
 	got := t.AddCached("uid_got", func(s variable.Source) ([]byte, bool) {
 		r := s.(*request.Request)
 		site, ok := r.Site.(UserIDSite)
@@ -51,7 +51,7 @@ func AddVariables(t *variable.Table) {
 		return id.text(r, site.UserID()), true
 	})
 	i := &identity{got, t}
-	t.AddCached("uid_set", func(s variable.Source) ([]byte, bool) { return i.toSet(s.(*request.Request)) })
+	t.AddDerived("uid_set", func(s variable.Source) ([]byte, bool) { return i.toSet(s.(*request.Request)) })
 }
 
 // sentID reads the cookie that the client brings.

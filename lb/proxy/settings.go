@@ -136,7 +136,7 @@ func (s *settings) take(conf *config.Location) {
 	if ps.HTTPVersion == config.HTTP10 {
 		s.versionLine, s.plainOld = []byte(" HTTP/1.0\r\n"), true
 	}
-	s.keeping = request.NewKeeping(&conf.Settings)
+	s.keeping = request.NewKeeping(conf.Settings)
 	size := int(ps.BufferSize)
 	s.limits = http1.Limits{LineSize: size, FieldSize: size, TotalSize: size, Underscores: true, IgnoreInvalid: true}
 }

@@ -70,7 +70,7 @@ type shuns struct{ msie6, safari bool }
 // NewLocation compiles what of a location concerns replies and the client's
 // connection; fault is told of each mistake.
 func NewLocation(conf *config.Location, g *Generation, table *variable.Table, fault func(error)) *Location {
-	l := &Location{Conf: conf, Generation: g, Types: static.NewTypes(&conf.Settings)}
+	l := &Location{Conf: conf, Generation: g, Types: static.NewTypes(conf.Settings)}
 	if l.AliasCut = len(conf.Root.Prefix); conf.Root.Alias && l.AliasCut == 0 {
 		l.AliasCut = -1
 	}

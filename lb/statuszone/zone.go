@@ -19,12 +19,36 @@ type shard struct {
 	received   atomic.Int64
 	sent       atomic.Int64
 	discarded  atomic.Uint64
-	statuses   [lastStatus + 1 - firstStatus]atomic.Uint64
+	classes    [(lastStatus + 1 - firstStatus) / 100]atomic.Pointer[class] // allocated at first use: all of them take 32 KB per zone
 	_          [64]byte
 }
 
 // Statuses from firstStatus to lastStatus are counted one by one.
 const firstStatus, lastStatus = 100, 599
+
+// class counts the statuses of one class, such as 2xx.
+type class [100]atomic.Uint64
+
+// counter returns the counter of a status.
+func (s *shard) counter(status int) *atomic.Uint64 {
+	c := &s.classes[(status-firstStatus)/100]
+	if c.Load() == nil {
+		c.CompareAndSwap(nil, new(class))
+	}
+	return &c.Load()[status%100]
+}
+
+// counters yields the counters that exist, with their statuses.
+func (s *shard) counters(yield func(int, *atomic.Uint64) bool) {
+	for i := range s.classes {
+		c := s.classes[i].Load()
+		for j := 0; c != nil && j < len(c); j++ {
+			if !yield(firstStatus+100*i+j, &c[j]) {
+				return
+			}
+		}
+	}
+}
 
 // Begin notes a request of a connection, by its number.
 func (z *Zone) Begin(conn uint64) {
@@ -58,7 +82,7 @@ func (z *Zone) Count(conn uint64, d Done) {
 	s.received.Add(d.Received)
 	s.sent.Add(d.Sent)
 	if d.Answered && firstStatus <= d.Status && d.Status <= lastStatus {
-		s.statuses[d.Status-firstStatus].Add(1)
+		s.counter(d.Status).Add(1)
 	} else {
 		s.discarded.Add(1)
 	}
@@ -91,9 +115,9 @@ func (z *Zone) Counts() Counts {
 		c.Received += s.received.Load()
 		c.Sent += s.sent.Load()
 		c.Discarded += s.discarded.Load()
-		for j := range s.statuses {
-			if n := s.statuses[j].Load(); n > 0 {
-				c.Statuses[firstStatus+j] += n
+		for status, counter := range s.counters {
+			if n := counter.Load(); n > 0 {
+				c.Statuses[status] += n
 			}
 		}
 	}
@@ -107,8 +131,8 @@ func (z *Zone) Reset() {
 		s.received.Store(0)
 		s.sent.Store(0)
 		s.discarded.Store(0)
-		for j := range s.statuses {
-			s.statuses[j].Store(0)
+		for _, counter := range s.counters {
+			counter.Store(0)
 		}
 	}
 	z.TLS.Reset()
@@ -131,7 +155,7 @@ func (z *Zone) Load(saved Saved) {
 	s.discarded.Add(saved.Discarded)
 	for status, n := range saved.Statuses {
 		if firstStatus <= status && status <= lastStatus {
-			s.statuses[status-firstStatus].Add(n)
+			s.counter(status).Add(n)
 		}
 	}
 	z.TLS.Load(saved.TLS)

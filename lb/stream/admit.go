@@ -17,9 +17,18 @@ func (x *session) admit() (status int) {
 	}
 	s.Script.Run(r, nil)
 	if s.Limit != nil && s.Limit.Count(r) != request.Next || s.Access != nil && s.Access.Serve(r) != request.Next {
-		return r.Reply.Status
+		status = r.Reply.Status
 	}
-	return 0
+	return x.unlessFailed(status)
+}
+
+// unlessFailed returns status, or 500 if a variable or regular expression could not be evaluated. The session must end then.
+func (x *session) unlessFailed(status int) int {
+	if x.r.Failed() {
+		x.r.Budget().ClearFailure() // for the access log
+		return 500
+	}
+	return status
 }
 
 // readmit repeats admit with what the TLS handshake or preread has revealed. The default server has admitted the session

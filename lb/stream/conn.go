@@ -77,10 +77,12 @@ func (c *conn) answer() {
 		return
 	}
 	if text := c.server.Return; text != nil {
-		c.WriteWithin(c.server.Conf.Stream.Timeout)
-		n, _ := c.Write(text.Value(&c.r)) // a client that has gone missed it
-		c.r.Reply.Sent = int64(n)
-		c.finish(200)
+		if value := text.Value(&c.r); !c.r.Failed() {
+			c.WriteWithin(c.server.Conf.Stream.Timeout)
+			n, _ := c.Write(value) // a client that has gone missed it
+			c.r.Reply.Sent = int64(n)
+		}
+		c.finish(c.unlessFailed(200))
 		return
 	}
 	if to := c.server.Pass; to != nil {

@@ -15,7 +15,7 @@ import (
 
 // reach finds a server that dial gets an answer from; a status that is not 0 is the session's end.
 func (x *session) reach(dial func(*upstream.Peer, *connect.Profile) error) (status int) {
-	conf, r := &x.server.Conf.ProxySettings, &x.r
+	conf, r := x.server.Conf.ProxySettings, &x.r
 	x.last()
 	if x.server.Destination == nil {
 		r.LogError(errorlog.Info, "no handler for server")
@@ -23,7 +23,7 @@ func (x *session) reach(dial func(*upstream.Peer, *connect.Profile) error) (stat
 	}
 	x.route.destination = x.server.Destination.Value(r)
 	if x.way.Target, status = x.server.Find(r); status != 0 {
-		return status
+		return x.unlessFailed(status)
 	}
 	x.dial = dial
 	x.way.Begin(connect.Limits{Tries: conf.NextUpstreamTries, Timeout: conf.NextUpstreamTimeout}, r)
@@ -47,7 +47,7 @@ func (x *session) try() (status int) {
 		r.Proxying = []byte(x.way.Target.Name)
 		r.Logf(errorlog.Error, "%v while connecting to upstream", err)
 	}
-	return 502
+	return x.unlessFailed(502)
 }
 
 // Pick implements connect.Attempter.
@@ -67,10 +67,13 @@ func (x *session) Attempt(p *upstream.Peer) (upstream.Outcome, connect.Then) {
 	r.Attempts = append(r.Attempts, request.Attempt{Addr: p.Text, ServerName: p.Server, Connect: -1, Header: -1, Response: -1})
 	a := &r.Attempts[len(r.Attempts)-1]
 	profile, err := x.profile()
-	if err == nil {
+	if err == nil && !r.Failed() {
 		err = x.dial(p, profile)
 	}
 	x.way.Now = wire.Now()
+	if r.Failed() { // which is not the server's fault
+		return upstream.Outcome{Now: x.way.Now, HeaderTime: -1}, connect.GiveUp
+	}
 	took := time.Duration(x.way.Now - x.way.Begun)
 	if err == nil {
 		a.Connect, x.route.peer, x.route.pool = took, p, x.way.Pool

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/lb/datagram"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -74,9 +75,11 @@ func (p *port) Open(n *datagram.Newcomer) (to datagram.Flow, answer []byte, ok b
 		return to, nil, false
 	}
 	if text := x.server.Return; text != nil {
-		answer = append([]byte{}, text.Value(&x.r)...)
+		if value := text.Value(&x.r); !x.r.Failed() {
+			answer = append([]byte{}, value...)
+		}
 		x.r.Reply.Sent = int64(len(answer))
-		x.finish(200)
+		x.finish(x.unlessFailed(200))
 		return to, answer, false
 	}
 	if x.server.Pass != nil {
@@ -114,6 +117,9 @@ func (x *flow) open() (to datagram.Flow, answer []byte, ok bool) {
 // choose notes a server. UDP knows no connections: whether it is there is seen by its answers.
 func (x *flow) choose(p *upstream.Peer, f *connect.Profile) error {
 	conf, rates := &x.server.Conf.Stream, x.rates()
+	if x.r.Failed() {
+		return request.ErrEvaluation
+	}
 	x.r.Attempts[len(x.r.Attempts)-1].Sent = int64(len(f.First)) // the PROXY header
 	x.to = datagram.Flow{
 		Server: p.Addr.AddrPort, Path: p.Addr.Path, From: f.Bind, Transparent: f.Transparent, Head: f.First,

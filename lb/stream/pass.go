@@ -10,6 +10,10 @@ import (
 // here, and what was read ahead comes first.
 func (c *conn) pass(to string) {
 	c.last()
+	if status := c.unlessFailed(0); status != 0 {
+		c.finish(status)
+		return
+	}
 	if accepted, ok := c.Stream.Conn().(*listen.Conn); ok && accepted.Handed != nil { // else two servers could pass it on for ever
 		c.r.LogError(errorlog.Error, "a session that was passed is not passed again to "+to)
 		c.finish(500)

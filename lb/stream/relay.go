@@ -15,7 +15,11 @@ import (
 
 // join relays between the client and the server that has answered, until the session ends.
 func (c *conn) join() {
-	conf := &c.server.Conf.Stream
+	conf, rates := &c.server.Conf.Stream, c.rates()
+	if status := c.unlessFailed(0); status != 0 {
+		c.finish(status)
+		return
+	}
 	if len(c.first) > 0 {
 		c.peer.WriteWithin(conf.Timeout)
 		if _, err := c.peer.Write(c.first); err != nil {
@@ -31,7 +35,6 @@ func (c *conn) join() {
 			c.streams.watch(c)
 		}
 	}
-	rates := c.rates()
 	if c.streams.relays != nil && rates == [2]int64{} && c.Plain() && c.peer.Plain() && c.relay.Start() == nil {
 		return // the session has no goroutine from here on
 	}

@@ -8,8 +8,9 @@ import (
 	"fmt"
 	"math"
 	"strconv"
-	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/config/ascii"
 )
 
 // Token is what a key has opened. It never changes.
@@ -89,7 +90,7 @@ func FindFolded(object []byte, name string) ([]byte, bool) {
 	found := name
 	if _, ok := all[name]; !ok {
 		for key := range all {
-			if strings.EqualFold(key, name) && (found == name || key < found) {
+			if ascii.EqualFold(key, name) && (found == name || key < found) {
 				found = key
 			}
 		}

@@ -30,6 +30,9 @@ type Names interface {
 // Compile resolves the variables of a text, written `$name` or `${name}`. The
 // error is nginx's: `unknown "x" variable`, `invalid variable name in "…"`.
 func Compile(t Names, raw string) (*Text, error) {
+	if raw != "" && !strings.Contains(raw, "$") {
+		return &Text{raw: raw, literal: []byte(raw)}, nil
+	}
 	x := &Text{raw: raw}
 	rest := raw
 	for rest != "" {
@@ -51,10 +54,6 @@ func Compile(t Names, raw string) (*Text, error) {
 		}
 		x.parts = append(x.parts, part{get: v.Get})
 		rest = after
-	}
-	if len(x.parts) == 1 && x.parts[0].get == nil {
-		x.literal = x.parts[0].literal
-		x.parts = nil
 	}
 	return x, nil
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -184,6 +185,11 @@ func (t *Table) AddAssigned(name string) (*Variable, error) {
 func (t *Table) NewSlot() int {
 	t.slots++
 	return t.slots - 1
+}
+
+// Names returns the sorted names of all variables, and the prefixes of all families.
+func (t *Table) Names() (variables, prefixes []string) {
+	return slices.Sorted(maps.Keys(t.names)), slices.Sorted(maps.Keys(t.prefixes))
 }
 
 // Slots is how many memos a source needs.

@@ -1,0 +1,53 @@
+package lb_test
+
+import (
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/weir-lb/weir/lb/lbtest"
+)
+
+// The test is not parallel because it measures the heap of the process.
+func TestMemoryPerVirtualServer(t *testing.T) {
+	const servers = 2000
+	liveHeap := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.GC() // pools are emptied by the second one
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	for body, limit := range map[string]int{
+		`return 200;`: 5 << 10,
+		`root /srv/%[1]d; status_zone z%[1]d; location /a { } location / { proxy_pass http://127.0.0.1:1; }`: 14 << 10,
+	} {
+		b := lbtest.New(t)
+		conf := "events {} http {" + numbered(servers, `server { listen 127.0.0.1:8080; server_name a%d b%d; `+body+` }`) + "}"
+		before := liveHeap()
+		reload(t, b, conf)
+		if size := (liveHeap() - before) / servers; size > limit {
+			t.Errorf("%s: %d bytes per server, want at most %d", body, size, limit)
+		}
+	}
+}
+
+// Blocks share the settings that they do not change, but a change to one must not reach the others.
+func TestSharedSettingsStayApart(t *testing.T) {
+	t.Parallel()
+	cfg, err := lbtest.New(t).Load(evalSite(`add_header Alt-Svc h3=:443; proxy_ssl_conf_command CipherString OWN;`,
+		`listen 127.0.0.1:8080 quic; location /tls { proxy_pass https://127.0.0.1:1; } location /own { proxy_buffering off; } location / { }`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	tls, own, plain := cfg.HTTP.Servers[0].Locations[0], cfg.HTTP.Servers[0].Locations[1], cfg.HTTP.Servers[0].Locations[2]
+	if tls.ProxySettings.TLS.Ciphers != "OWN" || strings.Contains(plain.ProxySettings.TLS.Ciphers, "OWN") {
+		t.Errorf("ciphers are %q and %q", tls.ProxySettings.TLS.Ciphers, plain.ProxySettings.TLS.Ciphers)
+	}
+	if own.ProxySettings.Buffering || !plain.ProxySettings.Buffering {
+		t.Error("proxy_buffering is shared")
+	}
+	if len(plain.AddHeaders) != 0 || len(cfg.HTTP.AddHeaders) != 1 {
+		t.Errorf("add_header is %v in a location and %v in http", plain.AddHeaders, cfg.HTTP.AddHeaders)
+	}
+}
