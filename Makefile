@@ -15,7 +15,7 @@ VCS := $(shell git rev-parse HEAD >/dev/null 2>&1 && echo true || echo false)
 # With cmd/weir/default.pgo all that the program imports would be compiled a second time for its tests, and for vet.
 NOPGO := -pgo=off
 
-.PHONY: all build run pages packages package-tools test cluster soak race fuzz h2spec h2spec-fetch bench compare measure profile lint staticcheck vet cover clean help need-go
+.PHONY: all build run pages packages package-tools test cluster soak race fuzz h2spec h2spec-fetch bench compare crash measure profile lint staticcheck vet cover clean help need-go
 
 all: build test
 
@@ -100,6 +100,9 @@ bench: build ## Measure CPU per request beside nginx and others. QUICK=1, CASE=n
 compare: build ## Hold weir against nginx on made-up configurations and requests. SEED=1, COUNT=100.
 	@$(GO) build -o bin/compare ./cluster-test/compare
 	@exec bin/compare
+
+crash: need-go ## Look for generated configurations in which a request ends the process or exhausts its memory. SEED=1, COUNT=1000.
+	@CRASH_SEED=$(SEED) CRASH_COUNT=$(or $(COUNT),1000) $(GO) test $(NOPGO) -count=1 -timeout 0 -run TestNoRequestCrashes ./cluster-test/compare
 
 profile: build ## Profile one case of the bench: make profile CASE=get-1k.
 	@$(GO) build -o bin/bench ./cluster-test/bench

@@ -105,6 +105,7 @@ func TestHouse(t *testing.T) {
 		"tests do not sleep":          testsDoNotSleep,
 		"tests skip by one door":      testsSkipByOneDoor,
 		"no state in packages":        noStateInPackages,
+		"case is folded as ASCII":     caseIsFoldedAsASCII,
 		"no init functions":           noInitFunctions,
 		"no marks left over":          noMarksLeftOver,
 		"nothing replaced in modules": nothingReplaced,
@@ -423,6 +424,19 @@ func testsSkipByOneDoor(t *testing.T, h house) {
 		}
 		for _, line := range slices.Concat(h.calls(s, "t", "Skip", "Skipf", "SkipNow"), h.calls(s, "tb", "Skip", "Skipf", "SkipNow"), h.calls(s, "b", "Skip", "Skipf", "SkipNow")) {
 			t.Errorf("%s:%d: package program skips tests, nobody else", s.path, line)
+		}
+	}
+}
+
+// caseIsFoldedAsASCII keeps Unicode case folding and white space away from configuration and protocol text.
+func caseIsFoldedAsASCII(t *testing.T, h house) {
+	for _, s := range h.files {
+		top, _, _ := strings.Cut(s.dir, "/")
+		if s.test || !slices.Contains([]string{"config", "lb", "discovery"}, top) || slices.Contains([]string{"config/errno", "lb/lbtest", "discovery/dnstest"}, s.dir) {
+			continue
+		}
+		for _, line := range slices.Concat(h.calls(s, "strings", "ToLower", "ToUpper", "EqualFold", "TrimSpace", "Fields"), h.calls(s, "bytes", "ToLower", "ToUpper", "EqualFold", "TrimSpace")) {
+			t.Errorf("%s:%d: use package config/ascii; strings and bytes decode UTF-8, and nginx compares bytes", s.path, line)
 		}
 	}
 }

@@ -127,14 +127,19 @@ func (m *maker) directive(name string) *block {
 	return &block{text: text}
 }
 
-// whole makes a configuration.
-func (m *maker) whole() *block {
-	http := &block{text: "http", is: true, fixed: true}
-	http.inner = fixed("access_log off;", "server_tokens off;", "proxy_http_version 1.1;", "client_body_temp_path TEMP;", "proxy_temp_path TEMP;",
+// httpFrame returns the directives that every http block has.
+func httpFrame() []*block {
+	return fixed("access_log off;", "server_tokens off;", "proxy_http_version 1.1;", "client_body_temp_path TEMP;", "proxy_temp_path TEMP;",
 		"proxy_cache_path TEMP/cache keys_zone=CACHE:1m;", "upstream app { server ORIGIN; keepalive 4; }", "upstream two { server REFUSING; server ORIGIN; }",
 		"map $arg_x $mapped { default none; ~^a yes; }", "root DIR;", "charset_map koi8-r utf-8 { C1 D0B0; C2 D0B1; }",
 		"limit_req_zone $arg_x zone=RATE:1m rate=1r/m;", "limit_conn_zone $binary_remote_addr zone=CONNS:1m;",
 		"types { text/html html; text/plain txt; application/json json; }")
+}
+
+// whole makes a configuration.
+func (m *maker) whole() *block {
+	http := &block{text: "http", is: true, fixed: true}
+	http.inner = httpFrame()
 	http.inner = append(http.inner, m.settings("http", 4)...)
 	for _, names := range []string{"a", "b *.b.example"} {
 		s := &block{text: "server", is: true, fixed: names == "a"}

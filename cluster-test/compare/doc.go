@@ -8,6 +8,7 @@
 //
 //	sample.go   what is written behind each directive of weir's table; the others and why they are left out
 //	conf.go     configurations
+//	focus.go    cases about one subject: set, derived variables, non-ASCII text, subrequests
 //	request.go  requests, and the replies of the upstream server to them
 //	origin.go   the upstream server
 //	client.go   the client, by HTTP/1.1, TLS and HTTP/2
@@ -22,4 +23,7 @@
 //	stream_session.go  sessions and their client
 //	stream_backend.go  the backends
 //	stream.go          one case on both, the known differences, and making a case smaller
+//
+// The test TestNoRequestCrashes (`make crash`) uses the same parts without nginx, to look for configurations in which a request
+// ends the process or exhausts its memory.
 package main

@@ -22,6 +22,9 @@ func known(d difference) string {
 	if d.what == "upstream" && unconditional(d.nginx) == unconditional(d.weir) {
 		return "weir asks for a head, or with the client's conditions, where the reply will not be stored, as by proxy_cache_min_uses"
 	}
+	if d.what == "upstream" && wholeParts(d.request, d.nginx) == wholeParts(d.request, d.weir) {
+		return "weir requests the parts of a page uncompressed and whole; nginx passes on the client's Accept-Encoding, Range and conditions"
+	}
 	if d.what == "upstream" && withoutBody(d.nginx) == withoutBody(d.weir) {
 		return "weir sends a body once, nginx also with what add_before_body and its kind ask for"
 	}
@@ -55,6 +58,17 @@ func without(text, lines string) string {
 func unconditional(seen string) string {
 	conditions := regexp.MustCompile(`(?m)^(Range|If-[A-Za-z-]+): .*\n`)
 	return strings.ReplaceAll(conditions.ReplaceAllString(seen, ""), "HEAD /", "GET /")
+}
+
+// wholeParts is what an upstream saw, without the headers that weir keeps from SSI includes and add_before_body.
+func wholeParts(q *request, seen string) string {
+	requests := strings.Split(seen, "\n--\n")
+	for i, r := range requests {
+		if strings.HasPrefix(r, "GET ") && !strings.HasPrefix(r, "GET /auth") && !strings.HasPrefix(r, "GET "+q.target+" ") {
+			requests[i] = regexp.MustCompile(`(?m)^Accept-Encoding: .*\n`).ReplaceAllString(unconditional(r), "")
+		}
+	}
+	return strings.Join(requests, "\n--\n")
 }
 
 // withoutBody is what an upstream saw without the bodies of its GET requests.

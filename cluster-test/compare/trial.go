@@ -37,6 +37,9 @@ type difference struct {
 
 func newTrial(number uint64) trial {
 	r := rand.New(rand.NewPCG(number, 1))
+	if all := focuses(); number%focusedEvery == 0 {
+		return all[number/focusedEvery%uint64(len(all))].trial(r)
+	}
 	t := trial{conf: newMaker(r).whole(), gone: map[*block]bool{}}
 	for range 12 {
 		t.requests = append(t.requests, newRequest(r))
