@@ -29,7 +29,7 @@ func TestPackageOnOtherHosts(t *testing.T) {
 	if readable := m.Run(`find /var/log/weir -perm -o=r`); readable != "" {
 		t.Errorf("readable by all: %s", readable)
 	}
-	m.Run(`echo 'daemon on;' >>/etc/weir/weir.conf && systemctl restart weir && curl -fsS http://127.0.0.1/ &&
+	m.Run(`echo 'daemon on; stream { server { listen 81; listen [::]:81; return x; } }' >>/etc/weir/weir.conf && systemctl restart weir && curl -fsS http://127.0.0.1/ &&
 		systemctl show -p MainPID weir | grep -qx MainPID=$(cat /run/weir.pid) && systemctl show -p NRestarts weir | grep -qx NRestarts=0`)
 }
 

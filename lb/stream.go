@@ -231,6 +231,9 @@ func (c *compiler) streamAddresses(site *stream.Site, servers []*stream.Server) 
 	for _, s := range servers {
 		for i := range s.Conf.Listens {
 			l := &s.Conf.Listens[i]
+			if c.skipsListen(s.Conf, l) {
+				continue
+			}
 			spec, err := c.spec(l)
 			if err != nil {
 				return err
