@@ -73,16 +73,7 @@ func cut() []story {
 			d.everywhere("one two")
 			n.arrive()
 		}},
-		{"T42", "a partition heals, and the same node is cut off again", 3, true, func(d *day) {
-			n := d.others(d.leader())[0]
-			d.split(n)
-			d.lasts(5 * time.Second) // until the others take it for dead
-			d.net.Heal()
-			d.lasts(reconnectTime + 2*propagationTime)
-			d.split(n)
-			d.lasts(2 * time.Second)
-			d.net.Heal()
-		}},
+		{"T42", "a partition heals, and the same node is cut off again", 3, true, partitionTwice},
 		{"T11", "a fifth of all packets of UDP is lost, then all", 3, true, func(d *day) {
 			for _, percent := range []int{20, 100} {
 				d.net.Lose(percent, true)
@@ -93,4 +84,16 @@ func cut() []story {
 			d.net.Heal()
 		}},
 	}
+}
+
+// partitionTwice checks that logins made during a partition are on all nodes before the next one.
+func partitionTwice(d *day) {
+	n := d.others(d.leader())[0]
+	d.split(n)
+	d.lasts(5 * time.Second) // until the others take it for dead
+	d.net.Heal()
+	d.lasts(reconnectTime + 2*propagationTime)
+	d.split(n)
+	d.lasts(2 * time.Second)
+	d.net.Heal()
 }
