@@ -219,8 +219,13 @@ func (c *Client) ask(ctx context.Context, method, path string, body, into any) (
 }
 
 func (c *Client) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	var d net.Dialer
-	conn, err := dialAcrossHandover(ctx, c.Path, func() (net.Conn, error) { return d.DialContext(ctx, "unix", c.Path) })
+	conn, err := dialAcrossHandover(ctx, c.Path, func() (conn net.Conn, err error) {
+		err = RetryAsOwner(c.Path, func() error {
+			conn, err = new(net.Dialer).DialContext(ctx, "unix", c.Path)
+			return err
+		})
+		return conn, err
+	})
 	if err != nil {
 		return nil, &UnreachableError{c.Path, err}
 	}

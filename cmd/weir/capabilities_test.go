@@ -1,0 +1,44 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/weir-lb/weir/cluster-test/program"
+)
+
+// TestFewCapabilities checks the commands, and a second start, for root without CAP_DAC_OVERRIDE, CAP_FOWNER and CAP_KILL.
+func TestFewCapabilities(t *testing.T) {
+	t.Parallel()
+	program.Root(t)
+	hardened := []string{program.Need(t, "setpriv"), "--inh-caps=-all", "--bounding-set=-all,+chown,+setuid,+setgid,+net_bind_service"}
+	program.Permitted(t, "drop capabilities", exec.Command(hardened[0], append(hardened[1:], "true")...).Run())
+	for _, data := range []string{"", "data DIR/data;"} {
+		s := newSite(t)
+		s.write("one", "user nobody;"+data, "")
+		run := func(args ...string) {
+			t.Helper()
+			cmd := exec.Command(hardened[0], append(append(append(hardened[1:], weirPath(t)), args...), "-c", s.conf)...)
+			if out, err := cmd.CombinedOutput(); err != nil {
+				t.Fatalf("%q: weir %s: %v: %s\n%s", data, args, err, out, s.read(s.log))
+			}
+		}
+		for _, end := range []string{"quit", "stop"} {
+			s.startBy(hardened...)
+			run("-s", "reload")
+			run("-s", "reopen")
+			run("status")
+			run("-t")
+			run("-s", end)
+			s.end()
+			if err := os.Chown(s.log, nobody, nobody); err != nil { // as logrotate leaves it
+				t.Fatal(err)
+			}
+		}
+		if log := s.read(s.log); strings.Contains(log, "[alert]") || !strings.Contains(log, `asked by user "root"`) {
+			t.Error(log)
+		}
+	}
+}
