@@ -63,9 +63,9 @@ func (n *clusterNode) path(name string) string { return filepath.Join(n.cluster.
 func (n *clusterNode) write() {
 	n.cluster.t.Helper()
 	text := fmt.Sprintf(`worker_processes 1; worker_shutdown_timeout 2s; error_log error.log notice; pid weir.pid; events {}
-cluster { name %s; node %s; listen %s; join %s; expect %d; data data; secret %s; }
+cluster { name %s; node %s; listen %s; join %s; expect %d; data data; secret %s; %s }
 http { access_log off; %s }
-`, n.of, cmp.Or(n.as, n.name), n.listen, n.cluster.join(), len(n.cluster.nodes), n.secret, n.http)
+`, n.of, cmp.Or(n.as, n.name), n.listen, n.cluster.join(), len(n.cluster.nodes), n.secret, n.cluster.clusterLines, n.http)
 	if err := os.WriteFile(n.path("weir.conf"), []byte(text), 0o644); err != nil {
 		n.cluster.t.Fatal(err)
 	}

@@ -37,6 +37,8 @@ type cluster struct {
 	nodes   []*clusterNode
 	apps    map[string]string // addresses of the Node.js servers, by name
 	model   *model            // nil unless a failure scenario runs
+
+	clusterLines string // further directives of the cluster block
 }
 
 // newCluster prepares as many nodes on loopback, and starts none.

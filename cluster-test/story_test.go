@@ -57,7 +57,7 @@ func newDay(t *testing.T, s story) *day {
 	d := &day{cluster: newClusterIn(t, net, s.nodes)}
 	d.proxied = "health_check uri=/health interval=1s; proxy_connect_timeout 1s; proxy_read_timeout 10s;"
 	d.workload = newWorkload(d.cluster)
-	d.startApps("upstream many { zone many 1m; server 127.0.0.1:1; } " + d.workload.config)
+	d.startApps("upstream many { zone many 1m; server 127.0.0.1:1; } " + d.workload.config + d.addVirtualIP())
 	d.workload.prepare()
 	d.visitors = d.visit(someClients)
 	return d
@@ -76,6 +76,7 @@ func (d *day) live(tell func(d *day)) {
 			operators.Go(func() { d.book.work(working, who, someServers) })
 		}
 		d.workload.run(func() {
+			defer d.watchVirtualIP()()
 			tell(d)
 			d.heals()
 		})

@@ -1,0 +1,129 @@
+package clustertest
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/weir-lb/weir/cluster-test/measured"
+)
+
+const (
+	scenarioVIP = "10.77.0.200"
+
+	// How long after the last failure or repair the virtual IP may have no working holder, or two that reach each other.
+	// A single failure takes less than gapDead, which TestVirtualAddress checks; overlapping ones delay their detection.
+	maxWithoutHolder = 5 * time.Second
+	maxTwoHolders    = 2 * time.Second
+)
+
+// addVirtualIP configures a virtual IP if the nodes are in network namespaces, and returns a server block for it.
+func (d *day) addVirtualIP() string {
+	if d.net == nil {
+		return ""
+	}
+	d.clusterLines = fmt.Sprintf("address %s/24 gateway=%s;", scenarioVIP, d.clients.Addr)
+	return fmt.Sprintf("server { listen %s:81; return 204; }", scenarioVIP)
+}
+
+// vipViolation times a condition that is allowed only during a failover.
+type vipViolation struct {
+	what     string
+	limit    time.Duration
+	since    time.Time     // zero: the condition does not hold
+	waited   time.Duration // for a processor, until then
+	longest  time.Duration
+	reported bool
+}
+
+// observe records whether the condition holds now, and fails the test if it has for too long.
+func (v *vipViolation) observe(d *day, holds bool) {
+	waited := func() time.Duration {
+		pids := []int{os.Getpid()}
+		for _, n := range d.nodes {
+			pids = append(pids, n.serving())
+		}
+		return measured.Waited(pids...)
+	}
+	switch {
+	case !holds:
+		v.since = time.Time{}
+	case v.since.IsZero():
+		v.since, v.waited = time.Now(), waited()
+	default:
+		took := time.Since(v.since)
+		v.longest = max(v.longest, took)
+		if took > v.limit && !v.reported && took-min(max(0, waited()-v.waited), maxExcused) > v.limit {
+			v.reported = true
+			d.t.Errorf("the virtual IP has had %s since %s, for %v", v.what, v.since.Format("15:04:05.000"), took)
+		}
+	}
+}
+
+// topology describes which nodes run and which hosts reach each other, and reports whether any node can serve clients.
+func (d *day) topology() (text string, serving bool) {
+	for _, n := range d.nodes {
+		serving = serving || n.runs.Load() && n.host.Reaches(d.clients)
+		text += fmt.Sprint(n.runs.Load(), n.ends.Load())
+		for _, other := range d.nodes {
+			text += fmt.Sprint(n.host.Reaches(other.host))
+		}
+	}
+	return text, serving
+}
+
+// vipHolders returns how many nodes have the virtual IP, and whether two of them reach each other. Nodes that cannot
+// exchange a frame have no way to agree on one holder.
+func (d *day) vipHolders() (count int, conflict bool) {
+	var holders []*clusterNode
+	for _, n := range d.nodes {
+		if !hasAddress(n.host, scenarioVIP) {
+			continue
+		}
+		for _, other := range holders {
+			conflict = conflict || n.host.Reaches(other.host)
+		}
+		holders = append(holders, n)
+	}
+	return len(holders), conflict
+}
+
+// watchVirtualIP checks until stop is called that the virtual IP has exactly one working holder, except during a failover.
+func (d *day) watchVirtualIP() (stop func()) {
+	if d.net == nil {
+		return func() {}
+	}
+	none := vipViolation{what: "no working holder", limit: maxWithoutHolder}
+	two := vipViolation{what: "two holders", limit: maxTwoHolders}
+	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DialContext: d.clients.Dial, DisableKeepAlives: true}}
+	ctx, cancel := context.WithCancel(d.t.Context())
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		before, split := "", false
+		for ; ctx.Err() == nil; wait(ctx, 50*time.Millisecond) {
+			resp, err := client.Get("http://" + scenarioVIP + ":81/")
+			if err == nil {
+				resp.Body.Close()
+			}
+			now, serving := d.topology()
+			count, conflict := d.vipHolders()
+			// If one of two separated holders fails, the other cannot know that clients have cached the wrong one.
+			if split = count > 1 && !conflict || split && err != nil; split && err != nil {
+				_ = d.clients.Command("ip", "neigh", "flush", "to", scenarioVIP).Run() // the next request shows the result
+			}
+			none.observe(d, err != nil && serving && now == before)
+			two.observe(d, conflict && now == before)
+			before = now
+		}
+	})
+	return func() {
+		cancel()
+		watching.Wait()
+		if none.longest > time.Second && len(d.measured) > 0 {
+			d.measured[len(d.measured)-1] += fmt.Sprintf(", virtual IP back after %.1f s", none.longest.Seconds())
+		}
+	}
+}
