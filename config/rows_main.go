@@ -10,7 +10,8 @@ func mainRows() []row {
 			why: "weir is one process; the number is that of the CPUs it uses at a time, and auto is the default"},
 		{name: "worker_rlimit_nofile", in: InMain, args: args1, set: setNofile,
 			why: "for each of `worker_processes`, as in nginx: weir may open as many files as they could together"},
-		{name: "worker_shutdown_timeout", in: InMain, args: args1, set: msec(func(s *scope) *time.Duration { return &s.main.WorkerShutdown })},
+		{name: "worker_shutdown_timeout", in: InMain, args: args1, set: msec(func(s *scope) *time.Duration { return &s.main.WorkerShutdown }),
+			why: "applies to graceful shutdown and upgrades, not to reloads: a reload never closes active requests, WebSockets or TCP sessions"},
 		{name: "shutdown_delay", in: InMain, args: args1, set: msec(func(s *scope) *time.Duration { return &s.main.ShutdownDelay }),
 			why: "weir's own: after QUIT the node says that it drains, and takes clients for so long before its ports close"},
 		{name: "pid", in: InMain, args: args1, set: func(s *scope, d *Directive) error {
