@@ -169,7 +169,7 @@ func (c *Client) Reset(ctx context.Context, upstream, server string) (done Reset
 	if server != "" {
 		path += "/servers/" + url.PathEscape(server)
 	}
-	err = c.writeInto(ctx, http.MethodPost, path+"/reset", url.Values{}, nil, &done)
+	err = c.writeInto(ctx, http.MethodPost, path+"/reset", nil, &done)
 	return done, err
 }
 
@@ -182,6 +182,6 @@ func (c *Client) Backup(ctx context.Context, force bool) ([]byte, error) {
 
 // Restore replaces the runtime state by a backup file. With force it accepts one from a cluster with another name.
 func (c *Client) Restore(ctx context.Context, file []byte, force bool) (done RestoreOutcome, err error) {
-	err = c.writeInto(ctx, http.MethodPost, restorePath, url.Values{"force": {strconv.FormatBool(force)}}, rawBody(file), &done)
+	err = c.writeInto(ctx, http.MethodPost, restorePath+"?force="+strconv.FormatBool(force), rawBody(file), &done)
 	return done, err
 }

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 	"syscall"
 	"time"
 
@@ -144,11 +145,16 @@ func (c *Client) get(ctx context.Context, path string, into any) error {
 // write asks for a change. Where it was asked for and no answer came, it may
 // have been done.
 func (c *Client) write(ctx context.Context, method, path string, body any) (o Outcome, err error) {
-	return o, c.writeInto(ctx, method, path, url.Values{}, body, &o)
+	return o, c.writeInto(ctx, method, path, body, &o)
 }
 
-// writeInto is write with further arguments, for any type of response.
-func (c *Client) writeInto(ctx context.Context, method, path string, values url.Values, body, into any) error {
+// writeInto is write for any type of response. The target may have a query.
+func (c *Client) writeInto(ctx context.Context, method, target string, body, into any) error {
+	path, query, _ := strings.Cut(target, "?")
+	values, err := url.ParseQuery(query)
+	if err != nil {
+		return err
+	}
 	if c.Wait != nil {
 		values.Set("wait", c.Wait.String())
 	}
