@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/control"
@@ -92,7 +93,8 @@ func (e *edited) addressesOf(line consensus.ServerID) []*upstream.Peer {
 	return slices.DeleteFunc(e.peers(), func(p *upstream.Peer) bool { return consensus.ServerID(p.Line) != line || p.AdminID == p.Line })
 }
 
-// peersAt returns the peers at an address, which may also be named by a peer's ID behind control.ByID.
+// peersAt returns the peers at an address, which may also be named by a peer's ID behind control.ByID. The balancer may
+// still have the peers of a server that has just been removed; they are left out.
 func (e *edited) peersAt(name string) []*upstream.Peer {
 	peers, address := e.peers(), canonicalAddress(name)
 	if id, ok := strings.CutPrefix(name, control.ByID); ok {
@@ -100,7 +102,7 @@ func (e *edited) peersAt(name string) []*upstream.Peer {
 			address = peers[i].Text
 		}
 	}
-	return slices.DeleteFunc(peers, func(p *upstream.Peer) bool { return p.Text != address })
+	return slices.DeleteFunc(peers, func(p *upstream.Peer) bool { return p.Text != address || e.lineName(p) == "" })
 }
 
 // absentAddress returns the ID of an address that has an admin state, whether or not DNS still returns it.
@@ -129,21 +131,21 @@ func (e *edited) line(name string) (consensus.Target, error) {
 	at, err := e.one(name)
 	if _, missing := errors.AsType[*noServerError](err); missing {
 		if peers := e.peersAt(name); len(peers) > 0 {
-			return at, fmt.Errorf("%s is a resolved address in upstream %q: it can only be set up, drain or down; to change its server, name one of: %s",
-				peers[0].Text, e.conf.Name, strings.Join(e.lineNames(peers), ", "))
+			return at, fmt.Errorf("%s is a resolved address in upstream %q: it can only be set up, drain or down; to change its server, name %s",
+				peers[0].Text, e.conf.Name, e.lineName(peers[0]))
 		}
 	}
 	return at, err
 }
 
-// lineNames returns the names of the lines that peers belong to.
-func (e *edited) lineNames(peers []*upstream.Peer) (names []string) {
-	for _, p := range peers {
-		if e.find(control.ByID+control.HexID(p.Line)) != nil && !slices.Contains(names, e.called) {
-			names = append(names, e.called)
+// lineName returns the name of the line that p belongs to, or "" if there is none any more.
+func (e *edited) lineName(p *upstream.Peer) (name string) {
+	e.each(func(s *config.ServerLine, _ bool) {
+		if serverID(e.conf.Key(), s) == consensus.ServerID(p.Line) {
+			name = s.Address
 		}
-	}
-	return names
+	})
+	return name
 }
 
 // addresses returns the resolved addresses that are not also the name of a line.

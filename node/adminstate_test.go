@@ -2,6 +2,7 @@ package node
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -11,7 +12,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/discovery/dnstest"
+	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/control"
 )
 
@@ -119,7 +123,7 @@ func TestAddressState(t *testing.T) {
 	}
 	s.setState(t, 1, "hosts", "[2001:DB8:0::1]:9000", "drain")
 	s.awaitStates(t, 1, "hosts", "11:9000=up [2001:db8::1]:9000=draining")
-	if _, err := c.RemoveServer(t.Context(), "app", one+":9000"); !strings.Contains(told(err), "it can only be set up, drain or down; to change its server, name one of: service.consul") {
+	if _, err := c.RemoveServer(t.Context(), "app", one+":9000"); !strings.Contains(told(err), "it can only be set up, drain or down; to change its server, name service.consul") {
 		t.Errorf("removing an address: %v", err)
 	}
 
@@ -147,6 +151,24 @@ func TestAddressState(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.awaitStates(t, 1, "app", "11:9000=up 12:9000=up")
+}
+
+// TestRemovedServerIsNoAddress: the balancer applies a removal a moment after it has been committed.
+func TestRemovedServerIsNoAddress(t *testing.T) {
+	t.Parallel()
+	e, err := edit(&config.Upstream{Name: "app", Zone: "app"}, &consensus.State{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	id := upstream.NewServerID("app", "192.0.2.1:80")
+	e.peers = func() []*upstream.Peer {
+		return []*upstream.Peer{{Text: "192.0.2.1:80", ID: id, Line: id, AdminID: id}}
+	}
+	for _, words := range []string{"remove 192.0.2.1:80", "down 192.0.2.1:80"} {
+		if _, err := inWords(e, words); !errors.As(err, new(*noServerError)) {
+			t.Errorf("%s: %v", words, err)
+		}
+	}
 }
 
 // TestAddressStateInCluster: all nodes stop sending requests to the address, including one that joins later.
