@@ -39,6 +39,7 @@ func TestLineForm(t *testing.T) {
 		{Error, 1, "connect() failed", "[error] 42#42: *1 connect() failed\n"},
 		{Notice, 0, "signal process started", "[notice] 42#42: signal process started\n"},
 		{Emerg, 18446744073709551615, "x", "[emerg] 42#42: *18446744073709551615 x\n"},
+		{Warn, 2, "\u009b2J©ü", "[warn] 42#42: *2 \\xC2\\x9B2J©ü\n"},
 		{Warn, 2, "a\r\nb\x1b[31m\x7f\tc", "[warn] 42#42: *2 a\\x0D\\x0Ab\\x1B[31m\\x7F\tc\n"},
 		{Warn, 2, "naïve", "[warn] 42#42: *2 naïve\n"},
 	}

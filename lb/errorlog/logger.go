@@ -171,6 +171,9 @@ func appendPrintable(dst []byte, s string) []byte {
 	for i := 0; i < len(s) && len(dst) < maxLine; i++ {
 		if c := s[i]; c < ' ' && c != '\t' || c == 0x7f {
 			dst = append(dst, '\\', 'x', hex[c>>4], hex[c&15])
+		} else if c == 0xc2 && i+1 < len(s) && s[i+1]&0xe0 == 0x80 { // U+0080 to U+009F, such as CSI
+			i++
+			dst = append(dst, '\\', 'x', 'C', '2', '\\', 'x', hex[s[i]>>4], hex[s[i]&15])
 		} else {
 			dst = append(dst, c)
 		}
