@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -80,6 +81,9 @@ func (c *call) body() (map[string]string, error) {
 		case httpOnly || !known && !slices.Contains(fixed(), name):
 			return nil, fail(http.StatusBadRequest, "UpstreamConfFormatError", "unknown parameter %q", name)
 		default:
+			if err := control.CheckServerText(name, value); err != nil {
+				return nil, fail(http.StatusBadRequest, cmp.Or(codes()[name], "UpstreamBadAddress"), "%v", err)
+			}
 			out[name] = value
 		}
 	}
@@ -125,11 +129,7 @@ func (c *call) write() (control.Write, error) {
 	if !utf8.ValidString(why) || utf8.RuneCountInString(why) > maxReason || strings.ContainsFunc(why, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return control.Write{}, fail(http.StatusBadRequest, "BadReason", "the reason has more than %d characters, or some that cannot be shown", maxReason)
 	}
-	who := c.r.RemoteAddr
-	if user, _, ok := c.r.BasicAuth(); ok {
-		who = user + " at " + who
-	}
-	return control.Write{Request: control.NewRequest(), Actor: "api: " + who, Why: why, If: control.IfMatch(c.r.Header), Patience: -1}, nil
+	return control.Write{Request: control.NewRequest(), Actor: actor(c.r), Why: why, If: control.IfMatch(c.r.Header), Patience: -1}, nil
 }
 
 // hand returns who makes changes, and knows the other nodes.

@@ -38,8 +38,11 @@ func (s *Server) SetNode(n control.Node) { s.node.Store(&n) }
 func (s *Server) API(base string, write bool) http.Handler {
 	origins := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		status, answer := http.StatusForbidden, any(fail(http.StatusForbidden, "CrossOrigin", "changes are refused to pages of other sites").body())
-		if origins.Check(r) == nil { // else a page of another site would change something in its reader's name
+		var status int
+		var answer any
+		if f := s.checkBrowser(origins, r, write); f != nil {
+			status, answer = f.Status, f.body()
+		} else {
 			status, answer = s.reply(w.Header(), r, segments(r.URL.Path, base), write)
 		}
 		if status == http.StatusNoContent {

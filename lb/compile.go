@@ -49,6 +49,7 @@ type compiler struct {
 	learned map[string]*sessionZone // of the generation that serves, as are limits
 	limits  limit.Zones
 	api     string // of the server that is being compiled: the path of its API
+	scope   adminScope
 	ownings
 
 	links    access.Links
@@ -227,7 +228,7 @@ func (c *compiler) server(conf *config.Server) (*site.Server, error) {
 		Underscores: s.Limits.Underscores, IgnoreInvalid: s.Limits.IgnoreInvalid,
 	}
 	s.Input = c.inputs(int(conf.HTTP2.RecvBufferSize))
-	c.api = apiOf(conf.Locations)
+	c.api, c.scope.server = apiOf(conf.Locations), conf
 	s.Own = c.location(conf.Own())
 	var err error
 	s.Script, err = c.scriptOf(conf.Rewrite)

@@ -19,6 +19,9 @@ import (
 
 // location compiles one location; its faults are noted.
 func (c *compiler) location(conf *config.Location) *site.Location {
+	if conf.Kind != config.MatchIf && conf.Kind != config.MatchLimitExcept {
+		c.scope.block = conf
+	}
 	l := site.NewLocation(conf, c.g.Generation, c.g.table, c.fault)
 	for _, step := range []func(*site.Location) error{c.counting, c.logging, c.rewriting, c.entering, c.resolving, c.serving} {
 		c.fault(step(l))
@@ -86,6 +89,7 @@ func (c *compiler) entering(l *site.Location) (err error) {
 		return err
 	}
 	checks, err := c.accessChecks(l)
+	c.recordLogins(l.Conf, checks)
 	if len(checks) > 0 {
 		l.Handlers = append(l.Handlers, access.NewSatisfy(l.Conf.Settings, checks...))
 	}

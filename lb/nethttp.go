@@ -19,13 +19,17 @@ func (c *compiler) admin(conf *config.Location) request.Handler {
 	a := c.b.options.Admin
 	switch {
 	case a == nil:
-		return netHTTP{http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }), &c.b.watching}
+		return netHTTP{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }), served: &c.b.watching}
 	case conf.Metrics:
-		return netHTTP{a.Metrics(), &c.b.watching}
+		return netHTTP{Handler: a.Metrics(), served: &c.b.watching}
 	case conf.Dashboard:
 		return c.dashboard(conf)
 	}
-	return netHTTP{a.API(conf.Pattern, conf.API == config.APIWrite), &c.b.watching}
+	h := netHTTP{Handler: a.API(c.scope.block.Pattern, conf.API == config.APIWrite), served: &c.b.watching}
+	if conf.API == config.APIWrite {
+		h.client = c.adminClient()
+	}
+	return h
 }
 
 // dashboard makes the page of the server's API.
@@ -33,12 +37,12 @@ func (c *compiler) dashboard(conf *config.Location) request.Handler {
 	if c.api == "" {
 		c.fault(conf.Pos.Errorf(`"dashboard" needs a location with "api" in the same server, which its page asks`))
 	}
-	return netHTTP{c.b.options.Admin.Dashboard(c.api), &c.b.watching}
+	return netHTTP{Handler: c.b.options.Admin.Dashboard(c.api), served: &c.b.watching}
 }
 
 // pageOfAPI serves where a configuration made for NGINX Plus expects the file of its dashboard, and there is none; nil: not here.
 func (c *compiler) pageOfAPI(conf *config.Location) request.Handler {
-	if c.api == "" || c.b.options.Admin == nil || conf.Kind != config.MatchExact || conf.Pattern != "/dashboard.html" {
+	if block := c.scope.block; c.api == "" || c.b.options.Admin == nil || block.Kind != config.MatchExact || block.Pattern != "/dashboard.html" {
 		return nil
 	}
 	return c.dashboard(conf)
@@ -61,7 +65,8 @@ func apiOf(list []*config.Location) string {
 // for which it may cost more than others.
 type netHTTP struct {
 	http.Handler
-	served *atomic.Int64 // counts them
+	served *atomic.Int64                      // counts them
+	client func(*request.Request) AdminClient // nil: the handler changes nothing
 }
 
 // Serve implements request.Handler.
@@ -73,6 +78,9 @@ func (h netHTTP) Serve(r *request.Request) request.Verdict {
 	h.served.Add(1)
 	ctx, cancel := context.WithCancel(context.WithValue(context.Background(), http.LocalAddrContextKey, net.TCPAddrFromAddrPort(r.Conn.Local)))
 	defer cancel()
+	if h.client != nil {
+		ctx = WithAdminClient(ctx, h.client(r))
+	}
 	w := &httpWriter{r: r, header: http.Header{}, gone: cancel}
 	h.ServeHTTP(w, toHTTP(ctx, r))
 	w.end()

@@ -26,6 +26,9 @@ func checkText(name, text string, most int) error {
 	return nil
 }
 
+// CheckServerText is checkText for the address or a parameter of a server.
+func CheckServerText(name, text string) error { return checkText(name, text, maxText) }
+
 // checkParameters does it for the values of parameters.
 func checkParameters(p *Parameters) error {
 	for _, word := range p.Words() {

@@ -30,6 +30,7 @@ type forwardedRequest struct {
 	Method, Host, Path, Query string
 	RequestURI, RemoteAddr    string
 	LocalAddr                 *net.TCPAddr
+	Client                    lb.AdminClient
 	Header                    http.Header
 	Body                      []byte
 }
@@ -111,7 +112,7 @@ func (w syncedWriter) WriteHeader(status int) {
 func (p *Process) forward(w http.ResponseWriter, r *http.Request, e endpoint, body []byte) error {
 	f := forwardedRequest{
 		Endpoint: e, Method: r.Method, Host: r.Host, Path: r.URL.Path, Query: r.URL.RawQuery,
-		RequestURI: r.RequestURI, RemoteAddr: r.RemoteAddr, Header: r.Header, Body: body,
+		RequestURI: r.RequestURI, RemoteAddr: r.RemoteAddr, Client: lb.AdminClientFrom(r.Context()), Header: r.Header, Body: body,
 	}
 	f.LocalAddr, _ = r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	var encoded bytes.Buffer
@@ -179,7 +180,7 @@ func (p *Process) serveForwarded(w http.ResponseWriter, r *http.Request) {
 		Header: http.Header{}, Body: io.NopCloser(bytes.NewReader(f.Body)), ContentLength: int64(len(f.Body)),
 	}
 	maps.Copy(request.Header, f.Header)
-	ctx := r.Context()
+	ctx := lb.WithAdminClient(r.Context(), f.Client)
 	if f.LocalAddr != nil {
 		ctx = context.WithValue(ctx, http.LocalAddrContextKey, f.LocalAddr)
 	}
