@@ -394,7 +394,7 @@ func TestTakeBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	outcome := make(chan error, 1)
-	c := &course{Node: l.Node, heir: &heir{line: to, kill: func() {}, part: func() {}, limit: time.NewTimer(time.Hour), stage: opening, order: Order{done: outcome}}}
+	c := &course{Node: l.Node, heir: &heir{line: to, kill: func() {}, part: func() {}, unmark: func() {}, limit: time.NewTimer(time.Hour), stage: opening, order: Order{done: outcome}}}
 	c.lose()
 	if c.heir == nil {
 		t.Fatalf("nobody waits for the port of the cluster: %v", <-outcome)
