@@ -75,6 +75,15 @@ func TestOCSPSigners(t *testing.T) {
 	}
 }
 
+func TestOCSPRevocationCountsAsRevoked(t *testing.T) {
+	t.Parallel()
+	for code, want := range map[int]bool{codeRevoked: true, codeStatusRevoked: true, codeStatusUnknown: false, 0: false} {
+		if got := (Verification{Present: true, Code: code}).Revoked(); got != want {
+			t.Errorf("code %d: revoked is %v", code, got)
+		}
+	}
+}
+
 // FuzzDecodeOCSP checks that no input crashes the decoder, or is accepted for a CA that has signed nothing.
 func FuzzDecodeOCSP(f *testing.F) {
 	ca, other := newAuthority(f, "ca"), newAuthority(f, "ca")

@@ -50,8 +50,8 @@ func (v Verification) String() string {
 // Expired tells whether a certificate was refused because its time is over, and Revoked because it was taken back.
 func (v Verification) Expired() bool { return v.Code == codeExpired }
 
-// Revoked belongs to Expired.
-func (v Verification) Revoked() bool { return v.Code == codeRevoked }
+// Revoked reports whether a CRL or an OCSP response lists the certificate as revoked.
+func (v Verification) Revoked() bool { return v.Code == codeRevoked || v.Code == codeStatusRevoked }
 
 // LogText returns the words nginx logs about a connection whose Status is not 0, and "" for any other.
 func (v Verification) LogText() string {
