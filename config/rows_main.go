@@ -19,7 +19,7 @@ func mainRows() []row {
 			return nil
 		}},
 		{name: "daemon", in: InMain, args: argsFlag, set: flag(func(s *scope) *bool { return &s.main.Daemon }),
-			why: "off unless written: weir stays in the foreground"},
+			why: "off by default, and in a systemd service of Type=notify: weir stays in the foreground"},
 		{name: "env", in: InMain, args: args1, many: true, set: setEnv},
 		{name: "error_log", in: InMain | inHTTPAll, args: argsMore1, many: true, set: setErrorLog},
 		{name: "events", in: InMain, args: args0 | argsBlock, set: func(s *scope, d *Directive) error {
