@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,6 +30,8 @@ const (
 type model struct {
 	cluster *cluster
 	reaches func(a, b *clusterNode) bool // whether packets pass at present
+	// throttled is set while a scenario stops the nodes most of the time, which the kernel does not count as waiting.
+	throttled atomic.Bool
 
 	mu           sync.Mutex
 	now          time.Duration
@@ -87,6 +90,9 @@ func (m *model) runClock(stop <-chan struct{}) {
 		elapsed := time.Since(last)
 		last = last.Add(elapsed)
 		late := elapsed - 2*modelTick // the whole machine may have stalled
+		if m.throttled.Load() {
+			longest = elapsed
+		}
 		m.advance(elapsed, min(max(longest, late), elapsed))
 		select {
 		case <-stop:

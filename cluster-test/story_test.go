@@ -211,6 +211,8 @@ func (d *day) lasts(while time.Duration) {
 
 // starve lets the nodes run for 10 of 50 ms only.
 func (d *day) starve(lasting time.Duration) {
+	d.model.throttled.Store(true)
+	defer d.model.throttled.Store(false)
 	for over := time.Now().Add(lasting); time.Now().Before(over); {
 		for _, n := range d.nodes {
 			n.Signal(syscall.SIGSTOP)

@@ -255,7 +255,9 @@ func (c *workloadClient) do(n *clusterNode, method, path, session, body string) 
 	status, response, err := c.roundTrip(ctx, method, c.scheme+"://"+addr+path, session, body)
 	if err != nil {
 		c.http.CloseIdleConnections()
-		if n.ends.Load() == ends && (ends == 0 || c.model.settled(n)) {
+		// A write that waits for a quorum may outlast the old process of an upgrade.
+		required := method == http.MethodGet || c.writesMustSucceed.Load()
+		if required && n.ends.Load() == ends && c.model.settled(n) {
 			c.problem("%s lost a request over %s: %v", n.name, c.name, err)
 		}
 		return 0, ""

@@ -40,6 +40,9 @@ type Options struct {
 	// Admit refuses a node that may not be a member, with the reason. It is asked often, also about members; it must
 	// not block nor call back.
 	Admit func(Member) error
+	// Expected returns the addresses of nodes that should be members, by ID. Like dead members, those that this run has
+	// never seen are rejoined as soon as they respond. Optional.
+	Expected func() map[string]string
 
 	// The callbacks run one after another, never at the same time. All are optional. None may call Close.
 

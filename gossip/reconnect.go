@@ -30,14 +30,13 @@ func (g *Gossip) reconnect() {
 		case <-g.ctx.Done():
 			return
 		}
-		dead := slices.DeleteFunc(g.members.all(), func(m Member) bool { return m.Alive || g.o.Admit != nil && g.o.Admit(m) != nil })
+		dead := g.unreachable()
 		rand.Shuffle(len(dead), func(i, j int) { dead[i], dead[j] = dead[j], dead[i] })
 		if len(dead) == 0 {
 			lastTCP = time.Now()
 		} else if time.Since(lastTCP) > reconnectByTCP {
 			lastTCP = time.Now()
-			id, _ := parseID(dead[0].ID) // it was valid when the member joined
-			g.meet(id)
+			g.launch(func() { _, _ = g.Join(g.ctx, []string{dead[0].Addr}) }) // it is tried again
 		}
 		var pings sync.WaitGroup
 		for _, m := range dead[:min(len(dead), reconnectPings)] {
@@ -45,6 +44,19 @@ func (g *Gossip) reconnect() {
 		}
 		pings.Wait()
 	}
+}
+
+// unreachable returns the nodes that may be members and are not alive.
+func (g *Gossip) unreachable() []Member {
+	list := g.members.all()
+	if g.o.Expected != nil {
+		for id, addr := range g.o.Expected() {
+			if !slices.ContainsFunc(list, func(m Member) bool { return m.ID == id }) {
+				list = append(list, Member{ID: id, Addr: addr})
+			}
+		}
+	}
+	return slices.DeleteFunc(list, func(m Member) bool { return m.Alive || g.o.Admit != nil && g.o.Admit(m) != nil })
 }
 
 // rejoin exchanges member lists with a dead member if it responds to a ping.

@@ -36,3 +36,21 @@ func TestReconnectAfterPartition(t *testing.T) {
 		})
 	}
 }
+
+// TestReconnectAfterRestarts checks that nodes which were both restarted during a partition find each other when it heals.
+func TestReconnectAfterRestarts(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		simulate(t, 2, 1, func(s *simulation) {
+			expected := map[string]string{idOf(0): s.nodes[0].addr, idOf(1): s.nodes[1].addr}
+			s.change = func(o *Options) { o.Expected = func() map[string]string { return expected } }
+			for i, n := range s.nodes {
+				n.Close()
+				s.begin(i, 2)
+			}
+			s.net.cut(func(i int) int { return i })
+			s.pause(time.Minute)
+			s.net.cut(func(int) int { return 0 })
+			s.await("both members are alive", time.Second, func(n *simNode) bool { return n.sees(2) })
+		})
+	})
+}

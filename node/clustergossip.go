@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"net"
 	"slices"
@@ -38,7 +39,7 @@ func (c *cluster) openGossip(o clusterOptions) error {
 		Stream: c.link.Load().Sync(),
 		Who:    func(conn net.Conn) string { return conn.(*link.Conn).Node().ID },
 		Allow:  g.allow(),
-		Admit:  c.admitMember,
+		Admit:  c.admitMember, Expected: c.remembered,
 
 		OnMembers:  c.feed.meet,
 		OnReports:  c.feed.hearReports,
@@ -224,6 +225,6 @@ func (c *cluster) seek(ctx context.Context, names lookup) {
 		for _, at := range at {
 			list = append(list, at.String())
 		}
-		return append(list, c.remembered()...)
+		return slices.AppendSeq(list, maps.Values(c.remembered()))
 	})
 }

@@ -33,15 +33,16 @@ func (c *cluster) peers() []string {
 	return slices.Compact(list)
 }
 
-// remembered gives where the other nodes of the table have their gossip: `join` may
+// remembered returns the gossip addresses of the other nodes of the table, by ID: `join` may
 // lead to none of them any more.
-func (c *cluster) remembered() (list []string) {
+func (c *cluster) remembered() map[string]string {
+	addrs := map[string]string{}
 	c.state().Nodes(func(id consensus.NodeID, n consensus.Node) {
 		if at := gossipAddr(n.Addr); id != c.self() && !n.Removed && at != "" {
-			list = append(list, at)
+			addrs[string(id)] = at
 		}
 	})
-	return list
+	return addrs
 }
 
 // gossipAddr gives the address of gossip that belongs to one of peer TCP, as

@@ -125,6 +125,9 @@ func (l *Link) dial(ctx context.Context, addr, protocol string) (*Conn, error) {
 	defer cancel()
 	defer context.AfterFunc(l.ctx, cancel)()
 	d := net.Dialer{LocalAddr: l.source(addr), Control: setUserTimeout}
+	if protocol == protocolRaft { // probes let userTimeout end a wait for a lost response, too
+		d.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second}
+	}
 	raw, err := d.DialContext(ctx, "tcp", addr)
 	if failed, ok := errors.AsType[*net.OpError](err); ok {
 		failed.Source = nil // it says nothing: the port has not been chosen
