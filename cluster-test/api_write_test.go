@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -166,6 +167,23 @@ func TestAPIAddressChangeKeepsConcurrentEdit(t *testing.T) {
 		var got apiServer
 		if w.ask("GET", path, "", "", &got); statuses[200] != 2 || got.Weight != round {
 			t.Fatalf("round %d: statuses %v, weight %d", round, statuses, got.Weight)
+		}
+	}
+}
+
+// TestAPIUnwritableStateFile checks that a change which would be lost at the next restart is refused and has no effect.
+func TestAPIUnwritableStateFile(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	w := startWeir(t, `upstream app { zone app 64k; state `+dir+`/app; } keyval_zone zone=flags:64k state=`+dir+`/flags;
+		server { listen LISTEN; location /api/ { api write=on; } }`)
+	if err := os.RemoveAll(dir); err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range []string{"/api/9/http/upstreams/app/servers", "/api/9/http/keyvals/flags"} {
+		r := apiRequest(t, "POST", "http://"+w.addr+path, `{"server":"127.0.0.1:9"}`)
+		if after := w.get(path); r.status != 500 || !strings.Contains(r.body, dir) || strings.Contains(after, "127.0.0.1") {
+			t.Errorf("%s: %+v, then %s", path, r, after)
 		}
 	}
 }

@@ -142,6 +142,9 @@ func (o *operator) edit(ctx context.Context, w control.Write, name string, chang
 	if err != nil {
 		return control.Outcome{}, err
 	}
+	if err := o.checkStateFile(conf); err != nil {
+		return control.Outcome{}, err
+	}
 	command, note := consensus.Command{}, ""
 	outcome, err := o.decide(ctx, w, &command, func() (consensus.Change, error) {
 		e, err := edit(conf, o.cluster.state())
