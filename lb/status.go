@@ -36,7 +36,7 @@ func (b *Balancer) Upstreams(key config.UpstreamKey) []UpstreamStatus {
 	for _, u := range g.conf.Upstreams() {
 		if key == "" || u.Key() == key {
 			r := g.upstreams[u.Key()].upstream
-			list = append(list, UpstreamStatus{Config: u, Servers: r.Servers(), Orders: b.table.Orders(u.Key()), Pool: r.Pool().Status(wire.Now()), Queued: r.Pool().Queued(), Idle: g.upstreams[u.Key()].idle.Idle()})
+			list = append(list, UpstreamStatus{Config: u, Servers: r.Servers(), Orders: r.Orders(), Pool: r.Pool().Status(wire.Now()), Queued: r.Pool().Queued(), Idle: g.upstreams[u.Key()].idle.Idle()})
 		}
 	}
 	slices.SortFunc(list, func(a, b UpstreamStatus) int { return cmp.Compare(a.Config.Key(), b.Config.Key()) })
@@ -48,7 +48,7 @@ func (b *Balancer) Lines(key config.UpstreamKey) (UpstreamStatus, bool) {
 	if g := b.current.Load(); g != nil {
 		for _, u := range g.conf.Upstreams() {
 			if u.Key() == key {
-				return UpstreamStatus{Config: u, Servers: g.upstreams[key].upstream.Servers(), Orders: b.table.Orders(key)}, true
+				return UpstreamStatus{Config: u, Servers: g.upstreams[key].upstream.Servers(), Orders: g.upstreams[key].upstream.Orders()}, true
 			}
 		}
 	}

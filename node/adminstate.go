@@ -141,7 +141,11 @@ func (e *edited) line(name string) (consensus.Target, error) {
 // lineName returns the name of the line that p belongs to, or "" if there is none any more.
 func (e *edited) lineName(p *upstream.Peer) (name string) {
 	e.each(func(s *config.ServerLine, _ bool) {
-		if serverID(e.conf.Key(), s) == consensus.ServerID(p.Line) {
+		line := *s
+		if changed, ok := e.edits.Changed.Get(serverID(e.conf.Key(), s)); ok {
+			line.Edit(&changed.Edit) // the route is part of the ID
+		}
+		if serverID(e.conf.Key(), &line) == consensus.ServerID(p.Line) {
 			name = s.Address
 		}
 	})

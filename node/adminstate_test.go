@@ -153,6 +153,27 @@ func TestAddressState(t *testing.T) {
 	s.awaitStates(t, 1, "app", "11:9000=up 12:9000=up")
 }
 
+// TestAdminStateAfterRouteChange: a route that is set at runtime gives a line of the file another ID in the balancer.
+func TestAdminStateAfterRouteChange(t *testing.T) {
+	t.Parallel()
+	s, ns := operatedSite(t), dnstest.Start(t)
+	ns.Host("app.example", 60, s.net+"12")
+	s.begin(t, 1, s.single(1, "resolver "+ns.Addr+"; upstream app { zone app 64k; server "+s.net+"11:9000; server app.example:9000 resolve; }", ""))
+	s.awaitStates(t, 1, "app", "11:9000=up 12:9000=up")
+	s.setState(t, 1, "app", s.net+"11:9000", "drain")
+	for route, server := range map[string]string{"a": s.net + "11:9000", "b": "app.example:9000"} {
+		if _, err := s.hand(1).EditServer(t.Context(), "app", server, control.ServerEdit{Parameters: control.Parameters{Route: &route}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := s.states(t, 1, "app"); got != "11:9000=draining 12:9000=up" {
+		t.Fatalf("after the change of routes: %s", got)
+	}
+	s.setState(t, 1, "app", s.net+"11:9000", "down")
+	s.setState(t, 1, "app", s.net+"12:9000", "down")
+	s.awaitStates(t, 1, "app", "11:9000=down 12:9000=down")
+}
+
 // TestRemovedServerIsNoAddress: the balancer applies a removal a moment after it has been committed.
 func TestRemovedServerIsNoAddress(t *testing.T) {
 	t.Parallel()

@@ -35,13 +35,35 @@ func (s *sources) lined() *lineup {
 func (s *sources) lines() []Server { return slices.Clip(s.lined().lines) }
 
 // write puts another configuration under other edits.
-func (s *sources) write(file Config, e Edits) { s.file, s.edits, s.lineup = file, e, nil }
+func (s *sources) write(file Config, e Edits) {
+	e.Orders = e.ordersWithRoutes(&file)
+	s.file, s.edits, s.lineup = file, e, nil
+}
+
+// ordersWithRoutes returns the admin states, each also under the ID that a line of the file has since its route was edited.
+// They are stored under the ID of the line as written.
+func (e *Edits) ordersWithRoutes(file *Config) map[ServerID]Order {
+	orders := e.Orders
+	for id, edit := range e.Changed {
+		order, set := e.Orders[id]
+		if !set || edit.Route == nil {
+			continue
+		}
+		if i := slices.IndexFunc(file.Servers, func(s Server) bool { return s.LineID(file.Key) == id }); i >= 0 {
+			line := file.Servers[i]
+			line.Route = *edit.Route
+			orders = maps.Clone(orders)
+			orders[line.LineID(file.Key)] = order
+		}
+	}
+	return orders
+}
 
 // edit lays other edits over the configuration. Those that only add to what was
 // added before cost no more than what they add.
 func (s *sources) edit(e Edits) {
 	before, l := s.edits, s.lineup
-	s.edits, s.lineup = e, nil
+	s.write(s.file, e)
 	if l == nil || !s.file.AllowEmpty || !before.extendedBy(&e) {
 		return
 	}

@@ -49,11 +49,6 @@ func (t *Table) edits() Overlay {
 	return t.overlay
 }
 
-// Orders returns the admin states that are set in an upstream. The map is read-only.
-func (t *Table) Orders(key config.UpstreamKey) map[ServerID]Order {
-	return t.edits().Upstreams[key].Orders
-}
-
 // SetOverlay lays what has been agreed on at run time over all upstreams. It is
 // kept for those that a later configuration brings. One that is older than what
 // is in force changes nothing.

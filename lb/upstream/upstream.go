@@ -104,7 +104,7 @@ func (u *Upstream) setEdits(e Edits) error {
 	before, lineup := u.sources.edits, u.sources.lineup
 	u.sources.edit(e)
 	if before.sameServers(&e) {
-		if !maps.Equal(before.Orders, e.Orders) {
+		if !maps.Equal(before.Orders, u.sources.edits.Orders) {
 			u.judge()
 		}
 		return nil
@@ -141,6 +141,13 @@ func (u *Upstream) Lines() []Server {
 		lines[i].Down, lines[i].Drain = u.sources.edits.Orders[lines[i].LineID(u.name)].Apply(lines[i].Down, lines[i].Drain)
 	}
 	return lines
+}
+
+// Orders returns the admin states, by Peer.AdminID or Server.LineID. The map is read-only.
+func (u *Upstream) Orders() map[ServerID]Order {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.sources.edits.Orders
 }
 
 // Questions returns what name servers are to be asked for the upstream, each
