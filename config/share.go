@@ -1,6 +1,9 @@
 package config
 
-import "reflect"
+import (
+	"bytes"
+	"unsafe"
+)
 
 // Clone returns a copy of s whose fields, including those of ProxySettings and GRPCSettings, can be assigned.
 func (s *Settings) Clone() *Settings {
@@ -12,16 +15,23 @@ func (s *Settings) Clone() *Settings {
 // shared returns outer if s equals it, and otherwise s with its unchanged parts taken from outer. Settings take
 // 5 KB and most blocks change few or none of them, which matters with 100,000 servers.
 func (s *Settings) shared(outer *Settings) *Settings {
-	if reflect.DeepEqual(s.ProxySettings, outer.ProxySettings) {
+	if identical(s.ProxySettings, outer.ProxySettings) {
 		s.ProxySettings = outer.ProxySettings
 	}
-	if reflect.DeepEqual(s.GRPCSettings, outer.GRPCSettings) {
+	if identical(s.GRPCSettings, outer.GRPCSettings) {
 		s.GRPCSettings = outer.GRPCSettings
 	}
-	if reflect.DeepEqual(s, outer) {
+	if identical(s, outer) {
 		return outer
 	}
 	return s
+}
+
+// identical reports whether two values have the same bytes, as a copy has until it is changed. reflect.DeepEqual
+// would double the load time, and == does not apply to structs with slices.
+func identical[T any](a, b *T) bool {
+	memory := func(p *T) []byte { return unsafe.Slice((*byte)(unsafe.Pointer(p)), unsafe.Sizeof(*p)) }
+	return bytes.Equal(memory(a), memory(b))
 }
 
 // walkInheriting walks a block that inherits from outer, and stores its settings in *settings.
