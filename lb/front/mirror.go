@@ -19,7 +19,7 @@ func (x *exchange) Mirror(path []byte, body bool) {
 		r.Explainf("mirror: a copy goes to %s", path)
 		return
 	}
-	size := int64(mirrorCost + len(r.Head.Buf) + len(r.Body.Memory))
+	size := int64(mirrorCost + len(r.Head.Buf) + len(r.Body.Memory) + r.Budget().Size)
 	size += (r.Body.Size - int64(len(r.Body.Memory))) / fileShare
 	if now := f.mirrored.Add(size); now > mostMirrored && now > size {
 		f.mirrored.Add(-size)
