@@ -22,6 +22,10 @@ const (
 	// modelTick is the resolution of the model's clock.
 	modelTick = 100 * time.Millisecond
 
+	// waitingThreads is how many threads of a node with one worker wait for a CPU at the same time, at least: the worker,
+	// the network poller and Go's monitor. The kernel adds up their waits.
+	waitingThreads = 3
+
 	longAgo = -time.Hour
 )
 
@@ -84,7 +88,7 @@ func (m *model) runClock(stop <-chan struct{}) {
 		var longest time.Duration
 		for _, n := range m.cluster.nodes {
 			pid := n.serving()
-			total := measured.Waited(pid)
+			total := measured.Waited(pid) / waitingThreads
 			longest, waited[pid] = max(longest, total-waited[pid]), total
 		}
 		elapsed := time.Since(last)
