@@ -77,7 +77,7 @@ fuzz: need-go ## Fuzz every target for FUZZTIME (10s) each.
 	  done; \
 	done; [ -z "$$failed" ] || { echo "failed:$$failed"; exit 1; }; }
 
-cluster: need-go ## Tell stories of bad days to clusters that are used, in network namespaces if root does it. STORY=T05 tells one.
+cluster: need-go ## Tell stories of bad days to clusters that are used, in network namespaces if root does it. STORY=T05 tells one; STORY=T21 ROUNDS=20 repeats upgrades and restarts.
 	@cd cluster-test && WEIR_STORIES=1 $(GO) test -count=1 -parallel 2 -timeout 15m -run 'TestStories/$(STORY)'
 	@[ -n "$(STORY)" ] || { cd cluster-test && WEIR_STORIES=1 $(GO) test -count=1 -parallel 2 -timeout 15m -run TestVirtualIP; }
 

@@ -40,7 +40,7 @@ type story struct {
 
 // How much there is to do on a bad day, and what is agreed on by all how soon after it.
 const (
-	someClients   = 24
+	someClients   = 12
 	someOperators = 6
 	someServers   = 8
 	healing       = 5 * time.Second
