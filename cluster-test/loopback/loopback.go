@@ -142,6 +142,9 @@ func take(first, ports int) (release func(), err error) {
 
 // idle tells, by an error, that somebody uses an address. It asks for all addresses of the host, as tests may.
 func idle(addr netip.AddrPort) error {
+	// A child forked meanwhile would keep the probe sockets bound until its exec.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	tcp, err := net.Listen("tcp", fmt.Sprintf(":%d", addr.Port()))
 	if err != nil {
 		return err
