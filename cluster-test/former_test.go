@@ -47,7 +47,7 @@ func buildCommit(t *testing.T, commit string) string {
 		if former.err = unpack(bytes.NewReader(archive), dir); former.err != nil {
 			return
 		}
-		build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-o", "weir", "./cmd/weir")
+		build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-pgo=off", "-o", "weir", "./cmd/weir")
 		build.Dir, build.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
 		if out, err := build.CombinedOutput(); err != nil {
 			former.err = fmt.Errorf("go build: %w: %s", err, out)

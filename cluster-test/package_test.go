@@ -78,7 +78,7 @@ func TestDebianPackage(t *testing.T) {
 		t.Fatal(err)
 	}
 	out := filepath.Join(earlier, "out")
-	if err := makePackages(t, earlier, out, "-kind", "deb", "-version", "1.2~2"); err != nil {
+	if err := makePackages(t, earlier, out, "-kind", "deb", "-version", "1.2~2", "-program", buildCommit(t, packagedVersion)); err != nil {
 		t.Fatal(err)
 	}
 	former, present := onlyFile(t, out, ".deb"), packageOf(t, ".deb")
