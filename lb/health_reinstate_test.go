@@ -60,7 +60,7 @@ func TestRecoveredServerWithLongResponse(t *testing.T) {
 	b := lbtest.New(t)
 	spare := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(203, "") })
 	reload(t, b, fmt.Sprintf(`events {} http { upstream u { server unix:%s/s fail_timeout=1s; server %s backup; }
-		server { listen 127.0.0.1:8080; location / { proxy_pass http://u; proxy_buffering off; } } }`, b.Dir, spare.Addr()))
+		server { listen 127.0.0.1:8080; keepalive_requests 1000000; location / { proxy_pass http://u; proxy_buffering off; } } }`, b.Dir, spare.Addr()))
 	c := b.Dial("127.0.0.1:8080")
 	fromPrimary := func() bool {
 		c.Send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
