@@ -14,28 +14,28 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// The members down and drain of a server object show the state in effect, whether a parameter of the line or an admin
-// state (`weir upstream down`) has set it.
+// The JSON members down and drain of a server show its effective state, whether it was set by a server parameter or by
+// an admin state (`weir upstream down`).
 
-// lineObject returns the object of line i of u.
+// lineObject returns the API object for server line i of u.
 func lineObject(u *lb.UpstreamStatus, i int) serverObject {
-	line, id := u.Servers[i].Written(), u.Servers[i].LineID(u.Config.Key())
-	line.Down, line.Drain = u.Orders[id].Apply(line.Down, line.Drain)
+	line, id := u.Servers[i].ConfigLine(), u.Servers[i].LineID(u.Config.Key())
+	line.Down, line.Drain = u.AdminStates[id].Apply(line.Down, line.Drain)
 	return serverObjectOf(&line, id, u.Config.Stream)
 }
 
-// addressObject returns the object of an address that the line of parent resolves to.
+// addressObject returns the API object for an address that parent resolves to.
 func addressObject(u *lb.UpstreamStatus, parent serverObject, p *upstream.PeerStatus) serverObject {
 	o := parent
-	o.ID, o.Server, o.Service, o.Parent, o.Host, o.Weight, o.Backup = numberOf(p.ID), p.Addr, "", &parent.ID, parent.Server, p.Weight, p.Backup
-	o.Down, o.draining = u.Orders[p.AdminID].Apply(o.Down, o.draining)
+	o.ID, o.Server, o.Service, o.Parent, o.Host, o.Weight, o.Backup = numericID(p.ID), p.Addr, "", &parent.ID, parent.Server, p.Weight, p.Backup
+	o.Down, o.draining = u.AdminStates[p.AdminID].Apply(o.Down, o.draining)
 	o.Drain = o.draining && !u.Config.Stream
 	return o
 }
 
-// peerIndex returns the position in u.Pool.Peers of the peer with a number, or -1.
+// peerIndex returns the index in u.Pool.Peers of the peer with the given numeric ID, or -1.
 func peerIndex(u *lb.UpstreamStatus, number uint64) int {
-	return slices.IndexFunc(u.Pool.Peers, func(p upstream.PeerStatus) bool { return numberOf(p.ID) == number })
+	return slices.IndexFunc(u.Pool.Peers, func(p upstream.PeerStatus) bool { return numericID(p.ID) == number })
 }
 
 // cutState removes down and drain from the members of a PATCH, and returns the state that they ask for. A request to drain
@@ -54,8 +54,8 @@ func cutState(o *serverObject, members map[string]string) (down, drain bool, err
 	return down, drain, err
 }
 
-// replaceAdminState prepares a PATCH of a line that has an admin state. That outranks the parameters down and drain, so it
-// is removed if they ask for another state.
+// replaceAdminState prepares a PATCH of a server that has an admin state. The admin state overrides the parameters down
+// and drain, so it is cleared if they ask for another state.
 func replaceAdminState(o *serverObject, members map[string]string, edit *control.ServerEdit) error {
 	down, drain, err := cutState(o, members)
 	if err == nil && (down != o.Down || drain != o.draining) {
@@ -83,13 +83,13 @@ func (c *call) editAddress(u *lb.UpstreamStatus, o *serverObject, members map[st
 		state = "drain"
 	}
 	want.Down, want.Drain = down, state == "drain"
-	index, err := c.change(func(n control.Node, by control.Write) (control.Outcome, error) {
-		return n.EditServer(c.r.Context(), by, string(c.key()), byID(u.Pool.Peers[peerIndex(u, o.ID)].ID), control.ServerEdit{Order: &state, Why: by.Why})
+	index, err := c.commitChange(func(n control.Node, opts control.WriteOptions) (control.Outcome, error) {
+		return n.EditServer(c.r.Context(), opts, string(c.upstreamKey()), byID(u.Pool.Peers[peerIndex(u, o.ID)].ID), control.ServerEdit{Order: &state, Why: opts.Reason})
 	})
 	if err != nil {
 		return 0, nil, err
 	}
-	return http.StatusOK, c.written(index, want), nil
+	return http.StatusOK, c.serverAfterWrite(index, want), nil
 }
 
 // checkUnchanged refuses members that differ from those of the address o.

@@ -1,6 +1,7 @@
-// Package api is the REST API of NGINX Plus, versions 4 to 9, so that the tools written for it work with weir: its
-// dashboard, its Go client, the exporter for Prometheus. A location with the directive api is served by it.
+// Package api implements versions 4 to 9 of the NGINX Plus REST API, so that its dashboard, Go client and Prometheus
+// exporter work with weir. It serves locations that have the api directive.
 //
-// What can be asked is a list in endpoint.go. Each endpoint gives an object of object.go, which has the names that the
-// contract gives them. Counters are those of the node that is asked; changes are agreed on by all nodes (edit.go).
+// The routes are listed in endpoint.go. They return the types in object.go, whose JSON names follow NGINX Plus.
+// Counters are local to the queried node, while changes are replicated to all nodes (edit.go). weir's own cluster-wide
+// endpoints are in own.go.
 package api

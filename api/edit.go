@@ -21,11 +21,11 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// applyTime is how long to wait until this node does what was agreed on.
-const applyTime = 5 * time.Second
+// applyTimeout is how long to wait for this node to apply a committed change.
+const applyTimeout = 5 * time.Second
 
-// codes are the failures of wrong parameters.
-func codes() map[string]string {
+// paramErrorCodes maps each server parameter to the error code for an invalid value.
+func paramErrorCodes() map[string]string {
 	return map[string]string{
 		"weight": "UpstreamBadWeight", "max_conns": "UpstreamBadMaxConns", "max_fails": "UpstreamBadMaxFails", "fail_timeout": "UpstreamBadFailTimeout",
 		"slow_start": "UpstreamBadSlowStart", "route": "UpstreamBadRoute", "service": "UpstreamBadService", "backup": "UpstreamConfFormatError",
@@ -33,8 +33,9 @@ func codes() map[string]string {
 	}
 }
 
-// fixed are the members of an object that a client may send back as they are; of them it may change the address alone.
-func fixed() []string { return []string{"backup", "service", "parent", "host", "server"} }
+// readOnlyMembers returns the members of a server that a client may send back unchanged. Of these, only "server" may be
+// changed.
+func readOnlyMembers() []string { return []string{"backup", "service", "parent", "host", "server"} }
 
 // jsonBody reads the request body as JSON, whatever its Content-Type says.
 func (c *call) jsonBody() ([]byte, error) {
@@ -53,9 +54,8 @@ func (c *call) jsonBody() ([]byte, error) {
 	return text, nil
 }
 
-// body reads the members of the object in the request's body as the values of server parameters. Numbers may stand in
-// quotes.
-func (c *call) body() (map[string]string, error) {
+// serverMembers reads the JSON object in the request body as server parameters. Numbers may be quoted.
+func (c *call) serverMembers() (map[string]string, error) {
 	text, err := c.jsonBody()
 	if err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func (c *call) body() (map[string]string, error) {
 	}
 	out := map[string]string{}
 	for name, v := range members {
-		_, known := codes()[name]
+		_, known := paramErrorCodes()[name]
 		value := fmt.Sprint(v)
 		switch v.(type) {
 		case string, json.Number, bool:
@@ -77,12 +77,12 @@ func (c *call) body() (map[string]string, error) {
 		}
 		httpOnly := c.stream && (name == "route" || name == "drain")
 		switch {
-		case httpOnly && (v == "" || v == false), name == "id" && len(c.names) > 1 && value == c.names[1]:
-		case httpOnly || !known && !slices.Contains(fixed(), name):
+		case httpOnly && (v == "" || v == false), name == "id" && len(c.pathArgs) > 1 && value == c.pathArgs[1]:
+		case httpOnly || !known && !slices.Contains(readOnlyMembers(), name):
 			return nil, fail(http.StatusBadRequest, "UpstreamConfFormatError", "unknown parameter %q", name)
 		default:
 			if err := control.CheckServerText(name, value); err != nil {
-				return nil, fail(http.StatusBadRequest, cmp.Or(codes()[name], "UpstreamBadAddress"), "%v", err)
+				return nil, fail(http.StatusBadRequest, cmp.Or(paramErrorCodes()[name], "UpstreamBadAddress"), "%v", err)
 			}
 			out[name] = value
 		}
@@ -90,8 +90,8 @@ func (c *call) body() (map[string]string, error) {
 	return out, nil
 }
 
-// words makes the parameters of a server line of members.
-func words(members map[string]string) (list []string) {
+// paramWords converts JSON members to the parameters of a server line.
+func paramWords(members map[string]string) (list []string) {
 	for name, v := range members {
 		if name != "route" && name != "service" && (v == "true" || v == "false") {
 			v = map[string]string{"true": "on", "false": "off"}[v]
@@ -102,16 +102,16 @@ func words(members map[string]string) (list []string) {
 	return list
 }
 
-// parameters checks each parameter by itself, so that the failure names the one that is wrong.
-func parameters(u *config.Upstream, members map[string]string) (p control.Parameters, err error) {
-	list := words(members)
+// parseParameters validates each parameter separately, so that the error identifies the invalid one.
+func parseParameters(u *config.Upstream, members map[string]string) (p control.Parameters, err error) {
+	list := paramWords(members)
 	for _, word := range list {
 		name, _, _ := strings.Cut(word, "=")
 		if name == "service" || name == "backup" {
-			continue // they are checked with the address
+			continue // validated together with the address
 		}
 		if _, err := u.ParseEdit([]string{word}); err != nil {
-			return p, fail(http.StatusBadRequest, codes()[name], "%v", err)
+			return p, fail(http.StatusBadRequest, paramErrorCodes()[name], "%v", err)
 		}
 	}
 	if p, err = config.ParseParams(list); err != nil {
@@ -120,20 +120,20 @@ func parameters(u *config.Upstream, members map[string]string) (p control.Parame
 	return p, nil
 }
 
-// maxReason bounds the reason of a change, in characters.
+// maxReason limits the length of the reason for a change, in characters.
 const maxReason = 200
 
-// write names a change, who wants it, and why.
-func (c *call) write() (control.Write, error) {
-	why := c.r.URL.Query().Get("reason")
-	if !utf8.ValidString(why) || utf8.RuneCountInString(why) > maxReason || strings.ContainsFunc(why, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return control.Write{}, fail(http.StatusBadRequest, "BadReason", "the reason has more than %d characters, or some that cannot be shown", maxReason)
+// writeOptions returns the request ID, author, reason and preconditions of a write.
+func (c *call) writeOptions() (control.WriteOptions, error) {
+	reason := c.r.URL.Query().Get("reason")
+	if !utf8.ValidString(reason) || utf8.RuneCountInString(reason) > maxReason || strings.ContainsFunc(reason, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return control.WriteOptions{}, fail(http.StatusBadRequest, "BadReason", "the reason has more than %d characters, or some that cannot be shown", maxReason)
 	}
-	return control.Write{Request: control.NewRequest(), Actor: actor(c.r), Why: why, If: control.IfMatch(c.r.Header), Patience: -1}, nil
+	return control.WriteOptions{RequestID: control.NewRequestID(), Actor: actor(c.r), Reason: reason, IfMatch: control.IfMatch(c.r.Header), LeaderTimeout: -1}, nil
 }
 
-// hand returns who makes changes, and knows the other nodes.
-func (c *call) hand() (control.Node, error) {
+// requireNode returns the node set by SetNode, or a 503 error if there is none yet.
+func (c *call) requireNode() (control.Node, error) {
 	node := c.node.Load()
 	if node == nil {
 		return nil, fail(http.StatusServiceUnavailable, "NotReady", "the node has just started: ask again")
@@ -141,21 +141,21 @@ func (c *call) hand() (control.Node, error) {
 	return *node, nil
 }
 
-// change has a change made, and waits until it is in force here.
-func (c *call) change(do func(control.Node, control.Write) (control.Outcome, error)) (index uint64, err error) {
-	node, err := c.hand()
+// commitChange calls do and waits until this node has applied the change.
+func (c *call) commitChange(do func(control.Node, control.WriteOptions) (control.Outcome, error)) (index uint64, err error) {
+	node, err := c.requireNode()
 	if err != nil {
 		return 0, err
 	}
-	by, err := c.write()
+	opts, err := c.writeOptions()
 	if err != nil {
 		return 0, err
 	}
-	o, err := do(node, by)
+	o, err := do(node, opts)
 	if err != nil {
-		return 0, told(err)
+		return 0, fromControlError(err)
 	}
-	ctx, cancel := context.WithTimeout(c.r.Context(), applyTime)
+	ctx, cancel := context.WithTimeout(c.r.Context(), applyTimeout)
 	defer cancel()
 	for wait := time.NewTicker(time.Millisecond); node.Applied() < o.Index; {
 		select {
@@ -168,13 +168,13 @@ func (c *call) change(do func(control.Node, control.Write) (control.Outcome, err
 	return o.Index, nil
 }
 
-// written returns the response to a change that was committed at index and should have resulted in want. A body and
-// its ETag must describe the same state, so the server is read again; if a later change has overtaken this one, the
-// response is want with a tag that no If-Match can use.
-func (c *call) written(index uint64, want serverObject) *serverObject {
+// serverAfterWrite returns the response to a change that committed at index and should have resulted in want. A body
+// and its ETag must describe the same state, so the server is read again. If a later change has superseded this one,
+// the response is want with a tag that no If-Match can use.
+func (c *call) serverAfterWrite(index uint64, want serverObject) *serverObject {
 	var o *serverObject
 	last, err := c.readTagged(func() error {
-		u, err := c.named()
+		u, err := c.upstreamLines()
 		if err == nil {
 			_, o, err = c.serverByID(u, want.ID)
 		}
@@ -187,8 +187,8 @@ func (c *call) written(index uint64, want serverObject) *serverObject {
 	return o
 }
 
-// told makes a failure of the contract of one of the control socket.
-func told(err error) error {
+// fromControlError converts a control.Failure to an API error.
+func fromControlError(err error) error {
 	f, ok := errors.AsType[*control.Failure](err)
 	if !ok {
 		return err
@@ -204,7 +204,7 @@ func told(err error) error {
 		return fail(http.StatusBadRequest, "UpstreamStatic", "%s", f.Text)
 	case control.ChangeNotFound:
 		return fail(http.StatusNotFound, "ChangeNotFound", "%s", f.Text)
-	case control.Outdated:
+	case control.PreconditionFailed:
 		return fail(http.StatusPreconditionFailed, "PreconditionFailed", "%s: read its servers again", f.Text)
 	case control.BadParameter:
 		return fail(http.StatusBadRequest, "UpstreamConfFormatError", "%s", f.Text)
@@ -213,11 +213,11 @@ func told(err error) error {
 }
 
 func addServer(c *call) (int, any, error) {
-	u, err := c.named()
+	u, err := c.upstreamLines()
 	if err != nil {
 		return 0, nil, err
 	}
-	members, err := c.body()
+	members, err := c.serverMembers()
 	if err != nil {
 		return 0, nil, err
 	}
@@ -228,29 +228,29 @@ func addServer(c *call) (int, any, error) {
 	for _, name := range []string{"server", "parent", "host"} {
 		delete(members, name)
 	}
-	p, err := parameters(u.Config, members)
+	p, err := parseParameters(u.Config, members)
 	if err != nil {
 		return 0, nil, err
 	}
-	if members["service"] != "" { // the API has no member for it
+	if members["service"] != "" { // the API has no "resolve" member
 		p.Resolve = new(true)
 	}
-	added, err := newServer(u.Config, append([]string{address}, p.Words()...))
+	added, err := newServer(u.Config, append([]string{address}, p.Args()...))
 	if err != nil {
 		return 0, nil, err
 	}
 	id := added.LineID(u.Config.Key())
-	index, err := c.change(func(n control.Node, by control.Write) (control.Outcome, error) {
-		return n.AddServer(c.r.Context(), by, string(c.key()), control.NewServer{Server: address, Parameters: p})
+	index, err := c.commitChange(func(n control.Node, opts control.WriteOptions) (control.Outcome, error) {
+		return n.AddServer(c.r.Context(), opts, string(c.upstreamKey()), control.NewServer{Server: address, Parameters: p})
 	})
 	if err != nil {
 		return 0, nil, err
 	}
-	line := added.Written()
-	return http.StatusCreated, c.written(index, serverObjectOf(&line, id, c.stream)), nil
+	line := added.ConfigLine()
+	return http.StatusCreated, c.serverAfterWrite(index, serverObjectOf(&line, id, c.stream)), nil
 }
 
-// newServer tells what is wrong with the line of a new server.
+// newServer parses and validates the line of a new server.
 func newServer(u *config.Upstream, words []string) (s upstream.Server, err error) {
 	line, err := u.ParseServer(words)
 	switch {
@@ -266,41 +266,41 @@ func newServer(u *config.Upstream, words []string) (s upstream.Server, err error
 	return s, nil
 }
 
-// changeable returns the server or resolved address that the path of a write names.
-func (c *call) changeable() (*lb.UpstreamStatus, *serverObject, error) {
-	u, o, err := c.serverNamed()
+// serverForWrite returns the server or resolved address that the path of a write refers to.
+func (c *call) serverForWrite() (*lb.UpstreamStatus, *serverObject, error) {
+	u, o, err := c.serverFromPath()
 	if f, ok := errors.AsType[*failure](err); ok && c.stale && f.Code == "UpstreamServerNotFound" {
 		err = fail(http.StatusServiceUnavailable, string(control.NoQuorum), "%v on this node, which cannot reach the leader and may be behind", f)
 	}
 	return u, o, err
 }
 
-func byID(id upstream.ServerID) string { return control.ByID + control.HexID(id) }
+func byID(id upstream.ServerID) string { return control.IDPrefix + control.HexID(id) }
 
 func editServer(c *call) (int, any, error) {
-	u, o, err := c.changeable()
+	u, o, err := c.serverForWrite()
 	if err != nil {
 		return 0, nil, err
 	}
-	members, err := c.body()
+	members, err := c.serverMembers()
 	if err != nil {
 		return 0, nil, err
 	}
-	if _, drains := members["drain"]; members["down"] == "false" && !drains && (!c.stream || o.draining) { // which ends draining, too
+	if _, drains := members["drain"]; members["down"] == "false" && !drains && (!c.stream || o.draining) { // down=false also ends draining
 		members["drain"] = "false"
 	}
 	if o.Parent != nil {
 		return c.editAddress(u, o, members)
 	}
-	i, id := lineOf(u, o.ID)
-	line, edit := u.Servers[i].Written(), control.ServerEdit{}
+	i, id := findLine(u, o.ID)
+	line, edit := u.Servers[i].ConfigLine(), control.ServerEdit{}
 	line.Down, line.Drain = o.Down, o.draining
-	if u.Orders[id] != upstream.OrderNone {
+	if u.AdminStates[id] != upstream.AdminNone {
 		if err := replaceAdminState(o, members, &edit); err != nil {
 			return 0, nil, err
 		}
 	}
-	for _, name := range fixed() { // clients send back what they have read
+	for _, name := range readOnlyMembers() { // clients send back what they have read
 		v, given := members[name]
 		switch now := o.member(name); {
 		case !given || v == now:
@@ -314,38 +314,38 @@ func editServer(c *call) (int, any, error) {
 	if members["route"] == line.Route {
 		delete(members, "route")
 	}
-	if edit.Parameters, err = parameters(u.Config, members); err != nil {
+	if edit.Parameters, err = parseParameters(u.Config, members); err != nil {
 		return 0, nil, err
 	}
 	if len(members) == 0 && edit.Server == nil {
 		return unchangedServer(c)
 	}
-	if err := edited(u.Config, &line, &edit); err != nil {
+	if err := applyEdit(u.Config, &line, &edit); err != nil {
 		return 0, nil, err
 	}
-	next := upstream.Server{Name: line.Address, Question: config.Question{Service: line.Service}, ServerParams: line.ServerParams}
-	index, err := c.change(func(n control.Node, by control.Write) (control.Outcome, error) {
-		return n.EditServer(c.r.Context(), by, string(c.key()), byID(id), edit)
+	next := upstream.Server{Name: line.Address, Query: config.Question{Service: line.Service}, ServerParams: line.ServerParams}
+	index, err := c.commitChange(func(n control.Node, opts control.WriteOptions) (control.Outcome, error) {
+		return n.EditServer(c.r.Context(), opts, string(c.upstreamKey()), byID(id), edit)
 	})
 	if err != nil {
 		return 0, nil, err
 	}
-	return http.StatusOK, c.written(index, serverObjectOf(&line, next.LineID(u.Config.Key()), c.stream)), nil // another address or route gives another id
+	return http.StatusOK, c.serverAfterWrite(index, serverObjectOf(&line, next.LineID(u.Config.Key()), c.stream)), nil // another address or route gives another id
 }
 
-// unchangedServer answers a PATCH that changes nothing. Its If-Match still counts.
+// unchangedServer responds to a PATCH that changes nothing. If-Match is still enforced.
 func unchangedServer(c *call) (int, any, error) {
 	status, o, err := server(c)
 	if want := control.IfMatch(c.r.Header); err == nil && len(want) > 0 && !slices.Contains(want, strings.Trim(c.header.Get("ETag"), `"`)) {
 		c.header.Del("ETag")
-		err = told(&control.Failure{Code: control.Outdated, Text: fmt.Sprintf("upstream %q has changed since", c.names[0])})
+		err = fromControlError(&control.Failure{Code: control.PreconditionFailed, Text: fmt.Sprintf("upstream %q has changed since", c.pathArgs[0])})
 	}
 	return status, o, err
 }
 
-// edited makes a change of a line, or tells what is wrong with it.
-func edited(u *config.Upstream, line *config.ServerLine, e *control.ServerEdit) error {
-	if words := e.Words(); len(words) > 0 {
+// applyEdit applies e to line and validates the result.
+func applyEdit(u *config.Upstream, line *config.ServerLine, e *control.ServerEdit) error {
+	if words := e.Args(); len(words) > 0 {
 		given, err := u.ParseEdit(words)
 		if err != nil {
 			return fail(http.StatusBadRequest, "UpstreamConfFormatError", "%v", err)
@@ -356,12 +356,12 @@ func edited(u *config.Upstream, line *config.ServerLine, e *control.ServerEdit) 
 		return nil
 	}
 	line.Address = *e.Server
-	written := line.Written()
-	_, err := newServer(u, append([]string{line.Address}, written.Words()...))
+	written := line.NonDefaultParams()
+	_, err := newServer(u, append([]string{line.Address}, written.Args()...))
 	return err
 }
 
-// member is the value of a member that clients send back, as body reads it.
+// member returns the value of a read-only member, in the form that serverMembers produces.
 func (o *serverObject) member(name string) string {
 	switch name {
 	case "server":
@@ -375,16 +375,16 @@ func (o *serverObject) member(name string) string {
 }
 
 func removeServer(c *call) (int, any, error) {
-	u, o, err := c.changeable()
+	u, o, err := c.serverForWrite()
 	if err != nil {
 		return 0, nil, err
 	}
 	if o.Parent != nil {
 		return 0, nil, fail(http.StatusBadRequest, "UpstreamServerImmutable", "server is immutable")
 	}
-	_, id := lineOf(u, o.ID)
-	_, err = c.change(func(n control.Node, by control.Write) (control.Outcome, error) {
-		return n.RemoveServer(c.r.Context(), by, string(c.key()), byID(id))
+	_, id := findLine(u, o.ID)
+	_, err = c.commitChange(func(n control.Node, opts control.WriteOptions) (control.Outcome, error) {
+		return n.RemoveServer(c.r.Context(), opts, string(c.upstreamKey()), byID(id))
 	})
 	if err != nil {
 		return 0, nil, err

@@ -15,100 +15,100 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// Those who read events all get the same bytes, once a second. Nobody looks at anything while there is no reader.
+// All subscribers receive the same bytes once a second. Polling runs only while there is a subscriber.
 
 const (
-	eventPause = time.Second
-	// eventsWaiting is for how many seconds a reader may lag behind until it is let go.
-	eventsWaiting = 8
-	mostReaders   = 100
+	eventInterval = time.Second
+	// eventBacklog is how many intervals a subscriber may lag behind before it is disconnected.
+	eventBacklog   = 8
+	maxSubscribers = 100
 )
 
-// events has all who read them.
-type events struct {
-	mu      sync.Mutex
-	readers map[chan []byte]bool
-	end     context.CancelFunc // of looking; nil: nobody looks
+// eventHub fans server-sent events out to subscribers.
+type eventHub struct {
+	mu          sync.Mutex
+	subscribers map[chan []byte]bool
+	stopPolling context.CancelFunc // nil while not polling
 }
 
-// enter takes a reader in, and begins to look with the first one; nil: there are too many.
-func (e *events) enter(look func(context.Context)) chan []byte {
+// subscribe adds a subscriber, and starts poll for the first one. It returns nil if there are too many.
+func (e *eventHub) subscribe(poll func(context.Context)) chan []byte {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if len(e.readers) >= mostReaders {
+	if len(e.subscribers) >= maxSubscribers {
 		return nil
 	}
-	if e.end == nil {
+	if e.stopPolling == nil {
 		var ctx context.Context
-		ctx, e.end = context.WithCancel(context.Background())
-		e.readers = map[chan []byte]bool{}
-		go look(ctx)
+		ctx, e.stopPolling = context.WithCancel(context.Background())
+		e.subscribers = map[chan []byte]bool{}
+		go poll(ctx)
 	}
-	news := make(chan []byte, eventsWaiting)
-	e.readers[news] = true
-	return news
+	ch := make(chan []byte, eventBacklog)
+	e.subscribers[ch] = true
+	return ch
 }
 
-// leave lets a reader go, and ends looking with the last one.
-func (e *events) leave(news chan []byte) {
+// unsubscribe removes a subscriber, and stops polling after the last one.
+func (e *eventHub) unsubscribe(ch chan []byte) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.drop(news)
+	e.drop(ch)
 }
 
-func (e *events) drop(news chan []byte) {
-	if !e.readers[news] {
+func (e *eventHub) drop(ch chan []byte) {
+	if !e.subscribers[ch] {
 		return
 	}
-	delete(e.readers, news)
-	close(news)
-	if len(e.readers) == 0 {
-		e.end()
-		e.end = nil
+	delete(e.subscribers, ch)
+	close(ch)
+	if len(e.subscribers) == 0 {
+		e.stopPolling()
+		e.stopPolling = nil
 	}
 }
 
-// send hands text to all readers. Those that are too slow come again, and ask the lists anew.
-func (e *events) send(text []byte) {
+// broadcast sends text to all subscribers. It disconnects slow ones, which reconnect and fetch the full state again.
+func (e *eventHub) broadcast(text []byte) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for news := range e.readers {
+	for ch := range e.subscribers {
 		select {
-		case news <- text:
+		case ch <- text:
 		default:
-			e.drop(news)
+			e.drop(ch)
 		}
 	}
 }
 
-// close lets all readers go.
-func (e *events) close() {
+// close disconnects all subscribers.
+func (e *eventHub) close() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for news := range e.readers {
-		e.drop(news)
+	for ch := range e.subscribers {
+		e.drop(ch)
 	}
 }
 
-// readEvents answers with a stream of server-sent events.
-func readEvents(c *call) (int, any, error) {
-	node, err := c.hand()
+// streamEvents responds with a stream of server-sent events.
+func streamEvents(c *call) (int, any, error) {
+	node, err := c.requireNode()
 	if err != nil {
 		return 0, nil, err
 	}
-	news := c.events.enter(func(ctx context.Context) { c.Server.look(ctx, node) })
-	if news == nil {
-		return 0, nil, fail(http.StatusServiceUnavailable, "TooManyReaders", "%d clients read events already", mostReaders)
+	ch := c.events.subscribe(func(ctx context.Context) { c.Server.pollEvents(ctx, node) })
+	if ch == nil {
+		return 0, nil, fail(http.StatusServiceUnavailable, "TooManyReaders", "%d clients read events already", maxSubscribers)
 	}
 	return http.StatusOK, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		defer c.events.leave(news)
+		defer c.events.unsubscribe(ch)
 		w.Header().Set("Content-Type", "text/event-stream")
 		w.Header().Set("Cache-Control", "no-store")
 		out := http.NewResponseController(w)
-		_, err := fmt.Fprintf(w, "retry: %d\n\n", eventPause.Milliseconds())
+		_, err := fmt.Fprintf(w, "retry: %d\n\n", eventInterval.Milliseconds())
 		for err == nil && out.Flush() == nil {
 			select {
-			case text, more := <-news:
+			case text, more := <-ch:
 				if !more {
 					return
 				}
@@ -120,81 +120,81 @@ func readEvents(c *call) (int, any, error) {
 	}), nil
 }
 
-// look tells all readers once a second what is new, until ctx ends. When this node drains, or another configuration is in
-// force, they have to come again: a request keeps the configuration by which it came.
-func (s *Server) look(ctx context.Context, node control.Node) {
-	tick := time.NewTicker(eventPause)
+// pollEvents broadcasts changes once a second until ctx ends. It disconnects all subscribers when this node drains or
+// reloads, because a request pins the configuration that it started with.
+func (s *Server) pollEvents(ctx context.Context, node control.Node) {
+	tick := time.NewTicker(eventInterval)
 	defer tick.Stop()
-	number, seen := s.Balancer.Activity().Generation, &sight{s: s, node: node}
+	generation, poller := s.Balancer.Activity().Generation, &eventPoller{s: s, node: node}
 	for {
-		if text := seen.news(ctx); ctx.Err() == nil {
-			s.events.send(text)
+		if text := poller.poll(ctx); ctx.Err() == nil {
+			s.events.broadcast(text)
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		if s.Balancer.Readiness() == lb.Draining || s.Balancer.Activity().Generation != number {
+		if s.Balancer.Readiness() == lb.Draining || s.Balancer.Activity().Generation != generation {
 			s.events.close()
 			return
 		}
 	}
 }
 
-// sight is what was seen last.
-type sight struct {
-	s         *Server
-	node      control.Node
-	begun     bool
-	nodes     []control.NodeState
-	views     []control.View
-	edition   lb.PeersEdition
-	upstreams []clusterUpstream
-	change    uint64
-	figures   map[string]*figures // by the name of a node
-	out       bytes.Buffer
+// eventPoller generates events by comparing the current state with that of the last poll.
+type eventPoller struct {
+	s           *Server
+	node        control.Node
+	initialized bool
+	nodes       []control.NodeState
+	views       []control.View
+	revision    lb.PeersRevision
+	upstreams   []clusterUpstream
+	lastChange  uint64
+	stats       map[string]*nodeStats // by node name
+	out         bytes.Buffer
 }
 
-// news looks at everything, and returns what is new as events.
-func (t *sight) news(ctx context.Context) []byte {
+// poll returns the changes since the last call, as server-sent events.
+func (t *eventPoller) poll(ctx context.Context) []byte {
 	t.out = bytes.Buffer{}
-	t.lookAtNodes(t.node.Nodes(ctx))
-	t.lookAtServers(ctx)
-	t.lookAtChanges()
-	t.lookAtFigures(ctx)
-	t.begun = true
+	t.pollNodes(t.node.Nodes(ctx))
+	t.pollServers(ctx)
+	t.pollChanges()
+	t.pollStats(ctx)
+	t.initialized = true
 	return t.out.Bytes()
 }
 
-// tell adds an event.
-func (t *sight) tell(kind string, object any) {
+// emit appends an event to the output.
+func (t *eventPoller) emit(kind string, object any) {
 	text, err := json.Marshal(object)
-	if err == nil && t.begun { // who comes has asked the lists
+	if err == nil && t.initialized { // clients fetch the initial state from the list endpoints
 		fmt.Fprintf(&t.out, "event: %s\nid: %d\ndata: %s\n\n", kind, time.Now().UnixMilli(), text)
 	}
 }
 
-func (t *sight) lookAtNodes(nodes []control.NodeState) {
+func (t *eventPoller) pollNodes(nodes []control.NodeState) {
 	for i := range nodes {
 		n, before := &nodes[i], control.NodeState{}
 		if at := slices.IndexFunc(t.nodes, func(o control.NodeState) bool { return o.ID == n.ID }); at >= 0 {
 			before = t.nodes[at]
 		}
 		if n.State != before.State || n.Role != before.Role || n.Version != before.Version {
-			t.tell("node", n)
+			t.emit("node", n)
 		}
 		if n.Role == "leader" && before.Role != "leader" {
-			t.tell("leader", n)
+			t.emit("leader", n)
 		}
 		if n.Configuration != before.Configuration || n.Differs != before.Differs {
-			t.tell("configuration", configurationOf(n, nodes))
+			t.emit("configuration", configurationOf(n, nodes))
 		}
 	}
 	t.nodes = nodes
 }
 
-// changedServer is a server with its upstream.
+// changedServer is the payload of a "server" event.
 type changedServer struct {
 	Upstream string `json:"upstream"`
 	Protocol string `json:"protocol"`
@@ -202,9 +202,9 @@ type changedServer struct {
 	*clusterServer
 }
 
-func (t *sight) lookAtServers(ctx context.Context) {
-	views, edition := sortedViews(ctx, t.node), t.s.Balancer.PeersEdition()
-	if t.begun && edition == t.edition && reflect.DeepEqual(views, t.views) {
+func (t *eventPoller) pollServers(ctx context.Context) {
+	views, revision := sortedViews(ctx, t.node), t.s.Balancer.PeersRevision()
+	if t.initialized && revision == t.revision && reflect.DeepEqual(views, t.views) {
 		return
 	}
 	was := map[string]*clusterServer{}
@@ -220,7 +220,7 @@ func (t *sight) lookAtServers(ctx context.Context) {
 		for j := range u.Servers {
 			s := &u.Servers[j]
 			if !reflect.DeepEqual(s, was[key(u, s)]) {
-				t.tell("server", changedServer{u.Name, u.Protocol, false, s})
+				t.emit("server", changedServer{u.Name, u.Protocol, false, s})
 			}
 			delete(was, key(u, s))
 		}
@@ -229,37 +229,37 @@ func (t *sight) lookAtServers(ctx context.Context) {
 		u := &t.upstreams[i]
 		for j := range u.Servers {
 			if s := &u.Servers[j]; was[key(u, s)] != nil {
-				t.tell("server", changedServer{u.Name, u.Protocol, true, s})
+				t.emit("server", changedServer{u.Name, u.Protocol, true, s})
 			}
 		}
 	}
-	t.views, t.edition, t.upstreams = views, edition, now
+	t.views, t.revision, t.upstreams = views, revision, now
 }
 
-func (t *sight) lookAtChanges() {
-	list := t.node.Changes(usualChanges)
+func (t *eventPoller) pollChanges() {
+	list := t.node.Changes(defaultListLimit)
 	for _, c := range slices.Backward(list) {
-		if c.Index > t.change {
-			t.tell("change", c)
+		if c.Index > t.lastChange {
+			t.emit("change", c)
 		}
 	}
 	if len(list) > 0 {
-		t.change = list[0].Index
+		t.lastChange = list[0].Index
 	}
 }
 
-func (t *sight) lookAtFigures(ctx context.Context) {
-	now := map[string]*figures{}
-	everywhere(ctx, t.node, "figures", func(node string, text []byte) {
-		f := &figures{}
+func (t *eventPoller) pollStats(ctx context.Context) {
+	now := map[string]*nodeStats{}
+	queryAllNodes(ctx, t.node, "figures", func(node string, text []byte) {
+		f := &nodeStats{}
 		if json.Unmarshal(text, f) == nil {
 			f.Node, now[node] = node, f
 		}
 	})
 	for node, f := range now {
-		if before := t.figures[node]; before != nil {
-			t.tell("figures", f.since(before))
+		if before := t.stats[node]; before != nil {
+			t.emit("figures", f.since(before))
 		}
 	}
-	t.figures = now
+	t.stats = now
 }

@@ -6,42 +6,43 @@ import (
 	"testing"
 )
 
-// TestSlowReader: who does not read what is sent is let go, and keeps nobody waiting; nobody looks when the last one has left.
-func TestSlowReader(t *testing.T) {
+// TestSlowSubscriberIsDropped checks that a subscriber that does not read is disconnected without blocking others, and
+// that polling stops after the last one leaves.
+func TestSlowSubscriberIsDropped(t *testing.T) {
 	t.Parallel()
-	var e events
+	var e eventHub
 	ended := make(chan struct{})
 	look := func(ctx context.Context) {
 		<-ctx.Done()
 		close(ended)
 	}
-	slow, quick := e.enter(look), e.enter(nil)
-	for range eventsWaiting + 1 {
-		e.send([]byte("news"))
+	slow, quick := e.subscribe(look), e.subscribe(nil)
+	for range eventBacklog + 1 {
+		e.broadcast([]byte("news"))
 		<-quick
 	}
 	n := 0
 	for range slow {
 		n++
 	}
-	if n != eventsWaiting || len(e.readers) != 1 {
-		t.Errorf("%d events were kept for who reads none, %d readers are left", n, len(e.readers))
+	if n != eventBacklog || len(e.subscribers) != 1 {
+		t.Errorf("%d events were kept for who reads none, %d readers are left", n, len(e.subscribers))
 	}
-	for len(e.readers) < mostReaders {
-		e.enter(nil)
+	for len(e.subscribers) < maxSubscribers {
+		e.subscribe(nil)
 	}
-	if e.enter(nil) != nil {
+	if e.subscribe(nil) != nil {
 		t.Error("there is no end of readers")
 	}
-	e.leave(slow) // which has gone already
+	e.unsubscribe(slow) // already disconnected
 	e.close()
 	<-ended
 }
 
-// TestFieldsOfEvents: a stream has no members to choose from, and is what it is without them.
-func TestFieldsOfEvents(t *testing.T) {
+// TestEventStreamIgnoresFields checks that the "fields" parameter has no effect on an event stream.
+func TestEventStreamIgnoresFields(t *testing.T) {
 	t.Parallel()
-	if o, err := restrict(http.HandlerFunc(nil), []string{"node"}); err != nil || o == nil {
+	if o, err := filterFields(http.HandlerFunc(nil), []string{"node"}); err != nil || o == nil {
 		t.Errorf("%v, %v", o, err)
 	}
 }

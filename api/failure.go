@@ -7,7 +7,7 @@ import (
 	"net/http"
 )
 
-// failure is an error of the contract.
+// failure is an error in the format of the NGINX Plus API.
 type failure struct {
 	Status int    `json:"status"`
 	Text   string `json:"text"`
@@ -21,14 +21,14 @@ func fail(status int, code, format string, args ...any) *failure {
 	return &failure{Status: status, Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
-// notFound says that something of a name is not there; code begins with what.
+// notFound returns a 404 error with the given code. what is the kind of object.
 func notFound(code, what string) *failure {
 	return fail(http.StatusNotFound, code, "%s not found", what)
 }
 
 func pathNotFound() *failure { return notFound("PathNotFound", "path") }
 
-// failureBody is how a failure is told.
+// failureBody is the JSON body of an error response.
 type failureBody struct {
 	Error     *failure `json:"error"`
 	RequestID string   `json:"request_id"`

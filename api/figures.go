@@ -13,29 +13,29 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// figures are what a node has served since its start, in few numbers. Requests about weir itself are none of them.
-type figures struct {
-	Node        string                     `json:"node"`
-	Time        string                     `json:"time"`
-	Requests    int64                      `json:"requests"`
-	Connections connectionsObject          `json:"connections"`
-	HTTP        map[string]uint64          `json:"http"` // replies by class: those of status_zone in servers, else those of upstreams
-	Upstreams   map[string]upstreamFigures `json:"upstreams"`
+// nodeStats summarizes a node's traffic since it started, excluding requests to weir's own admin endpoints.
+type nodeStats struct {
+	Node        string                   `json:"node"`
+	Time        string                   `json:"time"`
+	Requests    int64                    `json:"requests"`
+	Connections connectionsObject        `json:"connections"`
+	HTTP        map[string]uint64        `json:"http"` // responses by class: from server status zones, or else from upstreams
+	Upstreams   map[string]upstreamStats `json:"upstreams"`
 }
 
-// upstreamFigures are those of all servers of an upstream.
-type upstreamFigures struct {
+// upstreamStats sums the counters of all servers of an upstream.
+type upstreamStats struct {
 	Requests uint64  `json:"requests"`
 	Errors   uint64  `json:"5xx"`
-	Replies  uint64  `json:"replies"` // whose time is known
-	MS       float64 `json:"ms"`      // the mean of it; in events that of the last second
+	Replies  uint64  `json:"replies"` // responses with a measured latency
+	MS       float64 `json:"ms"`      // mean latency; in events, over the last second
 }
 
-func ownFigures(c *call) (int, any, error) {
+func localStats(c *call) (int, any, error) {
 	a := c.Balancer.Activity()
-	f := figures{
-		Time: stamp(time.Now()), Requests: a.Requests - a.Watching, Connections: connectionsObject{Accepted: a.Accepted, Active: a.Active - a.Idle, Idle: a.Idle},
-		HTTP: map[string]uint64{}, Upstreams: map[string]upstreamFigures{},
+	f := nodeStats{
+		Time: formatTime(time.Now()), Requests: a.Requests - a.AdminRequests, Connections: connectionsObject{Accepted: a.Accepted, Active: a.Active - a.Idle, Idle: a.Idle},
+		HTTP: map[string]uint64{}, Upstreams: map[string]upstreamStats{},
 	}
 	var classes [6]uint64
 	for _, z := range a.ServerZones {
@@ -44,7 +44,7 @@ func ownFigures(c *call) (int, any, error) {
 		}
 	}
 	for key, t := range c.Balancer.Totals() {
-		f.Upstreams[string(key)] = upstreamFiguresOf(t)
+		f.Upstreams[string(key)] = upstreamStatsOf(t)
 		for class, n := range t.Classes {
 			if len(a.ServerZones) == 0 {
 				classes[class] += n
@@ -57,18 +57,19 @@ func ownFigures(c *call) (int, any, error) {
 	return http.StatusOK, f, nil
 }
 
-func upstreamFiguresOf(t upstream.Totals) upstreamFigures {
-	f := upstreamFigures{Requests: t.Requests, Errors: t.Classes[5], Replies: t.Timed}
+func upstreamStatsOf(t upstream.Totals) upstreamStats {
+	f := upstreamStats{Requests: t.Requests, Errors: t.Classes[5], Replies: t.Timed}
 	if t.Timed > 0 {
 		f.MS = t.Time.Seconds() * 1000 / float64(t.Timed)
 	}
 	return f
 }
 
-// since leaves out upstreams where nothing moved since earlier figures, and tells the times of what did.
-func (f *figures) since(before *figures) *figures {
+// since returns f without the upstreams that were idle since before, and with the mean latency of that interval for the
+// others.
+func (f *nodeStats) since(before *nodeStats) *nodeStats {
 	out := *f
-	out.Upstreams = map[string]upstreamFigures{}
+	out.Upstreams = map[string]upstreamStats{}
 	for name, u := range f.Upstreams {
 		old := before.Upstreams[name]
 		if u.Requests == old.Requests && u.Replies == old.Replies {
@@ -84,27 +85,28 @@ func (f *figures) since(before *figures) *figures {
 	return &out
 }
 
-// askTime is how long a node may take to answer for a list of all.
-const askTime = 500 * time.Millisecond
+// queryTimeout is how long queryAllNodes waits for the nodes.
+const queryTimeout = 500 * time.Millisecond
 
-// everywhere asks each node that is alive for something of its own, and calls f with the answers, one after the other.
-func everywhere(ctx context.Context, n control.Node, what string, f func(node string, text []byte)) {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+// queryAllNodes concurrently fetches a node-local endpoint from every live node, and calls f with each successful
+// response. The calls to f are serialized.
+func queryAllNodes(ctx context.Context, n control.Node, what string, f func(node string, text []byte)) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	var mu sync.Mutex
-	var asked sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, m := range n.Members() {
 		if !m.Alive {
 			continue
 		}
-		asked.Go(func() {
-			told, err := n.Ask(ctx, m.ID, ownName+"/"+ownVersion+"/here/"+what)
-			if err == nil && told.Status == http.StatusOK {
+		wg.Go(func() {
+			resp, err := n.QueryNode(ctx, m.ID, clusterAPIName+"/"+clusterAPIVersion+"/here/"+what)
+			if err == nil && resp.Status == http.StatusOK {
 				mu.Lock()
 				defer mu.Unlock()
-				f(cmp.Or(m.Name, control.Alone), told.Body)
+				f(cmp.Or(m.Name, control.StandaloneName), resp.Body)
 			}
 		})
 	}
-	asked.Wait()
+	wg.Wait()
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// Sharer has a change of pairs agreed on by all nodes. The node that SetNode names may be one.
-type Sharer interface {
-	ChangePairs(ctx context.Context, w control.Write, zone string, c keyval.Change) (control.Outcome, error)
+// KeyvalReplicator commits keyval changes on all nodes. The node passed to SetNode may implement it.
+type KeyvalReplicator interface {
+	ChangeKeyvals(ctx context.Context, w control.WriteOptions, zone string, c keyval.Change) (control.Outcome, error)
 }
 
 func keyvals(c *call) collection {
@@ -24,13 +24,13 @@ func keyvals(c *call) collection {
 			if z.Shared {
 				c.catchUp()
 			}
-			out[name] = pairsOf(z)
+			out[name] = entriesOf(z)
 		}
 	}
 	return out
 }
 
-func pairsOf(z *keyval.Zone) map[string]string {
+func entriesOf(z *keyval.Zone) map[string]string {
 	out := map[string]string{}
 	for _, p := range z.All() {
 		out[p.Key] = p.Value
@@ -38,9 +38,9 @@ func pairsOf(z *keyval.Zone) map[string]string {
 	return out
 }
 
-// keyvalZone returns the zone that the path names, up to date if it is shared.
+// keyvalZone returns the zone named in the path. For a shared zone it first catches up with the leader.
 func (c *call) keyvalZone() (*keyval.Zone, error) {
-	z := c.Balancer.Keyvals()[c.names[0]]
+	z := c.Balancer.Keyvals()[c.pathArgs[0]]
 	if z == nil || z.Conf.Stream != c.stream {
 		return nil, notFound("KeyvalNotFound", "keyval")
 	}
@@ -50,13 +50,13 @@ func (c *call) keyvalZone() (*keyval.Zone, error) {
 	return z, nil
 }
 
-func pairs(c *call) (int, any, error) {
+func getEntries(c *call) (int, any, error) {
 	z, err := c.keyvalZone()
 	if err != nil {
 		return 0, nil, err
 	}
 	if !c.r.URL.Query().Has("key") {
-		return http.StatusOK, pairsOf(z), nil
+		return http.StatusOK, entriesOf(z), nil
 	}
 	p, found := z.Get(c.r.URL.Query().Get("key"))
 	if !found {
@@ -66,85 +66,85 @@ func pairs(c *call) (int, any, error) {
 	return http.StatusOK, map[string]string{p.Key: p.Value}, nil
 }
 
-func addPairs(c *call) (int, any, error) {
-	z, list, err := c.given()
+func addEntries(c *call) (int, any, error) {
+	z, list, err := c.parseEntries()
 	if err != nil {
 		return 0, nil, err
 	}
 	change := keyval.Change{Op: keyval.Add}
 	for key, g := range list {
 		if g == nil || g.Value == nil {
-			return 0, nil, keyvalFormat("value required")
+			return 0, nil, keyvalFormatError("value required")
 		}
-		change.Pairs = append(change.Pairs, keyval.Pair{Key: key, Value: *g.Value, Until: z.Lasting(g.life())})
+		change.Pairs = append(change.Pairs, keyval.Pair{Key: key, Value: *g.Value, Until: z.ExpiryAfter(g.ttl())})
 	}
-	return http.StatusCreated, nil, c.changePairs(z, change)
+	return http.StatusCreated, nil, c.changeEntries(z, change)
 }
 
-// editPair changes a value, or how long the pair stays; null removes it.
-func editPair(c *call) (int, any, error) {
-	z, list, err := c.given()
+// editEntry changes the value or TTL of an entry. A JSON null deletes it.
+func editEntry(c *call) (int, any, error) {
+	z, list, err := c.parseEntries()
 	if err != nil {
 		return 0, nil, err
 	}
 	if len(list) != 1 {
-		return 0, nil, keyvalFormat("only one key can be updated")
+		return 0, nil, keyvalFormatError("only one key can be updated")
 	}
 	change := keyval.Change{Op: keyval.Drop}
 	for key, g := range list {
 		p := keyval.Pair{Key: key}
 		if g != nil {
-			change.Op, p.Until = keyval.Touch, z.Lasting(g.life())
+			change.Op, p.Until = keyval.Touch, z.ExpiryAfter(g.ttl())
 			if g.Value != nil {
 				change.Op, p.Value = keyval.Edit, *g.Value
 			}
 		}
 		change.Pairs = []keyval.Pair{p}
 	}
-	return http.StatusNoContent, nil, c.changePairs(z, change)
+	return http.StatusNoContent, nil, c.changeEntries(z, change)
 }
 
-func clearPairs(c *call) (int, any, error) {
+func clearEntries(c *call) (int, any, error) {
 	z, err := c.keyvalZone()
 	if err != nil {
 		return 0, nil, err
 	}
-	return http.StatusNoContent, nil, c.changePairs(z, keyval.Change{Op: keyval.Clear})
+	return http.StatusNoContent, nil, c.changeEntries(z, keyval.Change{Op: keyval.Clear})
 }
 
-func keyvalFormat(text string) error {
+func keyvalFormatError(text string) error {
 	return fail(http.StatusBadRequest, "KeyvalFormatError", "%s", text)
 }
 
-// given is what a client says of a key: a text alone is its value.
-type given struct {
+// entryInput is a key-value entry in a request body. A plain string is shorthand for the value.
+type entryInput struct {
 	Value  *string `json:"value"`
 	Expire *int64  `json:"expire"` // milliseconds
 }
 
-func (g *given) life() time.Duration {
+func (g *entryInput) ttl() time.Duration {
 	if g.Expire == nil {
 		return 0
 	}
 	return time.Duration(*g.Expire) * time.Millisecond
 }
 
-// UnmarshalJSON reads a text or an object.
-func (g *given) UnmarshalJSON(text []byte) error {
+// UnmarshalJSON accepts a string or an object.
+func (g *entryInput) UnmarshalJSON(text []byte) error {
 	if text[0] == '"' {
 		return json.Unmarshal(text, &g.Value)
 	}
-	type object given
+	type object entryInput
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	return d.Decode((*object)(g))
 }
 
-// most is how long a pair may stay, in milliseconds: ten years.
-const most = 10 * 365 * 24 * 3600 * 1000
+// maxExpireMS is the maximum TTL of an entry, in milliseconds: ten years.
+const maxExpireMS = 10 * 365 * 24 * 3600 * 1000
 
-// given reads the pairs in the body; nil stands for null.
-func (c *call) given() (*keyval.Zone, map[string]*given, error) {
+// parseEntries returns the zone in the path and the entries in the body. A JSON null becomes a nil entry.
+func (c *call) parseEntries() (*keyval.Zone, map[string]*entryInput, error) {
 	z, err := c.keyvalZone()
 	if err != nil {
 		return nil, nil, err
@@ -153,66 +153,66 @@ func (c *call) given() (*keyval.Zone, map[string]*given, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	var list map[string]*given
+	var list map[string]*entryInput
 	if json.Unmarshal(text, &list) != nil {
-		return nil, nil, keyvalFormat("invalid JSON: each value must be a string, or an object with \"value\" and \"expire\"")
+		return nil, nil, keyvalFormatError("invalid JSON: each value must be a string, or an object with \"value\" and \"expire\"")
 	}
 	if len(list) == 0 {
-		return nil, nil, keyvalFormat("key required")
+		return nil, nil, keyvalFormatError("key required")
 	}
 	for _, g := range list {
 		switch {
 		case g == nil || g.Expire == nil:
 		case z.Conf.Timeout == 0:
-			return nil, nil, keyvalFormat("timeout is not enabled for this keyval")
-		case *g.Expire <= 0 || *g.Expire > most:
-			return nil, nil, keyvalFormat("invalid expire value")
+			return nil, nil, keyvalFormatError("timeout is not enabled for this keyval")
+		case *g.Expire <= 0 || *g.Expire > maxExpireMS:
+			return nil, nil, keyvalFormatError("invalid expire value")
 		}
 	}
 	return z, list, nil
 }
 
-// changePairs makes a change here, or on all nodes; it is in force here when it returns.
-func (c *call) changePairs(z *keyval.Zone, change keyval.Change) error {
+// changeEntries applies a change locally, or on all nodes if the zone is shared. This node has applied it on return.
+func (c *call) changeEntries(z *keyval.Zone, change keyval.Change) error {
 	change.IfMatch = control.IfMatch(c.r.Header)
 	if len(change.IfMatch) > 0 && (change.Op == keyval.Add || change.Op == keyval.Clear) {
 		return fail(http.StatusPreconditionFailed, "PreconditionFailed", "a zone has no ETag: If-Match applies to the PATCH of one key")
 	}
 	if !z.Shared {
-		return refusalOf(z.Apply(change))
+		return fromKeyvalError(z.Apply(change))
 	}
 	// Only the key's syntax and the zone's size are checked here. The leader decides the rest.
 	err := z.Check(&change)
-	if errors.Is(err, keyval.BadKey) || errors.Is(err, keyval.Full) {
-		return refusalOf(err)
+	if errors.Is(err, keyval.ErrInvalidKey) || errors.Is(err, keyval.ErrFull) {
+		return fromKeyvalError(err)
 	}
-	_, err = c.change(func(n control.Node, by control.Write) (control.Outcome, error) {
-		sharer, ok := n.(Sharer)
+	_, err = c.commitChange(func(n control.Node, opts control.WriteOptions) (control.Outcome, error) {
+		replicator, ok := n.(KeyvalReplicator)
 		if !ok {
 			return control.Outcome{}, fail(http.StatusServiceUnavailable, "NotReady", "this node cannot share pairs")
 		}
-		return sharer.ChangePairs(c.r.Context(), by, c.names[0], change)
+		return replicator.ChangeKeyvals(c.r.Context(), opts, c.pathArgs[0], change)
 	})
-	return refusalOf(err)
+	return fromKeyvalError(err)
 }
 
-// refusalOf makes a failure of the contract of a refusal.
-func refusalOf(err error) error {
-	r, ok := errors.AsType[keyval.Refusal](err)
+// fromKeyvalError converts a keyval.ChangeError to an API error.
+func fromKeyvalError(err error) error {
+	r, ok := errors.AsType[keyval.ChangeError](err)
 	if !ok {
 		return err
 	}
 	switch r {
-	case keyval.Exists:
+	case keyval.ErrExists:
 		return fail(http.StatusConflict, "KeyvalKeyExists", "%v", r)
-	case keyval.Missing:
+	case keyval.ErrNotFound:
 		return fail(http.StatusNotFound, "KeyvalKeyNotFound", "%v", r)
-	case keyval.Outdated:
+	case keyval.ErrETagMismatch:
 		return fail(http.StatusPreconditionFailed, "PreconditionFailed", "%v", r)
-	case keyval.Suspended:
+	case keyval.ErrSuspended:
 		return fail(http.StatusServiceUnavailable, "NotReady", "%v", r)
-	case keyval.Full:
+	case keyval.ErrFull:
 		return fail(http.StatusRequestEntityTooLarge, "KeyvalOutOfMemory", "%v", r)
 	}
-	return keyvalFormat(r.Error())
+	return keyvalFormatError(r.Error())
 }

@@ -5,7 +5,7 @@ import (
 	"github.com/weir-lb/weir/lb/limit/zone"
 )
 
-// limits are the zones of the block that is asked for.
+// limits returns the limit zones of the requested block, http or stream.
 func (c *call) limits() limit.Zones {
 	a := c.Balancer.Activity()
 	if c.stream {

@@ -19,23 +19,23 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// Metrics implements lb.Admin: it serves the counters of this node in the format of Prometheus.
+// Metrics implements lb.Admin. It serves this node's counters in the Prometheus format.
 func (s *Server) Metrics() http.Handler {
 	r := prometheus.NewRegistry()
 	r.MustRegister(&metrics{s}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return promhttp.HandlerFor(r, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})
 }
 
-// metrics makes metrics of what the balancer and the node tell, each time that somebody asks.
+// metrics is a prometheus.Collector that reads the balancer and the node on each scrape.
 type metrics struct{ *Server }
 
-// metric is one of them by its name and labels.
+// metric describes a metric by its name, help text and labels.
 type metric struct {
 	name, help string
 	labels     []string
 }
 
-// The metrics. Names say the unit; those that end in _total only grow.
+// The exported metrics. Names include the unit, and counters end in _total.
 var (
 	buildInfo         = metric{"weir_build_info", "The version of weir, as a label.", []string{"version"}}
 	loadTime          = metric{"weir_configuration_load_timestamp_seconds", "When the configuration came into force.", nil}
@@ -44,7 +44,7 @@ var (
 	requestsTotal     = metric{"weir_requests_total", "Requests of clients.", nil}
 	requestsCurrent   = metric{"weir_requests_in_work", "Requests of clients that have no whole reply yet.", nil}
 	handshakesTotal   = metric{"weir_tls_handshakes_total", "TLS handshakes with clients, by how they ended.", []string{"outcome"}}
-	certificateEnd    = metric{"weir_tls_certificate_expiry_timestamp_seconds", "When a certificate expires that servers show; name is the first that it is for.", []string{"file", "name"}}
+	certificateExpiry = metric{"weir_tls_certificate_expiry_timestamp_seconds", "When a certificate expires that servers show; name is the first that it is for.", []string{"file", "name"}}
 
 	zoneRequests  = metric{"weir_zone_requests_total", "Requests of a status_zone of servers or locations, or sessions of one of stream.", []string{"kind", "zone"}}
 	zoneResponses = metric{"weir_zone_responses_total", "Replies of a status_zone, by status.", []string{"kind", "zone", "code"}}
@@ -66,26 +66,26 @@ var (
 	cacheBytes     = metric{"weir_cache_size_bytes", "Bytes on disk that a cache takes.", []string{"cache"}}
 	cacheMax       = metric{"weir_cache_max_size_bytes", "Bytes on disk that a cache may take; it has none without a bound.", []string{"cache"}}
 
-	limited = metric{"weir_limit_outcomes_total", "What became of requests at a zone of limit_req or limit_conn.", []string{"zone", "outcome"}}
+	limitOutcomes = metric{"weir_limit_outcomes_total", "What became of requests at a zone of limit_req or limit_conn.", []string{"zone", "outcome"}}
 
 	resolverResponses = metric{"weir_resolver_responses_total", "Answers of the name servers of a resolver, by what they said.", []string{"resolver", "outcome"}}
 
-	nodesAiling  = metric{"weir_cluster_nodes_ailing", "Nodes that are there and do not go along with the others, by what is wrong.", []string{"trouble"}}
-	nodeAlive    = metric{"weir_cluster_node_alive", "1 for a node of the cluster that this node hears of, else 0.", []string{"node"}}
-	quorum       = metric{"weir_cluster_quorum", "1 while the cluster can agree on changes, else 0.", nil}
-	leads        = metric{"weir_cluster_leader", "1 on the node that leads, else 0.", nil}
-	addressNodes = metric{"weir_cluster_address_nodes", "Nodes that hold a virtual address: 1, unless it is about to move.", []string{"address"}}
-	appliedIndex = metric{"weir_cluster_applied_index", "The last agreed change that is in force on this node.", nil}
+	nodesDegraded = metric{"weir_cluster_nodes_ailing", "Nodes that are there and do not go along with the others, by what is wrong.", []string{"trouble"}}
+	nodeAlive     = metric{"weir_cluster_node_alive", "1 for a node of the cluster that this node hears of, else 0.", []string{"node"}}
+	quorum        = metric{"weir_cluster_quorum", "1 while the cluster can agree on changes, else 0.", nil}
+	isLeader      = metric{"weir_cluster_leader", "1 on the node that leads, else 0.", nil}
+	addressNodes  = metric{"weir_cluster_address_nodes", "Nodes that hold a virtual address: 1, unless it is about to move.", []string{"address"}}
+	appliedIndex  = metric{"weir_cluster_applied_index", "The last agreed change that is in force on this node.", nil}
 )
 
 func (m *metric) desc() *prometheus.Desc { return prometheus.NewDesc(m.name, m.help, m.labels, nil) }
 
-// Describe implements prometheus.Collector. What there is depends on the configuration, so that nothing is said ahead.
+// Describe implements prometheus.Collector. It sends nothing, because the set of metrics depends on the configuration.
 func (m *metrics) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
 func (m *metrics) Collect(out chan<- prometheus.Metric) {
-	c := &collecting{m, out}
+	c := &scrape{m, out}
 	a := m.Balancer.Activity()
 	c.gauge(buildInfo, 1, m.Version)
 	c.gauge(loadTime, float64(a.Loaded.UnixMilli())/1000)
@@ -114,64 +114,65 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	c.cluster()
 }
 
-// collecting is one answer that is being made.
-type collecting struct {
+// scrape is the state of one Collect call.
+type scrape struct {
 	*metrics
 	out chan<- prometheus.Metric
 }
 
-func (c *collecting) gauge(of metric, v float64, labels ...string) {
-	c.out <- prometheus.MustNewConstMetric(of.desc(), prometheus.GaugeValue, v, texts(labels)...)
+func (c *scrape) gauge(of metric, v float64, labels ...string) {
+	c.out <- prometheus.MustNewConstMetric(of.desc(), prometheus.GaugeValue, v, sanitizeLabels(labels)...)
 }
 
-func (c *collecting) counter(of metric, v float64, labels ...string) {
-	c.out <- prometheus.MustNewConstMetric(of.desc(), prometheus.CounterValue, v, texts(labels)...)
+func (c *scrape) counter(of metric, v float64, labels ...string) {
+	c.out <- prometheus.MustNewConstMetric(of.desc(), prometheus.CounterValue, v, sanitizeLabels(labels)...)
 }
 
-// texts has the values of labels be UTF-8, which Prometheus wants: names of a configuration are whatever somebody wrote.
-func texts(labels []string) []string {
+// sanitizeLabels makes label values valid UTF-8, as Prometheus requires. Names in a configuration can be arbitrary
+// bytes.
+func sanitizeLabels(labels []string) []string {
 	for i := range labels {
 		labels[i] = strings.ToValidUTF8(labels[i], "\uFFFD")
 	}
 	return labels
 }
 
-func (c *collecting) handshakes(t *statuszone.TLS) {
+func (c *scrape) handshakes(t *statuszone.TLS) {
 	for name, o := range map[string]statuszone.Outcome{
-		"new": statuszone.Shaken, "resumed": statuszone.Resumed, "failed": statuszone.Failed, "no_common_protocol": statuszone.NoCommonProtocol,
+		"new": statuszone.FullHandshake, "resumed": statuszone.Resumed, "failed": statuszone.Failed, "no_common_protocol": statuszone.NoCommonProtocol,
 		"no_common_cipher": statuszone.NoCommonCipher, "timed_out": statuszone.TimedOut, "certificate_rejected": statuszone.PeerRejected,
 	} {
-		c.counter(handshakesTotal, float64(t.Of(o)), name)
+		c.counter(handshakesTotal, float64(t.Get(o)), name)
 	}
 }
 
-func (c *collecting) zone(kind, name string, z *statuszone.Zone) {
+func (c *scrape) zone(kind, name string, z *statuszone.Zone) {
 	n := z.Counts()
 	c.counter(zoneRequests, float64(n.Requests()), kind, name)
 	c.counter(zoneReceived, float64(n.Received), kind, name)
 	c.counter(zoneSent, float64(n.Sent), kind, name)
-	for status, replies := range n.Statuses {
-		c.counter(zoneResponses, float64(replies), kind, name, strconv.Itoa(status))
+	for status, responses := range n.Statuses {
+		c.counter(zoneResponses, float64(responses), kind, name, strconv.Itoa(status))
 	}
 }
 
-// certificates tells of each file once; of several with the same name the first to expire counts.
-func (c *collecting) certificates() {
+// certificates reports each file once. Among certificates with the same name, the earliest expiry counts.
+func (c *scrape) certificates() {
 	ends := map[[2]string]time.Time{}
 	for _, cert := range c.Balancer.Certificates() {
 		key := [2]string{cert.File, cert.Names[0]}
-		if end, told := ends[key]; !told || cert.Until.Before(end) {
+		if end, seen := ends[key]; !seen || cert.Until.Before(end) {
 			ends[key] = cert.Until
 		}
 	}
 	for key, end := range ends {
-		c.gauge(certificateEnd, float64(end.Unix()), key[0], key[1])
+		c.gauge(certificateExpiry, float64(end.Unix()), key[0], key[1])
 	}
 }
 
 // limits adds up zones of http and stream that have the same name, because they share their series.
-func (c *collecting) limits(blocks ...limit.Zones) {
-	sums := map[string][zone.Outcomes]uint64{}
+func (c *scrape) limits(blocks ...limit.Zones) {
+	sums := map[string][zone.NumOutcomes]uint64{}
 	for _, zones := range blocks {
 		for name, z := range zones {
 			sum := sums[name]
@@ -186,15 +187,15 @@ func (c *collecting) limits(blocks ...limit.Zones) {
 	}
 }
 
-func (c *collecting) limit(name string, n [zone.Outcomes]uint64) {
+func (c *scrape) limit(name string, n [zone.NumOutcomes]uint64) {
 	for outcome, word := range map[zone.Outcome]string{
 		zone.Passed: "passed", zone.Delayed: "delayed", zone.Rejected: "rejected", zone.DelayedDryRun: "delayed_dry_run", zone.RejectedDryRun: "rejected_dry_run",
 	} {
-		c.counter(limited, float64(n[outcome]), name, word)
+		c.counter(limitOutcomes, float64(n[outcome]), name, word)
 	}
 }
 
-func (c *collecting) resolvers() {
+func (c *scrape) resolvers() {
 	for name, z := range c.Resolver.Status() {
 		r := &z.Responses
 		for word, n := range map[string]uint64{
@@ -206,9 +207,9 @@ func (c *collecting) resolvers() {
 	}
 }
 
-func (c *collecting) cache(name string, z *cache.Zone) {
-	for s := request.CacheNone + 1; s < request.CacheStatuses; s++ {
-		n := z.Counted(s)
+func (c *scrape) cache(name string, z *cache.Zone) {
+	for s := request.CacheNone + 1; s < request.NumCacheStatuses; s++ {
+		n := z.CountFor(s)
 		c.counter(cacheResponses, float64(n.Responses), name, s.String())
 		c.counter(cacheSent, float64(n.Bytes), name, s.String())
 	}
@@ -219,12 +220,12 @@ func (c *collecting) cache(name string, z *cache.Zone) {
 	}
 }
 
-func (c *collecting) upstreams() {
+func (c *scrape) upstreams() {
 	for _, u := range c.Balancer.Upstreams("") {
 		name := string(u.Config.Key())
 		c.gauge(queued, float64(u.Queued), name)
 		checks := map[string]health.Counts{}
-		for _, p := range c.Balancer.Checked(u.Config.Key()) {
+		for _, p := range c.Balancer.HealthCheckStatus(u.Config.Key()) {
 			sum := checks[p.Peer.Addr]
 			checks[p.Peer.Addr] = health.Counts{Checks: sum.Checks + p.Counts.Checks, Fails: sum.Fails + p.Counts.Fails}
 		}
@@ -244,7 +245,7 @@ func (c *collecting) upstreams() {
 }
 
 // server reports the peers that have one address as one server: the sums of their counters, and their most usable state.
-func (c *collecting) server(name, addr string, peers []*upstream.PeerStatus) {
+func (c *scrape) server(name, addr string, peers []*upstream.PeerStatus) {
 	sum := upstream.PeerStatus{State: peers[0].State, Responses: map[int]uint64{}}
 	buckets, timed := map[float64]uint64{}, uint64(0)
 	for _, p := range peers {
@@ -257,7 +258,7 @@ func (c *collecting) server(name, addr string, peers []*upstream.PeerStatus) {
 		for status, n := range p.Responses {
 			sum.Responses[status] += n
 		}
-		p.Latencies.Classes(func(bound time.Duration, upTo uint64) {
+		p.Latencies.EachBucket(func(bound time.Duration, upTo uint64) {
 			if bound > 0 {
 				buckets[bound.Seconds()] += upTo
 			} else {
@@ -275,10 +276,10 @@ func (c *collecting) server(name, addr string, peers []*upstream.PeerStatus) {
 			c.counter(serverResponses, float64(n), name, addr, strconv.Itoa(status))
 		}
 	}
-	c.out <- prometheus.MustNewConstHistogram(serverSeconds.desc(), timed, sum.Latencies.Sum.Seconds(), buckets, texts([]string{name, addr})...)
+	c.out <- prometheus.MustNewConstHistogram(serverSeconds.desc(), timed, sum.Latencies.Sum.Seconds(), buckets, sanitizeLabels([]string{name, addr})...)
 }
 
-func (c *collecting) cluster() {
+func (c *scrape) cluster() {
 	node := c.node.Load()
 	if node == nil {
 		return
@@ -288,22 +289,22 @@ func (c *collecting) cluster() {
 	if status.Cluster == nil {
 		return
 	}
-	c.gauge(quorum, truth(status.Cluster.Quorum))
-	c.gauge(leads, truth(status.Cluster.Part == "leader"))
-	for trouble, n := range map[string]int{
+	c.gauge(quorum, boolToFloat(status.Cluster.Quorum))
+	c.gauge(isLeader, boolToFloat(status.Cluster.Part == "leader"))
+	for problem, n := range map[string]int{
 		"out_of_step": len(status.Cluster.Straying), "another_configuration": len(status.Cluster.Differing), "older_version": len(status.Cluster.Older),
 	} {
-		c.gauge(nodesAiling, float64(n), trouble)
+		c.gauge(nodesDegraded, float64(n), problem)
 	}
 	for _, a := range status.Cluster.Addresses {
 		c.gauge(addressNodes, float64(len(a.Nodes)), a.Address)
 	}
 	for _, m := range (*node).Members() {
-		c.gauge(nodeAlive, truth(m.Alive), m.String())
+		c.gauge(nodeAlive, boolToFloat(m.Alive), m.String())
 	}
 }
 
-func truth(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

@@ -1,6 +1,6 @@
 package api
 
-// The objects of the contract. Times are in milliseconds, and points in time in RFC 3339.
+// The JSON objects of the NGINX Plus API. Durations are in milliseconds and timestamps in RFC 3339.
 
 type nginxObject struct {
 	Version         string `json:"version"`
@@ -182,7 +182,7 @@ type resolverObject struct {
 }
 
 type upstreamObject struct {
-	Peers     []any        `json:"peers"`               // peerObject, of stream streamPeerObject
+	Peers     []any        `json:"peers"`               // peerObject, or streamPeerObject in stream
 	Keepalive *int         `json:"keepalive,omitempty"` // nil in stream
 	Zombies   int          `json:"zombies"`
 	Zone      string       `json:"zone"`
@@ -232,7 +232,7 @@ type commonPeerObject struct {
 	Selected     string       `json:"selected,omitempty"`
 }
 
-// latencyObject counts replies by the milliseconds that they took at most.
+// latencyObject is a cumulative histogram of response times in milliseconds.
 type latencyObject struct {
 	Count   uint64            `json:"count"`
 	Sum     int64             `json:"sum"`
@@ -246,7 +246,7 @@ type checksObject struct {
 	LastPassed *bool  `json:"last_passed,omitempty"`
 }
 
-// serverObject is a server line. An address that a name led to has the line it belongs to as its parent.
+// serverObject is a server line, or a resolved address whose Parent is its server line.
 type serverObject struct {
 	ID          uint64  `json:"id"`
 	Server      string  `json:"server"`
@@ -263,5 +263,5 @@ type serverObject struct {
 	Parent      *uint64 `json:"parent,omitempty"`
 	Host        string  `json:"host,omitempty"`
 
-	draining bool // Drain, also in stream, whose objects lack that member
+	draining bool // like Drain, but also set in stream, whose JSON lacks that member
 }

@@ -11,27 +11,28 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// object is a JSON object of a document in OpenAPI's terms.
+// object is a JSON object in an OpenAPI document.
 type object = map[string]any
 
-// description is what the document says of an endpoint beside its path.
+// description is the OpenAPI metadata of an endpoint.
 type description struct {
-	about string
-	names string   // of the stars in the path, by spaces
-	query []string // parameters behind the path
-	gives any      // of the type that is answered with; nil: anything
+	summary    string
+	pathParams string   // names of the path wildcards, separated by spaces
+	query      []string // query parameters
+	response   any      // a value of the response type, or nil for any
 }
 
-// document answers with the OpenAPI document of all that stands below our name, which is made of the endpoints and their types.
-func document(c *call) (int, any, error) {
+// openAPIDocument responds with the OpenAPI document for weir's own endpoints, generated from the routes and their
+// types.
+func openAPIDocument(c *call) (int, any, error) {
 	paths := object{}
-	for _, e := range ownEndpoints() {
-		if e.about == "" { // for other nodes
+	for _, e := range clusterEndpoints() {
+		if e.summary == "" { // internal, for other nodes
 			continue
 		}
-		operation := object{"summary": e.about, "responses": object{"200": answerOf(&e), "default": object{"description": "a failure", "content": asJSON(schemaOf(reflect.TypeFor[failureBody]()))}}}
+		operation := object{"summary": e.summary, "responses": object{"200": responseSpec(&e), "default": object{"description": "a failure", "content": asJSON(schemaOf(reflect.TypeFor[failureBody]()))}}}
 		parameters, path := []object{}, "/"+e.path
-		for _, name := range ascii.Fields(e.names) {
+		for _, name := range ascii.Fields(e.pathParams) {
 			star := "*"
 			if strings.HasSuffix(path, "**") && !strings.Contains(strings.TrimSuffix(path, "**"), "*") {
 				star = "**"
@@ -52,26 +53,26 @@ func document(c *call) (int, any, error) {
 		paths[path] = object{method: operation}
 	}
 	return http.StatusOK, object{
-		"openapi": "3.0.3", "info": object{"title": "weir, the whole cluster", "version": ownVersion},
+		"openapi": "3.0.3", "info": object{"title": "weir, the whole cluster", "version": clusterAPIVersion},
 		"servers": []object{{"url": strings.TrimSuffix(strings.TrimSuffix(c.r.URL.Path, "/"), "/openapi")}}, "paths": paths,
 	}, nil
 }
 
 func asJSON(schema object) object { return object{"application/json": object{"schema": schema}} }
 
-// answerOf describes what an endpoint answers with.
-func answerOf(e *endpoint) object {
-	if _, stream := e.gives.(http.HandlerFunc); stream {
-		return object{"description": e.about, "content": object{"text/event-stream": object{"schema": object{"type": "string"}}}}
+// responseSpec returns the OpenAPI description of an endpoint's response.
+func responseSpec(e *endpoint) object {
+	if _, stream := e.response.(http.HandlerFunc); stream {
+		return object{"description": e.summary, "content": object{"text/event-stream": object{"schema": object{"type": "string"}}}}
 	}
 	schema := object{}
-	if e.gives != nil {
-		schema = schemaOf(reflect.TypeOf(e.gives))
+	if e.response != nil {
+		schema = schemaOf(reflect.TypeOf(e.response))
 	}
-	return object{"description": e.about, "content": asJSON(schema)}
+	return object{"description": e.summary, "content": asJSON(schema)}
 }
 
-// schemaOf describes how package json writes a type.
+// schemaOf returns the schema of the JSON encoding of t.
 func schemaOf(t reflect.Type) object {
 	switch t {
 	case reflect.TypeFor[time.Time]():

@@ -17,44 +17,44 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// Below this name stands what weir tells beyond the contract: of the whole cluster, on whichever node.
-const ownName, ownVersion = "weir", "1"
+// The path prefix of weir's extensions to the NGINX Plus API. They describe the whole cluster, from any node.
+const clusterAPIName, clusterAPIVersion = "weir", "1"
 
-// ownEndpoints are all there are of it. Those without a description are of this node alone; other nodes ask for them.
-func ownEndpoints() []endpoint {
-	of := func(about string, gives any, query ...string) description {
-		return description{about: about, gives: gives, query: query}
+// clusterEndpoints returns weir's own routes. Those without a description are node-local, for queries from other nodes.
+func clusterEndpoints() []endpoint {
+	of := func(summary string, response any, query ...string) description {
+		return description{summary: summary, response: response, query: query}
 	}
-	named := func(about, names string, gives any) description {
-		return description{about: about, names: names, gives: gives}
+	named := func(summary, names string, response any) description {
+		return description{summary: summary, pathParams: names, response: response}
 	}
 	return []endpoint{
-		{path: "", get: ownNames, description: of("what there is", []string{})},
-		{path: "openapi", get: document, description: of("this document", nil)},
-		{path: "nodes", get: withHand(nodes), description: of("every node", []control.NodeState{})},
-		{path: "nodes/*/9", get: ofNode, description: named("what a node answers to /9", "node", nil)},
-		{path: "nodes/*/9/**", get: ofNode, description: named("what a node answers to /9/{path}", "node path", nil)},
-		{path: "upstreams", get: withHand(clusterUpstreams), description: of("every server, as each node sees it", []clusterUpstream{}, "name")},
-		{path: "changes", get: withHand(changes), description: of("the last changes of servers", []control.Change{}, "limit")},
-		{path: "changes/*/undo", post: undo, description: description{about: "takes a change back", names: "index", query: []string{"reason"}, gives: control.Change{}}},
-		{path: "configuration", get: withHand(configurations), description: of("who runs which configuration", []configuration{})},
-		{path: "keys", get: withHand(keys), description: of("the rings of keys, without the keys", []keyRing{})},
-		{path: "certificates", get: withHand(certificates), description: of("the certificates that nodes show", []certificate{})},
-		{path: "requests", get: withHand(requests), description: of("the last requests of trace_requests", []tracedRequest{})},
-		{path: "requests/*", get: withHand(requests), description: named("the way of a request", "id", tracedRequest{})},
-		{path: "events", get: readEvents, description: of("what is new, as server-sent events", http.HandlerFunc(nil))},
-		{path: "here/figures", get: ownFigures},
-		{path: "here/requests", get: ownRequests},
-		{path: "here/requests/*", get: ownRequests},
-		{path: "here/certificates", get: ownCertificates},
+		{path: "", get: listClusterEndpoints, description: of("what there is", []string{})},
+		{path: "openapi", get: openAPIDocument, description: of("this document", nil)},
+		{path: "nodes", get: withNode(nodes), description: of("every node", []control.NodeState{})},
+		{path: "nodes/*/9", get: proxyToNode, description: named("what a node answers to /9", "node", nil)},
+		{path: "nodes/*/9/**", get: proxyToNode, description: named("what a node answers to /9/{path}", "node path", nil)},
+		{path: "upstreams", get: withNode(clusterUpstreams), description: of("every server, as each node sees it", []clusterUpstream{}, "name")},
+		{path: "changes", get: withNode(changes), description: of("the last changes of servers", []control.Change{}, "limit")},
+		{path: "changes/*/undo", post: undo, description: description{summary: "takes a change back", pathParams: "index", query: []string{"reason"}, response: control.Change{}}},
+		{path: "configuration", get: withNode(configurations), description: of("who runs which configuration", []configuration{})},
+		{path: "keys", get: withNode(keys), description: of("the rings of keys, without the keys", []keyRing{})},
+		{path: "certificates", get: withNode(certificates), description: of("the certificates that nodes show", []certificate{})},
+		{path: "requests", get: withNode(requests), description: of("the last requests of trace_requests", []tracedRequest{})},
+		{path: "requests/*", get: withNode(requests), description: named("the way of a request", "id", tracedRequest{})},
+		{path: "events", get: streamEvents, description: of("what is new, as server-sent events", http.HandlerFunc(nil))},
+		{path: "here/figures", get: localStats},
+		{path: "here/requests", get: localRequests},
+		{path: "here/requests/*", get: localRequests},
+		{path: "here/certificates", get: localCertificates},
 	}
 }
 
-// ownNames lists what stands below our name.
-func ownNames(*call) (int, any, error) {
+// listClusterEndpoints responds with the top-level names of weir's own routes.
+func listClusterEndpoints(*call) (int, any, error) {
 	names := []string{}
-	for _, e := range ownEndpoints() {
-		if e.about != "" && e.path != "" && !strings.Contains(e.path, "/") {
+	for _, e := range clusterEndpoints() {
+		if e.summary != "" && e.path != "" && !strings.Contains(e.path, "/") {
 			names = append(names, e.path)
 		}
 	}
@@ -64,10 +64,10 @@ func ownNames(*call) (int, any, error) {
 
 func nodes(c *call, n control.Node) (any, error) { return n.Nodes(c.r.Context()), nil }
 
-// withHand answers with what the node knows of the cluster.
-func withHand(object func(*call, control.Node) (any, error)) action {
+// withNode returns an action that calls object with the node and responds with the result.
+func withNode(object func(*call, control.Node) (any, error)) action {
 	return func(c *call) (int, any, error) {
-		node, err := c.hand()
+		node, err := c.requireNode()
 		if err != nil {
 			return 0, nil, err
 		}
@@ -76,40 +76,40 @@ func withHand(object func(*call, control.Node) (any, error)) action {
 	}
 }
 
-// ofNode answers with what a node says of itself, in the words of the contract.
-func ofNode(c *call) (int, any, error) {
-	node, err := c.hand()
+// proxyToNode forwards an NGINX Plus API request to the node named in the path.
+func proxyToNode(c *call) (int, any, error) {
+	node, err := c.requireNode()
 	if err != nil {
 		return 0, nil, err
 	}
-	path := "9/" + strings.Join(c.names[1:], "")
+	path := "9/" + strings.Join(c.pathArgs[1:], "")
 	if c.r.URL.RawQuery != "" {
 		path += "?" + c.r.URL.RawQuery
 	}
-	told, err := node.Ask(c.r.Context(), c.names[0], path)
+	resp, err := node.QueryNode(c.r.Context(), c.pathArgs[0], path)
 	if err != nil {
-		return 0, nil, notTold(err)
+		return 0, nil, fromQueryError(err)
 	}
-	return told.Status, told.Body, nil
+	return resp.Status, resp.Body, nil
 }
 
-// notTold makes a failure of why a node says nothing.
-func notTold(err error) error {
+// fromQueryError converts the error from querying another node to an API error.
+func fromQueryError(err error) error {
 	f, ok := errors.AsType[*control.Failure](err)
 	if !ok {
 		return err
 	}
-	status := map[control.Code]int{control.NodeNotFound: http.StatusNotFound, control.NodesOlder: http.StatusNotImplemented}[f.Code]
+	status := map[control.Code]int{control.NodeNotFound: http.StatusNotFound, control.NodesOutdated: http.StatusNotImplemented}[f.Code]
 	return fail(cmp.Or(status, http.StatusGatewayTimeout), string(f.Code), "%s", f.Text)
 }
 
-// Get answers a request to read something, at a path behind the location's.
-func (s *Server) Get(ctx context.Context, path string) (status int, answer any) {
+// Get serves a GET request for a path relative to the API location.
+func (s *Server) Get(ctx context.Context, path string) (status int, resp any) {
 	at, err := url.Parse("/" + path)
 	if err != nil {
 		return http.StatusNotFound, pathNotFound().body()
 	}
-	return s.reply(http.Header{}, (&http.Request{Method: http.MethodGet, URL: at, Header: http.Header{}}).WithContext(ctx), segments(at.Path, "/"), false)
+	return s.respond(http.Header{}, (&http.Request{Method: http.MethodGet, URL: at, Header: http.Header{}}).WithContext(ctx), segments(at.Path, "/"), false)
 }
 
 // clusterUpstream is an upstream as all nodes see it.
@@ -119,10 +119,10 @@ type clusterUpstream struct {
 	Servers  []clusterServer `json:"servers"`
 }
 
-// clusterServer is one address of a server. Its state is the one that most nodes see, and of those seen by as many the worse.
+// clusterServer is one address of a server. Its state is the one that most nodes see; on a tie, the worse one.
 type clusterServer struct {
 	ID     uint64  `json:"id"`
-	Parent *uint64 `json:"parent,omitempty"` // the server whose name led to the address
+	Parent *uint64 `json:"parent,omitempty"` // the server whose name resolved to this address
 	Server string  `json:"server"`
 	Name   string  `json:"name"`
 	control.PeerView
@@ -132,7 +132,7 @@ type clusterServer struct {
 	Views  []nodeView `json:"views"`
 }
 
-// nodeView is what one node sees.
+// nodeView is one node's view of a peer.
 type nodeView struct {
 	Node string `json:"node"`
 	control.PeerView
@@ -142,14 +142,14 @@ func clusterUpstreams(c *call, n control.Node) (any, error) {
 	return c.clusterUpstreams(c.r.URL.Query().Get("name"), sortedViews(c.r.Context(), n)), nil
 }
 
-// sortedViews are what all nodes see, by their names.
+// sortedViews returns the views of all nodes, sorted by node name.
 func sortedViews(ctx context.Context, n control.Node) []control.View {
 	views := n.Views(ctx)
 	slices.SortFunc(views, func(a, b control.View) int { return strings.Compare(a.Node, b.Node) })
 	return views
 }
 
-// clusterUpstreams joins what nodes see of an upstream, "" for all.
+// clusterUpstreams merges the nodes' views of one upstream, or of all if name is empty.
 func (s *Server) clusterUpstreams(name string, views []control.View) []clusterUpstream {
 	out := []clusterUpstream{}
 	for _, u := range s.Balancer.Upstreams("") {
@@ -162,8 +162,8 @@ func (s *Server) clusterUpstreams(name string, views []control.View) []clusterUp
 }
 
 func (s *Server) clusterServers(u *lb.UpstreamStatus, views []control.View) []clusterServer {
-	healthy := map[string]time.Time{} // since when
-	for _, p := range s.Balancer.Checked(u.Config.Key()) {
+	healthy := map[string]time.Time{} // healthy since, by address
+	for _, p := range s.Balancer.HealthCheckStatus(u.Config.Key()) {
 		healthy[p.Peer.Addr] = p.Since.UTC().Truncate(time.Millisecond)
 	}
 	routes := map[upstream.ServerID]string{}
@@ -175,20 +175,20 @@ func (s *Server) clusterServers(u *lb.UpstreamStatus, views []control.View) []cl
 	list := make([]clusterServer, 0, len(u.Pool.Peers))
 	for i := range u.Pool.Peers {
 		p := &u.Pool.Peers[i]
-		s := clusterServer{ID: numberOf(p.ID), Server: p.Addr, Name: p.Server, Weight: p.Weight, Backup: p.Backup, Route: routes[p.Line], Views: make([]nodeView, 0, len(views))}
+		s := clusterServer{ID: numericID(p.ID), Server: p.Addr, Name: p.Server, Weight: p.Weight, Backup: p.Backup, Route: routes[p.Line], Views: make([]nodeView, 0, len(views))}
 		if p.ID != p.Line {
-			line := numberOf(p.Line)
+			line := numericID(p.Line)
 			s.Parent = &line
 		}
 		id := control.HexID(p.ID)
 		for _, v := range views {
-			seen, troubled := v.Down[id]
-			if !troubled {
+			seen, notUp := v.Down[id]
+			if !notUp {
 				seen.State = upstream.StateUp.String()
 			}
 			s.Views = append(s.Views, nodeView{v.Node, seen})
 		}
-		if s.PeerView = verdict(s.Views); s.State == upstream.StateUp.String() {
+		if s.PeerView = majorityView(s.Views); s.State == upstream.StateUp.String() {
 			s.Since = healthy[p.Addr]
 		}
 		list = append(list, s)
@@ -196,8 +196,8 @@ func (s *Server) clusterServers(u *lb.UpstreamStatus, views []control.View) []cl
 	return list
 }
 
-// verdict is what most nodes see.
-func verdict(views []nodeView) (most control.PeerView) {
+// majorityView returns the state that most nodes see. Up loses a tie.
+func majorityView(views []nodeView) (majority control.PeerView) {
 	best := 0
 	for _, v := range views {
 		n := 0
@@ -206,36 +206,36 @@ func verdict(views []nodeView) (most control.PeerView) {
 				n++
 			}
 		}
-		if n > best || n == best && most.State == upstream.StateUp.String() {
-			most, best = v.PeerView, n
+		if n > best || n == best && majority.State == upstream.StateUp.String() {
+			majority, best = v.PeerView, n
 		}
 	}
-	return most
+	return majority
 }
 
-// Bounds of how many changes are told.
-const usualChanges, mostChanges = 50, 1000
+// The default and maximum number of listed changes.
+const defaultListLimit, maxChanges = 50, 1000
 
 func changes(c *call, n control.Node) (any, error) {
-	limit := usualChanges
+	limit := defaultListLimit
 	if text := c.r.URL.Query().Get("limit"); text != "" {
 		var err error
-		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > mostChanges {
-			return nil, fail(http.StatusBadRequest, "BadParameter", "limit is not a number from 1 to %d", mostChanges)
+		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > maxChanges {
+			return nil, fail(http.StatusBadRequest, "BadParameter", "limit is not a number from 1 to %d", maxChanges)
 		}
 	}
 	c.catchUp()
 	return n.Changes(limit), nil
 }
 
-// undo takes a change back, and answers with the change that does so.
+// undo reverts a change and responds with the reverting change.
 func undo(c *call) (int, any, error) {
-	index, err := strconv.ParseUint(c.names[0], 10, 64)
+	index, err := strconv.ParseUint(c.pathArgs[0], 10, 64)
 	if err != nil {
 		return 0, nil, notFound("ChangeNotFound", "change")
 	}
-	index, err = c.change(func(n control.Node, by control.Write) (control.Outcome, error) {
-		return n.Undo(c.r.Context(), by, index)
+	index, err = c.commitChange(func(n control.Node, opts control.WriteOptions) (control.Outcome, error) {
+		return n.Undo(c.r.Context(), opts, index)
 	})
 	if f, is := errors.AsType[*failure](err); is && f.Status == http.StatusConflict {
 		f.Code = "ChangedSince"
@@ -243,15 +243,15 @@ func undo(c *call) (int, any, error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	list := (*c.node.Load()).Changes(mostChanges)
+	list := (*c.node.Load()).Changes(maxChanges)
 	i := slices.IndexFunc(list, func(made control.Change) bool { return made.Index == index })
 	if i < 0 {
-		return http.StatusNoContent, nil, nil // others have made a thousand since
+		return http.StatusNoContent, nil, nil // a thousand later changes have displaced it
 	}
 	return http.StatusOK, list[i], nil
 }
 
-// configuration is that of a node, beside the one of the node that is asked.
+// configuration compares a node's configuration with that of the queried node.
 type configuration struct {
 	Node    string    `json:"node"`
 	Hash    string    `json:"hash"`
@@ -277,7 +277,7 @@ func configurations(c *call, n control.Node) (any, error) {
 	return list, nil
 }
 
-// keyRing tells of keys without their secrets.
+// keyRing describes a key ring without its secrets.
 type keyRing struct {
 	Ring string `json:"ring"`
 	Keys []key  `json:"keys"`
@@ -286,7 +286,7 @@ type keyRing struct {
 type key struct {
 	ID    uint16    `json:"id"`
 	Since time.Time `json:"since"`
-	Use   string    `json:"use"` // seals, opens
+	Use   string    `json:"use"` // "seals" (encrypts and decrypts) or "opens" (only decrypts)
 }
 
 func keys(_ *call, n control.Node) (any, error) {
@@ -305,7 +305,7 @@ func keys(_ *call, n control.Node) (any, error) {
 	return list, nil
 }
 
-// certificate is one that a node shows to clients.
+// certificate is a TLS certificate that a node presents to clients.
 type certificate struct {
 	Node     string    `json:"node"`
 	Names    []string  `json:"names"`
@@ -314,7 +314,7 @@ type certificate struct {
 	File     string    `json:"file"` // as configured
 }
 
-func ownCertificates(c *call) (int, any, error) {
+func localCertificates(c *call) (int, any, error) {
 	list := []certificate{}
 	for _, o := range c.Balancer.Certificates() {
 		list = append(list, certificate{Names: o.Names, NotAfter: o.Until.UTC(), Issuer: o.Issuer, File: o.File})
@@ -324,7 +324,7 @@ func ownCertificates(c *call) (int, any, error) {
 
 func certificates(c *call, n control.Node) (any, error) {
 	all := []certificate{}
-	everywhere(c.r.Context(), n, "certificates", func(node string, text []byte) {
+	queryAllNodes(c.r.Context(), n, "certificates", func(node string, text []byte) {
 		var list []certificate
 		if json.Unmarshal(text, &list) != nil {
 			return
@@ -340,40 +340,40 @@ func certificates(c *call, n control.Node) (any, error) {
 	return all, nil
 }
 
-// tracedRequest is the way of a request, and where it came in.
+// tracedRequest is a request trace with the node that received the request.
 type tracedRequest struct {
 	Node string `json:"node"`
 	*lb.Traced
 }
 
-// ownRequests are those that this node has traced, or the one that the path names.
-func ownRequests(c *call) (int, any, error) {
+// localRequests responds with this node's request traces, or the one named in the path.
+func localRequests(c *call) (int, any, error) {
 	list := []tracedRequest{}
-	for _, o := range c.Balancer.Traced(strings.Join(c.names, "")) {
+	for _, o := range c.Balancer.Traces(strings.Join(c.pathArgs, "")) {
 		list = append(list, tracedRequest{Traced: o})
 	}
-	return http.StatusOK, list[:min(len(list), usualChanges)], nil
+	return http.StatusOK, list[:min(len(list), defaultListLimit)], nil
 }
 
-// requests are those of all nodes.
+// requests returns the request traces of all nodes.
 func requests(c *call, n control.Node) (any, error) {
 	all := []tracedRequest{}
-	everywhere(c.r.Context(), n, strings.Join(append([]string{"requests"}, c.names...), "/"), func(node string, text []byte) {
+	queryAllNodes(c.r.Context(), n, strings.Join(append([]string{"requests"}, c.pathArgs...), "/"), func(node string, text []byte) {
 		var list []tracedRequest
 		if json.Unmarshal(text, &list) != nil {
 			return
 		}
 		for _, o := range list {
-			o.Node, o.URI = node, lb.RedactURI(o.URI) // a node of an older version sends it whole
+			o.Node, o.URI = node, lb.RedactURI(o.URI) // older versions send the URI unredacted
 			all = append(all, o)
 		}
 	})
-	if len(c.names) > 0 {
+	if len(c.pathArgs) > 0 {
 		if len(all) == 0 {
 			return nil, notFound("RequestNotFound", "request")
 		}
 		return all[0], nil
 	}
 	slices.SortStableFunc(all, func(a, b tracedRequest) int { return b.Time.Compare(a.Time) })
-	return all[:min(len(all), usualChanges)], nil
+	return all[:min(len(all), defaultListLimit)], nil
 }

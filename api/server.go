@@ -17,62 +17,62 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// The versions of the contract that are served.
+// The supported range of NGINX Plus API versions.
 const firstVersion, lastVersion = 4, 9
 
-// Server answers for one weir.
+// Server serves the API of one weir process.
 type Server struct {
 	Balancer *lb.Balancer
 	Resolver *discovery.Resolver
-	Version  string // of weir
+	Version  string // weir's version
 
-	node   atomic.Pointer[control.Node]
-	events events
-	reset  struct{ accepted, requests atomic.Int64 } // what there was when somebody set the counters back
+	node      atomic.Pointer[control.Node]
+	events    eventHub
+	resetBase struct{ accepted, requests atomic.Int64 } // counter values at the last reset
 }
 
-// SetNode says who makes changes; until then there are none.
+// SetNode sets the node that commits changes. Writes that need it fail until it is set.
 func (s *Server) SetNode(n control.Node) { s.node.Store(&n) }
 
-// API implements lb.Admin. With write they may change something.
+// API implements lb.Admin. The handler allows changes only if write is set.
 func (s *Server) API(base string, write bool) http.Handler {
 	origins := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var status int
-		var answer any
+		var resp any
 		if f := s.checkBrowser(origins, r, write); f != nil {
-			status, answer = f.Status, f.body()
+			status, resp = f.Status, f.body()
 		} else {
-			status, answer = s.reply(w.Header(), r, segments(r.URL.Path, base), write)
+			status, resp = s.respond(w.Header(), r, segments(r.URL.Path, base), write)
 		}
 		if status == http.StatusNoContent {
 			w.WriteHeader(status)
 			return
 		}
-		if stream, is := answer.(http.HandlerFunc); is {
+		if stream, is := resp.(http.HandlerFunc); is {
 			stream(w, r)
 			return
 		}
-		text, err := json.Marshal(answer)
+		text, err := json.Marshal(resp)
 		if err != nil {
 			status, text = http.StatusInternalServerError, nil
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.Header().Set("Content-Length", strconv.Itoa(len(text)))
 		w.WriteHeader(status)
-		_, _ = w.Write(text) // a client that has gone needs none
+		_, _ = w.Write(text) // fails only if the client has disconnected
 	})
 }
 
-// Dashboard implements lb.Admin: it serves the page that asks the API at a path.
+// Dashboard implements lb.Admin. It serves the dashboard for the API at the given path.
 func (s *Server) Dashboard(api string) http.Handler { return dashboard.Handler(api) }
 
-// segments are the parts of a path behind the location's. One whose location is a regular expression begins with its first
-// number, or with our name.
+// segments splits the part of path after the location prefix base. For a regular expression location, the result starts
+// at the first number or at clusterAPIName.
 func segments(path, base string) []string {
 	rest, ok := strings.CutPrefix(path, strings.TrimSuffix(base, "/"))
 	parts := strings.FieldsFunc(rest, func(c rune) bool { return c == '/' })
-	for !ok && len(parts) > 0 && parts[0] != ownName && !isNumber(parts[0]) {
+	for !ok && len(parts) > 0 && parts[0] != clusterAPIName && !isNumber(parts[0]) {
 		parts = parts[1:]
 	}
 	return parts
@@ -83,21 +83,21 @@ func isNumber(s string) bool {
 	return err == nil
 }
 
-// call is a request for an endpoint.
+// call is the state of one API request.
 type call struct {
 	*Server
-	r       *http.Request
-	header  http.Header // of the reply
-	version int
-	stream  bool     // the path is below stream
-	names   []string // what stands in the path for a star
+	r        *http.Request
+	header   http.Header // response headers
+	version  int
+	stream   bool     // the path is under /stream
+	pathArgs []string // path segments that matched wildcards
 
 	triedCatchUp bool
 	stale        bool // the catch-up failed
 }
 
-// catchUp applies every change that any node acknowledged before the request, once per request. Without a quorum
-// the request goes on with local state, and the response says so.
+// catchUp applies every change that any node acknowledged before the request, once per request. Without a quorum the
+// request continues with local state, and the response is marked as stale.
 func (c *call) catchUp() {
 	node := c.node.Load()
 	if c.triedCatchUp || node == nil {
@@ -109,11 +109,11 @@ func (c *call) catchUp() {
 	}
 }
 
-// reply makes the reply to a request, whatever comes of it.
-func (s *Server) reply(header http.Header, r *http.Request, path []string, write bool) (status int, answer any) {
-	status, answer, err := s.answer(header, r, path, write)
+// respond returns the status and body for a request, converting errors to error responses.
+func (s *Server) respond(header http.Header, r *http.Request, path []string, write bool) (status int, resp any) {
+	status, resp, err := s.dispatch(header, r, path, write)
 	if err == nil {
-		return status, answer
+		return status, resp
 	}
 	f, failed := errors.AsType[*failure](err)
 	if !failed {
@@ -122,8 +122,8 @@ func (s *Server) reply(header http.Header, r *http.Request, path []string, write
 	return f.Status, f.body()
 }
 
-// answer finds the endpoint of a path and asks it.
-func (s *Server) answer(header http.Header, r *http.Request, path []string, write bool) (status int, answer any, err error) {
+// dispatch finds the endpoint for a path and runs its action.
+func (s *Server) dispatch(header http.Header, r *http.Request, path []string, write bool) (status int, resp any, err error) {
 	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
 	if !reads && !write {
 		return 0, nil, fail(http.StatusMethodNotAllowed, "MethodDisabled", "method disabled")
@@ -133,15 +133,15 @@ func (s *Server) answer(header http.Header, r *http.Request, path []string, writ
 	}
 	c, list := &call{Server: s, r: r, header: header}, endpoints()
 	c.triedCatchUp = r.RemoteAddr == "" // Get asks for this node's own view, within a short deadline
-	if len(path) > 1 && path[0] == ownName {
-		path, list, c.version = path[1:], ownEndpoints(), lastVersion
-		if path[0] != ownVersion {
+	if len(path) > 1 && path[0] == clusterAPIName {
+		path, list, c.version = path[1:], clusterEndpoints(), lastVersion
+		if path[0] != clusterAPIVersion {
 			return 0, nil, notFound("UnknownVersion", "version")
 		}
 	} else if c.version, err = strconv.Atoi(path[0]); err != nil || c.version < firstVersion || c.version > lastVersion {
 		return 0, nil, notFound("UnknownVersion", "version")
 	}
-	e := c.find(list, path[1:])
+	e := c.matchEndpoint(list, path[1:])
 	if e == nil {
 		return 0, nil, pathNotFound()
 	}
@@ -149,10 +149,10 @@ func (s *Server) answer(header http.Header, r *http.Request, path []string, writ
 	if do == nil {
 		return 0, nil, fail(http.StatusMethodNotAllowed, "MethodNotSupported", "method not supported")
 	}
-	if status, answer, err = do(c); err == nil && reads && r.URL.Query().Has("fields") {
-		answer, err = restrict(answer, strings.Split(r.URL.Query().Get("fields"), ","))
+	if status, resp, err = do(c); err == nil && reads && r.URL.Query().Has("fields") {
+		resp, err = filterFields(resp, strings.Split(r.URL.Query().Get("fields"), ","))
 	}
-	return status, answer, err
+	return status, resp, err
 }
 
 func versions() (list []int) {
@@ -162,21 +162,21 @@ func versions() (list []int) {
 	return list
 }
 
-// find returns the endpoint of a path, which may have names of things in it.
-func (c *call) find(list []endpoint, path []string) *endpoint {
+// matchEndpoint returns the endpoint that matches path, or nil, and stores the wildcard segments in c.pathArgs.
+func (c *call) matchEndpoint(list []endpoint, path []string) *endpoint {
 	for _, e := range list {
 		want := ascii.Fields(strings.ReplaceAll(e.path, "/", " "))
 		have := path
 		if n := len(want); n > 0 && want[n-1] == "**" && len(path) >= n {
 			have = append(slices.Clone(path[:n-1]), strings.Join(path[n-1:], "/"))
 		}
-		if len(want) != len(have) || e.since > c.version || strings.HasPrefix(e.path, "stream") && !c.Balancer.Streams() {
+		if len(want) != len(have) || e.since > c.version || strings.HasPrefix(e.path, "stream") && !c.Balancer.HasStream() {
 			continue
 		}
-		c.names = c.names[:0]
+		c.pathArgs = c.pathArgs[:0]
 		if slices.EqualFunc(want, have, func(w, p string) bool {
 			if w[0] == '*' {
-				c.names = append(c.names, p)
+				c.pathArgs = append(c.pathArgs, p)
 			}
 			return w == p || w[0] == '*'
 		}) {
@@ -187,15 +187,15 @@ func (c *call) find(list []endpoint, path []string) *endpoint {
 	return nil
 }
 
-// restrict leaves only some members of an object, or of each object of a collection. No names at all ask what a collection
-// has.
-func restrict(answer any, fields []string) (any, error) {
-	if _, stream := answer.(http.Handler); stream {
-		return answer, nil
+// filterFields implements the "fields" parameter: it keeps only these members of an object, or of each object in a
+// collection. With an empty list it returns the names in the collection.
+func filterFields(resp any, fields []string) (any, error) {
+	if _, stream := resp.(http.Handler); stream {
+		return resp, nil
 	}
-	objects, isCollection := answer.(collection)
+	objects, isCollection := resp.(collection)
 	if !isCollection {
-		return only(answer, fields)
+		return filterObjectFields(resp, fields)
 	}
 	if len(fields) == 1 && fields[0] == "" {
 		names := []string{}
@@ -208,15 +208,15 @@ func restrict(answer any, fields []string) (any, error) {
 	out := collection{}
 	for name, o := range objects {
 		var err error
-		if out[name], err = only(o, fields); err != nil {
+		if out[name], err = filterObjectFields(o, fields); err != nil {
 			return nil, err
 		}
 	}
 	return out, nil
 }
 
-// only leaves some members of an object; what is none stays as it is.
-func only(object any, fields []string) (any, error) {
+// filterObjectFields keeps only the given members of a JSON object. It returns other values unchanged.
+func filterObjectFields(object any, fields []string) (any, error) {
 	text, err := json.Marshal(object)
 	if err != nil {
 		return nil, err
@@ -233,7 +233,7 @@ func only(object any, fields []string) (any, error) {
 	return members, nil
 }
 
-// localAddr is the address that the client has reached.
+// localAddr returns the local address that the client connected to.
 func localAddr(r *http.Request) string {
 	at, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	if !ok || at.IP == nil {

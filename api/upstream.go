@@ -14,11 +14,11 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// numberOf makes a number of an id that programs keep whole which know floating-point numbers only. It is the same on every
-// node, and after a restart.
-func numberOf(id upstream.ServerID) uint64 { return uint64(id) >> 11 }
+// numericID shortens a server ID to 53 bits, so that clients that parse JSON numbers as floats keep it exact. It is the
+// same on every node and across restarts.
+func numericID(id upstream.ServerID) uint64 { return uint64(id) >> 11 }
 
-// upstreams are those of the block that is asked for.
+// upstreams returns the upstreams with a zone in the requested block, http or stream.
 func upstreams(c *call) collection {
 	c.catchUp()
 	out := collection{}
@@ -30,18 +30,18 @@ func upstreams(c *call) collection {
 	return out
 }
 
-// key is that of the upstream that the path names.
-func (c *call) key() config.UpstreamKey {
+// upstreamKey returns the key of the upstream named in the path.
+func (c *call) upstreamKey() config.UpstreamKey {
 	if c.stream {
-		return config.KeyOf(config.InStream, c.names[0])
+		return config.KeyOf(config.InStream, c.pathArgs[0])
 	}
-	return config.KeyOf(config.InHTTP, c.names[0])
+	return config.KeyOf(config.InHTTP, c.pathArgs[0])
 }
 
-// named returns the lines of the upstream that the path names.
-func (c *call) named() (*lb.UpstreamStatus, error) {
+// upstreamLines returns the server lines of the upstream named in the path.
+func (c *call) upstreamLines() (*lb.UpstreamStatus, error) {
 	c.catchUp()
-	u, ok := c.Balancer.Lines(c.key())
+	u, ok := c.Balancer.UpstreamServers(c.upstreamKey())
 	switch {
 	case !ok:
 		return nil, notFound("UpstreamNotFound", "upstream")
@@ -51,19 +51,19 @@ func (c *call) named() (*lb.UpstreamStatus, error) {
 	return &u, nil
 }
 
-// whole returns the upstream with what its servers do.
-func (c *call) whole() (*lb.UpstreamStatus, error) {
-	if _, err := c.named(); err != nil {
+// upstreamWithPeers returns the upstream named in the path, including the state of its peers.
+func (c *call) upstreamWithPeers() (*lb.UpstreamStatus, error) {
+	if _, err := c.upstreamLines(); err != nil {
 		return nil, err
 	}
-	if list := c.Balancer.Upstreams(c.key()); len(list) > 0 {
+	if list := c.Balancer.Upstreams(c.upstreamKey()); len(list) > 0 {
 		return &list[0], nil
 	}
 	return nil, notFound("UpstreamNotFound", "upstream")
 }
 
 func upstreamOf(c *call) (int, any, error) {
-	u, err := c.whole()
+	u, err := c.upstreamWithPeers()
 	if err != nil {
 		return 0, nil, err
 	}
@@ -71,10 +71,10 @@ func upstreamOf(c *call) (int, any, error) {
 }
 
 func resetUpstream(c *call) (int, any, error) {
-	if _, err := c.named(); err != nil {
+	if _, err := c.upstreamLines(); err != nil {
 		return 0, nil, err
 	}
-	c.Balancer.ResetStatistics(c.key())
+	c.Balancer.ResetStatistics(c.upstreamKey())
 	return http.StatusNoContent, nil, nil
 }
 
@@ -87,21 +87,21 @@ func (c *call) upstream(u *lb.UpstreamStatus) upstreamObject {
 		out.Queue = &queueObject{Size: u.Queued, MaxSize: n, Overflows: u.Pool.Overflows}
 	}
 	checks := map[string]health.Counts{}
-	for _, p := range c.Balancer.Checked(u.Config.Key()) {
+	for _, p := range c.Balancer.HealthCheckStatus(u.Config.Key()) {
 		checks[p.Peer.Addr] = p.Counts
 	}
 	now, clock := time.Now(), wire.Now()
-	at := func(t int64) string { return stamp(now.Add(time.Duration(t - clock))) }
+	at := func(t int64) string { return formatTime(now.Add(time.Duration(t - clock))) }
 	services := map[upstream.ServerID]string{}
 	for i := range u.Servers {
-		if s := u.Servers[i].Question.Service; s != "" {
+		if s := u.Servers[i].Query.Service; s != "" {
 			services[u.Servers[i].LineID(u.Config.Key())] = s
 		}
 	}
 	for i := range u.Pool.Peers {
 		p := &u.Pool.Peers[i]
 		o := commonPeerObject{
-			ID: numberOf(p.ID), Server: p.Addr, Name: p.Server, Service: services[p.Line], Backup: p.Backup, Weight: p.Weight, State: p.State.String(), Active: p.Active, MaxConns: p.MaxConns,
+			ID: numericID(p.ID), Server: p.Addr, Name: p.Server, Service: services[p.Line], Backup: p.Backup, Weight: p.Weight, State: p.State.String(), Active: p.Active, MaxConns: p.MaxConns,
 			Sent: p.Sent, Received: p.Received, Fails: p.Fails, Unavail: p.Unavail, Downtime: p.Downtime.Milliseconds(),
 		}
 		if p.Requests > 0 {
@@ -118,7 +118,7 @@ func (c *call) upstream(u *lb.UpstreamStatus) upstreamObject {
 	return out
 }
 
-// peer adds what is told of a server by the kind of its upstream.
+// peer adds the http-specific or stream-specific fields to o.
 func (c *call) peer(o commonPeerObject, p *upstream.PeerStatus) any {
 	// A time is omitted until an attempt has succeeded; below a millisecond it is 0.
 	ms := func(d time.Duration) *int64 {
@@ -140,7 +140,7 @@ func (c *call) peer(o commonPeerObject, p *upstream.PeerStatus) any {
 
 func latenciesOf(l *upstream.Latencies) *latencyObject {
 	o := &latencyObject{Sum: l.Sum.Milliseconds(), Buckets: map[string]uint64{}}
-	l.Classes(func(bound time.Duration, upTo uint64) {
+	l.EachBucket(func(bound time.Duration, upTo uint64) {
 		name := "inf"
 		if bound > 0 {
 			name = strconv.FormatInt(bound.Milliseconds(), 10)
@@ -157,7 +157,7 @@ func (c *call) readTagged(read func() error) (index uint64, err error) {
 		return 0, read()
 	}
 	c.catchUp()
-	etag, index := (*node).ReadUpstream(c.r.Context(), string(c.key()), func() { err = read() })
+	etag, index := (*node).ReadUpstream(c.r.Context(), string(c.upstreamKey()), func() { err = read() })
 	if err == nil {
 		control.SetETag(c.header, etag)
 	}
@@ -167,8 +167,8 @@ func (c *call) readTagged(read func() error) (index uint64, err error) {
 func servers(c *call) (int, any, error) {
 	var u *lb.UpstreamStatus
 	_, err := c.readTagged(func() (err error) {
-		if u, err = c.named(); err == nil && follows(u) {
-			u, err = c.whole()
+		if u, err = c.upstreamLines(); err == nil && hasResolvedServers(u) {
+			u, err = c.upstreamWithPeers()
 		}
 		return err
 	})
@@ -178,27 +178,27 @@ func servers(c *call) (int, any, error) {
 	return http.StatusOK, serversOf(u), nil
 }
 
-// follows reports whether names are among the lines of an upstream, which stand for other servers.
-func follows(u *lb.UpstreamStatus) bool {
-	return slices.ContainsFunc(u.Servers, func(s upstream.Server) bool { return s.Question != config.Question{} })
+// hasResolvedServers reports whether any server of u is a DNS name that resolves at runtime.
+func hasResolvedServers(u *lb.UpstreamStatus) bool {
+	return slices.ContainsFunc(u.Servers, func(s upstream.Server) bool { return s.Query != config.Question{} })
 }
 
 func server(c *call) (int, any, error) {
 	var o *serverObject
 	_, err := c.readTagged(func() (err error) {
-		_, o, err = c.serverNamed()
+		_, o, err = c.serverFromPath()
 		return err
 	})
 	return http.StatusOK, o, err
 }
 
-// serverNamed returns the server of the number in the path.
-func (c *call) serverNamed() (*lb.UpstreamStatus, *serverObject, error) {
-	u, err := c.named()
+// serverFromPath returns the server whose numeric ID is in the path.
+func (c *call) serverFromPath() (*lb.UpstreamStatus, *serverObject, error) {
+	u, err := c.upstreamLines()
 	if err != nil {
 		return nil, nil, err
 	}
-	number, err := strconv.ParseUint(c.names[1], 10, 64)
+	number, err := strconv.ParseUint(c.pathArgs[1], 10, 64)
 	if err != nil {
 		return nil, nil, fail(http.StatusBadRequest, "UpstreamBadServerId", "invalid server id")
 	}
@@ -206,15 +206,15 @@ func (c *call) serverNamed() (*lb.UpstreamStatus, *serverObject, error) {
 }
 
 func (c *call) serverByID(u *lb.UpstreamStatus, number uint64) (_ *lb.UpstreamStatus, _ *serverObject, err error) {
-	if i, _ := lineOf(u, number); i >= 0 {
+	if i, _ := findLine(u, number); i >= 0 {
 		o := lineObject(u, i)
 		return u, &o, nil
 	}
-	if u, err = c.whole(); err != nil {
+	if u, err = c.upstreamWithPeers(); err != nil {
 		return nil, nil, err
 	}
 	if at := peerIndex(u, number); at >= 0 {
-		if i, _ := lineOf(u, numberOf(u.Pool.Peers[at].Line)); i >= 0 {
+		if i, _ := findLine(u, numericID(u.Pool.Peers[at].Line)); i >= 0 {
 			o := addressObject(u, lineObject(u, i), &u.Pool.Peers[at])
 			return u, &o, nil
 		}
@@ -222,17 +222,17 @@ func (c *call) serverByID(u *lb.UpstreamStatus, number uint64) (_ *lb.UpstreamSt
 	return nil, nil, notFound("UpstreamServerNotFound", "server with id "+strconv.FormatUint(number, 10))
 }
 
-// lineOf finds the line with a number, and returns its place and its id; -1: there is none.
-func lineOf(u *lb.UpstreamStatus, number uint64) (int, upstream.ServerID) {
+// findLine returns the index and ID of the server line with the given numeric ID. The index is -1 if there is none.
+func findLine(u *lb.UpstreamStatus, number uint64) (int, upstream.ServerID) {
 	for i := range u.Servers {
-		if id := u.Servers[i].LineID(u.Config.Key()); numberOf(id) == number {
+		if id := u.Servers[i].LineID(u.Config.Key()); numericID(id) == number {
 			return i, id
 		}
 	}
 	return -1, 0
 }
 
-// serversOf are the lines of an upstream, each followed by the addresses that its name led to.
+// serversOf returns the server lines of an upstream, each followed by its resolved addresses.
 func serversOf(u *lb.UpstreamStatus) []serverObject {
 	out := make([]serverObject, 0, len(u.Servers))
 	children := map[upstream.ServerID][]*upstream.PeerStatus{}
@@ -244,7 +244,7 @@ func serversOf(u *lb.UpstreamStatus) []serverObject {
 	for i := range u.Servers {
 		o := lineObject(u, i)
 		out = append(out, o)
-		if !u.Servers[i].Written().Resolve {
+		if !u.Servers[i].ConfigLine().Resolve {
 			continue
 		}
 		for _, p := range children[u.Servers[i].LineID(u.Config.Key())] {
@@ -257,7 +257,7 @@ func serversOf(u *lb.UpstreamStatus) []serverObject {
 func serverObjectOf(line *config.ServerLine, id upstream.ServerID, stream bool) serverObject {
 	seconds := func(d time.Duration) string { return strconv.Itoa(int(d/time.Second)) + "s" }
 	o := serverObject{
-		ID: numberOf(id), Server: line.Address, Service: line.Service, Weight: line.Weight, MaxConns: line.MaxConns, MaxFails: line.MaxFails,
+		ID: numericID(id), Server: line.Address, Service: line.Service, Weight: line.Weight, MaxConns: line.MaxConns, MaxFails: line.MaxFails,
 		FailTimeout: seconds(line.FailTimeout), SlowStart: seconds(line.SlowStart), Backup: line.Backup, Down: line.Down, draining: line.Drain,
 	}
 	if !stream {

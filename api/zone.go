@@ -8,11 +8,11 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// responses sums replies up by their class, and tells each status from version 7 on.
+// responses sums response counts by status class. From API version 7 on it also lists each status code.
 func (c *call) responses(statuses map[int]uint64) (o responsesObject) {
 	for status, n := range statuses {
 		class := o.class(status)
-		if class == nil { // no reply
+		if class == nil { // no response
 			continue
 		}
 		*class += n
@@ -28,7 +28,7 @@ func (c *call) responses(statuses map[int]uint64) (o responsesObject) {
 	return o
 }
 
-// class is where replies of a status are counted; nil: nowhere.
+// class returns the counter for the class of status, or nil if there is none.
 func (o *responsesObject) class(status int) *uint64 {
 	classes := [...]*uint64{nil, &o.Informational, &o.Success, &o.Redirection, &o.ClientErrors, &o.ServerErrors}
 	if i := status / 100; i > 0 && i < len(classes) {
@@ -94,24 +94,24 @@ func caches(c *call) collection {
 }
 
 func served(z *cache.Zone, s request.CacheStatus) servedObject {
-	n := z.Counted(s)
+	n := z.CountFor(s)
 	return servedObject{n.Responses, n.Bytes}
 }
 
 func stored(z *cache.Zone, s request.CacheStatus) servedStoreObject {
-	n := z.Counted(s)
+	n := z.CountFor(s)
 	return servedStoreObject{served(z, s), n.ResponsesKept, n.BytesKept}
 }
 
-// page is the unit in which the API reports the memory of zones, in bytes.
-const page = 4096
+// slabPageSize is the unit in which the API reports the memory of zones, in bytes.
+const slabPageSize = 4096
 
 // slabs reports each zone as one slot class: the power of two that holds its average entry.
 func slabs(c *call) collection {
 	out := collection{}
 	for name, z := range c.Balancer.Zones() {
-		used := z.Used/page + 1
-		free := max(z.Size/page-used, 0)
+		used := z.Used/slabPageSize + 1
+		free := max(z.Size/slabPageSize-used, 0)
 		slot := int64(64)
 		for z.Entries > 0 && slot*z.Entries < z.Used {
 			slot *= 2
@@ -130,10 +130,10 @@ type SyncStatus struct {
 	MessagesIn  uint64 `json:"msgs_in"`
 	MessagesOut uint64 `json:"msgs_out"`
 	BytesOut    uint64 `json:"bytes_out"`
-	NodesOnline int    `json:"nodes_online"` // without this one
+	NodesOnline int    `json:"nodes_online"` // excluding this node
 }
 
-// SyncReporter reports the SyncStatus. The node that SetNode names may be one.
+// SyncReporter reports the SyncStatus. The node passed to SetNode may implement it.
 type SyncReporter interface{ SyncStatus() SyncStatus }
 
 func zoneSync(c *call) (int, any, error) {

@@ -10,22 +10,22 @@ import (
 	"time"
 )
 
-// sessions are clients at a virtual address, and the server behind it.
-type sessions struct {
-	*floating
-	waiting chan struct{} // has one for each client who waits at the server
+// vipSessions is a set of clients of a virtual IP and the backend behind it.
+type vipSessions struct {
+	*vipCluster
+	waiting chan struct{} // one value per client waiting at the backend
 }
 
-// answering is how long the server takes for an answer.
-const answering = 100 * time.Millisecond
+// responseDelay is how long the backend takes to respond.
+const responseDelay = 100 * time.Millisecond
 
-// serve answers who says "now!". Who says "wait", or asks for a WebSocket, waits.
-func (s *sessions) serve(conn net.Conn) {
+// serve responds to "now!". It leaves "wait" and WebSocket requests waiting.
+func (s *vipSessions) serve(conn net.Conn) {
 	defer conn.Close()
 	said := make([]byte, 4)
 	switch n, _ := conn.Read(said); string(said[:n]) {
 	case "now!":
-		wait(s.t.Context(), answering)
+		sleepCtx(s.t.Context(), responseDelay)
 		conn.Write([]byte("here"))
 		return
 	case "GET ":
@@ -35,16 +35,17 @@ func (s *sessions) serve(conn net.Conn) {
 	io.Copy(io.Discard, conn)
 }
 
-func (s *sessions) dial(port string) (net.Conn, error) {
-	conn, err := s.client.Dial(s.t.Context(), "tcp", net.JoinHostPort(s.virtual, port))
+func (s *vipSessions) dial(port string) (net.Conn, error) {
+	conn, err := s.client.Dial(s.t.Context(), "tcp", net.JoinHostPort(s.vip, port))
 	if err == nil {
-		err = conn.SetDeadline(time.Now().Add(limit))
+		err = conn.SetDeadline(time.Now().Add(testTimeout))
 	}
 	return conn, err
 }
 
-// ends has a client of stream and a WebSocket wait while something happens to the node that has the address, and tells how long they do.
-func (s *sessions) ends(what string, most time.Duration, do func(n *floatingNode)) *floatingNode {
+// checkWaitingClientsClosed runs do on the holder while a stream client and a WebSocket wait, and checks how soon they
+// are disconnected.
+func (s *vipSessions) checkWaitingClientsClosed(what string, most time.Duration, do func(n *vipNode)) *vipNode {
 	s.t.Helper()
 	conns := map[string]net.Conn{}
 	for port, says := range map[string]string{"82": "wait", "80": "GET /socket HTTP/1.1\r\nHost: shop\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n"} {
@@ -72,8 +73,9 @@ func (s *sessions) ends(what string, most time.Duration, do func(n *floatingNode
 	return n
 }
 
-// moves has many clients come and go while something moves the address, and tells whose sessions broke off.
-func (s *sessions) moves(what string, do func(n *floatingNode)) *floatingNode {
+// checkShortSessionsSurvive runs many short sessions while do moves the virtual IP, and reports those that were
+// interrupted.
+func (s *vipSessions) checkShortSessionsSurvive(what string, do func(n *vipNode)) *vipNode {
 	s.t.Helper()
 	var clients sync.WaitGroup
 	var served, cut atomic.Int64
@@ -88,7 +90,7 @@ func (s *sessions) moves(what string, do func(n *floatingNode)) *floatingNode {
 				}
 				conn, err := s.dial("82")
 				if err != nil {
-					continue // nobody has the address
+					continue // no node holds the address
 				}
 				conn.Write([]byte("now!"))
 				if n, _ := conn.Read(make([]byte, 4)); n == 4 {
@@ -102,7 +104,7 @@ func (s *sessions) moves(what string, do func(n *floatingNode)) *floatingNode {
 	}
 	n := s.holder()
 	do(n)
-	for deadline := time.Now().Add(limit); s.holder() == n; wait(s.t.Context(), 10*time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); s.holder() == n; sleepCtx(s.t.Context(), 10*time.Millisecond) {
 		if time.Now().After(deadline) {
 			s.t.Fatalf("%s: the address stays on %s", what, n.Name)
 		}
@@ -115,12 +117,12 @@ func (s *sessions) moves(what string, do func(n *floatingNode)) *floatingNode {
 	return n
 }
 
-// TestClientsOfVirtualAddress: no short session breaks off when the address moves as planned, though the node serves as another user than
-// root; and when it is lost, or the node stops, clients that wait hear of it while the node can still tell them.
-func TestClientsOfVirtualAddress(t *testing.T) {
+// TestClientsOfVirtualIP checks that a planned move interrupts no short session, even if the node runs as a non-root
+// user. When a node loses the address or stops, it must disconnect waiting clients while it can still reach them.
+func TestClientsOfVirtualIP(t *testing.T) {
 	t.Parallel()
-	s := &sessions{waiting: make(chan struct{}, 1)}
-	s.floating = startFloating(t, 2, "10.77.0.200", "user nobody; stream { server { listen 82; proxy_pass 10.77.0.100:82; } }",
+	s := &vipSessions{waiting: make(chan struct{}, 1)}
+	s.vipCluster = startVIPCluster(t, 2, "10.77.0.200", "user nobody; stream { server { listen 82; proxy_pass 10.77.0.100:82; } }",
 		"location /socket { proxy_pass http://10.77.0.100:82; proxy_http_version 1.1; proxy_set_header Connection upgrade; proxy_set_header Upgrade $http_upgrade; }")
 	server, err := s.client.Listen("tcp", "10.77.0.100:82")
 	if err != nil {
@@ -137,14 +139,14 @@ func TestClientsOfVirtualAddress(t *testing.T) {
 		}
 	}()
 
-	s.restart(s.moves("drained", func(n *floatingNode) { n.cmd.Process.Signal(syscall.SIGQUIT) }))
-	s.restart(s.ends("stopped", gapMoved, func(n *floatingNode) { n.cmd.Process.Signal(syscall.SIGTERM) }))
-	s.ends("cut off from all but its clients", 2*gapDead, func(holder *floatingNode) {
+	s.restart(s.checkShortSessionsSurvive("drained", func(n *vipNode) { n.cmd.Process.Signal(syscall.SIGQUIT) }))
+	s.restart(s.checkWaitingClientsClosed("stopped", maxPlannedOutage, func(n *vipNode) { n.cmd.Process.Signal(syscall.SIGTERM) }))
+	s.checkWaitingClientsClosed("cut off from all but its clients", 2*maxFailoverOutage, func(holder *vipNode) {
 		for _, n := range s.nodes {
 			if n != holder {
 				n.killAll()
 			}
 		}
-		s.router.Cut()
+		s.router.Unplug()
 	})
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// until waits for a check to succeed.
-func (f *floating) until(what string, check func() error) {
+// await polls until check succeeds.
+func (f *vipCluster) await(what string, check func() error) {
 	f.t.Helper()
 	if err := waitFor(f.t.Context(), check); err != nil {
 		f.t.Fatalf("waiting for %s: %v", what, err)
@@ -26,9 +26,9 @@ func (f *floating) until(what string, check func() error) {
 }
 
 // awaitLog waits until a node's error log matches a regular expression.
-func (f *floating) awaitLog(n *floatingNode, pattern string) {
+func (f *vipCluster) awaitLog(n *vipNode, pattern string) {
 	f.t.Helper()
-	f.until("the log of "+n.Name, func() error {
+	f.await("the log of "+n.Name, func() error {
 		text, err := os.ReadFile(filepath.Join(f.dir, n.Name+".log"))
 		if err == nil && !regexp.MustCompile(pattern).Match(text) {
 			err = fmt.Errorf("no match for %q", pattern)
@@ -38,15 +38,15 @@ func (f *floating) awaitLog(n *floatingNode, pattern string) {
 }
 
 // cli runs a weir command on a node.
-func (f *floating) cli(n *floatingNode, args ...string) (output string, err error) {
+func (f *vipCluster) cli(n *vipNode, args ...string) (output string, err error) {
 	out, err := n.Command(buildWeir(f.t), append(args, "-c", filepath.Join(f.dir, n.Name+".conf"))...).CombinedOutput()
 	return string(out), err
 }
 
 // awaitStatus waits until "weir status" on a node prints a text.
-func (f *floating) awaitStatus(n *floatingNode, want string) {
+func (f *vipCluster) awaitStatus(n *vipNode, want string) {
 	f.t.Helper()
-	f.until("the status of "+n.Name, func() error {
+	f.await("the status of "+n.Name, func() error {
 		if out, _ := f.cli(n, "status"); !strings.Contains(out, want) {
 			return fmt.Errorf("%q is missing in:\n%s", want, out)
 		}
@@ -55,10 +55,10 @@ func (f *floating) awaitStatus(n *floatingNode, want string) {
 }
 
 // awaitHolders waits until exactly count nodes have the address on their interface.
-func (f *floating) awaitHolders(count int) (holders []*floatingNode) {
+func (f *vipCluster) awaitHolders(count int) (holders []*vipNode) {
 	f.t.Helper()
-	f.until(fmt.Sprint(count, " holders"), func() error {
-		holders = slices.DeleteFunc(slices.Clone(f.nodes), func(n *floatingNode) bool { return !n.has(f.virtual) })
+	f.await(fmt.Sprint(count, " holders"), func() error {
+		holders = slices.DeleteFunc(slices.Clone(f.nodes), func(n *vipNode) bool { return !n.hasAddr(f.vip) })
 		if len(holders) != count {
 			return fmt.Errorf("there are %d", len(holders))
 		}
@@ -67,28 +67,28 @@ func (f *floating) awaitHolders(count int) (holders []*floatingNode) {
 	return holders
 }
 
-// other returns a node that is not n.
-func (f *floating) other(n *floatingNode) *floatingNode {
+// otherNode returns a node that is not n.
+func (f *vipCluster) otherNode(n *vipNode) *vipNode {
 	return f.nodes[(slices.Index(f.nodes, n)+1)%len(f.nodes)]
 }
 
-// stays checks that the address is served by n without a break for longer than a failover takes.
-func (f *floating) stays(what string, n *floatingNode) {
+// checkStaysOn checks that n serves the address without interruption for longer than a failover takes.
+func (f *vipCluster) checkStaysOn(what string, n *vipNode) {
 	f.t.Helper()
-	for end := time.Now().Add(gapDead + time.Second); time.Now().Before(end); wait(f.t.Context(), 20*time.Millisecond) {
-		if !n.has(f.virtual) || f.holder() != n {
+	for end := time.Now().Add(maxFailoverOutage + time.Second); time.Now().Before(end); sleepCtx(f.t.Context(), 20*time.Millisecond) {
+		if !n.hasAddr(f.vip) || f.holder() != n {
 			f.t.Fatalf("%s: the address has left %s", what, n.Name)
 		}
 	}
 }
 
 // awaitCluster waits until all nodes have joined.
-func (f *floating) awaitCluster() {
+func (f *vipCluster) awaitCluster() {
 	f.t.Helper()
 	for _, n := range f.nodes {
 		f.awaitStatus(n, fmt.Sprintf("nodes: %d, leader", len(f.nodes)))
 	}
-	f.settle()
+	f.awaitStable()
 }
 
 // TestVirtualIPFirewall checks the failover from a holder that drops all IP packets but still answers ARP.
@@ -108,12 +108,12 @@ func TestVirtualIPFirewall(t *testing.T) {
 		t.Run(fmt.Sprint(c.nodes, " nodes ", c.virtual, " ", c.hook), func(t *testing.T) {
 			t.Parallel()
 			if c.long {
-				program.Story(t)
+				program.SkipUnlessScenarios(t)
 			}
-			f := startFloating(t, c.nodes, c.virtual, "", "")
+			f := startVIPCluster(t, c.nodes, c.virtual, "", "")
 			f.awaitCluster()
-			f.story("firewall", gapDead, func(n *floatingNode) { n.cut.Store(true); n.Firewall(c.hook) }, true)
-			f.stays("behind the firewall", f.awaitHolders(1)[0])
+			f.checkOutage("firewall", maxFailoverOutage, func(n *vipNode) { n.unplugged.Store(true); n.Firewall(c.hook) }, true)
+			f.checkStaysOn("behind the firewall", f.awaitHolders(1)[0])
 		})
 	}
 }
@@ -122,15 +122,15 @@ func TestVirtualIPFirewall(t *testing.T) {
 // an upgrade.
 func TestVirtualIPProcessFailures(t *testing.T) {
 	t.Parallel()
-	f := startFloating(t, 3, "10.77.0.200", "user nobody;", "")
+	f := startVIPCluster(t, 3, "10.77.0.200", "user nobody;", "")
 	f.awaitCluster()
 	keeper := descendants(f.holder().cmd.Process.Pid)[0]
 	t.Cleanup(func() { syscall.Kill(keeper, syscall.SIGCONT) })
-	n := f.story("keeper stopped", gapDead, func(*floatingNode) { syscall.Kill(keeper, syscall.SIGSTOP) }, true)
+	n := f.checkOutage("keeper stopped", maxFailoverOutage, func(*vipNode) { syscall.Kill(keeper, syscall.SIGSTOP) }, true)
 	f.awaitStatus(n, "does not respond")
-	f.awaitStatus(f.other(n), "does not respond")
+	f.awaitStatus(f.otherNode(n), "does not respond")
 	syscall.Kill(keeper, syscall.SIGCONT)
-	f.until("the recovery", func() error {
+	f.await("the recovery", func() error {
 		if out, _ := f.cli(n, "status"); strings.Contains(out, "does not respond") {
 			return errors.New(out)
 		}
@@ -144,18 +144,18 @@ func TestVirtualIPProcessFailures(t *testing.T) {
 	f.run(n.Host, "sed", "-i", "s|access_log off|access_log "+pipe+"|", conf)
 	t.Cleanup(n.killAll)
 	n.cmd.Process.Signal(syscall.SIGUSR2)
-	f.until("the handover", func() error {
+	f.await("the handover", func() error {
 		_, err := os.Stat(filepath.Join(f.dir, n.Name+".pid.oldbin"))
 		return err
 	})
-	f.stays("slow upgrade", n)
-	f.story("killed during an upgrade", gapDead, (*floatingNode).killAll, true)
+	f.checkStaysOn("slow upgrade", n)
+	f.checkOutage("killed during an upgrade", maxFailoverOutage, (*vipNode).killAll, true)
 }
 
 // TestVirtualIPWithoutGateway checks the warnings, and that the last node keeps the address after a clean stop of the other.
 func TestVirtualIPWithoutGateway(t *testing.T) {
 	t.Parallel()
-	f := startFloating(t, 2, "10.77.0.200", "", "", func(f *floating) { f.noRoute = true })
+	f := startVIPCluster(t, 2, "10.77.0.200", "", "", func(f *vipCluster) { f.noRoute = true })
 	f.awaitCluster()
 	const warning = "has no gateway"
 	if out, err := f.cli(f.nodes[0], "-t"); err != nil || !strings.Contains(out, warning) {
@@ -164,22 +164,23 @@ func TestVirtualIPWithoutGateway(t *testing.T) {
 	f.awaitLog(f.nodes[0], warning)
 	f.awaitStatus(f.nodes[0], warning)
 
-	last := f.other(f.story("stopped", gapMoved, func(n *floatingNode) { n.cmd.Process.Signal(syscall.SIGQUIT) }, true))
-	f.stays("alone", last)
+	last := f.otherNode(f.checkOutage("stopped", maxPlannedOutage, func(n *vipNode) { n.cmd.Process.Signal(syscall.SIGQUIT) }, true))
+	f.checkStaysOn("alone", last)
 	if out, err := f.cli(last, "node", "drain", "--timeout", "0"); err == nil || !strings.Contains(out, "--force") {
 		t.Errorf("drain of the last node: %v: %s", err, out)
 	}
-	f.settle()
+	f.awaitStable()
 	f.upgrade(last)
-	f.stays("upgraded", last)
+	f.checkStaysOn("upgraded", last)
 	if out, err := f.cli(last, "node", "drain", "--timeout", "0", "--force"); err != nil {
 		t.Errorf("forced drain: %v: %s", err, out)
 	}
 	f.awaitHolders(0)
 }
 
-// healPartition splits a node from the others until both sides hold the address, and checks that one gives way within 2 s.
-func (f *floating) healPartition(n *floatingNode) {
+// healPartition isolates a node until both sides hold the address, heals the partition, and checks that one side
+// releases it within 2 s.
+func (f *vipCluster) healPartition(n *vipNode) {
 	f.t.Helper()
 	var others []*network.Host
 	pids := []int{os.Getpid()}
@@ -188,21 +189,21 @@ func (f *floating) healPartition(n *floatingNode) {
 			others = append(others, o.Host)
 		}
 	}
-	f.net.Split([]*network.Host{n.Host}, others)
+	f.net.Partition([]*network.Host{n.Host}, others)
 	f.awaitHolders(2)
-	wait(f.t.Context(), 6*time.Second) // a new holder announces often for 5 s, which would hide a missing check
+	sleepCtx(f.t.Context(), 6*time.Second) // a new holder announces often for 5 s, which would hide a missing check
 	f.net.Heal()
-	begin, before := time.Now(), measured.Waited(pids...)
+	begin, before := time.Now(), measured.RunqueueWait(pids...)
 	winner := f.awaitHolders(1)[0]
-	f.until("clients at "+winner.Name, func() error {
+	f.await("clients at "+winner.Name, func() error {
 		if f.holder() != winner {
 			return fmt.Errorf("%s answered last", f.holder().Name)
 		}
 		return nil
 	})
-	took, waited := time.Since(begin), max(0, measured.Waited(pids...)-before)
+	took, waited := time.Since(begin), max(0, measured.RunqueueWait(pids...)-before)
 	f.t.Logf("one holder %v after the partition healed", took.Round(time.Millisecond))
-	if took-min(waited, maxExcused) > 2*time.Second {
+	if took-min(waited, maxCPUWaitAllowance) > 2*time.Second {
 		f.t.Errorf("two holders for %v, of which the nodes waited %v for a processor", took, waited)
 	}
 	f.awaitCluster()
@@ -215,9 +216,9 @@ func TestVirtualIPAfterPartition(t *testing.T) {
 		t.Run(virtual, func(t *testing.T) {
 			t.Parallel()
 			if strings.Contains(virtual, ":") {
-				program.Story(t)
+				program.SkipUnlessScenarios(t)
 			}
-			f := startFloating(t, 3, virtual, "", "")
+			f := startVIPCluster(t, 3, virtual, "", "")
 			f.awaitCluster()
 			f.healPartition(f.holder())
 		})
@@ -228,12 +229,12 @@ func TestVirtualIPAfterPartition(t *testing.T) {
 // differing address lines are reported.
 func TestVirtualIPOnUnequalNodes(t *testing.T) {
 	t.Parallel()
-	f := startFloating(t, 2, "fd77::200", "", "", func(f *floating) {
-		f.listen, f.cluster = "[fd77::200]:80", "address fd77::200/64 dev eth0 prefer=lb1;"
-		f.prepare = func(n *floatingNode) {
+	f := startVIPCluster(t, 2, "fd77::200", "", "", func(f *vipCluster) {
+		f.listen, f.clusterConf = "[fd77::200]:80", "address fd77::200/64 dev eth0 prefer=lb1;"
+		f.prepare = func(n *vipNode) {
 			if n.Name == "lb1" {
 				f.run(n.Host, "sh", "-c", "echo 1 >/proc/sys/net/ipv6/conf/eth0/disable_ipv6")
-				n.cluster = f.cluster + " address 10.77.0.201/24;"
+				n.clusterConf = f.clusterConf + " address 10.77.0.201/24;"
 			}
 		}
 	})
@@ -245,24 +246,24 @@ func TestVirtualIPOnUnequalNodes(t *testing.T) {
 
 // TestVirtualIPWithOlderNode checks that a node of the release before ranked probes shares an address with a current one.
 func TestVirtualIPWithOlderNode(t *testing.T) {
-	program.Story(t)
+	program.SkipUnlessScenarios(t)
 	t.Parallel()
 	old := buildCommit(t, "262c154")
 	for _, virtual := range []string{"10.77.0.200", "fd77::200"} {
 		for i := range 2 { // either may have the lower hardware address
 			t.Run(fmt.Sprint(virtual, " ", i), func(t *testing.T) {
 				t.Parallel()
-				f := startFloating(t, 2, virtual, "", "", func(f *floating) {
-					f.prepare = func(n *floatingNode) {
+				f := startVIPCluster(t, 2, virtual, "", "", func(f *vipCluster) {
+					f.prepare = func(n *vipNode) {
 						f.run(n.Host, "ip", "link", "set", "eth0", "address", fmt.Sprint("02:00:00:00:00:0", len(f.nodes)))
 						if len(f.nodes) == i+1 {
-							n.program = old
+							n.binary = old
 						}
 					}
 				})
 				f.awaitCluster()
 				for _, signal := range []syscall.Signal{syscall.SIGQUIT, syscall.SIGQUIT, syscall.SIGKILL, syscall.SIGKILL} {
-					f.restart(f.story(signal.String(), gapDead, func(n *floatingNode) { n.cmd.Process.Signal(signal) }, true))
+					f.restart(f.checkOutage(signal.String(), maxFailoverOutage, func(n *vipNode) { n.cmd.Process.Signal(signal) }, true))
 				}
 				f.healPartition(f.holder())
 				if out, _ := f.cli(f.nodes[0], "status"); strings.Contains(out, "cluster block") {

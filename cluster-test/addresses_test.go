@@ -24,77 +24,77 @@ import (
 	"github.com/weir-lb/weir/cluster-test/network"
 )
 
-// The longest times in which nobody answers at a virtual address: when its node goes, and when it dies.
+// The longest allowed outage of a virtual IP when its node releases it, and when the node dies.
 const (
-	gapMoved = time.Second
-	gapDead  = 3 * time.Second
+	maxPlannedOutage  = time.Second
+	maxFailoverOutage = 3 * time.Second
 )
 
-// maxExcused bounds how much of a delay is blamed on a busy machine. Waiting times add up over all threads, and would
-// otherwise excuse any delay.
-const maxExcused = 8 * time.Second
+// maxCPUWaitAllowance limits how much of a delay is attributed to a busy machine. CPU wait times add up over all
+// threads, so without a limit any delay would pass.
+const maxCPUWaitAllowance = 8 * time.Second
 
-// brief is what a request may take so that it does not break off when the address moves.
-const brief = 100 * time.Millisecond
+// shortRequestTime is the longest that a request may take and still survive a move of the address.
+const shortRequestTime = 100 * time.Millisecond
 
-// floating is a cluster with a virtual address, and a client that asks it all the time.
-type floating struct {
-	t       *testing.T
-	net     *network.Network
-	dir     string
-	main    string // lines of the main context
-	cluster string // the same of the cluster block
-	http    string // and of its server
-	virtual string // the address
-	listen  string // 80 unless written
-	nodes   []*floatingNode
-	client  *network.Host
-	router  *network.Host         // the gateway
-	noRoute bool                  // the nodes know no gateway
-	prepare func(n *floatingNode) // runs before a node's first start; may be nil
+// vipCluster is a cluster with a virtual IP and a client that continuously sends requests to it.
+type vipCluster struct {
+	t           *testing.T
+	net         *network.Network
+	dir         string
+	mainConf    string // directives for the main context
+	clusterConf string // directives for the cluster block
+	serverConf  string // directives for the server block
+	vip         string
+	listen      string // 80 by default
+	nodes       []*vipNode
+	client      *network.Host
+	router      *network.Host    // the gateway
+	noRoute     bool             // the nodes have no gateway
+	prepare     func(n *vipNode) // runs before a node's first start; may be nil
 
-	mu      sync.Mutex
-	last    time.Time // when the client got an answer last
-	by      string    // from which node
-	longest time.Duration
-	double  time.Duration // the longest time with two holders at one network
-	cut     []error       // what broke after the client had connected
+	mu              sync.Mutex
+	lastResponse    time.Time
+	lastResponder   string
+	longestOutage   time.Duration
+	longestConflict time.Duration // longest time with two holders on one network
+	interrupted     []error       // requests that failed after connecting
 }
 
-type floatingNode struct {
+type vipNode struct {
 	*network.Host
-	cmd  *exec.Cmd
-	done chan struct{}
-	cut  atomic.Bool
+	cmd       *exec.Cmd
+	done      chan struct{}
+	unplugged atomic.Bool
 
-	program string // the binary; "": the current one
-	cluster string // replaces the lines of floating.cluster; "": none do
+	binary      string // empty for the current build
+	clusterConf string // overrides the cluster's clusterConf if set
 }
 
-// startFloating starts so many nodes behind an address.
-func startFloating(t *testing.T, nodes int, virtual, main, http string, options ...func(*floating)) *floating {
+// startVIPCluster starts nodes that share a virtual IP.
+func startVIPCluster(t *testing.T, nodes int, virtual, main, http string, options ...func(*vipCluster)) *vipCluster {
 	t.Helper()
-	f := &floating{t: t, dir: t.TempDir(), main: main, http: http, net: network.New(t, "10.77.0.0/24"), virtual: virtual}
+	f := &vipCluster{t: t, dir: t.TempDir(), mainConf: main, serverConf: http, net: network.New(t, "10.77.0.0/24"), vip: virtual}
 	length := map[bool]int{true: 64, false: 24}[strings.Contains(virtual, ":")]
-	f.cluster, f.listen = fmt.Sprintf("address %s/%d;", virtual, length), net.JoinHostPort(virtual, "80")
+	f.clusterConf, f.listen = fmt.Sprintf("address %s/%d;", virtual, length), net.JoinHostPort(virtual, "80")
 	for _, option := range options {
 		option(f)
 	}
-	f.begin(nodes)
+	f.startAll(nodes)
 	ctx, cancel := context.WithCancel(t.Context())
 	var watching sync.WaitGroup
-	watching.Go(func() { f.ask(ctx) })
-	watching.Go(func() { f.count(ctx) })
+	watching.Go(func() { f.runClient(ctx) })
+	watching.Go(func() { f.watchHolders(ctx) })
 	t.Cleanup(func() {
 		cancel()
 		watching.Wait()
 	})
-	f.settle()
+	f.awaitStable()
 	return f
 }
 
-// begin starts the hosts, and weir on the nodes.
-func (f *floating) begin(nodes int) {
+// startAll creates the hosts and starts weir on the nodes.
+func (f *vipCluster) startAll(nodes int) {
 	f.t.Helper()
 	t := f.t
 	if err := errors.Join(os.Chmod(f.dir, 0o755), os.Chmod(filepath.Dir(f.dir), 0o755)); err != nil {
@@ -103,15 +103,15 @@ func (f *floating) begin(nodes int) {
 	if err := os.WriteFile(filepath.Join(f.dir, "secret"), []byte(strings.Repeat("5a", 32)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	f.router = f.host("router", 254)
-	f.client = f.host("client", 100)
+	f.router = f.addHost("router", 254)
+	f.client = f.addHost("client", 100)
 	for i := range nodes {
-		h := f.host(fmt.Sprint("lb", i+1), i+1)
+		h := f.addHost(fmt.Sprint("lb", i+1), i+1)
 		if !f.noRoute {
 			f.run(h, "ip", "route", "add", "default", "via", "10.77.0.254")
 			f.run(h, "ip", "route", "add", "default", "via", "fd77::254")
 		}
-		f.nodes = append(f.nodes, &floatingNode{Host: h})
+		f.nodes = append(f.nodes, &vipNode{Host: h})
 		if f.prepare != nil {
 			f.prepare(f.nodes[i])
 		}
@@ -120,19 +120,19 @@ func (f *floating) begin(nodes int) {
 		f.start(n)
 	}
 	for _, n := range f.nodes {
-		f.await(n)
+		f.awaitServing(n)
 	}
 }
 
-// host adds a host with an address of either kind.
-func (f *floating) host(name string, i int) *network.Host {
+// addHost adds a host with an IPv4 and an IPv6 address.
+func (f *vipCluster) addHost(name string, i int) *network.Host {
 	f.t.Helper()
 	h := f.net.Host(name, fmt.Sprint("10.77.0.", i))
 	f.run(h, "ip", "addr", "add", fmt.Sprintf("fd77::%d/64", i), "dev", "eth0", "nodad")
 	return h
 }
 
-func (f *floating) run(h *network.Host, program string, args ...string) string {
+func (f *vipCluster) run(h *network.Host, program string, args ...string) string {
 	f.t.Helper()
 	out, err := h.Command(program, args...).CombinedOutput()
 	if err != nil {
@@ -141,8 +141,8 @@ func (f *floating) run(h *network.Host, program string, args ...string) string {
 	return string(out)
 }
 
-// start starts weir on a node, with the data of before.
-func (f *floating) start(n *floatingNode) {
+// start starts weir on a node, keeping its existing data.
+func (f *vipCluster) start(n *vipNode) {
 	f.t.Helper()
 	file := filepath.Join(f.dir, n.Name+".conf")
 	text := fmt.Sprintf(`%s
@@ -153,7 +153,7 @@ func (f *floating) start(n *floatingNode) {
 			%[6]s
 		}
 		http { access_log off; server { listen %[7]s; %[8]s location / { return 200 %[3]s; } } server { listen 81; location / { ready; } } }
-	`, f.main, f.dir, n.Name, n.Addr, len(f.nodes), cmp.Or(n.cluster, f.cluster), cmp.Or(f.listen, "80"), f.http)
+	`, f.mainConf, f.dir, n.Name, n.Addr, len(f.nodes), cmp.Or(n.clusterConf, f.clusterConf), cmp.Or(f.listen, "80"), f.serverConf)
 	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 		f.t.Fatal(err)
 	}
@@ -162,7 +162,7 @@ func (f *floating) start(n *floatingNode) {
 		f.t.Fatal(err)
 	}
 	defer said.Close()
-	n.cmd = n.Command(cmp.Or(n.program, buildWeir(f.t)), "-c", file)
+	n.cmd = n.Command(cmp.Or(n.binary, buildWeir(f.t)), "-c", file)
 	n.cmd.Stdout, n.cmd.Stderr = said, said
 	if err := n.cmd.Start(); err != nil {
 		f.t.Fatal(err)
@@ -184,11 +184,11 @@ func (f *floating) start(n *floatingNode) {
 	})
 }
 
-// await waits until a node takes clients.
-func (f *floating) await(n *floatingNode) {
+// awaitServing waits until a node accepts clients.
+func (f *vipCluster) awaitServing(n *vipNode) {
 	f.t.Helper()
 	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: f.client.Dial}}
-	for deadline := time.Now().Add(limit); ; wait(f.t.Context(), 20*time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); ; sleepCtx(f.t.Context(), 20*time.Millisecond) {
 		resp, err := client.Get("http://" + n.Addr.String() + ":81/")
 		if err == nil {
 			resp.Body.Close()
@@ -207,17 +207,17 @@ func (f *floating) await(n *floatingNode) {
 	}
 }
 
-// restart starts a node again, and waits until it takes part.
-func (f *floating) restart(n *floatingNode) {
+// restart starts a node again and waits until it has rejoined.
+func (f *vipCluster) restart(n *vipNode) {
 	f.t.Helper()
 	<-n.done
 	f.start(n)
-	f.await(n)
-	f.settle()
+	f.awaitServing(n)
+	f.awaitStable()
 }
 
-// ask has the client ask all the time, and notes how long it got no answer.
-func (f *floating) ask(ctx context.Context) {
+// runClient sends requests continuously and records the longest outage.
+func (f *vipCluster) runClient(ctx context.Context) {
 	client := &http.Client{Timeout: 200 * time.Millisecond, Transport: &http.Transport{
 		DisableKeepAlives: true, DialContext: f.client.Dial,
 	}}
@@ -228,34 +228,34 @@ func (f *floating) ask(ctx context.Context) {
 			resp.Body.Close()
 			now := time.Now()
 			f.mu.Lock()
-			if !f.last.IsZero() {
-				f.longest = max(f.longest, now.Sub(f.last))
+			if !f.lastResponse.IsZero() {
+				f.longestOutage = max(f.longestOutage, now.Sub(f.lastResponse))
 			}
-			f.last, f.by = now, string(by)
+			f.lastResponse, f.lastResponder = now, string(by)
 			f.mu.Unlock()
 		} else if errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF) {
 			f.mu.Lock()
-			f.cut = append(f.cut, err)
+			f.interrupted = append(f.interrupted, err)
 			f.mu.Unlock()
 		}
-		wait(ctx, 10*time.Millisecond)
+		sleepCtx(ctx, 10*time.Millisecond)
 	}
 }
 
-func wait(ctx context.Context, d time.Duration) {
+func sleepCtx(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(d):
 	}
 }
 
-// count looks which nodes have the address, and notes how long two have that see each other.
-func (f *floating) count(ctx context.Context) {
+// watchHolders polls which nodes hold the address, and records how long two that can reach each other both do.
+func (f *vipCluster) watchHolders(ctx context.Context) {
 	var since time.Time
 	for ctx.Err() == nil {
 		holders := 0
 		for _, n := range f.nodes {
-			if !n.cut.Load() && n.has(f.virtual) {
+			if !n.unplugged.Load() && n.hasAddr(f.vip) {
 				holders++
 			}
 		}
@@ -266,19 +266,19 @@ func (f *floating) count(ctx context.Context) {
 			since = now
 		default:
 			f.mu.Lock()
-			f.double = max(f.double, now.Sub(since))
+			f.longestConflict = max(f.longestConflict, now.Sub(since))
 			f.mu.Unlock()
 		}
-		wait(ctx, 20*time.Millisecond)
+		sleepCtx(ctx, 20*time.Millisecond)
 	}
 }
 
-// has tells whether the kernel of a node has the address.
-func (n *floatingNode) has(addr string) bool { return hasAddress(n.Host, addr) }
+// hasAddr reports whether the node's interface has the address.
+func (n *vipNode) hasAddr(addr string) bool { return hasAddress(n.Host, addr) }
 
 // hasAddress reports whether the interface of a host has an address.
 func hasAddress(h *network.Host, addr string) (found bool) {
-	_ = h.Within(func() error {
+	_ = h.InNamespace(func() error {
 		eth0, err := net.InterfaceByName("eth0")
 		if err != nil {
 			return err
@@ -292,41 +292,41 @@ func hasAddress(h *network.Host, addr string) (found bool) {
 	return found
 }
 
-// settle waits until the client has been answered for a second without a break, and forgets what was before.
-func (f *floating) settle() {
+// awaitStable waits until the client has had responses for a full second, and resets the statistics.
+func (f *vipCluster) awaitStable() {
 	f.t.Helper()
 	begin, good := time.Now(), time.Now()
 	for time.Since(good) < time.Second {
-		if time.Since(begin) > limit {
+		if time.Since(begin) > testTimeout {
 			f.t.Fatal("the address is not served")
 		}
 		f.mu.Lock()
-		if time.Since(f.last) > 500*time.Millisecond {
+		if time.Since(f.lastResponse) > 500*time.Millisecond {
 			good = time.Now()
 		}
 		f.mu.Unlock()
-		wait(f.t.Context(), 20*time.Millisecond)
+		sleepCtx(f.t.Context(), 20*time.Millisecond)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.longest, f.double, f.cut = 0, 0, nil
+	f.longestOutage, f.longestConflict, f.interrupted = 0, 0, nil
 }
 
-// holder is the node that answered last.
-func (f *floating) holder() *floatingNode {
+// holder returns the node that responded last.
+func (f *vipCluster) holder() *vipNode {
 	f.t.Helper()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, n := range f.nodes {
-		if n.Name == f.by {
+		if n.Name == f.lastResponder {
 			return n
 		}
 	}
-	f.t.Fatalf("%q has answered", f.by)
+	f.t.Fatalf("%q has answered", f.lastResponder)
 	return nil
 }
 
-// descendants returns the ids of all processes below one.
+// descendants returns the PIDs of all descendants of a process.
 func descendants(pid int) (ids []int) {
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	for _, thread := range threads {
@@ -340,16 +340,16 @@ func descendants(pid int) (ids []int) {
 	return ids
 }
 
-// killAll kills the process, its keeper, and the processes of an upgrade.
-func (n *floatingNode) killAll() {
+// killAll kills the process, its privileged process, and the processes of an upgrade.
+func (n *vipNode) killAll() {
 	for _, id := range descendants(n.cmd.Process.Pid) {
 		syscall.Kill(id, syscall.SIGKILL)
 	}
 	n.cmd.Process.Kill()
 }
 
-// upgrade has a new process take over on the node that has the address, which stays there.
-func (f *floating) upgrade(n *floatingNode) {
+// upgrade upgrades the node that holds the address; the address must stay on it.
+func (f *vipCluster) upgrade(n *vipNode) {
 	f.t.Helper()
 	f.run(n.Host, buildWeir(f.t), "upgrade", "--watch", "1s", "-c", filepath.Join(f.dir, n.Name+".conf"))
 	text, err := os.ReadFile(filepath.Join(f.dir, n.Name+".pid"))
@@ -364,16 +364,16 @@ func (f *floating) upgrade(n *floatingNode) {
 	<-n.done // the old process
 	f.awaitLog(n, fmt.Sprintf(`%d#.* is on this node now`, id))
 	f.mu.Lock()
-	gap, cut := f.longest, f.cut
+	gap, cut := f.longestOutage, f.interrupted
 	f.mu.Unlock()
-	if f.holder() != n || gap > gapMoved || len(cut) > 0 {
+	if f.holder() != n || gap > maxPlannedOutage || len(cut) > 0 {
 		f.t.Errorf("upgraded: the address went from %s to %s, %v without an answer, broken off: %v", n.Name, f.holder().Name, gap, cut)
 	}
 	f.t.Logf("%d nodes, upgraded: %v without an answer", len(f.nodes), gap.Round(time.Millisecond))
 }
 
-// story does something to the node that has the address, and checks how long clients were without an answer.
-func (f *floating) story(what string, most time.Duration, do func(n *floatingNode), moves bool) *floatingNode {
+// checkOutage runs do on the node that holds the address and checks how long clients got no response.
+func (f *vipCluster) checkOutage(what string, most time.Duration, do func(n *vipNode), moves bool) *vipNode {
 	f.t.Helper()
 	n := f.holder()
 	pids := []int{os.Getpid()}
@@ -382,28 +382,28 @@ func (f *floating) story(what string, most time.Duration, do func(n *floatingNod
 			pids = append(pids, other.cmd.Process.Pid)
 		}
 	}
-	before := measured.Waited(pids...)
+	before := measured.RunqueueWait(pids...)
 	do(n)
-	deadline := time.Now().Add(limit)
+	deadline := time.Now().Add(testTimeout)
 	for f.holder() == n == moves {
 		if time.Now().After(deadline) {
 			f.t.Fatalf("%s: the address stays on %s", what, n.Name)
 		}
-		wait(f.t.Context(), 10*time.Millisecond)
+		sleepCtx(f.t.Context(), 10*time.Millisecond)
 	}
 	f.mu.Lock()
-	gap, cut := f.longest, f.cut
+	gap, cut := f.longestOutage, f.interrupted
 	f.mu.Unlock()
-	waited := max(0, measured.Waited(pids...)-before) // threads that have ended take theirs along
-	f.settle()
+	waited := max(0, measured.RunqueueWait(pids...)-before) // exited threads are no longer counted
+	f.awaitStable()
 	f.mu.Lock()
-	double := f.double
+	double := f.longestConflict
 	f.mu.Unlock()
 	f.t.Logf("%d nodes, %s: %v without an answer", len(f.nodes), what, gap.Round(time.Millisecond))
-	if gap-min(waited, maxExcused) > most {
+	if gap-min(waited, maxCPUWaitAllowance) > most {
 		f.t.Errorf("%s: %v without an answer, more than %v, of which the nodes and the client waited %v for a processor", what, gap, most, waited)
 	}
-	if most == gapMoved && len(cut) > 0 && waited < brief {
+	if most == maxPlannedOutage && len(cut) > 0 && waited < shortRequestTime {
 		f.t.Errorf("%s: requests broke off: %v", what, cut)
 	}
 	if double > 0 {
@@ -412,35 +412,35 @@ func (f *floating) story(what string, most time.Duration, do func(n *floatingNod
 	return n
 }
 
-// TestVirtualAddress: whatever happens to the node that has the address, another one takes it soon, and no two have it. Of
-// three nodes each serves as another user, so that its keeper holds the address.
-func TestVirtualAddress(t *testing.T) {
+// TestFailoverOfVirtualIP checks that, whatever happens to the holder, another node soon takes over and no two nodes
+// hold the address. The three-node variant runs as a non-root user, so the privileged process holds the address.
+func TestFailoverOfVirtualIP(t *testing.T) {
 	t.Parallel()
 	t.Run("two nodes, IPv6", func(t *testing.T) {
 		t.Parallel()
-		f := startFloating(t, 2, "fd77::200", "", "")
-		n := f.story("killed", gapDead, func(n *floatingNode) { n.cmd.Process.Kill() }, true)
+		f := startVIPCluster(t, 2, "fd77::200", "", "")
+		n := f.checkOutage("killed", maxFailoverOutage, func(n *vipNode) { n.cmd.Process.Kill() }, true)
 		f.restart(n)
-		f.story("cut off", gapDead, func(n *floatingNode) { n.cut.Store(true); n.Cut() }, true)
+		f.checkOutage("cut off", maxFailoverOutage, func(n *vipNode) { n.unplugged.Store(true); n.Unplug() }, true)
 	})
 	t.Run("three nodes, IPv4", func(t *testing.T) {
 		t.Parallel()
-		f := startFloating(t, 3, "10.77.0.200", "user nobody; shutdown_delay 3s;", "")
-		n := f.story("drained", gapMoved, func(n *floatingNode) { n.cmd.Process.Signal(syscall.SIGQUIT) }, true)
+		f := startVIPCluster(t, 3, "10.77.0.200", "user nobody; shutdown_delay 3s;", "")
+		n := f.checkOutage("drained", maxPlannedOutage, func(n *vipNode) { n.cmd.Process.Signal(syscall.SIGQUIT) }, true)
 		f.restart(n)
-		n = f.story("frozen", gapDead, func(n *floatingNode) { n.cmd.Process.Signal(syscall.SIGSTOP) }, true)
+		n = f.checkOutage("frozen", maxFailoverOutage, func(n *vipNode) { n.cmd.Process.Signal(syscall.SIGSTOP) }, true)
 		n.cmd.Process.Signal(syscall.SIGCONT)
-		f.settle()
-		f.story("killed with its keeper", gapDead, (*floatingNode).killAll, true)
+		f.awaitStable()
+		f.checkOutage("killed with its keeper", maxFailoverOutage, (*vipNode).killAll, true)
 		f.upgrade(f.holder())
 	})
 }
 
-// TestClusterZone: the name of the zone leads to the nodes that take clients, and to no others.
-func TestClusterZone(t *testing.T) {
+// TestClusterDNSZone checks that the zone's name resolves to exactly the nodes that accept clients.
+func TestClusterDNSZone(t *testing.T) {
 	t.Parallel()
-	f := &floating{t: t, dir: t.TempDir(), net: network.New(t, "10.77.0.0/24"), cluster: "dns 0.0.0.0:53 zone=lb.example.com;"}
-	f.begin(2)
+	f := &vipCluster{t: t, dir: t.TempDir(), net: network.New(t, "10.77.0.0/24"), clusterConf: "dns 0.0.0.0:53 zone=lb.example.com;"}
+	f.startAll(2)
 	lookup := func(network string) string {
 		resolver := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return f.client.Dial(ctx, network, "10.77.0.2:53")
@@ -454,7 +454,7 @@ func TestClusterZone(t *testing.T) {
 	}
 	await := func(want string) {
 		t.Helper()
-		for deadline := time.Now().Add(limit); lookup("udp") != want; wait(t.Context(), 20*time.Millisecond) {
+		for deadline := time.Now().Add(testTimeout); lookup("udp") != want; sleepCtx(t.Context(), 20*time.Millisecond) {
 			if time.Now().After(deadline) {
 				t.Fatalf("lb.example.com is %s, not %s", lookup("udp"), want)
 			}

@@ -121,9 +121,9 @@ func TestAPIClientSurvivesForwarding(t *testing.T) {
 	c := newCluster(t, 1)
 	n := c.nodes[0]
 	n.http = fmt.Sprintf(`server { listen %s; server_name lb.example; location /api/ { api write=on; } }`, n.addr)
-	n.write()
+	n.writeConf()
 	conf, err := os.ReadFile(n.path("weir.conf"))
-	if err == nil { // the old process must wait for the request, however busy the machine is
+	if err == nil { // the old process must wait for the request, even on a busy machine
 		err = os.WriteFile(n.path("weir.conf"), []byte(strings.Replace(string(conf), "worker_shutdown_timeout 2s;", "", 1)), 0o644)
 	}
 	if err != nil {
@@ -159,7 +159,7 @@ func TestAPIRefusesControlCharacters(t *testing.T) {
 	t.Parallel()
 	w := startWeir(t, `upstream app { zone app 64k; server 127.0.0.1:9; } server { listen LISTEN; location /api/ { api write=on; } }`)
 	var list []apiServer
-	w.ask("GET", "", "", "", &list)
+	w.serversRequest("GET", "", "", "", &list)
 	servers := "http://" + w.addr + "/api/9/http/upstreams/app/servers/"
 	for _, text := range []string{`a\nb`, `\u001b[2J`, `a\u0000`, `\u009b`, `\u202e`, strings.Repeat("a", 400)} {
 		for body, code := range map[string]string{

@@ -106,7 +106,7 @@ func TestAPILinearizable(t *testing.T) {
 	for _, n := range c.nodes {
 		n.http = fmt.Sprintf(`upstream app { zone app 64k; server 127.0.0.1:9; } keyval_zone zone=flags:1m timeout=1h sync;
 			server { listen %s; location /api/ { api write=on; } }`, n.addr)
-		n.write()
+		n.writeConf()
 	}
 	c.start()
 	first := c.nodes[0]
@@ -173,7 +173,7 @@ func noLostServerUpdate(t *testing.T, c *cluster) {
 			return apiRequest(t, "PATCH", serversURL(n)+id, fmt.Sprintf(`{"weight":%d}`, r.server().Weight+1), "If-Match", r.etag)
 		}
 		r := next(apiRequest(t, "GET", serversURL(n)+id, ""))
-		if r.status == 200 && next(r).status == 200 { // the response to a write pairs a body with a tag too
+		if r.status == 200 && next(r).status == 200 { // a write's response also has a matching body and ETag
 			chained.Add(1)
 		}
 		return r

@@ -12,7 +12,7 @@ import (
 	"github.com/getkin/kin-openapi/routers/gorillamux"
 )
 
-// TestAPIDocument holds the API to the document that it tells of itself.
+// TestAPIDocument checks the API against the OpenAPI document that it serves.
 func TestAPIDocument(t *testing.T) {
 	t.Parallel()
 	w := startWeir(t, `trace_requests 10; upstream app { zone app 64k; server 127.0.0.1:9; server 127.0.0.1:10 down; }
@@ -35,10 +35,10 @@ func TestAPIDocument(t *testing.T) {
 		t.Fatal(err)
 	}
 	resp.Body.Close()
-	if resp := w.ask("POST", "?reason=a+test", `{"server":"127.0.0.1:11","weight":2}`, "", nil); resp.StatusCode != 201 {
+	if resp := w.serversRequest("POST", "?reason=a+test", `{"server":"127.0.0.1:11","weight":2}`, "", nil); resp.StatusCode != 201 {
 		t.Fatal(resp.Status)
 	}
-	if err := waitFor(t.Context(), func() error { // it is traced when it has been answered
+	if err := waitFor(t.Context(), func() error { // the trace is stored after the response
 		if got := w.get(own + "/requests/" + resp.Header.Get("X-ID")); got == "404" {
 			return errors.New(got)
 		}
@@ -53,12 +53,12 @@ func TestAPIDocument(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		reply, err := w.http.Do(req)
+		response, err := w.http.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer reply.Body.Close()
-		text, err := io.ReadAll(reply.Body)
+		defer response.Body.Close()
+		text, err := io.ReadAll(response.Body)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -71,12 +71,12 @@ func TestAPIDocument(t *testing.T) {
 		err = openapi3filter.ValidateRequest(t.Context(), input)
 		if err == nil {
 			err = openapi3filter.ValidateResponse(t.Context(), &openapi3filter.ResponseValidationInput{
-				RequestValidationInput: input, Status: reply.StatusCode, Header: reply.Header, Body: io.NopCloser(strings.NewReader(string(text))),
+				RequestValidationInput: input, Status: response.StatusCode, Header: response.Header, Body: io.NopCloser(strings.NewReader(string(text))),
 				Options: &openapi3filter.Options{IncludeResponseStatus: true},
 			})
 		}
-		if err != nil || reply.StatusCode != want {
-			t.Errorf("%s %s: %s %s: %v", method, path, reply.Status, text, err)
+		if err != nil || response.StatusCode != want {
+			t.Errorf("%s %s: %s %s: %v", method, path, response.Status, text, err)
 		}
 	}
 	for path, item := range doc.Paths.Map() {
@@ -94,7 +94,7 @@ func TestAPIDocument(t *testing.T) {
 	check("POST", "/changes/"+index+"/undo?reason=again", 200)
 	check("POST", "/changes/"+index+"/undo", 409)
 	for path := range doc.Paths.Map() {
-		if !seen[path] && path != "/events" { // which has a test in node
+		if !seen[path] && path != "/events" { // tested in package node
 			t.Errorf("%s was not asked for", path)
 		}
 	}

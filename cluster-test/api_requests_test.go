@@ -9,8 +9,9 @@ import (
 	"testing"
 )
 
-// TestAPIRequests: the way of a request that failed, was repeated or is asked for is told by its $request_id; others are not kept.
-func TestAPIRequests(t *testing.T) {
+// TestAPIRequestTraces checks that the trace of a failed, retried or explicitly traced request is available by
+// $request_id, and that others are not stored.
+func TestAPIRequestTraces(t *testing.T) {
 	t.Parallel()
 	app := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(app.Close)
@@ -35,7 +36,7 @@ func TestAPIRequests(t *testing.T) {
 	}
 	repeated := id("/repeated?a=1")
 	var got traced
-	if err := waitFor(t.Context(), func() error { // it is traced when it has been answered
+	if err := waitFor(t.Context(), func() error { // the trace is stored after the response
 		return json.Unmarshal([]byte(w.get("/api/weir/1/requests/"+repeated)), &got)
 	}); err != nil || got.ID == "" {
 		t.Fatal(err)

@@ -17,8 +17,8 @@ import (
 	plus "github.com/nginxinc/nginx-plus-go-client/v2/client"
 )
 
-// TestAPIClient has the Go client of NGINX Plus read and change weir by the example of docs/api.md. The client takes a word that it does not know, or an object
-// that lacks something, for an error.
+// TestAPIClient reads and changes weir with the NGINX Plus Go client, using the example in docs/api.md. The client
+// rejects unknown values and incomplete objects.
 func TestAPIClient(t *testing.T) {
 	t.Parallel()
 	var servers []string
@@ -27,7 +27,7 @@ func TestAPIClient(t *testing.T) {
 		t.Cleanup(s.Close)
 		servers = append(servers, s.Listener.Addr().String())
 	}
-	page, err := os.ReadFile(filepath.Join(top, "docs", "api.md"))
+	page, err := os.ReadFile(filepath.Join(repoRoot, "docs", "api.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,8 @@ func TestAPIClient(t *testing.T) {
 	}
 }
 
-// TestAPIStream: upstreams of stream have the same endpoints, apart from those of http with the same names.
+// TestAPIStream checks that stream upstreams have the same endpoints and are separate from http upstreams of the same
+// name.
 func TestAPIStream(t *testing.T) {
 	t.Parallel()
 	db, late := freeAddress(t), freeAddress(t)
@@ -111,7 +112,7 @@ func TestAPIStream(t *testing.T) {
 		stream { upstream late { zone late 64k; least_time connect; server `+server.Addr().String()+`; } server { listen `+late+`; proxy_pass late; } upstream app { zone db 64k; server 127.0.0.1:10; } limit_conn_zone $remote_addr zone=many:32k; server { listen `+db+`; status_zone db; limit_conn many 5; proxy_pass app; }`)
 	if c, err := net.Dial("tcp", db); err != nil {
 		t.Error(err)
-	} else if _, err := c.Read(make([]byte, 1)); err == nil { // nobody is behind it
+	} else if _, err := c.Read(make([]byte, 1)); err == nil { // there is no backend
 		t.Error("a session with nobody")
 	}
 	if c, err := net.Dial("tcp", late); err != nil {
@@ -149,8 +150,8 @@ func TestAPIStream(t *testing.T) {
 	}
 }
 
-// TestAPIFailures has the error objects of the contract.
-func TestAPIFailures(t *testing.T) {
+// TestAPIErrors checks the error objects of the API contract.
+func TestAPIErrors(t *testing.T) {
 	t.Parallel()
 	w := startWeir(t, `upstream app { zone app 64k; server 127.0.0.1:9; } upstream fixed { server 127.0.0.1:9; }
 		server { listen LISTEN; location /api/ { api write=on; } }`)
@@ -206,7 +207,7 @@ func TestAPIFailures(t *testing.T) {
 	}
 }
 
-// TestAPILimits: the zones of limits tell what became of requests, until they are set back.
+// TestAPILimits checks that limit zones count request outcomes until they are reset.
 func TestAPILimits(t *testing.T) {
 	t.Parallel()
 	w := startWeir(t, `limit_req_zone $http_host zone=often:32k rate=1r/m; limit_conn_zone $http_host zone=many:32k;
@@ -239,11 +240,11 @@ func TestAPILimits(t *testing.T) {
 	}
 }
 
-// TestMetrics: what a location with metrics says is what Prometheus takes, by the rules of its own linter.
+// TestMetrics checks that the metrics output passes the Prometheus linter.
 func TestMetrics(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	if err := certificate(t).Write(dir, "shop"); err != nil {
+	if err := newKeyPair(t).Write(dir, "shop"); err != nil {
 		t.Fatal(err)
 	}
 	w := startWeir(t, `upstream app { zone app 64k; server 127.0.0.1:9; } limit_req_zone $http_host zone=often:32k rate=1r/m;

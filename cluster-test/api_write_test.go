@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// ask sends a request with a body to the API of a weir, and reads the answer into into, if there is any.
-func (w *weir) ask(method, path, body, ifMatch string, into any) *http.Response {
+// serversRequest sends a request to the API's servers endpoint and decodes any response body into into.
+func (w *weir) serversRequest(method, path, body, ifMatch string, into any) *http.Response {
 	w.t.Helper()
 	req, err := http.NewRequestWithContext(w.t.Context(), method, "http://"+w.addr+"/api/9/http/upstreams/app/servers"+path, strings.NewReader(body))
 	if err != nil {
@@ -37,15 +37,15 @@ func (w *weir) ask(method, path, body, ifMatch string, into any) *http.Response 
 	return resp
 }
 
-// atOnce sends as many requests at a time, and counts the answers by their status.
-func (w *weir) atOnce(n int, method, path, ifMatch string, body func(int) string) map[int]int {
+// sendConcurrently sends n concurrent requests and counts the responses by status.
+func (w *weir) sendConcurrently(n int, method, path, ifMatch string, body func(int) string) map[int]int {
 	w.t.Helper()
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	got := map[int]int{}
 	for i := range n {
 		all.Go(func() {
-			status := w.ask(method, path, body(i), ifMatch, nil).StatusCode
+			status := w.serversRequest(method, path, body(i), ifMatch, nil).StatusCode
 			mu.Lock()
 			defer mu.Unlock()
 			got[status]++
@@ -55,8 +55,9 @@ func (w *weir) atOnce(n int, method, path, ifMatch string, body func(int) string
 	return got
 }
 
-// TestAPIWritesAtOnce: of a hundred clients that want the same, or have read the same, one gets it, and the others are told so.
-func TestAPIWritesAtOnce(t *testing.T) {
+// TestAPIConcurrentWrites checks that of 100 conflicting writes, identical or with the same ETag, one succeeds and the
+// others are rejected.
+func TestAPIConcurrentWrites(t *testing.T) {
 	t.Parallel()
 	w := startWeir(t, `upstream app { zone app 64k; server 127.0.0.1:9; server 127.0.0.1:10 route=ten; } server { listen LISTEN; location /api/ { api write=on; } }`)
 	type server struct {
@@ -64,50 +65,51 @@ func TestAPIWritesAtOnce(t *testing.T) {
 		Server string
 		Weight int
 	}
-	if got := w.atOnce(100, "POST", "/", "", func(int) string { return `{"server":"127.0.0.1:11"}` }); got[201] != 1 || got[409] != 99 {
+	if got := w.sendConcurrently(100, "POST", "/", "", func(int) string { return `{"server":"127.0.0.1:11"}` }); got[201] != 1 || got[409] != 99 {
 		t.Errorf("one server was added by a hundred: %v", got)
 	}
 	var list []server
-	first := w.ask("GET", "", "", "", &list).Header.Get("ETag")
+	first := w.serversRequest("GET", "", "", "", &list).Header.Get("ETag")
 	path := fmt.Sprintf("/%d/", list[2].ID)
 	weight := func(i int) string { return fmt.Sprintf(`{"weight":%d}`, i+2) }
-	if got := w.atOnce(100, "PATCH", path, first, weight); got[200] != 1 || got[412] != 99 {
+	if got := w.sendConcurrently(100, "PATCH", path, first, weight); got[200] != 1 || got[412] != 99 {
 		t.Errorf("a hundred had read the same: %v", got)
 	}
-	if got := w.atOnce(100, "PATCH", path, "", weight); got[200] != 100 {
+	if got := w.sendConcurrently(100, "PATCH", path, "", weight); got[200] != 100 {
 		t.Errorf("a hundred do not care: %v", got)
 	}
-	second := w.ask("GET", path, "", "*", nil).Header.Get("ETag")
-	if got := w.ask("DELETE", path, "", first, nil); got.StatusCode != 412 {
+	second := w.serversRequest("GET", path, "", "*", nil).Header.Get("ETag")
+	if got := w.serversRequest("DELETE", path, "", first, nil); got.StatusCode != 412 {
 		t.Errorf("removed by who had read something else: %s", got.Status)
 	}
-	if got := w.ask("PATCH", path, `{"weight":1}`, `"other", `+second, nil); got.StatusCode != 200 || got.Header.Get("ETag") == second || got.Header.Get("ETag") == "" {
+	if got := w.serversRequest("PATCH", path, `{"weight":1}`, `"other", `+second, nil); got.StatusCode != 200 || got.Header.Get("ETag") == second || got.Header.Get("ETag") == "" {
 		t.Errorf("changed by who has read the newest: %s, %s after %s", got.Status, got.Header.Get("ETag"), second)
 	}
 
-	for i, want := range []string{"127.0.0.1:12", "127.0.0.1:13", "127.0.0.1:14"} { // of a line, of one with a route, of one that was added
+	for i, want := range []string{"127.0.0.1:12", "127.0.0.1:13", "127.0.0.1:14"} { // a configured server, one with a route, and one added by the API
 		var moved server
-		if resp := w.ask("PATCH", fmt.Sprintf("/%d", list[i].ID), fmt.Sprintf(`{"server":%q,"weight":3}`, want), "", &moved); resp.StatusCode != 200 || moved.Server != want || moved.Weight != 3 {
+		if resp := w.serversRequest("PATCH", fmt.Sprintf("/%d", list[i].ID), fmt.Sprintf(`{"server":%q,"weight":3}`, want), "", &moved); resp.StatusCode != 200 || moved.Server != want || moved.Weight != 3 {
 			t.Errorf("%s: %s %+v", want, resp.Status, moved)
 		}
 		if same := moved.ID == list[i].ID; same != (i == 1) {
 			t.Errorf("%s has the id of %s: %v", want, list[i].Server, same)
 		}
 	}
-	w.ask("GET", "", "", "", &list)
+	w.serversRequest("GET", "", "", "", &list)
 	slices.SortFunc(list, func(a, b server) int { return strings.Compare(a.Server, b.Server) })
 	if len(list) != 3 || list[0].Server != "127.0.0.1:12" || list[1].Server != "127.0.0.1:13" || list[2].Server != "127.0.0.1:14" {
 		t.Errorf("%+v", list)
 	}
 	for _, bad := range []string{`{"server":"127.0.0.1:14"}`, `{"server":"127.0.0.1:99999"}`, `{"server":""}`, `{"server":"app.example:80"}`} {
-		if resp := w.ask("PATCH", fmt.Sprintf("/%d", list[0].ID), bad, "", nil); resp.StatusCode/100 != 4 {
+		if resp := w.serversRequest("PATCH", fmt.Sprintf("/%d", list[0].ID), bad, "", nil); resp.StatusCode/100 != 4 {
 			t.Errorf("%s: %s", bad, resp.Status)
 		}
 	}
 }
 
-// TestAPIDefaultsWrittenOut checks that a server object is accepted as it was read, whatever the balancing method.
-func TestAPIDefaultsWrittenOut(t *testing.T) {
+// TestAPIAcceptsExplicitDefaults checks that a server object can be written back as it was read, with any balancing
+// method.
+func TestAPIAcceptsExplicitDefaults(t *testing.T) {
 	t.Parallel()
 	w := startWeir(t, `resolver 127.0.0.1:9; upstream app { zone app 64k; hash $uri; server 127.0.0.1:9; server 127.0.0.1:10 route=ten; }
 		server { listen LISTEN; location /api/ { api write=on; } } }
@@ -140,7 +142,7 @@ func TestAPIDefaultsWrittenOut(t *testing.T) {
 			if got["route"] != "" && block == "http" {
 				t.Errorf("the route was not removed: %v", got)
 			}
-			send("PATCH", fmt.Sprintf("%s%.0f", servers, got["id"]), `{"weight":2}`, 200) // by the id that follows from the route
+			send("PATCH", fmt.Sprintf("%s%.0f", servers, got["id"]), `{"weight":2}`, 200) // by the ID derived from the route
 		}
 		send("POST", servers, `{"server":"127.0.0.1:12","slow_start":"5s"}`, 400)
 		send("POST", servers, `{"server":"127.0.0.1:12","backup":true}`, 400)
@@ -159,13 +161,13 @@ func TestAPIAddressChangeKeepsConcurrentEdit(t *testing.T) {
 	t.Parallel()
 	w := startWeir(t, `upstream app { zone app 64k; server 127.0.0.1:9 route=a; } server { listen LISTEN; location /api/ { api write=on; } }`)
 	var list []apiServer
-	w.ask("GET", "", "", "", &list)
+	w.serversRequest("GET", "", "", "", &list)
 	path := fmt.Sprint("/", list[0].ID)
 	for round := 2; round < 200; round++ {
 		bodies := []string{fmt.Sprintf(`{"server":"127.0.0.1:%d"}`, 10+round), fmt.Sprintf(`{"weight":%d}`, round)}
-		statuses := w.atOnce(2, "PATCH", path, "", func(i int) string { return bodies[i] })
+		statuses := w.sendConcurrently(2, "PATCH", path, "", func(i int) string { return bodies[i] })
 		var got apiServer
-		if w.ask("GET", path, "", "", &got); statuses[200] != 2 || got.Weight != round {
+		if w.serversRequest("GET", path, "", "", &got); statuses[200] != 2 || got.Weight != round {
 			t.Fatalf("round %d: statuses %v, weight %d", round, statuses, got.Weight)
 		}
 	}

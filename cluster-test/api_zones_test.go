@@ -10,10 +10,10 @@ import (
 	plus "github.com/nginxinc/nginx-plus-go-client/v2/client"
 )
 
-// TestAPIZones reads every kind of zone, and the state of the cluster, as NGINX's exporter does.
+// TestAPIZones reads every kind of zone and the cluster state, as the NGINX Prometheus exporter does.
 func TestAPIZones(t *testing.T) {
 	t.Parallel()
-	c, app := newCluster(t, 2), named(t, "app")
+	c, app := newCluster(t, 2), startNamedBackend(t, "app")
 	streams := map[*clusterNode]string{}
 	for _, n := range c.nodes {
 		streams[n] = freeAddress(t)
@@ -25,7 +25,7 @@ func TestAPIZones(t *testing.T) {
 				location / { limit_req zone=rate; proxy_pass http://a; proxy_cache pages; proxy_cache_valid 200 1h; } } }
 			stream { upstream db { zone db 64k; server %[2]s; } limit_conn_zone $remote_addr zone=clients:64k;
 			server { listen %[3]s; proxy_pass db; } server { listen %[4]s; zone_sync;  }`, n.addr, app, streams[n], freeAddress(t))
-		n.write()
+		n.writeConf()
 	}
 	c.start()
 	first := c.nodes[0]

@@ -14,12 +14,12 @@ import (
 	"time"
 )
 
-// TestBadRequestsEndOnlyThemselves sends malformed and ambiguous requests to the real program, each followed by a whole
-// request that must not be answered: the status is as it should be, the connection closes, nothing reaches a server, the
-// access log tells of it, and weir lives on.
-func TestBadRequestsEndOnlyThemselves(t *testing.T) {
+// TestBadRequestsCloseOnlyTheirConnection sends malformed and ambiguous requests to the real binary, each followed by a
+// valid request that must not be served. It checks the status, that the connection closes, that nothing reaches a
+// backend, that the request is logged and that weir keeps running.
+func TestBadRequestsCloseOnlyTheirConnection(t *testing.T) {
 	t.Parallel()
-	b := startBinary(t)
+	b := startWeirProcess(t)
 	const host = "Host: weir\r\n"
 	cases := []struct {
 		name, request string
@@ -53,10 +53,10 @@ func TestBadRequestsEndOnlyThemselves(t *testing.T) {
 	}
 	select {
 	case <-b.Done():
-		t.Fatal(b.Failure())
+		t.Fatal(b.ExitError())
 	default:
 	}
-	b.Stop(syscall.SIGQUIT, limit) // writes what is left of the log
+	b.Stop(syscall.SIGQUIT, testTimeout) // flushes the log
 	text, err := os.ReadFile(filepath.Join(b.dir, "access.log"))
 	if err != nil {
 		t.Fatal(err)
@@ -66,15 +66,15 @@ func TestBadRequestsEndOnlyThemselves(t *testing.T) {
 	}
 }
 
-// sendBad returns the status of the only reply to a bad request.
-func (b *binary) sendBad(request string) (int, error) {
+// sendBad returns the status of the only response to a bad request.
+func (b *weirProcess) sendBad(request string) (int, error) {
 	conn, err := net.Dial("tcp", b.addr)
 	if err != nil {
 		return 0, err
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(limit))
-	// A write may fail when weir has seen enough; what it answered is there to be read all the same.
+	conn.SetDeadline(time.Now().Add(testTimeout))
+	// The write may fail once weir has rejected the request, but the response can still be read.
 	io.WriteString(conn, request+"GET /webapp/health HTTP/1.1\r\nHost: weir\r\n\r\n")
 	r := bufio.NewReader(conn)
 	resp, err := http.ReadResponse(r, nil)
@@ -94,11 +94,11 @@ func (b *binary) sendBad(request string) (int, error) {
 	return resp.StatusCode, nil
 }
 
-// TestBrokenRepliesLookBroken: what a server sent before it broke off reaches the client, who sees that the end is
-// missing; and a reply that breaks off is no reason to shut the server out.
-func TestBrokenRepliesLookBroken(t *testing.T) {
+// TestTruncatedResponsesStayTruncated checks that the client receives what a backend sent before it aborted and can
+// detect the truncation, and that the backend is not marked as failed.
+func TestTruncatedResponsesStayTruncated(t *testing.T) {
 	t.Parallel()
-	b := startBinary(t)
+	b := startWeirProcess(t)
 	for _, kb := range []int{1, 4, 200, 1000} {
 		resp, err := http.Get(fmt.Sprintf("http://%s/webapp/drop?kb=%d", b.addr, kb))
 		if err != nil {

@@ -20,17 +20,17 @@ import (
 	"github.com/weir-lb/weir/examples/app"
 )
 
-// built is the program as make builds it, made once for all tests.
-type built struct {
+// sharedBuild is the weir binary, built once for all tests in the same way as by make.
+type sharedBuild struct {
 	once sync.Once
 	dir  string
 	err  error
 }
 
-var weirProgram built
+var weirBuild sharedBuild
 
-// TestMain runs twice as many tests at a time as is usual, since they wait for other processes most of the time, unless the
-// command line says how many. In the end it removes what all tests have shared.
+// TestMain doubles the default test parallelism, because these tests mostly wait for other processes. It removes the
+// shared files afterwards.
 func TestMain(m *testing.M) {
 	flag.Parse()
 	const parallel = "test.parallel"
@@ -42,74 +42,74 @@ func TestMain(m *testing.M) {
 		}
 	}
 	code := m.Run()
-	_ = os.RemoveAll(weirProgram.dir) // nothing, or of our own making
+	_ = os.RemoveAll(weirBuild.dir) // empty, or our own temporary directory
 	os.Exit(code)
 }
 
-// buildWeir builds the program as make does, from what that has compiled, and returns its path.
+// buildWeir builds the binary with make's flags, reusing its build cache, and returns the path.
 func buildWeir(t *testing.T) string {
 	t.Helper()
 	compiler := program.Need(t, "go")
-	weirProgram.once.Do(func() { weirProgram.err = weirProgram.build(compiler) })
-	if weirProgram.err != nil {
-		t.Fatal(weirProgram.err)
+	weirBuild.once.Do(func() { weirBuild.err = weirBuild.build(compiler) })
+	if weirBuild.err != nil {
+		t.Fatal(weirBuild.err)
 	}
-	return filepath.Join(weirProgram.dir, "weir")
+	return filepath.Join(weirBuild.dir, "weir")
 }
 
-func (b *built) build(compiler string) (err error) {
+func (b *sharedBuild) build(compiler string) (err error) {
 	if b.dir, err = os.MkdirTemp("", "weir"); err != nil {
 		return err
 	}
 	build := exec.Command(compiler, "build", "-trimpath", "-buildvcs=false", "-o", filepath.Join(b.dir, "weir"), "./cmd/weir")
-	build.Dir = top
+	build.Dir = repoRoot
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w: %s", err, out)
 	}
-	return os.Chmod(b.dir, 0o755) // others than root run it, too
+	return os.Chmod(b.dir, 0o755) // non-root users run it too
 }
 
-// binary is weir as a process of its own, in front of two example applications, with a configuration that changes.
-type binary struct {
+// weirProcess is weir as a child process in front of two example backends, with a changeable configuration.
+type weirProcess struct {
 	*process.Process
 	dir, addr string
 	servers   []string // addresses
 }
 
-// startBinary builds and starts weir with generation 0 of its configuration.
-func startBinary(t *testing.T) *binary {
+// startWeirProcess builds and starts weir with generation 0 of its configuration.
+func startWeirProcess(t *testing.T) *weirProcess {
 	t.Helper()
-	b := &binary{dir: t.TempDir()}
+	b := &weirProcess{dir: t.TempDir()}
 	for _, name := range []string{"one", "two"} {
 		server := httptest.NewServer(app.New(name))
 		t.Cleanup(server.Close)
 		b.servers = append(b.servers, strings.TrimPrefix(server.URL, "http://"))
 	}
 	b.addr = freeAddress(t)
-	b.write(t, 0)
+	b.writeGeneration(t, 0)
 	b.start(t)
 	return b
 }
 
-// start runs weir with the configuration that was written.
-func (b *binary) start(t *testing.T) {
+// start runs weir with the current configuration file.
+func (b *weirProcess) start(t *testing.T) {
 	t.Helper()
 	var err error
 	b.Process, err = process.Start(process.Options{
-		Name: "weir", Program: buildWeir(t), Args: []string{"-p", b.dir, "-c", b.conf()}, Log: filepath.Join(b.dir, "output"),
+		Name: "weir", Program: buildWeir(t), Args: []string{"-p", b.dir, "-c", b.confPath()}, Log: filepath.Join(b.dir, "output"),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { b.Stop(syscall.SIGTERM, limit) })
-	if err = b.Await(t.Context(), limit, func() error { return answers(b.addr) }); err != nil {
+	t.Cleanup(func() { b.Stop(syscall.SIGTERM, testTimeout) })
+	if err = b.Await(t.Context(), testTimeout, func() error { return probeTCP(b.addr) }); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// answers tells whether connections to an address are accepted.
-func answers(addr string) error {
+// probeTCP returns an error unless addr accepts connections.
+func probeTCP(addr string) error {
 	conn, err := net.Dial("tcp", addr)
 	if err == nil {
 		conn.Close()
@@ -117,11 +117,11 @@ func answers(addr string) error {
 	return err
 }
 
-func (b *binary) conf() string { return filepath.Join(b.dir, "weir.conf") }
+func (b *weirProcess) confPath() string { return filepath.Join(b.dir, "weir.conf") }
 
-// write puts a generation of the configuration in the place of the last one. Every second one has a server more and
-// another balancing method.
-func (b *binary) write(t *testing.T, generation int) {
+// writeGeneration writes a generation of the configuration. Odd ones have an extra server and a different balancing
+// method.
+func (b *weirProcess) writeGeneration(t *testing.T, generation int) {
 	t.Helper()
 	extra := ""
 	if generation%2 == 1 {
@@ -147,16 +147,16 @@ http {
     }
 }
 `, extra, b.servers[0], b.servers[1], b.addr, generation)
-	b.put(t, text)
+	b.replaceConf(t, text)
 }
 
-// put puts a configuration in the place of the last one.
-func (b *binary) put(t *testing.T, text string) {
+// replaceConf atomically replaces the configuration file.
+func (b *weirProcess) replaceConf(t *testing.T, text string) {
 	t.Helper()
-	if err := os.WriteFile(b.conf()+".new", []byte(text), 0o644); err != nil {
+	if err := os.WriteFile(b.confPath()+".new", []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Rename(b.conf()+".new", b.conf()); err != nil {
+	if err := os.Rename(b.confPath()+".new", b.confPath()); err != nil {
 		t.Fatal(err)
 	}
 }

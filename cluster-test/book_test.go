@@ -19,53 +19,53 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// deed is what an operator does to a server of the upstream "many", or asks.
-type deed struct {
+// serverOp is an operator's read or change of a server in the upstream "many".
+type serverOp struct {
 	server string
 	kind   string // add, edit, remove, read
 	weight int
 }
 
-// Of a deed comes the server's weight that was read, 0 where there is no such server, or how a change was taken.
+// The result of a read is the server's weight, or 0 if it does not exist. The result of a change is one of these.
 const (
-	done    = -1
-	refused = -2 // a server to add was there, or one to change was not
-	unknown = -3 // nobody said
+	opSucceeded = -1
+	opRejected  = -2 // the server to add existed, or the one to change did not
+	opUnknown   = -3 // no definite response
 )
 
-// book is what operators at all nodes did to servers, and what they were told.
-type book struct {
+// opHistory records the operations on all nodes and their results, for a linearizability check.
+type opHistory struct {
 	cluster *cluster
-	part    int          // each has servers of its own
-	clock   atomic.Int64 // how many deeds were begun and ended
+	subnet  int          // gives each history its own server addresses
+	clock   atomic.Int64 // logical clock; ticks at each call and return
 
 	mu      sync.Mutex
-	deeds   []porcupine.Operation
-	longest time.Duration // of the changes
-	failed  []error       // what no operator should be told
+	ops     []porcupine.Operation
+	longest time.Duration // latency of the slowest change
+	failed  []error       // errors that an operator should never see
 }
 
-// enter writes a deed down.
-func (b *book) enter(who int, what deed, from int64, came int) {
+// record adds a finished operation to the history.
+func (b *opHistory) record(operator int, what serverOp, from int64, result int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	o := porcupine.Operation{ClientId: who, Input: what, Call: from, Output: came, Return: b.clock.Add(1)}
-	if came == unknown {
-		o.Return = math.MaxInt64 // it may be done at any time
+	o := porcupine.Operation{ClientId: operator, Input: what, Call: from, Output: result, Return: b.clock.Add(1)}
+	if result == opUnknown {
+		o.Return = math.MaxInt64 // it may still commit at any time
 	}
-	b.deeds = append(b.deeds, o)
+	b.ops = append(b.ops, o)
 }
 
-// work has an operator do one thing after the other, at one node, or another where that is gone.
-func (b *book) work(ctx context.Context, who, servers int) {
-	chance := rand.New(rand.NewPCG(uint64(who), 0))
+// runOperator performs random operations in sequence on one node, or on another if that node is down.
+func (b *opHistory) runOperator(ctx context.Context, operator, servers int) {
+	rng := rand.New(rand.NewPCG(uint64(operator), 0))
 	for weight := 1; ctx.Err() == nil; weight++ {
-		server := b.server(chance.IntN(servers))
-		switch kind := []string{"add", "edit", "remove", "edit", "read"}[chance.IntN(5)]; kind {
+		server := b.server(rng.IntN(servers))
+		switch kind := []string{"add", "edit", "remove", "edit", "read"}[rng.IntN(5)]; kind {
 		case "read":
-			b.read(ctx, who, servers)
+			b.read(ctx, operator, servers)
 		default:
-			b.change(ctx, who, deed{server, kind, 1 + weight%100})
+			b.change(ctx, operator, serverOp{server, kind, 1 + weight%100})
 		}
 		select {
 		case <-ctx.Done():
@@ -74,25 +74,25 @@ func (b *book) work(ctx context.Context, who, servers int) {
 	}
 }
 
-func (b *book) server(i int) string { return fmt.Sprintf("10.0.%d.%d:80", b.part, i) }
+func (b *opHistory) server(i int) string { return fmt.Sprintf("10.0.%d.%d:80", b.subnet, i) }
 
-// node is where an operator works.
-func (b *book) node(who int) *clusterNode {
+// node returns the node that an operator uses.
+func (b *opHistory) node(operator int) *clusterNode {
 	nodes := b.cluster.running()
 	if len(nodes) == 0 {
 		return b.cluster.nodes[0]
 	}
-	return nodes[who%len(nodes)]
+	return nodes[operator%len(nodes)]
 }
 
-// read asks for all servers, as they are after all that was acknowledged on any node.
-func (b *book) read(ctx context.Context, who, servers int) {
+// read lists all servers with a linearizable read.
+func (b *opHistory) read(ctx context.Context, operator, servers int) {
 	from := b.clock.Add(1)
-	client := b.node(who).client()
+	client := b.node(operator).client()
 	client.Linearizable = true
 	u, err := client.Upstream(ctx, "many")
 	if err != nil {
-		return // it tells nothing
+		return // a failed read adds nothing to the history
 	}
 	weights := map[string]int{}
 	for _, s := range u.Servers {
@@ -103,41 +103,41 @@ func (b *book) read(ctx context.Context, who, servers int) {
 	}
 	for i := range servers {
 		server := b.server(i)
-		b.enter(who, deed{server: server, kind: "read"}, from, weights[server])
+		b.record(operator, serverOp{server: server, kind: "read"}, from, weights[server])
 	}
 }
 
-// change changes a server. Where nobody leads it asks on, and where it is not told what came of it, it asks again under the
-// same name, as the API has it.
-func (b *book) change(ctx context.Context, who int, what deed) {
-	from, began, open := b.clock.Add(1), time.Now(), false
-	request := control.NewRequest()
+// change changes a server. It retries while there is no leader, and retries with the same request ID if the outcome is
+// unknown, as the API specifies.
+func (b *opHistory) change(ctx context.Context, operator int, what serverOp) {
+	from, startedAt, open := b.clock.Add(1), time.Now(), false
+	request := control.NewRequestID()
 	for {
-		err := what.ask(ctx, b.node(who), request)
+		err := what.send(ctx, b.node(operator), request)
 		var told *control.Failure
 		var nobody *control.UnreachableError
 		errors.As(err, &told)
 		switch {
 		case err == nil:
-			b.note(time.Since(began), nil)
-			b.enter(who, what, from, done)
+			b.recordLatency(time.Since(startedAt), nil)
+			b.record(operator, what, from, opSucceeded)
 			return
 		case told != nil && (told.Code == control.Conflict || told.Code == control.ServerNotFound):
-			came := refused
-			if open { // what was asked for before may be on its way yet
-				came = unknown
+			result := opRejected
+			if open { // an earlier attempt may still commit
+				result = opUnknown
 			}
-			b.enter(who, what, from, came)
+			b.record(operator, what, from, result)
 			return
 		case told != nil && told.Code == control.OutcomeUnknown:
 			open = true
 		case told != nil && told.Code != control.NoQuorum, told == nil && !errors.As(err, &nobody):
-			b.note(0, fmt.Errorf("%+v: %w", what, err))
+			b.recordLatency(0, fmt.Errorf("%+v: %w", what, err))
 		}
 		select {
 		case <-ctx.Done():
 			if open {
-				b.enter(who, what, from, unknown)
+				b.record(operator, what, from, opUnknown)
 			}
 			return
 		case <-time.After(20 * time.Millisecond):
@@ -145,7 +145,7 @@ func (b *book) change(ctx context.Context, who int, what deed) {
 	}
 }
 
-func (b *book) note(took time.Duration, err error) {
+func (b *opHistory) recordLatency(took time.Duration, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.longest = max(b.longest, took)
@@ -154,10 +154,10 @@ func (b *book) note(took time.Duration, err error) {
 	}
 }
 
-// ask asks a node to do it.
-func (d deed) ask(ctx context.Context, n *clusterNode, request string) error {
+// send sends the operation to a node.
+func (d serverOp) send(ctx context.Context, n *clusterNode, request string) error {
 	client := n.client()
-	client.Request = request
+	client.RequestID = request
 	weight := control.Parameters{Weight: &d.weight}
 	var err error
 	switch d.kind {
@@ -171,13 +171,13 @@ func (d deed) ask(ctx context.Context, n *clusterNode, request string) error {
 	return err
 }
 
-// oneServer is what one server does. Its state is the weight, 0 while it is not there.
-func oneServer() porcupine.Model {
+// serverModel is the sequential specification of one server. Its state is the weight, or 0 while it does not exist.
+func serverModel() porcupine.Model {
 	return porcupine.Model{
 		Partition: func(all []porcupine.Operation) (list [][]porcupine.Operation) {
 			parts := map[string][]porcupine.Operation{}
 			for _, o := range all {
-				server := o.Input.(deed).server
+				server := o.Input.(serverOp).server
 				parts[server] = append(parts[server], o)
 			}
 			for _, p := range parts {
@@ -187,77 +187,77 @@ func oneServer() porcupine.Model {
 		},
 		Init: func() any { return 0 },
 		Step: func(state, input, output any) (bool, any) {
-			weight, in, came := state.(int), input.(deed), output.(int)
+			weight, in, result := state.(int), input.(serverOp), output.(int)
 			if in.kind == "read" {
-				return came == weight, weight
+				return result == weight, weight
 			}
 			switch in.kind {
 			case "add":
-				if came == refused {
+				if result == opRejected {
 					return weight != 0, weight
 				}
-				return true, in.weight // of two at the same time, the later one says how the server is
+				return true, in.weight // of two concurrent adds, the later one wins
 			case "remove":
 				in.weight = 0
 			}
 			if weight == 0 {
-				return came != done, 0
+				return result != opSucceeded, 0
 			}
-			return came != refused, in.weight
+			return result != opRejected, in.weight
 		},
 	}
 }
 
-// check fails the test where what operators were told is not the history of one server after the other, in which nothing
-// acknowledged is lost, or where one was told what he should not be.
-func (b *book) check(t *testing.T) {
+// check fails the test if the history is not linearizable per server, as when an acknowledged write is lost, or if an
+// operator got an unexpected error.
+func (b *opHistory) check(t *testing.T) {
 	t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.failed) > 0 {
 		t.Errorf("operators were told %d errors, the first: %v", len(b.failed), b.failed[0])
 	}
-	for _, deeds := range oneServer().Partition(b.deeds) {
-		if got := porcupine.CheckOperationsTimeout(oneServer(), deeds, limit); got != porcupine.Ok {
-			t.Errorf("what operators were told is no history: %v\n%s", got, untold(deeds))
+	for _, ops := range serverModel().Partition(b.ops) {
+		if got := porcupine.CheckOperationsTimeout(serverModel(), ops, testTimeout); got != porcupine.Ok {
+			t.Errorf("what operators were told is no history: %v\n%s", got, describeViolation(ops))
 		}
 	}
 }
 
-// untold writes down the part of a history up to where it becomes none.
-func untold(deeds []porcupine.Operation) string {
-	slices.SortFunc(deeds, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
+// describeViolation formats the shortest prefix of a history that is not linearizable.
+func describeViolation(ops []porcupine.Operation) string {
+	slices.SortFunc(ops, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
 	end := 1
-	for end < len(deeds) && porcupine.CheckOperationsTimeout(oneServer(), deeds[:end], limit) == porcupine.Ok {
+	for end < len(ops) && porcupine.CheckOperationsTimeout(serverModel(), ops[:end], testTimeout) == porcupine.Ok {
 		end++
 	}
 	var text strings.Builder
-	for _, o := range deeds[max(0, end-15):end] {
+	for _, o := range ops[max(0, end-15):end] {
 		fmt.Fprintf(&text, "%d from %d to %d: %+v: %d\n", o.ClientId, o.Call, o.Return, o.Input, o.Output)
 	}
 	return text.String()
 }
 
-// TestBook: the model finds a change that was lost, and one of a server that is gone.
-func TestBook(t *testing.T) {
+// TestLinearizabilityModel checks that the model detects a lost change and a change to a removed server.
+func TestLinearizabilityModel(t *testing.T) {
 	t.Parallel()
-	tell := func(deeds ...any) porcupine.CheckResult {
-		b := book{}
-		for i := 0; i < len(deeds); i += 2 {
-			b.enter(i, deeds[i].(deed), b.clock.Add(1), deeds[i+1].(int))
+	tell := func(ops ...any) porcupine.CheckResult {
+		b := opHistory{}
+		for i := 0; i < len(ops); i += 2 {
+			b.record(i, ops[i].(serverOp), b.clock.Add(1), ops[i+1].(int))
 		}
-		return porcupine.CheckOperationsTimeout(oneServer(), b.deeds, limit)
+		return porcupine.CheckOperationsTimeout(serverModel(), b.ops, testTimeout)
 	}
-	add, edit, remove, read := deed{"a", "add", 3}, deed{"a", "edit", 5}, deed{"a", "remove", 0}, deed{"a", "read", 0}
+	add, edit, remove, read := serverOp{"a", "add", 3}, serverOp{"a", "edit", 5}, serverOp{"a", "remove", 0}, serverOp{"a", "read", 0}
 	for name, c := range map[string]struct {
 		want porcupine.CheckResult
 		got  porcupine.CheckResult
 	}{
-		"all goes well":             {porcupine.Ok, tell(edit, refused, add, done, read, 3, edit, done, read, 5, remove, done, read, 0)},
-		"an unknown change is made": {porcupine.Ok, tell(add, done, edit, unknown, read, 3, read, 5, remove, done)},
-		"a change is lost":          {porcupine.Illegal, tell(add, done, edit, done, read, 3)},
-		"what is gone is changed":   {porcupine.Illegal, tell(add, done, remove, done, edit, done)},
-		"an old state is read":      {porcupine.Illegal, tell(add, done, edit, unknown, read, 5, read, 3)},
+		"all goes well":             {porcupine.Ok, tell(edit, opRejected, add, opSucceeded, read, 3, edit, opSucceeded, read, 5, remove, opSucceeded, read, 0)},
+		"an unknown change is made": {porcupine.Ok, tell(add, opSucceeded, edit, opUnknown, read, 3, read, 5, remove, opSucceeded)},
+		"a change is lost":          {porcupine.Illegal, tell(add, opSucceeded, edit, opSucceeded, read, 3)},
+		"what is gone is changed":   {porcupine.Illegal, tell(add, opSucceeded, remove, opSucceeded, edit, opSucceeded)},
+		"an old state is read":      {porcupine.Illegal, tell(add, opSucceeded, edit, opUnknown, read, 5, read, 3)},
 	} {
 		if c.got != c.want {
 			t.Errorf("%s: %v, want %v", name, c.got, c.want)

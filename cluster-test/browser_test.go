@@ -17,14 +17,14 @@ import (
 	"github.com/weir-lb/weir/examples/selfsigned"
 )
 
-// browser is Chromium without a window, led by its DevTools protocol over two pipes.
+// browser is a headless Chromium, driven by the DevTools protocol over two pipes.
 type browser struct {
 	t       *testing.T
 	cmd     *exec.Cmd
 	in, out *os.File
 	unread  []byte
 	calls   int
-	session string // of the page
+	session string // the page's DevTools session
 }
 
 // startBrowser runs Chromium with an empty page until the test ends.
@@ -43,14 +43,14 @@ func startBrowser(t *testing.T) *browser {
 		t.Fatal(err1, err2)
 	}
 	b.in, b.out = ourIn, ourOut
-	b.cmd.ExtraFiles = []*os.File{theirIn, theirOut}        // 3 and 4, where it looks for them
-	b.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it ends with its pipes
+	b.cmd.ExtraFiles = []*os.File{theirIn, theirOut}        // Chromium expects descriptors 3 and 4
+	b.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it exits when its pipes close
 	if err := b.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	_, _ = theirIn.Close(), theirOut.Close()
 	t.Cleanup(func() {
-		_ = syscall.Kill(-b.cmd.Process.Pid, syscall.SIGKILL) // it has nothing to save
+		_ = syscall.Kill(-b.cmd.Process.Pid, syscall.SIGKILL) // no state to save
 		_ = b.cmd.Wait()
 		_, _ = ourIn.Close(), ourOut.Close()
 		_ = os.RemoveAll(home)
@@ -59,7 +59,7 @@ func startBrowser(t *testing.T) *browser {
 	return b
 }
 
-// attach makes a page and leads it from here on.
+// attach creates a page and directs later calls to it.
 func (b *browser) attach() {
 	b.t.Helper()
 	var made struct{ TargetID string }
@@ -69,7 +69,7 @@ func (b *browser) attach() {
 	b.session = attached.SessionID
 }
 
-// call asks for something and waits for the answer; what the browser tells meanwhile is passed over.
+// call invokes a DevTools method and waits for its result, ignoring events.
 func (b *browser) call(method string, params map[string]any, result any) {
 	b.t.Helper()
 	b.calls++
@@ -89,7 +89,7 @@ func (b *browser) call(method string, params map[string]any, result any) {
 			ID            int
 			Result, Error json.RawMessage
 		}
-		if err := json.Unmarshal(b.next(), &said); err != nil {
+		if err := json.Unmarshal(b.nextMessage(), &said); err != nil {
 			b.t.Fatal(err)
 		}
 		if said.ID != b.calls {
@@ -105,10 +105,9 @@ func (b *browser) call(method string, params map[string]any, result any) {
 	}
 }
 
-// next returns the browser's next message.
-func (b *browser) next() []byte {
+func (b *browser) nextMessage() []byte {
 	b.t.Helper()
-	if err := b.out.SetReadDeadline(time.Now().Add(limit)); err != nil {
+	if err := b.out.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {
 		b.t.Fatal(err)
 	}
 	for {
@@ -125,7 +124,7 @@ func (b *browser) next() []byte {
 	}
 }
 
-// open goes to an address and waits until the page is there.
+// open navigates to url and waits for the page to load.
 func (b *browser) open(url string) {
 	b.t.Helper()
 	var went struct{ ErrorText string }
@@ -133,14 +132,14 @@ func (b *browser) open(url string) {
 	if went.ErrorText != "" {
 		b.t.Fatalf("%s: %s", url, went.ErrorText)
 	}
-	b.run(`new Promise((go) => document.readyState === 'complete' ? go('') : addEventListener('load', () => go('')))`)
+	b.eval(`new Promise((go) => document.readyState === 'complete' ? go('') : addEventListener('load', () => go('')))`)
 }
 
-// run evaluates an expression on the page and returns the string that it promises.
-func (b *browser) run(script string) string {
+// eval evaluates an expression on the page and returns the string that its promise resolves to.
+func (b *browser) eval(script string) string {
 	b.t.Helper()
 	var done struct {
-		Result           struct{ Value any } // of an exception it is no text
+		Result           struct{ Value any } // not a string after an exception
 		ExceptionDetails json.RawMessage
 	}
 	b.call("Runtime.evaluate", map[string]any{"expression": script, "awaitPromise": true, "returnByValue": true}, &done)
@@ -154,29 +153,29 @@ func (b *browser) run(script string) string {
 	return text
 }
 
-// TestBrowser lets a real browser use the example configuration with HTTP/2 switched on as in the guide: page, assets,
-// forms, uploads and replies in pieces, and a WebSocket, all of them over one connection that outlasts a reload.
+// TestBrowser runs a real browser against the example configuration with HTTP/2 enabled as in the guide. It covers the
+// page, assets, forms, uploads, streamed responses and a WebSocket, over one connection that survives a reload.
 func TestBrowser(t *testing.T) {
 	t.Parallel()
 	program.Need(t, "chromium")
-	f := &farm{binary: &binary{dir: t.TempDir(), addr: freeAddress(t)}, t: t}
+	f := &farm{weirProcess: &weirProcess{dir: t.TempDir(), addr: freeAddress(t)}, t: t}
 	place := []string{"listen      127.0.0.1:8443 ssl;", "listen " + f.addr + " ssl http2;", "../run/ssl/", "", "127.0.0.1:8080", freeAddress(t)}
 	for _, port := range []string{"3001", "3002"} {
-		s := &farmServer{name: "n" + port, addr: freeAddress(t), script: filepath.Join(top, "examples", "app", "server.js")}
-		f.raise(s)
+		s := &farmServer{name: "n" + port, addr: freeAddress(t), script: filepath.Join(repoRoot, "examples", "app", "server.js")}
+		f.startServer(s)
 		place = append(place, "127.0.0.1:"+port, s.addr)
 	}
-	pair, err := selfsigned.Make(selfsigned.ECDSA, "localhost")
+	pair, err := selfsigned.Generate(selfsigned.ECDSA, "localhost")
 	if err == nil {
 		err = pair.Write(f.dir, "localhost")
 	}
-	text, err2 := os.ReadFile(filepath.Join(top, "examples", "nodejs-basic.conf"))
+	text, err2 := os.ReadFile(filepath.Join(repoRoot, "examples", "nodejs-basic.conf"))
 	if err != nil || err2 != nil {
 		t.Fatal(err, err2)
 	}
 	conf := fmt.Sprintf("error_log error.log notice;\npid weir.pid;\nevents {}\nhttp {\n"+
 		"log_format way '$connection $http2 $request';\naccess_log access.log way;\n%s}\n", strings.NewReplacer(place...).Replace(string(text)))
-	f.put(t, conf)
+	f.replaceConf(t, conf)
 	f.start(t)
 	script, err := os.ReadFile(filepath.Join("testdata", "browser.js"))
 	if err != nil {
@@ -198,24 +197,24 @@ websocket: connected to SERVER,ping
 protocols: h2`
 	check := func(want string) {
 		t.Helper()
-		got := strings.NewReplacer("n3001", "SERVER", "n3002", "SERVER").Replace(b.run(string(script)))
+		got := strings.NewReplacer("n3001", "SERVER", "n3002", "SERVER").Replace(b.eval(string(script)))
 		if got != want {
 			t.Errorf("the browser saw\n%s\nwant\n%s", got, want)
 		}
 	}
 	check(want)
 	f.Signal(syscall.SIGHUP)
-	awaitLine(t, f, "error.log", "generation 2 serves")
+	awaitLogLine(t, f, "error.log", "generation 2 serves")
 	check(strings.Replace(want, "ping", "ping,ping", 1))
-	b.run("new Promise((go) => { window.ws.onclose = () => go(''); window.ws.close(); })")
-	awaitLine(t, f, "access.log", " h2 GET /wstunnel/")
-	oneConnection(t, filepath.Join(f.dir, "access.log"))
+	b.eval("new Promise((go) => { window.ws.onclose = () => go(''); window.ws.close(); })")
+	awaitLogLine(t, f, "access.log", " h2 GET /wstunnel/")
+	checkSingleConnection(t, filepath.Join(f.dir, "access.log"))
 }
 
-// awaitLine waits until a log says something.
-func awaitLine(t *testing.T, f *farm, log, want string) {
+// awaitLogLine waits until a log contains want.
+func awaitLogLine(t *testing.T, f *farm, log, want string) {
 	t.Helper()
-	err := f.Await(t.Context(), limit, func() error {
+	err := f.Await(t.Context(), testTimeout, func() error {
 		text, err := os.ReadFile(filepath.Join(f.dir, log))
 		if err == nil && !strings.Contains(string(text), want) {
 			err = fmt.Errorf("%s does not say %q:\n%s", log, want, text)
@@ -227,8 +226,8 @@ func awaitLine(t *testing.T, f *farm, log, want string) {
 	}
 }
 
-// oneConnection checks that all requests of an access log have come over the same connection.
-func oneConnection(t *testing.T, log string) {
+// checkSingleConnection checks that all requests in an access log used the same connection.
+func checkSingleConnection(t *testing.T, log string) {
 	t.Helper()
 	text, err := os.ReadFile(log)
 	if err != nil {

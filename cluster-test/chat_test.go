@@ -14,23 +14,23 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// talker is one client of socket.io's polling transport, version 4: each message is a request of its own, and all of
-// them must reach the server that took the first.
-type talker struct {
+// socketIOClient is a client of socket.io's polling transport, version 4. Each message is a separate request, and all
+// must reach the server that handled the first.
+type socketIOClient struct {
 	http *http.Client
-	base string // with the session's id once there is one
+	base string // includes the session ID once there is one
 }
 
-func newTalker(addr string) (*talker, error) {
+func newSocketIOClient(addr string) (*socketIOClient, error) {
 	jar, err := cookiejar.New(nil)
-	return &talker{
-		http: &http.Client{Jar: jar, Timeout: limit, Transport: &http.Transport{MaxIdleConnsPerHost: 1}},
+	return &socketIOClient{
+		http: &http.Client{Jar: jar, Timeout: testTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 1}},
 		base: "http://" + addr + "/socket.io/?EIO=4&transport=polling",
 	}, err
 }
 
-// exchange makes one request; a body makes it a POST.
-func (k *talker) exchange(ctx context.Context, body string) (string, error) {
+// exchange sends one request, a POST if there is a body.
+func (k *socketIOClient) exchange(ctx context.Context, body string) (string, error) {
 	method := http.MethodGet
 	if body != "" {
 		method = http.MethodPost
@@ -51,8 +51,8 @@ func (k *talker) exchange(ctx context.Context, body string) (string, error) {
 	return string(text), err
 }
 
-// open begins a session and joins the default namespace; it returns the server that welcomes the client.
-func (k *talker) open(ctx context.Context) (server string, err error) {
+// open starts a session, joins the default namespace and returns the server's name.
+func (k *socketIOClient) open(ctx context.Context) (server string, err error) {
 	text, err := k.exchange(ctx, "")
 	if err != nil {
 		return "", err
@@ -72,8 +72,8 @@ func (k *talker) open(ctx context.Context) (server string, err error) {
 	return fmt.Sprint(words[1]), nil
 }
 
-// await polls until an event comes, and answers the server's pings meanwhile.
-func (k *talker) await(ctx context.Context, event string) ([]any, error) {
+// await polls until an event arrives, responding to pings meanwhile.
+func (k *socketIOClient) await(ctx context.Context, event string) ([]any, error) {
 	for range 20 {
 		text, err := k.exchange(ctx, "")
 		if err != nil {
@@ -94,8 +94,8 @@ func (k *talker) await(ctx context.Context, event string) ([]any, error) {
 	return nil, errors.New("no event " + event)
 }
 
-// say says something and checks the answer of the server.
-func (k *talker) say(ctx context.Context, server string, n int) error {
+// sendMessage sends a message and checks the server's response.
+func (k *socketIOClient) sendMessage(ctx context.Context, server string, n int) error {
 	if _, err := k.exchange(ctx, fmt.Sprintf(`42["say","hello %d"]`, n)); err != nil {
 		return err
 	}
@@ -109,31 +109,31 @@ func (k *talker) say(ctx context.Context, server string, n int) error {
 	return nil
 }
 
-// talk holds one conversation of several messages.
-func talk(ctx context.Context, addr string, messages int) error {
-	k, err := newTalker(addr)
+// runChat runs one session with several messages.
+func runChat(ctx context.Context, addr string, messages int) error {
+	k, err := newSocketIOClient(addr)
 	if err != nil {
 		return err
 	}
 	defer k.http.CloseIdleConnections()
 	server, err := k.open(ctx)
 	for n := 1; err == nil && n <= messages; n++ {
-		err = k.say(ctx, server, n)
+		err = k.sendMessage(ctx, server, n)
 	}
 	return err
 }
 
-// TestSocketIOStays: conversations by socket.io's polling transport last behind sticky servers, over a reload, and break
-// where requests are spread.
-func TestSocketIOStays(t *testing.T) {
+// TestSocketIOStickySessions checks that socket.io polling sessions work with sticky sessions, across a reload, and
+// break without them.
+func TestSocketIOStickySessions(t *testing.T) {
 	t.Parallel()
 	const dir = "../examples/chat"
-	program.Modules(t, dir)
+	program.NeedNodeModules(t, dir)
 	f := newFarm(t, dir+"/server.js", 3, 2)
 	ended := make(chan error)
 	const talkers = 10
 	for range talkers {
-		go func() { ended <- talk(t.Context(), f.addr, 5) }()
+		go func() { ended <- runChat(t.Context(), f.addr, 5) }()
 	}
 	f.servers[2].listed = true
 	f.reload()
@@ -142,11 +142,11 @@ func TestSocketIOStays(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	f.loose = true
+	f.noSticky = true
 	f.reload()
 	broken := 0
 	for range talkers {
-		if err := talk(t.Context(), f.addr, 5); err != nil && strings.Contains(err.Error(), "Session ID unknown") {
+		if err := runChat(t.Context(), f.addr, 5); err != nil && strings.Contains(err.Error(), "Session ID unknown") {
 			broken++
 		} else if err != nil {
 			t.Error(err)

@@ -14,42 +14,42 @@ import (
 	"time"
 )
 
-// visitor is a client that signs in once and keeps its cookies. It goes to one node, and to the next one when that is
-// gone, as a browser does with the addresses of a name.
-type visitor struct {
-	cluster *cluster
-	name    string
-	server  string // that took the login, and alone knows it
-	at      int    // which node it goes to
-	http    *http.Client
+// sessionClient signs in once and keeps its cookies. It uses one node and fails over to the next, as a browser does
+// with a name's addresses.
+type sessionClient struct {
+	cluster   *cluster
+	name      string
+	server    string // the only backend that knows the session
+	nodeIndex int
+	http      *http.Client
 }
 
-// visitors are many of them, who ask on and on.
-type visitors struct {
-	list     []*visitor
-	requests atomic.Int64
-	echoes   atomic.Int64 // through WebSockets
-	moves    atomic.Int64
+// sessionClients is a group of clients that send requests continuously.
+type sessionClients struct {
+	list      []*sessionClient
+	requests  atomic.Int64
+	echoes    atomic.Int64 // WebSocket round trips
+	failovers atomic.Int64
 
-	mu   sync.Mutex
-	lost []string // what went wrong, a line each
+	mu       sync.Mutex
+	failures []string // one line each
 }
 
-// oneSite keeps cookies as if all nodes were addresses of one name, as they are to a browser.
-type oneSite struct{ http.CookieJar }
+// sharedCookieJar treats all nodes as addresses of one host name, as a browser would.
+type sharedCookieJar struct{ http.CookieJar }
 
-func (j oneSite) SetCookies(u *url.URL, cookies []*http.Cookie) {
+func (j sharedCookieJar) SetCookies(u *url.URL, cookies []*http.Cookie) {
 	j.CookieJar.SetCookies(&url.URL{Scheme: "http", Host: "shop.test", Path: u.Path}, cookies)
 }
 
-func (j oneSite) Cookies(u *url.URL) []*http.Cookie {
+func (j sharedCookieJar) Cookies(u *url.URL) []*http.Cookie {
 	return j.CookieJar.Cookies(&url.URL{Scheme: "http", Host: "shop.test", Path: u.Path})
 }
 
-// visit has clients sign in, spread over the nodes.
-func (c *cluster) visit(clients int) *visitors {
+// loginClients signs in clients, spread over the nodes.
+func (c *cluster) loginClients(clients int) *sessionClients {
 	c.t.Helper()
-	var vs visitors
+	var vs sessionClients
 	for i := range clients {
 		jar, err := cookiejar.New(nil)
 		if err != nil {
@@ -60,12 +60,12 @@ func (c *cluster) visit(clients int) *visitors {
 			way.Protocols = new(http.Protocols)
 			way.Protocols.SetUnencryptedHTTP2(true)
 		}
-		v := &visitor{cluster: c, name: fmt.Sprint("visitor-", i), at: i % len(c.nodes), http: &http.Client{
-			Jar: oneSite{jar}, Timeout: limit, Transport: way,
+		v := &sessionClient{cluster: c, name: fmt.Sprint("visitor-", i), nodeIndex: i % len(c.nodes), http: &http.Client{
+			Jar: sharedCookieJar{jar}, Timeout: testTimeout, Transport: way,
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		}}
 		c.t.Cleanup(v.http.CloseIdleConnections)
-		c.await("the login of "+v.name, func() error { // a cluster that was just formed has no keys for cookies yet
+		c.await("the login of "+v.name, func() error { // a newly formed cluster has no cookie keys yet
 			v.server, err = v.login()
 			return err
 		})
@@ -74,10 +74,10 @@ func (c *cluster) visit(clients int) *visitors {
 	return &vs
 }
 
-// node is the one that the visitor goes to.
-func (v *visitor) node() *clusterNode { return v.cluster.nodes[v.at] }
+// node returns the node that the client currently uses.
+func (v *sessionClient) node() *clusterNode { return v.cluster.nodes[v.nodeIndex] }
 
-func (v *visitor) login() (server string, err error) {
+func (v *sessionClient) login() (server string, err error) {
 	resp, err := v.http.PostForm("http://"+v.node().addr+"/webapp/login", url.Values{"user": {v.name}})
 	if err != nil {
 		return "", err
@@ -86,15 +86,15 @@ func (v *visitor) login() (server string, err error) {
 	if resp.StatusCode != http.StatusSeeOther {
 		return "", fmt.Errorf("login: %s", resp.Status)
 	}
-	const sealed = 60 // characters at least
-	if !slices.ContainsFunc(resp.Cookies(), func(k *http.Cookie) bool { return k.Name == "srv_id" && len(k.Value) > sealed }) {
+	const minEncryptedLen = 60
+	if !slices.ContainsFunc(resp.Cookies(), func(k *http.Cookie) bool { return k.Name == "srv_id" && len(k.Value) > minEncryptedLen }) {
 		return "", fmt.Errorf("login: no sealed cookie: %q", resp.Header["Set-Cookie"])
 	}
 	return resp.Header.Get("X-Server"), nil
 }
 
-// me asks a node who one is; told says that a reply came.
-func (v *visitor) me(ctx context.Context, n *clusterNode) (told bool, err error) {
+// checkSession asks a node which user is signed in. told reports whether a response arrived.
+func (v *sessionClient) checkSession(ctx context.Context, n *clusterNode) (told bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(n.reach.Load(), cancel)()
@@ -118,26 +118,26 @@ func (v *visitor) me(ctx context.Context, n *clusterNode) (told bool, err error)
 	return true, nil
 }
 
-// ask asks once, at another node where the first is gone. An error is a request or a login that was lost.
-func (v *visitor) ask(ctx context.Context) (moved bool, err error) {
+// request sends one request, failing over if the node is down. An error means that a request or a session was lost.
+func (v *sessionClient) request(ctx context.Context) (moved bool, err error) {
 	for ; ; moved = true {
 		n := v.node()
-		there, before := n.runs.Load(), n.ends.Load()
-		told, err := v.me(ctx, n)
-		if err == nil || told || ctx.Err() != nil || there && n.ends.Load() == before { // it may be back before the visitor has a look
+		wasRunning, before := n.running.Load(), n.outages.Load()
+		told, err := v.checkSession(ctx, n)
+		if err == nil || told || ctx.Err() != nil || wasRunning && n.outages.Load() == before { // the node may have restarted in the meantime
 			return moved, err
 		}
-		v.move(ctx)
+		v.failOver(ctx)
 	}
 }
 
-// move has the visitor go to the next node that is there, as soon as there is one.
-func (v *visitor) move(ctx context.Context) {
+// failOver switches to the next running node, waiting for one if necessary.
+func (v *sessionClient) failOver(ctx context.Context) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for v.at++; ; v.at++ {
-		v.at %= len(v.cluster.nodes)
-		if v.node().runs.Load() {
+	for v.nodeIndex++; ; v.nodeIndex++ {
+		v.nodeIndex %= len(v.cluster.nodes)
+		if v.node().running.Load() {
 			return
 		}
 		select {
@@ -148,8 +148,8 @@ func (v *visitor) move(ctx context.Context) {
 	}
 }
 
-// stay has all visitors ask until the story has been told, and at least once after it.
-func (vs *visitors) stay(c *cluster, story func()) {
+// runDuring has all clients send requests while scenario runs, and at least once afterwards.
+func (vs *sessionClients) runDuring(c *cluster, scenario func()) {
 	c.t.Helper()
 	told := make(chan struct{})
 	var all sync.WaitGroup
@@ -161,7 +161,7 @@ func (vs *visitors) stay(c *cluster, story func()) {
 					over = true
 				case <-time.After(10 * time.Millisecond):
 				}
-				vs.ask(c.t.Context(), v)
+				vs.request(c.t.Context(), v)
 			}
 		})
 	}
@@ -169,59 +169,60 @@ func (vs *visitors) stay(c *cluster, story func()) {
 		all.Go(func() { vs.echo(c, i, told) })
 	}
 	func() {
-		defer close(told) // also when the story ends the test
-		story()
+		defer close(told) // even if the scenario ends the test
+		scenario()
 	}()
 	all.Wait()
-	for i, line := range vs.lost {
+	for i, line := range vs.failures {
 		if i < 10 {
 			c.t.Error("lost:", line)
 		}
 	}
-	if len(vs.lost) > 0 {
-		c.tellLogs()
+	if len(vs.failures) > 0 {
+		c.dumpLogs()
 	}
-	c.t.Logf("%d visitors, %d requests, %d echoes, %d moves to another node, %d lost", len(vs.list), vs.requests.Load(), vs.echoes.Load(), vs.moves.Load(), len(vs.lost))
+	c.t.Logf("%d visitors, %d requests, %d echoes, %d moves to another node, %d lost", len(vs.list), vs.requests.Load(), vs.echoes.Load(), vs.failovers.Load(), len(vs.failures))
 }
 
-func (vs *visitors) ask(ctx context.Context, v *visitor) {
+func (vs *sessionClients) request(ctx context.Context, v *sessionClient) {
 	from := v.node().name
-	moved, err := v.ask(ctx)
+	moved, err := v.request(ctx)
 	vs.requests.Add(1)
 	if moved {
-		vs.moves.Add(1)
+		vs.failovers.Add(1)
 	}
 	if err != nil {
-		vs.lose("%s from %s at %s: %v", v.name, from, v.node().name, err)
+		vs.recordFailure("%s from %s at %s: %v", v.name, from, v.node().name, err)
 	}
 }
 
-func (vs *visitors) lose(format string, args ...any) {
+func (vs *sessionClients) recordFailure(format string, args ...any) {
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
-	vs.lost = append(vs.lost, fmt.Sprintf(format, args...))
+	vs.failures = append(vs.failures, fmt.Sprintf(format, args...))
 }
 
-// echo keeps a WebSocket open until all is told, through another node, or another process of the same, when its own ends.
-func (vs *visitors) echo(c *cluster, i int, told <-chan struct{}) {
-	v := visitor{cluster: c, at: i % len(c.nodes)}
+// echo keeps a WebSocket open until told is closed. If it breaks, echo reconnects through another node or the node's
+// new process.
+func (vs *sessionClients) echo(c *cluster, i int, told <-chan struct{}) {
+	v := sessionClient{cluster: c, nodeIndex: i % len(c.nodes)}
 	for {
 		n := v.node()
-		there, before, process := n.runs.Load(), n.ends.Load(), n.serving()
-		err := vs.echoAt(c, n, told)
+		wasRunning, before, process := n.running.Load(), n.outages.Load(), n.currentPID()
+		err := vs.echoVia(c, n, told)
 		if err == nil {
 			return
 		}
-		if there && n.ends.Load() == before && n.serving() == process {
-			vs.lose("a WebSocket through %s: %v", n.name, err)
+		if wasRunning && n.outages.Load() == before && n.currentPID() == process {
+			vs.recordFailure("a WebSocket through %s: %v", n.name, err)
 			return
 		}
-		v.move(c.t.Context())
+		v.failOver(c.t.Context())
 	}
 }
 
-// echoAt is echo through one node, until that ends or falls silent.
-func (vs *visitors) echoAt(c *cluster, n *clusterNode, told <-chan struct{}) error {
+// echoVia runs echo through one node until that node stops or becomes unreachable.
+func (vs *sessionClients) echoVia(c *cluster, n *clusterNode, told <-chan struct{}) error {
 	conn, err := c.clients.Dial(n.reach.Load(), "tcp", n.addr)
 	if err != nil {
 		return err

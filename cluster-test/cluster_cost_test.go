@@ -13,21 +13,21 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// What a cluster may cost each node.
+// Per-node resource limits for clustering.
 const (
-	idlePercent = 4.0 // of one processor, when nothing happens
-	manyServers = 10_000
-	manyMB      = 60 // of resident memory with so many servers
+	maxIdleCPUPercent = 4.0 // of one CPU
+	largeServerCount  = 10_000
+	maxExtraMB        = 60 // RSS with largeServerCount servers
 )
 
-// busy is what the node has used of the processors.
-func (n *clusterNode) busy() time.Duration {
+// cpuTime returns the CPU time that the node has used.
+func (n *clusterNode) cpuTime() time.Duration {
 	n.cluster.t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.ID()))
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.PID()))
 	if err != nil {
 		n.cluster.t.Fatal(err)
 	}
-	_, rest, _ := strings.Cut(string(text), ") ") // behind the name, which may hold anything
+	_, rest, _ := strings.Cut(string(text), ") ") // skip the command name, which may contain anything
 	fields := strings.Fields(rest)
 	const user, system = 11, 12 // in hundredths of a second, proc_pid_stat(5)
 	a, errA := strconv.Atoi(fields[user])
@@ -38,82 +38,81 @@ func (n *clusterNode) busy() time.Duration {
 	return time.Duration(a+b) * 10 * time.Millisecond
 }
 
-// resident is the memory the node has, in MB.
-func (n *clusterNode) resident() float64 {
+func (n *clusterNode) residentMB() float64 {
 	n.cluster.t.Helper()
-	return float64(residentMemory(n.cluster.t, n.ID())) / (1 << 20)
+	return float64(residentMemory(n.cluster.t, n.PID())) / (1 << 20)
 }
 
-// idle tells what the busiest node uses of a processor while nothing happens, in percent.
-func (c *cluster) idle(watched time.Duration) (most float64) {
+// idleCPUPercent returns the CPU usage of the busiest node while the cluster is idle.
+func (c *cluster) idleCPUPercent(watched time.Duration) (most float64) {
 	c.t.Helper()
 	var before []time.Duration
 	for _, n := range c.nodes {
-		before = append(before, n.busy())
+		before = append(before, n.cpuTime())
 	}
-	began := time.Now()
+	startedAt := time.Now()
 	<-time.After(watched)
 	for i, n := range c.nodes {
-		most = max(most, 100*float64(n.busy()-before[i])/float64(time.Since(began)))
+		most = max(most, 100*float64(n.cpuTime()-before[i])/float64(time.Since(startedAt)))
 	}
 	return most
 }
 
-// startIdle starts three nodes that nobody asks for anything.
+// startIdle starts three nodes without traffic.
 func startIdle(t *testing.T) *cluster {
 	t.Helper()
 	c := newCluster(t, 3)
-	c.write(fmt.Sprintf("upstream app { zone app 1m; server %s; }", freeAddress(t)))
+	c.writeConf(fmt.Sprintf("upstream app { zone app 1m; server %s; }", freeAddress(t)))
 	c.start()
-	<-time.After(3 * time.Second) // until what forming has brought is over
+	<-time.After(3 * time.Second) // let the activity of cluster formation end
 	return c
 }
 
-// TestClusterIdle: being in a cluster costs a node next to nothing. Other tests run beside it, and a processor that others
-// use as well does less in the same time, so that the least of some stretches counts.
-func TestClusterIdle(t *testing.T) {
+// TestClusterIdleCPU checks that an idle cluster uses almost no CPU. Parallel tests slow down a shared CPU, so the
+// minimum of several periods counts.
+func TestClusterIdleCPU(t *testing.T) {
 	t.Parallel()
 	c := startIdle(t)
-	got := c.idle(3 * time.Second)
-	for stretch := 1; stretch < 5 && got > idlePercent*3/2; stretch++ {
-		got = min(got, c.idle(3*time.Second))
+	got := c.idleCPUPercent(3 * time.Second)
+	for stretch := 1; stretch < 5 && got > maxIdleCPUPercent*3/2; stretch++ {
+		got = min(got, c.idleCPUPercent(3*time.Second))
 	}
 	t.Logf("%.1f %% of a processor", got)
-	if got > idlePercent*3/2 {
+	if got > maxIdleCPUPercent*3/2 {
 		t.Errorf("%.1f %% of a processor", got)
 	}
 }
 
-// TestMeasureClusterIdle is the same for a longer time.
+// TestMeasureClusterIdle is a longer version of TestClusterIdleCPU.
 func TestMeasureClusterIdle(t *testing.T) {
-	program.Measure(t)
-	got := startIdle(t).idle(20 * time.Second)
+	program.SkipUnlessMeasuring(t)
+	got := startIdle(t).idleCPUPercent(20 * time.Second)
 	t.Logf("%.2f %% of a processor", got)
-	if got > idlePercent {
+	if got > maxIdleCPUPercent {
 		t.Errorf("%.2f %% of a processor", got)
 	}
 	measured.Record(t, "each of three nodes when nothing happens, for 20 s", 1, fmt.Sprintf("%.2f %% of one processor", got))
 }
 
-// atRest is when the runtime has collected garbage and returned memory, as it does every two minutes.
-const atRest = 150 * time.Second
+// memorySettleTime lets the runtime collect garbage and release memory, which it does every two minutes.
+const memorySettleTime = 150 * time.Second
 
-// withServers starts a cluster, or a single node without one, that has many servers agreed on, and tells the memory of
-// the largest node when it has come to rest.
-func withServers(t *testing.T, nodes, servers int) (c *cluster, mb float64) {
+// startWithServers starts a cluster or a standalone node with many committed servers, and returns the largest RSS once
+// memory has settled.
+func startWithServers(t *testing.T, nodes, servers int) (c *cluster, mb float64) {
 	t.Helper()
 	c = newCluster(t, nodes)
 	var lines strings.Builder
 	for i := range servers {
 		fmt.Fprintf(&lines, "server 10.8.%d.%d:80;\n", i>>8, i&255)
 	}
-	c.write("upstream app { zone app 16m; state app.state; }")
+	c.writeConf("upstream app { zone app 16m; state app.state; }")
 	for _, n := range c.nodes {
 		if err := os.WriteFile(n.path("app.state"), []byte(lines.String()), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if nodes == 1 {
-			n.lonely()
+			n.writeStandaloneConf()
 		}
 		n.start()
 	}
@@ -121,45 +120,45 @@ func withServers(t *testing.T, nodes, servers int) (c *cluster, mb float64) {
 		c.awaitFormed()
 		c.awaitServers("app", servers)
 	}
-	<-time.After(atRest)
+	<-time.After(memorySettleTime)
 	for _, n := range c.nodes {
-		mb = max(mb, n.resident())
+		mb = max(mb, n.residentMB())
 	}
 	return c, mb
 }
 
-// awaitServers waits until all nodes have so many servers agreed on.
+// awaitServers waits until all nodes have the given number of committed servers.
 func (c *cluster) awaitServers(upstream string, servers int) {
 	c.t.Helper()
 	for _, n := range c.nodes {
-		c.await("all servers agreed on at "+n.name, func() error { return n.has(upstream, servers) })
+		c.await("all servers agreed on at "+n.name, func() error { return n.checkServerCount(upstream, servers) })
 	}
 }
 
-// comeAndGo has the last node stop and start again, and another one join behind it.
-func (c *cluster) comeAndGo() (restarted, joined *clusterNode) {
+// restartAndJoin restarts the last node and then adds a new one.
+func (c *cluster) restartAndJoin() (restarted, joined *clusterNode) {
 	c.t.Helper()
 	restarted = c.nodes[len(c.nodes)-1]
 	restarted.quit()
 	restarted.start()
-	joined = c.node(len(c.nodes) + 1)
+	joined = c.newNode(len(c.nodes) + 1)
 	joined.http = strings.ReplaceAll(restarted.http, restarted.addr, joined.addr)
-	joined.write()
+	joined.writeConf()
 	c.nodes = append(c.nodes, joined)
 	joined.start()
 	return restarted, joined
 }
 
-// lonely takes the cluster out of the configuration.
-func (n *clusterNode) lonely() {
+// writeStandaloneConf writes the node's configuration without a cluster block.
+func (n *clusterNode) writeStandaloneConf() {
 	text := fmt.Sprintf("worker_processes 1; error_log error.log notice; pid weir.pid; events {}\nhttp { access_log off; %s }\n", n.http)
 	if err := os.WriteFile(n.path("weir.conf"), []byte(text), 0o600); err != nil {
 		n.cluster.t.Fatal(err)
 	}
 }
 
-// has tells, by an error, that another number of servers has been agreed on.
-func (n *clusterNode) has(upstream string, servers int) error {
+// checkServerCount returns an error unless the upstream has the given number of committed servers.
+func (n *clusterNode) checkServerCount(upstream string, servers int) error {
 	u, err := n.client().Upstream(n.cluster.t.Context(), upstream)
 	if err != nil {
 		return err
@@ -176,20 +175,20 @@ func (n *clusterNode) has(upstream string, servers int) error {
 	return nil
 }
 
-// TestMeasureClusterMemory: what is agreed on about 10,000 servers, and all else that a cluster needs, fits into 60 MB more
-// than the same servers take without a cluster. So it does in a node that reads it at its start, and in one that joins.
+// TestMeasureClusterMemory checks that with 10,000 servers a cluster node uses at most 60 MB more than a standalone
+// one. This includes a node that has restarted and one that has joined.
 func TestMeasureClusterMemory(t *testing.T) {
-	program.Measure(t)
-	_, alone := withServers(t, 1, manyServers)
-	c, together := withServers(t, 3, manyServers)
-	again, fourth := c.comeAndGo()
-	c.awaitServers("app", manyServers)
-	<-time.After(atRest)
-	restarted, joined := again.resident(), fourth.resident()
+	program.SkipUnlessMeasuring(t)
+	_, alone := startWithServers(t, 1, largeServerCount)
+	c, together := startWithServers(t, 3, largeServerCount)
+	again, fourth := c.restartAndJoin()
+	c.awaitServers("app", largeServerCount)
+	<-time.After(memorySettleTime)
+	restarted, joined := again.residentMB(), fourth.residentMB()
 	result := fmt.Sprintf("%.0f MB more (%.0f MB, %.0f MB without a cluster); restarted %.0f MB, newly joined %.0f MB", together-alone, together, alone, restarted, joined)
 	t.Log(result)
-	if max(together, restarted, joined)-alone > manyMB {
-		t.Error("more than", manyMB, "MB")
+	if max(together, restarted, joined)-alone > maxExtraMB {
+		t.Error("more than", maxExtraMB, "MB")
 	}
 	measured.Record(t, "resident memory of a node of three with 10,000 servers", 1, result)
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// forming is how long nodes may take to form a cluster, from the start of the last one.
-const forming = 5 * time.Second
+// maxFormationTime is how long forming a cluster may take after the last node starts.
+const maxFormationTime = 5 * time.Second
 
-// form starts the nodes of a new cluster in an order, each when the one before it serves or all at once, waits until
-// they are one, and stops them.
+// form starts the nodes of a new cluster in order, either sequentially or together, waits for the cluster to form and
+// stops them.
 func (c *cluster) form(order []int, together bool) (took time.Duration) {
 	c.t.Helper()
 	for _, n := range c.nodes {
@@ -23,26 +23,26 @@ func (c *cluster) form(order []int, together bool) (took time.Duration) {
 			c.t.Fatal(err)
 		}
 	}
-	began := time.Now()
+	startedAt := time.Now()
 	if together {
-		c.each((*clusterNode).start)
+		c.forEachNode((*clusterNode).start)
 	} else {
 		for _, i := range order {
-			began = time.Now()
+			startedAt = time.Now()
 			c.nodes[i].start()
 		}
 	}
 	c.awaitFormed()
-	took = time.Since(began)
-	c.each((*clusterNode).kill)
+	took = time.Since(startedAt)
+	c.forEachNode((*clusterNode).kill)
 	return took
 }
 
-// formOften forms clusters in all orders again and again, and returns what each took, sorted.
-func formOften(t *testing.T, times int) (took []time.Duration) {
+// formRepeatedly forms clusters in every start order and returns the sorted durations.
+func formRepeatedly(t *testing.T, times int) (took []time.Duration) {
 	t.Helper()
 	c := newCluster(t, 3)
-	c.write("upstream app { server 127.0.0.1:1; }")
+	c.writeConf("upstream app { server 127.0.0.1:1; }")
 	orders := [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}}
 	for i := range times {
 		took = append(took, c.form(orders[i%len(orders)], i%3 == 2))
@@ -51,24 +51,24 @@ func formOften(t *testing.T, times int) (took []time.Duration) {
 	return took
 }
 
-// TestClusterForms: three fresh nodes with the same lines form exactly one cluster, in whatever order they start. What
-// else the machine does can only make a run longer, so that most of them are held to the bound.
+// TestClusterForms checks that three new nodes with the same configuration form exactly one cluster in any start order.
+// A busy machine can slow a run down, so only most runs must meet the time limit.
 func TestClusterForms(t *testing.T) {
 	t.Parallel()
-	took := formOften(t, 10)
+	took := formRepeatedly(t, 10)
 	t.Logf("forming took %v", took)
-	if got := took[len(took)*2/3]; got > forming*3/2 {
-		t.Errorf("a third of the clusters took more than %v to form, bound %v: %v", got, forming*3/2, took)
+	if got := took[len(took)*2/3]; got > maxFormationTime*3/2 {
+		t.Errorf("a third of the clusters took more than %v to form, bound %v: %v", got, maxFormationTime*3/2, took)
 	}
 }
 
-// TestMeasureClusterForms is the same a hundred times.
+// TestMeasureClusterForms runs TestClusterForms with 100 trials.
 func TestMeasureClusterForms(t *testing.T) {
-	program.Measure(t)
-	took := formOften(t, 100)
+	program.SkipUnlessMeasuring(t)
+	took := formRepeatedly(t, 100)
 	p99 := took[len(took)*99/100]
-	if p99 > forming {
-		t.Errorf("p99 %v, bound %v", p99, forming)
+	if p99 > maxFormationTime {
+		t.Errorf("p99 %v, bound %v", p99, maxFormationTime)
 	}
 	measured.Record(t, "three fresh nodes form one cluster, in any start order", len(took),
 		fmt.Sprintf("p50 %.1f s, p99 %.1f s", took[len(took)/2].Seconds(), p99.Seconds()))

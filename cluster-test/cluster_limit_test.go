@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// limited is how many requests a cluster lets in within some time, of many that come to all of its nodes.
-func (c *cluster) limited(lasting time.Duration) int64 {
+// countAdmitted floods all nodes for a while and returns how many requests the cluster admits.
+func (c *cluster) countAdmitted(lasting time.Duration) int64 {
 	c.t.Helper()
-	client := &http.Client{Timeout: limit, Transport: &http.Transport{MaxIdleConnsPerHost: 1}}
+	client := &http.Client{Timeout: testTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 1}}
 	defer client.CloseIdleConnections()
 	var passed atomic.Int64
 	var hands sync.WaitGroup
@@ -37,20 +37,20 @@ func (c *cluster) limited(lasting time.Duration) int64 {
 	return passed.Load()
 }
 
-// TestClusterLimitsTogether: with sync three nodes let in what one would, up to 15 %: what comes to several of them within
-// some hundredths of a second each lets in, and all make up for it.
-func TestClusterLimitsTogether(t *testing.T) {
+// TestClusterWideRateLimit checks that with sync three nodes admit as many requests as one would, within 15%. Requests
+// that reach several nodes within a few hundredths of a second are all admitted, and the nodes compensate afterwards.
+func TestClusterWideRateLimit(t *testing.T) {
 	t.Parallel()
 	const rate, burst, lasting = 100, 10, 3 * time.Second
 	c := newCluster(t, 3)
 	for _, n := range c.nodes {
 		n.http = fmt.Sprintf("limit_req_zone $request_method zone=all:32k rate=%dr/s sync; "+
 			"server { listen %s; location / { limit_req zone=all burst=%d nodelay; limit_req_log_level info; stub_status; } }", rate, n.addr, burst)
-		n.write()
+		n.writeConf()
 	}
 	c.start()
 	const want = burst + 1 + rate*int64(lasting/time.Second)
-	if got := c.limited(lasting); got < want*85/100 || got > want*115/100 {
+	if got := c.countAdmitted(lasting); got < want*85/100 || got > want*115/100 {
 		t.Errorf("%d requests were let in, not about %d", got, want)
 	} else {
 		t.Logf("%d requests were let in of %d", got, want)

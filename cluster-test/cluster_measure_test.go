@@ -11,43 +11,43 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// leaderless is how long a write may take that comes as the leader has just been killed.
-const leaderless = 3200 * time.Millisecond
+// maxFailoverWriteTime is how long a write may take just after the leader is killed.
+const maxFailoverWriteTime = 3200 * time.Millisecond
 
-// TestMeasureLeaderKills kills the leader of three programs again and again, and has another node write at once. The
-// writer waits, and sees no error; no signed-in client is lost at the nodes that are left.
+// TestMeasureLeaderKills repeatedly kills the leader of three nodes and immediately writes on another. The write must
+// wait instead of failing, and no session may be lost on the remaining nodes.
 func TestMeasureLeaderKills(t *testing.T) {
-	program.Measure(t)
+	program.SkipUnlessMeasuring(t)
 	const kills = 30
 	c := newCluster(t, 3)
-	c.startApps("upstream many { zone many 1m; server 127.0.0.1:1; }")
+	c.startWithApps("upstream many { zone many 1m; server 127.0.0.1:1; }")
 	var took []time.Duration
 	var want []string
-	vs := c.visit(30)
-	vs.stay(c, func() {
+	vs := c.loginClients(30)
+	vs.runDuring(c, func() {
 		for i := range kills {
 			leader := c.leader()
 			leader.kill()
 			server := fmt.Sprintf("10.0.0.%d:80", i)
-			began := time.Now()
+			startedAt := time.Now()
 			if _, err := c.running()[i%2].client().AddServer(t.Context(), "many", control.NewServer{Server: server}); err != nil {
 				t.Errorf("after kill %d: %v", i, err)
 			}
-			took, want = append(took, time.Since(began)), append(want, server)
+			took, want = append(took, time.Since(startedAt)), append(want, server)
 			leader.start()
 			c.awaitFormed()
 		}
 	})
 	slices.Sort(want)
 	for _, n := range c.nodes {
-		c.await("all that was acknowledged on "+n.name, func() error { return n.holds(t.Context(), "many", want) })
+		c.await("all that was acknowledged on "+n.name, func() error { return n.checkAddedServers(t.Context(), "many", want) })
 	}
 	slices.Sort(took)
 	p99 := took[len(took)*99/100]
-	if p99 > leaderless {
-		t.Errorf("p99 %v, bound %v: %v", p99, leaderless, took)
+	if p99 > maxFailoverWriteTime {
+		t.Errorf("p99 %v, bound %v: %v", p99, maxFailoverWriteTime, took)
 	}
 	measured.Record(t, "the leader of three programs is killed: a write at another node", kills,
 		fmt.Sprintf("p50 %.1f s, p99 %.1f s, 0 errors, 0 of %d writes lost; %d requests of 30 signed-in clients, %d moves, %d lost",
-			took[len(took)/2].Seconds(), p99.Seconds(), kills, vs.requests.Load(), vs.moves.Load(), len(vs.lost)))
+			took[len(took)/2].Seconds(), p99.Seconds(), kills, vs.requests.Load(), vs.failovers.Load(), len(vs.failures)))
 }

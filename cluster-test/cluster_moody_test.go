@@ -9,29 +9,29 @@ import (
 	"time"
 )
 
-// moody is a server of ours that falls ill and gets well again when told: it refuses connections, or falls silent.
-type moody struct {
+// faultyBackend is a backend that can be made to refuse connections or hang, and to recover.
+type faultyBackend struct {
 	t      *testing.T
 	addr   string
-	server *http.Server // nil: it refuses
+	server *http.Server // nil while it refuses connections
 
-	mu     sync.Mutex
-	silent chan struct{} // while not nil, nobody gets an answer until it is closed
+	mu      sync.Mutex
+	hanging chan struct{} // if not nil, requests block until it is closed
 }
 
-// newMoody starts one that is well.
-func newMoody(t *testing.T) *moody {
+// newFaultyBackend starts a healthy backend.
+func newFaultyBackend(t *testing.T) *faultyBackend {
 	t.Helper()
-	p := &moody{t: t, addr: freeAddress(t)}
+	p := &faultyBackend{t: t, addr: freeAddress(t)}
 	p.listen()
 	t.Cleanup(func() { p.recover(); p.refuse() })
 	return p
 }
 
 // ServeHTTP implements http.Handler.
-func (p *moody) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
+func (p *faultyBackend) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
-	silent := p.silent
+	silent := p.hanging
 	p.mu.Unlock()
 	if silent != nil {
 		select {
@@ -41,37 +41,37 @@ func (p *moody) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (p *moody) listen() {
+func (p *faultyBackend) listen() {
 	p.t.Helper()
 	ln, err := net.Listen("tcp", p.addr)
 	if err != nil {
 		p.t.Fatal(err)
 	}
 	p.server = &http.Server{Handler: p}
-	go func(s *http.Server) { _ = s.Serve(ln) }(p.server) // it ends by Close
+	go func(s *http.Server) { _ = s.Serve(ln) }(p.server) // returns on Close
 }
 
-// refuse ends all connections, as when the process dies.
-func (p *moody) refuse() {
+// refuse closes the listener and all connections, as if the process had died.
+func (p *faultyBackend) refuse() {
 	if p.server != nil {
 		_ = p.server.Close()
 		p.server = nil
 	}
 }
 
-// hush lets it take connections and requests, and say nothing.
-func (p *moody) hush() {
+// hang makes the backend accept requests without responding.
+func (p *faultyBackend) hang() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.silent = make(chan struct{})
+	p.hanging = make(chan struct{})
 }
 
-// recover makes it well again.
-func (p *moody) recover() {
+// recover makes the backend healthy again.
+func (p *faultyBackend) recover() {
 	p.mu.Lock()
-	if p.silent != nil {
-		close(p.silent)
-		p.silent = nil
+	if p.hanging != nil {
+		close(p.hanging)
+		p.hanging = nil
 	}
 	p.mu.Unlock()
 	if p.server == nil {
@@ -79,8 +79,8 @@ func (p *moody) recover() {
 	}
 }
 
-// state is how a node uses a server at the moment.
-func (n *clusterNode) state(addr string) (string, error) {
+// peerState returns a server's current state on the node.
+func (n *clusterNode) peerState(addr string) (string, error) {
 	u, err := n.client().Upstream(n.cluster.t.Context(), "app")
 	if err != nil {
 		return "", err
@@ -95,10 +95,10 @@ func (n *clusterNode) state(addr string) (string, error) {
 	return "", fmt.Errorf("%s has no server %s", n.name, addr)
 }
 
-// awaitState waits until a node uses a server as is wanted, and tells when that was.
+// awaitState waits until a server's state on the node satisfies want, and returns when that happened.
 func (n *clusterNode) awaitState(addr string, want func(state string) bool) (time.Time, error) {
 	err := waitFor(n.cluster.t.Context(), func() error {
-		state, err := n.state(addr)
+		state, err := n.peerState(addr)
 		if err == nil && !want(state) {
 			err = fmt.Errorf("%s on %s is %s", addr, n.name, state)
 		}

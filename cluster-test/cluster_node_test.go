@@ -22,93 +22,92 @@ import (
 // clusterNode is one node of a cluster.
 type clusterNode struct {
 	*process.Process
-	cluster *cluster
-	name    string
-	host    *network.Host // nil on loopback
-	addr    string        // for clients
-	listen  string        // of gossip; peer TCP has the next port
-	secret  string        // the file
-	of      string        // name of its cluster
-	as      string        // its name in the configuration, where that is another
-	http    string        // what stands in http
-	servers string        // further server blocks, for cluster.write
-	runs    atomic.Bool
-	ends    atomic.Int64          // how often it was ended, or fell silent
-	reach   atomic.Pointer[reach] // of this run
+	cluster        *cluster
+	name           string
+	host           *network.Host // nil on loopback
+	addr           string        // address for clients
+	listen         string        // gossip address; node-to-node TCP uses the next port
+	secret         string        // path of the secret file
+	clusterName    string
+	configuredName string // overrides name in the configuration if set
+	http           string // contents of the http block
+	servers        string // extra server blocks, appended by cluster.writeConf
+	running        atomic.Bool
+	outages        atomic.Int64                 // times it was stopped or became unreachable
+	reach          atomic.Pointer[reachability] // for the current run
 }
 
-// reach lasts as long as a node can answer: a client does not wait for one that has fallen silent.
-type reach struct {
+// reachability is canceled when a node can no longer respond, so that clients do not wait for it.
+type reachability struct {
 	context.Context
-	end context.CancelFunc
+	cancel context.CancelFunc
 }
 
-// arrive tells clients that the node is there.
-func (n *clusterNode) arrive() {
+// markUp marks the node as available to clients.
+func (n *clusterNode) markUp() {
 	ctx, end := context.WithCancel(context.Background())
-	n.reach.Store(&reach{ctx, end})
-	n.runs.Store(true)
+	n.reach.Store(&reachability{ctx, end})
+	n.running.Store(true)
 }
 
-// leave tells clients that the node goes; what they have asked for may yet be answered.
-func (n *clusterNode) leave() {
-	n.runs.Store(false)
-	n.ends.Add(1)
+// markDown marks the node as stopping. In-flight requests may still complete.
+func (n *clusterNode) markDown() {
+	n.running.Store(false)
+	n.outages.Add(1)
 }
 
-// path is that of a file of the node.
+// path returns the path of a file in the node's directory.
 func (n *clusterNode) path(name string) string { return filepath.Join(n.cluster.dir, n.name, name) }
 
-// write writes the configuration.
-func (n *clusterNode) write() {
+func (n *clusterNode) writeConf() {
 	n.cluster.t.Helper()
 	text := fmt.Sprintf(`worker_processes 1; worker_shutdown_timeout 2s; error_log error.log notice; pid weir.pid; events {}
 cluster { name %s; node %s; listen %s; join %s; expect %d; data data; secret %s; %s }
 http { access_log off; %s }
-`, n.of, cmp.Or(n.as, n.name), n.listen, n.cluster.join(), len(n.cluster.nodes), n.secret, n.cluster.clusterLines, n.http)
+`, n.clusterName, cmp.Or(n.configuredName, n.name), n.listen, n.cluster.joinAddrs(), len(n.cluster.nodes), n.secret, n.cluster.clusterLines, n.http)
 	if err := os.WriteFile(n.path("weir.conf"), []byte(text), 0o644); err != nil {
 		n.cluster.t.Fatal(err)
 	}
 }
 
-// start starts the node, and waits until it takes clients.
+// start starts the node and waits until it accepts clients.
 func (n *clusterNode) start() {
 	t := n.cluster.t
 	t.Helper()
 	started := n.cluster.model.starting(n)
 	n.launch()
-	n.open()
+	n.awaitServing()
 	started()
 }
 
-// open waits until the node takes clients.
-func (n *clusterNode) open() {
+// awaitServing waits until the node accepts clients.
+func (n *clusterNode) awaitServing() {
 	t := n.cluster.t
 	t.Helper()
-	if err := n.Await(t.Context(), limit, func() error { return n.cluster.answers(n.addr) }); err != nil {
+	if err := n.Await(t.Context(), testTimeout, func() error { return n.cluster.probe(n.addr) }); err != nil {
 		t.Fatalf("%v%s", err, process.LastLines(n.path("error.log"), 20))
 	}
-	n.arrive()
+	n.markUp()
 }
 
-// launch starts the node, which may take clients later or never.
+// launch starts the node without waiting for it to accept clients.
 func (n *clusterNode) launch() {
 	t := n.cluster.t
 	t.Helper()
 	var err error
 	n.Process, err = process.Start(process.Options{
-		Name: n.name, Program: n.cluster.program, Args: []string{"-p", n.path(""), "-c", "weir.conf"}, Log: n.path("output"), Command: n.host.Command,
+		Name: n.name, Program: n.cluster.binary, Args: []string{"-p", n.path(""), "-c", "weir.conf"}, Log: n.path("output"), Command: n.host.Command,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	p := n.Process
-	t.Cleanup(func() { p.Stop(syscall.SIGTERM, limit) })
+	t.Cleanup(func() { p.Stop(syscall.SIGTERM, testTimeout) })
 }
 
-// shut waits until the node says, by its status and its log, that it takes no clients since the cluster refuses it, and
-// checks that it takes none.
-func (n *clusterNode) shut(why string) {
+// awaitRejected waits until the node's status and log show that the cluster rejected it, and checks that it accepts no
+// clients.
+func (n *clusterNode) awaitRejected(why string) {
 	c := n.cluster
 	c.t.Helper()
 	c.await("the refusal of "+n.name+": "+why, func() error {
@@ -118,111 +117,111 @@ func (n *clusterNode) shut(why string) {
 		}
 		return err
 	})
-	if c.answers(n.addr) == nil {
+	if c.probe(n.addr) == nil {
 		c.t.Errorf("%s takes clients", n.name)
 	}
-	c.await("its line", func() error { return logged("the ports for clients stay closed: ", n) })
+	c.await("its line", func() error { return checkLogged("the ports for clients stay closed: ", n) })
 }
 
-// kill ends the node as a power failure does.
+// kill sends SIGKILL, simulating a power failure.
 func (n *clusterNode) kill() {
-	n.leave()
+	n.markDown()
 	n.cluster.model.stopping(n)
-	n.Stop(syscall.SIGKILL, limit)
+	n.Stop(syscall.SIGKILL, testTimeout)
 }
 
-// quit ends the node when its last request is done.
+// quit shuts the node down gracefully.
 func (n *clusterNode) quit() {
-	n.leave()
+	n.markDown()
 	stopped := n.cluster.model.stopping(n)
-	n.Stop(syscall.SIGQUIT, limit)
+	n.Stop(syscall.SIGQUIT, testTimeout)
 	stopped()
 }
 
-// freeze stops the node in the middle of what it does, as a machine without memory or a paused virtual one does.
+// freeze sends SIGSTOP, simulating a machine that is out of memory or a paused VM.
 func (n *clusterNode) freeze() {
 	n.Signal(syscall.SIGSTOP)
-	n.shun()
-	n.cluster.t.Cleanup(func() { n.Signal(syscall.SIGCONT) }) // or it could not be ended
+	n.markUnreachable()
+	n.cluster.t.Cleanup(func() { n.Signal(syscall.SIGCONT) }) // a stopped process cannot shut down
 }
 
-// thaw lets it go on.
+// thaw resumes a frozen node.
 func (n *clusterNode) thaw() {
 	n.Signal(syscall.SIGCONT)
-	n.arrive()
+	n.markUp()
 }
 
-// shun has clients go to other nodes, as they do where an outer load balancer asks whether a node is ready.
-func (n *clusterNode) shun() {
-	n.leave()
-	n.reach.Load().end()
+// markUnreachable sends clients to other nodes, as an external load balancer's readiness check would.
+func (n *clusterNode) markUnreachable() {
+	n.markDown()
+	n.reach.Load().cancel()
 }
 
-// unplug pulls the cable of the node.
+// unplug takes the node's network link down.
 func (n *clusterNode) unplug() {
-	n.host.Cut()
-	n.shun()
+	n.host.Unplug()
+	n.markUnreachable()
 }
 
-// plug plugs it in again. Clients come back when the node has seen that its servers answer: before, it would send those of a
-// server that it could not reach to another one.
-func (n *clusterNode) plug() {
+// replug brings the link back up. Clients return only once the node sees its backends as healthy; before that it would
+// send sticky clients to the wrong backend.
+func (n *clusterNode) replug() {
 	n.cluster.t.Helper()
-	n.host.Mend()
+	n.host.Replug()
 	for name, addr := range n.cluster.apps {
 		n.cluster.await(n.name+" reaches "+name, func() error {
-			state, err := n.state(addr)
+			state, err := n.peerState(addr)
 			if err == nil && state != "up" {
 				err = fmt.Errorf("it is %s", state)
 			}
 			return err
 		})
 	}
-	n.arrive()
+	n.markUp()
 }
 
-// upgrade has a new process take the place of the node's, which no client is to notice.
+// upgrade replaces the node's process with a new one, which must be invisible to clients.
 func (n *clusterNode) upgrade() {
 	n.cluster.t.Helper()
-	n.order("upgrade", "--watch", "500ms")
-	n.follow()
+	n.cli("upgrade", "--watch", "500ms")
+	n.adoptNewProcess()
 }
 
-// serving is the process that serves now, as the node's pid file says; 0: none.
-func (n *clusterNode) serving() int {
+// currentPID returns the PID in the node's pid file, or 0 if there is none.
+func (n *clusterNode) currentPID() int {
 	text, err := os.ReadFile(n.path("weir.pid"))
 	if err != nil {
 		return 0
 	}
-	pid, _ := strconv.Atoi(strings.TrimSpace(string(text))) // 0 while it is written
+	pid, _ := strconv.Atoi(strings.TrimSpace(string(text))) // 0 while the file is being written
 	return pid
 }
 
-// follow takes note of another process that has taken the node's place.
-func (n *clusterNode) follow() {
+// adoptNewProcess starts tracking the process that has replaced the node's.
+func (n *clusterNode) adoptNewProcess() {
 	t := n.cluster.t
 	t.Helper()
-	pid := n.serving()
-	if pid == 0 || pid == n.ID() {
+	pid := n.currentPID()
+	if pid == 0 || pid == n.PID() {
 		return
 	}
 	p, err := process.Adopt(n.name, n.path("output"), pid)
 	if err != nil {
 		t.Fatalf("%v%s%s", err, process.LastLines(n.path("error.log"), 30), process.LastLines(n.path("output"), 100))
 	}
-	t.Cleanup(func() { p.Stop(syscall.SIGTERM, limit) })
+	t.Cleanup(func() { p.Stop(syscall.SIGTERM, testTimeout) })
 	n.Process = p
 }
 
-// client asks the node by its control socket.
+// client returns a client for the node's control socket.
 func (n *clusterNode) client() *control.Client {
 	return &control.Client{Path: control.SocketPath(n.path("data"))}
 }
 
-// order runs a command against the node, as operators do.
-func (n *clusterNode) order(args ...string) string {
+// cli runs a weir command against the node.
+func (n *clusterNode) cli(args ...string) string {
 	n.cluster.t.Helper()
-	cmd := exec.CommandContext(n.cluster.t.Context(), n.cluster.program, append(args, "-p", n.path(""), "-c", "weir.conf")...)
+	cmd := exec.CommandContext(n.cluster.t.Context(), n.cluster.binary, append(args, "-p", n.path(""), "-c", "weir.conf")...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		n.cluster.t.Errorf("weir %s on %s: %v: %s", args, n.name, err, out)
@@ -230,9 +229,9 @@ func (n *clusterNode) order(args ...string) string {
 	return string(out)
 }
 
-// seen asks n times without a cookie and tells who answered, sorted, each once.
-func (n *clusterNode) seen(times int) string {
-	client := &http.Client{Timeout: limit, Transport: n.cluster.transport()}
+// sampleBackends sends requests without cookies and returns the sorted, distinct backends that responded.
+func (n *clusterNode) sampleBackends(times int) string {
+	client := &http.Client{Timeout: testTimeout, Transport: n.cluster.transport()}
 	defer client.CloseIdleConnections()
 	who := map[string]bool{}
 	for range times {
@@ -246,18 +245,18 @@ func (n *clusterNode) seen(times int) string {
 	return strings.Join(sortedKeys(who), " ")
 }
 
-// awaitSeen waits until clients without cookies are answered by these servers, and no others.
-func (n *clusterNode) awaitSeen(want string) {
+// awaitBackends waits until exactly the given backends serve clients without cookies.
+func (n *clusterNode) awaitBackends(want string) {
 	n.cluster.t.Helper()
 	n.cluster.await(n.name+" sends clients to "+want, func() error {
-		if got := n.seen(8); got != want {
+		if got := n.sampleBackends(8); got != want {
 			return fmt.Errorf("answered by %q", got)
 		}
 		return nil
 	})
 }
 
-// log is what the node has logged.
+// log returns the node's error log.
 func (n *clusterNode) log() string {
 	n.cluster.t.Helper()
 	text, err := os.ReadFile(n.path("error.log"))
@@ -267,8 +266,8 @@ func (n *clusterNode) log() string {
 	return string(text)
 }
 
-// holds tells, by an error, what a node misses of the servers that were added to an upstream, or has too many.
-func (n *clusterNode) holds(ctx context.Context, upstream string, want []string) error {
+// checkAddedServers returns an error unless the servers added to the upstream are exactly want.
+func (n *clusterNode) checkAddedServers(ctx context.Context, upstream string, want []string) error {
 	client := n.client()
 	client.Linearizable = true
 	u, err := client.Upstream(ctx, upstream)

@@ -17,23 +17,23 @@ import (
 	"time"
 )
 
-// intruder starts a node beside the cluster, which the others do not expect.
-func (c *cluster) intruder(name string, alter func(n *clusterNode)) *clusterNode {
+// startIntruder starts a node that does not belong to the cluster.
+func (c *cluster) startIntruder(name string, alter func(n *clusterNode)) *clusterNode {
 	c.t.Helper()
-	n := c.node(len(c.nodes) + 1)
+	n := c.newNode(len(c.nodes) + 1)
 	n.name = "intruder-" + name
 	n.http = fmt.Sprintf("server { listen %s; location / { return 200 ok; } }", n.addr)
 	alter(n)
 	if err := os.MkdirAll(n.path(""), 0o700); err != nil {
 		c.t.Fatal(err)
 	}
-	n.write()
+	n.writeConf()
 	n.launch()
 	return n
 }
 
-// logged tells, by an error, that none of the nodes has logged a line with some words.
-func logged(words string, nodes ...*clusterNode) error {
+// checkLogged returns an error unless one of the nodes has logged words.
+func checkLogged(words string, nodes ...*clusterNode) error {
 	for _, n := range nodes {
 		if strings.Contains(n.log(), words) {
 			return nil
@@ -42,36 +42,36 @@ func logged(words string, nodes ...*clusterNode) error {
 	return fmt.Errorf("nobody has logged %q", words)
 }
 
-// TestClusterRefuses: what does not belong to the cluster is refused with a line of the log, and nothing else changes.
-func TestClusterRefuses(t *testing.T) {
+// TestClusterRejectsForeignNodes checks that foreign nodes and traffic are rejected and logged, with no other effect.
+func TestClusterRejectsForeignNodes(t *testing.T) {
 	t.Parallel()
-	began := time.Now()
+	startedAt := time.Now()
 	c := newCluster(t, 3)
-	c.startApps("")
-	c.visit(6).stay(c, func() {
+	c.startWithApps("")
+	c.loginClients(6).runDuring(c, func() {
 		for _, tt := range []struct {
 			name         string
 			alter        func(n *clusterNode)
-			here, theirs string // what is logged here, and told there
+			here, theirs string // expected in the cluster's log, and on the intruder
 		}{
 			{"secret", func(n *clusterNode) { n.secret = filepath.Join(c.dir, "other"); c.keygen(n.secret) }, "it has another cluster secret", "it has another cluster secret"},
-			{"cluster", func(n *clusterNode) { n.of = "library" }, "it belongs to another cluster", `it belongs to cluster "shop"`},
-			{"name", func(n *clusterNode) { n.as = "n2" }, "", `the name "n2" is that of another node`},
+			{"cluster", func(n *clusterNode) { n.clusterName = "library" }, "it belongs to another cluster", `it belongs to cluster "shop"`},
+			{"name", func(n *clusterNode) { n.configuredName = "n2" }, "", `the name "n2" is that of another node`},
 		} {
-			n := c.intruder(tt.name, tt.alter)
-			n.shut(tt.theirs)
-			c.await("the refusal of another "+tt.name, func() error { return logged(tt.here, c.nodes...) })
+			n := c.startIntruder(tt.name, tt.alter)
+			n.awaitRejected(tt.theirs)
+			c.await("the refusal of another "+tt.name, func() error { return checkLogged(tt.here, c.nodes...) })
 			if s, err := n.client().Status(t.Context()); err != nil || s.Cluster.Quorum {
 				t.Errorf("with another %s: %+v, %v", tt.name, s.Cluster, err)
 			}
 			n.kill()
 		}
-		c.garbage()
-		c.await("the refusal of garbage", func() error { return logged("refused what came from", c.nodes...) })
+		c.sendGarbage()
+		c.await("the refusal of garbage", func() error { return checkLogged("refused what came from", c.nodes...) })
 	})
 	c.awaitFormed()
-	const perMinute = 12 // and node
-	most := perMinute * (1 + int(time.Since(began).Minutes()))
+	const perMinute = 12 // per node
+	most := perMinute * (1 + int(time.Since(startedAt).Minutes()))
 	for _, n := range c.nodes {
 		if lines := strings.Count(n.log(), " refused "); lines > most {
 			t.Errorf("%s has logged %d refusals:\n%s", n.name, lines, n.log())
@@ -82,17 +82,17 @@ func TestClusterRefuses(t *testing.T) {
 	}
 }
 
-// TestClusterDataRolledBack: a node whose data folder is an older one, as from a backup, could vote twice. It is refused
-// and takes no clients, whom it would send to other servers; the others lose nothing.
+// TestClusterDataRolledBack checks that a node with an old data directory, as from a backup, is rejected because it
+// could vote twice. It must accept no clients, since it would route them by stale state. The other nodes lose nothing.
 func TestClusterDataRolledBack(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	c.startApps("upstream many { zone many 1m; server 127.0.0.1:1; }")
+	c.startWithApps("upstream many { zone many 1m; server 127.0.0.1:1; }")
 	n := c.nodes[2]
 	n.quit()
 	probes := freeAddress(t)
 	n.http += fmt.Sprintf(" server { listen %s; location = /ready { ready; } location = /live { live; } }", probes)
-	n.write()
+	n.writeConf()
 	asked := func(path string) string {
 		resp, err := http.Get("http://" + probes + path)
 		if err != nil {
@@ -113,7 +113,7 @@ func TestClusterDataRolledBack(t *testing.T) {
 	}
 	want := []string{"10.0.0.1:80", "10.0.0.2:80"}
 	for _, server := range want {
-		n.order("upstream", "add", "many", server)
+		n.cli("upstream", "add", "many", server)
 	}
 	n.quit()
 	if err := os.RemoveAll(n.path("data")); err != nil {
@@ -123,27 +123,27 @@ func TestClusterDataRolledBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.launch()
-	n.shut("its data is an old copy")
+	n.awaitRejected("its data is an old copy")
 	if ready, live := asked("/ready"), asked("/live"); ready != "503 refused by the cluster<nil>" || !strings.HasPrefix(live, "200 ") {
 		t.Errorf("a node that is refused: %s; %s", ready, live)
 	}
 	one := c.nodes[0]
-	one.order("cluster", "keys", "rotate", "sticky")
+	one.cli("cluster", "keys", "rotate", "sticky")
 	c.await("a new key in use, for which the refused node is not waited", func() error {
-		if status := one.order("cluster", "status"); !strings.Contains(status, " retiring, ") {
+		if status := one.cli("cluster", "status"); !strings.Contains(status, " retiring, ") {
 			return errors.New(status)
 		}
 		return nil
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	for _, n := range c.nodes[:2] {
-		c.await("all that was acknowledged on "+n.name, func() error { return n.holds(ctx, "many", want) })
+		c.await("all that was acknowledged on "+n.name, func() error { return n.checkAddedServers(ctx, "many", want) })
 	}
 }
 
-// garbage sends what nobody understands to all ports of the nodes.
-func (c *cluster) garbage() {
+// sendGarbage sends invalid data to all ports of the nodes.
+func (c *cluster) sendGarbage() {
 	c.t.Helper()
 	noise := make([]byte, 100<<10)
 	for i := range noise {
@@ -161,7 +161,7 @@ func (c *cluster) garbage() {
 				if err != nil {
 					c.t.Fatal(err)
 				}
-				_, _ = conn.Write(words[:min(len(words), 60000)]) // the node may have closed it by then
+				_, _ = conn.Write(words[:min(len(words), 60000)]) // the node may already have closed the connection
 				conn.Close()
 			}
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// written has a server added through a node, which needs a quorum.
-func (n *clusterNode) written(addr string) {
+// mustAddServer adds a server through the node, which requires a quorum.
+func (n *clusterNode) mustAddServer(addr string) {
 	t := n.cluster.t
 	t.Helper()
 	if _, err := n.client().AddServer(t.Context(), "app", control.NewServer{Server: addr}); err != nil {
@@ -20,22 +20,23 @@ func (n *clusterNode) written(addr string) {
 	}
 }
 
-// TestReplaceMachinesOneByOne: each machine is replaced by a new one, as fast as all agree, and there is always a quorum.
+// TestReplaceMachinesOneByOne replaces each machine as soon as the previous change commits, and checks that there is
+// always a quorum.
 func TestReplaceMachinesOneByOne(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	c.write("upstream app { zone app 64k; }")
+	c.writeConf("upstream app { zone app 64k; }")
 	c.start()
 	for i := range 3 {
-		next, old := c.node(4+i), c.nodes[i]
+		next, old := c.newNode(4+i), c.nodes[i]
 		next.http = strings.ReplaceAll(old.http, old.addr, next.addr)
 		c.nodes = append(c.nodes, next)
-		next.write()
+		next.writeConf()
 		next.start()
 		c.awaitFormed()
 		old.quit()
-		next.order("cluster", "remove", old.name)
-		next.written(fmt.Sprintf("127.0.0.1:%d", i+1))
+		next.cli("cluster", "remove", old.name)
+		next.mustAddServer(fmt.Sprintf("127.0.0.1:%d", i+1))
 	}
 	last := c.nodes[5]
 	c.await("a vote for each", func() error {
@@ -47,39 +48,39 @@ func TestReplaceMachinesOneByOne(t *testing.T) {
 	})
 }
 
-// TestMoveAllMachines: all nodes are stopped and come back at other addresses; and while one runs, a copy of its folder is
-// refused.
+// TestMoveAllMachines stops all nodes and restarts them at new addresses. It also checks that a copy of a running
+// node's data directory is rejected.
 func TestMoveAllMachines(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	c.write("upstream app { zone app 64k; }")
+	c.writeConf("upstream app { zone app 64k; }")
 	c.start()
-	c.nodes[0].written("127.0.0.1:1")
+	c.nodes[0].mustAddServer("127.0.0.1:1")
 	for _, n := range c.nodes {
 		n.kill()
 	}
 	for _, n := range c.nodes {
-		n.listen = loopback.FreeRun(t, 2).String()
+		n.listen = loopback.FreeRange(t, 2).String()
 	}
 	for _, n := range c.nodes {
-		n.write()
+		n.writeConf()
 	}
 	c.start()
-	c.nodes[1].written("127.0.0.1:2")
+	c.nodes[1].mustAddServer("127.0.0.1:2")
 
-	original, cp := c.nodes[2], c.node(4)
+	original, cp := c.nodes[2], c.newNode(4)
 	who, err := os.ReadFile(original.path("data/node.json"))
-	for _, part := range []string{"data/raft", "data/state"} { // not the socket, which cannot be copied
+	for _, part := range []string{"data/raft", "data/state"} { // the socket cannot be copied
 		err = errors.Join(err, os.CopyFS(cp.path(part), os.DirFS(original.path(part))))
 	}
 	if err = errors.Join(err, os.WriteFile(cp.path("data/node.json"), who, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	cp.as, cp.http = original.name, strings.ReplaceAll(original.http, original.addr, cp.addr)
-	cp.write()
+	cp.configuredName, cp.http = original.name, strings.ReplaceAll(original.http, original.addr, cp.addr)
+	cp.writeConf()
 	cp.launch()
-	cp.shut("copy")
+	cp.awaitRejected("copy")
 	cp.kill()
-	original.written("127.0.0.1:3")
+	original.mustAddServer("127.0.0.1:3")
 	c.awaitFormed()
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// TestClusterKeepsChangesOfItsFirstSecond: a server of a state file that is changed, and one that is removed, as soon as that
-// is possible stay so when the file is taken over.
-func TestClusterKeepsChangesOfItsFirstSecond(t *testing.T) {
+// TestEarlyChangesSurviveStateFileImport changes and removes servers of a state file as early as possible, and checks
+// that importing the file does not undo that.
+func TestEarlyChangesSurviveStateFileImport(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	c.write("upstream app { zone app 64k; state app.state; }")
+	c.writeConf("upstream app { zone app 64k; state app.state; }")
 	for _, n := range c.nodes {
 		if err := os.WriteFile(n.path("app.state"), []byte("server 10.0.0.1:80;\nserver 10.0.0.2:80;\nserver 10.0.0.3:80;\n"), 0o644); err != nil {
 			t.Fatal(err)
@@ -35,7 +35,7 @@ func TestClusterKeepsChangesOfItsFirstSecond(t *testing.T) {
 	const want = "app: added 10.0.0.1:80 weight=7; added 10.0.0.3:80;\n"
 	for _, n := range c.nodes {
 		c.await("all that was changed on "+n.name, func() error {
-			if got := servers(t, n.client()); got != want {
+			if got := describeServers(t, n.client()); got != want {
 				return errors.New(got)
 			}
 			text, err := os.ReadFile(n.path("app.state"))

@@ -15,29 +15,29 @@ import (
 	"golang.org/x/crypto/ocsp"
 )
 
-// responder answers questions about one certificate, and counts them by their path's first part.
-type responder struct {
-	answer []byte
-	mu     sync.Mutex
-	asked  map[string]int
+// ocspResponder serves the OCSP response for one certificate and counts requests by their first path segment.
+type ocspResponder struct {
+	response []byte
+	mu       sync.Mutex
+	requests map[string]int
 }
 
-func (r *responder) ServeHTTP(w http.ResponseWriter, q *http.Request) {
+func (r *ocspResponder) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	name := q.URL.Path[1:2]
-	if r.asked[name]++; name == "b" && r.asked[name] == 1 {
-		w.WriteHeader(http.StatusForbidden) // this node cannot ask
+	if r.requests[name]++; name == "b" && r.requests[name] == 1 {
+		w.WriteHeader(http.StatusForbidden) // this node's requests must fail
 		return
 	}
-	_, _ = w.Write(r.answer) // who does not wait asks again
+	_, _ = w.Write(r.response) // a client that gave up will retry
 }
 
-// TestClusterSharesStaples: all nodes staple the OCSP response that one of them asked for: another where that one cannot, or has
-// died.
+// TestClusterSharesStaples checks that all nodes staple the OCSP response that one fetched, and that another takes over
+// if that node's request fails or it dies.
 func TestClusterSharesStaples(t *testing.T) {
 	t.Parallel()
-	c, pair := newCluster(t, 3), certificate(t)
+	c, pair := newCluster(t, 3), newKeyPair(t)
 	if err := pair.Write(c.dir, "site"); err != nil {
 		t.Fatal(err)
 	}
@@ -45,8 +45,8 @@ func TestClusterSharesStaples(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &responder{asked: map[string]int{}}
-	r.answer, err = ocsp.CreateResponse(site.Leaf, site.Leaf, ocsp.Response{SerialNumber: site.Leaf.SerialNumber, IssuerHash: crypto.SHA1,
+	r := &ocspResponder{requests: map[string]int{}}
+	r.response, err = ocsp.CreateResponse(site.Leaf, site.Leaf, ocsp.Response{SerialNumber: site.Leaf.SerialNumber, IssuerHash: crypto.SHA1,
 		ThisUpdate: time.Now(), NextUpdate: time.Now().Add(time.Hour)}, site.PrivateKey.(crypto.Signer))
 	if err != nil {
 		t.Fatal(err)
@@ -58,7 +58,7 @@ func TestClusterSharesStaples(t *testing.T) {
 		for _, name := range []string{"a", "b", "c"} {
 			n.http += fmt.Sprintf(" server { listen %s ssl; server_name %s.test; ssl_stapling_responder %s/%s; }", n.addr, name, authority.URL, name)
 		}
-		n.write()
+		n.writeConf()
 	}
 	c.start()
 	staples := func(name string, questions int) {
@@ -78,8 +78,8 @@ func TestClusterSharesStaples(t *testing.T) {
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if r.asked[name] != questions {
-			t.Errorf("the responder was asked %d times about %s, not %d", r.asked[name], name, questions)
+		if r.requests[name] != questions {
+			t.Errorf("the responder was asked %d times about %s, not %d", r.requests[name], name, questions)
 		}
 	}
 	staples("a", 1)

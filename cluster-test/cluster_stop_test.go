@@ -14,34 +14,34 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// sickbay is nodes in front of two servers, one of which falls ill again and again, while clients of one node make requests.
-type sickbay struct {
+// detectionTest is a cluster in front of two backends, one of which fails repeatedly while one node has traffic.
+type detectionTest struct {
 	*cluster
-	ill      *moody
-	every    time.Duration // it is checked
-	requests atomic.Int64
-	lost     atomic.Int64 // replies that were not 200
+	faulty        *faultyBackend
+	checkInterval time.Duration
+	requests      atomic.Int64
+	lost          atomic.Int64 // non-200 responses
 }
 
-// newSickbay starts it. The servers are checked so often. A third one is dead: when one of two that are left falls ill, less
-// than half are up, so that it is not held however often it does.
-func newSickbay(t *testing.T, nodes int, every time.Duration) *sickbay {
+// newDetectionTest starts the cluster with the given health check interval. A third backend is dead, so each failure
+// leaves fewer than half up and flap damping never applies.
+func newDetectionTest(t *testing.T, nodes int, every time.Duration) *detectionTest {
 	t.Helper()
-	w := &sickbay{cluster: newCluster(t, nodes), ill: newMoody(t), every: every}
-	well := newMoody(t)
+	w := &detectionTest{cluster: newCluster(t, nodes), faulty: newFaultyBackend(t), checkInterval: every}
+	healthy := newFaultyBackend(t)
 	for _, n := range w.nodes {
 		n.http = fmt.Sprintf("proxy_connect_timeout 1s; proxy_read_timeout 1s; upstream app { zone app 1m; server %s; server %s fail_timeout=1s; server 127.0.0.1:1; } "+
-			"server { listen %s; location / { proxy_pass http://app; health_check interval=%dms; } }", well.addr, w.ill.addr, n.addr, every.Milliseconds())
-		n.write()
+			"server { listen %s; location / { proxy_pass http://app; health_check interval=%dms; } }", healthy.addr, w.faulty.addr, n.addr, every.Milliseconds())
+		n.writeConf()
 	}
 	w.start()
 	return w
 }
 
-// traffic makes requests at a node, one after the other, until it is stopped.
-func (w *sickbay) traffic(n *clusterNode) (stop func()) {
+// startTraffic sends sequential requests to a node until stop is called.
+func (w *detectionTest) startTraffic(n *clusterNode) (stop func()) {
 	over := make(chan struct{})
-	client := &http.Client{Timeout: limit, Transport: &http.Transport{}}
+	client := &http.Client{Timeout: testTimeout, Transport: &http.Transport{}}
 	var all sync.WaitGroup
 	all.Go(func() {
 		defer client.CloseIdleConnections()
@@ -65,12 +65,13 @@ func (w *sickbay) traffic(n *clusterNode) (stop func()) {
 	return func() { close(over); all.Wait() }
 }
 
-// all waits until every node uses the server that falls ill as is wanted, and tells when the last did.
-func (w *sickbay) all(want func(state string) bool) (last time.Time) {
+// awaitStateOnAll waits until the faulty backend's state satisfies want on every node, and returns when the last node
+// got there.
+func (w *detectionTest) awaitStateOnAll(want func(state string) bool) (last time.Time) {
 	w.t.Helper()
 	var mu sync.Mutex
-	w.each(func(n *clusterNode) {
-		at, err := n.awaitState(w.ill.addr, want)
+	w.forEachNode(func(n *clusterNode) {
+		at, err := n.awaitState(w.faulty.addr, want)
 		if err != nil {
 			w.t.Errorf("%v%s", err, process.LastLines(n.path("error.log"), 10))
 		}
@@ -83,13 +84,13 @@ func (w *sickbay) all(want func(state string) bool) (last time.Time) {
 	return last
 }
 
-// allUse waits until every node uses the server that falls ill. What failed in traffic is tried again by a request only.
-func (w *sickbay) allUse() {
+// awaitInUseOnAll waits until every node uses the faulty backend. After a passive failure only a request retries it.
+func (w *detectionTest) awaitInUseOnAll() {
 	w.t.Helper()
-	w.each(func(n *clusterNode) {
-		_, err := n.awaitState(w.ill.addr, func(state string) bool {
+	w.forEachNode(func(n *clusterNode) {
+		_, err := n.awaitState(w.faulty.addr, func(state string) bool {
 			if state == "unavail" {
-				n.seen(2)
+				n.sampleBackends(2)
 			}
 			return state == "up"
 		})
@@ -99,43 +100,42 @@ func (w *sickbay) allUse() {
 	})
 }
 
-// stopTime lets the server fall ill at any time between its checks, but not right before one, which could be what finds
-// it, and tells how long it was until no node used it.
-func (w *sickbay) stopTime(fall func()) measured.Trial {
+// measureDetection injects a fault at a random time between health checks and returns how long it takes until no node
+// uses the backend. It avoids the time just before a check, which would then detect the fault.
+func (w *detectionTest) measureDetection(injectFault func()) measured.Trial {
 	w.t.Helper()
-	w.allUse()
-	defer w.traffic(w.nodes[rand.IntN(len(w.nodes))])()
-	<-time.After(w.every/5 + rand.N(w.every*2/5))
-	began, before := time.Now(), w.waited()
-	fall()
-	took := w.all(func(state string) bool { return state != "up" }).Sub(began)
-	trial := measured.Trial{Took: took, Waited: w.waited() - before}
-	w.all(func(state string) bool { return state == "unhealthy" })
-	w.ill.recover()
+	w.awaitInUseOnAll()
+	defer w.startTraffic(w.nodes[rand.IntN(len(w.nodes))])()
+	<-time.After(w.checkInterval/5 + rand.N(w.checkInterval*2/5))
+	startedAt, before := time.Now(), w.cpuWait()
+	injectFault()
+	took := w.awaitStateOnAll(func(state string) bool { return state != "up" }).Sub(startedAt)
+	trial := measured.Trial{Took: took, Waited: w.cpuWait() - before}
+	w.awaitStateOnAll(func(state string) bool { return state == "unhealthy" })
+	w.faulty.recover()
 	return trial
 }
 
-// often lets the server fall ill so many times.
-func (w *sickbay) often(trials int, fall func()) (took measured.Times) {
+// repeatDetection runs measureDetection several times.
+func (w *detectionTest) repeatDetection(trials int, injectFault func()) (took measured.Times) {
 	for range trials {
-		took = append(took, w.stopTime(fall).Took)
+		took = append(took, w.measureDetection(injectFault).Took)
 	}
 	return took
 }
 
-// noneLost fails the test if a client got no good reply.
-func (w *sickbay) noneLost() {
+// checkNoneLost fails the test if any request failed.
+func (w *detectionTest) checkNoneLost() {
 	w.t.Helper()
 	if n := w.lost.Load(); n > 0 {
 		w.t.Errorf("%d of %d requests were lost", n, w.requests.Load())
 	}
 }
 
-// checked is how often a server is checked where nothing is said of it.
-const checked = 5 * time.Second
+const defaultCheckInterval = 5 * time.Second
 
-// stopGoals are the times after which no node should use such a server.
-var stopGoals = []struct {
+// detectionGoals are the times within which all nodes should stop using a failed backend.
+var detectionGoals = []struct {
 	nodes           int
 	refused, silent time.Duration
 }{
@@ -143,34 +143,34 @@ var stopGoals = []struct {
 	{5, 400 * time.Millisecond, 2400 * time.Millisecond},
 }
 
-// TestClusterStopsUsing: soon after a server refuses connections, or falls silent, no node of three or five uses it, though
-// one alone has traffic, and no client notices.
-func TestClusterStopsUsing(t *testing.T) {
+// TestClusterDetectsFailedBackend checks that all of three or five nodes soon stop using a backend that refuses
+// connections or hangs, although only one has traffic, and that no request fails.
+func TestClusterDetectsFailedBackend(t *testing.T) {
 	t.Parallel()
-	for _, goal := range stopGoals {
+	for _, goal := range detectionGoals {
 		t.Run(fmt.Sprint(goal.nodes), func(t *testing.T) {
-			w := newSickbay(t, goal.nodes, 3*checked/5)
-			repeat := func(trials int, bound time.Duration, fall func()) measured.Times {
-				return measured.Repeat(trials, bound, func() measured.Trial { return w.stopTime(fall) })
+			w := newDetectionTest(t, goal.nodes, 3*defaultCheckInterval/5)
+			repeat := func(trials int, bound time.Duration, injectFault func()) measured.Times {
+				return measured.Repeat(trials, bound, func() measured.Trial { return w.measureDetection(injectFault) })
 			}
 			refused, silent := goal.refused*3/2, goal.silent*3/2
-			repeat(4, refused, w.ill.refuse).Within(t, "no node uses a server that refuses", refused)
-			repeat(2, silent, w.ill.hush).Within(t, "no node uses a silent server", silent)
-			w.noneLost()
+			repeat(4, refused, w.faulty.refuse).CheckTail(t, "no node uses a server that refuses", refused)
+			repeat(2, silent, w.faulty.hang).CheckTail(t, "no node uses a silent server", silent)
+			w.checkNoneLost()
 		})
 	}
 }
 
-// TestMeasureClusterStopsUsing is the same with more trials.
-func TestMeasureClusterStopsUsing(t *testing.T) {
-	program.Measure(t)
+// TestMeasureFailureDetection is TestClusterDetectsFailedBackend with more trials.
+func TestMeasureFailureDetection(t *testing.T) {
+	program.SkipUnlessMeasuring(t)
 	const refusing, hushing = 100, 20
-	for _, goal := range stopGoals {
-		w := newSickbay(t, goal.nodes, checked)
-		refused, silent := w.often(refusing, w.ill.refuse), w.often(hushing, w.ill.hush)
-		w.noneLost()
-		refused.Within(t, "no node uses a server that refuses", goal.refused)
-		silent.Within(t, "no node uses a silent server", goal.silent)
+	for _, goal := range detectionGoals {
+		w := newDetectionTest(t, goal.nodes, defaultCheckInterval)
+		refused, silent := w.repeatDetection(refusing, w.faulty.refuse), w.repeatDetection(hushing, w.faulty.hang)
+		w.checkNoneLost()
+		refused.CheckTail(t, "no node uses a server that refuses", goal.refused)
+		silent.CheckTail(t, "no node uses a silent server", goal.silent)
 		lost := fmt.Sprintf("; %d requests, none lost", w.requests.Load())
 		measured.Record(t, fmt.Sprintf("a server refuses connections: no node of %d uses it any more", goal.nodes), refusing, refused.String()+lost)
 		measured.Record(t, fmt.Sprintf("a server falls silent: no node of %d uses it any more", goal.nodes), hushing, silent.String()+lost)

@@ -2,22 +2,23 @@ package clustertest
 
 import "testing"
 
-// TestClusterObeys: what an operator orders on one node, all nodes obey, and clients stay with their servers.
-func TestClusterObeys(t *testing.T) {
+// TestAdminChangesReachAllNodes checks that a command on one node takes effect on all, and that clients stay on their
+// backends.
+func TestAdminChangesReachAllNodes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	c.startApps("")
-	c.everywhere("one two")
-	three := c.app("three")
-	vs := c.visit(12)
-	vs.stay(c, func() {
-		c.nodes[0].order("upstream", "add", "app", three, "weight=2")
-		c.everywhere("one three two")
-		c.nodes[1].order("upstream", "drain", "app", c.apps["one"], "--why", "new disk")
-		c.everywhere("three two")
-		c.nodes[2].order("upstream", "up", "app", c.apps["one"])
-		c.everywhere("one three two")
-		c.nodes[1].order("upstream", "remove", "app", three)
-		c.everywhere("one two")
+	c.startWithApps("")
+	c.awaitBackends("one two")
+	three := c.startApp("three")
+	vs := c.loginClients(12)
+	vs.runDuring(c, func() {
+		c.nodes[0].cli("upstream", "add", "app", three, "weight=2")
+		c.awaitBackends("one three two")
+		c.nodes[1].cli("upstream", "drain", "app", c.apps["one"], "--why", "new disk")
+		c.awaitBackends("three two")
+		c.nodes[2].cli("upstream", "up", "app", c.apps["one"])
+		c.awaitBackends("one three two")
+		c.nodes[1].cli("upstream", "remove", "app", three)
+		c.awaitBackends("one two")
 	})
 }

@@ -23,31 +23,31 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// cluster is weir on several nodes, each a process with a data folder of its own, in front of Node.js servers. Its
-// clients go to any node. All stand on loopback, or each on a host of its own.
+// cluster is several weir processes, each with its own data directory, in front of Node.js backends. Clients may use
+// any node. The nodes run either on loopback or each on its own network.Host.
 type cluster struct {
-	t       *testing.T
-	net     *network.Network // nil: loopback
-	hosts   map[string]*network.Host
-	clients *network.Host // where the clients are
-	proxied string        // what else stands in the location before the servers
-	dir     string        // short, since the path of a socket has 107 bytes
-	program string
-	secret  string // the file
-	nodes   []*clusterNode
-	apps    map[string]string // addresses of the Node.js servers, by name
-	model   *model            // nil unless a failure scenario runs
+	t            *testing.T
+	net          *network.Network // nil on loopback
+	hosts        map[string]*network.Host
+	clients      *network.Host // the host that clients connect from
+	locationConf string        // extra directives for the proxying location
+	dir          string        // short, because socket paths are limited to 107 bytes
+	binary       string
+	secret       string // path of the secret file
+	nodes        []*clusterNode
+	apps         map[string]string // addresses of the Node.js servers, by name
+	model        *model            // nil unless a failure scenario runs
 
 	clusterLines string // further directives of the cluster block
 }
 
-// newCluster prepares as many nodes on loopback, and starts none.
+// newCluster prepares nodes on loopback without starting them.
 func newCluster(t *testing.T, nodes int) *cluster {
 	t.Helper()
 	return newClusterIn(t, nil, nodes)
 }
 
-// newClusterIn is newCluster in a network, whose cables can be cut.
+// newClusterIn is like newCluster, in a network that supports fault injection.
 func newClusterIn(t *testing.T, net *network.Network, nodes int) *cluster {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "weir")
@@ -55,18 +55,18 @@ func newClusterIn(t *testing.T, net *network.Network, nodes int) *cluster {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	t.Cleanup(func() { nobodyLeft(t, dir) })
-	c := &cluster{t: t, net: net, dir: dir, program: buildWeir(t), secret: filepath.Join(dir, "secret"), apps: map[string]string{}, hosts: map[string]*network.Host{}}
-	c.clients = c.host("clients")
+	t.Cleanup(func() { checkNoLeakedProcesses(t, dir) })
+	c := &cluster{t: t, net: net, dir: dir, binary: buildWeir(t), secret: filepath.Join(dir, "secret"), apps: map[string]string{}, hosts: map[string]*network.Host{}}
+	c.clients = c.addHost("clients")
 	c.keygen(c.secret)
 	for i := range nodes {
-		c.nodes = append(c.nodes, c.node(i+1))
+		c.nodes = append(c.nodes, c.newNode(i+1))
 	}
 	return c
 }
 
-// nobodyLeft fails the test if a process stays whose command names a folder.
-func nobodyLeft(t *testing.T, dir string) {
+// checkNoLeakedProcesses fails the test if a process whose command line contains dir is still running.
+func checkNoLeakedProcesses(t *testing.T, dir string) {
 	t.Helper()
 	err := waitFor(context.Background(), func() error {
 		commands, err := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -82,8 +82,8 @@ func nobodyLeft(t *testing.T, dir string) {
 	}
 }
 
-// host adds a host to the network; on loopback there is none.
-func (c *cluster) host(name string) *network.Host {
+// addHost adds a host to the network. It returns nil on loopback.
+func (c *cluster) addHost(name string) *network.Host {
 	if c.net == nil {
 		return nil
 	}
@@ -91,17 +91,17 @@ func (c *cluster) host(name string) *network.Host {
 	return c.hosts[name]
 }
 
-// address returns one to listen on at a host, with as many ports in a row.
+// address returns a listen address on a host, with the given number of consecutive free ports.
 func (c *cluster) address(h *network.Host, ports int) string {
 	c.t.Helper()
 	if h == nil {
-		return loopback.FreeRun(c.t, ports).String()
+		return loopback.FreeRange(c.t, ports).String()
 	}
-	return netip.AddrPortFrom(h.Addr, uint16(8000+100*ports)).String() // nobody else is there
+	return netip.AddrPortFrom(h.Addr, uint16(8000+100*ports)).String() // the host has no other listeners
 }
 
-// answers tells, by an error, that clients are not let in at an address.
-func (c *cluster) answers(addr string) error {
+// probe returns an error unless addr accepts client connections.
+func (c *cluster) probe(addr string) error {
 	conn, err := c.clients.Dial(c.t.Context(), "tcp", addr)
 	if err == nil {
 		conn.Close()
@@ -109,51 +109,51 @@ func (c *cluster) answers(addr string) error {
 	return err
 }
 
-// transport carries requests of clients.
+// transport returns an HTTP transport that connects from the clients' host.
 func (c *cluster) transport() *http.Transport { return &http.Transport{DialContext: c.clients.Dial} }
 
-// keygen makes the secret of a cluster.
+// keygen generates a cluster secret.
 func (c *cluster) keygen(file string) {
 	c.t.Helper()
-	if out, err := exec.CommandContext(c.t.Context(), c.program, "keygen", file).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(c.t.Context(), c.binary, "keygen", file).CombinedOutput(); err != nil {
 		c.t.Fatalf("weir keygen: %v: %s", err, out)
 	}
 }
 
-// app starts a Node.js server that keeps logins in its memory.
-func (c *cluster) app(name string) string {
+// startApp starts a Node.js backend that keeps sessions in memory.
+func (c *cluster) startApp(name string) string {
 	c.t.Helper()
-	at := c.host(name)
+	at := c.addHost(name)
 	addr := c.address(at, 1)
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	p, err := process.Start(process.Options{
-		Name: name, Program: program.Need(c.t, "node"), Args: []string{filepath.Join(top, "examples", "app", "server.js")},
+		Name: name, Program: program.Need(c.t, "node"), Args: []string{filepath.Join(repoRoot, "examples", "app", "server.js")},
 		Env: []string{"HOST=" + host, "PORT=" + port, "NAME=" + name}, Log: filepath.Join(c.dir, name+".output"), Command: at.Command,
 	})
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.t.Cleanup(func() { p.Stop(syscall.SIGKILL, limit) })
-	if err := p.Await(c.t.Context(), limit, func() error { return c.answers(addr) }); err != nil {
+	c.t.Cleanup(func() { p.Stop(syscall.SIGKILL, testTimeout) })
+	if err := p.Await(c.t.Context(), testTimeout, func() error { return c.probe(addr) }); err != nil {
 		c.t.Fatal(err)
 	}
 	c.apps[name] = addr
 	return addr
 }
 
-// write gives every node its configuration: the same upstreams, whose lines are given.
-func (c *cluster) write(upstreams string) {
+// writeConf writes every node's configuration with the given upstream blocks.
+func (c *cluster) writeConf(upstreams string) {
 	for _, n := range c.nodes {
 		n.http = upstreams + fmt.Sprintf(" server { listen %s; http2 on; location / { proxy_pass http://app; %s } "+
-			"location /wstunnel/ { proxy_pass http://app; proxy_set_header Upgrade websocket; proxy_set_header Connection upgrade; } }", n.addr, c.proxied) + n.servers
-		n.write()
+			"location /wstunnel/ { proxy_pass http://app; proxy_set_header Upgrade websocket; proxy_set_header Connection upgrade; } }", n.addr, c.locationConf) + n.servers
+		n.writeConf()
 	}
 }
 
-// start starts all nodes, one after the other without waiting, and waits until they have formed a cluster.
+// start starts all nodes in quick succession and waits until they form a cluster.
 func (c *cluster) start() {
 	c.t.Helper()
 	for _, n := range c.nodes {
@@ -162,22 +162,22 @@ func (c *cluster) start() {
 	c.awaitFormed()
 }
 
-// startApps is start in front of two Node.js servers with sticky clients. Servers do not fail there: what a node meets that has
-// no cable for a while is not to count against them when it has one again.
-func (c *cluster) startApps(more string) {
+// startWithApps starts the cluster in front of two Node.js backends with sticky sessions. max_fails is 0, so that
+// errors during a node's own network outage do not count against the backends.
+func (c *cluster) startWithApps(more string) {
 	c.t.Helper()
-	c.write(fmt.Sprintf("upstream app { zone app 1m; server %s max_fails=0; server %s max_fails=0; sticky cookie srv_id expires=1h path=/; } %s", c.app("one"), c.app("two"), more))
+	c.writeConf(fmt.Sprintf("upstream app { zone app 1m; server %s max_fails=0; server %s max_fails=0; sticky cookie srv_id expires=1h path=/; } %s", c.startApp("one"), c.startApp("two"), more))
 	c.start()
 }
 
-// awaitFormed waits until every node that runs follows one leader, and sees all that run.
+// awaitFormed waits until all running nodes follow one leader and see each other.
 func (c *cluster) awaitFormed() {
 	c.t.Helper()
-	c.await("one cluster of all nodes that run", c.formed)
+	c.await("one cluster of all nodes that run", c.checkFormed)
 }
 
-// formed tells, by an error, that the nodes that run are not one cluster.
-func (c *cluster) formed() error {
+// checkFormed returns an error unless the running nodes form one cluster.
+func (c *cluster) checkFormed() error {
 	ids, leaders := map[string]bool{}, map[string]bool{}
 	for _, n := range c.running() {
 		s, err := n.client().Status(c.t.Context())
@@ -208,17 +208,17 @@ func (c *cluster) formed() error {
 	return nil
 }
 
-// running are the nodes that were started and not killed since.
+// running returns the nodes that were started and not stopped since.
 func (c *cluster) running() (list []*clusterNode) {
 	for _, n := range c.nodes {
-		if n.runs.Load() {
+		if n.running.Load() {
 			list = append(list, n)
 		}
 	}
 	return list
 }
 
-// leader returns the node that leads.
+// leader waits for a leader and returns it.
 func (c *cluster) leader() *clusterNode {
 	c.t.Helper()
 	var leader *clusterNode
@@ -234,27 +234,27 @@ func (c *cluster) leader() *clusterNode {
 	return leader
 }
 
-// await waits until what is wanted holds.
-func (c *cluster) await(what string, ask func() error) {
+// await polls until check succeeds, and fails the test on timeout.
+func (c *cluster) await(what string, check func() error) {
 	c.t.Helper()
-	if err := waitFor(c.t.Context(), ask); err != nil {
-		c.tellLogs()
+	if err := waitFor(c.t.Context(), check); err != nil {
+		c.dumpLogs()
 		c.t.Fatalf("never: %s: %v", what, err)
 	}
 }
 
-// tellLogs adds the last that each node has logged to what the test says.
-func (c *cluster) tellLogs() {
+// dumpLogs logs the end of each node's error log.
+func (c *cluster) dumpLogs() {
 	c.t.Helper()
 	for _, n := range c.nodes {
 		c.t.Logf("%s:%s", n.name, process.LastLines(n.path("error.log"), 30))
 	}
 }
 
-// tellStacks prints what every node is doing in consensus, which ends the nodes.
-func (c *cluster) tellStacks() {
+// dumpStacks aborts every node and logs its consensus goroutine stacks.
+func (c *cluster) dumpStacks() {
 	for _, n := range c.running() {
-		n.Stop(syscall.SIGABRT, limit)
+		n.Stop(syscall.SIGABRT, testTimeout)
 		text, err := os.ReadFile(n.path("output"))
 		fmt.Printf("%s, %v:\n", n.name, err)
 		for stack := range strings.SplitSeq(string(text), "\n\n") {
@@ -265,14 +265,14 @@ func (c *cluster) tellStacks() {
 	}
 }
 
-// waitFor asks until there is no error, and returns the last one when that takes too long.
-func waitFor(ctx context.Context, ask func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// waitFor polls until check succeeds. On timeout it returns the last error.
+func waitFor(ctx context.Context, check func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		err := ask()
+		err := check()
 		if err == nil {
 			return nil
 		}
@@ -284,27 +284,27 @@ func waitFor(ctx context.Context, ask func() error) error {
 	}
 }
 
-// everywhere waits until clients without cookies are answered by these servers, and no others, through every node.
-func (c *cluster) everywhere(want string) {
+// awaitBackends waits until exactly the given backends serve clients without cookies, on every node.
+func (c *cluster) awaitBackends(want string) {
 	c.t.Helper()
 	for _, n := range c.running() {
-		n.awaitSeen(want)
+		n.awaitBackends(want)
 	}
 }
 
-// node prepares a node of the cluster.
-func (c *cluster) node(number int) *clusterNode {
+// newNode prepares a node without starting it.
+func (c *cluster) newNode(number int) *clusterNode {
 	name := fmt.Sprint("n", number)
-	host := c.host(name)
-	n := &clusterNode{cluster: c, name: name, host: host, addr: c.address(host, 1), listen: c.address(host, 2), secret: c.secret, of: "shop"}
+	host := c.addHost(name)
+	n := &clusterNode{cluster: c, name: name, host: host, addr: c.address(host, 1), listen: c.address(host, 2), secret: c.secret, clusterName: "shop"}
 	if err := os.MkdirAll(n.path(""), 0o700); err != nil {
 		c.t.Fatal(err)
 	}
 	return n
 }
 
-// join lists where the nodes are.
-func (c *cluster) join() string {
+// joinAddrs returns the nodes' addresses for the join directive.
+func (c *cluster) joinAddrs() string {
 	var list []string
 	for _, n := range c.nodes {
 		list = append(list, n.listen)
@@ -312,31 +312,31 @@ func (c *cluster) join() string {
 	return strings.Join(list, " ")
 }
 
-// waited is for how long this process, in which clients and some servers are, and the nodes that run have waited for a
-// processor.
-func (c *cluster) waited() time.Duration {
+// cpuWait returns the total run queue wait of the running nodes and of this process, which hosts the clients and some
+// backends.
+func (c *cluster) cpuWait() time.Duration {
 	pids := []int{os.Getpid()}
 	for _, n := range c.running() {
-		pids = append(pids, n.ID())
+		pids = append(pids, n.PID())
 	}
-	return measured.Waited(pids...)
+	return measured.RunqueueWait(pids...)
 }
 
-// rest gives the nodes a second for what they tell each other, in which they hardly wait for a processor; on a machine
-// that is busy for long, some more seconds.
-func (c *cluster) rest() {
-	const hardly = 500 * time.Millisecond // all of them together
+// settle gives the nodes one second without CPU contention to sync. On a busy machine it retries for several more
+// seconds.
+func (c *cluster) settle() {
+	const maxWait = 500 * time.Millisecond // total for all nodes
 	for range 10 {
-		before := c.waited()
+		before := c.cpuWait()
 		<-time.After(time.Second)
-		if c.waited()-before < hardly {
+		if c.cpuWait()-before < maxWait {
 			return
 		}
 	}
 }
 
-// each does something with all nodes at once.
-func (c *cluster) each(do func(n *clusterNode)) {
+// forEachNode calls do for all nodes concurrently.
+func (c *cluster) forEachNode(do func(n *clusterNode)) {
 	var all sync.WaitGroup
 	for _, n := range c.nodes {
 		all.Go(func() { do(n) })

@@ -18,18 +18,18 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// TestClusteringPage: the three nodes that docs/three-nodes.md builds step by step form a cluster, are ready, and send a client to
-// the same server.
-func TestClusteringPage(t *testing.T) {
+// TestThreeNodesDoc checks that the three nodes built in docs/three-nodes.md form a cluster, become ready and route a
+// client to the same backend.
+func TestThreeNodesDoc(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile(filepath.Join(top, "docs", "three-nodes.md"))
+	page, err := os.ReadFile(filepath.Join(repoRoot, "docs", "three-nodes.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, conf, _ := strings.Cut(string(page), "```nginx\n")
 	conf, _, _ = strings.Cut(conf, "```")
 	conf = regexp.MustCompile(`(?m)^(error_log| +address) .*$`).ReplaceAllString(conf, "")
-	network, dir := loopback.Network(t), t.TempDir()
+	network, dir := loopback.Subnet(t), t.TempDir()
 	for i, last := range []string{"11", "12"} {
 		l, err := net.Listen("tcp", network+last+":8080")
 		if err != nil {
@@ -57,29 +57,29 @@ func TestClusteringPage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { weir.Stop(syscall.SIGTERM, limit) })
+		t.Cleanup(func() { weir.Stop(syscall.SIGTERM, testTimeout) })
 		nodes = append(nodes, weir)
 	}
 	cookie, server := "", ""
 	for i, weir := range nodes {
 		own := fmt.Sprint(network, 21+i)
-		if err := weir.Await(t.Context(), limit, func() error { return votesAndIsReady(t, filepath.Join(dir, weir.Name()), own) }); err != nil {
+		if err := weir.Await(t.Context(), testTimeout, func() error { return checkVoterAndReady(t, filepath.Join(dir, weir.Name()), own) }); err != nil {
 			t.Fatalf("%v%s", err, process.LastLines(filepath.Join(dir, weir.Name()+".log"), 9))
 		}
-		reply, err := ask(t, "http://"+own+":8000/webapp/", cookie)
-		if err != nil || reply.StatusCode != http.StatusOK {
-			t.Fatalf("%s: %+v, %v", weir.Name(), reply, err)
+		response, err := getWithCookie(t, "http://"+own+":8000/webapp/", cookie)
+		if err != nil || response.StatusCode != http.StatusOK {
+			t.Fatalf("%s: %+v, %v", weir.Name(), response, err)
 		}
-		if got := reply.Header.Get("X-Server"); server == "" {
-			server, cookie = got, reply.Header.Get("Set-Cookie")
+		if got := response.Header.Get("X-Server"); server == "" {
+			server, cookie = got, response.Header.Get("Set-Cookie")
 		} else if got != server {
 			t.Errorf("%s sends the client to %s, lb1 to %s", weir.Name(), got, server)
 		}
 	}
 }
 
-// votesAndIsReady tells, by an error, that a node has no part in a cluster of three, or is to get no clients.
-func votesAndIsReady(t *testing.T, data, address string) error {
+// checkVoterAndReady returns an error unless the node is a voter in a cluster of three and is ready for clients.
+func checkVoterAndReady(t *testing.T, data, address string) error {
 	s, err := (&control.Client{Path: control.SocketPath(data)}).Status(t.Context())
 	if err != nil {
 		return err
@@ -87,15 +87,15 @@ func votesAndIsReady(t *testing.T, data, address string) error {
 	if !s.Cluster.Quorum || s.Cluster.Voters != 3 {
 		return fmt.Errorf("cluster: %+v", s.Cluster)
 	}
-	reply, err := ask(t, "http://"+address+":8081/-/ready", "")
-	if err == nil && reply.StatusCode != http.StatusOK {
-		err = fmt.Errorf("ready: %s", reply.Status)
+	response, err := getWithCookie(t, "http://"+address+":8081/-/ready", "")
+	if err == nil && response.StatusCode != http.StatusOK {
+		err = fmt.Errorf("ready: %s", response.Status)
 	}
 	return err
 }
 
-// ask makes one request, with a cookie if there is one.
-func ask(t *testing.T, url, cookie string) (*http.Response, error) {
+// getWithCookie sends a GET request, with the cookie if it is not empty.
+func getWithCookie(t *testing.T, url, cookie string) (*http.Response, error) {
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
 	if err != nil {
 		return nil, err
@@ -103,9 +103,9 @@ func ask(t *testing.T, url, cookie string) (*http.Response, error) {
 	if value, _, _ := strings.Cut(cookie, ";"); value != "" {
 		request.Header.Set("Cookie", value)
 	}
-	reply, err := http.DefaultClient.Do(request)
+	response, err := http.DefaultClient.Do(request)
 	if err == nil {
-		err = reply.Body.Close()
+		err = response.Body.Close()
 	}
-	return reply, err
+	return response, err
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// TestCompressedPages: curl and Chromium read pages that are compressed by each coding.
+// TestCompressedPages checks that curl and Chromium can decode each content encoding.
 func TestCompressedPages(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	plain, secure := freeAddress(t), freeAddress(t)
-	certify(t, dir)
+	writeGuideCert(t, dir)
 	text := strings.Repeat("<p>Once there was a page, and it was long.</p>\n", 1000)
 	if err := os.WriteFile(filepath.Join(dir, "page.html"), []byte(text), 0o644); err != nil {
 		t.Fatal(err)
@@ -28,7 +28,7 @@ func TestCompressedPages(t *testing.T) {
 			location /br/ { alias %[3]s/; brotli on; }
 			location /zstd/ { alias %[3]s/; zstd on; } } }`, plain, secure, dir))
 	for _, coding := range []string{"gzip", "br", "zstd"} {
-		got, err := exec.CommandContext(patient(t), program.Need(t, "curl"), "-sS", "-H", "Accept-Encoding: gzip", "--compressed",
+		got, err := exec.CommandContext(timeoutContext(t), program.Need(t, "curl"), "-sS", "-H", "Accept-Encoding: gzip", "--compressed",
 			"http://"+plain+"/"+coding+"/page.html").Output()
 		if err != nil || string(got) != text {
 			t.Errorf("curl, %s: %d bytes, %v", coding, len(got), err)
@@ -37,7 +37,7 @@ func TestCompressedPages(t *testing.T) {
 	b := startBrowser(t)
 	for _, coding := range []string{"gzip", "br", "zstd"} {
 		b.open("https://" + secure + "/" + coding + "/page.html")
-		if got := b.run("Promise.resolve('' + document.querySelectorAll('p').length)"); got != "1000" {
+		if got := b.eval("Promise.resolve('' + document.querySelectorAll('p').length)"); got != "1000" {
 			t.Errorf("Chromium, %s: %s paragraphs, not 1000", coding, got)
 		}
 	}

@@ -19,17 +19,17 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// window is a browser's window, with a page in it.
+// window is a browser window showing a page.
 type window struct {
 	t   *testing.T
 	ctx context.Context
 }
 
-// openBrowser starts Chromium without a screen, until the test ends, and returns what opens windows.
+// openBrowser runs headless Chromium until the test ends and returns a function that opens windows.
 func openBrowser(t *testing.T) func(url string, width, height int64) window {
 	t.Helper()
 	flags := []chromedp.ExecAllocatorOption{
-		chromedp.ModifyCmdFunc(func(*exec.Cmd) {}), // else it ends with the thread that starts it
+		chromedp.ModifyCmdFunc(func(*exec.Cmd) {}), // otherwise it is killed when the starting thread exits
 		chromedp.ExecPath(program.Need(t, "chromium")), chromedp.Headless, chromedp.DisableGPU, chromedp.NoFirstRun,
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-background-networking", true), chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("disable-sync", true), chromedp.Flag("disable-dev-shm-usage", true), chromedp.Flag("ignore-certificate-errors", true),
@@ -55,8 +55,8 @@ func openBrowser(t *testing.T) func(url string, width, height int64) window {
 	}
 }
 
-// sees waits until an expression is true on the page.
-func (w window) sees(expression string) {
+// awaitTrue waits until an expression is true on the page.
+func (w window) awaitTrue(expression string) {
 	w.t.Helper()
 	var text string
 	err := waitFor(w.ctx, func() error {
@@ -72,29 +72,29 @@ func (w window) sees(expression string) {
 	}
 }
 
-// says waits until there is an element with a text.
-func (w window) says(selector, text string) {
+// awaitText waits for an element that contains text.
+func (w window) awaitText(selector, text string) {
 	w.t.Helper()
-	w.sees(fmt.Sprintf("[...document.querySelectorAll(%q)].some((e) => e.innerText.includes(%q))", selector, text))
+	w.awaitTrue(fmt.Sprintf("[...document.querySelectorAll(%q)].some((e) => e.innerText.includes(%q))", selector, text))
 }
 
-// does runs a script on the page.
-func (w window) does(script string) {
+// eval runs a script on the page.
+func (w window) eval(script string) {
 	w.t.Helper()
 	if err := chromedp.Do(w.ctx, chromedp.Evaluate[chromedp.Void](script)); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-// press clicks a button when it is there.
-func (w window) press(selector, name string) {
+// click waits for a button and clicks it.
+func (w window) click(selector, name string) {
 	w.t.Helper()
 	const find = "[...document.querySelectorAll(%q)].find((e) => e.innerText === %q && !e.disabled)"
-	w.sees(fmt.Sprintf(find, selector, name))
-	w.does(fmt.Sprintf(find+".click()", selector, name))
+	w.awaitTrue(fmt.Sprintf(find, selector, name))
+	w.eval(fmt.Sprintf(find+".click()", selector, name))
 }
 
-// dashboardApp is a server that can be made to fail its health check.
+// dashboardApp starts a backend whose health check can be made to fail.
 func dashboardApp(t *testing.T) (addr string, broken *atomic.Bool) {
 	broken = new(atomic.Bool)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -106,15 +106,15 @@ func dashboardApp(t *testing.T) (addr string, broken *atomic.Bool) {
 	return s.Listener.Addr().String(), broken
 }
 
-// TestDashboard: the page of docs/dashboard.md, on a desk from one node and on a phone from another, shows that figures move, a
-// server that fails and a node that was killed; on it one drains a server, which both show, and takes that back. What people
-// write stays text, and nothing is asked of others.
+// TestDashboard opens the dashboard of docs/dashboard.md on two nodes, at desktop and phone size. It checks live stats,
+// a failed backend, a killed node, and draining and undraining a server in both windows. User input must be escaped,
+// and no third-party resources may be loaded.
 func TestDashboard(t *testing.T) {
 	t.Parallel()
 	open := openBrowser(t)
 	one, broken := dashboardApp(t)
 	two, _ := dashboardApp(t)
-	page, err := os.ReadFile(filepath.Join(top, "docs", "dashboard.md"))
+	page, err := os.ReadFile(filepath.Join(repoRoot, "docs", "dashboard.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +124,7 @@ func TestDashboard(t *testing.T) {
 	for _, n := range c.nodes {
 		n.http = strings.NewReplacer("server 10.0.0.1:8080;", "server "+one+"; server "+two+";", "127.0.0.1:8080", n.addr,
 			"location /api {", "location / { proxy_pass http://app; health_check interval=100ms; } location /api {").Replace(conf)
-		n.write()
+		n.writeConf()
 	}
 	c.start()
 	ctx := t.Context()
@@ -140,38 +140,38 @@ func TestDashboard(t *testing.T) {
 	both := func(do func(window)) {
 		for _, w := range []window{desk, phone} {
 			do(w)
-			w.sees("document.documentElement.scrollWidth <= innerWidth") // nothing is wider than the window
+			w.awaitTrue("document.documentElement.scrollWidth <= innerWidth") // no horizontal overflow
 		}
 	}
 	both(func(w window) {
-		w.says("#verdict h1", "All is well")
-		w.says("#upstreams td.name", one)
-		w.sees("parseFloat(document.querySelector('#upstreams td.number').innerText) > 5")
+		w.awaitText("#verdict h1", "All is well")
+		w.awaitText("#upstreams td.name", one)
+		w.awaitTrue("parseFloat(document.querySelector('#upstreams td.number').innerText) > 5")
 	})
 
-	phone.press("#upstreams td button", "Edit")
-	phone.sees("document.querySelector('dialog [value=draining]')")
-	phone.does("document.querySelector('[value=draining]').click(); document.querySelector('[name=reason]').value = '<b>kernel</b>'")
-	phone.press("dialog button", "Save")
-	phone.says(".outcome", "in force on all 3 nodes")
+	phone.click("#upstreams td button", "Edit")
+	phone.awaitTrue("document.querySelector('dialog [value=draining]')")
+	phone.eval("document.querySelector('[value=draining]').click(); document.querySelector('[name=reason]').value = '<b>kernel</b>'")
+	phone.click("dialog button", "Save")
+	phone.awaitText(".outcome", "in force on all 3 nodes")
 	both(func(w window) {
-		w.says("#upstreams td.state", "Draining")
-		w.says("#record", "<b>kernel</b>")
+		w.awaitText("#upstreams td.state", "Draining")
+		w.awaitText("#record", "<b>kernel</b>")
 	})
-	phone.press(".outcome button", "Undo")
-	both(func(w window) { w.sees("!document.querySelector('#upstreams').innerText.includes('Draining')") })
+	phone.click(".outcome button", "Undo")
+	both(func(w window) { w.awaitTrue("!document.querySelector('#upstreams').innerText.includes('Draining')") })
 
 	broken.Store(true)
-	both(func(w window) { w.says("#verdict li", "Server "+one+" of app fails") })
+	both(func(w window) { w.awaitText("#verdict li", "Server "+one+" of app fails") })
 	c.nodes[2].kill()
 	both(func(w window) {
-		w.says("#verdict li", "Node "+c.nodes[2].name+" does not answer")
-		w.sees("performance.getEntriesByType('resource').every((e) => e.name.startsWith(location.origin))")
+		w.awaitText("#verdict li", "Node "+c.nodes[2].name+" does not answer")
+		w.awaitTrue("performance.getEntriesByType('resource').every((e) => e.name.startsWith(location.origin))")
 	})
 }
 
-// TestGuideOnThreeNodes: the guide's enhanced configuration runs as printed on a cluster, with the server for API and dashboard
-// that its readers bring from NGINX Plus; the page, whose file is missing, is weir's.
+// TestGuideOnThreeNodes runs the guide's enhanced configuration unmodified on a cluster, with the API and dashboard
+// server block from NGINX Plus. The dashboard file is missing, so weir serves its own.
 func TestGuideOnThreeNodes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -184,13 +184,13 @@ func TestGuideOnThreeNodes(t *testing.T) {
 		}
 		conf += string(text)
 	}
-	one, two := checkedApp(t, "one", "Hello world"), checkedApp(t, "two", "Hello world")
+	one, two := startAppWithHealthPage(t, "one", "Hello world"), startAppWithHealthPage(t, "two", "Hello world")
 	var pages []string
 	for _, n := range c.nodes {
 		pages = append(pages, "http://"+freeAddress(t))
 		n.http = strings.NewReplacer("192.168.33.11:8080", one, "192.168.33.12:8080", two, "127.0.0.1:18080", n.addr, "127.0.0.1:18443", freeAddress(t),
 			"127.0.0.1:8080", strings.TrimPrefix(pages[len(pages)-1], "http://"), c.dir+"/cache/", "cache/", "/usr/share/nginx/html", c.dir).Replace(conf)
-		n.write()
+		n.writeConf()
 	}
 	c.start()
 	for _, at := range pages {
@@ -208,7 +208,7 @@ func TestGuideOnThreeNodes(t *testing.T) {
 	}
 }
 
-// fetch reads what stands at an address.
+// fetch returns the body at url.
 func fetch(t *testing.T, url string) string {
 	t.Helper()
 	resp, err := http.Get(url)

@@ -21,15 +21,15 @@ import (
 
 func sortedKeys(m map[string]bool) []string { return slices.Sorted(maps.Keys(m)) }
 
-// group is a configuration whose servers are found by a name server.
-func group(ns *dnstest.Server, lines string) string {
+// discoveryConf returns a configuration whose upstream servers are resolved through ns.
+func discoveryConf(ns *dnstest.Server, lines string) string {
 	return `resolver ` + ns.Addr + ` ipv6=off valid=1s; resolver_timeout 2s;
 	upstream app { zone app 64k; ` + lines + ` }
 	server { listen LISTEN; location / { proxy_pass http://app; } }`
 }
 
-func addresses(name string, addrs ...string) dnstest.Reply {
-	var r dnstest.Reply
+func aRecords(name string, addrs ...string) dnstest.Response {
+	var r dnstest.Response
 	for _, a := range addrs {
 		r.Records = append(r.Records, name+". 1 IN A "+a)
 	}
@@ -37,127 +37,127 @@ func addresses(name string, addrs ...string) dnstest.Reply {
 	return r
 }
 
-// A server line that is resolved while weir runs follows what the name servers say.
+// A server that is resolved at run time follows changes in DNS.
 func TestServersFollowDNS(t *testing.T) {
 	t.Parallel()
-	port, _ := twins(t, "127.0.0.1", "127.0.0.2", "127.0.0.3")
+	port, _ := startBackendsOnOnePort(t, "127.0.0.1", "127.0.0.2", "127.0.0.3")
 	ns := dnstest.Start(t)
-	ns.On("app.example", "A", dnstest.Reply{Rcode: dnstest.ServerFailure})
-	w := startWeir(t, group(ns, "server app.example:"+port+" resolve;"))
-	// A name that does not resolve yet does not stop the start.
+	ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
+	w := startWeir(t, discoveryConf(ns, "server app.example:"+port+" resolve;"))
+	// A name that does not resolve yet does not prevent startup.
 	if got := w.get("/"); got != "502" {
 		t.Errorf("without servers: %s", got)
 	}
 	w.awaitLog("no live upstreams while connecting to upstream")
 	w.awaitLog(`app.example could not be resolved (2: Server failure) in upstream "app", addresses known: 0`)
 
-	ns.On("app.example", "A", addresses("app.example", "127.0.0.1", "127.0.0.2"))
-	w.awaitSeen(6, "127.0.0.1 127.0.0.2")
+	ns.On("app.example", "A", aRecords("app.example", "127.0.0.1", "127.0.0.2"))
+	w.awaitBackends(6, "127.0.0.1 127.0.0.2")
 	w.awaitLog(`app.example is resolved again in upstream "app"`)
-	ns.On("app.example", "A", addresses("app.example", "127.0.0.3", "127.0.0.2"))
-	w.awaitSeen(6, "127.0.0.2 127.0.0.3")
+	ns.On("app.example", "A", aRecords("app.example", "127.0.0.3", "127.0.0.2"))
+	w.awaitBackends(6, "127.0.0.2 127.0.0.3")
 
-	// What cannot be told changes nothing; that there is no such name does.
-	ns.On("app.example", "A", dnstest.Reply{Rcode: dnstest.Refused})
+	// A failed lookup changes nothing, but NXDOMAIN does.
+	ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.Refused})
 	w.awaitLog(`(5: Operation refused) in upstream "app", addresses known: 2`)
-	if got := w.seen(6); got != "127.0.0.2 127.0.0.3" {
+	if got := w.sampleBackends(6); got != "127.0.0.2 127.0.0.3" {
 		t.Errorf("after a failure: %s", got)
 	}
-	ns.On("app.example", "A", dnstest.Reply{Rcode: dnstest.NameError})
-	w.awaitSeen(3, "502")
+	ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.NameError})
+	w.awaitBackends(3, "502")
 	w.awaitLog(`(3: Host not found) in upstream "app", addresses known: 0`)
-	ns.On("app.example", "A", addresses("app.example", "127.0.0.1"))
-	w.awaitSeen(3, "127.0.0.1")
+	ns.On("app.example", "A", aRecords("app.example", "127.0.0.1"))
+	w.awaitBackends(3, "127.0.0.1")
 
-	// A reload keeps what is known, and waits for what is new in it.
+	// A reload keeps resolved addresses and waits for new names.
 	for range 3 {
-		w.reload(group(ns, "server app.example:"+port+" resolve;"))
-		if got := w.seen(3); got != "127.0.0.1" {
+		w.reload(discoveryConf(ns, "server app.example:"+port+" resolve;"))
+		if got := w.sampleBackends(3); got != "127.0.0.1" {
 			t.Fatalf("after a reload: %s", got)
 		}
 	}
-	ns.On("new.example", "A", addresses("new.example", "127.0.0.3"))
-	w.reload(group(ns, "server new.example:"+port+" resolve;"))
-	if got := w.seen(3); got != "127.0.0.3" {
+	ns.On("new.example", "A", aRecords("new.example", "127.0.0.3"))
+	w.reload(discoveryConf(ns, "server new.example:"+port+" resolve;"))
+	if got := w.sampleBackends(3); got != "127.0.0.3" {
 		t.Fatalf("after a reload with a new name: %s", got)
 	}
-	if n := strings.Count(w.text(), "(3: Host not found)"); n != 1 {
+	if n := strings.Count(w.logText(), "(3: Host not found)"); n != 1 {
 		t.Errorf("one absence was logged %d times", n)
 	}
 }
 
-// With nxdomain=keep a group outlives its name.
-func TestKeepServersOfLostName(t *testing.T) {
+// With nxdomain=keep an upstream keeps its servers when the name disappears.
+func TestKeepServersAfterNXDOMAIN(t *testing.T) {
 	t.Parallel()
-	port, _ := twins(t, "127.0.0.1")
+	port, _ := startBackendsOnOnePort(t, "127.0.0.1")
 	ns := dnstest.Start(t)
-	ns.On("app.example", "A", addresses("app.example", "127.0.0.1"))
-	conf := group(ns, "server app.example:"+port+" resolve;")
+	ns.On("app.example", "A", aRecords("app.example", "127.0.0.1"))
+	conf := discoveryConf(ns, "server app.example:"+port+" resolve;")
 	w := startWeir(t, strings.Replace(conf, "valid=1s", "valid=1s nxdomain=keep", 1))
-	w.awaitSeen(1, "127.0.0.1")
-	ns.On("app.example", "A", dnstest.Reply{Rcode: dnstest.NameError})
+	w.awaitBackends(1, "127.0.0.1")
+	ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.NameError})
 	w.awaitLog(`(3: Host not found) in upstream "app", addresses known: 1`)
-	if got := w.seen(3); got != "127.0.0.1" {
+	if got := w.sampleBackends(3); got != "127.0.0.1" {
 		t.Error(got)
 	}
 }
 
-// Priorities of SRV records make primary and backup servers, and may change.
-func TestServices(t *testing.T) {
+// SRV priorities select primary and backup servers, and may change.
+func TestSRVPriorities(t *testing.T) {
 	t.Parallel()
-	a, _ := twins(t, "127.0.0.1")
-	b, _ := twins(t, "127.0.0.2")
+	a, _ := startBackendsOnOnePort(t, "127.0.0.1")
+	b, _ := startBackendsOnOnePort(t, "127.0.0.2")
 	ns := dnstest.Start(t)
-	ns.Host("a.example", 60, "127.0.0.1")
-	ns.Host("b.example", 60, "127.0.0.2")
+	ns.SetHost("a.example", 60, "127.0.0.1")
+	ns.SetHost("b.example", 60, "127.0.0.2")
 	prefer := func(first, second string) {
-		ns.On("_http._tcp.app.example", "SRV", dnstest.Reply{Records: []string{
+		ns.On("_http._tcp.app.example", "SRV", dnstest.Response{Records: []string{
 			"_http._tcp.app.example. 1 IN SRV 10 5 " + first, "_http._tcp.app.example. 1 IN SRV 20 5 " + second}})
 	}
 	prefer(a+" a.example.", b+" b.example.")
-	w := startWeir(t, group(ns, "server app.example resolve service=http;"))
-	w.awaitSeen(4, "127.0.0.1")
+	w := startWeir(t, discoveryConf(ns, "server app.example resolve service=http;"))
+	w.awaitBackends(4, "127.0.0.1")
 	for range 2 { // flapping
 		prefer(b+" b.example.", a+" a.example.")
-		w.awaitSeen(4, "127.0.0.2")
+		w.awaitBackends(4, "127.0.0.2")
 		prefer(a+" a.example.", b+" b.example.")
-		w.awaitSeen(4, "127.0.0.1")
+		w.awaitBackends(4, "127.0.0.1")
 	}
-	prefer("1 a.example.", b+" b.example.") // nobody listens there
-	w.awaitSeen(4, "127.0.0.2")
+	prefer("1 a.example.", b+" b.example.") // nothing listens on that port
+	w.awaitBackends(4, "127.0.0.2")
 }
 
-// Five hundred SRV records are five hundred peers; they need TCP.
-func TestManyServices(t *testing.T) {
+// 500 SRV records become 500 peers; the DNS response requires TCP.
+func TestManySRVRecords(t *testing.T) {
 	t.Parallel()
-	port, _ := twins(t, "127.0.0.1", "127.0.0.2", "127.0.0.3")
+	port, _ := startBackendsOnOnePort(t, "127.0.0.1", "127.0.0.2", "127.0.0.3")
 	ns := dnstest.Start(t)
-	reply := dnstest.Reply{Shuffle: true}
+	response := dnstest.Response{Shuffle: true}
 	for i := range 500 {
 		host := fmt.Sprintf("t%d.example.", i)
-		reply.Records = append(reply.Records, fmt.Sprintf("_http._tcp.app.example. 60 IN SRV 1 1 %s %s", port, host))
-		reply.Extra = append(reply.Extra, fmt.Sprintf("%s 60 IN A 127.0.0.%d", host, 1+i%3))
+		response.Records = append(response.Records, fmt.Sprintf("_http._tcp.app.example. 60 IN SRV 1 1 %s %s", port, host))
+		response.Extra = append(response.Extra, fmt.Sprintf("%s 60 IN A 127.0.0.%d", host, 1+i%3))
 	}
-	ns.On("_http._tcp.app.example", "SRV", reply)
-	w := startWeir(t, group(ns, "server app.example resolve service=http;"))
-	w.awaitSeen(6, "127.0.0.1 127.0.0.2 127.0.0.3")
-	// Twice a second, however long it took, but not once for each.
-	if asked := ns.Asked(); !slices.Contains(asked, "tcp _http._tcp.app.example. SRV") || len(asked) > 250 {
+	ns.On("_http._tcp.app.example", "SRV", response)
+	w := startWeir(t, discoveryConf(ns, "server app.example resolve service=http;"))
+	w.awaitBackends(6, "127.0.0.1 127.0.0.2 127.0.0.3")
+	// Expect about two queries per second, not one per record.
+	if asked := ns.Queries(); !slices.Contains(asked, "tcp _http._tcp.app.example. SRV") || len(asked) > 250 {
 		t.Errorf("asked %d questions: %q", len(asked), asked[:min(5, len(asked))])
 	}
 }
 
-// Two processes that get the same set in another order send the same keys to the same servers.
-func TestSameHashesEverywhere(t *testing.T) {
+// Two processes that receive the same records in different orders hash keys to the same servers.
+func TestHashIgnoresDNSRecordOrder(t *testing.T) {
 	t.Parallel()
 	hosts := []string{"127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4", "127.0.0.5"}
-	port, _ := twins(t, hosts...)
+	port, _ := startBackendsOnOnePort(t, hosts...)
 	ns := dnstest.Start(t)
-	ns.On("app.example", "A", addresses("app.example", hosts...))
-	srv := dnstest.Reply{Shuffle: true}
+	ns.On("app.example", "A", aRecords("app.example", hosts...))
+	srv := dnstest.Response{Shuffle: true}
 	for i, h := range hosts {
 		name := fmt.Sprintf("t%d.example", i)
-		ns.Host(name, 1, h)
+		ns.SetHost(name, 1, h)
 		srv.Records = append(srv.Records, fmt.Sprintf("_http._tcp.app.example. 1 IN SRV 1 %d %s %s.", 1+i, port, name))
 	}
 	ns.On("_http._tcp.app.example", "SRV", srv)
@@ -168,7 +168,7 @@ func TestSameHashesEverywhere(t *testing.T) {
 	} {
 		var places [2]string
 		for i := range places {
-			w := startWeir(t, group(ns, lines))
+			w := startWeir(t, discoveryConf(ns, lines))
 			w.await(func() error {
 				if got := w.get("/?k=1"); got == "502" {
 					return fmt.Errorf("%s: no servers yet", lines)
@@ -188,8 +188,8 @@ func TestSameHashesEverywhere(t *testing.T) {
 	}
 }
 
-// loseNothing keeps clients busy while do runs, and reports what was not answered.
-func loseNothing(t *testing.T, w *weir, do func()) (figures string) {
+// checkNoRequestLost sends requests while do runs and fails the test for any that fail.
+func checkNoRequestLost(t *testing.T, w *weir, do func()) (stats string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	var clients sync.WaitGroup
@@ -209,25 +209,25 @@ func loseNothing(t *testing.T, w *weir, do func()) (figures string) {
 	do()
 	cancel()
 	clients.Wait()
-	figures = fmt.Sprintf("%d requests, %d lost", answered.Load(), lost.Load())
-	t.Log(figures)
-	return figures
+	stats = fmt.Sprintf("%d requests, %d lost", answered.Load(), lost.Load())
+	t.Log(stats)
+	return stats
 }
 
-// changeUnderLoad lets addresses come and go, with a reload now and then, while clients ask.
-func changeUnderLoad(t *testing.T, changes int) (figures string) {
-	port, _ := twins(t, "127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4")
+// changeUnderLoad adds and removes DNS addresses under load, with occasional reloads.
+func changeUnderLoad(t *testing.T, changes int) (stats string) {
+	port, _ := startBackendsOnOnePort(t, "127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4")
 	sets := [][]string{{"127.0.0.2", "127.0.0.3"}, {"127.0.0.4"}, {"127.0.0.1", "127.0.0.2"}}
 	ns := dnstest.Start(t)
-	ns.On("app.example", "A", addresses("app.example", "127.0.0.1"))
-	conf := group(ns, "server app.example:"+port+" resolve;")
+	ns.On("app.example", "A", aRecords("app.example", "127.0.0.1"))
+	conf := discoveryConf(ns, "server app.example:"+port+" resolve;")
 	w := startWeir(t, conf)
-	w.awaitSeen(1, "127.0.0.1")
-	return loseNothing(t, w, func() {
+	w.awaitBackends(1, "127.0.0.1")
+	return checkNoRequestLost(t, w, func() {
 		for i := range changes {
 			set := sets[i%len(sets)]
-			ns.On("app.example", "A", addresses("app.example", set...))
-			w.awaitSeen(20, strings.Join(set, " "))
+			ns.On("app.example", "A", aRecords("app.example", set...))
+			w.awaitBackends(20, strings.Join(set, " "))
 			if i%3 == 1 {
 				w.reload(conf)
 			}
@@ -235,19 +235,19 @@ func changeUnderLoad(t *testing.T, changes int) (figures string) {
 	})
 }
 
-// Addresses come and go under load, and a reload falls between: no request is lost.
+// No request is lost when addresses change under load, even across a reload.
 func TestChangesUnderLoad(t *testing.T) {
 	t.Parallel()
 	changeUnderLoad(t, 3)
 }
 
-// TestMeasureChangesUnderLoad is the same for a hundred changes.
+// TestMeasureChangesUnderLoad is TestChangesUnderLoad with 100 changes.
 func TestMeasureChangesUnderLoad(t *testing.T) {
-	program.Measure(t)
+	program.SkipUnlessMeasuring(t)
 	measured.Record(t, "servers found by DNS change under traffic", 100, changeUnderLoad(t, 100))
 }
 
-// The same in front of Node.js servers that really start and stop.
+// Like TestServersFollowDNS, with real Node.js backends that start and stop.
 func TestNodeServersFollowDNS(t *testing.T) {
 	t.Parallel()
 	nodejs := program.Need(t, "node")
@@ -260,8 +260,8 @@ func TestNodeServersFollowDNS(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { p.Stop(syscall.SIGKILL, limit) })
-		err = p.Await(t.Context(), limit, func() error {
+		t.Cleanup(func() { p.Stop(syscall.SIGKILL, testTimeout) })
+		err = p.Await(t.Context(), testTimeout, func() error {
 			c, err := net.Dial("tcp", net.JoinHostPort(host, port))
 			if err == nil {
 				err = c.Close()
@@ -274,17 +274,17 @@ func TestNodeServersFollowDNS(t *testing.T) {
 		return p
 	}
 	ns := dnstest.Start(t)
-	ns.On("app.example", "A", addresses("app.example", "127.0.0.1"))
+	ns.On("app.example", "A", aRecords("app.example", "127.0.0.1"))
 	first := start("127.0.0.1")
-	conf := strings.Replace(group(ns, "server app.example:"+port+" resolve;"), "proxy_pass http://app;", "proxy_pass http://app/health;", 1)
+	conf := strings.Replace(discoveryConf(ns, "server app.example:"+port+" resolve;"), "proxy_pass http://app;", "proxy_pass http://app/health;", 1)
 	w := startWeir(t, conf)
-	w.awaitSeen(1, "ok 127.0.0.1")
-	loseNothing(t, w, func() {
+	w.awaitBackends(1, "ok 127.0.0.1")
+	checkNoRequestLost(t, w, func() {
 		start("127.0.0.2")
-		ns.On("app.example", "A", addresses("app.example", "127.0.0.1", "127.0.0.2"))
-		w.awaitSeen(20, "ok 127.0.0.1 ok 127.0.0.2")
-		ns.On("app.example", "A", addresses("app.example", "127.0.0.2"))
-		w.awaitSeen(20, "ok 127.0.0.2")
-		first.Stop(syscall.SIGTERM, limit)
+		ns.On("app.example", "A", aRecords("app.example", "127.0.0.1", "127.0.0.2"))
+		w.awaitBackends(20, "ok 127.0.0.1 ok 127.0.0.2")
+		ns.On("app.example", "A", aRecords("app.example", "127.0.0.2"))
+		w.awaitBackends(20, "ok 127.0.0.2")
+		first.Stop(syscall.SIGTERM, testTimeout)
 	})
 }

@@ -14,45 +14,45 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// farm is weir in front of Node.js servers that hold what they know in their memory. Servers are added, drained and
-// removed by reloads; they are killed and started again as processes are.
+// farm is weir in front of Node.js backends with in-memory state. Reloads add, drain and remove backends, and their
+// processes can be killed and restarted.
 type farm struct {
-	*binary
+	*weirProcess
 	t          *testing.T
 	servers    []*farmServer
 	generation int
-	loose      bool // clients are not tied to servers
+	noSticky   bool
 }
 
-// farmServer is one of the servers.
+// farmServer is one backend of a farm.
 type farmServer struct {
 	*process.Process
 	name, addr, script string
-	raised             time.Time // when it was started last
+	startedAt          time.Time // most recent start
 	listed, draining   bool      // in weir's configuration
 }
 
-// newFarm starts servers of a script, of which the first listed ones are in the configuration, and weir.
+// newFarm starts weir and the backends, which run script. Only the first listed of them are in the configuration.
 func newFarm(t *testing.T, script string, servers, listed int) *farm {
 	t.Helper()
-	f := &farm{binary: &binary{dir: t.TempDir()}, t: t}
+	f := &farm{weirProcess: &weirProcess{dir: t.TempDir()}, t: t}
 	f.addr = freeAddress(t)
 	for i := range servers {
 		s := &farmServer{name: fmt.Sprint("n", i+1), addr: freeAddress(t), script: script, listed: i < listed}
 		f.servers = append(f.servers, s)
-		f.raise(s)
+		f.startServer(s)
 	}
 	key := strings.Repeat("0123456789abcdef", 4)
 	if err := os.WriteFile(filepath.Join(f.dir, "sticky.key"), []byte(key), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	f.put(t, f.text())
+	f.replaceConf(t, f.confText())
 	f.start(t)
 	return f
 }
 
-// raise starts a server that does not run.
-func (f *farm) raise(s *farmServer) {
+// startServer starts a stopped backend.
+func (f *farm) startServer(s *farmServer) {
 	f.t.Helper()
 	host, port, err := net.SplitHostPort(s.addr)
 	if err != nil {
@@ -67,30 +67,30 @@ func (f *farm) raise(s *farmServer) {
 	}
 	p := s.Process
 	f.t.Cleanup(func() { p.Stop(syscall.SIGKILL, time.Second) })
-	if err := p.Await(f.t.Context(), limit, func() error { return answers(s.addr) }); err != nil {
+	if err := p.Await(f.t.Context(), testTimeout, func() error { return probeTCP(s.addr) }); err != nil {
 		f.t.Fatal(err)
 	}
-	s.raised = time.Now()
+	s.startedAt = time.Now()
 }
 
-// failTimeout is how long weir leaves a server alone that has failed.
+// failTimeout is how long weir avoids a failed backend.
 const failTimeout = time.Second
 
-// usable tells whether new clients can be sent to a server: none that was dead a moment ago.
+// usable reports whether new clients can be sent to the backend. One that was recently down does not qualify.
 func (s *farmServer) usable() bool {
-	return s.listed && !s.draining && time.Since(s.raised) > 3*failTimeout
+	return s.listed && !s.draining && time.Since(s.startedAt) > 3*failTimeout
 }
 
-// kill ends a server as a power failure does.
-func (f *farm) kill(s *farmServer) { s.Stop(syscall.SIGKILL, limit) }
+// kill sends SIGKILL, simulating a power failure.
+func (f *farm) kill(s *farmServer) { s.Stop(syscall.SIGKILL, testTimeout) }
 
-// reload puts what listed and draining say in force.
+// reload applies the backends' listed and draining flags.
 func (f *farm) reload() {
 	f.t.Helper()
 	f.generation++
-	f.put(f.t, f.text())
+	f.replaceConf(f.t, f.confText())
 	f.Signal(syscall.SIGHUP)
-	err := f.Await(f.t.Context(), limit, func() error {
+	err := f.Await(f.t.Context(), testTimeout, func() error {
 		log, err := os.ReadFile(filepath.Join(f.dir, "error.log"))
 		if want := fmt.Sprintf("generation %d serves", f.generation+1); err == nil && !strings.Contains(string(log), want) {
 			return fmt.Errorf("the log does not say that %s", want)
@@ -102,8 +102,7 @@ func (f *farm) reload() {
 	}
 }
 
-// text is the configuration.
-func (f *farm) text() string {
+func (f *farm) confText() string {
 	var lines string
 	for _, s := range f.servers {
 		switch {
@@ -113,7 +112,7 @@ func (f *farm) text() string {
 			lines += fmt.Sprintf("server %s fail_timeout=%s;\n", s.addr, failTimeout)
 		}
 	}
-	if !f.loose {
+	if !f.noSticky {
 		lines += "sticky cookie srv_id expires=1h path=/;"
 	}
 	return fmt.Sprintf(`error_log error.log notice;

@@ -25,10 +25,11 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// formerFolder is what the first version wrote. Where it is missing, -update writes it, by that version.
-const formerFolder = "testdata/first-version.tar.gz"
+// v1DataArchive is a data directory written by the first version. If it is missing, -update regenerates it with that
+// version.
+const v1DataArchive = "testdata/first-version.tar.gz"
 
-// The folder has addresses in it, so they are the same each time.
+// The directory contains addresses, so these must be fixed.
 const (
 	formerAddr = "127.70.10.1:18080"
 	formerOne  = "127.70.10.2:18081"
@@ -49,19 +50,20 @@ http {
 `
 )
 
-// former is a node over the folder, in front of two servers that say their names and who wrote the folder.
-type former struct {
+// compatNode is a node on that directory, in front of two backends that respond with their names and the version that
+// wrote it.
+type compatNode struct {
 	t      *testing.T
 	dir    string
 	node   *process.Process
 	writer atomic.Pointer[string]
 }
 
-func newFormer(t *testing.T, writer string) *former {
+func newCompatNode(t *testing.T, writer string) *compatNode {
 	t.Helper()
-	f := &former{t: t}
+	f := &compatNode{t: t}
 	var err error
-	if f.dir, err = os.MkdirTemp("", "weir"); err != nil { // short, for the socket in it
+	if f.dir, err = os.MkdirTemp("", "weir"); err != nil { // short, because it contains a socket
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(f.dir) })
@@ -80,30 +82,29 @@ func newFormer(t *testing.T, writer string) *former {
 	return f
 }
 
-// start runs a program over the folder.
-func (f *former) start(program string) *control.Client {
+// start runs a binary on the directory.
+func (f *compatNode) start(program string) *control.Client {
 	f.t.Helper()
 	var err error
 	f.node, err = process.Start(process.Options{Name: "weir", Program: program, Args: []string{"-p", f.dir, "-c", "weir.conf"}, Log: filepath.Join(f.dir, "output")})
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	f.t.Cleanup(func() { f.node.Stop(syscall.SIGTERM, limit) })
+	f.t.Cleanup(func() { f.node.Stop(syscall.SIGTERM, testTimeout) })
 	client := &control.Client{Path: control.SocketPath(filepath.Join(f.dir, "data"))}
-	if err := f.node.Await(f.t.Context(), limit, func() error {
+	if err := f.node.Await(f.t.Context(), testTimeout, func() error {
 		s, err := client.Status(f.t.Context())
 		if err == nil && (s.Cluster == nil || s.Cluster.Leader == nil) {
 			err = errors.New("nobody leads")
 		}
-		return cmp.Or(err, answers(formerAddr))
+		return cmp.Or(err, probeTCP(formerAddr))
 	}); err != nil {
 		f.t.Fatalf("%v%s", err, process.LastLines(filepath.Join(f.dir, "error.log"), 20))
 	}
 	return client
 }
 
-// stored returns the reply that is in the cache.
-func (f *former) stored() string {
+func (f *compatNode) cachedResponse() string {
 	f.t.Helper()
 	resp, err := http.Get("http://" + formerAddr + "/stored")
 	if err != nil {
@@ -117,8 +118,8 @@ func (f *former) stored() string {
 	return string(text)
 }
 
-// keysOf tells which keys have been agreed on.
-func keysOf(s control.Status) (list []string) {
+// committedKeys lists the keys in all key rings.
+func committedKeys(s control.Status) (list []string) {
 	for _, ring := range s.Rings {
 		for _, k := range ring.Keys {
 			list = append(list, fmt.Sprintf("%s %d\n", ring.Ring, k.ID))
@@ -127,8 +128,8 @@ func keysOf(s control.Status) (list []string) {
 	return list
 }
 
-// servers tells what a node says of the servers that can be changed.
-func servers(t *testing.T, client *control.Client) string {
+// describeServers returns the node's view of its run-time modifiable servers.
+func describeServers(t *testing.T, client *control.Client) string {
 	t.Helper()
 	list, err := client.Upstreams(t.Context())
 	if err != nil {
@@ -152,22 +153,22 @@ func servers(t *testing.T, client *control.Client) string {
 	return out
 }
 
-// TestFolderOfTheFirstVersion: today's program goes on with all that the first one left: who it is, what was agreed on, the
-// keys of cookies, the file of an upstream's servers and the cache.
-func TestFolderOfTheFirstVersion(t *testing.T) {
+// TestReadsV1DataDir checks that the current binary uses everything the first version stored: node identity, committed
+// state, cookie keys, the upstream state file and the cache.
+func TestReadsV1DataDir(t *testing.T) {
 	t.Parallel()
-	archive, err := os.ReadFile(formerFolder)
+	archive, err := os.ReadFile(v1DataArchive)
 	if errors.Is(err, fs.ErrNotExist) && golden.Updating() {
-		writeFormerFolder(t)
+		writeV1DataArchive(t)
 		return
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := newFormer(t, "the present one")
+	f := newCompatNode(t, "the present one")
 	files, err := gzip.NewReader(bytes.NewReader(archive))
 	if err == nil {
-		err = unpack(files, f.dir)
+		err = extractTar(files, f.dir)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -184,18 +185,18 @@ func TestFolderOfTheFirstVersion(t *testing.T) {
 	if err != nil || s.ID+" "+s.Cluster.ID != said("id") || s.Cluster.Epoch != 1 {
 		t.Errorf("node %s of cluster %+v, %v", s.ID, s.Cluster, err)
 	}
-	if got := servers(t, client); got != said("servers") {
+	if got := describeServers(t, client); got != said("servers") {
 		t.Errorf("the servers are\n%sand were\n%s", got, said("servers"))
 	}
-	for key := range strings.Lines(said("keys")) { // others follow them when they are old
-		if !slices.Contains(keysOf(s), key) {
-			t.Errorf("of the keys %q there is none %q", keysOf(s), key)
+	for key := range strings.Lines(said("keys")) { // newer keys are added as these age
+		if !slices.Contains(committedKeys(s), key) {
+			t.Errorf("of the keys %q there is none %q", committedKeys(s), key)
 		}
 	}
-	if got := f.stored(); !strings.HasSuffix(got, " for the first version") {
+	if got := f.cachedResponse(); !strings.HasSuffix(got, " for the first version") {
 		t.Errorf("the cache has forgotten: %s", got)
 	}
-	f.node.Stop(syscall.SIGQUIT, limit)
+	f.node.Stop(syscall.SIGQUIT, testTimeout)
 	for _, word := range []string{"damaged", "quarantine", "[error]", "[alert]", "[crit]"} {
 		if log := said("error.log"); strings.Contains(log, word) {
 			t.Errorf("it says %s", log)
@@ -204,11 +205,11 @@ func TestFolderOfTheFirstVersion(t *testing.T) {
 	}
 }
 
-// writeFormerFolder has the first version write the folder. It begins with a snapshot, which is what a recovery makes of a
-// log.
-func writeFormerFolder(t *testing.T) {
-	f := newFormer(t, "the first version")
-	program := buildFormer(t)
+// writeV1DataArchive has the first version write the directory. It starts with a snapshot, which recovery creates from
+// the log.
+func writeV1DataArchive(t *testing.T) {
+	f := newCompatNode(t, "the first version")
+	program := buildFirstVersion(t)
 	put := func(name, text string) {
 		t.Helper()
 		if err := os.WriteFile(filepath.Join(f.dir, name), []byte(text), 0o600); err != nil {
@@ -224,17 +225,17 @@ func writeFormerFolder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.node.Stop(syscall.SIGQUIT, limit)
+	f.node.Stop(syscall.SIGQUIT, testTimeout)
 	put("data/recover.json", `{"epoch":1}`)
 	client = f.start(program)
 	_, err = client.AddServer(t.Context(), "app", control.NewServer{Server: "127.70.10.9:18081", Parameters: control.Parameters{Weight: &weight}})
 	if err == nil {
 		_, err = client.EditServer(t.Context(), "app", "127.70.10.9:18081", control.ServerEdit{Order: &drain, Why: "a new disk"})
 	}
-	if err == nil { // which waits until the file has been taken over
+	if err == nil { // waits until the state file has been imported
 		err = waitFor(t.Context(), func() error {
 			_, err := client.EditServer(t.Context(), "kept", "10.0.0.1:80", control.ServerEdit{Parameters: control.Parameters{Weight: &weight}})
-			if err == nil && !strings.Contains(servers(t, client), "added 10.0.0.1:80 weight=3") {
+			if err == nil && !strings.Contains(describeServers(t, client), "added 10.0.0.1:80 weight=3") {
 				err = errors.New("not taken over")
 			}
 			return err
@@ -244,11 +245,11 @@ func writeFormerFolder(t *testing.T) {
 	if err := errors.Join(err, statusErr); err != nil {
 		t.Fatal(err)
 	}
-	f.stored()
-	for name, text := range map[string]string{"id": s.ID + " " + s.Cluster.ID, "servers": servers(t, client), "keys": strings.Join(keysOf(s), "")} {
+	f.cachedResponse()
+	for name, text := range map[string]string{"id": s.ID + " " + s.Cluster.ID, "servers": describeServers(t, client), "keys": strings.Join(committedKeys(s), "")} {
 		put(name, text)
 	}
-	f.node.Stop(syscall.SIGQUIT, limit)
+	f.node.Stop(syscall.SIGQUIT, testTimeout)
 	if err := os.Remove(filepath.Join(f.dir, "error.log")); err != nil {
 		t.Fatal(err)
 	}
@@ -258,7 +259,7 @@ func writeFormerFolder(t *testing.T) {
 		files := tar.NewWriter(packed)
 		err = errors.Join(files.AddFS(os.DirFS(f.dir)), files.Close(), packed.Close())
 	}
-	if err = errors.Join(err, os.WriteFile(formerFolder, out.Bytes(), 0o644)); err != nil {
+	if err = errors.Join(err, os.WriteFile(v1DataArchive, out.Bytes(), 0o644)); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -19,32 +19,32 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// firstVersion is the commit whose formats, on disk and between nodes, are version 1 of each: see docs/formats.md.
+// firstVersion is the commit whose disk and wire formats are all version 1; see docs/formats.md.
 const firstVersion = "ff70aba"
 
-// formerProgram is that of an earlier commit.
-type formerProgram struct {
+// commitBuild is the one-time build of an earlier commit.
+type commitBuild struct {
 	once sync.Once
 	err  error
 }
 
-var formerPrograms sync.Map // by commit
+var commitBuilds sync.Map // by commit
 
-// buildFormer builds the program of the first version from the repository's history, and returns its path.
-func buildFormer(t *testing.T) string {
+// buildFirstVersion builds the first version from git history and returns the binary's path.
+func buildFirstVersion(t *testing.T) string {
 	t.Helper()
 	return buildCommit(t, firstVersion)
 }
 
-// buildCommit builds the program of a commit.
+// buildCommit builds the binary of a commit.
 func buildCommit(t *testing.T, commit string) string {
 	t.Helper()
-	archive := program.History(t, top, commit)
-	dir := filepath.Join(filepath.Dir(buildWeir(t)), commit) // which is removed with it
-	known, _ := formerPrograms.LoadOrStore(commit, &formerProgram{})
-	former := known.(*formerProgram)
+	archive := program.GitArchive(t, repoRoot, commit)
+	dir := filepath.Join(filepath.Dir(buildWeir(t)), commit) // removed together with the current build
+	known, _ := commitBuilds.LoadOrStore(commit, &commitBuild{})
+	former := known.(*commitBuild)
 	former.once.Do(func() {
-		if former.err = unpack(bytes.NewReader(archive), dir); former.err != nil {
+		if former.err = extractTar(bytes.NewReader(archive), dir); former.err != nil {
 			return
 		}
 		build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-pgo=off", "-o", "weir", "./cmd/weir")
@@ -59,8 +59,7 @@ func buildCommit(t *testing.T, commit string) string {
 	return filepath.Join(dir, "weir")
 }
 
-// unpack writes the files of a tar archive into a folder.
-func unpack(r io.Reader, dir string) error {
+func extractTar(r io.Reader, dir string) error {
 	files := tar.NewReader(r)
 	for {
 		h, err := files.Next()
@@ -83,23 +82,23 @@ func unpack(r io.Reader, dir string) error {
 	}
 }
 
-// versions is a cluster whose nodes run one of two programs, and what was changed in it.
-type versions struct {
+// mixedCluster is a cluster whose nodes run one of two versions, with the changes made so far.
+type mixedCluster struct {
 	*cluster
-	former, present string
-	want            []string
+	oldBinary, newBinary string
+	want                 []string
 }
 
-// run starts a node with a program.
-func (v *versions) run(n *clusterNode, program string) {
+// startWith starts a node with the given binary.
+func (v *mixedCluster) startWith(n *clusterNode, program string) {
 	v.t.Helper()
-	v.program = program
+	v.binary = program
 	n.start()
-	v.program = v.present
+	v.binary = v.newBinary
 }
 
-// change has a server added through each node that runs, and waits until all of them have what was ever added.
-func (v *versions) change() {
+// addServerViaEachNode adds a server through each running node and waits until all nodes have every added server.
+func (v *mixedCluster) addServerViaEachNode() {
 	v.t.Helper()
 	v.awaitFormed()
 	for _, n := range v.running() {
@@ -108,7 +107,7 @@ func (v *versions) change() {
 			v.t.Fatalf("through %s: %v", n.name, err)
 		}
 		v.want = append(v.want, addr)
-		r, err := http.Get("http://" + n.addr) // which the former version must not mind to hear of
+		r, err := http.Get("http://" + n.addr) // the old version must tolerate the resulting reports
 		if err != nil {
 			v.t.Fatal(err)
 		}
@@ -116,25 +115,26 @@ func (v *versions) change() {
 	}
 	slices.Sort(v.want)
 	for _, n := range v.running() {
-		v.await("all changes on "+n.name, func() error { return n.holds(v.t.Context(), "app", v.want) })
+		v.await("all changes on "+n.name, func() error { return n.checkAddedServers(v.t.Context(), "app", v.want) })
 	}
 }
 
-// lead has a node lead.
-func (v *versions) lead(n *clusterNode) {
+// makeLeader transfers leadership to n.
+func (v *mixedCluster) makeLeader(n *clusterNode) {
 	v.t.Helper()
 	v.await(n.name+" leads", func() error {
 		leader := v.leader()
 		if leader == n {
 			return nil
 		}
-		_, err := leader.client().Transfer(v.t.Context())
+		_, err := leader.client().TransferLeadership(v.t.Context())
 		return errors.Join(errors.New("another leads"), err)
 	})
 }
 
-// recover has a node go on alone, whose log is a snapshot then, and gives that to the others, which run programs.
-func (v *versions) recover(leader *clusterNode, programs map[*clusterNode]string) {
+// recover recovers the cluster on leader alone, which turns its log into a snapshot, and has the other nodes receive it
+// with the given binaries.
+func (v *mixedCluster) recover(leader *clusterNode, programs map[*clusterNode]string) {
 	v.t.Helper()
 	for n := range programs {
 		n.kill()
@@ -142,37 +142,37 @@ func (v *versions) recover(leader *clusterNode, programs map[*clusterNode]string
 	v.await("no quorum", func() error {
 		s, err := leader.client().Status(v.t.Context())
 		if err == nil && s.Cluster.Leader == nil {
-			_, err = leader.client().Recover(v.t.Context(), control.Recovery{Cluster: s.Cluster.ID})
+			_, err = leader.client().Recover(v.t.Context(), control.RecoverRequest{Cluster: s.Cluster.ID})
 			return err
 		}
 		return errors.Join(err, errors.New("somebody leads"))
 	})
-	v.change()
+	v.addServerViaEachNode()
 	for n, program := range programs {
-		v.run(n, program)
+		v.startWith(n, program)
 	}
-	v.change()
+	v.addServerViaEachNode()
 }
 
-// TestTwoVersions: programs of two versions are one cluster, whichever leads, follows, sends a snapshot or gets one, and a
-// node goes back to the former version with all it has.
-func TestTwoVersions(t *testing.T) {
+// TestMixedVersionCluster checks that two versions work in one cluster as leader, follower, and snapshot sender or
+// receiver, and that a node can downgrade with its data.
+func TestMixedVersionCluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	v := &versions{cluster: c, former: buildFormer(t), present: c.program}
-	c.write("upstream app { zone app 64k; } limit_req_zone $request_method zone=all:32k rate=1000r/s sync; limit_req zone=all;")
+	v := &mixedCluster{cluster: c, oldBinary: buildFirstVersion(t), newBinary: c.binary}
+	c.writeConf("upstream app { zone app 64k; } limit_req_zone $request_method zone=all:32k rate=1000r/s sync; limit_req zone=all;")
 	one, two, three := c.nodes[0], c.nodes[1], c.nodes[2]
-	v.run(one, v.present)
-	v.run(two, v.former)
-	v.run(three, v.former)
+	v.startWith(one, v.newBinary)
+	v.startWith(two, v.oldBinary)
+	v.startWith(three, v.oldBinary)
 	for _, leader := range []*clusterNode{one, two} {
-		v.change()
-		v.lead(leader)
-		v.change()
+		v.addServerViaEachNode()
+		v.makeLeader(leader)
+		v.addServerViaEachNode()
 	}
-	v.recover(one, map[*clusterNode]string{two: v.former, three: v.present})
-	v.lead(two)
-	v.recover(two, map[*clusterNode]string{one: v.present, three: v.former})
+	v.recover(one, map[*clusterNode]string{two: v.oldBinary, three: v.newBinary})
+	v.makeLeader(two)
+	v.recover(two, map[*clusterNode]string{one: v.newBinary, three: v.oldBinary})
 
 	v.await("votes for all: the former version takes its own along", func() error {
 		s, err := two.client().Status(t.Context())
@@ -181,12 +181,12 @@ func TestTwoVersions(t *testing.T) {
 		}
 		return err
 	})
-	for _, program := range []string{v.present, v.former} { // all forward, and all one step back
+	for _, program := range []string{v.newBinary, v.oldBinary} { // upgrade all nodes, then downgrade them
 		for _, n := range c.nodes {
 			n.quit()
-			v.change()
-			v.run(n, program)
-			v.change()
+			v.addServerViaEachNode()
+			v.startWith(n, program)
+			v.addServerViaEachNode()
 		}
 	}
 	for _, n := range c.nodes {

@@ -20,7 +20,7 @@ func packageMachine(t *testing.T, name, addr string) (*network.Machine, string) 
 // TestPackageOnOtherHosts installs the package on a host without IPv6, and runs the service with "daemon on".
 func TestPackageOnOtherHosts(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
+	program.NeedRoot(t)
 	m, install := packageMachine(t, "old", "10.88.4.1")
 	// For a denied family socket() fails with EAFNOSUPPORT, as it does on a kernel without IPv6.
 	m.Run(`mkdir /etc/systemd/system/weir.service.d && printf '[Service]\nRestrictAddressFamilies=~AF_INET6\n' >/etc/systemd/system/weir.service.d/ipv4.conf`)
@@ -33,10 +33,10 @@ func TestPackageOnOtherHosts(t *testing.T) {
 		systemctl show -p MainPID weir | grep -qx MainPID=$(cat /run/weir.pid) && systemctl show -p NRestarts weir | grep -qx NRestarts=0`)
 }
 
-// TestProductionFromNginx follows docs/from-nginx.md on a machine where Debian's nginx serves a site with a certificate from certbot,
-// whose CA is Pebble. Before, between and after the two procedures the site, log rotation and renewal must work.
+// TestProductionFromNginx follows docs/from-nginx.md on a machine where Debian's nginx serves a site with a certbot
+// certificate from Pebble. The site, log rotation and renewal must work before, between and after the two procedures.
 func TestProductionFromNginx(t *testing.T) {
-	program.Story(t)
+	program.SkipUnlessScenarios(t)
 	t.Parallel()
 	for _, name := range []string{"nginx", "certbot", "pebble", "logrotate"} {
 		program.Need(t, name)
@@ -72,9 +72,9 @@ func TestProductionFromNginx(t *testing.T) {
 			t.Errorf("%s serves the old certificate after certbot renew", server)
 		}
 	}
-	f := &follower{t: t, machines: map[string]*network.Machine{"web": m}, adapt: func(_, text string) string { return text }}
-	f.follow("docs/from-nginx.md", "## Switch a Debian server from nginx to weir")
+	f := &docRunner{t: t, machines: map[string]*network.Machine{"web": m}, adapt: func(_, text string) string { return text }}
+	f.runSection("docs/from-nginx.md", "## Switch a Debian server from nginx to weir")
 	works("weir")
-	f.follow("docs/from-nginx.md", "## Switch back to nginx")
+	f.runSection("docs/from-nginx.md", "## Switch back to nginx")
 	works("nginx")
 }

@@ -16,7 +16,7 @@ import (
 	testgrpc "google.golang.org/grpc/interop/grpc_testing"
 )
 
-// interopCases are those of gRPC's interoperability tests that need nothing but a server.
+// interopCases returns the gRPC interoperability tests that need only a server.
 func interopCases(conn *grpc.ClientConn) map[string]func(context.Context) {
 	client := testgrpc.NewTestServiceClient(conn)
 	with := func(f func(context.Context, testgrpc.TestServiceClient, ...grpc.CallOption)) func(context.Context) {
@@ -36,12 +36,12 @@ func interopCases(conn *grpc.ClientConn) map[string]func(context.Context) {
 	}
 }
 
-// TestGRPCInterop lets gRPC's own client talk to gRPC's own server. The client ends its process when a case fails, so it has one
-// of its own.
+// TestGRPCInterop proxies gRPC's interop client to its interop server. The client exits when a case fails, so it runs
+// in a child process.
 func TestGRPCInterop(t *testing.T) {
 	const target, trust = "WEIR_INTEROP_TARGET", "WEIR_INTEROP_TRUST"
 	if addr := os.Getenv(target); addr != "" {
-		talkInterop(t, addr, os.Getenv(trust))
+		runInteropClient(t, addr, os.Getenv(trust))
 		return
 	}
 	t.Parallel()
@@ -54,7 +54,7 @@ func TestGRPCInterop(t *testing.T) {
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
 	for _, secure := range []bool{false, true} {
-		b := grpcFront(t, secure, "", "location / { grpc_pass grpc://"+l.Addr().String()+"; }")
+		b := startGRPCProxy(t, secure, "", "location / { grpc_pass grpc://"+l.Addr().String()+"; }")
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestGRPCInterop$")
 		cmd.Env = append(os.Environ(), target+"="+b.Addr("127.0.0.1:8080"), fmt.Sprintf("%s=%v", trust, secure))
 		if out, err := cmd.CombinedOutput(); err != nil {
@@ -63,8 +63,7 @@ func TestGRPCInterop(t *testing.T) {
 	}
 }
 
-// talkInterop is the client.
-func talkInterop(t *testing.T, addr, secure string) {
+func runInteropClient(t *testing.T, addr, secure string) {
 	trust := insecure.NewCredentials()
 	if secure == "true" {
 		trust = credentials.NewTLS(&tls.Config{InsecureSkipVerify: true})
@@ -79,12 +78,13 @@ func talkInterop(t *testing.T, addr, secure string) {
 	}
 }
 
-// TestGRPCBusyStream: Go's client measures its way by a PING behind each message that comes, and is not cut off for it.
+// TestGRPCBusyStream checks that Go's client, which sends a PING after each received message to probe the link, is not
+// disconnected for it.
 func TestGRPCBusyStream(t *testing.T) {
 	t.Parallel()
 	g := startGreeter(t, "one")
-	b := grpcFront(t, false, "", "location / { grpc_pass "+g.addr+"; }")
-	s := stream(t, patient(t), dialGRPC(t, b.Addr("127.0.0.1:8080"), false), "Both")
+	b := startGRPCProxy(t, false, "", "location / { grpc_pass "+g.addr+"; }")
+	s := openStream(t, timeoutContext(t), dialGRPC(t, b.Addr("127.0.0.1:8080"), false), "Both")
 	for i := range 2000 {
 		send(t, s, "word")
 		if got, err := receive(s); err != nil || got != "word" {

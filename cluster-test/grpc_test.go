@@ -35,13 +35,13 @@ func (bytesCodec) Unmarshal(p []byte, v any) error {
 
 func (bytesCodec) Name() string { return "proto" }
 
-// greeter is a gRPC server; what it does is in the name of the method.
+// greeter is a gRPC server whose behavior depends on the method name.
 type greeter struct {
 	*grpc.Server
-	addr string
-	came chan struct{} // a call that is not answered
-	left chan struct{} // a call was given up
-	ends chan struct{} // closed at the end of the test
+	addr         string
+	callArrived  chan struct{} // signals a call that will get no response
+	callCanceled chan struct{}
+	testDone     chan struct{} // closed when the test ends
 }
 
 func startGreeter(t *testing.T, name string, options ...grpc.ServerOption) *greeter {
@@ -50,7 +50,7 @@ func startGreeter(t *testing.T, name string, options ...grpc.ServerOption) *gree
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := &greeter{addr: l.Addr().String(), came: make(chan struct{}, 100), left: make(chan struct{}, 100), ends: make(chan struct{})}
+	g := &greeter{addr: l.Addr().String(), callArrived: make(chan struct{}, 100), callCanceled: make(chan struct{}, 100), testDone: make(chan struct{})}
 	serve := func(_ any, s grpc.ServerStream) error {
 		method, _ := grpc.MethodFromServerStream(s)
 		if err := s.SetHeader(metadata.Pairs("server-name", name)); err != nil {
@@ -63,7 +63,7 @@ func startGreeter(t *testing.T, name string, options ...grpc.ServerOption) *gree
 		grpc.MaxRecvMsgSize(64<<20))...)
 	go func() { _ = g.Serve(l) }()
 	t.Cleanup(func() {
-		close(g.ends)
+		close(g.testDone)
 		g.Stop()
 	})
 	return g
@@ -81,7 +81,7 @@ func (g *greeter) serve(s grpc.ServerStream, method string) error {
 			break
 		}
 		if err != nil {
-			g.left <- struct{}{}
+			g.callCanceled <- struct{}{}
 			return err
 		}
 		total += len(in)
@@ -109,12 +109,12 @@ func (g *greeter) serve(s grpc.ServerStream, method string) error {
 		return status.Error(codes.ResourceExhausted, "enough")
 	case "/t.T/Unavailable":
 		return status.Error(codes.Unavailable, "later")
-	case "/t.T/Silent": // not even at its deadline, when what is answered and what gRPC does by itself would run a race
-		<-g.ends
+	case "/t.T/Silent": // no response even at the deadline, where it would race with gRPC's own
+		<-g.testDone
 	case "/t.T/Wait":
-		g.came <- struct{}{}
+		g.callArrived <- struct{}{}
 		<-s.Context().Done()
-		g.left <- struct{}{}
+		g.callCanceled <- struct{}{}
 		return s.Context().Err()
 	}
 	return nil
@@ -136,26 +136,26 @@ func dialGRPC(t *testing.T, addr string, secure bool) *grpc.ClientConn {
 	return c
 }
 
-func patient(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
+func timeoutContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// call makes a call with one message each way.
+// call makes a unary call.
 func call(ctx context.Context, c *grpc.ClientConn, method string, in string, o ...grpc.CallOption) (string, error) {
 	send, got := []byte(in), []byte(nil)
 	err := c.Invoke(ctx, "/t.T/"+method, &send, &got, o...)
 	return string(got), err
 }
 
-// grpcFront is a balancer that speaks HTTP/2, with a server of the directives given.
-func grpcFront(t *testing.T, secure bool, groups, server string) *lbtest.Balancer {
+// startGRPCProxy starts an HTTP/2 balancer with the given upstream and server directives.
+func startGRPCProxy(t *testing.T, secure bool, groups, server string) *lbtest.Balancer {
 	t.Helper()
 	b := lbtest.New(t)
 	listen := "listen 127.0.0.1:8080;"
 	if secure {
-		pair := certificate(t)
+		pair := newKeyPair(t)
 		b.Write("c.crt", string(pair.Certificate))
 		b.Write("c.key", string(pair.Key))
 		listen = "listen 127.0.0.1:8080 ssl; ssl_certificate " + b.Dir + "/c.crt; ssl_certificate_key " + b.Dir + "/c.key;"
@@ -167,26 +167,26 @@ func grpcFront(t *testing.T, secure bool, groups, server string) *lbtest.Balance
 	return b
 }
 
-// TestGRPCDeadlineAtServer: a server gives a call up at its deadline by CANCEL. The client learns that it was cancelled, where a 502
-// would say that the server is unavailable; and the server is not to blame.
+// TestGRPCDeadlineAtServer has the server reset a call with CANCEL at its deadline. The client must see a cancellation,
+// not a 502 (unavailable), and the server must not be marked as failed.
 func TestGRPCDeadlineAtServer(t *testing.T) {
 	t.Parallel()
 	g := startGreeter(t, "one")
-	b := grpcFront(t, false, "upstream app { server "+g.addr+" max_fails=1; server "+startGreeter(t, "two").addr+" backup; }",
+	b := startGRPCProxy(t, false, "upstream app { server "+g.addr+" max_fails=1; server "+startGreeter(t, "two").addr+" backup; }",
 		"location / { grpc_pass grpc://app; } location = /t.T/Silent { grpc_pass grpc://app; grpc_set_header grpc-timeout 20m; }")
 	c := dialGRPC(t, b.Addr("127.0.0.1:8080"), false)
-	if _, err := call(patient(t), c, "Silent", ""); status.Code(err) != codes.Canceled {
+	if _, err := call(timeoutContext(t), c, "Silent", ""); status.Code(err) != codes.Canceled {
 		t.Error(err)
 	}
 	var from metadata.MD
-	if _, err := call(patient(t), c, "Unary", "x", grpc.Header(&from)); err != nil || from.Get("server-name")[0] != "one" {
+	if _, err := call(timeoutContext(t), c, "Unary", "x", grpc.Header(&from)); err != nil || from.Get("server-name")[0] != "one" {
 		t.Errorf("the next call: %v, %v", from, err)
 	}
 }
 
-func certificate(t *testing.T) selfsigned.Pair {
+func newKeyPair(t *testing.T) selfsigned.KeyPair {
 	t.Helper()
-	pair, err := selfsigned.Make(selfsigned.ECDSA, "localhost")
+	pair, err := selfsigned.Generate(selfsigned.ECDSA, "localhost")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,7 +195,7 @@ func certificate(t *testing.T) selfsigned.Pair {
 
 func serverTLS(t *testing.T) grpc.ServerOption {
 	t.Helper()
-	pair := certificate(t)
+	pair := newKeyPair(t)
 	c, err := tls.X509KeyPair(pair.Certificate, pair.Key)
 	if err != nil {
 		t.Fatal(err)
@@ -203,7 +203,7 @@ func serverTLS(t *testing.T) grpc.ServerOption {
 	return grpc.Creds(credentials.NewServerTLSFromCert(&c))
 }
 
-// TestGRPCCalls: every kind of call by Go's gRPC, over cleartext and over TLS on both sides.
+// TestGRPCCalls makes every kind of call with grpc-go, over cleartext and over TLS on both sides.
 func TestGRPCCalls(t *testing.T) {
 	t.Parallel()
 	for _, secure := range []bool{false, true} {
@@ -215,18 +215,18 @@ func TestGRPCCalls(t *testing.T) {
 				pass, options = "grpcs://", append(options, serverTLS(t))
 			}
 			g := startGreeter(t, "one", options...)
-			b := grpcFront(t, secure, "", "location / { grpc_pass "+pass+g.addr+"; } "+
-				// The server does not hear of the client's deadline, lest it be the first to act on it.
+			b := startGRPCProxy(t, secure, "", "location / { grpc_pass "+pass+g.addr+"; } "+
+				// Hide the client's deadline from the server, so that the server does not act on it first.
 				"location = /t.T/Wait { grpc_pass "+pass+g.addr+"; grpc_set_header grpc-timeout ''; }")
 			c := dialGRPC(t, b.Addr("127.0.0.1:8080"), secure)
-			unary(t, c)
-			fromServer(t, c)
-			fromClient(t, c)
-			bothWays(t, c)
-			failing(t, c)
-			givenUp(t, c, g)
-			large(t, c)
-			manyAtOnce(t, c)
+			testUnary(t, c)
+			testServerStreaming(t, c)
+			testClientStreaming(t, c)
+			testBidiStreaming(t, c)
+			testErrorStatus(t, c)
+			testCancellation(t, c, g)
+			testLargeMessage(t, c)
+			testConcurrentCalls(t, c)
 			if t.Failed() {
 				t.Log(b.Errors)
 			}
@@ -234,16 +234,16 @@ func TestGRPCCalls(t *testing.T) {
 	}
 }
 
-func unary(t *testing.T, c *grpc.ClientConn) {
+func testUnary(t *testing.T, c *grpc.ClientConn) {
 	var head, trailer metadata.MD
-	got, err := call(patient(t), c, "Unary", "hello", grpc.Header(&head), grpc.Trailer(&trailer))
+	got, err := call(timeoutContext(t), c, "Unary", "hello", grpc.Header(&head), grpc.Trailer(&trailer))
 	if err != nil || got != "hello" || fmt.Sprint(head["server-name"]) != "[one]" ||
 		fmt.Sprint(trailer["x-end"]) != "[of /t.T/Unary]" || trailer["x-end-bin"][0] != "\x00\x01\xff" {
 		t.Errorf("unary: %q %v, head %v, trailer %v", got, err, head, trailer)
 	}
 }
 
-func stream(t *testing.T, ctx context.Context, c *grpc.ClientConn, method string) grpc.ClientStream {
+func openStream(t *testing.T, ctx context.Context, c *grpc.ClientConn, method string) grpc.ClientStream {
 	s, err := c.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/t.T/"+method)
 	if err != nil {
 		t.Fatal(err)
@@ -258,15 +258,15 @@ func send(t *testing.T, s grpc.ClientStream, text string) {
 	}
 }
 
-// receive returns the next message, or what ended the stream.
+// receive returns the next message, or the error that ended the stream.
 func receive(s grpc.ClientStream) (string, error) {
 	var m []byte
 	err := s.RecvMsg(&m)
 	return string(m), err
 }
 
-func fromServer(t *testing.T, c *grpc.ClientConn) {
-	s := stream(t, patient(t), c, "Many")
+func testServerStreaming(t *testing.T, c *grpc.ClientConn) {
+	s := openStream(t, timeoutContext(t), c, "Many")
 	send(t, s, "again")
 	_ = s.CloseSend()
 	n := 0
@@ -285,8 +285,8 @@ func fromServer(t *testing.T, c *grpc.ClientConn) {
 	}
 }
 
-func fromClient(t *testing.T, c *grpc.ClientConn) {
-	s := stream(t, patient(t), c, "Sum")
+func testClientStreaming(t *testing.T, c *grpc.ClientConn) {
+	s := openStream(t, timeoutContext(t), c, "Sum")
 	for range 1000 {
 		send(t, s, "0123456789")
 	}
@@ -296,9 +296,9 @@ func fromClient(t *testing.T, c *grpc.ClientConn) {
 	}
 }
 
-// bothWays sends each message after the answer to the one before.
-func bothWays(t *testing.T, c *grpc.ClientConn) {
-	s := stream(t, patient(t), c, "Both")
+// testBidiStreaming sends each message after the response to the previous one.
+func testBidiStreaming(t *testing.T, c *grpc.ClientConn) {
+	s := openStream(t, timeoutContext(t), c, "Both")
 	for i := range 100 {
 		text := fmt.Sprint("message ", i)
 		send(t, s, text)
@@ -315,12 +315,12 @@ func bothWays(t *testing.T, c *grpc.ClientConn) {
 	}
 }
 
-func failing(t *testing.T, c *grpc.ClientConn) {
-	_, err := call(patient(t), c, "Fail", "x")
+func testErrorStatus(t *testing.T, c *grpc.ClientConn) {
+	_, err := call(timeoutContext(t), c, "Fail", "x")
 	if s := status.Convert(err); s.Code() != codes.NotFound || s.Message() != "no such thing: x, 100 % €" {
 		t.Errorf("failing: %v", err)
 	}
-	s := stream(t, patient(t), c, "Early") // answered before the client is done
+	s := openStream(t, timeoutContext(t), c, "Early") // the server responds before the client has finished
 	for range 100 {
 		m := make([]byte, 100<<10)
 		if s.SendMsg(&m) != nil {
@@ -332,40 +332,40 @@ func failing(t *testing.T, c *grpc.ClientConn) {
 	}
 }
 
-// givenUp ends calls from the client's side, by its deadline and by its will; the server hears of it.
-func givenUp(t *testing.T, c *grpc.ClientConn, g *greeter) {
-	for patience, came := 100*time.Millisecond, false; !came; patience *= 2 { // a busy machine takes longer to bring it there
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+// testCancellation ends calls by deadline and by explicit cancellation, and checks that the server notices.
+func testCancellation(t *testing.T, c *grpc.ClientConn, g *greeter) {
+	for timeout, arrived := 100*time.Millisecond, false; !arrived; timeout *= 2 { // on a busy machine the call takes longer to arrive
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		if _, err := call(ctx, c, "Wait", "x"); status.Code(err) != codes.DeadlineExceeded {
 			t.Errorf("deadline: %v", err)
 		}
 		cancel()
-		for came = len(g.came) > 0; len(g.came) > 0; <-g.came {
-			<-g.left
+		for arrived = len(g.callArrived) > 0; len(g.callArrived) > 0; <-g.callArrived {
+			<-g.callCanceled
 		}
 	}
 	ctx, leave := context.WithCancel(t.Context())
-	s := stream(t, ctx, c, "Both")
+	s := openStream(t, ctx, c, "Both")
 	send(t, s, "hello")
 	if m, err := receive(s); m != "hello" {
 		t.Errorf("before leaving: %q %v", m, err)
 	}
 	leave()
-	<-g.left
+	<-g.callCanceled
 }
 
-func large(t *testing.T, c *grpc.ClientConn) {
+func testLargeMessage(t *testing.T, c *grpc.ClientConn) {
 	text := strings.Repeat("0123456789abcdef", 1<<20) // 16 MiB
-	if got, err := call(patient(t), c, "Unary", text); got != text || err != nil {
+	if got, err := call(timeoutContext(t), c, "Unary", text); got != text || err != nil {
 		t.Errorf("large: %d bytes, %v", len(got), err)
 	}
 }
 
-func manyAtOnce(t *testing.T, c *grpc.ClientConn) {
+func testConcurrentCalls(t *testing.T, c *grpc.ClientConn) {
 	var all sync.WaitGroup
 	for i := range 100 {
 		all.Go(func() {
-			s := stream(t, patient(t), c, "Both")
+			s := openStream(t, timeoutContext(t), c, "Both")
 			for j := range 20 {
 				text := fmt.Sprint(i, " ", j)
 				send(t, s, text)
@@ -383,7 +383,8 @@ func manyAtOnce(t *testing.T, c *grpc.ClientConn) {
 	all.Wait()
 }
 
-// TestGRPCFailover: calls go on over the other server when one has gone, and what weir itself has to say is said in gRPC's words.
+// TestGRPCFailover checks that calls fail over to the other server, and that weir reports its own errors as gRPC
+// statuses.
 func TestGRPCFailover(t *testing.T) {
 	t.Parallel()
 	one, two := startGreeter(t, "one"), startGreeter(t, "two")
@@ -391,11 +392,11 @@ func TestGRPCFailover(t *testing.T) {
 		"location /t.T/Wait { grpc_pass grpc://greeters; error_page 504 = @late; grpc_read_timeout 2s; } " +
 		"location @unavailable { default_type application/grpc; add_header grpc-status 14; add_header grpc-message unavailable; return 200 ''; } " +
 		"location @late { default_type application/grpc; add_header grpc-status 4; add_header grpc-message 'deadline exceeded'; return 200 ''; }"
-	b := grpcFront(t, false, "upstream greeters { server "+one.addr+" max_fails=0; server "+two.addr+" max_fails=0; }", recipe)
+	b := startGRPCProxy(t, false, "upstream greeters { server "+one.addr+" max_fails=0; server "+two.addr+" max_fails=0; }", recipe)
 	c := dialGRPC(t, b.Addr("127.0.0.1:8080"), false)
 	ask := func() (string, error) {
 		var head metadata.MD
-		_, err := call(patient(t), c, "Unary", "x", grpc.Header(&head))
+		_, err := call(timeoutContext(t), c, "Unary", "x", grpc.Header(&head))
 		return strings.Join(head["server-name"], " "), err
 	}
 	by := func() string {
@@ -409,8 +410,8 @@ func TestGRPCFailover(t *testing.T) {
 		t.Errorf("both calls by %s", first)
 	}
 	one.GracefulStop()
-	// A call that is on its way when the connection ends may have been done, and is not made again. Of two in a row
-	// one was meant for the server that has gone.
+	// A call in flight when the connection closes may have been executed, so it is not retried. Of two consecutive
+	// calls, one was meant for the stopped server.
 	for row, until := 0, time.Now().Add(time.Minute); row < 2; row++ {
 		if name, err := ask(); name != "two" || err != nil {
 			row = -1
@@ -424,24 +425,24 @@ func TestGRPCFailover(t *testing.T) {
 			t.Errorf("answered by %q", name)
 		}
 	}
-	if _, err := call(patient(t), c, "Wait", "x"); status.Code(err) != codes.DeadlineExceeded || status.Convert(err).Message() != "deadline exceeded" {
+	if _, err := call(timeoutContext(t), c, "Wait", "x"); status.Code(err) != codes.DeadlineExceeded || status.Convert(err).Message() != "deadline exceeded" {
 		t.Errorf("silent server: %v", err)
 	}
-	cut := stream(t, patient(t), c, "Both")
+	cut := openStream(t, timeoutContext(t), c, "Both")
 	send(t, cut, "x")
 	if m, err := receive(cut); m != "x" {
 		t.Errorf("before the server dies: %q %v", m, err)
 	}
 	two.Stop()
-	if _, err := receive(cut); status.Code(err) != codes.Internal { // which is what a reset stream is to clients
+	if _, err := receive(cut); status.Code(err) != codes.Internal { // how clients report a stream reset
 		t.Errorf("server gone in a stream: %v", err)
 	}
-	if _, err := call(patient(t), c, "Unary", "x"); status.Code(err) != codes.Unavailable || status.Convert(err).Message() != "unavailable" {
+	if _, err := call(timeoutContext(t), c, "Unary", "x"); status.Code(err) != codes.Unavailable || status.Convert(err).Message() != "unavailable" {
 		t.Errorf("no server: %v", err)
 	}
 }
 
-// TestGRPCReload: streams live on while the configuration changes under them.
+// TestGRPCReload checks that streams survive a reload.
 func TestGRPCReload(t *testing.T) {
 	t.Parallel()
 	one, two := startGreeter(t, "one"), startGreeter(t, "two")
@@ -450,7 +451,7 @@ func TestGRPCReload(t *testing.T) {
 	}
 	b := lbtest.Start(t, conf(one.addr))
 	c := dialGRPC(t, b.Addr("127.0.0.1:8080"), false)
-	s := stream(t, patient(t), c, "Both")
+	s := openStream(t, timeoutContext(t), c, "Both")
 	for i := range 10 {
 		send(t, s, "x")
 		if m, err := receive(s); m != "x" || err != nil {

@@ -20,8 +20,8 @@ import (
 	"github.com/weir-lb/weir/examples/app"
 )
 
-// checkedApp is the example application with the page that the guide's health check asks for.
-func checkedApp(t *testing.T, name, page string) (addr string) {
+// startAppWithHealthPage starts the example backend with the page that the guide's health check requests.
+func startAppWithHealthPage(t *testing.T, name, page string) (addr string) {
 	t.Helper()
 	inner := app.New(name)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -36,14 +36,14 @@ func checkedApp(t *testing.T, name, page string) (addr string) {
 	return strings.TrimPrefix(server.URL, "http://")
 }
 
-// startGuide runs the guide's enhanced configuration in front of two servers, of which the second has the given page; it
-// returns the address for TLS, and theirs.
+// startGuide runs the guide's enhanced configuration in front of two backends; the second serves page. It returns the
+// TLS address and the backends' addresses.
 func startGuide(t *testing.T, page string) (secure string, servers map[string]string, log string) {
 	t.Helper()
 	const file = "nodejs-guide-enhanced.conf"
 	dir := t.TempDir()
 	main := writeGuide(t, dir, file)
-	secure, servers = freeAddress(t), map[string]string{"one": checkedApp(t, "one", "Hello world"), "two": checkedApp(t, "two", page)}
+	secure, servers = freeAddress(t), map[string]string{"one": startAppWithHealthPage(t, "one", "Hello world"), "two": startAppWithHealthPage(t, "two", page)}
 	text, err := os.ReadFile(filepath.Join(dir, file))
 	if err != nil {
 		t.Fatal(err)
@@ -59,14 +59,14 @@ func startGuide(t *testing.T, page string) (secure string, servers map[string]st
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { weir.Stop(syscall.SIGTERM, limit) })
-	if err := weir.Await(t.Context(), limit, func() error { return answers(secure) }); err != nil {
+	t.Cleanup(func() { weir.Stop(syscall.SIGTERM, testTimeout) })
+	if err := weir.Await(t.Context(), testTimeout, func() error { return probeTCP(secure) }); err != nil {
 		t.Fatal(err)
 	}
 	return secure, servers, filepath.Join(dir, "error.log")
 }
 
-// guideClient asks the site of the guide over TLS.
+// guideClient is a TLS client for the guide's site.
 type guideClient struct {
 	http.Client
 	t    *testing.T
@@ -75,7 +75,7 @@ type guideClient struct {
 
 func newGuideClient(t *testing.T, addr string) *guideClient {
 	c := &guideClient{t: t, addr: addr, Client: http.Client{
-		Timeout:       limit,
+		Timeout:       testTimeout,
 		Transport:     &http.Transport{TLSClientConfig: &tls.Config{ServerName: "example.com", InsecureSkipVerify: true}},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
@@ -83,7 +83,7 @@ func newGuideClient(t *testing.T, addr string) *guideClient {
 	return c
 }
 
-func (c *guideClient) ask(method, path, form, cookies string) *http.Response {
+func (c *guideClient) request(method, path, form, cookies string) *http.Response {
 	c.t.Helper()
 	req, err := http.NewRequestWithContext(c.t.Context(), method, "https://"+c.addr+path, strings.NewReader(form))
 	if err != nil {
@@ -100,15 +100,15 @@ func (c *guideClient) ask(method, path, form, cookies string) *http.Response {
 	return resp
 }
 
-// TestGuideEnhancedKeepsClients: the guide's enhanced configuration runs, and its cookie, in nginx's exact text, keeps
-// clients at the server that knows them.
-func TestGuideEnhancedKeepsClients(t *testing.T) {
+// TestGuideEnhancedStickyCookie checks that the guide's enhanced configuration sets a cookie in nginx's exact format
+// and keeps clients on their backend.
+func TestGuideEnhancedStickyCookie(t *testing.T) {
 	t.Parallel()
 	secure, servers, _ := startGuide(t, "Hello world")
 	c := newGuideClient(t, secure)
 	homes := map[string]bool{}
 	for i := range 4 {
-		login := c.ask("POST", "/webapp/login", fmt.Sprint("user=u", i), "")
+		login := c.request("POST", "/webapp/login", fmt.Sprint("user=u", i), "")
 		home := login.Header.Get("X-Server")
 		homes[home] = true
 		var cookies []string
@@ -120,7 +120,7 @@ func TestGuideEnhancedKeepsClients(t *testing.T) {
 			}
 		}
 		for range 5 {
-			if me := c.ask("GET", "/webapp/me", "", strings.Join(cookies, "; ")); me.StatusCode != 200 || me.Header.Get("X-Server") != home {
+			if me := c.request("GET", "/webapp/me", "", strings.Join(cookies, "; ")); me.StatusCode != 200 || me.Header.Get("X-Server") != home {
 				t.Errorf("a client of %s: %s from %s", home, me.Status, me.Header.Get("X-Server"))
 			}
 		}
@@ -130,8 +130,8 @@ func TestGuideEnhancedKeepsClients(t *testing.T) {
 	}
 }
 
-// TestGuideEnhancedChecksHealth: the guide's health check, as printed, finds a server whose page is another one, and no
-// client is sent there.
+// TestGuideEnhancedChecksHealth checks that the guide's unmodified health check detects a backend with the wrong page,
+// which then gets no clients.
 func TestGuideEnhancedChecksHealth(t *testing.T) {
 	t.Parallel()
 	secure, servers, log := startGuide(t, "Goodbye world")
@@ -148,13 +148,13 @@ func TestGuideEnhancedChecksHealth(t *testing.T) {
 	}
 	c := newGuideClient(t, secure)
 	for range 10 {
-		if r := c.ask("GET", "/webapp/me", "", ""); r.Header.Get("X-Server") != "one" {
+		if r := c.request("GET", "/webapp/me", "", ""); r.Header.Get("X-Server") != "one" {
 			t.Errorf("%s from %q", r.Status, r.Header.Get("X-Server"))
 		}
 	}
 }
 
-// checkGuideCookie compares a cookie with nginx's text of "expires=1h domain=.example.com path=/".
+// checkGuideCookie compares a cookie with nginx's output for "expires=1h domain=.example.com path=/".
 func checkGuideCookie(t *testing.T, line, addr string) {
 	t.Helper()
 	sum := md5.Sum([]byte(addr))

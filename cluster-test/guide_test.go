@@ -10,14 +10,14 @@ import (
 	"github.com/weir-lb/weir/examples/selfsigned"
 )
 
-// TestGuideConfigurations tests the shapes that users bring with weir -t: accepted, with what is not in force yet and
-// what is a slip named by file and line.
+// TestGuideConfigurations runs weir -t on typical user configurations. They must be accepted, with inactive directives
+// and mistakes reported by file and line.
 func TestGuideConfigurations(t *testing.T) {
 	t.Parallel()
 	weir := buildWeir(t)
 	cases := []struct {
 		file  string
-		names []string // words of the lines that must be told
+		names []string // substrings of the expected messages
 	}{
 		{"nodejs-guide-basic.conf", []string{
 			"stores only replies that say themselves how long they are fresh", `"listen ... http2"`,
@@ -43,14 +43,14 @@ func TestGuideConfigurations(t *testing.T) {
 	}
 }
 
-// writeGuide puts an example into a folder, with a main file around it and a certificate in the place that it names.
+// writeGuide writes an example to dir, with a main file that includes it and a certificate at the path it names.
 func writeGuide(t *testing.T, dir, file string) (main string) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(top, "examples", file))
+	text, err := os.ReadFile(filepath.Join(repoRoot, "examples", file))
 	if err != nil {
 		t.Fatal(err)
 	}
-	pair, err := selfsigned.Make(selfsigned.ECDSA, "example.com")
+	pair, err := selfsigned.Generate(selfsigned.ECDSA, "example.com")
 	if err != nil {
 		t.Fatal(err)
 	}

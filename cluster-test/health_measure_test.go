@@ -14,7 +14,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// cpuTime is what this process has used of the processors.
+// cpuTime returns the CPU time used by this process.
 func cpuTime(t *testing.T) time.Duration {
 	t.Helper()
 	var u syscall.Rusage
@@ -24,11 +24,11 @@ func cpuTime(t *testing.T) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// TestMeasureHealthChecks: a thousand servers, each asked every five seconds, cost no more than 6 % of one processor, also
-// where each check makes a connection of its own, though the kernel's work for both ends of it counts as ours here. Nothing
-// else runs in this process meanwhile.
+// TestMeasureHealthChecks checks that probing 1,000 servers every five seconds uses at most 6% of one CPU, even with a
+// new connection per check and with the kernel's work for both ends included. Nothing else runs in this process
+// meanwhile.
 func TestMeasureHealthChecks(t *testing.T) {
-	program.Measure(t)
+	program.SkipUnlessMeasuring(t)
 	const servers, limitPercent = 1000, 6
 	_, port, err := net.SplitHostPort(freeAddress(t))
 	if err != nil {
@@ -41,9 +41,9 @@ func TestMeasureHealthChecks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { many.Stop(syscall.SIGKILL, limit) })
+	t.Cleanup(func() { many.Stop(syscall.SIGKILL, testTimeout) })
 	host := func(i int) string { return fmt.Sprintf("127.1.%d.%d:%s", i>>8, i&255, port) }
-	if err := many.Await(t.Context(), 2*limit, func() error { return answers(host(servers)) }); err != nil {
+	if err := many.Await(t.Context(), 2*testTimeout, func() error { return probeTCP(host(servers)) }); err != nil {
 		t.Fatal(err)
 	}
 	var list strings.Builder
@@ -58,12 +58,12 @@ func TestMeasureHealthChecks(t *testing.T) {
 		} else {
 			w.reload(conf)
 		}
-		w.awaitSeen(servers, "well")
-		<-time.After(5 * time.Second) // until the checks are spread
-		begin, began := cpuTime(t), time.Now()
+		w.awaitBackends(servers, "well")
+		<-time.After(5 * time.Second) // let the checks spread out
+		begin, startedAt := cpuTime(t), time.Now()
 		<-time.After(15 * time.Second)
-		percent := 100 * float64(cpuTime(t)-begin) / float64(time.Since(began))
-		if strings.Contains(w.text(), "unhealthy") {
+		percent := 100 * float64(cpuTime(t)-begin) / float64(time.Since(startedAt))
+		if strings.Contains(w.logText(), "unhealthy") {
 			t.Error("servers that are well were found ill")
 		}
 		return percent

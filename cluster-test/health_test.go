@@ -16,19 +16,19 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// ward is weir in front of two Node.js servers, n1 and n2, that are as well as they are told to be.
-type ward struct {
+// healthTest is weir in front of two Node.js backends, n1 and n2, whose health the test controls.
+type healthTest struct {
 	*weir
 	addrs map[string]string
 	nodes map[string]*process.Process
 }
 
-func startWard(t *testing.T) *ward {
+func startHealthTest(t *testing.T) *healthTest {
 	t.Helper()
-	w := &ward{addrs: map[string]string{}, nodes: map[string]*process.Process{}}
+	w := &healthTest{addrs: map[string]string{}, nodes: map[string]*process.Process{}}
 	for _, name := range []string{"n1", "n2"} {
 		w.addrs[name] = freeAddress(t)
-		w.raise(t, name)
+		w.startBackend(t, name)
 	}
 	w.weir = startWeir(t, fmt.Sprintf(`
 		match well { status 200; header Content-Type ~ "text/html"; body ~ "Hello world"; }
@@ -38,8 +38,7 @@ func startWard(t *testing.T) *ward {
 	return w
 }
 
-// raise starts a server.
-func (w *ward) raise(t *testing.T, name string) {
+func (w *healthTest) startBackend(t *testing.T, name string) {
 	t.Helper()
 	host, port, err := net.SplitHostPort(w.addrs[name])
 	if err != nil {
@@ -53,14 +52,14 @@ func (w *ward) raise(t *testing.T, name string) {
 		t.Fatal(err)
 	}
 	p := w.nodes[name]
-	t.Cleanup(func() { p.Stop(syscall.SIGKILL, limit) })
-	if err := p.Await(t.Context(), limit, func() error { return answers(w.addrs[name]) }); err != nil {
+	t.Cleanup(func() { p.Stop(syscall.SIGKILL, testTimeout) })
+	if err := p.Await(t.Context(), testTimeout, func() error { return probeTCP(w.addrs[name]) }); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// tell asks a server directly.
-func (w *ward) tell(t *testing.T, name, path string) string {
+// getDirect sends a request directly to a backend.
+func (w *healthTest) getDirect(t *testing.T, name, path string) string {
 	t.Helper()
 	resp, err := http.Get("http://" + w.addrs[name] + path)
 	if err != nil {
@@ -74,9 +73,9 @@ func (w *ward) tell(t *testing.T, name, path string) string {
 	return string(body)
 }
 
-// lines are the lines of the log about a server's health.
-func (w *ward) lines(name string) (list []string) {
-	for line := range strings.Lines(w.text()) {
+// healthLogLines returns the log lines about a backend's health.
+func (w *healthTest) healthLogLines(name string) (list []string) {
+	for line := range strings.Lines(w.logText()) {
 		if strings.Contains(line, "peer is ") && strings.Contains(line, w.addrs[name]) {
 			list = append(list, line)
 		}
@@ -84,11 +83,11 @@ func (w *ward) lines(name string) (list []string) {
 	return list
 }
 
-// awaitLine waits for the n-th line about a server's health, which is to match an expression.
-func (w *ward) awaitLine(name string, n int, want string) {
+// awaitLine waits for the nth log line about a backend's health, which must match want.
+func (w *healthTest) awaitLine(name string, n int, want string) {
 	w.t.Helper()
 	w.await(func() error {
-		list := w.lines(name)
+		list := w.healthLogLines(name)
 		if len(list) < n {
 			return fmt.Errorf("%d lines about %s", len(list), name)
 		}
@@ -99,8 +98,9 @@ func (w *ward) awaitLine(name string, n int, want string) {
 	})
 }
 
-// TestNodeServersRefuse: a server whose port is taken by nobody who listens is found to refuse at the first check.
-func TestNodeServersRefuse(t *testing.T) {
+// TestHealthCheckDetectsRefusedConnection checks that the first health check detects a backend whose port is bound but
+// not listening.
+func TestHealthCheckDetectsRefusedConnection(t *testing.T) {
 	t.Parallel()
 	nobody := loopback.Refusing(t)
 	w := startWeir(t, fmt.Sprintf(`upstream app { zone app 64k; server %s max_fails=0; }
@@ -108,15 +108,15 @@ func TestNodeServersRefuse(t *testing.T) {
 	w.awaitLog("peer is unhealthy (refused: connect() failed (111: Connection refused)")
 }
 
-// TestNodeServersFallIll: real servers are killed, stopped, answer with errors, without an end, too slowly or not at
-// all; each time none of weir's requests goes there once the check has found it, and it comes back when it is well.
-// Requests are not repeated and max_fails is off, so only the checks keep them from failing.
-func TestNodeServersFallIll(t *testing.T) {
+// TestHealthChecksDetectFailures makes real backends die, stop, return errors, respond endlessly, respond slowly or
+// hang. Once a check detects the failure the backend must get no requests until it recovers. Retries and max_fails are
+// off, so only health checks prevent errors.
+func TestHealthChecksDetectFailures(t *testing.T) {
 	t.Parallel()
-	w := startWard(t)
-	w.awaitSeen(10, "n1 n2")
-	const killed = "(refused|closed)" // a connection that the dead server never accepted, or whose answer was under way, is reset
-	told := func(mode string) func() { return func() { w.tell(t, "n2", "/become?"+mode) } }
+	w := startHealthTest(t)
+	w.awaitBackends(10, "n1 n2")
+	const killed = "(refused|closed)" // connections that were queued or mid-response are reset
+	told := func(mode string) func() { return func() { w.getDirect(t, "n2", "/become?"+mode) } }
 	well := told("well")
 	lines := 0
 	for _, tt := range []struct {
@@ -129,22 +129,22 @@ func TestNodeServersFallIll(t *testing.T) {
 		{"timeout", told("timeout"), well},
 		{"closed", told("closed"), well},
 		{"timeout", func() { w.nodes["n2"].Signal(syscall.SIGSTOP) }, func() { w.nodes["n2"].Signal(syscall.SIGCONT) }},
-		{killed, func() { w.nodes["n2"].Stop(syscall.SIGKILL, limit) }, func() { w.raise(t, "n2") }},
+		{killed, func() { w.nodes["n2"].Stop(syscall.SIGKILL, testTimeout) }, func() { w.startBackend(t, "n2") }},
 	} {
 		tt.fall()
 		lines++
 		w.awaitLine("n2", lines, `unhealthy \(`+tt.what)
-		if got := w.seen(30); got != "n1" {
+		if got := w.sampleBackends(30); got != "n1" {
 			t.Errorf("%s: requests are answered by %q", tt.what, got)
 		}
 		tt.rise()
 		lines++
 		w.awaitLine("n2", lines, "peer is healthy")
-		if got := w.seen(10); got != "n1 n2" {
+		if got := w.sampleBackends(10); got != "n1 n2" {
 			t.Errorf("after %s: requests are answered by %q", tt.what, got)
 		}
 	}
-	if list := w.lines("n1"); len(list) != 0 {
+	if list := w.healthLogLines("n1"); len(list) != 0 {
 		t.Errorf("of the server that was well all the time: %q", list)
 	}
 }

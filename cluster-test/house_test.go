@@ -1,5 +1,6 @@
-// Package clustertest starts whole nodes, many of them in one process, and tells stories of them. Its file house_test.go
-// keeps the rules of the house: who may import whom, where each library lives, how long a file may be.
+// Package clustertest holds the integration tests, which run complete nodes, many of them in one process, and put them
+// through failure scenarios. house_test.go enforces the repository rules: allowed imports, which packages may use each
+// library, and maximum file length.
 package clustertest
 
 import (
@@ -18,33 +19,33 @@ import (
 
 const module = "github.com/weir-lb/weir/"
 
-// source is one Go file of the project.
-type source struct {
-	path  string // from the top, with slashes
-	dir   string // its package's folder
+// sourceFile is one Go file of the repository.
+type sourceFile struct {
+	path  string // slash-separated, relative to the repository root
+	dir   string // the package directory
 	test  bool
 	lines []string
 	ast   *ast.File
 }
 
-// house is all of the project's Go.
-type house struct {
-	files []source
+// repository holds all parsed Go files.
+type repository struct {
+	files []sourceFile
 	fset  *token.FileSet
 }
 
-// top is the folder of go.mod.
-const top = ".."
+// repoRoot is the directory of go.mod.
+const repoRoot = ".."
 
-func loadHouse(t *testing.T) house {
+func loadRepository(t *testing.T) repository {
 	t.Helper()
-	h := house{fset: token.NewFileSet()}
-	err := filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
+	h := repository{fset: token.NewFileSet()}
+	err := filepath.WalkDir(repoRoot, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		name := entry.Name()
-		if entry.IsDir() && path != top && (name == "testdata" || name == "bin" || name == "run" && filepath.Dir(path) == top || name[0] == '.') {
+		if entry.IsDir() && path != repoRoot && (name == "testdata" || name == "bin" || name == "run" && filepath.Dir(path) == repoRoot || name[0] == '.') {
 			return filepath.SkipDir
 		}
 		if entry.IsDir() || !strings.HasSuffix(name, ".go") {
@@ -58,12 +59,12 @@ func loadHouse(t *testing.T) house {
 		if err != nil {
 			return err
 		}
-		relative, err := filepath.Rel(top, path)
+		relative, err := filepath.Rel(repoRoot, path)
 		if err != nil {
 			return err
 		}
 		slash := filepath.ToSlash(relative)
-		h.files = append(h.files, source{
+		h.files = append(h.files, sourceFile{
 			path: slash, dir: strings.TrimSuffix(slash, "/"+name), test: strings.HasSuffix(name, "_test.go"),
 			lines: strings.Split(string(text), "\n"), ast: file,
 		})
@@ -78,8 +79,8 @@ func loadHouse(t *testing.T) house {
 	return h
 }
 
-// imports returns what a file imports.
-func (s source) imports() []string {
+// imports returns the file's import paths.
+func (s sourceFile) imports() []string {
 	var paths []string
 	for _, spec := range s.ast.Imports {
 		if path, err := strconv.Unquote(spec.Path.Value); err == nil {
@@ -89,35 +90,36 @@ func (s source) imports() []string {
 	return paths
 }
 
-func (h house) line(n ast.Node) int { return h.fset.Position(n.Pos()).Line }
+func (h repository) line(n ast.Node) int { return h.fset.Position(n.Pos()).Line }
 
-// TestHouse keeps the rules. Each is a function below, which reports what breaks it.
-func TestHouse(t *testing.T) {
+// TestRepositoryRules runs each rule below as a subtest.
+func TestRepositoryRules(t *testing.T) {
 	t.Parallel()
-	h := loadHouse(t)
-	for name, rule := range map[string]func(*testing.T, house){
-		"imports go down":             importsGoDown,
-		"libraries have one home":     librariesHaveOneHome,
-		"packages tell their job":     packagesTellTheirJob,
-		"exported names are told":     exportedNamesAreTold,
-		"files are short":             filesAreShort,
-		"functions are short":         functionsAreShort,
-		"tests do not sleep":          testsDoNotSleep,
-		"tests skip by one door":      testsSkipByOneDoor,
-		"no state in packages":        noStateInPackages,
-		"case is folded as ASCII":     caseIsFoldedAsASCII,
-		"no init functions":           noInitFunctions,
-		"no marks left over":          noMarksLeftOver,
-		"nothing replaced in modules": nothingReplaced,
-		"top names are known":         topNamesAreKnown,
-		"lives are true":              livesAreTrue,
+	h := loadRepository(t)
+	for name, rule := range map[string]func(*testing.T, repository){
+		"imports go down":             checkImportLayers,
+		"libraries have one home":     checkLibraryUsers,
+		"packages tell their job":     checkPackageComments,
+		"exported names are told":     checkExportedDocComments,
+		"files are short":             checkFileLength,
+		"functions are short":         checkFunctionLength,
+		"tests do not sleep":          checkNoSleepInTests,
+		"tests skip by one door":      checkNoDirectSkips,
+		"no state in packages":        checkNoGlobalState,
+		"case is folded as ASCII":     checkASCIICaseFolding,
+		"no init functions":           checkNoInitFunctions,
+		"no marks left over":          checkNoUnfinishedMarkers,
+		"nothing replaced in modules": checkNoModuleReplacements,
+		"top names are known":         checkTopLevelEntries,
+		"lives are true":              checkDocFileReferences,
 	} {
 		t.Run(name, func(t *testing.T) { rule(t, h) })
 	}
 }
 
-// level is the layer of each package; an import goes to a lower one only. A new package gets its line here, by thought.
-func level() map[string]int {
+// packageLayers returns the layer of each package. A package may import only lower layers. Every new package must be
+// assigned one here.
+func packageLayers() map[string]int {
 	return map[string]int{
 		"config/ascii": -2, "config/errno": -1, "config/durable": -1, "lb/epoll": -1, "lb/turns": -1, "lb/statuszone": -1, "lb/preread": -1,
 		"config": 0, "discovery/dnstest": 0, "lb/listen": 0, "lb/errorlog": 0, "lb/wire": 0,
@@ -138,11 +140,11 @@ func level() map[string]int {
 	}
 }
 
-// only names all that a package may import of ours, where that is less than its level allows.
-func only() map[string][]string {
+// importAllowlists lists the only internal imports of packages that are more restricted than their layer.
+func importAllowlists() map[string][]string {
 	return map[string][]string{
 		"lb/upstream": {"config"},
-		"lb/client":   {"lb/cert", "lb/listen", "lb/wire"}, // and so no HTTP
+		"lb/client":   {"lb/cert", "lb/listen", "lb/wire"}, // and therefore no HTTP
 		"lb/http1":    {"lb/request", "lb/variable"},
 		"lb/http2":    {"lb/request", "lb/variable", "lb/wire"},
 		"consensus":   {"config", "config/durable"},
@@ -150,8 +152,8 @@ func only() map[string][]string {
 	}
 }
 
-// apart names packages of which none may import another.
-func apart() [][]string {
+// independentPackages lists groups of packages that must not import each other.
+func independentPackages() [][]string {
 	return [][]string{
 		{"lb/access", "lb/limit", "lb/cache", "lb/proxy"},
 		{"lb/front", "lb/connect"},
@@ -161,19 +163,20 @@ func apart() [][]string {
 	}
 }
 
-// outside is everything that serves examples, tests and measurements; the product imports nothing of it.
-func outside(dir string) bool {
+// isSupportPackage reports whether dir exists only for examples, tests or benchmarks. Production code must not import
+// it.
+func isSupportPackage(dir string) bool {
 	return strings.HasPrefix(dir, "examples/") || strings.HasPrefix(dir, "cluster-test/")
 }
 
-func importsGoDown(t *testing.T, h house) {
-	levels := level()
+func checkImportLayers(t *testing.T, h repository) {
+	levels := packageLayers()
 	for _, s := range h.files {
 		if s.test {
 			continue
 		}
 		from, known := levels[s.dir]
-		if !known && !outside(s.dir) {
+		if !known && !isSupportPackage(s.dir) {
 			t.Errorf("%s: package %s has no level in house_test.go", s.path, s.dir)
 			continue
 		}
@@ -182,21 +185,21 @@ func importsGoDown(t *testing.T, h house) {
 			if !ours {
 				continue
 			}
-			if reason := forbidden(s.dir, to, from, levels); reason != "" {
+			if reason := importViolation(s.dir, to, from, levels); reason != "" {
 				t.Errorf("%s imports %s: %s", s.path, to, reason)
 			}
 		}
 	}
 }
 
-// forbidden tells why one package may not import another, or nothing.
-func forbidden(dir, to string, from int, levels map[string]int) string {
+// importViolation returns why dir may not import to, or "" if it may.
+func importViolation(dir, to string, from int, levels map[string]int) string {
 	cluster := []string{"gossip", "consensus", "discovery", "discovery/dnstest", "api", "node"}
-	allowed, limited := only()[dir]
+	allowed, limited := importAllowlists()[dir]
 	switch {
-	case outside(dir), outside(to) && dir == "lb/lbtest": // which is for tests, too
+	case isSupportPackage(dir), isSupportPackage(to) && dir == "lb/lbtest": // lbtest is test support too
 		return ""
-	case outside(to):
+	case isSupportPackage(to):
 		return "it serves examples and tests only"
 	case levels[to] >= from:
 		return "imports go to a lower level only"
@@ -205,7 +208,7 @@ func forbidden(dir, to string, from int, levels map[string]int) string {
 	case (dir == "lb" || strings.HasPrefix(dir, "lb/")) && slices.Contains(cluster, to):
 		return "the balancer knows nothing of the cluster"
 	}
-	for _, group := range apart() {
+	for _, group := range independentPackages() {
 		if slices.Contains(group, dir) && slices.Contains(group, to) {
 			return "these two know nothing of each other"
 		}
@@ -213,7 +216,7 @@ func forbidden(dir, to string, from int, levels map[string]int) string {
 	return ""
 }
 
-func librariesHaveOneHome(t *testing.T, h house) {
+func checkLibraryUsers(t *testing.T, h repository) {
 	homes := map[string][]string{
 		"github.com/hashicorp/memberlist":          {"gossip"},
 		"github.com/hashicorp/raft":                {"consensus"},
@@ -276,7 +279,7 @@ func keys(m map[string][]string) []string {
 	return all
 }
 
-func packagesTellTheirJob(t *testing.T, h house) {
+func checkPackageComments(t *testing.T, h repository) {
 	comments := map[string]int{}
 	for _, s := range h.files {
 		name := s.ast.Name.Name
@@ -302,7 +305,7 @@ func packagesTellTheirJob(t *testing.T, h house) {
 	}
 }
 
-func exportedNamesAreTold(t *testing.T, h house) {
+func checkExportedDocComments(t *testing.T, h repository) {
 	for _, s := range h.files {
 		if s.test || s.ast.Name.Name == "main" {
 			continue
@@ -314,13 +317,13 @@ func exportedNamesAreTold(t *testing.T, h house) {
 					t.Errorf("%s:%d: %s has no comment", s.path, h.line(d), d.Name.Name)
 				}
 			case *ast.GenDecl:
-				h.specsAreTold(t, s, d)
+				h.checkSpecDocComments(t, s, d)
 			}
 		}
 	}
 }
 
-func (h house) specsAreTold(t *testing.T, s source, d *ast.GenDecl) {
+func (h repository) checkSpecDocComments(t *testing.T, s sourceFile, d *ast.GenDecl) {
 	for _, spec := range d.Specs {
 		switch spec := spec.(type) {
 		case *ast.TypeSpec:
@@ -337,7 +340,7 @@ func (h house) specsAreTold(t *testing.T, s source, d *ast.GenDecl) {
 	}
 }
 
-// exportedReceiver tells whether a function is no method, or one of an exported type.
+// exportedReceiver reports whether d is a plain function or a method of an exported type.
 func exportedReceiver(d *ast.FuncDecl) bool {
 	if d.Recv == nil {
 		return true
@@ -357,7 +360,7 @@ func exportedReceiver(d *ast.FuncDecl) bool {
 	}
 }
 
-func filesAreShort(t *testing.T, h house) {
+func checkFileLength(t *testing.T, h repository) {
 	for _, s := range h.files {
 		if len(s.lines) > 700 {
 			t.Errorf("%s has %d lines, more than 700: split it by noun", s.path, len(s.lines))
@@ -365,7 +368,7 @@ func filesAreShort(t *testing.T, h house) {
 	}
 }
 
-func functionsAreShort(t *testing.T, h house) {
+func checkFunctionLength(t *testing.T, h repository) {
 	stories := []string{"lb/front/serve.go", "lb/proxy/fetch.go"}
 	for _, s := range h.files {
 		limit := 80
@@ -387,8 +390,8 @@ func functionsAreShort(t *testing.T, h house) {
 	}
 }
 
-// calls reports every call of package.name in a file.
-func (h house) calls(s source, pkg string, names ...string) []int {
+// calls returns the lines of a file that refer to pkg.name for any of names.
+func (h repository) calls(s sourceFile, pkg string, names ...string) []int {
 	var lines []int
 	ast.Inspect(s.ast, func(n ast.Node) bool {
 		if sel, ok := n.(*ast.SelectorExpr); ok && slices.Contains(names, sel.Sel.Name) {
@@ -401,9 +404,9 @@ func (h house) calls(s source, pkg string, names ...string) []int {
 	return lines
 }
 
-// testsDoNotSleep: a test waits for what it wants to see, with a deadline, or runs in fake time (testing/synctest), in
-// which sleeping takes none.
-func testsDoNotSleep(t *testing.T, h house) {
+// checkNoSleepInTests requires tests to wait for a condition with a deadline, or to use the fake clock of
+// testing/synctest.
+func checkNoSleepInTests(t *testing.T, h repository) {
 	for _, s := range h.files {
 		if !s.test || slices.Contains(s.imports(), "testing/synctest") {
 			continue
@@ -414,7 +417,7 @@ func testsDoNotSleep(t *testing.T, h house) {
 	}
 }
 
-func testsSkipByOneDoor(t *testing.T, h house) {
+func checkNoDirectSkips(t *testing.T, h repository) {
 	for _, s := range h.files {
 		if !s.test || s.dir == "cluster-test/program" {
 			continue
@@ -428,8 +431,8 @@ func testsSkipByOneDoor(t *testing.T, h house) {
 	}
 }
 
-// caseIsFoldedAsASCII keeps Unicode case folding and white space away from configuration and protocol text.
-func caseIsFoldedAsASCII(t *testing.T, h house) {
+// checkASCIICaseFolding forbids Unicode case folding and white space rules for configuration and protocol text.
+func checkASCIICaseFolding(t *testing.T, h repository) {
 	for _, s := range h.files {
 		top, _, _ := strings.Cut(s.dir, "/")
 		if s.test || !slices.Contains([]string{"config", "lb", "discovery"}, top) || slices.Contains([]string{"config/errno", "lb/lbtest", "discovery/dnstest"}, s.dir) {
@@ -441,7 +444,7 @@ func caseIsFoldedAsASCII(t *testing.T, h house) {
 	}
 }
 
-func noInitFunctions(t *testing.T, h house) {
+func checkNoInitFunctions(t *testing.T, h repository) {
 	for _, s := range h.files {
 		for _, d := range s.ast.Decls {
 			if f, ok := d.(*ast.FuncDecl); ok && f.Name.Name == "init" && f.Recv == nil {
@@ -451,8 +454,8 @@ func noInitFunctions(t *testing.T, h house) {
 	}
 }
 
-func noMarksLeftOver(t *testing.T, h house) {
-	// Written in pieces, so that this file does not find itself.
+func checkNoUnfinishedMarkers(t *testing.T, h repository) {
+	// The markers are split so that this file does not match.
 	marks := regexp.MustCompile(`\b(` + strings.Join([]string{"TO" + "DO", "FIX" + "ME", "X" + "XX", "not " + "implemented", "place" + "holder"}, "|") + `)\b`)
 	for _, s := range h.files {
 		for i, line := range s.lines {
@@ -463,8 +466,8 @@ func noMarksLeftOver(t *testing.T, h house) {
 	}
 }
 
-func nothingReplaced(t *testing.T, _ house) {
-	text, err := os.ReadFile(filepath.Join(top, "go.mod"))
+func checkNoModuleReplacements(t *testing.T, _ repository) {
+	text, err := os.ReadFile(filepath.Join(repoRoot, "go.mod"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -475,13 +478,13 @@ func nothingReplaced(t *testing.T, _ house) {
 	}
 }
 
-func topNamesAreKnown(t *testing.T, _ house) {
+func checkTopLevelEntries(t *testing.T, _ repository) {
 	known := []string{
 		"node", "gossip", "consensus", "lb", "discovery", "cmd", "cluster-test", "vagrant", "config", "api", "docs", "examples",
 		"go.mod", "go.sum", "Makefile", "README.md", "CHANGELOG.md", "GLOSSARY.md", "SECURITY.md", "LICENSE", ".ci", ".git", ".gitignore",
-		"bin", "run", // made by make, not in git
+		"bin", "run", // created by make, not in git
 	}
-	entries, err := os.ReadDir(top)
+	entries, err := os.ReadDir(repoRoot)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -492,11 +495,10 @@ func topNamesAreKnown(t *testing.T, _ house) {
 	}
 }
 
-// livesAreTrue: lb/doc.go tells the life of a request and node/doc.go that of a change, with the file of each step; one
-// that has moved must be named anew.
-func livesAreTrue(t *testing.T, h house) {
+// checkDocFileReferences checks that the files named in the walkthroughs in lb/doc.go and node/doc.go exist.
+func checkDocFileReferences(t *testing.T, h repository) {
 	for _, dir := range []string{"lb", "node"} {
-		at := slices.IndexFunc(h.files, func(s source) bool { return s.path == dir+"/doc.go" })
+		at := slices.IndexFunc(h.files, func(s sourceFile) bool { return s.path == dir+"/doc.go" })
 		if at < 0 {
 			t.Errorf("%s/doc.go is missing", dir)
 			continue
@@ -506,7 +508,7 @@ func livesAreTrue(t *testing.T, h house) {
 			t.Errorf("%s/doc.go names no file", dir)
 		}
 		for _, name := range names {
-			if !slices.ContainsFunc(h.files, func(s source) bool { return s.path == name || s.path == dir+"/"+name }) {
+			if !slices.ContainsFunc(h.files, func(s sourceFile) bool { return s.path == name || s.path == dir+"/"+name }) {
 				t.Errorf("%s/doc.go names %s, which does not exist", dir, name)
 			}
 		}

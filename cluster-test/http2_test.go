@@ -18,7 +18,7 @@ import (
 	"github.com/weir-lb/weir/examples/selfsigned"
 )
 
-// h2Site is the program in front of an example application, speaking HTTP/2 plain and over TLS.
+// h2Site is weir in front of an example backend, serving HTTP/2 with and without TLS.
 type h2Site struct{ plain, secure, dir string }
 
 func startH2Site(t *testing.T) *h2Site {
@@ -26,7 +26,7 @@ func startH2Site(t *testing.T) *h2Site {
 	server := httptest.NewServer(app.New("one"))
 	t.Cleanup(server.Close)
 	s := &h2Site{plain: freeAddress(t), secure: freeAddress(t), dir: t.TempDir()}
-	certify(t, s.dir)
+	writeGuideCert(t, s.dir)
 	startWith(t, s.dir, s.plain, fmt.Sprintf(`error_log error.log info;
 pid weir.pid;
 events {}
@@ -47,10 +47,10 @@ http {
 	return s
 }
 
-// certify puts a certificate into a folder, guide.crt and guide.key.
-func certify(t *testing.T, dir string) {
+// writeGuideCert writes guide.crt and guide.key to dir.
+func writeGuideCert(t *testing.T, dir string) {
 	t.Helper()
-	pair, err := selfsigned.Make(selfsigned.ECDSA, "example.com", "127.0.0.1")
+	pair, err := selfsigned.Generate(selfsigned.ECDSA, "example.com", "127.0.0.1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func certify(t *testing.T, dir string) {
 	}
 }
 
-// startWith runs the program with a configuration until the test ends.
+// startWith runs weir with a configuration until the test ends.
 func startWith(t *testing.T, dir, addr, conf string) {
 	t.Helper()
 	file := filepath.Join(dir, "weir.conf")
@@ -72,13 +72,13 @@ func startWith(t *testing.T, dir, addr, conf string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { p.Stop(syscall.SIGTERM, limit) })
-	if err = p.Await(t.Context(), limit, func() error { return answers(addr) }); err != nil {
+	t.Cleanup(func() { p.Stop(syscall.SIGTERM, testTimeout) })
+	if err = p.Await(t.Context(), testTimeout, func() error { return probeTCP(addr) }); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// output runs a program and returns what it prints.
+// output runs a program and returns its output.
 func output(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), program.Need(t, name), args...).CombinedOutput()
@@ -88,7 +88,7 @@ func output(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// TestH2spec holds the program against the cases of h2spec, all of them: make h2spec fetches it.
+// TestH2spec runs all h2spec cases against weir. `make h2spec` installs the tool.
 func TestH2spec(t *testing.T) {
 	t.Parallel()
 	program.Need(t, "h2spec")
@@ -107,7 +107,7 @@ func TestH2spec(t *testing.T) {
 	}
 }
 
-// TestHTTP2Clients asks with clients of other makes.
+// TestHTTP2Clients checks interoperability with third-party clients.
 func TestHTTP2Clients(t *testing.T) {
 	t.Parallel()
 	program.Need(t, "h2load")
@@ -119,7 +119,7 @@ func TestHTTP2Clients(t *testing.T) {
 	}{
 		{"curl", []string{"-sk", "--http2", "-w", "%{http_version} %{http_code}", "-o", os.DevNull, "https://" + s.secure + "/webapp/"}, "2 200"},
 		{"curl", []string{"-s", "--http2-prior-knowledge", "-w", " %{http_version}", "http://" + s.plain + "/health"}, " 2"},
-		{"curl", []string{"-s", "--http2", "-w", " %{http_version}", "http://" + s.plain + "/health"}, " 1.1"}, // Upgrade: h2c is passed over
+		{"curl", []string{"-s", "--http2", "-w", " %{http_version}", "http://" + s.plain + "/health"}, " 1.1"}, // Upgrade: h2c is ignored
 		{"curl", []string{"-sk", "--http1.1", "-w", " %{http_version}", "https://" + s.secure + "/health"}, " 1.1"},
 		{"curl", []string{"-sk", "--http2", "-d", "@" + bigFile(t), "-w", " %{http_version} %{http_code}", "https://" + s.secure + "/webapp/echo"}, " 2 200"},
 		{"nghttp", []string{"-nv", "-d", bigFile(t), "https://" + s.secure + "/webapp/echo"}, ":status: 200"},
@@ -134,7 +134,7 @@ func TestHTTP2Clients(t *testing.T) {
 	}
 }
 
-// bigFile is a body larger than a window.
+// bigFile writes a body larger than a flow control window and returns its path.
 func bigFile(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "body")
@@ -144,8 +144,8 @@ func bigFile(t *testing.T) string {
 	return path
 }
 
-// TestGuideOverHTTP2 plays a browser's session over one connection, with the guide's basic configuration (its two slips
-// put right), two servers of Node.js and the program itself.
+// TestGuideOverHTTP2 replays a browser session over one connection against the real binary and two Node.js backends,
+// using the guide's basic configuration with its two mistakes fixed.
 func TestGuideOverHTTP2(t *testing.T) {
 	t.Parallel()
 	node := program.Need(t, "node")
@@ -187,7 +187,7 @@ closed
 // startNode runs the example application on Node.js until the test ends, and returns its address.
 func startNode(t *testing.T, node, name string) string {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), node, filepath.Join(top, "examples", "app", "server.js"))
+	cmd := exec.CommandContext(t.Context(), node, filepath.Join(repoRoot, "examples", "app", "server.js"))
 	cmd.Env = append(os.Environ(), "PORT=0", "HOST=127.0.0.1", "NAME="+name)
 	cmd.Stderr = t.Output()
 	out, err := cmd.StdoutPipe()
@@ -197,7 +197,7 @@ func startNode(t *testing.T, node, name string) string {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = cmd.Wait() }) // ended with the test's context: its error is not news
+	t.Cleanup(func() { _ = cmd.Wait() }) // killed with the test's context, so an error is expected
 	line, err := bufio.NewReader(out).ReadString('\n')
 	_, addr, ok := strings.Cut(strings.TrimSpace(line), "listening on http://")
 	if err != nil || !ok {

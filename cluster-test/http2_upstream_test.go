@@ -35,7 +35,7 @@ func startNodeHTTP2(t *testing.T) (addr string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { p.Stop(syscall.SIGKILL, time.Second) })
-	if err := p.Await(t.Context(), limit, func() error {
+	if err := p.Await(t.Context(), testTimeout, func() error {
 		c, err := net.Dial("tcp", addr)
 		if err == nil {
 			_ = c.Close()
@@ -47,7 +47,7 @@ func startNodeHTTP2(t *testing.T) (addr string) {
 	return addr
 }
 
-// TestNodeOverHTTP2: many clients of HTTP/1.1 and HTTP/2, few connections to a Node.js server.
+// TestNodeOverHTTP2 checks that many HTTP/1.1 and HTTP/2 clients share a few HTTP/2 connections to a Node.js backend.
 func TestNodeOverHTTP2(t *testing.T) {
 	t.Parallel()
 	addr := startNodeHTTP2(t)
@@ -60,7 +60,7 @@ func TestNodeOverHTTP2(t *testing.T) {
 	multiplexed.SetUnencryptedHTTP2(true)
 	ports := sync.Map{}
 	for _, protocols := range []*http.Protocols{&plain, &multiplexed} {
-		client := &http.Client{Transport: &http.Transport{Protocols: protocols}, Timeout: limit}
+		client := &http.Client{Transport: &http.Transport{Protocols: protocols}, Timeout: testTimeout}
 		t.Cleanup(client.CloseIdleConnections)
 		var all sync.WaitGroup
 		for i := range 50 {

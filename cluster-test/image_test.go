@@ -20,7 +20,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// image is a container image, as an archive of the OCI holds it.
+// image is a container image read from an OCI archive.
 type image struct {
 	layer []byte
 	start struct {
@@ -31,7 +31,7 @@ type image struct {
 	}
 }
 
-// readImage follows the names in an archive, as whoever loads it does.
+// readImage loads an image by following the archive's references, as a container engine does.
 func readImage(t *testing.T, file string) (i image) {
 	t.Helper()
 	f, err := os.Open(file)
@@ -77,10 +77,10 @@ func readImage(t *testing.T, file string) (i image) {
 	return i
 }
 
-// machine adds a machine with the image's files in /image, as a container has them.
+// machine adds a machine with the image's files in /image.
 func (i *image) machine(t *testing.T, n *network.Network, name, addr string) *network.Machine {
 	t.Helper()
-	m := n.Machine(name, addr, top)
+	m := n.Machine(name, addr, repoRoot)
 	if err := os.WriteFile(m.Path("/root/layer"), i.layer, 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -88,22 +88,22 @@ func (i *image) machine(t *testing.T, n *network.Network, name, addr string) *ne
 	return m
 }
 
-// enter gives the arguments of env for a command in the image, whose files are in /image.
-func (i *image) enter(user string, variables ...string) []string {
+// chrootArgs returns the env(1) arguments that run a command inside /image.
+func (i *image) chrootArgs(user string, variables ...string) []string {
 	return slices.Concat([]string{"-i"}, i.start.Config.Env, variables, []string{"/usr/sbin/chroot", "--userspec=" + user + ":" + user, "/image"})
 }
 
-// TestImage starts the container image as a container engine does, and asks of it what nginx's image gives.
+// TestImage starts the container image as a container engine would and checks that it behaves like the nginx image.
 func TestImage(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
+	program.NeedRoot(t)
 	program.Need(t, "curl")
 	i := readImage(t, packageOf(t, ".image.tar"))
 	n := network.New(t, "10.88.2.0/24")
 	m := i.machine(t, n, "docker", "10.88.2.1")
 	m.Run(`cd /image && mkdir etc/nginx/templates && echo 'exit 1' >docker-entrypoint.d/50-mine.sh &&
 		echo 'server { listen ${PORT}; return 200 "$uri by ${WHO}\n"; }' >etc/nginx/templates/mine.conf.template`)
-	start := m.Command("env", slices.Concat(i.enter("0", "PORT=81", "WHO=me"), i.start.Config.Entrypoint, i.start.Config.Cmd)...)
+	start := m.Command("env", slices.Concat(i.chrootArgs("0", "PORT=81", "WHO=me"), i.start.Config.Entrypoint, i.start.Config.Cmd)...)
 	var said bytes.Buffer
 	start.Stdout, start.Stderr = &said, &said
 	if err := start.Start(); err != nil {
@@ -118,7 +118,7 @@ func TestImage(t *testing.T) {
 			t.Errorf("%s: %s", url, got)
 		}
 	}
-	m.Run("env " + strings.Join(i.enter("0"), " ") + " nginx -s reload")
+	m.Run("env " + strings.Join(i.chrootArgs("0"), " ") + " nginx -s reload")
 	m.Run("kill -" + strings.TrimPrefix(i.start.Config.StopSignal, "SIG") + " $(cat /image/run/nginx.pid)")
 	if err := <-ended; err != nil {
 		t.Error(err)
@@ -128,11 +128,11 @@ func TestImage(t *testing.T) {
 			t.Errorf("the terminal does not say %s: %s", want, &said)
 		}
 	}
-	i.tryManifests(t, n)
+	i.runManifests(t, n)
 }
 
-// object is what the test reads of an object of Kubernetes.
-type object struct {
+// k8sObject holds the fields of a Kubernetes object that the test needs.
+type k8sObject struct {
 	Kind string
 	Data map[string]string
 	Spec struct {
@@ -147,16 +147,16 @@ type object struct {
 	}
 }
 
-// readManifests returns the objects of the example by their kinds.
-func readManifests(t *testing.T) map[string]object {
+// readManifests returns the example's Kubernetes objects by kind.
+func readManifests(t *testing.T) map[string]k8sObject {
 	t.Helper()
-	text, err := os.ReadFile(top + "/examples/kubernetes/weir.yaml")
+	text, err := os.ReadFile(repoRoot + "/examples/kubernetes/weir.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	objects := map[string]object{}
+	objects := map[string]k8sObject{}
 	for part := range strings.SplitSeq(string(text), "\n---\n") {
-		var o object
+		var o k8sObject
 		if err := yaml.Unmarshal([]byte(part), &o); err != nil {
 			t.Fatal(err)
 		}
@@ -170,7 +170,8 @@ func readManifests(t *testing.T) map[string]object {
 	return objects
 }
 
-// serveApp starts the service "app" of the namespace "shop", and a DNS server that knows it by its full name only, as Kubernetes' does.
+// serveApp starts the service "app" in the namespace "shop", and a DNS server that, like Kubernetes DNS, resolves only
+// its full name.
 func serveApp(t *testing.T, n *network.Network) {
 	t.Helper()
 	host := n.Host("app", "10.88.2.2")
@@ -192,9 +193,9 @@ func serveApp(t *testing.T, n *network.Network) {
 	})
 }
 
-// tryManifests starts the pods of the example for Kubernetes, each on a machine and with what Kubernetes gives it: they have
-// to find each other.
-func (i *image) tryManifests(t *testing.T, n *network.Network) {
+// runManifests starts each pod of the Kubernetes example on a machine with the environment that Kubernetes provides.
+// The pods must discover each other.
+func (i *image) runManifests(t *testing.T, n *network.Network) {
 	t.Helper()
 	objects := readManifests(t)
 	set := objects["StatefulSet"].Spec
@@ -204,7 +205,7 @@ func (i *image) tryManifests(t *testing.T, n *network.Network) {
 	}
 	serveApp(t, n)
 	for pod := range set.Replicas {
-		name, addr := fmt.Sprint("weir-", pod), fmt.Sprint("fd88::", 10+pod) // IPv6, which asks more of the example
+		name, addr := fmt.Sprint("weir-", pod), fmt.Sprint("fd88::", 10+pod) // IPv6 is the harder case for the example
 		m := i.machine(t, n, name, fmt.Sprint("10.88.2.", 10+pod))
 		m.Run("ip address add " + addr + "/64 dev $(ip -o route show 10.88.2.0/24 | cut -d' ' -f3) nodad")
 		m.Run("cd /image && mkdir -p etc/weir/template etc/weir/secret run/weir && echo nameserver 10.88.2.2 >etc/resolv.conf")
@@ -224,15 +225,15 @@ func (i *image) tryManifests(t *testing.T, n *network.Network) {
 		for _, e := range set.Template.Spec.Containers[0].Env {
 			variables = append(variables, e.Name+"="+e.Value)
 		}
-		variables = append(variables, "POD_NAME="+name, "POD_NAMESPACE=shop", "POD_IP="+addr) // which are references in the file
+		variables = append(variables, "POD_NAME="+name, "POD_NAMESPACE=shop", "POD_IP="+addr) // field references in the manifest
 		m.Run("chown -R 101 /image/etc /image/run/weir /image/var/cache/nginx; install -o 101 /dev/null /said")
-		m.Run("setsid env " + strings.Join(i.enter("101", variables...), " ") + " /docker-entrypoint.sh nginx -g 'daemon off;' >/said 2>&1 </dev/null &")
+		m.Run("setsid env " + strings.Join(i.chrootArgs("101", variables...), " ") + " /docker-entrypoint.sh nginx -g 'daemon off;' >/said 2>&1 </dev/null &")
 		if pod == set.Replicas-1 {
 			m.Run("curl -fsS --retry 50 --retry-delay 1 --retry-all-errors http://[" + addr + "]:8081/ready -g")
 			if got := m.Run("curl -gifsS --retry 20 --retry-delay 1 http://[" + addr + "]:8080/a/b"); !strings.Contains(got, "from the application") || !strings.Contains(got, "; path=/") {
 				t.Errorf("response through a pod: %s", got)
 			}
-			members := "env " + strings.Join(i.enter("101", variables...), " ") + " weir cluster members"
+			members := "env " + strings.Join(i.chrootArgs("101", variables...), " ") + " weir cluster members"
 			m.Run("timeout 60 bash -c 'until [[ $(" + members + " | grep -c \"voter.*alive\\|leader.*alive\") == 3 ]]; do sleep 0.2; done' || { " + members + "; cat /said; exit 1; }")
 		}
 	}

@@ -13,10 +13,10 @@ import (
 func TestKeyvalStateFileAcrossVersions(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	v := &versions{cluster: c, former: buildCommit(t, "262c154"), present: c.program}
+	v := &mixedCluster{cluster: c, oldBinary: buildCommit(t, "262c154"), newBinary: c.binary}
 	n := c.nodes[0]
 	n.http = fmt.Sprintf(`keyval_zone zone=flags:8m state=flags.json; server { listen %s; location /api/ { api write=on; } }`, n.addr)
-	n.write()
+	n.writeConf()
 	want := map[string]string{}
 	for i := range 5000 {
 		want[fmt.Sprint("key-", i)] = "a value"
@@ -46,19 +46,19 @@ func TestKeyvalStateFileAcrossVersions(t *testing.T) {
 		delete(want, deleted)
 		step++
 	}
-	for _, binary := range []string{v.present, v.former} {
-		v.run(n, binary)
+	for _, binary := range []string{v.newBinary, v.oldBinary} {
+		v.startWith(n, binary)
 		checkAndChange()
 		n.kill()
 	}
-	v.run(n, v.present)
-	for _, binary := range []string{v.former, v.present} {
+	v.startWith(n, v.newBinary)
+	for _, binary := range []string{v.oldBinary, v.newBinary} {
 		checkAndChange()
-		n.order("upgrade", "--watch", "100ms", "--binary", binary)
-		n.follow()
+		n.cli("upgrade", "--watch", "100ms", "--binary", binary)
+		n.adoptNewProcess()
 	}
 	checkAndChange()
 	n.kill()
-	v.run(n, v.former)
+	v.startWith(n, v.oldBinary)
 	checkAndChange()
 }

@@ -14,8 +14,8 @@ import (
 	plus "github.com/nginxinc/nginx-plus-go-client/v2/client"
 )
 
-// askKeyval sends a request to the API of keyval, and returns status and body.
-func askKeyval(ctx context.Context, method, url, body string) (string, error) {
+// keyvalRequest sends a request to the keyval API and returns the status and body.
+func keyvalRequest(ctx context.Context, method, url, body string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return "", err
@@ -29,7 +29,7 @@ func askKeyval(ctx context.Context, method, url, body string) (string, error) {
 	return fmt.Sprintf("%d %s", r.StatusCode, text), err
 }
 
-// TestKeyval: pairs are changed by the API, and the next request finds them.
+// TestKeyval checks that the next request sees entries changed through the API.
 func TestKeyval(t *testing.T) {
 	t.Parallel()
 	w := startWeir(t, `keyval_zone zone=colours:64k state=colours.json; keyval $arg_of $colour zone=colours;
@@ -67,7 +67,7 @@ func TestKeyval(t *testing.T) {
 		{"GET", colours + "/", "", `200 {"a":"b","c":"d"}`},
 		{"PUT", colours, "", "405 MethodNotSupported"},
 	} {
-		got, err := askKeyval(t.Context(), c.method, "http://"+w.addr+c.path, c.body)
+		got, err := keyvalRequest(t.Context(), c.method, "http://"+w.addr+c.path, c.body)
 		status, want, _ := strings.Cut(c.want, " ")
 		if err != nil || !strings.HasPrefix(got, status+" ") || !strings.Contains(got, want) {
 			t.Errorf("%s %s %.60s: %s, %v; want %s", c.method, c.path, c.body, got, err, c.want)
@@ -85,13 +85,13 @@ func TestKeyval(t *testing.T) {
 	}
 }
 
-// TestKeyvalOfStream: its pairs are apart from those of http.
+// TestKeyvalOfStream checks that stream entries are separate from http entries.
 func TestKeyvalOfStream(t *testing.T) {
 	t.Parallel()
 	stream := freeAddress(t)
 	w := startWeir(t, `server { listen LISTEN; location /api/ { api write=on; } }
 		} stream { keyval_zone zone=ports:64k; keyval $protocol $answer zone=ports; server { listen `+stream+`; return $answer; }`)
-	if got, err := askKeyval(t.Context(), "POST", "http://"+w.addr+"/api/9/stream/keyvals/ports", `{"TCP":"yes"}`); !strings.HasPrefix(got, "201") {
+	if got, err := keyvalRequest(t.Context(), "POST", "http://"+w.addr+"/api/9/stream/keyvals/ports", `{"TCP":"yes"}`); !strings.HasPrefix(got, "201") {
 		t.Errorf("a pair of stream: %s, %v", got, err)
 	}
 	if got := w.get("/api/9/http/keyvals"); got != "{}" {
@@ -107,20 +107,20 @@ func TestKeyvalOfStream(t *testing.T) {
 	}
 }
 
-// TestClusterKeyval: with sync all nodes have the pairs that any of them was given, one that was away, too.
+// TestClusterKeyval checks that with sync an entry written on any node reaches all nodes, including one that was down.
 func TestClusterKeyval(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	for _, n := range c.nodes {
 		n.http = fmt.Sprintf(`keyval_zone zone=flags:64k sync; keyval $uri $flag zone=flags; server { listen %s; location / { return 200 "$flag"; } location /api/ { api write=on; } }`, n.addr)
-		n.write()
+		n.writeConf()
 	}
 	c.start()
 	everywhere := func(want string) {
 		t.Helper()
 		c.await("the flag "+want+" on all nodes", func() error {
 			for _, n := range c.running() {
-				if got, err := askKeyval(t.Context(), "GET", "http://"+n.addr+"/new", ""); err != nil || got != "200 "+want {
+				if got, err := keyvalRequest(t.Context(), "GET", "http://"+n.addr+"/new", ""); err != nil || got != "200 "+want {
 					return fmt.Errorf("%s: %s, %v", n.name, got, err)
 				}
 			}
@@ -129,15 +129,15 @@ func TestClusterKeyval(t *testing.T) {
 	}
 	change := func(n *clusterNode, method, body, want string) {
 		t.Helper()
-		c.await("the change", func() error { // not before all nodes have told that they understand it
-			if got, err := askKeyval(t.Context(), method, "http://"+n.addr+"/api/9/http/keyvals/flags", body); err != nil || !strings.HasPrefix(got, want) {
+		c.await("the change", func() error { // rejected until all nodes have announced support
+			if got, err := keyvalRequest(t.Context(), method, "http://"+n.addr+"/api/9/http/keyvals/flags", body); err != nil || !strings.HasPrefix(got, want) {
 				return fmt.Errorf("%s on %s: %s, %v", method, n.name, got, err)
 			}
 			return nil
 		})
 	}
 	change(c.nodes[0], "POST", `{"/new":"on"}`, "201")
-	if got, err := askKeyval(t.Context(), "GET", "http://"+c.nodes[0].addr+"/new", ""); got != "200 on" {
+	if got, err := keyvalRequest(t.Context(), "GET", "http://"+c.nodes[0].addr+"/new", ""); got != "200 on" {
 		t.Errorf("the node that was asked has it when it answers, not %s, %v", got, err)
 	}
 	change(c.nodes[1], "POST", `{"/new":"off"}`, "409")
@@ -150,17 +150,18 @@ func TestClusterKeyval(t *testing.T) {
 	everywhere("")
 }
 
-// TestKeyvalPage runs the example of docs/keyval.md: a key decides which servers a site gets, another who is kept out.
-func TestKeyvalPage(t *testing.T) {
+// TestKeyvalDocExample runs the example in docs/keyval.md: one key selects a site's upstream and another blocks
+// clients.
+func TestKeyvalDocExample(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile(filepath.Join(top, "docs", "keyval.md"))
+	page, err := os.ReadFile(filepath.Join(repoRoot, "docs", "keyval.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, conf, _ := strings.Cut(string(page), "http {\n")
 	conf, _, _ = strings.Cut(conf, "}\n```")
 	api := freeAddress(t)
-	w := startWeir(t, strings.NewReplacer("10.0.0.1:8080", named(t, "blue"), "10.0.0.2:8080", named(t, "green"), "listen 80", "listen LISTEN",
+	w := startWeir(t, strings.NewReplacer("10.0.0.1:8080", startNamedBackend(t, "blue"), "10.0.0.2:8080", startNamedBackend(t, "green"), "listen 80", "listen LISTEN",
 		"listen 127.0.0.1:8080", "listen "+api, "allow 127.0.0.1;", "allow 127.0.0.0/8;").Replace(conf))
 	site := strings.Split(w.addr, ":")[0]
 	seen := func() string {
@@ -175,7 +176,7 @@ func TestKeyvalPage(t *testing.T) {
 		_, body, _ := strings.Cut(string(page), "$zones/"+c[0]+" -d '")
 		body, _, _ = strings.Cut(body, "'")
 		before := seen()
-		got, err := askKeyval(t.Context(), "POST", "http://"+api+"/api/9/http/keyvals/"+c[0], strings.Replace(body, c[1], c[2], 1))
+		got, err := keyvalRequest(t.Context(), "POST", "http://"+api+"/api/9/http/keyvals/"+c[0], strings.Replace(body, c[1], c[2], 1))
 		if err != nil || !strings.HasPrefix(got, "201") {
 			t.Errorf("%s: %s, %v", body, got, err)
 		}

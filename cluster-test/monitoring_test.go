@@ -12,11 +12,11 @@ import (
 	"go.yaml.in/yaml/v2"
 )
 
-// TestMonitoring holds the dashboard for Grafana, the alerts for Prometheus and docs/metrics.md to the metrics that there are.
+// TestMonitoring checks the Grafana dashboard, the Prometheus alerts and docs/metrics.md against the actual metrics.
 func TestMonitoring(t *testing.T) {
 	t.Parallel()
 	read := func(path ...string) string {
-		text, err := os.ReadFile(filepath.Join(append([]string{top}, path...)...))
+		text, err := os.ReadFile(filepath.Join(append([]string{repoRoot}, path...)...))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -19,8 +19,8 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// operated is weir as a process of its own that is operated by its commands.
-type operated struct {
+// cliNode is a weir process that the test controls through the CLI.
+type cliNode struct {
 	*process.Process
 	t             *testing.T
 	program, conf string
@@ -28,16 +28,16 @@ type operated struct {
 	client        *http.Client
 }
 
-// operate starts weir in front of one server.
-func operate(t *testing.T, server string) *operated {
+// startCLINode starts weir in front of one backend.
+func startCLINode(t *testing.T, server string) *cliNode {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "weir") // short: a socket's path may not be long
+	dir, err := os.MkdirTemp("", "weir") // short, because socket paths are limited
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	o := &operated{t: t, program: buildWeir(t), dir: dir, conf: filepath.Join(dir, "weir.conf"), addr: freeAddress(t),
-		client: &http.Client{Timeout: limit, Transport: &http.Transport{DisableKeepAlives: true}}}
+	o := &cliNode{t: t, program: buildWeir(t), dir: dir, conf: filepath.Join(dir, "weir.conf"), addr: freeAddress(t),
+		client: &http.Client{Timeout: testTimeout, Transport: &http.Transport{DisableKeepAlives: true}}}
 	text := fmt.Sprintf(`error_log %[1]s/log info; pid %[1]s/pid; data %[1]s/data; events {} http { access_log off;
 		upstream app { zone app 64k; server %[2]s; } upstream fixed { server %[2]s; }
 		server { listen %[3]s; location / { proxy_pass http://app; } } }`, dir, server, o.addr)
@@ -48,7 +48,7 @@ func operate(t *testing.T, server string) *operated {
 	return o
 }
 
-func (o *operated) start() {
+func (o *cliNode) start() {
 	o.t.Helper()
 	var err error
 	o.Process, err = process.Start(process.Options{Name: "weir", Program: o.program, Args: []string{"-c", o.conf}, Log: filepath.Join(o.dir, "output")})
@@ -56,14 +56,14 @@ func (o *operated) start() {
 		o.t.Fatal(err)
 	}
 	p := o.Process
-	o.t.Cleanup(func() { p.Stop(syscall.SIGKILL, limit) })
-	if err := p.Await(o.t.Context(), limit, func() error { _, err := o.ask("cluster", "status"); return err }); err != nil {
+	o.t.Cleanup(func() { p.Stop(syscall.SIGKILL, testTimeout) })
+	if err := p.Await(o.t.Context(), testTimeout, func() error { _, err := o.run("cluster", "status"); return err }); err != nil {
 		o.t.Fatal(err)
 	}
 }
 
-// ask runs a command and returns what it writes.
-func (o *operated) ask(args ...string) (string, error) {
+// run runs a weir command and returns its output.
+func (o *cliNode) run(args ...string) (string, error) {
 	out, err := exec.CommandContext(o.t.Context(), o.program, append(args, "-c", o.conf)...).CombinedOutput()
 	if err != nil {
 		return string(out), fmt.Errorf("weir %s: %w: %s", args, err, out)
@@ -71,17 +71,17 @@ func (o *operated) ask(args ...string) (string, error) {
 	return string(out), nil
 }
 
-func (o *operated) must(args ...string) string {
+func (o *cliNode) mustRun(args ...string) string {
 	o.t.Helper()
-	out, err := o.ask(args...)
+	out, err := o.run(args...)
 	if err != nil {
 		o.t.Error(err)
 	}
 	return out
 }
 
-// seen asks n times and tells who answered, sorted, each once.
-func (o *operated) seen(n int) string {
+// sampleBackends sends n requests and returns the sorted, distinct backends that responded.
+func (o *cliNode) sampleBackends(n int) string {
 	who := map[string]bool{}
 	for range n {
 		resp, err := o.client.Get("http://" + o.addr)
@@ -90,28 +90,27 @@ func (o *operated) seen(n int) string {
 			continue
 		}
 		who[resp.Header.Get("X-Server")+strings.TrimPrefix(resp.Status, "200 OK")] = true
-		_ = resp.Body.Close() // nothing is in it
+		_ = resp.Body.Close() // the body is empty
 	}
 	return strings.Join(sortedKeys(who), " ")
 }
 
-// named starts a server that tells its name, and returns its address.
-func named(t *testing.T, name string) string {
+// startNamedBackend starts a backend that responds with its name, and returns its address.
+func startNamedBackend(t *testing.T, name string) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Server", name) }))
 	t.Cleanup(s.Close)
 	return strings.TrimPrefix(s.URL, "http://")
 }
 
-// TestOperate: what an operator orders by the commands takes effect on the next
-// request, and outlives a restart.
-func TestOperate(t *testing.T) {
+// TestCLIChangesApplyAndPersist checks that CLI changes affect the next request and survive a restart.
+func TestCLIChangesApplyAndPersist(t *testing.T) {
 	t.Parallel()
-	one, two := named(t, "one"), named(t, "two")
-	o := operate(t, one)
+	one, two := startNamedBackend(t, "one"), startNamedBackend(t, "two")
+	o := startCLINode(t, one)
 	step := func(want string, args ...string) {
 		t.Helper()
-		o.must(args...)
-		if got := o.seen(6); got != want {
+		o.mustRun(args...)
+		if got := o.sampleBackends(6); got != want {
 			t.Errorf("weir %s: answered by %q, want %q", args, got, want)
 		}
 	}
@@ -119,34 +118,34 @@ func TestOperate(t *testing.T) {
 	step("two", "upstream", "drain", "app", one, "--why", "new disk")
 	step("502 Bad Gateway", "upstream", "set", "app", two, "down", "--json")
 	step("two", "upstream", "up", "app", two)
-	if out := o.must("upstream", "list", "app"); !strings.Contains(out, "drain by ") || !strings.Contains(out, ": new disk") || !strings.Contains(out, "weight=2 max_conns=50 down") {
+	if out := o.mustRun("upstream", "list", "app"); !strings.Contains(out, "drain by ") || !strings.Contains(out, ": new disk") || !strings.Contains(out, "weight=2 max_conns=50 down") {
 		t.Errorf("the list:\n%s", out)
 	}
 	step("one two", "upstream", "up", "app", one, "--why", "the disk is in")
-	number, _, _ := strings.Cut(strings.Split(o.must("upstream", "history", "app"), "\n")[1], " ")
+	number, _, _ := strings.Cut(strings.Split(o.mustRun("upstream", "history", "app"), "\n")[1], " ")
 	step("two", "upstream", "undo", number)
-	o.Stop(syscall.SIGTERM, limit)
+	o.Stop(syscall.SIGTERM, testTimeout)
 	if _, err := os.Stat(control.SocketPath(filepath.Join(o.dir, "data"))); !os.IsNotExist(err) {
 		t.Errorf("the socket after the end: %v", err)
 	}
 	var exit *exec.ExitError
-	if out, err := o.ask("upstream", "list"); !errors.As(err, &exit) || exit.ExitCode() != 3 || !strings.Contains(out, "is weir running?") {
+	if out, err := o.run("upstream", "list"); !errors.As(err, &exit) || exit.ExitCode() != 3 || !strings.Contains(out, "is weir running?") {
 		t.Errorf("nobody there: %v", err)
 	}
 	o.start()
 	step("two", "upstream", "list")
 	step("one two", "upstream", "set", "app", one, "order=none")
 	step("one", "upstream", "remove", "app", two)
-	if out, err := o.ask("upstream", "add", "fixed", two); err == nil || !strings.Contains(out, "has no zone") {
+	if out, err := o.run("upstream", "add", "fixed", two); err == nil || !strings.Contains(out, "has no zone") {
 		t.Errorf("a fixed upstream: %v", err)
 	}
 }
 
-// TestKillWhileWriting: what was acknowledged is there after a kill.
+// TestKillWhileWriting checks that acknowledged writes survive a kill.
 func TestKillWhileWriting(t *testing.T) {
 	t.Parallel()
-	o := operate(t, named(t, "one"))
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	o := startCLINode(t, startNamedBackend(t, "one"))
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	client := &control.Client{Path: control.SocketPath(filepath.Join(o.dir, "data"))}
 	var acknowledged []string
@@ -169,13 +168,13 @@ func TestKillWhileWriting(t *testing.T) {
 	case err := <-done:
 		t.Fatal(err)
 	}
-	o.Stop(syscall.SIGKILL, limit)
+	o.Stop(syscall.SIGKILL, testTimeout)
 	var told *control.Failure
 	var nobody *control.UnreachableError
 	if err := <-done; !errors.As(err, &nobody) && (!errors.As(err, &told) || told.Code != control.OutcomeUnknown) {
 		t.Errorf("of a write that was not answered: %v", err)
 	}
-	began := time.Now()
+	startedAt := time.Now()
 	o.start()
 	u, err := client.Upstream(ctx, "app")
 	if err != nil {
@@ -186,5 +185,5 @@ func TestKillWhileWriting(t *testing.T) {
 			t.Errorf("%s was acknowledged and is gone", server)
 		}
 	}
-	t.Logf("%d writes acknowledged, there again after %s", len(acknowledged), time.Since(began))
+	t.Logf("%d writes acknowledged, there again after %s", len(acknowledged), time.Since(startedAt))
 }

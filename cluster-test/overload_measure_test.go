@@ -15,38 +15,38 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// outcome is how long replies to polite clients took, and what the program had in memory at most.
-type outcome struct {
-	calm, beside measured.Times
-	elsewhere    measured.Times // beside it, at another process that it is not aimed at
-	memory       footprint
-	waited       time.Duration
+// overloadResult holds the latencies of normal clients and the proxy's peak memory.
+type overloadResult struct {
+	baseline, underLoad measured.Times
+	control             measured.Times // during the overload, at a second, unaffected process
+	memory              footprint
+	waited              time.Duration
 }
 
-// footprint is the memory of a program and its children, in bytes. What they share is counted once.
+// footprint is the memory of a process and its children, in bytes. Shared pages count once.
 type footprint struct {
 	private int // RssAnon, which an overload can exhaust
-	all     int // with pages of files, most of them the program's own, which the kernel may drop
+	all     int // includes file-backed pages, mostly the binary, which the kernel can evict
 }
 
 func (m footprint) String() string {
 	return fmt.Sprintf("%d MB private, %d MB in all", m.private>>20, m.all>>20)
 }
 
-// try has polite clients ask so many times each, before an overload and beside it.
-func (o *overload) try(t *testing.T, path string, asks int) (got outcome) {
+// run has each normal client send the given number of requests, before and during the overload.
+func (o *overload) run(t *testing.T, path string, requests int) (got overloadResult) {
 	t.Helper()
 	s := startSite(t, path, o)
-	clients := newPolite(s, o)
-	clients.ask(t, 10)
-	got.calm = clients.ask(t, asks)
-	end := o.begin(s)
+	clients := newNormalClients(s, o)
+	clients.measure(t, 10)
+	got.baseline = clients.measure(t, requests)
+	end := o.start(s)
 	defer end()
 	watched := make(chan struct{})
 	stop := make(chan struct{})
 	go func() {
 		defer close(watched)
-		for tick := time.NewTicker(tenth); ; {
+		for tick := time.NewTicker(dripInterval); ; {
 			now := s.memory()
 			got.memory = footprint{max(got.memory.private, now.private), max(got.memory.all, now.all)}
 			select {
@@ -56,45 +56,45 @@ func (o *overload) try(t *testing.T, path string, asks int) (got outcome) {
 			}
 		}
 	}()
-	clients.ask(t, 20) // which find out which server does not answer
-	waited := measured.Waited(s.ID(), os.Getpid())
-	got.beside = clients.ask(t, asks)
-	got.waited = measured.Waited(s.ID(), os.Getpid()) - waited
+	clients.measure(t, 20) // warm-up; detects the unresponsive backend
+	waited := measured.RunqueueWait(s.PID(), os.Getpid())
+	got.underLoad = clients.measure(t, requests)
+	got.waited = measured.RunqueueWait(s.PID(), os.Getpid()) - waited
 	close(stop)
 	<-watched
-	if o.control { // only now: it would take half of the pages of the program on its account
+	if o.control { // start it only now, or it would be charged half of the binary's pages
 		end()
-		control := newPolite(startSite(t, path, &overload{servers: o.servers}), o)
-		control.ask(t, 10)
-		defer o.begin(s)() // anew, since some are at their worst in the beginning
-		control.ask(t, 20)
-		got.elsewhere = control.ask(t, asks)
+		control := newNormalClients(startSite(t, path, &overload{servers: o.servers}), o)
+		control.measure(t, 10)
+		defer o.start(s)() // restart it, because some overloads are worst at the start
+		control.measure(t, 20)
+		got.control = control.measure(t, requests)
 	}
-	if t.Failed() { // some were not served
+	if t.Failed() { // some requests failed
 		t.FailNow()
 	}
 	return got
 }
 
-// allowed is what polite clients may wait beside others, whatever the calm p99.
-const allowed = 250 * time.Millisecond
+// latencyAllowance is the extra latency allowed during an overload, regardless of the baseline p99.
+const latencyAllowance = 250 * time.Millisecond
 
-// late is by how much the p99 is longer than it may be. A machine with other work makes it longer: what those who take part
-// waited for processors does not count.
-func (o *outcome) late() time.Duration {
-	return o.beside.Near() - 3*o.calm.Near() - allowed - o.waited
+// excessLatency returns how far the p99 exceeds its limit. Time spent waiting for a CPU on a busy machine does not
+// count.
+func (o *overloadResult) excessLatency() time.Duration {
+	return o.underLoad.Tail() - 3*o.baseline.Tail() - latencyAllowance - o.waited
 }
 
-// mostTime is for how long TestOverload begins with another one.
-const mostTime = 30 * time.Second
+// overloadTimeBudget is the time after which TestOverload starts no more overloads.
+const overloadTimeBudget = 30 * time.Second
 
-// TestOverload: beside each overload those are served who have nothing to do with it, all of them and hardly later.
+// TestOverload checks that during each overload all unrelated clients are served with little added latency.
 func TestOverload(t *testing.T) {
 	t.Parallel()
 	path, begin := buildWeir(t), time.Now()
 	all := slices.Concat(clientOverloads(), http2Overloads(), serverOverloads(), machineOverloads())
 	for _, i := range rand.Perm(len(all)) {
-		if time.Since(begin) > mostTime { // the others have their turn in other runs
+		if time.Since(begin) > overloadTimeBudget { // other runs cover the rest
 			break
 		}
 		o := all[i]
@@ -102,49 +102,49 @@ func TestOverload(t *testing.T) {
 			if o.files == 0 {
 				o.peers = min(o.peers, 100)
 			}
-			got := o.try(t, path, 20)
+			got := o.run(t, path, 20)
 			for range 2 {
-				if got.late() > 0 {
-					got = o.try(t, path, 20)
+				if got.excessLatency() > 0 {
+					got = o.run(t, path, 20)
 				}
 			}
-			if got.late() > 0 || got.memory.all > 100<<20 {
-				t.Errorf("%s; while nothing happens %s; %s", got.beside, got.calm, got.memory)
+			if got.excessLatency() > 0 || got.memory.all > 100<<20 {
+				t.Errorf("%s; while nothing happens %s; %s", got.underLoad, got.baseline, got.memory)
 			}
 		})
 	}
 }
 
-// TestMeasureOverload holds weir against nginx in the same places. Each overload has its row in docs/performance.md.
+// TestMeasureOverload compares weir with nginx under each overload and writes the rows in docs/performance.md.
 func TestMeasureOverload(t *testing.T) {
-	program.Measure(t)
+	program.SkipUnlessMeasuring(t)
 	weir, nginx := buildWeir(t), program.Need(t, "nginx")
 	for _, o := range slices.Concat(clientOverloads(), http2Overloads(), serverOverloads(), machineOverloads()) {
 		t.Run(o.name, func(t *testing.T) {
-			o.peers, o.control = max(o.peers, o.most), true
-			ours := o.try(t, weir, 300)
+			o.peers, o.control = max(o.peers, o.measurePeers), true
+			ours := o.run(t, weir, 300)
 			if os.Geteuid() == 0 {
 				o.user = "user root;"
 			}
-			o.other, o.control = true, false
-			theirs := o.try(t, nginx, 300)
-			t.Logf("weir  calm %s; beside %s; %s", ours.calm, ours.beside, ours.memory)
-			t.Logf("nginx calm %s; beside %s; %s", theirs.calm, theirs.beside, theirs.memory)
-			measured.Row(t, o.name, fmt.Sprintf("%d | %s | %s | %.1f", o.peers, theirs.cells(), ours.cells(), 1000*ours.elsewhere.Near().Seconds()))
+			o.notWeir, o.control = true, false
+			theirs := o.run(t, nginx, 300)
+			t.Logf("weir  calm %s; beside %s; %s", ours.baseline, ours.underLoad, ours.memory)
+			t.Logf("nginx calm %s; beside %s; %s", theirs.baseline, theirs.underLoad, theirs.memory)
+			measured.WriteRow(t, o.name, fmt.Sprintf("%d | %s | %s | %.1f", o.peers, theirs.cells(), ours.cells(), 1000*ours.control.Tail().Seconds()))
 		})
 	}
 }
 
-// cells are those of a program in the row of an overload: the p99 before and beside it in ms, and MB of memory.
-func (o *outcome) cells() string {
+// cells returns one proxy's table cells: the p99 before and during the overload in ms, and memory in MB.
+func (o *overloadResult) cells() string {
 	const ms = float64(time.Millisecond)
-	return fmt.Sprintf("%.1f | %.1f | %d | %d", float64(o.calm.Near())/ms, float64(o.beside.Near())/ms, o.memory.private>>20, o.memory.all>>20)
+	return fmt.Sprintf("%.1f | %.1f | %d | %d", float64(o.baseline.Tail())/ms, float64(o.underLoad.Tail())/ms, o.memory.private>>20, o.memory.all>>20)
 }
 
-// memory is what the program and its children have now.
+// memory returns the current memory of the proxy and its children.
 func (s *site) memory() (sum footprint) {
-	for _, pid := range family(s.ID()) {
-		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid)) // one that has ended has nothing
+	for _, pid := range processAndChildren(s.PID()) {
+		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid)) // an exited process counts as zero
 		sum.private += kilobytes(string(text), "\nPss_Anon:") << 10
 		sum.all += kilobytes(string(text), "\nPss:") << 10
 	}
@@ -157,8 +157,7 @@ func kilobytes(text, name string) (n int) {
 	return n
 }
 
-// family is a process and its children.
-func family(pid int) []int {
+func processAndChildren(pid int) []int {
 	all := []int{pid}
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	for _, file := range files {

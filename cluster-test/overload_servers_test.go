@@ -7,32 +7,32 @@ import (
 	"time"
 )
 
-// serverOverloads are those by servers. Their clients wait for them, beside those of other servers; where a request can go to
-// another server instead, one for everybody behaves like them.
+// serverOverloads returns the overloads caused by backends. Their clients wait, while clients of other backends must
+// not. Where a request can be retried elsewhere, one backend of the shared upstream misbehaves too.
 func serverOverloads() []overload {
 	const head = "HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n"
 	all := []overload{
-		{name: "stall before the head", server: answer("", stall), shared: true},
-		{name: "stall in the head", server: answer("HTTP/1.1 200 OK\r\nContent-", stall), shared: true},
-		{name: "stall in the body", server: answer(head+strings.Repeat("x", 1000), stall)},
-		{name: "heads that never end", server: answer("HTTP/1.1 200 OK\r\n", drip("a: b\r\n"))},
-		{name: "bodies that never end", server: answer(head, drip("x"))},
-		{name: "reset", server: answer("", reset), shared: true},
-		{name: "reset in the head", server: answer("HTTP/1.1 200 OK\r\nContent-", reset), shared: true},
-		{name: "reset in the body", server: answer(head, reset)},
-		{name: "rubbish", server: answer(strings.Repeat("\x00rubbish\xff\r\n", 100), stall)},
+		{name: "stall before the head", server: respondThen("", stall), shared: true},
+		{name: "stall in the head", server: respondThen("HTTP/1.1 200 OK\r\nContent-", stall), shared: true},
+		{name: "stall in the body", server: respondThen(head+strings.Repeat("x", 1000), stall)},
+		{name: "heads that never end", server: respondThen("HTTP/1.1 200 OK\r\n", drip("a: b\r\n"))},
+		{name: "bodies that never end", server: respondThen(head, drip("x"))},
+		{name: "reset", server: respondThen("", reset), shared: true},
+		{name: "reset in the head", server: respondThen("HTTP/1.1 200 OK\r\nContent-", reset), shared: true},
+		{name: "reset in the body", server: respondThen(head, reset)},
+		{name: "rubbish", server: respondThen(strings.Repeat("\x00rubbish\xff\r\n", 100), stall)},
 		{name: "accept and close", server: func(conn net.Conn) { conn.Close() }, shared: true},
 		{name: "never accept", shared: true},
 	}
 	for i := range all {
 		all[i].name, all[i].peers = "servers: "+all[i].name, 100
-		all[i].client = func(p *peer) { p.exchange(p.plain, "GET /rude HTTP/1.1\r\nHost: a\r\n\r\n") }
+		all[i].client = func(p *abusiveClient) { p.exchange(p.plain, "GET /rude HTTP/1.1\r\nHost: a\r\n\r\n") }
 	}
 	return all
 }
 
-// answer is a server that reads a request, and sends a text before it does something else.
-func answer(text string, then func(net.Conn)) func(net.Conn) {
+// respondThen returns a backend handler that reads a request, sends text and then calls then.
+func respondThen(text string, then func(net.Conn)) func(net.Conn) {
 	return func(conn net.Conn) {
 		defer conn.Close()
 		if _, err := conn.Read(make([]byte, 4096)); err == nil {
@@ -46,12 +46,12 @@ func stall(conn net.Conn) { io.Copy(io.Discard, conn) } //nolint:errcheck // unt
 
 func reset(conn net.Conn) { conn.(*net.TCPConn).SetLinger(0) } //nolint:errcheck // it is a socket
 
-func drip(piece string) func(net.Conn) {
+func drip(chunk string) func(net.Conn) {
 	return func(conn net.Conn) {
-		tick := time.NewTicker(tenth / 10)
+		tick := time.NewTicker(dripInterval / 10)
 		defer tick.Stop()
 		for range tick.C {
-			if _, err := io.WriteString(conn, piece); err != nil {
+			if _, err := io.WriteString(conn, chunk); err != nil {
 				return
 			}
 		}

@@ -22,33 +22,33 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// overload is what some peers do to a balancer, while it serves others as if nothing were.
+// overload describes abusive clients or backends, during which the balancer must keep serving other clients normally.
 type overload struct {
-	name   string
-	peers  int            // how many do it at a time
-	most   int            // and in the measurement, if more
-	client func(p *peer)  // what a client does, again and again until the end
-	server func(net.Conn) // what a server does with a connection: that of /rude, which the clients ask unless they do something else
-	shared bool           // the server is one of three for everybody, too
-	files  int            // descriptors that weir may have; 0: plenty
-	env    string         // of weir
-	user   string         // the directive, where the program would serve as somebody who may not read the files
-	full   bool           // the disk of its logs has room for a few lines
-	other  bool           // the program is not weir: a polite client that it fails asks no more, and the test goes on
+	name         string
+	peers        int                    // number of concurrent abusive clients
+	measurePeers int                    // the number in TestMeasureOverload, if larger
+	client       func(p *abusiveClient) // what each client does repeatedly
+	server       func(net.Conn)         // handles connections to the /rude backend, the clients' default target
+	shared       bool                   // the backend is also one of three in the shared upstream
+	files        int                    // weir's file descriptor limit; 0 for plenty
+	env          string                 // weir's environment
+	user         string                 // user directive, if the default user cannot read the files
+	fullDisk     bool                   // the log disk has space for only a few lines
+	notWeir      bool                   // a normal client stops after an error instead of failing the test
 
-	control bool   // polite clients also ask a second process, which shares only machine and servers with the overload
-	servers string // the lines of those that are polite; empty: there are none yet
+	control bool   // normal clients also query a second process that shares only the machine and backends
+	servers string // server directives of the normal backends; empty until they start
 }
 
-// site is a balancer between servers of the test's own, and its clients.
+// site is a balancer between the test's backends and clients.
 type site struct {
 	*process.Process
 	t                  *testing.T
 	dir                string
-	plain, secure, h2c string // where it listens
+	plain, secure, h2c string // listen addresses
 }
 
-// siteConf is understood by nginx 1.22, too. Everything that is not here has its default.
+// siteConf is also valid for nginx 1.22. All other settings have their defaults.
 const siteConf = `daemon off; %[10]s worker_processes 2; worker_rlimit_nofile %[1]d; error_log logs/error.log info; pid pid;
 events { worker_connections %[2]d; }
 http { access_log logs/access.log; ssl_certificate c.pem; ssl_certificate_key k.pem; %[3]s
@@ -57,26 +57,26 @@ http { access_log logs/access.log; ssl_certificate c.pem; ssl_certificate_key k.
 	server { listen %[7]s backlog=4096; listen %[8]s ssl http2 backlog=4096; listen %[9]s http2 backlog=4096;
 		location / { proxy_pass http://servers; } location /rude { proxy_pass http://%[6]s; proxy_read_timeout 60s; } } }`
 
-// conf is that of a site with the servers that an overload needs.
+// conf returns the site's configuration with the backends that the overload needs.
 func (o *overload) conf(s *site) string {
-	files, timeouts, rude, third := 8000, "", rudeServer(s.t, o), ""
+	files, timeouts, abusive, third := 8000, "", abusiveServer(s.t, o), ""
 	if o.files != 0 {
 		files = o.files / 2 // for each of the two workers
 	}
 	if o.shared {
-		timeouts, third = "proxy_connect_timeout 1s; proxy_read_timeout 1s;", "server "+rude+";"
+		timeouts, third = "proxy_connect_timeout 1s; proxy_read_timeout 1s;", "server "+abusive+";"
 	}
 	if o.servers == "" {
-		o.servers = fmt.Sprintf("server %s; server %s;", politeServer(s.t), politeServer(s.t))
+		o.servers = fmt.Sprintf("server %s; server %s;", normalServer(s.t), normalServer(s.t))
 	}
-	return fmt.Sprintf(siteConf, files, files*7/8, timeouts, o.servers, third, rude, s.plain, s.secure, s.h2c, o.user)
+	return fmt.Sprintf(siteConf, files, files*7/8, timeouts, o.servers, third, abusive, s.plain, s.secure, s.h2c, o.user)
 }
 
-// startSite starts weir, or another program with the options of nginx.
+// startSite starts weir, or another binary that takes nginx's options.
 func startSite(t *testing.T, path string, o *overload) *site {
 	t.Helper()
 	s := &site{t: t, dir: t.TempDir(), plain: freeAddress(t), secure: freeAddress(t), h2c: freeAddress(t)}
-	logs, pair := filepath.Join(s.dir, "logs"), certificate(t)
+	logs, pair := filepath.Join(s.dir, "logs"), newKeyPair(t)
 	err := os.Mkdir(logs, 0o700)
 	for name, text := range map[string][]byte{"c.pem": pair.Certificate, "k.pem": pair.Key, "conf": []byte(o.conf(s))} {
 		err = errors.Join(err, os.WriteFile(filepath.Join(s.dir, name), text, 0o600))
@@ -85,15 +85,15 @@ func startSite(t *testing.T, path string, o *overload) *site {
 		t.Fatal(err)
 	}
 	args := []string{path, "-p", s.dir, "-c", filepath.Join(s.dir, "conf")}
-	if o.full {
+	if o.fullDisk {
 		args = append([]string{o.unshare(t), "-m", "sh", "-c", `mount -t tmpfs -o size=16k none "$0" && exec "$@"`, logs}, args...)
 	}
 	s.Process, err = process.Start(process.Options{Name: path, Program: args[0], Args: args[1:], Env: []string{o.env}, Log: filepath.Join(s.dir, "output")})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { s.Stop(syscall.SIGTERM, limit) })
-	if err := s.Await(t.Context(), limit, func() error { return answers(s.plain) }); err != nil {
+	t.Cleanup(func() { s.Stop(syscall.SIGTERM, testTimeout) })
+	if err := s.Await(t.Context(), testTimeout, func() error { return probeTCP(s.plain) }); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -101,14 +101,14 @@ func startSite(t *testing.T, path string, o *overload) *site {
 
 func (*overload) unshare(t *testing.T) string {
 	t.Helper()
-	program.Root(t)
+	program.NeedRoot(t)
 	return program.Need(t, "unshare")
 }
 
-// largePage is the reply to /large.
+// largePage is the response to /large.
 var largePage = bytes.Repeat([]byte("x"), 1<<20)
 
-func politeServer(t *testing.T) string {
+func normalServer(t *testing.T) string {
 	t.Helper()
 	l := listenTCP(t)
 	go http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { //nolint:errcheck // it ends with the listener
@@ -132,7 +132,7 @@ func listenTCP(t *testing.T) *net.TCPListener {
 	return l.(*net.TCPListener)
 }
 
-func rudeServer(t *testing.T, o *overload) string {
+func abusiveServer(t *testing.T, o *overload) string {
 	t.Helper()
 	if o.server == nil && o.shared {
 		return loopback.Hanging(t).String()
@@ -150,17 +150,16 @@ func rudeServer(t *testing.T, o *overload) string {
 	return l.Addr().String()
 }
 
-// polite are clients who ask for a small page all the time, by HTTP/1.1 and by HTTP/2, over connections that they keep and
-// over new ones.
-type polite struct {
+// normalClients repeatedly request a small page over HTTP/1.1 and HTTP/2, on both reused and new connections.
+type normalClients struct {
 	failed  func(format string, args ...any)
 	clients []*http.Client
 	urls    []string
 }
 
-func newPolite(s *site, o *overload) *polite {
-	p := &polite{failed: s.t.Errorf}
-	if o.other {
+func newNormalClients(s *site, o *overload) *normalClients {
+	p := &normalClients{failed: s.t.Errorf}
+	if o.notWeir {
 		p.failed = s.t.Logf
 	}
 	for i := range 6 {
@@ -169,13 +168,13 @@ func newPolite(s *site, o *overload) *polite {
 			url, t = "https://"+s.secure+"/", &http.Transport{ForceAttemptHTTP2: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 		}
 		s.t.Cleanup(t.CloseIdleConnections)
-		p.clients, p.urls = append(p.clients, &http.Client{Transport: t, Timeout: limit}), append(p.urls, url)
+		p.clients, p.urls = append(p.clients, &http.Client{Transport: t, Timeout: testTimeout}), append(p.urls, url)
 	}
 	return p
 }
 
-// ask has each client ask so many times, and returns how long each reply took.
-func (p *polite) ask(t *testing.T, times int) measured.Times {
+// measure has each client send the given number of requests and returns their latencies.
+func (p *normalClients) measure(t *testing.T, times int) measured.Times {
 	var mu sync.Mutex
 	var all measured.Times
 	var clients sync.WaitGroup
@@ -215,15 +214,15 @@ func get(client *http.Client, url string) (string, error) {
 	return string(body), err
 }
 
-// peer is one that overloads the balancer.
-type peer struct {
+// abusiveClient is one client that overloads the balancer.
+type abusiveClient struct {
 	context.Context
 	*site
 	number int
 }
 
-// dial opens a connection that ends with the peer at the latest.
-func (p *peer) dial(addr string) net.Conn {
+// dial opens a connection that is closed when the client stops, at the latest.
+func (p *abusiveClient) dial(addr string) net.Conn {
 	conn, err := (&net.Dialer{}).DialContext(p, "tcp", addr)
 	if err != nil {
 		return nil
@@ -232,8 +231,8 @@ func (p *peer) dial(addr string) net.Conn {
 	return conn
 }
 
-// wait returns false at the end.
-func (p *peer) wait(d time.Duration) bool {
+// sleep waits for d. It returns false if the client has been stopped.
+func (p *abusiveClient) sleep(d time.Duration) bool {
 	select {
 	case <-p.Done():
 		return false
@@ -242,23 +241,23 @@ func (p *peer) wait(d time.Duration) bool {
 	}
 }
 
-// drip sends a text, then pieces, until the connection ends.
-func (p *peer) drip(addr, text string, every time.Duration, piece func(i int) string) {
+// drip sends text and then one chunk per interval until the connection closes.
+func (p *abusiveClient) drip(addr, text string, every time.Duration, chunk func(i int) string) {
 	conn := p.dial(addr)
 	if conn == nil {
 		return
 	}
 	defer conn.Close()
 	for i := 0; ; i++ {
-		if _, err := io.WriteString(conn, text); err != nil || !p.wait(every) {
+		if _, err := io.WriteString(conn, text); err != nil || !p.sleep(every) {
 			return
 		}
-		text = piece(i)
+		text = chunk(i)
 	}
 }
 
-// hold sends a text and reads what comes until the connection ends.
-func (p *peer) hold(addr, text string) {
+// hold sends text and reads until the connection closes.
+func (p *abusiveClient) hold(addr, text string) {
 	if conn := p.dial(addr); conn != nil {
 		defer conn.Close()
 		io.WriteString(conn, text) //nolint:errcheck // reading tells
@@ -266,16 +265,16 @@ func (p *peer) hold(addr, text string) {
 	}
 }
 
-// begin has the peers do what they do until the test is told to end it, which returns when all have ended.
-func (o *overload) begin(s *site) (end func()) {
+// start starts the abusive clients. end stops them and waits for them to finish.
+func (o *overload) start(s *site) (end func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var all sync.WaitGroup
 	for i := range o.peers {
 		all.Go(func() {
-			p := &peer{Context: ctx, site: s, number: i}
-			for p.wait(time.Duration(i%100) * time.Millisecond / 10) {
+			p := &abusiveClient{Context: ctx, site: s, number: i}
+			for p.sleep(time.Duration(i%100) * time.Millisecond / 10) {
 				o.client(p)
-				if !p.wait(tenth) {
+				if !p.sleep(dripInterval) {
 					return
 				}
 			}

@@ -15,22 +15,22 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// packagedVersion is a commit whose packages are to be upgraded.
+// packagedVersion is the earlier commit whose packages the upgrade test starts from.
 const packagedVersion = "6a53922"
 
-var presentPackages struct {
+var currentPackages struct {
 	once sync.Once
 	err  error
 }
 
-// packageOf returns a file of the present packages, which are made once for all tests, by the end of its name.
+// packageOf returns the current package file with the given suffix. The packages are built once for all tests.
 func packageOf(t *testing.T, end string) string {
 	t.Helper()
 	weir := buildWeir(t)
-	dir := filepath.Join(filepath.Dir(weir), "packages") // which is removed with it
-	presentPackages.once.Do(func() { presentPackages.err = makePackages(t, top, dir, "-version", "1.2~3", "-program", weir) })
-	if presentPackages.err != nil {
-		t.Fatal(presentPackages.err)
+	dir := filepath.Join(filepath.Dir(weir), "packages") // removed together with the binary
+	currentPackages.once.Do(func() { currentPackages.err = makePackages(t, repoRoot, dir, "-version", "1.2~3", "-program", weir) })
+	if currentPackages.err != nil {
+		t.Fatal(currentPackages.err)
 	}
 	return onlyFile(t, dir, end)
 }
@@ -44,7 +44,7 @@ func onlyFile(t *testing.T, dir, end string) string {
 	return files[0]
 }
 
-// makePackages runs make packages in a checkout, without the network if make package-tools has fetched what it takes.
+// makePackages runs `make packages` in a checkout. It needs no network after `make package-tools`.
 func makePackages(t *testing.T, checkout, out string, flags ...string) error {
 	t.Helper()
 	modules, err := exec.Command(program.Need(t, "go"), "env", "GOMODCACHE").Output()
@@ -65,16 +65,16 @@ func makePackages(t *testing.T, checkout, out string, flags ...string) error {
 	return err
 }
 
-// TestDebianPackage lives the life of the package under a real systemd: installed, reloaded, upgraded from that of
-// an earlier commit, removed and purged.
+// TestDebianPackage runs the package lifecycle under a real systemd: install, reload, upgrade from an earlier commit,
+// remove and purge.
 func TestDebianPackage(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
+	program.NeedRoot(t)
 	program.Need(t, "dpkg")
 	program.Need(t, "curl")
 	program.Need(t, "logrotate")
 	earlier := t.TempDir()
-	if err := unpack(bytes.NewReader(program.History(t, top, packagedVersion)), earlier); err != nil {
+	if err := extractTar(bytes.NewReader(program.GitArchive(t, repoRoot, packagedVersion)), earlier); err != nil {
 		t.Fatal(err)
 	}
 	out := filepath.Join(earlier, "out")
@@ -82,7 +82,7 @@ func TestDebianPackage(t *testing.T) {
 		t.Fatal(err)
 	}
 	former, present := onlyFile(t, out, ".deb"), packageOf(t, ".deb")
-	m := network.New(t, "10.88.1.0/24").Machine("shop", "10.88.1.1", top)
+	m := network.New(t, "10.88.1.0/24").Machine("shop", "10.88.1.1", repoRoot)
 	install := func(file string) string {
 		t.Helper()
 		text, err := os.ReadFile(file)
@@ -125,7 +125,7 @@ func TestDebianPackage(t *testing.T) {
 		t.Errorf("after the upgrade: %s", page)
 	}
 	m.Run(`! readlink /proc/$(cat /run/weir.pid)/exe | grep -q deleted && systemctl show -p MainPID weir | grep -qx MainPID=$(cat /run/weir.pid) && systemctl reload weir && weir status`)
-	m.Run(`grep -q "The Prometheus Authors" /usr/share/doc/weir/copyright`) // from the NOTICE of a library, whose licence names nobody
+	m.Run(`grep -q "The Prometheus Authors" /usr/share/doc/weir/copyright`) // from a library's NOTICE; its license names no author
 	m.Run(`logrotate -f /etc/logrotate.d/weir && test -s /var/log/weir/access.log.1 && test ! -s /var/log/weir/access.log`)
 	m.Run(`curl -fsS http://127.0.0.1/ && test "$(stat -c %a /var/log/weir/access.log)" = 640`)
 
@@ -134,7 +134,7 @@ func TestDebianPackage(t *testing.T) {
 	m.Run("! systemctl cat weir && ! ls /etc/systemd/system/*/weir.service")
 }
 
-// TestRPM reads the package as rpm does. It has no other system to be installed on.
+// TestRPM inspects the package with rpm. No RPM-based system is available to install it on.
 func TestRPM(t *testing.T) {
 	t.Parallel()
 	rpm := program.Need(t, "rpm")

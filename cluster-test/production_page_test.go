@@ -13,33 +13,32 @@ import (
 	"github.com/weir-lb/weir/cluster-test/network"
 )
 
-// A follower does what a page of docs/ says, on machines, as a reader would:
+// A docRunner executes a page of docs/ on test machines, as a reader would:
 //
-//   - The last sentence before a block that names machines tells whom it is for: by their names in backticks, "each node", or
-//     "any other node" than those that are off.
-//     Without one it is for those of the block before.
-//   - A block of language sh is typed there. One without a language behind it is what then appears, once all has settled; it
-//     may end with a line "…".
-//   - Any other block, and a script that begins with #!, is written to the file whose path the text before it names in backticks.
-//     A server without its http block is added to the one that is there.
-type follower struct {
+//   - The last sentence before a block that names machines selects where it runs: by their names in backticks, "each node",
+//     or "any other node" than those that are off. Without such a sentence, the previous block's machines are used.
+//   - An sh block is run there. A following block without a language is its expected output once everything has settled;
+//     it may end with a line "…".
+//   - Any other block, and a script that begins with #!, is written to the file named in backticks in the preceding text.
+//     A server block without an http block is added to the existing one.
+type docRunner struct {
 	t        *testing.T
 	machines map[string]*network.Machine
 	client   *network.Host
-	nodes    []string                          // who "each node" is
-	adapt    func(machine, text string) string // puts a reader's own values in place of those that a page shows
+	nodes    []string                          // the machines that "each node" means
+	adapt    func(machine, text string) string // replaces the page's example values with real ones
 }
 
-// block is a fenced block of a page, with the text before it.
-type block struct {
+// codeBlock is a fenced code block with the text before it.
+type codeBlock struct {
 	before, language, text string
-	answer                 string // of a block of sh
+	wantOutput             string // for an sh block
 }
 
-// blocks returns those below a heading of a page, and below its inner headings; all of the page without one.
-func blocks(t *testing.T, page, heading string) []block {
+// codeBlocks returns the blocks under a heading and its subheadings, or those of the whole page if heading is empty.
+func codeBlocks(t *testing.T, page, heading string) []codeBlock {
 	t.Helper()
-	file, err := os.ReadFile(filepath.Join(top, page))
+	file, err := os.ReadFile(filepath.Join(repoRoot, page))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,13 +51,13 @@ func blocks(t *testing.T, page, heading string) []block {
 		level, _, _ := strings.Cut(heading, " ")
 		text, _, _ = strings.Cut(below, "\n"+level+" ")
 	}
-	var all []block
+	var all []codeBlock
 	end := 0
 	for _, at := range regexp.MustCompile("(?ms)^```([a-z]*)\n(.*?)^```$").FindAllStringSubmatchIndex(text, -1) {
-		b := block{before: strings.TrimSpace(text[end:at[0]]), language: text[at[2]:at[3]], text: text[at[4]:at[5]]}
+		b := codeBlock{before: strings.TrimSpace(text[end:at[0]]), language: text[at[2]:at[3]], text: text[at[4]:at[5]]}
 		end = at[1]
 		if b.before == "" && b.language == "" && len(all) > 0 {
-			all[len(all)-1].answer = b.text
+			all[len(all)-1].wantOutput = b.text
 			continue
 		}
 		all = append(all, b)
@@ -69,12 +68,12 @@ func blocks(t *testing.T, page, heading string) []block {
 	return all
 }
 
-// follow does all that stands below a heading.
-func (f *follower) follow(page, heading string) {
+// runSection executes all blocks under a heading.
+func (f *docRunner) runSection(page, heading string) {
 	f.t.Helper()
 	var on []string
-	for _, b := range blocks(f.t, page, heading) {
-		if named := f.named(b.before); len(named) > 0 {
+	for _, b := range codeBlocks(f.t, page, heading) {
+		if named := f.namedMachines(b.before); len(named) > 0 {
 			on = named
 		}
 		if len(on) == 0 {
@@ -87,9 +86,9 @@ func (f *follower) follow(page, heading string) {
 			}
 			working.Go(func() {
 				if b.language == "sh" && !strings.HasPrefix(b.text, "#!") {
-					f.enter(name, b)
+					f.runCommands(name, b)
 				} else {
-					f.write(name, b)
+					f.writeFile(name, b)
 				}
 			})
 		}
@@ -99,15 +98,15 @@ func (f *follower) follow(page, heading string) {
 	}
 }
 
-// named returns the machines that the last sentence names which names any.
-func (f *follower) named(text string) (names []string) {
+// namedMachines returns the machines in the last sentence that names any.
+func (f *docRunner) namedMachines(text string) (names []string) {
 	for sentence := range strings.SplitSeq(text, ". ") {
 		switch sentence := strings.ToLower(sentence); {
 		case strings.Contains(sentence, "each node"):
 			names = f.nodes
 			continue
 		case strings.Contains(sentence, "any other node"):
-			names = []string{f.living()}
+			names = []string{f.anyRunningNode()}
 			continue
 		}
 		var here []string
@@ -123,13 +122,12 @@ func (f *follower) named(text string) (names []string) {
 	return names
 }
 
-// living returns a node that is on.
-func (f *follower) living() string {
-	return f.nodes[slices.IndexFunc(f.nodes, func(name string) bool { return f.machines[name].On() })]
+func (f *docRunner) anyRunningNode() string {
+	return f.nodes[slices.IndexFunc(f.nodes, func(name string) bool { return f.machines[name].IsOn() })]
 }
 
-// write puts a block into its file.
-func (f *follower) write(machine string, b block) {
+// writeFile writes a block to the file that its text names.
+func (f *docRunner) writeFile(machine string, b codeBlock) {
 	f.t.Helper()
 	path := regexp.MustCompile("`(/[^`]+)`").FindAllStringSubmatch(b.before, -1)
 	if len(path) == 0 {
@@ -154,29 +152,29 @@ func (f *follower) write(machine string, b block) {
 	os.Chmod(file, mode) //nolint:errcheck // it is ours
 }
 
-// enter types commands. What a page shows as their answer may take a moment to come true.
-func (f *follower) enter(machine string, b block) {
+// runCommands runs an sh block, allowing some time for the documented output to appear.
+func (f *docRunner) runCommands(machine string, b codeBlock) {
 	f.t.Helper()
 	m := f.machines[machine]
-	text, begun := f.adapt(machine, b.text), time.Now()
-	defer func() { f.t.Logf("%s, %v: %s", machine, time.Since(begun).Round(time.Millisecond), b.text) }()
+	text, startTime := f.adapt(machine, b.text), time.Now()
+	defer func() { f.t.Logf("%s, %v: %s", machine, time.Since(startTime).Round(time.Millisecond), b.text) }()
 	if strings.HasSuffix(strings.TrimSpace(text), "reboot") {
-		out, _ := m.Shell("set -e\n" + text).CombinedOutput() // it may end amid its command
+		out, _ := m.Shell("set -e\n" + text).CombinedOutput() // the machine may shut down mid-command
 		f.t.Logf("%s", out)
 		m.Reboot()
 		return
 	}
-	if b.answer == "" {
+	if b.wantOutput == "" {
 		if out, err := m.Shell("set -e\n" + text).CombinedOutput(); err != nil {
 			f.t.Errorf("%s: %s: %v: %s", machine, text, err, out)
 		}
 		return
 	}
-	want, more := strings.CutSuffix(strings.TrimSpace(b.answer), "\n…")
-	out, deadline := "", time.Now().Add(limit)
-	for got := ""; got != shape(want) && !(more && strings.HasPrefix(got, shape(want))); got = shape(out) {
+	want, more := strings.CutSuffix(strings.TrimSpace(b.wantOutput), "\n…")
+	out, deadline := "", time.Now().Add(testTimeout)
+	for got := ""; got != normalizeOutput(want) && !(more && strings.HasPrefix(got, normalizeOutput(want))); got = normalizeOutput(out) {
 		if time.Now().After(deadline) {
-			f.t.Errorf("the page shows:\n%s\nand there is:\n%s\nor, in short:\n%s\n%s", b.answer, out, shape(want), shape(out))
+			f.t.Errorf("the page shows:\n%s\nand there is:\n%s\nor, in short:\n%s\n%s", b.wantOutput, out, normalizeOutput(want), normalizeOutput(out))
 			return
 		}
 		said, err := m.Shell(text).Output()
@@ -186,8 +184,9 @@ func (f *follower) enter(machine string, b block) {
 	}
 }
 
-// varied is what may differ in two answers that say the same: times, counters, ids, who leads, and which node it is about.
-var varied = []struct {
+// volatilePatterns match what may differ between equivalent outputs: times, counters, IDs, the leader and the node's
+// name.
+var volatilePatterns = []struct {
 	pattern *regexp.Regexp
 	by      string
 }{
@@ -202,12 +201,12 @@ var varied = []struct {
 	{regexp.MustCompile(` +`), " "},
 }
 
-// shape is what two answers have in common that say the same.
-func shape(text string) string {
+// normalizeOutput removes the volatile parts of a command's output.
+func normalizeOutput(text string) string {
 	var lines []string
 	for line := range strings.Lines(strings.TrimSpace(text)) {
 		line = strings.TrimRight(line, " \n")
-		for _, v := range varied {
+		for _, v := range volatilePatterns {
 			line = v.pattern.ReplaceAllString(line, v.by)
 		}
 		lines = append(lines, line)

@@ -21,72 +21,72 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// TestProduction does what the pages for operators say, one after the other, on three machines with nothing but weir's package.
+// TestProduction executes the operator documentation in order, on three machines with only the weir package installed.
 func TestProduction(t *testing.T) {
-	program.Story(t)
+	program.SkipUnlessScenarios(t)
 	t.Parallel()
-	f := threeMachines(t)
-	f.follow("docs/three-nodes.md", "## Set up")
-	f.follow("docs/three-nodes.md", "## Is all well?")
-	f.pullPlug()
+	f := startThreeMachines(t)
+	f.runSection("docs/three-nodes.md", "## Set up")
+	f.runSection("docs/three-nodes.md", "## Is all well?")
+	f.powerOffHolder()
 
-	f.certify()
-	f.follow("docs/certificates.md", "## With certbot")
-	f.visit("https://192.168.33.20/")
+	f.installFakeCertbot()
+	f.runSection("docs/certificates.md", "## With certbot")
+	f.awaitSite("https://192.168.33.20/")
 	f.addNode()
-	f.served(1, func() {
-		f.follow("docs/upgrade.md", "## Reboot a node")
-		one := *f // which takes ten seconds for each node
+	f.checkServedDuring(1, func() {
+		f.runSection("docs/upgrade.md", "## Reboot a node")
+		one := *f // this takes ten seconds per node
 		one.nodes = f.nodes[:1]
-		one.follow("docs/upgrade.md", "## A new version of weir")
+		one.runSection("docs/upgrade.md", "## A new version of weir")
 	})
-	f.follow("docs/three-nodes.md", "## Is all well?")
-	f.follow("docs/backup.md", "## Save")
+	f.runSection("docs/three-nodes.md", "## Is all well?")
+	f.runSection("docs/backup.md", "## Save")
 
 	f.machines["lb2"].PowerOff()
 	f.machines["lb3"].PowerOff()
-	f.follow("docs/trouble.md", "## Most nodes are lost")
-	f.follow("docs/backup.md", "## One node is lost")
-	f.renew("lb3")
+	f.runSection("docs/trouble.md", "## Most nodes are lost")
+	f.runSection("docs/backup.md", "## One node is lost")
+	f.replaceMachine("lb3")
 	f.machines["lb1"].Run("weir cluster remove lb2 && weir status")
 
 	f.machines["lb3"].PowerOff()
 	f.machines["lb1"].Run("dpkg --purge weir")
-	f.follow("docs/backup.md", "## All nodes are lost")
+	f.runSection("docs/backup.md", "## All nodes are lost")
 	f.machines["lb1"].Run("weir status")
-	f.visit("https://192.168.33.20/")
+	f.awaitSite("https://192.168.33.20/")
 }
 
-// get asks for a page of the site, as a new client beside the nodes.
-func (f *follower) get(url string, patience time.Duration) error {
+// get requests a page as a new client on the nodes' network.
+func (f *docRunner) get(url string, timeout time.Duration) error {
 	transport := &http.Transport{DialContext: f.client.Dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}} //nolint:gosec // its names are another test's
 	defer transport.CloseIdleConnections()
-	reply, err := (&http.Client{Transport: transport, Timeout: patience}).Get(url)
+	response, err := (&http.Client{Transport: transport, Timeout: timeout}).Get(url)
 	if err != nil {
 		return err
 	}
-	defer reply.Body.Close()
-	if reply.StatusCode != http.StatusOK {
-		return errors.New(reply.Status)
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return errors.New(response.Status)
 	}
 	return nil
 }
 
-// visit asks until the page is there, and returns how long that took.
-func (f *follower) visit(url string) time.Duration {
+// awaitSite retries until the page loads and returns how long that took.
+func (f *docRunner) awaitSite(url string) time.Duration {
 	f.t.Helper()
-	begun := time.Now()
+	startTime := time.Now()
 	for err := f.get(url, time.Second); err != nil; err = f.get(url, time.Second) {
-		if time.Since(begun) > limit {
+		if time.Since(startTime) > testTimeout {
 			f.t.Fatalf("%s: %v", url, err)
 		}
 	}
-	return time.Since(begun)
+	return time.Since(startTime)
 }
 
-// served has a client ask for the site all the while that something is done. On a busy computer a request may break off when the
-// address moves, and no other.
-func (f *follower) served(moves int, do func()) {
+// checkServedDuring sends requests continuously while do runs. On a busy machine one request may fail per move of the
+// virtual IP, but no others.
+func (f *docRunner) checkServedDuring(moves int, do func()) {
 	f.t.Helper()
 	done, asked, broken := make(chan struct{}), 0, 0
 	go func() {
@@ -102,15 +102,15 @@ func (f *follower) served(moves int, do func()) {
 			return
 		default:
 		}
-		if err := f.get("https://192.168.33.20/", limit); err != nil {
+		if err := f.get("https://192.168.33.20/", testTimeout); err != nil {
 			broken++
 			f.t.Logf("request %d: %v", asked, err)
 		}
 	}
 }
 
-// holder returns the node that holds the site's address.
-func (f *follower) holder() *network.Machine {
+// holder returns the node that holds the site's virtual IP.
+func (f *docRunner) holder() *network.Machine {
 	f.t.Helper()
 	members, err := (&control.Client{Path: f.machines["lb1"].Path("/var/lib/weir/control.sock")}).Members(f.t.Context())
 	if err != nil {
@@ -125,22 +125,22 @@ func (f *follower) holder() *network.Machine {
 	return nil
 }
 
-// pullPlug switches off the node that holds the site's address. Beside other tests on few processors the address may take longer
-// than the page says; package address holds it to its word.
-func (f *follower) pullPlug() {
+// powerOffHolder powers off the node that holds the virtual IP. With parallel tests on few CPUs failover may take
+// longer than documented; package address checks the timing.
+func (f *docRunner) powerOffHolder() {
 	f.t.Helper()
-	f.visit("http://192.168.33.20/webapp/")
+	f.awaitSite("http://192.168.33.20/webapp/")
 	holder := f.holder()
 	holder.PowerOff()
-	f.t.Logf("%s held the address; the site is back after %v", holder.Name, f.visit("http://192.168.33.20/webapp/"))
-	f.follow("docs/three-nodes.md", "## Pull a plug")
+	f.t.Logf("%s held the address; the site is back after %v", holder.Name, f.awaitSite("http://192.168.33.20/webapp/"))
+	f.runSection("docs/three-nodes.md", "## Pull a plug")
 	holder.PowerOn()
-	f.follow("docs/three-nodes.md", "## Is all well?")
+	f.runSection("docs/three-nodes.md", "## Is all well?")
 }
 
-// certify has lb1 know a certbot that gets a certificate from us, when it finds its proof through each node, and does with it
-// what it was told.
-func (f *follower) certify() {
+// installFakeCertbot gives lb1 a certbot that issues a test certificate if its challenge is reachable through every
+// node, and then acts on its arguments.
+func (f *docRunner) installFakeCertbot() {
 	f.t.Helper()
 	l, err := f.machines["lb1"].Listen("tcp", ":8089")
 	if err != nil {
@@ -166,19 +166,19 @@ exec "$2"
 }
 
 // addNode adds lb4 as docs/three-nodes.md describes, checks that it joins and serves HTTPS, and removes it again.
-func (f *follower) addNode() {
+func (f *docRunner) addNode() {
 	f.t.Helper()
-	f.follow("docs/three-nodes.md", "## Add a node")
+	f.runSection("docs/three-nodes.md", "## Add a node")
 	lb1, lb4 := f.machines["lb1"], f.machines["lb4"]
 	lb1.Run(`timeout 60 bash -c 'until weir cluster members | grep -q "^lb4 .* alive"; do sleep 0.2; done'`)
-	f.visit("https://192.168.33.24/")
+	f.awaitSite("https://192.168.33.24/")
 	lb4.Run("systemctl stop weir")
 	lb1.Run(`timeout 60 bash -c 'until weir cluster remove lb4; do sleep 0.2; done'`)
 	lb4.PowerOff()
 }
 
-// clusterID returns the id that a node knows its cluster by.
-func (f *follower) clusterID(node string) string {
+// clusterID returns the cluster ID that a node reports.
+func (f *docRunner) clusterID(node string) string {
 	status, err := (&control.Client{Path: f.machines[node].Path("/var/lib/weir/control.sock")}).Status(f.t.Context())
 	if err != nil {
 		f.t.Fatal(err)
@@ -186,17 +186,17 @@ func (f *follower) clusterID(node string) string {
 	return status.Cluster.ID
 }
 
-// renew puts a new machine in place of one that is off: it has weir, and what a node's /etc/weir holds.
-func (f *follower) renew(node string) {
+// replaceMachine replaces a powered-off machine with a fresh one that has only weir and a node's /etc/weir.
+func (f *docRunner) replaceMachine(node string) {
 	f.t.Helper()
 	m := f.machines[node]
 	m.PowerOn()
 	m.Run("dpkg --purge weir && dpkg -i weir_*.deb && scp -rpq root@192.168.33.21:/etc/weir /etc/ && sed -i 's/listen  192.168.33.21:/listen  " + m.Addr.String() + ":/' /etc/weir/weir.conf && systemctl restart weir")
 }
 
-// threeMachines are those of docs/three-nodes.md before its first step, with the application's servers beside them. root may go
-// from one to the other.
-func threeMachines(t *testing.T) *follower {
+// startThreeMachines sets up the starting point of docs/three-nodes.md, with the backends. root can ssh between the
+// machines.
+func startThreeMachines(t *testing.T) *docRunner {
 	t.Helper()
 	program.Need(t, "sshd")
 	net := network.New(t, "192.168.33.0/24")
@@ -219,7 +219,7 @@ func threeMachines(t *testing.T) *follower {
 	if err := os.Link(deb, filepath.Join(dir, filepath.Base(deb))); err != nil {
 		t.Fatal(err)
 	}
-	f := &follower{t: t, client: net.Host("client", "192.168.33.30"), machines: map[string]*network.Machine{}, nodes: []string{"lb1", "lb2", "lb3"}}
+	f := &docRunner{t: t, client: net.Host("client", "192.168.33.30"), machines: map[string]*network.Machine{}, nodes: []string{"lb1", "lb2", "lb3"}}
 	f.adapt = func(machine, text string) string {
 		text = strings.Replace(text, "listen  192.168.33.21:", "listen  "+f.machines[machine].Addr.String()+":", 1)
 		text = strings.ReplaceAll(text, "--timeout 1m", "--timeout 2s")

@@ -80,7 +80,7 @@ func TestPromtool(t *testing.T) {
 	t.Parallel()
 	promtool, dir := program.Need(t, "promtool"), t.TempDir()
 	read := func(name string) []byte {
-		text, err := os.ReadFile(filepath.Join(top, "examples", "monitoring", name))
+		text, err := os.ReadFile(filepath.Join(repoRoot, "examples", "monitoring", name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -99,7 +99,7 @@ func TestPromtool(t *testing.T) {
 		}
 		expr = variables.Replace(expr)
 		outage["count("+expr+") > bool 0"] = 1
-		if strings.Contains(expr, "weir_zone_responses_total") { // a line for each class and kind of zone
+		if strings.Contains(expr, "weir_zone_responses_total") { // one series per status class and zone type
 			outage["count("+expr+")"] = 3
 		}
 	}
@@ -128,7 +128,7 @@ func TestPromtool(t *testing.T) {
 // upstream without servers has the series that its alert needs.
 func TestMetricsShareSeries(t *testing.T) {
 	t.Parallel()
-	app := named(t, "app")
+	app := startNamedBackend(t, "app")
 	w := startWeir(t, `upstream app { server `+app+` down; server `+app+`; server `+app+`; } upstream empty { zone empty 64k; }
 		server { listen LISTEN; location / { proxy_pass http://app; } location /metrics { metrics; } }`)
 	for range 4 {

@@ -21,17 +21,17 @@ import (
 	"github.com/weir-lb/weir/examples/selfsigned"
 )
 
-// TestReadmeSite does what the README says, with its configuration: as root, with a user, a key that only root can read, an upload
-// of 20 MB, and a renewed certificate.
+// TestReadmeSite follows the README with its configuration: started as root with a user directive, a root-only key, a
+// 20 MB upload and a certificate renewal.
 func TestReadmeSite(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
+	program.NeedRoot(t)
 	application := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		n, _ := io.Copy(io.Discard, r.Body)
 		io.WriteString(w, strconv.FormatInt(n, 10)) //nolint:errcheck // the client sees it
 	}))
 	t.Cleanup(application.Close)
-	readme, err := os.ReadFile(filepath.Join(top, "README.md"))
+	readme, err := os.ReadFile(filepath.Join(repoRoot, "README.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,10 +44,10 @@ func TestReadmeSite(t *testing.T) {
 		"listen 443 ssl;", "listen "+address+" ssl;", "/etc/letsencrypt/live/example.com", dir,
 		"http {", "http { access_log off; client_body_temp_path body; proxy_temp_path proxy;").Replace(site)
 	if err := errors.Join(os.WriteFile(conf, []byte(site), 0o644), os.Chmod(filepath.Dir(dir), 0o755)); err != nil {
-		t.Fatal(err) // the user finds the way to the temporary files
+		t.Fatal(err) // the user must be able to reach the temporary files
 	}
 	renew := func() *http.Client {
-		pair, err := selfsigned.Make(selfsigned.ECDSA, "example.com")
+		pair, err := selfsigned.Generate(selfsigned.ECDSA, "example.com")
 		if err == nil {
 			err = errors.Join(pair.Write(dir, "new"), os.Chmod(filepath.Join(dir, "new.key"), 0o600),
 				os.Rename(filepath.Join(dir, "new.key"), filepath.Join(dir, "privkey.pem")),
@@ -56,27 +56,27 @@ func TestReadmeSite(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return trusting(t, filepath.Join(dir, "fullchain.pem"))
+		return clientTrusting(t, filepath.Join(dir, "fullchain.pem"))
 	}
 	client := renew()
 	weir, err := process.Start(process.Options{Name: "weir", Program: buildWeir(t), Args: []string{"-c", conf}, Log: filepath.Join(dir, "output")})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { weir.Stop(syscall.SIGTERM, limit) })
-	if err := weir.Await(t.Context(), limit, func() error { return answers(address) }); err != nil {
+	t.Cleanup(func() { weir.Stop(syscall.SIGTERM, testTimeout) })
+	if err := weir.Await(t.Context(), testTimeout, func() error { return probeTCP(address) }); err != nil {
 		t.Fatal(err)
 	}
 	const size = 20_000_000
 	for range 2 {
-		reply, err := client.Post("https://"+address, "image/png", bytes.NewReader(make([]byte, size)))
+		response, err := client.Post("https://"+address, "image/png", bytes.NewReader(make([]byte, size)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := io.ReadAll(reply.Body); string(got) != strconv.Itoa(size) || err != nil {
-			t.Errorf("an upload: %s, %.100q, %v", reply.Status, got, err)
+		if got, err := io.ReadAll(response.Body); string(got) != strconv.Itoa(size) || err != nil {
+			t.Errorf("an upload: %s, %.100q, %v", response.Status, got, err)
 		}
-		reply.Body.Close()
+		response.Body.Close()
 		client = renew()
 		if out, err := exec.Command(buildWeir(t), "-c", conf, "-s", "reload").CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
@@ -84,8 +84,8 @@ func TestReadmeSite(t *testing.T) {
 	}
 }
 
-// trusting is a client that trusts one certificate only.
-func trusting(t *testing.T, name string) *http.Client {
+// clientTrusting returns a client that trusts only the given certificate.
+func clientTrusting(t *testing.T, name string) *http.Client {
 	t.Helper()
 	pem, err := os.ReadFile(name)
 	roots := x509.NewCertPool()
@@ -94,5 +94,5 @@ func trusting(t *testing.T, name string) *http.Client {
 	}
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: "example.com"}, ForceAttemptHTTP2: true}
 	t.Cleanup(transport.CloseIdleConnections)
-	return &http.Client{Transport: transport, Timeout: limit}
+	return &http.Client{Transport: transport, Timeout: testTimeout}
 }

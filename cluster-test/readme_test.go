@@ -15,12 +15,12 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// pages returns every Markdown file of the project.
-func pages(t *testing.T) []string {
+// markdownFiles returns every Markdown file in the repository.
+func markdownFiles(t *testing.T) []string {
 	t.Helper()
 	var all []string
 	for _, pattern := range []string{"*.md", "*/*.md", "*/*/*.md"} {
-		found, err := filepath.Glob(filepath.Join(top, pattern))
+		found, err := filepath.Glob(filepath.Join(repoRoot, pattern))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,9 +32,9 @@ func pages(t *testing.T) []string {
 	return all
 }
 
-// load reads a configuration from memory. What is written for the http block is put into one, a cluster block alone is
-// left where it belongs.
-func load(text string) (*config.Config, error) {
+// loadConfig parses a configuration snippet. Directives for the http context are wrapped in an http block; a cluster
+// block stays at the top level.
+func loadConfig(text string) (*config.Config, error) {
 	switch {
 	case strings.HasPrefix(text, "cluster {"):
 		text = "events {}\n" + text
@@ -56,18 +56,18 @@ func load(text string) (*config.Config, error) {
 	})
 }
 
-// TestConfigurationsOnPages: what the documentation shows is read without a complaint.
-func TestConfigurationsOnPages(t *testing.T) {
+// TestDocConfigurations checks that the configurations in the docs load without warnings.
+func TestDocConfigurations(t *testing.T) {
 	t.Parallel()
 	blocks := 0
-	for _, page := range pages(t) {
+	for _, page := range markdownFiles(t) {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, m := range regexp.MustCompile("(?s)```nginx\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
 			blocks++
-			cfg, err := load(m[1])
+			cfg, err := loadConfig(m[1])
 			if err != nil {
 				t.Errorf("%s: %v", page, err)
 				continue
@@ -82,12 +82,12 @@ func TestConfigurationsOnPages(t *testing.T) {
 	}
 }
 
-// TestExampleConfigurations: the examples are read, and exactly the slips that they keep on purpose are warned of.
+// TestExampleConfigurations checks that the examples load, with warnings for exactly their deliberate mistakes.
 func TestExampleConfigurations(t *testing.T) {
 	t.Parallel()
 	cases := []struct {
 		file     string
-		warnings []string // a part of each, in order
+		warnings []string // a substring of each, in order
 	}{
 		{"examples/nodejs-basic.conf", nil},
 		{"examples/nodejs-guide-basic.conf", []string{"blank but not empty", "https:// here"}},
@@ -97,11 +97,11 @@ func TestExampleConfigurations(t *testing.T) {
 		{"vagrant/weir.conf", nil},
 	}
 	for _, c := range cases {
-		text, err := os.ReadFile(filepath.Join(top, c.file))
+		text, err := os.ReadFile(filepath.Join(repoRoot, c.file))
 		if err != nil {
 			t.Fatal(err)
 		}
-		cfg, err := load(string(text))
+		cfg, err := loadConfig(string(text))
 		if err != nil {
 			t.Errorf("%s: %v", c.file, err)
 			continue
@@ -114,7 +114,7 @@ func TestExampleConfigurations(t *testing.T) {
 			t.Errorf("%s: warnings %v, want %q", c.file, cfg.Warnings, c.warnings)
 		}
 	}
-	cfg, err := config.Load(config.Options{File: filepath.Join(top, "examples", "weir.conf")})
+	cfg, err := config.Load(config.Options{File: filepath.Join(repoRoot, "examples", "weir.conf")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,11 +123,11 @@ func TestExampleConfigurations(t *testing.T) {
 	}
 }
 
-// TestLinksOnPages: a link to a file of the project leads somewhere.
-func TestLinksOnPages(t *testing.T) {
+// TestDocLinks checks that links to repository files resolve.
+func TestDocLinks(t *testing.T) {
 	t.Parallel()
 	links := 0
-	for _, page := range pages(t) {
+	for _, page := range markdownFiles(t) {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
@@ -153,7 +153,7 @@ func TestLinksOnPages(t *testing.T) {
 	}
 }
 
-// hasHeading tells whether a page has a heading that a link names, in the way of GitHub.
+// hasHeading reports whether a page has a heading with the given GitHub-style anchor.
 func hasHeading(page, name string) bool {
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(page, -1) {
 		if strings.ReplaceAll(regexp.MustCompile(`[^\p{L}\p{N} _-]`).ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-") == name {
@@ -163,12 +163,13 @@ func hasHeading(page, name string) bool {
 	return false
 }
 
-// TestTroublePage: what docs/trouble.md says that `weir status` says, it says, and each alert has its line.
-func TestTroublePage(t *testing.T) {
+// TestTroubleshootingDoc checks that the `weir status` messages quoted in docs/trouble.md exist, and that every alert
+// is documented.
+func TestTroubleshootingDoc(t *testing.T) {
 	t.Parallel()
 	read := func(names ...string) (text string) {
 		for _, name := range names {
-			part, err := os.ReadFile(filepath.Join(top, name))
+			part, err := os.ReadFile(filepath.Join(repoRoot, name))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -199,10 +200,10 @@ func TestTroublePage(t *testing.T) {
 	}
 }
 
-// TestMakeHelp: every target has a sentence in `make help`, and every target that a page names exists.
+// TestMakeHelp checks that `make help` describes every target and that every target named in the docs exists.
 func TestMakeHelp(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile(filepath.Join(top, "Makefile"))
+	text, err := os.ReadFile(filepath.Join(repoRoot, "Makefile"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -213,7 +214,7 @@ func TestMakeHelp(t *testing.T) {
 			t.Errorf("make %s has no sentence", m[1])
 		}
 	}
-	for _, page := range pages(t) {
+	for _, page := range markdownFiles(t) {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

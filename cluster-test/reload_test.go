@@ -27,74 +27,74 @@ const (
 	reloadEvery      = 200 * time.Millisecond
 )
 
-// traffic counts what clients saw until they were told to stop.
+// traffic collects the results of clients until they are stopped.
 type traffic struct {
 	requests, echoes atomic.Int64
 	generation       atomic.Int64 // the newest seen
 
-	mu   sync.Mutex
-	lost []string
+	mu       sync.Mutex
+	failures []string
 }
 
-func (tr *traffic) lose(format string, args ...any) {
+func (tr *traffic) recordFailure(format string, args ...any) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	tr.lost = append(tr.lost, fmt.Sprintf(format, args...))
+	tr.failures = append(tr.failures, fmt.Sprintf(format, args...))
 }
 
-// keepalive makes one request after the other on one connection, which must never be closed.
+// keepalive sends sequential requests on one connection, which must never be closed.
 func (tr *traffic) keepalive(ctx context.Context, addr string, client int) {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
-		tr.lose("client %d: %v", client, err)
+		tr.recordFailure("client %d: %v", client, err)
 		return
 	}
 	defer conn.Close()
 	r := bufio.NewReader(conn)
 	for n := 0; ctx.Err() == nil; n++ {
-		conn.SetDeadline(time.Now().Add(limit))
+		conn.SetDeadline(time.Now().Add(testTimeout))
 		if _, err := io.WriteString(conn, "GET /webapp/health HTTP/1.1\r\nHost: weir\r\n\r\n"); err != nil {
-			tr.lose("client %d, request %d: %v", client, n, err)
+			tr.recordFailure("client %d, request %d: %v", client, n, err)
 			return
 		}
 		resp, err := http.ReadResponse(r, nil)
 		if err != nil {
-			tr.lose("client %d, request %d: %v", client, n, err)
+			tr.recordFailure("client %d, request %d: %v", client, n, err)
 			return
 		}
 		body, err := io.ReadAll(resp.Body)
 		resp.Body.Close()
 		if err != nil || resp.StatusCode != http.StatusOK || !strings.HasPrefix(string(body), "ok ") || resp.Close {
-			tr.lose("client %d, request %d: %s %q close=%v %v", client, n, resp.Status, body, resp.Close, err)
+			tr.recordFailure("client %d, request %d: %s %q close=%v %v", client, n, resp.Status, body, resp.Close, err)
 			return
 		}
 		tr.requests.Add(1)
-		tr.see(resp.Header.Get("X-Generation"))
+		tr.recordGeneration(resp.Header.Get("X-Generation"))
 	}
 }
 
-// see remembers the newest generation.
-func (tr *traffic) see(field string) {
+// recordGeneration tracks the newest generation seen.
+func (tr *traffic) recordGeneration(field string) {
 	var n int64
 	if _, err := fmt.Sscan(field, &n); err != nil {
-		tr.lose("X-Generation %q: %v", field, err)
+		tr.recordFailure("X-Generation %q: %v", field, err)
 		return
 	}
 	for old := tr.generation.Load(); n > old && !tr.generation.CompareAndSwap(old, n); old = tr.generation.Load() {
 	}
 }
 
-// echo sends one message after the other through one WebSocket.
+// echo sends sequential messages over one WebSocket.
 func (tr *traffic) echo(ctx context.Context, addr string, client int) {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
-		tr.lose("socket %d: %v", client, err)
+		tr.recordFailure("socket %d: %v", client, err)
 		return
 	}
 	defer conn.Close()
 	socket, err := openTunnel(conn)
 	if err != nil {
-		tr.lose("socket %d: %v", client, err)
+		tr.recordFailure("socket %d: %v", client, err)
 		return
 	}
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -106,16 +106,16 @@ func (tr *traffic) echo(ctx context.Context, addr string, client int) {
 		case <-tick.C:
 		}
 		if err := socket.echo(); err != nil {
-			tr.lose("socket %d: %v", client, err)
+			tr.recordFailure("socket %d: %v", client, err)
 			return
 		}
 		tr.echoes.Add(1)
 	}
 }
 
-// reloadUnderTraffic reloads for a while, reports everything that was lost, and tells what was done.
-func reloadUnderTraffic(t *testing.T, d time.Duration) (figures string) {
-	b := startBinary(t)
+// reloadUnderTraffic reloads repeatedly for d, fails the test on any loss, and returns a summary.
+func reloadUnderTraffic(t *testing.T, d time.Duration) (stats string) {
+	b := startWeirProcess(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var tr traffic
@@ -132,10 +132,10 @@ func reloadUnderTraffic(t *testing.T, d time.Duration) (figures string) {
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		<-tick.C
 		reloads++
-		b.write(t, reloads)
+		b.writeGeneration(t, reloads)
 		b.Signal(syscall.SIGHUP)
 	}
-	err := b.Await(ctx, limit, func() error {
+	err := b.Await(ctx, testTimeout, func() error {
 		if seen := tr.generation.Load(); seen != int64(reloads) {
 			return fmt.Errorf("generation %d of %d is seen", seen, reloads)
 		}
@@ -146,32 +146,32 @@ func reloadUnderTraffic(t *testing.T, d time.Duration) (figures string) {
 	}
 	cancel()
 	clients.Wait()
-	for i, lost := range tr.lost {
+	for i, lost := range tr.failures {
 		if i < 10 {
 			t.Error("lost:", lost)
 		}
 	}
-	if len(tr.lost) > 0 || tr.requests.Load() < keepaliveClients || tr.echoes.Load() < webSockets {
-		t.Errorf("%d lost; %d requests, %d echoes, %d reloads%s", len(tr.lost), tr.requests.Load(), tr.echoes.Load(), reloads,
+	if len(tr.failures) > 0 || tr.requests.Load() < keepaliveClients || tr.echoes.Load() < webSockets {
+		t.Errorf("%d lost; %d requests, %d echoes, %d reloads%s", len(tr.failures), tr.requests.Load(), tr.echoes.Load(), reloads,
 			process.LastLines(filepath.Join(b.dir, "error.log"), 5))
 	}
-	figures = fmt.Sprintf("%d reloads in %v, %d requests over %d connections and %d echoes over %d WebSockets: %d lost",
-		reloads, d, tr.requests.Load(), keepaliveClients, tr.echoes.Load(), webSockets, len(tr.lost))
-	t.Log(figures)
-	b.oldGenerationsEnd(t)
-	return figures
+	stats = fmt.Sprintf("%d reloads in %v, %d requests over %d connections and %d echoes over %d WebSockets: %d lost",
+		reloads, d, tr.requests.Load(), keepaliveClients, tr.echoes.Load(), webSockets, len(tr.failures))
+	t.Log(stats)
+	b.awaitOldGenerationsClosed(t)
+	return stats
 }
 
-// oldGenerationsEnd waits for the notice that each old generation gives when its last request is done. Orders to reload
-// that come while one is being done lead to one generation.
-func (b *binary) oldGenerationsEnd(t *testing.T) {
+// awaitOldGenerationsClosed waits for the notice that each old generation logs after its last request. Reload signals
+// that arrive during a reload are coalesced into one generation.
+func (b *weirProcess) awaitOldGenerationsClosed(t *testing.T) {
 	t.Helper()
-	err := b.Await(t.Context(), limit, func() error {
+	err := b.Await(t.Context(), testTimeout, func() error {
 		text, err := os.ReadFile(filepath.Join(b.dir, "error.log"))
 		if err != nil {
 			return err
 		}
-		// The first generation has nothing to say of its beginning: each notice of another one is about the end of one.
+		// The first generation logs no start notice, so each such notice implies one old generation.
 		old := strings.Count(string(text), " serves\n")
 		if n := strings.Count(string(text), "exited with code 0"); n != old || old == 0 {
 			return fmt.Errorf("%d of %d old generations have ended", n, old)
@@ -183,15 +183,14 @@ func (b *binary) oldGenerationsEnd(t *testing.T) {
 	}
 }
 
-// TestReloadLosesNothing reloads under keepalive connections and WebSockets: no request, no connection and no tunnel may
-// be lost.
+// TestReloadLosesNothing checks that reloads drop no request, keepalive connection or WebSocket.
 func TestReloadLosesNothing(t *testing.T) {
 	t.Parallel()
 	reloadUnderTraffic(t, 2*time.Second)
 }
 
-// TestMeasureReloads is the same for half a minute.
+// TestMeasureReloads runs TestReloadLosesNothing for 30 seconds.
 func TestMeasureReloads(t *testing.T) {
-	program.Measure(t)
+	program.SkipUnlessMeasuring(t)
 	measured.Record(t, "reloads under traffic", 1, reloadUnderTraffic(t, 30*time.Second))
 }

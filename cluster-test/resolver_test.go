@@ -16,11 +16,11 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// twins are servers on one port of several loopback addresses, which answer
-// with their own address.
-func twins(t *testing.T, hosts ...string) (port string, conns func(host string) int64) {
+// startBackendsOnOnePort starts backends on the same port of several loopback addresses. Each responds with its
+// address.
+func startBackendsOnOnePort(t *testing.T, hosts ...string) (port string, conns func(host string) int64) {
 	t.Helper()
-	port = fmt.Sprint(loopback.Free(t).Port()) // on all addresses
+	port = fmt.Sprint(loopback.Free(t).Port()) // free on all addresses
 	counts := map[string]*atomic.Int64{}
 	for _, host := range hosts {
 		ln, err := net.Listen("tcp", net.JoinHostPort(host, port))
@@ -38,21 +38,20 @@ func twins(t *testing.T, hosts ...string) (port string, conns func(host string) 
 			},
 		}
 		ended := make(chan struct{})
-		go func() { defer close(ended); _ = server.Serve(ln) }() // ends with Close
+		go func() { defer close(ended); _ = server.Serve(ln) }() // returns on Close
 		t.Cleanup(func() { _ = server.Close(); <-ended })
 	}
 	return port, func(host string) int64 { return counts[host].Load() }
 }
 
-// A name that is resolved while weir runs: its requests follow the name
-// servers' answers, and fail with nginx's words while there is none.
-func TestNamesAtRunTime(t *testing.T) {
+// Requests to a name resolved at run time follow DNS, and fail with nginx's error message while it does not resolve.
+func TestRuntimeNameResolution(t *testing.T) {
 	t.Parallel()
-	port, conns := twins(t, "127.0.0.1", "127.0.0.2", "127.0.0.3")
+	port, conns := startBackendsOnOnePort(t, "127.0.0.1", "127.0.0.2", "127.0.0.3")
 	ns := dnstest.Start(t)
 	dead := dnstest.Start(t)
-	dead.On("app.example", "A", dnstest.Reply{Rcode: dnstest.ServerFailure})
-	dead.On("app.example", "AAAA", dnstest.Reply{Rcode: dnstest.ServerFailure})
+	dead.On("app.example", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
+	dead.On("app.example", "AAAA", dnstest.Response{Rcode: dnstest.ServerFailure})
 	b := lbtest.New(t, func(o *lb.Options) { o.Resolver = discovery.New() })
 	if _, err := b.Reload(`events {} http {
 		resolver ` + dead.Addr + ` ` + ns.Addr + ` ipv6=off;
@@ -64,7 +63,7 @@ func TestNamesAtRunTime(t *testing.T) {
 	}`); err != nil {
 		t.Fatal(err)
 	}
-	// seen asks n times and returns how often which server answered.
+	// seen sends n requests and counts the responses per backend.
 	seen := func(n int) map[string]int {
 		t.Helper()
 		counts := map[string]int{}
@@ -83,7 +82,7 @@ func TestNamesAtRunTime(t *testing.T) {
 			t.Errorf("got %v, want %v", got, want)
 		}
 	}
-	shuffled := dnstest.Reply{Shuffle: true, Records: []string{"app.example. 0 IN A 127.0.0.1", "app.example. 0 IN A 127.0.0.2"}}
+	shuffled := dnstest.Response{Shuffle: true, Records: []string{"app.example. 0 IN A 127.0.0.1", "app.example. 0 IN A 127.0.0.2"}}
 	ns.On("app.example", "A", shuffled)
 	expect(seen(10), map[string]int{"127.0.0.1": 5, "127.0.0.2": 5})
 
@@ -93,25 +92,24 @@ func TestNamesAtRunTime(t *testing.T) {
 	if n := conns("127.0.0.1"); n != 1 {
 		t.Errorf("%d connections to the address that stayed", n)
 	}
-	ns.On("app.example", "A", dnstest.Reply{Rcode: dnstest.NameError})
+	ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.NameError})
 	expect(seen(1), map[string]int{"502": 1})
 	b.Errors.Await(t, "app.example could not be resolved (3: Host not found), client: 127.0.0.1, server: , request: ")
 
-	ns.On("silent.example", "A", dnstest.Reply{Silent: true})
+	ns.On("silent.example", "A", dnstest.Response{Silent: true})
 	if r := b.Get("127.0.0.1:8080", "/impatient?host=silent.example"); r.Status != 502 {
 		t.Error(r)
 	}
 	b.Errors.Await(t, "silent.example could not be resolved (110: Operation timed out), client: ")
 }
 
-// Many requests for one name wait for one answer, and its addresses are used
-// until they expire.
-func TestOneQuestionForManyRequests(t *testing.T) {
+// Concurrent requests for one name share one DNS query, whose result is cached until it expires.
+func TestConcurrentRequestsShareDNSQuery(t *testing.T) {
 	t.Parallel()
-	port, _ := twins(t, "127.0.0.1")
+	port, _ := startBackendsOnOnePort(t, "127.0.0.1")
 	ns := dnstest.Start(t)
 	hold := make(chan struct{})
-	ns.On("app.example", "A", dnstest.Reply{Hold: hold, Records: []string{"app.example. 3600 IN A 127.0.0.1"}})
+	ns.On("app.example", "A", dnstest.Response{Hold: hold, Records: []string{"app.example. 3600 IN A 127.0.0.1"}})
 	b := lbtest.New(t, func(o *lb.Options) { o.Resolver = discovery.New() })
 	if _, err := b.Reload(`events {} http { resolver ` + ns.Addr + ` ipv6=off; server { listen 127.0.0.1:8080;
 		location / { proxy_pass http://app.example$arg_none:` + port + `; } } }`); err != nil {
@@ -130,7 +128,7 @@ func TestOneQuestionForManyRequests(t *testing.T) {
 	close(hold)
 	wg.Wait()
 	ask()
-	if asked := ns.Asked(); len(asked) != 1 {
+	if asked := ns.Queries(); len(asked) != 1 {
 		t.Errorf("asked %q", asked)
 	}
 }

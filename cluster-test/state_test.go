@@ -7,22 +7,22 @@ import (
 	"testing"
 )
 
-// noStateInPackages: several whole nodes must run in one process, so what changes belongs to a node. A package may hold
-// values that are made once and only read. Found are variables that some function assigns or takes the address of, and
-// those of types that exist to be changed.
-func noStateInPackages(t *testing.T, h house) {
-	vars := map[string]map[string]source{} // by folder, then by name
+// checkNoGlobalState forbids mutable package variables, because several nodes must be able to run in one process.
+// Read-only values are allowed. It reports variables that are assigned, have their address taken, or have an inherently
+// mutable type.
+func checkNoGlobalState(t *testing.T, h repository) {
+	vars := map[string]map[string]sourceFile{} // by directory, then by name
 	for _, s := range h.files {
 		if s.test {
 			continue
 		}
 		for _, spec := range packageVars(s.ast) {
-			if kind := changeable(spec); kind != "" {
+			if kind := mutableTypeName(spec); kind != "" {
 				t.Errorf("%s:%d: a %s of the package; it belongs to a node", s.path, h.line(spec), kind)
 			}
 			for _, name := range spec.Names {
 				if vars[s.dir] == nil {
-					vars[s.dir] = map[string]source{}
+					vars[s.dir] = map[string]sourceFile{}
 				}
 				vars[s.dir][name.Name] = s
 			}
@@ -32,7 +32,7 @@ func noStateInPackages(t *testing.T, h house) {
 		if s.test {
 			continue
 		}
-		for _, name := range changed(s.ast) {
+		for _, name := range mutatedIdents(s.ast) {
 			if isPackageVar(s.ast, name) && vars[s.dir][name.Name].ast != nil {
 				t.Errorf("%s:%d: %s is a variable of the package, and changed here", s.path, h.line(name), name.Name)
 			}
@@ -52,9 +52,9 @@ func packageVars(file *ast.File) []*ast.ValueSpec {
 	return specs
 }
 
-// changeable names the type of a variable that can only be there to be changed. A sync.Pool may stay: what it gives is as
-// good as new.
-func changeable(spec *ast.ValueSpec) string {
+// mutableTypeName returns the variable's type if that type exists only to be mutated. sync.Pool is allowed, because its
+// values are as good as new ones.
+func mutableTypeName(spec *ast.ValueSpec) string {
 	of := spec.Type
 	if of == nil && len(spec.Values) == 1 {
 		if literal, ok := spec.Values[0].(*ast.CompositeLit); ok {
@@ -78,11 +78,11 @@ func changeable(spec *ast.ValueSpec) string {
 	return ""
 }
 
-// changed returns the names at the root of everything a file assigns, counts up or takes the address of.
-func changed(file *ast.File) []*ast.Ident {
+// mutatedIdents returns the root identifier of everything that a file assigns, increments or takes the address of.
+func mutatedIdents(file *ast.File) []*ast.Ident {
 	var names []*ast.Ident
 	add := func(e ast.Expr) {
-		if name := root(e); name != nil && name.Name != "_" {
+		if name := rootIdent(e); name != nil && name.Name != "_" {
 			names = append(names, name)
 		}
 	}
@@ -110,7 +110,7 @@ func changed(file *ast.File) []*ast.Ident {
 	return names
 }
 
-func root(e ast.Expr) *ast.Ident {
+func rootIdent(e ast.Expr) *ast.Ident {
 	for {
 		switch x := e.(type) {
 		case *ast.Ident:
@@ -129,10 +129,11 @@ func root(e ast.Expr) *ast.Ident {
 	}
 }
 
-// isPackageVar tells a variable of the package from a local one of the same name: the parser resolves local names.
+// isPackageVar distinguishes a package variable from a local of the same name, using the parser's resolution of local
+// names.
 func isPackageVar(file *ast.File, name *ast.Ident) bool {
 	if name.Obj == nil {
-		return true // unresolved in this file: declared in another one of the package, or imported
+		return true // declared in another file of the package, or imported
 	}
 	spec, ok := name.Obj.Decl.(*ast.ValueSpec)
 	if !ok {

@@ -20,62 +20,62 @@ import (
 
 const (
 	stickyClients = 200
-	stickyHands   = 8 // clients that ask at a time
+	stickyWorkers = 8 // concurrent requests
 )
 
-// crowd is many clients, each signed in at one server of a farm.
-type crowd struct {
+// userGroup is a set of clients, each signed in on one backend of a farm.
+type userGroup struct {
 	farm    *farm
-	clients []*member
+	clients []*stickyUser
 	http    *http.Client
 
-	mu    sync.Mutex
-	lives map[string]int // by server; one that is disturbed lives once more
+	mu     sync.Mutex
+	epochs map[string]int // by backend; incremented when it loses its sessions
 
 	requests, moved atomic.Int64
-	lost            []string // broken promises; under mu
+	failures        []string // guarded by mu
 }
 
-// member is one client with its cookies.
-type member struct {
+// stickyUser is one client with its cookies.
+type stickyUser struct {
 	user, home string
-	life       int // of home, at the login
+	epoch      int // epoch of home at login
 	cookies    map[string]string
 }
 
-func newCrowd(f *farm) *crowd {
-	c := &crowd{farm: f, lives: map[string]int{}, http: &http.Client{
-		Timeout:       limit,
-		Transport:     &http.Transport{MaxIdleConnsPerHost: stickyHands},
+func newUserGroup(f *farm) *userGroup {
+	c := &userGroup{farm: f, epochs: map[string]int{}, http: &http.Client{
+		Timeout:       testTimeout,
+		Transport:     &http.Transport{MaxIdleConnsPerHost: stickyWorkers},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 	for i := range stickyClients {
-		c.clients = append(c.clients, &member{user: fmt.Sprint("user", i), cookies: map[string]string{}})
+		c.clients = append(c.clients, &stickyUser{user: fmt.Sprint("user", i), cookies: map[string]string{}})
 	}
 	return c
 }
 
-// disturb tells that a server is about to lose its clients.
-func (c *crowd) disturb(s *farmServer) {
+// invalidateSessions records that a backend is about to lose its sessions.
+func (c *userGroup) invalidateSessions(s *farmServer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.lives[s.name]++
+	c.epochs[s.name]++
 }
 
-func (c *crowd) life(server string) int {
+func (c *userGroup) epoch(server string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.lives[server]
+	return c.epochs[server]
 }
 
-func (c *crowd) lose(format string, args ...any) {
+func (c *userGroup) recordFailure(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.lost = append(c.lost, fmt.Sprintf(format, args...))
+	c.failures = append(c.failures, fmt.Sprintf(format, args...))
 }
 
-// ask makes one request of a client and takes the cookies of the reply.
-func (c *crowd) ask(ctx context.Context, m *member, method, path, form string) (status int, server, body string, err error) {
+// request sends one request for a client and stores the response's cookies.
+func (c *userGroup) request(ctx context.Context, m *stickyUser, method, path, form string) (status int, server, body string, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.farm.addr+path, strings.NewReader(form))
 	if err != nil {
 		return 0, "", "", err
@@ -99,37 +99,37 @@ func (c *crowd) ask(ctx context.Context, m *member, method, path, form string) (
 	return resp.StatusCode, resp.Header.Get("X-Server"), string(text), err
 }
 
-// login signs a client in wherever it is sent. It may have to wait: a server can be killed under a request, and one that
-// was dead is tried by a single request first, while others find none.
-func (c *crowd) login(ctx context.Context, m *member) {
+// login signs a client in on any backend. It retries, because a backend may be killed mid-request, and a recovering
+// backend first gets a single trial request while others find no live backend.
+func (c *userGroup) login(ctx context.Context, m *stickyUser) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(limit); time.Now().Before(end); <-tick.C {
-		status, server, body, err := c.ask(ctx, m, "POST", "/webapp/login", "user="+m.user)
+	for end := time.Now().Add(testTimeout); time.Now().Before(end); <-tick.C {
+		status, server, body, err := c.request(ctx, m, "POST", "/webapp/login", "user="+m.user)
 		if err == nil && status == http.StatusSeeOther {
-			m.home, m.life = server, c.life(server)
+			m.home, m.epoch = server, c.epoch(server)
 			return
 		}
 		if err != nil || status != http.StatusBadGateway {
-			c.lose("%s cannot sign in: %d %q %v", m.user, status, body, err)
+			c.recordFailure("%s cannot sign in: %d %q %v", m.user, status, body, err)
 			return
 		}
 	}
-	c.lose("%s cannot sign in anywhere", m.user)
+	c.recordFailure("%s cannot sign in anywhere", m.user)
 }
 
-// visit asks who a client is. As long as its server was left in peace it must be there, signed in.
-func (c *crowd) visit(ctx context.Context, m *member) {
+// checkSession checks that a client is still signed in on its backend, unless that backend lost its sessions.
+func (c *userGroup) checkSession(ctx context.Context, m *stickyUser) {
 	if m.home == "" {
 		c.login(ctx, m)
 		return
 	}
-	status, server, body, err := c.ask(ctx, m, "GET", "/webapp/me", "")
-	peace := c.life(m.home) == m.life
+	status, server, body, err := c.request(ctx, m, "GET", "/webapp/me", "")
+	peace := c.epoch(m.home) == m.epoch
 	switch {
 	case err == nil && status == http.StatusOK && server == m.home && strings.Contains(body, `"`+m.user+`"`):
 	case peace:
-		c.lose("%s of %s: %d from %s %q %v", m.user, m.home, status, server, body, err)
+		c.recordFailure("%s of %s: %d from %s %q %v", m.user, m.home, status, server, body, err)
 		m.home = ""
 	default:
 		c.moved.Add(1)
@@ -137,22 +137,22 @@ func (c *crowd) visit(ctx context.Context, m *member) {
 	}
 }
 
-// round lets every client visit once.
-func (c *crowd) round(ctx context.Context) {
-	var hands sync.WaitGroup
+// round checks every client's session once.
+func (c *userGroup) round(ctx context.Context) {
+	var workers sync.WaitGroup
 	var next atomic.Int64
-	for range stickyHands {
-		hands.Go(func() {
+	for range stickyWorkers {
+		workers.Go(func() {
 			for i := next.Add(1) - 1; int(i) < len(c.clients); i = next.Add(1) - 1 {
-				c.visit(ctx, c.clients[i])
+				c.checkSession(ctx, c.clients[i])
 			}
 		})
 	}
-	hands.Wait()
+	workers.Wait()
 }
 
-// during lets the clients go on while something happens, and once more when it has.
-func (c *crowd) during(t *testing.T, what string, happens func()) {
+// runDuring runs rounds while action runs, and one more afterwards.
+func (c *userGroup) runDuring(t *testing.T, what string, action func()) {
 	t.Helper()
 	done := make(chan struct{})
 	ended := make(chan struct{})
@@ -167,25 +167,25 @@ func (c *crowd) during(t *testing.T, what string, happens func()) {
 			}
 		}
 	}()
-	happens()
+	action()
 	close(done)
 	<-ended
 	c.round(t.Context())
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for i, lost := range c.lost {
+	for i, lost := range c.failures {
 		if i < 10 {
 			t.Errorf("%s: %s", what, lost)
 		}
 	}
-	if len(c.lost) > 0 {
+	if len(c.failures) > 0 {
 		t.Log(process.LastLines(filepath.Join(c.farm.dir, "error.log"), 20))
 	}
-	c.lost = nil
+	c.failures = nil
 }
 
-// at counts the clients of a server.
-func (c *crowd) at(s *farmServer) (n int) {
+// countOn returns the number of clients on a backend.
+func (c *userGroup) countOn(s *farmServer) (n int) {
 	for _, m := range c.clients {
 		if m.home == s.name {
 			n++
@@ -194,56 +194,56 @@ func (c *crowd) at(s *farmServer) (n int) {
 	return n
 }
 
-// newcomers signs new clients in and counts them by server.
-func (c *crowd) newcomers(ctx context.Context, n int) map[string]int {
+// loginNewUsers signs in n new clients and counts them by backend.
+func (c *userGroup) loginNewUsers(ctx context.Context, n int) map[string]int {
 	went := map[string]int{}
 	for i := range n {
-		m := &member{user: fmt.Sprint("guest", i), cookies: map[string]string{}}
+		m := &stickyUser{user: fmt.Sprint("guest", i), cookies: map[string]string{}}
 		c.login(ctx, m)
 		went[m.home]++
 	}
 	return went
 }
 
-// TestClientsStayWithTheirServers: 200 clients with logins in the memory of Node.js servers keep them, whatever
-// happens to the other servers.
-func TestClientsStayWithTheirServers(t *testing.T) {
+// TestStickySessionsSurviveBackendChanges checks that 200 clients keep their in-memory sessions on Node.js backends,
+// whatever happens to the other backends.
+func TestStickySessionsSurviveBackendChanges(t *testing.T) {
 	t.Parallel()
 	f := newFarm(t, "../examples/app/server.js", 4, 2)
-	c := newCrowd(f)
+	c := newUserGroup(f)
 	n1, n2, n3, n4 := f.servers[0], f.servers[1], f.servers[2], f.servers[3]
-	c.during(t, "two servers", func() {})
-	if c.at(n1) < 50 || c.at(n2) < 50 {
-		t.Fatalf("%d and %d clients at two servers%s", c.at(n1), c.at(n2), process.LastLines(filepath.Join(f.dir, "error.log"), 20))
+	c.runDuring(t, "two servers", func() {})
+	if c.countOn(n1) < 50 || c.countOn(n2) < 50 {
+		t.Fatalf("%d and %d clients at two servers%s", c.countOn(n1), c.countOn(n2), process.LastLines(filepath.Join(f.dir, "error.log"), 20))
 	}
-	before := [2]int{c.at(n1), c.at(n2)}
-	c.during(t, "two are added", func() { n3.listed, n4.listed = true, true; f.reload() })
-	if now := [2]int{c.at(n1), c.at(n2)}; now != before {
+	before := [2]int{c.countOn(n1), c.countOn(n2)}
+	c.runDuring(t, "two are added", func() { n3.listed, n4.listed = true, true; f.reload() })
+	if now := [2]int{c.countOn(n1), c.countOn(n2)}; now != before {
 		t.Errorf("%v clients became %v", before, now)
 	}
-	c.during(t, "one is drained", func() { n1.draining = true; f.reload() })
-	if went := c.newcomers(t.Context(), 40); went["n1"] != 0 || went["n3"] == 0 || went["n4"] == 0 || c.at(n1) != before[0] {
-		t.Errorf("while n1 is drained newcomers went to %v, and %d of %d of its own are there", went, c.at(n1), before[0])
+	c.runDuring(t, "one is drained", func() { n1.draining = true; f.reload() })
+	if went := c.loginNewUsers(t.Context(), 40); went["n1"] != 0 || went["n3"] == 0 || went["n4"] == 0 || c.countOn(n1) != before[0] {
+		t.Errorf("while n1 is drained newcomers went to %v, and %d of %d of its own are there", went, c.countOn(n1), before[0])
 	}
-	c.during(t, "one is removed", func() { c.disturb(n2); n2.listed = false; f.reload() })
-	if c.at(n2) != 0 || c.moved.Load() == 0 || c.at(n3) == 0 {
-		t.Errorf("%d clients at a server that is removed, %d moved, %d elsewhere", c.at(n2), c.moved.Load(), c.at(n3))
+	c.runDuring(t, "one is removed", func() { c.invalidateSessions(n2); n2.listed = false; f.reload() })
+	if c.countOn(n2) != 0 || c.moved.Load() == 0 || c.countOn(n3) == 0 {
+		t.Errorf("%d clients at a server that is removed, %d moved, %d elsewhere", c.countOn(n2), c.moved.Load(), c.countOn(n3))
 	}
-	c.during(t, "one is killed", func() { c.disturb(n3); f.kill(n3) })
-	if c.at(n3) != 0 || c.at(n1) != before[0] {
-		t.Errorf("%d clients at a server that is dead, %d at the one that is drained", c.at(n3), c.at(n1))
+	c.runDuring(t, "one is killed", func() { c.invalidateSessions(n3); f.kill(n3) })
+	if c.countOn(n3) != 0 || c.countOn(n1) != before[0] {
+		t.Errorf("%d clients at a server that is dead, %d at the one that is drained", c.countOn(n3), c.countOn(n1))
 	}
-	c.during(t, "it is back", func() { f.raise(n3); n1.draining = false; f.reload() })
-	if c.at(n1) != before[0] {
-		t.Errorf("%d clients of %d at n1", c.at(n1), before[0])
+	c.runDuring(t, "it is back", func() { f.startServer(n3); n1.draining = false; f.reload() })
+	if c.countOn(n1) != before[0] {
+		t.Errorf("%d clients of %d at n1", c.countOn(n1), before[0])
 	}
 }
 
-// TestMeasureSticky lets ten minutes of everything happen to the servers.
+// TestMeasureSticky applies random actions to the backends for ten minutes.
 func TestMeasureSticky(t *testing.T) {
-	program.Measure(t)
+	program.SkipUnlessMeasuring(t)
 	f := newFarm(t, "../examples/app/server.js", 6, 4)
-	c := newCrowd(f)
+	c := newUserGroup(f)
 	rng := rand.New(rand.NewPCG(1, 2))
 	happened := map[string]int{}
 	const length = 10 * time.Minute
@@ -251,9 +251,9 @@ func TestMeasureSticky(t *testing.T) {
 	defer tick.Stop()
 	for end := time.Now().Add(length); time.Now().Before(end); <-tick.C {
 		s := f.servers[rng.IntN(len(f.servers))]
-		what := f.something(rng, s)
+		what := f.randomAction(rng, s)
 		happened[what]++
-		c.during(t, what, func() { f.happen(c, s, what) })
+		c.runDuring(t, what, func() { f.applyAction(c, s, what) })
 		if t.Failed() {
 			t.FailNow()
 		}
@@ -264,8 +264,8 @@ func TestMeasureSticky(t *testing.T) {
 	measured.Record(t, "sticky clients on moving ground", 1, figures)
 }
 
-// something chooses what may happen to a server so that at least one other takes new clients.
-func (f *farm) something(rng *rand.Rand, s *farmServer) string {
+// randomAction picks an action for a backend that leaves at least one other accepting new clients.
+func (f *farm) randomAction(rng *rand.Rand, s *farmServer) string {
 	others := 0
 	for _, o := range f.servers {
 		if o != s && o.usable() {
@@ -281,20 +281,20 @@ func (f *farm) something(rng *rand.Rand, s *farmServer) string {
 	return [...]string{"remove", "drain", "undrain", "kill"}[rng.IntN(4)]
 }
 
-// happen does it, and tells the crowd if clients lose their server.
-func (f *farm) happen(c *crowd, s *farmServer, what string) {
+// applyAction performs the action and notifies c if it destroys sessions.
+func (f *farm) applyAction(c *userGroup, s *farmServer, what string) {
 	switch what {
 	case "add":
 		s.listed, s.draining = true, false
 	case "remove":
-		c.disturb(s)
+		c.invalidateSessions(s)
 		s.listed = false
 	case "drain", "undrain":
 		s.draining = what == "drain"
 	case "kill":
-		c.disturb(s)
+		c.invalidateSessions(s)
 		f.kill(s)
-		f.raise(s)
+		f.startServer(s)
 		return
 	}
 	f.reload()

@@ -6,80 +6,80 @@ import (
 	"github.com/weir-lb/weir/cluster-test/network"
 )
 
-// cut are the stories of cables.
-func cut() []story {
-	return []story{
-		{"T05", "the leader is cut off from the other nodes", 3, true, func(d *day) {
+// networkScenarios returns the scenarios with network faults.
+func networkScenarios() []scenario {
+	return []scenario{
+		{"T05", "the leader is cut off from the other nodes", 3, true, func(d *scenarioEnv) {
 			leader := d.leader()
-			d.split(leader)
-			d.writes(d.others(leader)[0])
-			d.refuses(leader)
-			d.served(leader)
+			d.isolate(leader)
+			d.awaitWritable(d.others(leader)[0])
+			d.checkRejectsWrites(leader)
+			d.checkServes(leader)
 			d.net.Heal()
 		}},
-		{"T05b", "the cable of the leader is pulled", 3, true, func(d *day) {
+		{"T05b", "the cable of the leader is pulled", 3, true, func(d *scenarioEnv) {
 			leader := d.leader()
 			leader.unplug()
-			d.writes(d.others(leader)[0])
-			leader.plug()
+			d.awaitWritable(d.others(leader)[0])
+			leader.replug()
 		}},
-		{"T06", "five nodes fall apart into two, two and one", 5, true, func(d *day) {
-			d.split(d.nodes[0], d.nodes[1])
-			d.split(d.nodes[4])
+		{"T06", "five nodes fall apart into two, two and one", 5, true, func(d *scenarioEnv) {
+			d.isolate(d.nodes[0], d.nodes[1])
+			d.isolate(d.nodes[4])
 			for _, n := range d.nodes {
-				d.refuses(n)
-				d.served(n)
+				d.checkRejectsWrites(n)
+				d.checkServes(n)
 			}
 			d.net.Heal()
 		}},
-		{"T07", "what the leader sends does not reach a node, and the reverse", 3, true, func(d *day) {
+		{"T07", "what the leader sends does not reach a node, and the reverse", 3, true, func(d *scenarioEnv) {
 			leader := d.leader()
 			n := d.others(leader)[0]
 			d.net.Block(leader.host, n.host)
-			d.served(n)
-			d.writes(d.others(leader)[1])
-			d.adds(n) // through the third
+			d.checkServes(n)
+			d.awaitWritable(d.others(leader)[1])
+			d.addServer(n) // via the third node
 			d.net.Heal()
 			d.awaitFormed()
 			leader = d.leader()
 			n = d.others(leader)[0]
 			d.net.Block(n.host, leader.host)
-			d.served(n)
-			d.writes(d.others(leader)[1])
+			d.checkServes(n)
+			d.awaitWritable(d.others(leader)[1])
 			d.net.Heal()
 		}},
-		{"T08", "two nodes do not reach each other, and a third reaches both", 3, true, func(d *day) {
+		{"T08", "two nodes do not reach each other, and a third reaches both", 3, true, func(d *scenarioEnv) {
 			leader := d.leader()
 			others := d.others(leader)
-			d.net.Split(hosts(others[0]), hosts(others[1]))
-			d.lasts(5 * time.Second)
-			d.awaitFormed() // nobody is dead to anybody
+			d.net.Partition(hosts(others[0]), hosts(others[1]))
+			d.sleep(5 * time.Second)
+			d.awaitFormed() // no node sees another as unreachable
 			if now := d.leader(); now != leader {
 				d.t.Errorf("%s leads, no longer %s", now.name, leader.name)
 			}
 			d.net.Heal()
 		}},
-		{"T09", "one node alone does not reach a server", 3, true, func(d *day) {
+		{"T09", "one node alone does not reach a server", 3, true, func(d *scenarioEnv) {
 			n := d.nodes[0]
-			n.shun() // who is signed in at that server would have to sign in again
-			d.net.Split(hosts(n), []*network.Host{d.hosts["one"]})
-			n.awaitSeen("two")
+			n.markUnreachable() // clients of that backend would lose their sessions
+			d.net.Partition(hosts(n), []*network.Host{d.hosts["one"]})
+			n.awaitBackends("two")
 			for _, other := range d.others(n) {
-				if state, err := other.state(d.apps["one"]); err != nil || state != "up" {
+				if state, err := other.peerState(d.apps["one"]); err != nil || state != "up" {
 					d.t.Errorf("on %s it is %s, %v", other.name, state, err)
 				}
 			}
 			d.net.Heal()
-			d.everywhere("one two")
-			n.arrive()
+			d.awaitBackends("one two")
+			n.markUp()
 		}},
 		{"T42", "a partition heals, and the same node is cut off again", 3, true, partitionTwice},
-		{"T11", "a fifth of all packets of UDP is lost, then all", 3, true, func(d *day) {
+		{"T11", "a fifth of all packets of UDP is lost, then all", 3, true, func(d *scenarioEnv) {
 			for _, percent := range []int{20, 100} {
-				d.net.Lose(percent, true)
-				d.lasts(5 * time.Second)
+				d.net.SetPacketLoss(percent, true)
+				d.sleep(5 * time.Second)
 				d.awaitFormed()
-				d.writes(d.nodes[0])
+				d.awaitWritable(d.nodes[0])
 			}
 			d.net.Heal()
 		}},
@@ -87,13 +87,13 @@ func cut() []story {
 }
 
 // partitionTwice checks that logins made during a partition are on all nodes before the next one.
-func partitionTwice(d *day) {
+func partitionTwice(d *scenarioEnv) {
 	n := d.others(d.leader())[0]
-	d.split(n)
-	d.lasts(5 * time.Second) // until the others take it for dead
+	d.isolate(n)
+	d.sleep(5 * time.Second) // until the others consider it unreachable
 	d.net.Heal()
-	d.lasts(reconnectTime + 2*propagationTime)
-	d.split(n)
-	d.lasts(2 * time.Second)
+	d.sleep(reconnectTime + 2*propagationTime)
+	d.isolate(n)
+	d.sleep(2 * time.Second)
 	d.net.Heal()
 }

@@ -17,7 +17,7 @@ const (
 	propagationTime = time.Second
 	// reconnectTime is how soon after a partition or a pause nodes must be connected again.
 	reconnectTime = 3 * time.Second
-	// leaderGap is for how long no write may be acknowledged before the model doubts that there is a leader.
+	// leaderGap is how long without an acknowledged write the model still assumes that there is a leader.
 	leaderGap = 500 * time.Millisecond
 	// modelTick is the resolution of the model's clock.
 	modelTick = 100 * time.Millisecond
@@ -29,11 +29,11 @@ const (
 	longAgo = -time.Hour
 )
 
-// model derives what each node must know from the faults that a scenario has injected; it asks no node. Its clock
-// stands still while a node waits for a CPU, so a busy machine makes checks rarer instead of failing them.
+// model derives what each node must know from the faults that a scenario has injected, without querying any node. Its
+// clock pauses while a node waits for a CPU, so a busy machine makes checks rarer instead of failing them.
 type model struct {
 	cluster *cluster
-	reaches func(a, b *clusterNode) bool // whether packets pass at present
+	reaches func(a, b *clusterNode) bool // whether packets currently pass
 	// throttled is set while a scenario stops the nodes most of the time, which the kernel does not count as waiting.
 	throttled atomic.Bool
 
@@ -41,17 +41,17 @@ type model struct {
 	now          time.Duration
 	nodes        map[*clusterNode]*nodeModel
 	runs         int
-	lastFault    map[[2]*clusterNode]time.Duration // when a pair was last apart
+	lastFault    map[[2]*clusterNode]time.Duration // when each pair was last disconnected
 	lastAck      time.Time                         // of a replicated write
 	lastNoLeader time.Duration
-	waits        []time.Duration // for a CPU, in each of the last ticks
+	waits        []time.Duration // CPU wait in each recent tick
 	totalWait    time.Duration
 }
 
 // nodeModel is a run of a node, from its start to its stop. An upgrade does not end it.
 type nodeModel struct {
 	run    int
-	logins map[int]time.Duration // by run of any node: this one must have the logins made there before that time
+	logins map[int]time.Duration // by run ID: this node must have that run's logins from before this time
 }
 
 // stamp is where and when a login was made.
@@ -87,8 +87,8 @@ func (m *model) runClock(stop <-chan struct{}) {
 	for last := time.Now(); ; {
 		var longest time.Duration
 		for _, n := range m.cluster.nodes {
-			pid := n.serving()
-			total := measured.Waited(pid) / waitingThreads
+			pid := n.currentPID()
+			total := measured.RunqueueWait(pid) / waitingThreads
 			longest, waited[pid] = max(longest, total-waited[pid]), total
 		}
 		elapsed := time.Since(last)
@@ -106,7 +106,7 @@ func (m *model) runClock(stop <-chan struct{}) {
 	}
 }
 
-// advance lets time pass, for a part of which some node waited for a CPU.
+// advance advances the clock by elapsed, minus the time that a node waited for a CPU.
 func (m *model) advance(elapsed, waited time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -133,7 +133,7 @@ func (m *model) observeFaults() {
 	}
 }
 
-// connectedFor reports whether two nodes, if they ran, must have been connected for the last while.
+// connectedFor reports whether two running nodes must have been connected for at least the given time.
 func (m *model) connectedFor(a, b *clusterNode, while time.Duration) bool {
 	return m.now-m.lastFault[[2]*clusterNode{a, b}] > reconnectTime+while
 }
@@ -147,15 +147,15 @@ func (m *model) starved() bool {
 	return sum > reconnectTime*2/3
 }
 
-// waited returns for how long the clock has stood still.
+// waited returns the total time for which the clock was paused.
 func (m *model) waited() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.totalWait
 }
 
-// starting notes that a node is launched. The result is called when its ports are open: it must then have the logins of
-// the nodes that it reached meanwhile. A nil model does nothing.
+// starting records that a node is being launched. Call started once its ports are open; it must then have the logins of
+// the nodes it could reach meanwhile. It does nothing on a nil model.
 func (m *model) starting(n *clusterNode) (started func()) {
 	if m == nil {
 		return func() {}
@@ -185,8 +185,8 @@ func (m *model) starting(n *clusterNode) (started func()) {
 	}
 }
 
-// stopping notes that a node is told to end. The result is called after a graceful shutdown: the nodes that it reached
-// must then have all logins made there. A nil model does nothing.
+// stopping records that a node is being stopped. Call stopped after a graceful shutdown; the nodes it could reach must
+// then have all of its logins. It does nothing on a nil model.
 func (m *model) stopping(n *clusterNode) (stopped func()) {
 	if m == nil {
 		return func() {}
@@ -208,7 +208,7 @@ func (m *model) stopping(n *clusterNode) (stopped func()) {
 	}
 }
 
-// stamp returns the run of a node, 0 if there is none, and the time.
+// stamp returns the node's run ID, or 0 if it is not running, and the current time.
 func (m *model) stamp(n *clusterNode) stamp {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -218,7 +218,7 @@ func (m *model) stamp(n *clusterNode) stamp {
 	return stamp{0, m.now}
 }
 
-// acknowledged notes that a replicated write has succeeded, and returns the time.
+// acknowledged records a successful replicated write and returns the current time.
 func (m *model) acknowledged() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -274,7 +274,8 @@ func (m *model) settled(n *clusterNode) bool {
 	return m.connectedFor(n, n, 0) && !m.starved()
 }
 
-// TestModel checks that the model demands what the scenarios promise, and nothing of a node that is cut off or starved.
+// TestModel checks that the model requires what the scenarios guarantee, and nothing of a partitioned or CPU-starved
+// node.
 func TestModel(t *testing.T) {
 	t.Parallel()
 	a, b, c := &clusterNode{}, &clusterNode{}, &clusterNode{}

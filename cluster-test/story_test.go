@@ -18,88 +18,89 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// day is a bad one in the life of a cluster that is used: clients go on with their logins, operators change servers at every
-// node, and a story tells what goes wrong. Its verbs are those of the cluster and its nodes.
-type day struct {
+// scenarioEnv is a cluster under load on which a failure scenario runs. Clients use their sessions and operators change
+// servers on every node while the scenario injects faults through the methods of the cluster and its nodes.
+type scenarioEnv struct {
 	*cluster
-	visitors *visitors
+	users    *sessionClients
 	workload *workload
-	book     *book
-	days     int // how often it has lived
-	measured []string
+	history  *opHistory
+	runCount int // number of runUnderLoad calls
+	notes    []string
 }
 
-// story is a row of the table.
-type story struct {
-	id    string
-	what  string
-	nodes int
-	links bool // cables are cut, for which there must be a network
-	tell  func(d *day)
+// scenario is one failure scenario, a row of the result table.
+type scenario struct {
+	id           string
+	description  string
+	nodes        int
+	needsNetwork bool // injects network faults
+	run          func(d *scenarioEnv)
 }
 
-// How much there is to do on a bad day, and what is agreed on by all how soon after it.
+// The load during a scenario, and how soon afterwards replication must recover.
 const (
-	someClients   = 12
-	someOperators = 6
-	someServers   = 8
-	healing       = 5 * time.Second
-	stuck         = 30 * time.Second // after which nodes are asked what they do
+	scenarioClients   = 12
+	scenarioOperators = 6
+	scenarioServers   = 8
+	maxRecoveryTime   = 5 * time.Second
+	stackDumpTimeout  = 30 * time.Second
 )
 
-// newDay starts a cluster that is used, in a network where that is possible.
-func newDay(t *testing.T, s story) *day {
+// newScenarioEnv starts a cluster for a scenario, in network namespaces if possible.
+func newScenarioEnv(t *testing.T, s scenario) *scenarioEnv {
 	t.Helper()
 	var net *network.Network
-	if s.links || network.Possible() {
+	if s.needsNetwork || network.Available() {
 		net = network.New(t, "10.77.0.0/24")
 	}
-	d := &day{cluster: newClusterIn(t, net, s.nodes)}
-	d.proxied = "health_check uri=/health interval=1s; proxy_connect_timeout 1s; proxy_read_timeout 10s;"
+	d := &scenarioEnv{cluster: newClusterIn(t, net, s.nodes)}
+	d.locationConf = "health_check uri=/health interval=1s; proxy_connect_timeout 1s; proxy_read_timeout 10s;"
 	d.workload = newWorkload(d.cluster)
-	d.startApps("upstream many { zone many 1m; server 127.0.0.1:1; } " + d.workload.config + d.addVirtualIP())
+	d.startWithApps("upstream many { zone many 1m; server 127.0.0.1:1; } " + d.workload.config + d.addVirtualIP())
 	d.workload.prepare()
-	d.visitors = d.visit(someClients)
+	d.users = d.loginClients(scenarioClients)
 	return d
 }
 
-// live has clients and operators at work while the story is told, and checks what must be true of every day.
-func (d *day) live(tell func(d *day)) {
+// runUnderLoad runs a scenario while clients and operators are active, and checks the invariants common to all
+// scenarios.
+func (d *scenarioEnv) runUnderLoad(run func(d *scenarioEnv)) {
 	d.t.Helper()
 	working, stop := context.WithCancel(d.t.Context())
 	defer stop()
-	d.book = &book{cluster: d.cluster, part: d.days}
-	d.days++
-	d.visitors.stay(d.cluster, func() {
+	d.history = &opHistory{cluster: d.cluster, subnet: d.runCount}
+	d.runCount++
+	d.users.runDuring(d.cluster, func() {
 		var operators sync.WaitGroup
-		for who := range someOperators {
-			operators.Go(func() { d.book.work(working, who, someServers) })
+		for who := range scenarioOperators {
+			operators.Go(func() { d.history.runOperator(working, who, scenarioServers) })
 		}
 		d.workload.run(func() {
 			defer d.watchVirtualIP()()
-			tell(d)
-			d.heals()
+			run(d)
+			d.checkRecovers()
 		})
 		stop()
 		operators.Wait()
 	})
-	d.book.check(d.t)
-	d.measured[len(d.measured)-1] += "; " + d.workload.check()
-	d.await("the same servers on all nodes", d.equal)
+	d.history.check(d.t)
+	d.notes[len(d.notes)-1] += "; " + d.workload.check()
+	d.await("the same servers on all nodes", d.checkSameServers)
 }
 
-// heals waits until what is agreed on from now on is in force on every node.
-func (d *day) heals() {
+// checkRecovers waits until newly committed changes are applied on every node.
+func (d *scenarioEnv) checkRecovers() {
 	d.t.Helper()
-	began, before := time.Now(), d.waited()
-	late := time.AfterFunc(stuck, func() {
-		if time.Since(began)-max(0, d.waited()-before) > healing { // threads that have ended take theirs along
-			d.tellStacks()
+	startedAt, before := time.Now(), d.cpuWait()
+	late := time.AfterFunc(stackDumpTimeout, func() {
+		if time.Since(startedAt)-max(0, d.cpuWait()-before) > maxRecoveryTime { // exited threads are no longer counted
+			d.dumpStacks()
 		}
 	})
 	defer late.Stop()
 	d.awaitFormed()
-	index := d.changed(d.nodes[0])
+	index := d.addAndRemoveServer(d.nodes[0])
 	for _, n := range d.nodes {
 		d.await("all that was agreed on, at "+n.name, func() error {
 			s, err := n.client().Status(d.t.Context())
@@ -109,19 +110,19 @@ func (d *day) heals() {
 			return err
 		})
 	}
-	took := time.Since(began)
-	if waited := max(0, d.waited()-before); took-waited > healing {
+	took := time.Since(startedAt)
+	if waited := max(0, d.cpuWait()-before); took-waited > maxRecoveryTime {
 		d.t.Errorf("all nodes agree %v after the end, of which they waited %v for a processor", took, waited)
 	}
 	d.note("all agreed after %.1f s", took)
 }
 
-// changed has a server added at a node and removed again, and returns where that stands in the log.
-func (d *day) changed(n *clusterNode) uint64 {
+// addAndRemoveServer adds and removes a server through a node and returns the Raft log index.
+func (d *scenarioEnv) addAndRemoveServer(n *clusterNode) uint64 {
 	d.t.Helper()
 	for _, kind := range []string{"add", "remove"} {
-		what, request := deed{"10.1.0.1:80", kind, 1}, control.NewRequest()
-		d.await("a change at "+n.name, func() error { return what.ask(d.t.Context(), n, request) })
+		what, request := serverOp{"10.1.0.1:80", kind, 1}, control.NewRequestID()
+		d.await("a change at "+n.name, func() error { return what.send(d.t.Context(), n, request) })
 	}
 	s, err := n.client().Status(d.t.Context())
 	if err != nil {
@@ -130,8 +131,8 @@ func (d *day) changed(n *clusterNode) uint64 {
 	return s.Applied
 }
 
-// equal tells, by an error, that nodes know other servers than the first one.
-func (d *day) equal() error {
+// checkSameServers returns an error if any node's servers differ from the first node's.
+func (d *scenarioEnv) checkSameServers() error {
 	var first string
 	for _, n := range d.nodes {
 		list, err := n.client().Upstreams(d.t.Context())
@@ -140,7 +141,7 @@ func (d *day) equal() error {
 		}
 		for _, u := range list {
 			for i := range u.Servers {
-				u.Servers[i].Peers = nil // which are as this node sees them
+				u.Servers[i].Peers = nil // peer state is local to each node
 			}
 		}
 		text, err := json.Marshal(list)
@@ -154,23 +155,23 @@ func (d *day) equal() error {
 	return nil
 }
 
-// writes has a change made at a node, as soon as that is possible.
-func (d *day) writes(n *clusterNode) {
+// awaitWritable waits until a write through a node succeeds.
+func (d *scenarioEnv) awaitWritable(n *clusterNode) {
 	d.t.Helper()
-	began := time.Now()
-	d.changed(n)
-	d.note("changes again after %.1f s", time.Since(began))
+	startedAt := time.Now()
+	d.addAndRemoveServer(n)
+	d.note("changes again after %.1f s", time.Since(startedAt))
 }
 
-// adds has a server added at a node that may not hear what is agreed on.
-func (d *day) adds(n *clusterNode) {
+// addServer adds a server through a node that may not be receiving commits.
+func (d *scenarioEnv) addServer(n *clusterNode) {
 	d.t.Helper()
-	what, request := deed{"10.1.0.3:80", "add", 1}, control.NewRequest()
-	d.await("an addition at "+n.name, func() error { return what.ask(d.t.Context(), n, request) })
+	what, request := serverOp{"10.1.0.3:80", "add", 1}, control.NewRequestID()
+	d.await("an addition at "+n.name, func() error { return what.send(d.t.Context(), n, request) })
 }
 
-// refuses has a change refused at a node that knows no majority: within five seconds, or at once if nobody wants to wait.
-func (d *day) refuses(n *clusterNode) {
+// checkRejectsWrites waits until a node without a quorum rejects a write with NoQuorum.
+func (d *scenarioEnv) checkRejectsWrites(n *clusterNode) {
 	d.t.Helper()
 	d.await("a refusal at "+n.name, func() error {
 		client, wait := n.client(), time.Duration(0)
@@ -184,56 +185,56 @@ func (d *day) refuses(n *clusterNode) {
 	})
 }
 
-// rotates has a new key for cookies made at a node, as soon as all have the one before it.
-func (d *day) rotates(n *clusterNode) {
+// rotateCookieKey rotates the cookie key through a node, once all nodes have the previous key.
+func (d *scenarioEnv) rotateCookieKey(n *clusterNode) {
 	d.t.Helper()
 	d.await("another key", func() error {
-		_, err := n.client().Rotate(d.t.Context(), control.Rotation{Rings: []string{"sticky"}})
+		_, err := n.client().RotateKeys(d.t.Context(), control.RotateRequest{Rings: []string{"sticky"}})
 		return err
 	})
 }
 
-// served has a client without a cookie served by a node.
-func (d *day) served(n *clusterNode) {
+// checkServes checks that a node serves clients without cookies.
+func (d *scenarioEnv) checkServes(n *clusterNode) {
 	d.t.Helper()
-	if got := n.seen(4); strings.Trim(got, "onetw ") != "" {
+	if got := n.sampleBackends(4); strings.Trim(got, "onetw ") != "" {
 		d.t.Errorf("%s sends clients to %q", n.name, got)
 	}
 }
 
-// lasts lets things be as they are for a while.
-func (d *day) lasts(while time.Duration) {
+// sleep lets the current state persist for a while.
+func (d *scenarioEnv) sleep(while time.Duration) {
 	select {
 	case <-time.After(while):
 	case <-d.t.Context().Done():
 	}
 }
 
-// starve lets the nodes run for 10 of 50 ms only.
-func (d *day) starve(lasting time.Duration) {
+// throttleCPU lets the nodes run for only 10 of every 50 ms.
+func (d *scenarioEnv) throttleCPU(lasting time.Duration) {
 	d.model.throttled.Store(true)
 	defer d.model.throttled.Store(false)
 	for over := time.Now().Add(lasting); time.Now().Before(over); {
 		for _, n := range d.nodes {
 			n.Signal(syscall.SIGSTOP)
 		}
-		d.lasts(40 * time.Millisecond)
+		d.sleep(40 * time.Millisecond)
 		for _, n := range d.nodes {
 			n.Signal(syscall.SIGCONT)
 		}
-		d.lasts(10 * time.Millisecond)
+		d.sleep(10 * time.Millisecond)
 	}
 }
 
-// others are all nodes that run but one.
-func (d *day) others(but *clusterNode) []*clusterNode {
-	return slices.DeleteFunc(d.running(), func(n *clusterNode) bool { return n == but })
+// others returns all running nodes except one.
+func (d *scenarioEnv) others(except *clusterNode) []*clusterNode {
+	return slices.DeleteFunc(d.running(), func(n *clusterNode) bool { return n == except })
 }
 
-// split cuts nodes off from all others. Clients and servers reach them.
-func (d *day) split(off ...*clusterNode) {
+// isolate partitions nodes from the rest of the cluster. Clients and backends still reach them.
+func (d *scenarioEnv) isolate(off ...*clusterNode) {
 	rest := slices.DeleteFunc(slices.Clone(d.nodes), func(n *clusterNode) bool { return slices.Contains(off, n) })
-	d.net.Split(hosts(off...), hosts(rest...))
+	d.net.Partition(hosts(off...), hosts(rest...))
 }
 
 func hosts(nodes ...*clusterNode) (list []*network.Host) {
@@ -243,22 +244,22 @@ func hosts(nodes ...*clusterNode) (list []*network.Host) {
 	return list
 }
 
-// note adds to what the table tells of the story. Times are in seconds.
-func (d *day) note(format string, took time.Duration) {
-	d.measured = append(d.measured, fmt.Sprintf(format, took.Seconds()))
+// note adds a duration, in seconds, to the scenario's row in the result table.
+func (d *scenarioEnv) note(format string, took time.Duration) {
+	d.notes = append(d.notes, fmt.Sprintf(format, took.Seconds()))
 }
 
-// TestStories tells all stories, and prints a table.
+// TestStories runs all failure scenarios and prints a table.
 func TestStories(t *testing.T) {
-	program.Story(t)
-	buildWeir(t) // in nobody's time
-	t.Cleanup(printProofs)
+	program.SkipUnlessScenarios(t)
+	buildWeir(t) // keep the build out of the scenarios' timings
+	t.Cleanup(printCoveredScenarios)
 	fmt.Printf("%-4s %-62s %-7s %5s  %s\n", "", "story", "result", "s", "measured")
-	for _, s := range slices.Concat(killed(), cut(), upkept()) {
+	for _, s := range slices.Concat(crashScenarios(), networkScenarios(), maintenanceScenarios()) {
 		t.Run(s.id, func(t *testing.T) {
 			t.Parallel()
-			began := time.Now()
-			var d *day
+			startedAt := time.Now()
+			var d *scenarioEnv
 			defer func() {
 				result, measured := "ok", ""
 				if t.Failed() {
@@ -267,12 +268,12 @@ func TestStories(t *testing.T) {
 					result = "skipped"
 				}
 				if d != nil {
-					measured = strings.Join(d.measured, ", ")
+					measured = strings.Join(d.notes, ", ")
 				}
-				fmt.Fprintf(os.Stdout, "%-4s %-62s %-7s %5.1f  %s\n", s.id, s.what, result, time.Since(began).Seconds(), measured)
+				fmt.Fprintf(os.Stdout, "%-4s %-62s %-7s %5.1f  %s\n", s.id, s.description, result, time.Since(startedAt).Seconds(), measured)
 			}()
-			d = newDay(t, s)
-			d.live(s.tell)
+			d = newScenarioEnv(t, s)
+			d.runUnderLoad(s.run)
 		})
 	}
 }

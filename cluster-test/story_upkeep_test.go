@@ -6,10 +6,10 @@ import (
 	"strconv"
 )
 
-// withoutLoss repeats maintenance as often as the environment variable ROUNDS says, once by default. Meanwhile every
-// write must succeed at a node that runs.
-func withoutLoss(maintain func(d *day)) func(d *day) {
-	return func(d *day) {
+// withoutLoss repeats maintenance ROUNDS times (an environment variable, 1 by default). Every write on a running node
+// must succeed meanwhile.
+func withoutLoss(maintain func(d *scenarioEnv)) func(d *scenarioEnv) {
+	return func(d *scenarioEnv) {
 		rounds, err := strconv.Atoi(cmp.Or(os.Getenv("ROUNDS"), "1"))
 		if err != nil {
 			d.t.Fatalf("ROUNDS: %v", err)
@@ -21,44 +21,44 @@ func withoutLoss(maintain func(d *day)) func(d *day) {
 	}
 }
 
-// upkept are the stories of what an operator does to nodes on a good day.
-func upkept() []story {
-	return []story{
-		{"T23", "a node is drained, and its machine starts anew", 3, false, func(d *day) {
+// maintenanceScenarios returns the scenarios of planned maintenance.
+func maintenanceScenarios() []scenario {
+	return []scenario{
+		{"T23", "a node is drained, and its machine starts anew", 3, false, func(d *scenarioEnv) {
 			n := d.leader()
-			n.shun()
-			n.order("node", "drain", "--timeout", "5s")
+			n.markUnreachable()
+			n.cli("node", "drain", "--timeout", "5s")
 			n.kill()
 			n.start()
 		}},
-		{"T21b", "all nodes get a new program in place, one after the other", 3, false, withoutLoss(func(d *day) {
+		{"T21b", "all nodes get a new program in place, one after the other", 3, false, withoutLoss(func(d *scenarioEnv) {
 			if told, err := d.nodes[0].roll("restart"); err != nil {
 				d.t.Errorf("%v: %s", err, told)
 			}
 		})},
-		{"T21c", "weir upgrade runs on each node, one after the other", 3, false, withoutLoss(func(d *day) {
+		{"T21c", "weir upgrade runs on each node, one after the other", 3, false, withoutLoss(func(d *scenarioEnv) {
 			for _, n := range d.nodes {
 				n.upgrade()
 			}
 		})},
-		{"T21", "all nodes are restarted, one after the other", 3, false, withoutLoss(func(d *day) {
+		{"T21", "all nodes are restarted, one after the other", 3, false, withoutLoss(func(d *scenarioEnv) {
 			for _, n := range d.nodes {
 				n.quit()
-				if n.State() != "exit status 0" {
-					d.t.Errorf("%s: %s", n.name, n.State())
+				if n.ExitStatus() != "exit status 0" {
+					d.t.Errorf("%s: %s", n.name, n.ExitStatus())
 				}
 				n.start()
 				d.awaitFormed()
 			}
 		})},
-		{"T29", "keys of cookies change while a node hangs", 3, false, func(d *day) {
+		{"T29", "keys of cookies change while a node hangs", 3, false, func(d *scenarioEnv) {
 			hangs := d.nodes[2]
 			hangs.freeze()
-			d.rotates(d.nodes[0])
-			d.rotates(d.nodes[1])
+			d.rotateCookieKey(d.nodes[0])
+			d.rotateCookieKey(d.nodes[1])
 			hangs.thaw()
 			d.awaitFormed()
-			d.rotates(hangs)
+			d.rotateCookieKey(hangs)
 		}},
 	}
 }

@@ -14,14 +14,15 @@ import (
 const (
 	scenarioVIP = "10.77.0.200"
 
-	// How long after the last failure or repair the virtual IP may have no working holder, or two that reach each other.
-	// A single failure takes less than gapDead, which TestVirtualAddress checks; overlapping ones delay their detection.
+	// How long after the last failure or repair the virtual IP may have no working holder, or two that reach each
+	// other. A single failure takes less than maxFailoverOutage, which TestFailoverOfVirtualIP checks; overlapping ones
+	// delay their detection.
 	maxWithoutHolder = 5 * time.Second
 	maxTwoHolders    = 2 * time.Second
 )
 
 // addVirtualIP configures a virtual IP if the nodes are in network namespaces, and returns a server block for it.
-func (d *day) addVirtualIP() string {
+func (d *scenarioEnv) addVirtualIP() string {
 	if d.net == nil {
 		return ""
 	}
@@ -33,20 +34,20 @@ func (d *day) addVirtualIP() string {
 type vipViolation struct {
 	what     string
 	limit    time.Duration
-	since    time.Time     // zero: the condition does not hold
-	waited   time.Duration // for a processor, until then
+	since    time.Time     // zero while the condition does not hold
+	waited   time.Duration // total CPU wait at since
 	longest  time.Duration
 	reported bool
 }
 
 // observe records whether the condition holds now, and fails the test if it has for too long.
-func (v *vipViolation) observe(d *day, holds bool) {
+func (v *vipViolation) observe(d *scenarioEnv, holds bool) {
 	waited := func() time.Duration {
 		pids := []int{os.Getpid()}
 		for _, n := range d.nodes {
-			pids = append(pids, n.serving())
+			pids = append(pids, n.currentPID())
 		}
-		return measured.Waited(pids...)
+		return measured.RunqueueWait(pids...)
 	}
 	switch {
 	case !holds:
@@ -56,7 +57,7 @@ func (v *vipViolation) observe(d *day, holds bool) {
 	default:
 		took := time.Since(v.since)
 		v.longest = max(v.longest, took)
-		if took > v.limit && !v.reported && took-min(max(0, waited()-v.waited), maxExcused) > v.limit {
+		if took > v.limit && !v.reported && took-min(max(0, waited()-v.waited), maxCPUWaitAllowance) > v.limit {
 			v.reported = true
 			d.t.Errorf("the virtual IP has had %s since %s, for %v", v.what, v.since.Format("15:04:05.000"), took)
 		}
@@ -64,10 +65,10 @@ func (v *vipViolation) observe(d *day, holds bool) {
 }
 
 // topology describes which nodes run and which hosts reach each other, and reports whether any node can serve clients.
-func (d *day) topology() (text string, serving bool) {
+func (d *scenarioEnv) topology() (text string, serving bool) {
 	for _, n := range d.nodes {
-		serving = serving || n.runs.Load() && n.host.Reaches(d.clients)
-		text += fmt.Sprint(n.runs.Load(), n.ends.Load())
+		serving = serving || n.running.Load() && n.host.Reaches(d.clients)
+		text += fmt.Sprint(n.running.Load(), n.outages.Load())
 		for _, other := range d.nodes {
 			text += fmt.Sprint(n.host.Reaches(other.host))
 		}
@@ -77,7 +78,7 @@ func (d *day) topology() (text string, serving bool) {
 
 // vipHolders returns how many nodes have the virtual IP, and whether two of them reach each other. Nodes that cannot
 // exchange a frame have no way to agree on one holder.
-func (d *day) vipHolders() (count int, conflict bool) {
+func (d *scenarioEnv) vipHolders() (count int, conflict bool) {
 	var holders []*clusterNode
 	for _, n := range d.nodes {
 		if !hasAddress(n.host, scenarioVIP) {
@@ -92,7 +93,7 @@ func (d *day) vipHolders() (count int, conflict bool) {
 }
 
 // watchVirtualIP checks until stop is called that the virtual IP has exactly one working holder, except during a failover.
-func (d *day) watchVirtualIP() (stop func()) {
+func (d *scenarioEnv) watchVirtualIP() (stop func()) {
 	if d.net == nil {
 		return func() {}
 	}
@@ -103,7 +104,7 @@ func (d *day) watchVirtualIP() (stop func()) {
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		before, split := "", false
-		for ; ctx.Err() == nil; wait(ctx, 50*time.Millisecond) {
+		for ; ctx.Err() == nil; sleepCtx(ctx, 50*time.Millisecond) {
 			resp, err := client.Get("http://" + scenarioVIP + ":81/")
 			if err == nil {
 				resp.Body.Close()
@@ -122,8 +123,8 @@ func (d *day) watchVirtualIP() (stop func()) {
 	return func() {
 		cancel()
 		watching.Wait()
-		if none.longest > time.Second && len(d.measured) > 0 {
-			d.measured[len(d.measured)-1] += fmt.Sprintf(", virtual IP back after %.1f s", none.longest.Seconds())
+		if none.longest > time.Second && len(d.notes) > 0 {
+			d.notes[len(d.notes)-1] += fmt.Sprintf(", virtual IP back after %.1f s", none.longest.Seconds())
 		}
 	}
 }

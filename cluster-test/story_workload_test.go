@@ -21,8 +21,8 @@ import (
 // routes to one that is down.
 const rotationSize = 32
 
-// workload is the clients of a failure scenario that keep their connections. They log in (sticky learn … sync), write
-// keyval entries and set servers down through the API, and compare every response with the model.
+// workload is the set of keepalive clients in a failure scenario. They log in (sticky learn … sync), write keyval
+// entries and mark servers down through the API, and compare every response with the model.
 type workload struct {
 	cluster *cluster
 	model   *model
@@ -42,7 +42,7 @@ type workload struct {
 	entries  []keyvalEntry
 	down     [rotationSize]downState
 	up       int                 // the server of the rotation that is up
-	problems map[string][]string // by format
+	problems map[string][]string // by format string
 }
 
 type login struct {
@@ -78,7 +78,7 @@ func newWorkload(c *cluster) *workload {
 		keyval_zone zone=local:8m state=local.json; keyval $arg_key $local zone=local;`,
 		&rotation, w.startServer("backup"), w.startServer("a"), w.startServer("b"))
 	for _, n := range c.nodes {
-		certify(c.t, n.path(""))
+		writeGuideCert(c.t, n.path(""))
 		w.tlsAddr[n] = c.address(n.host, 3)
 		n.servers = fmt.Sprintf(`server { listen %s; listen %s ssl; server_name workload.test; http2 on;
 			ssl_certificate guide.crt; ssl_certificate_key guide.key; keepalive_requests 1000000; proxy_next_upstream off;
@@ -188,7 +188,7 @@ func (w *workload) check() (summary string) {
 		c.t.Errorf("%d times in %d requests:\n%s", len(list), w.requests.Load(), strings.Join(list[:min(len(list), 5)], "\n"))
 	}
 	if len(w.problems) > 0 {
-		c.tellLogs()
+		c.dumpLogs()
 	}
 	summary = fmt.Sprintf("checked %d logins, %d routes, %d writes", w.checkedLogins.Swap(0), w.checkedDown.Swap(0), len(w.entries))
 	w.logins, w.entries = w.logins[max(0, len(w.logins)-1000):], nil
@@ -196,7 +196,7 @@ func (w *workload) check() (summary string) {
 	for i := range w.down {
 		w.down[i].ambiguous = false
 	}
-	for _, n := range c.nodes { // or a long soak would fill the zones
+	for _, n := range c.nodes { // otherwise a long soak test would fill the zones
 		client.do(n, http.MethodDelete, "/api/9/http/keyvals/local", "", "")
 	}
 	client.do(c.nodes[0], http.MethodDelete, "/api/9/http/keyvals/synced", "", "")
@@ -235,13 +235,13 @@ func (w *workload) newClient(protocol int) *workloadClient {
 	p, transport := clientProtocols()[protocol%len(clientProtocols())], w.cluster.transport()
 	transport.Protocols, transport.TLSClientConfig = new(http.Protocols), &tls.Config{InsecureSkipVerify: true}
 	p.enable(transport.Protocols, true)
-	return &workloadClient{w, p, &http.Client{Transport: transport, Timeout: limit}}
+	return &workloadClient{w, p, &http.Client{Transport: transport, Timeout: testTimeout}}
 }
 
 // do sends a request, and returns status 0 if no response came. That is a problem unless the node was stopped or cut off.
 func (c *workloadClient) do(n *clusterNode, method, path, session, body string) (status int, response string) {
-	ends, reach := n.ends.Load(), n.reach.Load()
-	if !n.runs.Load() {
+	ends, reach := n.outages.Load(), n.reach.Load()
+	if !n.running.Load() {
 		return 0, ""
 	}
 	addr := n.addr
@@ -257,7 +257,7 @@ func (c *workloadClient) do(n *clusterNode, method, path, session, body string) 
 		c.http.CloseIdleConnections()
 		// A write that waits for a quorum may outlast the old process of an upgrade.
 		required := method == http.MethodGet || c.writesMustSucceed.Load()
-		if required && n.ends.Load() == ends && c.model.settled(n) {
+		if required && n.outages.Load() == ends && c.model.settled(n) {
 			c.problem("%s lost a request over %s: %v", n.name, c.name, err)
 		}
 		return 0, ""
@@ -294,16 +294,16 @@ func (c *workloadClient) get(n *clusterNode, path, session string) (body string,
 
 // write reports whether a request to the API was acknowledged.
 func (c *workloadClient) write(n *clusterNode, method, path, body string) bool {
-	ends := n.ends.Load()
+	ends := n.outages.Load()
 	status, response := c.do(n, method, "/api/9/http/"+path, "", body)
-	refused := status != 0 && status/100 != 2 && n.ends.Load() == ends
+	refused := status != 0 && status/100 != 2 && n.outages.Load() == ends
 	if refused && (status/100 == 4 || c.writesMustSucceed.Load() && c.model.settled(n)) {
 		c.problem("%s responded %d to %s %s over %s: %s", n.name, status, method, path, c.name, response)
 	}
 	return status/100 == 2
 }
 
-// anyNode returns a node that runs, if there is one.
+// anyNode returns a running node, if there is one.
 func (c *workloadClient) anyNode() *clusterNode {
 	if n, ok := randomElement(c.cluster.running()); ok {
 		return n
@@ -346,12 +346,12 @@ func (c *workloadClient) browse() {
 
 // checkLogin checks that no login is lost on a node that has it or can reach one that has it.
 func (c *workloadClient) checkLogin(n *clusterNode, l login) {
-	const queryTimeout = 250 * time.Millisecond // of a node that asks others for a session
+	const queryTimeout = 250 * time.Millisecond // how long a node waits for others to look up a session
 	had, reached := c.model.hasLogin(n, l.stamp)
 	if !had && !reached && mathrand.IntN(10) > 0 {
-		return // mostly, because in a partition the response takes queryTimeout
+		return // usually skip: in a partition the response takes queryTimeout
 	}
-	began, waited := time.Now(), c.model.waited()
+	startedAt, waited := time.Now(), c.model.waited()
 	server, ok := c.get(n, "/session/?slot="+c.otherSlot, l.session)
 	if ok && (had || reached) {
 		c.checkedLogins.Add(1)
@@ -359,7 +359,7 @@ func (c *workloadClient) checkLogin(n *clusterNode, l login) {
 	if !ok || server == c.loginServer {
 		return
 	}
-	took := time.Since(began)
+	took := time.Since(startedAt)
 	<-time.After(2 * modelTick) // until the model has seen a fault that has just begun
 	has, reaches := c.model.hasLogin(n, l.stamp)
 	if timedOut := took >= queryTimeout && c.model.waited()-waited > queryTimeout/2; had && has || reached && reaches && !timedOut {
@@ -372,7 +372,7 @@ func (c *workloadClient) checkRoute(n *clusterNode) {
 	c.mu.Lock()
 	before := c.down
 	c.mu.Unlock()
-	began := c.model.stamp(n).at
+	startedAt := c.model.stamp(n).at
 	current := c.model.hasWrite(n, longAgo)
 	name, ok := c.get(n, "/rotation", "")
 	i, err := strconv.Atoi(name)
@@ -383,7 +383,7 @@ func (c *workloadClient) checkRoute(n *clusterNode) {
 	c.mu.Lock()
 	after := c.down[i]
 	c.mu.Unlock()
-	if age := began - after.since; after == before[i] && after.down && age > propagationTime+modelTick && c.model.hasWrite(n, after.since) {
+	if age := startedAt - after.since; after == before[i] && after.down && age > propagationTime+modelTick && c.model.hasWrite(n, after.since) {
 		c.problem("%s routed a request over %s to server %d, which was set down %v before", n.name, c.name, i, age)
 	}
 }
@@ -418,7 +418,7 @@ func (c *workloadClient) writeEntry(n *clusterNode, zone string) {
 	c.entries = append(c.entries, e)
 }
 
-// rotate sets the next server of the rotation up, and then the present one down.
+// rotate marks the next server of the rotation up, then the current one down.
 func (c *workloadClient) rotate() {
 	n, next := c.anyNode(), (c.up+1)%rotationSize
 	if !c.model.mayLead(n) {

@@ -17,10 +17,10 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// secret starts a server of TLS that tells its name.
-func secret(t *testing.T, name string) string {
+// startTLSBackend starts a TLS server that responds with its name.
+func startTLSBackend(t *testing.T, name string) string {
 	t.Helper()
-	pair, err := selfsigned.Make(selfsigned.ECDSA, name)
+	pair, err := selfsigned.Generate(selfsigned.ECDSA, name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,19 +41,19 @@ func secret(t *testing.T, name string) string {
 			}
 			go func() {
 				defer c.Close()
-				_, _ = io.WriteString(c, name) // the client tells whether it came
+				_, _ = io.WriteString(c, name) // the client checks that it arrived
 			}()
 		}
 	}()
 	return l.Addr().String()
 }
 
-// Sessions of TLS go to the server that the client names, which is the one that decrypts them.
+// TLS sessions are routed by SNI to a backend, which terminates TLS.
 func TestStreamPassThrough(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, fmt.Sprintf(`events {} stream {
 		map $ssl_preread_server_name $to { a.example %s; b.example %s; default %s; }
-		server { listen 127.0.0.1:4430; ssl_preread on; proxy_pass $to; } }`, secret(t, "a.example"), secret(t, "b.example"), secret(t, "other.example")))
+		server { listen 127.0.0.1:4430; ssl_preread on; proxy_pass $to; } }`, startTLSBackend(t, "a.example"), startTLSBackend(t, "b.example"), startTLSBackend(t, "other.example")))
 	at := b.Addr("127.0.0.1:4430")
 	for name, want := range map[string]string{"a.example": "a.example", "b.example": "b.example", "c.example": "other.example"} {
 		c, err := tls.Dial("tcp", at, &tls.Config{ServerName: name, InsecureSkipVerify: true})
@@ -72,7 +72,7 @@ func TestStreamPassThrough(t *testing.T) {
 	}
 }
 
-// Clients of MQTT come back to the broker that has their session, by the id that they send first.
+// MQTT clients are routed by client ID to the broker that has their session.
 func TestStreamMQTT(t *testing.T) {
 	t.Parallel()
 	mosquitto, publish, subscribe := program.Need(t, "mosquitto"), program.Need(t, "mosquitto_pub"), program.Need(t, "mosquitto_sub")

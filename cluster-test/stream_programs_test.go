@@ -19,8 +19,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// asUser returns a command that an ordinary user runs, also where root runs the tests, as some servers insist on. The folder is
-// that user's.
+// asUser makes a command run as a non-root user even if the tests run as root, as some servers require. That user owns
+// dir.
 func asUser(t *testing.T, dir string, command ...string) []string {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -34,18 +34,18 @@ func asUser(t *testing.T, dir string, command ...string) []string {
 	return append([]string{program.Need(t, "setpriv"), "--reuid", user, "--regid", user, "--clear-groups", "--pdeathsig", "KILL"}, command...)
 }
 
-// openDir is a folder that another user can reach, unlike that of a test.
-func openDir(t *testing.T) string {
+// sharedTempDir returns a temporary directory that, unlike t.TempDir, other users can access.
+func sharedTempDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "weir-stream-")
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) }) // another user's files may still be written
+	t.Cleanup(func() { _ = os.RemoveAll(dir) }) // the other user may still be writing files
 	return dir
 }
 
-// startServer starts a server and waits until it takes connections.
+// startServer starts a server and waits until it accepts connections.
 func startServer(t *testing.T, addr netip.AddrPort, command ...string) *process.Process {
 	t.Helper()
 	name := filepath.Base(command[len(command)-1])
@@ -53,8 +53,8 @@ func startServer(t *testing.T, addr netip.AddrPort, command ...string) *process.
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { p.Stop(syscall.SIGQUIT, limit) })
-	err = p.Await(t.Context(), limit, func() error {
+	t.Cleanup(func() { p.Stop(syscall.SIGQUIT, testTimeout) })
+	err = p.Await(t.Context(), testTimeout, func() error {
 		c, err := net.Dial("tcp", addr.String())
 		if err == nil {
 			err = c.Close()
@@ -67,27 +67,28 @@ func startServer(t *testing.T, addr netip.AddrPort, command ...string) *process.
 	return p
 }
 
-// tcpGroup is a TCP group of two servers, and a program that uses it, with a new connection for each thing it does.
-type tcpGroup struct {
+// tcpUpstreamTest is a TCP upstream of two servers, and a client program that opens a new connection for each
+// operation.
+type tcpUpstreamTest struct {
 	*lbtest.Balancer
-	t       *testing.T
-	servers [2]netip.AddrPort
-	use     func(ctx context.Context, host, port string) *exec.Cmd
+	t             *testing.T
+	servers       [2]netip.AddrPort
+	clientCommand func(ctx context.Context, host, port string) *exec.Cmd
 }
 
-func (g *tcpGroup) conf(more string) string {
+func (g *tcpUpstreamTest) conf(more string) string {
 	return fmt.Sprintf(`events {} stream { upstream db { server %s; server %s%s; } server { listen 127.0.0.1:5000; proxy_pass db; } }`,
 		g.servers[0], g.servers[1], more)
 }
 
-// run starts the program; the function waits for its end.
-func (g *tcpGroup) run() (wait func() error) {
+// run starts the client program; wait waits for it to exit.
+func (g *tcpUpstreamTest) run() (wait func() error) {
 	g.t.Helper()
 	host, port, err := net.SplitHostPort(g.Addr("127.0.0.1:5000"))
 	if err != nil {
 		g.t.Fatal(err)
 	}
-	cmd := g.use(g.t.Context(), host, port)
+	cmd := g.clientCommand(g.t.Context(), host, port)
 	var out strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Start(); err != nil {
@@ -101,9 +102,9 @@ func (g *tcpGroup) run() (wait func() error) {
 	}
 }
 
-// survive drains one server and kills the other under the program's load: it notices nothing but the end of what the killed one had
-// in work.
-func (g *tcpGroup) survive(kill func()) {
+// checkDrainAndKill drains one server and kills the other under load. Only operations in flight on the killed server
+// may fail.
+func (g *tcpUpstreamTest) checkDrainAndKill(kill func()) {
 	g.t.Helper()
 	wait := g.run()
 	if _, err := g.Reload(g.conf(" drain")); err != nil {
@@ -117,21 +118,21 @@ func (g *tcpGroup) survive(kill func()) {
 	}
 	wait = g.run()
 	kill()
-	_ = wait() // it may have had something in work there
+	_ = wait() // it may have had operations in flight there
 	if err := g.run()(); err != nil {
 		g.t.Errorf("after a server was killed: %v", err)
 	}
 }
 
-// session is psql with one connection that lasts.
-type session struct {
+// psqlSession is psql with one long-lived connection.
+type psqlSession struct {
 	t   *testing.T
 	in  *os.File
 	out *bufio.Scanner
 }
 
-// server tells which server answers, by its port.
-func (s *session) server() string {
+// server returns the port of the server that responds.
+func (s *psqlSession) server() string {
 	s.t.Helper()
 	if _, err := fmt.Fprintln(s.in, "SELECT inet_server_port();"); err != nil {
 		s.t.Fatal(err)
@@ -142,7 +143,7 @@ func (s *session) server() string {
 	return s.out.Text()
 }
 
-func openSession(t *testing.T, host, port string) *session {
+func openPsqlSession(t *testing.T, host, port string) *psqlSession {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), program.Need(t, "psql"), "-XqAt", "-h", host, "-p", port, "-U", "test", "postgres")
 	in, write, err := os.Pipe()
@@ -164,17 +165,17 @@ func openSession(t *testing.T, host, port string) *session {
 		_ = cmd.Wait() // its server may have been killed
 		read.Close()
 	})
-	return &session{t: t, in: write, out: bufio.NewScanner(read)}
+	return &psqlSession{t: t, in: write, out: bufio.NewScanner(read)}
 }
 
 func TestStreamPostgres(t *testing.T) {
 	t.Parallel()
-	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres") // where Debian keeps it; the pattern is right
+	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres") // Debian's location; the pattern is valid
 	if len(found) == 0 {
 		found = []string{program.Need(t, "postgres")}
 	}
 	postgres, pgbench := found[len(found)-1], program.Need(t, "pgbench")
-	dir := openDir(t)
+	dir := sharedTempDir(t)
 	script := filepath.Join(t.TempDir(), "select.sql")
 	if err := os.WriteFile(script, []byte("SELECT 1;"), 0o644); err != nil {
 		t.Fatal(err)
@@ -187,7 +188,7 @@ func TestStreamPostgres(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), "cp", "-a", first, filepath.Join(dir, "1")).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	g := &tcpGroup{t: t, use: func(ctx context.Context, host, port string) *exec.Cmd {
+	g := &tcpUpstreamTest{t: t, clientCommand: func(ctx context.Context, host, port string) *exec.Cmd {
 		return exec.CommandContext(ctx, pgbench, "-nC", "-h", host, "-p", port, "-U", "test", "-c", "4", "-t", "10", "-f", script, "postgres")
 	}}
 	var running [2]*process.Process
@@ -198,13 +199,13 @@ func TestStreamPostgres(t *testing.T) {
 	}
 	g.Balancer = lbtest.Start(t, g.conf(""))
 
-	host, port, _ := net.SplitHostPort(g.Addr("127.0.0.1:5000")) // which is one
-	one, other := openSession(t, host, port), openSession(t, host, port)
+	host, port, _ := net.SplitHostPort(g.Addr("127.0.0.1:5000")) // always a valid address
+	one, other := openPsqlSession(t, host, port), openPsqlSession(t, host, port)
 	before := one.server()
 	if before == other.server() {
 		t.Error("two sessions are with one server")
 	}
-	g.survive(func() { running[0].Stop(syscall.SIGQUIT, limit) })
+	g.checkDrainAndKill(func() { running[0].Stop(syscall.SIGQUIT, testTimeout) })
 	if before == fmt.Sprint(g.servers[0].Port()) {
 		one = other
 	}
@@ -216,7 +217,7 @@ func TestStreamPostgres(t *testing.T) {
 func TestStreamRedis(t *testing.T) {
 	t.Parallel()
 	redis, benchmark := program.Need(t, "redis-server"), program.Need(t, "redis-benchmark")
-	g := &tcpGroup{t: t, use: func(ctx context.Context, host, port string) *exec.Cmd {
+	g := &tcpUpstreamTest{t: t, clientCommand: func(ctx context.Context, host, port string) *exec.Cmd {
 		return exec.CommandContext(ctx, benchmark, "-h", host, "-p", port, "-k", "0", "-c", "10", "-n", "300", "-t", "set", "-q")
 	}}
 	var running [2]*process.Process
@@ -225,5 +226,5 @@ func TestStreamRedis(t *testing.T) {
 		running[i] = startServer(t, g.servers[i], redis, "--bind", "127.0.0.1", "--port", fmt.Sprint(g.servers[i].Port()), "--save", "", "--dir", t.TempDir())
 	}
 	g.Balancer = lbtest.Start(t, g.conf(""))
-	g.survive(func() { running[0].Stop(syscall.SIGKILL, limit) })
+	g.checkDrainAndKill(func() { running[0].Stop(syscall.SIGKILL, testTimeout) })
 }

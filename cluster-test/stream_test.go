@@ -20,7 +20,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// Many clients ask two name servers, each by a socket of its own, and go on asking while one is taken out, and when one is killed.
+// Many clients, each with its own socket, query two DNS servers while one is removed and when one is killed.
 func TestStreamDNS(t *testing.T) {
 	t.Parallel()
 	start := func(answer string) (netip.AddrPort, *process.Process) {
@@ -61,14 +61,14 @@ func TestStreamDNS(t *testing.T) {
 	if got := ask(" down"); got[ofOne] != 200 {
 		t.Errorf("the second is down: %v", got)
 	}
-	first.Stop(syscall.SIGKILL, limit)
+	first.Stop(syscall.SIGKILL, testTimeout)
 	if got := ask(""); got[ofTwo] != 200 {
 		t.Errorf("the first was killed: %v", got)
 	}
 }
 
-// startNamed starts a server that says what name holds, and hangs up.
-func startNamed(t *testing.T, name *atomic.Value) string {
+// startNamedTCPBackend starts a server that sends the current value of name and closes the connection.
+func startNamedTCPBackend(t *testing.T, name *atomic.Value) string {
 	l := listenTCP(t)
 	go func() {
 		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
@@ -79,13 +79,13 @@ func startNamed(t *testing.T, name *atomic.Value) string {
 	return l.Addr().String()
 }
 
-// greetings tells what clients of a hundred addresses hear at a node.
+// greetings returns what clients from 100 source addresses receive through a node.
 func greetings(n *clusterNode) (all []string) {
 	for i := range byte(100) {
 		var said []byte
 		if conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IP{127, 0, 0, 1 + i}}}).Dial("tcp", n.addr); err == nil {
-			conn.SetDeadline(time.Now().Add(limit))
-			said, _ = io.ReadAll(conn) // the caller misses it
+			conn.SetDeadline(time.Now().Add(testTimeout))
+			said, _ = io.ReadAll(conn) // the caller detects missing data
 			conn.Close()
 		}
 		all = append(all, string(said))
@@ -93,19 +93,19 @@ func greetings(n *clusterNode) (all []string) {
 	return all
 }
 
-// Every node takes a client to the same server, also when one was added at a single node, and when one falls ill. There are more
-// nodes than check a server.
+// Every node routes a client to the same backend, also after one is added through a single node and when one fails. The
+// cluster has more nodes than probers per backend.
 func TestStreamInCluster(t *testing.T) {
 	t.Parallel()
 	var names [3]atomic.Value
 	for i := range names {
 		names[i].Store(fmt.Sprint("well", i))
 	}
-	c, one, two := newCluster(t, 4), startNamed(t, &names[0]), startNamed(t, &names[1])
+	c, one, two := newCluster(t, 4), startNamedTCPBackend(t, &names[0]), startNamedTCPBackend(t, &names[1])
 	for _, n := range c.nodes {
 		n.http = fmt.Sprintf(`} stream { match m { expect well; } upstream u { zone u 64k; hash $remote_addr consistent; server %s; server %s; }
 			server { listen %s; proxy_pass u; health_check interval=200ms match=m; }`, one, two, n.addr)
-		n.write()
+		n.writeConf()
 	}
 	c.start()
 	alike := func(servers ...string) {
@@ -121,13 +121,13 @@ func TestStreamInCluster(t *testing.T) {
 		})
 	}
 	alike("well0", "well1")
-	c.nodes[1].order("upstream", "add", "stream/u", startNamed(t, &names[2]))
+	c.nodes[1].cli("upstream", "add", "stream/u", startNamedTCPBackend(t, &names[2]))
 	alike("well0", "well1", "well2")
 	names[0].Store("ill")
 	alike("well1", "well2")
 }
 
-// nginx behind weir learns by the PROXY protocol who its clients are.
+// nginx behind weir gets client addresses through the PROXY protocol.
 func TestStreamProxyProtocol(t *testing.T) {
 	t.Parallel()
 	dir, server := t.TempDir(), loopback.Free(t)
@@ -144,10 +144,10 @@ func TestStreamProxyProtocol(t *testing.T) {
 		server { listen 127.0.0.1:8002; proxy_pass %[1]s; proxy_protocol v2; } }`, server))
 	for _, written := range []string{"127.0.0.1:8001", "127.0.0.1:8002"} {
 		c := b.Dial(written)
-		reply := c.Ask("GET / HTTP/1.1\nHost: a\nConnection: close")
+		response := c.Do("GET / HTTP/1.1\nHost: a\nConnection: close")
 		want := fmt.Sprintf("%s to %d", c.Conn.LocalAddr(), netip.MustParseAddrPort(b.Addr(written)).Port())
-		if reply.Status != 200 || reply.Body != want {
-			t.Errorf("%s: nginx says %d %q, want %q", written, reply.Status, reply.Body, want)
+		if response.Status != 200 || response.Body != want {
+			t.Errorf("%s: nginx says %d %q, want %q", written, response.Status, response.Body, want)
 		}
 	}
 }

@@ -62,11 +62,11 @@ func (s service) openSession(backend net.Listener) {
 // TestSystemdUnit starts, reloads, restarts, upgrades and crashes the service while an idle session is open.
 func TestSystemdUnit(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
+	program.NeedRoot(t)
 	program.Need(t, "curl")
 	binary := buildWeir(t)
 	s := service{network.New(t, "10.88.7.0/24").Machine("shop", "10.88.7.1", filepath.Dir(binary)), t}
-	unit, err := os.ReadFile(filepath.Join(top, "cmd/package/linux/weir.service"))
+	unit, err := os.ReadFile(filepath.Join(repoRoot, "cmd/package/linux/weir.service"))
 	if err == nil {
 		err = os.WriteFile(s.Path("/etc/systemd/system/weir.service"), unit, 0o644)
 	}

@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// tunnel is a WebSocket that an application server echoes.
+// tunnel is a WebSocket connection to an echoing backend.
 type tunnel struct {
 	net.Conn
 	in *bufio.Reader
 }
 
-// openTunnel opens one over a connection.
+// openTunnel performs the WebSocket handshake on conn.
 func openTunnel(conn net.Conn) (*tunnel, error) {
 	w := &tunnel{Conn: conn, in: bufio.NewReader(conn)}
-	if err := conn.SetDeadline(time.Now().Add(limit)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(testTimeout)); err != nil {
 		return nil, err
 	}
 	fmt.Fprint(conn, "GET /wstunnel/ HTTP/1.1\r\nHost: weir\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"+
@@ -30,18 +30,18 @@ func openTunnel(conn net.Conn) (*tunnel, error) {
 	return w, err
 }
 
-// echo sends a message, and is an error where it does not come back.
+// echo sends a message and returns an error unless it is echoed.
 func (w *tunnel) echo() error {
-	// A text frame, masked with zeros, and what comes back.
-	const message, reply = "\x81\x84\x00\x00\x00\x00ping", "\x81\x04ping"
-	if err := w.SetDeadline(time.Now().Add(limit)); err != nil {
+	// A text frame with a zero mask, and the expected echo.
+	const message, response = "\x81\x84\x00\x00\x00\x00ping", "\x81\x04ping"
+	if err := w.SetDeadline(time.Now().Add(testTimeout)); err != nil {
 		return err
 	}
 	if _, err := io.WriteString(w, message); err != nil {
 		return err
 	}
-	buf := make([]byte, len(reply))
-	if _, err := io.ReadFull(w.in, buf); err != nil || string(buf) != reply {
+	buf := make([]byte, len(response))
+	if _, err := io.ReadFull(w.in, buf); err != nil || string(buf) != response {
 		return fmt.Errorf("echo: %q %w", buf, err)
 	}
 	return nil

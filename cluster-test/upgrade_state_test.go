@@ -19,13 +19,13 @@ const lastWithoutReplication = "262c154"
 // loginSite is a cluster with learned sessions and two keyval zones.
 type loginSite struct {
 	*cluster
-	client *http.Client // keeps its connections
+	client *http.Client // uses keepalive
 	ids    atomic.Int64
 }
 
 func startLoginSite(t *testing.T, nodes int, binary string) *loginSite {
 	t.Helper()
-	s := &loginSite{cluster: newCluster(t, nodes), client: &http.Client{Timeout: limit, Transport: &http.Transport{}}}
+	s := &loginSite{cluster: newCluster(t, nodes), client: &http.Client{Timeout: testTimeout, Transport: &http.Transport{}}}
 	servers := ""
 	for i := range 3 {
 		backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -41,12 +41,12 @@ func startLoginSite(t *testing.T, nodes int, binary string) *loginSite {
 		n.http = fmt.Sprintf(`upstream app { zone app 64k; %s sticky learn create=$upstream_cookie_sid lookup=$arg_sid zone=sessions:8m header sync; }
 			keyval_zone zone=local:8m state=%s; keyval_zone zone=synced:8m sync;
 			server { listen %s; location / { proxy_pass http://app; } location /api { api write=on; } }`, servers, n.path("keyval.json"), n.addr)
-		n.write()
+		n.writeConf()
 	}
-	present := s.program
-	s.program = binary
+	present := s.binary
+	s.binary = binary
 	s.start()
-	s.program = present
+	s.binary = present
 	t.Cleanup(s.client.CloseIdleConnections)
 	for _, n := range s.nodes {
 		s.await("a write through "+n.name, func() error {
@@ -143,13 +143,13 @@ func TestUpgradeAcrossReplication(t *testing.T) {
 	n := s.nodes[0]
 	var checks []func(*clusterNode)
 	var local, synced []string
-	for _, binary := range []string{s.program, former, s.program, s.program} {
+	for _, binary := range []string{s.binary, former, s.binary, s.binary} {
 		for range 6 {
 			checks = append(checks, s.login(n))
 		}
 		local, synced = append(local, s.addKey(n, "local")), append(synced, s.addKey(n, "synced"))
-		n.order("upgrade", "--binary", binary, "--watch", "300ms")
-		n.follow()
+		n.cli("upgrade", "--binary", binary, "--watch", "300ms")
+		n.adoptNewProcess()
 		for _, check := range checks {
 			check(n)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// peakMemory returns the most resident memory that a process has had, in bytes; residentMemory what it has.
+// peakMemory returns a process's peak RSS in bytes; residentMemory returns its current RSS.
 func peakMemory(t *testing.T, pid int) int     { return memory(t, pid, "VmHWM") }
 func residentMemory(t *testing.T, pid int) int { return memory(t, pid, "VmRSS") }
 
@@ -37,7 +37,7 @@ func memory(t *testing.T, pid int, line string) int {
 	return kB << 10
 }
 
-// zeros is a body without an end.
+// zeros is an endless reader of zero bytes.
 type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) {
@@ -45,21 +45,22 @@ func (zeros) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// upload sends a long body over HTTP/2 through weir, buffered and not, and returns what weir's memory has grown by.
-func upload(t *testing.T, size int64) (grown int) {
+// uploadMemoryGrowth sends a large body through weir over HTTP/2, with and without buffering, and returns the growth of
+// weir's memory.
+func uploadMemoryGrowth(t *testing.T, size int64) (grown int) {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		n, err := io.Copy(io.Discard, r.Body)
 		fmt.Fprint(w, n, " ", err)
 	}))
 	t.Cleanup(server.Close)
-	b := &binary{dir: t.TempDir(), addr: freeAddress(t)}
-	b.put(t, fmt.Sprintf(`error_log error.log; pid weir.pid; events {} http { access_log off; client_max_body_size 0;
+	b := &weirProcess{dir: t.TempDir(), addr: freeAddress(t)}
+	b.replaceConf(t, fmt.Sprintf(`error_log error.log; pid weir.pid; events {} http { access_log off; client_max_body_size 0;
 		client_body_temp_path %s; server { listen %s; http2 on;
 			location / { proxy_pass %s; } location /straight { proxy_request_buffering off; proxy_pass %[3]s; } } }`,
 		filepath.Join(b.dir, "body"), b.addr, server.URL))
 	b.start(t)
-	before := peakMemory(t, b.ID())
+	before := peakMemory(t, b.PID())
 	protocols := new(http.Protocols)
 	protocols.SetUnencryptedHTTP2(true)
 	client := &http.Client{Transport: &http.Transport{Protocols: protocols}}
@@ -75,27 +76,27 @@ func upload(t *testing.T, size int64) (grown int) {
 			t.Errorf("%s: %s %s, %q, want %q, %v", path, resp.Proto, resp.Status, body, want, err)
 		}
 	}
-	return peakMemory(t, b.ID()) - before
+	return peakMemory(t, b.PID()) - before
 }
 
-// uploadBound is how much memory an upload may cost, however long it is.
-const uploadBound = 24 << 20
+// maxUploadMemory is the memory budget for an upload of any size.
+const maxUploadMemory = 24 << 20
 
-// TestUploadTakesLittleMemory sends a body several times as long as the memory it may take.
+// TestUploadTakesLittleMemory sends a body several times larger than the memory budget.
 func TestUploadTakesLittleMemory(t *testing.T) {
 	t.Parallel()
-	grown := upload(t, 6*uploadBound)
+	grown := uploadMemoryGrowth(t, 6*maxUploadMemory)
 	t.Logf("%.1f MB", float64(grown)/(1<<20))
-	if grown > uploadBound {
-		t.Errorf("an upload of %d MB took %d MB", 6*uploadBound>>20, grown>>20)
+	if grown > maxUploadMemory {
+		t.Errorf("an upload of %d MB took %d MB", 6*maxUploadMemory>>20, grown>>20)
 	}
 }
 
 // TestMeasureUpload sends 1 GB.
 func TestMeasureUpload(t *testing.T) {
-	program.Measure(t)
-	grown := upload(t, 1<<30)
-	if grown > uploadBound {
+	program.SkipUnlessMeasuring(t)
+	grown := uploadMemoryGrowth(t, 1<<30)
+	if grown > maxUploadMemory {
 		t.Errorf("an upload took %d MB", grown>>20)
 	}
 	measured.Record(t, "1 GB is sent over HTTP/2, buffered and not", 2, fmt.Sprintf("weir's memory grew by %.1f MB", float64(grown)/(1<<20)))

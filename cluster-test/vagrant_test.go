@@ -14,21 +14,22 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// TestVagrant sets up the machines of vagrant/Vagrantfile by its scripts, and takes the walk of vagrant/README.md.
+// TestVagrant provisions the machines of vagrant/Vagrantfile with its scripts and follows the walkthrough in
+// vagrant/README.md.
 func TestVagrant(t *testing.T) {
-	program.Story(t)
+	program.SkipUnlessScenarios(t)
 	t.Parallel()
 	for _, name := range []string{"node", "dnsmasq", "curl", "openssl"} {
 		program.Need(t, name)
 	}
 	net := network.New(t, "192.168.33.0/24")
-	net.Host("host", "192.168.33.1") // the computer on which Vagrant runs
-	weir := synced(t)
-	f := &follower{t: t, machines: map[string]*network.Machine{}, nodes: []string{"lb1", "lb2", "lb3"}}
+	net.Host("host", "192.168.33.1") // the computer that runs Vagrant
+	weir := makeSyncedDir(t)
+	f := &docRunner{t: t, machines: map[string]*network.Machine{}, nodes: []string{"lb1", "lb2", "lb3"}}
 	f.adapt = func(_, text string) string {
 		return strings.NewReplacer("--timeout 1m", "--timeout 2s", "--binary /usr/sbin/weir", "--binary /usr/sbin/weir --watch 1s").Replace(text)
 	}
-	text, err := os.ReadFile(filepath.Join(top, "vagrant", "Vagrantfile"))
+	text, err := os.ReadFile(filepath.Join(repoRoot, "vagrant", "Vagrantfile"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,23 +44,23 @@ func TestVagrant(t *testing.T) {
 	}
 	f.client = f.machines["client"].Host
 
-	f.visit("https://192.168.33.20/webapp/")
-	f.follow("vagrant/README.md", "## Look")
-	f.killVisited()
-	f.follow("vagrant/README.md", "## Drain a node")
-	f.follow("vagrant/README.md", "## Upgrade all nodes")
-	f.visit("https://192.168.33.20/webapp/")
+	f.awaitSite("https://192.168.33.20/webapp/")
+	f.runSection("vagrant/README.md", "## Look")
+	f.powerOffHolderUnderLoad()
+	f.runSection("vagrant/README.md", "## Drain a node")
+	f.runSection("vagrant/README.md", "## Upgrade all nodes")
+	f.awaitSite("https://192.168.33.20/webapp/")
 }
 
-// killVisited switches off the node that holds the site's address while the client visits it.
-func (f *follower) killVisited() {
+// powerOffHolderUnderLoad powers off the node that holds the virtual IP while the client sends requests.
+func (f *docRunner) powerOffHolderUnderLoad() {
 	f.t.Helper()
-	client, patience := f.machines["client"], fmt.Sprint(int(limit.Seconds()))
+	client, timeout := f.machines["client"], fmt.Sprint(int(testTimeout.Seconds()))
 	visits := client.Shell("visit 8 >/tmp/visits")
 	if err := visits.Start(); err != nil {
 		f.t.Fatal(err)
 	}
-	client.Run("timeout " + patience + " sh -c 'until grep -q answer /tmp/visits; do :; done'")
+	client.Run("timeout " + timeout + " sh -c 'until grep -q answer /tmp/visits; do :; done'")
 	holder := f.holder()
 	holder.PowerOff()
 	if err := visits.Wait(); err != nil {
@@ -69,16 +70,16 @@ func (f *follower) killVisited() {
 	if f.t.Logf("%s held the address; the client saw:\n%s", holder.Name, seen); len(regexp.MustCompile(`answer from app[12]`).FindAllString(seen, -1)) < 2 {
 		f.t.Error("the client was not served before and after")
 	}
-	f.visit("https://192.168.33.20/webapp/")
+	f.awaitSite("https://192.168.33.20/webapp/")
 	holder.PowerOn()
 }
 
-// synced makes the folder that the machines see as /weir, as vagrant up does.
-func synced(t *testing.T) string {
+// makeSyncedDir creates the directory that the machines see as /weir, as `vagrant up` does.
+func makeSyncedDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	for _, part := range []string{"vagrant", "examples/app"} {
-		if err := os.CopyFS(filepath.Join(dir, part), os.DirFS(filepath.Join(top, part))); err != nil {
+		if err := os.CopyFS(filepath.Join(dir, part), os.DirFS(filepath.Join(repoRoot, part))); err != nil {
 			t.Fatal(err)
 		}
 	}

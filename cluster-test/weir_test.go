@@ -16,47 +16,48 @@ import (
 	"github.com/weir-lb/weir/node"
 )
 
-// limit bounds every wait of the tests with whole nodes.
-const limit = time.Minute
+// testTimeout bounds every wait in these tests.
+const testTimeout = time.Minute
 
-// weir is a whole node in this process that serves on one address.
+// weir is a complete in-process node that serves on one address.
 type weir struct {
-	t      testing.TB
-	file   string
-	addr   string
-	orders chan node.Order
-	done   chan error
-	http   *http.Client
+	t        testing.TB
+	file     string
+	addr     string
+	commands chan node.Command
+	done     chan error
+	http     *http.Client
 
 	mu  sync.Mutex
 	log bytes.Buffer
 }
 
-// startWeir runs a node until the test ends. The text is what stands in http; LISTEN in it is the address to serve on.
+// startWeir runs a node until the test ends. conf is the content of the http block, with LISTEN standing for the listen
+// address.
 func startWeir(t testing.TB, conf string) *weir {
 	t.Helper()
 	dir := t.TempDir()
 	w := &weir{
-		t: t, file: filepath.Join(dir, "weir.conf"), addr: freeAddress(t), orders: make(chan node.Order), done: make(chan error, 1),
-		http: &http.Client{Timeout: limit, Transport: &http.Transport{MaxIdleConnsPerHost: 64}},
+		t: t, file: filepath.Join(dir, "weir.conf"), addr: freeAddress(t), commands: make(chan node.Command), done: make(chan error, 1),
+		http: &http.Client{Timeout: testTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 64}},
 	}
-	w.write(conf)
+	w.writeConf(conf)
 	ready := make(chan struct{})
 	n, err := node.New(node.Options{File: w.file, ErrorLog: node.StderrLog, Version: "test", Stderr: w, Ready: func() error { close(ready); return nil }})
 	if err != nil {
 		t.Fatal(err)
 	}
-	go func() { w.done <- n.Run(w.orders) }()
+	go func() { w.done <- n.Run(w.commands) }()
 	select {
 	case <-ready:
 	case err := <-w.done:
-		t.Fatalf("weir does not start: %v\n%s", err, w.text())
-	case <-time.After(limit):
+		t.Fatalf("weir does not start: %v\n%s", err, w.logText())
+	case <-time.After(testTimeout):
 		t.Fatal("weir does not start")
 	}
 	t.Cleanup(func() {
 		w.http.CloseIdleConnections()
-		close(w.orders)
+		close(w.commands)
 		if err := <-w.done; err != nil {
 			t.Error("weir:", err)
 		}
@@ -67,13 +68,13 @@ func startWeir(t testing.TB, conf string) *weir {
 	return w
 }
 
-// freeAddress returns an address that nobody listens on.
+// freeAddress returns an unused loopback address.
 func freeAddress(t testing.TB) string {
 	t.Helper()
 	return loopback.Free(t).String()
 }
 
-func (w *weir) write(conf string) {
+func (w *weir) writeConf(conf string) {
 	w.t.Helper()
 	text := "error_log stderr info; events {} http { access_log off; " + strings.ReplaceAll(conf, "LISTEN", w.addr) + " }"
 	if err := os.WriteFile(w.file, []byte(text), 0o644); err != nil {
@@ -81,39 +82,39 @@ func (w *weir) write(conf string) {
 	}
 }
 
-// reload puts another configuration in force.
+// reload applies a new configuration.
 func (w *weir) reload(conf string) {
 	w.t.Helper()
-	w.write(conf)
-	n := strings.Count(w.text(), " serves\n")
-	w.orders <- node.Order{Verb: node.Reload, Cause: "test"}
+	w.writeConf(conf)
+	n := strings.Count(w.logText(), " serves\n")
+	w.commands <- node.Command{Kind: node.Reload, Cause: "test"}
 	w.await(func() error {
-		if strings.Count(w.text(), " serves\n") == n {
+		if strings.Count(w.logText(), " serves\n") == n {
 			return fmt.Errorf("no generation after %d serves", n)
 		}
 		return nil
 	})
 }
 
-// Write takes what the node writes to stderr.
+// Write captures the node's stderr.
 func (w *weir) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.log.Write(p)
 }
 
-func (w *weir) text() string {
+func (w *weir) logText() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.log.String()
 }
 
 func (w *weir) lastLines(n int) string {
-	lines := strings.Split(w.text(), "\n")
+	lines := strings.Split(w.logText(), "\n")
 	return strings.Join(lines[max(0, len(lines)-n):], "\n")
 }
 
-// get returns the body of a reply, or the status where that is not 200.
+// get returns the response body, or the status if it is not 200.
 func (w *weir) get(path string) string {
 	resp, err := w.http.Get("http://" + w.addr + path)
 	if err != nil {
@@ -130,8 +131,8 @@ func (w *weir) get(path string) string {
 	return strings.TrimSpace(string(body))
 }
 
-// seen asks n times and tells who answered, sorted, each once.
-func (w *weir) seen(n int) string {
+// sampleBackends sends n requests and returns the sorted, distinct backends that responded.
+func (w *weir) sampleBackends(n int) string {
 	who := map[string]bool{}
 	for range n {
 		who[w.get("/")] = true
@@ -139,36 +140,36 @@ func (w *weir) seen(n int) string {
 	return strings.Join(sortedKeys(who), " ")
 }
 
-// awaitSeen waits until n requests in a row are answered by the named ones.
-func (w *weir) awaitSeen(n int, want string) {
+// awaitBackends waits until exactly the given backends serve n consecutive requests.
+func (w *weir) awaitBackends(n int, want string) {
 	w.t.Helper()
 	w.await(func() error {
-		if got := w.seen(n); got != want {
+		if got := w.sampleBackends(n); got != want {
 			return fmt.Errorf("answered by %s, want %s", got, want)
 		}
 		return nil
 	})
 }
 
-// awaitLog waits until something has been logged.
+// awaitLog waits until the log contains want.
 func (w *weir) awaitLog(want string) {
 	w.t.Helper()
 	w.await(func() error {
-		if !strings.Contains(w.text(), want) {
+		if !strings.Contains(w.logText(), want) {
 			return fmt.Errorf("%q was not logged", want)
 		}
 		return nil
 	})
 }
 
-// await asks until there is no error.
-func (w *weir) await(ask func() error) {
+// await polls until check succeeds.
+func (w *weir) await(check func() error) {
 	w.t.Helper()
-	deadline := time.After(limit)
+	deadline := time.After(testTimeout)
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		err := ask()
+		err := check()
 		if err == nil {
 			return
 		}

@@ -7,9 +7,9 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// parseCIDR reads an address or a network. The second result says that bits
-// beyond the mask were set, which are dropped.
-func parseCIDR(s string) (p netip.Prefix, low, ok bool) {
+// parseCIDR parses an address or a network. It clears any bits beyond the mask; hostBitsSet reports whether there were
+// any.
+func parseCIDR(s string) (p netip.Prefix, hostBitsSet, ok bool) {
 	if !strings.Contains(s, "/") {
 		a, err := netip.ParseAddr(s)
 		if err != nil || a.Zone() != "" {
@@ -27,7 +27,7 @@ func parseCIDR(s string) (p netip.Prefix, low, ok bool) {
 	return p.Masked(), p.Masked() != p, true
 }
 
-// parseNetmask reads the old form "10.0.0.0/255.0.0.0".
+// parseNetmask parses the legacy form "10.0.0.0/255.0.0.0".
 func parseNetmask(s string) (netip.Prefix, bool) {
 	addr, mask, _ := strings.Cut(s, "/")
 	a, err1 := netip.ParseAddr(addr)
@@ -46,16 +46,16 @@ func parseNetmask(s string) (netip.Prefix, bool) {
 	return netip.Prefix{}, false
 }
 
-// cidr reads a network and warns of meaningless bits in it.
-func (s *scope) cidr(d *Directive, text string) (netip.Prefix, bool) {
-	p, low, ok := parseCIDR(text)
-	if low {
+// parseNetwork is like parseCIDR, but warns if host bits are set.
+func (s *scope) parseNetwork(d *Directive, text string) (netip.Prefix, bool) {
+	p, hostBitsSet, ok := parseCIDR(text)
+	if hostBitsSet {
 		s.warn(d.Pos, "low address bits of "+text+" are meaningless", "")
 	}
 	return p, ok
 }
 
-// setAccess is both allow and deny: they make one list.
+// setAccess handles both allow and deny, which share one list.
 func setAccess(s *scope, d *Directive) error {
 	r := AccessRule{Pos: d.Pos, Allow: d.Name == "allow"}
 	ok := true
@@ -65,11 +65,11 @@ func setAccess(s *scope, d *Directive) error {
 	case "unix:":
 		r.Unix = true
 	default:
-		if r.Prefix, ok = s.cidr(d, a); !ok {
+		if r.Prefix, ok = s.parseNetwork(d, a); !ok {
 			return d.Pos.Errorf(`invalid parameter "%s"`, a)
 		}
 	}
-	add(s, "access", &s.settings.AccessRules, r)
+	appendList(s, "access", &s.settings.AccessRules, r)
 	return nil
 }
 
@@ -78,24 +78,24 @@ func setRealIPFrom(s *scope, d *Directive) error {
 	a := d.Args[0]
 	if a == "unix:" {
 		src.Unix = true
-	} else if p, ok := s.cidr(d, a); ok {
+	} else if p, ok := s.parseNetwork(d, a); ok {
 		src.Prefix = p
 	} else {
-		hp, bad := parseHostPort(a, 0, false)
-		if bad != "" || hp.portSet || hp.unix != "" || strings.HasPrefix(hp.host, "[") {
+		hp, errMsg := parseHostPort(a, 0, false)
+		if errMsg != "" || hp.portSet || hp.unix != "" || strings.HasPrefix(hp.host, "[") {
 			return d.Pos.Errorf(`invalid parameter "%s"`, a)
 		}
 		src.Host = hp.host
 	}
-	add(s, d.Name, &s.settings.RealIP.From, src)
+	appendList(s, d.Name, &s.settings.RealIP.From, src)
 	return nil
 }
 
-// setLimitExcept builds the body that applies to all methods but the listed.
+// setLimitExcept builds the block that applies to all methods except the listed ones.
 func setLimitExcept(s *scope, d *Directive) error {
 	l := &LimitExcept{Pos: d.Pos}
 	for _, m := range d.Args {
-		if indexFold(limitMethods(), m) < 0 {
+		if indexFold(limitExceptMethods(), m) < 0 {
 			return d.Pos.Errorf(`invalid method "%s"`, m)
 		}
 		l.Methods = append(l.Methods, ascii.ToUpper(m))
@@ -104,15 +104,15 @@ func setLimitExcept(s *scope, d *Directive) error {
 		}
 	}
 	s.location.LimitExcept = l
-	s.after = append(s.after, func() error {
+	s.deferred = append(s.deferred, func() error {
 		l.Body = &Location{Pos: d.Pos, Kind: MatchLimitExcept}
-		l.Body.answerLike(s.location)
+		l.Body.copyHandler(s.location)
 		return buildLocation(s, d, l.Body, InLimitExcept)
 	})
 	return nil
 }
 
-func limitMethods() []string {
+func limitExceptMethods() []string {
 	return []string{"GET", "HEAD", "POST", "PUT", "DELETE", "MKCOL", "COPY", "MOVE", "OPTIONS",
 		"PROPFIND", "PROPPATCH", "LOCK", "UNLOCK", "PATCH"}
 }

@@ -8,30 +8,31 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// VirtualAddress is an address for clients that moves to another node when the one that holds it goes.
-type VirtualAddress struct {
+// VirtualIP is a client-facing address that fails over to another node when its holder goes down.
+type VirtualIP struct {
 	Pos       Pos
-	Prefix    netip.Prefix // the address, with the length of the network that the interface is in
-	Interface string       // "": the one that has an address of its own in that network
-	Prefer    string       // the node that holds it whenever it can; "": any
-	Gateway   netip.Addr   // who is asked whether this node is cut off; not valid: the interface's own gateway
-	Run       string       // absolute path of a program that is told of taking it and giving it up; "": none
+	Prefix    netip.Prefix // the address, with the prefix length of the interface's network
+	Interface string       // if empty, the interface that already has an address in that network
+	Prefer    string       // node that holds the address whenever it can; empty for any
+	Gateway   netip.Addr   // probed to detect that this node is isolated; if invalid, the interface's gateway
+	Run       string       // absolute path of a hook to run on acquiring and releasing the address; optional
 }
 
-// Addr is the address itself.
-func (a *VirtualAddress) Addr() netip.Addr { return a.Prefix.Addr() }
+// Addr returns the address without the prefix length.
+func (a *VirtualIP) Addr() netip.Addr { return a.Prefix.Addr() }
 
-// Floats reports whether an address is one of the virtual ones, which a node may listen on without having it.
-func (c *Cluster) Floats(a netip.Addr) bool {
-	return c != nil && slices.ContainsFunc(c.Addresses, func(v VirtualAddress) bool { return v.Addr() == a.Unmap() })
+// IsVirtualIP reports whether a is a virtual IP. A node may listen on a virtual IP without holding it.
+func (c *Cluster) IsVirtualIP(a netip.Addr) bool {
+	return c != nil && slices.ContainsFunc(c.Addresses, func(v VirtualIP) bool { return v.Addr() == a.Unmap() })
 }
 
-// maxAddressBytes bounds what a node tells the others of addresses, with a byte more for each.
+// maxAddressBytes limits the encoded size of the addresses that a node advertises to other nodes. Each address takes
+// one extra byte.
 const maxAddressBytes = 255
 
-// setAddress reads "192.168.33.20/24 dev eth0 prefer=lb1 gateway=192.168.33.1 run=/usr/local/bin/moved".
-func setAddress(s *scope, d *Directive) error {
-	v := VirtualAddress{Pos: d.Pos}
+// setVirtualIP parses "192.168.33.20/24 dev eth0 prefer=lb1 gateway=192.168.33.1 run=/usr/local/bin/moved".
+func setVirtualIP(s *scope, d *Directive) error {
+	v := VirtualIP{Pos: d.Pos}
 	var err error
 	if v.Prefix, err = netip.ParsePrefix(d.Args[0]); err != nil {
 		var a netip.Addr
@@ -45,18 +46,18 @@ func setAddress(s *scope, d *Directive) error {
 		return d.Pos.Errorf(`invalid address "%s" of the "address" directive`, d.Args[0])
 	case !a.IsGlobalUnicast():
 		return d.Pos.Errorf(`"%s" of the "address" directive is no address that can move from node to node`, d.Args[0])
-	case s.cluster.Floats(a):
+	case s.cluster.IsVirtualIP(a):
 		return d.Pos.Errorf(`duplicate address "%s" of the "address" directive`, a)
 	}
 	rest := d.Args[1:]
-	if len(rest) > 1 && rest[0] == "dev" && isInterface(rest[1]) {
+	if len(rest) > 1 && rest[0] == "dev" && isInterfaceName(rest[1]) {
 		v.Interface, rest = rest[1], rest[2:]
 	}
 	if v.Interface == "" && v.Prefix.IsSingleIP() {
 		return d.Pos.Errorf(`"%s" of the "address" directive needs its network, as in "%s/24", or its interface, as in "dev eth0"`, a, a)
 	}
 	for _, p := range rest {
-		if !v.parameter(s, p) {
+		if !v.parseParam(s, p) {
 			return d.Pos.Errorf(`invalid parameter "%s"`, p)
 		}
 	}
@@ -64,7 +65,7 @@ func setAddress(s *scope, d *Directive) error {
 	return nil
 }
 
-func (v *VirtualAddress) parameter(s *scope, p string) (ok bool) {
+func (v *VirtualIP) parseParam(s *scope, p string) (ok bool) {
 	name, value, _ := strings.Cut(p, "=")
 	switch {
 	case value == "":
@@ -83,21 +84,22 @@ func (v *VirtualAddress) parameter(s *scope, p string) (ok bool) {
 	return false
 }
 
-// isInterface tells whether Linux takes s for the name of an interface.
-func isInterface(s string) bool {
+// isInterfaceName reports whether s is a valid Linux interface name.
+func isInterfaceName(s string) bool {
 	return s != "" && len(s) < 16 && s != "." && s != ".." && !strings.ContainsAny(s, "/: \t\n")
 }
 
-// ClusterDNS is a name server that answers with the addresses of living nodes.
+// ClusterDNS configures a DNS server that answers with the addresses of live nodes.
 type ClusterDNS struct {
 	Pos       Pos
 	Listen    netip.AddrPort // UDP and TCP
-	Zone      string         // with a dot at its end, in lower case
-	Addresses []netip.Addr   // at which clients reach this node; empty: that of "listen"
+	Zone      string         // lower case, with a trailing dot
+	Addresses []netip.Addr   // where clients reach this node; defaults to the cluster's "listen" address
 }
 
-// Clients gives the addresses at which clients reach this node, whose own among nodes is listen; none without a name server.
-func (d *ClusterDNS) Clients(listen netip.Addr) []netip.Addr {
+// ClientAddrs returns the addresses at which clients reach this node, given its cluster listen address. It returns nil
+// if no DNS server is configured.
+func (d *ClusterDNS) ClientAddrs(listen netip.Addr) []netip.Addr {
 	switch {
 	case d == nil:
 		return nil
@@ -107,12 +109,12 @@ func (d *ClusterDNS) Clients(listen netip.Addr) []netip.Addr {
 	return d.Addresses
 }
 
-// setDNS reads "0.0.0.0:53 zone=lb.example.com address=203.0.113.21".
+// setDNS parses "0.0.0.0:53 zone=lb.example.com address=203.0.113.21".
 func setDNS(s *scope, d *Directive) error {
 	dns := &ClusterDNS{Pos: d.Pos}
-	hp, bad := parseHostPort(d.Args[0], 53, false)
+	hp, errMsg := parseHostPort(d.Args[0], 53, false)
 	addr, err := netip.ParseAddr(strings.Trim(hp.host, "[]"))
-	if bad != "" || err != nil || hp.unix != "" {
+	if errMsg != "" || err != nil || hp.unix != "" {
 		return d.Pos.Errorf(`invalid address "%s" of the "dns" directive`, d.Args[0])
 	}
 	dns.Listen = netip.AddrPortFrom(addr, hp.port)
@@ -122,7 +124,7 @@ func setDNS(s *scope, d *Directive) error {
 		switch {
 		case name == "zone" && dns.Zone == "":
 			value = ascii.ToLower(strings.TrimSuffix(value, "."))
-			dns.Zone, ok = value+".", isDomain(value)
+			dns.Zone, ok = value+".", isDomainName(value)
 		case name == "address":
 			a, err := netip.ParseAddr(value)
 			dns.Addresses, ok = append(dns.Addresses, a), err == nil && a.Zone() == "" && !a.IsUnspecified() && !a.Is4In6()
@@ -138,9 +140,9 @@ func setDNS(s *scope, d *Directive) error {
 	return nil
 }
 
-// isDomain tells whether s can be the name of a zone, without a dot at its end.
-func isDomain(s string) bool {
-	if len(s) > 200 { // names below it have to fit, too
+// isDomainName reports whether s is a valid zone name without a trailing dot.
+func isDomainName(s string) bool {
+	if len(s) > 200 { // leave space for subdomains
 		return false
 	}
 	for label := range strings.SplitSeq(s, ".") {
@@ -153,14 +155,14 @@ func isDomain(s string) bool {
 	return true
 }
 
-// checkAddresses refuses more addresses than nodes can tell each other of.
+// checkAddresses returns an error if there are more addresses than a node can advertise.
 func (c *Cluster) checkAddresses() error {
 	size := 0
 	count := func(a netip.Addr) { size += 1 + a.BitLen()/8 }
 	for i := range c.Addresses {
 		count(c.Addresses[i].Addr())
 	}
-	for _, a := range c.DNS.Clients(c.Listen.Addr()) {
+	for _, a := range c.DNS.ClientAddrs(c.Listen.Addr()) {
 		count(a)
 	}
 	if size > maxAddressBytes {

@@ -8,10 +8,9 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// This file is what the configuration knows of watching weir and of changing it while it runs: the API, and the zones
-// whose requests are counted.
+// This file holds the directives for monitoring and runtime changes: the API and status zones.
 
-// APIAccess is what the api of a location lets its clients do.
+// APIAccess is the access level that a location's api directive grants.
 type APIAccess uint8
 
 // Values of api.
@@ -21,24 +20,25 @@ const (
 	APIWrite           // api write=on
 )
 
-// setAPI reads "api [write=on|off]".
+// setAPI parses "api [write=on|off]".
 func setAPI(s *scope, d *Directive) error {
 	access := APIRead
 	if len(d.Args) == 1 {
-		v, ok := lookup([]word[APIAccess]{{"write=on", APIWrite}, {"write=off", APIRead}}, d.Args[0])
+		v, ok := lookupKeyword([]keyword[APIAccess]{{"write=on", APIWrite}, {"write=off", APIRead}}, d.Args[0])
 		if !ok {
 			return d.Pos.Errorf(`invalid parameter "%s"`, d.Args[0])
 		}
 		access = v
 	}
-	s.location.answerLike(&Location{API: access})
+	s.location.copyHandler(&Location{API: access})
 	return nil
 }
 
-// setStatusZone names the zone of a server, or of a location and those inside it, where "off" ends it.
+// setStatusZone sets the status zone of a server or location. Nested locations inherit a location's zone unless they
+// specify "off".
 func setStatusZone(s *scope, d *Directive) error {
 	name := d.Args[0]
-	if s.in&(InServer|InStreamServer) != 0 {
+	if s.context&(InServer|InStreamServer) != 0 {
 		s.server.StatusZone = name
 		return nil
 	}
@@ -49,20 +49,20 @@ func setStatusZone(s *scope, d *Directive) error {
 	return nil
 }
 
-// Trace is trace_requests: which requests are kept with their ways.
+// Trace holds trace_requests, which selects the requests whose traces are retained.
 type Trace struct {
-	Number int           // how many; 0: none
-	Slow   time.Duration // those that take as long are among them; 0: however long they take
-	If     Text          // so are those for which it is neither empty nor "0"
+	Number int           // number of traces to retain; 0 disables tracing
+	Slow   time.Duration // also trace requests that take at least this long; 0 disables
+	If     Text          // also trace requests for which this is neither empty nor "0"
 }
 
-// mostTraced bounds the memory for them.
-const mostTraced = 100_000
+// maxTracedRequests bounds the memory used for traces.
+const maxTracedRequests = 100_000
 
-// setTrace reads "trace_requests number [slow=time] [if=condition]".
+// setTrace parses "trace_requests number [slow=time] [if=condition]".
 func setTrace(s *scope, d *Directive) error {
 	t, ok := &s.http.Trace, false
-	if t.Number, ok = parseNumber(d.Args[0]); !ok || t.Number < 1 || t.Number > mostTraced {
+	if t.Number, ok = parseNumber(d.Args[0]); !ok || t.Number < 1 || t.Number > maxTracedRequests {
 		return d.Pos.Errorf(`invalid number "%s"`, d.Args[0])
 	}
 	for _, p := range d.Args[1:] {
@@ -82,14 +82,14 @@ func setTrace(s *scope, d *Directive) error {
 	return nil
 }
 
-// lintAPI finds an API by which everybody may change upstreams.
+// lintAPI warns about a writable API that has no access control.
 func (b *builder) lintAPI() {
 	for _, srv := range b.cfg.HTTP.Servers {
-		if srv.TLS.VerifyClient == VerifyOn || !slices.ContainsFunc(srv.Listens, func(l Listen) bool { return !l.local() }) {
+		if srv.TLS.VerifyClient == VerifyOn || !slices.ContainsFunc(srv.Listens, func(l Listen) bool { return !l.isLocal() }) {
 			continue
 		}
-		for _, l := range withInner(srv.Locations) {
-			if l.API != APIWrite || l.Kind == MatchLimitExcept || l.Kind == MatchIf || l.Internal || l.guarded() || l.LimitExcept != nil && l.LimitExcept.Body.guarded() {
+		for _, l := range flattenLocations(srv.Locations) {
+			if l.API != APIWrite || l.Kind == MatchLimitExcept || l.Kind == MatchIf || l.Internal || l.hasAccessControl() || l.LimitExcept != nil && l.LimitExcept.Body.hasAccessControl() {
 				continue
 			}
 			b.cfg.Warnings = append(b.cfg.Warnings, Warning{
@@ -101,33 +101,32 @@ func (b *builder) lintAPI() {
 	}
 }
 
-// guarded tells whether somebody is kept out.
-func (l *Location) guarded() bool {
+// hasAccessControl reports whether l has a deny rule or requires authentication.
+func (l *Location) hasAccessControl() bool {
 	return slices.ContainsFunc(l.AccessRules, func(r AccessRule) bool { return !r.Allow }) || l.AuthRequest != "" || len(l.Require) > 0 ||
 		!l.AuthBasic.IsZero() && l.AuthBasic.Value != "off" || !l.JWT.Realm.IsZero() && l.JWT.Realm.Value != "off"
 }
 
-// local tells whether only this machine can reach an address.
-func (l *Listen) local() bool {
+// isLocal reports whether the address is reachable only from this host.
+func (l *Listen) isLocal() bool {
 	return l.Unix != "" || l.Addr.Addr().IsLoopback() || ascii.EqualFold(l.Host, "localhost")
 }
 
-// apiRows are the directives of this file.
-func apiRows() []row {
-	return []row{
-		{name: "api", in: InLocation, args: args0 | args1, set: setAPI},
-		{name: "metrics", in: InLocation, args: args0, set: answer(Location{Metrics: true}),
-			why: "weir's own: the counters of this node in the format of Prometheus"},
-		{name: "dashboard", in: InLocation, args: args0, set: answer(Location{Dashboard: true}),
-			why: "weir's own: the page that shows what the API of the same server tells"},
-		{name: "trace_requests", in: InHTTP, args: args1 | args2 | args3, set: setTrace,
-			why: "weir's own: keeps the ways of requests that fail, are repeated or take long, for the API"},
-		{name: "status_zone", in: InServer | InLocation | InLocationIf, args: args1, set: setStatusZone},
+func apiDirectives() []directiveSpec {
+	return []directiveSpec{
+		{name: "api", contexts: InLocation, args: args0 | args1, set: setAPI},
+		{name: "metrics", contexts: InLocation, args: args0, set: setHandler(Location{Metrics: true}),
+			reason: "weir's own: the counters of this node in the format of Prometheus"},
+		{name: "dashboard", contexts: InLocation, args: args0, set: setHandler(Location{Dashboard: true}),
+			reason: "weir's own: the page that shows what the API of the same server tells"},
+		{name: "trace_requests", contexts: InHTTP, args: args1 | args2 | args3, set: setTrace,
+			reason: "weir's own: keeps the ways of requests that fail, are repeated or take long, for the API"},
+		{name: "status_zone", contexts: InServer | InLocation | InLocationIf, args: args1, set: setStatusZone},
 	}
 }
 
-// HasZoneSync reports whether a server of the stream block has the zone_sync directive. Such a server opens no port
-// and is not in the model, so only its note is left.
+// HasZoneSync reports whether a stream server has the zone_sync directive. Such a server opens no port and is left out
+// of the model, so only its Note remains.
 func (c *Config) HasZoneSync() bool {
 	return slices.ContainsFunc(c.Notes, func(n Note) bool { return n.Directive == "zone_sync" })
 }

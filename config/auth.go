@@ -2,9 +2,9 @@ package config
 
 import "time"
 
-// AuthSettings say who may ask, beside AccessRules (allow and deny).
+// AuthSettings holds the access control settings other than AccessRules (allow and deny).
 type AuthSettings struct {
-	AuthBasic         Text // the realm; "off" asks nobody
+	AuthBasic         Text // the realm; "off" disables basic auth
 	AuthBasicUserFile Text // absolute unless it begins with a variable
 	AuthDelay         time.Duration
 
@@ -15,21 +15,21 @@ type AuthSettings struct {
 	Referers   Referers
 }
 
-// authRows are the directives of logins, signed links and welcome referers.
-func authRows() []row {
-	return join(jwtRows(), secureLinkRows(), refererRows(), []row{
-		{name: "auth_basic", in: inHTTPAll | InLimitExcept, args: args1, set: text(func(s *scope) *Text { return &s.settings.AuthBasic })},
-		{name: "auth_basic_user_file", in: inHTTPAll | InLimitExcept, args: args1, set: func(s *scope, d *Directive) error {
-			s.settings.AuthBasicUserFile = s.confName(d)
+// authDirectives returns the directives for authentication, signed links and referer checks.
+func authDirectives() []directiveSpec {
+	return concatSpecs(jwtDirectives(), secureLinkDirectives(), refererDirectives(), []directiveSpec{
+		{name: "auth_basic", contexts: inHTTPAll | InLimitExcept, args: args1, set: text(func(s *scope) *Text { return &s.settings.AuthBasic })},
+		{name: "auth_basic_user_file", contexts: inHTTPAll | InLimitExcept, args: args1, set: func(s *scope, d *Directive) error {
+			s.settings.AuthBasicUserFile = s.confFileName(d)
 			return nil
 		}},
-		{name: "auth_delay", in: inHTTPAll, args: args1, set: msec(func(s *scope) *time.Duration { return &s.settings.AuthDelay })},
+		{name: "auth_delay", contexts: inHTTPAll, args: args1, set: msec(func(s *scope) *time.Duration { return &s.settings.AuthDelay })},
 	})
 }
 
-// confName gives the argument as the name of a file that may hold variables;
-// where it does not begin with one, it is relative to the main file.
-func (s *scope) confName(d *Directive) Text {
+// confFileName returns the first argument as a file name that may contain variables. Unless it begins with a variable,
+// it is resolved relative to the main file.
+func (s *scope) confFileName(d *Directive) Text {
 	t := d.text(0)
 	if t.Value[:min(1, len(t.Value))] != "$" {
 		t.Value = s.confPath(t.Value)

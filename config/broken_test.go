@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// What is left of a configuration with faults is looked at for more of them: no
-// word that is missing or wrong may stop that.
+// Validation continues after an error to find further errors. No missing or wrong word may break that.
 func TestBrokenConfigurations(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/*.conf")
@@ -24,7 +23,7 @@ func TestBrokenConfigurations(t *testing.T) {
 		files := splitFiles(input)
 		words := strings.Fields(files[testMain])
 		for i, word := range words {
-			end := word[len(strings.TrimRight(word, ";{}")):] // what ends the directive stays
+			end := word[len(strings.TrimRight(word, ";{}")):] // keep the directive's terminator
 			words[i] = []string{"", "$x"}[i%2] + end
 			files[testMain] = strings.Join(words, " ")
 			if cfg, err := Load(testOptions(files)); err == nil && cfg == nil {

@@ -7,48 +7,48 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// Browsers says which browsers are modern and which are ancient.
+// Browsers classifies browsers as modern or ancient.
 type Browsers struct {
-	Modern       []ModernBrowser // that of Opera first, if there are any
-	Unlisted     bool            // those that neither list has are modern
-	Ancient      []string        // parts of User-Agent
-	ModernValue  string          // of $modern_browser; 1 unless written
-	AncientValue string          // of $ancient_browser
+	Modern       []ModernBrowser // if not empty, Opera comes first
+	Unlisted     bool            // browsers in neither list are modern
+	Ancient      []string        // User-Agent substrings
+	ModernValue  string          // value of $modern_browser; 1 by default
+	AncientValue string          // value of $ancient_browser
 }
 
-// ModernBrowser is a browser that is modern from a version on.
+// ModernBrowser gives the minimum version at which a browser counts as modern.
 type ModernBrowser struct {
 	Name    string // opera, msie, gecko, safari or konqueror
-	Version int    // the first four numbers, two digits each but the first
+	Version int    // first four components; all but the first take two digits
 }
 
-// unknownOpera is a version that no browser has: Opera, which names others, counts as
-// ancient where nothing is said of it.
+// unknownOpera is higher than any real version. Opera's User-Agent also names other browsers, and this makes it count
+// as ancient unless it is listed.
 const unknownOpera = 4001000000
 
-func browserRows() []row {
-	is := func(name string, a args, many bool, set setter) row {
-		return row{name: name, in: inHTTPAll, args: a, many: many, set: set}
+func browserDirectives() []directiveSpec {
+	spec := func(name string, a argSpec, repeatable bool, set setter) directiveSpec {
+		return directiveSpec{name: name, contexts: inHTTPAll, args: a, repeatable: repeatable, set: set}
 	}
-	return []row{
-		is("modern_browser", args1|args2, true, setModernBrowser),
-		is("ancient_browser", argsMore1, true, words(func(s *scope) *[]string { return &s.settings.Browsers.Ancient })),
-		is("modern_browser_value", args1, false, str(func(s *scope) *string { return &s.settings.Browsers.ModernValue })),
-		is("ancient_browser_value", args1, false, str(func(s *scope) *string { return &s.settings.Browsers.AncientValue })),
+	return []directiveSpec{
+		spec("modern_browser", args1|args2, true, setModernBrowser),
+		spec("ancient_browser", argsMore1, true, words(func(s *scope) *[]string { return &s.settings.Browsers.Ancient })),
+		spec("modern_browser_value", args1, false, str(func(s *scope) *string { return &s.settings.Browsers.ModernValue })),
+		spec("ancient_browser_value", args1, false, str(func(s *scope) *string { return &s.settings.Browsers.AncientValue })),
 	}
 }
 
-// setModernBrowser reads "NAME VERSION" or "unlisted".
+// setModernBrowser parses "NAME VERSION" or "unlisted".
 func setModernBrowser(s *scope, d *Directive) error {
 	b := &s.settings.Browsers
-	if s.first("list " + d.Name) {
+	if s.firstUse("list " + d.Name) {
 		b.Modern, b.Unlisted = nil, false
 	}
 	if len(d.Args) == 1 && d.Args[0] == "unlisted" {
 		b.Unlisted = true
 		return nil
 	}
-	// This is the order in which they are looked for: some name others as well.
+	// Browsers are matched in this order, because some User-Agents name several.
 	known := []string{"opera", "msie", "gecko", "safari", "konqueror"}
 	rank := func(name string) int { return indexFold(known, name) }
 	if rank(d.Args[0]) < 0 {
@@ -71,7 +71,7 @@ func setModernBrowser(s *scope, d *Directive) error {
 	return nil
 }
 
-// BrowserVersion reads the version at the head of a text as one number.
+// BrowserVersion parses the version at the start of text into a single number.
 func BrowserVersion[T string | []byte](text T) int {
 	version, part, scale := 0, 0, 1000000
 	for i := range len(text) {

@@ -6,57 +6,57 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// builder walks the tree of directives and fills the model.
+// builder walks the directive tree and fills the model.
 type builder struct {
-	opts *Options
-	cfg  *Config
-	rows map[string][]*row
+	opts  *Options
+	cfg   *Config
+	specs map[string][]*directiveSpec
 
-	unread  int // directives at fault but for refused ones: what seems to be missing may be in them
-	refused []refusal
-	strays  map[Pos]*stray
-	groups  map[string]*Upstream // by name in lower case, when all have been read
+	errorCount      int // excludes refused directives; if nonzero, anything that seems missing may have failed to parse
+	refused         []refusedDirective
+	lookalikes      map[Pos]*lookalike
+	upstreamsByName map[string]*Upstream // keyed by lower-case name; built after all upstreams are parsed
 
 	declarations map[declaration]any
 }
 
-// refusal is a directive that is refused if anything uses it, which only the
-// whole configuration shows.
-type refusal struct {
-	row *row
-	at  *Directive
+// refusedDirective is a directive that is an error if anything uses it. That is known only after the whole
+// configuration is parsed.
+type refusedDirective struct {
+	spec      *directiveSpec
+	directive *Directive
 }
 
-// scope is one block while it is walked. The targets that its directives write
-// to are inherited pointers or those of the block itself.
+// scope is the state of the block being walked. Its directives write through the pointers below, which are either
+// inherited or belong to the block.
 type scope struct {
 	*builder
-	in     Context
-	block  *Directive // nil for main
-	parent *scope     // nil for main
-	seen   map[string]bool
-	after  []func() error // child blocks, built when the block's own settings are complete
+	context  Context
+	block    *Directive // nil for main
+	parent   *scope     // nil for main
+	seen     map[string]bool
+	deferred []func() error // run once the block's own settings are complete; builds child blocks
 
-	main     *Main
-	http     *HTTP
-	settings *Settings
-	shared   *ServerSettings
-	stream   *StreamSettings
-	server   *Server
-	location *Location
-	upstream *Upstream
-	cluster  *Cluster
+	main           *Main
+	http           *HTTP
+	settings       *Settings
+	serverSettings *ServerSettings
+	stream         *StreamSettings
+	server         *Server
+	location       *Location
+	upstream       *Upstream
+	cluster        *Cluster
 }
 
-// child gives the scope of the block d inside s.
+// child returns the scope for block d inside s.
 func (s *scope) child(d *Directive, in Context) *scope {
 	c := *s
-	c.in, c.block, c.parent, c.seen, c.after = in, d, s, map[string]bool{}, nil
+	c.context, c.block, c.parent, c.seen, c.deferred = in, d, s, map[string]bool{}, nil
 	return &c
 }
 
-// first reports whether key has not been asked about in this block before.
-func (s *scope) first(key string) bool {
+// firstUse marks key as seen in this block and reports whether it was new.
+func (s *scope) firstUse(key string) bool {
 	if s.seen[key] {
 		return false
 	}
@@ -64,38 +64,37 @@ func (s *scope) first(key string) bool {
 	return true
 }
 
-// add appends to a list directive's list. The inherited list is dropped, not
-// changed, at the first appearance in a block.
-func add[T any](s *scope, key string, list *[]T, v ...T) {
-	if s.first("list " + key) {
+// appendList appends to the list of a list directive. The first occurrence in a block discards the inherited list
+// without modifying it.
+func appendList[T any](s *scope, key string, list *[]T, v ...T) {
+	if s.firstUse("list " + key) {
 		*list = nil
 	}
 	*list = append(*list, v...)
 }
 
-// walk applies the directives of a block: first those whose value child blocks
-// inherit, then the child blocks. It goes on after a fault; whole tells that there
-// was none, so that what is missing in the block was not written.
-func (s *scope) walk(list []*Directive) (whole bool) {
-	before := s.unread
+// walk applies a block's simple directives and then builds its child blocks, which inherit them. It continues after
+// errors. If ok is true there were none, so anything missing from the block was really omitted.
+func (s *scope) walk(list []*Directive) (ok bool) {
+	before := s.errorCount
 	for _, d := range list {
-		s.fault(s.apply(d))
+		s.addError(s.apply(d))
 	}
-	for _, build := range s.after {
-		s.fault(build())
+	for _, build := range s.deferred {
+		s.addError(build())
 	}
-	return s.unread == before
+	return s.errorCount == before
 }
 
-// fault records what is wrong with the configuration, if err is not nil.
-func (b *builder) fault(err error) {
+// addError records a configuration error if err is not nil.
+func (b *builder) addError(err error) {
 	if err != nil {
-		b.unread++
-		b.cfg.addFault(err)
+		b.errorCount++
+		b.cfg.appendError(err)
 	}
 }
 
-func (c *Config) addFault(err error) {
+func (c *Config) appendError(err error) {
 	var e *Error
 	if !errors.As(err, &e) {
 		e = &Error{Msg: err.Error(), Err: err}
@@ -103,18 +102,18 @@ func (c *Config) addFault(err error) {
 	c.Faults = append(c.Faults, e)
 }
 
-// apply puts one directive into the model.
+// apply applies one directive to the model.
 func (s *scope) apply(d *Directive) error {
-	r, err := findRow(s.rows, d, s.in)
+	r, err := findSpec(s.specs, d, s.context)
 	if err != nil {
 		return err
 	}
 	off := len(d.Args) == 1 && ascii.EqualFold(d.Args[0], "off")
-	if r.state == Refused && !(off && r.offOK) {
-		s.refused = append(s.refused, refusal{r, d})
+	if r.state == Refused && !(off && r.allowOff) {
+		s.refused = append(s.refused, refusedDirective{r, d})
 		return nil
 	}
-	if err := s.checkRow(r, d, off); err != nil || r.set == nil {
+	if err := s.checkSpec(r, d, off); err != nil || r.set == nil {
 		return err
 	}
 	err = r.set(s, d)
@@ -126,65 +125,64 @@ func (s *scope) apply(d *Directive) error {
 	return err
 }
 
-// refuse settles, when everything has been read, which of the refused directives
-// have an effect.
-func (b *builder) refuse(main *scope) {
+// reportRefused runs after parsing. It reports an error for each refused directive that would take effect, and a note
+// for each unused one.
+func (b *builder) reportRefused(main *scope) {
 	for _, x := range b.refused {
-		if x.row.used != nil && (b.cfg.HTTP == nil || !x.row.used(b)) {
-			main.note(x.at, x.at.Name, Meaningless, "nothing here uses it")
+		if x.spec.isUsed != nil && (b.cfg.HTTP == nil || !x.spec.isUsed(b)) {
+			main.addNote(x.directive, x.directive.Name, Ignored, "nothing here uses it")
 			continue
 		}
-		b.cfg.addFault(x.at.Pos.Errorf("\"%s\" directive is not supported by weir: %s", x.at.Name, x.row.why))
+		b.cfg.appendError(x.directive.Pos.Errorf("\"%s\" directive is not supported by weir: %s", x.directive.Name, x.spec.reason))
 	}
 }
 
-// checkRow applies what the row alone decides: whether the directive is
-// duplicate, or to be noted as without effect.
-func (s *scope) checkRow(r *row, d *Directive, off bool) error {
-	if !s.first(d.Name) && !r.many {
-		return fail(d, "is duplicate")
+// checkSpec performs the checks that need only the spec: it rejects duplicates and invalid flags, and adds a note if
+// the directive is ignored or differs from nginx.
+func (s *scope) checkSpec(r *directiveSpec, d *Directive, off bool) error {
+	if !s.firstUse(d.Name) && !r.repeatable {
+		return directiveError(d, "is duplicate")
 	}
 	if r.args&argsFlag != 0 {
-		if _, err := onOff(d); err != nil {
+		if _, err := parseOnOff(d); err != nil {
 			return err
 		}
 	}
 	switch {
-	case off || r.idle:
-	case r.state == Meaningless:
-		s.note(d, d.Name, Meaningless, r.why)
-	case r.differs != "":
-		s.note(d, d.Name, Supported, r.differs)
+	case off || r.silent:
+	case r.state == Ignored:
+		s.addNote(d, d.Name, Ignored, r.reason)
+	case r.nginxDiff != "":
+		s.addNote(d, d.Name, Supported, r.nginxDiff)
 	}
 	return nil
 }
 
-// note records that what, a directive or a parameter of one, has no effect, or
-// another one than in nginx.
-func (s *scope) note(d *Directive, what string, state State, why string) {
+// addNote records that what, a directive or parameter, has no effect or behaves differently from nginx.
+func (s *scope) addNote(d *Directive, what string, state State, reason string) {
 	msg := "\"" + what + "\" "
 	if state == Supported {
-		msg += "differs from nginx: " + why
+		msg += "differs from nginx: " + reason
 	} else {
-		msg += "has no effect: " + why
+		msg += "has no effect: " + reason
 	}
 	s.cfg.Notes = append(s.cfg.Notes, Note{Pos: d.Pos, Directive: what, State: state, Msg: msg})
 }
 
-// warn records a warning at d.
+// warn records a warning at the given position.
 func (s *scope) warn(at Pos, msg, hint string) {
 	s.cfg.Warnings = append(s.cfg.Warnings, Warning{Pos: at, Msg: msg, Hint: hint})
 }
 
-// rowIndex gives the rows by name.
-func rowIndex() map[string][]*row {
-	index := map[string][]*row{}
-	for _, table := range [][]row{
-		keyvalRows(),
-		mainRows(), httpRows(), http2Rows(), requestRows(), contentRows(), apiRows(), listingRows(), filterRows(), limitRows(), tlsRows(), proxyRows(), cacheRows(), grpcRows(), tunnelRows(), upstreamRows(), healthRows(),
-		authRows(),
-		http3Rows(), sslCommandRows(), ocspRows(), streamRows(), clusterRows(), otherRows(),
-		subrequestRows(),
+// indexSpecs returns all directive specs by name.
+func indexSpecs() map[string][]*directiveSpec {
+	index := map[string][]*directiveSpec{}
+	for _, table := range [][]directiveSpec{
+		keyvalDirectives(),
+		mainDirectives(), httpDirectives(), http2Directives(), requestDirectives(), contentDirectives(), apiDirectives(), autoindexDirectives(), filterDirectives(), limitDirectives(), tlsDirectives(), proxyDirectives(), cacheDirectives(), grpcDirectives(), tunnelDirectives(), upstreamDirectives(), healthCheckDirectives(),
+		authDirectives(),
+		http3Directives(), sslCommandDirectives(), ocspDirectives(), streamDirectives(), clusterDirectives(), unsupportedDirectives(),
+		subrequestDirectives(),
 	} {
 		for i := range table {
 			r := &table[i]

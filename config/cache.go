@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Defaults of a cache where nothing is written.
+// Cache defaults.
 const (
 	DefaultCacheKey      = "$scheme$proxy_host$request_uri"
 	defaultCacheInactive = 10 * time.Minute
@@ -21,12 +21,12 @@ func defaultCacheSettings() CacheSettings {
 	}
 }
 
-// setCachePath reads the directory and the parameters of a cache.
+// setCachePath parses the directory and parameters of proxy_cache_path.
 func setCachePath(s *scope, d *Directive) error {
-	pace := CachePace{Files: 100, Sleep: 50 * time.Millisecond, Threshold: 200 * time.Millisecond}
+	throttle := CacheThrottle{Files: 100, Sleep: 50 * time.Millisecond, Threshold: 200 * time.Millisecond}
 	c := &CachePath{
 		Pos: d.Pos, Path: s.prefixPath(d.Args[0]), UseTempPath: true, Inactive: defaultCacheInactive,
-		Manager: pace, Loader: pace, Purger: CachePace{Files: 10, Sleep: pace.Sleep, Threshold: pace.Sleep},
+		Manager: throttle, Loader: throttle, Purger: CacheThrottle{Files: 10, Sleep: throttle.Sleep, Threshold: throttle.Sleep},
 	}
 	if len(c.Path) > 1 {
 		c.Path = strings.TrimRight(c.Path, "/")
@@ -36,20 +36,20 @@ func setCachePath(s *scope, d *Directive) error {
 		if !found {
 			return d.Pos.Errorf(`invalid parameter "%s"`, a)
 		}
-		if err := c.parameter(d, name, v); err != nil {
+		if err := c.parseParam(d, name, v); err != nil {
 			return err
 		}
 		if a == "purger=off" {
-			s.note(d, a, Meaningless, "what a purge by prefix has hit is removed in the background in any case")
+			s.addNote(d, a, Ignored, "what a purge by prefix has hit is removed in the background in any case")
 		}
 	}
 	if c.Zone == "" {
 		return d.Pos.Errorf(`"%s" must have "keys_zone" parameter`, d.Name)
 	}
-	if declared[CachePath](s.builder, s.cfg.HTTP, "cache zone", c.Zone) != nil {
+	if findDeclared[CachePath](s.builder, s.cfg.HTTP, "cache zone", c.Zone) != nil {
 		return d.Pos.Errorf(`duplicate zone "%s"`, c.Zone)
 	}
-	if o := declared[CachePath](s.builder, s.cfg.HTTP, "cache path", c.Path); o != nil {
+	if o := findDeclared[CachePath](s.builder, s.cfg.HTTP, "cache path", c.Path); o != nil {
 		return d.Pos.Errorf(`the same path name "%s" used in %s and`, c.Path, o.Pos)
 	}
 	declare(s.builder, s.cfg.HTTP, "cache zone", c.Zone, c)
@@ -58,12 +58,12 @@ func setCachePath(s *scope, d *Directive) error {
 	return nil
 }
 
-// parameter reads one name=value of proxy_cache_path.
-func (c *CachePath) parameter(d *Directive, name, v string) error {
+// parseParam parses one name=value parameter of proxy_cache_path.
+func (c *CachePath) parseParam(d *Directive, name, v string) error {
 	ok := true
 	switch name {
 	case "levels":
-		if c.Levels, ok = cacheLevels(v); !ok {
+		if c.Levels, ok = parseCacheLevels(v); !ok {
 			return d.Pos.Errorf(`invalid "levels" "levels=%s"`, v)
 		}
 		return nil
@@ -90,7 +90,7 @@ func (c *CachePath) parameter(d *Directive, name, v string) error {
 	case "min_free":
 		c.MinFree, ok = parseOffset(v)
 	default:
-		return c.pace(d, name, v)
+		return c.parseThrottleParam(d, name, v)
 	}
 	if !ok {
 		return d.Pos.Errorf(`invalid %s value "%s=%s"`, name, name, v)
@@ -98,19 +98,19 @@ func (c *CachePath) parameter(d *Directive, name, v string) error {
 	return nil
 }
 
-// pace reads manager_files and the like.
-func (c *CachePath) pace(d *Directive, name, v string) (err error) {
-	who, what, _ := strings.Cut(name, "_")
-	p := map[string]*CachePace{"manager": &c.Manager, "loader": &c.Loader, "purger": &c.Purger}[who]
+// parseThrottleParam parses the manager_*, loader_* and purger_* parameters.
+func (c *CachePath) parseThrottleParam(d *Directive, name, v string) (err error) {
+	prefix, suffix, _ := strings.Cut(name, "_")
+	p := map[string]*CacheThrottle{"manager": &c.Manager, "loader": &c.Loader, "purger": &c.Purger}[prefix]
 	ok := true
 	switch {
 	case p == nil:
 		return d.Pos.Errorf(`invalid parameter "%s=%s"`, name, v)
-	case what == "files":
+	case suffix == "files":
 		p.Files, ok = parseNumber(v)
-	case what == "sleep":
+	case suffix == "sleep":
 		p.Sleep, ok = parseTime(v, false)
-	case what == "threshold":
+	case suffix == "threshold":
 		p.Threshold, ok = parseTime(v, false)
 	default:
 		return d.Pos.Errorf(`invalid parameter "%s=%s"`, name, v)
@@ -121,8 +121,8 @@ func (c *CachePath) pace(d *Directive, name, v string) (err error) {
 	return nil
 }
 
-// cacheLevels reads "1:2:2": at most three lengths of one or two digits.
-func cacheLevels(v string) (levels []int, ok bool) {
+// parseCacheLevels parses a value like "1:2:2": at most three levels, each 1 or 2.
+func parseCacheLevels(v string) (levels []int, ok bool) {
 	for _, l := range strings.Split(v, ":") {
 		if l != "1" && l != "2" || len(levels) == 3 {
 			return nil, false
@@ -132,7 +132,7 @@ func cacheLevels(v string) (levels []int, ok bool) {
 	return levels, true
 }
 
-// setCache reads the name of a zone, which may hold variables, or "off".
+// setCache parses "off" or a zone name, which may contain variables.
 func setCache(s *scope, d *Directive) error {
 	c := &s.settings.ProxySettings.Cache
 	if d.Args[0] == "off" {
@@ -140,14 +140,13 @@ func setCache(s *scope, d *Directive) error {
 		return nil
 	}
 	if s.seen["proxy_store"] && c.Store.On {
-		return fail(d, `is incompatible with "proxy_store"`)
+		return directiveError(d, `is incompatible with "proxy_store"`)
 	}
 	c.Zone, c.Store.On = d.text(0), false
 	return nil
 }
 
-// setCacheValid reads statuses and a time; a time alone holds for 200, 301 and
-// 302.
+// setCacheValid parses status codes and a time. A time alone applies to 200, 301 and 302.
 func setCacheValid(s *scope, d *Directive) error {
 	last := len(d.Args) - 1
 	t, ok := parseTime(d.Args[last], true)
@@ -156,7 +155,7 @@ func setCacheValid(s *scope, d *Directive) error {
 	}
 	list := &s.settings.ProxySettings.Cache.Valid
 	if last == 0 {
-		add(s, d.Name, list, CacheValid{200, t}, CacheValid{301, t}, CacheValid{302, t})
+		appendList(s, d.Name, list, CacheValid{200, t}, CacheValid{301, t}, CacheValid{302, t})
 		return nil
 	}
 	for _, a := range d.Args[:last] {
@@ -168,12 +167,12 @@ func setCacheValid(s *scope, d *Directive) error {
 		if !ok {
 			return d.Pos.Errorf(`invalid status "%s"`, a)
 		}
-		add(s, d.Name, list, CacheValid{status, t})
+		appendList(s, d.Name, list, CacheValid{status, t})
 	}
 	return nil
 }
 
-// setStore reads "on", "off", or the name of a file.
+// setStore parses "on", "off" or a file name.
 func setStore(s *scope, d *Directive) error {
 	c := &s.settings.ProxySettings.Cache
 	c.Store.On, c.Store.Path = false, Text{}
@@ -185,23 +184,23 @@ func setStore(s *scope, d *Directive) error {
 		c.Store.Path = d.text(0)
 	}
 	if s.seen["proxy_cache"] && !c.Zone.IsZero() {
-		return fail(d, `is incompatible with "proxy_cache"`)
+		return directiveError(d, `is incompatible with "proxy_cache"`)
 	}
 	c.Store.On, c.Zone = true, Text{}
 	return nil
 }
 
-// setStoreAccess reads "user:rw group:rw all:r".
+// setStoreAccess parses "user:rw group:rw all:r".
 func setStoreAccess(s *scope, d *Directive) error {
 	mode := fs.FileMode(0o600)
 	for _, a := range d.Args {
-		who, what, _ := strings.Cut(a, ":")
-		shift, ok := map[string]int{"user": 6, "group": 3, "all": 0}[who]
-		bits, ok2 := map[string]fs.FileMode{"rw": 6, "r": 4}[what]
+		prefix, suffix, _ := strings.Cut(a, ":")
+		shift, ok := map[string]int{"user": 6, "group": 3, "all": 0}[prefix]
+		bits, ok2 := map[string]fs.FileMode{"rw": 6, "r": 4}[suffix]
 		if !ok || !ok2 {
 			return d.Pos.Errorf(`invalid value "%s"`, a)
 		}
-		if who == "all" {
+		if prefix == "all" {
 			mode |= bits<<3 | bits
 		}
 		mode |= bits << shift
@@ -210,11 +209,10 @@ func setStoreAccess(s *scope, d *Directive) error {
 	return nil
 }
 
-// checkCache finds a zone that nobody defined; names with variables are looked
-// up per request.
+// checkCache rejects an undefined cache zone. Names with variables are looked up per request instead.
 func (b *builder) checkCache(s *Settings) error {
 	zone := s.ProxySettings.Cache.Zone
-	if zone.IsZero() || hasVars(zone.Value) || declared[CachePath](b, b.cfg.HTTP, "cache zone", zone.Value) != nil {
+	if zone.IsZero() || hasVars(zone.Value) || findDeclared[CachePath](b, b.cfg.HTTP, "cache zone", zone.Value) != nil {
 		return nil
 	}
 	return zone.Pos.Errorf(`"proxy_cache" zone "%s" is unknown`, zone.Value)

@@ -9,34 +9,35 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// CharsetSettings say in which character set replies leave.
+// CharsetSettings controls the character set of responses.
 type CharsetSettings struct {
-	Target   Text // zero Text: as it comes
-	Source   Text // of replies that do not tell theirs; zero Text: nobody asks
-	Override bool // also of those that do
+	Target   Text // if zero, the charset is unchanged
+	Source   Text // assumed for responses that declare no charset; zero if unset
+	Override bool // also convert responses that declare a charset
 	Types    MediaTypes
-	Sets     *Charsets // of the whole http block
+	Sets     *Charsets // shared by the whole http block
 }
 
-// IsZero tells whether nothing is set.
+// IsZero reports whether all settings have their default values.
 func (c CharsetSettings) IsZero() bool { return reflect.DeepEqual(c, defaultCharsetSettings()) }
 
-// Charsets are the character sets that an http block names, and the ways from one to another.
+// Charsets holds the character sets named in an http block and their conversion tables.
 type Charsets struct {
 	Names []string
 	Maps  []*CharsetMap
 }
 
-// CharsetMap is one charset_map, which leads both ways. From is a set of single bytes, and so is To unless it is UTF-8.
+// CharsetMap is one charset_map, which converts in both directions. From is a single-byte charset, and so is To unless
+// it is UTF-8.
 type CharsetMap struct {
 	Pos      Pos
 	From, To string
-	Forth    [256]rune // for each byte of From the code in To; "?" where there is none
+	Forth    [256]rune // maps each byte of From to its code in To, or "?" if it has none
 	Back     map[rune]byte
 }
 
-// ToUTF8 tells whether To is UTF-8, so that the codes in it are those of Unicode.
-func (m *CharsetMap) ToUTF8() bool { return ascii.EqualFold(m.To, "utf-8") }
+// TargetIsUTF8 reports whether To is UTF-8, in which case its codes are Unicode code points.
+func (m *CharsetMap) TargetIsUTF8() bool { return ascii.EqualFold(m.To, "utf-8") }
 
 func defaultCharsetSettings() CharsetSettings {
 	return CharsetSettings{
@@ -45,17 +46,17 @@ func defaultCharsetSettings() CharsetSettings {
 	}
 }
 
-func charsetRows() []row {
-	return []row{
-		{name: "charset", in: inHTTPAllIf, args: args1, set: setCharset(func(s *scope) *Text { return &s.settings.Charset.Target })},
-		{name: "source_charset", in: inHTTPAllIf, args: args1, set: setCharset(func(s *scope) *Text { return &s.settings.Charset.Source })},
-		{name: "override_charset", in: inHTTPAllIf, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.Charset.Override })},
-		{name: "charset_types", in: inHTTPAll, args: argsMore1, many: true, set: mediaTypes(func(s *scope) *MediaTypes { return &s.settings.Charset.Types })},
-		{name: "charset_map", in: InHTTP, args: args2 | argsBlock, many: true, set: setCharsetMap},
+func charsetDirectives() []directiveSpec {
+	return []directiveSpec{
+		{name: "charset", contexts: inHTTPAllIf, args: args1, set: setCharset(func(s *scope) *Text { return &s.settings.Charset.Target })},
+		{name: "source_charset", contexts: inHTTPAllIf, args: args1, set: setCharset(func(s *scope) *Text { return &s.settings.Charset.Source })},
+		{name: "override_charset", contexts: inHTTPAllIf, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.Charset.Override })},
+		{name: "charset_types", contexts: inHTTPAll, args: argsMore1, repeatable: true, set: mediaTypes(func(s *scope) *MediaTypes { return &s.settings.Charset.Types })},
+		{name: "charset_map", contexts: InHTTP, args: args2 | argsBlock, repeatable: true, set: setCharsetMap},
 	}
 }
 
-// setCharset reads a name or a variable; "charset off" is no name.
+// setCharset parses a charset name or a variable. "charset off" clears the setting.
 func setCharset(at func(*scope) *Text) setter {
 	return func(s *scope, d *Directive) error {
 		if d.Name == "charset" && d.Args[0] == "off" {
@@ -70,7 +71,7 @@ func setCharset(at func(*scope) *Text) setter {
 	}
 }
 
-// add makes a name known and returns it as it was written first.
+// add registers a name and returns its first spelling.
 func (c *Charsets) add(name string) string {
 	if i := indexFold(c.Names, name); i >= 0 {
 		return c.Names[i]
@@ -79,11 +80,11 @@ func (c *Charsets) add(name string) string {
 	return name
 }
 
-// Has tells whether the configuration names a character set.
+// Has reports whether the configuration names the character set.
 func (c *Charsets) Has(name string) bool { return indexFold(c.Names, name) >= 0 }
 
-// Joins tells whether m leads from one set to the other or back.
-func (m *CharsetMap) Joins(a, b string) bool {
+// Converts reports whether m converts between a and b, in either direction.
+func (m *CharsetMap) Converts(a, b string) bool {
 	return ascii.EqualFold(m.From, a) && ascii.EqualFold(m.To, b) || ascii.EqualFold(m.From, b) && ascii.EqualFold(m.To, a)
 }
 
@@ -95,7 +96,7 @@ func setCharsetMap(s *scope, d *Directive) error {
 	switch {
 	case ascii.EqualFold(m.From, m.To):
 		return d.Pos.Errorf(`"charset_map" between the same charsets "%s" and "%s"`, m.From, m.To)
-	case slices.ContainsFunc(all.Maps, func(other *CharsetMap) bool { return other.Joins(m.From, m.To) }):
+	case slices.ContainsFunc(all.Maps, func(other *CharsetMap) bool { return other.Converts(m.From, m.To) }):
 		return d.Pos.Errorf(`duplicate "charset_map" between "%s" and "%s"`, m.From, m.To)
 	case ascii.EqualFold(m.From, "utf-8"):
 		return d.Pos.Errorf(`"charset_map" begins with utf-8, whose characters are no single bytes: name it second`)
@@ -107,7 +108,7 @@ func setCharsetMap(s *scope, d *Directive) error {
 		}
 	}
 	for _, line := range d.Block {
-		if err := m.line(line); err != nil {
+		if err := m.parseLine(line); err != nil {
 			return err
 		}
 	}
@@ -115,8 +116,8 @@ func setCharsetMap(s *scope, d *Directive) error {
 	return nil
 }
 
-// line reads one pair of hexadecimal codes.
-func (m *CharsetMap) line(d *Directive) error {
+// parseLine parses one pair of hexadecimal codes.
+func (m *CharsetMap) parseLine(d *Directive) error {
 	if d.Open {
 		return d.Pos.Errorf(`unexpected "{"`)
 	}
@@ -127,7 +128,7 @@ func (m *CharsetMap) line(d *Directive) error {
 	if err != nil {
 		return d.Pos.Errorf(`invalid value "%s"`, d.Name)
 	}
-	to, ok := m.target(d.Args[0])
+	to, ok := m.parseTargetCode(d.Args[0])
 	if !ok {
 		return d.Pos.Errorf(`invalid value "%s"`, d.Args[0])
 	}
@@ -135,9 +136,9 @@ func (m *CharsetMap) line(d *Directive) error {
 	return nil
 }
 
-// target reads the code of a character in the second set: up to three bytes of UTF-8, or one.
-func (m *CharsetMap) target(code string) (rune, bool) {
-	if !m.ToUTF8() {
+// parseTargetCode parses a character code in the To charset: one byte, or up to three for UTF-8.
+func (m *CharsetMap) parseTargetCode(code string) (rune, bool) {
+	if !m.TargetIsUTF8() {
 		c, err := strconv.ParseUint(code, 16, 8)
 		return rune(c), err == nil
 	}
@@ -153,13 +154,13 @@ func (m *CharsetMap) target(code string) (rune, bool) {
 	return c, n == len(text) && n > 1 && c <= 0xffff
 }
 
-// check refuses a change of the character set for which there is no table.
+// check rejects a charset conversion that has no charset_map.
 func (c *CharsetSettings) check() error {
 	from, to := c.Source.Value, c.Target.Value
 	if from == "" || to == "" || hasVars(from) || hasVars(to) || ascii.EqualFold(from, to) {
 		return nil
 	}
-	if slices.ContainsFunc(c.Sets.Maps, func(m *CharsetMap) bool { return m.Joins(from, to) }) {
+	if slices.ContainsFunc(c.Sets.Maps, func(m *CharsetMap) bool { return m.Converts(from, to) }) {
 		return nil
 	}
 	return c.Target.Pos.Errorf(`no "charset_map" between the charsets "%s" and "%s"`, from, to)

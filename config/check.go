@@ -6,80 +6,80 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// address is what all servers say together of one listening address.
-type address struct {
-	listen  *Listen // the first one
-	options *Listen // the one with socket options, if any
-	def     *Server // the server written as default_server, if any
-	servers []*Server
-	ssl     bool
+// listenAddress merges the listen directives of all servers for one address.
+type listenAddress struct {
+	listen          *Listen // the first listen directive
+	options         *Listen // the directive that sets socket options, if any
+	explicitDefault *Server // the server marked default_server, if any
+	servers         []*Server
+	ssl             bool
 }
 
-// defaultServer gives the server that takes requests for unknown names.
-func (a *address) defaultServer() *Server {
-	if a.def != nil {
-		return a.def
+// defaultServer returns the server that handles requests for unknown names.
+func (a *listenAddress) defaultServer() *Server {
+	if a.explicitDefault != nil {
+		return a.explicitDefault
 	}
 	return a.servers[0]
 }
 
-// check applies the rules that only the whole http block can show.
-func (b *builder) check() {
-	b.withoutHTTP3()
-	for _, a := range b.addresses(b.cfg.HTTP) {
+// checkHTTP runs the checks that need the complete http block.
+func (b *builder) checkHTTP() {
+	b.stripHTTP3AltSvc()
+	for _, a := range b.listenAddresses(b.cfg.HTTP) {
 		a.applySSLOn()
 		b.checkNames(a)
 		if a.ssl {
-			b.fault(a.checkCertificates())
+			b.addError(a.checkCertificates())
 		}
 	}
 	for _, srv := range b.cfg.HTTP.Servers {
 		if srv.servesTLS() {
-			b.fault(srv.TLS.command())
+			b.addError(srv.TLS.applyCommands())
 		}
-		b.fault(checkTLS(srv))
-		b.fault(b.checkCache(srv.Settings))
-		b.fault(srv.Charset.check())
-		b.fault(b.checkProxy(srv.Own()))
+		b.addError(checkTLS(srv))
+		b.addError(b.checkCache(srv.Settings))
+		b.addError(srv.Charset.check())
+		b.addError(b.checkProxy(srv.DefaultLocation()))
 	}
 	for _, u := range b.cfg.HTTP.Upstreams {
-		b.fault(b.cfg.HTTP.checkResolve(u))
+		b.addError(b.cfg.HTTP.checkResolve(u))
 	}
 	for _, l := range b.locations() {
 		for i := range l.HealthChecks {
-			b.fault(b.checkHealth(l, &l.HealthChecks[i]))
+			b.addError(b.checkHealthCheck(l, &l.HealthChecks[i]))
 		}
-		b.fault(b.checkCache(l.Settings))
-		b.fault(l.Charset.check())
-		b.fault(b.checkProxy(l))
+		b.addError(b.checkCache(l.Settings))
+		b.addError(l.Charset.check())
+		b.addError(b.checkProxy(l))
 	}
 }
 
-// servesTLS tells whether one of the server's addresses is for TLS.
+// servesTLS reports whether the server listens for TLS on any address.
 func (srv *Server) servesTLS() bool {
 	return slices.ContainsFunc(srv.Listens, func(l Listen) bool { return l.SSL })
 }
 
-// addresses collects the listen directives of all servers by address.
-func (b *builder) addresses(h *HTTP) []*address {
-	var list []*address
-	byKey := map[string]*address{}
+// listenAddresses groups the listen directives of all servers by address.
+func (b *builder) listenAddresses(h *HTTP) []*listenAddress {
+	var list []*listenAddress
+	byKey := map[string]*listenAddress{}
 	for _, srv := range h.Servers {
 		for i := range srv.Listens {
 			l := &srv.Listens[i]
 			a := byKey[l.Key()]
 			if a == nil {
-				a = &address{listen: l}
+				a = &listenAddress{listen: l}
 				byKey[l.Key()] = a
 				list = append(list, a)
 			}
-			b.fault(a.add(srv, l))
+			b.addError(a.add(srv, l))
 		}
 	}
 	return list
 }
 
-func (a *address) add(srv *Server, l *Listen) error {
+func (a *listenAddress) add(srv *Server, l *Listen) error {
 	a.servers = append(a.servers, srv)
 	a.ssl = a.ssl || l.SSL
 	if l.OptionsSet {
@@ -89,16 +89,16 @@ func (a *address) add(srv *Server, l *Listen) error {
 		a.options = l
 	}
 	if l.DefaultServer {
-		if a.def != nil {
+		if a.explicitDefault != nil {
 			return l.Pos.Errorf("a duplicate default server for %s", l.Key())
 		}
-		a.def = srv
+		a.explicitDefault = srv
 	}
 	return nil
 }
 
-// applySSLOn makes a port speak TLS where the default server says "ssl on".
-func (a *address) applySSLOn() {
+// applySSLOn enables TLS on the address if its default server has "ssl on".
+func (a *listenAddress) applySSLOn() {
 	if a.defaultServer().TLS.Pos.On.IsZero() {
 		return
 	}
@@ -110,14 +110,14 @@ func (a *address) applySSLOn() {
 	}
 }
 
-// checkNames refuses malformed names, which do no harm where there is only one
-// server, and warns of names that two servers share: the first one has them.
-func (b *builder) checkNames(a *address) {
+// checkNames rejects malformed server names, unless the address has only one server, where they are harmless. It warns
+// about names shared by two servers; the first server wins.
+func (b *builder) checkNames(a *listenAddress) {
 	seen := map[string]bool{}
 	for _, srv := range a.servers {
 		for _, n := range srv.Names {
 			if len(a.servers) > 1 && !n.valid() {
-				b.fault(n.Pos.Errorf(`invalid server name or wildcard "%s" on %s`, n.Name, a.listen.Key()))
+				b.addError(n.Pos.Errorf(`invalid server name or wildcard "%s" on %s`, n.Name, a.listen.Key()))
 			}
 			if n.Kind == NameRegex {
 				continue
@@ -125,7 +125,7 @@ func (b *builder) checkNames(a *address) {
 			key := string(rune('0'+n.Kind)) + n.Name
 			if seen[key] {
 				b.cfg.Warnings = append(b.cfg.Warnings, Warning{
-					Pos: n.place(srv),
+					Pos: n.position(srv),
 					Msg: `conflicting server name "` + n.Name + `" on ` + a.listen.Key() + ", ignored",
 				})
 			}
@@ -134,30 +134,29 @@ func (b *builder) checkNames(a *address) {
 	}
 }
 
-// place gives where a name was written, or the server for the default name.
-func (n *ServerName) place(srv *Server) Pos {
+// position returns the position of the name, or of the server for the default name.
+func (n *ServerName) position(srv *Server) Pos {
 	if n.Pos.IsZero() {
 		return srv.Pos
 	}
 	return n.Pos
 }
 
-// checkCertificates applies nginx's rule: the default server of a TLS address
-// has a certificate or rejects handshakes, and in the latter case the others
-// have one.
-func (a *address) checkCertificates() error {
+// checkCertificates enforces nginx's rule for a TLS address: the default server must have a certificate or reject
+// handshakes, and in the latter case the same goes for every other server.
+func (a *listenAddress) checkCertificates() error {
 	if len(a.defaultServer().TLS.Certificates) > 0 {
 		return nil
 	}
-	without := func(srv *Server) bool { return len(srv.TLS.Certificates) == 0 && !srv.TLS.RejectHandshake }
-	if i := slices.IndexFunc(append([]*Server{a.defaultServer()}, a.servers...), without); i >= 0 {
+	lacksCert := func(srv *Server) bool { return len(srv.TLS.Certificates) == 0 && !srv.TLS.RejectHandshake }
+	if i := slices.IndexFunc(append([]*Server{a.defaultServer()}, a.servers...), lacksCert); i >= 0 {
 		srv := append([]*Server{a.defaultServer()}, a.servers...)[i]
 		return srv.Pos.Errorf(`no "ssl_certificate" is defined for the "listen ... ssl" directive`)
 	}
 	return nil
 }
 
-// checkTLS applies the rules between the ssl_* directives of a server.
+// checkTLS checks that a server's ssl_* directives are consistent.
 func checkTLS(srv *Server) error {
 	t := &srv.TLS
 	if !t.Pos.On.IsZero() && len(t.Certificates) == 0 && !t.RejectHandshake {
@@ -183,9 +182,8 @@ func checkTLS(srv *Server) error {
 	return nil
 }
 
-// checkResolve applies what "resolve" asks of the upstream around it, which
-// inherits what it does not say itself. Servers that are added to an upstream in
-// a zone may need a resolver, too.
+// checkResolve checks the requirements of the "resolve" parameter, after filling in the resolver settings that the
+// upstream inherits. Any upstream with a zone inherits them, because servers added at run time may need a resolver.
 func (h *HTTP) checkResolve(u *Upstream) error {
 	if u.Resolver == nil && u.Zone != "" {
 		u.Resolver = h.Resolver
@@ -205,8 +203,8 @@ func (h *HTTP) checkResolve(u *Upstream) error {
 	return nil
 }
 
-// bodies gives the locations inside l, with the bodies of if and limit_except.
-func (l *Location) bodies() []*Location {
+// children returns the locations nested in l, including the bodies of if and limit_except.
+func (l *Location) children() []*Location {
 	list := slices.Clone(l.Locations)
 	for _, in := range l.Rewrite {
 		if op, ok := in.(*If); ok {
@@ -219,31 +217,30 @@ func (l *Location) bodies() []*Location {
 	return list
 }
 
-// Own gives the server's settings as a location for what matches no other.
-func (s *Server) Own() *Location {
+// DefaultLocation returns a location with the server's settings, for requests that match no location.
+func (s *Server) DefaultLocation() *Location {
 	return &Location{Pos: s.Pos, Settings: s.Settings, TryFiles: s.TryFiles, Proxy: s.Tunnel}
 }
 
-// locations gives every location of the configuration, with the bodies of if
-// and limit_except, outer ones first.
+// locations returns all locations, including the bodies of if and limit_except, parents first.
 func (b *builder) locations() []*Location {
 	var list []*Location
 	for _, srv := range b.cfg.HTTP.Servers {
-		list = append(list, withInner(srv.Locations)...)
+		list = append(list, flattenLocations(srv.Locations)...)
 	}
 	return list
 }
 
-// withInner gives locations, each followed by those inside it.
-func withInner(outer []*Location) (list []*Location) {
+// flattenLocations returns the given locations, each followed by its descendants.
+func flattenLocations(outer []*Location) (list []*Location) {
 	for _, l := range outer {
-		list = append(append(list, l), withInner(l.bodies())...)
+		list = append(append(list, l), flattenLocations(l.children())...)
 	}
 	return list
 }
 
-// proxies gives every proxy_pass and grpc_pass of the configuration, once each.
-func (b *builder) proxies() []*ProxyPass {
+// proxyPasses returns every proxy_pass and grpc_pass once.
+func (b *builder) proxyPasses() []*ProxyPass {
 	var list []*ProxyPass
 	seen := map[*ProxyPass]bool{nil: true}
 	for _, l := range b.locations() {
@@ -255,9 +252,8 @@ func (b *builder) proxies() []*ProxyPass {
 	return list
 }
 
-// Exchanges gives the settings that hold for exchanges with the location's
-// upstream.
-func (l *Location) Exchanges() *ProxySettings {
+// UpstreamSettings returns the proxy, gRPC or tunnel settings, whichever apply to the location's upstream.
+func (l *Location) UpstreamSettings() *ProxySettings {
 	switch {
 	case l.Proxy != nil && l.Proxy.GRPC:
 		return l.GRPCSettings
@@ -267,27 +263,26 @@ func (l *Location) Exchanges() *ProxySettings {
 	return l.ProxySettings
 }
 
-// checkProxy refuses a port after the name of an upstream block, a missing one
-// elsewhere, and TLS settings that are not complete.
+// checkProxy rejects a port after an upstream block's name, a missing port elsewhere, and incomplete TLS settings.
 func (b *builder) checkProxy(l *Location) error {
 	p := l.Proxy
 	if p == nil {
 		return nil
 	}
-	group := b.findUpstream(p.Host) != nil
+	isUpstream := b.findUpstream(p.Host) != nil
 	switch {
-	case p.PortSet && group:
+	case p.PortSet && isUpstream:
 		return p.Pos.Errorf(`upstream "%s" may not have port %d`, p.Host, p.Port)
-	case p.Port == 0 && !group && !p.Vars && p.Unix == "":
+	case p.Port == 0 && !isUpstream && !p.Vars && p.Unix == "":
 		return p.Pos.Errorf(`no port in upstream "%s"`, p.Host)
 	case !p.Tunnel && (p.TLS || p.Vars):
-		if len(l.Exchanges().TLS.Commands) > 0 {
+		if len(l.UpstreamSettings().TLS.Commands) > 0 {
 			l.Settings = l.Clone()
 		}
-		if err := l.Exchanges().TLS.command(); err != nil {
+		if err := l.UpstreamSettings().TLS.applyCommands(); err != nil {
 			return err
 		}
-		return checkProxyTLS(&l.Exchanges().TLS, p)
+		return checkProxyTLS(&l.UpstreamSettings().TLS, p)
 	}
 	return nil
 }
@@ -307,11 +302,11 @@ func checkProxyTLS(t *ProxyTLS, p *ProxyPass) error {
 }
 
 func (b *builder) findUpstream(name string) *Upstream {
-	if b.groups == nil {
-		b.groups = map[string]*Upstream{}
-		for _, u := range slices.Backward(b.cfg.HTTP.Upstreams) { // of names that differ in case only the first one counts
-			b.groups[ascii.ToLower(u.Name)] = u
+	if b.upstreamsByName == nil {
+		b.upstreamsByName = map[string]*Upstream{}
+		for _, u := range slices.Backward(b.cfg.HTTP.Upstreams) { // among names that differ only in case, the first wins
+			b.upstreamsByName[ascii.ToLower(u.Name)] = u
 		}
 	}
-	return b.groups[ascii.ToLower(name)]
+	return b.upstreamsByName[ascii.ToLower(name)]
 }

@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// setData reads where a node keeps what must outlive it. In main and in the
-// cluster block it is the same thing.
+// setData parses the data directory, which holds a node's persistent state. The directive means the same in the main
+// context and in the cluster block.
 func setData(s *scope, d *Directive) error {
 	switch {
 	case d.Args[0] == "":
-		return fail(d, "invalid value")
+		return directiveError(d, "invalid value")
 	case s.main.Data != "":
-		return fail(d, "is duplicate")
+		return directiveError(d, "is duplicate")
 	}
 	s.main.Data = s.prefixPath(d.Args[0])
 	return nil
@@ -25,12 +25,12 @@ func setCluster(s *scope, d *Directive) error {
 	c.cluster = &Cluster{Pos: d.Pos, Node: s.opts.Hostname}
 	s.cfg.Cluster = c.cluster
 	if c.walk(d.Block) {
-		s.after = append(s.after, c.checkCluster)
+		s.deferred = append(s.deferred, c.checkCluster)
 	}
 	return nil
 }
 
-// checkCluster applies what a cluster block cannot do without.
+// checkCluster checks that the cluster block has all required directives.
 func (s *scope) checkCluster() error {
 	c := s.cluster
 	for _, needed := range []struct {
@@ -54,8 +54,8 @@ func (s *scope) checkCluster() error {
 	return nil
 }
 
-// checkAllow warns when other nodes that have the same list would not listen to
-// this one: a typing error, unless each node lists only the others.
+// checkAllow warns if the allow list omits this node, because other nodes with the same list would reject it. That is a
+// typo, unless each node lists only the others.
 func (s *scope) checkAllow() {
 	own := s.cluster.Listen.Addr()
 	if len(s.cluster.Allow) > 0 && !slices.ContainsFunc(s.cluster.Allow, func(p netip.Prefix) bool { return p.Contains(own) }) {
@@ -64,22 +64,22 @@ func (s *scope) checkAllow() {
 	}
 }
 
-// nodeName sets a name that goes to other nodes.
-func nodeName(at func(*Cluster) *string) setter {
+// setNodeName returns a setter for a node or cluster name.
+func setNodeName(at func(*Cluster) *string) setter {
 	return func(s *scope, d *Directive) error {
 		if !isNodeName(d.Args[0]) {
-			return fail(d, "invalid value")
+			return directiveError(d, "invalid value")
 		}
 		*at(s.cluster) = d.Args[0]
 		return nil
 	}
 }
 
-// maxNodeName is the longest name of a node or a cluster, in bytes.
+// maxNodeName is the maximum length in bytes of a node or cluster name.
 const maxNodeName = 63
 
-// isNodeName tells whether s can name a node or a cluster: host names can, and
-// nothing that needs quoting anywhere.
+// isNodeName reports whether s is a valid node or cluster name. Host names are valid; anything that would need quoting
+// is not.
 func isNodeName(s string) bool {
 	return len(s) <= maxNodeName && !strings.Contains("."+s+".", "..") && !strings.ContainsFunc(s, func(c rune) bool {
 		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && !strings.ContainsRune("._-", c)
@@ -87,9 +87,9 @@ func isNodeName(s string) bool {
 }
 
 func setClusterListen(s *scope, d *Directive) error {
-	hp, bad := parseHostPort(d.Args[0], DefaultClusterPort, false)
-	if bad != "" {
-		return d.Pos.Errorf(`%s in "%s" of the "listen" directive`, bad, d.Args[0])
+	hp, errMsg := parseHostPort(d.Args[0], DefaultClusterPort, false)
+	if errMsg != "" {
+		return d.Pos.Errorf(`%s in "%s" of the "listen" directive`, errMsg, d.Args[0])
 	}
 	addr, err := netip.ParseAddr(strings.Trim(hp.host, "[]"))
 	switch {
@@ -104,18 +104,17 @@ func setClusterListen(s *scope, d *Directive) error {
 
 func setJoin(s *scope, d *Directive) error {
 	for _, a := range d.Args {
-		j, bad := parseJoin(a)
-		if bad != "" {
-			return d.Pos.Errorf(`%s in "%s" of the "join" directive`, bad, a)
+		j, errMsg := parseJoin(a)
+		if errMsg != "" {
+			return d.Pos.Errorf(`%s in "%s" of the "join" directive`, errMsg, a)
 		}
 		s.cluster.Join = append(s.cluster.Join, j)
 	}
-	s.after = append(s.after, func() error { return s.checkJoin(d) })
+	s.deferred = append(s.deferred, func() error { return s.checkJoin(d) })
 	return nil
 }
 
-// checkJoin refuses an address that can never be joined, because what its node
-// answers is not allowed.
+// checkJoin rejects a join address outside the allow list, because that node's responses would be dropped.
 func (s *scope) checkJoin(d *Directive) error {
 	for _, a := range d.Args {
 		j, _ := parseJoin(a)
@@ -126,15 +125,15 @@ func (s *scope) checkJoin(d *Directive) error {
 	return nil
 }
 
-// setClusterAllow reads addresses and networks, spelled as those of allow in a
-// server. A unix socket is none of them: no node comes through one.
+// setClusterAllow parses addresses and networks with the syntax of a server's allow directive. Unix sockets are
+// rejected, because nodes never connect through one.
 func setClusterAllow(s *scope, d *Directive) error {
 	for _, a := range d.Args {
 		if a == "all" {
 			s.cluster.Allow = append(s.cluster.Allow, netip.PrefixFrom(netip.IPv4Unspecified(), 0), netip.PrefixFrom(netip.IPv6Unspecified(), 0))
 			continue
 		}
-		p, ok := s.cidr(d, a)
+		p, ok := s.parseNetwork(d, a)
 		if !ok {
 			return d.Pos.Errorf(`invalid parameter "%s"`, a)
 		}
@@ -143,14 +142,13 @@ func setClusterAllow(s *scope, d *Directive) error {
 	return nil
 }
 
-// parseJoin reads "address", "address:port", "name", "name:port", or the name
-// of SRV records, which begins with an underscore.
+// parseJoin parses "address", "address:port", "name", "name:port", or an SRV name, which begins with an underscore.
 func parseJoin(a string) (JoinAddress, string) {
-	hp, bad := parseHostPort(a, DefaultClusterPort, false)
+	hp, errMsg := parseHostPort(a, DefaultClusterPort, false)
 	service := strings.HasPrefix(hp.host, "_")
 	switch {
-	case bad != "":
-		return JoinAddress{}, bad
+	case errMsg != "":
+		return JoinAddress{}, errMsg
 	case hp.unix != "":
 		return JoinAddress{}, "invalid host"
 	case service && hp.portSet:
@@ -168,7 +166,7 @@ func parseJoin(a string) (JoinAddress, string) {
 func setExpect(s *scope, d *Directive) error {
 	n, ok := parseNumber(d.Args[0])
 	if !ok || n == 0 {
-		return fail(d, "invalid value")
+		return directiveError(d, "invalid value")
 	}
 	s.cluster.Expect = n
 	return nil
@@ -176,7 +174,7 @@ func setExpect(s *scope, d *Directive) error {
 
 func setSecret(s *scope, d *Directive) error {
 	if d.Args[0] == "" {
-		return fail(d, "invalid value")
+		return directiveError(d, "invalid value")
 	}
 	s.cluster.Secret = s.confPath(d.Args[0])
 	return nil

@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// The list of a cluster holds for addresses however they are written, and the
-// node itself is always allowed.
+// The allow list matches addresses in any notation, and the node itself is always allowed.
 func TestClusterAllows(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ allow, yes, no string }{
@@ -35,8 +34,9 @@ func TestClusterAllows(t *testing.T) {
 	}
 }
 
-// TestAddressesFit: nodes tell each other of all addresses, or the file is refused; a name server adds the node's own.
-func TestAddressesFit(t *testing.T) {
+// A configuration with more addresses than a node can advertise is rejected. The dns directive adds the node's own
+// address to the count.
+func TestAdvertisedAddressLimit(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		addresses int

@@ -1,8 +1,8 @@
 package config
 
-// declaration identifies something that a block declares by name. An index of them keeps the load time linear.
+// declaration is the key of a named object declared in a block. Indexing declarations keeps load time linear.
 type declaration struct {
-	in         *HTTP
+	block      *HTTP
 	kind, name string
 }
 
@@ -13,8 +13,8 @@ func declare[T any](b *builder, in *HTTP, kind, name string, v *T) {
 	}
 }
 
-// declared returns what was first declared under a name, or nil.
-func declared[T any](b *builder, in *HTTP, kind, name string) *T {
+// findDeclared returns the first object declared under name, or nil.
+func findDeclared[T any](b *builder, in *HTTP, kind, name string) *T {
 	v, _ := b.declarations[declaration{in, kind, name}].(*T)
 	return v
 }

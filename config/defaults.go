@@ -2,14 +2,13 @@ package config
 
 import "time"
 
-// pageSize is what nginx takes for sizes that it derives from the memory page.
+// pageSize is the memory page size from which nginx derives default sizes.
 const pageSize = 4096
 
-// defaultSettings gives nginx's settings of an http block in which nothing is
-// written.
+// defaultSettings returns nginx's defaults for an http block.
 func defaultSettings(o *Options) Settings {
 	return Settings{
-		Root:        Root{Path: Text{Value: absolute(o.Prefix, "html")}},
+		Root:        Root{Path: Text{Value: absPath(o.Prefix, "html")}},
 		Index:       []Text{{Value: "index.html"}},
 		DefaultType: "text/plain",
 		Types:       map[string]string{"html": "text/html", "gif": "image/gif", "jpg": "image/jpeg"},
@@ -18,13 +17,13 @@ func defaultSettings(o *Options) Settings {
 		ClientMaxBodySize:    1 << 20,
 		ClientBodyBufferSize: 4 * pageSize,
 		ClientBodyTimeout:    time.Minute,
-		ClientBodyTempPath:   TempPath{Path: absolute(o.StateDir, "client_body_temp")},
+		ClientBodyTempPath:   TempPath{Path: absPath(o.StateDir, "client_body_temp")},
 
 		HTTP2ChunkSize:   8 << 10,
 		SendTimeout:      time.Minute,
 		KeepaliveTimeout: 75 * time.Second,
 		KeepaliveTime:    time.Hour,
-		// nginx had 100 until 1.19.10.
+		// nginx's default was 100 until 1.19.10.
 		KeepaliveRequests: 1000,
 		KeepaliveDisable:  []string{"msie6"},
 		LingeringClose:    LingeringOn,
@@ -41,7 +40,7 @@ func defaultSettings(o *Options) Settings {
 		LogNotFound:             true,
 		AccessLogs:              []AccessLog{{Path: Text{Value: o.AccessLog}, Format: "combined"}},
 		FilterSettings:          FilterSettings{Charset: defaultCharsetSettings(), Sub: defaultSubSettings(), SSI: defaultSSISettings(), Addition: defaultAdditionSettings(), Coding: defaultCodingSettings()},
-		Film:                    defaultFilmSettings(),
+		Film:                    defaultMP4Settings(),
 		ResolverTimeout:         30 * time.Second,
 		ProxySettings:           new(defaultProxySettings(o)),
 		GRPCSettings:            new(defaultGRPCSettings(o)),
@@ -61,7 +60,7 @@ func defaultProxySettings(o *Options) ProxySettings {
 		BufferSize:       pageSize,
 		Buffers:          Buffers{Number: 8, Size: pageSize},
 		MaxTempFileSize:  1 << 30,
-		TempPath:         TempPath{Path: absolute(o.StateDir, "proxy_temp"), Levels: [3]int{1, 2, 0}},
+		TempPath:         TempPath{Path: absPath(o.StateDir, "proxy_temp"), Levels: [3]int{1, 2, 0}},
 		NextUpstream:     NextError | NextTimeout,
 		Cache:            defaultCacheSettings(),
 		TLS: ProxyTLS{
@@ -73,8 +72,8 @@ func defaultProxySettings(o *Options) ProxySettings {
 	}
 }
 
-// defaultGRPCSettings are those of nginx, and what cannot be set but is always
-// so with gRPC: nothing waits for the whole of a body.
+// defaultGRPCSettings returns nginx's defaults plus the settings that are fixed for gRPC, such as never buffering
+// bodies.
 func defaultGRPCSettings(o *Options) ProxySettings {
 	p := defaultProxySettings(o)
 	p.HTTPVersion = HTTP20
@@ -103,14 +102,13 @@ func defaultServerSettings() ServerSettings {
 	}
 }
 
-// combinedFormat is the log format that needs no definition.
+// combinedFormat returns the predefined log format.
 func combinedFormat() *LogFormat {
 	return &LogFormat{Name: "combined", Format: Text{Value: `$remote_addr - $remote_user [$time_local] ` +
 		`"$request" $status $body_bytes_sent "$http_referer" "$http_user_agent"`}}
 }
 
-// DefaultKeepalive are the limits of idle upstream connections where nothing is
-// written.
+// DefaultKeepalive returns the default limits for idle upstream connections.
 func DefaultKeepalive() Keepalive {
 	// On by default since nginx 1.29.7; off before.
 	return Keepalive{Connections: 32, Local: true, Requests: 1000, Time: time.Hour, Timeout: time.Minute}

@@ -2,10 +2,10 @@ package config
 
 import "slices"
 
-// Context is a set of kinds of blocks.
+// Context is a bit set of block types.
 type Context uint32
 
-// Kinds of blocks.
+// Block types.
 const (
 	InMain Context = 1 << iota
 	InEvents
@@ -32,29 +32,29 @@ const (
 	inEveryServer = inHTTPAll | inStreamAll
 )
 
-// contextNames are the words of the documentation, in the order of the bits.
+// contextNames returns the names that the documentation uses for contexts, in bit order.
 func contextNames() []string {
 	return []string{"main", "events", "http", "upstream", "server", "if in server", "location",
 		"if in location", "limit_except", "stream", "stream server", "stream upstream", "cluster"}
 }
 
-// args is a set of allowed numbers of arguments, as bits, with two marks.
-type args uint32
+// argSpec is a bit set of allowed argument counts, plus the argsFlag and argsBlock markers.
+type argSpec uint32
 
 const (
-	args0 args = 1 << iota
+	args0 argSpec = 1 << iota
 	args1
 	args2
 	args3
 	args4
-	argsMore1 args = 1 << 16 // one or more
-	argsMore2 args = 1 << 17 // two or more
-	argsFlag  args = 1 << 18 // one, and it is on or off
-	argsAny   args = 1 << 19
-	argsBlock args = 1 << 20 // a block follows
+	argsMore1 argSpec = 1 << 16 // one or more
+	argsMore2 argSpec = 1 << 17 // two or more
+	argsFlag  argSpec = 1 << 18 // exactly one: on or off
+	argsAny   argSpec = 1 << 19
+	argsBlock argSpec = 1 << 20 // a block follows
 )
 
-func (a args) allow(n int) bool {
+func (a argSpec) allows(n int) bool {
 	switch {
 	case a&argsAny != 0:
 		return true
@@ -68,32 +68,31 @@ func (a args) allow(n int) bool {
 	return n < 16 && a&(1<<n) != 0
 }
 
-// setter puts a directive into the model.
+// setter applies a directive to the model.
 type setter func(s *scope, d *Directive) error
 
-// row describes a directive in one or more contexts. A name may have several
-// rows with different contexts.
-type row struct {
-	name    string
-	in      Context
-	args    args
-	state   State
-	why     string              // the reason of a meaningless or refused directive; a remark on a supported one
-	differs string              // what a supported directive does otherwise than in nginx, worth a note
-	many    bool                // may appear more than once in a block
-	offOK   bool                // refused, but "off" says what is so anyway
-	used    func(*builder) bool // refused where this holds of the http block, else without effect; nil: always
-	idle    bool                // a setting of a module that nothing puts to work: no more to be told than in nginx
-	set     setter
+// directiveSpec describes a directive in one or more contexts. A name may have several specs with different contexts.
+type directiveSpec struct {
+	name       string
+	contexts   Context
+	args       argSpec
+	state      State
+	reason     string              // why the directive is ignored or refused; for a supported one, a remark
+	nginxDiff  string              // how a supported directive differs from nginx; reported as a Note
+	repeatable bool                // may appear more than once in a block
+	allowOff   bool                // refused, but "off" is accepted because it matches weir's behavior
+	isUsed     func(*builder) bool // refuse only if this returns true, otherwise ignore; nil always refuses
+	silent     bool                // ignore without a Note: it configures an unused module, and nginx is silent too
+	set        setter
 }
 
-// findRow gives the row of d in the context ctx, or the error nginx has for it.
-func findRow(rows map[string][]*row, d *Directive, ctx Context) (*row, error) {
-	list := rows[d.Name]
+// findSpec returns the spec for d in ctx, or the error that nginx would report.
+func findSpec(specs map[string][]*directiveSpec, d *Directive, ctx Context) (*directiveSpec, error) {
+	list := specs[d.Name]
 	if len(list) == 0 {
 		return nil, d.Pos.Errorf(`unknown directive "%s"`, d.Name)
 	}
-	i := slices.IndexFunc(list, func(r *row) bool { return r.in&ctx != 0 })
+	i := slices.IndexFunc(list, func(r *directiveSpec) bool { return r.contexts&ctx != 0 })
 	if i < 0 {
 		return nil, d.Pos.Errorf(`"%s" directive is not allowed here`, d.Name)
 	}
@@ -106,7 +105,7 @@ func findRow(rows map[string][]*row, d *Directive, ctx Context) (*row, error) {
 		return nil, d.Pos.Errorf(`directive "%s" is not terminated by ";"`, d.Name)
 	case !d.Open && block:
 		return nil, d.Pos.Errorf(`directive "%s" has no opening "{"`, d.Name)
-	case !r.args.allow(len(d.Args)):
+	case !r.args.allows(len(d.Args)):
 		return nil, d.Pos.Errorf(`invalid number of arguments in "%s" directive`, d.Name)
 	}
 	return r, nil

@@ -1,26 +1,21 @@
-// Package config reads an nginx-style configuration and gives a typed model of it.
+// Package config parses an nginx-style configuration into a typed model.
 //
-// The way is one-directional: bytes become words (lexer.go), words become a
-// tree of directives with includes spliced in (parser.go), and the tree is
-// walked with a table of rows (rows_*.go) into plain structs (model*.go). Every
-// row says in which blocks its directive may stand, how many arguments it
-// takes, and whether weir supports it, has no use for it, does not have it yet
-// or refuses it.
+// Loading has three stages. The lexer splits the text into words (lexer.go). The parser builds a tree of directives and
+// expands includes (parser.go). The builder walks the tree and fills plain structs (model*.go), driven by tables of
+// directive specs (directives_*.go). A spec lists the blocks in which its directive is allowed, how many arguments it
+// takes, and whether weir supports, ignores or refuses it.
 //
-// Inheritance is a value copy. Each of http, server, location, if and
-// limit_except embeds a Settings; a child block starts as a copy of its
-// parent's finished Settings and then applies its own directives, so all simple
-// directives of a block are applied before its child blocks are built. A list
-// directive drops the inherited list at its first appearance in a block.
+// Settings are inherited by copying. Each http, server, location, if and limit_except block embeds a Settings. A child
+// block starts with a copy of its parent's final Settings and then applies its own directives, so all simple directives
+// of a block are applied before its child blocks are built. The first occurrence of a list directive in a block
+// discards the inherited list.
 //
-// The model keeps text that may hold variables as written. Whatever a later
-// stage may still reject (an unknown variable, a bad regular expression, a
-// missing file) carries the Pos of its directive, so that the message can end
-// with "in FILE:LINE" like those of this package.
+// Arguments that may contain variables are stored unevaluated. Any value that a later stage may reject (an unknown
+// variable, a bad regular expression, a missing file) carries the Pos of its directive, so that the error can end with
+// "in FILE:LINE" like the errors of this package.
 //
-// Names of included files, certificates, keys and CA files are relative to the
-// directory of the main file; names of logs, roots, pid and temporary paths are
-// relative to the prefix. Both are made absolute here.
+// Paths of included files, certificates, keys and CA files are relative to the directory of the main file. Paths of
+// logs, roots, the pid file and temporary files are relative to the prefix. This package makes both kinds absolute.
 //
-// The package does no input or output but reading files through Options.
+// The package does no I/O except for reading files through Options.
 package config

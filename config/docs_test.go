@@ -10,14 +10,14 @@ import (
 	"github.com/weir-lb/weir/cluster-test/golden"
 )
 
-// TestDirectiveDocs keeps docs/directives.md in step with the rows.
+// TestDirectiveDocs keeps docs/directives.md in sync with the directive specs.
 func TestDirectiveDocs(t *testing.T) {
 	t.Parallel()
 	const name = "../docs/directives.md"
 	golden.Compare(t, name, directiveDocs())
 }
 
-const docsHead = `# Directives
+const docsHeader = `# Directives
 
 This file is generated from the rows of package config by ` + "`go test ./config -update`" + `.
 
@@ -34,26 +34,26 @@ Anything else is an unknown directive.
 `
 
 func directiveDocs() string {
-	var all []*row
+	var all []*directiveSpec
 	count := map[State]int{}
-	for _, list := range rowIndex() {
+	for _, list := range indexSpecs() {
 		for _, r := range list {
 			all = append(all, r)
 			count[r.state]++
 		}
 	}
-	slices.SortFunc(all, func(a, b *row) int {
-		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.in, b.in))
+	slices.SortFunc(all, func(a, b *directiveSpec) int {
+		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.contexts, b.contexts))
 	})
 	var b strings.Builder
-	b.WriteString(docsHead)
-	fmt.Fprintf(&b, "%d supported, %d meaningless here, %d refused.\n", count[Supported], count[Meaningless], count[Refused])
+	b.WriteString(docsHeader)
+	fmt.Fprintf(&b, "%d supported, %d meaningless here, %d refused.\n", count[Supported], count[Ignored], count[Refused])
 
 	b.WriteString("\n## What differs from nginx\n\n| directive | difference |\n|---|---|\n")
 	last := ""
 	for _, r := range all {
-		text := fmt.Sprintf("| `%s` | %s |\n", r.name, cmp.Or(r.differs, r.why))
-		if r.state == Supported && cmp.Or(r.differs, r.why) != "" && text != last { // http and stream mostly differ alike
+		text := fmt.Sprintf("| `%s` | %s |\n", r.name, cmp.Or(r.nginxDiff, r.reason))
+		if r.state == Supported && cmp.Or(r.nginxDiff, r.reason) != "" && text != last { // http and stream usually have the same difference
 			b.WriteString(text)
 			last = text
 		}
@@ -63,12 +63,12 @@ func directiveDocs() string {
 	}
 	b.WriteString("\n## All directives\n\n| directive | where | state | remark |\n|---|---|---|---|\n")
 	for _, r := range all {
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", r.name, contextWords(r.in), r.state, cmp.Or(r.differs, r.why))
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", r.name, formatContexts(r.contexts), r.state, cmp.Or(r.nginxDiff, r.reason))
 	}
 	return b.String()
 }
 
-// generalDifferences are those that belong to no row.
+// generalDifferences returns the differences from nginx that belong to no directive spec.
 func generalDifferences() [][2]string {
 	return [][2]string{
 		{"`events`", "the block may be left out"},
@@ -89,7 +89,7 @@ func generalDifferences() [][2]string {
 	}
 }
 
-func contextWords(in Context) string {
+func formatContexts(in Context) string {
 	var list []string
 	for i, name := range contextNames() {
 		if in&(1<<i) != 0 {
@@ -99,22 +99,21 @@ func contextWords(in Context) string {
 	return strings.Join(list, ", ")
 }
 
-// TestRowsAreSound finds rows that contradict each other or themselves.
-func TestRowsAreSound(t *testing.T) {
+func TestDirectiveSpecsAreConsistent(t *testing.T) {
 	t.Parallel()
-	for name, list := range rowIndex() {
+	for name, list := range indexSpecs() {
 		var seen Context
 		for _, r := range list {
-			if seen&r.in != 0 {
-				t.Errorf("%s has two rows for %s", name, contextWords(seen&r.in))
+			if seen&r.contexts != 0 {
+				t.Errorf("%s has two rows for %s", name, formatContexts(seen&r.contexts))
 			}
-			seen |= r.in
+			seen |= r.contexts
 			switch {
-			case r.in == 0:
+			case r.contexts == 0:
 				t.Errorf("%s has no context", name)
 			case r.state == Supported && r.set == nil:
 				t.Errorf("%s is supported and does nothing", name)
-			case (r.state == Meaningless || r.state == Refused) && r.why == "":
+			case (r.state == Ignored || r.state == Refused) && r.reason == "":
 				t.Errorf("%s is %s without a reason", name, r.state)
 			case r.args == 0 && r.state != Refused:
 				t.Errorf("%s takes no number of arguments", name)

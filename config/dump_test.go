@@ -10,11 +10,10 @@ import (
 	"time"
 )
 
-// dumpModel writes the model as indented text. Zero values are left out; the
-// settings of a block are shown where they differ from those of the block
-// around it, and those of http where they differ from the defaults.
+// dumpModel formats the model as indented text. It omits zero values, and shows a block's settings only where they
+// differ from its parent's, or for http from the defaults.
 func dumpModel(cfg *Config) string {
-	o, err := testOptions(nil).complete()
+	o, err := testOptions(nil).withDefaults()
 	if err != nil {
 		return err.Error()
 	}
@@ -24,12 +23,12 @@ func dumpModel(cfg *Config) string {
 		reflect.TypeFor[ListenOptions]():  reflect.ValueOf(defaultListenOptions()),
 		reflect.TypeFor[Keepalive]():      reflect.ValueOf(DefaultKeepalive()),
 	}}
-	d.fields("main", reflect.ValueOf(cfg.Main), reflect.Value{})
+	d.writeStruct("main", reflect.ValueOf(cfg.Main), reflect.Value{})
 	if cfg.Cluster != nil {
-		d.value("cluster", reflect.ValueOf(cfg.Cluster).Elem(), reflect.Value{})
+		d.writeValue("cluster", reflect.ValueOf(cfg.Cluster).Elem(), reflect.Value{})
 	}
 	if cfg.HTTP != nil {
-		d.value("http", reflect.ValueOf(cfg.HTTP).Elem(), reflect.Value{})
+		d.writeValue("http", reflect.ValueOf(cfg.HTTP).Elem(), reflect.Value{})
 	}
 	return d.out.String()
 }
@@ -37,19 +36,19 @@ func dumpModel(cfg *Config) string {
 type dumper struct {
 	out      strings.Builder
 	indent   int
-	defaults map[reflect.Type]reflect.Value // what is not worth showing
+	defaults map[reflect.Type]reflect.Value // values to omit
 }
 
 func (d *dumper) line(format string, args ...any) {
 	fmt.Fprintf(&d.out, "%s%s\n", strings.Repeat("  ", d.indent), fmt.Sprintf(format, args...))
 }
 
-// value writes v under a name unless it is zero or equal to def.
-func (d *dumper) value(name string, v, def reflect.Value) {
+// writeValue writes v under name unless it is zero or equal to def.
+func (d *dumper) writeValue(name string, v, def reflect.Value) {
 	if def.IsValid() && reflect.DeepEqual(v.Interface(), def.Interface()) || !def.IsValid() && v.IsZero() {
 		return
 	}
-	if text, ok := scalar(v); ok {
+	if text, ok := formatScalar(v); ok {
 		d.line("%s %s", name, text)
 		return
 	}
@@ -63,66 +62,66 @@ func (d *dumper) value(name string, v, def reflect.Value) {
 			name += " " + strings.ToLower(v.Elem().Elem().Type().Name())
 		}
 		if v.Type() == reflect.TypeFor[*ProxySettings]() && def.IsValid() {
-			d.value(name, v.Elem(), def.Elem())
+			d.writeValue(name, v.Elem(), def.Elem())
 			return
 		}
-		d.value(name, v.Elem(), reflect.Value{})
+		d.writeValue(name, v.Elem(), reflect.Value{})
 	case reflect.Slice:
 		if v.Len() == 0 {
 			d.line("%s none", name)
 		}
 		for i := range v.Len() {
-			d.element(name, v.Index(i))
+			d.writeElement(name, v.Index(i))
 		}
 	case reflect.Struct:
-		d.fields(name, v, def)
+		d.writeStruct(name, v, def)
 	}
 }
 
-// element writes one of a list, even if it is zero.
-func (d *dumper) element(name string, v reflect.Value) {
+// writeElement writes a list element, even if it is zero.
+func (d *dumper) writeElement(name string, v reflect.Value) {
 	if v.IsZero() {
 		d.line("%s zero", name)
 		return
 	}
-	d.value(name, v, reflect.Value{})
+	d.writeValue(name, v, reflect.Value{})
 }
 
-// fields writes a struct on one line if it has only scalars.
-func (d *dumper) fields(name string, v, def reflect.Value) {
+// writeStruct writes a struct, on one line if it has only scalars.
+func (d *dumper) writeStruct(name string, v, def reflect.Value) {
 	if !def.IsValid() {
 		def = d.defaults[v.Type()]
 	}
 	inner := &dumper{indent: d.indent + 1, defaults: d.defaults}
-	inner.members(v, def)
+	inner.writeFields(v, def)
 	text := inner.out.String()
 	if one := strings.Join(strings.Fields(text), " "); (v.NumField() < 20 || v.Type() == reflect.TypeFor[Location]()) && len(one) < 100 && !strings.Contains(text, strings.Repeat("  ", d.indent+2)) {
-		d.line("%s%s %s", name, place(v), one)
+		d.line("%s%s %s", name, formatPos(v), one)
 		return
 	}
-	d.line("%s%s", name, place(v))
+	d.line("%s%s", name, formatPos(v))
 	d.out.WriteString(text)
 }
 
-// members writes the fields of a struct, those of embedded ones as its own.
-func (d *dumper) members(v, def reflect.Value) {
+// writeFields writes the fields of a struct, flattening embedded structs.
+func (d *dumper) writeFields(v, def reflect.Value) {
 	if s := v.FieldByName("Settings"); s.IsValid() {
-		d.nest(reflect.Indirect(s))
+		d.writeSettings(reflect.Indirect(s))
 	}
 	if s := v.FieldByName("ServerSettings"); s.IsValid() {
-		d.nest(s)
+		d.writeSettings(s)
 	}
 	for i := range v.NumField() {
 		f := v.Type().Field(i)
 		if f.Type == reflect.TypeFor[ServerParams]() {
-			d.members(v.Field(i), reflect.Value{})
+			d.writeFields(v.Field(i), reflect.Value{})
 		}
 		if f.Type == reflect.TypeFor[FilterSettings]() {
 			outer := reflect.Value{}
 			if def.IsValid() {
 				outer = def.Field(i)
 			}
-			d.members(v.Field(i), outer)
+			d.writeFields(v.Field(i), outer)
 		}
 		if strings.HasPrefix(f.Name, "Pos") || f.Name == "UserPos" || f.Anonymous {
 			continue
@@ -134,20 +133,19 @@ func (d *dumper) members(v, def reflect.Value) {
 		if !sub.IsValid() && f.Type.Kind() == reflect.Struct {
 			sub = d.defaults[f.Type]
 		}
-		d.value(f.Name, v.Field(i), sub)
+		d.writeValue(f.Name, v.Field(i), sub)
 	}
 }
 
-// nest writes settings against those of the block around, and makes them the
-// ones to compare with inside.
-func (d *dumper) nest(s reflect.Value) {
-	d.members(s, d.defaults[s.Type()])
+// writeSettings writes the settings that differ from the parent block's, and makes s the baseline for nested blocks.
+func (d *dumper) writeSettings(s reflect.Value) {
+	d.writeFields(s, d.defaults[s.Type()])
 	own := maps.Clone(d.defaults)
 	own[s.Type()] = s
 	d.defaults = own
 }
 
-func place(v reflect.Value) string {
+func formatPos(v reflect.Value) string {
 	f := v.FieldByName("Pos")
 	if !f.IsValid() {
 		return ""
@@ -159,8 +157,8 @@ func place(v reflect.Value) string {
 	return fmt.Sprintf(" @%d", p.Line)
 }
 
-// scalar gives values that fit on a line.
-func scalar(v reflect.Value) (string, bool) {
+// formatScalar formats values that fit on one line.
+func formatScalar(v reflect.Value) (string, bool) {
 	switch x := v.Interface().(type) {
 	case Text:
 		return fmt.Sprintf("%q", x.Value), true
@@ -170,7 +168,7 @@ func scalar(v reflect.Value) (string, bool) {
 		if x == nil {
 			return "none", true
 		}
-		return scalar(reflect.ValueOf(*x))
+		return formatScalar(reflect.ValueOf(*x))
 	case time.Duration, netip.AddrPort, netip.Prefix, netip.Addr, bool, MethodKind, MatchKind:
 		return fmt.Sprint(x), true
 	case Buffers:

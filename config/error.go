@@ -5,15 +5,13 @@ import (
 	"strconv"
 )
 
-// Pos is the place of a directive in the configuration. The zero Pos means that
-// a value was not written by the operator but is a default.
+// Pos is the position of a directive in the configuration. The zero Pos marks a default value.
 type Pos struct {
 	File string // name of the file as it was opened
-	Line int    // line of the directive's final ";" or "{", from 1; 0 on the command line
+	Line int    // 1-based line of the directive's final ";" or "{"; 0 on the command line
 }
 
-// String gives "FILE:LINE", the form in which nginx names places, or
-// "command line".
+// String returns "FILE:LINE", as nginx formats positions, or "command line".
 func (p Pos) String() string {
 	if p.Line == 0 {
 		return p.File
@@ -21,26 +19,26 @@ func (p Pos) String() string {
 	return p.File + ":" + strconv.Itoa(p.Line)
 }
 
-// IsZero reports whether p names no place.
+// IsZero reports whether p is the zero position.
 func (p Pos) IsZero() bool { return p.File == "" && p.Line == 0 }
 
-// Errorf makes an Error at p.
+// Errorf returns an Error at p.
 func (p Pos) Errorf(format string, args ...any) *Error {
 	return &Error{Msg: fmt.Sprintf(format, args...), File: p.File, Line: p.Line}
 }
 
-// Error is a reason for which a configuration cannot be used, in nginx's words.
+// Error is a configuration error, worded as in nginx.
 type Error struct {
-	Msg  string // without place and without severity
-	File string // empty if the error belongs to no place
-	Line int    // 0 if the error belongs to a file as a whole, or to the command line
-	Err  error  // what the system said when a file could not be read; else nil
+	Msg  string // without position or severity
+	File string // empty if the error has no position
+	Line int    // 0 if the error concerns a whole file or the command line
+	Err  error  // underlying error if a file could not be read, or nil
 }
 
-// Unwrap gives the error of the system, if there is one behind e.
+// Unwrap returns the underlying system error, if any.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Error gives the text nginx would log after its severity.
+// Error returns the message that nginx would log after the severity.
 func (e *Error) Error() string {
 	if e.File == "" {
 		return e.Msg
@@ -48,14 +46,14 @@ func (e *Error) Error() string {
 	return e.Msg + " in " + Pos{e.File, e.Line}.String()
 }
 
-// Warning is something the operator should look at; it stops nothing.
+// Warning is a likely mistake that does not prevent loading.
 type Warning struct {
 	Pos  Pos
-	Msg  string // in nginx's words where nginx has any
-	Hint string // what to do about it; may be empty
+	Msg  string // uses nginx's wording where nginx has the same warning
+	Hint string // suggested fix; may be empty
 }
 
-// String gives the warning as one line: the message with its place, then the hint.
+// String formats the warning as one line: message, position, then hint.
 func (w Warning) String() string {
 	s := w.Msg
 	if !w.Pos.IsZero() {
@@ -67,34 +65,33 @@ func (w Warning) String() string {
 	return s
 }
 
-// Note tells of a directive that was read and has no effect, or another one
-// than in nginx.
+// Note reports a directive that was accepted but has no effect or behaves differently from nginx.
 type Note struct {
 	Pos       Pos
-	Directive string // name, with the parameter if only that is meant: "listen ... http2"
-	State     State  // Meaningless; Supported if it only differs
-	Msg       string // why, in one sentence without place
+	Directive string // name, plus the parameter if the note is only about that: "listen ... http2"
+	State     State  // Ignored, or Supported if it only differs from nginx
+	Msg       string // one-sentence explanation, without position
 }
 
-// String gives the note as one line ending in "in FILE:LINE".
+// String formats the note as one line ending in "in FILE:LINE".
 func (n Note) String() string { return n.Msg + " in " + n.Pos.String() }
 
-// State says what weir does with a directive.
+// State is weir's level of support for a directive.
 type State uint8
 
 // The three states of a directive.
 const (
-	Supported   State = iota // in force
-	Meaningless              // accepted; weir has nothing it could control
-	Refused                  // an error: ignoring it would not be safe
+	Supported State = iota // takes effect
+	Ignored                // accepted, but weir has nothing for it to control
+	Refused                // an error, because ignoring it would be unsafe
 )
 
-// String gives the word used in the documentation.
+// String returns the term used in the documentation.
 func (s State) String() string {
 	return nameOf(s, "supported", "meaningless here", "refused")
 }
 
-// nameOf gives the name of a constant, or its number while it has none.
+// nameOf returns the name of a constant, or its number if it has no name.
 func nameOf[T ~uint8](c T, names ...string) string {
 	if int(c) < len(names) {
 		return names[c]

@@ -6,46 +6,46 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// Films says which films of a location may be asked for from a place on.
-type Films uint8
+// PseudoStreaming selects MP4 or FLV seeking (`?start=`) for a location.
+type PseudoStreaming uint8
 
-// Values of Films.
+// Values of PseudoStreaming.
 const (
-	FilmsNone Films = iota
-	FilmsFLV
-	FilmsMP4
+	PseudoStreamingNone PseudoStreaming = iota
+	PseudoStreamingFLV
+	PseudoStreamingMP4
 )
 
-// FilmSettings is what the `mp4` family says of films that are asked for from a time on.
-type FilmSettings struct {
-	MaxIndex  int64 // bytes of a film's index that are read at most
-	KeyFrame  bool  // pictures begin with a whole one
-	Rate      int   // thousandths of a film's own rate at which it is sent; 0: as fast as can be
+// MP4Settings holds the mp4_* directives.
+type MP4Settings struct {
+	MaxIndex  int64 // maximum bytes of metadata (moov atom) to read
+	KeyFrame  bool  // start the video on a key frame
+	Rate      int   // rate limit in thousandths of the file's bitrate; 0 is unlimited
 	RateAfter time.Duration
 }
 
-// IsZero tells whether nothing is set.
-func (f FilmSettings) IsZero() bool { return f == defaultFilmSettings() }
+// IsZero reports whether all settings have their default values.
+func (f MP4Settings) IsZero() bool { return f == defaultMP4Settings() }
 
-func defaultFilmSettings() FilmSettings {
-	return FilmSettings{MaxIndex: 10 << 20, RateAfter: time.Minute}
+func defaultMP4Settings() MP4Settings {
+	return MP4Settings{MaxIndex: 10 << 20, RateAfter: time.Minute}
 }
 
-// filmRows are the directives of films.
-func filmRows() []row {
-	return []row{
-		{name: "flv", in: InLocation, args: args0, set: answer(Location{Films: FilmsFLV})},
-		{name: "mp4", in: InLocation, args: args0, set: answer(Location{Films: FilmsMP4})},
-		{name: "mp4_buffer_size", in: inHTTPAll, args: args1, state: Meaningless, why: "a film's index is read in one piece", idle: true, set: isSize},
-		{name: "mp4_max_buffer_size", in: inHTTPAll, args: args1, set: size(func(s *scope) *int64 { return &s.settings.Film.MaxIndex })},
-		{name: "mp4_start_key_frame", in: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.Film.KeyFrame })},
-		{name: "mp4_limit_rate", in: inHTTPAll, args: args1, set: setFilmRate},
-		{name: "mp4_limit_rate_after", in: inHTTPAll, args: args1, set: msec(func(s *scope) *time.Duration { return &s.settings.Film.RateAfter })},
+// mp4Directives returns the directives for MP4 and FLV streaming.
+func mp4Directives() []directiveSpec {
+	return []directiveSpec{
+		{name: "flv", contexts: InLocation, args: args0, set: setHandler(Location{Films: PseudoStreamingFLV})},
+		{name: "mp4", contexts: InLocation, args: args0, set: setHandler(Location{Films: PseudoStreamingMP4})},
+		{name: "mp4_buffer_size", contexts: inHTTPAll, args: args1, state: Ignored, reason: "a film's index is read in one piece", silent: true, set: validateSize},
+		{name: "mp4_max_buffer_size", contexts: inHTTPAll, args: args1, set: size(func(s *scope) *int64 { return &s.settings.Film.MaxIndex })},
+		{name: "mp4_start_key_frame", contexts: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.Film.KeyFrame })},
+		{name: "mp4_limit_rate", contexts: inHTTPAll, args: args1, set: setMP4LimitRate},
+		{name: "mp4_limit_rate_after", contexts: inHTTPAll, args: args1, set: msec(func(s *scope) *time.Duration { return &s.settings.Film.RateAfter })},
 	}
 }
 
-// setFilmRate reads how many times as fast as a film runs it is sent.
-func setFilmRate(s *scope, d *Directive) error {
+// setMP4LimitRate parses mp4_limit_rate, a multiple of the file's bitrate.
+func setMP4LimitRate(s *scope, d *Directive) error {
 	rate := &s.settings.Film.Rate
 	switch ascii.ToLower(d.Args[0]) {
 	case "off":
@@ -54,8 +54,8 @@ func setFilmRate(s *scope, d *Directive) error {
 		*rate = 1100
 	default:
 		var ok bool
-		if *rate, ok = parseFixed(d.Args[0], 3); !ok || *rate == 0 {
-			return fail(d, "invalid value")
+		if *rate, ok = parseFixedPoint(d.Args[0], 3); !ok || *rate == 0 {
+			return directiveError(d, "invalid value")
 		}
 	}
 	return nil

@@ -6,12 +6,11 @@ import (
 	"time"
 )
 
-// This file is all that the configuration knows of the filters of replies, which
-// are in package lb/filter: their settings, and the rows that read these.
+// This file holds the settings and directives of the response filters, which package lb/filter implements.
 
-// FilterSettings are the settings of filters.
+// FilterSettings holds the settings of response filters.
 type FilterSettings struct {
-	LimitRate      Text // bytes per second; zero Text: none
+	LimitRate      Text // bytes per second; unlimited if zero
 	LimitRateAfter Text
 
 	AddHeaders        []AddHeader
@@ -40,9 +39,9 @@ type ListInherit uint8
 
 // Values of add_header_inherit and add_trailer_inherit.
 const (
-	InheritOn    ListInherit = iota // the outer list, unless there is an own one
-	InheritOff                      // the own list only
-	InheritMerge                    // the outer list, then the own one
+	InheritOn    ListInherit = iota // inherit the parent's list unless the block has its own
+	InheritOff                      // use only the block's own list
+	InheritMerge                    // the parent's list, then the block's own
 )
 
 // ExpiresKind is the form of an expires directive.
@@ -52,11 +51,11 @@ type ExpiresKind uint8
 const (
 	ExpiresOff      ExpiresKind = iota
 	ExpiresEpoch                // a date in the past
-	ExpiresMax                  // a date far ahead
+	ExpiresMax                  // a date in the far future
 	ExpiresAccess               // Time after the request
 	ExpiresModified             // Time after the last modification
-	ExpiresDaily                // @Time of the day
-	ExpiresText                 // Value holds variables and is read per reply
+	ExpiresDaily                // daily at Time (the "@" form)
+	ExpiresText                 // Value contains variables and is evaluated per response
 )
 
 // Expires is an expires directive.
@@ -64,20 +63,19 @@ type Expires struct {
 	Kind     ExpiresKind
 	Time     time.Duration // may be negative
 	Value    Text          // for ExpiresText
-	Modified bool          // for ExpiresText: "modified" was written
+	Modified bool          // for ExpiresText: "modified" was specified
 }
 
-// filterRows are the directives of filters.
-func filterRows() []row {
-	return join([]row{
-		{name: "add_header", in: inHTTPAllIf, args: args2 | args3, many: true, set: setAddHeader(func(s *scope) *[]AddHeader { return &s.settings.AddHeaders })},
-		{name: "add_trailer", in: inHTTPAllIf, args: args2 | args3, many: true, set: setAddHeader(func(s *scope) *[]AddHeader { return &s.settings.AddTrailers })},
-		{name: "add_header_inherit", in: inHTTPAllIf, args: args1, set: setListInherit(func(s *scope) *ListInherit { return &s.settings.AddHeaderInherit })},
-		{name: "add_trailer_inherit", in: inHTTPAllIf, args: args1, set: setListInherit(func(s *scope) *ListInherit { return &s.settings.AddTrailerInherit })},
-		{name: "expires", in: inHTTPAllIf, args: args1 | args2, set: setExpires},
-		{name: "limit_rate", in: inHTTPAllIf, args: args1, set: sizeText(func(s *scope) *Text { return &s.settings.LimitRate })},
-		{name: "limit_rate_after", in: inHTTPAllIf, args: args1, set: sizeText(func(s *scope) *Text { return &s.settings.LimitRateAfter })},
-	}, charsetRows(), subRows(), ssiRows(), additionRows(), codingRows(), missingFilterRows())
+func filterDirectives() []directiveSpec {
+	return concatSpecs([]directiveSpec{
+		{name: "add_header", contexts: inHTTPAllIf, args: args2 | args3, repeatable: true, set: setAddHeader(func(s *scope) *[]AddHeader { return &s.settings.AddHeaders })},
+		{name: "add_trailer", contexts: inHTTPAllIf, args: args2 | args3, repeatable: true, set: setAddHeader(func(s *scope) *[]AddHeader { return &s.settings.AddTrailers })},
+		{name: "add_header_inherit", contexts: inHTTPAllIf, args: args1, set: setListInherit(func(s *scope) *ListInherit { return &s.settings.AddHeaderInherit })},
+		{name: "add_trailer_inherit", contexts: inHTTPAllIf, args: args1, set: setListInherit(func(s *scope) *ListInherit { return &s.settings.AddTrailerInherit })},
+		{name: "expires", contexts: inHTTPAllIf, args: args1 | args2, set: setExpires},
+		{name: "limit_rate", contexts: inHTTPAllIf, args: args1, set: sizeText(func(s *scope) *Text { return &s.settings.LimitRate })},
+		{name: "limit_rate_after", contexts: inHTTPAllIf, args: args1, set: sizeText(func(s *scope) *Text { return &s.settings.LimitRateAfter })},
+	}, charsetDirectives(), subFilterDirectives(), ssiDirectives(), additionDirectives(), compressionDirectives(), unsupportedFilterDirectives())
 }
 
 func setAddHeader(at func(*scope) *[]AddHeader) setter {
@@ -89,22 +87,22 @@ func setAddHeader(at func(*scope) *[]AddHeader) setter {
 			}
 			h.Always = true
 		}
-		add(s, d.Name, at(s), h)
+		appendList(s, d.Name, at(s), h)
 		return nil
 	}
 }
 
 func setListInherit(at func(*scope) *ListInherit) setter {
-	return enum(at, word[ListInherit]{"on", InheritOn}, word[ListInherit]{"off", InheritOff}, word[ListInherit]{"merge", InheritMerge})
+	return enum(at, keyword[ListInherit]{"on", InheritOn}, keyword[ListInherit]{"off", InheritOff}, keyword[ListInherit]{"merge", InheritMerge})
 }
 
-// setExpires reads "[modified] time", "@time", "epoch", "max", "off" or text
-// with variables that gives one of these.
+// setExpires parses "[modified] time", "@time", "epoch", "max", "off", or text with variables that evaluates to one of
+// these.
 func setExpires(s *scope, d *Directive) error {
 	v := d.Args[len(d.Args)-1]
 	modified := len(d.Args) == 2
 	if modified && d.Args[0] != "modified" {
-		return fail(d, "invalid value")
+		return directiveError(d, "invalid value")
 	}
 	if hasVars(v) {
 		s.settings.Expires = Expires{Kind: ExpiresText, Value: d.text(len(d.Args) - 1), Modified: modified}
@@ -112,21 +110,20 @@ func setExpires(s *scope, d *Directive) error {
 	}
 	e, ok := ParseExpires(v, modified)
 	if !ok {
-		return fail(d, "invalid value")
+		return directiveError(d, "invalid value")
 	}
 	if e.Kind == ExpiresDaily && e.Time >= day {
-		return fail(d, "daily time value must be less than 24 hours")
+		return directiveError(d, "daily time value must be less than 24 hours")
 	}
 	s.settings.Expires = e
 	return nil
 }
 
-// ParseExpires reads the value of expires as it stands in the file or as text
-// with variables gives it; modified says that the time counts from the last
-// modification.
+// ParseExpires parses an expires value, either literal or the result of expanding variables. If modified is set, the
+// time is relative to the last modification.
 func ParseExpires(v string, modified bool) (Expires, bool) {
 	if !modified {
-		if kind, ok := lookup([]word[ExpiresKind]{{"epoch", ExpiresEpoch}, {"max", ExpiresMax}, {"off", ExpiresOff}}, v); ok {
+		if kind, ok := lookupKeyword([]keyword[ExpiresKind]{{"epoch", ExpiresEpoch}, {"max", ExpiresMax}, {"off", ExpiresOff}}, v); ok {
 			return Expires{Kind: kind}, true
 		}
 	}
@@ -148,7 +145,7 @@ func ParseExpires(v string, modified bool) (Expires, bool) {
 	return e, ok
 }
 
-// inherit completes the lists of a block by those of the outer one.
+// inherit applies add_header_inherit and add_trailer_inherit against the parent block's lists.
 func (f *FilterSettings) inherit(s *scope, outer *FilterSettings) {
 	f.AddHeaders = inheritList(f.AddHeaderInherit, s.seen["list add_header"], outer.AddHeaders, f.AddHeaders)
 	f.AddTrailers = inheritList(f.AddTrailerInherit, s.seen["list add_trailer"], outer.AddTrailers, f.AddTrailers)
@@ -164,15 +161,15 @@ func inheritList(rule ListInherit, declared bool, outer, own []AddHeader) []AddH
 	return own
 }
 
-// missingFilterRows are the directives of filters that weir does not have: those
-// that put one to work are refused.
-func missingFilterRows() []row {
+// unsupportedFilterDirectives returns the directives of filters that weir lacks. Those that would enable a filter are
+// refused.
+func unsupportedFilterDirectives() []directiveSpec {
 	const rewriting = "replies are passed on as they are"
-	no := func(in Context, state State, names string) []row {
-		return rowsOf(row{in: in, args: argsAny, state: state, why: rewriting, many: true}, names)
+	specs := func(in Context, state State, names string) []directiveSpec {
+		return specsForNames(directiveSpec{contexts: in, args: argsAny, state: state, reason: rewriting, repeatable: true}, names)
 	}
-	return join(
-		no(InLocation, Refused, "xslt_stylesheet"),
-		no(inHTTPAll, Meaningless, "xml_entities xml_external_entities xslt_last_modified xslt_param xslt_string_param xslt_types"),
+	return concatSpecs(
+		specs(InLocation, Refused, "xslt_stylesheet"),
+		specs(inHTTPAll, Ignored, "xml_entities xml_external_entities xslt_last_modified xslt_param xslt_string_param xslt_types"),
 	)
 }

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// delete takes out what it names: a network as it was written, and with ranges
-// that part of every range.
+// delete removes an exactly matching network or, with ranges, the overlapping part of every range.
 func TestGeoDelete(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ text, want string }{

@@ -6,88 +6,87 @@ import (
 	"time"
 )
 
-// GeoIP is a database of what is known of addresses, in MaxMind's format, and the
-// variables that tell it: a geoip2 block, or one of geoip_country, geoip_city
-// and geoip_org, which are short for one.
+// GeoIP is a MaxMind database and the variables read from it. It comes from a geoip2 block, or from geoip_country,
+// geoip_city or geoip_org, which are shorthands for one.
 type GeoIP struct {
 	Pos     Pos
 	File    string        // absolute
-	Reload  time.Duration // how often the file is looked at; 0: never
-	Proxies *GeoIPProxies // whose clients count instead of them
+	Reload  time.Duration // interval between checks for a changed file; 0 disables
+	Proxies *GeoIPProxies // trusted proxies, for which the forwarded client address is used
 	Vars    []GeoIPVar
 }
 
-// GeoIPVar is one variable of a database.
+// GeoIPVar is a variable read from a GeoIP database.
 type GeoIPVar struct {
 	Pos     Pos
 	Name    string // without $
 	Default string
-	Source  Text       // the address; zero Text: the client's
-	Paths   [][]string // to the value; the first that leads to one counts
-	About   bool       // the value is one about the database, which Paths names
+	Source  Text       // address to look up; the client's if zero
+	Paths   [][]string // paths to the value; the first that exists wins
+	About   bool       // Paths names database metadata, not a record field
 	Form    GeoIPForm
 }
 
-// GeoIPForm is how a value is written.
+// GeoIPForm is the output format of a value.
 type GeoIPForm uint8
 
-// Forms of values.
+// Values of GeoIPForm.
 const (
 	GeoIPPlain   GeoIPForm = iota
-	GeoIPAlpha3            // the country's code of two letters as that of three
+	GeoIPAlpha3            // two-letter country code converted to three letters
 	GeoIPDegrees           // four decimals
 )
 
-// GeoIPProxies is what geoip_proxy and geoip2_proxy, with their _recursive, say.
+// GeoIPProxies holds geoip_proxy or geoip2_proxy and the matching _recursive directive.
 type GeoIPProxies struct {
 	From      []netip.Prefix
 	Recursive bool
 }
 
-// GeoIPSettings are the databases of http.
+// GeoIPSettings holds the GeoIP databases of an http block.
 type GeoIPSettings struct {
 	Databases []*GeoIP
-	GeoIP     GeoIPProxies // of the older directives
+	GeoIP     GeoIPProxies // for the legacy directives
 	GeoIP2    GeoIPProxies
 }
 
-func geoIPRows() []row {
-	old := func(name string, vars ...GeoIPVar) row {
-		return row{name: name, in: InHTTP, args: args1 | args2, set: setOldGeoIP(vars), differs: "the database is one of MaxMind's current format, .mmdb"}
+func geoIPDirectives() []directiveSpec {
+	legacy := func(name string, vars ...GeoIPVar) directiveSpec {
+		return directiveSpec{name: name, contexts: InHTTP, args: args1 | args2, set: setLegacyGeoIP(vars), nginxDiff: "the database is one of MaxMind's current format, .mmdb"}
 	}
-	proxies := func(name string, of func(*scope) *GeoIPProxies) []row {
-		return []row{
-			{name: name, in: InHTTP, args: args1, many: true, set: func(s *scope, d *Directive) error {
-				p, ok := s.cidr(d, d.Args[0])
+	proxies := func(name string, of func(*scope) *GeoIPProxies) []directiveSpec {
+		return []directiveSpec{
+			{name: name, contexts: InHTTP, args: args1, repeatable: true, set: func(s *scope, d *Directive) error {
+				p, ok := s.parseNetwork(d, d.Args[0])
 				if !ok {
 					return d.Pos.Errorf(`invalid network "%s"`, d.Args[0])
 				}
 				of(s).From = append(of(s).From, p)
 				return nil
 			}},
-			{name: name + "_recursive", in: InHTTP, args: argsFlag, set: flag(func(s *scope) *bool { return &of(s).Recursive })},
+			{name: name + "_recursive", contexts: InHTTP, args: argsFlag, set: flag(func(s *scope) *bool { return &of(s).Recursive })},
 		}
 	}
-	is := func(name string, path ...string) GeoIPVar { return GeoIPVar{Name: name, Paths: [][]string{path}} }
-	in := func(form GeoIPForm, v GeoIPVar) GeoIPVar { v.Form = form; return v }
-	return join([]row{
-		{name: "geoip2", in: InHTTP, args: args1 | argsBlock, many: true, set: setGeoIP2,
-			why: "as the module of that name; the database is read into memory, and stays as it was where a new one cannot be read"},
-		old("geoip_country", is("geoip_country_code", "country", "iso_code"), is("geoip_country_name", "country", "names", "en"),
-			in(GeoIPAlpha3, is("geoip_country_code3", "country", "iso_code"))),
-		old("geoip_city", is("geoip_city_country_code", "country", "iso_code"), is("geoip_city_country_name", "country", "names", "en"),
-			in(GeoIPAlpha3, is("geoip_city_country_code3", "country", "iso_code")), is("geoip_city_continent_code", "continent", "code"),
-			is("geoip_region", "subdivisions", "0", "iso_code"), is("geoip_region_name", "subdivisions", "0", "names", "en"),
-			is("geoip_city", "city", "names", "en"), is("geoip_postal_code", "postal", "code"), is("geoip_dma_code", "location", "metro_code"),
-			is("geoip_area_code", "location", "area_code"), // of databases long gone
-			in(GeoIPDegrees, is("geoip_latitude", "location", "latitude")), in(GeoIPDegrees, is("geoip_longitude", "location", "longitude"))),
-		old("geoip_org", GeoIPVar{Name: "geoip_org", Paths: [][]string{{"organization"}, {"autonomous_system_organization"}, {"isp"}}}),
+	variable := func(name string, path ...string) GeoIPVar { return GeoIPVar{Name: name, Paths: [][]string{path}} }
+	withForm := func(form GeoIPForm, v GeoIPVar) GeoIPVar { v.Form = form; return v }
+	return concatSpecs([]directiveSpec{
+		{name: "geoip2", contexts: InHTTP, args: args1 | argsBlock, repeatable: true, set: setGeoIP2,
+			reason: "as the module of that name; the database is read into memory, and stays as it was where a new one cannot be read"},
+		legacy("geoip_country", variable("geoip_country_code", "country", "iso_code"), variable("geoip_country_name", "country", "names", "en"),
+			withForm(GeoIPAlpha3, variable("geoip_country_code3", "country", "iso_code"))),
+		legacy("geoip_city", variable("geoip_city_country_code", "country", "iso_code"), variable("geoip_city_country_name", "country", "names", "en"),
+			withForm(GeoIPAlpha3, variable("geoip_city_country_code3", "country", "iso_code")), variable("geoip_city_continent_code", "continent", "code"),
+			variable("geoip_region", "subdivisions", "0", "iso_code"), variable("geoip_region_name", "subdivisions", "0", "names", "en"),
+			variable("geoip_city", "city", "names", "en"), variable("geoip_postal_code", "postal", "code"), variable("geoip_dma_code", "location", "metro_code"),
+			variable("geoip_area_code", "location", "area_code"), // only in obsolete databases
+			withForm(GeoIPDegrees, variable("geoip_latitude", "location", "latitude")), withForm(GeoIPDegrees, variable("geoip_longitude", "location", "longitude"))),
+		legacy("geoip_org", GeoIPVar{Name: "geoip_org", Paths: [][]string{{"organization"}, {"autonomous_system_organization"}, {"isp"}}}),
 	}, proxies("geoip_proxy", func(s *scope) *GeoIPProxies { return &s.http.GeoIP }),
 		proxies("geoip2_proxy", func(s *scope) *GeoIPProxies { return &s.http.GeoIP2 }))
 }
 
-// setOldGeoIP reads "FILE [utf8]"; texts are UTF-8 in any case.
-func setOldGeoIP(vars []GeoIPVar) setter {
+// setLegacyGeoIP parses "FILE [utf8]". Values are always UTF-8.
+func setLegacyGeoIP(vars []GeoIPVar) setter {
 	return func(s *scope, d *Directive) error {
 		if len(d.Args) == 2 && d.Args[1] != "utf8" {
 			return d.Pos.Errorf(`invalid parameter "%s"`, d.Args[1])
@@ -100,7 +99,7 @@ func setOldGeoIP(vars []GeoIPVar) setter {
 	}
 }
 
-// addGeoIP takes a database in, whose file is the directive's first argument.
+// addGeoIP registers a database whose file is the directive's first argument.
 func (s *scope) addGeoIP(d *Directive, g *GeoIP) error {
 	if strings.HasSuffix(d.Args[0], ".dat") {
 		return d.Pos.Errorf(`"%s" is a database of the old format, which MaxMind no longer publishes: name the .mmdb file that took its place`, d.Args[0])
@@ -110,7 +109,7 @@ func (s *scope) addGeoIP(d *Directive, g *GeoIP) error {
 	return nil
 }
 
-// setGeoIP2 reads a geoip2 block.
+// setGeoIP2 parses a geoip2 block.
 func setGeoIP2(s *scope, d *Directive) error {
 	g := &GeoIP{Pos: d.Pos, Proxies: &s.http.GeoIP2}
 	for _, line := range d.Block {
@@ -118,7 +117,7 @@ func setGeoIP2(s *scope, d *Directive) error {
 		case line.Open:
 			return line.Pos.Errorf(`unexpected "{"`)
 		case line.Name != "auto_reload":
-			v, err := geoIPVar(line)
+			v, err := parseGeoIPVar(line)
 			if err != nil {
 				return err
 			}
@@ -128,17 +127,17 @@ func setGeoIP2(s *scope, d *Directive) error {
 		default:
 			var ok bool
 			if g.Reload, ok = parseTime(line.Args[0], true); !ok {
-				return fail(line, "invalid value")
+				return directiveError(line, "invalid value")
 			}
 		}
 	}
 	return s.addGeoIP(d, g)
 }
 
-// geoIPVar reads "$name [default=…] [source=…] path…", or "$name metadata NAME".
-func geoIPVar(d *Directive) (v GeoIPVar, err error) {
+// parseGeoIPVar parses "$name [default=…] [source=…] path…" or "$name metadata NAME".
+func parseGeoIPVar(d *Directive) (v GeoIPVar, err error) {
 	v.Pos = d.Pos
-	if v.Name, err = variableName(d, d.Name); err != nil {
+	if v.Name, err = parseVariableName(d, d.Name); err != nil {
 		return v, err
 	}
 	var path []string

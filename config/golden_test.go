@@ -16,7 +16,7 @@ import (
 
 const testMain = "/etc/weir/weir.conf"
 
-// testOptions loads the files of a map, so that no test depends on a machine.
+// testOptions returns Options that read files from a map, so that tests do not depend on the host.
 func testOptions(files map[string]string) Options {
 	return Options{
 		File: testMain, Hostname: "lb1.example.com", DefaultPort: 80,
@@ -47,12 +47,11 @@ func loadText(text string) (*Config, error) {
 	return Load(testOptions(map[string]string{testMain: text}))
 }
 
-// TestGolden reads testdata/*.conf. Above the line of dashes stands a
-// configuration, with further files under lines like "-- conf.d/a.conf --";
-// below it the model, or the error.
+// TestGolden runs testdata/*.conf. Above the line of dashes is a configuration, with extra files after lines like "--
+// conf.d/a.conf --". Below it is the expected model or error.
 func TestGolden(t *testing.T) {
 	t.Parallel()
-	golden.Scripts(t, "testdata/*.conf", func(_ *testing.T, text string) string {
+	golden.RunScripts(t, "testdata/*.conf", func(_ *testing.T, text string) string {
 		input, _, _ := strings.Cut(text, "\n----\n")
 		input = strings.TrimSuffix(input, "\n")
 		return input + "\n----\n" + goldenOutput(splitFiles(input))
@@ -75,7 +74,7 @@ func goldenOutput(files map[string]string) string {
 	return b.String()
 }
 
-// splitFiles cuts the input of a golden file at lines like "-- name --".
+// splitFiles splits the input of a golden file at lines like "-- name --".
 func splitFiles(input string) map[string]string {
 	files, name := map[string]string{}, testMain
 	for _, line := range strings.SplitAfter(input, "\n") {
@@ -88,8 +87,8 @@ func splitFiles(input string) map[string]string {
 	return files
 }
 
-// TestErrors reads testdata/errors.txt: a configuration in one line, below it,
-// indented, the error.
+// TestErrors runs testdata/errors.txt, in which each one-line configuration is followed by its expected error,
+// indented.
 func TestErrors(t *testing.T) {
 	t.Parallel()
 	const name = "testdata/errors.txt"

@@ -2,11 +2,11 @@ package config
 
 import "github.com/weir-lb/weir/config/ascii"
 
-// setGRPCPass reads the address that gRPC requests are passed to. Its scheme
-// may be left out; a port must be written unless it names an upstream block.
+// setGRPCPass parses the address of grpc_pass. The scheme is optional. The port is required unless the address names an
+// upstream block.
 func setGRPCPass(s *scope, d *Directive) error {
 	p := &ProxyPass{Pos: d.Pos, URL: d.text(0), GRPC: true}
-	s.location.answerLike(&Location{Proxy: p})
+	s.location.copyHandler(&Location{Proxy: p})
 	if hasVars(p.URL.Value) {
 		p.Vars = true
 		return nil
@@ -20,11 +20,11 @@ func setGRPCPass(s *scope, d *Directive) error {
 	return p.setAddress(d, rest)
 }
 
-// setAddress reads an address without a scheme, in which a port has no default.
+// setAddress parses an address that has no scheme and no default port.
 func (p *ProxyPass) setAddress(d *Directive, address string) error {
-	hp, bad := parseHostPort(address, 0, false)
-	if bad != "" {
-		return d.Pos.Errorf(`%s in upstream "%s"`, bad, address)
+	hp, errMsg := parseHostPort(address, 0, false)
+	if errMsg != "" {
+		return d.Pos.Errorf(`%s in upstream "%s"`, errMsg, address)
 	}
 	p.Host, p.Port, p.PortSet, p.Unix = hp.host, hp.port, hp.portSet, hp.unix
 	switch {
@@ -38,7 +38,7 @@ func (p *ProxyPass) setAddress(d *Directive, address string) error {
 	return nil
 }
 
-// cutPrefixFold is strings.CutPrefix without regard to case.
+// cutPrefixFold is a case-insensitive strings.CutPrefix.
 func cutPrefixFold(s, prefix string) (rest string, ok bool) {
 	if len(s) < len(prefix) || !ascii.EqualFold(s[:len(prefix)], prefix) {
 		return s, false

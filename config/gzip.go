@@ -2,46 +2,44 @@ package config
 
 import "reflect"
 
-// This file is all that the configuration knows of content codings: gzip and its
-// family, and the same settings of Brotli and Zstandard.
+// This file holds the settings and directives for content codings: gzip, Brotli and Zstandard.
 
-// CodingSettings are the settings of compression, and of undoing it.
+// CodingSettings holds the compression and decompression settings.
 type CodingSettings struct {
 	Gzip, Brotli, Zstd Coding
 
 	GzipVary         bool
 	GzipProxied      GzipProxied
-	GzipHTTP10       bool // clients of HTTP/1.0, too, get replies compressed by gzip
+	GzipHTTP10       bool // also gzip responses to HTTP/1.0 clients
 	GzipDisable      []*Regex
 	GzipDisableMSIE6 bool
 	Gunzip           bool
-	BrotliWindow     int64 `fingerprint:"omitzero"` // in bytes; 0: the default
+	BrotliWindow     int64 `fingerprint:"omitzero"` // bytes; 0 selects the default
 }
 
-// Coding is how replies are compressed in one way.
+// Coding holds the settings of one content coding.
 type Coding struct {
 	On        bool
 	Level     int
 	MinLength int64
 	Types     MediaTypes
-	Static    PackedFiles
+	Static    Precompressed
 }
 
-// PackedFiles is the value of gzip_static and its kind.
-type PackedFiles uint8
+// Precompressed is the value of gzip_static, brotli_static or zstd_static.
+type Precompressed uint8
 
 // Values of gzip_static.
 const (
-	PackedOff    PackedFiles = iota
-	PackedOn                 // for clients that accept the coding
-	PackedAlways             // for all
+	PrecompressedOff    Precompressed = iota
+	PrecompressedOn                   // for clients that accept the coding
+	PrecompressedAlways               // for all clients
 )
 
-// GzipProxied are the words of gzip_proxied: which replies to requests that came by
-// a proxy are compressed.
+// GzipProxied is the set of gzip_proxied conditions, which select the responses to compress for proxied requests.
 type GzipProxied uint16
 
-// The words.
+// Values of gzip_proxied.
 const (
 	GzipProxiedOff GzipProxied = 1 << iota
 	GzipProxiedExpired
@@ -54,8 +52,8 @@ const (
 	GzipProxiedAny
 )
 
-// IsZero tells whether nothing is set. Nodes whose programs do not know these settings
-// then have the same configuration.
+// IsZero reports whether all settings have their default values. In that case the configuration fingerprint matches
+// that of older binaries, which lack these settings.
 func (c CodingSettings) IsZero() bool { return reflect.DeepEqual(c, defaultCodingSettings()) }
 
 func defaultCodingSettings() CodingSettings {
@@ -65,55 +63,53 @@ func defaultCodingSettings() CodingSettings {
 	return CodingSettings{Gzip: coding(1), Brotli: coding(6), Zstd: coding(1), GzipProxied: GzipProxiedOff}
 }
 
-// codingRows are the directives of compression.
-func codingRows() []row {
+func compressionDirectives() []directiveSpec {
 	gzip := func(s *scope) *Coding { return &s.settings.Coding.Gzip }
 	const window = "the gzip encoder has a fixed 32k window and sizes its hash table itself"
-	return join(
-		codingFamily("gzip", 1, 9, gzip),
-		codingFamily("brotli", 0, 11, func(s *scope) *Coding { return &s.settings.Coding.Brotli }),
-		codingFamily("zstd", 1, 22, func(s *scope) *Coding { return &s.settings.Coding.Zstd }),
-		[]row{
-			{name: "gzip_vary", in: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.Coding.GzipVary })},
-			{name: "gzip_http_version", in: inHTTPAll, args: args1, set: enum(func(s *scope) *bool { return &s.settings.Coding.GzipHTTP10 },
-				word[bool]{"1.0", true}, word[bool]{"1.1", false})},
-			{name: "gzip_proxied", in: inHTTPAll, args: argsMore1, many: true, set: set(func(s *scope) *GzipProxied { return &s.settings.Coding.GzipProxied },
-				word[GzipProxied]{"off", GzipProxiedOff}, word[GzipProxied]{"expired", GzipProxiedExpired},
-				word[GzipProxied]{"no-cache", GzipProxiedNoCache}, word[GzipProxied]{"no-store", GzipProxiedNoStore},
-				word[GzipProxied]{"private", GzipProxiedPrivate}, word[GzipProxied]{"no_last_modified", GzipProxiedNoLastModified},
-				word[GzipProxied]{"no_etag", GzipProxiedNoETag}, word[GzipProxied]{"auth", GzipProxiedAuth},
-				word[GzipProxied]{"any", GzipProxiedAny})},
-			{name: "gzip_disable", in: inHTTPAll, args: argsMore1, many: true, set: setGzipDisable},
-			{name: "gunzip", in: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.Coding.Gunzip })},
-			{name: "gunzip_buffers", in: inHTTPAll, args: args2, state: Meaningless, why: "its buffers are as large as needed", set: isBuffers},
-			{name: "gzip_window", in: inHTTPAll, args: args1, state: Meaningless, why: window, set: isSize},
-			{name: "gzip_hash", in: inHTTPAll, args: args1, state: Meaningless, why: window, set: isSize},
-			{name: "brotli_window", in: inHTTPAll, args: args1, set: size(func(s *scope) *int64 { return &s.settings.Coding.BrotliWindow }),
-				why: "64k by default instead of 512k, to save memory; rounded down to a power of two from 1k to 16m"},
-			{name: "postpone_gzipping", in: inHTTPAll, args: args1, state: Meaningless, why: "what is small leaves in one piece anyway", set: isSize},
-			{name: "gzip_no_buffer", in: inHTTPAll, args: argsFlag, state: Meaningless, why: "unbuffered replies are flushed by themselves"},
+	return concatSpecs(
+		codingDirectives("gzip", 1, 9, gzip),
+		codingDirectives("brotli", 0, 11, func(s *scope) *Coding { return &s.settings.Coding.Brotli }),
+		codingDirectives("zstd", 1, 22, func(s *scope) *Coding { return &s.settings.Coding.Zstd }),
+		[]directiveSpec{
+			{name: "gzip_vary", contexts: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.Coding.GzipVary })},
+			{name: "gzip_http_version", contexts: inHTTPAll, args: args1, set: enum(func(s *scope) *bool { return &s.settings.Coding.GzipHTTP10 },
+				keyword[bool]{"1.0", true}, keyword[bool]{"1.1", false})},
+			{name: "gzip_proxied", contexts: inHTTPAll, args: argsMore1, repeatable: true, set: bitmask(func(s *scope) *GzipProxied { return &s.settings.Coding.GzipProxied },
+				keyword[GzipProxied]{"off", GzipProxiedOff}, keyword[GzipProxied]{"expired", GzipProxiedExpired},
+				keyword[GzipProxied]{"no-cache", GzipProxiedNoCache}, keyword[GzipProxied]{"no-store", GzipProxiedNoStore},
+				keyword[GzipProxied]{"private", GzipProxiedPrivate}, keyword[GzipProxied]{"no_last_modified", GzipProxiedNoLastModified},
+				keyword[GzipProxied]{"no_etag", GzipProxiedNoETag}, keyword[GzipProxied]{"auth", GzipProxiedAuth},
+				keyword[GzipProxied]{"any", GzipProxiedAny})},
+			{name: "gzip_disable", contexts: inHTTPAll, args: argsMore1, repeatable: true, set: setGzipDisable},
+			{name: "gunzip", contexts: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.Coding.Gunzip })},
+			{name: "gunzip_buffers", contexts: inHTTPAll, args: args2, state: Ignored, reason: "its buffers are as large as needed", set: validateBuffers},
+			{name: "gzip_window", contexts: inHTTPAll, args: args1, state: Ignored, reason: window, set: validateSize},
+			{name: "gzip_hash", contexts: inHTTPAll, args: args1, state: Ignored, reason: window, set: validateSize},
+			{name: "brotli_window", contexts: inHTTPAll, args: args1, set: size(func(s *scope) *int64 { return &s.settings.Coding.BrotliWindow }),
+				reason: "64k by default instead of 512k, to save memory; rounded down to a power of two from 1k to 16m"},
+			{name: "postpone_gzipping", contexts: inHTTPAll, args: args1, state: Ignored, reason: "what is small leaves in one piece anyway", set: validateSize},
+			{name: "gzip_no_buffer", contexts: inHTTPAll, args: argsFlag, state: Ignored, reason: "unbuffered replies are flushed by themselves"},
 		},
 	)
 }
 
-// codingFamily are the directives that each coding has under its own name.
-func codingFamily(name string, least, most int, at func(*scope) *Coding) []row {
-	return []row{
-		{name: name, in: inHTTPAllIf, args: argsFlag, set: flag(func(s *scope) *bool { return &at(s).On })},
-		{name: name + "_types", in: inHTTPAll, args: argsMore1, many: true, set: mediaTypes(func(s *scope) *MediaTypes { return &at(s).Types })},
-		{name: name + "_comp_level", in: inHTTPAll, args: args1, set: between(least, most, func(s *scope) *int { return &at(s).Level })},
-		{name: name + "_min_length", in: inHTTPAll, args: args1, set: size(func(s *scope) *int64 { return &at(s).MinLength })},
-		{name: name + "_static", in: inHTTPAll, args: args1, set: enum(func(s *scope) *PackedFiles { return &at(s).Static },
-			word[PackedFiles]{"off", PackedOff}, word[PackedFiles]{"on", PackedOn}, word[PackedFiles]{"always", PackedAlways})},
-		{name: name + "_buffers", in: inHTTPAll, args: args2, state: Meaningless, why: "its buffers are as large as needed", set: isBuffers},
+// codingDirectives returns the directives common to all codings, prefixed with name.
+func codingDirectives(name string, minVal, maxVal int, at func(*scope) *Coding) []directiveSpec {
+	return []directiveSpec{
+		{name: name, contexts: inHTTPAllIf, args: argsFlag, set: flag(func(s *scope) *bool { return &at(s).On })},
+		{name: name + "_types", contexts: inHTTPAll, args: argsMore1, repeatable: true, set: mediaTypes(func(s *scope) *MediaTypes { return &at(s).Types })},
+		{name: name + "_comp_level", contexts: inHTTPAll, args: args1, set: numberInRange(minVal, maxVal, func(s *scope) *int { return &at(s).Level })},
+		{name: name + "_min_length", contexts: inHTTPAll, args: args1, set: size(func(s *scope) *int64 { return &at(s).MinLength })},
+		{name: name + "_static", contexts: inHTTPAll, args: args1, set: enum(func(s *scope) *Precompressed { return &at(s).Static },
+			keyword[Precompressed]{"off", PrecompressedOff}, keyword[Precompressed]{"on", PrecompressedOn}, keyword[Precompressed]{"always", PrecompressedAlways})},
+		{name: name + "_buffers", contexts: inHTTPAll, args: args2, state: Ignored, reason: "its buffers are as large as needed", set: validateBuffers},
 	}
 }
 
-// setGzipDisable reads expressions for User-Agent, and the word for old browsers, which
-// inner blocks cannot take back.
+// setGzipDisable parses User-Agent regular expressions and the "msie6" keyword. Nested blocks cannot undo "msie6".
 func setGzipDisable(s *scope, d *Directive) error {
 	list := &s.settings.Coding.GzipDisable
-	add(s, d.Name, list)
+	appendList(s, d.Name, list)
 	for _, a := range d.Args {
 		if a == "msie6" {
 			s.settings.Coding.GzipDisableMSIE6 = true

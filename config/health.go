@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// What health_check means without parameters.
+// Defaults of health_check.
 const (
 	defaultCheckInterval = 5 * time.Second
 	defaultCheckURI      = "/"
 )
 
-// setHealthCheck reads a health_check line.
+// setHealthCheck parses a health_check directive.
 func setHealthCheck(s *scope, d *Directive) error {
 	h := HealthCheck{Pos: d.Pos, Interval: defaultCheckInterval, Fails: 1, Passes: 1, URI: defaultCheckURI}
 	seen := map[string]bool{}
@@ -23,12 +23,12 @@ func setHealthCheck(s *scope, d *Directive) error {
 		}
 		ok := false
 		switch onlyHTTP := name == "uri" || name == "type" || name == "keepalive_time"; {
-		case s.in != InStreamServer:
-			ok = h.param(p)
+		case s.context != InStreamServer:
+			ok = h.parseParam(p)
 		case p == "udp":
 			h.UDP, ok = true, true
 		case !onlyHTTP:
-			ok = h.param(p)
+			ok = h.parseParam(p)
 		}
 		if seen[name] = true; !ok {
 			return d.Pos.Errorf(`invalid parameter "%s"`, p)
@@ -50,8 +50,7 @@ func setHealthCheck(s *scope, d *Directive) error {
 	return nil
 }
 
-// param reads one parameter.
-func (h *HealthCheck) param(p string) (ok bool) {
+func (h *HealthCheck) parseParam(p string) (ok bool) {
 	name, v, hasValue := strings.Cut(p, "=")
 	if !hasValue {
 		switch name {
@@ -84,13 +83,13 @@ func (h *HealthCheck) param(p string) (ok bool) {
 		n, valid := parseNumber(v)
 		h.Port, ok = uint16(n), valid && n > 0 && n <= 65535
 	default:
-		return h.question(name, v)
+		return h.parseProbeParam(name, v)
 	}
 	return ok
 }
 
-// question reads a parameter about what is asked.
-func (h *HealthCheck) question(name, v string) (ok bool) {
+// parseProbeParam parses a parameter that defines the probe request or its expected response.
+func (h *HealthCheck) parseProbeParam(name, v string) (ok bool) {
 	switch name {
 	case "uri":
 		h.URI, ok = v, strings.HasPrefix(v, "/") && !strings.ContainsFunc(v, func(c rune) bool { return c <= ' ' || c == 0x7f })
@@ -106,19 +105,19 @@ func (h *HealthCheck) question(name, v string) (ok bool) {
 	return ok
 }
 
-// setMatch reads a match block.
+// setMatch parses a match block.
 func setMatch(s *scope, d *Directive) error {
 	m := &Match{Pos: d.Pos, Name: d.Args[0]}
-	if declared[Match](s.builder, s.http, "match", m.Name) != nil {
+	if findDeclared[Match](s.builder, s.http, "match", m.Name) != nil {
 		return d.Pos.Errorf(`duplicate match "%s"`, m.Name)
 	}
 	for _, line := range d.Block {
 		if line.Open {
 			return line.Pos.Errorf(`unexpected "{"`)
 		}
-		read := m.line
-		if s.in == InStream {
-			read = m.sessionLine
+		read := m.parseLine
+		if s.context == InStream {
+			read = m.parseStreamLine
 		}
 		if err := read(line); err != nil {
 			return err
@@ -129,29 +128,29 @@ func setMatch(s *scope, d *Directive) error {
 	return nil
 }
 
-// line reads one test.
-func (m *Match) line(d *Directive) error {
+// parseLine parses one test of an http match block.
+func (m *Match) parseLine(d *Directive) error {
 	switch d.Name {
 	case "status":
 		if m.Status != nil {
-			return fail(d, "is duplicate")
+			return directiveError(d, "is duplicate")
 		}
-		return m.status(d)
+		return m.parseStatus(d)
 	case "header":
-		return m.header(d)
+		return m.parseHeader(d)
 	case "body":
 		if m.Body != nil {
-			return fail(d, "is duplicate")
+			return directiveError(d, "is duplicate")
 		}
-		return m.body(d)
+		return m.parseBody(d)
 	case "require":
-		return m.require(d)
+		return m.parseRequire(d)
 	}
 	return d.Pos.Errorf(`unknown directive "%s"`, d.Name)
 }
 
-// sessionLine reads a line of a match block of stream.
-func (m *Match) sessionLine(d *Directive) error {
+// parseStreamLine parses one line of a stream match block.
+func (m *Match) parseStreamLine(d *Directive) error {
 	if m.Session == nil {
 		m.Session = &MatchSession{}
 	}
@@ -161,7 +160,7 @@ func (m *Match) sessionLine(d *Directive) error {
 	case d.Name == "expect" && len(d.Args) == 2 && (d.Args[0] == "~" || d.Args[0] == "~*"):
 		m.Session.Regex = &Regex{Pattern: d.Args[1], NoCase: d.Args[0] == "~*", Pos: d.Pos}
 	case len(d.Args) != 1:
-		return wrongCount(d)
+		return argCountError(d)
 	case d.Name == "send":
 		m.Session.Send = unescapeHex(d.Args[0])
 	default:
@@ -170,7 +169,7 @@ func (m *Match) sessionLine(d *Directive) error {
 	return nil
 }
 
-// unescapeHex puts bytes in the place of "\x" and two hexadecimal digits.
+// unescapeHex replaces each "\xHH" escape with its byte.
 func unescapeHex(s string) string {
 	var b strings.Builder
 	for {
@@ -189,21 +188,21 @@ func unescapeHex(s string) string {
 	}
 }
 
-func (m *Match) status(d *Directive) error {
+func (m *Match) parseStatus(d *Directive) error {
 	m.Status = &MatchStatus{}
 	list := d.Args
 	if len(list) > 0 && list[0] == "!" {
 		m.Status.Not, list = true, list[1:]
 	}
 	if len(list) == 0 {
-		return wrongCount(d)
+		return argCountError(d)
 	}
 	for _, word := range list {
 		first, last, isRange := strings.Cut(word, "-")
 		if !isRange {
 			last = first
 		}
-		r := StatusRange{statusCode(first), statusCode(last)}
+		r := StatusRange{parseStatusCode(first), parseStatusCode(last)}
 		if r.First == 0 || r.Last < r.First {
 			return d.Pos.Errorf(`invalid status "%s"`, word)
 		}
@@ -212,8 +211,8 @@ func (m *Match) status(d *Directive) error {
 	return nil
 }
 
-// statusCode is 0 for what is none.
-func statusCode(word string) int {
+// parseStatusCode returns 0 if word is not a valid status code.
+func parseStatusCode(word string) int {
 	n, err := strconv.ParseUint(word, 10, 16)
 	if err != nil || n < 100 || n > 999 {
 		return 0
@@ -221,7 +220,7 @@ func statusCode(word string) int {
 	return int(n)
 }
 
-func (m *Match) header(d *Directive) error {
+func (m *Match) parseHeader(d *Directive) error {
 	h := MatchHeader{Pos: d.Pos}
 	switch a := d.Args; {
 	case len(a) == 1:
@@ -230,7 +229,7 @@ func (m *Match) header(d *Directive) error {
 		h.Name, h.Op = a[1], MatchAbsent
 	case len(a) == 3:
 		h.Name = a[0]
-		op, ok := exact([]word[MatchOp]{{"=", MatchEqual}, {"!=", MatchNotEqual}, {"~", MatchLike}, {"!~", MatchNotLike}}, a[1])
+		op, ok := lookupKeywordExact([]keyword[MatchOp]{{"=", MatchEqual}, {"!=", MatchNotEqual}, {"~", MatchLike}, {"!~", MatchNotLike}}, a[1])
 		if !ok {
 			return d.Pos.Errorf(`invalid parameter "%s"`, a[1])
 		}
@@ -240,7 +239,7 @@ func (m *Match) header(d *Directive) error {
 			h.Value = a[2]
 		}
 	default:
-		return wrongCount(d)
+		return argCountError(d)
 	}
 	if h.Name == "" || h.Name == "!" {
 		return d.Pos.Errorf(`invalid header name "%s"`, h.Name)
@@ -249,9 +248,9 @@ func (m *Match) header(d *Directive) error {
 	return nil
 }
 
-func (m *Match) body(d *Directive) error {
+func (m *Match) parseBody(d *Directive) error {
 	if len(d.Args) != 2 {
-		return wrongCount(d)
+		return argCountError(d)
 	}
 	if op := d.Args[0]; op != "~" && op != "!~" {
 		return d.Pos.Errorf(`invalid parameter "%s"`, op)
@@ -260,12 +259,12 @@ func (m *Match) body(d *Directive) error {
 	return nil
 }
 
-func (m *Match) require(d *Directive) error {
+func (m *Match) parseRequire(d *Directive) error {
 	if len(d.Args) == 0 {
-		return wrongCount(d)
+		return argCountError(d)
 	}
 	for i, a := range d.Args {
-		if _, err := variableName(d, a); err != nil {
+		if _, err := parseVariableName(d, a); err != nil {
 			return err
 		}
 		m.Require = append(m.Require, d.text(i))
@@ -273,14 +272,14 @@ func (m *Match) require(d *Directive) error {
 	return nil
 }
 
-func wrongCount(d *Directive) error {
+func argCountError(d *Directive) error {
 	return d.Pos.Errorf(`invalid number of arguments in "%s" directive`, d.Name)
 }
 
-// checkHealth applies what health_check asks of what is around it.
-func (b *builder) checkHealth(l *Location, h *HealthCheck) error {
+// checkHealthCheck resolves the match block of a health_check and checks that its location and upstream support it.
+func (b *builder) checkHealthCheck(l *Location, h *HealthCheck) error {
 	if h.MatchName != "" {
-		if h.Match = declared[Match](b, b.cfg.HTTP, "match", h.MatchName); h.Match == nil {
+		if h.Match = findDeclared[Match](b, b.cfg.HTTP, "match", h.MatchName); h.Match == nil {
 			return h.Pos.Errorf(`unknown match "%s"`, h.MatchName)
 		}
 	}
@@ -288,7 +287,7 @@ func (b *builder) checkHealth(l *Location, h *HealthCheck) error {
 	if p == nil || p.Vars {
 		return h.Pos.Errorf(`"health_check" requires "proxy_pass" or "grpc_pass" without variables in the same location`)
 	}
-	if h.GRPC && l.Exchanges().HTTPVersion != HTTP20 {
+	if h.GRPC && l.UpstreamSettings().HTTPVersion != HTTP20 {
 		return h.Pos.Errorf(`"type=grpc" requires "grpc_pass"`)
 	}
 	u := b.findUpstream(p.Host)

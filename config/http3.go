@@ -7,16 +7,15 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// http3Rows are the settings of HTTP/3, which weir does not speak. "listen …
-// quic" would put them to work.
-func http3Rows() []row {
-	return rowsOf(row{in: inHTTPServer, args: argsAny, state: Meaningless, why: "there is no HTTP/3", idle: true, many: true},
+// http3Directives returns the HTTP/3 settings. weir does not support HTTP/3, and they would take effect only with
+// "listen … quic".
+func http3Directives() []directiveSpec {
+	return specsForNames(directiveSpec{contexts: inHTTPServer, args: argsAny, state: Ignored, reason: "there is no HTTP/3", silent: true, repeatable: true},
 		"http3 http3_hq http3_max_concurrent_streams http3_stream_buffer_size quic_active_connection_id_limit quic_gso quic_host_key quic_retry")
 }
 
-// passOverQUIC lets a server do without its "listen … quic" where clients
-// reach it over TCP, too.
-func (s *scope) passOverQUIC(srv *Server) error {
+// ignoreQUIC ignores "listen … quic" with a warning if the server also listens on TCP, and rejects it otherwise.
+func (s *scope) ignoreQUIC(srv *Server) error {
 	switch {
 	case srv.QUIC.IsZero():
 		return nil
@@ -27,13 +26,13 @@ func (s *scope) passOverQUIC(srv *Server) error {
 	return nil
 }
 
-// withoutHTTP3 takes back what replies say of HTTP/3 where weir itself was to
-// speak it.
-func (b *builder) withoutHTTP3() {
+// stripHTTP3AltSvc removes HTTP/3 from Alt-Svc response headers if the configuration expected weir itself to serve
+// HTTP/3.
+func (b *builder) stripHTTP3AltSvc() {
 	if !slices.ContainsFunc(b.cfg.HTTP.Servers, func(srv *Server) bool { return !srv.QUIC.IsZero() }) {
 		return
 	}
-	stripped := map[*Settings]*Settings{} // blocks that share their settings keep doing so
+	stripped := map[*Settings]*Settings{} // preserves sharing of Settings between blocks
 	strip := func(s *Settings) *Settings {
 		if stripped[s] == nil {
 			own := *s
@@ -50,9 +49,9 @@ func (b *builder) withoutHTTP3() {
 	}
 }
 
-// withoutHTTP3 leaves the services out of Alt-Svc that are HTTP/3 (RFC 7838, 3).
+// withoutHTTP3 returns list with the HTTP/3 services removed from Alt-Svc (RFC 7838, 3).
 func withoutHTTP3(list []AddHeader) []AddHeader {
-	var kept []AddHeader
+	var filtered []AddHeader
 	for _, h := range list {
 		if ascii.EqualFold(h.Name, "Alt-Svc") {
 			services := slices.DeleteFunc(strings.Split(h.Value.Value, ","), func(s string) bool {
@@ -63,7 +62,7 @@ func withoutHTTP3(list []AddHeader) []AddHeader {
 				continue
 			}
 		}
-		kept = append(kept, h)
+		filtered = append(filtered, h)
 	}
-	return kept
+	return filtered
 }

@@ -5,14 +5,13 @@ import (
 	"testing"
 )
 
-// Replies must not send clients to a protocol that nobody speaks here; what they
-// say of other services stays.
+// Responses must not advertise HTTP/3, which weir does not serve. Other alternative services are preserved.
 func TestAltSvcWithoutHTTP3(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ listen, value, want string }{
 		{"listen 443 quic reuseport; listen 443;", `h3=":443"; ma=86400`, ""},
 		{"listen 443; listen 443 quic;", `h3=":443"; ma=60, h3-29=":443"; ma=60, h2="alt.example.com:443"; ma=60`, `h2="alt.example.com:443"; ma=60`},
-		{"listen 443;", `h3=":443"; ma=86400`, `h3=":443"; ma=86400`}, // of somebody in front
+		{"listen 443;", `h3=":443"; ma=86400`, `h3=":443"; ma=86400`}, // served by a proxy in front of weir
 	} {
 		cfg, err := loadText("http { server { " + c.listen + " add_header Alt-Svc '" + c.value + "'; add_header X y; location / { } } }")
 		if err != nil {

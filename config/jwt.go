@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// JWT are the settings of auth_jwt.
+// JWT holds the auth_jwt settings.
 type JWT struct {
-	Realm    Text // "off" asks nobody
-	Token    Text // where the token is; zero Text: in Authorization
+	Realm    Text // "off" disables JWT authentication
+	Token    Text // source of the token; the Authorization header if zero
 	Type     JWTType
 	KeyFiles []Text // absolute unless they begin with a variable
-	KeyPaths []Text // of subrequests (auth_jwt_key_request)
+	KeyPaths []Text // subrequest URIs (auth_jwt_key_request)
 	KeyCache time.Duration
 	Leeway   time.Duration
 	Require  []Require
@@ -30,45 +30,44 @@ const (
 // Require is one auth_require or auth_jwt_require: all values must be true.
 type Require struct {
 	Values []Text
-	Status int // of the reply else
+	Status int // response status on failure
 }
 
 // JWTVariable is one auth_jwt_claim_set or auth_jwt_header_set.
 type JWTVariable struct {
 	Pos    Pos
 	Name   string   // without $
-	Path   []string // names from the top of the JSON
-	Header bool     // of the token's header, not of its claims
+	Path   []string // member names from the root of the JSON object
+	Header bool     // read from the token's header instead of its claims
 }
 
-// jwtRows are the directives of tokens.
-func jwtRows() []row {
-	return []row{
-		{name: "auth_jwt", in: inHTTPAll | InLimitExcept, args: args1 | args2, set: setJWT},
-		{name: "auth_jwt_type", in: inHTTPAll | InLimitExcept, args: args1, set: enum(func(s *scope) *JWTType { return &s.settings.JWT.Type },
-			word[JWTType]{"signed", JWTSigned}, word[JWTType]{"encrypted", JWTEncrypted}, word[JWTType]{"nested", JWTNested})},
-		{name: "auth_jwt_key_file", in: inHTTPAll | InLimitExcept, args: args1, many: true, set: func(s *scope, d *Directive) error {
-			add(s, d.Name, &s.settings.JWT.KeyFiles, s.confName(d))
+func jwtDirectives() []directiveSpec {
+	return []directiveSpec{
+		{name: "auth_jwt", contexts: inHTTPAll | InLimitExcept, args: args1 | args2, set: setJWT},
+		{name: "auth_jwt_type", contexts: inHTTPAll | InLimitExcept, args: args1, set: enum(func(s *scope) *JWTType { return &s.settings.JWT.Type },
+			keyword[JWTType]{"signed", JWTSigned}, keyword[JWTType]{"encrypted", JWTEncrypted}, keyword[JWTType]{"nested", JWTNested})},
+		{name: "auth_jwt_key_file", contexts: inHTTPAll | InLimitExcept, args: args1, repeatable: true, set: func(s *scope, d *Directive) error {
+			appendList(s, d.Name, &s.settings.JWT.KeyFiles, s.confFileName(d))
 			return nil
 		}},
-		{name: "auth_jwt_key_request", in: inHTTPAll | InLimitExcept, args: args1, many: true, set: texts(func(s *scope) *[]Text { return &s.settings.JWT.KeyPaths })},
-		{name: "auth_jwt_key_cache", in: inHTTPAll, args: args1, set: msec(func(s *scope) *time.Duration { return &s.settings.JWT.KeyCache }),
-			why: "of keys by request; those in files are kept as long as the file stays the same"},
-		{name: "auth_jwt_leeway", in: inHTTPAll, args: args1, set: msec(func(s *scope) *time.Duration { return &s.settings.JWT.Leeway })},
-		{name: "auth_jwt_require", in: inHTTPAll | InLimitExcept, args: argsMore1, many: true, set: func(s *scope, d *Directive) error {
-			r, err := readRequire(d, 401, 401, 403)
-			add(s, d.Name, &s.settings.JWT.Require, r)
+		{name: "auth_jwt_key_request", contexts: inHTTPAll | InLimitExcept, args: args1, repeatable: true, set: texts(func(s *scope) *[]Text { return &s.settings.JWT.KeyPaths })},
+		{name: "auth_jwt_key_cache", contexts: inHTTPAll, args: args1, set: msec(func(s *scope) *time.Duration { return &s.settings.JWT.KeyCache }),
+			reason: "of keys by request; those in files are kept as long as the file stays the same"},
+		{name: "auth_jwt_leeway", contexts: inHTTPAll, args: args1, set: msec(func(s *scope) *time.Duration { return &s.settings.JWT.Leeway })},
+		{name: "auth_jwt_require", contexts: inHTTPAll | InLimitExcept, args: argsMore1, repeatable: true, set: func(s *scope, d *Directive) error {
+			r, err := parseRequire(d, 401, 401, 403)
+			appendList(s, d.Name, &s.settings.JWT.Require, r)
 			return err
 		}},
-		{name: "auth_jwt_claim_set", in: InHTTP, args: argsMore2, many: true, set: setJWTVariable},
-		{name: "auth_jwt_header_set", in: InHTTP, args: argsMore2, many: true, set: setJWTVariable},
-		{name: "auth_require", in: inHTTPAll | InLimitExcept, args: argsMore1, many: true, set: func(s *scope, d *Directive) error {
+		{name: "auth_jwt_claim_set", contexts: InHTTP, args: argsMore2, repeatable: true, set: setJWTVariable},
+		{name: "auth_jwt_header_set", contexts: InHTTP, args: argsMore2, repeatable: true, set: setJWTVariable},
+		{name: "auth_require", contexts: inHTTPAll | InLimitExcept, args: argsMore1, repeatable: true, set: func(s *scope, d *Directive) error {
 			if len(d.Args) == 1 && d.Args[0] == "off" {
-				add[Require](s, d.Name, &s.settings.Require)
+				appendList[Require](s, d.Name, &s.settings.Require)
 				return nil
 			}
-			r, err := readRequire(d, 403, 400, 599)
-			add(s, d.Name, &s.settings.Require, r)
+			r, err := parseRequire(d, 403, 400, 599)
+			appendList(s, d.Name, &s.settings.Require, r)
 			return err
 		}},
 	}
@@ -87,14 +86,14 @@ func setJWT(s *scope, d *Directive) error {
 	return nil
 }
 
-// readRequire reads "value... [error=status]", the status being one of two or
-// between them.
-func readRequire(d *Directive, status, least, most int) (Require, error) {
+// parseRequire parses "value... [error=status]". The status must lie between minVal and maxVal; if maxVal is 403, it
+// must equal one of them.
+func parseRequire(d *Directive, status, minVal, maxVal int) (Require, error) {
 	r := Require{Status: status}
 	for i, a := range d.Args {
 		if code, ok := strings.CutPrefix(a, "error="); ok {
 			n, ok := parseNumber(code)
-			if !ok || n < least || n > most || most == 403 && n != least && n != most {
+			if !ok || n < minVal || n > maxVal || maxVal == 403 && n != minVal && n != maxVal {
 				return r, d.Pos.Errorf(`invalid parameter "%s"`, a)
 			}
 			r.Status = n

@@ -2,12 +2,12 @@ package config
 
 import "strings"
 
-// UpstreamKey names an upstream wherever it is spoken of beside its own block: in what nodes agree on, in the ids of its
-// servers, in reports about their health, in the paths of the control socket.
+// UpstreamKey identifies an upstream outside its own block: in replicated state, server IDs, health reports and control
+// socket paths.
 type UpstreamKey string
 
-// KeyOf returns the key of an upstream. One of http has its name; one of stream is another thing, though it may bear the
-// same name. No proxy_pass of http can name an upstream with a slash.
+// KeyOf returns the key of an upstream. An http upstream's key is its name. A stream upstream may have the same name,
+// so its key gets the prefix "stream/"; an http proxy_pass cannot name an upstream that contains a slash.
 func KeyOf(block Context, name string) UpstreamKey {
 	if block == InStream {
 		return UpstreamKey("stream/" + name)
@@ -15,7 +15,7 @@ func KeyOf(block Context, name string) UpstreamKey {
 	return UpstreamKey(name)
 }
 
-// Split returns the block that the upstream is in, "http" or "stream", and its name there.
+// Split returns the upstream's block, "http" or "stream", and its name in that block.
 func (k UpstreamKey) Split() (block, name string) {
 	if name, is := strings.CutPrefix(string(k), string(KeyOf(InStream, ""))); is {
 		return "stream", name

@@ -5,35 +5,35 @@ import (
 	"time"
 )
 
-// KeyvalSettings are what keyval and keyval_zone say in a block.
+// KeyvalSettings holds the keyval and keyval_zone directives of a block.
 type KeyvalSettings struct {
 	KeyvalZones []*KeyvalZone
 	Keyvals     []*Keyval
 }
 
-// KeyvalType is how a key finds its pair.
+// KeyvalType selects how a key is matched against entries.
 type KeyvalType uint8
 
 // Types of a keyval_zone.
 const (
-	KeyvalString KeyvalType = iota // by the same text
-	KeyvalIP                       // an address by the smallest network that holds it
-	KeyvalPrefix                   // by the longest text with which it begins
+	KeyvalString KeyvalType = iota // exact match
+	KeyvalIP                       // most specific network that contains the address
+	KeyvalPrefix                   // longest prefix match
 )
 
-// KeyvalZone is a keyval_zone: pairs of keys and values that are changed while weir runs.
+// KeyvalZone is a keyval_zone: a key-value store that is modified at run time.
 type KeyvalZone struct {
 	Pos     Pos
 	Name    string
 	Size    int64
-	State   string        // the file that keeps the pairs over restarts, absolute; empty: none does
-	Timeout time.Duration // after which a pair is dropped; 0: never
+	State   string        // absolute path of the file that persists the entries; optional
+	Timeout time.Duration // entry TTL; 0 means no expiry
 	Type    KeyvalType
-	Sync    bool // all nodes of a cluster have the same pairs
-	Stream  bool `fingerprint:"omitzero"` // it is of the stream block
+	Sync    bool // entries are replicated to all cluster nodes
+	Stream  bool `fingerprint:"omitzero"` // declared in the stream block
 }
 
-// Keyval is a keyval: a variable whose value is found by a key.
+// Keyval is a keyval directive: a variable whose value is looked up by key.
 type Keyval struct {
 	Pos  Pos
 	Key  Text
@@ -41,22 +41,21 @@ type Keyval struct {
 	Zone string
 }
 
-// keyvalRows are the directives of this file in http.
-func keyvalRows() []row {
-	return []row{
-		{name: "keyval_zone", in: InHTTP, args: argsMore1, many: true, set: setKeyvalZone},
-		{name: "keyval", in: InHTTP, args: args3, many: true, set: setKeyval},
+func keyvalDirectives() []directiveSpec {
+	return []directiveSpec{
+		{name: "keyval_zone", contexts: InHTTP, args: argsMore1, repeatable: true, set: setKeyvalZone},
+		{name: "keyval", contexts: InHTTP, args: args3, repeatable: true, set: setKeyval},
 	}
 }
 
-// setKeyvalZone reads "zone=name:size [state=file] [timeout=time] [type=string|ip|prefix] [sync]".
+// setKeyvalZone parses "zone=name:size [state=file] [timeout=time] [type=string|ip|prefix] [sync]".
 func setKeyvalZone(s *scope, d *Directive) error {
 	z := &KeyvalZone{Pos: d.Pos, Stream: s.stream != nil}
 	for _, a := range d.Args {
-		name, v, valued := strings.Cut(a, "=")
+		name, v, hasValue := strings.Cut(a, "=")
 		ok := true
 		switch {
-		case name == "zone" && valued:
+		case name == "zone" && hasValue:
 			var bytes string
 			z.Name, bytes, _ = strings.Cut(v, ":")
 			if z.Size, ok = parseSize(bytes); !ok || z.Name == "" {
@@ -66,12 +65,12 @@ func setKeyvalZone(s *scope, d *Directive) error {
 				return d.Pos.Errorf(`zone "%s" is too small`, a)
 			}
 		case name == "state" && v != "":
-			z.State = absolute(s.cfg.Prefix, v)
-		case name == "timeout" && valued:
+			z.State = absPath(s.cfg.Prefix, v)
+		case name == "timeout" && hasValue:
 			z.Timeout, ok = parseTime(v, true)
 			ok = ok && z.Timeout > 0
-		case name == "type" && valued:
-			z.Type, ok = lookup([]word[KeyvalType]{{"string", KeyvalString}, {"ip", KeyvalIP}, {"prefix", KeyvalPrefix}}, v)
+		case name == "type" && hasValue:
+			z.Type, ok = lookupKeyword([]keyword[KeyvalType]{{"string", KeyvalString}, {"ip", KeyvalIP}, {"prefix", KeyvalPrefix}}, v)
 		case a == "sync":
 			z.Sync = true
 		default:
@@ -84,14 +83,14 @@ func setKeyvalZone(s *scope, d *Directive) error {
 	if z.Name == "" {
 		return d.Pos.Errorf(`"%s" must have "zone" parameter`, d.Name)
 	}
-	if declared[KeyvalZone](s.builder, s.http, "keyval_zone", z.Name) != nil {
+	if findDeclared[KeyvalZone](s.builder, s.http, "keyval_zone", z.Name) != nil {
 		return d.Pos.Errorf(`duplicate zone "%s"`, z.Name)
 	}
-	if other := declared[KeyvalZone](s.builder, s.http, "keyval state", z.State); other != nil && z.State != "" {
+	if other := findDeclared[KeyvalZone](s.builder, s.http, "keyval state", z.State); other != nil && z.State != "" {
 		return d.Pos.Errorf(`state file "%s" is used by zone "%s" already`, z.State, other.Name)
 	}
-	if s.limitZone(z.Name) != nil {
-		return d.Pos.Errorf(usedOtherwise, z.Name)
+	if s.findLimitZone(z.Name) != nil {
+		return d.Pos.Errorf(zoneConflictFormat, z.Name)
 	}
 	declare(s.builder, s.http, "keyval_zone", z.Name, z)
 	declare(s.builder, s.http, "keyval state", z.State, z)
@@ -99,9 +98,9 @@ func setKeyvalZone(s *scope, d *Directive) error {
 	return nil
 }
 
-// setKeyval reads "key $variable zone=name".
+// setKeyval parses "key $variable zone=name".
 func setKeyval(s *scope, d *Directive) error {
-	name, err := variableName(d, d.Args[1])
+	name, err := parseVariableName(d, d.Args[1])
 	if err != nil {
 		return err
 	}
@@ -111,8 +110,8 @@ func setKeyval(s *scope, d *Directive) error {
 		return d.Pos.Errorf(`invalid parameter "%s"`, d.Args[2])
 	}
 	s.http.Keyvals = append(s.http.Keyvals, k)
-	s.after = append(s.after, func() error {
-		if s.unread == 0 && declared[KeyvalZone](s.builder, s.http, "keyval_zone", k.Zone) == nil {
+	s.deferred = append(s.deferred, func() error {
+		if s.errorCount == 0 && findDeclared[KeyvalZone](s.builder, s.http, "keyval_zone", k.Zone) == nil {
 			return d.Pos.Errorf(`zero size shared memory zone "%s": no "keyval_zone" declares it`, k.Zone)
 		}
 		return nil

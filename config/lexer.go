@@ -5,45 +5,45 @@ import (
 	"unicode/utf8"
 )
 
-// maxWord is the size of nginx's read buffer: a longer word is an error there,
-// and is one here, because it is nearly always a missing quote.
-const maxWord = 4096
+// maxWordLen is the size of nginx's read buffer. A longer word is an error in nginx, and here too, because the cause is
+// nearly always a missing quote.
+const maxWordLen = 4096
 
-// end says what ended a run of words.
-type end uint8
+// terminator is the token that ended a sequence of words.
+type terminator uint8
 
 const (
-	endSemicolon end = iota // ";": a simple directive
-	endOpen                 // "{": a block directive
-	endClose                // "}": the end of the enclosing block, without words
-	endFile                 // end of the text, without words
+	endSemicolon terminator = iota // ";": a simple directive
+	endOpen                        // "{": a block directive
+	endClose                       // "}": the end of the enclosing block, without words
+	endFile                        // end of the text, without words
 )
 
-// lexer cuts the text of one file into directives, as lists of words.
+// lexer splits the text of one file into directives, each a list of words.
 type lexer struct {
-	file  string
-	text  []byte
-	pos   int
-	line  int // 0 for directives of the command line, which have no lines
-	words []string
-	stray *stray // the first one outside of quotes since the last call of next
+	file      string
+	text      []byte
+	pos       int
+	line      int // 0 for command-line directives
+	words     []string
+	lookalike *lookalike // first lookalike character outside quotes since the last call to next
 }
 
 func newLexer(file string, text []byte) *lexer {
 	return &lexer{file: file, text: text, line: 1}
 }
 
-func (l *lexer) place() Pos { return Pos{l.file, l.line} }
+func (l *lexer) position() Pos { return Pos{l.file, l.line} }
 
 // next reads the words up to the next ";", "{", "}" or the end of the text.
 // The words are valid until the next call.
-func (l *lexer) next() ([]string, end, error) {
-	l.words, l.stray = l.words[:0], nil
+func (l *lexer) next() ([]string, terminator, error) {
+	l.words, l.lookalike = l.words[:0], nil
 	for {
 		l.skipSpace()
 		if l.pos >= len(l.text) {
 			if len(l.words) > 0 {
-				return nil, 0, l.truncated()
+				return nil, 0, l.unexpectedEOF()
 			}
 			return nil, endFile, nil
 		}
@@ -51,22 +51,22 @@ func (l *lexer) next() ([]string, end, error) {
 		case ';', '{', '}':
 			l.pos++
 			if (c == '}') == (len(l.words) > 0) {
-				return nil, 0, l.place().Errorf("unexpected %q", string(c))
+				return nil, 0, l.position().Errorf("unexpected %q", string(c))
 			}
-			return l.words, endOf(c), nil
+			return l.words, terminatorOf(c), nil
 		case '"', '\'':
-			if err := l.quoted(c); err != nil {
+			if err := l.scanQuoted(c); err != nil {
 				return nil, 0, err
 			}
 		default:
-			if err := l.bare(); err != nil {
+			if err := l.scanUnquoted(); err != nil {
 				return nil, 0, err
 			}
 		}
 	}
 }
 
-func endOf(c byte) end {
+func terminatorOf(c byte) terminator {
 	switch c {
 	case ';':
 		return endSemicolon
@@ -78,8 +78,7 @@ func endOf(c byte) end {
 
 func isSpace(c byte) bool { return c == ' ' || c == '\t' || c == '\r' || c == '\n' }
 
-// skipSpace passes white space and comments; a comment begins only where a word
-// could begin.
+// skipSpace skips white space and comments. A comment can begin only where a word could.
 func (l *lexer) skipSpace() {
 	for l.pos < len(l.text) {
 		switch c := l.text[l.pos]; {
@@ -107,9 +106,8 @@ func (l *lexer) newline() {
 	}
 }
 
-// quoted reads a word that begins with the quote q. What follows the closing
-// quote must be able to end a word.
-func (l *lexer) quoted(q byte) error {
+// scanQuoted scans a word that begins with the quote q. The closing quote must be followed by a valid word delimiter.
+func (l *lexer) scanQuoted(q byte) error {
 	startLine := l.line
 	l.pos++
 	start := l.pos
@@ -118,33 +116,33 @@ func (l *lexer) quoted(q byte) error {
 		case q:
 			l.words = append(l.words, unescape(l.text[start:l.pos]))
 			l.pos++
-			return l.afterQuote()
+			return l.checkAfterQuote()
 		case '\\':
-			l.escape()
+			l.skipEscape()
 		case '\n':
 			l.newline()
 		}
 		l.pos++
-		if l.pos-start >= maxWord {
-			l.seek(startLine, start)
+		if l.pos-start >= maxWordLen {
+			l.checkLookalike(startLine, start)
 			return Pos{l.file, startLine}.Errorf("too long parameter, probably missing terminating %q character", string(q))
 		}
 	}
-	l.seek(startLine, start)
-	return l.truncated()
+	l.checkLookalike(startLine, start)
+	return l.unexpectedEOF()
 }
 
-// seek looks for a stray character in what has been read since start, the place
-// of a word that began in the line given.
-func (l *lexer) seek(line, start int) {
-	if l.stray == nil {
-		l.stray = findStray(Pos{l.file, line}, l.text[start:l.pos])
+// checkLookalike searches for a lookalike character in the text scanned since start, the offset of a word that began on
+// the given line.
+func (l *lexer) checkLookalike(line, start int) {
+	if l.lookalike == nil {
+		l.lookalike = findLookalike(Pos{l.file, line}, l.text[start:l.pos])
 	}
 }
 
-func (l *lexer) afterQuote() error {
+func (l *lexer) checkAfterQuote() error {
 	if l.pos >= len(l.text) {
-		return l.truncated()
+		return l.unexpectedEOF()
 	}
 	switch c := l.text[l.pos]; c {
 	case ';', '{', ')':
@@ -155,14 +153,14 @@ func (l *lexer) afterQuote() error {
 		}
 		_, size := utf8.DecodeRune(l.text[l.pos:])
 		l.pos += size
-		l.seek(l.line, l.pos-size)
-		return l.place().Errorf("unexpected \"%s\"", l.text[l.pos-size:l.pos])
+		l.checkLookalike(l.line, l.pos-size)
+		return l.position().Errorf("unexpected \"%s\"", l.text[l.pos-size:l.pos])
 	}
 }
 
-// bare reads a word without quotes. An opening brace right after a dollar sign
-// belongs to the word, so that ${name} can be written.
-func (l *lexer) bare() error {
+// scanUnquoted scans an unquoted word. An opening brace directly after a dollar sign is part of the word, to allow
+// ${name}.
+func (l *lexer) scanUnquoted() error {
 	start, startLine, dollar, plain := l.pos, l.line, false, l.text[l.pos] != '`'
 	for l.pos < len(l.text) {
 		c := l.text[l.pos]
@@ -171,28 +169,27 @@ func (l *lexer) bare() error {
 		case isSpace(c) || c == ';' || c == '{':
 			l.words = append(l.words, unescape(l.text[start:l.pos]))
 			if !plain {
-				l.seek(startLine, start)
+				l.checkLookalike(startLine, start)
 			}
 			return nil
 		default:
 			dollar = c == '$'
 			plain = plain && c < 0x7f && c >= ' '
 			if c == '\\' {
-				l.escape()
+				l.skipEscape()
 			}
 		}
 		l.pos++
-		if l.pos-start >= maxWord {
+		if l.pos-start >= maxWordLen {
 			return Pos{l.file, startLine}.Errorf("too long parameter \"%s...\" started", l.text[start:start+10])
 		}
 	}
-	l.seek(startLine, start)
-	return l.truncated()
+	l.checkLookalike(startLine, start)
+	return l.unexpectedEOF()
 }
 
-// escape passes a backslash and leaves the byte after it to the caller to pass:
-// whatever it is, it neither ends nor begins anything.
-func (l *lexer) escape() {
+// skipEscape skips a backslash. The caller then skips the escaped byte without interpreting it.
+func (l *lexer) skipEscape() {
 	if l.pos+1 < len(l.text) {
 		l.pos++
 		if l.text[l.pos] == '\n' {
@@ -201,11 +198,11 @@ func (l *lexer) escape() {
 	}
 }
 
-func (l *lexer) truncated() error {
+func (l *lexer) unexpectedEOF() error {
 	if l.line == 0 {
-		return l.place().Errorf(`unexpected end of parameter, expecting ";"`)
+		return l.position().Errorf(`unexpected end of parameter, expecting ";"`)
 	}
-	return l.place().Errorf(`unexpected end of file, expecting ";" or "}"`)
+	return l.position().Errorf(`unexpected end of file, expecting ";" or "}"`)
 }
 
 // unescape resolves the escapes of a word. Only quotes, the backslash itself

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// lexAll gives the words of a text in brackets, with what ended each run.
+// lexAll returns the words of text in brackets, with the terminator of each directive.
 func lexAll(text string) string {
 	l := newLexer("f", []byte(text))
 	var b strings.Builder
@@ -69,8 +69,7 @@ func TestLexer(t *testing.T) {
 	}
 }
 
-// FuzzLoad feeds any text to the whole package: it must give a model or an
-// *Error, and the same one each time.
+// FuzzLoad checks that loading any text deterministically returns a model or an *Error.
 func FuzzLoad(f *testing.F) {
 	for _, seed := range []string{
 		"events{} http { server { listen 80; location / { proxy_pass http://a/; } } }",
@@ -100,7 +99,7 @@ func FuzzLoad(f *testing.F) {
 	})
 }
 
-// FuzzLexer checks that quoting any words makes them come out as they went in.
+// FuzzLexer checks that quoted words round-trip through the lexer.
 func FuzzLexer(f *testing.F) {
 	f.Add("a", "b c")
 	f.Add("it's", `"quoted" \t`)

@@ -7,21 +7,20 @@ import (
 	"strings"
 )
 
-// This file is all that the configuration knows of limit_req and limit_conn,
-// which are in package lb/limit.
+// This file holds the settings and directives of limit_req and limit_conn, which package lb/limit implements.
 
-// LimitSettings are the settings of limit_req and limit_conn.
+// LimitSettings holds the limit_req and limit_conn settings.
 type LimitSettings struct {
 	LimitReq   []LimitReq
-	LimitReqs  LimitRefusal
+	LimitReqs  LimitRejection
 	LimitConn  []LimitConn
-	LimitConns LimitRefusal
+	LimitConns LimitRejection
 }
 
-// LimitRefusal is what becomes of requests beyond a limit.
-type LimitRefusal struct {
-	Status   int    // 0: 503
-	LogLevel string // "": error
+// LimitRejection specifies how requests over a limit are rejected.
+type LimitRejection struct {
+	Status   int    // 503 if zero
+	LogLevel string // "error" if empty
 	DryRun   bool
 }
 
@@ -30,10 +29,10 @@ type LimitReq struct {
 	Pos   Pos
 	Zone  string
 	Burst int
-	Delay int // of the burst, how many are not held up; NoDelay: all
+	Delay int // number of burst requests that are not delayed; NoDelay for all
 }
 
-// NoDelay is the Delay that nodelay means.
+// NoDelay is the Delay value for the nodelay parameter.
 const NoDelay = math.MaxInt / 1000
 
 // LimitConn is one limit_conn.
@@ -46,31 +45,30 @@ type LimitConn struct {
 // LimitZone is a limit_req_zone or limit_conn_zone.
 type LimitZone struct {
 	Pos  Pos
-	Of   string // its directive
+	Of   string // name of the declaring directive
 	Name string
 	Key  Text
 	Size int64
-	Rate int  // of limit_req_zone: requests in 1000 seconds
-	Sync bool // the nodes of a cluster count together
+	Rate int  // limit_req_zone only: requests per 1000 seconds
+	Sync bool // counters are shared across the cluster
 }
 
-// limitRows are the directives of limits in http.
-func limitRows() []row {
-	rows := []row{
-		{name: "limit_req_zone", in: InHTTP, args: args3 | args4, many: true, set: setLimitZone},
-		{name: "limit_req", in: inHTTPAll, args: argsMore1, many: true, set: setLimitReq},
-		{name: "limit_conn_zone", in: InHTTP, args: args2, many: true, set: setLimitZone},
-		{name: "limit_conn", in: inHTTPAll, args: args2, many: true, set: setLimitConn},
+func limitDirectives() []directiveSpec {
+	specs := []directiveSpec{
+		{name: "limit_req_zone", contexts: InHTTP, args: args3 | args4, repeatable: true, set: setLimitZone},
+		{name: "limit_req", contexts: inHTTPAll, args: argsMore1, repeatable: true, set: setLimitReq},
+		{name: "limit_conn_zone", contexts: InHTTP, args: args2, repeatable: true, set: setLimitZone},
+		{name: "limit_conn", contexts: inHTTPAll, args: args2, repeatable: true, set: setLimitConn},
 	}
-	for name, at := range map[string]func(*scope) *LimitRefusal{
-		"limit_req":  func(s *scope) *LimitRefusal { return &s.settings.LimitReqs },
-		"limit_conn": func(s *scope) *LimitRefusal { return &s.settings.LimitConns },
+	for name, at := range map[string]func(*scope) *LimitRejection{
+		"limit_req":  func(s *scope) *LimitRejection { return &s.settings.LimitReqs },
+		"limit_conn": func(s *scope) *LimitRejection { return &s.settings.LimitConns },
 	} {
-		rows = append(rows,
-			row{name: name + "_status", in: inHTTPAll, args: args1, set: func(s *scope, d *Directive) error {
+		specs = append(specs,
+			directiveSpec{name: name + "_status", contexts: inHTTPAll, args: args1, set: func(s *scope, d *Directive) error {
 				n, ok := parseNumber(d.Args[0])
 				if !ok {
-					return fail(d, "invalid number")
+					return directiveError(d, "invalid number")
 				}
 				if n < 400 || n > 599 {
 					return d.Pos.Errorf("value must be between 400 and 599")
@@ -78,15 +76,15 @@ func limitRows() []row {
 				at(s).Status = n
 				return nil
 			}},
-			row{name: name + "_log_level", in: inHTTPAll, args: args1, set: enum(func(s *scope) *string { return &at(s).LogLevel },
-				word[string]{"info", "info"}, word[string]{"notice", "notice"}, word[string]{"warn", "warn"}, word[string]{"error", "error"})},
-			row{name: name + "_dry_run", in: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &at(s).DryRun })},
+			directiveSpec{name: name + "_log_level", contexts: inHTTPAll, args: args1, set: enum(func(s *scope) *string { return &at(s).LogLevel },
+				keyword[string]{"info", "info"}, keyword[string]{"notice", "notice"}, keyword[string]{"warn", "warn"}, keyword[string]{"error", "error"})},
+			directiveSpec{name: name + "_dry_run", contexts: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &at(s).DryRun })},
 		)
 	}
-	return rows
+	return specs
 }
 
-// setLimitZone reads "key zone=name:size [rate=rate] [sync]".
+// setLimitZone parses "key zone=name:size [rate=rate] [sync]".
 func setLimitZone(s *scope, d *Directive) error {
 	z := &LimitZone{Pos: d.Pos, Of: d.Name, Key: d.text(0)}
 	if d.Name == "limit_req_zone" {
@@ -97,9 +95,9 @@ func setLimitZone(s *scope, d *Directive) error {
 		var err error
 		switch {
 		case name == "zone" && a != name:
-			err = z.zone(a, v)
+			err = z.parseZone(a, v)
 		case name == "rate" && z.Rate != 0:
-			err = z.rate(a, v)
+			err = z.parseRate(a, v)
 		case a == "sync" && z.Rate != 0:
 			z.Sync = true
 		default:
@@ -112,9 +110,9 @@ func setLimitZone(s *scope, d *Directive) error {
 	if z.Name == "" {
 		return d.Pos.Errorf(`"%s" must have "zone" parameter`, d.Name)
 	}
-	if other := s.limitZone(z.Name); other != nil {
+	if other := s.findLimitZone(z.Name); other != nil {
 		if other.Of != z.Of {
-			return d.Pos.Errorf(usedOtherwise, z.Name)
+			return d.Pos.Errorf(zoneConflictFormat, z.Name)
 		}
 		return d.Pos.Errorf(`%s "%s" is already bound to key "%s"`, d.Name, z.Name, other.Key.Value)
 	}
@@ -123,8 +121,8 @@ func setLimitZone(s *scope, d *Directive) error {
 	return nil
 }
 
-// zone reads "name:size".
-func (z *LimitZone) zone(arg, v string) error {
+// parseZone parses "name:size".
+func (z *LimitZone) parseZone(arg, v string) error {
 	name, bytes, found := strings.Cut(v, ":")
 	size, ok := parseSize(bytes)
 	if !found || !ok {
@@ -137,8 +135,8 @@ func (z *LimitZone) zone(arg, v string) error {
 	return nil
 }
 
-// rate reads requests per second, "r/s" or without a unit, or per minute, "r/m".
-func (z *LimitZone) rate(arg, v string) error {
+// parseRate parses requests per second ("r/s" or no unit) or per minute ("r/m").
+func (z *LimitZone) parseRate(arg, v string) error {
 	scale := 1
 	if rest, ok := strings.CutSuffix(v, "r/m"); ok {
 		v, scale = rest, 60
@@ -179,20 +177,20 @@ func setLimitReq(s *scope, d *Directive) error {
 	if l.Zone == "" {
 		return d.Pos.Errorf(`"%s" must have "zone" parameter`, d.Name)
 	}
-	add(s, d.Name, &s.settings.LimitReq)
+	appendList(s, d.Name, &s.settings.LimitReq)
 	if slices.ContainsFunc(s.settings.LimitReq, func(o LimitReq) bool { return o.Zone == l.Zone }) {
-		return fail(d, "is duplicate")
+		return directiveError(d, "is duplicate")
 	}
-	add(s, d.Name, &s.settings.LimitReq, l)
-	s.wantLimitZone(d, l.Zone)
+	appendList(s, d.Name, &s.settings.LimitReq, l)
+	s.requireLimitZone(d, l.Zone)
 	return nil
 }
 
 func setLimitConn(s *scope, d *Directive) error {
 	l := LimitConn{Pos: d.Pos, Zone: d.Args[0]}
-	add(s, d.Name, &s.settings.LimitConn)
+	appendList(s, d.Name, &s.settings.LimitConn)
 	if slices.ContainsFunc(s.settings.LimitConn, func(o LimitConn) bool { return o.Zone == l.Zone }) {
-		return fail(d, "is duplicate")
+		return directiveError(d, "is duplicate")
 	}
 	n, err := strconv.Atoi(d.Args[1])
 	switch {
@@ -202,28 +200,28 @@ func setLimitConn(s *scope, d *Directive) error {
 		return d.Pos.Errorf("connection limit must be less 65536")
 	}
 	l.Number = n
-	add(s, d.Name, &s.settings.LimitConn, l)
-	s.wantLimitZone(d, l.Zone)
+	appendList(s, d.Name, &s.settings.LimitConn, l)
+	s.requireLimitZone(d, l.Zone)
 	return nil
 }
 
-// wantLimitZone has a limit's zone looked for once all of them are known.
-func (s *scope) wantLimitZone(d *Directive, name string) {
-	s.after = append(s.after, func() error {
-		switch z := s.limitZone(name); {
-		case z == nil && s.unread > 0: // its line may be at fault
+// requireLimitZone schedules a check that the zone exists, to run once all zones are declared.
+func (s *scope) requireLimitZone(d *Directive, name string) {
+	s.deferred = append(s.deferred, func() error {
+		switch z := s.findLimitZone(name); {
+		case z == nil && s.errorCount > 0: // its declaration may have failed to parse
 		case z == nil:
 			return d.Pos.Errorf(`zero size shared memory zone "%s": no "%s_zone" declares it`, name, d.Name)
 		case z.Of != d.Name+"_zone":
-			return d.Pos.Errorf(usedOtherwise, name)
+			return d.Pos.Errorf(zoneConflictFormat, name)
 		}
 		return nil
 	})
 }
 
-const usedOtherwise = `the shared memory zone "%s" is already declared for a different use`
+const zoneConflictFormat = `the shared memory zone "%s" is already declared for a different use`
 
-// limitZone finds a zone by its name, or nil.
-func (s *scope) limitZone(name string) *LimitZone {
-	return declared[LimitZone](s.builder, s.http, "limit zone", name)
+// findLimitZone returns the zone with the given name, or nil.
+func (s *scope) findLimitZone(name string) *LimitZone {
+	return findDeclared[LimitZone](s.builder, s.http, "limit zone", name)
 }

@@ -5,9 +5,9 @@ import (
 	"unicode"
 )
 
-// lint warns of what is legal and hardly meant.
+// lint warns about configuration that is valid but probably unintended.
 func (b *builder) lint() {
-	if b.unread == 0 && len(b.cfg.HTTP.Servers) == 0 { // perhaps the files that an include names have gone
+	if b.errorCount == 0 && len(b.cfg.HTTP.Servers) == 0 { // included files may be missing
 		b.cfg.Warnings = append(b.cfg.Warnings, Warning{Pos: b.cfg.HTTP.Pos, Msg: `no "server" is defined in the "http" block`, Hint: "no port is open for clients"})
 	}
 	for _, m := range b.cfg.HTTP.Maps {
@@ -16,49 +16,49 @@ func (b *builder) lint() {
 	b.lintSchemes()
 	b.lintStickyCookies()
 	b.lintCaches()
-	b.lintLogins()
+	b.lintAuth()
 	b.lintAPI()
-	b.noteConnectionFields()
+	b.noteConnectionHeaders()
 }
 
-// noteConnectionFields tells of fields that are set for upstreams to which
-// HTTP/2 is spoken, which does not have them (RFC 9113, 8.2.2).
-func (b *builder) noteConnectionFields() {
+// noteConnectionHeaders adds a note for connection-specific headers set for HTTP/2 upstreams, where they are not
+// allowed (RFC 9113, 8.2.2).
+func (b *builder) noteConnectionHeaders() {
 	type place struct {
 		at   Pos
 		name string
 	}
-	told := map[place]bool{}
+	noted := map[place]bool{}
 	for _, l := range b.locations() {
-		if l.Proxy == nil || l.Exchanges().HTTPVersion != HTTP20 {
+		if l.Proxy == nil || l.UpstreamSettings().HTTPVersion != HTTP20 {
 			continue
 		}
-		for _, h := range l.Exchanges().SetHeaders {
-			if h.Value.Value == "" || told[place{h.Pos, h.Name}] || !isConnectionField(h.Name) {
+		for _, h := range l.UpstreamSettings().SetHeaders {
+			if h.Value.Value == "" || noted[place{h.Pos, h.Name}] || !isConnectionHeader(h.Name) {
 				continue
 			}
-			told[place{h.Pos, h.Name}] = true
+			noted[place{h.Pos, h.Name}] = true
 			what := "proxy_set_header " + h.Name
 			if l.Proxy.GRPC {
 				what = "grpc_set_header " + h.Name
 			}
-			b.cfg.Notes = append(b.cfg.Notes, Note{Pos: h.Pos, Directive: what, State: Meaningless,
+			b.cfg.Notes = append(b.cfg.Notes, Note{Pos: h.Pos, Directive: what, State: Ignored,
 				Msg: `"` + what + `" has no effect on requests over HTTP/2, which has neither this field nor upgrades of connections`})
 		}
 	}
 }
 
-// isConnectionField tells whether a field is one of HTTP/1's own.
-func isConnectionField(name string) bool {
+// isConnectionHeader reports whether name is a connection-specific HTTP/1 header.
+func isConnectionHeader(name string) bool {
 	return indexFold([]string{"Connection", "Upgrade", "Keep-Alive", "Proxy-Connection", "Transfer-Encoding", "HTTP2-Settings"}, name) >= 0
 }
 
-// lintCaches finds caches that store nothing unless the replies ask for it,
-// which those of most applications do not.
+// lintCaches adds a note for caches that store only responses with explicit freshness information, which most
+// applications do not send.
 func (b *builder) lintCaches() {
 	warned := map[Pos]bool{}
 	for _, l := range b.locations() {
-		c := &l.Exchanges().Cache
+		c := &l.UpstreamSettings().Cache
 		if l.Proxy == nil || l.Proxy.GRPC || c.Zone.IsZero() || len(c.Valid) > 0 || c.Heuristic > 0 || warned[c.Zone.Pos] {
 			continue
 		}
@@ -69,9 +69,9 @@ func (b *builder) lintCaches() {
 	}
 }
 
-// lintLogins finds places that ask nobody for a password though they look as if
-// they did.
-func (b *builder) lintLogins() {
+// lintAuth warns about incomplete authentication settings: auth_basic without a user file admits everyone, and auth_jwt
+// without keys admits no one.
+func (b *builder) lintAuth() {
 	warned := map[Pos]bool{}
 	for _, l := range b.locations() {
 		a := &l.AuthSettings
@@ -112,8 +112,8 @@ func (b *builder) lintStickyCookies() {
 	}
 }
 
-// lintMap finds the map of the WebSocket recipe with one space where an empty
-// key is meant: ordinary requests then carry "Connection: upgrade".
+// lintMap detects the common WebSocket map written with a space where the empty key was intended. Ordinary requests
+// then carry "Connection: upgrade".
 func (b *builder) lintMap(m *Map) {
 	for _, e := range m.Entries {
 		if e.Regex == nil && e.Key != "" && strings.TrimFunc(e.Key, unicode.IsSpace) == "" {
@@ -126,12 +126,12 @@ func (b *builder) lintMap(m *Map) {
 	}
 }
 
-// lintSchemes finds upstream groups that are passed to with TLS and without:
-// servers hardly ever speak both on one port.
+// lintSchemes warns about upstreams that are used both with and without TLS, because servers rarely accept both on one
+// port.
 func (b *builder) lintSchemes() {
 	first := map[*Upstream]*ProxyPass{}
 	warned := map[*Upstream]bool{}
-	for _, p := range b.proxies() {
+	for _, p := range b.proxyPasses() {
 		u := b.findUpstream(p.Host)
 		switch {
 		case p.Vars || u == nil || warned[u]:

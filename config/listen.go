@@ -14,7 +14,7 @@ func defaultListenOptions() ListenOptions {
 	return ListenOptions{Backlog: 511, FastOpen: -1, IPv6Only: true}
 }
 
-// defaultListen is the address of a server that has no listen directive.
+// defaultListen returns the address of a server that has no listen directive.
 func defaultListen(port uint16) Listen {
 	addr := netip.AddrPortFrom(netip.IPv4Unspecified(), port)
 	return Listen{Text: addr.String(), Addr: addr, Port: port, Options: defaultListenOptions()}
@@ -22,15 +22,15 @@ func defaultListen(port uint16) Listen {
 
 func setListen(s *scope, d *Directive) error {
 	l := Listen{Pos: d.Pos, Text: d.Args[0], Options: defaultListenOptions()}
-	last, bad := l.parseAddress(d.Args[0])
-	if bad == "" && s.in == InStreamServer && l.Unix == "" && !hasPort(d.Args[0]) {
-		bad = "no port"
+	last, errMsg := l.parseAddress(d.Args[0])
+	if errMsg == "" && s.context == InStreamServer && l.Unix == "" && !hasPort(d.Args[0]) {
+		errMsg = "no port"
 	}
-	if bad != "" {
-		return d.Pos.Errorf(`%s in "%s" of the "listen" directive`, bad, d.Args[0])
+	if errMsg != "" {
+		return d.Pos.Errorf(`%s in "%s" of the "listen" directive`, errMsg, d.Args[0])
 	}
 	for _, p := range d.Args[1:] {
-		if err := l.param(s, d, p); err != nil {
+		if err := l.parseParam(s, d, p); err != nil {
 			return err
 		}
 	}
@@ -55,7 +55,7 @@ func setListen(s *scope, d *Directive) error {
 	return nil
 }
 
-// checkUDP refuses parameters that only connections have.
+// checkUDP rejects parameters that are incompatible with udp.
 func (l *Listen) checkUDP(d *Directive) error {
 	if !l.UDP {
 		return nil
@@ -63,17 +63,17 @@ func (l *Listen) checkUDP(d *Directive) error {
 	for _, p := range d.Args[1:] {
 		name, _, _ := strings.Cut(p, "=")
 		if slices.Contains([]string{"ssl", "proxy_protocol", "so_keepalive", "backlog", "fastopen", "deferred", "multipath"}, name) {
-			return fail(d, `"`+name+`" parameter is incompatible with "udp"`)
+			return directiveError(d, `"`+name+`" parameter is incompatible with "udp"`)
 		}
 	}
 	if l.Unix != "" {
-		return fail(d, `"udp" needs a port; unix sockets take connections only`)
+		return directiveError(d, `"udp" needs a port; unix sockets take connections only`)
 	}
 	return nil
 }
 
-// Key gives the address in the form by which addresses are told apart and named
-// in messages: "0.0.0.0:80", "[::]:80", "unix:/path", "name:80" or "0.0.0.0:53 udp".
+// Key returns the canonical form of the address, used for comparison and in messages: "0.0.0.0:80", "[::]:80",
+// "unix:/path", "name:80" or "0.0.0.0:53 udp".
 func (l *Listen) Key() string {
 	if l.UDP {
 		of := *l
@@ -89,20 +89,19 @@ func (l *Listen) Key() string {
 	return hostPort{host: l.Host, port: l.Port}.String()
 }
 
-// parseAddress reads the address of a listen and gives the last port, which is
-// the first one too unless a range is written.
-func (l *Listen) parseAddress(s string) (last uint16, bad string) {
+// parseAddress parses a listen address. It returns the last port of the range, which equals l.Port for a single port.
+func (l *Listen) parseAddress(s string) (last uint16, errMsg string) {
 	if len(s) >= 5 && ascii.EqualFold(s[:5], "unix:") {
-		hp, bad := parseUnix(s[5:], false)
+		hp, errMsg := parseUnix(s[5:], false)
 		l.Unix = hp.unix
-		return 0, bad
+		return 0, errMsg
 	}
 	host, ports := "*", s
 	if strings.Trim(s, "0123456789-") != "" {
 		host, ports = splitListen(s)
 	}
-	if l.Port, last, bad = parsePorts(ports); bad != "" {
-		return 0, bad
+	if l.Port, last, errMsg = parsePorts(ports); errMsg != "" {
+		return 0, errMsg
 	}
 	switch {
 	case host == "":
@@ -130,7 +129,7 @@ func (l *Listen) parseAddress(s string) (last uint16, bad string) {
 	return last, ""
 }
 
-// splitListen parts an address from its ports; without ports it is port 80.
+// splitListen splits an address into host and port range. The default port is 80.
 func splitListen(s string) (host, ports string) {
 	i := strings.LastIndexByte(s, ':')
 	if !hasPort(s) {
@@ -139,12 +138,12 @@ func splitListen(s string) (host, ports string) {
 	return s[:i], s[i+1:]
 }
 
-// hasPort tells whether an address is written with a port, or is nothing but one.
+// hasPort reports whether s includes a port or is only a port.
 func hasPort(s string) bool {
 	return strings.Trim(s, "0123456789-") == "" || strings.LastIndexByte(s, ':') > strings.LastIndexByte(s, ']')
 }
 
-func parsePorts(s string) (first, last uint16, bad string) {
+func parsePorts(s string) (first, last uint16, errMsg string) {
 	a, b, isRange := strings.Cut(s, "-")
 	if !isRange {
 		b = a
@@ -160,9 +159,9 @@ func parsePorts(s string) (first, last uint16, bad string) {
 	return uint16(n), uint16(m), ""
 }
 
-// param reads one word after the address.
-func (l *Listen) param(s *scope, d *Directive, p string) error {
-	if s.in == InStreamServer {
+// parseParam parses one parameter after the address.
+func (l *Listen) parseParam(s *scope, d *Directive, p string) error {
+	if s.context == InStreamServer {
 		switch p {
 		case "udp":
 			l.UDP = true
@@ -186,13 +185,12 @@ func (l *Listen) param(s *scope, d *Directive, p string) error {
 		s.server.QUIC = d.Pos
 	default:
 		l.OptionsSet, l.Options.Bind = true, true
-		return l.option(s, d, p)
+		return l.parseSocketOption(s, d, p)
 	}
 	return nil
 }
 
-// option reads a word that sets an option of the socket.
-func (l *Listen) option(s *scope, d *Directive, p string) error {
+func (l *Listen) parseSocketOption(s *scope, d *Directive, p string) error {
 	o := &l.Options
 	name, v, _ := strings.Cut(p, "=")
 	n, isNumber := parseNumber(v)
@@ -226,18 +224,17 @@ func (l *Listen) option(s *scope, d *Directive, p string) error {
 	case p == "ipv6only=off":
 		o.IPv6Only = false
 	case name == "so_keepalive":
-		return o.keepalive(d, v)
+		return o.parseKeepalive(d, v)
 	case name == "setfib" || name == "accept_filter":
-		s.note(d, "listen ... "+name, Meaningless, "only BSD systems have it")
+		s.addNote(d, "listen ... "+name, Ignored, "only BSD systems have it")
 	default:
 		return d.Pos.Errorf(`invalid parameter "%s"`, p)
 	}
 	return nil
 }
 
-// keepalive reads "on", "off" or "idle:interval:count", each of which may be
-// left out.
-func (o *ListenOptions) keepalive(d *Directive, v string) error {
+// parseKeepalive parses "on", "off" or "idle:interval:count", where each part is optional.
+func (o *ListenOptions) parseKeepalive(d *Directive, v string) error {
 	switch v {
 	case "on":
 		o.KeepAlive.Mode = FlagOn

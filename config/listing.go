@@ -1,7 +1,7 @@
 package config
 
-// Listing says how a directory without an index is answered: with a list of
-// what it holds (`autoindex`), or with one of its files (`random_index`).
+// Listing selects the response for a directory without an index file: a directory listing (`autoindex`) or a random
+// file (`random_index`).
 type Listing struct {
 	AutoIndex    bool
 	Format       ListFormat
@@ -21,15 +21,14 @@ const (
 	ListJSONP
 )
 
-// listingRows are the directives that answer for directories.
-func listingRows() []row {
-	return []row{
-		{name: "autoindex", in: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.AutoIndex })},
-		{name: "autoindex_format", in: inHTTPAll, args: args1, set: enum(func(s *scope) *ListFormat { return &s.settings.Listing.Format },
-			word[ListFormat]{"html", ListHTML}, word[ListFormat]{"xml", ListXML}, word[ListFormat]{"json", ListJSON}, word[ListFormat]{"jsonp", ListJSONP})},
-		{name: "autoindex_exact_size", in: inHTTPAll, args: argsFlag, set: enum(func(s *scope) *bool { return &s.settings.RoundedSizes },
-			word[bool]{"on", false}, word[bool]{"off", true})},
-		{name: "autoindex_localtime", in: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.LocalTimes })},
-		{name: "random_index", in: InLocation, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.RandomIndex })},
+func autoindexDirectives() []directiveSpec {
+	return []directiveSpec{
+		{name: "autoindex", contexts: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.AutoIndex })},
+		{name: "autoindex_format", contexts: inHTTPAll, args: args1, set: enum(func(s *scope) *ListFormat { return &s.settings.Listing.Format },
+			keyword[ListFormat]{"html", ListHTML}, keyword[ListFormat]{"xml", ListXML}, keyword[ListFormat]{"json", ListJSON}, keyword[ListFormat]{"jsonp", ListJSONP})},
+		{name: "autoindex_exact_size", contexts: inHTTPAll, args: argsFlag, set: enum(func(s *scope) *bool { return &s.settings.RoundedSizes },
+			keyword[bool]{"on", false}, keyword[bool]{"off", true})},
+		{name: "autoindex_localtime", contexts: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.LocalTimes })},
+		{name: "random_index", contexts: InLocation, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.RandomIndex })},
 	}
 }

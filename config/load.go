@@ -8,7 +8,7 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// Names used where neither the operator nor Options says otherwise.
+// Default paths, used unless the configuration or Options overrides them.
 const (
 	DefaultFile      = "/etc/weir/weir.conf"
 	DefaultAccessLog = "/var/log/weir/access.log"
@@ -16,17 +16,16 @@ const (
 	DefaultStateDir  = "/var/lib/weir"
 )
 
-// Options say which configuration to load and what stands in for what it does
-// not say. The zero Options load DefaultFile.
+// Options selects the configuration to load and supplies defaults for it. The zero value loads DefaultFile.
 type Options struct {
-	File    string // main file; relative to Prefix, or to the working directory without one
-	Prefix  string // directory for relative names; that of File if empty
-	Globals string // directives of the main context, as given to -g
+	File    string // main file; relative to Prefix if set, otherwise to the working directory
+	Prefix  string // base directory for relative paths; defaults to the directory of File
+	Globals string // main-context directives, as passed to -g
 
-	AccessLog string // access log where none is written
-	ErrorLog  string // error log where none is written; "stderr" means the stream
-	StateDir  string // directory of temporary files where none is written
-	Hostname  string // what $hostname means in server_name
+	AccessLog string // default access log
+	ErrorLog  string // default error log; "stderr" means standard error
+	StateDir  string // default directory for temporary files
+	Hostname  string // value of $hostname in server_name
 
 	DefaultPort uint16 // port of a server without listen; 80 for root, 8000 for others if zero
 
@@ -34,8 +33,8 @@ type Options struct {
 	Glob     func(pattern string) ([]string, error) // filepath.Glob if nil
 }
 
-// complete fills what was left empty.
-func (o Options) complete() (*Options, error) {
+// withDefaults returns a copy of o with the empty fields filled in.
+func (o Options) withDefaults() (*Options, error) {
 	for _, def := range []struct {
 		at *string
 		v  string
@@ -52,7 +51,7 @@ func (o Options) complete() (*Options, error) {
 		if o.Prefix, err = filepath.Abs(o.Prefix); err != nil {
 			return nil, &Error{Msg: "prefix: " + err.Error(), Err: err}
 		}
-		o.File = absolute(o.Prefix, o.File)
+		o.File = absPath(o.Prefix, o.File)
 	}
 	if o.File, err = filepath.Abs(o.File); err != nil {
 		return nil, &Error{Msg: "main file: " + err.Error(), Err: err}
@@ -61,7 +60,7 @@ func (o Options) complete() (*Options, error) {
 		o.Prefix = filepath.Dir(o.File)
 	}
 	if o.Hostname == "" {
-		// A machine without a name only loses the meaning of $hostname.
+		// Ignore the error: without a host name, $hostname is merely empty.
 		name, _ := os.Hostname()
 		o.Hostname = ascii.ToLower(name)
 	}
@@ -80,62 +79,61 @@ func (o Options) complete() (*Options, error) {
 	return &o, nil
 }
 
-// Load reads the main file and everything it includes and gives the model.
-// Nothing but configuration files is opened: whether certificates, logs and
-// folders are there is for others to see.
+// Load reads the main file and its includes and returns the model. It opens only configuration files, and does not
+// check that certificates, logs or directories exist.
 //
-// The error is a *[LoadError], or an *[Error] if the options make no sense.
+// The error is a *[LoadError], or an *[Error] if the options are invalid.
 func Load(opts Options) (*Config, error) {
-	o, err := opts.complete()
+	o, err := opts.withDefaults()
 	if err != nil {
 		return nil, err
 	}
-	cfg := &Config{File: o.File, Prefix: withSlash(o.Prefix), ConfPrefix: withSlash(filepath.Dir(o.File))}
-	p := &parser{opts: o, base: cfg.ConfPrefix, strays: map[Pos]*stray{}}
+	cfg := &Config{File: o.File, Prefix: withTrailingSlash(o.Prefix), ConfPrefix: withTrailingSlash(filepath.Dir(o.File))}
+	p := &parser{opts: o, base: cfg.ConfPrefix, lookalikes: map[Pos]*lookalike{}}
 	tree := append(p.parseGlobals(o.Globals), p.parseFile(o.File, Pos{}, 0)...)
 	cfg.Files = p.files
-	b := &builder{opts: o, cfg: cfg, rows: rowIndex(), strays: p.strays, declarations: map[declaration]any{}}
-	for _, err := range p.faults {
-		b.fault(err)
+	b := &builder{opts: o, cfg: cfg, specs: indexSpecs(), lookalikes: p.lookalikes, declarations: map[declaration]any{}}
+	for _, err := range p.errs {
+		b.addError(err)
 	}
 	b.build(tree)
-	cfg.nameStrays(b.strays)
-	cfg.sortRemarks()
+	cfg.reportLookalikes(b.lookalikes)
+	cfg.sortDiagnostics()
 	if len(cfg.Faults) > 0 {
 		return nil, &LoadError{cfg}
 	}
 	return cfg, nil
 }
 
-// build fills the model from the tree and then looks at the whole of it.
+// build fills the model from the tree and then validates it.
 func (b *builder) build(tree []*Directive) {
-	main := &scope{builder: b, in: InMain, seen: map[string]bool{}, main: &b.cfg.Main}
+	main := &scope{builder: b, context: InMain, seen: map[string]bool{}, main: &b.cfg.Main}
 	log := ErrorLog{Path: b.opts.ErrorLog, Level: "error"}
 	if log.Path == "stderr" {
 		log = ErrorLog{Stderr: true, Level: "error"}
 	}
 	main.main.ErrorLogs = []ErrorLog{log}
 	main.walk(tree)
-	b.refuse(main)
-	told, whole := len(b.cfg.Faults), b.unread == 0
+	b.reportRefused(main)
+	numErrors, parsedOK := len(b.cfg.Faults), b.errorCount == 0
 	if b.cfg.HTTP != nil {
-		b.check()
+		b.checkHTTP()
 		b.lint()
 	}
 	if b.cfg.Stream != nil {
 		b.checkStream(b.cfg.Stream)
 	}
 	switch {
-	case !whole: // what seems to be missing may be in what could not be read
-		b.cfg.Faults = b.cfg.Faults[:told]
+	case !parsedOK: // the checks may have reported things as missing that only failed to parse
+		b.cfg.Faults = b.cfg.Faults[:numErrors]
 	case b.cfg.HTTP == nil && b.cfg.Stream == nil:
-		// An emptied file must not close every port at the next reload.
+		// An accidentally emptied file must not close every port on the next reload.
 		msg := `no "http" or "stream" section in configuration`
 		if b.cfg.Cluster != nil {
 			msg += ` (for a node that only votes write "http {}")`
 		}
-		b.fault(&Error{Msg: msg, File: b.cfg.File})
+		b.addError(&Error{Msg: msg, File: b.cfg.File})
 	}
 }
 
-func withSlash(dir string) string { return strings.TrimSuffix(dir, "/") + "/" }
+func withTrailingSlash(dir string) string { return strings.TrimSuffix(dir, "/") + "/" }

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// writeFiles makes a directory with the given files.
+// writeFiles creates a directory with the given files.
 func writeFiles(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -120,8 +120,8 @@ func TestGlobals(t *testing.T) {
 	}
 }
 
-// TestListsAreNotShared changes lists in two siblings: an append to an inherited
-// list in place would show in the other one.
+// TestListsAreNotShared modifies lists in two sibling blocks. An in-place append to an inherited list would be visible
+// in the other block.
 func TestListsAreNotShared(t *testing.T) {
 	t.Parallel()
 	cfg, err := loadText(`http { add_header A 1; add_header A 2; add_header A 3; server { listen 80;
@@ -148,13 +148,13 @@ func TestProxyDerivedSizes(t *testing.T) {
 		t.Fatal(err)
 	}
 	srv := cfg.HTTP.Servers[0]
-	if got := srv.ProxySettings.Busy(); got != 16<<10 {
+	if got := srv.ProxySettings.BusyBuffersLimit(); got != 16<<10 {
 		t.Errorf("busy size by default is %d", got)
 	}
-	if got := srv.ProxySettings.TempWrite(); got != 16<<10 {
+	if got := srv.ProxySettings.TempFileWriteLimit(); got != 16<<10 {
 		t.Errorf("write size by default is %d", got)
 	}
-	if got := srv.Locations[0].ProxySettings.Busy(); got != 24<<10 {
+	if got := srv.Locations[0].ProxySettings.BusyBuffersLimit(); got != 24<<10 {
 		t.Errorf("busy size is %d", got)
 	}
 }

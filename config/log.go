@@ -2,7 +2,7 @@ package config
 
 import "strings"
 
-// logLevels are the levels of error_log, from quiet to loud.
+// logLevels returns the error_log levels, from least to most verbose.
 func logLevels() []string {
 	return []string{"emerg", "alert", "crit", "error", "warn", "notice", "info", "debug"}
 }
@@ -28,7 +28,7 @@ func setErrorLog(s *scope, d *Directive) error {
 		case i > 0:
 			return d.Pos.Errorf(`duplicate log level "%s"`, level)
 		case strings.HasPrefix(level, "debug_"):
-			// nginx's debug levels of single subsystems; weir has one.
+			// nginx has a debug level per subsystem; weir has only one.
 			level = "debug"
 		case indexFold(logLevels(), level) < 0:
 			return d.Pos.Errorf(`invalid log level "%s"`, level)
@@ -39,7 +39,7 @@ func setErrorLog(s *scope, d *Directive) error {
 	if s.settings != nil {
 		list = &s.settings.ErrorLogs
 	}
-	add(s, d.Name, list, e)
+	appendList(s, d.Name, list, e)
 	return nil
 }
 
@@ -52,7 +52,7 @@ func syslogSeverities() []string {
 	return []string{"emerg", "alert", "crit", "error", "warn", "notice", "info", "debug"}
 }
 
-// parseSyslog reads what follows "syslog:", a list of parameters.
+// parseSyslog parses the parameter list after "syslog:".
 func parseSyslog(d *Directive, text string) (*Syslog, error) {
 	sys := &Syslog{}
 	for _, p := range strings.Split(text, ",") {
@@ -64,9 +64,9 @@ func parseSyslog(d *Directive, text string) (*Syslog, error) {
 		case name == "server":
 			err = sys.setServer(d, v)
 		case name == "facility":
-			err = sys.setWord(d, &sys.Facility, name, v, syslogFacilities())
+			err = sys.setKeyword(d, &sys.Facility, name, v, syslogFacilities())
 		case name == "severity":
-			err = sys.setWord(d, &sys.Severity, name, v, syslogSeverities())
+			err = sys.setKeyword(d, &sys.Severity, name, v, syslogSeverities())
 		case name == "tag":
 			err = sys.setTag(d, v)
 		default:
@@ -94,15 +94,15 @@ func (sys *Syslog) setServer(d *Directive, v string) error {
 	if sys.Server != "" {
 		return d.Pos.Errorf(`duplicate syslog "server"`)
 	}
-	hp, bad := parseHostPort(v, 514, false)
-	if bad != "" {
-		return d.Pos.Errorf(`%s in syslog server "%s"`, bad, v)
+	hp, errMsg := parseHostPort(v, 514, false)
+	if errMsg != "" {
+		return d.Pos.Errorf(`%s in syslog server "%s"`, errMsg, v)
 	}
 	sys.Server = hp.String()
 	return nil
 }
 
-func (sys *Syslog) setWord(d *Directive, at *string, name, v string, allowed []string) error {
+func (sys *Syslog) setKeyword(d *Directive, at *string, name, v string, allowed []string) error {
 	if *at != "" {
 		return d.Pos.Errorf(`duplicate syslog "%s"`, name)
 	}
@@ -147,7 +147,7 @@ func setLogFormat(s *scope, d *Directive) error {
 	}
 	parts := d.Args[1:]
 	if kind, ok := strings.CutPrefix(parts[0], "escape="); ok {
-		f.Escape, ok = lookup([]word[Escape]{{"default", EscapeDefault}, {"json", EscapeJSON}, {"none", EscapeNone}}, kind)
+		f.Escape, ok = lookupKeyword([]keyword[Escape]{{"default", EscapeDefault}, {"json", EscapeJSON}, {"none", EscapeNone}}, kind)
 		if !ok {
 			return d.Pos.Errorf(`unknown log format escaping "%s"`, kind)
 		}
@@ -156,7 +156,7 @@ func setLogFormat(s *scope, d *Directive) error {
 	var text strings.Builder
 	for n, part := range parts {
 		i := strings.LastIndexByte(part, '$')
-		if more := strings.Join(parts[n+1:], ""); i >= 0 && more != "" && isWord(part[i+1:]+more[:1]) { // which is no part of the name
+		if more := strings.Join(parts[n+1:], ""); i >= 0 && more != "" && isWord(part[i+1:]+more[:1]) { // keep the next argument out of the variable name
 			part = part[:i] + "${" + part[i+1:] + "}"
 		}
 		text.WriteString(part)
@@ -175,7 +175,7 @@ func setAccessLog(s *scope, d *Directive) error {
 		if len(d.Args) > 1 {
 			return d.Pos.Errorf(`invalid parameter "%s"`, d.Args[1])
 		}
-		add[AccessLog](s, d.Name, list)
+		appendList[AccessLog](s, d.Name, list)
 		s.seen[off] = true
 		*list = nil
 		return nil
@@ -193,23 +193,23 @@ func setAccessLog(s *scope, d *Directive) error {
 			a.Path.Value = s.prefixPath(a.Path.Value)
 		}
 	}
-	if len(d.Args) == 1 && !s.hasFormat(a.Format) { // stream has no format that needs no definition
+	if len(d.Args) == 1 && !s.hasFormat(a.Format) { // stream has no predefined format
 		return d.Pos.Errorf("log format is not specified")
 	}
 	if len(d.Args) > 1 {
-		if err := a.params(s, d); err != nil {
+		if err := a.parseParams(s, d); err != nil {
 			return err
 		}
 	}
 	if s.seen[off] {
 		return nil
 	}
-	add(s, d.Name, list, a)
+	appendList(s, d.Name, list, a)
 	return nil
 }
 
-// params reads the format of an access_log and what follows it.
-func (a *AccessLog) params(s *scope, d *Directive) error {
+// parseParams parses the format name of an access_log and the parameters after it.
+func (a *AccessLog) parseParams(s *scope, d *Directive) error {
 	a.Format = d.Args[1]
 	if !s.hasFormat(a.Format) {
 		return d.Pos.Errorf(`unknown log format "%s"`, a.Format)
@@ -238,11 +238,11 @@ func (a *AccessLog) params(s *scope, d *Directive) error {
 			return d.Pos.Errorf(`invalid parameter "%s"`, p)
 		}
 	}
-	return a.complete(d)
+	return a.checkBuffering(d)
 }
 
-// complete checks what the parameters of an access_log ask of each other.
-func (a *AccessLog) complete(d *Directive) error {
+// checkBuffering validates the buffer, flush and gzip parameters and sets the default buffer size for gzip.
+func (a *AccessLog) checkBuffering(d *Directive) error {
 	if a.Flush > 0 && a.Buffer == 0 && a.Gzip == 0 {
 		return d.Pos.Errorf(`no buffer is defined for access_log "%s"`, d.Args[0])
 	}
@@ -262,5 +262,5 @@ func (a *AccessLog) complete(d *Directive) error {
 }
 
 func (s *scope) hasFormat(name string) bool {
-	return declared[LogFormat](s.builder, s.http, "log_format", name) != nil
+	return findDeclared[LogFormat](s.builder, s.http, "log_format", name) != nil
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// variableName gives the name of "$name".
-func variableName(d *Directive, arg string) (string, error) {
+// parseVariableName returns the name in "$name".
+func parseVariableName(d *Directive, arg string) (string, error) {
 	name, ok := strings.CutPrefix(arg, "$")
 	if !ok || !isWord(name) {
 		return "", d.Pos.Errorf(`invalid variable name "%s"`, arg)
@@ -19,16 +19,16 @@ func variableName(d *Directive, arg string) (string, error) {
 	return name, nil
 }
 
-// setMap reads a map or num_map block.
+// setMap parses a map or num_map block.
 func setMap(s *scope, d *Directive) error {
-	name, err := variableName(d, d.Args[1])
+	name, err := parseVariableName(d, d.Args[1])
 	if err != nil {
 		return err
 	}
 	m := &Map{Pos: d.Pos, Name: name, Source: d.text(0), Numeric: d.Name == "num_map"}
-	c := s.child(d, s.in)
+	c := s.child(d, s.context)
 	for _, line := range d.Block {
-		if err := m.line(c, line); err != nil {
+		if err := m.parseLine(c, line); err != nil {
 			return err
 		}
 	}
@@ -36,7 +36,7 @@ func setMap(s *scope, d *Directive) error {
 	return nil
 }
 
-func (m *Map) line(s *scope, d *Directive) error {
+func (m *Map) parseLine(s *scope, d *Directive) error {
 	if d.Open {
 		return d.Pos.Errorf(`unexpected "{"`)
 	}
@@ -65,10 +65,10 @@ func (m *Map) line(s *scope, d *Directive) error {
 		return nil
 	case m.Numeric:
 		var ok bool
-		if e.Low, e.High, ok = parseNumbers(d.Name); !ok {
+		if e.Low, e.High, ok = parseNumberRange(d.Name); !ok {
 			return d.Pos.Errorf(`invalid number or range "%s"`, d.Name)
 		}
-		if !s.first(d.Name) {
+		if !s.firstUse(d.Name) {
 			return d.Pos.Errorf(`conflicting parameter "%s"`, d.Name)
 		}
 	case strings.HasPrefix(d.Name, "~"):
@@ -79,7 +79,7 @@ func (m *Map) line(s *scope, d *Directive) error {
 		if m.Hostnames && strings.Contains(e.Key, "*") && !isWildcard(e.Key) {
 			return d.Pos.Errorf(`invalid hostname or wildcard "%s"`, e.Key)
 		}
-		if !s.first(e.Key) {
+		if !s.firstUse(e.Key) {
 			return d.Pos.Errorf(`conflicting parameter "%s"`, e.Key)
 		}
 	}
@@ -87,13 +87,13 @@ func (m *Map) line(s *scope, d *Directive) error {
 	return nil
 }
 
-// parseNumbers reads a number, or several of them as "8080-8090", "<=1023" or ">=1024".
-func parseNumbers(s string) (low, high uint64, ok bool) {
+// parseNumberRange parses a number or a range: "8080-8090", "<=1023" or ">=1024".
+func parseNumberRange(s string) (low, high uint64, ok bool) {
 	from, to, isRange := strings.Cut(s, "-")
-	if most, ok := strings.CutPrefix(s, "<="); ok {
-		from, to, isRange = "0", most, true
-	} else if least, ok := strings.CutPrefix(s, ">="); ok {
-		from, to, isRange = least, strconv.Itoa(math.MaxInt), true
+	if maxVal, ok := strings.CutPrefix(s, "<="); ok {
+		from, to, isRange = "0", maxVal, true
+	} else if minVal, ok := strings.CutPrefix(s, ">="); ok {
+		from, to, isRange = minVal, strconv.Itoa(math.MaxInt), true
 	}
 	if !isRange {
 		to = from
@@ -108,9 +108,9 @@ func isWildcard(name string) bool {
 	return n.valid() && n.Kind != NameExact
 }
 
-// setSplitClients reads a split_clients block.
+// setSplitClients parses a split_clients block.
 func setSplitClients(s *scope, d *Directive) error {
-	name, err := variableName(d, d.Args[1])
+	name, err := parseVariableName(d, d.Args[1])
 	if err != nil {
 		return err
 	}
@@ -139,15 +139,16 @@ func setSplitClients(s *scope, d *Directive) error {
 	return nil
 }
 
-// parsePercent reads "N%", with up to two decimals, in hundredths.
+// parsePercent parses "N%", with up to two decimals, into hundredths of a percent.
 func parsePercent(s string) (int, bool) {
 	s, ok := strings.CutSuffix(s, "%")
-	n, isNumber := parseFixed(s, 2)
+	n, isNumber := parseFixedPoint(s, 2)
 	return n, ok && isNumber
 }
 
-// parseFixed reads a number of at most three digits and so many decimals, as if there were no point.
-func parseFixed(s string, decimals int) (int, bool) {
+// parseFixedPoint parses a number with at most three integer digits and the given number of decimals, and returns it
+// scaled by 10^decimals.
+func parseFixedPoint(s string, decimals int) (int, bool) {
 	whole, fraction, _ := strings.Cut(s, ".")
 	if len(fraction) > decimals || len(whole) > 3 {
 		return 0, false
@@ -155,23 +156,23 @@ func parseFixed(s string, decimals int) (int, bool) {
 	return parseNumber(whole + (fraction + "000")[:decimals])
 }
 
-// setGeo reads a geo block.
+// setGeo parses a geo block.
 func setGeo(s *scope, d *Directive) error {
 	g := &Geo{Pos: d.Pos}
 	if len(d.Args) == 2 {
-		if _, err := variableName(d, d.Args[0]); err != nil {
+		if _, err := parseVariableName(d, d.Args[0]); err != nil {
 			return err
 		}
 		g.Source = d.text(0)
 	}
-	name, err := variableName(d, d.Args[len(d.Args)-1])
+	name, err := parseVariableName(d, d.Args[len(d.Args)-1])
 	if err != nil {
 		return err
 	}
 	g.Name = name
 	block := &geoBlock{Geo: g}
 	for _, line := range d.Block {
-		if err := block.line(s, line); err != nil {
+		if err := block.parseLine(s, line); err != nil {
 			return err
 		}
 	}
@@ -179,10 +180,10 @@ func setGeo(s *scope, d *Directive) error {
 	return nil
 }
 
-// geoBlock is a geo block while it is read.
+// geoBlock is the parsing state of a geo block.
 type geoBlock struct {
 	*Geo
-	places map[geoKey]int // of the entries; nil when some were deleted since
+	index map[geoKey]int // positions in Entries; nil after a deletion
 }
 
 // geoKey is the network or range of an entry.
@@ -193,7 +194,7 @@ type geoKey struct {
 
 func (e *GeoEntry) key() geoKey { return geoKey{e.Prefix, e.Low, e.High} }
 
-func (g *geoBlock) line(s *scope, d *Directive) error {
+func (g *geoBlock) parseLine(s *scope, d *Directive) error {
 	switch {
 	case d.Open:
 		return d.Pos.Errorf(`unexpected "{"`)
@@ -212,7 +213,7 @@ func (g *geoBlock) line(s *scope, d *Directive) error {
 	case len(d.Args) != 1:
 		return d.Pos.Errorf("invalid number of the geo parameters")
 	case d.Name == "proxy":
-		p, ok := s.cidr(d, d.Args[0])
+		p, ok := s.parseNetwork(d, d.Args[0])
 		if !ok {
 			return d.Pos.Errorf(`invalid network "%s"`, d.Args[0])
 		}
@@ -227,17 +228,17 @@ func (g *geoBlock) line(s *scope, d *Directive) error {
 	case d.Name == "delete":
 		return g.remove(s, d)
 	}
-	e, err := g.entry(s, d, d.Name)
+	e, err := g.parseEntry(s, d, d.Name)
 	if err != nil {
 		return err
 	}
 	e.Value = d.Args[0]
-	g.put(s, e, d.Name)
+	g.addEntry(s, e, d.Name)
 	return nil
 }
 
-// entry reads a network, or a range if the block begins with "ranges".
-func (g *Geo) entry(s *scope, d *Directive, text string) (GeoEntry, error) {
+// parseEntry parses a network, or a range if the block begins with "ranges".
+func (g *Geo) parseEntry(s *scope, d *Directive, text string) (GeoEntry, error) {
 	e := GeoEntry{Pos: d.Pos}
 	if g.Ranges {
 		low, high, _ := strings.Cut(text, "-")
@@ -249,7 +250,7 @@ func (g *Geo) entry(s *scope, d *Directive, text string) (GeoEntry, error) {
 		}
 		return e, nil
 	}
-	p, ok := s.cidr(d, text)
+	p, ok := s.parseNetwork(d, text)
 	if !ok {
 		return e, d.Pos.Errorf(`invalid network "%s"`, text)
 	}
@@ -257,23 +258,23 @@ func (g *Geo) entry(s *scope, d *Directive, text string) (GeoEntry, error) {
 	return e, nil
 }
 
-// find gives the place of the entry that was written like e.
+// find returns the index of the entry with the same network or range as e.
 func (g *geoBlock) find(e *GeoEntry) (i int, found bool) {
-	if g.places == nil {
-		g.places = make(map[geoKey]int, len(g.Entries))
+	if g.index == nil {
+		g.index = make(map[geoKey]int, len(g.Entries))
 		for i := range g.Entries {
-			g.places[g.Entries[i].key()] = i
+			g.index[g.Entries[i].key()] = i
 		}
 	}
-	i, found = g.places[e.key()]
+	i, found = g.index[e.key()]
 	return i, found
 }
 
-// put adds e, written as key; a network written before gets the new value.
-func (g *geoBlock) put(s *scope, e GeoEntry, key string) {
+// addEntry adds e, or replaces the value of a duplicate entry. key is e's source text.
+func (g *geoBlock) addEntry(s *scope, e GeoEntry, key string) {
 	i, found := g.find(&e)
 	if !found {
-		g.places[e.key()] = len(g.Entries)
+		g.index[e.key()] = len(g.Entries)
 		g.Entries = append(g.Entries, e)
 		return
 	}
@@ -287,44 +288,43 @@ func (g *geoBlock) put(s *scope, e GeoEntry, key string) {
 }
 
 func (g *geoBlock) remove(s *scope, d *Directive) error {
-	e, err := g.entry(s, d, d.Args[0])
+	e, err := g.parseEntry(s, d, d.Args[0])
 	if err != nil {
 		return err
 	}
 	what := "network"
 	if g.Ranges {
 		what = "address range"
-		if g.cut(e.Low, e.High) {
+		if g.removeRange(e.Low, e.High) {
 			return nil
 		}
 	} else if i, found := g.find(&e); found {
-		g.Entries, g.places = slices.Delete(g.Entries, i, i+1), nil
+		g.Entries, g.index = slices.Delete(g.Entries, i, i+1), nil
 		return nil
 	}
 	s.warn(d.Pos, "no "+what+` "`+d.Args[0]+`" to delete`, "")
 	return nil
 }
 
-// cut takes a range out of those that it lies over, and tells whether there were
-// any.
-func (g *geoBlock) cut(low, high netip.Addr) (found bool) {
-	left := make([]GeoEntry, 0, len(g.Entries)+1)
+// removeRange subtracts a range from all entries that overlap it and reports whether there were any.
+func (g *geoBlock) removeRange(low, high netip.Addr) (found bool) {
+	remaining := make([]GeoEntry, 0, len(g.Entries)+1)
 	for _, e := range g.Entries {
 		if e.High.Less(low) || high.Less(e.Low) {
-			left = append(left, e)
+			remaining = append(remaining, e)
 			continue
 		}
 		found = true
 		if e.Low.Less(low) {
 			part := e
 			part.High = low.Prev()
-			left = append(left, part)
+			remaining = append(remaining, part)
 		}
 		if high.Less(e.High) {
 			e.Low = high.Next()
-			left = append(left, e)
+			remaining = append(remaining, e)
 		}
 	}
-	g.Entries, g.places = left, nil
+	g.Entries, g.index = remaining, nil
 	return found
 }

@@ -6,20 +6,20 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// MediaTypes are the types of the replies that a filter is for, in lower case; "*" stands for all.
+// MediaTypes lists the lower-case media types that a filter applies to. "*" matches all.
 type MediaTypes []string
 
-// Has tells whether the filter is for replies of a type, which is written without parameters.
-func (m MediaTypes) Has(kind []byte) bool {
+// Has reports whether the list matches a media type, given without parameters.
+func (m MediaTypes) Has(mediaType []byte) bool {
 	for _, t := range m {
-		if t == "*" || equalLower(t, kind) {
+		if t == "*" || equalLower(t, mediaType) {
 			return true
 		}
 	}
 	return false
 }
 
-// equalLower compares text in lower case with text in any.
+// equalLower reports whether text equals the lower-case string lower, ignoring case.
 func equalLower(lower string, text []byte) bool {
 	if len(lower) != len(text) {
 		return false
@@ -35,11 +35,11 @@ func equalLower(lower string, text []byte) bool {
 	return true
 }
 
-// mediaTypes reads the types of charset_types and its kind, to which text/html always belongs.
+// mediaTypes returns a setter for directives like charset_types. The list always includes text/html.
 func mediaTypes(at func(*scope) *MediaTypes) setter {
 	return func(s *scope, d *Directive) error {
 		list := at(s)
-		add(s, d.Name, (*[]string)(list))
+		appendList(s, d.Name, (*[]string)(list))
 		if len(*list) == 0 {
 			*list = MediaTypes{"text/html"}
 		}

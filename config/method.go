@@ -5,7 +5,7 @@ import "strings"
 // MethodKind is a balancing method.
 type MethodKind uint8
 
-// The balancing methods. Package upstream has a file for each, and makes it in newMethod.
+// The balancing methods. Package upstream implements each in its own file and constructs it in newMethod.
 const (
 	RoundRobin MethodKind = iota
 	LeastConn
@@ -15,24 +15,24 @@ const (
 	LeastTime
 )
 
-// balancing is what the configuration knows of a method.
-type balancing struct {
-	name   string // its directive; round robin has none
-	args   args
-	backup bool // it knows backup servers
-	slow   bool // it minds slow_start
-	read   func(*Method, *scope, *Directive) error
+// methodSpec describes the syntax and capabilities of a balancing method.
+type methodSpec struct {
+	name            string // directive name; round robin has no directive
+	args            argSpec
+	allowsBackup    bool
+	allowsSlowStart bool
+	parse           func(*Method, *scope, *Directive) error
 }
 
-// methods has a row for each method.
-func methods() []balancing {
-	return []balancing{
+// methodSpecs returns the specs indexed by MethodKind.
+func methodSpecs() []methodSpec {
+	return []methodSpec{
 		RoundRobin: {"round robin", 0, true, true, nil},
-		LeastConn:  {"least_conn", args0, true, true, (*Method).plain},
-		IPHash:     {"ip_hash", args0, false, false, (*Method).plain},
-		Hash:       {"hash", args1 | args2, false, false, (*Method).hash},
-		Random:     {"random", args0 | args1 | args2, false, false, (*Method).random},
-		LeastTime:  {"least_time", args1 | args2, true, true, (*Method).leastTime},
+		LeastConn:  {"least_conn", args0, true, true, (*Method).parseNoArgs},
+		IPHash:     {"ip_hash", args0, false, false, (*Method).parseNoArgs},
+		Hash:       {"hash", args1 | args2, false, false, (*Method).parseHash},
+		Random:     {"random", args0 | args1 | args2, false, false, (*Method).parseRandom},
+		LeastTime:  {"least_time", args1 | args2, true, true, (*Method).parseLeastTime},
 	}
 }
 
@@ -42,7 +42,7 @@ type Method struct {
 	Kind       MethodKind
 	Key        Text     // Hash
 	Consistent bool     // Hash
-	Two        bool     // Random: take the better of two
+	Two        bool     // Random: pick the better of two
 	Time       TimeKind // LeastTime, and Random with least_time=; TimeNone means least_conn there
 	Inflight   bool     // LeastTime: count unfinished requests
 }
@@ -50,30 +50,31 @@ type Method struct {
 // TimeKind is what least_time measures.
 type TimeKind uint8
 
-// Values of the argument of least_time. The first byte of a session counts as its header.
+// Values of the least_time argument. In stream, first_byte maps to TimeHeader.
 const (
 	TimeNone TimeKind = iota
 	TimeHeader
 	TimeLastByte
-	TimeConnect // of sessions only
+	TimeConnect // stream only
 )
 
-// AllowsBackup reports whether the method knows backup servers.
-func (m *Method) AllowsBackup() bool { return methods()[m.Kind].backup }
+// AllowsBackup reports whether the method supports backup servers.
+func (m *Method) AllowsBackup() bool { return methodSpecs()[m.Kind].allowsBackup }
 
-// StartsSlowly reports whether slow_start has a meaning for the method.
-func (m *Method) StartsSlowly() bool { return methods()[m.Kind].slow }
+// AllowsSlowStart reports whether the method supports slow_start.
+func (m *Method) AllowsSlowStart() bool { return methodSpecs()[m.Kind].allowsSlowStart }
 
-// unfit reports whether the method, written before a server line, has no use for a parameter.
-func (m *Method) unfit(p string) bool {
-	return p == "backup" && !m.AllowsBackup() || strings.HasPrefix(p, "slow_start=") && !m.StartsSlowly()
+// rejectsParam reports whether the method does not support the server parameter p. This applies only to server lines
+// that follow the method's directive.
+func (m *Method) rejectsParam(p string) bool {
+	return p == "backup" && !m.AllowsBackup() || strings.HasPrefix(p, "slow_start=") && !m.AllowsSlowStart()
 }
 
-// String gives the word of the configuration.
-func (k MethodKind) String() string { return methods()[k].name }
+// String returns the name used in the configuration.
+func (k MethodKind) String() string { return methodSpecs()[k].name }
 
-// Words gives the directive without what is said of it in other words: the key, or what is measured.
-func (m *Method) Words() string {
+// Description returns the method's name with "consistent" or "two", but without the hash key or the time metric.
+func (m *Method) Description() string {
 	switch {
 	case m.Consistent:
 		return m.Kind.String() + " consistent"
@@ -83,22 +84,20 @@ func (m *Method) Words() string {
 	return m.Kind.String()
 }
 
-// methodRows are the directives of the methods.
-func methodRows() (rows []row) {
-	for kind, m := range methods() {
-		if m.read != nil {
-			rows = append(rows, row{name: m.name, in: InUpstream, args: m.args, many: true, set: setMethod(MethodKind(kind), m.read)})
+func methodDirectives() (specs []directiveSpec) {
+	for kind, m := range methodSpecs() {
+		if m.parse != nil {
+			specs = append(specs, directiveSpec{name: m.name, contexts: InUpstream, args: m.args, repeatable: true, set: setMethod(MethodKind(kind), m.parse)})
 		}
 	}
-	return rows
+	return specs
 }
 
-// setMethod makes the setter of a balancing method. The last one in a block
-// wins, with a warning.
-func setMethod(kind MethodKind, read func(*Method, *scope, *Directive) error) setter {
+// setMethod returns the setter of a balancing method. The last method in a block wins, with a warning.
+func setMethod(kind MethodKind, parse func(*Method, *scope, *Directive) error) setter {
 	return func(s *scope, d *Directive) error {
 		m := Method{Pos: d.Pos, Kind: kind}
-		if err := read(&m, s, d); err != nil {
+		if err := parse(&m, s, d); err != nil {
 			return err
 		}
 		switch sticky := &s.upstream.Sticky; {
@@ -113,10 +112,9 @@ func setMethod(kind MethodKind, read func(*Method, *scope, *Directive) error) se
 	}
 }
 
-// plain is for methods without arguments.
-func (m *Method) plain(*scope, *Directive) error { return nil }
+func (m *Method) parseNoArgs(*scope, *Directive) error { return nil }
 
-func (m *Method) hash(_ *scope, d *Directive) error {
+func (m *Method) parseHash(_ *scope, d *Directive) error {
 	m.Key = d.text(0)
 	if len(d.Args) == 2 {
 		if d.Args[1] != "consistent" {
@@ -127,7 +125,7 @@ func (m *Method) hash(_ *scope, d *Directive) error {
 	return nil
 }
 
-func (m *Method) random(s *scope, d *Directive) error {
+func (m *Method) parseRandom(s *scope, d *Directive) error {
 	if len(d.Args) == 0 {
 		return nil
 	}
@@ -139,14 +137,14 @@ func (m *Method) random(s *scope, d *Directive) error {
 		return nil
 	}
 	what, ok := strings.CutPrefix(d.Args[1], "least_time=")
-	if !ok || !m.time(s, what) {
+	if !ok || !m.parseTimeKind(s, what) {
 		return d.Pos.Errorf(`invalid parameter "%s"`, d.Args[1])
 	}
 	return nil
 }
 
-func (m *Method) leastTime(s *scope, d *Directive) error {
-	if !m.time(s, d.Args[0]) {
+func (m *Method) parseLeastTime(s *scope, d *Directive) error {
+	if !m.parseTimeKind(s, d.Args[0]) {
 		return d.Pos.Errorf(`invalid parameter "%s"`, d.Args[0])
 	}
 	if len(d.Args) == 2 {
@@ -158,11 +156,11 @@ func (m *Method) leastTime(s *scope, d *Directive) error {
 	return nil
 }
 
-func (m *Method) time(s *scope, what string) (ok bool) {
-	words := []word[TimeKind]{{"header", TimeHeader}, {"last_byte", TimeLastByte}}
+func (m *Method) parseTimeKind(s *scope, what string) (ok bool) {
+	words := []keyword[TimeKind]{{"header", TimeHeader}, {"last_byte", TimeLastByte}}
 	if s.upstream.Stream {
-		words = []word[TimeKind]{{"connect", TimeConnect}, {"first_byte", TimeHeader}, {"last_byte", TimeLastByte}}
+		words = []keyword[TimeKind]{{"connect", TimeConnect}, {"first_byte", TimeHeader}, {"last_byte", TimeLastByte}}
 	}
-	m.Time, ok = exact(words, what)
+	m.Time, ok = lookupKeywordExact(words, what)
 	return ok
 }

@@ -6,36 +6,34 @@ import (
 	"time"
 )
 
-// Config is a whole configuration: what one main file and its includes say.
-// It is not changed after Load has returned it.
+// Config is a complete configuration, loaded from a main file and its includes. It is immutable after Load returns.
 type Config struct {
 	File       string // main file, absolute
-	Prefix     string // directory for relative log, root and temporary paths, with a final slash
-	ConfPrefix string // directory for relative include, certificate and key names, with a final slash
+	Prefix     string // base for relative log, root and temporary paths, with a trailing slash
+	ConfPrefix string // base for relative include, certificate and key paths, with a trailing slash
 
 	Main
 	Cluster *Cluster // nil if there is no cluster block
 	HTTP    *HTTP    // nil if there is no http block
-	Stream  *HTTP    // the stream block, whose servers are made of the same types; nil if there is none
+	Stream  *HTTP    // the stream block, which reuses the http types; nil if there is none
 
-	Texts       []Text // all arguments with variables, whether anything uses them or not, but for those of stream
+	Texts       []Text // all arguments with variables outside stream, whether used or not
 	StreamTexts []Text
 
-	Faults   []*Error  // why it cannot be used
-	Notes    []Note    // directives without effect
-	Warnings []Warning // lints and nginx's own warnings; as the others in the order of the files
-	Files    []File    // every file read, in the order of opening
+	Faults   []*Error  // errors that make the configuration unusable
+	Notes    []Note    // directives that have no effect or differ from nginx
+	Warnings []Warning // lints and nginx's own warnings; all three lists are in source order
+	Files    []File    // every file read, in the order opened
 }
 
 // File is the text of one configuration file as it was read.
 type File struct {
 	Name string
 	Text []byte
-	At   Pos // of the first include that names it; zero for the main file
+	At   Pos // position of the first include of this file; zero for the main file
 }
 
-// Text is an argument that may hold variables, exactly as written after
-// unquoting, with the place of its directive.
+// Text is an unquoted, unevaluated argument that may contain variables, with the position of its directive.
 type Text struct {
 	Value string
 	Pos   Pos
@@ -44,8 +42,7 @@ type Text struct {
 // IsZero reports whether the argument was not given.
 func (t Text) IsZero() bool { return t.Value == "" && t.Pos.IsZero() }
 
-// Regex is a regular expression in PCRE syntax as written, without the leading
-// tilde. It is not compiled here.
+// Regex is an uncompiled regular expression in PCRE syntax, without the leading tilde.
 type Regex struct {
 	Pattern string
 	NoCase  bool
@@ -54,26 +51,26 @@ type Regex struct {
 
 // Main holds the directives of the main context and of events.
 type Main struct {
-	User               string        // empty: keep the user weir runs as
+	User               string        // if empty, weir does not change user
 	Group              string        // defaults to User
-	UserPos            Pos           // place of user
-	WorkerProcesses    int           // number of CPUs to use; 0: nothing is written, AutoProcesses
-	WorkerRlimitNofile int64         // file descriptors for each of Workers; 0 leaves the limit alone
-	WorkerShutdown     time.Duration // bound of a graceful stop; 0 means none
-	ShutdownDelay      time.Duration // from the order to quit until the ports close
-	PID                string        // absolute path; empty if the default is to be used
+	UserPos            Pos           // position of the user directive
+	WorkerProcesses    int           // number of CPUs to use, AutoProcesses, or 0 if unset
+	WorkerRlimitNofile int64         // file descriptors per worker (see Workers); 0 keeps the current limit
+	WorkerShutdown     time.Duration // graceful shutdown timeout; 0 means none
+	ShutdownDelay      time.Duration // delay between the quit command and closing the ports
+	PID                string        // absolute path; empty for the default
 	Daemon             bool          // weir's default is off, unlike nginx's
-	ErrorLogs          []ErrorLog    // never empty: the default one stands in
+	ErrorLogs          []ErrorLog    // never empty; falls back to the default log
 	Env                []Env
 	Transparent        bool   // a directive binds with "transparent", which needs CAP_NET_RAW
-	Data               string // absolute path of the folder for what outlives a process; empty for none
+	Data               string // absolute path of the data directory; optional
 }
 
 // AutoProcesses is "worker_processes auto".
 const AutoProcesses = -1
 
-// Workers is how many processes nginx would have. What a directive says of each of them holds for so many together in weir,
-// which is one process.
+// Workers returns the number of worker processes that nginx would run. weir is a single process, so it multiplies
+// per-worker limits by this number.
 func (m *Main) Workers() int {
 	switch m.WorkerProcesses {
 	case 0:
@@ -88,7 +85,7 @@ func (m *Main) Workers() int {
 type Env struct {
 	Name  string
 	Value string
-	Set   bool // whether a value was written; else the inherited one is kept
+	Set   bool // a value was specified; otherwise the inherited value is kept
 }
 
 // ErrorLog is one error_log directive.
@@ -96,17 +93,17 @@ type ErrorLog struct {
 	Pos    Pos
 	Path   string  // absolute; empty for Stderr and Syslog
 	Stderr bool    // the standard error stream
-	Syslog *Syslog // nil unless written as syslog:
+	Syslog *Syslog // nil unless the target is syslog:
 	Level  string  // debug info notice warn error crit alert emerg
 }
 
 // Syslog is a syslog: target of access_log or error_log.
 type Syslog struct {
-	Server   string // "host:port" (514 unless written) or "unix:/path"
-	Facility string // local7 unless written
-	Severity string // info unless written; access_log only
-	Tag      string // "nginx" unless written
-	NoHost   bool   // leave out the hostname field
+	Server   string // "host:port" (default port 514) or "unix:/path"
+	Facility string // local7 by default
+	Severity string // info by default; access_log only
+	Tag      string // "nginx" by default
+	NoHost   bool   // omit the hostname field
 }
 
 // HTTP is the http block.
@@ -122,33 +119,33 @@ type HTTP struct {
 	Maps         []*Map
 	Geos         []*Geo
 	SplitClients []*SplitClients
-	Matches      []*Match     // of health checks
-	LogFormats   []*LogFormat // combined first, then those of the file
+	Matches      []*Match     // match blocks for health checks
+	LogFormats   []*LogFormat // combined first, then the configured formats
 	CachePaths   []*CachePath
 	JWTVariables []JWTVariable  `fingerprint:"omitzero"`
 	LimitZones   []*LimitZone   `fingerprint:"omitzero"`
 	Trace        Trace          `fingerprint:"omitzero"`
-	Stream       StreamSettings `fingerprint:"omitzero"` // of a stream block only
+	Stream       StreamSettings `fingerprint:"omitzero"` // stream block only
 
-	StickyKeys        []StickyKey // the first one seals
+	StickyKeys        []StickyKey // the first key is used to encrypt
 	StickyAcceptNginx FlagMode
 }
 
-// ServerSettings are the settings that flow from http to server and no further:
-// they are needed before a location is known.
+// ServerSettings holds the settings that servers inherit from http but locations do not. They are needed before the
+// location is known.
 type ServerSettings struct {
 	TLS                    TLS
 	HTTP2                  HTTP2
 	ClientHeaderTimeout    time.Duration
 	ClientHeaderBufferSize int64
 	LargeHeaderBuffers     Buffers // large_client_header_buffers
-	MaxHeaders             int     // fields of a request header
+	MaxHeaders             int     // maximum number of request headers
 	IgnoreInvalidHeaders   bool
 	UnderscoresInHeaders   bool
 	MergeSlashes           bool
 }
 
-// Buffers is a number of buffers of one size in bytes.
+// Buffers is a buffer count and the size of each buffer in bytes.
 type Buffers struct {
 	Number int
 	Size   int64
@@ -162,19 +159,19 @@ type Server struct {
 
 	Listens   []Listen     // at least one
 	Names     []ServerName // at least one; the first is $server_name
-	Locations []*Location  // in the order of the file
+	Locations []*Location  // in source order
 	Rewrite   []Instruction
 	TryFiles  *TryFiles // for requests that match no location
-	QUIC      Pos       `fingerprint:"omitzero"` // of a "listen … quic", which is not among Listens
+	QUIC      Pos       `fingerprint:"omitzero"` // position of "listen … quic", which is omitted from Listens
 
-	StatusZone string       `fingerprint:"omitzero"` // counts its requests; empty: none does
-	Stream     StreamServer `fingerprint:"omitzero"` // of a server of stream only
+	StatusZone string       `fingerprint:"omitzero"` // zone that counts the server's requests; optional
+	Stream     StreamServer `fingerprint:"omitzero"` // stream servers only
 
 	Tunnel   *ProxyPass `fingerprint:"omitzero"` // for requests that match no location
-	Connects bool       `fingerprint:"omitzero"` // there is a tunnel_pass in it
+	Connects bool       `fingerprint:"omitzero"` // the server contains a tunnel_pass
 }
 
-// NameKind tells the forms of a server name apart.
+// NameKind is the form of a server name.
 type NameKind uint8
 
 // Forms of a server name.
@@ -182,7 +179,7 @@ const (
 	NameExact    NameKind = iota // example.com, or empty for "no Host"
 	NameLeading                  // *.example.com
 	NameTrailing                 // www.example.*
-	NameDot                      // .example.com: the name itself and every name below it
+	NameDot                      // .example.com: the name itself and all subdomains
 	NameRegex                    // ~^www\d+\.example\.com$
 )
 
@@ -190,7 +187,7 @@ const (
 type ServerName struct {
 	Pos  Pos
 	Kind NameKind
-	Name string // lower case, as written with its asterisk or dot; for a regex the text after the tilde
+	Name string // lower case, including the asterisk or dot; for a regex, the text after the tilde
 }
 
 // Listen is one listen directive, or one port of a range.
@@ -209,19 +206,19 @@ type Listen struct {
 	ProxyProtocol bool
 	UDP           bool `fingerprint:"omitzero"`
 	Options       ListenOptions
-	OptionsSet    bool // whether socket options were written; they belong to the address
+	OptionsSet    bool // socket options were specified; they apply to the address, across servers
 }
 
-// ListenOptions are the socket options of a listen directive.
+// ListenOptions holds the socket options of a listen directive.
 type ListenOptions struct {
 	Bind      bool
-	Backlog   int // 511 unless written
+	Backlog   int // 511 by default
 	RcvBuf    int64
 	SndBuf    int64
 	FastOpen  int // -1: off
 	Deferred  bool
 	ReusePort bool
-	IPv6Only  bool // on unless written
+	IPv6Only  bool // on by default
 	Multipath bool
 	KeepAlive KeepAliveOption
 }
@@ -229,12 +226,12 @@ type ListenOptions struct {
 // KeepAliveOption is the so_keepalive parameter of listen.
 type KeepAliveOption struct {
 	Mode     FlagMode
-	Idle     time.Duration // 0: the system's value
+	Idle     time.Duration // 0 uses the system default
 	Interval time.Duration
 	Count    int
 }
 
-// FlagMode is a flag that may also be left to the system.
+// FlagMode is a tri-state flag: default, on or off.
 type FlagMode uint8
 
 // Values of a FlagMode.
@@ -244,7 +241,7 @@ const (
 	FlagOff
 )
 
-// MatchKind says how a location's pattern is compared.
+// MatchKind specifies how a location's pattern is matched.
 type MatchKind uint8
 
 // Kinds of location. MatchIf and MatchLimitExcept are the nameless bodies of
@@ -260,7 +257,7 @@ const (
 	MatchLimitExcept
 )
 
-// String gives the modifier as written, or the word of the block.
+// String returns the location modifier, or the name of the block.
 func (k MatchKind) String() string {
 	return nameOf(k, "prefix", "=", "^~", "~", "~*", "@", "if", "limit_except")
 }
@@ -274,39 +271,39 @@ type Location struct {
 	*Settings        // may be shared with other blocks; Clone before changing
 
 	Locations   []*Location
-	Rewrite     []Instruction // set, if, rewrite, return, break in the order of the file
+	Rewrite     []Instruction // set, if, rewrite, return and break, in source order
 	TryFiles    *TryFiles
 	LimitExcept *LimitExcept
 
-	// The content handler, of which at most one is set: the last one written.
-	// Bodies of if and limit_except inherit it. Without one, files are served.
+	// The content handler. At most one is set: the last one specified. Bodies of if and limit_except inherit it.
+	// Without one, static files are served.
 	Proxy      *ProxyPass
 	StubStatus bool
-	Ready      bool      `fingerprint:"omitzero"` // whether this node may get clients
-	Live       bool      `fingerprint:"omitzero"` // that the process serves
-	EmptyGIF   bool      `fingerprint:"omitzero"`
-	Films      Films     `fingerprint:"omitzero"`
-	API        APIAccess `fingerprint:"omitzero"`
-	Metrics    bool      `fingerprint:"omitzero"`
-	Dashboard  bool      `fingerprint:"omitzero"`
+	Ready      bool            `fingerprint:"omitzero"` // readiness probe
+	Live       bool            `fingerprint:"omitzero"` // liveness probe
+	EmptyGIF   bool            `fingerprint:"omitzero"`
+	Films      PseudoStreaming `fingerprint:"omitzero"`
+	API        APIAccess       `fingerprint:"omitzero"`
+	Metrics    bool            `fingerprint:"omitzero"`
+	Dashboard  bool            `fingerprint:"omitzero"`
 
-	HealthChecks []HealthCheck // of the upstream of Proxy
+	HealthChecks []HealthCheck // for Proxy's upstream
 
-	Pending  string // always empty: the programs of before compare it with theirs
+	Pending  string // always empty; kept so that the fingerprint matches that of older binaries
 	Internal bool
 }
 
 // LimitExcept is a limit_except block: its body applies to every other method.
 type LimitExcept struct {
 	Pos     Pos
-	Methods []string // upper case; HEAD is added where GET is written
+	Methods []string // upper case; GET implies HEAD
 	Body    *Location
 }
 
 // TryFiles is a try_files directive.
 type TryFiles struct {
 	Pos   Pos
-	Files []Text // tested in order; a final slash asks for a directory
+	Files []Text // tested in order; a trailing slash tests for a directory
 	Code  int    // set if the last argument is =code
-	Last  Text   // else the internal redirect: a path or @name
+	Last  Text   // otherwise the internal redirect target: a URI or @name
 }

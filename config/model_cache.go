@@ -5,40 +5,39 @@ import (
 	"time"
 )
 
-// CachePath is a proxy_cache_path: a directory of stored replies and the zone
-// that knows them.
+// CachePath is a proxy_cache_path: a directory of cached responses and the zone that indexes them.
 type CachePath struct {
 	Pos         Pos
 	Path        string
-	Levels      []int // lengths of the names of directories below Path
+	Levels      []int // name length of each subdirectory level below Path
 	Zone        string
-	Size        int64 // of keys_zone, bytes
-	UseTempPath bool  // files are made under proxy_temp_path first
+	Size        int64 // keys_zone size in bytes
+	UseTempPath bool  // create files under proxy_temp_path first
 	Inactive    time.Duration
 	MaxSize     int64 // bytes; 0: unbounded
 	MinFree     int64 // bytes; 0: the whole disk may be used
-	Manager     CachePace
-	Loader      CachePace
-	Purger      CachePace
+	Manager     CacheThrottle
+	Loader      CacheThrottle
+	Purger      CacheThrottle
 	Purge       bool // purger=on
 }
 
-// CachePace bounds the work of a cache in the background.
-type CachePace struct {
+// CacheThrottle limits the rate of a cache's background work.
+type CacheThrottle struct {
 	Files            int
 	Sleep, Threshold time.Duration
 }
 
-// CacheSettings are the inherited proxy_cache* settings and their kin.
+// CacheSettings holds the inherited proxy_cache* and related settings.
 type CacheSettings struct {
-	Zone        Text // proxy_cache; zero Text: off
+	Zone        Text // proxy_cache; caching is off if zero
 	Key         Text
 	Valid       []CacheValid
 	Methods     CacheMethods
 	MinUses     int
-	Bypass      []Text // any that is neither empty nor "0": do not answer from the cache
-	NoStore     []Text // proxy_no_cache, likewise: do not store
-	Purge       []Text // likewise: remove what is stored
+	Bypass      []Text // bypass the cache if any value is neither empty nor "0"
+	NoStore     []Text // proxy_no_cache; same condition: do not store the response
+	Purge       []Text // same condition: remove the cached response
 	UseStale    UseStale
 	Background  bool
 	Revalidate  bool
@@ -46,26 +45,23 @@ type CacheSettings struct {
 	LockTimeout time.Duration
 	LockAge     time.Duration
 	ConvertHead bool
-	// MaxRangeOffset is up to where a range may begin for the whole reply to be
-	// fetched; -1: anywhere.
+	// MaxRangeOffset is the highest range start for which the whole response is fetched, or -1 for no limit.
 	MaxRangeOffset int64
 	ForceRanges    bool
 	Slice          int64 // bytes; 0: none
-	RFC            bool  // proxy_cache_rfc: RFC 9111 decides where nginx departs from it
-	// Heuristic is for how long at most a reply is fresh by its Last-Modified alone; 0: not at all.
+	RFC            bool  // proxy_cache_rfc: follow RFC 9111 where nginx deviates from it
+	// Heuristic caps the freshness lifetime derived from Last-Modified alone. Zero disables heuristic freshness.
 	Heuristic time.Duration `fingerprint:"omitzero"`
 	Store     Store
 }
 
-// CacheValid is how long replies of some statuses are fresh that do not say it
-// themselves.
+// CacheValid is the TTL for responses with a given status that specify no freshness lifetime themselves.
 type CacheValid struct {
 	Status int // 0: any
 	Time   time.Duration
 }
 
-// CacheMethods are the methods of proxy_cache_methods; GET and HEAD are always
-// in it.
+// CacheMethods is the set of methods in proxy_cache_methods. GET and HEAD are cacheable even if their bits are not set.
 type CacheMethods uint16
 
 // Values of proxy_cache_methods.
@@ -75,7 +71,7 @@ const (
 	CachePost
 )
 
-// UseStale are the conditions of proxy_cache_use_stale.
+// UseStale is the set of conditions of proxy_cache_use_stale.
 type UseStale uint16
 
 // Conditions of proxy_cache_use_stale. An empty set is "off".
@@ -94,8 +90,8 @@ const (
 	StaleNonIdempotent
 )
 
-// Store is proxy_store with proxy_store_access. The zero Path with On stores
-// replies where root or alias leads.
+// Store holds proxy_store and proxy_store_access. If On is set and Path is zero, responses are stored under root or
+// alias.
 type Store struct {
 	On     bool
 	Path   Text

@@ -5,29 +5,29 @@ import "time"
 // HealthCheck is one health_check of a location.
 type HealthCheck struct {
 	Pos       Pos
-	Interval  time.Duration // between the beginnings of two checks of a server
-	Jitter    time.Duration // by which a check may begin later, at random
-	Fails     int           // failed checks in a row after which a server is unhealthy
-	Passes    int           // passed checks in a row after which it is healthy
+	Interval  time.Duration // between the starts of two checks of a server
+	Jitter    time.Duration // maximum random delay of a check
+	Fails     int           // consecutive failures that mark a server unhealthy
+	Passes    int           // consecutive passes that mark a server healthy
 	URI       string
-	Match     *Match // what the reply must be; nil: a status from 200 to 399
+	Match     *Match // expected response; if nil, any status from 200 to 399
 	MatchName string
-	Port      uint16 // 0: that of the server
+	Port      uint16 // 0 uses the server's port
 
 	Local      bool // in a cluster, every node checks every server
 	Mandatory  bool // a new server gets no requests before its first check has passed
 	Persistent bool // servers that were healthy before a reload need not pass again
 
-	GRPC        bool   // the gRPC health checking protocol instead of a request
-	GRPCService string // empty: the server as a whole
-	GRPCStatus  int    // what a service that does not answer such checks says; 0: it must answer
+	GRPC        bool   // use the gRPC health checking protocol
+	GRPCService string // empty checks the whole server
+	GRPCStatus  int    // status expected from a service without that protocol; 0 requires the protocol
 
-	UDP bool `fingerprint:"omitzero"` // of stream: by a datagram, not a connection
+	UDP bool `fingerprint:"omitzero"` // stream only: check with a datagram instead of a connection
 
-	KeepaliveTime time.Duration // how long checks share a connection; 0: each has its own
+	KeepaliveTime time.Duration // how long checks reuse a connection; 0 disables reuse
 }
 
-// Match is a match block: the tests that a reply must pass to be healthy.
+// Match is a match block: the tests that a health check response must pass.
 type Match struct {
 	Pos     Pos
 	Name    string
@@ -35,10 +35,10 @@ type Match struct {
 	Headers []MatchHeader
 	Body    *MatchBody    // nil: any
 	Require []Text        // none may be empty or "0"
-	Session *MatchSession `fingerprint:"omitzero"` // of stream: instead of the others
+	Session *MatchSession `fingerprint:"omitzero"` // stream only; replaces the other tests
 }
 
-// MatchSession is what a match block of stream says: which bytes are sent, and which must come.
+// MatchSession is a stream match block: the bytes to send and the bytes to expect.
 type MatchSession struct {
 	Send, Expect string
 	Regex        *Regex // instead of Expect
@@ -46,17 +46,17 @@ type MatchSession struct {
 
 // MatchStatus is the status test of a match block.
 type MatchStatus struct {
-	Not    bool // none of the codes
+	Not    bool // the status must be outside all ranges
 	Ranges []StatusRange
 }
 
-// StatusRange are the status codes from First to Last.
+// StatusRange is an inclusive range of status codes.
 type StatusRange struct{ First, Last int }
 
-// MatchOp is how a header test looks at the field.
+// MatchOp is the operator of a header test.
 type MatchOp uint8
 
-// The forms of header tests. All but MatchAbsent ask that the field is there.
+// Header test operators. All except MatchAbsent require the header to be present.
 const (
 	MatchPresent  MatchOp = iota // header Name
 	MatchAbsent                  // header ! Name
@@ -66,7 +66,7 @@ const (
 	MatchNotLike                 // header Name !~ regex
 )
 
-// String gives the operator as it is written.
+// String returns the operator as written in the configuration.
 func (o MatchOp) String() string { return nameOf(o, "present", "!", "=", "!=", "~", "!~") }
 
 // MatchHeader is one header test of a match block.

@@ -5,24 +5,23 @@ import "time"
 // ProxyPass is a proxy_pass directive, a grpc_pass or a tunnel_pass.
 type ProxyPass struct {
 	Pos    Pos
-	GRPC   bool // it is a grpc_pass, for which Settings.GRPCSettings hold
-	Tunnel bool `fingerprint:"omitzero"` // it is a tunnel_pass, for which Settings.TunnelSettings hold
+	GRPC   bool // grpc_pass; Settings.GRPCSettings applies
+	Tunnel bool `fingerprint:"omitzero"` // tunnel_pass; Settings.TunnelSettings applies
 	URL    Text // as written
-	Vars   bool // URL holds variables and is evaluated per request; the fields below are empty
+	Vars   bool // URL contains variables and is evaluated per request; the fields below are empty
 
 	TLS        bool   // https://, grpcs://
 	Host       string // upstream name, host name, IPv4 address or [IPv6] address, without port
-	Port       uint16 // 80 or 443 by scheme unless written; 0 for grpc_pass
-	PortSet    bool   // whether the port was written
+	Port       uint16 // defaults to 80 or 443 by scheme; no default for grpc_pass
+	PortSet    bool   // the port was specified
 	Unix       string // path of unix:; Host is then empty
-	HostHeader string // $proxy_host: Host, with the port if it is not the scheme's own; localhost for Unix
+	HostHeader string // $proxy_host: Host, plus the port unless it is the scheme's default; localhost for Unix
 	URI        string // replaces Prefix if HasURI
 	HasURI     bool
 	Prefix     string // the location's pattern, which URI replaces; empty in regex and named locations
 }
 
-// Scheme is how the address is reached: "http://", "https://", "grpc://",
-// "grpcs://", or nothing for a tunnel.
+// Scheme returns "http://", "https://", "grpc://" or "grpcs://", or "" for a tunnel.
 func (p *ProxyPass) Scheme() string {
 	switch {
 	case p.Tunnel:
@@ -37,11 +36,10 @@ func (p *ProxyPass) Scheme() string {
 	return "http://"
 }
 
-// ProxySettings are the inherited proxy_* settings, or the grpc_* settings, of
-// which there are fewer.
+// ProxySettings holds the inherited proxy_* settings, or the smaller set of grpc_* settings.
 type ProxySettings struct {
 	HTTPVersion     HTTPVersion
-	Method          Text // zero Text: the client's
+	Method          Text // the client's method if zero
 	SetHeaders      []SetHeader
 	SetBody         Text
 	PassHeaders     bool // proxy_pass_request_headers
@@ -65,42 +63,42 @@ type ProxySettings struct {
 	RequestBuffering  bool
 	BufferSize        int64
 	Buffers           Buffers
-	BusyBuffersSize   int64 // 0: unset, see Busy
+	BusyBuffersSize   int64 // 0 if unset; see BusyBuffersLimit
 	MaxTempFileSize   int64 // 0: no temporary files
-	TempFileWriteSize int64 // 0: unset, see TempWrite
+	TempFileWriteSize int64 // 0 if unset; see TempFileWriteLimit
 	TempPath          TempPath
 	LimitRate         Text
 
 	NextUpstream        NextUpstream
-	NextUpstreamTries   int           // 0: one for each server
+	NextUpstreamTries   int           // 0 allows one attempt per server
 	NextUpstreamTimeout time.Duration // 0: none
 
 	IgnoreClientAbort bool
 	Bind              ProxyBind
-	BindDynamic       bool   `fingerprint:"omitzero"` // for each attempt anew
+	BindDynamic       bool   `fingerprint:"omitzero"` // evaluate Bind again for each attempt
 	Allow             []Text `fingerprint:"omitzero"` // an attempt is made if all are non-empty and not "0"
 	SocketKeepalive   bool
 	TLS               ProxyTLS
 	Cache             CacheSettings
 }
 
-// Busy gives the limit of proxy_busy_buffers_size in bytes.
-func (p *ProxySettings) Busy() int64 {
+// BusyBuffersLimit returns the effective proxy_busy_buffers_size in bytes.
+func (p *ProxySettings) BusyBuffersLimit() int64 {
 	if p.BusyBuffersSize != 0 {
 		return p.BusyBuffersSize
 	}
 	return 2 * max(p.BufferSize, p.Buffers.Size)
 }
 
-// TempWrite gives the limit of proxy_temp_file_write_size in bytes.
-func (p *ProxySettings) TempWrite() int64 {
+// TempFileWriteLimit returns the effective proxy_temp_file_write_size in bytes.
+func (p *ProxySettings) TempFileWriteLimit() int64 {
 	if p.TempFileWriteSize != 0 {
 		return p.TempFileWriteSize
 	}
 	return 2 * max(p.BufferSize, p.Buffers.Size)
 }
 
-// HTTPVersion is a version of HTTP towards upstreams.
+// HTTPVersion is the HTTP version used for upstream requests.
 type HTTPVersion uint8
 
 // Values of proxy_http_version; for grpc_pass it is HTTP20.
@@ -110,7 +108,7 @@ const (
 	HTTP20
 )
 
-// SetHeader is one proxy_set_header. An empty value removes the field.
+// SetHeader is one proxy_set_header. An empty value removes the header.
 type SetHeader struct {
 	Pos   Pos
 	Name  string
@@ -167,31 +165,31 @@ type ProxyBind struct {
 	Transparent bool
 }
 
-// ProxyTLS are the proxy_ssl_* or grpc_ssl_* settings.
+// ProxyTLS holds the proxy_ssl_* or grpc_ssl_* settings.
 type ProxyTLS struct {
 	Certificate        Text
 	CertificateKey     Text
 	PasswordFile       string
 	Ciphers            string
 	Protocols          []string
-	Name               Text // zero Text: the host of proxy_pass
+	Name               Text // the host of proxy_pass if zero
 	ServerName         bool // send SNI
 	SessionReuse       bool
 	TrustedCertificate string
 	CRL                string
 	Verify             bool
 	VerifyDepth        int
-	Curves             string       `fingerprint:"omitzero"` // by a command only
-	Commands           []SSLCommand `fingerprint:"omitzero"` // carried out already
+	Curves             string       `fingerprint:"omitzero"` // set only through Commands
+	Commands           []SSLCommand `fingerprint:"omitzero"` // already applied to the other fields
 	Pos                ProxyTLSPos
 }
 
-// ProxyTLSPos are the places of the directives that name files.
+// ProxyTLSPos holds the positions of the directives that a later stage may reject.
 type ProxyTLSPos struct {
 	PasswordFile, Protocols, Ciphers, TrustedCertificate, CRL, Verify Pos
 }
 
-// TLS are the ssl_* settings of a server.
+// TLS holds the ssl_* settings of a server.
 type TLS struct {
 	Certificates        []Text // files, "data:", or names with variables, relative to Config.ConfPrefix
 	CertificateKeys     []Text // one for each certificate
@@ -211,21 +209,21 @@ type TLS struct {
 	VerifyDepth         int
 	RejectHandshake     bool
 	OCSP                OCSP         `fingerprint:"omitzero"`
-	Commands            []SSLCommand `fingerprint:"omitzero"` // carried out already
+	Commands            []SSLCommand `fingerprint:"omitzero"` // already applied to the other fields
 	Pos                 TLSPos
 }
 
-// TLSPos are the places of the ssl_* directives that a later stage may reject.
+// TLSPos holds the positions of the ssl_* directives that a later stage may reject.
 type TLSPos struct {
 	PasswordFile, Protocols, Ciphers, ECDHCurve, SessionTicketKeys,
 	ClientCertificate, TrustedCertificate, CRL, VerifyClient Pos
 
-	On Pos // of "ssl on"
+	On Pos // position of "ssl on"
 }
 
 // SessionCache is ssl_session_cache.
 type SessionCache struct {
-	Off     bool // refuse reuse
+	Off     bool // forbid session reuse
 	Builtin int  // sessions; 0: none
 	Name    string
 	Size    int64 // bytes of the shared cache; 0: none

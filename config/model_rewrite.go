@@ -3,8 +3,8 @@ package config
 // Instruction is one step of a server's or location's rewrite phase:
 // *Set, *Rewrite, *Return, *Break or *If.
 type Instruction interface {
-	// Place gives the position of the directive.
-	Place() Pos
+	// Position returns the position of the directive.
+	Position() Pos
 }
 
 // Set is a set directive.
@@ -19,28 +19,28 @@ type RewriteFlag uint8
 
 // Flags of rewrite.
 const (
-	RewriteNext      RewriteFlag = iota // none: go on with the next instruction
+	RewriteNext      RewriteFlag = iota // no flag: continue with the next instruction
 	RewriteLast                         // search for a location again
 	RewriteBreak                        // end the rewrite phase here
-	RewriteRedirect                     // answer 302
-	RewritePermanent                    // answer 301
+	RewriteRedirect                     // redirect with 302
+	RewritePermanent                    // redirect with 301
 )
 
-// Rewrite is a rewrite directive. A replacement that begins with http://,
-// https:// or $scheme redirects (302) even without a flag; Flag says so already.
+// Rewrite is a rewrite directive. A replacement that begins with http://, https:// or $scheme redirects (302) even
+// without a flag; Flag already reflects that.
 type Rewrite struct {
 	Pos         Pos
 	Regex       Regex
-	Replacement Text // without the final question mark
-	DropArgs    bool // a final question mark was written: do not append the arguments
+	Replacement Text // without the trailing question mark
+	DropArgs    bool // the replacement ended in "?": do not append the query string
 	Flag        RewriteFlag
-	External    bool // Replacement is a whole URL: it goes into Location as it is
+	External    bool // Replacement is an absolute URL, used for Location unchanged
 }
 
 // Return is a return directive.
 type Return struct {
 	Pos  Pos
-	Code int  // 302 if only a URL was written
+	Code int  // 302 if only a URL was specified
 	Text Text // URL or body; zero Text if none
 }
 
@@ -51,9 +51,8 @@ type Break struct{ Pos Pos }
 type If struct {
 	Pos       Pos
 	Condition Condition
-	// Body is a nameless location: its settings, instructions and content take
-	// over if the condition holds. Its Proxy is the enclosing location's unless
-	// it has one of its own.
+	// Body is an unnamed location whose settings, instructions and content handler apply if the condition is true. It
+	// inherits the enclosing location's Proxy unless it sets its own.
 	Body *Location
 }
 
@@ -71,7 +70,7 @@ const (
 	TestExec               // -x: Value names an executable
 )
 
-// Condition is what stands in the parentheses of an if.
+// Condition is the parenthesized expression of an if.
 type Condition struct {
 	Test     Test
 	Negate   bool
@@ -80,17 +79,17 @@ type Condition struct {
 	Regex    Regex // for TestRegex
 }
 
-// Place gives the position of the directive.
-func (s *Set) Place() Pos { return s.Pos }
+// Position returns the position of the directive.
+func (s *Set) Position() Pos { return s.Pos }
 
-// Place gives the position of the directive.
-func (r *Rewrite) Place() Pos { return r.Pos }
+// Position returns the position of the directive.
+func (r *Rewrite) Position() Pos { return r.Pos }
 
-// Place gives the position of the directive.
-func (r *Return) Place() Pos { return r.Pos }
+// Position returns the position of the directive.
+func (r *Return) Position() Pos { return r.Pos }
 
-// Place gives the position of the directive.
-func (b *Break) Place() Pos { return b.Pos }
+// Position returns the position of the directive.
+func (b *Break) Position() Pos { return b.Pos }
 
-// Place gives the position of the directive.
-func (i *If) Place() Pos { return i.Pos }
+// Position returns the position of the directive.
+func (i *If) Position() Pos { return i.Pos }

@@ -5,15 +5,14 @@ import (
 	"time"
 )
 
-// Settings are the settings that flow from http through server to location, if
-// and limit_except. A copy of a Settings shares its lists with the original:
-// they are replaced, never changed in place.
+// Settings holds the settings inherited from http through server to location, if and limit_except. A copy shares its
+// lists with the original, so lists must be replaced, never modified in place.
 type Settings struct {
 	Root        Root
 	Symlinks    Symlinks `fingerprint:"omitzero"`
-	Index       []Text   // index.html unless written
+	Index       []Text   // index.html by default
 	DefaultType string
-	Types       map[string]string // file extension in lower case, without dot, to media type
+	Types       map[string]string // maps a lower-case file extension, without the dot, to a media type
 
 	ErrorPages          []ErrorPage
 	RecursiveErrorPages bool
@@ -33,7 +32,7 @@ type Settings struct {
 	HTTP2ChunkSize          int64
 	SendTimeout             time.Duration
 	KeepaliveTimeout        time.Duration // 0 turns keep-alive off
-	KeepaliveHeader         time.Duration // second argument of keepalive_timeout; 0: no field
+	KeepaliveHeader         time.Duration // second argument of keepalive_timeout; 0 omits the Keep-Alive header
 	KeepaliveMinTimeout     time.Duration
 	KeepaliveTime           time.Duration
 	KeepaliveRequests       int
@@ -57,10 +56,10 @@ type Settings struct {
 	UserID        UserID   `fingerprint:"omitzero"`
 	Browsers      Browsers `fingerprint:"omitzero"`
 	LimitSettings `fingerprint:"omitzero"`
-	Film          FilmSettings `fingerprint:"omitzero"`
-	EarlyHints    []Text       // all non-empty and not "0": pass 103 on
+	Film          MP4Settings `fingerprint:"omitzero"`
+	EarlyHints    []Text      // forward 103 responses if all are non-empty and not "0"
 
-	LocationZone string `fingerprint:"omitzero"` // counts the requests of locations; empty: none does
+	LocationZone string `fingerprint:"omitzero"` // status zone that counts the location's requests; optional
 
 	LogNotFound bool
 	AccessLogs  []AccessLog // empty: off
@@ -72,7 +71,7 @@ type Settings struct {
 	ProxySettings *ProxySettings
 	GRPCSettings  *ProxySettings
 
-	TunnelSettings *ProxySettings `fingerprint:"omitzero"` // nil: no tunnel_* directive was written
+	TunnelSettings *ProxySettings `fingerprint:"omitzero"` // nil if no tunnel_* directive applies
 }
 
 // BodyFile is the value of client_body_in_file_only.
@@ -80,9 +79,9 @@ type BodyFile uint8
 
 // Values of client_body_in_file_only.
 const (
-	BodyFileOff   BodyFile = iota // bodies are in memory, or in files without names
-	BodyFileOn                    // each is in a file that stays
-	BodyFileClean                 // which goes with the request
+	BodyFileOff   BodyFile = iota // bodies are in memory or in anonymous files
+	BodyFileOn                    // each body is saved to a file that is kept
+	BodyFileClean                 // the file is removed when the request ends
 )
 
 // Root is the directory of root or alias.
@@ -122,13 +121,12 @@ type TempPath struct {
 	Levels [3]int
 }
 
-// ErrorPage is what an error_page directive says of one code. The first entry
-// of a code decides.
+// ErrorPage is the error_page entry for one status code. The first entry for a code wins.
 type ErrorPage struct {
 	Pos  Pos
 	Code int
-	// Response is the code to answer with: 0 keeps the original one, -1 takes
-	// the code of the page ("=" without a number).
+	// Response is the status code to send: 0 keeps the original, and -1 uses the page's own status ("=" without a
+	// number).
 	Response int
 	Page     Text // URI, URL or @name
 }
@@ -142,10 +140,10 @@ type AccessRule struct {
 	Prefix netip.Prefix // if neither All nor Unix
 }
 
-// RealIP is what set_real_ip_from, real_ip_header and real_ip_recursive say.
+// RealIP holds set_real_ip_from, real_ip_header and real_ip_recursive.
 type RealIP struct {
 	From      []RealIPSource
-	Header    string // X-Real-IP unless written; "proxy_protocol" takes the PROXY header
+	Header    string // X-Real-IP by default; "proxy_protocol" uses the PROXY header
 	Recursive bool
 }
 
@@ -161,12 +159,12 @@ type RealIPSource struct {
 type AccessLog struct {
 	Pos    Pos
 	Path   Text    // absolute unless it begins with a variable; empty with Syslog
-	Syslog *Syslog // nil unless written as syslog:
+	Syslog *Syslog // nil unless the target is syslog:
 	Format string  // name of a LogFormat
 	Buffer int64   // bytes; 0: unbuffered
 	Flush  time.Duration
 	Gzip   int  // compression level; 0: none
-	If     Text // zero Text: always
+	If     Text // always log if zero
 }
 
 // Escape is the escape parameter of log_format.
@@ -184,21 +182,20 @@ type LogFormat struct {
 	Pos    Pos
 	Name   string
 	Escape Escape
-	Format Text // the arguments joined without anything between them
+	Format Text // the arguments, concatenated
 }
 
 // Resolver is a resolver directive.
 type Resolver struct {
 	Pos     Pos
-	Servers []string      // "address:port" or "name:port", port 53 unless written
-	Valid   time.Duration // 0: the records' own time to live
+	Servers []string      // "address:port" or "name:port"; default port 53
+	Valid   time.Duration // 0 uses the records' TTL
 	NoIPv4  bool
 	NoIPv6  bool
 
-	// StatusZone names the counters of what is asked; empty: none.
+	// StatusZone names the zone that counts DNS queries, or is empty.
 	StatusZone string
-	// KeepNotFound keeps the servers of an upstream although their name is
-	// said not to exist any more.
+	// KeepNotFound keeps an upstream's servers when their name resolves to NXDOMAIN.
 	KeepNotFound bool
 }
 
@@ -210,31 +207,31 @@ type Map struct {
 	Default   Text
 	Hostnames bool
 	Volatile  bool
-	Entries   []MapEntry // in the order of the file, without default
+	Entries   []MapEntry // in source order, excluding default
 	Numeric   bool       `fingerprint:"omitzero"` // num_map: the keys are numbers
 }
 
 // MapEntry is one line of a map block.
 type MapEntry struct {
 	Pos   Pos
-	Key   string // lower case for plain keys, which are compared without case
+	Key   string // lower case for plain keys, which match case-insensitively
 	Regex *Regex // nil for a plain key
 	Value Text
 
-	Low, High uint64 `fingerprint:"omitzero"` // of a num_map: the numbers that it is for
+	Low, High uint64 `fingerprint:"omitzero"` // num_map only: the range that the entry matches
 }
 
 // Geo is a geo block.
 type Geo struct {
 	Pos       Pos
 	Name      string // variable, without $
-	Source    Text   // variable holding an address; zero Text: the client's address
+	Source    Text   // variable holding an address; the client's address if zero
 	Default   string
 	Ranges    bool
 	Proxies   []netip.Prefix
 	Recursive bool
 	Volatile  bool       `fingerprint:"omitzero"`
-	Entries   []GeoEntry // delete is applied; of overlapping ranges the later one counts
+	Entries   []GeoEntry // with deletions applied; where ranges overlap, the later one wins
 }
 
 // GeoEntry is a network, or with ranges a range of addresses, and its value.

@@ -2,53 +2,53 @@ package config
 
 import "time"
 
-// A stream block is a block of virtual servers as http is, of the same types and read by the same functions. What only
-// sessions of TCP and UDP have is here; of Settings those hold for them that streamRows names.
+// Like http, a stream block contains virtual servers, and it uses the same types and parsing functions. This file holds
+// what is specific to TCP and UDP sessions. Only the Settings listed in streamDirectives apply to them.
 
-// StreamSettings are the settings that flow from stream to its servers.
+// StreamSettings holds the settings that servers inherit from the stream block.
 type StreamSettings struct {
-	ProxyProtocolTimeout time.Duration // for the header that a client sends first
+	ProxyProtocolTimeout time.Duration // for reading the client's PROXY header
 	HandshakeTimeout     time.Duration // ssl_handshake_timeout
 
-	Timeout         time.Duration // proxy_timeout: for how long nothing may move
+	Timeout         time.Duration // proxy_timeout: the idle timeout
 	Next            bool          // proxy_next_upstream
 	SSL             bool          // proxy_ssl
-	ProxyProtocol   int           // version of the header that a server gets; 0: none
+	ProxyProtocol   int           // version of the PROXY header sent upstream; 0 disables it
 	HalfClose       bool
-	Requests        int      // datagrams of a client that make a session; 0: any number
-	Responses       int      // datagrams that answer each of them; -1: any number
+	Requests        int      // client datagrams per session; 0 is unlimited
+	Responses       int      // response datagrams expected per request; -1 is unlimited
 	ALPN, ProxyALPN []string // offered to clients, and to servers
 	SessionDrop     bool     // a session ends when its server is removed or unhealthy
 
-	SSLPreread        bool // the client's hello is looked at, and passed on
-	MQTTPreread       bool // likewise the CONNECT packet of MQTT
+	SSLPreread        bool // inspect the ParseClientHello, then forward it
+	MQTTPreread       bool // inspect the MQTT CONNECT packet, then forward it
 	PrereadBufferSize int64
 	PrereadTimeout    time.Duration
 
 	MQTT     bool  `fingerprint:"omitzero"` // clients begin with a CONNECT packet
-	MQTTRoom int64 `fingerprint:"omitzero"` // bytes that it may have; 0: as many as nginx allows
+	MQTTRoom int64 `fingerprint:"omitzero"` // maximum size of that packet; 0 uses nginx's default
 
 	CheckTimeout time.Duration // health_check_timeout
-	UploadRate   Text          // bytes in a second; 0: any
+	UploadRate   Text          // bytes per second; 0 is unlimited
 	DownloadRate Text
 }
 
-// StreamServer is what only a server of stream has. `set` is among its Rewrite.
+// StreamServer holds the fields specific to a stream server. Its `set` directives are in Server.Rewrite.
 type StreamServer struct {
 	StreamSettings
 
-	// What becomes of sessions: the last one written is set, the others are nil.
+	// The session handler. Only the last one specified is set; the others are nil.
 	Proxy  *ProxyPass
 	Return *Text
 	Pass   *Text // an address on which this process listens
-	Sync   bool  // zone_sync, which does nothing
+	Sync   bool  // zone_sync, which has no effect
 
-	HealthChecks []HealthCheck // of the upstream of Proxy
+	HealthChecks []HealthCheck // for Proxy's upstream
 
 	MQTTConnect MQTTConnect `fingerprint:"omitzero"`
 }
 
-// MQTTConnect are fields that take the place of the client's (mqtt_set_connect); nil: its own stays.
+// MQTTConnect holds the mqtt_set_connect overrides for a client's CONNECT packet. A nil field keeps the client's value.
 type MQTTConnect struct{ ClientID, Username, Password *Text }
 
 func defaultStreamSettings() StreamSettings {
@@ -59,7 +59,7 @@ func defaultStreamSettings() StreamSettings {
 	}
 }
 
-// Blocks returns the http and the stream block, as far as they are there.
+// Blocks returns the http and stream blocks, omitting any that is absent.
 func (c *Config) Blocks() (list []*HTTP) {
 	for _, h := range []*HTTP{c.HTTP, c.Stream} {
 		if h != nil {

@@ -6,15 +6,15 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// OCSP says whether certificates are revoked (RFC 6960): of the server's own
-// clients are told in the handshake, clients' are asked about.
+// OCSP holds the certificate revocation settings (RFC 6960): stapling for the server's certificate and validation of
+// client certificates.
 type OCSP struct {
 	Staple          bool   // ssl_stapling
 	StapleFile      string // ssl_stapling_file
-	StapleResponder string // ssl_stapling_responder; empty: the certificate's
+	StapleResponder string // ssl_stapling_responder; if empty, taken from the certificate
 
 	Check          CheckOCSP
-	CheckResponder string // ssl_ocsp_responder; empty: the certificate's
+	CheckResponder string // ssl_ocsp_responder; if empty, taken from the certificate
 	Cache          int64  // bytes of ssl_ocsp_cache; 0: none
 	StapleFilePos  Pos
 }
@@ -25,26 +25,26 @@ type CheckOCSP uint8
 // Values of ssl_ocsp.
 const (
 	CheckNone  CheckOCSP = iota
-	CheckChain           // on: the client's certificate and its authorities but the trusted one
+	CheckChain           // on: the client certificate and its CAs, except the trusted one
 	CheckLeaf
 )
 
-// ocspRows are the ssl_stapling* and ssl_ocsp* directives.
-func ocspRows() []row {
-	o := func(s *scope) *OCSP { return &s.shared.TLS.OCSP }
-	none := false
-	return []row{
-		{name: "ssl_stapling", in: inHTTPServer, args: argsFlag, set: flag(func(s *scope) *bool { return &o(s).Staple }),
-			differs: "the system looks the responder's name up, not resolver"},
-		{name: "ssl_stapling_file", in: inHTTPServer, args: args1, set: confFile(func(s *scope) (*string, *Pos) { return &o(s).StapleFile, &o(s).StapleFilePos })},
-		{name: "ssl_stapling_responder", in: inHTTPServer, args: args1, set: setResponder(func(s *scope) *string { return &o(s).StapleResponder })},
-		{name: "ssl_stapling_verify", in: inHTTPServer, args: argsFlag, set: flag(func(*scope) *bool { return &none }), state: Meaningless,
-			why: "responses are checked in any case, by the issuer of the certificate"},
-		{name: "ssl_ocsp", in: inHTTPServer, args: args1, set: enum(func(s *scope) *CheckOCSP { return &o(s).Check },
-			word[CheckOCSP]{"off", CheckNone}, word[CheckOCSP]{"on", CheckChain}, word[CheckOCSP]{"leaf", CheckLeaf}),
-			differs: "the system looks the responder's name up, not resolver"},
-		{name: "ssl_ocsp_responder", in: inHTTPServer, args: args1, set: setResponder(func(s *scope) *string { return &o(s).CheckResponder })},
-		{name: "ssl_ocsp_cache", in: inHTTPServer, args: args1, set: setOCSPCache},
+// ocspDirectives returns the ssl_stapling* and ssl_ocsp* directives.
+func ocspDirectives() []directiveSpec {
+	o := func(s *scope) *OCSP { return &s.serverSettings.TLS.OCSP }
+	discard := false
+	return []directiveSpec{
+		{name: "ssl_stapling", contexts: inHTTPServer, args: argsFlag, set: flag(func(s *scope) *bool { return &o(s).Staple }),
+			nginxDiff: "the system looks the responder's name up, not resolver"},
+		{name: "ssl_stapling_file", contexts: inHTTPServer, args: args1, set: confFile(func(s *scope) (*string, *Pos) { return &o(s).StapleFile, &o(s).StapleFilePos })},
+		{name: "ssl_stapling_responder", contexts: inHTTPServer, args: args1, set: setResponder(func(s *scope) *string { return &o(s).StapleResponder })},
+		{name: "ssl_stapling_verify", contexts: inHTTPServer, args: argsFlag, set: flag(func(*scope) *bool { return &discard }), state: Ignored,
+			reason: "responses are checked in any case, by the issuer of the certificate"},
+		{name: "ssl_ocsp", contexts: inHTTPServer, args: args1, set: enum(func(s *scope) *CheckOCSP { return &o(s).Check },
+			keyword[CheckOCSP]{"off", CheckNone}, keyword[CheckOCSP]{"on", CheckChain}, keyword[CheckOCSP]{"leaf", CheckLeaf}),
+			nginxDiff: "the system looks the responder's name up, not resolver"},
+		{name: "ssl_ocsp_responder", contexts: inHTTPServer, args: args1, set: setResponder(func(s *scope) *string { return &o(s).CheckResponder })},
+		{name: "ssl_ocsp_cache", contexts: inHTTPServer, args: args1, set: setOCSPCache},
 	}
 }
 
@@ -58,9 +58,9 @@ func setResponder(at func(*scope) *string) setter {
 	}
 }
 
-// setOCSPCache reads "off" and "shared:name:size".
+// setOCSPCache parses "off" or "shared:name:size".
 func setOCSPCache(s *scope, d *Directive) error {
-	cache := &s.shared.TLS.OCSP.Cache
+	cache := &s.serverSettings.TLS.OCSP.Cache
 	if *cache = 0; d.Args[0] == "off" {
 		return nil
 	}

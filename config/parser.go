@@ -7,50 +7,48 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// maxDepth bounds nested includes and nested blocks. nginx has no such bound: a
-// file that includes itself runs it out of file descriptors.
+// maxDepth limits the nesting of includes and blocks. nginx has no such limit: a file that includes itself exhausts its
+// file descriptors.
 const maxDepth = 100
 
-// Directive is one directive of the tree that the parser makes of the words. An
-// include is not in the tree; what it includes stands in its place.
+// Directive is a node of the parse tree. Include directives are replaced by the directives that they include.
 type Directive struct {
 	Name  string
 	Args  []string
 	Pos   Pos
-	Open  bool         // whether a block follows the words
-	Block []*Directive // what stands in the block
-	End   Pos          // place of the closing brace
-	texts []Text       // arguments that were read as text with variables
+	Open  bool         // a block follows the arguments
+	Block []*Directive // contents of the block
+	End   Pos          // position of the closing brace
+	texts []Text       // arguments that were parsed as text with variables
 }
 
-// parser makes a tree of the main file and everything it includes.
+// parser builds the directive tree from the main file and its includes.
 type parser struct {
-	opts    *Options
-	files   []File
-	opened  map[string]bool // the names in files
-	strays  map[Pos]*stray  // by the places of their directives
-	faults  []error         // a file is read up to its first one, the others go on
-	tooDeep bool            // files include each other: nothing more is read
-	base    string          // the conf prefix, for relative includes
-	state   bool            // a state file, which others than root may write: it names no files
+	opts        *Options
+	files       []File
+	opened      map[string]bool    // the names in files
+	lookalikes  map[Pos]*lookalike // keyed by directive position
+	errs        []error            // parsing of a file stops at its first syntax error; other files continue
+	tooDeep     bool               // an include cycle was found; no more files are read
+	base        string             // the conf prefix, for relative includes
+	isStateFile bool               // include is forbidden, because non-root users may write state files
 }
 
-// parseFile reads a file and parses it; errors in opening it end with at,
-// unless at is the zero Pos.
+// parseFile reads and parses a file. An error opening it is reported at position at, unless that is zero.
 func (p *parser) parseFile(name string, at Pos, depth int) []*Directive {
 	if p.tooDeep {
 		return nil
 	}
 	text, err := p.opts.ReadFile(name)
 	if err != nil {
-		p.faults = append(p.faults, &Error{Msg: "open() \"" + name + "\" failed (" + errno.Text(err) + ")", File: at.File, Line: at.Line, Err: err})
+		p.errs = append(p.errs, &Error{Msg: "open() \"" + name + "\" failed (" + errno.Text(err) + ")", File: at.File, Line: at.Line, Err: err})
 		return nil
 	}
 	if text, err = PlainText(text); err != nil {
-		p.faults = append(p.faults, Pos{name, 1}.Errorf("%v", err))
+		p.errs = append(p.errs, Pos{name, 1}.Errorf("%v", err))
 		return nil
 	}
-	// A file that is included twice is kept, and dumped, once.
+	// A file that is included twice is stored, and dumped, only once.
 	if p.opened == nil {
 		p.opened = map[string]bool{}
 	}
@@ -61,10 +59,10 @@ func (p *parser) parseFile(name string, at Pos, depth int) []*Directive {
 	l := newLexer(name, text)
 	block, closed, err := p.parseBlock(l, depth)
 	if err == nil && closed {
-		err = l.place().Errorf(`unexpected "}"`)
+		err = l.position().Errorf(`unexpected "}"`)
 	}
 	if err != nil {
-		p.faults = append(p.faults, err)
+		p.errs = append(p.errs, err)
 	}
 	return block
 }
@@ -75,10 +73,10 @@ func (p *parser) parseGlobals(text string) []*Directive {
 	l := &lexer{file: "command line", text: []byte(text)}
 	list, closed, err := p.parseBlock(l, 0)
 	if err == nil && closed {
-		err = l.place().Errorf(`unexpected "}"`)
+		err = l.position().Errorf(`unexpected "}"`)
 	}
 	if err != nil {
-		p.faults = append(p.faults, err)
+		p.errs = append(p.errs, err)
 	}
 	return list
 }
@@ -87,15 +85,15 @@ func newDirective(words []string, at Pos) *Directive {
 	return &Directive{Name: words[0], Args: append([]string(nil), words[1:]...), Pos: at}
 }
 
-// parseBlock reads directives up to a closing brace or the end of the text and
-// says which it was. With an error it gives those before it.
+// parseBlock parses directives up to a closing brace or the end of the text; closed reports which. On error it also
+// returns the directives parsed so far.
 func (p *parser) parseBlock(l *lexer, depth int) (list []*Directive, closed bool, err error) {
 	for {
 		words, end, err := l.next()
-		if l.stray != nil && err != nil {
-			err = l.stray.fault()
-		} else if l.stray != nil {
-			p.strays[l.place()] = l.stray
+		if l.lookalike != nil && err != nil {
+			err = l.lookalike.toError()
+		} else if l.lookalike != nil {
+			p.lookalikes[l.position()] = l.lookalike
 		}
 		if err != nil {
 			return list, false, err
@@ -103,18 +101,18 @@ func (p *parser) parseBlock(l *lexer, depth int) (list []*Directive, closed bool
 		if end == endClose || end == endFile {
 			return list, end == endClose, nil
 		}
-		d := newDirective(words, l.place())
+		d := newDirective(words, l.position())
 		d.Open = end == endOpen
 		if d.Open && l.line == 0 {
-			return list, false, l.place().Errorf("block directives are not supported in -g option")
+			return list, false, l.position().Errorf("block directives are not supported in -g option")
 		}
 		if d.Name == "include" {
-			included, err := p.include(d, depth)
+			included, err := p.expandInclude(d, depth)
 			if err != nil && d.Open {
 				return list, false, err
 			}
 			if err != nil {
-				p.faults = append(p.faults, err)
+				p.errs = append(p.errs, err)
 			}
 			list = append(list, included...)
 			continue
@@ -130,24 +128,24 @@ func (p *parser) parseBlock(l *lexer, depth int) (list []*Directive, closed bool
 
 func (p *parser) parseChild(d *Directive, l *lexer, depth int) error {
 	if depth >= maxDepth {
-		return l.place().Errorf("blocks and includes are nested too deep")
+		return l.position().Errorf("blocks and includes are nested too deep")
 	}
 	var closed bool
 	var err error
 	d.Block, closed, err = p.parseBlock(l, depth+1)
-	d.End = l.place()
+	d.End = l.position()
 	if err == nil && !closed {
-		err = l.place().Errorf(`unexpected end of file, expecting "}"`)
+		err = l.position().Errorf(`unexpected end of file, expecting "}"`)
 	}
 	return err
 }
 
-// include gives the directives of the files that an include names. A name with
-// wildcards may match nothing; a plain name must exist.
-func (p *parser) include(d *Directive, depth int) ([]*Directive, error) {
+// expandInclude returns the directives of the files that an include names. A pattern may match nothing, but a plain
+// name must exist.
+func (p *parser) expandInclude(d *Directive, depth int) ([]*Directive, error) {
 	switch {
-	case p.state:
-		return nil, fail(d, "is not allowed in a state file")
+	case p.isStateFile:
+		return nil, directiveError(d, "is not allowed in a state file")
 	case d.Open:
 		return nil, d.Pos.Errorf(`directive "include" is not terminated by ";"`)
 	case len(d.Args) != 1:
@@ -158,7 +156,7 @@ func (p *parser) include(d *Directive, depth int) ([]*Directive, error) {
 		p.tooDeep = true
 		return nil, d.Pos.Errorf("blocks and includes are nested too deep")
 	}
-	name := absolute(p.base, d.Args[0])
+	name := absPath(p.base, d.Args[0])
 	if !strings.ContainsAny(name, "*?[") {
 		return p.parseFile(name, d.Pos, depth+1), nil
 	}
@@ -173,21 +171,20 @@ func (p *parser) include(d *Directive, depth int) ([]*Directive, error) {
 	return list, nil
 }
 
-// glob expands a pattern as the shell does: in sorted order, and without hidden
-// files where the pattern begins with a wildcard.
+// glob expands a pattern as the shell does: results are sorted, and a leading wildcard does not match hidden files.
 func (p *parser) glob(pattern string) ([]string, error) {
 	names, err := p.opts.Glob(strings.ReplaceAll(pattern, "[!", "[^"))
 	if err != nil {
 		return nil, err
 	}
 	want := strings.Split(pattern, "/")
-	kept := names[:0]
+	visible := names[:0]
 	for _, name := range names {
 		if !hiddenByWildcard(want, strings.Split(name, "/")) {
-			kept = append(kept, name)
+			visible = append(visible, name)
 		}
 	}
-	return kept, nil
+	return visible, nil
 }
 
 func hiddenByWildcard(pattern, name []string) bool {
@@ -199,8 +196,8 @@ func hiddenByWildcard(pattern, name []string) bool {
 	return false
 }
 
-// absolute gives name, or base and name if name is relative.
-func absolute(base, name string) string {
+// absPath returns name, joined to base if it is relative.
+func absPath(base, name string) string {
 	if strings.HasPrefix(name, "/") {
 		return name
 	}

@@ -2,10 +2,10 @@ package config
 
 import "strings"
 
-// setProxyPass reads the address requests are passed to.
+// setProxyPass parses the URL of proxy_pass.
 func setProxyPass(s *scope, d *Directive) error {
 	p := &ProxyPass{Pos: d.Pos, URL: d.text(0)}
-	s.location.answerLike(&Location{Proxy: p})
+	s.location.copyHandler(&Location{Proxy: p})
 	if hasVars(p.URL.Value) {
 		p.Vars = true
 		return nil
@@ -15,9 +15,9 @@ func setProxyPass(s *scope, d *Directive) error {
 		return d.Pos.Errorf("invalid URL prefix")
 	}
 	p.TLS = port == 443
-	hp, bad := parseHostPort(rest, port, true)
-	if bad != "" {
-		return d.Pos.Errorf(`%s in upstream "%s"`, bad, rest)
+	hp, errMsg := parseHostPort(rest, port, true)
+	if errMsg != "" {
+		return d.Pos.Errorf(`%s in upstream "%s"`, errMsg, rest)
 	}
 	p.Host, p.Port, p.PortSet, p.Unix = hp.host, hp.port, hp.portSet, hp.unix
 	p.URI, p.HasURI = hp.uri, hp.uri != ""
@@ -41,7 +41,7 @@ func setProxyPass(s *scope, d *Directive) error {
 	return nil
 }
 
-// cutScheme takes the scheme off a URL and gives its default port.
+// cutScheme removes the scheme from a URL and returns the rest and the default port.
 func cutScheme(url string) (rest string, port uint16, ok bool) {
 	for _, scheme := range []struct {
 		prefix string
@@ -54,18 +54,18 @@ func cutScheme(url string) (rest string, port uint16, ok bool) {
 	return "", 0, false
 }
 
-// setProxyRedirect reads "off", "default", or what to replace and by what.
+// setProxyRedirect parses "off", "default", or a pattern and its replacement.
 func setProxyRedirect(s *scope, d *Directive) error {
 	p := s.settings.ProxySettings
 	if s.seen["proxy_redirect off"] {
-		return fail(d, "is duplicate")
+		return directiveError(d, "is duplicate")
 	}
 	r := ProxyRedirect{Pos: d.Pos}
 	if len(d.Args) == 1 {
 		switch d.Args[0] {
 		case "off":
-			if !s.first("list " + d.Name) {
-				return fail(d, "is duplicate")
+			if !s.firstUse("list " + d.Name) {
+				return directiveError(d, "is duplicate")
 			}
 			s.seen["proxy_redirect off"] = true
 			p.Redirects, p.RedirectOff = nil, true
@@ -88,11 +88,11 @@ func setProxyRedirect(s *scope, d *Directive) error {
 		r.To = d.text(1)
 	}
 	p.RedirectOff = false
-	add(s, d.Name, &p.Redirects, r)
+	appendList(s, d.Name, &p.Redirects, r)
 	return nil
 }
 
-// textOrRegex reads argument i, which is a regular expression after a tilde.
+// textOrRegex parses argument i as a regular expression if it starts with a tilde, and as text otherwise.
 func textOrRegex(d *Directive, i int) (Text, *Regex) {
 	pattern, ok := strings.CutPrefix(d.Args[i], "~")
 	if !ok {
@@ -102,18 +102,18 @@ func textOrRegex(d *Directive, i int) (Text, *Regex) {
 	return Text{}, &Regex{Pattern: pattern, NoCase: noCase, Pos: d.Pos}
 }
 
-// offList handles "off" in a list directive: it empties the list and must stand
-// alone in its block. It reports whether the directive was "off".
-func offList[T any](s *scope, d *Directive, list *[]T) (bool, error) {
+// handleListOff handles "off" in a list directive, which empties the list and must be the only occurrence in its block.
+// It reports whether the directive was "off".
+func handleListOff[T any](s *scope, d *Directive, list *[]T) (bool, error) {
 	key := d.Name + " off"
 	if s.seen[key] {
-		return false, fail(d, "is duplicate")
+		return false, directiveError(d, "is duplicate")
 	}
 	if len(d.Args) != 1 || d.Args[0] != "off" {
 		return false, nil
 	}
-	if !s.first("list " + d.Name) {
-		return false, fail(d, "is duplicate")
+	if !s.firstUse("list " + d.Name) {
+		return false, directiveError(d, "is duplicate")
 	}
 	s.seen[key] = true
 	*list = nil
@@ -122,7 +122,7 @@ func offList[T any](s *scope, d *Directive, list *[]T) (bool, error) {
 
 func setCookieRewrite(at func(*scope) *[]CookieRewrite) setter {
 	return func(s *scope, d *Directive) error {
-		if off, err := offList(s, d, at(s)); off || err != nil {
+		if off, err := handleListOff(s, d, at(s)); off || err != nil {
 			return err
 		}
 		if len(d.Args) == 1 {
@@ -130,20 +130,20 @@ func setCookieRewrite(at func(*scope) *[]CookieRewrite) setter {
 		}
 		r := CookieRewrite{Pos: d.Pos, To: d.text(1)}
 		r.From, r.Regex = textOrRegex(d, 0)
-		// Cookie domains are compared without case, and without the leading dot.
+		// Cookie domains are compared case-insensitively and without the leading dot.
 		if d.Name == "proxy_cookie_domain" && r.Regex != nil {
 			r.Regex.NoCase = true
 		} else if d.Name == "proxy_cookie_domain" {
 			r.From.Value = strings.TrimPrefix(r.From.Value, ".")
 		}
-		add(s, d.Name, at(s), r)
+		appendList(s, d.Name, at(s), r)
 		return nil
 	}
 }
 
 func setCookieFlags(s *scope, d *Directive) error {
 	list := &s.settings.ProxySettings.CookieFlags
-	if off, err := offList(s, d, list); off || err != nil {
+	if off, err := handleListOff(s, d, list); off || err != nil {
 		return err
 	}
 	if len(d.Args) == 1 {
@@ -160,12 +160,12 @@ func setCookieFlags(s *scope, d *Directive) error {
 		}
 		f.Flags = append(f.Flags, a)
 	}
-	add(s, d.Name, list, f)
+	appendList(s, d.Name, list, f)
 	return nil
 }
 
-// setBind reads the address that connections come from.
-func setBind(p settingsOf) setter {
+// setBind returns a setter for the source address of upstream connections.
+func setBind(p proxySettingsFunc) setter {
 	return func(s *scope, d *Directive) error {
 		b := &p(s).Bind
 		*b = ProxyBind{}
@@ -191,23 +191,23 @@ func isBindAddress(s string) bool {
 	if p, _, ok := parseCIDR(s); ok {
 		return p.IsSingleIP()
 	}
-	hp, bad := parseHostPort(s, 0, false)
+	hp, errMsg := parseHostPort(s, 0, false)
 	_, _, ok := parseCIDR(strings.Trim(hp.host, "[]"))
-	return bad == "" && ok
+	return errMsg == "" && ok
 }
 
-// checkSizes applies nginx's rules between the sizes of buffers.
-func (p *ProxySettings) checkSizes(at Pos) error {
+// checkBufferSizes enforces nginx's constraints between buffer sizes.
+func (p *ProxySettings) checkBufferSizes(at Pos) error {
 	largest := max(p.BufferSize, p.Buffers.Size)
 	switch {
 	case p.Buffers.Number < 2:
 		return at.Errorf(`there must be at least 2 "proxy_buffers"`)
-	case p.Busy() < largest:
+	case p.BusyBuffersLimit() < largest:
 		return at.Errorf(`"proxy_busy_buffers_size" must be equal to or greater than the maximum of ` +
 			`the value of "proxy_buffer_size" and one of the "proxy_buffers"`)
-	case p.Busy() > int64(p.Buffers.Number-1)*p.Buffers.Size:
+	case p.BusyBuffersLimit() > int64(p.Buffers.Number-1)*p.Buffers.Size:
 		return at.Errorf(`"proxy_busy_buffers_size" must be less than the size of all "proxy_buffers" minus one buffer`)
-	case p.TempWrite() < largest:
+	case p.TempFileWriteLimit() < largest:
 		return at.Errorf(`"proxy_temp_file_write_size" must be equal to or greater than the maximum of ` +
 			`the value of "proxy_buffer_size" and one of the "proxy_buffers"`)
 	case p.MaxTempFileSize != 0 && p.MaxTempFileSize < largest:

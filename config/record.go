@@ -6,21 +6,21 @@ import (
 	"time"
 )
 
-// Question is what name servers are asked about a server line whose addresses are found while weir runs.
+// Question is the DNS question for a server line that is resolved at run time.
 type Question struct {
 	Host    string `json:"host"`
-	Service string `json:"service,omitempty"` // of SRV records; empty: addresses are asked for
+	Service string `json:"service,omitempty"` // SRV service; empty for an address lookup
 }
 
-// Query is a question, and whom to ask.
+// Query is a Question with the resolver to send it to.
 type Query struct {
 	Question
-	Resolver *Resolver     // its Servers are addresses
-	Timeout  time.Duration // of one question, over all name servers
+	Resolver *Resolver     // its Servers are IP addresses
+	Timeout  time.Duration // per question, across all name servers
 }
 
-// Record is an SRV record with the addresses of its target. The addresses of a name that was asked for without a service
-// are one Record, whose other fields are zero.
+// Record is an SRV record with the addresses of its target. A lookup without a service yields a single Record with only
+// Addrs set.
 type Record struct {
 	Target   string       `json:"target,omitempty"`
 	Port     uint16       `json:"port,omitempty"`
@@ -29,7 +29,7 @@ type Record struct {
 	Addrs    []netip.Addr `json:"addrs,omitempty"`
 }
 
-// Equal reports whether two records say the same.
+// Equal reports whether r and o are equal.
 func (r Record) Equal(o Record) bool {
 	return r.Target == o.Target && r.Port == o.Port && r.Priority == o.Priority && r.Weight == o.Weight && slices.Equal(r.Addrs, o.Addrs)
 }

@@ -5,17 +5,17 @@ import (
 	"strings"
 )
 
-// Referers are the pages from which links are welcome (valid_referers).
+// Referers holds valid_referers.
 type Referers struct {
-	None    bool // requests without the field, too
-	Blocked bool // and those whose field was made unreadable
+	None    bool // also accept a missing Referer header
+	Blocked bool // also accept a Referer masked by a proxy or firewall
 	Pages   []RefererPage
 }
 
-// RefererPage is a host, perhaps with the head of a path.
+// RefererPage is a host with an optional path prefix.
 type RefererPage struct {
 	Pos  Pos
-	Host string // in lower case, with asterisks as server_name has them; empty with Regex
+	Host string // lower case, with wildcards as in server_name; empty if Regex is set
 	Path string
 	// Regex matches what follows the scheme.
 	Regex *Regex
@@ -23,14 +23,14 @@ type RefererPage struct {
 	HostOnly bool `fingerprint:"omitzero"`
 }
 
-// refererRows are the directives of $invalid_referer.
-func refererRows() []row {
-	return []row{{name: "valid_referers", in: InServer | InLocation, args: argsMore1, many: true, set: setReferers}}
+// refererDirectives returns the directives behind $invalid_referer.
+func refererDirectives() []directiveSpec {
+	return []directiveSpec{{name: "valid_referers", contexts: InServer | InLocation, args: argsMore1, repeatable: true, set: setReferers}}
 }
 
 func setReferers(s *scope, d *Directive) error {
 	r := &s.settings.Referers
-	if s.first("list " + d.Name) {
+	if s.firstUse("list " + d.Name) {
 		*r = Referers{}
 	}
 	for _, a := range d.Args {
@@ -47,7 +47,7 @@ func setReferers(s *scope, d *Directive) error {
 			known := len(s.server.Names)
 			r.addServerNames(s.server.Names, d.Pos)
 			// Names further down in the server block count too, and must be added before locations inherit the list.
-			s.after = slices.Insert(s.after, 0, func() error {
+			s.deferred = slices.Insert(s.deferred, 0, func() error {
 				r.addServerNames(s.server.Names[known:], d.Pos)
 				return nil
 			})
@@ -67,7 +67,7 @@ func setReferers(s *scope, d *Directive) error {
 		}
 	}
 	if (r.None || r.Blocked) && len(r.Pages) == 0 {
-		s.after = append(s.after, func() error {
+		s.deferred = append(s.deferred, func() error {
 			if len(r.Pages) > 0 {
 				return nil
 			}

@@ -7,15 +7,15 @@ import (
 	"testing"
 )
 
-// told gives all remarks of a configuration, one a line, without the folder of its files.
-func told(files map[string]string) string {
+// formatDiagnostics returns all diagnostics of a configuration, one per line, without the directory in file names.
+func formatDiagnostics(files map[string]string) string {
 	cfg, err := Load(testOptions(files))
-	var faulty *LoadError
-	if errors.As(err, &faulty) {
-		cfg = faulty.Config
+	var loadErr *LoadError
+	if errors.As(err, &loadErr) {
+		cfg = loadErr.Config
 	}
 	var b strings.Builder
-	for _, r := range cfg.Remarks() {
+	for _, r := range cfg.Diagnostics() {
 		kind := map[bool]string{true: "fault: ", false: ""}
 		_, isFault := r.(*Error)
 		fmt.Fprintf(&b, "%s%s\n", kind[isFault], r)
@@ -23,9 +23,8 @@ func told(files map[string]string) string {
 	return strings.ReplaceAll(b.String(), "/etc/weir/", "")
 }
 
-// All faults and warnings are told, in the order in which a reader comes by them;
-// what is only missing because of another fault is not.
-func TestAllRemarksAreTold(t *testing.T) {
+// All errors and warnings are reported in source order. Errors that only follow from an earlier error are suppressed.
+func TestAllDiagnosticsAreReported(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name  string
@@ -57,19 +56,18 @@ fault: "worker_processes" directive invalid value in weir.conf:7
 				"fault: no \"ssl_certificate\" is defined for the \"listen ... ssl\" directive in weir.conf:2\n" +
 				"fault: \"health_check\" requires \"proxy_pass\" or \"grpc_pass\" without variables in the same location in weir.conf:3\n"},
 	} {
-		if got := told(c.files); got != c.want {
+		if got := formatDiagnostics(c.files); got != c.want {
 			t.Errorf("%s:\ngot\n%swant\n%s", c.name, got, c.want)
 		}
 	}
 }
 
-// Settings of a module that weir does not have stop nothing while nothing puts the
-// module to work.
-func TestIdleSettings(t *testing.T) {
+// Settings of a module that weir lacks are accepted as long as nothing enables the module.
+func TestUnusedModuleSettingsAreIgnored(t *testing.T) {
 	t.Parallel()
 	const refused = "fault: "
 	const idle = "no fault"
-	const silent = "no remark" // as there is no difference
+	const silent = "no remark" // because the behavior matches nginx
 	for _, c := range []struct{ text, want string }{
 		{"fastcgi_buffers 8 16k; server { fastcgi_param A $b; }", silent},
 		{"fastcgi_cache_path /tmp/c levels=1:2 keys_zone=c:1m;", idle},
@@ -95,18 +93,18 @@ func TestIdleSettings(t *testing.T) {
 		{"server { location / { js_content a.b; } }", refused},
 		{"acme_issuer x { uri y; }", idle},
 	} {
-		got := told(map[string]string{testMain: "http { " + c.text + " }"})
+		got := formatDiagnostics(map[string]string{testMain: "http { " + c.text + " }"})
 		if strings.Contains(got, refused) != (c.want == refused) || c.want == silent && got != "" {
 			t.Errorf("%s: %s", c.text, got)
 		}
 	}
-	if got := told(map[string]string{testMain: "http { } stream { server { listen 1; return a; js_preread a.b; } }"}); !strings.Contains(got, refused) {
+	if got := formatDiagnostics(map[string]string{testMain: "http { } stream { server { listen 1; return a; js_preread a.b; } }"}); !strings.Contains(got, refused) {
 		t.Errorf("stream: %s", got)
 	}
 }
 
-// TestOpenAPI: an API that changes upstreams is a warning where nobody is kept out.
-func TestOpenAPI(t *testing.T) {
+// A writable API without access control causes a warning.
+func TestUnprotectedAPIWarning(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		text string
@@ -114,7 +112,7 @@ func TestOpenAPI(t *testing.T) {
 	}{
 		{"listen 80; location /api { api write=on; }", true},
 		{"listen 127.0.0.1:80; listen 80; location / { location /api { api write=on; } }", true},
-		{"listen 80; location /api { api write=on; allow 10.0.0.0/8; }", true}, // which keeps out nobody
+		{"listen 80; location /api { api write=on; allow 10.0.0.0/8; }", true}, // allow without deny blocks no one
 		{"listen 80; location /api { api write=on; auth_basic off; }", true},
 		{"listen 80; location /api { api; }", false},
 		{"listen 127.0.0.1:80; listen [::1]:80; listen unix:/run/s; location /api { api write=on; }", false},
@@ -124,7 +122,7 @@ func TestOpenAPI(t *testing.T) {
 		{"listen 80; location /api { api write=on; auth_basic x; auth_basic_user_file y; }", false},
 		{"listen 80; location /api { api write=on; auth_request /who; }", false},
 	} {
-		if got := told(map[string]string{testMain: "http { server { " + c.text + " } }"}); strings.Contains(got, "lets everybody change upstreams") != c.open {
+		if got := formatDiagnostics(map[string]string{testMain: "http { server { " + c.text + " } }"}); strings.Contains(got, "lets everybody change upstreams") != c.open {
 			t.Errorf("%s: %q", c.text, got)
 		}
 	}

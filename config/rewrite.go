@@ -2,8 +2,8 @@ package config
 
 import "strings"
 
-// instruct appends a step to the rewrite phase of the block.
-func (s *scope) instruct(i Instruction) {
+// addInstruction appends a step to the block's rewrite phase.
+func (s *scope) addInstruction(i Instruction) {
 	if s.location != nil {
 		s.location.Rewrite = append(s.location.Rewrite, i)
 		return
@@ -11,7 +11,7 @@ func (s *scope) instruct(i Instruction) {
 	s.server.Rewrite = append(s.server.Rewrite, i)
 }
 
-// isURL reports whether text gives a whole URL rather than a path.
+// isURL reports whether text is an absolute URL rather than a path.
 func isURL(text string) bool {
 	return strings.HasPrefix(text, "http://") || strings.HasPrefix(text, "https://") || strings.HasPrefix(text, "$scheme")
 }
@@ -30,7 +30,7 @@ func setReturn(s *scope, d *Directive) error {
 	default:
 		return d.Pos.Errorf(`invalid return code "%s"`, d.Args[0])
 	}
-	s.instruct(r)
+	s.addInstruction(r)
 	return nil
 }
 
@@ -43,13 +43,13 @@ func setRewrite(s *scope, d *Directive) error {
 		r.External, r.Flag = true, RewriteRedirect
 	}
 	if len(d.Args) == 3 {
-		flag, ok := exact([]word[RewriteFlag]{
+		flag, ok := lookupKeywordExact([]keyword[RewriteFlag]{
 			{"last", RewriteLast}, {"break", RewriteBreak}, {"redirect", RewriteRedirect}, {"permanent", RewritePermanent},
 		}, d.Args[2])
 		if !ok {
 			return d.Pos.Errorf(`invalid parameter "%s"`, d.Args[2])
 		}
-		// A whole URL stays a redirect whatever "last" or "break" say.
+		// An absolute URL is a redirect even with "last" or "break".
 		if !r.External || flag == RewritePermanent {
 			r.Flag = flag
 		}
@@ -57,19 +57,19 @@ func setRewrite(s *scope, d *Directive) error {
 	if v, ok := strings.CutSuffix(r.Replacement.Value, "?"); ok {
 		r.Replacement.Value, r.DropArgs = v, true
 	}
-	s.instruct(r)
+	s.addInstruction(r)
 	return nil
 }
 
 func setSet(s *scope, d *Directive) error {
 	set, err := parseSet(d)
 	if err == nil {
-		s.instruct(set)
+		s.addInstruction(set)
 	}
 	return err
 }
 
-// parseSet reads a variable and its value.
+// parseSet parses a variable and its value.
 func parseSet(d *Directive) (*Set, error) {
 	name, ok := strings.CutPrefix(d.Args[0], "$")
 	if !ok || !isWord(name) {
@@ -79,45 +79,44 @@ func parseSet(d *Directive) (*Set, error) {
 }
 
 func setBreak(s *scope, d *Directive) error {
-	s.instruct(&Break{Pos: d.Pos})
+	s.addInstruction(&Break{Pos: d.Pos})
 	return nil
 }
 
-// setIf takes the place of the if among the instructions now and builds its
-// body once the enclosing block's settings are complete.
+// setIf appends the if instruction immediately, to keep its order, and builds its body once the enclosing block's
+// settings are complete.
 func setIf(s *scope, d *Directive) error {
 	c, err := parseCondition(d)
 	if err != nil {
 		return err
 	}
 	op := &If{Pos: d.Pos, Condition: c}
-	s.instruct(op)
+	s.addInstruction(op)
 	in := InServerIf
 	if s.location != nil {
 		in = InLocationIf
 	}
-	s.after = append(s.after, func() error {
+	s.deferred = append(s.deferred, func() error {
 		op.Body = &Location{Pos: d.Pos, Kind: MatchIf}
 		if s.location != nil {
-			op.Body.answerLike(s.location)
+			op.Body.copyHandler(s.location)
 		}
 		return buildLocation(s, d, op.Body, in)
 	})
 	return nil
 }
 
-// parseCondition reads the words of an if. The parentheses may stand alone or
-// touch their neighbours.
+// parseCondition parses the arguments of an if. The parentheses may be separate words or attached to their neighbors.
 func parseCondition(d *Directive) (Condition, error) {
-	bad := func(w string) (Condition, error) { return Condition{}, d.Pos.Errorf(`invalid condition "%s"`, w) }
+	invalid := func(w string) (Condition, error) { return Condition{}, d.Pos.Errorf(`invalid condition "%s"`, w) }
 	w := append([]string(nil), d.Args...)
 	last := len(w) - 1
 	if !strings.HasPrefix(w[0], "(") {
-		return bad(w[0])
+		return invalid(w[0])
 	}
 	w[0] = w[0][1:]
 	if !strings.HasSuffix(w[last], ")") {
-		return bad(w[last])
+		return invalid(w[last])
 	}
 	if w[last] = strings.TrimSuffix(w[last], ")"); w[last] == "" {
 		w = w[:last]
@@ -127,18 +126,18 @@ func parseCondition(d *Directive) (Condition, error) {
 	}
 	switch {
 	case len(w) == 0:
-		return bad("")
+		return invalid("")
 	case len(w[0]) > 1 && w[0][0] == '$':
-		return variableCondition(d, w)
+		return parseVariableCondition(d, w)
 	case len(w) == 2:
-		if c, ok := fileCondition(d, w); ok {
+		if c, ok := parseFileCondition(d, w); ok {
 			return c, nil
 		}
 	}
-	return bad(w[0])
+	return invalid(w[0])
 }
 
-func variableCondition(d *Directive, w []string) (Condition, error) {
+func parseVariableCondition(d *Directive, w []string) (Condition, error) {
 	c := Condition{Variable: Text{Value: w[0], Pos: d.Pos}}
 	if len(w) == 1 {
 		return c, nil
@@ -159,8 +158,8 @@ func variableCondition(d *Directive, w []string) (Condition, error) {
 	return c, nil
 }
 
-func fileCondition(d *Directive, w []string) (Condition, bool) {
+func parseFileCondition(d *Directive, w []string) (Condition, bool) {
 	op := strings.TrimPrefix(w[0], "!")
-	test, ok := exact([]word[Test]{{"-f", TestFile}, {"-d", TestDir}, {"-e", TestExists}, {"-x", TestExec}}, op)
+	test, ok := lookupKeywordExact([]keyword[Test]{{"-f", TestFile}, {"-d", TestDir}, {"-e", TestExists}, {"-x", TestExec}}, op)
 	return Condition{Test: test, Negate: op != w[0], Value: Text{Value: w[1], Pos: d.Pos}}, ok
 }

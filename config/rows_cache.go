@@ -2,45 +2,47 @@ package config
 
 import "time"
 
-// cacheRows are proxy_cache_path, the proxy_cache* directives and their kin.
-func cacheRows() []row {
+// cacheDirectives returns proxy_cache* and related directives.
+func cacheDirectives() []directiveSpec {
 	c := func(s *scope) *CacheSettings { return &s.settings.ProxySettings.Cache }
-	all := func(name string, a args, set setter) row { return row{name: name, in: inHTTPAll, args: a, set: set} }
-	list := func(name string, set setter) row {
-		return row{name: name, in: inHTTPAll, args: argsMore1, many: true, set: set}
+	spec := func(name string, a argSpec, set setter) directiveSpec {
+		return directiveSpec{name: name, contexts: inHTTPAll, args: a, set: set}
 	}
-	return []row{
-		{name: "proxy_cache_path", in: InHTTP, args: argsMore2, many: true, set: setCachePath},
-		all("proxy_cache", args1, setCache),
-		all("proxy_cache_key", args1, text(func(s *scope) *Text { return &c(s).Key })),
-		list("proxy_cache_valid", setCacheValid),
-		list("proxy_cache_methods", set(func(s *scope) *CacheMethods { return &c(s).Methods },
-			word[CacheMethods]{"GET", CacheGet}, word[CacheMethods]{"HEAD", CacheHead}, word[CacheMethods]{"POST", CachePost})),
-		all("proxy_cache_min_uses", args1, number(func(s *scope) *int { return &c(s).MinUses })),
-		list("proxy_cache_bypass", texts(func(s *scope) *[]Text { return &c(s).Bypass })),
-		list("proxy_no_cache", texts(func(s *scope) *[]Text { return &c(s).NoStore })),
-		list("proxy_cache_purge", texts(func(s *scope) *[]Text { return &c(s).Purge })),
-		list("proxy_cache_use_stale", set(func(s *scope) *UseStale { return &c(s).UseStale }, useStaleWords()...)),
-		all("proxy_cache_background_update", argsFlag, flag(func(s *scope) *bool { return &c(s).Background })),
-		all("proxy_cache_revalidate", argsFlag, flag(func(s *scope) *bool { return &c(s).Revalidate })),
-		all("proxy_cache_lock", argsFlag, flag(func(s *scope) *bool { return &c(s).Lock })),
-		all("proxy_cache_lock_timeout", args1, msec(func(s *scope) *time.Duration { return &c(s).LockTimeout })),
-		all("proxy_cache_lock_age", args1, msec(func(s *scope) *time.Duration { return &c(s).LockAge })),
-		all("proxy_cache_convert_head", argsFlag, flag(func(s *scope) *bool { return &c(s).ConvertHead })),
-		all("proxy_cache_max_range_offset", args1, offset(func(s *scope) *int64 { return &c(s).MaxRangeOffset })),
-		{name: "proxy_cache_rfc", in: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &c(s).RFC }),
-			why: "weir's own: on unless written; RFC 9111 decides where nginx departs from it"},
-		{name: "proxy_cache_heuristic", in: inHTTPAll, args: args1, set: sec(func(s *scope) *time.Duration { return &c(s).Heuristic }),
-			why: "weir's own: replies are fresh for a tenth of the time since their Last-Modified, at most so long"},
-		all("proxy_force_ranges", argsFlag, flag(func(s *scope) *bool { return &c(s).ForceRanges })),
-		all("slice", args1, size(func(s *scope) *int64 { return &c(s).Slice })),
-		all("proxy_store", args1, setStore),
-		all("proxy_store_access", args1|args2|args3, setStoreAccess),
+	listSpec := func(name string, set setter) directiveSpec {
+		return directiveSpec{name: name, contexts: inHTTPAll, args: argsMore1, repeatable: true, set: set}
+	}
+	return []directiveSpec{
+		{name: "proxy_cache_path", contexts: InHTTP, args: argsMore2, repeatable: true, set: setCachePath},
+		spec("proxy_cache", args1, setCache),
+		spec("proxy_cache_key", args1, text(func(s *scope) *Text { return &c(s).Key })),
+		listSpec("proxy_cache_valid", setCacheValid),
+		listSpec("proxy_cache_methods", bitmask(func(s *scope) *CacheMethods { return &c(s).Methods },
+			keyword[CacheMethods]{"GET", CacheGet}, keyword[CacheMethods]{"HEAD", CacheHead}, keyword[CacheMethods]{"POST", CachePost})),
+		spec("proxy_cache_min_uses", args1, number(func(s *scope) *int { return &c(s).MinUses })),
+		listSpec("proxy_cache_bypass", texts(func(s *scope) *[]Text { return &c(s).Bypass })),
+		listSpec("proxy_no_cache", texts(func(s *scope) *[]Text { return &c(s).NoStore })),
+		listSpec("proxy_cache_purge", texts(func(s *scope) *[]Text { return &c(s).Purge })),
+		listSpec("proxy_cache_use_stale", bitmask(func(s *scope) *UseStale { return &c(s).UseStale }, useStaleKeywords()...)),
+		spec("proxy_cache_background_update", argsFlag, flag(func(s *scope) *bool { return &c(s).Background })),
+		spec("proxy_cache_revalidate", argsFlag, flag(func(s *scope) *bool { return &c(s).Revalidate })),
+		spec("proxy_cache_lock", argsFlag, flag(func(s *scope) *bool { return &c(s).Lock })),
+		spec("proxy_cache_lock_timeout", args1, msec(func(s *scope) *time.Duration { return &c(s).LockTimeout })),
+		spec("proxy_cache_lock_age", args1, msec(func(s *scope) *time.Duration { return &c(s).LockAge })),
+		spec("proxy_cache_convert_head", argsFlag, flag(func(s *scope) *bool { return &c(s).ConvertHead })),
+		spec("proxy_cache_max_range_offset", args1, offset(func(s *scope) *int64 { return &c(s).MaxRangeOffset })),
+		{name: "proxy_cache_rfc", contexts: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &c(s).RFC }),
+			reason: "weir's own: on unless written; RFC 9111 decides where nginx departs from it"},
+		{name: "proxy_cache_heuristic", contexts: inHTTPAll, args: args1, set: sec(func(s *scope) *time.Duration { return &c(s).Heuristic }),
+			reason: "weir's own: replies are fresh for a tenth of the time since their Last-Modified, at most so long"},
+		spec("proxy_force_ranges", argsFlag, flag(func(s *scope) *bool { return &c(s).ForceRanges })),
+		spec("slice", args1, size(func(s *scope) *int64 { return &c(s).Slice })),
+		spec("proxy_store", args1, setStore),
+		spec("proxy_store_access", args1|args2|args3, setStoreAccess),
 	}
 }
 
-func useStaleWords() []word[UseStale] {
-	return []word[UseStale]{
+func useStaleKeywords() []keyword[UseStale] {
+	return []keyword[UseStale]{
 		{"error", StaleError}, {"timeout", StaleTimeout}, {"invalid_header", StaleInvalidHeader},
 		{"updating", StaleUpdating}, {"http_500", StaleHTTP500}, {"http_502", StaleHTTP502},
 		{"http_503", StaleHTTP503}, {"http_504", StaleHTTP504}, {"http_403", StaleHTTP403},

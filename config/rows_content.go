@@ -6,68 +6,66 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// contentRows are the directives that say what becomes of a request: files,
-// redirects, access, headers.
-func contentRows() []row {
-	return join([]row{
-		{name: "root", in: inHTTPAllIf, args: args1, set: setRoot},
-		{name: "alias", in: InLocation, args: args1, set: setAlias},
-		{name: "index", in: inHTTPAll, args: argsMore1, many: true, set: setIndex, why: `a name with a ".." segment gives 404; use root or alias to reach another directory`},
-		{name: "disable_symlinks", in: inHTTPAll, args: args1 | args2, set: setSymlinks},
-		{name: "default_type", in: inHTTPAll, args: args1, set: str(func(s *scope) *string { return &s.settings.DefaultType })},
-		{name: "types", in: inHTTPAll, args: args0 | argsBlock, many: true, set: setTypes},
-		{name: "try_files", in: InServer | InLocation, args: argsMore2, set: setTryFiles,
-			why: `a name with a ".." segment counts as missing, and gives 404 as the fallback; use root or alias to reach another directory`},
-		{name: "internal", in: InLocation, args: args0, set: func(s *scope, _ *Directive) error {
+// contentDirectives returns the directives that control request handling: files, redirects, access and headers.
+func contentDirectives() []directiveSpec {
+	return concatSpecs([]directiveSpec{
+		{name: "root", contexts: inHTTPAllIf, args: args1, set: setRoot},
+		{name: "alias", contexts: InLocation, args: args1, set: setAlias},
+		{name: "index", contexts: inHTTPAll, args: argsMore1, repeatable: true, set: setIndex, reason: `a name with a ".." segment gives 404; use root or alias to reach another directory`},
+		{name: "disable_symlinks", contexts: inHTTPAll, args: args1 | args2, set: setSymlinks},
+		{name: "default_type", contexts: inHTTPAll, args: args1, set: str(func(s *scope) *string { return &s.settings.DefaultType })},
+		{name: "types", contexts: inHTTPAll, args: args0 | argsBlock, repeatable: true, set: setTypes},
+		{name: "try_files", contexts: InServer | InLocation, args: argsMore2, set: setTryFiles,
+			reason: `a name with a ".." segment counts as missing, and gives 404 as the fallback; use root or alias to reach another directory`},
+		{name: "internal", contexts: InLocation, args: args0, set: func(s *scope, _ *Directive) error {
 			s.location.Internal = true
 			return nil
 		}},
-		{name: "stub_status", in: InLocation, args: args0 | args1, set: answer(Location{StubStatus: true})},
-		{name: "ready", in: InLocation, args: args0, set: answer(Location{Ready: true}),
-			why: "weir's own: 200 while the node may get clients, else 503 with the reason"},
-		{name: "live", in: InLocation, args: args0, set: answer(Location{Live: true}),
-			why: "weir's own: 200 while the process serves"},
-		{name: "empty_gif", in: InLocation, args: args0, set: answer(Location{EmptyGIF: true})},
-		{name: "stub_status", in: InServer, state: Refused, why: "outside of a location it would answer every request of the server"},
-		{name: "error_page", in: inHTTPAllIf, args: argsMore2, many: true, set: setErrorPage},
-		{name: "recursive_error_pages", in: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.RecursiveErrorPages })},
-		{name: "limit_except", in: InLocation, args: argsMore1 | argsBlock, set: setLimitExcept},
+		{name: "stub_status", contexts: InLocation, args: args0 | args1, set: setHandler(Location{StubStatus: true})},
+		{name: "ready", contexts: InLocation, args: args0, set: setHandler(Location{Ready: true}),
+			reason: "weir's own: 200 while the node may get clients, else 503 with the reason"},
+		{name: "live", contexts: InLocation, args: args0, set: setHandler(Location{Live: true}),
+			reason: "weir's own: 200 while the process serves"},
+		{name: "empty_gif", contexts: InLocation, args: args0, set: setHandler(Location{EmptyGIF: true})},
+		{name: "stub_status", contexts: InServer, state: Refused, reason: "outside of a location it would answer every request of the server"},
+		{name: "error_page", contexts: inHTTPAllIf, args: argsMore2, repeatable: true, set: setErrorPage},
+		{name: "recursive_error_pages", contexts: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.RecursiveErrorPages })},
+		{name: "limit_except", contexts: InLocation, args: argsMore1 | argsBlock, set: setLimitExcept},
 
-		{name: "allow", in: inHTTPAll | InLimitExcept, args: args1, many: true, set: setAccess},
-		{name: "deny", in: inHTTPAll | InLimitExcept, args: args1, many: true, set: setAccess},
-		{name: "satisfy", in: inHTTPAll, args: args1, set: enum(func(s *scope) *bool { return &s.settings.SatisfyAny },
-			word[bool]{"all", false}, word[bool]{"any", true})},
-		{name: "set_real_ip_from", in: inHTTPAll, args: args1, many: true, set: setRealIPFrom},
-		{name: "real_ip_header", in: inHTTPAll, args: args1, set: str(func(s *scope) *string { return &s.settings.RealIP.Header })},
-		{name: "real_ip_recursive", in: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.RealIP.Recursive })},
+		{name: "allow", contexts: inHTTPAll | InLimitExcept, args: args1, repeatable: true, set: setAccess},
+		{name: "deny", contexts: inHTTPAll | InLimitExcept, args: args1, repeatable: true, set: setAccess},
+		{name: "satisfy", contexts: inHTTPAll, args: args1, set: enum(func(s *scope) *bool { return &s.settings.SatisfyAny },
+			keyword[bool]{"all", false}, keyword[bool]{"any", true})},
+		{name: "set_real_ip_from", contexts: inHTTPAll, args: args1, repeatable: true, set: setRealIPFrom},
+		{name: "real_ip_header", contexts: inHTTPAll, args: args1, set: str(func(s *scope) *string { return &s.settings.RealIP.Header })},
+		{name: "real_ip_recursive", contexts: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.RealIP.Recursive })},
 
-		{name: "return", in: inRewrite, args: args1 | args2, many: true, set: setReturn},
-		{name: "rewrite", in: inRewrite, args: args2 | args3, many: true, set: setRewrite,
-			why: `a resulting URI with a ".." segment gives 404 if it is served from files; use root or alias to reach another directory`},
-		{name: "set", in: inRewrite, args: args2, many: true, set: setSet},
-		{name: "break", in: inRewrite, args: args0, many: true, set: setBreak},
-		{name: "if", in: InServer | InLocation, args: argsMore1 | argsBlock, many: true, set: setIf},
-	}, filmRows(), userIDRows(), geoIPRows(), browserRows())
+		{name: "return", contexts: inRewrite, args: args1 | args2, repeatable: true, set: setReturn},
+		{name: "rewrite", contexts: inRewrite, args: args2 | args3, repeatable: true, set: setRewrite,
+			reason: `a resulting URI with a ".." segment gives 404 if it is served from files; use root or alias to reach another directory`},
+		{name: "set", contexts: inRewrite, args: args2, repeatable: true, set: setSet},
+		{name: "break", contexts: inRewrite, args: args0, repeatable: true, set: setBreak},
+		{name: "if", contexts: InServer | InLocation, args: argsMore1 | argsBlock, repeatable: true, set: setIf},
+	}, mp4Directives(), userIDDirectives(), geoIPDirectives(), browserDirectives())
 }
 
-// answer makes a content handler the one of a location, in place of one written
-// before.
-func answer(like Location) setter {
+// setHandler returns a setter that replaces the location's content handler.
+func setHandler(handler Location) setter {
 	return func(s *scope, _ *Directive) error {
-		s.location.answerLike(&like)
+		s.location.copyHandler(&handler)
 		return nil
 	}
 }
 
-// answerLike takes the content handler of another location over.
-func (l *Location) answerLike(o *Location) {
+// copyHandler replaces l's content handler with that of o.
+func (l *Location) copyHandler(o *Location) {
 	l.Proxy, l.StubStatus, l.Ready, l.Live, l.EmptyGIF, l.Films, l.API = o.Proxy, o.StubStatus, o.Ready, o.Live, o.EmptyGIF, o.Films, o.API
 	l.Metrics, l.Dashboard = o.Metrics, o.Dashboard
 }
 
 func setRoot(s *scope, d *Directive) error {
 	if s.seen["alias"] {
-		return fail(d, `is duplicate, "alias" directive was specified earlier`)
+		return directiveError(d, `is duplicate, "alias" directive was specified earlier`)
 	}
 	s.settings.Root = Root{Path: s.pathText(d)}
 	return nil
@@ -75,7 +73,7 @@ func setRoot(s *scope, d *Directive) error {
 
 func setAlias(s *scope, d *Directive) error {
 	if s.seen["root"] {
-		return fail(d, `is duplicate, "root" directive was specified earlier`)
+		return directiveError(d, `is duplicate, "root" directive was specified earlier`)
 	}
 	if s.location.Kind == MatchNamed {
 		return d.Pos.Errorf(`the "alias" directive cannot be used inside the named location`)
@@ -88,8 +86,8 @@ func setAlias(s *scope, d *Directive) error {
 	return nil
 }
 
-// pathText gives the argument as a file name that may begin with a variable. A
-// final slash matters to an alias, so it is kept.
+// pathText returns the argument as a path that may begin with a variable. It keeps a trailing slash, which is
+// significant for alias.
 func (s *scope) pathText(d *Directive) Text {
 	t := d.text(0)
 	if !strings.HasPrefix(t.Value, "/") && !strings.HasPrefix(t.Value, "$") {
@@ -98,7 +96,7 @@ func (s *scope) pathText(d *Directive) Text {
 	return t
 }
 
-// setIndex reads file names; only the last may be absolute.
+// setIndex parses index file names. Only the last should be absolute.
 func setIndex(s *scope, d *Directive) error {
 	for i, a := range d.Args {
 		if a == "" {
@@ -107,14 +105,14 @@ func setIndex(s *scope, d *Directive) error {
 		if strings.HasPrefix(a, "/") && i < len(d.Args)-1 {
 			s.warn(d.Pos, "only the last index in \"index\" directive should be absolute", "")
 		}
-		add(s, d.Name, &s.settings.Index, d.text(i))
+		appendList(s, d.Name, &s.settings.Index, d.text(i))
 	}
 	return nil
 }
 
-// setTypes reads a types block: each line is a media type and its extensions.
+// setTypes parses a types block. Each line is a media type and its extensions.
 func setTypes(s *scope, d *Directive) error {
-	if s.first("list types") {
+	if s.firstUse("list types") {
 		s.settings.Types = map[string]string{}
 	}
 	for _, line := range d.Block {
@@ -153,7 +151,7 @@ func setTryFiles(s *scope, d *Directive) error {
 	return nil
 }
 
-// setErrorPage reads "code... [=[response]] page" into one entry a code.
+// setErrorPage parses "code... [=[response]] page" into one entry per code.
 func setErrorPage(s *scope, d *Directive) error {
 	last := len(d.Args) - 1
 	codes, response := d.Args[:last], 0
@@ -178,10 +176,10 @@ func setErrorPage(s *scope, d *Directive) error {
 		}
 		e := ErrorPage{Pos: d.Pos, Code: code, Response: response, Page: d.text(last)}
 		if response == 0 && code >= 494 && code <= 497 {
-			// nginx's own codes for bad requests: clients get to see 400.
+			// These are nginx's internal codes for bad requests; clients receive 400.
 			e.Response = 400
 		}
-		add(s, d.Name, &s.settings.ErrorPages, e)
+		appendList(s, d.Name, &s.settings.ErrorPages, e)
 	}
 	return nil
 }

@@ -7,40 +7,39 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// httpRows are the directives of http and server that are not inherited into
-// locations, and the blocks.
-func httpRows() []row {
-	return []row{
-		{name: "server", in: InHTTP, args: args0 | argsBlock, many: true, set: setServer},
-		{name: "upstream", in: InHTTP, args: args1 | argsBlock, many: true, set: setUpstream},
-		{name: "map", in: InHTTP, args: args2 | argsBlock, many: true, set: setMap},
-		{name: "num_map", in: InHTTP, args: args2 | argsBlock, many: true, set: setMap},
-		{name: "geo", in: InHTTP, args: args1 | args2 | argsBlock, many: true, set: setGeo},
-		{name: "split_clients", in: InHTTP, args: args2 | argsBlock, many: true, set: setSplitClients},
-		{name: "log_format", in: InHTTP, args: argsMore2, many: true, set: setLogFormat},
-		{name: "listen", in: InServer, args: argsMore1, many: true, set: setListen},
-		{name: "server_name", in: InServer, args: argsMore1, many: true, set: setServerName},
-		{name: "location", in: InServer | InLocation, args: args1 | args2 | argsBlock, many: true, set: setLocation},
+// httpDirectives returns the block directives, and the http and server directives that locations do not inherit.
+func httpDirectives() []directiveSpec {
+	return []directiveSpec{
+		{name: "server", contexts: InHTTP, args: args0 | argsBlock, repeatable: true, set: setServer},
+		{name: "upstream", contexts: InHTTP, args: args1 | argsBlock, repeatable: true, set: setUpstream},
+		{name: "map", contexts: InHTTP, args: args2 | argsBlock, repeatable: true, set: setMap},
+		{name: "num_map", contexts: InHTTP, args: args2 | argsBlock, repeatable: true, set: setMap},
+		{name: "geo", contexts: InHTTP, args: args1 | args2 | argsBlock, repeatable: true, set: setGeo},
+		{name: "split_clients", contexts: InHTTP, args: args2 | argsBlock, repeatable: true, set: setSplitClients},
+		{name: "log_format", contexts: InHTTP, args: argsMore2, repeatable: true, set: setLogFormat},
+		{name: "listen", contexts: InServer, args: argsMore1, repeatable: true, set: setListen},
+		{name: "server_name", contexts: InServer, args: argsMore1, repeatable: true, set: setServerName},
+		{name: "location", contexts: InServer | InLocation, args: args1 | args2 | argsBlock, repeatable: true, set: setLocation},
 
-		{name: "client_header_timeout", in: inHTTPServer, args: args1, set: msec(func(s *scope) *time.Duration { return &s.shared.ClientHeaderTimeout })},
-		{name: "client_header_buffer_size", in: inHTTPServer, args: args1, set: size(func(s *scope) *int64 { return &s.shared.ClientHeaderBufferSize }),
-			state: Meaningless, why: "the buffer of a head grows by itself, as far as large_client_header_buffers allows"},
-		{name: "large_client_header_buffers", in: inHTTPServer, args: args2, set: buffers(func(s *scope) *Buffers { return &s.shared.LargeHeaderBuffers })},
-		{name: "max_headers", in: inHTTPServer, args: args1, set: number(func(s *scope) *int { return &s.shared.MaxHeaders })},
-		{name: "ignore_invalid_headers", in: inHTTPServer, args: argsFlag, set: flag(func(s *scope) *bool { return &s.shared.IgnoreInvalidHeaders })},
-		{name: "underscores_in_headers", in: inHTTPServer, args: argsFlag, set: flag(func(s *scope) *bool { return &s.shared.UnderscoresInHeaders })},
-		{name: "merge_slashes", in: inHTTPServer, args: argsFlag, set: flag(func(s *scope) *bool { return &s.shared.MergeSlashes })},
+		{name: "client_header_timeout", contexts: inHTTPServer, args: args1, set: msec(func(s *scope) *time.Duration { return &s.serverSettings.ClientHeaderTimeout })},
+		{name: "client_header_buffer_size", contexts: inHTTPServer, args: args1, set: size(func(s *scope) *int64 { return &s.serverSettings.ClientHeaderBufferSize }),
+			state: Ignored, reason: "the buffer of a head grows by itself, as far as large_client_header_buffers allows"},
+		{name: "large_client_header_buffers", contexts: inHTTPServer, args: args2, set: buffers(func(s *scope) *Buffers { return &s.serverSettings.LargeHeaderBuffers })},
+		{name: "max_headers", contexts: inHTTPServer, args: args1, set: number(func(s *scope) *int { return &s.serverSettings.MaxHeaders })},
+		{name: "ignore_invalid_headers", contexts: inHTTPServer, args: argsFlag, set: flag(func(s *scope) *bool { return &s.serverSettings.IgnoreInvalidHeaders })},
+		{name: "underscores_in_headers", contexts: inHTTPServer, args: argsFlag, set: flag(func(s *scope) *bool { return &s.serverSettings.UnderscoresInHeaders })},
+		{name: "merge_slashes", contexts: inHTTPServer, args: argsFlag, set: flag(func(s *scope) *bool { return &s.serverSettings.MergeSlashes })},
 	}
 }
 
 // setServer builds a server once the http block's own settings are complete.
 func setServer(s *scope, d *Directive) error {
-	s.after = append(s.after, func() error {
+	s.deferred = append(s.deferred, func() error {
 		srv := &Server{Pos: d.Pos, ServerSettings: s.http.ServerSettings}
 		c := s.child(d, InServer)
-		c.server, c.shared = srv, &srv.ServerSettings
+		c.server, c.serverSettings = srv, &srv.ServerSettings
 		c.walkInheriting(d.Block, &srv.Settings, &s.http.Settings)
-		if err := c.passOverQUIC(srv); err != nil {
+		if err := c.ignoreQUIC(srv); err != nil {
 			return err
 		}
 		if len(srv.Listens) == 0 {
@@ -55,7 +54,7 @@ func setServer(s *scope, d *Directive) error {
 	return nil
 }
 
-// setServerName reads the names of a server in their five forms.
+// setServerName parses server names in any of the five NameKind forms.
 func setServerName(s *scope, d *Directive) error {
 	for _, a := range d.Args {
 		if a != "" && (a[0] == '*' && (len(a) < 3 || a[1] != '.') || a == ".") {
@@ -91,7 +90,7 @@ func parseServerName(a, hostname string) ServerName {
 	}
 }
 
-// valid reports whether a name has an asterisk only where its kind says.
+// valid reports whether the name has an asterisk only where its kind allows one.
 func (n *ServerName) valid() bool {
 	if n.Kind == NameRegex {
 		return n.Name != ""
@@ -111,7 +110,7 @@ func (n *ServerName) valid() bool {
 // setLocation builds a location once the enclosing block's own settings are
 // complete.
 func setLocation(s *scope, d *Directive) error {
-	s.after = append(s.after, func() error {
+	s.deferred = append(s.deferred, func() error {
 		loc, err := newLocation(s, d)
 		if err != nil {
 			return err
@@ -120,7 +119,7 @@ func setLocation(s *scope, d *Directive) error {
 		if s.location != nil {
 			list = &s.location.Locations
 		}
-		if loc.isPath() && !s.first("location "+map[bool]string{true: "= "}[loc.Kind == MatchExact]+loc.Pattern) {
+		if loc.isPath() && !s.firstUse("location "+map[bool]string{true: "= "}[loc.Kind == MatchExact]+loc.Pattern) {
 			return d.Pos.Errorf(`duplicate location "%s"`, loc.Pattern)
 		}
 		*list = append(*list, loc)
@@ -140,26 +139,26 @@ func buildLocation(s *scope, d *Directive, loc *Location, in Context) error {
 	return nil
 }
 
-// complete applies the rules that need all of a block's own settings.
-func (s *scope) complete(outer *Settings) error {
+// finishSettings applies the rules that need all of a block's own settings.
+func (s *scope) finishSettings(outer *Settings) error {
 	own := s.settings
 	own.FilterSettings.inherit(s, &outer.FilterSettings)
-	return own.ProxySettings.checkSizes(s.block.Pos)
+	return own.ProxySettings.checkBufferSizes(s.block.Pos)
 }
 
-// newLocation reads the words of a location and checks its place.
+// newLocation parses the arguments of a location and checks its nesting.
 func newLocation(s *scope, d *Directive) (*Location, error) {
 	loc := &Location{Pos: d.Pos}
 	pattern := d.Args[len(d.Args)-1]
 	if len(d.Args) == 2 {
-		kind, ok := lookup([]word[MatchKind]{{"=", MatchExact}, {"^~", MatchNoRegex}, {"~", MatchRegex}, {"~*", MatchRegexNoCase}}, d.Args[0])
+		kind, ok := lookupKeyword([]keyword[MatchKind]{{"=", MatchExact}, {"^~", MatchNoRegex}, {"~", MatchRegex}, {"~*", MatchRegexNoCase}}, d.Args[0])
 		if !ok {
 			return nil, d.Pos.Errorf(`invalid location modifier "%s"`, d.Args[0])
 		}
 		loc.Kind, loc.Pattern = kind, pattern
 	} else {
 		loc.Kind, loc.Pattern = MatchPrefix, pattern
-		for _, m := range []word[MatchKind]{{"=", MatchExact}, {"^~", MatchNoRegex}, {"~*", MatchRegexNoCase}, {"~", MatchRegex}} {
+		for _, m := range []keyword[MatchKind]{{"=", MatchExact}, {"^~", MatchNoRegex}, {"~*", MatchRegexNoCase}, {"~", MatchRegex}} {
 			if rest, ok := strings.CutPrefix(pattern, m.name); ok {
 				loc.Kind, loc.Pattern = m.value, rest
 				break
@@ -169,11 +168,11 @@ func newLocation(s *scope, d *Directive) (*Location, error) {
 			loc.Kind = MatchNamed
 		}
 	}
-	return loc, loc.checkPlace(s.location)
+	return loc, loc.checkNesting(s.location)
 }
 
-// checkPlace refuses a location that could never match inside outer.
-func (l *Location) checkPlace(outer *Location) error {
+// checkNesting rejects a location that could never match inside outer.
+func (l *Location) checkNesting(outer *Location) error {
 	if outer == nil {
 		return nil
 	}
@@ -192,7 +191,7 @@ func (l *Location) checkPlace(outer *Location) error {
 
 func (l *Location) isRegex() bool { return l.Kind == MatchRegex || l.Kind == MatchRegexNoCase }
 
-// isPath reports whether the pattern is a path that requests are compared with.
+// isPath reports whether the pattern is a literal path (a prefix or exact match).
 func (l *Location) isPath() bool {
 	return l.Kind == MatchPrefix || l.Kind == MatchExact || l.Kind == MatchNoRegex
 }

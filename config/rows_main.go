@@ -2,31 +2,31 @@ package config
 
 import "time"
 
-// mainRows are the directives of the main context and of events.
-func mainRows() []row {
-	return []row{
-		{name: "user", in: InMain, args: args1 | args2, set: setUser},
-		{name: "worker_processes", in: InMain, args: args1, set: setWorkers,
-			why: "weir is one process; the number is that of the CPUs it uses at a time, and auto is the default"},
-		{name: "worker_rlimit_nofile", in: InMain, args: args1, set: setNofile,
-			why: "for each of `worker_processes`, as in nginx: weir may open as many files as they could together"},
-		{name: "worker_shutdown_timeout", in: InMain, args: args1, set: msec(func(s *scope) *time.Duration { return &s.main.WorkerShutdown }),
-			why: "applies to graceful shutdown and upgrades, not to reloads: a reload never closes active requests, WebSockets or TCP sessions"},
-		{name: "shutdown_delay", in: InMain, args: args1, set: msec(func(s *scope) *time.Duration { return &s.main.ShutdownDelay }),
-			why: "weir's own: after QUIT the node says that it drains, and takes clients for so long before its ports close"},
-		{name: "pid", in: InMain, args: args1, set: func(s *scope, d *Directive) error {
+// mainDirectives returns the directives of the main and events contexts.
+func mainDirectives() []directiveSpec {
+	return []directiveSpec{
+		{name: "user", contexts: InMain, args: args1 | args2, set: setUser},
+		{name: "worker_processes", contexts: InMain, args: args1, set: setWorkers,
+			reason: "weir is one process; the number is that of the CPUs it uses at a time, and auto is the default"},
+		{name: "worker_rlimit_nofile", contexts: InMain, args: args1, set: setNofile,
+			reason: "for each of `worker_processes`, as in nginx: weir may open as many files as they could together"},
+		{name: "worker_shutdown_timeout", contexts: InMain, args: args1, set: msec(func(s *scope) *time.Duration { return &s.main.WorkerShutdown }),
+			reason: "applies to graceful shutdown and upgrades, not to reloads: a reload never closes active requests, WebSockets or TCP sessions"},
+		{name: "shutdown_delay", contexts: InMain, args: args1, set: msec(func(s *scope) *time.Duration { return &s.main.ShutdownDelay }),
+			reason: "weir's own: after QUIT the node says that it drains, and takes clients for so long before its ports close"},
+		{name: "pid", contexts: InMain, args: args1, set: func(s *scope, d *Directive) error {
 			s.main.PID = s.prefixPath(d.Args[0])
 			return nil
 		}},
-		{name: "daemon", in: InMain, args: argsFlag, set: flag(func(s *scope) *bool { return &s.main.Daemon }),
-			why: "off by default, and in a systemd service of Type=notify: weir stays in the foreground"},
-		{name: "env", in: InMain, args: args1, many: true, set: setEnv},
-		{name: "error_log", in: InMain | inHTTPAll, args: argsMore1, many: true, set: setErrorLog},
-		{name: "events", in: InMain, args: args0 | argsBlock, set: func(s *scope, d *Directive) error {
+		{name: "daemon", contexts: InMain, args: argsFlag, set: flag(func(s *scope) *bool { return &s.main.Daemon }),
+			reason: "off by default, and in a systemd service of Type=notify: weir stays in the foreground"},
+		{name: "env", contexts: InMain, args: args1, repeatable: true, set: setEnv},
+		{name: "error_log", contexts: InMain | inHTTPAll, args: argsMore1, repeatable: true, set: setErrorLog},
+		{name: "events", contexts: InMain, args: args0 | argsBlock, set: func(s *scope, d *Directive) error {
 			s.child(d, InEvents).walk(d.Block)
 			return nil
 		}},
-		{name: "http", in: InMain, args: args0 | argsBlock, set: setHTTP},
+		{name: "http", contexts: InMain, args: args0 | argsBlock, set: setHTTP},
 	}
 }
 
@@ -45,7 +45,7 @@ func setWorkers(s *scope, d *Directive) error {
 	}
 	n, ok := parseNumber(d.Args[0])
 	if !ok || n == 0 {
-		return fail(d, "invalid value")
+		return directiveError(d, "invalid value")
 	}
 	s.main.WorkerProcesses = n
 	return nil
@@ -54,7 +54,7 @@ func setWorkers(s *scope, d *Directive) error {
 func setNofile(s *scope, d *Directive) error {
 	n, ok := parseNumber(d.Args[0])
 	if !ok {
-		return fail(d, "invalid number")
+		return directiveError(d, "invalid number")
 	}
 	s.main.WorkerRlimitNofile = int64(n)
 	return nil
@@ -72,15 +72,15 @@ func setEnv(s *scope, d *Directive) error {
 	return nil
 }
 
-// setHTTP walks the http block. Its default settings are nginx's, but for the
-// logs, which the main context may already have set.
+// setHTTP walks the http block. It starts from nginx's defaults, except for the error logs, which it inherits from the
+// main context.
 func setHTTP(s *scope, d *Directive) error {
 	h := &HTTP{Pos: d.Pos, Settings: defaultSettings(s.opts), ServerSettings: defaultServerSettings()}
 	h.LogFormats = []*LogFormat{combinedFormat()}
 	declare(s.builder, h, "log_format", "combined", h.LogFormats[0])
 	c := s.child(d, InHTTP)
-	c.http, c.settings, c.shared = h, &h.Settings, &h.ServerSettings
-	s.after = append(s.after, func() error {
+	c.http, c.settings, c.serverSettings = h, &h.Settings, &h.ServerSettings
+	s.deferred = append(s.deferred, func() error {
 		h.ErrorLogs = s.main.ErrorLogs
 		s.cfg.HTTP = h
 		c.walk(d.Block)

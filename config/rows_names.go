@@ -1,8 +1,8 @@
 package config
 
-// Names of settings of modules that weir does not have, where there are many.
+// Directive names of the larger nginx modules that weir lacks.
 const (
-	scriptNames = "js_context_reuse js_engine js_fetch_buffer_size js_fetch_ciphers " +
+	njsNames = "js_context_reuse js_engine js_fetch_buffer_size js_fetch_ciphers " +
 		"js_fetch_keepalive js_fetch_keepalive_requests js_fetch_keepalive_time js_fetch_keepalive_timeout " +
 		"js_fetch_max_response_buffer_size js_fetch_protocols js_fetch_proxy js_fetch_timeout " +
 		"js_fetch_trusted_certificate js_fetch_verify js_fetch_verify_depth js_import " +
@@ -52,7 +52,7 @@ const (
 		"scgi_request_buffering scgi_request_dynamic scgi_send_timeout scgi_socket_keepalive " +
 		"scgi_socket_rcvbuf scgi_socket_sndbuf scgi_store scgi_store_access scgi_temp_file_write_size " +
 		"scgi_temp_path"
-	streamScriptNames = "js_access js_context_reuse js_engine js_fetch_buffer_size js_fetch_ciphers js_fetch_keepalive " +
+	streamNJSNames = "js_access js_context_reuse js_engine js_fetch_buffer_size js_fetch_ciphers js_fetch_keepalive " +
 		"js_fetch_keepalive_requests js_fetch_keepalive_time js_fetch_keepalive_timeout " +
 		"js_fetch_max_response_buffer_size js_fetch_protocols js_fetch_proxy js_fetch_timeout " +
 		"js_fetch_trusted_certificate js_fetch_verify js_fetch_verify_depth js_filter js_import js_include " +

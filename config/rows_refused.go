@@ -2,20 +2,20 @@ package config
 
 import "slices"
 
-// refusedRows are directives of the modules that weir otherwise has. Ignoring
-// them could open a door or change replies in silence.
-func refusedRows() []row {
-	no := func(in Context, why, names string) []row {
-		return rowsOf(row{in: in, args: argsAny, state: Refused, why: why, many: true}, names)
+// refusedDirectives returns the unsupported directives of modules that weir otherwise implements. Ignoring them could
+// weaken security or silently change responses.
+func refusedDirectives() []directiveSpec {
+	specsFor := func(in Context, reason, names string) []directiveSpec {
+		return specsForNames(directiveSpec{contexts: in, args: argsAny, state: Refused, reason: reason, repeatable: true}, names)
 	}
-	unless := func(in Context, why, names string) []row {
-		return rowsOf(row{in: in, args: argsAny, state: Refused, why: why, many: true, offOK: true}, names)
+	refusedUnlessOff := func(in Context, reason, names string) []directiveSpec {
+		return specsForNames(directiveSpec{contexts: in, args: argsAny, state: Refused, reason: reason, repeatable: true, allowOff: true}, names)
 	}
-	used := func(use func(*builder) bool, rows []row) []row {
-		for i := range rows {
-			rows[i].used = use
+	onlyIfUsed := func(use func(*builder) bool, specs []directiveSpec) []directiveSpec {
+		for i := range specs {
+			specs[i].isUsed = use
 		}
-		return rows
+		return specs
 	}
 	const (
 		login   = "clients are not asked for a login, and passing them on without one would open a door"
@@ -23,31 +23,31 @@ func refusedRows() []row {
 		keys    = "keys of sessions are never written to files"
 		dynamic = "what upstreams are sent is made once for all attempts of a request"
 	)
-	return join(
-		unless(inHTTPAll|InLimitExcept, login, "auth_oidc"),
-		no(inHTTPAll, "log lines have no tags", "error_log_tag"),
-		used((*builder).servesTLS, join(
-			no(inHTTPServer, keys, "ssl_key_log"),
-			no(inHTTPServer, "names are not encrypted in the handshake", "ssl_ech_file"),
+	return concatSpecs(
+		refusedUnlessOff(inHTTPAll|InLimitExcept, login, "auth_oidc"),
+		specsFor(inHTTPAll, "log lines have no tags", "error_log_tag"),
+		onlyIfUsed((*builder).servesTLS, concatSpecs(
+			specsFor(inHTTPServer, keys, "ssl_key_log"),
+			specsFor(inHTTPServer, "names are not encrypted in the handshake", "ssl_ech_file"),
 		)),
-		used(func(b *builder) bool { return b.servesTLS() || b.passesTLS(false) || b.passesTLS(true) }, no(InMain, openssl, "ssl_engine")),
-		used(func(b *builder) bool { return b.passesTLS(false) }, no(inHTTPAll, keys, "proxy_ssl_key_log")),
-		used(func(b *builder) bool { return b.passesTLS(true) }, no(inHTTPAll, keys, "grpc_ssl_key_log")),
-		used(func(b *builder) bool { return b.passes(false) },
-			unless(inHTTPAll, dynamic, "proxy_request_dynamic")),
-		used(func(b *builder) bool { return b.passes(true) },
-			unless(inHTTPAll, dynamic, "grpc_request_dynamic")),
+		onlyIfUsed(func(b *builder) bool { return b.servesTLS() || b.hasTLSProxyPass(false) || b.hasTLSProxyPass(true) }, specsFor(InMain, openssl, "ssl_engine")),
+		onlyIfUsed(func(b *builder) bool { return b.hasTLSProxyPass(false) }, specsFor(inHTTPAll, keys, "proxy_ssl_key_log")),
+		onlyIfUsed(func(b *builder) bool { return b.hasTLSProxyPass(true) }, specsFor(inHTTPAll, keys, "grpc_ssl_key_log")),
+		onlyIfUsed(func(b *builder) bool { return b.hasProxyPass(false) },
+			refusedUnlessOff(inHTTPAll, dynamic, "proxy_request_dynamic")),
+		onlyIfUsed(func(b *builder) bool { return b.hasProxyPass(true) },
+			refusedUnlessOff(inHTTPAll, dynamic, "grpc_request_dynamic")),
 	)
 }
 
-// passes tells whether requests are passed on, by gRPC or by HTTP.
-func (b *builder) passes(grpc bool) bool {
-	return slices.ContainsFunc(b.proxies(), func(p *ProxyPass) bool { return p.GRPC == grpc })
+// hasProxyPass reports whether the configuration has a grpc_pass (if grpc is set) or a proxy_pass.
+func (b *builder) hasProxyPass(grpc bool) bool {
+	return slices.ContainsFunc(b.proxyPasses(), func(p *ProxyPass) bool { return p.GRPC == grpc })
 }
 
-// passesTLS is passes with TLS.
-func (b *builder) passesTLS(grpc bool) bool {
-	return slices.ContainsFunc(b.proxies(), func(p *ProxyPass) bool { return p.GRPC == grpc && (p.TLS || p.Vars) })
+// hasTLSProxyPass is like hasProxyPass, but counts only directives that may use TLS.
+func (b *builder) hasTLSProxyPass(grpc bool) bool {
+	return slices.ContainsFunc(b.proxyPasses(), func(p *ProxyPass) bool { return p.GRPC == grpc && (p.TLS || p.Vars) })
 }
 
 func (b *builder) servesTLS() bool {
@@ -56,82 +56,80 @@ func (b *builder) servesTLS() bool {
 	})
 }
 
-// refusedModuleRows are the directives of nginx's modules that weir does not
-// have at all: those that put a module to work.
-func refusedModuleRows() []row {
-	no := func(in Context, why, names string) []row {
-		return rowsOf(row{in: in, args: argsAny, state: Refused, why: why, many: true}, names)
+// refusedModuleDirectives returns the directives that would enable an nginx module that weir lacks.
+func refusedModuleDirectives() []directiveSpec {
+	specsFor := func(in Context, reason, names string) []directiveSpec {
+		return specsForNames(directiveSpec{contexts: in, args: argsAny, state: Refused, reason: reason, repeatable: true}, names)
 	}
-	unless := func(in Context, why, names string) []row {
-		return rowsOf(row{in: in, args: argsAny, state: Refused, why: why, many: true, offOK: true}, names)
+	refusedUnlessOff := func(in Context, reason, names string) []directiveSpec {
+		return specsForNames(directiveSpec{contexts: in, args: argsAny, state: Refused, reason: reason, repeatable: true, allowOff: true}, names)
 	}
-	return join(
-		no(InLocation, media, "f4f hls"),
-		unless(InLocation, media, "image_filter"),
-		unless(inHTTPAll, readOnly, "dav_methods"),
-		no(InLocation|InLimitExcept, code, "perl"),
-		no(inHTTPAll|InLocationIf|InLimitExcept, code, "js_access js_body_filter js_content js_header_filter js_periodic"),
-		unless(inHTTPAll, sessions, "session_log"),
-		no(InLocation, "api has replaced it", "status upstream_conf"),
-		no(InHTTP|InServer, fetching, "acme_certificate"),
-		unless(inHTTPAll, traces, "otel_trace"),
-		no(InLocation|InLocationIf, memcached, "memcached_pass"),
-		no(InLocation|InLocationIf, fastcgi, "fastcgi_pass"),
-		no(InLocation|InLocationIf, uwsgi, "uwsgi_pass"),
-		no(InLocation|InLocationIf, scgi, "scgi_pass"),
-		no(InMain, "it is no mail proxy", "mail"),
+	return concatSpecs(
+		specsFor(InLocation, reasonMedia, "f4f hls"),
+		refusedUnlessOff(InLocation, reasonMedia, "image_filter"),
+		refusedUnlessOff(inHTTPAll, reasonReadOnly, "dav_methods"),
+		specsFor(InLocation|InLimitExcept, reasonScripting, "perl"),
+		specsFor(inHTTPAll|InLocationIf|InLimitExcept, reasonScripting, "js_access js_body_filter js_content js_header_filter js_periodic"),
+		refusedUnlessOff(inHTTPAll, reasonSessionLog, "session_log"),
+		specsFor(InLocation, "api has replaced it", "status upstream_conf"),
+		specsFor(InHTTP|InServer, reasonACME, "acme_certificate"),
+		refusedUnlessOff(inHTTPAll, reasonTracing, "otel_trace"),
+		specsFor(InLocation|InLocationIf, reasonMemcached, "memcached_pass"),
+		specsFor(InLocation|InLocationIf, reasonFastCGI, "fastcgi_pass"),
+		specsFor(InLocation|InLocationIf, reasonUWSGI, "uwsgi_pass"),
+		specsFor(InLocation|InLocationIf, reasonSCGI, "scgi_pass"),
+		specsFor(InMain, "it is no mail proxy", "mail"),
 	)
 }
 
-// Why modules are missing.
+// Reasons reported for missing modules.
 const (
-	media     = "media files are served as they are"
-	readOnly  = "files are only read"
-	code      = "configuration does not run programs"
-	sessions  = "sessions are not logged"
-	fetching  = "certificates are not fetched by weir itself"
-	traces    = "traces are not exported"
-	memcached = "upstreams are spoken to by HTTP, not the protocol of memcached"
-	fastcgi   = "upstreams are spoken to by HTTP, not FastCGI"
-	uwsgi     = "upstreams are spoken to by HTTP, not uwsgi"
-	scgi      = "upstreams are spoken to by HTTP, not SCGI"
+	reasonMedia      = "media files are served as they are"
+	reasonReadOnly   = "files are only read"
+	reasonScripting  = "configuration does not run programs"
+	reasonSessionLog = "sessions are not logged"
+	reasonACME       = "certificates are not fetched by weir itself"
+	reasonTracing    = "traces are not exported"
+	reasonMemcached  = "upstreams are spoken to by HTTP, not the protocol of memcached"
+	reasonFastCGI    = "upstreams are spoken to by HTTP, not FastCGI"
+	reasonUWSGI      = "upstreams are spoken to by HTTP, not uwsgi"
+	reasonSCGI       = "upstreams are spoken to by HTTP, not SCGI"
 )
 
-// idleRows are the settings of the modules that weir does not have. What puts
-// such a module to work is refused, and a variable that only it would set is
-// unknown where it is used; without either, they say nothing.
-func idleRows() []row {
-	no := func(in Context, why, names string) []row {
-		return rowsOf(row{in: in, args: argsAny, state: Meaningless, why: why, many: true, idle: true}, names)
+// unusedModuleDirectives returns the settings of modules that weir lacks. They can be ignored silently: directives that
+// enable such a module are refused, and its variables are reported as unknown where they are used.
+func unusedModuleDirectives() []directiveSpec {
+	specsFor := func(in Context, reason, names string) []directiveSpec {
+		return specsForNames(directiveSpec{contexts: in, args: argsAny, state: Ignored, reason: reason, repeatable: true, silent: true}, names)
 	}
-	block := func(in Context, why, names string) []row {
-		return rowsOf(row{in: in, args: argsAny | argsBlock, state: Meaningless, why: why, many: true, idle: true}, names)
+	block := func(in Context, reason, names string) []directiveSpec {
+		return specsForNames(directiveSpec{contexts: in, args: argsAny | argsBlock, state: Ignored, reason: reason, repeatable: true, silent: true}, names)
 	}
 	const (
 		login    = "clients are not asked for a login"
 		variable = "it only sets variables, which weir does not have"
 	)
-	return join(
+	return concatSpecs(
 		block(InHTTP, login, "oidc_provider"),
-		no(InHTTP, "limit_conn_zone has replaced it", "limit_zone"),
-		no(inHTTPAll, media, "f4f_buffer_size hls_buffers hls_forward_args hls_fragment hls_mp4_buffer_size hls_mp4_max_buffer_size "+
+		specsFor(InHTTP, "limit_conn_zone has replaced it", "limit_zone"),
+		specsFor(inHTTPAll, reasonMedia, "f4f_buffer_size hls_buffers hls_forward_args hls_fragment hls_mp4_buffer_size hls_mp4_max_buffer_size "+
 			"image_filter_buffer image_filter_interlace image_filter_jpeg_quality image_filter_sharpen "+
 			"image_filter_transparency image_filter_webp_quality"),
-		no(inHTTPAll, readOnly, "create_full_put_path dav_access min_delete_depth"),
-		no(InHTTP, code, "perl_modules perl_require perl_set"),
-		no(InMain|inHTTPAll|InLocationIf|InLimitExcept, code, scriptNames),
-		no(InHTTP, sessions, "session_log_format session_log_zone"),
-		no(inHTTPAll, "api has replaced it", "status_format"),
-		block(InHTTP, fetching, "acme_issuer"),
-		no(InHTTP|InServer, fetching, "acme_shared_zone"),
-		block(InHTTP, traces, "otel_exporter"),
-		no(InHTTP, traces, "otel_service_name otel_resource_attr"),
-		no(inHTTPAll, traces, "otel_trace_context otel_span_name otel_span_attr"),
-		no(inHTTPAllIf, memcached, memcachedNames),
-		no(InHTTP, "upstreams are spoken to by HTTP, not FastCGI, uwsgi or SCGI", "fastcgi_cache_path uwsgi_cache_path scgi_cache_path"),
-		no(inHTTPAllIf, fastcgi, fastcgiNames),
-		no(inHTTPAllIf, uwsgi, uwsgiNames),
-		no(inHTTPAllIf, scgi, scgiNames),
+		specsFor(inHTTPAll, reasonReadOnly, "create_full_put_path dav_access min_delete_depth"),
+		specsFor(InHTTP, reasonScripting, "perl_modules perl_require perl_set"),
+		specsFor(InMain|inHTTPAll|InLocationIf|InLimitExcept, reasonScripting, njsNames),
+		specsFor(InHTTP, reasonSessionLog, "session_log_format session_log_zone"),
+		specsFor(inHTTPAll, "api has replaced it", "status_format"),
+		block(InHTTP, reasonACME, "acme_issuer"),
+		specsFor(InHTTP|InServer, reasonACME, "acme_shared_zone"),
+		block(InHTTP, reasonTracing, "otel_exporter"),
+		specsFor(InHTTP, reasonTracing, "otel_service_name otel_resource_attr"),
+		specsFor(inHTTPAll, reasonTracing, "otel_trace_context otel_span_name otel_span_attr"),
+		specsFor(inHTTPAllIf, reasonMemcached, memcachedNames),
+		specsFor(InHTTP, "upstreams are spoken to by HTTP, not FastCGI, uwsgi or SCGI", "fastcgi_cache_path uwsgi_cache_path scgi_cache_path"),
+		specsFor(inHTTPAllIf, reasonFastCGI, fastcgiNames),
+		specsFor(inHTTPAllIf, reasonUWSGI, uwsgiNames),
+		specsFor(inHTTPAllIf, reasonSCGI, scgiNames),
 		block(InMain, "there is no licence to report", "mgmt"),
 	)
 }

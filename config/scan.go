@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// ScanPaths returns the possible values of the directives pid and data in a configuration that Load rejects. It looks at
-// each line by itself and follows includes, so an error does not hide what comes after it. The results are guesses: any
-// word that follows "pid" or "data" is among them.
+// ScanPaths returns candidate values of the pid and data directives in a configuration that Load rejects. It scans each
+// line separately and follows includes, so an error does not hide later lines. The results are guesses: they include
+// any word that follows "pid" or "data".
 func ScanPaths(opts Options) (pids, dirs []string) {
-	o, err := opts.complete()
+	o, err := opts.withDefaults()
 	if err != nil {
 		return nil, nil
 	}
@@ -32,11 +32,11 @@ func ScanPaths(opts Options) (pids, dirs []string) {
 			for _, m := range directive.FindAllStringSubmatch(comment.ReplaceAllString(line, ""), -1) {
 				switch value := m[2] + m[3] + m[4]; m[1] {
 				case "pid":
-					pids = append(pids, absolute(o.Prefix, value))
+					pids = append(pids, absPath(o.Prefix, value))
 				case "data":
-					dirs = append(dirs, absolute(o.Prefix, value))
+					dirs = append(dirs, absPath(o.Prefix, value))
 				default:
-					names, _ := o.Glob(absolute(filepath.Dir(o.File), value)) // a bad pattern matches nothing
+					names, _ := o.Glob(absPath(filepath.Dir(o.File), value)) // a bad pattern matches nothing
 					for _, name := range names {
 						read(name)
 					}

@@ -1,23 +1,21 @@
 package config
 
-// SecureLink are the settings of $secure_link.
+// SecureLink holds the settings behind $secure_link.
 type SecureLink struct {
-	Link   Text   // hash and time that the request brings
-	MD5    Text   // what is hashed
-	Secret string // the older way, where the path holds the hash; the others are empty then
+	Link   Text   // hash and expiry time supplied by the request
+	MD5    Text   // the expression to hash
+	Secret string // legacy mode, with the hash in the path; the other fields are then empty
 }
 
-// secureLinkRows are the directives of signed links.
-func secureLinkRows() []row {
-	return []row{
-		{name: "secure_link", in: inHTTPAll, args: args1, set: setSecureLink},
-		{name: "secure_link_md5", in: inHTTPAll, args: args1, set: setSecureLink},
-		{name: "secure_link_secret", in: inHTTPAll, args: args1, set: setSecureLink},
+func secureLinkDirectives() []directiveSpec {
+	return []directiveSpec{
+		{name: "secure_link", contexts: inHTTPAll, args: args1, set: setSecureLink},
+		{name: "secure_link_md5", contexts: inHTTPAll, args: args1, set: setSecureLink},
+		{name: "secure_link_secret", contexts: inHTTPAll, args: args1, set: setSecureLink},
 	}
 }
 
-// setSecureLink reads any of the three. Those of one way take the place of an
-// outer block's of the other.
+// setSecureLink handles all three directives. Directives of one mode override inherited settings of the other.
 func setSecureLink(s *scope, d *Directive) error {
 	l := &s.settings.SecureLink
 	if s.seen["secure_link_secret"] && (s.seen["secure_link"] || s.seen["secure_link_md5"]) {

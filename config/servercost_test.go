@@ -5,11 +5,11 @@ import (
 	"testing"
 )
 
-// BenchmarkServerLines writes a state file of a thousand servers, and reads it: it is written anew at each change.
+// BenchmarkServerLines writes and reads a state file with 1000 servers. The file is rewritten on every change.
 func BenchmarkServerLines(b *testing.B) {
 	var lines []ServerLine
 	for i := range 1000 {
-		s := ServerLine{Address: fmt.Sprintf("10.0.%d.%d:80", i>>8, i&255), ServerParams: UnwrittenParams()}
+		s := ServerLine{Address: fmt.Sprintf("10.0.%d.%d:80", i>>8, i&255), ServerParams: DefaultServerParams()}
 		s.Weight, s.MaxConns, s.Backup = 2, i, i%2 > 0
 		lines = append(lines, s)
 	}

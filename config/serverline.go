@@ -11,31 +11,32 @@ import (
 	"time"
 )
 
-// ServerLine is a server line of an upstream, by whichever way it came: from a file, or by what nodes agreed on.
+// ServerLine is a server line of an upstream, from either a file or the replicated state.
 type ServerLine struct {
 	Address string `json:"name"`              // as written, without parameters
-	Service string `json:"service,omitempty"` // of SRV records
-	Resolve bool   `json:"resolve,omitempty"` // the name is followed while weir runs
+	Service string `json:"service,omitempty"` // SRV service name
+	Resolve bool   `json:"resolve,omitempty"` // re-resolve the name at run time
 	ServerParams
 }
 
-// ServerParams are the parameters of a server line that can be changed while it serves. Here each of them is defined, for
-// configurations, state files, operators and what nodes agree on: its tag and paramNames have the name by which it is read and written.
+// ServerParams holds the server parameters that can be changed at run time. It is the single definition used by
+// configurations, state files, operator commands and the replicated state. The struct tags and paramNames hold the
+// external names.
 type ServerParams struct {
 	Weight      int           `json:"weight"`              // at least 1
-	MaxConns    int           `json:"max_conns,omitempty"` // requests in work at most; 0: no limit
-	MaxFails    int           `json:"max_fails"`           // failures that shut it out; 0: never
+	MaxConns    int           `json:"max_conns,omitempty"` // maximum active requests; 0 is unlimited
+	MaxFails    int           `json:"max_fails"`           // failures that mark the server unavailable; 0 disables
 	FailTimeout time.Duration `json:"fail_timeout"`
-	SlowStart   time.Duration `json:"slow_start,omitempty"` // from turning usable to the full weight; 0: at once
+	SlowStart   time.Duration `json:"slow_start,omitempty"` // ramp-up time to full weight; 0 disables
 	Route       string        `json:"route,omitempty" fingerprint:"last"`
 	Backup      bool          `json:"backup,omitempty"`
 	Down        bool          `json:"down,omitempty"`
-	Drain       bool          `json:"drain,omitempty"` // only requests that are bound to it
+	Drain       bool          `json:"drain,omitempty"` // accept only requests that are bound to this server
 }
 
-// GivenParams are some parameters of a server line: what is nil is not given. Its fields have the names that ServerLine has
-// for them. People write times like "10s"; programs count them.
-type GivenParams[Time time.Duration | string] struct {
+// OptionalParams is a partial set of server parameters, in which nil means unspecified. Its fields have the same names
+// as in ServerLine. Time is string for human-readable values like "10s", and time.Duration otherwise.
+type OptionalParams[Time time.Duration | string] struct {
 	Service     *string `json:"service,omitempty"`
 	Resolve     *bool   `json:"resolve,omitempty"`
 	Weight      *int    `json:"weight,omitempty"`
@@ -49,15 +50,15 @@ type GivenParams[Time time.Duration | string] struct {
 	Drain       *bool   `json:"drain,omitempty"`
 }
 
-// ServerEdit changes the parameters of a server line that are given. Service and Resolve never are.
-type ServerEdit = GivenParams[time.Duration]
+// ServerEdit is a change to the non-nil parameters of a server line. Service and Resolve are always nil.
+type ServerEdit = OptionalParams[time.Duration]
 
-// UnwrittenParams are those of a line with nothing but an address.
-func UnwrittenParams() ServerParams {
+// DefaultServerParams returns the parameters of a server line that has only an address.
+func DefaultServerParams() ServerParams {
 	return ServerParams{Weight: 1, MaxFails: 1, FailTimeout: 10 * time.Second}
 }
 
-// Check tells what makes no sense in any upstream.
+// Check returns an error for values that are invalid in any upstream.
 func (p *ServerParams) Check() error {
 	switch {
 	case p.Weight < 1 || p.Weight > math.MaxInt32:
@@ -68,22 +69,22 @@ func (p *ServerParams) Check() error {
 	return nil
 }
 
-// firstParam is where in GivenParams the fields of ServerParams begin; they stand in the same order. Fields are found by
-// their places where thousands of lines are gone through: to find one by its name takes a hundred times as long.
-const firstParam = 2
+// firstParamIndex is the index in OptionalParams at which the fields of ServerParams begin, in the same order. Fields
+// are accessed by index because thousands of lines are processed and lookup by name is 100 times slower.
+const firstParamIndex = 2
 
-// Edit makes a change.
+// Edit applies the non-nil fields of e to p.
 func (p *ServerParams) Edit(e *ServerEdit) {
 	to, from := reflect.ValueOf(p).Elem(), reflect.ValueOf(e).Elem()
 	for i := range to.NumField() {
-		if v := from.Field(firstParam + i); !v.IsNil() {
+		if v := from.Field(firstParamIndex + i); !v.IsNil() {
 			to.Field(i).Set(v.Elem())
 		}
 	}
 }
 
-// With returns the parameters that are given in p or in o, whose word is the last.
-func (p GivenParams[T]) With(o *GivenParams[T]) GivenParams[T] {
+// Merge returns the parameters that are set in p or o. Values in o take precedence.
+func (p OptionalParams[T]) Merge(o *OptionalParams[T]) OptionalParams[T] {
 	to, from := reflect.ValueOf(&p).Elem(), reflect.ValueOf(o).Elem()
 	for i := range to.NumField() {
 		if v := from.Field(i); !v.IsNil() {
@@ -93,14 +94,14 @@ func (p GivenParams[T]) With(o *GivenParams[T]) GivenParams[T] {
 	return p
 }
 
-// paramNames are the names in the tags of GivenParams, which take long to be read.
+// paramNames returns the names in the struct tags of OptionalParams, which are slow to read by reflection.
 func paramNames() [11]string {
 	return [...]string{"service", "resolve", "weight", "max_conns", "max_fails", "fail_timeout", "slow_start", "route", "backup", "down", "drain"}
 }
 
-// parameter finds a field of ServerParams or GivenParams by the name that a configuration has for it, as a pointer; nil:
-// there is none.
-func parameter(of any, name string) any {
+// paramField returns a pointer to the field of a ServerParams or OptionalParams with the given configuration name, or
+// nil if there is none.
+func paramField(of any, name string) any {
 	v, names := reflect.ValueOf(of).Elem(), paramNames()
 	if i := slices.Index(names[len(names)-v.NumField():], name); i >= 0 {
 		return v.Field(i).Addr().Interface()
@@ -108,22 +109,22 @@ func parameter(of any, name string) any {
 	return nil
 }
 
-// Written returns the parameters of a line that are not as they are unwritten. They point into the line.
-func (s *ServerLine) Written() (p GivenParams[string]) {
+// NonDefaultParams returns the parameters that differ from their defaults. The result points into s.
+func (s *ServerLine) NonDefaultParams() (p OptionalParams[string]) {
 	if s.Service != "" {
 		p.Service = &s.Service
 	}
 	if s.Resolve {
 		p.Resolve = &s.Resolve
 	}
-	unwritten := UnwrittenParams()
-	if s.ServerParams == unwritten { // as mostly
+	defaults := DefaultServerParams()
+	if s.ServerParams == defaults { // common case
 		return p
 	}
-	line, plain, given := reflect.ValueOf(&s.ServerParams).Elem(), reflect.ValueOf(&unwritten).Elem(), reflect.ValueOf(&p).Elem()
+	line, defaultValues, given := reflect.ValueOf(&s.ServerParams).Elem(), reflect.ValueOf(&defaults).Elem(), reflect.ValueOf(&p).Elem()
 	for i := range line.NumField() {
 		v := line.Field(i)
-		if v.Equal(plain.Field(i)) {
+		if v.Equal(defaultValues.Field(i)) {
 			continue
 		}
 		at := v.Addr()
@@ -131,13 +132,13 @@ func (s *ServerLine) Written() (p GivenParams[string]) {
 			text := strconv.Itoa(int(*d/time.Second)) + "s"
 			at = reflect.ValueOf(&text)
 		}
-		given.Field(firstParam + i).Set(at)
+		given.Field(firstParamIndex + i).Set(at)
 	}
 	return p
 }
 
-// Words returns the parameters as a server line has them. Marks that are false are written "down=off".
-func (p *GivenParams[T]) Words() (words []string) {
+// Args formats the parameters as arguments of a server line. False flags are written like "down=off".
+func (p *OptionalParams[T]) Args() (words []string) {
 	v := reflect.ValueOf(p).Elem()
 	for i, word := range paramNames() {
 		if v.Field(i).IsNil() {
@@ -160,36 +161,36 @@ func (p *GivenParams[T]) Words() (words []string) {
 	return words
 }
 
-// ParseParams reads what Words writes, and so what a server line has behind its address. Whether the values make sense is
-// for an upstream to say.
-func ParseParams(words []string) (p GivenParams[string], err error) {
+// ParseParams parses the output of Args: the arguments that follow the address in a server line. Validating the values
+// is left to the upstream.
+func ParseParams(words []string) (p OptionalParams[string], err error) {
 	for _, word := range words {
-		name, value, valued := strings.Cut(word, "=")
+		name, value, hasValue := strings.Cut(word, "=")
 		given, ok := false, false
-		switch at := parameter(&p, name).(type) {
+		switch at := paramField(&p, name).(type) {
 		case **int:
 			var n int
 			n, err = strconv.Atoi(value)
 			given, ok, *at = *at != nil, err == nil, &n
 		case **string:
-			given, ok, *at = *at != nil, valued, &value
+			given, ok, *at = *at != nil, hasValue, &value
 		case **bool:
 			on := value != "off"
-			given, ok, *at = *at != nil, !valued || value == "on" || !on, &on
+			given, ok, *at = *at != nil, !hasValue || value == "on" || !on, &on
 		}
 		switch {
 		case !ok:
-			return GivenParams[string]{}, fmt.Errorf("invalid parameter %q", word)
+			return OptionalParams[string]{}, fmt.Errorf("invalid parameter %q", word)
 		case given:
-			return GivenParams[string]{}, fmt.Errorf("parameter %q is given twice", name)
+			return OptionalParams[string]{}, fmt.Errorf("parameter %q is given twice", name)
 		}
 	}
 	return p, nil
 }
 
-// setUpstreamServer reads a server line of an upstream.
+// setUpstreamServer parses a server line of an upstream.
 func setUpstreamServer(s *scope, d *Directive) error {
-	line, err := s.upstream.server(d)
+	line, err := s.upstream.parseServerDirective(d)
 	if err != nil {
 		return err
 	}
@@ -197,17 +198,18 @@ func setUpstreamServer(s *scope, d *Directive) error {
 	return nil
 }
 
-// ParseServer reads a server line that was not written into the block: its words, the address first. Errors are those of a
-// line in the file, without a place. Unlike there, a parameter may be written out with its zero value.
+// ParseServer parses the arguments, address first, of a server line that does not come from the configuration file. It
+// returns the same errors as for the file, but without a position. Unlike in the file, a parameter may be given its
+// zero value explicitly.
 func (u *Upstream) ParseServer(words []string) (UpstreamServer, error) {
 	if len(words) == 0 || words[0] == "" {
 		return UpstreamServer{}, (&Error{Msg: `no address of a server`})
 	}
 	args := append(words[:1:1], slices.DeleteFunc(slices.Clone(words[1:]), isZeroParam)...)
-	return u.server(&Directive{Name: "server", Args: args})
+	return u.parseServerDirective(&Directive{Name: "server", Args: args})
 }
 
-// isZeroParam reports whether word switches an optional parameter off, which every upstream allows.
+// isZeroParam reports whether word turns off an optional parameter, which every upstream allows.
 func isZeroParam(word string) bool {
 	if value, ok := strings.CutPrefix(word, "slow_start="); ok {
 		d, ok := parseTime(value, true)
@@ -216,16 +218,15 @@ func isZeroParam(word string) bool {
 	return slices.Contains([]string{"backup=off", "down=off", "drain=off", "resolve=off", "route=", "service="}, word)
 }
 
-// server reads a server line.
-func (u *Upstream) server(d *Directive) (UpstreamServer, error) {
-	hp, bad := parseHostPort(d.Args[0], 80, false)
-	if bad != "" {
-		return UpstreamServer{}, d.Pos.Errorf(`%s in upstream "%s"`, bad, d.Args[0])
+func (u *Upstream) parseServerDirective(d *Directive) (UpstreamServer, error) {
+	hp, errMsg := parseHostPort(d.Args[0], 80, false)
+	if errMsg != "" {
+		return UpstreamServer{}, d.Pos.Errorf(`%s in upstream "%s"`, errMsg, d.Args[0])
 	}
 	line := UpstreamServer{Pos: d.Pos, Address: d.Args[0], Host: hp.host, Port: hp.port, PortSet: hp.portSet, Unix: hp.unix,
-		ServerParams: UnwrittenParams()}
+		ServerParams: DefaultServerParams()}
 	for _, p := range d.Args[1:] {
-		if err := u.param(&line, d, p); err != nil {
+		if err := u.parseServerParam(&line, d, p); err != nil {
 			return UpstreamServer{}, err
 		}
 	}
@@ -235,25 +236,24 @@ func (u *Upstream) server(d *Directive) (UpstreamServer, error) {
 	return line, line.checkService(d)
 }
 
-// ParseEdit reads a change of parameters, as they are written in a server line. Those without a value may be taken back by
-// "=off", and a route by "route=".
+// ParseEdit parses a parameter change in server line syntax. "=off" clears a flag, and "route=" clears the route.
 func (u *Upstream) ParseEdit(words []string) (e ServerEdit, err error) {
 	d := &Directive{Name: "server"}
 	for _, word := range words {
 		line := &UpstreamServer{}
-		name, value, valued := strings.Cut(word, "=")
-		_, mark := parameter(&line.ServerParams, name).(*bool)
+		name, value, hasValue := strings.Cut(word, "=")
+		_, isFlag := paramField(&line.ServerParams, name).(*bool)
 		switch {
 		case name == "resolve" || name == "service":
 			err = d.Pos.Errorf(`parameter "%s" cannot be changed`, name)
 		case isZeroParam(word):
-		case mark && valued && value != "on":
+		case isFlag && hasValue && value != "on":
 			err = d.Pos.Errorf(`invalid parameter "%s"`, word)
-		case mark:
+		case isFlag:
 			word = name
 			fallthrough
 		default:
-			err = u.param(line, d, word)
+			err = u.parseServerParam(line, d, word)
 		}
 		if err != nil {
 			return ServerEdit{}, err
@@ -263,7 +263,7 @@ func (u *Upstream) ParseEdit(words []string) (e ServerEdit, err error) {
 		if !at.IsNil() {
 			return ServerEdit{}, d.Pos.Errorf(`parameter "%s" is given twice`, name)
 		}
-		at.Set(reflect.ValueOf(parameter(&line.ServerParams, name)))
+		at.Set(reflect.ValueOf(paramField(&line.ServerParams, name)))
 	}
 	if len(words) == 0 {
 		return ServerEdit{}, d.Pos.Errorf("no parameter to change")
@@ -271,27 +271,26 @@ func (u *Upstream) ParseEdit(words []string) (e ServerEdit, err error) {
 	return e, nil
 }
 
-// param reads a parameter of a server line.
-func (u *Upstream) param(line *UpstreamServer, d *Directive, p string) error {
-	if u.Stream && strings.HasPrefix(p, "route=") { // there are no cookies that would name it
+// parseServerParam parses one parameter of a server line and checks that the upstream supports it.
+func (u *Upstream) parseServerParam(line *UpstreamServer, d *Directive, p string) error {
+	if u.Stream && strings.HasPrefix(p, "route=") { // stream has no cookies to carry a route
 		return d.Pos.Errorf(`invalid parameter "%s"`, p)
 	}
-	if u.Method.unfit(p) {
+	if u.Method.rejectsParam(p) {
 		return d.Pos.Errorf(`balancing method does not support parameter "%s"`, p)
 	}
-	ok, err := line.param(d, p)
-	if err == errNoParameter || err == nil && !ok {
+	ok, err := line.parseParam(d, p)
+	if err == errUnknownParam || err == nil && !ok {
 		return d.Pos.Errorf(`invalid parameter "%s"`, p)
 	}
 	return err
 }
 
-// errNoParameter says that a server line has no such parameter.
-var errNoParameter = errors.New("no parameter")
+var errUnknownParam = errors.New("no parameter")
 
-func (u *UpstreamServer) param(d *Directive, p string) (ok bool, err error) {
-	name, v, valued := strings.Cut(p, "=")
-	at := parameter(&u.ServerParams, name)
+func (u *UpstreamServer) parseParam(d *Directive, p string) (ok bool, err error) {
+	name, v, hasValue := strings.Cut(p, "=")
+	at := paramField(&u.ServerParams, name)
 	switch name {
 	case "service":
 		at = &u.Service
@@ -315,15 +314,15 @@ func (u *UpstreamServer) param(d *Directive, p string) (ok bool, err error) {
 		}
 		return true, nil
 	case *bool:
-		if !valued {
+		if !hasValue {
 			*at = true
 			return true, nil
 		}
 	}
-	return false, errNoParameter
+	return false, errUnknownParam
 }
 
-// checkService applies what service= asks of the rest of the line.
+// checkService checks that the rest of the line is compatible with service=.
 func (u *UpstreamServer) checkService(d *Directive) error {
 	if u.Service == "" {
 		return nil
@@ -339,7 +338,7 @@ func (u *UpstreamServer) checkService(d *Directive) error {
 	return nil
 }
 
-// Line returns the line without what its address means.
+// Line returns the server line without the parsed address fields.
 func (u *UpstreamServer) Line() ServerLine {
 	return ServerLine{Address: u.Address, Service: u.Service, Resolve: u.Resolve, ServerParams: u.ServerParams}
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestParseParams: what people write of a server is read and written as in a server line.
+// Server parameters are parsed and formatted in server line syntax.
 func TestParseParams(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ in, out, fails string }{
@@ -26,17 +26,17 @@ func TestParseParams(t *testing.T) {
 		if err != nil {
 			said = err.Error()
 		}
-		if out := strings.Join(p.Words(), " "); out != c.out || said != c.fails {
+		if out := strings.Join(p.Args(), " "); out != c.out || said != c.fails {
 			t.Errorf("%q: %q, %q", c.in, out, said)
 		}
 	}
 }
 
-// TestPlacesOfParams: the fields of the two lists of parameters stand in the same order.
-func TestPlacesOfParams(t *testing.T) {
+// ServerParams and OptionalParams must list their fields in the same order.
+func TestParamFieldOrder(t *testing.T) {
 	t.Parallel()
 	params, given := reflect.TypeFor[ServerParams](), reflect.TypeFor[ServerEdit]()
-	if given.NumField() != firstParam+params.NumField() {
+	if given.NumField() != firstParamIndex+params.NumField() {
 		t.Fatalf("%d and %d fields", params.NumField(), given.NumField())
 	}
 	name := func(field reflect.StructField) string {
@@ -44,7 +44,7 @@ func TestPlacesOfParams(t *testing.T) {
 		return name
 	}
 	for i := range params.NumField() {
-		if a, b := params.Field(i), given.Field(firstParam+i); a.Name != b.Name || name(a) != paramNames()[firstParam+i] || name(b) != name(a) || reflect.PointerTo(a.Type) != b.Type {
+		if a, b := params.Field(i), given.Field(firstParamIndex+i); a.Name != b.Name || name(a) != paramNames()[firstParamIndex+i] || name(b) != name(a) || reflect.PointerTo(a.Type) != b.Type {
 			t.Errorf("%s stands where %s does", a.Name, b.Name)
 		}
 	}

@@ -8,13 +8,13 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// fail gives the error nginx makes of a setter's complaint about d.
-func fail(d *Directive, complaint string) error {
-	return d.Pos.Errorf("\"%s\" directive %s", d.Name, complaint)
+// directiveError formats a setter's error about d as nginx does.
+func directiveError(d *Directive, errMsg string) error {
+	return d.Pos.Errorf("\"%s\" directive %s", d.Name, errMsg)
 }
 
-// onOff reads the single argument of a flag.
-func onOff(d *Directive) (bool, error) {
+// parseOnOff parses the single argument of a flag directive.
+func parseOnOff(d *Directive) (bool, error) {
 	switch ascii.ToLower(d.Args[0]) {
 	case "on":
 		return true, nil
@@ -24,10 +24,10 @@ func onOff(d *Directive) (bool, error) {
 	return false, d.Pos.Errorf(`invalid value "%s" in "%s" directive, it must be "on" or "off"`, d.Args[0], d.Name)
 }
 
-// hasVars reports whether s holds a variable.
+// hasVars reports whether s contains a variable.
 func hasVars(s string) bool { return strings.IndexByte(s, '$') >= 0 }
 
-// text gives argument i of d, which may hold variables, with its place.
+// text returns argument i of d as a Text, and records it in d.texts if it contains variables.
 func (d *Directive) text(i int) Text {
 	t := Text{Value: d.Args[i], Pos: d.Pos}
 	if hasVars(t.Value) {
@@ -36,12 +36,12 @@ func (d *Directive) text(i int) Text {
 	return t
 }
 
-// The setters below take where to write from a function of the scope, so that a
-// row is one line.
+// The setter constructors below take a function that selects the target field from the scope, so that each spec fits on
+// one line.
 
 func flag(at func(*scope) *bool) setter {
 	return func(s *scope, d *Directive) error {
-		v, err := onOff(d)
+		v, err := parseOnOff(d)
 		if err == nil {
 			*at(s) = v
 		}
@@ -53,49 +53,49 @@ func number(at func(*scope) *int) setter {
 	return func(s *scope, d *Directive) error {
 		n, ok := parseNumber(d.Args[0])
 		if !ok {
-			return fail(d, "invalid number")
+			return directiveError(d, "invalid number")
 		}
 		*at(s) = n
 		return nil
 	}
 }
 
-// between is a number with bounds.
-func between(least, most int, at func(*scope) *int) setter {
+// numberInRange returns a setter for a number with inclusive bounds.
+func numberInRange(minVal, maxVal int, at func(*scope) *int) setter {
 	return func(s *scope, d *Directive) error {
 		n := 0
 		if err := number(func(*scope) *int { return &n })(s, d); err != nil {
 			return err
 		}
-		if n < least || n > most {
-			return d.Pos.Errorf("value must be between %d and %d", least, most)
+		if n < minVal || n > maxVal {
+			return d.Pos.Errorf("value must be between %d and %d", minVal, maxVal)
 		}
 		*at(s) = n
 		return nil
 	}
 }
 
-// value makes a setter of a parser whose failure is an "invalid value".
-func value[T any](parse func(string) (T, bool), at func(*scope) *T) setter {
+// parsedValue returns a setter that calls parse and reports "invalid value" if it fails.
+func parsedValue[T any](parse func(string) (T, bool), at func(*scope) *T) setter {
 	return func(s *scope, d *Directive) error {
 		v, ok := parse(d.Args[0])
 		if !ok {
-			return fail(d, "invalid value")
+			return directiveError(d, "invalid value")
 		}
 		*at(s) = v
 		return nil
 	}
 }
 
-func size(at func(*scope) *int64) setter   { return value(parseSize, at) }
-func offset(at func(*scope) *int64) setter { return value(parseOffset, at) }
+func size(at func(*scope) *int64) setter   { return parsedValue(parseSize, at) }
+func offset(at func(*scope) *int64) setter { return parsedValue(parseOffset, at) }
 
 func msec(at func(*scope) *time.Duration) setter {
-	return value(func(v string) (time.Duration, bool) { return parseTime(v, false) }, at)
+	return parsedValue(func(v string) (time.Duration, bool) { return parseTime(v, false) }, at)
 }
 
 func sec(at func(*scope) *time.Duration) setter {
-	return value(func(v string) (time.Duration, bool) { return parseTime(v, true) }, at)
+	return parsedValue(func(v string) (time.Duration, bool) { return parseTime(v, true) }, at)
 }
 
 func str(at func(*scope) *string) setter {
@@ -112,39 +112,39 @@ func text(at func(*scope) *Text) setter {
 	}
 }
 
-// sizeText is text that must be a size unless it holds variables.
+// sizeText returns a setter for text that must be a valid size unless it contains variables.
 func sizeText(at func(*scope) *Text) setter {
 	return func(s *scope, d *Directive) error {
 		if _, ok := parseSize(d.Args[0]); !ok && !hasVars(d.Args[0]) {
-			return fail(d, "invalid value")
+			return directiveError(d, "invalid value")
 		}
 		*at(s) = d.text(0)
 		return nil
 	}
 }
 
-// texts is a list directive whose arguments may hold variables.
+// texts returns a setter for a list directive whose arguments may contain variables.
 func texts(at func(*scope) *[]Text) setter {
 	return func(s *scope, d *Directive) error {
 		list := make([]Text, len(d.Args))
 		for i := range d.Args {
 			list[i] = d.text(i)
 		}
-		add(s, d.Name, at(s), list...)
+		appendList(s, d.Name, at(s), list...)
 		return nil
 	}
 }
 
-// words is a list directive whose arguments are plain words.
+// words returns a setter for a list directive with literal arguments.
 func words(at func(*scope) *[]string) setter {
 	return func(s *scope, d *Directive) error {
-		add(s, d.Name, at(s), d.Args...)
+		appendList(s, d.Name, at(s), d.Args...)
 		return nil
 	}
 }
 
-// confFile is the name of a certificate, key or the like, and the place to
-// remember for errors in it.
+// confFile returns a setter for the path of a certificate, key or similar file. It also stores the position, for later
+// errors.
 func confFile(at func(*scope) (*string, *Pos)) setter {
 	return func(s *scope, d *Directive) error {
 		name, pos := at(s)
@@ -156,13 +156,13 @@ func confFile(at func(*scope) (*string, *Pos)) setter {
 	}
 }
 
-// confPath makes a name absolute that is relative to the main file.
-func (b *builder) confPath(name string) string { return absolute(b.cfg.ConfPrefix, name) }
+// confPath resolves name relative to the directory of the main file.
+func (b *builder) confPath(name string) string { return absPath(b.cfg.ConfPrefix, name) }
 
-// prefixPath makes a name absolute that is relative to the prefix.
-func (b *builder) prefixPath(name string) string { return absolute(b.cfg.Prefix, name) }
+// prefixPath resolves name relative to the prefix.
+func (b *builder) prefixPath(name string) string { return absPath(b.cfg.Prefix, name) }
 
-// confText is confFile for names that may hold variables.
+// confText is like confFile, for paths that may contain variables.
 func (s *scope) confText(d *Directive) Text {
 	t := d.text(0)
 	if t.Value != "" && !hasVars(t.Value) && !strings.HasPrefix(t.Value, "data:") {
@@ -176,22 +176,21 @@ func buffers(at func(*scope) *Buffers) setter {
 		n, ok := parseNumber(d.Args[0])
 		bytes, ok2 := parseSize(d.Args[1])
 		if !ok || !ok2 || n == 0 || bytes == 0 {
-			return fail(d, "invalid value")
+			return directiveError(d, "invalid value")
 		}
 		*at(s) = Buffers{Number: n, Size: bytes}
 		return nil
 	}
 }
 
-// tempPath reads a directory and the lengths of up to three levels of
-// subdirectories below it.
+// tempPath returns a setter for a directory and the name lengths of up to three subdirectory levels.
 func tempPath(at func(*scope) *TempPath) setter {
 	return func(s *scope, d *Directive) error {
 		t := TempPath{Pos: d.Pos, Path: s.prefixPath(d.Args[0])}
 		for i, a := range d.Args[1:] {
 			n, ok := parseNumber(a)
 			if !ok || n == 0 {
-				return fail(d, "invalid value")
+				return directiveError(d, "invalid value")
 			}
 			t.Levels[i] = n
 		}
@@ -200,13 +199,13 @@ func tempPath(at func(*scope) *TempPath) setter {
 	}
 }
 
-// word is one allowed argument and its meaning.
-type word[T any] struct {
+// keyword is an allowed argument and its value.
+type keyword[T any] struct {
 	name  string
 	value T
 }
 
-func lookup[T any](list []word[T], name string) (T, bool) {
+func lookupKeyword[T any](list []keyword[T], name string) (T, bool) {
 	for _, w := range list {
 		if ascii.EqualFold(w.name, name) {
 			return w.value, true
@@ -216,15 +215,15 @@ func lookup[T any](list []word[T], name string) (T, bool) {
 	return zero, false
 }
 
-// exact is lookup for words whose case matters.
-func exact[T any](list []word[T], name string) (T, bool) {
-	v, ok := lookup(list, name)
+// lookupKeywordExact is like lookupKeyword, but requires name to be in lower case.
+func lookupKeywordExact[T any](list []keyword[T], name string) (T, bool) {
+	v, ok := lookupKeyword(list, name)
 	return v, ok && name == ascii.ToLower(name)
 }
 
-func enum[T any](at func(*scope) *T, list ...word[T]) setter {
+func enum[T any](at func(*scope) *T, list ...keyword[T]) setter {
 	return func(s *scope, d *Directive) error {
-		v, ok := lookup(list, d.Args[0])
+		v, ok := lookupKeyword(list, d.Args[0])
 		if !ok {
 			return d.Pos.Errorf(`invalid value "%s"`, d.Args[0])
 		}
@@ -233,16 +232,16 @@ func enum[T any](at func(*scope) *T, list ...word[T]) setter {
 	}
 }
 
-// set reads a set of words, which may be spread over several directives; a word
-// given twice is a warning.
-func set[T ~uint16](at func(*scope) *T, list ...word[T]) setter {
+// bitmask returns a setter for a set of keywords, which may be spread over several directives. A repeated keyword
+// causes a warning.
+func bitmask[T ~uint16](at func(*scope) *T, list ...keyword[T]) setter {
 	return func(s *scope, d *Directive) error {
 		var got T
-		if !s.first("list " + d.Name) {
+		if !s.firstUse("list " + d.Name) {
 			got = *at(s)
 		}
 		for _, a := range d.Args {
-			v, ok := lookup(list, a)
+			v, ok := lookupKeyword(list, a)
 			if !ok {
 				return d.Pos.Errorf(`invalid value "%s"`, a)
 			}
@@ -256,7 +255,7 @@ func set[T ~uint16](at func(*scope) *T, list ...word[T]) setter {
 	}
 }
 
-// oneOf is a list directive that allows only the given words.
+// oneOf returns a setter for a list directive that allows only the given words.
 func oneOf(at func(*scope) *[]string, list ...string) setter {
 	return func(s *scope, d *Directive) error {
 		got := make([]string, 0, len(d.Args))
@@ -271,7 +270,7 @@ func oneOf(at func(*scope) *[]string, list ...string) setter {
 			}
 			got = append(got, list[i])
 		}
-		add(s, d.Name, at(s), got...)
+		appendList(s, d.Name, at(s), got...)
 		return nil
 	}
 }
@@ -285,25 +284,24 @@ func indexFold(list []string, s string) int {
 	return -1
 }
 
-// The checks below are setters of directives without effect: they look at the
-// form of the arguments only.
+// The setters below are for ignored directives. They only validate the syntax of the arguments.
 
-func isNumber(s *scope, d *Directive) error {
+func validateNumber(s *scope, d *Directive) error {
 	var n int
 	return number(func(*scope) *int { return &n })(s, d)
 }
 
-func isSize(s *scope, d *Directive) error {
+func validateSize(s *scope, d *Directive) error {
 	var n int64
 	return size(func(*scope) *int64 { return &n })(s, d)
 }
 
-func isTime(s *scope, d *Directive) error {
+func validateTime(s *scope, d *Directive) error {
 	var t time.Duration
 	return msec(func(*scope) *time.Duration { return &t })(s, d)
 }
 
-func isBuffers(s *scope, d *Directive) error {
+func validateBuffers(s *scope, d *Directive) error {
 	var b Buffers
 	return buffers(func(*scope) *Buffers { return &b })(s, d)
 }

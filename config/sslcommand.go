@@ -7,64 +7,64 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// SSLCommand is an ssl_conf_command or one of its kin: a setting in the words of
-// OpenSSL, which counts after the directives.
+// SSLCommand is an OpenSSL setting from ssl_conf_command or its proxy_ and grpc_ variants. It is applied after the
+// other directives.
 type SSLCommand struct {
 	Pos         Pos
 	Name, Value string
 }
 
-const commandDiffers = "MinProtocol, MaxProtocol, Protocol, CipherString, Curves, Groups and Options -SessionTicket do what they say; " +
+const sslCommandNginxDiff = "MinProtocol, MaxProtocol, Protocol, CipherString, Curves, Groups and Options -SessionTicket do what they say; " +
 	"Go's TLS decides itself on Ciphersuites and the other Options; what else would have an effect is refused"
 
-// sslCommandRows are the ssl_conf_command directives of clients and upstreams.
-func sslCommandRows() []row {
-	command := func(name string, in Context, at func(*scope) *[]SSLCommand) row {
-		return row{name: name, in: in, args: args2, many: true, differs: commandDiffers, set: func(s *scope, d *Directive) error {
-			add(s, d.Name, at(s), SSLCommand{d.Pos, d.Args[0], d.Args[1]})
+// sslCommandDirectives returns the ssl_conf_command directives for clients and upstreams.
+func sslCommandDirectives() []directiveSpec {
+	command := func(name string, in Context, at func(*scope) *[]SSLCommand) directiveSpec {
+		return directiveSpec{name: name, contexts: in, args: args2, repeatable: true, nginxDiff: sslCommandNginxDiff, set: func(s *scope, d *Directive) error {
+			appendList(s, d.Name, at(s), SSLCommand{d.Pos, d.Args[0], d.Args[1]})
 			return nil
 		}}
 	}
-	return []row{
-		command("ssl_conf_command", inHTTPServer, func(s *scope) *[]SSLCommand { return &s.shared.TLS.Commands }),
+	return []directiveSpec{
+		command("ssl_conf_command", inHTTPServer, func(s *scope) *[]SSLCommand { return &s.serverSettings.TLS.Commands }),
 		command("proxy_ssl_conf_command", inHTTPAll, func(s *scope) *[]SSLCommand { return &s.settings.ProxySettings.TLS.Commands }),
 		command("grpc_ssl_conf_command", inHTTPAll, func(s *scope) *[]SSLCommand { return &s.settings.GRPCSettings.TLS.Commands }),
 	}
 }
 
-// commanded are the settings that commands change.
-type commanded struct {
-	protocols        *[]string
-	ciphers, curves  *string
-	resumes          *bool
-	ciphersAt, curAt *Pos
+// sslCommandTarget points to the settings that an SSLCommand can change.
+type sslCommandTarget struct {
+	protocols             *[]string
+	ciphers, curves       *string
+	resumption            *bool
+	ciphersPos, curvesPos *Pos
 }
 
-// command carries the commands out on a server's settings.
-func (t *TLS) command() error {
-	return commanded{&t.Protocols, &t.Ciphers, &t.ECDHCurve, &t.SessionTickets, &t.Pos.Ciphers, &t.Pos.ECDHCurve}.apply(t.Commands)
+// applyCommands applies t.Commands to a server's TLS settings.
+func (t *TLS) applyCommands() error {
+	return sslCommandTarget{&t.Protocols, &t.Ciphers, &t.ECDHCurve, &t.SessionTickets, &t.Pos.Ciphers, &t.Pos.ECDHCurve}.apply(t.Commands)
 }
 
-func (t *ProxyTLS) command() error {
-	return commanded{&t.Protocols, &t.Ciphers, &t.Curves, &t.SessionReuse, &t.Pos.Ciphers, &t.Pos.Ciphers}.apply(t.Commands)
+func (t *ProxyTLS) applyCommands() error {
+	return sslCommandTarget{&t.Protocols, &t.Ciphers, &t.Curves, &t.SessionReuse, &t.Pos.Ciphers, &t.Pos.Ciphers}.apply(t.Commands)
 }
 
-func (t commanded) apply(list []SSLCommand) error {
+func (t sslCommandTarget) apply(list []SSLCommand) error {
 	for _, c := range list {
 		ok := true
 		switch ascii.ToLower(c.Name) {
 		case "minprotocol", "maxprotocol":
-			ok = t.bound(&c)
+			ok = t.limitProtocols(&c)
 		case "protocol":
-			ok = t.choose(&c)
+			ok = t.selectProtocols(&c)
 		case "cipherstring":
-			*t.ciphers, *t.ciphersAt = c.Value, c.Pos
+			*t.ciphers, *t.ciphersPos = c.Value, c.Pos
 		case "curves", "groups":
-			*t.curves, *t.curAt = c.Value, c.Pos
+			*t.curves, *t.curvesPos = c.Value, c.Pos
 		case "ciphersuites":
-			ok = !slices.ContainsFunc(strings.Split(c.Value, ":"), func(name string) bool { return indexFold(suites13(), name) < 0 })
+			ok = !slices.ContainsFunc(strings.Split(c.Value, ":"), func(name string) bool { return indexFold(tls13CipherSuites(), name) < 0 })
 		case "options":
-			ok = t.options(&c)
+			ok = t.applyOptions(&c)
 		case "dhparameters": // Go's TLS has no ciphers that would use them
 		default:
 			return c.Pos.Errorf(`command "%s" is not supported by weir: Go's TLS has no counterpart`, c.Name)
@@ -76,12 +76,12 @@ func (t commanded) apply(list []SSLCommand) error {
 	return nil
 }
 
-func suites13() []string {
+func tls13CipherSuites() []string {
 	return []string{"TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256", "TLS_AES_128_GCM_SHA256", "TLS_AES_128_CCM_SHA256", "TLS_AES_128_CCM_8_SHA256"}
 }
 
-// bound leaves the protocols that are within MinProtocol or MaxProtocol.
-func (t commanded) bound(c *SSLCommand) bool {
+// limitProtocols removes the protocols outside MinProtocol or MaxProtocol.
+func (t sslCommandTarget) limitProtocols(c *SSLCommand) bool {
 	if ascii.EqualFold(c.Value, "None") {
 		return true
 	}
@@ -93,29 +93,29 @@ func (t commanded) bound(c *SSLCommand) bool {
 	return end >= 0
 }
 
-// choose adds and removes protocols: "-ALL,TLSv1.2".
-func (t commanded) choose(c *SSLCommand) bool {
+// selectProtocols adds and removes protocols according to a list like "-ALL,TLSv1.2".
+func (t sslCommandTarget) selectProtocols(c *SSLCommand) bool {
 	list := slices.Clone(*t.protocols)
 	for word := range strings.SplitSeq(c.Value, ",") {
 		name := strings.TrimLeft(word, "+-")
-		these := tlsVersions()[2:]
+		versions := tlsVersions()[2:]
 		if i := indexFold(tlsVersions(), name); i >= 0 {
-			these = tlsVersions()[i : i+1]
+			versions = tlsVersions()[i : i+1]
 		} else if !ascii.EqualFold(name, "ALL") {
 			return false
 		}
-		list = slices.DeleteFunc(list, func(p string) bool { return slices.Contains(these, p) })
+		list = slices.DeleteFunc(list, func(p string) bool { return slices.Contains(versions, p) })
 		if !strings.HasPrefix(word, "-") {
-			list = append(list, these...)
+			list = append(list, versions...)
 		}
 	}
 	*t.protocols = list
 	return true
 }
 
-// options reads the names of OpenSSL's options. But for the tickets they are
-// about choices that Go's TLS has made for good.
-func (t commanded) options(c *SSLCommand) bool {
+// applyOptions parses OpenSSL option names. Only SessionTicket has an effect; the others are not configurable in Go's
+// TLS.
+func (t sslCommandTarget) applyOptions(c *SSLCommand) bool {
 	known := []string{"SessionTicket", "EmptyFragments", "Bugs", "Compression", "ServerPreference", "NoResumptionOnRenegotiation", "DHSingle",
 		"ECDHSingle", "UnsafeLegacyRenegotiation", "UnsafeLegacyServerConnect", "EncryptThenMac", "NoRenegotiation", "AllowNoDHEKEX",
 		"PreferNoDHEKEX", "PrioritizeChaCha", "MiddleboxCompat", "AntiReplay", "ExtendedMasterSecret", "CANames", "KTLS",
@@ -126,7 +126,7 @@ func (t commanded) options(c *SSLCommand) bool {
 			return false
 		}
 		if ascii.EqualFold(name, known[0]) {
-			*t.resumes = !strings.HasPrefix(word, "-")
+			*t.resumption = !strings.HasPrefix(word, "-")
 		}
 	}
 	return true

@@ -7,32 +7,31 @@ import (
 	"strings"
 )
 
-// setState reads the servers that were written into a state file by changes at
-// run time. A file that is not there yet holds none.
+// setState loads the servers that runtime changes saved to a state file. A missing file counts as empty.
 func setState(s *scope, d *Directive) error {
 	u := s.upstream
-	u.State = absolute(s.cfg.Prefix, d.Args[0])
+	u.State = absPath(s.cfg.Prefix, d.Args[0])
 	u.StatePos = d.Pos
-	if other := declared[Upstream](s.builder, s.http, "state", u.State); other != nil {
+	if other := findDeclared[Upstream](s.builder, s.http, "state", u.State); other != nil {
 		return d.Pos.Errorf(`state file "%s" is used by upstream "%s" already`, u.State, other.Name)
 	}
-	p := &parser{opts: s.opts, base: s.cfg.ConfPrefix, strays: s.strays, state: true}
+	p := &parser{opts: s.opts, base: s.cfg.ConfPrefix, lookalikes: s.lookalikes, isStateFile: true}
 	list := p.parseFile(u.State, d.Pos, 0)
-	for _, err := range p.faults {
+	for _, err := range p.errs {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		s.fault(err)
+		s.addError(err)
 	}
 	s.cfg.Files = append(s.cfg.Files, p.files...)
 	c := s.child(d, InUpstream)
 	for _, line := range list {
 		if line.Name != "server" {
-			return fail(line, "is not allowed in a state file")
+			return directiveError(line, "is not allowed in a state file")
 		}
 		line.Args = slices.DeleteFunc(line.Args, func(a string) bool {
-			_, err := new(UpstreamServer).param(line, a)
-			unknown := err == errNoParameter && a != line.Args[0]
+			_, err := new(UpstreamServer).parseParam(line, a)
+			unknown := err == errUnknownParam && a != line.Args[0]
 			if unknown {
 				s.warn(line.Pos, `unknown parameter "`+a+`" in a state file is passed over`, "written by a newer version of weir?")
 			}
@@ -43,7 +42,7 @@ func setState(s *scope, d *Directive) error {
 	return nil
 }
 
-// checkState applies what a state file asks of the block it belongs to.
+// checkState checks that an upstream with a state file has a zone and no server lines of its own.
 func (u *Upstream) checkState() error {
 	switch {
 	case u.State == "":
@@ -59,19 +58,18 @@ func (u *Upstream) checkState() error {
 	return nil
 }
 
-// AppendServer appends a server line as a state file has it: with what is not
-// as it would be without being written.
+// AppendServer appends a server line in state file format, omitting default parameters.
 func AppendServer(b []byte, s *ServerLine) []byte {
-	b = append(b, "server "+quoted(s.Address)...)
-	written := s.Written()
-	for _, word := range written.Words() {
-		b = append(b, " "+quoted(word)...)
+	b = append(b, "server "+quoteArg(s.Address)...)
+	params := s.NonDefaultParams()
+	for _, word := range params.Args() {
+		b = append(b, " "+quoteArg(word)...)
 	}
 	return append(b, ";\n"...)
 }
 
-// quoted writes a word so that it is read again as it is.
-func quoted(word string) string {
+// quoteArg quotes word if necessary, so that the lexer reads it back unchanged.
+func quoteArg(word string) string {
 	if word != "" && !strings.ContainsAny(word, " \t\r\n;{}\"'\\#$") {
 		return word
 	}

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// A server that is written into a state file is read as it was.
+// A server line round-trips through a state file.
 func TestAppendServer(t *testing.T) {
 	t.Parallel()
-	plain := UpstreamServer{ServerParams: UnwrittenParams()}
+	plain := UpstreamServer{ServerParams: DefaultServerParams()}
 	with := func(edit func(*UpstreamServer)) UpstreamServer {
 		s := plain
 		edit(&s)
@@ -52,7 +52,7 @@ func TestAppendServer(t *testing.T) {
 	}
 }
 
-// Whatever a route is made of, it is read as it was written.
+// Any route value round-trips through a state file.
 func FuzzAppendServer(f *testing.F) {
 	for _, s := range []string{"a", " ", `"`, `\`, "a\n;}", "$x #", `\"`, `\t`} {
 		f.Add(s)
@@ -61,7 +61,7 @@ func FuzzAppendServer(f *testing.F) {
 		if route == "" || len(route) > 32 {
 			return
 		}
-		s := ServerLine{Address: "10.0.0.1", ServerParams: UnwrittenParams()}
+		s := ServerLine{Address: "10.0.0.1", ServerParams: DefaultServerParams()}
 		s.Route = route
 		cfg, err := Load(testOptions(map[string]string{
 			testMain: "http { upstream u { zone u 64k; state u.state; } }", "/etc/weir/u.state": string(AppendServer(nil, &s)),

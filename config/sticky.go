@@ -7,14 +7,14 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// setSticky reads how the clients of an upstream are tied to its servers.
+// setSticky parses an upstream's session persistence method.
 func setSticky(s *scope, d *Directive) error {
 	t := Sticky{Pos: d.Pos}
 	var err error
 	switch d.Args[0] {
 	case "cookie":
 		t.Kind = StickyCookieKind
-		err = t.Cookie.read(d)
+		err = t.Cookie.parse(d)
 	case "route":
 		t.Kind = StickyRouteKind
 		for i, a := range d.Args[1:] {
@@ -25,7 +25,7 @@ func setSticky(s *scope, d *Directive) error {
 		}
 	case "learn":
 		t.Kind = StickyLearnKind
-		err = t.learn(s, d)
+		err = t.parseLearn(s, d)
 	default:
 		return d.Pos.Errorf(`unknown parameter "%s"`, d.Args[0])
 	}
@@ -33,40 +33,40 @@ func setSticky(s *scope, d *Directive) error {
 	return err
 }
 
-// read reads the words of sticky cookie.
-func (c *StickyCookie) read(d *Directive) error {
+// parse parses the arguments of sticky cookie.
+func (c *StickyCookie) parse(d *Directive) error {
 	if c.Name = d.Args[1]; c.Name == "" {
-		return fail(d, "empty cookie name")
+		return directiveError(d, "empty cookie name")
 	}
 	seen := map[string]bool{}
 	for _, word := range d.Args[2:] {
-		name, value, valued := strings.Cut(word, "=")
-		if known := c.takes(name, valued); !known {
+		name, value, hasValue := strings.Cut(word, "=")
+		if known := c.acceptsParam(name, hasValue); !known {
 			return d.Pos.Errorf(`unknown parameter "%s"`, word)
 		}
 		if seen[name] {
-			return fail(d, `parameter "`+name+`" is duplicate`)
+			return directiveError(d, `parameter "`+name+`" is duplicate`)
 		}
 		seen[name] = true
-		if complaint := c.set(d, name, value); complaint != "" {
-			return fail(d, complaint)
+		if errMsg := c.setParam(d, name, value); errMsg != "" {
+			return directiveError(d, errMsg)
 		}
 	}
 	return nil
 }
 
-func (*StickyCookie) takes(name string, valued bool) bool {
+func (*StickyCookie) acceptsParam(name string, hasValue bool) bool {
 	switch name {
 	case "domain", "path", "expires", "samesite":
-		return valued
+		return hasValue
 	case "httponly", "secure":
-		return !valued
+		return !hasValue
 	}
 	return false
 }
 
-// set sets one parameter; it returns what is wrong with it.
-func (c *StickyCookie) set(d *Directive, name, value string) string {
+// setParam sets one parameter and returns an error message, or "" on success.
+func (c *StickyCookie) setParam(d *Directive, name, value string) string {
 	text := Text{Value: value, Pos: d.Pos}
 	switch name {
 	case "domain":
@@ -112,19 +112,19 @@ func isSameSite(value string) bool {
 	return false
 }
 
-// learn reads the words of sticky learn.
-func (t *Sticky) learn(s *scope, d *Directive) error {
+// parseLearn parses the arguments of sticky learn.
+func (t *Sticky) parseLearn(s *scope, d *Directive) error {
 	l := &t.Learn
 	for _, word := range d.Args[1:] {
 		name, value, _ := strings.Cut(word, "=")
-		var complaint string
+		var errMsg string
 		switch {
 		case name == "zone":
-			complaint = l.setZone(value)
+			errMsg = l.setZone(value)
 		case name == "timeout":
-			complaint = l.setTimeout(value)
+			errMsg = l.setTimeout(value)
 		case (name == "create" || name == "lookup") && !strings.HasPrefix(value, "$"):
-			complaint = `missing variable in the "` + name + `" parameter`
+			errMsg = `missing variable in the "` + name + `" parameter`
 		case name == "create":
 			l.Create = append(l.Create, Text{Value: value, Pos: d.Pos})
 		case name == "lookup":
@@ -136,33 +136,33 @@ func (t *Sticky) learn(s *scope, d *Directive) error {
 		default:
 			return d.Pos.Errorf(`unknown parameter "%s"`, word)
 		}
-		if complaint != "" {
-			return fail(d, complaint)
+		if errMsg != "" {
+			return directiveError(d, errMsg)
 		}
 	}
 	switch {
 	case t.Lookup == nil:
-		return fail(d, `"lookup" parameter is not specified`)
+		return directiveError(d, `"lookup" parameter is not specified`)
 	case l.Create == nil:
-		return fail(d, `"create" parameter is not specified`)
+		return directiveError(d, `"create" parameter is not specified`)
 	case l.Zone == "":
-		return fail(d, `"zone" parameter is not specified`)
+		return directiveError(d, `"zone" parameter is not specified`)
 	case l.Timeout == 0:
 		l.Timeout = 10 * time.Minute
 	}
-	if u := declared[Upstream](s.builder, s.http, "sticky zone", l.Zone); u != nil {
+	if u := findDeclared[Upstream](s.builder, s.http, "sticky zone", l.Zone); u != nil {
 		return d.Pos.Errorf(`sticky zone "%s" is already used in upstream "%s"`, l.Zone, u.Name)
 	}
 	return nil
 }
 
 func (l *StickyLearn) setZone(value string) string {
-	name, size, sized := strings.Cut(value, ":")
+	name, size, hasSize := strings.Cut(value, ":")
 	n, ok := parseSize(size)
 	switch {
 	case l.Zone != "":
 		return "duplicate zone"
-	case !sized:
+	case !hasSize:
 		return "zone size is not specified"
 	case name == "":
 		return "zone name is not specified"
@@ -186,20 +186,20 @@ func (l *StickyLearn) setTimeout(value string) string {
 	return ""
 }
 
-// setStickyKey reads the name of a file that holds a sticky key.
+// setStickyKey parses the path of a sticky key file.
 func setStickyKey(s *scope, d *Directive) error {
 	if d.Args[0] == "" {
-		return fail(d, "invalid value")
+		return directiveError(d, "invalid value")
 	}
 	s.http.StickyKeys = append(s.http.StickyKeys, StickyKey{Pos: d.Pos, File: s.confPath(d.Args[0])})
 	return nil
 }
 
-// setStickyAccept reads whose ids are followed besides weir's own.
+// setStickyAccept parses sticky_accept, which controls whether nginx's server IDs are accepted in addition to weir's.
 func setStickyAccept(s *scope, d *Directive) error {
-	mode, ok := exact([]word[FlagMode]{{"nginx", FlagOn}, {"off", FlagOff}}, d.Args[0])
+	mode, ok := lookupKeywordExact([]keyword[FlagMode]{{"nginx", FlagOn}, {"off", FlagOff}}, d.Args[0])
 	if !ok {
-		return fail(d, "invalid value")
+		return directiveError(d, "invalid value")
 	}
 	if s.upstream != nil {
 		s.upstream.StickyAcceptNginx = mode

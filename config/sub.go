@@ -6,21 +6,21 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// SubSettings say what text of replies is replaced.
+// SubSettings holds the sub_filter settings, which replace text in responses.
 type SubSettings struct {
 	Filters      []SubFilter
-	Once         bool // each but once in a reply
+	Once         bool // apply each filter only once per response
 	Types        MediaTypes
-	LastModified bool // the reply keeps its date
+	LastModified bool // preserve the Last-Modified header
 }
 
-// IsZero tells whether nothing is set.
+// IsZero reports whether all settings have their default values.
 func (s SubSettings) IsZero() bool { return reflect.DeepEqual(s, defaultSubSettings()) }
 
 // SubFilter is one sub_filter.
 type SubFilter struct {
 	Pos     Pos
-	Pattern Text // in lower case unless it holds variables; case does not matter
+	Pattern Text // matched case-insensitively; lower case unless it contains variables
 	With    Text
 }
 
@@ -28,12 +28,12 @@ func defaultSubSettings() SubSettings {
 	return SubSettings{Once: true, Types: MediaTypes{"text/html"}}
 }
 
-func subRows() []row {
-	return []row{
-		{name: "sub_filter", in: inHTTPAll, args: args2, many: true, set: setSubFilter},
-		{name: "sub_filter_once", in: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.Sub.Once })},
-		{name: "sub_filter_types", in: inHTTPAll, args: argsMore1, many: true, set: mediaTypes(func(s *scope) *MediaTypes { return &s.settings.Sub.Types })},
-		{name: "sub_filter_last_modified", in: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.Sub.LastModified })},
+func subFilterDirectives() []directiveSpec {
+	return []directiveSpec{
+		{name: "sub_filter", contexts: inHTTPAll, args: args2, repeatable: true, set: setSubFilter},
+		{name: "sub_filter_once", contexts: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.Sub.Once })},
+		{name: "sub_filter_types", contexts: inHTTPAll, args: argsMore1, repeatable: true, set: mediaTypes(func(s *scope) *MediaTypes { return &s.settings.Sub.Types })},
+		{name: "sub_filter_last_modified", contexts: inHTTPAll, args: argsFlag, set: flag(func(s *scope) *bool { return &s.settings.Sub.LastModified })},
 	}
 }
 
@@ -45,6 +45,6 @@ func setSubFilter(s *scope, d *Directive) error {
 	if !hasVars(f.Pattern.Value) {
 		f.Pattern.Value = ascii.ToLower(f.Pattern.Value)
 	}
-	add(s, d.Name, &s.settings.Sub.Filters, f)
+	appendList(s, d.Name, &s.settings.Sub.Filters, f)
 	return nil
 }

@@ -2,11 +2,10 @@ package config
 
 import "strings"
 
-// Symlinks is what disable_symlinks says: which symbolic links may lie on the
-// way to a file.
+// Symlinks holds disable_symlinks, which restricts symbolic links in the path of a file.
 type Symlinks struct {
 	Rule SymlinkRule
-	From Text // what a name begins with is not checked
+	From Text // path prefix that is not checked
 }
 
 // SymlinkRule is the first argument of disable_symlinks.
@@ -16,14 +15,14 @@ type SymlinkRule uint8
 const (
 	SymlinksFollowed SymlinkRule = iota // off
 	SymlinksRefused                     // on
-	SymlinksOwned                       // if_not_owner: only those whose owner has what they lead to, too
+	SymlinksOwned                       // if_not_owner: only links with the same owner as their target
 )
 
 func setSymlinks(s *scope, d *Directive) error {
 	var l Symlinks
 	given := ""
 	for i, a := range d.Args {
-		rule, ok := exact([]word[SymlinkRule]{{"off", SymlinksFollowed}, {"on", SymlinksRefused}, {"if_not_owner", SymlinksOwned}}, a)
+		rule, ok := lookupKeywordExact([]keyword[SymlinkRule]{{"off", SymlinksFollowed}, {"on", SymlinksRefused}, {"if_not_owner", SymlinksOwned}}, a)
 		switch {
 		case ok && given != "":
 			return d.Pos.Errorf(`duplicate parameters "%s %s"`, given, a)

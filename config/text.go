@@ -9,50 +9,49 @@ import (
 	"unicode/utf8"
 )
 
-// PlainText gives the text of a file with lines that end in LF or CRLF, without the
-// byte-order mark that editors put before UTF-8, and an error for UTF-16. Every text file that a configuration
-// names goes through it.
+// PlainText normalizes the text of a file: it removes a UTF-8 byte-order mark and converts CR-only line endings to LF.
+// It returns an error for UTF-16. Every text file that a configuration names goes through it.
 func PlainText(text []byte) ([]byte, error) {
 	if len(text) >= 2 && (text[0] == 0xff && text[1] == 0xfe || text[0] == 0xfe && text[1] == 0xff || (text[0] == 0) != (text[1] == 0)) {
 		return nil, errors.New("the file is in UTF-16: save it as UTF-8")
 	}
-	if bytes.IndexByte(text, '\n') < 0 { // old Macs end lines with CR alone
+	if bytes.IndexByte(text, '\n') < 0 { // classic Mac OS ends lines with CR alone
 		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 	}
 	return bytes.TrimPrefix(text, []byte("\ufeff")), nil
 }
 
-// stray is a character that looks like one with a meaning in the configuration
-// and has none: it came with text copied from a page or a word processor.
-type stray struct {
-	at   Pos
-	what string // what it is, and where it stands
+// lookalike is a character that is invisible or resembles configuration syntax but has no meaning. It typically comes
+// from text pasted from a web page or word processor.
+type lookalike struct {
+	pos Pos
+	msg string // describes the character and the word that contains it
 }
 
-func (s *stray) fault() *Error { return s.at.Errorf("%s", s.what) }
+func (s *lookalike) toError() *Error { return s.pos.Errorf("%s", s.msg) }
 
-// findStray finds the first stray character in the first line of a word, or of
-// quoted text that does not end.
-func findStray(at Pos, word []byte) *stray {
+// findLookalike returns the first lookalike character in the first line of a word or of unterminated quoted text, or
+// nil.
+func findLookalike(at Pos, word []byte) *lookalike {
 	word, _, _ = bytes.Cut(word, []byte("\n"))
 	if bytes.HasPrefix(word, []byte("```")) {
-		return &stray{at, strconv.Quote(string(word)) + " is a mark of Markdown and does not belong to the configuration"}
+		return &lookalike{at, strconv.Quote(string(word)) + " is a mark of Markdown and does not belong to the configuration"}
 	}
 	for i := 0; i < len(word); {
 		r, size := utf8.DecodeRune(word[i:])
 		if size == 1 && r == utf8.RuneError {
-			r = windows1252(word[i])
+			r = decodeWindows1252(word[i])
 		}
 		i += size
-		if name, instead := strayName(r); name != "" {
-			return &stray{at, fmt.Sprintf("%.60s has %s (U+%04X)%s", strconv.Quote(string(word)), name, r, instead)}
+		if name, instead := describeLookalike(r); name != "" {
+			return &lookalike{at, fmt.Sprintf("%.60s has %s (U+%04X)%s", strconv.Quote(string(word)), name, r, instead)}
 		}
 	}
 	return nil
 }
 
-// windows1252 gives those characters of that code page that strayName knows.
-func windows1252(c byte) rune {
+// decodeWindows1252 decodes the Windows-1252 characters that describeLookalike recognizes.
+func decodeWindows1252(c byte) rune {
 	switch c {
 	case 0x91, 0x92:
 		return '‘' + rune(c-0x91)
@@ -64,8 +63,9 @@ func windows1252(c byte) rune {
 	return utf8.RuneError
 }
 
-// strayName names a stray character, and what was meant; it is empty for others.
-func strayName(r rune) (name, instead string) {
+// describeLookalike returns the name of a lookalike character and a hint about what was intended. Both are empty for
+// other characters.
+func describeLookalike(r rune) (name, instead string) {
 	const space, nothing = " instead of an ordinary one", ", which does not belong there"
 	switch {
 	case r < ' ' && r != '\t' && r != '\r', r == 0x7f:
@@ -89,18 +89,18 @@ func strayName(r rune) (name, instead string) {
 	return "", ""
 }
 
-// nameStrays puts stray characters in the place of the faults that they led to;
-// others are worth a warning, because nothing is read as it looks.
-func (c *Config) nameStrays(strays map[Pos]*stray) {
-	named := map[*stray]bool{}
+// reportLookalikes replaces each error caused by a lookalike character with one that names the character. The remaining
+// lookalikes become warnings, because the text is not parsed the way it looks.
+func (c *Config) reportLookalikes(lookalikes map[Pos]*lookalike) {
+	reported := map[*lookalike]bool{}
 	for i, e := range c.Faults {
-		if s := strays[e.place()]; s != nil {
-			c.Faults[i], named[s] = s.fault(), true
+		if s := lookalikes[e.position()]; s != nil {
+			c.Faults[i], reported[s] = s.toError(), true
 		}
 	}
-	for _, s := range strays {
-		if !named[s] {
-			c.Warnings = append(c.Warnings, Warning{Pos: s.at, Msg: s.what})
+	for _, s := range lookalikes {
+		if !reported[s] {
+			c.Warnings = append(c.Warnings, Warning{Pos: s.pos, Msg: s.msg})
 		}
 	}
 }

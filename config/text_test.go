@@ -2,8 +2,8 @@ package config
 
 import "testing"
 
-// What comes along with copied text is named as the cause, at its line.
-func TestCopiedText(t *testing.T) {
+// A lookalike character in pasted text is reported as the cause, with its line.
+func TestLookalikeCharacters(t *testing.T) {
 	t.Parallel()
 	const good = "http {\n    server {\n        listen 80;\n    }\n}\n"
 	for _, c := range []struct{ name, text, want string }{
@@ -29,11 +29,11 @@ func TestCopiedText(t *testing.T) {
 		{"other letters are free", "http { server { root /srv/größe/文件; } }", ""},
 		{"in a map", "http { map $uri $a {\n/x\u00a0y;\n} server { } }", "fault: \"/x\\u00a0y\" has a no-break space (U+00A0) instead of an ordinary one in weir.conf:2\n"},
 	} {
-		if got := told(map[string]string{testMain: c.text}); got != c.want {
+		if got := formatDiagnostics(map[string]string{testMain: c.text}); got != c.want {
 			t.Errorf("%s:\ngot  %swant %s", c.name, got, c.want)
 		}
 	}
-	got := told(map[string]string{testMain: "http {\ninclude a.inc; upstream u { zone u 1m; state u.state; } }",
+	got := formatDiagnostics(map[string]string{testMain: "http {\ninclude a.inc; upstream u { zone u 1m; state u.state; } }",
 		"/etc/weir/a.inc": "\ufeffserver { }\nlisten\u00a080;", "/etc/weir/u.state": "\ufeffserver a;"})
 	if want := "fault: \"listen\\u00a080\" has a no-break space (U+00A0) instead of an ordinary one in a.inc:2\n"; got != want {
 		t.Errorf("other files:\ngot  %swant %s", got, want)

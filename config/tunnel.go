@@ -1,8 +1,9 @@
 package config
 
-// tunnelSettings are the tunnel_* settings of a block, which only few configurations have.
+// tunnelSettings returns the block's tunnel_* settings. They are allocated on first use, because few configurations
+// have them.
 func tunnelSettings(s *scope) *ProxySettings {
-	if s.first("tunnel settings") {
+	if s.firstUse("tunnel settings") {
 		own := defaultProxySettings(s.opts)
 		if s.settings.TunnelSettings != nil {
 			own = *s.settings.TunnelSettings
@@ -12,28 +13,27 @@ func tunnelSettings(s *scope) *ProxySettings {
 	return s.settings.TunnelSettings
 }
 
-// tunnelRows are the directives of a forward proxy by CONNECT.
-func tunnelRows() []row {
+// tunnelDirectives returns the directives for a CONNECT forward proxy.
+func tunnelDirectives() []directiveSpec {
 	const buffers = "buffers towards upstreams are the system's"
-	idle := func(name, why string) row {
-		return row{name: name, in: inHTTPAll, args: args1, state: Meaningless, why: why, set: isSize}
+	ignored := func(name, reason string) directiveSpec {
+		return directiveSpec{name: name, contexts: inHTTPAll, args: args1, state: Ignored, reason: reason, set: validateSize}
 	}
-	return join([]row{
-		{name: "tunnel_pass", in: InServer | InLocation | InLocationIf, args: args0 | args1, set: setTunnelPass,
-			why: "where clients choose the address, it is a public one unless tunnel_allow_upstream says more"},
-		{name: "tunnel_next_upstream", in: inHTTPAll, args: argsMore1, many: true,
-			set: set(func(s *scope) *NextUpstream { return &tunnelSettings(s).NextUpstream },
-				word[NextUpstream]{"error", NextError}, word[NextUpstream]{"timeout", NextTimeout},
-				word[NextUpstream]{"denied", NextDenied}, word[NextUpstream]{"off", 0})},
-		idle("tunnel_buffer_size", "what has arrived is on its way to the other side at once"),
-		idle("tunnel_send_lowat", "as in nginx on Linux"),
-		idle("tunnel_socket_rcvbuf", buffers),
-		idle("tunnel_socket_sndbuf", buffers),
-	}, reachingRows("tunnel_", tunnelSettings))
+	return concatSpecs([]directiveSpec{
+		{name: "tunnel_pass", contexts: InServer | InLocation | InLocationIf, args: args0 | args1, set: setTunnelPass,
+			reason: "where clients choose the address, it is a public one unless tunnel_allow_upstream says more"},
+		{name: "tunnel_next_upstream", contexts: inHTTPAll, args: argsMore1, repeatable: true,
+			set: bitmask(func(s *scope) *NextUpstream { return &tunnelSettings(s).NextUpstream },
+				keyword[NextUpstream]{"error", NextError}, keyword[NextUpstream]{"timeout", NextTimeout},
+				keyword[NextUpstream]{"denied", NextDenied}, keyword[NextUpstream]{"off", 0})},
+		ignored("tunnel_buffer_size", "what has arrived is on its way to the other side at once"),
+		ignored("tunnel_send_lowat", "as in nginx on Linux"),
+		ignored("tunnel_socket_rcvbuf", buffers),
+		ignored("tunnel_socket_sndbuf", buffers),
+	}, upstreamConnDirectives("tunnel_", tunnelSettings))
 }
 
-// setTunnelPass reads the address to which clients are connected, by default
-// the one that they ask for.
+// setTunnelPass parses the tunnel's target address, which defaults to the one that the client requests.
 func setTunnelPass(s *scope, d *Directive) error {
 	p := &ProxyPass{Pos: d.Pos, Tunnel: true, URL: Text{Value: "$host:$request_port", Pos: d.Pos}}
 	if len(d.Args) > 0 {
@@ -42,7 +42,7 @@ func setTunnelPass(s *scope, d *Directive) error {
 	tunnelSettings(s)
 	s.server.Connects = true
 	if s.location != nil {
-		s.location.answerLike(&Location{Proxy: p})
+		s.location.copyHandler(&Location{Proxy: p})
 	} else {
 		s.server.Tunnel = p
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// parseNumber reads a decimal number without sign.
+// parseNumber parses an unsigned decimal number.
 func parseNumber(s string) (int, bool) {
 	if s == "" || strings.Trim(s, "0123456789") != "" {
 		return 0, false
@@ -19,10 +19,10 @@ func parseNumber(s string) (int, bool) {
 	return n, err == nil
 }
 
-// parseSize reads a number of bytes with an optional k or m.
+// parseSize parses a byte count with an optional k or m suffix.
 func parseSize(s string) (int64, bool) { return parseScaled(s, "kKmM") }
 
-// parseOffset reads a number of bytes with an optional k, m or g.
+// parseOffset parses a byte count with an optional k, m or g suffix.
 func parseOffset(s string) (int64, bool) { return parseScaled(s, "kKmMgG") }
 
 func parseScaled(s, suffixes string) (int64, bool) {
@@ -47,8 +47,8 @@ func parseScaled(s, suffixes string) (int64, bool) {
 
 const day = 24 * time.Hour
 
-// timeUnit gives the length of a suffix and its rank; ranks must fall within
-// one value, as in "1h30m".
+// timeUnit returns the duration, rank and length of the unit at the start of s. Ranks must decrease within a value, as
+// in "1h30m".
 func timeUnit(s string) (unit time.Duration, rank, length int) {
 	if strings.HasPrefix(s, "ms") {
 		return time.Millisecond, 1, 2
@@ -72,12 +72,11 @@ func timeUnit(s string) (unit time.Duration, rank, length int) {
 	return 0, 0, 0
 }
 
-// longest stands for all times of which nobody sees the end.
-const longest = 100 * 365 * day
+// maxDuration caps parsed times. It is effectively infinite.
+const maxDuration = 100 * 365 * day
 
-// parseTime reads a time: numbers with units from large to small, with or
-// without spaces between them; a last number without unit is in seconds. If
-// seconds is set, the value is of second resolution and ms is refused.
+// parseTime parses a time: numbers with units in descending order, optionally separated by spaces. A final number
+// without a unit is in seconds. If seconds is set, the resolution is one second and ms is rejected.
 func parseTime(s string, seconds bool) (time.Duration, bool) {
 	var total time.Duration
 	last := 9
@@ -99,13 +98,13 @@ func parseTime(s string, seconds bool) (time.Duration, bool) {
 		if n > math.MaxInt64/int(max(unit, time.Second)/time.Millisecond) { // as in nginx, which counts milliseconds
 			return 0, false
 		}
-		total = min(total+min(time.Duration(n), longest/unit)*unit, longest)
+		total = min(total+min(time.Duration(n), maxDuration/unit)*unit, maxDuration)
 		s = strings.TrimLeft(s[length:], " ")
 	}
 	return total, true
 }
 
-// hostPort is an address as it stands in server, proxy_pass and resolver.
+// hostPort is an address as written in server, proxy_pass and resolver.
 type hostPort struct {
 	host    string // without port; an IPv6 address keeps its brackets
 	port    uint16
@@ -114,9 +113,8 @@ type hostPort struct {
 	uri     string // what follows the address, from "/" or "?"
 }
 
-// parseHostPort reads "host", "host:port", "[v6]:port" or "unix:path", followed
-// by a URI if uri is set (after a unix path it stands behind a colon). The
-// second result is empty or says in nginx's words what is wrong.
+// parseHostPort parses "host", "host:port", "[v6]:port" or "unix:path". If uri is set, a URI may follow, separated from
+// a unix path by a colon. The second result is nginx's error message, or "" on success.
 func parseHostPort(s string, port uint16, uri bool) (hostPort, string) {
 	if len(s) >= 5 && ascii.EqualFold(s[:5], "unix:") {
 		return parseUnix(s[5:], uri)
@@ -166,14 +164,14 @@ func parseUnix(path string, uri bool) (hostPort, string) {
 	if path == "" {
 		return hp, "no path in the unix domain socket"
 	}
-	if len(path) >= 108 { // the kernel's room for a path, with its final NUL
+	if len(path) >= 108 { // size of sun_path, including the terminating NUL
 		return hp, "too long path in the unix domain socket"
 	}
 	hp.unix = path
 	return hp, ""
 }
 
-// String gives the address with its port, or "unix:" and the path.
+// String returns "host:port" or "unix:path".
 func (hp hostPort) String() string {
 	if hp.unix != "" {
 		return "unix:" + hp.unix
@@ -181,18 +179,19 @@ func (hp hostPort) String() string {
 	return hp.host + ":" + strconv.Itoa(int(hp.port))
 }
 
-// ParseAddress reads "host", "host:port", "[v6]:port" or "unix:path", which has no port, for values that variables give.
+// ParseAddress parses an address produced by variables: "host", "host:port", "[v6]:port" or "unix:path", which has no
+// port.
 func ParseAddress(s string) (host string, port uint16, err error) {
-	hp, bad := parseHostPort(s, 0, false)
+	hp, errMsg := parseHostPort(s, 0, false)
 	switch {
-	case bad != "":
-		return "", 0, errors.New(bad + ` in upstream "` + s + `"`)
+	case errMsg != "":
+		return "", 0, errors.New(errMsg + ` in upstream "` + s + `"`)
 	case hp.unix != "":
 		return "unix:" + hp.unix, 0, nil
 	}
 	return hp.host, hp.port, nil
 }
 
-// ParseSize reads a size in bytes with an optional k, m or g, for values that
-// are only known per request; ok is false for what is none.
+// ParseSize parses a byte count with an optional k, m or g suffix, for values that are known only per request. ok is
+// false if s is invalid.
 func ParseSize(s string) (n int64, ok bool) { return parseOffset(s) }

@@ -71,8 +71,8 @@ func TestParseTime(t *testing.T) {
 		{"30 1m", 0, false, false},
 		{"-1s", 0, false, false},
 		{"1.5s", 0, false, false},
-		{"300y", longest, true, true},
-		{"1071906480m", longest, true, true},
+		{"300y", maxDuration, true, true},
+		{"1071906480m", maxDuration, true, true},
 		{"9223372036854775807", 0, false, false},
 	} {
 		for _, seconds := range []bool{false, true} {
@@ -117,13 +117,13 @@ func TestParseHostPort(t *testing.T) {
 		{"[::1]x", hostPort{}, "invalid host"},
 		{"unix:", hostPort{}, "no path in the unix domain socket"},
 	} {
-		got, bad := parseHostPort(c.in, 80, true)
-		if bad != c.bad || bad == "" && got != c.want {
-			t.Errorf("parseHostPort(%q) = %+v, %q; want %+v, %q", c.in, got, bad, c.want, c.bad)
+		got, errMsg := parseHostPort(c.in, 80, true)
+		if errMsg != c.bad || errMsg == "" && got != c.want {
+			t.Errorf("parseHostPort(%q) = %+v, %q; want %+v, %q", c.in, got, errMsg, c.want, c.bad)
 		}
 	}
-	if _, bad := parseHostPort("a/b", 80, false); bad != "invalid host" {
-		t.Errorf("a URI where none may be: %q", bad)
+	if _, errMsg := parseHostPort("a/b", 80, false); errMsg != "invalid host" {
+		t.Errorf("a URI where none may be: %q", errMsg)
 	}
 }
 

@@ -10,16 +10,16 @@ import (
 // setUpstream builds an upstream block.
 func setUpstream(s *scope, d *Directive) error {
 	name := d.Args[0]
-	if !s.first("upstream " + name) {
+	if !s.firstUse("upstream " + name) {
 		return d.Pos.Errorf(`duplicate upstream "%s"`, name)
 	}
 	u := &Upstream{Pos: d.Pos, Name: name, Keepalive: DefaultKeepalive()}
 	c := s.child(d, InUpstream)
-	if u.Stream = s.in == InStream; u.Stream {
-		c.in = InStreamUpstream
+	if u.Stream = s.context == InStream; u.Stream {
+		c.context = InStreamUpstream
 	}
 	c.upstream = u
-	whole := c.walk(d.Block)
+	parsedOK := c.walk(d.Block)
 	declare(s.builder, s.http, "upstream", u.Name, u)
 	declare(s.builder, s.http, "state", u.State, u)
 	declare(s.builder, s.http, "sticky zone", u.Sticky.Learn.Zone, u)
@@ -27,7 +27,7 @@ func setUpstream(s *scope, d *Directive) error {
 		declare(s.builder, s.http, "sized zone", u.Zone, u)
 	}
 	s.http.Upstreams = append(s.http.Upstreams, u)
-	if !whole {
+	if !parsedOK {
 		return nil
 	}
 	if err := u.checkState(); err != nil {
@@ -58,7 +58,7 @@ func setZone(s *scope, d *Directive) error {
 	if n < 8*pageSize {
 		return d.Pos.Errorf(`zone "%s" is too small`, u.Zone)
 	}
-	if other := declared[Upstream](s.builder, s.http, "sized zone", u.Zone); other != nil && other.ZoneSize != n {
+	if other := findDeclared[Upstream](s.builder, s.http, "sized zone", u.Zone); other != nil && other.ZoneSize != n {
 		return d.Pos.Errorf(`the size %d of shared memory zone "%s" conflicts with already declared size %d`, n, u.Zone, other.ZoneSize)
 	}
 	u.ZoneSize = n
@@ -77,12 +77,12 @@ func setKeepalive(s *scope, d *Directive) error {
 			return d.Pos.Errorf(`invalid parameter "%s"`, d.Args[1])
 		}
 		k.Local = true
-		s.note(d, "keepalive ... local", Meaningless, "idle connections are shared only by locations that reach the servers in the same way")
+		s.addNote(d, "keepalive ... local", Ignored, "idle connections are shared only by locations that reach the servers in the same way")
 	}
 	return nil
 }
 
-// setQueue reads how many requests may wait for a server.
+// setQueue parses the length and timeout of an upstream's request queue.
 func setQueue(s *scope, d *Directive) error {
 	q := Queue{Pos: d.Pos, Timeout: defaultQueueTimeout}
 	var ok bool
@@ -111,9 +111,8 @@ func (u *UpstreamServer) IsName() bool {
 	return !ok
 }
 
-// Fixed returns the address and port that the line is written with; false for
-// names and unix sockets.
-func (u *UpstreamServer) Fixed() (at netip.AddrPort, ok bool) {
+// LiteralAddr returns the line's IP address and port. ok is false for host names and unix sockets.
+func (u *UpstreamServer) LiteralAddr() (at netip.AddrPort, ok bool) {
 	host := u.Host
 	if len(host) > 1 && host[0] == '[' {
 		host = host[1 : len(host)-1]

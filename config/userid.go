@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// UserID is what the `userid` family says: by which cookie clients are known
-// again.
+// UserID holds the userid* directives, which set a cookie that identifies returning clients.
 type UserID struct {
 	Mode    UserIDMode
 	Name    string // see CookieName
@@ -14,16 +13,16 @@ type UserID struct {
 	Path    string // see CookiePath
 	Expires time.Duration
 	Forever bool   // userid_expires max
-	P3P     string // value of a P3P field; empty: none
-	Mark    string // a character that tells cookies of today from older ones; empty: none
+	P3P     string // value of the P3P header; optional
+	Mark    string // character that distinguishes current cookies from older ones; optional
 	Flags   UserIDFlags
-	Service *int // in place of the server's address; nil: that one
+	Service *int // service ID; the server's address if nil
 }
 
-// CookieName is the cookie's name, uid unless written.
+// CookieName returns the cookie's name, "uid" by default.
 func (u *UserID) CookieName() string { return cmp.Or(u.Name, "uid") }
 
-// CookiePath is the cookie's path, / unless written.
+// CookiePath returns the cookie's path, "/" by default.
 func (u *UserID) CookiePath() string { return cmp.Or(u.Path, "/") }
 
 // UserIDMode is the value of userid.
@@ -37,7 +36,7 @@ const (
 	UserIDOn
 )
 
-// UserIDFlags are flags of a cookie.
+// UserIDFlags is a set of cookie flags.
 type UserIDFlags uint16
 
 // Values of userid_flags.
@@ -49,11 +48,12 @@ const (
 	UserIDCrossSite
 )
 
-// userIDRows are the directives of the family.
-func userIDRows() []row {
-	is := func(name string, a args, set setter) row { return row{name: name, in: inHTTPAll, args: a, set: set} }
-	// unlessNone takes a text, and the word none for no text.
-	unlessNone := func(at func(*scope) *string) setter {
+func userIDDirectives() []directiveSpec {
+	spec := func(name string, a argSpec, set setter) directiveSpec {
+		return directiveSpec{name: name, contexts: inHTTPAll, args: a, set: set}
+	}
+	// stringOrNone returns a string setter that treats "none" as empty.
+	stringOrNone := func(at func(*scope) *string) setter {
 		return func(s *scope, d *Directive) error {
 			if *at(s) = d.Args[0]; d.Args[0] == "none" {
 				*at(s) = ""
@@ -61,19 +61,19 @@ func userIDRows() []row {
 			return nil
 		}
 	}
-	return []row{
-		is("userid", args1, enum(func(s *scope) *UserIDMode { return &s.settings.UserID.Mode },
-			word[UserIDMode]{"off", UserIDOff}, word[UserIDMode]{"log", UserIDLog}, word[UserIDMode]{"v1", UserIDV1}, word[UserIDMode]{"on", UserIDOn})),
-		is("userid_name", args1, str(func(s *scope) *string { return &s.settings.UserID.Name })),
-		is("userid_domain", args1, unlessNone(func(s *scope) *string { return &s.settings.UserID.Domain })),
-		is("userid_path", args1, str(func(s *scope) *string { return &s.settings.UserID.Path })),
-		is("userid_p3p", args1, unlessNone(func(s *scope) *string { return &s.settings.UserID.P3P })),
-		is("userid_expires", args1, setUserIDExpires),
-		is("userid_mark", args1, setUserIDMark),
-		is("userid_flags", argsMore1, set(func(s *scope) *UserIDFlags { return &s.settings.UserID.Flags },
-			word[UserIDFlags]{"off", 0}, word[UserIDFlags]{"secure", UserIDSecure}, word[UserIDFlags]{"httponly", UserIDHTTPOnly},
-			word[UserIDFlags]{"samesite=strict", UserIDStrict}, word[UserIDFlags]{"samesite=lax", UserIDLax}, word[UserIDFlags]{"samesite=none", UserIDCrossSite})),
-		is("userid_service", args1, func(s *scope, d *Directive) error {
+	return []directiveSpec{
+		spec("userid", args1, enum(func(s *scope) *UserIDMode { return &s.settings.UserID.Mode },
+			keyword[UserIDMode]{"off", UserIDOff}, keyword[UserIDMode]{"log", UserIDLog}, keyword[UserIDMode]{"v1", UserIDV1}, keyword[UserIDMode]{"on", UserIDOn})),
+		spec("userid_name", args1, str(func(s *scope) *string { return &s.settings.UserID.Name })),
+		spec("userid_domain", args1, stringOrNone(func(s *scope) *string { return &s.settings.UserID.Domain })),
+		spec("userid_path", args1, str(func(s *scope) *string { return &s.settings.UserID.Path })),
+		spec("userid_p3p", args1, stringOrNone(func(s *scope) *string { return &s.settings.UserID.P3P })),
+		spec("userid_expires", args1, setUserIDExpires),
+		spec("userid_mark", args1, setUserIDMark),
+		spec("userid_flags", argsMore1, bitmask(func(s *scope) *UserIDFlags { return &s.settings.UserID.Flags },
+			keyword[UserIDFlags]{"off", 0}, keyword[UserIDFlags]{"secure", UserIDSecure}, keyword[UserIDFlags]{"httponly", UserIDHTTPOnly},
+			keyword[UserIDFlags]{"samesite=strict", UserIDStrict}, keyword[UserIDFlags]{"samesite=lax", UserIDLax}, keyword[UserIDFlags]{"samesite=none", UserIDCrossSite})),
+		spec("userid_service", args1, func(s *scope, d *Directive) error {
 			s.settings.UserID.Service = new(int)
 			return number(func(s *scope) *int { return s.settings.UserID.Service })(s, d)
 		}),
@@ -95,7 +95,7 @@ func setUserIDMark(s *scope, d *Directive) error {
 	case mark == "off":
 		mark = ""
 	case len(mark) != 1 || mark != "=" && (mark == "_" || !isWord(mark)):
-		return fail(d, `value must be "off" or a single letter, digit or "="`)
+		return directiveError(d, `value must be "off" or a single letter, digit or "="`)
 	}
 	s.settings.UserID.Mark = mark
 	return nil

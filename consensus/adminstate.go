@@ -1,7 +1,8 @@
 package consensus
 
-// SetAddressState is GiveOrder for an address that an SRV record, or a server line with a route, resolves to. It has a
-// level of its own because older versions would store the state and still send requests to the address.
+// SetAddressState sets the admin state of one address that an SRV record, or a server line with a route, resolves to.
+// It has a higher level than GiveOrder because older versions would store the state and still send requests to the
+// address.
 type SetAddressState struct {
 	GiveOrder
 	Address string `json:"address"`
@@ -9,8 +10,8 @@ type SetAddressState struct {
 
 func (c *SetAddressState) apply(d *draft) *refusal { return c.set(d, c.Address) }
 
-// orderChange returns the change of the lowest level that sets the admin state of a.
-func (a *Agreed) orderChange(t Target) Change {
+// adminStateChange returns the lowest-level change that sets a's admin state.
+func (a *ServerOverrides) adminStateChange(t Target) Change {
 	order := GiveOrder{Target: t, Kind: a.Order, Why: a.Why}
 	if a.Address == "" {
 		return &order
@@ -18,7 +19,7 @@ func (a *Agreed) orderChange(t Target) Change {
 	return &SetAddressState{order, a.Address}
 }
 
-// hasAddressState reports whether SetAddressState has left anything in s.
+// hasAddressState reports whether s holds an admin state set by SetAddressState.
 func (s *State) hasAddressState() bool {
 	for _, e := range s.upstreams.All() {
 		for _, o := range e.Orders.All() {
@@ -31,11 +32,11 @@ func (s *State) hasAddressState() bool {
 }
 
 // IDs returns the servers and addresses that have runtime changes, sorted.
-func (e *Edits) IDs() []ServerID { return e.touched(&Edits{}) }
+func (e *Edits) IDs() []ServerID { return e.changedIDs(&Edits{}) }
 
-// Reset returns the steps that remove all runtime changes of the server that t names.
+// Reset returns the changes that remove all runtime overrides of the server that t names.
 func (e *Edits) Reset(t Target) Batch {
-	now := e.Agreed(t.ID)
+	now := e.Overrides(t.ID)
 	t.IfModified = e.ModifiedAt(t.ID)
-	return new(Agreed).instead(&now, t)
+	return new(ServerOverrides).changesFrom(&now, t)
 }

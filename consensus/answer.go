@@ -8,8 +8,8 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Question is what is asked about a name on behalf of an upstream. Each
-// upstream has its own, since each may ask its own name servers.
+// Question is a DNS query made for an upstream. It is per upstream because each upstream may use different name
+// servers.
 type Question struct {
 	Upstream config.UpstreamKey `json:"upstream"`
 	config.Question
@@ -17,32 +17,29 @@ type Question struct {
 
 func (q *Question) key() string { return string(q.Upstream) + "\x00" + q.Host + "\x00" + q.Service }
 
-// Answer is the agreed one to a question: complete, and sorted.
+// Answer is the committed result of a DNS query. Its records are complete and sorted.
 type Answer struct {
 	Question
 	Modified uint64          `json:"modified"`
-	Resolver NodeID          `json:"resolver,omitempty"` // who asked
+	Resolver NodeID          `json:"resolver,omitempty"` // the node that sent the query
 	Records  []config.Record `json:"records,omitempty"`
 }
 
-// Answers calls f with every agreed answer, in an order that is the same on
-// every node.
+// Answers calls f for each committed DNS answer, in the same order on every node.
 func (s *State) Answers(f func(Answer)) {
 	for _, a := range s.answers.All() {
 		f(*a)
 	}
 }
 
-// Answer returns the agreed answer to a question.
+// Answer returns the committed answer to q.
 func (s *State) Answer(q Question) (Answer, bool) { return s.answers.Get(q.key()) }
 
-// PutAnswer replaces the whole answer to a question. In whatever order the
-// records came, they are put in one; an answer that says nothing new changes
-// nothing.
+// PutAnswer replaces the whole answer to a DNS query. The records are sorted first, and an identical answer is a no-op.
 type PutAnswer struct {
 	Question
 	Resolver  NodeID          `json:"resolver,omitempty"`
-	Confirmed NodeID          `json:"confirmed,omitempty"` // another node that was told the same
+	Confirmed NodeID          `json:"confirmed,omitempty"` // another node that got the same answer
 	Records   []config.Record `json:"records,omitempty"`
 }
 
@@ -50,32 +47,32 @@ func (p *PutAnswer) apply(d *draft) *refusal {
 	if p.Upstream == "" || p.Host == "" {
 		return refuse(Invalid, "a question has an upstream and a name")
 	}
-	records := inOrder(p.Records)
+	records := sortedRecords(p.Records)
 	old, known := d.answers.Get(p.key())
 	switch {
 	case known && slices.EqualFunc(old.Records, records, config.Record.Equal):
 		return nil
-	case d.Doubtful(p) && !p.confirmed(d):
+	case d.NeedsConfirmation(p) && !p.isConfirmed(d):
 		return refuse(Unconfirmed, "the answer for %q removes more than half of the servers", p.Host)
 	}
 	d.answers = d.answers.with(p.key(), Answer{Question: p.Question, Modified: d.index, Resolver: p.Resolver, Records: records})
 	return nil
 }
 
-// Doubtful reports whether an answer takes away so much that it is refused unless
-// another node was told the same.
-func (s *State) Doubtful(p *PutAnswer) bool {
+// NeedsConfirmation reports whether p removes so many servers that it is rejected unless a second node got the same
+// answer.
+func (s *State) NeedsConfirmation(p *PutAnswer) bool {
 	old, known := s.answers.Get(p.key())
-	return known && s.present() > 1 && massLoss(old.Records, inOrder(p.Records))
+	return known && s.memberCount() > 1 && dropsMostServers(old.Records, sortedRecords(p.Records))
 }
 
-// confirmed reports whether another node of the cluster was told the same.
-func (p *PutAnswer) confirmed(d *draft) bool {
+// isConfirmed reports whether another cluster member got the same answer.
+func (p *PutAnswer) isConfirmed(d *draft) bool {
 	n, ok := d.nodes.Get(p.Confirmed)
 	return ok && !n.Removed && p.Confirmed != p.Resolver
 }
 
-// DropAnswer forgets an answer that nobody asks for any more.
+// DropAnswer removes a DNS answer that is no longer needed.
 type DropAnswer struct {
 	Question
 }
@@ -85,9 +82,9 @@ func (p *DropAnswer) apply(d *draft) *refusal {
 	return nil
 }
 
-// inOrder returns records and their addresses sorted, each once. SRV records
-// of one priority stand beside each other.
-func inOrder(records []config.Record) []config.Record {
+// sortedRecords returns the records and their addresses, sorted and deduplicated. SRV records of equal priority are
+// adjacent.
+func sortedRecords(records []config.Record) []config.Record {
 	var out []config.Record
 	for _, r := range records {
 		addrs := slices.Clone(r.Addrs)
@@ -104,25 +101,24 @@ func inOrder(records []config.Record) []config.Record {
 	return slices.CompactFunc(out, config.Record.Equal)
 }
 
-// massLoss reports whether more than half of the servers, and at least three,
-// are not in the new answer.
-func massLoss(before, after []config.Record) bool {
-	type place struct {
+// dropsMostServers reports whether the new answer lacks more than half of the servers, and at least three.
+func dropsMostServers(before, after []config.Record) bool {
+	type endpoint struct {
 		target string
 		addr   netip.AddrPort
 	}
-	still := map[place]bool{}
-	each := func(records []config.Record, f func(place)) {
+	remaining := map[endpoint]bool{}
+	each := func(records []config.Record, f func(endpoint)) {
 		for _, r := range records {
 			for _, a := range r.Addrs {
-				f(place{r.Target, netip.AddrPortFrom(a, r.Port)})
+				f(endpoint{r.Target, netip.AddrPortFrom(a, r.Port)})
 			}
 		}
 	}
-	each(after, func(p place) { still[p] = true })
+	each(after, func(p endpoint) { remaining[p] = true })
 	all, gone := 0, 0
-	each(before, func(p place) {
-		if all++; !still[p] {
+	each(before, func(p endpoint) {
+		if all++; !remaining[p] {
 			gone++
 		}
 	})

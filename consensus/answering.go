@@ -7,60 +7,59 @@ import (
 	"fmt"
 )
 
-// Answer is what another node's Options.Call comes to on this one; from is that
-// node, which has proved to be it. An error means that body is no message of a
-// node.
-func (c *Consensus) Answer(ctx context.Context, from NodeID, body []byte) ([]byte, error) {
-	m, err := decodeMessage(body)
+// HandleRPC handles a request that another node sent with Options.Call; from is the authenticated sender. It returns an
+// error only if body is not a valid request.
+func (c *Consensus) HandleRPC(ctx context.Context, from NodeID, body []byte) ([]byte, error) {
+	m, err := decodeRequest(body)
 	if err != nil {
 		return nil, err
 	}
-	var r reply
-	var older *LevelError
-	switch err = c.allows(from, &m); {
+	var r rpcResponse
+	var levelErr *LevelError
+	switch err = c.authorize(from, &m); {
 	case err != nil:
-	case m.Kind == askHello:
-		r.Hello = c.greet(m.Hello)
-	case m.Kind == askPromise:
-		err = c.promise(m)
+	case m.Kind == rpcHello:
+		r.Hello = c.localHello(m.Hello)
+	case m.Kind == rpcPromise:
+		err = c.handlePromise(m)
 	default:
-		r, err = c.try(ctx, m)
+		r, err = c.callLeaderOnce(ctx, m)
 	}
 	switch {
 	case err == nil:
 	case errors.Is(err, errNoLeader):
-		r = reply{Code: replyNoLeader, Text: err.Error()}
-	case errors.As(err, &older):
-		r = reply{Code: replyOlder, Text: err.Error(), Older: older}
-	case errors.Is(err, errMaybe):
-		r = reply{Code: replyMaybe, Text: err.Error()}
+		r = rpcResponse{Code: codeNoLeader, Text: err.Error()}
+	case errors.As(err, &levelErr):
+		r = rpcResponse{Code: codeOutdatedNodes, Text: err.Error(), Older: levelErr}
+	case errors.Is(err, errOutcomeUnknown):
+		r = rpcResponse{Code: codeOutcomeUnknown, Text: err.Error()}
 	default:
-		r = reply{Code: replyRefused, Text: err.Error()}
+		r = rpcResponse{Code: codeRefused, Text: err.Error()}
 	}
 	return json.Marshal(r)
 }
 
-// allows tells whether a node may ask for something. Nodes of the table may,
-// for others as well: they pass on what those ask. A node that is not in the
-// table, though it has the secret, may say who it is, and ask to be let in.
-func (c *Consensus) allows(from NodeID, m *message) error {
+// authorize returns an error if from may not send m. Nodes in the node table may also forward requests for others. A
+// node that has the cluster secret but is not in the table may only send hellos, take part in bootstrap and ask to
+// join.
+func (c *Consensus) authorize(from NodeID, m *rpcRequest) error {
 	n, known := c.State().Node(from)
 	switch {
-	case m.Kind == askHello:
+	case m.Kind == rpcHello:
 		return nil
 	case known && n.Removed:
 		return errRemoved
-	case (m.Kind == askPromise || (m.Kind == askReadmit || m.Kind == askRetire) && m.Hops == 0) && m.Node != from:
+	case (m.Kind == rpcPromise || (m.Kind == rpcReadmit || m.Kind == rpcRetire) && m.Hops == 0) && m.Node != from:
 		return fmt.Errorf("%w: %s asks in the name of %s", errRefused, from, m.Node)
-	case known || m.Kind == askPromise || c.joins(from, m):
+	case known || m.Kind == rpcPromise || c.isJoinRequest(from, m):
 		return nil
 	}
 	return fmt.Errorf("%w of whom node %s may ask anything: it has not joined", errNoLeader, from)
 }
 
-// joins reports whether m asks to let in the node that it comes from.
-func (c *Consensus) joins(from NodeID, m *message) bool {
-	if m.Kind != askPropose || m.Hops > 0 {
+// isJoinRequest reports whether m is the sender's own request to join.
+func (c *Consensus) isJoinRequest(from NodeID, m *rpcRequest) bool {
+	if m.Kind != rpcPropose || m.Hops > 0 {
 		return false
 	}
 	cmd, err := Decode(m.Entry)

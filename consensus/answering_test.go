@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// A node asks in its own name, and before it has joined for nothing but that.
-func TestWhoMayAskForWhat(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, inMemory)
+// A node may send requests only under its own ID, and before it has joined, only its join request.
+func TestRPCAuthorization(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, inMemory)
 		c := w.all()[0].up()
 		member, other, fresh := w.all()[1].o.ID, w.all()[2].o.ID, NodeID("000000000000000000000000000000ff")
 		encoded := func(change Change) []byte {
@@ -23,40 +23,40 @@ func TestWhoMayAskForWhat(t *testing.T) {
 		for _, line := range []struct {
 			what    string
 			from    NodeID
-			m       message
+			m       rpcRequest
 			allowed bool
 		}{
-			{"anybody says hello", fresh, message{Kind: askHello}, true},
-			{"a member proposes", member, message{Kind: askPropose, Entry: add, Hops: 1}, true},
-			{"a stranger does not", fresh, message{Kind: askPropose, Entry: add}, false},
-			{"but it joins", fresh, message{Kind: askPropose, Entry: join}, true},
-			{"as itself", "000000000000000000000000000000fe", message{Kind: askPropose, Entry: join}, false},
-			{"and passes on nothing", fresh, message{Kind: askPropose, Entry: join, Hops: 1}, false},
-			{"a member passes that on", member, message{Kind: askPropose, Entry: join, Hops: 1}, true},
-			{"a member has lost its log", member, message{Kind: askReadmit, Node: member}, true},
-			{"another has not", member, message{Kind: askReadmit, Node: other}, false},
-			{"unless it is passed on", member, message{Kind: askReadmit, Node: other, Hops: 1}, true},
-			{"a stranger has no log", fresh, message{Kind: askReadmit, Node: fresh}, false},
-			{"a stranger reads nothing", fresh, message{Kind: askRead}, false},
-			{"and moves no leader", fresh, message{Kind: askTransfer}, false},
-			{"it may want to form a cluster", fresh, message{Kind: askPromise, Node: fresh}, true},
-			{"itself", fresh, message{Kind: askPromise, Node: member}, false},
-			{"what cannot be read is nothing", fresh, message{Kind: askPropose, Entry: []byte("?")}, false},
+			{"anybody says hello", fresh, rpcRequest{Kind: rpcHello}, true},
+			{"a member proposes", member, rpcRequest{Kind: rpcPropose, Entry: add, Hops: 1}, true},
+			{"a stranger does not", fresh, rpcRequest{Kind: rpcPropose, Entry: add}, false},
+			{"but it joins", fresh, rpcRequest{Kind: rpcPropose, Entry: join}, true},
+			{"as itself", "000000000000000000000000000000fe", rpcRequest{Kind: rpcPropose, Entry: join}, false},
+			{"and passes on nothing", fresh, rpcRequest{Kind: rpcPropose, Entry: join, Hops: 1}, false},
+			{"a member passes that on", member, rpcRequest{Kind: rpcPropose, Entry: join, Hops: 1}, true},
+			{"a member has lost its log", member, rpcRequest{Kind: rpcReadmit, Node: member}, true},
+			{"another has not", member, rpcRequest{Kind: rpcReadmit, Node: other}, false},
+			{"unless it is passed on", member, rpcRequest{Kind: rpcReadmit, Node: other, Hops: 1}, true},
+			{"a stranger has no log", fresh, rpcRequest{Kind: rpcReadmit, Node: fresh}, false},
+			{"a stranger reads nothing", fresh, rpcRequest{Kind: rpcRead}, false},
+			{"and moves no leader", fresh, rpcRequest{Kind: rpcTransfer}, false},
+			{"it may want to form a cluster", fresh, rpcRequest{Kind: rpcPromise, Node: fresh}, true},
+			{"itself", fresh, rpcRequest{Kind: rpcPromise, Node: member}, false},
+			{"what cannot be read is nothing", fresh, rpcRequest{Kind: rpcPropose, Entry: []byte("?")}, false},
 		} {
-			if err := c.allows(line.from, &line.m); (err == nil) != line.allowed {
+			if err := c.authorize(line.from, &line.m); (err == nil) != line.allowed {
 				t.Errorf("%s: %v", line.what, err)
 			}
 		}
 		if _, err := c.Propose(t.Context(), Command{Change: &RemoveNode{other}}); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.allows(other, &message{Kind: askRead}); err == nil {
+		if err := c.authorize(other, &rpcRequest{Kind: rpcRead}); err == nil {
 			t.Error("who was removed is heard")
 		}
 	})
 }
 
-// Messages come from nodes, but that is no reason to trust each byte of them.
+// Requests from authenticated nodes must still be validated.
 func FuzzAnswer(f *testing.F) {
 	c, err := Open(Options{ID: "00000000000000000000000000000001"})
 	if err != nil {
@@ -70,7 +70,7 @@ func FuzzAnswer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		answer, err := c.Answer(ctx, "00000000000000000000000000000002", body)
+		answer, err := c.HandleRPC(ctx, "00000000000000000000000000000002", body)
 		if (err == nil) == (answer == nil) {
 			t.Errorf("%q, %v", answer, err)
 		}

@@ -5,14 +5,14 @@ import (
 	"sync/atomic"
 )
 
-// broadcast wakes everyone who waits for news. The zero value is ready.
+// broadcast wakes all goroutines that wait for an event. The zero value is ready to use.
 type broadcast struct {
 	mu sync.Mutex
 	ch chan struct{}
 }
 
-// wait returns a channel that is closed at the next notify. It is taken before
-// what is waited for is looked at.
+// wait returns a channel that the next notify closes. Call it before checking the condition, so that no notification is
+// missed.
 func (b *broadcast) wait() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -31,66 +31,65 @@ func (b *broadcast) notify() {
 	}
 }
 
-// appliedState shows the newest state. What is put there comes from instances of the
-// log that follow each other; each begins with an empty state, and shows nothing
-// before it is as far as the one before it was.
+// appliedState holds the latest state across restarts of the Raft instance. Each instance starts from an empty state,
+// and its states are ignored until it has caught up with the previous one.
 type appliedState struct {
-	mu      sync.Mutex
-	state   *State
-	handed  uint64 // index of the state that was handed on
-	history pasts
-	fresh   chan struct{} // there is one to hand on
-	changed broadcast     // notifies when one was handed on
+	mu             sync.Mutex
+	state          *State
+	publishedIndex uint64 // index of the last state passed to OnState
+	history        changeHistory
+	pending        chan struct{} // signals that a state awaits publication
+	changed        broadcast     // notified after each publication
 
 	readFailed atomic.Bool // the last TryRead timed out
 }
 
 func newAppliedState() *appliedState {
-	return &appliedState{state: &State{}, fresh: make(chan struct{}, 1)}
+	return &appliedState{state: &State{}, pending: make(chan struct{}, 1)}
 }
 
-func (b *appliedState) newest() *State {
+func (b *appliedState) latest() *State {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.state
 }
 
-func (b *appliedState) served() uint64 {
+func (b *appliedState) published() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.handed
+	return b.publishedIndex
 }
 
-// put shows a state, if it is not older than what is shown. A state of another
-// cluster, or of a later epoch, has another log: indexes say nothing there.
-func (b *appliedState) put(s *State) {
+// update makes s the latest state if it is newer. A state of another cluster or of a later epoch is always accepted: it
+// comes from a different log, so indexes are not comparable.
+func (b *appliedState) update(s *State) {
 	b.mu.Lock()
 	old := b.state
-	other := s.cluster.ID != "" && old.cluster.ID != "" && s.cluster.ID != old.cluster.ID || s.cluster.Epoch > old.cluster.Epoch
+	otherLog := s.cluster.ID != "" && old.cluster.ID != "" && s.cluster.ID != old.cluster.ID || s.cluster.Epoch > old.cluster.Epoch
 	newer := s.index > old.index && s.cluster.Epoch >= old.cluster.Epoch
-	if newer || other {
+	if newer || otherLog {
 		b.state = s
 	}
 	b.mu.Unlock()
-	if newer || other {
-		wake(b.fresh)
+	if newer || otherLog {
+		wake(b.pending)
 	}
 }
 
-// hand gives f the newest state.
-func (b *appliedState) hand(f func(*State)) *State {
-	s := b.newest()
+// publish passes the latest state to f and wakes the waiters.
+func (b *appliedState) publish(f func(*State)) *State {
+	s := b.latest()
 	if f != nil {
 		f(s)
 	}
 	b.mu.Lock()
-	b.handed = s.index
+	b.publishedIndex = s.index
 	b.mu.Unlock()
 	b.changed.notify()
 	return s
 }
 
-// wake leaves word in a channel that holds one.
+// wake does a non-blocking send on a channel of capacity one.
 func wake(ch chan struct{}) {
 	select {
 	case ch <- struct{}{}:

@@ -7,23 +7,22 @@ import (
 	"time"
 )
 
-// follow hands states on, one every 10 ms for four seconds, to a node that takes
-// 50 ms for each. It returns how many it was handed, and the longest that await
-// was away, which is called for each state.
-func follow(t *testing.T, await func(c *Consensus, index uint64)) (handed int, longest time.Duration) {
+// publishStates produces a state every 10 ms for four seconds, on a node whose OnState takes 50 ms. It calls await for
+// each state, and returns the number of states published and the longest await.
+func publishStates(t *testing.T, await func(c *Consensus, index uint64)) (published int, maxWait time.Duration) {
 	ctx, cancel := context.WithCancel(t.Context())
 	last := uint64(0)
 	c := &Consensus{applied: newAppliedState(), ctx: ctx, o: Options{OnState: func(s *State) {
-		time.Sleep(50 * time.Millisecond) // in a bubble of fake time
-		handed, last = handed+1, s.index
+		time.Sleep(50 * time.Millisecond) // synctest fake time
+		published, last = published+1, s.index
 	}}}
-	go c.publish()
+	go c.publishLoop()
 	for index := range uint64(400) {
 		time.Sleep(10 * time.Millisecond)
-		c.applied.put(&State{index: index + 1})
+		c.applied.update(&State{index: index + 1})
 		began := time.Now()
 		await(c, index+1)
-		longest = max(longest, time.Since(began))
+		maxWait = max(maxWait, time.Since(began))
 	}
 	time.Sleep(time.Second)
 	synctest.Wait()
@@ -32,21 +31,20 @@ func follow(t *testing.T, await func(c *Consensus, index uint64)) (handed int, l
 	}
 	cancel()
 	synctest.Wait()
-	return handed, longest
+	return published, maxWait
 }
 
-// TestWhoWaitsIsNotPaced: who waits for a state waits for no more than the one
-// that is being put in force, and for its own.
-func TestWhoWaitsIsNotPaced(t *testing.T) {
+// A waiter waits at most for the OnState call in progress and for that of its own state.
+func TestWaitIndexLatencyIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		handed, longest := follow(t, func(c *Consensus, index uint64) {
+		published, maxWait := publishStates(t, func(c *Consensus, index uint64) {
 			if err := c.WaitIndex(c.ctx, index); err != nil {
 				t.Error(err)
 			}
 		})
-		if handed != 400 || longest > 100*time.Millisecond {
-			t.Errorf("%d of 400 states were handed on, the longest wait was %v", handed, longest)
+		if published != 400 || maxWait > 100*time.Millisecond {
+			t.Errorf("%d of 400 states were handed on, the longest wait was %v", published, maxWait)
 		}
 	})
 }

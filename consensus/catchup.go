@@ -12,30 +12,30 @@ import (
 // and it sends entries only when a new one is appended or CommitTimeout expires. Meanwhile the follower would route
 // requests by old state.
 
-// maxAppendEntries is how many entries one request carries at most.
+// maxAppendEntries is the maximum number of entries in one AppendEntries request.
 const maxAppendEntries = 64
 
-// retryAppend repeats an AppendEntries request that failed with err until it is delivered, so that the library never
-// backs off. It gives up when this node no longer leads in term, or the follower has left the configuration.
+// retryAppend retries an AppendEntries request that failed with err until it is delivered, so that hashicorp/raft never
+// backs off. It gives up when this node is no longer the leader of term, or the follower has left the configuration.
 func (i *instance) retryAppend(to NodeID, term uint64, err error, send func() error) error {
-	shortest := i.o.Timeouts.Heartbeat / 10
-	for pause := shortest / 2; err != nil; err = send() {
+	minDelay := i.o.Timeouts.Heartbeat / 10
+	for delay := minDelay / 2; err != nil; err = send() {
 		// A TCP connect that fails is cheap. A node that accepts and then closes costs a TLS handshake each time.
 		if _, system := errors.AsType[syscall.Errno](err); system && errors.Is(err, errDial) {
-			pause = shortest
+			delay = minDelay
 		} else {
-			pause = min(2*pause, i.o.Timeouts.Heartbeat/2)
+			delay = min(2*delay, i.o.Timeouts.Heartbeat/2)
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(delay):
 		case <-i.layer.closed:
 			return err
 		}
-		if !i.leads() || i.raft.CurrentTerm() != term || !slices.ContainsFunc(i.servers(), func(s server) bool { return s.id == to }) {
+		if !i.isLeader() || i.raft.CurrentTerm() != term || !slices.ContainsFunc(i.servers(), func(s server) bool { return s.id == to }) {
 			return err
 		}
 	}
-	wake(i.lagging) // the request is as old as the outage
+	wake(i.lagging) // the request predates the outage, so newer entries may be pending
 	return nil
 }
 
@@ -48,9 +48,9 @@ func (i *instance) resumeReplication(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if i.leads() {
+		if i.isLeader() {
 			// If this fails, leadership is changing, and the next leader starts replication itself.
-			_ = i.futures.of(ctx, func() error { return i.raft.Barrier(i.o.Timeouts.Write).Error() })
+			_ = i.futures.wait(ctx, func() error { return i.raft.Barrier(i.o.Timeouts.Write).Error() })
 		}
 	}
 }

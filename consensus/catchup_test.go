@@ -6,14 +6,13 @@ import (
 	"time"
 )
 
-// TestFollowerCatchesUpAtOnce checks that a follower gets what it missed within one heartbeat timeout of its return,
-// however long it was away, and although no further write comes.
-func TestFollowerCatchesUpAtOnce(t *testing.T) {
+// A returning follower catches up within one heartbeat timeout, however long it was away and without any further write.
+func TestFollowerCatchesUpPromptly(t *testing.T) {
 	for _, restart := range []bool{true, false} {
 		for _, writes := range []int{1, 300} {
 			t.Run(fmt.Sprintf("restart %t, %d writes", restart, writes), func(t *testing.T) {
-				inTime(t, func(t *testing.T) {
-					w := cluster(t, 3, t.TempDir)
+				inFakeTime(t, func(t *testing.T) {
+					w := startCluster(t, 3, t.TempDir)
 					leader, others := w.leader()
 					follower := others[0]
 					if restart {
@@ -33,8 +32,8 @@ func TestFollowerCatchesUpAtOnce(t *testing.T) {
 						w.heal(follower)
 					}
 					began := time.Now()
-					w.eventually("the last write", func() bool { return has(follower.up().State(), ServerID(writes)) })
-					if took := time.Since(began); took > quick().Heartbeat {
+					w.eventually("the last write", func() bool { return hasServer(follower.up().State(), ServerID(writes)) })
+					if took := time.Since(began); took > testTimeouts().Heartbeat {
 						t.Errorf("the follower caught up after %v", took)
 					}
 				})

@@ -8,24 +8,22 @@ import (
 	"time"
 )
 
-// The time of the log never goes back, so one moment in which the clock of a leader is
-// wrong would stay: keys would be as young for ever as they were then. When the log is
-// ahead of the leader's clock by clockLimit for clockPatience, in which a clock that is
-// wrong itself is usually set, and most voters have the same time, it begins anew.
+// Log time is monotonic, so a leader whose clock jumps ahead even briefly would leave it in the future, and keys would
+// stop aging. Log time is therefore reset when it has been maxClockSkew ahead of the leader's clock for clockResetDelay
+// (usually long enough for a wrong clock to be corrected) and a majority of voters agree with that clock.
 const (
-	clockLimit    = 5 * time.Minute
-	clockPatience = 10 * time.Minute
+	maxClockSkew    = 5 * time.Minute
+	clockResetDelay = 10 * time.Minute
 )
 
-// SetTime has the time of the log be that which its leader gives it, though it was later
-// before. What carries a later time gets this one.
+// SetTime moves log time back to the leader's timestamp. Later timestamps in the state are clamped to it.
 type SetTime struct{}
 
 func (*SetTime) apply(d *draft) *refusal {
-	if d.now-d.given < clockLimit.Milliseconds() {
+	if d.now-d.leaderTime < maxClockSkew.Milliseconds() {
 		return refuse(Conflict, "the time of the log is right")
 	}
-	d.now = d.given
+	d.now = d.leaderTime
 	for kind, ring := range d.rings {
 		ring = slices.Clone(ring)
 		for i := range ring {
@@ -33,61 +31,61 @@ func (*SetTime) apply(d *draft) *refusal {
 		}
 		d.rings[kind] = ring
 	}
-	var list []*remembered
-	for _, old := range d.results.kept.All() {
+	var list []*cachedResult
+	for _, old := range d.results.byIndex.All() {
 		next := *old
 		next.At = min(next.At, d.now)
 		list = append(list, &next)
 	}
-	d.results, _ = resultsOf(list)
+	d.results, _ = newResultCache(list)
 	return nil
 }
 
-// misdated reports whether the time of the log is to begin anew.
-func (c *Consensus) misdated(ctx context.Context, i *instance) bool {
-	if i.fsm.state().Now().Sub(c.o.now()) < clockLimit {
-		c.ahead = time.Time{}
+// shouldResetLogTime reports whether the leader should propose SetTime.
+func (c *Consensus) shouldResetLogTime(ctx context.Context, i *instance) bool {
+	if i.fsm.state().Now().Sub(c.o.now()) < maxClockSkew {
+		c.logAheadSince = time.Time{}
 		return false
 	}
-	if c.ahead.IsZero() {
-		c.ahead = time.Now()
+	if c.logAheadSince.IsZero() {
+		c.logAheadSince = time.Now()
 	}
-	if time.Since(c.ahead) < clockPatience {
+	if time.Since(c.logAheadSince) < clockResetDelay {
 		return false
 	}
-	c.ahead = time.Now() // else again after a while
-	voters, same := 0, 0
-	var told []hello
+	c.logAheadSince = time.Now() // if the voters disagree, check again after another delay
+	voters, inSync := 0, 0
+	var hellos []hello
 	if c.o.Stream != nil {
-		told = c.greetings(ctx)
+		hellos = c.collectHellos(ctx)
 	}
 	for _, s := range i.servers() {
 		if !s.voter {
 			continue
 		}
 		voters++
-		if s.id == c.o.ID || slices.ContainsFunc(told, func(h hello) bool {
-			return h.ID == s.id && c.o.now().Sub(time.UnixMilli(h.Clock)).Abs() < clockLimit
+		if s.id == c.o.ID || slices.ContainsFunc(hellos, func(h hello) bool {
+			return h.ID == s.id && c.o.now().Sub(time.UnixMilli(h.Clock)).Abs() < maxClockSkew
 		}) {
-			same++
+			inSync++
 		}
 	}
-	return 2*same > voters
+	return 2*inSync > voters
 }
 
-// compareClock says, once of each node, that its clock or that of this one is wrong.
-func (c *Consensus) compareClock(h *hello) {
-	apart := time.UnixMilli(h.Clock).Sub(c.o.now())
-	if h.Clock == 0 || apart.Abs() < clockLimit { // programs of the first version tell no time
+// warnClockSkew logs, once per node, that its clock differs from the local one.
+func (c *Consensus) warnClockSkew(h *hello) {
+	skew := time.UnixMilli(h.Clock).Sub(c.o.now())
+	if h.Clock == 0 || skew.Abs() < maxClockSkew { // first-version binaries send no clock
 		return
 	}
-	c.forming.mu.Lock()
-	said := slices.Contains(c.forming.misdated, h.ID)
-	if !said {
-		c.forming.misdated = append(c.forming.misdated, h.ID)
+	c.bootstrap.mu.Lock()
+	warned := slices.Contains(c.bootstrap.skewedNodes, h.ID)
+	if !warned {
+		c.bootstrap.skewedNodes = append(c.bootstrap.skewedNodes, h.ID)
 	}
-	c.forming.mu.Unlock()
-	if !said {
+	c.bootstrap.mu.Unlock()
+	if !warned {
 		c.o.Log.Warn(fmt.Sprintf("cluster: by the clock of node %q it is %s, by that of this node %s: set the one that is wrong, or keys are not changed in time",
 			cmp.Or(h.Name, string(h.ID)), time.UnixMilli(h.Clock).UTC().Format(time.RFC3339), c.o.now().UTC().Format(time.RFC3339)))
 	}

@@ -8,24 +8,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// misdating is a store of a leader whose clock is wrong while by is set.
-type misdating struct {
+// skewedStore shifts the timestamps of log entries to simulate a leader with a wrong clock.
+type skewedStore struct {
 	store
-	by *atomic.Int64 // in nanoseconds
+	skew *atomic.Int64 // in nanoseconds
 }
 
-func (s misdating) StoreLogs(logs []*raft.Log) error {
+func (s skewedStore) StoreLogs(logs []*raft.Log) error {
 	for _, l := range logs {
-		l.AppendedAt = l.AppendedAt.Add(time.Duration(s.by.Load()))
+		l.AppendedAt = l.AppendedAt.Add(time.Duration(s.skew.Load()))
 	}
 	return s.store.StoreLogs(logs)
 }
 
-// One moment of a wrong clock on the leader is forgotten: the time of the log, and of
-// keys that came then, is again that of most nodes. A leader whose own clock is late
-// changes nothing.
-func TestWrongClockOfTheLeader(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// After the leader's clock briefly jumps ahead, log time and key timestamps return to the majority's time. A leader
+// whose own clock is behind resets nothing.
+func TestLogTimeResetAfterLeaderClockSkew(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		by, late := map[*testNode]*atomic.Int64{}, map[*testNode]*atomic.Int64{}
 		for range 3 {
@@ -33,31 +32,31 @@ func TestWrongClockOfTheLeader(t *testing.T) {
 			ahead, behind := &atomic.Int64{}, &atomic.Int64{}
 			by[node], late[node] = ahead, behind
 			node.o.Timeouts = Timeouts{}
-			node.o.wrap = func(s store) store { return misdating{s, ahead} }
+			node.o.wrapStore = func(s store) store { return skewedStore{s, ahead} }
 			node.o.now = func() time.Time { return time.Now().Add(-time.Duration(behind.Load())) }
 			node.start()
 		}
-		w.settled()
+		w.waitStable()
 		leader, _ := w.leader()
 		const years = 10 * 365 * 24 * time.Hour
 		by[leader].Store(int64(years))
-		key := FreshKey(leader.up().State().Ring(StickyRing))
+		key := NewKey(leader.up().State().Ring(StickyRing))
 		if r, err := leader.up().Propose(t.Context(), Command{Change: &CreateKey{Ring: StickyRing, ID: key.ID, Secret: key.Secret}}); err != nil || r.Code != Accepted {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		w.eventually("it is in use", func() bool { return leader.up().State().Ring(StickyRing)[1].State == KeyActive })
 		by[leader].Store(0)
-		ahead := func() bool { return time.Until(leader.up().State().Now()) > clockLimit }
+		ahead := func() bool { return time.Until(leader.up().State().Now()) > maxClockSkew }
 		if !ahead() {
 			t.Fatal("the clock was right")
 		}
-		<-time.After(clockPatience / 2)
+		<-time.After(clockResetDelay / 2)
 		if !ahead() {
 			t.Error("the time of the log is set at once")
 		}
-		<-time.After(clockPatience)
-		leader.write(t, 1, 1)
-		w.eventually("all have it", w.equal)
+		<-time.After(clockResetDelay)
+		leader.addServers(t, 1, 1)
+		w.eventually("all have it", w.statesEqual)
 		for _, k := range leader.up().State().Ring(StickyRing) {
 			if ahead() || time.UnixMilli(k.Since).After(time.Now()) {
 				t.Errorf("at %v a key is %s since %v", time.Now(), k.State, time.UnixMilli(k.Since))
@@ -65,27 +64,27 @@ func TestWrongClockOfTheLeader(t *testing.T) {
 		}
 
 		late[leader].Store(int64(years))
-		<-time.After(3 * clockPatience)
-		leader.write(t, 2, 1)
-		if time.Since(leader.up().State().Now()) > clockLimit {
+		<-time.After(3 * clockResetDelay)
+		leader.addServers(t, 2, 1)
+		if time.Since(leader.up().State().Now()) > maxClockSkew {
 			t.Errorf("a wrong clock sets the time of the log to %v", leader.up().State().Now())
 		}
 	})
 }
 
-// A node that comes with another time says so, once of each of the others.
-func TestClocksDiffer(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, t.TempDir)
+// A node with a skewed clock logs one warning for each other node.
+func TestClockSkewIsLoggedOnce(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, t.TempDir)
 		late := w.all()[2]
 		late.stop()
 		late.o.now = func() time.Time { return time.Now().Add(-time.Hour) }
 		late.start()
-		w.settled()
-		w.eventually("it says so", func() bool { return late.count("set the one that is wrong") == 2 })
+		w.waitStable()
+		w.eventually("it says so", func() bool { return late.countLines("set the one that is wrong") == 2 })
 		<-time.After(time.Minute)
 		for i, want := range []int{0, 0, 2} {
-			if got := w.all()[i].count("set the one that is wrong"); got != want {
+			if got := w.all()[i].countLines("set the one that is wrong"); got != want {
 				t.Errorf("node %d says it %d times: %q", i+1, got, w.all()[i].lines())
 			}
 		}

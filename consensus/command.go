@@ -13,58 +13,55 @@ import (
 	"github.com/weir-lb/weir/config/durable"
 )
 
-// Command is one entry of the log.
+// Command is one entry of the Raft log.
 type Command struct {
-	Request RequestID // zero: it is not repeated
-	Actor   string    // who asked for it, at most 255 bytes
-	// Skippable says that nodes which do not know the kind of change may go on
-	// without it.
+	Request RequestID // for deduplicating retries; zero disables that
+	Actor   string    // who requested the change; at most 255 bytes
+	// Skippable lets nodes that do not know the kind of change skip it.
 	Skippable bool
-	// Note is what people are told of it.
+	// Note annotates the change in the history.
 	Note Note
-	// If has it refused where something has changed the upstream since; nil: it may.
-	If *Edition
-	// IfPair has it refused if a keyval entry has changed since it was read.
-	IfPair *PairCondition
-	// Change is what it does; nil in one of an unknown kind that may be skipped.
+	// IfRevision, if not nil, rejects the command if the upstream has changed since that revision.
+	IfRevision *Revision
+	// IfKeyval, if not nil, rejects the command if a keyval entry has changed since it was read.
+	IfKeyval *KeyvalCondition
+	// Change is the operation. It is nil in a skippable command of an unknown kind.
 	Change Change
 }
 
-// Change is what a command does to a state: one of the types of this package
-// with an apply method.
+// Change is an operation on a State. Only types of this package implement it.
 type Change interface {
 	apply(d *draft) *refusal
 }
 
-// The envelope: magic(2) kind(2) level(2) flags(2) request(16) actor(1+n)
-// payload(4+n) crc32c(4), numbers big-endian. The log itself has no checksums
-// on disk. The payload is JSON.
+// The envelope is magic(2) kind(2) level(2) flags(2) request(16) actor(1+n) payload(4+n) crc32c(4), with big-endian
+// numbers and a JSON payload. The checksum is needed because the log store has none on disk.
 const (
 	magic         = 0x7e57
 	flagSkippable = 1
-	headSize      = 2 + 2 + 2 + 2 + 16
+	headerSize    = 2 + 2 + 2 + 2 + 16
 	maxActor      = 255
-	// MaxCommand is the size of the largest command, in bytes.
+	// MaxCommand is the maximum size of an encoded command, in bytes.
 	MaxCommand = 512 << 10
 )
 
-// Why a command cannot be decoded.
+// Errors returned by Decode.
 var (
-	// ErrDamaged says that the bytes are not those that were written. The log
-	// cannot be followed any further: to skip an entry would fork the state.
+	// ErrDamaged means that a command is corrupt. The log cannot be applied any further, because skipping an entry
+	// would make the state diverge.
 	ErrDamaged = errors.New("damaged command")
-	// ErrNewer says that a newer version of the program wrote the command, and that
-	// it may not be skipped, or the snapshot. That version can go on with it.
+	// ErrNewer means that a newer version of weir wrote a snapshot or a command that cannot be skipped. That version
+	// can still read it.
 	ErrNewer = durable.ErrNewer
 )
 
 func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
-// Encode writes a command as it stands in the log.
+// Encode returns the command in its log format.
 func (c *Command) Encode() ([]byte, error) { return kinds().encode(c) }
 
 func (v kindTable) encode(c *Command) ([]byte, error) {
-	k, err := v.of(c.Change)
+	k, err := v.byChange(c.Change)
 	if err != nil {
 		return nil, err
 	}
@@ -83,17 +80,17 @@ func (v kindTable) encode(c *Command) ([]byte, error) {
 	if c.Skippable {
 		flags |= flagSkippable
 	}
-	return seal(head{kind: k.number, level: level, flags: flags, request: c.Request, actor: c.Actor}, payload)
+	return encodeEnvelope(envelopeHeader{kind: k.number, level: level, flags: flags, request: c.Request, actor: c.Actor}, payload)
 }
 
-// head is what stands before the payload.
-type head struct {
+// envelopeHeader holds the envelope fields that precede the payload.
+type envelopeHeader struct {
 	kind, level, flags uint16
 	request            RequestID
 	actor              string
 }
 
-func seal(h head, payload []byte) ([]byte, error) {
+func encodeEnvelope(h envelopeHeader, payload []byte) ([]byte, error) {
 	b := binary.BigEndian.AppendUint16(nil, magic)
 	b = binary.BigEndian.AppendUint16(b, h.kind)
 	b = binary.BigEndian.AppendUint16(b, h.level)
@@ -108,9 +105,9 @@ func seal(h head, payload []byte) ([]byte, error) {
 	return b, nil
 }
 
-// open takes the envelope off.
-func open(b []byte) (h head, payload []byte, err error) {
-	if len(b) > MaxCommand || len(b) < headSize+1+4+4 || binary.BigEndian.Uint16(b) != magic {
+// decodeEnvelope validates an envelope and returns its header and payload.
+func decodeEnvelope(b []byte) (h envelopeHeader, payload []byte, err error) {
+	if len(b) > MaxCommand || len(b) < headerSize+1+4+4 || binary.BigEndian.Uint16(b) != magic {
 		return h, nil, fmt.Errorf("%w: %d bytes that are no envelope", ErrDamaged, len(b))
 	}
 	body, sum := b[:len(b)-4], binary.BigEndian.Uint32(b[len(b)-4:])
@@ -119,7 +116,7 @@ func open(b []byte) (h head, payload []byte, err error) {
 	}
 	h.kind, h.level, h.flags = binary.BigEndian.Uint16(b[2:]), binary.BigEndian.Uint16(b[4:]), binary.BigEndian.Uint16(b[6:])
 	copy(h.request[:], b[8:])
-	rest := body[headSize:]
+	rest := body[headerSize:]
 	n := int(rest[0])
 	if rest = rest[1:]; len(rest) < n+4 {
 		return h, nil, fmt.Errorf("%w: its actor is cut off", ErrDamaged)
@@ -131,16 +128,16 @@ func open(b []byte) (h head, payload []byte, err error) {
 	return h, rest[4:], nil
 }
 
-// Decode reads a command of the log. Its errors are ErrDamaged and ErrNewer.
+// Decode parses a command from the log. Its errors wrap ErrDamaged or ErrNewer.
 func Decode(b []byte) (Command, error) { return kinds().decode(b) }
 
 func (v kindTable) decode(b []byte) (Command, error) {
-	h, payload, err := open(b)
+	h, payload, err := decodeEnvelope(b)
 	if err != nil {
 		return Command{}, err
 	}
 	c := Command{Request: h.request, Actor: h.actor, Skippable: h.flags&flagSkippable != 0}
-	k, newest := v.numbered(h.kind), v.newest()
+	k, newest := v.byNumber(h.kind), v.maxLevel()
 	switch {
 	case h.level > newest && c.Skippable:
 		return c, nil
@@ -149,16 +146,16 @@ func (v kindTable) decode(b []byte) (Command, error) {
 	case k == nil:
 		return Command{}, fmt.Errorf("%w: level %d has no kind %d", ErrDamaged, h.level, h.kind)
 	}
-	c.Change = k.fresh()
-	if err := strictly(payload, c.Change); err != nil {
+	c.Change = k.newChange()
+	if err := unmarshalStrict(payload, c.Change); err != nil {
 		return Command{}, fmt.Errorf("%w: kind %d: %w", ErrDamaged, h.kind, err)
 	}
 	return c, nil
 }
 
-// strictly reads JSON in which every field is known: what a node overlooked
-// would be a fork.
-func strictly(text []byte, into any) error {
+// unmarshalStrict decodes JSON and rejects unknown fields, because a node that ignored one would diverge from the
+// others.
+func unmarshalStrict(text []byte, into any) error {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	if err := d.Decode(into); err != nil {
@@ -170,17 +167,17 @@ func strictly(text []byte, into any) error {
 	return nil
 }
 
-// member is a change inside a batch.
-type member struct {
+// batchItem is the encoded form of one change in a Batch.
+type batchItem struct {
 	Kind   uint16          `json:"kind"`
 	Change json.RawMessage `json:"change"`
 }
 
-// MarshalJSON writes the changes with their kinds.
+// MarshalJSON encodes each change with its kind.
 func (b Batch) MarshalJSON() ([]byte, error) {
-	list, known := make([]member, 0, len(b)), kinds()
+	list, known := make([]batchItem, 0, len(b)), kinds()
 	for _, c := range b {
-		k, err := known.of(c)
+		k, err := known.byChange(c)
 		if err == nil && k.number == kindBatch {
 			err = errors.New("a batch inside a batch")
 		}
@@ -191,25 +188,25 @@ func (b Batch) MarshalJSON() ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		list = append(list, member{k.number, text})
+		list = append(list, batchItem{k.number, text})
 	}
 	return json.Marshal(list)
 }
 
-// UnmarshalJSON reads what MarshalJSON writes.
+// UnmarshalJSON decodes the output of MarshalJSON.
 func (b *Batch) UnmarshalJSON(text []byte) error {
-	var list []member
-	if err := strictly(text, &list); err != nil {
+	var list []batchItem
+	if err := unmarshalStrict(text, &list); err != nil {
 		return err
 	}
 	known := kinds()
 	for _, m := range list {
-		k := known.numbered(m.Kind)
+		k := known.byNumber(m.Kind)
 		if k == nil || m.Kind == kindBatch {
 			return fmt.Errorf("kind %d inside a batch", m.Kind)
 		}
-		c := k.fresh()
-		if err := strictly(m.Change, c); err != nil {
+		c := k.newChange()
+		if err := unmarshalStrict(m.Change, c); err != nil {
 			return err
 		}
 		*b = append(*b, c)

@@ -12,27 +12,27 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// samples is a change of each kind that says something.
-func samples() []Change {
+// sampleChanges returns a populated change of each kind.
+func sampleChanges() []Change {
 	weight, why := 3, "new disk"
 	at := Target{Upstream: "shop", ID: 1<<64 - 1, Written: true, IfModified: 7}
 	return []Change{
 		&Batch{&DropAnswer{Question{"shop", config.Question{Host: "a"}}}, &RaiseEpoch{To: 1}},
 		&Form{Name: "shop", ID: "00"}, &RaiseEpoch{To: 4},
 		&AddServer{Target: at, Server: config.ServerLine{Address: "a", ServerParams: config.ServerParams{Weight: 1}}}, &EditServer{Target: at, Edit: config.ServerEdit{Weight: &weight}},
-		&RemoveServer{at}, &RestoreServer{at}, &GiveOrder{Target: at, Kind: OrderDrain, Why: why},
+		&RemoveServer{at}, &RestoreServer{at}, &GiveOrder{Target: at, Kind: AdminStateDrain, Why: why},
 		&PutAnswer{Question: Question{"shop", config.Question{Host: "a"}}, Records: []config.Record{{Target: "t"}}}, &DropAnswer{Question{Question: config.Question{Host: "b"}}},
 		&CreateKey{ID: 1, Secret: Secret{1}}, &ActivateKey{ID: 2}, &DropKey{ID: 3}, &JoinNode{Name: "lb1"}, &RemoveNode{ID: "x"}, &MarkSeeded{Upstream: "shop"}, &SetTime{},
-		&AddPairs{Zone: "z", Pairs: map[string]Pair{"a": {Value: "1"}}}, &EditPair{Zone: "z", Key: "a"}, &ClearPairs{Zone: "z"},
-		&SetAddressState{GiveOrder{Target: at, Kind: OrderDown}, "192.0.2.1:80"}, &ImportHistory{Past{Actor: "alice"}},
-		&Import{Servers: []ImportedServer{{"shop", SavedServer{ID: 1, Order: &Order{Kind: OrderUp}}, true}}, Entries: []EditPair{{Zone: "z", Key: "a"}}},
+		&AddKeyvals{Zone: "z", Pairs: map[string]KeyvalEntry{"a": {Value: "1"}}}, &EditKeyval{Zone: "z", Key: "a"}, &ClearKeyvals{Zone: "z"},
+		&SetAddressState{GiveOrder{Target: at, Kind: AdminStateDown}, "192.0.2.1:80"}, &ImportHistory{HistoryEntry{Actor: "alice"}},
+		&Import{Servers: []ImportedServer{{"shop", SavedServer{ID: 1, Order: &AdminStateRecord{Kind: AdminStateUp}}, true}}, Entries: []EditKeyval{{Zone: "z", Key: "a"}}},
 	}
 }
 
-func TestEveryKindIsReadAsWritten(t *testing.T) {
+func TestCommandRoundTrip(t *testing.T) {
 	t.Parallel()
 	seen := map[uint16]bool{}
-	for _, change := range samples() {
+	for _, change := range sampleChanges() {
 		c := Command{Request: RequestID{1, 2}, Actor: "alice", Skippable: true, Change: change}
 		b, err := c.Encode()
 		if err != nil {
@@ -42,7 +42,7 @@ func TestEveryKindIsReadAsWritten(t *testing.T) {
 		if err != nil || !reflect.DeepEqual(got, c) {
 			t.Errorf("%T: %+v, %v", change, got, err)
 		}
-		k, _ := kinds().of(change)
+		k, _ := kinds().byChange(change)
 		seen[k.number] = true
 	}
 	if len(seen) != len(kinds()) {
@@ -50,7 +50,7 @@ func TestEveryKindIsReadAsWritten(t *testing.T) {
 	}
 }
 
-func TestEveryFlippedBitIsFound(t *testing.T) {
+func TestDecodeDetectsBitFlips(t *testing.T) {
 	t.Parallel()
 	c := Command{Actor: "alice", Change: &RaiseEpoch{To: 4}}
 	b, err := c.Encode()
@@ -71,25 +71,25 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 	}
 }
 
-func TestCommandsOfOtherVersions(t *testing.T) {
+func TestDecodeCommandsFromOtherVersions(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		what    string
-		head    head
+		head    envelopeHeader
 		payload string
 		want    error
 	}{
-		{"a newer kind", head{kind: 999, level: Level + 1}, `{}`, ErrNewer},
-		{"a newer kind that may be skipped", head{kind: 999, level: Level + 1, flags: flagSkippable}, `{}`, nil},
-		{"a known kind with more in it", head{kind: kindRaiseEpoch, level: Level + 1}, `{"to":1,"more":2}`, ErrNewer},
-		{"the same, to be skipped", head{kind: kindRaiseEpoch, level: Level + 1, flags: flagSkippable}, `{"to":1,"more":2}`, nil},
-		{"an unknown kind of our level", head{kind: 999, level: Level, flags: flagSkippable}, `{}`, ErrDamaged},
-		{"an unknown field", head{kind: kindRaiseEpoch, level: Level}, `{"to":1,"more":2}`, ErrDamaged},
-		{"two values", head{kind: kindRaiseEpoch, level: Level}, `{"to":1}{}`, ErrDamaged},
-		{"a batch in a batch", head{kind: kindBatch, level: Level}, `[{"kind":1,"change":[]}]`, ErrDamaged},
-		{"no UTF-8", head{kind: kindRaiseEpoch, level: Level, actor: "\xff"}, `{"to":1}`, ErrDamaged},
+		{"a newer kind", envelopeHeader{kind: 999, level: Level + 1}, `{}`, ErrNewer},
+		{"a newer kind that may be skipped", envelopeHeader{kind: 999, level: Level + 1, flags: flagSkippable}, `{}`, nil},
+		{"a known kind with more in it", envelopeHeader{kind: kindRaiseEpoch, level: Level + 1}, `{"to":1,"more":2}`, ErrNewer},
+		{"the same, to be skipped", envelopeHeader{kind: kindRaiseEpoch, level: Level + 1, flags: flagSkippable}, `{"to":1,"more":2}`, nil},
+		{"an unknown kind of our level", envelopeHeader{kind: 999, level: Level, flags: flagSkippable}, `{}`, ErrDamaged},
+		{"an unknown field", envelopeHeader{kind: kindRaiseEpoch, level: Level}, `{"to":1,"more":2}`, ErrDamaged},
+		{"two values", envelopeHeader{kind: kindRaiseEpoch, level: Level}, `{"to":1}{}`, ErrDamaged},
+		{"a batch in a batch", envelopeHeader{kind: kindBatch, level: Level}, `[{"kind":1,"change":[]}]`, ErrDamaged},
+		{"no UTF-8", envelopeHeader{kind: kindRaiseEpoch, level: Level, actor: "\xff"}, `{"to":1}`, ErrDamaged},
 	} {
-		b, err := seal(c.head, []byte(c.payload))
+		b, err := encodeEnvelope(c.head, []byte(c.payload))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -107,7 +107,7 @@ func TestCommandsOfOtherVersions(t *testing.T) {
 	}
 }
 
-func TestCommandsThatCannotBeWritten(t *testing.T) {
+func TestEncodeRejectsInvalidCommands(t *testing.T) {
 	t.Parallel()
 	for _, c := range []Command{
 		{},
@@ -122,10 +122,10 @@ func TestCommandsThatCannotBeWritten(t *testing.T) {
 	}
 }
 
-// FuzzDecode: whatever is read can be written and read again, and applied
-// without a panic, with a state that survives its snapshot.
+// FuzzDecode checks that any decoded command round-trips, applies without a panic, and yields a state that survives a
+// snapshot.
 func FuzzDecode(f *testing.F) {
-	for _, change := range samples() {
+	for _, change := range sampleChanges() {
 		b, err := (&Command{Request: RequestID{1}, Actor: "a", Change: change}).Encode()
 		if err != nil {
 			f.Fatal(err)
@@ -142,7 +142,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		again, err := c.Encode()
 		if err != nil {
-			return // JSON may take more room than it came in
+			return // the re-encoded JSON may be larger than the input
 		}
 		if d, err := Decode(again); err != nil || fmt.Sprintf("%#v", d) == "" {
 			t.Fatalf("%+v is not read again: %v", c, err)

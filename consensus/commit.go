@@ -7,39 +7,38 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The library tells followers what is agreed on with the next entry, or when an idle
-// leader repeats itself, and the node that was asked for a write waits until it knows. A
-// message without entries says it at once, at no cost to anybody's disk: a write at a
-// follower takes 8 ms instead of 87. The simple way is to have the leader repeat itself
-// every 50 ms, and each write wait for that.
+// hashicorp/raft sends followers the commit index only with the next entry or after CommitTimeout, and a write on a
+// follower waits for it. An empty AppendEntries request delivers it immediately and without disk I/O: a write on a
+// follower takes 8 ms instead of 87. The simpler alternative, a CommitTimeout of 50 ms, makes every write wait for that
+// timeout.
 
-// commitNotices has a goroutine for each follower that was told something.
-type commitNotices struct {
-	mu    sync.Mutex
-	news  map[NodeID]chan struct{}
-	ended chan struct{} // closed when nobody is told anything any more
-	work  sync.WaitGroup
+// commitNotifier runs one goroutine for each follower that has been sent a commit index.
+type commitNotifier struct {
+	mu      sync.Mutex
+	wakeups map[NodeID]chan struct{}
+	stopped chan struct{} // closed by stop
+	wg      sync.WaitGroup
 }
 
-func newCommitNotices() *commitNotices {
-	return &commitNotices{news: map[NodeID]chan struct{}{}, ended: make(chan struct{})}
+func newCommitNotifier() *commitNotifier {
+	return &commitNotifier{wakeups: map[NodeID]chan struct{}{}, stopped: make(chan struct{})}
 }
 
-// end has nobody told any more. The connections are closed by then.
-func (s *commitNotices) end() {
+// stop ends the goroutines and waits for them. The connections must already be closed.
+func (s *commitNotifier) stop() {
 	s.mu.Lock()
-	close(s.ended)
+	close(s.stopped)
 	s.mu.Unlock()
-	s.work.Wait()
+	s.wg.Wait()
 }
 
-// notifyCommit has the followers learn at once what is agreed on.
+// notifyCommit sends the commit index to all followers immediately.
 func (i *instance) notifyCommit() {
-	servers, s := i.servers(), i.commitNotices
+	servers, s := i.servers(), i.commitNotifier
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {
-	case <-s.ended:
+	case <-s.stopped:
 		return
 	default:
 	}
@@ -47,74 +46,76 @@ func (i *instance) notifyCommit() {
 		if to.id == i.o.ID {
 			continue
 		}
-		news := s.news[to.id]
-		if news == nil {
-			news = make(chan struct{}, 1)
-			s.news[to.id] = news
-			s.work.Go(func() { i.tell(to, news) })
+		wakeup := s.wakeups[to.id]
+		if wakeup == nil {
+			wakeup = make(chan struct{}, 1)
+			s.wakeups[to.id] = wakeup
+			s.wg.Go(func() { i.commitNotifyLoop(to, wakeup) })
 		}
-		wake(news)
+		wake(wakeup)
 	}
 }
 
-// tell tells one follower what is agreed on whenever there is news. One that does not
-// have the entries yet is told again soon, until the library does it anyway.
-func (i *instance) tell(to server, news <-chan struct{}) {
-	const first = time.Millisecond
-	var again <-chan time.Time
-	for pause := first; ; {
+// commitNotifyLoop sends one follower the commit index on each wakeup. If the follower lacks the entries, it retries
+// with backoff until the delay reaches CommitTimeout, when hashicorp/raft sends the index anyway.
+func (i *instance) commitNotifyLoop(to server, wakeup <-chan struct{}) {
+	const minDelay = time.Millisecond
+	var retry <-chan time.Time
+	for delay := minDelay; ; {
 		select {
-		case <-news:
-			pause = first
-		case <-again:
-		case <-i.commitNotices.ended:
+		case <-wakeup:
+			delay = minDelay
+		case <-retry:
+		case <-i.commitNotifier.stopped:
 			return
 		}
-		again = nil
-		if i.tellOnce(to) && pause < i.o.commitTimeout() {
-			again = time.After(pause)
-			pause *= 2
+		retry = nil
+		if i.sendCommitIndex(to) && delay < i.o.commitTimeout() {
+			retry = time.After(delay)
+			delay *= 2
 		}
 	}
 }
 
-// tellOnce tells a follower what is agreed on, if this node leads. It reports
-// whether the follower does not have all of that yet.
-func (i *instance) tellOnce(to server) (behind bool) {
-	message := i.agreedOn()
-	if message == nil {
+// sendCommitIndex sends a follower the commit index if this node is the leader. It reports whether the follower still
+// lacks committed entries.
+func (i *instance) sendCommitIndex(to server) (behind bool) {
+	req := i.commitIndexRequest()
+	if req == nil {
 		return false
 	}
-	var answer raft.AppendEntriesResponse
-	err := i.send(to, message, &answer)
-	return err == nil && !answer.Success && answer.Term == message.Term
+	var resp raft.AppendEntriesResponse
+	err := i.sendEmptyAppend(to, req, &resp)
+	return err == nil && !resp.Success && resp.Term == req.Term
 }
 
-// send sends a message without entries. Unlike replication it does not wait for an unreachable follower.
-func (i *instance) send(to server, message *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
+// sendEmptyAppend sends an AppendEntries request without entries. Unlike replication, it does not wait for an
+// unreachable follower.
+func (i *instance) sendEmptyAppend(to server, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	id, addr := raft.ServerID(to.id), raft.ServerAddress(to.addr)
 	if t, ok := i.trans.(*transport); ok {
-		return t.again(func() error { return t.NetworkTransport.AppendEntries(id, placeOf(id, addr), message, answer) })
+		return t.retryStale(func() error { return t.NetworkTransport.AppendEntries(id, dialTarget(id, addr), req, resp) })
 	}
-	return i.trans.AppendEntries(id, addr, message, answer)
+	return i.trans.AppendEntries(id, addr, req, resp)
 }
 
-// agreedOn returns the message of a leader that says up to which entry the log is
-// agreed on, or nil if this node does not lead, or does not know it yet. It is one
-// that the library could send: an entry of the leader's own term is agreed on, so
-// the last one that is has this term, too. Who has another entry there refuses it,
-// and who has it takes no word on those behind it.
-func (i *instance) agreedOn() *raft.AppendEntriesRequest {
-	term := i.ready.Load()
+// commitIndexRequest returns an empty AppendEntries request that carries the commit index, or nil if this node is not
+// the leader or has not yet committed an entry in its term.
+//
+// hashicorp/raft could send the same request: once an entry of the current term is committed, the last committed entry
+// has that term too. A follower with a different entry at that index rejects the request, and one with a matching entry
+// commits nothing beyond it.
+func (i *instance) commitIndexRequest() *raft.AppendEntriesRequest {
+	term := i.readyTerm.Load()
 	index := i.raft.CommitIndex()
-	if term == 0 || !i.leads() || i.raft.CurrentTerm() != term {
+	if term == 0 || !i.isLeader() || i.raft.CurrentTerm() != term {
 		return nil
 	}
-	return &raft.AppendEntriesRequest{RPCHeader: i.header(), Term: term, PrevLogEntry: index, PrevLogTerm: term, LeaderCommitIndex: index}
+	return &raft.AppendEntriesRequest{RPCHeader: i.rpcHeader(), Term: term, PrevLogEntry: index, PrevLogTerm: term, LeaderCommitIndex: index}
 }
 
-// header tells from whom a message is.
-func (i *instance) header() raft.RPCHeader {
+// rpcHeader returns the header that identifies this node as the sender.
+func (i *instance) rpcHeader() raft.RPCHeader {
 	id := raft.ServerID(i.o.ID)
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: i.trans.EncodePeer(id, i.trans.LocalAddr())}
 }

@@ -11,191 +11,183 @@ import (
 	"time"
 )
 
-// Options say what a Consensus is opened over. ID, Name, PublicKey, Addr, Boot
-// and Run are those of [JoinNode].
+// Options configures a Consensus. ID, Name, PublicKey, Addr, Boot and Run are as in [JoinNode].
 type Options struct {
-	// Dir is the data folder of the node; below it are raft, state and
-	// quarantine. If it is empty everything is in memory.
+	// Dir is the node's data directory, which holds the subdirectories raft, state and quarantine. If it is empty,
+	// everything is kept in memory.
 	Dir string
-	// Image is the state to begin with, unless Dir has a newer one. It comes from
-	// the other process of an upgrade. Nil: none.
-	Image *State
-	ID    NodeID
-	// Name is the node's, as operators call it.
+	// InitialState, if not nil, is the state to start with unless Dir has a newer one. It comes from the other process
+	// during an upgrade.
+	InitialState *State
+	ID           NodeID
+	// Name is the node name that operators use.
 	Name      string
 	PublicKey []byte
 	Addr      string
 	Boot      uint64
 	Run       uint64
 
-	// Stream carries the log to other nodes. Nil: the node is alone, and none of
-	// the fields that follow up to Who is used.
+	// Stream carries Raft traffic to other nodes. If it is nil, the node is standalone and the following fields up to
+	// RemoteID are ignored.
 	Stream Stream
-	// Cluster is the name that was configured, and Expect how many nodes form it.
+	// Cluster is the configured cluster name. Expect is the number of nodes needed to bootstrap it.
 	Cluster string
 	Expect  int
-	// FirstSticky is the first sticky key of a cluster that is formed, with which
-	// nodes seal before they know of it; without one it is random.
-	FirstSticky Key
-	// Targets returns addresses at which nodes of the cluster may be: those that
-	// are configured, and those that gossip sees.
+	// InitialStickyKey is the first sticky key of a new cluster; nodes already encrypt with it before bootstrap. If it
+	// is unset, a random key is used.
+	InitialStickyKey Key
+	// Targets returns the addresses where cluster nodes may be found: those configured and those seen by gossip.
 	Targets func() []string
-	// Presence returns the nodes that gossip sees alive and that the cluster does not refuse, and the index that each
-	// has applied. It is asked about once a second; this node is in it.
-	Presence func() map[NodeID]uint64
-	// Call has the Answer method of the node at an address answer body. If it is
-	// certain that it did not, and will not, the error is an *UndoneError.
+	// AliveNodes returns the applied index of each node that gossip considers alive and the cluster has not rejected,
+	// including this node. It is called about once a second.
+	AliveNodes func() map[NodeID]uint64
+	// Call sends body to the HandleRPC method of the node at addr. If the request certainly was not and will not be
+	// handled, the error is a *NotDeliveredError.
 	Call func(ctx context.Context, addr string, body []byte) ([]byte, error)
-	// Who returns the node at the other end of a connection of Stream. Nil: nobody
-	// looks whether it is the one that was meant.
-	Who func(net.Conn) NodeID
+	// RemoteID returns the ID of the node at the other end of a Stream connection. If it is nil, the identity is not
+	// verified.
+	RemoteID func(net.Conn) NodeID
 
-	// OnState is told of states, each newer than the one before; some are left
-	// out when they come quickly. It is called from one goroutine, and a write is
-	// done only when it has returned.
+	// OnState is called with successively newer states; some are skipped when changes come quickly. It is called from
+	// one goroutine, and a write completes only after it has returned.
 	OnState func(*State)
-	// OnSkip is told when a snapshot came in the place of changes that this node has not followed, which others may
-	// Remember for it. It must not wait. Nil: nobody is told.
-	OnSkip func()
-	// Check looks through the store in a folder, as CheckStore does, before it is
-	// opened. A damaged one can end the process that looks, so this should be
-	// another process. Nil: CheckStore.
+	// OnSnapshotInstall, if not nil, is called when a snapshot replaces entries that this node never applied. Their
+	// history can be fetched from other nodes and passed to MergeHistory. It must not block.
+	OnSnapshotInstall func()
+	// Check validates the store in a directory before it is opened. It defaults to CheckStore. A corrupt store can
+	// crash the process that reads it, so Check should use a subprocess.
 	Check func(dir string) error
-	// Log hears of what an operator should know. Nil: nobody.
+	// Log receives messages for operators. If it is nil, they are discarded.
 	Log *slog.Logger
 	// Timeouts may be left zero.
 	Timeouts Timeouts
 
-	free     func(dir string) (uint64, error) // of the disk, in bytes; tests have their own
-	writable func(dir string) error           // whether the disk can be written; likewise
-	wrap     func(store) store                // around the store below the failStop; of tests
-	kinds    kindTable                        // what this program understands; tests have more
-	decode   func([]byte) (Command, error)    // likewise
-	now      func() time.Time                 // the leader's patience with nodes, and ages of keys, go by it
+	freeSpace     func(dir string) (uint64, error) // returns free disk space in bytes; replaced in tests
+	checkWritable func(dir string) error           // checks that the disk is writable; replaced in tests
+	wrapStore     func(store) store                // wraps the store beneath failStop; for tests
+	kinds         kindTable                        // the supported kinds of change; extended in tests
+	decode        func([]byte) (Command, error)    // replaced in tests
+	now           func() time.Time                 // clock for node health timeouts and key ages
 }
 
-// Stream carries connections between nodes, each authenticated by both sides.
+// Stream provides mutually authenticated connections between nodes.
 type Stream interface {
 	net.Listener
-	// Dial connects to the node at an address of the table of nodes.
+	// Dial connects to the node at an address from the node table.
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// Timeouts are the times that agreement takes. The zero value of each stands
-// for its default.
+// Timeouts holds the Raft timing settings. A zero field selects its default.
 type Timeouts struct {
-	Heartbeat time.Duration // after which a silent leader is given up; 1 s, alone 50 ms
-	Lease     time.Duration // for which a leader leads that hears from nobody; half of Heartbeat
-	Store     time.Duration // after which the disk is given up; 5 s
-	Write     time.Duration // for a write, and to wait for a leader; 5 s
-	Tick      time.Duration // between looks at what is to be done; 1 s
-	Retry     time.Duration // until a store that has failed is opened again; 1 s, doubling to 30 s
+	Heartbeat time.Duration // heartbeat and election timeout; 1 s, or 50 ms if standalone
+	Lease     time.Duration // leader lease timeout; half of Heartbeat
+	Store     time.Duration // limit for one disk operation; 5 s
+	Write     time.Duration // limit for a write, and for waiting for a leader; 5 s
+	Tick      time.Duration // interval of the periodic duties; 1 s
+	Retry     time.Duration // delay before a failed store is reopened; 1 s, doubling to 30 s
 }
 
-func (t Timeouts) withDefaults(alone bool) Timeouts {
+func (t Timeouts) withDefaults(standalone bool) Timeouts {
 	set := func(d *time.Duration, to time.Duration) {
 		if *d == 0 {
 			*d = to
 		}
 	}
-	if alone { // nobody else can be elected, nor be late
+	if standalone { // there is no other candidate and no network delay
 		set(&t.Heartbeat, 50*time.Millisecond)
 		set(&t.Lease, t.Heartbeat)
 	}
 	set(&t.Heartbeat, time.Second)
 	set(&t.Lease, t.Heartbeat/2)
-	set(&t.Store, storeLimit)
+	set(&t.Store, storeTimeout)
 	set(&t.Write, 5*time.Second)
 	set(&t.Tick, time.Second)
 	set(&t.Retry, time.Second)
 	return t
 }
 
-// maxRetry bounds the pause before a store that failed is opened again.
-const maxRetry = 30 * time.Second
+// maxReopenDelay caps the backoff before a failed store is reopened.
+const maxReopenDelay = 30 * time.Second
 
-// Consensus is this node's part in Raft. Its methods may be called by many
-// goroutines. What goes wrong with the disk or the network ends no more than
-// agreement on this node: State goes on to give what was agreed on last.
+// Consensus is this node's Raft participant. It is safe for concurrent use. A disk or network failure stops only Raft
+// on this node: State keeps returning the last committed state.
 type Consensus struct {
 	o       Options
 	applied *appliedState
 
-	newer  error           // says that the image is of a newer version; nil: it is not
-	ctx    context.Context // ends with Close
-	cancel context.CancelFunc
-	work   sync.WaitGroup
+	versionErr error           // set if a newer version wrote the last known good state
+	ctx        context.Context // canceled by Close
+	cancel     context.CancelFunc
+	wg         sync.WaitGroup
 
-	mu      sync.Mutex
-	current engine    // nil: not agreeing at the moment
-	why     error     // why not, when current is nil
-	news    broadcast // notifies when current, or its leader, changes
-	trouble string    // what interrupts agreement, as it was told; empty: nothing
-	// unwelcome is why the node was not let in when it asked last.
-	unwelcome error
+	mu          sync.Mutex
+	current     engine    // nil while Raft is not running
+	stopErr     error     // why current is nil
+	changed     broadcast // notified when current or the leader changes
+	lastProblem string    // the last logged cause of an interruption, or empty
+	// joinErr is why the last join request was rejected.
+	joinErr error
 
-	asked chan struct{} // closed by met
-	met   func()
+	startupChecked     chan struct{} // closed by markStartupChecked
+	markStartupChecked func()
 
-	turn      sync.RWMutex // held by commands on their way, by those with a condition alone
-	leaving   leaving
-	places    places
-	twin      atomic.Pointer[string] // where another runs over the same data; nil: nowhere
-	room      room                   // of the goroutine that governs
-	ahead     time.Time              // likewise: since when the time of the log is later than this node's
-	ruled     broadcast              // notifies when a leader has done all there was to do
-	forming   forming
-	leaderLog leaderLog
-	again     atomic.Bool // this node is to announce itself, though it is known
+	proposeMu     sync.RWMutex // held during proposals; exclusively by conditional ones
+	leaving       leavingNodes
+	addrs         addrBook
+	duplicateAddr atomic.Pointer[string] // address of another node running on a copy of this data, or nil
+	lowSpace      lowSpaceState          // owned by runDuties
+	logAheadSince time.Time              // when log time got ahead of the local clock; owned by runDuties
+	dutiesDone    broadcast              // notified after each pass of runDuties
+	bootstrap     bootstrapState
+	leaderLogger  leaderLogger
+	mustRejoin    atomic.Bool // forces a join request although the node table is current
 }
 
-// engine is what orders commands: a sequencer, or an instance of Raft. An error
-// of its methods that tells of what may have happened is errMaybe.
+// engine orders commands. It is either a sequencer or a Raft instance. Its methods return errOutcomeUnknown if the
+// operation may have taken effect.
 type engine interface {
-	// propose orders a command, if this node leads. note is told beside it; nil: nothing.
+	// propose commits a command if this node is the leader. The optional note is stored alongside it.
 	propose(ctx context.Context, entry, note []byte) (Result, error)
-	// verify returns an index that no write lies behind which was acknowledged
-	// before the call, if this node leads.
-	verify(ctx context.Context) (uint64, error)
-	// leader returns who leads; an empty id if nobody is known to.
+	// readIndex returns an index that covers every write acknowledged before the call, if this node is the leader.
+	readIndex(ctx context.Context) (uint64, error)
+	// leader returns the leader, or an empty ID if none is known.
 	leader() (id NodeID, addr string)
-	// servers returns who takes part.
+	// servers returns the Raft configuration.
 	servers() []server
-	// transfer has another voter lead, if this node leads.
-	transfer() error
+	// transferLeadership makes another voter the leader, if this node is the leader.
+	transferLeadership() error
 	close()
 }
 
-// server is a node in the configuration of the log.
+// server is a member of the Raft configuration.
 type server struct {
 	id    NodeID
 	addr  string
 	voter bool
 }
 
-// Open starts to take part in Raft. It returns before there is a leader,
-// with the last state that is known; what keeps it from agreeing later is no
-// error of Open, but told by Status and the log.
+// Open starts Raft on this node with the last known state. It does not wait for a leader. Later failures are reported
+// by Status and in the log.
 func Open(o Options) (*Consensus, error) {
-	alone := o.Stream == nil
+	standalone := o.Stream == nil
 	switch {
 	case !isID(string(o.ID)):
 		return nil, errors.New("consensus: the node has no id of 32 hexadecimal digits")
-	case !alone && (o.Name == "" || o.Addr == "" || o.Cluster == "" || o.Targets == nil || o.Presence == nil || o.Call == nil):
+	case !standalone && (o.Name == "" || o.Addr == "" || o.Cluster == "" || o.Targets == nil || o.AliveNodes == nil || o.Call == nil):
 		return nil, errors.New("consensus: no Name, Addr, Cluster, Targets, Presence or Call")
 	}
-	o.Timeouts = o.Timeouts.withDefaults(alone)
+	o.Timeouts = o.Timeouts.withDefaults(standalone)
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	if o.Check == nil {
 		o.Check = CheckStore
 	}
-	if o.free == nil {
-		o.free = freeSpace
+	if o.freeSpace == nil {
+		o.freeSpace = freeSpace
 	}
-	if o.writable == nil {
-		o.writable = tryFolder
+	if o.checkWritable == nil {
+		o.checkWritable = checkWritable
 	}
 	if o.kinds == nil {
 		o.kinds = kinds()
@@ -206,55 +198,54 @@ func Open(o Options) (*Consensus, error) {
 	if o.now == nil {
 		o.now = time.Now
 	}
-	c := &Consensus{o: o, applied: newAppliedState(), why: errStarting, asked: make(chan struct{})}
-	c.met = sync.OnceFunc(func() { close(c.asked) })
+	c := &Consensus{o: o, applied: newAppliedState(), stopErr: errStarting, startupChecked: make(chan struct{})}
+	c.markStartupChecked = sync.OnceFunc(func() { close(c.startupChecked) })
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	if err := c.begin(); err != nil {
+	if err := c.start(); err != nil {
 		c.cancel()
 		return nil, err
 	}
 	return c, nil
 }
 
-// begin makes what is there at once, and starts what works in the background.
-func (c *Consensus) begin() error {
+// start loads the initial state and starts the background goroutines.
+func (c *Consensus) start() error {
 	if c.o.Dir != "" {
-		if err := c.loadImage(); err != nil {
+		if err := c.loadLastGood(); err != nil {
 			return err
 		}
 	}
-	if c.o.Image != nil {
-		c.applied.put(c.o.Image)
+	if c.o.InitialState != nil {
+		c.applied.update(c.o.InitialState)
 	}
-	c.work.Go(c.publish)
+	c.wg.Go(c.publishLoop)
 	if c.o.Dir != "" {
-		c.work.Go(c.saveImages)
+		c.wg.Go(c.saveLastGoodLoop)
 	}
 	if c.o.Stream == nil && c.o.Dir == "" {
-		c.use(newSequencer(c.o.ID, c.applied), nil)
-		c.met()
+		c.setEngine(newSequencer(c.o.ID, c.applied), nil)
+		c.markStartupChecked()
 		return nil
 	}
 	var mux *streamMux
 	if c.o.Stream != nil {
 		mux = newStreamMux(c)
 	}
-	c.work.Go(func() { c.supervise(mux) })
+	c.wg.Go(func() { c.supervise(mux) })
 	if c.o.Stream != nil {
-		c.work.Go(c.announce)
+		c.wg.Go(c.announceLoop)
 	}
 	return nil
 }
 
-// Close stops taking part. A leader hands over first, and a voter its vote, if another
-// node is there without one. The node stays a member: to stop is not to leave. Where the disk hangs, Close gives up waiting for
-// it after a while, and says so.
+// Close stops Raft. A leader first transfers leadership, and a voter hands its vote to a non-voter if one is available.
+// The node remains a cluster member. If the disk hangs, Close times out and returns an error.
 func (c *Consensus) Close() error {
-	c.handVoteOver()
+	c.handOffVote()
 	c.cancel()
 	done := make(chan struct{})
 	go func() {
-		c.work.Wait()
+		c.wg.Wait()
 		close(done)
 	}()
 	limit := time.NewTimer(2 * (c.o.Timeouts.Store + c.o.Timeouts.Heartbeat))
@@ -267,15 +258,15 @@ func (c *Consensus) Close() error {
 	}
 }
 
-// State returns the newest state that this node knows.
-func (c *Consensus) State() *State { return c.applied.newest() }
+// State returns the latest state known to this node.
+func (c *Consensus) State() *State { return c.applied.latest() }
 
-// WaitIndex waits until a state of that index, or a newer one, has been handed
-// to Options.OnState. The error is that of ctx, or errClosed.
+// WaitIndex waits until a state with at least the given index has been passed to Options.OnState. It returns ctx.Err()
+// or errClosed on failure.
 func (c *Consensus) WaitIndex(ctx context.Context, index uint64) error {
 	for {
 		changed := c.applied.changed.wait()
-		if c.applied.served() >= index {
+		if c.applied.published() >= index {
 			return nil
 		}
 		select {
@@ -288,76 +279,73 @@ func (c *Consensus) WaitIndex(ctx context.Context, index uint64) error {
 	}
 }
 
-// Leader returns who leads as far as this node knows, and where it is; an empty
-// id if nobody does.
+// Leader returns the ID and address of the leader, or an empty ID if this node knows of none.
 func (c *Consensus) Leader() (NodeID, string) {
 	e, _ := c.engine()
 	if e == nil {
 		return "", ""
 	}
 	id, addr := e.leader()
-	return id, c.find(id, addr)
+	return id, c.resolveAddr(id, addr)
 }
 
-// Removed reports whether the cluster has shut this node out for good.
+// Removed reports whether this node has been permanently removed from the cluster.
 func (c *Consensus) Removed() bool {
-	e, why := c.engine()
-	return e == nil && errors.Is(why, errRemoved)
+	e, reason := c.engine()
+	return e == nil && errors.Is(reason, errRemoved)
 }
 
-// Refusal returns why the cluster lets this node agree on nothing until an operator
-// has mended it, and how; nil: it does, as far as this node knows.
+// Refusal returns an error if the cluster is known to reject this node until an operator intervenes. The error names
+// the cause and the fix.
 func (c *Consensus) Refusal() error {
-	if e, why := c.engine(); e == nil && errors.Is(why, errRefused) {
-		return fmt.Errorf("%w%s", why, remedy(why))
+	if e, reason := c.engine(); e == nil && errors.Is(reason, errRefused) {
+		return fmt.Errorf("%w%s", reason, recoveryHint(reason))
 	}
-	return c.unwelcomed()
+	return c.joinRejection()
 }
 
-// Met returns a channel that is closed when all nodes that were found at the start
-// have been asked about this one, or nothing can be asked. Refusal knows from then on.
-func (c *Consensus) Met() <-chan struct{} { return c.asked }
+// StartupChecked returns a channel that is closed once all nodes found at startup have been queried about this node, or
+// none can be. After that, Refusal is meaningful.
+func (c *Consensus) StartupChecked() <-chan struct{} { return c.startupChecked }
 
-// Transfer has another voter lead. Any node may be asked. It returns who leads
-// then: still the same node if no other can, nobody if this node has not heard of
-// another one soon.
-func (c *Consensus) Transfer(ctx context.Context) (NodeID, error) {
+// TransferLeadership makes another voter the leader. It can be called on any node. It returns the new leader: the same
+// node if there is no other voter, or an empty ID if this node does not learn of a new leader in time.
+func (c *Consensus) TransferLeadership(ctx context.Context) (NodeID, error) {
 	before, _ := c.Leader()
-	if _, err := c.ask(ctx, message{Kind: askTransfer, Node: before}, c.o.Timeouts.Write); err != nil {
+	if _, err := c.callLeader(ctx, rpcRequest{Kind: rpcTransfer, Node: before}, c.o.Timeouts.Write); err != nil {
 		return "", err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*c.o.Timeouts.Heartbeat)
 	defer cancel()
 	for {
-		news := c.news.wait()
+		changed := c.changed.wait()
 		now, _ := c.Leader()
 		switch {
 		case now != "" && now != before, len(c.Status().Voters) < 2:
 			return now, nil
-		case !c.rest(ctx, news, retryPause):
+		case !c.waitForChange(ctx, changed, minRetryDelay):
 			return "", nil
 		}
 	}
 }
 
-// Why a node does not agree.
+// Reasons why Raft is not running.
 var (
 	errStarting = errors.New("this node has not started Raft yet")
 	errClosed   = errors.New("this node has stopped Raft")
 )
 
-// engine returns what orders commands, or nil and why there is nothing.
+// engine returns the current engine, or nil and the reason why there is none.
 func (c *Consensus) engine() (engine, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.current, c.why
+	return c.current, c.stopErr
 }
 
-// use makes e what orders commands; nil stands for nothing, and why for the
-// reason.
-func (c *Consensus) use(e engine, why error) {
+// setEngine installs e as the current engine. If e is nil, reason says why.
+func (c *Consensus) setEngine(e engine, reason error) {
 	c.mu.Lock()
-	c.current, c.why = e, why
+	c.current, c.stopErr = e, reason
 	c.mu.Unlock()
-	c.news.notify()
+	c.changed.notify()
 }

@@ -5,24 +5,24 @@ import (
 	"fmt"
 )
 
-// Two nodes over copies of one folder are one to all others, which could vote twice.
-// The one that runs where the table of nodes has it goes on.
+// Two nodes that run on copies of one data directory share an ID and could vote twice. The one at the address in the
+// node table keeps running.
 
-// meetTwin notes that another answers to the id of this node.
-func (c *Consensus) meetTwin(addr string, h *hello) {
+// recordDuplicate records that the node at addr uses this node's ID.
+func (c *Consensus) recordDuplicate(addr string, h *hello) {
 	n, _ := c.State().Node(c.o.ID)
 	if h.Run != c.o.Run && n.Addr != c.o.Addr && (addr == n.Addr || !h.Aside) {
-		c.twin.Store(&addr)
+		c.duplicateAddr.Store(&addr)
 	}
 }
 
-func isCopy(of string) error {
-	return fmt.Errorf("%w of that of the node at %s, which runs", errCopied, of)
+func copiedDataError(addr string) error {
+	return fmt.Errorf("%w of that of the node at %s, which runs", errCopied, addr)
 }
 
-// original returns a refusal of a node that comes from another address than before,
-// while it still answers at the former.
-func (c *Consensus) original(ctx context.Context, j *JoinNode) *Result {
+// rejectDuplicate rejects a join from a new address while the same node still responds at its old one. Otherwise it
+// returns nil.
+func (c *Consensus) rejectDuplicate(ctx context.Context, j *JoinNode) *Result {
 	n, known := c.State().Node(j.ID)
 	if !known || n.Removed || n.Addr == j.Addr {
 		return nil
@@ -31,7 +31,7 @@ func (c *Consensus) original(ctx context.Context, j *JoinNode) *Result {
 	defer cancel()
 	run := c.o.Run
 	if j.ID != c.o.ID {
-		r, err := c.call(ctx, n.Addr, message{Kind: askHello})
+		r, err := c.call(ctx, n.Addr, rpcRequest{Kind: rpcHello})
 		if err != nil || r.Hello == nil || r.Hello.ID != j.ID {
 			return nil
 		}

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// copied makes a node of a copy of another's folder, at an address of its own.
-func (n *testNode) copied(t *testing.T) *testNode {
+// clone creates a node with a copy of n's data directory and its own address.
+func (n *testNode) clone(t *testing.T) *testNode {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(n.o.Dir)); err != nil {
@@ -19,16 +19,15 @@ func (n *testNode) copied(t *testing.T) *testNode {
 	return c
 }
 
-// While a node answers, one that runs over a copy of its folder is refused, and the
-// node goes on, whichever of the others the copy reaches.
-func TestCopyOfARunningNode(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, t.TempDir)
+// A copy of a running node is rejected, whichever member it contacts, and the original keeps running.
+func TestCopyOfRunningNodeIsRejected(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, t.TempDir)
 		leader, others := w.leader()
-		<-time.After(imagePause * 2) // so that the copies know of their cluster
+		<-time.After(lastGoodInterval * 2) // so that the copies include the cluster identity
 		for _, node := range []*testNode{leader, others[0]} {
 			for _, apart := range []bool{false, true} {
-				c := node.copied(t)
+				c := node.clone(t)
 				if apart {
 					w.cut(node, c)
 				}
@@ -38,8 +37,8 @@ func TestCopyOfARunningNode(t *testing.T) {
 					return why != nil && strings.Contains(why.Error(), node.addr) && strings.Contains(why.Error(), "a name of its own")
 				})
 				<-time.After(10 * time.Second)
-				node.write(t, 1, 1)
-				if node.up().Refusal() != nil || !node.up().known() || c.up().Refusal() == nil {
+				node.addServers(t, 1, 1)
+				if node.up().Refusal() != nil || !node.up().isRegistered() || c.up().Refusal() == nil {
 					t.Errorf("the node: %v, its copy: %v", node.up().Refusal(), c.up().Refusal())
 				}
 				if now, _ := w.leader(); now != leader {
@@ -49,9 +48,9 @@ func TestCopyOfARunningNode(t *testing.T) {
 			}
 		}
 
-		c := others[0].copied(t)
+		c := others[0].clone(t)
 		others[0].kill()
 		c.start()
-		w.eventually("it takes the place of a node that is gone", c.up().known)
+		w.eventually("it takes the place of a node that is gone", c.up().isRegistered)
 	})
 }

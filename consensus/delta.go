@@ -2,31 +2,31 @@ package consensus
 
 import "bytes"
 
-// Delta is the difference between two states. Only the keyval entries are incremental, since only they can number millions.
-// Results of requests are left out. The field names are part of the replication format (docs/formats.md).
+// Delta is the difference between two states. Only the keyval entries are incremental, since only they can number in
+// the millions. Request results are omitted. The field names are part of the replication format (docs/formats.md).
 type Delta struct {
 	Snapshot []byte // of everything else
-	Pairs    []PairDelta
+	Pairs    []KeyvalDelta
 }
 
-// PairDelta is a keyval entry that was set or removed.
-type PairDelta struct {
+// KeyvalDelta is a keyval entry that was set or removed.
+type KeyvalDelta struct {
 	Zone, Key string
-	Pair      Pair
+	Pair      KeyvalEntry
 	Removed   bool
 }
 
-// Delta returns what turns base into s.
+// Delta returns the difference that turns base into s.
 func (s *State) Delta(base *State) (*Delta, error) {
 	rest := *s
-	rest.pairs, rest.results = nil, results{}
+	rest.keyvals, rest.results = nil, resultCache{}
 	var snapshot bytes.Buffer
 	if err := rest.WriteSnapshot(&snapshot); err != nil {
 		return nil, err
 	}
 	d := &Delta{Snapshot: snapshot.Bytes()}
-	s.PairChanges(base, func(zone, key string, p *Pair) {
-		change := PairDelta{Zone: zone, Key: key, Removed: p == nil}
+	s.KeyvalChanges(base, func(zone, key string, p *KeyvalEntry) {
+		change := KeyvalDelta{Zone: zone, Key: key, Removed: p == nil}
 		if p != nil {
 			change.Pair = *p
 		}
@@ -41,22 +41,22 @@ func (s *State) Patch(d *Delta) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	next.pairs = s.pairs
-	if len(s.pairs) == 0 { // the first delta has all entries: one copy for each would be quadratic
-		var all []pair[string, Pair]
+	next.keyvals = s.keyvals
+	if len(s.keyvals) == 0 { // the first delta has all entries: one copy for each would be quadratic
+		var all []tableEntry[string, KeyvalEntry]
 		for i := range d.Pairs {
-			all = append(all, pair[string, Pair]{pairKey(d.Pairs[i].Zone, d.Pairs[i].Key), &d.Pairs[i].Pair})
+			all = append(all, tableEntry[string, KeyvalEntry]{keyvalKey(d.Pairs[i].Zone, d.Pairs[i].Key), &d.Pairs[i].Pair})
 		}
-		if sortedPairs(all) {
-			next.pairs = tableOf(all)
+		if validEntries(all) {
+			next.keyvals = tableOf(all)
 			return next, nil
 		}
 	}
 	for _, change := range d.Pairs {
-		if at := pairKey(change.Zone, change.Key); change.Removed {
-			next.pairs = next.pairs.without(at)
+		if at := keyvalKey(change.Zone, change.Key); change.Removed {
+			next.keyvals = next.keyvals.without(at)
 		} else {
-			next.pairs = next.pairs.with(at, change.Pair)
+			next.keyvals = next.keyvals.with(at, change.Pair)
 		}
 	}
 	return next, nil

@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// TestDelta follows a sequence of states by deltas, from the start and by joining late.
+// TestDelta replicates a sequence of states with deltas, both from the start and by joining late.
 func TestDelta(t *testing.T) {
 	t.Parallel()
 	snapshot := func(s *State) string {
 		t.Helper()
 		copied := *s
-		copied.results = results{}
+		copied.results = resultCache{}
 		var b bytes.Buffer
 		if err := copied.WriteSnapshot(&b); err != nil {
 			t.Fatal(err)
@@ -22,13 +22,13 @@ func TestDelta(t *testing.T) {
 	state, replica := &State{}, &State{}
 	for i, step := range []struct {
 		change Change
-		size   int // of the delta's entries
+		size   int // number of entries in the delta
 	}{
-		{&AddPairs{Zone: "a", Pairs: map[string]Pair{"1": {Value: "x"}, "2": {Value: "y"}}}, 2},
-		{&AddPairs{Zone: "b", Pairs: map[string]Pair{"1": {}}}, 1},
-		{&EditPair{Zone: "a", Key: "1", Pair: &Pair{Value: "z"}}, 1},
-		{&EditPair{Zone: "a", Key: "2"}, 1},
-		{&ClearPairs{Zone: "b"}, 1},
+		{&AddKeyvals{Zone: "a", Pairs: map[string]KeyvalEntry{"1": {Value: "x"}, "2": {Value: "y"}}}, 2},
+		{&AddKeyvals{Zone: "b", Pairs: map[string]KeyvalEntry{"1": {}}}, 1},
+		{&EditKeyval{Zone: "a", Key: "1", Pair: &KeyvalEntry{Value: "z"}}, 1},
+		{&EditKeyval{Zone: "a", Key: "2"}, 1},
+		{&ClearKeyvals{Zone: "b"}, 1},
 	} {
 		next, result := state.Apply(Command{Change: step.change}, uint64(i+1), time.Unix(1, 0))
 		if result.Code != Accepted {

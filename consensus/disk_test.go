@@ -18,7 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// failingDisk is a disk whose writes do what hook says, once it is there.
+// failingDisk is a store whose writes call hook, if it is set.
 type failingDisk struct {
 	store
 	hook *atomic.Pointer[func() error]
@@ -39,18 +39,17 @@ func (d *failingDisk) Set(key, v []byte) error {
 	return errors.Join(d.fail(), d.store.Set(key, v))
 }
 
-// breakable gives a node a disk that can fail.
-func (n *testNode) breakable() *atomic.Pointer[func() error] {
+// injectDiskFaults gives a node a failingDisk and returns its hook.
+func (n *testNode) injectDiskFaults() *atomic.Pointer[func() error] {
 	hook := &atomic.Pointer[func() error]{}
-	n.o.wrap = func(s store) store { return &failingDisk{s, hook} }
+	n.o.wrapStore = func(s store) store { return &failingDisk{s, hook} }
 	n.o.Timeouts.Store = 300 * time.Millisecond
 	return hook
 }
 
-// A leader whose disk is full, or hangs, is followed by another, and is back
-// when its disk is.
-func TestDiskOfTheLeaderFails(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// A leader whose disk is full or hangs is replaced, and rejoins when the disk recovers.
+func TestLeaderDiskFailure(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		hang := make(chan struct{})
 		for what, fail := range map[string]func() error{
 			"full":  func() error { return errors.New("no space left on device") },
@@ -60,11 +59,11 @@ func TestDiskOfTheLeaderFails(t *testing.T) {
 			hooks := map[*testNode]*atomic.Pointer[func() error]{}
 			for range 3 {
 				node := w.add(t.TempDir(), 3)
-				node.o.Timeouts.Write = 30 * time.Second // the disk alone is given 5 s
-				hooks[node] = node.breakable()
+				node.o.Timeouts.Write = 30 * time.Second // the store timeout alone is 5 s
+				hooks[node] = node.injectDiskFaults()
 				node.start()
 			}
-			w.settled()
+			w.waitStable()
 			leader, others := w.leader()
 			hooks[leader].Store(&fail)
 			for id := ServerID(1); id < 4; id++ {
@@ -72,7 +71,7 @@ func TestDiskOfTheLeaderFails(t *testing.T) {
 					t.Errorf("%s: %+v, %v", what, r, err)
 				}
 			}
-			w.eventually(what+": it says so", func() bool { return leader.says("interrupted on this node") })
+			w.eventually(what+": it says so", func() bool { return leader.hasLogged("interrupted on this node") })
 			if leader.up().State().Cluster().ID == "" {
 				t.Errorf("%s: it serves nothing", what)
 			}
@@ -80,30 +79,30 @@ func TestDiskOfTheLeaderFails(t *testing.T) {
 			if what == "hangs" {
 				close(hang)
 			}
-			w.eventually(what+": it is back", w.equal)
+			w.eventually(what+": it is back", w.statesEqual)
 		}
 	})
 }
 
-// A node whose disk turns read only tells so once, leaves agreement, and has
-// others do what it is asked; it is back when the disk can be written again.
+// A node whose disk turns read-only logs that once, stops Raft and forwards its writes. It resumes when the disk is
+// writable again.
 func TestDiskTurnsReadOnly(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		hooks := map[*testNode]*atomic.Pointer[func() error]{}
 		for range 3 {
 			node := w.add(t.TempDir(), 3)
-			hook := node.breakable()
-			node.o.writable = func(dir string) error {
+			hook := node.injectDiskFaults()
+			node.o.checkWritable = func(dir string) error {
 				if f := hook.Load(); f != nil {
 					return (*f)()
 				}
-				return tryFolder(dir)
+				return checkWritable(dir)
 			}
 			hooks[node] = hook
 			node.start()
 		}
-		w.settled()
+		w.waitStable()
 		readOnly := func() error { return &fs.PathError{Op: "write", Path: "x", Err: syscall.EROFS} }
 		told := map[*testNode]int{}
 		for _, what := range []string{"leader", "follower"} {
@@ -121,16 +120,16 @@ func TestDiskTurnsReadOnly(t *testing.T) {
 				}
 			}
 			w.eventually(what+": it is out of agreement", func() bool { return strings.Contains(node.up().Status().Stopped, "read-only") })
-			<-time.After(30 * time.Second) // it is tried again and again
+			<-time.After(30 * time.Second) // covers many retries
 			if text := strings.Join(node.lines(), ""); strings.Count(text, "interrupted on this node") != told[node] || strings.Count(text, "again") != told[node]-1 {
 				t.Errorf("%s: it says %s", what, text)
 			}
-			if !has(others[1].up().State(), 3) || node.up().State().Cluster().ID == "" {
+			if !hasServer(others[1].up().State(), 3) || node.up().State().Cluster().ID == "" {
 				t.Errorf("%s: the others, or it, serve nothing", what)
 			}
 			hooks[node].Store(nil)
-			<-time.After(maxRetry)
-			w.eventually(what+": it is back", w.equal)
+			<-time.After(maxReopenDelay)
+			w.eventually(what+": it is back", w.statesEqual)
 			w.eventually(what+": it says so", func() bool { return strings.Count(strings.Join(node.lines(), ""), "in Raft again") == told[node] })
 		}
 	})
@@ -138,8 +137,8 @@ func TestDiskTurnsReadOnly(t *testing.T) {
 
 var checkDir = flag.String("check", "", "the data folder for TestCheckStoreInAnotherProcess")
 
-// checked has CheckStore run in another process, as the program does.
-func checked(dir string) error {
+// checkInSubprocess runs CheckStore in a subprocess, as weir does.
+func checkInSubprocess(dir string) error {
 	out, err := exec.Command(os.Args[0], "-test.run=^TestCheckStoreInAnotherProcess$", "-check="+dir).CombinedOutput()
 	if err != nil {
 		out = out[:min(len(out), 200)]
@@ -148,7 +147,7 @@ func checked(dir string) error {
 	return nil
 }
 
-// TestCheckStoreInAnotherProcess is what checked runs.
+// TestCheckStoreInAnotherProcess is the subprocess of checkInSubprocess.
 func TestCheckStoreInAnotherProcess(t *testing.T) {
 	t.Parallel()
 	if err := CheckStore(*checkDir); err != nil {
@@ -156,24 +155,24 @@ func TestCheckStoreInAnotherProcess(t *testing.T) {
 	}
 }
 
-// A store that was damaged while the node was down is put aside; the node gets
-// the log anew, without a vote until it has it.
-func TestDamagedStores(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// A store corrupted while the node was down is quarantined. The node gets the log again, and is a non-voter until it
+// has caught up.
+func TestCorruptStoreIsQuarantined(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		for range 3 {
 			node := w.add(t.TempDir(), 3)
-			node.o.Check = checked
+			node.o.Check = checkInSubprocess
 			node.start()
 		}
-		w.settled()
+		w.waitStable()
 		for id := ServerID(1); id < 20; id++ {
 			if _, err := w.all()[0].up().Propose(t.Context(), addServer(id)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		node := w.all()[2]
-		for what, damage := range damages() {
+		for what, damage := range corruptions() {
 			node.stop()
 			text, err := os.ReadFile(node.o.storePath())
 			if err != nil {
@@ -188,49 +187,48 @@ func TestDamagedStores(t *testing.T) {
 				t.Fatal(err)
 			}
 			node.start()
-			if !has(node.up().State(), 1) {
+			if !hasServer(node.up().State(), 1) {
 				t.Errorf("%s: it serves nothing at first", what)
 			}
-			w.eventually(what+": it is back", func() bool { return w.equal() && node.followed() })
-			aside, err := filepath.Glob(filepath.Join(node.o.Dir, quarantineFolder, "*", raftFolder, storeFile))
+			w.eventually(what+": it is back", func() bool { return w.statesEqual() && node.hasReplayedLog() })
+			aside, err := filepath.Glob(filepath.Join(node.o.Dir, quarantineDirName, "*", raftDirName, storeFile))
 			if err != nil || (len(aside) == 1) != (text != nil) {
 				t.Errorf("%s: put aside: %q", what, aside)
 			}
-			if err := os.RemoveAll(filepath.Join(node.o.Dir, quarantineFolder)); err != nil {
+			if err := os.RemoveAll(filepath.Join(node.o.Dir, quarantineDirName)); err != nil {
 				t.Fatal(err)
 			}
 		}
 	})
 }
 
-// followed reports whether the log of a node has brought it to where it is, and
-// not the image alone.
-func (n *testNode) followed() bool {
+// hasReplayedLog reports whether the node's state comes from its log, not only from its last known good state.
+func (n *testNode) hasReplayedLog() bool {
 	e, _ := n.up().engine()
 	i, ok := e.(*instance)
 	return ok && i.fsm.state().Index() == n.up().State().Index()
 }
 
-// damages are what can become of a store; nil: it is gone.
-func damages() map[string]func([]byte) []byte {
+// corruptions returns ways to corrupt a store file. A nil result deletes the file.
+func corruptions() map[string]func([]byte) []byte {
 	return map[string]func([]byte) []byte{
 		"gone":      func([]byte) []byte { return nil },
 		"cut off":   func(b []byte) []byte { return b[:3*4096] },
 		"no meta":   func(b []byte) []byte { clear(b[:8192]); return b },
 		"garbage":   func(b []byte) []byte { copy(b[8192:], bytes.Repeat([]byte("garbage "), (len(b)-8192)/8)); return b },
-		"bits flip": flipEntries,
+		"bits flip": corruptEntries,
 	}
 }
 
-// flipEntries changes the payload of every command in a store.
-func flipEntries(b []byte) []byte {
+// corruptEntries modifies the payload of every command in a store.
+func corruptEntries(b []byte) []byte {
 	return bytes.ReplaceAll(b, []byte(`"name"`), []byte(`"nbme"`))
 }
 
-// A snapshot that is damaged is noticed, and so is an image.
-func TestDamagedSnapshotAndImage(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, t.TempDir)
+// Corruption is detected in a snapshot and in the last known good state.
+func TestCorruptSnapshotAndLastGoodState(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, t.TempDir)
 		_, others := w.leader()
 		node := others[0]
 		e, _ := node.up().engine()
@@ -242,23 +240,22 @@ func TestDamagedSnapshotAndImage(t *testing.T) {
 		if err != nil || len(files) != 1 {
 			t.Fatal(files, err)
 		}
-		for _, path := range []string{files[0], filepath.Join(node.o.Dir, imageFile)} {
+		for _, path := range []string{files[0], filepath.Join(node.o.Dir, lastGoodFile)} {
 			if err := os.WriteFile(path, []byte("garbage"), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
 		node.start()
-		w.eventually("it is back", func() bool { return w.equal() && node.followed() })
-		if !node.says("quarantine") || !node.says(ErrSnapshot.Error()) {
+		w.eventually("it is back", func() bool { return w.statesEqual() && node.hasReplayedLog() })
+		if !node.hasLogged("quarantine") || !node.hasLogged(ErrSnapshot.Error()) {
 			t.Errorf("it says %q", node.lines())
 		}
 	})
 }
 
-// A node that is alone and whose store is damaged goes on with what it served
-// last.
-func TestAloneWithADamagedStore(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// A standalone node with a corrupt store continues from its last known good state.
+func TestStandaloneWithCorruptStore(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		o := Options{Dir: t.TempDir(), ID: "00000000000000000000000000000001", Timeouts: Timeouts{Retry: time.Millisecond}}
 		c, err := Open(o)
 		if err != nil {
@@ -277,7 +274,7 @@ func TestAloneWithADamagedStore(t *testing.T) {
 			if c, err = Open(o); err != nil {
 				t.Fatal(err)
 			}
-			if r, err := c.Propose(t.Context(), addServer(id)); err != nil || r.Code != Accepted || !has(c.State(), 1) || !has(c.State(), id) {
+			if r, err := c.Propose(t.Context(), addServer(id)); err != nil || r.Code != Accepted || !hasServer(c.State(), 1) || !hasServer(c.State(), id) {
 				t.Errorf("%+v, %v", r, err)
 			}
 			if err := c.Close(); err != nil {
@@ -287,55 +284,53 @@ func TestAloneWithADamagedStore(t *testing.T) {
 	})
 }
 
-// Before the disk is full the node stops leading, and then writing; it comes
-// back when there is room again.
-func TestSpace(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// As the disk fills up, the node first gives up leadership and then stops writing. It resumes when space is freed.
+func TestLowDiskSpace(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		free := map[*testNode]*atomic.Uint64{}
 		for range 3 {
 			node, left := w.add(t.TempDir(), 3), &atomic.Uint64{}
 			left.Store(1 << 40)
-			free[node], node.o.free = left, func(string) (uint64, error) { return left.Load(), nil }
+			free[node], node.o.freeSpace = left, func(string) (uint64, error) { return left.Load(), nil }
 			node.start()
 		}
-		w.settled()
+		w.waitStable()
 		leader, _ := w.leader()
-		free[leader].Store(lowSpace - 1)
-		w.eventually("another leads", func() bool { return leader.up().Status().Part == PartFollower })
-		free[leader].Store(tinySpace - 1)
-		w.eventually("it takes no part", func() bool { return strings.Contains(leader.up().Status().Stopped, errSpace.Error()) })
-		if r, err := w.all()[0].up().Propose(limit(t, 20*time.Second), addServer(1)); leader != w.all()[0] && (err != nil || r.Code != Accepted) {
+		free[leader].Store(minSpaceToLead - 1)
+		w.eventually("another leads", func() bool { return leader.up().Status().Part == RoleFollower })
+		free[leader].Store(minSpaceToWrite - 1)
+		w.eventually("it takes no part", func() bool { return strings.Contains(leader.up().Status().Stopped, errLowSpace.Error()) })
+		if r, err := w.all()[0].up().Propose(timeoutCtx(t, 20*time.Second), addServer(1)); leader != w.all()[0] && (err != nil || r.Code != Accepted) {
 			t.Errorf("the others: %+v, %v", r, err)
 		}
-		if r, err := leader.up().ProposeWithin(limit(t, 5*time.Second), addServer(2), 5*time.Second); err != nil || r.Code != Accepted {
+		if r, err := leader.up().ProposeWithin(timeoutCtx(t, 5*time.Second), addServer(2), 5*time.Second); err != nil || r.Code != Accepted {
 			t.Errorf("through it: %+v, %v", r, err)
 		}
 		var none *NoQuorumError
-		if _, err := leader.up().Read(limit(t, time.Second)); !errors.As(err, &none) || !none.Interrupted || !errors.Is(none.Why, errSpace) {
+		if _, err := leader.up().Read(timeoutCtx(t, time.Second)); !errors.As(err, &none) || !none.Interrupted || !errors.Is(none.Why, errLowSpace) {
 			t.Errorf("what it does not know: %v", err)
 		}
-		<-time.After(500 * time.Millisecond) // several looks at the disk, as the log is to be opened
+		<-time.After(500 * time.Millisecond) // covers several disk checks while it tries to reopen the log
 		free[leader].Store(1 << 40)
-		w.eventually("it is back", w.equal)
-		w.eventually("it says so", func() bool { return leader.says("takes part in Raft again") })
-		if n := leader.count("Raft is interrupted"); n != 1 {
+		w.eventually("it is back", w.statesEqual)
+		w.eventually("it says so", func() bool { return leader.hasLogged("takes part in Raft again") })
+		if n := leader.countLines("Raft is interrupted"); n != 1 {
 			t.Errorf("said %d times", n)
 		}
 	})
 }
 
-// A quorum that is lost for good is made anew of one node. The others come back
-// to it, whatever they know, when they can.
+// A permanently lost quorum is recovered from one node. The others rejoin it when they can, whatever their logs hold.
 func TestRecover(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, t.TempDir)
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, t.TempDir)
 		all := w.all()
 		all[1].stop()
 		if _, err := all[0].up().Propose(t.Context(), addServer(1)); err != nil {
 			t.Fatal(err)
 		}
-		w.eventually("two have it", w.equal)
+		w.eventually("two have it", w.statesEqual)
 		all[2].stop()
 		left := all[0].up()
 		id := left.State().Cluster().ID
@@ -346,7 +341,7 @@ func TestRecover(t *testing.T) {
 		if err := left.Recover(id); err != nil {
 			t.Fatal(err)
 		}
-		if r, err := left.Propose(limit(t, 10*time.Second), addServer(2)); err != nil || r.Code != Accepted || !has(left.State(), 1) {
+		if r, err := left.Propose(timeoutCtx(t, 10*time.Second), addServer(2)); err != nil || r.Code != Accepted || !hasServer(left.State(), 1) {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		w.eventually("it has a new epoch", func() bool { return left.State().Cluster().Epoch == 1 })
@@ -356,15 +351,15 @@ func TestRecover(t *testing.T) {
 		all[1].start()
 		all[2].start()
 		w.eventually("all are one cluster", func() bool {
-			return w.equal() && all[1].followed() && all[2].followed()
+			return w.statesEqual() && all[1].hasReplayedLog() && all[2].hasReplayedLog()
 		})
-		if s := all[2].up().State(); !has(s, 1) || !has(s, 2) || s.Cluster().Epoch != 1 {
+		if s := all[2].up().State(); !hasServer(s, 1) || !hasServer(s, 2) || s.Cluster().Epoch != 1 {
 			t.Errorf("%+v", s.Cluster())
 		}
 	})
 }
 
-func TestCheckStoreOfNothing(t *testing.T) {
+func TestCheckStoreWithoutLog(t *testing.T) {
 	t.Parallel()
 	if err := CheckStore(t.TempDir()); err != nil {
 		t.Error(err)
@@ -377,18 +372,18 @@ func TestCheckStoreOfNothing(t *testing.T) {
 	}
 }
 
-// The space of a store is there before it is needed; what is in it stays.
-func TestReserve(t *testing.T) {
+// Preallocation extends the store file and preserves its content.
+func TestPreallocate(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "file")
-	if err := reserve(path, 8); !errors.Is(err, fs.ErrNotExist) {
+	if err := preallocate(path, 8); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("of no file: %v", err)
 	}
 	for _, c := range []struct{ before, after string }{{"abc", "abc\x00\x00\x00\x00\x00"}, {"abcdefgh", "abcdefgh"}, {"abcdefghi", "abcdefghi"}} {
 		if err := os.WriteFile(path, []byte(c.before), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := reserve(path, 8); err != nil {
+		if err := preallocate(path, 8); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := os.ReadFile(path); err != nil || string(got) != c.after {

@@ -1,30 +1,23 @@
-// Package consensus holds what all nodes of a cluster must agree on: changes to
-// upstreams made at run time, operators' orders, answers of name servers, key
-// rings, and the table of nodes.
+// Package consensus replicates, with Raft, the state that all nodes of a cluster must share: runtime changes to
+// upstreams, admin states of servers, DNS answers, keyval entries, key rings and the node table.
 //
-// A [State] is a value that never changes. [State.Apply] makes the next one of a
-// [Command], the command's index in the log and the time its leader gave it, and
-// of nothing else: no clock, no chance, no lock. So nodes that apply the same
-// log hold the same state, to the byte of its snapshot, and whoever reads holds
-// a pointer and waits for nobody.
+// A [State] is immutable. [State.Apply] derives the next state from a [Command], its log index and the leader's
+// timestamp, and from nothing else: it uses no clock, randomness or lock. Nodes that apply the same log therefore
+// produce byte-identical snapshots, and readers hold a pointer and never block.
 //
-// What configurations say never comes here. Upstreams are an overlay: servers
-// that were added, and edits, removals and orders by the id of a server, which
-// sleep while no configuration has the line they speak of.
+// The configuration file is not replicated. Upstream changes form an overlay on it: added servers, plus edits, removals
+// and admin states keyed by server ID. These have no effect while the configuration has no matching server line.
 //
-// [Open] takes part in Raft: it gives the newest state, and [Consensus.Propose]
-// has a command agreed on, on whichever node. The library hashicorp/raft carries
-// the log. Between it and the state stands its FSM, which follows the log and stops,
-// rather than step over an entry it cannot read; between it and the disk a fail-stop
-// store, so that a disk that fails or hangs ends an instance of the library and never
-// the process. An instance that ends is followed by another; meanwhile, and
-// while there is no leader, the last agreed state stays in use.
+// [Open] starts Raft on this node. [Consensus.State] returns the latest state, and [Consensus.Propose] commits a
+// command from any node. The log is replicated by hashicorp/raft. The FSM stops rather than skip an entry that it
+// cannot decode. A fail-stop wrapper around the store ensures that a failing or hanging disk ends only the Raft
+// instance, never the process. The instance is then restarted. In the meantime, and while there is no leader, the last
+// committed state stays in use.
 //
-// Every node follows the log; at most five of them vote. Nodes without a log look
-// for a cluster to join, and form one if nobody has one. The leader keeps the
-// configuration of the log like the table of nodes, gives and takes votes, and
-// sees to the keys.
+// Every node replicates the log; at most five are voters. Nodes without a log look for a cluster to join, and bootstrap
+// one if none exists. The leader keeps the Raft configuration in sync with the node table, promotes and demotes voters,
+// and rotates keys.
 //
-// A node that is alone drives the same state machine: with a data folder through
-// a log of its own, without one in memory. No port is opened then.
+// A standalone node runs the same state machine and opens no port. It has its own Raft log if it has a data directory,
+// and otherwise runs in memory.
 package consensus

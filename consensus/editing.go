@@ -2,21 +2,20 @@ package consensus
 
 import "github.com/weir-lb/weir/config"
 
-// Target names a server in the commands about one.
+// Target identifies the server that a command applies to.
 type Target struct {
 	Upstream config.UpstreamKey `json:"upstream"`
 	ID       ServerID           `json:"id"`
-	// Written says that the configuration of the node that proposes has a line
-	// with this id. Only then may what was not added be edited or removed.
+	// Written is set if the proposing node's configuration has a server line with this ID. It is required to edit or
+	// remove a server that was not added at runtime.
 	Written bool `json:"written,omitempty"`
-	// IfModified, unless 0, is Edits.ModifiedAt as the caller has read it; the
-	// command is refused if the server has changed since.
+	// IfModified, unless 0, is the Edits.ModifiedAt value that the caller read. The command is rejected if the server
+	// has changed since.
 	IfModified uint64 `json:"if_modified,omitempty"`
 }
 
-// open returns a copy of the edits that t is about, unless the command comes
-// too late.
-func (t *Target) open(d *draft) (Edits, *refusal) {
+// loadEdits returns a copy of the edits of t's upstream. It fails if t is incomplete or IfModified does not match.
+func (t *Target) loadEdits(d *draft) (Edits, *refusal) {
 	e, _ := d.upstreams.Get(t.Upstream)
 	switch at := e.ModifiedAt(t.ID); {
 	case t.Upstream == "" || t.ID == 0:
@@ -27,40 +26,39 @@ func (t *Target) open(d *draft) (Edits, *refusal) {
 	return e, nil
 }
 
-// close puts edits in the place of those before.
-func (t *Target) close(d *draft, e Edits) {
+// storeEdits replaces the edits of t's upstream.
+func (t *Target) storeEdits(d *draft, e Edits) {
 	e.Modified = d.index
-	if e.empty() {
+	if e.isEmpty() {
 		d.upstreams = d.upstreams.without(t.Upstream)
 		return
 	}
 	d.upstreams = d.upstreams.with(t.Upstream, e)
 }
 
-// known reports whether there is such a server to speak of.
-func (t *Target) known(e *Edits) bool {
+// exists reports whether the target server exists.
+func (t *Target) exists(e *Edits) bool {
 	_, added := e.Added.Get(t.ID)
 	_, changed := e.Changed.Get(t.ID)
 	_, removed := e.Removed.Get(t.ID)
 	return t.Written && !removed || added || changed && !removed
 }
 
-// AddServer adds a server, or gives one that was added before its parameters
-// anew: it then keeps its place.
+// AddServer adds a server. If the server was added before, it gets the new parameters and keeps its position.
 type AddServer struct {
 	Target
 	Server config.ServerLine `json:"server"`
 }
 
 func (a *AddServer) apply(d *draft) *refusal {
-	e, r := a.open(d)
+	e, r := a.loadEdits(d)
 	if r == nil {
-		r = flaw(&a.Server)
+		r = validateServer(&a.Server)
 	}
 	if r != nil {
 		return r
 	}
-	n := Addition{Created: max(d.index, e.Last+1), Modified: d.index, Server: a.Server} // those of one batch have the same index
+	n := Addition{Created: max(d.index, e.Last+1), Modified: d.index, Server: a.Server} // servers added in one batch share an index
 	if old, ok := e.Added.Get(a.ID); ok {
 		switch {
 		case old.Server == a.Server:
@@ -73,13 +71,13 @@ func (a *AddServer) apply(d *draft) *refusal {
 	e.Last = max(e.Last, n.Created)
 	e.Added = e.Added.with(a.ID, n)
 	e.Removed = e.Removed.without(a.ID)
-	e.Changed = e.Changed.without(a.ID) // the addition says all there is to say
-	a.close(d, e)
+	e.Changed = e.Changed.without(a.ID) // the addition supersedes earlier edits
+	a.storeEdits(d, e)
 	return nil
 }
 
-// flaw tells what is wrong with a server in any upstream, or nothing.
-func flaw(s *config.ServerLine) *refusal {
+// validateServer runs the checks that do not depend on the upstream.
+func validateServer(s *config.ServerLine) *refusal {
 	if s.Address == "" {
 		return refuse(Invalid, "a server has a name")
 	}
@@ -93,34 +91,34 @@ func flaw(s *config.ServerLine) *refusal {
 type EditServer struct {
 	Target
 	Edit config.ServerEdit `json:"edit"`
-	// NewID is that of an added server whose route changes, if the id does by that.
+	// NewID is the new ID of an added server, if changing its route changes its ID.
 	NewID ServerID `json:"new_id,omitempty"`
 }
 
 func (c *EditServer) apply(d *draft) *refusal {
-	e, r := c.open(d)
+	e, r := c.loadEdits(d)
 	if r != nil {
 		return r
 	}
 	added, ok := e.Added.Get(c.ID)
 	switch {
 	case ok:
-		return c.added(d, e, added)
-	case !c.known(&e):
+		return c.applyToAdded(d, e, added)
+	case !c.exists(&e):
 		return refuse(Missing, "upstream %q has no such server", c.Upstream)
 	}
 	old, _ := e.Changed.Get(c.ID)
-	sum, whole := old.Edit.With(&c.Edit), config.ServerLine{Address: "line", ServerParams: config.UnwrittenParams()}
-	whole.Edit(&sum)
-	if r := flaw(&whole); r != nil {
+	merged, line := old.Edit.Merge(&c.Edit), config.ServerLine{Address: "line", ServerParams: config.DefaultServerParams()}
+	line.Edit(&merged)
+	if r := validateServer(&line); r != nil {
 		return r
 	}
-	e.Changed = e.Changed.with(c.ID, Changed{Modified: d.index, Edit: sum})
-	c.close(d, e)
+	e.Changed = e.Changed.with(c.ID, Changed{Modified: d.index, Edit: merged})
+	c.storeEdits(d, e)
 	return nil
 }
 
-func (c *EditServer) added(d *draft, e Edits, a Addition) *refusal {
+func (c *EditServer) applyToAdded(d *draft, e Edits, a Addition) *refusal {
 	id := c.ID
 	if c.NewID != 0 && c.NewID != id {
 		if e.ModifiedAt(c.NewID) != 0 {
@@ -130,29 +128,28 @@ func (c *EditServer) added(d *draft, e Edits, a Addition) *refusal {
 	}
 	a.Modified = d.index
 	a.Server.Edit(&c.Edit)
-	if r := flaw(&a.Server); r != nil {
+	if r := validateServer(&a.Server); r != nil {
 		return r
 	}
 	e.Added = e.Added.without(c.ID).with(id, a)
 	if o, ok := e.Orders.Get(c.ID); ok {
 		e.Orders = e.Orders.without(c.ID).with(id, o)
 	}
-	c.close(d, e)
+	c.storeEdits(d, e)
 	return nil
 }
 
-// RemoveServer takes a server out, whether it was added or written, and all
-// that was said of it.
+// RemoveServer removes an added or configured server, along with its edits and admin state.
 type RemoveServer struct {
 	Target
 }
 
 func (c *RemoveServer) apply(d *draft) *refusal {
-	e, r := c.open(d)
+	e, r := c.loadEdits(d)
 	if r != nil {
 		return r
 	}
-	if !c.known(&e) {
+	if !c.exists(&e) {
 		return refuse(Missing, "upstream %q has no such server", c.Upstream)
 	}
 	_, added := e.Added.Get(c.ID)
@@ -160,51 +157,50 @@ func (c *RemoveServer) apply(d *draft) *refusal {
 	if c.Written || !added {
 		e.Removed = e.Removed.with(c.ID, Removal{Modified: d.index, Who: d.actor})
 	}
-	c.close(d, e)
+	c.storeEdits(d, e)
 	return nil
 }
 
-// RestoreServer takes back the removal and the edits of a line: it is again as
-// its configuration has it.
+// RestoreServer undoes the removal and the edits of a server line, so that it matches the configuration again.
 type RestoreServer struct {
 	Target
 }
 
 func (c *RestoreServer) apply(d *draft) *refusal {
-	e, r := c.open(d)
+	e, r := c.loadEdits(d)
 	if r != nil {
 		return r
 	}
 	e.Changed, e.Removed = e.Changed.without(c.ID), e.Removed.without(c.ID)
-	c.close(d, e)
+	c.storeEdits(d, e)
 	return nil
 }
 
-// GiveOrder gives an operator's order about a server line or one of its peers,
-// or takes it back. Those who give it, and why, are remembered with it.
+// GiveOrder sets or clears the admin state of a server line or one of its peers. The actor and the reason are stored
+// with it.
 type GiveOrder struct {
 	Target
-	Kind OrderKind `json:"kind"`
-	Why  string    `json:"why,omitempty"`
+	Kind AdminState `json:"kind"`
+	Why  string     `json:"why,omitempty"`
 }
 
 func (c *GiveOrder) apply(d *draft) *refusal { return c.set(d, "") }
 
 func (c *GiveOrder) set(d *draft, address string) *refusal {
-	e, r := c.open(d)
+	e, r := c.loadEdits(d)
 	if r != nil {
 		return r
 	}
 	switch c.Kind {
-	case OrderNone:
+	case AdminStateNone:
 		e.Orders = e.Orders.without(c.ID)
-	case OrderUp, OrderDrain, OrderDown:
-		// No look whether the server is there: peers come and go with what name
-		// servers say, and an order waits for them.
-		e.Orders = e.Orders.with(c.ID, Order{Kind: c.Kind, Who: d.actor, Why: c.Why, Since: d.now, Modified: d.index, Address: address})
+	case AdminStateUp, AdminStateDrain, AdminStateDown:
+		// The server need not exist: peers come and go with DNS answers, and the admin state applies once the peer
+		// appears.
+		e.Orders = e.Orders.with(c.ID, AdminStateRecord{Kind: c.Kind, Who: d.actor, Why: c.Why, Since: d.now, Modified: d.index, Address: address})
 	default:
 		return refuse(Invalid, "no order %q", c.Kind)
 	}
-	c.close(d, e)
+	c.storeEdits(d, e)
 	return nil
 }

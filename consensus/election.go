@@ -9,30 +9,29 @@ import (
 	"time"
 )
 
-// The others need not wait for the heartbeat of a leader whose process has ended: its
-// closed port tells them. A write that comes as the leader is killed takes 0.9 s then, 1.0 at
-// worst; the simple way, to wait for the election timeout, takes 2.2 s, and 3.0 at worst.
+// Followers need not wait for the heartbeat timeout when the leader's process has exited, because its closed port shows
+// that it is gone. A write issued as the leader is killed then takes 0.9 s (1.0 s at worst), compared with 2.2 s (3.0 s
+// at worst) with the normal election timeout.
 
-// death is that of a leader's process.
-type death struct {
-	leader  NodeID
-	noticed time.Time
+// leaderCrash records that the leader's process has exited.
+type leaderCrash struct {
+	leader     NodeID
+	detectedAt time.Time
 }
 
-// setElectionTimeout sets for how long this node waits for a leader, and for votes. Has it
-// no room to lead, it lets the others be elected first. When the leader is surely dead
-// there is nothing to be waited for but that all have noticed. That is never less
-// than the lease for which a leader may lead unheard. Whoever is wrong disturbs
-// nobody: a node that hears from the leader gives no vote to another.
-func (i *instance) setElectionTimeout(may bool) {
+// setElectionTimeout adjusts the heartbeat and election timeouts. A node that is low on disk space waits longer, so
+// that others are elected first. After a leader crash the timeout only has to let all nodes notice, but it is never
+// shorter than the leader lease. A false detection is harmless: a node that still hears from the leader does not vote
+// for another.
+func (i *instance) setElectionTimeout(canLead bool) {
 	timeout := i.o.Timeouts.Heartbeat
 	switch {
-	case !may && !i.leads():
-		timeout *= spacePause
-	case i.leaderDied():
+	case !canLead && !i.isLeader():
+		timeout *= lowSpaceFactor
+	case i.leaderCrashed():
 		timeout = i.o.Timeouts.Lease
-	case i.waitsLong(i.o.ID, i.voters()):
-		timeout *= spacePause
+	case i.hasLongTimeout(i.o.ID, i.voters()):
+		timeout *= lowSpaceFactor
 	}
 	conf := i.raft.ReloadableConfig()
 	if conf.HeartbeatTimeout == timeout {
@@ -44,46 +43,45 @@ func (i *instance) setElectionTimeout(may bool) {
 	}
 }
 
-// waitsLong reports whether a node gives a silent leader up late, and so needs few heartbeats: it has no vote, nor will it have to
-// get one in a hurry. Programs of the first level do not.
-func (i *instance) waitsLong(id NodeID, voters []NodeID) bool {
+// hasLongTimeout reports whether a node uses a long heartbeat timeout and so needs few heartbeats. That applies to
+// non-voters that will not be promoted urgently, except on first-level binaries.
+func (i *instance) hasLongTimeout(id NodeID, voters []NodeID) bool {
 	n, known := i.fsm.state().Node(id)
 	return known && n.Level > levelFirst && len(voters) >= maxVoters && !slices.Contains(voters, id)
 }
 
-// leaderDied reports whether the leader died a moment ago, and has not come back
-// nor another in its place.
-func (i *instance) leaderDied() bool {
-	d := i.death.Load()
-	if d == nil || time.Since(d.noticed) > 5*i.o.Timeouts.Heartbeat {
+// leaderCrashed reports whether the leader crashed recently and has neither returned nor been replaced.
+func (i *instance) leaderCrashed() bool {
+	d := i.lastCrash.Load()
+	if d == nil || time.Since(d.detectedAt) > 5*i.o.Timeouts.Heartbeat {
 		return false
 	}
 	id, _ := i.leader()
-	return id == "" || id == d.leader && d.noticed.After(i.raft.LastContact())
+	return id == "" || id == d.leader && d.detectedAt.After(i.raft.LastContact())
 }
 
-// watchLeader looks after the leader when connections from other nodes break.
+// watchLeader probes the leader whenever an inbound connection closes.
 func (c *Consensus) watchLeader(ctx context.Context, i *instance) {
-	broken := i.layer.broken.wait()
+	broken := i.layer.inboundClosed.wait()
 	for {
 		select {
 		case <-broken:
 		case <-ctx.Done():
 			return
 		}
-		broken = i.layer.broken.wait()
+		broken = i.layer.inboundClosed.wait()
 		if d := c.probeLeader(ctx, i); d != nil {
 			c.o.Log.Debug(fmt.Sprintf("the process of the leader, node %s, has ended", d.leader))
-			i.death.Store(d)
-			i.news.notify()
+			i.lastCrash.Store(d)
+			i.changed.notify()
 		}
 	}
 }
 
-// probeLeader returns the death of the leader if its port is closed while nothing is
-// heard of it. A process that ends can close its connections first, so the port
-// is tried for a while.
-func (c *Consensus) probeLeader(ctx context.Context, i *instance) *death {
+// probeLeader detects a crashed leader: its port refuses connections and it has sent nothing since the probe began.
+// Otherwise it returns nil. An exiting process may close its connections before its listener, so the dial is retried
+// for a while.
+func (c *Consensus) probeLeader(ctx context.Context, i *instance) *leaderCrash {
 	ctx, cancel := context.WithTimeout(ctx, c.o.Timeouts.Heartbeat)
 	defer cancel()
 	began := time.Now()
@@ -94,7 +92,7 @@ func (c *Consensus) probeLeader(ctx context.Context, i *instance) *death {
 	for {
 		conn, err := i.layer.mux.stream.Dial(ctx, addr)
 		if err == nil {
-			_ = conn.Close() // it has shown what it was for
+			_ = conn.Close() // the dial was only a probe
 			return nil
 		}
 		now, _ := i.leader()
@@ -102,7 +100,7 @@ func (c *Consensus) probeLeader(ctx context.Context, i *instance) *death {
 		case now != leader && now != "" || i.raft.LastContact().After(began):
 			return nil
 		case errors.Is(err, syscall.ECONNREFUSED):
-			return &death{leader, time.Now()}
+			return &leaderCrash{leader, time.Now()}
 		case !c.sleep(ctx, c.o.Timeouts.Heartbeat/20):
 			return nil
 		}

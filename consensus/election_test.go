@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// instance returns the run of the library on a node that is up.
+// instance returns the Raft instance of a running node.
 func (n *testNode) instance() *instance {
 	n.net.t.Helper()
 	e, why := n.up().engine()
@@ -20,40 +20,39 @@ func (n *testNode) instance() *instance {
 	return i
 }
 
-// patience is for how long a node waits for a leader now.
-func (n *testNode) patience() time.Duration {
+// heartbeatTimeout returns the node's current heartbeat timeout.
+func (n *testNode) heartbeatTimeout() time.Duration {
 	return n.instance().raft.ReloadableConfig().HeartbeatTimeout
 }
 
-// Who knows that the leader's process has ended waits no longer than it has to,
-// until there is another.
-func TestPatienceWithADeadLeader(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, inMemory)
+// A node that detects a leader crash shortens its election timeout until there is a new leader.
+func TestShortTimeoutAfterLeaderCrash(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, inMemory)
 		dead, others := w.leader()
-		w.knowLeader(dead)
+		w.waitLeaderKnown(dead)
 		dead.kill()
 		for _, node := range others {
-			w.eventually("the death is noticed", func() bool { d := node.instance().death.Load(); return d != nil && d.leader == dead.o.ID })
+			w.eventually("the death is noticed", func() bool { d := node.instance().lastCrash.Load(); return d != nil && d.leader == dead.o.ID })
 		}
-		w.settled()
+		w.waitStable()
 		for _, node := range others {
-			w.eventually("usual patience", func() bool { return node.patience() == node.o.Timeouts.Heartbeat })
+			w.eventually("usual patience", func() bool { return node.heartbeatTimeout() == node.o.Timeouts.Heartbeat })
 		}
 		dead.start()
-		w.settled()
-		// One that comes back may die again.
+		w.waitStable()
+		// A restarted node can crash again.
 		again, others := w.leader()
-		w.knowLeader(again)
+		w.waitLeaderKnown(again)
 		again.kill()
 		for _, node := range others {
-			w.eventually("the second death is noticed", func() bool { d := node.instance().death.Load(); return d != nil && d.leader == again.o.ID })
+			w.eventually("the second death is noticed", func() bool { d := node.instance().lastCrash.Load(); return d != nil && d.leader == again.o.ID })
 		}
 	})
 }
 
-// knowLeader waits until all know who leads.
-func (n *network) knowLeader(leader *testNode) {
+// waitLeaderKnown waits until all nodes know the leader.
+func (n *network) waitLeaderKnown(leader *testNode) {
 	n.t.Helper()
 	n.eventually("all know who leads", func() bool {
 		for _, node := range n.all() {
@@ -67,39 +66,39 @@ func (n *network) knowLeader(leader *testNode) {
 	})
 }
 
-// How long a node waits, by what it knows of the leader.
-func TestOrphaned(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, inMemory)
+// leaderCrashed is true only for a recent crash of the current leader, with no contact since.
+func TestLeaderCrashed(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, inMemory)
 		leader, others := w.leader()
-		w.knowLeader(leader)
+		w.waitLeaderKnown(leader)
 		i := others[0].instance()
 		for _, c := range []struct {
 			name  string
-			death *death
+			death *leaderCrash
 			want  bool
 		}{
 			{"nobody has died", nil, false},
-			{"another leads", &death{others[1].o.ID, time.Now()}, false},
-			{"it has been heard of since", &death{leader.o.ID, i.raft.LastContact().Add(-time.Nanosecond)}, false},
-			{"it has just died", &death{leader.o.ID, time.Now().Add(time.Minute)}, true},
-			{"it died a while ago", &death{leader.o.ID, time.Now().Add(-time.Minute)}, false},
+			{"another leads", &leaderCrash{others[1].o.ID, time.Now()}, false},
+			{"it has been heard of since", &leaderCrash{leader.o.ID, i.raft.LastContact().Add(-time.Nanosecond)}, false},
+			{"it has just died", &leaderCrash{leader.o.ID, time.Now().Add(time.Minute)}, true},
+			{"it died a while ago", &leaderCrash{leader.o.ID, time.Now().Add(-time.Minute)}, false},
 		} {
-			i.death.Store(c.death)
-			if got := i.leaderDied(); got != c.want {
+			i.lastCrash.Store(c.death)
+			if got := i.leaderCrashed(); got != c.want {
 				t.Errorf("%s: %v", c.name, got)
 			}
 		}
 	})
 }
 
-// A leader that lives is not taken for dead when connections break, and goes on
-// to lead; neither is one that cannot be reached, which others may hear.
-func TestLiveLeaderBehindBrokenConnections(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, inMemory)
+// A live leader is not considered crashed when connections break, and stays the leader. Neither is an unreachable one,
+// which other nodes may still reach.
+func TestBrokenConnectionsAreNotALeaderCrash(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, inMemory)
 		leader, others := w.leader()
-		w.knowLeader(leader)
+		w.waitLeaderKnown(leader)
 		i, term := others[0].instance(), leader.instance().raft.CurrentTerm()
 		for range 5 {
 			w.breakConns(leader, others[0])
@@ -110,7 +109,7 @@ func TestLiveLeaderBehindBrokenConnections(t *testing.T) {
 		if r, err := others[0].up().Propose(t.Context(), addServer(1)); err != nil || r.Code != Accepted {
 			t.Errorf("%+v, %v", r, err)
 		}
-		if now := leader.instance().raft.CurrentTerm(); !leader.instance().leads() || now != term {
+		if now := leader.instance().raft.CurrentTerm(); !leader.instance().isLeader() || now != term {
 			t.Errorf("there was an election: term %d, not %d", now, term)
 		}
 		w.cut(leader, others[0])
@@ -120,35 +119,35 @@ func TestLiveLeaderBehindBrokenConnections(t *testing.T) {
 	})
 }
 
-// termGate is a store that calls hook, if there is one, before it notes a term.
-type termGate struct {
+// termHookStore calls hook, if it is set, before it stores a term.
+type termHookStore struct {
 	store
 	hook *atomic.Pointer[func()]
 }
 
-func (g *termGate) SetUint64(key []byte, v uint64) error {
+func (g *termHookStore) SetUint64(key []byte, v uint64) error {
 	if f := g.hook.Load(); f != nil {
 		(*f)()
 	}
 	return g.store.SetUint64(key, v)
 }
 
-// A candidate knows of no leader, though it heard one amid becoming a candidate:
-// the leader handed over to it, went on for a moment, and was never seen again.
+// A candidate reports no leader, even if a heartbeat arrived while it was becoming one. Here the leader starts a
+// transfer to it, runs briefly and then disappears.
 func TestACandidateHasNoLeader(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		hooks := map[*testNode]*atomic.Pointer[func()]{}
 		for range 3 {
 			node, hook := w.add("", 3), new(atomic.Pointer[func()])
 			node.o.Timeouts = Timeouts{Heartbeat: 2 * time.Second, Lease: time.Second, Store: time.Minute, Tick: 50 * time.Millisecond}
-			node.o.wrap = func(s store) store { return &termGate{s, hook} }
+			node.o.wrapStore = func(s store) store { return &termHookStore{s, hook} }
 			hooks[node] = hook
 			node.start()
 		}
-		w.settled()
+		w.waitStable()
 		leader, others := w.leader()
-		w.knowLeader(leader)
+		w.waitLeaderKnown(leader)
 		next, voting, open := others[0], make(chan struct{}), make(chan struct{})
 		gate := sync.OnceFunc(func() { close(voting); <-open })
 		hooks[next].Store(&gate)
@@ -161,7 +160,7 @@ func TestACandidateHasNoLeader(t *testing.T) {
 		w.isolate(next)
 		close(open)
 		w.eventually("nobody leads", func() bool { id, _ := next.up().Leader(); return id == "" })
-		if s := next.up().Status(); s.Leader != "" || s.Part != PartFollower {
+		if s := next.up().Status(); s.Leader != "" || s.Part != RoleFollower {
 			t.Errorf("%+v", s)
 		}
 	})

@@ -13,93 +13,90 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// storeLimit is how long the store may take. Heartbeats go on while the disk
-// of a leader hangs, so without a limit nobody would ever be elected in its
-// place (hashicorp/raft issue 503).
-const storeLimit = 5 * time.Second
+// storeTimeout limits one store operation. Heartbeats continue while the leader's disk hangs, so without a timeout no
+// new leader would ever be elected (hashicorp/raft issue 503).
+const storeTimeout = 5 * time.Second
 
-// store is what the library keeps its log, term and vote in.
+// store holds the Raft log, the current term and the vote.
 type store interface {
 	raft.LogStore
 	raft.StableStore
 }
 
-// errStoreFaulted is the answer of a failStop whose store has failed before.
-var errStoreFaulted = errors.New("the disk has failed before")
+// errStoreFailed is returned by a failStop after its first failure.
+var errStoreFailed = errors.New("the disk has failed before")
 
-// failStop stands between the library and its store, so that a disk that fails,
-// hangs or lies ends this instance of Raft, and never the process.
+// failStop wraps the store so that a failing, hanging or corrupt disk ends the Raft instance but never the process.
 //
-//   - A call that takes longer than the limit fails. From then on every call
-//     fails, for as long as the failStop lives: a write that lands late may not be
-//     followed by another. A new instance is opened over the same file only when
-//     settled says that nothing is under way.
-//   - The first error is told to fault. It is also what restarts a follower
-//     after a failed append, since the library's idea of the last entry is then
-//     no longer that of the store.
-//   - Where the library answers an error with a panic (term, vote, committed
-//     entries), the call does not return before release. Then nobody hears this
-//     node any more, and the library may take term and vote for written until it
-//     is ended: it answers what it was asked. Without an entry it cannot go on,
-//     and its goroutine ends.
-//   - A panic or memory fault inside the store, as damaged files of bbolt give,
-//     is an error.
+//   - A call that exceeds the timeout fails, and so do all later calls: a write
+//     that lands late must not be followed by another. A new instance may open
+//     the same file only after idle reports that no call is in flight.
+//   - The first error is passed to onError. This also restarts a follower after
+//     a failed append, when hashicorp/raft's cached last entry no longer matches
+//     the store.
+//   - Where hashicorp/raft would panic on an error (term, vote, committed
+//     entries), the call blocks until release. By then the node is disconnected,
+//     so term and vote writes can report success, which lets pending requests
+//     finish. A failed read of an entry ends the calling goroutine.
+//   - A panic or memory fault in the store, which corrupt bbolt files cause,
+//     becomes an error.
 type failStop struct {
-	under    store
-	limit    time.Duration
-	fault    func(error)
-	armed    atomic.Bool // the library runs; before, it returns errors to who opens it
-	faulted  atomic.Bool
-	underWay sync.WaitGroup
+	inner    store
+	timeout  time.Duration
+	onError  func(error)
+	armed    atomic.Bool // set when Raft starts; until then errors are returned normally
+	failed   atomic.Bool
+	inFlight sync.WaitGroup
 	released chan struct{}
 	once     sync.Once
 }
 
-func newFailStop(under store, limit time.Duration, fault func(error)) *failStop {
-	return &failStop{under: under, limit: limit, fault: fault, released: make(chan struct{})}
+func newFailStop(inner store, timeout time.Duration, onError func(error)) *failStop {
+	return &failStop{inner: inner, timeout: timeout, onError: onError, released: make(chan struct{})}
 }
 
-// release lets calls go that do not return. No connection may be open then: a vote would be heard that is not on disk.
+// release unblocks the calls that hit a fatal error. All connections must be closed first, or a vote that is not on
+// disk could be sent.
 func (g *failStop) release() { g.once.Do(func() { close(g.released) }) }
 
-// settled returns a channel that is closed when no call is under way. It is for
-// one that is faulted, whose calls begin no more work.
-func (g *failStop) settled() <-chan struct{} {
+// idle returns a channel that is closed when no call is in flight. Use it only after failed is set, when no new calls
+// start.
+func (g *failStop) idle() <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
-		g.underWay.Wait()
+		g.inFlight.Wait()
 		close(done)
 	}()
 	return done
 }
 
-// do has the store do something, within the limit.
-func (g *failStop) do(what string, f func() error) error {
-	if g.faulted.Load() {
-		return fmt.Errorf("%s: %w", what, errStoreFaulted)
+// do runs a store operation with the timeout.
+func (g *failStop) do(op string, f func() error) error {
+	if g.failed.Load() {
+		return fmt.Errorf("%s: %w", op, errStoreFailed)
 	}
 	result := make(chan error, 1)
-	g.underWay.Add(1)
+	g.inFlight.Add(1)
 	go func() {
-		defer g.underWay.Done()
-		result <- caught(f)
+		defer g.inFlight.Done()
+		result <- catchPanic(f)
 	}()
 	err := g.await(result)
-	if err == nil || absent(err) {
-		return err // as it is: the library compares its text
+	if err == nil || isNotFound(err) {
+		return err // not wrapped: hashicorp/raft compares the error text
 	}
-	err = fmt.Errorf("%s: %w", what, err)
-	if g.faulted.CompareAndSwap(false, true) {
-		g.fault(err)
+	err = fmt.Errorf("%s: %w", op, err)
+	if g.failed.CompareAndSwap(false, true) {
+		g.onError(err)
 	}
 	return err
 }
 
-// await waits for a result within the limit, of which only the time counts in which this process runs: one that was stopped for
-// a while, as a virtual machine is that moves, finds one tick and not that its disk hangs.
+// await waits for a result until the timeout. It counts ticks rather than elapsed time, so that a paused process, as in
+// a VM migration, sees one tick instead of a hung disk.
 func (g *failStop) await(result <-chan error) error {
 	const ticks = 10
-	tick := time.NewTicker(g.limit / ticks)
+	tick := time.NewTicker(g.timeout / ticks)
 	defer tick.Stop()
 	for range ticks {
 		select {
@@ -108,18 +105,18 @@ func (g *failStop) await(result <-chan error) error {
 		case <-tick.C:
 		}
 	}
-	return fmt.Errorf("the disk has not answered for %v", g.limit)
+	return fmt.Errorf("the disk has not answered for %v", g.timeout)
 }
 
-// absent reports whether err says that nothing is stored, which is no fault. Of
-// keys, stores say it in these words, and in no other way.
-func absent(err error) bool {
+// isNotFound reports whether err means that an entry or key is missing, which is not a failure. Stores report a missing
+// key only by this error text.
+func isNotFound(err error) bool {
 	return errors.Is(err, raft.ErrLogNotFound) || err.Error() == "not found"
 }
 
-// caught makes an error of a panic, and of a memory fault: a file that was cut
-// off while it is mapped gives one.
-func caught(f func() error) (err error) {
+// catchPanic runs f and converts a panic or memory fault into an error. Truncating a memory-mapped file causes such a
+// fault.
+func catchPanic(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
@@ -129,67 +126,67 @@ func caught(f func() error) (err error) {
 	return f()
 }
 
-// held reports whether the library would answer err with a panic, after it has waited for release.
-func (g *failStop) held(err error) bool {
-	if err == nil || absent(err) || !g.armed.Load() {
+// blockIfFatal reports whether hashicorp/raft would panic on err. If so, it first blocks until release.
+func (g *failStop) blockIfFatal(err error) bool {
+	if err == nil || isNotFound(err) || !g.armed.Load() {
 		return false
 	}
 	<-g.released
 	return true
 }
 
-// vote is do for what the library writes of terms and votes.
-func (g *failStop) vote(what string, f func() error) error {
-	if err := g.do(what, f); !g.held(err) {
+// doStableWrite is like do, for writes of the term and the vote.
+func (g *failStop) doStableWrite(op string, f func() error) error {
+	if err := g.do(op, f); !g.blockIfFatal(err) {
 		return err
 	}
 	return nil
 }
 
-// read is do for entries that the library cannot do without.
-func (g *failStop) read(what string, f func() error) error {
-	err := g.do(what, f)
-	if g.held(err) {
-		runtime.Goexit() // runs what the library has deferred, so that it can be waited for
+// doRequiredRead is like do, for entries that Raft cannot continue without.
+func (g *failStop) doRequiredRead(op string, f func() error) error {
+	err := g.do(op, f)
+	if g.blockIfFatal(err) {
+		runtime.Goexit() // runs hashicorp/raft's deferred calls, so that shutdown can complete
 	}
 	return err
 }
 
-// value is do for what gives a value. One that comes late is nobody's.
-func value[T any](run func(string, func() error) error, what string, f func() (T, error)) (T, error) {
+// doValue runs an operation that returns a value. A value that arrives after the timeout is discarded.
+func doValue[T any](run func(string, func() error) error, op string, f func() (T, error)) (T, error) {
 	got := make(chan T, 1)
-	err := run(what, func() error {
+	err := run(op, func() error {
 		v, err := f()
 		got <- v
 		return err
 	})
-	var none T
+	var zero T
 	if err != nil {
-		return none, err
+		return zero, err
 	}
 	return <-got, nil
 }
 
-// FirstIndex is that of raft.LogStore.
+// FirstIndex implements raft.LogStore.
 func (g *failStop) FirstIndex() (uint64, error) {
-	return value(g.do, "read first index", g.under.FirstIndex)
+	return doValue(g.do, "read first index", g.inner.FirstIndex)
 }
 
-// LastIndex is that of raft.LogStore.
+// LastIndex implements raft.LogStore.
 func (g *failStop) LastIndex() (uint64, error) {
-	return value(g.do, "read last index", g.under.LastIndex)
+	return doValue(g.do, "read last index", g.inner.LastIndex)
 }
 
-// GetLog is that of raft.LogStore.
+// GetLog implements raft.LogStore.
 func (g *failStop) GetLog(index uint64, l *raft.Log) error {
-	run := g.read
-	if replicating() {
+	run := g.doRequiredRead
+	if calledFromReplication() {
 		run = g.do
 	}
-	got, err := value(run, fmt.Sprintf("read log entry %d", index), func() (raft.Log, error) {
-		var own raft.Log // a late answer must not write into the caller's
-		err := g.under.GetLog(index, &own)
-		return own, err
+	got, err := doValue(run, fmt.Sprintf("read log entry %d", index), func() (raft.Log, error) {
+		var entry raft.Log // a read that times out must not write to l later
+		err := g.inner.GetLog(index, &entry)
+		return entry, err
 	})
 	if err == nil {
 		*l = got
@@ -197,10 +194,9 @@ func (g *failStop) GetLog(index uint64, l *raft.Log) error {
 	return err
 }
 
-// replicating reports whether it is called on behalf of those goroutines of the
-// library that send entries to others. They take an error for what it is, while
-// others would wait for ever for one of them that is ended from here.
-func replicating() bool {
+// calledFromReplication reports whether the caller is one of hashicorp/raft's replication goroutines. They handle
+// errors properly, and ending one with Goexit would leave other goroutines waiting for it forever.
+func calledFromReplication() bool {
 	var callers [32]uintptr
 	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])])
 	for {
@@ -214,35 +210,35 @@ func replicating() bool {
 	}
 }
 
-// StoreLog is that of raft.LogStore.
+// StoreLog implements raft.LogStore.
 func (g *failStop) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs is that of raft.LogStore.
+// StoreLogs implements raft.LogStore.
 func (g *failStop) StoreLogs(logs []*raft.Log) error {
-	return g.do("write log", func() error { return g.under.StoreLogs(logs) })
+	return g.do("write log", func() error { return g.inner.StoreLogs(logs) })
 }
 
-// DeleteRange is that of raft.LogStore.
+// DeleteRange implements raft.LogStore.
 func (g *failStop) DeleteRange(first, last uint64) error {
-	return g.do("cut log", func() error { return g.under.DeleteRange(first, last) })
+	return g.do("cut log", func() error { return g.inner.DeleteRange(first, last) })
 }
 
-// Set is that of raft.StableStore.
+// Set implements raft.StableStore.
 func (g *failStop) Set(key, val []byte) error {
-	return g.vote("write vote", func() error { return g.under.Set(key, val) })
+	return g.doStableWrite("write vote", func() error { return g.inner.Set(key, val) })
 }
 
-// Get is that of raft.StableStore.
+// Get implements raft.StableStore.
 func (g *failStop) Get(key []byte) ([]byte, error) {
-	return value(g.do, "read vote", func() ([]byte, error) { return g.under.Get(key) })
+	return doValue(g.do, "read vote", func() ([]byte, error) { return g.inner.Get(key) })
 }
 
-// SetUint64 is that of raft.StableStore.
+// SetUint64 implements raft.StableStore.
 func (g *failStop) SetUint64(key []byte, val uint64) error {
-	return g.vote("write term", func() error { return g.under.SetUint64(key, val) })
+	return g.doStableWrite("write term", func() error { return g.inner.SetUint64(key, val) })
 }
 
-// GetUint64 is that of raft.StableStore.
+// GetUint64 implements raft.StableStore.
 func (g *failStop) GetUint64(key []byte) (uint64, error) {
-	return value(g.do, "read term", func() (uint64, error) { return g.under.GetUint64(key) })
+	return doValue(g.do, "read term", func() (uint64, error) { return g.inner.GetUint64(key) })
 }

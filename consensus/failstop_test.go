@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// brokenStore is a store in memory whose writes do what hook says.
+// brokenStore is an in-memory store whose operations call hook.
 type brokenStore struct {
 	*raft.InmemStore
 	hook func() error
@@ -39,14 +39,14 @@ func (b *brokenStore) GetLog(i uint64, l *raft.Log) error {
 	return b.InmemStore.GetLog(i, l)
 }
 
-// faults collects what a failStop or fsm tells.
-type faults struct{ told []string }
+// errorRecorder collects the errors reported by a failStop or fsm.
+type errorRecorder struct{ messages []string }
 
-func (f *faults) add(err error) { f.told = append(f.told, err.Error()) }
+func (f *errorRecorder) add(err error) { f.messages = append(f.messages, err.Error()) }
 
-func TestGuardLetsGoodStoresBe(t *testing.T) {
+func TestFailStopPassesThrough(t *testing.T) {
 	t.Parallel()
-	f := &faults{}
+	f := &errorRecorder{}
 	g := newFailStop(&brokenStore{raft.NewInmemStore(), func() error { return nil }}, time.Minute, f.add)
 	g.armed.Store(true)
 	var l raft.Log
@@ -62,43 +62,42 @@ func TestGuardLetsGoodStoresBe(t *testing.T) {
 	n, _ := g.GetUint64([]byte("n"))
 	first, _ := g.FirstIndex()
 	last, _ := g.LastIndex()
-	if string(v) != "v" || n != 7 || first != 1 || last != 1 || len(f.told) != 0 {
-		t.Errorf("%q %d %d %d %v", v, n, first, last, f.told)
+	if string(v) != "v" || n != 7 || first != 1 || last != 1 || len(f.messages) != 0 {
+		t.Errorf("%q %d %d %d %v", v, n, first, last, f.messages)
 	}
 }
 
-func TestGuardFaultsOnceAndForGood(t *testing.T) {
+func TestFailStopFailsOnceAndPermanently(t *testing.T) {
 	t.Parallel()
 	for what, hook := range map[string]func() error{
 		"disk full": func() error { return errors.New("disk full") },
 		"bad page":  func() error { panic("bad page") },
 	} {
-		f, calls := &faults{}, 0
+		f, calls := &errorRecorder{}, 0
 		g := newFailStop(&brokenStore{raft.NewInmemStore(), func() error { calls++; return hook() }}, time.Minute, f.add)
 		for range 3 {
 			if err := g.StoreLog(&raft.Log{Index: 1}); err == nil {
 				t.Errorf("%s: no error", what)
 			}
 		}
-		if len(f.told) != 1 || !strings.Contains(f.told[0], what) || calls != 1 {
-			t.Errorf("%s: %d calls, told %q", what, calls, f.told)
+		if len(f.messages) != 1 || !strings.Contains(f.messages[0], what) || calls != 1 {
+			t.Errorf("%s: %d calls, told %q", what, calls, f.messages)
 		}
 	}
 }
 
-// A write that hangs is not waited for, and nothing is written after it, even
-// when it lands in the end.
-func TestGuardStaysPoisonedAfterAHungWrite(t *testing.T) {
+// A hung write times out, and no later write succeeds, even after the hung one completes.
+func TestFailStopStaysFailedAfterHungWrite(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f, disk := &faults{}, make(chan struct{})
+		f, disk := &errorRecorder{}, make(chan struct{})
 		under := &brokenStore{raft.NewInmemStore(), func() error { <-disk; return nil }}
-		g := newFailStop(under, storeLimit, f.add)
+		g := newFailStop(under, storeTimeout, f.add)
 		start := time.Now()
-		if err := g.StoreLog(&raft.Log{Index: 1}); err == nil || time.Since(start) != storeLimit {
+		if err := g.StoreLog(&raft.Log{Index: 1}); err == nil || time.Since(start) != storeTimeout {
 			t.Errorf("after %v: %v", time.Since(start), err)
 		}
-		settled := g.settled()
+		settled := g.idle()
 		synctest.Wait()
 		select {
 		case <-settled:
@@ -107,18 +106,18 @@ func TestGuardStaysPoisonedAfterAHungWrite(t *testing.T) {
 		}
 		close(disk)
 		<-settled
-		if err := g.StoreLog(&raft.Log{Index: 2}); !errors.Is(err, errStoreFaulted) {
+		if err := g.StoreLog(&raft.Log{Index: 2}); !errors.Is(err, errStoreFailed) {
 			t.Errorf("afterwards: %v", err)
 		}
-		if last, _ := under.LastIndex(); last != 1 || len(f.told) != 1 {
-			t.Errorf("the store ends at %d; told %q", last, f.told)
+		if last, _ := under.LastIndex(); last != 1 || len(f.messages) != 1 {
+			t.Errorf("the store ends at %d; told %q", last, f.messages)
 		}
 	})
 }
 
-// Where the library would panic, it gets no answer before the store is released, and then no error: its goroutine ends
-// where it cannot go on.
-func TestGuardDoesNotAnswerWhereRaftPanics(t *testing.T) {
+// Where hashicorp/raft would panic, the call blocks until release and then returns no error. If Raft cannot continue,
+// the goroutine exits.
+func TestFailStopBlocksWhereRaftPanics(t *testing.T) {
 	t.Parallel()
 	calls := map[string]func(*failStop) error{
 		"term":  func(g *failStop) error { return g.SetUint64([]byte("CurrentTerm"), 2) },
@@ -126,7 +125,7 @@ func TestGuardDoesNotAnswerWhereRaftPanics(t *testing.T) {
 	}
 	for what, call := range calls {
 		synctest.Test(t, func(t *testing.T) {
-			g := newFailStop(&brokenStore{raft.NewInmemStore(), func() error { return errors.New("EIO") }}, storeLimit, (&faults{}).add)
+			g := newFailStop(&brokenStore{raft.NewInmemStore(), func() error { return errors.New("EIO") }}, storeTimeout, (&errorRecorder{}).add)
 			g.armed.Store(true)
 			ended, answered := make(chan struct{}), false
 			go func() {
@@ -145,44 +144,43 @@ func TestGuardDoesNotAnswerWhereRaftPanics(t *testing.T) {
 				t.Errorf("%s: answered: %t", what, answered)
 			}
 		})
-		unarmed := newFailStop(&brokenStore{raft.NewInmemStore(), func() error { return errors.New("EIO") }}, storeLimit, (&faults{}).add)
+		unarmed := newFailStop(&brokenStore{raft.NewInmemStore(), func() error { return errors.New("EIO") }}, storeTimeout, (&errorRecorder{}).add)
 		if err := call(unarmed); err == nil {
 			t.Errorf("%s: who opens the store hears nothing", what)
 		}
 	}
 }
 
-// replication stands for the goroutines of the library that send entries.
-type replication struct{ guard *failStop }
+// fakeReplication mimics hashicorp/raft's replication goroutines.
+type fakeReplication struct{ guard *failStop }
 
-func (r replication) setNewLogs() error { return r.guard.GetLog(1, &raft.Log{}) }
+func (r fakeReplication) setNewLogs() error { return r.guard.GetLog(1, &raft.Log{}) }
 
-// Who sends entries to others does get an answer: others wait for it to end in
-// order.
-func TestGuardAnswersReplication(t *testing.T) {
+// Replication goroutines do get the error, because other goroutines wait for them to exit normally.
+func TestFailStopReturnsErrorToReplication(t *testing.T) {
 	t.Parallel()
-	g := newFailStop(&brokenStore{raft.NewInmemStore(), func() error { return errors.New("EIO") }}, storeLimit, (&faults{}).add)
+	g := newFailStop(&brokenStore{raft.NewInmemStore(), func() error { return errors.New("EIO") }}, storeTimeout, (&errorRecorder{}).add)
 	g.armed.Store(true)
 	for range 2 {
-		if err := (replication{g}).setNewLogs(); err == nil {
+		if err := (fakeReplication{g}).setNewLogs(); err == nil {
 			t.Error("no error")
 		}
 	}
 }
 
-// sink is a snapshot file in memory.
-type sink struct {
+// memorySink is an in-memory raft.SnapshotSink.
+type memorySink struct {
 	io.Writer
 	closed, cancelled bool
 }
 
-func (s *sink) ID() string    { return "1" }
-func (s *sink) Close() error  { s.closed = true; return nil }
-func (s *sink) Cancel() error { s.cancelled = true; return nil }
+func (s *memorySink) ID() string    { return "1" }
+func (s *memorySink) Close() error  { s.closed = true; return nil }
+func (s *memorySink) Cancel() error { s.cancelled = true; return nil }
 
-func TestMachineFollowsTheLogAndStops(t *testing.T) {
+func TestFSMAppliesLogAndStops(t *testing.T) {
 	t.Parallel()
-	f := &faults{}
+	f := &errorRecorder{}
 	m := newFSM(f.add)
 	b, err := (&Command{Change: &RaiseEpoch{To: 3}}).Encode()
 	if err != nil {
@@ -196,7 +194,7 @@ func TestMachineFollowsTheLogAndStops(t *testing.T) {
 		t.Fatal(err)
 	}
 	var text bytes.Buffer
-	whole, half := &sink{Writer: &text}, &sink{Writer: &failing{20}}
+	whole, half := &memorySink{Writer: &text}, &memorySink{Writer: &failingWriter{20}}
 	if err := snap.Persist(whole); err != nil || !whole.closed || whole.cancelled {
 		t.Errorf("%v, %+v", err, whole)
 	}
@@ -214,8 +212,8 @@ func TestMachineFollowsTheLogAndStops(t *testing.T) {
 			t.Error("it goes on behind a damaged entry")
 		}
 	}
-	if _, err := m.Snapshot(); err == nil || m.state().Index() != 4 || len(f.told) != 1 || !strings.Contains(f.told[0], "log entry 5") {
-		t.Errorf("%v at %d, told %q", err, m.state().Index(), f.told)
+	if _, err := m.Snapshot(); err == nil || m.state().Index() != 4 || len(f.messages) != 1 || !strings.Contains(f.messages[0], "log entry 5") {
+		t.Errorf("%v at %d, told %q", err, m.state().Index(), f.messages)
 	}
 	if err := other.Restore(io.NopCloser(strings.NewReader("?"))); !errors.Is(err, ErrSnapshot) || other.state().Index() != 4 {
 		t.Errorf("a damaged snapshot: %v at %d", err, other.state().Index())

@@ -19,75 +19,73 @@ import (
 	"github.com/weir-lb/weir/config/durable"
 )
 
-// Names in a data folder.
+// File and directory names in the data directory.
 const (
-	raftFolder       = "raft"
-	storeFile        = "raft.db"
-	snapshotFolder   = "snapshots"
-	recoveryFile     = "recover.json"
-	quarantineFolder = "quarantine"
-	imageFile        = "state/lkg.bin"
+	raftDirName       = "raft"
+	storeFile         = "raft.db"
+	snapshotDirName   = "snapshots"
+	recoveryFile      = "recover.json"
+	quarantineDirName = "quarantine"
+	lastGoodFile      = "state/lkg.bin"
 )
 
-// keptSnapshots is how many snapshots of the log are kept.
-const keptSnapshots = 3
+// retainSnapshots is the number of Raft snapshots kept on disk.
+const retainSnapshots = 3
 
-func (o *Options) raftDir() string   { return filepath.Join(o.Dir, raftFolder) }
+func (o *Options) raftDir() string   { return filepath.Join(o.Dir, raftDirName) }
 func (o *Options) storePath() string { return filepath.Join(o.raftDir(), storeFile) }
 
-// boltOptions are those of every store. Freelists are not written: they are
-// found again when the file is opened.
+// boltOptions returns the bbolt options of the store. The freelist is not synced; it is rebuilt when the file is
+// opened.
 func boltOptions(readOnly bool) *bbolt.Options {
 	return &bbolt.Options{Timeout: 5 * time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, ReadOnly: readOnly}
 }
 
-// closingStore is a store that is a file.
-type closingStore interface {
+type closableStore interface {
 	store
 	Close() error
 }
 
-// memoryStore is a store that is none.
+// memoryStore is the store of a node without a data directory.
 type memoryStore struct{ *raft.InmemStore }
 
-// Close forgets nothing: there is nothing to close.
+// Close does nothing.
 func (memoryStore) Close() error { return nil }
 
-// openStore opens the store and the snapshots of the log.
-func (o *Options) openStore(words *raftLogger) (closingStore, raft.SnapshotStore, error) {
+// openStore opens the log store and the snapshot store.
+func (o *Options) openStore(raftLog *raftLogger) (closableStore, raft.SnapshotStore, error) {
 	if o.Dir == "" {
 		return memoryStore{raft.NewInmemStore()}, raft.NewInmemSnapshotStore(), nil
 	}
-	if err := durable.MakeFolder(o.raftDir(), 0o700); err != nil {
+	if err := durable.MkdirAll(o.raftDir(), 0o700); err != nil {
 		return nil, nil, err
 	}
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(o.raftDir(), keptSnapshots, words.logger())
+	snapshots, err := raft.NewFileSnapshotStoreWithLogger(o.raftDir(), retainSnapshots, raftLog.logger())
 	if err != nil {
 		return nil, nil, fmt.Errorf("snapshots of the log: %w", err)
 	}
-	under, err := openBolt(o.storePath())
+	db, err := openBolt(o.storePath())
 	if err != nil {
 		return nil, nil, err
 	}
-	err = durable.SyncFolder(o.raftDir()) // the store may be new
+	err = durable.SyncDir(o.raftDir()) // the store file may have just been created
 	if err == nil {
-		err = reserve(o.storePath(), reservedStore)
+		err = preallocate(o.storePath(), minStoreSize)
 	}
 	if err != nil {
-		return nil, nil, errors.Join(fmt.Errorf("open %s: %w", o.storePath(), err), under.Close())
+		return nil, nil, errors.Join(fmt.Errorf("open %s: %w", o.storePath(), err), db.Close())
 	}
-	return under, snapshots, nil
+	return db, snapshots, nil
 }
 
-// reservedStore is how large the file of a store is at least, in bytes: enough for
-// the entries that stay behind a snapshot, and those up to the next.
-const reservedStore = 4 << 20
+// minStoreSize is the preallocated size of the store file, in bytes. It holds the trailing entries kept after a
+// snapshot plus those up to the next one.
+const minStoreSize = 4 << 20
 
-// reserve writes zeros behind the end of a file up to a size. A write into space
-// that a file has had on disk before changes nothing else there; one into new
-// space waits for the journal of the file system, which is that of all who write
-// to it, and for bbolt to grow its file: 60 kB take 14 ms instead of 8.
-func reserve(path string, size int64) error {
+// preallocate extends a file to size with zeros. Overwriting allocated blocks changes nothing else on disk, whereas
+// appending waits for the shared file system journal and for bbolt to grow the file: a 60 kB write then takes 14 ms
+// instead of 8.
+func preallocate(path string, size int64) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
@@ -104,16 +102,16 @@ func reserve(path string, size int64) error {
 	return errors.Join(err, f.Truncate(at))
 }
 
-// openBolt opens the store. What the library panics about is an error here.
+// openBolt opens the bbolt store, converting panics into errors.
 func openBolt(path string) (s *raftboltdb.BoltStore, err error) {
-	err = caught(func() (err error) {
+	err = catchPanic(func() (err error) {
 		s, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(false), MsgpackUseNewTimeFormat: true})
 		return err
 	})
 	switch {
 	case errors.Is(err, bolterrors.ErrTimeout):
 		return nil, fmt.Errorf("%s: %w", path, ErrStoreBusy)
-	case errors.As(err, new(*fs.PathError)): // which names it
+	case errors.As(err, new(*fs.PathError)): // already includes the path
 		return nil, err
 	case err != nil:
 		return nil, fmt.Errorf("open %s: %w", path, err)
@@ -121,22 +119,20 @@ func openBolt(path string) (s *raftboltdb.BoltStore, err error) {
 	return s, nil
 }
 
-// What CheckStore says of a store.
+// Errors returned by CheckStore.
 var (
-	// ErrStoreBusy says that another process has the store open; it may be sound.
+	// ErrStoreBusy means that another process has the store open. The store may be intact.
 	ErrStoreBusy = errors.New("the Raft log is in use by another process")
-	// ErrStoreDamaged says that the store, or a snapshot, is not what was written.
+	// ErrStoreDamaged means that the store or a snapshot is corrupt.
 	ErrStoreDamaged = errors.New("the Raft log is damaged")
 )
 
-// CheckStore looks through the log in a data folder: its snapshots, the pages of its
-// file, and each entry. A folder without one is sound. A damaged file can end the
-// process in ways that nothing recovers, so it is to run in one that may end:
-// however it does, unless without an error, or with ErrStoreBusy, the store is
-// damaged.
+// CheckStore validates the Raft data in a data directory: the snapshots, the bbolt pages and every log entry. A
+// directory without a log is valid. A corrupt file can crash the process unrecoverably, so CheckStore should run in a
+// subprocess. Any outcome other than success or ErrStoreBusy means that the store is corrupt.
 func CheckStore(dir string) error {
-	dir = filepath.Join(dir, raftFolder)
-	covered, err := checkSnapshots(dir)
+	dir = filepath.Join(dir, raftDirName)
+	snapshotIndex, err := checkSnapshots(dir)
 	if err != nil {
 		return fmt.Errorf("%s: %w: %w", dir, ErrStoreDamaged, err)
 	}
@@ -144,7 +140,7 @@ func CheckStore(dir string) error {
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	err = caught(func() error { return checkBolt(path, covered) })
+	err = catchPanic(func() error { return checkBolt(path, snapshotIndex) })
 	switch {
 	case err == nil:
 		return nil
@@ -154,13 +150,13 @@ func CheckStore(dir string) error {
 	return fmt.Errorf("%s: %w: %w", path, ErrStoreDamaged, err)
 }
 
-// checkSnapshots returns the index up to which the newest snapshot goes that can be
-// read, 0 if there are none. That one was written by a newer version is no damage.
-func checkSnapshots(dir string) (covered uint64, err error) {
-	if _, err := os.Stat(filepath.Join(dir, snapshotFolder)); errors.Is(err, fs.ErrNotExist) {
+// checkSnapshots returns the index of the newest readable snapshot, or 0 if there is none. A snapshot from a newer
+// version does not count as corrupt.
+func checkSnapshots(dir string) (snapshotIndex uint64, err error) {
+	if _, err := os.Stat(filepath.Join(dir, snapshotDirName)); errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(dir, keptSnapshots, hclog.NewNullLogger())
+	snapshots, err := raft.NewFileSnapshotStoreWithLogger(dir, retainSnapshots, hclog.NewNullLogger())
 	if err != nil {
 		return 0, err
 	}
@@ -179,15 +175,15 @@ func checkSnapshots(dir string) (covered uint64, err error) {
 	return 0, err
 }
 
-// checkBolt checks the pages first, alone: only then may they be followed.
-func checkBolt(path string, covered uint64) error {
+// checkBolt checks the page structure before the entries, because following corrupt pages is unsafe.
+func checkBolt(path string, snapshotIndex uint64) error {
 	db, err := bbolt.Open(path, 0o600, boltOptions(true))
 	if err != nil {
 		return err
 	}
 	err = db.View(func(tx *bbolt.Tx) error {
 		var first error
-		for err := range tx.Check() { // to its end, or the transaction stays open
+		for err := range tx.Check() { // drain the channel, or the transaction stays open
 			if first == nil {
 				first = err
 			}
@@ -197,21 +193,20 @@ func checkBolt(path string, covered uint64) error {
 	if err = errors.Join(err, db.Close()); err != nil {
 		return err
 	}
-	return checkEntries(path, covered)
+	return checkEntries(path, snapshotIndex)
 }
 
-func checkEntries(path string, covered uint64) error {
+func checkEntries(path string, snapshotIndex uint64) error {
 	s, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(true)})
 	if err != nil {
 		return err
 	}
-	return errors.Join(checkLog(s, covered), s.Close())
+	return errors.Join(checkLog(s, snapshotIndex), s.Close())
 }
 
-// checkLog reads every entry. Those up to the covered one may be missing: a snapshot
-// stands in their place, and where one came from the leader it leaves a gap in the
-// log. That an entry was written by a newer version is no damage.
-func checkLog(s raft.LogStore, covered uint64) error {
+// checkLog reads every entry. Entries up to snapshotIndex may be missing, since a snapshot installed by the leader
+// leaves a gap in the log. An entry from a newer version does not count as corrupt.
+func checkLog(s raft.LogStore, snapshotIndex uint64) error {
 	first, err := s.FirstIndex()
 	if err != nil {
 		return err
@@ -220,10 +215,10 @@ func checkLog(s raft.LogStore, covered uint64) error {
 	if err != nil {
 		return err
 	}
-	for i := min(first, covered+1); i <= last; i++ {
+	for i := min(first, snapshotIndex+1); i <= last; i++ {
 		var l raft.Log
 		err := s.GetLog(i, &l)
-		if errors.Is(err, raft.ErrLogNotFound) && i <= covered {
+		if errors.Is(err, raft.ErrLogNotFound) && i <= snapshotIndex {
 			continue
 		}
 		if err != nil {
@@ -242,23 +237,22 @@ func checkLog(s raft.LogStore, covered uint64) error {
 	return nil
 }
 
-// quarantine moves what was found damaged out of the way, where an operator can
-// look at it, and returns where to.
+// quarantine moves a corrupt file or directory aside for an operator to inspect, and returns its new path.
 func (o *Options) quarantine(path string) (string, error) {
-	to := filepath.Join(o.Dir, quarantineFolder, time.Now().UTC().Format("20060102T150405.000"))
-	if err := durable.MakeFolder(to, 0o700); err != nil {
+	to := filepath.Join(o.Dir, quarantineDirName, time.Now().UTC().Format("20060102T150405.000"))
+	if err := durable.MkdirAll(to, 0o700); err != nil {
 		return "", err
 	}
 	to = filepath.Join(to, filepath.Base(path))
 	return to, durable.Rename(path, to)
 }
 
-// removeLeftovers removes what snapshots left that were never finished.
-func (o *Options) removeLeftovers() error {
+// removePartialSnapshots deletes the temporary files of unfinished snapshots.
+func (o *Options) removePartialSnapshots() error {
 	if o.Dir == "" {
 		return nil
 	}
-	dir := filepath.Join(o.raftDir(), snapshotFolder)
+	dir := filepath.Join(o.raftDir(), snapshotDirName)
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// TestFirstVersion holds the log to what the first version of it wrote: its commands, and behind them the snapshot of
-// what they came to, each as a quoted line. They are read, and written again to the byte.
-func TestFirstVersion(t *testing.T) {
+// TestFirstVersionCompatibility decodes a golden file from the first version and re-encodes it byte for byte. The file
+// has one quoted line per command, followed by the resulting snapshot.
+func TestFirstVersionCompatibility(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("testdata/first-version.log")
 	if err != nil {
@@ -29,8 +29,8 @@ func TestFirstVersion(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			same(t, "the state", snapshot(t, s), written)
-			same(t, "the snapshot", snapshot(t, read), written)
+			checkBytes(t, "the state", snapshot(t, s), written)
+			checkBytes(t, "the snapshot", snapshot(t, read), written)
 			break
 		}
 		c, err := Decode([]byte(written))
@@ -41,7 +41,7 @@ func TestFirstVersion(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", line, err)
 		}
-		same(t, "the command", again, written)
+		checkBytes(t, "the command", again, written)
 		var r Result
 		if s, r = s.Apply(c, uint64(i+1), time.UnixMilli(int64(1000*(i+1)))); r.Code != Accepted {
 			t.Errorf("%s: %+v", line, r)
@@ -49,7 +49,7 @@ func TestFirstVersion(t *testing.T) {
 	}
 }
 
-func same(t *testing.T, what string, got []byte, want string) {
+func checkBytes(t *testing.T, what string, got []byte, want string) {
 	t.Helper()
 	if !bytes.Equal(got, []byte(want)) {
 		t.Errorf("%s is\n%q, it was\n%q", what, got, want)

@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-func TestNextForming(t *testing.T) {
+func TestNextBootstrapStep(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ what, nodes, want string }{
-		// Nodes: id, what it expects, whom it would have form; the first is this one.
+		// Each node is its ID, its Expect and its chosen set. The first is the local node.
 		{"alone it waits", "a3", "wait"},
 		{"one that expects nobody else forms", "a1", "form a"},
 		{"two of three wait", "a3 b3", "wait"},
@@ -45,12 +45,12 @@ func TestNextForming(t *testing.T) {
 			}
 			all = append(all, h)
 		}
-		s := nextForming(all[0], all[1:])
+		s := nextBootstrapStep(all[0], all[1:])
 		got := "wait "
 		switch {
-		case s.join != "":
-			got = "join " + s.join
-		case s.form:
+		case s.joinAddr != "":
+			got = "join " + s.joinAddr
+		case s.initiate:
 			got = "form "
 		}
 		for _, id := range s.ids {
@@ -62,33 +62,32 @@ func TestNextForming(t *testing.T) {
 	}
 }
 
-func TestAPromiseIsGivenToOne(t *testing.T) {
+func TestPromiseIsExclusive(t *testing.T) {
 	t.Parallel()
-	f, now := &forming{}, time.Unix(1000, 0)
+	f, now := &bootstrapState{}, time.Unix(1000, 0)
 	for i, id := range []NodeID{"a", "a", "b"} {
-		if got := f.grant(id, now); got != (id == "a") {
+		if got := f.grantPromise(id, now); got != (id == "a") {
 			t.Errorf("%d: to %s: %t", i, id, got)
 		}
 	}
-	if f.grant("b", now.Add(promiseHolds-1)) || !f.grant("b", now.Add(promiseHolds)) {
+	if f.grantPromise("b", now.Add(promiseTTL-1)) || !f.grantPromise("b", now.Add(promiseTTL)) {
 		t.Error("for another time than it holds")
 	}
 }
 
-// Three fresh nodes that are started alike form one cluster, whoever comes
-// first.
-func TestFormingInAnyOrder(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		times := formings(t, 30, Timeouts{})
+// Three new, identically configured nodes form one cluster in any start order.
+func TestBootstrapInAnyOrder(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		times := timeBootstraps(t, 30, Timeouts{})
 		if slices.Sort(times); times[len(times)-1] > 5*time.Second {
 			t.Errorf("forming took %v", times)
 		}
 	})
 }
 
-// formings has three nodes form a cluster so many times, in any order, and
-// returns how long each took after the last of them was started.
-func formings(t *testing.T, trials int, timeouts Timeouts) (times []time.Duration) {
+// timeBootstraps bootstraps three nodes in varying order, trials times. It returns how long each trial took after the
+// last node started.
+func timeBootstraps(t *testing.T, trials int, timeouts Timeouts) (times []time.Duration) {
 	t.Helper()
 	for trial := range trials {
 		w := newNetwork(t)
@@ -101,7 +100,7 @@ func formings(t *testing.T, trials int, timeouts Timeouts) (times []time.Duratio
 			w.all()[i].start()
 		}
 		began := time.Now()
-		w.settled() // which includes that the cluster is one
+		w.waitStable() // also checks that there is only one cluster
 		times = append(times, time.Since(began))
 		for _, node := range w.all() {
 			node.stop()
@@ -110,9 +109,9 @@ func formings(t *testing.T, trials int, timeouts Timeouts) (times []time.Duratio
 	return times
 }
 
-// Nodes that cannot see each other form nothing; when they can, one cluster.
-func TestFormingWaitsForAll(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// Partitioned nodes do not bootstrap; once connected, they form one cluster.
+func TestBootstrapWaitsForAllNodes(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		for range 3 {
 			w.add("", 3)
@@ -122,35 +121,34 @@ func TestFormingWaitsForAll(t *testing.T) {
 			node.start()
 		}
 		w.eventually("two see each other", func() bool {
-			return len(w.all()[0].up().greetings(t.Context())) == 1
+			return len(w.all()[0].up().collectHellos(t.Context())) == 1
 		})
 		for _, node := range w.all() {
-			if node.up().formed() {
+			if node.up().isBootstrapped() {
 				t.Errorf("%s has formed a cluster", node.o.Name)
 			}
 		}
 		w.heal(w.all()[2])
-		w.settled()
+		w.waitStable()
 	})
 }
 
-// A node that comes later joins, votes when votes are few, and leaves for good
-// when it is removed, even as the leader.
+// A late node joins, is promoted if voters are needed, and leaves permanently when removed, even as the leader.
 func TestJoinVoteAndRemove(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		began := time.Now()
-		hasty := func() time.Time { return began.Add(100 * time.Since(began)) } // ten seconds are a tenth of one
+		fastClock := func() time.Time { return began.Add(100 * time.Since(began)) } // runs 100 times as fast
 		for i := range 5 {
-			w.add(t.TempDir(), 1).o.now = hasty
+			w.add(t.TempDir(), 1).o.now = fastClock
 			w.all()[i].start()
-			w.settled()
+			w.waitStable()
 		}
 		first := w.all()[0].up()
 		w.eventually("five voters", func() bool { return len(first.Status().Voters) == 5 })
 		w.add("", 1).start()
 		w.eventually("the sixth follows without a vote", func() bool {
-			return w.all()[5].up().Status().Part == PartNonVoter && len(first.Status().Voters) == 5
+			return w.all()[5].up().Status().Part == RoleNonVoter && len(first.Status().Voters) == 5
 		})
 		if r, err := w.all()[5].up().Propose(t.Context(), addServer(1)); err != nil || r.Code != Accepted {
 			t.Errorf("a write through it: %+v, %v", r, err)
@@ -181,9 +179,9 @@ func TestJoinVoteAndRemove(t *testing.T) {
 	})
 }
 
-// The dead lose their votes to others, and are forgotten after a day.
-func TestTheDeadAreReplaced(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// Dead voters are replaced, and are removed after a day.
+func TestDeadVotersAreReplaced(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		began := time.Now()
 		for range 4 {
@@ -192,18 +190,18 @@ func TestTheDeadAreReplaced(t *testing.T) {
 		for _, node := range w.all() {
 			node.start()
 		}
-		w.settled()
+		w.waitStable()
 		leader, others := w.leader()
 		dead := others[0]
 		for _, node := range others {
-			if node.up().Status().Part == PartFollower {
+			if node.up().Status().Part == RoleFollower {
 				dead = node
 			}
 		}
 		dead.stop()
 		w.eventually("another votes in its place", func() bool {
 			s := leader.up().Status()
-			if leader.up().Status().Part != PartLeader {
+			if leader.up().Status().Part != RoleLeader {
 				leader, _ = w.leader()
 			}
 			return len(s.Voters) == 3 && len(s.Missing) == 0
@@ -211,18 +209,18 @@ func TestTheDeadAreReplaced(t *testing.T) {
 	})
 }
 
-// Who has another's name, or comes with old data, is refused, and says why.
-func TestRefused(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, t.TempDir)
+// A node with another node's name, or with stale data, is rejected and reports why.
+func TestJoinRejected(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, t.TempDir)
 		thief := w.add("", 3)
 		thief.o.Name = "lb1"
 		thief.start()
-		<-thief.up().Met()
+		<-thief.up().StartupChecked()
 		if why := thief.up().Refusal(); why == nil || !strings.Contains(why.Error(), "give it another name") {
 			t.Errorf("it is not told so at once: %v", why)
 		}
-		w.eventually("the name is that of another", func() bool { return thief.says("is that of another node") })
+		w.eventually("the name is that of another", func() bool { return thief.hasLogged("is that of another node") })
 		if s := thief.up().Status(); !strings.Contains(s.Stopped, "is that of another node") {
 			t.Errorf("its status does not say why: %+v", s)
 		}
@@ -230,21 +228,21 @@ func TestRefused(t *testing.T) {
 		if _, err := thief.up().Propose(t.Context(), addServer(1)); !errors.As(err, &out) || !strings.Contains(err.Error(), "is that of another node") {
 			t.Errorf("a write through it: %v", err)
 		}
-		if thief.up().known() || thief.up().State().Cluster().ID != "" {
+		if thief.up().isRegistered() || thief.up().State().Cluster().ID != "" {
 			t.Error("it was let in")
 		}
 		leader, others := w.leader()
 		before := leader.up().State().Index()
-		<-time.After(10 * thief.up().formPause())
+		<-time.After(10 * thief.up().pollInterval())
 		if after := leader.up().State().Index(); after != before {
 			t.Errorf("it writes %d entries", after-before)
 		}
 		thief.stop()
 		old := others[0]
 		old.stop()
-		old.starts = 0 // as in a copy of its folder
+		old.starts = 0 // as with an old copy of its data directory
 		old.start()
-		<-old.up().Met()
+		<-old.up().StartupChecked()
 		if why := old.up().Refusal(); why == nil || !strings.Contains(why.Error(), "old copy") || leader.up().Refusal() != nil {
 			t.Errorf("it is not told so at once: %v", why)
 		}
@@ -259,10 +257,10 @@ func TestRefused(t *testing.T) {
 	})
 }
 
-// Nodes of one name form no cluster, and a member that comes back under the name of
-// another is refused until it has one of its own.
-func TestNamesakes(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// Nodes with the same name do not bootstrap. A member that restarts under another member's name is rejected until it
+// has a unique one.
+func TestDuplicateNodeNames(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		for range 3 {
 			w.add(t.TempDir(), 3)
@@ -273,7 +271,7 @@ func TestNamesakes(t *testing.T) {
 			n.start()
 		}
 		for _, n := range w.nodes {
-			w.eventually("it is said", func() bool { return n.says("are both named") })
+			w.eventually("it is said", func() bool { return n.hasLogged("are both named") })
 		}
 		rename := func(name string) {
 			clone.stop()
@@ -281,7 +279,7 @@ func TestNamesakes(t *testing.T) {
 			clone.start()
 		}
 		rename("lb2")
-		w.settled()
+		w.waitStable()
 		rename("lb3")
 		w.eventually("it is refused", func() bool { return clone.up().Refusal() != nil })
 		<-time.After(time.Minute)
@@ -289,15 +287,15 @@ func TestNamesakes(t *testing.T) {
 			t.Errorf("later it is let in: %v", why)
 		}
 		rename("lb4")
-		w.settled()
-		w.eventually("it is let in", func() bool { return clone.up().known() && clone.up().Refusal() == nil })
+		w.waitStable()
+		w.eventually("it is let in", func() bool { return clone.up().isRegistered() && clone.up().Refusal() == nil })
 	})
 }
 
-// A node that was alone becomes the first of a cluster with all it has, in one
-// step. Nodes of two clusters let each other be, and say so.
-func TestGrowthAndStrangers(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// A standalone node becomes a cluster's first member in one step and keeps its state. Nodes of different clusters
+// ignore each other and log that.
+func TestStandaloneGrowsAndIgnoresOtherCluster(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		first := w.add(t.TempDir(), 1)
 		c, err := Open(Options{Dir: first.o.Dir, ID: first.o.ID})
@@ -312,45 +310,45 @@ func TestGrowthAndStrangers(t *testing.T) {
 		}
 		second := w.add("", 1)
 		first.start()
-		w.settled()
+		w.waitStable()
 		second.start()
-		w.eventually("the second has it", func() bool { return has(second.up().State(), 1) })
+		w.eventually("the second has it", func() bool { return hasServer(second.up().State(), 1) })
 		for _, n := range first.up().State().nodes.All() {
 			if n.Addr == "alone" {
 				t.Errorf("%+v", n)
 			}
 		}
-		lonely := w.add(t.TempDir(), 1)
-		w.isolate(lonely)
-		lonely.start()
-		w.eventually("another cluster", func() bool { return lonely.up().known() })
-		w.heal(lonely)
-		lonely.stop()
-		if err := os.Remove(filepath.Join(lonely.o.Dir, imageFile)); err != nil { // so that only its log says what it is
+		standalone := w.add(t.TempDir(), 1)
+		w.isolate(standalone)
+		standalone.start()
+		w.eventually("another cluster", func() bool { return standalone.up().isRegistered() })
+		w.heal(standalone)
+		standalone.stop()
+		if err := os.Remove(filepath.Join(standalone.o.Dir, lastGoodFile)); err != nil { // so that only its log identifies the cluster
 			t.Fatal(err)
 		}
-		lonely.start()
-		w.eventually("it is as it was", func() bool { return lonely.up().known() && lonely.up().Status().Part == PartLeader })
-		lonely.stop()
-		lonely.start()
-		w.eventually("strangers", func() bool { return lonely.says("another cluster of the name") })
-		if _, err := lonely.up().Propose(t.Context(), addServer(2)); err != nil || has(first.up().State(), 2) {
+		standalone.start()
+		w.eventually("it is as it was", func() bool { return standalone.up().isRegistered() && standalone.up().Status().Part == RoleLeader })
+		standalone.stop()
+		standalone.start()
+		w.eventually("strangers", func() bool { return standalone.hasLogged("another cluster of the name") })
+		if _, err := standalone.up().Propose(t.Context(), addServer(2)); err != nil || hasServer(first.up().State(), 2) {
 			t.Errorf("%v", err)
 		}
-		if _, known := first.up().State().Node(lonely.o.ID); known {
+		if _, known := first.up().State().Node(standalone.o.ID); known {
 			t.Error("it was let in")
 		}
 	})
 }
 
-// says reports whether a node has logged something.
-func (n *testNode) says(text string) bool {
+// hasLogged reports whether the node's log contains text.
+func (n *testNode) hasLogged(text string) bool {
 	return strings.Contains(strings.Join(n.lines(), ""), text)
 }
 
-// Keys turn with time, without anybody's doing.
-func TestKeysTurn(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// Keys rotate automatically over time.
+func TestKeysRotate(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		began := time.Now()
 		for range 3 {
@@ -359,7 +357,7 @@ func TestKeysTurn(t *testing.T) {
 		for _, node := range w.all() {
 			node.start()
 		}
-		w.settled()
+		w.waitStable()
 		w.eventually("a second ticket key is active", func() bool {
 			for _, node := range w.all() {
 				ring := node.up().State().Ring(TicketRing)
@@ -375,10 +373,10 @@ func TestKeysTurn(t *testing.T) {
 	})
 }
 
-func TestFreshKeys(t *testing.T) {
+func TestNewKey(t *testing.T) {
 	t.Parallel()
 	for want, ring := range map[uint16]Ring{1: nil, 8: {{ID: 3}, {ID: 7}}, 2: {{ID: 1}, {ID: 65535}, {ID: 0}, {ID: 65535}}} {
-		if k := FreshKey(ring); k.ID != want || len(k.Secret) != 32 || fmt.Sprint(k.Secret) != "(secret)" {
+		if k := NewKey(ring); k.ID != want || len(k.Secret) != 32 || fmt.Sprint(k.Secret) != "(secret)" {
 			t.Errorf("%v: %d, not %d", ring, k.ID, want)
 		}
 	}

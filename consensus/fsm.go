@@ -9,35 +9,34 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// fsm hands the log to the state. The library calls it from one goroutine
-// at a time; state may be read by any.
+// fsm implements raft.FSM on top of State. hashicorp/raft calls it from one goroutine at a time; state is safe for
+// concurrent use.
 type fsm struct {
-	current atomic.Pointer[State]
-	faulted atomic.Bool
-	fault   func(error) // told once why the machine has stopped
-	decode  func([]byte) (Command, error)
-	publish func(*State) // told of each state; nil: nobody is
-	history *pasts       // notes what was changed; nil: nobody does
-	restore func(*State) // told of a state that came as a snapshot, before publish; nil: nobody is
+	current   atomic.Pointer[State]
+	failed    atomic.Bool
+	onError   func(error) // called once with the error that stopped the FSM
+	decode    func([]byte) (Command, error)
+	onState   func(*State)   // optional; called with each new state
+	history   *changeHistory // optional; records applied changes
+	onRestore func(*State)   // optional; called before onState for a restored snapshot
 }
 
-// errStopped is what comes of entries behind one that could not be followed.
-var errStopped = errors.New("the Raft log cannot be applied any further")
+// errFSMStopped is the result of every entry after one that could not be applied.
+var errFSMStopped = errors.New("the Raft log cannot be applied any further")
 
-func newFSM(fault func(error)) *fsm {
-	m := &fsm{fault: fault, decode: Decode}
+func newFSM(onError func(error)) *fsm {
+	m := &fsm{onError: onError, decode: Decode}
 	m.current.Store(&State{})
 	return m
 }
 
 func (m *fsm) state() *State { return m.current.Load() }
 
-// Apply follows the log by one entry. Its answer is a Result, or an error when
-// the machine has stopped: an entry that cannot be read is never stepped over,
-// since the others did not step over it.
+// Apply applies one log entry. It returns a Result, or an error if the FSM has stopped. An undecodable entry stops the
+// FSM instead of being skipped, because other nodes have applied it.
 func (m *fsm) Apply(l *raft.Log) any {
-	if m.faulted.Load() {
-		return errStopped
+	if m.failed.Load() {
+		return errFSMStopped
 	}
 	c, err := m.decode(l.Data)
 	if err != nil {
@@ -46,38 +45,37 @@ func (m *fsm) Apply(l *raft.Log) any {
 	before := m.state()
 	next, result := before.Apply(c, l.Index, l.AppendedAt)
 	if m.history != nil {
-		m.history.note(&c, l.Extensions, before, next, result)
+		m.history.record(&c, l.Extensions, before, next, result)
 	}
 	m.set(next)
 	return result
 }
 
 func (m *fsm) stop(err error) error {
-	if m.faulted.CompareAndSwap(false, true) {
-		m.fault(err)
+	if m.failed.CompareAndSwap(false, true) {
+		m.onError(err)
 	}
 	return err
 }
 
-// Snapshot captures a pointer, so the log goes on at once. A machine that has
-// stopped gives none: one would let the library forget the entries that a
-// newer program can still follow.
+// Snapshot only captures a pointer, so it does not delay the log. A stopped FSM returns an error, because a snapshot
+// would let Raft compact entries that a newer binary could still apply.
 func (m *fsm) Snapshot() (raft.FSMSnapshot, error) {
-	if m.faulted.Load() {
-		return nil, errStopped
+	if m.failed.Load() {
+		return nil, errFSMStopped
 	}
-	return captured{m.state()}, nil
+	return fsmSnapshot{m.state()}, nil
 }
 
-// Restore puts a snapshot in the place of the state, if it is whole.
+// Restore replaces the state with a snapshot, if the snapshot is intact.
 func (m *fsm) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	s, err := ReadSnapshot(r)
 	if err != nil {
 		return m.stop(err)
 	}
-	if m.restore != nil {
-		m.restore(s)
+	if m.onRestore != nil {
+		m.onRestore(s)
 	}
 	m.set(s)
 	return nil
@@ -85,22 +83,21 @@ func (m *fsm) Restore(r io.ReadCloser) error {
 
 func (m *fsm) set(s *State) {
 	m.current.Store(s)
-	if m.publish != nil {
-		m.publish(s)
+	if m.onState != nil {
+		m.onState(s)
 	}
 }
 
-// captured is a state on its way to a file.
-type captured struct{ state *State }
+// fsmSnapshot implements raft.FSMSnapshot.
+type fsmSnapshot struct{ state *State }
 
-// Persist writes the state. What was begun with an error is cancelled, so that
-// no half snapshot is ever taken for one.
-func (c captured) Persist(sink raft.SnapshotSink) error {
+// Persist writes the state to sink. On error it cancels the sink, so that a partial snapshot is never used.
+func (c fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	if err := c.state.WriteSnapshot(sink); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
 	return sink.Close()
 }
 
-// Release has nothing to give back: the library may call it without Persist.
-func (captured) Release() {}
+// Release does nothing. hashicorp/raft may call it without Persist.
+func (fsmSnapshot) Release() {}

@@ -8,48 +8,48 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// futures counts what the library was asked and has not answered. When it ends
-// it leaves some of that without an answer, for which one would wait for ever; so
-// it is given a moment to answer before, and asked no more. The zero value is ready.
-type futures struct {
-	mu    sync.Mutex
-	open  int
-	ended bool
-	news  broadcast // notifies when one was answered
+// futureTracker counts pending Raft futures. hashicorp/raft leaves some futures unresolved at shutdown, which would
+// block their callers forever. So before shutdown, new requests are rejected and pending ones get a moment to complete.
+// The zero value is ready to use.
+type futureTracker struct {
+	mu        sync.Mutex
+	pending   int
+	closed    bool
+	completed broadcast // notified when a future completes
 }
 
-// begin reports whether the library may still be asked.
-func (o *futures) begin() bool {
+// add registers a future. It returns false once drain has been called.
+func (o *futureTracker) add() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.ended {
-		o.open++
+	if !o.closed {
+		o.pending++
 	}
-	return !o.ended
+	return !o.closed
 }
 
-func (o *futures) done() {
+func (o *futureTracker) done() {
 	o.mu.Lock()
-	o.open--
+	o.pending--
 	o.mu.Unlock()
-	o.news.notify()
+	o.completed.notify()
 }
 
-func (o *futures) none() bool {
+func (o *futureTracker) isIdle() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.open == 0
+	return o.pending == 0
 }
 
-// of waits for an answer, or for ctx.
-func (o *futures) of(ctx context.Context, answer func() error) error {
-	if !o.begin() {
+// wait runs result in a goroutine and waits until it returns or ctx is done.
+func (o *futureTracker) wait(ctx context.Context, result func() error) error {
+	if !o.add() {
 		return raft.ErrRaftShutdown
 	}
 	done := make(chan error, 1)
 	go func() {
 		defer o.done()
-		done <- answer()
+		done <- result()
 	}()
 	select {
 	case err := <-done:
@@ -59,20 +59,20 @@ func (o *futures) of(ctx context.Context, answer func() error) error {
 	}
 }
 
-// settle waits until all is answered, but no longer than limit. Nothing is asked from now on.
-func (o *futures) settle(limit time.Duration) {
+// drain rejects new futures and waits up to timeout for the pending ones.
+func (o *futureTracker) drain(timeout time.Duration) {
 	o.mu.Lock()
-	o.ended = true
+	o.closed = true
 	o.mu.Unlock()
-	timer := time.NewTimer(limit)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	for {
-		news := o.news.wait()
-		if o.none() {
+		changed := o.completed.wait()
+		if o.isIdle() {
 			return
 		}
 		select {
-		case <-news:
+		case <-changed:
 		case <-timer.C:
 			return
 		}

@@ -7,11 +7,10 @@ import (
 	"time"
 )
 
-// An instance that ends answers what was agreed on and is not applied yet: nobody
-// waits for that for ever.
-func TestWritesAreAnsweredAtTheEnd(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		for range 10 { // the library would lose every other
+// On shutdown, writes that are committed but not yet applied return instead of blocking forever.
+func TestPendingWritesReturnOnShutdown(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		for range 10 { // hashicorp/raft would lose about half of them
 			applying, goOn := make(chan struct{}, 1), make(chan struct{})
 			o := Options{Dir: t.TempDir(), ID: "00000000000000000000000000000001"}
 			o.decode = func(b []byte) (Command, error) {
@@ -30,7 +29,7 @@ func TestWritesAreAnsweredAtTheEnd(t *testing.T) {
 				t.Fatal(err)
 			}
 			var writers sync.WaitGroup
-			write := func(id ServerID) { writers.Go(func() { _, _ = c.Propose(t.Context(), addServer(id)) }) } // it is closed meanwhile
+			write := func(id ServerID) { writers.Go(func() { _, _ = c.Propose(t.Context(), addServer(id)) }) } // may fail: the node is closed concurrently
 			write(1)
 			<-applying
 			write(2)

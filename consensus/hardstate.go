@@ -5,21 +5,20 @@ import (
 	"fmt"
 )
 
-// Names under which the library keeps its term and its vote.
+// Keys under which hashicorp/raft stores its term and vote.
 const (
 	keyTerm     = "CurrentTerm"
 	keyVoteTerm = "LastVoteTerm"
 	keyVote     = "LastVoteCand"
 )
 
-// keyHardState is the name under which they are stored, as one value.
+// keyHardState is the key under which all three are stored as one value.
 const keyHardState = "Ballot"
 
-// hardState is what a node must not forget: the term it is in, and whom it voted
-// for, and in which term.
+// hardState is Raft's persistent state: the current term, and the candidate and term of the last vote.
 type hardState struct {
 	term, voteTerm uint64
-	candidate      []byte // nil: it never voted
+	candidate      []byte // nil if the node has never voted
 }
 
 func (h *hardState) encode() []byte {
@@ -38,48 +37,48 @@ func decodeHardState(text []byte) (h hardState, err error) {
 	return h, nil
 }
 
-// hardStateStore is a store that has term and vote as one value, where the library has
-// three. It calls the store from one goroutine at a time.
+// hardStateStore stores the term and vote as one value instead of hashicorp/raft's three. hashicorp/raft calls it from
+// one goroutine at a time.
 type hardStateStore struct {
 	store
-	voteTerm uint64 // of the vote whose candidate comes next
+	voteTerm uint64 // buffered until the vote's candidate is set
 }
 
-// load reads what is on disk. Stores that were never written so have three values.
+// load reads the hard state. It falls back to the three separate keys if the combined value was never written.
 func (s *hardStateStore) load() (h hardState, err error) {
 	text, err := s.store.Get([]byte(keyHardState))
 	if err == nil {
 		return decodeHardState(text)
 	}
-	if !absent(err) {
+	if !isNotFound(err) {
 		return h, err
 	}
-	if h.term, err = s.store.GetUint64([]byte(keyTerm)); err != nil && !absent(err) {
+	if h.term, err = s.store.GetUint64([]byte(keyTerm)); err != nil && !isNotFound(err) {
 		return h, err
 	}
-	if h.voteTerm, err = s.store.GetUint64([]byte(keyVoteTerm)); err != nil && !absent(err) {
+	if h.voteTerm, err = s.store.GetUint64([]byte(keyVoteTerm)); err != nil && !isNotFound(err) {
 		return h, err
 	}
-	if h.candidate, err = s.store.Get([]byte(keyVote)); err != nil && !absent(err) {
+	if h.candidate, err = s.store.Get([]byte(keyVote)); err != nil && !isNotFound(err) {
 		return h, err
 	}
 	return h, nil
 }
 
-func (s *hardStateStore) change(how func(*hardState)) error {
+func (s *hardStateStore) update(mutate func(*hardState)) error {
 	h, err := s.load()
 	if err != nil {
 		return err
 	}
-	how(&h)
+	mutate(&h)
 	return s.store.Set([]byte(keyHardState), h.encode())
 }
 
-// SetUint64 is that of raft.StableStore.
+// SetUint64 implements raft.StableStore.
 func (s *hardStateStore) SetUint64(key []byte, val uint64) error {
 	switch string(key) {
 	case keyTerm:
-		return s.change(func(h *hardState) { h.term = val })
+		return s.update(func(h *hardState) { h.term = val })
 	case keyVoteTerm:
 		s.voteTerm = val
 		return nil
@@ -87,16 +86,15 @@ func (s *hardStateStore) SetUint64(key []byte, val uint64) error {
 	return s.store.SetUint64(key, val)
 }
 
-// Set is that of raft.StableStore. The candidate is the last that the library
-// tells of a vote.
+// Set implements raft.StableStore. hashicorp/raft sets the candidate last, so this completes a vote.
 func (s *hardStateStore) Set(key, val []byte) error {
 	if string(key) != keyVote {
 		return s.store.Set(key, val)
 	}
-	return s.change(func(h *hardState) { h.voteTerm, h.candidate = s.voteTerm, val })
+	return s.update(func(h *hardState) { h.voteTerm, h.candidate = s.voteTerm, val })
 }
 
-// GetUint64 is that of raft.StableStore.
+// GetUint64 implements raft.StableStore.
 func (s *hardStateStore) GetUint64(key []byte) (uint64, error) {
 	h, err := s.load()
 	switch {
@@ -110,8 +108,8 @@ func (s *hardStateStore) GetUint64(key []byte) (uint64, error) {
 	return s.store.GetUint64(key)
 }
 
-// Get is that of raft.StableStore. Who never voted has no candidate, which the
-// library understands as it does that of a store without one.
+// Get implements raft.StableStore. If the node has never voted the candidate is nil, which hashicorp/raft treats like a
+// missing key.
 func (s *hardStateStore) Get(key []byte) ([]byte, error) {
 	if string(key) != keyVote {
 		return s.store.Get(key)

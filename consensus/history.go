@@ -16,70 +16,72 @@ import (
 	"github.com/weir-lb/weir/config/durable"
 )
 
-// Note is what a command says to people, beside what it does. It stands beside the entry in the log, where programs that do
-// not know it pass over it.
+// Note is a human-readable annotation of a command. It is stored in the log entry's extensions, which older binaries
+// ignore.
 type Note struct {
 	Why    string `json:"why,omitempty"`
-	Server string `json:"server,omitempty"` // as its configuration calls it, which may forget it
-	Undoes uint64 `json:"undoes,omitempty"` // index of the change that is taken back
-	// Action names a change, such as "reset", whose servers are listed one by one. Without it several servers are one that moved.
+	Server string `json:"server,omitempty"` // the server's name, which may later leave the configuration
+	Undoes uint64 `json:"undoes,omitempty"` // index of the change that this one reverts
+	// Action names a change, such as "reset", whose servers are listed individually. Without it, several servers
+	// represent one server that moved.
 	Action string `json:"action,omitempty"`
 }
 
-// Edition is what has been agreed on about an upstream at one time. Who leads compares it, so that no log tells of it.
-type Edition struct {
+// Revision identifies one version of an upstream's runtime changes. The leader checks it before proposing, so it never
+// appears in the log.
+type Revision struct {
 	Upstream config.UpstreamKey `json:"upstream"`
 	Modified uint64             `json:"modified"` // see Edits
 }
 
-// holds reports whether an edition is the newest.
-func (e *Edition) holds(s *State) bool {
+// isCurrent reports whether the upstream is still at this revision.
+func (e *Revision) isCurrent(s *State) bool {
 	now, _ := s.Upstream(e.Upstream)
 	return now.Modified == e.Modified
 }
 
-// maxNote bounds a note in the log, in bytes.
-const maxNote = 4096
+// maxNoteSize is the maximum size of an encoded note, in bytes.
+const maxNoteSize = 4096
 
-// encode writes a note; what says nothing, or too much, is nil.
+// encode returns the note as JSON, or nil if it is empty or too large.
 func (n *Note) encode() []byte {
 	text, err := json.Marshal(n)
-	if err != nil || *n == (Note{}) || len(text) > maxNote {
+	if err != nil || *n == (Note{}) || len(text) > maxNoteSize {
 		return nil
 	}
 	return text
 }
 
-// Past is a change of servers as it was made. Each node notes it when it follows the log.
-type Past struct {
+// HistoryEntry describes one applied change to servers. Each node records it as it applies the log.
+type HistoryEntry struct {
 	Index uint64 `json:"index"`
-	At    int64  `json:"at"` // the log's time, Unix milliseconds
+	At    int64  `json:"at"` // log time, in Unix milliseconds
 	Actor string `json:"actor"`
 	Note
-	Servers []PastServer `json:"servers"` // those that it changed; two where one got another id
+	Servers []ServerChange `json:"servers"` // the changed servers; two if a server's ID changed
 }
 
-// PastServer is a server before and after a change.
-type PastServer struct {
+// ServerChange holds a server's overrides before and after a change.
+type ServerChange struct {
 	Upstream config.UpstreamKey `json:"upstream"`
 	ID       ServerID           `json:"id"`
-	Was      Agreed             `json:"was"`
-	Is       Agreed             `json:"is"`
+	Was      ServerOverrides    `json:"was"`
+	Is       ServerOverrides    `json:"is"`
 }
 
-// Agreed is all that has been agreed on about one server; the zero value is that of a line that is as its file has it, or of
-// no server.
-type Agreed struct {
+// ServerOverrides holds all committed runtime changes of one server. The zero value means that the server is as
+// configured, or does not exist.
+type ServerOverrides struct {
 	Added   *config.ServerLine `json:"added,omitempty"`
 	Edit    *config.ServerEdit `json:"edit,omitempty"`
 	Removed bool               `json:"removed,omitempty"`
-	Order   OrderKind          `json:"order,omitempty"`
-	Why     string             `json:"why,omitempty"`     // of the order
-	Address string             `json:"address,omitempty"` // see Order
+	Order   AdminState         `json:"order,omitempty"`
+	Why     string             `json:"why,omitempty"`     // reason for the admin state
+	Address string             `json:"address,omitempty"` // see AdminStateRecord
 }
 
-// Agreed returns what holds of a server.
-func (e *Edits) Agreed(id ServerID) (a Agreed) {
+// Overrides returns the runtime changes of a server.
+func (e *Edits) Overrides(id ServerID) (a ServerOverrides) {
 	if added, ok := e.Added.Get(id); ok {
 		a.Added = &added.Server
 	}
@@ -92,26 +94,25 @@ func (e *Edits) Agreed(id ServerID) (a Agreed) {
 	return a
 }
 
-// Undo returns the change that makes servers again what they were before an earlier one; nil: something has changed them
-// since.
-func (s *State) Undo(p *Past) Change {
+// Undo returns the change that reverts p, or nil if one of its servers has changed since.
+func (s *State) Undo(p *HistoryEntry) Change {
 	var all Batch
 	for _, server := range slices.Backward(p.Servers) {
 		e, _ := s.Upstream(server.Upstream)
-		now := e.Agreed(server.ID)
+		now := e.Overrides(server.ID)
 		if !reflect.DeepEqual(now, server.Is) {
 			return nil
 		}
-		all = append(all, server.Was.instead(&now, Target{Upstream: server.Upstream, ID: server.ID, IfModified: e.ModifiedAt(server.ID)})...)
+		all = append(all, server.Was.changesFrom(&now, Target{Upstream: server.Upstream, ID: server.ID, IfModified: e.ModifiedAt(server.ID)})...)
 	}
 	return &all
 }
 
-// instead returns the steps that make a of what is agreed on about a server now.
-func (a *Agreed) instead(now *Agreed, at Target) (steps Batch) {
+// changesFrom returns the changes that turn a server's current overrides, now, into a.
+func (a *ServerOverrides) changesFrom(now *ServerOverrides, at Target) (steps Batch) {
 	to := func(written bool) Target {
 		t := at
-		t.Written, at.IfModified = written, 0 // the first step changes it
+		t.Written, at.IfModified = written, 0 // only the first step is conditional, since it changes the index
 		return t
 	}
 	switch {
@@ -125,25 +126,26 @@ func (a *Agreed) instead(now *Agreed, at Target) (steps Batch) {
 	if a.Edit != nil {
 		steps = append(steps, &EditServer{Target: to(true), Edit: *a.Edit})
 	}
-	gone := now.Added != nil && a.Added == nil // and its order with it
+	dropsAddition := now.Added != nil && a.Added == nil // which also removes the admin state
 	switch {
 	case a.Removed:
 		steps = append(steps, &RemoveServer{Target: to(true)})
-	case a.Order != now.Order || a.Why != now.Why || a.Address != now.Address || gone && a.Order != OrderNone:
-		steps = append(steps, a.orderChange(to(false)))
+	case a.Order != now.Order || a.Why != now.Why || a.Address != now.Address || dropsAddition && a.Order != AdminStateNone:
+		steps = append(steps, a.adminStateChange(to(false)))
 	}
 	return steps
 }
 
-// mostServers is how many servers one entry of the history has: what changes more, such as the takeover of a state file,
-// has none.
-const mostServers = 16
+// maxHistoryServers limits the servers in one history entry. A larger change, such as the import of a state file, is
+// not recorded.
+const maxHistoryServers = 16
 
-// MaxServersPerChange replaces mostServers for a change with a Note.Action. The command that undoes it must fit MaxCommand.
+// MaxServersPerChange replaces maxHistoryServers for a change with a Note.Action. The command that undoes it must fit
+// MaxCommand.
 const MaxServersPerChange = 1000
 
-// changed returns the servers of which something else has been agreed on than in a state before this one.
-func (s *State) changed(before *State, limit int) (list []PastServer) {
+// changedServers returns the servers whose overrides differ from those in before, or nil if there are more than limit.
+func (s *State) changedServers(before *State, limit int) (list []ServerChange) {
 	if s.upstreams.Same(before.upstreams) {
 		return nil
 	}
@@ -155,9 +157,9 @@ func (s *State) changed(before *State, limit int) (list []PastServer) {
 		if now != nil {
 			is = now
 		}
-		for _, id := range is.touched(was) {
-			if a, b := was.Agreed(id), is.Agreed(id); !reflect.DeepEqual(a, b) {
-				list = append(list, PastServer{key, id, a, b})
+		for _, id := range is.changedIDs(was) {
+			if a, b := was.Overrides(id), is.Overrides(id); !reflect.DeepEqual(a, b) {
+				list = append(list, ServerChange{key, id, a, b})
 			}
 		}
 	})
@@ -167,41 +169,41 @@ func (s *State) changed(before *State, limit int) (list []PastServer) {
 	return list
 }
 
-// touched returns the servers of which anything was said between two edits, sorted.
-func (e *Edits) touched(before *Edits) (ids []ServerID) {
+// changedIDs returns the sorted IDs of the servers modified since before.
+func (e *Edits) changedIDs(before *Edits) (ids []ServerID) {
 	e.Added.Changes(before.Added, func(id ServerID, _, _ *Addition) { ids = append(ids, id) })
 	e.Changed.Changes(before.Changed, func(id ServerID, _, _ *Changed) { ids = append(ids, id) })
 	e.Removed.Changes(before.Removed, func(id ServerID, _, _ *Removal) { ids = append(ids, id) })
-	e.Orders.Changes(before.Orders, func(id ServerID, _, _ *Order) { ids = append(ids, id) })
+	e.Orders.Changes(before.Orders, func(id ServerID, _, _ *AdminStateRecord) { ids = append(ids, id) })
 	slices.Sort(ids)
 	return slices.Compact(ids)
 }
 
-// MaxHistory is how many changes are kept.
+// MaxHistory is the number of changes kept in the history.
 const MaxHistory = 1000
 
-// pasts has the last changes, the oldest first.
-type pasts struct {
-	mu      sync.Mutex
-	list    []Past
-	changed bool // since it was saved
-	foreign bool // the file is of a newer version, and stays
+// changeHistory holds the most recent changes, oldest first.
+type changeHistory struct {
+	mu          sync.Mutex
+	list        []HistoryEntry
+	dirty       bool // modified since the last save
+	newerFormat bool // a newer version wrote the file, so it is not overwritten
 }
 
-// note records what a command has changed, if it was accepted. Replaying a known entry changes nothing; an entry of
-// another log replaces the history from its index on.
-func (h *pasts) note(c *Command, text []byte, before, next *State, r Result) {
+// record adds an accepted command to the history. Replaying a known entry changes nothing; an entry from a different
+// log replaces the history from its index on.
+func (h *changeHistory) record(c *Command, text []byte, before, next *State, r Result) {
 	if r.Code != Accepted || r.Index != next.index {
 		return
 	}
-	p, limit := Past{At: next.now, Actor: c.Actor}, mostServers
-	if len(text) > 0 && len(text) <= maxNote {
-		_ = json.Unmarshal(text, &p.Note) // without one it is a change all the same
+	p, limit := HistoryEntry{At: next.now, Actor: c.Actor}, maxHistoryServers
+	if len(text) > 0 && len(text) <= maxNoteSize {
+		_ = json.Unmarshal(text, &p.Note) // the change is recorded even if its note is invalid
 	}
 	if p.Action != "" {
 		limit = MaxServersPerChange
 	}
-	p.Servers = next.changed(before, limit)
+	p.Servers = next.changedServers(before, limit)
 	if imported, ok := c.Change.(*ImportHistory); ok {
 		p = imported.Past
 	}
@@ -215,50 +217,50 @@ func (h *pasts) note(c *Command, text []byte, before, next *State, r Result) {
 		return
 	}
 	h.list = append(h.list[:at], p)
-	h.list, h.changed = h.list[max(0, len(h.list)-MaxHistory):], true
+	h.list, h.dirty = h.list[max(0, len(h.list)-MaxHistory):], true
 }
 
-func (h *pasts) all() []Past {
+func (h *changeHistory) all() []HistoryEntry {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Clone(h.list)
 }
 
-// History returns the last changes of servers that this node has followed, the oldest first.
-func (c *Consensus) History() []Past { return c.applied.history.all() }
+// History returns the most recent server changes known to this node, oldest first.
+func (c *Consensus) History() []HistoryEntry { return c.applied.history.all() }
 
-// Remember takes over what other nodes have followed, and this one has not, since it got a snapshot in its place.
-func (c *Consensus) Remember(list []Past) { c.applied.history.merge(list) }
+// MergeHistory adds entries from other nodes that this node missed because it received a snapshot instead.
+func (c *Consensus) MergeHistory(list []HistoryEntry) { c.applied.history.merge(list) }
 
-func (h *pasts) merge(list []Past) {
+func (h *changeHistory) merge(list []HistoryEntry) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, p := range list {
 		if at, known := h.find(p.Index); !known && len(p.Servers) > 0 {
-			h.list, h.changed = slices.Insert(h.list, at, p), true
+			h.list, h.dirty = slices.Insert(h.list, at, p), true
 		}
 	}
 	h.list = h.list[max(0, len(h.list)-MaxHistory):]
 }
 
-// find returns the place of an index, and whether it is there.
-func (h *pasts) find(index uint64) (at int, known bool) {
-	return slices.BinarySearchFunc(h.list, index, func(old Past, index uint64) int { return cmp.Compare(old.Index, index) })
+// find returns the position of a log index in the list, and whether it is present.
+func (h *changeHistory) find(index uint64) (at int, known bool) {
+	return slices.BinarySearchFunc(h.list, index, func(old HistoryEntry, index uint64) int { return cmp.Compare(old.Index, index) })
 }
 
-// historyFile is the history on disk, below the data folder.
+// historyFile is the path of the history, relative to the data directory.
 const (
 	historyFile    = "state/history.json"
 	historyVersion = 1
 )
 
 type storedHistory struct {
-	Version int    `json:"version"`
-	Changes []Past `json:"changes"`
+	Version int            `json:"version"`
+	Changes []HistoryEntry `json:"changes"`
 }
 
-// load reads the history of the runs before. A file that cannot be read costs no more than what is in it.
-func (h *pasts) load(dir string) error {
+// load reads the saved history. An unreadable file loses only its own entries.
+func (h *changeHistory) load(dir string) error {
 	path := filepath.Join(dir, historyFile)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -269,29 +271,29 @@ func (h *pasts) load(dir string) error {
 		err = durable.ReadJSON(text, historyVersion, &stored)
 	}
 	if err != nil {
-		h.foreign = errors.Is(err, durable.ErrNewer)
+		h.newerFormat = errors.Is(err, durable.ErrNewer)
 		return fmt.Errorf("%s: %w; earlier changes are not listed", path, err)
 	}
 	h.merge(stored.Changes)
-	h.changed = false
+	h.dirty = false
 	return nil
 }
 
-func (h *pasts) save(dir string) error {
+func (h *changeHistory) save(dir string) error {
 	h.mu.Lock()
-	list, changed := slices.Clone(h.list), h.changed
-	h.changed = false
+	list, changed := slices.Clone(h.list), h.dirty
+	h.dirty = false
 	h.mu.Unlock()
-	if h.foreign || !changed {
+	if h.newerFormat || !changed {
 		return nil
 	}
 	text, err := json.Marshal(storedHistory{historyVersion, list})
 	if err == nil {
 		err = durable.WriteFile(filepath.Join(dir, historyFile), text, 0o600)
 	}
-	if err != nil { // it is tried again
+	if err != nil { // retry on the next save
 		h.mu.Lock()
-		h.changed = true
+		h.dirty = true
 		h.mu.Unlock()
 	}
 	return err

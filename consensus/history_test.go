@@ -12,29 +12,29 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// TestUndo: each change is noted with what was before it, and can be taken back as long as nothing has changed the server
-// since; what takes it back is a change like others.
+// Each change is recorded with the previous overrides, and can be undone until the server changes again. An undo is an
+// ordinary change.
 func TestUndo(t *testing.T) {
 	t.Parallel()
 	weight, route := 5, "b"
 	written := Target{Upstream: "app", ID: 7, Written: true}
 	added := Target{Upstream: "app", ID: 8}
-	server := config.ServerLine{Address: "10.0.0.8:80", ServerParams: config.UnwrittenParams()}
+	server := config.ServerLine{Address: "10.0.0.8:80", ServerParams: config.DefaultServerParams()}
 	changes := []Change{
 		&AddServer{Target: added, Server: server},
 		&EditServer{Target: added, Edit: config.ServerEdit{Weight: &weight}},
-		&GiveOrder{Target: added, Kind: OrderDrain, Why: "new disk"},
+		&GiveOrder{Target: added, Kind: AdminStateDrain, Why: "new disk"},
 		&EditServer{Target: added, Edit: config.ServerEdit{Route: &route}, NewID: 9},
 		&RemoveServer{Target: Target{Upstream: "app", ID: 9}},
 		&EditServer{Target: written, Edit: config.ServerEdit{Weight: &weight}},
-		&GiveOrder{Target: written, Kind: OrderDown},
+		&GiveOrder{Target: written, Kind: AdminStateDown},
 		&RemoveServer{Target: written},
 		&RestoreServer{Target: written},
 		&Batch{&RemoveServer{Target: written}, &AddServer{Target: added, Server: server}},
 	}
-	s, h := &State{}, pasts{}
+	s, h := &State{}, changeHistory{}
 	index := uint64(0)
-	make := func(c Change) []PastServer {
+	make := func(c Change) []ServerChange {
 		t.Helper()
 		index++
 		command := Command{Actor: "alice", Change: c}
@@ -42,7 +42,7 @@ func TestUndo(t *testing.T) {
 		if r.Code != Accepted {
 			t.Fatalf("%+v: %+v", c, r)
 		}
-		h.note(&command, []byte(`{"why":"a test"}`), s, next, r)
+		h.record(&command, []byte(`{"why":"a test"}`), s, next, r)
 		s = next
 		last := h.all()[len(h.list)-1]
 		if last.Index != index || last.Why != "a test" {
@@ -59,7 +59,7 @@ func TestUndo(t *testing.T) {
 		undone := make(undo)
 		for j := range did {
 			if len(undone) != len(did) || !reflect.DeepEqual(undone[j].Is, did[j].Was) {
-				t.Errorf("change %d made %s, and taking it back %s", i, told(t, did), told(t, undone))
+				t.Errorf("change %d made %s, and taking it back %s", i, toJSON(t, did), toJSON(t, undone))
 			}
 		}
 		if earlier := h.list[len(h.list)-2]; s.Undo(&earlier) != nil {
@@ -69,24 +69,24 @@ func TestUndo(t *testing.T) {
 	}
 }
 
-// TestMissedChanges: changes that a node got no entries of come from others, in their places, each once.
-func TestMissedChanges(t *testing.T) {
+// Changes that a node missed are merged from other nodes, in order and without duplicates.
+func TestMergeHistory(t *testing.T) {
 	t.Parallel()
-	past := func(indexes ...uint64) (list []Past) {
+	past := func(indexes ...uint64) (list []HistoryEntry) {
 		for _, i := range indexes {
-			list = append(list, Past{Index: i, Servers: make([]PastServer, 1)})
+			list = append(list, HistoryEntry{Index: i, Servers: make([]ServerChange, 1)})
 		}
 		return list
 	}
-	h := pasts{list: past(5, 7)}
+	h := changeHistory{list: past(5, 7)}
 	h.merge(past(2, 5, 6, 7))
-	h.merge(append(past(1, 2), Past{Index: 3}))
-	if want := past(1, 2, 5, 6, 7); !reflect.DeepEqual(h.list, want) || !h.changed {
+	h.merge(append(past(1, 2), HistoryEntry{Index: 3}))
+	if want := past(1, 2, 5, 6, 7); !reflect.DeepEqual(h.list, want) || !h.dirty {
 		t.Errorf("%+v", h.list)
 	}
 }
 
-func told(t *testing.T, v any) string {
+func toJSON(t *testing.T, v any) string {
 	t.Helper()
 	text, err := json.Marshal(v)
 	if err != nil {
@@ -95,9 +95,9 @@ func told(t *testing.T, v any) string {
 	return string(text)
 }
 
-// TestHistoryLasts: what was changed, and why, is known after a restart; what changes nothing is not noted.
-func TestHistoryLasts(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// Changes and their reasons survive a restart. No-op changes are not recorded.
+func TestHistorySurvivesRestart(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		o := Options{Dir: t.TempDir(), ID: "00000000000000000000000000000001"}
 		for start := range 3 {
 			c, err := Open(o)
@@ -107,7 +107,7 @@ func TestHistoryLasts(t *testing.T) {
 			for range 2 {
 				command := addServer(ServerID(start + 1))
 				command.Note = Note{Why: "a test", Server: "ten"}
-				if _, err := c.Propose(limit(t, 10*time.Second), command); err != nil {
+				if _, err := c.Propose(timeoutCtx(t, 10*time.Second), command); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -122,17 +122,17 @@ func TestHistoryLasts(t *testing.T) {
 	})
 }
 
-// TestConditionTriedAgain: a change with a condition that was made, and whose answer was lost, is answered when it is tried
-// again; another one with the same condition is refused.
-func TestConditionTriedAgain(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// Retrying a conditional change whose response was lost returns its result. A different change with the same condition
+// is rejected.
+func TestConditionalChangeRetry(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		c, err := Open(Options{ID: "00000000000000000000000000000001"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
 		command := addServer(1)
-		command.Request, command.If = NewRequestID(), &Edition{Upstream: command.Change.(*AddServer).Upstream}
+		command.Request, command.IfRevision = NewRequestID(), &Revision{Upstream: command.Change.(*AddServer).Upstream}
 		for range 2 {
 			if r, err := c.Propose(t.Context(), command); err != nil || r.Code != Accepted || r.Index != 1 {
 				t.Errorf("%+v, %v", r, err)
@@ -145,11 +145,11 @@ func TestConditionTriedAgain(t *testing.T) {
 	})
 }
 
-// TestHistoryOnAFullDisk: changes that could not be saved are saved when there is room again.
+// Changes that could not be saved are saved once space is available.
 func TestHistoryOnAFullDisk(t *testing.T) {
 	t.Parallel()
-	dir, h, again := t.TempDir(), pasts{}, pasts{}
-	h.merge([]Past{{Index: 1, Servers: make([]PastServer, 1)}})
+	dir, h, again := t.TempDir(), changeHistory{}, changeHistory{}
+	h.merge([]HistoryEntry{{Index: 1, Servers: make([]ServerChange, 1)}})
 	if h.save(dir) == nil {
 		t.Fatal("it was saved into no folder")
 	}

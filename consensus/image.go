@@ -12,28 +12,26 @@ import (
 	"github.com/weir-lb/weir/config/durable"
 )
 
-// The image is written when no change has come for imagePause, and while they
-// keep coming after imageTurns pauses: to write a file as a whole makes the log,
-// which is on the same disk, wait.
+// The last known good state is saved after lastGoodInterval without changes, or after lastGoodMaxTicks intervals if
+// changes keep coming. Saves are batched because rewriting the file delays the Raft log, which is on the same disk.
 const (
-	imagePause = time.Second
-	imageTurns = 10
+	lastGoodInterval = time.Second
+	lastGoodMaxTicks = 10
 )
 
-// loadImage shows the state that this node served last, so that it serves it
-// before it has found a leader. An image that is damaged is put aside: it is a
-// help, not the truth. One of a newer version stays, and keeps this one from agreeing:
-// the state has what it does not know.
-func (c *Consensus) loadImage() error {
-	for _, dir := range []string{c.o.raftDir(), filepath.Dir(filepath.Join(c.o.Dir, imageFile))} {
-		if err := durable.MakeFolder(dir, 0o700); err != nil {
+// loadLastGood loads the last known good state, so that the node can serve it before it finds a leader. A corrupt file
+// is quarantined, since it is only a cache. A file from a newer version is left in place and prevents Raft from
+// starting, because the state contains data that this version does not know.
+func (c *Consensus) loadLastGood() error {
+	for _, dir := range []string{c.o.raftDir(), filepath.Dir(filepath.Join(c.o.Dir, lastGoodFile))} {
+		if err := durable.MkdirAll(dir, 0o700); err != nil {
 			return fmt.Errorf("consensus: %w", err)
 		}
 	}
 	if err := c.applied.history.load(c.o.Dir); err != nil {
 		c.o.Log.Warn(err.Error())
 	}
-	path := filepath.Join(c.o.Dir, imageFile)
+	path := filepath.Join(c.o.Dir, lastGoodFile)
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -45,10 +43,10 @@ func (c *Consensus) loadImage() error {
 	s, err := ReadSnapshot(bufio.NewReader(f))
 	switch {
 	case err == nil:
-		c.applied.put(s)
+		c.applied.update(s)
 		return nil
 	case errors.Is(err, ErrNewer):
-		c.newer = fmt.Errorf("%s: %w", path, err)
+		c.versionErr = fmt.Errorf("%s: %w", path, err)
 		return nil
 	}
 	to, moveErr := c.o.quarantine(path)
@@ -59,50 +57,50 @@ func (c *Consensus) loadImage() error {
 	return nil
 }
 
-// publish hands new states on.
-func (c *Consensus) publish() {
+// publishLoop passes new states to Options.OnState.
+func (c *Consensus) publishLoop() {
 	for {
 		select {
-		case <-c.applied.fresh:
-			c.applied.hand(c.o.OnState)
+		case <-c.applied.pending:
+			c.applied.publish(c.o.OnState)
 		case <-c.ctx.Done():
 			return
 		}
 	}
 }
 
-// saveImages writes the image after changes. It has a goroutine of its own: a
-// disk that hangs must not keep states from being handed on.
-func (c *Consensus) saveImages() {
+// saveLastGoodLoop saves the last known good state after changes. It runs in its own goroutine so that a hanging disk
+// cannot block publishLoop.
+func (c *Consensus) saveLastGoodLoop() {
 	written, failing := c.State(), false
 	save := func() {
 		s := c.State()
 		if s == written {
 			return
 		}
-		err := c.saveImage(s)
+		err := c.saveLastGood(s)
 		e, _ := c.engine()
 		switch {
 		case err == nil:
 			written, failing = s, false
-		case e != nil && !failing: // else it was told what ails the disk
+		case e != nil && !failing: // if Raft is stopped, the disk error has been logged already
 			failing = true
 			c.o.Log.Warn(fmt.Sprintf("cluster: the agreed state cannot be saved: %v", err))
 		}
 	}
-	tick := time.NewTicker(imagePause)
+	tick := time.NewTicker(lastGoodInterval)
 	defer tick.Stop()
-	seen, turns := written, 0
+	seen, ticks := written, 0
 	for {
 		select {
 		case <-tick.C:
-			turns++
-			if s := c.State(); s != seen && turns < imageTurns || turns < imageDelay(written, s) {
+			ticks++
+			if s := c.State(); s != seen && ticks < lastGoodMaxTicks || ticks < lastGoodMinTicks(written, s) {
 				seen = s
 				continue
 			}
 			save()
-			turns = 0
+			ticks = 0
 		case <-c.ctx.Done():
 			save()
 			return
@@ -110,29 +108,29 @@ func (c *Consensus) saveImages() {
 	}
 }
 
-// imageDelay returns the minimum number of pauses between two images. Keyval changes are frequent and the image is
-// written whole, so the delay grows with the number of entries: about half a minute for a million. The log has the
+// lastGoodMinTicks returns the minimum number of intervals between two saves. Keyval changes are frequent and the whole
+// file is rewritten, so the delay grows with the number of entries: about half a minute for a million. The log has the
 // changes in the meantime.
-func imageDelay(written, s *State) int {
+func lastGoodMinTicks(written, s *State) int {
 	if !s.upstreams.Same(written.upstreams) || !s.nodes.Same(written.nodes) || !s.answers.Same(written.answers) {
 		return 0
 	}
-	return len(s.pairs) / 256
+	return len(s.keyvals) / 256
 }
 
-// saveImage replaces the image as a whole.
-func (c *Consensus) saveImage(s *State) error {
-	path := filepath.Join(c.o.Dir, imageFile)
+// saveLastGood atomically replaces the last known good state on disk.
+func (c *Consensus) saveLastGood(s *State) error {
+	path := filepath.Join(c.o.Dir, lastGoodFile)
 	f, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
-	// Requests are not repeated to an image, and what came of the last thousands of
-	// them would be most of it.
-	served := *s
-	served.results = results{}
+	// Omit the request results. Retries are never deduplicated against this file, and the results would make up most of
+	// it.
+	trimmed := *s
+	trimmed.results = resultCache{}
 	w := bufio.NewWriter(f)
-	if err = served.WriteSnapshot(w); err == nil {
+	if err = trimmed.WriteSnapshot(w); err == nil {
 		err = w.Flush()
 	}
 	if err == nil {

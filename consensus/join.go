@@ -8,64 +8,64 @@ import (
 	"slices"
 )
 
-// meet asks the others about this node before its log is opened: with data that
-// was rolled back it could vote twice, and so it could when it has lost its log.
-// Nobody may answer: then the whole cluster may have been restarted.
-func (c *Consensus) meet(lost bool) error {
+// checkWithCluster queries the other nodes about this one before the log is opened, because a node whose data was
+// rolled back or whose log was lost could vote twice. Getting no response is not an error: the whole cluster may have
+// restarted.
+func (c *Consensus) checkWithCluster(lost bool) error {
 	if n, _ := c.State().Node(c.o.ID); n.Removed {
 		return errRemoved
 	}
-	list := c.greetings(c.ctx)
-	if at := c.twin.Load(); at != nil {
-		return isCopy(*at)
+	list := c.collectHellos(c.ctx)
+	if at := c.duplicateAddr.Load(); at != nil {
+		return copiedDataError(*at)
 	}
 	own := c.State().Cluster()
 	if own.ID == "" && c.hasLog() {
-		return nil // it is not known which of them are of the same cluster
+		return nil // unknown which of them belong to this node's cluster
 	}
 	for _, h := range list {
-		if err := c.judge(h); err != nil {
+		if err := c.checkOwnIdentity(h); err != nil {
 			return err
 		}
 		if h.Refusal != "" {
-			c.noteRefusal(unwelcome(h))
+			c.setJoinErr(joinRejectedError(h))
 		}
 		if c.hasLog() && h.ClusterID == own.ID && h.Epoch > own.Epoch {
-			return errMissed
+			return errMissedRecovery
 		}
 		lost = lost || h.KnownBoot > 0 && !c.hasLog()
 	}
-	c.met()
+	c.markStartupChecked()
 	if !lost {
 		return nil
 	}
-	return c.regain(list)
+	return c.requestReadmission(list)
 }
 
-// regain has a leader take the vote of this node, which has lost its log. It
-// goes on until one does, or the node is to be a quorum by itself.
-func (c *Consensus) regain(list []hello) error {
-	c.use(nil, errors.New("the Raft log was lost, and no other node was found yet"))
+// requestReadmission asks the leader to revoke the vote of this node, which has lost its log. It retries until that
+// succeeds or a forced recovery starts on this node.
+func (c *Consensus) requestReadmission(list []hello) error {
+	c.setEngine(nil, errors.New("the Raft log was lost, and no other node was found yet"))
 	for warned := false; ; warned = true {
-		if to, err := c.o.recovering(); to != 0 || err != nil {
+		if to, err := c.o.pendingRecoveryEpoch(); to != 0 || err != nil {
 			return err
 		}
 		for _, h := range list {
 			ctx, cancel := context.WithTimeout(c.ctx, c.o.Timeouts.Write)
-			_, err := c.call(ctx, h.Addr, message{Kind: askReadmit, Node: c.o.ID})
+			_, err := c.call(ctx, h.Addr, rpcRequest{Kind: rpcReadmit, Node: c.o.ID})
 			cancel()
 			if err == nil {
-				c.again.Store(true)
-				return c.forgetLoss()
+				c.mustRejoin.Store(true)
+				return c.clearLostMarker()
 			}
 		}
 		if !warned {
 			c.o.Log.Warn("cluster: this node has lost its Raft log, and waits for a leader to send it")
 		}
-		if !c.sleep(c.ctx, c.formPause()) {
+		if !c.sleep(c.ctx, c.pollInterval()) {
 			return errClosed
 		}
-		list = c.greetings(c.ctx)
+		list = c.collectHellos(c.ctx)
 	}
 }
 
@@ -77,15 +77,15 @@ func (c *Consensus) hasLog() bool {
 	return err == nil
 }
 
-func (c *Consensus) forgetLoss() error {
-	if err := os.Remove(c.o.lostPath()); err != nil && !errors.Is(err, os.ErrNotExist) {
+func (c *Consensus) clearLostMarker() error {
+	if err := os.Remove(c.o.lostMarkerPath()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-// judge tells from what another knows of this node whether it may take part.
-func (c *Consensus) judge(h hello) error {
+// checkOwnIdentity returns an error if h shows that this node was removed or runs on stale data.
+func (c *Consensus) checkOwnIdentity(h hello) error {
 	switch {
 	case h.Removed:
 		return errRemoved
@@ -95,128 +95,123 @@ func (c *Consensus) judge(h hello) error {
 	return nil
 }
 
-// readmit takes the vote of a node that has lost its log, and removes it from
-// the configuration, so that it comes back as one that has just joined.
+// readmit removes a node that has lost its log from the Raft configuration, so that it rejoins as a new non-voter.
 func (c *Consensus) readmit(ctx context.Context, e engine, id NodeID) error {
 	i, ok := e.(*instance)
 	if !ok || id == c.o.ID {
 		return fmt.Errorf("%w: nobody else to admit", errNoLeader)
 	}
-	return i.remove(ctx, id)
+	return i.removeServer(ctx, id)
 }
 
-// announce tells the cluster of this start of the node, and asks to be let in
-// where it is not yet known.
-func (c *Consensus) announce() {
-	told := ""
+// announceLoop registers this run of the node with the cluster, and joins the cluster if the node is not a member yet.
+func (c *Consensus) announceLoop() {
+	logged := ""
 	for {
-		done, err := c.introduce()
-		if e, _ := c.engine(); e != nil { // else it could not ask yet
-			c.noteRefusal(err)
+		done, err := c.announce()
+		if e, _ := c.engine(); e != nil { // without an engine no request was sent
+			c.setJoinErr(err)
 		}
-		if err != nil && err.Error() != told && c.ctx.Err() == nil {
-			told = err.Error()
-			c.o.Log.Warn(told)
+		if err != nil && err.Error() != logged && c.ctx.Err() == nil {
+			logged = err.Error()
+			c.o.Log.Warn(logged)
 		}
-		pause := c.formPause()
-		if done { // or is, as soon as the log has come this far
-			pause = 5 * c.o.Timeouts.Heartbeat
+		delay := c.pollInterval()
+		if done { // or will be, once the entry is applied locally
+			delay = 5 * c.o.Timeouts.Heartbeat
 		}
-		if !c.sleep(c.ctx, pause) {
+		if !c.sleep(c.ctx, delay) {
 			return
 		}
 	}
 }
 
-// unwelcome is the error of a node that another will not let in.
-func unwelcome(h hello) error {
+// joinRejectedError returns the error for a join that the sender of h would reject.
+func joinRejectedError(h hello) error {
 	return fmt.Errorf("%w: %s. If this is the same machine without its former data folder, say \"weir cluster remove\" with its name on another node; else give it another name", errRefused, h.Refusal)
 }
 
-// noteRefusal remembers that, and why, the cluster does not let this node in; nil:
-// it does, or is not found.
-func (c *Consensus) noteRefusal(err error) {
+// setJoinErr records why the cluster rejects this node. err is nil if the node was admitted or found no cluster.
+func (c *Consensus) setJoinErr(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.unwelcome = err
+	c.joinErr = err
 }
 
-// unwelcomed gives the reason for which the cluster does not let this node in, or
-// does not take its new name; else nil.
-func (c *Consensus) unwelcomed() error {
+// joinRejection returns the reason why the cluster rejects this node or its new name, or nil.
+func (c *Consensus) joinRejection() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !errors.Is(c.unwelcome, errRefused) {
+	if !errors.Is(c.joinErr, errRefused) {
 		return nil
 	}
-	return c.unwelcome
+	return c.joinErr
 }
 
-// introduce looks whether the cluster knows of this start of the node, and tells
-// it if not. The error is for an operator, and comes when it stays as it is.
-func (c *Consensus) introduce() (done bool, err error) {
+// announce sends a join request unless the node table already has this run of the node. It returns an error only for a
+// persistent problem that needs an operator.
+func (c *Consensus) announce() (done bool, err error) {
 	if n, _ := c.State().Node(c.o.ID); n.Removed {
 		c.fail(errRemoved)
 		return true, nil
 	}
-	if c.known() && !c.again.Load() {
+	if c.isRegistered() && !c.mustRejoin.Load() {
 		if id, _ := c.Leader(); id == "" {
-			c.lookForEpoch()
+			c.checkEpoch()
 		}
 		return true, nil
 	}
-	entry, err := c.o.kinds.encode(&Command{Request: NewRequestID(), Actor: c.o.Name, Change: c.joining()})
+	entry, err := c.o.kinds.encode(&Command{Request: NewRequestID(), Actor: c.o.Name, Change: c.joinChange()})
 	if err != nil {
 		return false, err
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, c.o.Timeouts.Write)
 	defer cancel()
-	m := message{Kind: askPropose, Entry: entry}
+	m := rpcRequest{Kind: rpcPropose, Entry: entry}
 	if id, _ := c.Leader(); id != c.o.ID {
-		return c.askToJoin(ctx, m)
+		return c.requestJoin(ctx, m)
 	}
 	if c.State().Cluster().ID == "" {
-		return false, nil // soon: what is known without it is of no cluster
+		return false, nil // retry soon: the cluster has no identity yet
 	}
-	r, err := c.try(ctx, m)
+	r, err := c.callLeaderOnce(ctx, m)
 	if err == nil && r.Result != nil && r.Result.Code != Accepted {
-		return false, unwelcome(hello{Refusal: r.Result.Reason})
+		return false, joinRejectedError(hello{Refusal: r.Result.Reason})
 	}
 	return err == nil, nil
 }
 
-// askToJoin has one of the others pass m on to the leader.
-func (c *Consensus) askToJoin(ctx context.Context, m message) (done bool, err error) {
-	for _, h := range c.greetings(ctx) {
-		if !c.related(h.ID) || h.Cluster != c.o.Cluster {
+// requestJoin sends m to another node, which forwards it to the leader.
+func (c *Consensus) requestJoin(ctx context.Context, m rpcRequest) (done bool, err error) {
+	for _, h := range c.collectHellos(ctx) {
+		if !c.canJoinVia(h.ID) || h.Cluster != c.o.Cluster {
 			continue
 		}
-		if err := c.judge(h); err != nil {
+		if err := c.checkOwnIdentity(h); err != nil {
 			c.fail(err)
 			return false, nil
 		}
-		if h.Refusal != "" { // said before, so that the log is not filled with it
-			return false, unwelcome(h)
+		if h.Refusal != "" { // checked up front, so that rejected joins do not fill the Raft log
+			return false, joinRejectedError(h)
 		}
 		if h.ClusterID == "" {
 			continue
 		}
 		if r, err := c.call(ctx, h.Addr, m); err == nil && r.Result != nil {
 			if r.Result.Code == Copied {
-				c.fail(isCopy(r.Result.Reason))
+				c.fail(copiedDataError(r.Result.Reason))
 				return false, nil
 			}
-			c.again.CompareAndSwap(true, r.Result.Code != Accepted)
+			c.mustRejoin.CompareAndSwap(true, r.Result.Code != Accepted)
 			return r.Result.Code == Accepted, nil
 		}
 	}
 	return false, nil
 }
 
-// related reports whether this node may ask another to let it in. A node with a
-// log asks only who has part in that log: one from another cluster, over it,
-// would be a fork.
-func (c *Consensus) related(id NodeID) bool {
+// canJoinVia reports whether this node may send its join request to id. A node with a log asks only members of that
+// log, because joining another cluster would fork it.
+func (c *Consensus) canJoinVia(id NodeID) bool {
 	e, _ := c.engine()
 	if e == nil {
 		return false
@@ -226,40 +221,39 @@ func (c *Consensus) related(id NodeID) bool {
 	return known || len(servers) == 0 || slices.ContainsFunc(servers, func(s server) bool { return s.id == id })
 }
 
-// joining is what the table of nodes is to say of this node.
-func (c *Consensus) joining() *JoinNode {
-	return &JoinNode{ID: c.o.ID, Name: c.o.Name, PublicKey: c.o.PublicKey, Addr: c.o.Addr, Boot: c.o.Boot, Run: c.o.Run, Level: c.o.kinds.newest()}
+// joinChange returns the change that registers this node in the node table.
+func (c *Consensus) joinChange() *JoinNode {
+	return &JoinNode{ID: c.o.ID, Name: c.o.Name, PublicKey: c.o.PublicKey, Addr: c.o.Addr, Boot: c.o.Boot, Run: c.o.Run, Level: c.o.kinds.maxLevel()}
 }
 
-// known reports whether the table of nodes has this start of the node.
-func (c *Consensus) known() bool {
+// isRegistered reports whether the node table has this run of the node.
+func (c *Consensus) isRegistered() bool {
 	n, ok := c.State().Node(c.o.ID)
-	return ok && n.Boot == c.o.Boot && n.Run == c.o.Run && n.Addr == c.o.Addr && n.Name == c.o.Name && n.Level == c.o.kinds.newest() && !n.Removed
+	return ok && n.Boot == c.o.Boot && n.Run == c.o.Run && n.Addr == c.o.Addr && n.Name == c.o.Name && n.Level == c.o.kinds.maxLevel() && !n.Removed
 }
 
-// lookForEpoch finds out, while nobody leads, whether the cluster was recovered
-// without this node.
-func (c *Consensus) lookForEpoch() {
+// checkEpoch detects, while there is no leader, that the cluster was recovered without this node.
+func (c *Consensus) checkEpoch() {
 	e, _ := c.engine()
 	i, ok := e.(*instance)
 	if !ok {
 		return
 	}
-	for _, h := range c.greetings(c.ctx) {
-		own := i.fsm.state().Cluster() // which is of its log, not of the image
+	for _, h := range c.collectHellos(c.ctx) {
+		own := i.fsm.state().Cluster() // from the log, not from the last known good state
 		id, _ := c.Leader()
-		if err := c.judge(h); err != nil {
-			i.fault(err)
+		if err := c.checkOwnIdentity(h); err != nil {
+			i.fail(err)
 		} else if id == "" && h.Leader != "" && h.ClusterID == own.ID && h.Epoch > own.Epoch {
-			i.fault(errMissed)
+			i.fail(errMissedRecovery)
 		}
 	}
 }
 
-// fail ends the instance that runs, if one does.
+// fail ends the running Raft instance, if any.
 func (c *Consensus) fail(err error) {
 	e, _ := c.engine()
 	if i, ok := e.(*instance); ok {
-		i.fault(err)
+		i.fail(err)
 	}
 }

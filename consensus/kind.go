@@ -2,21 +2,20 @@ package consensus
 
 import "fmt"
 
-// Level is the newest level of commands that this program understands. One
-// that older programs cannot read has a higher level than theirs, and comes into
-// no log before all nodes have reached it: see State.Level.
+// Level is the highest feature level of commands that this binary supports. A command that older binaries cannot decode
+// gets a higher level, and is not appended to the log until all nodes support it. See State.Level.
 const Level = levelImport
 
-// A kind of change keeps the level it came with for ever, so that older
-// programs read what newer ones write as long as it says nothing new.
+// A kind of change keeps the level that introduced it, so that older binaries can read what newer ones write as long as
+// it uses no new feature.
 const (
 	levelFirst uint16 = iota + 1
 	levelClock
-	levelPairs
+	levelKeyval
 	levelImport
 )
 
-// The kinds of change, as in the log. Numbers are never used again.
+// The kinds of change, as numbered in the log. Numbers are never reused.
 const (
 	kindBatch uint16 = iota + 1
 	kindForm
@@ -25,7 +24,7 @@ const (
 	kindEditServer
 	kindRemoveServer
 	kindRestoreServer
-	kindGiveOrder
+	kindSetAdminState
 	kindPutAnswer
 	kindDropAnswer
 	kindCreateKey
@@ -35,72 +34,72 @@ const (
 	kindRemoveNode
 	kindMarkSeeded
 	kindSetTime
-	kindAddPairs
-	kindEditPair
-	kindClearPairs
+	kindAddKeyvals
+	kindEditKeyval
+	kindClearKeyvals
 	kindSetAddressState
 	kindImport
 	kindImportHistory
 )
 
-// kind is a row of the table of what commands can do.
+// kind describes one type of Change.
 type kind struct {
 	number, level uint16
-	fresh         func() Change     // a new change, to read into
-	is            func(Change) bool // of this kind
+	newChange     func() Change     // returns an empty change to decode into
+	matches       func(Change) bool // reports whether a change is of this kind
 }
 
-// kindTable is what a program understands: a row for each kind.
+// kindTable lists the kinds of change that a binary supports.
 type kindTable []kind
 
-// kinds is the table of this program.
+// kinds returns the table of this binary.
 func kinds() kindTable {
 	return kindTable{
-		row[Batch](kindBatch, levelFirst),
-		row[Form](kindForm, levelFirst),
-		row[RaiseEpoch](kindRaiseEpoch, levelFirst),
-		row[AddServer](kindAddServer, levelFirst),
-		row[EditServer](kindEditServer, levelFirst),
-		row[RemoveServer](kindRemoveServer, levelFirst),
-		row[RestoreServer](kindRestoreServer, levelFirst),
-		row[GiveOrder](kindGiveOrder, levelFirst),
-		row[PutAnswer](kindPutAnswer, levelFirst),
-		row[DropAnswer](kindDropAnswer, levelFirst),
-		row[CreateKey](kindCreateKey, levelFirst),
-		row[ActivateKey](kindActivateKey, levelFirst),
-		row[DropKey](kindDropKey, levelFirst),
-		row[JoinNode](kindJoinNode, levelFirst),
-		row[RemoveNode](kindRemoveNode, levelFirst),
-		row[MarkSeeded](kindMarkSeeded, levelFirst),
-		row[SetTime](kindSetTime, levelClock),
-		row[AddPairs](kindAddPairs, levelPairs),
-		row[EditPair](kindEditPair, levelPairs),
-		row[ClearPairs](kindClearPairs, levelPairs),
-		row[SetAddressState](kindSetAddressState, levelImport),
-		row[Import](kindImport, levelImport),
-		row[ImportHistory](kindImportHistory, levelImport),
+		kindFor[Batch](kindBatch, levelFirst),
+		kindFor[Form](kindForm, levelFirst),
+		kindFor[RaiseEpoch](kindRaiseEpoch, levelFirst),
+		kindFor[AddServer](kindAddServer, levelFirst),
+		kindFor[EditServer](kindEditServer, levelFirst),
+		kindFor[RemoveServer](kindRemoveServer, levelFirst),
+		kindFor[RestoreServer](kindRestoreServer, levelFirst),
+		kindFor[GiveOrder](kindSetAdminState, levelFirst),
+		kindFor[PutAnswer](kindPutAnswer, levelFirst),
+		kindFor[DropAnswer](kindDropAnswer, levelFirst),
+		kindFor[CreateKey](kindCreateKey, levelFirst),
+		kindFor[ActivateKey](kindActivateKey, levelFirst),
+		kindFor[DropKey](kindDropKey, levelFirst),
+		kindFor[JoinNode](kindJoinNode, levelFirst),
+		kindFor[RemoveNode](kindRemoveNode, levelFirst),
+		kindFor[MarkSeeded](kindMarkSeeded, levelFirst),
+		kindFor[SetTime](kindSetTime, levelClock),
+		kindFor[AddKeyvals](kindAddKeyvals, levelKeyval),
+		kindFor[EditKeyval](kindEditKeyval, levelKeyval),
+		kindFor[ClearKeyvals](kindClearKeyvals, levelKeyval),
+		kindFor[SetAddressState](kindSetAddressState, levelImport),
+		kindFor[Import](kindImport, levelImport),
+		kindFor[ImportHistory](kindImportHistory, levelImport),
 	}
 }
 
-func row[T any, C interface {
+func kindFor[T any, C interface {
 	*T
 	Change
 }](number, level uint16) kind {
 	return kind{number, level, func() Change { return C(new(T)) }, func(c Change) bool { _, is := c.(C); return is }}
 }
 
-// of returns the row of a change.
-func (v kindTable) of(c Change) (*kind, error) {
+// byChange returns the kind of c.
+func (v kindTable) byChange(c Change) (*kind, error) {
 	for i := range v {
-		if v[i].is(c) {
+		if v[i].matches(c) {
 			return &v[i], nil
 		}
 	}
 	return nil, fmt.Errorf("%T is no change that the log knows", c)
 }
 
-// numbered returns the row of a number, nil if there is none.
-func (v kindTable) numbered(number uint16) *kind {
+// byNumber returns the kind with the given number, or nil.
+func (v kindTable) byNumber(number uint16) *kind {
 	for i := range v {
 		if v[i].number == number {
 			return &v[i]
@@ -109,10 +108,9 @@ func (v kindTable) numbered(number uint16) *kind {
 	return nil
 }
 
-// level returns the level that a program needs to read a change: that of its
-// kind, and in a batch the highest.
+// level returns the feature level needed to decode c. For a batch it is the highest level of its changes.
 func (v kindTable) level(c Change) (uint16, error) {
-	k, err := v.of(c)
+	k, err := v.byChange(c)
 	if err != nil {
 		return 0, err
 	}
@@ -129,8 +127,8 @@ func (v kindTable) level(c Change) (uint16, error) {
 	return level, nil
 }
 
-// newest returns the highest level of the kinds.
-func (v kindTable) newest() (level uint16) {
+// maxLevel returns the highest level in the table.
+func (v kindTable) maxLevel() (level uint16) {
 	for i := range v {
 		level = max(level, v[i].level)
 	}

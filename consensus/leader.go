@@ -13,65 +13,65 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// lagLimit is by how many entries a node may be behind and count as alive.
-const lagLimit = 250
+// maxLag is how many log entries a node may lag and still count as alive.
+const maxLag = 250
 
-// runDuties does what the leader has to do, while this node is the leader.
+// runDuties runs the periodic checks of an instance, and the leader's tasks while this node is the leader.
 func (c *Consensus) runDuties(ctx context.Context, i *instance) {
 	tick := time.NewTicker(c.o.Timeouts.Tick)
 	defer tick.Stop()
-	seen := &healthLog{since: map[NodeID]sighting{}}
-	c.leaderLog.since = time.Time{} // while this node had no part it could not know
+	health := &healthTracker{since: map[NodeID]liveness{}}
+	c.leaderLogger.noLeaderSince = time.Time{} // the leader was unknowable while Raft was stopped
 	for ctx.Err() == nil {
-		news := c.news.wait()
-		i.setElectionTimeout(c.watchSpace(ctx, i))
-		c.leaderLog.look(c)
-		if i.leads() {
-			seen.look(c, i)
-			c.runLeader(ctx, i, seen)
+		changed := c.changed.wait()
+		i.setElectionTimeout(c.checkDiskSpace(ctx, i))
+		c.leaderLogger.logChanges(c)
+		if i.isLeader() {
+			health.update(c, i)
+			c.runLeader(ctx, i, health)
 		} else {
-			clear(seen.since)
+			clear(health.since)
 		}
-		c.ruled.notify()
+		c.dutiesDone.notify()
 		select {
-		case <-news:
+		case <-changed:
 		case <-tick.C:
 		case <-ctx.Done():
 		}
 	}
 }
 
-// runLeader takes steps until none is left to be taken, or one fails, which is tried
-// again soon.
-func (c *Consensus) runLeader(ctx context.Context, i *instance, seen *healthLog) {
-	err := i.catchUp(ctx)
-	i.bar(err)
+// runLeader performs the leader's pending tasks until none is left or one fails. A failed task is retried on the next
+// pass.
+func (c *Consensus) runLeader(ctx context.Context, i *instance, health *healthTracker) {
+	err := i.applyPriorTerms(ctx)
+	i.failIfTransferStuck(err)
 	if err != nil {
-		return // it leads no more
+		return // no longer the leader
 	}
-	for ctx.Err() == nil && i.leads() {
+	for ctx.Err() == nil && i.isLeader() {
 		change := c.nextChange(ctx, i)
 		var err error
-		took := change != nil
-		if took {
-			err = i.agree(ctx, change)
+		acted := change != nil
+		if acted {
+			err = i.commitChange(ctx, change)
 		} else {
-			took, err = c.nextVote(ctx, i, seen)
+			acted, err = c.reconcileMembership(ctx, i, health)
 		}
 		if err != nil {
 			c.o.Log.Debug(fmt.Sprintf("leader: %v", err))
 		}
-		if err != nil || !took {
+		if err != nil || !acted {
 			return
 		}
 	}
 }
 
-// agree has a change agreed on that the leader itself wants.
-func (i *instance) agree(ctx context.Context, change Change) error {
+// commitChange commits a change that the leader itself initiates.
+func (i *instance) commitChange(ctx context.Context, change Change) error {
 	entry, err := i.o.kinds.encode(&Command{Actor: "weir", Change: change})
 	if err == nil {
-		err = i.admit(entry)
+		err = i.checkEntry(entry)
 	}
 	if err != nil {
 		return err
@@ -83,70 +83,69 @@ func (i *instance) agree(ctx context.Context, change Change) error {
 	return err
 }
 
-// nextChange returns what the leader is to have agreed on next, or nil: the
-// identity of a new cluster with its first keys, and steps in the life of keys.
+// nextChange returns the next change that the leader should propose, or nil: a new epoch, the identity and first keys
+// of a new cluster, a reset of log time, or a key rotation step.
 func (c *Consensus) nextChange(ctx context.Context, i *instance) Change {
 	s, alone := i.fsm.state(), c.o.Stream == nil
-	if s.Cluster().Epoch < i.epoch {
-		return &RaiseEpoch{To: i.epoch}
+	if s.Cluster().Epoch < i.recoveryEpoch {
+		return &RaiseEpoch{To: i.recoveryEpoch}
 	}
-	if i.epoch != 0 {
-		i.recovered()
+	if i.recoveryEpoch != 0 {
+		i.finishRecovery()
 	}
 	if s.Cluster().ID == "" && !alone {
-		batch := Batch{&Form{Name: c.o.Cluster, ID: hex.EncodeToString(random(16))}}
+		batch := Batch{&Form{Name: c.o.Cluster, ID: hex.EncodeToString(randomBytes(16))}}
 		for kind := range ringCount {
 			if ring := s.Ring(kind); len(ring) == 0 && kind.Rotation().Every > 0 {
-				key := FreshKey(ring)
-				if kind == StickyRing && c.o.FirstSticky.Secret != nil {
-					key = c.o.FirstSticky
+				key := NewKey(ring)
+				if kind == StickyRing && c.o.InitialStickyKey.Secret != nil {
+					key = c.o.InitialStickyKey
 				}
 				batch = append(batch, &CreateKey{Ring: kind, ID: key.ID, Secret: key.Secret})
 			}
 		}
 		return &batch
 	}
-	if later := (&SetTime{}); i.timely(later) && c.misdated(ctx, i) {
-		return later
+	if setTime := (&SetTime{}); i.allSupport(setTime) && c.shouldResetLogTime(ctx, i) {
+		return setTime
 	}
 	for kind := range ringCount {
 		if alone && kind >= GossipRing {
 			continue
 		}
 		ring := s.Ring(kind)
-		if change := ring.Due(kind, c.o.now(), c.appliedByAll(), FreshKey(ring)); change != nil && i.timely(change) {
+		if change := ring.NextChange(kind, c.o.now(), c.minAppliedIndex(), NewKey(ring)); change != nil && i.allSupport(change) {
 			return change
 		}
 	}
 	return nil
 }
 
-// FreshKey returns a new key for a ring: random, with an id that no key of the
-// ring has.
-func FreshKey(r Ring) Key {
+// NewKey returns a random key with an ID that r does not use.
+func NewKey(r Ring) Key {
 	id := uint16(1)
-	for r.find(id) >= 0 {
+	for r.indexByID(id) >= 0 {
 		id++
 	}
-	if n := len(r); n > 0 && r.find(r[n-1].ID+1) < 0 {
-		id = r[n-1].ID + 1 // ids come again as late as possible
+	if n := len(r); n > 0 && r.indexByID(r[n-1].ID+1) < 0 {
+		id = r[n-1].ID + 1 // reuse IDs as late as possible
 	}
-	return Key{ID: id, Secret: random(32)}
+	return Key{ID: id, Secret: randomBytes(32)}
 }
 
-func random(n int) []byte {
+func randomBytes(n int) []byte {
 	b := make([]byte, n)
-	_, _ = rand.Read(b) // it ends the process rather than fail
+	_, _ = rand.Read(b) // crashes the process instead of failing
 	return b
 }
 
-// appliedByAll returns the lowest index that a live node has applied.
-func (c *Consensus) appliedByAll() uint64 {
-	index := c.applied.served()
-	if c.o.Presence == nil {
+// minAppliedIndex returns the lowest applied index among the live nodes.
+func (c *Consensus) minAppliedIndex() uint64 {
+	index := c.applied.published()
+	if c.o.AliveNodes == nil {
 		return index
 	}
-	for id, at := range c.o.Presence() {
+	for id, at := range c.o.AliveNodes() {
 		if id != c.o.ID {
 			index = min(index, at)
 		}
@@ -154,43 +153,43 @@ func (c *Consensus) appliedByAll() uint64 {
 	return index
 }
 
-// sighting is since when a node is alive, or dead.
-type sighting struct {
+// liveness records whether a node is alive, and since when.
+type liveness struct {
 	alive bool
 	at    time.Time
 }
 
-// healthLog is what a leader remembers of who was there.
-type healthLog struct{ since map[NodeID]sighting }
+// healthTracker is the leader's record of node liveness.
+type healthTracker struct{ since map[NodeID]liveness }
 
-// look notes who is there now.
-func (a *healthLog) look(c *Consensus, i *instance) {
-	if c.o.Presence == nil {
+// update records which nodes are alive now.
+func (a *healthTracker) update(c *Consensus, i *instance) {
+	if c.o.AliveNodes == nil {
 		return
 	}
-	now, present, index := c.o.now(), c.o.Presence(), i.fsm.state().Index()
-	note := func(id NodeID) {
+	now, present, index := c.o.now(), c.o.AliveNodes(), i.fsm.state().Index()
+	track := func(id NodeID) {
 		applied, ok := present[id]
-		alive := ok && applied+lagLimit >= index || id == c.o.ID
+		alive := ok && applied+maxLag >= index || id == c.o.ID
 		if was, known := a.since[id]; !known || was.alive != alive {
-			a.since[id] = sighting{alive, now}
+			a.since[id] = liveness{alive, now}
 		}
 	}
 	for _, s := range i.servers() {
-		note(s.id)
+		track(s.id)
 	}
 	i.fsm.state().Nodes(func(id NodeID, n Node) {
 		if !n.Removed {
-			note(id)
+			track(id)
 		}
 	})
 }
 
-// of returns what is known of servers, sorted by id.
-func (a *healthLog) of(servers map[NodeID]server, leader NodeID, now time.Time) (list []ServerHealth) {
+// serverHealth returns the health of the servers, sorted by ID.
+func (a *healthTracker) serverHealth(servers map[NodeID]server, leader NodeID, now time.Time) (list []ServerHealth) {
 	for id, s := range servers {
 		n := ServerHealth{ID: id, Voter: s.voter, Leader: id == leader}
-		if was, looked := a.since[id]; looked { // else it has entered this moment
+		if was, tracked := a.since[id]; tracked { // otherwise it was added just now
 			n.Alive, n.For = was.alive, now.Sub(was.at)
 		}
 		list = append(list, n)
@@ -199,9 +198,9 @@ func (a *healthLog) of(servers map[NodeID]server, leader NodeID, now time.Time) 
 	return list
 }
 
-// nextVote takes the next step that makes the configuration of the log that of
-// the table of nodes, and then the next that gives or takes a vote.
-func (c *Consensus) nextVote(ctx context.Context, i *instance, seen *healthLog) (took bool, err error) {
+// reconcileMembership takes one step to bring the Raft configuration in line with the node table. If they already
+// match, it calls adjustVoters.
+func (c *Consensus) reconcileMembership(ctx context.Context, i *instance, health *healthTracker) (acted bool, err error) {
 	if c.o.Stream == nil {
 		return false, nil
 	}
@@ -212,17 +211,17 @@ func (c *Consensus) nextVote(ctx context.Context, i *instance, seen *healthLog) 
 		switch {
 		case !ok:
 		case n.Removed && s.id == c.o.ID:
-			return false, i.transfer() // who leads next removes it
+			return false, i.transferLeadership() // the next leader will remove this node
 		case n.Removed:
-			return true, i.remove(ctx, s.id)
+			return true, i.removeServer(ctx, s.id)
 		}
 	}
-	if next, due := nextPlace(state, i.servers()); due && state.Level() < levelClock {
-		return true, i.enter(ctx, next)
+	if next, due := nextAddrChange(state, i.servers()); due && state.Level() < levelClock {
+		return true, i.addServer(ctx, next)
 	}
 	missing := server{}
 	state.Nodes(func(id NodeID, n Node) {
-		// Who has not come back since a recovery has a log that may be another.
+		// Skip nodes that have not rejoined since a recovery: their logs may have diverged.
 		if _, in := servers[id]; !in && !n.Removed && n.Epoch == state.Cluster().Epoch {
 			missing = server{id: id, addr: n.Addr}
 		}
@@ -233,58 +232,59 @@ func (c *Consensus) nextVote(ctx context.Context, i *instance, seen *healthLog) 
 				missing.addr = string(missing.id)
 			}
 		}
-		return true, i.enter(ctx, missing)
+		return true, i.addServer(ctx, missing)
 	}
-	return c.vote(ctx, i, servers, seen)
+	return c.adjustVoters(ctx, i, servers, health)
 }
 
-// vote takes the next step that gives or takes a vote. Nodes that have not
-// announced themselves yet count as well: they are about to.
-func (c *Consensus) vote(ctx context.Context, i *instance, servers map[NodeID]server, seen *healthLog) (took bool, err error) {
-	if i.yielding.Load() > 0 {
+// adjustVoters promotes, demotes or removes one server, if needed. Servers that are not in the node table yet also
+// count, since they are about to register.
+func (c *Consensus) adjustVoters(ctx context.Context, i *instance, servers map[NodeID]server, health *healthTracker) (acted bool, err error) {
+	if i.steppingDown.Load() > 0 {
 		return false, nil
 	}
-	nodes := seen.of(servers, c.o.ID, c.o.now())
+	nodes := health.serverHealth(servers, c.o.ID, c.o.now())
 	c.leaving.mark(nodes, i.fsm.state())
-	step := NextStep(nodes)
+	step := NextVoterStep(nodes)
 	_, announced := i.fsm.state().Node(step.ID)
 	switch {
 	case step.Kind == StepPromote:
-		return true, i.enter(ctx, server{step.ID, servers[step.ID].addr, true})
+		return true, i.addServer(ctx, server{step.ID, servers[step.ID].addr, true})
 	case step.Kind == StepDemote:
-		return true, i.reconfigure(ctx, func(limit time.Duration) raft.IndexFuture {
-			return i.raft.DemoteVoter(raft.ServerID(step.ID), 0, limit)
+		return true, i.reconfigure(ctx, func(timeout time.Duration) raft.IndexFuture {
+			return i.raft.DemoteVoter(raft.ServerID(step.ID), 0, timeout)
 		})
 	case step.Kind == StepRemove && announced:
-		return true, i.agree(ctx, &RemoveNode{ID: step.ID})
+		return true, i.commitChange(ctx, &RemoveNode{ID: step.ID})
 	case step.Kind == StepRemove:
-		return true, i.remove(ctx, step.ID)
+		return true, i.removeServer(ctx, step.ID)
 	}
 	return false, nil
 }
 
-// enter puts a server into the configuration of the log, or changes it there. A
-// new one never begins as a voter: it would count for the quorum before it has
-// the log.
-func (i *instance) enter(ctx context.Context, s server) error {
-	return i.reconfigure(ctx, func(limit time.Duration) raft.IndexFuture {
+// addServer adds a server to the Raft configuration or updates it. A new server is never added as a voter, because it
+// would count toward the quorum before it has the log.
+func (i *instance) addServer(ctx context.Context, s server) error {
+	return i.reconfigure(ctx, func(timeout time.Duration) raft.IndexFuture {
 		if s.voter {
-			return i.raft.AddVoter(raft.ServerID(s.id), raft.ServerAddress(s.addr), 0, limit)
+			return i.raft.AddVoter(raft.ServerID(s.id), raft.ServerAddress(s.addr), 0, timeout)
 		}
-		return i.raft.AddNonvoter(raft.ServerID(s.id), raft.ServerAddress(s.addr), 0, limit)
+		return i.raft.AddNonvoter(raft.ServerID(s.id), raft.ServerAddress(s.addr), 0, timeout)
 	})
 }
 
-// reconfigure has the configuration of the log changed.
-func (i *instance) reconfigure(ctx context.Context, change func(limit time.Duration) raft.IndexFuture) error {
-	return i.futures.of(ctx, func() error { return change(i.o.Timeouts.Write).Error() })
+// reconfigure runs a Raft configuration change and waits for it.
+func (i *instance) reconfigure(ctx context.Context, change func(timeout time.Duration) raft.IndexFuture) error {
+	return i.futures.wait(ctx, func() error { return change(i.o.Timeouts.Write).Error() })
 }
 
-// remove takes a server out of the configuration of the log.
-func (i *instance) remove(ctx context.Context, id NodeID) error {
-	err := i.reconfigure(ctx, func(limit time.Duration) raft.IndexFuture { return i.raft.RemoveServer(raft.ServerID(id), 0, limit) })
+// removeServer removes a server from the Raft configuration.
+func (i *instance) removeServer(ctx context.Context, id NodeID) error {
+	err := i.reconfigure(ctx, func(timeout time.Duration) raft.IndexFuture {
+		return i.raft.RemoveServer(raft.ServerID(id), 0, timeout)
+	})
 	if err != nil {
-		return fmt.Errorf("%w: %w", errMaybe, err)
+		return fmt.Errorf("%w: %w", errOutcomeUnknown, err)
 	}
 	return nil
 }

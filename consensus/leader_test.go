@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// A planned change of the leader is hardly noticed by who writes meanwhile.
-func TestTransfer(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, inMemory)
+// A leadership transfer barely delays concurrent writes.
+func TestTransferBarelyDelaysWrites(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, inMemory)
 		for range 3 {
 			gap := w.transfer()
 			if gap > 200*time.Millisecond {
@@ -22,8 +22,7 @@ func TestTransfer(t *testing.T) {
 	})
 }
 
-// transfer has another node lead, and returns the longest that a write took
-// meanwhile, on a node that does not lead.
+// transfer transfers leadership, and returns the highest latency of a concurrent write on a follower.
 func (n *network) transfer() (gap time.Duration) {
 	n.t.Helper()
 	leader, others := n.leader()
@@ -44,23 +43,23 @@ func (n *network) transfer() (gap time.Duration) {
 				n.t.Errorf("%+v, %v", r, err)
 			}
 			gap = max(gap, time.Since(from))
-			<-time.After(250 * time.Microsecond) // a write of a test in its own time takes none
+			<-time.After(250 * time.Microsecond) // in fake time a write takes no time
 		}
 	})
 	<-time.After(20 * time.Millisecond)
-	if id, err := others[1].up().Transfer(n.t.Context()); err != nil || id != others[0].o.ID && id != others[1].o.ID {
+	if id, err := others[1].up().TransferLeadership(n.t.Context()); err != nil || id != others[0].o.ID && id != others[1].o.ID {
 		n.t.Errorf("%q leads, %v", id, err)
 	}
-	n.eventually("another leader", func() bool { return leader.up().Status().Part != PartLeader })
+	n.eventually("another leader", func() bool { return leader.up().Status().Part != RoleLeader })
 	<-time.After(20 * time.Millisecond)
 	end()
 	return gap
 }
 
-// A request that is repeated, anywhere, is answered and not done again.
-func TestRepeatedRequests(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, inMemory)
+// A request retried on any node gets its original result and is not applied again.
+func TestRetriesAreDeduplicated(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, inMemory)
 		cmd := addServer(1)
 		cmd.Request = NewRequestID()
 		want, err := w.all()[0].up().Propose(t.Context(), cmd)
@@ -76,7 +75,7 @@ func TestRepeatedRequests(t *testing.T) {
 			if err := node.up().WaitIndex(t.Context(), removed.Index); err != nil {
 				t.Fatal(err)
 			}
-			if r, err := node.up().Propose(t.Context(), cmd); err != nil || r != want || has(node.up().State(), 1) {
+			if r, err := node.up().Propose(t.Context(), cmd); err != nil || r != want || hasServer(node.up().State(), 1) {
 				t.Errorf("%s: %+v, %v", node.o.Name, r, err)
 			}
 			if r, ok := node.up().State().Result(cmd.Request); !ok || r != want {
@@ -86,16 +85,15 @@ func TestRepeatedRequests(t *testing.T) {
 	})
 }
 
-// Without a quorum nothing is changed, it is said at once who is missing, and
-// the state is served as it was.
+// Without a quorum, writes fail fast and name the missing voters, and the last state is still served.
 func TestNoQuorum(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, t.TempDir)
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, t.TempDir)
 		all := w.all()
 		if _, err := all[0].up().Propose(t.Context(), addServer(1)); err != nil {
 			t.Fatal(err)
 		}
-		w.eventually("the same state everywhere", w.equal)
+		w.eventually("the same state everywhere", w.statesEqual)
 		all[0].kill()
 		all[1].kill()
 		left := all[2].up()
@@ -109,10 +107,10 @@ func TestNoQuorum(t *testing.T) {
 		if _, err := left.ProposeWithin(t.Context(), addServer(2), 100*time.Millisecond); !errors.As(err, &none) {
 			t.Errorf("with patience: %v", err)
 		}
-		if _, err := left.Read(limit(t, 100*time.Millisecond)); !errors.As(err, &none) {
+		if _, err := left.Read(timeoutCtx(t, 100*time.Millisecond)); !errors.As(err, &none) {
 			t.Errorf("read: %v", err)
 		}
-		if s := left.Status(); !has(left.State(), 1) || s.Quorum() || s.Part != PartFollower {
+		if s := left.Status(); !hasServer(left.State(), 1) || s.HasQuorum() || s.Part != RoleFollower {
 			t.Errorf("%+v", s)
 		}
 		waiting := make(chan error, 1)
@@ -124,44 +122,44 @@ func TestNoQuorum(t *testing.T) {
 	})
 }
 
-// A leader that is cut off amid a write does not know what comes of it.
+// A leader that is partitioned during a write reports an unknown outcome.
 func TestOutcomeUnknown(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, inMemory)
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, inMemory)
 		leader, others := w.leader()
-		w.knowLeader(leader)
+		w.waitLeaderKnown(leader)
 		w.isolate(leader)
 		cmd := addServer(1)
 		cmd.Request = NewRequestID()
-		_, err := leader.up().Propose(limit(t, time.Second), cmd)
+		_, err := leader.up().Propose(timeoutCtx(t, time.Second), cmd)
 		var unknown *OutcomeUnknownError
 		if !errors.As(err, &unknown) || unknown.Request != cmd.Request {
 			t.Fatalf("%v", err)
 		}
-		if _, err := leader.up().Read(limit(t, time.Second)); err == nil {
+		if _, err := leader.up().Read(timeoutCtx(t, time.Second)); err == nil {
 			t.Error("a leader that is cut off reads")
 		}
-		// Asked again elsewhere, it is done once; the old leader learns of it.
+		// A retry on another node applies it once, and the old leader learns the result.
 		r, err := others[0].up().Propose(t.Context(), cmd)
 		if err != nil || r.Code != Accepted {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		w.heal(leader)
-		w.eventually("the same state everywhere", w.equal)
+		w.eventually("the same state everywhere", w.statesEqual)
 		if again, err := leader.up().Propose(t.Context(), cmd); err != nil || again != r {
 			t.Errorf("%+v, %v, not %+v", again, err, r)
 		}
 	})
 }
 
-// A node that cannot reach the leader writes and reads through another.
+// A node that cannot reach the leader writes and reads through a relay.
 func TestRelay(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, inMemory)
-		// The log, too, comes only to whom the leader reaches: so the one that is cut
-		// off from it must know the leader from before, as it does for a while.
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, inMemory)
+		// The log too reaches only nodes connected to the leader. So the partitioned node must know the leader from
+		// before, which it does for a while.
 		leader, others := w.leader()
-		w.knowLeader(leader)
+		w.waitLeaderKnown(leader)
 		far, id := others[0], leader.o.ID
 		e, _ := far.up().engine()
 		w.cut(far, leader)
@@ -169,19 +167,19 @@ func TestRelay(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m := message{Kind: askPropose, Entry: entry, Hops: 1}
+		m := rpcRequest{Kind: rpcPropose, Entry: entry, Hops: 1}
 		r, err := far.up().relay(t.Context(), e, id, m)
 		if err != nil || r.Result == nil || r.Result.Code != Accepted {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		m.Hops = maxHops
-		if _, err := others[1].up().try(t.Context(), m); !errors.Is(err, errNoLeader) {
+		if _, err := others[1].up().callLeaderOnce(t.Context(), m); !errors.Is(err, errNoLeader) {
 			t.Errorf("passed on for ever: %v", err)
 		}
 		if _, err := leader.up().Propose(t.Context(), addServer(2)); err != nil {
 			t.Errorf("the leader: %v", err)
 		}
-		<-time.After(10 * time.Second) // in which it has forgotten who leads
+		<-time.After(10 * time.Second) // long enough to forget the leader
 		if id, _ := far.up().Leader(); id != "" {
 			t.Errorf("it knows %s to lead", id)
 		}
@@ -189,26 +187,26 @@ func TestRelay(t *testing.T) {
 			t.Errorf("without a leader: %+v, %v", r, err)
 		}
 		w.heal(far)
-		w.eventually("the same state everywhere", w.equal)
+		w.eventually("the same state everywhere", w.statesEqual)
 	})
 }
 
-// An entry of a newer version stops the node that does not know it, with one
-// line, and no other. One that may be skipped is.
-func TestEntryOfANewerVersion(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, t.TempDir)
-		entry, err := seal(head{kind: 999, level: Level + 1, flags: flagSkippable}, []byte("{}"))
+// An entry from a newer version stops only the node that cannot decode it, with one log line. A skippable entry is
+// skipped.
+func TestEntryFromNewerVersion(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, t.TempDir)
+		entry, err := encodeEnvelope(envelopeHeader{kind: 999, level: Level + 1, flags: flagSkippable}, []byte("{}"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		leader, others := w.leader()
-		if _, err := leader.up().ask(t.Context(), message{Kind: askPropose, Entry: entry}, 10*time.Second); err != nil {
+		if _, err := leader.up().callLeader(t.Context(), rpcRequest{Kind: rpcPropose, Entry: entry}, 10*time.Second); err != nil {
 			t.Errorf("one that may be skipped: %v", err)
 		}
 		old := others[0]
 		old.stop()
-		old.o.decode = func(b []byte) (Command, error) { // as if the others were of a newer version
+		old.o.decode = func(b []byte) (Command, error) { // as if the others ran a newer version
 			c, err := Decode(b)
 			if _, ok := c.Change.(*AddServer); ok {
 				err = ErrNewer
@@ -216,7 +214,7 @@ func TestEntryOfANewerVersion(t *testing.T) {
 			return c, err
 		}
 		old.start()
-		w.settled()
+		w.waitStable()
 		if r, err := others[1].up().Propose(t.Context(), addServer(1)); err != nil || r.Code != Accepted {
 			t.Fatalf("%+v, %v", r, err)
 		}

@@ -9,29 +9,27 @@ import (
 	"time"
 )
 
-// LevelNotice is the level of lines about what is normal and yet of weight. It
-// lies between those of log/slog for information and for warnings.
+// LevelNotice is the log level for normal but significant events. It lies between slog.LevelInfo and slog.LevelWarn.
 const LevelNotice = slog.LevelInfo + 2
 
-// leaderLog tells the log, once each, that this node is a member of a cluster, who
-// leads, and that nobody does for so long that changes are refused. It is used
-// by one goroutine at a time.
-type leaderLog struct {
-	member bool      // it was told that there is a cluster
-	leader NodeID    // who was told to lead; empty: nobody was, or nobody does
-	since  time.Time // nobody leads; zero: somebody does
-	told   bool      // that nobody leads
+// leaderLogger logs each of these events once: this node is a cluster member, the leader has changed, and there has
+// been no leader for so long that changes are rejected. It is not safe for concurrent use.
+type leaderLogger struct {
+	loggedMember   bool      // cluster membership has been logged
+	leader         NodeID    // the last leader logged, or empty
+	noLeaderSince  time.Time // zero while there is a leader
+	loggedNoLeader bool      // the missing leader has been logged
 }
 
-// look tells what is new. It is called about once a second, and when the leader
-// or the table of nodes changes.
-func (h *leaderLog) look(c *Consensus) {
+// logChanges logs what has changed since the last call. It is called about once a second, and when the leader or the
+// node table changes.
+func (h *leaderLogger) logChanges(c *Consensus) {
 	s := c.State()
 	if c.o.Stream == nil || s.Cluster().ID == "" {
 		return
 	}
-	if !h.member {
-		h.member = true
+	if !h.loggedMember {
+		h.loggedMember = true
 		h.notice(c, "this node is a member of %q, whose id is %s", s.Cluster().Name, s.Cluster().ID)
 		if s.Cluster().Name != c.o.Cluster {
 			c.o.Log.Warn(fmt.Sprintf("cluster: the data folder is of cluster %q, and the configuration names %q: the nodes of neither let this one in", s.Cluster().Name, c.o.Cluster))
@@ -39,18 +37,18 @@ func (h *leaderLog) look(c *Consensus) {
 	}
 	id, _ := c.Leader()
 	if id == "" {
-		h.miss(c)
+		h.logNoLeader(c)
 		return
 	}
-	h.since = time.Time{}
-	if c.mended() {
+	h.noLeaderSince = time.Time{}
+	if c.clearProblem() {
 		h.notice(c, "this node takes part in Raft again")
 	}
 	n, known := s.Node(id)
-	if !known || id == h.leader && !h.told {
-		return // one that is not in the table yet will be, in a moment
+	if !known || id == h.leader && !h.loggedNoLeader {
+		return // a leader missing from the node table will be added shortly
 	}
-	h.leader, h.told = id, false
+	h.leader, h.loggedNoLeader = id, false
 	if id == c.o.ID {
 		h.notice(c, "this node is the leader")
 	} else {
@@ -58,59 +56,57 @@ func (h *leaderLog) look(c *Consensus) {
 	}
 }
 
-// miss tells of the want of a leader, when it lasts longer than changes wait for
-// one.
-func (h *leaderLog) miss(c *Consensus) {
+// logNoLeader logs a warning once there has been no leader for longer than the write timeout.
+func (h *leaderLogger) logNoLeader(c *Consensus) {
 	switch {
-	case h.since.IsZero():
-		h.since = time.Now()
-	case !h.told && time.Since(h.since) > c.o.Timeouts.Write:
-		h.told = true
+	case h.noLeaderSince.IsZero():
+		h.noLeaderSince = time.Now()
+	case !h.loggedNoLeader && time.Since(h.noLeaderSince) > c.o.Timeouts.Write:
+		h.loggedNoLeader = true
 		why := "all voters answer"
-		missing, voters := c.silent()
+		missing, voters := c.unresponsiveVoters()
 		if len(missing) > 0 {
-			why = fmt.Sprintf(`%d of %d voters are missing, or take no part in Raft: %s; "weir cluster members" tells more`, len(missing), voters, strings.Join(c.names(missing), ", "))
+			why = fmt.Sprintf(`%d of %d voters are missing, or take no part in Raft: %s; "weir cluster members" tells more`, len(missing), voters, strings.Join(c.nodeNames(missing), ", "))
 		}
 		c.o.Log.Warn(fmt.Sprintf("cluster: there is no leader: %s; changes are refused until there is one, and requests are served as before", why))
 	}
 }
 
-// silent returns the voters that do not answer now, which gossip may not have
-// noticed yet, or take no part in Raft, and how many voters there are.
-func (c *Consensus) silent() (missing []NodeID, voters int) {
+// unresponsiveVoters returns the voters that do not respond now or are not running Raft, and the total number of
+// voters. It queries them directly, since gossip may lag.
+func (c *Consensus) unresponsiveVoters() (missing []NodeID, voters int) {
 	all := c.Status().Voters
-	answered := map[NodeID]bool{c.o.ID: true}
-	for _, h := range c.greetings(c.ctx) {
-		answered[h.ID] = !h.Aside
+	responded := map[NodeID]bool{c.o.ID: true}
+	for _, h := range c.collectHellos(c.ctx) {
+		responded[h.ID] = !h.Aside
 	}
 	for _, id := range all {
-		if !answered[id] {
+		if !responded[id] {
 			missing = append(missing, id)
 		}
 	}
 	return missing, len(all)
 }
 
-// Indispensable tells, of a node without which there would be no quorum, which
-// other voters do not answer now; yes is false for all other nodes. It asks all
-// of them.
-func (c *Consensus) Indispensable(id NodeID) (missing []NodeID, yes bool) {
+// NeededForQuorum reports whether the cluster would have no quorum without id, and returns the other voters that do not
+// respond. It queries all of them. For a non-voter it returns nil, false.
+func (c *Consensus) NeededForQuorum(id NodeID) (missing []NodeID, needed bool) {
 	voters := c.Status().Voters
 	if !slices.Contains(voters, id) {
 		return nil, false
 	}
-	missing, _ = c.silent()
+	missing, _ = c.unresponsiveVoters()
 	missing = slices.DeleteFunc(missing, func(other NodeID) bool { return other == id })
 	others := len(voters) - 1
 	return missing, 2*(others-len(missing)) <= others
 }
 
-func (h *leaderLog) notice(c *Consensus, format string, args ...any) {
+func (h *leaderLogger) notice(c *Consensus, format string, args ...any) {
 	c.o.Log.Log(context.Background(), LevelNotice, "cluster: "+fmt.Sprintf(format, args...))
 }
 
-// names gives the names of nodes, and the id where there is no name.
-func (c *Consensus) names(ids []NodeID) (list []string) {
+// nodeNames returns the name of each node, or its ID if the name is unknown.
+func (c *Consensus) nodeNames(ids []NodeID) (list []string) {
 	s := c.State()
 	for _, id := range ids {
 		n, known := s.Node(id)

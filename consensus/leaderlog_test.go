@@ -8,56 +8,55 @@ import (
 	"time"
 )
 
-// The log of each node says once that there is a cluster, who leads, when nobody
-// does and who is missing, and who leads again.
-func TestHerald(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// Each node logs once its membership, the leader, the loss of the leader with the missing voters, and the next leader.
+func TestLeaderChangesAreLogged(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
-		for range 3 { // with folders: a node in memory that comes back has lost its log, and no vote
+		for range 3 { // on disk: a restarted in-memory node has lost its log and its vote
 			w.add(t.TempDir(), 3).o.Timeouts.Write = 300 * time.Millisecond
 		}
 		for _, node := range w.all() {
 			node.start()
 		}
-		w.settled()
+		w.waitStable()
 		leader, others := w.leader()
-		w.eventually("the leader says so", func() bool { return leader.says("cluster: this node is the leader") })
+		w.eventually("the leader says so", func() bool { return leader.hasLogged("cluster: this node is the leader") })
 		for _, node := range w.all() {
 			w.eventually("the cluster is named", func() bool {
-				return node.says(`this node is a member of \"shop\", whose id is ` + leader.up().State().Cluster().ID)
+				return node.hasLogged(`this node is a member of \"shop\", whose id is ` + leader.up().State().Cluster().ID)
 			})
 		}
 		left, other := others[0], others[1]
-		w.eventually("the leader is named", func() bool { return left.says(fmt.Sprintf(`node \"%s\" is the leader`, leader.o.Name)) })
+		w.eventually("the leader is named", func() bool { return left.hasLogged(fmt.Sprintf(`node \"%s\" is the leader`, leader.o.Name)) })
 		leader.stop()
 		other.stop()
-		w.eventually("nobody leads", func() bool { return left.lastSays("there is no leader") })
-		late := leaderLog{member: true, since: time.Now().Add(-time.Hour)} // nobody had gone yet when the node's own began to wait, perhaps
-		late.miss(left.up())
-		if !left.says("2 of 3 voters are missing, or take no part in Raft: ") || !late.told {
+		w.eventually("nobody leads", func() bool { return left.lastLeaderLineHas("there is no leader") })
+		late := leaderLogger{loggedMember: true, noLeaderSince: time.Now().Add(-time.Hour)} // the node's own logger may have started waiting before any node stopped
+		late.logNoLeader(left.up())
+		if !left.hasLogged("2 of 3 voters are missing, or take no part in Raft: ") || !late.loggedNoLeader {
 			t.Errorf("%q", left.lines())
 		}
-		before := left.count("there is no leader")
+		before := left.countLines("there is no leader")
 		for range 3 {
-			late.miss(left.up())
+			late.logNoLeader(left.up())
 		}
-		if again := left.count("there is no leader"); again != before {
+		if again := left.countLines("there is no leader"); again != before {
 			t.Errorf("said %d times again", again-before)
 		}
 		other.start()
-		w.eventually("one leads", func() bool { return left.lastSays("is the leader") })
+		w.eventually("one leads", func() bool { return left.lastLeaderLineHas("is the leader") })
 	})
 }
 
-// lines is what the node has logged.
+// lines returns the node's log lines.
 func (n *testNode) lines() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.log)
 }
 
-// count tells how many lines of a node's log have a text.
-func (n *testNode) count(text string) (lines int) {
+// countLines returns the number of log lines that contain text.
+func (n *testNode) countLines(text string) (lines int) {
 	for _, line := range n.lines() {
 		if strings.Contains(line, text) {
 			lines++
@@ -66,8 +65,8 @@ func (n *testNode) count(text string) (lines int) {
 	return lines
 }
 
-// lastSays reports whether the last line that tells of leading has a text.
-func (n *testNode) lastSays(text string) bool {
+// lastLeaderLineHas reports whether the last log line about the leader contains text.
+func (n *testNode) lastLeaderLineHas(text string) bool {
 	lines := n.lines()
 	for i := len(lines) - 1; i >= 0; i-- {
 		if strings.Contains(lines[i], "leader") {
@@ -77,17 +76,17 @@ func (n *testNode) lastSays(text string) bool {
 	return false
 }
 
-// A node whose configuration names another cluster than its data says so.
+// A node logs a warning if its configuration and its data name different clusters.
 func TestRenamedCluster(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		node := w.add(t.TempDir(), 1).start()
-		w.settled()
+		w.waitStable()
 		node.stop()
 		node.o.Cluster = "store"
 		node.start()
 		w.eventually("it says so", func() bool {
-			return node.says(`the data folder is of cluster \"shop\", and the configuration names \"store\"`)
+			return node.hasLogged(`the data folder is of cluster \"shop\", and the configuration names \"store\"`)
 		})
 	})
 }

@@ -5,22 +5,20 @@ import (
 	"strings"
 )
 
-// LevelError says that a change was not proposed, since some nodes run programs
-// that cannot read it: they would have to stop following the log. It may be tried
-// again when they are upgraded.
+// LevelError means that a change was not proposed because some nodes run binaries that cannot decode it and would have
+// to stop applying the log. The change can be retried after they are upgraded.
 type LevelError struct {
-	Level uint16   `json:"level"` // of the change
-	Older []string `json:"older"` // the names of these nodes
+	Level uint16   `json:"level"` // feature level of the change
+	Older []string `json:"older"` // names of the outdated nodes
 }
 
-// Error names the nodes.
+// Error returns a message that names the outdated nodes.
 func (e *LevelError) Error() string {
 	return fmt.Sprintf("a change of level %d is not understood yet by %s; nothing was changed, try again when all nodes run the newer version", e.Level, strings.Join(e.Older, ", "))
 }
 
-// Level returns the level of commands that is agreed on: the newest that all
-// nodes understand, without those that were removed; the first while there are
-// none.
+// Level returns the cluster's feature level: the highest that all nodes support, ignoring removed nodes. Without any
+// nodes it is the first level.
 func (s *State) Level() uint16 {
 	level := uint16(0)
 	for _, n := range s.nodes.All() {
@@ -31,8 +29,8 @@ func (s *State) Level() uint16 {
 	return max(level, levelFirst)
 }
 
-// Older returns the nodes that understand less than another one of the table.
-func (s *State) Older() (list []NodeID) {
+// OutdatedNodes returns the nodes whose feature level is lower than that of another node.
+func (s *State) OutdatedNodes() (list []NodeID) {
 	newest := uint16(0)
 	for _, n := range s.nodes.All() {
 		if !n.Removed {
@@ -47,9 +45,9 @@ func (s *State) Older() (list []NodeID) {
 	return list
 }
 
-// understands returns a *LevelError if some of the nodes, or of the servers of
-// the log that have not told yet what they understand, are below a level.
-func (s *State) understands(level uint16, servers []server) error {
+// checkLevel returns a *LevelError if a node does not support level. Servers that are not in the node table yet are
+// assumed to support only the first level.
+func (s *State) checkLevel(level uint16, servers []server) error {
 	e := &LevelError{Level: level}
 	if level > s.Level() {
 		for _, n := range s.nodes.All() {
@@ -59,7 +57,7 @@ func (s *State) understands(level uint16, servers []server) error {
 		}
 	}
 	for _, at := range servers {
-		if _, told := s.nodes.Get(at.id); !told && level > levelFirst {
+		if _, registered := s.nodes.Get(at.id); !registered && level > levelFirst {
 			e.Older = append(e.Older, string(at.id))
 		}
 	}
@@ -69,41 +67,38 @@ func (s *State) understands(level uint16, servers []server) error {
 	return e
 }
 
-// timely is State.understands of a command, as far as this node knows; who leads
-// looks again.
-func (c *Consensus) timely(cmd Command) error {
+// checkCommandLevel checks cmd against the local state. The leader checks it again.
+func (c *Consensus) checkCommandLevel(cmd Command) error {
 	level, err := c.o.kinds.level(cmd.Change)
 	if err != nil || cmd.Skippable || c.o.Stream == nil {
 		return err
 	}
-	return c.State().understands(level, nil)
+	return c.State().checkLevel(level, nil)
 }
 
-// understood is State.understands of a leader, which has to know all that was
-// agreed on before it. A node that is alone is the only one to understand.
-func (i *instance) understood(level uint16) error {
+// checkLevel is the leader's State.checkLevel. The leader must have applied all earlier terms first. A standalone node
+// always passes.
+func (i *instance) checkLevel(level uint16) error {
 	switch {
 	case i.o.Stream == nil || level <= levelFirst:
 		return nil
-	case i.ready.Load() != i.raft.CurrentTerm():
+	case i.readyTerm.Load() != i.raft.CurrentTerm():
 		return errNoLeader
 	}
-	return i.fsm.state().understands(level, i.servers())
+	return i.fsm.state().checkLevel(level, i.servers())
 }
 
-// timely reports whether all nodes understand a change of the leader itself. Others
-// wait until they do.
-func (i *instance) timely(c Change) bool {
+// allSupport reports whether all nodes support a change that the leader initiates. If not, the change is postponed.
+func (i *instance) allSupport(c Change) bool {
 	level, err := i.o.kinds.level(c)
-	return err == nil && i.understood(level) == nil
+	return err == nil && i.checkLevel(level) == nil
 }
 
-// admit looks at an entry before it comes into the log. Its errors are those of
-// understood, and that it is damaged.
-func (i *instance) admit(entry []byte) error {
-	h, _, err := open(entry)
+// checkEntry validates an entry before it is appended. It returns ErrDamaged or an error from checkLevel.
+func (i *instance) checkEntry(entry []byte) error {
+	h, _, err := decodeEnvelope(entry)
 	if err != nil || h.flags&flagSkippable != 0 {
 		return err
 	}
-	return i.understood(h.level)
+	return i.checkLevel(h.level)
 }

@@ -12,45 +12,45 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// newChange is a change of the next level, as a later program may have.
-type newChange struct{ MarkSeeded }
+// futureChange is a change of the next level, as a later version might define.
+type futureChange struct{ MarkSeeded }
 
-// nextKinds is what a later program understands.
-func nextKinds() kindTable { return append(kinds(), row[newChange](100, Level+1)) }
+// futureKinds returns the kinds that such a version supports.
+func futureKinds() kindTable { return append(kinds(), kindFor[futureChange](100, Level+1)) }
 
-func newCommand(upstream config.UpstreamKey) Command {
-	return Command{Actor: "test", Change: &newChange{MarkSeeded{Upstream: upstream}}}
+func futureCommand(upstream config.UpstreamKey) Command {
+	return Command{Actor: "test", Change: &futureChange{MarkSeeded{Upstream: upstream}}}
 }
 
 func TestLevels(t *testing.T) {
 	t.Parallel()
-	if kinds().newest() != Level {
-		t.Errorf("the newest kind has level %d, the program %d", kinds().newest(), Level)
+	if kinds().maxLevel() != Level {
+		t.Errorf("the newest kind has level %d, the program %d", kinds().maxLevel(), Level)
 	}
 	text, err := os.ReadFile("../docs/formats.md")
 	if err != nil || !strings.Contains(string(text), fmt.Sprintf("\n| %d | ", Level)) {
 		t.Errorf("docs/formats.md does not tell of level %d, %v", Level, err)
 	}
-	v := nextKinds()
+	v := futureKinds()
 	for _, c := range []struct {
 		change Change
 		want   uint16
 	}{
 		{&RaiseEpoch{}, levelFirst},
-		{&newChange{}, Level + 1},
-		{&Batch{&RaiseEpoch{}, &newChange{}}, Level + 1},
+		{&futureChange{}, Level + 1},
+		{&Batch{&RaiseEpoch{}, &futureChange{}}, Level + 1},
 	} {
 		if level, err := v.level(c.change); err != nil || level != c.want {
 			t.Errorf("%T has level %d, %v", c.change, level, err)
 		}
 	}
-	if _, err := kinds().level(&Batch{&newChange{}}); err == nil {
+	if _, err := kinds().level(&Batch{&futureChange{}}); err == nil {
 		t.Error("an older program knows the level of a newer kind")
 	}
 }
 
-// The level that is agreed on is the lowest of the nodes that are there.
-func TestAgreedLevel(t *testing.T) {
+// The cluster's level is the lowest among its members.
+func TestClusterLevel(t *testing.T) {
 	t.Parallel()
 	s := &State{}
 	table := func(levels ...uint16) *State {
@@ -76,43 +76,43 @@ func TestAgreedLevel(t *testing.T) {
 		{table(3, 4), 3, nil},
 	} {
 		var e *LevelError
-		errors.As(c.state.understands(3, nil), &e)
+		errors.As(c.state.checkLevel(3, nil), &e)
 		if c.state.Level() != c.agree || (e == nil) != (c.older == nil) || e != nil && !slices.Equal(e.Older, c.older) {
 			t.Errorf("level %d, older %+v; want %d, %q", c.state.Level(), e, c.agree, c.older)
 		}
 	}
-	if got := fmt.Sprintf("%.1s", table(2, 3, 1).Older()); got != "[a c]" {
+	if got := fmt.Sprintf("%.1s", table(2, 3, 1).OutdatedNodes()); got != "[a c]" {
 		t.Errorf("older than another are %s", got)
 	}
-	if err := table(3).understands(3, []server{{id: "x"}}); err == nil {
+	if err := table(3).checkLevel(3, []server{{id: "x"}}); err == nil {
 		t.Error("a server that has not told its level counts for nothing")
 	}
 }
 
-// While a node of the cluster is older, a newer command comes into no log: who
-// proposes it is told, whoever leads. As soon as the node is upgraded it is taken.
+// While any node is outdated, a newer command is rejected before it reaches the log, whichever node leads. It is
+// accepted once that node is upgraded.
 func TestNewerCommandsWaitForOlderNodes(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		for i := range 3 {
 			node := w.add(t.TempDir(), 3)
 			if i > 0 {
-				node.o.kinds = nextKinds()
+				node.o.kinds = futureKinds()
 			}
 			node.start()
 		}
-		w.settled()
+		w.waitStable()
 		old := w.all()[0]
 		for _, leads := range w.all() {
-			w.have(leads)
+			w.makeLeader(leads)
 			for _, asked := range w.all()[1:] {
-				_, err := asked.up().Propose(t.Context(), newCommand("app"))
+				_, err := asked.up().Propose(t.Context(), futureCommand("app"))
 				if e := (*LevelError)(nil); !errors.As(err, &e) || !slices.Equal(e.Older, []string{old.o.Name}) {
 					t.Errorf("%s: %v", asked.o.Name, err)
 				}
-				// What the node asked would not know, the leader does.
-				entry, _ := nextKinds().encode(&Command{Change: &newChange{}})
-				_, err = asked.up().ask(t.Context(), message{Kind: askPropose, Entry: entry}, time.Second)
+				// The leader also checks, in case the proposing node does not know.
+				entry, _ := futureKinds().encode(&Command{Change: &futureChange{}})
+				_, err = asked.up().callLeader(t.Context(), rpcRequest{Kind: rpcPropose, Entry: entry}, time.Second)
 				if e := (*LevelError)(nil); !errors.As(err, &e) || !strings.Contains(err.Error(), old.o.Name) {
 					t.Errorf("%s, while %s leads: %v", asked.o.Name, leads.o.Name, err)
 				}
@@ -121,30 +121,30 @@ func TestNewerCommandsWaitForOlderNodes(t *testing.T) {
 				}
 			}
 		}
-		w.eventually("the same state everywhere", w.equal)
+		w.eventually("the same state everywhere", w.statesEqual)
 		if why := old.up().Status().Stopped; why != "" {
 			t.Errorf("a newer command came into the log: %s", why)
 		}
 		old.stop()
-		old.o.kinds = nextKinds()
+		old.o.kinds = futureKinds()
 		old.start()
 		w.eventually("a newer command is taken", func() bool {
-			r, err := old.up().Propose(t.Context(), newCommand("app"))
+			r, err := old.up().Propose(t.Context(), futureCommand("app"))
 			return err == nil && r.Code == Accepted
 		})
-		w.eventually("the same state everywhere", w.equal)
+		w.eventually("the same state everywhere", w.statesEqual)
 		if e, _ := old.up().State().Upstream("app"); !e.Seeded || old.up().State().Level() != Level+1 {
 			t.Errorf("level %d, %+v", old.up().State().Level(), e)
 		}
 	})
 }
 
-// What the leader itself wants waits, too, and keeps nothing else waiting.
+// The leader's own changes also wait for upgrades, without blocking other changes.
 func TestTheLeaderWaitsForOlderNodes(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		next := kinds()
 		for i := range next {
-			if next[i].number == kindActivateKey { // as if it were new
+			if next[i].number == kindActivateKey { // pretend that it is new
 				next[i].level = Level + 1
 			}
 		}
@@ -156,10 +156,10 @@ func TestTheLeaderWaitsForOlderNodes(t *testing.T) {
 			}
 			node.start()
 		}
-		w.settled()
+		w.waitStable()
 		old, leader := w.all()[0], w.all()[1]
-		w.have(leader)
-		key := FreshKey(leader.up().State().Ring(StickyRing))
+		w.makeLeader(leader)
+		key := NewKey(leader.up().State().Ring(StickyRing))
 		if r, err := leader.up().Propose(t.Context(), Command{Change: &CreateKey{Ring: StickyRing, ID: key.ID, Secret: key.Secret}}); err != nil || r.Code != Accepted {
 			t.Fatalf("%+v, %v", r, err)
 		}
@@ -182,15 +182,15 @@ func TestTheLeaderWaitsForOlderNodes(t *testing.T) {
 	})
 }
 
-// have has a node lead.
-func (n *network) have(node *testNode) {
+// makeLeader transfers leadership until node is the leader.
+func (n *network) makeLeader(node *testNode) {
 	n.t.Helper()
 	n.eventually(node.o.Name+" leads", func() bool {
 		leader, _ := n.leader()
 		if leader == node && node.up().State().Index() > 0 {
 			return true
 		}
-		_, _ = leader.up().Transfer(n.t.Context()) // else again
+		_, _ = leader.up().TransferLeadership(n.t.Context()) // retried on failure
 		return false
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// The history of one server, as clients see it: what they did, what came of it.
+// The input and output of a client operation on one server.
 type (
 	call struct {
 		server ServerID
@@ -22,13 +22,13 @@ type (
 	}
 	outcome struct {
 		code    Code
-		weight  int // that was read; 0: there is no such server
+		weight  int // the weight read, or 0 if the server does not exist
 		unknown bool
 	}
 )
 
-// serverModel is what one server should do. Its state is the weight, 0 while it
-// is not there.
+// serverModel returns the sequential specification of one server. Its state is the weight, or 0 while the server does
+// not exist.
 func serverModel() porcupine.Model {
 	return porcupine.Model{
 		Partition: func(all []porcupine.Operation) [][]porcupine.Operation {
@@ -64,9 +64,9 @@ func serverModel() porcupine.Model {
 	}
 }
 
-// history collects what clients see.
+// history records client operations for the linearizability check.
 type history struct {
-	clock atomic.Int64 // how many calls and returns there were
+	clock atomic.Int64 // logical clock, incremented on each call and return
 	mu    sync.Mutex
 	ops   []porcupine.Operation
 }
@@ -76,7 +76,7 @@ func (h *history) add(client int, in call, from int64, out outcome) {
 	defer h.mu.Unlock()
 	o := porcupine.Operation{ClientId: client, Input: in, Call: from, Output: out, Return: h.clock.Add(1)}
 	if out.unknown {
-		o.Return = math.MaxInt64 // it may happen at any time
+		o.Return = math.MaxInt64 // it may take effect at any later time
 	}
 	h.ops = append(h.ops, o)
 }
@@ -92,7 +92,7 @@ func (in call) change() Change {
 	return &RemoveServer{at}
 }
 
-// do has one client do one thing, on a node that is up.
+// do performs and records one client operation on a running node.
 func (h *history) do(t *testing.T, client int, node *testNode, in call) {
 	from := h.clock.Add(1)
 	c := node.up()
@@ -116,21 +116,20 @@ func (h *history) do(t *testing.T, client int, node *testNode, in call) {
 	h.add(client, in, from, outcome{code: r.Code, unknown: err != nil})
 }
 
-// clients is how many there are at once.
-const clients = 200
+// numClients is the number of concurrent clients.
+const numClients = 200
 
-// The leader dies amid 200 clients that change the members of an upstream, and
-// others that read: nobody sees an error, and what they see is the history of
-// one server after the other.
+// The leader is killed while 200 clients change an upstream's servers and others read. No client sees an error, and
+// each server's history is linearizable.
 func TestNothingIsLostWhenTheLeaderDies(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		for _, nodes := range []int{3, 5} {
-			w := cluster(t, nodes, inMemory)
+			w := startCluster(t, nodes, inMemory)
 			leader, others := w.leader()
 			h := &history{}
 			var running, amid sync.WaitGroup
-			amid.Add(clients)
-			for client := range clients {
+			amid.Add(numClients)
+			for client := range numClients {
 				running.Go(func() {
 					kinds := []string{"add", "edit", "remove", "read", "edit"}
 					for step := range 3 {
@@ -148,16 +147,15 @@ func TestNothingIsLostWhenTheLeaderDies(t *testing.T) {
 			if got := porcupine.CheckOperationsTimeout(serverModel(), h.ops, 30*time.Second); got != porcupine.Ok {
 				t.Errorf("%d nodes: the history of %d operations is %v", nodes, len(h.ops), got)
 			}
-			h.present(t, others)
-			leader.start() // it comes back and follows
-			w.eventually("the same state everywhere", func() bool { return w.equal() })
+			h.checkModelDetectsLoss(t, others)
+			leader.start() // it rejoins as a follower
+			w.eventually("the same state everywhere", func() bool { return w.statesEqual() })
 		}
 	})
 }
 
-// present checks that the model can fail: a history in which a write that was
-// acknowledged is missing.
-func (h *history) present(t *testing.T, nodes []*testNode) {
+// checkModelDetectsLoss checks that the model rejects a history in which an acknowledged write is lost.
+func (h *history) checkModelDetectsLoss(t *testing.T, nodes []*testNode) {
 	t.Helper()
 	lost := append([]porcupine.Operation(nil), h.ops...)
 	now := h.clock.Add(1)
@@ -175,8 +173,8 @@ func (h *history) present(t *testing.T, nodes []*testNode) {
 	}
 }
 
-// equal reports whether all nodes that are up have the same state, byte for byte.
-func (n *network) equal() bool {
+// statesEqual reports whether all running nodes have byte-identical states.
+func (n *network) statesEqual() bool {
 	var first []byte
 	for _, node := range n.all() {
 		c := node.up()

@@ -7,27 +7,27 @@ import (
 	"time"
 )
 
-// handshakes are those of nodes that share a processor. A node has one with each that it calls for the first time; one that
-// is broken off has taken its time all the same.
+// handshakes simulates TLS handshakes on a shared CPU. Each pair of nodes needs one before its first call, and an
+// aborted handshake still uses CPU time.
 type handshakes struct {
-	processor chan struct{}
-	mu        sync.Mutex
-	done      map[[2]*testNode]bool
-	begun     int
+	cpu   chan struct{}
+	mu    sync.Mutex
+	done  map[[2]*testNode]bool
+	begun int
 }
 
-// pass has a handshake if there was none, and reports whether it came to its end.
-func (h *handshakes) pass(ctx context.Context, ends [2]*testNode) bool {
+// perform runs a handshake unless one has succeeded before, and reports whether it completed.
+func (h *handshakes) perform(ctx context.Context, ends [2]*testNode) bool {
 	h.mu.Lock()
 	done := h.done[ends]
 	if !done {
 		h.begun++
 	}
 	h.mu.Unlock()
-	for step := 0; step < 5 && !done; step++ { // all that are under way get on
-		h.processor <- struct{}{}
+	for step := 0; step < 5 && !done; step++ { // interleave with the other handshakes
+		h.cpu <- struct{}{}
 		<-time.After(time.Millisecond)
-		<-h.processor
+		<-h.cpu
 		if ctx.Err() != nil {
 			return false
 		}
@@ -38,12 +38,12 @@ func (h *handshakes) pass(ctx context.Context, ends [2]*testNode) bool {
 	return true
 }
 
-// Many nodes that start at the same moment on a machine that is too small for it become one cluster soon.
+// Many nodes that start simultaneously on an overloaded machine still form one cluster quickly.
 func TestManyStartAtOnce(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		const nodes = 30
 		w := newNetwork(t)
-		w.busy = &handshakes{processor: make(chan struct{}, 1), done: map[[2]*testNode]bool{}}
+		w.busy = &handshakes{cpu: make(chan struct{}, 1), done: map[[2]*testNode]bool{}}
 		for range nodes {
 			w.add("", 3).o.Timeouts = Timeouts{}
 		}
@@ -51,7 +51,7 @@ func TestManyStartAtOnce(t *testing.T) {
 			node.start()
 		}
 		began := time.Now()
-		w.settled()
+		w.waitStable()
 		t.Logf("one cluster after %s and %d handshakes", time.Since(began), w.busy.begun)
 	})
 }

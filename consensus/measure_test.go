@@ -9,16 +9,16 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// p99 returns the 99th percentile, and the worst.
+// p99 returns the 99th percentile and the maximum.
 func p99(times []time.Duration) (nearly, worst time.Duration) {
 	slices.Sort(times)
 	return times[(len(times)*99-1)/100].Round(100 * time.Microsecond), times[len(times)-1].Round(100 * time.Microsecond)
 }
 
-func TestMeasureForming(t *testing.T) {
-	program.Measure(t)
+func TestMeasureBootstrap(t *testing.T) {
+	program.SkipUnlessMeasuring(t)
 	const trials = 100
-	nearly, worst := p99(formings(t, trials, Timeouts{}))
+	nearly, worst := p99(timeBootstraps(t, trials, Timeouts{}))
 	if nearly > 5*time.Second {
 		t.Errorf("forming: p99 %v", nearly)
 	}
@@ -26,9 +26,9 @@ func TestMeasureForming(t *testing.T) {
 }
 
 func TestMeasureTransfer(t *testing.T) {
-	program.Measure(t)
+	program.SkipUnlessMeasuring(t)
 	const trials = 100
-	w := slow(t)
+	w := defaultTimeoutCluster(t)
 	var gaps []time.Duration
 	for range trials {
 		gaps = append(gaps, w.transfer())
@@ -41,9 +41,9 @@ func TestMeasureTransfer(t *testing.T) {
 }
 
 func TestMeasureKilledLeader(t *testing.T) {
-	program.Measure(t)
+	program.SkipUnlessMeasuring(t)
 	const trials = 30
-	w := slow(t)
+	w := defaultTimeoutCluster(t)
 	var gaps []time.Duration
 	for trial := range trials {
 		leader, others := w.leader()
@@ -56,7 +56,7 @@ func TestMeasureKilledLeader(t *testing.T) {
 		gaps = append(gaps, time.Since(from))
 		dead.Wait()
 		leader.start()
-		w.settled()
+		w.waitStable()
 	}
 	nearly, worst := p99(gaps)
 	if nearly > 3200*time.Millisecond {
@@ -65,8 +65,8 @@ func TestMeasureKilledLeader(t *testing.T) {
 	t.Logf("a write that begins when the leader is killed: p99 %v, worst %v; no error", nearly, worst)
 }
 
-// slow is three nodes with the default timeouts, on disk.
-func slow(t *testing.T) *network {
+// defaultTimeoutCluster returns three on-disk nodes with the default timeouts.
+func defaultTimeoutCluster(t *testing.T) *network {
 	t.Helper()
 	w := newNetwork(t)
 	for range 3 {
@@ -75,6 +75,6 @@ func slow(t *testing.T) *network {
 	for _, node := range w.all() {
 		node.start()
 	}
-	w.settled()
+	w.waitStable()
 	return w
 }

@@ -6,46 +6,43 @@ import (
 	"encoding/base64"
 )
 
-// NodeID names a node for as long as it keeps its data: 16 random bytes in
-// hexadecimal.
+// NodeID identifies a node for as long as it keeps its data directory. It is 16 random bytes in hexadecimal.
 type NodeID string
 
-// Node is a row of the table of nodes.
+// Node is an entry of the node table.
 type Node struct {
 	Name      string `json:"name"`
-	PublicKey []byte `json:"public_key"` // Ed25519; pinned when the node joined first
-	Addr      string `json:"addr"`       // where its peers reach it, host:port
-	// Boot counts the starts of the node, and Run tells two starts with one
-	// number apart. A number that was there already means data that was rolled
-	// back, with which a node could vote twice.
+	PublicKey []byte `json:"public_key"` // Ed25519; pinned at the first join
+	Addr      string `json:"addr"`       // host:port at which other nodes reach it
+	// Boot counts the node's starts, and Run distinguishes two starts with the same count. A repeated count means that
+	// the data was rolled back, which could let the node vote twice.
 	Boot     uint64 `json:"boot"`
 	Run      uint64 `json:"run"`
-	Level    uint16 `json:"level"`  // the newest command that it understands
-	Joined   uint64 `json:"joined"` // index of its first join
+	Level    uint16 `json:"level"`  // highest feature level that it supports
+	Joined   uint64 `json:"joined"` // log index of its first join
 	Modified uint64 `json:"modified"`
-	Epoch    uint32 `json:"epoch,omitempty"`   // of the cluster, at its last join
-	Removed  bool   `json:"removed,omitempty"` // shut out for good
+	Epoch    uint32 `json:"epoch,omitempty"`   // cluster epoch at its last join
+	Removed  bool   `json:"removed,omitempty"` // permanently removed from the cluster
 }
 
-// Nodes calls f with every node that ever joined, sorted by id.
+// Nodes calls f for every node that ever joined, sorted by ID.
 func (s *State) Nodes(f func(NodeID, Node)) {
 	for id, n := range s.nodes.All() {
 		f(id, *n)
 	}
 }
 
-// Node returns the row of a node.
+// Node returns the node with the given ID.
 func (s *State) Node(id NodeID) (Node, bool) { return s.nodes.Get(id) }
 
-// Admits tells whether a peer may speak for a node: it is in the table, was
-// not removed, and has the key it joined with.
+// Admits reports whether id is in the node table, has not been removed, and joined with publicKey.
 func (s *State) Admits(id NodeID, publicKey []byte) bool {
 	n, ok := s.nodes.Get(id)
 	return ok && !n.Removed && bytes.Equal(n.PublicKey, publicKey)
 }
 
-// Owner returns the node that has a name.
-func (s *State) Owner(name string) (NodeID, bool) {
+// NodeByName returns the ID of the member with the given name.
+func (s *State) NodeByName(name string) (NodeID, bool) {
 	for id, n := range s.nodes.All() {
 		if n.Name == name && !n.Removed {
 			return id, true
@@ -54,8 +51,8 @@ func (s *State) Owner(name string) (NodeID, bool) {
 	return "", false
 }
 
-// present counts the nodes that were not removed.
-func (s *State) present() int {
+// memberCount returns the number of nodes that have not been removed.
+func (s *State) memberCount() int {
 	n := 0
 	for _, node := range s.nodes.All() {
 		if !node.Removed {
@@ -65,8 +62,8 @@ func (s *State) present() int {
 	return n
 }
 
-// JoinNode enters a node into the table, or tells of its next start. The key
-// that a node, and its name, joined with first is theirs for good.
+// JoinNode adds a node to the node table or records its restart. A node is permanently bound to the key that it first
+// joined with.
 type JoinNode struct {
 	ID        NodeID `json:"id"`
 	Name      string `json:"name"`
@@ -81,7 +78,7 @@ func (j *JoinNode) apply(d *draft) *refusal {
 	if !isID(string(j.ID)) || j.Name == "" || j.Addr == "" || len(j.PublicKey) != ed25519.PublicKeySize {
 		return refuse(Invalid, "a node has an id, a name, an address and an Ed25519 key")
 	}
-	if r := j.stranger(d); r != nil {
+	if r := j.checkIdentity(d); r != nil {
 		return r
 	}
 	next := Node{Name: j.Name, PublicKey: bytes.Clone(j.PublicKey), Addr: j.Addr, Boot: j.Boot, Run: j.Run, Level: j.Level, Joined: d.index, Modified: d.index, Epoch: d.cluster.Epoch}
@@ -95,9 +92,8 @@ func (j *JoinNode) apply(d *draft) *refusal {
 	return nil
 }
 
-// stranger refuses who takes another node's id, name or key, and who was
-// removed.
-func (j *JoinNode) stranger(d *draft) *refusal {
+// checkIdentity rejects a removed node, and one that uses another node's ID, name or key.
+func (j *JoinNode) checkIdentity(d *draft) *refusal {
 	for id, n := range d.nodes.All() {
 		sameID, sameKey := id == j.ID, bytes.Equal(n.PublicKey, j.PublicKey)
 		switch {
@@ -114,7 +110,7 @@ func (j *JoinNode) stranger(d *draft) *refusal {
 	return nil
 }
 
-// RemoveNode shuts a node out for good. Its name is free for another.
+// RemoveNode permanently removes a node. Its name can then be reused.
 type RemoveNode struct {
 	ID NodeID `json:"id"`
 }

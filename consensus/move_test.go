@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// moved stops all nodes, and starts them at other addresses.
-func (n *network) moved(where func(i int) string) {
+// restartAt stops all nodes and restarts them at new addresses.
+func (n *network) restartAt(where func(i int) string) {
 	for _, node := range n.all() {
 		node.stop()
 	}
@@ -21,32 +21,30 @@ func (n *network) moved(where func(i int) string) {
 	for _, node := range n.all() {
 		node.start()
 	}
-	n.settled()
+	n.waitStable()
 }
 
-// All nodes come back at once with other addresses, even with those of each other:
-// they ask for votes where the nodes are now.
-func TestAllNodesMove(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, t.TempDir)
-		w.all()[0].write(t, 1, 1)
-		w.moved(func(i int) string { return fmt.Sprintf("10.9.9.%d:7946", i+1) })
-		w.all()[1].write(t, 2, 1)
-		w.moved(func(i int) string { return fmt.Sprintf("10.9.9.%d:7946", (i+1)%3+1) })
-		w.all()[2].write(t, 3, 1)
-		w.eventually("all have it", func() bool { return w.equal() && has(w.all()[0].up().State(), 3) })
+// All nodes restart at once with new addresses, even each other's. Vote requests go to the current addresses.
+func TestAllAddressesChange(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, t.TempDir)
+		w.all()[0].addServers(t, 1, 1)
+		w.restartAt(func(i int) string { return fmt.Sprintf("10.9.9.%d:7946", i+1) })
+		w.all()[1].addServers(t, 2, 1)
+		w.restartAt(func(i int) string { return fmt.Sprintf("10.9.9.%d:7946", (i+1)%3+1) })
+		w.all()[2].addServers(t, 3, 1)
+		w.eventually("all have it", func() bool { return w.statesEqual() && hasServer(w.all()[0].up().State(), 3) })
 	})
 }
 
-// The log comes to have nodes where they are, in single steps in which no two are at one
-// address, whoever took whose.
-func TestNextPlace(t *testing.T) {
+// The Raft configuration converges to the node table in single steps, and never has duplicate addresses.
+func TestNextAddrChange(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ log, table, want string }{ // the address of each, in the order in which they came there
+	for _, c := range []struct{ log, table, want string }{ // each node's address, in order of registration
 		{"1 2 3", "1 2 3", "1 2 3"},
 		{"1 2 3", "4 5 6", "4 5 6"},
 		{"1 2 3", "2 3 1", "2 3 1"},
-		{"1 2 3", "1 3 3", "1 b 3"}, // the last is there, and the one before nowhere
+		{"1 2 3", "1 3 3", "1 b 3"}, // the last node gets the address, the earlier one a dummy
 	} {
 		s, log := &State{}, []server{}
 		for i, addr := range strings.Fields(c.table) {
@@ -55,7 +53,7 @@ func TestNextPlace(t *testing.T) {
 			log = append(log, server{id, strings.Fields(c.log)[i], i > 0})
 		}
 		for range 2 * len(log) {
-			next, due := nextPlace(s, log)
+			next, due := nextAddrChange(s, log)
 			if !due {
 				break
 			}
@@ -73,36 +71,35 @@ func TestNextPlace(t *testing.T) {
 	}
 }
 
-// A new node takes the address of a dead one, and its vote in time, though the dead
-// one was not removed. What was for the dead one does not count for it.
+// A new node takes over the address of a dead node that was not removed, and eventually its vote. Requests meant for
+// the dead node do not count for the new one.
 func TestNewNodeAtAnOldAddress(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, t.TempDir)
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, t.TempDir)
 		dead := w.all()[2]
 		dead.kill()
 		next := w.add(t.TempDir(), 3)
 		next.addr, next.o.Addr = dead.addr, dead.addr
 		next.start()
-		w.settled()
-		w.all()[0].write(t, 1, 1)
-		w.eventually("it has it", w.equal)
+		w.waitStable()
+		w.all()[0].addServers(t, 1, 1)
+		w.eventually("it has it", w.statesEqual)
 		if s := w.all()[0].up().Status(); len(s.Voters) != 3 || len(s.Missing) != 1 {
 			t.Errorf("%+v", s)
 		}
 		<-time.After(replaceAfter)
-		w.eventually("it votes", func() bool { return next.up().Status().Part != PartNonVoter })
+		w.eventually("it votes", func() bool { return next.up().Status().Part != RoleNonVoter })
 	})
 }
 
-// Nodes that were killed when their cluster had just been formed know which it is,
-// so that one of them can be made a quorum by itself.
-func TestRecoverAYoungCluster(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, t.TempDir)
+// Nodes killed right after bootstrap still know their cluster ID, so that one of them can be recovered.
+func TestRecoverNewlyFormedCluster(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, t.TempDir)
 		id := w.all()[0].up().State().Cluster().ID
 		for _, node := range w.all() {
 			node.kill()
-			if err := os.Remove(filepath.Join(node.o.Dir, imageFile)); err != nil { // it had no time to write one
+			if err := os.Remove(filepath.Join(node.o.Dir, lastGoodFile)); err != nil { // as if it had no time to save one
 				t.Fatal(err)
 			}
 		}
@@ -114,7 +111,7 @@ func TestRecoverAYoungCluster(t *testing.T) {
 		if err := left.Recover(id); err != nil {
 			t.Fatal(err)
 		}
-		w.all()[1].write(t, 1, 1)
+		w.all()[1].addServers(t, 1, 1)
 		if left.State().Cluster().ID != id {
 			t.Errorf("it is of cluster %+v", left.State().Cluster())
 		}

@@ -16,16 +16,15 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// network is several nodes in this process, connected in memory. What goes
-// between two of them can be cut. Tests have it in a time of their own, where a
-// machine that is busy makes nobody late: see inTime.
+// network connects in-process nodes in memory, and can partition them. Tests run it in fake time, so that a busy
+// machine causes no timeouts; see inFakeTime.
 type network struct {
 	t     *testing.T
 	mu    sync.Mutex
 	nodes []*testNode
 	cuts  map[[2]*testNode]bool
 	conns map[net.Conn][2]*testNode
-	busy  *handshakes // nil: calls take no time
+	busy  *handshakes // if nil, calls take no time
 }
 
 // testNode is one node, which may be down.
@@ -34,24 +33,23 @@ type testNode struct {
 	o    Options
 	addr string
 
-	mu     sync.Mutex
-	c      *Consensus // nil: it is down
-	shown  *State     // what OnState got last
-	log    []string
-	starts uint64
-	skips  int         // how often a snapshot came in the place of changes
-	left   bool        // gossip, which ends before agreement does
-	stream *testStream // of the last start
+	mu               sync.Mutex
+	c                *Consensus // nil while the node is down
+	published        *State     // the last state passed to OnState
+	log              []string
+	starts           uint64
+	snapshotInstalls int         // number of OnSnapshotInstall calls
+	left             bool        // it has left gossip, which stops before Raft
+	stream           *testStream // of the latest start
 }
 
-// quick are timeouts for tests. They leave room for a machine that is busy.
-func quick() Timeouts {
+// testTimeouts returns short timeouts, with some margin for a busy machine.
+func testTimeouts() Timeouts {
 	return Timeouts{Heartbeat: 250 * time.Millisecond, Lease: 200 * time.Millisecond, Tick: 50 * time.Millisecond, Retry: 50 * time.Millisecond, Write: 10 * time.Second}
 }
 
-// inTime runs a test in parallel to others, in a time that goes on only when
-// nothing is left to be done.
-func inTime(t *testing.T, test func(t *testing.T)) {
+// inFakeTime runs a parallel test in a synctest bubble.
+func inFakeTime(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, test)
@@ -59,7 +57,7 @@ func inTime(t *testing.T, test func(t *testing.T)) {
 
 func newNetwork(t *testing.T) *network {
 	t.Helper()
-	t.TempDir() // what is made first is removed last, when the nodes are down
+	t.TempDir() // cleanups run in reverse, so this is removed after the nodes stop
 	n := &network{t: t, cuts: map[[2]*testNode]bool{}, conns: map[net.Conn][2]*testNode{}}
 	t.Cleanup(func() {
 		var down sync.WaitGroup
@@ -71,27 +69,27 @@ func newNetwork(t *testing.T) *network {
 	return n
 }
 
-// add makes a node that is down.
+// add creates a node without starting it.
 func (n *network) add(dir string, expect int) *testNode {
 	n.t.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	i := len(n.nodes) + 1
 	node := &testNode{net: n}
-	node.o = Options{Dir: dir, ID: NodeID(fmt.Sprintf("%032x", i)), Name: fmt.Sprintf("lb%d", i), PublicKey: make([]byte, 32), Cluster: "shop", Expect: expect, Timeouts: quick()}
+	node.o = Options{Dir: dir, ID: NodeID(fmt.Sprintf("%032x", i)), Name: fmt.Sprintf("lb%d", i), PublicKey: make([]byte, 32), Cluster: "shop", Expect: expect, Timeouts: testTimeouts()}
 	node.o.PublicKey[0] = byte(i)
 	node.addr = fmt.Sprintf("10.0.0.%d:7946", i)
 	node.o.Addr = node.addr
-	node.o.Targets, node.o.Presence, node.o.Call = n.addresses, node.presence, node.call
-	node.o.Who = n.who
-	node.o.OnState = func(s *State) { node.mu.Lock(); node.shown = s; node.mu.Unlock() }
-	node.o.OnSkip = func() { node.mu.Lock(); node.skips++; node.mu.Unlock() }
+	node.o.Targets, node.o.AliveNodes, node.o.Call = n.addresses, node.aliveNodes, node.call
+	node.o.RemoteID = n.remoteID
+	node.o.OnState = func(s *State) { node.mu.Lock(); node.published = s; node.mu.Unlock() }
+	node.o.OnSnapshotInstall = func() { node.mu.Lock(); node.snapshotInstalls++; node.mu.Unlock() }
 	node.o.Log = slog.New(slog.NewTextHandler(node, nil))
 	n.nodes = append(n.nodes, node)
 	return node
 }
 
-// Write takes a line of the node's log.
+// Write records a line of the node's log.
 func (n *testNode) Write(line []byte) (int, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -112,8 +110,8 @@ func (n *network) addresses() (list []string) {
 	return list
 }
 
-// who tells which node is at the other end of a connection.
-func (n *network) who(c net.Conn) NodeID {
+// remoteID returns the node at the other end of a connection.
+func (n *network) remoteID(c net.Conn) NodeID {
 	for _, node := range n.all() {
 		if node.addr == c.RemoteAddr().String() && node.up() != nil {
 			return node.o.ID
@@ -143,8 +141,7 @@ func (n *testNode) start() *testNode {
 	return n
 }
 
-// stop closes a node. The others reach it until it is closed, and do not see it
-// any more.
+// stop shuts a node down gracefully. It leaves gossip first, and stays reachable until it is closed.
 func (n *testNode) stop() {
 	n.mu.Lock()
 	c := n.c
@@ -161,8 +158,8 @@ func (n *testNode) stop() {
 	n.mu.Unlock()
 }
 
-// kill ends a node as the end of its process does: its port is closed and its
-// connections break, and then ends what runs, of which nobody hears any more.
+// kill simulates a crash: it closes the node's port and connections first, so that the others see nothing of the
+// shutdown.
 func (n *testNode) kill() {
 	n.mu.Lock()
 	c := n.c
@@ -181,7 +178,7 @@ func (n *testNode) up() *Consensus {
 	return n.c
 }
 
-// isolate cuts a node off from all others; heal takes it back.
+// isolate partitions a node from all others; heal reverts that.
 func (n *network) isolate(node *testNode) {
 	for _, other := range n.all() {
 		n.cut(node, other)
@@ -195,7 +192,7 @@ func (n *network) cut(a, b *testNode) {
 	n.breakLocked(a, b)
 }
 
-// breakConns breaks the connections between two nodes, which may make new ones.
+// breakConns closes the connections between two nodes, which may reconnect.
 func (n *network) breakConns(a, b *testNode) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -221,7 +218,7 @@ func (n *network) heal(node *testNode) {
 	}
 }
 
-// reach returns the node at an address, if from can reach it.
+// reach returns the node at addr, if from can reach it.
 func (n *network) reach(from *testNode, addr string) (*testNode, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -244,7 +241,7 @@ func (n *testNode) hasLeft() bool {
 	return n.left
 }
 
-func (n *testNode) presence() map[NodeID]uint64 {
+func (n *testNode) aliveNodes() map[NodeID]uint64 {
 	m := map[NodeID]uint64{}
 	for _, other := range n.net.all() {
 		if to, err := n.net.reach(n, other.addr); err == nil {
@@ -259,23 +256,23 @@ func (n *testNode) presence() map[NodeID]uint64 {
 func (n *testNode) call(ctx context.Context, addr string, body []byte) ([]byte, error) {
 	to, err := n.net.reach(n, addr)
 	if err != nil {
-		return nil, &UndoneError{err}
+		return nil, &NotDeliveredError{err}
 	}
-	if n.net.busy != nil && !n.net.busy.pass(ctx, [2]*testNode{n, to}) {
-		return nil, &UndoneError{ctx.Err()}
+	if n.net.busy != nil && !n.net.busy.perform(ctx, [2]*testNode{n, to}) {
+		return nil, &NotDeliveredError{ctx.Err()}
 	}
 	c := to.up()
 	if c == nil {
-		return nil, &UndoneError{errors.New("it is down")}
+		return nil, &NotDeliveredError{errors.New("it is down")}
 	}
-	answer, err := c.Answer(ctx, n.o.ID, body)
+	answer, err := c.HandleRPC(ctx, n.o.ID, body)
 	if _, cut := n.net.reach(n, addr); cut != nil {
 		return nil, errors.New("the answer was lost")
 	}
 	return answer, err
 }
 
-// testStream is the Stream of one start of a node.
+// testStream is the Stream of one run of a node.
 type testStream struct {
 	node   *testNode
 	conns  chan net.Conn
@@ -323,7 +320,7 @@ func (s *testStream) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return here, nil
 }
 
-// eventually waits for ok, and fails with what the nodes say if it does not come.
+// eventually waits until ok returns true. On timeout it fails the test with the nodes' output.
 func (n *network) eventually(what string, ok func() bool) {
 	n.t.Helper()
 	deadline := time.Now().Add(20 * time.Second)
@@ -341,8 +338,8 @@ func (n *network) eventually(what string, ok func() bool) {
 	}
 }
 
-// cluster starts n nodes and waits until they are one, in which all vote.
-func cluster(t *testing.T, n int, dir func() string) *network {
+// startCluster starts n nodes and waits until they form one cluster in which all are voters.
+func startCluster(t *testing.T, n int, dir func() string) *network {
 	t.Helper()
 	w := newNetwork(t)
 	for range n {
@@ -351,14 +348,14 @@ func cluster(t *testing.T, n int, dir func() string) *network {
 	for _, node := range w.all() {
 		node.start()
 	}
-	w.settled()
+	w.waitStable()
 	return w
 }
 
 func inMemory() string { return "" }
 
-// settled waits until all nodes that are up know each other, and the leader.
-func (n *network) settled() {
+// waitStable waits until all running nodes know each other and the leader.
+func (n *network) waitStable() {
 	n.t.Helper()
 	n.eventually("one cluster", func() bool {
 		leaders := map[NodeID]bool{}
@@ -372,7 +369,7 @@ func (n *network) settled() {
 			leaders[id] = true
 			ids[c.State().Cluster().ID] = true
 			for _, other := range n.all() {
-				if _, known := c.State().Node(other.o.ID); other.up() != nil && !known || !c.known() {
+				if _, known := c.State().Node(other.o.ID); other.up() != nil && !known || !c.isRegistered() {
 					return false
 				}
 			}
@@ -381,7 +378,7 @@ func (n *network) settled() {
 	})
 }
 
-// leader returns the node that leads, and the others that are up.
+// leader returns the leader and the other running nodes.
 func (n *network) leader() (leader *testNode, others []*testNode) {
 	n.t.Helper()
 	n.eventually("a leader", func() bool {
@@ -390,7 +387,7 @@ func (n *network) leader() (leader *testNode, others []*testNode) {
 			c := node.up()
 			switch {
 			case c == nil:
-			case c.Status().Part == PartLeader:
+			case c.Status().Part == RoleLeader:
 				leader = node
 			default:
 				others = append(others, node)
@@ -401,19 +398,19 @@ func (n *network) leader() (leader *testNode, others []*testNode) {
 	return leader, others
 }
 
-// add returns a command that adds a server.
+// addServer returns a command that adds a server.
 func addServer(id ServerID) Command {
 	return Command{Actor: "test", Change: &AddServer{Target: Target{Upstream: "app", ID: id}, Server: config.ServerLine{Address: fmt.Sprintf("10.0.0.%d:80", id), ServerParams: config.ServerParams{Weight: 1}}}}
 }
 
-// has reports whether a state has a server that was added.
-func has(s *State, id ServerID) bool {
+// hasServer reports whether s has an added server with this ID.
+func hasServer(s *State, id ServerID) bool {
 	e, _ := s.Upstream("app")
 	_, ok := e.Added.Get(id)
 	return ok
 }
 
-func limit(t *testing.T, d time.Duration) context.Context {
+func timeoutCtx(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)

@@ -2,70 +2,69 @@ package consensus
 
 import "github.com/weir-lb/weir/config"
 
-// ServerID is the stable identity of a server line, as the balancer computes
-// it from the upstream's name and the server as written.
+// ServerID is the stable identity of a server line. The balancer derives it from the upstream's name and the server as
+// configured.
 type ServerID uint64
 
-// Edits are what has been agreed on about one upstream.
+// Edits holds the committed runtime changes of one upstream.
 type Edits struct {
-	Modified uint64                    `json:"modified"`         // index of the last change
-	Last     uint64                    `json:"last,omitempty"`   // the latest place that was given to a server, see Addition.Created
-	Seeded   bool                      `json:"seeded,omitempty"` // the servers of its state file are among Added
-	Added    table[ServerID, Addition] `json:"added,omitempty"`
-	Changed  table[ServerID, Changed]  `json:"changed,omitempty"`
-	Removed  table[ServerID, Removal]  `json:"removed,omitempty"`
-	Orders   table[ServerID, Order]    `json:"orders,omitempty"`
+	Modified uint64                            `json:"modified"`         // index of the last change
+	Last     uint64                            `json:"last,omitempty"`   // highest position assigned so far; see Addition.Created
+	Seeded   bool                              `json:"seeded,omitempty"` // its state file has been imported into Added
+	Added    table[ServerID, Addition]         `json:"added,omitempty"`
+	Changed  table[ServerID, Changed]          `json:"changed,omitempty"`
+	Removed  table[ServerID, Removal]          `json:"removed,omitempty"`
+	Orders   table[ServerID, AdminStateRecord] `json:"orders,omitempty"`
 }
 
-// Addition is a server that no configuration names.
+// Addition is a server that was added at runtime.
 type Addition struct {
-	Created  uint64            `json:"created"` // its place among the others
+	Created  uint64            `json:"created"` // its position among the added servers
 	Modified uint64            `json:"modified"`
 	Server   config.ServerLine `json:"server"`
 }
 
-// Changed is the sum of the edits of a line in the configuration.
+// Changed holds the accumulated edits of a configured server line.
 type Changed struct {
 	Modified uint64            `json:"modified"`
 	Edit     config.ServerEdit `json:"edit"`
 }
 
-// Removal takes a line of the configuration out.
+// Removal marks a configured server line as removed.
 type Removal struct {
 	Modified uint64 `json:"modified"`
 	Who      string `json:"who,omitempty"`
 }
 
-// OrderKind is what an operator orders a server to be.
-type OrderKind string
+// AdminState is the administrative state that an operator sets for a server.
+type AdminState string
 
-// The orders. OrderNone takes an order back.
+// The admin states. AdminStateNone clears the state.
 const (
-	OrderNone  OrderKind = ""
-	OrderUp    OrderKind = "up"
-	OrderDrain OrderKind = "drain"
-	OrderDown  OrderKind = "down"
+	AdminStateNone  AdminState = ""
+	AdminStateUp    AdminState = "up"
+	AdminStateDrain AdminState = "drain"
+	AdminStateDown  AdminState = "down"
 )
 
-// Order is an operator's.
-type Order struct {
-	Kind     OrderKind `json:"kind"`
-	Who      string    `json:"who,omitempty"`
-	Why      string    `json:"why,omitempty"`
-	Since    int64     `json:"since"` // the log's time, Unix milliseconds
-	Modified uint64    `json:"modified"`
-	Address  string    `json:"address,omitempty"` // set by SetAddressState only
+// AdminStateRecord is an admin state together with who set it, when and why.
+type AdminStateRecord struct {
+	Kind     AdminState `json:"kind"`
+	Who      string     `json:"who,omitempty"`
+	Why      string     `json:"why,omitempty"`
+	Since    int64      `json:"since"` // log time, in Unix milliseconds
+	Modified uint64     `json:"modified"`
+	Address  string     `json:"address,omitempty"` // set by SetAddressState only
 }
 
-// Upstreams calls f with what has been agreed on about each upstream, in the
-// order of their keys.
+// Upstreams calls f with the runtime changes of each upstream, sorted by key.
 func (s *State) Upstreams(f func(key config.UpstreamKey, e Edits)) {
 	for key, e := range s.upstreams.All() {
 		f(key, *e)
 	}
 }
 
-// Upstream returns what has been agreed on about one upstream.
+// Upstream returns the runtime changes of one upstream.
 func (s *State) Upstream(key config.UpstreamKey) (Edits, bool) { return s.upstreams.Get(key) }
 
 // Each calls f with every entry, sorted by key.
@@ -75,7 +74,7 @@ func (t table[K, V]) Each(f func(key K, value V)) {
 	}
 }
 
-// ModifiedAt is the index of the last change of a server, 0 if there was none.
+// ModifiedAt returns the log index of a server's last change, or 0 if there was none.
 func (e *Edits) ModifiedAt(id ServerID) uint64 {
 	a, _ := e.Added.Get(id)
 	c, _ := e.Changed.Get(id)
@@ -84,6 +83,6 @@ func (e *Edits) ModifiedAt(id ServerID) uint64 {
 	return max(a.Modified, c.Modified, r.Modified, o.Modified)
 }
 
-func (e *Edits) empty() bool {
+func (e *Edits) isEmpty() bool {
 	return !e.Seeded && len(e.Added)+len(e.Changed)+len(e.Removed)+len(e.Orders) == 0
 }

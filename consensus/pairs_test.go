@@ -8,28 +8,28 @@ import (
 	"time"
 )
 
-// TestPairs: what becomes of pairs, command after command, and that snapshots have them.
-func TestPairs(t *testing.T) {
+// TestKeyvalCommands applies a sequence of keyval commands, and checks that snapshots include the entries.
+func TestKeyvalCommands(t *testing.T) {
 	t.Parallel()
 	s, at := &State{}, time.UnixMilli(1_000_000)
-	one := func(zone, key, value string, until int64) *AddPairs {
-		return &AddPairs{Zone: zone, Pairs: map[string]Pair{key: {value, until}}}
+	one := func(zone, key, value string, until int64) *AddKeyvals {
+		return &AddKeyvals{Zone: zone, Pairs: map[string]KeyvalEntry{key: {value, until}}}
 	}
-	two := &AddPairs{Zone: "b", Pairs: map[string]Pair{"x": {Value: "1"}, "y": {Value: "2"}}}
+	two := &AddKeyvals{Zone: "b", Pairs: map[string]KeyvalEntry{"x": {Value: "1"}, "y": {Value: "2"}}}
 	for i, c := range []struct {
 		change Change
 		want   Code
-		pairs  string // all, behind the change
+		pairs  string // all entries after the change
 	}{
 		{one("a", "k", "1", 0), Accepted, "a/k=1"},
 		{one("a", "k", "2", 0), Exists, "a/k=1"},
 		{two, Accepted, "a/k=1 b/x=1 b/y=2"},
 		{two, Conflict, "a/k=1 b/x=1 b/y=2"},
-		{&EditPair{Zone: "b", Key: "x", Pair: &Pair{Value: "3"}}, Accepted, "a/k=1 b/x=3 b/y=2"},
-		{&EditPair{Zone: "b", Key: "z"}, Missing, "a/k=1 b/x=3 b/y=2"},
-		{&EditPair{Zone: "b", Key: "x"}, Accepted, "a/k=1 b/y=2"},
-		{&ClearPairs{Zone: "b"}, Accepted, "a/k=1"},
-		{&AddPairs{Zone: "b"}, Invalid, "a/k=1"},
+		{&EditKeyval{Zone: "b", Key: "x", Pair: &KeyvalEntry{Value: "3"}}, Accepted, "a/k=1 b/x=3 b/y=2"},
+		{&EditKeyval{Zone: "b", Key: "z"}, Missing, "a/k=1 b/x=3 b/y=2"},
+		{&EditKeyval{Zone: "b", Key: "x"}, Accepted, "a/k=1 b/y=2"},
+		{&ClearKeyvals{Zone: "b"}, Accepted, "a/k=1"},
+		{&AddKeyvals{Zone: "b"}, Invalid, "a/k=1"},
 		{one("a", "short", "1", at.Add(time.Second).UnixMilli()), Accepted, "a/k=1 a/short=1"},
 		{one("a", "short", "2", 0), Accepted, "a/k=1 a/short=2"}, // a minute later
 	} {
@@ -37,11 +37,11 @@ func TestPairs(t *testing.T) {
 		var r Result
 		s, r = s.Apply(Command{Change: c.change}, s.Index()+1, at.Add(time.Duration(i/10)*time.Minute))
 		var got []string
-		s.PairChanges(&State{}, func(zone, key string, p *Pair) { got = append(got, zone+"/"+key+"="+p.Value) })
+		s.KeyvalChanges(&State{}, func(zone, key string, p *KeyvalEntry) { got = append(got, zone+"/"+key+"="+p.Value) })
 		if text := strings.Join(got, " "); r.Code != c.want || text != c.pairs {
 			t.Errorf("%d: %q, %s; want %q, %s", i, r.Code, text, c.want, c.pairs)
 		}
-		s.PairChanges(before, func(string, string, *Pair) {
+		s.KeyvalChanges(before, func(string, string, *KeyvalEntry) {
 			if r.Code != Accepted {
 				t.Errorf("%d: refused, and changed", i)
 			}
@@ -54,42 +54,42 @@ func TestPairs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		again.PairChanges(s, func(zone, key string, p *Pair) { t.Errorf("%d: %s/%s is %v after a snapshot", i, zone, key, p) })
+		again.KeyvalChanges(s, func(zone, key string, p *KeyvalEntry) { t.Errorf("%d: %s/%s is %v after a snapshot", i, zone, key, p) })
 	}
 }
 
-// TestPairsExpire: what has expired does not stay for ever.
-func TestPairsExpire(t *testing.T) {
+// Expired entries are eventually removed.
+func TestKeyvalExpiry(t *testing.T) {
 	t.Parallel()
 	s := &State{}
-	for i := range 2 * pairsSwept {
-		c := &AddPairs{Zone: "a", Pairs: map[string]Pair{fmt.Sprint(i): {Until: int64(i + 1)}}}
+	for i := range 2 * keyvalSweepInterval {
+		c := &AddKeyvals{Zone: "a", Pairs: map[string]KeyvalEntry{fmt.Sprint(i): {Until: int64(i + 1)}}}
 		s, _ = s.Apply(Command{Change: c}, s.Index()+1, time.UnixMilli(int64(i)))
 	}
 	n := 0
-	s.PairChanges(&State{}, func(string, string, *Pair) { n++ })
-	if n > pairsSwept {
+	s.KeyvalChanges(&State{}, func(string, string, *KeyvalEntry) { n++ })
+	if n > keyvalSweepInterval {
 		t.Errorf("%d pairs are left, of which one has not expired", n)
 	}
 }
 
-// TestPairSweepSharesPieces checks that removing expired entries does not copy the rest of a large zone, which would
-// make PairChanges compare all of it.
-func TestPairSweepSharesPieces(t *testing.T) {
+// TestKeyvalSweepSharesChunks checks that removing expired entries does not copy the rest of a large zone, which would
+// make KeyvalChanges compare all of it.
+func TestKeyvalSweepSharesChunks(t *testing.T) {
 	t.Parallel()
-	var list []pair[string, Pair]
-	for i := range 100 * maxPiece {
-		list = append(list, pair[string, Pair]{pairKey("a", fmt.Sprintf("%06d", i)), &Pair{}})
+	var list []tableEntry[string, KeyvalEntry]
+	for i := range 100 * maxChunkLen {
+		list = append(list, tableEntry[string, KeyvalEntry]{keyvalKey("a", fmt.Sprintf("%06d", i)), &KeyvalEntry{}})
 	}
 	list[500].Value.Until = 1
-	before := &State{pairs: tableOf(list)}
+	before := &State{keyvals: tableOf(list)}
 	for name, c := range map[string]Change{
-		"add":        &AddPairs{Zone: "a", Pairs: map[string]Pair{"x": {}}},
-		"add many":   &AddPairs{Zone: "b", Pairs: map[string]Pair{"x": {}, "y": {}}},
-		"clear zone": &ClearPairs{Zone: "b"},
+		"add":        &AddKeyvals{Zone: "a", Pairs: map[string]KeyvalEntry{"x": {}}},
+		"add many":   &AddKeyvals{Zone: "b", Pairs: map[string]KeyvalEntry{"x": {}, "y": {}}},
+		"clear zone": &ClearKeyvals{Zone: "b"},
 	} {
-		after, r := before.Apply(Command{Change: c}, pairsSwept, time.UnixMilli(2))
-		if was, is := unshared(before.pairs, after.pairs); r.Code != Accepted || len(was)+len(is) > 5*maxPiece {
+		after, r := before.Apply(Command{Change: c}, keyvalSweepInterval, time.UnixMilli(2))
+		if was, is := unshared(before.keyvals, after.keyvals); r.Code != Accepted || len(was)+len(is) > 5*maxChunkLen {
 			t.Errorf("%s: %+v, %d and %d entries are not shared", name, r, len(was), len(is))
 		}
 	}

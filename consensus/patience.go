@@ -5,27 +5,28 @@ import (
 	"time"
 )
 
-// What a node waits for between two instances of Raft is told when it takes longer than the disk may.
+// Steps of a Raft restart are logged if they take longer than the store timeout.
 
-// late tells the log why Raft is not back yet, unless done is called soon.
-func (o *Options) late(why string) (done func()) {
+// warnIfSlow logs why Raft is stalled, unless done is called within the store timeout.
+func (o *Options) warnIfSlow(why string) (done func()) {
 	timer := time.AfterFunc(o.Timeouts.Store, func() {
 		o.Log.Warn(fmt.Sprintf("cluster: Raft waits on this node, for %v already: %s", o.Timeouts.Store, why))
 	})
 	return func() { timer.Stop() }
 }
 
-// leave waits for the end of a part of Raft that can do no harm any more, and goes on without it when that does not come.
-func (o *Options) leave(what string, end func()) {
-	ended := make(chan struct{})
+// waitOrAbandon runs stop and waits for it up to the store timeout. Use it only for components that are harmless if
+// left running.
+func (o *Options) waitOrAbandon(what string, stop func()) {
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
-		end()
+		defer close(done)
+		stop()
 	}()
 	timer := time.NewTimer(o.Timeouts.Store)
 	defer timer.Stop()
 	select {
-	case <-ended:
+	case <-done:
 	case <-timer.C:
 		o.Log.Warn(fmt.Sprintf("cluster: Raft was ended on this node, and of that %s has not ended after %v; it is left behind", what, o.Timeouts.Store))
 	}

@@ -8,46 +8,45 @@ import (
 	"time"
 )
 
-// pipe is a connection in memory. Unlike those of the system it can be waited
-// for in the time of a test, and unlike net.Pipe it takes what nobody reads yet.
+// pipe is an in-memory connection. Unlike a socket it works in fake time, and unlike net.Pipe it buffers writes.
 type pipe struct {
-	in, out    *flow
+	in, out    *pipeBuffer
 	addr, peer raftAddr
 
 	mu       sync.Mutex
 	deadline time.Time
 }
 
-// flow is one direction of a pipe.
-type flow struct {
-	mu     sync.Mutex
-	bytes  []byte
-	closed bool
-	news   broadcast
+// pipeBuffer is one direction of a pipe.
+type pipeBuffer struct {
+	mu      sync.Mutex
+	bytes   []byte
+	closed  bool
+	changed broadcast
 }
 
 // newPipe returns both ends of a connection between two addresses.
 func newPipe(a, b string) (net.Conn, net.Conn) {
-	there, back := &flow{}, &flow{}
+	there, back := &pipeBuffer{}, &pipeBuffer{}
 	return &pipe{in: back, out: there, addr: raftAddr(a), peer: raftAddr(b)}, &pipe{in: there, out: back, addr: raftAddr(b), peer: raftAddr(a)}
 }
 
 func (p *pipe) Read(b []byte) (int, error) {
 	for {
-		news := p.in.news.wait()
-		if n, err := p.in.take(b); n > 0 || err != nil || len(b) == 0 {
+		changed := p.in.changed.wait()
+		if n, err := p.in.read(b); n > 0 || err != nil || len(b) == 0 {
 			return n, err
 		}
 		p.mu.Lock()
 		deadline := p.deadline
 		p.mu.Unlock()
 		if deadline.IsZero() {
-			<-news
+			<-changed
 			continue
 		}
 		timer := time.NewTimer(time.Until(deadline))
 		select {
-		case <-news:
+		case <-changed:
 			timer.Stop()
 		case <-timer.C:
 			return 0, os.ErrDeadlineExceeded
@@ -55,7 +54,7 @@ func (p *pipe) Read(b []byte) (int, error) {
 	}
 }
 
-func (f *flow) take(b []byte) (n int, err error) {
+func (f *pipeBuffer) read(b []byte) (n int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	n = copy(b, f.bytes)
@@ -73,16 +72,16 @@ func (p *pipe) Write(b []byte) (int, error) {
 		return 0, net.ErrClosed
 	}
 	p.out.bytes = append(p.out.bytes, b...)
-	p.out.news.notify()
+	p.out.changed.notify()
 	return len(b), nil
 }
 
 func (p *pipe) Close() error {
-	for _, f := range []*flow{p.in, p.out} {
+	for _, f := range []*pipeBuffer{p.in, p.out} {
 		f.mu.Lock()
 		f.closed = true
 		f.mu.Unlock()
-		f.news.notify()
+		f.changed.notify()
 	}
 	return nil
 }
@@ -96,9 +95,9 @@ func (p *pipe) SetReadDeadline(at time.Time) error {
 	p.mu.Lock()
 	p.deadline = at
 	p.mu.Unlock()
-	p.in.news.notify() // who reads looks at it anew
+	p.in.changed.notify() // wake a blocked reader to recheck the deadline
 	return nil
 }
 
-// SetWriteDeadline does nothing: a write never waits.
+// SetWriteDeadline does nothing, since writes never block.
 func (p *pipe) SetWriteDeadline(time.Time) error { return nil }

@@ -9,15 +9,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// places are the addresses that nodes have told of themselves, which the table of
-// nodes may not have yet: while all have moved, nobody can lead to enter them. The
-// zero value is ready.
-type places struct {
+// addrBook holds the addresses that nodes reported in their hellos. The node table may lack them: if all nodes have
+// moved, there is no leader to commit the new addresses. The zero value is ready to use.
+type addrBook struct {
 	mu    sync.Mutex
 	nodes map[NodeID]hello
 }
 
-func (p *places) note(h hello) {
+func (p *addrBook) record(h hello) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.nodes == nil {
@@ -28,43 +27,43 @@ func (p *places) note(h hello) {
 	}
 }
 
-// find returns where a node is: where it said in its newest start, else where the
-// table of nodes has it, else at addr, where the log has it.
-func (c *Consensus) find(id NodeID, addr string) string {
+// resolveAddr returns a node's current address. It prefers a hello from a newer start, then the node table, and finally
+// addr, from the Raft configuration.
+func (c *Consensus) resolveAddr(id NodeID, addr string) string {
 	n, known := c.State().Node(id)
 	if known {
 		addr = n.Addr
 	}
-	c.places.mu.Lock()
-	defer c.places.mu.Unlock()
-	if h, told := c.places.nodes[id]; told && h.Boot > n.Boot {
+	c.addrs.mu.Lock()
+	defer c.addrs.mu.Unlock()
+	if h, reported := c.addrs.nodes[id]; reported && h.Boot > n.Boot {
 		addr = h.Addr
 	}
 	return addr
 }
 
-// placeOf names a node to a streamLayer: by its id, and where the log has it.
-func placeOf(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
+// dialTarget returns the address passed to streamLayer.Dial: the node's ID and its address in the Raft configuration.
+func dialTarget(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 	return raft.ServerAddress(id) + "@" + addr
 }
 
-// reached tells by an error that a connection does not lead to the node that was
-// meant: its address may be another's by now, whose word must not count for its own.
-func (m *streamMux) reached(c net.Conn, id NodeID) error {
-	if m.who == nil || m.who(c) == id {
+// verifyRemoteID returns an error if c does not lead to node id. Another node may have taken over the address, and its
+// responses must not count for id.
+func (m *streamMux) verifyRemoteID(c net.Conn, id NodeID) error {
+	if m.remoteID == nil || m.remoteID(c) == id {
 		return nil
 	}
-	return fmt.Errorf("node %s is now where %s was", m.who(c), id)
+	return fmt.Errorf("node %s is now where %s was", m.remoteID(c), id)
 }
 
-func splitPlace(to raft.ServerAddress) (NodeID, string) {
+func splitDialTarget(to raft.ServerAddress) (NodeID, string) {
 	id, addr, _ := strings.Cut(string(to), "@")
 	return NodeID(id), addr
 }
 
-// place returns where the log is to have a node. The log allows no two at one address:
-// who came there last has it, and the id of the other stands for nowhere.
-func (s *State) place(id NodeID, n *Node) string {
+// desiredAddr returns the address that a node should have in the Raft configuration. Addresses must be unique there, so
+// the node that registered one last gets it, and the other gets its ID as a dummy address.
+func (s *State) desiredAddr(id NodeID, n *Node) string {
 	for other, o := range s.nodes.All() {
 		if other != id && !o.Removed && o.Addr == n.Addr && o.Modified > n.Modified {
 			return string(id)
@@ -73,14 +72,13 @@ func (s *State) place(id NodeID, n *Node) string {
 	return n.Addr
 }
 
-// nextPlace returns the next change that has the log say where a node is. Programs of
-// the first level look there alone. Others find nodes by their ids, and are spared it:
-// the library reads an address while it changes it. Who stands at an address that is
-// another's by now is nowhere until its turn comes.
-func nextPlace(s *State, servers []server) (next server, due bool) {
+// nextAddrChange returns the next address update for the Raft configuration. Only first-level binaries need these
+// updates. Later ones resolve nodes by ID and avoid them, because hashicorp/raft reads an address while it changes it.
+// A server whose address now belongs to another node is first moved to a dummy address.
+func nextAddrChange(s *State, servers []server) (next server, needed bool) {
 	for _, at := range servers {
 		n, known := s.Node(at.id)
-		to := s.place(at.id, &n)
+		to := s.desiredAddr(at.id, &n)
 		if !known || n.Removed || to == at.addr {
 			continue
 		}

@@ -11,27 +11,25 @@ import (
 	"time"
 )
 
-// UndoneError says that a call surely was not answered, and will not be.
-type UndoneError struct{ Err error }
+// NotDeliveredError means that a request certainly was not handled, and will not be.
+type NotDeliveredError struct{ Err error }
 
-// Error is that of the cause.
-func (e *UndoneError) Error() string { return e.Err.Error() }
+// Error returns the message of the cause.
+func (e *NotDeliveredError) Error() string { return e.Err.Error() }
 
 // Unwrap returns the cause.
-func (e *UndoneError) Unwrap() error { return e.Err }
+func (e *NotDeliveredError) Unwrap() error { return e.Err }
 
-// NoQuorumError says that nobody leads, so that surely nothing was changed. It
-// may be tried again.
+// NoQuorumError means that there is no leader, so nothing was changed. The request can be retried.
 type NoQuorumError struct {
-	Voters  int      // how many there are
-	Missing []NodeID // the voters that gossip does not see
-	Why     error    // why this node does not agree, or does not know who leads
-	// Interrupted says that it is this node that takes no part in Raft at the
-	// moment, and that none of the others did it in its place.
+	Voters  int      // total number of voters
+	Missing []NodeID // the voters that gossip does not consider alive
+	Why     error    // why this node is not running Raft or knows no leader
+	// Interrupted is set if Raft is not running on this node and no other node handled the request for it.
 	Interrupted bool
 }
 
-// Error names who is missing.
+// Error returns a message that names the missing voters.
 func (e *NoQuorumError) Error() string {
 	if len(e.Missing) == 0 {
 		return fmt.Sprintf("no quorum: %v; the change was not accepted", e.Why)
@@ -40,12 +38,12 @@ func (e *NoQuorumError) Error() string {
 	for _, id := range e.Missing {
 		names = append(names, string(id))
 	}
-	return Lack(len(e.Missing), e.Voters, strings.Join(names, ", ")) + "; the change was not accepted"
+	return DescribeMissingVoters(len(e.Missing), e.Voters, strings.Join(names, ", ")) + "; the change was not accepted"
 }
 
-// Lack tells why nobody can be asked for a change where some voters do not answer, names. Without a few of them there is a quorum, and it
-// is the leader that is missed.
-func Lack(missing, voters int, names string) string {
+// DescribeMissingVoters explains why a change failed while the named voters are unreachable. If they are a minority, a
+// quorum exists and the message blames the unreachable leader.
+func DescribeMissingVoters(missing, voters int, names string) string {
 	if 2*missing < voters {
 		return fmt.Sprintf("the leader cannot be reached: %s does not answer this node, and the other voters are a quorum; if that lasts, "+
 			"its cluster port is closed to this node, else another leads in a few seconds", names)
@@ -56,11 +54,11 @@ func Lack(missing, voters int, names string) string {
 // Unwrap returns the reason.
 func (e *NoQuorumError) Unwrap() error { return e.Why }
 
-// RefusedError says that the cluster refuses this node, so that surely nothing
-// was changed. Another node may be asked; this one has to be mended first.
+// RefusedError means that the cluster rejects this node, so nothing was changed. The request can be sent to another
+// node; this one needs an operator's attention.
 type RefusedError struct{ Why error }
 
-// Error tells the reason.
+// Error returns the message of the reason.
 func (e *RefusedError) Error() string { return e.Why.Error() }
 
 // Unwrap returns the reason.
@@ -69,15 +67,14 @@ func (e *RefusedError) Unwrap() error { return e.Why }
 // Removed reports whether the reason is that the node was removed.
 func (e *RefusedError) Removed() bool { return errors.Is(e.Why, errRemoved) }
 
-// OutcomeUnknownError says that a command may have been agreed on, or may be
-// yet. To propose it again with its request id does it at most once; State.Result
-// tells what became of it.
+// OutcomeUnknownError means that a command may have committed, or may still commit. Proposing it again with the same
+// request ID applies it at most once, and State.Result returns its outcome.
 type OutcomeUnknownError struct {
 	Request RequestID
 	Err     error
 }
 
-// Error names the request.
+// Error returns a message that includes the request ID.
 func (e *OutcomeUnknownError) Error() string {
 	return fmt.Sprintf("outcome of request %s is unknown: %v", e.Request, e.Err)
 }
@@ -85,37 +82,37 @@ func (e *OutcomeUnknownError) Error() string {
 // Unwrap returns the cause.
 func (e *OutcomeUnknownError) Unwrap() error { return e.Err }
 
-// NewRequestID returns one that was never used.
+// NewRequestID returns a random request ID.
 func NewRequestID() (r RequestID) {
-	_, _ = rand.Read(r[:]) // it ends the process rather than fail
+	_, _ = rand.Read(r[:]) // crashes the process instead of failing
 	return r
 }
 
-// Propose has a command agreed on, on whichever node, and waits until this node
-// has applied it and Options.OnState has returned. A refusal is no error, but in
-// the Result. Errors: *NoQuorumError, *RefusedError, *OutcomeUnknownError,
-// *LevelError, and that of a command that cannot be encoded. A command without a request id gets one, so that it
-// is done once however often the leader changes.
+// Propose commits a command. It can be called on any node, and waits until this node has applied the command and
+// Options.OnState has returned. A command without a request ID gets one, so that it is applied once even if the leader
+// changes.
+//
+// A rejected command is reported in the Result. The error is a *NoQuorumError, *RefusedError, *OutcomeUnknownError,
+// *LevelError or an encoding error.
 func (c *Consensus) Propose(ctx context.Context, cmd Command) (Result, error) {
 	return c.ProposeWithin(ctx, cmd, c.o.Timeouts.Write)
 }
 
-// ProposeWithin is Propose, but waits for a leader no longer than patience; 0:
-// not at all.
-func (c *Consensus) ProposeWithin(ctx context.Context, cmd Command, patience time.Duration) (Result, error) {
+// ProposeWithin is like Propose but waits at most leaderTimeout for a leader. With 0 it does not wait.
+func (c *Consensus) ProposeWithin(ctx context.Context, cmd Command, leaderTimeout time.Duration) (Result, error) {
 	if cmd.Request == (RequestID{}) {
 		cmd.Request = NewRequestID()
 	}
 	entry, err := c.o.kinds.encode(&cmd)
 	if err == nil {
-		err = c.timely(cmd)
+		err = c.checkCommandLevel(cmd)
 	}
 	if err != nil {
 		return Result{}, err
 	}
-	r, err := c.ask(ctx, message{Kind: askPropose, Entry: entry, Note: cmd.Note.encode(), If: cmd.If, IfPair: cmd.IfPair}, patience)
+	r, err := c.callLeader(ctx, rpcRequest{Kind: rpcPropose, Entry: entry, Note: cmd.Note.encode(), If: cmd.IfRevision, IfPair: cmd.IfKeyval}, leaderTimeout)
 	switch {
-	case errors.Is(err, errMaybe):
+	case errors.Is(err, errOutcomeUnknown):
 		return Result{}, &OutcomeUnknownError{cmd.Request, err}
 	case err != nil:
 		return Result{}, err
@@ -123,20 +120,19 @@ func (c *Consensus) ProposeWithin(ctx context.Context, cmd Command, patience tim
 		return Result{}, &OutcomeUnknownError{cmd.Request, errors.New("the leader's answer says nothing")}
 	}
 	if e, _ := c.engine(); e == nil {
-		return *r.Result, nil // others did it: this node does not follow the log
+		return *r.Result, nil // committed through another node; this one is not applying the log
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.o.Timeouts.Write)
 	defer cancel()
-	// It is agreed on: that this node lags behind makes no failure of it.
+	// The command is committed, so local lag is not a failure.
 	_ = c.WaitIndex(ctx, r.Result.Index)
 	return *r.Result, nil
 }
 
-// Read returns a state in which is all that was acknowledged, by any node,
-// before Read was called. Its error is a *NoQuorumError, a *RefusedError, or that
-// of ctx.
+// Read performs a linearizable read: the state includes every write that any node acknowledged before the call. The
+// error is a *NoQuorumError, a *RefusedError or ctx.Err().
 func (c *Consensus) Read(ctx context.Context) (*State, error) {
-	r, err := c.ask(ctx, message{Kind: askRead}, c.o.Timeouts.Write)
+	r, err := c.callLeader(ctx, rpcRequest{Kind: rpcRead}, c.o.Timeouts.Write)
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +145,7 @@ func (c *Consensus) Read(ctx context.Context) (*State, error) {
 // TryRead is Read for callers that fall back to the local state, and reports whether this node has caught up. It waits
 // long enough for an election, but not at all if there is no leader and none is to be expected.
 func (c *Consensus) TryRead(ctx context.Context) bool {
-	if s := c.Status(); s.Leader == "" && (!s.Quorum() || c.applied.readFailed.Load()) {
+	if s := c.Status(); s.Leader == "" && (!s.HasQuorum() || c.applied.readFailed.Load()) {
 		return false
 	}
 	limit, cancel := context.WithTimeout(ctx, tryReadTimeout)
@@ -161,53 +157,51 @@ func (c *Consensus) TryRead(ctx context.Context) bool {
 
 const tryReadTimeout = 2 * time.Second
 
-// Between two tries without news of a leader ask waits that long, longer each
-// time: who waits must not keep others from electing one.
+// callLeader backs off exponentially while the leader does not change, so that retries do not hinder an election.
 const (
-	retryPause    = 2 * time.Millisecond
-	maxRetryPause = 320 * time.Millisecond
+	minRetryDelay = 2 * time.Millisecond
+	maxRetryDelay = 320 * time.Millisecond
 )
 
-// ask has the leader, whoever and wherever it is, do what m asks. It tries for
-// as long as one may be found, at most for patience while none is, and all in
-// all for no longer than a write may take.
-func (c *Consensus) ask(ctx context.Context, m message, patience time.Duration) (reply, error) {
+// callLeader sends m to the leader and retries while there is none, for up to leaderTimeout. The whole call is limited
+// by the write timeout.
+func (c *Consensus) callLeader(ctx context.Context, m rpcRequest, leaderTimeout time.Duration) (rpcResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.o.Timeouts.Write)
 	defer cancel()
-	began, maybe, others := time.Now(), error(nil), false
-	for pause := retryPause; ; pause = min(2*pause, maxRetryPause) {
-		news := c.news.wait()
-		r, err := c.try(ctx, m)
-		if errors.Is(err, errNoLeader) && !others && time.Since(began) > 2*c.o.Timeouts.Heartbeat { // no election takes that long
-			others = true
-			r, err = c.elsewhere(ctx, m, err, c.following)
+	began, unknownErr, triedOthers := time.Now(), error(nil), false
+	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
+		changed := c.changed.wait()
+		r, err := c.callLeaderOnce(ctx, m)
+		if errors.Is(err, errNoLeader) && !triedOthers && time.Since(began) > 2*c.o.Timeouts.Heartbeat { // longer than any election
+			triedOthers = true
+			r, err = c.forwardToOthers(ctx, m, err, c.addrsWithLeader)
 		}
 		var refused *RefusedError
 		switch {
 		case err == nil:
 			return r, nil
 		case errors.As(err, &refused):
-			return reply{}, refused
-		case errors.Is(err, errMaybe):
-			maybe = err
+			return rpcResponse{}, refused
+		case errors.Is(err, errOutcomeUnknown):
+			unknownErr = err
 		case !errors.Is(err, errNoLeader):
 			return r, err
 		}
-		if ctx.Err() != nil || time.Since(began) >= patience || !c.rest(ctx, news, pause) {
-			if maybe != nil && m.Kind == askPropose {
-				return reply{}, maybe
+		if ctx.Err() != nil || time.Since(began) >= leaderTimeout || !c.waitForChange(ctx, changed, delay) {
+			if unknownErr != nil && m.Kind == rpcPropose {
+				return rpcResponse{}, unknownErr
 			}
-			return reply{}, c.noQuorum(err)
+			return rpcResponse{}, c.noQuorumError(err)
 		}
 	}
 }
 
-// rest waits until there may be another leader. It reports whether ctx goes on.
-func (c *Consensus) rest(ctx context.Context, news <-chan struct{}, pause time.Duration) bool {
-	timer := time.NewTimer(pause)
+// waitForChange waits for a possible leader change, or for delay. It returns false if ctx is done or c is closed.
+func (c *Consensus) waitForChange(ctx context.Context, changed <-chan struct{}, delay time.Duration) bool {
+	timer := time.NewTimer(delay)
 	defer timer.Stop()
 	select {
-	case <-news:
+	case <-changed:
 	case <-timer.C:
 	case <-c.ctx.Done():
 		return false
@@ -217,28 +211,28 @@ func (c *Consensus) rest(ctx context.Context, news <-chan struct{}, pause time.D
 	return true
 }
 
-// try asks the leader once, through another node if it cannot be reached. Its
-// errors are errNoLeader if surely nothing was done, errMaybe, and refusals.
-func (c *Consensus) try(ctx context.Context, m message) (reply, error) {
+// callLeaderOnce sends m to the leader once, through a relay if the leader is unreachable. It returns errNoLeader if
+// nothing was done, errOutcomeUnknown, or a rejection.
+func (c *Consensus) callLeaderOnce(ctx context.Context, m rpcRequest) (rpcResponse, error) {
 	e, why := c.engine()
 	if e == nil {
-		return c.elsewhere(ctx, m, why, c.present)
+		return c.forwardToOthers(ctx, m, why, c.aliveAddrs)
 	}
 	id, _ := e.leader()
 	switch {
 	case id == c.o.ID:
-		return c.lead(ctx, e, m)
+		return c.handleAsLeader(ctx, e, m)
 	case id == "":
-		return reply{}, errNoLeader
+		return rpcResponse{}, errNoLeader
 	case m.Hops >= maxHops:
-		return reply{}, fmt.Errorf("%w: nobody passes on what was passed on twice", errNoLeader)
+		return rpcResponse{}, fmt.Errorf("%w: nobody passes on what was passed on twice", errNoLeader)
 	}
-	ctx, cancel := c.whileLeads(ctx, e, id)
+	ctx, cancel := c.withLeaderContext(ctx, e, id)
 	defer cancel()
 	_, addr := c.Leader()
 	m.Hops++
 	r, err := c.call(ctx, addr, m)
-	if errors.Is(err, errNoLeader) && m.Hops == 1 && r.Code == replyDone { // it cannot be reached
+	if errors.Is(err, errNoLeader) && m.Hops == 1 && r.Code == codeOK { // the leader is unreachable
 		if relayed, relayErr := c.relay(ctx, e, id, m); !errors.Is(relayErr, errNoLeader) {
 			return relayed, relayErr
 		}
@@ -246,40 +240,39 @@ func (c *Consensus) try(ctx context.Context, m message) (reply, error) {
 	return r, err
 }
 
-// elsewhere has one of the other nodes see to what m asks, while this one has no
-// part in Raft, or the leader does not reach it: its disk may be full, and the
-// cluster has a quorum all the same. What is to be read is not in the state of
-// this node, so it is not asked.
-func (c *Consensus) elsewhere(ctx context.Context, m message, why error, who func(context.Context) []string) (r reply, err error) {
-	if final(why) {
-		return reply{}, fmt.Errorf("%w: %w", errNoLeader, &RefusedError{why})
+// forwardToOthers sends m through another node when this node is not running Raft or the leader cannot reach it. The
+// cluster may still have a quorum, for example if only this node's disk is full. Reads are not forwarded, because the
+// local state would not catch up.
+func (c *Consensus) forwardToOthers(ctx context.Context, m rpcRequest, why error, listAddrs func(context.Context) []string) (r rpcResponse, err error) {
+	if isPermanent(why) {
+		return rpcResponse{}, fmt.Errorf("%w: %w", errNoLeader, &RefusedError{why})
 	}
 	err = fmt.Errorf("%w: %w", errNoLeader, why)
-	if m.Kind == askRead || m.Hops > 0 || c.o.Stream == nil || c.ctx.Err() != nil {
-		return reply{}, err
+	if m.Kind == rpcRead || m.Hops > 0 || c.o.Stream == nil || c.ctx.Err() != nil {
+		return rpcResponse{}, err
 	}
 	m.Hops++
-	for _, addr := range who(ctx) {
+	for _, addr := range listAddrs(ctx) {
 		if r, callErr := c.call(ctx, addr, m); callErr == nil || !errors.Is(callErr, errNoLeader) {
 			return r, callErr
 		}
 	}
-	return reply{}, err
+	return rpcResponse{}, err
 }
 
-// present returns where the others are that gossip sees.
-func (c *Consensus) present(context.Context) (addrs []string) {
-	for id := range c.o.Presence() {
+// aliveAddrs returns the addresses of the other nodes that gossip considers alive.
+func (c *Consensus) aliveAddrs(context.Context) (addrs []string) {
+	for id := range c.o.AliveNodes() {
 		if n, known := c.State().Node(id); known && id != c.o.ID {
-			addrs = append(addrs, c.find(id, n.Addr))
+			addrs = append(addrs, c.resolveAddr(id, n.Addr))
 		}
 	}
 	return addrs
 }
 
-// following returns where others are that answer, and know who leads.
-func (c *Consensus) following(ctx context.Context) (addrs []string) {
-	for _, h := range c.greetings(ctx) {
+// addrsWithLeader returns the addresses of the other nodes that respond and know a leader.
+func (c *Consensus) addrsWithLeader(ctx context.Context) (addrs []string) {
+	for _, h := range c.collectHellos(ctx) {
 		if h.Leader != "" {
 			addrs = append(addrs, h.Addr)
 		}
@@ -287,34 +280,34 @@ func (c *Consensus) following(ctx context.Context) (addrs []string) {
 	return addrs
 }
 
-// relay has another voter pass m on to a leader that this node cannot reach.
-func (c *Consensus) relay(ctx context.Context, e engine, leader NodeID, m message) (r reply, err error) {
+// relay asks another voter to forward m to a leader that this node cannot reach.
+func (c *Consensus) relay(ctx context.Context, e engine, leader NodeID, m rpcRequest) (r rpcResponse, err error) {
 	err = errNoLeader
-	alive := c.o.Presence()
+	alive := c.o.AliveNodes()
 	for _, s := range e.servers() {
 		if _, ok := alive[s.id]; !ok || !s.voter || s.id == leader || s.id == c.o.ID {
 			continue
 		}
-		if r, err = c.call(ctx, c.find(s.id, s.addr), m); err == nil || !errors.Is(err, errNoLeader) {
+		if r, err = c.call(ctx, c.resolveAddr(s.id, s.addr), m); err == nil || !errors.Is(err, errNoLeader) {
 			return r, err
 		}
 	}
 	return r, err
 }
 
-// whileLeads returns a context that ends when another leads than id: a leader
-// that has died may never answer.
-func (c *Consensus) whileLeads(ctx context.Context, e engine, id NodeID) (context.Context, context.CancelFunc) {
+// withLeaderContext returns a context that is canceled when a node other than id becomes the leader, since a dead
+// leader may never respond.
+func (c *Consensus) withLeaderContext(ctx context.Context, e engine, id NodeID) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		for {
-			news := c.news.wait()
+			changed := c.changed.wait()
 			if now, _ := e.leader(); now != id && now != "" {
 				cancel()
 				return
 			}
 			select {
-			case <-news:
+			case <-changed:
 			case <-ctx.Done():
 				return
 			}
@@ -323,39 +316,39 @@ func (c *Consensus) whileLeads(ctx context.Context, e engine, id NodeID) (contex
 	return ctx, cancel
 }
 
-// lead does, as the leader, what m asks.
-func (c *Consensus) lead(ctx context.Context, e engine, m message) (r reply, err error) {
+// handleAsLeader executes m on the leader.
+func (c *Consensus) handleAsLeader(ctx context.Context, e engine, m rpcRequest) (r rpcResponse, err error) {
 	switch m.Kind {
-	case askPropose:
+	case rpcPropose:
 		i, ok := e.(*instance)
 		if ok {
-			err = i.admit(m.Entry)
+			err = i.checkEntry(m.Entry)
 		}
 		if err != nil {
 			return r, err
 		}
 		if ok {
-			if r.Result = c.objection(ctx, i, m.Entry); r.Result != nil {
+			if r.Result = c.precheck(ctx, i, m.Entry); r.Result != nil {
 				return r, nil
 			}
 		}
 		var result Result
-		result, err = c.inTurn(ctx, e, &m)
+		result, err = c.proposeIfCurrent(ctx, e, &m)
 		r.Result = &result
 		if ok && err == nil && c.o.Stream != nil {
 			i.notifyCommit()
 		}
-	case askRead:
-		r.Index, err = e.verify(ctx)
-	case askTransfer:
-		if m.Node == c.o.ID || m.Node == "" { // else it is done
+	case rpcRead:
+		r.Index, err = e.readIndex(ctx)
+	case rpcTransfer:
+		if m.Node == c.o.ID || m.Node == "" { // otherwise leadership has already moved
 			err = c.stepDown(e)
 		}
-	case askRetire:
+	case rpcRetire:
 		if i, ok := e.(*instance); ok {
 			c.retire(ctx, i, m.Node)
 		}
-	case askReadmit:
+	case rpcReadmit:
 		err = c.readmit(ctx, e, m.Node)
 	default:
 		err = fmt.Errorf("no message %q for a leader", m.Kind)
@@ -363,18 +356,18 @@ func (c *Consensus) lead(ctx context.Context, e engine, m message) (r reply, err
 	return r, err
 }
 
-// inTurn has a command ordered. One with a condition has the log for itself meanwhile: nothing comes between the look and
-// the change.
-func (c *Consensus) inTurn(ctx context.Context, e engine, m *message) (Result, error) {
+// proposeIfCurrent proposes a command if its condition, if any, holds. A conditional command runs exclusively, so that
+// no write comes between the check and the commit.
+func (c *Consensus) proposeIfCurrent(ctx context.Context, e engine, m *rpcRequest) (Result, error) {
 	if m.If == nil && m.IfPair == nil {
-		c.turn.RLock()
-		defer c.turn.RUnlock()
+		c.proposeMu.RLock()
+		defer c.proposeMu.RUnlock()
 		return e.propose(ctx, m.Entry, m.Note)
 	}
-	c.turn.Lock()
-	defer c.turn.Unlock()
-	if i, ok := e.(*instance); ok { // nobody may wait any more for what is on its way
-		if err := i.futures.of(ctx, i.raft.Barrier(c.o.Timeouts.Write).Error); err != nil {
+	c.proposeMu.Lock()
+	defer c.proposeMu.Unlock()
+	if i, ok := e.(*instance); ok { // flush entries whose proposers have stopped waiting
+		if err := i.futures.wait(ctx, i.raft.Barrier(c.o.Timeouts.Write).Error); err != nil {
 			return Result{}, fmt.Errorf("%w: %w", errNoLeader, err)
 		}
 	}
@@ -383,9 +376,9 @@ func (c *Consensus) inTurn(ctx context.Context, e engine, m *message) (Result, e
 		return Result{}, err
 	}
 	s := c.State()
-	switch _, again := s.Result(cmd.Request); {
-	case again: // what is tried again has changed it itself
-	case m.If != nil && !m.If.holds(s):
+	switch _, isRetry := s.Result(cmd.Request); {
+	case isRetry: // a retry: its first attempt caused the change
+	case m.If != nil && !m.If.isCurrent(s):
 		return Result{Code: Outdated, Reason: fmt.Sprintf("upstream %q has changed since", m.If.Upstream)}, nil
 	case m.IfPair != nil && !m.IfPair.holds(s):
 		return Result{Code: Outdated, Reason: fmt.Sprintf("key %q has changed since", m.IfPair.Key)}, nil
@@ -393,44 +386,44 @@ func (c *Consensus) inTurn(ctx context.Context, e engine, m *message) (Result, e
 	return e.propose(ctx, m.Entry, m.Note)
 }
 
-// call sends m to the node at addr, and makes errors of its replies.
-func (c *Consensus) call(ctx context.Context, addr string, m message) (r reply, err error) {
+// call sends m to the node at addr and converts response codes into errors.
+func (c *Consensus) call(ctx context.Context, addr string, m rpcRequest) (r rpcResponse, err error) {
 	body, err := json.Marshal(m)
 	if err != nil {
 		return r, err
 	}
-	answer, err := c.o.Call(ctx, addr, body)
-	var undone *UndoneError
+	respBody, err := c.o.Call(ctx, addr, body)
+	var notDelivered *NotDeliveredError
 	switch {
-	case errors.As(err, &undone):
+	case errors.As(err, &notDelivered):
 		return r, fmt.Errorf("%w: %w", errNoLeader, err)
 	case err != nil:
-		return r, fmt.Errorf("%w: %w", errMaybe, err)
+		return r, fmt.Errorf("%w: %w", errOutcomeUnknown, err)
 	}
-	if err := json.Unmarshal(answer, &r); err != nil {
-		return r, fmt.Errorf("%w: answer of %s: %w", errMaybe, addr, err)
+	if err := json.Unmarshal(respBody, &r); err != nil {
+		return r, fmt.Errorf("%w: answer of %s: %w", errOutcomeUnknown, addr, err)
 	}
 	switch r.Code {
-	case replyDone:
+	case codeOK:
 		return r, nil
-	case replyNoLeader:
+	case codeNoLeader:
 		return r, fmt.Errorf("%w: %s: %s", errNoLeader, addr, r.Text)
-	case replyOlder:
+	case codeOutdatedNodes:
 		return r, cmp.Or(r.Older, &LevelError{})
-	case replyRefused:
+	case codeRefused:
 		return r, errors.New(r.Text)
 	}
-	return r, fmt.Errorf("%w: %s: %s", errMaybe, addr, r.Text)
+	return r, fmt.Errorf("%w: %s: %s", errOutcomeUnknown, addr, r.Text)
 }
 
-// noQuorum tells who is missing, or why this node is not let in.
-func (c *Consensus) noQuorum(why error) error {
+// noQuorumError returns an error that lists the missing voters, or says why this node is rejected.
+func (c *Consensus) noQuorumError(why error) error {
 	e := &NoQuorumError{Why: why}
 	if engine, reason := c.engine(); engine == nil {
 		e.Why, e.Interrupted = reason, true
 	}
 	s := c.Status()
-	if err := c.unwelcomed(); err != nil {
+	if err := c.joinRejection(); err != nil {
 		return &RefusedError{err}
 	}
 	e.Voters, e.Missing = len(s.Voters), s.Missing

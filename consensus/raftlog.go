@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// raftLogger hands on what the library logs. It repeats itself, and what matters
-// of it this package says in its own words: so it is for debugging only.
+// raftLogger forwards hashicorp/raft's log output at debug level. That output is repetitive, and this package logs the
+// important events itself.
 type raftLogger struct {
 	log *slog.Logger
 }
@@ -17,7 +17,7 @@ func (w *raftLogger) logger() hclog.Logger {
 	return hclog.New(&hclog.LoggerOptions{Name: "raft", Level: hclog.Warn, Output: w, DisableTime: true})
 }
 
-// Write takes one line.
+// Write logs one line.
 func (w *raftLogger) Write(line []byte) (int, error) {
 	w.log.Debug(strings.TrimSpace(string(line)))
 	return len(line), nil

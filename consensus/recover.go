@@ -14,28 +14,26 @@ import (
 	"github.com/weir-lb/weir/config/durable"
 )
 
-// recoveryVersion is the version of recover.json that this program reads. It writes 1,
-// which has no field for it.
+// recoveryVersion is the highest version of recover.json that this binary reads. It writes version 1, which has no
+// version field.
 const recoveryVersion = 1
 
-// recovery is a file that is there while a quorum is made anew by force.
+// recovery is the content of recover.json, which exists while a forced recovery is in progress.
 type recovery struct {
-	Epoch uint32 `json:"epoch"` // that the cluster gets
+	Epoch uint32 `json:"epoch"` // the cluster's new epoch
 }
 
 func (o *Options) recoveryPath() string { return filepath.Join(o.Dir, recoveryFile) }
 
-// Recover makes a quorum anew when one was lost for good: of this node alone,
-// with all it knows. cluster is the id of the cluster, which the operator has to
-// name. The others, as far as they live, put their logs aside and come back as
-// those that have just joined; what only they knew is lost. Recover returns when
-// it is on disk that it is to be done.
+// Recover restores a permanently lost quorum by making this node the only voter, with its current data. The operator
+// must supply the cluster ID. Surviving nodes quarantine their logs and rejoin as new members, so entries that only
+// they had are lost. Recover returns once the request is on disk.
 func (c *Consensus) Recover(cluster string) error {
 	own := c.cluster()
 	id, _ := c.Leader()
 	e, why := c.engine()
 	switch {
-	case e == nil && final(why):
+	case e == nil && isPermanent(why):
 		return fmt.Errorf("recover: %w", why)
 	case c.o.Stream == nil || c.o.Dir == "":
 		return errors.New("recover: the node is alone")
@@ -52,25 +50,25 @@ func (c *Consensus) Recover(cluster string) error {
 		return fmt.Errorf("recover: %w", err)
 	}
 	c.o.Log.Warn(fmt.Sprintf("cluster: %s is recovered with this node as its only voter", cluster))
-	c.fail(errAgain)
+	c.fail(errRestart)
 	return nil
 }
 
-// cluster tells of which cluster this node is, also where it was ended before it heard
-// that what its log says was agreed on.
+// cluster returns this node's cluster identity, even if the node stopped before it learned that the entry was
+// committed.
 func (c *Consensus) cluster() Cluster {
 	own := c.State().Cluster()
 	if e, _ := c.engine(); own.ID == "" {
 		if i, ok := e.(*instance); ok {
-			return i.formed
+			return i.clusterFromLog
 		}
 	}
 	return own
 }
 
-// clusterOf looks in a log for the command that formed its cluster.
+// clusterOf searches a log for the command that formed its cluster.
 func clusterOf(s raft.LogStore) (c Cluster) {
-	first, _ := s.FirstIndex() // what cannot be read the library meets as well
+	first, _ := s.FirstIndex() // hashicorp/raft will report any read error
 	last, _ := s.LastIndex()
 	for at := first; at <= last && c.ID == ""; at++ {
 		var entry raft.Log
@@ -85,9 +83,8 @@ func clusterOf(s raft.LogStore) (c Cluster) {
 	return c
 }
 
-// recovering returns the epoch that the cluster is to get, 0 if no recovery is
-// under way.
-func (o *Options) recovering() (uint32, error) {
+// pendingRecoveryEpoch returns the epoch that a recovery in progress will set, or 0 if there is none.
+func (o *Options) pendingRecoveryEpoch() (uint32, error) {
 	if o.Dir == "" {
 		return 0, nil
 	}
@@ -105,37 +102,36 @@ func (o *Options) recovering() (uint32, error) {
 	return r.Epoch, nil
 }
 
-// revive makes a log of which this node is the only voter: out of its log if
-// there is one, else out of the state that it served last. It does nothing if
-// neither a recovery is under way, nor has a node that is alone lost its log.
-func (i *instance) revive(conf *raft.Config, snapshots raft.SnapshotStore, image *State) (err error) {
-	if i.epoch, err = i.o.recovering(); err != nil {
+// recoverLog makes this node the only voter, using its log if it has one and otherwise its last known good state. It
+// acts only during a recovery, or when a standalone node has lost its log.
+func (i *instance) recoverLog(conf *raft.Config, snapshots raft.SnapshotStore, lastGood *State) (err error) {
+	if i.recoveryEpoch, err = i.o.pendingRecoveryEpoch(); err != nil {
 		return err
 	}
-	self := configuration([]server{{id: i.o.ID, addr: i.o.address()}})
-	lost := !i.existed && image.Index() > 0
+	self := voterConfiguration([]server{{id: i.o.ID, addr: i.o.address()}})
+	lost := !i.hadState && lastGood.Index() > 0
 	switch {
-	case i.epoch > image.Cluster().Epoch && i.existed:
-		return raft.RecoverCluster(conf, newFSM(i.fault), i.store, i.store, snapshots, i.trans, self)
-	case lost && (i.epoch > image.Cluster().Epoch || i.o.Stream == nil):
-		i.existed = true
-		return i.seed(snapshots, self, image)
+	case i.recoveryEpoch > lastGood.Cluster().Epoch && i.hadState:
+		return raft.RecoverCluster(conf, newFSM(i.fail), i.store, i.store, snapshots, i.trans, self)
+	case lost && (i.recoveryEpoch > lastGood.Cluster().Epoch || i.o.Stream == nil):
+		i.hadState = true
+		return i.seedSnapshot(snapshots, self, lastGood)
 	}
 	return nil
 }
 
-// seed makes a snapshot of a state, as if the log had brought it.
-func (i *instance) seed(snapshots raft.SnapshotStore, self raft.Configuration, s *State) error {
+// seedSnapshot stores s as a Raft snapshot.
+func (i *instance) seedSnapshot(snapshots raft.SnapshotStore, self raft.Configuration, s *State) error {
 	sink, err := snapshots.Create(1, s.Index(), 1, self, 1, i.trans)
 	if err != nil {
 		return err
 	}
-	return captured{s}.Persist(sink)
+	return fsmSnapshot{s}.Persist(sink)
 }
 
-// recovered ends a recovery when the cluster has its new epoch.
-func (i *instance) recovered() {
-	i.epoch = 0
+// finishRecovery renames the recovery file once the new epoch is committed.
+func (i *instance) finishRecovery() {
+	i.recoveryEpoch = 0
 	to := i.o.recoveryPath() + "." + time.Now().UTC().Format("20060102T150405")
 	if err := durable.Rename(i.o.recoveryPath(), to); err != nil {
 		i.o.Log.Warn(fmt.Sprintf("recover: %v", err))

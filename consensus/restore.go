@@ -25,7 +25,7 @@ type SavedServer struct {
 	Added   *config.ServerLine `json:"added,omitempty"`
 	Edit    *config.ServerEdit `json:"edit,omitempty"`
 	Removed *Removal           `json:"removed,omitempty"`
-	Order   *Order             `json:"order,omitempty"`
+	Order   *AdminStateRecord  `json:"order,omitempty"`
 }
 
 // SaveUpstreams returns the runtime changes of all upstreams.
@@ -48,7 +48,7 @@ func (e *Edits) position(id ServerID) uint64 {
 }
 
 func (e *Edits) save(id ServerID) SavedServer {
-	a := e.Agreed(id)
+	a := e.Overrides(id)
 	saved := SavedServer{ID: id, Added: a.Added, Edit: a.Edit}
 	if r, ok := e.Removed.Get(id); ok {
 		r.Modified, saved.Removed = 0, &r
@@ -64,7 +64,7 @@ func (e *Edits) save(id ServerID) SavedServer {
 type Import struct {
 	Servers []ImportedServer     `json:"servers,omitempty"`
 	Seeded  []config.UpstreamKey `json:"seeded,omitempty"`
-	Entries []EditPair           `json:"entries,omitempty"` // set or removed whether or not the key exists
+	Entries []EditKeyval         `json:"entries,omitempty"` // set or removed whether or not the key exists
 	Keys    []ImportedKey        `json:"keys,omitempty"`    // newest first
 }
 
@@ -72,12 +72,13 @@ type Import struct {
 type ImportedServer struct {
 	Upstream config.UpstreamKey `json:"upstream"`
 	SavedServer
-	// Append moves an added server behind all others.
+	// Append moves an added server to the end of the list.
 	Append bool `json:"append,omitempty"`
 }
 
-// ImportedKey is added to a ring as a retiring key: it decrypts what clients still hold, and the active key stays active.
-// Cookies name their key by its ID, so if the ring has that ID already, the imported secret replaces the one there.
+// ImportedKey is added to a ring as a retiring key: it decrypts what clients still hold, and the active key stays
+// active. Cookies refer to their key by ID, so if the ring already has that ID, the imported secret replaces the
+// existing one.
 type ImportedKey struct {
 	Ring RingKind `json:"ring"`
 	Key  Key      `json:"key"`
@@ -94,11 +95,11 @@ func (c *Import) apply(d *draft) *refusal {
 			return r
 		}
 	}
-	changes := make(map[string]*Pair, len(c.Entries))
+	changes := make(map[string]*KeyvalEntry, len(c.Entries))
 	for _, e := range c.Entries {
-		changes[pairKey(e.Zone, e.Key)] = e.Pair
+		changes[keyvalKey(e.Zone, e.Key)] = e.Pair
 	}
-	d.pairs = d.pairs.withAll(changes)
+	d.keyvals = d.keyvals.withAll(changes)
 	for _, k := range c.Keys {
 		if r := k.store(d); r != nil {
 			return r
@@ -107,28 +108,29 @@ func (c *Import) apply(d *draft) *refusal {
 	return nil
 }
 
-// withAll returns the table with the given values, and without the keys whose value is nil. Each piece is copied at most once.
+// withAll returns the table with the given values, and without the keys whose value is nil. Each chunk is copied at
+// most once.
 func (t table[K, V]) withAll(changes map[K]*V) (next table[K, V]) {
 	keys := slices.Sorted(maps.Keys(changes))
 	if len(t) == 0 && len(keys) > 0 {
 		t = table[K, V]{nil}
 	}
-	for i, piece := range t {
+	for i, chunk := range t {
 		n := len(keys)
 		if i+1 < len(t) {
 			n, _ = slices.BinarySearch(keys, t[i+1][0].Key)
 		}
 		if n == 0 {
-			next = append(next, piece)
+			next = append(next, chunk)
 			continue
 		}
-		merged := slices.DeleteFunc(slices.Clone(piece), func(p pair[K, V]) bool { _, changed := changes[p.Key]; return changed })
+		merged := slices.DeleteFunc(slices.Clone(chunk), func(p tableEntry[K, V]) bool { _, changed := changes[p.Key]; return changed })
 		for _, key := range keys[:n] {
 			if v := changes[key]; v != nil {
-				merged = append(merged, pair[K, V]{key, v})
+				merged = append(merged, tableEntry[K, V]{key, v})
 			}
 		}
-		slices.SortFunc(merged, func(a, b pair[K, V]) int { return cmp.Compare(a.Key, b.Key) })
+		slices.SortFunc(merged, func(a, b tableEntry[K, V]) int { return cmp.Compare(a.Key, b.Key) })
 		next, keys = append(next, tableOf(merged)...), keys[n:]
 	}
 	return next
@@ -136,9 +138,9 @@ func (t table[K, V]) withAll(changes map[K]*V) (next table[K, V]) {
 
 func (s *ImportedServer) store(d *draft) *refusal {
 	t := Target{Upstream: s.Upstream, ID: s.ID}
-	e, r := t.open(d)
+	e, r := t.loadEdits(d)
 	if r == nil && s.Added != nil {
-		r = flaw(s.Added)
+		r = validateServer(s.Added)
 	}
 	if r != nil {
 		return r
@@ -163,7 +165,7 @@ func (s *ImportedServer) store(d *draft) *refusal {
 		order.Modified = d.index
 		e.Orders = e.Orders.with(s.ID, order)
 	}
-	t.close(d, e)
+	t.storeEdits(d, e)
 	return nil
 }
 
@@ -172,7 +174,7 @@ func (c ImportedKey) store(d *draft) *refusal {
 		return refuse(Invalid, "only sticky and ticket keys of 32 bytes can be imported")
 	}
 	ring, k := d.rings[c.Ring], c.Key
-	switch i := ring.find(k.ID); {
+	switch i := ring.indexByID(k.ID); {
 	case i >= 0:
 		d.rings[c.Ring] = slices.Clone(ring)
 		d.rings[c.Ring][i].Secret = k.Secret
@@ -189,15 +191,15 @@ func (c ImportedKey) store(d *draft) *refusal {
 
 // ImportHistory changes nothing in the state. Each node adds Past to its history, under the index of this command.
 type ImportHistory struct {
-	Past Past `json:"past"`
+	Past HistoryEntry `json:"past"`
 }
 
 func (*ImportHistory) apply(*draft) *refusal { return nil }
 
-// SavedState is what PlanImport makes a state equal to.
+// SavedState is the target state of PlanImport.
 type SavedState struct {
 	Upstreams []SavedUpstream
-	Zones     map[string]map[string]Pair // other zones are left alone
+	Zones     map[string]map[string]KeyvalEntry // other zones are left alone
 	Rings     map[RingKind]Ring
 }
 
@@ -228,13 +230,13 @@ func (s *State) PlanImport(saved *SavedState) []*Import {
 	return p.commands
 }
 
-// needsKey reports whether s lacks a saved key under which clients may still hold something.
+// needsKey reports whether s lacks a saved key that clients' cookies or tickets may still use.
 func (s *State) needsKey(kind RingKind, k *Key) bool {
 	life := kind.Rotation().Keep
 	if k.State == KeyActive {
 		life += kind.Rotation().Every
 	}
-	i := s.rings[kind].find(k.ID)
+	i := s.rings[kind].indexByID(k.ID)
 	return k.State != KeyNext && s.now-k.Since < life.Milliseconds() && (i < 0 || !bytes.Equal(s.rings[kind][i].Secret, k.Secret))
 }
 
@@ -295,22 +297,22 @@ func (p *importPlan) removeServers(key config.UpstreamKey, u *SavedUpstream, e *
 	}
 }
 
-func (p *importPlan) entries(s *State, zones map[string]map[string]Pair) {
-	add := func(e EditPair) {
+func (p *importPlan) entries(s *State, zones map[string]map[string]KeyvalEntry) {
+	add := func(e EditKeyval) {
 		c := p.reserve(e)
 		c.Entries = append(c.Entries, e)
 	}
 	for zone, entries := range zones {
-		for _, key := range slices.Sorted(maps.Keys(entries)) { // so that a command touches few pieces
+		for _, key := range slices.Sorted(maps.Keys(entries)) { // so that a command touches few chunks
 			entry := entries[key]
-			if now, ok := s.pairs.Get(pairKey(zone, key)); !ok || now != entry {
-				add(EditPair{Zone: zone, Key: key, Pair: &entry})
+			if now, ok := s.keyvals.Get(keyvalKey(zone, key)); !ok || now != entry {
+				add(EditKeyval{Zone: zone, Key: key, Pair: &entry})
 			}
 		}
 	}
-	s.PairChanges(&State{}, func(zone, key string, _ *Pair) {
+	s.KeyvalChanges(&State{}, func(zone, key string, _ *KeyvalEntry) {
 		if _, wanted := zones[zone][key]; !wanted && zones[zone] != nil {
-			add(EditPair{Zone: zone, Key: key})
+			add(EditKeyval{Zone: zone, Key: key})
 		}
 	})
 }

@@ -33,17 +33,17 @@ func randomState(t *testing.T, r *rand.Rand, changes, servers int) *State {
 		n := 1 + r.IntN(servers)
 		at, key := Target{Upstream: config.UpstreamKey("ab"[n%2:][:1]), ID: ServerID(n), Written: n%3 == 0}, fmt.Sprint(n)
 		s, _ = applyEncoded(t, s, []Change{
-			&AddServer{Target: at, Server: config.ServerLine{Address: key, ServerParams: config.UnwrittenParams()}},
-			&EditServer{Target: at, Edit: config.ServerEdit{Weight: &n}}, &RemoveServer{at}, &SetAddressState{GiveOrder{Target: at, Kind: OrderDown}, key},
-			&AddPairs{Zone: "z", Pairs: map[string]Pair{key: {Value: strings.Repeat("v", r.IntN(2000))}}},
+			&AddServer{Target: at, Server: config.ServerLine{Address: key, ServerParams: config.DefaultServerParams()}},
+			&EditServer{Target: at, Edit: config.ServerEdit{Weight: &n}}, &RemoveServer{at}, &SetAddressState{GiveOrder{Target: at, Kind: AdminStateDown}, key},
+			&AddKeyvals{Zone: "z", Pairs: map[string]KeyvalEntry{key: {Value: strings.Repeat("v", r.IntN(2000))}}},
 		}[r.IntN(5)])
 	}
 	return s
 }
 
 func saveAll(s *State) *SavedState {
-	saved := &SavedState{Upstreams: s.SaveUpstreams(), Zones: map[string]map[string]Pair{"z": {}}}
-	s.PairChanges(&State{}, func(zone, key string, p *Pair) { saved.Zones[zone][key] = *p })
+	saved := &SavedState{Upstreams: s.SaveUpstreams(), Zones: map[string]map[string]KeyvalEntry{"z": {}}}
+	s.KeyvalChanges(&State{}, func(zone, key string, p *KeyvalEntry) { saved.Zones[zone][key] = *p })
 	return saved
 }
 
@@ -93,12 +93,12 @@ func TestImportedKeysRetire(t *testing.T) {
 	}
 }
 
-// TestImportedKeyWithTakenID: every new single node numbers its keys from 1, and a cookie names its key by that number.
+// Every new standalone node numbers its keys from 1, and a cookie refers to its key by that number.
 func TestImportedKeyWithTakenID(t *testing.T) {
 	t.Parallel()
 	now := (100 * 24 * time.Hour).Milliseconds()
 	own, saved := bytes.Repeat([]byte{1}, 32), bytes.Repeat([]byte{2}, 32)
-	for since, want := range map[int64][]byte{now - 5: saved, 0: own} { // a key that would have expired by now stays out
+	for since, want := range map[int64][]byte{now - 5: saved, 0: own} { // a key that would have expired by now is not imported
 		s := &State{now: now}
 		s.rings[StickyRing] = Ring{{ID: 1, State: KeyActive, Since: now, Secret: own}}
 		before := s
@@ -111,13 +111,13 @@ func TestImportedKeyWithTakenID(t *testing.T) {
 	}
 }
 
-// TestAddressStateIsNewer: older versions must refuse an address state that they would not apply, and only that.
-func TestAddressStateIsNewer(t *testing.T) {
+// Older versions must reject an address state, which they would not apply, and nothing else.
+func TestAddressStateNeedsNewerVersion(t *testing.T) {
 	t.Parallel()
 	at := Target{Upstream: "app", ID: 1}
-	change := &SetAddressState{GiveOrder{Target: at, Kind: OrderDown}, "192.0.2.1:80"}
+	change := &SetAddressState{GiveOrder{Target: at, Kind: AdminStateDown}, "192.0.2.1:80"}
 	entry, err := (&Command{Change: change}).Encode()
-	if _, old := kinds()[:kindClearPairs].decode(entry); err != nil || !errors.Is(old, ErrNewer) {
+	if _, old := kinds()[:kindClearKeyvals].decode(entry); err != nil || !errors.Is(old, ErrNewer) {
 		t.Errorf("level 3 decodes it: %v, %v", err, old)
 	}
 	set, _ := applyEncoded(t, &State{}, change)

@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// RequestID names a write over all its repetitions. The zero value names none.
+// RequestID identifies a write across retries. The zero value disables deduplication.
 type RequestID [16]byte
 
-// String returns the id in hexadecimal.
+// String returns the ID in hexadecimal.
 func (r RequestID) String() string { return hex.EncodeToString(r[:]) }
 
-// MarshalText writes the id as String does.
+// MarshalText encodes the ID in hexadecimal.
 func (r RequestID) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 
-// UnmarshalText reads what MarshalText writes.
+// UnmarshalText decodes the output of MarshalText.
 func (r *RequestID) UnmarshalText(text []byte) error {
 	if !isID(string(text)) {
 		return fmt.Errorf("request id %q is not 32 hexadecimal digits", text)
@@ -26,33 +26,34 @@ func (r *RequestID) UnmarshalText(text []byte) error {
 	return err
 }
 
-// Code says why a command was refused.
+// Code is the reason why a command was rejected.
 type Code string
 
-// The reasons. None of them goes away by repeating the command as it is.
+// Result codes. Retrying the same command does not fix a rejection.
 const (
 	Accepted    Code = ""
-	Invalid     Code = "invalid"     // makes no sense in any state
-	Exists      Code = "exists"      // the thing is there, and is another
-	Missing     Code = "missing"     // the thing is not there
-	Conflict    Code = "conflict"    // the thing has changed since the caller read it, or is not yet ready
-	Forbidden   Code = "forbidden"   // another node's identity, or that of a removed one
-	Unconfirmed Code = "unconfirmed" // needs the word of a second resolver
-	// Outdated says that the upstream has changed since Command.If. It comes from no log, as Copied.
+	Invalid     Code = "invalid"     // invalid in any state
+	Exists      Code = "exists"      // a different object already exists
+	Missing     Code = "missing"     // the object does not exist
+	Conflict    Code = "conflict"    // the object changed since the caller read it, or is not ready
+	Forbidden   Code = "forbidden"   // the identity belongs to another node or a removed one
+	Unconfirmed Code = "unconfirmed" // a second node must confirm the DNS answer
+	// Outdated means that the command's condition no longer holds. Like Copied, it is decided before the command
+	// reaches the log.
 	Outdated Code = "outdated"
-	// Copied is the answer to a node over a copy of the data of another that runs. The
-	// reason is where that is. It comes from no log.
+	// Copied rejects a node that runs on a copy of a running node's data. Reason is the address of the original. The
+	// command never reaches the log.
 	Copied Code = "copied"
 )
 
-// Result is what came of a command.
+// Result is the outcome of a command.
 type Result struct {
-	Index  uint64 `json:"index"` // where in the log it was decided
+	Index  uint64 `json:"index"` // log index of the command
 	Code   Code   `json:"code,omitempty"`
-	Reason string `json:"reason,omitempty"` // in words, if Code is set
+	Reason string `json:"reason,omitempty"` // error message, if Code is set
 }
 
-// refusal is what a change returns that is not to be made.
+// refusal is the error with which a Change rejects a command.
 type refusal struct {
 	code   Code
 	reason string
@@ -62,90 +63,88 @@ func refuse(code Code, format string, args ...any) *refusal {
 	return &refusal{code, fmt.Sprintf(format, args...)}
 }
 
-// Requests are remembered for so long and so many of them, whichever is less.
+// Results are cached to deduplicate retries, limited by age and by count.
 const (
-	rememberedFor = 10 * time.Minute
-	rememberedMax = 10_000
+	resultTTL  = 10 * time.Minute
+	maxResults = 10_000
 )
 
-type remembered struct {
+type cachedResult struct {
 	Request RequestID `json:"request"`
-	At      int64     `json:"at"` // the log's time
+	At      int64     `json:"at"` // log time
 	Result  Result    `json:"result"`
 }
 
-// results are what came of the last requests. They never change: with and
-// withoutOldest return others.
-type results struct {
-	places table[string, uint64] // where in the log a request was decided
-	kept   table[uint64, remembered]
-	count  int
+// resultCache holds the results of recent requests. It is immutable: with and withoutOldest return new caches.
+type resultCache struct {
+	indexByRequest table[string, uint64] // request ID to log index
+	byIndex        table[uint64, cachedResult]
+	count          int
 }
 
-// resultsOf makes results of a list, the oldest first. It reports false where
-// that is out of order.
-func resultsOf(list []*remembered) (r results, ok bool) {
-	places := make([]pair[string, uint64], 0, len(list))
-	kept := make([]pair[uint64, remembered], 0, len(list))
+// newResultCache builds a cache from a list, oldest first. It returns false if the list is out of order.
+func newResultCache(list []*cachedResult) (r resultCache, ok bool) {
+	byRequest := make([]tableEntry[string, uint64], 0, len(list))
+	byIndex := make([]tableEntry[uint64, cachedResult], 0, len(list))
 	for _, old := range list {
-		places = append(places, pair[string, uint64]{string(old.Request[:]), &old.Result.Index})
-		kept = append(kept, pair[uint64, remembered]{old.Result.Index, old})
+		byRequest = append(byRequest, tableEntry[string, uint64]{string(old.Request[:]), &old.Result.Index})
+		byIndex = append(byIndex, tableEntry[uint64, cachedResult]{old.Result.Index, old})
 	}
-	slices.SortFunc(places, func(a, b pair[string, uint64]) int { return strings.Compare(a.Key, b.Key) })
-	return results{tableOf(places), tableOf(kept), len(list)}, sortedPairs(places) && sortedPairs(kept)
+	slices.SortFunc(byRequest, func(a, b tableEntry[string, uint64]) int { return strings.Compare(a.Key, b.Key) })
+	return resultCache{tableOf(byRequest), tableOf(byIndex), len(list)}, validEntries(byRequest) && validEntries(byIndex)
 }
 
-// of returns what came of a request, or nil.
-func (r results) of(id RequestID) *remembered {
-	place, ok := r.places.Get(string(id[:]))
+// lookup returns the result of a request, or nil.
+func (r resultCache) lookup(id RequestID) *cachedResult {
+	index, ok := r.indexByRequest.Get(string(id[:]))
 	if !ok {
 		return nil
 	}
-	old, _ := r.kept.Get(place)
+	old, _ := r.byIndex.Get(index)
 	return &old
 }
 
-// oldest returns the one that was decided first, or nil.
-func (r results) oldest() *remembered {
-	for _, old := range r.kept.All() {
+// oldest returns the result with the lowest index, or nil.
+func (r resultCache) oldest() *cachedResult {
+	for _, old := range r.byIndex.All() {
 		return old
 	}
 	return nil
 }
 
-// with adds one that was decided last.
-func (r results) with(next remembered) results {
-	place := next.Result.Index
-	return results{r.places.with(string(next.Request[:]), place), r.kept.with(place, next), r.count + 1}
+// with returns the cache with next added as the newest result.
+func (r resultCache) with(next cachedResult) resultCache {
+	index := next.Result.Index
+	return resultCache{r.indexByRequest.with(string(next.Request[:]), index), r.byIndex.with(index, next), r.count + 1}
 }
 
-// withoutOldest drops the one that was decided first.
-func (r results) withoutOldest() results {
+// withoutOldest returns the cache without its oldest result.
+func (r resultCache) withoutOldest() resultCache {
 	old := r.oldest()
-	return results{r.places.without(string(old.Request[:])), r.kept.without(old.Result.Index), r.count - 1}
+	return resultCache{r.indexByRequest.without(string(old.Request[:])), r.byIndex.without(old.Result.Index), r.count - 1}
 }
 
-// Result returns what came of a request, if it is one of the last.
+// Result returns the result of a recent request.
 func (s *State) Result(id RequestID) (Result, bool) {
-	if old := s.results.of(id); old != nil && s.now-old.At < rememberedFor.Milliseconds() {
+	if old := s.results.lookup(id); old != nil && s.now-old.At < resultTTL.Milliseconds() {
 		return old.Result, true
 	}
 	return Result{}, false
 }
 
-// forget drops results that are too old.
-func (d *draft) forget() {
-	for old := d.results.oldest(); old != nil && d.now-old.At >= rememberedFor.Milliseconds(); old = d.results.oldest() {
+// expireResults drops results older than resultTTL.
+func (d *draft) expireResults() {
+	for old := d.results.oldest(); old != nil && d.now-old.At >= resultTTL.Milliseconds(); old = d.results.oldest() {
 		d.results = d.results.withoutOldest()
 	}
 }
 
-func (d *draft) remember(id RequestID, r Result) {
+func (d *draft) cacheResult(id RequestID, r Result) {
 	if id == (RequestID{}) {
 		return
 	}
-	if d.results.count == rememberedMax {
+	if d.results.count == maxResults {
 		d.results = d.results.withoutOldest()
 	}
-	d.results = d.results.with(remembered{Request: id, At: d.now, Result: r})
+	d.results = d.results.with(cachedResult{Request: id, At: d.now, Result: r})
 }

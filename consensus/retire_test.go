@@ -6,29 +6,29 @@ import (
 	"time"
 )
 
-// All machines of a cluster are replaced, one after the other as soon as all agree:
-// it has a quorum all the time, however the old ones end.
-func TestReplacedOneByOne(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// All nodes are replaced one by one, each as soon as the cluster has converged. The quorum holds throughout, however
+// the old nodes stop.
+func TestRollingReplacementKeepsQuorum(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		for how, end := range map[string]func(*testNode){"stopped": (*testNode).stop, "killed": (*testNode).kill, "stopped first": (*testNode).stop} {
-			w := cluster(t, 3, t.TempDir)
+			w := startCluster(t, 3, t.TempDir)
 			for i, old := range w.all() {
 				first := how == "stopped first"
 				if first {
 					end(old)
 				}
 				next := w.add(t.TempDir(), 3).start()
-				w.settled()
-				if first { // and it is not even removed
-					w.eventually(how+": it votes", func() bool { return next.up().Status().Part != PartNonVoter })
-					next.write(t, ServerID(i+1), 1)
+				w.waitStable()
+				if first { // this one is not even removed
+					w.eventually(how+": it votes", func() bool { return next.up().Status().Part != RoleNonVoter })
+					next.addServers(t, ServerID(i+1), 1)
 					continue
 				}
 				end(old)
 				if r, err := next.up().Propose(t.Context(), Command{Change: &RemoveNode{old.o.ID}}); err != nil || r.Code != Accepted {
 					t.Fatalf("%s: remove machine %d: %+v, %v", how, i+1, r, err)
 				}
-				w.eventually(how+": all agree", w.equal)
+				w.eventually(how+": all agree", w.statesEqual)
 			}
 			next := w.all()[5].up()
 			w.eventually(how+": all have a vote", func() bool { return len(next.Status().Voters) == 3 && len(next.Status().Missing) == 0 })
@@ -36,35 +36,34 @@ func TestReplacedOneByOne(t *testing.T) {
 	})
 }
 
-// A node that is told to stop has another vote in its place, also where it is the
-// only one with a vote.
+// A node that stops gracefully hands its vote to another, even if it is the only voter.
 func TestVoteIsHandedOver(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		for _, nodes := range []int{4, 2} {
 			w := newNetwork(t)
 			for range nodes - 1 {
 				w.add(t.TempDir(), nodes-1).start()
 			}
-			w.settled()
+			w.waitStable()
 			w.add(t.TempDir(), nodes-1).start()
-			w.settled()
+			w.waitStable()
 			for range 2 * nodes {
 				leader, _ := w.leader()
 				w.eventually("one has no vote", func() bool { return len(leader.up().Status().NonVoters) == 1 })
 				leader.stop()
 				next, _ := w.leader()
-				next.write(t, 1, 1)
+				next.addServers(t, 1, 1)
 				leader.start()
-				w.settled()
+				w.waitStable()
 			}
 		}
 	})
 }
 
-// A node is not removed while those that are left could not agree.
+// A node is not removed if the remaining ones would have no quorum.
 func TestRemovalWaitsForAQuorum(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, t.TempDir)
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, t.TempDir)
 		leader, others := w.leader()
 		others[0].kill()
 		remove := Command{Change: &RemoveNode{others[1].o.ID}}
@@ -73,12 +72,12 @@ func TestRemovalWaitsForAQuorum(t *testing.T) {
 			t.Errorf("%+v, %v", r, err)
 		}
 		w.add(t.TempDir(), 3).start()
-		w.settled()
+		w.waitStable()
 		<-time.After(promoteAfter)
 		remove.Request = NewRequestID()
 		if r, err := leader.up().Propose(t.Context(), remove); err != nil || r.Code != Accepted {
 			t.Errorf("with another in its place: %+v, %v", r, err)
 		}
-		leader.write(t, 1, 1)
+		leader.addServers(t, 1, 1)
 	})
 }

@@ -5,29 +5,29 @@ import (
 	"time"
 )
 
-// RingKind names a key ring.
+// RingKind identifies a key ring.
 type RingKind uint8
 
-// The rings.
+// The key rings.
 const (
-	StickyRing RingKind = iota // seals sticky cookies
-	TicketRing                 // seals TLS session tickets
-	GossipRing                 // seals gossip
-	SecretRing                 // signs nodes' certificates, instead of the secret that was configured
+	StickyRing RingKind = iota // encrypts sticky cookies
+	TicketRing                 // encrypts TLS session tickets
+	GossipRing                 // encrypts gossip
+	SecretRing                 // signs node certificates, replacing the configured secret
 	ringCount
 )
 
-// KeyState is what a key of a ring is used for.
+// KeyState is a key's stage in the rotation.
 type KeyState string
 
-// The life of a key. A key that is gone is not in its ring.
+// The key states, in order. After KeyRetiring a key is dropped from its ring.
 const (
-	KeyNext     KeyState = "next"     // opens; not yet known to every node
-	KeyActive   KeyState = "active"   // opens and seals
-	KeyRetiring KeyState = "retiring" // opens what it sealed before
+	KeyNext     KeyState = "next"     // decrypts only; not yet known to every node
+	KeyActive   KeyState = "active"   // encrypts and decrypts
+	KeyRetiring KeyState = "retiring" // decrypts only
 )
 
-// Secret is the bytes of a key. It prints as a word.
+// Secret is key material. It is redacted when printed.
 type Secret []byte
 
 // String hides the secret from logs.
@@ -37,13 +37,13 @@ func (Secret) String() string { return "(secret)" }
 type Key struct {
 	ID     uint16   `json:"id"`
 	State  KeyState `json:"state"`
-	Since  int64    `json:"since"` // the log's time it entered the state, Unix milliseconds
-	Index  uint64   `json:"index"` // where in the log it entered the state
+	Since  int64    `json:"since"` // log time of the last state change, in Unix milliseconds
+	Index  uint64   `json:"index"` // log index of the last state change
 	Secret Secret   `json:"secret"`
 }
 
-// Ring is a key ring, its oldest key first. At most one key is next; one is
-// active unless the ring is empty, or is that of secrets and has its first.
+// Ring is a key ring, oldest key first. At most one key is next. One key is active, unless the ring is empty or is the
+// secret ring with only its first key.
 type Ring []Key
 
 // Ring returns a key ring.
@@ -54,20 +54,18 @@ func (s *State) Ring(kind RingKind) Ring {
 	return s.rings[kind]
 }
 
-// SecretGrace is how long a cluster secret still opens the door after another
-// has become active.
+// SecretGrace is how long an old cluster secret is still accepted after a new one becomes active.
 const SecretGrace = 10 * time.Minute
 
-// Rotation is the timing of a ring.
+// Rotation is the rotation schedule of a ring.
 type Rotation struct {
-	Every time.Duration // from turning active to being followed; 0: when an operator says so
-	Keep  time.Duration // from turning retiring to being gone
+	Every time.Duration // how long a key is active; 0 means manual rotation
+	Keep  time.Duration // how long a retiring key is kept
 }
 
-// Rotation returns the timing of a kind of ring. A retiring sticky key outlives
-// the longest life of a cookie, a ticket key that of a ticket; a gossip key is
-// kept a period more, for nodes that were away. A cluster secret is kept until
-// every node has followed.
+// Rotation returns the ring's rotation schedule. A retiring sticky or ticket key outlives the longest-lived cookie or
+// ticket. A gossip key is kept for one more period, for nodes that were offline. A cluster secret is kept until every
+// node has switched.
 func (k RingKind) Rotation() Rotation {
 	const day = 24 * time.Hour
 	switch k {
@@ -82,39 +80,37 @@ func (k RingKind) Rotation() Rotation {
 	}
 }
 
-// Due returns the next step in the life of a ring: a change for its leader to
-// propose, or nil. secret is a new key with its id, used if a key is due;
-// applied is the lowest index that a live node has applied: a key turns active
-// only when all of them can open with it.
-func (r Ring) Due(kind RingKind, now time.Time, applied uint64, fresh Key) Change {
+// NextChange returns the next rotation step for the leader to propose, or nil. newKey is used if a key must be created.
+// applied is the lowest applied index among live nodes: a key is activated only when all of them can decrypt with it.
+func (r Ring) NextChange(kind RingKind, now time.Time, applied uint64, newKey Key) Change {
 	rot, ms := kind.Rotation(), now.UnixMilli()
 	for _, k := range r {
 		if k.State == KeyRetiring && ms-k.Since >= rot.Keep.Milliseconds() {
 			return &DropKey{Ring: kind, ID: k.ID}
 		}
 	}
-	if i := r.state(KeyNext); i >= 0 {
+	if i := r.indexByState(KeyNext); i >= 0 {
 		if r[i].Index <= applied {
 			return &ActivateKey{Ring: kind, ID: r[i].ID}
 		}
 		return nil
 	}
-	if i := r.state(KeyActive); rot.Every > 0 && (i < 0 || ms-r[i].Since >= rot.Every.Milliseconds()) {
-		return &CreateKey{Ring: kind, ID: fresh.ID, Secret: fresh.Secret}
+	if i := r.indexByState(KeyActive); rot.Every > 0 && (i < 0 || ms-r[i].Since >= rot.Every.Milliseconds()) {
+		return &CreateKey{Ring: kind, ID: newKey.ID, Secret: newKey.Secret}
 	}
 	return nil
 }
 
-func (r Ring) state(state KeyState) int {
+func (r Ring) indexByState(state KeyState) int {
 	return slices.IndexFunc(r, func(k Key) bool { return k.State == state })
 }
 
-func (r Ring) find(id uint16) int {
+func (r Ring) indexByID(id uint16) int {
 	return slices.IndexFunc(r, func(k Key) bool { return k.ID == id })
 }
 
-// CreateKey adds the next key of a ring; in an empty ring it is active at once,
-// but for cluster secrets, of which all nodes have one already.
+// CreateKey adds the next key to a ring. The first key of a ring is active immediately, except for cluster secrets,
+// where all nodes already have the configured one.
 type CreateKey struct {
 	Ring   RingKind `json:"ring"`
 	ID     uint16   `json:"id"`
@@ -130,9 +126,9 @@ func (c *CreateKey) apply(d *draft) *refusal {
 	}
 	ring := d.rings[c.Ring]
 	switch {
-	case ring.find(c.ID) >= 0:
+	case ring.indexByID(c.ID) >= 0:
 		return refuse(Exists, "the ring has a key %d", c.ID)
-	case ring.state(KeyNext) >= 0:
+	case ring.indexByState(KeyNext) >= 0:
 		return refuse(Exists, "the ring has a next key already")
 	}
 	k := Key{ID: c.ID, State: KeyNext, Since: d.now, Index: d.index, Secret: slices.Clone(c.Secret)}
@@ -143,7 +139,7 @@ func (c *CreateKey) apply(d *draft) *refusal {
 	return nil
 }
 
-// ActivateKey lets the next key of a ring seal, and the active one retire.
+// ActivateKey makes a ring's next key active and retires the previous active key.
 type ActivateKey struct {
 	Ring RingKind `json:"ring"`
 	ID   uint16   `json:"id"`
@@ -154,7 +150,7 @@ func (c *ActivateKey) apply(d *draft) *refusal {
 		return refuse(Invalid, "no key ring %d", c.Ring)
 	}
 	ring := slices.Clone(d.rings[c.Ring])
-	i := ring.find(c.ID)
+	i := ring.indexByID(c.ID)
 	switch {
 	case i < 0:
 		return refuse(Missing, "the ring has no key %d", c.ID)
@@ -163,21 +159,20 @@ func (c *ActivateKey) apply(d *draft) *refusal {
 	case ring[i].State != KeyNext:
 		return refuse(Conflict, "key %d is %s", c.ID, ring[i].State)
 	}
-	if former := ring.state(KeyActive); former >= 0 {
-		ring.enter(former, KeyRetiring, d)
+	if previous := ring.indexByState(KeyActive); previous >= 0 {
+		ring.setState(previous, KeyRetiring, d)
 	}
-	ring.enter(i, KeyActive, d)
+	ring.setState(i, KeyActive, d)
 	d.rings[c.Ring] = ring
 	return nil
 }
 
-func (r Ring) enter(i int, state KeyState, d *draft) {
+func (r Ring) setState(i int, state KeyState, d *draft) {
 	r[i].State, r[i].Since, r[i].Index = state, d.now, d.index
 }
 
-// DropKey ends a key. A retiring one has to have lived its time, unless it is
-// revoked: then it ends at once, and so may a next one. The active key cannot
-// end: another is to be activated first.
+// DropKey removes a retiring key whose retention has expired. With Revoke it removes a retiring or next key
+// immediately. The active key cannot be dropped; activate another one first.
 type DropKey struct {
 	Ring   RingKind `json:"ring"`
 	ID     uint16   `json:"id"`
@@ -189,7 +184,7 @@ func (c *DropKey) apply(d *draft) *refusal {
 		return refuse(Invalid, "no key ring %d", c.Ring)
 	}
 	ring := d.rings[c.Ring]
-	i := ring.find(c.ID)
+	i := ring.indexByID(c.ID)
 	switch {
 	case i < 0:
 		return refuse(Missing, "the ring has no key %d", c.ID)

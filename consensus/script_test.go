@@ -16,23 +16,23 @@ import (
 
 // script runs the lines of a file in testdata:
 //
-//	at 10s          the leader's clock
-//	as NAME         who asks
-//	request N       the id of the next command
-//	KIND {...}      a command: the name of its type, and its fields
-//	show            what the state has
+//	at 10s          set the leader's clock
+//	as NAME         set the actor
+//	request N       set the request ID of the next command
+//	KIND {...}      apply a command, given its type name and fields
+//	show            print the state
 //
-// Lines that begin with = are what is expected of the line above them.
+// Lines that begin with = are the expected output of the preceding line.
 type script struct {
 	state   *State
 	at      time.Time
 	actor   string
 	request byte
-	log     []entry
+	log     []logEntry
 }
 
-// entry is a command as it stands in the log.
-type entry struct {
+// logEntry is an encoded command with its index and timestamp.
+type logEntry struct {
 	index uint64
 	at    time.Time
 	bytes []byte
@@ -40,15 +40,15 @@ type entry struct {
 
 func TestScripts(t *testing.T) {
 	t.Parallel()
-	golden.Scripts(t, "testdata/*.txt", func(t *testing.T, text string) string {
+	golden.RunScripts(t, "testdata/*.txt", func(t *testing.T, text string) string {
 		s := &script{state: &State{}, at: time.UnixMilli(0)}
-		got := s.play(t, text)
-		s.laws(t)
+		got := s.run(t, text)
+		s.checkInvariants(t)
 		return got
 	})
 }
 
-func (s *script) play(t *testing.T, text string) string {
+func (s *script) run(t *testing.T, text string) string {
 	t.Helper()
 	var out strings.Builder
 	for line := range strings.Lines(text) {
@@ -70,7 +70,7 @@ func (s *script) play(t *testing.T, text string) string {
 		case verb == "request":
 			fmt.Sscan(rest, &s.request)
 		case verb == "show":
-			show(&out, s.state)
+			dumpState(&out, s.state)
 		default:
 			out.WriteString(s.command(t, verb, rest))
 		}
@@ -82,14 +82,14 @@ func (s *script) command(t *testing.T, name, fields string) string {
 	t.Helper()
 	c := Command{Request: RequestID{s.request}, Actor: s.actor, Change: changeNamed(t, name)}
 	s.request = 0
-	if err := strictly([]byte(fields), c.Change); err != nil {
+	if err := unmarshalStrict([]byte(fields), c.Change); err != nil {
 		t.Fatalf("%s %s: %v", name, fields, err)
 	}
 	b, err := c.Encode()
 	if err != nil {
 		t.Fatalf("%s %s: %v", name, fields, err)
 	}
-	e := entry{s.state.Index() + 1, s.at, b}
+	e := logEntry{s.state.Index() + 1, s.at, b}
 	s.log = append(s.log, e)
 	before := snapshot(t, s.state)
 	next, result := apply(t, s.state, e)
@@ -106,7 +106,7 @@ func (s *script) command(t *testing.T, name, fields string) string {
 func changeNamed(t *testing.T, name string) Change {
 	t.Helper()
 	for _, k := range kinds() {
-		if c := k.fresh(); reflect.TypeOf(c).Elem().Name() == name {
+		if c := k.newChange(); reflect.TypeOf(c).Elem().Name() == name {
 			return c
 		}
 	}
@@ -114,8 +114,8 @@ func changeNamed(t *testing.T, name string) Change {
 	return nil
 }
 
-// show writes a state as text, a line for each thing.
-func show(out *strings.Builder, s *State) {
+// dumpState prints a state, one line per object.
+func dumpState(out *strings.Builder, s *State) {
 	line := func(what string, key, value any) {
 		text, err := json.Marshal(value)
 		if err != nil {
@@ -134,7 +134,7 @@ func show(out *strings.Builder, s *State) {
 		e.Added.Each(func(id ServerID, a Addition) { line(name+" added", id, a) })
 		e.Changed.Each(func(id ServerID, c Changed) { line(name+" changed", id, c) })
 		e.Removed.Each(func(id ServerID, r Removal) { line(name+" removed", id, r) })
-		e.Orders.Each(func(id ServerID, o Order) { line(name+" order", id, o) })
+		e.Orders.Each(func(id ServerID, o AdminStateRecord) { line(name+" order", id, o) })
 	})
 	s.Answers(func(a Answer) { line("answer", string(a.Upstream), a) })
 	for kind := range ringCount {
@@ -147,7 +147,7 @@ func show(out *strings.Builder, s *State) {
 	})
 }
 
-func apply(t *testing.T, s *State, e entry) (*State, Result) {
+func apply(t *testing.T, s *State, e logEntry) (*State, Result) {
 	t.Helper()
 	c, err := Decode(e.bytes)
 	if err != nil {
@@ -165,10 +165,9 @@ func snapshot(t *testing.T, s *State) []byte {
 	return b.Bytes()
 }
 
-// laws: the same log gives equal bytes; a snapshot that is read back is the
-// state it was taken of; and the log may go on from there as if from the
-// beginning.
-func (s *script) laws(t *testing.T) {
+// checkInvariants checks that replaying the log is deterministic, that snapshots round-trip, and that replay from any
+// snapshot gives the same state.
+func (s *script) checkInvariants(t *testing.T) {
 	t.Helper()
 	want := snapshot(t, s.state)
 	for from := range len(s.log) + 1 {
@@ -179,7 +178,7 @@ func (s *script) laws(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if !reflect.DeepEqual(tidy(read), tidy(state)) {
+				if !reflect.DeepEqual(normalizeState(read), normalizeState(state)) {
 					t.Fatalf("the snapshot at %d gives\n%+v of\n%+v", i, read, state)
 				}
 				state = read
@@ -192,16 +191,16 @@ func (s *script) laws(t *testing.T) {
 	}
 }
 
-// tidy makes one form of what may have several.
-func tidy(s *State) State {
+// normalizeState returns s in a canonical form for comparison.
+func normalizeState(s *State) State {
 	c := *s
 	for i := range c.rings {
 		c.rings[i] = slices.Clip(append(Ring(nil), c.rings[i]...))
 	}
-	var list []*remembered
-	for _, r := range c.results.kept.All() {
+	var list []*cachedResult
+	for _, r := range c.results.byIndex.All() {
 		list = append(list, r)
 	}
-	c.results, _ = resultsOf(list)
+	c.results, _ = newResultCache(list)
 	return c
 }

@@ -2,13 +2,12 @@ package consensus
 
 import "github.com/weir-lb/weir/config"
 
-// MarkSeeded says that the servers in the state file of an upstream have been
-// taken over, and that the log alone is to tell from now on who they are. A node
-// that comes later with an older file then has nothing to say.
+// MarkSeeded records that an upstream's state file has been imported. From then on only the log defines its servers,
+// and the possibly older file of a node that joins later is ignored.
 type MarkSeeded struct {
 	Upstream config.UpstreamKey `json:"upstream"`
-	// Once refuses it, and the batch it stands in, where it was said before: of
-	// nodes with different files one is the first.
+	// Once rejects the change, and the batch that contains it, if the upstream is already seeded. If nodes have
+	// different files, the first one wins.
 	Once bool `json:"once,omitempty"`
 }
 

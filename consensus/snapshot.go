@@ -13,23 +13,22 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// ErrSnapshot says that a snapshot is damaged. Nothing of it is used.
+// ErrSnapshot means that a snapshot is corrupt. No part of it is used.
 var ErrSnapshot = errors.New("unreadable snapshot")
 
-// A snapshot is a line that names the format and its version, records, each a
-// kind(1), a length(4) and JSON, and behind the last of kind 0 the SHA-256 of it
-// all. Older programs take a record or a field that they do not know for damage: so
-// one comes into a snapshot only by a command of a newer level, which is agreed on
-// when all nodes understand it, and has the version grow.
+// A snapshot consists of a header line with the format name and version, a series of records (kind(1), length(4), JSON)
+// that ends with kind 0, and the SHA-256 of all that. Older binaries reject unknown records and fields. A new one may
+// therefore be introduced only by a command of a higher level, which commits only when all nodes support it, and it
+// raises the snapshot version.
 const (
-	snapshotName    = "weir state "
+	snapshotMagic   = "weir state "
 	snapshotVersion = 3 // see State.snapshotVersion
-	maxRecord       = 64 << 20
+	maxRecordSize   = 64 << 20
 )
 
-func snapshotLine(version int) string { return fmt.Sprintf("%s%d\n", snapshotName, version) }
+func snapshotHeader(version int) string { return fmt.Sprintf("%s%d\n", snapshotMagic, version) }
 
-// The kinds of records, in the order in which they stand.
+// The record kinds, in the order in which they appear.
 const (
 	recordEnd byte = iota
 	recordState
@@ -38,11 +37,11 @@ const (
 	recordRing
 	recordNode
 	recordResult
-	recordPair
+	recordKeyval
 )
 
-// base is the record of what is there once.
-type base struct {
+// stateRecord holds the scalar fields of a State.
+type stateRecord struct {
 	Index   uint64  `json:"index"`
 	Now     int64   `json:"now"`
 	Cluster Cluster `json:"cluster"`
@@ -54,15 +53,15 @@ type ringRecord struct {
 	Keys Ring     `json:"keys"`
 }
 
-// WriteSnapshot writes the state to w. Equal states give equal bytes. The state
-// does not change meanwhile, so others go on without waiting.
+// WriteSnapshot writes the state to w. Equal states produce identical bytes. The state is immutable, so writing blocks
+// no other goroutine.
 func (s *State) WriteSnapshot(w io.Writer) error {
 	out := &recordWriter{sum: sha256.New()}
 	out.w = io.MultiWriter(w, out.sum)
-	out.write([]byte(snapshotLine(s.snapshotVersion())))
-	out.record(recordState, base{s.index, s.now, s.cluster})
+	out.write([]byte(snapshotHeader(s.snapshotVersion())))
+	out.record(recordState, stateRecord{s.index, s.now, s.cluster})
 	for name, e := range s.upstreams.All() {
-		out.record(recordUpstream, pair[config.UpstreamKey, Edits]{name, e})
+		out.record(recordUpstream, tableEntry[config.UpstreamKey, Edits]{name, e})
 	}
 	for _, a := range s.answers.All() {
 		out.record(recordAnswer, a)
@@ -73,13 +72,13 @@ func (s *State) WriteSnapshot(w io.Writer) error {
 		}
 	}
 	for id, n := range s.nodes.All() {
-		out.record(recordNode, pair[NodeID, Node]{id, n})
+		out.record(recordNode, tableEntry[NodeID, Node]{id, n})
 	}
-	for _, r := range s.results.kept.All() {
+	for _, r := range s.results.byIndex.All() {
 		out.record(recordResult, r)
 	}
-	for at, p := range s.pairs.All() {
-		out.record(recordPair, pair[string, Pair]{at, p})
+	for at, p := range s.keyvals.All() {
+		out.record(recordKeyval, tableEntry[string, KeyvalEntry]{at, p})
 	}
 	out.record(recordEnd, nil)
 	if out.err != nil {
@@ -96,13 +95,13 @@ func (s *State) snapshotVersion() int {
 	switch {
 	case s.hasAddressState():
 		return 3
-	case len(s.pairs) > 0:
+	case len(s.keyvals) > 0:
 		return 2
 	}
 	return 1
 }
 
-// recordWriter stops at its first error.
+// recordWriter writes records until the first error.
 type recordWriter struct {
 	w   io.Writer
 	sum hash.Hash
@@ -117,7 +116,7 @@ func (o *recordWriter) write(b []byte) {
 
 func (o *recordWriter) record(kind byte, value any) {
 	text, err := json.Marshal(value)
-	if err == nil && len(text) > maxRecord {
+	if err == nil && len(text) > maxRecordSize {
 		err = fmt.Errorf("a record of %d bytes", len(text))
 	}
 	if err != nil && o.err == nil {
@@ -127,8 +126,7 @@ func (o *recordWriter) record(kind byte, value any) {
 	o.write(text)
 }
 
-// ReadSnapshot reads what WriteSnapshot wrote. Its errors are ErrSnapshot, ErrNewer
-// and those of r.
+// ReadSnapshot reads the output of WriteSnapshot. It returns ErrSnapshot, ErrNewer or an error from r.
 func ReadSnapshot(r io.Reader) (*State, error) {
 	sum := sha256.New()
 	in := io.TeeReader(r, sum)
@@ -136,7 +134,7 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 		return nil, err
 	}
 	var s snapshotReader
-	var unknown error // what is whole, and yet not understood, somebody wrote who knows more
+	var unknown error // an undecodable record with a valid checksum is from a newer version
 	last := recordState
 	for {
 		kind, text, err := readRecord(in)
@@ -150,7 +148,7 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 			return nil, fmt.Errorf("%w: records are out of order", ErrSnapshot)
 		}
 		last = kind
-		if err := s.take(kind, text); err != nil && unknown == nil {
+		if err := s.addRecord(kind, text); err != nil && unknown == nil {
 			unknown = fmt.Errorf("%w: record of kind %d: %w", ErrNewer, kind, err)
 		}
 	}
@@ -164,21 +162,21 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 	case unknown != nil:
 		return nil, unknown
 	}
-	return s.done()
+	return s.finish()
 }
 
-// readVersion reads the first line.
+// readVersion reads and checks the header line.
 func readVersion(in io.Reader) error {
 	var line []byte
-	for at := make([]byte, 1); at[0] != '\n' && len(line) < 2*len(snapshotName); line = append(line, at[0]) {
+	for at := make([]byte, 1); at[0] != '\n' && len(line) < 2*len(snapshotMagic); line = append(line, at[0]) {
 		if _, err := io.ReadFull(in, at); err != nil {
-			return cut(err)
+			return snapshotReadError(err)
 		}
 	}
 	version := 0
-	_, err := fmt.Sscanf(string(line), snapshotName+"%d\n", &version)
+	_, err := fmt.Sscanf(string(line), snapshotMagic+"%d\n", &version)
 	switch {
-	case err != nil || version < 1 || string(line) != snapshotLine(version):
+	case err != nil || version < 1 || string(line) != snapshotHeader(version):
 		return fmt.Errorf("%w: it begins with %q", ErrSnapshot, line)
 	case version > snapshotVersion:
 		return fmt.Errorf("%w: a snapshot of version %d, this program knows version %d", ErrNewer, version, snapshotVersion)
@@ -187,72 +185,72 @@ func readVersion(in io.Reader) error {
 }
 
 func readRecord(in io.Reader) (kind byte, text []byte, err error) {
-	var head [5]byte
-	if _, err := io.ReadFull(in, head[:]); err != nil {
-		return 0, nil, cut(err)
+	var header [5]byte
+	if _, err := io.ReadFull(in, header[:]); err != nil {
+		return 0, nil, snapshotReadError(err)
 	}
-	size := binary.BigEndian.Uint32(head[1:])
-	if size > maxRecord {
+	size := binary.BigEndian.Uint32(header[1:])
+	if size > maxRecordSize {
 		return 0, nil, fmt.Errorf("%w: a record of %d bytes", ErrSnapshot, size)
 	}
-	// Read as it comes: a length that lies must not cost its memory.
+	// Grow the buffer as data arrives, so that a bogus length cannot force a large allocation.
 	var b bytes.Buffer
 	if _, err := io.CopyN(&b, in, int64(size)); err != nil {
-		return 0, nil, cut(err)
+		return 0, nil, snapshotReadError(err)
 	}
-	return head[0], b.Bytes(), nil
+	return header[0], b.Bytes(), nil
 }
 
-// cut tells a snapshot that ends early from one that cannot be read.
-func cut(err error) error {
+// snapshotReadError distinguishes a truncated snapshot from an I/O error.
+func snapshotReadError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: it is cut off", ErrSnapshot)
 	}
 	return fmt.Errorf("read snapshot: %w", err)
 }
 
-// snapshotReader is a state in the making.
+// snapshotReader accumulates the records of a snapshot.
 type snapshotReader struct {
-	state     State // without what follows
-	upstreams []pair[config.UpstreamKey, Edits]
-	answers   []pair[string, Answer]
-	nodes     []pair[NodeID, Node]
-	results   []*remembered
-	pairs     []pair[string, Pair]
+	state     State // without the tables below
+	upstreams []tableEntry[config.UpstreamKey, Edits]
+	answers   []tableEntry[string, Answer]
+	nodes     []tableEntry[NodeID, Node]
+	results   []*cachedResult
+	keyvals   []tableEntry[string, KeyvalEntry]
 }
 
-// done returns the state, if all is in order.
-func (s *snapshotReader) done() (*State, error) {
-	results, ok := resultsOf(s.results)
-	if !ok || !sortedPairs(s.upstreams) || !sortedPairs(s.answers) || !sortedPairs(s.nodes) || !sortedPairs(s.pairs) {
+// finish returns the state, or an error if the records are out of order.
+func (s *snapshotReader) finish() (*State, error) {
+	results, ok := newResultCache(s.results)
+	if !ok || !validEntries(s.upstreams) || !validEntries(s.answers) || !validEntries(s.nodes) || !validEntries(s.keyvals) {
 		return nil, fmt.Errorf("%w: records are out of order", ErrSnapshot)
 	}
 	state := &s.state
-	state.upstreams, state.answers, state.nodes, state.results, state.pairs = tableOf(s.upstreams), tableOf(s.answers), tableOf(s.nodes), results, tableOf(s.pairs)
+	state.upstreams, state.answers, state.nodes, state.results, state.keyvals = tableOf(s.upstreams), tableOf(s.answers), tableOf(s.nodes), results, tableOf(s.keyvals)
 	return state, nil
 }
 
-// take puts a record in its place.
-func (s *snapshotReader) take(kind byte, text []byte) error {
+// addRecord decodes one record.
+func (s *snapshotReader) addRecord(kind byte, text []byte) error {
 	switch kind {
 	case recordState:
-		var b base
-		err := strictly(text, &b)
+		var b stateRecord
+		err := unmarshalStrict(text, &b)
 		s.state.index, s.state.now, s.state.cluster = b.Index, b.Now, b.Cluster
 		return err
 	case recordUpstream:
-		var p pair[config.UpstreamKey, Edits]
-		err := strictly(text, &p)
+		var p tableEntry[config.UpstreamKey, Edits]
+		err := unmarshalStrict(text, &p)
 		s.upstreams = append(s.upstreams, p)
 		return err
 	case recordAnswer:
 		var a Answer
-		err := strictly(text, &a)
-		s.answers = append(s.answers, pair[string, Answer]{a.key(), &a})
+		err := unmarshalStrict(text, &a)
+		s.answers = append(s.answers, tableEntry[string, Answer]{a.key(), &a})
 		return err
 	case recordRing:
 		var r ringRecord
-		if err := strictly(text, &r); err != nil {
+		if err := unmarshalStrict(text, &r); err != nil {
 			return err
 		}
 		if r.Kind >= ringCount {
@@ -261,19 +259,19 @@ func (s *snapshotReader) take(kind byte, text []byte) error {
 		s.state.rings[r.Kind] = r.Keys
 		return nil
 	case recordNode:
-		var p pair[NodeID, Node]
-		err := strictly(text, &p)
+		var p tableEntry[NodeID, Node]
+		err := unmarshalStrict(text, &p)
 		s.nodes = append(s.nodes, p)
 		return err
 	case recordResult:
-		r := &remembered{}
-		err := strictly(text, r)
+		r := &cachedResult{}
+		err := unmarshalStrict(text, r)
 		s.results = append(s.results, r)
 		return err
-	case recordPair:
-		var p pair[string, Pair]
-		err := strictly(text, &p)
-		s.pairs = append(s.pairs, p)
+	case recordKeyval:
+		var p tableEntry[string, KeyvalEntry]
+		err := unmarshalStrict(text, &p)
+		s.keyvals = append(s.keyvals, p)
 		return err
 	}
 	return errors.New("unknown to this program")

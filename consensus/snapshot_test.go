@@ -14,8 +14,8 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// filled is a state with something of everything.
-func filled(t testing.TB, servers int) *State {
+// populatedState returns a state with data of every type.
+func populatedState(t testing.TB, servers int) *State {
 	t.Helper()
 	s, at := &State{}, time.UnixMilli(1000)
 	do := func(c Change) {
@@ -30,7 +30,7 @@ func filled(t testing.TB, servers int) *State {
 	for i := range servers {
 		do(&AddServer{Target: Target{Upstream: "shop", ID: ServerID(i + 1)}, Server: config.ServerLine{Address: fmt.Sprint("a", i), ServerParams: config.ServerParams{Weight: 1}}})
 	}
-	do(&GiveOrder{Target: Target{Upstream: "shop", ID: 1}, Kind: OrderDown})
+	do(&GiveOrder{Target: Target{Upstream: "shop", ID: 1}, Kind: AdminStateDown})
 	do(&PutAnswer{Question: Question{"shop", config.Question{Host: "a"}}, Records: []config.Record{{Target: "t"}}})
 	do(&CreateKey{ID: 1, Secret: make(Secret, 32)})
 	do(&JoinNode{ID: NodeID(id), Name: "lb1", PublicKey: make([]byte, 32), Addr: "a:1", Boot: 1})
@@ -39,7 +39,7 @@ func filled(t testing.TB, servers int) *State {
 
 func TestDamagedSnapshotsAreRefused(t *testing.T) {
 	t.Parallel()
-	text := snapshot(t, filled(t, 2))
+	text := snapshot(t, populatedState(t, 2))
 	for i := range text {
 		bad := bytes.Clone(text)
 		bad[i] ^= 0x10
@@ -58,10 +58,10 @@ func TestDamagedSnapshotsAreRefused(t *testing.T) {
 	}
 }
 
-// What has the right checksum is not damaged: who does not understand it is older.
+// A snapshot with a valid checksum but unknown content is from a newer version, not corrupt.
 func TestNewerSnapshotsAreRefusedAsSuch(t *testing.T) {
 	t.Parallel()
-	text := string(snapshot(t, filled(t, 2)))
+	text := string(snapshot(t, populatedState(t, 2)))
 	text = text[:len(text)-sha256.Size]
 	end := len(text) - 5 - len("null")
 	for what, newer := range map[string]string{
@@ -77,30 +77,30 @@ func TestNewerSnapshotsAreRefusedAsSuch(t *testing.T) {
 	}
 }
 
-// failing writes n bytes and no more.
-type failing struct{ n int }
+// failingWriter fails after n bytes.
+type failingWriter struct{ n int }
 
-func (f *failing) Write(b []byte) (int, error) {
+func (f *failingWriter) Write(b []byte) (int, error) {
 	if f.n -= len(b); f.n < 0 {
 		return 0, errors.New("disk full")
 	}
 	return len(b), nil
 }
 
-func TestSnapshotTellsOfAFullDisk(t *testing.T) {
+func TestSnapshotReportsWriteError(t *testing.T) {
 	t.Parallel()
-	s := filled(t, 2)
+	s := populatedState(t, 2)
 	for n := range len(snapshot(t, s)) {
-		if err := s.WriteSnapshot(&failing{n}); err == nil {
+		if err := s.WriteSnapshot(&failingWriter{n}); err == nil {
 			t.Fatalf("no error after %d bytes", n)
 		}
 	}
 }
 
-// A state has more than one successor, if need be: none sees the others.
-func TestSuccessorsOfOneState(t *testing.T) {
+// States derived from the same state do not affect it or each other.
+func TestApplyDoesNotMutateState(t *testing.T) {
 	t.Parallel()
-	s := filled(t, 2)
+	s := populatedState(t, 2)
 	before := snapshot(t, s)
 	next := func(epoch uint32) *State {
 		n, _ := s.Apply(Command{Request: RequestID{byte(epoch), 9}, Change: &RaiseEpoch{To: epoch}}, s.index+1, time.UnixMilli(2000))
@@ -117,16 +117,16 @@ func TestSuccessorsOfOneState(t *testing.T) {
 	}
 }
 
-func TestResultsAreKeptInNumber(t *testing.T) {
+func TestResultCacheIsBounded(t *testing.T) {
 	t.Parallel()
 	s := &State{}
-	for i := range uint64(rememberedMax + 1) {
+	for i := range uint64(maxResults + 1) {
 		s, _ = s.Apply(Command{Request: RequestID{1, byte(i), byte(i >> 8)}, Change: &Batch{}}, i+1, time.UnixMilli(0))
-		if _, ok := s.Result(RequestID{1}); ok != (i < rememberedMax) {
+		if _, ok := s.Result(RequestID{1}); ok != (i < maxResults) {
 			t.Errorf("after %d the first is remembered: %t", i+1, ok)
 		}
 	}
-	if n := len(slices.Concat(s.results.kept...)); n != rememberedMax || len(slices.Concat(s.results.places...)) != n {
+	if n := len(slices.Concat(s.results.byIndex...)); n != maxResults || len(slices.Concat(s.results.indexByRequest...)) != n {
 		t.Errorf("%d results", n)
 	}
 	if r, ok := s.Result(RequestID{1, 1}); !ok || r.Index != 2 {
@@ -134,7 +134,7 @@ func TestResultsAreKeptInNumber(t *testing.T) {
 	}
 }
 
-func TestNextStepOfARing(t *testing.T) {
+func TestRingNextChange(t *testing.T) {
 	t.Parallel()
 	fresh := Key{ID: 9, Secret: make(Secret, 32)}
 	hours := func(h float64) time.Time { return time.UnixMilli(int64(h * 3600e3)) }
@@ -154,7 +154,7 @@ func TestNextStepOfARing(t *testing.T) {
 		{"a retiring key lives on", Ring{{ID: 3, State: KeyRetiring}, {ID: 1, State: KeyActive, Since: hours(720).UnixMilli()}}, hours(720), 9, "<nil>"},
 		{"and ends", Ring{{ID: 3, State: KeyRetiring}, active}, hours(721), 9, "*consensus.DropKey"},
 	} {
-		if got := fmt.Sprintf("%T", c.ring.Due(StickyRing, c.now, c.applied, fresh)); got != c.want {
+		if got := fmt.Sprintf("%T", c.ring.NextChange(StickyRing, c.now, c.applied, fresh)); got != c.want {
 			t.Errorf("%s: %s, not %s", c.what, got, c.want)
 		}
 	}
@@ -162,7 +162,7 @@ func TestNextStepOfARing(t *testing.T) {
 
 func TestAdmission(t *testing.T) {
 	t.Parallel()
-	s := filled(t, 0)
+	s := populatedState(t, 0)
 	id, key := NodeID("000102030405060708090a0b0c0d0e0f"), make([]byte, 32)
 	if !s.Admits(id, key) || s.Admits(id, key[:31]) || s.Admits("x", key) {
 		t.Error("a node is known by its id and key")
@@ -174,7 +174,7 @@ func TestAdmission(t *testing.T) {
 }
 
 func BenchmarkApply(b *testing.B) {
-	s, weight := filled(b, 5000), 1
+	s, weight := populatedState(b, 5000), 1
 	for b.Loop() {
 		weight = weight%9 + 1
 		s, _ = s.Apply(Command{Change: &EditServer{Target: Target{Upstream: "shop", ID: 50}, Edit: config.ServerEdit{Weight: &weight}}}, s.index+1, time.UnixMilli(0))

@@ -9,56 +9,56 @@ import (
 	"time"
 )
 
-// Watermarks of the free space of the disk, in bytes.
+// Thresholds of free disk space, in bytes.
 const (
-	lowSpace   = 64 << 20 // below, the node leads only if all others are short of it, too
-	beginSpace = 32 << 20 // below, it does not begin to take part
-	tinySpace  = 16 << 20 // below, it writes nothing any more
+	minSpaceToLead  = 64 << 20 // below this, lead only if all other voters are low too
+	minSpaceToStart = 32 << 20 // below this, do not start Raft
+	minSpaceToWrite = 16 << 20 // below this, stop writing
 )
 
-// spacePause is how long a leader without room waits until it asks again, in
-// heartbeats, and how long a node without room lets others be elected first.
-const spacePause = 5
+// lowSpaceFactor multiplies the heartbeat timeout on a node that is low on disk space. The result is a leader's
+// interval for polling other nodes, and a follower's election timeout.
+const lowSpaceFactor = 5
 
-// room is what a leader without it remembers.
-type room struct {
-	asked time.Time // when it last asked who has room
-	told  bool      // that nobody has
+// lowSpaceState is the state of a leader that is low on disk space.
+type lowSpaceState struct {
+	lastPoll time.Time // when it last polled the others for free space
+	warned   bool      // it has logged that none has enough
 }
 
-// noSpace is the error of a disk that has so much left and needs as much.
-func (o *Options) noSpace(free, needed uint64) error {
-	return fmt.Errorf("%w: %d MiB are left for %s, and %d MiB are needed; make room there", errSpace, free>>20, o.Dir, needed>>20)
+// noSpaceError returns the error for a disk with less than the needed free space.
+func (o *Options) noSpaceError(free, needed uint64) error {
+	return fmt.Errorf("%w: %d MiB are left for %s, and %d MiB are needed; make room there", errLowSpace, free>>20, o.Dir, needed>>20)
 }
 
-// watchSpace gives up leading when the disk gets full, if another voter has room, and
-// taking part before it is. It reports whether this node has room to lead.
-func (c *Consensus) watchSpace(ctx context.Context, i *instance) (may bool) {
+// checkDiskSpace transfers leadership when disk space is low and another voter has enough, and stops Raft before the
+// disk is full. It reports whether this node has enough space to lead.
+func (c *Consensus) checkDiskSpace(ctx context.Context, i *instance) (canLead bool) {
 	if c.o.Dir == "" {
 		return true
 	}
-	free, err := c.o.free(c.o.Dir)
+	free, err := c.o.freeSpace(c.o.Dir)
 	switch {
-	case err != nil || free >= lowSpace: // the store finds out what is wrong
-		c.room = room{}
+	case err != nil || free >= minSpaceToLead: // on error, let the store detect the problem
+		c.lowSpace = lowSpaceState{}
 		return true
-	case free < tinySpace:
-		i.fault(c.o.noSpace(free, tinySpace))
-	case i.leads():
-		c.seekRoom(ctx, i, free)
+	case free < minSpaceToWrite:
+		i.fail(c.o.noSpaceError(free, minSpaceToWrite))
+	case i.isLeader():
+		c.transferForSpace(ctx, i, free)
 	}
 	return false
 }
 
-// seekRoom hands over to a voter that says it has room. Without one this node goes on
-// to lead: somebody has to.
-func (c *Consensus) seekRoom(ctx context.Context, i *instance, free uint64) {
-	if time.Since(c.room.asked) < spacePause*c.o.Timeouts.Heartbeat {
+// transferForSpace transfers leadership to a voter that reports enough disk space. If there is none, this node stays
+// the leader.
+func (c *Consensus) transferForSpace(ctx context.Context, i *instance, free uint64) {
+	if time.Since(c.lowSpace.lastPoll) < lowSpaceFactor*c.o.Timeouts.Heartbeat {
 		return
 	}
-	c.room.asked = time.Now()
+	c.lowSpace.lastPoll = time.Now()
 	var voters []server
-	for _, h := range c.greetings(ctx) {
+	for _, h := range c.collectHellos(ctx) {
 		for _, s := range i.servers() {
 			if h.Room && s.voter && s.id == h.ID {
 				voters = append(voters, s)
@@ -66,25 +66,25 @@ func (c *Consensus) seekRoom(ctx context.Context, i *instance, free uint64) {
 		}
 	}
 	if len(voters) > 0 {
-		_ = i.transferTo(voters) // else again soon
+		_ = i.transferTo(voters) // on failure, retried soon
 		return
 	}
-	if !c.room.told && c.o.Stream != nil {
-		c.room.told = true
-		c.o.Log.Warn(fmt.Sprintf("cluster: this node stays the leader although only %d MiB are left for %s: no other voter has more than %d MiB. Below %d MiB it takes no more changes; make room", free>>20, c.o.Dir, lowSpace>>20, tinySpace>>20))
+	if !c.lowSpace.warned && c.o.Stream != nil {
+		c.lowSpace.warned = true
+		c.o.Log.Warn(fmt.Sprintf("cluster: this node stays the leader although only %d MiB are left for %s: no other voter has more than %d MiB. Below %d MiB it takes no more changes; make room", free>>20, c.o.Dir, minSpaceToLead>>20, minSpaceToWrite>>20))
 	}
 }
 
-// hasRoom reports whether the disk has room for a leader.
-func (c *Consensus) hasRoom() bool {
+// hasSpaceToLead reports whether this node has enough disk space to be the leader.
+func (c *Consensus) hasSpaceToLead() bool {
 	if c.o.Dir == "" {
 		return true
 	}
-	free, err := c.o.free(c.o.Dir)
-	return err == nil && free >= lowSpace
+	free, err := c.o.freeSpace(c.o.Dir)
+	return err == nil && free >= minSpaceToLead
 }
 
-// freeSpace returns what may still be written to the disk of a folder, in bytes.
+// freeSpace returns the available space on the file system of dir, in bytes.
 func freeSpace(dir string) (uint64, error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
@@ -93,11 +93,10 @@ func freeSpace(dir string) (uint64, error) {
 	return s.Bavail * uint64(s.Bsize), nil
 }
 
-// tryFolder makes a file in a folder and removes it, where else the first that
-// fails would be the library, which does not say why in a way one can tell. What
-// the system says of a disk is not enough: one that has turned read only may
-// still pass for another.
-func tryFolder(dir string) error {
+// checkWritable creates and removes a file in dir. Otherwise hashicorp/raft would fail first, with an error that cannot
+// be classified. Querying the file system is not enough: one that has turned read-only may still be reported as
+// writable.
+func checkWritable(dir string) error {
 	f, err := os.CreateTemp(dir, "try.*.tmp")
 	if err != nil {
 		return err

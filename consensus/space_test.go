@@ -7,36 +7,36 @@ import (
 	"time"
 )
 
-// roomy are three nodes that are down, and how much their disks have left.
-func roomy(t *testing.T, left uint64) (w *network, free map[*testNode]*atomic.Uint64) {
+// nodesWithFreeSpace returns three stopped nodes and the adjustable free space of each.
+func nodesWithFreeSpace(t *testing.T, left uint64) (w *network, free map[*testNode]*atomic.Uint64) {
 	t.Helper()
 	w, free = newNetwork(t), map[*testNode]*atomic.Uint64{}
 	for range 3 {
 		node, room := w.add(t.TempDir(), 3), &atomic.Uint64{}
 		room.Store(left)
-		free[node], node.o.free = room, func(string) (uint64, error) { return room.Load(), nil }
+		free[node], node.o.freeSpace = room, func(string) (uint64, error) { return room.Load(), nil }
 	}
 	return w, free
 }
 
-// Where no disk has room somebody leads all the same, for good, and says so once;
-// also when that one dies, or all are restarted.
+// If all disks are low on space, one node still leads steadily and logs that once. The same holds after it dies or all
+// nodes restart.
 func TestAllDisksAreAlmostFull(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w, free := roomy(t, lowSpace-1)
+	inFakeTime(t, func(t *testing.T) {
+		w, free := nodesWithFreeSpace(t, minSpaceToLead-1)
 		for _, node := range w.all() {
 			node.start()
 		}
-		w.settled()
+		w.waitStable()
 		leader, others := w.leader()
 		term := leader.instance().raft.CurrentTerm()
 		<-time.After(time.Minute)
-		leader.write(t, 1, 1)
-		if now := leader.instance().raft.CurrentTerm(); now != term || leader.count("stays the leader") != 1 {
+		leader.addServers(t, 1, 1)
+		if now := leader.instance().raft.CurrentTerm(); now != term || leader.countLines("stays the leader") != 1 {
 			t.Errorf("%d changes of the leader, which says %q", now-term, leader.lines())
 		}
 		leader.kill()
-		others[0].write(t, 2, 1)
+		others[0].addServers(t, 2, 1)
 		leader.start()
 		for _, node := range w.all() {
 			node.stop()
@@ -44,37 +44,37 @@ func TestAllDisksAreAlmostFull(t *testing.T) {
 		for _, node := range w.all() {
 			node.start()
 		}
-		w.settled()
-		w.all()[0].write(t, 3, 1)
+		w.waitStable()
+		w.all()[0].addServers(t, 3, 1)
 
 		_, others = w.leader()
 		free[others[1]].Store(1 << 40)
-		w.eventually("the one with room leads", func() bool { return others[1].up().Status().Part == PartLeader })
+		w.eventually("the one with room leads", func() bool { return others[1].up().Status().Part == RoleLeader })
 
 		for node, room := range free {
 			if node != others[1] {
 				room.Store(0)
 			}
 		}
-		w.eventually("who is left names them", func() bool { return others[1].says("2 of 3 voters are missing, or take no part in Raft: ") })
+		w.eventually("who is left names them", func() bool { return others[1].hasLogged("2 of 3 voters are missing, or take no part in Raft: ") })
 	})
 }
 
-// A cluster that cannot be formed for want of space says so.
+// Nodes that cannot bootstrap for lack of disk space report that.
 func TestNoSpaceForACluster(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w, free := roomy(t, tinySpace)
+	inFakeTime(t, func(t *testing.T) {
+		w, free := nodesWithFreeSpace(t, minSpaceToWrite)
 		for _, node := range w.all() {
 			node.start()
 		}
 		<-time.After(time.Minute)
 		for _, node := range w.all() {
-			if why := node.up().Status().Stopped; !strings.Contains(why, "16 MiB are left") || !strings.Contains(why, "32 MiB") || node.count("make room") != 1 {
+			if why := node.up().Status().Stopped; !strings.Contains(why, "16 MiB are left") || !strings.Contains(why, "32 MiB") || node.countLines("make room") != 1 {
 				t.Errorf("its status says %q, its log %q", why, node.lines())
 			}
 			free[node].Store(1 << 40)
 		}
-		<-time.After(maxRetry)
-		w.settled()
+		<-time.After(maxReopenDelay)
+		w.waitStable()
 	})
 }

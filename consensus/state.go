@@ -6,74 +6,72 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// State is all that has been agreed on up to one index of the log. It never
-// changes, so it may be shared by any number of goroutines. The zero State is
-// that of an empty log. What its methods return is shared with it: read only.
+// State is the replicated state as of one log index. It is immutable and safe for concurrent use. The zero State
+// corresponds to an empty log. Values returned by its methods share memory with it and must not be modified.
 type State struct {
 	index     uint64
-	now       int64 // the log's time, Unix milliseconds; never goes back
+	now       int64 // log time, in Unix milliseconds; monotonic
 	cluster   Cluster
 	upstreams table[config.UpstreamKey, Edits]
 	answers   table[string, Answer] // by Question.key
 	rings     [ringCount]Ring
 	nodes     table[NodeID, Node]
-	pairs     table[string, Pair] // of keyval, by pairKey
-	results   results             // of the last requests
+	keyvals   table[string, KeyvalEntry] // by keyvalKey
+	results   resultCache                // of recent requests
 }
 
-// Cluster tells one cluster from others.
+// Cluster is the identity of a cluster.
 type Cluster struct {
 	Name string `json:"name,omitempty"`
-	ID   string `json:"id,omitempty"` // 32 hexadecimal digits; empty: none was formed
-	// Epoch grows when a quorum that was lost for good is made anew by force.
+	ID   string `json:"id,omitempty"` // 32 hexadecimal digits; empty before bootstrap
+	// Epoch is incremented by each forced recovery from a lost quorum.
 	Epoch uint32 `json:"epoch,omitempty"`
 }
 
-// Index is that of the last command that was applied.
+// Index returns the log index of the last applied command.
 func (s *State) Index() uint64 { return s.index }
 
-// Now is the time of the log: the latest that a leader gave a command.
+// Now returns log time: the latest timestamp that a leader gave a command.
 func (s *State) Now() time.Time { return time.UnixMilli(s.now) }
 
-// Cluster tells which cluster the state is of.
+// Cluster returns the identity of the cluster.
 func (s *State) Cluster() Cluster { return s.cluster }
 
-// Apply returns the state after a command, which stands in the log at index and
-// was given the time at by its leader, and what came of it. A command that is
-// refused changes no more than index and time. One whose request id has been
-// seen lately is not applied again, but answered as it was then.
+// Apply returns the next state and the result of command c, which has the given log index and leader timestamp. A
+// rejected command advances only the index and the time. A command with a recently seen request ID is not applied
+// again; it gets its earlier result.
 func (s *State) Apply(c Command, index uint64, at time.Time) (*State, Result) {
 	if index <= s.index {
 		return s, Result{Index: s.index, Code: Invalid, Reason: "the log has gone past this index"}
 	}
 	d := draft{State: *s, actor: c.Actor}
-	d.index, d.given = index, at.UnixMilli()
-	d.now = max(s.now, d.given)
-	d.forget()
+	d.index, d.leaderTime = index, at.UnixMilli()
+	d.now = max(s.now, d.leaderTime)
+	d.expireResults()
 	unchanged := d.State
 	if old, ok := s.Result(c.Request); ok {
 		return &unchanged, old
 	}
 	result := Result{Index: index}
-	if c.Change != nil { // nil: of a newer version, and may be skipped
+	if c.Change != nil { // nil for a skippable command from a newer version
 		if r := c.Change.apply(&d); r != nil {
 			d.State = unchanged
 			result.Code, result.Reason = r.code, r.reason
 		}
 	}
-	d.remember(c.Request, result)
+	d.cacheResult(c.Request, result)
 	next := d.State
 	return &next, result
 }
 
-// draft is the next state in the making.
+// draft is the next state while a command is being applied.
 type draft struct {
 	State
-	actor string
-	given int64 // the time that the leader gave the command
+	actor      string
+	leaderTime int64 // the leader's timestamp of the command
 }
 
-// Form gives a cluster its identity. It is the first command of its log.
+// Form sets the identity of a cluster. It is the cluster's first command.
 type Form struct {
 	Name string `json:"name"`
 	ID   string `json:"id"` // 32 hexadecimal digits
@@ -92,8 +90,7 @@ func (f *Form) apply(d *draft) *refusal {
 	return nil
 }
 
-// RaiseEpoch says that a quorum was made anew by force, so that nodes which
-// missed it are known by their epoch.
+// RaiseEpoch records a forced recovery. Nodes that missed it are recognized by their lower epoch.
 type RaiseEpoch struct {
 	To uint32 `json:"to"`
 }
@@ -106,7 +103,7 @@ func (r *RaiseEpoch) apply(d *draft) *refusal {
 	return nil
 }
 
-// Batch is several changes, of which all are made or none.
+// Batch is a list of changes that are applied atomically.
 type Batch []Change
 
 func (b *Batch) apply(d *draft) *refusal {
@@ -118,7 +115,7 @@ func (b *Batch) apply(d *draft) *refusal {
 	return nil
 }
 
-// isID tells whether text is 16 bytes in hexadecimal.
+// isID reports whether text is 16 bytes in hexadecimal.
 func isID(text string) bool {
 	if len(text) != 32 {
 		return false

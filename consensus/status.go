@@ -2,43 +2,42 @@ package consensus
 
 import "slices"
 
-// Part is what a node does in reaching agreement.
-type Part string
+// Role is a node's role in Raft.
+type Role string
 
-// The parts.
+// The roles.
 const (
-	PartLeader   Part = "leader"
-	PartFollower Part = "follower"
-	PartNonVoter Part = "non-voter"
-	PartNone     Part = "none" // it does not take part at the moment, or yet
+	RoleLeader   Role = "leader"
+	RoleFollower Role = "follower"
+	RoleNonVoter Role = "non-voter"
+	RoleNone     Role = "none" // not taking part in Raft at the moment
 )
 
-// Status is how agreement fares, as one node sees it.
+// Status is one node's view of Raft.
 type Status struct {
-	Part      Part     `json:"part"`
-	Leader    NodeID   `json:"leader,omitempty"` // empty: nobody is known to lead
+	Part      Role     `json:"part"`
+	Leader    NodeID   `json:"leader,omitempty"` // empty if no leader is known
 	Cluster   Cluster  `json:"cluster"`
-	Applied   uint64   `json:"applied"` // index of the state that is served
-	Term      uint64   `json:"term"`    // of the log; 0: there is none
-	Last      uint64   `json:"last"`    // index of its last entry
+	Applied   uint64   `json:"applied"` // index of the state in use
+	Term      uint64   `json:"term"`    // current term, or 0 without a log
+	Last      uint64   `json:"last"`    // index of the last log entry
 	Voters    []NodeID `json:"voters"`
 	NonVoters []NodeID `json:"non_voters"`
-	Missing   []NodeID `json:"missing"` // voters that gossip does not see
-	// Awaits says what is missing for a cluster to be formed, as long as there is
-	// none.
+	Missing   []NodeID `json:"missing"` // voters that gossip does not consider alive
+	// Awaits describes what bootstrap is waiting for, until the cluster is formed.
 	Awaits string `json:"awaits,omitempty"`
-	// Stopped says why the node does not take part, if it does not.
+	// Stopped is the reason why the node is not taking part in Raft, if any.
 	Stopped string `json:"stopped,omitempty"`
 }
 
-// Quorum reports whether more than half of the voters are there.
-func (s *Status) Quorum() bool {
+// HasQuorum reports whether a majority of the voters is alive.
+func (s *Status) HasQuorum() bool {
 	return len(s.Voters) > 0 && 2*(len(s.Voters)-len(s.Missing)) > len(s.Voters)
 }
 
-// Status returns how agreement fares. It asks nobody.
+// Status returns this node's view of Raft, without contacting other nodes.
 func (c *Consensus) Status() Status {
-	s := Status{Part: PartNone, Cluster: c.cluster(), Applied: c.applied.served()}
+	s := Status{Part: RoleNone, Cluster: c.cluster(), Applied: c.applied.published()}
 	e, why := c.engine()
 	if e == nil {
 		s.Stopped = why.Error()
@@ -47,12 +46,12 @@ func (c *Consensus) Status() Status {
 	if i, ok := e.(*instance); ok {
 		s.Term, s.Last = i.raft.CurrentTerm(), i.raft.LastIndex()
 	}
-	s.Awaits = c.awaits()
+	s.Awaits = c.waitReason()
 	s.Leader, _ = e.leader()
 	servers := e.servers()
 	var alive map[NodeID]uint64
-	if c.o.Presence != nil {
-		alive = c.o.Presence()
+	if c.o.AliveNodes != nil {
+		alive = c.o.AliveNodes()
 	}
 	for _, n := range servers {
 		switch _, seen := alive[n.id]; {
@@ -67,13 +66,13 @@ func (c *Consensus) Status() Status {
 	}
 	switch {
 	case s.Leader == c.o.ID:
-		s.Part = PartLeader
+		s.Part = RoleLeader
 	case slices.Contains(s.Voters, c.o.ID):
-		s.Part = PartFollower
+		s.Part = RoleFollower
 	case slices.Contains(s.NonVoters, c.o.ID):
-		s.Part = PartNonVoter
+		s.Part = RoleNonVoter
 	}
-	if err := c.unwelcomed(); err != nil {
+	if err := c.joinRejection(); err != nil {
 		s.Stopped = err.Error()
 	}
 	return s

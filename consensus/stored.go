@@ -7,8 +7,8 @@ import (
 )
 
 // ReadStored returns the last known good state and the history from a data directory, without locking or changing it.
-func ReadStored(dir string) (*State, []Past, error) {
-	f, err := os.Open(filepath.Join(dir, imageFile))
+func ReadStored(dir string) (*State, []HistoryEntry, error) {
+	f, err := os.Open(filepath.Join(dir, lastGoodFile))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -17,7 +17,7 @@ func ReadStored(dir string) (*State, []Past, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	var history pasts
+	var history changeHistory
 	_ = history.load(dir) // the state is usable without it
 	return s, history.all(), nil
 }

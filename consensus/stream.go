@@ -10,46 +10,44 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// streamMux gives the connections of a Stream, which lasts, to the instance of
-// Raft that runs, of which there may be several one after the other.
+// streamMux routes the connections of the long-lived Stream to the current Raft instance.
 type streamMux struct {
-	stream Stream
-	find   func(id NodeID, addr string) string // where a node is
-	who    func(net.Conn) NodeID               // likewise Options.Who
-	mu     sync.Mutex
-	layer  *streamLayer // nil: connections are closed
-	done   sync.WaitGroup
+	stream      Stream
+	resolveAddr func(id NodeID, addr string) string // returns a node's current address
+	remoteID    func(net.Conn) NodeID               // see Options.RemoteID
+	mu          sync.Mutex
+	layer       *streamLayer // if nil, new connections are closed
+	done        sync.WaitGroup
 }
 
 func newStreamMux(c *Consensus) *streamMux {
-	m := &streamMux{stream: c.o.Stream, find: c.find, who: c.o.Who}
-	m.done.Go(m.accept)
+	m := &streamMux{stream: c.o.Stream, resolveAddr: c.resolveAddr, remoteID: c.o.RemoteID}
+	m.done.Go(m.acceptLoop)
 	return m
 }
 
-func (m *streamMux) accept() {
+func (m *streamMux) acceptLoop() {
 	for {
 		c, err := m.stream.Accept()
 		if err != nil {
-			return // it is closed
+			return // the stream is closed
 		}
 		m.mu.Lock()
 		layer := m.layer
 		m.mu.Unlock()
-		if layer == nil || !layer.offer(c) {
-			_ = c.Close() // the other side dials again
+		if layer == nil || !layer.deliver(c) {
+			_ = c.Close() // the remote node will redial
 		}
 	}
 }
 
 func (m *streamMux) close() {
-	_ = m.stream.Close() // nothing is left to be done if that fails
+	_ = m.stream.Close() // an error is not actionable
 	m.done.Wait()
 }
 
-// open returns the layer of a new instance, which gets the connections from now
-// on.
-func (m *streamMux) open(addr string) *streamLayer {
+// newLayer returns the layer for a new instance, which receives all further connections.
+func (m *streamMux) newLayer(addr string) *streamLayer {
 	l := &streamLayer{mux: m, addr: raftAddr(addr), accepted: make(chan net.Conn), closed: make(chan struct{}), conns: map[*layerConn]struct{}{}}
 	m.mu.Lock()
 	m.layer = l
@@ -57,25 +55,25 @@ func (m *streamMux) open(addr string) *streamLayer {
 	return l
 }
 
-// raftAddr is the address by which others know this node.
+// raftAddr is this node's advertised address.
 type raftAddr string
 
 func (raftAddr) Network() string  { return "tcp" }
 func (a raftAddr) String() string { return string(a) }
 
-// streamLayer is the raft.StreamLayer of one instance. Closing it closes its
-// connections, so that others see the instance end.
+// streamLayer is the raft.StreamLayer of one instance. Closing it closes its connections, so that other nodes notice
+// that the instance has stopped.
 type streamLayer struct {
-	mux      *streamMux
-	addr     raftAddr
-	accepted chan net.Conn
-	closed   chan struct{}
-	mu       sync.Mutex
-	conns    map[*layerConn]struct{} // nil when closed
-	broken   broadcast               // notifies when a connection has ended that another node opened
+	mux           *streamMux
+	addr          raftAddr
+	accepted      chan net.Conn
+	closed        chan struct{}
+	mu            sync.Mutex
+	conns         map[*layerConn]struct{} // nil when closed
+	inboundClosed broadcast               // notified when an inbound connection closes
 }
 
-// layerConn is a connection that its layer can close.
+// layerConn is a connection tracked by its layer.
 type layerConn struct {
 	net.Conn
 	layer    *streamLayer
@@ -88,25 +86,25 @@ func (c *layerConn) Close() error {
 	delete(c.layer.conns, c)
 	c.layer.mu.Unlock()
 	if c.accepted {
-		c.layer.broken.notify()
+		c.layer.inboundClosed.notify()
 	}
 	return c.Conn.Close()
 }
 
-func (l *streamLayer) keep(c net.Conn, accepted bool) (net.Conn, error) {
+func (l *streamLayer) track(c net.Conn, accepted bool) (net.Conn, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.conns == nil {
-		_ = c.Close() // it is not used
+		_ = c.Close() // never used
 		return nil, net.ErrClosed
 	}
-	kept := &layerConn{c, l, accepted}
-	l.conns[kept] = struct{}{}
-	return kept, nil
+	tracked := &layerConn{c, l, accepted}
+	l.conns[tracked] = struct{}{}
+	return tracked, nil
 }
 
-// offer hands a connection to Accept.
-func (l *streamLayer) offer(c net.Conn) bool {
+// deliver passes a connection to Accept. It returns false if the layer is closed.
+func (l *streamLayer) deliver(c net.Conn) bool {
 	select {
 	case l.accepted <- c:
 		return true
@@ -115,20 +113,20 @@ func (l *streamLayer) offer(c net.Conn) bool {
 	}
 }
 
-// Accept is that of net.Listener.
+// Accept implements net.Listener.
 func (l *streamLayer) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.accepted:
-		return l.keep(c, true)
+		return l.track(c, true)
 	case <-l.closed:
 		return nil, net.ErrClosed
 	}
 }
 
-// Addr is the address by which others know this node.
+// Addr returns this node's advertised address.
 func (l *streamLayer) Addr() net.Addr { return l.addr }
 
-// Dial is that of raft.StreamLayer, to what placeOf gives.
+// Dial implements raft.StreamLayer. The address comes from dialTarget.
 func (l *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -139,20 +137,20 @@ func (l *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Co
 		case <-ctx.Done():
 		}
 	}()
-	id, addr := splitPlace(to)
-	c, err := l.mux.stream.Dial(ctx, l.mux.find(id, addr))
+	id, addr := splitDialTarget(to)
+	c, err := l.mux.stream.Dial(ctx, l.mux.resolveAddr(id, addr))
 	if err == nil {
-		if err = l.mux.reached(c, id); err != nil {
-			_ = c.Close() // it is not used
+		if err = l.mux.verifyRemoteID(c, id); err != nil {
+			_ = c.Close() // never used
 		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errDial, err)
 	}
-	return l.keep(c, false)
+	return l.track(c, false)
 }
 
-// Close ends the layer and its connections.
+// Close closes the layer and its connections.
 func (l *streamLayer) Close() error {
 	l.mux.mu.Lock()
 	if l.mux.layer == l {
@@ -168,8 +166,8 @@ func (l *streamLayer) Close() error {
 	}
 	close(l.closed)
 	var all sync.WaitGroup
-	for c := range conns { // each may say goodbye for some seconds to a node that does not listen
-		all.Go(func() { _ = c.Conn.Close() }) // nobody reads from it any more
+	for c := range conns { // in parallel: closing can block for seconds if the remote node does not read
+		all.Go(func() { _ = c.Conn.Close() }) // no reader is left
 	}
 	all.Wait()
 	return nil

@@ -13,46 +13,46 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// hanging is a disk that hangs from time to time.
-type hanging struct {
+// hangingDisk makes a disk hang between begin and end.
+type hangingDisk struct {
 	hook  *atomic.Pointer[func() error]
 	hangs chan struct{}
 }
 
-func (h *hanging) begin() {
+func (h *hangingDisk) begin() {
 	ends := make(chan struct{})
 	h.hangs = ends
 	hang := func() error { <-ends; return nil }
 	h.hook.Store(&hang)
 }
 
-func (h *hanging) end() {
+func (h *hangingDisk) end() {
 	h.hook.Store(nil)
 	close(h.hangs)
 }
 
-// Whatever a leader does while its disk hangs or its cables are out, all nodes are one cluster soon afterwards, and nothing of
-// what was ended then is left behind.
-func TestNobodyStaysOut(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// Whatever a leader is doing when its disk hangs or it is partitioned, the cluster converges soon afterwards and no
+// stopped instance leaks.
+func TestClusterConvergesAfterLeaderFaults(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		seed := rand.Uint64()
 		t.Logf("seed %d", seed)
 		chance := rand.New(rand.NewPCG(seed, 0))
 		w := newNetwork(t)
-		disks := map[*testNode]*hanging{}
+		disks := map[*testNode]*hangingDisk{}
 		add := func(expect int) *testNode {
 			node := w.add(t.TempDir(), expect)
-			disks[node] = &hanging{hook: node.breakable()}
+			disks[node] = &hangingDisk{hook: node.injectDiskFaults()}
 			return node.start()
 		}
 		for range 3 {
 			add(3)
 		}
-		w.settled()
+		w.waitStable()
 		ctx, cancel := context.WithCancel(t.Context())
 		var busy sync.WaitGroup
 		for who := range 80 {
-			busy.Go(func() { w.use(ctx, ServerID(who+1)) })
+			busy.Go(func() { w.runClient(ctx, ServerID(who+1)) })
 		}
 		for range 3 {
 			leader, others := w.leader()
@@ -64,7 +64,7 @@ func TestNobodyStaysOut(t *testing.T) {
 					busy.Go(func() { _ = i.raft.Snapshot().Error() })
 				}
 			case 1:
-				go func() { _, _ = leader.up().Transfer(ctx) }()
+				go func() { _, _ = leader.up().TransferLeadership(ctx) }()
 			case 2:
 				if len(w.all()) < 5 {
 					add(3)
@@ -83,12 +83,12 @@ func TestNobodyStaysOut(t *testing.T) {
 		}
 		cancel()
 		busy.Wait()
-		w.eventually("all are at one place of the log", w.level)
-		if !w.equal() {
+		w.eventually("all are at one place of the log", w.sameAppliedIndex)
+		if !w.statesEqual() {
 			t.Error("nodes differ")
 		}
 		for _, node := range w.all() {
-			if !node.followed() {
+			if !node.hasReplayedLog() {
 				t.Errorf("%s does not follow the log", node.o.Name)
 			}
 			if text := strings.Join(node.lines(), ""); strings.Contains(text, "left behind") {
@@ -98,49 +98,49 @@ func TestNobodyStaysOut(t *testing.T) {
 	})
 }
 
-// A leader that is said to hand over for longer than the library lets it, is ended; one that does is not.
-func TestHandOverThatNeverEnds(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		i := &instance{o: &Options{Timeouts: quick()}, faults: make(chan error, 1)}
+// An instance is ended if its leadership transfer outlasts hashicorp/raft's timeout, but not during a normal transfer.
+func TestStuckTransferEndsInstance(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		i := &instance{o: &Options{Timeouts: testTimeouts()}, fatalErr: make(chan error, 1)}
 		for _, err := range []error{raft.ErrLeadershipTransferInProgress, nil, raft.ErrLeadershipTransferInProgress, raft.ErrLeadershipTransferInProgress} {
-			i.bar(err)
+			i.failIfTransferStuck(err)
 			<-time.After(2 * i.o.Timeouts.Heartbeat)
 		}
-		if len(i.faults) != 0 {
-			t.Errorf("ended: %v", <-i.faults)
+		if len(i.fatalErr) != 0 {
+			t.Errorf("ended: %v", <-i.fatalErr)
 		}
-		i.bar(raft.ErrLeadershipTransferInProgress)
-		if len(i.faults) != 1 {
+		i.failIfTransferStuck(raft.ErrLeadershipTransferInProgress)
+		if len(i.fatalErr) != 1 {
 			t.Error("it goes on")
 		}
 	})
 }
 
-// What does not end is left behind, and what takes long is told, once.
-func TestWaitsAreTold(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// A component that does not stop is abandoned, and a slow step is logged once.
+func TestSlowStepsAreLogged(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		node, never := newNetwork(t).add("", 1), make(chan struct{})
 		defer close(never)
 		o := &node.o
 		o.Timeouts.Store = time.Second
-		o.leave("a part", func() {})
-		o.late("a short wait")()
+		o.waitOrAbandon("a part", func() {})
+		o.warnIfSlow("a short wait")()
 		if lines := node.lines(); len(lines) != 0 {
 			t.Errorf("it says %q", lines)
 		}
 		began := time.Now()
-		done := o.late("the disk hangs")
-		o.leave("another part", func() { <-never })
+		done := o.warnIfSlow("the disk hangs")
+		o.waitOrAbandon("another part", func() { <-never })
 		synctest.Wait()
 		done()
-		if took := time.Since(began); took != time.Second || !node.says("another part has not ended") || !node.says("the disk hangs") {
+		if took := time.Since(began); took != time.Second || !node.hasLogged("another part has not ended") || !node.hasLogged("the disk hangs") {
 			t.Errorf("after %v it says %q", took, node.lines())
 		}
 	})
 }
 
-// level reports whether all nodes have applied the same part of the log.
-func (n *network) level() bool {
+// sameAppliedIndex reports whether all nodes have applied the same index.
+func (n *network) sameAppliedIndex() bool {
 	indexes := map[uint64]bool{}
 	for _, node := range n.all() {
 		indexes[node.up().State().Index()] = true
@@ -148,8 +148,8 @@ func (n *network) level() bool {
 	return len(indexes) == 1
 }
 
-// use has a client read and write at any node.
-func (n *network) use(ctx context.Context, id ServerID) {
+// runClient reads and writes on varying nodes until ctx is done.
+func (n *network) runClient(ctx context.Context, id ServerID) {
 	for round := int(id); ctx.Err() == nil; round++ {
 		all := n.all()
 		limited, cancel := context.WithTimeout(ctx, time.Second)

@@ -16,18 +16,16 @@ import (
 	"github.com/weir-lb/weir/config/durable"
 )
 
-// Why an instance ended.
+// Reasons why an instance stopped.
 var (
-	// errRefused says that the cluster does not want this node as it is. Only an
-	// operator can change that.
+	// errRefused means that the cluster rejects this node. Only an operator can fix that.
 	errRefused = errors.New("the cluster refuses this node")
 	errRemoved = fmt.Errorf("%w: it was removed", errRefused)
 	errCopied  = fmt.Errorf("%w: its data folder is a copy", errRefused)
-	// errMissed says that the cluster was recovered without this node, whose log
-	// is no longer that of the cluster.
-	errMissed = errors.New("the cluster was recovered without this node")
-	errSpace  = errors.New("the disk is almost full")
-	errAgain  = errors.New("this node starts Raft again")
+	// errMissedRecovery means that the cluster was recovered without this node, so its log has diverged.
+	errMissedRecovery = errors.New("the cluster was recovered without this node")
+	errLowSpace       = errors.New("the disk is almost full")
+	errRestart        = errors.New("this node starts Raft again")
 )
 
 // supervise keeps an instance running until c is closed.
@@ -35,55 +33,54 @@ func (c *Consensus) supervise(mux *streamMux) {
 	if mux != nil {
 		defer mux.close()
 	}
-	pause := c.o.Timeouts.Retry
+	delay := c.o.Timeouts.Retry
 	for c.ctx.Err() == nil {
 		began := time.Now()
-		err := c.run(mux)
+		err := c.runInstance(mux)
 		if c.ctx.Err() != nil {
 			break
 		}
-		if final(err) {
+		if isPermanent(err) {
 			break
 		}
-		if time.Since(began) > 2*pause || errors.Is(err, errAgain) {
-			pause = c.o.Timeouts.Retry
+		if time.Since(began) > 2*delay || errors.Is(err, errRestart) {
+			delay = c.o.Timeouts.Retry
 		}
-		c.sleep(c.ctx, pause)
-		pause = min(2*pause, maxRetry)
+		c.sleep(c.ctx, delay)
+		delay = min(2*delay, maxReopenDelay)
 	}
 	<-c.ctx.Done()
-	c.use(nil, errClosed)
+	c.setEngine(nil, errClosed)
 }
 
-// final reports whether only an operator can make the node take part again.
-func final(err error) bool { return errors.Is(err, errRefused) || errors.Is(err, ErrNewer) }
+// isPermanent reports whether err keeps Raft stopped until an operator intervenes.
+func isPermanent(err error) bool { return errors.Is(err, errRefused) || errors.Is(err, ErrNewer) }
 
-// interrupt says, once and before anything is waited for, that this node takes
-// no part any more for now.
-func (c *Consensus) interrupt(err error) {
+// markStopped records that Raft has stopped on this node and logs each cause once. Call it before any blocking cleanup.
+func (c *Consensus) markStopped(err error) {
 	if c.ctx.Err() != nil {
 		return
 	}
-	c.use(nil, err)
+	c.setEngine(nil, err)
 	switch {
-	case errors.Is(err, errAgain) || !c.worsened(err):
-	case final(err):
-		c.o.Log.Error(fmt.Sprintf("cluster: Raft has stopped on this node: %v; %s%s", err, c.meanwhile(), remedy(err)))
+	case errors.Is(err, errRestart) || !c.recordProblem(err):
+	case isPermanent(err):
+		c.o.Log.Error(fmt.Sprintf("cluster: Raft has stopped on this node: %v; %s%s", err, c.describeFallback(), recoveryHint(err)))
 	default:
-		c.o.Log.Error(fmt.Sprintf("cluster: Raft is interrupted on this node: %v; %s", err, c.meanwhile()))
+		c.o.Log.Error(fmt.Sprintf("cluster: Raft is interrupted on this node: %v; %s", err, c.describeFallback()))
 	}
 }
 
-// meanwhile tells what is in force on a node that does not agree.
-func (c *Consensus) meanwhile() string {
+// describeFallback describes which state a node uses while Raft is stopped.
+func (c *Consensus) describeFallback() string {
 	if c.State().Index() == 0 {
 		return "the configuration is in force without changes that were made at run time"
 	}
 	return "the last agreed state stays in use"
 }
 
-// remedy tells what an operator can do about what is final.
-func remedy(err error) string {
+// recoveryHint returns the operator's fix for a permanent error.
+func recoveryHint(err error) string {
 	switch {
 	case errors.Is(err, ErrNewer):
 		return ". Nothing on disk was changed. Start the version of weir again that wrote it, or a newer one"
@@ -97,34 +94,34 @@ func remedy(err error) string {
 	return ""
 }
 
-// worsened notes what interrupts agreement. It reports whether that is other
-// trouble than it was before: the same is met again each time the log is opened.
-func (c *Consensus) worsened(err error) bool {
-	what := err.Error()
-	var number syscall.Errno
+// recordProblem records why Raft stopped and reports whether the cause is new. The same error recurs each time the log
+// is reopened.
+func (c *Consensus) recordProblem(err error) bool {
+	problem := err.Error()
+	var errno syscall.Errno
 	switch {
-	case errors.Is(err, errSpace):
-		what = errSpace.Error() // however much is left
-	case errors.As(err, &number):
-		what = number.Error() // whatever it was that the disk could not do
+	case errors.Is(err, errLowSpace):
+		problem = errLowSpace.Error() // ignore the amount of free space
+	case errors.As(err, &errno):
+		problem = errno.Error() // ignore which operation failed
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	other := c.trouble != what
-	c.trouble = what
-	return other
+	isNew := c.lastProblem != problem
+	c.lastProblem = problem
+	return isNew
 }
 
-// mended reports, once, that agreement was interrupted and is no more.
-func (c *Consensus) mended() bool {
+// clearProblem clears the recorded problem and reports whether there was one.
+func (c *Consensus) clearProblem() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	was := c.trouble != ""
-	c.trouble = ""
+	was := c.lastProblem != ""
+	c.lastProblem = ""
 	return was
 }
 
-// sleep waits. It reports whether ctx goes on.
+// sleep waits for d. It returns false if ctx is done first.
 func (c *Consensus) sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -136,62 +133,62 @@ func (c *Consensus) sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// run opens the log and follows it until c is closed, or the instance faults.
-func (c *Consensus) run(mux *streamMux) error {
-	lost, err := c.prepare()
+// runInstance runs one Raft instance until c is closed or the instance fails.
+func (c *Consensus) runInstance(mux *streamMux) error {
+	lost, err := c.checkDataDir()
 	if err == nil && mux != nil {
-		err = c.meet(lost)
+		err = c.checkWithCluster(lost)
 	}
 	var i *instance
 	if err == nil {
-		i, err = openInstance(&c.o, c.applied, mux, &c.news)
+		i, err = openInstance(&c.o, c.applied, mux, &c.changed)
 	}
 	if err != nil {
-		c.interrupt(err)
-		c.met()
-		return c.putAside(err)
+		c.markStopped(err)
+		c.markStartupChecked()
+		return c.quarantineIfCorrupt(err)
 	}
-	c.use(i, nil)
-	c.met()
+	c.setEngine(i, nil)
+	c.markStartupChecked()
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
-	var work sync.WaitGroup
-	work.Go(func() { c.runDuties(ctx, i) })
+	var wg sync.WaitGroup
+	wg.Go(func() { c.runDuties(ctx, i) })
 	if mux != nil {
-		work.Go(func() { c.watchLeader(ctx, i) })
-		work.Go(func() { i.resumeReplication(ctx) })
+		wg.Go(func() { c.watchLeader(ctx, i) })
+		wg.Go(func() { i.resumeReplication(ctx) })
 	}
-	if !i.existed {
-		work.Go(func() { c.found(ctx, i, mux == nil) })
+	if !i.hadState {
+		wg.Go(func() { c.initLog(ctx, i, mux == nil) })
 	}
 	select {
-	case err = <-i.faults:
-		c.interrupt(err)
+	case err = <-i.fatalErr:
+		c.markStopped(err)
 		cancel()
 		i.kill()
 	case <-c.ctx.Done():
 		i.close()
 	}
-	c.o.leave("its duties", work.Wait)
+	c.o.waitOrAbandon("its duties", wg.Wait)
 	if err == nil {
 		return errClosed
 	}
-	return c.putAside(err)
+	return c.quarantineIfCorrupt(err)
 }
 
-// putAside moves the log out of the way if err says that it is damaged, or no
-// longer that of the cluster, and notes that the node lost it. It returns err.
-func (c *Consensus) putAside(err error) error {
-	damaged := errors.Is(err, ErrStoreDamaged) || errors.Is(err, ErrSnapshot) || errors.Is(err, ErrDamaged) || errors.Is(err, errMissed)
+// quarantineIfCorrupt quarantines the log and marks it as lost if err means that it is corrupt or has diverged. It
+// returns err.
+func (c *Consensus) quarantineIfCorrupt(err error) error {
+	damaged := errors.Is(err, ErrStoreDamaged) || errors.Is(err, ErrSnapshot) || errors.Is(err, ErrDamaged) || errors.Is(err, errMissedRecovery)
 	if !damaged || c.o.Dir == "" {
 		return err
 	}
 	to, moveErr := c.o.quarantine(c.o.raftDir())
 	if moveErr == nil {
-		moveErr = durable.MakeFolder(c.o.raftDir(), 0o700)
+		moveErr = durable.MkdirAll(c.o.raftDir(), 0o700)
 	}
 	if moveErr == nil {
-		moveErr = durable.WriteFile(c.o.lostPath(), []byte(err.Error()+"\n"), 0o600)
+		moveErr = durable.WriteFile(c.o.lostMarkerPath(), []byte(err.Error()+"\n"), 0o600)
 	}
 	if moveErr != nil {
 		c.o.Log.Error(fmt.Sprintf("cluster: the Raft log cannot be moved to quarantine: %v", moveErr))
@@ -201,33 +198,33 @@ func (c *Consensus) putAside(err error) error {
 	return err
 }
 
-// lostPath is a file that is there while the node has lost its log, and with it
-// its memory of whom it voted for.
-func (o *Options) lostPath() string { return filepath.Join(o.raftDir(), "lost") }
+// lostMarkerPath returns the path of a file that exists while the node has lost its log, and with it the record of its
+// vote.
+func (o *Options) lostMarkerPath() string { return filepath.Join(o.raftDir(), "lost") }
 
-// prepare looks at the disk before the log is opened. lost tells that this node
-// had a log, and has none any more.
-func (c *Consensus) prepare() (lost bool, err error) {
-	if c.o.Dir == "" || c.newer != nil {
-		return false, c.newer
+// checkDataDir checks the disk and the store before the log is opened. lost reports whether this node had a log that is
+// now gone.
+func (c *Consensus) checkDataDir() (lost bool, err error) {
+	if c.o.Dir == "" || c.versionErr != nil {
+		return false, c.versionErr
 	}
-	defer c.o.late("the disk answers slowly, or looking through the log takes long")()
-	if free, err := c.o.free(c.o.Dir); err == nil && free < beginSpace {
-		return false, c.o.noSpace(free, beginSpace)
+	defer c.o.warnIfSlow("the disk answers slowly, or looking through the log takes long")()
+	if free, err := c.o.freeSpace(c.o.Dir); err == nil && free < minSpaceToStart {
+		return false, c.o.noSpaceError(free, minSpaceToStart)
 	}
-	if err := durable.MakeFolder(c.o.raftDir(), 0o700); err != nil {
+	if err := durable.MkdirAll(c.o.raftDir(), 0o700); err != nil {
 		return false, err
 	}
-	if err := c.o.writable(c.o.raftDir()); err != nil {
+	if err := c.o.checkWritable(c.o.raftDir()); err != nil {
 		return false, err
 	}
 	if err := c.o.Check(c.o.Dir); err != nil {
 		return false, err
 	}
-	if err := c.o.removeLeftovers(); err != nil {
+	if err := c.o.removePartialSnapshots(); err != nil {
 		return false, err
 	}
-	_, err = os.Stat(c.o.lostPath())
+	_, err = os.Stat(c.o.lostMarkerPath())
 	if err == nil {
 		return true, nil
 	}
@@ -235,24 +232,24 @@ func (c *Consensus) prepare() (lost bool, err error) {
 	return errors.Is(err, fs.ErrNotExist) && c.State().Index() > 0, nil
 }
 
-// found begins the log of a node that has none: alone at once, in a cluster when
-// all who are expected agree.
-func (c *Consensus) found(ctx context.Context, i *instance, alone bool) {
-	if !alone {
-		c.form(ctx, i)
+// initLog creates the log of a node that has none: immediately if it is standalone, and otherwise by joining or
+// bootstrapping a cluster.
+func (c *Consensus) initLog(ctx context.Context, i *instance, standalone bool) {
+	if !standalone {
+		c.joinOrBootstrap(ctx, i)
 		return
 	}
 	if err := i.bootstrap(ctx, []server{{id: c.o.ID, addr: c.o.address()}}); err != nil {
-		i.fault(err)
+		i.fail(err)
 	}
 }
 
-// bootstrap begins a log in which these nodes vote.
+// bootstrap initializes the log with the given voters.
 func (i *instance) bootstrap(ctx context.Context, voters []server) error {
-	return i.futures.of(ctx, func() error { return i.raft.BootstrapCluster(configuration(voters)).Error() })
+	return i.futures.wait(ctx, func() error { return i.raft.BootstrapCluster(voterConfiguration(voters)).Error() })
 }
 
-func configuration(voters []server) (conf raft.Configuration) {
+func voterConfiguration(voters []server) (conf raft.Configuration) {
 	for _, v := range voters {
 		conf.Servers = append(conf.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(v.id), Address: raft.ServerAddress(v.addr)})
 	}

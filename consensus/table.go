@@ -8,36 +8,33 @@ import (
 	"slices"
 )
 
-// table is a map that never changes: with and without return another one. It is
-// sorted by its keys, in pieces of which none is empty, so that a write copies
-// one piece and the list of them. With ten thousand servers and as many results a
-// write takes 0.04 ms to apply so, and 1.6 ms with tables of one piece each, which
-// a node that starts would need for each of thousands of entries in the log.
-type table[K cmp.Ordered, V any] [][]pair[K, V]
+// table is an immutable sorted map: with and without return new tables. It is split into non-empty chunks, so that a
+// write copies only one chunk and the list of chunks. With 10,000 servers and as many results, applying a write takes
+// 0.04 ms, compared with 1.6 ms without chunks. That matters at startup, when a node replays thousands of log entries.
+type table[K cmp.Ordered, V any] [][]tableEntry[K, V]
 
-// pair is an entry, as it stands in snapshots.
-type pair[K cmp.Ordered, V any] struct {
+// tableEntry is a key and its value, as encoded in snapshots.
+type tableEntry[K cmp.Ordered, V any] struct {
 	Key   K  `json:"k"`
 	Value *V `json:"v"`
 }
 
-// maxPiece is how many entries a piece has at most.
-const maxPiece = 128
+// maxChunkLen is the maximum number of entries in a chunk.
+const maxChunkLen = 128
 
-// tableOf makes a table of pairs, which are to be sorted. It cuts them into
-// pieces without copying them.
-func tableOf[K cmp.Ordered, V any](pairs []pair[K, V]) (t table[K, V]) {
-	for piece := range slices.Chunk(pairs, maxPiece) {
-		t = append(t, piece)
+// tableOf builds a table from sorted entries, without copying them.
+func tableOf[K cmp.Ordered, V any](entries []tableEntry[K, V]) (t table[K, V]) {
+	for chunk := range slices.Chunk(entries, maxChunkLen) {
+		t = append(t, chunk)
 	}
 	return t
 }
 
-// All gives the entries, sorted by key. They are read only.
+// All iterates over the entries in key order. The values must not be modified.
 func (t table[K, V]) All() iter.Seq2[K, *V] {
 	return func(yield func(K, *V) bool) {
-		for _, piece := range t {
-			for _, p := range piece {
+		for _, chunk := range t {
+			for _, p := range chunk {
 				if !yield(p.Key, p.Value) {
 					return
 				}
@@ -46,23 +43,22 @@ func (t table[K, V]) All() iter.Seq2[K, *V] {
 	}
 }
 
-// MarshalJSON writes the entries as one list.
+// MarshalJSON encodes the entries as one list.
 func (t table[K, V]) MarshalJSON() ([]byte, error) { return json.Marshal(slices.Concat(t...)) }
 
-// UnmarshalJSON reads what MarshalJSON writes.
+// UnmarshalJSON decodes the output of MarshalJSON.
 func (t *table[K, V]) UnmarshalJSON(text []byte) error {
-	var pairs []pair[K, V]
-	err := strictly(text, &pairs)
-	if err == nil && !sortedPairs(pairs) {
+	var entries []tableEntry[K, V]
+	err := unmarshalStrict(text, &entries)
+	if err == nil && !validEntries(entries) {
 		err = errors.New("entries are out of order")
 	}
-	*t = tableOf(pairs)
+	*t = tableOf(entries)
 	return err
 }
 
-// Changes calls f with each key whose value is not that of a table before this
-// one, sorted; nil stands for none. It looks only at the pieces that the two do
-// not share.
+// Changes calls f, in key order, for each key whose value differs from that in before. A missing value is nil. Chunks
+// that both tables share are skipped.
 func (t table[K, V]) Changes(before table[K, V], f func(key K, old, now *V)) {
 	was, is := unshared(before, t)
 	for len(was) > 0 || len(is) > 0 {
@@ -82,8 +78,8 @@ func (t table[K, V]) Changes(before table[K, V], f func(key K, old, now *V)) {
 	}
 }
 
-// unshared returns the entries of each table that are not in a piece which both have.
-func unshared[K cmp.Ordered, V any](a, b table[K, V]) (onlyA, onlyB []pair[K, V]) {
+// unshared returns the entries of each table that are not in a shared chunk.
+func unshared[K cmp.Ordered, V any](a, b table[K, V]) (onlyA, onlyB []tableEntry[K, V]) {
 	for len(a) > 0 || len(b) > 0 {
 		switch {
 		case len(a) > 0 && len(b) > 0 && &a[0][0] == &b[0][0] && len(a[0]) == len(b[0]):
@@ -97,100 +93,100 @@ func unshared[K cmp.Ordered, V any](a, b table[K, V]) (onlyA, onlyB []pair[K, V]
 	return onlyA, onlyB
 }
 
-// withoutFunc returns the table without the entries for which del returns true. Pieces that lose no entry stay
-// shared, so that Changes skips them.
-func (t table[K, V]) withoutFunc(del func(pair[K, V]) bool) (next table[K, V]) {
-	for _, piece := range t {
-		if slices.ContainsFunc(piece, del) {
-			piece = slices.DeleteFunc(slices.Clone(piece), del)
+// withoutFunc returns the table without the entries for which del returns true. Chunks that lose no entry stay shared,
+// so that Changes skips them.
+func (t table[K, V]) withoutFunc(del func(tableEntry[K, V]) bool) (next table[K, V]) {
+	for _, chunk := range t {
+		if slices.ContainsFunc(chunk, del) {
+			chunk = slices.DeleteFunc(slices.Clone(chunk), del)
 		}
-		if last := len(next) - 1; last >= 0 && len(next[last])+len(piece) <= maxPiece/2 {
-			next[last] = slices.Concat(next[last], piece)
-		} else if len(piece) > 0 {
-			next = append(next, piece)
+		if last := len(next) - 1; last >= 0 && len(next[last])+len(chunk) <= maxChunkLen/2 {
+			next[last] = slices.Concat(next[last], chunk)
+		} else if len(chunk) > 0 {
+			next = append(next, chunk)
 		}
 	}
 	return next
 }
 
-// Same reports whether two tables are one, or copies of one. It may take equal
-// ones for different, never the other way round.
+// Same reports whether two tables share all chunks. It may return false for equal tables, but never true for different
+// ones.
 func (t table[K, V]) Same(o table[K, V]) bool {
-	return slices.EqualFunc(t, o, func(a, b []pair[K, V]) bool { return &a[0] == &b[0] && len(a) == len(b) })
+	return slices.EqualFunc(t, o, func(a, b []tableEntry[K, V]) bool { return &a[0] == &b[0] && len(a) == len(b) })
 }
 
-// find returns the piece in which a key is, or would be, and the place in it.
-func (t table[K, V]) find(key K) (piece, at int, found bool) {
-	piece, begins := slices.BinarySearchFunc(t, key, func(p []pair[K, V], key K) int { return cmp.Compare(p[0].Key, key) })
-	if begins {
-		return piece, 0, true
+// find returns the chunk and the position where key is, or would be inserted.
+func (t table[K, V]) find(key K) (chunk, at int, found bool) {
+	chunk, isFirst := slices.BinarySearchFunc(t, key, func(p []tableEntry[K, V], key K) int { return cmp.Compare(p[0].Key, key) })
+	if isFirst {
+		return chunk, 0, true
 	}
-	if piece > 0 {
-		piece--
+	if chunk > 0 {
+		chunk--
 	}
-	if piece < len(t) {
-		at, found = slices.BinarySearchFunc(t[piece], key, func(p pair[K, V], key K) int { return cmp.Compare(p.Key, key) })
+	if chunk < len(t) {
+		at, found = slices.BinarySearchFunc(t[chunk], key, func(p tableEntry[K, V], key K) int { return cmp.Compare(p.Key, key) })
 	}
-	return piece, at, found
+	return chunk, at, found
 }
 
 // Get returns the value of a key, if there is one.
 func (t table[K, V]) Get(key K) (value V, ok bool) {
-	if piece, at, ok := t.find(key); ok {
-		return *t[piece][at].Value, true
+	if chunk, at, ok := t.find(key); ok {
+		return *t[chunk][at].Value, true
 	}
 	return value, false
 }
 
 func (t table[K, V]) with(key K, value V) table[K, V] {
-	piece, at, found := t.find(key)
-	var old []pair[K, V]
-	if piece < len(t) {
-		old = t[piece]
+	chunk, at, found := t.find(key)
+	var old []tableEntry[K, V]
+	if chunk < len(t) {
+		old = t[chunk]
 	}
-	behind := at
+	after := at
 	if found {
-		behind++
+		after++
 	}
-	next := make([]pair[K, V], 0, len(old)+1)
-	next = append(append(append(next, old[:at]...), pair[K, V]{key, &value}), old[behind:]...)
-	if len(next) <= maxPiece {
-		return t.replaced(piece, next)
+	next := make([]tableEntry[K, V], 0, len(old)+1)
+	next = append(append(append(next, old[:at]...), tableEntry[K, V]{key, &value}), old[after:]...)
+	if len(next) <= maxChunkLen {
+		return t.replaceChunk(chunk, next)
 	}
 	half := len(next) / 2
-	return t.replaced(piece, slices.Clone(next[:half]), slices.Clone(next[half:]))
+	return t.replaceChunk(chunk, slices.Clone(next[:half]), slices.Clone(next[half:]))
 }
 
 func (t table[K, V]) without(key K) table[K, V] {
-	piece, at, found := t.find(key)
+	chunk, at, found := t.find(key)
 	if !found {
 		return t
 	}
-	old := t[piece]
+	old := t[chunk]
 	switch {
 	case len(old) > 1:
 	case len(t) == 1:
-		return nil // what is empty has one form
+		return nil // an empty table is always nil
 	default:
-		return t.replaced(piece)
+		return t.replaceChunk(chunk)
 	}
-	return t.replaced(piece, append(append(make([]pair[K, V], 0, len(old)-1), old[:at]...), old[at+1:]...))
+	return t.replaceChunk(chunk, append(append(make([]tableEntry[K, V], 0, len(old)-1), old[:at]...), old[at+1:]...))
 }
 
-// replaced returns the table with other pieces in the place of one.
-func (t table[K, V]) replaced(piece int, by ...[]pair[K, V]) table[K, V] {
-	next := append(make(table[K, V], 0, len(t)+1), t[:piece]...)
+// replaceChunk returns the table with one chunk replaced by zero or more chunks.
+func (t table[K, V]) replaceChunk(chunk int, by ...[]tableEntry[K, V]) table[K, V] {
+	next := append(make(table[K, V], 0, len(t)+1), t[:chunk]...)
 	next = append(next, by...)
-	if piece < len(t) {
-		next = append(next, t[piece+1:]...)
+	if chunk < len(t) {
+		next = append(next, t[chunk+1:]...)
 	}
 	return next
 }
 
-// sortedPairs reports whether pairs that were read make a table.
-func sortedPairs[K cmp.Ordered, V any](pairs []pair[K, V]) bool {
-	for i := range pairs {
-		if pairs[i].Value == nil || i > 0 && cmp.Compare(pairs[i-1].Key, pairs[i].Key) >= 0 {
+// validEntries reports whether decoded entries have strictly ascending keys and non-nil values.
+func validEntries[K cmp.Ordered, V any](entries []tableEntry[K, V]) bool {
+	for i := range entries {
+		if entries[i].Value == nil || i > 0 && cmp.Compare(entries[i-1].Key, entries[i].Key) >= 0 {
 			return false
 		}
 	}

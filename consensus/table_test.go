@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// TestTable: whatever is put into tables and taken out of them, each is the map
-// that it is said to be, also after others were made of it.
+// After random inserts and deletes, each table matches its reference map, even after other tables were derived from it.
 func TestTable(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -43,8 +42,7 @@ func TestTable(t *testing.T) {
 	}
 }
 
-// TestChanges: what has become of a table is told entry by entry, whatever pieces
-// the two share, and nothing else is.
+// Changes reports exactly the entries that differ, whichever chunks the tables share.
 func TestChanges(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(3, 4))
@@ -96,10 +94,10 @@ func checkTable(t *testing.T, got table[int, int], want map[int]int) {
 		}
 	}
 	pairs := slices.Concat(got...)
-	if !maps.Equal(held, want) || len(pairs) != len(want) || !sortedPairs(pairs) || (len(got) == 0) != (len(want) == 0) {
+	if !maps.Equal(held, want) || len(pairs) != len(want) || !validEntries(pairs) || (len(got) == 0) != (len(want) == 0) {
 		t.Fatalf("%d entries, %d pairs, %d wanted", len(held), len(pairs), len(want))
 	}
-	if slices.ContainsFunc(got, func(p []pair[int, int]) bool { return len(p) == 0 || len(p) > maxPiece }) {
+	if slices.ContainsFunc(got, func(p []tableEntry[int, int]) bool { return len(p) == 0 || len(p) > maxChunkLen }) {
 		t.Fatal("a piece is empty, or too large")
 	}
 	if again := tableOf(pairs); !slices.Equal(slices.Concat(again...), pairs) {
@@ -110,8 +108,8 @@ func checkTable(t *testing.T, got table[int, int], want map[int]int) {
 	}
 }
 
-// TestTablesAreTheSame: a table is the same as itself and its copies only.
-func TestTablesAreTheSame(t *testing.T) {
+// A table is Same only as itself and its copies.
+func TestTableSame(t *testing.T) {
 	t.Parallel()
 	a := table[string, int]{}.with("a", 1).with("b", 2)
 	for other, want := range map[*table[string, int]]bool{{}: false, &a: true} {
@@ -124,7 +122,7 @@ func TestTablesAreTheSame(t *testing.T) {
 	}
 }
 
-// BenchmarkTable measures one write in tables of different size.
+// BenchmarkTable measures one write to tables of different sizes.
 func BenchmarkTable(b *testing.B) {
 	for _, n := range []int{100, 10_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {

@@ -8,10 +8,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// transfer is that of engine. Who is alone keeps what nobody else can take. Writes
-// that come meanwhile are refused, and go to who leads then: see ask.
-func (i *instance) transfer() error {
-	if !i.leads() {
+// transferLeadership implements engine. The only voter stays the leader. Writes during the transfer are rejected, and
+// callLeader retries them on the new leader.
+func (i *instance) transferLeadership() error {
+	if !i.isLeader() {
 		return errNoLeader
 	}
 	var voters []server
@@ -23,100 +23,99 @@ func (i *instance) transfer() error {
 	return i.transferTo(voters)
 }
 
-// transferTo is transfer to one of these.
+// transferTo transfers leadership to one of the given voters.
 func (i *instance) transferTo(voters []server) error {
 	if len(voters) == 0 {
 		return nil
 	}
-	// The library bounds this itself, unless it ends amid it.
+	// hashicorp/raft has its own timeout, but not if it shuts down during the transfer.
 	ctx, cancel := context.WithTimeout(context.Background(), 2*i.o.Timeouts.Heartbeat)
 	defer cancel()
-	next := i.readiest(ctx, voters)
-	if err := i.futures.of(ctx, i.handOver(next).Error); err != nil {
-		return fmt.Errorf("hand over: %w: %w", errNoLeader, err) // it goes on to lead, or another does: it may be tried again
+	next := i.firstCaughtUp(ctx, voters)
+	if err := i.futures.wait(ctx, i.startTransfer(next).Error); err != nil {
+		return fmt.Errorf("hand over: %w: %w", errNoLeader, err) // retryable, whichever node leads now
 	}
 	return nil
 }
 
-// stepDown hands over because an operator wants it. Where nobody else has a
-// vote, a node that follows the log gets one first. That may be one too many: who
-// leads next takes one back, and this node takes none until it has handed over, but
-// what it was about to do already.
+// stepDown transfers leadership at an operator's request. If there is no other voter, it first promotes a caught-up
+// non-voter. That may leave one voter too many, which the next leader corrects. This node demotes no voter during the
+// transfer, apart from a demotion already in progress.
 func (c *Consensus) stepDown(e engine) error {
 	i, ok := e.(*instance)
 	if !ok || c.o.Stream == nil {
-		return e.transfer()
+		return e.transferLeadership()
 	}
-	i.yielding.Add(1)
-	defer i.yielding.Add(-1)
-	for range stepDownTries {
-		heir, err := c.appoint(i)
+	i.steppingDown.Add(1)
+	defer i.steppingDown.Add(-1)
+	for range maxStepDownAttempts {
+		candidate, err := c.promoteForTransfer(i)
 		if err != nil {
 			return err
 		}
-		if err := i.transfer(); err != nil || heir == nil || !i.leads() {
+		if err := i.transferLeadership(); err != nil || candidate == nil || !i.isLeader() {
 			return err
 		}
 	}
 	return nil
 }
 
-// stepDownTries is how often a leader gives a vote to whom it hands over to.
-const stepDownTries = 3
+// maxStepDownAttempts limits how often stepDown promotes a node and tries to transfer to it.
+const maxStepDownAttempts = 3
 
-// appoint gives a vote to a node that has all that is agreed on, if nobody but
-// this one has a vote. It returns nil where somebody has, or nobody could.
-func (c *Consensus) appoint(i *instance) (*server, error) {
+// promoteForTransfer promotes a caught-up non-voter if this node is the only voter. It returns nil if there is another
+// voter or no candidate.
+func (c *Consensus) promoteForTransfer(i *instance) (*server, error) {
 	if slices.ContainsFunc(i.servers(), func(s server) bool { return s.voter && s.id != c.o.ID }) {
 		return nil, nil
 	}
-	heirs := c.heirs(i)
-	if len(heirs) == 0 || !i.leads() {
+	candidates := c.promotionCandidates(i)
+	if len(candidates) == 0 || !i.isLeader() {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, c.o.Timeouts.Write)
 	defer cancel()
-	heir := i.readiest(ctx, heirs)
-	if heir == nil {
+	candidate := i.firstCaughtUp(ctx, candidates)
+	if candidate == nil {
 		return nil, nil
 	}
-	if err := i.enter(ctx, server{heir.id, heir.addr, true}); err != nil {
-		return nil, fmt.Errorf("give a vote to %s: %w: %w", heir.id, errMaybe, err)
+	if err := i.addServer(ctx, server{candidate.id, candidate.addr, true}); err != nil {
+		return nil, fmt.Errorf("give a vote to %s: %w: %w", candidate.id, errOutcomeUnknown, err)
 	}
-	return heir, nil
+	return candidate, nil
 }
 
-// handOver begins to hand over to a voter, or to one that the library picks.
-func (i *instance) handOver(to *server) raft.Future {
+// startTransfer starts a leadership transfer. If to is nil, hashicorp/raft picks the voter.
+func (i *instance) startTransfer(to *server) raft.Future {
 	if to == nil {
 		return i.raft.LeadershipTransfer()
 	}
 	return i.raft.LeadershipTransferToServer(raft.ServerID(to.id), raft.ServerAddress(to.addr))
 }
 
-// readiest returns the voter that is the first to have all that is agreed on, or
-// nil if none is in a while: everyone is to wait for that one's disk.
-func (i *instance) readiest(ctx context.Context, voters []server) *server {
+// firstCaughtUp returns the first server to confirm that it has all committed entries, or nil on timeout. All writes
+// will wait for the new leader's disk, so a slow one must not be picked.
+func (i *instance) firstCaughtUp(ctx context.Context, voters []server) *server {
 	ctx, cancel := context.WithTimeout(ctx, i.o.Timeouts.Lease)
 	defer cancel()
-	message := i.agreedOn()
-	if message == nil {
+	req := i.commitIndexRequest()
+	if req == nil {
 		return nil
 	}
-	answers := make(chan *server, len(voters))
+	caughtUp := make(chan *server, len(voters))
 	for _, s := range voters {
 		go func() {
-			var answer raft.AppendEntriesResponse
-			if i.send(s, message, &answer) == nil && answer.Success {
-				answers <- &s
+			var resp raft.AppendEntriesResponse
+			if i.sendEmptyAppend(s, req, &resp) == nil && resp.Success {
+				caughtUp <- &s
 			} else {
-				answers <- nil
+				caughtUp <- nil
 			}
 		}()
 	}
 	for range voters {
 		select {
-		case s := <-answers:
+		case s := <-caughtUp:
 			if s != nil {
 				return s
 			}

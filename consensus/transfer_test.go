@@ -7,20 +7,20 @@ import (
 	"time"
 )
 
-// Leadership is handed over although the disk of a voter hangs, and not to that one.
-func TestTransferToWhoIsReady(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// Leadership is transferred although one voter's disk hangs, and not to that voter.
+func TestTransferSkipsHungVoter(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		hooks := map[*testNode]*atomic.Pointer[func() error]{}
 		for range 3 {
 			node := w.add(t.TempDir(), 3)
-			hooks[node] = node.breakable()
+			hooks[node] = node.injectDiskFaults()
 			node.o.Timeouts.Store = time.Minute
 			node.start()
 		}
-		w.settled()
+		w.waitStable()
 		leader, others := w.leader()
-		w.knowLeader(leader)
+		w.waitLeaderKnown(leader)
 		hang := make(chan struct{})
 		fail := func() error { <-hang; return nil }
 		hooks[others[0]].Store(&fail)
@@ -31,20 +31,19 @@ func TestTransferToWhoIsReady(t *testing.T) {
 		if r, err := leader.up().Propose(t.Context(), addServer(1)); err != nil || r.Code != Accepted {
 			t.Fatalf("%+v, %v", r, err)
 		}
-		if id, err := leader.up().Transfer(t.Context()); err != nil || id == others[0].o.ID {
+		if id, err := leader.up().TransferLeadership(t.Context()); err != nil || id == others[0].o.ID {
 			t.Errorf("node %s leads, %v", id, err)
 		}
 	})
 }
 
-// A write is one entry of the log, wherever it was asked for: that it is agreed on
-// needs no other.
+// A write from any node is one log entry; announcing its commit needs no second entry.
 func TestWriteIsOneEntry(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, inMemory)
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, inMemory)
 		leader, others := w.leader()
-		w.knowLeader(leader)
-		w.eventually("the same state everywhere", w.equal)
+		w.waitLeaderKnown(leader)
+		w.eventually("the same state everywhere", w.statesEqual)
 		before := leader.instance().raft.LastIndex()
 		const writes = 20
 		for id := range ServerID(writes) {
@@ -52,41 +51,41 @@ func TestWriteIsOneEntry(t *testing.T) {
 				t.Fatalf("%+v, %v", r, err)
 			}
 		}
-		w.eventually("the same state everywhere", w.equal)
+		w.eventually("the same state everywhere", w.statesEqual)
 		if n := leader.instance().raft.LastIndex() - before; n >= 2*writes {
 			t.Errorf("%d entries for %d writes", n, writes)
 		}
 	})
 }
 
-// Nobody is told what is agreed on by a node that does not know.
-func TestAgreedOn(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, inMemory)
+// Only a leader that knows the commit index sends it.
+func TestCommitIndexRequest(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, inMemory)
 		leader, others := w.leader()
-		w.eventually("the leader knows", func() bool { return leader.instance().agreedOn() != nil })
-		if m := others[0].instance().agreedOn(); m != nil {
+		w.eventually("the leader knows", func() bool { return leader.instance().commitIndexRequest() != nil })
+		if m := others[0].instance().commitIndexRequest(); m != nil {
 			t.Errorf("a follower says %+v", m)
 		}
-		if m := leader.instance().agreedOn(); m == nil || m.PrevLogEntry == 0 || m.PrevLogEntry != m.LeaderCommitIndex || m.PrevLogTerm != m.Term || len(m.Entries) > 0 {
+		if m := leader.instance().commitIndexRequest(); m == nil || m.PrevLogEntry == 0 || m.PrevLogEntry != m.LeaderCommitIndex || m.PrevLogTerm != m.Term || len(m.Entries) > 0 {
 			t.Errorf("%+v", m)
 		}
 	})
 }
 
-// A leader that is stopped as the last one does not wait for those who are down.
-func TestTransferToNobody(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, inMemory)
+// A leader that is the last to stop does not wait for nodes that are down.
+func TestLastLeaderStopsWithoutTransfer(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, inMemory)
 		leader, others := w.leader()
 		i := leader.instance()
-		w.eventually("the leader knows", func() bool { return i.agreedOn() != nil })
+		w.eventually("the leader knows", func() bool { return i.commitIndexRequest() != nil })
 		for _, n := range others {
 			n.kill()
 		}
 		began := time.Now()
 		voters := slices.DeleteFunc(i.servers(), func(s server) bool { return s.id == i.o.ID })
-		if next := i.readiest(t.Context(), voters); next != nil {
+		if next := i.firstCaughtUp(t.Context(), voters); next != nil {
 			t.Errorf("node %s is ready", next.id)
 		}
 		if took := time.Since(began); took > i.o.Timeouts.Lease/2 {
@@ -95,27 +94,27 @@ func TestTransferToNobody(t *testing.T) {
 	})
 }
 
-// Where one node votes for two, it can hand over to the other all the same, and
-// be removed then; the last node keeps what nobody else can take.
-func TestTransferToWhoHasNoVote(t *testing.T) {
-	inTime(t, func(t *testing.T) {
+// In a two-node cluster the only voter can transfer leadership to the non-voter and then be removed. The last node
+// stays the leader.
+func TestTransferToNonVoter(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		for range 2 {
 			w.add(t.TempDir(), 1).start()
-			w.settled()
+			w.waitStable()
 		}
 		one, two := w.all()[0], w.all()[1]
 		w.eventually("one follows without a vote", func() bool {
 			s := one.up().Status()
 			return len(s.Voters) == 1 && len(s.NonVoters) == 1 && s.Leader == one.o.ID
 		})
-		if _, yes := one.up().Indispensable(one.o.ID); !yes {
+		if _, yes := one.up().NeededForQuorum(one.o.ID); !yes {
 			t.Error("the only voter is dispensable")
 		}
-		if missing, yes := one.up().Indispensable(two.o.ID); yes {
+		if missing, yes := one.up().NeededForQuorum(two.o.ID); yes {
 			t.Errorf("who has no vote is indispensable beside %v", missing)
 		}
-		if id, err := two.up().Transfer(t.Context()); err != nil || id != two.o.ID {
+		if id, err := two.up().TransferLeadership(t.Context()); err != nil || id != two.o.ID {
 			t.Fatalf("node %s leads, %v", id, err)
 		}
 		if r, err := one.up().Propose(t.Context(), Command{Change: &RemoveNode{one.o.ID}}); err != nil || r.Code != Accepted {
@@ -128,25 +127,25 @@ func TestTransferToWhoHasNoVote(t *testing.T) {
 		if r, err := two.up().Propose(t.Context(), addServer(1)); err != nil || r.Code != Accepted {
 			t.Errorf("%+v, %v", r, err)
 		}
-		if id, err := two.up().Transfer(t.Context()); err != nil || id != two.o.ID {
+		if id, err := two.up().TransferLeadership(t.Context()); err != nil || id != two.o.ID {
 			t.Errorf("nobody is left, and node %s leads, %v", id, err)
 		}
 	})
 }
 
-// A voter without which the others that answer would be no quorum is indispensable.
-func TestIndispensable(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, 3, inMemory)
+// A voter is needed if the other responsive voters would not be a quorum.
+func TestNeededForQuorum(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, inMemory)
 		leader, others := w.leader()
-		if missing, yes := leader.up().Indispensable(others[0].o.ID); yes {
+		if missing, yes := leader.up().NeededForQuorum(others[0].o.ID); yes {
 			t.Errorf("while all answer: %v", missing)
 		}
 		others[1].stop()
-		if missing, yes := leader.up().Indispensable(others[0].o.ID); !yes || len(missing) != 1 || missing[0] != others[1].o.ID {
+		if missing, yes := leader.up().NeededForQuorum(others[0].o.ID); !yes || len(missing) != 1 || missing[0] != others[1].o.ID {
 			t.Errorf("%v, %v", missing, yes)
 		}
-		if missing, yes := leader.up().Indispensable(others[1].o.ID); yes {
+		if missing, yes := leader.up().NeededForQuorum(others[1].o.ID); yes {
 			t.Errorf("who does not answer is indispensable beside %v", missing)
 		}
 	})

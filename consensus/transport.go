@@ -11,28 +11,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// pooled is how many connections to one node wait for use after they were used
-// once.
-const pooled = 3
+// maxIdleConns is the number of idle connections pooled for each node.
+const maxIdleConns = 3
 
-// transport is that of the library, to nodes that may have moved, and over connections
-// of which one may have ended while it waited. That shows only when it is used, and a
-// vote that is lost so would cost a second election.
+// transport wraps raft.NetworkTransport to handle nodes that have moved, and stale pooled connections. A stale
+// connection is detected only on use, and a vote request lost that way would cost a second election.
 type transport struct {
 	*raft.NetworkTransport
-	patience time.Duration // what takes longer is not tried again
-	instance atomic.Pointer[instance]
+	retryWindow time.Duration // a request that takes longer is not retried
+	instance    atomic.Pointer[instance]
 }
 
-// transport returns what carries the log.
-func (o *Options) transport(layer *streamLayer, words *raftLogger) raft.Transport {
+// transport returns the Raft transport.
+func (o *Options) transport(layer *streamLayer, raftLog *raftLogger) raft.Transport {
 	if layer == nil {
 		_, t := raft.NewInmemTransport(raft.ServerAddress(o.address()))
 		return t
 	}
 	return &transport{NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: layer, MaxPool: pooled, Timeout: max(10*o.Timeouts.Heartbeat, time.Second), Logger: words.logger(), MsgpackUseNewTimeFormat: true,
-	}), patience: o.Timeouts.Heartbeat / 10}
+		Stream: layer, MaxPool: maxIdleConns, Timeout: max(10*o.Timeouts.Heartbeat, time.Second), Logger: raftLog.logger(), MsgpackUseNewTimeFormat: true,
+	}), retryWindow: o.Timeouts.Heartbeat / 10}
 }
 
 func closeTransport(t raft.Transport) error {
@@ -42,131 +40,131 @@ func closeTransport(t raft.Transport) error {
 	return nil
 }
 
-// errDial is the error of a request for which no connection could be opened.
+// errDial marks a request that failed because no connection could be opened.
 var errDial = errors.New("no connection")
 
-// again sends what may be sent twice, until no connection is left that waited.
-func (t *transport) again(send func() error) (err error) {
+// retryStale sends an idempotent request, and retries it until all pooled connections have been tried.
+func (t *transport) retryStale(send func() error) (err error) {
 	began := time.Now()
-	for range pooled + 1 {
-		if err = send(); err == nil || errors.Is(err, errDial) || time.Since(began) > t.patience {
+	for range maxIdleConns + 1 {
+		if err = send(); err == nil || errors.Is(err, errDial) || time.Since(began) > t.retryWindow {
 			break
 		}
 	}
 	return err
 }
 
-// RequestVote is that of raft.Transport.
-func (t *transport) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
-	return t.again(func() error { return t.NetworkTransport.RequestVote(id, placeOf(id, to), q, a) })
+// RequestVote implements raft.Transport.
+func (t *transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	return t.retryStale(func() error { return t.NetworkTransport.RequestVote(id, dialTarget(id, to), req, resp) })
 }
 
-// RequestPreVote is that of raft.WithPreVote.
-func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest, a *raft.RequestPreVoteResponse) error {
-	return t.again(func() error { return t.NetworkTransport.RequestPreVote(id, placeOf(id, to), q, a) })
+// RequestPreVote implements raft.WithPreVote.
+func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return t.retryStale(func() error { return t.NetworkTransport.RequestPreVote(id, dialTarget(id, to), req, resp) })
 }
 
-// AppendEntries is that of raft.Transport.
-func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
-	send := func() error { return t.NetworkTransport.AppendEntries(id, placeOf(id, to), q, a) }
-	if heartbeat := len(q.Entries) == 0 && q.PrevLogEntry == 0 && q.LeaderCommitIndex == 0; heartbeat { // as the library knows them
-		return t.assure(NodeID(id), a, send)
+// AppendEntries implements raft.Transport.
+func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	send := func() error { return t.NetworkTransport.AppendEntries(id, dialTarget(id, to), req, resp) }
+	if heartbeat := len(req.Entries) == 0 && req.PrevLogEntry == 0 && req.LeaderCommitIndex == 0; heartbeat { // the same test as in hashicorp/raft
+		return t.sendHeartbeat(NodeID(id), resp, send)
 	}
-	err := t.again(send)
+	err := t.retryStale(send)
 	if i := t.instance.Load(); err != nil && i != nil {
-		return i.retryAppend(NodeID(id), q.Term, err, func() error { return t.again(send) })
+		return i.retryAppend(NodeID(id), req.Term, err, func() error { return t.retryStale(send) })
 	}
 	return err
 }
 
-// assure sends a heartbeat. A node without a vote only wants to know that there is still a leader, and the library would send it
-// as many as the voters: it gets some in place of each, with pauses, or only the last where it waits long, and all such nodes at
-// one moment, since most of the cost is to wake for each.
-func (t *transport) assure(id NodeID, a *raft.AppendEntriesResponse, send func() error) error {
+// sendHeartbeat sends a heartbeat, throttled for non-voters, which only need to know that a leader exists. For them,
+// one call sends several widely spaced heartbeats, or only the last one if the node has a long timeout. Sends are
+// aligned across non-voters, because waking up is most of the cost.
+func (t *transport) sendHeartbeat(id NodeID, resp *raft.AppendEntriesResponse, send func() error) error {
 	i := t.instance.Load()
 	if i == nil {
-		return t.again(send)
+		return t.retryStale(send)
 	}
 	for left := 4; ; left-- {
-		voters, pause := i.voters(), 7*i.o.Timeouts.Heartbeat/10
+		voters, delay := i.voters(), 7*i.o.Timeouts.Heartbeat/10
 		if slices.Contains(voters, id) {
-			return t.again(send)
+			return t.retryStale(send)
 		}
-		if len(voters) < maxVoters { // the lease may hang on the node as soon as it votes: the library is to hear of it within that
-			pause, left = 4*i.o.Timeouts.Heartbeat/10, 0
+		if len(voters) < maxVoters { // once promoted, the node may be needed for the lease: return within it
+			delay, left = 4*i.o.Timeouts.Heartbeat/10, 0
 		}
 		select {
-		case <-time.After(pause - time.Duration(time.Now().UnixNano())%pause):
+		case <-time.After(delay - time.Duration(time.Now().UnixNano())%delay):
 		case <-i.layer.closed:
 		}
-		if left > 0 && i.leads() && i.waitsLong(id, voters) {
+		if left > 0 && i.isLeader() && i.hasLongTimeout(id, voters) {
 			continue
 		}
-		if err := t.again(send); left == 0 || err != nil || !a.Success || !i.leads() {
+		if err := t.retryStale(send); left == 0 || err != nil || !resp.Success || !i.isLeader() {
 			return err
 		}
 	}
 }
 
-// AppendEntriesPipeline is that of raft.Transport.
+// AppendEntriesPipeline implements raft.Transport.
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
-	under, err := t.NetworkTransport.AppendEntriesPipeline(id, placeOf(id, to))
+	inner, err := t.NetworkTransport.AppendEntriesPipeline(id, dialTarget(id, to))
 	if err != nil {
 		return nil, err
 	}
-	p := &pipeline{AppendPipeline: under, trans: t, to: NodeID(id), answers: make(chan raft.AppendFuture), closed: make(chan struct{})}
-	go p.pass()
+	p := &pipeline{AppendPipeline: inner, trans: t, to: NodeID(id), responses: make(chan raft.AppendFuture), closed: make(chan struct{})}
+	go p.forwardResponses()
 	return p, nil
 }
 
-// pipeline is one of the library that ends with the first refusal. The library takes no answer after that, but may send one
-// more request, which would wait for ever until the answer before it is taken (hashicorp/raft issue 612): the follower
-// would get heartbeats and no entries, and this instance of Raft would never end.
+// pipeline wraps a raft.AppendPipeline and closes it on the first rejection. hashicorp/raft stops reading responses
+// after a rejection but may send one more request, which then blocks forever (hashicorp/raft issue 612). The follower
+// would get heartbeats but no entries, and the instance could never shut down.
 type pipeline struct {
 	raft.AppendPipeline
-	trans   *transport
-	to      NodeID
-	told    uint64 // up to where the log is agreed on, as it was sent last
-	sent    time.Time
-	answers chan raft.AppendFuture
-	once    sync.Once
-	closed  chan struct{}
+	trans           *transport
+	to              NodeID
+	lastCommitIndex uint64 // the commit index last sent
+	lastSent        time.Time
+	responses       chan raft.AppendFuture
+	once            sync.Once
+	closed          chan struct{}
 }
 
-// AppendEntries is that of raft.AppendPipeline. When the leader repeats itself to a node without a vote, which has its
-// heartbeats, that is left out most times: it only shows whether the connection still works. Nobody waits for an answer.
-func (p *pipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+// AppendEntries implements raft.AppendPipeline. It drops most empty, repeated requests to non-voters: they get
+// heartbeats anyway, so such a request only tests the connection. No caller waits for the response.
+func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	i := p.trans.instance.Load()
-	if len(q.Entries) == 0 && q.LeaderCommitIndex == p.told && i != nil && time.Since(p.sent) < 5*i.o.Timeouts.Heartbeat && !i.votes(p.to) {
+	if len(req.Entries) == 0 && req.LeaderCommitIndex == p.lastCommitIndex && i != nil && time.Since(p.lastSent) < 5*i.o.Timeouts.Heartbeat && !i.isVoter(p.to) {
 		return nil, nil
 	}
-	p.told, p.sent = q.LeaderCommitIndex, time.Now()
-	if n := len(q.Entries); n == maxAppendEntries && i != nil && q.Entries[n-1].Index < i.raft.LastIndex() {
+	p.lastCommitIndex, p.lastSent = req.LeaderCommitIndex, time.Now()
+	if n := len(req.Entries); n == maxAppendEntries && i != nil && req.Entries[n-1].Index < i.raft.LastIndex() {
 		wake(i.lagging) // a pipeline sends one batch for each new entry
 	}
-	return p.AppendPipeline.AppendEntries(q, a)
+	return p.AppendPipeline.AppendEntries(req, resp)
 }
 
-// Consumer is that of raft.AppendPipeline.
-func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
+// Consumer implements raft.AppendPipeline.
+func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
 
-// Close is that of raft.AppendPipeline.
+// Close implements raft.AppendPipeline.
 func (p *pipeline) Close() error {
 	p.once.Do(func() { close(p.closed) })
 	if i := p.trans.instance.Load(); i != nil {
-		wake(i.lagging) // what the pipeline has lost is sent again only with the next entry
+		wake(i.lagging) // entries lost with the pipeline are resent only with the next entry
 	}
 	return p.AppendPipeline.Close()
 }
 
-// pass hands on answers up to the first refusal.
-func (p *pipeline) pass() {
-	for refused := false; !refused; {
+// forwardResponses forwards responses up to the first rejection, then closes the pipeline.
+func (p *pipeline) forwardResponses() {
+	for rejected := false; !rejected; {
 		select {
-		case answer := <-p.AppendPipeline.Consumer():
-			refused = !answer.Response().Success || answer.Response().Term > answer.Request().Term
+		case future := <-p.AppendPipeline.Consumer():
+			rejected = !future.Response().Success || future.Response().Term > future.Request().Term
 			select {
-			case p.answers <- answer:
+			case p.responses <- future:
 			case <-p.closed:
 				return
 			}
@@ -174,15 +172,15 @@ func (p *pipeline) pass() {
 			return
 		}
 	}
-	_ = p.Close() // never an error
+	_ = p.Close() // always nil
 }
 
-// InstallSnapshot is that of raft.Transport.
-func (t *transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, q *raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse, data io.Reader) error {
-	return t.NetworkTransport.InstallSnapshot(id, placeOf(id, to), q, a, data)
+// InstallSnapshot implements raft.Transport.
+func (t *transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	return t.NetworkTransport.InstallSnapshot(id, dialTarget(id, to), req, resp, data)
 }
 
-// TimeoutNow is that of raft.Transport.
-func (t *transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *raft.TimeoutNowRequest, a *raft.TimeoutNowResponse) error {
-	return t.NetworkTransport.TimeoutNow(id, placeOf(id, to), q, a)
+// TimeoutNow implements raft.Transport.
+func (t *transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	return t.NetworkTransport.TimeoutNow(id, dialTarget(id, to), req, resp)
 }

@@ -28,19 +28,19 @@ func (l *plainLayer) Accept() (net.Conn, error) {
 }
 
 func (l *plainLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	_, addr := splitPlace(to)
+	_, addr := splitDialTarget(to)
 	return net.DialTimeout("tcp", addr, timeout)
 }
 
-// newPlain is a transport that answers each request with a vote, and refuses entries.
-func newPlain(t *testing.T) (*transport, *plainLayer) {
+// newPlainTransport returns a transport that grants every vote and rejects all entries.
+func newPlainTransport(t *testing.T) (*transport, *plainLayer) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	layer := &plainLayer{l, make(chan net.Conn, 16)}
-	under := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: layer, MaxPool: pooled, Timeout: 20 * time.Second, Logger: (&raftLogger{slog.New(slog.DiscardHandler)}).logger()})
+	under := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: layer, MaxPool: maxIdleConns, Timeout: 20 * time.Second, Logger: (&raftLogger{slog.New(slog.DiscardHandler)}).logger()})
 	t.Cleanup(func() { under.Close() })
 	go func() {
 		for rpc := range under.Consumer() {
@@ -51,51 +51,51 @@ func newPlain(t *testing.T) (*transport, *plainLayer) {
 			rpc.Respond(&raft.RequestVoteResponse{Granted: true}, nil)
 		}
 	}()
-	return &transport{NetworkTransport: under, patience: 20 * time.Second}, layer
+	return &transport{NetworkTransport: under, retryWindow: 20 * time.Second}, layer
 }
 
-// A request whose connection has ended while it waited is sent over another.
-func TestTransportOverEndedConnections(t *testing.T) {
+// A request on a stale pooled connection is retried on another.
+func TestTransportRetriesStaleConnection(t *testing.T) {
 	t.Parallel()
-	a, _ := newPlain(t)
-	_, layer := newPlain(t)
+	a, _ := newPlainTransport(t)
+	_, layer := newPlainTransport(t)
 	to := raft.ServerAddress(layer.Addr().String())
 	for range 3 {
 		var answer raft.RequestVoteResponse
 		if err := a.RequestVote("b", to, &raft.RequestVoteRequest{Term: 1}, &answer); err != nil || !answer.Granted {
 			t.Fatalf("%+v, %v", answer, err)
 		}
-		(<-layer.conns).Close() // that which waits now
+		(<-layer.conns).Close() // the connection that is now idle
 	}
 }
 
-// What fails is tried as often as connections can wait, and not for long.
-func TestTransportTriesAgain(t *testing.T) {
+// Retries are limited by the pool size and by the retry window.
+func TestTransportRetryIsBounded(t *testing.T) {
 	t.Parallel()
 	ended := errors.New("ended")
 	for what, c := range map[string]struct {
-		err      error
-		patience time.Duration
-		want     int
+		err     error
+		timeout time.Duration
+		want    int
 	}{
-		"at once":       {ended, time.Hour, pooled + 1},
+		"at once":       {ended, time.Hour, maxIdleConns + 1},
 		"late":          {ended, -1, 1},
 		"nobody there":  {errDial, time.Hour, 1},
 		"what succeeds": {nil, time.Hour, 1},
 	} {
 		tries := 0
-		err := (&transport{patience: c.patience}).again(func() error { tries++; return c.err })
+		err := (&transport{retryWindow: c.timeout}).retryStale(func() error { tries++; return c.err })
 		if !errors.Is(err, c.err) || tries != c.want {
 			t.Errorf("%s: %d tries, %v", what, tries, err)
 		}
 	}
 }
 
-// Who sends entries after a refusal, whose answers nobody takes any more, gets an error, and does not wait for ever.
-func TestPipelineEndsWithARefusal(t *testing.T) {
+// Sending after a rejection, when responses are no longer read, fails instead of blocking forever.
+func TestPipelineClosesOnRejection(t *testing.T) {
 	t.Parallel()
-	a, _ := newPlain(t)
-	_, layer := newPlain(t)
+	a, _ := newPlainTransport(t)
+	_, layer := newPlainTransport(t)
 	p, err := a.AppendEntriesPipeline("b", raft.ServerAddress(layer.Addr().String()))
 	if err != nil {
 		t.Fatal(err)
@@ -118,10 +118,10 @@ func TestPipelineEndsWithARefusal(t *testing.T) {
 	p.Close()
 }
 
-// withoutVote calls check, in simulated time, with the leader of some nodes and each of the others, of which one has no vote. They
-// understand commands up to a level.
-func withoutVote(t *testing.T, nodes int, level uint16, check func(t *testing.T, i *instance, s server)) {
-	inTime(t, func(t *testing.T) {
+// withNonVoter starts a cluster with one non-voter in fake time, and calls check with the leader and each other server.
+// The nodes support commands up to level.
+func withNonVoter(t *testing.T, nodes int, level uint16, check func(t *testing.T, i *instance, s server)) {
+	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		for range nodes {
 			o := &w.add("", nodes).o
@@ -130,7 +130,7 @@ func withoutVote(t *testing.T, nodes int, level uint16, check func(t *testing.T,
 		for _, node := range w.all() {
 			node.start()
 		}
-		w.settled()
+		w.waitStable()
 		leader, _ := w.leader()
 		w.eventually("one has no vote", func() bool { return len(leader.up().Status().NonVoters) == 1 })
 		e, _ := leader.up().engine()
@@ -143,18 +143,18 @@ func withoutVote(t *testing.T, nodes int, level uint16, check func(t *testing.T,
 	})
 }
 
-// A leader assures those who vote of itself as often as the library wants, and the others less often: always before they take
-// it for lost, and where the lease may hang on them soon, the library hears of each time within that.
-func TestHeartbeatsWithoutVote(t *testing.T) {
+// Voters get every heartbeat. Non-voters get fewer, but always before their timeout. If a non-voter may soon be needed
+// for the lease, each call returns within the lease timeout.
+func TestNonVoterHeartbeatsAreThrottled(t *testing.T) {
 	for _, c := range []struct {
 		nodes, want int
 		level       uint16
 		pause       time.Duration // in tenths of Timeouts.Heartbeat
 	}{{4, 1, Level, 4}, {6, 5, levelFirst, 7}, {6, 1, Level, 35}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
-			withoutVote(t, c.nodes, c.level, func(t *testing.T, i *instance, s server) {
+			withNonVoter(t, c.nodes, c.level, func(t *testing.T, i *instance, s server) {
 				sent := []time.Time{time.Now()}
-				err := i.trans.(*transport).assure(s.id, &raft.AppendEntriesResponse{Success: true}, func() error {
+				err := i.trans.(*transport).sendHeartbeat(s.id, &raft.AppendEntriesResponse{Success: true}, func() error {
 					sent = append(sent, time.Now())
 					return nil
 				})
@@ -162,9 +162,9 @@ func TestHeartbeatsWithoutVote(t *testing.T) {
 					t.Fatalf("one that votes (%t) is assured %d times: %v", s.voter, times, err)
 				}
 				for n := range sent[1:] {
-					pause := sent[n+1].Sub(sent[n])
-					if s.voter != (pause == 0) || pause > i.o.Timeouts.Heartbeat*c.pause/10 {
-						t.Errorf("one that votes (%t) is assured after %s", s.voter, pause)
+					delay := sent[n+1].Sub(sent[n])
+					if s.voter != (delay == 0) || delay > i.o.Timeouts.Heartbeat*c.pause/10 {
+						t.Errorf("one that votes (%t) is assured after %s", s.voter, delay)
 					}
 				}
 			})
@@ -172,10 +172,10 @@ func TestHeartbeatsWithoutVote(t *testing.T) {
 	}
 }
 
-// A node without a vote goes on to know the leader, however few heartbeats it gets.
-func TestLeaderIsKnownWithoutVote(t *testing.T) {
-	inTime(t, func(t *testing.T) {
-		w := cluster(t, maxVoters+1, inMemory)
+// A non-voter keeps knowing the leader although it gets few heartbeats.
+func TestNonVoterKnowsLeader(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, maxVoters+1, inMemory)
 		for began := time.Now(); time.Since(began) < time.Minute; <-time.After(100 * time.Millisecond) {
 			for _, node := range w.all() {
 				if id, _ := node.up().Leader(); id == "" {
@@ -186,10 +186,10 @@ func TestLeaderIsKnownWithoutVote(t *testing.T) {
 	})
 }
 
-// A leader that has nothing new to say leaves it out where there is no vote, but does not forget the connection.
-func TestRepeatsWithoutVote(t *testing.T) {
-	withoutVote(t, 4, Level, func(t *testing.T, i *instance, s server) {
-		sent := &sentPipeline{}
+// An idle leader drops most empty requests to non-voters, but still tests the connection.
+func TestEmptyAppendsToNonVoterAreDropped(t *testing.T) {
+	withNonVoter(t, 4, Level, func(t *testing.T, i *instance, s server) {
+		sent := &countingPipeline{}
 		p := &pipeline{AppendPipeline: sent, trans: i.trans.(*transport), to: s.id}
 		for second := range 10 {
 			for range 2 {
@@ -206,13 +206,13 @@ func TestRepeatsWithoutVote(t *testing.T) {
 	})
 }
 
-// sentPipeline counts what it is to send.
-type sentPipeline struct {
+// countingPipeline counts the requests sent.
+type countingPipeline struct {
 	raft.AppendPipeline
 	times int
 }
 
-func (p *sentPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+func (p *countingPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	p.times++
 	return nil, nil
 }

@@ -2,31 +2,31 @@ package consensus
 
 import "time"
 
-// maxVoters bounds who takes part in elections. The others follow the log.
+// maxVoters is the maximum number of voters. Further nodes are non-voters.
 const maxVoters = 5
 
-// The patience of the rules by which votes are given and taken.
+// How long a node must be alive or dead before the leader acts.
 const (
-	promoteAfter = 10 * time.Second // alive without a break
+	promoteAfter = 10 * time.Second // continuously alive
 	replaceAfter = 30 * time.Second // dead
 	removeAfter  = 24 * time.Hour   // dead
 )
 
-// ServerHealth is what the leader knows of a node.
+// ServerHealth is the leader's view of a node.
 type ServerHealth struct {
 	ID     NodeID
 	Voter  bool
 	Leader bool
-	Alive  bool          // and not far behind in the log
-	For    time.Duration // since when it is that
-	// Leaving says that it stops, or is about to be removed.
+	Alive  bool          // and not lagging far behind the log
+	For    time.Duration // time since Alive last changed
+	// Leaving is set if the node is stopping or about to be removed.
 	Leaving bool
 }
 
-// StepKind is what is to be done about a node.
+// StepKind is the type of a membership change.
 type StepKind uint8
 
-// The steps. A node is removed only when it has no vote.
+// The kinds of step. Only non-voters are removed.
 const (
 	StepNone StepKind = iota
 	StepPromote
@@ -34,20 +34,18 @@ const (
 	StepRemove
 )
 
-// Step is the next change of who votes.
+// Step is one membership change.
 type Step struct {
 	Kind StepKind
 	ID   NodeID
 }
 
-// NextStep returns what the leader is to do next about votes, one thing at a
-// time: nodes are sorted by id. The number of voters is odd and at most five.
-// A voter that is dead for a while, or leaves, keeps its vote until another has taken
-// its place, or it is gone for a day. No step is taken that would leave the living
-// without a majority; and where that would depend on a node that gets a vote, the
-// node has to have been there for a while.
-func NextStep(nodes []ServerHealth) Step {
-	voters, alive, steady, expected := 0, 0, 0, 0
+// NextVoterStep returns the leader's next membership change; nodes must be sorted by ID. The target number of voters is
+// odd and at most five. A voter that is leaving or has been dead for a while keeps its vote until another node replaces
+// it, or until it has been dead for a day. No step leaves the live voters without a majority. If the majority would
+// depend on a newly promoted node, that node must have been alive for promoteAfter.
+func NextVoterStep(nodes []ServerHealth) Step {
+	voters, alive, stable, expected := 0, 0, 0, 0
 	for _, n := range nodes {
 		if n.Alive || n.For < removeAfter {
 			expected++
@@ -58,57 +56,57 @@ func NextStep(nodes []ServerHealth) Step {
 				alive++
 			}
 			if !n.Leaving && (n.Alive || n.For < replaceAfter) {
-				steady++
+				stable++
 			}
 		}
 	}
 	want := min(maxVoters, expected)
 	want -= 1 - want%2
 	if alive <= voters/2 {
-		return Step{} // there is no leader who could
+		return Step{} // no quorum to commit a change
 	}
-	if steady < want {
-		if s := nextHeir(nodes, alive > (voters+1)/2); s.Kind != StepNone {
+	if stable < want {
+		if s := nextPromotion(nodes, alive > (voters+1)/2); s.Kind != StepNone {
 			return s
 		}
 	}
 	if voters > want {
-		if s := first(nodes, StepDemote, func(n *ServerHealth) bool { return n.Voter && !n.Alive && (n.Leaving || n.For >= replaceAfter) }); s.Kind != StepNone {
+		if s := firstMatch(nodes, StepDemote, func(n *ServerHealth) bool { return n.Voter && !n.Alive && (n.Leaving || n.For >= replaceAfter) }); s.Kind != StepNone {
 			return s
 		}
 		if alive-1 > (voters-1)/2 {
-			if s := first(nodes, StepDemote, func(n *ServerHealth) bool { return n.Voter && n.Leaving && !n.Leader }); s.Kind != StepNone {
+			if s := firstMatch(nodes, StepDemote, func(n *ServerHealth) bool { return n.Voter && n.Leaving && !n.Leader }); s.Kind != StepNone {
 				return s
 			}
 		}
-		if steady > want && alive-1 > (voters-1)/2 {
-			return first(nodes, StepDemote, func(n *ServerHealth) bool { return n.Voter && n.Alive && !n.Leader })
+		if stable > want && alive-1 > (voters-1)/2 {
+			return firstMatch(nodes, StepDemote, func(n *ServerHealth) bool { return n.Voter && n.Alive && !n.Leader })
 		}
 	}
-	return first(nodes, StepRemove, func(n *ServerHealth) bool { return !n.Voter && !n.Alive && n.For >= removeAfter })
+	return firstMatch(nodes, StepRemove, func(n *ServerHealth) bool { return !n.Voter && !n.Alive && n.For >= removeAfter })
 }
 
-// nextHeir returns the next step by which a node without a vote gets one. spare says
-// that the others are a majority whatever becomes of it. Where they are not, a voter
-// that has left gives its vote first, or else the node has to be steady.
-func nextHeir(nodes []ServerHealth, spare bool) Step {
-	is := func(steady bool) func(*ServerHealth) bool {
+// nextPromotion returns the next step toward promoting a non-voter. hasMargin means that the other voters remain a
+// majority even if the new one fails. Without that margin, the candidate must be stable, or a voter that has left is
+// demoted first.
+func nextPromotion(nodes []ServerHealth, hasMargin bool) Step {
+	match := func(stable bool) func(*ServerHealth) bool {
 		return func(n *ServerHealth) bool {
-			return !n.Voter && n.Alive && !n.Leaving && (!steady || n.For >= promoteAfter)
+			return !n.Voter && n.Alive && !n.Leaving && (!stable || n.For >= promoteAfter)
 		}
 	}
-	if s := first(nodes, StepPromote, is(!spare)); s.Kind != StepNone || spare {
+	if s := firstMatch(nodes, StepPromote, match(!hasMargin)); s.Kind != StepNone || hasMargin {
 		return s
 	}
-	if first(nodes, StepPromote, is(false)).Kind == StepNone {
+	if firstMatch(nodes, StepPromote, match(false)).Kind == StepNone {
 		return Step{}
 	}
-	return first(nodes, StepDemote, func(n *ServerHealth) bool { return n.Voter && n.Leaving && !n.Alive })
+	return firstMatch(nodes, StepDemote, func(n *ServerHealth) bool { return n.Voter && n.Leaving && !n.Alive })
 }
 
-func first(nodes []ServerHealth, kind StepKind, is func(*ServerHealth) bool) Step {
+func firstMatch(nodes []ServerHealth, kind StepKind, match func(*ServerHealth) bool) Step {
 	for i := range nodes {
-		if is(&nodes[i]) {
+		if match(&nodes[i]) {
 			return Step{kind, nodes[i].ID}
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// nodesOf reads nodes: L leader, V voter, N without a vote, in small letters one that
-// leaves; then how long it is alive, or with a minus, dead. Their ids are a, b, c, ...
-func nodesOf(t *testing.T, text string) (nodes []ServerHealth) {
+// parseNodes parses one word per node: L (leader), V (voter) or N (non-voter), in lower case if leaving, then how long
+// it has been alive, or dead if negative. The IDs are a, b, c, ...
+func parseNodes(t *testing.T, text string) (nodes []ServerHealth) {
 	t.Helper()
 	for i, word := range strings.Fields(text) {
 		d, err := time.ParseDuration(word[1:])
@@ -24,7 +24,7 @@ func nodesOf(t *testing.T, text string) (nodes []ServerHealth) {
 	return nodes
 }
 
-func TestNextStep(t *testing.T) {
+func TestNextVoterStep(t *testing.T) {
 	t.Parallel()
 	names := map[StepKind]string{StepNone: "nothing", StepPromote: "promote ", StepDemote: "demote ", StepRemove: "remove "}
 	for _, c := range []struct{ what, nodes, want string }{
@@ -57,44 +57,44 @@ func TestNextStep(t *testing.T) {
 		{"a minority does nothing", "L1h V-1h V-1h N1h", "nothing"},
 		{"half is no majority", "L1h V-1h N1h N1h", "nothing"},
 	} {
-		s := NextStep(nodesOf(t, c.nodes))
+		s := NextVoterStep(parseNodes(t, c.nodes))
 		if got := names[s.Kind] + string(s.ID); got != c.want {
 			t.Errorf("%s: %s: %s, not %s", c.what, c.nodes, got, c.want)
 		}
 	}
 }
 
-// Whatever is done, the living keep a majority, and it comes to an end.
+// Every step keeps a live majority, and the steps terminate.
 func TestStepsKeepTheMajority(t *testing.T) {
 	t.Parallel()
-	words := []string{"V1h", "N1h", "V-40s", "N-25h", "V-25h", "V-1s", "v1h", "v-1s", "N1s"}
+	raftLog := []string{"V1h", "N1h", "V-40s", "N-25h", "V-25h", "V-1s", "v1h", "v-1s", "N1s"}
 	for n := range 9 * 9 * 9 * 9 * 9 {
 		text := "L1h"
 		for i := n; i > 0; i /= 9 {
-			text += " " + words[i%9]
+			text += " " + raftLog[i%9]
 		}
-		nodes := nodesOf(t, text)
-		was := majority(nodes)
+		nodes := parseNodes(t, text)
+		was := hasLiveMajority(nodes)
 		for steps := 0; ; steps++ {
-			s := NextStep(nodes)
+			s := NextVoterStep(nodes)
 			if s.Kind == StepNone {
 				break
 			}
 			i := int(s.ID[0] - 'a')
 			switch s.Kind {
 			case StepRemove:
-				nodes[i] = ServerHealth{ID: s.ID, Alive: true} // another that has just come
+				nodes[i] = ServerHealth{ID: s.ID, Alive: true} // a new node that has just joined
 			default:
 				nodes[i].Voter = s.Kind == StepPromote
 			}
-			if was && !majority(nodes) || steps > 20 {
+			if was && !hasLiveMajority(nodes) || steps > 20 {
 				t.Fatalf("%s: step %d, %v: %v", text, steps, s, nodes)
 			}
 		}
 	}
 }
 
-func majority(nodes []ServerHealth) bool {
+func hasLiveMajority(nodes []ServerHealth) bool {
 	alive, voters := 0, 0
 	for _, n := range nodes {
 		if n.Voter {
@@ -107,15 +107,14 @@ func majority(nodes []ServerHealth) bool {
 	return alive > voters/2
 }
 
-// A node that has entered since the leader looked last is not taken for one that
-// has been dead since the beginning of time.
-func TestAttendanceOfWhoJustEntered(t *testing.T) {
+// A server added since the leader's last health update is not treated as dead since the zero time.
+func TestHealthOfNewlyAddedServer(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1e9, 0)
-	seen := &healthLog{since: map[NodeID]sighting{"a": {true, now.Add(-time.Hour)}}}
-	got := seen.of(map[NodeID]server{"b": {id: "b"}, "a": {id: "a", voter: true}}, "a", now)
+	seen := &healthTracker{since: map[NodeID]liveness{"a": {true, now.Add(-time.Hour)}}}
+	got := seen.serverHealth(map[NodeID]server{"b": {id: "b"}, "a": {id: "a", voter: true}}, "a", now)
 	want := []ServerHealth{{ID: "a", Voter: true, Leader: true, Alive: true, For: time.Hour}, {ID: "b"}}
-	if !slices.Equal(got, want) || NextStep(got).Kind != StepNone {
+	if !slices.Equal(got, want) || NextVoterStep(got).Kind != StepNone {
 		t.Errorf("%+v", got)
 	}
 }

@@ -4,8 +4,8 @@ import (
 	"testing"
 )
 
-// TestAwaited: nodes that form no cluster say why.
-func TestAwaited(t *testing.T) {
+// Nodes that cannot bootstrap report why.
+func TestBootstrapWaitReason(t *testing.T) {
 	t.Parallel()
 	node := func(id string, expect int) hello {
 		return hello{ID: NodeID(id), Addr: id + ":7947", Cluster: "shop", Expect: expect}
@@ -35,7 +35,7 @@ func TestAwaited(t *testing.T) {
 		{node("a", 0), []hello{node("b", 0), node("c", 0)}, `no cluster is formed: none of the 3 nodes that are there has "expect" in its "cluster" block; write there how many nodes form it, "expect 3;", and start them again`},
 		{node("a", 0), []hello{node("b", 3), node("c", 0)}, `no cluster is formed yet: nodes that have "expect" do it, of which 1 wait`},
 	} {
-		if got := awaited(tt.self, tt.others); got != tt.want {
+		if got := bootstrapWaitReason(tt.self, tt.others); got != tt.want {
 			t.Errorf("%+v, %+v:\n%s\nwant\n%s", tt.self, tt.others, got, tt.want)
 		}
 	}

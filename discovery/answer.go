@@ -12,99 +12,97 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// Bounds of what one answer may make us do or keep.
+// Limits on the work and memory that one response can cause.
 const (
-	// maxAddresses bounds the peers that one name can make. A reply has room
-	// for four times as many; but each costs memory, a place in every walk over
-	// the peers, and checks.
-	maxAddresses = 1024
-	maxAliases   = 16 // CNAME records one after the other
+	// maxAddresses limits the peers that one name can create. A response can hold four times as many, but each peer
+	// costs memory, time in every iteration over the peers, and health checks.
+	maxAddresses  = 1024
+	maxCNAMEChain = 16 // CNAME records in a chain
 
-	maxTTL      = 7 * 24 * time.Hour // RFC 8767, section 4
-	negativeTTL = 10 * time.Second   // how long "there is no such name" is kept at most
-	failureTTL  = time.Second        // how long a failure is kept (RFC 9520, section 3.2)
+	maxTTL         = 7 * 24 * time.Hour // RFC 8767, section 4
+	maxNegativeTTL = 10 * time.Second   // upper limit for negative caching
+	failureTTL     = time.Second        // how long a failure is cached (RFC 9520, section 3.2)
 )
 
-// answer is what a reply says about one name.
+// answer holds the records that a response gives for one name.
 type answer struct {
-	addrs      []netip.Addr        // sorted, each one once
-	targets    []config.Record     // of SRV records, likewise, without addresses
-	additional map[question]answer // what came along about the targets
-	ttl        time.Duration
-	alias      string // the name to ask for next; empty: this is the end
-	endless    bool   // the aliases do not end
+	addrs        []netip.Addr        // sorted and deduplicated
+	targets      []config.Record     // SRV records without addresses; sorted and deduplicated
+	additional   map[question]answer // target addresses from the additional section
+	ttl          time.Duration
+	cname        string // the name to query next, or empty if the answer is final
+	chainTooLong bool   // the CNAME chain exceeds maxCNAMEChain
 }
 
-// answers tells whether m is a reply to the question q. A server that did not
-// understand the question may leave it out of its reply.
-func answers(q, m *dns.Msg) bool {
+// isResponseTo reports whether m is a response to q. A server that did not understand the query may omit the question
+// section.
+func isResponseTo(q, m *dns.Msg) bool {
 	if !m.Response || m.Id != q.Id || m.Opcode != dns.OpcodeQuery {
 		return false
 	}
 	if len(m.Question) == 0 {
 		return m.Rcode == dns.RcodeFormatError || m.Rcode == dns.RcodeNotImplemented
 	}
-	asked, got := q.Question[0], m.Question[0]
-	return len(m.Question) == 1 && got.Qtype == asked.Qtype && got.Qclass == asked.Qclass && sameName(got.Name, asked.Name)
+	want, got := q.Question[0], m.Question[0]
+	return len(m.Question) == 1 && got.Qtype == want.Qtype && got.Qclass == want.Qclass && sameName(got.Name, want.Name)
 }
 
 // sameName compares names in presentation form, which is ASCII.
 func sameName(a, b string) bool { return ascii.EqualFold(a, b) }
 
-// readAnswer collects the records of a type that m gives for name, following
-// aliases as far as m does. Records of other names, whatever put them there, are
-// not looked at.
-func readAnswer(m *dns.Msg, name string, qtype uint16) answer {
+// parseAnswer extracts the records of type qtype for name from m, following the CNAME chain within m. Records for
+// unrelated names are ignored.
+func parseAnswer(m *dns.Msg, name string, qtype uint16) answer {
 	a := answer{ttl: maxTTL}
 	owner := name
 	for hops := 0; ; hops++ {
 		if a.collect(m, owner, qtype); len(a.addrs) > 0 || len(a.targets) > 0 {
 			return a
 		}
-		target, ttl := aliasOf(m, owner)
+		target, ttl := cnameTarget(m, owner)
 		if target == "" {
 			break
 		}
-		if hops == maxAliases {
-			a.endless = true
+		if hops == maxCNAMEChain {
+			a.chainTooLong = true
 			return a
 		}
 		owner, a.ttl = target, min(a.ttl, ttl)
 	}
 	if m.Rcode == dns.RcodeSuccess && !sameName(owner, name) {
-		a.alias = owner
+		a.cname = owner
 		return a
 	}
-	a.ttl = min(a.ttl, negative(m))
+	a.ttl = min(a.ttl, negativeCacheTTL(m))
 	return a
 }
 
-// collect takes the records of one owner.
+// collect adds the records of one owner name.
 func (a *answer) collect(m *dns.Msg, owner string, qtype uint16) {
 	for _, rr := range m.Answer {
-		if !a.fits(rr, owner, qtype) {
+		if !a.matches(rr, owner, qtype) {
 			continue
 		}
 		if srv, ok := rr.(*dns.SRV); ok {
-			a.target(srv)
-		} else if addr, ok := address(rr); ok {
+			a.addSRV(srv)
+		} else if addr, ok := recordAddr(rr); ok {
 			a.addrs = append(a.addrs, addr)
-			a.ttl = min(a.ttl, lifetime(rr.Header().Ttl))
+			a.ttl = min(a.ttl, ttlDuration(rr.Header().Ttl))
 		}
 	}
-	a.addrs = bounded(a.addrs)
+	a.addrs = normalizeAddrs(a.addrs)
 	if a.targets = sortTargets(a.targets); len(a.targets) > 0 {
-		a.additional = additional(m)
+		a.additional = additionalAddrs(m)
 	}
 }
 
-func (a *answer) fits(rr dns.RR, owner string, qtype uint16) bool {
+func (a *answer) matches(rr dns.RR, owner string, qtype uint16) bool {
 	h := rr.Header()
 	return h.Rrtype == qtype && h.Class == dns.ClassINET && sameName(h.Name, owner)
 }
 
-// address reads an A or AAAA record; one without data is none.
-func address(rr dns.RR) (netip.Addr, bool) {
+// recordAddr returns the address of an A or AAAA record, or false if it has none.
+func recordAddr(rr dns.RR) (netip.Addr, bool) {
 	switch rr := rr.(type) {
 	case *dns.A:
 		return netip.AddrFromSlice(rr.A.To4())
@@ -114,62 +112,59 @@ func address(rr dns.RR) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// bounded sorts addresses, each once, and then leaves out what is too many: so
-// all who see the same set keep the same part of it.
-func bounded(addrs []netip.Addr) []netip.Addr {
+// normalizeAddrs sorts, deduplicates and then caps addresses, so that all nodes keep the same subset of the same set.
+func normalizeAddrs(addrs []netip.Addr) []netip.Addr {
 	slices.SortFunc(addrs, netip.Addr.Compare)
 	addrs = slices.Compact(addrs)
 	return addrs[:min(len(addrs), maxAddresses)]
 }
 
-// aliasOf returns what a name is an alias of, "" if it is none.
-func aliasOf(m *dns.Msg, owner string) (string, time.Duration) {
+// cnameTarget returns the target and TTL of owner's CNAME record, or "" if it has none.
+func cnameTarget(m *dns.Msg, owner string) (string, time.Duration) {
 	for _, rr := range m.Answer {
 		if c, ok := rr.(*dns.CNAME); ok && c.Hdr.Class == dns.ClassINET && sameName(c.Hdr.Name, owner) {
-			return c.Target, lifetime(c.Hdr.Ttl)
+			return c.Target, ttlDuration(c.Hdr.Ttl)
 		}
 	}
 	return "", 0
 }
 
-// lifetime reads a time to live; one with its first bit set means 0
-// (RFC 2181, section 8).
-func lifetime(ttl uint32) time.Duration {
+// ttlDuration converts a TTL. A value with the top bit set means 0 (RFC 2181, section 8).
+func ttlDuration(ttl uint32) time.Duration {
 	if int32(ttl) < 0 {
 		return 0
 	}
 	return time.Duration(ttl) * time.Second
 }
 
-// negative tells how long the absence of a name or of its addresses may be
-// kept (RFC 2308, section 5), but only shortly: nginx does not keep it at all.
-func negative(m *dns.Msg) time.Duration {
+// negativeCacheTTL returns how long an NXDOMAIN or NODATA response may be cached (RFC 2308, section 5). The time is
+// kept short because nginx does not cache them at all.
+func negativeCacheTTL(m *dns.Msg) time.Duration {
 	for _, rr := range m.Ns {
 		if soa, ok := rr.(*dns.SOA); ok {
-			return min(max(lifetime(min(soa.Hdr.Ttl, soa.Minttl)), failureTTL), negativeTTL)
+			return min(max(ttlDuration(min(soa.Hdr.Ttl, soa.Minttl)), failureTTL), maxNegativeTTL)
 		}
 	}
 	return failureTTL
 }
 
-// newQuery makes a query for the records of one type.
+// newQuery returns a query for the records of one type.
 func newQuery(name string, qtype, id uint16) *dns.Msg {
 	m := &dns.Msg{MsgHdr: dns.MsgHdr{Id: id, RecursionDesired: true}}
 	m.Question = []dns.Question{{Name: name, Qtype: qtype, Qclass: dns.ClassINET}}
-	m.SetEdns0(packetSize, false)
+	m.SetEdns0(ednsUDPSize, false)
 	return m
 }
 
-// IsHostName reports whether name servers can be asked for a host at all.
+// IsHostName reports whether host is a valid name for a DNS query.
 func IsHostName(host string) bool {
-	_, ok := hostName(host)
+	_, ok := canonicalName(host)
 	return ok
 }
 
-// hostName brings a host into the form that is asked for: lower case, one dot
-// at its end. It refuses what cannot be the name of a host, which saves name
-// servers from whatever clients write into a variable.
-func hostName(host string) (string, bool) {
+// canonicalName returns host in lower case with a trailing dot. It rejects invalid host names, so that arbitrary client
+// input in a variable does not reach the name servers.
+func canonicalName(host string) (string, bool) {
 	host = strings.TrimSuffix(host, ".")
 	if len(host) == 0 || len(host) > 253 {
 		return "", false

@@ -15,34 +15,32 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// lookupsAtOnce bounds the questions about targets of SRV records that are
-// under way for one name.
-const lookupsAtOnce = 16
+// maxConcurrentLookups limits the concurrent queries for the SRV targets of one name.
+const maxConcurrentLookups = 16
 
-// firstTurn bounds how long a name of which nothing is known yet waits for those
-// of its questions that are not answered: some name servers never say anything
-// about AAAA, and its servers are wanted.
-const firstTurn = 5 * time.Second
+// initialLookupTimeout limits the first resolution of a name. Some name servers never respond to AAAA queries, and that
+// must not hold back the addresses that did arrive.
+const initialLookupTimeout = 5 * time.Second
 
-// cache is what is known of each name and type that a followed name leads to.
-type cache map[question]*cached
+// cache holds an entry for each name and type that a watched name depends on.
+type cache map[question]*cacheEntry
 
-// cached is the last good answer to a question.
-type cached struct {
+// cacheEntry is the last successful answer to a query.
+type cacheEntry struct {
 	answer   answer
-	expires  time.Time // when to ask again
-	failures int       // in a row, since answer came
-	err      error     // the last of them
+	expires  time.Time // when to query again
+	failures int       // consecutive failures since the answer
+	err      error     // the last failure
 }
 
-// due returns what is to be asked for again, first what has failed least, and
-// forgets what is not wanted any more.
-func (c cache) due(wanted []question) []question {
+// dueQueries returns the wanted queries that need a refresh, those with the fewest failures first. It evicts address
+// entries that are no longer wanted.
+func (c cache) dueQueries(wanted []question) []question {
 	var list []question
 	keep := map[question]bool{}
 	for _, k := range wanted {
 		if c[k] == nil {
-			c[k] = &cached{}
+			c[k] = &cacheEntry{}
 		}
 		if !keep[k] && c[k].isDue() {
 			list = append(list, k)
@@ -58,12 +56,11 @@ func (c cache) due(wanted []question) []question {
 	return list
 }
 
-// isDue reports whether to ask again now: better a moment early and together
-// with others.
-func (e *cached) isDue() bool { return time.Until(e.expires) < minRefresh/2 }
+// isDue reports whether to refresh the entry now. It is true slightly early, so that refreshes are batched.
+func (e *cacheEntry) isDue() bool { return time.Until(e.expires) < minRefresh/2 }
 
-// next returns how long it is until something is to be asked for again.
-func (c cache) next(now time.Time) time.Duration {
+// untilNextRefresh returns the time until the next entry expires.
+func (c cache) untilNextRefresh(now time.Time) time.Duration {
 	wait := maxRefresh
 	for _, e := range c {
 		wait = min(wait, e.expires.Sub(now))
@@ -71,15 +68,15 @@ func (c cache) next(now time.Time) time.Duration {
 	return max(wait, minRefresh)
 }
 
-// align lets both families of a name expire together: a name that has no
-// addresses in one is asked about it no more often than about the other.
-func (c cache) align(name string) {
+// alignExpiry makes a name's A and AAAA entries expire together, so that a family without addresses is not queried more
+// often than the other.
+func (c cache) alignExpiry(name string) {
 	a, b := c[question{name, dns.TypeA}], c[question{name, dns.TypeAAAA}]
 	switch {
 	case a == nil || b == nil || a.err != nil || b.err != nil:
-	case a.answer.empty():
+	case a.answer.isEmpty():
 		a.expires = b.expires
-	case b.answer.empty():
+	case b.answer.isEmpty():
 		b.expires = a.expires
 	case a.expires.Before(b.expires):
 		b.expires = a.expires
@@ -88,34 +85,34 @@ func (c cache) align(name string) {
 	}
 }
 
-// learn takes the end of a look-up in. A failure leaves what was known.
-func (e *cached) learn(a answer, err error, valid time.Duration) {
+// update stores the result of a lookup. A failure keeps the previous answer.
+func (e *cacheEntry) update(a answer, err error, valid time.Duration) {
 	if err != nil {
 		e.failures++
 		e.err = err
 		e.expires = time.Now().Add(retryAfter(e.failures))
 		return
 	}
-	if valid > 0 && !a.empty() {
+	if valid > 0 && !a.isEmpty() {
 		a.ttl = valid
 	}
-	*e = cached{answer: a, expires: time.Now().Add(refreshAfter(a.ttl))}
+	*e = cacheEntry{answer: a, expires: time.Now().Add(refreshAfter(a.ttl))}
 }
 
-func (a *answer) empty() bool { return len(a.addrs) == 0 && len(a.targets) == 0 }
+func (a *answer) isEmpty() bool { return len(a.addrs) == 0 && len(a.targets) == 0 }
 
-// ask puts one question and remembers what it came to.
-func (f *follow) ask(ctx context.Context, k question, e *cached) {
-	a, err := f.resolver.lookup(f.query.Resolver).records(ctx, k.name, k.qtype)
-	e.learn(a, err, f.query.Resolver.Valid)
+// refreshEntry runs one query and stores its result in e.
+func (f *watcher) refreshEntry(ctx context.Context, k question, e *cacheEntry) {
+	a, err := f.resolver.newLookup(f.query.Resolver).resolve(ctx, k.name, k.qtype)
+	e.update(a, err, f.query.Resolver.Valid)
 }
 
-// targets returns the SRV records as far as they are known.
-func (f *follow) targets(ctx context.Context) []config.Record {
+// refreshSRV returns the SRV records, after refreshing them if they are due.
+func (f *watcher) refreshSRV(ctx context.Context) []config.Record {
 	k := question{f.key.host, dns.TypeSRV}
 	e := f.cache[k]
 	if e == nil {
-		e = &cached{}
+		e = &cacheEntry{}
 		f.cache[k] = e
 	}
 	if !e.isDue() {
@@ -123,17 +120,17 @@ func (f *follow) targets(ctx context.Context) []config.Record {
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.query.Timeout)
 	defer cancel()
-	f.ask(ctx, k, e)
+	f.refreshEntry(ctx, k, e)
 	if e.err == nil {
-		f.remember(e)
+		f.cacheAdditional(e)
 	}
 	return e.answer.targets
 }
 
-// remember takes in what came along with the SRV records of e about their
-// targets. All of it is to be asked for again together.
-func (f *follow) remember(e *cached) {
-	came := []*cached{e}
+// cacheAdditional caches the target addresses from the additional section of e's SRV response. They expire together
+// with e.
+func (f *watcher) cacheAdditional(e *cacheEntry) {
+	entries := []*cacheEntry{e}
 	for _, t := range e.answer.targets {
 		for _, qtype := range addressTypes(f.query.Resolver) {
 			k := question{t.Target, qtype}
@@ -142,28 +139,27 @@ func (f *follow) remember(e *cached) {
 				continue
 			}
 			if f.cache[k] == nil {
-				f.cache[k] = &cached{}
+				f.cache[k] = &cacheEntry{}
 			}
-			f.cache[k].learn(extra, nil, f.query.Resolver.Valid)
-			came = append(came, f.cache[k])
+			f.cache[k].update(extra, nil, f.query.Resolver.Valid)
+			entries = append(entries, f.cache[k])
 		}
 	}
 	e.answer.additional = nil
-	first := slices.MinFunc(came, func(a, b *cached) int { return a.expires.Compare(b.expires) }).expires
-	for _, other := range came {
+	first := slices.MinFunc(entries, func(a, b *cacheEntry) int { return a.expires.Compare(b.expires) }).expires
+	for _, other := range entries {
 		other.expires = first
 	}
 }
 
-// addresses asks for those of names that are not known or have expired. All the
-// questions together have the time of one, lest many silent targets hold up what
-// is known of the others; what is left is asked for in the next turn.
-func (f *follow) addresses(ctx context.Context, names []string) {
-	limit := f.query.Timeout
-	if !f.known { // only this goroutine writes it
-		limit = min(limit, firstTurn)
+// refreshAddrs resolves the names that are uncached or expired. All queries share one timeout, so that many
+// unresponsive targets cannot delay the results of the others. The remaining queries run in the next refresh.
+func (f *watcher) refreshAddrs(ctx context.Context, names []string) {
+	timeout := f.query.Timeout
+	if !f.hasUpdate { // only this goroutine writes it
+		timeout = min(timeout, initialLookupTimeout)
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var wanted []question
 	for _, name := range names {
@@ -171,30 +167,29 @@ func (f *follow) addresses(ctx context.Context, names []string) {
 			wanted = append(wanted, question{name, qtype})
 		}
 	}
-	places := make(chan struct{}, lookupsAtOnce)
+	sem := make(chan struct{}, maxConcurrentLookups)
 	var wg sync.WaitGroup
-	for _, k := range f.cache.due(wanted) {
+	for _, k := range f.cache.dueQueries(wanted) {
 		e := f.cache[k]
-		places <- struct{}{}
+		sem <- struct{}{}
 		wg.Go(func() {
 			if ctx.Err() == nil {
-				f.ask(ctx, k, e)
+				f.refreshEntry(ctx, k, e)
 			} else if e.err == nil {
-				e.err = &Error{Code: TimedOut} // and it stays due
+				e.err = &Error{Code: TimedOut} // the entry stays due
 			}
-			<-places
+			<-sem
 		})
 	}
 	wg.Wait()
 	for _, name := range names {
-		f.cache.align(name)
+		f.cache.alignExpiry(name)
 	}
 }
 
-// assess makes news of all that is known. Where nothing is left because
-// something could not be told, what was known before holds.
-func (f *follow) assess(targets []config.Record) News {
-	var t trouble
+// buildUpdate computes an Update from the cache. If a lookup failure leaves no records, the previous records are kept.
+func (f *watcher) buildUpdate(targets []config.Record) Update {
+	var t errorSummary
 	list := []config.Record{{Target: f.key.host}}
 	if f.key.service != "" {
 		list = targets
@@ -205,30 +200,30 @@ func (f *follow) assess(targets []config.Record) News {
 		}
 	}
 	var records []config.Record
-	room := maxAddresses
+	remaining := maxAddresses
 	for _, r := range list {
 		var err error
-		r.Addrs, err = f.locate(r.Target)
-		if r.Addrs = r.Addrs[:min(len(r.Addrs), room)]; f.key.service == "" {
+		r.Addrs, err = f.cachedAddrs(r.Target)
+		if r.Addrs = r.Addrs[:min(len(r.Addrs), remaining)]; f.key.service == "" {
 			r.Target = ""
 		}
-		if room -= len(r.Addrs); len(r.Addrs) > 0 {
+		if remaining -= len(r.Addrs); len(r.Addrs) > 0 {
 			records = append(records, r)
 		}
 		t.add(r.Target, err)
 	}
 	if len(records) > 0 {
-		return News{Records: records, Err: t.err(), Failure: f.failure(&t)}
+		return Update{Records: records, Err: t.err(), Failure: f.classifyFailure(&t)}
 	}
-	// Only this goroutine writes what is known.
-	if before := f.news.Records; t.failed || f.key.keep && len(before) > 0 {
-		return News{Records: before, Err: t.err(), Failure: TotalFailure}
+	// Only this goroutine writes f.last, so no lock is needed.
+	if before := f.last.Records; t.failed || f.key.keepNotFound && len(before) > 0 {
+		return Update{Records: before, Err: t.err(), Failure: TotalFailure}
 	}
-	return News{Gone: true, Err: t.err()}
+	return Update{Gone: true, Err: t.err()}
 }
 
-// failure returns how much of a look-up failed that has left some records.
-func (f *follow) failure(t *trouble) Failure {
+// classifyFailure returns how much of a lookup failed, given that some records remain.
+func (f *watcher) classifyFailure(t *errorSummary) Failure {
 	if !t.failed {
 		return NoFailure
 	}
@@ -244,9 +239,8 @@ func (f *follow) failure(t *trouble) Failure {
 	return TotalFailure
 }
 
-// locate returns the addresses that are known of a name and what was wrong
-// when they were asked for last.
-func (f *follow) locate(name string) (addrs []netip.Addr, err error) {
+// cachedAddrs returns the cached addresses of a name and the error of its last lookup.
+func (f *watcher) cachedAddrs(name string) (addrs []netip.Addr, err error) {
 	for _, qtype := range addressTypes(f.query.Resolver) {
 		e := f.cache[question{name, qtype}]
 		addrs = append(addrs, e.answer.addrs...)
@@ -257,21 +251,21 @@ func (f *follow) locate(name string) (addrs []netip.Addr, err error) {
 	if len(addrs) == 0 && err == nil {
 		err = errNotFound
 	}
-	return bounded(addrs), err
+	return normalizeAddrs(addrs), err
 }
 
-// errNotFound is what is wrong where a name, or its addresses, do not exist, as
-// its name servers agree. All other errors are failures to find out.
+// errNotFound means that the name servers report no such name or no addresses. All other errors are failures to get an
+// answer.
 var errNotFound = &Error{Code: NotFound}
 
-// trouble collects what is wrong with a name and the targets of its records.
-type trouble struct {
+// errorSummary collects the errors for a name and its SRV targets.
+type errorSummary struct {
 	first  error
 	more   int
-	failed bool // something could not be told
+	failed bool // there was an error other than errNotFound
 }
 
-func (t *trouble) add(target string, err error) {
+func (t *errorSummary) add(target string, err error) {
 	if err == nil {
 		return
 	}
@@ -285,7 +279,7 @@ func (t *trouble) add(target string, err error) {
 	}
 }
 
-func (t *trouble) err() error {
+func (t *errorSummary) err() error {
 	if t.more == 0 {
 		return t.first
 	}

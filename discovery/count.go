@@ -9,23 +9,23 @@ import (
 	"github.com/miekg/dns"
 )
 
-// ZoneStatus is what the resolvers of one status zone have done so far. Each
-// question counts, so a name that is asked for in both families counts twice.
+// ZoneStatus holds the resolver statistics of one status zone. Each query is counted, so resolving both A and AAAA
+// counts twice.
 type ZoneStatus struct {
 	Requests  Requests
 	Responses Responses
 }
 
-// Requests are questions by what was asked for.
+// Requests counts queries by type.
 type Requests struct {
-	Name uint64 // the addresses of a name
-	SRV  uint64 // the SRV records of a name
-	Addr uint64 // the name of an address, which weir does not ask for
+	Name uint64 // A and AAAA queries
+	SRV  uint64 // SRV queries
+	Addr uint64 // reverse lookups, which weir never sends
 }
 
-// Responses are the questions that have ended, by how they did.
+// Responses counts completed queries by outcome.
 type Responses struct {
-	NoError       uint64 // also where the name has no such record
+	NoError       uint64 // includes NODATA
 	FormatError   uint64
 	ServerFailure uint64
 	NotFound      uint64 // NXDOMAIN
@@ -35,17 +35,17 @@ type Responses struct {
 	Unknown       uint64 // any other response code
 }
 
-// counters are a ZoneStatus that many can add to.
+// counters is the atomic form of ZoneStatus.
 type counters struct {
 	name, srv atomic.Uint64
-	responses [len(outcomes) + 1]atomic.Uint64 // the last one: others
+	responses [len(countedCodes) + 1]atomic.Uint64 // the last element counts all other codes
 }
 
-// outcomes are the codes that are counted apart; 0 is success.
-var outcomes = [...]Code{0, FormatError, ServerFailure, NotFound, Unimplemented, Refused, TimedOut}
+// countedCodes lists the codes that have their own counter; 0 is success.
+var countedCodes = [...]Code{0, FormatError, ServerFailure, NotFound, Unimplemented, Refused, TimedOut}
 
-// request counts a question; c may be nil.
-func (c *counters) request(qtype uint16) {
+// countRequest counts a query. c may be nil.
+func (c *counters) countRequest(qtype uint16) {
 	switch {
 	case c == nil:
 	case qtype == dns.TypeSRV:
@@ -55,9 +55,8 @@ func (c *counters) request(qtype uint16) {
 	}
 }
 
-// response counts what a question came to; c may be nil. A question that
-// nobody waits for any more has no end of its own and is not counted.
-func (c *counters) response(m *dns.Msg, err error) {
+// countResponse counts the outcome of a query, unless it was canceled. c may be nil.
+func (c *counters) countResponse(m *dns.Msg, err error) {
 	code := Code(0)
 	switch e, failed := errors.AsType[*Error](err); {
 	case c == nil || err != nil && !failed:
@@ -67,9 +66,9 @@ func (c *counters) response(m *dns.Msg, err error) {
 	default:
 		code = Code(m.Rcode)
 	}
-	i := slices.Index(outcomes[:], code)
+	i := slices.Index(countedCodes[:], code)
 	if i < 0 {
-		i = len(outcomes)
+		i = len(countedCodes)
 	}
 	c.responses[i].Add(1)
 }
@@ -85,14 +84,14 @@ func (c *counters) status() ZoneStatus {
 	}
 }
 
-// zones are the counters of each status zone.
-type zones struct {
+// statusZones holds the counters of each status zone.
+type statusZones struct {
 	mu     sync.Mutex
 	byName map[string]*counters
 }
 
-// get returns the counters of a zone, nil where none is named.
-func (z *zones) get(name string) *counters {
+// get returns the counters of a zone, or nil if name is empty.
+func (z *statusZones) get(name string) *counters {
 	if name == "" {
 		return nil
 	}
@@ -106,8 +105,7 @@ func (z *zones) get(name string) *counters {
 	return c
 }
 
-// Status returns what each status zone has counted since it was first used, or
-// since ResetStatistics.
+// Status returns the statistics of each status zone since its first use or the last ResetStatistics.
 func (r *Resolver) Status() map[string]ZoneStatus {
 	r.zones.mu.Lock()
 	defer r.zones.mu.Unlock()
@@ -118,7 +116,7 @@ func (r *Resolver) Status() map[string]ZoneStatus {
 	return all
 }
 
-// ResetStatistics sets the counters of a status zone back to zero.
+// ResetStatistics resets the counters of a status zone.
 func (r *Resolver) ResetStatistics(zone string) {
 	c := r.zones.get(zone)
 	if c == nil {

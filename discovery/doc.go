@@ -1,29 +1,21 @@
-// Package discovery finds the addresses of names while weir runs, by asking
-// the name servers of a `resolver` directive. It is the only user of DNS.
+// Package discovery resolves names at runtime by querying the name servers of a `resolver` directive. It is weir's only
+// DNS client.
 //
-// [Resolver.Lookup] is asked by requests whose upstream is named by variables.
-// What it learns is kept for as long as the records allow, or for the time of
-// `valid`, and never longer: an answer that has expired is not used again. Of
-// one name one look-up runs at a time, and all who want to know share it; it
-// ends when the last of them has left.
+// [Resolver.Lookup] serves requests whose upstream is named by variables. Answers are cached for their TTL, or for
+// `valid`, and are never served stale. Concurrent lookups of one name share a single resolution, which is canceled when
+// its last caller leaves.
 //
-// [Resolver.Follow] keeps the servers of an upstream up to date: it asks for a
-// name, or for the SRV records of a service and their targets, whenever what is
-// known expires, and tells what has changed. A failure changes nothing: what was
-// known holds until a name server says otherwise. Answers are sets: sorted, each
-// element once, and bounded, so that everyone who follows a name has the same
-// servers in the same order, whatever order they came in.
+// [Resolver.Watch] keeps the servers of an upstream up to date. It re-resolves a name, or the SRV records of a service
+// and their targets, whenever the cached records expire, and reports changes. On failure the previous answer stays in
+// effect. Answers are sorted, deduplicated and capped, so that all watchers of a name get the same servers in the same
+// order, regardless of the order in the response.
 //
-// A look-up asks for A and AAAA records at the same time. Each question goes
-// over UDP, and again over TCP where the answer was cut short. Name servers
-// take turns in being the first; the next one is asked when one fails, refuses
-// or stays silent, round after round, until one answers or nobody waits any
-// more. Packets that do not answer the question (another id, another name,
-// garbage) are ignored, so that a stranger's packets cannot end a look-up.
+// A lookup queries A and AAAA records concurrently. Each query is sent over UDP, and retried over TCP if the response
+// is truncated. The first name server is chosen round-robin. If it fails, refuses or times out, the next one is tried,
+// in repeated rounds, until one answers or no caller is waiting. Packets that do not match the query (wrong ID, wrong
+// name, garbage) are ignored, so that stray or spoofed packets cannot abort a lookup.
 //
-// The files by what they do: resolver.go keeps and shares what requests ask for,
-// follow.go what upstreams follow, with cache.go for what is known and expires;
-// lookup.go decides whom to ask and when to give up, server.go who is first,
-// exchange.go sends and receives, answer.go and srv.go read what came, count.go
-// counts. Only exchange.go touches the network.
+// resolver.go caches and shares lookups for requests. follow.go watches names for upstreams, using cache.go. lookup.go
+// handles retries and timeouts, server.go orders the name servers, and count.go keeps statistics. answer.go and srv.go
+// parse responses. Only exchange.go uses the network.
 package discovery

@@ -10,54 +10,52 @@ import (
 	"github.com/miekg/dns"
 )
 
-// packetSize is the largest UDP payload we ask for: what passes every common
-// path without fragments.
-const packetSize = 1232
+// ednsUDPSize is the advertised EDNS UDP payload size. It avoids fragmentation on all common paths.
+const ednsUDPSize = 1232
 
-// exchange asks one name server one question, over UDP and, where the answer
-// was cut short, over TCP. A server that does not know EDNS is asked without.
+// exchange sends one query to one name server over UDP, and retries over TCP if the response is truncated. If the
+// server does not support EDNS, it retries without.
 func exchange(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
-	m, err := over(ctx, "udp", server, q)
+	m, err := roundTrip(ctx, "udp", server, q)
 	if err == nil && (m.Rcode == dns.RcodeFormatError || m.Rcode == dns.RcodeNotImplemented) && q.IsEdns0() != nil {
-		plain := *q
-		plain.Extra = nil
-		q = &plain
-		m, err = over(ctx, "udp", server, q)
+		noEDNS := *q
+		noEDNS.Extra = nil
+		q = &noEDNS
+		m, err = roundTrip(ctx, "udp", server, q)
 	}
 	if err == nil && m.Truncated {
-		return over(ctx, "tcp", server, q)
+		return roundTrip(ctx, "tcp", server, q)
 	}
 	return m, err
 }
 
-// over opens a socket for one exchange; its source port is a part of what a
-// stranger would have to guess. What does not answer the question is ignored,
-// which dns.Client would take for the end.
-func over(ctx context.Context, network, server string, q *dns.Msg) (*dns.Msg, error) {
+// roundTrip sends a query on a new socket, so that a spoofer also has to guess the source port. Unlike dns.Client, it
+// ignores packets that do not match the query and keeps waiting.
+func roundTrip(ctx context.Context, network, server string, q *dns.Msg) (*dns.Msg, error) {
 	var d net.Dialer
 	c, err := d.DialContext(ctx, network, server)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
-	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })() // fails only where c is closed already
-	framed := dns.Conn{Conn: c, UDPSize: 4096}                                    // some servers send more than they were asked to
+	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })() // fails only if c is already closed
+	framed := dns.Conn{Conn: c, UDPSize: 4096}                                    // some servers exceed the advertised size
 	if err := framed.WriteMsg(q); err != nil {
 		return nil, err
 	}
 	for ignored := 0; ; ignored++ {
 		packet, err := framed.ReadMsgHeader(nil)
 		if err != nil && !errors.Is(err, dns.ErrShortRead) {
-			return nil, silent(ctx, err, ignored)
+			return nil, readError(ctx, err, ignored)
 		}
-		if m, ok := parseReply(q, packet); ok && !(m.Truncated && network == "tcp") {
+		if m, ok := parseResponse(q, packet); ok && !(m.Truncated && network == "tcp") {
 			return m, nil
 		}
 	}
 }
 
-// silent words the end of a wait that brought nothing useful.
-func silent(ctx context.Context, err error, ignored int) error {
+// readError returns the error for a read that ended without a valid response.
+func readError(ctx context.Context, err error, ignored int) error {
 	switch {
 	case ctx.Err() == nil:
 		return err
@@ -67,10 +65,10 @@ func silent(ctx context.Context, err error, ignored int) error {
 	return errors.New("no answer")
 }
 
-// parseReply reads a packet and tells whether it answers q. One that was cut
-// short need not be readable to its end.
-func parseReply(q *dns.Msg, packet []byte) (*dns.Msg, bool) {
+// parseResponse parses a packet and reports whether it is a response to q. A truncated response need not parse
+// completely.
+func parseResponse(q *dns.Msg, packet []byte) (*dns.Msg, bool) {
 	m := &dns.Msg{}
 	err := m.Unpack(packet)
-	return m, answers(q, m) && (err == nil || m.Truncated)
+	return m, isResponseTo(q, m) && (err == nil || m.Truncated)
 }

@@ -10,162 +10,157 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Bounds of how often a name is asked for.
+// Limits on how often a name is re-resolved.
 const (
-	minRefresh = time.Second     // whatever its time to live
-	maxRefresh = 5 * time.Minute // lest a mistake in it last a week
-	firstRetry = time.Second     // after a failure; it doubles with each further one
+	minRefresh = time.Second     // regardless of the TTL
+	maxRefresh = 5 * time.Minute // so that a wrong TTL cannot last a week
+	minRetry   = time.Second     // after a failure; doubles with each further one
 	maxRetry   = 30 * time.Second
 )
 
-// News is what is known of a followed name.
-type News struct {
-	// Records are what the name stands for, sorted, or stood for before where
-	// that could not be told this time.
+// Update is the current resolution of a watched name.
+type Update struct {
+	// Records holds the name's records, sorted. If the lookup failed, they are the previous ones.
 	Records []config.Record
-	// Gone says that there are none because the name, or all it led to, does
-	// not exist, as its name servers agree.
+	// Gone is set if there are no records because the name servers report that the name, or all of its targets, do not
+	// exist.
 	Gone bool
-	// Err tells what was wrong with the last look-up; nil: nothing.
+	// Err is the error of the last lookup, if any.
 	Err error
-	// Failure is how much of the last look-up failed. A name that does not exist is no failure.
+	// Failure is how much of the last lookup failed. A nonexistent name is not a failure.
 	Failure Failure
 }
 
-// Failure is how much of a look-up failed. The numbers are sent to other nodes.
+// Failure is how much of a lookup failed. The numeric values are sent to other nodes.
 type Failure uint8
 
 // The degrees of failure.
 const (
 	NoFailure      Failure = iota
-	PartialFailure         // one address family, or some targets of a service: the rest of Records is current
-	TotalFailure           // Records are those of an earlier look-up
+	PartialFailure         // one address family or some SRV targets failed; the rest of Records is current
+	TotalFailure           // Records is from an earlier lookup
 )
 
-// Known reports whether the news says what the name stands for, though it may be
-// nothing.
-func (n *News) Known() bool { return len(n.Records) > 0 || n.Gone }
+// IsResolved reports whether the update has records, or confirms that there are none.
+func (n *Update) IsResolved() bool { return len(n.Records) > 0 || n.Gone }
 
-// followKey is a query as far as answers depend on it.
-type followKey struct {
-	key
-	service string
-	timeout time.Duration
-	keep    bool
+// watchKey holds the query parameters that affect the answer.
+type watchKey struct {
+	cacheKey
+	service      string
+	timeout      time.Duration
+	keepNotFound bool
 }
 
-// follow is a name that is asked for again and again, for all who want to know.
-type follow struct {
+// watcher periodically resolves one name for all its subscribers.
+type watcher struct {
 	resolver *Resolver
-	key      followKey
+	key      watchKey
 	query    config.Query
 	cancel   context.CancelFunc
-	cache    cache // of the goroutine that runs
+	cache    cache // owned by the run goroutine
 
-	mu      sync.Mutex
-	tell    map[int]func(News)
-	numbers int
-	news    News
-	known   bool // news is worth telling
+	mu          sync.Mutex
+	subscribers map[int]func(Update)
+	lastID      int
+	last        Update
+	hasUpdate   bool // last is valid
 }
 
-// Follow asks for a name whenever what is known of it expires, and tells when
-// its records, or whether something is wrong with them, have changed. Where
-// something is known it is told before Follow returns. Calls of tell come one at
-// a time; it must neither block nor call back. After stop has returned there is
-// none.
-func (r *Resolver) Follow(q config.Query, tell func(News)) (stop func()) {
-	host, ok := hostName(q.Host)
+// Watch re-resolves a name whenever its records expire, and calls notify when the records or the error change. If a
+// result is already known, notify is called before Watch returns. Calls of notify are serialized, and none happens
+// after stop returns. notify must not block or call into the Resolver.
+func (r *Resolver) Watch(q config.Query, notify func(Update)) (stop func()) {
+	host, ok := canonicalName(q.Host)
 	name := host
 	if q.Service != "" && ok {
 		name, ok = serviceName(q.Service, host)
 	}
 	if !ok {
-		tell(News{Gone: true, Err: errNotFound})
+		notify(Update{Gone: true, Err: errNotFound})
 		return func() {}
 	}
-	k := followKey{key: keyOf(name, q.Resolver), service: q.Service, timeout: q.Timeout, keep: q.Resolver.KeepNotFound}
+	k := watchKey{cacheKey: keyOf(name, q.Resolver), service: q.Service, timeout: q.Timeout, keepNotFound: q.Resolver.KeepNotFound}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	f := r.follows[k]
+	f := r.watchers[k]
 	if f == nil {
 		ctx, cancel := context.WithCancel(context.Background())
-		f = &follow{resolver: r, key: k, query: q, cancel: cancel, cache: cache{}, tell: map[int]func(News){}}
-		r.follows[k] = f
+		f = &watcher{resolver: r, key: k, query: q, cancel: cancel, cache: cache{}, subscribers: map[int]func(Update){}}
+		r.watchers[k] = f
 		go f.run(ctx)
 	}
-	number := f.join(tell)
-	return func() { r.unfollow(f, number) }
+	id := f.subscribe(notify)
+	return func() { r.unwatch(f, id) }
 }
 
-// unfollow takes one of those who want to know away.
-func (r *Resolver) unfollow(f *follow, number int) {
+// unwatch removes a subscriber, and stops the watcher if it was the last one.
+func (r *Resolver) unwatch(f *watcher, id int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if f.leave(number) {
+	if f.unsubscribe(id) {
 		f.cancel()
-		if r.follows[f.key] == f {
-			delete(r.follows, f.key)
+		if r.watchers[f.key] == f {
+			delete(r.watchers, f.key)
 		}
 	}
 }
 
-func (f *follow) join(tell func(News)) int {
+func (f *watcher) subscribe(notify func(Update)) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.numbers++
-	f.tell[f.numbers] = tell
-	if f.known {
-		tell(f.news)
+	f.lastID++
+	f.subscribers[f.lastID] = notify
+	if f.hasUpdate {
+		notify(f.last)
 	}
-	return f.numbers
+	return f.lastID
 }
 
-// leave reports whether nobody is left.
-func (f *follow) leave(number int) bool {
+// unsubscribe removes a subscriber and reports whether none is left.
+func (f *watcher) unsubscribe(id int) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.tell, number)
-	return len(f.tell) == 0
+	delete(f.subscribers, id)
+	return len(f.subscribers) == 0
 }
 
-func (f *follow) run(ctx context.Context) {
+func (f *watcher) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		wait := f.refresh(ctx)
 		sleep(ctx, wait)
 	}
 }
 
-// refresh asks for what has expired, tells what is new, and returns how long
-// all of it holds.
-func (f *follow) refresh(ctx context.Context) time.Duration {
+// refresh resolves the expired entries, publishes any change, and returns the time until the next refresh.
+func (f *watcher) refresh(ctx context.Context) time.Duration {
 	names := []string{f.key.host}
 	var targets []config.Record
 	if f.key.service != "" {
-		targets = f.targets(ctx)
+		targets = f.refreshSRV(ctx)
 		names = names[:0]
 		for _, t := range targets {
 			names = append(names, t.Target)
 		}
 	}
-	f.addresses(ctx, names)
+	f.refreshAddrs(ctx, names)
 	if ctx.Err() != nil {
 		return 0
 	}
-	f.publish(f.assess(targets))
-	return f.cache.next(time.Now())
+	f.publish(f.buildUpdate(targets))
+	return f.cache.untilNextRefresh(time.Now())
 }
 
-// publish tells news if they are.
-func (f *follow) publish(n News) {
+// publish notifies the subscribers if n differs from the last update.
+func (f *watcher) publish(n Update) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.known && f.news.Gone == n.Gone && f.news.Failure == n.Failure && sameError(f.news.Err, n.Err) && slices.EqualFunc(f.news.Records, n.Records, config.Record.Equal) {
+	if f.hasUpdate && f.last.Gone == n.Gone && f.last.Failure == n.Failure && sameError(f.last.Err, n.Err) && slices.EqualFunc(f.last.Records, n.Records, config.Record.Equal) {
 		return
 	}
-	f.news, f.known = n, true
-	for _, tell := range f.tell {
-		tell(n)
+	f.last, f.hasUpdate = n, true
+	for _, notify := range f.subscribers {
+		notify(n)
 	}
 }
 
@@ -176,15 +171,15 @@ func sameError(a, b error) bool {
 	return a.Error() == b.Error()
 }
 
-// refreshAfter returns when to ask again for what lives for ttl: a little
-// earlier, and not at once with all the others that were asked for together.
+// refreshAfter returns the refresh delay for a TTL. It subtracts up to 10% of jitter, so that names resolved together
+// are not refreshed together.
 func refreshAfter(ttl time.Duration) time.Duration {
 	ttl = min(max(ttl, minRefresh), maxRefresh)
 	return max(ttl-time.Duration(rand.Int64N(int64(ttl/10))), minRefresh)
 }
 
-// retryAfter returns when to ask again after a number of failures in a row.
+// retryAfter returns the backoff after a number of consecutive failures.
 func retryAfter(failures int) time.Duration {
-	wait := min(firstRetry<<min(failures-1, 10), maxRetry)
+	wait := min(minRetry<<min(failures-1, 10), maxRetry)
 	return max(wait-time.Duration(rand.Int64N(int64(wait/2))), minRefresh)
 }

@@ -16,37 +16,37 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// world is what all name servers say, in fake time. An answer is what stands
-// behind "NAME TYPE": addresses or SRV data, one a line, or one of the words
-// NXDOMAIN, SERVFAIL and silence; nothing at all is an empty answer. Names of
-// which it has nothing do not exist.
-type world struct {
-	mu    sync.Mutex
-	says  map[string]string
-	extra string // what comes along with SRV records, as a zone file has it
-	ttl   int
-	asked map[string]int // by "NAME TYPE"
-	order []string       // servers asked
-	dead  string         // a server that is silent
+// fakeDNS simulates all name servers in fake time. It maps "NAME TYPE" to addresses or SRV data, one per line, or to
+// NXDOMAIN, SERVFAIL or silence. An empty value is NODATA, and unknown names do not exist.
+type fakeDNS struct {
+	mu      sync.Mutex
+	answers map[string]string
+	extra   string // additional section of SRV responses, in zone file format
+	ttl     int
+	queries map[string]int // by "NAME TYPE"
+	order   []string       // the servers queried, in order
+	dead    string         // a server that never responds
 }
 
-func newWorld() *world { return &world{says: map[string]string{}, asked: map[string]int{}, ttl: 60} }
+func newFakeDNS() *fakeDNS {
+	return &fakeDNS{answers: map[string]string{}, queries: map[string]int{}, ttl: 60}
+}
 
-// set takes "NAME TYPE: ANSWER", with ; between the lines of an answer.
-func (w *world) set(changes ...string) {
+// set applies changes of the form "NAME TYPE: ANSWER", with ; between records.
+func (w *fakeDNS) set(changes ...string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range changes {
 		question, answer, _ := strings.Cut(c, ": ")
-		w.says[question] = answer
+		w.answers[question] = answer
 	}
 }
 
-func (w *world) exchange(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
+func (w *fakeDNS) exchange(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
 	name, qtype := q.Question[0].Name, dns.TypeToString[q.Question[0].Qtype]
 	w.mu.Lock()
-	says, known := w.says[name+" "+qtype]
-	w.asked[name+" "+qtype]++
+	says, known := w.answers[name+" "+qtype]
+	w.queries[name+" "+qtype]++
 	w.order = append(w.order, server)
 	ttl, extra := w.ttl, w.extra
 	if server == w.dead {
@@ -84,9 +84,8 @@ func record(line string) dns.RR {
 	return rr
 }
 
-// text writes news: the addresses, or for SRV records each with its priority,
-// weight and target, then what is wrong.
-func text(n News) string {
+// formatUpdate formats an Update: the addresses, with priority, weight and target for SRV records, and then the error.
+func formatUpdate(n Update) string {
 	var out []string
 	for _, r := range n.Records {
 		if r.Target != "" {
@@ -102,14 +101,13 @@ func text(n News) string {
 	return strings.Join(out, " ")
 }
 
-// step is what the name servers say from now on, and what is known after a
-// while; "=" says that nothing has been told in that time.
+// step is a change to the DNS data and the update expected after a while. "=" means that no update is expected.
 type step struct {
-	says []string
-	want string
+	changes []string
+	want    string
 }
 
-// steps shortens tables: what is said, what is known, and so on.
+// steps builds steps from alternating changes and expected updates.
 func steps(pairs ...string) (list []step) {
 	for i := 0; i < len(pairs); i += 2 {
 		var says []string
@@ -121,7 +119,7 @@ func steps(pairs ...string) (list []step) {
 	return list
 }
 
-func TestFollow(t *testing.T) {
+func TestWatch(t *testing.T) {
 	t.Parallel()
 	const srv = "_http._tcp.app. SRV: "
 	for _, c := range []struct {
@@ -191,26 +189,26 @@ func TestFollow(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld()
+				w := newFakeDNS()
 				r := New()
 				r.exchange = w.exchange
 				c.conf.Servers = []string{"ns"}
 				told := "="
 				for i, s := range c.steps {
-					w.set(s.says...)
+					w.set(s.changes...)
 					if i == 0 {
-						stop := r.Follow(config.Query{Question: config.Question{Host: "App", Service: c.service}, Resolver: &c.conf, Timeout: 5 * time.Second}, func(n News) {
+						stop := r.Watch(config.Query{Question: config.Question{Host: "App", Service: c.service}, Resolver: &c.conf, Timeout: 5 * time.Second}, func(n Update) {
 							if told != "=" && told != "" {
 								told += "; "
 							}
-							told = text(n)
+							told = formatUpdate(n)
 						})
 						defer stop()
 					}
 					time.Sleep(2 * time.Minute)
 					synctest.Wait()
 					if told != s.want {
-						t.Errorf("step %d, %q: got %q, want %q", i+1, s.says, told, s.want)
+						t.Errorf("step %d, %q: got %q, want %q", i+1, s.changes, told, s.want)
 					}
 					told = "="
 				}
@@ -219,15 +217,14 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// How often a name is asked for: by its time to live, within bounds, and not by
-// all at the same moment.
-func TestRefresh(t *testing.T) {
+// Names are refreshed by their TTL, within limits and with jitter.
+func TestRefreshInterval(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		ttl      int
 		valid    time.Duration
 		answer   string
-		min, max int // questions within a time
+		min, max int // number of queries in the period
 		within   time.Duration
 	}{
 		{0, 0, "10.0.0.1", 60, 61, time.Minute},
@@ -236,90 +233,89 @@ func TestRefresh(t *testing.T) {
 		{86400, 0, "10.0.0.1", 12, 14, time.Hour},
 		{60, 10 * time.Second, "10.0.0.1", 360, 401, time.Hour},
 		{0, 10 * time.Second, "10.0.0.1", 360, 401, time.Hour},
-		{60, 0, "SERVFAIL", 120, 250, time.Hour},   // every 15 to 30 seconds in the end
-		{60, 0, "NXDOMAIN", 3599, 3601, time.Hour}, // without an SOA record it is not known for how long
+		{60, 0, "SERVFAIL", 120, 250, time.Hour},   // eventually every 15 to 30 seconds
+		{60, 0, "NXDOMAIN", 3599, 3601, time.Hour}, // without an SOA record there is no negative TTL
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld()
+			w := newFakeDNS()
 			w.ttl = c.ttl
 			w.set("app. A: " + c.answer)
 			r := New()
 			r.exchange = w.exchange
 			conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true, Valid: c.valid}
-			stop := r.Follow(config.Query{Question: config.Question{Host: "app"}, Resolver: conf, Timeout: time.Second}, func(News) {})
+			stop := r.Watch(config.Query{Question: config.Question{Host: "app"}, Resolver: conf, Timeout: time.Second}, func(Update) {})
 			time.Sleep(c.within)
 			synctest.Wait()
-			if n := w.asked["app. A"]; n < c.min || n > c.max {
+			if n := w.queries["app. A"]; n < c.min || n > c.max {
 				t.Errorf("ttl %d, valid %v, %s: asked %d times within %v, want %d to %d", c.ttl, c.valid, c.answer, n, c.within, c.min, c.max)
 			}
 			stop()
-			n := w.asked["app. A"]
+			n := w.queries["app. A"]
 			time.Sleep(c.within)
 			synctest.Wait()
-			if w.asked["app. A"] != n {
+			if w.queries["app. A"] != n {
 				t.Error("asked after the end")
 			}
 		})
 	}
 }
 
-// An address family without addresses is not asked about more often than the
-// other one.
+// An address family without addresses is not queried more often than the other.
 func TestEmptyFamily(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld()
+		w := newFakeDNS()
 		w.set("app. A: 10.0.0.1", "app. AAAA: ")
 		r := New()
 		r.exchange = w.exchange
-		stop := r.Follow(config.Query{Question: config.Question{Host: "app"}, Resolver: &config.Resolver{Servers: []string{"ns"}}, Timeout: time.Second}, func(News) {})
+		stop := r.Watch(config.Query{Question: config.Question{Host: "app"}, Resolver: &config.Resolver{Servers: []string{"ns"}}, Timeout: time.Second}, func(Update) {})
 		defer stop()
 		time.Sleep(10 * time.Minute)
 		synctest.Wait()
-		if a, six := w.asked["app. A"], w.asked["app. AAAA"]; a != six || a > 12 {
+		if a, six := w.queries["app. A"], w.queries["app. AAAA"]; a != six || a > 12 {
 			t.Errorf("%d questions for A, %d for AAAA", a, six)
 		}
 	})
 }
 
-// Addresses that come along with SRV records are not asked for.
-func TestAdditional(t *testing.T) {
+// Addresses in the additional section of an SRV response are not queried.
+func TestAdditionalSectionAvoidsQueries(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld()
+		w := newFakeDNS()
 		w.set("_http._tcp.app. SRV: 1 1 80 a.; 1 1 80 B.", "b. A: 10.0.0.2")
 		w.extra = "A. 60 IN A 10.0.0.9; a. 60 IN A 10.0.0.1; x. 60 IN A 10.6.6.6; b. 60 IN AAAA ::1"
 		r := New()
 		r.exchange = w.exchange
 		var got string
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true, Valid: time.Second}
-		stop := r.Follow(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: time.Second}, func(n News) { got = text(n) })
+		stop := r.Watch(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: time.Second}, func(n Update) { got = formatUpdate(n) })
 		defer stop()
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
 		if want := "1/1 a.:80 10.0.0.1 10.0.0.9 1/1 b.:80 10.0.0.2"; got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
-		if w.asked["a. A"] != 0 || w.asked["b. A"] == 0 || w.asked["x. A"] != 0 || w.asked["b. AAAA"] != 0 {
-			t.Errorf("asked %v", w.asked)
+		if w.queries["a. A"] != 0 || w.queries["b. A"] == 0 || w.queries["x. A"] != 0 || w.queries["b. AAAA"] != 0 {
+			t.Errorf("asked %v", w.queries)
 		}
 	})
 }
 
-// Five hundred targets are five hundred targets.
+// All 500 targets of a service are resolved.
 func TestManyTargets(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld()
-		w.set("_http._tcp.app. SRV: " + targets(500))
+		w := newFakeDNS()
+		w.set("_http._tcp.app. SRV: " + srvRecords(500))
 		for i := range 500 {
 			w.set(fmt.Sprintf("t%04d. A: 10.0.%d.%d", i, i>>8, i&255))
 		}
 		r := New()
 		r.exchange = w.exchange
-		var got []News
+		var got []Update
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true}
-		stop := r.Follow(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: time.Second}, func(n News) { got = append(got, n) })
+		stop := r.Watch(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: time.Second}, func(n Update) { got = append(got, n) })
 		defer stop()
 		time.Sleep(70 * time.Second)
 		synctest.Wait()
@@ -329,24 +325,23 @@ func TestManyTargets(t *testing.T) {
 	})
 }
 
-// Targets about which nobody says anything cost the time of one question, not of
-// each, and hold up what is known of the others no longer.
-func TestSilentTargets(t *testing.T) {
+// Unresponsive targets share one timeout, and delay the other targets no longer than that.
+func TestUnresponsiveTargets(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld()
-		w.set("_http._tcp.app. SRV: " + targets(100))
+		w := newFakeDNS()
+		w.set("_http._tcp.app. SRV: " + srvRecords(100))
 		for i := range 100 {
 			w.set(fmt.Sprintf("t%04d. A: silence", i))
 		}
 		w.set("t0050. A: 10.0.0.50", "t0099. A: 10.0.0.99")
 		r := New()
 		r.exchange = w.exchange
-		var got News
+		var got Update
 		var at time.Duration
 		began := time.Now()
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true}
-		stop := r.Follow(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: 5 * time.Second}, func(n News) {
+		stop := r.Watch(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: 5 * time.Second}, func(n Update) {
 			if got = n; len(n.Records) == 2 && at == 0 {
 				at = time.Since(began)
 			}
@@ -355,22 +350,21 @@ func TestSilentTargets(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
 		if at == 0 || at > time.Minute || len(got.Records) != 2 {
-			t.Errorf("two of 100 targets were known after %v: %s", at, text(got))
+			t.Errorf("two of 100 targets were known after %v: %s", at, formatUpdate(got))
 		}
 	})
 }
 
-// A family about which name servers say nothing does not keep the other one's
-// addresses from being used.
-func TestSilentFamily(t *testing.T) {
+// A family whose queries time out does not block the addresses of the other.
+func TestUnresponsiveFamily(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld()
+		w := newFakeDNS()
 		w.set("app. A: 10.0.0.1", "app. AAAA: silence")
 		r := New()
 		r.exchange = w.exchange
 		got := ""
-		stop := r.Follow(config.Query{Question: config.Question{Host: "app"}, Resolver: &config.Resolver{Servers: []string{"ns"}}, Timeout: 30 * time.Second}, func(n News) { got = text(n) })
+		stop := r.Watch(config.Query{Question: config.Question{Host: "app"}, Resolver: &config.Resolver{Servers: []string{"ns"}}, Timeout: 30 * time.Second}, func(n Update) { got = formatUpdate(n) })
 		defer stop()
 		time.Sleep(5*time.Second + time.Millisecond)
 		synctest.Wait()
@@ -380,8 +374,8 @@ func TestSilentFamily(t *testing.T) {
 	})
 }
 
-// targets are SRV records of n targets.
-func targets(n int) string {
+// srvRecords returns SRV data for n targets.
+func srvRecords(n int) string {
 	var data []string
 	for i := range n {
 		data = append(data, fmt.Sprintf("1 1 %d t%04d.", 1000+i, i))
@@ -389,35 +383,34 @@ func targets(n int) string {
 	return strings.Join(data, "; ")
 }
 
-// Thousands of them are cut to a number, the same ones in whatever order they
-// come.
+// Thousands of targets are capped to the same subset, in whatever order they arrive.
 func TestBoundedTargets(t *testing.T) {
 	t.Parallel()
 	m := &dns.Msg{}
-	for data := range strings.SplitSeq(targets(3*maxTargets), "; ") {
+	for data := range strings.SplitSeq(srvRecords(3*maxTargets), "; ") {
 		m.Answer = append(m.Answer, record("app. 60 IN SRV "+data))
 	}
-	first := readAnswer(m, "app.", dns.TypeSRV).targets
+	first := parseAnswer(m, "app.", dns.TypeSRV).targets
 	slices.Reverse(m.Answer)
-	second := readAnswer(m, "app.", dns.TypeSRV).targets
+	second := parseAnswer(m, "app.", dns.TypeSRV).targets
 	if len(first) != maxTargets || !slices.EqualFunc(first, second, config.Record.Equal) {
 		t.Errorf("%d targets, then %d", len(first), len(second))
 	}
 }
 
-// All who follow one name share its questions; who comes later is told what is
-// known, who leaves is told nothing more.
-func TestFollowTogether(t *testing.T) {
+// Subscribers of one name share its queries. A late one gets the current result, and a stopped one gets no more
+// updates.
+func TestWatchersShareQueries(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld()
+		w := newFakeDNS()
 		w.set("app. A: 10.0.0.1")
 		r := New()
 		r.exchange = w.exchange
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true}
 		var told [2]string
 		follow := func(i int) func() {
-			return r.Follow(config.Query{Question: config.Question{Host: "app"}, Resolver: conf, Timeout: time.Second}, func(n News) { told[i] = text(n) })
+			return r.Watch(config.Query{Question: config.Question{Host: "app"}, Resolver: conf, Timeout: time.Second}, func(n Update) { told[i] = formatUpdate(n) })
 		}
 		stop := follow(0)
 		time.Sleep(time.Minute)
@@ -430,28 +423,28 @@ func TestFollowTogether(t *testing.T) {
 		w.set("app. A: 10.0.0.2")
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if told != [2]string{"10.0.0.1", "10.0.0.2"} || w.asked["app. A"] > 4 {
-			t.Errorf("told %q, asked %v", told, w.asked)
+		if told != [2]string{"10.0.0.1", "10.0.0.2"} || w.queries["app. A"] > 4 {
+			t.Errorf("told %q, asked %v", told, w.queries)
 		}
 		stopOther()
 		synctest.Wait()
-		if len(r.follows) != 0 {
+		if len(r.watchers) != 0 {
 			t.Error("the name is still followed")
 		}
 	})
 }
 
-// A server that is silent is asked last until it has had time to recover.
-func TestSilentServer(t *testing.T) {
+// An unresponsive server is queried last until it has had time to recover.
+func TestUnresponsiveServerIsQueriedLast(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld()
+		w := newFakeDNS()
 		w.set("app. A: 10.0.0.1")
 		w.dead = "ns1"
 		r := New()
 		r.exchange = w.exchange
 		conf := &config.Resolver{Servers: []string{"ns1", "ns2"}, NoIPv6: true, Valid: time.Second}
-		stop := r.Follow(config.Query{Question: config.Question{Host: "app"}, Resolver: conf, Timeout: 10 * time.Second}, func(News) {})
+		stop := r.Watch(config.Query{Question: config.Question{Host: "app"}, Resolver: conf, Timeout: 10 * time.Second}, func(Update) {})
 		defer stop()
 		time.Sleep(20 * time.Second)
 		synctest.Wait()
@@ -469,17 +462,17 @@ func TestSilentServer(t *testing.T) {
 	})
 }
 
-// What is asked is counted by status zone.
+// Queries are counted per status zone.
 func TestCounters(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld()
+		w := newFakeDNS()
 		w.set("_http._tcp.app. SRV: 1 1 80 a.; 1 1 80 b.; 1 1 80 c.; 1 1 80 d.",
 			"a. A: 10.0.0.1", "b. A: SERVFAIL", "c. A: silence", "d. A: NXDOMAIN")
 		r := New()
 		r.exchange = w.exchange
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true, StatusZone: "z", Valid: time.Hour}
-		stop := r.Follow(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: 500 * time.Millisecond}, func(News) {})
+		stop := r.Watch(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: 500 * time.Millisecond}, func(Update) {})
 		time.Sleep(900 * time.Millisecond)
 		stop()
 		synctest.Wait()
@@ -493,7 +486,7 @@ func TestCounters(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		w.set("app. A: silence")
-		_, _ = r.Lookup(ctx, "app", conf) // it counts as well
+		_, _ = r.Lookup(ctx, "app", conf) // this is counted too
 		synctest.Wait()
 		want.Requests.Name++
 		want.Responses.TimedOut++

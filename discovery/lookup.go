@@ -15,154 +15,151 @@ import (
 )
 
 const (
-	firstPatience = 2 * time.Second // for one server, in the first round
-	maxPatience   = 5 * time.Second // it doubles with each round up to this
+	initialTimeout = 2 * time.Second // per server, in the first round
+	maxTimeout     = 5 * time.Second // the timeout doubles each round up to this
 
-	// pause is how long a round of questions lasts at least, for servers that
-	// cannot be reached are known to be so at once.
-	pause = time.Second
+	// minRoundInterval is the minimum duration of a round of queries. It prevents a busy loop when unreachable servers
+	// fail immediately.
+	minRoundInterval = time.Second
 )
 
-// lookup is one search for the records of a name.
+// lookup is one resolution of a name.
 type lookup struct {
-	servers  []string // in the order in which to ask them
-	types    []uint16 // of addresses
+	servers  []string // in query order
+	types    []uint16 // A, AAAA or both
 	exchange func(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error)
-	known    *servers
-	counters *counters // nil: not counted
+	selector *serverSelector
+	counters *counters // nil if there is no status zone
 
-	mu   sync.Mutex
-	last error // what went wrong last
+	mu      sync.Mutex
+	lastErr error
 }
 
-// result is what a lookup, or one of its families, came to.
+// result is the outcome of a lookup, or of one address family.
 type result struct {
-	addrs   []netip.Addr // sorted, each one once
+	addrs   []netip.Addr // sorted and deduplicated
 	ttl     time.Duration
-	partial bool // one family failed, so that there may be more
+	partial bool // one family failed, so addresses may be missing
 	err     error
 }
 
-// run searches until there is an answer or ctx ends.
+// run resolves name, retrying until there is an answer or ctx is done.
 func (l *lookup) run(ctx context.Context, name string) result {
 	parts := make([]result, len(l.types))
 	var wg sync.WaitGroup
 	for i, qtype := range l.types {
-		wg.Go(func() { parts[i] = l.family(ctx, name, qtype) })
+		wg.Go(func() { parts[i] = l.resolveFamily(ctx, name, qtype) })
 	}
 	wg.Wait()
-	return merge(parts)
+	return mergeResults(parts)
 }
 
-// merge puts the families together. Where one failed, the other's addresses
-// serve, but only shortly; where none has addresses, a failure says more than
-// "not found".
-func merge(parts []result) result {
-	sum := result{ttl: maxTTL}
+// mergeResults combines the address families. If one failed, the other's addresses are used with a short TTL. If
+// neither has addresses, a failure takes precedence over NotFound.
+func mergeResults(parts []result) result {
+	merged := result{ttl: maxTTL}
 	var failed error
 	for _, p := range parts {
-		sum.addrs = append(sum.addrs, p.addrs...)
+		merged.addrs = append(merged.addrs, p.addrs...)
 		if p.err != nil {
-			failed, sum.partial = p.err, true
+			failed, merged.partial = p.err, true
 		}
 		if p.err != nil || len(p.addrs) > 0 {
-			sum.ttl = min(sum.ttl, p.ttl)
+			merged.ttl = min(merged.ttl, p.ttl)
 		}
 	}
-	if len(sum.addrs) > 0 {
-		// The order of arrival is chance; a sorted set is the same set to all.
-		slices.SortFunc(sum.addrs, netip.Addr.Compare)
-		sum.addrs = slices.Compact(sum.addrs)
-		return sum
+	if len(merged.addrs) > 0 {
+		// Sort, so that the result does not depend on the order of arrival.
+		slices.SortFunc(merged.addrs, netip.Addr.Compare)
+		merged.addrs = slices.Compact(merged.addrs)
+		return merged
 	}
-	if sum.err = failed; failed == nil {
-		sum.err = &Error{Code: NotFound}
+	if merged.err = failed; failed == nil {
+		merged.err = &Error{Code: NotFound}
 		for _, p := range parts {
-			sum.ttl = min(sum.ttl, p.ttl)
+			merged.ttl = min(merged.ttl, p.ttl)
 		}
 	}
-	return sum
+	return merged
 }
 
-// family searches for the addresses of one type.
-func (l *lookup) family(ctx context.Context, name string, qtype uint16) result {
-	a, err := l.records(ctx, name, qtype)
+// resolveFamily resolves the addresses of one family.
+func (l *lookup) resolveFamily(ctx context.Context, name string, qtype uint16) result {
+	a, err := l.resolve(ctx, name, qtype)
 	if err != nil {
 		return result{err: err, ttl: failureTTL}
 	}
 	return result{addrs: a.addrs, ttl: a.ttl}
 }
 
-// records searches for the records of one type along the name's aliases.
-func (l *lookup) records(ctx context.Context, name string, qtype uint16) (answer, error) {
+// resolve returns the records of one type, following CNAMEs.
+func (l *lookup) resolve(ctx context.Context, name string, qtype uint16) (answer, error) {
 	ttl := maxTTL
-	for range maxAliases {
-		m, err := l.ask(ctx, name, qtype)
+	for range maxCNAMEChain {
+		m, err := l.query(ctx, name, qtype)
 		if err != nil {
 			return answer{}, err
 		}
-		a := readAnswer(m, name, qtype)
-		if a.endless {
-			return answer{}, &Error{Code: NotFound, Cause: errAliases}
+		a := parseAnswer(m, name, qtype)
+		if a.chainTooLong {
+			return answer{}, &Error{Code: NotFound, Cause: errCNAMEChain}
 		}
-		if ttl = min(ttl, a.ttl); a.alias == "" {
+		if ttl = min(ttl, a.ttl); a.cname == "" {
 			a.ttl = ttl
 			return a, nil
 		}
-		name = a.alias
+		name = a.cname
 	}
-	return answer{}, &Error{Code: ServerFailure, Cause: errAliases}
+	return answer{}, &Error{Code: ServerFailure, Cause: errCNAMEChain}
 }
 
-var errAliases = errors.New("too many aliases")
+var errCNAMEChain = errors.New("too many aliases")
 
-// ask puts a question to one name server after the other until one knows the
-// answer, all have been asked and one says that it cannot tell, or ctx ends.
-func (l *lookup) ask(ctx context.Context, name string, qtype uint16) (m *dns.Msg, err error) {
-	l.counters.request(qtype)
-	defer func() { l.counters.response(m, err) }()
-	for patience := firstPatience; ; patience = min(2*patience, maxPatience) {
+// query tries the name servers in rounds until one answers, a round ends with an error response code, or ctx is done.
+func (l *lookup) query(ctx context.Context, name string, qtype uint16) (m *dns.Msg, err error) {
+	l.counters.countRequest(qtype)
+	defer func() { l.counters.countResponse(m, err) }()
+	for timeout := initialTimeout; ; timeout = min(2*timeout, maxTimeout) {
 		began := time.Now()
-		m, verdict := l.round(ctx, newQuery(name, qtype, 0), patience)
-		if m != nil || verdict != nil {
-			return m, verdict
+		m, rcodeErr := l.queryRound(ctx, newQuery(name, qtype, 0), timeout)
+		if m != nil || rcodeErr != nil {
+			return m, rcodeErr
 		}
-		if sleep(ctx, pause-time.Since(began)); ctx.Err() != nil {
-			return nil, l.gaveUp(ctx)
+		if sleep(ctx, minRoundInterval-time.Since(began)); ctx.Err() != nil {
+			return nil, l.contextError(ctx)
 		}
 	}
 }
 
-// round asks each server once. Without an answer and an error none of them has
-// said anything.
-func (l *lookup) round(ctx context.Context, q *dns.Msg, patience time.Duration) (*dns.Msg, error) {
-	var verdict error
+// queryRound tries each server once. It returns nil, nil if none responded.
+func (l *lookup) queryRound(ctx context.Context, q *dns.Msg, timeout time.Duration) (*dns.Msg, error) {
+	var rcodeErr error
 	for _, server := range l.servers {
 		q.Id = uint16(rand.Uint32())
-		try, cancel := context.WithTimeout(ctx, patience)
-		m, err := l.exchange(try, server, q)
+		attemptCtx, cancel := context.WithTimeout(ctx, timeout)
+		m, err := l.exchange(attemptCtx, server, q)
 		cancel()
-		l.note(server, err)
+		l.recordError(server, err)
 		if ctx.Err() != nil {
-			return nil, l.gaveUp(ctx)
+			return nil, l.contextError(ctx)
 		}
-		l.known.heard(server, err == nil)
+		l.selector.recordResult(server, err == nil)
 		switch {
 		case err != nil:
 		case m.Rcode == dns.RcodeSuccess, m.Rcode == dns.RcodeNameError:
 			return m, nil
 		default:
-			verdict = &Error{Code: Code(m.Rcode), Cause: fmt.Errorf("name server %s: %s", server, dns.RcodeToString[m.Rcode])}
+			rcodeErr = &Error{Code: Code(m.Rcode), Cause: fmt.Errorf("name server %s: %s", server, dns.RcodeToString[m.Rcode])}
 		}
 	}
-	return nil, verdict
+	return nil, rcodeErr
 }
 
-// gaveUp tells why ctx has ended.
-func (l *lookup) gaveUp(ctx context.Context) error {
+// contextError returns the error for a done ctx.
+func (l *lookup) contextError(ctx context.Context) error {
 	cause := context.Cause(ctx)
 	if errors.Is(cause, context.DeadlineExceeded) {
-		return &Error{Code: TimedOut, Cause: l.trouble()}
+		return &Error{Code: TimedOut, Cause: l.lastError()}
 	}
 	return cause
 }
@@ -179,23 +176,23 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// note remembers what went wrong with a server, for those who give up waiting.
-func (l *lookup) note(server string, err error) {
+// recordError saves a server's error for callers that time out.
+func (l *lookup) recordError(server string, err error) {
 	if err == nil {
 		return
 	}
 	var errno syscall.Errno
-	if errors.As(err, &errno) { // the addresses around it say nothing new
+	if errors.As(err, &errno) { // drop the redundant addresses
 		err = errno
 	}
 	l.mu.Lock()
-	l.last = fmt.Errorf("name server %s: %w", server, err)
+	l.lastErr = fmt.Errorf("name server %s: %w", server, err)
 	l.mu.Unlock()
 }
 
-// trouble is what went wrong last, nil if nothing did.
-func (l *lookup) trouble() error {
+// lastError returns the most recent server error, or nil.
+func (l *lookup) lastError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.last
+	return l.lastErr
 }

@@ -17,16 +17,15 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// network is a name server that lives in fake time: what it does about each
-// question, and what it was asked.
-type network struct {
-	asked []string
-	reply func(ctx context.Context, server string, n int) (string, error) // records, one a line
+// fakeServer is a scripted name server in fake time that records its queries.
+type fakeServer struct {
+	queried []string
+	respond func(ctx context.Context, server string, n int) (string, error) // returns records, one per line
 }
 
-func (f *network) exchange(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
-	f.asked = append(f.asked, server)
-	text, err := f.reply(ctx, server, len(f.asked))
+func (f *fakeServer) exchange(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
+	f.queried = append(f.queried, server)
+	text, err := f.respond(ctx, server, len(f.queried))
 	if err != nil {
 		return nil, err
 	}
@@ -49,13 +48,13 @@ func (f *network) exchange(ctx context.Context, server string, q *dns.Msg) (*dns
 	return m, nil
 }
 
-// How long an answer is kept.
-func TestLifetime(t *testing.T) {
+// Answers are cached for the expected time.
+func TestCacheTTL(t *testing.T) {
 	t.Parallel()
 	const nxdomain, soa = "NXDOMAIN", "example. %d IN SOA ns.example. mail.example. 1 2 3 4 %d"
 	for _, c := range []struct {
-		name, reply string
-		valid, want time.Duration
+		name, response string
+		valid, want    time.Duration
 	}{
 		{"time to live", "a.example. 60 IN A 10.0.0.1", 0, 60 * time.Second},
 		{"shortest of several", "a.example. 60 IN A 10.0.0.1\na.example. 30 IN A 10.0.0.2", 0, 30 * time.Second},
@@ -72,13 +71,13 @@ func TestLifetime(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := &network{reply: func(context.Context, string, int) (string, error) { return c.reply, nil }}
+				f := &fakeServer{respond: func(context.Context, string, int) (string, error) { return c.response, nil }}
 				r := New()
 				r.exchange = f.exchange
 				conf := &config.Resolver{Servers: []string{"ns"}, Valid: c.valid, NoIPv6: true}
 				ask := func() int {
-					_, _ = r.Lookup(t.Context(), "a.example", conf) // whether it is asked again is what counts
-					return len(f.asked)
+					_, _ = r.Lookup(t.Context(), "a.example", conf) // only the number of queries matters
+					return len(f.queried)
 				}
 				ask()
 				if c.want > 0 {
@@ -88,7 +87,7 @@ func TestLifetime(t *testing.T) {
 					}
 					time.Sleep(1 * time.Nanosecond)
 				}
-				if _, known := r.Known("a.example", conf); known {
+				if _, known := r.Cached("a.example", conf); known {
 					t.Errorf("known after %v", c.want)
 				}
 				if n := ask(); n != 2 {
@@ -99,14 +98,14 @@ func TestLifetime(t *testing.T) {
 	}
 }
 
-// Silent servers are asked in turns, for as long as somebody waits.
-func TestRounds(t *testing.T) {
+// Unresponsive servers are retried in turn as long as a caller waits.
+func TestRetryRounds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var at []time.Duration
 		start := time.Now()
-		f := &network{}
-		f.reply = func(ctx context.Context, server string, n int) (string, error) {
+		f := &fakeServer{}
+		f.respond = func(ctx context.Context, server string, n int) (string, error) {
 			at = append(at, time.Since(start))
 			if n == 5 {
 				return "a.example. 60 IN A 10.0.0.1", nil
@@ -120,19 +119,18 @@ func TestRounds(t *testing.T) {
 		if addrs, err := r.Lookup(t.Context(), "a.example", conf); err != nil || len(addrs) != 1 {
 			t.Fatalf("%v, %v", addrs, err)
 		}
-		got := fmt.Sprint(f.asked, at)
+		got := fmt.Sprint(f.queried, at)
 		if want := "[ns1 ns2 ns1 ns2 ns1] [0s 2s 4s 8s 12s]"; got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	})
 }
 
-// Servers that refuse at once are not asked without pause, and who gives up
-// waiting learns what was wrong with them.
+// Servers that refuse connections are not retried in a busy loop, and a caller that times out gets their error.
 func TestUnreachable(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := &network{reply: func(context.Context, string, int) (string, error) {
+		f := &fakeServer{respond: func(context.Context, string, int) (string, error) {
 			return "", fmt.Errorf("read udp: %w", syscall.ECONNREFUSED)
 		}}
 		r := New()
@@ -145,8 +143,8 @@ func TestUnreachable(t *testing.T) {
 		if !errors.As(err, &e) || e.Code != TimedOut || e.Cause.Error() != "name server ns2: connection refused" {
 			t.Errorf("got %v, cause %v", err, errors.Unwrap(err))
 		}
-		if len(f.asked) != 8 {
-			t.Errorf("asked %d times", len(f.asked))
+		if len(f.queried) != 8 {
+			t.Errorf("asked %d times", len(f.queried))
 		}
 		synctest.Wait()
 		if len(r.entries) != 0 {
@@ -155,12 +153,12 @@ func TestUnreachable(t *testing.T) {
 	})
 }
 
-// The look-up ends when the last of those who wait has left.
-func TestAbandoned(t *testing.T) {
+// A lookup is canceled when its last waiter leaves.
+func TestLastWaiterCancelsLookup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ended := 0
-		f := &network{reply: func(ctx context.Context, _ string, _ int) (string, error) {
+		f := &fakeServer{respond: func(ctx context.Context, _ string, _ int) (string, error) {
 			<-ctx.Done()
 			ended++
 			return "", ctx.Err()
@@ -170,11 +168,11 @@ func TestAbandoned(t *testing.T) {
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true}
 		ctx, cancel := context.WithCancel(t.Context())
 		for range 2 {
-			go func() { _, _ = r.Lookup(ctx, "a.example", conf) }() // it is cancelled
+			go func() { _, _ = r.Lookup(ctx, "a.example", conf) }() // it will be canceled
 		}
 		synctest.Wait()
-		if ended != 0 || len(f.asked) != 1 {
-			t.Fatalf("%d look-ups, %d ended", len(f.asked), ended)
+		if ended != 0 || len(f.queried) != 1 {
+			t.Fatalf("%d look-ups, %d ended", len(f.queried), ended)
 		}
 		cancel()
 		synctest.Wait()
@@ -184,9 +182,8 @@ func TestAbandoned(t *testing.T) {
 	})
 }
 
-// A failure is kept for a second, so that a name that cannot be resolved is
-// not asked for with each request.
-func TestFailureIsKept(t *testing.T) {
+// A failure is cached for a second, so that an unresolvable name is not queried on every request.
+func TestFailureIsCached(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := New()
@@ -206,11 +203,11 @@ func TestFailureIsKept(t *testing.T) {
 	})
 }
 
-// What is remembered is bounded, whatever names clients write.
-func TestBounded(t *testing.T) {
+// The cache is bounded, whatever names clients send.
+func TestCacheIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := &network{reply: func(context.Context, string, int) (string, error) { return "NXDOMAIN", nil }}
+		f := &fakeServer{respond: func(context.Context, string, int) (string, error) { return "NXDOMAIN", nil }}
 		r := New()
 		r.exchange = f.exchange
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true}
@@ -223,8 +220,7 @@ func TestBounded(t *testing.T) {
 	})
 }
 
-// Whatever a name server sends: what is taken from it is bounded, sorted and of
-// the kind that was asked for.
+// For any response, the parsed answer is bounded, sorted and of the requested type.
 func FuzzReply(f *testing.F) {
 	for qtype, data := range map[uint16]string{dns.TypeA: "A 10.0.0.1", dns.TypeCNAME: "CNAME b.example.", dns.TypeTXT: "TXT x", dns.TypeSRV: "SRV 1 2 3 b.example."} {
 		m := (&dns.Msg{}).SetReply(newQuery("a.example.", dns.TypeA, 7))
@@ -243,8 +239,8 @@ func FuzzReply(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, packet []byte) {
 		for _, qtype := range []uint16{dns.TypeA, dns.TypeSRV} {
-			if m, ok := parseReply(newQuery("a.example.", qtype, 7), packet); ok {
-				checkAnswer(t, readAnswer(m, "a.example.", qtype), qtype)
+			if m, ok := parseResponse(newQuery("a.example.", qtype, 7), packet); ok {
+				checkAnswer(t, parseAnswer(m, "a.example.", qtype), qtype)
 			}
 		}
 	})
@@ -254,8 +250,8 @@ func checkAnswer(t *testing.T, a answer, qtype uint16) {
 	if len(a.addrs) > maxAddresses || len(a.targets) > maxTargets || a.ttl < 0 || a.ttl > maxTTL {
 		t.Errorf("%d addresses, %d targets for %v", len(a.addrs), len(a.targets), a.ttl)
 	}
-	if a.alias != "" && (!a.empty() || sameName(a.alias, "a.example.")) {
-		t.Errorf("records and alias %q", a.alias)
+	if a.cname != "" && (!a.isEmpty() || sameName(a.cname, "a.example.")) {
+		t.Errorf("records and alias %q", a.cname)
 	}
 	if qtype == dns.TypeA && len(a.targets) > 0 || qtype == dns.TypeSRV && len(a.addrs) > 0 {
 		t.Error("records of another type")
@@ -269,7 +265,7 @@ func checkAnswer(t *testing.T, a answer, qtype uint16) {
 		}
 	}
 	for _, r := range a.targets {
-		if name, ok := hostName(r.Target); !ok || name != r.Target {
+		if name, ok := canonicalName(r.Target); !ok || name != r.Target {
 			t.Errorf("target %q", r.Target)
 		}
 	}
@@ -280,7 +276,7 @@ func FuzzHostName(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, host string) {
-		name, ok := hostName(host)
+		name, ok := canonicalName(host)
 		if !ok {
 			return
 		}

@@ -14,55 +14,54 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// maxEntries bounds how many names are remembered, since clients may choose
-// them. At so many all are forgotten, and asked for again.
+// maxEntries limits the cache, since clients may control the names. When it is reached, all completed entries are
+// evicted.
 const maxEntries = 4096
 
-// Resolver finds addresses by asking name servers, and remembers them. It is
-// safe for concurrent use and outlives reloads: what is known depends on the
-// name servers asked, not on the configuration that named them.
+// Resolver is a caching DNS stub resolver. It is safe for concurrent use and outlives reloads: the cache is keyed by
+// name servers, not by the configuration that named them.
 type Resolver struct {
 	exchange func(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error)
-	servers  servers
-	zones    zones
+	servers  serverSelector
+	zones    statusZones
 
-	mu      sync.Mutex
-	entries map[key]*entry
-	follows map[followKey]*follow
+	mu       sync.Mutex
+	entries  map[cacheKey]*entry
+	watchers map[watchKey]*watcher
 }
 
-// key is a name, and what its addresses depend on.
-type key struct {
+// cacheKey is a name plus the settings that affect its answer.
+type cacheKey struct {
 	host, servers  string
 	valid          time.Duration
 	noIPv4, noIPv6 bool
 	zone           string
 }
 
-// entry is a look-up that runs, or what it came to.
+// entry is an in-flight or completed lookup.
 type entry struct {
 	lookup  *lookup
 	cancel  context.CancelCauseFunc
 	waiters int           // guarded by Resolver.mu
-	done    chan struct{} // closed at the end; what follows is written before
+	done    chan struct{} // closed on completion, after the fields below are set
 	expires time.Time
 	addrs   []netip.Addr
 	err     error
 }
 
-// New returns a resolver that knows nothing yet.
+// New returns a resolver with an empty cache.
 func New() *Resolver {
 	return &Resolver{
-		exchange: exchange, servers: servers{silent: map[string]time.Time{}},
-		zones:   zones{byName: map[string]*counters{}},
-		entries: map[key]*entry{}, follows: map[followKey]*follow{},
+		exchange: exchange, servers: serverSelector{unresponsive: map[string]time.Time{}},
+		zones:   statusZones{byName: map[string]*counters{}},
+		entries: map[cacheKey]*entry{}, watchers: map[watchKey]*watcher{},
 	}
 }
 
-// Known returns the addresses of a host that need no question, because they
-// are still valid. The slice is shared and must not be changed.
-func (r *Resolver) Known(host string, conf *config.Resolver) ([]netip.Addr, bool) {
-	name, ok := hostName(host)
+// Cached returns the unexpired cached addresses of a host, without sending a query. The slice is shared and must not be
+// modified.
+func (r *Resolver) Cached(host string, conf *config.Resolver) ([]netip.Addr, bool) {
+	name, ok := canonicalName(host)
 	if !ok {
 		return nil, false
 	}
@@ -70,52 +69,51 @@ func (r *Resolver) Known(host string, conf *config.Resolver) ([]netip.Addr, bool
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	e := r.entries[k]
-	if e == nil || !e.ended() || e.err != nil || !time.Now().Before(e.expires) {
+	if e == nil || !e.isDone() || e.err != nil || !time.Now().Before(e.expires) {
 		return nil, false
 	}
 	return e.addrs, true
 }
 
-// Lookup returns the addresses of a host, sorted, at least one, by asking the
-// name servers of conf where they are not known. The slice is shared and must
-// not be changed. An error is an *Error, whose code is TimedOut when the
-// deadline of ctx passed, or the reason for which ctx was cancelled.
+// Lookup returns the sorted, non-empty addresses of a host, querying the name servers of conf on a cache miss. The
+// slice is shared and must not be modified. The error is an *Error, with code TimedOut if the deadline of ctx passed,
+// or the cause of ctx's cancellation.
 func (r *Resolver) Lookup(ctx context.Context, host string, conf *config.Resolver) ([]netip.Addr, error) {
-	name, ok := hostName(host)
+	name, ok := canonicalName(host)
 	if !ok {
 		return nil, &Error{Code: NotFound}
 	}
 	k := keyOf(name, conf)
-	e := r.enter(k, conf)
+	e := r.acquire(k, conf)
 	select {
 	case <-e.done:
 		return e.addrs, e.err
 	case <-ctx.Done():
 	}
-	why := context.Cause(ctx)
+	cause := context.Cause(ctx)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		why = &Error{Code: TimedOut, Cause: e.lookup.trouble()}
+		cause = &Error{Code: TimedOut, Cause: e.lookup.lastError()}
 	}
-	r.leave(k, e, why)
-	return nil, why
+	r.release(k, e, cause)
+	return nil, cause
 }
 
-func keyOf(name string, conf *config.Resolver) key {
-	return key{
+func keyOf(name string, conf *config.Resolver) cacheKey {
+	return cacheKey{
 		host: name, servers: strings.Join(conf.Servers, " "), valid: conf.Valid,
 		noIPv4: conf.NoIPv4, noIPv6: conf.NoIPv6, zone: conf.StatusZone,
 	}
 }
 
-// lookup returns a search by the name servers of conf.
-func (r *Resolver) lookup(conf *config.Resolver) *lookup {
+// newLookup returns a lookup that uses the name servers of conf.
+func (r *Resolver) newLookup(conf *config.Resolver) *lookup {
 	return &lookup{
-		servers: r.servers.inTurn(conf.Servers), types: addressTypes(conf), exchange: r.exchange,
-		known: &r.servers, counters: r.zones.get(conf.StatusZone),
+		servers: r.servers.queryOrder(conf.Servers), types: addressTypes(conf), exchange: r.exchange,
+		selector: &r.servers, counters: r.zones.get(conf.StatusZone),
 	}
 }
 
-// addressTypes are those of the families that are enabled.
+// addressTypes returns the record types of the enabled address families.
 func addressTypes(conf *config.Resolver) (types []uint16) {
 	if !conf.NoIPv4 {
 		types = append(types, dns.TypeA)
@@ -126,57 +124,55 @@ func addressTypes(conf *config.Resolver) (types []uint16) {
 	return types
 }
 
-// enter returns what is known of a name, or the look-up that runs for it,
-// which is begun if there is none.
-func (r *Resolver) enter(k key, conf *config.Resolver) *entry {
+// acquire returns the cached entry or in-flight lookup for a name, and starts a lookup if there is neither.
+func (r *Resolver) acquire(k cacheKey, conf *config.Resolver) *entry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	e := r.entries[k]
 	switch {
 	case e == nil:
-	case !e.ended():
+	case !e.isDone():
 		e.waiters++
 		return e
 	case time.Now().Before(e.expires):
 		return e
 	}
 	ctx, cancel := context.WithCancelCause(context.Background())
-	e = &entry{cancel: cancel, waiters: 1, done: make(chan struct{}), lookup: r.lookup(conf)}
+	e = &entry{cancel: cancel, waiters: 1, done: make(chan struct{}), lookup: r.newLookup(conf)}
 	if len(r.entries) >= maxEntries {
-		maps.DeleteFunc(r.entries, func(_ key, e *entry) bool { return e.ended() })
+		maps.DeleteFunc(r.entries, func(_ cacheKey, e *entry) bool { return e.isDone() })
 	}
 	r.entries[k] = e
 	go e.run(ctx, k)
 	return e
 }
 
-// run looks up and tells everyone who waits.
-func (e *entry) run(ctx context.Context, k key) {
+// run performs the lookup and wakes all waiters.
+func (e *entry) run(ctx context.Context, k cacheKey) {
 	defer e.cancel(nil)
 	got := e.lookup.run(ctx, k.host)
 	if got.err == nil && !got.partial && k.valid > 0 {
 		got.ttl = k.valid
 	}
-	// Somebody who has waited may find the answer expired, but waits no more.
+	// Current waiters use the answer even if it has already expired.
 	e.addrs, e.err, e.expires = got.addrs, got.err, time.Now().Add(got.ttl)
 	close(e.done)
 }
 
-// leave takes one who waits away; the last one ends the look-up, for the reason
-// that made it leave.
-func (r *Resolver) leave(k key, e *entry, why error) {
+// release removes a waiter. The last waiter cancels the lookup with the given cause.
+func (r *Resolver) release(k cacheKey, e *entry, cause error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if e.waiters--; e.waiters > 0 || e.ended() {
+	if e.waiters--; e.waiters > 0 || e.isDone() {
 		return
 	}
-	e.cancel(why)
-	if r.entries[k] == e { // nobody may join what is being given up
+	e.cancel(cause)
+	if r.entries[k] == e { // new callers must not join a canceled lookup
 		delete(r.entries, k)
 	}
 }
 
-func (e *entry) ended() bool {
+func (e *entry) isDone() bool {
 	select {
 	case <-e.done:
 		return true

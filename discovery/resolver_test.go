@@ -16,23 +16,23 @@ import (
 	"github.com/weir-lb/weir/discovery/dnstest"
 )
 
-// records makes n A records of a name.
-func records(name string, n int) (list []string) {
+// aRecords returns n A records for a name.
+func aRecords(name string, n int) (list []string) {
 	for i := range n {
 		list = append(list, fmt.Sprintf("%s 60 IN A 10.%d.%d.%d", name, i>>16&255, i>>8&255, i&255))
 	}
 	return list
 }
 
-// aliases makes a chain of n aliases that ends at 10.0.0.1.
-func aliases(n int) (list []string) {
+// cnameChain returns a chain of n CNAME records that ends at 10.0.0.1.
+func cnameChain(n int) (list []string) {
 	for i := range n {
 		list = append(list, fmt.Sprintf("c%d.example. 60 IN CNAME c%d.example.", i, i+1))
 	}
 	return append(list, fmt.Sprintf("c%d.example. 60 IN A 10.0.0.1", n))
 }
 
-func look(t *testing.T, r *discovery.Resolver, host string, conf *config.Resolver) string {
+func lookupString(t *testing.T, r *discovery.Resolver, host string, conf *config.Resolver) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -45,11 +45,11 @@ func look(t *testing.T, r *discovery.Resolver, host string, conf *config.Resolve
 
 func TestLookup(t *testing.T) {
 	t.Parallel()
-	type script map[string]dnstest.Reply // by type
+	type script map[string]dnstest.Response // by type
 	for _, c := range []struct {
 		name   string
 		script script
-		host   string // a.example unless written
+		host   string // a.example by default
 		conf   config.Resolver
 		want   string
 	}{
@@ -83,23 +83,23 @@ func TestLookup(t *testing.T) {
 		}, "", config.Resolver{}, "10.0.0.1"},
 		{"another id first", script{"A": {
 			Records: []string{"a.example. 60 IN A 10.0.0.1"},
-			Before:  &dnstest.Reply{WrongID: true, Records: []string{"a.example. 60 IN A 10.6.6.6"}},
+			Before:  &dnstest.Response{WrongID: true, Records: []string{"a.example. 60 IN A 10.6.6.6"}},
 		}}, "", config.Resolver{}, "10.0.0.1"},
 		{"another question first", script{"A": {
 			Records: []string{"a.example. 60 IN A 10.0.0.1"},
-			Before:  &dnstest.Reply{WrongQuestion: true, Records: []string{"a.example. 60 IN A 10.6.6.6"}},
+			Before:  &dnstest.Response{WrongQuestion: true, Records: []string{"a.example. 60 IN A 10.6.6.6"}},
 		}}, "", config.Resolver{}, "10.0.0.1"},
 		{"garbage first", script{"A": {
 			Records: []string{"a.example. 60 IN A 10.0.0.1"},
-			Before:  &dnstest.Reply{Raw: []byte("\x81\x80\x00\x01\xff\xff\x00\x00\x00\x00\xc0\x0c\xc0\x0c")},
+			Before:  &dnstest.Response{Raw: []byte("\x81\x80\x00\x01\xff\xff\x00\x00\x00\x00\xc0\x0c\xc0\x0c")},
 		}}, "", config.Resolver{}, "10.0.0.1"},
 		{"records of other names", script{"A": {Records: []string{
 			"b.example. 60 IN A 10.6.6.6", "a.example. 60 IN A 10.0.0.1",
 		}}}, "", config.Resolver{}, "10.0.0.1"},
 		{"cut short", script{"A": {Truncated: true, Records: []string{"a.example. 60 IN A 10.0.0.1"}}}, "", config.Resolver{}, "10.0.0.1"},
 		{"no EDNS", script{"A": {NoEDNS: true, Records: []string{"a.example. 60 IN A 10.0.0.1"}}}, "", config.Resolver{}, "10.0.0.1"},
-		{"aliases in one answer", script{"A": {Records: aliases(3)}}, "c0.example", config.Resolver{}, "10.0.0.1"},
-		{"too many aliases", script{"A": {Records: aliases(300)}}, "c0.example", config.Resolver{NoIPv6: true}, "3: Host not found"},
+		{"aliases in one answer", script{"A": {Records: cnameChain(3)}}, "c0.example", config.Resolver{}, "10.0.0.1"},
+		{"too many aliases", script{"A": {Records: cnameChain(300)}}, "c0.example", config.Resolver{NoIPv6: true}, "3: Host not found"},
 		{"circle of aliases", script{"A": {Records: []string{
 			"a.example. 60 IN CNAME b.example.", "b.example. 60 IN CNAME a.example.",
 		}}}, "", config.Resolver{NoIPv6: true}, "3: Host not found"},
@@ -111,42 +111,42 @@ func TestLookup(t *testing.T) {
 			if host == "" {
 				host = "a.example"
 			}
-			for qtype, reply := range c.script {
-				s.On(strings.TrimSuffix(strings.ToLower(host), "."), qtype, reply)
+			for qtype, response := range c.script {
+				s.On(strings.TrimSuffix(strings.ToLower(host), "."), qtype, response)
 			}
 			conf := c.conf
 			conf.Servers = []string{s.Addr}
-			if got := look(t, discovery.New(), host, &conf); got != c.want {
-				t.Errorf("got %s, want %s; asked: %q", got, c.want, s.Asked())
+			if got := lookupString(t, discovery.New(), host, &conf); got != c.want {
+				t.Errorf("got %s, want %s; asked: %q", got, c.want, s.Queries())
 			}
 		})
 	}
 }
 
-// A chain whose end the server leaves out is asked for.
-func TestAliasElsewhere(t *testing.T) {
+// If a response omits the end of a CNAME chain, the target is queried.
+func TestIncompleteCNAMEChain(t *testing.T) {
 	t.Parallel()
 	s := dnstest.Start(t)
-	s.On("a.example", "A", dnstest.Reply{Records: []string{"a.example. 60 IN CNAME b.example."}})
-	s.On("b.example", "A", dnstest.Reply{Records: []string{"b.example. 60 IN CNAME c.example."}})
-	s.On("c.example", "A", dnstest.Reply{Records: []string{"c.example. 60 IN A 10.0.0.1"}})
+	s.On("a.example", "A", dnstest.Response{Records: []string{"a.example. 60 IN CNAME b.example."}})
+	s.On("b.example", "A", dnstest.Response{Records: []string{"b.example. 60 IN CNAME c.example."}})
+	s.On("c.example", "A", dnstest.Response{Records: []string{"c.example. 60 IN A 10.0.0.1"}})
 	conf := &config.Resolver{Servers: []string{s.Addr}, NoIPv6: true}
-	if got := look(t, discovery.New(), "a.example", conf); got != "10.0.0.1" {
-		t.Errorf("got %s; asked %q", got, s.Asked())
+	if got := lookupString(t, discovery.New(), "a.example", conf); got != "10.0.0.1" {
+		t.Errorf("got %s; asked %q", got, s.Queries())
 	}
 }
 
-// A circle over several answers ends.
-func TestAliasesWithoutEnd(t *testing.T) {
+// A CNAME loop across several responses terminates.
+func TestCNAMELoop(t *testing.T) {
 	t.Parallel()
 	s := dnstest.Start(t)
-	s.On("a.example", "A", dnstest.Reply{Records: []string{"a.example. 60 IN CNAME b.example."}})
-	s.On("b.example", "A", dnstest.Reply{Records: []string{"b.example. 60 IN CNAME a.example."}})
+	s.On("a.example", "A", dnstest.Response{Records: []string{"a.example. 60 IN CNAME b.example."}})
+	s.On("b.example", "A", dnstest.Response{Records: []string{"b.example. 60 IN CNAME a.example."}})
 	conf := &config.Resolver{Servers: []string{s.Addr}, NoIPv6: true}
-	if got := look(t, discovery.New(), "a.example", conf); got != "2: Server failure" {
+	if got := lookupString(t, discovery.New(), "a.example", conf); got != "2: Server failure" {
 		t.Errorf("got %s", got)
 	}
-	if n := len(s.Asked()); n > 16 {
+	if n := len(s.Queries()); n > 16 {
 		t.Errorf("%d questions were asked", n)
 	}
 }
@@ -154,7 +154,7 @@ func TestAliasesWithoutEnd(t *testing.T) {
 func TestThousandsOfRecords(t *testing.T) {
 	t.Parallel()
 	s := dnstest.Start(t)
-	s.On("a.example", "A", dnstest.Reply{Truncated: true, Records: records("a.example.", 3000)})
+	s.On("a.example", "A", dnstest.Response{Truncated: true, Records: aRecords("a.example.", 3000)})
 	conf := &config.Resolver{Servers: []string{s.Addr}, NoIPv6: true}
 	addrs, err := discovery.New().Lookup(t.Context(), "a.example", conf)
 	if err != nil || len(addrs) != 1024 {
@@ -162,39 +162,39 @@ func TestThousandsOfRecords(t *testing.T) {
 	}
 }
 
-// The next name server is asked when one cannot answer.
-func TestNextServer(t *testing.T) {
+// The next name server is tried when one fails.
+func TestFailoverToNextServer(t *testing.T) {
 	t.Parallel()
 	nobody := loopback.Free(t).String()
 	bad, good := dnstest.Start(t), dnstest.Start(t)
-	bad.On("a.example", "A", dnstest.Reply{Rcode: dns.RcodeServerFailure})
-	good.On("a.example", "A", dnstest.Reply{Records: []string{"a.example. 0 IN A 10.0.0.1"}})
+	bad.On("a.example", "A", dnstest.Response{Rcode: dns.RcodeServerFailure})
+	good.On("a.example", "A", dnstest.Response{Records: []string{"a.example. 0 IN A 10.0.0.1"}})
 	r := discovery.New()
 	conf := &config.Resolver{Servers: []string{nobody, bad.Addr, good.Addr}, NoIPv6: true}
-	for range 3 { // each of them is the first one once
-		if got := look(t, r, "a.example", conf); got != "10.0.0.1" {
+	for range 3 { // so that each server is first once
+		if got := lookupString(t, r, "a.example", conf); got != "10.0.0.1" {
 			t.Fatalf("got %s", got)
 		}
 	}
-	if b, g := len(bad.Asked()), len(good.Asked()); b != 2 || g != 3 {
+	if b, g := len(bad.Queries()), len(good.Queries()); b != 2 || g != 3 {
 		t.Errorf("the failing server was asked %d times, the other one %d times", b, g)
 	}
 }
 
-// Many who ask for one name share one look-up.
-func TestShared(t *testing.T) {
+// Concurrent callers for one name share one lookup.
+func TestConcurrentLookupsAreShared(t *testing.T) {
 	t.Parallel()
 	s := dnstest.Start(t)
 	hold := make(chan struct{})
-	s.On("a.example", "A", dnstest.Reply{Hold: hold, Records: []string{"a.example. 0 IN A 10.0.0.1"}})
+	s.On("a.example", "A", dnstest.Response{Hold: hold, Records: []string{"a.example. 0 IN A 10.0.0.1"}})
 	conf := &config.Resolver{Servers: []string{s.Addr}, NoIPv6: true}
 	r := discovery.New()
 	got := make(chan string)
 	for range 20 {
-		go func() { got <- look(t, r, "a.example", conf) }()
+		go func() { got <- lookupString(t, r, "a.example", conf) }()
 	}
 	s.Wait(t, 1)
-	// One of them leaves early and disturbs nobody.
+	// One caller cancels early without affecting the others.
 	left := errors.New("left")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	gone := make(chan error)
@@ -217,7 +217,7 @@ func TestShared(t *testing.T) {
 func TestTimeout(t *testing.T) {
 	t.Parallel()
 	s := dnstest.Start(t)
-	s.On("a.example", "A", dnstest.Reply{Silent: true})
+	s.On("a.example", "A", dnstest.Response{Silent: true})
 	conf := &config.Resolver{Servers: []string{s.Addr}, NoIPv6: true}
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()

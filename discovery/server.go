@@ -6,43 +6,42 @@ import (
 	"time"
 )
 
-// silenceMemory is how long a name server that did not answer is asked last.
-const silenceMemory = 30 * time.Second
+// unresponsivePenalty is how long a name server that did not respond is queried last.
+const unresponsivePenalty = 30 * time.Second
 
-// servers decides which name server is asked first: they take turns, and those
-// that were silent lately come last.
-type servers struct {
-	mu     sync.Mutex
-	turn   int
-	silent map[string]time.Time // when, of those that have not answered since
+// serverSelector orders name servers round-robin, with recently unresponsive ones last.
+type serverSelector struct {
+	mu           sync.Mutex
+	next         int
+	unresponsive map[string]time.Time // time of the last failure; cleared by a response
 }
 
-// inTurn returns the servers of a list in the order in which to ask them.
-func (s *servers) inTurn(list []string) []string {
+// queryOrder returns the servers in the order in which to query them.
+func (s *serverSelector) queryOrder(list []string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	first := s.turn % len(list)
-	s.turn++
+	first := s.next % len(list)
+	s.next++
 	order := slices.Concat(list[first:], list[:first])
 	slices.SortStableFunc(order, func(a, b string) int { return s.rank(a) - s.rank(b) })
 	return order
 }
 
-// rank is 1 for a server that was silent lately; the lock is held.
-func (s *servers) rank(server string) int {
-	if at, silent := s.silent[server]; silent && time.Since(at) < silenceMemory {
+// rank returns 1 for a recently unresponsive server, and otherwise 0. s.mu must be held.
+func (s *serverSelector) rank(server string) int {
+	if at, ok := s.unresponsive[server]; ok && time.Since(at) < unresponsivePenalty {
 		return 1
 	}
 	return 0
 }
 
-// heard notes whether a server answered, whatever it said.
-func (s *servers) heard(server string, answered bool) {
+// recordResult records whether a server responded, with any response code.
+func (s *serverSelector) recordResult(server string, responded bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if answered {
-		delete(s.silent, server)
+	if responded {
+		delete(s.unresponsive, server)
 	} else {
-		s.silent[server] = time.Now()
+		s.unresponsive[server] = time.Now()
 	}
 }

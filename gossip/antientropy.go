@@ -8,70 +8,70 @@ import (
 )
 
 const (
-	gather    = 30 * time.Millisecond  // changes are gathered for so long before neighbours are told by stream
-	grace     = 100 * time.Millisecond // a hash that differs may be ahead of packets on their way
-	askAgain  = 500 * time.Millisecond // what one member was asked for, others are not asked for meanwhile
-	meetAgain = time.Second
-	housework = 500 * time.Millisecond
-	deaf      = 4 * time.Second // without a hash, packets are taken to be lost
-	doubt     = 2 * time.Second // without agreement, a comparison by stream is made even if no hash comes
+	pushDelay             = 30 * time.Millisecond  // batches changes before they are pushed to neighbors by stream
+	mismatchGrace         = 100 * time.Millisecond // a differing hash may just be ahead of packets in flight
+	pullDedupWindow       = 500 * time.Millisecond // a version requested from one member is not requested from others
+	minMemberSyncInterval = time.Second
+	maintenanceInterval   = 500 * time.Millisecond
+	packetLossTimeout     = 4 * time.Second // with no ping ack for this long, assume that packets are lost
+	forceSyncAfter        = 2 * time.Second // if not in sync for this long, sync by stream even without a hash
 )
 
-// asked is what a member has been asked for.
-type asked struct {
+// pendingPull is a version that has been requested from a member.
+type pendingPull struct {
 	version
 	until time.Time
 }
 
-// vector tells who is alive and how far their states go.
-func (g *Gossip) vector() map[nodeID]version { return g.table.vector(g.members.runs()) }
+// vector returns the version vector of the live members.
+func (g *Gossip) vector() map[nodeID]version { return g.table.vector(g.members.aliveBoots()) }
 
-// ackPayload is what this node says of itself.
+// ackPayload returns this node's status for a ping ack.
 func (g *Gossip) ackPayload() ackPayload {
-	return ackPayload{boot: g.o.Meta.Boot, hash: hashOf(g.vector()), applied: g.applied.Load(), load: uint16(g.load.Load())}
+	return ackPayload{boot: g.o.Meta.Boot, hash: hashVector(g.vector()), applied: g.applied.Load(), load: uint16(g.load.Load())}
 }
 
-// heard compares with what a member's acknowledgement says, and asks it where they differ.
-func (g *Gossip) heard(id nodeID, d ackPayload) {
-	g.pinged.Store(time.Now().UnixNano())
-	g.members.change(id, func(m *Member) {
+// onAck handles a member's ping ack, and starts anti-entropy if the hashes differ.
+func (g *Gossip) onAck(id nodeID, d ackPayload) {
+	g.lastAck.Store(time.Now().UnixNano())
+	g.members.update(id, func(m *Member) {
 		if m.Boot == d.boot {
 			m.Load, m.Applied = d.load, max(m.Applied, d.applied)
 		}
 	})
-	if hashOf(g.vector()) == d.hash {
-		g.agree()
+	if hashVector(g.vector()) == d.hash {
+		g.markInSync()
 		return
 	}
-	time.AfterFunc(grace, func() {
+	time.AfterFunc(mismatchGrace, func() {
 		switch {
 		case g.ctx.Err() != nil:
-		case hashOf(g.vector()) == d.hash:
-			g.agree()
+		case hashVector(g.vector()) == d.hash:
+			g.markInSync()
 		default:
-			g.compare(id)
+			g.syncWith(id)
 		}
 	})
 }
 
-// compare asks a member by stream for what this node lacks, and gives what the other does.
-func (g *Gossip) compare(id nodeID) {
-	if g.o.Stream == nil || !g.members.alive(id) {
+// syncWith starts an anti-entropy exchange with a member.
+func (g *Gossip) syncWith(id nodeID) {
+	if g.o.Stream == nil || !g.members.isAlive(id) {
 		return
 	}
-	g.sender(id).compare()
+	g.senderFor(id).requestSync()
 }
 
-// push tells neighbours of changes that are too many for packets, until Close.
-func (g *Gossip) push() {
+// pushLoop notifies neighbors by stream of changes that are too many for packets, until Close.
+func (g *Gossip) pushLoop() {
 	for {
 		select {
-		case <-g.bulk:
+		case <-g.wakePush:
 		case <-g.ctx.Done():
 			return
 		}
 		select {
-		case <-time.After(gather):
+		case <-time.After(pushDelay):
 		case <-g.ctx.Done():
 			return
 		}
@@ -80,18 +80,18 @@ func (g *Gossip) push() {
 		}
 		others := g.members.others()
 		vector := g.vector()
-		if len(others) < meshLimit { // everyone tells everyone of its own
+		if len(others) < meshLimit { // full mesh: each node pushes only its own records
 			vector = map[nodeID]version{g.self: vector[g.self]}
 		}
-		for _, id := range neighbours(g.self, others) {
-			g.sender(id).tell(vector)
+		for _, id := range neighbors(g.self, others) {
+			g.senderFor(id).pushVector(vector)
 		}
 	}
 }
 
-// keep does what has to be done now and then, until Close.
-func (g *Gossip) keep() {
-	ticker := time.NewTicker(housework)
+// maintenanceLoop runs periodic tasks until Close.
+func (g *Gossip) maintenanceLoop() {
+	ticker := time.NewTicker(maintenanceInterval)
 	defer ticker.Stop()
 	var applied uint64
 	for {
@@ -102,22 +102,22 @@ func (g *Gossip) keep() {
 		}
 		if now := g.applied.Load(); now != applied {
 			applied = now
-			g.say(entry{slot: slot{kind: kindApplied}, value: binary.AppendUvarint(nil, applied)})
+			g.publishEntry(entry{slot: slot{kind: kindApplied}, value: binary.AppendUvarint(nil, applied)})
 		}
 		now := time.Now()
-		g.table.sweep(now)
-		g.tendSenders(now)
-		g.received.keep(func(id nodeID) bool { _, known := g.members.find(id); return known })
-		if others := g.members.others(); len(others) > 0 && now.UnixNano()-g.agreed.Load() > int64(doubt) {
-			g.compare(others[rand.IntN(len(others))])
+		g.table.pruneTombstones(now)
+		g.maintainSenders(now)
+		g.received.retain(func(id nodeID) bool { _, known := g.members.find(id); return known })
+		if others := g.members.others(); len(others) > 0 && now.UnixNano()-g.lastInSync.Load() > int64(forceSyncAfter) {
+			g.syncWith(others[rand.IntN(len(others))])
 		}
 	}
 }
 
-// onVector answers a vector: deltas of what the other lacks, and a want of what this node does.
+// onVector responds to a version vector with deltas for what the sender lacks, and a pull for what this node lacks.
 func (g *Gossip) onVector(t *stream, complete bool, theirs map[nodeID]version) {
 	ours := g.vector()
-	wants, gives := map[nodeID]version{}, map[nodeID]version{}
+	wants, toSend := map[nodeID]version{}, map[nodeID]version{}
 	behind, differ := false, false
 	for id, m := range theirs {
 		o, alive := ours[id]
@@ -126,11 +126,11 @@ func (g *Gossip) onVector(t *stream, complete bool, theirs map[nodeID]version) {
 			differ = true
 		case id != g.self && o.before(m):
 			behind = true
-			if g.mayAsk(id, m) {
+			if g.shouldPull(id, m) {
 				wants[id] = o
 			}
 		case m.before(o):
-			gives[id] = m
+			toSend[id] = m
 		}
 	}
 	if complete {
@@ -141,56 +141,57 @@ func (g *Gossip) onVector(t *stream, complete bool, theirs map[nodeID]version) {
 		}
 		switch {
 		case differ:
-			g.meet(t.other.id)
+			g.syncMembers(t.remote.id)
 		case !behind:
-			g.agree()
+			g.markInSync()
 		}
 	}
-	t.give(gives)
+	t.sendDeltas(toSend)
 	if complete || len(wants) > 0 {
 		t.send(vectorFrame(framePull, complete, wants))
 	}
 }
 
-// meet compares the lists of members with one that sees others alive than this node does. memberlist by itself would
-// take half a minute or more to make up for lost packets.
-func (g *Gossip) meet(id nodeID) {
+// syncMembers exchanges member lists with a member whose view of the live nodes differs. On its own, memberlist would
+// take half a minute or more to recover from lost packets.
+func (g *Gossip) syncMembers(id nodeID) {
 	m, known := g.members.find(id)
-	if !known || time.Now().UnixNano()-g.met.Load() < int64(meetAgain) {
+	if !known || time.Now().UnixNano()-g.lastMemberSync.Load() < int64(minMemberSyncInterval) {
 		return
 	}
-	g.met.Store(time.Now().UnixNano())
-	go func() { // Close does not wait for it: it takes up to TCPTimeout where nobody answers
-		// An error is told by memberlist's log, and the next hash that differs leads here again.
+	g.lastMemberSync.Store(time.Now().UnixNano())
+	go func() { // Close does not wait: this takes up to TCPTimeout if the member is down
+		// memberlist logs the error, and the next hash mismatch retries.
 		_, _ = g.list.Join([]string{m.Addr})
 	}()
 }
 
-// mayAsk reports whether to ask for a ledger up to a mark, because nobody else has been asked just now.
-func (g *Gossip) mayAsk(id nodeID, m version) bool {
+// shouldPull reports whether to request node id's records up to version m. It returns false if they were just requested
+// from another member.
+func (g *Gossip) shouldPull(id nodeID, m version) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := time.Now()
-	if a := g.asked[id]; !a.before(m) && now.Before(a.until) {
+	if a := g.pendingPulls[id]; !a.before(m) && now.Before(a.until) {
 		return false
 	}
-	maps.DeleteFunc(g.asked, func(_ nodeID, a asked) bool { return now.After(a.until) })
-	g.asked[id] = asked{m, now.Add(askAgain)}
+	maps.DeleteFunc(g.pendingPulls, func(_ nodeID, a pendingPull) bool { return now.After(a.until) })
+	g.pendingPulls[id] = pendingPull{m, now.Add(pullDedupWindow)}
 	return true
 }
 
-// onPull answers a want. The last one of a comparison lists what the other still lacks, which is nothing where both
-// agreed.
+// onPull sends the requested deltas. The pull that ends a full sync lists what the sender still lacks; if it is empty,
+// both nodes are in sync.
 func (g *Gossip) onPull(t *stream, complete bool, wants map[nodeID]version) {
-	t.give(wants)
+	t.sendDeltas(wants)
 	if complete && len(wants) == 0 {
-		g.agree()
+		g.markInSync()
 	}
 }
 
-// onDelta takes in a delta.
+// onDelta merges a delta. In a large cluster, new records are pushed on to the neighbors.
 func (g *Gossip) onDelta(d delta) {
-	if out := g.merge(d); out.fresh.urgent() && len(g.members.others()) >= meshLimit {
-		signal(g.bulk)
+	if out := g.merge(d); out.added.isUrgent() && len(g.members.others()) >= meshLimit {
+		signal(g.wakePush)
 	}
 }

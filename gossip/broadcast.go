@@ -9,20 +9,20 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// fanout is to how many members of a large cluster a new record is sent at once. Each of them passes it on likewise.
-// Up to meshLimit nodes the writer tells everyone.
+// fanout is the number of members that get a new record immediately in a large cluster. Each forwards it in the same
+// way. Up to meshLimit nodes, the writer sends to all members.
 const fanout = 4
 
-// Publish tells all other nodes what this one saw of a peer. Node, Boot and Seq are filled in. It does not wait.
-func (g *Gossip) Publish(r Report) { g.say(r.entry()) }
+// Publish broadcasts this node's health report on a peer. It fills in Node, Boot and Seq, and does not block.
+func (g *Gossip) Publish(r Report) { g.publishEntry(r.entry()) }
 
-// Put tells all other nodes something of a kind from KindOwn on, which stands until it is replaced: no value takes it
-// back. It does not wait. A value longer than ValueLimit is a mistake of the caller and refused.
+// Put publishes a record, which stays until it is replaced; an empty value deletes it. Put does not block. It returns
+// an error if kind is below KindCustom or value is longer than MaxValueSize.
 func (g *Gossip) Put(kind uint8, key uint64, value []byte) error {
-	if kind < KindOwn || len(value) > ValueLimit {
+	if kind < KindCustom || len(value) > MaxValueSize {
 		return fmt.Errorf("gossip: kind %d with %d bytes cannot be told", kind, len(value))
 	}
-	g.say(entry{slot: slot{kind, key}, value: value})
+	g.publishEntry(entry{slot: slot{kind, key}, value: value})
 	return nil
 }
 
@@ -36,140 +36,139 @@ func (g *Gossip) Get(node string, kind uint8, key uint64) []byte {
 	return g.table.get(id, slot{kind, key})
 }
 
-func (g *Gossip) say(e entry) {
-	b, news, full := g.table.say(e)
+func (g *Gossip) publishEntry(e entry) {
+	b, changed, full := g.table.publish(e)
 	if full {
-		g.count(batch{writer: g.self}, outcome{full: 1})
+		g.reportOverflow(batch{writer: g.self}, mergeResult{dropped: 1})
 	}
-	if !news || len(g.members.others()) == 0 { // a node that joins asks for all
+	if !changed || len(g.members.others()) == 0 { // a joining node pulls all records
 		return
 	}
 	now := time.Now()
 	byPacket := g.broadcasts.add(b, now, true)
 	if byPacket {
-		signal(g.hot)
+		signal(g.wakeBroadcast)
 	}
-	if !byPacket || now.UnixNano()-g.pinged.Load() > int64(deaf) {
-		signal(g.bulk)
+	if !byPacket || now.UnixNano()-g.lastAck.Load() > int64(packetLossTimeout) {
+		signal(g.wakePush)
 	}
 }
 
-// receive takes in packets, until Close.
-func (g *Gossip) receive() {
+// receiveLoop handles incoming packets until Close.
+func (g *Gossip) receiveLoop() {
 	for {
 		select {
 		case packet := <-g.inbox:
-			g.packet(packet)
+			g.handlePacket(packet)
 		case <-g.ctx.Done():
 			return
 		}
 	}
 }
 
-// packet takes in one.
-func (g *Gossip) packet(packet []byte) {
+func (g *Gossip) handlePacket(packet []byte) {
 	b, err := decodeBatch(packet)
 	if err != nil {
-		g.logger.refuse(&g.counts.malformed, "a member", "a malformed packet")
+		g.logger.reject(&g.counts.malformed, "a member", "a malformed packet")
 		return
 	}
 	out := g.merge(delta{batch: b})
-	if out.replay > 0 {
-		g.counts.replayed.Add(uint64(out.replay))
-		g.logger.tell("warn", "replay"+b.writer.String(), fmt.Sprintf(
+	if out.replayed > 0 {
+		g.counts.replayed.Add(uint64(out.replayed))
+		g.logger.logLimited("warn", "replay"+b.writer.String(), fmt.Sprintf(
 			"gossip: old packets of node %s come again, of its run %d; they change nothing", b.writer, b.boot))
 	}
-	g.passOn(out.fresh)
+	g.rebroadcast(out.added)
 }
 
-// passOn lets others hear what this node heard in a packet: in a large cluster at once, in a small one, where the writer
-// has told everyone, on packets that go out anyway.
-func (g *Gossip) passOn(b batch) {
+// rebroadcast forwards records received in a packet. In a large cluster it sends them immediately. In a small one the
+// writer has already sent them to all members, so they are only piggybacked.
+func (g *Gossip) rebroadcast(b batch) {
 	large := len(g.members.others()) >= meshLimit
 	switch {
 	case len(b.entries) == 0:
 	case !g.broadcasts.add(b, time.Now(), large):
 		if large {
-			signal(g.bulk)
+			signal(g.wakePush)
 		}
 	case large:
-		signal(g.hot)
+		signal(g.wakeBroadcast)
 	}
 }
 
-// merge takes in what a node has said, whichever way it came, and makes use of what is new.
-func (g *Gossip) merge(d delta) outcome {
-	if d.writer == g.self || !g.members.alive(d.writer) {
-		g.notOurs(d.batch)
-		return outcome{}
+// merge applies records from a packet or a stream, and delivers the new ones.
+func (g *Gossip) merge(d delta) mergeResult {
+	if d.writer == g.self || !g.members.isAlive(d.writer) {
+		g.rejectBatch(d.batch)
+		return mergeResult{}
 	}
 	out := g.table.apply(d)
-	g.count(d.batch, out)
-	g.take(out.fresh)
+	g.reportOverflow(d.batch, out)
+	g.deliverRecords(out.added)
 	return out
 }
 
-// notOurs tells of records whose writer is no member, or this node itself, whose words others pass on: one that it has
-// not said is forged, or two nodes have one data folder.
-func (g *Gossip) notOurs(b batch) {
+// rejectBatch counts records whose writer is not a live member. Echoes of this node's own records are ignored, but one
+// that it never published is logged: it is forged, or two nodes share a data directory.
+func (g *Gossip) rejectBatch(b batch) {
 	if b.writer == g.self {
-		said := version{g.o.Meta.Boot, g.table.said()}
-		if !slices.ContainsFunc(b.entries, func(e entry) bool { return said.before(version{b.boot, e.seq}) }) {
+		own := version{g.o.Meta.Boot, g.table.localSeq()}
+		if !slices.ContainsFunc(b.entries, func(e entry) bool { return own.before(version{b.boot, e.seq}) }) {
 			return
 		}
-		g.logger.tell("error", "twin", fmt.Sprintf(
+		g.logger.logLimited("error", "twin", fmt.Sprintf(
 			"gossip: someone else speaks as this node, in run %d, while this is run %d: is there a copy of the data folder?", b.boot, g.o.Meta.Boot))
 	}
 	g.counts.unknown.Add(1)
 }
 
-// count notes what the state had no room for.
-func (g *Gossip) count(b batch, out outcome) {
-	if out.full > 0 {
-		g.counts.full.Add(uint64(out.full))
-		g.logger.tell("warn", "full"+b.writer.String(), fmt.Sprintf("gossip: node %s says more than can be kept; the rest is left out", b.writer))
+// reportOverflow counts and logs records that did not fit in the writer's state.
+func (g *Gossip) reportOverflow(b batch, out mergeResult) {
+	if out.dropped > 0 {
+		g.counts.full.Add(uint64(out.dropped))
+		g.logger.logLimited("warn", "full"+b.writer.String(), fmt.Sprintf("gossip: node %s says more than can be kept; the rest is left out", b.writer))
 	}
 }
 
-// take makes use of new records.
-func (g *Gossip) take(b batch) {
+// deliverRecords updates the writer's applied index and queues new records for the callbacks.
+func (g *Gossip) deliverRecords(b batch) {
 	for _, e := range b.entries {
 		if e.kind != kindApplied {
 			continue
 		}
 		r := reader{rest: e.value}
-		if applied := r.uvarint(); !r.bad {
-			g.members.change(b.writer, func(m *Member) { m.Applied = max(m.Applied, applied) })
-			g.out.members()
+		if applied := r.uvarint(); !r.failed {
+			g.members.update(b.writer, func(m *Member) { m.Applied = max(m.Applied, applied) })
+			g.dispatcher.queueMembers()
 		}
 	}
-	g.out.news(b)
+	g.dispatcher.queueRecords(b)
 }
 
-// spread sends new records at once, until Close.
-func (g *Gossip) spread() {
+// broadcastLoop sends new records immediately, until Close.
+func (g *Gossip) broadcastLoop() {
 	for {
 		select {
-		case <-g.hot:
+		case <-g.wakeBroadcast:
 		case <-g.ctx.Done():
 			return
 		}
-		messages := packets(joined(g.broadcasts.takeHot()))
-		for _, id := range g.targets() {
+		messages := encodePackets(coalesce(g.broadcasts.popImmediate()))
+		for _, id := range g.broadcastTargets() {
 			m, known := g.members.find(id)
 			if !known {
 				continue
 			}
 			for _, message := range messages {
-				// An error is like a lost packet: others bring the news.
+				// Treat an error like a lost packet: other members will deliver the records.
 				_ = g.list.SendToAddress(memberlist.Address{Addr: m.Addr, Name: m.ID}, message)
 			}
 		}
 	}
 }
 
-// targets are the members that are told first.
-func (g *Gossip) targets() []nodeID {
+// broadcastTargets returns the members that get a new record directly.
+func (g *Gossip) broadcastTargets() []nodeID {
 	others := g.members.others()
 	if len(others) < meshLimit {
 		return others

@@ -9,102 +9,102 @@ import (
 )
 
 const (
-	packetLimit  = 1150 // of one packet's message; what is longer could be cut on its way
-	burst        = 32   // how many records may go by packets
-	burstWindow  = 200 * time.Millisecond
-	sendsPerNews = 4 // how often a record rides on other packets, times the digits of the number of nodes
+	maxPacketSize  = 1150 // payload bytes; a longer packet could be fragmented
+	maxBurst       = 32   // records sent by packet per burstWindow
+	burstWindow    = 200 * time.Millisecond
+	retransmitMult = 4 // a record is piggybacked retransmitMult * ceil(log10(nodes+1)) times
 )
 
-// broadcast is a record on its way to others in packets.
+// broadcast is a record queued for piggybacking.
 type broadcast struct {
 	writer nodeID
 	boot   uint64
 	entry
-	sent int // how often it rode along
+	transmits int // how often it has been piggybacked
 }
 
-// broadcastQueue holds the records that go by packets, the newest of each slot of a writer. Its size is bounded by the
-// budget: burst records in a window, the others go by streams. It may be used by many goroutines.
+// broadcastQueue holds the records to be sent in packets, keeping the newest for each writer and slot. It accepts
+// maxBurst records per window, which bounds its size; the rest go by stream. It is safe for concurrent use.
 //
-// It packs many records into a packet. memberlist.TransmitLimitedQueue, with one message for each, takes four times the
-// processor time for 1,000 reports at once among 50 nodes.
+// It packs many records into one message. memberlist.TransmitLimitedQueue, with one message per record, takes four
+// times the CPU time for a burst of 1,000 reports among 50 nodes.
 type broadcastQueue struct {
-	mu      sync.Mutex
-	waiting []*broadcast
-	hot     []batch // that have not been sent at all
-	since   time.Time
-	spent   int
-	nodes   int // in the cluster
+	mu          sync.Mutex
+	queued      []*broadcast
+	immediate   []batch // not sent yet
+	windowStart time.Time
+	windowCount int
+	nodes       int // cluster size
 }
 
-// add takes the records of a batch, or refuses all of it when there have been too many lately. Hot ones are sent at
-// once, the others only ride along.
-func (q *broadcastQueue) add(b batch, now time.Time, hot bool) bool {
+// add queues the records of a batch, or rejects the whole batch if the burst limit is exceeded. With immediate they are
+// sent at once; otherwise they are only piggybacked.
+func (q *broadcastQueue) add(b batch, now time.Time, immediate bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if now.Sub(q.since) > burstWindow {
-		q.since, q.spent = now, 0
+	if now.Sub(q.windowStart) > burstWindow {
+		q.windowStart, q.windowCount = now, 0
 	}
-	if urgent := b.urgent(); urgent && q.spent+len(b.entries) > burst {
-		q.spent = burst
+	if urgent := b.isUrgent(); urgent && q.windowCount+len(b.entries) > maxBurst {
+		q.windowCount = maxBurst
 		return false
 	} else if urgent {
-		q.spent += len(b.entries)
+		q.windowCount += len(b.entries)
 	} else {
-		hot = false
+		immediate = false
 	}
 	for _, e := range b.entries {
-		q.waiting = slices.DeleteFunc(q.waiting, func(r *broadcast) bool { return r.writer == b.writer && r.slot == e.slot })
-		q.waiting = append(q.waiting, &broadcast{writer: b.writer, boot: b.boot, entry: e})
+		q.queued = slices.DeleteFunc(q.queued, func(r *broadcast) bool { return r.writer == b.writer && r.slot == e.slot })
+		q.queued = append(q.queued, &broadcast{writer: b.writer, boot: b.boot, entry: e})
 	}
-	if hot {
-		q.hot = append(q.hot, b)
+	if immediate {
+		q.immediate = append(q.immediate, b)
 	}
 	return true
 }
 
-// urgent reports whether somebody waits for what a batch says. How far the log is followed all nodes say at once, after each
-// change. That only rides along: among 50 nodes it would else be nearly all that is sent.
-func (b batch) urgent() bool {
+// isUrgent reports whether a batch contains anything but applied indexes. All nodes publish those after every change,
+// so they are only piggybacked; among 50 nodes they would otherwise be nearly all of the traffic.
+func (b batch) isUrgent() bool {
 	return slices.ContainsFunc(b.entries, func(e entry) bool { return e.kind != kindApplied })
 }
 
-// takeHot returns what has been added since the last time.
-func (q *broadcastQueue) takeHot() []batch {
+// popImmediate removes and returns the batches that are to be sent at once.
+func (q *broadcastQueue) popImmediate() []batch {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	hot := q.hot
-	q.hot = nil
-	return hot
+	immediate := q.immediate
+	q.immediate = nil
+	return immediate
 }
 
-// setNodes tells how many nodes there are. Alone, there is nobody to tell anything.
+// setNodes sets the cluster size. If this node is alone, the queue is cleared.
 func (q *broadcastQueue) setNodes(n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.nodes = n
 	if n <= 1 {
-		q.waiting, q.hot = nil, nil
+		q.queued, q.immediate = nil, nil
 	}
 }
 
-// ride returns messages to add to a packet that goes out anyway: none longer than limit, and with overhead for each not
-// more than limit together. What was told least comes first.
-func (q *broadcastQueue) ride(overhead, limit int) (messages [][]byte) {
+// piggyback returns messages to append to an outgoing packet. Their total size, including overhead for each, is at most
+// limit. The least transmitted records come first.
+func (q *broadcastQueue) piggyback(overhead, limit int) (messages [][]byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.waiting) == 0 {
+	if len(q.queued) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(q.waiting, func(a, b *broadcast) int { return cmp.Compare(a.sent, b.sent) })
-	free := min(limit, packetLimit)
+	slices.SortStableFunc(q.queued, func(a, b *broadcast) int { return cmp.Compare(a.transmits, b.transmits) })
+	free := min(limit, maxPacketSize)
 	batches := map[nodeID]*batch{}
 	var order []nodeID
-	for _, r := range q.waiting {
+	for _, r := range q.queued {
 		need := entrySize(r.entry)
 		b := batches[r.writer]
 		if b == nil || b.boot != r.boot {
-			need += overhead + packetHead
+			need += overhead + packetHeaderSize
 		}
 		if need > free || b != nil && b.boot != r.boot {
 			continue
@@ -115,24 +115,24 @@ func (q *broadcastQueue) ride(overhead, limit int) (messages [][]byte) {
 		}
 		free -= need
 		b.entries = append(b.entries, r.entry)
-		r.sent++
+		r.transmits++
 	}
-	most := sendsPerNews * int(math.Ceil(math.Log10(float64(q.nodes+1))))
-	q.waiting = slices.DeleteFunc(q.waiting, func(r *broadcast) bool { return r.sent >= most })
+	maxTransmits := retransmitMult * int(math.Ceil(math.Log10(float64(q.nodes+1))))
+	q.queued = slices.DeleteFunc(q.queued, func(r *broadcast) bool { return r.transmits >= maxTransmits })
 	for _, id := range order {
 		messages = append(messages, batches[id].encode())
 	}
 	return messages
 }
 
-// packets packs batches into as few messages as fit: one writer in each.
-func packets(batches []batch) (messages [][]byte) {
+// encodePackets packs batches into as few messages as possible, with one writer per message.
+func encodePackets(batches []batch) (messages [][]byte) {
 	for _, b := range batches {
-		size, from := packetHead, 0
+		size, from := packetHeaderSize, 0
 		for i, e := range b.entries {
-			if size += entrySize(e); size > packetLimit {
+			if size += entrySize(e); size > maxPacketSize {
 				messages = append(messages, batch{b.writer, b.boot, b.entries[from:i]}.encode())
-				size, from = packetHead+entrySize(e), i
+				size, from = packetHeaderSize+entrySize(e), i
 			}
 		}
 		messages = append(messages, batch{b.writer, b.boot, b.entries[from:]}.encode())
@@ -140,8 +140,8 @@ func packets(batches []batch) (messages [][]byte) {
 	return messages
 }
 
-// joined puts batches of one writer and run together, in order, so that they take fewer packets.
-func joined(batches []batch) (out []batch) {
+// coalesce merges adjacent batches of the same writer and run, so that they need fewer packets.
+func coalesce(batches []batch) (out []batch) {
 	for _, b := range batches {
 		last := len(out) - 1
 		if last >= 0 && out[last].writer == b.writer && out[last].boot == b.boot {

@@ -5,32 +5,33 @@ import (
 	"time"
 )
 
-// Count is how many requests of one key a node has let in since it told the last time. The key stands for a value: package zone makes it.
+// Count is the number of requests that a node has admitted for one rate limit key since its last update. Package zone
+// derives Key from the key's value.
 type Count struct {
 	Key [16]byte
 	N   uint32
 }
 
 const (
-	messageCounts uint8 = 2
-	countsAtOnce        = (messageLimit - 256) / (16 + binary.MaxVarintLen32)
-	countsWaiting       = 256 << 10 // bytes; in a queue that is longer counts would come too late
-	countsLate          = 2 * time.Second
+	messageCounts       uint8 = 2
+	maxCountsPerMessage       = (maxMessageSize - 256) / (16 + binary.MaxVarintLen32)
+	maxCountQueueBytes        = 256 << 10 // with a longer queue, counts would arrive too late
+	countTTL                  = 2 * time.Second
 )
 
-// SendCounts tells members, given by their ids, what this node has let in by the limits of a zone. It comes once or, where
-// a member cannot be reached within two seconds or much waits for it, not at all.
+// SendCounts sends this node's rate limit counts for a zone to the members with the given IDs. Delivery is at most
+// once: counts are dropped if a member is unreachable for two seconds or its queue is too long.
 func (g *Gossip) SendCounts(to []string, zone string, list []Count) {
 	var messages []message
-	late, timestamp := time.Now().Add(countsLate), g.timestamp()
+	expires, timestamp := time.Now().Add(countTTL), g.timestamp()
 	for rest := list; len(rest) > 0; {
-		some := rest[:min(len(rest), countsAtOnce)]
-		rest = rest[len(some):]
-		messages = append(messages, message{kind: messageCounts, payload: encodeCounts(zone, some), late: late, timestamp: timestamp})
+		chunk := rest[:min(len(rest), maxCountsPerMessage)]
+		rest = rest[len(chunk):]
+		messages = append(messages, message{kind: messageCounts, payload: encodeCounts(zone, chunk), expires: expires, timestamp: timestamp})
 	}
 	for _, s := range g.sendersTo(to) {
-		s.queue.put(messages, countsWaiting)
-		s.need()
+		s.queue.enqueue(messages, maxCountQueueBytes)
+		s.ensureRunning()
 	}
 }
 
@@ -42,18 +43,18 @@ func encodeCounts(zone string, list []Count) []byte {
 	return b
 }
 
-// decodeCounts is the counterpart of encodeCounts.
+// decodeCounts parses the output of encodeCounts.
 func decodeCounts(b []byte) (zone string, list []Count, err error) {
 	r := reader{rest: b}
 	zone = r.text()
 	for r.more() {
 		var c Count
-		copy(c.Key[:], r.take(len(c.Key)))
+		copy(c.Key[:], r.next(len(c.Key)))
 		n := r.uvarint()
 		if c.N = uint32(n); uint64(c.N) != n {
 			return "", nil, errMalformed
 		}
 		list = append(list, c)
 	}
-	return zone, list, r.done()
+	return zone, list, r.finish()
 }

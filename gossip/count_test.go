@@ -11,14 +11,13 @@ import (
 	"time"
 )
 
-// TestSendCounts: counts come once, those that have become late and those for which there is no room not at all, and what
-// else is sent does not suffer.
+// Counts are delivered once. Those that expire or overflow the queue are dropped without affecting other messages.
 func TestSendCounts(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	var got []Count
-	a := startOn(t, 0, nil)
-	b := startOn(t, 1, func(o *Options) {
+	a := startNode(t, 0, nil)
+	b := startNode(t, 1, func(o *Options) {
 		o.OnCounts = func(zone string, list []Count, _ time.Duration) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -38,13 +37,13 @@ func TestSendCounts(t *testing.T) {
 	eventually(t, "counts come", func() bool { mu.Lock(); defer mu.Unlock(); return slices.Equal(got, want) })
 }
 
-// TestCountsAreAcknowledgedTogether: of many messages with counts few are answered, though before their sender runs out of room.
-func TestCountsAreAcknowledgedTogether(t *testing.T) {
+// Many count messages cause few acks, which still arrive before the sender's queue fills.
+func TestCountAcksAreBatched(t *testing.T) {
 	t.Parallel()
 	const messages = 200
 	var heard, answers atomic.Int64
-	a := startOn(t, 0, func(o *Options) { o.Stream = countingStream{o.Stream, &answers} })
-	b := startOn(t, 1, func(o *Options) { o.OnCounts = func(string, []Count, time.Duration) { heard.Add(1) } })
+	a := startNode(t, 0, func(o *Options) { o.Stream = countingStream{o.Stream, &answers} })
+	b := startNode(t, 1, func(o *Options) { o.OnCounts = func(string, []Count, time.Duration) { heard.Add(1) } })
 	if n, err := a.Join(t.Context(), []string{b.Addr()}); n != 1 || err != nil {
 		t.Fatal(n, err)
 	}
@@ -56,13 +55,13 @@ func TestCountsAreAcknowledgedTogether(t *testing.T) {
 	a.mu.Lock()
 	to := a.senders[a.members.others()[0]]
 	a.mu.Unlock()
-	eventually(t, "all is acknowledged", func() bool { return !to.queue.waits() })
+	eventually(t, "all is acknowledged", func() bool { return !to.queue.hasUnacked() })
 	if got := answers.Load(); got > messages/5 {
 		t.Errorf("%d messages are answered %d times", messages, got)
 	}
 }
 
-// countingStream counts how often something comes over connections that were dialed.
+// countingStream counts the reads on dialed connections.
 type countingStream struct {
 	StreamLayer
 	reads *atomic.Int64
@@ -83,26 +82,26 @@ func (c countingConn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-func TestLateCounts(t *testing.T) {
+func TestExpiredCountsAreDropped(t *testing.T) {
 	t.Parallel()
 	var q sendQueue
 	now := time.Now()
-	session, late, fresh := message{payload: []byte("s"), size: 1}, message{payload: []byte("late"), late: now.Add(-time.Second)}, message{payload: []byte("f"), late: now.Add(time.Hour)}
-	if !q.put([]message{session, late, fresh}, 6) || q.put([]message{fresh}, 6) || !q.put([]message{session}, queueLimit) {
+	session, late, fresh := message{payload: []byte("s"), numSessions: 1}, message{payload: []byte("late"), expires: now.Add(-time.Second)}, message{payload: []byte("f"), expires: now.Add(time.Hour)}
+	if !q.enqueue([]message{session, late, fresh}, 6) || q.enqueue([]message{fresh}, 6) || !q.enqueue([]message{session}, maxQueueBytes) {
 		t.Error("the room is not kept")
 	}
-	q.take()
+	q.nextFrames()
 	q.resume(0)
 	var left []uint64
 	for _, m := range q.messages {
 		left = append(left, m.seq)
 	}
-	if !slices.Equal(left, []uint64{1, 3, 4}) || q.bytes != 3 || q.held() != 2 {
+	if !slices.Equal(left, []uint64{1, 3, 4}) || q.bytes != 3 || q.pendingSessionsLocked() != 2 {
 		t.Errorf("messages %v wait, of %d bytes", left, q.bytes)
 	}
 }
 
-// FuzzCounts: no bytes from another node do harm, and what is accepted means the same when it is written anew.
+// FuzzCounts checks that decoding is safe on any input, and that accepted input round-trips.
 func FuzzCounts(f *testing.F) {
 	f.Add(encodeCounts("one", []Count{{[16]byte{1}, 1}, {[16]byte{2}, 1 << 31}}))
 	f.Add([]byte{})

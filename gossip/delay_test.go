@@ -37,10 +37,10 @@ func TestCountsCarryTheirDelay(t *testing.T) {
 			delays := make(chan time.Duration) // the receiver is paused until the test reads
 			s.change = func(o *Options) { o.OnCounts = func(_ string, _ []Count, delay time.Duration) { delays <- delay } }
 			s.nodes[1].Close()
-			if _, err := s.begin(1, 2).Join(t.Context(), []string{s.nodes[0].addr}); err != nil {
+			if _, err := s.startNode(1, 2).Join(t.Context(), []string{s.nodes[0].addr}); err != nil {
 				t.Fatal(err)
 			}
-			s.pause(time.Second)
+			s.sleep(time.Second)
 			send := func() { s.nodes[0].SendCounts([]string{idOf(1)}, "one", make([]Count, 1)) }
 			expect := func(what string, least, most time.Duration) {
 				t.Helper()
@@ -49,16 +49,16 @@ func TestCountsCarryTheirDelay(t *testing.T) {
 				}
 			}
 			send()
-			s.pause(time.Second)
+			s.sleep(time.Second)
 			send()
-			s.pause(3 * time.Second)
+			s.sleep(3 * time.Second)
 			expect("on time", 0, 0)
 			expect("behind a paused receiver", 2900*time.Millisecond, 3*time.Second)
-			s.net.cut(func(i int) int { return i })
+			s.net.partition(func(i int) int { return i })
 			send()
-			s.pause(600 * time.Millisecond)
-			s.net.cut(func(int) int { return 0 })
-			expect("after a partition", 500*time.Millisecond, countsLate)
+			s.sleep(600 * time.Millisecond)
+			s.net.partition(func(int) int { return 0 })
+			expect("after a partition", 500*time.Millisecond, countTTL)
 		})
 	})
 }

@@ -5,20 +5,20 @@ import (
 	"time"
 )
 
-// dispatcher gathers what the callbacks of Options are to be told. Of several changes of one thing only the last is
-// kept, so what waits is bounded by the tables, however slow a callback is.
+// dispatcher queues events for the callbacks in Options. It keeps only the latest change of each item, so the backlog
+// is bounded by the size of the tables, however slow a callback is.
 type dispatcher struct {
-	mu       sync.Mutex
-	wake     chan struct{}
-	list     bool // of members
-	fresh    bool
-	records  map[place]Record
-	sessions []sessionBatch
-	waiting  int // sessions
+	mu             sync.Mutex
+	wake           chan struct{}
+	membersChanged bool
+	inSync         bool
+	records        map[recordKey]Record
+	sessions       []sessionBatch
+	numSessions    int
 }
 
-// place is where a record stands.
-type place struct {
+// recordKey identifies a record across all nodes.
+type recordKey struct {
 	node string
 	slot
 }
@@ -28,21 +28,21 @@ type sessionBatch struct {
 	list []Session
 }
 
-const sessionsWaiting = 1 << 17 // for a callback; more make their sender wait
+const maxPendingSessions = 1 << 17 // beyond this, senders get backpressure
 
 func newDispatcher() *dispatcher {
 	return &dispatcher{wake: make(chan struct{}, 1)}
 }
 
-// change alters what waits, and wakes the one who delivers it.
-func (d *dispatcher) change(f func()) {
+// update runs f under the lock and wakes dispatchLoop.
+func (d *dispatcher) update(f func()) {
 	d.mu.Lock()
 	f()
 	d.mu.Unlock()
 	signal(d.wake)
 }
 
-// signal leaves word in a channel for one, if none is there.
+// signal does a non-blocking send on a channel of capacity one.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -50,41 +50,41 @@ func signal(c chan struct{}) {
 	}
 }
 
-// members has the list of members told.
-func (d *dispatcher) members() { d.change(func() { d.list = true }) }
+// queueMembers schedules a call of OnMembers.
+func (d *dispatcher) queueMembers() { d.update(func() { d.membersChanged = true }) }
 
-// agreed has the members that are alive told to be fresh.
-func (d *dispatcher) agreed() { d.change(func() { d.fresh = true }) }
+// queueInSync schedules a call of OnFresh.
+func (d *dispatcher) queueInSync() { d.update(func() { d.inSync = true }) }
 
-// news has new records told.
-func (d *dispatcher) news(b batch) {
+// queueRecords queues new records for OnReports and OnRecords.
+func (d *dispatcher) queueRecords(b batch) {
 	if len(b.entries) == 0 {
 		return
 	}
 	list := b.records()
-	d.change(func() {
+	d.update(func() {
 		if d.records == nil {
-			d.records = make(map[place]Record, len(list))
+			d.records = make(map[recordKey]Record, len(list))
 		}
 		for _, r := range list {
-			d.records[place{r.Node, slot{r.Kind, r.Key}}] = r
+			d.records[recordKey{r.Node, slot{r.Kind, r.Key}}] = r
 		}
 	})
 }
 
-// learned has sessions told. It reports false where too many wait.
-func (d *dispatcher) learned(zone string, list []Session) (room bool) {
-	d.change(func() {
-		if room = d.waiting < sessionsWaiting; room {
-			d.sessions, d.waiting = append(d.sessions, sessionBatch{zone, list}), d.waiting+len(list)
+// queueSessions queues sessions for OnSessions. It returns false if too many are pending.
+func (d *dispatcher) queueSessions(zone string, list []Session) (ok bool) {
+	d.update(func() {
+		if ok = d.numSessions < maxPendingSessions; ok {
+			d.sessions, d.numSessions = append(d.sessions, sessionBatch{zone, list}), d.numSessions+len(list)
 		}
 	})
-	return room
+	return ok
 }
 
-// deliver calls the callbacks, until Close.
-func (g *Gossip) deliver() {
-	d := g.out
+// dispatchLoop runs the callbacks until Close.
+func (g *Gossip) dispatchLoop() {
+	d := g.dispatcher
 	for {
 		select {
 		case <-d.wake:
@@ -92,14 +92,14 @@ func (g *Gossip) deliver() {
 			return
 		}
 		d.mu.Lock()
-		list, fresh, records, sessions := d.list, d.fresh, d.records, d.sessions
-		d.list, d.fresh, d.records, d.sessions, d.waiting = false, false, nil, nil, 0
+		list, inSync, records, sessions := d.membersChanged, d.inSync, d.records, d.sessions
+		d.membersChanged, d.inSync, d.records, d.sessions, d.numSessions = false, false, nil, nil, 0
 		d.mu.Unlock()
 		if list && g.o.OnMembers != nil {
 			g.o.OnMembers(g.members.all())
 		}
-		g.tellRecords(records)
-		if fresh && g.o.OnFresh != nil {
+		g.dispatchRecords(records)
+		if inSync && g.o.OnFresh != nil {
 			g.o.OnFresh(g.aliveIDs())
 		}
 		for _, s := range sessions {
@@ -110,27 +110,27 @@ func (g *Gossip) deliver() {
 	}
 }
 
-// tellRecords sorts records by who wants to know them.
-func (g *Gossip) tellRecords(records map[place]Record) {
+// dispatchRecords routes records to OnReports or OnRecords by kind.
+func (g *Gossip) dispatchRecords(records map[recordKey]Record) {
 	var reports []Report
-	var own []Record
+	var custom []Record
 	for at, r := range records {
 		switch {
 		case at.kind == kindReport:
 			if report, err := r.report(); err == nil {
 				reports = append(reports, report)
 			} else {
-				g.logger.refuse(&g.counts.malformed, r.Node, "a malformed report")
+				g.logger.reject(&g.counts.malformed, r.Node, "a malformed report")
 			}
-		case at.kind >= KindOwn:
-			own = append(own, r)
+		case at.kind >= KindCustom:
+			custom = append(custom, r)
 		}
 	}
 	if len(reports) > 0 && g.o.OnReports != nil {
 		g.o.OnReports(reports)
 	}
-	if len(own) > 0 && g.o.OnRecords != nil {
-		g.o.OnRecords(own)
+	if len(custom) > 0 && g.o.OnRecords != nil {
+		g.o.OnRecords(custom)
 	}
 }
 
@@ -142,8 +142,8 @@ func (g *Gossip) aliveIDs() []string {
 	return ids
 }
 
-// agree notes that all that is known elsewhere is known here.
-func (g *Gossip) agree() {
-	g.agreed.Store(time.Now().UnixNano())
-	g.out.agreed()
+// markInSync records that anti-entropy found no missing records.
+func (g *Gossip) markInSync() {
+	g.lastInSync.Store(time.Now().UnixNano())
+	g.dispatcher.queueInSync()
 }

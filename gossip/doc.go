@@ -1,25 +1,27 @@
-// Package gossip tells the nodes of a cluster of each other: who is there and alive, what each saw of the upstream
-// servers, and which sticky sessions it learned. Nothing here is agreed on: each node says what only it can say, and
-// everyone believes the newest word of each. What must not diverge belongs in package consensus.
+// Package gossip provides cluster membership and eventually consistent data: which nodes are alive, each node's health
+// reports on upstream servers, and learned sticky sessions. It uses no consensus. Each node publishes only its own
+// records, and the newest record wins. State that must not diverge belongs in package consensus.
 //
-// Membership and failure detection are those of SWIM, by github.com/hashicorp/memberlist, on one port, UDP and TCP,
-// encrypted with a ring of keys. What nodes say is kept in a table with the state of each (table.go): a record replaces an
-// older one of the same key, and the records of a node are numbered without gaps, so that "node A, run 3, up to 812" names
-// all that A said, and a version vector all that a table holds. Two ways lead to the same tables:
+// Membership and failure detection use SWIM (github.com/hashicorp/memberlist) on one UDP and TCP port, encrypted with a
+// keyring. Records are stored per node (table.go), and a record replaces an older one with the same key. A node numbers
+// its records without gaps, so "node A, run 3, up to 812" identifies everything that A has published, and a version
+// vector summarizes a whole table. Two mechanisms make the tables converge:
 //
-//   - broadcast: a new record goes out at once in a packet to some members, and rides on the packets of the failure
-//     detector a few more times (broadcast.go, broadcastqueue.go). Fast, but neither certain nor cheap for many.
-//   - anti-entropy: two members compare their version vectors by stream, and each sends what the other lacks
-//     (antientropy.go). They do when there is too much for packets, with their neighbours (graph.go), and when the hash of a vector that comes with each
-//     acknowledgement of a ping differs (ack.go). This is what brings the last word to the last node.
+//   - Broadcast: a new record is sent immediately by UDP to some members, and then piggybacked a few times on the
+//     failure detector's packets (broadcast.go, broadcastqueue.go). This is fast, but unreliable and costly in bulk.
+//   - Anti-entropy: two members compare version vectors over a stream, and each sends what the other lacks
+//     (antientropy.go). Neighbors (graph.go) do so when there are too many records for packets, and any two members
+//     when the vector hash in a ping ack differs (ack.go). This ensures that every record reaches every node.
 //
-// Both are there because memberlist's own broadcasts and push/pull, which they replace, were measured among 50 nodes: a
-// record took up to 24.6 s to the last of them, and 1,000 at once 6 to 46 s. They take 0.2 s and 1 s now.
+// They replace memberlist's own broadcasts and push/pull. With those, among 50 nodes, one record took up to 24.6 s to
+// reach the last node and a burst of 1,000 took 6 to 46 s. Now they take 0.2 s and 1 s.
 //
-// Learned sessions have no table here, since lb keeps one: they are sent to chosen members, acknowledged, and sent
-// again after a broken connection (sender.go, queue.go).
+// Learned sessions are stored by package lb, not here. They are sent to selected members, acknowledged, and resent
+// after a connection breaks (sender.go, queue.go).
 //
-// Members that are taken for dead are pinged until they respond, so that a partition ends when it heals (reconnect.go).
+// Dead members are pinged until they respond, so that the cluster reunites as soon as a network partition heals
+// (reconnect.go).
 //
-// Packets and streams of strangers are refused, counted (Stats) and told in one line of the log each (log.go).
+// Packets and streams from unauthenticated senders are rejected, counted in Stats and logged with rate limiting
+// (log.go).
 package gossip

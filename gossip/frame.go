@@ -6,78 +6,78 @@ import (
 	"io"
 )
 
-// The frames of a stream: four bytes of length, one of what it is, then the body. The side that dialed says hello and is
-// welcomed; after that either side sends what it has to say.
+// Frame types. A frame is a 4-byte length, a 1-byte type and the body. The dialer sends a hello and gets a welcome;
+// after that either side may send.
 const (
-	frameHello   = 1 // magic, id, boot
-	frameWelcome = 2 // id, boot, number of the last message that came
-	frameVector  = 3 // the version vector of the sender, or what has changed in it
-	framePull    = 4 // after which versions the sender lacks something
-	frameDelta   = 5 // what a node said after a version
-	frameMessage = 6 // number, kind, payload
-	frameAck     = 7 // number of a message that has been taken in
+	frameHello   = 1 // magic, ID, boot
+	frameWelcome = 2 // ID, boot, sequence number of the last message received
+	frameVector  = 3 // the sender's version vector, or the changes to it
+	framePull    = 4 // requests the records after the given versions
+	frameDelta   = 5 // one node's records after a version
+	frameMessage = 6 // sequence number, kind, payload
+	frameAck     = 7 // sequence number of the last accepted message
 	frameTime    = 8 // the sender's clock, see delay.go
 )
 
 const (
-	frameHead  = 5
-	frameLimit = 512 << 10 // of the body
-	deltaLimit = 32 << 10  // of the entries in one frame
-	streamName = "weir-sync/1"
+	frameHeaderSize = 5
+	maxFrameSize    = 512 << 10 // bytes of body
+	maxDeltaSize    = 32 << 10  // bytes of entries in one frame
+	streamMagic     = "weir-sync/1"
 )
 
-// frame begins one; seal ends it.
-func frame(what byte) []byte { return append(make([]byte, 4, 64), what) }
+// newFrame starts a frame; finishFrame fills in its length.
+func newFrame(frameType byte) []byte { return append(make([]byte, 4, 64), frameType) }
 
-func seal(f []byte) []byte {
-	binary.BigEndian.PutUint32(f, uint32(len(f)-frameHead))
+func finishFrame(f []byte) []byte {
+	binary.BigEndian.PutUint32(f, uint32(len(f)-frameHeaderSize))
 	return f
 }
 
-// readFrame reads one frame. Memory grows with what has come, not with the length that is announced.
-func readFrame(from io.Reader) (what byte, body []byte, err error) {
-	var head [frameHead]byte
-	if _, err := io.ReadFull(from, head[:]); err != nil {
+// readFrame reads one frame. It allocates as data arrives, not by the declared length.
+func readFrame(from io.Reader) (frameType byte, body []byte, err error) {
+	var header [frameHeaderSize]byte
+	if _, err := io.ReadFull(from, header[:]); err != nil {
 		return 0, nil, err
 	}
-	size := binary.BigEndian.Uint32(head[:])
-	if size > frameLimit {
+	size := binary.BigEndian.Uint32(header[:])
+	if size > maxFrameSize {
 		return 0, nil, fmt.Errorf("frame of %d bytes: %w", size, errOversized)
 	}
 	body, err = io.ReadAll(io.LimitReader(from, int64(size)))
 	if err == nil && len(body) < int(size) {
 		err = io.ErrUnexpectedEOF
 	}
-	return head[4], body, err
+	return header[4], body, err
 }
 
-// hello is who is at one end of a stream.
+// hello identifies one end of a stream.
 type hello struct {
 	id   nodeID
 	boot uint64
-	last uint64 // in a welcome: the last message that came from the one who dialed
+	last uint64 // in a welcome, the last message received from the dialer
 }
 
-func (h hello) encode(what byte) []byte {
-	f := frame(what)
-	f = appendText(f, streamName)
+func (h hello) encode(frameType byte) []byte {
+	f := newFrame(frameType)
+	f = appendText(f, streamMagic)
 	f = append(f, h.id[:]...)
 	f = binary.AppendUvarint(f, h.boot)
-	return seal(binary.AppendUvarint(f, h.last))
+	return finishFrame(binary.AppendUvarint(f, h.last))
 }
 
 func decodeHello(body []byte) (hello, error) {
 	r := reader{rest: body}
-	if r.text() != streamName {
+	if r.text() != streamMagic {
 		return hello{}, errMalformed
 	}
 	h := hello{id: r.id(), boot: r.uvarint(), last: r.uvarint()}
-	return h, r.done()
+	return h, r.finish()
 }
 
-// vectorFrame makes a vector or pull. A complete vector stands also for what it does not list.
-func vectorFrame(what byte, complete bool, versions map[nodeID]version) []byte {
-	f := frame(what)
+// vectorFrame encodes a vector or pull frame. In a complete vector, the absence of a node is significant too.
+func vectorFrame(frameType byte, complete bool, versions map[nodeID]version) []byte {
+	f := newFrame(frameType)
 	var flags byte
 	if complete {
 		flags = 1
@@ -88,7 +88,7 @@ func vectorFrame(what byte, complete bool, versions map[nodeID]version) []byte {
 		f = binary.AppendUvarint(f, m.boot)
 		f = binary.AppendUvarint(f, m.seq)
 	}
-	return seal(f)
+	return finishFrame(f)
 }
 
 func decodeVector(body []byte) (complete bool, versions map[nodeID]version, err error) {
@@ -99,14 +99,14 @@ func decodeVector(body []byte) (complete bool, versions map[nodeID]version, err 
 		id := r.id()
 		versions[id] = version{boot: r.uvarint(), seq: r.uvarint()}
 	}
-	return complete, versions, r.done()
+	return complete, versions, r.finish()
 }
 
-// deltaFrames cuts a delta into frames.
+// deltaFrames splits a delta into frames.
 func deltaFrames(d delta) (frames [][]byte) {
 	for {
 		size, n := 0, 0
-		for n < len(d.entries) && size < deltaLimit {
+		for n < len(d.entries) && size < maxDeltaSize {
 			size += entrySize(d.entries[n])
 			n++
 		}
@@ -124,7 +124,7 @@ func deltaFrames(d delta) (frames [][]byte) {
 }
 
 func (d delta) encode() []byte {
-	f := append(frame(frameDelta), d.writer[:]...)
+	f := append(newFrame(frameDelta), d.writer[:]...)
 	f = binary.AppendUvarint(f, d.boot)
 	f = binary.AppendUvarint(f, d.from)
 	f = binary.AppendUvarint(f, d.to)
@@ -136,7 +136,7 @@ func (d delta) encode() []byte {
 	for _, e := range d.entries {
 		f = appendEntry(f, e)
 	}
-	return seal(f)
+	return finishFrame(f)
 }
 
 func decodeDelta(body []byte) (delta, error) {
@@ -153,5 +153,5 @@ func decodeDelta(body []byte) (delta, error) {
 	if d.boot == 0 {
 		return delta{}, errMalformed
 	}
-	return d, r.done()
+	return d, r.finish()
 }

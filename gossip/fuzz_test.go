@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// examples are messages of all kinds, by which fuzzing begins.
-func examples() map[byte][]byte {
+// seedMessages returns one message of each kind, as the fuzzing corpus.
+func seedMessages() map[byte][]byte {
 	marks := map[nodeID]version{writerID(3): {2, 300}}
 	d := delta{batch: batch{writerID(3), 2, []entry{{slot{kindReport, 7}, 300, Report{Status: 3, Reason: 1}.entry().value}}}, from: 200, to: 301, full: true}
 	return map[byte][]byte{
 		0:            d.batch.encode(),
-		frameHello:   hello{writerID(3), 2, 9}.encode(frameHello)[frameHead:],
-		frameVector:  vectorFrame(frameVector, true, marks)[frameHead:],
-		framePull:    vectorFrame(framePull, false, marks)[frameHead:],
-		frameDelta:   d.encode()[frameHead:],
+		frameHello:   hello{writerID(3), 2, 9}.encode(frameHello)[frameHeaderSize:],
+		frameVector:  vectorFrame(frameVector, true, marks)[frameHeaderSize:],
+		framePull:    vectorFrame(framePull, false, marks)[frameHeaderSize:],
+		frameDelta:   d.encode()[frameHeaderSize:],
 		frameMessage: append([]byte{1, messageSessions}, EncodeSessions("cart", []Session{{Key: [16]byte{1}, Server: 2, Seen: 3}})...),
 		frameAck:     {200, 1},
 		frameAck + 1: ackPayload{2, 1 << 60, 300, 7}.encode(),
@@ -25,9 +25,9 @@ func examples() map[byte][]byte {
 	}
 }
 
-// FuzzDecoders: no bytes from outside do harm, and what is accepted means the same when it is written anew.
+// FuzzDecoders checks that the decoders are safe on any input, and that accepted input round-trips.
 func FuzzDecoders(f *testing.F) {
-	for what, body := range examples() {
+	for what, body := range seedMessages() {
 		f.Add(what, body)
 	}
 	f.Fuzz(func(t *testing.T, what byte, body []byte) {
@@ -43,20 +43,20 @@ func FuzzDecoders(f *testing.F) {
 		case frameHello:
 			var a, b hello
 			if a, err = decodeHello(body); err == nil {
-				b, again = decodeHello(a.encode(frameHello)[frameHead:])
+				b, again = decodeHello(a.encode(frameHello)[frameHeaderSize:])
 			}
 			first, second = a, b
 		case frameVector:
 			var a, b map[nodeID]version
 			var complete bool
 			if complete, a, err = decodeVector(body); err == nil {
-				_, b, again = decodeVector(vectorFrame(frameVector, complete, a)[frameHead:])
+				_, b, again = decodeVector(vectorFrame(frameVector, complete, a)[frameHeaderSize:])
 			}
 			first, second = a, b
 		case frameDelta:
 			var a, b delta
 			if a, err = decodeDelta(body); err == nil {
-				b, again = decodeDelta(a.encode()[frameHead:])
+				b, again = decodeDelta(a.encode()[frameHeaderSize:])
 			}
 			first, second = a, b
 		case frameMessage:
@@ -93,9 +93,9 @@ func FuzzDecoders(f *testing.F) {
 	})
 }
 
-// FuzzFrames: a member that sends anything at all does no harm beyond its own state.
+// FuzzFrames checks that arbitrary frames from a member can affect only that member's state.
 func FuzzFrames(f *testing.F) {
-	for what, body := range examples() {
+	for what, body := range seedMessages() {
 		f.Add(what, body)
 	}
 	n := newNetwork(1)
@@ -105,24 +105,24 @@ func FuzzFrames(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Cleanup(func() { g.Close() })
-	g.members.put(writerID(3), "10.0.0.3:7946", Meta{Boot: 1})
+	g.members.markAlive(writerID(3), "10.0.0.3:7946", Meta{Boot: 1})
 	f.Fuzz(func(t *testing.T, what byte, body []byte) {
-		stream := &stream{g: g, wake: make(chan struct{}, 1), other: hello{id: writerID(3), boot: 1}}
+		stream := &stream{g: g, wake: make(chan struct{}, 1), remote: hello{id: writerID(3), boot: 1}}
 		if what == 0 {
-			g.packet(body)
+			g.handlePacket(body)
 		}
-		_ = stream.frame(what, body)
-		stream.due()
-		if got := wordsOf(g.table, g.self); got != "run 1 up to 0:" {
+		_ = stream.handleFrame(what, body)
+		stream.pendingFrames()
+		if got := dumpWriter(g.table, g.self); got != "run 1 up to 0:" {
 			t.Errorf("our own nodeState: %s", got)
 		}
 	})
 }
 
-// TestExamples: the decoders read what the encoders write, and nothing that is shorter or, where it matters, longer.
-func TestExamples(t *testing.T) {
+// The decoders accept the encoders' output, and reject truncated input and, where it matters, trailing bytes.
+func TestEncodingRoundTrip(t *testing.T) {
 	t.Parallel()
-	for what, body := range examples() {
+	for what, body := range seedMessages() {
 		decode := func(body []byte) (err error) {
 			switch what {
 			case 0:
@@ -153,13 +153,13 @@ func TestExamples(t *testing.T) {
 			t.Errorf("%d: made longer: %v", what, err)
 		}
 	}
-	if len(examples()[frameAck+1]) > 256 {
+	if len(seedMessages()[frameAck+1]) > 256 {
 		t.Error("a ackPayload has no room in an acknowledgement")
 	}
 }
 
-// TestReport: what cannot be told in the bits there are is told as near as can be.
-func TestReport(t *testing.T) {
+// Values that do not fit the encoding are approximated as closely as possible.
+func TestReportClampsFields(t *testing.T) {
 	t.Parallel()
 	now := time.UnixMilli(1_800_000_000_123)
 	for _, c := range []struct{ in, want Report }{
@@ -179,8 +179,8 @@ func TestReport(t *testing.T) {
 	}
 }
 
-// TestSessionClock: a clock that is ahead does not make a session unchangeable.
-func TestSessionClock(t *testing.T) {
+// A clock that is ahead does not make a session impossible to update.
+func TestSessionTimeIsClamped(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1000, 0)
 	for _, c := range []struct{ seen, want time.Duration }{{0, 0}, {-time.Hour, -time.Hour}, {4 * time.Second, 4 * time.Second}, {time.Hour, 5 * time.Second}} {

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Gossip is this node's part in it. Its methods may be called by many goroutines.
+// Gossip is this node's gossip endpoint. It is safe for concurrent use.
 type Gossip struct {
 	o          Options
 	self       nodeID
@@ -23,35 +23,35 @@ type Gossip struct {
 	keys       *memberlist.Keyring
 	members    *memberList
 	table      *table
-	broadcasts *broadcastQueue // of records that ride on packets
+	broadcasts *broadcastQueue // records to send in packets
 	counts     *counters
 	logger     *logger
-	received   *received
-	out        *dispatcher
+	received   *receiveTracker
+	dispatcher *dispatcher
 
-	meta    atomic.Pointer[Meta]
-	applied atomic.Uint64
-	load    atomic.Uint32
-	agreed  atomic.Int64 // when a comparison last found no difference; ns since 1970
-	pinged  atomic.Int64 // when an acknowledgement of a ping last brought a hash; ns since 1970
-	met     atomic.Int64 // when lists of members were last compared; ns since 1970
+	meta           atomic.Pointer[Meta]
+	applied        atomic.Uint64
+	load           atomic.Uint32
+	lastInSync     atomic.Int64 // when a sync last found no difference, in Unix nanoseconds
+	lastAck        atomic.Int64 // when the last ping ack with a hash arrived, in Unix nanoseconds
+	lastMemberSync atomic.Int64 // when member lists were last exchanged, in Unix nanoseconds
 
-	inbox chan []byte   // packets, on the way to the table
-	hot   chan struct{} // there are new records to send at once
-	bulk  chan struct{} // there is something that goes by stream
+	inbox         chan []byte   // received packets waiting to be merged
+	wakeBroadcast chan struct{} // signals records to broadcast immediately
+	wakePush      chan struct{} // signals records to push by stream
 
-	mu      sync.Mutex
-	senders map[nodeID]*sender
-	streams map[*stream]bool
-	asked   map[nodeID]asked
-	ctx     context.Context
-	cancel  context.CancelFunc
-	running sync.WaitGroup
+	mu           sync.Mutex
+	senders      map[nodeID]*sender
+	streams      map[*stream]bool
+	pendingPulls map[nodeID]pendingPull
+	ctx          context.Context
+	cancel       context.CancelFunc
+	running      sync.WaitGroup
 }
 
-const inboxDepth = 4096
+const inboxSize = 4096
 
-// Open begins to listen and to take part, alone as yet.
+// Open starts listening. The node is the only member until it joins others.
 func Open(o Options) (*Gossip, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -67,13 +67,13 @@ func Open(o Options) (*Gossip, error) {
 	counts := &counters{}
 	g := &Gossip{
 		o: o, self: self, keys: keys, counts: counts, opened: time.Now(),
-		members:  &memberList{self: self, members: map[nodeID]*Member{}},
-		table:    newTable(self, o.Meta.Boot),
-		logger:   newLogger(o.Log, counts),
-		received: &received{last: map[nodeID]version{}},
-		out:      newDispatcher(), broadcasts: &broadcastQueue{nodes: 1},
-		inbox: make(chan []byte, inboxDepth), hot: make(chan struct{}, 1), bulk: make(chan struct{}, 1),
-		senders: map[nodeID]*sender{}, streams: map[*stream]bool{}, asked: map[nodeID]asked{},
+		members:    &memberList{self: self, members: map[nodeID]*Member{}},
+		table:      newTable(self, o.Meta.Boot),
+		logger:     newLogger(o.Log, counts),
+		received:   &receiveTracker{last: map[nodeID]version{}},
+		dispatcher: newDispatcher(), broadcasts: &broadcastQueue{nodes: 1},
+		inbox: make(chan []byte, inboxSize), wakeBroadcast: make(chan struct{}, 1), wakePush: make(chan struct{}, 1),
+		senders: map[nodeID]*sender{}, streams: map[*stream]bool{}, pendingPulls: map[nodeID]pendingPull{},
 	}
 	g.meta.Store(&o.Meta)
 	g.ctx, g.cancel = context.WithCancel(context.Background())
@@ -88,7 +88,7 @@ func Open(o Options) (*Gossip, error) {
 }
 
 func (g *Gossip) openMembership() error {
-	c := g.o.profile()
+	c := g.o.memberlistConfig()
 	c.Logger = log.New(g.logger, "", 0)
 	c.Keyring = g.keys
 	d := delegate{g}
@@ -97,7 +97,7 @@ func (g *Gossip) openMembership() error {
 	if err != nil {
 		return err
 	}
-	b := g.bound(t)
+	b := g.limitTransport(t)
 	c.Transport = b
 	if g.list, err = memberlist.Create(c); err != nil {
 		b.Shutdown()
@@ -107,17 +107,17 @@ func (g *Gossip) openMembership() error {
 }
 
 func (g *Gossip) start() {
-	loops := []func(){g.receive, g.spread, g.push, g.keep, g.deliver, g.reconnect}
+	loops := []func(){g.receiveLoop, g.broadcastLoop, g.pushLoop, g.maintenanceLoop, g.dispatchLoop, g.reconnectLoop}
 	if g.o.Stream != nil {
-		loops = append(loops, g.accept)
+		loops = append(loops, g.acceptLoop)
 	}
 	for _, loop := range loops {
-		g.launch(loop)
+		g.spawn(loop)
 	}
 }
 
-// launch runs something for which Close waits. After Close it does nothing and reports so.
-func (g *Gossip) launch(f func()) bool {
+// spawn runs f in a goroutine that Close waits for. After Close it does nothing and returns false.
+func (g *Gossip) spawn(f func()) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.ctx.Err() != nil {
@@ -127,43 +127,43 @@ func (g *Gossip) launch(f func()) bool {
 	return true
 }
 
-// Addr is where this node listens for packets and streams of membership.
+// Addr returns the address of this node's membership port.
 func (g *Gossip) Addr() string { return g.addr }
 
-// Members lists all nodes that are known, this one among them, by id: also those that are no longer alive.
+// Members returns all known nodes sorted by ID, including this node and dead ones.
 func (g *Gossip) Members() []Member { return g.members.all() }
 
-// Stats returns what has been counted.
+// Stats returns the current counters.
 func (g *Gossip) Stats() Stats {
 	s := g.counts.stats()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, c := range g.senders {
-		s.SessionWait += c.queue.sessions()
+		s.SessionWait += c.queue.pendingSessions()
 	}
 	return s
 }
 
-// SetMeta tells all members something new of this node, and waits until it is on its way, for so long at most. Boot stays
-// what it was at Open.
-func (g *Gossip) SetMeta(m Meta, limit time.Duration) {
+// SetMeta updates this node's metadata and waits up to timeout for it to be broadcast. Boot keeps the value given to
+// Open.
+func (g *Gossip) SetMeta(m Meta, timeout time.Duration) {
 	m.Boot = g.o.Meta.Boot
 	if old := g.meta.Swap(&m); *old == m {
 		return
 	}
-	// An error says that nobody has been told within the time; the news stays in the queue.
-	if err := g.list.UpdateNode(max(limit, 1)); err != nil && limit > 0 {
-		g.logger.tell("info", "meta", "gossip: "+err.Error())
+	// An error only means that the broadcast timed out; the update stays queued.
+	if err := g.list.UpdateNode(max(timeout, 1)); err != nil && timeout > 0 {
+		g.logger.logLimited("info", "meta", "gossip: "+err.Error())
 	}
 }
 
-// SetApplied tells members how far this node has followed the log of agreements, within a second.
+// SetApplied publishes this node's applied Raft index, within a second.
 func (g *Gossip) SetApplied(index uint64) { g.applied.Store(index) }
 
-// SetLoad tells members how busy this node is. They learn it with their next ping, the smaller the cluster the sooner.
+// SetLoad publishes this node's load. Members learn it with their next ping, which comes sooner in a smaller cluster.
 func (g *Gossip) SetLoad(load uint16) { g.load.Store(uint32(load)) }
 
-// InstallKey takes a further key of 32 bytes with which messages may come. Doing so again changes nothing.
+// InstallKey adds a 32-byte key for decryption. It is idempotent.
 func (g *Gossip) InstallKey(key []byte) error {
 	if len(key) != keySize {
 		return fmt.Errorf("gossip: a key has %d bytes, not %d", len(key), keySize)
@@ -171,14 +171,14 @@ func (g *Gossip) InstallKey(key []byte) error {
 	return g.keys.AddKey(key)
 }
 
-// UseKey seals with a key that has been installed; the others go on to open.
+// UseKey makes an installed key the encryption key. The other keys still decrypt.
 func (g *Gossip) UseKey(key []byte) error { return g.keys.UseKey(key) }
 
-// RemoveKey no longer opens with a key. The one in use cannot be removed.
+// RemoveKey removes a key. The current encryption key cannot be removed.
 func (g *Gossip) RemoveKey(key []byte) error { return g.keys.RemoveKey(key) }
 
-// Leave tells the others that this node goes, so that they need not find out. It waits until one was told, at most for
-// the time given. Close comes next.
+// Leave announces a graceful departure, so that the others need not detect a failure. It waits up to timeout for one
+// member to be notified. Call Close afterwards.
 func (g *Gossip) Leave(timeout time.Duration) error {
 	if g.ctx.Err() != nil { // memberlist would panic
 		return fmt.Errorf("gossip: closed before it left: %w", net.ErrClosed)
@@ -189,7 +189,7 @@ func (g *Gossip) Leave(timeout time.Duration) error {
 	return nil
 }
 
-// Close ends everything at once. To the others this node looks dead, unless it has left before.
+// Close shuts down immediately. Unless Leave was called first, the others see this node as failed.
 func (g *Gossip) Close() error {
 	g.mu.Lock()
 	g.cancel()

@@ -22,7 +22,7 @@ func (s tcpStream) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return d.DialContext(ctx, "tcp", addr)
 }
 
-// testNode is a node of a test and what its callbacks were told.
+// testNode is a node that records the arguments of its callbacks.
 type testNode struct {
 	*Gossip
 	mu       sync.Mutex
@@ -34,14 +34,14 @@ type testNode struct {
 	lines    []string
 }
 
-// idOf is the id of the i-th node of a test.
+// idOf returns the ID of the i-th test node.
 func idOf(i int) string { return fmt.Sprintf("%032x", i+1) }
 
-// keyOf is one of several keys.
+// keyOf returns the i-th test key.
 func keyOf(i byte) []byte { return bytes.Repeat([]byte{i}, keySize) }
 
-// hear makes the callbacks of a node that note everything.
-func (n *testNode) hear(o *Options) {
+// recordCallbacks installs callbacks that record everything.
+func (n *testNode) recordCallbacks(o *Options) {
 	n.reports, n.sessions = map[string]map[uint64]Report{}, map[string][]Session{}
 	locked := func(f func()) {
 		n.mu.Lock()
@@ -76,16 +76,16 @@ func (n *testNode) hear(o *Options) {
 	o.Log = func(level, text string) { locked(func() { n.lines = append(n.lines, level+" "+text) }) }
 }
 
-// has reports whether a node has heard a report.
-func (n *testNode) has(node string, key uint64, status uint8) bool {
+// hasReport reports whether the node has received a report.
+func (n *testNode) hasReport(node string, key uint64, status uint8) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	r, ok := n.reports[node][key]
 	return ok && r.Status == status && !r.Gone
 }
 
-// told returns the lines of the log that hold some words.
-func (n *testNode) told(words string) (lines []string) {
+// linesWith returns the log lines that contain words.
+func (n *testNode) linesWith(words string) (lines []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, line := range n.lines {
@@ -96,8 +96,8 @@ func (n *testNode) told(words string) (lines []string) {
 	return lines
 }
 
-// startOn begins a node on loopback, which change may make another one than usual.
-func startOn(t *testing.T, i int, change func(*Options)) *testNode {
+// startNode starts a node on loopback. change may modify its options.
+func startNode(t *testing.T, i int, change func(*Options)) *testNode {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -108,7 +108,7 @@ func startOn(t *testing.T, i int, change func(*Options)) *testNode {
 		ID: idOf(i), Cluster: "shop", Listen: loopback.Free(t), Keys: [][]byte{keyOf(1)},
 		Meta: Meta{Name: fmt.Sprint("node", i), Boot: 1, Link: listener.Addr().String(), Ready: true}, Stream: tcpStream{listener},
 	}
-	n.hear(&o)
+	n.recordCallbacks(&o)
 	if change != nil {
 		change(&o)
 	}
@@ -119,11 +119,11 @@ func startOn(t *testing.T, i int, change func(*Options)) *testNode {
 	return n
 }
 
-// eventually waits for something, with a deadline.
-func eventually(t *testing.T, what string, holds func() bool) {
+// eventually waits for a condition, with a deadline.
+func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
 	deadline := time.After(time.Minute)
-	for !holds() {
+	for !cond() {
 		select {
 		case <-time.After(5 * time.Millisecond):
 		case <-deadline:
@@ -132,15 +132,15 @@ func eventually(t *testing.T, what string, holds func() bool) {
 	}
 }
 
-// TestThreeNodes tells the story of three nodes on loopback, over UDP and TCP.
+// TestThreeNodes runs an end-to-end scenario with three nodes on loopback, over UDP and TCP.
 func TestThreeNodes(t *testing.T) {
 	t.Parallel()
 	var nodes []*testNode
 	for i := range 3 {
-		n := startOn(t, i, nil)
+		n := startNode(t, i, nil)
 		if i > 0 {
 			first := nodes[0].Addr()
-			go n.Seek(t.Context(), func() []string { return []string{first} })
+			go n.JoinLoop(t.Context(), func() []string { return []string{first} })
 		}
 		nodes = append(nodes, n)
 	}
@@ -150,7 +150,7 @@ func TestThreeNodes(t *testing.T) {
 	since := time.UnixMilli(time.Now().UnixMilli())
 	nodes[0].Publish(Report{Key: 7, Status: 3, Reason: 1, Since: since, Latency: 3 * time.Millisecond})
 	for _, n := range nodes[1:] {
-		eventually(t, "the report comes", func() bool { return n.has(idOf(0), 7, 3) })
+		eventually(t, "the report comes", func() bool { return n.hasReport(idOf(0), 7, 3) })
 		n.mu.Lock()
 		r := n.reports[idOf(0)][7]
 		n.mu.Unlock()
@@ -158,7 +158,7 @@ func TestThreeNodes(t *testing.T) {
 			t.Errorf("got %+v, want %+v", r, want)
 		}
 	}
-	if err := nodes[1].Put(KindOwn, 1, []byte("hash")); err != nil {
+	if err := nodes[1].Put(KindCustom, 1, []byte("hash")); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the record comes", func() bool {
@@ -187,14 +187,14 @@ func TestThreeNodes(t *testing.T) {
 	if err := nodes[2].Leave(time.Second); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("leaving after the end: %v", err)
 	}
-	nodes[2].Publish(Report{Key: 1, Status: 1}) // to nobody
+	nodes[2].Publish(Report{Key: 1, Status: 1}) // before it has any members
 	nodes[2].SetMeta(Meta{Name: "late"}, time.Second)
 }
 
-// TestSendSessions sends learned sessions, and sends them again to a member whose connection broke.
+// TestSendSessions checks that learned sessions are delivered, and resent after a connection breaks.
 func TestSendSessions(t *testing.T) {
 	t.Parallel()
-	a, b := startOn(t, 0, nil), startOn(t, 1, nil)
+	a, b := startNode(t, 0, nil), startNode(t, 1, nil)
 	if n, err := a.Join(t.Context(), []string{b.Addr()}); n != 1 || err != nil {
 		t.Fatal(n, err)
 	}

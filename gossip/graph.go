@@ -6,25 +6,25 @@ import (
 	"slices"
 )
 
-// meshLimit is how many nodes are all neighbours of each other for bulk. Beyond it each has four.
+// meshLimit is the largest cluster in which all nodes are neighbors of each other. In a larger one each node has four.
 const meshLimit = 16
 
-// neighbours are the members to which a node passes on by stream what is too much for packets: all others in a small
-// cluster, else those before and after it on two rings in which all nodes stand, ordered by two hashes. Every node
-// computes the same rings of the same members, so being neighbours is mutual, and one node more or less changes a few.
-func neighbours(self nodeID, others []nodeID) []nodeID {
+// neighbors returns the members to which a node pushes bulk changes by stream. In a small cluster these are all others;
+// otherwise they are its predecessors and successors on two hash rings. Every node computes the same rings, so the
+// relation is symmetric, and a join or leave changes only a few neighbors.
+func neighbors(self nodeID, others []nodeID) []nodeID {
 	if len(others) < meshLimit {
 		return others
 	}
 	var list []nodeID
 	for ring := range uint64(2) {
-		around := append(slices.Clone(others), self)
-		slices.SortFunc(around, func(a, b nodeID) int {
-			return cmp.Or(cmp.Compare(position(a, ring), position(b, ring)), slices.Compare(a[:], b[:]))
+		nodes := append(slices.Clone(others), self)
+		slices.SortFunc(nodes, func(a, b nodeID) int {
+			return cmp.Or(cmp.Compare(ringPosition(a, ring), ringPosition(b, ring)), slices.Compare(a[:], b[:]))
 		})
-		at := slices.Index(around, self)
-		for _, next := range []int{at + 1, at + len(around) - 1} {
-			if id := around[next%len(around)]; !slices.Contains(list, id) {
+		at := slices.Index(nodes, self)
+		for _, next := range []int{at + 1, at + len(nodes) - 1} {
+			if id := nodes[next%len(nodes)]; !slices.Contains(list, id) {
 				list = append(list, id)
 			}
 		}
@@ -32,7 +32,7 @@ func neighbours(self nodeID, others []nodeID) []nodeID {
 	return list
 }
 
-// position is where a node stands on a ring.
-func position(id nodeID, ring uint64) uint64 {
+// ringPosition returns a node's position on a hash ring.
+func ringPosition(id nodeID, ring uint64) uint64 {
 	return mix(mix(binary.BigEndian.Uint64(id[:8])^ring) ^ binary.BigEndian.Uint64(id[8:]))
 }

@@ -2,7 +2,7 @@ package gossip
 
 import "time"
 
-// How long no ping may be acknowledged before a node counts as isolated: four probe intervals of the profile.
+// A node counts as isolated after four probe intervals without a ping ack.
 const (
 	isolatedAfter      = 1600 * time.Millisecond
 	isolatedAfterLarge = 4 * time.Second
@@ -15,7 +15,7 @@ func (g *Gossip) Isolated() bool {
 	if g.o.Large {
 		limit = isolatedAfterLarge
 	}
-	if time.Since(time.Unix(0, max(g.pinged.Load(), g.logger.pingedByTCP.Load()))) < limit {
+	if time.Since(time.Unix(0, max(g.lastAck.Load(), g.logger.pingedByTCP.Load()))) < limit {
 		return false
 	}
 	others := g.members.others()

@@ -10,75 +10,75 @@ import (
 	"time"
 )
 
-// Join contacts nodes by their addresses and takes over what they know, so that soon everyone knows everyone. It returns
-// how many answered, and an error if none did; then it may be tried again.
-// It does all at once, so that one that does not answer holds up no other.
-func (g *Gossip) Join(ctx context.Context, addrs []string) (answered int, err error) {
+// Join contacts the given addresses and merges their member lists. It contacts them concurrently, so that an
+// unresponsive one delays no other. It returns how many responded, or an error if none did, in which case it can be
+// retried.
+func (g *Gossip) Join(ctx context.Context, addrs []string) (joined int, err error) {
 	results := make(chan error, len(addrs))
 	for _, addr := range addrs {
 		go func() {
 			_, err := g.list.Join([]string{addr})
 			if err != nil {
-				err = fmt.Errorf("%s: %s", addr, plain(err, addr))
+				err = fmt.Errorf("%s: %s", addr, describeJoinError(err, addr))
 			}
 			results <- err
 		}()
 	}
 	for range addrs {
 		select {
-		case bad := <-results:
-			if bad == nil {
-				answered++
+		case joinErr := <-results:
+			if joinErr == nil {
+				joined++
 			}
-			err = errors.Join(err, bad)
+			err = errors.Join(err, joinErr)
 		case <-ctx.Done():
-			return answered, errors.Join(err, ctx.Err())
+			return joined, errors.Join(err, ctx.Err())
 		}
 	}
-	if answered > 0 {
-		return answered, nil
+	if joined > 0 {
+		return joined, nil
 	}
 	return 0, err
 }
 
 const (
-	seekFirst = 250 * time.Millisecond
-	seekLast  = 10 * time.Second
-	seekTell  = 5 * time.Second  // nodes that are started together find each other sooner, and nobody need be told
-	seekAgain = 30 * time.Second // even when in company: the other half of a cluster that was cut in two is out there
+	minJoinDelay   = 250 * time.Millisecond
+	maxJoinDelay   = 10 * time.Second
+	joinWarnDelay  = 5 * time.Second  // nodes that start together find each other sooner than this
+	rejoinInterval = 30 * time.Second // even with other members: the other side of a partition may be waiting
 )
 
-// Seek joins the targets again and again, until ctx ends or Close: soon as long as this node is alone, later now and
-// then those that are not members, so that the halves of a cluster that was cut for long find each other. targets is
-// asked each time. It waits until then.
-func (g *Gossip) Seek(ctx context.Context, targets func() []string) {
+// JoinLoop repeatedly joins the targets that are not live members, and blocks until ctx is done or Close is called. It
+// retries quickly while this node is alone, and occasionally afterwards, so that the sides of a long partition find
+// each other. targets is called in each round.
+func (g *Gossip) JoinLoop(ctx context.Context, targets func() []string) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(g.ctx, cancel)()
-	wait, company := seekFirst, time.Now()
+	wait, lastConnected := minJoinDelay, time.Now()
 	for ctx.Err() == nil {
-		if missing := g.missing(targets()); len(missing) > 0 {
-			limit, done := context.WithTimeout(ctx, seekLast)
-			_, err := g.Join(limit, missing)
+		if missing := g.missingTargets(targets()); len(missing) > 0 {
+			joinCtx, done := context.WithTimeout(ctx, maxJoinDelay)
+			_, err := g.Join(joinCtx, missing)
 			done()
-			if err != nil && len(g.members.others()) == 0 && time.Since(company) > seekTell {
-				g.logger.tell("warn", "alone", "gossip: no other node is found, the search goes on: "+strings.ReplaceAll(err.Error(), "\n", "; "))
+			if err != nil && len(g.members.others()) == 0 && time.Since(lastConnected) > joinWarnDelay {
+				g.logger.logLimited("warn", "alone", "gossip: no other node is found, the search goes on: "+strings.ReplaceAll(err.Error(), "\n", "; "))
 			}
 		}
-		pause := wait
+		delay := wait
 		if len(g.members.others()) > 0 {
-			pause, wait, company = seekAgain, seekFirst, time.Now()
+			delay, wait, lastConnected = rejoinInterval, minJoinDelay, time.Now()
 		}
 		select {
-		case <-time.After(pause/2 + rand.N(pause)):
+		case <-time.After(delay/2 + rand.N(delay)):
 		case <-ctx.Done():
 		}
-		wait = min(2*wait, seekLast)
+		wait = min(2*wait, maxJoinDelay)
 	}
 }
 
-// missing lists the targets that are not addresses of members that are alive, this node among them.
-func (g *Gossip) missing(targets []string) []string {
+// missingTargets returns the targets that are not the address of a live member, this node included.
+func (g *Gossip) missingTargets(targets []string) []string {
 	var known []string
 	for _, m := range g.members.all() {
 		if m.Alive {
@@ -88,15 +88,15 @@ func (g *Gossip) missing(targets []string) []string {
 	return slices.DeleteFunc(slices.Clone(targets), func(t string) bool { return slices.Contains(known, t) })
 }
 
-// plain gives what an error of the library says beyond the address that was joined, in one line.
-func plain(err error, addr string) string {
+// describeJoinError reduces a memberlist join error to a one-line reason without the address.
+func describeJoinError(err error, addr string) string {
 	text := strings.Join(strings.Fields(err.Error()), " ")
 	if _, reason, ok := strings.Cut(text, "failed to join "+addr+": "); ok {
 		text = reason
 	}
 	text = strings.TrimPrefix(strings.TrimPrefix(text, "dial tcp "+addr+": "), "connect: ")
 	switch {
-	// Where it hangs up before all has come that was sent, the system says so in other words.
+	// If the remote side closes before it has read everything, the error is a reset or broken pipe instead of EOF.
 	case text == "EOF", strings.HasSuffix(text, "connection reset by peer"), strings.HasSuffix(text, "broken pipe"):
 		return "it hung up, as nodes of other clusters do"
 	case text == "no installed keys could decrypt the message":

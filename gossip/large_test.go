@@ -1,6 +1,6 @@
 //go:build !race
 
-// Fifty nodes are too much for the race detector; TestBeyondMesh has enough of them for it.
+// Fifty nodes are too many for the race detector; TestBeyondMesh covers the same code with fewer.
 
 package gossip
 
@@ -10,33 +10,33 @@ import (
 	"time"
 )
 
-// TestLargeCluster: the same among fifty nodes, where each is told by a few others.
+// TestLargeCluster checks report propagation among fifty nodes, where each gets records from a few others.
 func TestLargeCluster(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		simulate(t, 50, 50, func(s *simulation) {
-			// Reports that stand cost nothing; a node hears of the others all the same.
-			before := s.sent()
-			s.pause(20 * time.Second)
-			if perSecond := (s.sent() - before) / 20 / int64(len(s.nodes)); perSecond > 2000 {
+			// Unchanged reports cause no traffic, and the nodes still confirm that they are in sync.
+			before := s.bytesSent()
+			s.sleep(20 * time.Second)
+			if perSecond := (s.bytesSent() - before) / 20 / int64(len(s.nodes)); perSecond > 2000 {
 				t.Errorf("%d bytes per node and second when nothing happens", perSecond)
 			}
-			s.verdicts(12).within(t, "one verdict", 400*time.Millisecond, 1500*time.Millisecond)
-			took, perNode := s.storm(1000, 50)
-			cheap(t, "1,000 verdicts of all", took, perNode)
-			took, perNode = s.storm(1000, 1)
-			cheap(t, "1,000 verdicts of one", took, perNode)
-			s.net.lose(0.2)
-			s.verdicts(10).mostly(t, "one verdict, 20 % lost", 600*time.Millisecond, 5*time.Second)
-			s.net.lose(0)
+			s.measureLatencies(12).checkP99(t, "one verdict", 400*time.Millisecond, 1500*time.Millisecond)
+			took, perNode := s.publishBurst(1000, 50)
+			checkBurstCost(t, "1,000 verdicts of all", took, perNode)
+			took, perNode = s.publishBurst(1000, 1)
+			checkBurstCost(t, "1,000 verdicts of one", took, perNode)
+			s.net.setLoss(0.2)
+			s.measureLatencies(10).checkP90(t, "one verdict, 20 % lost", 600*time.Millisecond, 5*time.Second)
+			s.net.setLoss(0)
 			s.nodes[7].Close()
 			died := time.Now()
-			s.await("the dead node is missed", 20*time.Second, func(n *simNode) bool { return n.i == 7 || n.sees(49) })
+			s.await("the dead node is missed", 20*time.Second, func(n *simNode) bool { return n.i == 7 || n.seesAlive(49) })
 			t.Logf("a dead node is known to all after %s", time.Since(died))
 		})
 	})
 }
 
-// TestJoinStorm: fifty nodes that all start at once know each other soon, also where packets get lost.
+// Fifty nodes that start at once find each other quickly, even with packet loss.
 func TestJoinStorm(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -46,18 +46,18 @@ func TestJoinStorm(t *testing.T) {
 		t.Run(fmt.Sprintf("%.0f %% lost", 100*c.loss), func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T) {
 				s := &simulation{t: t, net: newNetwork(3), nodes: make([]*simNode, 50)}
-				s.net.lose(c.loss)
+				s.net.setLoss(c.loss)
 				for i := range s.nodes {
-					s.begin(i, 1)
+					s.startNode(i, 1)
 				}
-				defer s.end()
+				defer s.closeAll()
 				begin := time.Now()
 				for _, n := range s.nodes {
-					go n.Seek(t.Context(), func() []string { // three seeds, as one would write them
+					go n.JoinLoop(t.Context(), func() []string { // three seeds, as in a typical configuration
 						return []string{s.nodes[0].addr, s.nodes[1].addr, s.nodes[2].addr}
 					})
 				}
-				s.await("everyone knows everyone", c.limit, func(n *simNode) bool { return n.sees(50) })
+				s.await("everyone knows everyone", c.limit, func(n *simNode) bool { return n.seesAlive(50) })
 				t.Logf("after %s", time.Since(begin))
 			})
 		})

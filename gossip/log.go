@@ -11,100 +11,100 @@ import (
 )
 
 const (
-	keysKept   = 1024
-	keysDiffer = 10 * time.Second // who joins, and who is about to hear of a new key, is no stranger for that long
-	keysPause  = time.Minute      // after which it begins anew
+	maxMismatchHosts = 1024
+	keyMismatchGrace = 10 * time.Second // tolerated while a node joins or is about to learn a new key
+	keyMismatchReset = time.Minute      // after this long without a mismatch, the grace period restarts
 )
 
-// logger writes the log of this package. It may be used by many goroutines.
+// logger writes this package's log. It is safe for concurrent use.
 type logger struct {
-	write    func(level, text string)
-	counts   *counters
-	repeats  errorlog.Repeats
-	refusals errorlog.Refusals
-	mu       sync.Mutex
-	keys     map[string]*stretch // of addresses that use a key of which this node does not know
+	write      func(level, text string)
+	counts     *counters
+	repeats    errorlog.Throttle
+	refusals   errorlog.RejectionThrottle
+	mu         sync.Mutex
+	mismatches map[string]*keyMismatch // by host, for senders that use an unknown key
 
-	pingedByTCP atomic.Int64 // when a ping was last acknowledged only by TCP, which memberlist reports only in its log; ns since 1970
+	pingedByTCP atomic.Int64 // last ping acked only by TCP, which memberlist reports only in its log; Unix nanoseconds
 }
 
-// stretch is how long something has been going on, and how often it came before it was clear that it lasts.
-type stretch struct {
+// keyMismatch tracks how long a host has been using an unknown key, and how often it did so during the grace period.
+type keyMismatch struct {
 	first, last time.Time
-	early       uint64
+	duringGrace uint64
 }
 
-// tell writes a line, unless one with the same key has just been written.
-func (l *logger) tell(level, key, text string) {
-	if untold, may := l.repeats.May(key, 1); may {
-		l.write(level, text+errorlog.More(untold))
+// logLimited logs a line, unless one with the same key was logged recently.
+func (l *logger) logLimited(level, key, text string) {
+	if suppressed, ok := l.repeats.Allow(key, 1); ok {
+		l.write(level, text+errorlog.SuppressedSuffix(suppressed))
 	}
 }
 
-// refuse counts something that came from outside and tells of it.
-func (l *logger) refuse(counter *atomic.Uint64, from, why string) {
+// reject counts and logs a rejected packet or stream.
+func (l *logger) reject(counter *atomic.Uint64, from, why string) {
 	counter.Add(1)
-	if line := l.refusals.Line(from, why); line != "" {
+	if line := l.refusals.Message(from, why); line != "" {
 		l.write("warn", "gossip: "+line)
 	}
 }
 
-// keyless is refuse for who uses a key that this node does not have, if that lasts. When the first key is agreed on, and when a node
-// joins, one of the two hears of the other's key a moment later: that is no stranger.
-func (l *logger) keyless(from string) {
+// rejectUnknownKey rejects a sender that uses an unknown key, but logs it only if the mismatch persists. A brief
+// mismatch is normal when the first key is committed or a node joins, because one side learns the key a moment later.
+func (l *logger) rejectUnknownKey(from string) {
 	host, _, err := net.SplitHostPort(from)
 	if err != nil {
 		host = from
 	}
 	l.mu.Lock()
-	s, now := l.keys[host], time.Now()
-	if s == nil || now.Sub(s.last) >= keysPause {
-		if len(l.keys) >= keysKept {
-			clear(l.keys)
+	s, now := l.mismatches[host], time.Now()
+	if s == nil || now.Sub(s.last) >= keyMismatchReset {
+		if len(l.mismatches) >= maxMismatchHosts {
+			clear(l.mismatches)
 		}
-		s = &stretch{first: now}
-		l.keys[host] = s
+		s = &keyMismatch{first: now}
+		l.mismatches[host] = s
 	}
 	s.last = now
-	lasts := now.Sub(s.first) >= keysDiffer
-	if lasts {
-		l.counts.early.Add(-s.early)
-		l.counts.strangers.Add(s.early)
-		s.early = 0
+	persistent := now.Sub(s.first) >= keyMismatchGrace
+	if persistent {
+		l.counts.keyPending.Add(-s.duringGrace)
+		l.counts.unauthenticated.Add(s.duringGrace)
+		s.duringGrace = 0
 	} else {
-		l.counts.early.Add(1)
-		s.early++
+		l.counts.keyPending.Add(1)
+		s.duringGrace++
 	}
 	l.mu.Unlock()
-	if lasts {
-		l.refuse(&l.counts.strangers, from, "it is not encrypted with a key of this cluster")
+	if persistent {
+		l.reject(&l.counts.unauthenticated, from, "it is not encrypted with a key of this cluster")
 	}
 }
 
-// Write takes the lines of memberlist's log. Most are of no use to anyone but its authors.
+// Write receives memberlist's log lines. It translates the relevant ones and drops most others.
 func (l *logger) Write(line []byte) (int, error) {
 	text := strings.TrimSpace(string(line))
-	level, text := levelOf(text)
+	level, text := parseLevel(text)
 	from := ""
 	if at := strings.LastIndex(text, "from="); at >= 0 {
 		from = text[at+len("from="):]
 	}
-	for _, k := range kinds() {
-		if strings.Contains(text, k.words) {
-			k.tell(l, from, text)
+	for _, k := range logRules() {
+		if strings.Contains(text, k.substring) {
+			k.handle(l, from, text)
 			return len(line), nil
 		}
 	}
 	if level == "warn" || level == "error" {
-		l.tell("info", text, "gossip: "+text)
+		l.logLimited("info", text, "gossip: "+text)
 	}
 	return len(line), nil
 }
 
-// levelOf cuts memberlist's marks off a line.
-func levelOf(text string) (level, rest string) {
-	for mark, level := range map[string]string{"[ERR] ": "error", "[WARN] ": "warn", "[INFO] ": "info", "[DEBUG] ": "debug"} {
-		if rest, ok := strings.CutPrefix(text, mark); ok {
+// parseLevel splits memberlist's level prefix off a line.
+func parseLevel(text string) (level, rest string) {
+	for prefix, level := range map[string]string{"[ERR] ": "error", "[WARN] ": "warn", "[INFO] ": "info", "[DEBUG] ": "debug"} {
+		if rest, ok := strings.CutPrefix(text, prefix); ok {
 			return level, strings.TrimPrefix(rest, "memberlist: ")
 		}
 	}
@@ -112,50 +112,50 @@ func levelOf(text string) (level, rest string) {
 }
 
 func newLogger(write func(level, text string), counts *counters) *logger {
-	return &logger{write: write, counts: counts, keys: map[string]*stretch{}}
+	return &logger{write: write, counts: counts, mismatches: map[string]*keyMismatch{}}
 }
 
-// kind is a sort of line of memberlist's log, by words in it, and what becomes of it.
-type kind struct {
-	words string
-	tell  func(l *logger, from, text string)
+// logRule handles the memberlist log lines that contain a substring.
+type logRule struct {
+	substring string
+	handle    func(l *logger, from, text string)
 }
 
-func kinds() []kind {
-	stranger := func(why string) func(*logger, string, string) {
-		return func(l *logger, from, _ string) { l.refuse(&l.counts.strangers, from, why) }
+func logRules() []logRule {
+	unauthenticated := func(why string) func(*logger, string, string) {
+		return func(l *logger, from, _ string) { l.reject(&l.counts.unauthenticated, from, why) }
 	}
-	keyless := func(l *logger, from, _ string) { l.keyless(from) }
-	malformed := func(l *logger, from, _ string) { l.refuse(&l.counts.malformed, from, "a malformed message") }
-	nothing := func(*logger, string, string) {}
-	return []kind{
-		{"with unacceptable label", stranger("it belongs to another cluster, or to none")},
-		{"Decrypt packet failed", keyless},
-		{"No installed keys could decrypt", keyless},
-		{"no installed keys could decrypt", keyless}, // a stream
-		{"remote state is not encrypted", stranger("it is not encrypted")},
-		{"stream label header", stranger("it is no stream of gossip")},
-		{"cannot decode label", stranger("it is no packet of gossip")},
-		{"label header cannot be empty", stranger("it is no packet of gossip")},
-		{"is larger than limit", func(l *logger, from, _ string) { l.refuse(&l.counts.oversized, from, "it is too long") }},
-		{errOversized.Error(), func(l *logger, from, _ string) { l.refuse(&l.counts.oversized, from, "it is too long") }},
-		{"ignoring alive message", nothing}, // told by Admit's caller
+	unknownKey := func(l *logger, from, _ string) { l.rejectUnknownKey(from) }
+	malformed := func(l *logger, from, _ string) { l.reject(&l.counts.malformed, from, "a malformed message") }
+	ignore := func(*logger, string, string) {}
+	return []logRule{
+		{"with unacceptable label", unauthenticated("it belongs to another cluster, or to none")},
+		{"Decrypt packet failed", unknownKey},
+		{"No installed keys could decrypt", unknownKey},
+		{"no installed keys could decrypt", unknownKey}, // on a stream
+		{"remote state is not encrypted", unauthenticated("it is not encrypted")},
+		{"stream label header", unauthenticated("it is no stream of gossip")},
+		{"cannot decode label", unauthenticated("it is no packet of gossip")},
+		{"label header cannot be empty", unauthenticated("it is no packet of gossip")},
+		{"is larger than limit", func(l *logger, from, _ string) { l.reject(&l.counts.oversized, from, "it is too long") }},
+		{errOversized.Error(), func(l *logger, from, _ string) { l.reject(&l.counts.oversized, from, "it is too long") }},
+		{"ignoring alive message", ignore}, // logged by NotifyAlive
 		{"Failed to decode", malformed},
 		{"not supported", malformed},
 		{"missing message type", malformed},
 		{"invalid msgType", malformed},
 		{"invalid checksum", malformed},
-		{"failed to receive", stranger("it is no stream of gossip")},
-		{"Conflicting address", nothing}, // NotifyConflict tells it
+		{"failed to receive", unauthenticated("it is no stream of gossip")},
+		{"Conflicting address", ignore}, // logged by NotifyConflict
 		{"but UDP probes failed", func(l *logger, _, text string) {
 			l.counts.lostPackets.Add(1)
 			l.pingedByTCP.Store(time.Now().UnixNano())
-			l.tell("warn", "packets lost", "gossip: packets get lost that streams do not: "+text+"; is UDP let through?")
+			l.logLimited("warn", "packets lost", "gossip: packets get lost that streams do not: "+text+"; is UDP let through?")
 		}},
 		{"handler queue full", func(l *logger, _, text string) {
 			l.counts.dropped.Add(1)
-			l.tell("warn", "queue full", "gossip: "+text)
+			l.logLimited("warn", "queue full", "gossip: "+text)
 		}},
-		{"Error accepting TCP", func(l *logger, _, text string) { l.tell("error", "accept", "gossip: "+text) }},
+		{"Error accepting TCP", func(l *logger, _, text string) { l.logLimited("error", "accept", "gossip: "+text) }},
 	}
 }

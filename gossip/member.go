@@ -9,29 +9,29 @@ import (
 	"time"
 )
 
-// Meta is what a node says of itself to all members. It changes seldom.
+// Meta is the metadata that a node advertises to all members. It changes rarely.
 type Meta struct {
-	Name string // of the node, for people: `node` of the cluster block
-	Link string // address of the port for streams and calls
-	Boot uint64 // how often the node has been started: the number of this run
-	// Level is the newest generation of commands the program can read.
+	Name string // node name, from `node` in the cluster block
+	Link string // address of the port for streams and RPCs
+	Boot uint64 // the node's start count, which identifies this run
+	// Level is the highest feature level of Raft commands that the binary supports.
 	Level      uint16
-	Ready      bool // takes clients
-	Draining   bool // finishes what runs
-	Restarting bool // goes and means to be back at once
-	Refused    bool // is shut out of agreement until an operator mends it
-	// Addresses is what the node says of virtual addresses, in the form of package address: at most 255 bytes. Older
-	// programs say nothing.
+	Ready      bool // accepts clients
+	Draining   bool // is finishing active requests
+	Restarting bool // is stopping and will be back immediately
+	Refused    bool // is excluded from Raft until an operator intervenes
+	// Addresses is the node's virtual IP status, encoded by package address in at most 255 bytes. Older binaries leave
+	// it empty.
 	Addresses string
 }
 
 const (
-	metaVersion = 1
-	metaLimit   = 512                  // of memberlist
-	metaText    = (metaLimit-12)/2 - 1 // of each text
+	metaVersion   = 1
+	maxMetaSize   = 512                    // memberlist's limit
+	maxMetaString = (maxMetaSize-12)/2 - 1 // for each of Name and Link
 )
 
-// encode packs it into at most metaLimit bytes, whatever the texts are.
+// encode returns at most maxMetaSize bytes, truncating strings if necessary.
 func (m Meta) encode() []byte {
 	b := append(make([]byte, 0, 64), metaVersion)
 	b = binary.BigEndian.AppendUint64(b, m.Boot)
@@ -43,22 +43,22 @@ func (m Meta) encode() []byte {
 		}
 	}
 	b = append(b, flags)
-	b = appendText(b, m.Name[:min(len(m.Name), metaText)])
-	b = appendText(b, m.Link[:min(len(m.Link), metaText)])
-	if m.Addresses == "" || len(b) == metaLimit {
+	b = appendText(b, m.Name[:min(len(m.Name), maxMetaString)])
+	b = appendText(b, m.Link[:min(len(m.Link), maxMetaString)])
+	if m.Addresses == "" || len(b) == maxMetaSize {
 		return b
 	}
-	return appendText(b, m.Addresses[:min(len(m.Addresses), metaLimit-len(b)-1)])
+	return appendText(b, m.Addresses[:min(len(m.Addresses), maxMetaSize-len(b)-1)])
 }
 
-// decodeMeta is the counterpart of encode. What a newer version has added at the end is passed over.
+// decodeMeta parses the output of encode. It ignores trailing fields added by newer versions.
 func decodeMeta(b []byte) (Meta, error) {
 	r := reader{rest: b}
 	if r.byte() < metaVersion {
-		r.bad = true
+		r.failed = true
 	}
 	m := Meta{Boot: r.uint64()}
-	if part := r.take(2); part != nil {
+	if part := r.next(2); part != nil {
 		m.Level = binary.BigEndian.Uint16(part)
 	}
 	flags := r.byte()
@@ -67,35 +67,35 @@ func decodeMeta(b []byte) (Meta, error) {
 	if r.more() {
 		m.Addresses = r.text()
 	}
-	if r.bad || max(len(m.Name), len(m.Link)) > metaText {
+	if r.failed || max(len(m.Name), len(m.Link)) > maxMetaString {
 		return Meta{}, errMalformed
 	}
 	return m, nil
 }
 
-// Member is a node as this one hears of it.
+// Member is this node's view of a cluster member.
 type Member struct {
 	Meta
 	ID      string    // 32 hexadecimal digits
-	Addr    string    // of its gossip
-	Alive   bool      // as far as the failure detector knows
-	Since   time.Time // of Alive, as seen from here
-	Applied uint64    // the last index of the log of agreements it has told of
-	Load    uint16    // what it said of its load, as of the last ping
+	Addr    string    // its gossip address
+	Alive   bool      // according to the failure detector
+	Since   time.Time // when Alive last changed, as seen by this node
+	Applied uint64    // its last reported applied Raft index
+	Load    uint16    // its load as of the last ping
 }
 
-// memberList is what is known of all members: those alive, and for a while those that were.
+// memberList holds the live members and, for a while, the dead ones.
 type memberList struct {
 	mu      sync.Mutex
 	self    nodeID
 	members map[nodeID]*Member
 }
 
-// rememberDead is how many members there may be until those are forgotten that are no longer alive.
-const rememberDead = 256
+// pruneDeadAbove is the member count above which dead members are dropped.
+const pruneDeadAbove = 256
 
-// put notes a member that is alive, or tells something new of itself. It returns the run before, if that was another.
-func (r *memberList) put(id nodeID, addr string, m Meta) (earlier uint64) {
+// markAlive records a live member and its metadata. If the member has restarted, it returns the previous boot number.
+func (r *memberList) markAlive(id nodeID, addr string, m Meta) (prevBoot uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	known := r.members[id]
@@ -104,18 +104,18 @@ func (r *memberList) put(id nodeID, addr string, m Meta) (earlier uint64) {
 		r.members[id] = known
 	}
 	if known.Boot != m.Boot {
-		earlier = known.Boot
+		prevBoot = known.Boot
 		known.Applied, known.Load = 0, 0
 	}
 	if !known.Alive {
 		known.Alive, known.Since = true, time.Now()
 	}
 	known.Addr, known.Meta = addr, m
-	return earlier
+	return prevBoot
 }
 
-// gone notes that a member is no longer alive.
-func (r *memberList) gone(id nodeID) {
+// markDead records that a member is no longer alive.
+func (r *memberList) markDead(id nodeID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	m := r.members[id]
@@ -123,13 +123,13 @@ func (r *memberList) gone(id nodeID) {
 		return
 	}
 	m.Alive, m.Since = false, time.Now()
-	if len(r.members) > rememberDead {
+	if len(r.members) > pruneDeadAbove {
 		maps.DeleteFunc(r.members, func(_ nodeID, m *Member) bool { return !m.Alive })
 	}
 }
 
-// change lets f alter what is known of a member, if it is known.
-func (r *memberList) change(id nodeID, f func(*Member)) {
+// update calls f on a member under the lock, if the member is known.
+func (r *memberList) update(id nodeID, f func(*Member)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if m := r.members[id]; m != nil {
@@ -137,7 +137,7 @@ func (r *memberList) change(id nodeID, f func(*Member)) {
 	}
 }
 
-// find returns a copy of what is known of a member.
+// find returns a copy of a member.
 func (r *memberList) find(id nodeID) (Member, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -147,28 +147,28 @@ func (r *memberList) find(id nodeID) (Member, bool) {
 	return Member{}, false
 }
 
-// alive reports whether a member is. This node always is.
-func (r *memberList) alive(id nodeID) bool {
+// isAlive reports whether a member is alive. This node always is.
+func (r *memberList) isAlive(id nodeID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	m := r.members[id]
 	return id == r.self || m != nil && m.Alive
 }
 
-// runs lists the members that are alive, this node among them, with the runs in which they are.
-func (r *memberList) runs() map[nodeID]uint64 {
+// aliveBoots returns the boot number of each live member, including this node.
+func (r *memberList) aliveBoots() map[nodeID]uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	runs := make(map[nodeID]uint64, len(r.members))
+	boots := make(map[nodeID]uint64, len(r.members))
 	for id, m := range r.members {
 		if m.Alive {
-			runs[id] = m.Boot
+			boots[id] = m.Boot
 		}
 	}
-	return runs
+	return boots
 }
 
-// others lists the members that are alive, without this node, in any order.
+// others returns the live members except this node, in no particular order.
 func (r *memberList) others() (list []nodeID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -180,7 +180,7 @@ func (r *memberList) others() (list []nodeID) {
 	return list
 }
 
-// all copies the whole list, sorted by id.
+// all returns a copy of all members, sorted by ID.
 func (r *memberList) all() []Member {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -5,10 +5,10 @@ import (
 	"fmt"
 )
 
-// nodeID is the identity of a node: the 16 random bytes in its data folder. In the API it is 32 hexadecimal digits.
+// nodeID is a node's identity: 16 random bytes stored in its data directory. The API uses 32 hexadecimal digits.
 type nodeID [16]byte
 
-// parseID reads 32 hexadecimal digits.
+// parseID parses 32 hexadecimal digits.
 func parseID(text string) (id nodeID, err error) {
 	if len(text) != 2*len(id) {
 		return id, fmt.Errorf("node id %q does not have %d digits", text, 2*len(id))
@@ -19,5 +19,5 @@ func parseID(text string) (id nodeID, err error) {
 	return id, nil
 }
 
-// String gives the 32 digits.
+// String returns the ID in hexadecimal.
 func (id nodeID) String() string { return hex.EncodeToString(id[:]) }

@@ -11,55 +11,55 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// StreamLayer carries frames between members, over connections whose ends have been authenticated.
+// StreamLayer provides mutually authenticated connections between members.
 type StreamLayer interface {
-	// Accept waits for a connection that another member dialed; it fails once the stream is closed.
+	// Accept waits for a connection from another member. It fails after Close.
 	Accept() (net.Conn, error)
-	// Dial connects to the stream of another member at Meta.Link.
+	// Dial connects to another member's Meta.Link address.
 	Dial(ctx context.Context, addr string) (net.Conn, error)
-	// Close ends Accept.
+	// Close unblocks Accept.
 	Close() error
 }
 
-// Options tell how to take part.
+// Options configures a Gossip.
 type Options struct {
-	ID      string // of this node: 32 hexadecimal digits
-	Cluster string // its name. Packets of other clusters are refused
-	// Listen is the address and port, UDP and TCP, of membership. Port 0 takes any that is free.
+	ID      string // this node's ID: 32 hexadecimal digits
+	Cluster string // cluster name; packets of other clusters are rejected
+	// Listen is the UDP and TCP address for membership. Port 0 picks a free port.
 	Listen netip.AddrPort
-	Keys   [][]byte    // of 32 bytes: the first seals, all open
-	Meta   Meta        // Boot must be at least 1, and grow with each start
-	Large  bool        // about more than 32 nodes: detect failures less eagerly
-	Stream StreamLayer // Open takes it over; none: there are only packets
-	// Allow tells whether a packet or stream that comes from an address may be looked at, and whether a member may live
-	// there. It is asked often, by many goroutines; nil: everybody may.
+	Keys   [][]byte    // 32 bytes each; the first encrypts, all decrypt
+	Meta   Meta        // Boot must be at least 1 and increase with each start
+	Large  bool        // for more than about 32 nodes: slower failure detection
+	Stream StreamLayer // Open takes ownership; if nil, only packets are used
+	// Allow reports whether packets, streams and members from an address are accepted. It is called often and
+	// concurrently. If it is nil, all addresses are allowed.
 	Allow func(netip.Addr) bool
-	// Who tells which node is at the other end of a connection of Stream: one that says hello with another id is
-	// refused. Optional.
-	Who func(net.Conn) string
-	// Admit refuses a node that may not be a member, with the reason. It is asked often, also about members; it must
-	// not block nor call back.
+	// RemoteID, if not nil, returns the authenticated node ID of a Stream connection. A hello with a different ID is
+	// rejected.
+	RemoteID func(net.Conn) string
+	// Admit returns an error if a node may not be a member. It is called often, also for existing members, and must not
+	// block or call into Gossip.
 	Admit func(Member) error
 	// Expected returns the addresses of nodes that should be members, by ID. Like dead members, those that this run has
 	// never seen are rejoined as soon as they respond. Optional.
 	Expected func() map[string]string
 
-	// The callbacks run one after another, never at the same time. All are optional. None may call Close.
+	// The callbacks are optional and never run concurrently. They must not call Close.
 
-	OnMembers func([]Member) // all known, alive or not, whenever something of one changes, be it Applied
-	OnReports func([]Report) // newer reports of other nodes, in any order
-	OnRecords func([]Record) // the same of what others told with Put
-	// OnFresh tells which nodes are alive at a time when all that they have said is known to be here. As long as it
-	// is called now and then, reports are not out of date.
+	OnMembers func([]Member) // all known members, after any change to one, even to Applied
+	OnReports func([]Report) // new reports from other nodes, in any order
+	OnRecords func([]Record) // new records that other nodes published with Put
+	// OnFresh receives the IDs of the live members whenever this node is known to have all their records. As long as it
+	// is called regularly, reports are not stale.
 	OnFresh    func(ids []string)
-	OnSessions func(zone string, list []Session) // that another node learned
-	// OnCounts receives the counts of another node, and by how much they are later than usual. Unlike the others it is
-	// called by many goroutines, and must not block.
+	OnSessions func(zone string, list []Session) // sessions learned by another node
+	// OnCounts receives another node's counts and their delay beyond normal latency. Unlike the other callbacks it is
+	// called concurrently, and must not block.
 	OnCounts func(zone string, list []Count, delay time.Duration)
-	// Log takes a line; the level is one of error, warn, notice, info.
+	// Log writes a log line. The level is error, warn, notice or info.
 	Log func(level, text string)
 
-	// Transport replaces the network of membership, in tests.
+	// Transport replaces memberlist's network transport in tests.
 	Transport memberlist.NodeAwareTransport
 }
 
@@ -84,7 +84,7 @@ func (o *Options) validate() error {
 
 const keySize = 32
 
-// transport opens the ports, unless it was given one.
+// transport returns Options.Transport if it is set, and otherwise opens the ports.
 func (o *Options) transport(c *memberlist.Config) (memberlist.NodeAwareTransport, error) {
 	if o.Transport != nil {
 		return o.Transport, nil
@@ -95,14 +95,14 @@ func (o *Options) transport(c *memberlist.Config) (memberlist.NodeAwareTransport
 	if err != nil {
 		return nil, fmt.Errorf("gossip: cannot listen on %s: %w", o.Listen, err)
 	}
-	return &fromListen{NetTransport: t, addr: o.Listen.Addr()}, nil
+	return &boundTransport{NetTransport: t, addr: o.Listen.Addr()}, nil
 }
 
-// profile sets how eager membership is. In a cluster of usual size failures are found in about 2 s: up to one interval for
-// each other node until it is asked, one for its answer, and three in which it can object. Virtual addresses are to be on
-// another node within 3 s, so this is not to take longer. A large one takes
-// longer, so that a busy moment does not make some node look dead to one of many. See docs/cluster-protocol.md.
-func (o *Options) profile() *memberlist.Config {
+// memberlistConfig returns the failure detector's settings. A cluster of normal size detects a failure in about 2 s: up
+// to one interval per other node until the member is probed, one for the ack, and three for it to refute the suspicion.
+// It must not take longer, because virtual IPs have to fail over within 3 s. Large clusters use longer intervals, so
+// that a load spike does not cause false positives. See docs/cluster-protocol.md.
+func (o *Options) memberlistConfig() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
 	c.ProbeInterval, c.ProbeTimeout, c.SuspicionMult = 400*time.Millisecond, 200*time.Millisecond, 3
 	c.GossipInterval, c.GossipNodes = 100*time.Millisecond, 4
@@ -112,7 +112,7 @@ func (o *Options) profile() *memberlist.Config {
 	c.TCPTimeout = 5 * time.Second
 	c.DeadNodeReclaimTime = 5 * time.Second // a node may come back at another address
 	c.EnableCompression = false             // costs more than it saves
-	c.UDPBufferSize = 1200                  // what is longer could be cut on its way
+	c.UDPBufferSize = 1200                  // a longer packet could be fragmented
 	c.HandoffQueueDepth = 4096
 	c.Name, c.Label = o.ID, "weir/"+o.Cluster
 	c.BindAddr, c.BindPort = o.Listen.Addr().String(), int(o.Listen.Port())

@@ -8,38 +8,38 @@ import (
 )
 
 const (
-	queueLimit   = 4 << 20 // bytes that wait for one member: about 120,000 sessions
-	messageLimit = 32 << 10
+	maxQueueBytes  = 4 << 20 // per member: about 120,000 sessions
+	maxMessageSize = 32 << 10
 )
 
-// message is something for one member, kept until it is acknowledged.
+// message is a message to one member. It is kept until it is acknowledged.
 type message struct {
-	seq     uint64 // its number among those for the member
-	kind    uint8
-	payload []byte
-	size    int       // in sessions
-	late    time.Time // when it is of no use any more; zero: never
+	seq         uint64 // sequence number, per member
+	kind        uint8
+	payload     []byte
+	numSessions int
+	expires     time.Time // zero if it never expires
 
-	timestamp []byte // a frameTime that is sent before it; nil: none
+	timestamp []byte // optional frameTime to send before it
 }
 
 func (m *message) encode() []byte {
-	f := append(binary.AppendUvarint(frame(frameMessage), m.seq), m.kind)
-	return seal(append(f, m.payload...))
+	f := append(binary.AppendUvarint(newFrame(frameMessage), m.seq), m.kind)
+	return finishFrame(append(f, m.payload...))
 }
 
-// sendQueue holds what is on its way to one member, in order. What has not been acknowledged is sent again after a broken
-// connection. It may be used by many goroutines.
+// sendQueue holds the outgoing messages for one member, in order. Unacknowledged messages are resent after a reconnect.
+// It is safe for concurrent use.
 type sendQueue struct {
 	mu       sync.Mutex
 	messages []message
-	sent     int // how many of them are with the connection in use
+	sent     int // number of messages sent on the current connection
 	bytes    int
-	last     uint64
+	lastSeq  uint64
 }
 
-// put adds messages, or none of them if more than limit bytes would wait then. It gives them their numbers.
-func (q *sendQueue) put(messages []message, limit int) bool {
+// enqueue numbers and appends the messages. It appends none and returns false if the queue would exceed limit bytes.
+func (q *sendQueue) enqueue(messages []message, limit int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	total := 0
@@ -51,18 +51,18 @@ func (q *sendQueue) put(messages []message, limit int) bool {
 	}
 	q.bytes += total
 	for _, m := range messages {
-		q.last++
-		m.seq = q.last
+		q.lastSeq++
+		m.seq = q.lastSeq
 		q.messages = append(q.messages, m)
 	}
 	return true
 }
 
-// take returns some frames that the connection in use has not been given yet.
-func (q *sendQueue) take() (frames [][]byte) {
+// nextFrames returns the next frames that have not been sent on the current connection.
+func (q *sendQueue) nextFrames() (frames [][]byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for size := 0; q.sent < len(q.messages) && size < deltaLimit; q.sent++ {
+	for size := 0; q.sent < len(q.messages) && size < maxDeltaSize; q.sent++ {
 		m := &q.messages[q.sent]
 		if m.timestamp != nil {
 			frames = append(frames, m.timestamp)
@@ -74,14 +74,14 @@ func (q *sendQueue) take() (frames [][]byte) {
 	return frames
 }
 
-// acknowledge lets go of all messages up to one, and tells how many sessions that were.
+// acknowledge drops all messages up to seq and returns the number of sessions in them.
 func (q *sendQueue) acknowledge(seq uint64) (sessions int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n := 0
 	for n < len(q.messages) && q.messages[n].seq <= seq {
 		q.bytes -= len(q.messages[n].payload)
-		sessions += q.messages[n].size
+		sessions += q.messages[n].numSessions
 		n++
 	}
 	q.messages = q.messages[n:]
@@ -89,8 +89,8 @@ func (q *sendQueue) acknowledge(seq uint64) (sessions int) {
 	return sessions
 }
 
-// resume begins anew on another connection, whose other end has all messages up to one, and
-// without what has become late. It tells how many sessions that has acknowledged.
+// resume restarts sending on a new connection whose receiver has all messages up to seq, and drops expired messages. It
+// returns the number of sessions acknowledged.
 func (q *sendQueue) resume(seq uint64) (sessions int) {
 	sessions = q.acknowledge(seq)
 	q.mu.Lock()
@@ -98,54 +98,54 @@ func (q *sendQueue) resume(seq uint64) (sessions int) {
 	q.sent = 0
 	now := time.Now()
 	q.messages = slices.DeleteFunc(q.messages, func(m message) bool {
-		late := !m.late.IsZero() && now.After(m.late)
-		if late {
+		expired := !m.expires.IsZero() && now.After(m.expires)
+		if expired {
 			q.bytes -= len(m.payload)
 		}
-		return late
+		return expired
 	})
 	return sessions
 }
 
-// waits reports whether something has not been acknowledged.
-func (q *sendQueue) waits() bool {
+// hasUnacked reports whether any message is unacknowledged.
+func (q *sendQueue) hasUnacked() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.messages) > 0
 }
 
-// clear drops all and tells how many sessions that were.
+// clear drops all messages and returns the number of sessions in them.
 func (q *sendQueue) clear() (sessions int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	sessions = q.held()
+	sessions = q.pendingSessionsLocked()
 	q.messages, q.sent, q.bytes = nil, 0, 0
 	return sessions
 }
 
-// sessions tells how many have not been acknowledged.
-func (q *sendQueue) sessions() int {
+// pendingSessions returns the number of unacknowledged sessions.
+func (q *sendQueue) pendingSessions() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.held()
+	return q.pendingSessionsLocked()
 }
 
-// held is sessions; the lock is held.
-func (q *sendQueue) held() (sessions int) {
+// pendingSessionsLocked is like pendingSessions, but q.mu must be held.
+func (q *sendQueue) pendingSessionsLocked() (sessions int) {
 	for _, p := range q.messages {
-		sessions += p.size
+		sessions += p.numSessions
 	}
 	return sessions
 }
 
-// received remembers the last message of each member's run, so that one that comes again is told from a new one.
-type received struct {
+// receiveTracker records the last message received from each member's run, to detect duplicates.
+type receiveTracker struct {
 	mu   sync.Mutex
 	last map[nodeID]version
 }
 
-// lastOf is the number of the last message of a run.
-func (i *received) lastOf(id nodeID, boot uint64) uint64 {
+// lastSeq returns the sequence number of the last message from a member's run.
+func (i *receiveTracker) lastSeq(id nodeID, boot uint64) uint64 {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if m := i.last[id]; m.boot == boot {
@@ -154,8 +154,8 @@ func (i *received) lastOf(id nodeID, boot uint64) uint64 {
 	return 0
 }
 
-// accept notes a message and reports whether it is new.
-func (i *received) accept(id nodeID, m version) bool {
+// accept records a message and reports whether it is new.
+func (i *receiveTracker) accept(id nodeID, m version) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	known := i.last[id]
@@ -166,8 +166,8 @@ func (i *received) accept(id nodeID, m version) bool {
 	return true
 }
 
-// keep forgets all members that are not among those known.
-func (i *received) keep(known func(nodeID) bool) {
+// retain drops the members for which known returns false.
+func (i *receiveTracker) retain(known func(nodeID) bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	for id := range i.last {

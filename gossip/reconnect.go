@@ -16,13 +16,13 @@ const (
 	reconnectInterval = 250 * time.Millisecond
 	// reconnectPings is how many dead members are pinged in one round.
 	reconnectPings = 3
-	// reconnectByTCP is the time between two attempts to join one without a ping, for networks that drop UDP.
+	// reconnectByTCP is the time between two attempts to join a dead member without a ping, for networks that drop UDP.
 	reconnectByTCP = 5 * time.Second
 )
 
-// reconnect rejoins dead members as soon as they respond, until Close. memberlist does not probe them, so the sides of
-// a partition would stay apart until Seek tries again.
-func (g *Gossip) reconnect() {
+// reconnectLoop rejoins dead members as soon as they respond, until Close. memberlist does not probe them, so the sides
+// of a partition would stay apart until JoinLoop tries again.
+func (g *Gossip) reconnectLoop() {
 	lastTCP := time.Now()
 	for {
 		select {
@@ -36,7 +36,7 @@ func (g *Gossip) reconnect() {
 			lastTCP = time.Now()
 		} else if time.Since(lastTCP) > reconnectByTCP {
 			lastTCP = time.Now()
-			g.launch(func() { _, _ = g.Join(g.ctx, []string{dead[0].Addr}) }) // it is tried again
+			g.spawn(func() { _, _ = g.Join(g.ctx, []string{dead[0].Addr}) }) // it is tried again
 		}
 		var pings sync.WaitGroup
 		for _, m := range dead[:min(len(dead), reconnectPings)] {
@@ -67,7 +67,8 @@ func (g *Gossip) rejoin(m *Member) {
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, time.Second)
 	defer cancel()
-	// In the first exchange each side learns that it is taken for dead, and refutes that. The second carries the refutation.
+	// In the first exchange each side learns that it is considered dead, and refutes that. The second carries the
+	// refutation.
 	for i := 0; i < 2 && err == nil; i++ {
 		_, err = g.Join(ctx, []string{m.Addr})
 	}

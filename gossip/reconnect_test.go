@@ -24,13 +24,13 @@ func TestReconnectAfterPartition(t *testing.T) {
 					s.net.mu.Lock()
 					s.net.udp = c.udp
 					s.net.mu.Unlock()
-					s.net.cut(func(i int) int { return i / 2 })
-					s.pause(c.partition)
-					if !s.nodes[2].sees(1) {
+					s.net.partition(func(i int) int { return i / 2 })
+					s.sleep(c.partition)
+					if !s.nodes[2].seesAlive(1) {
 						t.Fatal("the partition was not detected")
 					}
-					s.net.cut(func(int) int { return 0 })
-					s.await("all members are alive", c.limit, func(n *simNode) bool { return n.sees(3) })
+					s.net.partition(func(int) int { return 0 })
+					s.await("all members are alive", c.limit, func(n *simNode) bool { return n.seesAlive(3) })
 				})
 			})
 		})
@@ -45,12 +45,12 @@ func TestReconnectAfterRestarts(t *testing.T) {
 			s.change = func(o *Options) { o.Expected = func() map[string]string { return expected } }
 			for i, n := range s.nodes {
 				n.Close()
-				s.begin(i, 2)
+				s.startNode(i, 2)
 			}
-			s.net.cut(func(i int) int { return i })
-			s.pause(time.Minute)
-			s.net.cut(func(int) int { return 0 })
-			s.await("both members are alive", time.Second, func(n *simNode) bool { return n.sees(2) })
+			s.net.partition(func(i int) int { return i })
+			s.sleep(time.Minute)
+			s.net.partition(func(int) int { return 0 })
+			s.await("both members are alive", time.Second, func(n *simNode) bool { return n.seesAlive(2) })
 		})
 	})
 }

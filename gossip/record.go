@@ -2,47 +2,48 @@ package gossip
 
 import "encoding/binary"
 
-// Record is one word of one node about one thing, the newest that is known.
+// Record is the latest known value that one node has published for one key.
 type Record struct {
-	Node  string // who says it
-	Boot  uint64 // in which of its runs
-	Seq   uint64 // the how manieth record of that run it is
-	Kind  uint8  // what it is about; see Kind*
-	Key   uint64 // about which one of the kind
-	Value []byte // at most ValueLimit bytes; none: nothing is said any more
+	Node  string // the publishing node
+	Boot  uint64 // its boot number
+	Seq   uint64 // sequence number within that run
+	Kind  uint8  // record type; see Kind*
+	Key   uint64 // key within the kind
+	Value []byte // at most MaxValueSize bytes; empty means deleted
 }
 
-// The kinds of records. Those from KindOwn on mean what the caller of Put wants.
+// The record kinds. Kinds from KindCustom on are defined by the caller of Put.
 const (
 	kindReport  uint8 = 1
 	kindApplied uint8 = 2
-	KindOwn     uint8 = 16 // the first that Put takes
+	KindCustom  uint8 = 16 // the lowest kind that Put accepts
 )
 
-// ValueLimit is how long the value of a record can be: some hundreds must fit into a stream's frame, some into a packet.
-const ValueLimit = 128
+// MaxValueSize is the maximum length of a record's value. Hundreds of records must fit in a frame, and several in a
+// packet.
+const MaxValueSize = 128
 
-// slot is the place of a record in the state of its writer.
+// slot is the key of a record within its writer's state.
 type slot struct {
 	kind uint8
 	key  uint64
 }
 
-// entry is a record as tables and messages hold it; writer and run are told once for many.
+// entry is a record as stored in tables and messages. The writer and boot number are stored once for many entries.
 type entry struct {
 	slot
 	seq   uint64
 	value []byte
 }
 
-// batch is what one writer said in one run.
+// batch holds entries from one run of one writer.
 type batch struct {
 	writer  nodeID
 	boot    uint64
 	entries []entry
 }
 
-// records makes the public form.
+// records converts the batch to its exported form.
 func (b batch) records() []Record {
 	writer := b.writer.String()
 	list := make([]Record, len(b.entries))
@@ -58,28 +59,28 @@ func appendEntry(b []byte, e entry) []byte {
 	return append(append(b, byte(len(e.value))), e.value...)
 }
 
-// entrySize is what an entry needs at most.
+// entrySize returns an upper bound on the encoded size of e.
 func entrySize(e entry) int { return 1 + 8 + binary.MaxVarintLen64 + 1 + len(e.value) }
 
 func (r *reader) entry() entry {
 	e := entry{slot: slot{kind: r.byte(), key: r.uint64()}, seq: r.uvarint()}
 	size := int(r.byte())
-	if size > ValueLimit || e.seq == 0 {
-		r.bad = true
+	if size > MaxValueSize || e.seq == 0 {
+		r.failed = true
 	}
 	if size > 0 {
-		e.value = append([]byte(nil), r.take(size)...)
+		e.value = append([]byte(nil), r.next(size)...)
 	}
 	return e
 }
 
-// The first bytes of a packet: a version, who writes, and in which run.
+// A packet header holds the version, the writer's ID and its boot number.
 const (
-	packetVersion = 1
-	packetHead    = 1 + 16 + binary.MaxVarintLen64
+	packetVersion    = 1
+	packetHeaderSize = 1 + 16 + binary.MaxVarintLen64
 )
 
-// encode makes one packet of a batch.
+// encode returns the batch as one packet.
 func (b batch) encode() []byte {
 	out := append([]byte{packetVersion}, b.writer[:]...)
 	out = binary.AppendUvarint(out, b.boot)
@@ -89,7 +90,7 @@ func (b batch) encode() []byte {
 	return out
 }
 
-// decodeBatch reads a packet. It keeps nothing of the bytes.
+// decodeBatch parses a packet. The result does not alias packet.
 func decodeBatch(packet []byte) (batch, error) {
 	r := reader{rest: packet}
 	if r.byte() != packetVersion {
@@ -100,7 +101,7 @@ func decodeBatch(packet []byte) (batch, error) {
 		b.entries = append(b.entries, r.entry())
 	}
 	if len(b.entries) == 0 || b.boot == 0 {
-		r.bad = true
+		r.failed = true
 	}
-	return b, r.done()
+	return b, r.finish()
 }

@@ -6,23 +6,23 @@ import (
 	"time"
 )
 
-// Report is what one node says of one peer of an upstream. The verdict is made of several of them, by everyone for
-// itself, and never sent.
+// Report is one node's health report on an upstream peer. Each node derives the peer's health status from several
+// reports; that status is never sent.
 type Report struct {
-	Node    string        // who says it: 32 hexadecimal digits. Publish fills it in, as the next two
-	Boot    uint64        // in which of its runs
-	Seq     uint64        // of two of one node and run, the one with the larger number is newer
-	Key     uint64        // the peer
-	Status  uint8         // 0 to 3, as package lb/health numbers them
+	Node    string        // the reporting node's ID; Publish fills in Node, Boot and Seq
+	Boot    uint64        // its boot number
+	Seq     uint64        // within one node and run, a higher number is newer
+	Key     uint64        // identifies the peer
+	Status  uint8         // 0 to 3, as defined by package lb/health
 	Reason  uint8         // 0 to 63, likewise
-	Since   time.Time     // of the status, by the writer's clock, for people; in milliseconds
-	Latency time.Duration // of the probe that led to it; at most 71 minutes, in microseconds
-	Gone    bool          // the writer has nothing to say of the peer any more
+	Since   time.Time     // when the status began, by the writer's clock; for display, millisecond precision
+	Latency time.Duration // of the probe that set the status; microsecond precision, at most 71 minutes
+	Gone    bool          // the writer has withdrawn its report
 }
 
 const reportSize = 1 + 8 + 4
 
-// entry gives the form that travels; its number is for the table to set.
+// entry encodes the report. The table assigns the sequence number.
 func (r Report) entry() entry {
 	e := entry{slot: slot{kindReport, r.Key}}
 	if r.Gone {
@@ -36,7 +36,7 @@ func (r Report) entry() entry {
 	return e
 }
 
-// report reads a record of kindReport. What a newer program has added at the end is passed over.
+// report decodes a record of kindReport. It ignores trailing fields added by newer versions.
 func (r Record) report() (Report, error) {
 	out := Report{Node: r.Node, Boot: r.Boot, Seq: r.Seq, Key: r.Key}
 	if len(r.Value) == 0 {

@@ -9,27 +9,27 @@ import (
 
 const (
 	dialTimeout  = 3 * time.Second
-	firstBackoff = 50 * time.Millisecond
-	lastBackoff  = 2 * time.Second
-	keptForDead  = time.Minute // what waits for a member that is dead; it may come back
+	minBackoff   = 50 * time.Millisecond
+	maxBackoff   = 2 * time.Second
+	deadQueueTTL = time.Minute // how long a dead member's queue is kept, in case it returns
 )
 
-// sender brings one member what waits for it: while there is something, it keeps a connection, and makes it anew when
-// it breaks.
+// sender delivers queued data to one member. While data is pending it keeps a connection open, and reconnects if that
+// breaks.
 type sender struct {
 	g     *Gossip
 	id    nodeID
 	queue sendQueue
 
-	mu       sync.Mutex
-	running  bool
-	compares bool               // a complete vector is due
-	told     map[nodeID]version // what the other end has been told of states, on the connection in use
-	stream   *stream            // the connection in use
+	mu         sync.Mutex
+	running    bool
+	syncDue    bool               // a complete vector must be sent
+	sentVector map[nodeID]version // the versions sent on the current connection
+	stream     *stream            // the current connection
 }
 
-// sender finds the one of a member, or engages one.
-func (g *Gossip) sender(id nodeID) *sender {
+// senderFor returns the sender for a member, creating it if necessary.
+func (g *Gossip) senderFor(id nodeID) *sender {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	s := g.senders[id]
@@ -40,59 +40,59 @@ func (g *Gossip) sender(id nodeID) *sender {
 	return s
 }
 
-// sendersTo finds those of members that are alive, given by their ids.
+// sendersTo returns the senders for the live members among the given IDs.
 func (g *Gossip) sendersTo(names []string) (list []*sender) {
 	for _, name := range names {
 		id, err := parseID(name)
-		if err == nil && id != g.self && g.members.alive(id) {
-			list = append(list, g.sender(id))
+		if err == nil && id != g.self && g.members.isAlive(id) {
+			list = append(list, g.senderFor(id))
 		}
 	}
 	return list
 }
 
-// tendSenders lets go of senders whose member is gone for long, and has those go on whose member is back.
-func (g *Gossip) tendSenders(now time.Time) {
-	var back []*sender
+// maintainSenders drops the senders of long-dead members, and restarts those whose member has returned.
+func (g *Gossip) maintainSenders(now time.Time) {
+	var resumable []*sender
 	g.mu.Lock()
 	for id, s := range g.senders {
 		m, known := g.members.find(id)
 		switch {
 		case known && m.Alive:
-			if s.queue.waits() {
-				back = append(back, s)
+			if s.queue.hasUnacked() {
+				resumable = append(resumable, s)
 			}
-		case !known || now.Sub(m.Since) >= keptForDead:
+		case !known || now.Sub(m.Since) >= deadQueueTTL:
 			g.counts.sessionDrop.Add(uint64(s.queue.clear()))
 			delete(g.senders, id)
 		}
 	}
 	g.mu.Unlock()
-	for _, s := range back {
-		s.need()
+	for _, s := range resumable {
+		s.ensureRunning()
 	}
 }
 
-// compare has the member asked and told everything.
-func (s *sender) compare() {
+// requestSync schedules a full anti-entropy exchange with the member.
+func (s *sender) requestSync() {
 	s.mu.Lock()
-	s.compares = true
+	s.syncDue = true
 	s.mu.Unlock()
-	s.need()
+	s.ensureRunning()
 }
 
-// tell says how far states go, where that has changed since the last time.
-func (s *sender) tell(vector map[nodeID]version) {
+// pushVector sends the versions that have changed since the last push.
+func (s *sender) pushVector(vector map[nodeID]version) {
 	s.mu.Lock()
 	if s.stream == nil {
-		s.compares = true
+		s.syncDue = true
 		s.mu.Unlock()
-		s.need()
+		s.ensureRunning()
 		return
 	}
 	changed := maps.Clone(vector)
-	maps.DeleteFunc(changed, func(id nodeID, m version) bool { return s.told[id] == m })
-	maps.Copy(s.told, changed)
+	maps.DeleteFunc(changed, func(id nodeID, m version) bool { return s.sentVector[id] == m })
+	maps.Copy(s.sentVector, changed)
 	t := s.stream
 	s.mu.Unlock()
 	if len(changed) > 0 {
@@ -100,47 +100,47 @@ func (s *sender) tell(vector map[nodeID]version) {
 	}
 }
 
-// need makes sure that there is a connection, or one in the making, and that it looks what there is to do.
-func (s *sender) need() {
+// ensureRunning wakes the current connection's writer, and starts the sender's goroutine if it is not running.
+func (s *sender) ensureRunning() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stream != nil {
 		signal(s.stream.wake)
 	}
 	if !s.running {
-		s.running = s.g.launch(s.run)
+		s.running = s.g.spawn(s.run)
 	}
 }
 
-// run connects as long as there is something to bring.
+// run connects and reconnects, with backoff, while data is pending.
 func (s *sender) run() {
-	backoff := firstBackoff
+	backoff := minBackoff
 	for {
 		began := time.Now()
 		err := s.connect()
 		s.mu.Lock()
-		due := s.compares || s.queue.waits()
-		if !due || s.g.ctx.Err() != nil || !s.g.members.alive(s.id) {
+		pending := s.syncDue || s.queue.hasUnacked()
+		if !pending || s.g.ctx.Err() != nil || !s.g.members.isAlive(s.id) {
 			s.running = false
 			s.mu.Unlock()
 			return
 		}
 		s.mu.Unlock()
 		if err != nil {
-			s.g.logger.tell("info", "connect"+s.id.String(), "gossip: stream to node "+s.id.String()+": "+err.Error()+"; it is tried again")
+			s.g.logger.logLimited("info", "connect"+s.id.String(), "gossip: stream to node "+s.id.String()+": "+err.Error()+"; it is tried again")
 		}
-		if time.Since(began) > lastBackoff {
-			backoff = firstBackoff
+		if time.Since(began) > maxBackoff {
+			backoff = minBackoff
 		}
 		select {
 		case <-time.After(backoff):
 		case <-s.g.ctx.Done():
 		}
-		backoff = min(2*backoff, lastBackoff)
+		backoff = min(2*backoff, maxBackoff)
 	}
 }
 
-// connect makes a connection and uses it until it breaks or has been idle.
+// connect dials the member and serves the connection until it breaks or goes idle.
 func (s *sender) connect() error {
 	m, known := s.g.members.find(s.id)
 	if !known || !m.Alive || m.Link == "" {
@@ -153,15 +153,15 @@ func (s *sender) connect() error {
 		return err
 	}
 	t := s.g.newStream(conn)
-	defer t.end()
-	welcome, err := t.greet(s.id)
+	defer t.close()
+	welcome, err := t.clientHandshake(s.id)
 	if err != nil {
 		return err
 	}
 	s.g.counts.sessionSent.Add(uint64(s.queue.resume(welcome.last)))
 	t.send(s.g.timestamp()) // the baseline for the delay of counts that have waited in the queue
 	s.mu.Lock()
-	t.sender, s.stream, s.told = s, t, map[nodeID]version{}
+	t.sender, s.stream, s.sentVector = s, t, map[nodeID]version{}
 	s.mu.Unlock()
 	err = t.run()
 	s.mu.Lock()
@@ -170,18 +170,18 @@ func (s *sender) connect() error {
 	return err
 }
 
-// due returns frames that wait for the member, for the connection in use.
-func (s *sender) due() (frames [][]byte) {
+// pendingFrames returns the frames to send next on the current connection.
+func (s *sender) pendingFrames() (frames [][]byte) {
 	s.mu.Lock()
-	compares := s.compares
-	s.compares = false
+	syncDue := s.syncDue
+	s.syncDue = false
 	s.mu.Unlock()
-	if compares {
+	if syncDue {
 		vector := s.g.vector()
 		frames = append(frames, vectorFrame(frameVector, true, vector))
 		s.mu.Lock()
-		maps.Copy(s.told, vector)
+		maps.Copy(s.sentVector, vector)
 		s.mu.Unlock()
 	}
-	return append(frames, s.queue.take()...)
+	return append(frames, s.queue.nextFrames()...)
 }

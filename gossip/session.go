@@ -6,40 +6,40 @@ import (
 	"time"
 )
 
-// Session is a learned sticky session as it travels: never the id of the session itself, only a keyed hash of it.
+// Session is a learned sticky session as sent between nodes. It carries only a hash of the session ID, never the ID
+// itself.
 type Session struct {
 	Key    [16]byte
-	Server uint64 // the stable id of the server
-	Seen   int64  // ns since 1970: its last use. The newer one counts
+	Server uint64 // the server's stable ID
+	Seen   int64  // last use, in Unix nanoseconds; the newer one wins
 }
 
-// The hash of a session's id, the first 16 bytes of its SHA-256, never changes under
-// messageSessions; another hash gets a kind of its own, and a verb of its own to ask by.
+// The hash of a session ID, the first 16 bytes of its SHA-256, is fixed for messageSessions. A different hash needs a
+// new message kind and a new lookup RPC.
 const (
-	messageSessions uint8 = 1
-	sessionSize           = 16 + 8 + 8
-	sessionsAtOnce        = (messageLimit - 256) / sessionSize
-	aheadAtMost           = 5 * time.Second // how far another node's clock may be before ours
+	messageSessions       uint8 = 1
+	sessionSize                 = 16 + 8 + 8
+	maxSessionsPerMessage       = (maxMessageSize - 256) / sessionSize
+	maxClockSkew                = 5 * time.Second // how far another node's clock may be ahead
 )
 
-// SendSessions sends sessions of a zone to members, given by their ids. They arrive in order and, as long as the member
-// is not declared dead, surely, but not at once: a broken connection is made anew. Each member has a queue; the error
-// names those whose queue has no room, which get none of these sessions, and it may be tried again then. Ids of nodes
-// that are not members are passed over.
+// SendSessions queues sessions of a zone for the members with the given IDs; other IDs are ignored. Delivery is
+// asynchronous, ordered and, unless the member is declared dead, reliable across reconnects. The error names the
+// members whose queue is full. They get none of these sessions, and the call can be retried.
 func (g *Gossip) SendSessions(to []string, zone string, list []Session) error {
 	var messages []message
 	for rest := list; len(rest) > 0; {
-		some := rest[:min(len(rest), sessionsAtOnce)]
-		rest = rest[len(some):]
-		messages = append(messages, message{kind: messageSessions, payload: EncodeSessions(zone, some), size: len(some)})
+		chunk := rest[:min(len(rest), maxSessionsPerMessage)]
+		rest = rest[len(chunk):]
+		messages = append(messages, message{kind: messageSessions, payload: EncodeSessions(zone, chunk), numSessions: len(chunk)})
 	}
 	var full []string
 	for _, s := range g.sendersTo(to) {
-		if !s.queue.put(messages, queueLimit) {
+		if !s.queue.enqueue(messages, maxQueueBytes) {
 			g.counts.sessionDrop.Add(uint64(len(list)))
 			full = append(full, s.id.String())
 		}
-		s.need()
+		s.ensureRunning()
 	}
 	if len(full) > 0 {
 		return fmt.Errorf("gossip: no room to send sessions of zone %q to %v; may be tried again", zone, full)
@@ -47,7 +47,7 @@ func (g *Gossip) SendSessions(to []string, zone string, list []Session) error {
 	return nil
 }
 
-// EncodeSessions writes sessions of a zone as members tell them each other.
+// EncodeSessions encodes sessions of a zone in the wire format.
 func EncodeSessions(zone string, list []Session) []byte {
 	b := appendText(make([]byte, 0, 2+len(zone)+len(list)*sessionSize), zone)
 	for _, s := range list {
@@ -58,21 +58,21 @@ func EncodeSessions(zone string, list []Session) []byte {
 	return b
 }
 
-// DecodeSessions is the counterpart of EncodeSessions. Times that are too far in the future are set back, so that a
-// wrong clock does not make a session unchangeable.
+// DecodeSessions parses the output of EncodeSessions. It clamps timestamps too far in the future, so that a wrong clock
+// cannot make a session impossible to update.
 func DecodeSessions(b []byte, now time.Time) (zone string, list []Session, err error) {
 	r := reader{rest: b}
 	zone = r.text()
-	if r.bad || len(r.rest)%sessionSize != 0 {
+	if r.failed || len(r.rest)%sessionSize != 0 {
 		return "", nil, errMalformed
 	}
-	latest := now.Add(aheadAtMost).UnixNano()
+	latest := now.Add(maxClockSkew).UnixNano()
 	list = make([]Session, 0, len(r.rest)/sessionSize)
 	for r.more() {
 		var s Session
-		copy(s.Key[:], r.take(len(s.Key)))
+		copy(s.Key[:], r.next(len(s.Key)))
 		s.Server, s.Seen = r.uint64(), min(int64(r.uint64()), latest)
 		list = append(list, s)
 	}
-	return zone, list, r.done()
+	return zone, list, r.finish()
 }

@@ -14,42 +14,42 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// network connects the nodes of a simulation within the process: packets with bounded queues, delay and loss, streams
-// with delay, and cuts between groups of nodes. In a bubble of synctest its time is not that of the machine. memberlist's
-// own network for tests does not fit: its queues have no room, so that two nodes can wait for each other.
+// network is a simulated in-process network: packets with bounded queues, delay and loss, streams with delay, and
+// partitions. It works in synctest fake time. memberlist's mock network is unsuitable because its queues are
+// unbuffered, so two nodes can deadlock.
 type network struct {
 	mu    sync.Mutex
-	hosts map[string]*host // by address of membership; streams have the same address
+	hosts map[string]*host // by membership address, which streams also use
 	rng   *rand.Rand
-	loss  float64 // of packets
-	udp   bool    // packets are carried
+	loss  float64 // packet loss ratio
+	udp   bool    // whether packets are delivered
 }
 
-// host is where one node is connected.
+// host is one node's attachment to the network.
 type host struct {
-	net     *network
-	addr    *net.UDPAddr
-	group   int // hosts of different groups do not reach each other
-	down    bool
-	packets chan *memberlist.Packet
-	gossips chan net.Conn // streams of membership
-	streams chan net.Conn // our own
-	conns   map[*simConn]bool
-	closed  chan struct{}
-	sent    atomic.Int64 // bytes
+	net           *network
+	addr          *net.UDPAddr
+	group         int // hosts in different groups cannot reach each other
+	down          bool
+	packets       chan *memberlist.Packet
+	memberStreams chan net.Conn // memberlist's streams
+	streams       chan net.Conn // StreamLayer connections
+	conns         map[*simConn]bool
+	closed        chan struct{}
+	sent          atomic.Int64 // bytes
 
-	recording bool // of packets that come
+	recording bool // whether incoming packets are recorded
 	recorded  []*memberlist.Packet
 }
 
-// record begins or ends to keep the packets that come.
+// record starts or stops recording incoming packets.
 func (h *host) record(on bool) {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
 	h.recording = on
 }
 
-// replay lets those come again, and tells how many they are.
+// replay delivers the recorded packets again and returns their number.
 func (h *host) replay() int {
 	for _, p := range h.recorded {
 		h.packets <- p
@@ -58,7 +58,7 @@ func (h *host) replay() int {
 }
 
 const (
-	simDelay = 500 * time.Microsecond // and up to twice as much more
+	simDelay = 500 * time.Microsecond // plus up to twice as much jitter
 	simQueue = 1024
 )
 
@@ -66,11 +66,11 @@ func newNetwork(seed uint64) *network {
 	return &network{hosts: map[string]*host{}, rng: rand.New(rand.NewPCG(seed, 1)), udp: true}
 }
 
-// connect makes room for the i-th node. One that was there before under this number is gone.
+// connect creates the host of the i-th node, replacing any previous one.
 func (n *network) connect(i int) *host {
 	h := &host{
 		net: n, addr: &net.UDPAddr{IP: net.IPv4(10, 0, byte(i>>8), byte(i)), Port: 7946},
-		packets: make(chan *memberlist.Packet, simQueue), gossips: make(chan net.Conn, simQueue), streams: make(chan net.Conn, simQueue),
+		packets: make(chan *memberlist.Packet, simQueue), memberStreams: make(chan net.Conn, simQueue), streams: make(chan net.Conn, simQueue),
 		conns: map[*simConn]bool{}, closed: make(chan struct{}),
 	}
 	n.mu.Lock()
@@ -79,8 +79,8 @@ func (n *network) connect(i int) *host {
 	return h
 }
 
-// cut puts nodes into groups that do not reach each other; one group for all heals.
-func (n *network) cut(groupOf func(i int) int) {
+// partition splits the nodes into isolated groups. A single group heals the network.
+func (n *network) partition(groupOf func(i int) int) {
 	n.mu.Lock()
 	for _, h := range n.hosts {
 		h.group = groupOf(int(h.addr.IP.To4()[2])<<8 | int(h.addr.IP.To4()[3]))
@@ -99,21 +99,21 @@ func (n *network) cut(groupOf func(i int) int) {
 	}
 }
 
-// lose sets which share of packets gets lost.
-func (n *network) lose(share float64) {
+// setLoss sets the packet loss ratio.
+func (n *network) setLoss(share float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.loss = share
 }
 
-// random draws a number below one.
+// random returns a random number in [0, below).
 func (n *network) random(below int) int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.rng.IntN(below)
 }
 
-// reach finds the host at an address, if a packet or stream from another comes there now.
+// reach returns the host at addr, if from can currently reach it.
 func (n *network) reach(from *host, addr string) *host {
 	to := n.hosts[addr]
 	if to == nil || to.down || from.down || to.group != from.group {
@@ -122,7 +122,7 @@ func (n *network) reach(from *host, addr string) *host {
 	return to
 }
 
-// WriteToAddress is that of memberlist.NodeAwareTransport.
+// WriteToAddress implements memberlist.NodeAwareTransport.
 func (h *host) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	n := h.net
 	n.mu.Lock()
@@ -145,12 +145,12 @@ func (h *host) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error)
 	return time.Now(), nil
 }
 
-// DialAddressTimeout is that of memberlist.NodeAwareTransport.
+// DialAddressTimeout implements memberlist.NodeAwareTransport.
 func (h *host) DialAddressTimeout(a memberlist.Address, _ time.Duration) (net.Conn, error) {
-	return h.dial(a.Addr, func(to *host) chan net.Conn { return to.gossips })
+	return h.dial(a.Addr, func(to *host) chan net.Conn { return to.memberStreams })
 }
 
-// Dial is that of StreamLayer.
+// Dial implements StreamLayer.
 func (h *host) Dial(_ context.Context, addr string) (net.Conn, error) {
 	return h.dial(addr, func(to *host) chan net.Conn { return to.streams })
 }
@@ -175,7 +175,7 @@ func (h *host) dial(addr string, backlog func(*host) chan net.Conn) (net.Conn, e
 	return near, nil
 }
 
-// Accept is that of StreamLayer.
+// Accept implements StreamLayer.
 func (h *host) Accept() (net.Conn, error) {
 	select {
 	case c := <-h.streams:
@@ -185,7 +185,7 @@ func (h *host) Accept() (net.Conn, error) {
 	}
 }
 
-// Close is that of StreamLayer. All connections of the host end.
+// Close implements StreamLayer. It closes all of the host's connections.
 func (h *host) Close() error {
 	h.net.mu.Lock()
 	var all []*simConn
@@ -203,13 +203,13 @@ func (h *host) Close() error {
 	return nil
 }
 
-// The rest of memberlist.NodeAwareTransport.
+// The remaining methods of memberlist.NodeAwareTransport.
 
 func (h *host) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return h.addr.IP, h.addr.Port, nil
 }
 func (h *host) PacketCh() <-chan *memberlist.Packet { return h.packets }
-func (h *host) StreamCh() <-chan net.Conn           { return h.gossips }
+func (h *host) StreamCh() <-chan net.Conn           { return h.memberStreams }
 func (h *host) Shutdown() error                     { return h.Close() }
 
 func (h *host) WriteTo(b []byte, addr string) (time.Time, error) {
@@ -252,11 +252,11 @@ type simNode struct {
 	*testNode
 	host *host
 	i    int
-	want int // how many reports are to come
+	want int // number of reports expected
 }
 
-// count tells how many reports of others a node has.
-func (n *simNode) count() (total int) {
+// reportCount returns how many reports the node has from other nodes.
+func (n *simNode) reportCount() (total int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, list := range n.reports {
@@ -267,24 +267,24 @@ func (n *simNode) count() (total int) {
 
 // simulation is a cluster in one process.
 type simulation struct {
-	t     *testing.T
-	net   *network
-	nodes []*simNode
-	key   uint64
-	heard atomic.Pointer[waiting]
-	// change makes the options of a node others than usual.
+	t       *testing.T
+	net     *network
+	nodes   []*simNode
+	key     uint64
+	tracker atomic.Pointer[propagationTracker]
+	// change customizes a node's options.
 	change func(*Options)
 }
 
-// begin starts the i-th node with the number of its run.
-func (s *simulation) begin(i int, boot uint64) *simNode {
+// startNode starts the i-th node with the given boot number.
+func (s *simulation) startNode(i int, boot uint64) *simNode {
 	s.t.Helper()
-	s.nodes[i] = s.start(i, i, boot)
+	s.nodes[i] = s.startNodeAt(i, i, boot)
 	return s.nodes[i]
 }
 
-// start starts one with the i-th identity at some place of the network.
-func (s *simulation) start(i, at int, boot uint64) *simNode {
+// startNodeAt starts a node with the i-th ID on host number at.
+func (s *simulation) startNodeAt(i, at int, boot uint64) *simNode {
 	s.t.Helper()
 	h := s.net.connect(at)
 	n := &simNode{testNode: &testNode{}, host: h, i: i}
@@ -292,12 +292,12 @@ func (s *simulation) start(i, at int, boot uint64) *simNode {
 		ID: idOf(i), Cluster: "shop", Keys: [][]byte{keyOf(1)}, Large: len(s.nodes) > 32, Stream: h, Transport: h,
 		Meta: Meta{Name: fmt.Sprint("node", i), Boot: boot, Link: h.addr.String(), Ready: true},
 	}
-	n.hear(&o)
+	n.recordCallbacks(&o)
 	note := o.OnReports
 	o.OnReports = func(list []Report) {
 		note(list)
-		if w := s.heard.Load(); w != nil {
-			w.note(i, list)
+		if w := s.tracker.Load(); w != nil {
+			w.observe(i, list)
 		}
 	}
 	if s.change != nil {
@@ -311,12 +311,12 @@ func (s *simulation) start(i, at int, boot uint64) *simNode {
 	return n
 }
 
-// simulate starts a cluster of some nodes, waits until everyone knows everyone, and tells a story of it.
-func simulate(t *testing.T, size int, seed uint64, story func(s *simulation)) {
+// simulate starts a cluster, waits until all nodes know each other, and runs scenario.
+func simulate(t *testing.T, size int, seed uint64, scenario func(s *simulation)) {
 	s := &simulation{t: t, net: newNetwork(seed), nodes: make([]*simNode, size)}
-	defer s.end()
+	defer s.closeAll()
 	for i := range size {
-		n := s.begin(i, 1)
+		n := s.startNode(i, 1)
 		if i > 0 {
 			if _, err := n.Join(t.Context(), []string{s.nodes[s.net.random(i)].host.addr.String()}); err != nil {
 				t.Fatal(err)
@@ -328,11 +328,11 @@ func simulate(t *testing.T, size int, seed uint64, story func(s *simulation)) {
 		defer n.mu.Unlock()
 		return n.alive == size
 	})
-	story(s)
+	scenario(s)
 }
 
-// end closes all nodes, after which nothing of them is left running.
-func (s *simulation) end() {
+// closeAll closes all nodes and waits for their goroutines to exit.
+func (s *simulation) closeAll() {
 	var closing sync.WaitGroup
 	for _, n := range s.nodes {
 		if n != nil {
@@ -340,37 +340,35 @@ func (s *simulation) end() {
 		}
 	}
 	closing.Wait()
-	time.Sleep(time.Minute) // memberlist's timers run out
+	time.Sleep(time.Minute) // let memberlist's timers expire
 }
 
-// await waits until something holds at every node.
-func (s *simulation) await(what string, limit time.Duration, holds func(*simNode) bool) {
+// await waits until a condition holds on every node.
+func (s *simulation) await(what string, limit time.Duration, cond func(*simNode) bool) {
 	s.t.Helper()
 	begin := time.Now()
 	for _, n := range s.nodes {
-		for !holds(n) {
+		for !cond(n) {
 			if time.Since(begin) > limit {
-				s.t.Fatalf("%s: not at node %d within %s\n%v", what, n.i, limit, n.told(""))
+				s.t.Fatalf("%s: not at node %d within %s\n%v", what, n.i, limit, n.linesWith(""))
 			}
 			time.Sleep(5 * time.Millisecond)
 		}
 	}
 }
 
-// pause lets time pass.
-func (s *simulation) pause(d time.Duration) { time.Sleep(d) }
+func (s *simulation) sleep(d time.Duration) { time.Sleep(d) }
 
-// sent sums up the bytes that nodes have sent.
-func (s *simulation) sent() (total int64) {
+// bytesSent returns the total bytes sent by all nodes.
+func (s *simulation) bytesSent() (total int64) {
 	for _, n := range s.nodes {
 		total += n.host.sent.Load()
 	}
 	return total
 }
 
-// inFakeTime runs a story where time passes only when everyone waits, so that a slow or busy machine makes no
-// difference.
-func inFakeTime(t *testing.T, story func(t *testing.T)) {
+// inFakeTime runs a scenario in a synctest bubble, so that a slow or busy machine does not affect it.
+func inFakeTime(t *testing.T, scenario func(t *testing.T)) {
 	t.Parallel()
-	synctest.Test(t, story)
+	synctest.Test(t, scenario)
 }

@@ -2,31 +2,31 @@ package gossip
 
 import "sync/atomic"
 
-// Stats counts what happened since Open.
+// Stats holds counters since Open.
 type Stats struct {
-	Strangers   uint64 // packets and streams of such as do not have our key, or are of another cluster
-	Early       uint64 // packets and streams whose key this node does not know, unless that lasts: then they are among Strangers
-	Outside     uint64 // packets and streams from addresses that Allow does not name
-	Malformed   uint64 // messages that no node of ours would send
-	Oversized   uint64 // streams that were longer than anything of ours
-	Replayed    uint64 // records that came again long after all had them, or of an earlier run of their node
-	Unknown     uint64 // messages about or by nodes that are not members, or that Admit refused
-	Dropped     uint64 // packets for which the queue had no room
-	Full        uint64 // records for which a state had no room
-	SessionDrop uint64 // sessions for which the queue to a member had no room, or whose member died
-	SessionSent uint64 // sessions that members have acknowledged, for each of these once
-	SessionWait int    // sessions that wait for members now, likewise
-	LostPackets uint64 // pings that came through by TCP only
+	Unauthenticated uint64 // packets and streams with a wrong key or from another cluster
+	KeyPending      uint64 // packets and streams with an unknown key; moved to Unauthenticated if that persists
+	Disallowed      uint64 // packets and streams from addresses that Allow rejects
+	Malformed       uint64 // messages that could not be decoded
+	Oversized       uint64 // streams that exceeded the size limit
+	Replayed        uint64 // records received again long after delivery, or from an earlier run of their node
+	Unknown         uint64 // messages from or about non-members, or nodes that Admit rejected
+	Dropped         uint64 // packets dropped because the queue was full
+	Full            uint64 // records dropped because the writer's state was full
+	SessionDrop     uint64 // sessions dropped because a member's queue was full or the member died
+	SessionSent     uint64 // sessions acknowledged, counted once per member
+	SessionWait     int    // sessions currently queued, counted once per member
+	LostPackets     uint64 // pings that succeeded only over TCP
 }
 
-// counters are Stats in the making.
+// counters holds the live values of Stats.
 type counters struct {
-	strangers, early, outside, malformed, oversized, replayed, unknown, dropped, full, sessionDrop, sessionSent, lostPackets atomic.Uint64
+	unauthenticated, keyPending, disallowed, malformed, oversized, replayed, unknown, dropped, full, sessionDrop, sessionSent, lostPackets atomic.Uint64
 }
 
 func (c *counters) stats() Stats {
 	return Stats{
-		Strangers: c.strangers.Load(), Early: c.early.Load(), Outside: c.outside.Load(), Malformed: c.malformed.Load(), Oversized: c.oversized.Load(), Replayed: c.replayed.Load(),
+		Unauthenticated: c.unauthenticated.Load(), KeyPending: c.keyPending.Load(), Disallowed: c.disallowed.Load(), Malformed: c.malformed.Load(), Oversized: c.oversized.Load(), Replayed: c.replayed.Load(),
 		Unknown: c.unknown.Load(), Dropped: c.dropped.Load(), Full: c.full.Load(), SessionDrop: c.sessionDrop.Load(), SessionSent: c.sessionSent.Load(),
 		LostPackets: c.lostPackets.Load(),
 	}

@@ -7,51 +7,51 @@ import (
 	"time"
 )
 
-// seek lets all nodes look for each other, until the story ends.
-func (s *simulation) seek() {
+// startJoinLoops runs JoinLoop on all nodes until the scenario ends.
+func (s *simulation) startJoinLoops() {
 	var all []string
 	for _, n := range s.nodes {
 		all = append(all, n.host.addr.String())
 	}
 	for _, n := range s.nodes {
-		go n.Seek(s.t.Context(), func() []string { return all })
+		go n.JoinLoop(s.t.Context(), func() []string { return all })
 	}
 }
 
-// alone reports whether a node sees some number of nodes alive.
-func (n *simNode) sees(alive int) bool {
+// seesAlive reports whether the node sees exactly that many live nodes.
+func (n *simNode) seesAlive(alive int) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.alive == alive
 }
 
-// TestPartition: both halves go on; when they meet again, be it soon or late, all know the newest of all.
+// Both sides of a partition keep working, and converge after it heals, however long it lasted.
 func TestPartition(t *testing.T) {
 	t.Parallel()
 	for _, lasting := range []time.Duration{25 * time.Second, 10 * time.Minute} {
 		t.Run(lasting.String(), func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T) {
 				simulate(t, 5, 1, func(s *simulation) {
-					s.seek()
+					s.startJoinLoops()
 					s.nodes[0].Publish(Report{Key: 1, Status: 1})
-					s.pause(time.Second)
-					s.net.cut(func(i int) int { return i / 3 })
-					s.pause(lasting)
+					s.sleep(time.Second)
+					s.net.partition(func(i int) int { return i / 3 })
+					s.sleep(lasting)
 					for _, n := range s.nodes {
-						if alive := []int{3, 3, 3, 2, 2}[n.i]; !n.sees(alive) {
+						if alive := []int{3, 3, 3, 2, 2}[n.i]; !n.seesAlive(alive) {
 							t.Errorf("node %d does not see %d alive", n.i, alive)
 						}
 					}
 					s.nodes[0].Publish(Report{Key: 1, Status: 3})
 					s.nodes[4].Publish(Report{Key: 2, Status: 3})
-					s.pause(time.Second)
-					if s.nodes[4].has(idOf(0), 1, 3) || !s.nodes[1].has(idOf(0), 1, 3) || !s.nodes[3].has(idOf(4), 2, 3) {
+					s.sleep(time.Second)
+					if s.nodes[4].hasReport(idOf(0), 1, 3) || !s.nodes[1].hasReport(idOf(0), 1, 3) || !s.nodes[3].hasReport(idOf(4), 2, 3) {
 						t.Error("reports do not stay within the halves")
 					}
-					s.net.cut(func(int) int { return 0 })
-					s.await("everyone is back", time.Minute, func(n *simNode) bool { return n.sees(5) })
+					s.net.partition(func(int) int { return 0 })
+					s.await("everyone is back", time.Minute, func(n *simNode) bool { return n.seesAlive(5) })
 					s.await("everyone knows all", 3*time.Second, func(n *simNode) bool {
-						return (n.i == 0 || n.has(idOf(0), 1, 3)) && (n.i == 4 || n.has(idOf(4), 2, 3))
+						return (n.i == 0 || n.hasReport(idOf(0), 1, 3)) && (n.i == 4 || n.hasReport(idOf(4), 2, 3))
 					})
 				})
 			})
@@ -59,7 +59,7 @@ func TestPartition(t *testing.T) {
 	}
 }
 
-// TestRestart: what a node says in a new run replaces all of the run before, also if it was not missed meanwhile.
+// A node's new run replaces all records of its previous run, even if the restart went undetected.
 func TestRestart(t *testing.T) {
 	t.Parallel()
 	for _, away := range []time.Duration{0, time.Minute} {
@@ -68,25 +68,25 @@ func TestRestart(t *testing.T) {
 				simulate(t, 3, 1, func(s *simulation) {
 					s.nodes[1].Publish(Report{Key: 1, Status: 3})
 					s.nodes[1].Publish(Report{Key: 2, Status: 3})
-					s.pause(time.Second)
+					s.sleep(time.Second)
 					s.nodes[1].Close()
-					s.pause(away)
-					n := s.begin(1, 2)
+					s.sleep(away)
+					n := s.startNode(1, 2)
 					if _, err := n.Join(t.Context(), []string{s.nodes[0].host.addr.String()}); err != nil {
 						t.Fatal(err)
 					}
 					n.Publish(Report{Key: 1, Status: 1})
 					s.await("the new run is heard", 5*time.Second, func(n *simNode) bool {
-						return n.i == 1 || n.has(idOf(1), 1, 1)
+						return n.i == 1 || n.hasReport(idOf(1), 1, 1)
 					})
-					s.pause(3 * time.Second)
+					s.sleep(3 * time.Second)
 					for _, n := range s.nodes {
 						want := "run 2 up to 1: 1=" + string(Report{Status: 1}.entry().value) + "@1"
-						if got := wordsOf(n.table, nodeID{15: 2}); got != want {
+						if got := dumpWriter(n.table, nodeID{15: 2}); got != want {
 							t.Errorf("node %d: %q, want %q", n.i, got, want)
 						}
-						if m := n.Members()[1]; m.Boot != 2 || !m.Alive || n.Stats().Replayed != 0 || len(n.told("data folder")) != 0 {
-							t.Errorf("node %d: %+v\n%v", n.i, m, n.told(""))
+						if m := n.Members()[1]; m.Boot != 2 || !m.Alive || n.Stats().Replayed != 0 || len(n.linesWith("data folder")) != 0 {
+							t.Errorf("node %d: %+v\n%v", n.i, m, n.linesWith(""))
 						}
 					}
 				})
@@ -95,49 +95,48 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// TestRolledBack: a node whose data folder was put back says so by its run; it is heard all the same.
+// A rolled-back data directory shows in the boot number, and the node's records are still accepted.
 func TestRolledBack(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		simulate(t, 2, 1, func(s *simulation) {
 			s.nodes[1].Close()
-			n := s.begin(1, 7)
+			n := s.startNode(1, 7)
 			join := func() {
 				if _, err := n.Join(t.Context(), []string{s.nodes[0].addr}); err != nil {
 					t.Fatal(err)
 				}
 				n.Publish(Report{Key: 1, Status: uint8(n.o.Meta.Boot % 4)})
-				s.pause(3 * time.Second)
+				s.sleep(3 * time.Second)
 			}
 			join()
 			n.Close()
-			n = s.begin(1, 5)
+			n = s.startNode(1, 5)
 			join()
-			if a := s.nodes[0]; !a.has(idOf(1), 1, 1) || len(a.told("data folder")) != 1 {
-				t.Errorf("%+v\n%v", a.reports, a.told(""))
+			if a := s.nodes[0]; !a.hasReport(idOf(1), 1, 1) || len(a.linesWith("data folder")) != 1 {
+				t.Errorf("%+v\n%v", a.reports, a.linesWith(""))
 			}
 		})
 	})
 }
 
-// TestWithoutPackets: where only streams get through, everyone stays a member and hears all, somewhat later, and the log
-// says so once.
-func TestWithoutPackets(t *testing.T) {
+// With only TCP, all nodes stay members and get all records, somewhat later. The problem is logged once.
+func TestUDPBlocked(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		simulate(t, 5, 1, func(s *simulation) {
-			s.net.lose(1)
-			s.pause(20 * time.Second)
-			v := s.verdicts(20)
-			v.within(t, "one verdict by streams", 300*time.Millisecond, 3*time.Second)
+			s.net.setLoss(1)
+			s.sleep(20 * time.Second)
+			v := s.measureLatencies(20)
+			v.checkP99(t, "one verdict by streams", 300*time.Millisecond, 3*time.Second)
 			for _, n := range s.nodes {
-				if !n.sees(5) || len(n.told("is UDP let through?")) != 1 || n.Stats().LostPackets == 0 {
-					t.Errorf("node %d: %+v\n%s", n.i, n.Stats(), strings.Join(n.told(""), "\n"))
+				if !n.seesAlive(5) || len(n.linesWith("is UDP let through?")) != 1 || n.Stats().LostPackets == 0 {
+					t.Errorf("node %d: %+v\n%s", n.i, n.Stats(), strings.Join(n.linesWith(""), "\n"))
 				}
 			}
 		})
 	})
 }
 
-// TestKeyRotation: while keys change, node by node, nobody is lost; afterwards the old key opens nothing.
+// No member is lost while keys rotate node by node. Afterwards the old key is rejected.
 func TestKeyRotation(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		simulate(t, 5, 1, func(s *simulation) {
@@ -151,24 +150,24 @@ func TestKeyRotation(t *testing.T) {
 					if err := step(n); err != nil {
 						t.Fatal(err)
 					}
-					s.pause(time.Second)
-					s.oneVerdict()
+					s.sleep(time.Second)
+					s.measurePropagation()
 				}
 			}
 			for _, n := range s.nodes {
-				if !n.sees(5) || n.Stats().Strangers+n.Stats().Early != 0 {
+				if !n.seesAlive(5) || n.Stats().Unauthenticated+n.Stats().KeyPending != 0 {
 					t.Errorf("node %d: %+v", n.i, n.Stats())
 				}
 			}
-			late := s.start(9, 9, 1) // it still has the first key
+			late := s.startNodeAt(9, 9, 1) // it still has the first key
 			defer late.Close()
 			for range 3 {
 				if _, err := late.Join(t.Context(), []string{s.nodes[0].addr}); err == nil {
 					t.Error("the old key still opens")
 				}
-				s.pause(keysDiffer / 2)
+				s.sleep(keyMismatchGrace / 2)
 			}
-			if s.nodes[0].Stats().Strangers == 0 {
+			if s.nodes[0].Stats().Unauthenticated == 0 {
 				t.Errorf("who goes on with the old key is no stranger: %+v", s.nodes[0].Stats())
 			}
 			if s.nodes[0].InstallKey([]byte("short")) == nil || s.nodes[0].RemoveKey(keyOf(2)) == nil || s.nodes[0].UseKey(keyOf(3)) == nil {
@@ -178,14 +177,14 @@ func TestKeyRotation(t *testing.T) {
 	})
 }
 
-// TestSessionsOfTheDead: what waits for a member that died is sent to its next run, if that comes soon, and else counted
-// as dropped. There is a bound to what waits.
-func TestSessionsOfTheDead(t *testing.T) {
+// Sessions queued for a dead member are delivered if it restarts soon, and otherwise counted as dropped. The queue is
+// bounded.
+func TestSessionsForDeadMember(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		simulate(t, 3, 1, func(s *simulation) {
 			a := s.nodes[0]
 			to := []string{idOf(1), idOf(2)}
-			s.net.cut(func(i int) int { return i })
+			s.net.partition(func(i int) int { return i })
 			if err := a.SendSessions(to, "cart", []Session{{Server: 1}}); err != nil {
 				t.Fatal(err)
 			}
@@ -202,9 +201,9 @@ func TestSessionsOfTheDead(t *testing.T) {
 			before := a.Stats().SessionDrop
 			s.nodes[1].Close()
 			s.nodes[2].Close()
-			s.pause(20 * time.Second)
-			s.net.cut(func(int) int { return 0 })
-			n := s.begin(1, 2)
+			s.sleep(20 * time.Second)
+			s.net.partition(func(int) int { return 0 })
+			n := s.startNode(1, 2)
 			if _, err := n.Join(t.Context(), []string{a.addr}); err != nil {
 				t.Fatal(err)
 			}
@@ -213,7 +212,7 @@ func TestSessionsOfTheDead(t *testing.T) {
 				defer n.mu.Unlock()
 				return n.i != 1 || len(n.sessions["cart"]) > 100_000
 			})
-			s.pause(2 * keptForDead)
+			s.sleep(2 * deadQueueTTL)
 			a.Gossip.mu.Lock()
 			senders := len(a.senders)
 			a.Gossip.mu.Unlock()
@@ -228,11 +227,11 @@ func TestSessionsOfTheDead(t *testing.T) {
 	})
 }
 
-// TestSlowListener: a callback that takes long holds up nobody but itself, and hears the newest in the end.
-func TestSlowListener(t *testing.T) {
+// A slow callback blocks nothing else, and eventually gets the latest state.
+func TestSlowCallback(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		s := &simulation{t: t, net: newNetwork(1), nodes: make([]*simNode, 2)}
-		defer s.end()
+		defer s.closeAll()
 		var mu sync.Mutex
 		calls, last := 0, map[uint64]uint8{}
 		s.change = func(o *Options) {
@@ -244,22 +243,22 @@ func TestSlowListener(t *testing.T) {
 						last[r.Key] = r.Status
 					}
 					mu.Unlock()
-					s.pause(10 * time.Second)
+					s.sleep(10 * time.Second)
 				}
 			}
 		}
-		a, b := s.begin(0, 1), s.begin(1, 1)
+		a, b := s.startNode(0, 1), s.startNode(1, 1)
 		if _, err := b.Join(t.Context(), []string{a.addr}); err != nil {
 			t.Fatal(err)
 		}
-		s.pause(time.Second)
+		s.sleep(time.Second)
 		for round := range uint8(4) {
 			for key := range uint64(100) {
 				a.Publish(Report{Key: key, Status: round})
 			}
-			s.pause(2 * time.Second)
+			s.sleep(2 * time.Second)
 		}
-		s.pause(30 * time.Second)
+		s.sleep(30 * time.Second)
 		mu.Lock()
 		defer mu.Unlock()
 		wrong := 0
@@ -274,8 +273,8 @@ func TestSlowListener(t *testing.T) {
 	})
 }
 
-// TestOptions: what cannot work is refused at once.
-func TestOptions(t *testing.T) {
+// Open rejects invalid options.
+func TestInvalidOptions(t *testing.T) {
 	t.Parallel()
 	for words, spoil := range map[string]func(*Options){
 		"32 digits":           func(o *Options) { o.ID = "lb1" },
@@ -293,8 +292,8 @@ func TestOptions(t *testing.T) {
 			t.Errorf("%s: %v", words, err)
 		}
 	}
-	n := startOn(t, 0, nil)
-	if n.Put(kindReport, 1, nil) == nil || n.Put(KindOwn, 1, make([]byte, ValueLimit+1)) == nil {
+	n := startNode(t, 0, nil)
+	if n.Put(kindReport, 1, nil) == nil || n.Put(KindCustom, 1, make([]byte, MaxValueSize+1)) == nil {
 		t.Error("anything can be put")
 	}
 }

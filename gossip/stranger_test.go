@@ -16,21 +16,20 @@ import (
 	"github.com/weir-lb/weir/cluster-test/loopback"
 )
 
-// refused checks that something was counted, that one line of the log tells of it and no more, and that the node still
-// knows only its own.
-func refused(t *testing.T, n *testNode, counter func(Stats) uint64, times uint64, words string) {
+// checkRejected checks that a rejection was counted and logged exactly once, and that the node's view is unchanged.
+func checkRejected(t *testing.T, n *testNode, counter func(Stats) uint64, times uint64, words string) {
 	t.Helper()
-	eventually(t, "it is counted, and told", func() bool { return counter(n.Stats()) >= times && len(n.told(words)) > 0 })
-	if lines := n.told(words); len(lines) != 1 {
-		t.Errorf("%d lines of the log have %q:\n%s", len(lines), words, strings.Join(n.told(""), "\n"))
+	eventually(t, "it is counted, and told", func() bool { return counter(n.Stats()) >= times && len(n.linesWith(words)) > 0 })
+	if lines := n.linesWith(words); len(lines) != 1 {
+		t.Errorf("%d lines of the log have %q:\n%s", len(lines), words, strings.Join(n.linesWith(""), "\n"))
 	}
 }
 
-func strangers(s Stats) uint64 { return s.Strangers }
+func unauthenticatedCount(s Stats) uint64 { return s.Unauthenticated }
 
-// TestStrangers: who has another key or belongs to another cluster is refused on both ports, with one line at most however
-// often it comes; of another key there is none at first, see TestOtherKeys.
-func TestStrangers(t *testing.T) {
+// A node with another key or of another cluster is rejected on both ports, with at most one log line. An unknown key is
+// not logged at first; see TestUnknownKeyGracePeriod.
+func TestUnauthenticatedNodesAreRejected(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name   string
@@ -42,23 +41,23 @@ func TestStrangers(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			n, stranger := startOn(t, 0, nil), startOn(t, 1, c.change)
+			n, outsider := startNode(t, 0, nil), startNode(t, 1, c.change)
 			for range 3 {
-				if _, err := stranger.Join(t.Context(), []string{n.Addr()}); err == nil {
+				if _, err := outsider.Join(t.Context(), []string{n.Addr()}); err == nil {
 					t.Error("it has joined")
 				}
-				// The same by packets.
-				err := stranger.list.SendToAddress(memberlist.Address{Addr: n.Addr()}, batch{nodeID{15: 2}, 1, []entry{{slot{KindOwn, 1}, 1, nil}}}.encode())
+				// The same over UDP.
+				err := outsider.list.SendToAddress(memberlist.Address{Addr: n.Addr()}, batch{nodeID{15: 2}, 1, []entry{{slot{KindCustom, 1}, 1, nil}}}.encode())
 				if err != nil {
 					t.Error(err)
 				}
 			}
 			if c.words != "" {
-				refused(t, n, strangers, 6, c.words)
+				checkRejected(t, n, unauthenticatedCount, 6, c.words)
 			}
-			eventually(t, "it is counted", func() bool { return n.Stats().Strangers+n.Stats().Early >= 6 })
-			if c.words == "" && len(n.told("key of this cluster")) > 0 {
-				t.Errorf("told: %q", n.told(""))
+			eventually(t, "it is counted", func() bool { return n.Stats().Unauthenticated+n.Stats().KeyPending >= 6 })
+			if c.words == "" && len(n.linesWith("key of this cluster")) > 0 {
+				t.Errorf("told: %q", n.linesWith(""))
 			}
 			if len(n.Members()) != 1 {
 				t.Errorf("members: %v", n.Members())
@@ -67,46 +66,48 @@ func TestStrangers(t *testing.T) {
 	}
 }
 
-// TestOutside: packets and streams from addresses that are not allowed are dropped unread, counted, and told once for each
-// address, even those of somebody who has the key; nor is such a node taken for a member because another tells of it.
-func TestOutside(t *testing.T) {
+// Traffic from disallowed addresses is dropped unread, counted, and logged once per address, even with a valid key.
+// Such a node does not become a member through another node's gossip either.
+func TestDisallowedAddresses(t *testing.T) {
 	t.Parallel()
-	outside := func(s Stats) uint64 { return s.Outside }
+	outside := func(s Stats) uint64 { return s.Disallowed }
 	inside := func(from netip.Addr) bool { return from == netip.MustParseAddr("127.0.0.1") }
-	elsewhere := netip.MustParseAddr(loopback.Network(t) + "1")
-	n := startOn(t, 0, func(o *Options) { o.Allow = inside })
-	other := startOn(t, 1, nil)
-	stranger := startOn(t, 2, func(o *Options) { o.Listen = netip.AddrPortFrom(elsewhere, o.Listen.Port()) })
+	elsewhere := netip.MustParseAddr(loopback.Subnet(t) + "1")
+	n := startNode(t, 0, func(o *Options) { o.Allow = inside })
+	other := startNode(t, 1, nil)
+	outsider := startNode(t, 2, func(o *Options) { o.Listen = netip.AddrPortFrom(elsewhere, o.Listen.Port()) })
 	for range 3 {
-		if _, err := stranger.Join(t.Context(), []string{n.Addr()}); err == nil {
+		if _, err := outsider.Join(t.Context(), []string{n.Addr()}); err == nil {
 			t.Error("it has joined")
 		}
-		packet := batch{nodeID{15: 2}, 1, []entry{{slot{KindOwn, 1}, 1, nil}}}.encode()
-		if err := stranger.list.SendToAddress(memberlist.Address{Addr: n.Addr()}, packet); err != nil {
+		packet := batch{nodeID{15: 2}, 1, []entry{{slot{KindCustom, 1}, 1, nil}}}.encode()
+		if err := outsider.list.SendToAddress(memberlist.Address{Addr: n.Addr()}, packet); err != nil {
 			t.Error(err)
 		}
 	}
-	refused(t, n, outside, 6, fmt.Sprintf("refused what came from %s:", elsewhere))
-	if s := n.Stats(); s.Strangers+s.Malformed+s.Unknown > 0 {
+	checkRejected(t, n, outside, 6, fmt.Sprintf("refused what came from %s:", elsewhere))
+	if s := n.Stats(); s.Unauthenticated+s.Malformed+s.Unknown > 0 {
 		t.Errorf("it was looked at: %+v", s)
 	}
 
-	for _, to := range []*testNode{n, stranger} {
+	for _, to := range []*testNode{n, outsider} {
 		if _, err := other.Join(t.Context(), []string{to.Addr()}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	eventually(t, "the other one knows both", func() bool { return len(other.Members()) == 3 })
-	eventually(t, "it is told of the stranger", func() bool { return len(n.told("node "+idOf(2)+" is not admitted: its address is not allowed")) > 0 })
+	eventually(t, "it is told of the stranger", func() bool {
+		return len(n.linesWith("node "+idOf(2)+" is not admitted: its address is not allowed")) > 0
+	})
 	if list := n.Members(); len(list) != 2 {
 		t.Errorf("members: %v", list)
 	}
 }
 
-// TestGarbage sends nonsense to both ports.
+// TestGarbage sends invalid data to both ports.
 func TestGarbage(t *testing.T) {
 	t.Parallel()
-	n := startOn(t, 0, nil)
+	n := startNode(t, 0, nil)
 	for _, junk := range [][]byte{[]byte("GET / HTTP/1.1\r\n\r\n"), bytes.Repeat([]byte{0}, 1400), bytes.Repeat([]byte{0xf4}, 300), {1}} {
 		for _, network := range []string{"udp", "tcp"} {
 			conn, err := net.Dial(network, n.Addr())
@@ -126,20 +127,20 @@ func TestGarbage(t *testing.T) {
 			conn.Close()
 		}
 	}
-	eventually(t, "all is counted", func() bool { return n.Stats().Strangers >= 8 })
-	if lines := len(n.told("")); lines == 0 || lines > 6 {
-		t.Errorf("%d lines:\n%s", lines, strings.Join(n.told(""), "\n"))
+	eventually(t, "all is counted", func() bool { return n.Stats().Unauthenticated >= 8 })
+	if lines := len(n.linesWith("")); lines == 0 || lines > 6 {
+		t.Errorf("%d lines:\n%s", lines, strings.Join(n.linesWith(""), "\n"))
 	}
-	other := startOn(t, 1, nil)
+	other := startNode(t, 1, nil)
 	if _, err := other.Join(t.Context(), []string{n.Addr()}); err != nil {
 		t.Errorf("nobody can join any more: %v", err)
 	}
 }
 
-// TestEndlessStream: a stream that announces much and goes on is cut off, and not many are held at a time.
+// An oversized stream is closed, and the number of concurrent streams is limited.
 func TestEndlessStream(t *testing.T) {
 	t.Parallel()
-	n := startOn(t, 0, nil)
+	n := startNode(t, 0, nil)
 	conn, err := net.Dial("tcp", n.Addr())
 	if err != nil {
 		t.Fatal(err)
@@ -151,7 +152,7 @@ func TestEndlessStream(t *testing.T) {
 	_, err = conn.Write(head)
 	chunk := make([]byte, 64<<10)
 	sent := 0
-	for err == nil && sent < 256<<20 { // much more than the system keeps for who does not read
+	for err == nil && sent < 256<<20 { // far more than the socket buffers hold
 		var more int
 		more, err = conn.Write(chunk)
 		sent += more
@@ -159,11 +160,11 @@ func TestEndlessStream(t *testing.T) {
 	if err == nil {
 		t.Error("256 MiB were taken")
 	}
-	refused(t, n, func(s Stats) uint64 { return s.Oversized }, 1, "too long")
+	checkRejected(t, n, func(s Stats) uint64 { return s.Oversized }, 1, "too long")
 }
 
-// dialed is a connection to the streams of a node, as another member would make it.
-func dialed(t *testing.T, n *testNode) net.Conn {
+// dialStream connects to a node's stream port, as another member would.
+func dialStream(t *testing.T, n *testNode) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", n.meta.Load().Link)
 	if err != nil {
@@ -173,23 +174,23 @@ func dialed(t *testing.T, n *testNode) net.Conn {
 	return conn
 }
 
-// TestBadStreams: our own streams refuse nonsense, too, and who claims to be another.
+// The stream layer also rejects invalid data and false identities.
 func TestBadStreams(t *testing.T) {
 	t.Parallel()
-	n := startOn(t, 0, func(o *Options) { o.Who = func(net.Conn) string { return idOf(1) } })
+	n := startNode(t, 0, func(o *Options) { o.RemoteID = func(net.Conn) string { return idOf(1) } })
 	good := hello{nodeID{15: 2}, 1, 0}.encode(frameHello)
 	for _, c := range []struct {
 		name, words string
 		bytes       []byte
 	}{
 		{"garbage", "frame of 1195725856 bytes", []byte("GET / HTTP/1.1\r\n\r\n")},
-		{"no hello", ": greeting: malformed", seal(frame(frameAck))},
+		{"no hello", ": greeting: malformed", finishFrame(newFrame(frameAck))},
 		{"someone else", "claims to be node", hello{nodeID{15: 9}, 1, 0}.encode(frameHello)},
-		{"malformed frame", "node " + idOf(1) + ": malformed", append(bytes.Clone(good), seal(append(frame(frameVector), 1, 2, 3))...)},
+		{"malformed frame", "node " + idOf(1) + ": malformed", append(bytes.Clone(good), finishFrame(append(newFrame(frameVector), 1, 2, 3))...)},
 		{"endless frame", "frame of 4294967295 bytes", append(bytes.Clone(good), 255, 255, 255, 255, 3)},
 	} {
 		before := n.Stats().Malformed
-		conn := dialed(t, n)
+		conn := dialStream(t, n)
 		if _, err := conn.Write(c.bytes); err != nil {
 			t.Fatal(err)
 		}
@@ -203,46 +204,45 @@ func TestBadStreams(t *testing.T) {
 			t.Errorf("%s: the connection stays", c.name)
 		}
 		eventually(t, c.name, func() bool { return n.Stats().Malformed > before })
-		eventually(t, c.name+" is told", func() bool { return len(n.told(c.words)) == 1 })
+		eventually(t, c.name+" is told", func() bool { return len(n.linesWith(c.words)) == 1 })
 	}
 }
 
-// TestImpostors: a node that claims the identity of one that is alive, or that may not be a member, is refused, and
-// what is said in the name of others counts for nothing.
+// A node that claims a live member's ID, or is not admitted, is rejected. Records forged for other nodes are ignored.
 func TestImpostors(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		simulate(t, 3, 1, func(s *simulation) {
 			target := s.nodes[0]
-			twin := s.start(1, 7, 1) // the id of node 1, elsewhere
-			defer twin.Close()
-			_, _ = twin.Join(t.Context(), []string{target.host.addr.String()})
-			s.pause(time.Second)
-			if n := len(target.told("claims to be node " + idOf(1))); n != 1 || target.Stats().Unknown == 0 {
-				t.Errorf("%d lines:\n%s", n, strings.Join(target.told(""), "\n"))
+			duplicate := s.startNodeAt(1, 7, 1) // node 1's ID at another address
+			defer duplicate.Close()
+			_, _ = duplicate.Join(t.Context(), []string{target.host.addr.String()})
+			s.sleep(time.Second)
+			if n := len(target.linesWith("claims to be node " + idOf(1))); n != 1 || target.Stats().Unknown == 0 {
+				t.Errorf("%d lines:\n%s", n, strings.Join(target.linesWith(""), "\n"))
 			}
 			if m := target.Members()[1]; m.Addr != s.nodes[1].host.addr.String() || !m.Alive {
 				t.Errorf("node 1 is now %+v", m)
 			}
 			before := target.Stats().Unknown
-			target.packet(batch{nodeID{15: 99}, 1, []entry{{slot{kindReport, 1}, 1, Report{Status: 3}.entry().value}}}.encode())
-			target.packet(batch{target.self, 5, []entry{{slot{kindReport, 1}, 1, Report{Status: 3}.entry().value}}}.encode())
-			target.packet(batch{target.self, 1, []entry{{slot{kindReport, 1}, 1, nil}}}.encode()) // it has said nothing yet
-			target.packet([]byte("nonsense"))
-			s.pause(time.Second)
-			if got := target.Stats(); got.Unknown != before+3 || got.Malformed != 1 || target.count() != 0 {
-				t.Errorf("%+v, %d reports", got, target.count())
+			target.handlePacket(batch{nodeID{15: 99}, 1, []entry{{slot{kindReport, 1}, 1, Report{Status: 3}.entry().value}}}.encode())
+			target.handlePacket(batch{target.self, 5, []entry{{slot{kindReport, 1}, 1, Report{Status: 3}.entry().value}}}.encode())
+			target.handlePacket(batch{target.self, 1, []entry{{slot{kindReport, 1}, 1, nil}}}.encode()) // the target has published nothing yet
+			target.handlePacket([]byte("nonsense"))
+			s.sleep(time.Second)
+			if got := target.Stats(); got.Unknown != before+3 || got.Malformed != 1 || target.reportCount() != 0 {
+				t.Errorf("%+v, %d reports", got, target.reportCount())
 			}
-			if len(target.told("copy of the data folder")) != 1 || len(target.told("malformed packet")) != 1 {
-				t.Errorf("%s", strings.Join(target.told(""), "\n"))
+			if len(target.linesWith("copy of the data folder")) != 1 || len(target.linesWith("malformed packet")) != 1 {
+				t.Errorf("%s", strings.Join(target.linesWith(""), "\n"))
 			}
 		})
 	})
 }
 
-// TestAdmit: the injected rule decides who is a member.
+// Options.Admit decides who is a member.
 func TestAdmit(t *testing.T) {
 	t.Parallel()
-	n := startOn(t, 0, func(o *Options) {
+	n := startNode(t, 0, func(o *Options) {
 		o.Admit = func(m Member) error {
 			if m.Name == "node2" {
 				return fmt.Errorf("it was removed")
@@ -250,39 +250,39 @@ func TestAdmit(t *testing.T) {
 			return nil
 		}
 	})
-	good, bad := startOn(t, 1, nil), startOn(t, 2, nil)
+	good, bad := startNode(t, 1, nil), startNode(t, 2, nil)
 	for _, other := range []*testNode{good, bad} {
 		_, _ = other.Join(t.Context(), []string{n.Addr()})
 	}
 	eventually(t, "one has joined", func() bool { return len(n.Members()) == 2 })
-	refused(t, n, func(s Stats) uint64 { return s.Unknown }, 1, "is not admitted: it was removed")
+	checkRejected(t, n, func(s Stats) uint64 { return s.Unknown }, 1, "is not admitted: it was removed")
 }
 
-// TestReplay: packets that were recorded are of no use later.
+// Replaying recorded packets has no effect.
 func TestReplay(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		simulate(t, 2, 1, func(s *simulation) {
 			a, b := s.nodes[0], s.nodes[1]
 			b.host.record(true)
 			a.Publish(Report{Key: 1, Status: 3})
-			s.pause(time.Second)
+			s.sleep(time.Second)
 			b.host.record(false)
 			a.Publish(Report{Key: 1, Status: 1})
-			s.pause(2 * replayAfter)
+			s.sleep(2 * replayAfter)
 			if n := b.host.replay(); n == 0 {
 				t.Fatal("nothing was recorded")
 			}
-			s.pause(time.Second)
-			if !b.has(idOf(0), 1, 1) || b.Stats().Replayed == 0 || len(b.told("come again")) != 1 {
-				t.Errorf("%+v %+v\n%s", b.reports, b.Stats(), strings.Join(b.told(""), "\n"))
+			s.sleep(time.Second)
+			if !b.hasReport(idOf(0), 1, 1) || b.Stats().Replayed == 0 || len(b.linesWith("come again")) != 1 {
+				t.Errorf("%+v %+v\n%s", b.reports, b.Stats(), strings.Join(b.linesWith(""), "\n"))
 			}
 		})
 	})
 }
 
-// TestOtherKeys: a node that joins, and hears of the keys in a moment, is no line of
-// the log, nor counted among strangers; one that goes on with another key is.
-func TestOtherKeys(t *testing.T) {
+// A joining node that learns the keys shortly is neither logged nor counted as unauthenticated. One that keeps using an
+// unknown key is.
+func TestUnknownKeyGracePeriod(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		lines, counts := 0, &counters{}
@@ -291,20 +291,20 @@ func TestOtherKeys(t *testing.T) {
 			after            time.Duration
 			lines            int
 			early, strangers uint64
-		}{{0, 0, 1, 0}, {time.Second, 0, 2, 0}, {keysPause, 0, 3, 0}, {keysDiffer / 2, 0, 4, 0}, {keysDiffer / 2, 1, 2, 3}, {time.Second, 1, 2, 4}} {
+		}{{0, 0, 1, 0}, {time.Second, 0, 2, 0}, {keyMismatchReset, 0, 3, 0}, {keyMismatchGrace / 2, 0, 4, 0}, {keyMismatchGrace / 2, 1, 2, 3}, {time.Second, 1, 2, 4}} {
 			time.Sleep(tt.after)
 			fmt.Fprintln(j, "[ERR] memberlist: Decrypt packet failed: no key from=10.0.0.1:7946")
 			if lines != tt.lines {
 				t.Errorf("%v later: %d lines, want %d", tt.after, lines, tt.lines)
 			}
-			if s := counts.stats(); s.Early != tt.early || s.Strangers != tt.strangers {
-				t.Errorf("%v later: %d came early and %d are of strangers, want %d and %d", tt.after, s.Early, s.Strangers, tt.early, tt.strangers)
+			if s := counts.stats(); s.KeyPending != tt.early || s.Unauthenticated != tt.strangers {
+				t.Errorf("%v later: %d came early and %d are of strangers, want %d and %d", tt.after, s.KeyPending, s.Unauthenticated, tt.early, tt.strangers)
 			}
 		}
 	})
 }
 
-// TestMemberlistLog: the lines of memberlist that matter become ours, the others do not.
+// Relevant memberlist log lines are translated, and the others are dropped.
 func TestMemberlistLog(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{
@@ -313,7 +313,7 @@ func TestMemberlistLog(t *testing.T) {
 		"[ERR] memberlist: Push/Pull with x failed: dial":                                                 "info gossip: Push/Pull with x failed: dial",
 		"[WARN] memberlist: Was able to connect to x over TCP but UDP probes failed, network":             "warn gossip: packets get lost",
 		"[ERR] memberlist: discarding packet with unacceptable label \"x\": from=1.2.3.4:5":               "warn gossip: refused what came from 1.2.3.4:5: it belongs to another cluster",
-		"[ERR] memberlist: failed to receive: no installed keys could decrypt the message from=1.2.3.4:5": "", // at first
+		"[ERR] memberlist: failed to receive: no installed keys could decrypt the message from=1.2.3.4:5": "", // within the grace period
 		"[ERR] memberlist: failed to receive: EOF from=1.2.3.4:5":                                         "warn gossip: refused what came from 1.2.3.4:5: it is no stream",
 		"[WARN] memberlist: handler queue full, dropping message (8) from=1.2.3.4:5":                      "warn gossip: handler queue full",
 		"no mark at all": "info gossip: no mark at all",

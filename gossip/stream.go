@@ -12,39 +12,39 @@ import (
 )
 
 const (
-	greetTimeout = 5 * time.Second
-	writeTimeout = 10 * time.Second
-	idleLimit    = time.Minute
-	ackTimeout   = 10 * time.Second
-	answersLimit = 64 // vectors and pulls that wait to be written
+	handshakeTimeout = 5 * time.Second
+	writeTimeout     = 10 * time.Second
+	idleTimeout      = time.Minute
+	ackTimeout       = 10 * time.Second
+	maxQueuedFrames  = 64 // vector and pull frames waiting to be written
 
-	// Counts come often, and nobody waits until they are acknowledged: that is put off for so long, or up to so many bytes.
-	ackPause = 5 * time.Second
-	ackBytes = countsWaiting / 4
+	// Counts are frequent and nothing waits for their acks, so acks are delayed up to this time or this many bytes.
+	ackDelay = 5 * time.Second
+	ackBytes = maxCountQueueBytes / 4
 )
 
-// stream is one connection with a member: its frames are read by one goroutine and written by another, so that neither
-// end waits for the other to read.
+// stream is one connection to a member. It has separate reader and writer goroutines, so that the two ends cannot
+// deadlock on writes.
 type stream struct {
 	g      *Gossip
 	conn   net.Conn
 	in     *bufio.Reader
-	other  hello
-	sender *sender    // if this end dialed
+	remote hello
+	sender *sender    // set if this end dialed
 	delay  delayMeter // used by the reader only
 
 	wake   chan struct{}
 	broken chan struct{}
 
-	mu      sync.Mutex
-	answers [][]byte
-	gives   map[nodeID]version // deltas that are due, after these versions
-	ack     uint64             // the last message that came
-	acked   uint64             // the last one that was acknowledged
-	unacked int                // bytes of counts that came since
+	mu           sync.Mutex
+	queued       [][]byte
+	deltasDue    map[nodeID]version // the versions after which deltas must be sent
+	lastReceived uint64             // sequence number of the last message received
+	lastAcked    uint64             // sequence number of the last message acknowledged
+	unackedBytes int                // bytes of counts received since then
 }
 
-// newStream takes over a connection.
+// newStream wraps conn and registers it for Close.
 func (g *Gossip) newStream(conn net.Conn) *stream {
 	s := &stream{
 		g: g, conn: conn, in: bufio.NewReaderSize(conn, 16<<10),
@@ -53,124 +53,124 @@ func (g *Gossip) newStream(conn net.Conn) *stream {
 	g.mu.Lock()
 	g.streams[s] = true
 	g.mu.Unlock()
-	if g.ctx.Err() != nil { // Close has not seen it
+	if g.ctx.Err() != nil { // Close has already run and missed it
 		conn.Close()
 	}
 	return s
 }
 
-// end gives the connection up.
-func (s *stream) end() {
+// close closes the connection and unregisters it.
+func (s *stream) close() {
 	s.conn.Close()
 	s.g.mu.Lock()
 	delete(s.g.streams, s)
 	s.g.mu.Unlock()
 }
 
-// accept welcomes those who dial, until Close.
-func (g *Gossip) accept() {
+// acceptLoop serves inbound streams until Close.
+func (g *Gossip) acceptLoop() {
 	for {
 		conn, err := g.o.Stream.Accept()
 		if err != nil {
 			return
 		}
-		welcomed := g.launch(func() {
+		started := g.spawn(func() {
 			s := g.newStream(conn)
-			defer s.end()
-			if err := s.welcome(); err != nil {
-				g.logger.refuse(&g.counts.malformed, conn.RemoteAddr().String(), err.Error())
+			defer s.close()
+			if err := s.serverHandshake(); err != nil {
+				g.logger.reject(&g.counts.malformed, conn.RemoteAddr().String(), err.Error())
 				return
 			}
 			if err := s.run(); errors.Is(err, errMalformed) || errors.Is(err, errOversized) {
-				g.logger.refuse(&g.counts.malformed, conn.RemoteAddr().String(), "node "+s.other.id.String()+": "+err.Error())
+				g.logger.reject(&g.counts.malformed, conn.RemoteAddr().String(), "node "+s.remote.id.String()+": "+err.Error())
 			}
 		})
-		if !welcomed {
+		if !started {
 			conn.Close()
 		}
 	}
 }
 
-// greet says hello to the member that was dialed.
-func (s *stream) greet(id nodeID) (hello, error) {
-	s.conn.SetDeadline(time.Now().Add(greetTimeout))
+// clientHandshake sends a hello to the dialed member and reads its welcome.
+func (s *stream) clientHandshake(id nodeID) (hello, error) {
+	s.conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	defer s.conn.SetDeadline(time.Time{})
 	if _, err := s.conn.Write(hello{id: s.g.self, boot: s.g.o.Meta.Boot}.encode(frameHello)); err != nil {
 		return hello{}, err
 	}
-	h, err := s.meet(frameWelcome)
+	h, err := s.readHello(frameWelcome)
 	if err == nil && h.id != id {
 		err = fmt.Errorf("node %s is there", h.id)
 	}
-	s.other = h
+	s.remote = h
 	return h, err
 }
 
-// welcome answers the hello of the one who dialed.
-func (s *stream) welcome() error {
-	s.conn.SetDeadline(time.Now().Add(greetTimeout))
+// serverHandshake reads the dialer's hello and sends a welcome.
+func (s *stream) serverHandshake() error {
+	s.conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	defer s.conn.SetDeadline(time.Time{})
-	h, err := s.meet(frameHello)
+	h, err := s.readHello(frameHello)
 	if err != nil {
 		return err
 	}
-	s.other = h
-	s.acked = s.g.received.lastOf(h.id, h.boot)
-	s.ack = s.acked
-	_, err = s.conn.Write(hello{s.g.self, s.g.o.Meta.Boot, s.acked}.encode(frameWelcome))
+	s.remote = h
+	s.lastAcked = s.g.received.lastSeq(h.id, h.boot)
+	s.lastReceived = s.lastAcked
+	_, err = s.conn.Write(hello{s.g.self, s.g.o.Meta.Boot, s.lastAcked}.encode(frameWelcome))
 	return err
 }
 
-// meet reads who is at the other end, and compares with what the connection knows of it.
-func (s *stream) meet(frame byte) (hello, error) {
-	what, body, err := readFrame(s.in)
+// readHello reads the remote node's identity and verifies it against the connection's authenticated ID.
+func (s *stream) readHello(frame byte) (hello, error) {
+	frameType, body, err := readFrame(s.in)
 	if err != nil {
 		return hello{}, fmt.Errorf("no greeting: %w", err)
 	}
 	h, err := decodeHello(body)
-	if err != nil || what != frame || h.boot == 0 {
+	if err != nil || frameType != frame || h.boot == 0 {
 		return hello{}, fmt.Errorf("greeting: %w", errMalformed)
 	}
-	if s.g.o.Who != nil {
-		if who := s.g.o.Who(s.conn); who != h.id.String() {
-			return hello{}, fmt.Errorf("node %s claims to be node %s", who, h.id)
+	if s.g.o.RemoteID != nil {
+		if remoteID := s.g.o.RemoteID(s.conn); remoteID != h.id.String() {
+			return hello{}, fmt.Errorf("node %s claims to be node %s", remoteID, h.id)
 		}
 	}
 	return h, nil
 }
 
-// run reads until the connection ends, which the writer does when it has been idle.
+// run serves the stream until the connection closes. The writer closes it when it is idle.
 func (s *stream) run() error {
 	var writer sync.WaitGroup
-	writer.Go(s.write)
-	err := s.read()
+	writer.Go(s.writeLoop)
+	err := s.readLoop()
 	close(s.broken)
 	s.conn.Close()
 	writer.Wait()
 	return err
 }
 
-func (s *stream) read() error {
+func (s *stream) readLoop() error {
 	for {
-		what, body, err := readFrame(s.in)
+		frameType, body, err := readFrame(s.in)
 		if err != nil {
 			return err
 		}
-		if err := s.frame(what, body); err != nil {
+		if err := s.handleFrame(frameType, body); err != nil {
 			return err
 		}
 	}
 }
 
-// frame does what one asks for. Those of unknown kinds are from newer programs, and passed over.
-func (s *stream) frame(what byte, body []byte) error {
-	switch what {
+// handleFrame processes one frame. Unknown types come from newer versions and are ignored.
+func (s *stream) handleFrame(frameType byte, body []byte) error {
+	switch frameType {
 	case frameVector, framePull:
 		complete, versions, err := decodeVector(body)
 		if err != nil {
 			return err
 		}
-		if what == frameVector {
+		if frameType == frameVector {
 			s.g.onVector(s, complete, versions)
 		} else {
 			s.g.onPull(s, complete, versions)
@@ -182,26 +182,26 @@ func (s *stream) frame(what byte, body []byte) error {
 		}
 		s.g.onDelta(d)
 	case frameMessage:
-		return s.message(body)
+		return s.handleMessage(body)
 	case frameTime:
 		r := reader{rest: body}
 		s.delay.observe(time.Duration(r.uvarint())*time.Millisecond, time.Since(s.g.opened))
-		return r.done()
+		return r.finish()
 	case frameAck:
 		r := reader{rest: body}
-		if seq := r.uvarint(); s.sender != nil && !r.bad {
+		if seq := r.uvarint(); s.sender != nil && !r.failed {
 			s.sender.g.counts.sessionSent.Add(uint64(s.sender.queue.acknowledge(seq)))
 		}
-		return r.done()
+		return r.finish()
 	}
 	return nil
 }
 
-// message takes in one that was sent to this node.
-func (s *stream) message(body []byte) error {
+// handleMessage delivers a message, unless it is a duplicate, and schedules its ack.
+func (s *stream) handleMessage(body []byte) error {
 	r := reader{rest: body}
 	seq, kind := r.uvarint(), r.byte()
-	if r.bad {
+	if r.failed {
 		return errMalformed
 	}
 	switch {
@@ -210,7 +210,7 @@ func (s *stream) message(body []byte) error {
 		if err != nil {
 			return err
 		}
-		if seq > s.g.received.lastOf(s.other.id, s.other.boot) {
+		if seq > s.g.received.lastSeq(s.remote.id, s.remote.boot) {
 			s.g.o.OnCounts(zone, list, s.delay.last)
 		}
 	case kind == messageSessions:
@@ -218,67 +218,66 @@ func (s *stream) message(body []byte) error {
 		if err != nil {
 			return err
 		}
-		if seq > s.g.received.lastOf(s.other.id, s.other.boot) && !s.g.out.learned(zone, list) {
+		if seq > s.g.received.lastSeq(s.remote.id, s.remote.boot) && !s.g.dispatcher.queueSessions(zone, list) {
 			return errors.New("sessions come faster than they can be taken in")
 		}
 	}
-	s.g.received.accept(s.other.id, version{s.other.boot, seq})
+	s.g.received.accept(s.remote.id, version{s.remote.boot, seq})
 	s.mu.Lock()
-	s.ack = seq
-	first := s.unacked == 0
-	s.unacked += len(body)
-	now := kind != messageCounts || s.unacked >= ackBytes
+	s.lastReceived = seq
+	first := s.unackedBytes == 0
+	s.unackedBytes += len(body)
+	ackNow := kind != messageCounts || s.unackedBytes >= ackBytes
 	s.mu.Unlock()
-	if now {
+	if ackNow {
 		signal(s.wake)
 	} else if first {
-		time.AfterFunc(ackPause, func() { signal(s.wake) })
+		time.AfterFunc(ackDelay, func() { signal(s.wake) })
 	}
 	return nil
 }
 
-// send has a frame written.
+// send queues a frame for writing.
 func (s *stream) send(frame []byte) {
 	s.mu.Lock()
-	if len(s.answers) < answersLimit {
-		s.answers = append(s.answers, frame)
+	if len(s.queued) < maxQueuedFrames {
+		s.queued = append(s.queued, frame)
 	}
 	s.mu.Unlock()
 	signal(s.wake)
 }
 
-// give has deltas written.
-func (s *stream) give(after map[nodeID]version) {
+// sendDeltas schedules deltas of the records after the given versions.
+func (s *stream) sendDeltas(after map[nodeID]version) {
 	s.mu.Lock()
-	if s.gives == nil {
-		s.gives = map[nodeID]version{}
+	if s.deltasDue == nil {
+		s.deltasDue = map[nodeID]version{}
 	}
-	maps.Copy(s.gives, after)
+	maps.Copy(s.deltasDue, after)
 	s.mu.Unlock()
 	signal(s.wake)
 }
 
-// write writes what there is, until the connection ends. An end that dialed closes it when nothing has been written
-// for a while.
-func (s *stream) write() {
+// writeLoop writes pending frames until the connection closes. The dialing end closes it after an idle timeout.
+func (s *stream) writeLoop() {
 	defer s.conn.Close()
-	out := bufio.NewWriterSize(s.conn, deltaLimit)
-	idle := time.Now()
+	out := bufio.NewWriterSize(s.conn, maxDeltaSize)
+	lastWrite := time.Now()
 	for {
-		frames := s.due()
+		frames := s.pendingFrames()
 		if len(frames) > 0 {
-			idle = time.Now()
-			s.conn.SetWriteDeadline(idle.Add(writeTimeout))
+			lastWrite = time.Now()
+			s.conn.SetWriteDeadline(lastWrite.Add(writeTimeout))
 			for _, f := range frames {
-				out.Write(f) // an error stays for Flush
+				out.Write(f) // Flush reports any error
 			}
 			if out.Flush() != nil {
 				return
 			}
 			continue
 		}
-		wait := idleLimit
-		if s.sender != nil && s.sender.queue.waits() {
+		wait := idleTimeout
+		if s.sender != nil && s.sender.queue.hasUnacked() {
 			wait = ackTimeout
 		}
 		select {
@@ -288,32 +287,32 @@ func (s *stream) write() {
 			return
 		case <-time.After(wait):
 		}
-		if s.sender != nil && time.Since(idle) >= wait {
+		if s.sender != nil && time.Since(lastWrite) >= wait {
 			return
 		}
 	}
 }
 
-// due gathers what is to be written now.
-func (s *stream) due() (frames [][]byte) {
+// pendingFrames collects the frames to write now.
+func (s *stream) pendingFrames() (frames [][]byte) {
 	s.mu.Lock()
-	frames, s.answers = s.answers, nil
-	gives := s.gives
-	s.gives = nil
-	if s.ack > s.acked {
-		s.acked, s.unacked = s.ack, 0
-		frames = append(frames, seal(binary.AppendUvarint(frame(frameAck), s.ack)))
+	frames, s.queued = s.queued, nil
+	deltasDue := s.deltasDue
+	s.deltasDue = nil
+	if s.lastReceived > s.lastAcked {
+		s.lastAcked, s.unackedBytes = s.lastReceived, 0
+		frames = append(frames, finishFrame(binary.AppendUvarint(newFrame(frameAck), s.lastReceived)))
 	}
 	s.mu.Unlock()
 	var deltas [][]byte
-	for id, after := range gives {
-		if d, some := s.g.table.since(id, after); some {
+	for id, after := range deltasDue {
+		if d, ok := s.g.table.deltaSince(id, after); ok {
 			deltas = append(deltas, deltaFrames(d)...)
 		}
 	}
 	frames = append(deltas, frames...)
 	if s.sender != nil {
-		frames = append(frames, s.sender.due()...)
+		frames = append(frames, s.sender.pendingFrames()...)
 	}
 	return frames
 }

@@ -8,41 +8,42 @@ import (
 	"time"
 )
 
-// version tells how far the state of a node goes: everything that it said in a run, up to a number.
+// version identifies a prefix of a node's records: those of run boot up to sequence number seq.
 type version struct{ boot, seq uint64 }
 
-// before reports whether a state that goes to m lacks something of one that goes to o.
+// before reports whether m is older than o.
 func (m version) before(o version) bool {
 	return m.boot < o.boot || m.boot == o.boot && m.seq < o.seq
 }
 
 // nodeState holds the newest records of one writer's latest run.
 //
-// The merge keeps, for each slot, the record with the largest number; a later run replaces all of an earlier one. So it
-// is idempotent, commutative and associative, and no clock has a say: repeated, late and reordered messages do no harm.
+// A merge keeps the record with the highest sequence number in each slot, and a later run replaces an earlier one
+// entirely. Merging is thus idempotent, commutative, associative and independent of clocks, so duplicate, late and
+// reordered messages are harmless.
 type nodeState struct {
-	boot    uint64
-	began   time.Time
-	whole   uint64 // everything up to this number is here, or has been replaced by something that is
-	ahead   map[uint64]bool
-	entries map[slot]*held
-	pruned  uint64 // the largest number of an entry that was dropped because it said nothing
+	boot       uint64
+	created    time.Time
+	contiguous uint64 // all records up to this number are present or superseded
+	outOfOrder map[uint64]bool
+	entries    map[slot]*storedEntry
+	pruned     uint64 // highest sequence number of a pruned tombstone
 }
 
-// held is an entry with the time at which it came, by which old news is told from a replay.
-type held struct {
+// storedEntry is an entry with its arrival time, which distinguishes a normal duplicate from a replay.
+type storedEntry struct {
 	entry
-	came time.Time
+	receivedAt time.Time
 }
 
-// The bounds of a state. A node that reports on 10,000 servers stays far below.
+// Limits of one node's state. A node that reports on 10,000 servers stays far below them.
 const (
-	aheadLimit   = 1024
-	entriesLimit = 1 << 16
-	emptyFor     = 10 * time.Minute // how long an entry is kept that says nothing any more
+	maxOutOfOrder = 1024
+	maxEntries    = 1 << 16
+	tombstoneTTL  = 10 * time.Minute // how long an entry with an empty value is kept
 )
 
-// table holds the states of all writers, this node's among them. It may be used by many goroutines.
+// table holds the states of all writers, including this node. It is safe for concurrent use.
 type table struct {
 	mu     sync.Mutex
 	self   nodeID
@@ -54,33 +55,33 @@ func newTable(self nodeID, boot uint64) *table {
 }
 
 func newNodeState(boot uint64) *nodeState {
-	return &nodeState{boot: boot, began: time.Now(), ahead: map[uint64]bool{}, entries: map[slot]*held{}}
+	return &nodeState{boot: boot, created: time.Now(), outOfOrder: map[uint64]bool{}, entries: map[slot]*storedEntry{}}
 }
 
-// outcome counts what became of a batch.
-type outcome struct {
-	fresh  batch // what was new, in the order of the numbers
-	replay int   // how many were known, and came when no honest node tells them any more
-	full   int   // entries for which the state has no room
+// mergeResult describes the effect of merging a batch.
+type mergeResult struct {
+	added    batch // the new entries, in sequence order
+	replayed int   // duplicates that arrived too late to be retransmissions
+	dropped  int   // entries that did not fit in the state
 }
 
-// ofEarlier notes that something is of a run before the one of a state. Shortly after that has begun there is still
-// some about.
-func (o *outcome) ofEarlier(l *nodeState) {
-	if time.Since(l.began) > replayAfter {
-		o.replay++
+// countEarlierRun counts data from a run before l's as a replay, unless l is so recent that such data may still be in
+// flight.
+func (o *mergeResult) countEarlierRun(l *nodeState) {
+	if time.Since(l.created) > replayAfter {
+		o.replayed++
 	}
 }
 
-// say notes a word of this node and gives it its number. Saying again what already stands changes nothing.
-func (t *table) say(e entry) (b batch, news, full bool) {
+// publish stores a local entry and assigns its sequence number. Publishing an unchanged value is a no-op.
+func (t *table) publish(e entry) (b batch, changed, full bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := t.states[t.self]
 	if known := l.entries[e.slot]; known != nil && slices.Equal(known.value, e.value) || known == nil && len(e.value) == 0 {
 		return batch{}, false, false
 	}
-	e.seq = l.whole + 1
+	e.seq = l.contiguous + 1
 	if !l.put(e, time.Now()) {
 		return batch{}, false, true
 	}
@@ -97,15 +98,15 @@ func (t *table) get(writer nodeID, at slot) []byte {
 	return nil
 }
 
-// said is the number of the last word of this node.
-func (t *table) said() uint64 {
+// localSeq returns the sequence number of this node's last record.
+func (t *table) localSeq() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.states[t.self].whole
+	return t.states[t.self].contiguous
 }
 
-// stateFor finds the state of a run, or begins it. It returns nothing where a later run is known, or the run is of
-// this node.
+// stateFor returns the state of a writer's run, creating it if necessary. It returns nil if a later run is known or the
+// writer is this node.
 func (t *table) stateFor(writer nodeID, boot uint64) *nodeState {
 	l := t.states[writer]
 	if writer == t.self || l != nil && boot < l.boot {
@@ -118,112 +119,112 @@ func (t *table) stateFor(writer nodeID, boot uint64) *nodeState {
 	return l
 }
 
-func (l *nodeState) merge(entries []entry, out *outcome) {
+func (l *nodeState) merge(entries []entry, out *mergeResult) {
 	now := time.Now()
 	slices.SortFunc(entries, func(a, b entry) int { return cmp.Compare(a.seq, b.seq) })
 	for _, e := range entries {
 		if known := l.entries[e.slot]; known != nil && known.seq >= e.seq {
-			if now.Sub(known.came) > replayAfter {
-				out.replay++
+			if now.Sub(known.receivedAt) > replayAfter {
+				out.replayed++
 			}
-			l.note(e.seq)
+			l.markSeen(e.seq)
 			continue
 		}
-		if e.seq <= l.pruned && l.entries[e.slot] == nil { // it said nothing for so long that it was dropped
+		if e.seq <= l.pruned && l.entries[e.slot] == nil { // older than a pruned tombstone
 			continue
 		}
 		if l.put(e, now) {
-			out.fresh.entries = append(out.fresh.entries, e)
+			out.added.entries = append(out.added.entries, e)
 		} else {
-			out.full++
+			out.dropped++
 		}
 	}
 }
 
-// replayAfter is how long after a record came no honest node still tells it in packets.
+// replayAfter is the age after which no legitimate node still retransmits a record in packets.
 const replayAfter = time.Minute
 
-// put writes an entry, if there is room.
+// put stores an entry. It returns false if the state is full.
 func (l *nodeState) put(e entry, now time.Time) bool {
-	if l.entries[e.slot] == nil && len(l.entries) >= entriesLimit {
+	if l.entries[e.slot] == nil && len(l.entries) >= maxEntries {
 		return false
 	}
-	l.entries[e.slot] = &held{e, now}
-	l.note(e.seq)
+	l.entries[e.slot] = &storedEntry{e, now}
+	l.markSeen(e.seq)
 	return true
 }
 
-// note counts a number as known.
-func (l *nodeState) note(seq uint64) {
+// markSeen records that a sequence number has been received.
+func (l *nodeState) markSeen(seq uint64) {
 	switch {
-	case seq <= l.whole:
-	case seq == l.whole+1:
-		l.whole = seq
-		l.catchUp()
-	case len(l.ahead) < aheadLimit:
-		l.ahead[seq] = true
+	case seq <= l.contiguous:
+	case seq == l.contiguous+1:
+		l.contiguous = seq
+		l.advance()
+	case len(l.outOfOrder) < maxOutOfOrder:
+		l.outOfOrder[seq] = true
 	}
 }
 
-func (l *nodeState) catchUp() {
-	for l.ahead[l.whole+1] {
-		l.whole++
+func (l *nodeState) advance() {
+	for l.outOfOrder[l.contiguous+1] {
+		l.contiguous++
 	}
-	maps.DeleteFunc(l.ahead, func(seq uint64, _ bool) bool { return seq <= l.whole })
+	maps.DeleteFunc(l.outOfOrder, func(seq uint64, _ bool) bool { return seq <= l.contiguous })
 }
 
-// delta is what a writer said after one number up to another and nothing newer has replaced. A full one also stands for
-// what it does not list: of that, nothing is said any more.
+// delta holds a writer's current records with sequence numbers in (from, to]. A full delta also implies that the
+// records it omits are deleted.
 type delta struct {
 	batch
 	from, to uint64
 	full     bool
 }
 
-// apply takes in what another node said: a delta, or a packet, which is one that begins and ends at zero.
-func (t *table) apply(d delta) (out outcome) {
+// apply merges another node's records. A packet is passed as a delta with from and to both zero.
+func (t *table) apply(d delta) (out mergeResult) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	out.fresh = batch{writer: d.writer, boot: d.boot}
+	out.added = batch{writer: d.writer, boot: d.boot}
 	l := t.stateFor(d.writer, d.boot)
 	if l == nil {
-		out.ofEarlier(t.states[d.writer])
+		out.countEarlierRun(t.states[d.writer])
 		return out
 	}
 	if d.full {
-		d.entries = append(d.entries, l.unlisted(d)...)
+		d.entries = append(d.entries, l.tombstonesFor(d)...)
 	}
 	l.merge(d.entries, &out)
-	if l.whole >= d.from && l.whole < d.to && out.full == 0 {
-		l.whole = d.to
-		l.catchUp()
+	if l.contiguous >= d.from && l.contiguous < d.to && out.dropped == 0 {
+		l.contiguous = d.to
+		l.advance()
 	}
 	return out
 }
 
-// unlisted makes empty entries of all that a full delta leaves out.
-func (l *nodeState) unlisted(d delta) (gone []entry) {
+// tombstonesFor returns tombstones for the entries that a full delta omits.
+func (l *nodeState) tombstonesFor(d delta) (tombstones []entry) {
 	listed := make(map[slot]bool, len(d.entries))
 	for _, e := range d.entries {
 		listed[e.slot] = true
 	}
 	for s, h := range l.entries {
 		if h.seq > d.from && h.seq < d.to && !listed[s] && len(h.value) > 0 {
-			gone = append(gone, entry{slot: s, seq: d.to})
+			tombstones = append(tombstones, entry{slot: s, seq: d.to})
 		}
 	}
-	return gone
+	return tombstones
 }
 
-// since lists what a state has after a version, or nothing where there is nothing more.
-func (t *table) since(writer nodeID, m version) (d delta, some bool) {
+// deltaSince returns a writer's records after version m, or false if there are none.
+func (t *table) deltaSince(writer nodeID, m version) (d delta, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := t.states[writer]
-	if l == nil || !m.before(version{l.boot, l.whole}) {
+	if l == nil || !m.before(version{l.boot, l.contiguous}) {
 		return delta{}, false
 	}
-	d = delta{batch: batch{writer: writer, boot: l.boot}, from: m.seq, to: l.whole}
+	d = delta{batch: batch{writer: writer, boot: l.boot}, from: m.seq, to: l.contiguous}
 	if m.boot != l.boot || m.seq < l.pruned {
 		d.from, d.full = 0, true
 	}
@@ -236,8 +237,8 @@ func (t *table) since(writer nodeID, m version) (d delta, some bool) {
 	return d, true
 }
 
-// vector tells how far the states go of writers, given with the run in which each is known to be. Of one that has said
-// nothing the version is that of an empty state.
+// vector returns the version vector of the given writers, each mapped to its current boot number. A writer without
+// records has sequence number 0.
 func (t *table) vector(writers map[nodeID]uint64) map[nodeID]version {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -245,13 +246,13 @@ func (t *table) vector(writers map[nodeID]uint64) map[nodeID]version {
 	for id, boot := range writers {
 		v[id] = version{boot: boot}
 		if l := t.states[id]; l != nil && l.boot >= boot {
-			v[id] = version{l.boot, l.whole}
+			v[id] = version{l.boot, l.contiguous}
 		}
 	}
 	return v
 }
 
-// forget drops the state of a writer, unless it is of the run that is to be kept.
+// forget drops a writer's state unless its boot number equals except.
 func (t *table) forget(writer nodeID, except uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -260,13 +261,13 @@ func (t *table) forget(writer nodeID, except uint64) {
 	}
 }
 
-// sweep drops entries that have said nothing for long.
-func (t *table) sweep(now time.Time) {
+// pruneTombstones drops tombstones older than tombstoneTTL.
+func (t *table) pruneTombstones(now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, l := range t.states {
 		for s, h := range l.entries {
-			if len(h.value) == 0 && now.Sub(h.came) > emptyFor && h.seq <= l.whole {
+			if len(h.value) == 0 && now.Sub(h.receivedAt) > tombstoneTTL && h.seq <= l.contiguous {
 				l.pruned = max(l.pruned, h.seq)
 				delete(l.entries, s)
 			}

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// wordsOf writes what a table holds of a writer: the run, how far it goes, and the records by key.
-func wordsOf(t *table, writer nodeID) string {
+// dumpWriter formats a writer's state: its boot number, its sequence number and its records by key.
+func dumpWriter(t *table, writer nodeID) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := t.states[writer]
@@ -21,35 +21,35 @@ func wordsOf(t *table, writer nodeID) string {
 		return "nothing"
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "run %d up to %d:", l.boot, l.whole)
+	fmt.Fprintf(&b, "run %d up to %d:", l.boot, l.contiguous)
 	for _, s := range slices.SortedFunc(maps.Keys(l.entries), func(a, b slot) int { return int(a.key) - int(b.key) }) {
 		fmt.Fprintf(&b, " %d=%s@%d", s.key, l.entries[s].value, l.entries[s].seq)
 	}
 	return b.String()
 }
 
-// merge takes in what came in a packet.
-func (t *table) merge(b batch) outcome { return t.apply(delta{batch: b}) }
+// merge applies a batch as if it came in a packet.
+func (t *table) merge(b batch) mergeResult { return t.apply(delta{batch: b}) }
 
 func writerID(i byte) nodeID { return nodeID{15: i} }
 
-// history is what a writer said in some runs, one batch each word.
-func history(rng *rand.Rand, words int) (all []batch) {
+// randomBatches returns a writer's records over several runs, one batch per record.
+func randomBatches(rng *rand.Rand, records int) (all []batch) {
 	for boot := range uint64(2) {
-		for seq := range words {
-			e := entry{slot: slot{KindOwn, rng.Uint64N(6)}, seq: uint64(seq + 1), value: fmt.Appendf(nil, "%c", 'a'+rng.IntN(26))}
+		for seq := range records {
+			e := entry{slot: slot{KindCustom, rng.Uint64N(6)}, seq: uint64(seq + 1), value: fmt.Appendf(nil, "%c", 'a'+rng.IntN(26))}
 			all = append(all, batch{writerID(2), boot + 1, []entry{e}})
 		}
 	}
 	return all
 }
 
-// TestMergeLaws: whatever the order in which words come, how often, and in which pieces, the table is the same.
+// The table converges regardless of the order, duplication and batching of records.
 func TestMergeLaws(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 7))
-		all := history(rng, 40)
+		all := randomBatches(rng, 40)
 		straight := newTable(writerID(1), 1)
 		for _, b := range all {
 			straight.merge(b)
@@ -64,49 +64,49 @@ func TestMergeLaws(t *testing.T) {
 				mixed.merge(batch{b.writer, b.boot, slices.Clone(b.entries)})
 			}
 		}
-		if a, b := wordsOf(straight, writerID(2)), wordsOf(mixed, writerID(2)); a != b {
+		if a, b := dumpWriter(straight, writerID(2)), dumpWriter(mixed, writerID(2)); a != b {
 			t.Fatalf("seed %d:\n%s\n%s", seed, a, b)
 		}
 	}
 }
 
-// TestDeltas: a table that asks for what it lacks, whatever it has, ends up with all.
+// A table that pulls what it lacks ends up complete, from any starting state.
 func TestDeltas(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 8))
 		from, to := newTable(writerID(1), 1), newTable(writerID(3), 1)
-		for _, b := range history(rng, 60) {
+		for _, b := range randomBatches(rng, 60) {
 			from.merge(b)
 			if rng.IntN(3) > 0 {
 				to.merge(b)
 			}
 		}
 		have := to.vector(map[nodeID]uint64{writerID(2): 0})[writerID(2)]
-		d, some := from.since(writerID(2), have)
+		d, some := from.deltaSince(writerID(2), have)
 		if some {
 			for _, f := range deltaFrames(d) {
-				part, err := decodeDelta(f[frameHead:])
+				part, err := decodeDelta(f[frameHeaderSize:])
 				if err != nil {
 					t.Fatal(err)
 				}
 				to.apply(part)
 			}
 		}
-		if a, b := wordsOf(from, writerID(2)), wordsOf(to, writerID(2)); a != b {
+		if a, b := dumpWriter(from, writerID(2)), dumpWriter(to, writerID(2)); a != b {
 			t.Fatalf("seed %d: after %v\n%s\n%s", seed, have, a, b)
 		}
-		if _, more := from.since(writerID(2), to.vector(map[nodeID]uint64{writerID(2): 0})[writerID(2)]); more {
+		if _, more := from.deltaSince(writerID(2), to.vector(map[nodeID]uint64{writerID(2): 0})[writerID(2)]); more {
 			t.Fatalf("seed %d: there is always more", seed)
 		}
 	}
 }
 
-// TestTable tells what becomes of single words.
+// TestTable checks how individual records are merged.
 func TestTable(t *testing.T) {
 	t.Parallel()
 	own := func(seq uint64, key uint64, value string) entry {
-		return entry{slot: slot{KindOwn, key}, seq: seq, value: []byte(value)}
+		return entry{slot: slot{KindCustom, key}, seq: seq, value: []byte(value)}
 	}
 	for _, c := range []struct {
 		name string
@@ -141,76 +141,76 @@ func TestTable(t *testing.T) {
 	} {
 		table := newTable(writerID(1), 1)
 		c.do(table)
-		if got := wordsOf(table, writerID(2)); got != c.want {
+		if got := dumpWriter(table, writerID(2)); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
-		if got := wordsOf(table, writerID(1)); got != "run 1 up to 0:" {
+		if got := dumpWriter(table, writerID(1)); got != "run 1 up to 0:" {
 			t.Errorf("%s: of itself: %s", c.name, got)
 		}
 	}
 }
 
-// TestEmptyWords: what says nothing any more is dropped after a while, and still taken back where it was missed.
-func TestEmptyWords(t *testing.T) {
+// Tombstones are pruned after a while, and a node that missed one still learns of the deletion.
+func TestTombstones(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		writer, late := newTable(writerID(2), 1), newTable(writerID(3), 1)
-		words := []entry{{slot: slot{KindOwn, 1}, value: []byte("a")}, {slot: slot{KindOwn, 2}, value: []byte("b")}}
-		for _, e := range words {
-			b, news, _ := writer.say(e)
+		records := []entry{{slot: slot{KindCustom, 1}, value: []byte("a")}, {slot: slot{KindCustom, 2}, value: []byte("b")}}
+		for _, e := range records {
+			b, news, _ := writer.publish(e)
 			if !news {
 				t.Fatal("no news")
 			}
 			late.merge(b)
 		}
-		if _, news, _ := writer.say(words[0]); news {
+		if _, news, _ := writer.publish(records[0]); news {
 			t.Error("the same word again is news")
 		}
-		if _, news, _ := writer.say(entry{slot: slot{KindOwn, 9}}); news {
+		if _, news, _ := writer.publish(entry{slot: slot{KindCustom, 9}}); news {
 			t.Error("nothing about something of which nothing was said is news")
 		}
-		writer.say(entry{slot: slot{KindOwn, 1}})
-		writer.sweep(time.Now().Add(emptyFor / 2))
-		if got := wordsOf(writer, writerID(2)); got != "run 1 up to 3: 1=@3 2=b@2" {
+		writer.publish(entry{slot: slot{KindCustom, 1}})
+		writer.pruneTombstones(time.Now().Add(tombstoneTTL / 2))
+		if got := dumpWriter(writer, writerID(2)); got != "run 1 up to 3: 1=@3 2=b@2" {
 			t.Error(got)
 		}
-		time.Sleep(2 * emptyFor)
-		writer.sweep(time.Now())
-		if got := wordsOf(writer, writerID(2)); got != "run 1 up to 3: 2=b@2" {
+		time.Sleep(2 * tombstoneTTL)
+		writer.pruneTombstones(time.Now())
+		if got := dumpWriter(writer, writerID(2)); got != "run 1 up to 3: 2=b@2" {
 			t.Error(got)
 		}
-		d, _ := writer.since(writerID(2), version{1, 2})
+		d, _ := writer.deltaSince(writerID(2), version{1, 2})
 		out := late.apply(d)
-		if len(out.fresh.entries) != 1 || len(out.fresh.entries[0].value) != 0 || wordsOf(late, writerID(2)) != "run 1 up to 3: 1=@3 2=b@2" {
-			t.Errorf("%+v: %s", out, wordsOf(late, writerID(2)))
+		if len(out.added.entries) != 1 || len(out.added.entries[0].value) != 0 || dumpWriter(late, writerID(2)) != "run 1 up to 3: 1=@3 2=b@2" {
+			t.Errorf("%+v: %s", out, dumpWriter(late, writerID(2)))
 		}
 	})
 }
 
-// TestStateLimits: a writer cannot fill the memory of others.
+// A writer cannot exhaust the memory of other nodes.
 func TestStateLimits(t *testing.T) {
 	t.Parallel()
 	table := newTable(writerID(1), 1)
 	var entries []entry
-	for i := range uint64(entriesLimit + 10) {
-		entries = append(entries, entry{slot: slot{KindOwn, i}, seq: 2*i + 2, value: []byte{1}})
+	for i := range uint64(maxEntries + 10) {
+		entries = append(entries, entry{slot: slot{KindCustom, i}, seq: 2*i + 2, value: []byte{1}})
 	}
 	out := table.merge(batch{writerID(2), 1, entries})
 	l := table.states[writerID(2)]
 	own := newTable(writerID(1), 1)
-	for i := range uint64(entriesLimit) {
-		own.say(entry{slot: slot{KindOwn, i}, value: []byte{1}})
+	for i := range uint64(maxEntries) {
+		own.publish(entry{slot: slot{KindCustom, i}, value: []byte{1}})
 	}
-	if _, news, full := own.say(entry{slot: slot{KindOwn, entriesLimit}, value: []byte{1}}); news || !full || own.said() != entriesLimit {
+	if _, news, full := own.publish(entry{slot: slot{KindCustom, maxEntries}, value: []byte{1}}); news || !full || own.localSeq() != maxEntries {
 		t.Error("one can say more than others keep")
 	}
-	if out.full != 10 || len(out.fresh.entries) != entriesLimit || len(l.ahead) != aheadLimit || l.whole != 0 {
-		t.Errorf("full %d, fresh %d, ahead %d, whole %d", out.full, len(out.fresh.entries), len(l.ahead), l.whole)
+	if out.dropped != 10 || len(out.added.entries) != maxEntries || len(l.outOfOrder) != maxOutOfOrder || l.contiguous != 0 {
+		t.Errorf("full %d, fresh %d, ahead %d, whole %d", out.dropped, len(out.added.entries), len(l.outOfOrder), l.contiguous)
 	}
 }
 
-// TestNeighbours: being neighbours is mutual, everyone has some, and news gets everywhere in few steps.
-func TestNeighbours(t *testing.T) {
+// The neighbor relation is symmetric, every node has neighbors, and updates reach all nodes in few hops.
+func TestNeighbors(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{1, 2, 3, 16, 17, 50, 100} {
 		var all []nodeID
@@ -220,7 +220,7 @@ func TestNeighbours(t *testing.T) {
 		of := map[nodeID][]nodeID{}
 		for _, id := range all {
 			others := slices.DeleteFunc(slices.Clone(all), func(o nodeID) bool { return o == id })
-			of[id] = neighbours(id, others)
+			of[id] = neighbors(id, others)
 			if n := len(of[id]); size <= meshLimit && n != size-1 || size > meshLimit && (n < 2 || n > 4) {
 				t.Errorf("of %d nodes, one has %d neighbours", size, n)
 			}
@@ -242,28 +242,28 @@ func TestNeighbours(t *testing.T) {
 	}
 }
 
-// TestBroadcastQueue: packets are filled up to their limit and not beyond, and what has been told often enough is dropped.
+// Packets are filled up to their limit, and records are dropped after enough retransmissions.
 func TestBroadcastQueue(t *testing.T) {
 	t.Parallel()
 	q := &broadcastQueue{}
 	q.setNodes(5)
 	now := time.Now()
-	for i := range uint64(burst) {
+	for i := range uint64(maxBurst) {
 		value := bytes.Repeat([]byte{byte(i)}, 100)
-		if !q.add(batch{writerID(byte(i % 3)), 1, []entry{{slot{KindOwn, i}, i + 1, value}}}, now, i%2 == 0) {
+		if !q.add(batch{writerID(byte(i % 3)), 1, []entry{{slot{KindCustom, i}, i + 1, value}}}, now, i%2 == 0) {
 			t.Fatalf("record %d is refused", i)
 		}
 	}
-	if q.add(batch{writerID(1), 1, []entry{{slot{KindOwn, 1}, 99, nil}}}, now, true) {
+	if q.add(batch{writerID(1), 1, []entry{{slot{KindCustom, 1}, 99, nil}}}, now, true) {
 		t.Error("there is no end to packets")
 	}
-	if len(q.takeHot()) != burst/2 || len(q.takeHot()) != 0 {
+	if len(q.popImmediate()) != maxBurst/2 || len(q.popImmediate()) != 0 {
 		t.Error("the hot ones are not told once")
 	}
 	times := map[uint64]int{}
 	for range 1000 {
 		size := 0
-		for _, message := range q.ride(3, 700) {
+		for _, message := range q.piggyback(3, 700) {
 			size += len(message) + 3
 			b, err := decodeBatch(message)
 			if err != nil {
@@ -278,28 +278,28 @@ func TestBroadcastQueue(t *testing.T) {
 		}
 	}
 	for key, n := range times {
-		if n != sendsPerNews {
+		if n != retransmitMult {
 			t.Errorf("record %d was told %d times", key, n)
 		}
 	}
-	if len(times) != burst {
+	if len(times) != maxBurst {
 		t.Errorf("%d records were told", len(times))
 	}
-	if !q.add(batch{writerID(1), 1, []entry{{slot{KindOwn, 1}, 99, nil}}}, now.Add(2*burstWindow), true) {
+	if !q.add(batch{writerID(1), 1, []entry{{slot{KindCustom, 1}, 99, nil}}}, now.Add(2*burstWindow), true) {
 		t.Error("there is no new beginning")
 	}
 	q.setNodes(1)
-	if q.ride(3, 700) != nil || q.takeHot() != nil {
+	if q.piggyback(3, 700) != nil || q.popImmediate() != nil {
 		t.Error("alone, there is somebody to tell")
 	}
 	big := batch{writer: writerID(1), boot: 1}
 	for i := range uint64(100) {
-		big.entries = append(big.entries, entry{slot{KindOwn, i}, i + 1, make([]byte, ValueLimit)})
+		big.entries = append(big.entries, entry{slot{KindCustom, i}, i + 1, make([]byte, MaxValueSize)})
 	}
 	total := 0
-	for _, message := range packets([]batch{big}) {
+	for _, message := range encodePackets([]batch{big}) {
 		b, err := decodeBatch(message)
-		if len(message) > packetLimit || err != nil {
+		if len(message) > maxPacketSize || err != nil {
 			t.Errorf("a packet of %d bytes: %v", len(message), err)
 		}
 		total += len(b.entries)
@@ -309,22 +309,22 @@ func TestBroadcastQueue(t *testing.T) {
 	}
 }
 
-// How far nodes follow the log rides along, and leaves the packets that are sent at once to what somebody waits for.
-func TestProgressIsNotUrgent(t *testing.T) {
+// Applied indexes are only piggybacked, which leaves immediate packets for urgent records.
+func TestAppliedIndexIsOnlyPiggybacked(t *testing.T) {
 	t.Parallel()
 	q, now := &broadcastQueue{nodes: 50}, time.Now()
-	for i := range 2 * burst {
+	for i := range 2 * maxBurst {
 		if !q.add(batch{writer: nodeID{byte(i)}, boot: 1, entries: []entry{{slot: slot{kind: kindApplied}}}}, now, true) {
 			t.Fatalf("the %d. node that follows the log finds no room", i+1)
 		}
 	}
-	if hot := q.takeHot(); len(hot) > 0 {
+	if hot := q.popImmediate(); len(hot) > 0 {
 		t.Errorf("%d are sent at once", len(hot))
 	}
-	if !q.add(batch{boot: 1, entries: []entry{{slot: slot{kind: kindReport}}}}, now, true) || len(q.takeHot()) != 1 {
+	if !q.add(batch{boot: 1, entries: []entry{{slot: slot{kind: kindReport}}}}, now, true) || len(q.popImmediate()) != 1 {
 		t.Error("a report is not sent at once behind them")
 	}
-	if riding := q.ride(2, packetLimit); len(riding) == 0 {
+	if riding := q.piggyback(2, maxPacketSize); len(riding) == 0 {
 		t.Error("nothing rides along")
 	}
 }

@@ -12,60 +12,60 @@ import (
 )
 
 const (
-	streamLimit  = 4 << 20 // bytes of one stream of the membership port: thousands of nodes
-	streamsAtOne = 64      // such streams at a time
+	maxStreamBytes       = 4 << 20 // per stream on the membership port; enough for thousands of nodes
+	maxConcurrentStreams = 64      // on the membership port
 )
 
 var errOversized = errors.New("stream is longer than any of ours")
 
-// bounded is memberlist's transport with limits for what strangers can make it hold: it reads a stream into memory
-// before it knows whether the other side has the key. What comes from addresses that are not allowed it does not even get.
-type bounded struct {
+// limitedTransport wraps memberlist's transport to limit the memory that unauthenticated senders can consume:
+// memberlist buffers a stream before it verifies the key. Traffic from disallowed addresses never reaches memberlist.
+type limitedTransport struct {
 	memberlist.NodeAwareTransport
-	allow   func(netip.Addr) bool // nil: all are
-	refuse  func(from string)     // tells that one is not
-	packets chan *memberlist.Packet
-	streams chan net.Conn
-	open    atomic.Int64
-	done    chan struct{}
+	allow    func(netip.Addr) bool // nil allows all addresses
+	onReject func(from string)     // called for a disallowed address
+	packets  chan *memberlist.Packet
+	streams  chan net.Conn
+	open     atomic.Int64
+	done     chan struct{}
 }
 
-func (g *Gossip) bound(t memberlist.NodeAwareTransport) *bounded {
-	b := &bounded{
+func (g *Gossip) limitTransport(t memberlist.NodeAwareTransport) *limitedTransport {
+	b := &limitedTransport{
 		NodeAwareTransport: t, allow: g.o.Allow, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), done: make(chan struct{}),
-		refuse: func(from string) { g.logger.refuse(&g.counts.outside, from, errOutside.Error()) },
+		onReject: func(from string) { g.logger.reject(&g.counts.disallowed, from, errAddrNotAllowed.Error()) },
 	}
 	go b.run()
 	return b
 }
 
-// errOutside is why something is refused that comes from an address which is not allowed.
-var errOutside = errors.New("its address is not allowed")
+// errAddrNotAllowed is the reason for rejecting traffic from a disallowed address.
+var errAddrNotAllowed = errors.New("its address is not allowed")
 
-// allows reports whether somebody may speak, and tells if not.
-func (b *bounded) allows(from net.Addr) bool {
-	if b.allow == nil || allowed(b.allow, from.String()) {
+// checkAddr reports whether a sender is allowed, and calls onReject if not.
+func (b *limitedTransport) checkAddr(from net.Addr) bool {
+	if b.allow == nil || isAllowed(b.allow, from.String()) {
 		return true
 	}
-	b.refuse(from.String())
+	b.onReject(from.String())
 	return false
 }
 
-// allowed reports whether an address with a port is allowed; what is none is not.
-func allowed(allow func(netip.Addr) bool, addr string) bool {
+// isAllowed reports whether an ip:port address is allowed. An unparsable address is not.
+func isAllowed(allow func(netip.Addr) bool, addr string) bool {
 	at, err := netip.ParseAddrPort(addr)
 	return err == nil && allow(at.Addr())
 }
 
-// PacketCh is that of memberlist.Transport.
-func (b *bounded) PacketCh() <-chan *memberlist.Packet { return b.packets }
+// PacketCh implements memberlist.Transport.
+func (b *limitedTransport) PacketCh() <-chan *memberlist.Packet { return b.packets }
 
-// run passes on what may come.
-func (b *bounded) run() {
+// run forwards the allowed packets and streams to memberlist.
+func (b *limitedTransport) run() {
 	for {
 		select {
 		case p := <-b.NodeAwareTransport.PacketCh():
-			if !b.allows(p.From) {
+			if !b.checkAddr(p.From) {
 				continue
 			}
 			select {
@@ -73,17 +73,17 @@ func (b *bounded) run() {
 			case <-b.done:
 			}
 		case conn := <-b.NodeAwareTransport.StreamCh():
-			if !b.allows(conn.RemoteAddr()) {
+			if !b.checkAddr(conn.RemoteAddr()) {
 				conn.Close()
 				continue
 			}
-			if b.open.Add(1) > streamsAtOne {
+			if b.open.Add(1) > maxConcurrentStreams {
 				b.open.Add(-1)
 				conn.Close()
 				continue
 			}
 			select {
-			case b.streams <- &boundedConn{Conn: conn, left: streamLimit, owner: b}:
+			case b.streams <- &limitedConn{Conn: conn, remaining: maxStreamBytes, owner: b}:
 			case <-b.done:
 				conn.Close()
 			}
@@ -93,49 +93,49 @@ func (b *bounded) run() {
 	}
 }
 
-// StreamCh is that of memberlist.Transport.
-func (b *bounded) StreamCh() <-chan net.Conn { return b.streams }
+// StreamCh implements memberlist.Transport.
+func (b *limitedTransport) StreamCh() <-chan net.Conn { return b.streams }
 
-// Shutdown is that of memberlist.Transport.
-func (b *bounded) Shutdown() error {
+// Shutdown implements memberlist.Transport.
+func (b *limitedTransport) Shutdown() error {
 	err := b.NodeAwareTransport.Shutdown()
 	close(b.done)
 	return err
 }
 
-// boundedConn ends a stream that becomes too long.
-type boundedConn struct {
+// limitedConn fails reads once a stream exceeds maxStreamBytes.
+type limitedConn struct {
 	net.Conn
-	left   int
-	owner  *bounded
-	closed atomic.Bool
+	remaining int
+	owner     *limitedTransport
+	closed    atomic.Bool
 }
 
-func (c *boundedConn) Read(p []byte) (int, error) {
-	if c.left <= 0 {
+func (c *limitedConn) Read(p []byte) (int, error) {
+	if c.remaining <= 0 {
 		return 0, errOversized
 	}
-	n, err := c.Conn.Read(p[:min(len(p), c.left)])
-	c.left -= n
+	n, err := c.Conn.Read(p[:min(len(p), c.remaining)])
+	c.remaining -= n
 	return n, err
 }
 
-func (c *boundedConn) Close() error {
+func (c *limitedConn) Close() error {
 	if !c.closed.Swap(true) {
 		c.owner.open.Add(-1)
 	}
 	return c.Conn.Close()
 }
 
-// fromListen is memberlist's transport whose streams come from the address at which it listens, as its packets do: others
-// know the node by that, also where its machine has more addresses.
-type fromListen struct {
+// boundTransport dials streams from the listen address, which is also the source of its packets. Other nodes know this
+// node by that address, even on a multihomed host.
+type boundTransport struct {
 	*memberlist.NetTransport
 	addr netip.Addr
 }
 
-// DialAddressTimeout is that of memberlist.NodeAwareTransport.
-func (t *fromListen) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
+// DialAddressTimeout implements memberlist.NodeAwareTransport.
+func (t *boundTransport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	var d net.Dialer
@@ -144,7 +144,7 @@ func (t *fromListen) DialAddressTimeout(a memberlist.Address, timeout time.Durat
 	}
 	conn, err := d.DialContext(ctx, "tcp", a.Addr)
 	if failed, ok := errors.AsType[*net.OpError](err); ok {
-		failed.Source = nil // it says nothing: the port has not been chosen
+		failed.Source = nil // uninformative: no port has been chosen
 	}
 	return conn, err
 }

@@ -5,18 +5,18 @@ import (
 	"errors"
 )
 
-// errMalformed is what every decoder of this package returns for bytes that no node of ours would send.
+// errMalformed is returned by all decoders in this package for invalid input.
 var errMalformed = errors.New("malformed message")
 
-// reader takes a message apart. After a failed step all further ones fail; the last to be asked is done.
+// reader decodes a message. After one read fails, all later reads fail too; finish reports the error.
 type reader struct {
-	rest []byte
-	bad  bool
+	rest   []byte
+	failed bool
 }
 
-func (r *reader) take(n int) []byte {
-	if r.bad || n > len(r.rest) {
-		r.bad = true
+func (r *reader) next(n int) []byte {
+	if r.failed || n > len(r.rest) {
+		r.failed = true
 		return nil
 	}
 	part := r.rest[:n]
@@ -25,14 +25,14 @@ func (r *reader) take(n int) []byte {
 }
 
 func (r *reader) byte() byte {
-	if part := r.take(1); part != nil {
+	if part := r.next(1); part != nil {
 		return part[0]
 	}
 	return 0
 }
 
 func (r *reader) uint64() uint64 {
-	if part := r.take(8); part != nil {
+	if part := r.next(8); part != nil {
 		return binary.BigEndian.Uint64(part)
 	}
 	return 0
@@ -40,8 +40,8 @@ func (r *reader) uint64() uint64 {
 
 func (r *reader) uvarint() uint64 {
 	n, size := binary.Uvarint(r.rest)
-	if r.bad || size <= 0 {
-		r.bad = true
+	if r.failed || size <= 0 {
+		r.failed = true
 		return 0
 	}
 	r.rest = r.rest[size:]
@@ -49,25 +49,25 @@ func (r *reader) uvarint() uint64 {
 }
 
 func (r *reader) id() (id nodeID) {
-	copy(id[:], r.take(len(id)))
+	copy(id[:], r.next(len(id)))
 	return id
 }
 
-// text takes a string with its length before it in one byte.
-func (r *reader) text() string { return string(r.take(int(r.byte()))) }
+// text reads a string with a one-byte length prefix.
+func (r *reader) text() string { return string(r.next(int(r.byte()))) }
 
-// more reports whether there is something left to take.
-func (r *reader) more() bool { return !r.bad && len(r.rest) > 0 }
+// more reports whether unread bytes remain.
+func (r *reader) more() bool { return !r.failed && len(r.rest) > 0 }
 
-// done tells whether all went well and nothing is left.
-func (r *reader) done() error {
-	if r.bad || len(r.rest) > 0 {
+// finish returns an error if a read failed or bytes remain.
+func (r *reader) finish() error {
+	if r.failed || len(r.rest) > 0 {
 		return errMalformed
 	}
 	return nil
 }
 
-// appendText is the counterpart of reader.text. What is longer than 255 bytes is cut.
+// appendText appends a string in the format of reader.text, truncated to 255 bytes.
 func appendText(b []byte, text string) []byte {
 	text = text[:min(len(text), 255)]
 	return append(append(b, byte(len(text))), text...)

@@ -10,8 +10,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// TestBufferedLog: no line of a buffered log is lost or late when another
-// configuration comes, when files are reopened, and at the end.
+// TestBufferedLog checks that a buffered log loses and delays no line on reload, reopen or shutdown.
 func TestBufferedLog(t *testing.T) {
 	t.Parallel()
 	hold := make(chan struct{})
@@ -19,7 +18,7 @@ func TestBufferedLog(t *testing.T) {
 		if c.Target == "/slow" {
 			<-hold
 		}
-		c.Answer(200, "ok")
+		c.Respond(200, "ok")
 	})
 	conf := func(word string) string {
 		return `events {} http { log_format w "` + word + ` $uri"; access_log access.log w buffer=64k; server { listen 127.0.0.1:8080;
@@ -31,20 +30,20 @@ func TestBufferedLog(t *testing.T) {
 	ask := func(c *lbtest.Client, path string) {
 		t.Helper()
 		c.Send("GET " + path + " HTTP/1.1\r\nHost: a\r\n\r\n")
-		if r := c.Reply(); r.Status != 200 {
+		if r := c.ReadResponse(); r.Status != 200 {
 			t.Error(r)
 		}
 	}
-	slow, c := b.Dial(front), b.Dial(front)
+	slow, c := b.Dial(frontAddr), b.Dial(frontAddr)
 	slow.Send("GET /slow HTTP/1.1\r\nHost: a\r\n\r\n")
 	be.AwaitCalls(t, 1)
 	ask(c, "/a")
-	ask(c, "/b") // so that the request before is in the log
+	ask(c, "/b") // ensures that the previous request is logged
 	reload(t, b, conf("two"))
 	b.Access.AwaitLines(t, 2)
 	close(hold)
-	slow.Reply()
-	b.Access.AwaitLines(t, 3) // of a request that outlived its configuration
+	slow.ReadResponse()
+	b.Access.AwaitLines(t, 3) // from a request that outlived its configuration
 
 	ask(c, "/c")
 	ask(c, "/d")
@@ -55,11 +54,11 @@ func TestBufferedLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	renamed := lbtest.FileLog(b.Dir + "/access.log.1")
-	renamed.AwaitLines(t, 4) // the fifth may be late, and go into the new file
+	renamed.AwaitLines(t, 4) // the fifth may be late and go to the new file
 	ask(c, "/e")
 	ask(c, "/f")
 	c.Close()
-	b.Drained()
+	b.MustDrain()
 	if err := b.Close(); err != nil {
 		t.Error(err)
 	}

@@ -17,7 +17,7 @@ import (
 // with the request, so the field names are part of the replication format (docs/formats.md).
 type AdminClient struct {
 	Authenticated    bool   // a password, token or TLS client certificate was verified
-	User             string // of auth_basic, or the subject of a JWT; short and printable
+	User             string // from auth_basic or a JWT's subject; short and printable
 	HostInServerName bool   // Host matches the server's server_name
 }
 
@@ -28,13 +28,13 @@ func WithAdminClient(ctx context.Context, c AdminClient) context.Context {
 	return context.WithValue(ctx, adminClientKey{}, c)
 }
 
-// AdminClientFrom returns the client that ctx carries, or one about which nothing is verified.
+// AdminClientFrom returns the client stored in ctx, or an unauthenticated zero value.
 func AdminClientFrom(ctx context.Context) AdminClient {
 	c, _ := ctx.Value(adminClientKey{}).(AdminClient)
 	return c
 }
 
-// adminScope is what the compiler knows about the surroundings of an API location.
+// adminScope is the configuration context of the API location being compiled.
 type adminScope struct {
 	server *config.Server
 	block  *config.Location // the enclosing location of an if or limit_except block, else the location itself
@@ -50,12 +50,12 @@ func (c *compiler) loginSlot() int {
 
 // loginRecorder is an authentication check that records its success in a memo, with the user name as the value.
 type loginRecorder struct {
-	check access.Check
+	check access.Checker
 	slot  int
-	user  *variable.Text // nil: the check verifies no name
+	user  *variable.Template // nil if the check verifies no user name
 }
 
-// Check implements access.Check.
+// Check implements access.Checker.
 func (l *loginRecorder) Check(r *request.Request) int {
 	status := l.check.Check(r)
 	if status != http.StatusOK {
@@ -66,24 +66,24 @@ func (l *loginRecorder) Check(r *request.Request) int {
 		*m = variable.Memo{Value: l.user.Value(r), Found: true}
 		return status
 	}
-	// auth_request may also admit a request that has no credentials, by its address.
-	_, authorization := r.Head.Get(request.FieldAuthorization)
-	_, cookie := r.Head.Get(request.FieldCookie)
+	// auth_request may also admit a request without credentials, based on its address.
+	_, authorization := r.Header.Get(request.HeaderAuthorization)
+	_, cookie := r.Header.Get(request.HeaderCookie)
 	m.Found = m.Found || authorization || cookie
 	return status
 }
 
 // recordLogins wraps the authentication checks of a writable API location. With "satisfy any" an admitted request
 // need not have passed them.
-func (c *compiler) recordLogins(conf *config.Location, checks []access.Check) {
+func (c *compiler) recordLogins(conf *config.Location, checks []access.Checker) {
 	if conf.API != config.APIWrite {
 		return
 	}
 	for i, check := range checks {
-		var user *variable.Text
+		var user *variable.Template
 		var err error
 		switch check.(type) {
-		case *access.Basic:
+		case *access.BasicAuth:
 			user, err = variable.Compile(c.g.table, "$remote_user")
 		case *access.JWT:
 			user, err = variable.Compile(c.g.table, "$jwt_claim_sub")
@@ -91,7 +91,7 @@ func (c *compiler) recordLogins(conf *config.Location, checks []access.Check) {
 		default:
 			continue
 		}
-		c.fault(err)
+		c.addError(err)
 		checks[i] = &loginRecorder{check, c.loginSlot(), user}
 	}
 }
@@ -101,19 +101,19 @@ func (c *compiler) adminClient() func(*request.Request) AdminClient {
 	slot, names := c.loginSlot(), route.NewHosts(false)
 	for _, name := range c.scope.server.Names {
 		_, err := names.Add(c.g.table, name, true)
-		c.fault(err)
+		c.addError(err)
 	}
 	return func(r *request.Request) AdminClient {
 		login := r.Memo(slot)
-		named, _, _ := names.Named(r.Host) // false if a regular expression times out
+		named, _, _ := names.Match(r.Host) // false if a regular expression times out
 		return AdminClient{
-			Authenticated: login.Found || r.Conn.TLS != nil && r.Conn.TLS.Verified() == "SUCCESS",
+			Authenticated: login.Found || r.Conn.TLS != nil && r.Conn.TLS.ClientVerify() == "SUCCESS",
 			User:          printableUser(login.Value), HostInServerName: named,
 		}
 	}
 }
 
-// maxUserName bounds a user name in the change history, in bytes.
+// maxUserName is the maximum length of a user name in the change history, in bytes.
 const maxUserName = 64
 
 // printableUser escapes and shortens a user name: a password file or a token may hold any bytes.

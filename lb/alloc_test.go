@@ -1,6 +1,6 @@
 //go:build !race
 
-// The race detector makes pools forget, and so everything allocate.
+// The race detector makes sync.Pool drop items, so everything would allocate.
 
 package lb_test
 
@@ -19,9 +19,9 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// steady is an upstream that allocates nothing: to each head it sends the same
-// reply, once it has read body bytes.
-func steady(tb testing.TB, reply string, body int) string {
+// startZeroAllocBackend starts an upstream that does not allocate. It sends the same response to each request after
+// reading body bytes.
+func startZeroAllocBackend(tb testing.TB, response string, body int) string {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		tb.Fatal(err)
@@ -35,7 +35,7 @@ func steady(tb testing.TB, reply string, body int) string {
 			}
 			go func() {
 				defer conn.Close()
-				out, in := []byte(reply), make([]byte, 64<<10)
+				out, in := []byte(response), make([]byte, 64<<10)
 				for n := 0; ; {
 					m, err := conn.Read(in[n:])
 					if err != nil {
@@ -55,33 +55,33 @@ func steady(tb testing.TB, reply string, body int) string {
 	return ln.Addr().String()
 }
 
-// asker sends the same request again and again, and allocates nothing.
-type asker struct {
+// repeatClient sends the same request repeatedly without allocating.
+type repeatClient struct {
 	conn    net.Conn
 	request []byte
 	in      []byte
-	length  int // of a whole reply
+	length  int // of a whole response
 }
 
-func newAsker(tb testing.TB, b *lbtest.Balancer, request string) *asker {
-	c := b.Dial(front)
+func newRepeatClient(tb testing.TB, b *lbtest.Balancer, request string) *repeatClient {
+	c := b.Dial(frontAddr)
 	c.Send(request)
-	r := c.Reply()
-	if r.Status != 200 || r.Field("Connection") != "keep-alive" {
+	r := c.ReadResponse()
+	if r.Status != 200 || r.Header("Connection") != "keep-alive" {
 		tb.Fatal(r)
 	}
-	conn, err := net.Dial("tcp", b.Addr(front))
+	conn, err := net.Dial("tcp", b.Addr(frontAddr))
 	if err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(time.Minute))
-	a := &asker{conn: conn, request: []byte(request), in: make([]byte, 128<<10)}
+	a := &repeatClient{conn: conn, request: []byte(request), in: make([]byte, 128<<10)}
 	if _, err := conn.Write(a.request); err != nil {
 		tb.Fatal(err)
 	}
 	end := "\r\n\r\n" + r.Body
-	if r.Field("Transfer-Encoding") != "" {
+	if r.Header("Transfer-Encoding") != "" {
 		end = "\r\n0\r\n\r\n"
 	}
 	for !strings.HasSuffix(string(a.in[:a.length]), end) {
@@ -94,7 +94,7 @@ func newAsker(tb testing.TB, b *lbtest.Balancer, request string) *asker {
 	return a
 }
 
-func (a *asker) ask() error {
+func (a *repeatClient) do() error {
 	if _, err := a.conn.Write(a.request); err != nil {
 		return err
 	}
@@ -102,13 +102,13 @@ func (a *asker) ask() error {
 	return err
 }
 
-// steadyCase is one kind of request in its steady state.
+// steadyCase is one kind of request, measured in steady state.
 type steadyCase struct {
 	name, http, location string
-	group                string  // further directives of the upstream
+	group                string  // extra directives for the upstream block
 	request              string  // GET if empty
-	reply                string  // of the upstream; 1 KB if empty
-	groups               float64 // regular expressions with groups, each of which costs package regexp one allocation
+	response             string  // from the upstream; 1 KB if empty
+	groups               float64 // regular expressions with capture groups, each of which allocates once
 }
 
 func steadyCases() []steadyCase {
@@ -117,8 +117,8 @@ func steadyCases() []steadyCase {
 	return []steadyCase{
 		{name: "proxy"},
 		{name: "post", request: post},
-		{name: "spliced", reply: "HTTP/1.1 200 OK\r\nContent-Length: 66000\r\n\r\n" + strings.Repeat("y", 66000)},
-		{name: "chunked", reply: "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n"},
+		{name: "spliced", response: "HTTP/1.1 200 OK\r\nContent-Length: 66000\r\n\r\n" + strings.Repeat("y", 66000)},
+		{name: "chunked", response: "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n"},
 		{name: "access_log", http: "access_log access.log combined;"},
 		{name: "access_log upstream variables", http: `log_format f '$remote_addr [$time_local] "$request" $status $upstream_addr $upstream_status $upstream_response_time $request_time'; access_log access.log f;`},
 		{name: "access_log buffer", http: "access_log access.log combined buffer=64k;"},
@@ -134,7 +134,7 @@ func steadyCases() []steadyCase {
 		{name: "sticky learn", group: "sticky learn create=$arg_s lookup=$arg_s zone=s:64k;", request: "GET /?s=1 HTTP/1.1\r\nHost: a\r\n\r\n"},
 		{name: "cache", http: "proxy_cache_path cache keys_zone=c:1m; proxy_cache c; proxy_cache_valid 1h;"},
 		{name: "cache of a file", http: "proxy_cache_path cache keys_zone=c:1m; proxy_cache c; proxy_cache_valid 1h;",
-			reply: "HTTP/1.1 200 OK\r\nContent-Length: 66000\r\n\r\n" + strings.Repeat("y", 66000)},
+			response: "HTTP/1.1 200 OK\r\nContent-Length: 66000\r\n\r\n" + strings.Repeat("y", 66000)},
 		{name: "cache bypassed", http: "proxy_cache_path cache keys_zone=c:1m; proxy_cache c;"},
 		{name: "limits", http: "limit_req_zone $binary_remote_addr zone=a:1m rate=1000000r/s; limit_conn_zone $binary_remote_addr zone=b:1m; limit_conn b 9;", location: "limit_req zone=a burst=1000 nodelay;"},
 		{name: "return", location: "return 200 $uri;"},
@@ -142,14 +142,14 @@ func steadyCases() []steadyCase {
 	}
 }
 
-// start runs the case and returns a client of it.
-func (c *steadyCase) start(tb testing.TB) *asker {
-	request, reply := c.request, c.reply
+// start starts the case's balancer and returns a client for it.
+func (c *steadyCase) start(tb testing.TB) *repeatClient {
+	request, response := c.request, c.response
 	if request == "" {
 		request = "GET /index HTTP/1.1\r\nHost: a\r\n\r\n"
 	}
-	if reply == "" {
-		reply = "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 1024\r\nServer: x\r\n\r\n" + strings.Repeat("y", 1024)
+	if response == "" {
+		response = "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 1024\r\nServer: x\r\n\r\n" + strings.Repeat("y", 1024)
 	}
 	_, body, _ := strings.Cut(request, "\r\n\r\n")
 	http := c.http
@@ -160,13 +160,13 @@ func (c *steadyCase) start(tb testing.TB) *asker {
 	if !strings.Contains(c.location, "return 200") {
 		content = "proxy_pass http://u;"
 	}
-	conf := "error_log stderr error; events {} http { keepalive_requests 1000000000; " + http + " upstream u { keepalive 8; keepalive_requests 1000000000; server " + steady(tb, reply, len(body)) + "; server " + steady(tb, reply, len(body)) + "; " + c.group + " }" +
+	conf := "error_log stderr error; events {} http { keepalive_requests 1000000000; " + http + " upstream u { keepalive 8; keepalive_requests 1000000000; server " + startZeroAllocBackend(tb, response, len(body)) + "; server " + startZeroAllocBackend(tb, response, len(body)) + "; " + c.group + " }" +
 		" server { listen 127.0.0.1:8080; location / { " + content + c.location + " } } }"
-	return newAsker(tb, lbtest.Start(tb, conf), request)
+	return newRepeatClient(tb, lbtest.Start(tb, conf), request)
 }
 
-// TestSteadyRequestsAllocateNothing counts every allocation of the process
-// while requests run through it, so it must run alone.
+// TestSteadyRequestsAllocateNothing counts all allocations of the process during requests, so it must not run in
+// parallel.
 func TestSteadyRequestsAllocateNothing(t *testing.T) {
 	const warm, rounds, n = 200, 10, 100
 	for _, c := range steadyCases() {
@@ -174,14 +174,14 @@ func TestSteadyRequestsAllocateNothing(t *testing.T) {
 			a := c.start(t)
 			run := func(n int) {
 				for range n {
-					if err := a.ask(); err != nil {
+					if err := a.do(); err != nil {
 						t.Fatal(err)
 					}
 				}
 			}
 			run(warm)
-			// A collection empties pools, and the next requests fill them: what each
-			// request allocates, all rounds show.
+			// A GC empties the pools and the next requests refill them. A per-request allocation shows in every round,
+			// so take the minimum.
 			least := math.Inf(1)
 			for range rounds {
 				var before, after runtime.MemStats
@@ -197,15 +197,14 @@ func TestSteadyRequestsAllocateNothing(t *testing.T) {
 	}
 }
 
-// BenchmarkRequest is one client's requests through weir, the time of client
-// and upstream included.
+// BenchmarkRequest measures one client's requests through weir, including client and upstream time.
 func BenchmarkRequest(b *testing.B) {
 	for _, c := range steadyCases() {
 		b.Run(c.name, func(b *testing.B) {
 			a := c.start(b)
 			b.ReportAllocs()
 			for b.Loop() {
-				if err := a.ask(); err != nil {
+				if err := a.do(); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -213,8 +212,8 @@ func BenchmarkRequest(b *testing.B) {
 	}
 }
 
-// BenchmarkGuardedRequest tells how much longer a request takes in a place with
-// limit_req and auth_basic than without: the medians of requests in turn.
+// BenchmarkGuardedRequest reports the latency that limit_req and auth_basic add, comparing the medians of alternating
+// requests.
 func BenchmarkGuardedRequest(b *testing.B) {
 	var cases [2]steadyCase
 	for _, c := range steadyCases() {
@@ -225,12 +224,12 @@ func BenchmarkGuardedRequest(b *testing.B) {
 	cases[0].location = ""
 	cases[1].http = "limit_req_zone $binary_remote_addr zone=z:1m rate=1000000r/s;"
 	cases[1].location += " limit_req zone=z burst=1000 nodelay;"
-	askers := [2]*asker{cases[0].start(b), cases[1].start(b)}
+	askers := [2]*repeatClient{cases[0].start(b), cases[1].start(b)}
 	var took [2][]time.Duration
 	for b.Loop() {
 		for i, a := range askers {
 			began := time.Now()
-			if err := a.ask(); err != nil {
+			if err := a.do(); err != nil {
 				b.Fatal(err)
 			}
 			took[i] = append(took[i], time.Since(began))

@@ -11,19 +11,19 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// client_body_in_file_only hands applications the name of a file with the body,
-// which stays or goes with the request.
+// client_body_in_file_only passes the body's file name to the application. The file is kept or removed after the
+// request.
 func TestBodyInFileOnly(t *testing.T) {
 	t.Parallel()
 	read := func(c *lbtest.Call) {
-		text, err := os.ReadFile(c.Field("X-File"))
-		if c.Field("X-File") == "" {
+		text, err := os.ReadFile(c.Header("X-File"))
+		if c.Header("X-File") == "" {
 			text, err = []byte("no file"), nil
 		}
 		if err != nil {
 			text = []byte(err.Error())
 		}
-		c.Answer(200, string(text)+"; "+c.Body)
+		c.Respond(200, string(text)+"; "+c.Body)
 	}
 	be := lbtest.StartBackend(t, read)
 	b := lbtest.Start(t, site(`client_body_temp_path bodies 1 2; proxy_set_header X-File $request_body_file;
@@ -46,17 +46,17 @@ func TestBodyInFileOnly(t *testing.T) {
 	for _, c := range []struct{ path, body, want string }{
 		{"/clean", "small", "small; "}, {"/clean", long, long + "; "}, {"/on", "", "no file; "}, {"/off", "small", "no file; small"},
 	} {
-		client := b.Dial(front)
+		client := b.Dial(frontAddr)
 		client.Send("POST " + c.path + " HTTP/1.1\r\nHost: a\r\nContent-Length: " + strconv.Itoa(len(c.body)) + "\r\n\r\n" + c.body)
-		if r := client.Reply(); r.Body != c.want {
+		if r := client.ReadResponse(); r.Body != c.want {
 			t.Errorf("%s, %d bytes: %.80q", c.path, len(c.body), r.Body)
 		}
 		lbtest.Await(t, func() bool { return len(files()) == 0 }, func() string { return strings.Join(files(), " ") })
 	}
 	for _, request := range []string{"Content-Length: 5\r\n\r\nsmall", "Transfer-Encoding: chunked\r\n\r\n5\r\nsmall\r\n0\r\n\r\n"} {
-		client := b.Dial(front)
+		client := b.Dial(frontAddr)
 		client.Send("POST /on HTTP/1.1\r\nHost: a\r\n" + request)
-		if r := client.Reply(); r.Body != "small; small" {
+		if r := client.ReadResponse(); r.Body != "small; small" {
 			t.Errorf("%q: %.80q", request, r.Body)
 		}
 	}

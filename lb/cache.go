@@ -11,21 +11,21 @@ import (
 	"github.com/weir-lb/weir/lb/site"
 )
 
-// caches are the caches of a generation by name. The zones behind them outlive
-// it, as long as another one opens them.
+// caches holds a generation's cache zones by name. A zone outlives the generation as long as another generation has it
+// open.
 type caches struct {
-	zones map[string]*cacheZone
-	end   sync.Once
+	zones     map[string]*cacheZone
+	closeOnce sync.Once
 }
 
-// cacheZone is a zone, and what it is to be like when the generation starts.
+// cacheZone is a zone with the options to apply when the generation starts.
 type cacheZone struct {
 	*cache.Zone
 	options store.Options
 }
 
-// caches opens the zones of all proxy_cache_path lines.
-func (c *compiler) caches(h *config.HTTP) error {
+// openCaches opens the zones of all proxy_cache_path directives.
+func (c *compiler) openCaches(h *config.HTTP) error {
 	c.g.caches.zones = map[string]*cacheZone{}
 	if len(h.CachePaths) == 0 {
 		return nil
@@ -37,7 +37,7 @@ func (c *compiler) caches(h *config.HTTP) error {
 	for _, p := range h.CachePaths {
 		o := store.Options{
 			Name: p.Zone, Path: p.Path, Levels: p.Levels, KeysSize: p.Size, Inactive: p.Inactive, MaxSize: p.MaxSize,
-			MinFree: p.MinFree, Manager: store.Pace(p.Manager), Loader: store.Pace(p.Loader), Purger: store.Pace(p.Purger), Log: log,
+			MinFree: p.MinFree, Manager: store.BatchLimits(p.Manager), Loader: store.BatchLimits(p.Loader), Purger: store.BatchLimits(p.Purger), Log: log,
 		}
 		if p.UseTempPath {
 			o.TempPath = h.ProxySettings.TempPath.Path
@@ -47,7 +47,7 @@ func (c *compiler) caches(h *config.HTTP) error {
 			return p.Pos.Errorf("%v", err)
 		}
 		for name, other := range c.g.caches.zones {
-			if other.Zone == z { // by a symbolic link: config has compared the names
+			if other.Zone == z { // via a symlink; config has already compared the paths
 				z.Close()
 				return p.Pos.Errorf("%q leads to the directory of cache %q", p.Path, name)
 			}
@@ -57,7 +57,7 @@ func (c *compiler) caches(h *config.HTTP) error {
 	return nil
 }
 
-// find returns the zone of a name, or nil.
+// find returns the named zone, or nil.
 func (s *caches) find(name string) *cache.Zone {
 	if z := s.zones[name]; z != nil {
 		return z.Zone
@@ -65,36 +65,36 @@ func (s *caches) find(name string) *cache.Zone {
 	return nil
 }
 
-// start gives the zones the settings of the generation.
+// start applies the generation's settings to the zones.
 func (s *caches) start() {
 	for _, z := range s.zones {
 		z.Start(z.options)
 	}
 }
 
-// close gives the zones up, once.
+// close releases the zones. It is idempotent.
 func (s *caches) close() {
-	s.end.Do(func() {
+	s.closeOnce.Do(func() {
 		for _, z := range s.zones {
 			z.Close()
 		}
 	})
 }
 
-// cached puts the cache of a location before its upstream.
-func (c *compiler) cached(l *site.Location, upstream *proxy.Fetcher) (request.Fetcher, error) {
-	conf := &l.Conf.Exchanges().Cache
+// wrapWithCache puts a location's cache, if any, in front of its upstream.
+func (c *compiler) wrapWithCache(l *site.Location, upstream *proxy.Fetcher) (request.Fetcher, error) {
+	conf := &l.Conf.UpstreamSettings().Cache
 	switch {
-	case !conf.Zone.IsZero(), !conf.Store.On && cache.UsesSlices(l.Conf.Exchanges()):
+	case !conf.Zone.IsZero(), !conf.Store.On && cache.UsesSlices(l.Conf.UpstreamSettings()):
 		return cache.New(cache.Options{
-			Location: l.Conf, Table: c.g.table, Zone: c.g.caches.find, Next: upstream, Name: upstream.NameTarget,
+			Location: l.Conf, Table: c.g.table, Zone: c.g.caches.find, Next: upstream, SetProxyHost: upstream.SetProxyHost,
 		})
 	case conf.Store.On:
 		return cache.NewFileStore(cache.FileStoreOptions{
 			Location: l.Conf, Table: c.g.table, Prefix: c.g.conf.Prefix, Next: upstream,
 		})
 	case conf.ForceRanges:
-		return cache.NewRanger(l.Conf, upstream), nil
+		return cache.NewRangeFetcher(l.Conf, upstream), nil
 	}
 	return upstream, nil
 }

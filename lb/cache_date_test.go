@@ -8,22 +8,22 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// TestDateOfStoredReplies: clients are told when a stored reply was made, but
-// where the location says how long it is fresh, that counts from now.
-func TestDateOfStoredReplies(t *testing.T) {
+// TestDateOfCachedResponses checks that a cached response keeps its original Date, but that a freshness lifetime set by
+// the location counts from now.
+func TestDateOfCachedResponses(t *testing.T) {
 	t.Parallel()
 	made := time.Now().Add(-time.Hour).UTC().Format("Mon, 02 Jan 2006 15:04:05 GMT")
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		status, fields := 200, []string{"Date: " + made}
-		if c.Field("X-More") == "missing" {
+		if c.Header("X-More") == "missing" {
 			status = 404
 		}
-		if !strings.Contains(c.Field("X-More"), "none") {
+		if !strings.Contains(c.Header("X-More"), "none") {
 			fields = append(fields, "Cache-Control: max-age=7200")
 		}
-		c.Answer(status, "ok", fields...)
+		c.Respond(status, "ok", fields...)
 	})
-	b := lbtest.Start(t, cached(be, "", `
+	b := lbtest.Start(t, cacheConf(be, "", `
 		location /nginx { proxy_pass http://up; proxy_cache backcache; proxy_cache_rfc off; }
 		location /expires { proxy_pass http://up; proxy_cache backcache; expires 10m; }
 		location /control { proxy_pass http://up; proxy_cache backcache; proxy_cache_valid 2h; proxy_set_header X-More none; add_header_inherit merge; add_header Cache-Control max-age=600; }
@@ -39,11 +39,11 @@ func TestDateOfStoredReplies(t *testing.T) {
 		{"/", true, true}, {"/nginx", false, false}, {"/expires", false, false}, {"/control", false, false}, {"/more", true, true},
 		{"/age", true, true}, {"/page", false, false}, {"/passed", true, false},
 	} {
-		r := b.Get(front, c.path)
-		for late := time.Now().Add(lbtest.Patience); r.Field("X-Cache") != "HIT" && time.Now().Before(late); {
-			r = b.Get(front, c.path)
+		r := b.Get(frontAddr, c.path)
+		for late := time.Now().Add(lbtest.Timeout); r.Header("X-Cache") != "HIT" && time.Now().Before(late); {
+			r = b.Get(frontAddr, c.path)
 		}
-		if old := r.Field("Date") == made; old != c.old || strings.HasPrefix(r.Field("Age"), "36") != c.age || strings.Count(r.String(), "Age: ") > 1 {
+		if old := r.Header("Date") == made; old != c.old || strings.HasPrefix(r.Header("Age"), "36") != c.age || strings.Count(r.String(), "Age: ") > 1 {
 			t.Errorf("%s: %v", c.path, r)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// TestCacheDirectories: a reload may give a cache another directory, but not
-// other levels, and no directory serves two caches.
+// TestCacheDirectories checks that a reload may change a cache's directory but not its levels, and that two caches
+// cannot share a directory.
 func TestCacheDirectories(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)

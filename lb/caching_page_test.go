@@ -8,8 +8,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// TestCachingPage: the first example of the page about caching serves what is
-// the same for all from the cache, and shows nobody another one's page.
+// TestCachingPage checks that the first example in the caching docs caches public responses and never serves one user's
+// page to another.
 func TestCachingPage(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../docs/caching.md")
@@ -18,7 +18,7 @@ func TestCachingPage(t *testing.T) {
 	}
 	_, example, _ := strings.Cut(string(page), "```nginx\n")
 	example, _, _ = strings.Cut(example, "```")
-	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, "hello "+c.Field("Cookie")) })
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "hello "+c.Header("Cookie")) })
 	b := lbtest.Start(t, "events {} http {"+strings.NewReplacer(
 		"/var/cache/weir", "cache", "listen 80;", "listen 127.0.0.1:8080;",
 		"192.168.33.11:8080", be.Addr(), "192.168.33.12:8080", be.Addr()).Replace(example)+"}")
@@ -28,7 +28,7 @@ func TestCachingPage(t *testing.T) {
 		{"/assets/x.css", "a", "hello user=a"},
 		{"/assets/x.css", "b", "hello user=a"},
 	} {
-		if r := b.Dial(front).Ask("GET " + c.path + " HTTP/1.1\nHost: h\nCookie: user=" + c.user); r.Body != c.want {
+		if r := b.Dial(frontAddr).Do("GET " + c.path + " HTTP/1.1\nHost: h\nCookie: user=" + c.user); r.Body != c.want {
 			t.Errorf("%s for %s: %v", c.path, c.user, r)
 		}
 	}

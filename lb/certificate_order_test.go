@@ -12,8 +12,8 @@ func TestLastCertificateOfATypeIsServed(t *testing.T) {
 	t.Parallel()
 	for _, last := range []string{"last", "$name"} {
 		b := lbtest.New(t)
-		writePair(t, b, "first", ecKey(t))
-		writePair(t, b, "last", ecKey(t))
+		writeKeyPair(t, b, "first", ecKey(t))
+		writeKeyPair(t, b, "last", ecKey(t))
 		reload(t, b, `events {} http { map "" $name { default last; } server { listen 127.0.0.1:8443 ssl;
 			ssl_certificate first.crt; ssl_certificate_key first.key; ssl_certificate `+last+`.crt; ssl_certificate_key `+last+`.key; } }`)
 		c, err := b.Dial("127.0.0.1:8443").TLS(&tls.Config{InsecureSkipVerify: true})

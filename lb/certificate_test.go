@@ -25,7 +25,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// selfSigned makes a certificate with its key, both as PEM text.
+// selfSigned returns a self-signed certificate and its key, both in PEM.
 func selfSigned(t *testing.T, name string, key crypto.Signer) (certificate, private string) {
 	t.Helper()
 	template := &x509.Certificate{
@@ -55,26 +55,25 @@ func ecKey(t *testing.T) crypto.Signer {
 	return key
 }
 
-// writePair puts NAME.crt and NAME.key where a configuration finds them.
-func writePair(t *testing.T, b *lbtest.Balancer, name string, key crypto.Signer) {
+// writeKeyPair writes NAME.crt and NAME.key to the configuration directory.
+func writeKeyPair(t *testing.T, b *lbtest.Balancer, name string, key crypto.Signer) {
 	t.Helper()
 	certificate, private := selfSigned(t, name, key)
 	b.Write(name+".crt", certificate)
 	b.Write(name+".key", private)
 }
 
-// visit shakes hands, asks for / and returns what the connection was like and
-// the reply's body.
-func visit(t *testing.T, addr string, cfg *tls.Config) (tls.ConnectionState, string, error) {
+// tlsGet requests / over TLS and returns the connection state and the response body.
+func tlsGet(t *testing.T, addr string, cfg *tls.Config) (tls.ConnectionState, string, error) {
 	t.Helper()
-	cfg.InsecureSkipVerify = true // whose certificate it is is looked at by the test
-	d := tls.Dialer{NetDialer: &net.Dialer{Timeout: lbtest.Patience}, Config: cfg}
+	cfg.InsecureSkipVerify = true // the test checks the certificate itself
+	d := tls.Dialer{NetDialer: &net.Dialer{Timeout: lbtest.Timeout}, Config: cfg}
 	conn, err := d.DialContext(t.Context(), "tcp", addr)
 	if err != nil {
 		return tls.ConnectionState{}, "", err
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(lbtest.Patience)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(lbtest.Timeout)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.WriteString(conn, "GET / HTTP/1.0\r\n\r\n"); err != nil {
@@ -99,14 +98,14 @@ func load(t *testing.T, b *lbtest.Balancer, conf string) {
 	}
 }
 
-// secure is a configuration of one server for TLS.
-func secure(body string) string {
+// tlsSite returns a configuration with one TLS server.
+func tlsSite(body string) string {
 	return "events {} http { server { listen 127.0.0.1:8443 ssl; " + body + " location / { return 200 $ssl_server_name; } } }"
 }
 
-const secureFront = "127.0.0.1:8443"
+const tlsAddr = "127.0.0.1:8443"
 
-// Of several certificates each client gets the one that it can verify.
+// With several certificates, each client gets one that it can verify.
 func TestSeveralCertificates(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
@@ -114,9 +113,9 @@ func TestSeveralCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	writePair(t, b, "rsa", key)
-	writePair(t, b, "ec", ecKey(t))
-	load(t, b, secure("ssl_certificate rsa.crt; ssl_certificate_key rsa.key; ssl_certificate ec.crt; ssl_certificate_key ec.key;"))
+	writeKeyPair(t, b, "rsa", key)
+	writeKeyPair(t, b, "ec", ecKey(t))
+	load(t, b, tlsSite("ssl_certificate rsa.crt; ssl_certificate_key rsa.key; ssl_certificate ec.crt; ssl_certificate_key ec.key;"))
 	for _, c := range []struct {
 		name, want string
 		client     *tls.Config
@@ -125,7 +124,7 @@ func TestSeveralCertificates(t *testing.T) {
 		{"RSA only", "rsa", &tls.Config{MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256}}},
 		{"ECDSA only", "ec", &tls.Config{MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256}}},
 	} {
-		if state, _, err := visit(t, b.Addr(secureFront), c.client); commonName(state) != c.want {
+		if state, _, err := tlsGet(t, b.Addr(tlsAddr), c.client); commonName(state) != c.want {
 			t.Errorf("%s: got the certificate of %q, %v", c.name, commonName(state), err)
 		}
 	}
@@ -134,12 +133,12 @@ func TestSeveralCertificates(t *testing.T) {
 func TestCertificateByName(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
-	writePair(t, b, "one", ecKey(t))
-	writePair(t, b, "two", ecKey(t))
-	load(t, b, secure("ssl_certificate $ssl_server_name.crt; ssl_certificate_key "+b.Dir+"/$ssl_server_name.key;"))
+	writeKeyPair(t, b, "one", ecKey(t))
+	writeKeyPair(t, b, "two", ecKey(t))
+	load(t, b, tlsSite("ssl_certificate $ssl_server_name.crt; ssl_certificate_key "+b.Dir+"/$ssl_server_name.key;"))
 	ask := func(name string) string {
 		t.Helper()
-		state, body, err := visit(t, b.Addr(secureFront), &tls.Config{ServerName: name})
+		state, body, err := tlsGet(t, b.Addr(tlsAddr), &tls.Config{ServerName: name})
 		if err != nil {
 			return err.Error()
 		}
@@ -157,8 +156,8 @@ func TestCertificateByName(t *testing.T) {
 		t.Errorf("without a certificate: %q", got)
 	}
 	b.Errors.Await(t, `[error] 1#1: *4 cannot load certificate "`+b.Dir+`/three.crt": BIO_new_file() failed (SSL: error:system library::No such file or directory`)
-	// A new one is used without a reload.
-	writePair(t, b, "three", ecKey(t))
+	// A new certificate is used without a reload.
+	writeKeyPair(t, b, "three", ecKey(t))
 	if got := ask("three"); got != "three" {
 		t.Errorf("three: got the certificate of %q", got)
 	}
@@ -174,11 +173,11 @@ func TestCertificateInline(t *testing.T) {
 		server { listen 127.0.0.1:8443 ssl; ssl_certificate data:$certificate; ssl_certificate_key data:$key; return 200 ok; }
 	}`)
 	for range 2 {
-		if state, body, err := visit(t, b.Addr(secureFront), &tls.Config{ServerName: "inline"}); commonName(state) != "inline" || body != "ok" {
+		if state, body, err := tlsGet(t, b.Addr(tlsAddr), &tls.Config{ServerName: "inline"}); commonName(state) != "inline" || body != "ok" {
 			t.Errorf("%q, %q, %v", commonName(state), body, err)
 		}
 	}
-	if state, _, err := visit(t, b.Addr(secureFront), &tls.Config{ServerName: "other"}); err == nil {
+	if state, _, err := tlsGet(t, b.Addr(tlsAddr), &tls.Config{ServerName: "other"}); err == nil {
 		t.Errorf("a name without a certificate got that of %q", commonName(state))
 	}
 	if strings.Contains(b.Errors.String(), "PRIVATE KEY") {
@@ -186,7 +185,7 @@ func TestCertificateInline(t *testing.T) {
 	}
 }
 
-// Before the first request most variables have no value; none of them harms.
+// Most variables are unset before the first request; using any of them must be safe.
 func TestCertificateOfAnyVariable(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
@@ -203,7 +202,7 @@ func TestCertificateOfAnyVariable(t *testing.T) {
 	}
 	load(t, b, conf+" }")
 	for _, name := range variables {
-		_, _, err := visit(t, b.Addr(secureFront), &tls.Config{ServerName: strings.ReplaceAll(name, "_", "-")})
+		_, _, err := tlsGet(t, b.Addr(tlsAddr), &tls.Config{ServerName: strings.ReplaceAll(name, "_", "-")})
 		if err == nil || !strings.Contains(err.Error(), "internal error") {
 			t.Errorf("$%s: %v", name, err)
 		}
@@ -214,36 +213,35 @@ func TestCertificateOfAnyVariable(t *testing.T) {
 func TestCertificateOfUnknownVariable(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
-	_, err := b.Reload(secure("ssl_certificate $nothing.crt; ssl_certificate_key x.key;"))
+	_, err := b.Reload(tlsSite("ssl_certificate $nothing.crt; ssl_certificate_key x.key;"))
 	if err == nil || !strings.Contains(err.Error(), `unknown "nothing" variable in `+b.Dir+`/weir.conf:1`) {
 		t.Error(err)
 	}
 }
 
-// resumes tells whether a client that has been at one address is known at
-// another.
+// resumes reports whether a TLS session from the first address resumes at the second.
 func resumes(t *testing.T, first, second string) bool {
 	t.Helper()
 	cfg := &tls.Config{ServerName: "a", ClientSessionCache: tls.NewLRUClientSessionCache(4)}
-	if _, _, err := visit(t, first, cfg); err != nil {
+	if _, _, err := tlsGet(t, first, cfg); err != nil {
 		t.Fatal(err)
 	}
-	state, _, err := visit(t, second, cfg)
+	state, _, err := tlsGet(t, second, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return state.DidResume
 }
 
-// Tickets are good wherever their key is.
+// A ticket is valid on every server that has its key.
 func TestTicketKeys(t *testing.T) {
 	t.Parallel()
 	start := func(body string) *lbtest.Balancer {
 		b := lbtest.New(t)
-		writePair(t, b, "a", ecKey(t))
+		writeKeyPair(t, b, "a", ecKey(t))
 		b.Write("one.key", strings.Repeat("1", 48))
 		b.Write("two.key", strings.Repeat("2", 80))
-		load(t, b, secure("ssl_certificate a.crt; ssl_certificate_key a.key; "+body))
+		load(t, b, tlsSite("ssl_certificate a.crt; ssl_certificate_key a.key; "+body))
 		return b
 	}
 	const one, two = "ssl_session_ticket_key one.key;", "ssl_session_ticket_key two.key;"
@@ -260,27 +258,27 @@ func TestTicketKeys(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			a, b := start(c.first), start(c.second)
-			if got := resumes(t, a.Addr(secureFront), b.Addr(secureFront)); got != c.want {
+			if got := resumes(t, a.Addr(tlsAddr), b.Addr(tlsAddr)); got != c.want {
 				t.Errorf("resumed: %v", got)
 			}
 		})
 	}
 	b := start("")
-	if a := b.Addr(secureFront); !resumes(t, a, a) {
+	if a := b.Addr(tlsAddr); !resumes(t, a, a) {
 		t.Error("the keys of its own open nothing")
 	}
 	b.Write("short.key", "1")
-	_, err := b.Reload(secure("ssl_certificate a.crt; ssl_certificate_key a.key; ssl_session_ticket_key short.key;"))
+	_, err := b.Reload(tlsSite("ssl_certificate a.crt; ssl_certificate_key a.key; ssl_session_ticket_key short.key;"))
 	if err == nil || !strings.Contains(err.Error(), `/short.key" must be 48 or 80 bytes in `+b.Dir+`/weir.conf:1`) {
 		t.Error(err)
 	}
 }
 
-// Keys of the http block hold for servers without keys of their own.
+// Servers without their own keys inherit those of the http block.
 func TestTicketKeysAreInherited(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
-	writePair(t, b, "a", ecKey(t))
+	writeKeyPair(t, b, "a", ecKey(t))
 	b.Write("one.key", strings.Repeat("1", 48))
 	b.Write("two.key", strings.Repeat("2", 80))
 	load(t, b, `events {} http {
@@ -289,22 +287,21 @@ func TestTicketKeysAreInherited(t *testing.T) {
 		server { listen 127.0.0.1:8444 ssl; return 200 b; }
 		server { listen 127.0.0.1:8445 ssl; return 200 c; ssl_session_ticket_key two.key; }
 	}`)
-	if a := b.Addr(secureFront); !resumes(t, a, b.Addr("127.0.0.1:8444")) || resumes(t, a, b.Addr("127.0.0.1:8445")) {
+	if a := b.Addr(tlsAddr); !resumes(t, a, b.Addr("127.0.0.1:8444")) || resumes(t, a, b.Addr("127.0.0.1:8445")) {
 		t.Error("tickets of one.key are not good for exactly the servers that have it")
 	}
-	// Keys that have been read into another generation still open.
+	// Keys reloaded by another generation still decrypt.
 	cfg := &tls.Config{ServerName: "a", ClientSessionCache: tls.NewLRUClientSessionCache(4)}
-	if _, _, err := visit(t, b.Addr(secureFront), cfg); err != nil {
+	if _, _, err := tlsGet(t, b.Addr(tlsAddr), cfg); err != nil {
 		t.Fatal(err)
 	}
-	load(t, b, secure("ssl_certificate a.crt; ssl_certificate_key a.key; ssl_session_ticket_key two.key; ssl_session_ticket_key one.key;"))
-	if state, _, err := visit(t, b.Addr(secureFront), cfg); err != nil || !state.DidResume {
+	load(t, b, tlsSite("ssl_certificate a.crt; ssl_certificate_key a.key; ssl_session_ticket_key two.key; ssl_session_ticket_key one.key;"))
+	if state, _, err := tlsGet(t, b.Addr(tlsAddr), cfg); err != nil || !state.DidResume {
 		t.Errorf("resumed after a change of keys: %v, %v", state.DidResume, err)
 	}
 }
 
-// A password file may be a pipe, which can be read once only, whatever number
-// of servers and locations name it.
+// A password file may be a pipe, so it is read only once, however many servers and locations name it.
 func TestPasswordsAreReadOnce(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
@@ -335,15 +332,15 @@ func TestPasswordsAreReadOnce(t *testing.T) {
 	if err := <-written; err != nil {
 		t.Fatal(err)
 	}
-	if state, _, err := visit(t, b.Addr(secureFront), &tls.Config{ServerName: "b"}); commonName(state) != "rsa.example" {
+	if state, _, err := tlsGet(t, b.Addr(tlsAddr), &tls.Config{ServerName: "b"}); commonName(state) != "rsa.example" {
 		t.Errorf("%q, %v", commonName(state), err)
 	}
 }
 
-func TestIgnoredCiphersAndCurvesAreTold(t *testing.T) {
+func TestIgnoredCiphersAndCurvesAreLogged(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
-	writePair(t, b, "a", ecKey(t))
+	writeKeyPair(t, b, "a", ecKey(t))
 	log := filepath.Join(b.Dir, "notices")
 	load(t, b, `error_log `+log+` notice; events {} http {
 		ssl_ciphers HIGH:NO-SUCH-CIPHER:!aNULL; ssl_certificate a.crt; ssl_certificate_key a.key;
@@ -355,16 +352,16 @@ func TestIgnoredCiphersAndCurvesAreTold(t *testing.T) {
 			t.Errorf("%q is told %d times", told, n)
 		}
 	}
-	if _, body, err := visit(t, b.Addr(secureFront), &tls.Config{CurvePreferences: []tls.CurveID{tls.CurveP256, tls.CurveP384}}); body != "secp384r1" {
+	if _, body, err := tlsGet(t, b.Addr(tlsAddr), &tls.Config{CurvePreferences: []tls.CurveID{tls.CurveP256, tls.CurveP384}}); body != "secp384r1" {
 		t.Errorf("agreed on %q, %v", body, err)
 	}
 }
 
-// Checking a configuration tells what clients would refuse.
-func TestDoubtfulCertificatesAreTold(t *testing.T) {
+// Checking a configuration warns about certificates that clients would reject.
+func TestInvalidCertificatesAreLogged(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
-	writePair(t, b, "a.example", ecKey(t))
+	writeKeyPair(t, b, "a.example", ecKey(t))
 	cfg, err := b.Load(`events {} http { ssl_certificate a.example.crt; ssl_certificate_key a.example.key;
 		server { listen 127.0.0.1:8443 ssl; server_name a.example _ ~x; }
 		server { listen 127.0.0.1:8443 ssl; server_name a.example.org b.example; }
@@ -381,12 +378,12 @@ func TestDoubtfulCertificatesAreTold(t *testing.T) {
 	}
 }
 
-// The place of a fault is the line that names the file.
-func TestFaultyFilesHaveTheirLine(t *testing.T) {
+// An error's position is the line that names the file.
+func TestFileErrorsPointToDirective(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
-	writePair(t, b, "a", ecKey(t))
-	writePair(t, b, "b", ecKey(t))
+	writeKeyPair(t, b, "a", ecKey(t))
+	writeKeyPair(t, b, "b", ecKey(t))
 	b.Write("not", "text")
 	for i, files := range [][5]string{{"not", "a.key", "a.crt", "a.crt", ""}, {"a.crt", "b.key", "a.crt", "a.crt", ""}, {"a.crt", "a.key", "not", "a.crt", ""},
 		{"a.crt", "a.key", "a.crt", "not", ""}, {"a.crt", "a.key", "a.crt", "a.crt", "ssl_crl not;"}} {

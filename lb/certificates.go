@@ -9,15 +9,16 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Certificate is one that servers show to clients.
+// Certificate describes a server certificate.
 type Certificate struct {
-	File        string // as ssl_certificate names it
+	File        string // as written in ssl_certificate
 	Names       []string
 	Issuer      string
-	From, Until time.Time // when it is valid
+	From, Until time.Time // validity period
 }
 
-// Certificates returns those of the configuration in force, each file once, but for files whose names hold variables.
+// Certificates returns the certificates of the active configuration, one per file. It omits files whose names contain
+// variables.
 func (b *Balancer) Certificates() []Certificate {
 	if g := b.current.Load(); g != nil {
 		return g.certificates.list
@@ -25,29 +26,29 @@ func (b *Balancer) Certificates() []Certificate {
 	return nil
 }
 
-// certificates are those of a generation, in the order of the configuration.
+// certificates lists a generation's certificates in configuration order.
 type certificates struct {
-	list  []Certificate
-	known map[string]bool // by file and content
+	list []Certificate
+	seen map[string]bool // keyed by file and signature
 }
 
-// add takes those of a server; leaves are in the order of names.
+// add records a server's certificates; leaves[i] was loaded from names[i].
 func (c *certificates) add(names []config.Text, leaves []*x509.Certificate) {
 	for i, leaf := range leaves {
 		file := names[i].Value
 		if strings.HasPrefix(file, "data:") {
 			file = "data:"
 		}
-		if key := file + "\n" + string(leaf.Signature); !c.known[key] {
-			if c.known == nil {
-				c.known = map[string]bool{}
+		if key := file + "\n" + string(leaf.Signature); !c.seen[key] {
+			if c.seen == nil {
+				c.seen = map[string]bool{}
 			}
-			c.known[key] = true
-			one := Certificate{File: file, Names: leaf.DNSNames, Issuer: cmp.Or(leaf.Issuer.CommonName, leaf.Issuer.String()), From: leaf.NotBefore, Until: leaf.NotAfter}
-			if len(one.Names) == 0 {
-				one.Names = []string{leaf.Subject.CommonName}
+			c.seen[key] = true
+			entry := Certificate{File: file, Names: leaf.DNSNames, Issuer: cmp.Or(leaf.Issuer.CommonName, leaf.Issuer.String()), From: leaf.NotBefore, Until: leaf.NotAfter}
+			if len(entry.Names) == 0 {
+				entry.Names = []string{leaf.Subject.CommonName}
 			}
-			c.list = append(c.list, one)
+			c.list = append(c.list, entry)
 		}
 	}
 }

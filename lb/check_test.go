@@ -7,8 +7,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// What the test of a configuration finds beyond its syntax, in blocks that nothing uses, too.
-func TestCheckFindsMore(t *testing.T) {
+// Check finds errors beyond syntax, even in unused blocks.
+func TestCheckFindsSemanticErrors(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ conf, want string }{
 		{`match unused { body ~ "a(b"; }`, `missing closing parenthesis`},
@@ -27,9 +27,8 @@ func TestCheckFindsMore(t *testing.T) {
 	}
 }
 
-// TestAllFaultsAreTold: one that inherited settings show in many places is told
-// once.
-func TestAllFaultsAreTold(t *testing.T) {
+// TestAllErrorsAreReportedOnce also covers an error that inherited settings repeat in many places.
+func TestAllErrorsAreReportedOnce(t *testing.T) {
 	t.Parallel()
 	_, err := lbtest.New(t).Reload(`events {}
 http { add_header A $inherited;

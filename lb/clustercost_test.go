@@ -24,12 +24,13 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// startShared is a client of a balancer with two servers; with shared set it has been told all that a cluster tells.
-func startShared(tb testing.TB, shared bool) *asker {
+// startShared returns a client of a balancer with two servers. If shared is set, the balancer has received all kinds of
+// cluster state.
+func startShared(tb testing.TB, shared bool) *repeatClient {
 	tb.Helper()
-	reply := "HTTP/1.1 200 OK\r\nContent-Length: 1024\r\n\r\n" + strings.Repeat("y", 1024)
-	servers := []string{serveUncounted(tb, reply), serveUncounted(tb, reply)}
-	line := servers[0] + " weight=2" // of a cluster an edit says so: then the same requests go to the same servers
+	response := "HTTP/1.1 200 OK\r\nContent-Length: 1024\r\n\r\n" + strings.Repeat("y", 1024)
+	servers := []string{serveUncounted(tb, response), serveUncounted(tb, response)}
+	line := servers[0] + " weight=2" // in the cluster case a runtime change sets this, so both cases balance alike
 	if shared {
 		line = servers[0]
 	}
@@ -41,20 +42,20 @@ func startShared(tb testing.TB, shared bool) *asker {
 		b.SetNodes(health.Nodes{Self: ids[0], Alive: ids})
 		weight := 2
 		edits := upstream.Edits{Changed: map[upstream.ServerID]config.ServerEdit{upstream.NewServerID("u", servers[0]): {Weight: &weight}},
-			Orders: map[upstream.ServerID]upstream.Order{upstream.NewServerID("u", servers[1]): upstream.OrderUp}}
+			AdminStates: map[upstream.ServerID]upstream.AdminState{upstream.NewServerID("u", servers[1]): upstream.AdminUp}}
 		if err := b.SetOverlay(upstream.Overlay{Index: 1, Upstreams: map[config.UpstreamKey]upstream.Edits{"u": edits}}); err != nil {
 			tb.Fatal(err)
 		}
-		b.SetTickets([][32]byte{{1}})
+		b.SetTicketKeys([][32]byte{{1}})
 	}
-	a := newAsker(tb, b, "GET / HTTP/1.1\r\nHost: a\r\n\r\n")
-	a.conn = newUncounted(a.conn)
+	a := newRepeatClient(tb, b, "GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+	a.conn = newUncountedConn(a.conn)
 	return a
 }
 
-// uncounted is a connection of the test's own whose reads ioCalls does not see: how many of them find nothing depends on
-// what else runs on the machine. They allocate nothing.
-type uncounted struct {
+// uncountedConn is a test connection whose reads do not allocate and are invisible to ioCalls, since the number of
+// empty reads depends on machine load.
+type uncountedConn struct {
 	net.Conn
 	raw  syscall.RawConn
 	try  func(fd uintptr) (done bool)
@@ -63,9 +64,9 @@ type uncounted struct {
 	err  error
 }
 
-func newUncounted(conn net.Conn) *uncounted {
-	u := &uncounted{Conn: conn}
-	u.raw, _ = conn.(*net.TCPConn).SyscallConn() // fails for a nil connection alone
+func newUncountedConn(conn net.Conn) *uncountedConn {
+	u := &uncountedConn{Conn: conn}
+	u.raw, _ = conn.(*net.TCPConn).SyscallConn() // fails only for a nil connection
 	u.try = func(fd uintptr) bool {
 		u.n, u.err = wire.ReadNow(fd, u.into)
 		return u.err != syscall.EAGAIN
@@ -73,7 +74,7 @@ func newUncounted(conn net.Conn) *uncounted {
 	return u
 }
 
-func (u *uncounted) Read(p []byte) (int, error) {
+func (u *uncountedConn) Read(p []byte) (int, error) {
 	u.into = p
 	if err := u.raw.Read(u.try); err != nil {
 		return 0, err
@@ -81,8 +82,9 @@ func (u *uncounted) Read(p []byte) (int, error) {
 	return u.n, u.err
 }
 
-// serveUncounted starts a server that answers each head with a reply, over uncounted connections, and returns its address.
-func serveUncounted(tb testing.TB, reply string) string {
+// serveUncounted starts a server that sends a fixed response to each request over an uncountedConn, and returns its
+// address.
+func serveUncounted(tb testing.TB, response string) string {
 	tb.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -91,7 +93,7 @@ func serveUncounted(tb testing.TB, reply string) string {
 	tb.Cleanup(func() { ln.Close() })
 	serve := func(conn net.Conn) {
 		defer conn.Close()
-		in, out := bufio.NewReader(conn), []byte(reply)
+		in, out := bufio.NewReader(conn), []byte(response)
 		for {
 			line, err := in.ReadSlice('\n')
 			if string(line) == "\r\n" {
@@ -104,39 +106,39 @@ func serveUncounted(tb testing.TB, reply string) string {
 	}
 	go func() {
 		for conn, err := ln.Accept(); err == nil; conn, err = ln.Accept() {
-			go serve(newUncounted(conn))
+			go serve(newUncountedConn(conn))
 		}
 	}()
 	return ln.Addr().String()
 }
 
-// cost is what requests take: time of processors, allocations, and calls that read and write.
+// cost is the resource use of requests: CPU time, allocations, and read and write calls.
 type cost struct{ nanoseconds, allocations, calls float64 }
 
-// least is the lower of each of two costs.
-func (c cost) least(o cost) cost {
+// lowest returns the field-wise minimum of two costs.
+func (c cost) lowest(o cost) cost {
 	return cost{min(c.nanoseconds, o.nanoseconds), min(c.allocations, o.allocations), min(c.calls, o.calls)}
 }
 
-// cost makes n requests and returns what one of them took of the whole process.
-func (a *asker) cost(tb testing.TB, n int) cost {
+// cost makes n requests and returns the process-wide cost per request.
+func (a *repeatClient) cost(tb testing.TB, n int) cost {
 	tb.Helper()
 	var before, after runtime.MemStats
 	calls := ioCalls(tb)
 	runtime.ReadMemStats(&before)
-	began := processorTime(tb)
+	began := cpuTime(tb)
 	for range n {
-		if err := a.ask(); err != nil {
+		if err := a.do(); err != nil {
 			tb.Fatal(err)
 		}
 	}
-	took := processorTime(tb) - began
+	took := cpuTime(tb) - began
 	runtime.ReadMemStats(&after)
 	return cost{float64(took) / float64(n), float64(after.Mallocs-before.Mallocs) / float64(n), float64(ioCalls(tb)-calls) / float64(n)}
 }
 
-// processorTime is what this process has used of the processors: what else runs disturbs it less than the clock.
-func processorTime(tb testing.TB) time.Duration {
+// cpuTime returns the process's CPU time, which is less affected by other load than wall time.
+func cpuTime(tb testing.TB) time.Duration {
 	tb.Helper()
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -145,7 +147,7 @@ func processorTime(tb testing.TB) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// ioCalls is how often this process has read or written, proc_pid_io(5). That leaves out recvfrom and sendto.
+// ioCalls returns the process's read and write calls from proc_pid_io(5), which excludes recvfrom and sendto.
 func ioCalls(tb testing.TB) (calls int) {
 	tb.Helper()
 	text, err := os.ReadFile("/proc/self/io")
@@ -164,16 +166,16 @@ func ioCalls(tb testing.TB) (calls int) {
 	return calls
 }
 
-// TestClusterCostsRequestsNothing: requests neither allocate nor read and write more because nodes share what they know.
-func TestClusterCostsRequestsNothing(t *testing.T) {
+// TestClusterAddsNoRequestCost checks that cluster sync adds no allocations or I/O calls to requests.
+func TestClusterAddsNoRequestCost(t *testing.T) {
 	const warm, rounds, n = 200, 10, 100
 	alone, shared := startShared(t, false), startShared(t, true)
 	alone.cost(t, warm)
 	shared.cost(t, warm)
-	// What else runs on the machine changes how often the runtime wakes its poller, and adds to a round, not to each.
+	// Machine load changes how often the runtime wakes its poller. That affects some rounds, but not all.
 	without, with := alone.cost(t, n), shared.cost(t, n)
 	for range rounds - 1 {
-		without, with = without.least(alone.cost(t, n)), with.least(shared.cost(t, n))
+		without, with = without.lowest(alone.cost(t, n)), with.lowest(shared.cost(t, n))
 	}
 	t.Logf("without %+v, with %+v", without, with)
 	if with.allocations >= 0.05 {
@@ -184,13 +186,13 @@ func TestClusterCostsRequestsNothing(t *testing.T) {
 	}
 }
 
-// TestMeasureClusterRequests compares what requests take of the processors, twenty rounds of each kind in turn.
+// TestMeasureClusterRequests compares CPU time per request in twenty alternating rounds of each kind.
 func TestMeasureClusterRequests(t *testing.T) {
-	program.Measure(t)
+	program.SkipUnlessMeasuring(t)
 	const rounds, n, goal = 20, 5000, 300
 	alone, shared := startShared(t, false), startShared(t, true)
 	var without, with []float64
-	for range rounds / 2 { // each is the first one as often
+	for range rounds / 2 { // each goes first equally often
 		without, with = append(without, alone.cost(t, n).nanoseconds), append(with, shared.cost(t, n).nanoseconds)
 		with, without = append(with, shared.cost(t, n).nanoseconds), append(without, alone.cost(t, n).nanoseconds)
 	}

@@ -30,225 +30,225 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// compiler builds a generation. Everything that can fail fails here, before
-// anything that serves is touched.
+// compiler builds a generation. Every step that can fail runs here, before the running generation is touched.
 type compiler struct {
-	b       *Balancer
-	g       *generation
-	faults  []error
-	faulty  map[string]bool                       // their texts
-	before  map[config.UpstreamKey]*upstreamState // of the generation that serves
-	loggers map[string]*errorlog.Logger
-	tickets map[string]*cert.TicketKeys           // by the names of their files
-	input   *sync.Pool                            // of http2_recv_buffer_size
-	files   cert.Files                            // certificates and passwords read so far
-	asked   map[*config.Resolver]*config.Resolver // with addresses instead of names
-	told    map[config.Pos]bool                   // ssl_ciphers of which was told what is left out
-	env     proxy.Env
-	wanted  []wantedCheck
-	learned map[string]*sessionZone // of the generation that serves, as are limits
-	limits  limit.Zones
-	api     string // of the server that is being compiled: the path of its API
-	scope   adminScope
-	ownings
+	b             *Balancer
+	g             *generation
+	errs          []error
+	seenErrs      map[string]bool                       // messages in errs, for deduplication
+	oldUpstreams  map[config.UpstreamKey]*upstreamState // from the active generation
+	loggers       map[string]*errorlog.Logger
+	tickets       map[string]*cert.TicketKeys           // keyed by file names
+	recvBufPool   *sync.Pool                            // buffers of http2_recv_buffer_size
+	files         cert.Files                            // certificates and passwords read so far
+	resolvers     map[*config.Resolver]*config.Resolver // copies with name server hosts resolved
+	warned        map[config.Pos]bool                   // directives already warned about
+	env           proxy.Env
+	pendingChecks []pendingCheck
+	oldSessions   map[string]*sessionZone // from the active generation, like oldLimits
+	oldLimits     limit.Zones
+	apiPath       string // API path of the server being compiled
+	scope         adminScope
+	blockState
 
-	links    access.Links
+	links    access.SecureLinks
 	referers access.Referers
-	tokens   *access.Tokens
+	tokens   *access.JWTVariables
 
 	lacksIPv6 func() bool
 }
 
 // compile turns a configuration into a generation.
 func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
-	c := &compiler{b: b, loggers: map[string]*errorlog.Logger{}, tickets: map[string]*cert.TicketKeys{}, told: map[config.Pos]bool{}, asked: map[*config.Resolver]*config.Resolver{},
-		files: b.files(), lacksIPv6: sync.OnceValue(lacksIPv6)}
+	c := &compiler{b: b, loggers: map[string]*errorlog.Logger{}, tickets: map[string]*cert.TicketKeys{}, warned: map[config.Pos]bool{}, resolvers: map[*config.Resolver]*config.Resolver{},
+		files: b.certFiles(), lacksIPv6: sync.OnceValue(lacksIPv6)}
 	c.g = &generation{
-		conf: conf, table: variable.NewTable(), upstreams: map[config.UpstreamKey]*upstreamState{}, folded: map[string]*upstreamState{}, sessions: map[string]*sessionZone{},
-		serverZones: map[string]*statuszone.Zone{}, locationZones: map[string]*statuszone.Zone{}, streamZones: map[string]*statuszone.Zone{}, pairs: keyval.Zones{},
+		conf: conf, table: variable.NewTable(), upstreams: map[config.UpstreamKey]*upstreamState{}, upstreamsByLowerName: map[string]*upstreamState{}, sessions: map[string]*sessionZone{},
+		serverZones: map[string]*statuszone.Zone{}, locationZones: map[string]*statuszone.Zone{}, streamZones: map[string]*statuszone.Zone{}, keyvals: keyval.Zones{},
 	}
-	c.g.Generation = site.New(b.numbers.Add(1), c.g.close)
+	c.g.Generation = site.New(b.lastGeneration.Add(1), c.g.close)
 	if g := b.current.Load(); g != nil {
-		c.before, c.learned, c.limits = g.upstreams, g.sessions, g.limits
+		c.oldUpstreams, c.oldSessions, c.oldLimits = g.upstreams, g.sessions, g.limits
 	}
-	c.env = proxy.Env{Table: c.g.table, Target: c.target, Resolve: c.resolver(), Files: &c.files, ConfPrefix: conf.ConfPrefix, Relieve: c.b.relieve}
-	if err := errors.Join(c.http(conf.HTTP), c.stream(conf.Stream)); err != nil {
+	c.env = proxy.Env{Table: c.g.table, Target: c.target, Resolve: c.targetResolver(), Files: &c.files, ConfPrefix: conf.ConfPrefix, ShedIdle: c.b.shedIdleConns}
+	if err := errors.Join(c.compileHTTP(conf.HTTP), c.compileStream(conf.Stream)); err != nil {
 		c.g.close()
 		return nil, err
 	}
 	for name, z := range c.g.upstreams {
-		c.g.folded[ascii.ToLower(string(name))] = z
+		c.g.upstreamsByLowerName[ascii.ToLower(string(name))] = z
 	}
 	return c, nil
 }
 
-// http compiles the http block.
-func (c *compiler) http(h *config.HTTP) error {
+// compileHTTP compiles the http block.
+func (c *compiler) compileHTTP(h *config.HTTP) error {
 	if h == nil {
 		return nil
 	}
-	c.ownings = ownings{in: config.InHTTP, table: c.g.table}
-	if err := c.httpServers(h); err != nil {
+	c.blockState = blockState{block: config.InHTTP, table: c.g.table}
+	if err := c.compileHTTPServers(h); err != nil {
 		return err
 	}
 	c.g.Slots = c.table.Slots()
-	if err := c.checks(); err != nil {
+	if err := c.buildHealthPlans(); err != nil {
 		return err
 	}
 	for _, a := range c.g.Addresses {
-		a.NotesHello = c.table.Used("ssl_ciphers", "ssl_curves", "ssl_session_id", "ssl_server_cert_type")
+		a.RecordClientHello = c.table.Used("ssl_ciphers", "ssl_curves", "ssl_session_id", "ssl_server_cert_type")
 	}
-	c.remark(c.g.conf.Texts)
+	c.logWarnings(c.g.conf.Texts)
 	return nil
 }
 
-// remark tells of what is in force but not as may be thought. It comes last: looking a variable up counts as a use of it.
-func (c *compiler) remark(texts []config.Text) {
+// logWarnings reports settings that are valid but may not behave as expected. It must run last, because looking up a
+// variable marks it as used.
+func (c *compiler) logWarnings(texts []config.Text) {
 	for _, x := range c.table.SlowRegexes() {
 		reason, _ := x.Slow()
 		c.b.options.Log.Logf(errorlog.Notice, 0, "regular expression %q needs backtracking (%s) and runs under a time limit in %s", x, reason, x.Pos())
 	}
-	c.warnUnknown(texts)
+	c.warnUnknownVariables(texts)
 }
 
-// httpServers compiles in an order in which every name is known before it is used.
-func (c *compiler) httpServers(h *config.HTTP) error {
-	if err := c.variables(h); err != nil {
+// compileHTTPServers compiles the http block's contents, ordered so that every name is defined before it is used.
+func (c *compiler) compileHTTPServers(h *config.HTTP) error {
+	if err := c.compileVariables(h); err != nil {
 		return err
 	}
 	c.logs = c.openLogs(h)
-	if err := c.fileKeys(h.StickyKeys); err != nil {
+	if err := c.loadStickyKeys(h.StickyKeys); err != nil {
 		return err
 	}
-	if err := c.upstreams(h.Upstreams); err != nil {
+	if err := c.compileUpstreams(h.Upstreams); err != nil {
 		return err
 	}
-	if err := c.caches(h); err != nil {
+	if err := c.openCaches(h); err != nil {
 		return err
 	}
-	if err := c.trace(h.Trace); err != nil {
+	if err := c.compileTracer(h.Trace); err != nil {
 		return err
 	}
-	c.g.limits = limit.NewZones(h.LimitZones, c.limits)
-	c.zones = c.g.limits
-	if err := c.matches(h); err != nil {
+	c.g.limits = limit.NewZones(h.LimitZones, c.oldLimits)
+	c.limitZones = c.g.limits
+	if err := c.validateMatches(h); err != nil {
 		return err
 	}
 	servers := make([]*site.Server, len(h.Servers))
 	for i, s := range h.Servers {
 		var err error
-		servers[i], err = c.server(s)
-		c.fault(err)
+		servers[i], err = c.compileServer(s)
+		c.addError(err)
 	}
-	if err := errors.Join(c.faults...); err != nil {
+	if err := errors.Join(c.errs...); err != nil {
 		return err
 	}
-	return c.addresses(servers)
+	return c.groupByAddress(servers)
 }
 
-// upstreams compiles those of a block. The error joins what is wrong with any.
-func (c *compiler) upstreams(all []*config.Upstream) error {
+// compileUpstreams compiles a block's upstreams and returns all their errors joined.
+func (c *compiler) compileUpstreams(all []*config.Upstream) error {
 	for _, u := range all {
-		c.fault(c.upstream(u))
+		c.addError(c.compileUpstream(u))
 	}
-	return errors.Join(c.faults...)
+	return errors.Join(c.errs...)
 }
 
-// fault notes why a part of the configuration cannot be used, so that it is told
-// together with those of the others; inherited settings show it in many places.
-func (c *compiler) fault(err error) {
-	if err == nil || c.faulty[err.Error()] {
+// addError records a configuration error so that all errors are reported together. It drops duplicates, since an
+// inherited setting fails in many places.
+func (c *compiler) addError(err error) {
+	if err == nil || c.seenErrs[err.Error()] {
 		return
 	}
-	if c.faulty == nil {
-		c.faulty = map[string]bool{}
+	if c.seenErrs == nil {
+		c.seenErrs = map[string]bool{}
 	}
-	c.faulty[err.Error()] = true
-	c.faults = append(c.faults, err)
+	c.seenErrs[err.Error()] = true
+	c.errs = append(c.errs, err)
 }
 
-// variables fills the table: what requests tell, then what the file declares,
-// and only then the texts of the latter, which may name each other.
-func (c *compiler) variables(h *config.HTTP) error {
+// compileVariables fills the variable table: first the built-in variables, then those the configuration declares, and
+// only then the values of the latter, which may refer to each other.
+func (c *compiler) compileVariables(h *config.HTTP) error {
 	t := c.g.table
 	filter.AddVariables(t)
 	request.AddVariables(t, request.Env{
-		Hostname: c.b.options.Hostname, PID: os.Getpid(), Version: c.b.options.Version, Counts: c.b.front.Counts,
+		Hostname: c.b.options.Hostname, PID: os.Getpid(), Version: c.b.options.Version, Counts: c.b.front.ConnCounts,
 	})
 	proxy.AddVariables(t)
-	c.links, c.referers, c.tokens = access.NewLinks(t), access.NewReferers(t), access.NewTokens(t)
-	c.fault(c.tokens.Declare(h.JWTVariables))
-	return c.blocks(h)
+	c.links, c.referers, c.tokens = access.NewSecureLinks(t), access.NewReferers(t), access.NewJWTVariables(t)
+	c.addError(c.tokens.Declare(h.JWTVariables))
+	return c.compileVariableBlocks(h)
 }
 
-// blocks compiles those that make variables, as captures and `set` do.
-func (c *compiler) blocks(h *config.HTTP) error {
+// compileVariableBlocks compiles the directives that define variables: map, geo, split_clients, keyval, GeoIP, captures
+// and `set`.
+func (c *compiler) compileVariableBlocks(h *config.HTTP) error {
 	t := c.table
 	if err := route.DeclareVariables(t, h); err != nil {
 		return err
 	}
-	var later []interface{ Compile(*variable.Table) error }
+	var deferred []interface{ Compile(*variable.Table) error }
 	for _, m := range h.Maps {
-		later = append(later, variable.NewMapping(t, m))
+		deferred = append(deferred, variable.NewMapping(t, m))
 	}
 	for _, g := range h.Geos {
-		later = append(later, variable.NewGeo(t, g))
+		deferred = append(deferred, variable.NewGeo(t, g))
 	}
 	for _, s := range h.SplitClients {
-		later = append(later, variable.NewSplit(t, s))
+		deferred = append(deferred, variable.NewSplit(t, s))
 	}
-	pairs, err := c.b.pairs.Open(h.KeyvalZones, c.b.options.Outlet != nil)
+	pairs, err := c.b.keyvals.Open(h.KeyvalZones, c.b.options.ClusterSync != nil)
 	if err != nil {
 		return err
 	}
-	maps.Copy(c.g.pairs, pairs)
+	maps.Copy(c.g.keyvals, pairs)
 	for _, k := range h.Keyvals {
-		later = append(later, keyval.NewVariable(t, k, c.g.pairs))
+		deferred = append(deferred, keyval.NewVariable(t, k, c.g.keyvals))
 	}
 	for _, g := range h.Databases {
-		later = append(later, variable.NewGeoIP(t, g, variable.Files{Read: c.files.Read, Log: c.b.options.Log}))
+		deferred = append(deferred, variable.NewGeoIP(t, g, variable.GeoIPOptions{Read: c.files.Read, Log: c.b.options.Log}))
 	}
-	for _, l := range later {
-		c.fault(l.Compile(t))
+	for _, l := range deferred {
+		c.addError(l.Compile(t))
 	}
-	return errors.Join(c.faults...)
+	return errors.Join(c.errs...)
 }
 
-// server compiles one server block.
-func (c *compiler) server(conf *config.Server) (*site.Server, error) {
+// compileServer compiles one server block.
+func (c *compiler) compileServer(conf *config.Server) (*site.Server, error) {
 	s := &site.Server{Conf: conf, Name: []byte(firstName(conf)), Zone: c.statusZone(conf.StatusZone, serverZones), Limits: http1.Limits{
 		LineSize: int(conf.LargeHeaderBuffers.Size), FieldSize: int(conf.LargeHeaderBuffers.Size),
 		TotalSize: int(conf.LargeHeaderBuffers.Size) * conf.LargeHeaderBuffers.Number,
-		MaxFields: conf.MaxHeaders, Underscores: conf.UnderscoresInHeaders, IgnoreInvalid: conf.IgnoreInvalidHeaders,
-		Connect: conf.Connects,
+		MaxFields: conf.MaxHeaders, AllowUnderscores: conf.UnderscoresInHeaders, IgnoreInvalid: conf.IgnoreInvalidHeaders,
+		AllowConnect: conf.Connects,
 	}}
 	s.HTTP2 = http2.Limits{
 		MaxStreams: conf.HTTP2.MaxStreams, Window: int32(conf.HTTP2.BodyPrereadWindow),
-		HeadSize: s.Limits.TotalSize, FieldSize: s.Limits.FieldSize, MaxFields: s.Limits.MaxFields,
-		Underscores: s.Limits.Underscores, IgnoreInvalid: s.Limits.IgnoreInvalid,
+		HeaderSize: s.Limits.TotalSize, FieldSize: s.Limits.FieldSize, MaxFields: s.Limits.MaxFields,
+		AllowUnderscores: s.Limits.AllowUnderscores, IgnoreInvalid: s.Limits.IgnoreInvalid,
 	}
-	s.Input = c.inputs(int(conf.HTTP2.RecvBufferSize))
-	c.api, c.scope.server = apiOf(conf.Locations), conf
-	s.Own = c.location(conf.Own())
+	s.HTTP2ReadBuffers = c.recvBuffers(int(conf.HTTP2.RecvBufferSize))
+	c.apiPath, c.scope.server = findAPIPath(conf.Locations), conf
+	s.DefaultLocation = c.compileLocation(conf.DefaultLocation())
 	var err error
-	s.Script, err = c.scriptOf(conf.Rewrite)
-	c.fault(err)
-	s.Own.Branches = c.branches(s.Script)
-	s.Locations, err = route.CompileLocations(c.g.table, conf.Locations, c.location)
+	s.Script, err = c.compileScript(conf.Rewrite)
+	c.addError(err)
+	s.DefaultLocation.Branches = c.compileBranches(s.Script)
+	s.Locations, err = route.CompileLocations(c.g.table, conf.Locations, c.compileLocation)
 	return s, err
 }
 
-// inputs returns the buffers of one size; servers share them, since the size
-// is one for all of http.
-func (c *compiler) inputs(size int) *sync.Pool {
-	if c.input == nil {
-		c.input = &sync.Pool{New: func() any { b := make([]byte, size); return &b }}
+// recvBuffers returns the HTTP/2 receive buffer pool. All servers share it, since the size is set once for the http
+// block.
+func (c *compiler) recvBuffers(size int) *sync.Pool {
+	if c.recvBufPool == nil {
+		c.recvBufPool = &sync.Pool{New: func() any { b := make([]byte, size); return &b }}
 	}
-	return c.input
+	return c.recvBufPool
 }
 
-// firstName is $server_name; a regular expression shows as it was written,
-// ".example.com" without its dot.
+// firstName returns $server_name: a regular expression as written, ".example.com" without its leading dot.
 func firstName(conf *config.Server) string {
 	n := conf.Names[0]
 	switch n.Kind {
@@ -260,8 +260,8 @@ func firstName(conf *config.Server) string {
 	return n.Name
 }
 
-// addresses groups the servers by the addresses they listen on.
-func (c *compiler) addresses(servers []*site.Server) error {
+// groupByAddress groups the servers by their listen addresses.
+func (c *compiler) groupByAddress(servers []*site.Server) error {
 	byName := map[string]*site.Address{}
 	for _, s := range servers {
 		for i := range s.Conf.Listens {
@@ -269,7 +269,7 @@ func (c *compiler) addresses(servers []*site.Server) error {
 			if c.skipsListen(s.Conf, l) {
 				continue
 			}
-			spec, err := c.spec(l)
+			spec, err := c.listenSpec(l)
 			if err != nil {
 				return err
 			}
@@ -289,25 +289,24 @@ func (c *compiler) addresses(servers []*site.Server) error {
 			a.TLS = a.TLS || l.SSL
 			a.HTTP2 = a.HTTP2 || l.HTTP2
 			a.ProxyProtocol = a.ProxyProtocol || l.ProxyProtocol
-			a.Admit(s)
+			a.AddServerLimits(s)
 		}
 	}
 	for _, s := range servers {
-		if err := c.join(s, byName); err != nil {
+		if err := c.registerServer(s, byName); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// join makes a server's names known on its addresses, and its certificate
-// ready where one of them is for TLS.
-func (c *compiler) join(s *site.Server, byName map[string]*site.Address) error {
+// registerServer adds a server's names to its addresses, and loads its certificate if one of them uses TLS.
+func (c *compiler) registerServer(s *site.Server, byName map[string]*site.Address) error {
 	for i := range s.Conf.Listens {
 		if c.skipsListen(s.Conf, &s.Conf.Listens[i]) {
 			continue
 		}
-		spec, err := c.spec(&s.Conf.Listens[i])
+		spec, err := c.listenSpec(&s.Conf.Listens[i])
 		if err != nil {
 			return err
 		}
@@ -321,7 +320,7 @@ func (c *compiler) join(s *site.Server, byName map[string]*site.Address) error {
 			}
 		}
 		if a.TLS && s.TLS == nil {
-			if err := c.tlsServer(s, a.Default); err != nil {
+			if err := c.compileTLS(s, a.Default); err != nil {
 				return err
 			}
 		}
@@ -329,12 +328,12 @@ func (c *compiler) join(s *site.Server, byName map[string]*site.Address) error {
 	return nil
 }
 
-// spec is what package listen is asked for; a host name is looked up.
-func (c *compiler) spec(l *config.Listen) (listen.Spec, error) {
+// listenSpec converts a listen directive to a listen.Spec, resolving a host name if necessary.
+func (c *compiler) listenSpec(l *config.Listen) (listen.Spec, error) {
 	s := listen.Spec{Addr: l.Addr, Path: l.Unix, UDP: l.UDP, Bind: l.Options.Bind || l.OptionsSet, Options: listenOptions(&l.Options)}
-	s.Options.FreeBind = l.Addr.IsValid() && c.g.conf.Cluster.Floats(l.Addr.Addr())
+	s.Options.FreeBind = l.Addr.IsValid() && c.g.conf.Cluster.IsVirtualIP(l.Addr.Addr())
 	if l.Host != "" {
-		addrs, err := lookup(l.Host)
+		addrs, err := lookupHost(l.Host)
 		if err != nil {
 			return s, l.Pos.Errorf("host not found in %q of the \"listen\" directive", l.Text)
 		}
@@ -362,15 +361,15 @@ func listenOptions(o *config.ListenOptions) listen.Options {
 	return out
 }
 
-// lookupLimit bounds a name's look-up while a configuration is loaded.
-const lookupLimit = 5 * time.Second
+// lookupTimeout bounds a DNS lookup while a configuration is loaded.
+const lookupTimeout = 5 * time.Second
 
-// lookup resolves a name with the system's resolver.
-func lookup(host string) ([]netip.Addr, error) {
+// lookupHost resolves a name with the system resolver.
+func lookupHost(host string) ([]netip.Addr, error) {
 	if a, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{a}, nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), lookupLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
 	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	for i := range addrs {

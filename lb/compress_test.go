@@ -12,8 +12,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// An unbuffered reply is compressed piece by piece, and so are events in any case: what
-// the upstream has said can be read before it says more.
+// Unbuffered responses and event streams are compressed chunk by chunk, so the client can read each chunk before the
+// upstream sends the next.
 func TestCompressedEvents(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{
@@ -37,12 +37,12 @@ func compressedEvents(t *testing.T, how string) {
 		c.Send("0\r\n\r\n")
 	})
 	b := lbtest.Start(t, site("gzip on; "+how+" location / { proxy_http_version 1.1; proxy_pass http://"+be.Addr()+"; }"))
-	ask, err := http.NewRequest("GET", "http://"+b.Addr(front)+"/", nil)
+	ask, err := http.NewRequest("GET", "http://"+b.Addr(frontAddr)+"/", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ask.Header.Set("Accept-Encoding", "gzip")
-	res, err := (&http.Client{Timeout: lbtest.Patience}).Do(ask)
+	res, err := (&http.Client{Timeout: lbtest.Timeout}).Do(ask)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,8 +63,8 @@ func compressedEvents(t *testing.T, how string) {
 	}
 }
 
-// Pages become at most 5 % longer than nginx makes them at the same level.
-func TestGzipSizeBesideNginx(t *testing.T) {
+// Output is at most 5 % larger than nginx's at the same level.
+func TestGzipSizeMatchesNginx(t *testing.T) {
 	t.Parallel()
 	program.Need(t, "nginx")
 	page := ""
@@ -86,11 +86,11 @@ func TestGzipSizeBesideNginx(t *testing.T) {
 	theirs := startNginx(t, b.Dir, conf)
 	for _, level := range []string{"1", "5", "9"} {
 		var size [2]int
-		for i, s := range []scripted{weir{b}, theirs} {
-			c := s.Dial(front)
+		for i, s := range []scriptTarget{weir{b}, theirs} {
+			c := s.Dial(frontAddr)
 			c.Send("GET /" + level + "/page HTTP/1.1\r\nHost: a\r\nAccept-Encoding: gzip\r\n\r\n")
-			r := c.Reply()
-			if text, err := r.Unpack(); err != nil || text != page {
+			r := c.ReadResponse()
+			if text, err := r.Decompress(); err != nil || text != page {
 				t.Fatal(level, len(text), err)
 			}
 			size[i] = len(r.Body)
@@ -102,7 +102,7 @@ func TestGzipSizeBesideNginx(t *testing.T) {
 	}
 }
 
-// TestCompressionPage: the example of the page about compression.
+// TestCompressionPage runs the example in the compression docs.
 func TestCompressionPage(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../docs/compression.md")
@@ -112,7 +112,7 @@ func TestCompressionPage(t *testing.T) {
 	_, example, _ := strings.Cut(string(page), "```nginx\n")
 	example, _, _ = strings.Cut(example, "```")
 	text := strings.Repeat("text ", 100)
-	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, text, "Content-Type: text/css") })
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, text, "Content-Type: text/css") })
 	b := lbtest.New(t)
 	b.Write("assets/app.js", text)
 	b.Write("assets/app.js.br", "packed")
@@ -121,9 +121,9 @@ func TestCompressionPage(t *testing.T) {
 	for _, c := range []struct{ path, accept, coding string }{
 		{"/", "gzip, deflate, br, zstd", "zstd"}, {"/", "gzip, br", "gzip"}, {"/", "br", ""}, {"/assets/app.js", "gzip, br", "br"},
 	} {
-		r := b.Dial(front).Ask("GET " + c.path + " HTTP/1.1\nHost: h\nAccept-Encoding: " + c.accept)
-		if r.Field("Content-Encoding") != c.coding || r.Field("Vary") != "Accept-Encoding" {
-			t.Errorf("%s for %s: %v", c.path, c.accept, r.Fields)
+		r := b.Dial(frontAddr).Do("GET " + c.path + " HTTP/1.1\nHost: h\nAccept-Encoding: " + c.accept)
+		if r.Header("Content-Encoding") != c.coding || r.Header("Vary") != "Accept-Encoding" {
+			t.Errorf("%s for %s: %v", c.path, c.accept, r.Headers)
 		}
 	}
 }

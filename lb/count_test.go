@@ -8,16 +8,16 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// What a client does shows in the counters at once, as in nginx.
-func TestStubStatusOfSilence(t *testing.T) {
+// Client activity shows in the counters immediately, as in nginx.
+func TestStubStatusCountsSilentClients(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, site("location / { stub_status; }"))
-	ask := b.Dial(front)
+	ask := b.Dial(frontAddr)
 	counts := func() string {
-		lines := strings.Split(ask.Ask(get).Body, "\n")
+		lines := strings.Split(ask.Do(get).Body, "\n")
 		return lines[0] + lines[3]
 	}
-	silent := b.Dial(front)
+	silent := b.Dial(frontAddr)
 	for _, step := range []struct{ sent, want string }{
 		{"", "Active connections: 2 Reading: 0 Writing: 1 Waiting: 1 "},
 		{"GET /x HT", "Active connections: 2 Reading: 1 Writing: 1 Waiting: 0 "},
@@ -33,17 +33,16 @@ func TestStubStatusOfSilence(t *testing.T) {
 	lbtest.Await(t, func() bool { return counts() == alone }, func() string { return counts() + " when the other has gone" })
 }
 
-// Requests that are cut off at the end, by worker_shutdown_timeout say, are in the
-// log when that is closed.
-func TestCutRequestsAreLogged(t *testing.T) {
+// Requests aborted at shutdown, for example by worker_shutdown_timeout, are logged before the log is closed.
+func TestAbortedRequestsAreLogged(t *testing.T) {
 	t.Parallel()
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Hang() })
 	b := startH2(t, `location / { proxy_pass http://`+be.Addr()+`; }`)
 	const each = 5
-	f := speak(t, b.Dial(front))
+	f := newFramer(t, b.Dial(frontAddr))
 	for i := range uint32(each) {
-		f.head(2*i+1, true, "GET /2")
-		b.Dial(front).Send("GET /1 HTTP/1.1\r\nHost: a\r\n\r\n")
+		f.sendHeaders(2*i+1, true, "GET /2")
+		b.Dial(frontAddr).Send("GET /1 HTTP/1.1\r\nHost: a\r\n\r\n")
 	}
 	be.AwaitCalls(t, 2*each)
 	if err := b.Close(); err != nil {

@@ -7,52 +7,53 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// shareCounts has the zones of limits that nodes keep together tell what they let
-// in, and the others not.
-func (g *generation) shareCounts(l *learning) {
+// configureLimitSync makes limit_req zones with the sync parameter record the requests they accept, and turns recording
+// off for the others.
+func (g *generation) configureLimitSync(l *publisher) {
 	for _, z := range g.limits {
 		switch {
 		case z.Requests == nil:
-		case z.Conf.Sync && l.outlet != nil:
-			z.Requests.Share(func() { knock(l.counted) })
+		case z.Conf.Sync && l.cluster != nil:
+			z.Requests.EnableSync(func() { trySignal(l.countsPending) })
 		default:
-			z.Requests.Share(nil)
+			z.Requests.EnableSync(nil)
 		}
 	}
 }
 
-// tellCounts passes on what these zones have let in, and has more gather each time, until the balancer is closed.
-func (b *Balancer) tellCounts() {
-	for gather := time.Duration(0); ; {
+// publishCountsLoop sends the counts of synchronized limit_req zones to the cluster, pausing between batches, until the
+// balancer is closed.
+func (b *Balancer) publishCountsLoop() {
+	for batchDelay := time.Duration(0); ; {
 		select {
 		case <-b.stop:
 			return
-		case <-time.After(gather):
+		case <-time.After(batchDelay):
 		}
 		select {
 		case <-b.stop:
 			return
-		case <-b.learning.counted:
-			gather = b.learning.tellCounts(b.current.Load())
+		case <-b.publisher.countsPending:
+			batchDelay = b.publisher.publishCounts(b.current.Load())
 		}
 	}
 }
 
-// tellCounts passes on the counts of all zones, and returns for how long more are to gather.
-func (l *learning) tellCounts(g *generation) (gather time.Duration) {
+// publishCounts sends the pending counts of all zones and returns how long to wait before the next batch.
+func (l *publisher) publishCounts(g *generation) (batchDelay time.Duration) {
 	for name, z := range g.limits {
 		if !z.Conf.Sync {
 			continue
 		}
-		if l.counts = z.Requests.News(l.counts[:0]); len(l.counts) > 0 {
-			gather = l.outlet.Counted(name, l.counts)
+		if l.counts = z.Requests.TakePending(l.counts[:0]); len(l.counts) > 0 {
+			batchDelay = l.cluster.PublishCounts(name, l.counts)
 		}
 	}
-	return gather
+	return batchDelay
 }
 
-// AddCounts adds requests that another node accepted under a rate limit; they arrive late by delay. Counts for a zone
-// that this node's configuration does not have, or does not share, are ignored.
+// AddCounts adds requests that another node accepted under a rate limit, delay ago. It ignores zones that this node's
+// configuration lacks or does not synchronize.
 func (b *Balancer) AddCounts(name string, list []zone.Count, delay time.Duration) {
 	if g := b.current.Load(); g != nil {
 		if z := g.limits[name]; z != nil && z.Conf.Sync {

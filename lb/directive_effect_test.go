@@ -18,7 +18,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// Each block logs into its own file, or into that of the block around it.
+// Each block logs to its own file, or to that of the enclosing block.
 func TestErrorLogOfEachBlock(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
@@ -29,7 +29,7 @@ func TestErrorLogOfEachBlock(t *testing.T) {
 			location /loud { log_not_found on; root html; }
 			location /own { error_log location.log error; log_not_found on; root html; } } }`)
 	for _, c := range []struct{ addr, path string }{
-		{front, "/a"}, {front, "/quiet"}, {"127.0.0.1:8081", "/b"}, {"127.0.0.1:8081", "/loud"}, {"127.0.0.1:8081", "/own"},
+		{frontAddr, "/a"}, {frontAddr, "/quiet"}, {"127.0.0.1:8081", "/b"}, {"127.0.0.1:8081", "/loud"}, {"127.0.0.1:8081", "/own"},
 	} {
 		if r := b.Get(c.addr, c.path); r.Status != 404 {
 			t.Error(c.path, r)
@@ -43,16 +43,16 @@ func TestErrorLogOfEachBlock(t *testing.T) {
 	}
 }
 
-// A client that does not read its reply is given up.
+// A client that does not read its response is disconnected.
 func TestSendTimeout(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
 	b.Write("html/big", strings.Repeat("x", 16<<20))
-	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, strings.Repeat("x", 16<<20)) })
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, strings.Repeat("x", 16<<20)) })
 	load(t, b, site(`send_timeout 1h; reset_timedout_connection on;
 		location / { send_timeout 50ms; root html; } location /up { send_timeout 50ms; proxy_pass http://`+be.Addr()+`; }`))
 	for i, path := range []string{"/big", "/up"} {
-		c := b.Dial(front)
+		c := b.Dial(frontAddr)
 		c.Send("GET " + path + " HTTP/1.1\r\nHost: a\r\n\r\n")
 		if line := b.Access.AwaitLines(t, i+1)[i]; !strings.Contains(line, path+` HTTP/1.1" 200 `) || strings.Contains(line, " 16777216 ") {
 			t.Error(line)
@@ -66,58 +66,58 @@ func TestSendTimeout(t *testing.T) {
 	}
 }
 
-// client_body_timeout ends with the body: the connection is kept though the reply has taken longer.
+// client_body_timeout ends with the body: the connection stays open even if the response takes longer.
 func TestBodyTimeoutEndsWithBody(t *testing.T) {
 	t.Parallel()
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		if c.Method == "POST" {
 			<-time.After(2200 * time.Millisecond)
 		}
-		c.Answer(200, c.Method)
+		c.Respond(200, c.Method)
 	})
 	b := lbtest.Start(t, site("client_body_timeout 2s; location / { proxy_pass http://"+be.Addr()+"; }"))
-	c := b.Dial(front)
+	c := b.Dial(frontAddr)
 	c.Send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n")
 	c.Expect("HTTP/1.1 100 Continue\r\n\r\n")
 	c.Send("hi")
-	if first, second := c.Reply(), c.Ask("GET / HTTP/1.1\nHost: a"); first.Body != "POST" || second.Body != "GET" {
+	if first, second := c.ReadResponse(), c.Do("GET / HTTP/1.1\nHost: a"); first.Body != "POST" || second.Body != "GET" {
 		t.Error(first, second)
 	}
 }
 
-// $upstream_bytes_sent has the body of an attempt that has failed, too.
-func TestBytesSentInVain(t *testing.T) {
+// $upstream_bytes_sent includes the body of a failed attempt.
+func TestBytesSentIncludesFailedAttempt(t *testing.T) {
 	t.Parallel()
 	be := lbtest.StartBackend(t, (*lbtest.Call).Close)
 	b := lbtest.Start(t, site("add_header X-Sent $upstream_bytes_sent always; location / { proxy_pass http://"+be.Addr()+"; }"))
-	c := b.Dial(front)
+	c := b.Dial(frontAddr)
 	c.Send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 200000\r\n\r\n" + strings.Repeat("x", 200_000))
-	r := c.Reply()
-	if sent, _ := strconv.Atoi(r.Field("X-Sent")); r.Status != 502 || sent < 200_000 {
+	r := c.ReadResponse()
+	if sent, _ := strconv.Atoi(r.Header("X-Sent")); r.Status != 502 || sent < 200_000 {
 		t.Error(r)
 	}
 }
 
-// proxy_socket_keepalive and its like for gRPC and tunnels set the timer that the
-// kernel shows for the connection to the upstream.
+// proxy_socket_keepalive and its gRPC and tunnel variants start the kernel's keepalive timer on the upstream
+// connection.
 func TestSocketKeepalive(t *testing.T) {
 	t.Parallel()
 	arrived, answer := make(chan net.Conn), make(chan bool)
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		arrived <- c.Conn
 		<-answer
-		c.Answer(200, "")
+		c.Respond(200, "")
 	})
 	b := lbtest.Start(t, site("location /on { proxy_socket_keepalive on; proxy_pass http://"+be.Addr()+"; }"+
 		"location /off { proxy_pass http://"+be.Addr()+"; }"))
 	for path, want := range map[string]string{"/on": "02", "/off": "00"} {
-		c := b.Dial(front)
+		c := b.Dial(frontAddr)
 		c.Send("GET " + path + " HTTP/1.1\r\nHost: a\r\n\r\n")
 		conn := <-arrived
 		lbtest.Await(t, func() bool { return socketTimer(t, conn) == want },
 			func() string { return path + ": timer " + socketTimer(t, conn) })
 		answer <- true
-		if r := c.Reply(); r.Status != 200 {
+		if r := c.ReadResponse(); r.Status != 200 {
 			t.Error(r)
 		}
 	}
@@ -135,10 +135,10 @@ func TestSocketKeepalive(t *testing.T) {
 	to := multiplexed.Listener.Addr().String()
 	b = lbtest.Start(t, site("location /on { grpc_socket_keepalive on; grpc_pass "+to+"; } location /off { grpc_pass "+to+"; }"))
 	for path, want := range map[string]string{"/on": "02", "/off": "00"} {
-		c := b.Dial(front)
+		c := b.Dial(frontAddr)
 		c.Send("GET " + path + " HTTP/1.1\r\nHost: a\r\n\r\n")
 		conn := <-arrived
-		if r := c.Reply(); r.Status != 404 {
+		if r := c.ReadResponse(); r.Status != 404 {
 			t.Error(r)
 		}
 		lbtest.Await(t, func() bool { return socketTimer(t, conn) == want },
@@ -147,15 +147,14 @@ func TestSocketKeepalive(t *testing.T) {
 	b = lbtest.Start(t, "events {} http { server { listen 127.0.0.1:8080; server_name on; tunnel_socket_keepalive on; tunnel_pass "+to+"; } "+
 		"server { listen 127.0.0.1:8080; server_name off; tunnel_pass "+to+"; } }")
 	for host, want := range map[string]string{"on": "02", "off": "00"} {
-		b.Dial(front).Send("CONNECT " + host + ":1 HTTP/1.1\r\nHost: a\r\n\r\n")
+		b.Dial(frontAddr).Send("CONNECT " + host + ":1 HTTP/1.1\r\nHost: a\r\n\r\n")
 		conn := <-arrived
 		lbtest.Await(t, func() bool { return socketTimer(t, conn) == want },
 			func() string { return host + ": timer " + socketTimer(t, conn) })
 	}
 }
 
-// socketTimer returns the kind of timer that runs for the peer's socket of a
-// connection over IPv4.
+// socketTimer returns the kind of timer running on the remote socket of an IPv4 connection.
 func socketTimer(t *testing.T, conn net.Conn) string {
 	t.Helper()
 	address := func(a net.Addr) string {

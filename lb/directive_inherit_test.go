@@ -8,8 +8,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// TestInheritance is for the directives whose effect other tests prove: a
-// location has the value of the next block around it that holds one.
+// TestInheritance checks that a location inherits the value of the nearest enclosing block that sets it. Other tests
+// cover the directives' effects.
 func TestInheritance(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
@@ -20,7 +20,7 @@ func TestInheritance(t *testing.T) {
 		{"error_log", "one.log", "two.log info"},
 		{"keepalive_time", "1s", "2s"},
 		{"lingering_close", "off", "always"},
-		{"modern_browser", "msie 5", "msie 6"}, // which nginx 1.22 forgets in http
+		{"modern_browser", "msie 5", "msie 6"}, // nginx 1.22 does not inherit it from http
 		{"lingering_time", "1s", "2s"},
 		{"lingering_timeout", "1s", "2s"},
 		{"log_not_found", "off", "on"},
@@ -64,8 +64,8 @@ func TestInheritance(t *testing.T) {
 	}
 }
 
-// locationSettings gives the settings of a location within a server within
-// http. All is one line, so that places in the file do not differ.
+// locationSettings returns the settings of a location in a server in http. The configuration is one line, so that
+// positions are equal.
 func locationSettings(t *testing.T, b *lbtest.Balancer, http, server, location string) *config.Settings {
 	t.Helper()
 	cfg, err := b.Load("events {} http { " + http + " server { listen 127.0.0.1:8080; " + server + " location / { " + location + " } } }")

@@ -10,8 +10,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// firstSession is a client's memory of its first session only, however many
-// follow.
+// firstSession is a TLS client session cache that keeps only the first session.
 type firstSession struct{ *tls.ClientSessionState }
 
 func (f *firstSession) Get(string) (*tls.ClientSessionState, bool) {
@@ -24,7 +23,7 @@ func (f *firstSession) Put(_ string, s *tls.ClientSessionState) {
 	}
 }
 
-// A server has the ssl_session_timeout of http unless it has its own.
+// A server inherits ssl_session_timeout from http unless it sets its own.
 func TestSessionTimeoutInheritance(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
@@ -34,7 +33,7 @@ func TestSessionTimeoutInheritance(t *testing.T) {
 		server { listen 127.0.0.1:8443 ssl; server_name own; ssl_session_timeout 1h; return 200 ok; } }`)
 	resumed := func(name string, first *firstSession) bool {
 		cfg := &tls.Config{ServerName: name, MaxVersion: tls.VersionTLS12, ClientSessionCache: first}
-		state, _, err := visit(t, b.Addr(secureFront), cfg)
+		state, _, err := tlsGet(t, b.Addr(tlsAddr), cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -49,9 +48,7 @@ func TestSessionTimeoutInheritance(t *testing.T) {
 	}
 }
 
-// The password file of an inner block takes the place of the outer one: with
-// the right one outside and a wrong one inside the key cannot be read, and the
-// other way around it can.
+// An inner block's password file replaces the outer one, so the key loads only if the inner file is right.
 func TestPasswordFilesAreReplaced(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
@@ -85,21 +82,21 @@ func TestPasswordFilesAreReplaced(t *testing.T) {
 	}
 }
 
-// What an upstream says of its idle connections holds for it alone.
+// An upstream's keepalive settings apply only to that upstream.
 func TestUpstreamKeepalive(t *testing.T) {
 	t.Parallel()
 	for _, directive := range []string{"keepalive_timeout 1ms;", "keepalive_time 1ms;"} {
 		t.Run(directive, func(t *testing.T) {
 			t.Parallel()
-			short, plain := lbtest.StartBackend(t, lbtest.Mirror), lbtest.StartBackend(t, lbtest.Mirror)
+			short, plain := lbtest.StartBackend(t, lbtest.EchoRequest), lbtest.StartBackend(t, lbtest.EchoRequest)
 			b := lbtest.Start(t, `events {} http {
 				upstream short { server `+short.Addr()+`; `+directive+` } upstream plain { keepalive_requests 1000000; server `+plain.Addr()+`; }
 				server { listen 127.0.0.1:8080; keepalive_timeout 1h; keepalive_time 1h; keepalive_requests 1000000;
 					location /short { proxy_pass http://short; } location / { proxy_pass http://plain; } } }`)
-			c := b.Dial(front)
+			c := b.Dial(frontAddr)
 			lbtest.Await(t, func() bool {
-				c.Ask("GET / HTTP/1.1\nHost: a")
-				c.Ask("GET /short HTTP/1.1\nHost: a")
+				c.Do("GET / HTTP/1.1\nHost: a")
+				c.Do("GET /short HTTP/1.1\nHost: a")
 				return short.Conns() > 2
 			}, b.Errors.String)
 			if n := plain.Conns(); n != 1 {
@@ -109,21 +106,21 @@ func TestUpstreamKeepalive(t *testing.T) {
 	}
 }
 
-// TestKeepaliveOfWorkers: weir keeps as many idle connections as all workers of nginx together.
+// TestKeepaliveOfWorkers checks that weir keeps as many idle connections as all nginx workers together.
 func TestKeepaliveOfWorkers(t *testing.T) {
 	t.Parallel()
 	const workers = 3
 	var asking sync.WaitGroup
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		asking.Done()
-		asking.Wait() // until all clients ask at the same time
-		c.Answer(200, "")
+		asking.Wait() // until all requests are in flight
+		c.Respond(200, "")
 	})
 	b := lbtest.Start(t, fmt.Sprintf(`worker_processes %d; events {} http { upstream u { server %s; keepalive 1; }
 		server { listen 127.0.0.1:8080; location / { proxy_pass http://u; } } }`, workers, be.Addr()))
 	clients := make([]*lbtest.Client, workers)
 	for i := range clients {
-		clients[i] = b.Dial(front)
+		clients[i] = b.Dial(frontAddr)
 	}
 	for range 3 {
 		asking.Add(workers)
@@ -131,7 +128,7 @@ func TestKeepaliveOfWorkers(t *testing.T) {
 			c.Send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
 		}
 		for _, c := range clients {
-			if r := c.Reply(); r.Status != 200 {
+			if r := c.ReadResponse(); r.Status != 200 {
 				t.Fatal(r)
 			}
 		}

@@ -11,16 +11,15 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// provenElsewhere names the Go tests of directives that no script shows, each
-// as the folder of its package and its name. What "in upstream" and "in
-// cluster" mean are other directives of the same name.
-func provenElsewhere() map[string]string {
+// testedElsewhere maps the directives that no script covers to their Go tests, as "directory TestName". "in upstream"
+// and "in cluster" distinguish directives with the same name.
+func testedElsewhere() map[string]string {
 	const proxy, node, process = "proxy ", "../node ", "../cmd/weir "
-	const grpc, tunnel, attempt = proxy + "TestGRPCDirectives", proxy + "TestTunnelDirectives", proxy + "TestUpstreamOfEachAttempt"
+	const grpc, tunnel, attempt = proxy + "TestGRPCDirectives", proxy + "TestTunnelDirectives", proxy + "TestAllowAndBindArePerAttempt"
 	return map[string]string{
 		"keyval": "../cluster-test TestKeyval", "keyval_zone": "../cluster-test TestKeyval",
-		"mp4": ". TestFilmsBesideNginx", "mp4_start_key_frame": ". TestFilmsBesideNginx", "mp4_max_buffer_size": ". TestFilmSettings",
-		"mp4_limit_rate": ". TestFilmSettings", "mp4_limit_rate_after": ". TestFilmSettings",
+		"mp4": ". TestPseudoStreamingMatchesNginx", "mp4_start_key_frame": ". TestPseudoStreamingMatchesNginx", "mp4_max_buffer_size": ". TestMP4Settings",
+		"mp4_limit_rate": ". TestMP4Settings", "mp4_limit_rate_after": ". TestMP4Settings",
 		"tunnel_pass": proxy + "TestConnect", "tunnel_send_timeout": proxy + "TestTunnelSendTimeout", "tunnel_socket_keepalive": ". TestSocketKeepalive",
 		"tunnel_connect_timeout": tunnel, "tunnel_next_upstream": tunnel, "tunnel_next_upstream_tries": tunnel, "tunnel_next_upstream_timeout": tunnel,
 		"tunnel_allow_upstream": tunnel, "tunnel_bind": tunnel, "tunnel_bind_dynamic": tunnel, "tunnel_read_timeout": tunnel,
@@ -31,33 +30,33 @@ func provenElsewhere() map[string]string {
 		"grpc_intercept_errors": grpc, "grpc_next_upstream": grpc, "grpc_next_upstream_timeout": grpc,
 		"grpc_next_upstream_tries": grpc, "grpc_pass_header": grpc, "grpc_read_timeout": grpc, "grpc_set_header": grpc,
 		"client_body_buffer_size": proxy + "TestRequestBody", "client_body_temp_path": process + "TestReloadAndQuit",
-		"early_hints": proxy + "TestReply", "error_log": ". TestErrorLogOfEachBlock", "log_not_found": ". TestErrorLogOfEachBlock",
+		"early_hints": proxy + "TestResponse", "error_log": ". TestErrorLogOfEachBlock", "log_not_found": ". TestErrorLogOfEachBlock",
 		"keepalive_time": ". TestKeepaliveTime", "keepalive_time in upstream": ". TestUpstreamKeepalive",
 		"keepalive_timeout": ". TestTimeouts", "keepalive_timeout in upstream": ". TestUpstreamKeepalive", "least_time": "upstream TestScripts",
-		"lingering_close": ". TestResetTimedoutConnection", "lingering_time": ". TestEarlyReplyIsReceived",
+		"lingering_close": ". TestResetTimedoutConnection", "lingering_time": ". TestEarlyResponseIsReceived",
 		"lingering_timeout": ". TestTimeouts", "reset_timedout_connection": ". TestResetTimedoutConnection",
 		"proxy_buffering": proxy + "TestSlowClient", "proxy_buffers": proxy + "TestSlowClient",
 		"proxy_max_temp_file_size": proxy + "TestSlowClient", "proxy_temp_path": proxy + "TestSlowClient",
-		"proxy_connect_timeout": proxy + "TestFailureWords", "proxy_send_timeout": proxy + "TestUploadFailures",
+		"proxy_connect_timeout": proxy + "TestFailureLogMessages", "proxy_send_timeout": proxy + "TestUploadFailures",
 		"proxy_ignore_client_abort": proxy + "TestClientAbort", "proxy_request_buffering": proxy + "TestRequestBody",
 		"proxy_requests": ". TestStreamUDPEnd", "proxy_responses": ". TestStreamUDPEnd",
 		"proxy_socket_keepalive": ". TestSocketKeepalive", "send_timeout": ". TestSendTimeout",
 		"api": "../cluster-test TestAPIClient", "status_zone": "../cluster-test TestAPIClient", "metrics": "../cluster-test TestMetrics",
-		"dashboard": "../cluster-test TestDashboard", "trace_requests": "../cluster-test TestAPIRequests",
-		"live": ". TestReadyTellsWhyNot", "ready": ". TestReadyTellsWhyNot",
+		"dashboard": "../cluster-test TestDashboard", "trace_requests": "../cluster-test TestAPIRequestTraces",
+		"live": ". TestReadyReportsReason", "ready": ". TestReadyReportsReason",
 		"client_body_in_file_only": ". TestBodyInFileOnly", "geoip2": ". TestGeoIP2", "geoip2_proxy": ". TestGeoIP2", "geoip2_proxy_recursive": ". TestGeoIP2",
 		"geoip_country": ". TestOldGeoIPNames", "geoip_city": ". TestOldGeoIPNames", "geoip_org": ". TestOldGeoIPNames",
 		"geoip_proxy": ". TestOldGeoIPNames", "geoip_proxy_recursive": ". TestOldGeoIPNames",
-		"queue": ". TestQueue", "health_check": ". TestHealthCheck", "match": ". TestHealthCheck", "resolver": ". TestResolve", "state": ". TestStateFile", "resolver_timeout": ". TestLeaveWhileResolving", "ssl_session_timeout": ". TestSessionTimeoutInheritance",
+		"queue": ". TestQueue", "health_check": ". TestHealthCheck", "match": ". TestHealthCheck", "resolver": ". TestResolve", "state": ". TestStateFile", "resolver_timeout": ". TestDisconnectWhileResolving", "ssl_session_timeout": ". TestSessionTimeoutInheritance",
 		"ssl_stapling": ". TestStapling", "ssl_stapling_file": ". TestStapling", "ssl_stapling_responder": ". TestStapling",
 		"ssl_ocsp": ". TestOCSPOfClients", "ssl_ocsp_cache": ". TestOCSPOfClients", "ssl_ocsp_responder": ". TestOCSPOfClients",
-		"sticky_key": ". TestSealedCookies", "sticky_accept": ". TestSealedCookies",
+		"sticky_key": ". TestEncryptedCookies", "sticky_accept": ". TestEncryptedCookies",
 		"brotli_window": ". TestBrotliWindow",
-		"http2":         ". TestHTTP2IsAgreedOn", "http2_recv_buffer_size": ". TestHTTP2IsAgreedOn",
+		"http2":         ". TestHTTP2Negotiation", "http2_recv_buffer_size": ". TestHTTP2Negotiation",
 		"http2_max_concurrent_streams": ". TestHTTP2Limits", "http2_body_preread_size": ". TestHTTP2Limits",
 		"http2_chunk_size":     ". TestHTTP2Limits",
 		"worker_rlimit_nofile": process + "TestLimits", "worker_processes": process + "TestLimits",
-		"daemon": process + "TestDaemon", "env": node + "TestEnvironment", "pid": node + "TestLife", "user": process + "TestUser",
+		"daemon": process + "TestDaemon", "env": node + "TestEnvironment", "pid": node + "TestLifecycle", "user": process + "TestUser",
 		"worker_shutdown_timeout": node + "TestShutdownTimeout", "shutdown_delay": node + "TestShutdownDelay", "events": "../cluster-test TestGuideConfigurations",
 		"http":          "../cluster-test TestGuideConfigurations",
 		"proxy_timeout": ". TestStreamTimeout", "proxy_half_close": ". TestStreamHalfClose", "proxy_session_drop": ". TestStreamHealth",
@@ -66,18 +65,18 @@ func provenElsewhere() map[string]string {
 		"proxy_ssl_alpn": ". TestStreamNames", "ssl_preread": ". TestStreamNames", "preread_buffer_size": ". TestStreamPreread",
 		"preread_timeout": ". TestStreamPreread", "mqtt_preread": ". TestStreamPreread", "mqtt": ". TestStreamMQTT",
 		"mqtt_buffers": ". TestStreamMQTT", "mqtt_rewrite_buffer_size": ". TestStreamMQTT", "mqtt_set_connect": ". TestStreamMQTT",
-		"cluster": node + "TestCluster", "listen in cluster": node + "TestCluster", "join": node + "TestCluster", "expect": node + "TestCluster", "allow in cluster": node + "TestAllowed",
-		"address": "../cluster-test TestVirtualAddress", "dns": "../cluster-test TestClusterZone",
-		"data": node + "TestAlone", "node": node + "TestDriftIsTold", "name": node + "TestStrangers", "secret": node + "TestStrangers",
+		"cluster": node + "TestClusterReplicatesChanges", "listen in cluster": node + "TestClusterReplicatesChanges", "join": node + "TestClusterReplicatesChanges", "expect": node + "TestClusterReplicatesChanges", "allow in cluster": node + "TestClusterAllowList",
+		"address": "../cluster-test TestFailoverOfVirtualIP", "dns": "../cluster-test TestClusterDNSZone",
+		"data": node + "TestStandaloneNode", "node": node + "TestConfigDriftIsLogged", "name": node + "TestUnauthorizedUserIsRejected", "secret": node + "TestUnauthorizedUserIsRejected",
 	}
 }
 
-// TestEveryDirectiveIsTested fails for each directive in force that no case
-// and no test shows in one of its blocks.
+// TestEveryDirectiveIsTested fails for each implemented directive that no script case or test covers in one of its
+// contexts.
 func TestEveryDirectiveIsTested(t *testing.T) {
 	t.Parallel()
-	shown := shownDirectives(t)
-	elsewhere := provenElsewhere()
+	shown := coveredDirectives(t)
+	elsewhere := testedElsewhere()
 	known := map[string]bool{}
 	for _, d := range config.Directives() {
 		known[d.Name] = true
@@ -108,7 +107,7 @@ func TestEveryDirectiveIsTested(t *testing.T) {
 	}
 }
 
-// testExists tells whether "folder TestName" is there.
+// testExists reports whether the test "directory TestName" exists.
 func testExists(t *testing.T, test string) bool {
 	t.Helper()
 	dir, name, _ := strings.Cut(test, " ")
@@ -125,9 +124,8 @@ func testExists(t *testing.T, test string) bool {
 	})
 }
 
-// shownDirectives returns the kinds of blocks in which the cases about each
-// directive have it.
-func shownDirectives(t *testing.T) map[string]map[string]bool {
+// coveredDirectives returns, for each directive, the contexts in which its script cases use it.
+func coveredDirectives(t *testing.T) map[string]map[string]bool {
 	t.Helper()
 	files, err := filepath.Glob(directiveScripts)
 	if err != nil {
@@ -157,18 +155,18 @@ func shownDirectives(t *testing.T) map[string]map[string]bool {
 	return shown
 }
 
-// wordPattern matches the words of a configuration, and what ends them.
+// wordPattern matches the tokens of a configuration.
 func wordPattern() *regexp.Regexp {
 	return regexp.MustCompile(`"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[;{}]|(?:\$\{|[^\s;{}])+`)
 }
 
-// blockWalk finds out in which blocks the directives of a configuration are.
+// blockWalk finds the contexts in which a configuration's directives appear.
 type blockWalk struct {
 	words   []string
-	written map[string][]string // directive → kinds of blocks
+	written map[string][]string // directive → contexts
 }
 
-// walk goes through a block up to its end.
+// walk consumes a block up to its closing brace.
 func (w *blockWalk) walk(kind string) {
 	name := ""
 	for len(w.words) > 0 {
@@ -189,7 +187,7 @@ func (w *blockWalk) walk(kind string) {
 	}
 }
 
-// innerKind is the kind of the block that a directive opens.
+// innerKind returns the context that a block directive opens.
 func innerKind(outer, name string) string {
 	switch name {
 	case "if":
@@ -200,5 +198,5 @@ func innerKind(outer, name string) string {
 		}
 		return name
 	}
-	return "list" // its lines are no directives
+	return "list" // its lines are not directives
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// origin answers the requests that reach an upstream of a script.
+// origin is the upstream handler for scripts.
 func origin(c *lbtest.Call) {
 	fields := []string{"X-Origin: yes"}
-	if answers := c.Field("X-Answer"); answers != "" {
+	if answers := c.Header("X-Answer"); answers != "" {
 		fields = append(fields, strings.Split(answers, "|")...)
 	}
 	path, _, _ := strings.Cut(c.Target, "?")
@@ -22,38 +22,38 @@ func origin(c *lbtest.Call) {
 		if err != nil {
 			status = 500
 		}
-		c.Answer(status, "status "+what+"\n", fields...)
-	case strings.Contains(path, "/size/"): // so many bytes
+		c.Respond(status, "status "+what+"\n", fields...)
+	case strings.Contains(path, "/size/"): // respond with that many bytes
 		n, err := strconv.Atoi(what)
 		if err != nil {
-			c.Answer(500, "")
+			c.Respond(500, "")
 			return
 		}
-		c.Answer(200, strings.Repeat("x", n), fields...)
-	case what == "raw": // the request's body is the reply
+		c.Respond(200, strings.Repeat("x", n), fields...)
+	case what == "raw": // the request body is the raw response
 		c.Send(c.Body)
 	case what == "raw-end":
 		c.Send(c.Body)
 		c.Close()
 	case what == "hang":
 		c.Hang()
-	case what == "told": // as X-Status and X-Body say
-		status, err := strconv.Atoi(c.Field("X-Status"))
+	case what == "told": // respond with X-Status and X-Body
+		status, err := strconv.Atoi(c.Header("X-Status"))
 		if err != nil {
 			status = 200
 		}
-		c.Answer(status, c.Field("X-Body"), fields...)
-	case what == "asked": // with these conditions
-		c.Answer(200, "Range: "+c.Field("Range")+", If-None-Match: "+c.Field("If-None-Match")+", method: "+c.Method+"\n", fields...)
-	case what == "peer": // where the request comes from
+		c.Respond(status, c.Header("X-Body"), fields...)
+	case what == "asked": // echo the conditional headers
+		c.Respond(200, "Range: "+c.Header("Range")+", If-None-Match: "+c.Header("If-None-Match")+", method: "+c.Method+"\n", fields...)
+	case what == "peer": // respond with the source address
 		host, _, err := net.SplitHostPort(c.Conn.RemoteAddr().String())
 		if err != nil {
 			host = err.Error()
 		}
-		c.Answer(200, host+"\n", fields...)
-	case what == "conn": // its number on the connection
-		c.Answer(200, strconv.Itoa(c.Number)+"\n", fields...)
+		c.Respond(200, host+"\n", fields...)
+	case what == "conn": // respond with the request's number on the connection
+		c.Respond(200, strconv.Itoa(c.Number)+"\n", fields...)
 	default:
-		c.Answer(200, c.Head+"\n"+c.Body, fields...)
+		c.Respond(200, c.RawHeader+"\n"+c.Body, fields...)
 	}
 }

@@ -16,44 +16,44 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// testPKI makes the certificates of one script's case.
+// testPKI creates the certificates for one script case.
 type testPKI struct {
 	t      *testing.T
 	b      *lbtest.Balancer
 	serial int64
 }
 
-// authority is a certificate that signs others.
-type authority struct {
+// testCA is a certificate authority.
+type testCA struct {
 	cert *x509.Certificate
 	key  crypto.Signer
 	pem  string
 }
 
-// writeTestPKI puts into certs/:
+// writeTestPKI writes to certs/:
 //
-//	ca.crt      an authority, which signed server, client, revoked, middle
-//	foreign.crt another one, which signed stranger
-//	deep.crt    signed by middle, which comes along with it
-//	ca.crl      revokes revoked; none.crl, of the same authority, nobody
-//	locked.key  the key of locked.crt, with the password of the file password
-//	wrong       a file of a password of nothing
+//	ca.crt      a CA, which signed server, client, revoked and middle
+//	foreign.crt another CA, which signed stranger
+//	deep.crt    signed by middle, which is included as its chain
+//	ca.crl      revokes revoked; none.crl, from the same CA, is empty
+//	locked.key  the key of locked.crt, encrypted with the password in the file password
+//	wrong       a file with a wrong password
 //	t1, t2      ticket keys
 //
-// Each is NAME.crt and NAME.key, for the name NAME.test.
+// Each certificate has NAME.crt and NAME.key and is valid for NAME.test.
 func writeTestPKI(t *testing.T, b *lbtest.Balancer) {
 	p := &testPKI{t: t, b: b}
-	ca, foreign := p.authority("ca", nil), p.authority("foreign", nil)
-	middle := p.authority("middle", ca)
+	ca, foreign := p.newCA("ca", nil), p.newCA("foreign", nil)
+	middle := p.newCA("middle", ca)
 	for _, name := range []string{"server", "other", "client"} {
 		p.leaf(name, ca, "")
 	}
 	revoked := p.leaf("revoked", ca, "")
 	p.leaf("stranger", foreign, "")
 	p.leaf("deep", middle, middle.pem)
-	p.revocations("ca", ca, revoked)
-	p.revocations("none", ca)
-	p.copyLocked()
+	p.writeCRL("ca", ca, revoked)
+	p.writeCRL("none", ca)
+	p.copyEncryptedKey()
 	b.Write("certs/wrong", "neither\n")
 	b.Write("certs/t1", strings.Repeat("1", 48))
 	b.Write("certs/t2", strings.Repeat("2", 48))
@@ -67,7 +67,7 @@ func (p *testPKI) template(name string) *x509.Certificate {
 	}
 }
 
-func (p *testPKI) sign(template *x509.Certificate, key crypto.Signer, by *authority) (*x509.Certificate, string) {
+func (p *testPKI) sign(template *x509.Certificate, key crypto.Signer, by *testCA) (*x509.Certificate, string) {
 	p.t.Helper()
 	parent, signer := template, key
 	if by != nil {
@@ -84,11 +84,11 @@ func (p *testPKI) sign(template *x509.Certificate, key crypto.Signer, by *author
 	return cert, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 }
 
-func (p *testPKI) authority(name string, by *authority) *authority {
+func (p *testPKI) newCA(name string, by *testCA) *testCA {
 	template := p.template(name)
 	template.IsCA, template.BasicConstraintsValid = true, true
 	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
-	a := &authority{key: ecKey(p.t)}
+	a := &testCA{key: ecKey(p.t)}
 	a.cert, a.pem = p.sign(template, a.key, by)
 	p.b.Write("certs/"+name+".crt", a.pem)
 	p.writeKey(name, a.key)
@@ -105,7 +105,7 @@ func (p *testPKI) writeKey(name string, key crypto.Signer) {
 }
 
 // leaf writes a certificate, followed by a chain, and its key.
-func (p *testPKI) leaf(name string, by *authority, chain string) *x509.Certificate {
+func (p *testPKI) leaf(name string, by *testCA, chain string) *x509.Certificate {
 	p.t.Helper()
 	key := ecKey(p.t)
 	cert, text := p.sign(p.template(name), key, by)
@@ -114,7 +114,7 @@ func (p *testPKI) leaf(name string, by *authority, chain string) *x509.Certifica
 	return cert
 }
 
-func (p *testPKI) revocations(name string, by *authority, revoked ...*x509.Certificate) {
+func (p *testPKI) writeCRL(name string, by *testCA, revoked ...*x509.Certificate) {
 	p.t.Helper()
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now().Add(-time.Hour), NextUpdate: time.Now().Add(time.Hour)}
 	for _, c := range revoked {
@@ -128,9 +128,8 @@ func (p *testPKI) revocations(name string, by *authority, revoked ...*x509.Certi
 	p.b.Write("certs/"+name+".crl", string(pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: der})))
 }
 
-// copyLocked copies an encrypted key of package cert, which nothing here could
-// make.
-func (p *testPKI) copyLocked() {
+// copyEncryptedKey copies an encrypted key from package cert's testdata, since this test cannot create one.
+func (p *testPKI) copyEncryptedKey() {
 	p.t.Helper()
 	for from, to := range map[string]string{"rsa.crt": "locked.crt", "rsa-pbes2-aes128.key": "locked.key", "passwords": "password"} {
 		text, err := os.ReadFile(filepath.Join("cert/testdata", from))

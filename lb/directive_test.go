@@ -2,10 +2,9 @@ package lb_test
 
 import "testing"
 
-// The scripts below testdata/directives show what each directive does and how
-// inner blocks inherit or replace it. The title of a case begins with the
-// names of the directives it is about, which are written there in every block
-// that may hold them: "proxy_method, proxy_set_body: what is shown".
+// The scripts in testdata/directives show what each directive does and how inner blocks inherit or override it. A
+// case's title starts with the directives it covers, which it uses in every allowed context: "proxy_method,
+// proxy_set_body: what is shown".
 const directiveScripts = "testdata/directives/*.script"
 
 func TestDirectiveScripts(t *testing.T) {

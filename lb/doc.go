@@ -1,146 +1,132 @@
-// Package lb is the data plane: it takes a configuration, listens, and
-// balances requests. It knows nothing of a cluster.
+// Package lb is weir's data plane: it takes a configuration, listens, and load-balances requests. It does not depend on
+// the cluster packages.
 //
-// It has three rooms. This package starts, reloads and stops: it compiles a
-// configuration, keeps the upstreams over reloads, and is the door through which
-// a cluster tells and hears of them. Package site is what a configuration was
-// compiled to, which never changes. Package front serves clients by it, over the
-// connections that package client holds, whatever is spoken on them.
+// It has three layers. This package starts, reloads and stops the balancer: it compiles a configuration, preserves
+// upstream state across reloads, and is the API through which a cluster reads and updates that state. Package site
+// holds the compiled, immutable configuration. Package front serves clients with it, over the protocol-independent
+// connections of package client.
 //
-// # The life of a request
+// # The request path
 //
-// A connection is served by one goroutine, by another after a handshake, and by
-// none while it has been idle for a second (client/park.go); their story is
-// front/serve.go. A request walks one way, on that goroutine; another helps only to
-// send a long body to the server (proxy/body.go) or to a slow client (proxy/spool.go).
+// One goroutine serves a connection at a time. A new one takes over after a TLS handshake, and a connection that has
+// been idle for a second has none (client/park.go); front/serve.go has this life cycle. A request runs through the
+// steps below on that goroutine. A second goroutine is used only to send a large body upstream (proxy/body.go) or to a
+// slow client (proxy/spool.go).
 //
-//	 1  accept     listen/accept.go takes the connection, and listen/deferral.go holds it
-//	               a while for its first bytes. A goroutine of client/worker.go runs
+//	 1  accept     listen/accept.go accepts the connection, and listen/deferral.go briefly
+//	               waits for its first bytes. A goroutine from client/worker.go runs
 //	               serve in front/serve.go
-//	 2  handshake  client/conn.go, with the server that front/tls.go finds for the
-//	               client's name; before it the PROXY header, listen/proxyproto.go
-//	 3  parse      readInput and serveInput in front/serve.go. Within site/headlimits.go,
-//	               http1/read_request.go parses and http1/framing.go decides the framing.
-//	               400, 414, 501, 505 end here
-//	 4  host       handle in front/chain.go: route/host.go finds the virtual server
-//	 5  route      there: route/rewrite.go, then route/location.go, again for
-//	               each changed path, at most ten times; 413 ends here
+//	 2  handshake  the PROXY header (listen/proxyproto.go), then TLS in client/conn.go, with
+//	               the server that front/tls.go selects by SNI
+//	 3  parse      readInput and serveInput in front/serve.go. http1/read_request.go parses
+//	               the headers within the limits of site/headlimits.go, and http1/framing.go
+//	               determines the body framing. 400, 414, 501 and 505 end here
+//	 4  host       handle in front/chain.go; route/host.go selects the virtual server
+//	 5  route      route/rewrite.go, then route/location.go, repeated for each changed
+//	               path, at most ten times. 413 ends here
 //	 6  access     access/realip.go, limit/requests.go, limit/connections.go, then
 //	               access/satisfy.go
-//	 7  content    static/tryfiles.go, then one of proxy/handler.go, static/files.go,
-//	               stub.go. lb/location.go makes the list of a location's handlers
-//	               for steps 6 and 7, and content in front/chain.go calls them
-//	 8  pick       Fetch in proxy/fetch.go takes the body in, by proxy/body.go and
-//	               request/keep.go. Run in connect/attempts.go, the loop of steps
-//	               8 to 10, calls its Pick, which asks upstream/pool.go
-//	 9  connect    attempt in proxy/attempt.go, by reach in proxy/protocol.go: a connection
-//	               that was kept, proxy/reuse.go, else connect/dial.go; with HTTP/2
-//	               connect/share.go
-//	10  ask        send and readHead in proxy/over_http1.go, by connect/conn.go;
-//	               proxy/next.go decides on another attempt
-//	11  reply      pass in proxy/deliver.go takes the body from proxy/incoming.go, piece by
-//	               piece, and proxy/forward.go gives it to front/http1_out.go, which has
-//	               made the head by http1/write_head.go. So does static/reply.go. Both
-//	               pass the filters that filter/filter.go lists. A status without a
-//	               reply becomes one in front/errorpage.go, which may lead back to 5
-//	12  log        finish in front/serve.go: the rest of the body, log in front/chain.go
-//	               into accesslog/log.go, and the generation is let go. Every request
-//	               that was read gets here
+//	 7  content    static/tryfiles.go, then one of proxy/handler.go, static/files.go and
+//	               stub.go. lb/location.go builds a location's handler list for steps
+//	               6 and 7, and runHandlers in front/chain.go calls them
+//	 8  pick       Fetch in proxy/fetch.go buffers the request body (proxy/body.go,
+//	               request/keep.go). Run in connect/attempts.go, the retry loop of steps
+//	               8 to 10, calls Pick, which gets a peer from upstream/pool.go
+//	 9  connect    attempt in proxy/attempt.go calls acquire in proxy/protocol.go, which
+//	               reuses a keepalive connection (proxy/reuse.go), dials a new one
+//	               (connect/dial.go), or shares an HTTP/2 connection (connect/share.go)
+//	10  send       send and readHeader in proxy/over_http1.go, over connect/conn.go;
+//	               proxy/next.go decides whether to retry
+//	11  respond    copyBody in proxy/deliver.go reads body chunks from proxy/incoming.go, and
+//	               proxy/forward.go passes them to front/http1_out.go, which formats the
+//	               headers with http1/write_head.go. static/reply.go writes there too. Both
+//	               go through the filters listed in filter/filter.go. front/errorpage.go
+//	               turns a bare status into a response, which may lead back to step 5
+//	12  log        finish in front/serve.go handles any unread request body, logRequest in
+//	               front/chain.go writes to accesslog/log.go, and the generation is
+//	               released. Every request that was read gets here
 //
-// Then front/http1_wait.go prepares the wait for the next. On the way other paths
-// may be asked for in the request's name, by steps 5 and 7 on: whether it may go
-// in, or for a part of the reply (front/subrequest.go).
+// front/http1_wait.go then sets up the wait for the next request. Along the way, subrequests may fetch other paths, for
+// authorization or for a part of the response (front/subrequest.go). They run step 5, then continue from step 7.
 //
-// Who holds what:
+// The main types:
 //
-//	front/conn.go       the client's connection; beneath it client/conn.go, which knows no HTTP
-//	front/exchange.go   one request and its reply, whatever protocol brought it; around it
-//	                    front/http1_exchange.go, with the bytes. An idle connection has none
-//	request/request.go  what handlers see of that
-//	proxy/fetch.go      its way to a server and back, over all attempts
-//	connect/conn.go     the connection to the server
+//	front/conn.go       the client connection, on top of client/conn.go, which knows no HTTP
+//	front/exchange.go   one request and its response, in any protocol; front/http1_exchange.go
+//	                    wraps it with the buffers. An idle connection has none
+//	request/request.go  the handlers' view of an exchange
+//	proxy/fetch.go      the upstream side of a request, across all attempts
+//	connect/conn.go     the upstream connection
 //
-// # To and from the kernel
+// # Socket I/O
 //
-// Both connections are a Stream of package wire, with or without TLS. The system
-// calls that read and write are in wire/raw.go.
+// Client and upstream connections are both a wire.Stream, with or without TLS. The read and write system calls are in
+// wire/raw.go.
 //
-//	a client's request       Serve in wire/read.go calls back when bytes have come
-//	to a server and back     RoundTrip in wire/read.go
-//	a reply                  is offered to front/http1_out.go, which holds back up to 16 KB
-//	its End                  Write in wire/write.go, which waits for the client
-//	more than 16 KB, or the  Offer in wire/write.go, which does not; what the client leaves
-//	server lets us wait      goes to proxy/spool.go
-//	32 KB or more that are   wire/splice.go instead, where splice in proxy/incoming.go finds
-//	known to be still due    that nobody has to see the bytes
+//	client request           Serve in wire/read.go calls back when data has arrived
+//	upstream round trip      RoundTrip in wire/read.go
+//	response                 front/http1_out.go buffers up to 16 KB
+//	end of the response      Write in wire/write.go, which blocks on a slow client
+//	over 16 KB, or a slow    TryWrite in wire/write.go, which does not block; what the client
+//	upstream                 does not take goes to proxy/spool.go
+//	32 KB or more known to   wire/splice.go instead, if splice in proxy/incoming.go finds
+//	remain                   that nothing needs to inspect the bytes
 //
-// A wait for bytes has a limit, and before that a pause: a moment at which the
-// waiting goroutine does something and waits on (wire/deadline.go). At its pause
-// an idle connection is parked, and a request whose server is slow sends its
-// client what there is, and has it watched (proxy/pause.go).
+// A read has a deadline and, before that, a slow-read callback, after which it keeps waiting (wire/deadline.go). In
+// that callback an idle connection is parked, and a request with a slow upstream flushes its output and starts watching
+// for a client disconnect (proxy/pause.go).
 //
-// # Inside and aside
+// # The read callback and the blocking path
 //
-// Requests that have arrived whole are served inside the callback of Serve, which
-// lasts as long as the connection, without a useless read (package wire tells
-// why that is cheap). The callback owns the reading side, so a request whose
-// body is still to come, or that may leave HTTP, is served aside: the callback
-// ends, the same goroutine serves the request with ordinary reads, and a new
-// callback begins.
+// A request that has arrived completely is served inside the callback of Serve, which lasts as long as the connection
+// and avoids a wasted read (package wire explains why that is cheap). The callback owns the read side, so a request
+// whose body is incomplete, or that may switch protocols, takes the blocking path: the callback returns, the same
+// goroutine serves the request with ordinary reads, and a new callback starts.
 //
 // # HTTP/2
 //
-// A connection that has agreed on HTTP/2, or begins with its preface, goes on
-// in front/http2_conn.go: its goroutine reads frames (package http2 tells their
-// way), and each stream becomes a request on a goroutine of http2/worker.go.
-// front/http2_exchange.go is what front/http1_exchange.go and front/http1_out.go are
-// for HTTP/1; steps 4 to 10 are the same. Nothing is spliced, and a reply is not
-// written by itself: http2/server_write.go appends its frames to the output of
-// the connection, http2/output.go. That leaves by one Offer for all streams when
-// one has to wait, or has ended, which is behind its line in the log.
+// A connection that negotiates HTTP/2, or starts with its preface, continues in front/http2_conn.go. Its goroutine
+// reads frames (see package http2), and each stream becomes a request on a goroutine from http2/worker.go.
+// front/http2_exchange.go is the counterpart of front/http1_exchange.go and front/http1_out.go; steps 4 to 10 are the
+// same. Nothing is spliced, and responses are not written individually: http2/server_write.go appends their frames to
+// the connection's output buffer, http2/output.go. A single TryWrite flushes it for all streams when one of them has to
+// wait or has ended, which is after its access log line is written.
 //
 // # Under load
 //
-// These change when something happens, never what a client gets. Each stands
-// behind one call and tells what it gains; a first walk can pass them by.
+// These optimizations change timing, never what a client receives. Each sits behind a single call and documents its
+// gain; skip them on a first reading.
 //
-//	listen/rush.go      the kernel holds new connections back, in the place of listen/deferral.go
-//	accesslog/batch.go  lines that come at one moment take one write
-//	turns/turns.go      what the network has brought goes before the next 32 requests of a
-//	                    connection of HTTP/2, and before the next signature of RSA
+//	listen/rush.go      the kernel defers new connections instead of listen/deferral.go
+//	accesslog/batch.go  concurrent log lines share one write
+//	turns/turns.go      pending network I/O runs before an HTTP/2 connection's next 32
+//	                    requests, and before the next RSA signature
 //
-// When descriptors run out, listen/headroom.go has client/relieve.go end idle
-// connections. The memory that a burst of handshakes leaves is given back by
-// client/trim.go.
+// When file descriptors run low, listen/headroom.go has client/relieve.go close idle connections. client/trim.go
+// releases the memory left by a burst of handshakes.
 //
-// # Sessions
+// # TCP and UDP sessions
 //
-// A port of stream has sessions instead of requests: what a client sends goes to a
-// server and back unread. Package stream serves them (stream/doc.go tells their
-// way) with the upstreams, limits, access rules, variables, certificates and logs
-// that requests have; stream.go compiles its block. A session of plain TCP
-// without a rate has no goroutine: one loop for each processor relays all of them
-// (wire/relay.go).
+// A port in the stream block has sessions instead of requests: bytes are relayed between client and upstream without
+// being parsed. Package stream serves them (see stream/doc.go) with the same upstreams, limits, access rules,
+// variables, certificates and logs as requests; stream.go compiles the block. A plain TCP session without a rate limit
+// has no goroutine: one event loop per CPU relays all of them (wire/relay.go).
 //
 // # Generations and upstreams
 //
-// compile.go turns a configuration into a generation: everything that can fail
-// fails there, beside what serves. Starting it swaps one pointer. Each request
-// takes the generation that is current and lets it go at its end, so that a
-// generation ends, and closes its logs, with its last request; an upgraded
-// connection lets its own go when its tunnel begins. Idle connections hold
-// none: front/conn.go looks their address up anew in the generation of their next
-// request, and one for which there is no place is woken to end.
+// compile.go turns a configuration into a generation. Everything that can fail does so there, while the old generation
+// keeps serving; activating the new one swaps a single pointer. Each request acquires the current generation and
+// releases it when done, so a generation ends, and closes its logs, with its last request. An upgraded connection
+// releases its generation when the tunnel starts. Idle connections hold none: front/conn.go looks up their address in
+// the generation of their next request, and a connection whose address was removed is woken and closed.
 //
-// What outlives a generation lies with the upstream of a name (upstream.go): the
-// peers' counters, what is known of them while weir runs, and
-// idle connections. Addresses that only
-// requests know, by variables in proxy_pass, have theirs in transient.go.
+// State that survives a reload belongs to the named upstream (upstream.go): peer counters, runtime knowledge about the
+// peers, and idle connections. Destinations that are known only at request time, from variables in proxy_pass, keep
+// theirs in transient.go.
 //
-// What outlives the process goes to the one that takes its place by handover.go:
-// each zone has a Save and a Load.
+// State that survives a binary upgrade is passed to the new process by handover.go; each zone has a Save and a Load
+// method.
 //
-// explain.go lets a made-up request take the same way, up to the pick, and
-// tells each step; front/explain.go says the same of real ones where the error
-// log is of level debug.
+// explain.go runs a hypothetical request through the same path, up to the pick, and reports each step. front/explain.go
+// logs the same for real requests when the error log is at level debug.
 package lb

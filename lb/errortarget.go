@@ -7,8 +7,7 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// errorTargets are the outputs of error_log settings, and a key that is the
-// same for equal settings.
+// errorTargets converts error_log settings to log targets. Equal settings yield the same key.
 func errorTargets(logs []config.ErrorLog) (targets []errorlog.Target, key string, err error) {
 	for i := range logs {
 		l := &logs[i]

@@ -53,7 +53,7 @@ func TestVariableCycles(t *testing.T) {
 			b := lbtest.New(t)
 			b.Write("k", octKey("secret"))
 			reload(t, b, evalSite(tt.http, tt.server+` return 200 "[$a]";`))
-			if r := b.Get(front, "/old"); r.Status != 200 || r.Body != tt.want {
+			if r := b.Get(frontAddr, "/old"); r.Status != 200 || r.Body != tt.want {
 				t.Errorf("got %d %q, want 200 %q", r.Status, r.Body, tt.want)
 			}
 			b.Errors.Await(t, "cycle while evaluating variable")
@@ -67,7 +67,7 @@ func TestAssignedMapVariable(t *testing.T) {
 	b := lbtest.Start(t, evalSite(`map $uri $a { ~^/(?<a>.+) <$a>; } map $uri $v { volatile; ~^/(?<v>.+) <$v>; }`,
 		`location /set { set $v own; return 200 $v; } location / { set $first $v; rewrite ^ /two; return 200 "$first $v $a"; }`))
 	for path, want := range map[string]string{"/one": "<one> <two> <two>", "/set": "own"} {
-		if r := b.Get(front, path); r.Body != want {
+		if r := b.Get(frontAddr, path); r.Body != want {
 			t.Errorf("%s: got %q, want %q", path, r.Body, want)
 		}
 	}
@@ -75,7 +75,7 @@ func TestAssignedMapVariable(t *testing.T) {
 
 func TestSetKeepsRequestVariables(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, "", "X-Up: up") })
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "", "X-Up: up") })
 	b := lbtest.Start(t, evalSite(``, `
 		location /elsewhere/ { set $http_x_id 1; set $cookie_c 1; set $upstream_http_x_up 1; set $sent_http_x_up 1; auth_request_set $arg_b 1; }
 		location ~ ^/capture/(?<arg_c>.*) { return 200 $arg_c; }
@@ -85,19 +85,19 @@ func TestSetKeepsRequestVariables(t *testing.T) {
 			add_header X-Seen "$arg_page $http_x_id $cookie_c $upstream_http_x_up $sent_http_x_up $arg_b $arg_c";
 			proxy_pass http://`+be.Addr()+`;
 		}`))
-	c := b.Dial(front)
+	c := b.Dial(frontAddr)
 	for request, want := range map[string]string{
 		"GET /?page=7&b=b&c=c HTTP/1.1\nHost: a\nX-Id: id\nCookie: c=1, c=evil; d=2": "7 id 1, c=evil up up b c",
 		"GET /?b=b&c=c HTTP/1.1\nHost: a\nX-Id: id\nCookie: a=1, c=evil; c=good":     "1 id good up up b c",
 	} {
-		if got := c.Ask(request).Field("X-Seen"); got != want {
+		if got := c.Do(request).Header("X-Seen"); got != want {
 			t.Errorf("%q: got %q, want %q", request, got, want)
 		}
 	}
-	if r := c.Ask("GET / HTTP/1.1\nHost: a\nX-Id: bad"); r.Status != 403 {
+	if r := c.Do("GET / HTTP/1.1\nHost: a\nX-Id: bad"); r.Status != 403 {
 		t.Errorf("got %d, want 403", r.Status)
 	}
-	if r := c.Ask("GET /capture/x?c=c HTTP/1.1\nHost: a"); r.Body != "x" {
+	if r := c.Do("GET /capture/x?c=c HTTP/1.1\nHost: a"); r.Body != "x" {
 		t.Errorf("got %q, want the capture", r.Body)
 	}
 }
@@ -107,7 +107,7 @@ func TestRegexTimeoutDenies(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		http, server string
-		proxied      bool // the timeout comes after the request was passed on
+		proxied      bool // the timeout occurs after the request was proxied
 	}{
 		"location":         {server: `location ~ "SLOW" { deny all; } location / { PASS }`},
 		"nested location":  {server: `location / { location ~ "SLOW" { deny all; } PASS }`},
@@ -134,17 +134,17 @@ func TestRegexTimeoutDenies(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			be := lbtest.StartBackend(t, func(c *lbtest.Call) {
-				c.Answer(200, "secret", "Location: "+slowSubject, "Set-Cookie: a=b; path="+slowSubject)
+				c.Respond(200, "secret", "Location: "+slowSubject, "Set-Cookie: a=b; path="+slowSubject)
 			})
 			conf := evalSite(`http2 on; map $request_uri $slow { "~SLOW" 1; default 0; }`+tt.http, tt.server)
 			b := lbtest.Start(t, strings.NewReplacer("SLOW", slowRegex, "PASS", "proxy_pass http://"+be.Addr()+";").Replace(conf))
-			r := b.Dial(front).Ask(fmt.Sprintf("GET /%[1]s HTTP/1.1\nHost: %[1]s\nReferer: http://%[1]s", slowSubject))
+			r := b.Dial(frontAddr).Do(fmt.Sprintf("GET /%[1]s HTTP/1.1\nHost: %[1]s\nReferer: http://%[1]s", slowSubject))
 			if r.Status != 500 || !strings.Contains(r.Body, "Internal Server Error") {
 				t.Errorf("HTTP/1.1: got %d %q, want 500", r.Status, r.Body)
 			}
 			req, _ := http.NewRequest("GET", "http://"+slowSubject+"/"+slowSubject, nil)
 			req.Header.Set("Referer", "http://"+slowSubject)
-			resp, err := browser(t, b, front).Do(req)
+			resp, err := newH2Client(t, b, frontAddr).Do(req)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -163,20 +163,20 @@ func TestRegexTimeoutDenies(t *testing.T) {
 func TestRegexTimeoutUsesErrorPage(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, evalSite(``, `error_page 500 /50x; location = /50x { return 200 sorry; } location ~ "`+slowRegex+`" { }`))
-	if r := b.Get(front, "/"+slowSubject); r.Status != 500 || r.Body != "sorry" {
+	if r := b.Get(frontAddr, "/"+slowSubject); r.Status != 500 || r.Body != "sorry" {
 		t.Errorf("got %d %q", r.Status, r.Body)
 	}
 }
 
 func TestRegexTimeoutStoresNothing(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, c.Field("X-User"), "Cache-Control: max-age=60") })
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, c.Header("X-User"), "Cache-Control: max-age=60") })
 	b := lbtest.Start(t, evalSite(`proxy_cache_path cache keys_zone=z:1m; map $http_x_user $private { "~`+slowRegex+`" 1; }`,
 		`location / { proxy_cache z; proxy_no_cache $private; proxy_pass http://`+be.Addr()+`; }`))
-	if r := b.Dial(front).Ask("GET / HTTP/1.1\nHost: a\nX-User: " + slowSubject); r.Status != 500 {
+	if r := b.Dial(frontAddr).Do("GET / HTTP/1.1\nHost: a\nX-User: " + slowSubject); r.Status != 500 {
 		t.Errorf("got %d, want 500", r.Status)
 	}
-	if r := b.Get(front, "/"); r.Status != 200 || r.Body != "" {
+	if r := b.Get(frontAddr, "/"); r.Status != 200 || r.Body != "" {
 		t.Errorf("the next client got %d %q", r.Status, r.Body)
 	}
 }
@@ -184,9 +184,9 @@ func TestRegexTimeoutStoresNothing(t *testing.T) {
 func TestRegexTimeoutEndsHandshake(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
-	writePair(t, b, "a", ecKey(t))
-	reload(t, b, secure(`server_name "~`+slowRegex+`"; ssl_certificate a.crt; ssl_certificate_key a.key;`))
-	if _, body, err := visit(t, b.Addr(secureFront), &tls.Config{ServerName: slowSubject}); err == nil {
+	writeKeyPair(t, b, "a", ecKey(t))
+	reload(t, b, tlsSite(`server_name "~`+slowRegex+`"; ssl_certificate a.crt; ssl_certificate_key a.key;`))
+	if _, body, err := tlsGet(t, b.Addr(tlsAddr), &tls.Config{ServerName: slowSubject}); err == nil {
 		t.Errorf("the handshake succeeded: %q", body)
 	}
 	b.Errors.Await(t, "timed out")
@@ -195,11 +195,11 @@ func TestRegexTimeoutEndsHandshake(t *testing.T) {
 func TestRegexTimeoutFailsHealthCheck(t *testing.T) {
 	t.Parallel()
 	for _, test := range []string{`body !~ "SLOW";`, `header X !~ "SLOW";`, `require $fast;`} {
-		p := &patient{Backend: lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, slowSubject, "X: "+slowSubject) })}
+		p := &checkedBackend{Backend: lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, slowSubject, "X: "+slowSubject) })}
 		b := lbtest.Start(t, strings.ReplaceAll(evalSite(`map $upstream_http_x $fast { "~SLOW" 0; default 1; }
 			match m { `+test+` } upstream app { zone app 64k; server `+p.Addr()+`; }`,
 			`location / { proxy_pass http://app; health_check match=m; }`), "SLOW", slowRegex))
-		verdicts(t, b, "app", map[*patient]upstream.Verdict{p: unhealthy})
+		awaitHealth(t, b, "app", map[*checkedBackend]upstream.HealthStatus{p: unhealthy})
 	}
 }
 
@@ -212,7 +212,7 @@ func TestRegexTimeoutInSSISendsNoBranch(t *testing.T) {
 	b.Write("set.html", `<!--# set var="a" value="$slow" --><!--# if expr="$a`+branches)
 	reload(t, b, evalSite(`map $args $slow { "~`+slowRegex+`" 1; }`, `root .; ssi on; ssi_silent_errors on;`))
 	for _, page := range []string{"regex", "map", "set"} {
-		if r := b.Get(front, "/"+page+".html?"+slowSubject); r.Body != "end" {
+		if r := b.Get(frontAddr, "/"+page+".html?"+slowSubject); r.Body != "end" {
 			t.Errorf("%s: got %q", page, r.Body)
 		}
 	}
@@ -236,7 +236,7 @@ func TestFailedEvaluationEndsSession(t *testing.T) {
 			b := lbtest.Start(t, streamConf(`map %s $slow { "~%s" 1; } map $slow $to { default %s; } limit_conn_zone $slow zone=z:64k;
 				upstream hashed { hash $slow; server %[3]s; } server { listen 127.0.0.1:9000; %s } server { listen 127.0.0.1:9000 udp; %[4]s }`,
 				slowSubject, slowRegex, be, strings.ReplaceAll(server, "PASS", "proxy_pass "+be+";")))
-			if got := b.Dial("127.0.0.1:9000").Rest(); got != "" {
+			if got := b.Dial("127.0.0.1:9000").ReadAll(); got != "" {
 				t.Errorf("the client received %q", got)
 			}
 			if _, err := dialPackets(t, b, "127.0.0.1:9000").Write([]byte("x")); err != nil {
@@ -265,7 +265,7 @@ func TestRegexTimeoutInStreamServerName(t *testing.T) {
 
 func TestValuesAreBounded(t *testing.T) {
 	t.Parallel()
-	const n = 26 // 64 MB for each byte of the seed: too much, but a test without the limit survives
+	const n = 26 // 64 MB per byte of the seed: over the limit, but survivable without it
 	for name, tt := range map[string]struct{ http, server string }{
 		"set":           {server: `set $a x;` + strings.Repeat(`set $a $a$a;`, n)},
 		"map":           {`map $uri $m0 { default x; }` + numbered(n, `map $uri $m%d { default $m%[2]d$m%[2]d; }`), `set $a $m26;`},
@@ -278,7 +278,7 @@ func TestValuesAreBounded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := lbtest.Start(t, evalSite(tt.http, tt.server+` return 200 done;`))
-			if r := b.Get(front, "/%20?a"); r.Status != 500 {
+			if r := b.Get(frontAddr, "/%20?a"); r.Status != 500 {
 				t.Errorf("got %d %q, want 500", r.Status, r.Body)
 			}
 			if log := b.Errors.String(); !strings.Contains(log, "exceed the limit of 8 MB") && !strings.Contains(log, "too many nested variables") {
@@ -290,13 +290,13 @@ func TestValuesAreBounded(t *testing.T) {
 
 func TestLargeBodyFitsInVariables(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, fmt.Sprint(len(c.Body))) })
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, fmt.Sprint(len(c.Body))) })
 	b := lbtest.Start(t, site(`client_max_body_size 0; client_body_buffer_size 10m;
 		location / { proxy_set_body "[$request_body]"; proxy_pass http://`+be.Addr()+`; }`))
 	const size = 9 << 20
-	c := b.Dial(front)
+	c := b.Dial(frontAddr)
 	c.Send(fmt.Sprintf("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s", size, strings.Repeat("x", size)))
-	if r := c.Reply(); r.Body != fmt.Sprint(size+2) {
+	if r := c.ReadResponse(); r.Body != fmt.Sprint(size+2) {
 		t.Errorf("got %d %q", r.Status, r.Body)
 	}
 }
@@ -319,7 +319,7 @@ func TestSSIVariablesAreBounded(t *testing.T) {
 			b := lbtest.New(t)
 			b.Write("page.html", tt.page+"end")
 			reload(t, b, site(`root .; ssi on;`))
-			r := b.Get(front, "/page.html")
+			r := b.Get(frontAddr, "/page.html")
 			if !strings.HasSuffix(r.Body, "end") || strings.Contains(r.Body, "an error occurred") != tt.exceeds {
 				t.Errorf("got %.100q", r.Body)
 			}
@@ -336,7 +336,7 @@ func TestVariablesOutliveSSIInclude(t *testing.T) {
 	b := lbtest.New(t)
 	b.Write("page.html", `<!--# include virtual="/set?1" --><!--# include virtual="/other?22222222" --><!--# echo var="a" -->`)
 	reload(t, b, site(`root .; ssi on; location /set { set $a "[$args]"; return 204; } location /other { set $b "($args)"; return 204; }`))
-	if r := b.Get(front, "/page.html"); r.Body != "[1]" {
+	if r := b.Get(frontAddr, "/page.html"); r.Body != "[1]" {
 		t.Errorf("got %q", r.Body)
 	}
 }
@@ -356,7 +356,7 @@ func TestFileConditionsObeyDisableSymlinks(t *testing.T) {
 		if (-f $request_filename) { set $is "${is}f"; } if (-d $request_filename) { set $is "${is}d"; }
 		location / { if (-e $request_filename) { set $is "${is}e"; } if (!-x $request_filename) { set $is "${is}-"; } return 200 $is; }`))
 	for path, want := range map[string]string{"/dir/file": "fe", "/dir": "de", "/link": "-", "/dirlink": "-", "/dirlink/file": "-"} {
-		if r := b.Get(front, path); r.Body != want {
+		if r := b.Get(frontAddr, path); r.Body != want {
 			t.Errorf("%s: got %q, want %q", path, r.Body, want)
 		}
 	}
@@ -365,18 +365,18 @@ func TestFileConditionsObeyDisableSymlinks(t *testing.T) {
 func TestOnlyASCIIIsFolded(t *testing.T) {
 	t.Parallel()
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
-		c.Answer(200, "", "Refresh: 1;\xff\xff\xff\xff url=/a", "Set-Cookie: a=b\u00a0; path=/a", "Set-Cookie: c=d; domain=\u212a.example")
+		c.Respond(200, "", "Refresh: 1;\xff\xff\xff\xff url=/a", "Set-Cookie: a=b\u00a0; path=/a", "Set-Cookie: c=d; domain=\u212a.example")
 	})
 	b := lbtest.Start(t, evalSite(`map $uri $m { /Главная home; /Ärzte upper; /ärzte lower; }`, `
 		location / { return 200 $m; }
 		location /sub { sub_filter_types *; sub_filter "Über uns" x; sub_filter $arg_p y; return 200 "über uns, Über UNS, Ж ж"; }
 		location /proxy { proxy_redirect /a /b; proxy_cookie_path /a /b; proxy_cookie_domain k.example other; proxy_pass http://`+be.Addr()+`; }`))
 	for path, want := range map[string]string{"/Главная": "home", "/главная": "", "/ÄRZTE": "upper", "/ärzte": "lower", "/sub?p=Ж": "über uns, x, y ж"} {
-		if r := b.Get(front, path); r.Body != want {
+		if r := b.Get(frontAddr, path); r.Body != want {
 			t.Errorf("%s: got %q, want %q", path, r.Body, want)
 		}
 	}
-	got := strings.Join(b.Get(front, "/proxy").Fields, "\n")
+	got := strings.Join(b.Get(frontAddr, "/proxy").Headers, "\n")
 	for _, want := range []string{"\xff url=/b", "a=b\u00a0; path=/b", "domain=\u212a.example"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q is missing in %q", want, got)

@@ -17,32 +17,31 @@ import (
 	"github.com/weir-lb/weir/lb/stream"
 )
 
-// Question is a made-up request, to see where it would go.
-type Question struct {
+// ExplainRequest describes a hypothetical request for Explain.
+type ExplainRequest struct {
 	Method string
 	URL    string     // absolute: http://example.com/path?query
-	Header []string   // fields, "Name: value"
-	Client netip.Addr // 127.0.0.1 if it is invalid
+	Header []string   // each "Name: value"
+	Client netip.Addr // 127.0.0.1 if invalid
 
-	// Answer tells upstreams what the names stand for that they would follow;
-	// nil: they have no servers by these.
+	// Answer supplies DNS answers for the upstream servers that are resolved at run time. If nil, those servers have no
+	// addresses.
 	Answer func(*Prepared)
 }
 
-// Explain tells which way a request takes through a configuration, step by
-// step, and why: server, location, rewriting, access, upstream, and the peer
-// that would be picked. Nothing listens, and no peer and no log hears of it.
-// What only a running process knows, such as failed servers, is not part of it.
-// The error is one of the question or of the configuration.
-func Explain(o Options, conf *config.Config, q Question) (lines []string, err error) {
+// Explain describes, step by step, how a configuration would route a request, and why: server, location, rewrites,
+// access checks, upstream and the peer that would be picked. It is a dry run that opens no listener, contacts no peer
+// and writes no log. Runtime state such as failed servers is not considered. It returns an error if q or the
+// configuration is invalid.
+func Explain(o Options, conf *config.Config, q ExplainRequest) (lines []string, err error) {
 	o.Logs = nil
 	b, err := New(o)
 	if err != nil {
 		return nil, err
 	}
 	defer func() {
-		if bad := b.Close(); err == nil {
-			err = bad
+		if closeErr := b.Close(); err == nil {
+			err = closeErr
 		}
 	}()
 	c, err := b.compile(conf)
@@ -53,41 +52,41 @@ func Explain(o Options, conf *config.Config, q Question) (lines []string, err er
 	if q.Answer != nil {
 		q.Answer(&Prepared{b: b, c: c})
 	}
-	c.takeOver()
+	c.commit()
 	c.g.assumeHealthy()
 	return b.explain(c.g, &q)
 }
 
-// Explain is the function Explain for the active configuration, with runtime changes, health, load, sessions and keyval
-// entries as they are now. The request is not counted and does not affect the next pick.
-func (b *Balancer) Explain(q Question) ([]string, error) {
+// Explain is like the function Explain but uses the active configuration, with current runtime changes, health, load,
+// sessions and keyval entries. The request is not counted and does not affect the next pick.
+func (b *Balancer) Explain(q ExplainRequest) ([]string, error) {
 	g := b.current.Load()
 	if g == nil {
 		return nil, errors.New("no configuration is active yet")
 	}
-	g.Hold()
+	g.Retain()
 	defer g.Release()
 	return b.explain(g, &q)
 }
 
-func (b *Balancer) explain(g *generation, q *Question) ([]string, error) {
+func (b *Balancer) explain(g *generation, q *ExplainRequest) ([]string, error) {
 	if at, session := strings.CutPrefix(q.URL, "tcp://"); session {
 		return b.explainSession(g, q, at)
 	}
-	head, err := q.head()
+	head, err := q.rawHeader()
 	if err != nil {
 		return nil, err
 	}
-	m, err := g.asked(q)
+	m, err := g.dryRunRequest(q)
 	if err != nil {
 		return nil, err
 	}
-	m.Head = head
+	m.Header = head
 	return b.front.Explain(g.Generation, m), nil
 }
 
-// explainSession is Explain for what reaches an address of stream, "host:port". The host also stands for the name in a handshake.
-func (b *Balancer) explainSession(g *generation, q *Question, at string) ([]string, error) {
+// explainSession is Explain for a stream address, "host:port". The host also serves as the SNI name.
+func (b *Balancer) explainSession(g *generation, q *ExplainRequest, at string) ([]string, error) {
 	host, port, err := net.SplitHostPort(at)
 	if err != nil {
 		return nil, fmt.Errorf("the address %q is not of the form tcp://HOST:PORT", q.URL)
@@ -96,28 +95,28 @@ func (b *Balancer) explainSession(g *generation, q *Question, at string) ([]stri
 	if !client.IsValid() {
 		client = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	}
-	named, _ := netip.ParseAddr(host) // a name reaches whatever has the port
+	named, _ := netip.ParseAddr(host) // a host name matches any address with the port
 	best := -1
 	var all []string
 	for i := 0; g.streams != nil && i < len(g.streams.Addresses); i++ {
-		spec := &g.specs[g.streams.First+i]
+		spec := &g.specs[g.streams.FirstSpec+i]
 		all = append(all, spec.Name())
 		if strconv.Itoa(int(spec.Addr.Port())) != port || spec.UDP {
 			continue
 		}
-		if spec.Addr.Addr() == named || best < 0 && (!named.IsValid() || spec.Addr.Addr().IsUnspecified()) { // the address itself comes before all of them
+		if spec.Addr.Addr() == named || best < 0 && (!named.IsValid() || spec.Addr.Addr().IsUnspecified()) { // an exact address beats the wildcard
 			best = i
 		}
 	}
 	if best >= 0 {
-		local := g.specs[g.streams.First+best].Addr
-		return b.streams.Explain(g.streams, &stream.MadeUp{Address: g.streams.Addresses[best], Local: local, Client: client, Host: host}), nil
+		local := g.specs[g.streams.FirstSpec+best].Addr
+		return b.streams.Explain(g.streams, &stream.DryRunSession{Address: g.streams.Addresses[best], Local: local, Client: client, Host: host}), nil
 	}
 	return nil, fmt.Errorf("no server of stream listens on %s; the configuration has %s", at, cmp.Or(strings.Join(all, ", "), "none"))
 }
 
-// head is the request as a client would write it.
-func (q *Question) head() ([]byte, error) {
+// rawHeader returns the request line and headers as a client would send them.
+func (q *ExplainRequest) rawHeader() ([]byte, error) {
 	u, err := url.Parse(q.URL)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		return nil, fmt.Errorf("the URL %q is not of the form http://HOST/PATH or https://HOST/PATH", q.URL)
@@ -144,10 +143,9 @@ func (q *Question) head() ([]byte, error) {
 	return []byte(out + "\r\n"), nil
 }
 
-// asked finds the address that the request would reach: of those with the port
-// of the URL the one that its host names, else one for every address, else the
-// first.
-func (g *generation) asked(q *Question) (*front.MadeUp, error) {
+// dryRunRequest selects the listen address that the request would reach. Among those with the URL's port it prefers the
+// one equal to the URL's host, then a wildcard, then the first.
+func (g *generation) dryRunRequest(q *ExplainRequest) (*front.DryRunRequest, error) {
 	u, err := url.Parse(q.URL)
 	if err != nil {
 		return nil, err
@@ -188,5 +186,5 @@ func (g *generation) asked(q *Question) (*front.MadeUp, error) {
 		client = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	}
 	spec := &g.specs[best.Spec]
-	return &front.MadeUp{Address: best, Name: spec.Name(), Local: spec.Addr, Client: client, TLS: u.Scheme == "https", Host: u.Hostname()}, nil
+	return &front.DryRunRequest{Address: best, Name: spec.Name(), Local: spec.Addr, Client: client, TLS: u.Scheme == "https", Host: u.Hostname()}, nil
 }

@@ -13,9 +13,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// explainCase is one question of a file: "? METHOD URL", then its fields, and
-// "from ADDRESS", each on a line of its own that begins with a blank.
-func explainCase(lines []string) (q lb.Question) {
+// explainCase parses one request of a test file: "? METHOD URL", then indented lines with headers and "from ADDRESS".
+func explainCase(lines []string) (q lb.ExplainRequest) {
 	words := strings.Fields(lines[0])
 	q.Method, q.URL = words[1], words[2]
 	for _, l := range lines[1:] {
@@ -28,8 +27,8 @@ func explainCase(lines []string) (q lb.Question) {
 	return q
 }
 
-// TestExplain reads testdata/explain/*.txt: a configuration, a line of dashes,
-// and questions with what must be told of each, lines that begin with "=".
+// TestExplain runs testdata/explain/*.txt. Each has a configuration, a line of dashes, and requests with their expected
+// output in lines that start with "=".
 func TestExplain(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/explain/*.txt")
@@ -57,7 +56,7 @@ func TestExplain(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := answerAll(questions, cfg, dir)
+			got := explainAll(questions, cfg, dir)
 			if update := flag.Lookup("update"); update.Value.String() == "true" {
 				if err := os.WriteFile(file, []byte(conf+"\n----\n"+got), 0o644); err != nil {
 					t.Fatal(err)
@@ -69,8 +68,8 @@ func TestExplain(t *testing.T) {
 	}
 }
 
-// answerAll writes the answers under the questions.
-func answerAll(questions string, cfg *config.Config, dir string) string {
+// explainAll returns the requests, each followed by its explanation.
+func explainAll(questions string, cfg *config.Config, dir string) string {
 	var out strings.Builder
 	for part := range strings.SplitSeq(strings.TrimSpace(questions), "\n\n") {
 		var asked []string
@@ -92,16 +91,15 @@ func answerAll(questions string, cfg *config.Config, dir string) string {
 	return out.String()
 }
 
-// TestExplainedInLog: at level debug the error log tells the same of every
-// request.
+// TestExplainedInLog checks that the error log explains every request at level debug.
 func TestExplainedInLog(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, lbtest.Mirror)
+	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	b := lbtest.Start(t, "error_log stderr debug; events {} http { upstream u { server 127.0.0.1:1 down; server "+be.Addr()+"; }"+
 		" server { listen 127.0.0.1:8080; server_name a; location / { error_log stderr debug; proxy_pass http://u; } location /quiet { error_log stderr info; proxy_pass http://u; } } }")
-	c := b.Dial(front)
+	c := b.Dial(frontAddr)
 	for _, path := range []string{"/quiet", "/loud"} {
-		if r := c.Ask("GET " + path + " HTTP/1.1\nHost: a"); r.Status != 200 {
+		if r := c.Do("GET " + path + " HTTP/1.1\nHost: a"); r.Status != 200 {
 			t.Fatal(r)
 		}
 	}

@@ -1,4 +1,4 @@
 package lb
 
-// Relieve does what running out of descriptors would, which a test cannot bring about beside others.
-func (b *Balancer) Relieve() bool { return b.relieve() }
+// ShedIdleConns simulates running out of descriptors, which a parallel test cannot cause.
+func (b *Balancer) ShedIdleConns() bool { return b.shedIdleConns() }

@@ -13,108 +13,98 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// This file is the door through which upstreams are told, while they serve,
-// what others find out. Each call replaces a whole value, may be repeated, and
-// does not wait for requests.
+// This file is the balancer's interface to the cluster and to DNS discovery, which update upstreams at run time. Each
+// call replaces a whole value, is idempotent, and does not wait for requests.
 
-// Outlet is what the balancer tells the cluster.
-type Outlet interface {
-	// Report hears what this node says of a peer: whenever that changes, when
-	// requests fail there, and when another node wants to know. It must not
-	// wait.
+// ClusterSync is how the balancer publishes state to the cluster and queries other nodes.
+type ClusterSync interface {
+	// Report publishes this node's health report for a peer. It is called when the report changes, when requests to the
+	// peer fail, and when another node requests it. It must not block.
 	Report(r health.Report)
-	// Learned hears what this node learns of the sessions of a zone, in the
-	// order of their last use and upstream.NewsBatch at most. It must not wait,
-	// nor keep the list.
-	Learned(zone string, list []upstream.LearnedSession)
-	// Counted hears which requests this node has let in by a limit that all nodes
-	// keep together, and returns for how long more is to gather. It must not wait,
-	// nor keep the list.
-	Counted(name string, list []zone.Count) (gather time.Duration)
-	// Ask asks the nodes that may know about a session that this one does not.
-	// It returns when one of them does, when all have answered, or with ctx.
-	Ask(ctx context.Context, zone string, key upstream.SessionKey) (upstream.LearnedSession, bool)
-	// AskKey asks other nodes for a sticky key that this one lacks. What they
-	// have it passes on by SetKeys before it returns. It reports whether they
-	// know that there is no such key; else it returns with ctx at the latest.
-	AskKey(ctx context.Context, id uint16) (none bool)
-	// ShareStaple is a cert.Share.
+	// PublishSessions publishes up to upstream.UpdateBatchSize sessions that this node has learned in a zone, ordered by last
+	// use. It must not block or retain list.
+	PublishSessions(zone string, list []upstream.LearnedSession)
+	// PublishCounts publishes the requests that this node has accepted under a cluster-wide rate limit, and returns how
+	// long to wait before the next batch. It must not block or retain list.
+	PublishCounts(name string, list []zone.Count) (batchDelay time.Duration)
+	// QuerySession looks up a session that this node lacks on the nodes that may have it. It returns when one has it,
+	// all have responded, or ctx is done.
+	QuerySession(ctx context.Context, zone string, key upstream.SessionKey) (upstream.LearnedSession, bool)
+	// QueryKey requests a sticky key that this node lacks from other nodes, and passes their keys to SetStickyKeys before it
+	// returns. It reports whether they confirm that no such key exists. It returns at the latest when ctx is done.
+	QueryKey(ctx context.Context, id uint16) (notFound bool)
+	// ShareStaple implements cert.ShareFunc.
 	ShareStaple(ctx context.Context, id cert.StapleID, fetch func() error, take func(response []byte) error) error
 }
 
-// Query is a name that an upstream wants to be followed while it serves.
+// Query is a DNS name that an upstream needs resolved at run time.
 type Query struct {
 	Upstream config.UpstreamKey
 	config.Query
 }
 
-// Queries returns the names that the upstreams in force want to be followed.
-// They change with the configuration and with SetOverlay.
+// Queries returns the DNS queries of the active upstreams. They change on reload and with SetOverlay.
 func (b *Balancer) Queries() []Query {
 	var list []Query
 	if g := b.current.Load(); g != nil {
 		for key, z := range g.upstreams {
-			list = append(list, z.queries(key, z.upstream.Questions())...)
+			list = append(list, z.queries(key, z.upstream.DNSQueries())...)
 		}
 	}
 	return list
 }
 
-// SetAnswer tells an upstream what name servers say. An upstream or question
-// that is not in force is no mistake: it has just changed. On an error the
-// upstream stays as it is.
+// SetAnswer passes DNS records to an upstream. An unknown upstream or query is ignored, since the configuration may
+// have just changed. On error the upstream is unchanged.
 func (b *Balancer) SetAnswer(key config.UpstreamKey, q config.Question, records []config.Record) error {
 	if r := b.table.Find(key); r != nil {
-		return r.SetAnswer(q, records)
+		return r.SetDNSAnswer(q, records)
 	}
 	return nil
 }
 
-// SetOverlay lays what has been agreed on at run time over the servers of all
-// upstreams, and writes the state files of those whose servers are others by
-// that. Queries may be others after it. On an error it is in force all the same,
-// as far as it can be. One that is older than what is in force changes nothing.
+// SetOverlay applies the replicated runtime changes to the servers of all upstreams, and writes the state files of
+// those that changed. Queries may return a different list afterwards. On error the overlay is still applied as far as
+// possible. An overlay older than the active one has no effect.
 func (b *Balancer) SetOverlay(o upstream.Overlay) error {
-	failed := b.table.SetOverlay(o)
+	err := b.table.SetOverlay(o)
 	if g := b.current.Load(); g != nil {
-		failed = errors.Join(failed, b.saveStates(g))
+		err = errors.Join(err, b.saveStateFiles(g))
 	}
-	return failed
+	return err
 }
 
-// saveStates writes the state files of upstreams whose servers are others than
-// these say. A replica leaves that to the primary.
-func (b *Balancer) saveStates(g *generation) (failed error) {
+// saveStateFiles rewrites the upstream state files that are out of date. A replica leaves this to the primary.
+func (b *Balancer) saveStateFiles(g *generation) (err error) {
 	if b.replica.active.Load() {
 		return nil
 	}
 	for _, z := range g.upstreams {
 		if z.state != nil {
-			failed = errors.Join(failed, z.state.save(z.upstream.Lines()))
+			err = errors.Join(err, z.state.save(z.upstream.Lines()))
 		}
 	}
-	return failed
+	return err
 }
 
-// Queries returns the names that the prepared configuration wants to be
-// followed and of which its upstreams know nothing yet.
+// Queries returns the prepared configuration's DNS queries that have no answer yet.
 func (p *Prepared) Queries() []Query {
-	var open []Query
+	var unanswered []Query
 	for key, z := range p.c.g.upstreams {
-		questions := slices.DeleteFunc(z.change.Questions(), z.change.Answered)
-		open = append(open, z.queries(key, questions)...)
+		questions := slices.DeleteFunc(z.change.DNSQueries(), z.change.HasDNSAnswer)
+		unanswered = append(unanswered, z.queries(key, questions)...)
 	}
-	return open
+	return unanswered
 }
 
-// SetAnswer is that of Balancer for a configuration that does not serve yet,
-// whose upstreams then begin with the servers the answer gives.
+// SetAnswer is like Balancer.SetAnswer for a configuration that is not active yet. Its upstreams then start with the
+// resolved servers.
 func (p *Prepared) SetAnswer(key config.UpstreamKey, q config.Question, records []config.Record) {
-	p.c.g.upstreams[key].change.SetAnswer(q, records)
+	p.c.g.upstreams[key].change.SetDNSAnswer(q, records)
 }
 
-// queries puts questions of an upstream. Without a resolver, servers that were
-// added by name stay without addresses.
+// queries adds the upstream's resolver to its DNS questions. Without a resolver, servers added by name get no
+// addresses.
 func (z *upstreamState) queries(key config.UpstreamKey, questions []config.Question) []Query {
 	if z.resolver == nil {
 		return nil
@@ -126,36 +116,35 @@ func (z *upstreamState) queries(key config.UpstreamKey, questions []config.Quest
 	return list
 }
 
-// Queued is how many requests wait for a server of an upstream.
+// Queued returns the number of requests waiting in an upstream's queue.
 func (b *Balancer) Queued(key config.UpstreamKey) int {
 	if r := b.table.Find(key); r != nil {
-		return r.Pool().Queued()
+		return r.Pool().QueueLen()
 	}
 	return 0
 }
 
-// Connections returns how many connections of clients are open.
+// Connections returns the number of open client connections.
 func (b *Balancer) Connections() int64 {
-	active, _, _, _ := b.front.Counts()
+	active, _, _, _ := b.front.ConnCounts()
 	return active
 }
 
-// PeersEdition tells the peers of one moment from those of another: it is equal
-// as long as none came or went.
-type PeersEdition struct{ generation, changes uint64 }
+// PeersRevision identifies a set of peers. It stays equal until a peer is added or removed.
+type PeersRevision struct{ generation, changes uint64 }
 
-// PeersEdition returns that of what Peers returns now, or a moment later.
-func (b *Balancer) PeersEdition() (e PeersEdition) {
+// PeersRevision returns the revision of the current result of Peers.
+func (b *Balancer) PeersRevision() (e PeersRevision) {
 	if g := b.current.Load(); g != nil {
 		e.generation = g.Number
 		for _, z := range g.upstreams {
-			e.changes += z.upstream.PeersEdition()
+			e.changes += z.upstream.PeersRevision()
 		}
 	}
 	return e
 }
 
-// Peers returns the names of all peers of the upstreams in force, in no order.
+// Peers returns the IDs of all peers of the active upstreams, in no particular order.
 func (b *Balancer) Peers() []upstream.PeerID {
 	var list []upstream.PeerID
 	if g := b.current.Load(); g != nil {
@@ -168,21 +157,19 @@ func (b *Balancer) Peers() []upstream.PeerID {
 	return list
 }
 
-// Staple answers what another node asks by Outlet.ShareStaple.
+// Staple serves another node's Outlet.ShareStaple request.
 func (b *Balancer) Staple(id cert.StapleID) (response []byte, err error) {
-	return b.responders.Staple(id)
+	return b.ocsp.Staple(id)
 }
 
-// SetNodes tells who shares the checking of servers; the zero Nodes and those of
-// one: this node checks all itself.
+// SetNodes sets the nodes that share the health checks. With the zero Nodes, or a single node, this node checks every
+// server itself.
 func (b *Balancer) SetNodes(n health.Nodes) { b.checker.SetNodes(n) }
 
-// Hear takes in what other nodes say of servers, in any order and any number of
-// times: of what one node says of one peer, the report of the largest Boot and
-// then Seq counts. Peers that are in no upstream (yet) may be among them.
-func (b *Balancer) Hear(list []health.Report) { b.checker.Hear(list) }
+// ReceiveReports merges health reports from other nodes. They may be reordered or repeated: for each node and peer, the
+// report with the highest Boot, then Seq, wins. Reports may name peers that are not (yet) in any upstream.
+func (b *Balancer) ReceiveReports(list []health.Report) { b.checker.ReceiveReports(list) }
 
-// RefreshReports notes signs of life of nodes: all they have reported holds on.
-// Reports of a node that gives none for ten seconds, or three intervals of a
-// check if that is longer, do not count.
-func (b *Balancer) RefreshReports(nodes []string) { b.checker.Refresh(nodes) }
+// RefreshReports records that nodes are alive, which keeps their reports valid. A node's reports expire after ten
+// seconds without a refresh, or three check intervals if that is longer.
+func (b *Balancer) RefreshReports(nodes []string) { b.checker.RenewReports(nodes) }

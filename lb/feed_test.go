@@ -13,8 +13,8 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// tell answers the one question of an upstream with SRV records of backends.
-func tell(t *testing.T, b *lbtest.Balancer, backends ...*lbtest.Backend) {
+// setSRVAnswer answers an upstream's only DNS query with SRV records for backends.
+func setSRVAnswer(t *testing.T, b *lbtest.Balancer, backends ...*lbtest.Backend) {
 	t.Helper()
 	var a []config.Record
 	for _, backend := range backends {
@@ -27,29 +27,28 @@ func tell(t *testing.T, b *lbtest.Balancer, backends ...*lbtest.Backend) {
 	}
 }
 
-const following = `events {} http { resolver 127.0.0.1; upstream app { zone app 64k; server app.example resolve service=http; }
+const resolveConf = `events {} http { resolver 127.0.0.1; upstream app { zone app 64k; server app.example resolve service=http; }
 	server { listen 127.0.0.1:8080; location / { proxy_pass http://app; } } }`
 
-// A request whose servers all left while they were tried goes on to those that
-// have come meanwhile.
+// If all servers are removed while a request tries them, it continues with those added meanwhile.
 func TestServersChangeDuringRequest(t *testing.T) {
 	t.Parallel()
-	b := lbtest.Start(t, following)
-	good := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, "good") })
+	b := lbtest.Start(t, resolveConf)
+	good := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "good") })
 	bad := lbtest.StartBackend(t, func(c *lbtest.Call) {
-		tell(t, b, good)
+		setSRVAnswer(t, b, good)
 		c.Close()
 	})
-	tell(t, b, bad)
+	setSRVAnswer(t, b, bad)
 	if r := b.Get("127.0.0.1:8080", "/"); r.Status != 200 || r.Body != "good" {
 		t.Error(r)
 	}
-	// Where nobody has come, the failure is what it is.
+	// If none were added, the failure stands.
 	alone := lbtest.StartBackend(t, func(c *lbtest.Call) {
-		tell(t, b)
+		setSRVAnswer(t, b)
 		c.Close()
 	})
-	tell(t, b, alone)
+	setSRVAnswer(t, b, alone)
 	if r := b.Get("127.0.0.1:8080", "/"); r.Status != 502 {
 		t.Error(r)
 	}
@@ -60,13 +59,13 @@ func TestServersChangeDuringRequest(t *testing.T) {
 	b.Errors.Await(t, "no live upstreams while connecting to upstream")
 }
 
-// The servers of a state file are read at the start and at each reload.
+// A state file's servers are read at startup and on each reload.
 func TestStateFile(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
 	conf := `events {} http { upstream app { zone app 64k; state ` + b.Write("app.state", "") + `; } server { listen 127.0.0.1:8080; location / { proxy_pass http://app; } } }`
 	for _, name := range []string{"one", "two"} {
-		backend := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, name) })
+		backend := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, name) })
 		b.Write("app.state", "server "+backend.Addr()+" max_fails=2;\n")
 		if _, err := b.Reload(conf); err != nil {
 			t.Fatal(err)
@@ -81,8 +80,7 @@ func TestStateFile(t *testing.T) {
 	}
 }
 
-// A state file says what was changed at run time, so that the next start begins
-// with it; nothing else does it write.
+// A state file records runtime changes for the next start, and is not written otherwise.
 func TestStateFileFollowsChanges(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
@@ -107,23 +105,23 @@ func TestStateFileFollowsChanges(t *testing.T) {
 		t.Error(err)
 	}
 	says(before)
-	plain := upstream.Server{ServerParams: config.UnwrittenParams()}
+	plain := upstream.Server{ServerParams: config.DefaultServerParams()}
 	byName := plain
-	byName.Name, byName.Question = "app.example", config.Question{Host: "app.example", Service: "http"}
+	byName.Name, byName.Query = "app.example", config.Question{Host: "app.example", Service: "http"}
 	changes := upstream.Edits{
-		Removed: map[upstream.ServerID]bool{upstream.NewServerID("app", "127.0.0.1:1"): true},
-		Added:   []upstream.Addition{{Index: 2, Server: byName}},
-		Orders:  map[upstream.ServerID]upstream.Order{upstream.NewServerID("app", "127.0.0.2:1"): upstream.OrderDown},
+		Removed:     map[upstream.ServerID]bool{upstream.NewServerID("app", "127.0.0.1:1"): true},
+		Added:       []upstream.Addition{{Index: 2, Server: byName}},
+		AdminStates: map[upstream.ServerID]upstream.AdminState{upstream.NewServerID("app", "127.0.0.2:1"): upstream.AdminDown},
 	}
 	if err := lay(2, changes); err != nil {
 		t.Error(err)
 	}
 	const after = "server 127.0.0.2:1 slow_start=5s down;\nserver app.example service=http resolve;\n"
 	says(after)
-	if q := b.Queries(); len(q) != 1 || q[0].Question != byName.Question || q[0].Timeout != 30*time.Second {
+	if q := b.Queries(); len(q) != 1 || q[0].Question != byName.Query || q[0].Timeout != 30*time.Second {
 		t.Errorf("queries %+v", q)
 	}
-	// The file and the overlay now say the same, and that is no change.
+	// The file now matches the overlay, so nothing changes.
 	if _, err := b.Reload(conf); err != nil {
 		t.Fatal(err)
 	}
@@ -140,14 +138,13 @@ func TestStateFileFollowsChanges(t *testing.T) {
 	}
 }
 
-// A state file that is out of date is written anew as soon as a configuration
-// with it serves.
-func TestStateFileOfANodeThatWasAway(t *testing.T) {
+// An outdated state file is rewritten as soon as its configuration becomes active.
+func TestStaleStateFileIsRewritten(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
 	file := b.Write("app.state", "server 127.0.0.1:1;\nserver 127.0.0.2:1;\n")
 	added := upstream.Server{
-		Name: "127.0.0.3:1", Addrs: []upstream.Addr{{AddrPort: netip.MustParseAddrPort("127.0.0.3:1")}}, ServerParams: config.UnwrittenParams(),
+		Name: "127.0.0.3:1", Addrs: []upstream.Addr{{AddrPort: netip.MustParseAddrPort("127.0.0.3:1")}}, ServerParams: config.DefaultServerParams(),
 	}
 	agreed := map[config.UpstreamKey]upstream.Edits{"app": {Seeded: true, Added: []upstream.Addition{{Index: 7, Server: added}}}}
 	if err := b.SetOverlay(upstream.Overlay{Index: 1, Upstreams: agreed}); err != nil {

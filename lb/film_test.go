@@ -9,15 +9,15 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// Films are cut as nginx cuts them, byte by byte.
-func TestFilmsBesideNginx(t *testing.T) {
+// MP4 and FLV seeking gives the same bytes as nginx.
+func TestPseudoStreamingMatchesNginx(t *testing.T) {
 	t.Parallel()
 	program.Need(t, "nginx")
 	const conf = `events {} http { server { listen 127.0.0.1:8080; root html; location / { mp4; }
 		location /key/ { alias html/; mp4; mp4_start_key_frame on; } } }`
 	b := lbtest.New(t)
-	b.Write("html/first.mp4", lbtest.Film(false))
-	b.Write("html/last.mp4", lbtest.Film(true))
+	b.Write("html/first.mp4", lbtest.SampleMP4(false))
+	b.Write("html/last.mp4", lbtest.SampleMP4(true))
 	n := startNginx(t, b.Dir, strings.ReplaceAll(conf, "alias html", "alias "+b.Dir+"/html"))
 	if _, err := b.Reload(strings.ReplaceAll(conf, "alias html", "alias "+b.Dir+"/html")); err != nil {
 		t.Fatal(err)
@@ -25,19 +25,19 @@ func TestFilmsBesideNginx(t *testing.T) {
 	for _, path := range []string{"/first.mp4", "/last.mp4", "/key/first.mp4"} {
 		for _, args := range []string{"", "start=0", "start=4", "start=2.5", "start=4.1&end=6.4", "end=3", "start=6.019&end=90", "start=11", "start=x", "end=0"} {
 			ask := fmt.Sprintf("GET %s?%s HTTP/1.1\nHost: a", path, args)
-			got, want := b.Dial(front).Ask(ask), n.Dial(front).Ask(ask)
-			if got.Line != want.Line || got.Field("ETag") != want.Field("ETag") || !strings.HasPrefix(got.Body, "<html>") && got.Body != want.Body {
-				t.Errorf("%s?%s: %s, %d bytes, nginx %s, %d bytes; they differ from byte %d on", path, args, got.Line, len(got.Body), want.Line, len(want.Body), differ(got.Body, want.Body))
+			got, want := b.Dial(frontAddr).Do(ask), n.Dial(frontAddr).Do(ask)
+			if got.Line != want.Line || got.Header("ETag") != want.Header("ETag") || !strings.HasPrefix(got.Body, "<html>") && got.Body != want.Body {
+				t.Errorf("%s?%s: %s, %d bytes, nginx %s, %d bytes; they differ from byte %d on", path, args, got.Line, len(got.Body), want.Line, len(want.Body), firstDifference(got.Body, want.Body))
 			}
 		}
 	}
 }
 
-// How much of a film is read, and how fast it leaves, is for each block to say.
-func TestFilmSettings(t *testing.T) {
+// Each block can set its own MP4 buffer sizes and rate limits.
+func TestMP4Settings(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
-	film := lbtest.Film(false)
+	film := lbtest.SampleMP4(false)
 	b.Write("html/a.mp4", film)
 	load(t, b, `events {} http { log_format rate "$uri $limit_rate"; access_log access.log rate; mp4_max_buffer_size 100; mp4_limit_rate 2; mp4_limit_rate_after 11s;
 		server { listen 127.0.0.1:8080; root html; location / { mp4; }
@@ -50,7 +50,7 @@ func TestFilmSettings(t *testing.T) {
 		{"/a.mp4?start=1", "/a.mp4 0", 500}, {"/large/a.mp4?start=1", "/large/a.mp4 0", 200},
 		{"/fast/a.mp4", fmt.Sprint("/fast/a.mp4 ", len(film)*1005/100), 200},
 	} {
-		if r := b.Get(front, tt.path); r.Status != tt.status {
+		if r := b.Get(frontAddr, tt.path); r.Status != tt.status {
 			t.Error(tt.path, r.Line)
 		}
 		if got := b.Access.AwaitLines(t, i+1)[i]; got != tt.log {
@@ -60,8 +60,8 @@ func TestFilmSettings(t *testing.T) {
 	b.Errors.Await(t, "you may want to increase mp4_max_buffer_size")
 }
 
-// differ is where two texts begin to differ.
-func differ(a, b string) int {
+// firstDifference returns the first index at which a and b differ.
+func firstDifference(a, b string) int {
 	for i := range min(len(a), len(b)) {
 		if a[i] != b[i] {
 			return i

@@ -17,53 +17,52 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// generation is one configuration, compiled whole and never changed. Requests
-// see what of it is a site.Generation.
+// generation is one fully compiled, immutable configuration. Requests see only the embedded site.Generation.
 type generation struct {
 	*site.Generation
-	conf         *config.Config
-	loaded       time.Time // when it came into force
-	table        *variable.Table
-	specs        []listen.Spec                         // of Addresses
-	upstreams    map[config.UpstreamKey]*upstreamState // upstreams in use
-	folded       map[string]*upstreamState             // the same, by names in lower case
-	sessions     map[string]*sessionZone               // zones of learned sessions, by name
-	limits       limit.Zones
-	pairs        keyval.Zones
-	streams      *stream.Site // nil: there is no stream block
-	streamLimits limit.Zones
-	keys         *upstream.Keys // of sticky_key files; nil: there are none
+	conf                 *config.Config
+	loaded               time.Time // when it became active
+	table                *variable.Table
+	specs                []listen.Spec                         // one per listen address
+	upstreams            map[config.UpstreamKey]*upstreamState // upstreams in use
+	upstreamsByLowerName map[string]*upstreamState             // for case-insensitive lookup
+	sessions             map[string]*sessionZone               // sticky learn zones by name
+	limits               limit.Zones
+	keyvals              keyval.Zones
+	streams              *stream.Site // nil without a stream block
+	streamLimits         limit.Zones
+	keys                 *upstream.KeyRing // from sticky_key files, or nil
 
-	serverZones   map[string]*statuszone.Zone // of status_zone in servers, by name
-	locationZones map[string]*statuszone.Zone // likewise in locations
-	streamZones   map[string]*statuszone.Zone // and in servers of stream
+	serverZones   map[string]*statuszone.Zone // status_zone in http servers, by name
+	locationZones map[string]*statuszone.Zone // status_zone in locations
+	streamZones   map[string]*statuszone.Zone // status_zone in stream servers
 
-	plans        []health.Plan // what of the upstreams is checked
+	healthPlans  []health.Plan // active health checks by upstream
 	certificates certificates
 	caches       caches
-	logs         []*accesslog.Set   // of http and of stream
-	errors       []*errorlog.Logger // to be given back
+	logs         []*accesslog.Set   // for http and stream
+	errorLogs    []*errorlog.Logger // closed with the generation
 }
 
-// upstream finds an upstream by what a proxy_pass calls it; nil if there is none.
+// upstream returns the http upstream with the name used in proxy_pass, or nil.
 func (g *generation) upstream(name string) *upstreamState {
 	return g.upstreams[config.KeyOf(config.InHTTP, name)]
 }
 
-// writeThrough writes what logs hold back, and lets no further line wait.
+// writeThrough flushes the access logs and disables their buffering.
 func (g *generation) writeThrough() {
 	for _, l := range g.logs {
 		l.WriteThrough()
 	}
 }
 
-// close gives back what the generation has opened.
+// close releases the generation's caches and logs.
 func (g *generation) close() {
 	g.caches.close()
 	for _, l := range g.logs {
-		_ = l.Close() // a log that cannot be written has said so
+		_ = l.Close() // write errors have already been logged
 	}
-	for _, l := range g.errors {
+	for _, l := range g.errorLogs {
 		_ = l.Close() // likewise
 	}
 }

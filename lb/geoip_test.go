@@ -15,7 +15,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// geoDatabase is a small database in which 127.0.0.0/8 lies in a city.
+// geoDatabase returns a small database that maps 127.0.0.0/8 to city.
 func geoDatabase(t *testing.T, city string) string {
 	t.Helper()
 	tree, err := mmdbwriter.New(mmdbwriter.Options{DatabaseType: "Test", BuildEpoch: 1714979289, IncludeReservedNetworks: true})
@@ -74,9 +74,9 @@ func TestGeoIP2(t *testing.T) {
 		{"/?ip=nonsense", "198.51.100.7, 127.0.0.9", "1714979289 FR XX  [] none   "},
 		{"/", "192.0.2.1", "1714979289 XX XX  [] none   "},
 	} {
-		c2 := b.Dial(front)
+		c2 := b.Dial(frontAddr)
 		c2.Send("GET " + c.path + " HTTP/1.1\r\nHost: a\r\nX-Forwarded-For: " + c.forwarded + "\r\n\r\n")
-		if got := c2.Reply().Body; got != c.want+strings.Repeat(" ", max(0, len(got)-len(c.want))) {
+		if got := c2.ReadResponse().Body; got != c.want+strings.Repeat(" ", max(0, len(got)-len(c.want))) {
 			t.Errorf("%s, %q: got %q, want %q", c.path, c.forwarded, got, c.want)
 		}
 	}
@@ -89,12 +89,12 @@ func TestOldGeoIPNames(t *testing.T) {
 	load(t, b, `events {} http { geoip_country geo.mmdb; geoip_city geo.mmdb utf8; geoip_org geo.mmdb; geoip_proxy 127.0.0.1; geoip_proxy_recursive off;
 		server { listen 127.0.0.1:8080; location / { return 200 "$geoip_country_code $geoip_country_code3 $geoip_country_name, $geoip_city_continent_code $geoip_city_country_code $geoip_city_country_code3 $geoip_city_country_name $geoip_region $geoip_region_name $geoip_city $geoip_postal_code $geoip_dma_code[$geoip_area_code] $geoip_latitude $geoip_longitude, $geoip_org"; } } }`)
 	const want = "DE DEU Germany, EU DE DEU Germany BE Land Berlin Berlin 10117 7[] 52.5200 -13.4050, Example AG"
-	if got := b.Get(front, "/").Body; got != want {
+	if got := b.Get(frontAddr, "/").Body; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-// A database that is replaced is read anew, one that is broken is not.
+// A replaced database is reloaded, unless it is corrupt.
 func TestGeoIPReload(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
@@ -110,7 +110,7 @@ func TestGeoIPReload(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ask := func() string { return b.Get(front, "/").Body }
+	ask := func() string { return b.Get(frontAddr, "/").Body }
 	replace(geoDatabase(t, "Bonn"), time.Hour)
 	lbtest.Await(t, func() bool { return ask() == "Bonn" }, b.Errors.String)
 	replace("nonsense", 2*time.Hour)
@@ -120,7 +120,7 @@ func TestGeoIPReload(t *testing.T) {
 	}
 }
 
-func TestGeoIPFaults(t *testing.T) {
+func TestGeoIPErrors(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
 	b.Write("text.mmdb", "no database")

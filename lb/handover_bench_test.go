@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// BenchmarkHandOver hands 100,000 learned sessions and as many limits from one balancer to another.
+// BenchmarkHandOver transfers 100,000 learned sessions and as many rate limit buckets between two balancers.
 func BenchmarkHandOver(b *testing.B) {
 	const many = 100_000
 	conf := `events {} http { limit_req_zone $request_method zone=limit:64m rate=1r/m sync; upstream app { server unix:/nowhere/1; server unix:/nowhere/2;
@@ -26,7 +26,7 @@ func BenchmarkHandOver(b *testing.B) {
 		sessions[i] = upstream.LearnedSession{Key: upstream.SessionKeyOf(id), Server: 1, Seen: time.Now().Add(-time.Duration(i) * time.Microsecond).UnixNano()}
 		counts[i] = zone.Count{Key: zone.KeyOf(id), N: 1}
 	}
-	from.PutSessions("learned", sessions)
+	from.MergeSessions("learned", sessions)
 	from.AddCounts("limit", counts, 0)
 	ln, err := net.Listen("unix", filepath.Join(b.TempDir(), "line"))
 	if err != nil {
@@ -46,12 +46,12 @@ func BenchmarkHandOver(b *testing.B) {
 		}
 		b.StartTimer()
 		done := make(chan error)
-		go func() { done <- from.HandOver(near) }()
-		if err := errors.Join(to.TakeOver(far), <-done); err != nil {
+		go func() { done <- from.SaveState(near) }()
+		if err := errors.Join(to.LoadState(far), <-done); err != nil {
 			b.Fatal(err)
 		}
 		b.StopTimer()
-		if kept := to.Learning().Kept; kept != many {
+		if kept := to.SessionSyncStats().Sessions; kept != many {
 			b.Fatalf("%d sessions", kept)
 		}
 		_, _ = near.Close(), far.Close()

@@ -21,32 +21,32 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// handed is what one balancer writes for its successor.
-func handed(t *testing.T, b *lbtest.Balancer) *bytes.Buffer {
+// savedState returns the output of b.SaveState.
+func savedState(t *testing.T, b *lbtest.Balancer) *bytes.Buffer {
 	t.Helper()
 	var all bytes.Buffer
-	if err := b.HandOver(&all); err != nil {
+	if err := b.SaveState(&all); err != nil {
 		t.Fatal(err)
 	}
 	return &all
 }
 
-// TestTakeOver: what clients notice of a process goes on in the next one.
-func TestTakeOver(t *testing.T) {
+// TestStateSurvivesUpgrade checks that all client-visible state carries over to the new process.
+func TestStateSurvivesUpgrade(t *testing.T) {
 	t.Parallel()
 	checks, hold := atomic.Int64{}, make(chan struct{})
 	defer close(hold)
 	serve := func(name string) *lbtest.Backend {
 		return lbtest.StartBackend(t, func(c *lbtest.Call) {
 			switch {
-			case c.Target == "/check" && checks.Add(1) > 2: // those of the second balancer
+			case c.Target == "/check" && checks.Add(1) > 2: // the second balancer's checks
 				<-hold
 			case c.Target == "/login":
-				c.Answer(200, name, "Set-Cookie: sid=one")
+				c.Respond(200, name, "Set-Cookie: sid=one")
 			case c.Target == "/login/late":
-				c.Answer(200, name, "Set-Cookie: sid=late")
+				c.Respond(200, name, "Set-Cookie: sid=late")
 			default:
-				c.Answer(200, name, "Cache-Control: max-age=60")
+				c.Respond(200, name, "Cache-Control: max-age=60")
 			}
 		})
 	}
@@ -69,59 +69,59 @@ func TestTakeOver(t *testing.T) {
 		server { listen 127.0.0.1:8443 ssl; ssl_certificate a.crt; ssl_certificate_key a.key; location / { return 200 $ssl_server_name; } } }`
 	start := func() *lbtest.Balancer {
 		b := lbtest.New(t)
-		writePair(t, b, "a", ecKey(t))
+		writeKeyPair(t, b, "a", ecKey(t))
 		load(t, b, conf)
 		return b
 	}
 	a := start()
-	lbtest.Await(t, func() bool { return a.Get(front, "/checked").Status == 200 }, func() string { return "the servers are not checked" })
-	home := a.Get(front, "/login").Body
+	lbtest.Await(t, func() bool { return a.Get(frontAddr, "/checked").Status == 200 }, func() string { return "the servers are not checked" })
+	home := a.Get(frontAddr, "/login").Body
 	for range 3 {
-		a.Get(front, "/ill")
+		a.Get(frontAddr, "/ill")
 	}
-	a.Get(front, "/slow")
-	a.Get(front, "/gone")
-	a.Get(front, "/kept")
+	a.Get(frontAddr, "/slow")
+	a.Get(frontAddr, "/gone")
+	a.Get(frontAddr, "/kept")
 	if err := a.Keyvals()["pairs"].Apply(keyval.Change{Pairs: []keyval.Pair{{Key: "/pair", Value: "of hearts"}}}); err != nil {
 		t.Fatal(err)
 	}
 	b := start()
 	lbtest.Await(t, func() bool { return checks.Load() == 4 }, func() string { return "the second balancer does not check" })
-	if r := b.Get(front, "/checked"); r.Status != 502 {
+	if r := b.Get(frontAddr, "/checked"); r.Status != 502 {
 		t.Fatalf("before: %s", r)
 	}
-	if err := b.TakeOver(handed(t, a)); err != nil {
+	if err := b.LoadState(savedState(t, a)); err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
-		if r := b.Dial(front).Ask("GET / HTTP/1.1\nHost: a\nCookie: sid=one"); r.Body != home {
+		if r := b.Dial(frontAddr).Do("GET / HTTP/1.1\nHost: a\nCookie: sid=one"); r.Body != home {
 			t.Errorf("the session is at %s, and was at %s", r.Body, home)
 		}
 	}
 	for path, want := range map[string]string{"/checked": "200", "/slow": "503", "/pair": "200 of hearts"} {
-		if r := b.Get(front, path); !strings.HasPrefix(fmt.Sprint(r.Status, " ", r.Body), want) {
+		if r := b.Get(frontAddr, path); !strings.HasPrefix(fmt.Sprint(r.Status, " ", r.Body), want) {
 			t.Errorf("%s: %s, want %s", path, r, want)
 		}
 	}
-	b.Get(front, "/kept")
-	if r := b.Get(front, "/kept"); r.Field("X-Cache") != "HIT" {
+	b.Get(frontAddr, "/kept")
+	if r := b.Get(frontAddr, "/kept"); r.Header("X-Cache") != "HIT" {
 		t.Errorf("the third use: %s", r)
 	}
 	ill := b.Upstreams("ill")[0].Pool.Peers[0]
-	if ill.State != upstream.StateUnavail || ill.Unavail != 1 || ill.OutFor > time.Minute {
+	if ill.State != upstream.StateUnavail || ill.Unavail != 1 || ill.DisabledFor > time.Minute {
 		t.Errorf("the server that is gone: %+v", ill)
 	}
 	if n := b.Activity().ServerZones["site"].Counts(); n.Statuses[410] != 1 || b.Activity().Requests < a.Activity().Requests {
 		t.Errorf("%d requests; in the zone %v", b.Activity().Requests, n.Statuses)
 	}
-	follow(t, a, b)
-	if !resumes(t, a.Addr(secureFront), b.Addr(secureFront)) {
+	checkSessionForwarding(t, a, b)
+	if !resumes(t, a.Addr(tlsAddr), b.Addr(tlsAddr)) {
 		t.Error("TLS sessions are not resumed")
 	}
 }
 
-// follow checks that what a process learns after the hand-over is known to the next one, too.
-func follow(t *testing.T, from, to *lbtest.Balancer) {
+// checkSessionForwarding checks that sessions learned after the handover also reach the new process.
+func checkSessionForwarding(t *testing.T, from, to *lbtest.Balancer) {
 	t.Helper()
 	near, far := net.Pipe()
 	ctx, end := context.WithCancel(t.Context())
@@ -129,15 +129,15 @@ func follow(t *testing.T, from, to *lbtest.Balancer) {
 	defer all.Wait()
 	defer far.Close()
 	defer end()
-	all.Go(func() { _ = from.FollowUp(ctx, near) })
+	all.Go(func() { _ = from.ForwardSessions(ctx, near) })
 	all.Go(func() {
-		for to.TakeOver(far) == nil {
+		for to.LoadState(far) == nil {
 		}
 	})
 	lbtest.Await(t, func() bool {
-		home := from.Get(front, "/login/late").Body
+		home := from.Get(frontAddr, "/login/late").Body
 		for range 4 {
-			if to.Dial(front).Ask("GET / HTTP/1.1\nHost: a\nCookie: sid=late").Body != home {
+			if to.Dial(frontAddr).Do("GET / HTTP/1.1\nHost: a\nCookie: sid=late").Body != home {
 				return false
 			}
 		}
@@ -145,8 +145,9 @@ func follow(t *testing.T, from, to *lbtest.Balancer) {
 	}, func() string { return "a session that was learned later is not known" })
 }
 
-// TestTakeOverOfOthers: what the first version of the format says is read, and no further; what a newer program adds is passed over.
-func TestTakeOverOfOthers(t *testing.T) {
+// TestLoadStateFromOtherVersions checks that the first format version is read, without reading past its end, and that
+// additions of newer versions are skipped.
+func TestLoadStateFromOtherVersions(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, `events {} http { keyval_zone zone=pairs:32k; upstream app { server unix:/nowhere/1 fail_timeout=1h; server unix:/nowhere/2 max_fails=0;
 		sticky learn create=$upstream_cookie_sid lookup=$cookie_sid zone=learned:64k timeout=100y sync; }
@@ -154,12 +155,12 @@ func TestTakeOverOfOthers(t *testing.T) {
 	session := upstream.LearnedSession{Key: upstream.SessionKeyOf([]byte("one")), Server: upstream.NewServerID("app", "unix:/nowhere/1"), Seen: 1.7e18}
 	file := filepath.Join("testdata", "handover.gob")
 	if flag.Lookup("update").Value.String() == "true" {
-		b.Get(front, "/")
-		b.PutSessions("learned", []upstream.LearnedSession{session})
+		b.Get(frontAddr, "/")
+		b.MergeSessions("learned", []upstream.LearnedSession{session})
 		if err := b.Keyvals()["pairs"].Apply(keyval.Change{Pairs: []keyval.Pair{{Key: "a", Value: "1"}}}); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(file, handed(t, b).Bytes(), 0o644); err != nil {
+		if err := os.WriteFile(file, savedState(t, b).Bytes(), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		return
@@ -170,7 +171,7 @@ func TestTakeOverOfOthers(t *testing.T) {
 	}
 	defer old.Close()
 	line := io.MultiReader(old, strings.NewReader("what comes behind"))
-	if err := b.TakeOver(line); err != nil {
+	if err := b.LoadState(line); err != nil {
 		t.Fatal(err)
 	}
 	if rest, err := io.ReadAll(line); string(rest) != "what comes behind" {
@@ -186,27 +187,27 @@ func TestTakeOverOfOthers(t *testing.T) {
 	if n := b.Activity().ServerZones["site"].Counts(); n.Statuses[502] != 1 || len(b.Keyvals()["pairs"].All()) != 1 {
 		t.Errorf("%+v, %v", n, b.Keyvals()["pairs"].All())
 	}
-	type piece struct{ Kind, Zone, More string }
+	type chunk struct{ Kind, Zone, More string }
 	var newer bytes.Buffer
 	out := gob.NewEncoder(&newer)
 	for _, value := range []any{
-		piece{Kind: "what a newer program knows"}, map[string][]int{"a": {1}},
-		piece{"pairs", "pairs", "x"}, "another form",
-		piece{"pairs", "of another configuration", "x"}, []keyval.Pair{{Key: "a"}},
-		piece{"pairs", "pairs", "x"}, []struct{ Key, Value, More string }{{"b", "2", "x"}},
-		piece{Kind: "end"},
+		chunk{Kind: "what a newer program knows"}, map[string][]int{"a": {1}},
+		chunk{"pairs", "pairs", "x"}, "another form",
+		chunk{"pairs", "of another configuration", "x"}, []keyval.Pair{{Key: "a"}},
+		chunk{"pairs", "pairs", "x"}, []struct{ Key, Value, More string }{{"b", "2", "x"}},
+		chunk{Kind: "end"},
 	} {
 		if err := out.Encode(value); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := b.TakeOver(&newer); err == nil || !strings.Contains(err.Error(), `taking over pairs "pairs"`) {
+	if err := b.LoadState(&newer); err == nil || !strings.Contains(err.Error(), `taking over pairs "pairs"`) {
 		t.Errorf("another form: %v", err)
 	}
 	if got := b.Keyvals()["pairs"].All(); len(got) != 1 || got[0].Value != "2" {
 		t.Errorf("the pairs behind what is not known: %v", got)
 	}
-	if err := b.TakeOver(strings.NewReader("")); err == nil {
+	if err := b.LoadState(strings.NewReader("")); err == nil {
 		t.Error("a line that breaks is no error")
 	}
 }

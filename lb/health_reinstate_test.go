@@ -14,11 +14,11 @@ import (
 func TestHealthCheckReinstatesHTTP(t *testing.T) {
 	t.Parallel()
 	answer := func(c *lbtest.Call) {
-		if strings.HasPrefix(c.Head, "GET /bad") {
+		if strings.HasPrefix(c.RawHeader, "GET /bad") {
 			c.Close()
 			return
 		}
-		c.Answer(200, "ok")
+		c.Respond(200, "ok")
 	}
 	one, two := lbtest.StartBackend(t, answer), lbtest.StartBackend(t, answer)
 	b := lbtest.Start(t, fmt.Sprintf(`events {} http { upstream u { zone u 64k; server %s fail_timeout=1h; server %s fail_timeout=1h; }
@@ -54,17 +54,17 @@ func TestHealthCheckReinstatesStream(t *testing.T) {
 	}
 }
 
-// TestRecoveredServerWithLongResponse checks that the headers of a response that goes on clear a server's failures.
+// TestRecoveredServerWithLongResponse checks that the headers of an unfinished response clear a server's failures.
 func TestRecoveredServerWithLongResponse(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
-	spare := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(203, "") })
+	spare := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(203, "") })
 	reload(t, b, fmt.Sprintf(`events {} http { upstream u { server unix:%s/s fail_timeout=1s; server %s backup; }
 		server { listen 127.0.0.1:8080; keepalive_requests 1000000; location / { proxy_pass http://u; proxy_buffering off; } } }`, b.Dir, spare.Addr()))
 	c := b.Dial("127.0.0.1:8080")
 	fromPrimary := func() bool {
 		c.Send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
-		return c.HeadReply().Status == 200
+		return c.ReadHEADResponse().Status == 200
 	}
 	if fromPrimary() {
 		t.Fatal("a response from a server that is down")

@@ -20,49 +20,48 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// patient is a server that is well or not, and tells its probes from its other
-// requests.
-type patient struct {
+// checkedBackend is a backend with switchable health that counts probes separately from other requests.
+type checkedBackend struct {
 	*lbtest.Backend
-	ill    atomic.Bool
-	probes atomic.Int32
-	others atomic.Int32
+	unhealthy atomic.Bool
+	probes    atomic.Int32
+	others    atomic.Int32
 
 	mu    sync.Mutex
-	probe string // the head of the last one
+	probe string // headers of the last probe
 }
 
-func newPatient(t *testing.T) *patient {
-	p := &patient{}
+func newCheckedBackend(t *testing.T) *checkedBackend {
+	p := &checkedBackend{}
 	p.Backend = lbtest.StartBackend(t, func(c *lbtest.Call) {
-		if !strings.Contains(c.Field("User-Agent"), "(health check)") {
+		if !strings.Contains(c.Header("User-Agent"), "(health check)") {
 			p.others.Add(1)
-			c.Answer(200, "app")
+			c.Respond(200, "app")
 			return
 		}
 		p.mu.Lock()
-		p.probe = c.Head
+		p.probe = c.RawHeader
 		p.mu.Unlock()
 		status := 200
-		if p.ill.Load() {
+		if p.unhealthy.Load() {
 			status = 500
 		}
-		p.probes.Add(1) // before anybody can know of the answer
-		c.Answer(status, "probe", "Content-Type: text/html")
+		p.probes.Add(1) // count before the response is visible
+		c.Respond(status, "probe", "Content-Type: text/html")
 	})
 	return p
 }
 
-// verdicts waits until the servers of an upstream are judged as given.
-func verdicts(t *testing.T, b *lbtest.Balancer, name config.UpstreamKey, want map[*patient]upstream.Verdict) {
+// awaitHealth waits until an upstream's servers have the given health status.
+func awaitHealth(t *testing.T, b *lbtest.Balancer, name config.UpstreamKey, want map[*checkedBackend]upstream.HealthStatus) {
 	t.Helper()
 	var got []health.PeerStatus
 	lbtest.Await(t, func() bool {
-		got = b.Checked(name)
+		got = b.HealthCheckStatus(name)
 		right := 0
 		for _, s := range got {
 			for p, v := range want {
-				if s.Peer.Addr == p.Addr() && s.Verdict == v {
+				if s.Peer.Addr == p.Addr() && s.Health == v {
 					right++
 				}
 			}
@@ -72,45 +71,45 @@ func verdicts(t *testing.T, b *lbtest.Balancer, name config.UpstreamKey, want ma
 }
 
 const (
-	usable    = upstream.VerdictUsable
-	unhealthy = upstream.VerdictUnhealthy
+	usable    = upstream.HealthUsable
+	unhealthy = upstream.HealthUnhealthy
 )
 
-// checkedSite is a site of two servers with checks that come fast.
-func checkedSite(a, b *patient, more, check string) string {
+// checkedSite returns a configuration with two servers and frequent health checks.
+func checkedSite(a, b *checkedBackend, more, check string) string {
 	return `events {} http { access_log off; match good { status 200; header Content-Type ~ text/html; body ~ "^probe$"; } ` + more + `
 		upstream app { zone app 64k; server ` + a.Addr() + `; server ` + b.Addr() + `; }
 		server { listen 127.0.0.1:8080; location / { proxy_pass http://app; proxy_set_header X-Site shop; ` + check + ` } } }`
 }
 
-// TestHealthCheck takes a server out when its check fails, and back in when it
-// passes. After the probe that found it ill a server gets no request.
+// TestHealthCheck checks that a server is removed when its check fails and restored when it passes. It gets no request
+// after the failed probe.
 func TestHealthCheck(t *testing.T) {
 	t.Parallel()
-	well, ill := newPatient(t), newPatient(t)
+	well, ill := newCheckedBackend(t), newCheckedBackend(t)
 	b := lbtest.Start(t, checkedSite(well, ill, "", "health_check match=good interval=50ms uri=/healthz?deep=1;"))
 	ask := func(n int) {
 		t.Helper()
 		for range n {
-			if r := b.Get(front, "/"); r.Status != 200 || r.Body != "app" {
+			if r := b.Get(frontAddr, "/"); r.Status != 200 || r.Body != "app" {
 				t.Fatal(r)
 			}
 		}
 	}
-	verdicts(t, b, "app", map[*patient]upstream.Verdict{well: usable, ill: usable})
+	awaitHealth(t, b, "app", map[*checkedBackend]upstream.HealthStatus{well: usable, ill: usable})
 	ask(10)
 	if ill.others.Load() != 5 {
 		t.Errorf("%d requests of 10", ill.others.Load())
 	}
 	for round := range int32(3) {
-		ill.ill.Store(true)
+		ill.unhealthy.Store(true)
 		b.Errors.AwaitLines(t, int(2*round+1))
 		before := ill.others.Load()
 		ask(20)
 		if n := ill.others.Load() - before; n != 0 {
 			t.Errorf("%d requests after the probe that failed", n)
 		}
-		ill.ill.Store(false)
+		ill.unhealthy.Store(false)
 		b.Errors.AwaitLines(t, int(2*round+2))
 		ask(20)
 		if n := ill.others.Load() - before; n != 10 {
@@ -134,25 +133,25 @@ func TestHealthCheck(t *testing.T) {
 	}
 }
 
-// TestHealthCheckReload keeps what is known of servers over a reload, checks
-// new ones first where that is mandatory, and ends with the last health_check.
+// TestHealthCheckReload checks that health survives a reload, that mandatory checks run before new servers are used,
+// and that checking stops with the last health_check.
 func TestHealthCheckReload(t *testing.T) {
 	t.Parallel()
-	well, ill := newPatient(t), newPatient(t)
-	ill.ill.Store(true)
+	well, ill := newCheckedBackend(t), newCheckedBackend(t)
+	ill.unhealthy.Store(true)
 	site := func(check string) string {
 		return checkedSite(well, ill, "", "proxy_set_header X-Request-ID $request_id; "+check)
 	}
 	b := lbtest.Start(t, site("health_check interval=1h mandatory;"))
-	verdicts(t, b, "app", map[*patient]upstream.Verdict{well: usable, ill: unhealthy})
+	awaitHealth(t, b, "app", map[*checkedBackend]upstream.HealthStatus{well: usable, ill: unhealthy})
 	probes := ill.probes.Load()
 	load(t, b, site("health_check interval=1h mandatory;"))
-	verdicts(t, b, "app", map[*patient]upstream.Verdict{well: usable, ill: unhealthy})
+	awaitHealth(t, b, "app", map[*checkedBackend]upstream.HealthStatus{well: usable, ill: unhealthy})
 	if n := ill.probes.Load(); n != probes {
 		t.Errorf("%d more probes for a reload without changes", n-probes)
 	}
 	for range 6 {
-		if r := b.Get(front, "/"); r.Status != 200 {
+		if r := b.Get(frontAddr, "/"); r.Status != 200 {
 			t.Fatal(r)
 		}
 	}
@@ -160,32 +159,32 @@ func TestHealthCheckReload(t *testing.T) {
 		t.Errorf("%d requests to the server that is ill", n)
 	}
 	load(t, b, site(""))
-	if list := b.Checked("app"); list != nil {
+	if list := b.HealthCheckStatus("app"); list != nil {
 		t.Errorf("still checked: %v", list)
 	}
 	for range 4 {
-		b.Get(front, "/")
+		b.Get(frontAddr, "/")
 	}
 	if n := ill.others.Load(); n != 2 {
 		t.Errorf("%d of 4 requests where nothing is checked", n)
 	}
 }
 
-// TestHealthCheckOutlet tells the cluster what changes, once each.
-func TestHealthCheckOutlet(t *testing.T) {
+// TestHealthCheckReportsToCluster checks that each change is reported exactly once.
+func TestHealthCheckReportsToCluster(t *testing.T) {
 	t.Parallel()
-	well, ill := newPatient(t), newPatient(t)
-	ill.ill.Store(true)
-	told := make(outlet, 100)
-	b := lbtest.New(t, func(o *lb.Options) { o.Outlet = told })
+	well, ill := newCheckedBackend(t), newCheckedBackend(t)
+	ill.unhealthy.Store(true)
+	told := make(reportRecorder, 100)
+	b := lbtest.New(t, func(o *lb.Options) { o.ClusterSync = told })
 	load(t, b, checkedSite(well, ill, "", "health_check interval=20ms fails=2 mandatory;"))
-	verdicts(t, b, "app", map[*patient]upstream.Verdict{well: usable, ill: unhealthy})
+	awaitHealth(t, b, "app", map[*checkedBackend]upstream.HealthStatus{well: usable, ill: unhealthy})
 	got := map[string]health.Report{}
 	for range 2 {
 		r := <-told
 		got[r.Peer.Addr] = r
 	}
-	for p, status := range map[*patient]health.Status{well: health.StatusUp, ill: health.StatusDown} {
+	for p, status := range map[*checkedBackend]health.Status{well: health.StatusUp, ill: health.StatusDown} {
 		if r := got[p.Addr()]; r.Status != status || r.Seq == 0 || r.Latency <= 0 || r.Since.IsZero() {
 			t.Errorf("report %+v", r)
 		}
@@ -195,39 +194,39 @@ func TestHealthCheckOutlet(t *testing.T) {
 	}
 }
 
-type outlet chan health.Report
+type reportRecorder chan health.Report
 
-// Report implements lb.Outlet.
-func (o outlet) Report(r health.Report) { o <- r }
+// Report implements lb.ClusterSync.
+func (o reportRecorder) Report(r health.Report) { o <- r }
 
-// Learned implements lb.Outlet.
-func (outlet) Learned(string, []upstream.LearnedSession) {}
+// PublishSessions implements lb.ClusterSync.
+func (reportRecorder) PublishSessions(string, []upstream.LearnedSession) {}
 
-// Counted implements lb.Outlet.
-func (outlet) Counted(string, []zone.Count) time.Duration { return 0 }
+// PublishCounts implements lb.ClusterSync.
+func (reportRecorder) PublishCounts(string, []zone.Count) time.Duration { return 0 }
 
-// Ask implements lb.Outlet.
-func (outlet) Ask(context.Context, string, upstream.SessionKey) (l upstream.LearnedSession, ok bool) {
+// QuerySession implements lb.ClusterSync.
+func (reportRecorder) QuerySession(context.Context, string, upstream.SessionKey) (l upstream.LearnedSession, ok bool) {
 	return l, false
 }
 
-// AskKey implements lb.Outlet.
-func (outlet) AskKey(context.Context, uint16) bool { return true }
+// QueryKey implements lb.ClusterSync.
+func (reportRecorder) QueryKey(context.Context, uint16) bool { return true }
 
-// ShareStaple implements lb.Outlet.
-func (outlet) ShareStaple(_ context.Context, _ cert.StapleID, fetch func() error, _ func([]byte) error) error {
+// ShareStaple implements lb.ClusterSync.
+func (reportRecorder) ShareStaple(_ context.Context, _ cert.StapleID, fetch func() error, _ func([]byte) error) error {
 	return fetch()
 }
 
-// TestHealthCheckFoundServers checks servers that name servers bring.
-func TestHealthCheckFoundServers(t *testing.T) {
+// TestHealthCheckResolvedServers checks that servers discovered by DNS are probed.
+func TestHealthCheckResolvedServers(t *testing.T) {
 	t.Parallel()
-	app := newPatient(t)
+	app := newCheckedBackend(t)
 	addr := netip.MustParseAddrPort(app.Addr())
 	b := lbtest.Start(t, `events {} http { access_log off; resolver 127.0.0.1:1;
 		upstream app { zone app 64k; server app.example:`+strconv.Itoa(int(addr.Port()))+` resolve; }
 		server { listen 127.0.0.1:8080; location / { proxy_pass http://app; health_check interval=20ms mandatory; } } }`)
-	if r := b.Get(front, "/"); r.Status != 502 {
+	if r := b.Get(frontAddr, "/"); r.Status != 502 {
 		t.Error(r)
 	}
 	set := func(addrs ...netip.Addr) {
@@ -237,30 +236,29 @@ func TestHealthCheckFoundServers(t *testing.T) {
 		}
 	}
 	set(addr.Addr())
-	verdicts(t, b, "app", map[*patient]upstream.Verdict{app: usable})
-	if r := b.Get(front, "/"); r.Status != 200 {
+	awaitHealth(t, b, "app", map[*checkedBackend]upstream.HealthStatus{app: usable})
+	if r := b.Get(frontAddr, "/"); r.Status != 200 {
 		t.Error(r)
 	}
-	app.ill.Store(true)
-	verdicts(t, b, "app", map[*patient]upstream.Verdict{app: unhealthy})
-	if r := b.Get(front, "/"); r.Status != 502 {
+	app.unhealthy.Store(true)
+	awaitHealth(t, b, "app", map[*checkedBackend]upstream.HealthStatus{app: unhealthy})
+	if r := b.Get(frontAddr, "/"); r.Status != 502 {
 		t.Error(r)
 	}
 	set()
-	lbtest.Await(t, func() bool { return len(b.Checked("app")) == 0 }, func() string { return "a server that is gone is checked" })
+	lbtest.Await(t, func() bool { return len(b.HealthCheckStatus("app")) == 0 }, func() string { return "a server that is gone is checked" })
 }
 
-// TestHealthCheckSettings makes probes with all that a location may say about
-// its requests, though there is no client.
+// TestHealthCheckSettings checks that probes use all of a location's request settings, although there is no client.
 func TestHealthCheckSettings(t *testing.T) {
 	t.Parallel()
-	app, other := newPatient(t), newPatient(t)
+	app, other := newCheckedBackend(t), newCheckedBackend(t)
 	b := lbtest.Start(t, checkedSite(app, other, "map $http_upgrade $connection_upgrade { default upgrade; '' close; }", `
 		proxy_set_header Host www.example.com; proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; proxy_set_header X-Real-IP $remote_addr;
 		proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $connection_upgrade; proxy_set_header User-Agent "ours (health check)";
 		proxy_set_header X-All "$arg_a$binary_remote_addr$body_bytes_sent$bytes_sent$connection$connection_requests$content_length$cookie_a$document_root$document_uri$host$hostname$is_args$limit_rate$pipe$proxy_protocol_addr$query_string$realpath_root$remote_user$request$request_body$request_filename$request_id$request_length$request_time$request_uri$scheme$server_addr$server_name$server_port$server_protocol$ssl_protocol$status$uri$upstream_addr$upstream_cache_status";
 		health_check interval=1h keepalive_time=1m;`))
-	verdicts(t, b, "app", map[*patient]upstream.Verdict{app: usable})
+	awaitHealth(t, b, "app", map[*checkedBackend]upstream.HealthStatus{app: usable})
 	lbtest.Await(t, func() bool { return app.probes.Load() > 0 }, func() string { return "no probe" })
 	app.mu.Lock()
 	defer app.mu.Unlock()
@@ -269,8 +267,8 @@ func TestHealthCheckSettings(t *testing.T) {
 	}
 }
 
-// TestHealthCheckHost sends a name with every probe, whatever the location makes
-// of what clients send: without one many servers answer 400.
+// TestHealthCheckHost checks that every probe has a Host header, however the location derives it from the client's.
+// Many servers return 400 without one.
 func TestHealthCheckHost(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ names, set, want string }{
@@ -290,14 +288,14 @@ func TestHealthCheckHost(t *testing.T) {
 	} {
 		t.Run(strings.ReplaceAll(c.names+" "+c.set, "$", ""), func(t *testing.T) {
 			t.Parallel()
-			app := newPatient(t)
-			app.ill.Store(true)
+			app := newCheckedBackend(t)
+			app.unhealthy.Store(true)
 			b := lbtest.Start(t, `events {} http { access_log off; upstream app { zone app 64k; server `+app.Addr()+`; }
 				server { listen 127.0.0.1:8080; server_name `+c.names+`; location / { location /in { proxy_pass http://app; proxy_set_header `+c.set+`; health_check uri=/a?b=c; } } } }`)
-			verdicts(t, b, "app", map[*patient]upstream.Verdict{app: unhealthy})
+			awaitHealth(t, b, "app", map[*checkedBackend]upstream.HealthStatus{app: unhealthy})
 			app.mu.Lock()
 			defer app.mu.Unlock()
-			want := strings.ReplaceAll(c.want, "127.0.0.1:8080", b.Addr(front))
+			want := strings.ReplaceAll(c.want, "127.0.0.1:8080", b.Addr(frontAddr))
 			if !strings.HasPrefix(app.probe, "GET /a?b=c HTTP/1.1\n"+want+"\n") {
 				t.Errorf("probe %q, want %q", app.probe, want)
 			}
@@ -307,13 +305,13 @@ func TestHealthCheckHost(t *testing.T) {
 	}
 }
 
-// TestHealthCheckScheme asks as clients of a site with TLS do: an application may
-// send others there.
+// TestHealthCheckScheme checks that probes for a TLS site look like https requests, since an application may redirect
+// others.
 func TestHealthCheckScheme(t *testing.T) {
 	t.Parallel()
-	app := newPatient(t)
+	app := newCheckedBackend(t)
 	b := lbtest.New(t)
-	writePair(t, b, "a", ecKey(t))
+	writeKeyPair(t, b, "a", ecKey(t))
 	load(t, b, `events {} http { access_log off; upstream app { zone app 64k; server `+app.Addr()+`; }
 		server { listen 127.0.0.1:8080; listen 127.0.0.1:8443 ssl; ssl_certificate a.crt; ssl_certificate_key a.key;
 			location / { proxy_pass http://app; proxy_set_header X-Forwarded-Proto $scheme; health_check; } } }`)

@@ -12,18 +12,17 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// abuses are what one connection sends, piece by piece until it is ended, and
-// what the log says of it.
+// abuses returns the attacks: what a connection sends repeatedly until it is closed, and the expected log message.
 func abuses() map[string]struct {
-	piece func(f *framer, i uint32) string
-	said  string
+	chunk  func(f *framer, i uint32) string
+	logged string
 } {
 	type abuse = struct {
-		piece func(f *framer, i uint32) string
-		said  string
+		chunk  func(f *framer, i uint32) string
+		logged string
 	}
 	raw := func(kind http2.FrameType, flags uint8, stream uint32, payload string) string {
-		return string(http2.AppendFrameHead(nil, http2.FrameHead{Length: len(payload), Type: kind, Flags: flags, Stream: stream})) + payload
+		return string(http2.AppendFrameHeader(nil, http2.FrameHeader{Length: len(payload), Type: kind, Flags: flags, Stream: stream})) + payload
 	}
 	get := func(f *framer, stream uint32, flags uint8) string {
 		block := f.encoder.Begin(nil)
@@ -59,17 +58,16 @@ func abuses() map[string]struct {
 	}
 }
 
-// While others abuse their connections, each of which ends with one line in
-// the log, a client that behaves gets every reply.
-func TestHTTP2AbuseBesideOthers(t *testing.T) {
+// A normal client gets every response while abusive connections are closed, each with one log line.
+func TestHTTP2AbuseDoesNotAffectOthers(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, "ok") })
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "ok") })
 	b := startH2(t, `location / { return 200 "text"; } location /up { proxy_pass http://`+be.Addr()+`; }`)
 	var attackers sync.WaitGroup
 	for name, a := range abuses() {
 		for range 2 {
-			f := speak(t, b.Dial(front))
-			attackers.Go(func() { attack(t, f, name, a.piece) })
+			f := newFramer(t, b.Dial(frontAddr))
+			attackers.Go(func() { attack(t, f, name, a.chunk) })
 		}
 	}
 	done := make(chan struct{})
@@ -77,15 +75,15 @@ func TestHTTP2AbuseBesideOthers(t *testing.T) {
 		attackers.Wait()
 		close(done)
 	}()
-	client := &pager{t: t, client: browser(t, b, front), origin: "http://a"}
+	client := &h2Requester{t: t, client: newH2Client(t, b, frontAddr), origin: "http://a"}
 	for pending(done) || client.n < 100 {
-		client.ask("GET /", "", "200 text")
-		client.ask("GET /up", "", "200 ok")
-		client.ask("POST /up", "body", "200 ok")
+		client.do("GET /", "", "200 text")
+		client.do("GET /up", "", "200 ok")
+		client.do("POST /up", "body", "200 ok")
 	}
-	for name, a := range abuses() { // a client may see the end before it is logged
-		lbtest.Await(t, func() bool { return strings.Count(b.Errors.String(), a.said) >= 2 },
-			func() string { return name + ": fewer than 2 lines say " + a.said })
+	for name, a := range abuses() { // a client may see the close before it is logged
+		lbtest.Await(t, func() bool { return strings.Count(b.Errors.String(), a.logged) >= 2 },
+			func() string { return name + ": fewer than 2 lines say " + a.logged })
 	}
 	log := b.Errors.String()
 	ended := 0
@@ -99,10 +97,10 @@ func TestHTTP2AbuseBesideOthers(t *testing.T) {
 	}
 }
 
-// attack sends until the connection is ended, which must be soon.
-func attack(t *testing.T, f *framer, name string, piece func(f *framer, i uint32) string) {
+// attack sends frames until the connection is closed, which must happen soon.
+func attack(t *testing.T, f *framer, name string, chunk func(f *framer, i uint32) string) {
 	ended := make(chan struct{})
-	go func() { // answers are read, so that nothing else than the abuse ends it
+	go func() { // read responses, so that only the abuse can close the connection
 		defer close(ended)
 		buf := make([]byte, 4096)
 		for {
@@ -112,10 +110,10 @@ func attack(t *testing.T, f *framer, name string, piece func(f *framer, i uint32
 		}
 	}()
 	for i := uint32(0); i < 200_000 && pending(ended); i++ {
-		if err := f.SetWriteDeadline(time.Now().Add(lbtest.Patience)); err != nil {
+		if err := f.SetWriteDeadline(time.Now().Add(lbtest.Timeout)); err != nil {
 			return
 		}
-		if _, err := f.Write([]byte(piece(f, i))); err != nil {
+		if _, err := f.Write([]byte(chunk(f, i))); err != nil {
 			if e, ok := err.(net.Error); ok && e.Timeout() {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -127,22 +125,21 @@ func attack(t *testing.T, f *framer, name string, piece func(f *framer, i uint32
 	}
 }
 
-// A client that reads nothing of what it asked for holds up nobody else, and
-// is ended by send_timeout.
+// A client that never reads its responses blocks no other client and is closed by send_timeout.
 func TestHTTP2SlowReader(t *testing.T) {
 	t.Parallel()
 	b := startH2(t, `send_timeout 300ms; proxy_buffers 4 8k; root html; location /small { return 200 "small"; }`)
 	b.Write("html/big", strings.Repeat("x", 8<<20))
-	f := speak(t, b.Dial(front), http2.Setting{ID: http2.SettingInitialWindowSize, Value: 1 << 30})
-	f.together(func() {
+	f := newFramer(t, b.Dial(frontAddr), http2.Setting{ID: http2.SettingInitialWindowSize, Value: 1 << 30})
+	f.batch(func() {
 		f.Send(string(http2.AppendWindowUpdate(nil, 0, 1<<30)))
 		for i := range uint32(20) {
-			f.head(2*i+1, true, "GET /big")
+			f.sendHeaders(2*i+1, true, "GET /big")
 		}
 	})
-	client := &pager{t: t, client: browser(t, b, front), origin: "http://a"}
+	client := &h2Requester{t: t, client: newH2Client(t, b, frontAddr), origin: "http://a"}
 	for range 50 {
-		client.ask("GET /small", "", "200 small")
+		client.do("GET /small", "", "200 small")
 	}
 	lines := b.Access.AwaitLines(t, 70)
 	cut := 0

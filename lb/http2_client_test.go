@@ -15,9 +15,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// browser is a client of the standard library that speaks nothing but HTTP/2,
-// over one connection to one address of a balancer.
-func browser(t *testing.T, b *lbtest.Balancer, written string) *http.Client {
+// newH2Client returns an HTTP/2-only net/http client with one connection to a balancer address.
+func newH2Client(t *testing.T, b *lbtest.Balancer, written string) *http.Client {
 	t.Helper()
 	p := &http.Protocols{}
 	p.SetHTTP2(true)
@@ -30,87 +29,86 @@ func browser(t *testing.T, b *lbtest.Balancer, written string) *http.Client {
 		},
 	}
 	t.Cleanup(tr.CloseIdleConnections)
-	return &http.Client{Transport: tr, Timeout: lbtest.Patience}
+	return &http.Client{Transport: tr, Timeout: lbtest.Timeout}
 }
 
-// framer is a client that speaks HTTP/2 frame by frame.
+// framer is a frame-level HTTP/2 client.
 type framer struct {
 	*lbtest.Client
-	t       *testing.T
-	r       http2.FrameReader
-	rest    []byte
-	encoder http2.Encoder
-	decoder *http2.Decoder
-	fields  []string         // of the block being decoded
-	window  bool             // windows are opened as DATA comes
-	to      string           // the authority of requests; empty: a
-	held    *strings.Builder // what is to be sent together; nil: all is sent at once
+	t                *testing.T
+	r                http2.FrameReader
+	rest             []byte
+	encoder          http2.Encoder
+	decoder          *http2.Decoder
+	fields           []string         // of the header block being decoded
+	autoWindowUpdate bool             // send WINDOW_UPDATE for received DATA
+	authority        string           // "a" if empty
+	batched          *strings.Builder // output collected by batch; if nil, writes go out at once
 }
 
-// frame is one frame of the server's.
+// frame is a frame received from the server.
 type frame struct {
-	http2.FrameHead
+	http2.FrameHeader
 	payload string
 	fields  []string
 }
 
-// speak begins HTTP/2 on a connection.
-func speak(t *testing.T, c *lbtest.Client, settings ...http2.Setting) *framer {
+// newFramer starts HTTP/2 on a connection.
+func newFramer(t *testing.T, c *lbtest.Client, settings ...http2.Setting) *framer {
 	t.Helper()
-	f := &framer{Client: c, t: t, window: true}
+	f := &framer{Client: c, t: t, autoWindowUpdate: true}
 	f.decoder = http2.NewDecoder(4096, func(name, value string) { f.fields = append(f.fields, name+": "+value) })
 	f.Send(http2.Preface + string(http2.AppendSettings(nil, settings...)))
 	return f
 }
 
-// Send writes bytes as they are, unless they are held.
+// Send writes raw bytes, or collects them during batch.
 func (f *framer) Send(text string) {
 	f.t.Helper()
-	if f.held != nil {
-		f.held.WriteString(text)
+	if f.batched != nil {
+		f.batched.WriteString(text)
 		return
 	}
 	f.Client.Send(text)
 }
 
-// together sends in one write what act sends, so that no time runs between.
-func (f *framer) together(act func()) {
+// batch sends everything that act sends in a single write.
+func (f *framer) batch(act func()) {
 	f.t.Helper()
-	f.held = &strings.Builder{}
+	f.batched = &strings.Builder{}
 	act()
-	text := f.held.String()
-	f.held = nil
+	text := f.batched.String()
+	f.batched = nil
 	f.Send(text)
 }
 
-// head sends a HEADERS frame with the fields of a GET, or of the method and
-// path given, and others, "name: value" each.
-func (f *framer) head(stream uint32, end bool, line string, fields ...string) {
+// sendHeaders sends a HEADERS frame for the method and path in line, plus fields of the form "name: value".
+func (f *framer) sendHeaders(stream uint32, end bool, line string, fields ...string) {
 	f.t.Helper()
 	method, path, _ := strings.Cut(line, " ")
 	block := f.encoder.Begin(nil)
-	for _, s := range append([]string{":method: " + method, ":scheme: http", ":path: " + path, ":authority: " + cmp.Or(f.to, "a")}, fields...) {
+	for _, s := range append([]string{":method: " + method, ":scheme: http", ":path: " + path, ":authority: " + cmp.Or(f.authority, "a")}, fields...) {
 		at := 1 + strings.Index(s[1:], ": ")
 		block = f.encoder.Append(block, []byte(s[:at]), []byte(s[at+2:]))
 	}
-	h := http2.FrameHead{Length: len(block), Type: http2.FrameHeaders, Flags: http2.FlagEndHeaders, Stream: stream}
+	h := http2.FrameHeader{Length: len(block), Type: http2.FrameHeaders, Flags: http2.FlagEndHeaders, Stream: stream}
 	if end {
 		h.Flags |= http2.FlagEndStream
 	}
-	f.Send(string(append(http2.AppendFrameHead(nil, h), block...)))
+	f.Send(string(append(http2.AppendFrameHeader(nil, h), block...)))
 }
 
-// data sends a DATA frame.
-func (f *framer) data(stream uint32, end bool, text string) {
+// sendData sends a DATA frame.
+func (f *framer) sendData(stream uint32, end bool, text string) {
 	f.t.Helper()
-	h := http2.FrameHead{Length: len(text), Type: http2.FrameData, Stream: stream}
+	h := http2.FrameHeader{Length: len(text), Type: http2.FrameData, Stream: stream}
 	if end {
 		h.Flags |= http2.FlagEndStream
 	}
-	f.Send(string(http2.AppendFrameHead(nil, h)) + text)
+	f.Send(string(http2.AppendFrameHeader(nil, h)) + text)
 }
 
-// next returns the server's next frame; ok is false at the connection's end.
+// next returns the server's next frame; ok is false once the connection has closed.
 func (f *framer) next() (got frame, ok bool) {
 	f.t.Helper()
 	for {
@@ -119,10 +117,10 @@ func (f *framer) next() (got frame, ok bool) {
 			f.t.Fatal(err)
 		}
 		if f.rest = rest; whole {
-			return f.opened(h, string(payload)), true
+			return f.decode(h, string(payload)), true
 		}
 		buf := make([]byte, 64<<10)
-		if err := f.SetReadDeadline(time.Now().Add(lbtest.Patience)); err != nil {
+		if err := f.SetReadDeadline(time.Now().Add(lbtest.Timeout)); err != nil {
 			return got, false
 		}
 		n, err := f.Read(buf)
@@ -136,9 +134,9 @@ func (f *framer) next() (got frame, ok bool) {
 	}
 }
 
-// opened takes a frame apart, and answers those that ask for it.
-func (f *framer) opened(h http2.FrameHead, payload string) frame {
-	got := frame{FrameHead: h, payload: payload}
+// decode parses a frame and acknowledges it if required.
+func (f *framer) decode(h http2.FrameHeader, payload string) frame {
+	got := frame{FrameHeader: h, payload: payload}
 	switch h.Type {
 	case http2.FrameHeaders:
 		f.fields = nil
@@ -151,7 +149,7 @@ func (f *framer) opened(h http2.FrameHead, payload string) frame {
 		}
 		got.fields = f.fields
 	case http2.FrameData:
-		if f.window && h.Length > 0 {
+		if f.autoWindowUpdate && h.Length > 0 {
 			more := http2.AppendWindowUpdate(nil, 0, int32(h.Length))
 			if !h.Has(http2.FlagEndStream) {
 				more = http2.AppendWindowUpdate(more, h.Stream, int32(h.Length))
@@ -162,8 +160,8 @@ func (f *framer) opened(h http2.FrameHead, payload string) frame {
 	return got
 }
 
-// until returns the frames up to the first of a type on a stream.
-func (f *framer) until(kind http2.FrameType, stream uint32) []frame {
+// readUntil returns the frames up to the first one of the given type on a stream.
+func (f *framer) readUntil(kind http2.FrameType, stream uint32) []frame {
 	f.t.Helper()
 	var all []frame
 	for {
@@ -177,9 +175,8 @@ func (f *framer) until(kind http2.FrameType, stream uint32) []frame {
 	}
 }
 
-// reply returns status and body of a stream, as in "200 body"; "reset CODE"
-// where it is reset.
-func (f *framer) reply(stream uint32) string {
+// readResponse returns a stream's status and body as "200 body", or "reset CODE" if it was reset.
+func (f *framer) readResponse(stream uint32) string {
 	f.t.Helper()
 	status, body := "", ""
 	for {

@@ -13,13 +13,13 @@ import (
 
 func TestMaxHeadersSkipsPseudoHeaders(t *testing.T) {
 	t.Parallel()
-	f := speak(t, startH2(t, "max_headers 2; return 204;").Dial(front))
-	f.head(1, true, "GET /", "a: 1", "b: 2")
-	if got := f.reply(1); got != "204" {
+	f := newFramer(t, startH2(t, "max_headers 2; return 204;").Dial(frontAddr))
+	f.sendHeaders(1, true, "GET /", "a: 1", "b: 2")
+	if got := f.readResponse(1); got != "204" {
 		t.Errorf("two headers: %.20s", got)
 	}
-	f.head(3, true, "GET /", "a: 1", "b: 2", "c: 3")
-	if got := f.reply(3); !strings.HasPrefix(got, "400") {
+	f.sendHeaders(3, true, "GET /", "a: 1", "b: 2", "c: 3")
+	if got := f.readResponse(3); !strings.HasPrefix(got, "400") {
 		t.Errorf("three headers: %.20s", got)
 	}
 }
@@ -39,7 +39,7 @@ func resettingBackend(t *testing.T, code http2.ErrorCode, resets *atomic.Int64) 
 		defer conn.Close()
 		conn.Write(http2.AppendSettings(nil))
 		io.CopyN(io.Discard, conn, int64(len(http2.Preface)))
-		for h := make([]byte, http2.FrameHeadSize); ; {
+		for h := make([]byte, http2.FrameHeaderSize); ; {
 			if _, err := io.ReadFull(conn, h); err != nil {
 				return
 			}
@@ -71,9 +71,9 @@ func TestChunkSizeAppliesToFiles(t *testing.T) {
 	t.Parallel()
 	b := startH2(t, "root .; http2_chunk_size 16k;")
 	b.Write("file", strings.Repeat("x", 40_000))
-	f := speak(t, b.Dial(front))
-	f.head(1, true, "GET /file")
-	if frames := f.until(http2.FrameData, 1); frames[len(frames)-1].Length != 16<<10 {
+	f := newFramer(t, b.Dial(frontAddr))
+	f.sendHeaders(1, true, "GET /file")
+	if frames := f.readUntil(http2.FrameData, 1); frames[len(frames)-1].Length != 16<<10 {
 		t.Errorf("the first DATA frame has %d bytes", frames[len(frames)-1].Length)
 	}
 }

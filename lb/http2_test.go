@@ -16,8 +16,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// h2Site is a site that speaks HTTP/2, plain on one port and over TLS on
-// another.
+// h2Site returns a configuration with cleartext HTTP/2 on one port and TLS on another.
 func h2Site(server string) string {
 	return `events {} http { log_format f '$request|$status|$http2|$server_protocol|$ssl_alpn_protocol|$request_length';
 		access_log access.log f; http2 on;
@@ -28,29 +27,29 @@ func h2Site(server string) string {
 func startH2(t *testing.T, server string) *lbtest.Balancer {
 	t.Helper()
 	b := lbtest.New(t)
-	writePair(t, b, "open", ecKey(t))
+	writeKeyPair(t, b, "open", ecKey(t))
 	reload(t, b, h2Site(server))
 	return b
 }
 
-// replies is a site with all that the chain can make, and its upstream.
-func replies(t *testing.T) *lbtest.Balancer {
+// startResponseKindsSite starts a site, with its upstream, that produces every kind of response.
+func startResponseKindsSite(t *testing.T) *lbtest.Balancer {
 	t.Helper()
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		switch c.Target {
 		case "/hidden":
-			c.Answer(200, "", "X-Accel-Redirect: /inner/x")
+			c.Respond(200, "", "X-Accel-Redirect: /inner/x")
 		case "/chunks":
 			c.Send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-End\r\n\r\n3\r\nabc\r\n3\r\ndef\r\n0\r\nX-End: yes\r\n\r\n")
 		case "/hints":
 			c.Send("HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n")
-			c.Answer(200, "hinted")
+			c.Respond(200, "hinted")
 		case "/bare":
 			c.Send("HTTP/1.1 204 No Content\r\nContent-Type: text/html\r\n\r\n")
 		case "/hop":
-			c.Answer(200, "hop", "Connection: X-Hop, close", "X-Hop: 1", "Keep-Alive: 1", "X-Stays: a\tb")
+			c.Respond(200, "hop", "Connection: X-Hop, close", "X-Hop: 1", "Keep-Alive: 1", "X-Stays: a\tb")
 		default:
-			lbtest.Mirror(c)
+			lbtest.EchoRequest(c)
 		}
 	})
 	b := startH2(t, `root html;
@@ -70,20 +69,19 @@ func replies(t *testing.T) *lbtest.Balancer {
 	return b
 }
 
-// longText is more than a window of the usual size holds.
+// longText returns a body larger than the default flow control window.
 func longText() string { return strings.Repeat("0123456789abcdef", 40_000) }
 
-// pager asks one server by one client.
-type pager struct {
+// h2Requester sends requests to one server with one client.
+type h2Requester struct {
 	t      *testing.T
 	client *http.Client
 	origin string
 	n      int // requests so far
 }
 
-// ask makes a request and returns its reply, of which status and body must
-// begin as want says.
-func (a *pager) ask(line, body, want string) *http.Response {
+// do sends a request and returns the response, whose status and body must start with want.
+func (a *h2Requester) do(line, body, want string) *http.Response {
 	a.t.Helper()
 	a.n++
 	method, path, _ := strings.Cut(line, " ")
@@ -109,43 +107,42 @@ func (a *pager) ask(line, body, want string) *http.Response {
 	return res
 }
 
-// TestHTTP2Replies asks for what the chain can make over one connection, with
-// a client that is not ours.
-func TestHTTP2Replies(t *testing.T) {
+// TestHTTP2Responses requests every kind of response over one connection, using net/http's client.
+func TestHTTP2Responses(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ front, scheme, h2, alpn string }{{front, "http", "h2c", "-"}, {secureFront, "https", "h2", "h2"}} {
+	for _, c := range []struct{ front, scheme, h2, alpn string }{{frontAddr, "http", "h2c", "-"}, {tlsAddr, "https", "h2", "h2"}} {
 		t.Run(c.scheme, func(t *testing.T) {
 			t.Parallel()
-			b := replies(t)
-			a := &pager{t: t, client: browser(t, b, c.front), origin: c.scheme + "://Site.Example:80"}
-			a.ask("GET /text", "", "200 text")
-			a.ask("GET /vars?q", "", "200 "+c.h2+" "+c.scheme+" HTTP/2.0 GET /vars?q site.example Site.Example:80 b 2")
-			a.ask("HEAD /text", "", "200 ")
-			a.ask("GET /none", "", "204 ")
-			a.ask("GET /missing", "", "404 <html>")
-			a.ask("GET /page", "", "410 text")
-			a.ask("GET /slow", "", "200 slow")
-			a.ask("GET /big", "", "200 "+longText())
-			a.ask("GET /up/a?b=c", "", "200 GET /a?b=c HTTP/1.1\n")
-			a.ask("POST /up/", "body of the post", "200 POST / HTTP/1.1\n")
-			a.ask("PUT /up/", longText(), "200 PUT / HTTP/1.1\n")
-			a.ask("GET /up/hidden", "", "200 inner")
-			if kind := a.ask("GET /up/bare", "", "204 ").Header.Get("Content-Type"); kind != "" {
+			b := startResponseKindsSite(t)
+			a := &h2Requester{t: t, client: newH2Client(t, b, c.front), origin: c.scheme + "://Site.Example:80"}
+			a.do("GET /text", "", "200 text")
+			a.do("GET /vars?q", "", "200 "+c.h2+" "+c.scheme+" HTTP/2.0 GET /vars?q site.example Site.Example:80 b 2")
+			a.do("HEAD /text", "", "200 ")
+			a.do("GET /none", "", "204 ")
+			a.do("GET /missing", "", "404 <html>")
+			a.do("GET /page", "", "410 text")
+			a.do("GET /slow", "", "200 slow")
+			a.do("GET /big", "", "200 "+longText())
+			a.do("GET /up/a?b=c", "", "200 GET /a?b=c HTTP/1.1\n")
+			a.do("POST /up/", "body of the post", "200 POST / HTTP/1.1\n")
+			a.do("PUT /up/", longText(), "200 PUT / HTTP/1.1\n")
+			a.do("GET /up/hidden", "", "200 inner")
+			if kind := a.do("GET /up/bare", "", "204 ").Header.Get("Content-Type"); kind != "" {
 				t.Errorf("a reply without content has the type %s", kind)
 			}
-			a.ask("GET /up/hints", "", "200 hinted")
-			a.ask("POST /small", "four", "413 <html>")
-			a.ask("TRACE /text", "", "405 <html>")
-			if to := a.ask("GET /to", "", "302 <html>").Header.Get("Location"); !strings.HasPrefix(to, c.scheme+"://site.example") || !strings.HasSuffix(to, "/there") {
+			a.do("GET /up/hints", "", "200 hinted")
+			a.do("POST /small", "four", "413 <html>")
+			a.do("TRACE /text", "", "405 <html>")
+			if to := a.do("GET /to", "", "302 <html>").Header.Get("Location"); !strings.HasPrefix(to, c.scheme+"://site.example") || !strings.HasSuffix(to, "/there") {
 				t.Error(to)
 			}
-			if h := a.ask("GET /up/hop", "", "200 hop").Header; h.Get("X-Hop") != "" || h.Get("Keep-Alive") != "" || h.Get("X-Stays") != "a\tb" {
+			if h := a.do("GET /up/hop", "", "200 hop").Header; h.Get("X-Hop") != "" || h.Get("Keep-Alive") != "" || h.Get("X-Stays") != "a\tb" {
 				t.Error(h)
 			}
-			if trailer := a.ask("GET /up/chunks", "", "200 abcdef").Trailer.Get("X-End"); trailer != "yes" {
+			if trailer := a.do("GET /up/chunks", "", "200 abcdef").Trailer.Get("X-End"); trailer != "yes" {
 				t.Error(trailer)
 			}
-			if trailer := a.ask("GET /end", "", "200 trailed").Trailer.Get("X-Sum"); trailer != "7" {
+			if trailer := a.do("GET /end", "", "200 trailed").Trailer.Get("X-Sum"); trailer != "7" {
 				t.Error(trailer)
 			}
 			lines := b.Access.AwaitLines(t, a.n)
@@ -156,7 +153,7 @@ func TestHTTP2Replies(t *testing.T) {
 	}
 }
 
-// The settings are told to the client, and kept to.
+// The limits are announced in SETTINGS and enforced.
 func TestHTTP2Limits(t *testing.T) {
 	t.Parallel()
 	b := startH2(t, `http2_max_concurrent_streams 2; http2_body_preread_size 70000; root html;
@@ -164,36 +161,35 @@ func TestHTTP2Limits(t *testing.T) {
 		location / { http2_chunk_size 1000; }
 		location /wait { client_body_timeout 1h; proxy_pass http://127.0.0.1:1; }`)
 	b.Write("html/big", longText())
-	f := speak(t, b.Dial(front))
-	f.window = true
-	settings := f.until(http2.FrameSettings, 0)[0].payload
+	f := newFramer(t, b.Dial(frontAddr))
+	f.autoWindowUpdate = true
+	settings := f.readUntil(http2.FrameSettings, 0)[0].payload
 	s := http2.DefaultSettings()
 	if err := s.Apply([]byte(settings)); err != nil || s.MaxStreams != 2 || s.InitialWindow != 70000 || !s.ConnectProtocol {
 		t.Errorf("%+v %v", s, err)
 	}
-	f.head(1, true, "GET /big")
-	for _, got := range f.until(http2.FrameData, 1)[1:] {
+	f.sendHeaders(1, true, "GET /big")
+	for _, got := range f.readUntil(http2.FrameData, 1)[1:] {
 		if got.Type == http2.FrameData && got.Length > 1000 {
 			t.Errorf("a frame of %d bytes", got.Length)
 		}
 	}
-	f = speak(t, b.Dial(front))
-	f.head(1, false, "POST /wait")
-	f.head(3, false, "POST /wait")
-	f.head(5, true, "GET /")
-	if got := f.reply(5); got != "reset REFUSED_STREAM" {
+	f = newFramer(t, b.Dial(frontAddr))
+	f.sendHeaders(1, false, "POST /wait")
+	f.sendHeaders(3, false, "POST /wait")
+	f.sendHeaders(5, true, "GET /")
+	if got := f.readResponse(5); got != "reset REFUSED_STREAM" {
 		t.Errorf("one stream too many: %s", got)
 	}
-	f = speak(t, b.Dial(front))
-	f.head(1, true, "GET /", "x: "+strings.Repeat("y", 1100))
-	if got := f.reply(1); !strings.Contains(got, "400 <html>") || !strings.Contains(got, "Request Header Or Cookie Too Large") {
+	f = newFramer(t, b.Dial(frontAddr))
+	f.sendHeaders(1, true, "GET /", "x: "+strings.Repeat("y", 1100))
+	if got := f.readResponse(1); !strings.Contains(got, "400 <html>") || !strings.Contains(got, "Request Header Or Cookie Too Large") {
 		t.Errorf("one large field: %s", got)
 	}
 }
 
-// A connection gives way in two steps when it has served enough, when the
-// balancer drains, and when its listener goes: then there is no place for more,
-// and the client may ask elsewhere.
+// A connection shuts down with two GOAWAY frames when it reaches its request limit, on drain, and when its listener is
+// removed. In the last case it takes no more requests, and the client may retry elsewhere.
 func TestHTTP2GoAway(t *testing.T) {
 	t.Parallel()
 	const plain = `keepalive_requests 2; location / { return 200 "ok"; }`
@@ -202,8 +198,8 @@ func TestHTTP2GoAway(t *testing.T) {
 		act  func(b *lbtest.Balancer, f *framer)
 		want string
 	}{
-		{"requests", func(b *lbtest.Balancer, f *framer) { f.head(3, true, "GET /") }, "goaway 2147483647, ping, headers 3, data 3, headers 5, data 5, goaway 5"},
-		{"drain", func(b *lbtest.Balancer, f *framer) { go b.Drained() }, "goaway 2147483647, ping, headers 5, data 5, goaway 5"},
+		{"requests", func(b *lbtest.Balancer, f *framer) { f.sendHeaders(3, true, "GET /") }, "goaway 2147483647, ping, headers 3, data 3, headers 5, data 5, goaway 5"},
+		{"drain", func(b *lbtest.Balancer, f *framer) { go b.MustDrain() }, "goaway 2147483647, ping, headers 5, data 5, goaway 5"},
 		{"reload", func(b *lbtest.Balancer, f *framer) {
 			reload(t, b, strings.Replace(h2Site(plain), "listen 127.0.0.1:8080", "listen 127.0.0.1:8081", 1))
 		}, "goaway 2147483647, ping, reset 5, goaway 5"},
@@ -211,9 +207,9 @@ func TestHTTP2GoAway(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			b := startH2(t, plain)
-			f := speak(t, b.Dial(front))
-			f.head(1, true, "GET /")
-			if got := f.reply(1); got != "200 ok" {
+			f := newFramer(t, b.Dial(frontAddr))
+			f.sendHeaders(1, true, "GET /")
+			if got := f.readResponse(1); got != "200 ok" {
 				t.Fatal(got)
 			}
 			c.act(b, f)
@@ -224,7 +220,7 @@ func TestHTTP2GoAway(t *testing.T) {
 					list = append(list, fmt.Sprint("goaway ", binary.BigEndian.Uint32([]byte(got.payload))))
 				case http2.FramePing:
 					list = append(list, "ping")
-					f.head(5, true, "GET /") // underway when the client hears of it
+					f.sendHeaders(5, true, "GET /") // in flight when the client receives GOAWAY
 					f.Send(string(http2.AppendPing(nil, [8]byte([]byte(got.payload)), true)))
 				case http2.FrameHeaders:
 					list = append(list, fmt.Sprint("headers ", got.Stream))
@@ -234,7 +230,7 @@ func TestHTTP2GoAway(t *testing.T) {
 					list = append(list, fmt.Sprint("reset ", got.Stream))
 				}
 			}
-			if c.name == "requests" || c.name == "drain" { // the second step need not wait for replies
+			if c.name == "requests" || c.name == "drain" { // the second GOAWAY need not wait for responses
 				slices.Sort(list)
 				want := strings.Split(c.want, ", ")
 				slices.Sort(want)
@@ -247,13 +243,13 @@ func TestHTTP2GoAway(t *testing.T) {
 	}
 }
 
-// TestHTTP2WebSocket: an extended CONNECT becomes an Upgrade for an upstream
-// of HTTP/1, and its bytes pass both ways.
+// TestHTTP2WebSocket checks that an extended CONNECT becomes an Upgrade for an HTTP/1 upstream, and that data flows
+// both ways.
 func TestHTTP2WebSocket(t *testing.T) {
 	t.Parallel()
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
-		if c.Field("Upgrade") != "websocket" || !strings.EqualFold(c.Field("Connection"), "upgrade") || c.Method != "GET" || len(c.Field("Sec-WebSocket-Key")) != 24 {
-			c.Answer(200, "no upgrade: "+c.Head)
+		if c.Header("Upgrade") != "websocket" || !strings.EqualFold(c.Header("Connection"), "upgrade") || c.Method != "GET" || len(c.Header("Sec-WebSocket-Key")) != 24 {
+			c.Respond(200, "no upgrade: "+c.RawHeader)
 			return
 		}
 		c.Send("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: x\r\nSec-WebSocket-Protocol: chat\r\n\r\n")
@@ -267,28 +263,28 @@ func TestHTTP2WebSocket(t *testing.T) {
 	})
 	b := startH2(t, `location / { proxy_pass http://`+be.Addr()+`; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $http_connection; }
 		location /plain { proxy_pass http://`+be.Addr()+`; }`)
-	f := speak(t, b.Dial(front))
-	f.head(1, false, "CONNECT /chat", ":protocol: websocket", "sec-websocket-version: 13")
-	got := last(f.until(http2.FrameHeaders, 1))
+	f := newFramer(t, b.Dial(frontAddr))
+	f.sendHeaders(1, false, "CONNECT /chat", ":protocol: websocket", "sec-websocket-version: 13")
+	got := last(f.readUntil(http2.FrameHeaders, 1))
 	if all := strings.Join(got.fields, "\n"); got.Has(http2.FlagEndStream) || got.fields[0] != ":status: 200" ||
 		!strings.Contains(all, "sec-websocket-protocol: chat") || strings.Contains(all, "accept") || strings.Contains(all, "upgrade") {
 		t.Fatalf("%+v", got)
 	}
-	f.data(1, false, "hello")
-	if got := last(f.until(http2.FrameData, 1)); got.payload != "HELLO" {
+	f.sendData(1, false, "hello")
+	if got := last(f.readUntil(http2.FrameData, 1)); got.payload != "HELLO" {
 		t.Errorf("%+v", got)
 	}
-	f.data(1, true, "")
-	if got := last(f.until(http2.FrameData, 1)); !got.Has(http2.FlagEndStream) {
+	f.sendData(1, true, "")
+	if got := last(f.readUntil(http2.FrameData, 1)); !got.Has(http2.FlagEndStream) {
 		t.Errorf("%+v", got)
 	}
-	f.head(3, false, "CONNECT /plain", ":protocol: websocket")
-	if got := f.reply(3); !strings.HasPrefix(got, "502 ") {
+	f.sendHeaders(3, false, "CONNECT /plain", ":protocol: websocket")
+	if got := f.readResponse(3); !strings.HasPrefix(got, "502 ") {
 		t.Errorf("an upstream that did not switch: %s", got)
 	}
 }
 
-// A stream that its client resets ends the upstream's work, and no other's.
+// Resetting a stream cancels its upstream request and no other.
 func TestHTTP2Reset(t *testing.T) {
 	t.Parallel()
 	ended := make(chan struct{}, 1)
@@ -298,76 +294,75 @@ func TestHTTP2Reset(t *testing.T) {
 			ended <- struct{}{}
 			return
 		}
-		c.Answer(200, "ok")
+		c.Respond(200, "ok")
 	})
 	b := startH2(t, `location / { proxy_pass http://`+be.Addr()+`; }`)
-	f := speak(t, b.Dial(front))
-	f.head(1, true, "GET /wait")
-	f.head(3, true, "GET /other")
-	if got := f.reply(3); got != "200 ok" {
+	f := newFramer(t, b.Dial(frontAddr))
+	f.sendHeaders(1, true, "GET /wait")
+	f.sendHeaders(3, true, "GET /other")
+	if got := f.readResponse(3); got != "200 ok" {
 		t.Error(got)
 	}
-	be.AwaitCalls(t, 2) // streams begin beside each other: the second may overtake the first
+	be.AwaitCalls(t, 2) // streams start concurrently, so the second may overtake the first
 	f.Send(string(http2.AppendRSTStream(nil, 1, http2.Cancel)))
 	await(t, "the upstream's end", ended)
-	f.head(5, true, "GET /other")
-	if got := f.reply(5); got != "200 ok" {
+	f.sendHeaders(5, true, "GET /other")
+	if got := f.readResponse(5); got != "200 ok" {
 		t.Error(got)
 	}
-	lines := b.Access.AwaitLines(t, 3) // streams end beside each other: that of the second may be logged last
+	lines := b.Access.AwaitLines(t, 3) // streams end concurrently, so the second may be logged last
 	if !slices.ContainsFunc(lines, func(line string) bool { return strings.HasPrefix(line, "GET /wait HTTP/2.0|499|") }) {
 		t.Error(lines)
 	}
 }
 
-// A question about the server as a whole is refused, as over HTTP/1, and harms no other stream.
-func TestHTTP2OptionsOfAll(t *testing.T) {
+// "OPTIONS *" is rejected, as over HTTP/1, without affecting other streams.
+func TestHTTP2OptionsAsterisk(t *testing.T) {
 	t.Parallel()
 	b := startH2(t, `location / { return 200 "ok"; }`)
-	f := speak(t, b.Dial(front))
-	f.head(1, true, "OPTIONS *")
-	if got := f.reply(1); !strings.HasPrefix(got, "400 ") {
+	f := newFramer(t, b.Dial(frontAddr))
+	f.sendHeaders(1, true, "OPTIONS *")
+	if got := f.readResponse(1); !strings.HasPrefix(got, "400 ") {
 		t.Error(got)
 	}
-	f.head(3, true, "OPTIONS /")
-	if got := f.reply(3); got != "200 ok" {
+	f.sendHeaders(3, true, "OPTIONS /")
+	if got := f.readResponse(3); got != "200 ok" {
 		t.Error(got)
 	}
 	b.Errors.Await(t, `client sent invalid :path header: "*"`)
 }
 
-// A client that asks before it sends its body is told to go on, once its body is wanted.
+// A client that sends Expect gets 100 Continue once its body is needed.
 func TestHTTP2Continue(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, lbtest.Mirror)
+	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	b := startH2(t, `location / { return 200 "ok"; } location /up { proxy_pass http://`+be.Addr()+`; }`)
-	f := speak(t, b.Dial(front))
-	f.head(1, false, "POST /up", "expect: 100-continue", "content-length: 4")
-	if got := last(f.until(http2.FrameHeaders, 1)); !slices.Contains(got.fields, ":status: 100") || got.Has(http2.FlagEndStream) {
+	f := newFramer(t, b.Dial(frontAddr))
+	f.sendHeaders(1, false, "POST /up", "expect: 100-continue", "content-length: 4")
+	if got := last(f.readUntil(http2.FrameHeaders, 1)); !slices.Contains(got.fields, ":status: 100") || got.Has(http2.FlagEndStream) {
 		t.Errorf("%+v", got)
 	}
-	f.data(1, true, "body")
-	if got := f.reply(1); !strings.HasPrefix(got, "200 POST /up ") || !strings.HasSuffix(got, "\nbody") || strings.Contains(got, "expect") {
+	f.sendData(1, true, "body")
+	if got := f.readResponse(1); !strings.HasPrefix(got, "200 POST /up ") || !strings.HasSuffix(got, "\nbody") || strings.Contains(got, "expect") {
 		t.Error(got)
 	}
-	f.head(3, false, "POST /", "expect: 100-continue", "content-length: 4")
-	if got := last(f.until(http2.FrameHeaders, 3)); !slices.Contains(got.fields, ":status: 200") { // nobody wants the body
+	f.sendHeaders(3, false, "POST /", "expect: 100-continue", "content-length: 4")
+	if got := last(f.readUntil(http2.FrameHeaders, 3)); !slices.Contains(got.fields, ":status: 200") { // the body is not needed
 		t.Errorf("%+v", got)
 	}
 }
 
-// HTTP/1.1 stays possible on the same ports, and HTTP/2 is not spoken where it
-// is not on.
-func TestHTTP2IsAgreedOn(t *testing.T) {
+// HTTP/1.1 still works on the same ports, and HTTP/2 is not used where it is off.
+func TestHTTP2Negotiation(t *testing.T) {
 	t.Parallel()
 	b := startH2(t, `http2_recv_buffer_size 100; location / { return 200 "$server_protocol"; }`[len("http2_recv_buffer_size 100; "):])
-	if r := b.Get(front, "/"); r.Body != "HTTP/1.1" {
+	if r := b.Get(frontAddr, "/"); r.Body != "HTTP/1.1" {
 		t.Error(r)
 	}
-	c := b.Dial(front)
+	c := b.Dial(frontAddr)
 	c.Send("P")
 	c.Send("OST / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\nUpgrade: h2c\r\nConnection: upgrade, http2-settings\r\nHTTP2-Settings: AAA\r\n\r\n")
-	if r := c.Reply(); r.Body != "HTTP/1.1" {
+	if r := c.ReadResponse(); r.Body != "HTTP/1.1" {
 		t.Error(r)
 	}
 	for conf, want := range map[string]string{
@@ -382,7 +377,7 @@ func TestHTTP2IsAgreedOn(t *testing.T) {
 			text = strings.Replace(strings.Replace(text, "; ;", ";", 1), "8443 ssl", "8443 ssl http2", 1)
 		}
 		reload(t, b, text)
-		c, err := b.Dial(secureFront).TLS(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2", "http/1.1"}})
+		c, err := b.Dial(tlsAddr).TLS(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2", "http/1.1"}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -392,9 +387,9 @@ func TestHTTP2IsAgreedOn(t *testing.T) {
 		if want != "h2" {
 			continue
 		}
-		f := speak(t, c)
-		f.head(1, true, "GET /")
-		if got := f.reply(1); got != "200 HTTP/2.0" {
+		f := newFramer(t, c)
+		f.sendHeaders(1, true, "GET /")
+		if got := f.readResponse(1); got != "200 HTTP/2.0" {
 			t.Errorf("%s: %s", conf, got)
 		}
 	}
@@ -402,23 +397,22 @@ func TestHTTP2IsAgreedOn(t *testing.T) {
 
 func last(list []frame) frame { return list[len(list)-1] }
 
-// A client of HTTP/2, whose replies are read in large pieces otherwise, gets one
-// under proxy_limit_rate in small ones.
+// Under proxy_limit_rate, a response to an HTTP/2 client is read in small chunks instead of the usual large ones.
 func TestHTTP2ProxyLimitRate(t *testing.T) {
 	t.Parallel()
 	const size = 100_000
-	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, strings.Repeat("x", size)) })
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, strings.Repeat("x", size)) })
 	b := startH2(t, `location / { proxy_pass http://`+be.Addr()+`; proxy_limit_rate 200k; }`)
 	begun := time.Now()
-	(&pager{t: t, client: browser(t, b, "127.0.0.1:8080"), origin: "http://a"}).ask("GET /", "", "200 "+strings.Repeat("x", size))
-	// All but the last 16 KB need so long.
+	(&h2Requester{t: t, client: newH2Client(t, b, "127.0.0.1:8080"), origin: "http://a"}).do("GET /", "", "200 "+strings.Repeat("x", size))
+	// This is the time for all but the last 16 KB.
 	if took := time.Since(begun); took < 400*time.Millisecond {
 		t.Errorf("%d bytes in %v", size, took)
 	}
 }
 
-// A reply does not wait for its post_action.
-func TestHTTP2ReplyBeforePostAction(t *testing.T) {
+// A response does not wait for its post_action.
+func TestHTTP2ResponseBeforePostAction(t *testing.T) {
 	t.Parallel()
 	be := lbtest.StartBackend(t, (*lbtest.Call).Hang)
 	b := startH2(t, `location / { return 200 "text"; } location /told { post_action /after; return 200 "text"; }
@@ -435,7 +429,7 @@ func TestHTTP2ReplyBeforePostAction(t *testing.T) {
 		r.Body.Close()
 		return time.Since(began)
 	}
-	for range 10 { // of which one is not held up by other tests; the connection's reader would send it after a second
+	for range 10 { // one of them escapes interference from other tests; the connection's reader would flush after a second
 		if took("/"); took("/told") < 700*time.Millisecond {
 			return
 		}

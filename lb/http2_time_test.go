@@ -10,7 +10,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// frames returns what comes until the connection ends, told in a few words.
+// frames summarizes the frames received until the connection closes.
 func (f *framer) frames() string {
 	f.t.Helper()
 	var list []string
@@ -27,11 +27,10 @@ func (f *framer) frames() string {
 	return strings.Join(list, ", ")
 }
 
-// Connections that are idle, that never ask, or that stop amid a frame end in
-// the time that HTTP/1's would.
+// Connections that are idle, never send a request or stall mid-frame time out like HTTP/1 connections.
 func TestHTTP2Timeouts(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, lbtest.Mirror)
+	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	b := startH2(t, `keepalive_timeout 100ms; client_header_timeout 2s; client_body_timeout 100ms;
 		location / { return 200 "ok"; } location /up { proxy_pass http://`+be.Addr()+`; }`)
 	for _, c := range []struct {
@@ -40,19 +39,19 @@ func TestHTTP2Timeouts(t *testing.T) {
 		want string
 		said string
 	}{
-		{"idle", func(f *framer) { f.head(1, true, "GET /") }, ":status: 200, goaway NO_ERROR", ""},
+		{"idle", func(f *framer) { f.sendHeaders(1, true, "GET /") }, ":status: 200, goaway NO_ERROR", ""},
 		{"never asked", func(*framer) {}, "goaway NO_ERROR", "client timed out (110: Connection timed out) while waiting for request"},
 		{"amid a frame", func(f *framer) { f.Send("\x00\x00\x09\x01\x04\x00\x00") }, "goaway NO_ERROR", "client timed out (110: Connection timed out) while processing HTTP/2 connection"},
 		{"a body that stops", func(f *framer) {
-			f.together(func() {
-				f.head(1, false, "POST /up", "content-length: 10")
-				f.data(1, false, "abc")
+			f.batch(func() {
+				f.sendHeaders(1, false, "POST /up", "content-length: 10")
+				f.sendData(1, false, "abc")
 			})
 		}, "reset INTERNAL_ERROR, goaway NO_ERROR", "client timed out (110: Connection timed out), client"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			f := speak(t, b.Dial(front))
+			f := newFramer(t, b.Dial(frontAddr))
 			c.act(f)
 			if got := f.frames(); got != c.want {
 				t.Errorf("%s, want %s", got, c.want)
@@ -62,19 +61,19 @@ func TestHTTP2Timeouts(t *testing.T) {
 	}
 }
 
-// A body that comes for longer than client_header_timeout, in pieces that are
-// never whole frames, is not taken for a head that does not end.
+// An upload that outlasts client_header_timeout, in chunks that are never whole frames, is not mistaken for incomplete
+// headers.
 func TestHTTP2LongUpload(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, lbtest.Mirror)
+	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	b := startH2(t, `client_header_timeout 2s; location / { proxy_pass http://`+be.Addr()+`; }`)
-	f := speak(t, b.Dial(front))
-	f.head(1, false, "POST /")
+	f := newFramer(t, b.Dial(frontAddr))
+	f.sendHeaders(1, false, "POST /")
 	wire, body := "", ""
 	for i := range 80 {
-		piece := strings.Repeat("x", 50+i%40)
-		body += piece
-		wire += string(http2.AppendFrameHead(nil, http2.FrameHead{Length: len(piece), Stream: 1})) + piece
+		chunk := strings.Repeat("x", 50+i%40)
+		body += chunk
+		wire += string(http2.AppendFrameHeader(nil, http2.FrameHeader{Length: len(chunk), Stream: 1})) + chunk
 	}
 	tick := time.NewTicker(30 * time.Millisecond)
 	defer tick.Stop()
@@ -82,95 +81,94 @@ func TestHTTP2LongUpload(t *testing.T) {
 		<-tick.C
 		f.Send(wire[at:min(len(wire), at+70)])
 	}
-	f.data(1, true, "")
-	if got := f.reply(1); !strings.HasPrefix(got, "200 POST / HTTP/1.1") || !strings.HasSuffix(got, "\n"+body) {
+	f.sendData(1, true, "")
+	if got := f.readResponse(1); !strings.HasPrefix(got, "200 POST / HTTP/1.1") || !strings.HasSuffix(got, "\n"+body) {
 		t.Errorf("%.200s", got)
 	}
 }
 
-// Each stream is served by the configuration that is current at its start.
+// Each stream uses the configuration that is active when it starts.
 func TestHTTP2Reload(t *testing.T) {
 	t.Parallel()
 	arrived, answer := make(chan struct{}), make(chan struct{})
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		close(arrived)
 		<-answer
-		c.Answer(200, "slow")
+		c.Respond(200, "slow")
 	})
 	site := func(word string) string {
 		return `location / { add_header X-Site ` + word + ` always; return 200 "` + word + `"; } location /up { add_header X-Site ` + word + `; proxy_pass http://` + be.Addr() + `; }`
 	}
 	b := startH2(t, site("one"))
-	f := speak(t, b.Dial(front))
-	f.head(1, true, "GET /up")
+	f := newFramer(t, b.Dial(frontAddr))
+	f.sendHeaders(1, true, "GET /up")
 	await(t, "the request at the backend", arrived)
 	retired := reload(t, b, h2Site(site("two")))
-	f.head(3, true, "GET /")
-	if got := f.reply(3); got != "200 two" {
+	f.sendHeaders(3, true, "GET /")
+	if got := f.readResponse(3); got != "200 two" {
 		t.Errorf("a stream after the reload: %s", got)
 	}
 	if !pending(retired) {
 		t.Error("the old configuration ended before its last request")
 	}
 	close(answer)
-	head := last(f.until(http2.FrameHeaders, 1))
+	head := last(f.readUntil(http2.FrameHeaders, 1))
 	if all := strings.Join(head.fields, "\n"); !strings.Contains(all, "x-site: one") {
 		t.Errorf("a stream from before the reload: %s", all)
 	}
 	await(t, "the old configuration's end", retired)
 }
 
-// A client that reads nothing of what it asked for, however far it has opened its
-// windows, is cut off by send_timeout, and holds nobody up who wants to end.
+// A client that never reads is closed by send_timeout, however large its windows, and does not delay shutdown.
 func TestStalledClient(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ front, protocol string }{{front, "http/1.1"}, {front, "h2"}, {secureFront, "http/1.1"}, {secureFront, "h2"}} {
+	for _, c := range []struct{ front, protocol string }{{frontAddr, "http/1.1"}, {frontAddr, "h2"}, {tlsAddr, "http/1.1"}, {tlsAddr, "h2"}} {
 		t.Run(c.front+" "+c.protocol, func(t *testing.T) {
 			t.Parallel()
 			b := startH2(t, "send_timeout 300ms; client_header_timeout 1h; keepalive_timeout 1h; root html;")
 			b.Write("html/big", strings.Repeat("x", 20<<20))
 			client := b.Dial(c.front)
-			if c.front == secureFront {
+			if c.front == tlsAddr {
 				var err error
 				if client, err = client.TLS(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{c.protocol}}); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if c.protocol == "h2" {
-				f := speak(t, client, http2.Setting{ID: http2.SettingInitialWindowSize, Value: 1 << 30})
+				f := newFramer(t, client, http2.Setting{ID: http2.SettingInitialWindowSize, Value: 1 << 30})
 				f.Send(string(http2.AppendWindowUpdate(nil, 0, 1<<30)))
-				f.head(1, true, "GET /big")
+				f.sendHeaders(1, true, "GET /big")
 			} else {
 				client.Send("GET /big HTTP/1.1\r\nHost: a\r\n\r\n")
 			}
 			b.Access.AwaitLines(t, 1)
-			b.Drained()
+			b.MustDrain()
 		})
 	}
 }
 
-// A connection is not idle while a request is in work: it gives no room when descriptors run out, and the log claims none. Behind its
-// last reply it does.
-func TestHTTP2Relieve(t *testing.T) {
+// A connection with a request in flight is not shed when descriptors run out, and nothing is logged. After its last
+// response it is.
+func TestHTTP2ShedsOnlyIdleConns(t *testing.T) {
 	t.Parallel()
 	answer := make(chan struct{})
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		<-answer
-		c.Answer(200, "slow", "Connection: close")
+		c.Respond(200, "slow", "Connection: close")
 	})
 	b := startH2(t, `location / { proxy_pass http://`+be.Addr()+`; }`)
-	f := speak(t, b.Dial(front))
-	f.head(1, true, "GET /")
+	f := newFramer(t, b.Dial(frontAddr))
+	f.sendHeaders(1, true, "GET /")
 	be.AwaitCalls(t, 1)
-	if b.Relieve() || strings.Contains(b.Errors.String(), "reusing connections") {
+	if b.ShedIdleConns() || strings.Contains(b.Errors.String(), "reusing connections") {
 		t.Errorf("it counts as idle:\n%s", b.Errors)
 	}
 	close(answer)
-	if got := f.reply(1); got != "200 slow" {
+	if got := f.readResponse(1); got != "200 slow" {
 		t.Fatal(got)
 	}
-	lbtest.Await(t, b.Relieve, func() string { return "it does not count as idle" })
-	lbtest.Await(t, func() bool { return !b.Relieve() }, func() string { return "it does not end" })
+	lbtest.Await(t, b.ShedIdleConns, func() string { return "it does not count as idle" })
+	lbtest.Await(t, func() bool { return !b.ShedIdleConns() }, func() string { return "it does not end" })
 	if got := f.frames(); got != "goaway NO_ERROR" {
 		t.Error(got)
 	}

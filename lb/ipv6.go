@@ -18,8 +18,8 @@ func (c *compiler) skipsListen(s *config.Server, l *config.Listen) bool {
 		!slices.ContainsFunc(s.Listens, func(other config.Listen) bool { return other.Addr == ipv4 && other.UDP == l.UDP }) || !c.lacksIPv6() {
 		return false
 	}
-	if !c.told[l.Pos] {
-		c.told[l.Pos] = true
+	if !c.warned[l.Pos] {
+		c.warned[l.Pos] = true
 		c.b.options.Log.Logf(errorlog.Warn, 0, `"listen %s" is ignored, since this host has no IPv6 in %s`, l.Text, l.Pos)
 	}
 	return true

@@ -20,7 +20,7 @@ func TestJWTRequireSeesOnlyTheVerifiedToken(t *testing.T) {
 		map $jwt_claim_role $not_banned { banned 0; default 1; }
 		map $jwt_header_kid $staff_key { staff 1; }
 		auth_jwt a; auth_jwt_key_file keys;
-		server { listen ` + front + `;
+		server { listen ` + frontAddr + `;
 			set $early $indirect$not_banned$staff_key; set $copy $admin;
 			location /admin { auth_jwt a token=$cookie_t; auth_jwt_require $indirect; alias html/x; }
 			location /copy { auth_jwt a token=$cookie_t; auth_jwt_require $copy; alias html/x; }
@@ -28,7 +28,7 @@ func TestJWTRequireSeesOnlyTheVerifiedToken(t *testing.T) {
 			location /header { auth_jwt a token=$cookie_t; auth_jwt_require $staff_key; alias html/x; }
 			location /bearer { auth_jwt_require $copy; alias html/x; }
 		}
-		server { listen ` + front + `; server_name redirect;
+		server { listen ` + frontAddr + `; server_name redirect;
 			location / { auth_jwt_key_file others; auth_jwt_require $admin; try_files /none /admin; }
 			location /fallback { auth_jwt_key_file $jwt_header_kid; error_page 401 = /admin; }
 			location /admin { auth_jwt a token=$cookie_t; auth_jwt_require $admin; alias html/x; }
@@ -54,7 +54,7 @@ func TestJWTRequireSeesOnlyTheVerifiedToken(t *testing.T) {
 		{"admin in both locations", "redirect", "/", forged, admin, 200},
 		{"cookie after a refused bearer token", "redirect", "/fallback", role("wrong", "keys", "user"), admin, 200},
 	} {
-		r := b.Dial(front).Ask("GET " + c.path + " HTTP/1.1\nHost: " + c.host + "\nAuthorization: Bearer " + c.bearer + "\nCookie: t=" + c.cookie)
+		r := b.Dial(frontAddr).Do("GET " + c.path + " HTTP/1.1\nHost: " + c.host + "\nAuthorization: Bearer " + c.bearer + "\nCookie: t=" + c.cookie)
 		if r.Status != c.want {
 			t.Errorf("%s: status %d, want %d", c.name, r.Status, c.want)
 		}

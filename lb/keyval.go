@@ -2,13 +2,15 @@ package lb
 
 import "github.com/weir-lb/weir/lb/keyval"
 
-// Keyvals returns the zones of keyval in force.
+// Keyvals returns the active keyval zones.
 func (b *Balancer) Keyvals() keyval.Zones {
 	if g := b.current.Load(); g != nil {
-		return g.pairs
+		return g.keyvals
 	}
 	return nil
 }
 
-// SetPair puts a pair in force that all nodes have agreed on; nil: there is none any more for the key.
-func (b *Balancer) SetPair(zone, key string, p *keyval.Pair) { b.pairs.Adopt(zone, key, p) }
+// SetKeyvalEntry applies an entry that the cluster has committed. A nil p deletes the key.
+func (b *Balancer) SetKeyvalEntry(zone, key string, p *keyval.Pair) {
+	b.keyvals.ApplyCommitted(zone, key, p)
+}

@@ -9,8 +9,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// A server may close or reset a connection without a word, right behind a reply. Requests that it cannot have seen are made over another one,
-// whatever their method.
+// A server may close or reset a connection right after a response. Requests that it cannot have seen are retried on
+// another connection, whatever their method.
 func TestRequestAfterServerClosed(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*lbtest.Call){"closed": (*lbtest.Call).Close, "reset": (*lbtest.Call).Reset} {
@@ -18,15 +18,15 @@ func TestRequestAfterServerClosed(t *testing.T) {
 			t.Parallel()
 			closed := make(chan struct{}, 1)
 			server := lbtest.StartBackend(t, func(c *lbtest.Call) {
-				c.Answer(200, c.Body)
+				c.Respond(200, c.Body)
 				end(c)
 				closed <- struct{}{}
 			})
-			b := lbtest.Start(t, "events {} http { upstream u { server "+server.Addr()+"; keepalive 8; } server { listen "+front+"; location / { proxy_pass http://u; } } }")
-			c := b.Dial(front)
+			b := lbtest.Start(t, "events {} http { upstream u { server "+server.Addr()+"; keepalive 8; } server { listen "+frontAddr+"; location / { proxy_pass http://u; } } }")
+			c := b.Dial(frontAddr)
 			for range 100 {
 				c.Send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nhi")
-				if r := c.Reply(); r.Status != 200 || r.Body != "hi" {
+				if r := c.ReadResponse(); r.Status != 200 || r.Body != "hi" {
 					t.Fatal(r)
 				}
 				<-closed
@@ -35,8 +35,9 @@ func TestRequestAfterServerClosed(t *testing.T) {
 	}
 }
 
-// What a faulty server sends behind a reply is no reply to the next request, though that follows at once.
-func TestBytesBehindReply(t *testing.T) {
+// Extra bytes that a broken server sends after a response are not taken as the response to the next request, even an
+// immediate one.
+func TestExtraBytesAfterResponse(t *testing.T) {
 	t.Parallel()
 	const surplus = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nstray"
 	sized := func(size int) string {
@@ -44,7 +45,7 @@ func TestBytesBehindReply(t *testing.T) {
 		body := size - len(fmt.Sprintf(head, 0))
 		return fmt.Sprintf(head, body) + strings.Repeat("x", body)
 	}
-	for name, reply := range map[string]struct{ first, late string }{
+	for name, response := range map[string]struct{ first, late string }{
 		"with it":            {sized(1000) + surplus, ""},
 		"behind a full read": {sized(16<<10) + surplus, ""},
 		"behind a splice":    {sized(100<<10) + surplus, ""},
@@ -55,22 +56,22 @@ func TestBytesBehindReply(t *testing.T) {
 			t.Parallel()
 			answered, sent := make(chan struct{}, 1), make(chan struct{}, 1)
 			server := lbtest.StartBackend(t, func(c *lbtest.Call) {
-				if c.Field("Faulty") == "" {
-					c.Answer(200, "right")
+				if c.Header("Faulty") == "" {
+					c.Respond(200, "right")
 					return
 				}
-				c.Send(reply.first)
+				c.Send(response.first)
 				<-answered
-				c.Send(reply.late)
+				c.Send(response.late)
 				sent <- struct{}{}
 			})
-			b := lbtest.Start(t, "events {} http { upstream u { server "+server.Addr()+"; keepalive 8; } server { listen "+front+"; location / { proxy_pass http://u; } } }")
-			c := b.Dial(front)
+			b := lbtest.Start(t, "events {} http { upstream u { server "+server.Addr()+"; keepalive 8; } server { listen "+frontAddr+"; location / { proxy_pass http://u; } } }")
+			c := b.Dial(frontAddr)
 			for range 20 {
-				c.Ask("GET / HTTP/1.1\nHost: a\nFaulty: yes")
+				c.Do("GET / HTTP/1.1\nHost: a\nFaulty: yes")
 				answered <- struct{}{}
 				<-sent
-				if r := c.Ask("GET / HTTP/1.1\nHost: a"); r.Body != "right" {
+				if r := c.Do("GET / HTTP/1.1\nHost: a"); r.Body != "right" {
 					t.Fatal(r)
 				}
 			}
@@ -78,18 +79,18 @@ func TestBytesBehindReply(t *testing.T) {
 	}
 }
 
-// The head of a long reply does not wait for a body that is late, as the kernel would let it for 200 ms.
-func TestHeadBeforeLateBody(t *testing.T) {
+// The headers of a long response do not wait for a late body; the kernel would hold them for 200 ms.
+func TestHeadersSentBeforeLateBody(t *testing.T) {
 	t.Parallel()
 	server := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		c.Send("HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\nfirst")
 		c.Hang()
 	})
-	b := lbtest.Start(t, "events {} http { server { listen "+front+"; location / { proxy_pass http://"+server.Addr()+"; } } }")
-	for range 20 { // of which one is not held up by other tests
-		c, began := b.Dial(front), time.Now()
+	b := lbtest.Start(t, "events {} http { server { listen "+frontAddr+"; location / { proxy_pass http://"+server.Addr()+"; } } }")
+	for range 20 { // one of them escapes interference from other tests
+		c, began := b.Dial(frontAddr), time.Now()
 		c.Send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
-		if c.HeadReply(); time.Since(began) < 150*time.Millisecond {
+		if c.ReadHEADResponse(); time.Since(began) < 150*time.Millisecond {
 			return
 		}
 	}

@@ -28,91 +28,90 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Options are what a Balancer needs of its process.
+// Options configures a Balancer.
 type Options struct {
-	Logs     *errorlog.Set    // where logs are opened; nil: none are
-	Log      *errorlog.Logger // the main error log
-	Version  string
-	Hostname string   // $hostname; the system's if empty
-	Resolver Resolver // nil: names that variables give are not looked up
-	Outlet   Outlet   // nil: there is no cluster
-	Admin    Admin    // nil: locations that tell of weir itself are answered 503
+	Logs        *errorlog.Set    // opens log files; if nil, none are opened
+	Log         *errorlog.Logger // the main error log
+	Version     string
+	Hostname    string      // $hostname; defaults to the system's
+	Resolver    Resolver    // if nil, host names from variables are not resolved
+	ClusterSync ClusterSync // nil without a cluster
+	Admin       Admin       // if nil, api, metrics and dashboard locations return 503
 
-	// ReadFile reads the certificates, keys, passwords and lists that a configuration names; os.ReadFile if nil. Files whose names
-	// are known at a handshake only are read without it: clients have a part in those names.
+	// ReadFile reads the certificates, keys, passwords and lists named in a configuration; the default is os.ReadFile.
+	// It is not used for file names computed during a handshake, because clients influence those.
 	ReadFile func(name string) ([]byte, error)
-	// Bind, RemoveSocket and Fence are those of listen.Config.
-	Bind         func(*listen.Spec) (*os.File, error)
-	RemoveSocket func(path string) error
-	Fence        func(socket *os.File, to netip.Addr) error
+	// Bind, RemoveSocket and BlockNewConns are passed to listen.Config.
+	Bind          func(*listen.Spec) (*os.File, error)
+	RemoveSocket  func(path string) error
+	BlockNewConns func(socket *os.File, to netip.Addr) error
 }
 
-// Admin makes what serves the locations that tell of weir itself.
+// Admin creates the handlers for the api, metrics and dashboard locations.
 type Admin interface {
 	// API serves the api directive; paths begin with base.
 	API(base string, write bool) http.Handler
 	// Metrics serves the metrics directive.
 	Metrics() http.Handler
-	// Dashboard serves the dashboard directive; its page asks the API at a path.
+	// Dashboard serves the dashboard directive; api is the API path that the page queries.
 	Dashboard(api string) http.Handler
 }
 
-// Balancer is the data plane: it serves one configuration at a time and
-// changes to another without a gap. All its methods are safe for concurrent
-// use, but for Prepare and Start, of which one pair may run at a time.
+// Balancer is the data plane. It serves one configuration at a time and switches to the next with zero downtime. Its
+// methods are safe for concurrent use, except that only one Prepare and Start sequence may run at a time.
 type Balancer struct {
-	options    Options
-	sockets    *listen.Set
-	front      *front.Front
-	streams    *stream.Streams
-	tickets    *cert.TicketKeys
-	signing    *turns.Turns
-	responders *cert.Responders
-	keys       *stickyKeys
-	learning   *learning
-	table      upstream.Table
-	caches     cache.Set
-	checker    *health.Checker
-	transients transients
-	passwords  *password.Files
-	tokenKeys  *kept.Files[*token.Keys]
-	pairs      keyval.Set
-	replica    replicaState
+	options   Options
+	sockets   *listen.Set
+	front     *front.Front
+	streams   *stream.Streams
+	tickets   *cert.TicketKeys
+	signing   *turns.Slots
+	ocsp      *cert.OCSPClient
+	keys      *stickyKeys
+	publisher *publisher
+	table     upstream.Table
+	caches    cache.Set
+	checker   *health.Checker
+	adHoc     adHocUpstreams
+	passwords *password.Files
+	tokenKeys *kept.Cache[*token.KeySet]
+	keyvals   keyval.Set
+	replica   replicaState
 
-	current   atomic.Pointer[generation]
-	numbers   atomic.Uint64 // of generations
-	readiness atomic.Int32  // see ready.go
-	traces    traces
-	watching  atomic.Int64 // requests about weir itself
+	current        atomic.Pointer[generation]
+	lastGeneration atomic.Uint64 // number of the newest generation
+	readiness      atomic.Int32  // see ready.go
+	traces         traceBuffer
+	adminRequests  atomic.Int64 // requests to api, metrics and dashboard locations
 
-	relieved atomic.Int64 // when the log last told of it; see relieve
+	lastShedLog atomic.Int64 // when shedIdleConns last logged
 
-	passed atomic.Bool // a successor has the clients, see Pause
+	paused atomic.Bool // a new process accepts clients; see Pause
 	closed atomic.Bool
 	stop   chan struct{}
 }
 
-// New returns a balancer that serves nothing yet.
+// New returns a balancer without a configuration.
 func New(o Options) (*Balancer, error) {
 	if o.Hostname == "" {
-		o.Hostname, _ = os.Hostname() // a machine without a name only loses $hostname
+		o.Hostname, _ = os.Hostname() // on error $hostname is empty
 	}
 	warn := func(err error) { o.Log.Logf(errorlog.Warn, 0, "%v", err) }
 	b := &Balancer{
-		options: o, tickets: cert.NewTicketKeys(), keys: newStickyKeys(o.Outlet), learning: newLearning(o.Outlet),
+		options: o, tickets: cert.NewTicketKeys(), keys: newStickyKeys(o.ClusterSync), publisher: newPublisher(o.ClusterSync),
 		passwords: password.NewFiles(warn), tokenKeys: access.NewKeyFiles(warn), stop: make(chan struct{}),
 	}
-	var share cert.Share
-	if o.Outlet != nil {
-		share = o.Outlet.ShareStaple
+	var share cert.ShareFunc
+	if o.ClusterSync != nil {
+		share = o.ClusterSync.ShareStaple
 	}
-	b.responders = cert.NewResponders(func(text string) { o.Log.Logf(errorlog.Error, 0, "%s", text) }, share)
+	b.ocsp = cert.NewOCSPClient(func(text string) { o.Log.Logf(errorlog.Error, 0, "%s", text) }, share)
 	b.sockets = listen.New(listen.Config{
-		Bind: o.Bind, Remove: o.RemoveSocket, Fence: o.Fence,
-		Accept:    func(nc net.Conn, s *listen.Socket) { b.front.Accept(nc, s) },
-		Relieve:   b.relieve,
-		Datagrams: func(f *os.File, s *listen.Socket) (listen.Datagrams, error) { return b.streams.Datagrams(f, s) },
-		Report:    func(err error) { o.Log.Logf(errorlog.Alert, 0, "%v", err) },
+		Bind: o.Bind, Remove: o.RemoveSocket, BlockNewConns: o.BlockNewConns,
+		Accept:   func(nc net.Conn, s *listen.Socket) { b.front.Accept(nc, s) },
+		ShedIdle: b.shedIdleConns,
+		ServeUDP: func(f *os.File, s *listen.Socket) (listen.DatagramServer, error) { return b.streams.ServeUDP(f, s) },
+		Report:   func(err error) { o.Log.Logf(errorlog.Alert, 0, "%v", err) },
 	})
 	var err error
 	if b.signing, err = turns.New(); err != nil {
@@ -120,23 +119,22 @@ func New(o Options) (*Balancer, error) {
 	}
 	if b.front, err = front.New(front.Options{
 		Log: o.Log, Version: o.Version, Deferred: b.sockets.Deferred,
-		Other: func(nc net.Conn, s *listen.Socket) bool { return b.streams.Serve(nc, s) },
+		ServeOther: func(nc net.Conn, s *listen.Socket) bool { return b.streams.Serve(nc, s) },
 	}); err != nil {
 		return nil, err
 	}
-	b.streams = stream.New(stream.Options{Log: o.Log, Clients: b.front.Clients(), TLS: &b.front.TLS, Hand: b.sockets.Hand})
+	b.streams = stream.New(stream.Options{Log: o.Log, Clients: b.front.Clients(), TLS: &b.front.TLS, HandOff: b.sockets.HandOff})
 	b.table.Now = wire.Now
 	b.checker = newChecker(&o)
-	go b.tick()
-	if o.Outlet != nil {
-		go b.tellNews()
-		go b.tellCounts()
+	go b.tickLoop()
+	if o.ClusterSync != nil {
+		go b.publishSessionsLoop()
+		go b.publishCountsLoop()
 	}
 	return b, nil
 }
 
-// Check does all of a configuration that can fail, except binding sockets,
-// and keeps nothing.
+// Check validates a configuration without applying it. It runs every step that can fail but keeps no socket bound.
 func (b *Balancer) Check(conf *config.Config) error {
 	c, err := b.compile(conf)
 	if err != nil {
@@ -146,21 +144,20 @@ func (b *Balancer) Check(conf *config.Config) error {
 	return b.sockets.Test(c.g.specs)
 }
 
-// Prepared is a configuration that is ready to serve.
+// Prepared is a compiled configuration that is ready to start.
 type Prepared struct {
 	b      *Balancer
 	c      *compiler
 	change *listen.Change
 }
 
-// Prepare builds a configuration whole beside what serves, and binds the
-// sockets that are new in it. On an error nothing has changed.
+// Prepare compiles a configuration alongside the active one and binds its new sockets. On error nothing has changed.
 func (b *Balancer) Prepare(conf *config.Config) (*Prepared, error) {
 	c, err := b.compile(conf)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.openEarly(); err != nil {
+	if err := c.markEarlyListeners(); err != nil {
 		c.g.close()
 		return nil, err
 	}
@@ -177,20 +174,20 @@ func (b *Balancer) Prepare(conf *config.Config) (*Prepared, error) {
 	return &Prepared{b: b, c: c, change: change}, nil
 }
 
-// Start makes the configuration the one that serves. The channel is closed
-// when the last request of the one before has ended; nil if there was none.
+// Start activates the configuration. The returned channel is closed when the last request of the previous configuration
+// has finished; it is nil if there was no previous one.
 func (p *Prepared) Start() (retired <-chan struct{}) {
 	b := p.b
-	p.c.takeOver()
+	p.c.commit()
 	p.c.g.loaded = time.Now()
 	p.c.g.caches.start()
 	old := b.current.Swap(p.c.g)
 	b.streams.Use(p.c.g.streams)
-	b.front.Use(p.c.g.Generation)
-	knock(b.learning.some) // of sessions learned before the generation was there
-	b.checker.Apply(p.c.g.plans)
-	p.c.g.closeForeign(old)
-	if err := errors.Join(p.change.Commit(), b.saveStates(p.c.g)); err != nil {
+	b.front.SetGeneration(p.c.g.Generation)
+	trySignal(b.publisher.sessionsPending) // publish sessions learned before the swap
+	b.checker.Apply(p.c.g.healthPlans)
+	p.c.g.closeRemovedUpstreams(old)
+	if err := errors.Join(p.change.Commit(), b.saveStateFiles(p.c.g)); err != nil {
 		b.options.Log.Logf(errorlog.Alert, 0, "%v", err)
 	}
 	if old == nil {
@@ -202,36 +199,35 @@ func (p *Prepared) Start() (retired <-chan struct{}) {
 	return old.Retired
 }
 
-// Serves reports whether a configuration is in force.
-func (b *Balancer) Serves() bool { return b.current.Load() != nil }
+// HasConfig reports whether a configuration is active.
+func (b *Balancer) HasConfig() bool { return b.current.Load() != nil }
 
-// Discard gives back what Prepare took, instead of Start.
+// Discard releases what Prepare acquired. Call it instead of Start.
 func (p *Prepared) Discard() {
 	if err := p.change.Abort(); err != nil {
 		p.b.options.Log.Logf(errorlog.Alert, 0, "%v", err)
 	}
 }
 
-// takeOver puts the pools of the new generation in the place of the old ones.
-func (c *compiler) takeOver() {
+// commit replaces the old generation's pools and zone settings with the new ones.
+func (c *compiler) commit() {
 	var changes []*upstream.Change
 	for _, z := range c.g.upstreams {
 		changes = append(changes, z.change)
 		z.idle.Configure(z.limits)
-		z.change = nil // what it built beside what serves is not needed twice
+		z.change = nil // no longer needed once committed
 	}
-	c.g.takeSessions(c.b.learning)
-	c.g.shareCounts(c.b.learning)
-	c.b.pairs.Use(c.g.pairs)
+	c.g.configureSessions(c.b.publisher)
+	c.g.configureLimitSync(c.b.publisher)
+	c.b.keyvals.Use(c.g.keyvals)
 	c.b.keys.setFiles(c.g.keys)
 	if err := c.b.table.Commit(changes); err != nil {
 		c.b.options.Log.Logf(errorlog.Alert, 0, "%v", err)
 	}
 }
 
-// closeForeign closes the idle connections of upstreams that only the old
-// generation knows.
-func (g *generation) closeForeign(old *generation) {
+// closeRemovedUpstreams closes the idle connections of upstreams that exist only in old.
+func (g *generation) closeRemovedUpstreams(old *generation) {
 	if old == nil {
 		return
 	}
@@ -242,8 +238,8 @@ func (g *generation) closeForeign(old *generation) {
 	}
 }
 
-// Addrs returns the addresses that are listened on, by their names in the
-// configuration: "0.0.0.0:80", "[::1]:80", "unix:/run/weir.sock", "0.0.0.0:53 udp".
+// Addrs returns the bound addresses, keyed by their configured names: "0.0.0.0:80", "[::1]:80", "unix:/run/weir.sock",
+// "0.0.0.0:53 udp".
 func (b *Balancer) Addrs() map[string]net.Addr {
 	addrs := map[string]net.Addr{}
 	for _, s := range b.sockets.Sockets() {
@@ -252,33 +248,33 @@ func (b *Balancer) Addrs() map[string]net.Addr {
 	return addrs
 }
 
-// Drain takes no new connections, and returns when the last request is done or ctx
-// ends. Clients that have connected are served.
+// Drain shuts down gracefully: it stops accepting, serves the clients already connected, and returns when the last
+// request is done or ctx ends.
 func (b *Balancer) Drain(ctx context.Context) error {
-	if b.passed.Load() {
+	if b.paused.Load() {
 		b.stopChecks()
 	}
 	return b.front.Drain(ctx, b.sockets.Drain)
 }
 
-// Depart prepares for addresses to leave this machine: clients who came to them are told to go, new ones are held off for a
-// last moment, and connections that are left end. The rest is served as ever. It takes half a second at most, and no time if the
-// addresses are lost: then all their connections end at once. gone is to be called when the machine has the addresses no more.
-func (b *Balancer) Depart(addrs []netip.Addr, lost bool) (gone func()) {
+// DrainIPs prepares for IP addresses to be removed from this host. It asks their clients to disconnect, briefly blocks
+// new connections, then closes those that remain. Other addresses are unaffected. It takes at most half a second; if
+// the addresses are already lost, it closes their connections at once. The caller must call removed once the addresses
+// are off the host.
+func (b *Balancer) DrainIPs(addrs []netip.Addr, lost bool) (removed func()) {
 	clients := b.front.Clients()
 	if lost {
-		clients.Lose(addrs)
-		return clients.Departed
+		clients.CloseIPs(addrs)
+		return clients.IPsRemoved
 	}
-	clients.Depart(addrs, func() { b.sockets.Shun(addrs) })
+	clients.DrainIPs(addrs, func() { b.sockets.BlockIPs(addrs) })
 	return func() {
-		b.sockets.Unshun()
-		clients.Departed()
+		b.sockets.UnblockIPs()
+		clients.IPsRemoved()
 	}
 }
 
-// Close ends everything at once; what is in work learns that its client has
-// gone.
+// Close shuts down immediately. Requests in flight see their client as disconnected.
 func (b *Balancer) Close() error {
 	if b.closed.Swap(true) {
 		return nil
@@ -286,7 +282,7 @@ func (b *Balancer) Close() error {
 	close(b.stop)
 	err := b.sockets.Close()
 	b.checker.Close()
-	b.responders.Close()
+	b.ocsp.Close()
 	b.front.Close()
 	err = errors.Join(err, b.streams.Close())
 	if g := b.current.Load(); g != nil {
@@ -296,15 +292,15 @@ func (b *Balancer) Close() error {
 		g.caches.close()
 		g.writeThrough()
 	}
-	b.transients.close()
+	b.adHoc.close()
 	return errors.Join(err, b.signing.Close())
 }
 
-// OverwriteUnkept is for tests, see front.Front.
-func (b *Balancer) OverwriteUnkept() { b.front.OverwriteUnkept() }
+// EnableArenaPoisoning is a test hook; see front.Front.
+func (b *Balancer) EnableArenaPoisoning() { b.front.EnableArenaPoisoning() }
 
-// tick does what is due about once a second.
-func (b *Balancer) tick() {
+// tickLoop runs periodic maintenance once a second.
+func (b *Balancer) tickLoop() {
 	t := time.NewTicker(time.Second)
 	defer t.Stop()
 	for {
@@ -320,7 +316,7 @@ func (b *Balancer) tick() {
 				}
 				g.expireSessions(now)
 			}
-			b.transients.sweep()
+			b.adHoc.sweep()
 		}
 	}
 }

@@ -6,20 +6,20 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// site is a configuration of one server on 127.0.0.1:8080.
+// site returns a configuration with one server on 127.0.0.1:8080.
 func site(body string) string {
 	return "events {} http { server { listen 127.0.0.1:8080; " + body + " } }"
 }
 
-const front = "127.0.0.1:8080"
+const frontAddr = "127.0.0.1:8080"
 
 func TestProxyKeepsConnections(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, lbtest.Mirror)
+	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	b := lbtest.Start(t, site("location / { proxy_pass http://"+be.Addr()+"; }"))
-	c := b.Dial(front)
+	c := b.Dial(frontAddr)
 	for range 3 {
-		if r := c.Ask("GET /x?y HTTP/1.1\nHost: a"); r.Status != 200 || r.Body != "GET /x?y HTTP/1.1\nHost: "+be.Addr()+"\n\n" {
+		if r := c.Do("GET /x?y HTTP/1.1\nHost: a"); r.Status != 200 || r.Body != "GET /x?y HTTP/1.1\nHost: "+be.Addr()+"\n\n" {
 			t.Fatal(r)
 		}
 	}

@@ -11,148 +11,144 @@ import (
 )
 
 const (
-	// learnDelay is how long news of learned sessions wait for more, where there
-	// are many. Those that come alone do not wait.
-	learnDelay = 20 * time.Millisecond
+	// sessionBatchDelay is how long session updates are batched under load. An isolated update is sent at once.
+	sessionBatchDelay = 20 * time.Millisecond
 	// sessionQueryTimeout bounds how long a request waits for other nodes to look up its session. Giving up loses a
-	// login, so it allows for a busy node and a TLS handshake. It passes only if a node that counts as alive is silent.
+	// login, so it allows for a busy node and a TLS handshake. It expires only if a node that is considered alive does
+	// not respond.
 	sessionQueryTimeout = 250 * time.Millisecond
-	// maxAsks bounds how many requests wait for what other nodes know of their
-	// sessions; the others are balanced as if nobody knew.
-	maxAsks = 256
+	// maxSessionQueries limits the requests that wait for a session lookup on other nodes. Further requests are
+	// balanced as if they had no session.
+	maxSessionQueries = 256
 )
 
-// learning tells other nodes what this one learns of sessions, and asks them
-// about those that it does not know.
-type learning struct {
-	outlet Outlet
-	some   chan struct{} // there are news
-	many   chan struct{} // and a batch of them
-	room   []upstream.LearnedSession
+// publisher sends this node's learned sessions and rate limit counts to other nodes, and queries them for unknown
+// sessions.
+type publisher struct {
+	cluster         ClusterSync
+	sessionsPending chan struct{} // signals session updates
+	batchFull       chan struct{} // signals a full batch of them
+	sessionBuf      []upstream.LearnedSession
 
-	counted chan struct{} // there are counts of limits
-	counts  []zone.Count
+	countsPending chan struct{} // signals rate limit counts
+	counts        []zone.Count
 
-	followed atomic.Bool // a successor hears the news instead, see FollowUp
+	forwarding atomic.Bool // updates go to a new process instead; see ForwardSessions
 
-	asking              atomic.Int64 // requests that wait
-	asked, found, spare atomic.Uint64
+	activeQueries           atomic.Int64 // requests waiting for a lookup
+	queried, found, skipped atomic.Uint64
 }
 
-// LearningStatus is what this node knows of learned sessions that nodes share,
-// and counts what was asked of others about them.
-type LearningStatus struct {
-	Shared  bool   // there are such
-	Kept    int    // sessions, known now
-	Room    int    // and how many there may be
-	Evicted uint64 // dropped for want of room
-	Untold  uint64 // changes that other nodes did not hear of, for want of room for news
-	Asked   uint64 // sessions asked about
-	Found   uint64 // of these, known elsewhere
-	Unasked uint64 // not asked about, since too many were
+// SessionSyncStats describes this node's synchronized sticky learn zones and its lookups on other nodes.
+type SessionSyncStats struct {
+	Shared         bool   // at least one zone has sync
+	Sessions       int    // sessions currently stored
+	Capacity       int    // maximum number of sessions
+	Evicted        uint64 // sessions evicted from a full zone
+	DroppedUpdates uint64 // updates not sent because the queue was full
+	Queries        uint64 // lookups on other nodes
+	Found          uint64 // lookups that found the session
+	SkippedQueries uint64 // lookups skipped due to maxSessionQueries
 }
 
-func newLearning(o Outlet) *learning {
-	return &learning{outlet: o, some: make(chan struct{}, 1), many: make(chan struct{}, 1), counted: make(chan struct{}, 1)}
+func newPublisher(o ClusterSync) *publisher {
+	return &publisher{cluster: o, sessionsPending: make(chan struct{}, 1), batchFull: make(chan struct{}, 1), countsPending: make(chan struct{}, 1)}
 }
 
-// Learning tells how learned sessions fare.
-func (b *Balancer) Learning() LearningStatus {
-	l := b.learning
-	st := LearningStatus{Asked: l.asked.Load(), Found: l.found.Load(), Unasked: l.spare.Load()}
+// SessionSyncStats returns the statistics of session synchronization.
+func (b *Balancer) SessionSyncStats() SessionSyncStats {
+	l := b.publisher
+	st := SessionSyncStats{Queries: l.queried.Load(), Found: l.found.Load(), SkippedQueries: l.skipped.Load()}
 	if g := b.current.Load(); g != nil {
 		for _, s := range g.sessions {
 			if s.conf.Sync {
 				table := s.table.Status()
 				st.Shared = true
-				st.Kept, st.Room, st.Evicted, st.Untold = st.Kept+table.Used, st.Room+table.Limit, st.Evicted+table.Evicted, st.Untold+table.Untold
+				st.Sessions, st.Capacity, st.Evicted, st.DroppedUpdates = st.Sessions+table.Used, st.Capacity+table.Limit, st.Evicted+table.Evicted, st.DroppedUpdates+table.DroppedUpdates
 			}
 		}
 	}
 	return st
 }
 
-// wake is told of news by a table of sessions.
-func (l *learning) wake(waiting int) {
-	knock(l.some)
-	if waiting >= upstream.NewsBatch {
-		knock(l.many)
+// wake is called by a session table when it has pending updates.
+func (l *publisher) wake(waiting int) {
+	trySignal(l.sessionsPending)
+	if waiting >= upstream.UpdateBatchSize {
+		trySignal(l.batchFull)
 	}
 }
 
-func knock(door chan struct{}) {
+func trySignal(ch chan struct{}) {
 	select {
-	case door <- struct{}{}:
+	case ch <- struct{}{}:
 	default:
 	}
 }
 
-// tellNews passes on what tables of sessions want other nodes to hear, until the
-// balancer is closed.
-func (b *Balancer) tellNews() {
-	l := b.learning
+// publishSessionsLoop sends session updates to the cluster until the balancer is closed.
+func (b *Balancer) publishSessionsLoop() {
+	l := b.publisher
 	delay := time.NewTimer(0)
 	defer delay.Stop()
 	for last := (time.Time{}); ; last = time.Now() {
 		select {
 		case <-b.stop:
 			return
-		case <-l.some:
+		case <-l.sessionsPending:
 		}
-		delay.Reset(learnDelay - time.Since(last))
+		delay.Reset(sessionBatchDelay - time.Since(last))
 		select {
 		case <-b.stop:
 			return
-		case <-l.many:
+		case <-l.batchFull:
 		case <-delay.C:
 		}
 		if g := b.current.Load(); g != nil {
-			l.tell(g)
+			l.publishSessions(g)
 		}
 	}
 }
 
-// tell passes on the news of all tables.
-func (l *learning) tell(g *generation) {
+// publishSessions sends the pending updates of all synchronized zones.
+func (l *publisher) publishSessions(g *generation) {
 	for zone, s := range g.sessions {
-		if !s.conf.Sync || l.followed.Load() {
+		if !s.conf.Sync || l.forwarding.Load() {
 			continue
 		}
-		news := s.table.News(l.room)
-		for rest := news; len(rest) > 0; {
-			n := min(len(rest), upstream.NewsBatch)
-			l.outlet.Learned(zone, rest[:n])
+		updates := s.table.TakeUpdates(l.sessionBuf)
+		for rest := updates; len(rest) > 0; {
+			n := min(len(rest), upstream.UpdateBatchSize)
+			l.cluster.PublishSessions(zone, rest[:n])
 			rest = rest[n:]
 		}
-		l.room = news
+		l.sessionBuf = updates
 	}
 }
 
-// asker returns what asks other nodes about sessions of a zone; nil where there
-// are none to ask.
-func (l *learning) asker(zone string) func(upstream.SessionKey) (upstream.LearnedSession, bool) {
-	if l.outlet == nil {
+// remoteLookup returns a function that looks up a zone's sessions on other nodes, or nil without a cluster.
+func (l *publisher) remoteLookup(zone string) func(upstream.SessionKey) (upstream.LearnedSession, bool) {
+	if l.cluster == nil {
 		return nil
 	}
-	return func(key upstream.SessionKey) (told upstream.LearnedSession, ok bool) {
-		defer l.asking.Add(-1)
-		if l.asking.Add(1) > maxAsks {
-			l.spare.Add(1)
-			return told, false
+	return func(key upstream.SessionKey) (session upstream.LearnedSession, ok bool) {
+		defer l.activeQueries.Add(-1)
+		if l.activeQueries.Add(1) > maxSessionQueries {
+			l.skipped.Add(1)
+			return session, false
 		}
-		ctx, end := context.WithTimeout(context.Background(), sessionQueryTimeout)
-		defer end()
-		l.asked.Add(1)
-		if told, ok = l.outlet.Ask(ctx, zone, key); ok {
+		ctx, cancel := context.WithTimeout(context.Background(), sessionQueryTimeout)
+		defer cancel()
+		l.queried.Add(1)
+		if session, ok = l.cluster.QuerySession(ctx, zone, key); ok {
 			l.found.Add(1)
 		}
-		return told, ok
+		return session, ok
 	}
 }
 
-// shared returns the table of a zone whose sessions the nodes tell each other,
-// nil if there is none.
-func (b *Balancer) shared(zone string) *upstream.Sessions {
+// syncedSessions returns the session table of a zone with sync, or nil.
+func (b *Balancer) syncedSessions(zone string) *upstream.Sessions {
 	if g := b.current.Load(); g != nil {
 		if s := g.sessions[zone]; s != nil && s.conf.Sync {
 			return s.table
@@ -161,53 +157,50 @@ func (b *Balancer) shared(zone string) *upstream.Sessions {
 	return nil
 }
 
-// PutSessions tells the balancer what other nodes have learned. A zone that this
-// node's configuration does not have, or does not share, is no mistake: the
-// other's may be newer.
-func (b *Balancer) PutSessions(zone string, list []upstream.LearnedSession) {
-	if t := b.shared(zone); t != nil {
+// MergeSessions merges sessions learned by other nodes. It ignores a zone that this node lacks or does not synchronize,
+// since the sender's configuration may be newer.
+func (b *Balancer) MergeSessions(zone string, list []upstream.LearnedSession) {
+	if t := b.syncedSessions(zone); t != nil {
 		t.Merge(list, time.Now().UnixNano())
 	}
 }
 
-// FindSession answers what another node asks by Outlet.Ask.
+// FindSession serves another node's Outlet.Ask request.
 func (b *Balancer) FindSession(zone string, key upstream.SessionKey) (upstream.LearnedSession, bool) {
-	if t := b.shared(zone); t != nil {
+	if t := b.syncedSessions(zone); t != nil {
 		return t.Get(key, time.Now().UnixNano())
 	}
 	return upstream.LearnedSession{}, false
 }
 
-// SharedSessions calls f, in pieces that are quick to take over, with all
-// sessions that a node which joins is to know, until f returns false. Some come
-// more than once.
+// SharedSessions calls f with small batches of all the sessions that a joining node needs, until f returns false. A
+// session may be passed more than once.
 func (b *Balancer) SharedSessions(f func(zone string, list []upstream.LearnedSession) bool) {
 	g := b.current.Load()
 	if g == nil {
 		return
 	}
 	for zone, s := range g.sessions {
-		tell := func(list []upstream.LearnedSession) bool { return f(zone, list) }
-		if s.conf.Sync && !readSessions(s.table, tell) {
+		emit := func(list []upstream.LearnedSession) bool { return f(zone, list) }
+		if s.conf.Sync && !scanSessions(s.table, emit) {
 			return
 		}
 	}
 }
 
-// readings bounds how often a table is read again.
-const readings = 5
+// maxScanPasses limits how often scanSessions reads a table.
+const maxScanPasses = 5
 
-// readSessions reads a table in pieces, the newest sessions first, until f returns
-// false. What is used meanwhile comes to the front, past who reads: it is read
-// again from there, until that is a single piece.
-func readSessions(table *upstream.Sessions, f func([]upstream.LearnedSession) bool) (more bool) {
+// scanSessions passes a table to f in batches, newest first, until f returns false. Sessions used during a pass move to
+// the front, which the cursor has already passed, so the front is rescanned until it fits in one batch.
+func scanSessions(table *upstream.Sessions, f func([]upstream.LearnedSession) bool) (more bool) {
 	since := int64(0)
-	for range readings {
-		var at upstream.Page
-		began, pieces, last := time.Now().UnixNano(), 0, false
-		for ; !last; pieces++ {
-			list := table.Next(&at, upstream.NewsBatch)
-			last = len(list) < upstream.NewsBatch
+	for range maxScanPasses {
+		var at upstream.Cursor
+		began, chunks, last := time.Now().UnixNano(), 0, false
+		for ; !last; chunks++ {
+			list := table.Next(&at, upstream.UpdateBatchSize)
+			last = len(list) < upstream.UpdateBatchSize
 			if old := slices.IndexFunc(list, func(l upstream.LearnedSession) bool { return l.Seen < since }); old >= 0 {
 				list, last = list[:old], true
 			}
@@ -215,7 +208,7 @@ func readSessions(table *upstream.Sessions, f func([]upstream.LearnedSession) bo
 				return false
 			}
 		}
-		if pieces == 1 {
+		if chunks == 1 {
 			break
 		}
 		since = began

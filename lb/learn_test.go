@@ -8,22 +8,22 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// TestReadSessions: what is used while a table is read is read all the same.
-func TestReadSessions(t *testing.T) {
+// TestScanSessions checks that sessions used during a scan are not missed.
+func TestScanSessions(t *testing.T) {
 	t.Parallel()
-	const sessions = 5 * upstream.NewsBatch
+	const sessions = 5 * upstream.UpdateBatchSize
 	key := func(n int) upstream.SessionKey {
 		return upstream.SessionKeyOf(binary.BigEndian.AppendUint64(nil, uint64(n)))
 	}
 	table := upstream.NewSessions(16<<20, time.Hour)
 	for n := range sessions {
-		table.Tie(key(n), 1, true, time.Now().UnixNano())
+		table.Bind(key(n), 1, true, time.Now().UnixNano())
 	}
-	told, pieces := map[upstream.SessionKey]bool{}, 0
-	readSessions(table, func(list []upstream.LearnedSession) bool {
-		if pieces++; pieces == 1 { // the oldest, which are read last
-			for n := range 2 * upstream.NewsBatch {
-				table.Tie(key(n), 1, false, time.Now().UnixNano())
+	told, chunks := map[upstream.SessionKey]bool{}, 0
+	scanSessions(table, func(list []upstream.LearnedSession) bool {
+		if chunks++; chunks == 1 { // the oldest, which are scanned last
+			for n := range 2 * upstream.UpdateBatchSize {
+				table.Bind(key(n), 1, false, time.Now().UnixNano())
 			}
 		}
 		for _, l := range list {

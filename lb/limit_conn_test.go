@@ -14,21 +14,21 @@ import (
 func TestLimitConnCountsUnsentHTTP2Response(t *testing.T) {
 	t.Parallel()
 	text := strings.Repeat("x", 30_000)
-	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, text[:len(c.Target)*1000]) })
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, text[:len(c.Target)*1000]) })
 	b := lbtest.Start(t, `events {} http { http2 on; limit_conn_zone $binary_remote_addr zone=z:1m;
 		server { listen 127.0.0.1:8080; limit_conn z 1; root .; location /proxied { proxy_pass http://`+be.Addr()+`; } } }`)
 	b.Write("file", text[:8000])
 	for _, path := range []string{"/file", "/proxied"} {
-		f := speak(t, b.Dial(front), http2.Setting{ID: http2.SettingInitialWindowSize, Value: 100})
-		f.window = false
-		f.head(1, true, "GET "+path)
-		f.until(http2.FrameData, 1)
-		if r := b.Get(front, "/file"); r.Status != 503 {
+		f := newFramer(t, b.Dial(frontAddr), http2.Setting{ID: http2.SettingInitialWindowSize, Value: 100})
+		f.autoWindowUpdate = false
+		f.sendHeaders(1, true, "GET "+path)
+		f.readUntil(http2.FrameData, 1)
+		if r := b.Get(frontAddr, "/file"); r.Status != 503 {
 			t.Errorf("%s is unsent: %s", path, r.Line)
 		}
 		f.Send(string(http2.AppendWindowUpdate(nil, 1, 50_000)))
-		f.reply(1)
-		if r := b.Get(front, "/file"); r.Status != 200 {
+		f.readResponse(1)
+		if r := b.Get(frontAddr, "/file"); r.Status != 200 {
 			t.Errorf("%s is complete: %s", path, r.Line)
 		}
 	}
@@ -36,13 +36,13 @@ func TestLimitConnCountsUnsentHTTP2Response(t *testing.T) {
 
 func TestLimitConnCountsUnsentHTTP1Response(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, strings.Repeat("x", 18_000)) })
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, strings.Repeat("x", 18_000)) })
 	b := lbtest.Start(t, `events {} http { limit_conn_zone $binary_remote_addr zone=z:1m; server { listen 127.0.0.1:8080 sndbuf=4k;
 		limit_conn z 1; location / { empty_gif; } location /proxied { proxy_buffer_size 64k; proxy_buffers 4 64k; proxy_pass http://`+be.Addr()+`; } } }`)
 	dialer := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
 		return c.Control(func(fd uintptr) { syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 2048) })
 	}}
-	conn, err := dialer.Dial("tcp", b.Addr(front))
+	conn, err := dialer.Dial("tcp", b.Addr(frontAddr))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,11 +51,11 @@ func TestLimitConnCountsUnsentHTTP1Response(t *testing.T) {
 	if _, err := conn.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
-	if r := b.Get(front, "/"); r.Status != 503 {
+	if r := b.Get(frontAddr, "/"); r.Status != 503 {
 		t.Error(r.Line)
 	}
 	c.Close()
-	lbtest.Await(t, func() bool { return b.Get(front, "/").Status == 200 }, func() string { return "the slot is not released" })
+	lbtest.Await(t, func() bool { return b.Get(frontAddr, "/").Status == 200 }, func() string { return "the slot is not released" })
 }
 
 func TestLimitConnAdmitsRetryOfCancelledRequest(t *testing.T) {
@@ -66,21 +66,21 @@ func TestLimitConnAdmitsRetryOfCancelledRequest(t *testing.T) {
 		server { listen 127.0.0.1:8080; limit_conn z 1; location / { empty_gif; } location /slow { proxy_pass http://`+be.Addr()+`; } } }`)
 	for proto, retry := range map[string]func(key string) bool{
 		"http1": func(key string) bool {
-			c := b.Dial(front)
+			c := b.Dial(frontAddr)
 			c.Send("GET /slow?" + key + " HTTP/1.1\r\nHost: a\r\n\r\n")
 			<-arrived
 			c.Close()
-			return b.Get(front, "/?"+key).Status == 200
+			return b.Get(frontAddr, "/?"+key).Status == 200
 		},
 		"http2": func(key string) bool {
-			f := speak(t, b.Dial(front))
-			f.head(1, true, "GET /slow?"+key)
+			f := newFramer(t, b.Dial(frontAddr))
+			f.sendHeaders(1, true, "GET /slow?"+key)
 			<-arrived
-			f.together(func() {
+			f.batch(func() {
 				f.Send(string(http2.AppendRSTStream(nil, 1, http2.Cancel)))
-				f.head(3, true, "GET /?"+key)
+				f.sendHeaders(3, true, "GET /?"+key)
 			})
-			return strings.HasPrefix(f.reply(3), "200")
+			return strings.HasPrefix(f.readResponse(3), "200")
 		},
 	} {
 		admitted := 0

@@ -14,9 +14,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// Heads that are too large, in one piece or many, are refused and nothing
-// hangs, whatever the buffers' sizes.
-func TestHeadLimits(t *testing.T) {
+// Oversized headers are rejected without hanging, in one write or many, for any buffer size.
+func TestHeaderLimits(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, site("large_client_header_buffers 2 1k; location / { return 200 ok; }"))
 	line := func(n int) string { return "X: " + strings.Repeat("x", n-5) + "\r\n" }
@@ -33,52 +32,52 @@ func TestHeadLimits(t *testing.T) {
 		{"fields too large together", "GET / HTTP/1.1\r\nHost: a\r\n" + strings.Repeat(line(512), 5) + "\r\n", 400},
 		{"fields that fill the buffers", "GET / HTTP/1.1\r\n" + line(1024-len("GET / HTTP/1.1\r\n")) + line(1024), 400},
 	} {
-		for _, piece := range []int{1 << 20, 100} {
-			c := b.Dial(front)
+		for _, chunk := range []int{1 << 20, 100} {
+			c := b.Dial(frontAddr)
 			for rest := tt.send; rest != ""; {
-				n := min(piece, len(rest))
+				n := min(chunk, len(rest))
 				if _, err := io.WriteString(c, rest[:n]); err != nil {
-					break // refused already
+					break // already rejected
 				}
 				rest = rest[n:]
 			}
-			if tt.name == "fields that fill the buffers" { // the end of the head has no place
-				_, _ = io.WriteString(c, "\r\n\r\n") // it may be refused already
+			if tt.name == "fields that fill the buffers" { // no space is left for the final empty line
+				_, _ = io.WriteString(c, "\r\n\r\n") // it may already be rejected
 			}
-			if r := c.Reply(); r.Status != tt.want {
-				t.Errorf("%s, pieces of %d: %d", tt.name, piece, r.Status)
+			if r := c.ReadResponse(); r.Status != tt.want {
+				t.Errorf("%s, pieces of %d: %d", tt.name, chunk, r.Status)
 			}
 		}
 	}
 }
 
-func TestHeadByteByByte(t *testing.T) {
+func TestHeaderByteByByte(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, lbtest.Mirror)
+	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	b := lbtest.Start(t, site("location / { proxy_pass http://"+be.Addr()+"; }"))
-	c := b.Dial(front)
+	c := b.Dial(frontAddr)
 	request := "POST /x HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n10;x=y\r\n0123456789abcdef\r\n0\r\n\r\nGET /y HTTP/1.1\r\nHost: a\r\n\r\n"
 	for i := range len(request) {
 		c.Send(request[i : i+1])
 	}
-	if r := c.Reply(); !strings.HasSuffix(r.Body, "\n\nabc0123456789abcdef") {
+	if r := c.ReadResponse(); !strings.HasSuffix(r.Body, "\n\nabc0123456789abcdef") {
 		t.Error(r)
 	}
-	if r := c.Reply(); !strings.HasPrefix(r.Body, "GET /y ") {
+	if r := c.ReadResponse(); !strings.HasPrefix(r.Body, "GET /y ") {
 		t.Error(r)
 	}
 }
 
-// What a client is too slow for, what it is told, and what the logs say.
+// TestTimeouts checks the response and log messages for each client timeout.
 func TestTimeouts(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, lbtest.Mirror)
+	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	b := lbtest.Start(t, `events {} http { log_format f '$status "$request"'; access_log access.log f; server { listen 127.0.0.1:8080;
 		client_header_timeout 2s; client_body_timeout 100ms; keepalive_timeout 100ms; lingering_timeout 100ms;
 		location / { return 200 ok; } location /p { proxy_pass http://`+be.Addr()+`; } } }`)
 	for _, tt := range []struct {
 		name, send   string
-		replies      []int
+		responses    []int
 		errors, line string
 	}{
 		{"nothing", "", nil, "client timed out (110: Connection timed out) while waiting for request, client: 127.0.0.1, server: 127.0.0.1:", ""},
@@ -89,14 +88,14 @@ func TestTimeouts(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			c := b.Dial(front)
+			c := b.Dial(frontAddr)
 			c.Send(tt.send)
-			for _, want := range tt.replies {
-				if r := c.Reply(); r.Status != want {
+			for _, want := range tt.responses {
+				if r := c.ReadResponse(); r.Status != want {
 					t.Error(r)
 				}
 			}
-			if !c.Ended() {
+			if !c.AwaitClose() {
 				t.Error("the connection was reset")
 			}
 			if tt.errors != "" {
@@ -107,16 +106,15 @@ func TestTimeouts(t *testing.T) {
 			}
 		})
 	}
-	t.Cleanup(func() { // after all of them
+	t.Cleanup(func() { // after all subtests
 		if calls := be.Calls(); len(calls) > 0 {
 			t.Errorf("an unfinished request reached the upstream: %q", calls)
 		}
 	})
 }
 
-// A reply that comes before the request's body has been sent reaches the
-// client, though the client goes on sending.
-func TestEarlyReplyIsReceived(t *testing.T) {
+// An early response reaches a client that is still sending its request body.
+func TestEarlyResponseIsReceived(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, site("client_max_body_size 1k; location / { return 200 ok; } location /chunked { proxy_pass http://127.0.0.1:1; }"))
 	const size = 8 << 20
@@ -126,13 +124,13 @@ func TestEarlyReplyIsReceived(t *testing.T) {
 		fmt.Sprintf("POST /chunked HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n", size),
 		"GE(T / HTTP/1.1\r\nHost: a\r\n\r\n",
 	} {
-		c := b.Dial(front)
+		c := b.Dial(frontAddr)
 		sent := make(chan error, 1)
 		go func() {
 			_, err := io.WriteString(c, head+body)
 			sent <- err
 		}()
-		if r := c.Reply(); r.Status < 400 || r.Field("Connection") != "close" || r.Broken {
+		if r := c.ReadResponse(); r.Status < 400 || r.Header("Connection") != "close" || r.Truncated {
 			t.Error(r)
 		}
 		if err := <-sent; err != nil {
@@ -141,7 +139,7 @@ func TestEarlyReplyIsReceived(t *testing.T) {
 	}
 }
 
-// A client that is gone before its reply is no fault of anybody.
+// A client that disconnects before its response is not an error.
 func TestClientGone(t *testing.T) {
 	t.Parallel()
 	gone := make(chan struct{})
@@ -151,7 +149,7 @@ func TestClientGone(t *testing.T) {
 	})
 	b := lbtest.Start(t, `events {} http { log_format f '$status'; access_log access.log f; server { listen 127.0.0.1:8080;
 		location / { proxy_pass http://`+be.Addr()+`; } } }`)
-	c := b.Dial(front)
+	c := b.Dial(frontAddr)
 	c.Send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
 	be.AwaitCalls(t, 1)
 	c.Close()
@@ -161,18 +159,18 @@ func TestClientGone(t *testing.T) {
 	}
 }
 
-// A client that leaves while its reply is held to limit_rate is noticed at
-// once, not at the end of a pause, which here is an hour.
+// A client that disconnects while limit_rate delays its response is noticed at once, not after the delay, which here is
+// an hour.
 func TestClientGoneUnderLimitRate(t *testing.T) {
 	t.Parallel()
 	body := strings.Repeat("x", 8000)
-	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, body) })
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, body) })
 	b := lbtest.New(t)
 	b.Write("html/f", body)
 	reload(t, b, `events {} http { log_format f '$uri $status $body_bytes_sent'; access_log access.log f; server { listen 127.0.0.1:8080;
 		limit_rate 1; limit_rate_after 4000; location / { } location /p { proxy_pass http://`+be.Addr()+`; } } }`)
 	for i, path := range []string{"/f", "/p"} {
-		c := b.Dial(front)
+		c := b.Dial(frontAddr)
 		c.Send("GET " + path + " HTTP/1.1\r\nHost: a\r\n\r\n")
 		if _, err := io.ReadFull(c, make([]byte, 3000)); err != nil {
 			t.Fatal(err)
@@ -188,30 +186,30 @@ func TestClientGoneUnderLimitRate(t *testing.T) {
 func TestKeepaliveTime(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, site("keepalive_time 500ms; location / { return 200 ok; }"))
-	c := b.Dial(front)
-	if r := c.Ask(get); r.Field("Connection") != "keep-alive" {
+	c := b.Dial(frontAddr)
+	if r := c.Do(get); r.Header("Connection") != "keep-alive" {
 		t.Fatal(r)
 	}
-	for end := time.Now().Add(lbtest.Patience); ; {
-		if r := c.Ask(get); r.Field("Connection") == "close" {
+	for end := time.Now().Add(lbtest.Timeout); ; {
+		if r := c.Do(get); r.Header("Connection") == "close" {
 			break
 		}
 		if time.Now().After(end) {
 			t.Fatal("the connection is kept for ever")
 		}
 	}
-	if !c.Ended() {
+	if !c.AwaitClose() {
 		t.Error("the connection was reset")
 	}
 }
 
 func TestResetTimedoutConnection(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, lbtest.Mirror)
+	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	for _, reset := range []bool{false, true} {
 		flag := map[bool]string{false: "off", true: "on"}[reset]
 		b := lbtest.Start(t, site("client_body_timeout 50ms; lingering_close off; reset_timedout_connection "+flag+"; location / { proxy_pass http://"+be.Addr()+"; }"))
-		c := b.Dial(front)
+		c := b.Dial(frontAddr)
 		c.Send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\n\r\nx")
 		_, err := io.ReadAll(c)
 		if errors.Is(err, syscall.ECONNRESET) != reset {
@@ -224,16 +222,16 @@ func TestCloseEndsEverything(t *testing.T) {
 	t.Parallel()
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Hang() })
 	b := lbtest.Start(t, site("location / { return 200 ok; } location /slow { proxy_pass http://"+be.Addr()+"; }"))
-	idle, slow := b.Dial(front), b.Dial(front)
-	idle.Ask(get)
+	idle, slow := b.Dial(frontAddr), b.Dial(frontAddr)
+	idle.Do(get)
 	slow.Send("GET /slow HTTP/1.1\r\nHost: a\r\n\r\n")
 	be.AwaitCalls(t, 1)
-	addr := b.Addr(front)
+	addr := b.Addr(frontAddr)
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	idle.Ended()
-	slow.Ended()
+	idle.AwaitClose()
+	slow.AwaitClose()
 	if conn, err := net.Dial("tcp", addr); err == nil {
 		conn.Close()
 		t.Error("it still listens")
@@ -246,19 +244,19 @@ func TestCloseEndsEverything(t *testing.T) {
 func TestStubStatus(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, site("location /s { stub_status; } location / { return 200 '$connections_active $connections_waiting'; }"))
-	idle := b.Dial(front)
-	if r := idle.Ask(get); r.Body != "1 0" {
+	idle := b.Dial(frontAddr)
+	if r := idle.Do(get); r.Body != "1 0" {
 		t.Error(r)
 	}
-	c := b.Dial(front)
-	// A client may read its reply before the request's end is counted.
-	lbtest.Await(t, func() bool { return c.Ask(get).Body == "2 1" }, func() string { return "the first connection is not waiting" })
+	c := b.Dial(frontAddr)
+	// A client may read its response before the request is counted as finished.
+	lbtest.Await(t, func() bool { return c.Do(get).Body == "2 1" }, func() string { return "the first connection is not waiting" })
 	want := "Active connections: 2 \nserver accepts handled requests\n 2 2 N \nReading: 0 Writing: 1 Waiting: 1 \n"
-	r := c.Ask("GET /s HTTP/1.1\nHost: a")
-	if regexp.MustCompile(`2 2 [0-9]+ \n`).ReplaceAllString(r.Body, "2 2 N \n") != want || r.Field("Content-Type") != "text/plain" {
+	r := c.Do("GET /s HTTP/1.1\nHost: a")
+	if regexp.MustCompile(`2 2 [0-9]+ \n`).ReplaceAllString(r.Body, "2 2 N \n") != want || r.Header("Content-Type") != "text/plain" {
 		t.Error(r)
 	}
-	if r := c.Ask("POST /s HTTP/1.1\nHost: a\nContent-Length: 0"); r.Status != 405 {
+	if r := c.Do("POST /s HTTP/1.1\nHost: a\nContent-Length: 0"); r.Status != 405 {
 		t.Error(r)
 	}
 }

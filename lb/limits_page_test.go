@@ -8,7 +8,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// TestLimitsPage: the example of docs/limits.md does what its comments say.
+// TestLimitsPage checks that the example in docs/limits.md does what its comments say.
 func TestLimitsPage(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../docs/limits.md")
@@ -17,14 +17,14 @@ func TestLimitsPage(t *testing.T) {
 	}
 	_, example, _ := strings.Cut(string(page), "```nginx\n")
 	example, _, _ = strings.Cut(example, "```")
-	be := lbtest.StartBackend(t, lbtest.Mirror)
-	conf := strings.NewReplacer("listen 80;", "listen "+front+";", "192.168.33.11:8080", be.Addr(), "rate=10r/s", "rate=1r/m").Replace(example)
+	be := lbtest.StartBackend(t, lbtest.EchoRequest)
+	conf := strings.NewReplacer("listen 80;", "listen "+frontAddr+";", "192.168.33.11:8080", be.Addr(), "rate=10r/s", "rate=1r/m").Replace(example)
 	b := lbtest.Start(t, "events {} http {"+conf+"}")
 	passed := 0
-	for b.Get(front, "/").Status == 200 {
+	for b.Get(frontAddr, "/").Status == 200 {
 		passed++
 	}
-	if r := b.Get(front, "/"); r.Status != 429 || passed != 21 {
+	if r := b.Get(frontAddr, "/"); r.Status != 429 || passed != 21 {
 		t.Errorf("%d requests pass, then %s", passed, r)
 	}
 }

@@ -17,56 +17,56 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// location compiles one location; its faults are noted.
-func (c *compiler) location(conf *config.Location) *site.Location {
+// compileLocation compiles one location and records its errors with addError.
+func (c *compiler) compileLocation(conf *config.Location) *site.Location {
 	if conf.Kind != config.MatchIf && conf.Kind != config.MatchLimitExcept {
 		c.scope.block = conf
 	}
-	l := site.NewLocation(conf, c.g.Generation, c.g.table, c.fault)
-	for _, step := range []func(*site.Location) error{c.counting, c.logging, c.rewriting, c.entering, c.resolving, c.serving} {
-		c.fault(step(l))
+	l := site.NewLocation(conf, c.g.Generation, c.g.table, c.addError)
+	for _, step := range []func(*site.Location) error{c.compileStatusZone, c.compileLogging, c.compileRewrites, c.compileAccess, c.compileResolver, c.compileContent} {
+		c.addError(step(l))
 	}
 	return l
 }
 
-// logging opens the logs.
-func (c *compiler) logging(l *site.Location) (err error) {
+// compileLogging opens a location's error and access logs.
+func (c *compiler) compileLogging(l *site.Location) (err error) {
 	if c.b.options.Logs == nil {
 		return nil
 	}
 	if l.Log, err = c.errorLog(l.Conf.ErrorLogs); err != nil {
 		return err
 	}
-	l.Access, err = c.logs.Open(l.Conf.AccessLogs)
+	l.AccessLog, err = c.logs.Open(l.Conf.AccessLogs)
 	return err
 }
 
-// rewriting compiles the script and the locations that it may lead into.
-func (c *compiler) rewriting(l *site.Location) (err error) {
-	if l.Script, err = c.scriptOf(l.Conf.Rewrite); err != nil {
+// compileRewrites compiles the rewrite script and the if and limit_except blocks.
+func (c *compiler) compileRewrites(l *site.Location) (err error) {
+	if l.Script, err = c.compileScript(l.Conf.Rewrite); err != nil {
 		return err
 	}
-	l.Branches = c.branches(l.Script)
+	l.Branches = c.compileBranches(l.Script)
 	if e := l.Conf.LimitExcept; e != nil {
-		l.Except = &site.LimitExcept{Methods: e.Methods, Body: c.location(e.Body)}
+		l.LimitExcept = &site.LimitExcept{Methods: e.Methods, Body: c.compileLocation(e.Body)}
 	}
 	return nil
 }
 
-// scriptOf compiles a rewrite phase; an empty one is nil, which costs nothing.
-func (c *compiler) scriptOf(list []config.Instruction) (*route.Script, error) {
+// compileScript compiles rewrite directives. It returns nil for an empty list, which costs nothing at run time.
+func (c *compiler) compileScript(list []config.Instruction) (*route.Script, error) {
 	if len(list) == 0 {
 		return nil, nil
 	}
 	return route.CompileScript(c.table, list)
 }
 
-func (c *compiler) branches(s *route.Script) (list []*site.Location) {
+func (c *compiler) compileBranches(s *route.Script) (list []*site.Location) {
 	if s == nil {
 		return nil
 	}
 	for _, branch := range s.Branches() {
-		list = append(list, c.location(branch.Body))
+		list = append(list, c.compileLocation(branch.Body))
 	}
 	for _, l := range list {
 		l.Branches = list
@@ -74,18 +74,18 @@ func (c *compiler) branches(s *route.Script) (list []*site.Location) {
 	return list
 }
 
-// entering compiles who may ask.
-func (c *compiler) entering(l *site.Location) (err error) {
-	find := func(host string) ([]netip.Addr, error) { return lookup(host) }
+// compileAccess compiles the access phase: realip, limits and access control.
+func (c *compiler) compileAccess(l *site.Location) (err error) {
+	find := func(host string) ([]netip.Addr, error) { return lookupHost(host) }
 	if l.RealIP, err = access.NewRealIP(l.Conf.RealIP, find); err != nil {
 		return err
 	}
 	if l.RealIP != nil {
 		l.Handlers = append(l.Handlers, l.RealIP)
 	}
-	c.fault(c.links.Add(l, &l.Conf.SecureLink, c.g.table))
-	c.fault(c.referers.Add(l, &l.Conf.Referers))
-	if err := c.limiting(l); err != nil {
+	c.addError(c.links.Add(l, &l.Conf.SecureLink, c.g.table))
+	c.addError(c.referers.Add(l, &l.Conf.Referers))
+	if err := c.compileLimits(l); err != nil {
 		return err
 	}
 	checks, err := c.accessChecks(l)
@@ -95,19 +95,19 @@ func (c *compiler) entering(l *site.Location) (err error) {
 	}
 	if len(l.Conf.Require) > 0 {
 		q, err := access.NewRequire(l.Conf.Require, c.g.table)
-		c.fault(err)
+		c.addError(err)
 		l.Handlers = append(l.Handlers, q)
 	}
 	if err == nil && l.Conf.InternalRedirect.Value != "" {
-		var to *route.Internal
-		to, err = route.NewInternal(c.g.table, l.Conf.InternalRedirect)
+		var to *route.InternalRedirect
+		to, err = route.NewInternalRedirect(c.g.table, l.Conf.InternalRedirect)
 		l.Handlers = append(l.Handlers, to)
 	}
 	return err
 }
 
-// limiting compiles how often clients may ask, and how much at a time.
-func (c *compiler) limiting(l *site.Location) error {
+// compileLimits compiles limit_req and limit_conn.
+func (c *compiler) compileLimits(l *site.Location) error {
 	if len(l.Conf.LimitReq) > 0 {
 		h, err := limit.NewRequests(&l.Conf.LimitSettings, c.g.table, c.g.limits)
 		if err != nil {
@@ -116,7 +116,7 @@ func (c *compiler) limiting(l *site.Location) error {
 		l.Handlers = append(l.Handlers, h)
 	}
 	if len(l.Conf.LimitConn) > 0 {
-		h, err := limit.NewConnections(&l.Conf.LimitSettings, c.table, c.zones)
+		h, err := limit.NewConnections(&l.Conf.LimitSettings, c.table, c.limitZones)
 		if err != nil {
 			return err
 		}
@@ -125,21 +125,21 @@ func (c *compiler) limiting(l *site.Location) error {
 	return nil
 }
 
-// accessChecks compiles what `satisfy` combines, in nginx's order.
-func (c *compiler) accessChecks(l *site.Location) (checks []access.Check, err error) {
+// accessChecks compiles the checks that `satisfy` combines, in nginx's order.
+func (c *compiler) accessChecks(l *site.Location) (checks []access.Checker, err error) {
 	if len(l.Conf.AccessRules) > 0 {
 		checks = append(checks, access.Compile(l.Conf.AccessRules))
 	}
-	basic, err := access.NewBasic(&l.Conf.AuthSettings, c.g.table, c.b.passwords, c.g.conf.ConfPrefix)
+	basic, err := access.NewBasicAuth(&l.Conf.AuthSettings, c.g.table, c.b.passwords, c.g.conf.ConfPrefix)
 	if err != nil {
 		return nil, err
 	}
 	if basic != nil {
 		checks = append(checks, basic)
 	}
-	asked, err := access.NewAuthRequest(&l.Conf.SubrequestSettings, c.g.table)
-	if asked != nil {
-		checks = append(checks, asked)
+	authRequest, err := access.NewAuthRequest(&l.Conf.SubrequestSettings, c.g.table)
+	if authRequest != nil {
+		checks = append(checks, authRequest)
 	}
 	if err != nil {
 		return nil, err
@@ -151,8 +151,8 @@ func (c *compiler) accessChecks(l *site.Location) (checks []access.Check, err er
 	return checks, err
 }
 
-// serving compiles what makes the content.
-func (c *compiler) serving(l *site.Location) error {
+// compileContent compiles the content handlers.
+func (c *compiler) compileContent(l *site.Location) error {
 	if l.Conf.TryFiles != nil {
 		h, err := static.NewTryFiles(l.Conf.TryFiles, l.Conf.Symlinks, c.g.table)
 		if err != nil {
@@ -165,9 +165,9 @@ func (c *compiler) serving(l *site.Location) error {
 	}
 	switch {
 	case l.Conf.API != config.APIOff || l.Conf.Metrics || l.Conf.Dashboard:
-		l.Handlers = append(l.Handlers, c.admin(l.Conf))
+		l.Handlers = append(l.Handlers, c.adminHandler(l.Conf))
 	case l.Conf.Live || l.Conf.Ready:
-		l.Handlers = append(l.Handlers, &probed{c.b, l.Conf.Ready})
+		l.Handlers = append(l.Handlers, &probeHandler{c.b, l.Conf.Ready})
 	case l.Conf.EmptyGIF:
 		l.Handlers = append(l.Handlers, &static.EmptyGIF{Modified: l.Conf.IfModifiedSince})
 	case l.Conf.StubStatus:
@@ -178,21 +178,21 @@ func (c *compiler) serving(l *site.Location) error {
 			return err
 		}
 		fetcher := h.Source.(*proxy.Fetcher)
-		if err := c.checking(l, fetcher); err != nil {
+		if err := c.collectHealthChecks(l, fetcher); err != nil {
 			return err
 		}
-		if h.Source, err = c.cached(l, fetcher); err != nil {
+		if h.Source, err = c.wrapWithCache(l, fetcher); err != nil {
 			return err
 		}
 		l.Handlers = append(l.Handlers, h)
 	default:
-		wants, err := filter.Wants(&l.Conf.Coding, c.g.table)
+		wants, err := filter.NewQualityFunc(&l.Conf.Coding, c.g.table)
 		if err != nil {
 			return err
 		}
 		h, err := static.NewFiles(l.Conf.Settings, static.Options{
-			Film: filmOf(l.Conf), Missing: c.pageOfAPI(l.Conf),
-			Variables: c.g.table, Location: l.Conf.Pattern, EscapePath: route.AppendEscapedPath, Wants: wants,
+			Seek: pseudoStreamingOf(l.Conf), NotFound: c.fallbackDashboard(l.Conf),
+			Variables: c.g.table, Location: l.Conf.Pattern, EscapePath: route.AppendEscapedPath, EncodingQuality: wants,
 		})
 		if err != nil {
 			return err
@@ -202,19 +202,19 @@ func (c *compiler) serving(l *site.Location) error {
 	return nil
 }
 
-// filmOf is how films are asked for from a place on.
-func filmOf(l *config.Location) static.Film {
+// pseudoStreamingOf returns a location's MP4 or FLV seeking (`?start=`), or nil.
+func pseudoStreamingOf(l *config.Location) static.SeekFunc {
 	switch l.Films {
-	case config.FilmsMP4:
+	case config.PseudoStreamingMP4:
 		return static.MP4(l.Film)
-	case config.FilmsFLV:
+	case config.PseudoStreamingFLV:
 		return static.FLV
 	}
 	return nil
 }
 
-// errorLog opens an error log, once for equal settings. Where no logs are
-// opened it is nil, which takes lines and drops them.
+// errorLog opens an error log, sharing it between equal settings. If Options.Logs is nil it returns a nil logger, which
+// discards messages.
 func (c *compiler) errorLog(logs []config.ErrorLog) (*errorlog.Logger, error) {
 	if c.b.options.Logs == nil {
 		return nil, nil
@@ -231,12 +231,12 @@ func (c *compiler) errorLog(logs []config.ErrorLog) (*errorlog.Logger, error) {
 		return nil, logs[0].Pos.Errorf("%v", err)
 	}
 	c.loggers[key] = l
-	c.g.errors = append(c.g.errors, l)
+	c.g.errorLogs = append(c.g.errorLogs, l)
 	return l, nil
 }
 
-// rootExists tells whether the directory that a request is served from
-// exists, before a log named by variables is made for it.
+// rootExists reports whether a request's root directory exists. It is checked before creating a log file whose name has
+// variables.
 func rootExists(s variable.Source) bool {
 	r, ok := s.(*request.Request)
 	if !ok || r.Root == nil {

@@ -9,15 +9,15 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// TestLoginExamples: the examples of docs/authentication.md for passwords and tokens
-// let in whom they say, and tell the application who it is.
+// TestLoginExamples checks that the password and token examples in docs/authentication.md admit the right users and
+// pass their identity to the application.
 func TestLoginExamples(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../docs/authentication.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	be := lbtest.StartBackend(t, lbtest.Mirror)
+	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	start := func(section string) *lbtest.Client {
 		_, example, _ := strings.Cut(string(page), "\n## "+section+"\n")
 		_, example, _ = strings.Cut(example, "```nginx\n")
@@ -25,30 +25,30 @@ func TestLoginExamples(t *testing.T) {
 		b := lbtest.New(t)
 		b.Write("users", "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n")
 		b.Write("keys.json", `{"keys":[{"k":"ZmFudGFzdGljand0","kty":"oct","kid":"0001"}]}`)
-		reload(t, b, "events {} http {"+strings.NewReplacer("listen 80;", "listen "+front+";", "192.168.33.11:8080", be.Addr(), "192.168.1.0/24", "127.0.0.1").Replace(example)+"}")
-		return b.Dial(front)
+		reload(t, b, "events {} http {"+strings.NewReplacer("listen 80;", "listen "+frontAddr+";", "192.168.33.11:8080", be.Addr(), "192.168.1.0/24", "127.0.0.1").Replace(example)+"}")
+		return b.Dial(frontAddr)
 	}
 	c := start("By password")
 	ann := "\nAuthorization: Basic " + base64.StdEncoding.EncodeToString([]byte("ann:secret"))
-	if r := c.Ask("GET / HTTP/1.1\nHost: a" + ann); r.Status != 200 || !strings.Contains(r.Body, "X-User: ann") {
+	if r := c.Do("GET / HTTP/1.1\nHost: a" + ann); r.Status != 200 || !strings.Contains(r.Body, "X-User: ann") {
 		t.Errorf("with a password: %v", r)
 	}
-	if r := c.Ask("GET / HTTP/1.1\nHost: a"); r.Status != 401 || r.Field("WWW-Authenticate") != `Basic realm="Members"` {
+	if r := c.Do("GET / HTTP/1.1\nHost: a"); r.Status != 401 || r.Header("WWW-Authenticate") != `Basic realm="Members"` {
 		t.Errorf("without one: %v", r)
 	}
-	if r := c.Ask("GET /office/ HTTP/1.1\nHost: a"); r.Status != 200 {
+	if r := c.Do("GET /office/ HTTP/1.1\nHost: a"); r.Status != 200 {
 		t.Errorf("from the office: %v", r)
 	}
 	c = start("By token")
 	const eve = "\nAuthorization: Bearer eyJ0eXAiOiJKV1QiLCJhbGciOiJIUzI1NiIsImtpZCI6IjAwMDEifQ." +
 		"eyJuYW1lIjoiRXZlIiwic3ViIjoiMiIsInJvbGUiOiJub25lIiwiZXhwIjo0MTAyNDQ0ODAwfQ.wSAakKEmeDSUzrq7i3L_76uRMiXBr_2O8oAu6E6iMdM"
-	if r := c.Ask("GET / HTTP/1.1\nHost: a" + eve); r.Status != 200 || !strings.Contains(r.Body, "X-User: 2") {
+	if r := c.Do("GET / HTTP/1.1\nHost: a" + eve); r.Status != 200 || !strings.Contains(r.Body, "X-User: 2") {
 		t.Errorf("with a token: %v", r)
 	}
-	if r := c.Ask("GET /admin/ HTTP/1.1\nHost: a" + eve); r.Status != 403 {
+	if r := c.Do("GET /admin/ HTTP/1.1\nHost: a" + eve); r.Status != 403 {
 		t.Errorf("with a token of somebody else: %v", r)
 	}
-	if r := c.Ask("GET / HTTP/1.1\nHost: a" + ann); r.Status != 401 {
+	if r := c.Do("GET / HTTP/1.1\nHost: a" + ann); r.Status != 401 {
 		t.Errorf("without one: %v", r)
 	}
 }

@@ -5,16 +5,15 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// mirror is the handler of `mirror`: it copies requests to other paths, and is done
-// with them.
+// mirror implements the `mirror` directive: it copies requests to other paths and ignores the responses.
 type mirror struct {
-	paths   [][]byte
-	body    bool
-	keeping request.Keeping
+	paths         [][]byte
+	body          bool
+	bodyBuffering request.BufferOptions
 }
 
 func newMirror(conf *config.Settings) *mirror {
-	m := &mirror{body: !conf.MirrorHead, keeping: request.NewKeeping(conf)}
+	m := &mirror{body: !conf.MirrorHead, bodyBuffering: request.NewBufferOptions(conf)}
 	for _, path := range conf.Mirror {
 		m.paths = append(m.paths, []byte(path))
 	}
@@ -22,13 +21,13 @@ func newMirror(conf *config.Settings) *mirror {
 }
 
 // Serve implements request.Handler.
-func (m *mirror) Serve(r *request.Request) request.Verdict {
+func (m *mirror) Serve(r *request.Request) request.Action {
 	if r.Parent != nil {
 		return request.Next
 	}
 	if m.body {
-		if err := r.Body.Keep(m.keeping); err != nil {
-			return r.RefuseBody(err)
+		if err := r.Body.Buffer(m.bodyBuffering); err != nil {
+			return r.RejectBody(err)
 		}
 	}
 	for _, path := range m.paths {

@@ -13,10 +13,10 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// nginx is a running nginx with the configuration of a script.
+// nginx is an nginx process running a script's configuration.
 type nginx struct {
 	t     *testing.T
-	ports map[string]string // as written → as bound
+	ports map[string]string // configured → bound
 	log   [2]*lbtest.Log
 }
 
@@ -27,11 +27,11 @@ func startNginx(t *testing.T, dir, conf string) *nginx {
 	if strings.Contains(conf, "\nstream {") {
 		head += "load_module /usr/lib/nginx/modules/ngx_stream_module.so;\n"
 	}
-	temp := "access_log /dev/null;\n" // else it wants to write its usual one, which only root may
+	temp := "access_log /dev/null;\n" // the default log file is writable only by root
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		temp += kind + "_temp_path " + kind + ";\n"
 	}
-	conf = regexp.MustCompile(`proxy_cache_rfc \w+;`).ReplaceAllString(conf, "") // its own way is off
+	conf = regexp.MustCompile(`proxy_cache_rfc \w+;`).ReplaceAllString(conf, "") // nginx always behaves like "off"
 	conf = head + strings.Replace(conf, "http {", "http {\n"+temp, 1)
 	for _, port := range []string{"8080", "8081", "8082", "8443"} {
 		real := loopback.Free(t).String()
@@ -42,7 +42,7 @@ func startNginx(t *testing.T, dir, conf string) *nginx {
 	if err := os.WriteFile(file, []byte(conf), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	_ = os.Remove(filepath.Join(dir, "nginx.pid")) // of the one before in this folder, which was killed
+	_ = os.Remove(filepath.Join(dir, "nginx.pid")) // left by the previous, killed process
 	cmd := exec.Command("nginx", "-p", dir, "-c", file, "-e", filepath.Join(dir, "error.log"))
 	cmd.Stderr = os.Stderr
 	if err := cmd.Start(); err != nil {
@@ -59,7 +59,7 @@ func startNginx(t *testing.T, dir, conf string) *nginx {
 	})
 	n.log = [2]*lbtest.Log{lbtest.FileLog(filepath.Join(dir, "error.log")), lbtest.FileLog(filepath.Join(dir, "access.log"))}
 	lbtest.Await(t, func() bool {
-		_, err := os.Stat(filepath.Join(dir, "nginx.pid")) // which comes when it listens; a connection would be counted
+		_, err := os.Stat(filepath.Join(dir, "nginx.pid")) // written once it listens; a test connection would be counted
 		return err == nil
 	}, func() string { return "nginx does not listen" })
 	return n

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// answerOCSP lets OpenSSL answer a question about the certificates below certs, of which "revoked" is revoked.
+// answerOCSP has OpenSSL answer an OCSP request for the certificates in certs/, of which "revoked" is revoked.
 func answerOCSP(t *testing.T, b *lbtest.Balancer, question []byte) []byte {
 	t.Helper()
 	openssl, certs := program.Need(t, "openssl"), filepath.Join(b.Dir, "certs")
@@ -53,7 +53,7 @@ func answerOCSP(t *testing.T, b *lbtest.Balancer, question []byte) []byte {
 	return answer
 }
 
-// startResponder answers questions over HTTP; it returns its URL.
+// startResponder starts an OCSP responder and returns its URL.
 func startResponder(t *testing.T, b *lbtest.Balancer) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path, err := url.PathUnescape(r.URL.EscapedPath())
@@ -69,7 +69,7 @@ func startResponder(t *testing.T, b *lbtest.Balancer) string {
 	return s.URL
 }
 
-// TestStapling: handshakes do not wait for the response, and have it when it is there.
+// TestStapling checks that handshakes do not wait for the OCSP response, and include it once available.
 func TestStapling(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
@@ -112,7 +112,8 @@ func TestStapling(t *testing.T) {
 	}
 }
 
-// TestOCSPOfClients: whose certificate the responder does not call good is sent away, as by nginx.
+// TestOCSPOfClients checks that a client is rejected, as in nginx, unless the responder reports its certificate as
+// good.
 func TestOCSPOfClients(t *testing.T) {
 	t.Parallel()
 	program.Need(t, "nginx")
@@ -140,12 +141,12 @@ func TestOCSPOfClients(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			ask := func(s scripted) string {
+			ask := func(s scriptTarget) string {
 				c, err := s.Dial("127.0.0.1:8443").TLS(&tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{pair}, MaxVersion: tls.VersionTLS12})
 				if err != nil {
 					return err.Error()
 				}
-				r := c.Ask("GET / HTTP/1.1\nHost: a")
+				r := c.Do("GET / HTTP/1.1\nHost: a")
 				return r.Line + " " + r.Body
 			}
 			if got, want := ask(weir{b}), ask(theirs); got != want || len(got) < 20 {

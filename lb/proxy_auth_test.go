@@ -10,13 +10,13 @@ import (
 
 func TestTunnelUsesProxyAuthentication(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, "inside") })
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "inside") })
 	credentials := "Basic " + base64.StdEncoding.EncodeToString([]byte("joe:secret"))
 	auth := lbtest.StartBackend(t, func(c *lbtest.Call) {
-		if c.Field("Proxy-Authorization") == credentials {
-			c.Answer(200, "")
+		if c.Header("Proxy-Authorization") == credentials {
+			c.Respond(200, "")
 		} else {
-			c.Answer(407, "", `Proxy-Authenticate: Basic realm="proxy"`)
+			c.Respond(407, "", `Proxy-Authenticate: Basic realm="proxy"`)
 		}
 	})
 	const basic = "auth_basic proxy; auth_basic_user_file users;"
@@ -28,17 +28,17 @@ func TestTunnelUsesProxyAuthentication(t *testing.T) {
 				location = /auth { proxy_pass http://`+auth.Addr()+`; } } }`)
 		connect := "CONNECT " + be.Addr() + " HTTP/1.1\nHost: " + be.Addr()
 		for _, header := range []string{"", "\nAuthorization: " + credentials} {
-			r := b.Dial(front).Ask(connect + header)
-			if r.Line != "HTTP/1.1 407 Proxy Authentication Required" || r.Field("Proxy-Authenticate") != `Basic realm="proxy"` || r.Field("WWW-Authenticate") != "" {
+			r := b.Dial(frontAddr).Do(connect + header)
+			if r.Line != "HTTP/1.1 407 Proxy Authentication Required" || r.Header("Proxy-Authenticate") != `Basic realm="proxy"` || r.Header("WWW-Authenticate") != "" {
 				t.Fatalf("%s: %v", check, r)
 			}
 		}
-		c := b.Dial(front)
+		c := b.Dial(frontAddr)
 		c.Send(strings.ReplaceAll(connect+"\nProxy-Authorization: "+credentials+"\n\n", "\n", "\r\n"))
-		if r := c.HeadReply(); r.Status != 200 || r.Field("Proxy-Authenticate") != "" {
+		if r := c.ReadHEADResponse(); r.Status != 200 || r.Header("Proxy-Authenticate") != "" {
 			t.Fatalf("%s: %v", check, r)
 		}
-		if r := c.Ask("GET / HTTP/1.1\nHost: a"); r.Body != "inside" {
+		if r := c.Do("GET / HTTP/1.1\nHost: a"); r.Body != "inside" {
 			t.Errorf("%s: %v", check, r)
 		}
 		c.Close()

@@ -22,7 +22,7 @@ func TestProxyLoopEnds(t *testing.T) {
 			b := lbtest.New(t)
 			conf := evalSite(`limit_conn_zone all zone=z:64k; limit_conn z 50; http2 on;`, `listen unix:SOCKET; location / { `+pass+` }`)
 			reload(t, b, strings.ReplaceAll(conf, "SOCKET", filepath.Join(b.Dir, "s")))
-			if r := b.Get(front, "/"); r.Status != 500 {
+			if r := b.Get(frontAddr, "/"); r.Status != 500 {
 				t.Fatalf("got %d, want 500", r.Status)
 			}
 			b.Errors.Await(t, "proxy loop")
@@ -32,9 +32,9 @@ func TestProxyLoopEnds(t *testing.T) {
 
 func TestProxyingToOwnPortIsInvisible(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, lbtest.Mirror)
+	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	b := lbtest.Start(t, site(`location ~ ^/again(.*) { proxy_pass http://127.0.0.1:$server_port$1; } location / { proxy_pass http://`+be.Addr()+`; }`))
-	if r := b.Get(front, strings.Repeat("/again", 10)+"/"); r.Status != 200 || strings.Contains(r.Body, "Hops") {
+	if r := b.Get(frontAddr, strings.Repeat("/again", 10)+"/"); r.Status != 200 || strings.Contains(r.Body, "Hops") {
 		t.Errorf("got %d %q", r.Status, r.Body)
 	}
 }

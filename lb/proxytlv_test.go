@@ -7,8 +7,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// proxyHeader is one of the PROXY protocol, version 2, for 192.0.2.1:1000, with
-// what it tells beside the addresses.
+// proxyHeader returns a PROXY protocol v2 header for 192.0.2.1:1000 with the given TLVs.
 func proxyHeader(values ...[]byte) string {
 	b := []byte("\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x00\xc0\x00\x02\x01\xc0\x00\x02\x02\x03\xe8\x00\x50")
 	for _, v := range values {
@@ -38,9 +37,9 @@ func TestProxyProtocolTLVs(t *testing.T) {
 		{[][]byte{tlv(0x20, tls+"\x25\x00\x09cut")}, "/", "   []  2 TLSv1.3 example AES []"},
 		{nil, "/odd", "[]"},
 	} {
-		client := b.Dial(front)
+		client := b.Dial(frontAddr)
 		client.Send(proxyHeader(c.values...) + "GET " + c.path + " HTTP/1.1\r\nHost: a\r\n\r\n")
-		if got := client.Reply().Body; got != c.want {
+		if got := client.ReadResponse().Body; got != c.want {
 			t.Errorf("%q: got %q, want %q", c.values, got, c.want)
 		}
 	}

@@ -8,9 +8,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// TestQueue lets requests wait at a server that takes one at a time: in their
-// order, no more than the queue holds, no longer than it allows or the client
-// stays.
+// TestQueue queues requests for a server that takes one at a time. It checks their order, the queue's length and
+// timeout, and client disconnects.
 func TestQueue(t *testing.T) {
 	t.Parallel()
 	free := make(chan struct{})
@@ -18,7 +17,7 @@ func TestQueue(t *testing.T) {
 		if c.Target == "/first" {
 			<-free
 		}
-		c.Answer(200, c.Target)
+		c.Respond(200, c.Target)
 	})
 	b := lbtest.Start(t, `events {} http {
 		log_format times "$uri $status [$upstream_status] [$upstream_queue_time] [$upstream_addr]";
@@ -27,7 +26,7 @@ func TestQueue(t *testing.T) {
 		upstream brief { zone brief 64k; server `+app.Addr()+` down; queue 1 timeout=50ms; }
 		server { listen 127.0.0.1:8080; location / { proxy_pass http://app; } location /brief { proxy_pass http://brief; } } }`)
 	ask := func(path string) *lbtest.Client {
-		c := b.Dial(front)
+		c := b.Dial(frontAddr)
 		c.Send("GET " + path + " HTTP/1.1\r\nHost: a\r\n\r\n")
 		return c
 	}
@@ -41,10 +40,10 @@ func TestQueue(t *testing.T) {
 	queued(1)
 	leaver := ask("/leaver")
 	queued(2)
-	if r := b.Get(front, "/overflow"); r.Status != 502 {
+	if r := b.Get(frontAddr, "/overflow"); r.Status != 502 {
 		t.Errorf("one too many: %v", r)
 	}
-	if r := b.Get(front, "/brief"); r.Status != 502 {
+	if r := b.Get(frontAddr, "/brief"); r.Status != 502 {
 		t.Errorf("too late: %v", r)
 	}
 	_ = leaver.Conn.Close()
@@ -53,7 +52,7 @@ func TestQueue(t *testing.T) {
 	queued(2)
 	close(free)
 	for i, c := range []*lbtest.Client{first, second, third} {
-		if r, want := c.Reply(), []string{"/first", "/second", "/third"}[i]; r.Status != 200 || r.Body != want {
+		if r, want := c.ReadResponse(), []string{"/first", "/second", "/third"}[i]; r.Status != 200 || r.Body != want {
 			t.Errorf("%s: %v", want, r)
 		}
 	}
@@ -64,7 +63,7 @@ func TestQueue(t *testing.T) {
 	const seconds = `\d+\.\d{3}\]`
 	for _, want := range []string{
 		`/first 200 \[200\] \[-\] \[` + regexp.QuoteMeta(app.Addr()) + `\]`, `/overflow 502 \[502\] \[` + seconds, `/leaver 499 \[499\] \[` + seconds,
-		`/brief 502 \[502\] \[(0\.0[5-9]|0\.[1-9]|[1-9])`, `/second 200 \[200\] \[` + seconds, // no less than the 50 ms that it may wait
+		`/brief 502 \[502\] \[(0\.0[5-9]|0\.[1-9]|[1-9])`, `/second 200 \[200\] \[` + seconds, // at least the 50 ms queue timeout
 	} {
 		lbtest.Await(t, func() bool { return regexp.MustCompile(want).MatchString(log.String()) }, func() string { return want + " is not in\n" + log.String() })
 	}

@@ -30,7 +30,7 @@ func TestSliceWithoutCache(t *testing.T) {
 func TestRangeOfUncacheableResponse(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, start func(string, string) *siteClient) {
 		be := lbtest.StartBackend(t, func(c *lbtest.Call) {
-			c.Answer(200, "0123456789", "Accept-Ranges: bytes", "Content-Range: bytes 0-9/10", `ETag: "backend"`)
+			c.Respond(200, "0123456789", "Accept-Ranges: bytes", "Content-Range: bytes 0-9/10", `ETag: "backend"`)
 		})
 		for _, conf := range []string{"proxy_cache z;", "proxy_force_ranges on;"} {
 			c := start("proxy_cache_path cache keys_zone=z:1m;", conf+`location / { add_header ETag '"own"'; proxy_pass http://`+be.Addr()+`; }`)

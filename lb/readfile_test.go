@@ -13,9 +13,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// Everything that loading a configuration reads comes by way of the reader
-// that the process gives: here the files are nowhere else.
-func TestNamedFilesAreReadByOneDoor(t *testing.T) {
+// Loading a configuration reads every file through Options.ReadFile; here the files exist nowhere else.
+func TestAllFilesAreReadByReadFile(t *testing.T) {
 	t.Parallel()
 	store := lbtest.New(t)
 	writeTestPKI(t, store)

@@ -6,18 +6,18 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Readiness tells whether a node may get clients, and if not, why.
+// Readiness says whether a node should receive traffic, and if not, why.
 type Readiness int32
 
-// The kinds of readiness.
+// Readiness values.
 const (
 	Ready    Readiness = iota
-	Starting           // it is yet to hear what other nodes know of clients
-	Refused            // by its cluster
+	Starting           // waiting for the startup sync with other nodes
+	Refused            // rejected by its cluster
 	Draining
 )
 
-// String is what a `ready` location answers.
+// String returns the text that a `ready` location responds with.
 func (r Readiness) String() string {
 	switch r {
 	case Starting:
@@ -30,7 +30,7 @@ func (r Readiness) String() string {
 	return "ready"
 }
 
-// Readiness returns whether the node may get clients now.
+// Readiness returns the node's current readiness.
 func (b *Balancer) Readiness() Readiness {
 	if b.front.Draining() {
 		return Draining
@@ -38,60 +38,57 @@ func (b *Balancer) Readiness() Readiness {
 	return Readiness(b.readiness.Load())
 }
 
-// SetReadiness changes what Readiness returns. It opens and closes nothing.
+// SetReadiness sets the value that Readiness returns. It does not open or close any port.
 func (b *Balancer) SetReadiness(r Readiness) { b.readiness.Store(int32(r)) }
 
-// Part has clients go elsewhere: `ready` says so, and each connection ends with its
-// next reply. Whoever comes is served all the same. With on false they may stay
-// again.
-func (b *Balancer) Part(on bool) {
+// SetDraining steers clients to other nodes: `ready` reports draining and each connection closes after its next
+// response. New clients are still served. SetDraining(false) undoes this.
+func (b *Balancer) SetDraining(on bool) {
 	b.SetReadiness(Ready)
 	if on {
 		b.SetReadiness(Draining)
 	}
-	b.front.Part(on)
+	b.front.SetDraining(on)
 }
 
-// Hold keeps the ports for clients closed, whatever configuration is in force,
-// until Listen. It comes before the first one.
-func (b *Balancer) Hold() {
+// DelayListen keeps the client ports closed until Listen, whichever configuration is active. Call it before the first
+// configuration starts.
+func (b *Balancer) DelayListen() {
 	b.SetReadiness(Starting)
-	b.sockets.Hold()
+	b.sockets.DelayListen()
 }
 
-// Listen opens the ports that Hold has kept closed.
+// Listen opens the ports that DelayListen kept closed.
 func (b *Balancer) Listen() error {
 	b.SetReadiness(Ready)
-	return b.sockets.Release()
+	return b.sockets.StartListening()
 }
 
-// openEarly has those addresses listen in spite of Hold that tell how the node
-// is, by `ready` or `live`, and lead to no upstream.
-func (c *compiler) openEarly() error {
+// markEarlyListeners exempts from DelayListen the addresses that have a `ready` or `live` location and proxy nothing.
+func (c *compiler) markEarlyListeners() error {
 	if c.g.conf.HTTP == nil {
 		return nil
 	}
-	tells, leads := map[string]bool{}, map[string]bool{}
+	hasProbe, hasProxy := map[string]bool{}, map[string]bool{}
 	for _, s := range c.g.conf.HTTP.Servers {
-		t, l := purposes(s.Locations)
+		t, l := classifyLocations(s.Locations)
 		for i := range s.Listens {
-			spec, err := c.spec(&s.Listens[i])
+			spec, err := c.listenSpec(&s.Listens[i])
 			if err != nil {
 				return err
 			}
-			tells[spec.Name()], leads[spec.Name()] = tells[spec.Name()] || t, leads[spec.Name()] || l
+			hasProbe[spec.Name()], hasProxy[spec.Name()] = hasProbe[spec.Name()] || t, hasProxy[spec.Name()] || l
 		}
 	}
 	for i := range c.g.specs {
 		name := c.g.specs[i].Name()
-		c.g.specs[i].Early = tells[name] && !leads[name]
+		c.g.specs[i].Early = hasProbe[name] && !hasProxy[name]
 	}
 	return nil
 }
 
-// purposes reports whether some of the locations tell how the node is, and
-// whether some lead to an upstream.
-func purposes(list []*config.Location) (tells, leads bool) {
+// classifyLocations reports whether any location is a `ready` or `live` probe, and whether any proxies to an upstream.
+func classifyLocations(list []*config.Location) (hasProbe, hasProxy bool) {
 	for _, l := range list {
 		inner := l.Locations
 		for _, step := range l.Rewrite {
@@ -99,8 +96,8 @@ func purposes(list []*config.Location) (tells, leads bool) {
 				inner = append(slices.Clip(inner), op.Body)
 			}
 		}
-		t, p := purposes(inner)
-		tells, leads = tells || t || l.Ready || l.Live, leads || p || l.Proxy != nil
+		t, p := classifyLocations(inner)
+		hasProbe, hasProxy = hasProbe || t || l.Ready || l.Live, hasProxy || p || l.Proxy != nil
 	}
-	return tells, leads
+	return hasProbe, hasProxy
 }

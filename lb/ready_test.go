@@ -10,9 +10,9 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// TestHold: until Listen, clients are refused whatever configuration is in force,
-// but for addresses that only tell how the node is.
-func TestHold(t *testing.T) {
+// TestDelayListen checks that connections are refused until Listen, except on addresses that only serve `ready` or
+// `live`.
+func TestDelayListen(t *testing.T) {
 	t.Parallel()
 	const conf = `http {
 		upstream app { server 127.0.0.1:1; }
@@ -21,20 +21,20 @@ func TestHold(t *testing.T) {
 		server { listen 127.0.0.1:83; location / { return 200 ok; } }
 	}`
 	b := lbtest.New(t)
-	b.Hold()
+	b.DelayListen()
 	open := func(want map[string]bool) {
 		t.Helper()
 		for written, want := range want {
 			conn, err := net.Dial("tcp", b.Addr(written))
 			if err == nil {
-				_ = conn.Close() // it has shown what it was for
+				_ = conn.Close() // only the connect mattered
 			}
 			if err == nil != want || err != nil && !errors.Is(err, syscall.ECONNREFUSED) {
 				t.Errorf("%s: %v", written, err)
 			}
 		}
 	}
-	for range 2 { // a reload changes nothing of it
+	for range 2 { // a reload does not change this
 		reload(t, b, conf)
 		open(map[string]bool{"127.0.0.1:81": false, "127.0.0.1:82": true, "127.0.0.1:83": false})
 	}
@@ -48,7 +48,7 @@ func TestHold(t *testing.T) {
 	if r := b.Readiness(); r != lb.Ready {
 		t.Errorf("it is %s", r)
 	}
-	b.Drained()
+	b.MustDrain()
 	if r := b.Readiness(); r != lb.Draining {
 		t.Errorf("it is %s", r)
 	}

@@ -8,23 +8,23 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// tellRelief is how often the log tells that idle connections end early.
-const tellRelief = time.Minute
+// shedLogInterval is the minimum time between warnings about shed connections.
+const shedLogInterval = time.Minute
 
-// relieve ends idle connections, since descriptors run out; false: there are none. Those to servers come first: no client
-// misses them.
-func (b *Balancer) relieve() bool {
-	servers := b.transients.relieve()
+// shedIdleConns closes idle connections when file descriptors run low, and reports whether there were any. Upstream
+// connections go first, since no client notices.
+func (b *Balancer) shedIdleConns() bool {
+	closed := b.adHoc.shedIdleConns()
 	if g := b.current.Load(); g != nil {
 		for _, z := range g.upstreams {
-			servers += z.idle.Relieve()
+			closed += z.idle.ShedIdle()
 		}
 	}
-	if servers == 0 && b.front.Relieve() == 0 {
+	if closed == 0 && b.front.ShedIdle() == 0 {
 		return false
 	}
-	now, told := wire.Now(), b.relieved.Load()
-	if (told == 0 || now-told >= int64(tellRelief)) && b.relieved.CompareAndSwap(told, now) {
+	now, lastLog := wire.Now(), b.lastShedLog.Load()
+	if (lastLog == 0 || now-lastLog >= int64(shedLogInterval)) && b.lastShedLog.CompareAndSwap(lastLog, now) {
 		var files syscall.Rlimit
 		_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) // cannot fail
 		b.options.Log.Logf(errorlog.Warn, 0, "%d open files are not enough, reusing connections", files.Cur)

@@ -10,9 +10,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// begin puts a configuration in force and returns it, held by nobody but the
-// balancer.
-func begin(t *testing.T, b *lbtest.Balancer, conf string) weak.Pointer[config.Server] {
+// activateWeak activates a configuration and returns a weak pointer into it, so that only the balancer keeps it alive.
+func activateWeak(t *testing.T, b *lbtest.Balancer, conf string) weak.Pointer[config.Server] {
 	t.Helper()
 	cfg, err := b.Load(conf)
 	if err != nil {
@@ -26,66 +25,65 @@ func begin(t *testing.T, b *lbtest.Balancer, conf string) weak.Pointer[config.Se
 	return weak.Make(cfg.HTTP.Servers[0])
 }
 
-// Idle connections, also those that have not asked yet, let go of what the
-// configuration before took.
-func TestIdleConnectionsLetGoOfGenerations(t *testing.T) {
+// Idle connections, even those without a request yet, do not keep the old configuration alive.
+func TestIdleConnectionsReleaseGenerations(t *testing.T) {
 	t.Parallel()
-	b := lbtest.Start(t, told("zero"))
-	first := begin(t, b, told("one"))
-	c, fresh := b.Dial(front), b.Dial(front)
-	if r := c.Ask(get); r.Body != "one" {
+	b := lbtest.Start(t, siteReturning("zero"))
+	first := activateWeak(t, b, siteReturning("one"))
+	c, fresh := b.Dial(frontAddr), b.Dial(frontAddr)
+	if r := c.Do(get); r.Body != "one" {
 		t.Fatal(r)
 	}
-	begin(t, b, told("two"))
-	for end := time.Now().Add(lbtest.Patience); first.Value() != nil; runtime.GC() {
+	activateWeak(t, b, siteReturning("two"))
+	for end := time.Now().Add(lbtest.Timeout); first.Value() != nil; runtime.GC() {
 		if time.Now().After(end) {
 			t.Fatal("the old configuration is still held")
 		}
 	}
 	for _, c := range []*lbtest.Client{c, fresh} {
-		if r := c.Ask(get); r.Body != "two" {
+		if r := c.Do(get); r.Body != "two" {
 			t.Error(r)
 		}
 	}
 }
 
-// So do connections of HTTP/2, which go on by the rules of the new one.
-func TestIdleHTTP2LetsGoOfGenerations(t *testing.T) {
+// The same holds for HTTP/2 connections, which continue with the new configuration.
+func TestIdleHTTP2ReleasesGenerations(t *testing.T) {
 	t.Parallel()
 	b := startH2(t, `location / { return 200 "zero"; }`)
-	first := begin(t, b, h2Site(`location / { return 200 "one"; }`))
-	f := speak(t, b.Dial(front))
-	f.head(1, true, "GET /")
-	if got := f.reply(1); got != "200 one" {
+	first := activateWeak(t, b, h2Site(`location / { return 200 "one"; }`))
+	f := newFramer(t, b.Dial(frontAddr))
+	f.sendHeaders(1, true, "GET /")
+	if got := f.readResponse(1); got != "200 one" {
 		t.Fatal(got)
 	}
-	begin(t, b, h2Site(`location / { return 200 "two"; }`))
-	for end := time.Now().Add(lbtest.Patience); first.Value() != nil; runtime.GC() {
+	activateWeak(t, b, h2Site(`location / { return 200 "two"; }`))
+	for end := time.Now().Add(lbtest.Timeout); first.Value() != nil; runtime.GC() {
 		if time.Now().After(end) {
 			t.Fatal("the old configuration is still held")
 		}
 	}
-	f.head(3, true, "GET /")
-	if got := f.reply(3); got != "200 two" {
+	f.sendHeaders(3, true, "GET /")
+	if got := f.readResponse(3); got != "200 two" {
 		t.Error(got)
 	}
 }
 
-// Reloads do not prolong the time that a connection may be idle.
-func TestReloadsLeaveKeepaliveTimeout(t *testing.T) {
+// Reloads do not extend a connection's idle timeout.
+func TestReloadDoesNotExtendKeepaliveTimeout(t *testing.T) {
 	t.Parallel()
 	conf := site(`keepalive_timeout 300ms; location / { return 200 one; }`)
 	b := lbtest.Start(t, conf)
-	c := b.Dial(front)
-	if r := c.Ask(get); r.Body != "one" {
+	c := b.Dial(frontAddr)
+	if r := c.Do(get); r.Body != "one" {
 		t.Fatal(r)
 	}
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		c.Rest()
+		c.ReadAll()
 	}()
-	for end := time.Now().Add(lbtest.Patience); pending(ended); {
+	for end := time.Now().Add(lbtest.Timeout); pending(ended); {
 		reload(t, b, conf)
 		if time.Now().After(end) {
 			t.Fatal("the idle connection outlives its time")

@@ -38,11 +38,11 @@ func TestReloadBetweenWildcardAndAddress(t *testing.T) {
 				reload(t, b, conf(listen))
 				for _, client := range kept {
 					client.Send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
-					if r := client.Reply(); r.Status != 200 {
+					if r := client.ReadResponse(); r.Status != 200 {
 						t.Fatalf("listen %s: %s", listen, r)
 					}
 				}
-				if got := udp.ask("a"); got != "one a" {
+				if got := udp.roundTrip("a"); got != "one a" {
 					t.Fatalf("listen %s: %q", listen, got)
 				}
 				enough := served.Load() + 10
@@ -67,7 +67,7 @@ func TestReloadToAddressClosesWildcard(t *testing.T) {
 	defer stop()
 	reload(t, b, fmt.Sprintf(conf, "127.0.0.1"))
 	kept.Send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
-	if r := kept.Reply(); r.Status != 200 {
+	if r := kept.ReadResponse(); r.Status != 200 {
 		t.Errorf("a connection from before the reload: %s", r)
 	}
 	lbtest.Await(t, func() bool {
@@ -83,7 +83,7 @@ func connectContinuously(t *testing.T, addr string) (served *atomic.Int64, stop 
 	var clients sync.WaitGroup
 	for range 2 {
 		clients.Go(func() {
-			pace := time.NewTicker(2 * time.Millisecond) // or the machine runs out of ports
+			pace := time.NewTicker(2 * time.Millisecond) // avoids running out of ephemeral ports
 			defer pace.Stop()
 			for ; !stopped.Load(); <-pace.C {
 				conn, err := net.Dial("tcp", addr)
@@ -91,7 +91,7 @@ func connectContinuously(t *testing.T, addr string) (served *atomic.Int64, stop 
 					t.Error(err)
 					return
 				}
-				conn.SetDeadline(time.Now().Add(lbtest.Patience))
+				conn.SetDeadline(time.Now().Add(lbtest.Timeout))
 				got, err := io.ReadAll(conn)
 				if conn.Close(); err != nil || string(got) != "ok" {
 					t.Errorf("got %q, %v", got, err)

@@ -26,19 +26,19 @@ type Primary interface {
 	Limit(zone string) limit.PrimaryCounter
 }
 
-// replicaState is what a balancer keeps while it is a replica.
+// replicaState is a balancer's state while it is a replica.
 type replicaState struct {
 	active atomic.Bool
 
-	mu        sync.Mutex
-	verdicts  map[upstream.PeerID]upstream.Verdict // of the primary's health checks
-	unchecked bool                                 // the local checks have stopped
+	mu            sync.Mutex
+	health        map[upstream.PeerID]upstream.HealthStatus // from the primary's health checks
+	checksStopped bool
 }
 
-// Update is what has changed in the primary's balancer. The field names are part of the replication format (docs/formats.md).
+// Update holds changes in the primary's balancer. The field names are part of the replication format (docs/formats.md).
 type Update struct {
-	Keyvals  map[string]*keyval.Delta             // of zones without sync; the others come with the cluster state
-	Verdicts map[upstream.PeerID]upstream.Verdict // of all checked peers; nil: unchanged
+	Keyvals  map[string]*keyval.Delta                  // zones without sync; the others come with the cluster state
+	Verdicts map[upstream.PeerID]upstream.HealthStatus // all checked peers, or nil if unchanged
 	Sessions map[string][]upstream.LearnedSession
 	Purges   []Purge
 }
@@ -50,7 +50,8 @@ type Purge struct {
 	Explicit bool   `json:"explicit"`
 }
 
-// SharePurges has f called after each purge by a client of this process. It reports whether another process had an entry.
+// SharePurges registers f to be called after each purge by a client of this process. f reports whether another process
+// had the entry.
 func (b *Balancer) SharePurges(f func(Purge) (found bool)) {
 	b.caches.SharePurges(func(purged *cache.Zone, key string, explicit bool) bool {
 		for name, z := range b.current.Load().caches.zones {
@@ -74,10 +75,10 @@ func (b *Balancer) ApplyPurge(p Purge) (found bool) {
 	return found
 }
 
-// Cursor marks what one replica has received. The zero value is a replica that has nothing.
+// Cursor marks what one replica has received. The zero value means nothing yet.
 type Cursor struct {
-	keyvals  map[string]keyval.Cursor
-	verdicts map[upstream.PeerID]upstream.Verdict
+	keyvals map[string]keyval.Cursor
+	health  map[upstream.PeerID]upstream.HealthStatus
 }
 
 // KeyvalChanges returns the keyval changes after c, and advances c.
@@ -97,13 +98,13 @@ func (b *Balancer) KeyvalChanges(c *Cursor) map[string]*keyval.Delta {
 	return changes
 }
 
-// VerdictChanges returns the health status of all checked peers if it has changed after c, else nil, and advances c.
-func (b *Balancer) VerdictChanges(c *Cursor) map[upstream.PeerID]upstream.Verdict {
-	verdicts := b.checker.Verdicts()
-	if maps.Equal(verdicts, c.verdicts) {
+// HealthChanges returns the health status of all checked peers, or nil if it has not changed since c, and advances c.
+func (b *Balancer) HealthChanges(c *Cursor) map[upstream.PeerID]upstream.HealthStatus {
+	verdicts := b.checker.HealthStatuses()
+	if maps.Equal(verdicts, c.health) {
 		return nil
 	}
-	c.verdicts = verdicts
+	c.health = verdicts
 	return verdicts
 }
 
@@ -120,36 +121,38 @@ func (b *Balancer) ApplyUpdate(u *Update) {
 	}
 	if u.Verdicts != nil {
 		b.replica.mu.Lock()
-		b.replica.verdicts = u.Verdicts
+		b.replica.health = u.Verdicts
 		b.replica.mu.Unlock()
 	}
-	b.applyVerdicts()
+	b.applyPrimaryHealth()
 }
 
-// stopChecks ends the health checks of a process that only drains, which can take days. It goes by the primary's from now on.
+// stopChecks stops the health checks of a draining process, which may live for days. It uses the primary's results from
+// then on.
 func (b *Balancer) stopChecks() {
 	b.checker.Close()
 	b.replica.mu.Lock()
-	b.replica.unchecked = true
+	b.replica.checksStopped = true
 	b.replica.mu.Unlock()
-	b.applyVerdicts()
+	b.applyPrimaryHealth()
 }
 
-// applyVerdicts also runs when the verdicts are unchanged, since a peer may have appeared here after its verdict.
-func (b *Balancer) applyVerdicts() {
+// applyPrimaryHealth applies the primary's health status. It runs even if nothing changed, since a peer may have
+// appeared here after its status arrived.
+func (b *Balancer) applyPrimaryHealth() {
 	b.replica.mu.Lock()
 	defer b.replica.mu.Unlock()
-	if !b.replica.unchecked {
+	if !b.replica.checksStopped {
 		return
 	}
-	lists := map[*upstream.Upstream][]upstream.Judgement{}
-	for id, verdict := range b.replica.verdicts {
+	lists := map[*upstream.Upstream][]upstream.HealthUpdate{}
+	for id, verdict := range b.replica.health {
 		if u := b.table.Find(id.Upstream); u != nil {
-			lists[u] = append(lists[u], upstream.Judgement{Peer: id, Verdict: verdict})
+			lists[u] = append(lists[u], upstream.HealthUpdate{Peer: id, Health: verdict})
 		}
 	}
 	for u, list := range lists {
-		u.SetVerdicts(list...)
+		u.SetHealth(list...)
 	}
 }
 
@@ -163,12 +166,12 @@ func (b *Balancer) Demote(p Primary) {
 	for name, z := range g.limits {
 		z.SetPrimary(p.Limit(name))
 	}
-	for _, z := range g.pairs {
+	for _, z := range g.keyvals {
 		z.Suspend()
 	}
 }
 
-// Promote ends Demote after a rollback, and takes the state files back.
+// Promote undoes Demote after a rollback and resumes writing state files.
 func (b *Balancer) Promote() (err error) {
 	g := b.current.Load()
 	for _, s := range g.sessions {
@@ -177,7 +180,7 @@ func (b *Balancer) Promote() (err error) {
 	for _, z := range g.limits {
 		z.SetPrimary(nil)
 	}
-	for _, z := range g.pairs {
+	for _, z := range g.keyvals {
 		err = errors.Join(err, z.Resume())
 	}
 	for _, z := range g.upstreams {
@@ -186,7 +189,7 @@ func (b *Balancer) Promote() (err error) {
 		}
 	}
 	b.replica.active.Store(false)
-	return errors.Join(err, b.saveStates(g))
+	return errors.Join(err, b.saveStateFiles(g))
 }
 
 // SessionsSince returns, by zone, the learned sessions that were used at or after t.
@@ -219,7 +222,7 @@ func (b *Balancer) CountRequest(name string, key zone.Key, rate, burst int64) (e
 	return excess, admitted, true
 }
 
-// UseSession looks a session up for a replica's request, on other nodes too, and records its use.
+// UseSession looks up a session for a replica's request, on other nodes if necessary, and records its use.
 func (b *Balancer) UseSession(zone string, key upstream.SessionKey) (upstream.LearnedSession, bool) {
 	s := b.current.Load().sessions[zone]
 	if s == nil {
@@ -227,11 +230,11 @@ func (b *Balancer) UseSession(zone string, key upstream.SessionKey) (upstream.Le
 	}
 	now := time.Now().UnixNano()
 	l, ok := s.table.Get(key, now)
-	if ask := b.learning.asker(zone); !ok && ask != nil && s.conf.Sync {
-		l, ok = ask(key)
+	if lookupRemote := b.publisher.remoteLookup(zone); !ok && lookupRemote != nil && s.conf.Sync {
+		l, ok = lookupRemote(key)
 	}
 	if ok {
-		s.table.Tie(key, l.Server, true, now)
+		s.table.Bind(key, l.Server, true, now)
 	}
 	return l, ok
 }

@@ -40,8 +40,8 @@ func TestRequestBodyOfStreamedUpload(t *testing.T) {
 func TestRequestBodyFileOfLargeBody(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, start func(string, string) *siteClient) {
 		be := lbtest.StartBackend(t, func(c *lbtest.Call) {
-			text, err := os.ReadFile(c.Field("X-File"))
-			c.Answer(200, fmt.Sprint(err == nil && string(text) == c.Body, " ", len(c.Body)))
+			text, err := os.ReadFile(c.Header("X-File"))
+			c.Respond(200, fmt.Sprint(err == nil && string(text) == c.Body, " ", len(c.Body)))
 		})
 		c := start("", `client_body_buffer_size 1k; client_body_temp_path bodies;
 			location / { proxy_set_header X-File $request_body_file; proxy_pass http://`+be.Addr()+`; }`)

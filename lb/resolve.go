@@ -16,28 +16,26 @@ import (
 	"github.com/weir-lb/weir/lb/site"
 )
 
-// Resolver finds the addresses of names that are known only when a request
-// comes, by asking the name servers of a `resolver` directive. It is used by
-// many requests at a time. The slices it returns are not changed.
+// Resolver resolves host names that are known only at request time, using the name servers of a `resolver` directive.
+// It must be safe for concurrent use. Returned slices are read-only.
 type Resolver interface {
-	// Known returns the addresses of a host if no question is needed.
-	Known(host string, conf *config.Resolver) ([]netip.Addr, bool)
-	// Lookup returns the addresses of a host, at least one, in an order that
-	// depends on nothing else. The text of an error is what nginx writes in
-	// parentheses, such as "3: Host not found"; its cause, if it has one, tells
-	// what was wrong. When ctx is cancelled the error is the cause of that.
+	// Cached returns a host's addresses if they are available without a DNS query.
+	Cached(host string, conf *config.Resolver) ([]netip.Addr, bool)
+	// Lookup returns at least one address of a host, in a deterministic order. An error's text is what nginx logs in
+	// parentheses, such as "3: Host not found"; a wrapped error, if any, has the details. If ctx is canceled, Lookup
+	// returns its cause.
 	Lookup(ctx context.Context, host string, conf *config.Resolver) ([]netip.Addr, error)
 }
 
-// resolver returns how requests find the upstream that variables name: groups
-// first, then addresses; a name needs a resolver.
-func (c *compiler) resolver() proxy.Resolve {
+// targetResolver returns the function that resolves a proxy_pass with variables. It tries upstream names first, then IP
+// addresses; a host name needs a resolver.
+func (c *compiler) targetResolver() proxy.Resolve {
 	b, g := c.b, c.g
 	return func(r *request.Request, host string, port uint16) (*proxy.Target, int) {
 		if path, ok := strings.CutPrefix(host, "unix:"); ok {
-			return b.transient(r, transientKey{host: path, unix: true}, nil)
+			return b.adHocTarget(r, adHocKey{host: path, unix: true}, nil)
 		}
-		if z := g.group(string(r.ProxyHost), port); z != nil {
+		if z := g.findUpstream(string(r.ProxyHost), port); z != nil {
 			return z.target, 0
 		}
 		if port == 0 {
@@ -45,45 +43,44 @@ func (c *compiler) resolver() proxy.Resolve {
 			return nil, 500
 		}
 		if addr, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
-			return b.transient(r, transientKey{host: host, port: port}, []netip.Addr{addr})
+			return b.adHocTarget(r, adHocKey{host: host, port: port}, []netip.Addr{addr})
 		}
-		return b.lookUp(r, host, port)
+		return b.resolveTarget(r, host, port)
 	}
 }
 
-// group finds an upstream by what a URL names: a group where no port is
-// written, or the host and port that another proxy_pass names. Case does not
-// matter; nil if there is none.
-func (g *generation) group(name string, port uint16) *upstreamState {
+// findUpstream returns the upstream that a URL refers to, ignoring case, or nil: an upstream block if the URL has no
+// port, or the host and port of another proxy_pass.
+func (g *generation) findUpstream(name string, port uint16) *upstreamState {
 	name = ascii.ToLower(name)
-	if z := g.folded[name]; z != nil {
+	if z := g.upstreamsByLowerName[name]; z != nil {
 		return z
 	}
-	return g.folded[name+":"+strconv.Itoa(int(port))] // never there if name has a port already
+	return g.upstreamsByLowerName[name+":"+strconv.Itoa(int(port))] // never matches if name already has a port
 }
 
-// lookUp finds a host with the resolver of the request's location.
-func (b *Balancer) lookUp(r *request.Request, host string, port uint16) (*proxy.Target, int) {
-	conf := r.Site.(*site.Location).Resolver
+// resolveTarget resolves a host with the resolver of the request's location.
+func (b *Balancer) resolveTarget(r *request.Request, host string, port uint16) (*proxy.Target, int) {
+	conf := r.Location.(*site.Location).Resolver
 	if conf == nil || b.options.Resolver == nil {
 		r.LogError(errorlog.Error, "no resolver defined to resolve "+host)
 		return nil, 502
 	}
-	addrs, ok := b.options.Resolver.Known(host, conf)
+	addrs, ok := b.options.Resolver.Cached(host, conf)
 	if !ok {
 		var status int
-		if addrs, status = b.ask(r, host, conf); status != 0 {
+		if addrs, status = b.queryDNS(r, host, conf); status != 0 {
 			return nil, status
 		}
 	}
-	return b.transient(r, transientKey{
-		host: host, port: port, servers: strings.Join(conf.Servers, " "), noIPv4: conf.NoIPv4, noIPv6: conf.NoIPv6,
+	return b.adHocTarget(r, adHocKey{
+		host: host, port: port, nameServers: strings.Join(conf.Servers, " "), noIPv4: conf.NoIPv4, noIPv6: conf.NoIPv6,
 	}, addrs)
 }
 
-// transient returns the upstream of what a request asked for.
-func (b *Balancer) transient(r *request.Request, k transientKey, addrs []netip.Addr) (*proxy.Target, int) {
-	target, err := b.transients.get(k, addrs)
+// adHocTarget returns the ad hoc upstream for k.
+func (b *Balancer) adHocTarget(r *request.Request, k adHocKey, addrs []netip.Addr) (*proxy.Target, int) {
+	target, err := b.adHoc.get(k, addrs)
 	if err != nil {
 		r.LogError(errorlog.Error, err.Error())
 		return nil, 500
@@ -91,17 +88,17 @@ func (b *Balancer) transient(r *request.Request, k transientKey, addrs []netip.A
 	return target, 0
 }
 
-// resolving gives a location its resolver.
-func (c *compiler) resolving(l *site.Location) (err error) {
-	l.Resolver, err = c.nameServers(l.Conf.Resolver)
+// compileResolver sets a location's resolver.
+func (c *compiler) compileResolver(l *site.Location) (err error) {
+	l.Resolver, err = c.resolveNameServers(l.Conf.Resolver)
 	return err
 }
 
-// nameServers returns a resolver with the addresses of its name servers that
-// are themselves written by name, once for all who share it; nil for nil.
-func (c *compiler) nameServers(conf *config.Resolver) (*config.Resolver, error) {
-	if conf == nil || c.asked[conf] != nil {
-		return c.asked[conf], nil
+// resolveNameServers returns a copy of conf with its name servers' host names replaced by addresses, or nil if conf is
+// nil. The result is cached per conf.
+func (c *compiler) resolveNameServers(conf *config.Resolver) (*config.Resolver, error) {
+	if conf == nil || c.resolvers[conf] != nil {
+		return c.resolvers[conf], nil
 	}
 	found := *conf
 	found.Servers = nil
@@ -110,7 +107,7 @@ func (c *compiler) nameServers(conf *config.Resolver) (*config.Resolver, error) 
 		if err != nil {
 			return nil, conf.Pos.Errorf("invalid host in resolver %q", s)
 		}
-		addrs, err := lookup(host)
+		addrs, err := lookupHost(host)
 		if err != nil {
 			return nil, conf.Pos.Errorf("host not found in resolver %q", strings.TrimSuffix(s, ":53"))
 		}
@@ -118,35 +115,34 @@ func (c *compiler) nameServers(conf *config.Resolver) (*config.Resolver, error) 
 			found.Servers = append(found.Servers, net.JoinHostPort(a.String(), port))
 		}
 	}
-	c.asked[conf] = &found
+	c.resolvers[conf] = &found
 	return &found, nil
 }
 
-// errClientLeft ends a look-up for which nobody waits any more.
-var errClientLeft = errors.New("epoll_wait() reported that client prematurely closed connection")
+// errClientClosed cancels a lookup whose client has disconnected.
+var errClientClosed = errors.New("epoll_wait() reported that client prematurely closed connection")
 
-// ask waits for the name servers, and no longer than the client does. A
-// status that is not 0 is the answer.
-func (b *Balancer) ask(r *request.Request, host string, conf *config.Resolver) ([]netip.Addr, int) {
-	site := r.Site.(*site.Location).Conf
-	ctx, leave := context.WithCancelCause(context.Background())
-	defer leave(nil)
+// queryDNS resolves host, giving up if the client disconnects. On failure it returns a nonzero HTTP status.
+func (b *Balancer) queryDNS(r *request.Request, host string, conf *config.Resolver) ([]netip.Addr, int) {
+	site := r.Location.(*site.Location).Conf
+	ctx, abort := context.WithCancelCause(context.Background())
+	defer abort(nil)
 	ctx, cancel := context.WithTimeout(ctx, site.ResolverTimeout)
 	defer cancel()
-	if !site.Exchanges().IgnoreClientAbort {
-		r.Out.Watch(func() { leave(errClientLeft) })
+	if !site.UpstreamSettings().IgnoreClientAbort {
+		r.Out.Watch(func() { abort(errClientClosed) })
 		defer r.Out.Unwatch()
 	}
 	addrs, err := b.options.Resolver.Lookup(ctx, host, conf)
 	switch {
 	case err == nil:
 		return addrs, 0
-	case errors.Is(err, errClientLeft):
+	case errors.Is(err, errClientClosed):
 		r.LogError(errorlog.Info, err.Error())
-		r.Reply.Broken = true
+		r.Response.Aborted = true
 		return nil, 499
 	}
-	name := ascii.ToLower(strings.TrimSuffix(host, ".")) // what was asked for
+	name := ascii.ToLower(strings.TrimSuffix(host, ".")) // the name as queried
 	if cause := errors.Unwrap(err); cause != nil {
 		r.Logf(errorlog.Info, "%v while resolving %s", cause, name)
 	}

@@ -15,30 +15,30 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// names is a Resolver by script.
-type names struct {
-	mu    sync.Mutex
-	hosts map[string]string // addresses separated by spaces, or the text of an error
-	asked []string
-	cause error // of errors
-	hold  func(ctx context.Context) error
+// fakeResolver is a scripted Resolver.
+type fakeResolver struct {
+	mu      sync.Mutex
+	hosts   map[string]string // space-separated addresses, or an error text
+	queries []string
+	cause   error // wrapped by errors
+	hold    func(ctx context.Context) error
 }
 
-// take returns what was asked since the last call.
-func (n *names) take() string {
+// takeQueries returns the queries made since the last call.
+func (n *fakeResolver) takeQueries() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	asked := strings.Join(n.asked, ",")
-	n.asked = nil
+	asked := strings.Join(n.queries, ",")
+	n.queries = nil
 	return asked
 }
 
-func (n *names) Known(string, *config.Resolver) ([]netip.Addr, bool) { return nil, false }
+func (n *fakeResolver) Cached(string, *config.Resolver) ([]netip.Addr, bool) { return nil, false }
 
-func (n *names) Lookup(ctx context.Context, host string, conf *config.Resolver) ([]netip.Addr, error) {
+func (n *fakeResolver) Lookup(ctx context.Context, host string, conf *config.Resolver) ([]netip.Addr, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.asked = append(n.asked, host+" of "+strings.Join(conf.Servers, " "))
+	n.queries = append(n.queries, host+" of "+strings.Join(conf.Servers, " "))
 	if n.hold != nil {
 		return nil, n.hold(ctx)
 	}
@@ -50,30 +50,30 @@ func (n *names) Lookup(ctx context.Context, host string, conf *config.Resolver) 
 	for _, word := range strings.Fields(text) {
 		a, err := netip.ParseAddr(word)
 		if err != nil {
-			return nil, failed{text, n.cause}
+			return nil, lookupError{text, n.cause}
 		}
 		list = append(list, a)
 	}
 	return list, nil
 }
 
-func (n *names) set(host, text string) {
+func (n *fakeResolver) set(host, text string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.hosts[host] = text
 }
 
-// failed is an error with a cause that its text does not tell.
-type failed struct {
+// lookupError is an error whose text does not include its cause.
+type lookupError struct {
 	text  string
 	cause error
 }
 
-func (f failed) Error() string { return f.text }
-func (f failed) Unwrap() error { return f.cause }
+func (f lookupError) Error() string { return f.text }
+func (f lookupError) Unwrap() error { return f.cause }
 
-// resolving starts a balancer that knows names.
-func resolving(t *testing.T, n *names, conf string) *lbtest.Balancer {
+// startWithResolver starts a balancer that uses n.
+func startWithResolver(t *testing.T, n *fakeResolver, conf string) *lbtest.Balancer {
 	t.Helper()
 	b := lbtest.New(t, func(o *lb.Options) { o.Resolver = n })
 	if _, err := b.Reload(conf); err != nil {
@@ -84,16 +84,16 @@ func resolving(t *testing.T, n *names, conf string) *lbtest.Balancer {
 
 func port(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1:] }
 
-// Where a request goes whose upstream is named by variables.
+// TestResolve checks where a proxy_pass with variables sends a request.
 func TestResolve(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, c.Field("Host")) })
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, c.Header("Host")) })
 	path := t.TempDir() + "/s"
-	lbtest.StartUnixBackend(t, path, func(c *lbtest.Call) { c.Answer(200, "socket") })
-	n := &names{hosts: map[string]string{
+	lbtest.StartUnixBackend(t, path, func(c *lbtest.Call) { c.Respond(200, "socket") })
+	n := &fakeResolver{hosts: map[string]string{
 		"app.example": "127.0.0.1", "group": "127.0.0.1", "slow.example": "110: Operation timed out",
 	}, cause: errors.New("no answer")}
-	b := resolving(t, n, fmt.Sprintf(`events {} http {
+	b := startWithResolver(t, n, fmt.Sprintf(`events {} http {
 		resolver 127.0.0.1;
 		log_format upstreams "$upstream_addr $upstream_status $proxy_host:$proxy_port";
 		access_log access.log upstreams;
@@ -108,8 +108,8 @@ func TestResolve(t *testing.T) {
 	}`, be.Addr(), port(be.Addr())))
 	for _, c := range []struct {
 		path, want string // status and body
-		asked      string // host and name servers; empty: nobody was asked
-		log        string // of the error log
+		asked      string // host and name servers; empty if there was no query
+		log        string // expected in the error log
 	}{
 		{"/?to=group", "200 group", "", ""},
 		{"/?to=GROUP", "200 GROUP", "", ""},
@@ -124,13 +124,13 @@ func TestResolve(t *testing.T) {
 		{"/?to=slow.example", "502", "slow.example of 127.0.0.1:53", "slow.example could not be resolved (110: Operation timed out), client:"},
 		{"/none/?to=ftp://x", "500", "", `invalid URL prefix in "ftp://x", client:`},
 	} {
-		n.take()
-		r := b.Get(front, c.path)
+		n.takeQueries()
+		r := b.Get(frontAddr, c.path)
 		got := strings.TrimSpace(fmt.Sprint(r.Status, " ", r.Body))
 		if r.Status != 200 {
 			got = fmt.Sprint(r.Status)
 		}
-		if asked := n.take(); got != c.want || asked != c.asked {
+		if asked := n.takeQueries(); got != c.want || asked != c.asked {
 			t.Errorf("%s: %s, asked %q", c.path, got, asked)
 		}
 		if c.log != "" {
@@ -140,14 +140,13 @@ func TestResolve(t *testing.T) {
 	b.Errors.Await(t, "no answer while resolving slow.example, client:")
 }
 
-// Name servers may be written by name, which must be known when the
-// configuration is loaded.
+// Name servers may be given by host name, which must resolve when the configuration is loaded.
 func TestNameServersByName(t *testing.T) {
 	t.Parallel()
-	n := &names{hosts: map[string]string{}}
-	b := resolving(t, n, site("resolver localhost:5353 ipv6=off; location / { proxy_pass http://$arg_to; }"))
-	b.Get(front, "/?to=app.example")
-	if asked := n.take(); !strings.Contains(asked, "127.0.0.1:5353") || strings.Contains(asked, ",") {
+	n := &fakeResolver{hosts: map[string]string{}}
+	b := startWithResolver(t, n, site("resolver localhost:5353 ipv6=off; location / { proxy_pass http://$arg_to; }"))
+	b.Get(frontAddr, "/?to=app.example")
+	if asked := n.takeQueries(); !strings.Contains(asked, "127.0.0.1:5353") || strings.Contains(asked, ",") {
 		t.Errorf("asked %q", asked)
 	}
 	_, err := b.Reload(site("resolver no..host;"))
@@ -158,30 +157,29 @@ func TestNameServersByName(t *testing.T) {
 
 func TestNoResolver(t *testing.T) {
 	t.Parallel()
-	b := resolving(t, &names{}, site(`location / { proxy_pass http://$arg_to; }`))
-	if r := b.Get(front, "/?to=app.example"); r.Status != 502 {
+	b := startWithResolver(t, &fakeResolver{}, site(`location / { proxy_pass http://$arg_to; }`))
+	if r := b.Get(frontAddr, "/?to=app.example"); r.Status != 502 {
 		t.Error(r)
 	}
 	b.Errors.Await(t, "[error] 1#1: *1 no resolver defined to resolve app.example, client: ")
 }
 
-// Idle connections last as long as the address of their peer does, over
-// changes of the other addresses and over reloads.
+// Idle connections last as long as their peer's address, across changes of other addresses and reloads.
 func TestResolvedKeepsConnections(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, lbtest.Mirror)
-	n := &names{hosts: map[string]string{"app.example": "127.0.0.1"}}
+	be := lbtest.StartBackend(t, lbtest.EchoRequest)
+	n := &fakeResolver{hosts: map[string]string{"app.example": "127.0.0.1"}}
 	conf := site(`resolver 127.0.0.1; location / { proxy_pass http://app.example:$arg_port; proxy_connect_timeout 1s; }`)
-	b := resolving(t, n, conf)
+	b := startWithResolver(t, n, conf)
 	ask := func() {
 		t.Helper()
-		if r := b.Get(front, "/?port="+port(be.Addr())); r.Status != 200 {
+		if r := b.Get(frontAddr, "/?port="+port(be.Addr())); r.Status != 200 {
 			t.Error(r)
 		}
 	}
 	ask()
 	ask()
-	n.set("app.example", "127.0.0.1 127.0.0.9") // nobody listens on the second
+	n.set("app.example", "127.0.0.1 127.0.0.9") // nothing listens on the second
 	ask()
 	ask()
 	n.set("app.example", "127.0.0.1")
@@ -194,20 +192,20 @@ func TestResolvedKeepsConnections(t *testing.T) {
 		t.Errorf("%d connections", be.Conns())
 	}
 	n.set("app.example", "127.0.0.9")
-	if r := b.Get(front, "/?port="+port(be.Addr())); r.Status != 502 {
+	if r := b.Get(frontAddr, "/?port="+port(be.Addr())); r.Status != 502 {
 		t.Error("the old address is used:", r)
 	}
 }
 
-// Addresses of a name do not count as failed: each request tries them anew.
-func TestResolvedTriesAnew(t *testing.T) {
+// A name's addresses are never marked as failed: each request tries them again.
+func TestResolvedPeersAreNotMarkedFailed(t *testing.T) {
 	t.Parallel()
 	addr := loopback.Refusing(t).String()
-	n := &names{hosts: map[string]string{"app.example": "127.0.0.1 127.0.0.2"}}
-	b := resolving(t, n, `events {} http { resolver 127.0.0.1; log_format tries "$upstream_addr"; access_log access.log tries;
+	n := &fakeResolver{hosts: map[string]string{"app.example": "127.0.0.1 127.0.0.2"}}
+	b := startWithResolver(t, n, `events {} http { resolver 127.0.0.1; log_format tries "$upstream_addr"; access_log access.log tries;
 		server { listen 127.0.0.1:8080; location / { proxy_pass http://app.example:$arg_port; } } }`)
 	for range 3 {
-		if r := b.Get(front, "/?port="+port(addr)); r.Status != 502 {
+		if r := b.Get(frontAddr, "/?port="+port(addr)); r.Status != 502 {
 			t.Error(r)
 		}
 	}
@@ -216,28 +214,28 @@ func TestResolvedTriesAnew(t *testing.T) {
 	}
 }
 
-// Who leaves while the name is being looked up ends the look-up.
-func TestLeaveWhileResolving(t *testing.T) {
+// A client disconnect cancels the DNS lookup.
+func TestDisconnectWhileResolving(t *testing.T) {
 	t.Parallel()
 	for name, ignore := range map[string]string{"heeded": "", "ignored": "proxy_ignore_client_abort on;"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			waiting, cancelled := make(chan struct{}), make(chan error, 1)
-			n := &names{hold: func(ctx context.Context) error {
+			n := &fakeResolver{hold: func(ctx context.Context) error {
 				close(waiting)
 				<-ctx.Done()
 				cancelled <- context.Cause(ctx)
 				if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-					return failed{"110: Operation timed out", nil}
+					return lookupError{"110: Operation timed out", nil}
 				}
 				return context.Cause(ctx)
 			}}
 			limit := "1h"
 			if ignore != "" {
-				limit = "100ms" // it is what ends the look-up then
+				limit = "100ms" // the timeout ends the lookup in this case
 			}
-			b := resolving(t, n, site("resolver 127.0.0.1; resolver_timeout "+limit+"; location / { "+ignore+" proxy_pass http://app.example$arg_x; }"))
-			c := b.Dial(front)
+			b := startWithResolver(t, n, site("resolver 127.0.0.1; resolver_timeout "+limit+"; location / { "+ignore+" proxy_pass http://app.example$arg_x; }"))
+			c := b.Dial(frontAddr)
 			c.Send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
 			<-waiting
 			c.Close()

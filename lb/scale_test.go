@@ -14,7 +14,7 @@ func TestMemoryPerVirtualServer(t *testing.T) {
 	liveHeap := func() int {
 		var m runtime.MemStats
 		runtime.GC()
-		runtime.GC() // pools are emptied by the second one
+		runtime.GC() // the second GC empties the pools
 		runtime.ReadMemStats(&m)
 		return int(m.HeapAlloc)
 	}

@@ -15,9 +15,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// The files of testdata/*.script are conversations with one balancer: a
-// configuration, what clients send, and what they are answered. All of them
-// were first held with nginx, whose answers were written down:
+// Each testdata/*.script file records exchanges with one balancer: a configuration, what clients send, and the expected
+// responses. The expected responses were recorded from nginx:
 //
 //	go test ./lb -run Scripts -against nginx -update
 //
@@ -26,25 +25,24 @@ import (
 //	== title
 //	http:                directives of the http block, indented
 //	server:              directives of a server on 127.0.0.1:8080
-//	stream:              the stream block, indented; the log is that of its sessions
-//	log: FORMAT          of the access log, whose lines are then told by "="
-//	file NAME: TEXT      a file below the prefix, of a fixed date; TEXT may be a Go string
+//	stream:              the stream block, indented; the access log is then that of its sessions
+//	log: FORMAT          the access log format, for lines checked by "="
+//	file NAME: TEXT      a file under the prefix, with a fixed date; TEXT may be a Go string
 //	link NAME: TARGET    a symbolic link
 //	---                  a new connection; "--- ADDRESS" to another address
-//	> GET / HTTP/1.1     a line that is sent, with CR LF
-//	>"bytes"             bytes that are sent, as a Go string
-//	< HTTP/1.1 200 OK    a reply is read; "<   " are its fields and its body
-//	<"bytes"             all that comes until the connection ends, as a Go string
-//	<closed              the connection ends
-//	! WORDS              the error log holds them
+//	> GET / HTTP/1.1     send a line, with CR LF
+//	>"bytes"             send bytes, given as a Go string
+//	< HTTP/1.1 200 OK    read a response; "<   " lines are its headers and body
+//	<"bytes"             read until the connection closes, given as a Go string
+//	<closed              the connection closes
+//	! WORDS              the error log contains WORDS
 //	= LINE               a line of the access log
 //
-// Configurations hold no comments: TestEveryDirectiveIsTested reads them, too.
+// Configurations must not contain comments, because TestEveryDirectiveIsTested also parses them.
 //
-// ORIGIN is an upstream that mirrors requests, with the fields that their
-// X-Answer fields hold; it answers /status/N with N and as its paths say
-// otherwise. DEAD is an address on which nobody listens, PREFIX the folder of
-// the configuration, PREFIX/certs that of the certificates of writeTestPKI.
+// ORIGIN is an upstream that echoes requests and adds the headers listed in X-Answer. It responds to /status/N with
+// status N; see origin for other paths. DEAD is an address with no listener, PREFIX the configuration directory, and
+// PREFIX/certs holds the certificates from writeTestPKI.
 var (
 	against = flag.String("against", "", "`nginx` to hold the scripts' conversations with it instead")
 )
@@ -56,7 +54,7 @@ type scriptCase struct {
 	stream       string
 	format       string
 	files, links [][2]string
-	talk         []string // the lines of the conversation
+	steps        []string // the lines of the exchange
 	raw          []string // the lines before it, for -update
 }
 
@@ -79,8 +77,8 @@ func readScript(t *testing.T, name string) (head []string, cases []*scriptCase) 
 			head = append(head, line)
 			continue
 		}
-		if len(c.talk) > 0 || line != "" && strings.Contains("-><!=", line[:1]) && !isTitle {
-			c.talk = append(c.talk, line)
+		if len(c.steps) > 0 || line != "" && strings.Contains("-><!=", line[:1]) && !isTitle {
+			c.steps = append(c.steps, line)
 			continue
 		}
 		c.raw = append(c.raw, line)
@@ -111,7 +109,7 @@ func readScript(t *testing.T, name string) (head []string, cases []*scriptCase) 
 	return head, cases
 }
 
-// conf is the configuration of a case.
+// conf returns the case's configuration.
 func (c *scriptCase) conf() string {
 	log := "access_log off;"
 	if c.format != "" {
@@ -127,8 +125,8 @@ func (c *scriptCase) conf() string {
 	return "events {}\nhttp {\n" + log + "\n" + c.http + server + "}\n"
 }
 
-// scripted is what a script talks to: weir, or nginx.
-type scripted interface {
+// scriptTarget is the server that a script runs against: weir or nginx.
+type scriptTarget interface {
 	Dial(written string) *lbtest.Client
 	Addr(written string) string
 	errors() *lbtest.Log
@@ -145,7 +143,7 @@ func TestScripts(t *testing.T) {
 	runScripts(t, "testdata/*.script")
 }
 
-// runScripts holds the conversations of all files of a pattern.
+// runScripts runs all script files that match pattern.
 func runScripts(t *testing.T, pattern string) {
 	files, err := filepath.Glob(pattern)
 	if err != nil || len(files) == 0 {
@@ -175,7 +173,7 @@ func runScripts(t *testing.T, pattern string) {
 func writeScript(t *testing.T, file string, head []string, cases []*scriptCase) {
 	lines := head
 	for _, c := range cases {
-		lines = append(append(lines, c.raw...), c.talk...)
+		lines = append(append(lines, c.raw...), c.steps...)
 	}
 	if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
 		t.Fatal(err)
@@ -195,7 +193,7 @@ func (c *scriptCase) run(t *testing.T) {
 		writeTestPKI(t, b)
 	}
 	c.writeFiles(t, b)
-	var s scripted
+	var s scriptTarget
 	if *against == "nginx" {
 		s = startNginx(t, b.Dir, conf)
 	} else {
@@ -204,24 +202,23 @@ func (c *scriptCase) run(t *testing.T) {
 		}
 		s = weir{b}
 	}
-	_, port, err := net.SplitHostPort(s.Addr(front))
+	_, port, err := net.SplitHostPort(s.Addr(frontAddr))
 	if err != nil {
 		t.Fatal(err)
 	}
-	tell := strings.NewReplacer(be.Addr(), "ORIGIN", dead.Addr(), "DEAD", ":"+port, ":8080", b.Dir, "PREFIX",
+	replacer := strings.NewReplacer(be.Addr(), "ORIGIN", dead.Addr(), "DEAD", ":"+port, ":8080", b.Dir, "PREFIX",
 		"nginx/1.22.1", "weir/1", ">nginx<", ">weir<", "Server: nginx", "Server: weir")
-	got := c.converse(t, s, tell)
+	got := c.runSteps(t, s, replacer)
 	if golden.Updating() {
-		c.talk = got
+		c.steps = got
 		return
 	}
-	if g, w := strings.Join(got, "\n"), strings.Join(c.talk, "\n"); g != w {
-		t.Errorf("the conversation went otherwise:\n%s", golden.Difference(c.talk, got))
+	if g, w := strings.Join(got, "\n"), strings.Join(c.steps, "\n"); g != w {
+		t.Errorf("the conversation went otherwise:\n%s", golden.Diff(c.steps, got))
 	}
 }
 
-// writeFiles writes the files of a case, which are of one date, as are their
-// folders.
+// writeFiles writes a case's files, giving them and their directories a fixed date.
 func (c *scriptCase) writeFiles(t *testing.T, b *lbtest.Balancer) {
 	t.Helper()
 	var paths []string
@@ -243,11 +240,10 @@ func (c *scriptCase) writeFiles(t *testing.T, b *lbtest.Balancer) {
 	}
 }
 
-// unsent returns the first line of a request that is not sent, since nothing
-// tells what becomes of it.
+// unsent returns the first line of a request that would never be sent because no expectation follows it.
 func (c *scriptCase) unsent() string {
 	waiting := ""
-	for _, line := range append(c.talk, "---") {
+	for _, line := range append(c.steps, "---") {
 		switch {
 		case line == "":
 		case line[0] == '>' && waiting == "":
@@ -266,24 +262,24 @@ func TestScriptsSendEveryRequest(t *testing.T) {
 	for talk, want := range map[string]string{
 		"> a|>|< x": "", "> a|>|! x": "", "> a|>|= x|": "", "> a|>": "> a", "> a|< x|> b|> c|": "> b", "> a|---|> b|<closed": "> a",
 	} {
-		if got := (&scriptCase{talk: strings.Split(talk, "|")}).unsent(); got != want {
+		if got := (&scriptCase{steps: strings.Split(talk, "|")}).unsent(); got != want {
 			t.Errorf("%s: %q, want %q", talk, got, want)
 		}
 	}
 }
 
-// converse holds the conversation and returns it as it went.
-func (c *scriptCase) converse(t *testing.T, s scripted, tell *strings.Replacer) (got []string) {
+// runSteps runs the case's steps and returns the actual transcript.
+func (c *scriptCase) runSteps(t *testing.T, s scriptTarget, replacer *strings.Replacer) (got []string) {
 	var client *lbtest.Client
 	out, head, logged := "", false, 0
-	for _, line := range c.talk {
+	for _, line := range c.steps {
 		mark := ""
 		if line != "" {
 			mark = line[:1]
 		}
 		switch {
 		case mark == "<" && strings.HasPrefix(line, "<  "):
-			continue // written anew by the reply it belongs to
+			continue // regenerated with its response
 		case mark == "-":
 			client = nil
 		case mark == ">":
@@ -298,7 +294,7 @@ func (c *scriptCase) converse(t *testing.T, s scripted, tell *strings.Replacer) 
 		if client == nil {
 			_, where, _ := strings.Cut(line, "--- ")
 			if mark != "-" || where == "" {
-				where = front
+				where = frontAddr
 			}
 			client = s.Dial(where)
 		}
@@ -308,18 +304,18 @@ func (c *scriptCase) converse(t *testing.T, s scripted, tell *strings.Replacer) 
 		}
 		switch {
 		case line == "<closed":
-			client.Ended()
+			client.AwaitClose()
 		case strings.HasPrefix(line, `<"`):
-			line = "<" + strconv.Quote(tell.Replace(client.Rest()))
+			line = "<" + strconv.Quote(replacer.Replace(client.ReadAll()))
 		case mark == "<":
-			got = append(got, tellReply(client, head, tell)...)
+			got = append(got, readResponseLines(client, head, replacer)...)
 			head = false
 			continue
 		case mark == "!" && len(line) > 2:
-			told := func() string { return tell.Replace(s.errors().String()) }
+			told := func() string { return replacer.Replace(s.errors().String()) }
 			lbtest.Await(t, func() bool { return strings.Contains(told(), line[2:]) }, func() string { return line + "\n" + told() })
 		case mark == "=":
-			line = "= " + tell.Replace(s.access().AwaitLines(t, logged+1)[logged])
+			line = "= " + replacer.Replace(s.access().AwaitLines(t, logged+1)[logged])
 			logged++
 		}
 		got = append(got, line)
@@ -327,23 +323,23 @@ func (c *scriptCase) converse(t *testing.T, s scripted, tell *strings.Replacer) 
 	return got
 }
 
-// tellReply reads a reply and returns its lines.
-func tellReply(client *lbtest.Client, head bool, tell *strings.Replacer) []string {
-	var r *lbtest.Reply
+// readResponseLines reads a response and formats it as script lines.
+func readResponseLines(client *lbtest.Client, head bool, replacer *strings.Replacer) []string {
+	var r *lbtest.Response
 	if head {
-		r = client.HeadReply()
+		r = client.ReadHEADResponse()
 	} else {
-		r = client.Reply()
+		r = client.ReadResponse()
 	}
 	lines := []string{"< " + r.Line}
-	for _, f := range r.Fields {
-		if name, _, _ := strings.Cut(f, ":"); name != "Date" && name != "Age" && name != "Server" { // of the moment, or the program
-			lines = append(lines, "<   "+tell.Replace(f))
+	for _, f := range r.Headers {
+		if name, _, _ := strings.Cut(f, ":"); name != "Date" && name != "Age" && name != "Server" { // these vary by time or server
+			lines = append(lines, "<   "+replacer.Replace(f))
 		}
 	}
-	packed := "" // tells how the body came compressed
-	if coding := r.Field("Content-Encoding"); coding != "" {
-		if text, err := r.Unpack(); err == nil && text != r.Body {
+	packed := "" // describes the body's compression
+	if coding := r.Header("Content-Encoding"); coding != "" {
+		if text, err := r.Decompress(); err == nil && text != r.Body {
 			r.Body, packed = text, "("+coding+") "
 		}
 	}
@@ -352,19 +348,19 @@ func tellReply(client *lbtest.Client, head bool, tell *strings.Replacer) []strin
 			if len(l) > 500 {
 				l = fmt.Sprint("(", len(l), " bytes)")
 			}
-			lines = append(lines, "<   | "+packed+strings.TrimSuffix(tell.Replace(l), "\r"))
+			lines = append(lines, "<   | "+packed+strings.TrimSuffix(replacer.Replace(l), "\r"))
 		}
 	} else if r.Body != "" {
 		_, title, _ := strings.Cut(r.Body, "<title>")
 		title, _, _ = strings.Cut(title, "</title>")
 		lines = append(lines, "<   page: "+packed+title)
 	}
-	if r.Broken {
+	if r.Truncated {
 		lines = append(lines, "<   (broken off)")
 	}
 	for i := range lines {
 		if strings.HasPrefix(lines[i], "<   Content-Length: ") && (strings.HasPrefix(r.Body, "<html>") ||
-			strings.Contains(tell.Replace(r.String()), "ORIGIN")) {
+			strings.Contains(replacer.Replace(r.String()), "ORIGIN")) {
 			lines[i] = "<   Content-Length: (any)"
 		}
 		lines[i] = strings.TrimRight(lines[i], " ")

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// Which virtual server a request gets, by address, name and order.
+// TestServerChoice checks virtual server selection by address, name and order.
 func TestServerChoice(t *testing.T) {
 	t.Parallel()
 	socket := filepath.Join(t.TempDir(), "s")
@@ -26,16 +26,16 @@ func TestServerChoice(t *testing.T) {
 		server("default", "_", "listen 127.0.0.1:8080 default_server; listen 127.0.0.1:8081;")+
 		server("other", "www.example.com", "listen 127.0.0.1:8081;")+" }")
 	for _, tt := range []struct{ addr, host, want string }{
-		{front, "www.example.com", "exact www.example.com www.example.com"},
-		{front, "WWW.Example.Com.:8080", "exact www.example.com www.example.com"},
-		{front, "example.org", "exact example.org www.example.com"},
-		{front, "a.example.com", "front a.example.com *.example.com"},
-		{front, "a.deep.example.com", "long a.deep.example.com *.deep.example.com"},
-		{front, "mail.x.y", "behind mail.x.y mail.*"},
-		{front, "mail.example.com", "front mail.example.com *.example.com"},
-		{front, "joe.users.net", `regex joe.users.net ~^(?<user>.+)\.users\.net$`},
-		{front, "unknown", "default unknown _"},
-		{front, "", "empty  "},
+		{frontAddr, "www.example.com", "exact www.example.com www.example.com"},
+		{frontAddr, "WWW.Example.Com.:8080", "exact www.example.com www.example.com"},
+		{frontAddr, "example.org", "exact example.org www.example.com"},
+		{frontAddr, "a.example.com", "front a.example.com *.example.com"},
+		{frontAddr, "a.deep.example.com", "long a.deep.example.com *.deep.example.com"},
+		{frontAddr, "mail.x.y", "behind mail.x.y mail.*"},
+		{frontAddr, "mail.example.com", "front mail.example.com *.example.com"},
+		{frontAddr, "joe.users.net", `regex joe.users.net ~^(?<user>.+)\.users\.net$`},
+		{frontAddr, "unknown", "default unknown _"},
+		{frontAddr, "", "empty  "},
 		{"127.0.0.1:8081", "www.example.com", "other www.example.com www.example.com"},
 		{"127.0.0.1:8081", "example.org", "default example.org _"},
 		{"unix:" + socket, "mail.x", "behind mail.x mail.*"},
@@ -45,12 +45,12 @@ func TestServerChoice(t *testing.T) {
 		if tt.host == "" {
 			request = "GET / HTTP/1.0"
 		}
-		if r := b.Dial(tt.addr).Ask(request); r.Status != 200 || r.Body != tt.want {
+		if r := b.Dial(tt.addr).Do(request); r.Status != 200 || r.Body != tt.want {
 			t.Errorf("%s %q: %d %q, want %q", tt.addr, tt.host, r.Status, r.Body, tt.want)
 		}
 	}
-	// The host of an absolute target comes before Host.
-	if r := b.Dial(front).Ask("GET http://Example.org/x HTTP/1.1\nHost: unknown"); !strings.HasPrefix(r.Body, "exact example.org") {
+	// The host in an absolute-form target overrides the Host header.
+	if r := b.Dial(frontAddr).Do("GET http://Example.org/x HTTP/1.1\nHost: unknown"); !strings.HasPrefix(r.Body, "exact example.org") {
 		t.Error(r)
 	}
 }

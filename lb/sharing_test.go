@@ -17,80 +17,79 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// fakeCluster joins balancers as a cluster would: what one says the others hear
-// at once, unless they are cut off.
+// fakeCluster connects balancers like a cluster: updates reach the others immediately, unless they are partitioned.
 type fakeCluster struct {
-	mu   sync.Mutex
-	keys *upstream.Keys // as the others have agreed on them
-	here map[*fakeNode]bool
-	asks int
+	mu         sync.Mutex
+	keys       *upstream.KeyRing // the committed keys
+	reachable  map[*fakeNode]bool
+	keyQueries int
 
-	gather time.Duration // what Counted returns
+	batchDelay time.Duration // returned by PublishCounts
 }
 
 // fakeNode is one balancer of a fakeCluster.
 type fakeNode struct {
 	*lbtest.Balancer
-	all   *fakeCluster
-	heard atomic.Int64 // counts of requests
+	cluster        *fakeCluster
+	countsReceived atomic.Int64
 }
 
-// join starts a balancer with three servers that tell their names.
+// join starts a balancer with three servers that respond with their names.
 func (f *fakeCluster) join(t *testing.T, conf string, backends []*lbtest.Backend) *fakeNode {
 	t.Helper()
-	n := &fakeNode{all: f}
-	n.Balancer = lbtest.New(t, func(o *lb.Options) { o.Outlet = n })
+	n := &fakeNode{cluster: f}
+	n.Balancer = lbtest.New(t, func(o *lb.Options) { o.ClusterSync = n })
 	writeKey(n.Balancer, "a.key", "a")
-	n.SetKeys(upstream.NoKeys())
+	n.SetStickyKeys(upstream.EmptyKeyRing())
 	for _, b := range backends {
 		conf = strings.Replace(conf, "SERVERS", "server "+b.Addr()+"; SERVERS", 1)
 	}
 	load(t, n.Balancer, strings.Replace(conf, "SERVERS", "", 1))
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.here[n] = true
+	f.reachable[n] = true
 	return n
 }
 
-// cut takes a balancer out of reach of the others.
-func (n *fakeNode) cut(is bool) {
-	n.all.mu.Lock()
-	defer n.all.mu.Unlock()
-	n.all.here[n] = !is
+// setPartitioned disconnects a balancer from the others, or reconnects it.
+func (n *fakeNode) setPartitioned(is bool) {
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
+	n.cluster.reachable[n] = !is
 }
 
 func (n *fakeNode) others() (list []*fakeNode) {
-	n.all.mu.Lock()
-	defer n.all.mu.Unlock()
-	for o, in := range n.all.here {
-		if o != n && in && n.all.here[n] {
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
+	for o, in := range n.cluster.reachable {
+		if o != n && in && n.cluster.reachable[n] {
 			list = append(list, o)
 		}
 	}
 	return list
 }
 
-// Report implements lb.Outlet.
+// Report implements lb.ClusterSync.
 func (*fakeNode) Report(health.Report) {}
 
-// Learned implements lb.Outlet.
-func (n *fakeNode) Learned(zone string, list []upstream.LearnedSession) {
+// PublishSessions implements lb.ClusterSync.
+func (n *fakeNode) PublishSessions(zone string, list []upstream.LearnedSession) {
 	for _, o := range n.others() {
-		o.PutSessions(zone, list)
+		o.MergeSessions(zone, list)
 	}
 }
 
-// Counted implements lb.Outlet.
-func (n *fakeNode) Counted(name string, list []zone.Count) time.Duration {
+// PublishCounts implements lb.ClusterSync.
+func (n *fakeNode) PublishCounts(name string, list []zone.Count) time.Duration {
 	for _, o := range n.others() {
 		o.AddCounts(name, list, 0)
-		o.heard.Add(1)
+		o.countsReceived.Add(1)
 	}
-	return n.all.gather
+	return n.cluster.batchDelay
 }
 
-// Ask implements lb.Outlet.
-func (n *fakeNode) Ask(_ context.Context, zone string, key upstream.SessionKey) (l upstream.LearnedSession, ok bool) {
+// QuerySession implements lb.ClusterSync.
+func (n *fakeNode) QuerySession(_ context.Context, zone string, key upstream.SessionKey) (l upstream.LearnedSession, ok bool) {
 	for _, o := range n.others() {
 		if l, ok = o.FindSession(zone, key); ok {
 			break
@@ -99,43 +98,43 @@ func (n *fakeNode) Ask(_ context.Context, zone string, key upstream.SessionKey) 
 	return l, ok
 }
 
-// AskKey implements lb.Outlet.
-func (n *fakeNode) AskKey(context.Context, uint16) (none bool) {
-	n.all.mu.Lock()
-	defer n.all.mu.Unlock()
-	n.all.asks++
-	if !n.all.here[n] {
+// QueryKey implements lb.ClusterSync.
+func (n *fakeNode) QueryKey(context.Context, uint16) (none bool) {
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
+	n.cluster.keyQueries++
+	if !n.cluster.reachable[n] {
 		return false
 	}
-	n.SetKeys(n.all.keys)
-	return true // if it is not among these
+	n.SetStickyKeys(n.cluster.keys)
+	return true // no keys exist besides these
 }
 
-// ShareStaple implements lb.Outlet.
+// ShareStaple implements lb.ClusterSync.
 func (*fakeNode) ShareStaple(_ context.Context, _ cert.StapleID, fetch func() error, _ func([]byte) error) error {
 	return fetch()
 }
 
-// asked tells how often a key was asked for.
-func (f *fakeCluster) asked() int {
+// keyQueryCount returns the number of key queries so far.
+func (f *fakeCluster) keyQueryCount() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.asks
+	return f.keyQueries
 }
 
-// rotate agrees on keys that those who are not behind know at once.
+// rotate commits keys and gives them to every node except behind.
 func (f *fakeCluster) rotate(t *testing.T, behind *fakeNode, list ...upstream.Key) {
 	t.Helper()
-	keys, err := upstream.NewKeys(list)
+	keys, err := upstream.NewKeyRing(list)
 	if err != nil {
 		t.Fatal(err)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.keys = keys
-	for n := range f.here {
+	for n := range f.reachable {
 		if n != behind {
-			n.SetKeys(keys)
+			n.SetStickyKeys(keys)
 		}
 	}
 }
@@ -146,7 +145,7 @@ func stickyKey(n byte, state upstream.KeyState) upstream.Key {
 
 func threeBackends(t *testing.T) (list []*lbtest.Backend) {
 	for _, name := range []string{"1", "2", "3"} {
-		list = append(list, lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, name) }))
+		list = append(list, lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, name) }))
 	}
 	return list
 }
@@ -154,14 +153,14 @@ func threeBackends(t *testing.T) (list []*lbtest.Backend) {
 const cookieSite = `events {} http { access_log off; KEYS upstream u { SERVERS sticky cookie srv; }
 	server { listen 127.0.0.1:8080; location / { proxy_pass http://u; } } }`
 
-// clients are cookies with the servers they were given for.
-type clients []asked
+// stickyClients lists cookies with the servers they were issued for.
+type stickyClients []stickyResult
 
-// newClients come to a node one after the other.
-func newClients(t *testing.T, at *fakeNode, n int) (list clients) {
+// newClients sends n new clients to a node, one after another.
+func newClients(t *testing.T, at *fakeNode, n int) (list stickyClients) {
 	t.Helper()
 	for range n {
-		got := askSticky(t, at.Balancer, "/", "")
+		got := getSticky(t, at.Balancer, "/", "")
 		if len(got.cookie) != 76 {
 			t.Fatalf("a new client gets %q", got.cookie)
 		}
@@ -170,12 +169,11 @@ func newClients(t *testing.T, at *fakeNode, n int) (list clients) {
 	return list
 }
 
-// visit a node; all of them must find their servers there. They keep what
-// cookies they are given.
-func (c clients) visit(t *testing.T, at *fakeNode, when string) (renewed int) {
+// visit sends all clients to a node and checks that they reach their servers. They store any new cookie.
+func (c stickyClients) visit(t *testing.T, at *fakeNode, when string) (renewed int) {
 	t.Helper()
 	for i := range c {
-		got := askSticky(t, at.Balancer, "/", c[i].cookie)
+		got := getSticky(t, at.Balancer, "/", c[i].cookie)
 		if got.server != c[i].server {
 			t.Errorf("%s: client %d moves from %s to %s", when, i, c[i].server, got.server)
 		}
@@ -187,22 +185,22 @@ func (c clients) visit(t *testing.T, at *fakeNode, when string) (renewed int) {
 	return renewed
 }
 
-// await lets a node ask for the key of the first client's cookie, which may take
-// longer than a request waits for it.
-func (c clients) await(t *testing.T, at *fakeNode) {
+// await waits until a node has fetched the key of the first client's cookie, which may take longer than one request
+// waits.
+func (c stickyClients) await(t *testing.T, at *fakeNode) {
 	t.Helper()
-	lbtest.Await(t, func() bool { return askSticky(t, at.Balancer, "/", c[0].cookie).server == c[0].server },
+	lbtest.Await(t, func() bool { return getSticky(t, at.Balancer, "/", c[0].cookie).server == c[0].server },
 		func() string { return "the key of a cookie is not found" })
 }
 
-// TestCookiesOnEveryNode: a cookie that one node seals opens on all others,
-// over rotations, also on a node that is behind, and after a restart.
+// TestCookiesOnEveryNode checks that a cookie encrypted by one node is valid on all others: across key rotations, on a
+// lagging node and after a restart.
 func TestCookiesOnEveryNode(t *testing.T) {
 	t.Parallel()
-	f := &fakeCluster{here: map[*fakeNode]bool{}}
+	f := &fakeCluster{reachable: map[*fakeNode]bool{}}
 	site, backends := strings.Replace(cookieSite, "KEYS", "", 1), threeBackends(t)
 	a, b := f.join(t, site, backends), f.join(t, site, backends)
-	if got := askSticky(t, a.Balancer, "/", ""); got.cookie != "" {
+	if got := getSticky(t, a.Balancer, "/", ""); got.cookie != "" {
 		t.Errorf("cookie %q before there are keys", got.cookie)
 	}
 	next, active, retiring := upstream.KeyNext, upstream.KeyActive, upstream.KeyRetiring
@@ -213,7 +211,7 @@ func TestCookiesOnEveryNode(t *testing.T) {
 	}
 	f.rotate(t, nil, stickyKey(1, active), stickyKey(2, next))
 	all.visit(t, a, "with a next key")
-	f.rotate(t, b, stickyKey(1, retiring), stickyKey(2, active)) // b knows it as the next
+	f.rotate(t, b, stickyKey(1, retiring), stickyKey(2, active)) // b knows it only as the next key
 	if n := all.visit(t, a, "with a new key"); n != len(all) {
 		t.Errorf("%d cookies of the retiring key are renewed", n)
 	}
@@ -223,7 +221,7 @@ func TestCookiesOnEveryNode(t *testing.T) {
 	all.visit(t, a, "with the next key but one")
 	all.await(t, b)
 	all.visit(t, b, "on a node that did not know the key")
-	if asks := f.asked(); asks > 2 { // the second if the first took more than a second
+	if asks := f.keyQueryCount(); asks > 2 { // two if the first took more than a second
 		t.Errorf("asked %d times for one key", asks)
 	}
 	c := f.join(t, site, backends)
@@ -233,28 +231,27 @@ func TestCookiesOnEveryNode(t *testing.T) {
 	all.visit(t, c, "after a reload")
 }
 
-// TestCookiesOfNodesCutOff: nodes that cannot open a cookie agree on a server
-// for it, and leave the client the cookie for those that can. A key that is
-// known to be none is no reason to.
-func TestCookiesOfNodesCutOff(t *testing.T) {
+// TestCookiesOnPartitionedNodes checks that nodes that cannot decrypt a cookie pick the same server for it and leave
+// the cookie unchanged, unless its key is known not to exist.
+func TestCookiesOnPartitionedNodes(t *testing.T) {
 	t.Parallel()
-	f := &fakeCluster{here: map[*fakeNode]bool{}}
+	f := &fakeCluster{reachable: map[*fakeNode]bool{}}
 	site, backends := strings.Replace(cookieSite, "KEYS", "", 1), threeBackends(t)
 	a, b, c := f.join(t, site, backends), f.join(t, site, backends), f.join(t, site, backends)
 	f.rotate(t, nil, stickyKey(1, upstream.KeyActive))
 	for _, n := range []*fakeNode{b, c} {
-		n.cut(true)
+		n.setPartitioned(true)
 	}
-	keys, err := upstream.NewKeys([]upstream.Key{stickyKey(2, upstream.KeyActive)})
+	keys, err := upstream.NewKeyRing([]upstream.Key{stickyKey(2, upstream.KeyActive)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	f.keys = keys
-	a.SetKeys(keys)
+	a.SetStickyKeys(keys)
 	all := newClients(t, a, 30)
 	servers := map[string]bool{}
 	for i, client := range all {
-		there, elsewhere := askSticky(t, b.Balancer, "/", client.cookie), askSticky(t, c.Balancer, "/", client.cookie)
+		there, elsewhere := getSticky(t, b.Balancer, "/", client.cookie), getSticky(t, c.Balancer, "/", client.cookie)
 		if there.server != elsewhere.server || there.cookie != client.cookie || elsewhere.cookie != client.cookie {
 			t.Errorf("client %d: %+v, on two nodes cut off %+v, %+v", i, client, there, elsewhere)
 		}
@@ -263,20 +260,20 @@ func TestCookiesOfNodesCutOff(t *testing.T) {
 	if len(servers) != 3 {
 		t.Errorf("all clients are at %v", servers)
 	}
-	b.cut(false)
-	b.SetKeys(keys)
+	b.setPartitioned(false)
+	b.SetStickyKeys(keys)
 	all.visit(t, b, "after the cut")
 
-	f.rotate(t, nil, stickyKey(4, upstream.KeyActive)) // without the key before: it was revoked
-	lbtest.Await(t, func() bool { return askSticky(t, a.Balancer, "/", all[0].cookie).cookie != all[0].cookie },
+	f.rotate(t, nil, stickyKey(4, upstream.KeyActive)) // the previous key was revoked
+	lbtest.Await(t, func() bool { return getSticky(t, a.Balancer, "/", all[0].cookie).cookie != all[0].cookie },
 		func() string { return "the cookie of a revoked key stays" })
 }
 
-// TestKeysOfFilesInCluster: clients keep their servers when a cluster is formed
-// of weirs that had keys in files, and when it is dissolved.
+// TestKeysOfFilesInCluster checks that clients keep their servers when nodes with sticky_key files form a cluster, and
+// when it is dissolved.
 func TestKeysOfFilesInCluster(t *testing.T) {
 	t.Parallel()
-	f := &fakeCluster{here: map[*fakeNode]bool{}}
+	f := &fakeCluster{reachable: map[*fakeNode]bool{}}
 	site := strings.Replace(cookieSite, "KEYS", "sticky_key a.key;", 1)
 	a := f.join(t, site, threeBackends(t))
 	all := newClients(t, a, 10)
@@ -284,7 +281,7 @@ func TestKeysOfFilesInCluster(t *testing.T) {
 	if n := all.visit(t, a, "in the cluster"); n != len(all) {
 		t.Errorf("%d cookies are renewed by the cluster's key", n)
 	}
-	a.SetKeys(nil)
+	a.SetStickyKeys(nil)
 	fresh := newClients(t, a, 1)
 	f.rotate(t, nil, stickyKey(1, upstream.KeyActive))
 	all.visit(t, a, "in the cluster again")
@@ -295,18 +292,18 @@ const learnSite = `events {} http { access_log off; upstream u { SERVERS
 	sticky learn create=$arg_new lookup=$cookie_srv zone=sessions:64k sync; }
 	server { listen 127.0.0.1:8080; location / { proxy_pass http://u; } } }`
 
-// TestSessionsOnEveryNode: what one node learns of a session the others know,
-// also when it has gone; who missed it asks.
+// TestSessionsOnEveryNode checks that a session learned by one node is known to the others, even after that node is
+// gone. A node that missed it queries the others.
 func TestSessionsOnEveryNode(t *testing.T) {
 	t.Parallel()
-	f := &fakeCluster{here: map[*fakeNode]bool{}}
+	f := &fakeCluster{reachable: map[*fakeNode]bool{}}
 	backends := threeBackends(t)
 	a, b := f.join(t, learnSite, backends), f.join(t, learnSite, backends)
 	const sessions = 50
-	var home clients
+	var home stickyClients
 	for i := range sessions {
 		id := fmt.Sprint("session", i)
-		home = append(home, asked{cookie: id, server: askSticky(t, a.Balancer, "/?new="+id, "").server})
+		home = append(home, stickyResult{cookie: id, server: getSticky(t, a.Balancer, "/?new="+id, "").server})
 	}
 	told := func(n *fakeNode) func() bool {
 		return func() bool {
@@ -316,41 +313,41 @@ func TestSessionsOnEveryNode(t *testing.T) {
 		}
 	}
 	lbtest.Await(t, told(b), func() string { return "not all sessions are told" })
-	a.cut(true)
+	a.setPartitioned(true)
 	check := func(at *fakeNode, when string) {
 		t.Helper()
 		for i, s := range home {
-			if got := askSticky(t, at.Balancer, "/", s.cookie); got.server != s.server {
+			if got := getSticky(t, at.Balancer, "/", s.cookie); got.server != s.server {
 				t.Errorf("%s: session %d moves from %s to %s", when, i, s.server, got.server)
 			}
 		}
 	}
 	check(b, "without the node that learned it")
-	if st := b.Learning(); st.Asked != 0 || !st.Shared || st.Kept != sessions || st.Room < sessions {
+	if st := b.SessionSyncStats(); st.Queries != 0 || !st.Shared || st.Sessions != sessions || st.Capacity < sessions {
 		t.Errorf("%+v asked for what was told", st)
 	}
 
-	// A node that joins asks for what it was not told, once.
+	// A joining node queries once for a session it has not received.
 	c := f.join(t, learnSite, backends)
 	check(c, "on a node that asks")
 	check(c, "on a node that has asked")
-	if st := c.Learning(); st.Asked != sessions || st.Found != sessions || st.Unasked != 0 || st.Kept != sessions {
+	if st := c.SessionSyncStats(); st.Queries != sessions || st.Found != sessions || st.SkippedQueries != 0 || st.Sessions != sessions {
 		t.Errorf("%+v", st)
 	}
 	d := f.join(t, learnSite, backends)
 	b.SharedSessions(func(zone string, list []upstream.LearnedSession) bool {
-		d.PutSessions(zone, list)
-		d.PutSessions("of another configuration", list)
+		d.MergeSessions(zone, list)
+		d.MergeSessions("of another configuration", list)
 		return true
 	})
 	check(d, "on a node that was told all")
-	if st := d.Learning(); st.Asked != 0 {
+	if st := d.SessionSyncStats(); st.Queries != 0 {
 		t.Errorf("%+v", st)
 	}
 }
 
-// TestTicketsOnEveryNode: TLS sessions are resumed wherever the nodes share
-// keys, unless the configuration says otherwise.
+// TestTicketsOnEveryNode checks that TLS sessions resume on every node that shares the keys, unless configured
+// otherwise.
 func TestTicketsOnEveryNode(t *testing.T) {
 	t.Parallel()
 	one, two := [32]byte{1}, [32]byte{2}
@@ -372,11 +369,11 @@ func TestTicketsOnEveryNode(t *testing.T) {
 			t.Parallel()
 			start := func(keys [][32]byte) string {
 				b := lbtest.New(t)
-				writePair(t, b, "a", ecKey(t))
+				writeKeyPair(t, b, "a", ecKey(t))
 				b.Write("one.key", strings.Repeat("1", 48))
-				b.SetTickets(keys)
-				load(t, b, secure("ssl_certificate a.crt; ssl_certificate_key a.key; "+c.body))
-				return b.Addr(secureFront)
+				b.SetTicketKeys(keys)
+				load(t, b, tlsSite("ssl_certificate a.crt; ssl_certificate_key a.key; "+c.body))
+				return b.Addr(tlsAddr)
 			}
 			if got := resumes(t, start(c.first), start(c.second)); got != c.want {
 				t.Errorf("resumed: %v", got)
@@ -385,42 +382,42 @@ func TestTicketsOnEveryNode(t *testing.T) {
 	}
 }
 
-// TestSharedLimit: what one node lets in counts on the others, in zones with sync.
+// TestSharedLimit checks that requests accepted by one node count on the others in zones with sync.
 func TestSharedLimit(t *testing.T) {
 	t.Parallel()
-	f := &fakeCluster{here: map[*fakeNode]bool{}}
+	f := &fakeCluster{reachable: map[*fakeNode]bool{}}
 	conf := `events {} http { limit_req_zone $request_method zone=all:32k rate=1r/m sync; limit_req_zone $request_method zone=own:32k rate=1r/m;
 		server { listen 127.0.0.1:8080; location / { limit_req zone=all; stub_status; } location /own { limit_req zone=own; stub_status; } } }`
 	a, b := f.join(t, conf, nil), f.join(t, conf, nil)
 	for path, want := range map[string]int{"/own": 200, "/": 503} {
-		if r := a.Get(front, path); r.Status != 200 {
+		if r := a.Get(frontAddr, path); r.Status != 200 {
 			t.Fatal(r)
 		}
-		if want == 503 { // told a moment later
+		if want == 503 { // counts arrive a moment later
 			b.AddCounts("of another configuration", []zone.Count{{N: 1}}, 0)
-			lbtest.Await(t, func() bool { return b.heard.Load() > 0 }, func() string { return "nothing is told" })
+			lbtest.Await(t, func() bool { return b.countsReceived.Load() > 0 }, func() string { return "nothing is told" })
 		}
-		if r := b.Get(front, path); r.Status != want {
+		if r := b.Get(frontAddr, path); r.Status != want {
 			t.Errorf("%s on the other node: %s", path, r)
 		}
 	}
 }
 
-// TestSharedLimitGathers: what comes while counts are to gather is told when they have.
-func TestSharedLimitGathers(t *testing.T) {
+// TestSharedLimitBatchesCounts checks that counts recorded during the batch delay are sent after it.
+func TestSharedLimitBatchesCounts(t *testing.T) {
 	t.Parallel()
-	f := &fakeCluster{here: map[*fakeNode]bool{}, gather: 100 * time.Millisecond}
+	f := &fakeCluster{reachable: map[*fakeNode]bool{}, batchDelay: 100 * time.Millisecond}
 	conf := `events {} http { limit_req_zone $request_method zone=all:32k rate=1000r/s sync;
 		server { listen 127.0.0.1:8080; location / { limit_req zone=all burst=100 nodelay; stub_status; } } }`
 	a, b := f.join(t, conf, nil), f.join(t, conf, nil)
 	began := time.Now()
 	for told := int64(1); told <= 3; told++ {
-		if r := a.Get(front, "/"); r.Status != 200 {
+		if r := a.Get(frontAddr, "/"); r.Status != 200 {
 			t.Fatal(r)
 		}
-		lbtest.Await(t, func() bool { return int64(b.heard.Load()) >= told }, func() string { return "nothing is told" })
+		lbtest.Await(t, func() bool { return int64(b.countsReceived.Load()) >= told }, func() string { return "nothing is told" })
 	}
-	if took := time.Since(began); took < 2*f.gather {
+	if took := time.Since(began); took < 2*f.batchDelay {
 		t.Errorf("what three requests count is told within %s", took)
 	}
 }

@@ -7,16 +7,16 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// A long page from an upstream asks for parts while it passes, whatever lies between the upstream and the client.
-func TestLongPageWithParts(t *testing.T) {
+// A long proxied page runs its SSI includes while it streams, whatever lies between the upstream and the client.
+func TestLongPageWithIncludes(t *testing.T) {
 	t.Parallel()
 	text := strings.Repeat("x", 100_000)
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		if strings.HasSuffix(c.Target, "/part") {
-			c.Answer(200, "(part)")
+			c.Respond(200, "(part)")
 			return
 		}
-		c.Answer(200, strings.Repeat(text+`<!--#include virtual="part" -->`, 40), "Content-Type: text/html", "Cache-Control: max-age=60")
+		c.Respond(200, strings.Repeat(text+`<!--#include virtual="part" -->`, 40), "Content-Type: text/html", "Cache-Control: max-age=60")
 	})
 	b := lbtest.Start(t, `events {} http { proxy_cache_path cache keys_zone=c:1m; server { listen 127.0.0.1:8080; ssi on;
 		location / { proxy_pass http://`+be.Addr()+`; }
@@ -25,7 +25,7 @@ func TestLongPageWithParts(t *testing.T) {
 		location /cached/ { proxy_pass http://`+be.Addr()+`; proxy_cache c; proxy_cache_valid 1m; } } }`)
 	want := strings.Repeat(text+"(part)", 40)
 	for _, path := range []string{"/page", "/whole/page", "/paced/page", "/cached/page", "/cached/page"} {
-		if r := b.Get(front, path); r.Status != 200 || r.Body != want {
+		if r := b.Get(frontAddr, path); r.Status != 200 || r.Body != want {
 			t.Errorf("%s: %d, %d bytes instead of %d", path, r.Status, len(r.Body), len(want))
 		}
 	}

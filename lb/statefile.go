@@ -13,18 +13,17 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// stateFile is the file with the servers of an upstream that are changed at run
-// time, as `state` names it.
+// stateFile is the file named by the `state` directive. It persists an upstream's servers as changed at run time.
 type stateFile struct {
 	name string
 
 	mu    sync.Mutex
-	text  []byte // what the file says
+	text  []byte // current content of the file
 	stale bool   // another process may have written it since
 }
 
-// newStateFile returns the state file of an upstream, nil if it has none. The
-// file need not be there yet, but its folder must.
+// newStateFile returns an upstream's state file, or nil if it has none. The file need not exist yet, but its directory
+// must.
 func newStateFile(u *config.Upstream) (*stateFile, error) {
 	if u.State == "" {
 		return nil, nil
@@ -40,12 +39,11 @@ func newStateFile(u *config.Upstream) (*stateFile, error) {
 	return s, nil
 }
 
-// save writes the lines where they are others than those in the file, which is
-// replaced as a whole: a reader finds it as it was or as it is.
+// save atomically replaces the file if its servers differ from lines.
 func (s *stateFile) save(lines []upstream.Server) error {
 	var text []byte
 	for i := range lines {
-		line := lines[i].Written()
+		line := lines[i].ConfigLine()
 		text = config.AppendServer(text, &line)
 	}
 	s.mu.Lock()

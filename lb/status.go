@@ -14,19 +14,18 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// UpstreamStatus is an upstream at one moment.
+// UpstreamStatus is a snapshot of an upstream.
 type UpstreamStatus struct {
-	Config  *config.Upstream                     // read only
-	Servers []upstream.Server                    // lines and what was added, without orders
-	Orders  map[upstream.ServerID]upstream.Order // admin states; read only
-	Pool    upstream.PoolStatus
-	Queued  int // requests that wait for a server
-	Idle    int // connections to the servers that no request uses
+	Config      *config.Upstream                          // read-only
+	Servers     []upstream.Server                         // configured and added servers, without admin states
+	AdminStates map[upstream.ServerID]upstream.AdminState // read-only
+	Pool        upstream.PoolStatus
+	Queued      int // requests waiting for a server
+	Idle        int // idle keepalive connections
 }
 
-// Upstreams returns the upstreams of the configuration in force, sorted by name;
-// with a key only that one, if there is one. It holds up requests to each of
-// them for a moment.
+// Upstreams returns the status of the active upstreams sorted by name, or only of the given one if key is not empty. It
+// briefly blocks requests to each upstream.
 func (b *Balancer) Upstreams(key config.UpstreamKey) []UpstreamStatus {
 	g := b.current.Load()
 	if g == nil {
@@ -36,34 +35,35 @@ func (b *Balancer) Upstreams(key config.UpstreamKey) []UpstreamStatus {
 	for _, u := range g.conf.Upstreams() {
 		if key == "" || u.Key() == key {
 			r := g.upstreams[u.Key()].upstream
-			list = append(list, UpstreamStatus{Config: u, Servers: r.Servers(), Orders: r.Orders(), Pool: r.Pool().Status(wire.Now()), Queued: r.Pool().Queued(), Idle: g.upstreams[u.Key()].idle.Idle()})
+			list = append(list, UpstreamStatus{Config: u, Servers: r.Servers(), AdminStates: r.Orders(), Pool: r.Pool().Status(wire.Now()), Queued: r.Pool().QueueLen(), Idle: g.upstreams[u.Key()].idle.NumIdle()})
 		}
 	}
 	slices.SortFunc(list, func(a, b UpstreamStatus) int { return cmp.Compare(a.Config.Key(), b.Config.Key()) })
 	return list
 }
 
-// Lines returns one of the upstreams without what its servers do, which takes long of thousands; false: there is none.
-func (b *Balancer) Lines(key config.UpstreamKey) (UpstreamStatus, bool) {
+// UpstreamServers returns an upstream's servers without their statistics, which are slow to collect for thousands of
+// servers. It reports whether the upstream exists.
+func (b *Balancer) UpstreamServers(key config.UpstreamKey) (UpstreamStatus, bool) {
 	if g := b.current.Load(); g != nil {
 		for _, u := range g.conf.Upstreams() {
 			if u.Key() == key {
-				return UpstreamStatus{Config: u, Servers: g.upstreams[key].upstream.Servers(), Orders: g.upstreams[key].upstream.Orders()}, true
+				return UpstreamStatus{Config: u, Servers: g.upstreams[key].upstream.Servers(), AdminStates: g.upstreams[key].upstream.Orders()}, true
 			}
 		}
 	}
 	return UpstreamStatus{}, false
 }
 
-// Shut returns the servers of an upstream that take no requests of everyone.
-func (b *Balancer) Shut(key config.UpstreamKey) []upstream.ShutPeer {
+// UnavailablePeers returns the peers of an upstream that are excluded from normal load balancing.
+func (b *Balancer) UnavailablePeers(key config.UpstreamKey) []upstream.UnavailablePeer {
 	if g := b.current.Load(); g != nil && g.upstreams[key] != nil {
-		return g.upstreams[key].upstream.Pool().Shut(wire.Now(), math.MaxInt)
+		return g.upstreams[key].upstream.Pool().UnavailablePeers(wire.Now(), math.MaxInt)
 	}
 	return nil
 }
 
-// Totals returns what the servers of each upstream have done together.
+// Totals returns each upstream's counters, summed over its servers.
 func (b *Balancer) Totals() map[config.UpstreamKey]upstream.Totals {
 	out := map[config.UpstreamKey]upstream.Totals{}
 	if g := b.current.Load(); g != nil {
@@ -74,15 +74,14 @@ func (b *Balancer) Totals() map[config.UpstreamKey]upstream.Totals {
 	return out
 }
 
-// ResetStatistics sets the counters of an upstream back.
+// ResetStatistics resets an upstream's counters.
 func (b *Balancer) ResetStatistics(key config.UpstreamKey) {
 	if u := b.current.Load().upstreams[key]; u != nil {
 		u.upstream.Pool().ResetStatistics()
 	}
 }
 
-// UpstreamConfigs returns what the configuration in force says of its upstreams:
-// read only.
+// UpstreamConfigs returns the upstream blocks of the active configuration. They are read-only.
 func (b *Balancer) UpstreamConfigs() []*config.Upstream {
 	g := b.current.Load()
 	if g == nil {
@@ -91,28 +90,28 @@ func (b *Balancer) UpstreamConfigs() []*config.Upstream {
 	return g.conf.Upstreams()
 }
 
-// Streams tells whether the configuration in force has a stream block.
-func (b *Balancer) Streams() bool {
+// HasStream reports whether the active configuration has a stream block.
+func (b *Balancer) HasStream() bool {
 	g := b.current.Load()
 	return g != nil && g.conf.Stream != nil
 }
 
-// Activity is what the whole process has done since its start, or since ResetActivity for TLS.
+// Activity holds process-wide statistics since startup, or for TLS since its last reset.
 type Activity struct {
-	Accepted, Requests         int64 // connections, and requests of them
-	Active, Busy, Idle         int64 // connections, requests in work, connections without one
-	Watching                   int64 // requests about weir itself, which are among Requests
+	Accepted, Requests         int64 // total connections and requests
+	Active, Busy, Idle         int64 // open connections, requests in flight, idle connections
+	AdminRequests              int64 // api, metrics and dashboard; included in Requests
 	Generation                 uint64
-	Loaded                     time.Time // when the configuration came into force
+	Loaded                     time.Time // when the configuration became active
 	TLS                        *statuszone.TLS
-	ServerZones, LocationZones map[string]*statuszone.Zone // read only
+	ServerZones, LocationZones map[string]*statuszone.Zone // read-only
 	Caches                     map[string]*cache.Zone
-	Limits                     limit.Zones                 // read only
-	StreamZones                map[string]*statuszone.Zone // of sessions
+	Limits                     limit.Zones                 // read-only
+	StreamZones                map[string]*statuszone.Zone // status zones of stream servers
 	StreamLimits               limit.Zones
 }
 
-// Activity tells of the configuration in force; there must be one.
+// Activity returns the current statistics. A configuration must be active.
 func (b *Balancer) Activity() Activity {
 	g := b.current.Load()
 	a := Activity{
@@ -120,8 +119,8 @@ func (b *Balancer) Activity() Activity {
 		Caches: map[string]*cache.Zone{}, Limits: g.limits, StreamZones: g.streamZones, StreamLimits: g.streamLimits,
 	}
 	a.Accepted, a.Requests = b.front.Totals()
-	a.Watching = b.watching.Load()
-	a.Active, _, a.Busy, a.Idle = b.front.Counts()
+	a.AdminRequests = b.adminRequests.Load()
+	a.Active, _, a.Busy, a.Idle = b.front.ConnCounts()
 	for name, z := range g.caches.zones {
 		a.Caches[name] = z.Zone
 	}

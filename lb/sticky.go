@@ -9,17 +9,15 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// sessionZone is a zone of learned sessions, which outlives reloads as long as it
-// belongs to the same upstream.
+// sessionZone is a sticky learn zone. It survives reloads as long as it belongs to the same upstream.
 type sessionZone struct {
 	conf     *config.StickyLearn
 	upstream config.UpstreamKey
 	table    *upstream.Sessions
 }
 
-// fileKeys reads the sticky keys: the first seals, the others open what they
-// have sealed.
-func (c *compiler) fileKeys(files []config.StickyKey) error {
+// loadStickyKeys reads the sticky_key files. The first key encrypts; the others only decrypt.
+func (c *compiler) loadStickyKeys(files []config.StickyKey) error {
 	if len(files) == 0 {
 		return nil
 	}
@@ -34,7 +32,7 @@ func (c *compiler) fileKeys(files []config.StickyKey) error {
 		}
 		list = append(list, key)
 	}
-	keys, err := upstream.NewKeys(list)
+	keys, err := upstream.NewKeyRing(list)
 	if err != nil {
 		return files[0].Pos.Errorf("%v", err)
 	}
@@ -47,7 +45,7 @@ func (c *compiler) readKey(file string) (key upstream.Key, err error) {
 	if err != nil {
 		return key, fmt.Errorf("open() %q failed (%w)", file, errno.Of(err))
 	}
-	if len(text) != upstream.KeySize { // which would be the key itself
+	if len(text) != upstream.KeySize { // otherwise it is the raw key
 		text, err = config.PlainText(text)
 	}
 	if err == nil {
@@ -60,28 +58,28 @@ func (c *compiler) readKey(file string) (key upstream.Key, err error) {
 	return key, nil
 }
 
-// sticky compiles how the clients of an upstream are tied to its peers.
-func (c *compiler) sticky(u *config.Upstream) upstream.Sticky {
+// compileSticky compiles an upstream's session persistence.
+func (c *compiler) compileSticky(u *config.Upstream) upstream.Sticky {
 	conf := &u.Sticky
 	out := upstream.Sticky{Cookie: conf.Cookie.Name, Lifetime: conf.Cookie.Expires}
 	switch conf.Kind {
 	case config.StickyCookieKind:
-		out.Kind, out.Keys, out.AcceptPlain = upstream.StickyCookie, &c.b.keys.used, c.acceptsPlain(u)
-		out.Missing = c.b.keys.missing
+		out.Kind, out.Keys, out.AcceptPlain = upstream.StickyCookie, &c.b.keys.active, c.acceptsNginxIDs(u)
+		out.AwaitKey = c.b.keys.awaitMissing
 	case config.StickyRouteKind:
 		out.Kind = upstream.StickyRoute
 	case config.StickyLearnKind:
 		out.Kind = upstream.StickyLearn
-		out.Sessions = c.sessions(u)
+		out.Sessions = c.sessionTable(u)
 		if conf.Learn.Sync {
-			out.Ask = c.b.learning.asker(conf.Learn.Zone)
+			out.QueryCluster = c.b.publisher.remoteLookup(conf.Learn.Zone)
 		}
 	}
 	return out
 }
 
-// acceptsPlain tells whether the ids of nginx are followed, too.
-func (c *compiler) acceptsPlain(u *config.Upstream) bool {
+// acceptsNginxIDs reports whether nginx's unencrypted server IDs are also accepted in sticky cookies.
+func (c *compiler) acceptsNginxIDs(u *config.Upstream) bool {
 	mode := u.StickyAcceptNginx
 	if mode == config.FlagDefault {
 		mode = c.g.conf.HTTP.StickyAcceptNginx
@@ -89,11 +87,11 @@ func (c *compiler) acceptsPlain(u *config.Upstream) bool {
 	return mode == config.FlagOn
 }
 
-// sessions returns the table of a zone, the one in use where there is one.
-func (c *compiler) sessions(u *config.Upstream) *upstream.Sessions {
+// sessionTable returns a zone's session table, reusing the active one if possible.
+func (c *compiler) sessionTable(u *config.Upstream) *upstream.Sessions {
 	l := &u.Sticky.Learn
 	s := &sessionZone{conf: l, upstream: u.Key()}
-	if before := c.learned[l.Zone]; before != nil && before.upstream == u.Key() {
+	if before := c.oldSessions[l.Zone]; before != nil && before.upstream == u.Key() {
 		s.table = before.table
 	} else {
 		s.table = upstream.NewSessions(l.Size, l.Timeout)
@@ -102,20 +100,19 @@ func (c *compiler) sessions(u *config.Upstream) *upstream.Sessions {
 	return s.table
 }
 
-// takeSessions makes the bounds of the configuration those of its zones, and
-// lets other nodes hear of them or not.
-func (g *generation) takeSessions(l *learning) {
+// configureSessions applies the configured size and timeout to each zone and turns cluster sync on or off.
+func (g *generation) configureSessions(l *publisher) {
 	for _, s := range g.sessions {
 		s.table.Configure(s.conf.Size, s.conf.Timeout)
-		if s.conf.Sync && l.outlet != nil {
-			s.table.Share(l.wake)
+		if s.conf.Sync && l.cluster != nil {
+			s.table.TrackUpdates(l.wake)
 		} else {
-			s.table.Share(nil)
+			s.table.TrackUpdates(nil)
 		}
 	}
 }
 
-// expireSessions drops the sessions that were not used for too long.
+// expireSessions removes the sessions that have timed out.
 func (g *generation) expireSessions(now time.Time) {
 	for _, s := range g.sessions {
 		s.table.Expire(now.UnixNano())

@@ -9,8 +9,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// stickySite is a site of three servers that tell their names, and of one
-// location for each upstream.
+// stickySite returns a configuration with three servers that respond with their names, and one location per upstream.
 func stickySite(http string, upstreams ...string) string {
 	conf := "events {} http { access_log off; " + http + "\n"
 	for _, n := range []string{"1", "2", "3"} {
@@ -26,36 +25,36 @@ func stickySite(http string, upstreams ...string) string {
 
 const threeServers = "server unix:DIR/1 route=one; server unix:DIR/2 route=two; server unix:DIR/3 route=three; "
 
-// asked is what came of one request to a sticky site.
-type asked struct {
-	server string
-	cookie string // the value of srv that was set; empty: none
-	after  string // its attributes
+// stickyResult is the result of one request to a sticky site.
+type stickyResult struct {
+	server     string
+	cookie     string // the value set for the cookie srv, if any
+	attributes string
 }
 
-// askSticky asks for a path with a value of the cookie srv.
-func askSticky(t *testing.T, b *lbtest.Balancer, path, cookie string) asked {
+// getSticky requests a path with the given value of the cookie srv.
+func getSticky(t *testing.T, b *lbtest.Balancer, path, cookie string) stickyResult {
 	t.Helper()
-	c := b.Dial(front)
+	c := b.Dial(frontAddr)
 	if cookie != "" {
 		cookie = "Cookie: srv=" + cookie + "\r\n"
 	}
 	c.Send("GET " + path + " HTTP/1.1\r\nHost: a\r\nConnection: close\r\n" + cookie + "\r\n")
-	r := c.Reply()
+	r := c.ReadResponse()
 	if r.Status != 200 {
 		t.Fatal(r)
 	}
-	value, after, _ := strings.Cut(strings.TrimPrefix(r.Field("Set-Cookie"), "srv="), ";")
-	return asked{r.Body, value, after}
+	value, after, _ := strings.Cut(strings.TrimPrefix(r.Header("Set-Cookie"), "srv="), ";")
+	return stickyResult{r.Body, value, after}
 }
 
 func writeKey(b *lbtest.Balancer, name, digit string) {
 	b.Write(name, "# a key\n"+strings.Repeat(digit, 64)+"\n")
 }
 
-// TestSealedCookies: with a key nobody can tell or choose the server by the
-// cookie, and it follows nginx's ids while they are accepted.
-func TestSealedCookies(t *testing.T) {
+// TestEncryptedCookies checks that with a key the cookie neither reveals the server nor lets a client choose it, and
+// that nginx's IDs work while they are accepted.
+func TestEncryptedCookies(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
 	writeKey(b, "a.key", "a")
@@ -68,29 +67,29 @@ func TestSealedCookies(t *testing.T) {
 	stays := func(path, cookie, want string) (same bool) {
 		t.Helper()
 		for range 4 {
-			if got := askSticky(t, b, path, cookie); got.server != want {
+			if got := getSticky(t, b, path, cookie); got.server != want {
 				return false
 			}
 		}
 		return true
 	}
-	first := askSticky(t, b, "/u0", "")
+	first := getSticky(t, b, "/u0", "")
 	if len(first.cookie) != 76 || strings.Contains(first.cookie, "one") {
 		t.Errorf("the cookie is %q", first.cookie)
 	}
-	if other := askSticky(t, b, "/u0", ""); other.cookie[20:] == first.cookie[20:] {
+	if other := getSticky(t, b, "/u0", ""); other.cookie[20:] == first.cookie[20:] {
 		t.Error("two clients have the same cookie")
 	}
 	if !stays("/u0", first.cookie, first.server) {
 		t.Error("the client is moved")
 	}
-	if again := askSticky(t, b, "/u0", first.cookie); again.cookie != first.cookie {
+	if again := getSticky(t, b, "/u0", first.cookie); again.cookie != first.cookie {
 		t.Errorf("the cookie becomes %q", again.cookie)
 	}
 	if stays("/u0", "two", "2") || !stays("/u1", "two", "2") {
 		t.Error("nginx's ids are followed where they are not accepted, or the other way round")
 	}
-	if got := askSticky(t, b, "/u1", "two"); len(got.cookie) != 76 || !stays("/u1", got.cookie, "2") {
+	if got := getSticky(t, b, "/u1", "two"); len(got.cookie) != 76 || !stays("/u1", got.cookie, "2") {
 		t.Errorf("an accepted id becomes %q", got.cookie)
 	}
 	if stays("/u1", first.cookie, first.server) {
@@ -102,9 +101,9 @@ func TestSealedCookies(t *testing.T) {
 		t.Error("sticky_accept in http does not reach the upstream")
 	}
 
-	// The key is replaced: old cookies are followed and renewed.
+	// After a key rotation, old cookies still work and are reissued.
 	load(t, b, conf("sticky_key b.key; sticky_key a.key;"))
-	renewed := askSticky(t, b, "/u0", first.cookie)
+	renewed := getSticky(t, b, "/u0", first.cookie)
 	if renewed.server != first.server || renewed.cookie == first.cookie {
 		t.Errorf("with the new key in front: %+v", renewed)
 	}
@@ -112,22 +111,22 @@ func TestSealedCookies(t *testing.T) {
 	if !stays("/u0", renewed.cookie, first.server) || stays("/u0", first.cookie, first.server) {
 		t.Error("the renewed cookie is not followed without the old key, or the old one is")
 	}
-	refused(t, b, conf("sticky_key none.key;"), `open() "`+b.Dir+`/none.key" failed (2: No such file or directory)`)
+	wantReloadError(t, b, conf("sticky_key none.key;"), `open() "`+b.Dir+`/none.key" failed (2: No such file or directory)`)
 	b.Write("short.key", "abc")
-	refused(t, b, conf("sticky_key short.key;"), "64 hexadecimal digits")
-	refused(t, b, conf("sticky_key a.key; sticky_key a.key;"), "two sticky keys have the id")
+	wantReloadError(t, b, conf("sticky_key short.key;"), "64 hexadecimal digits")
+	wantReloadError(t, b, conf("sticky_key a.key; sticky_key a.key;"), "two sticky keys have the id")
 }
 
-// refused tells that a configuration is not taken.
-func refused(t *testing.T, b *lbtest.Balancer, conf, words string) {
+// wantReloadError checks that a configuration is rejected with an error that contains words.
+func wantReloadError(t *testing.T, b *lbtest.Balancer, conf, words string) {
 	t.Helper()
 	if _, err := b.Reload(conf); err == nil || !strings.Contains(err.Error(), words) {
 		t.Errorf("%v, not %q", err, words)
 	}
 }
 
-// TestStickyOverReloads: clients stay with servers that stay, whatever is
-// added, removed or drained around them; learned sessions are kept, too.
+// TestStickyOverReloads checks that clients keep their servers while others are added, removed or drained, and that
+// learned sessions survive.
 func TestStickyOverReloads(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
@@ -139,14 +138,14 @@ func TestStickyOverReloads(t *testing.T) {
 	}
 	one, two, three := "server unix:DIR/1 route=one; ", "server unix:DIR/2 route=two; ", "server unix:DIR/3 route=three; "
 	load(t, b, conf(one+two))
-	var home [3]asked
-	for home[0] = (asked{}); home[0].server != "1"; {
-		home[0] = askSticky(t, b, "/u0", "")
+	var home [3]stickyResult
+	for home[0] = (stickyResult{}); home[0].server != "1"; {
+		home[0] = getSticky(t, b, "/u0", "")
 	}
 	home[1].cookie = "one"
 	for id := 0; home[2].server != "1"; id++ {
 		home[2].cookie = fmt.Sprint("s", id)
-		home[2].server = askSticky(t, b, "/u2?new="+home[2].cookie, "").server
+		home[2].server = getSticky(t, b, "/u2?new="+home[2].cookie, "").server
 	}
 	for _, step := range []struct{ name, servers, want string }{
 		{"added", two + one + three, "1"},
@@ -158,7 +157,7 @@ func TestStickyOverReloads(t *testing.T) {
 		load(t, b, conf(step.servers))
 		for i := range home {
 			for range 3 {
-				if got := askSticky(t, b, fmt.Sprint("/u", i), home[i].cookie); got.server != step.want {
+				if got := getSticky(t, b, fmt.Sprint("/u", i), home[i].cookie); got.server != step.want {
 					t.Errorf("%s: client %d is at %s, not %s", step.name, i, got.server, step.want)
 				}
 			}
@@ -166,7 +165,7 @@ func TestStickyOverReloads(t *testing.T) {
 	}
 }
 
-// TestCookieTimes: what expires does to the attributes.
+// TestCookieTimes checks the cookie attributes that expires produces.
 func TestCookieTimes(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
@@ -174,7 +173,7 @@ func TestCookieTimes(t *testing.T) {
 		threeServers+"sticky cookie srv expires=20y;"), "DIR", b.Dir))
 	check := func(path, rest, layout string, lasts time.Duration) {
 		t.Helper()
-		got := askSticky(t, b, path, "").after
+		got := getSticky(t, b, path, "").attributes
 		text, after, _ := strings.Cut(strings.TrimPrefix(got, " expires="), "; ")
 		at, err := time.Parse(layout, text)
 		if ahead := time.Until(at); err != nil || ahead > lasts+time.Second || ahead < lasts-time.Minute || after != rest {
@@ -185,10 +184,9 @@ func TestCookieTimes(t *testing.T) {
 	check("/u1", "max-age=630720000", "Mon, 02-Jan-2006 15:04:05 GMT", 20*365*24*time.Hour)
 }
 
-// TestLearnWhen: a session is tied with the end of the reply that made it, with
-// "header" as soon as its head is here; a failed attempt ties none. A reply
-// that leaves HTTP has the cookie, too.
-func TestLearnWhen(t *testing.T) {
+// TestStickyLearnTiming checks that a session is learned when its response ends, or with "header" when the headers
+// arrive, but not from a failed attempt. An upgrade response has the cookie too.
+func TestStickyLearnTiming(t *testing.T) {
 	t.Parallel()
 	going, release := make(chan bool, 2), make(chan bool)
 	serve := func(name string) func(*lbtest.Call) {
@@ -202,14 +200,14 @@ func TestLearnWhen(t *testing.T) {
 				c.Send("56789")
 			case "bad":
 				if name == "1" {
-					c.Answer(502, "", "Set-Cookie: sid=bad")
+					c.Respond(502, "", "Set-Cookie: sid=bad")
 				} else {
-					c.Answer(200, "")
+					c.Respond(200, "")
 				}
 			case "tunnel":
 				c.Send("HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\nConnection: Upgrade\r\n\r\n")
 			default:
-				c.Answer(200, name)
+				c.Respond(200, name)
 			}
 		}
 	}
@@ -222,18 +220,18 @@ func TestLearnWhen(t *testing.T) {
 		"location /u2 { proxy_pass http://u2; proxy_set_header Upgrade x; proxy_set_header Connection upgrade; } } }")
 	tied := func(upstream, sid string) bool {
 		t.Helper()
-		c, who := b.Dial(front), map[string]bool{}
+		c, who := b.Dial(frontAddr), map[string]bool{}
 		for range 4 {
 			c.Send("GET /" + upstream + "/who HTTP/1.1\r\nHost: a\r\nCookie: sid=" + sid + "\r\n\r\n")
-			who[c.Reply().Body] = true
+			who[c.ReadResponse().Body] = true
 		}
 		return len(who) == 1
 	}
 	for i, upstream := range []string{"u0", "u1"} {
-		c := b.Dial(front)
+		c := b.Dial(frontAddr)
 		c.Send("GET /" + upstream + "/login HTTP/1.1\r\nHost: a\r\n\r\n")
 		<-going
-		readUntil(t, c, "01234") // weir has seen the head
+		readUntil(t, c, "01234") // weir has seen the headers
 		if early := tied(upstream, "s"+upstream); early != (i == 1) {
 			t.Errorf("%s: tied before the end of the reply: %t", upstream, early)
 		}
@@ -241,19 +239,19 @@ func TestLearnWhen(t *testing.T) {
 		readUntil(t, c, "56789")
 		lbtest.Await(t, func() bool { return tied(upstream, "s"+upstream) }, func() string { return upstream + ": not tied after the end" })
 	}
-	b.Get(front, "/u0/bad") // one of both begins with the first server
-	b.Get(front, "/u0/bad")
+	b.Get(frontAddr, "/u0/bad") // one of the two starts with the first server
+	b.Get(frontAddr, "/u0/bad")
 	if tied("u0", "bad") {
 		t.Error("an attempt that failed ties a session")
 	}
-	c := b.Dial(front)
+	c := b.Dial(frontAddr)
 	c.Send("GET /u2/tunnel HTTP/1.1\r\nHost: a\r\nUpgrade: x\r\nConnection: Upgrade\r\n\r\n")
 	if head := readUntil(t, c, "\r\n\r\n"); !strings.Contains(head, "\r\nSet-Cookie: srv=") {
 		t.Errorf("the tunnel begins with %q", head)
 	}
 }
 
-// readUntil reads up to the end of a text and returns all of it.
+// readUntil reads through the first occurrence of text and returns everything read.
 func readUntil(t *testing.T, c *lbtest.Client, text string) string {
 	t.Helper()
 	var got []byte
@@ -267,11 +265,11 @@ func readUntil(t *testing.T, c *lbtest.Client, text string) string {
 	return string(got)
 }
 
-// TestBalancersShareCookies: whoever has the key follows the cookie, however
-// its list of servers is ordered and weighed.
+// TestBalancersShareCookies checks that any balancer with the key honors the cookie, whatever its server order and
+// weights.
 func TestBalancersShareCookies(t *testing.T) {
 	t.Parallel()
-	one, two := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, "1") }), lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, "2") })
+	one, two := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "1") }), lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "2") })
 	start := func(key, servers string) *lbtest.Balancer {
 		b := lbtest.New(t)
 		writeKey(b, "s.key", key)
@@ -283,13 +281,13 @@ func TestBalancersShareCookies(t *testing.T) {
 	b := start("a", "least_conn; server 127.0.0.1:1 down; server TWO weight=5; server ONE max_conns=100;")
 	stranger := start("b", "server ONE; server TWO;")
 	for range 8 {
-		home := askSticky(t, a, "/", "")
+		home := getSticky(t, a, "/", "")
 		for range 3 {
-			if got := askSticky(t, b, "/", home.cookie); got != home {
+			if got := getSticky(t, b, "/", home.cookie); got != home {
 				t.Errorf("%+v at one, %+v at the other", home, got)
 			}
 		}
-		if x, y := askSticky(t, stranger, "/", home.cookie), askSticky(t, stranger, "/", home.cookie); x.server == y.server || x.cookie == home.cookie {
+		if x, y := getSticky(t, stranger, "/", home.cookie), getSticky(t, stranger, "/", home.cookie); x.server == y.server || x.cookie == home.cookie {
 			t.Errorf("without the key the client is at %+v, then at %+v", x, y)
 		}
 	}

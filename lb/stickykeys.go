@@ -10,109 +10,105 @@ import (
 )
 
 const (
-	// askTime is how long a request waits for a key that other nodes may have.
-	askTime = 15 * time.Millisecond
-	// askAgain is how long a key that was not found is not asked for again.
-	askAgain = time.Second
-	// maxKeyAsks bounds how many keys are asked for within askAgain: who makes
-	// ids up is not to keep the cluster busy.
-	maxKeyAsks = 8
+	// keyQueryTimeout is how long a request waits for a key that other nodes may have.
+	keyQueryTimeout = 15 * time.Millisecond
+	// keyQueryInterval is the minimum time between queries for the same key.
+	keyQueryInterval = time.Second
+	// maxKeyQueries limits the keys queried per keyQueryInterval, so that forged key IDs cannot overload the cluster.
+	maxKeyQueries = 8
 )
 
-// stickyKeys holds the sticky keys in force over all generations: those of a
-// cluster, with those of files behind them.
+// stickyKeys holds the active sticky keys across generations: the cluster's keys, followed by those from files.
 type stickyKeys struct {
-	used   atomic.Pointer[upstream.Keys] // by all pools; nil: ids are plain
-	outlet Outlet
+	active  atomic.Pointer[upstream.KeyRing] // used by all pools; if nil, IDs are not encrypted
+	cluster ClusterSync
 
-	mu     sync.Mutex
-	shared *upstream.Keys             // of the cluster; nil: there is none
-	files  *upstream.Keys             // nil: there are none
-	asks   map[uint16]context.Context // keys asked for lately; they end with the asking
-	none   map[uint16]bool            // ids that are known to be no key's
+	mu       sync.Mutex
+	shared   *upstream.KeyRing          // the cluster's keys; nil without a cluster
+	files    *upstream.KeyRing          // from sticky_key files, or nil
+	queries  map[uint16]context.Context // recent queries; each context ends with its query
+	notFound map[uint16]bool            // key IDs confirmed not to exist
 }
 
-func newStickyKeys(o Outlet) *stickyKeys {
-	return &stickyKeys{outlet: o, asks: map[uint16]context.Context{}, none: map[uint16]bool{}}
+func newStickyKeys(o ClusterSync) *stickyKeys {
+	return &stickyKeys{cluster: o, queries: map[uint16]context.Context{}, notFound: map[uint16]bool{}}
 }
 
-// SetKeys gives the balancer the sticky keys that all nodes share; the keys of
-// sticky_key files then only open what they have sealed. A ring that does not
-// seal yet, as upstream.NoKeys, leaves sealing to the files, and without any to
-// later. nil: there is no cluster.
-func (b *Balancer) SetKeys(shared *upstream.Keys) {
+// SetStickyKeys sets the cluster-wide sticky keys; keys from sticky_key files then only decrypt. If the ring cannot
+// encrypt yet, like upstream.EmptyKeyRing, the file keys encrypt, and without them encryption is postponed. nil means there
+// is no cluster.
+func (b *Balancer) SetStickyKeys(shared *upstream.KeyRing) {
 	k := b.keys
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.shared = shared
-	clear(k.none)
-	k.choose()
+	clear(k.notFound)
+	k.updateActive()
 }
 
-// SetTickets gives the balancer the keys that all nodes share for TLS session
-// tickets: the first seals, all open. Servers with ssl_session_ticket_key files
-// keep to these. Without keys the balancer goes on with ones of its own.
-func (b *Balancer) SetTickets(shared [][32]byte) { b.tickets.Set(shared) }
+// SetTicketKeys sets the cluster-wide TLS session ticket keys: the first encrypts, all decrypt. Servers with
+// ssl_session_ticket_key files keep using those. Without keys the balancer uses its own.
+func (b *Balancer) SetTicketKeys(shared [][32]byte) { b.tickets.Set(shared) }
 
-// setFiles puts the keys of a configuration's files in force.
-func (k *stickyKeys) setFiles(files *upstream.Keys) {
+// setFiles activates the keys from a configuration's sticky_key files.
+func (k *stickyKeys) setFiles(files *upstream.KeyRing) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.files = files
-	k.choose()
+	k.updateActive()
 }
 
-// choose puts both together; the lock is held.
-func (k *stickyKeys) choose() {
+// updateActive combines the cluster and file keys. The caller holds k.mu.
+func (k *stickyKeys) updateActive() {
 	switch {
 	case k.shared == nil:
-		k.used.Store(k.files)
+		k.active.Store(k.files)
 	case k.files == nil:
-		k.used.Store(k.shared)
-	case k.shared.Seals():
-		k.used.Store(k.shared.With(k.files))
+		k.active.Store(k.shared)
+	case k.shared.CanEncrypt():
+		k.active.Store(k.shared.WithRetiring(k.files))
 	default:
-		k.used.Store(k.files)
+		k.active.Store(k.files)
 	}
 }
 
-// missing waits askTime at most for a key that the ring lacks. It reports
-// whether there may be such a key on other nodes, though not on this one.
-func (k *stickyKeys) missing(id uint16) bool {
+// awaitMissing waits up to keyQueryTimeout for a key that the ring lacks. It reports whether the key may exist on other
+// nodes.
+func (k *stickyKeys) awaitMissing(id uint16) bool {
 	k.mu.Lock()
-	if k.shared == nil || k.none[id] {
+	if k.shared == nil || k.notFound[id] {
 		k.mu.Unlock()
 		return false
 	}
-	asking := k.asks[id]
-	if asking == nil && k.outlet != nil && len(k.asks) < maxKeyAsks {
-		var end context.CancelFunc
-		asking, end = context.WithTimeout(context.Background(), askTime)
-		k.asks[id] = asking
-		go k.ask(asking, id, end)
+	query := k.queries[id]
+	if query == nil && k.cluster != nil && len(k.queries) < maxKeyQueries {
+		var cancel context.CancelFunc
+		query, cancel = context.WithTimeout(context.Background(), keyQueryTimeout)
+		k.queries[id] = query
+		go k.queryKey(query, id, cancel)
 	}
 	k.mu.Unlock()
-	if asking == nil {
+	if query == nil {
 		return true
 	}
-	<-asking.Done()
+	<-query.Done()
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return !k.none[id]
+	return !k.notFound[id]
 }
 
-// ask asks for a key once for all requests that miss it.
-func (k *stickyKeys) ask(ctx context.Context, id uint16, end context.CancelFunc) {
-	none := k.outlet.AskKey(ctx, id)
+// queryKey runs one query on behalf of all requests that need the key.
+func (k *stickyKeys) queryKey(ctx context.Context, id uint16, cancel context.CancelFunc) {
+	notFound := k.cluster.QueryKey(ctx, id)
 	k.mu.Lock()
-	if none {
-		k.none[id] = true
+	if notFound {
+		k.notFound[id] = true
 	}
 	k.mu.Unlock()
-	end()
-	time.AfterFunc(askAgain, func() {
+	cancel()
+	time.AfterFunc(keyQueryInterval, func() {
 		k.mu.Lock()
 		defer k.mu.Unlock()
-		delete(k.asks, id)
+		delete(k.queries, id)
 	})
 }

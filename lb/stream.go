@@ -22,18 +22,18 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// ownings are what http and stream each have of their own, though it is made by the same functions.
-type ownings struct {
-	in    config.Context // the block that is compiled
-	table *variable.Table
-	logs  *accesslog.Set
-	zones limit.Zones // of limits
+// blockState is the compiler state that the http and stream blocks each have separately.
+type blockState struct {
+	block      config.Context // the block being compiled
+	table      *variable.Table
+	logs       *accesslog.Set
+	limitZones limit.Zones
 }
 
-// openLogs makes ready what access_log of a block names.
+// openLogs creates the set of access logs for a block.
 func (c *compiler) openLogs(h *config.HTTP) *accesslog.Set {
 	o := accesslog.Options{Outputs: c.b.options.Logs, Variables: c.table, Formats: h.LogFormats, Errors: c.b.options.Log, Prefix: c.g.conf.Prefix}
-	if c.in != config.InStream { // a session has no root directory
+	if c.block != config.InStream { // a session has no root directory
 		o.RootExists = rootExists
 	}
 	logs := accesslog.NewSet(o)
@@ -41,8 +41,8 @@ func (c *compiler) openLogs(h *config.HTTP) *accesslog.Set {
 	return logs
 }
 
-// stream compiles the stream block.
-func (c *compiler) stream(h *config.HTTP) error {
+// compileStream compiles the stream block.
+func (c *compiler) compileStream(h *config.HTTP) error {
 	if h == nil {
 		return nil
 	}
@@ -50,55 +50,55 @@ func (c *compiler) stream(h *config.HTTP) error {
 	if old := c.b.current.Load(); old != nil {
 		before = old.streamLimits
 	}
-	c.ownings = ownings{in: config.InStream, table: variable.NewTable(), zones: limit.NewZones(h.LimitZones, before)}
-	c.g.streamLimits = c.zones
+	c.blockState = blockState{block: config.InStream, table: variable.NewTable(), limitZones: limit.NewZones(h.LimitZones, before)}
+	c.g.streamLimits = c.limitZones
 	request.AddSessionVariables(c.table, request.Env{Hostname: c.b.options.Hostname, PID: os.Getpid(), Version: c.b.options.Version})
 	first, err := stream.NewPreread(c.table)
-	if err := errors.Join(err, c.blocks(h)); err != nil {
+	if err := errors.Join(err, c.compileVariableBlocks(h)); err != nil {
 		return err
 	}
 	c.logs = c.openLogs(h)
-	if err := c.upstreams(h.Upstreams); err != nil {
+	if err := c.compileUpstreams(h.Upstreams); err != nil {
 		return err
 	}
 	servers := make([]*stream.Server, len(h.Servers))
 	for i, s := range h.Servers {
 		var err error
-		servers[i], err = c.streamServer(s)
-		c.fault(err)
+		servers[i], err = c.compileStreamServer(s)
+		c.addError(err)
 	}
-	if err := errors.Join(c.faults...); err != nil {
+	if err := errors.Join(c.errs...); err != nil {
 		return err
 	}
-	s := &stream.Site{Generation: c.g.Generation, First: len(c.g.specs), Preread: first}
-	if err := c.streamAddresses(s, servers); err != nil {
+	s := &stream.Site{Generation: c.g.Generation, FirstSpec: len(c.g.specs), Preread: first}
+	if err := c.groupStreamByAddress(s, servers); err != nil {
 		return err
 	}
 	s.Slots = c.table.Slots()
-	if err := c.streamChecks(servers, s.Slots); err != nil {
+	if err := c.buildStreamHealthPlans(servers, s.Slots); err != nil {
 		return err
 	}
 	c.g.streams = s
-	c.remark(c.g.conf.StreamTexts)
+	c.logWarnings(c.g.conf.StreamTexts)
 	return nil
 }
 
-// streamServer compiles one server of stream.
-func (c *compiler) streamServer(conf *config.Server) (*stream.Server, error) {
+// compileStreamServer compiles one server in the stream block.
+func (c *compiler) compileStreamServer(conf *config.Server) (*stream.Server, error) {
 	s := &stream.Server{Server: site.Server{Conf: conf, Name: []byte(firstName(conf)), Zone: c.statusZone(conf.StatusZone, streamZones)}}
 	own := &config.Location{Pos: conf.Pos, Settings: conf.Clone()}
-	own.ProxySettings.IgnoreClientAbort = true // nobody looks after a client of which nothing is expected
-	s.Own = &site.Location{Conf: own, Generation: c.g.Generation}
+	own.ProxySettings.IgnoreClientAbort = true // do not watch the client for a disconnect
+	s.DefaultLocation = &site.Location{Conf: own, Generation: c.g.Generation}
 	var err error
-	if s.Script, err = c.scriptOf(conf.Rewrite); err != nil {
+	if s.Script, err = c.compileScript(conf.Rewrite); err != nil {
 		return nil, err
 	}
-	for _, step := range []func(*site.Location) error{c.logging, c.resolving} {
-		if err := step(s.Own); err != nil {
+	for _, step := range []func(*site.Location) error{c.compileLogging, c.compileResolver} {
+		if err := step(s.DefaultLocation); err != nil {
 			return nil, err
 		}
 	}
-	if err := c.admitting(s); err != nil {
+	if err := c.compileStreamAccess(s); err != nil {
 		return nil, err
 	}
 	if conf.Stream.Return != nil {
@@ -107,7 +107,7 @@ func (c *compiler) streamServer(conf *config.Server) (*stream.Server, error) {
 	}
 	if conf.Stream.Pass != nil {
 		to := *conf.Stream.Pass
-		if to.Value, err = addressed(to.Value); err != nil {
+		if to.Value, err = resolveHostPort(to.Value); err != nil {
 			return nil, to.Pos.Errorf(`host not found in "%s" of the "pass" directive: %v`, conf.Stream.Pass.Value, err)
 		}
 		s.Pass, err = variable.CompileConfig(c.table, to)
@@ -116,45 +116,45 @@ func (c *compiler) streamServer(conf *config.Server) (*stream.Server, error) {
 	if conf.Stream.Proxy == nil {
 		return s, nil
 	}
-	return s, c.passing(s)
+	return s, c.compileStreamProxy(s)
 }
 
-// addressed puts the address of a host in the place of its name, as in "localhost:80".
-func addressed(to string) (string, error) {
+// resolveHostPort replaces the host name in an address such as "localhost:80" with its IP address.
+func resolveHostPort(to string) (string, error) {
 	host, port, err := net.SplitHostPort(to)
-	if _, bad := netip.ParseAddr(host); err != nil || bad == nil || strings.Contains(to, "$") || strings.HasPrefix(to, "unix:") {
+	if _, parseErr := netip.ParseAddr(host); err != nil || parseErr == nil || strings.Contains(to, "$") || strings.HasPrefix(to, "unix:") {
 		return to, nil
 	}
-	addrs, err := lookup(host)
+	addrs, err := lookupHost(host)
 	if err != nil {
 		return "", err
 	}
-	first := max(0, slices.IndexFunc(addrs, netip.Addr.Is4)) // as nginx takes it
+	first := max(0, slices.IndexFunc(addrs, netip.Addr.Is4)) // prefer IPv4, like nginx
 	return net.JoinHostPort(addrs[first].String(), port), nil
 }
 
-// admitting compiles which clients of a server of stream may go on.
-func (c *compiler) admitting(s *stream.Server) (err error) {
-	conf := s.Own.Conf
-	if s.RealIP, err = access.NewRealIP(conf.RealIP, func(host string) ([]netip.Addr, error) { return lookup(host) }); err != nil {
+// compileStreamAccess compiles realip, access rules and limit_conn for a stream server.
+func (c *compiler) compileStreamAccess(s *stream.Server) (err error) {
+	conf := s.DefaultLocation.Conf
+	if s.RealIP, err = access.NewRealIP(conf.RealIP, func(host string) ([]netip.Addr, error) { return lookupHost(host) }); err != nil {
 		return err
 	}
 	if len(conf.AccessRules) > 0 {
 		s.Access = access.NewSatisfy(conf.Settings, access.Compile(conf.AccessRules))
 	}
 	if len(conf.LimitConn) > 0 {
-		s.Limit, err = limit.NewConnections(&conf.LimitSettings, c.table, c.zones)
+		s.Limit, err = limit.NewConnections(&conf.LimitSettings, c.table, c.limitZones)
 	}
 	return err
 }
 
-// passing compiles where the sessions of a server go to, and how.
-func (c *compiler) passing(s *stream.Server) (err error) {
+// compileStreamProxy compiles proxy_pass and its settings for a stream server.
+func (c *compiler) compileStreamProxy(s *stream.Server) (err error) {
 	conf, pass := &s.Conf.Stream, s.Conf.Stream.Proxy
 	o := connect.Options{
 		Table: c.table, Files: &c.files, ConfPrefix: c.g.conf.ConfPrefix, Bind: s.Conf.ProxySettings.Bind,
-		Keepalive: s.Conf.ProxySettings.SocketKeepalive, Pos: pass.Pos, Relieve: c.b.relieve,
-		Within: s.Conf.ProxySettings.ConnectTimeout,
+		Keepalive: s.Conf.ProxySettings.SocketKeepalive, Pos: pass.Pos, ShedIdle: c.b.shedIdleConns,
+		ConnectTimeout: s.Conf.ProxySettings.ConnectTimeout,
 	}
 	if s.Destination, err = variable.CompileConfig(c.table, pass.URL); err != nil {
 		return err
@@ -170,7 +170,7 @@ func (c *compiler) passing(s *stream.Server) (err error) {
 		}
 		o.TLS = &t
 	}
-	if s.Way, err = connect.NewSettings(&o); err != nil {
+	if s.Dialer, err = connect.NewSettings(&o); err != nil {
 		return err
 	}
 	for i, rate := range []config.Text{conf.UploadRate, conf.DownloadRate} {
@@ -178,7 +178,7 @@ func (c *compiler) passing(s *stream.Server) (err error) {
 			return err
 		}
 	}
-	for from, to := range map[*config.Text]**variable.Text{
+	for from, to := range map[*config.Text]**variable.Template{
 		conf.MQTTConnect.ClientID: &s.ClientID, conf.MQTTConnect.Username: &s.Username, conf.MQTTConnect.Password: &s.Password,
 	} {
 		if from == nil {
@@ -189,20 +189,20 @@ func (c *compiler) passing(s *stream.Server) (err error) {
 		}
 	}
 	if pass.Vars {
-		s.Waits, s.Find = true, c.found(s.Destination)
+		s.MayBlock, s.ResolveTarget = true, c.streamTargetResolver(s.Destination)
 		return nil
 	}
 	target, err := c.target(pass)
 	if err != nil {
 		return err
 	}
-	s.Find = func(*request.Request) (*connect.Target, int) { return &target.Target, 0 }
+	s.ResolveTarget = func(*request.Request) (*connect.Target, int) { return &target.Target, 0 }
 	return nil
 }
 
-// found finds the upstream or the address that variables name.
-func (c *compiler) found(text *variable.Text) func(*request.Request) (*connect.Target, int) {
-	resolve := c.resolver()
+// streamTargetResolver returns a function that evaluates text to an upstream or address.
+func (c *compiler) streamTargetResolver(text *variable.Template) func(*request.Request) (*connect.Target, int) {
+	resolve := c.targetResolver()
 	return func(r *request.Request) (*connect.Target, int) {
 		written := text.Value(r)
 		host, port, err := config.ParseAddress(string(written))
@@ -219,10 +219,10 @@ func (c *compiler) found(text *variable.Text) func(*request.Request) (*connect.T
 	}
 }
 
-// streamAddresses groups the servers by the addresses they listen on, and makes their names and certificates ready.
-func (c *compiler) streamAddresses(site *stream.Site, servers []*stream.Server) error {
+// groupStreamByAddress groups stream servers by their listen addresses and sets up their names and certificates.
+func (c *compiler) groupStreamByAddress(site *stream.Site, servers []*stream.Server) error {
 	byKey := map[string]*stream.Address{}
-	places := map[string]int{}
+	specIndex := map[string]int{}
 	type listed struct {
 		*stream.Address
 		*stream.Server
@@ -234,23 +234,23 @@ func (c *compiler) streamAddresses(site *stream.Site, servers []*stream.Server) 
 			if c.skipsListen(s.Conf, l) {
 				continue
 			}
-			spec, err := c.spec(l)
+			spec, err := c.listenSpec(l)
 			if err != nil {
 				return err
 			}
-			spec.Prompt = true
+			spec.NoDefer = true
 			key := spec.Key()
 			a := byKey[key]
 			if a == nil {
-				if slices.ContainsFunc(c.g.specs[:site.First], func(o listen.Spec) bool { return o.Key() == key }) {
+				if slices.ContainsFunc(c.g.specs[:site.FirstSpec], func(o listen.Spec) bool { return o.Key() == key }) {
 					return l.Pos.Errorf("a duplicate listen %s: a server of http has it", spec.Name())
 				}
 				a = &stream.Address{Name: []byte(spec.Name()), Default: s}
-				byKey[key], places[key] = a, len(c.g.specs)
+				byKey[key], specIndex[key] = a, len(c.g.specs)
 				site.Addresses = append(site.Addresses, a)
 				c.g.specs = append(c.g.specs, spec)
 			} else if l.OptionsSet {
-				c.g.specs[places[key]] = spec
+				c.g.specs[specIndex[key]] = spec
 			}
 			if l.DefaultServer {
 				a.Default = s
@@ -259,16 +259,16 @@ func (c *compiler) streamAddresses(site *stream.Site, servers []*stream.Server) 
 			all = append(all, listed{a, s})
 		}
 	}
-	for _, l := range all { // now that the default of each address is known
-		if err := c.streamNames(l.Address, l.Server); err != nil {
+	for _, l := range all { // each address's default server is known now
+		if err := c.registerStreamServer(l.Address, l.Server); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// streamNames makes a server known on one of its addresses.
-func (c *compiler) streamNames(a *stream.Address, s *stream.Server) error {
+// registerStreamServer adds a server's names to one of its addresses.
+func (c *compiler) registerStreamServer(a *stream.Address, s *stream.Server) error {
 	if a.Hosts == nil {
 		a.Hosts = route.NewHosts(a.Default)
 	}
@@ -277,9 +277,9 @@ func (c *compiler) streamNames(a *stream.Address, s *stream.Server) error {
 			return err
 		}
 	}
-	a.NotesHello = c.table.Used("ssl_ciphers", "ssl_curves", "ssl_session_id", "ssl_server_cert_type")
+	a.RecordClientHello = c.table.Used("ssl_ciphers", "ssl_curves", "ssl_session_id", "ssl_server_cert_type")
 	if a.TLS && s.TLS == nil {
-		return c.tlsServer(&s.Server, &a.Default.Server)
+		return c.compileTLS(&s.Server, &a.Default.Server)
 	}
 	return nil
 }

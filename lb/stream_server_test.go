@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// serverCertificate returns the certificate that writePair has stored under a name.
+// serverCertificate returns a TLS configuration with the key pair that writeKeyPair stored under name.
 func serverCertificate(t *testing.T, b *lbtest.Balancer, name string) *tls.Config {
 	t.Helper()
 	pair, err := tls.LoadX509KeyPair(filepath.Join(b.Dir, name+".crt"), filepath.Join(b.Dir, name+".key"))
@@ -52,7 +52,7 @@ func TestStreamNamedServerRules(t *testing.T) {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
 			b := lbtest.New(t)
-			writePair(t, b, "open", ecKey(t))
+			writeKeyPair(t, b, "open", ecKey(t))
 			backend := startLineServer(t, "one")
 			if mode == "ssl_preread" {
 				backend = startTLSLineServer(t, "one", serverCertificate(t, b, "open"))
@@ -118,7 +118,7 @@ func TestStreamRecoveredServer(t *testing.T) {
 func TestStreamVariables(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
-	writePair(t, b, "open", ecKey(t))
+	writeKeyPair(t, b, "open", ecKey(t))
 	reload(t, b, streamConf(`limit_conn_zone $key zone=z:64k; log_format last $upstream_last_addr;
 		map $ssl_server_name $mapped { default none; a.test mapped; }
 		server { listen 127.0.0.1:9000 ssl; server_name first.test a.test; set $file open; set $copy $mapped;
@@ -132,15 +132,15 @@ func TestStreamVariables(t *testing.T) {
 	if _, got := dialSNI(t, b, "127.0.0.1:9000", "a.test"); got != "first.test mapped" {
 		t.Errorf("$server_name and set with TLS: %q", got)
 	}
-	if got := b.Dial("127.0.0.1:9001").Rest(); got != "PASSED" {
+	if got := b.Dial("127.0.0.1:9001").ReadAll(); got != "PASSED" {
 		t.Errorf("limit_conn with a key from set: %q", got)
 	}
-	if got := b.Dial("127.0.0.1:9002").Rest(); got != "own" {
+	if got := b.Dial("127.0.0.1:9002").ReadAll(); got != "own" {
 		t.Errorf("proxy_ssl_alpn with variables: %q", got)
 	}
 	lbtest.FileLog(b.Dir+"/port-TCP.log").Await(t, "unix:"+b.Dir+"/s")
 	dialSNI(t, b, "127.0.0.1:9003", "a.test")
-	b.Dial("127.0.0.1:9004").Ended()
+	b.Dial("127.0.0.1:9004").AwaitClose()
 	for _, line := range lbtest.FileLog(b.Dir+"/none.log").AwaitLines(t, 2) {
 		if line != "500 0 0 -" {
 			t.Errorf("a server without a handler logged %q", line)
@@ -152,7 +152,7 @@ func TestStreamVariables(t *testing.T) {
 func TestStreamOwnServerNameVariable(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, streamConf(`map $protocol $server_name { TCP own; } server { listen 127.0.0.1:9000; server_name a; return $server_name; }`))
-	if got := b.Dial("127.0.0.1:9000").Rest(); got != "own" {
+	if got := b.Dial("127.0.0.1:9000").ReadAll(); got != "own" {
 		t.Errorf("got %q", got)
 	}
 }
@@ -161,11 +161,11 @@ func TestStreamOwnServerNameVariable(t *testing.T) {
 func TestStreamProxySSLNameFromVariable(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
-	writePair(t, b, "open", ecKey(t))
+	writeKeyPair(t, b, "open", ecKey(t))
 	reload(t, b, streamConf(`upstream backend.test { server unix:%[1]s/s; }
 		server { listen 127.0.0.1:9000; set $to backend.test; proxy_pass $to; proxy_ssl on; proxy_ssl_server_name on; }
 		server { listen unix:%[1]s/s ssl; ssl_certificate open.crt; ssl_certificate_key open.key; return $ssl_server_name; }`, b.Dir))
-	if got := b.Dial("127.0.0.1:9000").Rest(); got != "backend.test" {
+	if got := b.Dial("127.0.0.1:9000").ReadAll(); got != "backend.test" {
 		t.Errorf("SNI %q", got)
 	}
 }
@@ -196,7 +196,7 @@ func TestStreamRateChunks(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if n, err := conn.Read(make([]byte, 16<<10)); err != nil || n > 100*int(lbtest.Patience.Seconds()) {
+	if n, err := conn.Read(make([]byte, 16<<10)); err != nil || n > 100*int(lbtest.Timeout.Seconds()) {
 		t.Errorf("read %d bytes at once, %v", n, err)
 	}
 }
@@ -215,19 +215,20 @@ func TestStreamDropOnChangedProxyPass(t *testing.T) {
 	var clients []*lbtest.Client
 	for i := range 4 {
 		clients = append(clients, b.Dial(fmt.Sprint("127.0.0.1:900", i)))
-		says(t, clients[i], "relayed")
+		exchangeLine(t, clients[i], "relayed")
 		readLine(t, clients[i])
 	}
 	reload(t, b, conf(two.Addr().String(), "b"))
 	for _, c := range clients[:3] {
-		c.Ended()
+		c.AwaitClose()
 	}
-	if got := says(t, clients[3], "x"); got != "one x" {
+	if got := exchangeLine(t, clients[3], "x"); got != "one x" {
 		t.Errorf("a session whose route has not changed: %q", got)
 	}
 }
 
-// TestStreamLogsAsNginx checks that $upstream_bytes_sent includes the PROXY header, and that a rejected handshake has its name.
+// TestStreamLogsAsNginx checks that $upstream_bytes_sent includes the PROXY header, and that a rejected handshake logs
+// its SNI name.
 func TestStreamLogsAsNginx(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, streamConf(`log_format own "$status $ssl_server_name $upstream_bytes_sent"; proxy_protocol v2;
@@ -242,6 +243,6 @@ func TestStreamLogsAsNginx(t *testing.T) {
 	readLine(t, c)
 	c.Close()
 	log.Await(t, "200 - 28\n")
-	dialPackets(t, b, "127.0.0.1:9001").ask("abc")
+	dialPackets(t, b, "127.0.0.1:9001").roundTrip("abc")
 	log.Await(t, "200 - 31\n")
 }

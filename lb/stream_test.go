@@ -17,11 +17,11 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// lineServer greets each client with its name, and answers each line with name and line.
+// lineServer greets each client with its name, and echoes each line prefixed with that name.
 type lineServer struct {
 	net.Listener
 	name  string
-	conns atomic.Int32 // that are open
+	conns atomic.Int32 // currently open
 	total atomic.Int32
 }
 
@@ -59,11 +59,11 @@ func (s *lineServer) serve(conn net.Conn) {
 	for lines.Scan() {
 		fmt.Fprintf(conn, "%s %s\n", s.name, lines.Text())
 	}
-	io.WriteString(conn, "end\n") // which a client that has only ended its side still gets
+	io.WriteString(conn, "end\n") // a half-closed client still receives this
 }
 
-// says asks the server behind c, and tells its name.
-func says(t *testing.T, c *lbtest.Client, line string) string {
+// exchangeLine sends a line and returns the server's response line.
+func exchangeLine(t *testing.T, c *lbtest.Client, line string) string {
 	t.Helper()
 	c.Send(line + "\n")
 	return readLine(t, c)
@@ -88,7 +88,7 @@ func streamConf(rest string, a ...any) string {
 	return "events {}\nstream {\nlog_format told '$status $bytes_sent $bytes_received $upstream_addr'; access_log access.log told;\n" + fmt.Sprintf(rest, a...) + "\n}\n"
 }
 
-// TestStream: the server speaks first, and a session outlives the configuration in which it began.
+// TestStream checks that the server can speak first, and that a session outlives its configuration.
 func TestStream(t *testing.T) {
 	t.Parallel()
 	one, two := startLineServer(t, "one"), startLineServer(t, "two")
@@ -102,8 +102,8 @@ func TestStream(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	<-retired // which does not wait for sessions
-	if got := says(t, c, "a"); got != "one a" {
+	<-retired // does not wait for sessions
+	if got := exchangeLine(t, c, "a"); got != "one a" {
 		t.Errorf("a session that was there before the reload: %q", got)
 	}
 	if name := readLine(t, b.Dial("127.0.0.1:9000")); name != "two" {
@@ -116,14 +116,14 @@ func TestStream(t *testing.T) {
 	if _, err := b.Reload("events {}\nhttp {}\n"); err != nil {
 		t.Fatal(err)
 	}
-	if got := says(t, c, "b"); got != "one b" {
+	if got := exchangeLine(t, c, "b"); got != "one b" {
 		t.Errorf("a session whose port is gone: %q", got)
 	}
 }
 
-// TestStreamOpener: sessions are as quick as without a proxy, whoever speaks first, also where a server answers in small pieces
-// and sends one when the one before has been acknowledged, as systems do by default.
-func TestStreamOpener(t *testing.T) {
+// TestStreamLatencyWhoeverSendsFirst checks that the proxy adds no delay, even if the server sends small chunks with
+// Nagle's algorithm on, the system default.
+func TestStreamLatencyWhoeverSendsFirst(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp", loopback.Free(t).String())
 	if err != nil {
@@ -141,10 +141,10 @@ func TestStreamOpener(t *testing.T) {
 			if !greets.Load() {
 				conn.Read(make([]byte, 9))
 			}
-			for _, piece := range []string{"he", "l", "lo\n"} {
-				io.WriteString(conn, piece)
+			for _, chunk := range []string{"he", "l", "lo\n"} {
+				io.WriteString(conn, chunk)
 			}
-			io.Copy(io.Discard, conn) // ending now would send what waits
+			io.Copy(io.Discard, conn) // closing now would flush pending data
 			conn.Close()
 		}
 	}()
@@ -161,19 +161,19 @@ func TestStreamOpener(t *testing.T) {
 			if got := readLine(t, c); got != "hello" {
 				t.Errorf("%q", got)
 			}
-			if i > 3 { // the first ones show who speaks first
+			if i > 3 { // the first sessions reveal which side sends first
 				quickest = min(quickest, time.Since(begun))
 			}
 			c.Close()
 			b.Access.AwaitLines(t, 1)
 		}
-		if quickest > 30*time.Millisecond { // the system puts acknowledgements off by 40 and 200
+		if quickest > 30*time.Millisecond { // delayed ACKs take 40 and 200 ms
 			t.Errorf("the server speaks first: %v; its words came after %v at best", first, quickest)
 		}
 	}
 }
 
-// TestStreamConnectTimeout: a server that does not answer is left for the next, whichever way that is connected.
+// TestStreamConnectTimeout checks that a connect timeout fails over to the next server, for each way of connecting.
 func TestStreamConnectTimeout(t *testing.T) {
 	t.Parallel()
 	hanging, next := loopback.Hanging(t), startLineServer(t, "next")
@@ -181,14 +181,15 @@ func TestStreamConnectTimeout(t *testing.T) {
 		b := lbtest.Start(t, streamConf(`upstream u { server %s; server %s backup; }
 			server { listen 127.0.0.1:9000; proxy_pass u; proxy_connect_timeout 500ms; %s }`, hanging, next.Addr(), way))
 		c := b.Dial("127.0.0.1:9000")
-		if got := readLine(t, c) + ", " + says(t, c, "a"); got != "next, next a" {
+		if got := readLine(t, c) + ", " + exchangeLine(t, c, "a"); got != "next, next a" {
 			t.Errorf("%q: %q", way, got)
 		}
 		c.Close()
 	}
 }
 
-// TestStreamAttempts: a server that refuses connections counts as failed and another one is taken, backup servers last.
+// TestStreamAttempts checks that a server that refuses connections counts as failed and another is tried, backup
+// servers last.
 func TestStreamAttempts(t *testing.T) {
 	t.Parallel()
 	one, spare := startLineServer(t, "one"), startLineServer(t, "spare")
@@ -204,7 +205,7 @@ func TestStreamAttempts(t *testing.T) {
 	if name := readLine(t, b.Dial("127.0.0.1:9001")); name != "spare" {
 		t.Errorf("while the only one that lives is full: %q", name)
 	}
-	b.Dial("127.0.0.1:9002").Ended()
+	b.Dial("127.0.0.1:9002").AwaitClose()
 	if got, want := b.Access.AwaitLines(t, 1)[0], "502 0 0 "+dead.String(); got != want {
 		t.Errorf("the log of a session without a server: %q, want %q", got, want)
 	}
@@ -213,7 +214,7 @@ func TestStreamAttempts(t *testing.T) {
 	}
 }
 
-// TestStreamBindDynamic: the own address is chosen once for a session, or anew for each server that is tried.
+// TestStreamBindDynamic checks that the source address is chosen once per session, or again for each attempt.
 func TestStreamBindDynamic(t *testing.T) {
 	t.Parallel()
 	server, err := net.Listen("tcp", loopback.Free(t).String())
@@ -236,7 +237,7 @@ func TestStreamBindDynamic(t *testing.T) {
 	}
 }
 
-// TestStreamHalfClose: what a server sends after its client has ended its side arrives if proxy_half_close says so.
+// TestStreamHalfClose checks that with proxy_half_close a client still receives data after closing its side.
 func TestStreamHalfClose(t *testing.T) {
 	t.Parallel()
 	one := startLineServer(t, "one")
@@ -248,7 +249,7 @@ func TestStreamHalfClose(t *testing.T) {
 	defer conn.Close()
 	io.WriteString(conn, "a\n")
 	conn.(*net.TCPConn).CloseWrite()
-	conn.SetReadDeadline(time.Now().Add(lbtest.Patience))
+	conn.SetReadDeadline(time.Now().Add(lbtest.Timeout))
 	if all, err := io.ReadAll(conn); err != nil || string(all) != "one\none a\nend\n" {
 		t.Errorf("%q, %v", all, err)
 	}
@@ -257,7 +258,7 @@ func TestStreamHalfClose(t *testing.T) {
 	}
 }
 
-// TestStreamTimeout: a session in which nothing moves ends, and so does one at the end of the process.
+// TestStreamTimeout checks that sessions end when idle and at shutdown.
 func TestStreamTimeout(t *testing.T) {
 	t.Parallel()
 	one := startLineServer(t, "one")
@@ -265,7 +266,7 @@ func TestStreamTimeout(t *testing.T) {
 		server { listen 127.0.0.1:9001; proxy_pass %[1]s; }`, one.Addr()))
 	c := b.Dial("127.0.0.1:9000")
 	readLine(t, c)
-	c.Ended()
+	c.AwaitClose()
 	b.Access.AwaitLines(t, 1)
 	last := b.Dial("127.0.0.1:9001")
 	readLine(t, last)
@@ -277,10 +278,10 @@ func TestStreamTimeout(t *testing.T) {
 	if err := b.Close(); err != nil {
 		t.Error(err)
 	}
-	last.Ended()
+	last.AwaitClose()
 }
 
-// TestStreamBulk moves much both ways at once, faster than it is read: by splice, and through the process.
+// TestStreamBulk transfers bulk data both ways with backpressure, by splice and by copying.
 func TestStreamBulk(t *testing.T) {
 	t.Parallel()
 	for _, way := range []string{"proxy_upload_rate 0;", "proxy_upload_rate 1000m;"} {
@@ -298,35 +299,35 @@ func TestStreamBulk(t *testing.T) {
 				}
 			}()
 			b := lbtest.Start(t, streamConf("server { listen 127.0.0.1:9000; proxy_pass %s; proxy_half_close on; %s }", ln.Addr(), way))
-			mirror(t, b.Addr("127.0.0.1:9000"), 16<<20)
+			checkEcho(t, b.Addr("127.0.0.1:9000"), 16<<20)
 		})
 	}
 }
 
-// mirror sends so many bytes, which must come back.
-func mirror(t *testing.T, addr string, size int) {
+// checkEcho sends size bytes and checks that they come back.
+func checkEcho(t *testing.T, addr string, size int) {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	piece := make([]byte, 1<<16)
-	for i := range piece {
-		piece[i] = byte(i * 7)
+	chunk := make([]byte, 1<<16)
+	for i := range chunk {
+		chunk[i] = byte(i * 7)
 	}
 	go func() {
-		for range size / len(piece) {
-			if _, err := conn.Write(piece); err != nil {
+		for range size / len(chunk) {
+			if _, err := conn.Write(chunk); err != nil {
 				return
 			}
 		}
 		conn.(*net.TCPConn).CloseWrite()
 	}()
-	conn.SetReadDeadline(time.Now().Add(lbtest.Patience))
-	got := make([]byte, len(piece))
-	for total := 0; total < size; total += len(piece) {
-		if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(got, piece) {
+	conn.SetReadDeadline(time.Now().Add(lbtest.Timeout))
+	got := make([]byte, len(chunk))
+	for total := 0; total < size; total += len(chunk) {
+		if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(got, chunk) {
 			t.Fatalf("after %d bytes: %v", total, err)
 		}
 	}
@@ -335,7 +336,7 @@ func mirror(t *testing.T, addr string, size int) {
 	}
 }
 
-// TestStreamRates: what comes faster than a rate allows is held back, for longer than a session may be silent.
+// TestStreamRates checks that data over the rate limit is delayed, even for longer than the idle timeout.
 func TestStreamRates(t *testing.T) {
 	t.Parallel()
 	one := startLineServer(t, "one")
@@ -345,18 +346,18 @@ func TestStreamRates(t *testing.T) {
 		c := b.Dial(port)
 		readLine(t, c)
 		begun := time.Now()
-		says(t, c, strings.Repeat("a", 60))
-		if says(t, c, "b"); time.Since(begun) < 500*time.Millisecond {
+		exchangeLine(t, c, strings.Repeat("a", 60))
+		if exchangeLine(t, c, "b"); time.Since(begun) < 500*time.Millisecond {
 			t.Errorf("%s: %v", port, time.Since(begun))
 		}
 	}
 }
 
-// TestStreamNames: the name that a client asks for leads to a server, whether TLS ends here or is only looked at.
+// TestStreamNames checks that SNI selects the server, with TLS termination and with TLS passthrough.
 func TestStreamNames(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
-	writePair(t, b, "open", ecKey(t))
+	writeKeyPair(t, b, "open", ecKey(t))
 	reload(t, b, streamConf(`ssl_certificate open.crt; ssl_certificate_key open.key; ssl_alpn own;
 		server { listen 127.0.0.1:9000 ssl; server_name a.test; return a; }
 		server { listen 127.0.0.1:9000 ssl; server_name *.b.test; status_zone named; return "b $ssl_server_name $ssl_alpn_protocol"; }
@@ -369,7 +370,7 @@ func TestStreamNames(t *testing.T) {
 		if err != nil {
 			t.Fatal(port, err)
 		}
-		if got := c.Rest(); got != "b x.b.test own" {
+		if got := c.ReadAll(); got != "b x.b.test own" {
 			t.Errorf("%s: %q", port, got)
 		}
 	}
@@ -381,12 +382,12 @@ func TestStreamNames(t *testing.T) {
 	}
 	plain := b.Dial("127.0.0.1:9001")
 	plain.Send("no TLS")
-	if got := plain.Rest(); got != "" {
+	if got := plain.ReadAll(); got != "" {
 		t.Errorf("the name in what is no hello: %q", got)
 	}
 }
 
-// TestStreamHealth: a server that does not say what is expected gets no sessions, and loses those that it has.
+// TestStreamHealth checks that a server that fails its expect check gets no new sessions and loses existing ones.
 func TestStreamHealth(t *testing.T) {
 	t.Parallel()
 	one, two := startLineServer(t, "one"), startLineServer(t, "two")
@@ -399,18 +400,18 @@ func TestStreamHealth(t *testing.T) {
 		t.Errorf("a healthy one: %q", name)
 	}
 	reload(t, b, streamConf(rest, "two a", one.Addr(), two.Addr()))
-	c.Ended()
+	c.AwaitClose()
 	if name := readLine(t, b.Dial("127.0.0.1:9000")); name != "two" {
 		t.Errorf("beside an unhealthy one: %q", name)
 	}
 }
 
-// TestStreamHealthAnnounced: checks speak the PROXY protocol to servers that expect it, on nobody's behalf.
-func TestStreamHealthAnnounced(t *testing.T) {
+// TestStreamHealthProxyProtocol checks that probes send a PROXY header without addresses to servers that expect one.
+func TestStreamHealthProxyProtocol(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ set, check, want string }{
 		{"on", "", "PROXY UNKNOWN\r\nhello"},
-		{"v2", "", "\r\n\r\n\x00\r\nQUIT\n\x20\x00\x00\x00hello"}, // the command LOCAL
+		{"v2", "", "\r\n\r\n\x00\r\nQUIT\n\x20\x00\x00\x00hello"}, // the LOCAL command
 		{"on", "udp", "PROXY UNKNOWN\r\nhello"},
 	} {
 		tcp, err := net.Listen("tcp", loopback.Free(t).String())
@@ -448,11 +449,11 @@ func TestStreamHealthAnnounced(t *testing.T) {
 	}
 }
 
-// TestStreamPass: a session that was passed ends with its server, though the client stays.
+// TestStreamPass checks that a passed session ends when its server closes, even if the client stays connected.
 func TestStreamPass(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
-	writePair(t, b, "open", ecKey(t))
+	writeKeyPair(t, b, "open", ecKey(t))
 	reload(t, b, fmt.Sprintf("http { access_log off; keepalive_timeout 20ms; server { listen unix:%[1]s/s; return 200 $scheme; } }\n", b.Dir)+
 		streamConf(`server { listen 127.0.0.1:9000; pass unix:%s/s; }
 			server { listen 127.0.0.1:9001 ssl; ssl_certificate open.crt; ssl_certificate_key open.key; pass unix:%[1]s/s; }`, b.Dir))
@@ -460,7 +461,7 @@ func TestStreamPass(t *testing.T) {
 	plain := b.Dial("127.0.0.1:9000")
 	plain.Send(question)
 	b.Access.AwaitLines(t, 1)
-	if got := plain.Rest(); !strings.HasSuffix(got, "\r\n\r\nhttp") {
+	if got := plain.ReadAll(); !strings.HasSuffix(got, "\r\n\r\nhttp") {
 		t.Errorf("%q", got)
 	}
 	secure, err := b.Dial("127.0.0.1:9001").TLS(&tls.Config{InsecureSkipVerify: true})
@@ -469,12 +470,13 @@ func TestStreamPass(t *testing.T) {
 	}
 	secure.Send(question)
 	b.Access.AwaitLines(t, 2)
-	if got := secure.Rest(); !strings.HasSuffix(got, "\r\n\r\nhttps") {
+	if got := secure.ReadAll(); !strings.HasSuffix(got, "\r\n\r\nhttps") {
 		t.Errorf("%q", got)
 	}
 }
 
-// TestStreamPreread: a first word of MQTT is understood, however it comes; one that is too long or does not come ends the session.
+// TestStreamPreread checks that an MQTT CONNECT is parsed however it is fragmented, and that an oversized or missing
+// one ends the session.
 func TestStreamPreread(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, streamConf(`mqtt_preread on; preread_buffer_size 64; preread_timeout 20s;
@@ -484,19 +486,19 @@ func TestStreamPreread(t *testing.T) {
 	for _, part := range []string{"\x10\x13\x00\x04MQ", "TT\x04\x82\x00\x3c\x00\x02id", "\x00\x03usr"} {
 		c.Send(part)
 	}
-	if got := c.Rest(); got != "id usr" {
+	if got := c.ReadAll(); got != "id usr" {
 		t.Errorf("%q", got)
 	}
 	long := b.Dial("127.0.0.1:9000")
 	long.Send("\x10\xff\x01\x00\x04MQTT\x04\x02\x00\x3c\x01\x00" + strings.Repeat("i", 100))
-	long.Ended()
-	b.Dial("127.0.0.1:9001").Ended()
+	long.AwaitClose()
+	b.Dial("127.0.0.1:9001").AwaitClose()
 	if log := strings.Join(b.Access.AwaitLines(t, 3), "\n"); !strings.Contains(log, "400 0 64") {
 		t.Errorf("the log: %s", log)
 	}
 }
 
-// TestStreamMQTT: clients of MQTT are introduced to their server in the words of the configuration.
+// TestStreamMQTT checks that mqtt_set_connect rewrites the CONNECT packet.
 func TestStreamMQTT(t *testing.T) {
 	t.Parallel()
 	server, err := net.Listen("tcp", loopback.Free(t).String())
@@ -523,21 +525,21 @@ func TestStreamMQTT(t *testing.T) {
 	for _, bad := range []string{"GET / HTTP/1.1\r\n", "\x10\xff\x01\x00\x04MQTT\x04\x02\x00\x3c\x00\x05hello" + strings.Repeat("i", 300)} {
 		c := b.Dial("127.0.0.1:9000")
 		c.Send(bad)
-		c.Ended()
+		c.AwaitClose()
 	}
 	if log := strings.Join(b.Access.AwaitLines(t, 2), "\n"); strings.Count(log, "400 0 ") != 2 {
 		t.Errorf("the log: %s", log)
 	}
 }
 
-// TestStreamResolve: servers whose names are followed come and go while sessions last.
+// TestStreamResolve checks that DNS adds and removes servers while sessions are open.
 func TestStreamResolve(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, `events {} stream { resolver 127.0.0.1; upstream app { zone app 64k; least_time first_byte inflight; server app.example resolve service=http slow_start=1s; }
 		server { listen 127.0.0.1:8080; proxy_pass app; status_zone sessions; } }`)
 	for _, name := range []string{"one", "two"} {
-		tell(t, b, lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, name); c.Close() }))
-		if r := b.Get(front, "/"); r.Body != name {
+		setSRVAnswer(t, b, lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, name); c.Close() }))
+		if r := b.Get(frontAddr, "/"); r.Body != name {
 			t.Errorf("%s: %v", name, r)
 		}
 	}

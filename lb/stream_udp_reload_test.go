@@ -19,7 +19,7 @@ func TestStreamUDPFollowsReload(t *testing.T) {
 	}
 	b := lbtest.Start(t, conf("server ONE;", "proxy_pass u;"))
 	c := dialPackets(t, b, "127.0.0.1:9000")
-	c.ask("a")
+	c.roundTrip("a")
 	for _, step := range []struct{ servers, rest, want string }{
 		{"server ONE; server TWO weight=100;", "proxy_pass u; deny 192.0.2.1;", "one"},
 		{"server TWO;", "proxy_pass u;", "two"},
@@ -30,7 +30,7 @@ func TestStreamUDPFollowsReload(t *testing.T) {
 		{"server TWO;", "set $to ONE; proxy_pass $to;", "one"},
 	} {
 		reload(t, b, conf(step.servers, step.rest))
-		if got := c.ask("a"); got != step.want+" a" {
+		if got := c.roundTrip("a"); got != step.want+" a" {
 			t.Fatalf("%+v: %q", step, got)
 		}
 	}
@@ -59,7 +59,7 @@ func TestStreamUDPFailoverWithoutDuplicate(t *testing.T) {
 		t.Fatal(err)
 	}
 	collector.Close()
-	if got := c.ask("refused"); got != "spare refused" {
+	if got := c.roundTrip("refused"); got != "spare refused" {
 		t.Errorf("the backup answered %q", got)
 	}
 }
@@ -70,14 +70,14 @@ func TestStreamUDPRecoveredServer(t *testing.T) {
 	b := lbtest.New(t)
 	reload(t, b, streamConf(`upstream u { server unix:%s/s fail_timeout=1s; server %s backup; }
 		server { listen 127.0.0.1:9000 udp; proxy_pass u; proxy_requests 2; }`, b.Dir, startPacketServer(t, "spare")))
-	if got := dialPackets(t, b, "127.0.0.1:9000").ask("a"); got != "spare a" {
+	if got := dialPackets(t, b, "127.0.0.1:9000").roundTrip("a"); got != "spare a" {
 		t.Fatalf("while the primary is down: %q", got)
 	}
 	startPacketServerAt(t, "primary", "unixgram", b.Dir+"/s")
 	c := dialPackets(t, b, "127.0.0.1:9000")
-	lbtest.Await(t, func() bool { return c.ask("a") == "primary a" }, b.Errors.String)
+	lbtest.Await(t, func() bool { return c.roundTrip("a") == "primary a" }, b.Errors.String)
 	for range 5 {
-		if got := dialPackets(t, b, "127.0.0.1:9000").ask("a"); got != "primary a" {
+		if got := dialPackets(t, b, "127.0.0.1:9000").roundTrip("a"); got != "primary a" {
 			t.Fatalf("after the primary has recovered: %q", got)
 		}
 	}

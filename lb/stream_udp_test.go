@@ -11,7 +11,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// startPacketServer answers each datagram with its name and what it got, and returns its address.
+// startPacketServer starts a UDP server that echoes each datagram prefixed with name, and returns its address.
 func startPacketServer(t *testing.T, name string) string {
 	t.Helper()
 	return startPacketServerAt(t, name, "udp", "127.0.0.1:0")
@@ -31,13 +31,13 @@ func startPacketServerAt(t *testing.T, name, network, address string) string {
 			if err != nil {
 				return
 			}
-			_, _ = conn.WriteTo([]byte(name+" "+string(buf[:n])), from) // the client tells whether it came
+			_, _ = conn.WriteTo([]byte(name+" "+string(buf[:n])), from) // the client detects a loss
 		}
 	}()
 	return conn.LocalAddr().String()
 }
 
-// packetClient is a client of UDP.
+// packetClient is a UDP client.
 type packetClient struct {
 	net.Conn
 	t *testing.T
@@ -53,10 +53,10 @@ func dialPackets(t *testing.T, b *lbtest.Balancer, written string) *packetClient
 	return &packetClient{conn, t}
 }
 
-// ask sends a datagram and returns the answer.
-func (c *packetClient) ask(words string) string {
+// roundTrip sends a datagram and returns the response.
+func (c *packetClient) roundTrip(words string) string {
 	c.t.Helper()
-	c.SetDeadline(time.Now().Add(lbtest.Patience))
+	c.SetDeadline(time.Now().Add(lbtest.Timeout))
 	if _, err := c.Write([]byte(words)); err != nil {
 		c.t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func (c *packetClient) ask(words string) string {
 	return string(buf[:n])
 }
 
-// TestStreamUDP: a client stays with its server, over reloads too, and TCP may have the same port.
+// TestStreamUDP checks that a client keeps its server, also across reloads, and that TCP can use the same port.
 func TestStreamUDP(t *testing.T) {
 	t.Parallel()
 	one, two, tcp := startPacketServer(t, "one"), startPacketServer(t, "two"), startLineServer(t, "tcp")
@@ -78,19 +78,19 @@ func TestStreamUDP(t *testing.T) {
 	}
 	b := lbtest.Start(t, conf("server "+one+"; server "+two+";"))
 	first, second := dialPackets(t, b, "127.0.0.1:9000"), dialPackets(t, b, "127.0.0.1:9000")
-	if a, b := first.ask("a"), second.ask("b"); a != "one a" || b != "two b" {
+	if a, b := first.roundTrip("a"), second.roundTrip("b"); a != "one a" || b != "two b" {
 		t.Errorf("%q and %q", a, b)
 	}
 	if _, err := b.Reload(conf("server " + one + " drain; server " + two + ";")); err != nil {
 		t.Fatal(err)
 	}
-	if got := first.ask("c"); got != "one c" {
+	if got := first.roundTrip("c"); got != "one c" {
 		t.Errorf("a client that was there before the reload: %q", got)
 	}
-	if got := dialPackets(t, b, "127.0.0.1:9000").ask("d"); got != "two d" {
+	if got := dialPackets(t, b, "127.0.0.1:9000").roundTrip("d"); got != "two d" {
 		t.Errorf("a new client: %q", got)
 	}
-	if got := dialPackets(t, b, "127.0.0.1:9001").ask("e"); got != "two e" {
+	if got := dialPackets(t, b, "127.0.0.1:9001").roundTrip("e"); got != "two e" {
 		t.Errorf("by a variable: %q", got)
 	}
 	if name := readLine(t, b.Dial("127.0.0.1:9000")); name != "tcp" {
@@ -98,7 +98,7 @@ func TestStreamUDP(t *testing.T) {
 	}
 }
 
-// TestStreamUDPEnd: how sessions end, and what the logs say of them.
+// TestStreamUDPEnd checks how sessions end and how that is logged.
 func TestStreamUDPEnd(t *testing.T) {
 	t.Parallel()
 	silent, err := net.ListenPacket("udp", "127.0.0.1:0")
@@ -131,7 +131,7 @@ func TestStreamUDPEnd(t *testing.T) {
 	_, from, _ := net.SplitHostPort(c.LocalAddr().String())
 	_, to, _ := net.SplitHostPort(c.RemoteAddr().String())
 	want := fmt.Sprintf("one PROXY TCP4 127.0.0.1 127.0.0.1 %s %s\r\nhello", from, to)
-	if got := c.ask("hello"); got != want {
+	if got := c.roundTrip("hello"); got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 	logged(fmt.Sprintf("200 %d 5 %s", len(want), one))
@@ -142,8 +142,8 @@ func TestStreamUDPEnd(t *testing.T) {
 	logged(fmt.Sprintf("502 0 8 %s", silent.LocalAddr()))
 	b.Errors.Await(t, "upstream timed out (110: Connection timed out) while proxying connection")
 
-	c = dialPackets(t, b, "127.0.0.1:9002") // whose first server is gone
-	if a, b := c.ask("a"), c.ask("b"); a != "one a" || b != "one b" {
+	c = dialPackets(t, b, "127.0.0.1:9002") // its first server is down
+	if a, b := c.roundTrip("a"), c.roundTrip("b"); a != "one a" || b != "one b" {
 		t.Errorf("%q and %q", a, b)
 	}
 	logged(fmt.Sprintf("200 10 2 %s, %s", gone.LocalAddr(), one))
@@ -151,7 +151,7 @@ func TestStreamUDPEnd(t *testing.T) {
 
 	c = dialPackets(t, b, "127.0.0.1:9003")
 	_, from, _ = net.SplitHostPort(c.LocalAddr().String())
-	if got := c.ask("who?"); got != "UDP "+from {
+	if got := c.roundTrip("who?"); got != "UDP "+from {
 		t.Errorf("return: %q", got)
 	}
 	logged(fmt.Sprintf("200 %d 4 -", len("UDP "+from)))
@@ -168,7 +168,7 @@ func TestStreamUDPEnd(t *testing.T) {
 	}
 }
 
-// TestStreamUDPDrop: with proxy_session_drop a client leaves a server that is not to have it any more.
+// TestStreamUDPDrop checks that proxy_session_drop moves a client off a server that became unavailable.
 func TestStreamUDPDrop(t *testing.T) {
 	t.Parallel()
 	one, two := startPacketServer(t, "one"), startPacketServer(t, "two")
@@ -181,13 +181,14 @@ func TestStreamUDPDrop(t *testing.T) {
 		if _, err := b.Reload(conf(step.how)); err != nil {
 			t.Fatal(err)
 		}
-		if got := c.ask("a"); got != step.want {
+		if got := c.roundTrip("a"); got != step.want {
 			t.Errorf("the first server%s: %q, want %q", step.how, got, step.want)
 		}
 	}
 }
 
-// TestStreamUDPHealth: a server that does not say what is expected gets no clients; one at a unix socket is as good as others.
+// TestStreamUDPHealth checks that a server that fails its expect check gets no clients, and that Unix socket servers
+// work too.
 func TestStreamUDPHealth(t *testing.T) {
 	t.Parallel()
 	for _, healthy := range []string{"two", "one"} {
@@ -198,14 +199,14 @@ func TestStreamUDPHealth(t *testing.T) {
 			healthy, one, two))
 		c, got := dialPackets(t, b, "127.0.0.1:9000"), ""
 		lbtest.Await(t, func() bool {
-			got = c.ask("b") + c.ask("b") + c.ask("b")
+			got = c.roundTrip("b") + c.roundTrip("b") + c.roundTrip("b")
 			return got == strings.Repeat(healthy+" b", 3)
 		}, func() string { return got })
 	}
 }
 
-// TestStreamUDPRates: as under nginx, a client's datagrams beyond a rate are dropped, and a server's wait, also for longer than a
-// session may be silent.
+// TestStreamUDPRates checks that, as in nginx, client datagrams over the rate are dropped and server datagrams are
+// delayed, even for longer than the idle timeout.
 func TestStreamUDPRates(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, streamConf(`proxy_timeout 500ms; server { listen 127.0.0.1:9000 udp; proxy_pass %s; proxy_download_rate 100; }
@@ -221,12 +222,12 @@ func TestStreamUDPRates(t *testing.T) {
 		t.Errorf("the log: %q", line)
 	}
 	c, begun := dialPackets(t, b, "127.0.0.1:9000"), time.Now()
-	if got := c.ask(long) + c.ask("b"); got != "one "+long+"one b" || time.Since(begun) < time.Second {
+	if got := c.roundTrip(long) + c.roundTrip("b"); got != "one "+long+"one b" || time.Since(begun) < time.Second {
 		t.Errorf("%q after %v", got, time.Since(begun))
 	}
 }
 
-// TestStreamUDPWithoutPort: no server is blamed where weir gets no port to speak from.
+// TestStreamUDPWithoutPort checks that running out of source ports does not count as a server failure.
 func TestStreamUDPWithoutPort(t *testing.T) {
 	t.Parallel()
 	one, two := startPacketServer(t, "one"), startPacketServer(t, "two")
@@ -237,14 +238,14 @@ func TestStreamUDPWithoutPort(t *testing.T) {
 	}
 	b.Access.AwaitLines(t, 1)
 	b.Errors.Await(t, "bind() failed (98: Address already in use)")
-	dialPackets(t, b, "127.0.0.1:9001").ask("b")
+	dialPackets(t, b, "127.0.0.1:9001").roundTrip("b")
 }
 
-// TestStreamUDPReuse: new clients leave little garbage, for which those that are known would have to wait in a flood.
+// TestStreamUDPReuse checks that new clients create little garbage, which would delay existing clients during a flood.
 func TestStreamUDPReuse(t *testing.T) {
 	b := lbtest.Start(t, streamConf("error_log errors.log; server { listen 127.0.0.1:9000 udp; proxy_pass %s; proxy_responses 1; }", startPacketServer(t, "one")))
 	c := dialPackets(t, b, "127.0.0.1:9000")
-	c.ask("a")
+	c.roundTrip("a")
 	const sessions = 300
 	buf := make([]byte, 100)
 	var before, after runtime.MemStats

@@ -13,47 +13,47 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// streamChecks makes the health checks of stream ready, those of one upstream together.
-func (c *compiler) streamChecks(servers []*stream.Server, slots int) error {
-	plans := map[config.UpstreamKey]int{} // places in c.g.plans
+// buildStreamHealthPlans builds the stream health checks and groups them by upstream.
+func (c *compiler) buildStreamHealthPlans(servers []*stream.Server, slots int) error {
+	plans := map[config.UpstreamKey]int{} // indexes into c.g.healthPlans
 	for _, s := range servers {
 		for i := range s.Conf.Stream.HealthChecks {
 			conf := &s.Conf.Stream.HealthChecks[i]
-			check, err := c.streamCheck(s, conf, slots)
+			check, err := c.buildStreamCheck(s, conf, slots)
 			if err != nil {
 				return err
 			}
 			key := config.KeyOf(config.InStream, s.Conf.Stream.Proxy.Host)
 			at, known := plans[key]
 			if !known {
-				at = len(c.g.plans)
+				at = len(c.g.healthPlans)
 				plans[key] = at
-				c.g.plans = append(c.g.plans, health.Plan{Upstream: c.g.upstreams[key].upstream})
+				c.g.healthPlans = append(c.g.healthPlans, health.Plan{Upstream: c.g.upstreams[key].upstream})
 			}
-			c.g.plans[at].Checks = append(c.g.plans[at].Checks, check)
+			c.g.healthPlans[at].Checks = append(c.g.healthPlans[at].Checks, check)
 		}
 	}
 	return nil
 }
 
-// streamCheck makes one health_check ready. Servers are reached as for sessions, of whose client nothing is known.
-func (c *compiler) streamCheck(s *stream.Server, h *config.HealthCheck, slots int) (*health.Check, error) {
-	nobody := &request.Request{}
-	nobody.Reset(&client.Info{}, slots)
-	profile, err := s.Way.Profile(nobody, s.Conf.Stream.SSL)
+// buildStreamCheck builds one health_check. It connects to servers as a session with an unknown client would.
+func (c *compiler) buildStreamCheck(s *stream.Server, h *config.HealthCheck, slots int) (*health.Check, error) {
+	blank := &request.Request{}
+	blank.Reset(&client.Info{}, slots)
+	profile, err := s.Dialer.Profile(blank, s.Conf.Stream.SSL)
 	if err != nil {
 		return nil, h.Pos.Errorf("%v", err)
 	}
 	version := s.Conf.Stream.ProxyProtocol
 	if version != 0 {
 		own := *profile
-		if own.First, err = listen.AppendProxy(nil, version, netip.AddrPort{}, netip.AddrPort{}); err != nil {
+		if own.Preamble, err = listen.AppendProxy(nil, version, netip.AddrPort{}, netip.AddrPort{}); err != nil {
 			return nil, h.Pos.Errorf("%v", err)
 		}
 		profile = &own
 	}
-	p := &health.Session{Profile: profile, Timeout: s.Conf.Stream.CheckTimeout, UDP: h.UDP}
-	asked := "connect"
+	p := &health.StreamProber{Profile: profile, Timeout: s.Conf.Stream.CheckTimeout, UDP: h.UDP}
+	description := "connect"
 	bare := *h
 	bare.Pos, bare.Match = config.Pos{}, nil
 	key := fmt.Sprintf("%+v %v %s %s", bare, p.Timeout, profile.Key, profile.Files)
@@ -63,10 +63,10 @@ func (c *compiler) streamCheck(s *stream.Server, h *config.HealthCheck, slots in
 	if h.Match != nil && h.Match.Session != nil {
 		m := h.Match.Session
 		p.Send, p.Expect = []byte(m.Send), []byte(m.Expect)
-		asked = fmt.Sprintf("send: %q", m.Send)
+		description = fmt.Sprintf("send: %q", m.Send)
 		key += fmt.Sprintf(" %q %q", m.Send, m.Expect)
 		if m.Regex != nil {
-			if p.Like, err = variable.CompileRegex(c.table, *m.Regex); err != nil {
+			if p.ExpectRegex, err = variable.CompileRegex(c.table, *m.Regex); err != nil {
 				return nil, err
 			}
 			key += " ~ " + m.Regex.Pattern
@@ -76,7 +76,7 @@ func (c *compiler) streamCheck(s *stream.Server, h *config.HealthCheck, slots in
 		}
 	}
 	return &health.Check{
-		Key: key, Name: h.MatchName, Asked: asked, Interval: h.Interval, Jitter: h.Jitter, Fails: h.Fails, Passes: h.Passes,
+		Key: key, Name: h.MatchName, Description: description, Interval: h.Interval, Jitter: h.Jitter, Fails: h.Fails, Passes: h.Passes,
 		Local: h.Local, Mandatory: h.Mandatory, Persistent: h.Persistent, Port: h.Port, Prober: p,
 	}, nil
 }

@@ -7,30 +7,29 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// stubStatus is the handler of `stub_status`: nginx's short text of counters.
+// stubStatus implements the `stub_status` directive, nginx's plain-text counters.
 type stubStatus struct{ front *front.Front }
 
 // Serve implements request.Handler.
-func (s *stubStatus) Serve(r *request.Request) request.Verdict {
-	if r.Verb != request.VerbGet && r.Verb != request.VerbHead {
+func (s *stubStatus) Serve(r *request.Request) request.Action {
+	if r.MethodID != request.MethodGet && r.MethodID != request.MethodHead {
 		return r.Reject(405)
 	}
-	active, reading, writing, waiting := s.front.Counts()
+	active, reading, writing, waiting := s.front.ConnCounts()
 	accepted, requests := s.front.Totals()
-	return answer(r, 200, fmt.Sprintf("Active connections: %d \nserver accepts handled requests\n %d %d %d \nReading: %d Writing: %d Waiting: %d \n",
+	return sendText(r, 200, fmt.Sprintf("Active connections: %d \nserver accepts handled requests\n %d %d %d \nReading: %d Writing: %d Waiting: %d \n",
 		active, accepted, accepted, requests, reading, writing, waiting))
 }
 
-// probed is the handler of `live` and `ready`, which orchestrators and other
-// balancers ask.
-type probed struct {
+// probeHandler implements the `live` and `ready` directives, which orchestrators and other load balancers poll.
+type probeHandler struct {
 	b     *Balancer
 	ready bool
 }
 
 // Serve implements request.Handler.
-func (p *probed) Serve(r *request.Request) request.Verdict {
-	if r.Verb != request.VerbGet && r.Verb != request.VerbHead {
+func (p *probeHandler) Serve(r *request.Request) request.Action {
+	if r.MethodID != request.MethodGet && r.MethodID != request.MethodHead {
 		return r.Reject(405)
 	}
 	status, word := 200, "alive"
@@ -40,19 +39,19 @@ func (p *probed) Serve(r *request.Request) request.Verdict {
 			status = 503
 		}
 	}
-	r.Reply.Add("Cache-Control", []byte("no-store"))
-	return answer(r, status, word+"\n")
+	r.Response.Add("Cache-Control", []byte("no-store"))
+	return sendText(r, status, word+"\n")
 }
 
-// answer sends a short text.
-func answer(r *request.Request, status int, text string) request.Verdict {
-	r.Reply.Status, r.Reply.ContentType = status, []byte("text/plain")
-	r.Reply.Length = int64(len(text))
+// sendText sends a short text/plain response.
+func sendText(r *request.Request, status int, text string) request.Action {
+	r.Response.Status, r.Response.ContentType = status, []byte("text/plain")
+	r.Response.Length = int64(len(text))
 	for _, step := range []func() error{
-		r.Out.Begin, func() error { return r.Out.Write([]byte(text)) }, func() error { return r.Out.End(nil) },
+		r.Out.WriteHeader, func() error { return r.Out.Write([]byte(text)) }, func() error { return r.Out.End(nil) },
 	} {
 		if err := step(); err != nil {
-			r.Reply.Broken = true
+			r.Response.Aborted = true
 			break
 		}
 	}

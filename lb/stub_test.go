@@ -7,9 +7,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// TestReadyTellsWhyNot: `ready` answers 503 while the node may get no clients,
-// `live` 200 all the same.
-func TestReadyTellsWhyNot(t *testing.T) {
+// TestReadyReportsReason checks that `ready` returns 503 while the node is not ready, and `live` still returns 200.
+func TestReadyReportsReason(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, `events {} http { server { listen 127.0.0.1:8080;
 		location /live { live; } location /ready { ready; } } }`)
@@ -23,13 +22,13 @@ func TestReadyTellsWhyNot(t *testing.T) {
 		{lb.Refused, "HTTP/1.1 503 Service Temporarily Unavailable", "refused by the cluster\n"},
 	} {
 		b.SetReadiness(tt.now)
-		c := b.Dial(front)
+		c := b.Dial(frontAddr)
 		c.Send("GET /ready HTTP/1.1\r\nHost: a\r\n\r\n")
-		if r := c.Reply(); r.Line != tt.line || r.Body != tt.body {
+		if r := c.ReadResponse(); r.Line != tt.line || r.Body != tt.body {
 			t.Errorf("ready: %s %q, want %s %q", r.Line, r.Body, tt.line, tt.body)
 		}
 		c.Send("GET /live HTTP/1.1\r\nHost: a\r\n\r\n")
-		if r := c.Reply(); r.Line != "HTTP/1.1 200 OK" || r.Body != "alive\n" {
+		if r := c.ReadResponse(); r.Line != "HTTP/1.1 200 OK" || r.Body != "alive\n" {
 			t.Errorf("live: %s %q", r.Line, r.Body)
 		}
 	}

@@ -35,11 +35,11 @@ func forEachProtocol(t *testing.T, test func(t *testing.T, start func(httpBlock,
 			test(t, func(httpBlock, server string) *siteClient {
 				b := lbtest.Start(t, `events {} http { http2 on; `+httpBlock+` server { listen 127.0.0.1:8080; `+server+` } }`)
 				if proto == "http2" {
-					return &siteClient{b, t, browser(t, b, front)}
+					return &siteClient{b, t, newH2Client(t, b, frontAddr)}
 				}
 				tr := &http.Transport{DisableCompression: true}
 				t.Cleanup(tr.CloseIdleConnections)
-				return &siteClient{b, t, &http.Client{Transport: tr, Timeout: lbtest.Patience}}
+				return &siteClient{b, t, &http.Client{Transport: tr, Timeout: lbtest.Timeout}}
 			})
 		})
 	}
@@ -47,7 +47,7 @@ func forEachProtocol(t *testing.T, test func(t *testing.T, start func(httpBlock,
 
 // send sends a request with headers of the form "Name: value" and reads the response.
 func (c *siteClient) send(method, path string, body io.Reader, headers ...string) (*http.Response, string, error) {
-	req, err := http.NewRequest(method, "http://"+c.Addr(front)+path, body)
+	req, err := http.NewRequest(method, "http://"+c.Addr(frontAddr)+path, body)
 	if err != nil {
 		return nil, "", err
 	}
@@ -126,7 +126,7 @@ func TestKeyRequestIgnoresClientHeaders(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, start func(string, string) *siteClient) {
 		for name, conf := range subrequestLocations {
 			keys, requests := contentServer(t, `{"keys":[{"kty":"oct","k":"`+encode(secret)+`"}]}`)
-			app := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, name) })
+			app := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, name) })
 			c := start("proxy_cache_path cache keys_zone=z:1m;", `
 				location / { auth_jwt api; auth_jwt_key_request /keys; proxy_pass http://`+app.Addr()+`; }
 				location = /keys { internal; proxy_pass `+keys+`; `+conf+` }`)
@@ -160,10 +160,10 @@ func TestIncludesIgnoreClientHeaders(t *testing.T) {
 func TestAuthRequestCacheIgnoresClientHeaders(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, start func(string, string) *siteClient) {
 		auth := lbtest.StartBackend(t, func(c *lbtest.Call) {
-			if c.Field("Authorization") == "Bearer good" {
-				c.Answer(200, "")
+			if c.Header("Authorization") == "Bearer good" {
+				c.Respond(200, "")
 			} else {
-				c.Answer(401, "")
+				c.Respond(401, "")
 			}
 		})
 		c := start("proxy_cache_path cache keys_zone=z:1m; map $request_method $purge { PURGE 1; }", `
@@ -197,9 +197,9 @@ func TestBackgroundUpdateIgnoresClientHeaders(t *testing.T) {
 			var requests atomic.Int64
 			be := lbtest.StartBackend(t, func(c *lbtest.Call) {
 				if requests.Add(1) == 1 {
-					c.Answer(200, "old", "Cache-Control: max-age=0, stale-while-revalidate=1000")
+					c.Respond(200, "old", "Cache-Control: max-age=0, stale-while-revalidate=1000")
 				} else {
-					c.Answer(200, "new", "Cache-Control: max-age=1000")
+					c.Respond(200, "new", "Cache-Control: max-age=1000")
 				}
 			})
 			c := start("proxy_cache_path cache keys_zone=z:1m;",
@@ -222,7 +222,7 @@ func TestMirrorIgnoresItsOwnBodyLimit(t *testing.T) {
 			if c.Target == "/copy" && c.Body == body {
 				complete.Add(1)
 			}
-			c.Answer(200, "")
+			c.Respond(200, "")
 		})
 		c := start("", `location / { client_max_body_size 4m; mirror /copy; proxy_pass http://`+be.Addr()+`; }
 			location = /copy { internal; proxy_pass http://`+be.Addr()+`; }`)

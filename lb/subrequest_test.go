@@ -11,17 +11,16 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// guarded is a site whose /in lets requests in as the server at auth says; what is
-// let in gets its own head and body back.
-func guarded(t *testing.T, auth *lbtest.Backend, more string) *lbtest.Balancer {
+// startAuthRequestSite starts a site that authorizes requests with auth_request against auth, and echoes the admitted
+// ones.
+func startAuthRequestSite(t *testing.T, auth *lbtest.Backend, more string) *lbtest.Balancer {
 	t.Helper()
 	return startH2(t, `location / { auth_request /auth; auth_request_set $user $upstream_http_x_user; proxy_set_header X-User $user;
-			proxy_pass http://`+lbtest.StartBackend(t, lbtest.Mirror).Addr()+`; }
+			proxy_pass http://`+lbtest.StartBackend(t, lbtest.EchoRequest).Addr()+`; }
 		location = /auth { internal; proxy_pass http://`+auth.Addr()+`; proxy_set_header X-Original $request_uri; `+more+` }`)
 }
 
-// TestAuthRequestFailsClosed: whatever becomes of the authentication server, nobody
-// goes in without its word.
+// TestAuthRequestFailsClosed checks that no failure of the auth server admits a request.
 func TestAuthRequestFailsClosed(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -40,8 +39,8 @@ func TestAuthRequestFailsClosed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b := guarded(t, lbtest.StartBackend(t, c.answer), "proxy_read_timeout 200ms; proxy_next_upstream off;")
-			if r := b.Get(front, "/x"); r.Status != c.status || strings.Contains(r.Body, "GET") {
+			b := startAuthRequestSite(t, lbtest.StartBackend(t, c.answer), "proxy_read_timeout 200ms; proxy_next_upstream off;")
+			if r := b.Get(frontAddr, "/x"); r.Status != c.status || strings.Contains(r.Body, "GET") {
 				t.Errorf("%v", r)
 			}
 			b.Errors.Await(t, c.log)
@@ -49,8 +48,7 @@ func TestAuthRequestFailsClosed(t *testing.T) {
 	}
 }
 
-// TestAuthRequestNeedsNoBody: the head of an answer counts, whether or not its body
-// ever ends.
+// TestAuthRequestNeedsNoBody checks that the auth response's headers decide, even if its body never ends.
 func TestAuthRequestNeedsNoBody(t *testing.T) {
 	t.Parallel()
 	const some = "7\r\nwelcome\r\n"
@@ -59,41 +57,41 @@ func TestAuthRequestNeedsNoBody(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b := guarded(t, lbtest.StartBackend(t, func(auth *lbtest.Call) {
+			b := startAuthRequestSite(t, lbtest.StartBackend(t, func(auth *lbtest.Call) {
 				auth.Send("HTTP/1.1 200 OK\r\nX-User: joe\r\nTransfer-Encoding: chunked\r\n\r\n" + c.body)
 				auth.Hang()
 			}), c.more)
-			if r := b.Get(front, "/x"); r.Status != 200 || !strings.Contains(r.Body, "X-User: joe") {
+			if r := b.Get(frontAddr, "/x"); r.Status != 200 || !strings.Contains(r.Body, "X-User: joe") {
 				t.Errorf("%v", r)
 			}
 		})
 	}
 }
 
-// TestAuthRequestBeforeTheBody: the server is asked, without it, before the body has
-// come, and by HTTP/2 as well.
+// TestAuthRequestBeforeTheBody checks that the auth subrequest is sent without the body and before it arrives, also
+// over HTTP/2.
 func TestAuthRequestBeforeTheBody(t *testing.T) {
 	t.Parallel()
 	auth := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		status := 204
-		if c.Body != "" || c.Method != "GET" || c.Field("X-Original") != "/let" {
+		if c.Body != "" || c.Method != "GET" || c.Header("X-Original") != "/let" {
 			status = 403
 		}
-		c.Answer(status, "", "X-User: joe")
+		c.Respond(status, "", "X-User: joe")
 	})
-	b := guarded(t, auth, "")
-	c := b.Dial(front)
+	b := startAuthRequestSite(t, auth, "")
+	c := b.Dial(frontAddr)
 	c.Send("POST /let HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\n")
 	auth.AwaitCalls(t, 1)
 	c.Send("hello")
-	if r := c.Reply(); r.Status != 200 || !strings.HasSuffix(r.Body, "\nhello") || !strings.Contains(r.Body, "X-User: joe") {
+	if r := c.ReadResponse(); r.Status != 200 || !strings.HasSuffix(r.Body, "\nhello") || !strings.Contains(r.Body, "X-User: joe") {
 		t.Errorf("%v", r)
 	}
 	c.Send("POST /no HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n")
-	if r := c.Reply(); r.Status != 403 {
+	if r := c.ReadResponse(); r.Status != 403 {
 		t.Errorf("%v", r)
 	}
-	client := browser(t, b, "127.0.0.1:8443")
+	client := newH2Client(t, b, "127.0.0.1:8443")
 	for path, want := range map[string]int{"/let": 200, "/no": 403} {
 		r, err := client.Post("https://open.test"+path, "text/plain", io.NopCloser(strings.NewReader("hello")))
 		if err != nil {
@@ -107,13 +105,12 @@ func TestAuthRequestBeforeTheBody(t *testing.T) {
 	}
 }
 
-// TestAuthRequestOfWhoLeaves: a client that does not wait for the verdict ends the
-// subrequest.
-func TestAuthRequestOfWhoLeaves(t *testing.T) {
+// TestAuthRequestCanceledOnDisconnect checks that a client disconnect cancels the subrequest.
+func TestAuthRequestCanceledOnDisconnect(t *testing.T) {
 	t.Parallel()
 	auth := lbtest.StartBackend(t, (*lbtest.Call).Hang)
-	b := guarded(t, auth, "")
-	conn := b.Dial(front)
+	b := startAuthRequestSite(t, auth, "")
+	conn := b.Dial(frontAddr)
 	conn.Send("GET /x HTTP/1.1\r\nHost: a\r\n\r\n")
 	auth.AwaitCalls(t, 1)
 	conn.Close()
@@ -121,7 +118,7 @@ func TestAuthRequestOfWhoLeaves(t *testing.T) {
 	b.Access.Await(t, "GET /x HTTP/1.1|499")
 }
 
-// TestMirror: copies bring what the client sent, and nobody waits for them.
+// TestMirror checks that mirrored requests carry the client's data and do not delay the original.
 func TestMirror(t *testing.T) {
 	t.Parallel()
 	long := longText()
@@ -132,18 +129,18 @@ func TestMirror(t *testing.T) {
 		}
 		c.Hang()
 	})
-	dead := lbtest.StartBackend(t, lbtest.Mirror)
+	dead := lbtest.StartBackend(t, lbtest.EchoRequest)
 	dead.Stop()
 	b := startH2(t, `client_body_buffer_size 1k;
-		location / { mirror /copy; mirror /dead; proxy_pass http://`+lbtest.StartBackend(t, lbtest.Mirror).Addr()+`; }
+		location / { mirror /copy; mirror /dead; proxy_pass http://`+lbtest.StartBackend(t, lbtest.EchoRequest).Addr()+`; }
 		location /copy { internal; proxy_pass http://`+copies.Addr()+`/copied$request_uri; }
 		location /dead { internal; proxy_pass http://`+dead.Addr()+`; }
-		location /heads { mirror /bare; mirror_request_body off; proxy_pass http://`+lbtest.StartBackend(t, lbtest.Mirror).Addr()+`; }
+		location /heads { mirror /bare; mirror_request_body off; proxy_pass http://`+lbtest.StartBackend(t, lbtest.EchoRequest).Addr()+`; }
 		location /bare { internal; proxy_pass http://`+copies.Addr()+`/bare; }`)
-	c := b.Dial(front)
+	c := b.Dial(frontAddr)
 	for _, body := range []string{"short", long} {
 		c.Send("POST /up?a=b HTTP/1.1\r\nHost: a\r\nContent-Length: " + strconv.Itoa(len(body)) + "\r\n\r\n" + body)
-		if r := c.Reply(); r.Status != 200 || !strings.HasSuffix(r.Body, "\n"+body) {
+		if r := c.ReadResponse(); r.Status != 200 || !strings.HasSuffix(r.Body, "\n"+body) {
 			t.Fatalf("%.300v", r)
 		}
 	}
@@ -151,7 +148,7 @@ func TestMirror(t *testing.T) {
 	lbtest.Await(t, func() bool { return right.Load() == 2 }, func() string { return strings.Join(copies.Calls(), "\n") })
 	b.Errors.Await(t, `subrequest: "/dead"`)
 	c.Send("POST /heads HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nshort")
-	if r := c.Reply(); r.Status != 200 || !strings.HasSuffix(r.Body, "\nshort") {
+	if r := c.ReadResponse(); r.Status != 200 || !strings.HasSuffix(r.Body, "\nshort") {
 		t.Errorf("%v", r)
 	}
 	copies.AwaitCalls(t, 3)
@@ -160,7 +157,7 @@ func TestMirror(t *testing.T) {
 	}
 }
 
-// TestInternalRedirect: a request that was let in goes on elsewhere.
+// TestInternalRedirect checks that an admitted request is redirected internally.
 func TestInternalRedirect(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, `events {} http { server { listen 127.0.0.1:8080;
@@ -177,23 +174,23 @@ func TestInternalRedirect(t *testing.T) {
 		"/path?a=b": "/inner x=b", "/choice": "here", "/choice?to=@checked": "checked /choice", "/choice?to=/inner": "/inner ",
 		"/closed": "403 Forbidden", "/round": "500 Internal Server Error",
 	} {
-		if r := b.Get(front, path); !strings.Contains(r.Body, want) {
+		if r := b.Get(frontAddr, path); !strings.Contains(r.Body, want) {
 			t.Errorf("%s: %v", path, r)
 		}
 	}
 }
 
-// TestPostAction: what comes after a reply can tell of it, by HTTP/2 as well, and the
-// connection goes on.
+// TestPostAction checks that post_action can see the response's variables, also over HTTP/2, and that the connection
+// stays usable.
 func TestPostAction(t *testing.T) {
 	t.Parallel()
-	after := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(500, "nobody reads this") })
-	b := startH2(t, `location / { post_action /after; proxy_pass http://`+lbtest.StartBackend(t, func(c *lbtest.Call) { c.Answer(200, "hello") }).Addr()+`; }
+	after := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(500, "nobody reads this") })
+	b := startH2(t, `location / { post_action /after; proxy_pass http://`+lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "hello") }).Addr()+`; }
 		location /after { internal; proxy_pass http://`+after.Addr()+`/$status/$body_bytes_sent/$request_completion; proxy_pass_request_body off; }`)
-	c := b.Dial(front)
-	client := browser(t, b, "127.0.0.1:8443")
+	c := b.Dial(frontAddr)
+	client := newH2Client(t, b, "127.0.0.1:8443")
 	for n := 1; n <= 4; n += 2 {
-		if r := c.Ask("GET /x HTTP/1.1\nHost: a"); r.Status != 200 || r.Body != "hello" {
+		if r := c.Do("GET /x HTTP/1.1\nHost: a"); r.Status != 200 || r.Body != "hello" {
 			t.Fatal(r)
 		}
 		after.AwaitCalls(t, n)
@@ -214,28 +211,28 @@ func TestPostAction(t *testing.T) {
 	}
 }
 
-// TestAuthRequestIsCached: proxy_cache spares the authentication server the questions
-// that it has answered, whatever conditions the client's requests bear.
+// TestAuthRequestIsCached checks that proxy_cache avoids repeated auth requests, whatever conditional headers the
+// client sends.
 func TestAuthRequestIsCached(t *testing.T) {
 	t.Parallel()
 	auth := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		status := 202
-		if c.Field("Cookie") != "s=joe" {
+		if c.Header("Cookie") != "s=joe" {
 			status = 401
 		}
-		c.Answer(status, "verdict", "X-User: joe", `ETag: "e"`, `WWW-Authenticate: Bearer`)
+		c.Respond(status, "verdict", "X-User: joe", `ETag: "e"`, `WWW-Authenticate: Bearer`)
 	})
 	b := lbtest.Start(t, `events {} http { proxy_cache_path cache keys_zone=verdicts:1m; server { listen 127.0.0.1:8080;
 		location / { auth_request /auth; auth_request_set $user $upstream_http_x_user; proxy_set_header X-User $user;
-			proxy_pass http://`+lbtest.StartBackend(t, lbtest.Mirror).Addr()+`; }
+			proxy_pass http://`+lbtest.StartBackend(t, lbtest.EchoRequest).Addr()+`; }
 		location = /auth { internal; proxy_cache verdicts; proxy_cache_key $cookie_s; proxy_cache_valid 202 401 1h;
 			proxy_pass http://`+auth.Addr()+`; } } }`)
-	c := b.Dial(front)
+	c := b.Dial(frontAddr)
 	for range 3 {
-		if r := c.Ask("GET /x HTTP/1.1\nHost: a\nCookie: s=joe\nIf-None-Match: \"e\"\nRange: bytes=1-2"); r.Status != 200 || !strings.Contains(r.Body, "X-User: joe") {
+		if r := c.Do("GET /x HTTP/1.1\nHost: a\nCookie: s=joe\nIf-None-Match: \"e\"\nRange: bytes=1-2"); r.Status != 200 || !strings.Contains(r.Body, "X-User: joe") {
 			t.Errorf("%v", r)
 		}
-		if r := c.Ask("GET /x HTTP/1.1\nHost: a\nCookie: s=eve"); r.Status != 401 || r.Field("WWW-Authenticate") != "Bearer" {
+		if r := c.Do("GET /x HTTP/1.1\nHost: a\nCookie: s=eve"); r.Status != 401 || r.Header("WWW-Authenticate") != "Bearer" {
 			t.Errorf("%v", r)
 		}
 	}
@@ -244,15 +241,15 @@ func TestAuthRequestIsCached(t *testing.T) {
 	}
 }
 
-// TestAuthRequestOfWebSockets: who is let in may leave HTTP, and nobody else.
+// TestAuthRequestOfWebSockets checks that only authorized requests may upgrade.
 func TestAuthRequestOfWebSockets(t *testing.T) {
 	t.Parallel()
 	auth := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		status := 200
-		if c.Field("Cookie") != "s=joe" || c.Field("Upgrade") != "" {
+		if c.Header("Cookie") != "s=joe" || c.Header("Upgrade") != "" {
 			status = 403
 		}
-		c.Answer(status, "")
+		c.Respond(status, "")
 	})
 	b := lbtest.Start(t, `events {} http { server { listen 127.0.0.1:8080;
 		location / { auth_request /auth; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;
@@ -261,8 +258,8 @@ func TestAuthRequestOfWebSockets(t *testing.T) {
 		c.Echo()
 	}).Addr()+`; }
 		location = /auth { internal; proxy_pass http://`+auth.Addr()+`; } } }`)
-	c := b.Dial(front)
-	if r := c.Ask("GET /x HTTP/1.1\nHost: a\nConnection: upgrade\nUpgrade: echo"); r.Status != 403 {
+	c := b.Dial(frontAddr)
+	if r := c.Do("GET /x HTTP/1.1\nHost: a\nConnection: upgrade\nUpgrade: echo"); r.Status != 403 {
 		t.Errorf("%v", r)
 	}
 	c.Send("GET /x HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: echo\r\nCookie: s=joe\r\n\r\n")

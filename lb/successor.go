@@ -2,37 +2,40 @@ package lb
 
 import "os"
 
-// What passes between a balancer and that of the process that takes its place. They share the listening sockets: clients wait in them while
-// neither accepts.
+// This file coordinates the old and the new process during a binary upgrade. They share the listening sockets, where
+// clients queue while neither accepts.
 
-// Inherit takes over listening sockets by their descriptors, before the first configuration; see listen.Set.Import.
-func (b *Balancer) Inherit(fds []int, lent bool) error { return b.sockets.Import(fds, lent) }
+// Inherit adopts listening sockets by file descriptor. Call it before the first configuration starts; see
+// listen.Set.Import.
+func (b *Balancer) Inherit(fds []int, activated bool) error { return b.sockets.Import(fds, activated) }
 
-// Succeed leaves inherited sockets to the process that has accepted on them, until Listen.
-func (b *Balancer) Succeed() {
+// BeginTakeover leaves accepting on the inherited sockets to the old process until Listen.
+func (b *Balancer) BeginTakeover() {
 	b.SetReadiness(Starting)
-	b.sockets.Succeed()
+	b.sockets.BeginTakeover()
 }
 
-// Sockets returns the listening sockets for a successor, those apart that were lent to this process.
-func (b *Balancer) Sockets() (own, lent []*os.File, err error) { return b.sockets.Export() }
+// Sockets returns the listening sockets for a new process. Those from socket activation are returned separately.
+func (b *Balancer) Sockets() (own, activated []*os.File, err error) { return b.sockets.Export() }
 
-// Pause accepts no more clients and leaves them in the sockets, for a successor or for Resume. Those who have come are served.
+// Pause stops accepting and leaves new connections queued for a new process or for Resume. Connected clients are still
+// served.
 func (b *Balancer) Pause() error {
-	b.passed.Store(true)
-	b.front.Clients().SetPatient(true)
-	b.caches.Yield(true)
+	b.paused.Store(true)
+	b.front.Clients().SetKeepIdleOnDrain(true)
+	b.caches.PauseEviction(true)
 	return b.sockets.Stop()
 }
 
-// Resume ends Pause: the successor has failed.
+// Resume undoes Pause after the new process has failed.
 func (b *Balancer) Resume() {
-	b.passed.Store(false)
-	b.front.Clients().SetPatient(false)
-	b.caches.Yield(false)
+	b.paused.Store(false)
+	b.front.Clients().SetKeepIdleOnDrain(false)
+	b.caches.PauseEviction(false)
 	b.sockets.Reclaim()
 	b.sockets.Resume()
 }
 
-// Own says that the process of before is gone, or about to go: the files of unix sockets are this balancer's to remove.
-func (b *Balancer) Own() { b.sockets.Reclaim() }
+// OwnSocketFiles makes this balancer responsible for removing its Unix socket files, once the old process has exited or
+// is about to.
+func (b *Balancer) OwnSocketFiles() { b.sockets.Reclaim() }

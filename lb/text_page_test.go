@@ -8,7 +8,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// TestTextPage: the example of docs/text-of-replies.md does what its comments say.
+// TestTextPage checks that the example in docs/text-of-replies.md does what its comments say.
 func TestTextPage(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../docs/text-of-replies.md")
@@ -18,20 +18,20 @@ func TestTextPage(t *testing.T) {
 	_, example, _ := strings.Cut(string(page), "```nginx\n")
 	example, _, _ = strings.Cut(example, "```")
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
-		c.Answer(200, "<head></head>HTTP://inside.example/x http://INSIDE.example/y", "Content-Type: text/html")
+		c.Respond(200, "<head></head>HTTP://inside.example/x http://INSIDE.example/y", "Content-Type: text/html")
 	})
 	b := lbtest.New(t)
 	b.Write("pages/a.html", `[<!--#include virtual="/pages/menu.html" -->]`)
 	b.Write("pages/menu.html", "menu")
 	b.Write("html/footer.html", "footer")
 	load(t, b, "events {} http { types { text/html html; }"+
-		strings.NewReplacer("listen 80;", "listen "+front+"; location = /footer.html { root html; }", "192.168.33.11:8080", be.Addr(), "/srv/www", b.Dir).Replace(example)+"}")
+		strings.NewReplacer("listen 80;", "listen "+frontAddr+"; location = /footer.html { root html; }", "192.168.33.11:8080", be.Addr(), "/srv/www", b.Dir).Replace(example)+"}")
 	for path, want := range map[string]string{
 		"/":             "<head><script src=/own.js></script></head>https://a/x https://a/y",
 		"/pages/a.html": "[menu]footer",
 	} {
-		c := b.Dial(front)
-		if r := c.Ask("GET " + path + " HTTP/1.1\nHost: a"); r.Body != want || !strings.Contains(r.String(), "text/html; charset=utf-8") {
+		c := b.Dial(frontAddr)
+		if r := c.Do("GET " + path + " HTTP/1.1\nHost: a"); r.Body != want || !strings.Contains(r.String(), "text/html; charset=utf-8") {
 			t.Errorf("%s: %s", path, r)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// recorder keeps the bytes that a client receives.
+// recorder records the bytes that a client receives.
 type recorder struct {
 	net.Conn
 	got []byte
@@ -22,9 +22,9 @@ func (r *recorder) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// notified tells whether the last record is an alert, which can be seen until
-// TLS 1.2; at the end of a session it says close_notify.
-func (r *recorder) notified() bool {
+// gotCloseNotify reports whether the last record is an alert, which at the end of a session is close_notify. The record
+// type is visible up to TLS 1.2.
+func (r *recorder) gotCloseNotify() bool {
 	var kind byte
 	for rest := r.got; len(rest) >= 5; {
 		kind = rest[0]
@@ -33,9 +33,8 @@ func (r *recorder) notified() bool {
 	return kind == 21
 }
 
-// A client must be able to tell the end of a session from a connection that
-// was cut (RFC 8446, 6.1), as OpenSSL does; a reply that was cut must not look
-// complete.
+// A client must be able to distinguish a clean close from a truncated connection (RFC 8446, 6.1), as OpenSSL does. A
+// truncated response must not look complete.
 func TestTLSSessionsEnd(t *testing.T) {
 	t.Parallel()
 	upstream := lbtest.StartBackend(t, func(c *lbtest.Call) {
@@ -80,7 +79,7 @@ func TestTLSSessionsEnd(t *testing.T) {
 				cfg.NextProtos = []string{tt.alpn}
 			}
 			client := tls.Client(wire, cfg)
-			client.SetDeadline(time.Now().Add(lbtest.Patience))
+			client.SetDeadline(time.Now().Add(lbtest.Timeout))
 			if _, err := io.WriteString(client, tt.ask); err != nil {
 				t.Fatal(err)
 			}
@@ -88,12 +87,12 @@ func TestTLSSessionsEnd(t *testing.T) {
 				if _, err := client.Read(make([]byte, 1)); err != nil {
 					t.Fatal(err)
 				}
-				b.Drained()
+				b.MustDrain()
 			}
 			if _, err := io.ReadAll(client); err != nil && !tt.cut {
 				t.Error(err)
 			}
-			if wire.notified() == tt.cut {
+			if wire.gotCloseNotify() == tt.cut {
 				t.Errorf("close_notify came: %v", tt.cut)
 			}
 		})

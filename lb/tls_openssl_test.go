@@ -13,16 +13,16 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// openssl asks a server by openssl s_client, and returns what that tells of the connection.
+// openssl connects with openssl s_client and returns its output.
 func openssl(t *testing.T, addr, args string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), program.Need(t, "openssl"), append([]string{"s_client", "-connect", addr, "-ign_eof"}, strings.Fields(args)...)...)
 	cmd.Stdin = strings.NewReader("GET / HTTP/1.0\n\n")
-	out, _ := cmd.CombinedOutput() // its end tells nothing
+	out, _ := cmd.CombinedOutput() // the exit status is irrelevant
 	return string(out)
 }
 
-// Where a server has certificates of both kinds, who can verify ECDSA gets that, since its signature costs a small part of RSA's.
+// With both certificate types, a client that supports ECDSA gets it, since signing is much cheaper than with RSA.
 func TestCertificateForOpenSSL(t *testing.T) {
 	t.Parallel()
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
@@ -48,13 +48,13 @@ func TestCertificateForOpenSSL(t *testing.T) {
 	} {
 		b := lbtest.New(t)
 		for _, dir := range []string{"", "https/"} {
-			writePair(t, b, dir+"rsa", key)
-			writePair(t, b, dir+"ec", ecKey(t))
+			writeKeyPair(t, b, dir+"rsa", key)
+			writeKeyPair(t, b, dir+"ec", ecKey(t))
 		}
-		load(t, b, secure(conf))
+		load(t, b, tlsSite(conf))
 		for args, want := range clients {
 			got := "none"
-			if m := regexp.MustCompile(`(?m)^subject=CN ?= ?(?:https/)?(\w+)`).FindStringSubmatch(openssl(t, b.Addr(secureFront), args)); m != nil {
+			if m := regexp.MustCompile(`(?m)^subject=CN ?= ?(?:https/)?(\w+)`).FindStringSubmatch(openssl(t, b.Addr(tlsAddr), args)); m != nil {
 				got = m[1]
 			}
 			if got != want {
@@ -64,26 +64,26 @@ func TestCertificateForOpenSSL(t *testing.T) {
 	}
 }
 
-// A session goes on after a reload and on another node, without another signature.
+// A session resumes after a reload and on another node, without a new signature.
 func TestSessionOfOpenSSL(t *testing.T) {
 	t.Parallel()
 	for _, version := range []string{"-tls1_2", "-tls1_3"} {
-		conf := secure("ssl_certificate a.crt; ssl_certificate_key a.key;")
+		conf := tlsSite("ssl_certificate a.crt; ssl_certificate_key a.key;")
 		start := func() *lbtest.Balancer {
 			b := lbtest.New(t)
-			writePair(t, b, "a", ecKey(t))
-			b.SetTickets([][32]byte{{1}})
+			writeKeyPair(t, b, "a", ecKey(t))
+			b.SetTicketKeys([][32]byte{{1}})
 			load(t, b, conf)
 			return b
 		}
 		a, other := start(), start()
 		file := filepath.Join(t.TempDir(), "session")
-		if out := openssl(t, a.Addr(secureFront), version+" -sess_out "+file); !strings.Contains(out, "\nNew, TLSv1") {
+		if out := openssl(t, a.Addr(tlsAddr), version+" -sess_out "+file); !strings.Contains(out, "\nNew, TLSv1") {
 			t.Fatal(out)
 		}
 		load(t, a, strings.Replace(conf, "return 200", "return 201", 1))
 		for where, b := range map[string]*lbtest.Balancer{"after a reload": a, "on another node": other} {
-			if out := openssl(t, b.Addr(secureFront), version+" -sess_in "+file); !strings.Contains(out, "\nReused, TLSv1") {
+			if out := openssl(t, b.Addr(tlsAddr), version+" -sess_in "+file); !strings.Contains(out, "\nReused, TLSv1") {
 				t.Errorf("%s %s: %s", version, where, out)
 			}
 		}

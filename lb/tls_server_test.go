@@ -10,8 +10,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// A server without a certificate is served by that of its address's default
-// server, with its own rules for clients.
+// A server without a certificate uses that of its address's default server, but keeps its own client verification.
 func TestServerWithoutCertificate(t *testing.T) {
 	t.Parallel()
 	const def = "ssl_certificate open.crt; ssl_certificate_key open.key;"
@@ -29,27 +28,27 @@ func TestServerWithoutCertificate(t *testing.T) {
 				server { listen 127.0.0.1:8443 ssl; server_name bare; return 200 bare; }
 				server { listen 127.0.0.1:8443 ssl; server_name asks; ssl_verify_client on; ssl_client_certificate client.crt; return 200 $ssl_client_s_dn; }
 			}`)
-			c, err := b.Dial(secureFront).TLS(&tls.Config{ServerName: "bare", InsecureSkipVerify: true})
+			c, err := b.Dial(tlsAddr).TLS(&tls.Config{ServerName: "bare", InsecureSkipVerify: true})
 			if (err != nil) != tt.fails {
 				t.Fatal(err)
 			}
 			if tt.fails {
 				return
 			}
-			if r := c.Ask("GET / HTTP/1.1\nHost: bare"); r.Body != "bare" || commonName(c.Conn.(*tls.Conn).ConnectionState()) != "open" {
+			if r := c.Do("GET / HTTP/1.1\nHost: bare"); r.Body != "bare" || commonName(c.Conn.(*tls.Conn).ConnectionState()) != "open" {
 				t.Error(r)
 			}
-			if r := b.dial("asks", nil).Ask("GET / HTTP/1.1\nHost: asks"); r.Status != 400 {
+			if r := b.dial("asks", nil).Do("GET / HTTP/1.1\nHost: asks"); r.Status != 400 {
 				t.Error(r)
 			}
-			if r := b.dial("asks", &b.client).Ask("GET / HTTP/1.1\nHost: asks"); r.Body != "CN=client" {
+			if r := b.dial("asks", &b.client).Do("GET / HTTP/1.1\nHost: asks"); r.Body != "CN=client" {
 				t.Error(r)
 			}
 		})
 	}
 }
 
-// Without a name in the handshake the default server shakes hands for all.
+// Without SNI the default server performs the handshake.
 func TestNoServerName(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -62,22 +61,22 @@ func TestNoServerName(t *testing.T) {
 		{"", "on", false, 400, "No required SSL certificate was sent"},
 		{"ssl_verify_client optional; ssl_client_certificate client.crt;", "on", true, 200, "closed SUCCESS CN=client"},
 		{"ssl_verify_client optional; ssl_client_certificate open.crt;", "on", false, 400, "No required SSL certificate was sent"},
-		{"ssl_verify_client optional_no_ca; ssl_client_certificate open.crt;", "on", true, 421, ""}, // judged by other rules
+		{"ssl_verify_client optional_no_ca; ssl_client_certificate open.crt;", "on", true, 421, ""}, // verified under different rules
 	} {
 		b := startTLS(t, strings.Replace(tlsServers("", tt.verify), "server_name open;", "server_name open; "+tt.def, 1))
 		with := &b.client
 		if !tt.with {
 			with = nil
 		}
-		if r := b.dial("", with).Ask("GET / HTTP/1.1\nHost: closed"); r.Status != tt.status || !strings.Contains(r.Body, tt.body) {
+		if r := b.dial("", with).Do("GET / HTTP/1.1\nHost: closed"); r.Status != tt.status || !strings.Contains(r.Body, tt.body) {
 			t.Errorf("%+v: %v", tt, r)
 		}
 	}
 }
 
-// A reload that changes what clients are checked against, be it in a file of
-// the same name, ends their open connections; others go on.
-func TestReloadChecksClientsAnew(t *testing.T) {
+// A reload that changes client verification, even only a file's content, closes the affected connections. Others stay
+// open.
+func TestReloadReverifiesClients(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
 	writeTestPKI(t, b)
@@ -99,22 +98,22 @@ func TestReloadChecksClientsAnew(t *testing.T) {
 	}
 	dial := func(alpn string) *lbtest.Client {
 		t.Helper()
-		c, err := b.Dial(secureFront).TLS(&tls.Config{Certificates: []tls.Certificate{client}, InsecureSkipVerify: true, NextProtos: []string{alpn}})
+		c, err := b.Dial(tlsAddr).TLS(&tls.Config{Certificates: []tls.Certificate{client}, InsecureSkipVerify: true, NextProtos: []string{alpn}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return c
 	}
-	c, multiplexed := dial("http/1.1"), speak(t, dial("h2"))
-	if r := c.Ask(get); r.Body != "SUCCESS" {
+	c, multiplexed := dial("http/1.1"), newFramer(t, dial("h2"))
+	if r := c.Do(get); r.Body != "SUCCESS" {
 		t.Fatal(r)
 	}
-	multiplexed.head(1, true, "GET /")
-	if got := multiplexed.reply(1); got != "200 SUCCESS" {
+	multiplexed.sendHeaders(1, true, "GET /")
+	if got := multiplexed.readResponse(1); got != "200 SUCCESS" {
 		t.Fatal(got)
 	}
 	rules("none.crl")
-	if r := c.Ask(get); r.Body != "SUCCESS" {
+	if r := c.Do(get); r.Body != "SUCCESS" {
 		t.Fatalf("after a reload without a change: %v", r)
 	}
 	rules("ca.crl")
@@ -124,7 +123,7 @@ func TestReloadChecksClientsAnew(t *testing.T) {
 	if _, err := io.ReadAll(multiplexed); err != nil {
 		t.Errorf("the connection of HTTP/2 goes on: %v", err)
 	}
-	if r := dial("http/1.1").Ask(get); r.Status != 400 {
+	if r := dial("http/1.1").Do(get); r.Status != 400 {
 		t.Error(r)
 	}
 }

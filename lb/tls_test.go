@@ -10,8 +10,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// tlsServers is a configuration of an open server and one that asks for
-// certificates; more stands in front of them.
+// tlsServers returns a configuration with one open server and one that requests client certificates. more precedes
+// them.
 func tlsServers(more, verify string) string {
 	return `events {} http { ` + more + `
 		log_format f '$status $ssl_client_verify'; access_log access.log f;
@@ -23,17 +23,17 @@ func tlsServers(more, verify string) string {
 	}`
 }
 
-// tlsBench is a balancer with the certificates that tlsServers names.
-type tlsBench struct {
+// tlsFixture is a balancer with the certificates that tlsServers names.
+type tlsFixture struct {
 	*lbtest.Balancer
 	t               *testing.T
 	client, foreign tls.Certificate
 }
 
-func startTLS(t *testing.T, conf string) *tlsBench {
+func startTLS(t *testing.T, conf string) *tlsFixture {
 	t.Helper()
-	b := &tlsBench{Balancer: lbtest.New(t), t: t}
-	writePair(t, b.Balancer, "open", ecKey(t))
+	b := &tlsFixture{Balancer: lbtest.New(t), t: t}
+	writeKeyPair(t, b.Balancer, "open", ecKey(t))
 	for name, to := range map[string]*tls.Certificate{"client": &b.client, "foreign": &b.foreign} {
 		certificate, private := selfSigned(t, name, ecKey(t))
 		b.Write(name+".crt", certificate)
@@ -46,15 +46,15 @@ func startTLS(t *testing.T, conf string) *tlsBench {
 	return b
 }
 
-// dial connects with a name and at most one certificate.
-func (b *tlsBench) dial(name string, with *tls.Certificate) *lbtest.Client {
+// dial connects with an SNI name and an optional client certificate.
+func (b *tlsFixture) dial(name string, with *tls.Certificate) *lbtest.Client {
 	b.t.Helper()
 	cfg := &tls.Config{ServerName: name, InsecureSkipVerify: true}
 	if with != nil {
-		// In earnest, whether or not the server would know its issuer.
+		// Always send it, even if the server does not list its issuer.
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return with, nil }
 	}
-	c, err := b.Dial(secureFront).TLS(cfg)
+	c, err := b.Dial(tlsAddr).TLS(cfg)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -81,20 +81,19 @@ func TestClientCertificates(t *testing.T) {
 			b := startTLS(t, tlsServers("", tt.verify))
 			with := map[string]*tls.Certificate{"client": &b.client, "foreign": &b.foreign}[tt.certificate]
 			c := b.dial("closed", with)
-			r := c.Ask("GET / HTTP/1.1\nHost: closed")
+			r := c.Do("GET / HTTP/1.1\nHost: closed")
 			if r.Status != tt.status || !strings.Contains(r.Body, tt.body) {
 				t.Errorf("%v", r)
 			}
-			if closed := r.Field("Connection") == "close"; closed != (tt.status == 400) {
-				t.Errorf("Connection: %s", r.Field("Connection"))
+			if closed := r.Header("Connection") == "close"; closed != (tt.status == 400) {
+				t.Errorf("Connection: %s", r.Header("Connection"))
 			}
 			b.Access.AwaitLines(t, 1)
 		})
 	}
 }
 
-// A connection whose handshake led to another server must not reach one that
-// asks for certificates.
+// A connection whose handshake selected another server must not reach one that requires client certificates.
 func TestServerNameAndHost(t *testing.T) {
 	t.Parallel()
 	b := startTLS(t, tlsServers("", "on"))
@@ -111,7 +110,7 @@ func TestServerNameAndHost(t *testing.T) {
 		{"closed", "closed", &b.client, 200},
 		{"closed", "open", &b.client, 200},
 	} {
-		if r := b.dial(tt.sni, tt.with).Ask("GET / HTTP/1.1\nHost: " + tt.host); r.Status != tt.status {
+		if r := b.dial(tt.sni, tt.with).Do("GET / HTTP/1.1\nHost: " + tt.host); r.Status != tt.status {
 			t.Errorf("%s, then %s: %v", tt.sni, tt.host, r)
 		}
 	}
@@ -124,19 +123,19 @@ func TestPlainOnTLSPort(t *testing.T) {
 		{"open", "HTTP/1.1 400 Bad Request", "The plain HTTP request was sent to HTTPS port"},
 		{"closed", "HTTP/1.1 302 Moved Temporarily", "<h1>302 "},
 	} {
-		c := b.Dial(secureFront)
-		r := c.Ask("GET /x HTTP/1.1\nHost: " + tt.host)
+		c := b.Dial(tlsAddr)
+		r := c.Do("GET /x HTTP/1.1\nHost: " + tt.host)
 		if r.Line != tt.line || !strings.Contains(r.Body, tt.want) {
 			t.Errorf("%v", r)
 		}
-		if !c.Ended() {
+		if !c.AwaitClose() {
 			t.Error("the connection was reset")
 		}
 	}
 	b.Errors.Await(t, "client sent plain HTTP request to HTTPS port while reading client request headers")
 }
 
-// What a client offers, and what its sessions are called.
+// TestHelloVariables checks the variables for ParseClientHello contents and session IDs.
 func TestHelloVariables(t *testing.T) {
 	t.Parallel()
 	b := startTLS(t, `events {} http { ssl_certificate open.crt; ssl_certificate_key open.key; server { listen 127.0.0.1:8443 ssl;
@@ -147,11 +146,11 @@ func TestHelloVariables(t *testing.T) {
 		CurvePreferences: []tls.CurveID{tls.CurveP384, tls.X25519},
 	}
 	visit := func() string {
-		c, err := b.Dial(secureFront).TLS(cfg)
+		c, err := b.Dial(tlsAddr).TLS(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return c.Ask(get).Body
+		return c.Do(get).Body
 	}
 	const offers = "ECDHE-ECDSA-AES128-GCM-SHA256:0x000a X25519:secp384r1 "
 	if got := visit(); got != offers+" . " {
@@ -166,47 +165,46 @@ func TestHelloVariables(t *testing.T) {
 	}
 }
 
-// What is no request and no handshake ends the connection and is logged.
+// Data that is neither a request nor a handshake closes the connection and is logged.
 func TestNoHandshake(t *testing.T) {
 	t.Parallel()
 	b := startTLS(t, tlsServers("", "off"))
-	c := b.Dial(secureFront)
+	c := b.Dial(tlsAddr)
 	c.Send("\x16\x03\x01\x00\x05hello")
-	c.Rest()
+	c.ReadAll()
 	b.Errors.Await(t, "SSL_do_handshake() failed (")
-	b.Dial(secureFront).Close()
+	b.Dial(tlsAddr).Close()
 	b.Errors.Await(t, "while SSL handshaking")
 }
 
-// Connections of a server that moved in its file live on; when the rules about
-// their clients change they end at once.
+// Connections survive if their server only moves within the file, but close at once if its client verification changes.
 func TestReloadOfClientRules(t *testing.T) {
 	t.Parallel()
 	b := startTLS(t, tlsServers("", "on"))
 	c, open := b.dial("closed", &b.client), b.dial("open", nil)
 	ask := "GET / HTTP/1.1\nHost: closed"
 	for i := range 3 {
-		if r := c.Ask(ask); r.Status != 200 || !strings.HasPrefix(r.Body, "closed SUCCESS") {
+		if r := c.Do(ask); r.Status != 200 || !strings.HasPrefix(r.Body, "closed SUCCESS") {
 			t.Fatalf("reload %d: %v", i, r)
 		}
-		if r := open.Ask(get); r.Status != 200 {
+		if r := open.Do(get); r.Status != 200 {
 			t.Fatalf("reload %d: %v", i, r)
 		}
 		await(t, "the old generation's end", reload(t, b.Balancer, tlsServers(strings.Repeat("\n", i+1), "on")))
 	}
 	reload(t, b.Balancer, tlsServers("", "optional"))
-	if !c.Ended() {
+	if !c.AwaitClose() {
 		t.Error("the connection was reset")
 	}
-	if r := open.Ask(get); r.Status != 200 {
+	if r := open.Do(get); r.Status != 200 {
 		t.Error(r)
 	}
 }
 
-// Many requests on TLS connections, in one record and many, inside and aside.
+// TestPipelinedTLS pipelines requests in one TLS record and in many, in the read callback and on the blocking path.
 func TestPipelinedTLS(t *testing.T) {
 	t.Parallel()
-	be := lbtest.StartBackend(t, lbtest.Mirror)
+	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	b := startTLS(t, strings.ReplaceAll(tlsServers("", "off"), `return 200 "$server_name $ssl_server_name $ssl_client_verify"`, "proxy_pass http://"+be.Addr()))
 	c := b.dial("open", nil)
 	body := strings.Repeat("x", 40000)
@@ -216,10 +214,10 @@ func TestPipelinedTLS(t *testing.T) {
 	}
 	go c.Write([]byte(all))
 	for i := range 5 {
-		if r := c.Reply(); !strings.HasPrefix(r.Body, fmt.Sprintf("GET /%d ", i)) {
+		if r := c.ReadResponse(); !strings.HasPrefix(r.Body, fmt.Sprintf("GET /%d ", i)) {
 			t.Fatal(r)
 		}
-		if r := c.Reply(); !strings.HasPrefix(r.Body, fmt.Sprintf("POST /%d ", i)) || !strings.HasSuffix(r.Body, body) {
+		if r := c.ReadResponse(); !strings.HasPrefix(r.Body, fmt.Sprintf("POST /%d ", i)) || !strings.HasSuffix(r.Body, body) {
 			t.Fatalf("%.200s", r)
 		}
 	}

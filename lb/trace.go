@@ -11,21 +11,21 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Traced is the way of a request that failed, was sent to several servers or took long, or that trace_requests asks for.
+// Traced records a request that failed, was retried or was slow, or that matched the condition of trace_requests.
 type Traced struct {
-	ID         string          `json:"id"`
-	Time       time.Time       `json:"time"`
-	Method     string          `json:"method"`
-	Host       string          `json:"host"`
-	URI        string          `json:"uri"` // see RedactURI
-	Status     int             `json:"status"`
-	DurationMS int64           `json:"duration_ms"`
-	Upstream   string          `json:"upstream"`
-	Attempts   []TracedAttempt `json:"attempts"`
-	LeftOut    []LeftOut       `json:"left_out"` // servers that took no requests when it ended
+	ID         string           `json:"id"`
+	Time       time.Time        `json:"time"`
+	Method     string           `json:"method"`
+	Host       string           `json:"host"`
+	URI        string           `json:"uri"` // see RedactURI
+	Status     int              `json:"status"`
+	DurationMS int64            `json:"duration_ms"`
+	Upstream   string           `json:"upstream"`
+	Attempts   []TracedAttempt  `json:"attempts"`
+	LeftOut    []ExcludedServer `json:"left_out"` // servers that were unavailable when it ended
 }
 
-// TracedAttempt is one server that it was sent to. Times that were not reached are -1.
+// TracedAttempt records one upstream attempt. The time of a phase that was not reached is -1.
 type TracedAttempt struct {
 	Server     string `json:"server"`
 	ConnectMS  int64  `json:"connect_ms"`
@@ -35,41 +35,41 @@ type TracedAttempt struct {
 	Error      string `json:"error,omitempty"`
 }
 
-// LeftOut is a server that was no candidate.
-type LeftOut struct {
+// ExcludedServer is a server that could not be picked, with the reason.
+type ExcludedServer struct {
 	Server string `json:"server"`
 	Reason string `json:"reason"`
 }
 
-// Bounds of what is traced, however much fails: so many a second, of each so much of what the client sent and so many servers.
+// Limits that bound the cost of tracing however many requests fail.
 const (
-	tracedASecond = 100
-	tracedURI     = 1024
-	tracedName    = 255 // of the method and the host
-	tracedServers = 20
+	maxTracesPerSecond = 100
+	maxTraceURI        = 1024
+	maxTraceName       = 255 // method and host
+	maxTraceServers    = 20
 )
 
-// traces keeps the last ones, over reloads.
-type traces struct {
+// traceBuffer holds the most recent traces. It survives reloads.
+type traceBuffer struct {
 	mu     sync.Mutex
-	list   []*Traced // a ring
+	list   []*Traced // ring buffer
 	next   int
-	second int64 // of the clock, in which count were kept
+	second int64 // the second that count refers to
 	count  int
 }
 
-// tracer is what a configuration says of it.
+// tracer applies one configuration's trace_requests settings.
 type tracer struct {
-	*traces
+	*traceBuffer
 	g    *generation
 	conf config.Trace
-	id   *variable.Text
-	when *variable.Text // nil: no request is asked for
+	id   *variable.Template
+	when *variable.Template // extra trace condition, or nil
 }
 
-// trace readies trace_requests.
-func (c *compiler) trace(conf config.Trace) (err error) {
-	t := &tracer{traces: &c.b.traces, g: c.g, conf: conf}
+// compileTracer compiles trace_requests.
+func (c *compiler) compileTracer(conf config.Trace) (err error) {
+	t := &tracer{traceBuffer: &c.b.traces, g: c.g, conf: conf}
 	if conf.Number == 0 {
 		return nil
 	}
@@ -80,10 +80,10 @@ func (c *compiler) trace(conf config.Trace) (err error) {
 	return err
 }
 
-// Ended implements site.Tracer. It costs a look at the clock where a request went well.
+// Ended implements site.Tracer. For a normal request it costs one clock read.
 func (t *tracer) Ended(r *request.Request) {
-	took := time.Since(r.Start)
-	if r.Reply.Status < 500 && len(r.Attempts) < 2 && (t.conf.Slow == 0 || took < t.conf.Slow) && (t.when == nil || !variable.True(t.when.Value(r))) {
+	elapsed := time.Since(r.Start)
+	if r.Response.Status < 500 && len(r.Attempts) < 2 && (t.conf.Slow == 0 || elapsed < t.conf.Slow) && (t.when == nil || !variable.IsTrue(t.when.Value(r))) {
 		return
 	}
 	t.mu.Lock()
@@ -91,47 +91,47 @@ func (t *tracer) Ended(r *request.Request) {
 	if now := wire.Now() / int64(time.Second); now != t.second {
 		t.second, t.count = now, 0
 	}
-	if t.count++; t.count > tracedASecond {
+	if t.count++; t.count > maxTracesPerSecond {
 		return
 	}
 	if len(t.list) != t.conf.Number {
 		t.list, t.next = make([]*Traced, t.conf.Number), 0
 	}
-	t.list[t.next] = t.traced(r, took)
+	t.list[t.next] = t.newTrace(r, elapsed)
 	t.next = (t.next + 1) % len(t.list)
 }
 
-// traced copies what is told of a request.
-func (t *tracer) traced(r *request.Request, took time.Duration) *Traced {
+// newTrace copies the traced data out of r.
+func (t *tracer) newTrace(r *request.Request, elapsed time.Duration) *Traced {
 	uri, method, host := RedactURI(string(r.URI())), r.MethodName(), r.Host
 	o := &Traced{
 		ID: string(t.id.Value(r)), Time: r.Start.UTC().Truncate(time.Millisecond),
-		Method: string(method[:min(len(method), tracedName)]), Host: string(host[:min(len(host), tracedName)]), URI: strings.Clone(uri[:min(len(uri), tracedURI)]),
-		Status: r.Reply.Status, DurationMS: took.Milliseconds(), Attempts: []TracedAttempt{}, LeftOut: []LeftOut{},
+		Method: string(method[:min(len(method), maxTraceName)]), Host: string(host[:min(len(host), maxTraceName)]), URI: strings.Clone(uri[:min(len(uri), maxTraceURI)]),
+		Status: r.Response.Status, DurationMS: elapsed.Milliseconds(), Attempts: []TracedAttempt{}, LeftOut: []ExcludedServer{},
 	}
-	for i := range r.Attempts[:min(len(r.Attempts), tracedServers)] {
+	for i := range r.Attempts[:min(len(r.Attempts), maxTraceServers)] {
 		a := &r.Attempts[i]
-		way := TracedAttempt{Server: a.Addr, ConnectMS: tracedTime(a.Connect), HeaderMS: tracedTime(a.Header), ResponseMS: tracedTime(a.Response), Status: a.Status}
+		attempt := TracedAttempt{Server: a.Addr, ConnectMS: traceMillis(a.Connect), HeaderMS: traceMillis(a.Header), ResponseMS: traceMillis(a.Response), Status: a.Status}
 		switch {
 		case a.Status == 504:
-			way.Error = "timed out"
+			attempt.Error = "timed out"
 		case a.Connect < 0:
-			way.Error = "no connection"
+			attempt.Error = "no connection"
 		case a.Header < 0:
-			way.Error = "no reply"
+			attempt.Error = "no reply"
 		}
-		o.Attempts = append(o.Attempts, way)
+		o.Attempts = append(o.Attempts, attempt)
 	}
 	if u := t.g.upstreams[config.KeyOf(config.InHTTP, string(r.ProxyHost))]; u != nil && len(r.Attempts) > 0 {
 		o.Upstream = string(r.ProxyHost)
-		for _, p := range u.upstream.Pool().Shut(wire.Now(), tracedServers) {
-			o.LeftOut = append(o.LeftOut, LeftOut{p.Text, p.State.String()})
+		for _, p := range u.upstream.Pool().UnavailablePeers(wire.Now(), maxTraceServers) {
+			o.LeftOut = append(o.LeftOut, ExcludedServer{p.Text, p.State.String()})
 		}
 	}
 	return o
 }
 
-// redacted stands for a value that a trace does not show.
+// redacted replaces a value that a trace must not show.
 const redacted = "…"
 
 // RedactURI removes the values of query parameters, of path parameters such as ";jsessionid=", and the fragment. They
@@ -166,15 +166,15 @@ func redactParams(text, separator string) string {
 	return strings.Join(params, separator)
 }
 
-func tracedTime(d time.Duration) int64 {
+func traceMillis(d time.Duration) int64 {
 	if d < 0 {
 		return -1
 	}
 	return d.Milliseconds()
 }
 
-// Traced returns the requests that were traced, the newest first; with an id only that one, if it was.
-func (b *Balancer) Traced(id string) (out []*Traced) {
+// Traces returns the recorded traces, newest first. If id is not empty it returns only that request's trace.
+func (b *Balancer) Traces(id string) (out []*Traced) {
 	t := &b.traces
 	t.mu.Lock()
 	defer t.mu.Unlock()

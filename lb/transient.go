@@ -14,83 +14,81 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// transients are the upstreams that only requests know of: what the variables
-// of a proxy_pass gave. They are kept for their idle connections, which
-// outlive reloads and changes of the host's addresses as far as these stay.
+// adHocUpstreams holds the upstreams created at request time by a proxy_pass with variables. They are cached for their
+// idle connections, which survive reloads and DNS changes as long as their address remains.
 //
-// Their peers never count as failed: as in nginx, each request tries the
-// addresses anew, for nobody has said that they belong together.
-type transients struct {
+// Their peers are never marked as failed: as in nginx, each request tries all addresses again, since they were not
+// configured as a group.
+type adHocUpstreams struct {
 	mu    sync.RWMutex
-	known map[transientKey]*transient
+	byKey map[adHocKey]*adHocUpstream
 }
 
-// transientKey is what a request asked for.
-type transientKey struct {
+// adHocKey identifies the destination that a request named.
+type adHocKey struct {
 	host           string
 	port           uint16
-	unix           bool   // host is the path of a socket
-	servers        string // name servers that were asked; empty: host is an address
+	unix           bool   // host is a socket path
+	nameServers    string // empty if host is an IP address
 	noIPv4, noIPv6 bool
 }
 
-// transient is one of them.
-type transient struct {
+// adHocUpstream is one entry of adHocUpstreams.
+type adHocUpstream struct {
 	current atomic.Pointer[upstream.Pool]
 	idle    *connect.Group
 	target  *proxy.Target
 
-	addrs []netip.Addr
-	used  int64 // wire.Now, to the second
+	addrs    []netip.Addr
+	lastUsed int64 // wire.Now, with one-second precision
 }
 
 const (
-	transientLimit  = 1024            // remembered at a time
-	transientUnused = 5 * time.Minute // until one is forgotten
+	maxAdHocUpstreams = 1024
+	adHocIdleTimeout  = 5 * time.Minute
 )
 
-// get returns the upstream of a host that has the given addresses now.
-func (t *transients) get(k transientKey, addrs []netip.Addr) (*proxy.Target, error) {
+// get returns the upstream for k, updated to the given addresses.
+func (t *adHocUpstreams) get(k adHocKey, addrs []netip.Addr) (*proxy.Target, error) {
 	t.mu.RLock()
-	z := t.known[k]
-	fits := z != nil && slices.Equal(z.addrs, addrs) && wire.Now()-z.used < int64(time.Second)
+	z := t.byKey[k]
+	upToDate := z != nil && slices.Equal(z.addrs, addrs) && wire.Now()-z.lastUsed < int64(time.Second)
 	t.mu.RUnlock()
-	if fits {
+	if upToDate {
 		return z.target, nil
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if z = t.known[k]; z == nil {
+	if z = t.byKey[k]; z == nil {
 		z = t.add(k)
 	}
-	z.used = wire.Now()
+	z.lastUsed = wire.Now()
 	if z.current.Load() != nil && slices.Equal(z.addrs, addrs) {
 		return z.target, nil
 	}
-	if err := z.move(k, addrs); err != nil {
+	if err := z.setAddrs(k, addrs); err != nil {
 		return nil, err
 	}
 	return z.target, nil
 }
 
-// add makes an upstream without peers; the lock is held.
-func (t *transients) add(k transientKey) *transient {
-	if t.known == nil {
-		t.known = map[transientKey]*transient{}
+// add creates an upstream without peers. The caller holds t.mu.
+func (t *adHocUpstreams) add(k adHocKey) *adHocUpstream {
+	if t.byKey == nil {
+		t.byKey = map[adHocKey]*adHocUpstream{}
 	}
-	if len(t.known) >= transientLimit {
-		t.forgetOne()
+	if len(t.byKey) >= maxAdHocUpstreams {
+		t.evictOne()
 	}
 	limits := config.DefaultKeepalive()
-	z := &transient{idle: connect.NewGroup(keepalive(&limits))}
+	z := &adHocUpstream{idle: connect.NewGroup(keepaliveLimits(&limits))}
 	z.target = &proxy.Target{Target: connect.Target{Name: k.host, Pool: &z.current, Idle: z.idle, Transient: true}}
-	t.known[k] = z
+	t.byKey[k] = z
 	return z
 }
 
-// move gives the upstream new addresses. Peers that stay keep their idle
-// connections.
-func (z *transient) move(k transientKey, addrs []netip.Addr) error {
+// setAddrs replaces the upstream's addresses. Remaining peers keep their idle connections.
+func (z *adHocUpstream) setAddrs(k adHocKey, addrs []netip.Addr) error {
 	server := upstream.Server{Name: k.host, ServerParams: config.ServerParams{Weight: 1}}
 	if k.unix {
 		server.Addrs = []upstream.Addr{{Path: k.host}}
@@ -109,59 +107,59 @@ func (z *transient) move(k transientKey, addrs []netip.Addr) error {
 	return nil
 }
 
-// forgetOne makes room: of a few, whichever was not used for longest.
-func (t *transients) forgetOne() {
-	const glances = 16 // the order of a map's entries is chance enough
-	var victim transientKey
+// evictOne removes the least recently used upstream of a random sample.
+func (t *adHocUpstreams) evictOne() {
+	const sampleSize = 16 // map iteration order is random enough
+	var victim adHocKey
 	seen, oldest := 0, int64(0)
-	for k, z := range t.known {
-		if seen == 0 || z.used < oldest {
-			victim, oldest = k, z.used
+	for k, z := range t.byKey {
+		if seen == 0 || z.lastUsed < oldest {
+			victim, oldest = k, z.lastUsed
 		}
-		if seen++; seen == glances {
+		if seen++; seen == sampleSize {
 			break
 		}
 	}
-	t.forget(victim)
+	t.remove(victim)
 }
 
-// forget ends an upstream. Requests that use it end normally.
-func (t *transients) forget(k transientKey) {
-	z := t.known[k]
-	delete(t.known, k)
+// remove deletes an upstream. Requests that use it finish normally.
+func (t *adHocUpstreams) remove(k adHocKey) {
+	z := t.byKey[k]
+	delete(t.byKey, k)
 	if p := z.current.Load(); p != nil {
 		p.Retire()
 	}
 	z.idle.Close()
 }
 
-// sweep closes what has been idle for too long.
-func (t *transients) sweep() {
+// sweep closes connections and removes upstreams that have been idle for too long.
+func (t *adHocUpstreams) sweep() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for k, z := range t.known {
+	for k, z := range t.byKey {
 		z.idle.Sweep()
-		if wire.Now()-z.used > int64(transientUnused) {
-			t.forget(k)
+		if wire.Now()-z.lastUsed > int64(adHocIdleTimeout) {
+			t.remove(k)
 		}
 	}
 }
 
-// relieve closes what can be done without, and returns how many connections those were.
-func (t *transients) relieve() (closed int) {
+// shedIdleConns closes idle connections and returns how many it closed.
+func (t *adHocUpstreams) shedIdleConns() (closed int) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	for _, z := range t.known {
-		closed += z.idle.Relieve()
+	for _, z := range t.byKey {
+		closed += z.idle.ShedIdle()
 	}
 	return closed
 }
 
-// close ends all of them.
-func (t *transients) close() {
+// close removes all upstreams.
+func (t *adHocUpstreams) close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for k := range t.known {
-		t.forget(k)
+	for k := range t.byKey {
+		t.remove(k)
 	}
 }

@@ -36,7 +36,7 @@ func TestVariablesCannotChooseAccessFiles(t *testing.T) {
 	uploaded := strings.TrimSuffix(b.Write("uploads/mine.json", octKey("theirs")), ".json")
 	b.Write("uploads/users", "bob:{PLAIN}x\n")
 	dir := b.Dir + "/"
-	if _, err := b.Reload(`events {} http { server { listen ` + front + `;
+	if _, err := b.Reload(`events {} http { server { listen ` + frontAddr + `;
 		location /file { auth_jwt a; auth_jwt_key_file keys/$jwt_header_kid.json; alias html/x; }
 		location /bare { auth_jwt a; auth_jwt_key_file $jwt_header_kid.json; alias html/x; }
 		location /literal { auth_jwt a; auth_jwt_key_file html/../keys/$jwt_header_kid.json; alias html/x; }
@@ -68,7 +68,7 @@ func TestVariablesCannotChooseAccessFiles(t *testing.T) {
 		{"/if?f=../uploads/users", bob, 403},
 		{"/x", bob, 200},
 	} {
-		if r := b.Dial(front).Ask("GET " + c.path + " HTTP/1.1\nHost: a\nAuthorization: " + c.authorization); r.Status != c.want {
+		if r := b.Dial(frontAddr).Do("GET " + c.path + " HTTP/1.1\nHost: a\nAuthorization: " + c.authorization); r.Status != c.want {
 			t.Errorf("%s with %s: status %d, want %d", c.path, c.authorization, r.Status, c.want)
 		}
 	}
@@ -83,7 +83,7 @@ func TestVariablesCannotChooseCertificates(t *testing.T) {
 	defer backend.Close()
 	if _, err := b.Reload(`events {} http {
 		server { listen 127.0.0.1:8443 ssl; ssl_certificate certs/$ssl_server_name.crt; ssl_certificate_key certs/$ssl_server_name.key; return 200; }
-		server { listen ` + front + `; location / {
+		server { listen ` + frontAddr + `; location / {
 			proxy_pass https://` + backend.Listener.Addr().String() + `; proxy_ssl_certificate certs/$arg_c.crt; proxy_ssl_certificate_key certs/$arg_c.key;
 		} }
 	}`); err != nil {
@@ -93,7 +93,7 @@ func TestVariablesCannotChooseCertificates(t *testing.T) {
 		if _, err := b.Dial("127.0.0.1:8443").TLS(&tls.Config{ServerName: name, InsecureSkipVerify: true}); (err == nil) != want {
 			t.Errorf("ssl_certificate for %q: %v", name, err)
 		}
-		if r := b.Get(front, "/?c="+name); (r.Status == 200) != want {
+		if r := b.Get(frontAddr, "/?c="+name); (r.Status == 200) != want {
 			t.Errorf("proxy_ssl_certificate for %q: status %d", name, r.Status)
 		}
 	}
@@ -104,10 +104,10 @@ func TestInvalidJWTKeyIsLogged(t *testing.T) {
 	for _, source := range []string{"auth_jwt_key_file html/keys", "auth_jwt_key_request /keys"} {
 		b := lbtest.New(t)
 		b.Write("html/keys", `{"keys":[{"kty":"RSA","n":"AQA=","e":"AQAB"},`+octKey("ours")+`]}`)
-		if _, err := b.Reload(`events {} http { server { listen ` + front + `; auth_jwt a; ` + source + `; } }`); err != nil {
+		if _, err := b.Reload(`events {} http { server { listen ` + frontAddr + `; auth_jwt a; ` + source + `; } }`); err != nil {
 			t.Fatal(err)
 		}
-		if r := b.Dial(front).Ask("GET /keys HTTP/1.1\nHost: a\nAuthorization: Bearer " + hs256("ours", "", `{"nbf":0}`)); r.Status != 200 {
+		if r := b.Dial(frontAddr).Do("GET /keys HTTP/1.1\nHost: a\nAuthorization: Bearer " + hs256("ours", "", `{"nbf":0}`)); r.Status != 200 {
 			t.Errorf("%s: %v", source, r)
 		}
 		b.Errors.Await(t, "key 1 of the set cannot be used")

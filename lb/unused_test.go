@@ -7,8 +7,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// An unknown variable is a warning where nothing uses the text that names it, and
-// an error elsewhere.
+// An unknown variable is a warning in an unused value and an error elsewhere.
 func TestUnknownVariables(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

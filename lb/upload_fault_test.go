@@ -12,8 +12,7 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// closingServer takes a request's head and a part of its body, and then closes
-// every connection.
+// closingServer reads a request's headers and part of its body, then closes the connection.
 func closingServer(t *testing.T) (addr string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -40,13 +39,13 @@ func closingServer(t *testing.T) (addr string) {
 	return l.Addr().String()
 }
 
-// A client that is still sending its body gets its answer when the upstream
-// has failed, or the body is too large; an error page's own upstream gets no body.
-func TestAnswerAmidUpload(t *testing.T) {
+// A client that is still uploading gets a response if the upstream fails or the body is too large. An error page's
+// upstream gets no body.
+func TestErrorResponseDuringUpload(t *testing.T) {
 	t.Parallel()
 	b := startH2(t, "proxy_request_buffering off; location / { proxy_pass http://"+closingServer(t)+"; } "+
-		"location /large { client_max_body_size 10; proxy_pass http://"+patientServer(t)+"; "+
-		"location /large/paged { error_page 413 =201 /page; client_max_body_size 10; proxy_pass http://"+patientServer(t)+"; } } "+
+		"location /large { client_max_body_size 10; proxy_pass http://"+silentServer(t)+"; "+
+		"location /large/paged { error_page 413 =201 /page; client_max_body_size 10; proxy_pass http://"+silentServer(t)+"; } } "+
 		"location /paged { error_page 502 =201 /page; proxy_pass http://"+closingServer(t)+"; } "+
 		"location /page { client_max_body_size 10; proxy_pass http://"+lbtest.StartBackend(t, origin).Addr()+"; }")
 	for _, protocol := range []string{"HTTP/1.1", "HTTP/2.0"} {
@@ -58,7 +57,7 @@ func TestAnswerAmidUpload(t *testing.T) {
 				_, _ = io.WriteString(more, "more than ten bytes")
 			}()
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-			context.AfterFunc(ctx, func() { _ = more.CloseWithError(io.ErrClosedPipe) }) // a client without an answer waits for its body
+			context.AfterFunc(ctx, func() { _ = more.CloseWithError(io.ErrClosedPipe) }) // without a response, the client would block on its body
 			req, err := http.NewRequestWithContext(ctx, http.MethodPut, "https://"+b.Addr("127.0.0.1:8443")+path, body)
 			if err != nil {
 				t.Fatal(err)
@@ -77,8 +76,8 @@ func TestAnswerAmidUpload(t *testing.T) {
 	}
 }
 
-// patientServer takes all that comes and says nothing.
-func patientServer(t *testing.T) (addr string) {
+// silentServer reads everything and never responds.
+func silentServer(t *testing.T) (addr string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -12,27 +12,26 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// upstreamState is an upstream over all generations that know it: the peers' counters
-// and the idle connections outlive a reload.
+// upstreamState holds an upstream and its state that survives reloads: peer counters and idle connections.
 type upstreamState struct {
 	upstream *upstream.Upstream
 	idle     *connect.Group
 	target   *proxy.Target
-	state    *stateFile // nil: none
+	state    *stateFile // nil without a state directive
 
-	// How its names are followed; nil: there is no resolver.
+	// DNS settings for servers resolved at run time; resolver may be nil.
 	resolver        *config.Resolver
 	resolverTimeout time.Duration
 
-	// What becomes of it when the generation starts.
+	// Applied when the generation starts.
 	change *upstream.Change
 	limits connect.Keepalive
 }
 
-// upstream compiles one upstream block.
-func (c *compiler) upstream(u *config.Upstream) error {
-	cfg := upstream.Config{Key: u.Key(), Method: u.Method, Sticky: c.sticky(u), AllowEmpty: u.Zone != "", FromState: u.State != "",
-		Unjudged: unjudged(u), Queue: upstream.Queue{Length: u.Queue.Length, Timeout: u.Queue.Timeout}}
+// compileUpstream compiles one upstream block.
+func (c *compiler) compileUpstream(u *config.Upstream) error {
+	cfg := upstream.Config{Key: u.Key(), Method: u.Method, Sticky: c.compileSticky(u), AllowEmpty: u.Zone != "", FromState: u.State != "",
+		InitialHealth: initialHealth(u), Queue: upstream.Queue{Length: u.Queue.Length, Timeout: u.Queue.Timeout}}
 	for i := range u.Servers {
 		s, err := upstreamServer(&u.Servers[i])
 		if err != nil {
@@ -40,15 +39,15 @@ func (c *compiler) upstream(u *config.Upstream) error {
 		}
 		cfg.Servers = append(cfg.Servers, s)
 	}
-	idle := keepalive(&u.Keepalive)
+	idle := keepaliveLimits(&u.Keepalive)
 	if u.Keepalive.Written {
 		idle.Connections *= c.g.conf.Workers()
 	}
-	p, err := c.pool(cfg, idle)
+	p, err := c.preparePool(cfg, idle)
 	if err != nil {
 		return u.Pos.Errorf("%v", err)
 	}
-	if p.resolver, err = c.nameServers(u.Resolver); err != nil {
+	if p.resolver, err = c.resolveNameServers(u.Resolver); err != nil {
 		return err
 	}
 	if p.state, err = newStateFile(u); err != nil {
@@ -67,17 +66,16 @@ func (c *compiler) upstream(u *config.Upstream) error {
 	return nil
 }
 
-// pool builds the peers of an upstream, on what the serving generation has of
-// the same name.
-func (c *compiler) pool(cfg upstream.Config, limits connect.Keepalive) (*upstreamState, error) {
+// preparePool builds an upstream's peers, reusing the state of the active upstream with the same name.
+func (c *compiler) preparePool(cfg upstream.Config, limits connect.Keepalive) (*upstreamState, error) {
 	change, err := c.b.table.Prepare(cfg)
 	if err != nil {
 		return nil, err
 	}
-	// The pool object is new, since its target belongs to the generation; what
-	// it holds is the old one's where there is one.
+	// The upstreamState is new because its target belongs to the generation. Its contents carry over from the old one,
+	// if any.
 	p := &upstreamState{upstream: change.Upstream(), change: change, limits: limits}
-	if known := c.before[cfg.Key]; known != nil {
+	if known := c.oldUpstreams[cfg.Key]; known != nil {
 		p.idle = known.idle
 	} else {
 		p.idle = connect.NewGroup(limits)
@@ -86,18 +84,18 @@ func (c *compiler) pool(cfg upstream.Config, limits connect.Keepalive) (*upstrea
 	return p, nil
 }
 
-// target finds the upstream of a proxy_pass: a group, or a host of its own.
+// target returns the upstream of a proxy_pass: an upstream block, or an implicit one for a single host.
 func (c *compiler) target(p *config.ProxyPass) (*proxy.Target, error) {
-	if z := c.g.upstreams[config.KeyOf(c.in, p.Host)]; z != nil && p.Unix == "" && !p.PortSet {
+	if z := c.g.upstreams[config.KeyOf(c.block, p.Host)]; z != nil && p.Unix == "" && !p.PortSet {
 		return z.target, nil
 	}
-	server := config.UpstreamServer{Pos: p.Pos, Host: p.Host, Port: p.Port, Unix: p.Unix, ServerParams: config.UnwrittenParams()}
+	server := config.UpstreamServer{Pos: p.Pos, Host: p.Host, Port: p.Port, Unix: p.Unix, ServerParams: config.DefaultServerParams()}
 	if p.Unix != "" {
 		server.Address = "unix:" + p.Unix
 	} else {
 		server.Address = p.Host + ":" + strconv.Itoa(int(p.Port))
 	}
-	if z := c.g.upstreams[config.KeyOf(c.in, server.Address)]; z != nil {
+	if z := c.g.upstreams[config.KeyOf(c.block, server.Address)]; z != nil {
 		return z.target, nil
 	}
 	s, err := upstreamServer(&server)
@@ -108,8 +106,8 @@ func (c *compiler) target(p *config.ProxyPass) (*proxy.Target, error) {
 		}
 		return nil, p.Pos.Errorf("host not found in upstream %q", written)
 	}
-	unwritten := config.DefaultKeepalive()
-	z, err := c.pool(upstream.Config{Key: config.KeyOf(c.in, server.Address), Servers: []upstream.Server{s}}, keepalive(&unwritten))
+	defaults := config.DefaultKeepalive()
+	z, err := c.preparePool(upstream.Config{Key: config.KeyOf(c.block, server.Address), Servers: []upstream.Server{s}}, keepaliveLimits(&defaults))
 	if err != nil {
 		return nil, p.Pos.Errorf("%v", err)
 	}
@@ -117,14 +115,14 @@ func (c *compiler) target(p *config.ProxyPass) (*proxy.Target, error) {
 	return z.target, nil
 }
 
-// upstreamServer translates one server line. Its name is resolved once, unless
-// it is followed while weir runs.
+// upstreamServer converts one server directive. It resolves the host name once, unless the name is resolved at run
+// time.
 func upstreamServer(s *config.UpstreamServer) (upstream.Server, error) {
-	out, open := upstream.NewServer(s)
-	if !open {
+	out, needsLookup := upstream.NewServer(s)
+	if !needsLookup {
 		return out, nil
 	}
-	addrs, err := lookup(s.Host)
+	addrs, err := lookupHost(s.Host)
 	if err != nil || len(addrs) == 0 {
 		return out, s.Pos.Errorf("host not found in upstream %q", s.Address)
 	}
@@ -134,8 +132,8 @@ func upstreamServer(s *config.UpstreamServer) (upstream.Server, error) {
 	return out, nil
 }
 
-// keepalive are the limits of an upstream; without any it sizes itself.
-func keepalive(k *config.Keepalive) connect.Keepalive {
+// keepaliveLimits converts an upstream's keepalive settings. Without a keepalive directive the pool sizes itself.
+func keepaliveLimits(k *config.Keepalive) connect.Keepalive {
 	out := connect.Keepalive{Connections: k.Connections, Requests: k.Requests, Time: k.Time, Timeout: k.Timeout}
 	if !k.Written {
 		out.Connections = connect.Auto

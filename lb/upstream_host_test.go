@@ -34,7 +34,7 @@ func TestUpstreamGetsOneHost(t *testing.T) {
 		"grpc_pass ADDR; grpc_set_header Host one; grpc_set_header Host two;":               "two",
 	} {
 		b := lbtest.Start(t, `events {} http { server { listen 127.0.0.1:8080; location / { `+strings.ReplaceAll(conf, "ADDR", addr)+` } } }`)
-		if r := b.Dial(front).Ask("GET / HTTP/1.0"); r.Body != "["+want+"]" {
+		if r := b.Dial(frontAddr).Do("GET / HTTP/1.0"); r.Body != "["+want+"]" {
 			t.Errorf("%s: %v", conf, r)
 		}
 	}

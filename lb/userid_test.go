@@ -10,17 +10,16 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// A client without a cookie gets one that nobody else has, and keeps it until it is
-// taken back.
+// A client without a cookie gets a unique one and keeps it until it is reset.
 func TestNewUserID(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, site(`userid on; location / { return 200 $uid_set; } location /v1 { userid v1; userid_service 7; return 200 ok; }
 		location /reset { set $uid_reset log; return 200 $uid_got; }`))
 	visit := func(path, cookie string) (id, body string) {
-		c := b.Dial(front)
+		c := b.Dial(frontAddr)
 		c.Send("GET " + path + " HTTP/1.1\r\nHost: a\r\nCookie: " + cookie + "\r\n\r\n")
-		r := c.Reply()
-		for _, f := range r.Fields {
+		r := c.ReadResponse()
+		for _, f := range r.Headers {
 			if value, ok := strings.CutPrefix(f, "Set-Cookie: "); ok {
 				id, _ = strings.CutSuffix(value, "; path=/")
 			}

@@ -7,11 +7,10 @@ import (
 	"testing"
 )
 
-// BenchmarkWhoMay compares requests that limit_req and auth_basic let in with the
-// same ones where nobody asks, by the processor time of the process, client and
-// upstream included. They take turns, so that what else runs disturbs both alike,
-// and the least of many rounds counts.
-func BenchmarkWhoMay(b *testing.B) {
+// BenchmarkAccessControl compares the process's CPU time, including client and upstream, for requests with and without
+// limit_req and auth_basic. The cases alternate so that other load affects both alike, and the best of many rounds
+// counts.
+func BenchmarkAccessControl(b *testing.B) {
 	users, err := filepath.Abs("password/testdata/hashes.users")
 	if err != nil {
 		b.Fatal(err)
@@ -20,14 +19,14 @@ func BenchmarkWhoMay(b *testing.B) {
 	asked := free
 	asked.http = "limit_req_zone $binary_remote_addr zone=a:1m rate=1000000r/s;"
 	asked.location = "limit_req zone=a burst=1000 nodelay; auth_basic x; auth_basic_user_file " + users + ";"
-	clients := []*asker{free.start(b), asked.start(b)}
+	clients := []*repeatClient{free.start(b), asked.start(b)}
 	least := make([]cost, len(clients))
 	for n := 0; b.Loop(); n++ {
 		i := n % len(clients)
-		if c := clients[i].cost(b, 200); n < 2*len(clients) { // the first ones warm up
+		if c := clients[i].cost(b, 200); n < 2*len(clients) { // the first rounds are warm-up
 			least[i] = c
 		} else {
-			least[i] = least[i].least(c)
+			least[i] = least[i].lowest(c)
 		}
 	}
 	b.ReportMetric(least[0].nanoseconds, "ns/free")

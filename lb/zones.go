@@ -5,7 +5,7 @@ import (
 	"github.com/weir-lb/weir/lb/statuszone"
 )
 
-// statusZone finds a zone of status_zone by its name: its counters go on over reloads. It returns nil for no name.
+// statusZone returns the named status_zone, whose counters survive reloads, or nil if name is empty.
 func (c *compiler) statusZone(name string, of func(*generation) map[string]*statuszone.Zone) *statuszone.Zone {
 	if name == "" {
 		return nil
@@ -26,8 +26,8 @@ func serverZones(g *generation) map[string]*statuszone.Zone   { return g.serverZ
 func streamZones(g *generation) map[string]*statuszone.Zone   { return g.streamZones }
 func locationZones(g *generation) map[string]*statuszone.Zone { return g.locationZones }
 
-// counting finds the zone of a location.
-func (c *compiler) counting(l *site.Location) error {
+// compileStatusZone sets a location's status zone.
+func (c *compiler) compileStatusZone(l *site.Location) error {
 	l.Zone = c.statusZone(l.Conf.LocationZone, locationZones)
 	return nil
 }

@@ -4,13 +4,13 @@ import "github.com/weir-lb/weir/lb/limit"
 
 // ZoneUsage describes a named zone of the configuration, which nginx would keep in shared memory.
 type ZoneUsage struct {
-	Size, Used int64 // bytes: as configured, and taken by the entries
+	Size, Used int64 // in bytes: configured, and used by entries
 	Entries    int64
 	Sync       bool  // the zone has the sync parameter
-	Pending    int64 // changes that the other nodes have not been sent yet
+	Pending    int64 // changes not yet sent to other nodes
 }
 
-// peerSize is roughly what a server of an upstream takes, in bytes. The size of its zone does not limit an upstream.
+// peerSize is the approximate memory use of an upstream server, in bytes. An upstream is not limited by its zone size.
 const peerSize = 512
 
 // Zones returns the zones of upstreams, caches, limits, learned sessions and keyval by name. Zones with one name are
@@ -51,7 +51,7 @@ func (b *Balancer) Zones() map[string]ZoneUsage {
 		s := z.table.Status()
 		add(name, ZoneUsage{z.conf.Size, int64(s.Used) * (z.conf.Size / int64(s.Limit)), int64(s.Used), z.conf.Sync, int64(s.Pending)})
 	}
-	for name, z := range g.pairs {
+	for name, z := range g.keyvals {
 		entries, used := z.Usage()
 		add(name, ZoneUsage{Size: z.Conf.Size, Used: used, Entries: int64(entries), Sync: z.Conf.Sync})
 	}

@@ -11,11 +11,11 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// prepareAddresses makes what holds virtual addresses as they fall to this node, and returns what the others are told of
-// them and of the node's own.
-func (c *cluster) prepareAddresses(o clusterOptions) (claims string, err error) {
+// prepareVIPs creates the agent that holds the virtual IPs assigned to this node. It returns the encoded claims to
+// gossip: virtual IPs and the node's own client addresses.
+func (c *cluster) prepareVIPs(o clusterOptions) (claims string, err error) {
 	conf := c.resources.conf
-	clients := conf.DNS.Clients(conf.Listen.Addr())
+	clients := conf.DNS.ClientAddrs(conf.Listen.Addr())
 	if len(conf.Addresses) == 0 {
 		var list []address.Claim
 		for _, a := range clients {
@@ -26,16 +26,16 @@ func (c *cluster) prepareAddresses(o clusterOptions) (claims string, err error) 
 	for _, warning := range gatewayWarnings(conf) {
 		c.logf("warn", "%s", warning)
 	}
-	machine, err := o.keeper.machine(conf.Addresses)
+	holder, err := o.privsep.vipHolder(conf.Addresses)
 	if err != nil {
 		return "", err
 	}
 	agent := address.New(address.Options{
-		Addresses: conf.Addresses, Clients: clients, Self: string(c.self()), Name: conf.Node,
-		Machine: machine, View: c.viewAddresses, Log: c.logf, Depart: c.feed.balancer.Depart,
-		Tell: func(claims string) { c.changeMeta(0, func(m *gossip.Meta) { m.Addresses = claims }) },
+		Addresses: conf.Addresses, ClientAddrs: clients, Self: string(c.selfID()), Name: conf.Node,
+		Machine: holder, View: c.vipView, Log: c.logf, DrainIPs: c.syncer.balancer.DrainIPs,
+		Publish: func(claims string) { c.updateMeta(0, func(m *gossip.Meta) { m.Addresses = claims }) },
 	})
-	c.addresses.Store(agent)
+	c.vipAgent.Store(agent)
 	return agent.Claims(), nil
 }
 
@@ -53,22 +53,22 @@ func gatewayWarnings(conf *config.Cluster) (list []string) {
 	return list
 }
 
-// closeAddresses gives up the virtual addresses, and has the others hear at once that this node goes.
-func (c *cluster) closeAddresses() error {
-	agent := c.addresses.Load()
+// releaseVIPs releases the virtual IPs and immediately announces that this node is stopping.
+func (c *cluster) releaseVIPs() error {
+	agent := c.vipAgent.Load()
 	if agent == nil {
 		return nil
 	}
 	err := agent.Close()
-	if !c.withdrawn.Load() {
-		c.goes()
+	if !c.gossipStopped.Load() {
+		c.announceStop()
 	}
 	return err
 }
 
-// viewAddresses gives the cluster as gossip sees it now.
-func (c *cluster) viewAddresses() address.View {
-	self, alive, left := string(c.self()), 1, 0
+// vipView returns the current gossip view of the cluster for virtual IP assignment.
+func (c *cluster) vipView() address.View {
+	self, alive, left := string(c.selfID()), 1, 0
 	var v address.View
 	for _, m := range c.members() {
 		if m.ID == self {
@@ -79,36 +79,36 @@ func (c *cluster) viewAddresses() address.View {
 		} else if _, known := c.state().Node(consensus.NodeID(m.ID)); known && m.Restarting {
 			left++
 		}
-		v.Nodes = append(v.Nodes, addressNode(m.ID, &m.Meta, m.Alive))
+		v.Nodes = append(v.Nodes, vipNode(m.ID, &m.Meta, m.Alive))
 	}
-	v.Nodes = append(v.Nodes, addressNode(self, c.member.Load(), !c.withdrawn.Load()))
-	v.Standing = address.StandingOf(c.knownNodes(), alive, left, alive > 1 && c.gossip.Load().Isolated())
+	v.Nodes = append(v.Nodes, vipNode(self, c.meta.Load(), !c.gossipStopped.Load()))
+	v.Connectivity = address.ConnectivityOf(c.numKnownNodes(), alive, left, alive > 1 && c.gossip.Load().Isolated())
 	return v
 }
 
-func addressNode(id string, m *gossip.Meta, alive bool) address.Node {
+func vipNode(id string, m *gossip.Meta, alive bool) address.Node {
 	n := address.Node{ID: id, Name: m.Name, Alive: alive, Claims: address.DecodeClaims(m.Addresses)}
 	switch {
 	case !alive && m.Restarting:
-		n.Fate = "has stopped"
+		n.NotReadyReason = "has stopped"
 	case !alive:
-		n.Fate = "is dead"
+		n.NotReadyReason = "is dead"
 	case m.Draining:
-		n.Fate = "drains"
+		n.NotReadyReason = "drains"
 	case m.Refused:
-		n.Fate = "is refused by the cluster"
+		n.NotReadyReason = "is refused by the cluster"
 	case m.Restarting:
-		n.Fate = "stops"
+		n.NotReadyReason = "stops"
 	case !m.Ready:
-		n.Fate = "is not ready"
+		n.NotReadyReason = "is not ready"
 	default:
 		n.Ready = true
 	}
 	return n
 }
 
-// heldAddresses lists the virtual addresses that a node says it has.
-func heldAddresses(m *gossip.Meta) (list []string) {
+// heldVIPs returns the virtual IPs that a node claims to hold.
+func heldVIPs(m *gossip.Meta) (list []string) {
 	for _, c := range address.DecodeClaims(m.Addresses) {
 		if c.Holds && !c.Client {
 			list = append(list, c.Addr.String())
@@ -117,14 +117,14 @@ func heldAddresses(m *gossip.Meta) (list []string) {
 	return list
 }
 
-// addressStatus tells who has which of the virtual addresses that the configuration names.
-func (c *cluster) addressStatus() (list []control.VirtualAddress) {
-	nodes := c.viewAddresses().Nodes
+// vipStatus returns the holders of each configured virtual IP.
+func (c *cluster) vipStatus() (list []control.VirtualIP) {
+	nodes := c.vipView().Nodes
 	for i := range c.resources.conf.Addresses {
 		v := &c.resources.conf.Addresses[i]
-		one := control.VirtualAddress{Address: v.Addr().String(), Nodes: []control.NodeName{}, Problem: c.addresses.Load().Problem(i)}
-		if c.knownNodes() > 1 {
-			one.Warning = address.GatewayWarning(v)
+		status := control.VirtualIP{Address: v.Addr().String(), Nodes: []control.NodeName{}, Problem: c.vipAgent.Load().Problem(i)}
+		if c.numKnownNodes() > 1 {
+			status.Warning = address.GatewayWarning(v)
 		}
 		here, standby := false, false
 		for _, n := range nodes {
@@ -133,20 +133,20 @@ func (c *cluster) addressStatus() (list []control.VirtualAddress) {
 				continue
 			}
 			if n.Claims[at].Holds {
-				one.Nodes = append(one.Nodes, control.NodeName{ID: n.ID, Name: n.Name})
+				status.Nodes = append(status.Nodes, control.NodeName{ID: n.ID, Name: n.Name})
 			}
-			self := n.ID == string(c.self())
+			self := n.ID == string(c.selfID())
 			here, standby = here || self && n.Ready, standby || !self && n.Ready
 		}
-		one.NoStandby = here && !standby
-		list = append(list, one)
+		status.NoStandby = here && !standby
+		list = append(list, status)
 	}
 	return list
 }
 
-// addressProblem returns why this node cannot hold one of its virtual IPs, and otherwise "".
-func (c *cluster) addressProblem() string {
-	agent := c.addresses.Load()
+// vipProblem returns why this node cannot hold one of its virtual IPs, or "".
+func (c *cluster) vipProblem() string {
+	agent := c.vipAgent.Load()
 	for i := 0; agent != nil && i < len(c.resources.conf.Addresses); i++ {
 		if why := agent.Problem(i); why != "" {
 			return fmt.Sprintf("it cannot hold virtual address %s: %s", c.resources.conf.Addresses[i].Addr(), why)

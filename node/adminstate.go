@@ -13,14 +13,14 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// Admin state is stored for a server line or for one address. That of an address takes precedence, and is keyed by the
-// address alone, so it survives any change of the DNS records that lead there.
+// Admin state is stored for a server line or for one address. An address's state takes precedence. It is keyed by the
+// address alone, so it survives changes to the DNS records.
 
-// order returns the change that sets the admin state of a server line, or of one address that a line resolves to.
-func (e *edited) order(name string, kind consensus.OrderKind, why string) (consensus.Change, error) {
-	at, err := e.one(name)
+// setAdminState returns the change that sets the admin state of a server line, or of one of its resolved addresses.
+func (e *upstreamEditor) setAdminState(name string, kind consensus.AdminState, why string) (consensus.Change, error) {
+	at, err := e.findOne(name)
 	if err == nil {
-		return e.withAddresses(&consensus.GiveOrder{Target: at, Kind: kind, Why: why}, at.ID, kind), nil
+		return e.withAddressStates(&consensus.GiveOrder{Target: at, Kind: kind, Why: why}, at.ID, kind), nil
 	}
 	if _, missing := errors.AsType[*noServerError](err); !missing {
 		return nil, err
@@ -29,46 +29,46 @@ func (e *edited) order(name string, kind consensus.OrderKind, why string) (conse
 		return e.setAddressState(peers, kind, why), nil
 	}
 	// An address that has left DNS can still have its state removed.
-	if id, ok := e.absentAddress(name); ok && (kind == consensus.OrderNone || kind == consensus.OrderUp) {
+	if id, ok := e.addressWithState(name); ok && (kind == consensus.AdminStateNone || kind == consensus.AdminStateUp) {
 		return &consensus.GiveOrder{Target: e.target(id)}, nil
 	}
 	return nil, err
 }
 
-func (e *edited) target(id consensus.ServerID) consensus.Target {
+func (e *upstreamEditor) target(id consensus.ServerID) consensus.Target {
 	return consensus.Target{Upstream: e.conf.Key(), ID: id}
 }
 
 // setAddressState returns the change that sets the admin state of peers, which all have the same address.
-func (e *edited) setAddressState(peers []*upstream.Peer, kind consensus.OrderKind, why string) consensus.Change {
+func (e *upstreamEditor) setAddressState(peers []*upstream.Peer, kind consensus.AdminState, why string) consensus.Change {
 	p := peers[0]
-	e.called = p.Text
+	e.lastAddress = p.Text
 	order := consensus.GiveOrder{Target: e.target(consensus.ServerID(p.AdminID)), Kind: kind, Why: why}
-	if p.AdminID != p.Line && kind == consensus.OrderUp && !slices.ContainsFunc(peers, e.lineIsOut) {
-		order.Kind = consensus.OrderNone // a stored "up" would only hide a later "down" of the line
+	if p.AdminID != p.Line && kind == consensus.AdminStateUp && !slices.ContainsFunc(peers, e.lineIsDownOrDraining) {
+		order.Kind = consensus.AdminStateNone // a stored "up" would only hide a later "down" of the line
 	}
-	if order.Kind == consensus.OrderNone || !slices.ContainsFunc(peers, func(p *upstream.Peer) bool { return p.AdminID != p.ID }) {
-		return &order // which older nodes understand
+	if order.Kind == consensus.AdminStateNone || !slices.ContainsFunc(peers, func(p *upstream.Peer) bool { return p.AdminID != p.ID }) {
+		return &order // compatible with older nodes
 	}
 	return &consensus.SetAddressState{GiveOrder: order, Address: p.Text}
 }
 
-// lineIsOut reports whether the line of p is down or draining.
-func (e *edited) lineIsOut(p *upstream.Peer) bool {
+// lineIsDownOrDraining reports whether p's server line is down or draining.
+func (e *upstreamEditor) lineIsDownOrDraining(p *upstream.Peer) bool {
 	if o, ok := e.edits.Orders.Get(consensus.ServerID(p.Line)); ok {
-		return o.Kind != consensus.OrderUp
+		return o.Kind != consensus.AdminStateUp
 	}
-	return p.LineIsOut()
+	return p.LineIsDownOrDraining()
 }
 
-// withAddresses extends a change of the state of a line: it also removes the states of the line's addresses that would let
-// more traffic through. Addresses that stay out are named in e.note.
-func (e *edited) withAddresses(c consensus.Change, line consensus.ServerID, kind consensus.OrderKind) consensus.Change {
-	if len(e.edits.Orders) == 0 || kind == consensus.OrderNone {
+// withAddressStates extends a change of a line's admin state so that it also clears any less restrictive states of the
+// line's addresses. Addresses that keep a more restrictive state are listed in e.note.
+func (e *upstreamEditor) withAddressStates(c consensus.Change, line consensus.ServerID, kind consensus.AdminState) consensus.Change {
+	if len(e.edits.Orders) == 0 || kind == consensus.AdminStateNone {
 		return c
 	}
 	steps := consensus.Batch{c}
-	rank := []consensus.OrderKind{consensus.OrderUp, consensus.OrderDrain, consensus.OrderDown}
+	rank := []consensus.AdminState{consensus.AdminStateUp, consensus.AdminStateDrain, consensus.AdminStateDown}
 	var notes []string
 	for _, p := range e.addressesOf(line) {
 		id := consensus.ServerID(p.AdminID)
@@ -89,15 +89,15 @@ func (e *edited) withAddresses(c consensus.Change, line consensus.ServerID, kind
 }
 
 // addressesOf returns the peers of a line that have an admin state of their own.
-func (e *edited) addressesOf(line consensus.ServerID) []*upstream.Peer {
+func (e *upstreamEditor) addressesOf(line consensus.ServerID) []*upstream.Peer {
 	return slices.DeleteFunc(e.peers(), func(p *upstream.Peer) bool { return consensus.ServerID(p.Line) != line || p.AdminID == p.Line })
 }
 
-// peersAt returns the peers at an address, which may also be named by a peer's ID behind control.ByID. The balancer may
-// still have the peers of a server that has just been removed; they are left out.
-func (e *edited) peersAt(name string) []*upstream.Peer {
+// peersAt returns the peers at an address, given directly or as control.IDPrefix plus a peer ID. It omits the peers of a
+// just-removed server, which the balancer may still have.
+func (e *upstreamEditor) peersAt(name string) []*upstream.Peer {
 	peers, address := e.peers(), canonicalAddress(name)
-	if id, ok := strings.CutPrefix(name, control.ByID); ok {
+	if id, ok := strings.CutPrefix(name, control.IDPrefix); ok {
 		if i := slices.IndexFunc(peers, func(p *upstream.Peer) bool { return control.HexID(p.ID) == id }); i >= 0 {
 			address = peers[i].Text
 		}
@@ -105,18 +105,19 @@ func (e *edited) peersAt(name string) []*upstream.Peer {
 	return slices.DeleteFunc(peers, func(p *upstream.Peer) bool { return p.Text != address || e.lineName(p) == "" })
 }
 
-// absentAddress returns the ID of an address that has an admin state, whether or not DNS still returns it.
-func (e *edited) absentAddress(name string) (consensus.ServerID, bool) {
+// addressWithState returns the ID of an address that has an admin state, whether or not DNS still returns it.
+func (e *upstreamEditor) addressWithState(name string) (consensus.ServerID, bool) {
 	address := canonicalAddress(name)
 	id := consensus.ServerID(upstream.NewServerID(e.conf.Key(), address))
 	_, ok := e.edits.Orders.Get(id)
 	if ok {
-		e.called = address
+		e.lastAddress = address
 	}
 	return id, ok
 }
 
-// canonicalAddress returns an IP address as upstream.Peer.Text has it, with port 80 by default, and other text unchanged.
+// canonicalAddress formats an IP address like upstream.Peer.Text, with port 80 by default. Other text is returned
+// unchanged.
 func canonicalAddress(name string) string {
 	for _, text := range []string{name, name + ":80"} {
 		if at, err := netip.ParseAddrPort(text); err == nil {
@@ -126,9 +127,9 @@ func canonicalAddress(name string) string {
 	return name
 }
 
-// line is one for changes that apply to a whole server line only.
-func (e *edited) line(name string) (consensus.Target, error) {
-	at, err := e.one(name)
+// findLine is findOne for changes that apply only to a whole server line.
+func (e *upstreamEditor) findLine(name string) (consensus.Target, error) {
+	at, err := e.findOne(name)
 	if _, missing := errors.AsType[*noServerError](err); missing {
 		if peers := e.peersAt(name); len(peers) > 0 {
 			return at, fmt.Errorf("%s is a resolved address in upstream %q: it can only be set up, drain or down; to change its server, name %s",
@@ -139,8 +140,8 @@ func (e *edited) line(name string) (consensus.Target, error) {
 }
 
 // lineName returns the name of the line that p belongs to, or "" if there is none any more.
-func (e *edited) lineName(p *upstream.Peer) (name string) {
-	e.each(func(s *config.ServerLine, _ bool) {
+func (e *upstreamEditor) lineName(p *upstream.Peer) (name string) {
+	e.eachServer(func(s *config.ServerLine, _ bool) {
 		line := *s
 		if changed, ok := e.edits.Changed.Get(serverID(e.conf.Key(), s)); ok {
 			line.Edit(&changed.Edit) // the route is part of the ID
@@ -152,8 +153,8 @@ func (e *edited) lineName(p *upstream.Peer) (name string) {
 	return name
 }
 
-// addresses returns the resolved addresses that are not also the name of a line.
-func (e *edited) addresses() (list []string) {
+// resolvedAddresses returns the resolved addresses that are not also the name of a line.
+func (e *upstreamEditor) resolvedAddresses() (list []string) {
 	for _, p := range e.peers() {
 		if p.AdminID != p.Line {
 			list = append(list, p.Text)

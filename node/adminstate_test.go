@@ -19,15 +19,15 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// single returns the configuration of a node without a cluster. It serves upstream app, and the API below /api.
-func (s *site) single(i int, http, rest string) string {
+// standaloneConf returns the configuration of a node without a cluster. It serves upstream app, and the API below /api.
+func (s *testCluster) standaloneConf(i int, http, rest string) string {
 	return fmt.Sprintf(`data %[1]s/data%[3]d; pid %[1]s/pid%[3]d; error_log stderr notice; events {} %[5]s
 		http { access_log off; %[4]s server { listen %[2]s%[3]d:8080; location / { proxy_pass http://app; } location /api { api write=on; } } }`,
 		s.dir, s.net, i, http, rest)
 }
 
 // api sends a request to the API of a node and returns the status and body of the response.
-func (l *living) api(t *testing.T, method, path, body string) (int, string) {
+func (l *testNode) api(t *testing.T, method, path, body string) (int, string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, l.url+"api/"+path, strings.NewReader(body))
 	if err != nil {
@@ -46,10 +46,10 @@ func (l *living) api(t *testing.T, method, path, body string) (int, string) {
 	return response.StatusCode, strings.TrimSpace(string(text))
 }
 
-// states returns the addresses of an upstream with their states, sorted and without the site's network.
-func (s *site) states(t *testing.T, i int, name string) string {
+// states returns the sorted addresses of an upstream with their states, without the test network's prefix.
+func (s *testCluster) states(t *testing.T, i int, name string) string {
 	t.Helper()
-	u, err := s.hand(i).Upstream(t.Context(), name)
+	u, err := s.client(i).Upstream(t.Context(), name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,14 +63,14 @@ func (s *site) states(t *testing.T, i int, name string) string {
 	return strings.Join(list, " ")
 }
 
-func (s *site) awaitStates(t *testing.T, i int, name, want string) {
+func (s *testCluster) awaitStates(t *testing.T, i int, name, want string) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%s on node %d: %s", name, i, want), func() bool { return s.states(t, i, name) == want })
 }
 
-func (s *site) setState(t *testing.T, i int, name, server, state string) control.Outcome {
+func (s *testCluster) setState(t *testing.T, i int, name, server, state string) control.Outcome {
 	t.Helper()
-	o, err := s.hand(i).EditServer(t.Context(), name, server, control.ServerEdit{Order: &state})
+	o, err := s.client(i).EditServer(t.Context(), name, server, control.ServerEdit{Order: &state})
 	if err != nil {
 		t.Fatalf("%s %s %s: %v", state, name, server, err)
 	}
@@ -79,25 +79,25 @@ func (s *site) setState(t *testing.T, i int, name, server, state string) control
 
 // serveSRV publishes the service web of service.consul with one record, on port 9000, for each target.
 func serveSRV(ns *dnstest.Server, targets map[string][]string) {
-	var reply dnstest.Reply
+	var response dnstest.Response
 	for target, addrs := range targets {
-		ns.Host(target, 1, addrs...)
-		reply.Records = append(reply.Records, "_web._tcp.service.consul. 1 IN SRV 1 1 9000 "+target+".")
+		ns.SetHost(target, 1, addrs...)
+		response.Records = append(response.Records, "_web._tcp.service.consul. 1 IN SRV 1 1 9000 "+target+".")
 	}
-	ns.On("_web._tcp.service.consul", "SRV", reply)
+	ns.On("_web._tcp.service.consul", "SRV", response)
 }
 
 func TestAddressState(t *testing.T) {
 	t.Parallel()
-	s, ns := operatedSite(t), dnstest.Start(t)
+	s, ns := newAdminTestCluster(t), dnstest.Start(t)
 	one, two := s.net+"11", s.net+"12"
-	ns.Host("app.example", 1, one, "2001:db8::1")
+	ns.SetHost("app.example", 1, one, "2001:db8::1")
 	serveSRV(ns, map[string][]string{"a.example": {one}, "b.example": {two}})
 	resolver, srv := "resolver "+ns.Addr+" valid=1s;", "server service.consul service=web resolve;"
-	conf := s.single(1, resolver+"upstream app { zone app 64k; "+srv+` } upstream hosts { zone hosts 64k; server app.example:9000 resolve; }
+	conf := s.standaloneConf(1, resolver+"upstream app { zone app 64k; "+srv+` } upstream hosts { zone hosts 64k; server app.example:9000 resolve; }
 		upstream routed { zone routed 64k; server app.example:9000 resolve route=r; }`, "stream { "+resolver+" upstream app { zone tcp 64k; "+srv+" } }")
-	n := s.begin(t, 1, conf)
-	c := s.hand(1)
+	n := s.startNode(t, 1, conf)
+	c := s.client(1)
 	for _, name := range []string{"app", "stream/app", "hosts", "routed"} {
 		other := "12:9000=up"
 		if name == "hosts" || name == "routed" {
@@ -116,14 +116,14 @@ func TestAddressState(t *testing.T) {
 			t.Errorf("%s: history %+v, %v", name, changes, err)
 		}
 		for _, state := range []string{"down", "up"} {
-			if _, err := c.EditServer(t.Context(), name, "192.0.2.13:9000", control.ServerEdit{Order: &state}); !strings.HasPrefix(told(err), "UpstreamServerNotFound") || !strings.Contains(told(err), one) {
+			if _, err := c.EditServer(t.Context(), name, "192.0.2.13:9000", control.ServerEdit{Order: &state}); !strings.HasPrefix(failureText(err), "UpstreamServerNotFound") || !strings.Contains(failureText(err), one) {
 				t.Errorf("%s: %s of an unknown address: %v", name, state, err)
 			}
 		}
 	}
 	s.setState(t, 1, "hosts", "[2001:DB8:0::1]:9000", "drain")
 	s.awaitStates(t, 1, "hosts", "11:9000=up [2001:db8::1]:9000=draining")
-	if _, err := c.RemoveServer(t.Context(), "app", one+":9000"); !strings.Contains(told(err), "it can only be set up, drain or down; to change its server, name service.consul") {
+	if _, err := c.RemoveServer(t.Context(), "app", one+":9000"); !strings.Contains(failureText(err), "it can only be set up, drain or down; to change its server, name service.consul") {
 		t.Errorf("removing an address: %v", err)
 	}
 
@@ -133,9 +133,9 @@ func TestAddressState(t *testing.T) {
 	s.awaitStates(t, 1, "app", "11:9000=down 12:9000=up 13:9000=up")
 	serveSRV(ns, map[string][]string{"a.example": {two}})
 	s.awaitStates(t, 1, "app", "12:9000=up")
-	n.end(t)
+	n.stop(t)
 	serveSRV(ns, map[string][]string{"a.example": {one}, "b.example": {two}})
-	s.begin(t, 1, conf)
+	s.startNode(t, 1, conf)
 	s.awaitStates(t, 1, "app", "11:9000=down 12:9000=up")
 
 	// The whole line: an address that is up as an exception does not outlast the next "down".
@@ -153,16 +153,17 @@ func TestAddressState(t *testing.T) {
 	s.awaitStates(t, 1, "app", "11:9000=up 12:9000=up")
 }
 
-// TestAdminStateAfterRouteChange: a route that is set at runtime gives a line of the file another ID in the balancer.
+// TestAdminStateAfterRouteChange covers a route set at runtime, which gives a configured line another ID in the
+// balancer.
 func TestAdminStateAfterRouteChange(t *testing.T) {
 	t.Parallel()
-	s, ns := operatedSite(t), dnstest.Start(t)
-	ns.Host("app.example", 60, s.net+"12")
-	s.begin(t, 1, s.single(1, "resolver "+ns.Addr+"; upstream app { zone app 64k; server "+s.net+"11:9000; server app.example:9000 resolve; }", ""))
+	s, ns := newAdminTestCluster(t), dnstest.Start(t)
+	ns.SetHost("app.example", 60, s.net+"12")
+	s.startNode(t, 1, s.standaloneConf(1, "resolver "+ns.Addr+"; upstream app { zone app 64k; server "+s.net+"11:9000; server app.example:9000 resolve; }", ""))
 	s.awaitStates(t, 1, "app", "11:9000=up 12:9000=up")
 	s.setState(t, 1, "app", s.net+"11:9000", "drain")
 	for route, server := range map[string]string{"a": s.net + "11:9000", "b": "app.example:9000"} {
-		if _, err := s.hand(1).EditServer(t.Context(), "app", server, control.ServerEdit{Parameters: control.Parameters{Route: &route}}); err != nil {
+		if _, err := s.client(1).EditServer(t.Context(), "app", server, control.ServerEdit{Parameters: control.Parameters{Route: &route}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -174,10 +175,10 @@ func TestAdminStateAfterRouteChange(t *testing.T) {
 	s.awaitStates(t, 1, "app", "11:9000=down 12:9000=down")
 }
 
-// TestRemovedServerIsNoAddress: the balancer applies a removal a moment after it has been committed.
-func TestRemovedServerIsNoAddress(t *testing.T) {
+// The balancer applies a removal shortly after it is committed, and still has the peer meanwhile.
+func TestRemovedServerDoesNotMatchAsAddress(t *testing.T) {
 	t.Parallel()
-	e, err := edit(&config.Upstream{Name: "app", Zone: "app"}, &consensus.State{})
+	e, err := newUpstreamEditor(&config.Upstream{Name: "app", Zone: "app"}, &consensus.State{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -186,23 +187,23 @@ func TestRemovedServerIsNoAddress(t *testing.T) {
 		return []*upstream.Peer{{Text: "192.0.2.1:80", ID: id, Line: id, AdminID: id}}
 	}
 	for _, words := range []string{"remove 192.0.2.1:80", "down 192.0.2.1:80"} {
-		if _, err := inWords(e, words); !errors.As(err, new(*noServerError)) {
+		if _, err := parseEditCommand(e, words); !errors.As(err, new(*noServerError)) {
 			t.Errorf("%s: %v", words, err)
 		}
 	}
 }
 
-// TestAddressStateInCluster: all nodes stop sending requests to the address, including one that joins later.
+// All nodes stop sending requests to the address, including one that joins later.
 func TestAddressStateInCluster(t *testing.T) {
 	t.Parallel()
-	s, ns := operatedSite(t), dnstest.Start(t)
-	s.hosts(t, "one", "two")
+	s, ns := newAdminTestCluster(t), dnstest.Start(t)
+	s.startBackends(t, "one", "two")
 	serveSRV(ns, map[string][]string{"a.example": {s.net + "11"}, "b.example": {s.net + "12"}})
 	conf := "resolver " + ns.Addr + " valid=1s; upstream app { zone app 64k; server service.consul service=web resolve; }"
-	nodes := s.inTable(t, conf)
+	nodes := s.startThreeNodes(t, conf)
 	s.awaitStates(t, 2, "app", "11:9000=up 12:9000=up")
 	s.setState(t, 2, "app", s.net+"11:9000", "down")
-	nodes[4] = s.begin(t, 4, s.conf(4, 3, conf))
+	nodes[4] = s.startNode(t, 4, s.conf(4, 3, conf))
 	for i, n := range nodes {
 		s.awaitStates(t, i, "app", "11:9000=down 12:9000=up")
 		if got := n.get(t) + ", " + n.get(t); got != "200 OK two, 200 OK two" {
@@ -213,9 +214,9 @@ func TestAddressStateInCluster(t *testing.T) {
 
 func TestAdminStateThroughAPI(t *testing.T) {
 	t.Parallel()
-	s, ns := operatedSite(t), dnstest.Start(t)
+	s, ns := newAdminTestCluster(t), dnstest.Start(t)
 	serveSRV(ns, map[string][]string{"a.example": {s.net + "11"}, "b.example": {s.net + "12"}})
-	n := s.begin(t, 1, s.single(1, "resolver "+ns.Addr+"; upstream app { zone app 64k; server service.consul service=web resolve; server "+s.net+"13:9000; }", ""))
+	n := s.startNode(t, 1, s.standaloneConf(1, "resolver "+ns.Addr+"; upstream app { zone app 64k; server service.consul service=web resolve; server "+s.net+"13:9000; }", ""))
 	s.awaitStates(t, 1, "app", "11:9000=up 12:9000=up 13:9000=up")
 	const servers = "9/http/upstreams/app/servers/"
 	read := func(server string) (path string, object map[string]any) {

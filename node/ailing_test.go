@@ -9,24 +9,23 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// TestWhyServersAil: who lists servers is told why and since when one gets no
-// requests: by its checks, or since requests failed.
-func TestWhyServersAil(t *testing.T) {
+// The server list shows why and since when a server gets no requests: failed health checks or failed requests.
+func TestUnhealthyServerShowsReason(t *testing.T) {
 	t.Parallel()
-	s := operatedSite(t)
+	s := newAdminTestCluster(t)
 	began := time.Now()
-	n := s.begin(t, 1, fmt.Sprintf(`data %[1]s/data1; pid %[1]s/pid; error_log stderr notice; events {} http { access_log off;
+	n := s.startNode(t, 1, fmt.Sprintf(`data %[1]s/data1; pid %[1]s/pid; error_log stderr notice; events {} http { access_log off;
 		upstream named { zone named 64k; resolver 127.0.0.1:1; server app.invalid resolve; }
 		upstream checked { zone checked 64k; server 127.0.0.1:1; }
 		upstream app { zone app 64k; server 127.0.0.1:1 fail_timeout=1h; server %[3]s backup; }
-		server { listen %[2]s1:8080; location / { proxy_pass http://app; } location /checked { proxy_pass http://checked; health_check; } } }`, s.dir, s.net, app(t, "one")))
+		server { listen %[2]s1:8080; location / { proxy_pass http://app; } location /checked { proxy_pass http://checked; health_check; } } }`, s.dir, s.net, startBackend(t, "one")))
 	if got := n.get(t); got != "200 OK one" {
 		t.Fatal(got)
 	}
 	for upstream, want := range map[string]string{"checked": "unhealthy refused", "app": "unavail requests failed (max_fails)"} {
 		var p control.Peer
 		eventually(t, "it is told of "+upstream, func() bool {
-			u, err := s.hand(1).Upstream(t.Context(), upstream)
+			u, err := s.client(1).Upstream(t.Context(), upstream)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -37,10 +36,10 @@ func TestWhyServersAil(t *testing.T) {
 			t.Errorf("%s: since %v", upstream, p.Since)
 		}
 	}
-	if u, err := s.hand(1).Upstream(t.Context(), "named"); err != nil || u.Servers[0].Peers == nil || len(u.Servers[0].Peers) > 0 {
+	if u, err := s.client(1).Upstream(t.Context(), "named"); err != nil || u.Servers[0].Peers == nil || len(u.Servers[0].Peers) > 0 {
 		t.Errorf("a name without an address has no list of peers: %+v, %v", u, err)
 	}
-	u, err := s.hand(1).Upstream(t.Context(), "app")
+	u, err := s.client(1).Upstream(t.Context(), "app")
 	if err != nil || u.Servers[1].Peers[0].Why != "" || !u.Servers[1].Peers[0].Since.IsZero() {
 		t.Errorf("a server that is well: %+v, %v", u, err)
 	}

@@ -18,116 +18,115 @@ import (
 	"github.com/weir-lb/weir/node/link"
 )
 
-// A node that starts in a cluster asks the others for what it has to know of
-// clients, the learned sessions and the keys of cookies, before its ports open.
-// If a leader is reachable it also waits for the replicated state, see awaitState.
-// Who reaches nobody serves with what it has, and goes on asking. Who is refused by
-// those it reaches serves nobody: it would tie clients to other servers than the rest does.
+// Startup sync: before it opens its client ports, a clustered node fetches the learned sessions and sticky cookie keys
+// from the other nodes. If a leader is reachable it also waits for the replicated state; see awaitState. A node that
+// reaches no other node serves with what it has and keeps retrying. A node that the others reject does not serve,
+// because it would bind clients to different servers than the rest of the cluster.
 
 const (
-	// arrivalTime is how long the ports stay closed while nothing is heard of the
-	// others, and arrivalLimit how long at most while they tell or are about to.
-	arrivalTime  = 2 * time.Second
-	arrivalLimit = 10 * time.Second
-	// arrivalPause is the time between two questions to a node that is not ready
-	// to answer, and refusedPause that between two tries of one that is refused or untold.
-	arrivalPause = 50 * time.Millisecond
-	refusedPause = time.Second
-	// stateTimeout bounds the wait for the replicated state at a start. stateTimeoutUpgrade bounds it in an upgrade,
-	// where the old process waits meanwhile.
+	// syncIdleTimeout is how long the ports stay closed while no node responds. syncTimeout bounds the wait while a
+	// sync is making progress.
+	syncIdleTimeout = 2 * time.Second
+	syncTimeout     = 10 * time.Second
+	// syncRetryInterval is the delay between requests to a node that is not ready. rejectedRetryInterval is the delay
+	// between rounds while this node is rejected or not synced.
+	syncRetryInterval     = 50 * time.Millisecond
+	rejectedRetryInterval = time.Second
+	// stateTimeout bounds the wait for the replicated state at startup. stateTimeoutUpgrade bounds it during an
+	// upgrade, when the old process is waiting.
 	stateTimeout        = 30 * time.Second
 	stateTimeoutUpgrade = 3 * time.Second
 )
 
-// Verbs of the calls by which a node arrives.
+// RPC methods of the startup sync.
 const (
-	verbArrive = "arrive"   // tell me what I have to know of clients
-	verbTell   = "sessions" // these are sessions that you have to know
+	rpcStartupSync  = "arrive"   // requests sessions and sticky keys
+	rpcPushSessions = "sessions" // delivers a batch of sessions
 )
 
-// arrival is the question of a node that arrives.
-type arrival struct {
-	Boot uint64 `json:"boot"` // the number of its run
+// syncRequest is the body of rpcStartupSync.
+type syncRequest struct {
+	Boot uint64 `json:"boot"` // the caller's boot number
 }
 
-// arrivalAnswer is the answer, when all sessions have been told. It has no ring of
-// sticky keys if the node knows nothing itself.
-type arrivalAnswer struct {
-	// Later says that the node is about to be let in, and is to ask again.
+// syncResponse is sent after all sessions have been pushed. It has no sticky key ring if the responder is not synced
+// itself.
+type syncResponse struct {
+	// Later asks the caller to retry: it is about to be admitted.
 	Later bool `json:"later,omitempty"`
 	// Leader reports that the responding node knows a leader.
 	Leader bool `json:"leader,omitempty"`
-	keyAnswer
+	keyResponse
 }
 
-// arrive opens the ports for clients as soon as the node may have them. The
-// channel is closed when they are open, and when it is clear, and logged, that
-// they stay closed for now.
-func (c *cluster) arrive() <-chan struct{} {
+// startupSync syncs with the other nodes in the background and then opens the client ports. The returned channel is
+// closed when the ports are open, or once it has been logged that they stay closed for now.
+func (c *cluster) startupSync() <-chan struct{} {
 	settled := make(chan struct{})
 	if c == nil || c.resources.conf == nil {
 		close(settled)
 		return settled
 	}
-	c.busy.Go(func() {
-		if c.arrived.Load() { // in the place of a process that served
+	c.background.Go(func() {
+		if c.portsOpen.Load() { // already synced during an upgrade
 			close(settled)
 			c.syncHistory()
 			return
 		}
 		settle := sync.OnceFunc(func() { close(settled) })
 		defer settle()
-		for c.life().Err() == nil {
-			found, why := c.askAround(arrivalLimit)
+		for c.lifetime().Err() == nil {
+			summary, why := c.syncRound(syncTimeout)
 			if why == "" {
-				untold := c.misses(found)
-				if untold {
-					c.warnUntold(found)
+				missed := c.syncMissed(summary)
+				if missed {
+					c.warnNotSynced(summary)
 				}
-				c.awaitState(found, stateTimeout)
-				c.openPorts()
+				c.awaitState(summary, stateTimeout)
+				c.openClientPorts()
 				settle()
-				c.busy.Go(c.syncHistory)
-				if untold {
-					c.catchUp()
+				c.background.Go(c.syncHistory)
+				if missed {
+					c.retrySync()
 				}
 				return
 			}
-			if before := c.closed.Swap(&why); before == nil || *before != why {
+			if before := c.closedReason.Swap(&why); before == nil || *before != why {
 				c.log.Logf(errorlog.Emerg, 0, "the ports for clients stay closed: %s", why)
 			}
-			c.feed.balancer.SetReadiness(lb.Refused)
+			c.syncer.balancer.SetReadiness(lb.Refused)
 			settle()
-			pause(c.life(), refusedPause)
+			sleepCtx(c.lifetime(), rejectedRetryInterval)
 		}
 	})
 	return settled
 }
 
-// knock asks the others what this node has to know before it takes the clients of another process. It returns why they refuse it, or nothing.
-func (c *cluster) knock() (refused string) {
+// syncBeforeTakeover runs the startup sync before this process takes over from an old one. It returns why the cluster
+// rejects this node, or "".
+func (c *cluster) syncBeforeTakeover() (refused string) {
 	if c == nil || c.resources.conf == nil {
 		return ""
 	}
-	found, refused := c.askAround(arrivalTime) // that process tells the sessions, too
+	summary, refused := c.syncRound(syncIdleTimeout) // the old process also sends its sessions
 	if refused == "" {
-		c.awaitState(found, stateTimeoutUpgrade)
+		c.awaitState(summary, stateTimeoutUpgrade)
 	}
 	return refused
 }
 
 // awaitState waits until this node has applied every change that the cluster has acknowledged, so that it routes no
 // request by old state. It returns at once unless there is a leader, or enough nodes have responded to elect one.
-func (c *cluster) awaitState(found answers, timeout time.Duration) {
-	agreement := c.consensus.Load()
-	s := agreement.Status()
-	electable := len(s.Voters) > 0 && 2*(1+found.members) > len(s.Voters)
-	if !found.leader && s.Leader == "" && !electable {
+func (c *cluster) awaitState(summary syncSummary, timeout time.Duration) {
+	raft := c.consensus.Load()
+	s := raft.Status()
+	electable := len(s.Voters) > 0 && 2*(1+summary.members) > len(s.Voters)
+	if !summary.leader && s.Leader == "" && !electable {
 		return
 	}
-	ctx, cancel := context.WithTimeout(c.life(), timeout)
+	ctx, cancel := context.WithTimeout(c.lifetime(), timeout)
 	defer cancel()
-	if _, err := agreement.Read(ctx); err != nil && c.life().Err() == nil {
+	if _, err := raft.Read(ctx); err != nil && c.lifetime().Err() == nil {
 		if noQuorum, ok := errors.AsType[*consensus.NoQuorumError](err); ok {
 			err = noQuorum.Why // the rest of its text is about a change
 		}
@@ -135,293 +134,287 @@ func (c *cluster) awaitState(found answers, timeout time.Duration) {
 	}
 }
 
-// misses reports whether this node has not been told, though there are others that
-// may know something.
-func (c *cluster) misses(found answers) bool {
-	return !found.told && !found.old && (found.late || c.knownNodes() > 1) && c.life().Err() == nil
+// syncMissed reports whether the sync failed although other nodes may have state to share.
+func (c *cluster) syncMissed(summary syncSummary) bool {
+	return !summary.synced && !summary.oldVersion && (summary.timedOut || c.numKnownNodes() > 1) && c.lifetime().Err() == nil
 }
 
-// warnUntold says that clients are taken without what the others know of them.
-func (c *cluster) warnUntold(found answers) {
+// warnNotSynced logs that the node accepts clients without the other nodes' sessions and keys.
+func (c *cluster) warnNotSynced(summary syncSummary) {
 	cause := "none of them runs, or they have just started themselves"
-	if found.late {
+	if summary.timedOut {
 		cause = "they have not answered in time, or have not let it in yet"
 	}
 	c.log.Logf(errorlog.Warn, 0, "cluster: no other node has told this one the learned sessions and the keys of cookies: %s. "+
 		`It takes clients all the same, and may send some to other servers than before until it is told; "weir cluster status" shows which nodes it reaches`, cause)
 }
 
-// catchUp goes on asking while there are others to ask, until one has told all.
-// Gossip hands sessions over only once, which may be before the balancer takes them.
-func (c *cluster) catchUp() {
-	for pause(c.life(), refusedPause) {
-		if len(c.aliveNodes()) == 1 || c.knownNodes() == 0 || c.consensus.Load().Refusal() != nil {
+// retrySync repeats the startup sync in the background until it succeeds. Gossip transfers sessions only once, possibly
+// before the balancer can accept them.
+func (c *cluster) retrySync() {
+	for sleepCtx(c.lifetime(), rejectedRetryInterval) {
+		if len(c.aliveNodes()) == 1 || c.numKnownNodes() == 0 || c.consensus.Load().Refusal() != nil {
 			continue
 		}
-		found, _ := c.askAround(arrivalLimit)
-		if found.told {
+		summary, _ := c.syncRound(syncTimeout)
+		if summary.synced {
 			c.log.Logf(errorlog.Notice, 0, "cluster: this node has now been told the learned sessions and the keys of cookies")
 		}
-		if found.told || found.old {
+		if summary.synced || summary.oldVersion {
 			return
 		}
 	}
 }
 
-// openPorts lets clients come.
-func (c *cluster) openPorts() {
-	if c.life().Err() != nil {
+// openClientPorts starts listening and announces that the node is ready.
+func (c *cluster) openClientPorts() {
+	if c.lifetime().Err() != nil {
 		return
 	}
-	if err := c.feed.balancer.Listen(); err != nil {
+	if err := c.syncer.balancer.Listen(); err != nil {
 		c.log.Logf(errorlog.Emerg, 0, "%v", err)
 	}
-	if c.closed.Swap(nil) != nil {
+	if c.closedReason.Swap(nil) != nil {
 		c.log.Logf(errorlog.Notice, 0, "the cluster has let this node in: the ports for clients are open")
 	}
-	c.arrived.Store(true)
-	c.changeMeta(tellTime, func(m *gossip.Meta) { m.Ready = !m.Draining })
+	c.portsOpen.Store(true)
+	c.updateMeta(metaBroadcastTimeout, func(m *gossip.Meta) { m.Ready = !m.Draining })
 }
 
-// keptClosed tells why the ports for clients are closed; "": they are not.
-func (c *cluster) keptClosed() string {
-	if why := c.closed.Load(); why != nil {
+// portsClosedReason returns why the client ports are closed, or "" if they are open.
+func (c *cluster) portsClosedReason() string {
+	if why := c.closedReason.Load(); why != nil {
 		return *why
 	}
-	if c.resources.conf != nil && !c.arrived.Load() {
+	if c.resources.conf != nil && !c.portsOpen.Load() {
 		return "the node has just started, and asks the others for sessions and keys"
 	}
 	return ""
 }
 
-// askAround asks all other nodes at once for what this one has to know, for so long at
-// most. It returns what came of it, and why the cluster refuses this node, with what is
-// to be done, or nothing.
-func (c *cluster) askAround(limit time.Duration) (found answers, refused string) {
-	ctx, cancel := context.WithTimeout(c.life(), limit)
+// syncRound requests a sync from all other nodes concurrently, for at most limit. It returns the results and, if the
+// cluster rejects this node, the reason and the fix.
+func (c *cluster) syncRound(limit time.Duration) (summary syncSummary, refused string) {
+	ctx, cancel := context.WithTimeout(c.lifetime(), limit)
 	defer cancel()
-	agreement := c.consensus.Load()
-	met := make(chan struct{})
+	raft := c.consensus.Load()
+	contacted := make(chan struct{})
 	go func() {
-		defer close(met)
+		defer close(contacted)
 		select {
-		case <-agreement.Met():
-		case <-time.After(arrivalTime):
+		case <-raft.StartupChecked():
+		case <-time.After(syncIdleTimeout):
 		case <-ctx.Done():
 		}
-		if agreement.Refusal() != nil {
-			cancel() // nobody tells it anything
+		if raft.Refusal() != nil {
+			cancel() // no node will sync a rejected one
 		}
 	}()
-	found = c.hearOthers(ctx)
-	<-met
-	if err := agreement.Refusal(); err != nil {
-		return found, err.Error()
+	summary = c.collectSyncResults(ctx)
+	<-contacted
+	if err := raft.Refusal(); err != nil {
+		return summary, err.Error()
 	}
-	// Of two nodes with different secrets either may have the wrong one. A member is
-	// not kept from its clients by a single node.
-	if found.members > 0 || found.strangers == 0 || found.strangers == 1 && c.state().Cluster().ID != "" {
-		return found, ""
+	// If two nodes have different secrets, either may be wrong, so a single node cannot stop an established member from
+	// serving.
+	if summary.members > 0 || summary.unauthenticated == 0 || summary.unauthenticated == 1 && c.state().Cluster().ID != "" {
+		return summary, ""
 	}
-	return found, found.refused + `. The "cluster" blocks of all nodes need the same "name", and copies of the same "secret" file; if that was rotated, it is "cluster.secret" in the data folder of a node that is let in. Correct it and start this node again`
+	return summary, summary.rejection + `. The "cluster" blocks of all nodes need the same "name", and copies of the same "secret" file; if that was rotated, it is "cluster.secret" in the data folder of a node that is let in. Correct it and start this node again`
 }
 
-// answer is what came of asking the node at an address; without an error it has
-// told all that there is to know.
-type answer struct {
+// syncResult is the result of a sync with one node. A nil err means a complete sync.
+type syncResult struct {
 	addr   string
 	leader bool // the node knows a leader
 	err    error
 }
 
-// answers sums up what came of asking.
-type answers struct {
-	told      bool   // somebody has told all
-	old       bool   // somebody tells unasked, and does not say when that is done
-	late      bool   // the time was over before all had answered
-	leader    bool   // somebody knows a leader
-	members   int    // how many are of this cluster
-	strangers int    // how many are of another
-	refused   string // what one of them says, in each turn the same
+// syncSummary aggregates the syncResults of a round.
+type syncSummary struct {
+	synced          bool   // some node completed the sync
+	oldVersion      bool   // an older node pushes sessions without signaling completion
+	timedOut        bool   // not all nodes responded in time
+	leader          bool   // some node knows a leader
+	members         int    // responders in this cluster
+	unauthenticated int    // responders in another cluster
+	rejection       string // one of their errors, the same in every round
 }
 
-func (s *answers) add(a answer) {
+func (s *syncSummary) add(a syncResult) {
 	err := a.err
 	s.leader = s.leader || a.leader
-	s.told = s.told || err == nil
-	s.old = s.old || errors.Is(err, errOld)
-	if err == nil || errors.Is(err, errUntold) {
+	s.synced = s.synced || err == nil
+	s.oldVersion = s.oldVersion || errors.Is(err, errSyncUnsupported)
+	if err == nil || errors.Is(err, errNotSynced) {
 		s.members++
 	}
-	if _, stranger := errors.AsType[*link.StrangerError](err); stranger {
-		if s.strangers++; s.refused == "" || err.Error() < s.refused {
-			s.refused = err.Error()
+	if _, authErr := errors.AsType[*link.ForeignNodeError](err); authErr {
+		if s.unauthenticated++; s.rejection == "" || err.Error() < s.rejection {
+			s.rejection = err.Error()
 		}
 	}
 }
 
-// hearOthers asks the nodes that this one remembers, and those to which `join`
-// leads as soon as that is known, until all have answered, nothing has been heard
-// for arrivalTime, or ctx ends.
-func (c *cluster) hearOthers(ctx context.Context) (sum answers) {
+// collectSyncResults requests a sync from the known nodes, and from the `join` targets once they are resolved. It
+// returns when all have responded, after syncIdleTimeout without progress, or when ctx is done.
+func (c *cluster) collectSyncResults(ctx context.Context) (sum syncSummary) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	silence := time.AfterFunc(arrivalTime, cancel)
-	defer silence.Stop()
-	heard, enough := make(chan answer), make(chan struct{})
-	defer close(enough)
-	asked := map[string]bool{config.PeerAddr(c.resources.conf.Listen).String(): true}
+	idleTimer := time.AfterFunc(syncIdleTimeout, cancel)
+	defer idleTimer.Stop()
+	results, done := make(chan syncResult), make(chan struct{})
+	defer close(done)
+	requested := map[string]bool{config.PeerAddr(c.resources.conf.Listen).String(): true}
 	var waiting []string
-	ask := func() {
-		for _, addr := range c.peers() {
-			if asked[addr] {
+	requestNew := func() {
+		for _, addr := range c.linkAddrs() {
+			if requested[addr] {
 				continue
 			}
-			asked[addr], waiting = true, append(waiting, addr)
+			requested[addr], waiting = true, append(waiting, addr)
 			go func() {
-				leader, err := c.askToArrive(ctx, addr)
+				leader, err := c.requestSync(ctx, addr)
 				select {
-				case heard <- answer{addr, leader, err}:
-				case <-enough:
+				case results <- syncResult{addr, leader, err}:
+				case <-done:
 				}
 			}()
 		}
 	}
-	ask()
-	sought, expired := (<-chan struct{})(c.sought), ctx.Done()
-	for (len(waiting) > 0 || sought != nil) && !(sum.told && c.noneAlive(waiting)) {
+	requestNew()
+	joinResolved, expired := (<-chan struct{})(c.joinResolved), ctx.Done()
+	for (len(waiting) > 0 || joinResolved != nil) && !(sum.synced && c.noneAlive(waiting)) {
 		select {
-		case a := <-heard:
+		case a := <-results:
 			waiting = slices.DeleteFunc(waiting, func(addr string) bool { return addr == a.addr })
 			sum.add(a)
-		case <-c.attended:
-			silence.Reset(arrivalTime)
-		case <-sought:
-			sought = nil
-			ask()
-		case <-expired: // and with it what is asked
-			sought, expired = nil, nil
+		case <-c.syncProgress:
+			idleTimer.Reset(syncIdleTimeout)
+		case <-joinResolved:
+			joinResolved = nil
+			requestNew()
+		case <-expired: // the pending requests are canceled too
+			joinResolved, expired = nil, nil
 		}
 	}
-	sum.late = ctx.Err() != nil
+	sum.timedOut = ctx.Err() != nil
 	return sum
 }
 
-// noteAttended tells hearOthers that another node is at work on its answer. For a
-// node that is refused nothing will come of that.
-func (c *cluster) noteAttended() {
-	if agreement := c.consensus.Load(); agreement != nil && agreement.Refusal() == nil {
+// noteSyncProgress resets the idle timer of collectSyncResults, unless this node is rejected and the sync cannot
+// succeed.
+func (c *cluster) noteSyncProgress() {
+	if raft := c.consensus.Load(); raft != nil && raft.Refusal() == nil {
 		select {
-		case c.attended <- struct{}{}:
+		case c.syncProgress <- struct{}{}:
 		default:
 		}
 	}
 }
 
-// noneAlive reports whether gossip sees none of the nodes at some addresses: those
-// that were told of by the others, and do not answer, are not waited for.
+// noneAlive reports whether gossip considers none of the nodes at addrs alive. After a successful sync there is no need
+// to wait for such nodes.
 func (c *cluster) noneAlive(addrs []string) bool {
 	return !slices.ContainsFunc(c.members(), func(m gossip.Member) bool { return m.Alive && slices.Contains(addrs, m.Link) })
 }
 
-// errUntold says that a node of the cluster has nothing to tell, or not in time.
-var errUntold = errors.New("it has told nothing")
+// errNotSynced means that a cluster member had no state to send, or did not send it in time.
+var errNotSynced = errors.New("it has told nothing")
 
-// errOld says so of a program that does not know the question.
-var errOld = fmt.Errorf("%w when asked", errUntold)
+// errSyncUnsupported is errNotSynced for a version without rpcStartupSync.
+var errSyncUnsupported = fmt.Errorf("%w when asked", errNotSynced)
 
-// askToArrive has the node at an address tell this one all that there is to know,
-// as soon as it can, and reports whether that node knows a leader. The error says why it does not.
-func (c *cluster) askToArrive(ctx context.Context, addr string) (leader bool, err error) {
-	body, err := json.Marshal(arrival{c.resources.identity.Boot})
+// requestSync asks the node at addr for a full sync, retrying until that node is ready. It reports whether that node
+// knows a leader.
+func (c *cluster) requestSync(ctx context.Context, addr string) (leader bool, err error) {
+	body, err := json.Marshal(syncRequest{c.resources.identity.Boot})
 	if err != nil {
 		return false, err
 	}
 	for {
-		text, err := c.link.Load().Call(ctx, addr, verbArrive, body)
+		text, err := c.link.Load().Call(ctx, addr, rpcStartupSync, body)
 		if _, old := errors.AsType[*link.HandlerError](err); old {
-			<-ctx.Done() // a program that does not know the question tells sessions unasked
-			return false, errOld
+			<-ctx.Done() // older versions push sessions unasked
+			return false, errSyncUnsupported
 		}
-		var a arrivalAnswer
-		if stranger, ok := errors.AsType[*link.StrangerError](err); ok {
-			return false, fmt.Errorf("the node at %s is of another cluster: %w", addr, stranger)
+		var a syncResponse
+		if authErr, ok := errors.AsType[*link.ForeignNodeError](err); ok {
+			return false, fmt.Errorf("the node at %s is of another cluster: %w", addr, authErr)
 		}
 		if err == nil {
 			err = json.Unmarshal(text, &a)
 		}
 		if a.Later {
-			c.noteAttended()
+			c.noteSyncProgress()
 		}
 		switch {
-		case err != nil && !isDown(err) && pause(ctx, arrivalPause):
+		case err != nil && !isDialError(err) && sleepCtx(ctx, syncRetryInterval):
 			continue
 		case err != nil:
 			return false, err
-		case a.Later && c.meetAgain(ctx, addr) && pause(ctx, arrivalPause):
+		case a.Later && c.rejoinGossip(ctx, addr) && sleepCtx(ctx, syncRetryInterval):
 			continue
 		case a.Later, a.Index == 0:
-			return a.Leader, errUntold
+			return a.Leader, errNotSynced
 		}
-		c.feed.sharing.takeRing(&a.keyAnswer)
+		c.syncer.sessionSync.applyNewerRing(&a.keyResponse)
 		return a.Leader, nil
 	}
 }
 
-// isDown reports whether a call has failed since nothing listens at its address, or
-// no way leads there.
-func isDown(err error) bool {
+// isDialError reports whether a call failed because nothing listens at the address or it is unreachable.
+func isDialError(err error) bool {
 	failed, ok := errors.AsType[*net.OpError](err)
 	return ok && failed.Op == "dial"
 }
 
-// meetAgain has the gossip of the node at an address see this one, which it may
-// have refused until now, or have known in its former run. It reports whether ctx
-// goes on.
-func (c *cluster) meetAgain(ctx context.Context, addr string) bool {
+// rejoinGossip joins the gossip of the node at addr, which may have rejected this node so far or know only its previous
+// boot. It reports whether ctx is still active.
+func (c *cluster) rejoinGossip(ctx context.Context, addr string) bool {
 	if at := gossipAddr(addr); at != "" {
-		_, _ = c.gossip.Load().Join(ctx, []string{at}) // it is tried again
+		_, _ = c.gossip.Load().Join(ctx, []string{at}) // the caller retries
 	}
 	return ctx.Err() == nil
 }
 
-// receive answers a node that arrives.
-func (c *cluster) receive(ctx context.Context, from link.Node, body []byte) ([]byte, error) {
-	var q arrival
+// handleStartupSync serves rpcStartupSync.
+func (c *cluster) handleStartupSync(ctx context.Context, from link.Node, body []byte) ([]byte, error) {
+	var q syncRequest
 	if err := json.Unmarshal(body, &q); err != nil {
 		return nil, fmt.Errorf("no question of a node that arrives: %w", err)
 	}
-	var a arrivalAnswer
-	if agreement := c.consensus.Load(); agreement != nil {
-		leader, _ := agreement.Leader()
+	var a syncResponse
+	if raft := c.consensus.Load(); raft != nil {
+		leader, _ := raft.Leader()
 		a.Leader = leader != ""
 	}
 	switch s := c.state(); {
-	case !c.arrived.Load() || s.Cluster().ID == "" || c.consensus.Load().Refusal() != nil: // it has heard nothing itself
-	case !s.Admits(consensus.NodeID(from.ID), from.Key) || !c.sees(from.ID, q.Boot) || c.feed.sharing.tellAll(ctx, from.ID) != nil:
+	case !c.portsOpen.Load() || s.Cluster().ID == "" || c.consensus.Load().Refusal() != nil: // this node is not synced itself
+	case !s.Admits(consensus.NodeID(from.ID), from.Key) || !c.isBootAlive(from.ID, q.Boot) || c.syncer.sessionSync.pushAllSessions(ctx, from.ID) != nil:
 		a.Later = true
 	default:
-		a.keyAnswer = keyAnswer{Index: s.Index(), Ring: s.Ring(consensus.StickyRing)}
+		a.keyResponse = keyResponse{Index: s.Index(), Ring: s.Ring(consensus.StickyRing)}
 	}
 	return json.Marshal(a)
 }
 
-// sees reports whether gossip sees a run of a node: from then on the node is told
-// what is learned.
-func (c *cluster) sees(id string, boot uint64) bool {
+// isBootAlive reports whether gossip sees the given boot of a node. From then on the node receives newly learned
+// sessions.
+func (c *cluster) isBootAlive(id string, boot uint64) bool {
 	return slices.ContainsFunc(c.members(), func(m gossip.Member) bool { return m.ID == id && m.Alive && m.Boot == boot })
 }
 
-// hearAll takes over sessions that this node is told since it arrives.
-func (c *cluster) hearAll(_ context.Context, from link.Node, body []byte) ([]byte, error) {
-	if c.arrived.Load() && !c.state().Admits(consensus.NodeID(from.ID), from.Key) {
+// handlePushSessions serves rpcPushSessions by storing the sessions.
+func (c *cluster) handlePushSessions(_ context.Context, from link.Node, body []byte) ([]byte, error) {
+	if c.portsOpen.Load() && !c.state().Admits(consensus.NodeID(from.ID), from.Key) {
 		return nil, errors.New("the node has not joined")
 	}
 	zone, list, err := gossip.DecodeSessions(body, time.Now())
 	if err != nil {
 		return nil, err
 	}
-	c.feed.sharing.hear(zone, list)
-	c.noteAttended()
+	c.syncer.sessionSync.onSessions(zone, list)
+	c.noteSyncProgress()
 	return nil, nil
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// silence accepts connections to an address, and answers none.
-func silence(t *testing.T, addr string) {
+// listenWithoutResponding accepts connections at addr and never responds.
+func listenWithoutResponding(t *testing.T, addr string) {
 	t.Helper()
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -27,17 +27,16 @@ func silence(t *testing.T, addr string) {
 	}()
 }
 
-// TestArriveUnanswered: a node that gets no answer says that it waits, and takes
-// clients after a while.
-func TestArriveUnanswered(t *testing.T) {
+// A node that gets no response reports that it is waiting, and accepts clients after the timeout.
+func TestStartupSyncTimesOut(t *testing.T) {
 	t.Parallel()
-	s := operatedSite(t)
-	silence(t, s.net+"2:7947")
+	s := newAdminTestCluster(t)
+	listenWithoutResponding(t, s.net+"2:7947")
 	began := time.Now()
-	n := s.launch(t, 1, s.conf(1, 2, "upstream app { server "+app(t, "one")+"; }"))
-	waiting := func() bool { return time.Since(began) < arrivalTime } // the machine may be busy
+	n := s.startNodeAsync(t, 1, s.conf(1, 2, "upstream app { server "+startBackend(t, "one")+"; }"))
+	waiting := func() bool { return time.Since(began) < syncIdleTimeout } // the machine may be busy
 	eventually(t, "it says why it takes no clients", func() bool {
-		status, err := s.hand(1).Status(t.Context())
+		status, err := s.client(1).Status(t.Context())
 		return !waiting() || err == nil && status.Closed == "the node has just started, and asks the others for sessions and keys"
 	})
 	if got := n.get(t); waiting() && !strings.Contains(got, "connection refused") {
@@ -45,44 +44,43 @@ func TestArriveUnanswered(t *testing.T) {
 	}
 	select {
 	case <-n.ready:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatalf("it waits for ever:\n%s", n.stderr)
 	}
 	if got := n.get(t); got != "200 OK one" || waiting() {
 		t.Errorf("%s after %v", got, time.Since(began))
 	}
-	if status, err := s.hand(1).Status(t.Context()); err != nil || status.Closed != "" {
+	if status, err := s.client(1).Status(t.Context()); err != nil || status.Closed != "" {
 		t.Errorf("%+v, %v", status, err)
 	}
 }
 
-// TestQuitWhileArriving: a node that waits for answers can be ended.
-func TestQuitWhileArriving(t *testing.T) {
+func TestQuitDuringStartupSync(t *testing.T) {
 	t.Parallel()
-	for i, verb := range []Verb{Quit, Stop} {
+	for i, verb := range []CommandKind{Quit, Stop} {
 		t.Run(fmt.Sprint(verb), func(t *testing.T) {
 			t.Parallel()
-			s := operatedSite(t)
-			silence(t, s.net+"2:7947")
+			s := newAdminTestCluster(t)
+			listenWithoutResponding(t, s.net+"2:7947")
 			began := time.Now()
-			n := s.launch(t, 1, s.conf(1, 2, "upstream app { server 127.0.0.1:1; }"))
+			n := s.startNodeAsync(t, 1, s.conf(1, 2, "upstream app { server 127.0.0.1:1; }"))
 			eventually(t, "it answers who operates it", func() bool {
-				_, err := s.hand(1).Status(t.Context())
+				_, err := s.client(1).Status(t.Context())
 				return err == nil
 			})
-			n.orders <- Order{Verb: verb, Cause: fmt.Sprint("test ", i)}
+			n.commands <- Command{Kind: verb, Cause: fmt.Sprint("test ", i)}
 			select {
 			case err := <-n.ended:
 				if err != nil {
 					t.Error(err)
 				}
-				n.orders = nil
-			case <-time.After(patience):
+				n.commands = nil
+			case <-time.After(testTimeout):
 				t.Fatalf("it does not end:\n%s", n.stderr)
 			}
 			select {
 			case <-n.ready:
-				if time.Since(began) < arrivalTime {
+				if time.Since(began) < syncIdleTimeout {
 					t.Error("it has taken clients before it ended")
 				}
 			default:

@@ -6,29 +6,27 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Balancer is the data plane as a node drives it.
+// Balancer is the node's interface to the data plane.
 type Balancer interface {
-	// Check does all of cfg that can fail, except binding sockets, and keeps nothing.
+	// Check runs every step of loading cfg that can fail, except binding sockets, and discards the result.
 	Check(cfg *config.Config) error
 
-	// Prepare builds cfg whole beside what runs, and binds the sockets that are
-	// new in it. On an error nothing has changed.
+	// Prepare builds cfg beside the active configuration and binds its new sockets. On error nothing has changed.
 	Prepare(cfg *config.Config) (Generation, error)
 
-	// Drain takes no new connections and returns when the last request is
-	// done or ctx ends.
+	// Drain stops accepting connections and waits until the last request finishes or ctx is done.
 	Drain(ctx context.Context) error
 
-	// Close ends everything at once.
+	// Close stops the balancer immediately.
 	Close() error
 }
 
 // Generation is a configuration that is ready to serve.
 type Generation interface {
-	// Start makes it the one that serves. The channel is closed when the last
-	// request of the generation before has ended; it is nil if there was none.
+	// Start activates the generation. The channel is closed when the previous generation's last request finishes; it is
+	// nil for the first generation.
 	Start() (retired <-chan struct{})
 
-	// Discard gives back what Prepare took, instead of Start.
+	// Discard releases the resources of a generation that will not be started.
 	Discard()
 }

@@ -12,23 +12,23 @@ import (
 // that were made while it was away.
 func TestCatchUpBeforeServing(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
-	one, two := app(t, "one"), app(t, "two")
+	s := newTestCluster(t)
+	one, two := startBackend(t, "one"), startBackend(t, "two")
 	http := "upstream app { zone app 64k; server " + one + "; }"
-	nodes := s.inTable(t, http)
-	nodes[3].end(t)
+	nodes := s.startThreeNodes(t, http)
+	nodes[3].stop(t)
 	for i := range 150 { // more than two batches of the log
 		backup := appServer(fmt.Sprintf("127.0.0.1:%d", i+1))
 		backup.Server.Down = true
 		nodes[1].propose(t, backup)
 	}
 	nodes[1].propose(t, appServer(two))
-	last := nodes[1].propose(t, &consensus.GiveOrder{Target: appServer(one).Target, Kind: consensus.OrderDown})
+	last := nodes[1].propose(t, &consensus.GiveOrder{Target: appServer(one).Target, Kind: consensus.AdminStateDown})
 	for _, i := range []int{3, 4} {
 		var applied uint64
-		var n *living
+		var n *testNode
 		launched := make(chan struct{})
-		n = s.launch(t, i, s.conf(i, 3, http), func(o *Options) {
+		n = s.startNodeAsync(t, i, s.conf(i, 3, http), func(o *Options) {
 			ready := o.Ready
 			o.Ready = func() error {
 				<-launched
@@ -47,12 +47,12 @@ func TestCatchUpBeforeServing(t *testing.T) {
 // TestServeWithoutQuorum checks that a node which reaches too few others does not wait for a leader.
 func TestServeWithoutQuorum(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
-	http := "upstream app { zone app 64k; server " + app(t, "one") + "; }"
-	for _, n := range s.inTable(t, http) {
-		n.end(t)
+	s := newTestCluster(t)
+	http := "upstream app { zone app 64k; server " + startBackend(t, "one") + "; }"
+	for _, n := range s.startThreeNodes(t, http) {
+		n.stop(t)
 	}
-	n := s.begin(t, 1, s.conf(1, 3, http))
+	n := s.startNode(t, 1, s.conf(1, 3, http))
 	if got := n.get(t); got != "200 OK one" || strings.Contains(n.stderr.String(), "cannot catch up") {
 		t.Errorf("it responds %q after:\n%s", got, n.stderr)
 	}
@@ -62,15 +62,15 @@ func TestServeWithoutQuorum(t *testing.T) {
 // for them fails.
 func TestNewNodeFetchesHistory(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestCluster(t)
 	http := "upstream app { zone app 64k; server 127.0.0.1:1; }"
-	first := s.begin(t, 1, s.conf(1, 1, http))
-	eventually(t, "a cluster", func() bool { return first.inTable() == 1 })
-	first.cluster.consensus.Load().Remember([]consensus.Past{{Index: 1, Actor: "compacted", Servers: make([]consensus.PastServer, 1)}})
-	operator := first.cluster.operator.Swap(nil) // without it the node refuses the request
-	n := s.begin(t, 2, s.conf(2, 1, http))
+	first := s.startNode(t, 1, s.conf(1, 1, http))
+	eventually(t, "a cluster", func() bool { return first.nodeTableSize() == 1 })
+	first.cluster.consensus.Load().MergeHistory([]consensus.HistoryEntry{{Index: 1, Actor: "compacted", Servers: make([]consensus.ServerChange, 1)}})
+	operator := first.cluster.admin.Swap(nil) // without it the node refuses the request
+	n := s.startNode(t, 2, s.conf(2, 1, http))
 	n.propose(t, appServer("127.0.0.1:2"))
-	first.cluster.operator.Store(operator)
+	first.cluster.admin.Store(operator)
 	eventually(t, "both changes", func() bool {
 		history := n.cluster.consensus.Load().History()
 		return len(history) == 2 && history[0].Actor == "compacted"

@@ -12,68 +12,66 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// This file turns what an operator wants of a server, in the words of a server
-// line, into the change that the nodes agree on.
+// This file converts admin requests, written in server-line syntax, into Raft changes.
 
-// edited is an upstream that is to be changed, as this node sees it.
-type edited struct {
-	conf   *config.Upstream
-	edits  consensus.Edits
-	peers  func() []*upstream.Peer // returns the current addresses in a new slice
-	note   string                  // for control.Outcome
-	action string                  // consensus.Note.Action of the change that was planned last
-	called string                  // the address of the server that was found last
-	fresh  consensus.ServerID      // of the server that was added last
-	leaves consensus.ServerID      // of the server that another one takes the place of
+// upstreamEditor builds changes to one upstream from this node's view of it.
+type upstreamEditor struct {
+	conf        *config.Upstream
+	edits       consensus.Edits
+	peers       func() []*upstream.Peer // returns the current addresses in a new slice
+	note        string                  // for control.Outcome
+	action      string                  // consensus.Note.Action of the last planned change
+	lastAddress string                  // address of the last server found
+	addedID     consensus.ServerID      // last server added
+	replacedID  consensus.ServerID      // server being replaced
 }
 
-// edit returns an upstream to be changed. One without a zone is what its file
-// says.
-func edit(conf *config.Upstream, s *consensus.State) (*edited, error) {
+// newUpstreamEditor returns an editor for conf. An upstream without a zone cannot be changed at runtime.
+func newUpstreamEditor(conf *config.Upstream, s *consensus.State) (*upstreamEditor, error) {
 	if conf.Zone == "" {
 		return nil, fmt.Errorf("upstream %q has no zone, so its servers are those of the configuration", conf.Name)
 	}
-	e := &edited{conf: conf, peers: func() []*upstream.Peer { return nil }}
+	e := &upstreamEditor{conf: conf, peers: func() []*upstream.Peer { return nil }}
 	e.edits, _ = s.Upstream(conf.Key())
 	return e, nil
 }
 
-// serverExistsError says that a server is there that was to be added.
+// serverExistsError reports an attempt to add a server that already exists.
 type serverExistsError struct{ upstream, server string }
 
-// Error names both.
+// Error implements error.
 func (e *serverExistsError) Error() string {
 	return fmt.Sprintf("upstream %q has server %q already", e.upstream, e.server)
 }
 
-// noServerError says that there is no server of a name.
+// noServerError reports that an upstream has no server with the given name.
 type noServerError struct{ upstream, server string }
 
-// Error names both.
+// Error implements error.
 func (e *noServerError) Error() string {
 	return fmt.Sprintf("upstream %q has no server %q", e.upstream, e.server)
 }
 
-// serverID is the id of a server in an upstream, the same as the balancer's.
+// serverID returns a server's ID within an upstream, the same ID that the balancer uses.
 func serverID(name config.UpstreamKey, s *config.ServerLine) consensus.ServerID {
-	line := upstream.Server{Name: s.Address, ServerParams: s.ServerParams, Question: config.Question{Service: s.Service}}
+	line := upstream.Server{Name: s.Address, ServerParams: s.ServerParams, Query: config.Question{Service: s.Service}}
 	return consensus.ServerID(line.LineID(name))
 }
 
-// addOnce returns the steps that add a server. They are refused if anything was agreed on about it since e, as by somebody
-// who adds it at the same time on another node.
-func addOnce(at consensus.Target, s *config.ServerLine, e *consensus.Edits) consensus.Batch {
+// addIfUnmodified returns the steps that add a server. They fail if a change to that server was committed after e, such
+// as a concurrent add on another node.
+func addIfUnmodified(at consensus.Target, s *config.ServerLine, e *consensus.Edits) consensus.Batch {
 	if at.IfModified = e.ModifiedAt(at.ID); at.IfModified != 0 {
 		return consensus.Batch{&consensus.AddServer{Target: at, Server: *s}}
 	}
-	// No change says "unless there was one" but that of an id, to one that must be
-	// free: so the server comes by another.
-	spare := consensus.Target{Upstream: at.Upstream, ID: ^at.ID}
-	return consensus.Batch{&consensus.AddServer{Target: spare, Server: *s}, &consensus.EditServer{Target: spare, NewID: at.ID}}
+	// The only change that fails on an existing server is a rename to its ID, so add the server under a temporary ID
+	// and rename it.
+	temp := consensus.Target{Upstream: at.Upstream, ID: ^at.ID}
+	return consensus.Batch{&consensus.AddServer{Target: temp, Server: *s}, &consensus.EditServer{Target: temp, NewID: at.ID}}
 }
 
-// add returns the change that adds a server.
-func (e *edited) add(words []string) (*consensus.Batch, error) {
+// addServer returns the change that adds a server.
+func (e *upstreamEditor) addServer(words []string) (*consensus.Batch, error) {
 	line, err := e.conf.ParseServer(words)
 	if err != nil {
 		return nil, err
@@ -86,31 +84,31 @@ func (e *edited) add(words []string) (*consensus.Batch, error) {
 	}
 	s := line.Line()
 	at := consensus.Target{Upstream: e.conf.Key(), ID: serverID(e.conf.Key(), &s)}
-	e.fresh = at.ID
+	e.addedID = at.ID
 	for _, name := range []string{s.Address, s.Route} {
-		if name != "" && at.ID != e.leaves && e.has(at.ID, name) {
+		if name != "" && at.ID != e.replacedID && e.hasServer(at.ID, name) {
 			return nil, &serverExistsError{e.conf.Name, name}
 		}
 	}
 	steps := consensus.Batch{&consensus.AddServer{Target: at, Server: s}}
-	if at.ID != e.leaves {
-		steps = addOnce(at, &s, &e.edits)
+	if at.ID != e.replacedID {
+		steps = addIfUnmodified(at, &s, &e.edits)
 	}
-	// The first server of an upstream whose state file is empty says, too, that no such file has anything to say from now on.
-	// One that is not empty is yet to be taken over.
+	// If the state file is empty, the first added server also marks the upstream as seeded, so state files are ignored
+	// from now on. A non-empty file still has to be imported.
 	if e.conf.State != "" && !e.edits.Seeded && len(e.conf.Servers) == 0 {
 		steps = append(steps, &consensus.MarkSeeded{Upstream: e.conf.Key()})
 	}
 	return &steps, nil
 }
 
-// has reports whether there is a server of an id that has a name: as in its line,
-// or its route. It does not look at all those that were added.
-func (e *edited) has(id consensus.ServerID, name string) bool {
-	if added, ok := e.added(id); ok && (added.Address == name || added.Route == name) {
+// hasServer reports whether the server with this ID has name as its address or route. It does not scan the servers
+// added at runtime.
+func (e *upstreamEditor) hasServer(id consensus.ServerID, name string) bool {
+	if added, ok := e.addedServer(id); ok && (added.Address == name || added.Route == name) {
 		return true
 	}
-	for i := range e.written() {
+	for i := range e.configuredServers() {
 		s := e.conf.Servers[i].Line()
 		if _, removed := e.edits.Removed.Get(id); !removed && (s.Address == name || s.Route == name) && serverID(e.conf.Key(), &s) == id {
 			return true
@@ -119,41 +117,41 @@ func (e *edited) has(id consensus.ServerID, name string) bool {
 	return false
 }
 
-// set returns the change of parameters of a server.
-func (e *edited) set(name string, words []string) (consensus.Change, error) {
-	given, err := e.conf.ParseEdit(words)
+// setParams returns the change that sets a server's parameters.
+func (e *upstreamEditor) setParams(name string, words []string) (consensus.Change, error) {
+	params, err := e.conf.ParseEdit(words)
 	if err != nil {
 		return nil, err
 	}
-	at, err := e.line(name)
+	at, err := e.findLine(name)
 	if err != nil {
 		return nil, err
 	}
-	c := &consensus.EditServer{Target: at, Edit: given}
-	if added, ok := e.added(at.ID); ok && given.Route != nil {
-		added.Route = *given.Route
-		if c.NewID = serverID(e.conf.Key(), &added); c.NewID != at.ID && e.has(c.NewID, added.Route) {
+	c := &consensus.EditServer{Target: at, Edit: params}
+	if added, ok := e.addedServer(at.ID); ok && params.Route != nil {
+		added.Route = *params.Route
+		if c.NewID = serverID(e.conf.Key(), &added); c.NewID != at.ID && e.hasServer(c.NewID, added.Route) {
 			return nil, &serverExistsError{e.conf.Name, added.Route}
 		}
 	}
 	switch {
-	case given.Down != nil && *given.Down:
-		return e.withAddresses(c, at.ID, consensus.OrderDown), nil
-	case given.Drain != nil && *given.Drain:
-		return e.withAddresses(c, at.ID, consensus.OrderDrain), nil
+	case params.Down != nil && *params.Down:
+		return e.withAddressStates(c, at.ID, consensus.AdminStateDown), nil
+	case params.Drain != nil && *params.Drain:
+		return e.withAddressStates(c, at.ID, consensus.AdminStateDrain), nil
 	}
 	return c, nil
 }
 
-// move returns the change that gives a server another address, and other parameters if there are any: another server takes
-// its place, whose id is the same if it has a route. With keepState it inherits the admin state.
-func (e *edited) move(name, address string, words []string, keepState bool) (consensus.Change, error) {
-	at, err := e.line(name)
+// changeAddress returns the change that replaces a server with one at a new address, optionally with new parameters.
+// The ID stays the same if the server has a route. With keepState the new server inherits the admin state.
+func (e *upstreamEditor) changeAddress(name, address string, words []string, keepState bool) (consensus.Change, error) {
+	at, err := e.findLine(name)
 	if err != nil {
 		return nil, err
 	}
 	var line config.ServerLine
-	e.each(func(s *config.ServerLine, _ bool) {
+	e.eachServer(func(s *config.ServerLine, _ bool) {
 		if serverID(e.conf.Key(), s) == at.ID {
 			line = *s
 		}
@@ -162,15 +160,15 @@ func (e *edited) move(name, address string, words []string, keepState bool) (con
 		line.Edit(&changed.Edit)
 	}
 	if len(words) > 0 {
-		given, err := e.conf.ParseEdit(words)
+		params, err := e.conf.ParseEdit(words)
 		if err != nil {
 			return nil, err
 		}
-		line.Edit(&given)
+		line.Edit(&params)
 	}
-	e.leaves = at.ID
-	parameters := line.Written()
-	added, err := e.add(append([]string{address}, parameters.Words()...))
+	e.replacedID = at.ID
+	parameters := line.NonDefaultParams()
+	added, err := e.addServer(append([]string{address}, parameters.Args()...))
 	if err != nil {
 		return nil, err
 	}
@@ -182,17 +180,17 @@ func (e *edited) move(name, address string, words []string, keepState bool) (con
 	return &steps, nil
 }
 
-// remove returns the change that takes a server out.
-func (e *edited) remove(name string) (consensus.Change, error) {
-	at, err := e.line(name)
+// removeServer returns the change that removes a server.
+func (e *upstreamEditor) removeServer(name string) (consensus.Change, error) {
+	at, err := e.findLine(name)
 	if err != nil {
 		return nil, err
 	}
 	return &consensus.RemoveServer{Target: at}, nil
 }
 
-// one returns the server of a name.
-func (e *edited) one(name string) (consensus.Target, error) {
+// findOne returns the server with the given name, which must be unique.
+func (e *upstreamEditor) findOne(name string) (consensus.Target, error) {
 	found := e.find(name)
 	switch len(found) {
 	case 0:
@@ -203,10 +201,10 @@ func (e *edited) one(name string) (consensus.Target, error) {
 	return consensus.Target{}, fmt.Errorf("upstream %q has %d servers %q: name one by its route", e.conf.Name, len(found), name)
 }
 
-// find returns the servers of a name: as in their lines, their route, or their id behind control.ByID. Where
-// there is none, the port that servers have without one may be said or left out.
-func (e *edited) find(name string) []consensus.Target {
-	if id, ok := strings.CutPrefix(name, control.ByID); ok {
+// find returns the servers that match name: an address, a route, or control.IDPrefix plus an ID. If none does, it retries
+// with the default port added or removed.
+func (e *upstreamEditor) find(name string) []consensus.Target {
+	if id, ok := strings.CutPrefix(name, control.IDPrefix); ok {
 		return e.matching(func(s *config.ServerLine) bool { return control.HexID(serverID(e.conf.Key(), s)) == id })
 	}
 	list := e.matching(func(s *config.ServerLine) bool { return s.Address == name || s.Route == name })
@@ -218,37 +216,36 @@ func (e *edited) find(name string) []consensus.Target {
 	return e.matching(func(s *config.ServerLine) bool { return said && s.Address == bare || s.Address == with })
 }
 
-// matching returns the servers for which is says so, each once.
-func (e *edited) matching(is func(*config.ServerLine) bool) (list []consensus.Target) {
-	e.each(func(s *config.ServerLine, written bool) {
-		if !is(s) && !(written && e.matchesRerouted(*s, is)) {
+// matching returns the servers that satisfy match, without duplicates.
+func (e *upstreamEditor) matching(match func(*config.ServerLine) bool) (list []consensus.Target) {
+	e.eachServer(func(s *config.ServerLine, written bool) {
+		if !match(s) && !(written && e.matchesRerouted(*s, match)) {
 			return
 		}
 		t := consensus.Target{Upstream: e.conf.Key(), ID: serverID(e.conf.Key(), s), Written: written}
 		if !slices.ContainsFunc(list, func(o consensus.Target) bool { return o.ID == t.ID }) {
-			list, e.called = append(list, t), s.Address
+			list, e.lastAddress = append(list, t), s.Address
 		}
 	})
 	return list
 }
 
-// matchesRerouted reports whether a line of the file matches under a route that was set at run time. The API and
-// "weir upstream list" show the line with that route and the id that follows from it.
-func (e *edited) matchesRerouted(s config.ServerLine, is func(*config.ServerLine) bool) bool {
+// matchesRerouted reports whether a configured line matches with the route that was set at runtime. The API and "weir
+// upstream list" show that route and the ID derived from it.
+func (e *upstreamEditor) matchesRerouted(s config.ServerLine, match func(*config.ServerLine) bool) bool {
 	changed, ok := e.edits.Changed.Get(serverID(e.conf.Key(), &s))
 	if !ok || changed.Edit.Route == nil {
 		return false
 	}
 	s.Route = *changed.Edit.Route
-	return is(&s)
+	return match(&s)
 }
 
-// each calls f with all servers: those of lines that were not removed, then
-// those that were added.
-func (e *edited) each(f func(s *config.ServerLine, written bool)) {
+// eachServer calls f for the configured servers that were not removed, then for those added at runtime.
+func (e *upstreamEditor) eachServer(f func(s *config.ServerLine, written bool)) {
 	removed := map[consensus.ServerID]bool{}
 	e.edits.Removed.Each(func(id consensus.ServerID, _ consensus.Removal) { removed[id] = true })
-	for i := range e.written() {
+	for i := range e.configuredServers() {
 		if s := e.conf.Servers[i].Line(); len(removed) == 0 || !removed[serverID(e.conf.Key(), &s)] {
 			f(&s, true)
 		}
@@ -258,10 +255,10 @@ func (e *edited) each(f func(s *config.ServerLine, written bool)) {
 	}
 }
 
-// names returns what the servers are called, each name once.
-func (e *edited) names() (list []string) {
+// names returns the distinct server addresses.
+func (e *upstreamEditor) names() (list []string) {
 	said := map[string]bool{}
-	e.each(func(s *config.ServerLine, _ bool) {
+	e.eachServer(func(s *config.ServerLine, _ bool) {
 		if !said[s.Address] {
 			said[s.Address], list = true, append(list, s.Address)
 		}
@@ -269,16 +266,16 @@ func (e *edited) names() (list []string) {
 	return list
 }
 
-// written are the lines of the configuration that count.
-func (e *edited) written() []config.UpstreamServer {
+// configuredServers returns the configured server lines, or nil once the state file has been imported.
+func (e *upstreamEditor) configuredServers() []config.UpstreamServer {
 	if e.conf.State != "" && e.edits.Seeded {
 		return nil
 	}
 	return e.conf.Servers
 }
 
-// added returns a server that was added.
-func (e *edited) added(id consensus.ServerID) (config.ServerLine, bool) {
+// addedServer returns a server that was added at runtime.
+func (e *upstreamEditor) addedServer(id consensus.ServerID) (config.ServerLine, bool) {
 	a, ok := e.edits.Added.Get(id)
 	return a.Server, ok
 }

@@ -15,20 +15,20 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// agreement is a state in the making, without a log.
-type agreement struct {
+// testState applies changes to a consensus.State without a Raft log.
+type testState struct {
 	state *consensus.State
 	index uint64
 }
 
-func (a *agreement) make(t *testing.T, c consensus.Change) {
+func (a *testState) mustApply(t *testing.T, c consensus.Change) {
 	t.Helper()
-	if result := a.try(t, c); result.Code != consensus.Accepted {
+	if result := a.apply(t, c); result.Code != consensus.Accepted {
 		t.Fatalf("%+v", result)
 	}
 }
 
-func (a *agreement) try(t *testing.T, c consensus.Change) consensus.Result {
+func (a *testState) apply(t *testing.T, c consensus.Change) consensus.Result {
 	t.Helper()
 	if a.state == nil {
 		a.state = &consensus.State{}
@@ -45,8 +45,7 @@ func (a *agreement) try(t *testing.T, c consensus.Change) consensus.Result {
 	return result
 }
 
-// loadUpstreams reads the upstreams of a configuration; state files are written
-// beside it.
+// loadUpstreams loads a configuration, with the given state files next to it.
 func loadUpstreams(t *testing.T, http string, files map[string]string) *config.Config {
 	t.Helper()
 	dir := t.TempDir()
@@ -77,29 +76,28 @@ func upstreamNamed(t *testing.T, cfg *config.Config, name string) *config.Upstre
 	return nil
 }
 
-// inWords runs "add|set|remove|move|up|drain|down|none WORDS" on an upstream.
-func inWords(e *edited, text string) (consensus.Change, error) {
+// parseEditCommand returns the change for "add|set|remove|move|up|drain|down|none WORDS".
+func parseEditCommand(e *upstreamEditor, text string) (consensus.Change, error) {
 	words := strings.Fields(text)
 	switch verb, rest := words[0], words[1:]; verb {
 	case "add":
-		return e.add(rest)
+		return e.addServer(rest)
 	case "set":
-		return e.set(rest[0], rest[1:])
+		return e.setParams(rest[0], rest[1:])
 	case "remove":
-		return e.remove(rest[0])
+		return e.removeServer(rest[0])
 	case "move":
-		return e.move(rest[0], rest[1], rest[2:], true)
+		return e.changeAddress(rest[0], rest[1], rest[2:], true)
 	default:
-		return e.order(rest[0], consensus.OrderKind(strings.TrimPrefix(verb, "none")), strings.Join(rest[1:], " "))
+		return e.setAdminState(rest[0], consensus.AdminState(strings.TrimPrefix(verb, "none")), strings.Join(rest[1:], " "))
 	}
 }
 
-// lines are the servers that a balancer has of a configuration and a state, as
-// a state file would have them.
-func lines(t *testing.T, u *config.Upstream, s *consensus.State) string {
+// effectiveServers returns the servers that result from a configuration and a state, in state file format.
+func effectiveServers(t *testing.T, u *config.Upstream, s *consensus.State) string {
 	t.Helper()
 	var table upstream.Table
-	o, _, err := new(overlays).overlay(s)
+	o, _, err := new(overlayBuilder).build(s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +107,7 @@ func lines(t *testing.T, u *config.Upstream, s *consensus.State) string {
 	cfg := upstream.Config{Key: u.Key(), AllowEmpty: u.Zone != "", FromState: u.State != ""}
 	for i := range u.Servers {
 		w := u.Servers[i].Line()
-		server, err := agreedServer(&w)
+		server, err := convertServer(&w)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -124,15 +122,14 @@ func lines(t *testing.T, u *config.Upstream, s *consensus.State) string {
 	}
 	var text []byte
 	for _, l := range change.Upstream().Lines() {
-		line := l.Written()
+		line := l.ConfigLine()
 		text = config.AppendServer(text, &line)
 	}
 	return strings.ReplaceAll(strings.TrimSpace(string(text)), "\n", " ")
 }
 
-// TestNamesOfNoHost: a server that nobody could ever find is not added: its name
-// would only stand in logs, in which a line must stay a line.
-func TestNamesOfNoHost(t *testing.T) {
+// A name that can never resolve is rejected. It would only appear in logs, where it could break a line.
+func TestAddRejectsInvalidHostName(t *testing.T) {
 	t.Parallel()
 	conf := &config.Upstream{Name: "u", Zone: "u", Resolver: &config.Resolver{}}
 	for name, want := range map[string]string{
@@ -140,18 +137,17 @@ func TestNamesOfNoHost(t *testing.T) {
 		"a b": `"a b" is not the name of a host`, "a;b:80": `"a;b" is not the name of a host`, "..": `".." is not the name of a host`,
 		"a\nb": `"a\nb" is not the name of a host`, "\xff": `"\xff" is not the name of a host`, strings.Repeat("a", 64): `"` + strings.Repeat("a", 64) + `" is not the name of a host`,
 	} {
-		e, err := edit(conf, &consensus.State{})
+		e, err := newUpstreamEditor(conf, &consensus.State{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := e.add([]string{name}); fmt.Sprint(err) != cmp.Or(want, "<nil>") {
+		if _, err := e.addServer([]string{name}); fmt.Sprint(err) != cmp.Or(want, "<nil>") {
 			t.Errorf("%q: %v", name, err)
 		}
 	}
 }
 
-// TestChanges: what an operator writes becomes what all nodes have.
-func TestChanges(t *testing.T) {
+func TestUpstreamEdits(t *testing.T) {
 	t.Parallel()
 	cfg := loadUpstreams(t, `resolver 127.0.0.1; upstream plain { server a.example:1; }
 		upstream u { zone u 64k; server 10.0.0.1:80; server 10.0.0.2:80 route=r weight=2; server [::1]:80 resolve; server app.example resolve; }
@@ -196,44 +192,44 @@ func TestChanges(t *testing.T) {
 		t.Run(c.words, func(t *testing.T) {
 			t.Parallel()
 			u := upstreamNamed(t, cfg, "u")
-			a := agreement{state: &consensus.State{}}
+			a := testState{state: &consensus.State{}}
 			for text := range strings.SplitSeq(c.words, "; ") {
-				e, err := edit(u, a.state)
+				e, err := newUpstreamEditor(u, a.state)
 				if err != nil {
 					t.Fatal(err)
 				}
-				change, err := inWords(e, text)
+				change, err := parseEditCommand(e, text)
 				if err != nil {
 					if err.Error() != c.want {
 						t.Errorf("error %q", err)
 					}
 					return
 				}
-				a.make(t, change)
+				a.mustApply(t, change)
 			}
-			if got := lines(t, u, a.state); got != c.want {
+			if got := effectiveServers(t, u, a.state); got != c.want {
 				t.Errorf("the servers are\n%s", got)
 			}
 		})
 	}
-	if _, err := edit(upstreamNamed(t, cfg, "plain"), &consensus.State{}); err == nil || err.Error() != `upstream "plain" has no zone, so its servers are those of the configuration` {
+	if _, err := newUpstreamEditor(upstreamNamed(t, cfg, "plain"), &consensus.State{}); err == nil || err.Error() != `upstream "plain" has no zone, so its servers are those of the configuration` {
 		t.Error(err)
 	}
-	e, err := edit(upstreamNamed(t, cfg, "hashed"), &consensus.State{})
+	e, err := newUpstreamEditor(upstreamNamed(t, cfg, "hashed"), &consensus.State{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := e.add([]string{"10.0.0.2:80", "backup"}); err == nil || err.Error() != `balancing method does not support parameter "backup"` {
+	if _, err := e.addServer([]string{"10.0.0.2:80", "backup"}); err == nil || err.Error() != `balancing method does not support parameter "backup"` {
 		t.Error(err)
 	}
 	e.conf.Resolver = nil
-	if _, err := e.add([]string{"app.example"}); err == nil || err.Error() != `no resolver defined to resolve app.example in upstream "hashed"` {
+	if _, err := e.addServer([]string{"app.example"}); err == nil || err.Error() != `no resolver defined to resolve app.example in upstream "hashed"` {
 		t.Error(err)
 	}
 }
 
-// TestAddAtOnce: of two who add a server and do not know of each other, the log lets in one.
-func TestAddAtOnce(t *testing.T) {
+// Of two concurrent adds of the same server, only one is accepted.
+func TestConcurrentAddAcceptsOne(t *testing.T) {
 	t.Parallel()
 	cfg := loadUpstreams(t, "upstream u { zone u 64k; server 10.0.0.1:80; } upstream kept { zone k 64k; state kept; }", map[string]string{"kept": ""})
 	for _, c := range []struct{ upstream, before, one, other string }{
@@ -243,79 +239,77 @@ func TestAddAtOnce(t *testing.T) {
 		{"u", "remove 10.0.0.1:80", "add 10.0.0.1:80", "add 10.0.0.1:80 weight=2"},
 		{"kept", "", "add 10.0.0.9:80", "add 10.0.0.9:80 weight=2"},
 	} {
-		u, a := upstreamNamed(t, cfg, c.upstream), agreement{state: &consensus.State{}}
+		u, a := upstreamNamed(t, cfg, c.upstream), testState{state: &consensus.State{}}
 		plan := func(words string) consensus.Change {
 			t.Helper()
-			e, err := edit(u, a.state)
+			e, err := newUpstreamEditor(u, a.state)
 			if err != nil {
 				t.Fatal(err)
 			}
-			change, err := inWords(e, words)
+			change, err := parseEditCommand(e, words)
 			if err != nil {
 				t.Fatal(err)
 			}
 			return change
 		}
 		if c.before != "" {
-			a.make(t, plan(c.before))
+			a.mustApply(t, plan(c.before))
 		}
 		one, other := plan(c.one), plan(c.other)
-		a.make(t, one)
-		want := lines(t, u, a.state)
-		if r := a.try(t, other); r.Code == consensus.Accepted || lines(t, u, a.state) != want {
-			t.Errorf("%q after %q: %+v, the servers are %s", c.other, c.one, r, lines(t, u, a.state))
+		a.mustApply(t, one)
+		want := effectiveServers(t, u, a.state)
+		if r := a.apply(t, other); r.Code == consensus.Accepted || effectiveServers(t, u, a.state) != want {
+			t.Errorf("%q after %q: %+v, the servers are %s", c.other, c.one, r, effectiveServers(t, u, a.state))
 		}
 	}
 }
 
-// TestSeeds: the servers of a state file are taken over once; from then on the
-// files only tell what was agreed on.
-func TestSeeds(t *testing.T) {
+// After the import, state files only mirror the committed state.
+func TestStateFileImportedOnce(t *testing.T) {
 	t.Parallel()
 	cfg := loadUpstreams(t, "upstream u { zone u 64k; state u.state; } upstream v { zone v 64k; state v.state; } upstream w { server 10.0.0.1:80; }",
 		map[string]string{"u.state": "server 10.0.0.2:80 weight=2;\nserver 10.0.0.1:80;\n"})
 	u, v := upstreamNamed(t, cfg, "u"), upstreamNamed(t, cfg, "v")
-	a := agreement{state: &consensus.State{}}
-	list := seeds(cfg, a.state)
+	a := testState{state: &consensus.State{}}
+	list := seedBatches(cfg, a.state)
 	if len(list) != 1 {
 		t.Fatalf("%d commands", len(list))
 	}
 	const before = "server 10.0.0.2:80 weight=2; server 10.0.0.1:80;"
 	for _, b := range list {
-		a.make(t, b)
+		a.mustApply(t, b)
 	}
-	if got := lines(t, u, a.state); got != before || len(seeds(cfg, a.state)) != 0 {
-		t.Errorf("seeded with %s, and %d commands more", got, len(seeds(cfg, a.state)))
+	if got := effectiveServers(t, u, a.state); got != before || len(seedBatches(cfg, a.state)) != 0 {
+		t.Errorf("seeded with %s, and %d commands more", got, len(seedBatches(cfg, a.state)))
 	}
 	run := func(u *config.Upstream, words string) {
 		t.Helper()
-		e, err := edit(u, a.state)
+		e, err := newUpstreamEditor(u, a.state)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c, err := inWords(e, words)
+		c, err := parseEditCommand(e, words)
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.make(t, c)
+		a.mustApply(t, c)
 	}
 	run(u, "remove 10.0.0.2:80")
 	run(u, "remove 10.0.0.1:80")
-	if got := lines(t, u, a.state); got != "" {
+	if got := effectiveServers(t, u, a.state); got != "" {
 		t.Errorf("removed, but for %s", got)
 	}
 	run(v, "add 10.0.0.3:80")
 	run(v, "remove 10.0.0.3:80")
-	late := *v // a node that was away comes back with a file of before
+	late := *v // a node returns with a stale file
 	late.Servers = u.Servers
-	if got := lines(t, &late, a.state); got != "" || len(seeds(cfg, a.state)) != 0 {
+	if got := effectiveServers(t, &late, a.state); got != "" || len(seedBatches(cfg, a.state)) != 0 {
 		t.Errorf("an old file brings back %s", got)
 	}
 }
 
-// TestSeedOfManyServers: commands stay far below what one may hold, and the
-// servers in their order.
-func TestSeedOfManyServers(t *testing.T) {
+// Commands stay far below the size limit, and the servers keep their order.
+func TestImportLargeStateFile(t *testing.T) {
 	t.Parallel()
 	u := &config.Upstream{Name: "u", Zone: "u", State: "/u.state"}
 	for i := range 1200 {
@@ -326,19 +320,19 @@ func TestSeedOfManyServers(t *testing.T) {
 		u.Servers = append(u.Servers, line)
 	}
 	cfg := &config.Config{HTTP: &config.HTTP{Upstreams: []*config.Upstream{u}}}
-	a := agreement{state: &consensus.State{}}
-	before := lines(t, u, a.state)
-	list := seeds(cfg, a.state)
+	a := testState{state: &consensus.State{}}
+	before := effectiveServers(t, u, a.state)
+	list := seedBatches(cfg, a.state)
 	for _, b := range list {
 		if text, err := json.Marshal(b); err != nil || len(text) > consensus.MaxCommand/4 {
 			t.Errorf("a command of %d bytes, %v", len(text), err)
 		}
-		a.make(t, b)
-		if got := lines(t, u, a.state); got != before {
+		a.mustApply(t, b)
+		if got := effectiveServers(t, u, a.state); got != before {
 			t.Error("the servers differ while they are seeded")
 		}
 	}
-	if len(list) != 5 || len(seeds(cfg, a.state)) != 0 {
+	if len(list) != 5 || len(seedBatches(cfg, a.state)) != 0 {
 		t.Errorf("%d commands", len(list))
 	}
 }

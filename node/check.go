@@ -11,22 +11,22 @@ import (
 	"github.com/weir-lb/weir/node/address"
 )
 
-// CheckOptions say what Check writes beside warnings and errors.
+// CheckOptions controls what Check prints besides warnings and errors.
 type CheckOptions struct {
-	Quiet bool      // nothing
-	Dump  io.Writer // the text of every file read; may be nil
+	Quiet bool      // print nothing else
+	Dump  io.Writer // receives the text of every file read; may be nil
 }
 
-// Check tests a configuration with all files it names, and starts nothing
-// (-t, -T). The error has been told on stderr when it returns.
+// Check tests a configuration and the files it names without starting a node (-t, -T). It prints any error to stderr
+// before returning it.
 func Check(o Options, c CheckOptions) error {
 	if err := o.validate(); err != nil {
 		return err
 	}
 	set := errorlog.NewSet(errorlog.Options{Stderr: o.Stderr, Open: openLogFile})
-	j := openJournal(&o, set)
+	j := openNodeLogger(&o, set)
 	if !c.Quiet {
-		j.echo = errorlog.Notice
+		j.echoLevel = errorlog.Notice
 	}
 	cfg, err := o.load()
 	file := o.File
@@ -35,13 +35,13 @@ func Check(o Options, c CheckOptions) error {
 		err = o.checkLoaded(cfg, set, j, c.Quiet)
 	}
 	if err != nil {
-		j.failed(&o, err)
-		j.say("configuration file %s test failed", file)
+		j.logLoadError(&o, err)
+		j.printf("configuration file %s test failed", file)
 		return fmt.Errorf("configuration file %s: %w", file, err)
 	}
 	if !c.Quiet {
 		j.printOverrides(cfg)
-		j.say("configuration file %s test is successful", file)
+		j.printf("configuration file %s test is successful", file)
 	}
 	if c.Dump != nil {
 		if err := cfg.DumpFiles(c.Dump); err != nil {
@@ -51,18 +51,18 @@ func Check(o Options, c CheckOptions) error {
 	return j.close()
 }
 
-// checkLoaded tests what only the machine can tell of a configuration.
-func (o *Options) checkLoaded(cfg *config.Config, set *errorlog.Set, j *journal, quiet bool) error {
-	j.remarks(cfg, !quiet)
+// checkLoaded runs the checks that depend on the host.
+func (o *Options) checkLoaded(cfg *config.Config, set *errorlog.Set, j *nodeLogger, quiet bool) error {
+	j.logDiagnostics(cfg, !quiet)
 	if !quiet {
-		j.say("the configuration file %s syntax is ok", cfg.File)
+		j.printf("the configuration file %s syntax is ok", cfg.File)
 	}
 	if _, err := checkUser(cfg, os.Geteuid(), j); err != nil {
 		return err
 	}
 	if cfg.Cluster != nil {
-		for _, trouble := range append(address.Check(cfg.Cluster.Addresses), gatewayWarnings(cfg.Cluster)...) {
-			j.logf(errorlog.Warn, "%s", trouble)
+		for _, problem := range append(address.Check(cfg.Cluster.Addresses), gatewayWarnings(cfg.Cluster)...) {
+			j.logf(errorlog.Warn, "%s", problem)
 		}
 	}
 	if err := checkResources(cfg); err != nil {
@@ -72,12 +72,12 @@ func (o *Options) checkLoaded(cfg *config.Config, set *errorlog.Set, j *journal,
 }
 
 // openAll opens everything that cfg names, and closes it again.
-func (o *Options) openAll(cfg *config.Config, set *errorlog.Set, j *journal) error {
+func (o *Options) openAll(cfg *config.Config, set *errorlog.Set, j *nodeLogger) error {
 	log, _, err := openMainLog(set, cfg)
 	if err != nil {
 		return err
 	}
-	b, err := o.NewBalancer(BalancerOptions{Logs: set, Log: j.logger(), Version: o.Version})
+	b, err := o.NewBalancer(BalancerOptions{Logs: set, Log: j.errorLogger(), Version: o.Version})
 	if err != nil {
 		return errors.Join(err, log.Close())
 	}

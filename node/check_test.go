@@ -17,7 +17,7 @@ func TestCheck(t *testing.T) {
 	remarks := func(h *harness) {
 		h.cfg.Warnings = []config.Warning{{Pos: at, Msg: "odd", Hint: "do it so"}}
 		h.cfg.Notes = []config.Note{
-			{Pos: at, State: config.Meaningless, Msg: `"sendfile" has no effect`},
+			{Pos: at, State: config.Ignored, Msg: `"sendfile" has no effect`},
 		}
 	}
 	const ok = "weir: the configuration file FILE syntax is ok\n"
@@ -57,10 +57,10 @@ func TestCheck(t *testing.T) {
 			if got != tt.stderr {
 				t.Errorf("got\n%swant\n%s", got, tt.stderr)
 			}
-			if failed := err != nil; failed != strings.Contains(read(t, o.ErrorLog), "[emerg]") {
-				t.Errorf("error log: %s", read(t, o.ErrorLog))
+			if failed := err != nil; failed != strings.Contains(readTestFile(t, o.ErrorLog), "[emerg]") {
+				t.Errorf("error log: %s", readTestFile(t, o.ErrorLog))
 			}
-			if got := read(t, h.pid); got != "(missing)" {
+			if got := readTestFile(t, h.pid); got != "(missing)" {
 				t.Errorf("a test wrote a pid file: %q", got)
 			}
 		})
@@ -111,9 +111,9 @@ func TestSignalErrors(t *testing.T) {
 	}
 }
 
-func TestFirstConfigLoads(t *testing.T) {
+func TestStarterConfigLoads(t *testing.T) {
 	t.Parallel()
-	cfg, err := config.Load(config.Options{File: "/x.conf", ReadFile: func(string) ([]byte, error) { return []byte(FirstConfig), nil }})
+	cfg, err := config.Load(config.Options{File: "/x.conf", ReadFile: func(string) ([]byte, error) { return []byte(StarterConfig), nil }})
 	if err != nil || len(cfg.Warnings) > 0 || len(cfg.Notes) > 0 {
 		t.Errorf("%v, %+v", err, cfg)
 	}

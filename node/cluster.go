@@ -21,78 +21,76 @@ import (
 	"github.com/weir-lb/weir/node/link"
 )
 
-// cluster is what a node shares with others: agreement and gossip, and the link
-// that carries both. A node that is alone agrees with itself; it has neither
-// link nor gossip, and opens no port.
+// cluster owns a node's Raft instance, its gossip, and the link that carries both. A standalone node runs single-node
+// Raft without link or gossip, and opens no cluster port.
 type cluster struct {
-	resources *resources
+	resources *clusterResources
 	log       *errorlog.Logger
-	feed      *feed
-	link      atomic.Pointer[link.Link]           // nil: the node is alone
-	consensus atomic.Pointer[consensus.Consensus] // nil until it is open
-	gossip    atomic.Pointer[gossip.Gossip]       // likewise
-	targets   atomic.Pointer[[]netip.AddrPort]
-	member    atomic.Pointer[gossip.Meta]   // what the others are told of this node
-	metaMu    sync.Mutex                    // held while member changes
-	operator  atomic.Pointer[operator]      // answers what other nodes want to show; nil: not yet
-	addresses atomic.Pointer[address.Agent] // nil: the configuration names none
-	stops     []stop
+	syncer    *clusterSync
+	link      atomic.Pointer[link.Link]           // nil on a standalone node
+	consensus atomic.Pointer[consensus.Consensus] // nil until opened
+	gossip    atomic.Pointer[gossip.Gossip]       // nil until opened
+	joinAddrs atomic.Pointer[[]netip.AddrPort]
+	meta      atomic.Pointer[gossip.Meta]   // this node's gossip metadata
+	metaMu    sync.Mutex                    // serializes updates of meta
+	admin     atomic.Pointer[adminService]  // serves admin RPCs from other nodes; nil until set
+	vipAgent  atomic.Pointer[address.Agent] // nil without virtual IPs
+	stops     []stopHook
 
 	replicated   atomic.Pointer[consensus.State] // from the primary, while this process is a replica; else nil
 	syncReplicas func()                          // see clusterOptions
 
-	ctx  atomic.Pointer[context.Context] // ends with close; see life
-	busy sync.WaitGroup                  // what goes on until then
+	ctx        atomic.Pointer[context.Context] // canceled by close; see lifetime
+	background sync.WaitGroup                  // goroutines that run until close
 
-	sought   chan struct{}          // closed when it is known where `join` leads
-	attended chan struct{}          // holds word that another node is at work for this one's arrival
-	closed   atomic.Pointer[string] // why the ports for clients stay closed; nil: they do not
-	arrived  atomic.Bool            // clients may come
+	joinResolved chan struct{}          // closed once the `join` targets are resolved
+	syncProgress chan struct{}          // signals that the startup sync is progressing
+	closedReason atomic.Pointer[string] // why the client ports stay closed, or nil
+	portsOpen    atomic.Bool            // the client ports are open
 
-	withdrawn  atomic.Bool // gossip has ended, since the node was removed
-	rechecking atomic.Bool // is about to be done
+	gossipStopped  atomic.Bool // the node was removed, or detached
+	recheckPending atomic.Bool // see recheckSoon
 
-	endSeed context.CancelFunc // of the configuration in force; nil before there is one
-	seeding sync.WaitGroup
+	cancelSeed context.CancelFunc // for the active configuration; nil before the first
+	seeding    sync.WaitGroup
 
-	keysMu  sync.Mutex
-	secrets []*link.Secret // the first one signs
-	keys    [][]byte       // of gossip, the first one seals
+	keysMu        sync.Mutex
+	secrets       []*link.Secret // the first one signs
+	gossipKeyring [][]byte       // the first one encrypts
 }
 
-// clusterOptions say what a cluster is opened over.
+// clusterOptions holds the dependencies of a cluster.
 type clusterOptions struct {
-	resources *resources
-	feed      *feed
-	log       *errorlog.Logger
-	image     *consensus.State       // what is agreed on already, by the other process of an upgrade; nil: nothing
-	check     func(dir string) error // of the store, in another process; nil: in this one
-	names     lookup
-	keeper    *keeper
+	resources    *clusterResources
+	syncer       *clusterSync
+	log          *errorlog.Logger
+	initialState *consensus.State       // committed state from the other process of an upgrade, or nil
+	check        func(dir string) error // checks the Raft store in a subprocess; nil checks in-process
+	resolver     joinResolver
+	privsep      *privsepClient
 
 	syncReplicas func() // waits until old processes have the active state; may be nil
 }
 
-// Verbs of the calls between nodes, beside those of sharing.go.
+// Node-to-node RPC methods; sharing.go has more.
 const (
-	verbAgree  = "agree"  // a message of consensus
-	verbName   = "name"   // what have you heard of a name?
-	verbConfig = "config" // what is your configuration?
+	rpcConsensus = "agree"  // a message of package consensus
+	rpcDNSResult = "name"   // the callee's DNS result for a name
+	rpcConfig    = "config" // the callee's configuration fingerprint
 )
 
-// openCluster starts all that a node shares with others, one straight line: each
-// start is followed by its stop, and close runs the stops backwards. It returns
-// before others are found: the node serves with what it knows.
+// openCluster starts the cluster components. Each one registers a stop function, which close runs in reverse order. It
+// does not wait for other nodes: the node serves its last known state.
 func openCluster(o clusterOptions) (*cluster, error) {
-	c := &cluster{resources: o.resources, feed: o.feed, log: o.log, attended: make(chan struct{}, 1), syncReplicas: o.syncReplicas}
+	c := &cluster{resources: o.resources, syncer: o.syncer, log: o.log, syncProgress: make(chan struct{}, 1), syncReplicas: o.syncReplicas}
 	if c.resources.conf != nil {
-		c.feed.balancer.Hold()
-		c.feed.join(c)
-		c.feed.adoptKeys(c.state()) // nothing is agreed on yet
+		c.syncer.balancer.DelayListen()
+		c.syncer.attach(c)
+		c.syncer.applyKeys(c.state()) // the state is still empty
 	}
 	err := c.open(o)
 	if err == nil {
-		err = c.serveZone(o.keeper)
+		err = c.serveZone(o.privsep)
 	}
 	if err != nil {
 		return nil, errors.Join(err, c.close())
@@ -100,31 +98,31 @@ func openCluster(o clusterOptions) (*cluster, error) {
 	return c, nil
 }
 
-// life is the context that ends with close.
-func (c *cluster) life() context.Context { return *c.ctx.Load() }
+// lifetime returns a context that close cancels.
+func (c *cluster) lifetime() context.Context { return *c.ctx.Load() }
 
-// apart has the node do for itself what the others shared with it, after close.
-func (c *cluster) apart() {
+// detach makes the node do the work that it shared with other nodes by itself. It is called after close.
+func (c *cluster) detach() {
 	if c != nil && c.resources.conf != nil {
-		c.withdrawn.Store(true)
-		c.feed.meet(nil)
+		c.gossipStopped.Store(true)
+		c.syncer.onMembers(nil)
 	}
 }
 
-// reopen takes part again after close, with a node that has served all the time.
+// reopen rejoins the cluster after close, on a node that has kept serving.
 func (c *cluster) reopen(o clusterOptions, cfg *config.Config) error {
-	c.withdrawn.Store(false)
-	o.image = c.state()
+	c.gossipStopped.Store(false)
+	o.initialState = c.state()
 	if err := c.open(o); err != nil {
 		return errors.Join(err, c.close())
 	}
 	c.replicated.Store(nil)
-	if err := c.serveZone(o.keeper); err != nil { // without it the node is still better off in its cluster
+	if err := c.serveZone(o.privsep); err != nil { // not worth leaving the cluster for
 		c.log.Logf(errorlog.Alert, 0, "the name server of the cluster does not answer any more: %v", err)
 	}
-	c.configure(cfg)
+	c.applyConfig(cfg)
 	if c.resources.conf != nil {
-		c.setDraining(c.feed.balancer.Readiness() == lb.Draining)
+		c.setDraining(c.syncer.balancer.Readiness() == lb.Draining)
 	}
 	return nil
 }
@@ -132,10 +130,10 @@ func (c *cluster) reopen(o clusterOptions, cfg *config.Config) error {
 func (c *cluster) open(o clusterOptions) (err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	c.ctx.Store(&ctx)
-	c.sought = make(chan struct{})
+	c.joinResolved = make(chan struct{})
 	if c.resources.conf == nil {
 		defer cancel()
-		return c.openAlone(ctx, o)
+		return c.openStandalone(ctx, o)
 	}
 	if err := c.openLink(); err != nil {
 		cancel()
@@ -153,33 +151,31 @@ func (c *cluster) open(o clusterOptions) (err error) {
 	}
 	c.onStop("leaving gossip", c.leaveGossip)
 
-	c.busy.Go(func() { c.seek(ctx, o.names) })
-	c.busy.Go(func() { c.feed.decide(ctx) })
-	c.busy.Go(func() { c.feed.sharing.attend(ctx) })
-	c.busy.Go(func() { c.keepTime(ctx) })
+	c.background.Go(func() { c.discoverNodes(ctx, o.resolver) })
+	c.background.Go(func() { c.syncer.runDNSCoordinator(ctx) })
+	c.background.Go(func() { c.syncer.sessionSync.runRebalancer(ctx) })
+	c.background.Go(func() { c.runPeriodicTasks(ctx) })
 	c.onStop("ending the search for nodes", func() error {
 		cancel()
-		c.busy.Wait()
+		c.background.Wait()
 		return nil
 	})
 	c.onStop("sending recent sessions", func() error { c.flushSessions(); return nil })
-	c.addresses.Load().Start()
-	c.onStop("giving up virtual addresses", c.closeAddresses)
+	c.vipAgent.Load().Start()
+	c.onStop("giving up virtual addresses", c.releaseVIPs)
 	return nil
 }
 
-// alonePatience bounds how long the start of a node that is alone waits for its
-// own log.
-const alonePatience = 2 * time.Second
+// standaloneLogTimeout bounds how long a standalone node waits for its Raft log at startup.
+const standaloneLogTimeout = 2 * time.Second
 
-// openAlone opens agreement of this node with itself. It begins to serve with
-// all it agreed on before, unless the disk fails or hangs: then with what it has
-// of it.
-func (c *cluster) openAlone(ctx context.Context, o clusterOptions) error {
+// openStandalone starts single-node Raft and waits until the log is applied. If the disk fails or hangs, the node
+// serves the state it has.
+func (c *cluster) openStandalone(ctx context.Context, o clusterOptions) error {
 	if err := c.openConsensus(o); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, alonePatience)
+	ctx, cancel := context.WithTimeout(ctx, standaloneLogTimeout)
 	defer cancel()
 	if _, err := c.consensus.Load().Read(ctx); err != nil {
 		c.log.Logf(errorlog.Warn, 0, "changes that were made while weir ran are not in force yet: %v", err)
@@ -187,17 +183,18 @@ func (c *cluster) openAlone(ctx context.Context, o clusterOptions) error {
 	return nil
 }
 
-func (c *cluster) onStop(name string, run func() error) { c.stops = append(c.stops, stop{name, run}) }
+func (c *cluster) onStop(name string, run func() error) {
+	c.stops = append(c.stops, stopHook{name, run})
+}
 
-// close stops everything. The node stays a member of its cluster: to stop is not
-// to leave.
+// close stops all components. The node remains a cluster member.
 func (c *cluster) close() error {
 	if c == nil {
 		return nil
 	}
 	var failed []error
-	if c.endSeed != nil {
-		c.endSeed()
+	if c.cancelSeed != nil {
+		c.cancelSeed()
 		c.seeding.Wait()
 	}
 	for i := len(c.stops) - 1; i >= 0; i-- {
@@ -209,41 +206,40 @@ func (c *cluster) close() error {
 	return errors.Join(failed...)
 }
 
-// state is the newest that was agreed on as far as this node knows.
+// state returns the latest committed state known to this node.
 func (c *cluster) state() *consensus.State {
 	if s := c.replicated.Load(); s != nil {
 		return s
 	}
-	if agreement := c.consensus.Load(); agreement != nil {
-		return agreement.State()
+	if raft := c.consensus.Load(); raft != nil {
+		return raft.State()
 	}
 	return &consensus.State{}
 }
 
-// self is the id of this node.
-func (c *cluster) self() consensus.NodeID { return consensus.NodeID(c.resources.identity.ID) }
+func (c *cluster) selfID() consensus.NodeID { return consensus.NodeID(c.resources.identity.ID) }
 
 func (c *cluster) openLink() error {
-	g := c.resources
+	res := c.resources
 	l, err := link.Open(link.Options{
-		Listener: g.listener, Identity: g.identity, Cluster: g.conf.Name, Secrets: []*link.Secret{g.secret},
-		Allow: g.allow(), Admit: c.admit, AdmitCaller: c.admitCaller,
+		Listener: res.listener, Identity: res.identity, Cluster: res.conf.Name, Secrets: []*link.Secret{res.secret},
+		Allow: res.allowFunc(), Admit: c.admit, AdmitCaller: c.admitCaller,
 		Handlers: c.handlers(),
 		Log:      func(text string) { c.log.Logf(errorlog.Warn, 0, "cluster: %s", text) },
 	})
-	c.secrets = []*link.Secret{g.secret}
+	c.secrets = []*link.Secret{res.secret}
 	c.link.Store(l)
 	return err
 }
 
-// admit decides which nodes may connect, by the agreed table of nodes.
+// admit checks a connecting node against the replicated node table.
 func (c *cluster) admit(p link.Node) error {
-	return admits(c.state(), consensus.NodeID(p.ID), p.Key)
+	return checkAdmission(c.state(), consensus.NodeID(p.ID), p.Key)
 }
 
-// admits is the rule. A node that is not in the table may come: to join, and
-// because the table of this node may be old.
-func admits(s *consensus.State, id consensus.NodeID, key []byte) error {
+// checkAdmission rejects removed nodes and nodes with the wrong key. An unknown node may connect: it may be joining, or
+// this node's table may be stale.
+func checkAdmission(s *consensus.State, id consensus.NodeID, key []byte) error {
 	n, known := s.Node(id)
 	switch {
 	case !known:
@@ -256,8 +252,8 @@ func admits(s *consensus.State, id consensus.NodeID, key []byte) error {
 	return nil
 }
 
-// admitCaller decides which nodes may call. Those that were removed may: who was
-// away meanwhile is to hear of it. No handler answers them anything else.
+// admitCaller is admit for RPCs. It also accepts removed nodes, so that one that was offline learns of its removal. No
+// handler gives them anything else.
 func (c *cluster) admitCaller(p link.Node) error {
 	err := c.admit(p)
 	if n, _ := c.state().Node(consensus.NodeID(p.ID)); n.Removed && bytes.Equal(n.PublicKey, p.Key) {
@@ -268,32 +264,31 @@ func (c *cluster) admitCaller(p link.Node) error {
 
 func (c *cluster) handlers() map[string]link.Handler {
 	return map[string]link.Handler{
-		verbAgree: func(ctx context.Context, from link.Node, body []byte) ([]byte, error) {
-			agreement := c.consensus.Load()
-			if agreement == nil {
+		rpcConsensus: func(ctx context.Context, from link.Node, body []byte) ([]byte, error) {
+			raft := c.consensus.Load()
+			if raft == nil {
 				return nil, errors.New("the node has just been started")
 			}
-			return agreement.Answer(ctx, consensus.NodeID(from.ID), body)
+			return raft.HandleRPC(ctx, consensus.NodeID(from.ID), body)
 		},
-		verbName:        c.amongMembers(func(body []byte) ([]byte, error) { return c.feed.witnessed(body) }),
-		verbFindSession: c.amongMembers(func(body []byte) ([]byte, error) { return c.feed.answerSession(body) }),
-		verbFindKey:     c.amongMembers(func(body []byte) ([]byte, error) { return c.feed.answerKey(body) }),
-		verbStaple:      c.feed.answerStaple,
-		verbConfig:      c.amongMembers(func([]byte) ([]byte, error) { return c.feed.describe() }),
-		verbFollow:      c.amongMembers(func([]byte) ([]byte, error) { return c.follows() }),
-		verbFacts:       c.asked(func(_ context.Context, o *operator, _ string) (any, error) { return o.facts(), nil }),
-		verbViews:       c.asked(func(_ context.Context, o *operator, _ string) (any, error) { return o.view(), nil }),
-		verbShow:        c.asked(func(ctx context.Context, o *operator, path string) (any, error) { return o.read(ctx, path) }),
-		verbPast:        c.asked(func(_ context.Context, o *operator, _ string) (any, error) { return o.agreement().History(), nil }),
-		verbProcess:     c.asked(func(_ context.Context, o *operator, body string) (any, error) { return o.answerProcess(body) }),
-		verbArrive:      c.receive,
-		verbTell:        c.hearAll,
+		rpcDNSResult:    c.membersOnly(func(body []byte) ([]byte, error) { return c.syncer.handleDNSResult(body) }),
+		rpcFindSession:  c.membersOnly(func(body []byte) ([]byte, error) { return c.syncer.handleFindSession(body) }),
+		rpcFindKey:      c.membersOnly(func(body []byte) ([]byte, error) { return c.syncer.handleFindKey(body) }),
+		rpcStaple:       c.syncer.handleStaple,
+		rpcConfig:       c.membersOnly(func([]byte) ([]byte, error) { return c.syncer.handleConfig() }),
+		rpcRaftStatus:   c.membersOnly(func([]byte) ([]byte, error) { return c.handleRaftStatus() }),
+		rpcNodeInfo:     c.adminHandler(func(_ context.Context, o *adminService, _ string) (any, error) { return o.nodeInfo(), nil }),
+		rpcPeerView:     c.adminHandler(func(_ context.Context, o *adminService, _ string) (any, error) { return o.peerView(), nil }),
+		rpcAPIGet:       c.adminHandler(func(ctx context.Context, o *adminService, path string) (any, error) { return o.localAPIGet(ctx, path) }),
+		rpcHistory:      c.adminHandler(func(_ context.Context, o *adminService, _ string) (any, error) { return o.raft().History(), nil }),
+		rpcProcess:      c.adminHandler(func(_ context.Context, o *adminService, body string) (any, error) { return o.handleProcess(body) }),
+		rpcStartupSync:  c.handleStartupSync,
+		rpcPushSessions: c.handlePushSessions,
 	}
 }
 
-// amongMembers answers only nodes that have joined: who merely has the secret is
-// to join first.
-func (c *cluster) amongMembers(answer func(body []byte) ([]byte, error)) link.Handler {
+// membersOnly wraps a handler to reject nodes that have the secret but have not joined.
+func (c *cluster) membersOnly(answer func(body []byte) ([]byte, error)) link.Handler {
 	return func(_ context.Context, from link.Node, body []byte) ([]byte, error) {
 		if !c.state().Admits(consensus.NodeID(from.ID), from.Key) {
 			return nil, errors.New("the node has not joined")
@@ -303,63 +298,63 @@ func (c *cluster) amongMembers(answer func(body []byte) ([]byte, error)) link.Ha
 }
 
 func (c *cluster) openConsensus(o clusterOptions) error {
-	g := c.resources
+	res := c.resources
 	options := consensus.Options{
-		Dir: g.dir, ID: c.self(), PublicKey: g.identity.PublicKey(), Boot: g.identity.Boot, Run: g.identity.Run,
-		Image: o.image, OnState: c.adopt, Check: c.storeCheck(o.check), Log: slog.New(errorlog.NewHandler(c.log)),
+		Dir: res.dir, ID: c.selfID(), PublicKey: res.identity.PublicKey(), Boot: res.identity.Boot, Run: res.identity.Run,
+		InitialState: o.initialState, OnState: c.applyState, Check: c.storeCheck(o.check), Log: slog.New(errorlog.NewHandler(c.log)),
 	}
-	if g.conf != nil {
-		options.Name, options.Addr = g.conf.Node, config.PeerAddr(g.conf.Listen).String()
+	if res.conf != nil {
+		options.Name, options.Addr = res.conf.Node, config.PeerAddr(res.conf.Listen).String()
 		options.Stream = c.link.Load().Raft()
-		options.OnSkip = func() { go c.syncHistory() } // which ends with c.life()
-		options.Cluster, options.Expect = g.conf.Name, g.conf.Expect
-		first := g.secret.StickyKey()
-		options.FirstSticky = consensus.Key{ID: firstStickyID(first), Secret: first}
-		options.Targets, options.Presence, options.Call = c.peers, c.presence, c.callAgree
-		options.Who = func(conn net.Conn) consensus.NodeID { return consensus.NodeID(conn.(*link.Conn).Node().ID) }
+		options.OnSnapshotInstall = func() { go c.syncHistory() } // ends with c.lifetime()
+		options.Cluster, options.Expect = res.conf.Name, res.conf.Expect
+		first := res.secret.StickyKey()
+		options.InitialStickyKey = consensus.Key{ID: bootstrapKeyID(first), Secret: first}
+		options.Targets, options.AliveNodes, options.Call = c.linkAddrs, c.appliedIndexes, c.callConsensus
+		options.RemoteID = func(conn net.Conn) consensus.NodeID { return consensus.NodeID(conn.(*link.Conn).Node().ID) }
 	}
-	agreement, err := consensus.Open(options)
+	raft, err := consensus.Open(options)
 	if err != nil {
 		return err
 	}
-	c.consensus.Store(agreement)
-	c.onStop("stopping Raft", agreement.Close)
+	c.consensus.Store(raft)
+	c.onStop("stopping Raft", raft.Close)
 	return nil
 }
 
-// storeCheck is what comes before the log is opened, each time.
+// storeCheck returns the check that runs each time before the Raft log is opened.
 func (c *cluster) storeCheck(check func(dir string) error) func(dir string) error {
 	if check == nil {
 		check = consensus.CheckStore
 	}
 	return func(dir string) error {
-		if err := c.resources.identity.Counted(); err != nil {
+		if err := c.resources.identity.PersistBoot(); err != nil {
 			return err
 		}
 		return check(dir)
 	}
 }
 
-// callAgree has another node answer a message of consensus.
-func (c *cluster) callAgree(ctx context.Context, addr string, body []byte) ([]byte, error) {
-	answer, err := c.link.Load().Call(ctx, addr, verbAgree, body)
-	if failed, ok := errors.AsType[*link.CallError](err); ok && failed.Undone {
-		return nil, &consensus.UndoneError{Err: err}
+// callConsensus sends a consensus message to another node and returns the response.
+func (c *cluster) callConsensus(ctx context.Context, addr string, body []byte) ([]byte, error) {
+	answer, err := c.link.Load().Call(ctx, addr, rpcConsensus, body)
+	if failed, ok := errors.AsType[*link.CallError](err); ok && failed.NotExecuted {
+		return nil, &consensus.NotDeliveredError{Err: err}
 	}
 	return answer, err
 }
 
-// configure notes the configuration that is now in force.
-func (c *cluster) configure(cfg *config.Config) {
+// applyConfig records a newly activated configuration and starts importing its state files.
+func (c *cluster) applyConfig(cfg *config.Config) {
 	if c == nil {
 		return
 	}
-	c.feed.configure(cfg)
+	c.syncer.updateFingerprint(cfg)
 	c.logOverrides(cfg)
-	if c.endSeed != nil {
-		c.endSeed()
+	if c.cancelSeed != nil {
+		c.cancelSeed()
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	c.endSeed = cancel
-	c.seeding.Go(func() { c.seed(ctx, cfg) })
+	c.cancelSeed = cancel
+	c.seeding.Go(func() { c.importStateFiles(ctx, cfg) })
 }

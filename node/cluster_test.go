@@ -20,17 +20,16 @@ import (
 	"github.com/weir-lb/weir/node/link"
 )
 
-// site is where the nodes of a test live: a network of loopback addresses that
-// no other test has, and a folder.
-type site struct {
+// testCluster gives a test's nodes a private loopback network and a directory.
+type testCluster struct {
 	dir    string
 	net    string // 127.x.y.
 	secret string
 }
 
-func newSite(t *testing.T) *site {
+func newTestCluster(t *testing.T) *testCluster {
 	t.Helper()
-	s := &site{dir: t.TempDir(), net: loopback.Network(t)}
+	s := &testCluster{dir: t.TempDir(), net: loopback.Subnet(t)}
 	s.secret = filepath.Join(s.dir, "secret")
 	if err := os.WriteFile(s.secret, link.NewSecret().Format(), 0o600); err != nil {
 		t.Fatal(err)
@@ -38,8 +37,8 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-// conf is the configuration of one of several nodes; http is what it balances.
-func (s *site) conf(i, expect int, http string) string {
+// conf returns the configuration of node i, with http in its http block.
+func (s *testCluster) conf(i, expect int, http string) string {
 	join := ""
 	for other := 1; other <= expect; other++ {
 		join += fmt.Sprintf(" %s%d:7946", s.net, other)
@@ -50,39 +49,37 @@ func (s *site) conf(i, expect int, http string) string {
 		s.dir, i, s.net, join, expect, s.secret, http)
 }
 
-// living is a node of a test.
-type living struct {
+// testNode is a running node.
+type testNode struct {
 	*Node
-	url    string
-	orders chan Order
-	ready  chan struct{} // closed when who started the node is told so
-	ended  chan error
-	stderr *output
+	url      string
+	commands chan Command
+	ready    chan struct{} // closed by Options.Ready
+	ended    chan error
+	stderr   *output
 }
 
-// begin starts a node with a configuration, and waits until it takes clients, or
-// says why it does not.
-func (s *site) begin(t *testing.T, i int, conf string, options ...func(*Options)) *living {
+// startNode starts a node and waits until it accepts clients or has logged why it does not.
+func (s *testCluster) startNode(t *testing.T, i int, conf string, options ...func(*Options)) *testNode {
 	t.Helper()
-	l := s.launch(t, i, conf, options...)
+	l := s.startNodeAsync(t, i, conf, options...)
 	select {
 	case <-l.ready:
 	case err := <-l.ended:
 		t.Fatalf("node %d: %v\n%s", i, err, l.stderr)
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatalf("node %d does not start:\n%s", i, l.stderr)
 	}
 	return l
 }
 
-// launch starts a node, and does not wait.
-func (s *site) launch(t *testing.T, i int, conf string, options ...func(*Options)) *living {
+func (s *testCluster) startNodeAsync(t *testing.T, i int, conf string, options ...func(*Options)) *testNode {
 	t.Helper()
 	file := filepath.Join(s.dir, fmt.Sprintf("n%d.conf", i))
 	if err := os.WriteFile(file, []byte(conf), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l := &living{orders: make(chan Order, 1), ready: make(chan struct{}), ended: make(chan error, 1), stderr: &output{}, url: fmt.Sprintf("http://%s%d:8080/", s.net, i)}
+	l := &testNode{commands: make(chan Command, 1), ready: make(chan struct{}), ended: make(chan error, 1), stderr: &output{}, url: fmt.Sprintf("http://%s%d:8080/", s.net, i)}
 	o := Options{File: file, Prefix: s.dir, ErrorLog: StderrLog, Version: "test", Stderr: l.stderr, Ready: func() error { close(l.ready); return nil }}
 	for _, set := range options {
 		set(&o)
@@ -92,25 +89,24 @@ func (s *site) launch(t *testing.T, i int, conf string, options ...func(*Options
 	if err != nil {
 		t.Fatal(err)
 	}
-	go func() { l.ended <- l.Run(l.orders) }()
-	t.Cleanup(func() { l.end(t) })
+	go func() { l.ended <- l.Run(l.commands) }()
+	t.Cleanup(func() { l.stop(t) })
 	return l
 }
 
-// end stops a node.
-func (l *living) end(t *testing.T) {
+func (l *testNode) stop(t *testing.T) {
 	t.Helper()
-	if l.orders == nil {
+	if l.commands == nil {
 		return
 	}
-	close(l.orders)
-	l.orders = nil
+	close(l.commands)
+	l.commands = nil
 	select {
 	case err := <-l.ended:
 		if err != nil {
 			t.Error(err)
 		}
-	case <-time.After(2 * patience):
+	case <-time.After(2 * testTimeout):
 		t.Fatalf("does not stop:\n%s", l.stderr)
 	}
 	if t.Failed() {
@@ -118,47 +114,47 @@ func (l *living) end(t *testing.T) {
 	}
 }
 
-// eventually waits until what is wanted holds.
-func eventually(t *testing.T, what string, holds func() bool) {
+// eventually waits until cond returns true.
+func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(2 * patience); !holds(); <-tick.C {
+	for end := time.Now().Add(2 * testTimeout); !cond(); <-tick.C {
 		if time.Now().After(end) {
 			t.Fatalf("never: %s", what)
 		}
 	}
 }
 
-// get gives what a node answers to a request.
-func (l *living) get(t *testing.T) string {
+// get sends a request to the node and returns the result.
+func (l *testNode) get(t *testing.T) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, "GET", l.url, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	reply, err := http.DefaultTransport.RoundTrip(r)
+	response, err := http.DefaultTransport.RoundTrip(r)
 	if err != nil {
 		return err.Error()
 	}
-	defer reply.Body.Close()
-	return reply.Status + " " + reply.Header.Get("App")
+	defer response.Body.Close()
+	return response.Status + " " + response.Header.Get("App")
 }
 
-// app starts an application that says its name.
-func app(t *testing.T, name string) (addr string) {
+// startBackend starts a backend that returns its name in the App header.
+func startBackend(t *testing.T, name string) (addr string) {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("App", name) }))
 	t.Cleanup(s.Close)
 	return strings.TrimPrefix(s.URL, "http://")
 }
 
-// propose has a change agreed on through a node.
-func (l *living) propose(t *testing.T, change consensus.Change) consensus.Result {
+// propose commits a change through the node.
+func (l *testNode) propose(t *testing.T, change consensus.Change) consensus.Result {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 	result, err := l.cluster.consensus.Load().Propose(ctx, consensus.Command{Actor: "test", Change: change})
 	if err != nil {
@@ -167,22 +163,21 @@ func (l *living) propose(t *testing.T, change consensus.Change) consensus.Result
 	return result
 }
 
-// server is an address as a change of the upstream app names it.
+// appServer returns the change that adds addr to upstream app.
 func appServer(addr string) *consensus.AddServer {
-	s := config.ServerLine{Address: addr, ServerParams: config.UnwrittenParams()}
+	s := config.ServerLine{Address: addr, ServerParams: config.DefaultServerParams()}
 	return &consensus.AddServer{Target: consensus.Target{Upstream: "app", ID: serverID("app", &s)}, Server: s}
 }
 
-// TestCluster: three nodes find each other, and what is changed on one holds on
-// all, also when one of them stops and comes back.
-func TestCluster(t *testing.T) {
+// Three nodes form a cluster. A change made on one applies on all, even across a restart.
+func TestClusterReplicatesChanges(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
-	one, two := app(t, "one"), app(t, "two")
+	s := newTestCluster(t)
+	one, two := startBackend(t, "one"), startBackend(t, "two")
 	http := "upstream app { zone app 64k; server " + one + " down; }"
-	var nodes []*living
+	var nodes []*testNode
 	for i := range 3 {
-		nodes = append(nodes, s.begin(t, i+1, s.conf(i+1, 3, http)))
+		nodes = append(nodes, s.startNode(t, i+1, s.conf(i+1, 3, http)))
 	}
 	for _, l := range nodes {
 		eventually(t, "a leader", func() bool { id, _ := l.cluster.consensus.Load().Leader(); return id != "" })
@@ -195,7 +190,7 @@ func TestCluster(t *testing.T) {
 		eventually(t, "the new server on "+l.url, func() bool { return l.get(t) == "200 OK two" })
 	}
 
-	nodes[2].end(t)
+	nodes[2].stop(t)
 	for _, l := range nodes[:2] {
 		l.stderr.wait(t, `node "n3" stops`)
 	}
@@ -206,40 +201,39 @@ func TestCluster(t *testing.T) {
 		t.Error(got)
 	}
 
-	again := s.begin(t, 3, s.conf(3, 3, http))
+	again := s.startNode(t, 3, s.conf(3, 3, http))
 	eventually(t, "the restarted node knows what was agreed on", func() bool {
 		return again.cluster.state().Index() >= nodes[0].cluster.state().Index() && len(again.cluster.aliveNodes()) == 3
 	})
 	eventually(t, "the restarted node obeys it", func() bool { return again.get(t) == "200 OK two" })
 }
 
-// TestMovedAlone: a node that comes back at another address, and whose "join" leads to
-// nobody any more, finds the others where it has known them, also when they come later.
-func TestMovedAlone(t *testing.T) {
+// A node that returns at a new address, and whose "join" targets are gone, finds the others at their known addresses,
+// even if they start later.
+func TestRejoinAfterAddressChange(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestCluster(t)
 	http := "upstream app { zone app 64k; }"
-	nodes := s.inTable(t, http)
+	nodes := s.startThreeNodes(t, http)
 	for _, l := range nodes {
-		l.end(t)
+		l.stop(t)
 	}
 	moved := strings.NewReplacer("listen "+s.net+"3:7946", "listen "+s.net+"8:7946", "join "+s.net+"1:7946 "+s.net+"2:7946 "+s.net+"3:7946", "join "+s.net+"9:7946")
-	back := s.begin(t, 3, moved.Replace(s.conf(3, 3, http)))
-	other := s.begin(t, 1, s.conf(1, 3, http))
+	back := s.startNode(t, 3, moved.Replace(s.conf(3, 3, http)))
+	other := s.startNode(t, 1, s.conf(1, 3, http))
 	eventually(t, "they find each other", func() bool { return len(back.cluster.aliveNodes()) == 2 && len(other.cluster.aliveNodes()) == 2 })
 	back.propose(t, appServer("127.0.0.1:1"))
 }
 
-// TestAlone: without a cluster no port is opened, and what is changed at run
-// time outlives the process if there is a data folder.
-func TestAlone(t *testing.T) {
+// A standalone node opens no cluster port. With a data directory, runtime changes survive a restart.
+func TestStandaloneNode(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
-	one := app(t, "one")
+	s := newTestCluster(t)
+	one := startBackend(t, "one")
 	conf := fmt.Sprintf("data %[1]s/data; pid %[1]s/pid; error_log stderr notice; events {} http { access_log off; upstream app { zone app 64k; server 127.0.0.1:1 down; }"+
 		" server { listen %[2]s1:8080; location / { proxy_pass http://app; } } }", s.dir, s.net)
 	for round := range 2 {
-		l := s.begin(t, 1, conf)
+		l := s.startNode(t, 1, conf)
 		if l.cluster.link.Load() != nil || l.cluster.gossip.Load() != nil {
 			t.Fatal("a node that is alone speaks to others")
 		}
@@ -249,37 +243,37 @@ func TestAlone(t *testing.T) {
 		if got := l.get(t); got != "200 OK one" {
 			t.Errorf("round %d: %s", round, got)
 		}
-		l.end(t)
+		l.stop(t)
 	}
 }
 
-// TestDriftIsTold: nodes whose configurations differ say so, until they do not.
-func TestDriftIsTold(t *testing.T) {
+// Nodes log when their configurations differ, and when they match again.
+func TestConfigDriftIsLogged(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestCluster(t)
 	http := func(weight int) string {
 		return fmt.Sprintf("upstream app { zone app 64k; server 127.0.0.1:1 weight=%d; }", weight)
 	}
-	a, b := s.begin(t, 1, s.conf(1, 2, http(1))), s.begin(t, 2, s.conf(2, 2, http(2)))
+	a, b := s.startNode(t, 1, s.conf(1, 2, http(1))), s.startNode(t, 2, s.conf(2, 2, http(2)))
 	a.stderr.wait(t, `the configuration of node "n2" differs from that of this node: upstream "app"`)
 	b.stderr.wait(t, `the configuration of node "n1" differs from that of this node: upstream "app"`)
-	if got := a.cluster.feed.drifts(); len(got) != 1 {
+	if got := a.cluster.syncer.configDiffs(); len(got) != 1 {
 		t.Errorf("%v", got)
 	}
 	if err := os.WriteFile(b.opts.File, []byte(s.conf(2, 2, http(1))), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b.orders <- Order{Verb: Reload, Cause: "test"}
+	b.commands <- Command{Kind: Reload, Cause: "test"}
 	a.stderr.wait(t, `node "n2" has the configuration of this node again`)
 }
 
-// TestStrangers: who has another secret, or belongs to another cluster, is not
-// let in, and the log says why; who has not joined is told nothing.
-func TestStrangers(t *testing.T) {
+// A node with another secret or cluster name is rejected, and the log says why. A node that has not joined gets no
+// data.
+func TestUnauthenticatedNodesRejected(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestCluster(t)
 	http := "upstream app { zone app 64k; server 127.0.0.1:1; }"
-	host := s.begin(t, 1, s.conf(1, 1, http))
+	host := s.startNode(t, 1, s.conf(1, 1, http))
 	eventually(t, "a leader", func() bool { id, _ := host.cluster.consensus.Load().Leader(); return id != "" })
 
 	other := filepath.Join(s.dir, "other")
@@ -287,12 +281,12 @@ func TestStrangers(t *testing.T) {
 		t.Fatal(err)
 	}
 	join := fmt.Sprintf("join %s1:7946; expect 2;", s.net)
-	thief := s.begin(t, 2, strings.NewReplacer(s.secret, other, "expect 1;", join).Replace(s.conf(2, 1, http)))
+	thief := s.startNode(t, 2, strings.NewReplacer(s.secret, other, "expect 1;", join).Replace(s.conf(2, 1, http)))
 	host.stderr.wait(t, "[warn]")
 	host.stderr.wait(t, "another cluster secret")
-	stray := s.begin(t, 3, strings.NewReplacer("name test", "name bank", "expect 1;", join).Replace(s.conf(3, 1, http)))
-	eventually(t, "the guest stays alone", func() bool { return len(stray.cluster.peers()) > 0 })
-	for _, l := range []*living{host, thief, stray} {
+	stray := s.startNode(t, 3, strings.NewReplacer("name test", "name bank", "expect 1;", join).Replace(s.conf(3, 1, http)))
+	eventually(t, "the guest stays alone", func() bool { return len(stray.cluster.linkAddrs()) > 0 })
+	for _, l := range []*testNode{host, thief, stray} {
 		if n := len(l.cluster.aliveNodes()); n != 1 {
 			t.Errorf("%s sees %d nodes", l.url, n)
 		}
@@ -311,32 +305,31 @@ func TestStrangers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer guest.Close()
-	for _, verb := range []string{verbFindKey, verbFindSession, verbName, verbConfig} {
+	for _, verb := range []string{rpcFindKey, rpcFindSession, rpcDNSResult, rpcConfig} {
 		if _, err := guest.Call(t.Context(), s.net+"1:7947", verb, []byte("{}")); err == nil || !strings.Contains(err.Error(), "has not joined") {
 			t.Errorf("%s: %v", verb, err)
 		}
 	}
 }
 
-// TestNameTaken: who claims the name of another node is told why it is refused,
-// and is a member at no time.
-func TestNameTaken(t *testing.T) {
+// A node that claims another's name learns why it is rejected, and never becomes a member.
+func TestDuplicateNodeNameRejected(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestCluster(t)
 	http := "upstream app { zone app 64k; server 127.0.0.1:1; }"
-	host := s.begin(t, 1, s.conf(1, 1, http))
-	eventually(t, "a table of nodes", func() bool { _, known := host.cluster.state().Owner("n1"); return known })
+	host := s.startNode(t, 1, s.conf(1, 1, http))
+	eventually(t, "a table of nodes", func() bool { _, known := host.cluster.state().NodeByName("n1"); return known })
 	join := fmt.Sprintf("join %s1:7946;", s.net)
-	claimer := s.begin(t, 2, strings.NewReplacer("node n2", "node n1", "expect 1;", join).Replace(s.conf(2, 1, http)))
+	claimer := s.startNode(t, 2, strings.NewReplacer("node n2", "node n1", "expect 1;", join).Replace(s.conf(2, 1, http)))
 	claimer.stderr.wait(t, `the name "n1" is that of another node`)
 	host.stderr.wait(t, `the name "n1" is that of another node`)
-	if list := host.cluster.gossip.Load().Members(); len(list) != 1 { // the dead are remembered, too
+	if list := host.cluster.gossip.Load().Members(); len(list) != 1 { // includes dead members
 		t.Errorf("%+v", list)
 	}
 }
 
-// TestExample: the example of a cluster is a configuration without a remark.
-func TestExample(t *testing.T) {
+// The example cluster configuration loads without diagnostics.
+func TestExampleClusterConfig(t *testing.T) {
 	t.Parallel()
 	file, err := filepath.Abs("../examples/cluster.conf")
 	if err != nil {
@@ -351,14 +344,14 @@ func TestExample(t *testing.T) {
 	}
 }
 
-// TestNameServerLost: a node whose successor has failed is back in its cluster, also if somebody else has got the port of its name server.
-func TestNameServerLost(t *testing.T) {
+// After a failed upgrade the node rejoins its cluster, even if another process has taken its DNS port.
+func TestRollbackWithDNSPortTaken(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestCluster(t)
 	at := s.net + "1:5353"
 	conf := strings.Replace(s.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }"), "expect 1;", "expect 1; dns "+at+" zone=lb.example;", 1)
-	l := s.begin(t, 1, conf)
-	l.vacate(true, false)
+	l := s.startNode(t, 1, conf)
+	l.releaseExclusive(true, false)
 	taken, err := net.ListenPacket("udp", at)
 	if err != nil {
 		t.Fatal(err)
@@ -373,12 +366,12 @@ func TestNameServerLost(t *testing.T) {
 	}
 }
 
-// TestTakeBack: what a successor that has failed still holds is waited for, and orders are not.
-func TestTakeBack(t *testing.T) {
+// A rollback waits for resources that the failed process still holds, and handles commands meanwhile.
+func TestRollbackRetriesWithoutBlockingCommands(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
-	l := s.begin(t, 1, s.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }"))
-	l.vacate(true, false)
+	s := newTestCluster(t)
+	l := s.startNode(t, 1, s.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }"))
+	l.releaseExclusive(true, false)
 	taken, err := net.Listen("tcp", s.net+"1:7947")
 	if err != nil {
 		t.Fatal(err)
@@ -394,15 +387,15 @@ func TestTakeBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	outcome := make(chan error, 1)
-	c := &course{Node: l.Node, heir: &heir{line: to, kill: func() {}, part: func() {}, unmark: func() {}, limit: time.NewTimer(time.Hour), stage: opening, order: Order{done: outcome}}}
-	c.lose()
-	if c.heir == nil {
+	c := &mainLoop{Node: l.Node, newProc: &newProcess{conn: to, kill: func() {}, cancelBackground: func() {}, clearMarker: func() {}, timer: time.NewTimer(time.Hour), stage: stageAcquired, command: Command{done: outcome}}}
+	c.onNewProcessExit()
+	if c.newProc == nil {
 		t.Fatalf("nobody waits for the port of the cluster: %v", <-outcome)
 	}
 	taken.Close()
-	for c.heir != nil {
-		<-c.late()
-		c.expire()
+	for c.newProc != nil {
+		<-c.stageTimeout()
+		c.onStageTimeout()
 	}
 	if err := <-outcome; err == nil || strings.Contains(err.Error(), "bind()") {
 		t.Errorf("the outcome is %v", err)

@@ -26,34 +26,34 @@ func (c *cluster) openGossip(o clusterOptions) error {
 		Level: consensus.Level,
 	}
 	var err error
-	if meta.Addresses, err = c.prepareAddresses(o); err != nil {
+	if meta.Addresses, err = c.prepareVIPs(o); err != nil {
 		return err
 	}
-	c.member.Store(&meta)
+	c.meta.Store(&meta)
 	c.keysMu.Lock()
 	defer c.keysMu.Unlock()
-	c.keys = gossipKeys(c.state(), c.secrets[0], time.Now())
+	c.gossipKeyring = gossipKeys(c.state(), c.secrets[0], time.Now())
 	opened, err := gossip.Open(gossip.Options{
-		ID: g.identity.ID, Cluster: g.conf.Name, Listen: g.conf.Listen, Keys: c.keys, Meta: meta,
-		Large:  max(g.conf.Expect, len(g.conf.Join), c.knownNodes()) > largeCluster,
-		Stream: c.link.Load().Sync(),
-		Who:    func(conn net.Conn) string { return conn.(*link.Conn).Node().ID },
-		Allow:  g.allow(),
-		Admit:  c.admitMember, Expected: c.remembered,
+		ID: g.identity.ID, Cluster: g.conf.Name, Listen: g.conf.Listen, Keys: c.gossipKeyring, Meta: meta,
+		Large:    max(g.conf.Expect, len(g.conf.Join), c.numKnownNodes()) > largeClusterSize,
+		Stream:   c.link.Load().Sync(),
+		RemoteID: func(conn net.Conn) string { return conn.(*link.Conn).Node().ID },
+		Allow:    g.allowFunc(),
+		Admit:    c.admitMember, Expected: c.knownGossipAddrs,
 
-		OnMembers:  c.feed.meet,
-		OnReports:  c.feed.hearReports,
-		OnFresh:    c.feed.refresh,
-		OnRecords:  c.feed.hearRecords,
-		OnSessions: c.feed.sharing.hear,
-		OnCounts:   c.feed.sharing.hearCounts,
+		OnMembers:  c.syncer.onMembers,
+		OnReports:  c.syncer.onReports,
+		OnFresh:    c.syncer.onReportsFresh,
+		OnRecords:  c.syncer.onRecords,
+		OnSessions: c.syncer.sessionSync.onSessions,
+		OnCounts:   c.syncer.sessionSync.onCounts,
 		Log:        func(level, text string) { c.logf(level, "%s", text) },
 	})
 	if err != nil {
-		return errors.Join(err, c.addresses.Load().Close()) // else the keeper waits for the end of its line
+		return errors.Join(err, c.vipAgent.Load().Close()) // else the privileged process waits for its connection to close
 	}
 	c.gossip.Store(opened)
-	c.feed.publishConfig()
+	c.syncer.publishConfig()
 	return nil
 }
 
@@ -65,43 +65,42 @@ func (c *cluster) logf(level, format string, args ...any) {
 	c.log.Logf(l, 0, format, args...)
 }
 
-// admitMember decides which nodes gossip takes for members.
-func (c *cluster) admitMember(m gossip.Member) error { return admitsMember(c.state(), &m) }
+// admitMember is gossip's admission check.
+func (c *cluster) admitMember(m gossip.Member) error { return checkMemberAdmission(c.state(), &m) }
 
-// admitted gives the members that are admitted still: of some the table of nodes
-// tells only later that they are not.
-func (c *cluster) admitted(list []gossip.Member) []gossip.Member {
+// filterAdmitted drops members that are no longer admitted. The node table may reject a member after gossip has
+// accepted it.
+func (c *cluster) filterAdmitted(list []gossip.Member) []gossip.Member {
 	s := c.state()
-	return slices.DeleteFunc(list, func(m gossip.Member) bool { return admitsMember(s, &m) != nil })
+	return slices.DeleteFunc(list, func(m gossip.Member) bool { return checkMemberAdmission(s, &m) != nil })
 }
 
-// admitsMember is the rule: neither nodes that were removed, nor those that claim
-// another's name. Who is not in the table may come, to join.
-func admitsMember(s *consensus.State, m *gossip.Member) error {
+// checkMemberAdmission rejects removed nodes and nodes that claim another node's name. An unknown node is accepted so
+// that it can join.
+func checkMemberAdmission(s *consensus.State, m *gossip.Member) error {
 	n, known := s.Node(consensus.NodeID(m.ID))
 	if known && n.Removed {
 		return fmt.Errorf("node %q was removed from the cluster", n.Name)
 	}
-	if owner, taken := s.Owner(m.Name); taken && owner != consensus.NodeID(m.ID) {
+	if owner, taken := s.NodeByName(m.Name); taken && owner != consensus.NodeID(m.ID) {
 		return fmt.Errorf("the name %q is that of another node", m.Name)
 	}
 	return nil
 }
 
-// largeCluster is from how many nodes on failures are detected less eagerly, if
-// as many are known, or named to be joined, at the start.
-const largeCluster = 32
+// largeClusterSize is the number of nodes, known or configured at startup, above which failure detection is less
+// aggressive.
+const largeClusterSize = 32
 
-// How often the node tells how busy it is, and looks whether a secret has had
-// its time.
+// How often the node publishes its load and checks for expired secrets.
 const (
-	loadPause   = time.Second
-	secretPause = time.Minute
+	loadReportInterval   = time.Second
+	secretExpiryInterval = time.Minute
 )
 
-// keepTime does what is due now and then, until ctx ends.
-func (c *cluster) keepTime(ctx context.Context) {
-	load, secrets := time.NewTicker(loadPause), time.NewTicker(secretPause)
+// runPeriodicTasks runs the cluster's timers until ctx is done.
+func (c *cluster) runPeriodicTasks(ctx context.Context) {
+	load, secrets := time.NewTicker(loadReportInterval), time.NewTicker(secretExpiryInterval)
 	defer load.Stop()
 	defer secrets.Stop()
 	for {
@@ -110,78 +109,77 @@ func (c *cluster) keepTime(ctx context.Context) {
 			return
 		case <-load.C:
 			if c.consensus.Load().Removed() {
-				c.withdraw()
+				c.stopGossipAfterRemoval()
 			}
-			c.noteRefusal(c.consensus.Load().Refusal() != nil)
-			c.gossip.Load().SetLoad(uint16(min(c.feed.balancer.Connections(), math.MaxUint16)))
-			c.feed.compareAgain()
+			c.setRejected(c.consensus.Load().Refusal() != nil)
+			c.gossip.Load().SetLoad(uint16(min(c.syncer.balancer.Connections(), math.MaxUint16)))
+			c.syncer.retryConfigComparisons()
 		case <-secrets.C:
-			c.adoptSecrets(c.state())
+			c.applySecrets(c.state())
 		}
 	}
 }
 
-// withdraw ends gossip on a node that was removed: what the others say is none of
-// its business any more, and it does for itself what they shared.
-func (c *cluster) withdraw() {
-	if c.withdrawn.Load() {
+// stopGossipAfterRemoval stops gossip on a removed node, which from then on ignores the other nodes and does the shared
+// work by itself.
+func (c *cluster) stopGossipAfterRemoval() {
+	if c.gossipStopped.Load() {
 		return
 	}
 	err := c.leaveGossip()
-	c.withdrawn.Store(true)
+	c.gossipStopped.Store(true)
 	if err != nil {
-		c.log.Logf(errorlog.Info, 0, "cluster: %v", err) // they have no part in it any more
+		c.log.Logf(errorlog.Info, 0, "cluster: %v", err) // harmless: the node is no longer a member
 	}
-	c.feed.meet(nil)
+	c.syncer.onMembers(nil)
 }
 
-// leaveGossip tells the others that this node goes, and may be back, and stops. One
-// that the cluster refuses says nothing: it may be a copy of one that runs.
+// leaveGossip announces that this node is stopping and may return, then closes gossip. A rejected node announces
+// nothing, because it may be a clone of a running node.
 func (c *cluster) leaveGossip() error {
-	if c.withdrawn.Load() {
+	if c.gossipStopped.Load() {
 		return nil
 	}
 	g := c.gossip.Load()
-	if c.goes() {
+	if c.announceStop() {
 		if err := g.Leave(time.Second); err != nil {
-			c.log.Logf(errorlog.Info, 0, "cluster: %v", err) // they will find out
+			c.log.Logf(errorlog.Info, 0, "cluster: %v", err) // failure detection will notice
 		}
 	}
 	return g.Close()
 }
 
-// goes tells the others that this node does, unless the cluster refuses it, and reports whether they have been told.
-func (c *cluster) goes() bool {
-	agreement := c.consensus.Load()
-	if !agreement.Removed() && agreement.Refusal() != nil {
+// announceStop announces that this node is stopping, unless the cluster rejects it, and reports whether it did.
+func (c *cluster) announceStop() bool {
+	raft := c.consensus.Load()
+	if !raft.Removed() && raft.Refusal() != nil {
 		return false
 	}
-	c.changeMeta(tellTime, func(m *gossip.Meta) { m.Ready, m.Restarting = false, true })
+	c.updateMeta(metaBroadcastTimeout, func(m *gossip.Meta) { m.Ready, m.Restarting = false, true })
 	return true
 }
 
-// tellTime is how long a change of Meta may wait to be on its way.
-const tellTime = time.Second
+// metaBroadcastTimeout bounds the wait for a metadata update to be broadcast.
+const metaBroadcastTimeout = time.Second
 
-// changeMeta tells all members something new of this node, and waits until it is on its way, for so long at most.
-func (c *cluster) changeMeta(limit time.Duration, change func(*gossip.Meta)) {
+// updateMeta changes this node's gossip metadata and waits up to limit for the broadcast.
+func (c *cluster) updateMeta(limit time.Duration, change func(*gossip.Meta)) {
 	c.metaMu.Lock()
 	defer c.metaMu.Unlock()
-	meta := *c.member.Load()
+	meta := *c.meta.Load()
 	change(&meta)
-	c.member.Store(&meta)
-	c.addresses.Load().Wake()
+	c.meta.Store(&meta)
+	c.vipAgent.Load().Wake()
 	c.gossip.Load().SetMeta(meta, limit)
 }
 
-// noteRefusal tells the others, and who asks whether this node may get clients,
-// that the cluster refuses it, or no longer does.
-func (c *cluster) noteRefusal(refused bool) {
-	if refused != c.member.Load().Refused && !c.withdrawn.Load() {
-		c.changeMeta(tellTime, func(m *gossip.Meta) { m.Refused = refused })
+// setRejected publishes, in gossip and in the readiness status, whether the cluster rejects this node.
+func (c *cluster) setRejected(refused bool) {
+	if refused != c.meta.Load().Refused && !c.gossipStopped.Load() {
+		c.updateMeta(metaBroadcastTimeout, func(m *gossip.Meta) { m.Refused = refused })
 	}
-	switch b := c.feed.balancer; {
-	case !c.arrived.Load() || c.member.Load().Draining:
+	switch b := c.syncer.balancer; {
+	case !c.portsOpen.Load() || c.meta.Load().Draining:
 	case refused:
 		b.SetReadiness(lb.Refused)
 	case b.Readiness() == lb.Refused:
@@ -189,26 +187,27 @@ func (c *cluster) noteRefusal(refused bool) {
 	}
 }
 
-// drains tells everybody that this node is about to take nothing new.
-func (c *cluster) drains() {
+// announceDrain marks the node as draining in its readiness status and in gossip.
+func (c *cluster) announceDrain() {
 	if c != nil {
-		c.feed.balancer.SetReadiness(lb.Draining)
+		c.syncer.balancer.SetReadiness(lb.Draining)
 		c.setDraining(true)
 	}
 }
 
-// setDraining tells the other nodes whether this one sends its clients to them.
+// setDraining publishes in gossip whether this node is draining.
 func (c *cluster) setDraining(on bool) {
-	if c != nil && c.gossip.Load() != nil && !c.withdrawn.Load() {
-		c.changeMeta(tellTime, func(m *gossip.Meta) { m.Ready, m.Draining = !on, on })
+	if c != nil && c.gossip.Load() != nil && !c.gossipStopped.Load() {
+		c.updateMeta(metaBroadcastTimeout, func(m *gossip.Meta) { m.Ready, m.Draining = !on, on })
 	}
 }
 
-// seek looks for other nodes until ctx ends: names may lead elsewhere tomorrow.
-func (c *cluster) seek(ctx context.Context, names lookup) {
+// discoverNodes looks for other nodes until ctx is done. It resolves the `join` names each time, because DNS may
+// change.
+func (c *cluster) discoverNodes(ctx context.Context, names joinResolver) {
 	conf := c.resources.conf
-	before, found := "", sync.OnceFunc(func() { close(c.sought) })
-	c.gossip.Load().Seek(ctx, func() []string {
+	before, found := "", sync.OnceFunc(func() { close(c.joinResolved) })
+	c.gossip.Load().JoinLoop(ctx, func() []string {
 		limit, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		at, err := joinTargets(limit, names, conf)
@@ -216,15 +215,15 @@ func (c *cluster) seek(ctx context.Context, names lookup) {
 			before = err.Error()
 			c.log.Logf(errorlog.Warn, 0, "cluster: %v", err)
 		}
-		c.targets.Store(&at)
+		c.joinAddrs.Store(&at)
 		found()
-		if c.closed.Load() != nil && c.state().Cluster().ID == "" {
-			return nil // who is not let in has no keys to gossip with; see arrive.go
+		if c.closedReason.Load() != nil && c.state().Cluster().ID == "" {
+			return nil // a rejected node has no gossip keys; see arrive.go
 		}
 		var list []string
 		for _, at := range at {
 			list = append(list, at.String())
 		}
-		return slices.AppendSeq(list, maps.Values(c.remembered()))
+		return slices.AppendSeq(list, maps.Values(c.knownGossipAddrs()))
 	})
 }

@@ -11,18 +11,18 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// testConfig tests the configuration with the binary that is to replace this one, and with the privileges that it would start with.
-func (n *Node) testConfig(program string) error {
-	if n.keeper != nil {
-		_, err := n.keeper.runProgram(verbTest, program)
+// testConfig tests the configuration with the new binary, using the privileges that it would start with.
+func (n *Node) testConfig(binaryPath string) error {
+	if n.privsep != nil {
+		_, err := n.privsep.runBinary(opTestConfig, binaryPath)
 		return err
 	}
-	return runConfigTest(n.opts.Successor, program)
+	return runConfigTest(n.opts.UpgradeCommand, binaryPath)
 }
 
-// runConfigTest runs a binary with the arguments of this process and -t. The error has what it printed.
-func runConfigTest(command func(program string) (*exec.Cmd, error), program string) error {
-	cmd, err := successorCommand(command, program)
+// runConfigTest runs a binary with this process's arguments plus -t. The error contains its output.
+func runConfigTest(command func(binaryPath string) (*exec.Cmd, error), binaryPath string) error {
+	cmd, err := newProcessCommand(command, binaryPath)
 	if err != nil {
 		return err
 	}
@@ -32,11 +32,11 @@ func runConfigTest(command func(program string) (*exec.Cmd, error), program stri
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	timeout := time.AfterFunc(control.UpgradeWithin, func() { _ = cmd.Process.Kill() }) // it may have just exited
+	timeout := time.AfterFunc(control.DefaultUpgradeTimeout, func() { _ = cmd.Process.Kill() }) // it may have just exited
 	err = cmd.Wait()
 	switch text := strings.TrimSpace(strings.ReplaceAll("\n"+output.String(), "\nweir: ", "\n")); {
 	case !timeout.Stop():
-		return fmt.Errorf("the configuration test did not finish within %s", control.UpgradeWithin)
+		return fmt.Errorf("the configuration test did not finish within %s", control.DefaultUpgradeTimeout)
 	case err != nil && text != "":
 		return errors.New(strings.ReplaceAll(text, "\n", "; "))
 	}

@@ -14,21 +14,19 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// operator is the hand of who operates the node.
-func (n *Node) operator(plane *dataPlane) *operator {
-	return &operator{cluster: n.cluster, balancer: plane.Balancer, version: n.opts.Version, began: plane.began, get: plane.api.Get, succession: n.succession}
+func (n *Node) newAdminService(plane *dataPlane) *adminService {
+	return &adminService{cluster: n.cluster, balancer: plane.Balancer, version: n.opts.Version, started: plane.started, apiGet: plane.api.Get, upgrader: n.upgrader}
 }
 
-// openControl makes the control socket, when the process has become its user:
-// that user and root may use it. It is in the data folder, or else beside the pid
-// file; there weir does without it if it has to, as it did before it had one.
+// openControl creates the control socket after privileges are dropped, so the worker user and root can use it. The
+// socket is in the data directory, or else next to the pid file; failure to create it there is only a warning.
 func (n *Node) openControl() error {
 	plane, ok := n.balancer.(*dataPlane)
 	if !ok || n.resources.dir == "" && !isPIDFile(n.pidFile) {
 		return nil
 	}
-	log := n.journal.logger()
-	admin := n.operator(plane)
+	log := n.logger.errorLogger()
+	admin := n.newAdminService(plane)
 	o := control.Options{
 		Node: admin, Admin: admin, Process: n,
 		Log: func(text string) { log.Logf(errorlog.Warn, 0, "%s", text) },
@@ -37,11 +35,11 @@ func (n *Node) openControl() error {
 		o.Path = control.SocketPath(n.resources.dir)
 	} else {
 		var err error
-		if o.Listener, n.door, err = n.keeper.openDoor(controlBeside(n.pidFile)); err != nil {
-			n.journal.logf(errorlog.Warn, `no control socket: %s; "weir -s reload" will not tell whether a new configuration is in force`, err)
+		if o.Listener, n.controlFile, err = n.privsep.openControlSocket(controlPathForPID(n.pidFile)); err != nil {
+			n.logger.logf(errorlog.Warn, `no control socket: %s; "weir -s reload" will not tell whether a new configuration is in force`, err)
 			return nil
 		}
-		n.onStop("removing the control socket", func() error { return n.door.remove() })
+		n.onStop("removing the control socket", func() error { return n.controlFile.remove() })
 	}
 	socket, err := control.Open(o)
 	if err != nil {
@@ -52,7 +50,7 @@ func (n *Node) openControl() error {
 	return nil
 }
 
-// serveControl begins to answer at the control socket, if there is one.
+// serveControl starts serving the control socket, if there is one.
 func (n *Node) serveControl() {
 	if n.control != nil {
 		n.control.Serve()
@@ -60,60 +58,60 @@ func (n *Node) serveControl() {
 }
 
 // Reload implements control.Process.
-func (n *Node) Reload(user string) error { return n.order(user, Order{Verb: Reload}) }
+func (n *Node) Reload(user string) error { return n.submit(user, Command{Kind: Reload}) }
 
 // Reopen implements control.Process.
-func (n *Node) Reopen(user string) error { return n.order(user, Order{Verb: Reopen}) }
+func (n *Node) Reopen(user string) error { return n.submit(user, Command{Kind: Reopen}) }
 
 // Upgrade implements control.Process.
 func (n *Node) Upgrade(user string, u control.Upgrade) (done control.Upgraded, err error) {
-	err = n.order(user, Order{Verb: Upgrade, upgrade: u, upgraded: &done})
+	err = n.submit(user, Command{Kind: Upgrade, upgrade: u, upgraded: &done})
 	return done, err
 }
 
-// Dismiss implements control.Process.
-func (n *Node) Dismiss(user string, d control.Dismissal) error {
-	return n.order(user, Order{Verb: Dismiss, atOnce: d.AtOnce})
+// StopOld implements control.Process.
+func (n *Node) StopOld(user string, d control.StopOldRequest) error {
+	return n.submit(user, Command{Kind: StopOld, immediate: d.AtOnce})
 }
 
 // Drain implements control.Process.
-func (n *Node) Drain(user string) error { return n.order(user, Order{Verb: Drain}) }
+func (n *Node) Drain(user string) error { return n.submit(user, Command{Kind: Drain}) }
 
 // Up implements control.Process.
-func (n *Node) Up(user string) error { return n.order(user, Order{Verb: Up}) }
+func (n *Node) Up(user string) error { return n.submit(user, Command{Kind: Up}) }
 
-// order has an order carried out that came by the control socket.
-func (n *Node) order(user string, o Order) error {
+// submit sends a command from the control socket to the main loop and waits for the result.
+func (n *Node) submit(user string, o Command) error {
 	done := make(chan error, 1)
 	o.Cause, o.done = fmt.Sprintf("asked by user %q at the control socket", user), done
 	select {
-	case n.asked <- o:
+	case n.controlCommands <- o:
 		return <-done
-	case <-n.leaving:
-		return errLeaving
+	case <-n.stopping:
+		return errShuttingDown
 	}
 }
 
-// moveDoor has a control socket beside the pid file follow that.
-func (n *Node) moveDoor() {
-	if path := controlBeside(n.pidFile); n.door.path != "" {
-		if err := n.door.rename(path); err != nil {
-			n.journal.logf(errorlog.Warn, "the control socket stays where it was: %s", err)
+// moveControlSocket moves a control socket that is next to the pid file along with that file.
+func (n *Node) moveControlSocket() {
+	if path := controlPathForPID(n.pidFile); n.controlFile.path != "" {
+		if err := n.controlFile.rename(path); err != nil {
+			n.logger.logf(errorlog.Warn, "the control socket stays where it was: %s", err)
 		}
 	}
 }
 
-// isPIDFile tells whether there can be a socket beside a pid file.
+// isPIDFile reports whether name is a real pid file, next to which a socket can be created.
 func isPIDFile(name string) bool { return name != "" && !strings.HasPrefix(name, "/dev/") }
 
-// controlBeside gives the path of the control socket of a weir without a data
-// folder: /run/weir.control.sock for /run/weir.pid.
-func controlBeside(pid string) string {
+// controlPathForPID returns the control socket path used without a data directory: /run/weir.control.sock for
+// /run/weir.pid.
+func controlPathForPID(pid string) string {
 	return strings.TrimSuffix(pid, filepath.Ext(pid)) + ".control.sock"
 }
 
-// replaceSocket makes a control socket where there may be that of an earlier
-// weir. Like the pid file it belongs to the one started last.
+// replaceSocket creates a control socket, replacing any existing one. Like the pid file, it belongs to the process
+// started last.
 func replaceSocket(path string) (*net.UnixListener, error) {
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == os.ModeSocket {
 		if err := os.Remove(path); err != nil {
@@ -133,7 +131,7 @@ func replaceSocket(path string) (*net.UnixListener, error) {
 
 func controlPath(cfg *config.Config) string {
 	if cfg.Data == "" {
-		return controlBeside(cfg.PID)
+		return controlPathForPID(cfg.PID)
 	}
 	return control.SocketPath(cfg.Data)
 }

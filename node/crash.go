@@ -7,9 +7,8 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// recordCrashes has the runtime write the trace of a panic into the first error
-// log file of cfg too: a daemon's stderr leads nowhere. It is called again when
-// the file may be another one.
+// recordCrashes makes the runtime also write panic traces to cfg's first error log file, because a daemon's stderr is
+// discarded. It is called again whenever the file may have changed.
 func (n *Node) recordCrashes(cfg *config.Config) {
 	if !n.opts.OwnProcess {
 		return
@@ -20,10 +19,10 @@ func (n *Node) recordCrashes(cfg *config.Config) {
 		}
 		f, err := n.logs.OpenFile(l.Path)
 		if err == nil {
-			err = errors.Join(f.RecordCrashes(), f.Close())
+			err = errors.Join(f.SetCrashOutput(), f.Close())
 		}
 		if err != nil {
-			n.journal.logf(errorlog.Warn, "a crash will not be recorded in the error log: %s", err)
+			n.logger.logf(errorlog.Warn, "a crash will not be recorded in the error log: %s", err)
 		}
 		return
 	}

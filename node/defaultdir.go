@@ -11,42 +11,40 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// defaultPaths are where weir keeps what no configuration has placed.
+// defaultPaths holds the paths used when the configuration sets none.
 type defaultPaths struct {
-	state     string // folder of temporary files
+	state     string // directory for temporary files
 	pid       string
 	accessLog string
 	errorLog  string
 }
 
-// findDefaultPaths gives the usual ones. For an ordinary user who may not write
-// there they lie below prefix, where one is given; temporary files can do with
-// the system's folder for such.
+// findDefaultPaths returns the standard paths. Those that a non-root user cannot write move below prefix. Without a
+// prefix, only temporary files move, to the system's temporary directory.
 func findDefaultPaths(prefix string) defaultPaths {
 	d := defaultPaths{config.DefaultStateDir, DefaultPID, config.DefaultAccessLog, config.DefaultErrorLog}
 	if os.Geteuid() == 0 {
 		return d
 	}
 	if prefix == "" {
-		if !mayMake(d.state) {
+		if !canCreate(d.state) {
 			d.state = filepath.Join(os.TempDir(), fmt.Sprintf("weir-%d", os.Geteuid()))
 		}
 		return d
 	}
-	if !mayMake(d.state) {
+	if !canCreate(d.state) {
 		d.state = prefix
 	}
 	for _, path := range []*string{&d.pid, &d.accessLog, &d.errorLog} {
-		if !mayMake(*path) {
+		if !canCreate(*path) {
 			*path = filepath.Join(prefix, filepath.Base(*path))
 		}
 	}
 	return d
 }
 
-// mayMake tells whether this process may write what is at a path, or make it with
-// the folders above it.
-func mayMake(path string) bool {
+// canCreate reports whether this process can write path, or create it and its parents.
+func canCreate(path string) bool {
 	const write = 2
 	for {
 		err := syscall.Access(path, write)
@@ -57,9 +55,8 @@ func mayMake(path string) bool {
 	}
 }
 
-// makeDefaultDirs makes the folder of logs that stands in where a
-// configuration names none, so that weir starts on a machine to which no
-// package has prepared it. Folders that an operator wrote are never made.
+// makeDefaultDirs creates the default log directory if cfg uses it, so that weir starts on a host without a package
+// install. Explicitly configured directories are never created.
 func makeDefaultDirs(cfg *config.Config) error {
 	dir := filepath.Dir(config.DefaultErrorLog)
 	uses := false

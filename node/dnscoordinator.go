@@ -17,54 +17,52 @@ import (
 	"github.com/weir-lb/weir/lb/health"
 )
 
-// dnsRole is what a node has to do for a name that an upstream follows.
+// dnsRole is a node's responsibility for one DNS name of an upstream.
 type dnsRole uint8
 
-// Roles, which may come together.
+// Roles are bit flags.
 const (
-	roleAsk     dnsRole = 1 << iota // ask name servers
-	roleApply                       // pass on to the balancer what they say, instead of what was agreed on
-	rolePropose                     // have it agreed on
-	roleConfirm                     // confirm what the one who proposes says, and take over from it
+	roleResolve dnsRole = 1 << iota // query the name servers
+	roleApply                       // apply the local result instead of the committed one
+	rolePropose                     // propose the result to Raft
+	roleConfirm                     // confirm the proposer's result; take over if it fails
 	roleNone    dnsRole = 0
 )
 
-// Times of following names together.
+// Timing of DNS coordination.
 const (
-	// leaderless is how long there may be no leader before each node follows
-	// names for itself.
-	leaderless = 10 * time.Second
-	// takeOver is how often the second looks whether the first still does its part.
-	takeOver = 10 * time.Second
-	// proposeTime bounds one proposal, and proposeAgain is the pause after one
-	// that came to nothing.
-	proposeTime  = 10 * time.Second
-	proposeAgain = 3 * time.Second
+	// leaderlessTimeout is how long the cluster may have no leader before each node resolves names by itself.
+	leaderlessTimeout = 10 * time.Second
+	// dnsFailoverInterval is how often the secondary resolver checks the primary.
+	dnsFailoverInterval = 10 * time.Second
+	// proposeTimeout bounds one proposal. proposeRetryInterval is the delay after a failed one.
+	proposeTimeout       = 10 * time.Second
+	proposeRetryInterval = 3 * time.Second
 )
 
-// dnsCoordinator is what following names takes of the other nodes. One of them, chosen
-// by rendezvous hashing of the name, asks name servers and has the answer agreed
-// on; a second one asks, too, to confirm what would take away much. All apply
-// what was agreed on. Nodes whose look-ups fail are chosen last; see dnsfailure.go. A nil one is that of a node that decides alone.
+// dnsCoordinator shares DNS resolution among the nodes. A primary resolver, chosen by rendezvous hashing of the name,
+// queries DNS and proposes the answer. A secondary also queries, to confirm answers that remove many servers. All nodes
+// apply the committed answer. Nodes whose lookups fail are chosen last; see dnsfailure.go. A nil dnsCoordinator means a
+// standalone node.
 type dnsCoordinator struct {
-	self    string
-	alive   func() []string // ids of nodes, this one among them
-	state   func() *consensus.State
-	led     func() bool // whether there is a leader
-	propose func(ctx context.Context, c consensus.Command) (consensus.Result, error)
-	ask     func(ctx context.Context, node string, body []byte) ([]byte, error) // has it called witnessed
-	log     *errorlog.Logger
-	records gossipRecords // nil: failures are not shared
+	self      string
+	alive     func() []string // node IDs, including this node's
+	state     func() *consensus.State
+	hasLeader func() bool
+	propose   func(ctx context.Context, c consensus.Command) (consensus.Result, error)
+	call      func(ctx context.Context, node string, body []byte) ([]byte, error) // calls rpcDNSResult
+	log       *errorlog.Logger
+	records   gossipRecords // if nil, failures are not shared
 
 	wakeup chan struct{} // there may be something to propose
 
-	mu     sync.Mutex
-	alone  time.Duration               // see leaderless; of tests another
-	last   time.Time                   // when there was a leader
-	told   map[consensus.Question]bool // of whom it was told that nobody confirms
-	looked time.Time                   // when the second looked last
+	mu                sync.Mutex
+	maxLeaderless     time.Duration // leaderlessTimeout, except in tests
+	leaderSeen        time.Time
+	loggedUnconfirmed map[consensus.Question]bool // names logged as awaiting confirmation
+	lastFailoverCheck time.Time
 
-	published map[consensus.Question]bool // names with a failure record of this node; guarded by feed.changing
+	published map[consensus.Question]bool // names with a failure record of this node; guarded by clusterSync.watchMu
 }
 
 func (c *dnsCoordinator) wake() {
@@ -77,8 +75,8 @@ func (c *dnsCoordinator) wake() {
 	}
 }
 
-// agreed gives what has been agreed on about a name.
-func (c *dnsCoordinator) agreed(s consensus.Question) ([]config.Record, bool) {
+// committed returns the committed records of a name.
+func (c *dnsCoordinator) committed(s consensus.Question) ([]config.Record, bool) {
 	if c == nil {
 		return nil, false
 	}
@@ -86,70 +84,71 @@ func (c *dnsCoordinator) agreed(s consensus.Question) ([]config.Record, bool) {
 	return a.Records, ok
 }
 
-// role tells what this node has to do for a name now.
+// role returns this node's current role for a name.
 func (c *dnsCoordinator) role(s consensus.Question) dnsRole {
 	if c == nil {
-		return roleAsk | roleApply
+		return roleResolve | roleApply
 	}
 	_, known := c.state().Answer(s)
 	first, second := c.resolvers(s)
-	role := dnsRoleOf(c.self, first, second, known, c.forsaken())
+	role := dnsRoleOf(c.self, first, second, known, c.isLeaderless())
 	if failure, _ := c.failure(c.self, s); failure != discovery.NoFailure {
-		role |= roleAsk // or it would never learn that DNS works again
+		role |= roleResolve // or it would never learn that DNS works again
 	}
 	return role
 }
 
-// dnsRoleOf is the rule. It has no side effects.
-func dnsRoleOf(self, first, second string, agreed, forsaken bool) dnsRole {
-	if forsaken {
-		return roleAsk | roleApply
+// dnsRoleOf computes a node's role. It has no side effects.
+func dnsRoleOf(self, first, second string, committed, noLeader bool) dnsRole {
+	if noLeader {
+		return roleResolve | roleApply
 	}
 	d := roleNone
-	if !agreed { // better something by itself than no servers
-		d = roleAsk | roleApply
+	if !committed { // a local result is better than no servers
+		d = roleResolve | roleApply
 	}
 	switch self {
 	case first:
-		d |= roleAsk | rolePropose
+		d |= roleResolve | rolePropose
 	case second:
-		d |= roleAsk | roleConfirm
+		d |= roleResolve | roleConfirm
 	}
 	return d
 }
 
-// resolvers chooses who asks about a name and who confirms, from groups of nodes in order of preference; "" for nobody.
-func resolvers(s consensus.Question, groups ...[]string) (first, second string) {
+// chooseResolvers picks the primary and secondary resolver of a name from groups of nodes in order of preference. A
+// missing one is "".
+func chooseResolvers(s consensus.Question, groups ...[]string) (first, second string) {
 	var list []string
 	for _, nodes := range groups {
-		list = append(list, health.Probers(questionKey(s), nodes)...)
+		list = append(list, health.Probers(queryKey(s), nodes)...)
 	}
 	list = append(list, "", "")
 	return list[0], list[1]
 }
 
-// questionKey identifies a name on all nodes.
-func questionKey(s consensus.Question) uint64 {
+// queryKey returns a cluster-wide key for a DNS query.
+func queryKey(s consensus.Question) uint64 {
 	return hashOf([]string{string(s.Upstream), s.Host, s.Service})
 }
 
-// forsaken reports whether there has been no leader for long.
-func (c *dnsCoordinator) forsaken() bool {
+// isLeaderless reports whether there has been no leader for maxLeaderless.
+func (c *dnsCoordinator) isLeaderless() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
-	if c.led() || c.last.IsZero() {
-		c.last = now
+	if c.hasLeader() || c.leaderSeen.IsZero() {
+		c.leaderSeen = now
 	}
-	return now.Sub(c.last) >= c.alone
+	return now.Sub(c.leaderSeen) >= c.maxLeaderless
 }
 
-// decide does the part of this node until ctx ends.
-func (f *feed) decide(ctx context.Context) {
+// runDNSCoordinator updates this node's roles and proposes DNS answers until ctx is done.
+func (f *clusterSync) runDNSCoordinator(ctx context.Context) {
 	c := f.dns
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	var again time.Time // when to try what came to nothing
+	var retryAt time.Time // earliest retry of a failed proposal
 	for {
 		select {
 		case <-ctx.Done():
@@ -157,168 +156,165 @@ func (f *feed) decide(ctx context.Context) {
 		case <-c.wakeup:
 		case <-tick.C:
 		}
-		f.reassign()
-		if time.Now().Before(again) {
+		f.reassignDNSRoles()
+		if time.Now().Before(retryAt) {
 			continue
 		}
 		if !f.proposeAll(ctx) {
-			again = time.Now().Add(proposeAgain)
+			retryAt = time.Now().Add(proposeRetryInterval)
 		}
 	}
 }
 
-// reassign gives roles anew, and applies what has been agreed on.
-func (f *feed) reassign() {
-	f.changing.Lock()
-	defer f.changing.Unlock()
+// reassignDNSRoles recomputes the roles and applies the committed answers.
+func (f *clusterSync) reassignDNSRoles() {
+	f.watchMu.Lock()
+	defer f.watchMu.Unlock()
 	f.publishFailures()
-	f.share()
+	f.applyDNSRoles()
 }
 
-// proposeAll has everything agreed on that this node has to, and reports whether
-// nothing is left to be tried again.
-func (f *feed) proposeAll(ctx context.Context) bool {
+// proposeAll proposes the answers that this node is responsible for. It reports whether none needs a retry.
+func (f *clusterSync) proposeAll(ctx context.Context) bool {
 	c := f.dns
 	c.mu.Lock()
-	look := time.Since(c.looked) >= takeOver
-	if look {
-		c.looked = time.Now()
+	checkPrimary := time.Since(c.lastFailoverCheck) >= dnsFailoverInterval
+	if checkPrimary {
+		c.lastFailoverCheck = time.Now()
 	}
 	c.mu.Unlock()
 	done := true
-	for s, known := range f.differing() {
+	for s, known := range f.uncommittedAnswers() {
 		switch {
 		case known.role&rolePropose != 0:
-			done = c.put(ctx, s, known.news) && done
-		case known.role&roleConfirm != 0 && look && c.failing(ctx, s):
-			done = c.put(ctx, s, known.news) && done
+			done = c.proposeAnswer(ctx, s, known.result) && done
+		case known.role&roleConfirm != 0 && checkPrimary && c.primaryFailing(ctx, s):
+			done = c.proposeAnswer(ctx, s, known.result) && done
 		}
 	}
 	return done
 }
 
-// differing gives the names of which this node has heard something else than
-// what has been agreed on.
-func (f *feed) differing() map[consensus.Question]followed {
+// uncommittedAnswers returns the names whose local result differs from the committed one.
+func (f *clusterSync) uncommittedAnswers() map[consensus.Question]dnsWatch {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	list := map[consensus.Question]followed{} // without stop
-	for s, known := range f.subjects {
-		if known.role&(rolePropose|roleConfirm) == 0 || !known.news.Known() || known.news.Failure == discovery.TotalFailure {
+	list := map[consensus.Question]dnsWatch{} // copies without the stop function
+	for s, known := range f.watches {
+		if known.role&(rolePropose|roleConfirm) == 0 || !known.result.IsResolved() || known.result.Failure == discovery.TotalFailure {
 			continue
 		}
-		if agreed, ok := f.dns.agreed(s); !ok || !sameRecords(agreed, known.news.Records) {
-			list[s] = followed{role: known.role, news: known.news}
+		if committed, ok := f.dns.committed(s); !ok || !sameRecords(committed, known.result.Records) {
+			list[s] = dnsWatch{role: known.role, result: known.result}
 		}
 	}
 	return list
 }
 
-// put proposes an answer, and has it confirmed before if need be: what is refused
-// stands in the log, too. It reports whether the matter is settled.
-func (c *dnsCoordinator) put(ctx context.Context, s consensus.Question, n discovery.News) bool {
-	ctx, cancel := context.WithTimeout(ctx, proposeTime)
+// proposeAnswer proposes an answer and reports whether it was accepted. It gets any required confirmation first,
+// because rejected commands also take up a log entry.
+func (c *dnsCoordinator) proposeAnswer(ctx context.Context, s consensus.Question, n discovery.Update) bool {
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	change := &consensus.PutAnswer{Question: s, Resolver: consensus.NodeID(c.self), Records: n.Records}
-	if c.state().Doubtful(change) {
-		if change.Confirmed = consensus.NodeID(c.witness(ctx, s, n)); change.Confirmed == "" {
-			c.doubt(s)
+	if c.state().NeedsConfirmation(change) {
+		if change.Confirmed = consensus.NodeID(c.findConfirmingNode(ctx, s, n)); change.Confirmed == "" {
+			c.markUnconfirmed(s)
 			return false
 		}
 	}
 	result, err := c.propose(ctx, consensus.Command{Actor: "resolver " + c.self, Change: change})
 	settled := err == nil && result.Code == consensus.Accepted
 	if settled {
-		c.trust(s)
+		c.clearUnconfirmed(s)
 	}
 	return settled
 }
 
-// trust logs, if it was told that an answer waits for somebody to confirm it, that
-// it waits no more.
-func (c *dnsCoordinator) trust(s consensus.Question) {
+// clearUnconfirmed undoes markUnconfirmed and logs the recovery.
+func (c *dnsCoordinator) clearUnconfirmed(s consensus.Question) {
 	c.mu.Lock()
-	told := c.told[s]
-	delete(c.told, s)
+	logged := c.loggedUnconfirmed[s]
+	delete(c.loggedUnconfirmed, s)
 	c.mu.Unlock()
-	if told {
+	if logged {
 		c.log.Logf(errorlog.Notice, 0, "upstream %q: DNS answers for %s are followed again", s.Upstream, s.Host)
 	}
 }
 
-// doubt logs once that an answer waits for somebody to confirm it.
-func (c *dnsCoordinator) doubt(s consensus.Question) {
+// markUnconfirmed logs, once, that an answer awaits confirmation.
+func (c *dnsCoordinator) markUnconfirmed(s consensus.Question) {
 	c.mu.Lock()
-	told := c.told[s]
-	c.told[s] = true
+	logged := c.loggedUnconfirmed[s]
+	c.loggedUnconfirmed[s] = true
 	c.mu.Unlock()
-	if !told {
+	if !logged {
 		c.log.Logf(errorlog.Error, 0, "upstream %q: the DNS answer for %q removes more than half of the servers, and no other node has got the same: the servers stay", s.Upstream, s.Host)
 	}
 }
 
-// heard is what a node says of a name when another asks.
-type heard struct {
+// dnsResult is the response to rpcDNSResult.
+type dnsResult struct {
 	Known   bool            `json:"known"`
 	Failing bool            `json:"failing"`
 	Records []config.Record `json:"records"`
 }
 
-// witness finds another node that was told the same of a name; "" for none.
-func (c *dnsCoordinator) witness(ctx context.Context, s consensus.Question, n discovery.News) string {
-	for _, other := range c.others(s) {
-		if h, err := c.inquire(ctx, other, s); err == nil && h.Known && !h.Failing && sameRecords(h.Records, n.Records) {
+// findConfirmingNode returns another resolver that got the same answer, or "".
+func (c *dnsCoordinator) findConfirmingNode(ctx context.Context, s consensus.Question, n discovery.Update) string {
+	for _, other := range c.otherResolvers(s) {
+		if h, err := c.fetchResult(ctx, other, s); err == nil && h.Known && !h.Failing && sameRecords(h.Records, n.Records) {
 			return other
 		}
 	}
 	return ""
 }
 
-// failing reports whether the first resolver of a name does not do its part.
-func (c *dnsCoordinator) failing(ctx context.Context, s consensus.Question) bool {
+// primaryFailing reports whether a name's primary resolver is unreachable or has no usable result.
+func (c *dnsCoordinator) primaryFailing(ctx context.Context, s consensus.Question) bool {
 	first, _ := c.resolvers(s)
-	h, err := c.inquire(ctx, first, s)
+	h, err := c.fetchResult(ctx, first, s)
 	return err != nil || !h.Known || h.Failing
 }
 
-// others are the resolvers of a name but this node.
-func (c *dnsCoordinator) others(s consensus.Question) []string {
+// otherResolvers returns the resolvers of a name, excluding this node.
+func (c *dnsCoordinator) otherResolvers(s consensus.Question) []string {
 	first, second := c.resolvers(s)
 	return slices.DeleteFunc([]string{first, second}, func(id string) bool { return id == c.self || id == "" })
 }
 
-func (c *dnsCoordinator) inquire(ctx context.Context, node string, s consensus.Question) (h heard, err error) {
+func (c *dnsCoordinator) fetchResult(ctx context.Context, node string, s consensus.Question) (h dnsResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	body, err := json.Marshal(s)
 	if err != nil {
 		return h, err
 	}
-	answer, err := c.ask(ctx, node, body)
+	answer, err := c.call(ctx, node, body)
 	if err != nil {
 		return h, err
 	}
 	return h, json.Unmarshal(answer, &h)
 }
 
-// witnessed answers another node that asks what this one has heard of a name.
-func (f *feed) witnessed(body []byte) ([]byte, error) {
+// handleDNSResult serves rpcDNSResult.
+func (f *clusterSync) handleDNSResult(body []byte) ([]byte, error) {
 	var q consensus.Question
 	if err := json.Unmarshal(body, &q); err != nil {
 		return nil, fmt.Errorf("a question about a name: %w", err)
 	}
-	var h heard
+	var h dnsResult
 	f.mu.Lock()
-	for s, known := range f.subjects {
+	for s, known := range f.watches {
 		if s == q {
-			h = heard{Known: known.news.Known(), Failing: known.news.Failure == discovery.TotalFailure, Records: known.news.Records}
+			h = dnsResult{Known: known.result.IsResolved(), Failing: known.result.Failure == discovery.TotalFailure, Records: known.result.Records}
 		}
 	}
 	f.mu.Unlock()
 	return json.Marshal(h)
 }
 
-// sameRecords tells whether two answers are the same, in whatever order.
+// sameRecords reports whether two answers are equal, ignoring order.
 func sameRecords(a, b []config.Record) bool {
 	return slices.Equal(sortedRecords(a), sortedRecords(b))
 }

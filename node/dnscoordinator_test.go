@@ -22,41 +22,41 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// TestDuties: one node asks and proposes, one confirms, the others wait to be
-// told; without an answer or a leader each helps itself.
-func TestDuties(t *testing.T) {
+// One node resolves and proposes, one confirms, and the others wait. Without a committed answer or a leader, each node
+// resolves by itself.
+func TestDNSRoles(t *testing.T) {
 	t.Parallel()
 	s := consensus.Question{Upstream: "app", Question: config.Question{Host: "app.example"}}
 	nodes := []string{"a", "b", "c", "d", "e"}
-	first, second := resolvers(s, nodes)
+	first, second := chooseResolvers(s, nodes)
 	slices.Reverse(nodes)
-	if f2, s2 := resolvers(s, nodes); first == second || f2 != first || s2 != second {
+	if f2, s2 := chooseResolvers(s, nodes); first == second || f2 != first || s2 != second {
 		t.Errorf("%s, %s; in another order %s, %s", first, second, f2, s2)
 	}
 	for _, self := range nodes {
 		for _, c := range []struct{ agreed, forsaken bool }{{true, false}, {false, false}, {true, true}, {false, true}} {
 			want := roleNone
 			if !c.agreed || c.forsaken {
-				want = roleAsk | roleApply
+				want = roleResolve | roleApply
 			}
 			switch {
 			case c.forsaken:
 			case self == first:
-				want |= roleAsk | rolePropose
+				want |= roleResolve | rolePropose
 			case self == second:
-				want |= roleAsk | roleConfirm
+				want |= roleResolve | roleConfirm
 			}
 			if got := dnsRoleOf(self, first, second, c.agreed, c.forsaken); got != want {
 				t.Errorf("%s of %s, %s; %+v: %b, want %b", self, first, second, c, got, want)
 			}
 		}
 	}
-	if f, s := resolvers(s, []string{"a"}); f != "a" || s != "" {
+	if f, s := chooseResolvers(s, []string{"a"}); f != "a" || s != "" {
 		t.Errorf("alone: %q, %q", f, s)
 	}
 	shares := map[string]int{}
 	for i := range 1000 {
-		f, _ := resolvers(consensus.Question{Upstream: "app", Question: config.Question{Host: fmt.Sprintf("app%d.example", i)}}, nodes)
+		f, _ := chooseResolvers(consensus.Question{Upstream: "app", Question: config.Question{Host: fmt.Sprintf("app%d.example", i)}}, nodes)
 		shares[f]++
 	}
 	for _, id := range nodes {
@@ -66,7 +66,7 @@ func TestDuties(t *testing.T) {
 	}
 }
 
-// TestSameRecords: order and repetition say nothing.
+// Order and duplicates do not matter.
 func TestSameRecords(t *testing.T) {
 	t.Parallel()
 	a, b := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
@@ -86,13 +86,13 @@ func TestSameRecords(t *testing.T) {
 	}
 }
 
-// ownLog is what nodes have agreed on, without nodes.
-type ownLog struct {
+// fakeLog applies proposals to a state without Raft.
+type fakeLog struct {
 	state   *consensus.State
 	refused int
 }
 
-func (a *ownLog) propose(_ context.Context, c consensus.Command) (consensus.Result, error) {
+func (a *fakeLog) propose(_ context.Context, c consensus.Command) (consensus.Result, error) {
 	next, result := a.state.Apply(c, a.state.Index()+1, time.Now())
 	if a.state = next; result.Code != consensus.Accepted {
 		a.refused++
@@ -100,10 +100,10 @@ func (a *ownLog) propose(_ context.Context, c consensus.Command) (consensus.Resu
 	return result, nil
 }
 
-// newOwnLog is that of two nodes, of which the first is one, on an answer.
-func newOwnLog(t *testing.T, one string, s consensus.Question, records []config.Record) *ownLog {
+// newFakeLog returns a log with two nodes, the first named one, and a committed answer.
+func newFakeLog(t *testing.T, one string, s consensus.Question, records []config.Record) *fakeLog {
 	t.Helper()
-	a := &ownLog{state: &consensus.State{}}
+	a := &fakeLog{state: &consensus.State{}}
 	answer := &consensus.PutAnswer{Question: s, Resolver: consensus.NodeID(one), Records: records}
 	changes := []consensus.Change{answer}
 	for i, id := range []string{one, strings.Repeat("b", 32)} {
@@ -118,9 +118,9 @@ func newOwnLog(t *testing.T, one string, s consensus.Question, records []config.
 	return a
 }
 
-// TestMassChange: an answer that takes away much is agreed on only when another
-// node was told the same, which is asked before: the log has no entry in vain.
-func TestMassChange(t *testing.T) {
+// An answer that removes many servers is committed only if another node got the same. That node is queried first, so no
+// log entry is wasted.
+func TestMassRemovalNeedsConfirmation(t *testing.T) {
 	t.Parallel()
 	s := consensus.Question{Upstream: "app", Question: config.Question{Host: "app.example"}}
 	addrs := func(n byte) (list []config.Record) {
@@ -132,25 +132,25 @@ func TestMassChange(t *testing.T) {
 	self, other := strings.Repeat("a", 32), strings.Repeat("b", 32)
 	for _, c := range []struct {
 		name    string
-		says    heard
+		says    dnsResult
 		err     error
 		settled bool
 	}{
-		{"the same", heard{Known: true, Records: addrs(1)}, nil, true},
-		{"something else", heard{Known: true}, nil, false},
-		{"what it knew before", heard{Known: true, Failing: true, Records: addrs(1)}, nil, false},
-		{"nothing", heard{}, nil, false},
-		{"not there", heard{}, errors.New("no route"), false},
+		{"the same", dnsResult{Known: true, Records: addrs(1)}, nil, true},
+		{"something else", dnsResult{Known: true}, nil, false},
+		{"what it knew before", dnsResult{Known: true, Failing: true, Records: addrs(1)}, nil, false},
+		{"nothing", dnsResult{}, nil, false},
+		{"not there", dnsResult{}, errors.New("no route"), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			stderr, agreed := &output{}, newOwnLog(t, self, s, addrs(4))
+			stderr, agreed := &output{}, newFakeLog(t, self, s, addrs(4))
 			coordinator := &dnsCoordinator{
-				self: self, alive: func() []string { return []string{self, other} }, told: map[consensus.Question]bool{},
+				self: self, alive: func() []string { return []string{self, other} }, loggedUnconfirmed: map[consensus.Question]bool{},
 				log:     errorlog.NewFunc(errorlog.Info, func(_ errorlog.Level, _ uint64, message string) { fmt.Fprintln(stderr, message) }),
 				state:   func() *consensus.State { return agreed.state },
 				propose: agreed.propose,
-				ask: func(_ context.Context, node string, _ []byte) ([]byte, error) {
+				call: func(_ context.Context, node string, _ []byte) ([]byte, error) {
 					if node != other {
 						t.Errorf("%s is asked", node)
 					}
@@ -159,12 +159,12 @@ func TestMassChange(t *testing.T) {
 				},
 			}
 			for range 2 {
-				if got := coordinator.put(t.Context(), s, discovery.News{Records: addrs(1)}); got != c.settled {
+				if got := coordinator.proposeAnswer(t.Context(), s, discovery.Update{Records: addrs(1)}); got != c.settled {
 					t.Errorf("settled: %v", got)
 				}
 			}
 			for range 2 {
-				if !coordinator.put(t.Context(), s, discovery.News{Records: addrs(5)}) {
+				if !coordinator.proposeAnswer(t.Context(), s, discovery.Update{Records: addrs(5)}) {
 					t.Error("what takes nothing away is doubtful")
 				}
 			}
@@ -181,89 +181,86 @@ func TestMassChange(t *testing.T) {
 	}
 }
 
-// TestForsaken: a node waits ten seconds for a leader before it decides by
-// itself, and returns at once.
-func TestForsaken(t *testing.T) {
+// A node waits ten seconds for a leader before it resolves by itself, and stops as soon as there is one.
+func TestLeaderlessTimeout(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		led := true
-		c := &dnsCoordinator{led: func() bool { return led }, alone: leaderless}
+		c := &dnsCoordinator{hasLeader: func() bool { return led }, maxLeaderless: leaderlessTimeout}
 		for _, step := range []struct {
 			after time.Duration
 			led   bool
 			want  bool
-		}{{0, false, false}, {leaderless - 1, false, false}, {1, false, true}, {time.Hour, false, true}, {1, true, false}, {time.Hour, true, false}, {leaderless - 1, false, false}, {1, false, true}} {
+		}{{0, false, false}, {leaderlessTimeout - 1, false, false}, {1, false, true}, {time.Hour, false, true}, {1, true, false}, {time.Hour, true, false}, {leaderlessTimeout - 1, false, false}, {1, false, true}} {
 			time.Sleep(step.after)
 			led = step.led
-			if got := c.forsaken(); got != step.want {
+			if got := c.isLeaderless(); got != step.want {
 				t.Errorf("%+v: %v", step, got)
 			}
 		}
 	})
 }
 
-// TestWhatIsHeardLapses: what a node heard of a name when it asked last is not
-// used when it has to help itself again, since what was agreed on is newer.
-func TestWhatIsHeardLapses(t *testing.T) {
+// A node that has to resolve by itself again does not reuse its old result, since the committed answer is newer.
+func TestStaleLocalDNSResultIsDropped(t *testing.T) {
 	t.Parallel()
-	s, own := nameOfApp(), []config.Record{{Addrs: []netip.Addr{netip.MustParseAddr("10.0.0.1")}}}
+	s, own := appQuery(), []config.Record{{Addrs: []netip.Addr{netip.MustParseAddr("10.0.0.1")}}}
 	agreed := []config.Record{{Addrs: []netip.Addr{netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("10.0.0.3")}}}
-	f, told := alone(t, s, agreed)
+	f, logged := newLeaderlessSync(t, s, agreed)
 	ns := dnstest.Start(t)
-	ns.Host("app.example", 1, "10.0.0.1")
+	ns.SetHost("app.example", 1, "10.0.0.1")
 	resolver := &config.Resolver{Servers: []string{ns.Addr}, NoIPv6: true}
-	f.follow([]lb.Query{{Upstream: s.Upstream, Query: config.Query{Question: s.Question, Resolver: resolver, Timeout: time.Second}}})
+	f.setWatches([]lb.Query{{Upstream: s.Upstream, Query: config.Query{Question: s.Question, Resolver: resolver, Timeout: time.Second}}})
 	holds := func(want []config.Record) func() bool {
 		return func() bool {
-			records, _ := f.inForce(f.subjects[s])
+			records, _ := f.activeRecords(f.watches[s])
 			return sameRecords(records, want)
 		}
 	}
 	eventually(t, "its own answer", holds(own))
-	f.dns.led = func() bool { return true }
-	f.reassign()
+	f.dns.hasLeader = func() bool { return true }
+	f.reassignDNSRoles()
 	if !holds(agreed)() {
 		t.Error("what was agreed on is not in force")
 	}
-	ns.On("app.example", "A", dnstest.Reply{Rcode: dnstest.ServerFailure})
-	f.dns.led = func() bool { return false }
-	f.reassign()
-	told.wait(t, `(2: Server failure) in upstream "app", addresses known: 2`)
+	ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
+	f.dns.hasLeader = func() bool { return false }
+	f.reassignDNSRoles()
+	logged.wait(t, `(2: Server failure) in upstream "app", addresses known: 2`)
 	if !holds(agreed)() {
 		t.Error("what the node heard before is in force")
 	}
 }
 
-// TestTroubleIsToldOnce: with how many targets of a service something is wrong
-// changes with each of them, and is not told each time.
-func TestTroubleIsToldOnce(t *testing.T) {
+// A change in the number of failing SRV targets is not logged again.
+func TestDNSErrorIsLoggedOnce(t *testing.T) {
 	t.Parallel()
-	s := nameOfApp()
-	f, told := alone(t, s, nil)
-	known := &followed{query: lb.Query{Upstream: s.Upstream, Query: config.Query{Question: s.Question}}}
+	s := appQuery()
+	f, logged := newLeaderlessSync(t, s, nil)
+	known := &dnsWatch{query: lb.Query{Upstream: s.Upstream, Query: config.Query{Question: s.Question}}}
 	failed := func(code discovery.Code) error { return &discovery.Error{Code: code} }
 	for _, err := range []error{
 		failed(discovery.TimedOut), fmt.Errorf("%w, and 3 more", failed(discovery.TimedOut)),
 		fmt.Errorf("target one.example: %w", failed(discovery.TimedOut)), failed(discovery.ServerFailure), nil, nil,
 	} {
-		f.tell(known, discovery.News{Records: []config.Record{{}}, Err: err})
+		f.onDNSUpdate(known, discovery.Update{Records: []config.Record{{}}, Err: err})
 	}
 	for _, line := range []struct {
 		text string
 		want int
 	}{{"(110: Operation timed out)", 1}, {"(2: Server failure)", 1}, {"could not be resolved", 2}, {"is resolved again", 1}} {
-		if n := strings.Count(told.String(), line.text); n != line.want {
-			t.Errorf("%q was told %d times:\n%s", line.text, n, told)
+		if n := strings.Count(logged.String(), line.text); n != line.want {
+			t.Errorf("%q was told %d times:\n%s", line.text, n, logged)
 		}
 	}
 }
 
-// alone gives a feed of a node that neither asks nor confirms and sees no leader,
-// with what has been agreed on about a name, and its log.
-func alone(t *testing.T, s consensus.Question, records []config.Record) (*feed, *output) {
+// newLeaderlessSync returns the clusterSync and log of a node that has a committed answer, no resolver role and no
+// leader.
+func newLeaderlessSync(t *testing.T, s consensus.Question, records []config.Record) (*clusterSync, *output) {
 	t.Helper()
-	told := &output{}
-	f := newFeed(discovery.New(), errorlog.NewFunc(errorlog.Notice, func(_ errorlog.Level, _ uint64, message string) { fmt.Fprintln(told, message) }))
+	logged := &output{}
+	f := newClusterSync(discovery.New(), errorlog.NewFunc(errorlog.Notice, func(_ errorlog.Level, _ uint64, message string) { fmt.Fprintln(logged, message) }))
 	var err error
 	if f.balancer, err = lb.New(lb.Options{}); err != nil {
 		t.Fatal(err)
@@ -274,11 +271,11 @@ func alone(t *testing.T, s consensus.Question, records []config.Record) (*feed, 
 			t.Error(err)
 		}
 	})
-	a := agreement{state: &consensus.State{}}
-	a.make(t, &consensus.PutAnswer{Question: s, Records: records})
+	a := testState{state: &consensus.State{}}
+	a.mustApply(t, &consensus.PutAnswer{Question: s, Records: records})
 	f.dns = &dnsCoordinator{
 		self: "c", alive: func() []string { return []string{"a", "b"} }, state: func() *consensus.State { return a.state },
-		led: func() bool { return false }, last: time.Now(), alone: 1, wakeup: make(chan struct{}, 1), told: map[consensus.Question]bool{},
+		hasLeader: func() bool { return false }, leaderSeen: time.Now(), maxLeaderless: 1, wakeup: make(chan struct{}, 1), loggedUnconfirmed: map[consensus.Question]bool{},
 	}
-	return f, told
+	return f, logged
 }

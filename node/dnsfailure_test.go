@@ -9,10 +9,10 @@ import (
 )
 
 // awaitDNSProblem waits until the status of a node has a DNS problem with a text; for "", until it has none.
-func awaitDNSProblem(t *testing.T, n *living, text string) {
+func awaitDNSProblem(t *testing.T, n *testNode, text string) {
 	t.Helper()
 	eventually(t, "DNS problem "+text, func() bool {
-		problems := n.cluster.operator.Load().Status().DNS
+		problems := n.cluster.admin.Load().Status().DNS
 		return text == "" && len(problems) == 0 || text != "" && strings.Contains(strings.Join(problems, "\n"), text)
 	})
 }
@@ -21,49 +21,49 @@ func awaitDNSProblem(t *testing.T, n *living, text string) {
 // reports the failure until it ends.
 func TestDNSFailover(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
-	s.hosts(t, "one", "two")
-	nodes, servers := differently(t, s, s.net+"11")
+	s := newTestCluster(t)
+	s.startBackends(t, "one", "two")
+	nodes, servers := startWithSeparateDNS(t, s, s.net+"11")
 	var failing []string
 	for i, ns := range servers[:2] {
-		ns.On("app.example", "A", dnstest.Reply{Rcode: dnstest.ServerFailure})
+		ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
 		failing = append(failing, nodes[i].cluster.resources.conf.Node)
 	}
 	slices.Sort(failing)
-	servers[2].Host("app.example", 1, s.net+"12")
+	servers[2].SetHost("app.example", 1, s.net+"12")
 	for _, n := range nodes {
 		eventually(t, "the new address on "+n.url, func() bool { return n.get(t) == "200 OK two" })
 		awaitDNSProblem(t, n, "app: DNS lookup of app.example fails on "+strings.Join(failing, ", ")+": 2: Server failure")
 	}
 	for _, ns := range servers[:2] {
-		ns.Host("app.example", 1, s.net+"12")
+		ns.SetHost("app.example", 1, s.net+"12")
 	}
 	for _, n := range nodes {
 		awaitDNSProblem(t, n, "")
 	}
-	eventually(t, "the third node stops resolving", func() bool { return nodes[2].cluster.feed.dns.role(nameOfApp()) == roleNone })
+	eventually(t, "the third node stops resolving", func() bool { return nodes[2].cluster.syncer.dns.role(appQuery()) == roleNone })
 }
 
 // TestPartialDNSAnswerIsFollowed checks that changes are followed while AAAA queries fail, and that a node without a
 // cluster reports such a failure too.
 func TestPartialDNSAnswerIsFollowed(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
-	s.hosts(t, "one", "two")
+	s := newTestCluster(t)
+	s.startBackends(t, "one", "two")
 	ns := dnstest.Start(t)
 	serve := func(addr string) {
-		ns.Host("app.example", 1, addr)
-		ns.On("app.example", "AAAA", dnstest.Reply{Rcode: dnstest.ServerFailure})
+		ns.SetHost("app.example", 1, addr)
+		ns.On("app.example", "AAAA", dnstest.Response{Rcode: dnstest.ServerFailure})
 	}
-	ns.Host("app.example", 1, s.net+"11")
-	http := strings.Replace(asks(ns), " ipv6=off", "", 1)
-	n := s.begin(t, 1, s.conf(1, 1, http))
-	eventually(t, "a committed answer", func() bool { _, ok := n.cluster.feed.dns.agreed(nameOfApp()); return ok })
+	ns.SetHost("app.example", 1, s.net+"11")
+	http := strings.Replace(resolvingUpstream(ns), " ipv6=off", "", 1)
+	n := s.startNode(t, 1, s.conf(1, 1, http))
+	eventually(t, "a committed answer", func() bool { _, ok := n.cluster.syncer.dns.committed(appQuery()); return ok })
 	serve(s.net + "11")
 	awaitDNSProblem(t, n, "fails on n1")
 	serve(s.net + "12")
 	eventually(t, "the new address", func() bool { return n.get(t) == "200 OK two" })
 
-	single := s.begin(t, 2, "pid "+s.dir+"/pid2; error_log stderr; events {} http { "+http+" }")
+	single := s.startNode(t, 2, "pid "+s.dir+"/pid2; error_log stderr; events {} http { "+http+" }")
 	awaitDNSProblem(t, single, "app: DNS lookup of app.example fails: 2: Server failure")
 }

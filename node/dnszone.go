@@ -10,8 +10,8 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 )
 
-// serveZone answers DNS questions with the nodes that take clients.
-func (c *cluster) serveZone(k *keeper) error {
+// serveZone starts the DNS server that answers with the addresses of the serving nodes.
+func (c *cluster) serveZone(k *privsepClient) error {
 	if c.resources.conf == nil || c.resources.conf.DNS == nil {
 		return nil
 	}
@@ -35,7 +35,7 @@ func (c *cluster) serveZone(k *keeper) error {
 	return nil
 }
 
-func listenZone(k *keeper, at netip.AddrPort) (net.Listener, error) {
+func listenZone(k *privsepClient, at netip.AddrPort) (net.Listener, error) {
 	tcp, err := k.bind(&listen.Spec{Addr: at})
 	if err != nil {
 		return nil, err
@@ -47,9 +47,9 @@ func listenZone(k *keeper, at netip.AddrPort) (net.Listener, error) {
 	return net.FileListener(tcp)
 }
 
-// zoneNodes gives the nodes that are alive, with what they say of their addresses for clients.
+// zoneNodes returns the live nodes and the client addresses that they advertise.
 func (c *cluster) zoneNodes() (list []zone.Node) {
-	for _, n := range c.viewAddresses().Nodes {
+	for _, n := range c.vipView().Nodes {
 		one := zone.Node{Name: n.Name, Ready: n.Ready}
 		for _, claim := range n.Claims {
 			if claim.Client {

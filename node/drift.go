@@ -15,19 +15,17 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// fingerprint is what nodes tell each other of their configurations, to see
-// where they differ: hashes, which are the same where the directives say the
-// same, wherever they stand and however they are laid out.
+// fingerprint holds the hashes that nodes exchange to detect configuration drift. They depend on what the directives
+// say, not on their position or formatting.
 type fingerprint struct {
-	HTTP      uint64            `json:"http"`                                    // of the whole http block
-	Stream    uint64            `json:"stream,omitempty" fingerprint:"omitzero"` // likewise; 0: there is none
-	Upstreams map[string]uint64 `json:"upstreams"`                               // of each upstream's lines
+	HTTP      uint64            `json:"http"`                                    // hash of the http block
+	Stream    uint64            `json:"stream,omitempty" fingerprint:"omitzero"` // hash of the stream block, or 0
+	Upstreams map[string]uint64 `json:"upstreams"`                               // hash of each upstream
 	// Cluster has the lines of the cluster block that must be equal on all nodes. Older versions send none.
 	Cluster map[string]uint64 `json:"cluster" fingerprint:"omitzero"`
 }
 
-// fingerprintOf takes the fingerprint of a configuration. Blocks that differ
-// from node to node by their nature, such as cluster, have no part in it.
+// fingerprintOf returns the fingerprint of cfg, excluding node-specific blocks such as cluster.
 func fingerprintOf(cfg *config.Config) fingerprint {
 	f := fingerprint{Upstreams: map[string]uint64{}}
 	if cfg.HTTP != nil {
@@ -42,8 +40,8 @@ func fingerprintOf(cfg *config.Config) fingerprint {
 	return f
 }
 
-// sharedClusterLines returns the hashes of the lines of a cluster block that must be equal on all nodes, by the
-// beginning of the line. Interface names, programs and a node's own addresses may differ.
+// sharedClusterLines returns the hashes of the cluster block lines that must be equal on all nodes, keyed by the start
+// of the line. Interface names, programs and a node's own addresses may differ.
 func sharedClusterLines(c *config.Cluster) map[string]uint64 {
 	lines := map[string]uint64{}
 	for _, v := range c.Addresses {
@@ -55,7 +53,7 @@ func sharedClusterLines(c *config.Cluster) map[string]uint64 {
 	return lines
 }
 
-// sum is the fingerprint in a few bytes. It leaves out Cluster, so that it equals that of older versions.
+// sum returns a hash of the fingerprint. It omits Cluster, to match older versions.
 func (f *fingerprint) sum() uint64 {
 	rest := *f
 	rest.Cluster = nil
@@ -83,7 +81,7 @@ func differingKeys(a, b map[string]uint64) (keys []string) {
 	return keys
 }
 
-// differences names what differs between two fingerprints, "" for nothing.
+// differences describes how two fingerprints differ, or returns "".
 func (f *fingerprint) differences(o *fingerprint) string {
 	var parts []string
 	if lines := differingKeys(f.Cluster, o.Cluster); lines != nil && f.Cluster != nil && o.Cluster != nil {
@@ -95,7 +93,7 @@ func (f *fingerprint) differences(o *fingerprint) string {
 	return strings.Join(parts, "; ")
 }
 
-// proxyDifferences names what differs in the http and stream blocks, "" for nothing.
+// proxyDifferences describes how the http and stream blocks differ, or returns "".
 func (f *fingerprint) proxyDifferences(o *fingerprint) string {
 	switch names := differingKeys(f.Upstreams, o.Upstreams); {
 	case len(names) == 1:
@@ -110,63 +108,63 @@ func (f *fingerprint) proxyDifferences(o *fingerprint) string {
 	return ""
 }
 
-// hashOf gives the first 8 bytes of the SHA-256 of a value's content. Names of
-// files below one of the directories, which end in a slash, count as relative to
-// it: where a node is installed is its own matter.
+// hashOf returns the first 8 bytes of the SHA-256 of v's content. File names below one of the directories, which end in
+// a slash, are hashed as relative paths, so the install location does not matter.
 func hashOf(v any, directories ...string) uint64 {
-	h := &contentHash{sum: sha256.New(), directories: directories, shapes: map[reflect.Type]*shape{}}
-	h.value(reflect.ValueOf(v), h.shapeOf(reflect.TypeOf(v)))
-	_, _ = h.sum.Write(h.text) // a hash takes everything
+	h := &configHasher{sum: sha256.New(), directories: directories, types: map[reflect.Type]*typeInfo{}}
+	h.writeValue(reflect.ValueOf(v), h.typeInfoOf(reflect.TypeOf(v)))
+	_, _ = h.sum.Write(h.buf) // never fails
 	return binary.BigEndian.Uint64(h.sum.Sum(nil))
 }
 
-// contentHash is what hashOf writes into.
-type contentHash struct {
+// configHasher holds the state of hashOf.
+type configHasher struct {
 	sum         hash.Hash
-	text        []byte // what it has not got yet
+	buf         []byte // not yet written to sum
 	directories []string
-	shapes      map[reflect.Type]*shape
+	types       map[reflect.Type]*typeInfo
 }
 
-// hashAtOnce is how much text the sum gets at a time.
-const hashAtOnce = 4 << 10
+const hashBufferSize = 4 << 10
 
-// end ends a part of the text.
-func (h *contentHash) end() {
-	if h.text = append(h.text, ';'); len(h.text) > hashAtOnce {
-		_, _ = h.sum.Write(h.text)
-		h.text = h.text[:0]
+// endValue appends a separator and flushes the buffer if it is full.
+func (h *configHasher) endValue() {
+	if h.buf = append(h.buf, ';'); len(h.buf) > hashBufferSize {
+		_, _ = h.sum.Write(h.buf)
+		h.buf = h.buf[:0]
 	}
 }
 
-// shape is what is to be known of a type, found out once: a configuration has few types and very many values.
-type shape struct {
-	own    bool                              // it is each node's own matter
-	text   bool                              // see isText
-	zeroes bool                              // it has a word of its own on what is zero
-	as     func(reflect.Value) reflect.Value // what counts instead of the value; nil: itself
-	fields []field
+// typeInfo caches how a type is hashed. A configuration has few types and many values.
+type typeInfo struct {
+	nodeLocal bool                              // see isNodeLocal
+	asString  bool                              // see hashesAsString
+	hasIsZero bool                              // the type has an IsZero method
+	normalize func(reflect.Value) reflect.Value // returns the value to hash instead; may be nil
+	fields    []fieldInfo
 }
 
-// field is one of a struct, in the order in which they count.
-type field struct {
+// fieldInfo describes how a struct field is hashed.
+type fieldInfo struct {
 	index    int
 	omitzero bool
-	shape    *shape
+	info     *typeInfo
 }
 
-func (h *contentHash) shapeOf(t reflect.Type) *shape {
-	if s := h.shapes[t]; s != nil {
+func (h *configHasher) typeInfoOf(t reflect.Type) *typeInfo {
+	if s := h.types[t]; s != nil {
 		return s
 	}
-	s := &shape{own: ownMatter(t), text: isText(t), zeroes: t.Implements(reflect.TypeFor[interface{ IsZero() bool }]())}
-	h.shapes[t] = s
+	s := &typeInfo{nodeLocal: isNodeLocal(t), asString: hashesAsString(t), hasIsZero: t.Implements(reflect.TypeFor[interface{ IsZero() bool }]())}
+	h.types[t] = s
 	switch t {
 	case reflect.TypeFor[config.Listen]():
-		s.as = func(v reflect.Value) reflect.Value { return reflect.ValueOf(anywhere(v.Interface().(config.Listen))) }
+		s.normalize = func(v reflect.Value) reflect.Value {
+			return reflect.ValueOf(withoutAddress(v.Interface().(config.Listen)))
+		}
 	case reflect.TypeFor[config.Upstream]():
-		s.as = func(v reflect.Value) reflect.Value {
-			return reflect.ValueOf(asWritten(v.Interface().(config.Upstream)))
+		s.normalize = func(v reflect.Value) reflect.Value {
+			return reflect.ValueOf(withoutStateServers(v.Interface().(config.Upstream)))
 		}
 	}
 	if t.Kind() == reflect.Struct {
@@ -175,8 +173,8 @@ func (h *contentHash) shapeOf(t reflect.Type) *shape {
 	return s
 }
 
-// relative cuts the directory off the name of a file.
-func (h *contentHash) relative(name string) string {
+// relativePath strips the first matching directory from a file name.
+func (h *configHasher) relativePath(name string) string {
 	for _, dir := range h.directories {
 		if rest, below := strings.CutPrefix(name, dir); below && dir != "" && dir != "/" {
 			return rest
@@ -185,93 +183,93 @@ func (h *contentHash) relative(name string) string {
 	return name
 }
 
-// value writes what a value of a shape holds: what pointers point to, and no
-// positions in files. It knows the kinds that a configuration is made of.
-func (h *contentHash) value(v reflect.Value, s *shape) {
-	if s.own {
+// writeValue hashes v, following pointers and skipping file positions. It handles the kinds that occur in a
+// configuration.
+func (h *configHasher) writeValue(v reflect.Value, s *typeInfo) {
+	if s.nodeLocal {
 		return
 	}
-	if s.as != nil {
-		v = s.as(v)
+	if s.normalize != nil {
+		v = s.normalize(v)
 	}
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		if v.IsNil() {
-			h.text = append(h.text, 0)
+			h.buf = append(h.buf, 0)
 			return
 		}
-		h.value(v.Elem(), h.shapeOf(v.Elem().Type()))
+		h.writeValue(v.Elem(), h.typeInfoOf(v.Elem().Type()))
 		return
 	case reflect.Struct:
-		if !s.text || !v.CanInterface() {
-			h.fields(v, s)
+		if !s.asString || !v.CanInterface() {
+			h.writeFields(v, s)
 			return
 		}
-		h.text = strconv.AppendQuote(h.text, v.Interface().(fmt.Stringer).String())
+		h.buf = strconv.AppendQuote(h.buf, v.Interface().(fmt.Stringer).String())
 	case reflect.Slice, reflect.Array:
-		h.list(v)
+		h.writeList(v)
 		return
 	case reflect.Map:
-		h.table(v)
+		h.writeMap(v)
 		return
 	case reflect.String:
-		h.text = strconv.AppendQuote(h.text, h.relative(v.String()))
+		h.buf = strconv.AppendQuote(h.buf, h.relativePath(v.String()))
 	case reflect.Bool:
-		h.text = strconv.AppendBool(h.text, v.Bool())
+		h.buf = strconv.AppendBool(h.buf, v.Bool())
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		h.text = strconv.AppendInt(h.text, v.Int(), 10)
+		h.buf = strconv.AppendInt(h.buf, v.Int(), 10)
 	default:
-		h.text = append(h.text, strings.ReplaceAll(fmt.Sprintf("%#v", v), ";", "\\;")...)
+		h.buf = append(h.buf, strings.ReplaceAll(fmt.Sprintf("%#v", v), ";", "\\;")...)
 	}
-	h.end()
+	h.endValue()
 }
 
-func (h *contentHash) fields(v reflect.Value, s *shape) {
+func (h *configHasher) writeFields(v reflect.Value, s *typeInfo) {
 	for _, f := range s.fields {
-		if at := v.Field(f.index); !f.omitzero || !f.shape.isZero(at) {
-			h.value(at, f.shape)
+		if at := v.Field(f.index); !f.omitzero || !f.info.isZero(at) {
+			h.writeValue(at, f.info)
 		}
 	}
 }
 
-func (h *contentHash) list(v reflect.Value) {
-	h.text = strconv.AppendInt(append(h.text, '['), int64(v.Len()), 10)
-	h.end()
+func (h *configHasher) writeList(v reflect.Value) {
+	h.buf = strconv.AppendInt(append(h.buf, '['), int64(v.Len()), 10)
+	h.endValue()
 	if v.Len() == 0 {
 		return
 	}
-	s := h.shapeOf(v.Type().Elem())
+	s := h.typeInfoOf(v.Type().Elem())
 	for i := range v.Len() {
-		h.value(v.Index(i), s)
+		h.writeValue(v.Index(i), s)
 	}
 }
 
-func (h *contentHash) table(v reflect.Value) {
+func (h *configHasher) writeMap(v reflect.Value) {
 	keys := v.MapKeys()
 	slices.SortFunc(keys, func(a, b reflect.Value) int { return cmp.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
-	h.text = strconv.AppendInt(append(h.text, '{'), int64(len(keys)), 10)
-	h.end()
+	h.buf = strconv.AppendInt(append(h.buf, '{'), int64(len(keys)), 10)
+	h.endValue()
 	for _, k := range keys {
-		h.value(k, h.shapeOf(k.Type()))
-		h.value(v.MapIndex(k), h.shapeOf(v.Type().Elem()))
+		h.writeValue(k, h.typeInfoOf(k.Type()))
+		h.writeValue(v.MapIndex(k), h.typeInfoOf(v.Type().Elem()))
 	}
 }
 
-// isZero tells whether nothing is written, by the type's own word or else by all being zero.
-func (s *shape) isZero(v reflect.Value) bool {
-	if s.zeroes {
+// isZero reports whether v is unset, using its IsZero method if it has one.
+func (s *typeInfo) isZero(v reflect.Value) bool {
+	if s.hasIsZero {
 		return v.Interface().(interface{ IsZero() bool }).IsZero()
 	}
 	return v.IsZero()
 }
 
-// fieldsOf lists the fields of a struct, those first that do not say they come last. What came into the model later
-// counts where it is written: nodes with programs of different ages then agree until it is.
-func (h *contentHash) fieldsOf(t reflect.Type) (first []field) {
-	var last []field
+// fieldsOf returns a struct's fields in hash order, with those tagged "last" at the end. Fields added in later versions
+// are hashed only when set, so that different versions agree until then.
+func (h *configHasher) fieldsOf(t reflect.Type) (first []fieldInfo) {
+	var last []fieldInfo
 	for i := range t.NumField() {
 		tag := t.Field(i).Tag.Get("fingerprint")
-		f := field{index: i, omitzero: tag == "omitzero", shape: h.shapeOf(t.Field(i).Type)}
+		f := fieldInfo{index: i, omitzero: tag == "omitzero", info: h.typeInfoOf(t.Field(i).Type)}
 		if tag == "last" {
 			last = append(last, f)
 		} else {
@@ -281,9 +279,8 @@ func (h *contentHash) fieldsOf(t reflect.Type) (first []field) {
 	return append(first, last...)
 }
 
-// ownMatter tells whether values of a type are each node's own business: places
-// in files, and logs.
-func ownMatter(t reflect.Type) bool {
+// isNodeLocal reports whether values of t may differ between nodes: file positions and logs.
+func isNodeLocal(t reflect.Type) bool {
 	switch t {
 	case reflect.TypeFor[config.Pos](), reflect.TypeFor[[]config.ErrorLog](), reflect.TypeFor[[]config.AccessLog]():
 		return true
@@ -291,24 +288,23 @@ func ownMatter(t reflect.Type) bool {
 	return false
 }
 
-// anywhere is a listen directive without the address and port, which are each
-// node's own; what is said of it beside them stays.
-func anywhere(l config.Listen) config.Listen {
+// withoutAddress returns l without its node-specific address and port.
+func withoutAddress(l config.Listen) config.Listen {
 	l.Text, l.Host, l.Port, l.Unix, l.Addr = "", "", 0, "", netip.AddrPort{}
 	return l
 }
 
-// asWritten is an upstream without the servers of its state file, which each
-// node writes anew when they change, and reads at its own start.
-func asWritten(u config.Upstream) config.Upstream {
+// withoutStateServers returns u without the servers of its state file, which each node rewrites on changes and reads at
+// its own startup.
+func withoutStateServers(u config.Upstream) config.Upstream {
 	if u.State != "" {
 		u.Servers = nil
 	}
 	return u
 }
 
-// isText tells whether values of a type of another package, such as an address, count by their text: their fields are
-// its own business.
-func isText(t reflect.Type) bool {
+// hashesAsString reports whether t is a Stringer from outside package config, such as an address. Its fields are
+// private, so its text is hashed.
+func hashesAsString(t reflect.Type) bool {
 	return !strings.HasPrefix(t.PkgPath(), reflect.TypeFor[config.Config]().PkgPath()) && t.Implements(reflect.TypeFor[fmt.Stringer]())
 }

@@ -9,9 +9,8 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// TestDrift: configurations that say the same have one fingerprint, and what
-// differs is named.
-func TestDrift(t *testing.T) {
+// Equivalent configurations have the same fingerprint, and differences are named.
+func TestFingerprintDifferences(t *testing.T) {
 	t.Parallel()
 	const base = "http { upstream a { server 10.0.0.1; server 10.0.0.2; } upstream b { server 10.0.0.3; } server { listen 80; location / { proxy_pass http://a; } } }"
 	for _, c := range []struct{ other, want string }{
@@ -38,9 +37,8 @@ func TestDrift(t *testing.T) {
 	}
 }
 
-// TestDriftOfPlaces: nodes that are installed in different places have the same
-// configuration where the names of files are relative to these.
-func TestDriftOfPlaces(t *testing.T) {
+// File names are compared relative to the install directory.
+func TestFingerprintIgnoresInstallPath(t *testing.T) {
 	t.Parallel()
 	const text = "http { server { listen 80 ssl; ssl_certificate c.crt; ssl_certificate_key c.key; root www; } }"
 	one, other := fingerprintOf(parseAt(t, "/opt/one/weir.conf", text)), fingerprintOf(parseAt(t, "/opt/other/weir.conf", text))
@@ -53,9 +51,8 @@ func TestDriftOfPlaces(t *testing.T) {
 	}
 }
 
-// TestDriftOfStateFiles: the servers in a state file are agreed ones, and which of
-// them a node found there at its start is no difference.
-func TestDriftOfStateFiles(t *testing.T) {
+// The servers in a state file are replicated, so the file's content at startup is not drift.
+func TestFingerprintIgnoresStateFiles(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	load := func(line, state string) fingerprint {
@@ -100,8 +97,8 @@ func parseAt(t *testing.T, file, text string) *config.Config {
 	return cfg
 }
 
-// TestDriftOfClusterLines checks that differing address and dns lines are named, except against an older version.
-func TestDriftOfClusterLines(t *testing.T) {
+// Differing address and dns lines are named, except against an older version.
+func TestFingerprintOfClusterLines(t *testing.T) {
 	t.Parallel()
 	of := func(lines string) *fingerprint {
 		cfg := parse(t, "cluster { name s; node x; listen 10.0.0.1; data d; secret s; "+lines+" } http {}")

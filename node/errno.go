@@ -6,7 +6,7 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// openError words a failure to open a file as nginx does.
+// openError formats a failure to open a file as nginx does.
 func openError(name string, err error) error {
 	return fmt.Errorf("open() \"%s\" failed (%w)", name, errno.Of(err))
 }

@@ -8,7 +8,7 @@ import (
 
 // Explain returns the steps that a request would take through the configuration file, without any runtime state. It starts
 // nothing and opens no log.
-func Explain(o Options, asked control.Question) ([]string, error) {
+func Explain(o Options, query control.ExplainRequest) ([]string, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
@@ -16,19 +16,19 @@ func Explain(o Options, asked control.Question) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	q, names := lbQuestion(asked), discovery.New()
+	q, names := explainQuery(query), discovery.New()
 	q.Answer = func(p *lb.Prepared) {
-		stop := newFeed(names, nil).resolveAhead(p)
+		stop := newClusterSync(names, nil).preResolve(p)
 		stop()
 	}
 	return lb.Explain(lb.Options{Version: o.Version, Resolver: names}, cfg, q)
 }
 
 // Explain implements control.Admin.
-func (o *operator) Explain(q control.Question) ([]string, error) {
-	return o.balancer.Explain(lbQuestion(q))
+func (o *adminService) Explain(q control.ExplainRequest) ([]string, error) {
+	return o.balancer.Explain(explainQuery(q))
 }
 
-func lbQuestion(q control.Question) lb.Question {
-	return lb.Question{Method: q.Method, URL: q.URL, Header: q.Header, Client: q.Client}
+func explainQuery(q control.ExplainRequest) lb.ExplainRequest {
+	return lb.ExplainRequest{Method: q.Method, URL: q.URL, Header: q.Header, Client: q.Client}
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// patience bounds every wait of these tests.
-const patience = time.Minute
+// testTimeout bounds every wait in these tests.
+const testTimeout = time.Minute
 
-// fakeBalancer records what a node does with it.
+// fakeBalancer records the calls that a node makes.
 type fakeBalancer struct {
 	mu       sync.Mutex
 	calls    []string
@@ -26,28 +26,28 @@ type fakeBalancer struct {
 
 	prepare func(n int) error               // the n-th Prepare, from 1; nil succeeds
 	drain   func(ctx context.Context) error // nil returns at once
-	started func()                          // seen at every Start
+	started func()                          // called by every Start
 
 	check     error         // result of Check
-	discarded chan struct{} // gets every Discard
+	discarded chan struct{} // signaled by every Discard
 }
 
-func (b *fakeBalancer) note(call string) {
+func (b *fakeBalancer) record(call string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.calls = append(b.calls, call)
 }
 
-func (b *fakeBalancer) seen() string {
+func (b *fakeBalancer) recorded() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return strings.Join(b.calls, " ")
 }
 
-func (b *fakeBalancer) Check(*config.Config) error { b.note("check"); return b.check }
+func (b *fakeBalancer) Check(*config.Config) error { b.record("check"); return b.check }
 
 func (b *fakeBalancer) Prepare(*config.Config) (Generation, error) {
-	b.note("prepare")
+	b.record("prepare")
 	b.mu.Lock()
 	b.prepared++
 	n := b.prepared
@@ -61,24 +61,24 @@ func (b *fakeBalancer) Prepare(*config.Config) (Generation, error) {
 }
 
 func (b *fakeBalancer) Drain(ctx context.Context) error {
-	b.note("drain")
+	b.record("drain")
 	if b.drain == nil {
 		return nil
 	}
 	return b.drain(ctx)
 }
 
-func (b *fakeBalancer) Close() error { b.note("close"); return nil }
+func (b *fakeBalancer) Close() error { b.record("close"); return nil }
 
 type fakeGeneration struct{ b *fakeBalancer }
 
 func (g fakeGeneration) Discard() {
-	g.b.note("discard")
+	g.b.record("discard")
 	g.b.discarded <- struct{}{}
 }
 
 func (g fakeGeneration) Start() <-chan struct{} {
-	g.b.note("start")
+	g.b.record("start")
 	if g.b.started != nil {
 		g.b.started()
 	}
@@ -92,14 +92,14 @@ func (g fakeGeneration) Start() <-chan struct{} {
 	return gone
 }
 
-// retire ends the last request of generation n, from 1.
+// retire finishes the last request of generation n, counted from 1.
 func (b *fakeBalancer) retire(n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	close(b.retired[n])
 }
 
-// output is an stderr that can be waited for.
+// output captures stderr and lets tests wait for text.
 type output struct {
 	mu      sync.Mutex
 	text    bytes.Buffer
@@ -126,7 +126,7 @@ func (o *output) String() string {
 // wait returns when want has been written.
 func (o *output) wait(t *testing.T, want string) {
 	t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(testTimeout)
 	for {
 		o.mu.Lock()
 		if strings.Contains(o.text.String(), want) {
@@ -149,16 +149,16 @@ func (o *output) wait(t *testing.T, want string) {
 // harness is a running node with a fake balancer.
 type harness struct {
 	*fakeBalancer
-	t      *testing.T
-	dir    string
-	pid    string
-	stderr *output
-	orders chan Order
-	ready  chan struct{}
-	done   chan error
-	node   *Node // once it runs
+	t        *testing.T
+	dir      string
+	pid      string
+	stderr   *output
+	commands chan Command
+	ready    chan struct{}
+	done     chan error
+	node     *Node // set by run
 
-	announced []string // what the pid file held when it was announced; to be read once the node is ready
+	pidFileBeforeWrite []string // pid file content at BeforePIDFile; read only after the node is ready
 
 	mu      sync.Mutex
 	cfg     config.Config
@@ -170,7 +170,7 @@ func newHarness(t *testing.T) *harness {
 	dir := t.TempDir()
 	h := &harness{
 		fakeBalancer: &fakeBalancer{discarded: make(chan struct{}, 4)}, t: t, dir: dir, pid: filepath.Join(dir, "weir.pid"), stderr: &output{},
-		orders: make(chan Order), ready: make(chan struct{}), done: make(chan error, 1),
+		commands: make(chan Command), ready: make(chan struct{}), done: make(chan error, 1),
 	}
 	h.cfg.File = filepath.Join(dir, "weir.conf")
 	h.cfg.PID = h.pid
@@ -181,9 +181,9 @@ func newHarness(t *testing.T) *harness {
 func (h *harness) options() Options {
 	return Options{
 		File: h.cfg.File, ErrorLog: StderrLog, Version: "1.2.3", Stderr: h.stderr,
-		Announcing:  func() { h.announced = append(h.announced, read(h.t, h.pid)) },
-		Ready:       func() error { close(h.ready); return nil },
-		NewBalancer: func(BalancerOptions) (Balancer, error) { return h.fakeBalancer, nil },
+		BeforePIDFile: func() { h.pidFileBeforeWrite = append(h.pidFileBeforeWrite, readTestFile(h.t, h.pid)) },
+		Ready:         func() error { close(h.ready); return nil },
+		NewBalancer:   func(BalancerOptions) (Balancer, error) { return h.fakeBalancer, nil },
 		Load: func(config.Options) (*config.Config, error) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
@@ -196,8 +196,8 @@ func (h *harness) options() Options {
 	}
 }
 
-// change edits what the next reload loads.
-func (h *harness) change(edit func(h *harness)) {
+// editConfig changes what the next reload loads.
+func (h *harness) editConfig(edit func(h *harness)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	edit(h)
@@ -206,42 +206,41 @@ func (h *harness) change(edit func(h *harness)) {
 // run starts the node and waits until it serves.
 func (h *harness) run() *harness {
 	h.t.Helper()
-	h.node = h.begin()
+	h.node = h.startAsync()
 	select {
 	case <-h.ready:
 	case err := <-h.done:
 		h.t.Fatalf("the node did not start: %v\n%s", err, h.stderr)
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		h.t.Fatal("the node does not start")
 	}
 	return h
 }
 
-func (h *harness) begin() *Node {
+func (h *harness) startAsync() *Node {
 	n, err := New(h.options())
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	go func() { h.done <- n.Run(h.orders) }()
+	go func() { h.done <- n.Run(h.commands) }()
 	return n
 }
 
-func (h *harness) order(v Verb) {
+func (h *harness) send(v CommandKind) {
 	h.t.Helper()
 	select {
-	case h.orders <- Order{Verb: v, Cause: "signal 0 (TEST) received"}:
-	case <-time.After(patience):
+	case h.commands <- Command{Kind: v, Cause: "signal 0 (TEST) received"}:
+	case <-time.After(testTimeout):
 		h.t.Fatalf("the node takes no orders:\n%s", h.stderr)
 	}
 }
 
-// end waits until the node has ended.
-func (h *harness) end() error {
+func (h *harness) waitExit() error {
 	h.t.Helper()
 	select {
 	case err := <-h.done:
 		return err
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		h.t.Fatalf("the node does not end:\n%s", h.stderr)
 		return nil
 	}
@@ -249,13 +248,13 @@ func (h *harness) end() error {
 
 func (h *harness) stop() {
 	h.t.Helper()
-	h.order(Stop)
-	if err := h.end(); err != nil {
+	h.send(Stop)
+	if err := h.waitExit(); err != nil {
 		h.t.Fatalf("Run: %v", err)
 	}
 }
 
-func read(t *testing.T, name string) string {
+func readTestFile(t *testing.T, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(name)
 	if errors.Is(err, os.ErrNotExist) {

@@ -15,184 +15,180 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// aheadLimit is how long a reload waits for the addresses of names that are new
-// in it, so that their upstreams do not begin without servers. A start does not
-// wait: there is nothing that could serve meanwhile.
-const aheadLimit = 2 * time.Second
+// preResolveTimeout is how long a reload waits for new names to resolve, so that their upstreams do not start empty.
+// Startup does not wait, because nothing could serve meanwhile.
+const preResolveTimeout = 2 * time.Second
 
-// feed is the bridge between discovery and the balancer: it has the names
-// followed that the configuration in force asks about, and passes on what
-// becomes of them. In a cluster it follows those that are this node's share, and
-// passes on what has been agreed on; see dnscoordinator.go. Nothing else knows both.
-type feed struct {
+// clusterSync connects the balancer to DNS discovery and to the cluster; no other type knows both sides. It watches the
+// names in the active configuration and passes the results to the balancer. In a cluster it watches only this node's
+// share and applies the committed answers; see dnscoordinator.go.
+type clusterSync struct {
 	balancer *lb.Balancer
-	names    *discovery.Resolver
+	resolver *discovery.Resolver
 	log      *errorlog.Logger
-	dns      *dnsCoordinator // nil: this node decides alone
-	cluster  *cluster        // nil: this node is alone
+	dns      *dnsCoordinator // nil on a standalone node
+	cluster  *cluster        // nil on a standalone node
 
-	// What has been adopted of agreed states, by one goroutine at a time.
-	overlays        overlays
+	// Applied committed state. Used by one goroutine at a time.
+	overlays        overlayBuilder
 	sticky, tickets consensus.Ring
-	first           []byte           // see stickyKeys
-	pairsOf         *consensus.State // whose pairs the balancer has; nil: none
+	bootstrapKey    []byte           // see stickyKeys
+	keyvalState     *consensus.State // state whose keyval entries the balancer has, or nil
 
-	*sharing // of learned sessions and keys; nil without a cluster
+	*sessionSync // nil without a cluster
 
-	// What gossip has told, by one goroutine at a time.
-	directory directory
-	seen      map[string]sighting
+	// State received from gossip. Used by one goroutine at a time.
+	peerIndex peerIndex
+	seen      map[string]memberState
 
 	driftMu sync.Mutex
 	drift   drift
 
-	changing sync.Mutex // held while what is followed changes
+	watchMu sync.Mutex // serializes starting and stopping watches
 
-	mu       sync.Mutex
-	subjects map[consensus.Question]*followed
-	troubles map[consensus.Question]string // what was wrong when it was last told
+	mu        sync.Mutex
+	watches   map[consensus.Question]*dnsWatch
+	dnsErrors map[consensus.Question]string // last error logged for each name
 }
 
-// followed is a subject of the configuration in force.
-type followed struct {
-	query lb.Query
-	role  dnsRole
-	stop  func()         // nil: this node does not ask
-	news  discovery.News // what it has heard
+// dnsWatch is a DNS name in the active configuration.
+type dnsWatch struct {
+	query  lb.Query
+	role   dnsRole
+	stop   func()           // nil if this node does not resolve the name
+	result discovery.Update // latest local result
 }
 
-func newFeed(names *discovery.Resolver, log *errorlog.Logger) *feed {
-	return &feed{
-		names: names, log: log, subjects: map[consensus.Question]*followed{}, troubles: map[consensus.Question]string{},
-		directory: directory{strange: map[uint64][]gossip.Report{}}, seen: map[string]sighting{},
-		drift: drift{sums: map[string][]byte{}, names: map[string]string{}, unclear: map[string]bool{}},
+func newClusterSync(names *discovery.Resolver, log *errorlog.Logger) *clusterSync {
+	return &clusterSync{
+		resolver: names, log: log, watches: map[consensus.Question]*dnsWatch{}, dnsErrors: map[consensus.Question]string{},
+		peerIndex: peerIndex{pending: map[uint64][]gossip.Report{}}, seen: map[string]memberState{},
+		drift: drift{sums: map[string][]byte{}, differences: map[string]string{}, needsRetry: map[string]bool{}},
 	}
 }
 
-// join has the feed work for a cluster. It comes before everything else.
-func (f *feed) join(c *cluster) {
+// attach connects f to a cluster. It must be called before any other method.
+func (f *clusterSync) attach(c *cluster) {
 	f.cluster = c
-	f.sharing = &sharing{
-		self: string(c.self()), tables: f.balancer, presence: newPresence(), ask: c.callNode,
-		others: func() []string { return c.aliveNodes()[1:] },
-		state:  c.state,
-		staple: f.balancer.Staple,
-		first:  c.firstStickyKey,
-		send: func(to []string, zone string, list []gossip.Session) error {
+	f.sessionSync = &sessionSync{
+		self: string(c.selfID()), tables: f.balancer, live: newLiveNodes(), call: c.callNode,
+		others:       func() []string { return c.aliveNodes()[1:] },
+		state:        c.state,
+		staple:       f.balancer.Staple,
+		bootstrapKey: c.bootstrapStickyKey,
+		sendSessions: func(to []string, zone string, list []gossip.Session) error {
 			return c.gossip.Load().SendSessions(to, zone, list)
 		},
-		count: func(to []string, zone string, list []gossip.Count) { c.gossip.Load().SendCounts(to, zone, list) },
+		sendCounts: func(to []string, zone string, list []gossip.Count) { c.gossip.Load().SendCounts(to, zone, list) },
 	}
 	f.dns = &dnsCoordinator{
-		self: string(c.self()), alive: c.aliveNodes, state: c.state, log: f.log, records: c,
-		led: func() bool {
-			agreement := c.consensus.Load()
-			if agreement == nil {
+		self: string(c.selfID()), alive: c.aliveNodes, state: c.state, log: f.log, records: c,
+		hasLeader: func() bool {
+			raft := c.consensus.Load()
+			if raft == nil {
 				return false
 			}
-			leader, _ := agreement.Leader()
+			leader, _ := raft.Leader()
 			return leader != ""
 		},
 		propose: func(ctx context.Context, cmd consensus.Command) (consensus.Result, error) {
 			return c.consensus.Load().Propose(ctx, cmd)
 		},
-		ask: func(ctx context.Context, node string, body []byte) ([]byte, error) {
-			return c.callNode(ctx, node, verbName, body)
+		call: func(ctx context.Context, node string, body []byte) ([]byte, error) {
+			return c.callNode(ctx, node, rpcDNSResult, body)
 		},
-		wakeup: make(chan struct{}, 1), told: map[consensus.Question]bool{}, alone: leaderless,
+		wakeup: make(chan struct{}, 1), loggedUnconfirmed: map[consensus.Question]bool{}, maxLeaderless: leaderlessTimeout,
 	}
 }
 
-// follow has the given names followed, and no others. What is known of those
-// that were followed before goes on to be known.
-func (f *feed) follow(queries []lb.Query) {
-	f.changing.Lock()
-	defer f.changing.Unlock()
+// setWatches replaces the set of watched names. Names that stay keep their known results.
+func (f *clusterSync) setWatches(queries []lb.Query) {
+	f.watchMu.Lock()
+	defer f.watchMu.Unlock()
 	f.mu.Lock()
-	before := f.subjects
-	f.subjects = map[consensus.Question]*followed{}
+	before := f.watches
+	f.watches = map[consensus.Question]*dnsWatch{}
 	for _, q := range queries {
 		s := consensus.Question{Upstream: q.Upstream, Question: q.Question}
-		f.subjects[s] = &followed{query: q, role: roleNone}
+		f.watches[s] = &dnsWatch{query: q, role: roleNone}
 	}
-	for s := range f.troubles {
-		if f.subjects[s] == nil {
-			delete(f.troubles, s)
+	for s := range f.dnsErrors {
+		if f.watches[s] == nil {
+			delete(f.dnsErrors, s)
 		}
 	}
 	f.mu.Unlock()
-	f.share()
-	for _, former := range before {
-		if former.stop != nil {
-			former.stop()
+	f.applyDNSRoles()
+	for _, old := range before {
+		if old.stop != nil {
+			old.stop()
 		}
 	}
 }
 
-// share gives each name the role that this node has for it now; the lock
-// changing is held.
-func (f *feed) share() {
-	var begin, end []*followed
+// applyDNSRoles starts and stops lookups according to this node's current role for each name. f.watchMu must be held.
+func (f *clusterSync) applyDNSRoles() {
+	var begin, end []*dnsWatch
 	f.mu.Lock()
-	for s, known := range f.subjects {
+	for s, watch := range f.watches {
 		role := f.dns.role(s)
-		if role&roleAsk != 0 && known.stop == nil {
-			begin = append(begin, known)
-		} else if role&roleAsk == 0 && known.stop != nil {
-			end = append(end, known)
+		if role&roleResolve != 0 && watch.stop == nil {
+			begin = append(begin, watch)
+		} else if role&roleResolve == 0 && watch.stop != nil {
+			end = append(end, watch)
 		}
-		known.role = role
+		watch.role = role
 	}
 	f.mu.Unlock()
-	for _, known := range begin {
-		known.stop = f.names.Follow(known.query.Query, func(n discovery.News) { f.tell(known, n) })
+	for _, watch := range begin {
+		watch.stop = f.resolver.Watch(watch.query.Query, func(n discovery.Update) { f.onDNSUpdate(watch, n) })
 	}
-	for _, known := range end {
-		known.stop()
-		known.stop = nil
-		f.forget(known)
+	for _, watch := range end {
+		watch.stop()
+		watch.stop = nil
+		f.clearResult(watch)
 	}
-	f.applyAll()
+	f.applyAllRecords()
 }
 
-// forget drops what this node has heard of a name that it asks about no more: by
-// the time that it asks again, what was agreed on is newer.
-func (f *feed) forget(known *followed) {
+// clearResult drops the local result for a name that this node no longer resolves. By the time it resolves the name
+// again, the committed answer is newer.
+func (f *clusterSync) clearResult(watch *dnsWatch) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	known.news = discovery.News{}
-	delete(f.troubles, consensus.Question{Upstream: known.query.Upstream, Question: known.query.Question})
+	watch.result = discovery.Update{}
+	delete(f.dnsErrors, consensus.Question{Upstream: watch.query.Upstream, Question: watch.query.Question})
 }
 
-// applyAll tells the balancer what holds of every name.
-func (f *feed) applyAll() {
+// applyAllRecords calls applyRecords for every name.
+func (f *clusterSync) applyAllRecords() {
 	f.mu.Lock()
-	list := make([]*followed, 0, len(f.subjects))
-	for _, known := range f.subjects {
-		list = append(list, known)
+	list := make([]*dnsWatch, 0, len(f.watches))
+	for _, watch := range f.watches {
+		list = append(list, watch)
 	}
 	f.mu.Unlock()
-	for _, known := range list {
-		f.apply(known)
+	for _, watch := range list {
+		f.applyRecords(watch)
 	}
 }
 
-// inForce gives what holds of a name: what has been agreed on, or what this node
-// has heard, if it decides by itself. ok tells whether anything is known.
-func (f *feed) inForce(known *followed) (records []config.Record, ok bool) {
+// activeRecords returns the committed records of a name, or the local result if this node has roleApply. ok reports
+// whether any are known.
+func (f *clusterSync) activeRecords(watch *dnsWatch) (records []config.Record, ok bool) {
 	f.mu.Lock()
-	own, news := known.role&roleApply != 0, known.news
+	local, news := watch.role&roleApply != 0, watch.result
 	f.mu.Unlock()
-	if own && news.Known() {
+	if local && news.IsResolved() {
 		return news.Records, true
 	}
-	return f.dns.agreed(consensus.Question{Upstream: known.query.Upstream, Question: known.query.Question})
+	return f.dns.committed(consensus.Question{Upstream: watch.query.Upstream, Question: watch.query.Question})
 }
 
-// apply tells the balancer what holds of a name.
-func (f *feed) apply(known *followed) {
-	q := &known.query
-	records, ok := f.inForce(known)
+// applyRecords passes a name's active records to the balancer.
+func (f *clusterSync) applyRecords(watch *dnsWatch) {
+	q := &watch.query
+	records, ok := f.activeRecords(watch)
 	if !ok {
 		return
 	}
@@ -201,35 +197,35 @@ func (f *feed) apply(known *followed) {
 	}
 }
 
-// close ends all following.
-func (f *feed) close() { f.follow(nil) }
+// close stops all watches.
+func (f *clusterSync) close() { f.setWatches(nil) }
 
-// tell passes news on, and logs what is wrong when it is new.
-func (f *feed) tell(known *followed, n discovery.News) {
-	q := &known.query
-	s, trouble := consensus.Question{Upstream: q.Upstream, Question: q.Question}, troubleOf(n.Err)
+// onDNSUpdate handles a lookup result and logs changes in its error state.
+func (f *clusterSync) onDNSUpdate(watch *dnsWatch, n discovery.Update) {
+	q := &watch.query
+	s, errText := consensus.Question{Upstream: q.Upstream, Question: q.Question}, dnsErrorText(n.Err)
 	f.mu.Lock()
-	known.news = n
-	own := known.role&roleApply != 0
-	before := f.troubles[s]
-	f.troubles[s] = trouble
+	watch.result = n
+	local := watch.role&roleApply != 0
+	before := f.dnsErrors[s]
+	f.dnsErrors[s] = errText
 	f.mu.Unlock()
-	if own && n.Known() {
-		f.apply(known)
+	if local && n.IsResolved() {
+		f.applyRecords(watch)
 	}
 	f.dns.wake()
 	switch {
-	case trouble == before:
-	case trouble == "":
+	case errText == before:
+	case errText == "":
 		f.log.Logf(errorlog.Notice, 0, "%s is resolved again in upstream %q", q.Question.Host, q.Upstream)
 	default:
-		f.complain(known, n)
+		f.logDNSError(watch, n)
 	}
 }
 
-// troubleOf tells apart what may be wrong with a name, by its kind: with how many
-// of its targets it is wrong changes with each of them. "" is nothing.
-func troubleOf(err error) string {
+// dnsErrorText returns a stable description of err, or "" for nil. It omits the number of failing targets, which
+// changes with every update.
+func dnsErrorText(err error) string {
 	if e, ok := errors.AsType[*discovery.Error](err); ok {
 		return e.Error()
 	}
@@ -239,10 +235,9 @@ func troubleOf(err error) string {
 	return ""
 }
 
-// complain logs that something is wrong with a name.
-func (f *feed) complain(known *followed, n discovery.News) {
-	q, addrs := &known.query, 0
-	if records, _ := f.inForce(known); !n.Gone {
+func (f *clusterSync) logDNSError(watch *dnsWatch, n discovery.Update) {
+	q, addrs := &watch.query, 0
+	if records, _ := f.activeRecords(watch); !n.Gone {
 		for _, r := range records {
 			addrs += len(r.Addrs)
 		}
@@ -253,37 +248,37 @@ func (f *feed) complain(known *followed, n discovery.News) {
 	f.log.Logf(errorlog.Error, 0, "%s could not be resolved (%v) in upstream %q, addresses known: %d", q.Question.Host, n.Err, q.Upstream, addrs)
 }
 
-// resolveAhead lets a configuration that is about to be put in force begin with the
-// answers that come soon. What it follows for that goes on until stop.
-func (f *feed) resolveAhead(p *lb.Prepared) (stop func()) {
+// preResolve fills a prepared configuration with committed answers and with those that arrive within preResolveTimeout.
+// Its lookups continue until stop is called.
+func (f *clusterSync) preResolve(p *lb.Prepared) (stop func()) {
 	queries := slices.DeleteFunc(p.Queries(), func(q lb.Query) bool {
-		records, ok := f.dns.agreed(consensus.Question{Upstream: q.Upstream, Question: q.Question})
+		records, ok := f.dns.committed(consensus.Question{Upstream: q.Upstream, Question: q.Question})
 		if ok {
 			p.SetAnswer(q.Upstream, q.Question, records)
 		}
 		return ok
 	})
 	var stops []func()
-	news := make([]discovery.News, len(queries))
-	told := make(chan int, len(queries))
+	news := make([]discovery.Update, len(queries))
+	resolved := make(chan int, len(queries))
 	for i, q := range queries {
 		first := sync.Once{}
-		stops = append(stops, f.names.Follow(q.Query, func(n discovery.News) {
+		stops = append(stops, f.resolver.Watch(q.Query, func(n discovery.Update) {
 			first.Do(func() {
 				news[i] = n
-				told <- i
+				resolved <- i
 			})
 		}))
 	}
-	enough := time.NewTimer(aheadLimit)
-	defer enough.Stop()
+	timeout := time.NewTimer(preResolveTimeout)
+	defer timeout.Stop()
 	for range queries {
 		select {
-		case i := <-told:
-			if news[i].Known() {
+		case i := <-resolved:
+			if news[i].IsResolved() {
 				p.SetAnswer(queries[i].Upstream, queries[i].Question, news[i].Records)
 			}
-		case <-enough.C:
+		case <-timeout.C:
 			return func() { stopAll(stops) }
 		}
 	}

@@ -12,20 +12,19 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// kindConfig is the record in which each node publishes the sum of its
-// fingerprint; its key is 0.
-const kindConfig = gossip.KindOwn
+// kindConfig is the gossip record, with key 0, in which each node publishes its fingerprint sum.
+const kindConfig = gossip.KindCustom
 
-// drift is how the configurations of other nodes differ from that of this one.
+// drift tracks how other nodes' configurations differ from this node's.
 type drift struct {
-	own     fingerprint
-	sums    map[string][]byte // the records of other nodes
-	names   map[string]string // what differs, by node
-	unclear map[string]bool   // of whom it could not be found out
+	own         fingerprint
+	sums        map[string][]byte // kindConfig records, by node
+	differences map[string]string // by node
+	needsRetry  map[string]bool   // nodes whose fingerprint could not be fetched
 }
 
-// configure notes the configuration that is now in force, and tells the others.
-func (f *feed) configure(cfg *config.Config) {
+// updateFingerprint publishes the fingerprint of a newly activated configuration and compares it with the other nodes'.
+func (f *clusterSync) updateFingerprint(cfg *config.Config) {
 	if f.cluster == nil {
 		return
 	}
@@ -36,11 +35,11 @@ func (f *feed) configure(cfg *config.Config) {
 	}
 	f.driftMu.Unlock()
 	f.publishConfig()
-	f.compareAll()
+	f.compareAllConfigs()
 }
 
-// publishConfig tells the others which configuration this node has.
-func (f *feed) publishConfig() {
+// publishConfig publishes this node's kindConfig record.
+func (f *clusterSync) publishConfig() {
 	g := f.cluster.gossip.Load()
 	if g == nil {
 		return
@@ -53,22 +52,22 @@ func (f *feed) publishConfig() {
 	}
 }
 
-// hash names the configuration in force: nodes that are to balance alike have the same one.
-func (f *feed) hash() string {
+// configHash identifies the active configuration. It is equal on nodes that balance alike.
+func (f *clusterSync) configHash() string {
 	f.driftMu.Lock()
 	defer f.driftMu.Unlock()
 	return fmt.Sprintf("%016x", f.drift.own.sum())
 }
 
-// describe answers another node that asks for this one's configuration.
-func (f *feed) describe() ([]byte, error) {
+// handleConfig serves rpcConfig.
+func (f *clusterSync) handleConfig() ([]byte, error) {
 	f.driftMu.Lock()
 	defer f.driftMu.Unlock()
 	return json.Marshal(f.drift.own)
 }
 
-// hearRecords takes in which configurations other nodes have.
-func (f *feed) hearRecords(list []gossip.Record) {
+// onRecords handles other nodes' kindConfig records.
+func (f *clusterSync) onRecords(list []gossip.Record) {
 	for _, r := range list {
 		if r.Kind != kindConfig || len(r.Value) < 8 {
 			continue
@@ -76,61 +75,59 @@ func (f *feed) hearRecords(list []gossip.Record) {
 		f.driftMu.Lock()
 		f.drift.sums[r.Node] = bytes.Clone(r.Value)
 		f.driftMu.Unlock()
-		go f.compare(r.Node)
+		go f.compareConfig(r.Node)
 	}
 }
 
-// compareAll compares this node's configuration with those of all others.
-func (f *feed) compareAll() {
+func (f *clusterSync) compareAllConfigs() {
 	f.driftMu.Lock()
 	defer f.driftMu.Unlock()
 	for id := range f.drift.sums {
-		go f.compare(id)
+		go f.compareConfig(id)
 	}
 }
 
-// compareAgain compares with those whose configuration could not be had.
-func (f *feed) compareAgain() {
+// retryConfigComparisons repeats the comparisons that failed.
+func (f *clusterSync) retryConfigComparisons() {
 	f.driftMu.Lock()
 	defer f.driftMu.Unlock()
-	for id := range f.drift.unclear {
-		delete(f.drift.unclear, id)
-		go f.compare(id)
+	for id := range f.drift.needsRetry {
+		delete(f.drift.needsRetry, id)
+		go f.compareConfig(id)
 	}
 }
 
-// compare finds out how the configuration of a node differs, and tells if that
-// is new.
-func (f *feed) compare(id string) {
+// compareConfig compares a node's configuration with this node's and logs when the result changes.
+func (f *clusterSync) compareConfig(id string) {
 	f.driftMu.Lock()
 	own, sum := f.drift.own, f.drift.sums[id]
 	f.driftMu.Unlock()
-	what, err := "", error(nil)
+	diff, err := "", error(nil)
 	if !bytes.HasPrefix(own.record(), sum) {
-		what, err = f.inquire(id, &own)
+		diff, err = f.fetchConfigDiff(id, &own)
 	}
 	f.driftMu.Lock()
-	before := f.drift.names[id]
+	before := f.drift.differences[id]
 	if err != nil {
-		f.drift.unclear[id] = true // it may just have joined, or not yet
-		what = before
+		f.drift.needsRetry[id] = true // it may still be joining
+		diff = before
 	}
-	f.drift.names[id] = what
+	f.drift.differences[id] = diff
 	f.driftMu.Unlock()
 	switch {
-	case what == before:
-	case what == "":
-		f.log.Logf(errorlog.Notice, 0, "cluster: node %q has the configuration of this node again", f.cluster.nameOf(id))
+	case diff == before:
+	case diff == "":
+		f.log.Logf(errorlog.Notice, 0, "cluster: node %q has the configuration of this node again", f.cluster.nodeName(id))
 	default:
-		f.log.Logf(errorlog.Warn, 0, "cluster: the configuration of node %q differs from that of this node: %s", f.cluster.nameOf(id), what)
+		f.log.Logf(errorlog.Warn, 0, "cluster: the configuration of node %q differs from that of this node: %s", f.cluster.nodeName(id), diff)
 	}
 }
 
-// inquire asks a node for its configuration, and compares.
-func (f *feed) inquire(id string, own *fingerprint) (differs string, err error) {
+// fetchConfigDiff fetches a node's fingerprint and describes how it differs from own.
+func (f *clusterSync) fetchConfigDiff(id string, own *fingerprint) (differs string, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	text, err := f.cluster.callNode(ctx, id, verbConfig, nil)
+	text, err := f.cluster.callNode(ctx, id, rpcConfig, nil)
 	if err != nil {
 		return "", err
 	}
@@ -141,14 +138,14 @@ func (f *feed) inquire(id string, own *fingerprint) (differs string, err error) 
 	return own.differences(&other), nil
 }
 
-// drifts gives what differs on other nodes, by id.
-func (f *feed) drifts() map[string]string {
+// configDiffs returns the configuration differences of other nodes, by node ID.
+func (f *clusterSync) configDiffs() map[string]string {
 	f.driftMu.Lock()
 	defer f.driftMu.Unlock()
 	out := map[string]string{}
-	for id, what := range f.drift.names {
-		if what != "" {
-			out[id] = what
+	for id, diff := range f.drift.differences {
+		if diff != "" {
+			out[id] = diff
 		}
 	}
 	return out

@@ -12,27 +12,27 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// Peers travel between nodes as 64-bit keys. Only nodes that have the peer know
-// which one is meant; what is said of others is kept for when they come.
+// Gossip identifies peers by 64-bit keys, which only nodes that have the peer can map back. Reports on unknown peers
+// are held until those peers appear.
 
-// maxStrange bounds the reports that are kept of peers which this node does not
-// have, and strangeLook is how often it looks whether it has them now.
+// maxPendingReports bounds the reports held for unknown peers. peerRefreshInterval is how often the peer list is
+// checked for them.
 const (
-	maxStrange  = 100_000
-	strangeLook = time.Second
+	maxPendingReports   = 100_000
+	peerRefreshInterval = time.Second
 )
 
-// directory knows the peers of this node by key.
-type directory struct {
-	peers   map[uint64]upstream.PeerID
-	edition lb.PeersEdition // of peers
-	looked  time.Time
-	strange map[uint64][]gossip.Report // of peers that are not there, the newest of each node
-	kept    int
+// peerIndex maps gossip keys to this node's peers.
+type peerIndex struct {
+	peers      map[uint64]upstream.PeerID
+	revision   lb.PeersRevision // of peers
+	refreshed  time.Time
+	pending    map[uint64][]gossip.Report // latest report of each node on unknown peers
+	numPending int
 }
 
-// Report implements lb.Outlet.
-func (f *feed) Report(r health.Report) {
+// Report implements lb.ClusterSync.
+func (f *clusterSync) Report(r health.Report) {
 	if g := f.cluster.gossip.Load(); g != nil {
 		g.Publish(gossip.Report{
 			Key: r.Peer.Key(), Status: uint8(r.Status), Reason: uint8(r.Reason), Since: r.Since, Latency: r.Latency,
@@ -41,19 +41,19 @@ func (f *feed) Report(r health.Report) {
 	}
 }
 
-// hearReports passes on what other nodes say of peers. Gossip calls it, and
-// meet, refresh and hearRecords, one after the other.
-func (f *feed) hearReports(list []gossip.Report) {
-	f.lookForPeers()
+// onReports passes other nodes' health reports to the balancer. Gossip never calls onReports, onMembers, onReportsFresh
+// and onRecords concurrently.
+func (f *clusterSync) onReports(list []gossip.Report) {
+	f.refreshPeerIndex()
 	known := make([]health.Report, 0, len(list))
 	for _, r := range list {
-		if peer, ok := f.directory.peers[r.Key]; ok {
+		if peer, ok := f.peerIndex.peers[r.Key]; ok {
 			known = append(known, reportOf(peer, &r))
 		} else {
-			f.directory.keep(r)
+			f.peerIndex.addPending(r)
 		}
 	}
-	f.balancer.Hear(known)
+	f.balancer.ReceiveReports(known)
 }
 
 func reportOf(peer upstream.PeerID, r *gossip.Report) health.Report {
@@ -67,86 +67,84 @@ func reportOf(peer upstream.PeerID, r *gossip.Report) health.Report {
 	return h
 }
 
-// keep keeps a report of a peer that is not there.
-func (d *directory) keep(r gossip.Report) {
-	list := d.strange[r.Key]
+// addPending stores a report on an unknown peer.
+func (d *peerIndex) addPending(r gossip.Report) {
+	list := d.pending[r.Key]
 	i := slices.IndexFunc(list, func(o gossip.Report) bool { return o.Node == r.Node })
 	switch {
 	case i >= 0 && cmp.Or(cmp.Compare(list[i].Boot, r.Boot), cmp.Compare(list[i].Seq, r.Seq)) > 0:
 	case i >= 0:
 		list[i] = r
-	case d.kept < maxStrange:
-		d.strange[r.Key] = append(list, r)
-		d.kept++
+	case d.numPending < maxPendingReports:
+		d.pending[r.Key] = append(list, r)
+		d.numPending++
 	}
 }
 
-// lookForPeers learns which peers there are now, and passes on what was said of
-// those that have come.
-func (f *feed) lookForPeers() {
-	d := &f.directory
-	if time.Since(d.looked) < strangeLook {
+// refreshPeerIndex rebuilds the index if the peers have changed, and delivers pending reports on new peers.
+func (f *clusterSync) refreshPeerIndex() {
+	d := &f.peerIndex
+	if time.Since(d.refreshed) < peerRefreshInterval {
 		return
 	}
-	d.looked = time.Now()
-	edition := f.balancer.PeersEdition()
-	if d.peers != nil && edition == d.edition {
+	d.refreshed = time.Now()
+	revision := f.balancer.PeersRevision()
+	if d.peers != nil && revision == d.revision {
 		return
 	}
-	d.edition, d.peers = edition, map[uint64]upstream.PeerID{}
+	d.revision, d.peers = revision, map[uint64]upstream.PeerID{}
 	for _, id := range f.balancer.Peers() {
 		d.peers[id.Key()] = id
 	}
-	var news []health.Report
-	for key, list := range d.strange {
+	var reports []health.Report
+	for key, list := range d.pending {
 		if peer, ok := d.peers[key]; ok {
 			for i := range list {
-				news = append(news, reportOf(peer, &list[i]))
+				reports = append(reports, reportOf(peer, &list[i]))
 			}
-			d.kept -= len(list)
-			delete(d.strange, key)
+			d.numPending -= len(list)
+			delete(d.pending, key)
 		}
 	}
-	f.balancer.Hear(news)
+	f.balancer.ReceiveReports(reports)
 }
 
-// meet tells the balancer who shares the checking, whenever gossip hears of a
-// change among nodes.
-func (f *feed) meet(members []gossip.Member) {
-	members = f.cluster.admitted(members)
-	nodes := health.Nodes{Self: string(f.cluster.self())}
+// onMembers handles a gossip membership change. It updates the set of nodes that share health checks.
+func (f *clusterSync) onMembers(members []gossip.Member) {
+	members = f.cluster.filterAdmitted(members)
+	nodes := health.Nodes{Self: string(f.cluster.selfID())}
 	for _, m := range members {
 		if m.Alive && m.Ready && !m.Draining {
 			nodes.Alive = append(nodes.Alive, m.ID)
 		}
 	}
-	f.tellMembers(members)
+	f.logMemberChanges(members)
 	f.balancer.SetNodes(nodes)
-	f.sharing.presence.set(members)
+	f.sessionSync.live.set(members)
 	f.dns.wake()
-	f.cluster.addresses.Load().Wake()
+	f.cluster.vipAgent.Load().Wake()
 }
 
-// refresh notes that all that nodes have said holds on.
-func (f *feed) refresh(ids []string) {
-	f.lookForPeers()
+// onReportsFresh marks the reports of the given nodes as still valid.
+func (f *clusterSync) onReportsFresh(ids []string) {
+	f.refreshPeerIndex()
 	f.balancer.RefreshReports(ids)
 }
 
-// sighting is how gossip saw a node last.
-type sighting struct {
+// memberState is a node's last state in gossip.
+type memberState struct {
 	alive bool
 	boot  uint64
 }
 
-// tellMembers logs which nodes came and went.
-func (f *feed) tellMembers(members []gossip.Member) {
+// logMemberChanges logs nodes that came up, restarted, stopped or failed.
+func (f *clusterSync) logMemberChanges(members []gossip.Member) {
 	for _, m := range members {
-		if m.ID == string(f.cluster.self()) {
+		if m.ID == string(f.cluster.selfID()) {
 			continue
 		}
 		before, known := f.seen[m.ID]
-		f.seen[m.ID] = sighting{alive: m.Alive, boot: m.Boot}
+		f.seen[m.ID] = memberState{alive: m.Alive, boot: m.Boot}
 		switch {
 		case m.Alive && (!known || !before.alive):
 			f.log.Logf(errorlog.Notice, 0, "cluster: node %q (%s) is alive", m.Name, m.Link)

@@ -10,81 +10,81 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// adoptPairs gives the balancer the pairs of keyval that are others than in the state before.
-func (f *feed) adoptPairs(s *consensus.State) {
-	before := f.pairsOf
+// applyKeyvals passes the keyval entries that changed since the previous state to the balancer.
+func (f *clusterSync) applyKeyvals(s *consensus.State) {
+	before := f.keyvalState
 	if before == nil {
 		before = &consensus.State{}
 	}
-	s.PairChanges(before, func(zone, key string, p *consensus.Pair) {
+	s.KeyvalChanges(before, func(zone, key string, p *consensus.KeyvalEntry) {
 		if p == nil {
-			f.balancer.SetPair(zone, key, nil)
+			f.balancer.SetKeyvalEntry(zone, key, nil)
 			return
 		}
-		f.balancer.SetPair(zone, key, &keyval.Pair{Key: key, Value: p.Value, Until: p.Until})
+		f.balancer.SetKeyvalEntry(zone, key, &keyval.Pair{Key: key, Value: p.Value, Until: p.Until})
 	})
-	f.pairsOf = s
+	f.keyvalState = s
 }
 
-// ChangePairs implements api.Sharer. It commits a change of a zone with sync.
-func (o *operator) ChangePairs(ctx context.Context, w control.Write, zone string, c keyval.Change) (control.Outcome, error) {
-	outcome, err := o.proposePairs(ctx, w, zone, &c)
+// ChangeKeyvals implements api.KeyvalReplicator. It commits a change of a zone with sync.
+func (o *adminService) ChangeKeyvals(ctx context.Context, w control.WriteOptions, zone string, c keyval.Change) (control.Outcome, error) {
+	outcome, err := o.proposeKeyvalChange(ctx, w, zone, &c)
 	if f, ok := errors.AsType[*control.Failure](err); ok {
 		switch {
 		case f.Code == control.ServerNotFound:
-			return outcome, keyval.Missing
+			return outcome, keyval.ErrNotFound
 		case f.Code == control.Conflict && len(c.Pairs) > 1:
-			return outcome, keyval.Several
+			return outcome, keyval.ErrMultipleKeys
 		case f.Code == control.Conflict:
-			return outcome, keyval.Exists
+			return outcome, keyval.ErrExists
 		}
 	}
 	return outcome, err
 }
 
-func (o *operator) proposePairs(ctx context.Context, w control.Write, zone string, c *keyval.Change) (control.Outcome, error) {
-	command := consensus.Command{Note: consensus.Note{Why: w.Why}}
+func (o *adminService) proposeKeyvalChange(ctx context.Context, w control.WriteOptions, zone string, c *keyval.Change) (control.Outcome, error) {
+	command := consensus.Command{Note: consensus.Note{Why: w.Reason}}
 	if c.Op != keyval.Touch && len(c.IfMatch) == 0 {
-		command.Change = pairsChange(zone, c)
+		command.Change = keyvalChange(zone, c)
 		return o.propose(ctx, w, command)
 	}
 	// The change depends on the current entry. The leader refuses it if the entry has changed since it was read here.
 	return retryOutdated(ctx, func() (control.Outcome, error) {
-		if err := o.catchUp(ctx, answerTime); err != nil {
-			return control.Outcome{}, o.failure(ctx, err, unchanged)
+		if err := o.catchUp(ctx, quorumTimeout); err != nil {
+			return control.Outcome{}, o.toFailure(ctx, err, msgNotAccepted)
 		}
 		p := &c.Pairs[0]
-		old, found := o.cluster.state().Pair(zone, p.Key)
+		old, found := o.cluster.state().Keyval(zone, p.Key)
 		switch current := (keyval.Pair{Value: old.Value, Until: old.Until}); {
 		case !found:
-			return control.Outcome{}, keyval.Missing
+			return control.Outcome{}, keyval.ErrNotFound
 		case len(c.IfMatch) > 0 && !slices.Contains(c.IfMatch, current.ETag()):
-			return control.Outcome{}, keyval.Outdated
+			return control.Outcome{}, keyval.ErrETagMismatch
 		case c.Op == keyval.Touch:
 			p.Value = old.Value
 		}
-		command.Change = pairsChange(zone, c)
-		command.IfPair = &consensus.PairCondition{Zone: zone, Key: p.Key, Pair: old}
+		command.Change = keyvalChange(zone, c)
+		command.IfKeyval = &consensus.KeyvalCondition{Zone: zone, Key: p.Key, Pair: old}
 		return o.propose(ctx, w, command)
 	})
 }
 
-func pairsChange(zone string, c *keyval.Change) consensus.Change {
+func keyvalChange(zone string, c *keyval.Change) consensus.Change {
 	switch c.Op {
 	case keyval.Clear:
-		return &consensus.ClearPairs{Zone: zone}
+		return &consensus.ClearKeyvals{Zone: zone}
 	case keyval.Drop:
-		return &consensus.EditPair{Zone: zone, Key: c.Pairs[0].Key}
+		return &consensus.EditKeyval{Zone: zone, Key: c.Pairs[0].Key}
 	case keyval.Edit, keyval.Touch:
-		return &consensus.EditPair{Zone: zone, Key: c.Pairs[0].Key, Pair: agreedPair(&c.Pairs[0])}
+		return &consensus.EditKeyval{Zone: zone, Key: c.Pairs[0].Key, Pair: replicatedEntry(&c.Pairs[0])}
 	}
-	add := &consensus.AddPairs{Zone: zone, Pairs: map[string]consensus.Pair{}}
+	add := &consensus.AddKeyvals{Zone: zone, Pairs: map[string]consensus.KeyvalEntry{}}
 	for i := range c.Pairs {
-		add.Pairs[c.Pairs[i].Key] = *agreedPair(&c.Pairs[i])
+		add.Pairs[c.Pairs[i].Key] = *replicatedEntry(&c.Pairs[i])
 	}
 	return add
 }
 
-func agreedPair(p *keyval.Pair) *consensus.Pair {
-	return &consensus.Pair{Value: p.Value, Until: p.Until}
+func replicatedEntry(p *keyval.Pair) *consensus.KeyvalEntry {
+	return &consensus.KeyvalEntry{Value: p.Value, Until: p.Until}
 }

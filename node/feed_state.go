@@ -12,11 +12,10 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// adopt puts a newly agreed state in force on this node. Consensus calls it with
-// one state after the other.
-func (c *cluster) adopt(s *consensus.State) {
-	if c.feed != nil {
-		c.feed.adopt(s)
+// applyState applies a newly committed state on this node. Package consensus calls it sequentially.
+func (c *cluster) applyState(s *consensus.State) {
+	if c.syncer != nil {
+		c.syncer.applyState(s)
 	}
 	if c.syncReplicas != nil {
 		c.syncReplicas()
@@ -24,111 +23,107 @@ func (c *cluster) adopt(s *consensus.State) {
 	if c.link.Load() == nil {
 		return
 	}
-	c.adoptSecrets(s)
+	c.applySecrets(s)
 	if g := c.gossip.Load(); g != nil {
 		g.SetApplied(s.Index())
 	}
 	c.recheckSoon()
 }
 
-// farewell is how long the connections of a node that was removed live on: by
-// them it hears of it.
-const farewell = time.Second
+// removalGracePeriod is how long a removed node's connections stay open, so that it learns of its removal.
+const removalGracePeriod = time.Second
 
-// recheckSoon has the link close the connections of nodes that are admitted no
-// longer.
+// recheckSoon schedules closing the connections of nodes that are no longer admitted.
 func (c *cluster) recheckSoon() {
-	if c.rechecking.CompareAndSwap(false, true) {
-		time.AfterFunc(farewell, func() {
-			c.rechecking.Store(false)
+	if c.recheckPending.CompareAndSwap(false, true) {
+		time.AfterFunc(removalGracePeriod, func() {
+			c.recheckPending.Store(false)
 			c.link.Load().Recheck()
 		})
 	}
 }
 
-// adopt tells the balancer what has been agreed on.
-func (f *feed) adopt(s *consensus.State) {
-	overlay, changed, err := f.overlays.overlay(s)
+// applyState passes a committed state to the balancer.
+func (f *clusterSync) applyState(s *consensus.State) {
+	overlay, changed, err := f.overlays.build(s)
 	if changed {
 		if failed := f.balancer.SetOverlay(overlay); failed != nil {
 			f.log.Logf(errorlog.Alert, 0, "cluster: changes of upstreams cannot be applied: %v", failed)
 		}
-		f.follow(f.balancer.Queries())
+		f.setWatches(f.balancer.Queries())
 	}
 	if err != nil {
 		f.log.Logf(errorlog.Alert, 0, "cluster: changes of upstreams cannot be applied: %v", err)
 	}
-	f.adoptKeys(s)
-	f.adoptPairs(s)
-	if f.overlays.news(s) {
-		f.reassign()
+	f.applyKeys(s)
+	f.applyKeyvals(s)
+	if f.overlays.answersChanged(s) {
+		f.reassignDNSRoles()
 	}
 }
 
-// adoptKeys gives the balancer the agreed keys. A node that is alone and keeps
-// nothing goes on with those it makes itself.
-func (f *feed) adoptKeys(s *consensus.State) {
+// applyKeys passes the committed sticky and TLS ticket keys to the balancer. A standalone node without stored keys
+// keeps those that the balancer generated.
+func (f *clusterSync) applyKeys(s *consensus.State) {
 	sticky, tickets := s.Ring(consensus.StickyRing), s.Ring(consensus.TicketRing)
 	if f.cluster == nil && len(sticky) == 0 {
 		return
 	}
-	var first []byte
+	var bootstrapKey []byte
 	if f.cluster != nil {
-		first = f.sharing.first(s)
+		bootstrapKey = f.sessionSync.bootstrapKey(s)
 	}
-	if !sameRing(sticky, f.sticky) || !bytes.Equal(first, f.first) {
-		keys, err := stickyKeys(sticky, first)
+	if !sameRing(sticky, f.sticky) || !bytes.Equal(bootstrapKey, f.bootstrapKey) {
+		keys, err := stickyKeys(sticky, bootstrapKey)
 		if err != nil {
 			f.log.Logf(errorlog.Alert, 0, "cluster: keys cannot be applied: %v", err)
 		} else {
-			f.balancer.SetKeys(keys)
+			f.balancer.SetStickyKeys(keys)
 		}
 	}
 	if !sameRing(tickets, f.tickets) {
-		f.balancer.SetTickets(ticketKeys(tickets))
+		f.balancer.SetTicketKeys(ticketKeys(tickets))
 	}
-	f.sticky, f.tickets, f.first = sticky, tickets, first
+	f.sticky, f.tickets, f.bootstrapKey = sticky, tickets, bootstrapKey
 }
 
-// sameRing tells whether two rings have the same keys in the same states.
+// sameRing reports whether two rings have the same keys in the same states.
 func sameRing(a, b consensus.Ring) bool {
 	return slices.EqualFunc(a, b, func(x, y consensus.Key) bool {
 		return x.ID == y.ID && x.State == y.State && bytes.Equal(x.Secret, y.Secret)
 	})
 }
 
-// Times of taking over state files.
+// Timing of the state file import.
 const (
-	seedPause = time.Second
-	seedTurns = 5 // of looking, that a node lets the leader go first
+	seedRetryInterval = time.Second
+	seedLeaderRounds  = 5 // rounds that a follower waits for the leader to import
 )
 
-// seed has the servers of state files agreed on, once: by the leader, or by
-// another node whose file the leader does not have. It ends when there is
-// nothing to be taken over.
-func (c *cluster) seed(ctx context.Context, cfg *config.Config) {
-	c.tellDisregarded(ctx, cfg)
-	for turn := 0; ; {
+// importStateFiles commits the servers of state files to Raft, once. The leader does so first; a follower imports files
+// that the leader lacks. It returns when nothing is left to import.
+func (c *cluster) importStateFiles(ctx context.Context, cfg *config.Config) {
+	c.logIgnoredStateLines(ctx, cfg)
+	for round := 0; ; {
 		state := c.state()
-		if seeded(cfg, state) {
+		if allSeeded(cfg, state) {
 			return
 		}
 		if leader, _ := c.consensus.Load().Leader(); state.Cluster().ID != "" && leader != "" {
-			if turn++; leader == c.self() || turn > seedTurns {
+			if round++; leader == c.selfID() || round > seedLeaderRounds {
 				c.proposeSeeds(ctx, cfg)
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(seedPause):
+		case <-time.After(seedRetryInterval):
 		}
 	}
 }
 
-// tellDisregarded says which lines of state files count no more, as soon as the node
-// knows what does.
-func (c *cluster) tellDisregarded(ctx context.Context, cfg *config.Config) {
+// logIgnoredStateLines waits for the committed state and logs the state file lines that it overrides.
+func (c *cluster) logIgnoredStateLines(ctx context.Context, cfg *config.Config) {
 	if !slices.ContainsFunc(cfg.Upstreams(), func(u *config.Upstream) bool { return u.State != "" && len(u.Servers) > 0 }) {
 		return
 	}
@@ -136,20 +131,20 @@ func (c *cluster) tellDisregarded(ctx context.Context, cfg *config.Config) {
 		return
 	}
 	for _, u := range cfg.Upstreams() {
-		if list := disregarded(u, c.state()); len(list) > 0 {
+		if list := ignoredStateLines(u, c.state()); len(list) > 0 {
 			c.log.Logf(errorlog.Notice, 0, `the state file %q had other lines for %s than what was agreed on, which counts, and was written anew; to change servers use "weir upstream"`, u.State, strings.Join(list[:min(len(list), 5)], ", "))
 		}
 	}
 }
 
 func (c *cluster) proposeSeeds(ctx context.Context, cfg *config.Config) {
-	for _, batch := range seeds(cfg, c.state()) {
+	for _, batch := range seedBatches(cfg, c.state()) {
 		result, err := c.consensus.Load().Propose(ctx, consensus.Command{Actor: "state file", Change: batch})
 		switch {
 		case err != nil:
 			return
 		case result.Code == consensus.Exists, result.Code == consensus.Conflict:
-			return // another node or an operator was faster: what is left is taken over in the next turn
+			return // lost a race with another node or an operator; the next round imports the rest
 		case result.Code != consensus.Accepted:
 			c.log.Logf(errorlog.Error, 0, "cluster: the servers of a state file cannot be taken over: %s", result.Reason)
 			return

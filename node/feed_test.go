@@ -11,11 +11,10 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// An explanation knows the servers that a name stands for.
-func TestExplainAsksNames(t *testing.T) {
+func TestExplainResolvesNames(t *testing.T) {
 	t.Parallel()
 	ns := dnstest.Start(t)
-	ns.Host("app.example", 60, "10.0.0.1", "10.0.0.2")
+	ns.SetHost("app.example", 60, "10.0.0.1", "10.0.0.2")
 	file := filepath.Join(t.TempDir(), "weir.conf")
 	conf := "events {} http { resolver " + ns.Addr + "; upstream app { zone app 64k; server app.example:8080 resolve; }" +
 		" server { listen 8080; location / { proxy_pass http://app; } } }"
@@ -24,7 +23,7 @@ func TestExplainAsksNames(t *testing.T) {
 	}
 	var stderr bytes.Buffer
 	o := Options{File: file, ErrorLog: StderrLog, Version: "test", Stderr: &stderr}
-	lines, err := Explain(o, control.Question{Method: "GET", URL: "http://localhost:8080/"})
+	lines, err := Explain(o, control.ExplainRequest{Method: "GET", URL: "http://localhost:8080/"})
 	if err != nil {
 		t.Fatal(err, stderr.String())
 	}

@@ -13,14 +13,14 @@ import (
 type fileUse struct {
 	path  string
 	pos   config.Pos
-	write bool // else it is read
+	write bool // false means read
 }
 
-// fileUses gives the files of cfg that are opened when it is loaded, or when logs
-// are reopened. Names with variables are left out, they are opened by requests.
+// fileUses returns the files that are opened when cfg is loaded or logs are reopened. It omits names with variables,
+// which are opened per request.
 func fileUses(cfg *config.Config) []fileUse {
 	uses := errorLogUses(cfg.ErrorLogs)
-	for _, s := range blocks(cfg) {
+	for _, s := range allSettings(cfg) {
 		uses = append(uses, errorLogUses(s.ErrorLogs)...)
 		for _, l := range s.AccessLogs {
 			uses = append(uses, fileUse{l.Path.Value, l.Pos, true})
@@ -52,7 +52,7 @@ func fileUses(cfg *config.Config) []fileUse {
 	})
 }
 
-// upstreamTLSUses are the files of TLS towards upstreams.
+// upstreamTLSUses returns the files used for TLS to upstreams.
 func upstreamTLSUses(t *config.ProxyTLS) []fileUse {
 	return []fileUse{
 		{t.Certificate.Value, t.Certificate.Pos, false},
@@ -63,8 +63,8 @@ func upstreamTLSUses(t *config.ProxyTLS) []fileUse {
 	}
 }
 
-// isPlainPath reports whether path names a file: it is given, without
-// variables, and neither data nor a key of an engine.
+// isPlainPath reports whether path is a literal file name: not empty, without variables, and neither inline data nor an
+// engine key.
 func isPlainPath(path string) bool {
 	return filepath.IsAbs(path) && !strings.Contains(path, "$")
 }
@@ -92,38 +92,37 @@ func tlsUses(t *config.TLS) []fileUse {
 		fileUse{t.CRL, t.Pos.CRL, false})
 }
 
-// blocks gives the settings of http and stream, of every server and location in
-// them, and of what stands in "if" and "limit_except".
-func blocks(cfg *config.Config) (list []*config.Settings) {
+// allSettings returns the settings of every http, stream, server, location, "if" and "limit_except" block.
+func allSettings(cfg *config.Config) (list []*config.Settings) {
 	for _, h := range cfg.Blocks() {
 		list = append(list, &h.Settings)
 		for _, s := range h.Servers {
 			list = append(list, s.Settings)
-			list = appendBlocks(list, s.Locations, s.Rewrite)
+			list = appendSettings(list, s.Locations, s.Rewrite)
 		}
 	}
 	return list
 }
 
-func appendBlocks(list []*config.Settings, locations []*config.Location, rewrite []config.Instruction) []*config.Settings {
+func appendSettings(list []*config.Settings, locations []*config.Location, rewrite []config.Instruction) []*config.Settings {
 	for _, step := range rewrite {
 		if i, ok := step.(*config.If); ok {
 			locations = append(locations[:len(locations):len(locations)], i.Body)
 		}
 	}
 	for _, l := range locations {
-		list = appendBlocks(append(list, l.Settings), l.Locations, l.Rewrite)
+		list = appendSettings(append(list, l.Settings), l.Locations, l.Rewrite)
 		if l.LimitExcept != nil {
-			list = appendBlocks(list, []*config.Location{l.LimitExcept.Body}, nil)
+			list = appendSettings(list, []*config.Location{l.LimitExcept.Body}, nil)
 		}
 	}
 	return list
 }
 
-// tempPaths gives the directories of temporary files.
+// tempPaths returns the directories for temporary files.
 func tempPaths(cfg *config.Config) []string {
 	var list []string
-	for _, s := range blocks(cfg) {
+	for _, s := range allSettings(cfg) {
 		for _, path := range []string{s.ClientBodyTempPath.Path, s.ProxySettings.TempPath.Path} {
 			if !slices.Contains(list, path) {
 				list = append(list, path)
@@ -133,7 +132,7 @@ func tempPaths(cfg *config.Config) []string {
 	return list
 }
 
-// cachePaths gives the directories of caches.
+// cachePaths returns the cache directories.
 func cachePaths(cfg *config.Config) []string {
 	var list []string
 	if cfg.HTTP == nil {
@@ -145,29 +144,28 @@ func cachePaths(cfg *config.Config) []string {
 	return list
 }
 
-// inventory is what a configuration names that takes the rights of the start. The
-// serving process and its keeper each make it of the same text, so that a number
-// is enough to say what is meant.
+// inventory lists the resources of a configuration that may need root privileges. The serving and the privileged
+// process build it from the same text, so requests can refer to items by index.
 type inventory struct {
-	uses      []fileUse
-	items     map[fileItem]uint32 // places in uses
-	listens   []config.Listen
-	pid       string
-	files     int64 // see fileLimit
-	errorLogs []config.ErrorLog
-	addresses []config.VirtualAddress
+	uses         []fileUse
+	items        map[fileItem]uint32 // indexes into uses
+	listens      []config.Listen
+	pid          string
+	maxOpenFiles int64 // see fileLimit
+	errorLogs    []config.ErrorLog
+	addresses    []config.VirtualIP
 }
 
-// fileItem is a file with what is done with it.
+// fileItem is a file and its access mode.
 type fileItem struct {
 	path  string
 	write bool
 }
 
-func takeInventory(cfg *config.Config) *inventory {
+func newInventory(cfg *config.Config) *inventory {
 	n := &inventory{
 		uses: fileUses(cfg), items: map[fileItem]uint32{}, pid: cfg.PID,
-		files: fileLimit(&cfg.Main), errorLogs: cfg.ErrorLogs,
+		maxOpenFiles: fileLimit(&cfg.Main), errorLogs: cfg.ErrorLogs,
 	}
 	if cfg.Cluster != nil {
 		n.addresses = cfg.Cluster.Addresses
@@ -186,8 +184,8 @@ func takeInventory(cfg *config.Config) *inventory {
 	return n
 }
 
-// socket finds the listen directive of a socket.
-func (n *inventory) socket(s *listen.Spec) (item uint32, named bool) {
+// findListen returns the index of a socket's listen directive.
+func (n *inventory) findListen(s *listen.Spec) (item uint32, named bool) {
 	i := slices.IndexFunc(n.listens, func(l config.Listen) bool {
 		if s.Path != "" || l.Unix != "" {
 			return l.Unix == s.Path
@@ -197,8 +195,8 @@ func (n *inventory) socket(s *listen.Spec) (item uint32, named bool) {
 	return uint32(max(i, 0)), i >= 0
 }
 
-// keeps tells whether a pid file or socket belongs to the configuration.
-func (n *inventory) keeps(path string) bool {
-	return n.pid != "" && (path == n.pid || path == controlBeside(n.pid)) ||
+// hasPath reports whether a pid file or socket belongs to the configuration.
+func (n *inventory) hasPath(path string) bool {
+	return n.pid != "" && (path == n.pid || path == controlPathForPID(n.pid)) ||
 		slices.ContainsFunc(n.listens, func(l config.Listen) bool { return l.Unix == path })
 }

@@ -51,7 +51,7 @@ func TestFileUses(t *testing.T) {
 	}
 }
 
-func TestCheckUserWithoutRights(t *testing.T) {
+func TestCheckUserAsNonRoot(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t)
 	n, err := New(h.options())
@@ -59,15 +59,15 @@ func TestCheckUserWithoutRights(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.cfg.User, h.cfg.UserPos = "nobody", config.Pos{File: "f", Line: 2}
-	a, err := checkUser(&h.cfg, 1000, n.journal)
+	a, err := checkUser(&h.cfg, 1000, n.logger)
 	if a != nil || err != nil {
 		t.Errorf("%v, %v", a, err)
 	}
 	h.stderr.wait(t, `the "user" directive makes sense only if the master process runs with super-user privileges, ignored in f:2`)
 }
 
-// TestCheckUserWarns of state files and of open configurations: all else that only root may open, the keeper
-// opens.
+// checkUser warns only about state files and writable configuration files. The privileged process opens everything
+// else.
 func TestCheckUserWarns(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t)
@@ -89,7 +89,7 @@ func TestCheckUserWarns(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.cfg.Files = []config.File{{Name: "/etc/passwd"}, {Name: open}, {Name: "/state"}}
-	if a, err := checkUser(&h.cfg, 0, n.journal); err != nil || a == nil || a.name != "nobody" {
+	if a, err := checkUser(&h.cfg, 0, n.logger); err != nil || a == nil || a.name != "nobody" {
 		t.Errorf("%v, %v", a, err)
 	}
 	h.stderr.wait(t, `user "nobody" may write "`+open+`", and with it decide what weir opens with the rights of root`)

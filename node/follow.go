@@ -8,164 +8,161 @@ import (
 	"github.com/weir-lb/weir/node/line"
 )
 
-// course is what is going on in a node that serves. What takes time (building a
-// configuration, draining) goes on beside the loop of follow, so that a stop is
-// never kept waiting.
-type course struct {
+// mainLoop is the state of a serving node's command loop. Slow work (building a configuration, draining) runs in other
+// goroutines, so a stop never waits.
+type mainLoop struct {
 	*Node
-	built   chan *candidate // the result of the reload in progress
-	drained chan error      // the result of Drain
-	stays   bool            // after that, until it is told to end
-	idle    bool            // it is over, and the process has stayed
-	heir    *heir           // who takes the place of this process; nil: nobody does
+	built          chan *pendingConfig // the result of the reload in progress
+	drained        chan error          // the result of Drain
+	stayAfterDrain bool                // after draining, wait for Quit
+	idle           bool                // drained and waiting for Quit
+	newProc        *newProcess         // nil unless an upgrade was started
 
-	// Who hears what comes of the reload in progress, and of the one after it,
-	// which was ordered meanwhile: that one may find other files.
-	waiting, next []chan<- error
-	again         bool
+	// Waiters for the reload in progress and for the one queued behind it, which may see different files.
+	reloadWaiters, queuedWaiters []chan<- error
+	reloadQueued                 bool
 }
 
-// Outcomes of orders that are not carried out.
+// Errors for commands that cannot be executed.
 var (
-	errLeaving    = errors.New("weir is shutting down")
-	errUpgrading  = errors.New("another process takes the place of this one; tell it when it serves")
-	errKeeperGone = errors.New("the keeper, the process that has kept the rights of root for this one, was killed or has crashed: this one ends, too, start weir again")
+	errShuttingDown  = errors.New("weir is shutting down")
+	errUpgrading     = errors.New("another process takes the place of this one; tell it when it serves")
+	errPrivsepExited = errors.New("the keeper, the process that has kept the rights of root for this one, was killed or has crashed: this one ends, too, start weir again")
 )
 
-// follow does one order after the other, until one ends the node.
-func (n *Node) follow(orders <-chan Order) error {
-	c := &course{Node: n}
-	defer c.abandon()
-	arrived := n.arrived
+// runMainLoop handles commands one at a time until one stops the node.
+func (n *Node) runMainLoop(commands <-chan Command) error {
+	c := &mainLoop{Node: n}
+	defer c.abortPending()
+	startupDone := n.startupDone
 	for {
 		select {
-		case <-arrived:
-			arrived = nil
-			n.journal.quiet()
+		case <-startupDone:
+			startupDone = nil
+			n.logger.stopEcho()
 			if err := n.opts.Ready(); err != nil {
-				n.journal.logf(errorlog.Alert, "%s", err)
+				n.logger.logf(errorlog.Alert, "%s", err)
 			}
-		case o, open := <-orders:
+		case o, open := <-commands:
 			if !open {
-				o = Order{Verb: Stop, Cause: "no more orders"}
+				o = Command{Kind: Stop, Cause: "no more orders"}
 			}
-			c.obey(o)
-			if o.Verb == Stop {
-				n.journal.logf(errorlog.Notice, "exiting")
+			c.handleCommand(o)
+			if o.Kind == Stop {
+				n.logger.logf(errorlog.Notice, "exiting")
 				return nil
 			}
-		case o := <-n.asked:
-			c.obey(o)
-		case <-n.keeper.lost():
-			n.journal.logf(errorlog.Alert, "%s", errKeeperGone)
-			return errKeeperGone
+		case o := <-n.controlCommands:
+			c.handleCommand(o)
+		case <-n.privsep.done():
+			n.logger.logf(errorlog.Alert, "%s", errPrivsepExited)
+			return errPrivsepExited
 		case built := <-c.built:
-			c.take(built)
-		case m, open := <-c.news():
-			c.hear(m, open)
-		case <-c.late():
-			c.expire()
+			c.finishReload(built)
+		case m, open := <-c.newProcessMessages():
+			c.handleNewProcessMessage(m, open)
+		case <-c.stageTimeout():
+			c.onStageTimeout()
 		case err := <-c.watchResult():
 			c.endWatch(err)
-		case m, open := <-n.advice():
-			n.heed(m, open)
+		case m, open := <-n.oldProcessMessages():
+			n.handleOldProcessMessage(m, open)
 		case err := <-c.drained:
-			if c.stays {
-				n.journal.logf(errorlog.Notice, "all clients have been served; waiting for a signal to end")
+			if c.stayAfterDrain {
+				n.logger.logf(errorlog.Notice, "all clients have been served; waiting for a signal to end")
 				c.idle = true
 				continue
 			}
-			n.journal.logf(errorlog.Notice, "exiting")
-			return n.endOfDrain(err)
+			n.logger.logf(errorlog.Notice, "exiting")
+			return n.drainResult(err)
 		}
 	}
 }
 
-// obey begins what an order says.
-func (c *course) obey(o Order) {
-	c.announce(o)
+// handleCommand starts executing a command.
+func (c *mainLoop) handleCommand(o Command) {
+	c.logCommand(o)
 	switch {
-	case o.Verb == Stop && c.heir != nil && c.heir.stage < watched:
-		c.forsake()
-	case o.Verb == Stop && c.heir != nil && c.heir.stage == watched: // a supervisor is to hear who goes on before this one ends
-		c.stepDown()
-	case o.Verb == Stop && c.heir == nil && (c.elder == nil || c.elder.gone): // else the other process goes on
+	case o.Kind == Stop && c.newProc != nil && c.newProc.stage < stageWatching:
+		c.abortUpgrade()
+	case o.Kind == Stop && c.newProc != nil && c.newProc.stage == stageWatching: // the supervisor must learn the new PID before this process exits
+		c.completeUpgrade()
+	case o.Kind == Stop && c.newProc == nil && (c.oldProc == nil || c.oldProc.released): // otherwise the other process keeps running
 		c.signalReplicas(syscall.SIGTERM)
-	case o.Verb == Upgrade:
-		c.upgrade(o)
-	case o.Verb == Winch && c.heir == nil:
-		c.journal.logf(errorlog.Error, "no other process takes the place of this one, and so clients are taken as before")
-	case o.Verb == Winch:
-		c.stays = true
-		c.depart()
-	case o.Verb == Quit && c.stays:
-		if c.stays = false; len(c.drained) == 0 && c.idle {
+	case o.Kind == Upgrade:
+		c.startUpgrade(o)
+	case o.Kind == Winch && c.newProc == nil:
+		c.logger.logf(errorlog.Error, "no other process takes the place of this one, and so clients are taken as before")
+	case o.Kind == Winch:
+		c.stayAfterDrain = true
+		c.quitAfterHandover()
+	case o.Kind == Quit && c.stayAfterDrain:
+		if c.stayAfterDrain = false; len(c.drained) == 0 && c.idle {
 			c.drained <- nil
 		}
-	case o.Verb == Quit && c.heir != nil && c.heir.stage == starting: // it has taken nothing yet
-		c.heir.quits = true
-		c.heir.kill()
-	case o.Verb == Quit && c.heir != nil && c.heir.stage < settled:
-		c.depart()
-	case o.Verb == Quit && c.drained == nil:
-		if c.elder != nil && !c.elder.gone {
-			c.resign()
+	case o.Kind == Quit && c.newProc != nil && c.newProc.stage == stageStarting: // it has taken over nothing yet
+		c.newProc.quitRequested = true
+		c.newProc.kill()
+	case o.Kind == Quit && c.newProc != nil && c.newProc.stage < stageDone:
+		c.quitAfterHandover()
+	case o.Kind == Quit && c.drained == nil:
+		if c.oldProc != nil && !c.oldProc.released {
+			c.handBack()
 		}
 		c.drained = c.drain()
-	case o.Verb == Reload && c.heir != nil:
+	case o.Kind == Reload && c.newProc != nil:
 		c.reloadDuringUpgrade(o)
-	case o.Verb == Reload && c.drained != nil:
-		c.journal.logf(errorlog.Notice, "not reconfiguring: the process is shutting down")
-		tell(errLeaving, o.done)
-	case o.Verb == Reload && c.built != nil:
-		c.again, c.next = true, append(c.next, o.done)
-	case o.Verb == Reload:
-		c.built, c.waiting = c.build(), append(c.waiting, o.done)
-	case o.Verb == Drain || o.Verb == Up:
-		tell(c.part(o.Verb == Drain), o.done)
-	case o.Verb == Reopen:
-		tell(c.reopen(), o.done)
-	case o.Verb == Dismiss:
-		c.dismiss(o)
+	case o.Kind == Reload && c.drained != nil:
+		c.logger.logf(errorlog.Notice, "not reconfiguring: the process is shutting down")
+		sendResult(errShuttingDown, o.done)
+	case o.Kind == Reload && c.built != nil:
+		c.reloadQueued, c.queuedWaiters = true, append(c.queuedWaiters, o.done)
+	case o.Kind == Reload:
+		c.built, c.reloadWaiters = c.startReload(), append(c.reloadWaiters, o.done)
+	case o.Kind == Drain || o.Kind == Up:
+		sendResult(c.setNodeDrain(o.Kind == Drain), o.done)
+	case o.Kind == Reopen:
+		sendResult(c.reopenLogs(), o.done)
+	case o.Kind == StopOld:
+		c.stopOldProcess(o)
 	}
 }
 
-// take puts the result of a reload in force, and begins the next one.
-func (c *course) take(built *candidate) {
-	err := c.accept(built, c.drained != nil)
+// finishReload applies the result of a reload and starts the queued one, if any.
+func (c *mainLoop) finishReload(built *pendingConfig) {
+	err := c.applyReload(built, c.drained != nil)
 	if err == nil {
 		c.notifyStandby(line.Reloaded)
 	}
-	tell(err, c.waiting...)
-	c.built, c.waiting = nil, nil
-	if c.again && c.drained == nil {
-		c.built, c.waiting = c.build(), c.next
-		c.again, c.next = false, nil
+	sendResult(err, c.reloadWaiters...)
+	c.built, c.reloadWaiters = nil, nil
+	if c.reloadQueued && c.drained == nil {
+		c.built, c.reloadWaiters = c.startReload(), c.queuedWaiters
+		c.reloadQueued, c.queuedWaiters = false, nil
 	}
 }
 
-// abandon discards the result of a reload that nobody waits for any more.
-func (c *course) abandon() {
-	tell(errLeaving, append(c.waiting, c.next...)...)
-	if c.heir != nil && c.heir.stage < settled {
-		tell(errLeaving, c.heir.order.done)
+// abortPending fails all waiting commands and discards a reload in progress.
+func (c *mainLoop) abortPending() {
+	sendResult(errShuttingDown, append(c.reloadWaiters, c.queuedWaiters...)...)
+	if c.newProc != nil && c.newProc.stage < stageDone {
+		sendResult(errShuttingDown, c.newProc.command.done)
 	}
-	if c.elder != nil {
-		tell(errLeaving, c.elder.dismissed...)
+	if c.oldProc != nil {
+		sendResult(errShuttingDown, c.oldProc.stopWaiters...)
 	}
 	if c.built == nil {
 		return
 	}
 	go func() {
 		if built := <-c.built; built.err == nil {
-			built.generation.Discard() // its log is left to the end of the process
+			built.generation.Discard() // its log stays open until the process exits
 		}
 	}()
 }
 
-// tell says what came of an order to those who wait for it; nil stands for a
-// signal, whose sender does not.
-func tell(outcome error, to ...chan<- error) {
+// sendResult sends a command's result to its waiters. Commands from signals have a nil channel.
+func sendResult(outcome error, to ...chan<- error) {
 	for _, done := range to {
 		if done != nil {
 			done <- outcome

@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// TestEachReloadHasItsOwnOutcome: one that was ordered while another was in
-// progress finds other files, and is told what came of these.
+// A reload requested during another one reads the files again and gets its own result.
 func TestEachReloadHasItsOwnOutcome(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t)
@@ -38,12 +37,12 @@ func TestEachReloadHasItsOwnOutcome(t *testing.T) {
 		t.Errorf("reopening: %v", err)
 	}
 	h.stop()
-	if err := n.Reload("ann"); !errors.Is(err, errLeaving) {
+	if err := n.Reload("ann"); !errors.Is(err, errShuttingDown) {
 		t.Errorf("after the end: %v", err)
 	}
 }
 
-// TestShutdownDelay: ports stay open for a while, unless weir is stopped.
+// Ports stay open during shutdown_delay, unless weir is stopped immediately.
 func TestShutdownDelay(t *testing.T) {
 	t.Parallel()
 	for _, delay := range []time.Duration{20 * time.Millisecond, time.Hour} {
@@ -59,12 +58,12 @@ func TestShutdownDelay(t *testing.T) {
 		}
 		h.run()
 		ordered = time.Now()
-		h.order(Quit)
+		h.send(Quit)
 		if delay == time.Hour {
 			h.stop()
 			continue
 		}
-		if err := h.end(); err != nil || drained.Sub(ordered) < delay {
+		if err := h.waitExit(); err != nil || drained.Sub(ordered) < delay {
 			t.Errorf("drained after %v, %v", drained.Sub(ordered), err)
 		}
 	}

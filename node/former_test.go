@@ -9,18 +9,17 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// TestFingerprintOfTheFirstVersion: what a configuration says that the first version of weir knows has the same hashes
-// there, so that the nodes of a rolling upgrade do not take each other's for different. The numbers are those of that
-// version; a field that the model gets later has the tag fingerprint:"omitzero".
-func TestFingerprintOfTheFirstVersion(t *testing.T) {
+// A configuration that the first version of weir supports must keep that version's hashes, so that nodes report no
+// drift during a rolling upgrade. Fields added to the model later need the tag fingerprint:"omitzero".
+func TestFingerprintMatchesFirstVersion(t *testing.T) {
 	t.Parallel()
-	f := fingerprintOf(loadUpstreams(t, formerConf, nil))
+	f := fingerprintOf(loadUpstreams(t, firstVersionConf, nil))
 	if f.HTTP != 0xf54f50aaa8bcc756 || f.Upstreams["app"] != 0xa6f026e0bfb20fcb || f.sum() != 0xaca6bc93a6f87e0b {
 		t.Errorf("http %#x, app %#x, sum %#x", f.HTTP, f.Upstreams["app"], f.sum())
 	}
 }
 
-const formerConf = `upstream app { zone app 64k; least_conn; server 10.0.0.1:80 weight=2; server 10.0.0.2:80 backup; sticky cookie srv_id expires=1h path=/; keepalive 8; }
+const firstVersionConf = `upstream app { zone app 64k; least_conn; server 10.0.0.1:80 weight=2; server 10.0.0.2:80 backup; sticky cookie srv_id expires=1h path=/; keepalive 8; }
 	log_format brief "$remote_addr $status";
 	map $http_upgrade $connection_upgrade { default upgrade; '' ''; }
 	server { listen 80; server_name example.com; add_header X-A b always; error_page 404 /404.html;
@@ -28,7 +27,7 @@ const formerConf = `upstream app { zone app 64k; least_conn; server 10.0.0.1:80 
 		location = /ping { return 200 pong; }
 		location ~ ^/old/(.*)$ { rewrite ^/old/(.*)$ /new/$1 last; } }`
 
-// TestFingerprintOfServerLines: so it is with all that a server line and a balancing method may say.
+// The hashes of all server parameters and balancing methods are pinned too.
 func TestFingerprintOfServerLines(t *testing.T) {
 	t.Parallel()
 	f := fingerprintOf(parse(t, `http {
@@ -49,9 +48,8 @@ func TestFingerprintOfServerLines(t *testing.T) {
 	}
 }
 
-// TestAnswersOfTheFirstVersion: what nodes tell each other of a name's records is read on both sides, though that version
-// writes the names of fields with capitals.
-func TestAnswersOfTheFirstVersion(t *testing.T) {
+// DNS results decode in both directions, although the first version capitalizes field names.
+func TestDNSResultCompatibleWithFirstVersion(t *testing.T) {
 	t.Parallel()
 	type record struct {
 		Target                 string
@@ -62,8 +60,8 @@ func TestAnswersOfTheFirstVersion(t *testing.T) {
 		Known, Failing bool
 		Records        []record
 	}{true, false, []record{{"a.", 80, 1, 2, []netip.Addr{netip.MustParseAddr("10.0.0.1")}}}}
-	want := heard{Known: true, Records: []config.Record{config.Record(former.Records[0])}}
-	var got heard
+	want := dnsResult{Known: true, Records: []config.Record{config.Record(former.Records[0])}}
+	var got dnsResult
 	back := former
 	back.Records = nil
 	for _, way := range []struct{ from, to, want any }{{former, &got, &want}, {want, &back, &former}} {

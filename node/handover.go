@@ -12,46 +12,42 @@ import (
 )
 
 const (
-	// handoverPause is the time a piece of a table of sessions takes to be told
-	// to one node: 32 KiB in it are 10 MB a second.
-	handoverPause = 3300 * time.Microsecond
-	// fullPause is how long a queue without room is left alone, fullTries how
-	// often.
-	fullPause = 100 * time.Millisecond
-	fullTries = 50
+	// transferInterval paces session transfers to one node: a 32 KiB batch per interval is 10 MB/s.
+	transferInterval = 3300 * time.Microsecond
+	// Delay and number of retries when the send queue is full.
+	queueFullDelay   = 100 * time.Millisecond
+	queueFullRetries = 50
 )
 
-// presence is the nodes that are alive, by id.
-type presence struct {
-	mu     sync.Mutex
-	now    map[string]life
-	young  map[string]bool // of these, who is yet to hear what there is to know
-	wakeup chan struct{}
+// liveNodes tracks the live nodes by ID.
+type liveNodes struct {
+	mu       sync.Mutex
+	current  map[string]incarnation
+	starting map[string]bool // live nodes that have not finished the startup sync
+	wakeup   chan struct{}
 }
 
-// life tells whether a node that is alive is the one of before: if it was started
-// anew it knows nothing any more, and if it was taken for dead it has not been
-// told everything, however short that was.
-type life struct {
-	run   uint64
-	since time.Time // when it was seen first, or again
+// incarnation identifies one uninterrupted period in which a node was alive. A node that restarted has lost its
+// sessions, and one that was considered dead, however briefly, has missed some.
+type incarnation struct {
+	boot  uint64
+	since time.Time // when it last became alive
 }
 
-// newPresence knows nobody yet.
-func newPresence() *presence { return &presence{wakeup: make(chan struct{}, 1)} }
+func newLiveNodes() *liveNodes { return &liveNodes{wakeup: make(chan struct{}, 1)} }
 
-// set notes who is alive.
-func (c *presence) set(members []gossip.Member) {
-	now, young := map[string]life{}, map[string]bool{}
+// set updates the live nodes and signals wakeup if they changed.
+func (c *liveNodes) set(members []gossip.Member) {
+	now, starting := map[string]incarnation{}, map[string]bool{}
 	for i := range members {
 		if m := &members[i]; m.Alive {
-			now[m.ID] = life{m.Boot, m.Since}
-			young[m.ID] = !m.Ready && !m.Draining && !m.Restarting
+			now[m.ID] = incarnation{m.Boot, m.Since}
+			starting[m.ID] = !m.Ready && !m.Draining && !m.Restarting
 		}
 	}
 	c.mu.Lock()
-	changed := !maps.Equal(c.now, now)
-	c.now, c.young = now, young
+	changed := !maps.Equal(c.current, now)
+	c.current, c.starting = now, starting
 	c.mu.Unlock()
 	if changed {
 		select {
@@ -61,39 +57,38 @@ func (c *presence) set(members []gossip.Member) {
 	}
 }
 
-func (c *presence) get() (now map[string]life, young map[string]bool) {
+func (c *liveNodes) get() (now map[string]incarnation, starting map[string]bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.now, c.young
+	return c.current, c.starting
 }
 
-// attend tells nodes that come what they have to know of learned sessions, until
-// ctx ends.
-func (s *sharing) attend(ctx context.Context) {
-	before := map[string]life{}
+// runRebalancer sends learned sessions to their new owners after each membership change, until ctx is done.
+func (s *sessionSync) runRebalancer(ctx context.Context) {
+	before := map[string]incarnation{}
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.presence.wakeup:
+		case <-s.live.wakeup:
 		}
-		after, young := s.presence.get()
+		after, starting := s.live.get()
 		m := newMemberChange(s.self, before, after)
-		m.young = young
-		s.handOver(ctx, m)
+		m.starting = starting
+		s.transferSessions(ctx, m)
 		before = after
 	}
 }
 
-// memberChange is a change of the nodes that are alive.
+// memberChange is a change in the set of live nodes.
 type memberChange struct {
 	self          string
-	before, after []string        // ids, this node's among them
-	fresh         map[string]bool // of after, who may know nothing
-	young         map[string]bool // of after, who has just started: it tells nobody if others can
+	before, after []string        // node IDs, including this node's
+	fresh         map[string]bool // nodes in after that may have no sessions
+	starting      map[string]bool // nodes in after that just started; they send only if no other node can
 }
 
-func newMemberChange(self string, before, after map[string]life) memberChange {
+func newMemberChange(self string, before, after map[string]incarnation) memberChange {
 	m := memberChange{self: self, fresh: map[string]bool{}}
 	m.before, m.after = withSelf(self, before), withSelf(self, after)
 	for id, now := range after {
@@ -104,7 +99,7 @@ func newMemberChange(self string, before, after map[string]life) memberChange {
 	return m
 }
 
-func withSelf(self string, nodes map[string]life) []string {
+func withSelf(self string, nodes map[string]incarnation) []string {
 	ids := slices.Sorted(maps.Keys(nodes))
 	if _, in := nodes[self]; !in {
 		ids = append(ids, self)
@@ -112,26 +107,26 @@ func withSelf(self string, nodes map[string]life) []string {
 	return ids
 }
 
-// idle reports whether no session has to be told by the move.
-func (m *memberChange) idle() bool {
-	return len(m.fresh) == 0 && len(m.before) <= everyNode && len(m.after) <= everyNode
+// isNoop reports whether the change requires no session transfer.
+func (m *memberChange) isNoop() bool {
+	return len(m.fresh) == 0 && len(m.before) <= maxFullReplicationNodes && len(m.after) <= maxFullReplicationNodes
 }
 
 // newOwners returns the nodes to which this one has to send a session: those that own it now and did not before. One
 // of the remaining owners sends it, or every node that has it if none remains. A node that returns from a partition
 // gets it from every node that has it: the others may have missed the session, or may never have lost that node.
 func (m *memberChange) newOwners(key upstream.SessionKey) (list []string) {
-	var stay []string
-	was := owners(key, m.before)
-	for _, id := range owners(key, m.after) {
+	var remaining []string
+	was := sessionOwners(key, m.before)
+	for _, id := range sessionOwners(key, m.after) {
 		switch {
 		case !slices.Contains(was, id) || m.fresh[id]:
 			list = append(list, id)
-		case !m.young[id]:
-			stay = append(stay, id)
+		case !m.starting[id]:
+			remaining = append(remaining, id)
 		}
 	}
-	if len(stay) > 0 && teller(key, stay) != m.self {
+	if len(remaining) > 0 && chooseSender(key, remaining) != m.self {
 		return slices.DeleteFunc(list, func(id string) bool { return !m.reconnected(id) })
 	}
 	return slices.DeleteFunc(list, func(id string) bool { return id == m.self })
@@ -139,19 +134,18 @@ func (m *memberChange) newOwners(key upstream.SessionKey) (list []string) {
 
 // reconnected reports whether a node has become reachable while both it and this one were serving.
 func (m *memberChange) reconnected(id string) bool {
-	return m.fresh[id] && !m.young[id] && !m.young[m.self]
+	return m.fresh[id] && !m.starting[id] && !m.starting[m.self]
 }
 
-// teller chooses one of the nodes that know a session, so that they share the
-// work.
-func teller(key upstream.SessionKey, nodes []string) string {
+// chooseSender picks one of the nodes that have a session, spreading the work by key.
+func chooseSender(key upstream.SessionKey, nodes []string) string {
 	sorted := slices.Sorted(slices.Values(nodes))
 	return sorted[int(key[len(key)-1])%len(sorted)]
 }
 
-// handOver tells new owners the sessions that this node is to tell them.
-func (s *sharing) handOver(ctx context.Context, m memberChange) {
-	if m.idle() {
+// transferSessions sends the sessions that this node is responsible for to their new owners.
+func (s *sessionSync) transferSessions(ctx context.Context, m memberChange) {
+	if m.isNoop() {
 		return
 	}
 	s.tables.SharedSessions(func(zone string, list []upstream.LearnedSession) (more bool) {
@@ -162,12 +156,12 @@ func (s *sharing) handOver(ctx context.Context, m memberChange) {
 			}
 		}
 		for id, share := range shares {
-			for try := 0; s.send([]string{id}, zone, travelling(share)) != nil && try < fullTries; try++ {
-				if !pause(ctx, fullPause) {
+			for try := 0; s.sendSessions([]string{id}, zone, toGossipSessions(share)) != nil && try < queueFullRetries; try++ {
+				if !sleepCtx(ctx, queueFullDelay) {
 					return false
 				}
 			}
-			if !pause(ctx, handoverPause) {
+			if !sleepCtx(ctx, transferInterval) {
 				return false
 			}
 		}
@@ -175,8 +169,8 @@ func (s *sharing) handOver(ctx context.Context, m memberChange) {
 	})
 }
 
-// pause reports false where ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
+// sleepCtx sleeps for d. It returns false if ctx is done first.
+func sleepCtx(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

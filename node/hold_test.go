@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// TestHeld: a server that falls ill again and again is held by all nodes, which
-// they tell, and used again in the end though nothing more happens to it.
-func TestHeld(t *testing.T) {
+// All nodes damp a flapping server and report it. They use it again when the damping expires, without any further
+// event.
+func TestFlapDamping(t *testing.T) {
 	t.Parallel()
-	s := operatedSite(t)
+	s := newAdminTestCluster(t)
 	var ill atomic.Bool
 	moody := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if ill.Load() {
@@ -24,14 +24,14 @@ func TestHeld(t *testing.T) {
 	t.Cleanup(moody.Close)
 	addr := strings.TrimPrefix(moody.URL, "http://")
 	conf := fmt.Sprintf("upstream app { zone app 64k; server %s; server %s; } "+
-		"server { listen 127.0.0.1:0; location / { proxy_pass http://app; health_check interval=100ms; } }", addr, app(t, "well"))
+		"server { listen 127.0.0.1:0; location / { proxy_pass http://app; health_check interval=100ms; } }", addr, startBackend(t, "well"))
 	const count = 3
 	for i := range count {
-		s.begin(t, i+1, s.conf(i+1, count, strings.ReplaceAll(conf, "127.0.0.1:0", fmt.Sprintf("%s%d:8081", s.net, i+1))))
+		s.startNode(t, i+1, s.conf(i+1, count, strings.ReplaceAll(conf, "127.0.0.1:0", fmt.Sprintf("%s%d:8081", s.net, i+1))))
 	}
 
 	state := func(i int) (state string, held int) {
-		u, err := s.hand(i+1).Upstream(t.Context(), "app")
+		u, err := s.client(i+1).Upstream(t.Context(), "app")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -49,10 +49,10 @@ func TestHeld(t *testing.T) {
 		})
 	}
 	all("up")
-	told := map[int]bool{} // nodes that have told that they hold it
-	for end := time.Now().Add(patience); len(told) < count; {
+	reported := map[int]bool{} // nodes that have reported the damping
+	for end := time.Now().Add(testTimeout); len(reported) < count; {
 		if time.Now().After(end) {
-			t.Fatalf("only nodes %v hold it", told)
+			t.Fatalf("only nodes %v hold it", reported)
 		}
 		ill.Store(true)
 		all("unhealthy")
@@ -64,7 +64,7 @@ func TestHeld(t *testing.T) {
 				case got == "up":
 					up++
 				case held > 0:
-					told[i] = true
+					reported[i] = true
 				}
 			}
 			return up == count

@@ -11,25 +11,23 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// journal is where a node speaks: the error log of the main context, and stderr
-// as long as somebody waits for the outcome of a command. It is safe for
-// concurrent use.
-type journal struct {
+// nodeLogger writes to the main error log, and also to stderr while a user is waiting for the command to finish. It is
+// safe for concurrent use.
+type nodeLogger struct {
 	set *errorlog.Set
 
-	mu     sync.RWMutex
-	stderr io.Writer        // nil once the node is running
-	echo   errorlog.Level   // messages up to this level go to stderr
-	log    *errorlog.Logger // nil until there is one
-	echoes bool             // log writes to stderr by itself
+	mu           sync.RWMutex
+	stderr       io.Writer        // nil once the node is running
+	echoLevel    errorlog.Level   // messages up to this level go to stderr
+	log          *errorlog.Logger // nil until a log is open
+	logsToStderr bool             // log already writes to stderr
 }
 
-// openJournal begins a journal that writes to stderr, and to a first log file
-// until the configuration has named another one. Only a file that was asked for
-// is made, or missed when it cannot be opened: -t and -s are run by people who
-// have no rights to the log, and by root, whose files weir could not write.
-func openJournal(o *Options, set *errorlog.Set) *journal {
-	j := &journal{set: set, stderr: o.Stderr, echo: errorlog.Warn}
+// openNodeLogger returns a logger that writes to stderr and to an initial log file, until the configuration names
+// another. Only an explicitly requested file is created, or reported if it cannot be opened: -t and -s are run by users
+// without access to the log, and by root, whose files weir could not write.
+func openNodeLogger(o *Options, set *errorlog.Set) *nodeLogger {
+	j := &nodeLogger{set: set, stderr: o.Stderr, echoLevel: errorlog.Warn}
 	target := errorlog.Target{Level: errorlog.Notice, Path: o.errorLog()}
 	if target.Path == StderrLog {
 		target = errorlog.Target{Level: errorlog.Notice, Stderr: true}
@@ -40,61 +38,58 @@ func openJournal(o *Options, set *errorlog.Set) *journal {
 	log, err := set.Open([]errorlog.Target{target})
 	switch {
 	case err == nil:
-		j.log, j.echoes = log, target.Stderr
+		j.log, j.logsToStderr = log, target.Stderr
 	case o.ErrorLog != "":
 		j.logf(errorlog.Alert, "could not open error log file: %s", err)
 	}
 	return j
 }
 
-// logf writes one message at a level.
-func (j *journal) logf(level errorlog.Level, format string, args ...any) {
+func (j *nodeLogger) logf(level errorlog.Level, format string, args ...any) {
 	j.write(level, 0, fmt.Sprintf(format, args...))
 }
 
-// tell writes an error, and those that were joined one below the other.
-func (j *journal) tell(level errorlog.Level, err error) {
+// logError logs each line of err as a separate message.
+func (j *nodeLogger) logError(level errorlog.Level, err error) {
 	for line := range strings.Lines(err.Error()) {
 		j.write(level, 0, strings.TrimSuffix(line, "\n"))
 	}
 }
 
-// write has the form that errorlog.NewFunc takes.
-func (j *journal) write(level errorlog.Level, conn uint64, message string) {
+// write has the signature that errorlog.NewFunc expects.
+func (j *nodeLogger) write(level errorlog.Level, conn uint64, message string) {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	if j.stderr != nil && level <= j.echo && !j.echoes {
-		// Nothing is left to tell of an stderr that cannot be written.
+	if j.stderr != nil && level <= j.echoLevel && !j.logsToStderr {
+		// There is nowhere to report a failed write to stderr.
 		_, _ = fmt.Fprintf(j.stderr, "weir: [%s] %s\n", level, message)
 	}
 	j.log.Log(level, conn, message)
 }
 
-// logger gives a logger for the parts of the node; it follows the journal
-// through every reload.
-func (j *journal) logger() *errorlog.Logger { return errorlog.NewFunc(errorlog.Debug, j.write) }
+// errorLogger returns a logger for the node's components that stays valid across reloads.
+func (j *nodeLogger) errorLogger() *errorlog.Logger { return errorlog.NewFunc(errorlog.Debug, j.write) }
 
-// quiet ends the echo on stderr: the command that started the node is done.
-func (j *journal) quiet() {
+// stopEcho stops copying messages to stderr once startup is complete.
+func (j *nodeLogger) stopEcho() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.stderr = nil
 }
 
-// replace makes log the place of all further messages and closes the former.
-func (j *journal) replace(log *errorlog.Logger, echoes bool) error {
+// replace switches to log and closes the previous one.
+func (j *nodeLogger) replace(log *errorlog.Logger, logsToStderr bool) error {
 	j.mu.Lock()
 	old := j.log
-	j.log, j.echoes = log, echoes
+	j.log, j.logsToStderr = log, logsToStderr
 	j.mu.Unlock()
 	return old.Close()
 }
 
-// close gives the outputs back. Later messages only reach stderr.
-func (j *journal) close() error { return j.replace(nil, false) }
+// close closes the log. Later messages only reach stderr.
+func (j *nodeLogger) close() error { return j.replace(nil, false) }
 
-// openMainLog opens the error log that cfg names for the main context, and tells
-// whether it includes stderr.
+// openMainLog opens the error log of cfg's main context and reports whether it includes stderr.
 func openMainLog(set *errorlog.Set, cfg *config.Config) (*errorlog.Logger, bool, error) {
 	if err := makeDefaultDirs(cfg); err != nil {
 		return nil, false, err

@@ -19,78 +19,76 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 )
 
-// keep is the keeper's own side: a process with the rights of the start beside
-// the one that serves as another user, as nginx's master is beside its workers.
-// It reads the configuration itself, and does with what that names, and with
-// nothing else, what the serving process may not do.
-type keep struct {
-	opts    Options
-	conn    *net.UnixConn
-	node    int      // process id of the one that serves
-	account *account // whom that one works for
-	last    uint32   // number of the newest configuration
+// privsepServer is the state of the privileged process, which keeps root privileges for the serving process as nginx's
+// master does for its workers. It reads the configuration itself and performs privileged operations only on what that
+// configuration names.
+type privsepServer struct {
+	opts       Options
+	conn       *net.UnixConn
+	workerPID  int      // the serving process
+	account    *account // user of the serving process
+	lastConfig uint32   // number of the newest configuration
 
-	mu      sync.Mutex // not held while a file is waited for, as the writer of a named pipe
-	loads   map[uint32]*inventory
-	serving uint32     // number of the configuration in force; 0: there is none
-	made    []madeFile // pid files and sockets
-	passed  []madeFile // those that a successor has now
-	door    string     // the one that is the control socket
+	mu            sync.Mutex // not held during reads that may block, as on a named pipe
+	configs       map[uint32]*inventory
+	activeConfig  uint32      // number of the active configuration, or 0
+	created       []ownedFile // pid files and sockets
+	handedOver    []ownedFile // files that now belong to the new process
+	controlSocket string      // path of the control socket in created
 
-	lines     sync.WaitGroup          // by which virtual addresses are held
-	lineEnds  []*os.File              // this process's ends of them
-	addresses []config.VirtualAddress // those of the start, since a reload changes none; nil: no line was asked for
-	successor *child                  // nil: none was started
-	trial     bool                    // what was made may be the predecessor's again
+	vipServers  sync.WaitGroup     // goroutines that serve vipConns
+	vipConns    []*os.File         // connections for virtual IP requests
+	addresses   []config.VirtualIP // fixed by the first opVIPConn, since a reload does not change them
+	newProc     *childProcess      // nil if none was started
+	onProbation bool               // a rollback may return the created files to the old process
 }
 
-// question is a request with the text that may follow it, and the socket that may come with it.
-type question struct {
-	keeperRequest
+// incomingRequest is a request with its optional text and socket.
+type incomingRequest struct {
+	privsepRequest
 	text   string
 	socket *os.File
 }
 
-// Keep is the life of a keeper: conn leads to the serving process, which has
-// started it with the same options. It returns when that process ends, and has
-// removed what it made.
-func Keep(o Options, conn *net.UnixConn) error {
+// RunPrivileged is the main function of the privileged process. conn connects to the serving process, which started it
+// with the same options. When that process exits, RunPrivileged removes the files it created and returns.
+func RunPrivileged(o Options, conn *net.UnixConn) error {
 	if err := o.validate(); err != nil {
 		return err
 	}
-	k := &keep{opts: o, conn: conn, node: os.Getppid(), loads: map[uint32]*inventory{}}
-	requests := make(chan question)
+	k := &privsepServer{opts: o, conn: conn, workerPID: os.Getppid(), configs: map[uint32]*inventory{}}
+	requests := make(chan incomingRequest)
 	defer close(requests)
 	failed := make(chan error, 1)
 	go func() {
 		for e := range requests {
-			text, f, err := k.do(&e)
-			_ = e.socket.Close() // a duplicate, where there is one
-			if err := writeAnswer(conn, text, f, err); err != nil {
+			text, f, err := k.handle(&e)
+			_ = e.socket.Close() // a duplicate, or nil
+			if err := writeResponse(conn, text, f, err); err != nil {
 				failed <- err
 				return
 			}
 		}
 	}()
 	for {
-		var e question
+		var e incomingRequest
 		switch err := e.read(conn); {
 		case err != nil:
-			return errors.Join(k.mourn(), k.clean())
-		case e.Verb == verbEnd: // heard even while a file is waited for
-			return k.clean()
+			return errors.Join(k.logWorkerCrash(), k.cleanUp())
+		case e.Verb == opExit: // handled even while a file read blocks
+			return k.cleanUp()
 		}
 		select {
 		case requests <- e:
 		case err := <-failed:
-			return errors.Join(err, k.clean())
+			return errors.Join(err, k.cleanUp())
 		}
 	}
 }
 
-func (q *question) read(conn *net.UnixConn) (err error) {
-	q.socket, err = receive(conn, &q.keeperRequest)
-	if err != nil || q.Verb != verbSucceed && q.Verb != verbTest {
+func (q *incomingRequest) read(conn *net.UnixConn) (err error) {
+	q.socket, err = receiveWithFD(conn, &q.privsepRequest)
+	if err != nil || q.Verb != opStartNewProcess && q.Verb != opTestConfig {
 		return err
 	}
 	text := make([]byte, min(q.Item, maxPath))
@@ -99,132 +97,130 @@ func (q *question) read(conn *net.UnixConn) (err error) {
 	return err
 }
 
-// do runs one request.
-func (k *keep) do(e *question) (text []byte, f *os.File, err error) {
+// handle executes one request.
+func (k *privsepServer) handle(e *incomingRequest) (text []byte, f *os.File, err error) {
 	switch e.Verb {
-	case verbLoad:
-		text, err = k.load()
+	case opLoadConfig:
+		text, err = k.loadConfig()
 		return text, nil, err
-	case verbSucceed:
-		f, err = k.succeed(e.text)
+	case opStartNewProcess:
+		f, err = k.startNewProcess(e.text)
 		return nil, f, err
-	case verbTest:
-		if err := runConfigTest(k.opts.Successor, e.text); err != nil {
-			return nil, nil, &programError{err}
+	case opTestConfig:
+		if err := runConfigTest(k.opts.UpgradeCommand, e.text); err != nil {
+			return nil, nil, &binaryError{err}
 		}
 		return nil, nil, nil
-	case verbTrial:
+	case opStartProbation:
 		k.mu.Lock()
 		defer k.mu.Unlock()
-		k.trial = true
+		k.onProbation = true
 		return nil, nil, nil
-	case verbKill:
-		if k.successor != nil {
-			k.successor.kill()
+	case opKillNewProcess:
+		if k.newProc != nil {
+			k.newProc.kill()
 		}
 		return nil, nil, nil
-	case verbFence:
+	case opFence:
 		to := netip.AddrFrom16(e.Address).Unmap()
 		if to.IsUnspecified() {
 			to = netip.Addr{}
 		}
-		return nil, nil, listen.Fence(e.socket, to)
+		return nil, nil, listen.BlockNewConns(e.socket, to)
 	}
 	k.mu.Lock()
-	named := k.loads[e.Load]
+	inv := k.configs[e.Load]
 	k.mu.Unlock()
-	if named == nil {
+	if inv == nil {
 		return nil, nil, fmt.Errorf("there is no configuration %d any more (%w)", e.Load, syscall.ESTALE)
 	}
 	switch e.Verb {
-	case verbRead:
-		text, err = k.read(named, e.Item)
+	case opReadFile:
+		text, err = k.readItem(inv, e.Item)
 		return text, nil, err
-	case verbLog:
-		f, err = k.log(named, e.Item)
+	case opOpenLog:
+		f, err = k.openLog(inv, e.Item)
 		return nil, f, err
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	switch e.Verb {
-	case verbBind:
-		f, err = k.bind(named, &e.keeperRequest)
-	case verbPID:
-		if e.Item == itemOld {
-			err = k.writePID(oldPID(named.pid))
+	case opBind:
+		f, err = k.bind(inv, &e.privsepRequest)
+	case opWritePID:
+		if e.Item == itemOldPID {
+			err = k.writePID(oldPIDPath(inv.pid))
 		} else {
-			err = k.writePID(named.pid)
+			err = k.writePID(inv.pid)
 		}
-	case verbPass, verbReturn:
-		k.pass(e.Verb == verbPass)
-	case verbAdopt:
-		err = k.adopt(named)
-	case verbDoor:
-		f, err = k.openDoor(named.pid)
-	case verbAddresses:
-		f, err = k.addressLine(named)
-	case verbLimit:
-		err = raiseFileLimit(k.node, named.files)
-	case verbKeep:
-		k.serving = e.Load
-		k.forget(e.Load)
-		err = k.remove(named)
+	case opHandOverFiles, opReclaimFiles:
+		k.setHandedOver(e.Verb == opHandOverFiles)
+	case opAdoptSockets:
+		err = k.adoptSockets(inv)
+	case opControlSocket:
+		f, err = k.openControlSocket(inv.pid)
+	case opVIPConn:
+		f, err = k.openVIPConn(inv)
+	case opRaiseFileLimit:
+		err = raiseFileLimit(k.workerPID, inv.maxOpenFiles)
+	case opCommitConfig:
+		k.activeConfig = e.Load
+		k.dropConfigsExcept(e.Load)
+		err = k.removeUnused(inv)
 	default:
 		err = fmt.Errorf("unknown request %d (%w)", e.Verb, syscall.EINVAL)
 	}
 	return nil, f, err
 }
 
-// forget drops all configurations but one.
-func (k *keep) forget(but uint32) {
-	maps.DeleteFunc(k.loads, func(load uint32, _ *inventory) bool { return load != but })
+func (k *privsepServer) dropConfigsExcept(except uint32) {
+	maps.DeleteFunc(k.configs, func(load uint32, _ *inventory) bool { return load != except })
 }
 
-// load reads the configuration, and makes the folders that the serving process
-// needs. The serving process reads it from the texts, and finds the same errors.
-func (k *keep) load() ([]byte, error) {
-	defer debug.FreeOSMemory() // which is not needed again for long
-	k.last++
-	t := &transcript{Load: k.last, read: k.readFile}
+// loadConfig reads the configuration and creates the directories that the serving process needs. It returns the file
+// contents, which the serving process parses again, finding the same errors.
+func (k *privsepServer) loadConfig() ([]byte, error) {
+	defer debug.FreeOSMemory() // the next load is a long time away
+	k.lastConfig++
+	t := &configSnapshot{Load: k.lastConfig, read: k.readFile}
 	cfg, err := k.opts.loadFrom(t.readFile, t.glob)
 	if err != nil {
 		return t.encode()
 	}
 	if k.account == nil {
 		if k.account, err = findAccount(cfg); err != nil || k.account == nil {
-			return nil, &userError{}
+			return nil, &missingUserError{}
 		}
-		t.readAgain() // knowing of whom to be careful
+		t.rereadAll() // now with the path checks for the account
 	}
 	k.mu.Lock()
-	k.forget(k.serving)
-	k.loads[k.last] = takeInventory(cfg)
+	k.dropConfigsExcept(k.activeConfig)
+	k.configs[k.lastConfig] = newInventory(cfg)
 	k.mu.Unlock()
-	// The serving process hears of what cannot be made when it uses it.
+	// The serving process reports a missing directory when it uses it.
 	_ = makeDefaultDirs(cfg)
 	for _, path := range tempPaths(cfg) {
-		_ = k.account.makeFolder(path)
+		_ = k.account.ensureOwnedDir(path)
 	}
 	for _, path := range cachePaths(cfg) {
-		if exists(filepath.Dir(path)) { // a disk that is not mounted is no place for a cache
-			_ = k.account.makeFolder(path)
+		if exists(filepath.Dir(path)) { // do not create a cache on an unmounted disk's path
+			_ = k.account.ensureOwnedDir(path)
 		}
 	}
-	_ = k.account.letPass(k.opts.defaultPaths.state)
+	_ = k.account.allowTraversal(k.opts.defaultPaths.state)
 	return t.encode()
 }
 
-// open opens a file that the configuration names. The user is not known before
-// the configuration was read once.
-func (k *keep) open(path string, flag int) (*os.File, error) {
+// open opens a file that the configuration names. The account is unknown until the configuration has been read once.
+func (k *privsepServer) open(path string, flag int) (*os.File, error) {
 	if k.account == nil {
 		return os.OpenFile(path, flag, logMode)
 	}
-	return k.account.open(path, flag)
+	return k.account.safeOpen(path, flag)
 }
 
-// readFile reads the whole of a file.
-func (k *keep) readFile(path string) ([]byte, error) {
+// readFile reads a file of at most maxMessage bytes.
+func (k *privsepServer) readFile(path string) ([]byte, error) {
 	f, err := k.open(path, os.O_RDONLY)
 	if err != nil {
 		return nil, err
@@ -232,87 +228,85 @@ func (k *keep) readFile(path string) ([]byte, error) {
 	defer f.Close()
 	text, err := io.ReadAll(io.LimitReader(f, maxMessage+1))
 	if len(text) > maxMessage {
-		return nil, &sizeError{path}
+		return nil, &fileTooLargeError{path}
 	}
 	return text, err
 }
 
-func (k *keep) read(named *inventory, item uint32) ([]byte, error) {
-	if int(item) >= len(named.uses) || named.uses[item].write {
+func (k *privsepServer) readItem(inv *inventory, item uint32) ([]byte, error) {
+	if int(item) >= len(inv.uses) || inv.uses[item].write {
 		return nil, syscall.EINVAL
 	}
-	return k.readFile(named.uses[item].path)
+	return k.readFile(inv.uses[item].path)
 }
 
-func (k *keep) log(named *inventory, item uint32) (*os.File, error) {
-	if int(item) >= len(named.uses) || !named.uses[item].write {
+func (k *privsepServer) openLog(inv *inventory, item uint32) (*os.File, error) {
+	if int(item) >= len(inv.uses) || !inv.uses[item].write {
 		return nil, syscall.EINVAL
 	}
-	return k.open(named.uses[item].path, os.O_WRONLY|os.O_APPEND|os.O_CREATE)
+	return k.open(inv.uses[item].path, os.O_WRONLY|os.O_APPEND|os.O_CREATE)
 }
 
-// bind makes the socket of a listen directive.
-func (k *keep) bind(named *inventory, e *keeperRequest) (*os.File, error) {
-	if int(e.Item) >= len(named.listens) {
+// bind creates the socket of a listen directive.
+func (k *privsepServer) bind(inv *inventory, e *privsepRequest) (*os.File, error) {
+	if int(e.Item) >= len(inv.listens) {
 		return nil, syscall.EINVAL
 	}
-	s := e.spec(&named.listens[e.Item])
+	s := e.spec(&inv.listens[e.Item])
 	if s.Path == "" {
 		return listen.Bind(s)
 	}
-	if err := k.firm(s.Path); err != nil {
+	if err := k.checkTrustedPath(s.Path); err != nil {
 		return nil, err
 	}
 	f, err := listen.Bind(s)
 	if err != nil {
 		return nil, err
 	}
-	return f, k.note(s.Path)
+	return f, k.trackFile(s.Path)
 }
 
-// firm refuses a path that the account could have lead elsewhere, where the
-// account can do itself what is asked for.
-func (k *keep) firm(path string) error {
-	folder, _, err := k.account.confine(path)
-	if err == nil && folder != "" {
-		err = &strayError{path, folder, k.account.name}
+// checkTrustedPath rejects a path that the account could redirect. There the account can perform the operation itself.
+func (k *privsepServer) checkTrustedPath(path string) error {
+	dir, _, err := k.account.untrustedDir(path)
+	if err == nil && dir != "" {
+		err = &unsafePathError{path, dir, k.account.name}
 	}
 	return err
 }
 
-// note has a file be removed in the end.
-func (k *keep) note(path string) error {
-	f, err := noteFile(path)
+// trackFile registers a file for removal at exit.
+func (k *privsepServer) trackFile(path string) error {
+	f, err := statOwnedFile(path)
 	if err == nil {
-		k.made = append(k.made, f)
+		k.created = append(k.created, f)
 	}
 	return err
 }
 
-// writePID writes the pid file, which a control socket beside the one before
-// follows.
-func (k *keep) writePID(path string) error {
-	if err := k.firm(path); err != nil {
+// writePID writes the pid file, and moves the control socket if it was next to the previous one.
+func (k *privsepServer) writePID(path string) error {
+	if err := k.checkTrustedPath(path); err != nil {
 		return err
 	}
-	if err := writePID(path, k.node); err != nil {
+	if err := writePID(path, k.workerPID); err != nil {
 		return err
 	}
-	for i := range k.made {
-		if k.made[i].path == k.door {
-			k.door = controlBeside(path)
-			if err := k.made[i].rename(k.door); err != nil {
+	for i := range k.created {
+		if k.created[i].path == k.controlSocket {
+			k.controlSocket = controlPathForPID(path)
+			if err := k.created[i].rename(k.controlSocket); err != nil {
 				return err
 			}
 		}
 	}
-	return k.note(path)
+	return k.trackFile(path)
 }
 
-// openDoor makes the control socket beside a pid file, for the account.
-func (k *keep) openDoor(pid string) (*os.File, error) {
-	path := controlBeside(pid)
-	if err := k.firm(path); err != nil {
+// openControlSocket creates the control socket next to a pid file, owned by the account.
+func (k *privsepServer) openControlSocket(pid string) (*os.File, error) {
+	path := controlPathForPID(pid)
+	if err := k.checkTrustedPath(path); err != nil {
 		return nil, err
 	}
 	l, err := replaceSocket(path)
@@ -323,19 +317,19 @@ func (k *keep) openDoor(pid string) (*os.File, error) {
 	if err := os.Lchown(path, k.account.uid, k.account.gid); err != nil {
 		return nil, err
 	}
-	if err := k.note(path); err != nil {
+	if err := k.trackFile(path); err != nil {
 		return nil, err
 	}
-	k.door = path
+	k.controlSocket = path
 	return l.File()
 }
 
-// remove removes what was made and is not named any more.
-func (k *keep) remove(named *inventory) error {
+// removeUnused removes the created files that inv does not name.
+func (k *privsepServer) removeUnused(inv *inventory) error {
 	var errs []error
-	k.made = slices.DeleteFunc(k.made, func(f madeFile) bool {
-		if named.keeps(f.path) {
-			return !f.there()
+	k.created = slices.DeleteFunc(k.created, func(f ownedFile) bool {
+		if inv.hasPath(f.path) {
+			return !f.isUnchanged()
 		}
 		errs = append(errs, f.remove())
 		return true
@@ -343,36 +337,36 @@ func (k *keep) remove(named *inventory) error {
 	return errors.Join(errs...)
 }
 
-// clean removes all that was made, and gives up what the serving process has held by it.
-func (k *keep) clean() error {
+// cleanUp releases the virtual IPs and removes all created files.
+func (k *privsepServer) cleanUp() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, end := range k.lineEnds { // after an upgrade, the serving process may still be using one
+	for _, end := range k.vipConns { // after an upgrade, the serving process may still be using one
 		_ = end.Close() // most are closed already
 	}
-	k.lines.Wait()
-	return k.remove(&inventory{})
+	k.vipServers.Wait()
+	return k.removeUnused(&inventory{})
 }
 
-// mourn tells in the error log that the serving process has ended without a word.
-func (k *keep) mourn() error {
+// logWorkerCrash logs that the serving process exited unexpectedly.
+func (k *privsepServer) logWorkerCrash() error {
 	k.mu.Lock()
-	if k.trial {
-		k.pass(true) // the predecessor makes them anew at this moment
+	if k.onProbation {
+		k.setHandedOver(true) // the old process is recreating the files
 	}
-	named := k.loads[k.serving]
-	if named == nil {
-		named = k.loads[k.last] // it ended while it started
+	inv := k.configs[k.activeConfig]
+	if inv == nil {
+		inv = k.configs[k.lastConfig] // it exited during startup
 	}
 	k.mu.Unlock()
-	if named == nil {
+	if inv == nil {
 		return nil
 	}
 	set := errorlog.NewSet(errorlog.Options{Stderr: k.opts.Stderr})
-	log, _, err := openMainLog(set, &config.Config{Main: config.Main{ErrorLogs: named.errorLogs}})
+	log, _, err := openMainLog(set, &config.Config{Main: config.Main{ErrorLogs: inv.errorLogs}})
 	if err != nil {
 		return err
 	}
-	log.Logf(errorlog.Alert, 0, "process %d, which served, was killed or has crashed; this one, which kept the rights of root for it, ends, too: start weir again, unless another process has taken over", k.node)
+	log.Logf(errorlog.Alert, 0, "process %d, which served, was killed or has crashed; this one, which kept the rights of root for it, ends, too: start weir again, unless another process has taken over", k.workerPID)
 	return log.Close()
 }

@@ -19,33 +19,32 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 )
 
-// keeper is the serving process's end of its keeper, the process that has kept
-// the rights of the start (keep.go). Whoever serves tries everything by itself
-// first; where the system refuses it, and there is a keeper, that one is asked. A
-// nil keeper refuses as the system did, so that both ways are one.
-type keeper struct {
-	log  *errorlog.Logger
-	gone chan struct{} // closed when the process has ended
+// privsepClient is the serving process's handle to the privileged process (keep.go). Each operation is tried locally
+// first and delegated only if permission is denied. A nil privsepClient returns the local error, so callers need only
+// one code path.
+type privsepClient struct {
+	log    *errorlog.Logger
+	exited chan struct{} // closed when the process has exited
 
-	failed error // how it ended; to be read when it has
+	exitErr error // valid once exited is closed
 
-	mu    sync.Mutex
-	conn  *net.UnixConn
-	loads []loaded // the newest last, the one in force first
+	mu      sync.Mutex
+	conn    *net.UnixConn
+	configs []loadedConfig // the active one first, the newest last
 }
 
-// loaded is a configuration that the keeper knows, and where in it things are.
-type loaded struct {
+// loadedConfig is a configuration that the privileged process has read.
+type loadedConfig struct {
 	number uint32
-	named  *inventory
+	inv    *inventory
 }
 
-// keeperFD is where a keeper finds the connection to the serving process.
-const keeperFD = 3
+// privsepFD is the privileged process's descriptor for the connection to the serving process.
+const privsepFD = 3
 
-// KeeperConn gives a process that is started as a keeper its connection.
-func KeeperConn() (*net.UnixConn, error) {
-	f := os.NewFile(keeperFD, "keeper")
+// PrivilegedConn returns the privileged process's inherited connection to the serving process.
+func PrivilegedConn() (*net.UnixConn, error) {
+	f := os.NewFile(privsepFD, "keeper")
 	if f == nil {
 		return nil, os.ErrInvalid
 	}
@@ -54,7 +53,7 @@ func KeeperConn() (*net.UnixConn, error) {
 }
 
 func unixConn(f *os.File) (*net.UnixConn, error) {
-	c, err := net.FileConn(f) // on a duplicate
+	c, err := net.FileConn(f) // duplicates the descriptor
 	if err != nil {
 		return nil, err
 	}
@@ -64,8 +63,8 @@ func unixConn(f *os.File) (*net.UnixConn, error) {
 	return nil, errors.Join(errors.New("the connection is no unix socket"), c.Close())
 }
 
-// startKeeper starts a keeper.
-func startKeeper(command func() (*exec.Cmd, error), log *errorlog.Logger) (*keeper, error) {
+// startPrivileged starts the privileged process.
+func startPrivileged(command func() (*exec.Cmd, error), log *errorlog.Logger) (*privsepClient, error) {
 	if command == nil {
 		return nil, errors.New(`a configuration with "user" needs one`)
 	}
@@ -81,9 +80,9 @@ func startKeeper(command func() (*exec.Cmd, error), log *errorlog.Logger) (*keep
 	defer ours.Close()
 	defer theirs.Close()
 	cmd.ExtraFiles = []*os.File{theirs}
-	// Signals to the process group of the node are not meant for it.
+	// Shield it from signals sent to the node's process group.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	k := &keeper{log: log, gone: make(chan struct{})}
+	k := &privsepClient{log: log, exited: make(chan struct{})}
 	if k.conn, err = unixConn(ours); err != nil {
 		return nil, err
 	}
@@ -91,59 +90,59 @@ func startKeeper(command func() (*exec.Cmd, error), log *errorlog.Logger) (*keep
 		return nil, errors.Join(err, k.conn.Close())
 	}
 	go func() {
-		defer close(k.gone)
-		k.failed = cmd.Wait()
+		defer close(k.exited)
+		k.exitErr = cmd.Wait()
 	}()
 	return k, nil
 }
 
-// lost tells when the keeper has ended.
-func (k *keeper) lost() <-chan struct{} {
+// done returns a channel that is closed when the privileged process exits.
+func (k *privsepClient) done() <-chan struct{} {
 	if k == nil {
 		return nil
 	}
-	return k.gone
+	return k.exited
 }
 
-// ask has the keeper do a request. What it refuses, and why, is logged.
-func (k *keeper) ask(e keeperRequest) ([]byte, *os.File, error) {
-	text, f, err := k.say(e, "", nil)
-	if kept, told := errors.AsType[*keptError](err); told && kept.reason != "" {
-		k.log.Logf(errorlog.Warn, 0, "%s", kept.reason)
+// call sends a request and logs the reason if it is denied.
+func (k *privsepClient) call(e privsepRequest) ([]byte, *os.File, error) {
+	text, f, err := k.roundTrip(e, "", nil)
+	if privErr, isPrivErr := errors.AsType[*privsepError](err); isPrivErr && privErr.reason != "" {
+		k.log.Logf(errorlog.Warn, 0, "%s", privErr.reason)
 	}
 	return text, f, err
 }
 
-// say sends a request, with the text that may follow it or the socket that may come with it, and returns the answer.
-func (k *keeper) say(e keeperRequest, text string, socket *os.File) ([]byte, *os.File, error) {
+// roundTrip sends a request, with optional text or a socket, and returns the response.
+func (k *privsepClient) roundTrip(e privsepRequest, text string, socket *os.File) ([]byte, *os.File, error) {
 	b, err := binary.Append(nil, binary.LittleEndian, e)
 	if err != nil {
 		return nil, nil, err
 	}
 	if socket != nil {
-		err = sendWith(k.conn, b, socket)
+		err = sendWithFD(k.conn, b, socket)
 	} else {
 		_, err = k.conn.Write(append(b, text...))
 	}
 	if err != nil {
-		return nil, nil, errKeeperGone
+		return nil, nil, errPrivsepExited
 	}
-	answer, f, err := readAnswer(k.conn)
-	if _, told := errors.AsType[*keptError](err); err != nil && !told {
-		err = errKeeperGone
+	answer, f, err := readResponse(k.conn)
+	if _, isPrivErr := errors.AsType[*privsepError](err); err != nil && !isPrivErr {
+		err = errPrivsepExited
 	}
 	return answer, f, err
 }
 
-// load reads the configuration by the keeper.
-func (k *keeper) load(o *Options) (*config.Config, error) {
+// loadConfig reads the configuration through the privileged process.
+func (k *privsepClient) loadConfig(o *Options) (*config.Config, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	text, _, err := k.ask(keeperRequest{Verb: verbLoad})
+	text, _, err := k.call(privsepRequest{Verb: opLoadConfig})
 	if err != nil {
 		return nil, fmt.Errorf("the keeper does not read the configuration: %w", err)
 	}
-	t, err := decodeTranscript(text)
+	t, err := decodeConfigSnapshot(text)
 	if err != nil {
 		return nil, fmt.Errorf("reading the configuration: %w", err)
 	}
@@ -154,102 +153,102 @@ func (k *keeper) load(o *Options) (*config.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	k.loads = append(k.loads[:min(len(k.loads), 1)], loaded{t.Load, takeInventory(cfg)})
+	k.configs = append(k.configs[:min(len(k.configs), 1)], loadedConfig{t.Load, newInventory(cfg)})
 	return cfg, nil
 }
 
-// helps tells whether there is a keeper that may do what the system has refused.
-func (k *keeper) helps(err error) bool { return k != nil && errors.Is(err, fs.ErrPermission) }
-
-// find has the keeper do a request about one thing that a configuration names. If
-// none names it, the error of the own attempt stays.
-func (k *keeper) find(own error, which func(*inventory) (keeperRequest, bool)) ([]byte, *os.File, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for i := len(k.loads) - 1; i >= 0; i-- {
-		if e, named := which(k.loads[i].named); named {
-			e.Load = k.loads[i].number
-			return k.ask(e)
-		}
-	}
-	return nil, nil, own
+// shouldDelegate reports whether err is a permission error and there is a privileged process.
+func (k *privsepClient) shouldDelegate(err error) bool {
+	return k != nil && errors.Is(err, fs.ErrPermission)
 }
 
-// readFile reads a file that the configuration names, or any that the process may
-// read.
-func (k *keeper) readFile(name string) ([]byte, error) {
+// callForItem sends a request for an item of the newest configuration that names it. If none does, it returns localErr.
+func (k *privsepClient) callForItem(localErr error, buildRequest func(*inventory) (privsepRequest, bool)) ([]byte, *os.File, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for i := len(k.configs) - 1; i >= 0; i-- {
+		if e, named := buildRequest(k.configs[i].inv); named {
+			e.Load = k.configs[i].number
+			return k.call(e)
+		}
+	}
+	return nil, nil, localErr
+}
+
+// readFile reads a file, through the privileged process if access is denied and the configuration names it.
+func (k *privsepClient) readFile(name string) ([]byte, error) {
 	text, err := os.ReadFile(name)
-	if !k.helps(err) {
+	if !k.shouldDelegate(err) {
 		return text, err
 	}
-	text, _, err = k.find(err, func(n *inventory) (keeperRequest, bool) {
+	text, _, err = k.callForItem(err, func(n *inventory) (privsepRequest, bool) {
 		item, named := n.items[fileItem{name, false}]
-		return keeperRequest{Verb: verbRead, Item: item}, named
+		return privsepRequest{Verb: opReadFile, Item: item}, named
 	})
 	return text, err
 }
 
-// openLog opens a log file for appending, and makes it if it is missing.
-func (k *keeper) openLog(name string) (*os.File, error) {
+// openLog opens a log file for appending, creating it if needed.
+func (k *privsepClient) openLog(name string) (*os.File, error) {
 	f, err := openLogFile(name)
-	if !k.helps(err) {
+	if !k.shouldDelegate(err) {
 		return f, err
 	}
-	_, f, err = k.find(err, func(n *inventory) (keeperRequest, bool) {
+	_, f, err = k.callForItem(err, func(n *inventory) (privsepRequest, bool) {
 		item, named := n.items[fileItem{name, true}]
-		return keeperRequest{Verb: verbLog, Item: item}, named
+		return privsepRequest{Verb: opOpenLog, Item: item}, named
 	})
 	return f, err
 }
 
-// bind makes a socket of the configuration.
-func (k *keeper) bind(s *listen.Spec) (*os.File, error) {
+// bind creates a configured socket.
+func (k *privsepClient) bind(s *listen.Spec) (*os.File, error) {
 	f, err := listen.Bind(s)
 	// SO_REUSEPORT shares a port only among sockets of one user, and an inherited socket may be root's.
-	inUse := k != nil && errors.Is(err, syscall.EADDRINUSE) && (mayBeLeft(s.Path) || s.Options.ReusePort)
-	if !k.helps(err) && !inUse {
+	inUse := k != nil && errors.Is(err, syscall.EADDRINUSE) && (mayBeStaleSocket(s.Path) || s.Options.ReusePort)
+	if !k.shouldDelegate(err) && !inUse {
 		return f, err
 	}
-	_, f, err = k.find(err, func(n *inventory) (keeperRequest, bool) {
-		item, named := n.socket(s)
+	_, f, err = k.callForItem(err, func(n *inventory) (privsepRequest, bool) {
+		item, named := n.findListen(s)
 		return bindRequest(item, s), named
 	})
-	if kept, told := errors.AsType[*keptError](err); told {
-		err = &listen.OpenError{Call: "bind", Name: s.Name(), Err: kept}
+	if privErr, isPrivErr := errors.AsType[*privsepError](err); isPrivErr {
+		err = &listen.OpenError{Call: "bind", Name: s.Name(), Err: privErr}
 	}
 	return f, err
 }
 
-// mayBeLeft tells whether the file of a unix socket may be there only because this
-// process cannot remove it: a killed one has left it in a folder of root.
-func mayBeLeft(path string) bool {
+// mayBeStaleSocket reports whether path could be a stale Unix socket that this process cannot remove, left by a killed
+// process in a directory owned by root.
+func mayBeStaleSocket(path string) bool {
 	const write = 2
 	return path != "" && errors.Is(syscall.Access(filepath.Dir(path), write), syscall.EACCES)
 }
 
-// removeSocket removes the file of a unix socket; the keeper does it later for one
-// that it has made, see keep.
-func (k *keeper) removeSocket(path string) error {
+// removeSocket removes a Unix socket file. The privileged process removes those it created later; see commitConfig.
+func (k *privsepClient) removeSocket(path string) error {
 	err := os.Remove(path)
-	if k.helps(err) {
+	if k.shouldDelegate(err) {
 		return nil
 	}
 	return err
 }
 
-// fence keeps new connections off a listening socket. A keeper that is busy is not waited for: who drains has to get on.
-func (k *keeper) fence(socket *os.File, to netip.Addr) error {
-	err := listen.Fence(socket, to)
-	if !k.helps(err) || !k.mu.TryLock() {
+// fence blocks new connections to a listening socket. It does not wait for a busy privileged process, which would delay
+// the drain.
+func (k *privsepClient) fence(socket *os.File, to netip.Addr) error {
+	err := listen.BlockNewConns(socket, to)
+	if !k.shouldDelegate(err) || !k.mu.TryLock() {
 		return err
 	}
-	e := keeperRequest{Verb: verbFence}
+	e := privsepRequest{Verb: opFence}
 	if to.IsValid() {
 		e.Address = to.As16()
 	}
 	done := make(chan error, 1)
 	go func() {
-		_, _, err := k.say(e, "", socket)
+		_, _, err := k.roundTrip(e, "", socket)
 		k.mu.Unlock()
 		done <- err
 	}()
@@ -257,109 +256,111 @@ func (k *keeper) fence(socket *os.File, to netip.Addr) error {
 	case err = <-done:
 		return err
 	case <-time.After(fenceTimeout):
-		return errKeeperTimeout
+		return errPrivsepTimeout
 	}
 }
 
-// fenceTimeout keeps a stopped keeper from blocking a drain or the failover of a virtual IP.
+// fenceTimeout keeps a stopped privileged process from blocking a drain or a virtual IP failover.
 const fenceTimeout = time.Second
 
-// errNoLoad cannot happen: the start has the keeper load first.
-var errNoLoad = errors.New("the keeper knows no configuration")
+// errNoConfig cannot happen: startup loads a configuration first.
+var errNoConfig = errors.New("the keeper knows no configuration")
 
-// newest has the keeper do a request that is about the newest configuration.
-func (k *keeper) newest(verb uint32) (*os.File, error) {
-	_, f, err := k.find(errNoLoad, func(*inventory) (keeperRequest, bool) { return keeperRequest{Verb: verb}, true })
+// callForNewest sends a request that applies to the newest configuration.
+func (k *privsepClient) callForNewest(op uint32) (*os.File, error) {
+	_, f, err := k.callForItem(errNoConfig, func(*inventory) (privsepRequest, bool) { return privsepRequest{Verb: op}, true })
 	return f, err
 }
 
 // writePID writes the pid file of the newest configuration.
-func (k *keeper) writePID(name string) error { return k.announce(name, 0) }
+func (k *privsepClient) writePID(name string) error { return k.writePIDItem(name, 0) }
 
-// writeOldPID writes the one of a process that hands over, beside that.
-func (k *keeper) writeOldPID(name string) error { return k.announce(oldPID(name), itemOld) }
+// writeOldPID writes the old process's pid file during an upgrade.
+func (k *privsepClient) writeOldPID(name string) error {
+	return k.writePIDItem(oldPIDPath(name), itemOldPID)
+}
 
-func (k *keeper) announce(name string, item uint32) error {
+func (k *privsepClient) writePIDItem(name string, item uint32) error {
 	err := writePID(name, os.Getpid())
-	if !k.helps(err) {
+	if !k.shouldDelegate(err) {
 		return err
 	}
-	_, _, err = k.find(errNoLoad, func(*inventory) (keeperRequest, bool) { return keeperRequest{Verb: verbPID, Item: item}, true })
+	_, _, err = k.callForItem(errNoConfig, func(*inventory) (privsepRequest, bool) { return privsepRequest{Verb: opWritePID, Item: item}, true })
 	if err != nil {
 		return openError(name, err)
 	}
 	return nil
 }
 
-// openDoor makes the control socket beside the pid file. The keeper removes one
-// that it has made.
-func (k *keeper) openDoor(path string) (*net.UnixListener, madeFile, error) {
+// openControlSocket creates the control socket next to the pid file. If the privileged process creates it, that process
+// also removes it.
+func (k *privsepClient) openControlSocket(path string) (*net.UnixListener, ownedFile, error) {
 	l, err := replaceSocket(path)
 	if err == nil {
-		made, err := noteFile(path)
+		made, err := statOwnedFile(path)
 		return l, made, err
 	}
-	if !k.helps(err) {
-		return nil, madeFile{}, err
+	if !k.shouldDelegate(err) {
+		return nil, ownedFile{}, err
 	}
-	f, err := k.newest(verbDoor)
+	f, err := k.callForNewest(opControlSocket)
 	if err != nil {
-		return nil, madeFile{}, fmt.Errorf("bind() to unix:%s failed (%w)", path, err)
+		return nil, ownedFile{}, fmt.Errorf("bind() to unix:%s failed (%w)", path, err)
 	}
 	defer f.Close()
 	made, err := net.FileListener(f)
 	if l, ok := made.(*net.UnixListener); ok {
-		return l, madeFile{}, nil
+		return l, ownedFile{}, nil
 	}
-	return nil, madeFile{}, errors.Join(err, errors.New("the control socket is no unix socket"))
+	return nil, ownedFile{}, errors.Join(err, errors.New("the control socket is no unix socket"))
 }
 
-// removePID removes a pid file of this process; the keeper does it later for one
-// that it has made, see keep.
-func (k *keeper) removePID(name string) error {
+// removePID removes this process's pid file. The privileged process removes one that it created later; see
+// commitConfig.
+func (k *privsepClient) removePID(name string) error {
 	err := removePID(name, os.Getpid())
-	if k.helps(err) {
+	if k.shouldDelegate(err) {
 		return nil
 	}
 	return err
 }
 
-// limitFiles is setFileLimit; the keeper knows n by fileLimit.
-func (k *keeper) limitFiles(n int64) (limit int64, err error) {
+// setFileLimit sets the descriptor limit, asking the privileged process to raise the hard limit if needed. That process
+// derives n from fileLimit itself.
+func (k *privsepClient) setFileLimit(n int64) (limit int64, err error) {
 	limit, err = setFileLimit(n)
-	if !k.helps(err) {
+	if !k.shouldDelegate(err) {
 		return limit, err
 	}
-	if _, refused := k.newest(verbLimit); refused != nil {
+	if _, refused := k.callForNewest(opRaiseFileLimit); refused != nil {
 		return limit, err
 	}
 	return setFileLimit(n)
 }
 
-// keep tells the keeper that the newest configuration is in force: it removes
-// what it made for others.
-func (k *keeper) keep() error {
+// commitConfig marks the newest configuration as active, so that the privileged process removes the files it created
+// for the others.
+func (k *privsepClient) commitConfig() error {
 	if k == nil {
 		return nil
 	}
-	_, err := k.newest(verbKeep)
+	_, err := k.callForNewest(opCommitConfig)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.loads = k.loads[len(k.loads)-1:]
+	k.configs = k.configs[len(k.configs)-1:]
 	return err
 }
 
-// keeperPatience bounds how long the end of a keeper is waited for.
-const keeperPatience = 5 * time.Second
+// privsepExitTimeout bounds the wait for the privileged process to exit.
+const privsepExitTimeout = 5 * time.Second
 
-// finish has the keeper remove all that it made, and end. A request that it may be
-// busy with fails.
-func (k *keeper) finish() error {
-	err := binary.Write(k.conn, binary.LittleEndian, keeperRequest{Verb: verbEnd})
+// shutdown makes the privileged process remove its files and exit. A request in progress fails.
+func (k *privsepClient) shutdown() error {
+	err := binary.Write(k.conn, binary.LittleEndian, privsepRequest{Verb: opExit})
 	select {
-	case <-k.gone:
-		err = k.failed // if it had ended before, that was told
-	case <-time.After(keeperPatience):
+	case <-k.exited:
+		err = k.exitErr // an earlier exit has already been logged
+	case <-time.After(privsepExitTimeout):
 		err = errors.Join(err, errors.New("it does not end"))
 	}
 	return errors.Join(err, k.conn.Close())

@@ -22,26 +22,26 @@ import (
 	"github.com/weir-lb/weir/node/address"
 )
 
-// kept is a keeper in this process, with what it said.
-type kept struct {
-	*keeper
+// testPrivsep runs the privileged side in the test process and records its warnings.
+type testPrivsep struct {
+	*privsepClient
 	opts  Options
 	dir   string
 	warns []string
 	ended chan error
 }
 
-// newKept starts a keeper that works for nobody, with a configuration in which DIR
-// is a folder of root.
-func newKept(t *testing.T, text string) *kept {
+// newTestPrivsep starts a privsepServer for the user "nobody". DIR in the configuration stands for a directory owned by
+// root.
+func newTestPrivsep(t *testing.T, text string) *testPrivsep {
 	t.Helper()
-	program.Root(t)
-	dir, err := os.MkdirTemp("", "weir") // paths of unix sockets are short
+	program.NeedRoot(t)
+	dir, err := os.MkdirTemp("", "weir") // Unix socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	k := &kept{dir: dir, ended: make(chan error, 1), opts: Options{File: filepath.Join(dir, "weir.conf"), ErrorLog: StderrLog, Stderr: io.Discard, OwnProcess: true}}
+	k := &testPrivsep{dir: dir, ended: make(chan error, 1), opts: Options{File: filepath.Join(dir, "weir.conf"), ErrorLog: StderrLog, Stderr: io.Discard, OwnProcess: true}}
 	k.configure(t, text)
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -56,25 +56,25 @@ func newKept(t *testing.T, text string) *kept {
 		f.Close()
 	}
 	log := errorlog.NewFunc(errorlog.Warn, func(_ errorlog.Level, _ uint64, text string) { k.warns = append(k.warns, text) })
-	k.keeper = &keeper{log: log, gone: make(chan struct{}), conn: ends[0]}
+	k.privsepClient = &privsepClient{log: log, exited: make(chan struct{}), conn: ends[0]}
 	o := k.opts
 	go func() {
-		k.ended <- Keep(o, ends[1])
+		k.ended <- RunPrivileged(o, ends[1])
 		ends[1].Close()
-		close(k.gone)
+		close(k.exited)
 	}()
 	if err := k.opts.validate(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { k.conn.Close(); <-k.gone })
-	if _, err := k.load(&k.opts); err != nil {
+	t.Cleanup(func() { k.conn.Close(); <-k.exited })
+	if _, err := k.loadConfig(&k.opts); err != nil {
 		t.Fatal(err)
 	}
 	return k
 }
 
-// configure writes the configuration: directives of http.
-func (k *kept) configure(t *testing.T, text string) {
+// configure writes a configuration with text in its http block.
+func (k *testPrivsep) configure(t *testing.T, text string) {
 	t.Helper()
 	text = "user nobody;\npid DIR/weir.pid;\nerror_log DIR/error.log;\nhttp { access_log off; client_body_temp_path DIR/body; proxy_temp_path DIR/proxy;\n" + text + "\n}\n"
 	if err := os.WriteFile(k.opts.File, []byte(strings.ReplaceAll(text, "DIR", k.dir)), 0o600); err != nil {
@@ -82,87 +82,86 @@ func (k *kept) configure(t *testing.T, text string) {
 	}
 }
 
-func (k *kept) path(name string) string { return filepath.Join(k.dir, name) }
+func (k *testPrivsep) path(name string) string { return filepath.Join(k.dir, name) }
 
-// asks has the keeper do one thing that the newest configuration names, as the
-// serving process does when the system has refused it.
-func (k *kept) asks(verb uint32, name string) ([]byte, *os.File, error) {
-	return k.find(errors.New("not named"), func(n *inventory) (keeperRequest, bool) {
-		item, named := n.items[fileItem{k.path(name), verb == verbLog}]
-		return keeperRequest{Verb: verb, Item: item}, named
+// request sends a request for an item of the newest configuration, as the serving process does after a permission
+// error.
+func (k *testPrivsep) request(verb uint32, name string) ([]byte, *os.File, error) {
+	return k.callForItem(errors.New("not named"), func(n *inventory) (privsepRequest, bool) {
+		item, named := n.items[fileItem{k.path(name), verb == opOpenLog}]
+		return privsepRequest{Verb: verb, Item: item}, named
 	})
 }
 
-// TestErrandHasNoPath: the serving process cannot name a file. What it says is of
-// fixed size, and nothing in it is text.
-func TestErrandHasNoPath(t *testing.T) {
+// The serving process cannot name a file: a request has a fixed size and no text.
+func TestPrivsepRequestHasNoPath(t *testing.T) {
 	t.Parallel()
-	if n := binary.Size(keeperRequest{}); n < 0 || n > 32 {
+	if n := binary.Size(privsepRequest{}); n < 0 || n > 32 {
 		t.Errorf("a request has %d bytes", n)
 	}
-	for i := range reflect.TypeFor[keeperRequest]().NumField() {
-		f := reflect.TypeFor[keeperRequest]().Field(i)
+	for i := range reflect.TypeFor[privsepRequest]().NumField() {
+		f := reflect.TypeFor[privsepRequest]().Field(i)
 		if kind := f.Type.Kind(); kind != reflect.Uint32 && f.Name != "Address" {
 			t.Errorf("%s is a %s", f.Name, kind)
 		}
 	}
 }
 
-// TestKeeperOpensWhatIsNamed: a key, a log and a socket, and nothing else.
-func TestKeeperOpensWhatIsNamed(t *testing.T) {
+// The privileged process opens a configured key, log and socket, and nothing else.
+func TestPrivsepOpensOnlyConfiguredItems(t *testing.T) {
 	t.Parallel()
-	k := newKept(t, "server { listen unix:DIR/socket; access_log DIR/access.log; ssl_certificate_key DIR/key; }")
+	k := newTestPrivsep(t, "server { listen unix:DIR/socket; access_log DIR/access.log; ssl_certificate_key DIR/key; }")
 	for name, text := range map[string]string{"key": "secret", "other": "not named"} {
 		if err := os.WriteFile(k.path(name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if text, _, err := k.asks(verbRead, "key"); string(text) != "secret" || err != nil {
+	if text, _, err := k.request(opReadFile, "key"); string(text) != "secret" || err != nil {
 		t.Errorf("key: %q, %v", text, err)
 	}
-	if _, _, err := k.asks(verbRead, "other"); err == nil || err.Error() != "not named" {
+	if _, _, err := k.request(opReadFile, "other"); err == nil || err.Error() != "not named" {
 		t.Errorf("another file: %v", err)
 	}
-	_, log, err := k.asks(verbLog, "access.log")
+	_, log, err := k.request(opOpenLog, "access.log")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := log.WriteString("line\n"); err != nil || read(t, k.path("access.log")) != "line\n" {
+	if _, err := log.WriteString("line\n"); err != nil || readTestFile(t, k.path("access.log")) != "line\n" {
 		t.Errorf("log: %v", err)
 	}
 	log.Close()
-	_, f, err := k.find(nil, func(n *inventory) (keeperRequest, bool) {
+	_, f, err := k.callForItem(nil, func(n *inventory) (privsepRequest, bool) {
 		s := &listen.Spec{Path: k.path("socket")}
-		item, named := n.socket(s)
+		item, named := n.findListen(s)
 		return bindRequest(item, s), named
 	})
 	if info, failed := os.Lstat(k.path("socket")); err != nil || failed != nil || info.Mode().Type() != os.ModeSocket {
 		t.Errorf("socket: %v, %v", err, failed)
 	}
 	f.Close()
-	for name, e := range map[string]keeperRequest{
-		"beyond the list":      {Verb: verbRead, Load: 1, Item: 100},
-		"a log to be read":     {Verb: verbRead, Load: 1, Item: 0},
-		"a key to be written":  {Verb: verbLog, Load: 1, Item: uint32(len(k.loads[0].named.uses) - 1)},
-		"beyond the addresses": {Verb: verbBind, Load: 1, Item: 100},
+	for name, e := range map[string]privsepRequest{
+		"beyond the list":      {Verb: opReadFile, Load: 1, Item: 100},
+		"a log to be read":     {Verb: opReadFile, Load: 1, Item: 0},
+		"a key to be written":  {Verb: opOpenLog, Load: 1, Item: uint32(len(k.configs[0].inv.uses) - 1)},
+		"beyond the addresses": {Verb: opBind, Load: 1, Item: 100},
 		"no such verb":         {Verb: 100, Load: 1},
-		"no configuration":     {Verb: verbRead, Load: 7},
+		"no configuration":     {Verb: opReadFile, Load: 7},
 	} {
-		if _, f, err := k.ask(e); err == nil || f != nil {
+		if _, f, err := k.call(e); err == nil || f != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-// TestKeeperTakesTheNewConfiguration: a new one may be read while the one before
-// serves; what only that one named is gone once the new one is in force.
-func TestKeeperTakesTheNewConfiguration(t *testing.T) {
+// A new configuration can be loaded while the old one is active. Files that only the old one names are removed on
+// commit.
+func TestPrivsepReload(t *testing.T) {
 	t.Parallel()
-	k := newKept(t, "server { listen unix:DIR/a; }")
+	k := newTestPrivsep(t, "server { listen unix:DIR/a; }")
 	bind := func(name string) error {
-		_, f, err := k.find(errors.New("not named"), func(n *inventory) (keeperRequest, bool) {
+		_, f, err := k.callForItem(errors.New("not named"), func(n *inventory) (privsepRequest, bool) {
 			s := &listen.Spec{Path: k.path(name)}
-			item, named := n.socket(s)
+			item, named := n.findListen(s)
 			return bindRequest(item, s), named
 		})
 		if err == nil {
@@ -170,18 +169,18 @@ func TestKeeperTakesTheNewConfiguration(t *testing.T) {
 		}
 		return err
 	}
-	if _, err := k.newest(verbPID); err != nil {
+	if _, err := k.callForNewest(opWritePID); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(bind("a"), k.keep()); err != nil {
+	if err := errors.Join(bind("a"), k.commitConfig()); err != nil {
 		t.Fatal(err)
 	}
 	k.configure(t, "server { listen unix:DIR/b; } }\nhttp {")
-	if _, err := k.load(&k.opts); err == nil || !strings.Contains(err.Error(), `duplicate`) {
+	if _, err := k.loadConfig(&k.opts); err == nil || !strings.Contains(err.Error(), `duplicate`) {
 		t.Errorf("the fault is told as %v", err)
 	}
 	k.configure(t, "server { listen unix:DIR/b; }")
-	if _, err := k.load(&k.opts); err != nil {
+	if _, err := k.loadConfig(&k.opts); err != nil {
 		t.Fatal(err)
 	}
 	if err := bind("b"); err != nil {
@@ -199,42 +198,41 @@ func TestKeeperTakesTheNewConfiguration(t *testing.T) {
 	if got := there(); got != "a b weir.pid " {
 		t.Errorf("before it is in force: %s", got)
 	}
-	if err := k.keep(); err != nil {
+	if err := k.commitConfig(); err != nil {
 		t.Error(err)
 	}
 	if got := there(); got != "b weir.pid " {
 		t.Errorf("in force: %s", got)
 	}
-	if err := k.finish(); err != nil || <-k.ended != nil {
+	if err := k.shutdown(); err != nil || <-k.ended != nil {
 		t.Error(err)
 	}
 	if got := there(); got != "" {
 		t.Errorf("after the end: %s", got)
 	}
-	if got := read(t, k.path("error.log")); got != "(missing)" {
+	if got := readTestFile(t, k.path("error.log")); got != "(missing)" {
 		t.Errorf("a clean end is told of: %s", got)
 	}
 }
 
-// TestKeeperHoldsAddressesOfTheStart: a reload changes none of the cluster's, and the process may ask for them anew, when its successor
-// has failed.
-func TestKeeperHoldsAddressesOfTheStart(t *testing.T) {
+// A reload does not change the virtual IPs, even if the connection is reopened after a failed upgrade.
+func TestPrivsepKeepsInitialVIPs(t *testing.T) {
 	t.Parallel()
-	k := newKept(t, "")
-	var list []config.VirtualAddress
+	k := newTestPrivsep(t, "")
+	var list []config.VirtualIP
 	for i, addresses := range []string{"address 192.0.2.1/32 dev lo; address 192.0.2.2/32 dev lo;", "address 192.0.2.2/32 dev lo;"} {
 		text := "user nobody; pid " + k.path("weir.pid") + "; cluster { name shop; node lb1; listen 127.0.0.1; data data; secret secret; " + addresses + " } http {}"
 		if err := os.WriteFile(k.opts.File, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		cfg, err := k.load(&k.opts)
+		cfg, err := k.loadConfig(&k.opts)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if i == 0 {
 			list = cfg.Cluster.Addresses
 		}
-		m, err := k.machine(list)
+		m, err := k.vipHolder(list)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -248,12 +246,12 @@ func TestKeeperHoldsAddressesOfTheStart(t *testing.T) {
 	}
 }
 
-// TestKeeperFences: it keeps new clients off a socket that the serving process has.
-func TestKeeperFences(t *testing.T) {
+// The privileged process blocks new clients on a socket of the serving process.
+func TestPrivsepFence(t *testing.T) {
 	t.Parallel()
-	k := newKept(t, "")
+	k := newTestPrivsep(t, "")
 	var plain net.ListenConfig
-	plain.SetMultipathTCP(false) // which has no filters
+	plain.SetMultipathTCP(false) // MPTCP has no socket filters
 	l, err := plain.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -274,51 +272,50 @@ func TestKeeperFences(t *testing.T) {
 	if err := dial(); err != nil {
 		t.Fatal(err)
 	}
-	_, _, err = k.say(keeperRequest{Verb: verbFence}, "", socket)
-	program.Permitted(t, "filter packets", err)
+	_, _, err = k.roundTrip(privsepRequest{Verb: opFence}, "", socket)
+	program.SkipIfDenied(t, "filter packets", err)
 	if dial() == nil {
 		t.Error("somebody has come")
 	}
-	if _, _, err := k.say(keeperRequest{Verb: verbFence}, "", nil); err == nil {
+	if _, _, err := k.roundTrip(privsepRequest{Verb: opFence}, "", nil); err == nil {
 		t.Error("a question without a socket was answered")
 	}
 }
 
-// TestKeeperTellsOfACrash: the process that served has ended without a word.
-func TestKeeperTellsOfACrash(t *testing.T) {
+func TestPrivsepLogsWorkerCrash(t *testing.T) {
 	t.Parallel()
-	k := newKept(t, "")
-	if err := k.keep(); err != nil {
+	k := newTestPrivsep(t, "")
+	if err := k.commitConfig(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := k.newest(verbPID); err != nil {
+	if _, err := k.callForNewest(opWritePID); err != nil {
 		t.Fatal(err)
 	}
 	k.conn.Close()
 	if err := <-k.ended; err != nil {
 		t.Error(err)
 	}
-	if got := read(t, k.path("weir.pid")); got != "(missing)" {
+	if got := readTestFile(t, k.path("weir.pid")); got != "(missing)" {
 		t.Errorf("pid file: %s", got)
 	}
-	if got := read(t, k.path("error.log")); !strings.Contains(got, fmt.Sprintf("[alert] %d#%[1]d: process %d, which served, was killed or has crashed", os.Getpid(), os.Getppid())) {
+	if got := readTestFile(t, k.path("error.log")); !strings.Contains(got, fmt.Sprintf("[alert] %d#%[1]d: process %d, which served, was killed or has crashed", os.Getpid(), os.Getppid())) {
 		t.Errorf("error log: %s", got)
 	}
 }
 
-// TestKeeperEndsWhileItWaits: for the writer of a named pipe with passwords.
-func TestKeeperEndsWhileItWaits(t *testing.T) {
+// The read blocks on a named pipe for passwords.
+func TestPrivsepExitsDuringBlockedRead(t *testing.T) {
 	t.Parallel()
-	k := newKept(t, "server { ssl_password_file DIR/pipe; }")
+	k := newTestPrivsep(t, "server { ssl_password_file DIR/pipe; }")
 	if err := syscall.Mkfifo(k.path("pipe"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	waits := make(chan error, 1)
 	go func() {
-		_, _, err := k.asks(verbRead, "pipe")
+		_, _, err := k.request(opReadFile, "pipe")
 		waits <- err
 	}()
-	if err := k.finish(); err != nil || <-k.ended != nil {
+	if err := k.shutdown(); err != nil || <-k.ended != nil {
 		t.Error(err)
 	}
 	if err := <-waits; err == nil {
@@ -326,14 +323,14 @@ func TestKeeperEndsWhileItWaits(t *testing.T) {
 	}
 }
 
-// TestKeeperMakesFolders: whoever used them before.
-func TestKeeperMakesFolders(t *testing.T) {
+// Directories get the right owner, regardless of the previous one.
+func TestPrivsepCreatesDirs(t *testing.T) {
 	t.Parallel()
-	k := newKept(t, "proxy_cache_path DIR/cache keys_zone=a:1m;")
+	k := newTestPrivsep(t, "proxy_cache_path DIR/cache keys_zone=a:1m;")
 	if err := errors.Join(os.MkdirAll(k.path("cache/a/b"), 0o700), os.Chown(k.path("body"), 1, 1)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := k.load(&k.opts); err != nil {
+	if _, err := k.loadConfig(&k.opts); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"body", "proxy", "cache", "cache/a/b"} {
@@ -343,13 +340,12 @@ func TestKeeperMakesFolders(t *testing.T) {
 	}
 }
 
-// TestLetPass: the folder above those of temporary files, as earlier programs made
-// it when they were started as root.
-func TestLetPass(t *testing.T) {
+// Older versions started as root created the parent of the temporary directories for root only.
+func TestAllowTraversal(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
+	program.NeedRoot(t)
 	dir := filepath.Join(t.TempDir(), "weir")
-	if err := makePrivate(filepath.Join(dir, "proxy_temp")); err != nil {
+	if err := makePrivateDir(filepath.Join(dir, "proxy_temp")); err != nil {
 		t.Fatal(err)
 	}
 	a := &account{uid: nobody, gid: nobody}
@@ -359,7 +355,7 @@ func TestLetPass(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := a.letPass(dir); err != nil {
+		if err := a.allowTraversal(dir); err != nil {
 			t.Fatal(err)
 		}
 		if info, err := os.Stat(dir); err != nil || info.Mode().Perm()&^0o044 != 0o711 {
@@ -371,11 +367,10 @@ func TestLetPass(t *testing.T) {
 	}
 }
 
-// TestKeeperIsNotLedAstray: who serves may write a folder, and has what the
-// configuration names there lead to what it may not read or write.
-func TestKeeperIsNotLedAstray(t *testing.T) {
+// The worker user can write a directory and links configured paths in it to files that it may not access.
+func TestPrivsepRejectsRedirectedPaths(t *testing.T) {
 	t.Parallel()
-	k := newKept(t, "server { ssl_certificate DIR/theirs/soft; ssl_certificate_key DIR/theirs/hard; ssl_crl DIR/theirs/inside; ssl_password_file DIR/theirs/root; access_log DIR/theirs/log; }")
+	k := newTestPrivsep(t, "server { ssl_certificate DIR/theirs/soft; ssl_certificate_key DIR/theirs/hard; ssl_crl DIR/theirs/inside; ssl_password_file DIR/theirs/root; access_log DIR/theirs/log; }")
 	theirs, secret := k.path("theirs"), k.path("secret")
 	if err := errors.Join(os.Mkdir(theirs, 0o755), os.WriteFile(secret, []byte("secret"), 0o600), os.WriteFile(k.path("theirs/root"), []byte("fine"), 0o600),
 		os.Symlink(secret, k.path("theirs/soft")), os.Link(secret, k.path("theirs/hard")), os.Symlink("root", k.path("theirs/inside")),
@@ -383,29 +378,29 @@ func TestKeeperIsNotLedAstray(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]string{"soft": "", "hard": "", "inside": "fine", "root": "fine"} {
-		text, _, err := k.asks(verbRead, "theirs/"+name)
+		text, _, err := k.request(opReadFile, "theirs/"+name)
 		if string(text) != want || want == "" && !errors.Is(err, fs.ErrPermission) {
 			t.Errorf("%s: %q, %v", name, text, err)
 		}
 	}
-	if _, _, err := k.asks(verbLog, "theirs/log"); !errors.Is(err, fs.ErrPermission) {
+	if _, _, err := k.request(opOpenLog, "theirs/log"); !errors.Is(err, fs.ErrPermission) {
 		t.Errorf("a log that leads elsewhere: %v", err)
 	}
 	if len(k.warns) != 3 || !strings.Contains(k.warns[0], `user "nobody" may write "`+theirs+`"`) {
 		t.Errorf("the reasons: %q", k.warns)
 	}
-	if got := read(t, secret); got != "secret" {
+	if got := readTestFile(t, secret); got != "secret" {
 		t.Errorf("the secret is %q now", got)
 	}
 }
 
-// nobody is the number of that user and its group.
+// nobody is the ID of that user and its group.
 const nobody = 65534
 
-// TestConfine: up to where only root decides, a path leads over links.
-func TestConfine(t *testing.T) {
+// Symbolic links are followed as long as only root controls the path.
+func TestUntrustedDir(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
+	program.NeedRoot(t)
 	dir := t.TempDir()
 	path := func(name string) string { return filepath.Join(dir, name) }
 	must := func(err error) {
@@ -430,9 +425,9 @@ func TestConfine(t *testing.T) {
 		"open/sub/key":          "open sub/key",
 		"group/key":             "group key",
 		"sticky/new":            "sticky new",
-		"sticky/sub/key":        "", // root's folder, which only root can take away
+		"sticky/sub/key":        "", // only root can remove root's directory
 	} {
-		folder, rest, err := a.confine(path(name))
+		folder, rest, err := a.untrustedDir(path(name))
 		got := ""
 		if folder != "" {
 			got = strings.TrimPrefix(folder, dir+"/") + " " + rest
@@ -441,15 +436,15 @@ func TestConfine(t *testing.T) {
 			t.Errorf("%s: %q, want %q, %v", name, got, want, err)
 		}
 	}
-	if _, _, err := a.confine(path("root/loop")); !errors.Is(err, syscall.ELOOP) {
+	if _, _, err := a.untrustedDir(path("root/loop")); !errors.Is(err, syscall.ELOOP) {
 		t.Errorf("a loop: %v", err)
 	}
 }
 
-// TestWithoutKeeper: an ordinary process does all by itself, and hears the system.
-func TestWithoutKeeper(t *testing.T) {
+// Without a privileged process, operations run locally and return the system's errors.
+func TestWithoutPrivsep(t *testing.T) {
 	t.Parallel()
-	var k *keeper
+	var k *privsepClient
 	dir := t.TempDir()
 	if _, err := k.readFile(filepath.Join(dir, "none")); !errors.Is(err, fs.ErrNotExist) {
 		t.Error(err)
@@ -460,16 +455,16 @@ func TestWithoutKeeper(t *testing.T) {
 	if _, err := k.bind(&listen.Spec{Path: filepath.Join(dir, "no", "socket")}); !errors.Is(err, fs.ErrNotExist) {
 		t.Error(err)
 	}
-	if err := errors.Join(k.keep(), k.removePID(filepath.Join(dir, "pid"))); err != nil {
+	if err := errors.Join(k.commitConfig(), k.removePID(filepath.Join(dir, "pid"))); err != nil {
 		t.Error(err)
 	}
-	if k.lost() != nil {
+	if k.done() != nil {
 		t.Error("a keeper that there is not can be lost")
 	}
 }
 
-// TestTranscript: what is read again is the same, with the same errors.
-func TestTranscript(t *testing.T) {
+// Reading from a snapshot yields the same contents and errors.
+func TestConfigSnapshot(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for name, text := range map[string]string{"weir.conf": "http { include " + dir + "/*.inc; include x[; }", "a.inc": "server { listen 1; }", "b.inc": ""} {
@@ -478,14 +473,14 @@ func TestTranscript(t *testing.T) {
 		}
 	}
 	for _, file := range []string{"weir.conf", "none.conf", "a.inc"} {
-		of := &transcript{read: os.ReadFile}
+		of := &configSnapshot{read: os.ReadFile}
 		o := config.Options{File: filepath.Join(dir, file), ReadFile: of.readFile, Glob: of.glob}
 		_, want := config.Load(o)
 		text, err := of.encode()
 		if err != nil {
 			t.Fatal(err)
 		}
-		again, err := decodeTranscript(text)
+		again, err := decodeConfigSnapshot(text)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -15,49 +15,47 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 )
 
-// keeperRequest is what the serving process asks of its keeper. It consists of numbers
-// of fixed size, which choose among what the configuration names: there is no way
-// to say a path, but for that of a successor's program, see verbSucceed. A socket
-// of the process may come with it, see verbFence.
-type keeperRequest struct {
+// privsepRequest is a request to the privileged process. It holds only fixed-size numbers that select items of the
+// configuration, so it cannot name a path, except for a new binary (opStartNewProcess). It may carry a socket
+// (opFence).
+type privsepRequest struct {
 	Verb uint32
-	Load uint32 // which configuration, by the number it got when it was read
-	Item uint32 // which of the things that this configuration names
-	// How a socket is made, and its address where the configuration has a name
-	// that was looked up.
+	Load uint32 // configuration number, assigned when it was read
+	Item uint32 // index into that configuration's inventory
+	// Socket options, and the resolved address if the listen directive has a host name.
 	Options uint32
 	Address [16]byte
 }
 
-// Verbs of a request.
+// Operations of a privsepRequest.
 const (
-	verbLoad      = iota + 1 // read the configuration: the answer has the text of its files
-	verbRead                 // the contents of a file
-	verbLog                  // a log file, open for appending
-	verbBind                 // a socket of a listen directive, bound
-	verbPID                  // write the pid file
-	verbDoor                 // a control socket beside the pid file
-	verbLimit                // let the process have as many files as worker_rlimit_nofile says
-	verbKeep                 // this configuration is in force: remove pid file and sockets that it does not name
-	verbEnd                  // the serving process ends as it should
-	verbAddresses            // a line by which virtual addresses are held; see keeperaddress.go
-	verbSucceed              // start a successor: a request with a text behind it, its program's path of Item bytes
-	verbKill                 // end it again
-	verbPass                 // it has the sockets and the pid file now
-	verbReturn               // it has failed, they are this process's again
-	verbTrial                // this process succeeds one that takes the files back if it is killed: remove none then, until verbAdopt
-	verbAdopt                // the unix sockets that a predecessor made are this process's
-	verbFence                // keep new connections to Address, or to all where it is ::, off the listening socket that comes with it
-	verbTest                 // test the configuration with a successor's program, whose path follows as in verbSucceed
+	opLoadConfig      = iota + 1 // read the configuration and return the text of its files
+	opReadFile                   // return a file's contents
+	opOpenLog                    // open a log file for appending
+	opBind                       // bind the socket of a listen directive
+	opWritePID                   // write the pid file
+	opControlSocket              // create the control socket next to the pid file
+	opRaiseFileLimit             // raise the descriptor limit to worker_rlimit_nofile
+	opCommitConfig               // mark the configuration active; remove the pid file and sockets that it does not name
+	opExit                       // the serving process is exiting normally
+	opVIPConn                    // open a connection for virtual IP requests; see keeperaddress.go
+	opStartNewProcess            // start a new binary, whose path of Item bytes follows the request
+	opKillNewProcess             // kill the new process
+	opHandOverFiles              // the sockets and pid file now belong to the new process
+	opReclaimFiles               // take them back after a failed upgrade
+	opStartProbation             // until opAdoptSockets, remove no files if this process is killed: the old process reclaims them
+	opAdoptSockets               // take ownership of the old process's Unix sockets
+	opFence                      // block new connections to Address (:: means all) on the attached listening socket
+	opTestConfig                 // test the configuration with a new binary, whose path follows as in opStartNewProcess
 )
 
-// itemOld as the Item of verbPID asks for the pid file of a process that hands over.
-const itemOld = 1
+// itemOldPID as the Item of opWritePID selects the old process's pid file.
+const itemOldPID = 1
 
-// maxPath bounds the path of a program, in bytes, as Linux does.
+// maxPath limits the path of a binary, in bytes, as Linux does.
 const maxPath = 4096
 
-// Options of a socket.
+// Socket option flags.
 const (
 	optionReusePort = 1 << iota
 	optionDualStack
@@ -65,12 +63,12 @@ const (
 	optionFreeBind
 )
 
-// maxMessage bounds what a keeper reads and tells at once, in bytes.
+// maxMessage limits what the privileged process reads or sends at once, in bytes.
 const maxMessage = 1 << 30
 
-// bindRequest asks for the socket of a listen directive.
-func bindRequest(item uint32, s *listen.Spec) keeperRequest {
-	e := keeperRequest{Verb: verbBind, Item: item}
+// bindRequest returns the request for the socket of a listen directive.
+func bindRequest(item uint32, s *listen.Spec) privsepRequest {
+	e := privsepRequest{Verb: opBind, Item: item}
 	for option, on := range map[uint32]bool{
 		optionReusePort: s.Options.ReusePort, optionDualStack: s.Options.DualStack, optionMultipath: s.Options.Multipath,
 		optionFreeBind: s.Options.FreeBind,
@@ -85,8 +83,8 @@ func bindRequest(item uint32, s *listen.Spec) keeperRequest {
 	return e
 }
 
-// spec is the socket that is asked for.
-func (e *keeperRequest) spec(l *config.Listen) *listen.Spec {
+// spec returns the requested socket.
+func (e *privsepRequest) spec(l *config.Listen) *listen.Spec {
 	s := &listen.Spec{Addr: l.Addr, Path: l.Unix, UDP: l.UDP, Options: listen.Options{
 		ReusePort: e.Options&optionReusePort != 0, DualStack: e.Options&optionDualStack != 0, Multipath: e.Options&optionMultipath != 0,
 		FreeBind: e.Options&optionFreeBind != 0,
@@ -97,23 +95,23 @@ func (e *keeperRequest) spec(l *config.Listen) *listen.Spec {
 	return s
 }
 
-// answerHead is how an answer begins. A descriptor comes with it.
-type answerHead struct {
-	Errno uint32 // 0: it is done
-	Size  uint32 // of the text that follows: what was read, or words beside the error
+// responseHeader starts a response. It may carry a descriptor.
+type responseHeader struct {
+	Errno uint32 // 0 on success
+	Size  uint32 // length of the data or error detail that follows
 }
 
-// writeAnswer tells what came of a request: a text, a descriptor, or an error.
-func writeAnswer(c *net.UnixConn, text []byte, f *os.File, failed error) error {
+// writeResponse sends the result of a request: data, a descriptor or an error.
+func writeResponse(c *net.UnixConn, text []byte, f *os.File, failed error) error {
 	if f != nil {
 		defer f.Close()
 	}
-	var head answerHead
+	var header responseHeader
 	if failed != nil {
-		head.Errno, text = numberOf(failed), []byte(reason(failed))
+		header.Errno, text = errnoOf(failed), []byte(denialReason(failed))
 	}
-	head.Size = uint32(len(text))
-	b, err := binary.Append(nil, binary.LittleEndian, head)
+	header.Size = uint32(len(text))
+	b, err := binary.Append(nil, binary.LittleEndian, header)
 	if err != nil {
 		return err
 	}
@@ -121,12 +119,12 @@ func writeAnswer(c *net.UnixConn, text []byte, f *os.File, failed error) error {
 		_, err := c.Write(append(b, text...))
 		return err
 	}
-	return sendWith(c, b, f)
+	return sendWithFD(c, b, f)
 }
 
-// sendWith sends a descriptor with what is said.
-func sendWith(c *net.UnixConn, b []byte, f *os.File) error {
-	raw, err := f.SyscallConn() // which leaves a socket non-blocking
+// sendWithFD sends b with f's descriptor attached.
+func sendWithFD(c *net.UnixConn, b []byte, f *os.File) error {
+	raw, err := f.SyscallConn() // keeps a socket non-blocking
 	if err != nil {
 		return err
 	}
@@ -135,26 +133,25 @@ func sendWith(c *net.UnixConn, b []byte, f *os.File) error {
 	return errors.Join(err, sent)
 }
 
-// readAnswer reads one. The error of what was not done is a *keptError, that of
-// a keeper that is gone is not.
-func readAnswer(c *net.UnixConn) (text []byte, f *os.File, err error) {
-	var head answerHead
-	f, err = receive(c, &head)
+// readResponse reads a response. A failed operation yields a *privsepError; a broken connection yields another error.
+func readResponse(c *net.UnixConn) (text []byte, f *os.File, err error) {
+	var header responseHeader
+	f, err = receiveWithFD(c, &header)
 	if err != nil {
 		return nil, nil, err
 	}
-	text = make([]byte, head.Size)
+	text = make([]byte, header.Size)
 	if _, err = io.ReadFull(c, text); err != nil {
 		return nil, nil, err
 	}
-	if head.Errno != 0 {
-		return nil, nil, &keptError{syscall.Errno(head.Errno), string(text)}
+	if header.Errno != 0 {
+		return nil, nil, &privsepError{syscall.Errno(header.Errno), string(text)}
 	}
 	return text, f, err
 }
 
-// receive reads a request, or the head of an answer, and takes over the descriptor that came with it; nil: none did.
-func receive(c *net.UnixConn, into any) (*os.File, error) {
+// receiveWithFD reads a request or response header and returns the attached descriptor, or nil.
+func receiveWithFD(c *net.UnixConn, into any) (*os.File, error) {
 	b, rights := make([]byte, binary.Size(into)), make([]byte, syscall.CmsgSpace(4))
 	n, m, _, _, err := c.ReadMsgUnix(b, rights)
 	if err == nil && n < len(b) {
@@ -166,10 +163,10 @@ func receive(c *net.UnixConn, into any) (*os.File, error) {
 	if err != nil || m == 0 {
 		return nil, err
 	}
-	return descriptor(rights[:m])
+	return parseFD(rights[:m])
 }
 
-func descriptor(rights []byte) (f *os.File, err error) {
+func parseFD(rights []byte) (f *os.File, err error) {
 	list, err := syscall.ParseSocketControlMessage(rights)
 	if err != nil || len(list) != 1 {
 		return nil, errors.Join(err, errors.New("no descriptor came"))
@@ -177,75 +174,73 @@ func descriptor(rights []byte) (f *os.File, err error) {
 	fds, err := syscall.ParseUnixRights(&list[0])
 	for _, fd := range fds {
 		syscall.CloseOnExec(fd)
-		f = os.NewFile(uintptr(fd), "kept") // of several, which are never sent, the finalizers close the others
+		f = os.NewFile(uintptr(fd), "kept") // only one is ever sent; finalizers would close any others
 	}
 	return f, err
 }
 
-// keptError is what the keeper could not do: the system's error, and in words what
-// that does not say.
-type keptError struct {
-	no     syscall.Errno
-	reason string // mostly empty
+// privsepError is an error from the privileged process: an errno and optional detail.
+type privsepError struct {
+	code   syscall.Errno
+	reason string // usually empty
 }
 
-// Error returns the system's words.
-func (e *keptError) Error() string { return errno.Error(e.no).Error() }
+// Error returns the errno's text.
+func (e *privsepError) Error() string { return errno.Error(e.code).Error() }
 
-// Unwrap returns the system's error.
-func (e *keptError) Unwrap() error { return e.no }
+// Unwrap returns the errno.
+func (e *privsepError) Unwrap() error { return e.code }
 
-// objection is why a keeper does not do what it could.
-type objection interface {
+// denial is an error for an operation that the privileged process refuses by policy.
+type denial interface {
 	error
-	objects()
+	isDenial()
 }
 
-// strayError is a path that could be led elsewhere by who may write a folder.
-type strayError struct{ path, folder, user string }
+// unsafePathError reports a path that the worker user could redirect.
+type unsafePathError struct{ path, dir, user string }
 
-func (*strayError) objects() {}
+func (*unsafePathError) isDenial() {}
 
-// Error says why nothing is done, and what to do.
-func (e *strayError) Error() string {
-	return fmt.Sprintf("%q is not opened with the rights of root: user %q may write %q, and could have it lead to files of others; let it belong to that user, or keep it in a folder of root", e.path, e.user, e.folder)
+// Error returns the problem and the fix.
+func (e *unsafePathError) Error() string {
+	return fmt.Sprintf("%q is not opened with the rights of root: user %q may write %q, and could have it lead to files of others; let it belong to that user, or keep it in a folder of root", e.path, e.user, e.dir)
 }
 
-// Unwrap returns what it comes to for who asked.
-func (*strayError) Unwrap() error { return syscall.EACCES }
+// Unwrap returns the equivalent errno.
+func (*unsafePathError) Unwrap() error { return syscall.EACCES }
 
-// sizeError is a file that is too large.
-type sizeError struct{ path string }
+// fileTooLargeError reports a file that exceeds the size limit.
+type fileTooLargeError struct{ path string }
 
-func (*sizeError) objects() {}
+func (*fileTooLargeError) isDenial() {}
 
-// Error says what is allowed.
-func (e *sizeError) Error() string {
+// Error implements error.
+func (e *fileTooLargeError) Error() string {
 	return fmt.Sprintf("%q is not read with the rights of root: with it there are more than %d MiB", e.path, maxMessage>>20)
 }
 
-// Unwrap returns what it comes to for who asked.
-func (*sizeError) Unwrap() error { return syscall.EFBIG }
+// Unwrap returns the equivalent errno.
+func (*fileTooLargeError) Unwrap() error { return syscall.EFBIG }
 
-// userError is a configuration that has lost its user since the process started
-// to turn into it.
-type userError struct{}
+// missingUserError reports that the configuration lost its user directive during startup.
+type missingUserError struct{}
 
-func (*userError) objects() {}
+func (*missingUserError) isDenial() {}
 
-// Error says so.
-func (*userError) Error() string { return `the configuration has no usable "user" any more` }
+// Error implements error.
+func (*missingUserError) Error() string { return `the configuration has no usable "user" any more` }
 
-// reason gives the words of an objection, none of a system error.
-func reason(err error) string {
-	if r, ok := errors.AsType[objection](err); ok {
+// denialReason returns the text of a denial, or "" for other errors.
+func denialReason(err error) string {
+	if r, ok := errors.AsType[denial](err); ok {
 		return r.Error()
 	}
 	return ""
 }
 
-// numberOf gives the system error that an error is, or comes to.
-func numberOf(err error) uint32 {
+// errnoOf returns the errno that err wraps, or EIO.
+func errnoOf(err error) uint32 {
 	if no, ok := errors.AsType[syscall.Errno](err); ok {
 		return uint32(no)
 	}

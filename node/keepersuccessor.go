@@ -7,89 +7,91 @@ import (
 	"slices"
 )
 
-// What a keeper does when another program takes the place of the one that it works for: see upgrade.go. That one begins with the rights of root, as
-// this one did, and gets a keeper of its own.
+// The privileged process's part in a binary upgrade; see upgrade.go. The new process starts as root, as this one did,
+// and gets its own privileged process.
 
-// oldPID is the pid file of a process that hands over, as nginx names it.
-func oldPID(path string) string { return path + ".oldbin" }
+// oldPIDPath returns the name of the old process's pid file, as in nginx.
+func oldPIDPath(path string) string { return path + ".oldbin" }
 
-// programError is why a program is not started.
-type programError struct{ error }
+// binaryError reports why a binary was not started.
+type binaryError struct{ error }
 
-func (*programError) objects() {}
+func (*binaryError) isDenial() {}
 
-// succeed starts a program as the successor of the serving process, and returns the line to it.
-func (k *keep) succeed(path string) (*os.File, error) {
-	c, err := startSuccessor(k.opts.Successor, path, k.opts.Supervised)
+// startNewProcess starts the new binary and returns the handover connection to it.
+func (k *privsepServer) startNewProcess(path string) (*os.File, error) {
+	c, err := startNewProcess(k.opts.UpgradeCommand, path, k.opts.Supervised)
 	if err != nil {
-		return nil, &programError{err}
+		return nil, &binaryError{err}
 	}
-	k.successor = c
-	return c.line, nil
+	k.newProc = c
+	return c.conn, nil
 }
 
-// pass notes that what this process has made is its successor's, or is its own again. The lock is held.
-func (k *keep) pass(on bool) {
+// setHandedOver transfers the created files to the new process, or takes them back. k.mu must be held.
+func (k *privsepServer) setHandedOver(on bool) {
 	if on {
-		k.made, k.passed, k.door = nil, k.made, ""
+		k.created, k.handedOver, k.controlSocket = nil, k.created, ""
 		return
 	}
-	k.made, k.passed = append(k.made, k.passed...), nil
+	k.created, k.handedOver = append(k.created, k.handedOver...), nil
 }
 
-// adopt has the unix sockets that the configuration names be removed in the end, though a predecessor made them. The lock is held.
-func (k *keep) adopt(named *inventory) error {
-	k.trial = false
+// adoptSockets registers the configured Unix sockets for removal at exit, although the old process created them. k.mu
+// must be held.
+func (k *privsepServer) adoptSockets(inv *inventory) error {
+	k.onProbation = false
 	var errs []error
-	for i := range named.listens {
-		path := named.listens[i].Unix
-		if path == "" || slices.ContainsFunc(k.made, func(f madeFile) bool { return f.path == path }) {
+	for i := range inv.listens {
+		path := inv.listens[i].Unix
+		if path == "" || slices.ContainsFunc(k.created, func(f ownedFile) bool { return f.path == path }) {
 			continue
 		}
-		if err := k.note(path); !errors.Is(err, fs.ErrNotExist) {
+		if err := k.trackFile(path); !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// runProgram has the keeper run a successor's program, by verbTest or verbSucceed. The latter returns the line to it.
-func (k *keeper) runProgram(verb uint32, path string) (*os.File, error) {
+// runBinary runs a new binary through the privileged process. op is opTestConfig, or opStartNewProcess, which returns
+// the handover connection.
+func (k *privsepClient) runBinary(op uint32, path string) (*os.File, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	_, f, err := k.say(keeperRequest{Verb: verb, Item: uint32(len(path))}, path, nil)
-	if kept, told := errors.AsType[*keptError](err); told && kept.reason != "" {
-		return nil, errors.New(kept.reason)
+	_, f, err := k.roundTrip(privsepRequest{Verb: op, Item: uint32(len(path))}, path, nil)
+	if privErr, isPrivErr := errors.AsType[*privsepError](err); isPrivErr && privErr.reason != "" {
+		return nil, errors.New(privErr.reason)
 	}
 	return f, err
 }
 
-// kill has the keeper end the successor that it started.
-func (k *keeper) kill() error {
+// killNewProcess makes the privileged process kill the new process that it started.
+func (k *privsepClient) killNewProcess() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	_, _, err := k.ask(keeperRequest{Verb: verbKill})
+	_, _, err := k.call(privsepRequest{Verb: opKillNewProcess})
 	return err
 }
 
-// pass tells the keeper that the sockets and the pid file are the successor's, or this process's again.
-func (k *keeper) pass(on bool) error {
+// setHandedOver sets whether the sockets and pid file belong to the new process or to this one.
+func (k *privsepClient) setHandedOver(on bool) error {
 	if k == nil {
 		return nil
 	}
-	verb := uint32(verbReturn)
+	op := uint32(opReclaimFiles)
 	if on {
-		verb = verbPass
+		op = opHandOverFiles
 	}
-	_, err := k.newest(verb)
+	_, err := k.callForNewest(op)
 	return err
 }
 
-// adopt takes over the unix sockets that a predecessor made.
-func (k *keeper) adopt() error {
+// adoptSockets takes ownership of the old process's Unix sockets.
+func (k *privsepClient) adoptSockets() error {
 	if k == nil {
 		return nil
 	}
-	_, err := k.newest(verbAdopt)
+	_, err := k.callForNewest(opAdoptSockets)
 	return err
 }

@@ -7,12 +7,10 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// stickyKeys translates the ring of sticky keys. first is the key that all nodes
-// of a cluster have from the start, nil without one: it seals as long as the ring
-// is empty, so that no client loses its server because the cluster is about to be
-// formed, and opens from then on, since a node that knows of no ring may come at
-// any time.
-func stickyKeys(r consensus.Ring, first []byte) (*upstream.Keys, error) {
+// stickyKeys converts the sticky key ring for the balancer. first is the bootstrap key that all nodes have from the
+// start, or nil. It encrypts while the ring is empty, so that clients keep their server while the cluster forms. It
+// keeps decrypting afterwards, because a node without the ring may appear at any time.
+func stickyKeys(r consensus.Ring, first []byte) (*upstream.KeyRing, error) {
 	list := make([]upstream.Key, len(r), len(r)+1)
 	for i := range r {
 		k, state := &r[i], upstream.KeyRetiring
@@ -28,29 +26,27 @@ func stickyKeys(r consensus.Ring, first []byte) (*upstream.Keys, error) {
 		list[i] = upstream.Key{ID: k.ID, State: state, Secret: [upstream.KeySize]byte(k.Secret)}
 	}
 	if first == nil {
-		return upstream.NewKeys(list)
+		return upstream.NewKeyRing(list)
 	}
 	state := upstream.KeyRetiring
 	if len(r) == 0 {
 		state = upstream.KeyActive
 	}
-	if id := firstStickyID(first); !hasKey(r, id) {
+	if id := bootstrapKeyID(first); !hasKey(r, id) {
 		list = append(list, upstream.Key{ID: id, State: state, Secret: [upstream.KeySize]byte(first)})
 	}
-	return upstream.NewKeys(list)
+	return upstream.NewKeyRing(list)
 }
 
-// firstStickyID is the id of the key that all nodes have from the start. In a
-// cluster that is formed it is the first of the ring, too, so that nobody meets
-// an id that it cannot open yet.
-func firstStickyID(first []byte) uint16 {
+// bootstrapKeyID returns the ID of the bootstrap key. That key also becomes the first key of a new cluster's ring, so
+// no node sees an ID that it cannot decrypt yet.
+func bootstrapKeyID(first []byte) uint16 {
 	secret := [upstream.KeySize]byte(first)
 	return upstream.KeyID(&secret)
 }
 
-// ticketKeys translates the ring of keys for TLS session tickets: the active one
-// seals and comes first, then those that have sealed, the latest first, and last
-// the one that is to seal next.
+// ticketKeys converts the TLS session ticket key ring: the active key first, then the retiring keys, newest first, then
+// the next key.
 func ticketKeys(r consensus.Ring) [][32]byte {
 	var keys [][32]byte
 	add := func(state consensus.KeyState) {
@@ -62,7 +58,7 @@ func ticketKeys(r consensus.Ring) [][32]byte {
 	}
 	add(consensus.KeyActive)
 	if len(keys) == 0 {
-		return nil // nobody seals yet
+		return nil // no active key yet
 	}
 	add(consensus.KeyRetiring)
 	add(consensus.KeyNext)

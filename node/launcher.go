@@ -18,7 +18,7 @@ import (
 // LauncherName is the first argument of a process that must call Launch with the others.
 const LauncherName = "weir: launcher"
 
-// The descriptors of a launcher: those below launcherPIDFD are passed on, and to that one it writes the process ID.
+// launcherPIDFD is the descriptor to which the launcher writes the process ID. Lower descriptors are inherited.
 const launcherPIDFD = 4
 
 // Launch starts the program args[0] with the arguments args[1:] in a new session, and does not wait for it.
@@ -44,7 +44,7 @@ func startOrphan(cmd *exec.Cmd) (_ *os.Process, pidfd int, err error) {
 		return nil, -1, err
 	}
 	defer r.Close()
-	// The file of this binary has probably been replaced.
+	// This binary's file has probably been replaced.
 	cmd.Path, cmd.Args = "/proc/self/exe", append([]string{LauncherName, cmd.Path}, cmd.Args...)
 	cmd.ExtraFiles = append(cmd.ExtraFiles, w)
 	if err := errors.Join(cmd.Run(), w.Close()); err != nil {

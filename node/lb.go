@@ -11,43 +11,41 @@ import (
 	"github.com/weir-lb/weir/node/replica"
 )
 
-// dataPlane is package lb behind the interface that a node drives, and what
-// feeds it.
+// dataPlane implements Balancer with package lb, its cluster sync and its API.
 type dataPlane struct {
 	*lb.Balancer
-	feed        *feed
+	syncer      *clusterSync
 	api         *api.Server
 	replication *replica.Process
-	began       time.Time
+	started     time.Time
 }
 
-// newDataPlane makes the balancer that serves in earnest.
+// newDataPlane returns the production Balancer.
 func newDataPlane(o BalancerOptions) (Balancer, error) {
-	names := discovery.New()
-	f := newFeed(names, o.Log)
-	answers := &api.Server{Resolver: names, Version: o.Version}
-	replication := replica.New(replica.Options{Admin: answers, Log: o.Log})
+	resolver := discovery.New()
+	f := newClusterSync(resolver, o.Log)
+	apiServer := &api.Server{Resolver: resolver, Version: o.Version}
+	replication := replica.New(replica.Options{Admin: apiServer, Log: o.Log})
 	options := lb.Options{
 		Admin: replication,
-		Logs:  o.Logs, Log: o.Log, Version: o.Version, Resolver: names,
-		ReadFile: o.ReadFile, Bind: o.Bind, RemoveSocket: o.RemoveSocket, Fence: o.Fence,
+		Logs:  o.Logs, Log: o.Log, Version: o.Version, Resolver: resolver,
+		ReadFile: o.ReadFile, Bind: o.Bind, RemoveSocket: o.RemoveSocket, BlockNewConns: o.Fence,
 	}
 	if o.Clustered {
-		options.Outlet = f
+		options.ClusterSync = f
 	}
 	var err error
 	if f.balancer, err = lb.New(options); err != nil {
 		return nil, err
 	}
-	answers.Balancer, replication.Balancer = f.balancer, f.balancer
-	return &dataPlane{f.balancer, f, answers, replication, time.Now()}, nil
+	apiServer.Balancer, replication.Balancer = f.balancer, f.balancer
+	return &dataPlane{f.balancer, f, apiServer, replication, time.Now()}, nil
 }
 
-// feedOf gives what feeds a balancer with what nodes share; nil for one that
-// takes none of it.
-func feedOf(b Balancer) *feed {
+// clusterSyncOf returns b's cluster sync, or nil if b is not a dataPlane.
+func clusterSyncOf(b Balancer) *clusterSync {
 	if d, ok := b.(*dataPlane); ok {
-		return d.feed
+		return d.syncer
 	}
 	return nil
 }
@@ -58,36 +56,36 @@ func (d *dataPlane) Prepare(cfg *config.Config) (Generation, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &generation{Prepared: p, plane: d, endAhead: func() {}}
-	if d.Serves() {
-		g.endAhead = d.feed.resolveAhead(p)
+	g := &generation{Prepared: p, plane: d, stopPreResolve: func() {}}
+	if d.HasConfig() {
+		g.stopPreResolve = d.syncer.preResolve(p)
 	}
 	return g, nil
 }
 
 // Close implements Balancer.
 func (d *dataPlane) Close() error {
-	d.feed.close()
+	d.syncer.close()
 	return errors.Join(d.Balancer.Close(), d.replication.Close())
 }
 
-// generation is a prepared configuration with what is known of its upstreams.
+// generation is a prepared configuration with its pre-resolved upstreams.
 type generation struct {
 	*lb.Prepared
-	plane    *dataPlane
-	endAhead func() // ends what was followed for its beginning
+	plane          *dataPlane
+	stopPreResolve func()
 }
 
 // Start implements Generation.
 func (g *generation) Start() (retired <-chan struct{}) {
 	retired = g.Prepared.Start()
-	g.plane.feed.follow(g.plane.Queries())
-	g.endAhead()
+	g.plane.syncer.setWatches(g.plane.Queries())
+	g.stopPreResolve()
 	return retired
 }
 
 // Discard implements Generation.
 func (g *generation) Discard() {
-	g.endAhead()
+	g.stopPreResolve()
 	g.Prepared.Discard()
 }

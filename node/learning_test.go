@@ -20,44 +20,43 @@ import (
 	"github.com/weir-lb/weir/node/link"
 )
 
-// learners are nodes that learn sessions, each with a table, gossip and the
-// encrypted streams of a link, over loopback.
-type learners struct {
+// sessionCluster is a set of nodes that learn sessions, each with a table, gossip and an encrypted link over loopback.
+type sessionCluster struct {
 	t      *testing.T
 	secret *link.Secret
-	nodes  []*learner
-	count  int // sessions that were learned so far
+	nodes  []*sessionNode
+	count  int // sessions learned so far
 }
 
-// learner is one of them.
-type learner struct {
-	*sharing
-	table  *upstream.Sessions
-	link   *link.Link
-	gossip *gossip.Gossip
-	some   chan struct{}
-	cancel context.CancelFunc
-	tells  sync.WaitGroup
-	dead   bool
+// sessionNode is one node of a sessionCluster.
+type sessionNode struct {
+	*sessionSync
+	table      *upstream.Sessions
+	link       *link.Link
+	gossip     *gossip.Gossip
+	pending    chan struct{}
+	cancel     context.CancelFunc
+	forwarders sync.WaitGroup
+	dead       bool
 }
 
-// startLearners starts some nodes and waits until all know each other.
-func startLearners(t *testing.T, nodes int) *learners {
+// startSessionCluster starts the nodes and waits until all see each other.
+func startSessionCluster(t *testing.T, nodes int) *sessionCluster {
 	t.Helper()
-	w := &learners{t: t, secret: link.NewSecret()}
+	w := &sessionCluster{t: t, secret: link.NewSecret()}
 	for range nodes {
 		w.nodes = append(w.nodes, w.start())
 	}
 	for _, n := range w.nodes {
-		go n.gossip.Seek(t.Context(), func() []string { return []string{w.nodes[0].gossip.Addr()} })
+		go n.gossip.JoinLoop(t.Context(), func() []string { return []string{w.nodes[0].gossip.Addr()} })
 	}
 	eventually(t, "all know each other", func() bool {
-		return !slices.ContainsFunc(w.nodes, func(n *learner) bool { return len(n.others()) < nodes-1 })
+		return !slices.ContainsFunc(w.nodes, func(n *sessionNode) bool { return len(n.others()) < nodes-1 })
 	})
 	return w
 }
 
-func (w *learners) start() *learner {
+func (w *sessionCluster) start() *sessionNode {
 	w.t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -65,65 +64,65 @@ func (w *learners) start() *learner {
 	}
 	ctx, cancel := context.WithCancel(w.t.Context())
 	id := link.NewIdentity()
-	n := &learner{table: upstream.NewSessions(64<<20, time.Hour), some: make(chan struct{}, 1), cancel: cancel}
+	n := &sessionNode{table: upstream.NewSessions(64<<20, time.Hour), pending: make(chan struct{}, 1), cancel: cancel}
 	n.link, err = link.Open(link.Options{Listener: listener, Identity: id, Cluster: "shop", Secrets: []*link.Secret{w.secret}, Log: func(string) {}})
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	n.sharing = &sharing{self: id.ID, tables: n, presence: newPresence(), others: n.aliveOthers, send: func(to []string, zone string, list []gossip.Session) error {
+	n.sessionSync = &sessionSync{self: id.ID, tables: n, live: newLiveNodes(), others: n.aliveOthers, sendSessions: func(to []string, zone string, list []gossip.Session) error {
 		return n.gossip.SendSessions(to, zone, list)
 	}}
 	n.gossip, err = gossip.Open(gossip.Options{
 		ID: id.ID, Cluster: "shop", Listen: netip.MustParseAddrPort("127.0.0.1:0"), Keys: [][]byte{make([]byte, 32)},
 		Meta:   gossip.Meta{Name: id.ID, Link: listener.Addr().String(), Boot: 1, Ready: true},
-		Stream: n.link.Sync(), Who: func(c net.Conn) string { return c.(*link.Conn).Node().ID },
-		OnMembers: n.presence.set, OnSessions: n.hear, Log: func(string, string) {},
+		Stream: n.link.Sync(), RemoteID: func(c net.Conn) string { return c.(*link.Conn).Node().ID },
+		OnMembers: n.live.set, OnSessions: n.onSessions, Log: func(string, string) {},
 	})
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	n.table.Share(func(int) {
+	n.table.TrackUpdates(func(int) {
 		select {
-		case n.some <- struct{}{}:
+		case n.pending <- struct{}{}:
 		default:
 		}
 	})
-	n.tells.Go(func() { n.tell(ctx) })
-	go n.attend(ctx)
+	n.forwarders.Go(func() { n.forwardLearned(ctx) })
+	go n.runRebalancer(ctx)
 	w.t.Cleanup(n.kill)
 	return n
 }
 
-// tell passes news on as the balancer does.
-func (n *learner) tell(ctx context.Context) {
+// forwardLearned forwards newly learned sessions as the balancer does.
+func (n *sessionNode) forwardLearned(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.some:
+		case <-n.pending:
 		}
-		if !pause(ctx, 20*time.Millisecond) {
+		if !sleepCtx(ctx, 20*time.Millisecond) {
 			return
 		}
-		for piece := range slices.Chunk(n.table.News(nil), upstream.NewsBatch) {
-			n.Learned("zone", piece)
+		for chunk := range slices.Chunk(n.table.TakeUpdates(nil), upstream.UpdateBatchSize) {
+			n.PublishSessions("zone", chunk)
 		}
 	}
 }
 
-// kill ends a node without a word to the others.
-func (n *learner) kill() {
+// kill stops a node without notifying the others.
+func (n *sessionNode) kill() {
 	if n.dead {
 		return
 	}
 	n.dead = true
 	n.cancel()
-	_ = n.link.Close() // what it says matters to nobody
+	_ = n.link.Close() // the error is irrelevant
 	_ = n.gossip.Close()
-	n.tells.Wait()
+	n.forwarders.Wait()
 }
 
-func (n *learner) aliveOthers() (ids []string) {
+func (n *sessionNode) aliveOthers() (ids []string) {
 	for _, m := range n.gossip.Members() {
 		if m.Alive && m.ID != n.self {
 			ids = append(ids, m.ID)
@@ -132,34 +131,33 @@ func (n *learner) aliveOthers() (ids []string) {
 	return ids
 }
 
-// The tables of a balancer.
+// sessionNode implements stickyTables.
 
-func (n *learner) SetKeys(*upstream.Keys) {}
+func (n *sessionNode) SetStickyKeys(*upstream.KeyRing) {}
 
-func (n *learner) PutSessions(_ string, list []upstream.LearnedSession) {
+func (n *sessionNode) MergeSessions(_ string, list []upstream.LearnedSession) {
 	n.table.Merge(list, time.Now().UnixNano())
 }
 
-func (n *learner) FindSession(_ string, key upstream.SessionKey) (upstream.LearnedSession, bool) {
+func (n *sessionNode) FindSession(_ string, key upstream.SessionKey) (upstream.LearnedSession, bool) {
 	return n.table.Get(key, time.Now().UnixNano())
 }
 
-func (n *learner) AddCounts(string, []zone.Count, time.Duration) {}
+func (n *sessionNode) AddCounts(string, []zone.Count, time.Duration) {}
 
-func (n *learner) SharedSessions(f func(zone string, list []upstream.LearnedSession) bool) {
-	var at upstream.Page
-	for list := n.table.Next(&at, upstream.NewsBatch); len(list) > 0 && f("zone", list); list = n.table.Next(&at, upstream.NewsBatch) {
+func (n *sessionNode) SharedSessions(f func(zone string, list []upstream.LearnedSession) bool) {
+	var at upstream.Cursor
+	for list := n.table.Next(&at, upstream.UpdateBatchSize); len(list) > 0 && f("zone", list); list = n.table.Next(&at, upstream.UpdateBatchSize) {
 	}
 }
 
-// numbered is a session, and the server to which it belongs.
-func numbered(n int) (upstream.SessionKey, upstream.ServerID) {
+// nthSession returns the key and server of session n.
+func nthSession(n int) (upstream.SessionKey, upstream.ServerID) {
 	return upstream.SessionKeyOf(binary.BigEndian.AppendUint64(nil, uint64(n))), upstream.ServerID(n%7 + 1)
 }
 
-// learn lets sessions begin, one node after the other, so many in a second, and
-// tells for how long the machine kept it waiting at most.
-func (w *learners) learn(perSecond int, lasting time.Duration) (late time.Duration) {
+// learn creates sessions round-robin across the nodes at the given rate. It returns the longest scheduling delay.
+func (w *sessionCluster) learn(perSecond int, lasting time.Duration) (late time.Duration) {
 	const step = 5 * time.Millisecond
 	tick := time.NewTicker(step)
 	defer tick.Stop()
@@ -170,19 +168,19 @@ func (w *learners) learn(perSecond int, lasting time.Duration) (late time.Durati
 		now := time.Now()
 		late = max(late, now.Sub(before)-step)
 		before = now
-		// As many as are due, but not all that a busy machine has held up at once.
+		// Create the sessions that are due, but limit the burst after a stall.
 		for end := min(first+due(min(now.Sub(began), lasting)), w.count+4*due(step)); w.count < end; w.count++ {
-			key, server := numbered(w.count)
-			w.nodes[w.count%len(w.nodes)].table.Tie(key, server, true, time.Now().UnixNano())
+			key, server := nthSession(w.count)
+			w.nodes[w.count%len(w.nodes)].table.Bind(key, server, true, time.Now().UnixNano())
 		}
 	}
 	return late
 }
 
-// lost counts the sessions below a number that a node does not know.
-func (n *learner) lost(below int) (lost int) {
+// countMissing counts the sessions below a number that the node does not have.
+func (n *sessionNode) countMissing(below int) (lost int) {
 	for i := range below {
-		key, server := numbered(i)
+		key, server := nthSession(i)
 		if l, ok := n.FindSession("", key); !ok || l.Server != server {
 			lost++
 		}
@@ -190,16 +188,15 @@ func (n *learner) lost(below int) (lost int) {
 	return lost
 }
 
-// settled waits until the nodes that live have been told what is to come, and
-// tells how many sessions the one that lacks most of those below a number lacks.
-func (w *learners) settled(below int) (lost int) {
+// waitSettled waits until sessions stop arriving, and returns the highest countMissing of the live nodes.
+func (w *sessionCluster) waitSettled(below int) (lost int) {
 	w.t.Helper()
 	before := -1
 	eventually(w.t, "no more sessions come", func() bool {
 		lost = 0
 		for _, n := range w.nodes {
 			if !n.dead {
-				lost = max(lost, n.lost(below))
+				lost = max(lost, n.countMissing(below))
 			}
 		}
 		same := lost == before || lost == 0
@@ -212,46 +209,45 @@ func (w *learners) settled(below int) (lost int) {
 	return lost
 }
 
-// dropped sums up what found no room on its way.
-func (w *learners) dropped() (sessions uint64) {
+// dropped returns the number of sessions dropped from full queues.
+func (w *sessionCluster) dropped() (sessions uint64) {
 	for _, n := range w.nodes {
-		sessions += n.gossip.Stats().SessionDrop + n.table.Status().Untold
+		sessions += n.gossip.Stats().SessionDrop + n.table.Status().DroppedUpdates
 	}
 	return sessions
 }
 
-// TestSessionsAtRate lets five nodes learn 5,000 sessions a second: when one is
-// killed amid it, the others know all it had learned but those of its last
-// moment, and nothing was dropped.
+// TestSessionsAtRate has five nodes learn 5,000 sessions a second. When one is killed, the others have all but its most
+// recent sessions, and none were dropped.
 func TestSessionsAtRate(t *testing.T) {
 	t.Parallel()
-	w := startLearners(t, 5)
+	w := startSessionCluster(t, 5)
 	w.learn(5000, time.Second)
 	sure := w.count
-	// A second later, in which the machine was not too busy for it.
+	// Run for one more second without a stall.
 	for try := 0; w.learn(5000, time.Second) > 100*time.Millisecond && try < 3; try++ {
 	}
 	dropped := w.dropped()
 	w.nodes[0].kill()
-	if lost := w.settled(sure); lost > 0 || dropped > 0 {
+	if lost := w.waitSettled(sure); lost > 0 || dropped > 0 {
 		t.Errorf("%d of %d sessions are lost a second later, %d were dropped", lost, sure, dropped)
 	}
-	t.Logf("%d of %d lost", w.settled(w.count), w.count)
+	t.Logf("%d of %d lost", w.waitSettled(w.count), w.count)
 }
 
-// TestMeasureSessionsAtRate is the same for longer, and counts those of the last
-// moment, too. The nodes' memory is that of their tables.
+// TestMeasureSessionsAtRate runs the same load for longer and also counts the most recent sessions. The nodes' memory
+// is that of their tables.
 func TestMeasureSessionsAtRate(t *testing.T) {
-	program.Measure(t)
+	program.SkipUnlessMeasuring(t)
 	const lasting, kills = 20 * time.Second, 3
 	lost, count, most := 0, 0, int64(0)
 	for range kills {
 		before := heapInUse()
-		w := startLearners(t, 5)
+		w := startSessionCluster(t, 5)
 		w.learn(5000, lasting)
 		took, dropped := heapInUse()-before, w.dropped()
 		w.nodes[0].kill()
-		here := w.settled(w.count)
+		here := w.waitSettled(w.count)
 		if here*1000 > w.count || dropped > 0 {
 			t.Errorf("%d of %d sessions are lost, %d were dropped", here, w.count, dropped)
 		}

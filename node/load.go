@@ -10,8 +10,8 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// FirstConfig is a configuration to begin with.
-const FirstConfig = `events {}
+// StarterConfig is a minimal configuration for new users.
+const StarterConfig = `events {}
 
 http {
     upstream app {
@@ -29,16 +29,16 @@ http {
 }
 `
 
-// load reads the configuration, unless WantsDaemon just has.
+// load reads the configuration, or returns the one that WantsDaemon has just read.
 func (o *Options) load() (*config.Config, error) {
-	if cfg := o.read; cfg != nil {
-		o.read = nil
+	if cfg := o.preloaded; cfg != nil {
+		o.preloaded = nil
 		return cfg, nil
 	}
 	return o.loadFrom(nil, nil)
 }
 
-// loadFrom reads it by functions that config.Options describes.
+// loadFrom reads the configuration through the given functions; see config.Options.
 func (o *Options) loadFrom(readFile func(string) ([]byte, error), glob func(string) ([]string, error)) (*config.Config, error) {
 	cfg, err := o.Load(config.Options{
 		File: o.File, Prefix: o.Prefix, Globals: o.Globals,
@@ -48,73 +48,72 @@ func (o *Options) loadFrom(readFile func(string) ([]byte, error), glob func(stri
 	if err != nil {
 		return nil, err
 	}
-	// `-e stderr` reaches the configuration as a name; no file can have it, all
-	// others are absolute. The http block shares the list of the main context.
+	// `-e stderr` reaches the configuration as a file name. It is unambiguous, because all real paths are absolute. The
+	// http block shares the main context's list.
 	for i, l := range cfg.ErrorLogs {
 		if l.Path == StderrLog {
 			cfg.ErrorLogs[i] = config.ErrorLog{Stderr: true, Level: l.Level}
 		}
 	}
-	if cfg.PID == "" && o.OwnProcess { // a node among others in a process writes one only if it is asked for
+	if cfg.PID == "" && o.OwnProcess { // a node that shares its process writes a pid file only if configured
 		cfg.PID = o.defaultPaths.pid
 	}
 	return cfg, nil
 }
 
-// failed tells why a configuration cannot be used. Who has none yet is shown
-// how to begin, and an ordinary user what root would not need.
-func (j *journal) failed(o *Options, err error) {
-	var faulty *config.LoadError
-	if errors.As(err, &faulty) {
-		j.remarks(faulty.Config, j.echo >= errorlog.Notice)
+// logLoadError logs why a configuration cannot be used, with a hint if the file is missing or a non-root user lacks
+// permission.
+func (j *nodeLogger) logLoadError(o *Options, err error) {
+	var loadErr *config.LoadError
+	if errors.As(err, &loadErr) {
+		j.logDiagnostics(loadErr.Config, j.echoLevel >= errorlog.Notice)
 	} else {
-		j.tell(errorlog.Emerg, err)
+		j.logError(errorlog.Emerg, err)
 	}
 	var ce *config.Error
 	switch {
 	case errors.As(err, &ce) && ce.File == "" && errors.Is(err, fs.ErrNotExist):
-		j.say("to begin with, write this to the file and try it with -t:\n\n%s", FirstConfig)
+		j.printf("to begin with, write this to the file and try it with -t:\n\n%s", StarterConfig)
 	case errors.Is(err, fs.ErrPermission) && os.Geteuid() != 0:
-		j.say("start it as root; an ordinary user takes ports from 1024 on, and a folder for logs and the pid file by -p")
+		j.printf("start it as root; an ordinary user takes ports from 1024 on, and a folder for logs and the pid file by -p")
 	}
 }
 
-// remarks tells what the operator should know of a configuration, in the order of
-// its files. Directives that have no meaning for weir are listed or only counted.
-func (j *journal) remarks(cfg *config.Config, list bool) {
-	meaningless := 0
-	for _, r := range cfg.Remarks() {
+// logDiagnostics logs a configuration's errors, warnings and notes in file order. Directives that weir ignores are
+// listed if list is set, and otherwise counted.
+func (j *nodeLogger) logDiagnostics(cfg *config.Config, list bool) {
+	ignored := 0
+	for _, r := range cfg.Diagnostics() {
 		level := errorlog.Warn
 		switch r := r.(type) {
 		case *config.Error:
 			level = errorlog.Emerg
 		case config.Note:
-			if !list && r.State == config.Meaningless {
-				meaningless++
+			if !list && r.State == config.Ignored {
+				ignored++
 				continue
 			}
 			level = errorlog.Notice
 		}
 		j.logf(level, "%s", r)
 	}
-	if meaningless > 0 {
-		j.logf(errorlog.Notice, "%d directives have no effect in weir; \"weir -t\" lists them", meaningless)
+	if ignored > 0 {
+		j.logf(errorlog.Notice, "%d directives have no effect in weir; \"weir -t\" lists them", ignored)
 	}
 }
 
-// say writes a line without a level to stderr, and nowhere else.
-func (j *journal) say(format string, args ...any) {
+// printf writes a line without a level to stderr only.
+func (j *nodeLogger) printf(format string, args ...any) {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
 	if j.stderr != nil {
-		// Nothing is left to tell of an stderr that cannot be written.
+		// There is nowhere to report a failed write to stderr.
 		_, _ = fmt.Fprintf(j.stderr, "weir: "+format+"\n", args...)
 	}
 }
 
-// WantsDaemon reports whether the configuration says `daemon on`. It reports
-// false for one that cannot be loaded; starting a node tells why. A node that is
-// started with o does not read it again.
+// WantsDaemon reports whether the configuration has `daemon on`. It returns false if loading fails; starting the node
+// reports the error. The configuration is cached in o for that start.
 func WantsDaemon(o *Options) bool {
 	valid := *o
 	if valid.validate() != nil {
@@ -124,6 +123,6 @@ func WantsDaemon(o *Options) bool {
 	if err != nil {
 		return false
 	}
-	o.read = cfg
+	o.preloaded = cfg
 	return cfg.Daemon
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// Location is where the weir that runs a configuration file is found.
+// Location identifies the running weir that uses a configuration file.
 type Location struct {
 	Socket string // the control socket
 	// Problem is why the file does not load, or nil.
@@ -53,13 +53,14 @@ func (o *Options) findRunning() *config.Config {
 	if o.File == config.DefaultFile {
 		pids, dirs = append(pids, o.defaultPaths.pid), append(dirs, config.DefaultStateDir)
 	}
-	named := candidates(pids, dirs)
-	// What the file names counts even if it cannot confirm: it may be an older version, hang, or have no control socket.
+	named := socketCandidates(pids, dirs)
+	// Trust the paths in the file even without confirmation: the process may be an older version, hang, or have no
+	// control socket.
 	guess, found := &config.Config{File: o.File, Main: config.Main{PID: o.defaultPaths.pid}}, false
 	if i := slices.IndexFunc(pids, func(name string) bool { _, err := readPID(name); return err == nil }); i >= 0 {
 		guess.PID, found = pids[i], true
 	}
-	for i, c := range append(named, candidates([]string{o.defaultPaths.pid}, []string{config.DefaultStateDir})...) {
+	for i, c := range append(named, socketCandidates([]string{o.defaultPaths.pid}, []string{config.DefaultStateDir})...) {
 		ctx, cancel := context.WithTimeout(context.Background(), locateTimeout)
 		running, err := (&control.Client{Path: controlPath(c)}).Configuration(ctx)
 		cancel()
@@ -80,8 +81,8 @@ func (o *Options) findRunning() *config.Config {
 	return guess
 }
 
-// candidates returns a configuration for each place where a control socket may be.
-func candidates(pids, dirs []string) (list []*config.Config) {
+// socketCandidates returns a configuration for each place where a control socket may be.
+func socketCandidates(pids, dirs []string) (list []*config.Config) {
 	for _, dir := range dirs {
 		list = append(list, &config.Config{Main: config.Main{Data: dir}})
 	}
@@ -113,11 +114,11 @@ func (l *Location) Warning() string {
 // Compare reports whether a running weir was started with the located file, and whether that has been edited since it was
 // loaded.
 func (l *Location) Compare(running control.Configuration) (same, edited bool) {
-	return sameFile(running.File, l.cfg.File), l.Problem != nil || running.Digest != digest(l.cfg)
+	return sameFile(running.File, l.cfg.File), l.Problem != nil || running.Digest != configDigest(l.cfg)
 }
 
-// digest identifies the text of a configuration, without the state files that weir itself rewrites.
-func digest(cfg *config.Config) string {
+// configDigest hashes the text of a configuration, without the state files that weir itself rewrites.
+func configDigest(cfg *config.Config) string {
 	stateFiles := map[string]bool{}
 	for _, u := range cfg.Upstreams() {
 		stateFiles[u.State] = true
@@ -132,9 +133,9 @@ func digest(cfg *config.Config) string {
 }
 
 // Configuration implements control.Admin.
-func (o *operator) Configuration() (c control.Configuration) {
+func (o *adminService) Configuration() (c control.Configuration) {
 	if cfg := o.balancer.Config(); cfg != nil {
-		c = control.Configuration{File: cfg.File, Digest: digest(cfg), PIDFile: cfg.PID}
+		c = control.Configuration{File: cfg.File, Digest: configDigest(cfg), PIDFile: cfg.PID}
 	}
 	return c
 }

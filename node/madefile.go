@@ -9,28 +9,27 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// madeFile is a socket or pid file that a process has made and is to remove,
-// unless another has put its own in that place.
-type madeFile struct {
-	path string // empty: there is none
+// ownedFile is a socket or pid file that this process created and must remove, unless another process has replaced it.
+type ownedFile struct {
+	path string // empty if there is none
 	info fs.FileInfo
 }
 
-// noteFile notes what is at a path.
-func noteFile(path string) (madeFile, error) {
+// statOwnedFile records the identity of the file at path.
+func statOwnedFile(path string) (ownedFile, error) {
 	info, err := os.Lstat(path)
-	return madeFile{path, info}, err
+	return ownedFile{path, info}, err
 }
 
-// there tells whether the file is still that one. Another that was made in its place
-// may have got its number, but not its time.
-func (f madeFile) there() bool {
+// isUnchanged reports whether the path still refers to the same file. A replacement may reuse the inode number, so the
+// modification time is compared too.
+func (f ownedFile) isUnchanged() bool {
 	info, err := os.Lstat(f.path)
 	return err == nil && f.path != "" && os.SameFile(info, f.info) && info.ModTime().Equal(f.info.ModTime())
 }
 
-func (f madeFile) remove() error {
-	if !f.there() {
+func (f ownedFile) remove() error {
+	if !f.isUnchanged() {
 		return nil
 	}
 	if err := os.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -39,8 +38,8 @@ func (f madeFile) remove() error {
 	return nil
 }
 
-func (f *madeFile) rename(path string) error {
-	if !f.there() || path == f.path {
+func (f *ownedFile) rename(path string) error {
+	if !f.isUnchanged() || path == f.path {
 		return nil
 	}
 	if err := os.Rename(f.path, path); err != nil {

@@ -7,24 +7,23 @@ import (
 	"time"
 )
 
-// TestMadeFileReplaced: a socket that another process has made in the place of ours is not removed, though file systems give it the number
-// of the one that went.
-func TestMadeFileReplaced(t *testing.T) {
+// A socket that another process created in place of ours is not removed, even if it reuses the inode number.
+func TestReplacedFileIsNotRemoved(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "s")
-	made := madeFile{}
+	made := ownedFile{}
 	for range 20 {
 		l, err := net.Listen("unix", path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if made.there() {
+		if made.isUnchanged() {
 			t.Fatal("another one is taken for it")
 		}
-		if made, err = noteFile(path); err != nil || !made.there() {
+		if made, err = statOwnedFile(path); err != nil || !made.isUnchanged() {
 			t.Fatalf("it is not there: %v", err)
 		}
 		l.Close()
-		<-time.After(5 * time.Millisecond) // file systems tell times as coarsely
+		<-time.After(5 * time.Millisecond) // file timestamps are this coarse
 	}
 }

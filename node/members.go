@@ -11,21 +11,21 @@ import (
 	"github.com/weir-lb/weir/gossip"
 )
 
-// peers gives the addresses of peer TCP at which nodes of the cluster may be.
-func (c *cluster) peers() []string {
+// linkAddrs returns the node-to-node TCP addresses at which other nodes may be found.
+func (c *cluster) linkAddrs() []string {
 	var list []string
-	if found := c.targets.Load(); found != nil {
+	if found := c.joinAddrs.Load(); found != nil {
 		for _, at := range *found {
 			list = append(list, config.PeerAddr(at).String())
 		}
 	}
 	for _, m := range c.members() {
-		if m.Alive && m.ID != string(c.self()) {
+		if m.Alive && m.ID != string(c.selfID()) {
 			list = append(list, m.Link)
 		}
 	}
 	c.state().Nodes(func(id consensus.NodeID, n consensus.Node) {
-		if id != c.self() && !n.Removed {
+		if id != c.selfID() && !n.Removed {
 			list = append(list, n.Addr)
 		}
 	})
@@ -33,20 +33,19 @@ func (c *cluster) peers() []string {
 	return slices.Compact(list)
 }
 
-// remembered returns the gossip addresses of the other nodes of the table, by ID: `join` may
-// lead to none of them any more.
-func (c *cluster) remembered() map[string]string {
+// knownGossipAddrs returns the gossip addresses of the other nodes in the node table, by ID. `join` may no longer
+// resolve to any of them.
+func (c *cluster) knownGossipAddrs() map[string]string {
 	addrs := map[string]string{}
 	c.state().Nodes(func(id consensus.NodeID, n consensus.Node) {
-		if at := gossipAddr(n.Addr); id != c.self() && !n.Removed && at != "" {
+		if at := gossipAddr(n.Addr); id != c.selfID() && !n.Removed && at != "" {
 			addrs[string(id)] = at
 		}
 	})
 	return addrs
 }
 
-// gossipAddr gives the address of gossip that belongs to one of peer TCP, as
-// config.PeerAddr does the other way; "": it is none.
+// gossipAddr is the inverse of config.PeerAddr. It returns "" for an invalid address.
 func gossipAddr(peer string) string {
 	at, err := netip.ParseAddrPort(peer)
 	if err != nil {
@@ -55,19 +54,19 @@ func gossipAddr(peer string) string {
 	return netip.AddrPortFrom(at.Addr(), at.Port()-1).String()
 }
 
-// aliveNodes gives the ids of the nodes that gossip sees, this one among them.
+// aliveNodes returns the IDs of the nodes that gossip considers alive, this node first.
 func (c *cluster) aliveNodes() []string {
-	list := []string{string(c.self())}
+	list := []string{string(c.selfID())}
 	for _, m := range c.members() {
-		if m.Alive && m.ID != string(c.self()) {
+		if m.Alive && m.ID != string(c.selfID()) {
 			list = append(list, m.ID)
 		}
 	}
 	return list
 }
 
-// nameOf gives what operators call a node, or its id.
-func (c *cluster) nameOf(id string) string {
+// nodeName returns a node's name, or its ID if the name is unknown.
+func (c *cluster) nodeName(id string) string {
 	for _, m := range c.members() {
 		if m.ID == id {
 			return m.Name
@@ -79,40 +78,39 @@ func (c *cluster) nameOf(id string) string {
 	return id
 }
 
-// callNode has a node that gossip sees answer a call.
-func (c *cluster) callNode(ctx context.Context, id, verb string, body []byte) ([]byte, error) {
+// callNode sends an RPC to a live node.
+func (c *cluster) callNode(ctx context.Context, id, method string, body []byte) ([]byte, error) {
 	for _, m := range c.members() {
 		if m.ID == id && m.Alive {
-			return c.link.Load().Call(ctx, m.Link, verb, body)
+			return c.link.Load().Call(ctx, m.Link, method, body)
 		}
 	}
 	return nil, fmt.Errorf("node %s is not there", id)
 }
 
-// members gives the nodes that gossip knows, as far as they may be members.
+// members returns the admitted gossip members.
 func (c *cluster) members() []gossip.Member {
-	if g := c.gossip.Load(); g != nil && !c.withdrawn.Load() {
-		return c.admitted(g.Members())
+	if g := c.gossip.Load(); g != nil && !c.gossipStopped.Load() {
+		return c.filterAdmitted(g.Members())
 	}
 	return nil
 }
 
-// presence gives the nodes that gossip sees alive, and how far each follows the
-// agreed log. Those that are refused do not follow it, and nothing is to wait for
-// them.
-func (c *cluster) presence() map[consensus.NodeID]uint64 {
+// appliedIndexes returns the applied Raft index of each live node. Rejected nodes are omitted: they do not follow the
+// log, and nothing should wait for them.
+func (c *cluster) appliedIndexes() map[consensus.NodeID]uint64 {
 	list := map[consensus.NodeID]uint64{}
 	for _, m := range c.members() {
 		if m.Alive && !m.Refused {
 			list[consensus.NodeID(m.ID)] = m.Applied
 		}
 	}
-	list[c.self()] = c.state().Index()
+	list[c.selfID()] = c.state().Index()
 	return list
 }
 
-// knownNodes is how many nodes the cluster has, without those that were removed.
-func (c *cluster) knownNodes() (n int) {
+// numKnownNodes returns the cluster size, excluding removed nodes.
+func (c *cluster) numKnownNodes() (n int) {
 	c.state().Nodes(func(_ consensus.NodeID, node consensus.Node) {
 		if !node.Removed {
 			n++

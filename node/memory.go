@@ -15,66 +15,64 @@ import (
 )
 
 const (
-	// gcPercent trades memory for fewer collections. A balancer's heap is small
-	// and what it allocates beside its pooled buffers lives briefly.
+	// gcPercent trades memory for fewer collections. A balancer's heap is small, and allocations other than pooled
+	// buffers are short-lived.
 	gcPercent = 300
 
-	// An overload makes the heap large. From then on the collector runs when the
-	// garbage has come to garbageBytes, or to a part of what is in use where that
-	// is more, since each collection walks all of it.
-	garbageBytes = 24 << 20
-	garbagePart  = 2
+	// Under overload the heap grows large. The collector then runs when garbage reaches garbageBytes or
+	// 1/garbageDivisor of the live heap, whichever is more, since each collection scans the whole live heap.
+	garbageBytes   = 24 << 20
+	garbageDivisor = 2
 
-	// memoryShare is the part of the machine's memory at which collections
-	// become frequent whatever gcPercent says, so that it never costs the process.
-	memoryShare = 0.7
+	// memoryLimitFraction is the share of available memory at which collections become frequent regardless of
+	// gcPercent, to avoid running out of memory.
+	memoryLimitFraction = 0.7
 )
 
-// TuneMemory sets the collector's goals for a process that is to be a node, where the environment does not
-// (GOGC, GOMEMLIMIT).
+// TuneMemory configures the garbage collector for a node process, unless GOGC or GOMEMLIMIT is set.
 func TuneMemory() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
-		(&pace{gcPercent, []metrics.Sample{{Name: "/gc/heap/live:bytes"}}}).keep()
+		(&gcTuner{gcPercent, []metrics.Sample{{Name: "/gc/heap/live:bytes"}}}).arm()
 	}
 	if os.Getenv("GOMEMLIMIT") != "" {
 		return
 	}
 	if limit := memoryLimit(os.ReadFile); limit > 0 {
-		debug.SetMemoryLimit(int64(float64(limit) * memoryShare))
+		debug.SetMemoryLimit(int64(float64(limit) * memoryLimitFraction))
 	}
 }
 
-// pace sets the percentage of GOGC anew behind each collection, by what is in use then.
-type pace struct {
-	percent int // that holds
+// gcTuner adjusts GOGC to the live heap after each collection.
+type gcTuner struct {
+	percent int // current value
 	live    []metrics.Sample
 }
 
-// keep begins, or goes on: nothing refers to the pace, so that the next collection calls renew.
-func (p *pace) keep() { runtime.SetFinalizer(p, (*pace).renew) }
+// arm sets a finalizer. Nothing references p, so the next collection calls adjust.
+func (p *gcTuner) arm() { runtime.SetFinalizer(p, (*gcTuner).adjust) }
 
-func (p *pace) renew() {
+func (p *gcTuner) adjust() {
 	metrics.Read(p.live)
-	if percent := percentOf(p.live[0].Value.Uint64()); percent != p.percent {
+	if percent := gcPercentFor(p.live[0].Value.Uint64()); percent != p.percent {
 		p.percent = percent
 		debug.SetGCPercent(percent)
 	}
-	p.keep()
+	p.arm()
 }
 
-// percentOf is the percentage of GOGC where so many bytes are in use.
-func percentOf(live uint64) int {
-	return min(gcPercent, int(max(100*garbageBytes/max(live, 1), 100/garbagePart)))
+// gcPercentFor returns the GOGC value for a live heap size in bytes.
+func gcPercentFor(live uint64) int {
+	return min(gcPercent, int(max(100*garbageBytes/max(live, 1), 100/garbageDivisor)))
 }
 
-// memoryLimit gives the bytes of memory that the process may use: those of its
-// control group or of the machine, whichever is less; 0 if neither is known.
+// memoryLimit returns the smaller of the cgroup memory limit and the machine's memory, in bytes, or 0 if neither is
+// known.
 func memoryLimit(read func(string) ([]byte, error)) int64 {
 	limit := int64(math.MaxInt64)
-	groups, _ := read("/proc/self/cgroup") // without it, the root groups remain
+	groups, _ := read("/proc/self/cgroup") // on error, only the root groups are checked
 	for _, file := range cgroupLimitFiles(string(groups)) {
-		// A file that is not there or not a number ("max") sets no limit.
+		// A missing or non-numeric ("max") file sets no limit.
 		if text, err := read(file); err == nil {
 			if n, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil {
 				limit = min(limit, n)
@@ -119,78 +117,74 @@ func cgroupLimitFiles(groups string) (files []string) {
 	return files
 }
 
-// What idleMemory goes by.
+// Thresholds of idleReleaser.
 const (
-	idleLook  = 5 * time.Second
-	idleQuiet = 4 << 20     // bytes allocated between two looks by a process that is quiet
-	idleSpare = 16 << 20    // bytes of memory not in use that are worth a collection
-	idlePause = time.Minute // between two collections at least
+	idleCheckInterval   = 5 * time.Second
+	idleMaxAlloc        = 4 << 20     // bytes that an idle process may allocate between checks
+	idleMinUnused       = 16 << 20    // unused bytes that justify a collection
+	idleReleaseInterval = time.Minute // minimum time between collections
 )
 
-// idleMemory gives back the memory that something large has left behind: a
-// configuration or a snapshot that was read, thousands of servers that were
-// added, a list of them. The collector is paced by allocation, and keeps four
-// times what is in use for the next time (gcPercent), so a process that has
-// turned quiet would hold it for good. It belongs to one goroutine.
-type idleMemory struct {
-	allocated uint64    // since the start, at the last look
-	last      time.Time // of giving back
+// idleReleaser returns memory to the OS after a large allocation, such as reading a configuration or snapshot, or
+// adding or listing thousands of servers. The collector is paced by allocation and retains four times the live heap
+// (gcPercent), so an idle process would hold that memory forever. It is not safe for concurrent use.
+type idleReleaser struct {
+	allocated uint64    // cumulative bytes at the last check
+	last      time.Time // last release
 }
 
-// heap is what the runtime says of its memory, in bytes.
-type heap struct {
-	allocated uint64 // in all, since the start
-	spare     uint64 // held, and not in use
+// heapStats holds runtime memory statistics, in bytes.
+type heapStats struct {
+	allocated uint64 // cumulative
+	unused    uint64 // retained but not in use
 }
 
-// due reports whether it is worth its cost to give memory back now: there is
-// much of it, and nothing is going on that would want it again at once.
-func (m *idleMemory) due(h heap, now time.Time) bool {
-	quiet := h.allocated-m.allocated < idleQuiet
+// shouldRelease reports whether much memory is unused and the process is idle enough not to need it again soon.
+func (m *idleReleaser) shouldRelease(h heapStats, now time.Time) bool {
+	quiet := h.allocated-m.allocated < idleMaxAlloc
 	m.allocated = h.allocated
-	if !quiet || h.spare < idleSpare || now.Sub(m.last) < idlePause {
+	if !quiet || h.unused < idleMinUnused || now.Sub(m.last) < idleReleaseInterval {
 		return false
 	}
 	m.last = now
 	return true
 }
 
-// readHeap asks the runtime, which stops nothing for it.
-func readHeap() heap {
+// readHeapStats reads the runtime metrics without stopping the world.
+func readHeapStats() heapStats {
 	s := []metrics.Sample{
 		{Name: "/gc/heap/allocs:bytes"}, {Name: "/memory/classes/heap/objects:bytes"},
 		{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
 	}
 	metrics.Read(s)
 	objects, live, free := s[1].Value.Uint64(), s[2].Value.Uint64(), s[3].Value.Uint64()
-	return heap{allocated: s[0].Value.Uint64(), spare: objects - min(live, objects) + free}
+	return heapStats{allocated: s[0].Value.Uint64(), unused: objects - min(live, objects) + free}
 }
 
-// watchMemory gives memory back from now on when that is due, unless the
-// environment says how much is to be kept (GOGC).
-func (n *Node) watchMemory() {
+// startIdleReleaser starts releasing idle memory in the background, unless GOGC is set.
+func (n *Node) startIdleReleaser() {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
 	end := make(chan struct{})
-	go giveMemoryBack(end)
+	go releaseIdleMemory(end)
 	n.onStop("ending the watch over memory", func() error {
 		close(end)
 		return nil
 	})
 }
 
-func giveMemoryBack(end <-chan struct{}) {
-	m := idleMemory{allocated: readHeap().allocated}
-	tick := time.NewTicker(idleLook)
+func releaseIdleMemory(end <-chan struct{}) {
+	m := idleReleaser{allocated: readHeapStats().allocated}
+	tick := time.NewTicker(idleCheckInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-end:
 			return
 		case now := <-tick.C:
-			if m.due(readHeap(), now) {
-				debug.FreeOSMemory() // a collection, and no more of it in the minute to come
+			if m.shouldRelease(readHeapStats(), now) {
+				debug.FreeOSMemory() // forces a collection, at most once a minute
 			}
 		}
 	}

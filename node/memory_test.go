@@ -62,52 +62,51 @@ func TestMemoryLimitOfOwnGroup(t *testing.T) {
 	}
 }
 
-func TestPercentOf(t *testing.T) {
+func TestGCPercentFor(t *testing.T) {
 	t.Parallel()
 	for live, want := range map[uint64]int{0: gcPercent, 8 << 20: gcPercent, 24 << 20: 100, 1 << 30: 50} {
-		if got := percentOf(live); got != want {
+		if got := gcPercentFor(live); got != want {
 			t.Errorf("%d MB in use: %d, want %d", live>>20, got, want)
 		}
 	}
 }
 
-// TestIdleMemory: memory is given back when there is much and nothing goes on,
-// and not again and again.
-func TestIdleMemory(t *testing.T) {
+// Memory is released when much is unused and the process is idle, but not repeatedly.
+func TestIdleReleaser(t *testing.T) {
 	t.Parallel()
 	const mb = 1 << 20
 	start := time.Now()
-	var m idleMemory
+	var m idleReleaser
 	for _, look := range []struct {
 		at               time.Duration
 		allocated, spare uint64
 		want             bool
 	}{
-		{0, 100 * mb, 80 * mb, false}, // a configuration was read just now
+		{0, 100 * mb, 80 * mb, false}, // a configuration was just read
 		{5 * time.Second, 101 * mb, 80 * mb, true},
 		{10 * time.Second, 102 * mb, 1 * mb, false},
 		{15 * time.Second, 180 * mb, 70 * mb, false},
-		{20 * time.Second, 181 * mb, 70 * mb, false}, // so soon
-		{65 * time.Second, 190 * mb, 70 * mb, false}, // busy since
+		{20 * time.Second, 181 * mb, 70 * mb, false}, // too soon
+		{65 * time.Second, 190 * mb, 70 * mb, false}, // not idle
 		{70 * time.Second, 190 * mb, 70 * mb, true},
 		{200 * time.Second, 191 * mb, 15 * mb, false}, // not worth it
 	} {
-		if got := m.due(heap{look.allocated, look.spare}, start.Add(look.at)); got != look.want {
+		if got := m.shouldRelease(heapStats{look.allocated, look.spare}, start.Add(look.at)); got != look.want {
 			t.Errorf("after %s: %t", look.at, got)
 		}
 	}
 }
 
-// TestReadHeap: what is garbage counts as spare.
-func TestReadHeap(t *testing.T) {
-	before := readHeap()
+// Garbage counts as unused.
+func TestReadHeapStats(t *testing.T) {
+	before := readHeapStats()
 	garbage := make([][]byte, 64)
 	for i := range garbage {
 		garbage[i] = make([]byte, 1<<20)
 	}
 	runtime.KeepAlive(garbage)
-	after := readHeap()
-	if after.allocated-before.allocated < 60<<20 || after.spare == 0 {
+	after := readHeapStats()
+	if after.allocated-before.allocated < 60<<20 || after.unused == 0 {
 		t.Errorf("%+v, then %+v", before, after)
 	}
 }

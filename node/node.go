@@ -17,36 +17,36 @@ import (
 	"github.com/weir-lb/weir/node/line"
 )
 
-// Node is one weir. Run is called once, from one goroutine.
+// Node is one weir instance. Run must be called only once.
 type Node struct {
-	opts      Options
-	logs      *errorlog.Set
-	journal   *journal
-	balancer  Balancer
-	resources *resources
-	control   *control.Socket // nil without a data folder
-	cluster   *cluster        // nil with a balancer that takes nothing of it
-	keeper    *keeper         // nil: the process has all the rights that it started with
-	elder     *elder          // the process that this one succeeds; nil: there was none
-	cfg       *config.Config
-	pidFile   string
-	profile   io.Closer        // nil: profiles are not served
-	image     *consensus.State // what the process of before had agreed on, without a data folder; nil: nothing
-	door      madeFile         // the control socket, if it is beside the pid file
+	opts           Options
+	logs           *errorlog.Set
+	logger         *nodeLogger
+	balancer       Balancer
+	resources      *clusterResources
+	control        *control.Socket // nil without a control socket
+	cluster        *cluster        // nil unless the balancer is a dataPlane
+	privsep        *privsepClient  // nil if the process keeps its initial privileges
+	oldProc        *oldProcess     // nil unless started by an upgrade
+	cfg            *config.Config
+	pidFile        string
+	profile        io.Closer        // nil unless pprof is served
+	inheritedState *consensus.State // the old process's committed state if there is no data directory, or nil
+	controlFile    ownedFile        // the control socket, if it is next to the pid file
 
-	succession *succession
-	asked      chan Order      // of those at the control socket
-	arrived    <-chan struct{} // closed when clients are taken, or will not be for now
-	generation uint64          // number of the generation that serves, from 1
-	leaving    chan struct{}   // closed when no order is followed any more
-	closed     chan struct{}   // closed when nothing of the node runs any more
-	waits      sync.WaitGroup
-	stops      []stop // what has been started, in that order
+	upgrader        *upgrader
+	controlCommands chan Command    // from the control socket
+	startupDone     <-chan struct{} // closed when the client ports open, or are known to stay closed
+	generation      uint64          // number of the active generation, from 1
+	stopping        chan struct{}   // closed when commands are no longer handled
+	closed          chan struct{}   // closed when all components have stopped
+	background      sync.WaitGroup
+	stops           []stopHook // in start order
 }
 
-// stop ends one thing that setup started.
-type stop struct {
-	name string // what failed, for the log
+// stopHook stops one component.
+type stopHook struct {
+	name string // for error messages
 	run  func() error
 }
 
@@ -55,41 +55,41 @@ func New(o Options) (*Node, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	n := &Node{opts: o, asked: make(chan Order), leaving: make(chan struct{}), closed: make(chan struct{})}
-	n.logs = errorlog.NewSet(errorlog.Options{Stderr: o.Stderr, Open: func(path string) (*os.File, error) { return n.keeper.openLog(path) }})
-	n.journal = openJournal(&o, n.logs)
-	n.succession = newSuccession(n)
+	n := &Node{opts: o, controlCommands: make(chan Command), stopping: make(chan struct{}), closed: make(chan struct{})}
+	n.logs = errorlog.NewSet(errorlog.Options{Stderr: o.Stderr, Open: func(path string) (*os.File, error) { return n.privsep.openLog(path) }})
+	n.logger = openNodeLogger(&o, n.logs)
+	n.upgrader = newUpgrader(n)
 	return n, nil
 }
 
-// Run starts the node and follows orders until one of them ends it; a closed
-// channel stops it. An error has been told when Run returns it.
-func (n *Node) Run(orders <-chan Order) error {
-	defer n.unwind()
+// Run starts the node and handles commands until one stops it or the channel is closed. It logs any error before
+// returning it.
+func (n *Node) Run(commands <-chan Command) error {
+	defer n.shutdown()
 	if err := n.start(); err != nil {
-		n.confess(err)
-		n.journal.failed(&n.opts, err)
+		n.reportStartFailure(err)
+		n.logger.logLoadError(&n.opts, err)
 		return err
 	}
-	return n.follow(orders)
+	return n.runMainLoop(commands)
 }
 
-// announce logs an order as nginx logs a signal.
-func (n *Node) announce(o Order) {
-	n.journal.logf(errorlog.Notice, "%s, %s", o.Cause, o.Verb.purpose())
+// logCommand logs a command as nginx logs a signal.
+func (n *Node) logCommand(o Command) {
+	n.logger.logf(errorlog.Notice, "%s, %s", o.Cause, o.Kind.logText())
 }
 
-// drain begins a graceful end, bounded by worker_shutdown_timeout. Before it, for
-// shutdown_delay, clients are still taken, while others hear to go elsewhere.
+// drain starts a graceful shutdown, bounded by worker_shutdown_timeout. For shutdown_delay the node first keeps
+// accepting clients while it reports itself as draining.
 func (n *Node) drain() chan error {
-	n.journal.logf(errorlog.Notice, "gracefully shutting down")
-	n.cluster.drains()
+	n.logger.logf(errorlog.Notice, "gracefully shutting down")
+	n.cluster.announceDrain()
 	delay, limit := n.cfg.ShutdownDelay, n.cfg.WorkerShutdown
 	done := make(chan error, 1)
 	go func() {
 		select {
 		case <-time.After(delay):
-		case <-n.leaving: // stopped at once
+		case <-n.stopping: // immediate stop
 			return
 		}
 		ctx, cancel := context.Background(), context.CancelFunc(func() {})
@@ -102,50 +102,50 @@ func (n *Node) drain() chan error {
 	return done
 }
 
-// endOfDrain judges how a graceful end went. Requests that were cut off at the
-// end of worker_shutdown_timeout are what the operator has asked for.
-func (n *Node) endOfDrain(err error) error {
+// drainResult logs the result of a graceful shutdown. Cutting off requests after worker_shutdown_timeout is not an
+// error.
+func (n *Node) drainResult(err error) error {
 	if err == nil {
 		return nil
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		n.journal.logf(errorlog.Notice, "worker_shutdown_timeout is over, closing what is left: %s", err)
+		n.logger.logf(errorlog.Notice, "worker_shutdown_timeout is over, closing what is left: %s", err)
 		return nil
 	}
-	n.journal.logf(errorlog.Alert, "%s", err)
+	n.logger.logf(errorlog.Alert, "%s", err)
 	return fmt.Errorf("shutting down: %w", err)
 }
 
-// reopen opens the log files anew (USR1).
-func (n *Node) reopen() error {
-	n.journal.logf(errorlog.Notice, "reopening logs")
+// reopenLogs reopens the log files (USR1).
+func (n *Node) reopenLogs() error {
+	n.logger.logf(errorlog.Notice, "reopening logs")
 	err := n.logs.Reopen()
 	if err != nil {
-		n.journal.tell(errorlog.Emerg, err)
+		n.logger.logError(errorlog.Emerg, err)
 	}
 	n.recordCrashes(n.cfg)
 	n.signalReplicas(syscall.SIGUSR1)
-	if n.advice() != nil {
-		_ = n.elder.line.Send(line.Reopen, nil) // it writes into the same logs; if it has ended, it does not
+	if n.oldProcessMessages() != nil {
+		_ = n.oldProc.conn.Send(line.Reopen, nil) // it writes to the same logs, unless it has exited
 	}
 	return err
 }
 
-// unwind stops what was started, the last first, and leaves the node closed.
-func (n *Node) unwind() {
-	close(n.leaving)
+// shutdown runs the stop hooks in reverse order and closes the log.
+func (n *Node) shutdown() {
+	close(n.stopping)
 	for i := len(n.stops) - 1; i >= 0; i-- {
 		if err := n.stops[i].run(); err != nil {
-			n.journal.logf(errorlog.Alert, "%s: %s", n.stops[i].name, err)
+			n.logger.logf(errorlog.Alert, "%s: %s", n.stops[i].name, err)
 		}
 	}
 	n.stops = nil
 	close(n.closed)
-	n.waits.Wait()
+	n.background.Wait()
 	if n.generation > 0 {
-		n.journal.logf(errorlog.Notice, "exit")
+		n.logger.logf(errorlog.Notice, "exit")
 	}
-	if err := n.journal.close(); err != nil {
-		n.journal.logf(errorlog.Alert, "closing the error log: %s", err)
+	if err := n.logger.close(); err != nil {
+		n.logger.logf(errorlog.Alert, "closing the error log: %s", err)
 	}
 }

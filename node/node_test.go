@@ -14,25 +14,25 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-func TestLife(t *testing.T) {
+func TestLifecycle(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t)
 	var bound, serving string
-	h.prepare = func(int) error { bound = read(t, h.pid); return nil }
-	h.started = func() { serving = read(t, h.pid) }
+	h.prepare = func(int) error { bound = readTestFile(t, h.pid); return nil }
+	h.started = func() { serving = readTestFile(t, h.pid) }
 	h.run()
 	self := strconv.Itoa(os.Getpid()) + "\n"
-	if ready := read(t, h.pid); bound != "(missing)" || serving != "(missing)" || ready != self {
+	if ready := readTestFile(t, h.pid); bound != "(missing)" || serving != "(missing)" || ready != self {
 		t.Errorf("pid file before every socket listens: %q, %q; when ready: %q, want %q", bound, serving, ready, self)
 	}
-	if !slices.Equal(h.announced, []string{"(missing)"}) {
-		t.Errorf("pid file when it was announced: %q", h.announced)
+	if !slices.Equal(h.pidFileBeforeWrite, []string{"(missing)"}) {
+		t.Errorf("pid file when it was announced: %q", h.pidFileBeforeWrite)
 	}
 	h.stop()
-	if got := read(t, h.pid); got != "(missing)" {
+	if got := readTestFile(t, h.pid); got != "(missing)" {
 		t.Errorf("pid file after a clean end: %q", got)
 	}
-	if got := h.seen(); got != "prepare start close" {
+	if got := h.recorded(); got != "prepare start close" {
 		t.Errorf("calls: %s", got)
 	}
 	h.stderr.wait(t, "[notice] "+strings.TrimSpace(self)+"#"+strings.TrimSpace(self)+": exit\n")
@@ -43,7 +43,7 @@ func TestStartFails(t *testing.T) {
 	tests := []struct {
 		name   string
 		break_ func(h *harness)
-		stderr string // a line of it
+		stderr string // one expected line
 	}{
 		{"load", func(h *harness) { h.loadErr = &config.Error{Msg: `unknown directive "x"`, File: "f", Line: 3} }, `[emerg] #: unknown directive "x" in f:3`},
 		{"bind", func(h *harness) { h.prepare = func(int) error { return errors.New("bind() failed") } }, "[emerg] #: bind() failed"},
@@ -57,30 +57,30 @@ func TestStartFails(t *testing.T) {
 			t.Parallel()
 			h := newHarness(t)
 			tt.break_(h)
-			h.begin()
-			if err := h.end(); err == nil {
+			h.startAsync()
+			if err := h.waitExit(); err == nil {
 				t.Error("Run gave no error")
 			}
 			pid := strconv.Itoa(os.Getpid())
 			if got := h.stderr.String(); !strings.Contains(got, strings.ReplaceAll(tt.stderr, "#", pid+"#"+pid)) {
 				t.Errorf("stderr: %s", got)
 			}
-			if tt.name != "pid" && strings.Contains(h.seen(), "start") {
-				t.Errorf("it has served: %s", h.seen())
+			if tt.name != "pid" && strings.Contains(h.recorded(), "start") {
+				t.Errorf("it has served: %s", h.recorded())
 			}
-			if got := read(t, h.pid); got != "(missing)" {
+			if got := readTestFile(t, h.pid); got != "(missing)" {
 				t.Errorf("pid file: %q", got)
 			}
 		})
 	}
 }
 
-func TestMissingConfigurationShowsAFirstOne(t *testing.T) {
+func TestMissingConfigShowsStarterConfig(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t)
 	h.loadErr = &config.Error{Msg: `open() "/x" failed (2: No such file or directory)`, Err: os.ErrNotExist}
-	h.begin()
-	if err := h.end(); err == nil || !strings.Contains(h.stderr.String(), FirstConfig) {
+	h.startAsync()
+	if err := h.waitExit(); err == nil || !strings.Contains(h.stderr.String(), StarterConfig) {
 		t.Errorf("error %v, stderr: %s", err, h.stderr)
 	}
 }
@@ -88,11 +88,11 @@ func TestMissingConfigurationShowsAFirstOne(t *testing.T) {
 func TestReload(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t).run()
-	h.order(Reload)
+	h.send(Reload)
 	h.stderr.wait(t, "reconfiguring\n")
-	h.order(Reload)
+	h.send(Reload)
 	h.stderr.wait(t, "generation 3 serves")
-	if got := h.seen(); got != "prepare start prepare start prepare start" {
+	if got := h.recorded(); got != "prepare start prepare start prepare start" {
 		t.Errorf("calls: %s", got)
 	}
 	if strings.Contains(h.stderr.String(), "exited") {
@@ -105,7 +105,7 @@ func TestReload(t *testing.T) {
 	h.stop()
 }
 
-func TestFailedReloadKeepsTheOld(t *testing.T) {
+func TestFailedReloadKeepsOldConfig(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name   string
@@ -122,16 +122,16 @@ func TestFailedReloadKeepsTheOld(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			h := newHarness(t).run()
-			h.change(tt.break_)
-			h.order(Reload)
+			h.editConfig(tt.break_)
+			h.send(Reload)
 			pid := strconv.Itoa(os.Getpid())
 			h.stderr.wait(t, strings.ReplaceAll(tt.log, "#", pid+"#"+pid))
 			h.stderr.wait(t, "the configuration of before stays in force")
-			if got := read(t, h.pid); got != pid+"\n" {
+			if got := readTestFile(t, h.pid); got != pid+"\n" {
 				t.Errorf("pid file: %q", got)
 			}
 			h.stop()
-			if got := h.seen(); got != tt.calls {
+			if got := h.recorded(); got != tt.calls {
 				t.Errorf("calls: %s, want %s", got, tt.calls)
 			}
 		})
@@ -149,14 +149,14 @@ func TestStopDoesNotWaitForAReload(t *testing.T) {
 		return nil
 	}
 	h.run()
-	h.order(Reload)
-	h.order(Reload)
+	h.send(Reload)
+	h.send(Reload)
 	h.stop()
 	close(let)
 	select {
 	case <-h.discarded:
-	case <-time.After(patience):
-		t.Fatalf("what was built is not discarded: %s", h.seen())
+	case <-time.After(testTimeout):
+		t.Fatalf("what was built is not discarded: %s", h.recorded())
 	}
 }
 
@@ -172,16 +172,16 @@ func TestQuit(t *testing.T) {
 		return nil
 	}
 	h.run()
-	h.order(Quit)
+	h.send(Quit)
 	h.stderr.wait(t, "gracefully shutting down")
-	h.order(Reload)
+	h.send(Reload)
 	h.stderr.wait(t, "not reconfiguring")
-	h.order(Quit)
+	h.send(Quit)
 	close(last)
-	if err := h.end(); err != nil {
+	if err := h.waitExit(); err != nil {
 		t.Errorf("Run: %v", err)
 	}
-	if got := h.seen(); got != "prepare start drain close" {
+	if got := h.recorded(); got != "prepare start drain close" {
 		t.Errorf("calls: %s", got)
 	}
 }
@@ -191,7 +191,7 @@ func TestStopWhileQuitting(t *testing.T) {
 	h := newHarness(t)
 	h.drain = func(ctx context.Context) error { select {} }
 	h.run()
-	h.order(Quit)
+	h.send(Quit)
 	h.stop()
 }
 
@@ -201,23 +201,23 @@ func TestShutdownTimeout(t *testing.T) {
 	h.cfg.WorkerShutdown = time.Millisecond
 	h.drain = func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
 	h.run()
-	h.order(Quit)
-	if err := h.end(); err != nil {
+	h.send(Quit)
+	if err := h.waitExit(); err != nil {
 		t.Errorf("Run: %v", err)
 	}
 	h.stderr.wait(t, "worker_shutdown_timeout is over")
 }
 
-// TestOrdersWithoutSuccessor: where no program can be started, and none was, everything stays as it is.
-func TestOrdersWithoutSuccessor(t *testing.T) {
+// Upgrade commands change nothing if no binary can be started and none was.
+func TestUpgradeCommandsWithoutNewProcess(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t).run()
-	h.order(Upgrade)
+	h.send(Upgrade)
 	h.stderr.wait(t, "no upgrade: ")
-	h.order(Winch)
+	h.send(Winch)
 	h.stderr.wait(t, "no other process takes the place of this one")
-	close(h.orders)
-	if err := h.end(); err != nil {
+	close(h.commands)
+	if err := h.waitExit(); err != nil {
 		t.Errorf("Run: %v", err)
 	}
 }
@@ -231,13 +231,13 @@ func TestReopen(t *testing.T) {
 	if err := os.Rename(log, log+".1"); err != nil {
 		t.Fatal(err)
 	}
-	h.order(Reopen)
+	h.send(Reopen)
 	h.stderr.wait(t, "reopening logs\n")
 	h.stop()
-	if got := read(t, log); !strings.Contains(got, ": exit\n") {
+	if got := readTestFile(t, log); !strings.Contains(got, ": exit\n") {
 		t.Errorf("the new file: %s", got)
 	}
-	if got := read(t, log+".1"); !strings.Contains(got, "reopening logs") || strings.Contains(got, ": exit\n") {
+	if got := readTestFile(t, log+".1"); !strings.Contains(got, "reopening logs") || strings.Contains(got, ": exit\n") {
 		t.Errorf("the old file: %s", got)
 	}
 }
@@ -246,20 +246,20 @@ func TestReloadMovesThePIDFileAndTheLog(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t).run()
 	moved, log := filepath.Join(h.dir, "moved.pid"), filepath.Join(h.dir, "error.log")
-	h.change(func(h *harness) {
+	h.editConfig(func(h *harness) {
 		h.cfg.PID = moved
 		h.cfg.ErrorLogs = append(h.cfg.ErrorLogs[:1:1], config.ErrorLog{Path: log, Level: "notice"})
 	})
-	h.order(Reload)
+	h.send(Reload)
 	h.stderr.wait(t, "generation 2 serves")
-	if read(t, h.pid) != "(missing)" || read(t, moved) != strconv.Itoa(os.Getpid())+"\n" {
-		t.Errorf("old pid file: %q, new: %q", read(t, h.pid), read(t, moved))
+	if readTestFile(t, h.pid) != "(missing)" || readTestFile(t, moved) != strconv.Itoa(os.Getpid())+"\n" {
+		t.Errorf("old pid file: %q, new: %q", readTestFile(t, h.pid), readTestFile(t, moved))
 	}
 	h.stop()
-	if got := read(t, moved); got != "(missing)" {
+	if got := readTestFile(t, moved); got != "(missing)" {
 		t.Errorf("pid file after the end: %q", got)
 	}
-	if got := read(t, log); !strings.Contains(got, ": exit\n") {
+	if got := readTestFile(t, log); !strings.Contains(got, ": exit\n") {
 		t.Errorf("the new log: %s", got)
 	}
 }
@@ -271,7 +271,7 @@ func TestPIDFileOfAnotherProcessStays(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.stop()
-	if got := read(t, h.pid); got != "1\n" {
+	if got := readTestFile(t, h.pid); got != "1\n" {
 		t.Errorf("pid file: %q", got)
 	}
 }

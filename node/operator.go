@@ -16,42 +16,41 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// operator does what the control socket is asked for: it is the hand of who
-// operates the node.
-type operator struct {
-	cluster    *cluster
-	balancer   *lb.Balancer
-	succession *succession
-	version    string
-	began      time.Time
-	editions   editions
-	restoring  sync.Mutex
-	get        func(ctx context.Context, path string) (status int, answer any) // that of api.Server
+// adminService implements the operations of the control socket and the API.
+type adminService struct {
+	cluster   *cluster
+	balancer  *lb.Balancer
+	upgrader  *upgrader
+	version   string
+	started   time.Time
+	etags     etagCache
+	restoring sync.Mutex
+	apiGet    func(ctx context.Context, path string) (status int, answer any) // api.Server's Get
 }
 
-var _ control.Node = (*operator)(nil)
+var _ control.Node = (*adminService)(nil)
 
-// agreement is what changes are proposed to; nil as long as it is not open.
-func (o *operator) agreement() *consensus.Consensus { return o.cluster.consensus.Load() }
+// raft returns the Raft runtime, or nil if it is not open yet.
+func (o *adminService) raft() *consensus.Consensus { return o.cluster.consensus.Load() }
 
-// answerTime is after how long an operator knows that there is no quorum. It is
-// time for looking who is missing, too.
-const answerTime = 5*time.Second - callPatience - 100*time.Millisecond
+// quorumTimeout bounds the wait for a quorum. It leaves time to find the unreachable voters and still respond within 5
+// seconds.
+const quorumTimeout = 5*time.Second - rpcTimeout - 100*time.Millisecond
 
 // CatchUp implements control.Node.
-func (o *operator) CatchUp(ctx context.Context) error {
-	return o.failure(ctx, o.catchUp(ctx, answerTime), "this node may not know the newest state")
+func (o *adminService) CatchUp(ctx context.Context) error {
+	return o.toFailure(ctx, o.catchUp(ctx, quorumTimeout), "this node may not know the newest state")
 }
 
-func (o *operator) catchUp(ctx context.Context, limit time.Duration) error {
+func (o *adminService) catchUp(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	_, err := o.agreement().Read(ctx)
+	_, err := o.raft().Read(ctx)
 	return err
 }
 
 // Outcome implements control.Node.
-func (o *operator) Outcome(request string) (control.Outcome, bool) {
+func (o *adminService) Outcome(request string) (control.Outcome, bool) {
 	var id consensus.RequestID
 	if id.UnmarshalText([]byte(request)) != nil {
 		return control.Outcome{}, false
@@ -61,16 +60,16 @@ func (o *operator) Outcome(request string) (control.Outcome, bool) {
 }
 
 // AddServer implements control.Node.
-func (o *operator) AddServer(ctx context.Context, w control.Write, name string, s control.NewServer) (control.Outcome, error) {
+func (o *adminService) AddServer(ctx context.Context, w control.WriteOptions, name string, s control.NewServer) (control.Outcome, error) {
 	var id consensus.ServerID
-	outcome, err := o.edit(ctx, w, name, func(e *edited) (consensus.Change, error) {
-		c, err := e.add(append([]string{s.Server}, s.Words()...))
-		id = e.fresh
+	outcome, err := o.editUpstream(ctx, w, name, func(e *upstreamEditor) (consensus.Change, error) {
+		c, err := e.addServer(append([]string{s.Server}, s.Args()...))
+		id = e.addedID
 		return c, err
 	})
 	if f, ok := errors.AsType[*control.Failure](err); ok && f.Code == control.Conflict && outcome.Index != 0 {
 		e, _ := o.cluster.state().Upstream(config.UpstreamKey(name))
-		if _, added := e.Added.Get(id); added { // somebody was faster
+		if _, added := e.Added.Get(id); added { // lost a race with another add
 			f.Text = (&serverExistsError{name, s.Server}).Error()
 		}
 	}
@@ -78,44 +77,44 @@ func (o *operator) AddServer(ctx context.Context, w control.Write, name string, 
 }
 
 // EditServer implements control.Node.
-func (o *operator) EditServer(ctx context.Context, w control.Write, name, server string, c control.ServerEdit) (control.Outcome, error) {
-	w.Why = cmp.Or(w.Why, c.Why)
-	plan := func(e *edited) (consensus.Change, error) {
-		var both consensus.Batch
-		if words := c.Words(); c.Server != nil {
-			return e.move(server, *c.Server, words, c.Order == nil)
+func (o *adminService) EditServer(ctx context.Context, w control.WriteOptions, name, server string, c control.ServerEdit) (control.Outcome, error) {
+	w.Reason = cmp.Or(w.Reason, c.Why)
+	plan := func(e *upstreamEditor) (consensus.Change, error) {
+		var changes consensus.Batch
+		if words := c.Args(); c.Server != nil {
+			return e.changeAddress(server, *c.Server, words, c.Order == nil)
 		} else if len(words) > 0 {
-			change, err := e.set(server, words)
+			change, err := e.setParams(server, words)
 			if err != nil {
 				return nil, err
 			}
-			both = append(both, change)
+			changes = append(changes, change)
 		}
 		if c.Order != nil {
-			kind := consensus.OrderKind(*c.Order)
+			kind := consensus.AdminState(*c.Order)
 			if kind == "none" {
-				kind = consensus.OrderNone
+				kind = consensus.AdminStateNone
 			}
-			change, err := e.order(server, kind, c.Why)
+			change, err := e.setAdminState(server, kind, c.Why)
 			if err != nil {
 				return nil, err
 			}
-			both = slices.Insert(both, 0, change) // before an edit that gives the server another id
+			changes = slices.Insert(changes, 0, change) // before an edit that changes the server's ID
 		}
-		return joinChanges(both), nil
+		return joinChanges(changes), nil
 	}
-	if c.Server == nil || len(w.If) > 0 {
-		return o.edit(ctx, w, name, plan)
+	if c.Server == nil || len(w.IfMatch) > 0 {
+		return o.editUpstream(ctx, w, name, plan)
 	}
 	// A new address makes a copy of the server, which must not miss a concurrent change of its parameters.
 	return retryOutdated(ctx, func() (control.Outcome, error) {
 		etag, _ := o.etag(name, o.cluster.state())
-		w.If = []string{etag}
-		return o.edit(ctx, w, name, plan)
+		w.IfMatch = []string{etag}
+		return o.editUpstream(ctx, w, name, plan)
 	})
 }
 
-// joinChanges returns one change that makes all of a list. Batches cannot be nested.
+// joinChanges combines a list into one change. Batches cannot be nested.
 func joinChanges(list consensus.Batch) consensus.Change {
 	if len(list) == 1 {
 		return list[0]
@@ -132,13 +131,13 @@ func joinChanges(list consensus.Batch) consensus.Change {
 }
 
 // RemoveServer implements control.Node.
-func (o *operator) RemoveServer(ctx context.Context, w control.Write, name, server string) (control.Outcome, error) {
-	return o.edit(ctx, w, name, func(e *edited) (consensus.Change, error) { return e.remove(server) })
+func (o *adminService) RemoveServer(ctx context.Context, w control.WriteOptions, name, server string) (control.Outcome, error) {
+	return o.editUpstream(ctx, w, name, func(e *upstreamEditor) (consensus.Change, error) { return e.removeServer(server) })
 }
 
-// edit proposes a change of an upstream.
-func (o *operator) edit(ctx context.Context, w control.Write, name string, change func(*edited) (consensus.Change, error)) (control.Outcome, error) {
-	conf, err := o.find(name)
+// editUpstream proposes a change to an upstream.
+func (o *adminService) editUpstream(ctx context.Context, w control.WriteOptions, name string, change func(*upstreamEditor) (consensus.Change, error)) (control.Outcome, error) {
+	conf, err := o.findUpstream(name)
 	if err != nil {
 		return control.Outcome{}, err
 	}
@@ -146,70 +145,70 @@ func (o *operator) edit(ctx context.Context, w control.Write, name string, chang
 		return control.Outcome{}, err
 	}
 	command, note := consensus.Command{}, ""
-	outcome, err := o.decide(ctx, w, &command, func() (consensus.Change, error) {
-		e, err := edit(conf, o.cluster.state())
+	outcome, err := o.planAndPropose(ctx, w, &command, func() (consensus.Change, error) {
+		e, err := newUpstreamEditor(conf, o.cluster.state())
 		if err != nil {
 			return nil, &control.Failure{Code: control.UpstreamStatic, Text: err.Error()}
 		}
 		e.peers = func() []*upstream.Peer { return o.balancer.PeersOf(conf.Key()) }
-		if len(w.If) > 0 {
-			if !slices.Contains(w.If, o.editions.of(e)) {
-				return nil, &control.Failure{Code: control.Outdated, Text: fmt.Sprintf("upstream %q has changed since", conf.Name)}
+		if len(w.IfMatch) > 0 {
+			if !slices.Contains(w.IfMatch, o.etags.etag(e)) {
+				return nil, &control.Failure{Code: control.PreconditionFailed, Text: fmt.Sprintf("upstream %q has changed since", conf.Name)}
 			}
-			command.If = &consensus.Edition{Upstream: conf.Key(), Modified: e.edits.Modified}
+			command.IfRevision = &consensus.Revision{Upstream: conf.Key(), Modified: e.edits.Modified}
 		}
 		c, err := change(e)
 		if err != nil {
 			return nil, editFailure(e, err)
 		}
-		command.Note, note = consensus.Note{Why: w.Why, Server: e.called, Action: e.action}, e.note
+		command.Note, note = consensus.Note{Why: w.Reason, Server: e.lastAddress, Action: e.action}, e.note
 		return c, nil
 	})
 	outcome.Note = cmp.Or(outcome.Note, note)
 	return outcome, err
 }
 
-// decide proposes what is planned by what was acknowledged, which may have been on
-// another node a moment ago: it catches up first. Where that takes long, it does not
-// hold up what makes sense by what this node knows. What has been done already under
-// the name of the request is answered as it was then. The plan may say more of the command.
-func (o *operator) decide(ctx context.Context, w control.Write, command *consensus.Command, plan func() (consensus.Change, error)) (control.Outcome, error) {
+// planAndPropose catches up with the acknowledged changes, which may have been made on another node just now, and
+// proposes the change that plan returns. If catching up is slow, a plan that is valid against the local state is
+// proposed anyway. A request ID that was already applied returns its original outcome. plan may set other fields of
+// command.
+func (o *adminService) planAndPropose(ctx context.Context, w control.WriteOptions, command *consensus.Command, plan func() (consensus.Change, error)) (control.Outcome, error) {
 	var err error
 	command.Change, err = plan()
 	if f, ok := errors.AsType[*control.Failure](err); ok && (f.Code == control.BadParameter || f.Code == control.UpstreamStatic) {
 		return control.Outcome{}, err
 	}
-	if outcome, done := o.Outcome(w.Request); done {
+	if outcome, done := o.Outcome(w.RequestID); done {
 		return outcome, nil
 	}
-	if err == nil && o.agreement().Status().Stopped != "" {
+	if err == nil && o.raft().Status().Stopped != "" {
 		return o.propose(ctx, w, *command)
 	}
-	limit := answerTime
-	if w.Patience >= 0 {
-		limit = min(limit, max(w.Patience, callPatience)) // who leads answers sooner
+	limit := quorumTimeout
+	if w.LeaderTimeout >= 0 {
+		limit = min(limit, max(w.LeaderTimeout, rpcTimeout)) // a working leader responds sooner
 	}
 	if err == nil {
-		limit = callPatience
+		limit = rpcTimeout
 	}
-	behind := o.catchUp(ctx, limit)
-	if outcome, done := o.Outcome(w.Request); done {
+	catchUpErr := o.catchUp(ctx, limit)
+	if outcome, done := o.Outcome(w.RequestID); done {
 		return outcome, nil
 	}
 	if command.Change, err = plan(); err == nil {
-		if behind != nil && w.Patience < 0 {
-			w.Patience = answerTime - callPatience // the rest
+		if catchUpErr != nil && w.LeaderTimeout < 0 {
+			w.LeaderTimeout = quorumTimeout - rpcTimeout // the remaining time
 		}
 		return o.propose(ctx, w, *command)
 	}
-	if f, ok := errors.AsType[*control.Failure](err); ok && behind != nil {
-		err = o.failure(ctx, behind, f.Text+", as far as this node knows")
+	if f, ok := errors.AsType[*control.Failure](err); ok && catchUpErr != nil {
+		err = o.toFailure(ctx, catchUpErr, f.Text+", as far as this node knows")
 	}
 	return control.Outcome{}, err
 }
 
-// find returns an upstream of the configuration in force.
-func (o *operator) find(name string) (*config.Upstream, error) {
+// findUpstream returns an upstream of the active configuration.
+func (o *adminService) findUpstream(name string) (*config.Upstream, error) {
 	var known []string
 	for _, u := range o.balancer.UpstreamConfigs() {
 		if u.Key() == config.UpstreamKey(name) {
@@ -220,8 +219,8 @@ func (o *operator) find(name string) (*config.Upstream, error) {
 	return nil, control.MissingUpstream(name, known)
 }
 
-// editFailure words why an operator's words are no change.
-func editFailure(e *edited, err error) *control.Failure {
+// editFailure converts an upstreamEditor error to a control.Failure.
+func editFailure(e *upstreamEditor, err error) *control.Failure {
 	f := &control.Failure{Code: control.BadParameter, Text: err.Error()}
 	var missing *noServerError
 	var exists *serverExistsError
@@ -229,43 +228,43 @@ func editFailure(e *edited, err error) *control.Failure {
 	case errors.As(err, &exists):
 		f.Code = control.Conflict
 	case errors.As(err, &missing):
-		f.Code, f.Known = control.ServerNotFound, append(e.names(), e.addresses()...)
+		f.Code, f.Known = control.ServerNotFound, append(e.names(), e.resolvedAddresses()...)
 	}
 	return f
 }
 
-// propose has a change agreed on.
-func (o *operator) propose(ctx context.Context, w control.Write, command consensus.Command) (control.Outcome, error) {
+// propose commits a change through Raft.
+func (o *adminService) propose(ctx context.Context, w control.WriteOptions, command consensus.Command) (control.Outcome, error) {
 	command.Actor = w.Actor
-	if err := command.Request.UnmarshalText([]byte(w.Request)); err != nil {
+	if err := command.Request.UnmarshalText([]byte(w.RequestID)); err != nil {
 		return control.Outcome{}, err
 	}
 	if o.cluster.resources.conf != nil {
 		command.Actor += " on " + o.cluster.resources.conf.Node
 	}
-	patience := w.Patience
-	if patience < 0 {
-		patience = answerTime
+	timeout := w.LeaderTimeout
+	if timeout < 0 {
+		timeout = quorumTimeout
 	}
-	limit, cancel := context.WithTimeout(ctx, answerTime)
+	limit, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
-	r, err := o.agreement().ProposeWithin(limit, command, patience)
+	r, err := o.raft().ProposeWithin(limit, command, timeout)
 	if err != nil {
-		return control.Outcome{}, o.failure(ctx, err, unchanged)
+		return control.Outcome{}, o.toFailure(ctx, err, msgNotAccepted)
 	}
-	return control.Outcome{Index: r.Index, Note: o.lag()}, refusal(r)
+	return control.Outcome{Index: r.Index, Note: o.lagNote()}, resultError(r)
 }
 
-// lag tells that this node does not obey what was agreed on yet, and why.
-func (o *operator) lag() string {
-	if why := o.agreement().Status().Stopped; why != "" {
+// lagNote returns why this node does not apply committed changes yet, or "".
+func (o *adminService) lagNote() string {
+	if why := o.raft().Status().Stopped; why != "" {
 		return "this node does not apply it yet, since it takes no part in Raft: " + why
 	}
 	return ""
 }
 
-// refusal makes an error of a result that is one.
-func refusal(r consensus.Result) error {
+// resultError returns the error for a rejected result, or nil.
+func resultError(r consensus.Result) error {
 	switch r.Code {
 	case consensus.Accepted:
 		return nil
@@ -274,84 +273,84 @@ func refusal(r consensus.Result) error {
 	case consensus.Missing:
 		return &control.Failure{Code: control.ServerNotFound, Text: r.Reason}
 	case consensus.Outdated:
-		return &control.Failure{Code: control.Outdated, Text: r.Reason}
+		return &control.Failure{Code: control.PreconditionFailed, Text: r.Reason}
 	}
 	return &control.Failure{Code: control.Conflict, Text: r.Reason}
 }
 
-// unchanged is what it means for a change that there is no quorum.
-const unchanged = "the change was not accepted"
+// msgNotAccepted describes what a missing quorum means for a change.
+const msgNotAccepted = "the change was not accepted"
 
-// failure makes one of an error of agreement. Where there is no quorum it says
-// who is missing, and what that means.
-func (o *operator) failure(ctx context.Context, err error, meaning string) error {
-	var none *consensus.NoQuorumError
+// toFailure converts a consensus error to a control.Failure. Without a quorum it names the unreachable voters and the
+// consequence.
+func (o *adminService) toFailure(ctx context.Context, err error, consequence string) error {
+	var quorumErr *consensus.NoQuorumError
 	var refused *consensus.RefusedError
 	var unknown *consensus.OutcomeUnknownError
 	var older *consensus.LevelError
 	switch {
-	case errors.As(err, &none):
-		return o.noQuorum(ctx, none, meaning)
+	case errors.As(err, &quorumErr):
+		return o.noQuorumFailure(ctx, quorumErr, consequence)
 	case errors.As(err, &refused):
-		return &control.Failure{Code: control.NodeRefused, Text: o.refused(refused) + "; " + meaning}
+		return &control.Failure{Code: control.NodeRefused, Text: o.rejectionText(refused) + "; " + consequence}
 	case errors.As(err, &unknown):
 		return &control.Failure{Code: control.OutcomeUnknown, Text: unknown.Error(), Request: unknown.Request.String()}
 	case errors.As(err, &older):
-		return &control.Failure{Code: control.NodesOlder, Text: older.Error()}
-	case errors.Is(err, context.DeadlineExceeded): // waiting for what was agreed on
-		return &control.Failure{Code: control.NoQuorum, Text: "this node lags behind the others, or cannot reach them: try again, or ask another one; " + meaning}
+		return &control.Failure{Code: control.NodesOutdated, Text: older.Error()}
+	case errors.Is(err, context.DeadlineExceeded): // waiting for a committed entry
+		return &control.Failure{Code: control.NoQuorum, Text: "this node lags behind the others, or cannot reach them: try again, or ask another one; " + consequence}
 	}
 	return err
 }
 
-// noQuorum tells who is missing, or why this node takes no part in Raft.
-func (o *operator) noQuorum(ctx context.Context, none *consensus.NoQuorumError, meaning string) *control.Failure {
-	missing := o.missing(ctx, none.Missing)
+// noQuorumFailure names the unreachable voters, or explains why this node is not running Raft.
+func (o *adminService) noQuorumFailure(ctx context.Context, quorumErr *consensus.NoQuorumError, consequence string) *control.Failure {
+	missing := o.unreachableVoters(ctx, quorumErr.Missing)
 	f := &control.Failure{Code: control.NoQuorum, Missing: o.nodeNames(missing)}
-	what := fmt.Sprintf("no quorum: %v", none.Why)
+	what := fmt.Sprintf("no quorum: %v", quorumErr.Why)
 	switch {
-	case none.Interrupted:
-		what = fmt.Sprintf("this node takes no part in Raft: %v", none.Why)
+	case quorumErr.Interrupted:
+		what = fmt.Sprintf("this node takes no part in Raft: %v", quorumErr.Why)
 	case len(missing) > 0:
-		what = consensus.Lack(len(missing), none.Voters, control.JoinNames(f.Missing))
+		what = consensus.DescribeMissingVoters(len(missing), quorumErr.Voters, control.JoinNames(f.Missing))
 	}
-	f.Text = what + "; " + meaning + ", requests go on to be served"
+	f.Text = what + "; " + consequence + ", requests go on to be served"
 	return f
 }
 
-// refused tells why the cluster refuses this node, and what is to be done.
-func (o *operator) refused(e *consensus.RefusedError) string {
-	g := o.cluster.resources
+// rejectionText returns why the cluster rejects this node, and the fix.
+func (o *adminService) rejectionText(e *consensus.RefusedError) string {
+	res := o.cluster.resources
 	switch {
-	case g.conf == nil:
+	case res.conf == nil:
 		return e.Error()
 	case e.Removed():
-		return fmt.Sprintf("node %q was removed from the cluster, ask another one; to have it join again, as a new node, stop it, empty its data folder %q and start it", g.conf.Node, g.dir)
+		return fmt.Sprintf("node %q was removed from the cluster, ask another one; to have it join again, as a new node, stop it, empty its data folder %q and start it", res.conf.Node, res.dir)
 	}
-	return fmt.Sprintf("node %q takes no part in Raft, ask another one: %v", g.conf.Node, e.Why)
+	return fmt.Sprintf("node %q takes no part in Raft, ask another one: %v", res.conf.Node, e.Why)
 }
 
-// callPatience is how long a voter may take to give a sign of life.
-const callPatience = 500 * time.Millisecond
+// rpcTimeout is how long a node may take to respond to a status RPC.
+const rpcTimeout = 500 * time.Millisecond
 
-// missing returns the voters that cannot be reached: those that gossip has lost,
-// and those that do not answer now, which it may not have noticed yet.
-func (o *operator) missing(ctx context.Context, lost []consensus.NodeID) []consensus.NodeID {
-	status := o.agreement().Status()
+// unreachableVoters returns the voters that gossip has lost, plus those that fail a probe now, which gossip may not
+// have detected yet.
+func (o *adminService) unreachableVoters(ctx context.Context, lost []consensus.NodeID) []consensus.NodeID {
+	status := o.raft().Status()
 	if o.cluster.link.Load() == nil || status.Stopped != "" {
 		return lost
 	}
-	ctx, cancel := context.WithTimeout(ctx, callPatience)
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var calls sync.WaitGroup
 	out := slices.Clone(lost)
 	for _, id := range status.Voters {
-		if id == o.cluster.self() || slices.Contains(lost, id) {
+		if id == o.cluster.selfID() || slices.Contains(lost, id) {
 			continue
 		}
 		calls.Go(func() {
-			if _, err := o.cluster.callNode(ctx, string(id), verbConfig, nil); err != nil {
+			if _, err := o.cluster.callNode(ctx, string(id), rpcConfig, nil); err != nil {
 				mu.Lock()
 				defer mu.Unlock()
 				out = append(out, id)
@@ -362,9 +361,9 @@ func (o *operator) missing(ctx context.Context, lost []consensus.NodeID) []conse
 	return out
 }
 
-func (o *operator) nodeNames(ids []consensus.NodeID) (list []control.NodeName) {
+func (o *adminService) nodeNames(ids []consensus.NodeID) (list []control.NodeName) {
 	for _, id := range ids {
-		list = append(list, control.NodeName{ID: string(id), Name: o.cluster.nameOf(string(id))})
+		list = append(list, control.NodeName{ID: string(id), Name: o.cluster.nodeName(string(id))})
 	}
 	slices.SortFunc(list, func(a, b control.NodeName) int { return cmp.Compare(a.String(), b.String()) })
 	return list

@@ -9,8 +9,8 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// clustered refuses what makes sense in a cluster only.
-func (o *operator) clustered() error {
+// requireCluster returns an error on a standalone node.
+func (o *adminService) requireCluster() error {
 	if o.cluster.resources.conf == nil {
 		return &control.Failure{Code: control.NoCluster, Text: `there is no cluster: the configuration has no "cluster" block`}
 	}
@@ -18,37 +18,37 @@ func (o *operator) clustered() error {
 }
 
 // Transfer implements control.Node.
-func (o *operator) Transfer(ctx context.Context) (control.Outcome, error) {
-	if err := o.clustered(); err != nil {
+func (o *adminService) Transfer(ctx context.Context) (control.Outcome, error) {
+	if err := o.requireCluster(); err != nil {
 		return control.Outcome{}, err
 	}
-	before, _ := o.agreement().Leader()
-	now, err := o.agreement().Transfer(ctx)
+	before, _ := o.raft().Leader()
+	now, err := o.raft().TransferLeadership(ctx)
 	switch {
 	case err != nil:
-		return control.Outcome{}, o.failure(ctx, err, "nothing was handed over")
-	case now == "": // it has handed over, and to whom is not known yet
+		return control.Outcome{}, o.toFailure(ctx, err, "nothing was handed over")
+	case now == "": // transferred, but the new leader is not known yet
 		return control.Outcome{}, nil
 	case now == before:
-		return control.Outcome{}, &control.Failure{Code: control.Conflict, Text: fmt.Sprintf("node %q stays the leader: no other node can take over", o.cluster.nameOf(string(now)))}
+		return control.Outcome{}, &control.Failure{Code: control.Conflict, Text: fmt.Sprintf("node %q stays the leader: no other node can take over", o.cluster.nodeName(string(now)))}
 	}
-	return control.Outcome{Leader: o.cluster.nameOf(string(now))}, nil
+	return control.Outcome{Leader: o.cluster.nodeName(string(now))}, nil
 }
 
 // Leave implements control.Node.
-func (o *operator) Leave(ctx context.Context, w control.Write) (control.Outcome, error) {
-	return o.RemoveNode(ctx, w, string(o.cluster.self()))
+func (o *adminService) Leave(ctx context.Context, w control.WriteOptions) (control.Outcome, error) {
+	return o.RemoveNode(ctx, w, string(o.cluster.selfID()))
 }
 
 // RemoveNode implements control.Node.
-func (o *operator) RemoveNode(ctx context.Context, w control.Write, node string) (control.Outcome, error) {
-	if err := o.clustered(); err != nil {
+func (o *adminService) RemoveNode(ctx context.Context, w control.WriteOptions, node string) (control.Outcome, error) {
+	if err := o.requireCluster(); err != nil {
 		return control.Outcome{}, err
 	}
-	return o.decide(ctx, w, &consensus.Command{}, func() (consensus.Change, error) {
-		id, err := o.node(node)
+	return o.planAndPropose(ctx, w, &consensus.Command{}, func() (consensus.Change, error) {
+		id, err := o.findNodeID(node)
 		if err == nil {
-			err = o.release(ctx, id)
+			err = o.prepareRemoval(ctx, id)
 		}
 		if err != nil {
 			return nil, err
@@ -57,30 +57,29 @@ func (o *operator) RemoveNode(ctx context.Context, w control.Write, node string)
 	})
 }
 
-// release prepares the removal of a node. The only one with a vote hands over
-// first; the error tells that nobody else can lead, or that without this node
-// there would be no quorum, which could not be had again but by force.
-func (o *operator) release(ctx context.Context, id consensus.NodeID) error {
-	name := o.cluster.nameOf(string(id))
-	if slices.Equal(o.agreement().Status().Voters, []consensus.NodeID{id}) {
-		now, err := o.agreement().Transfer(ctx)
+// prepareRemoval transfers leadership if the node is the only voter. It fails if no other node can lead, or if the
+// removal would lose the quorum, which only a forced recovery could restore.
+func (o *adminService) prepareRemoval(ctx context.Context, id consensus.NodeID) error {
+	name := o.cluster.nodeName(string(id))
+	if slices.Equal(o.raft().Status().Voters, []consensus.NodeID{id}) {
+		now, err := o.raft().TransferLeadership(ctx)
 		switch {
 		case err != nil:
-			return o.failure(ctx, err, "nothing was changed")
+			return o.toFailure(ctx, err, "nothing was changed")
 		case now == id:
 			return &control.Failure{Code: control.Conflict, Text: fmt.Sprintf("node %q cannot be removed: no other node is there that could lead", name)}
 		}
 		return nil
 	}
-	if missing, yes := o.agreement().Indispensable(id); yes {
+	if missing, yes := o.raft().NeededForQuorum(id); yes {
 		return &control.Failure{Code: control.Conflict, Text: fmt.Sprintf("node %q cannot be removed: without it there would be no quorum, since of the other voters these do not answer: %s",
 			name, control.JoinNames(o.nodeNames(missing)))}
 	}
 	return nil
 }
 
-// node returns the id of a node that is named by name or id.
-func (o *operator) node(name string) (consensus.NodeID, error) {
+// findNodeID returns the ID of the node with the given name or ID.
+func (o *adminService) findNodeID(name string) (consensus.NodeID, error) {
 	unknown := &control.Failure{Code: control.NodeNotFound, Text: fmt.Sprintf("there is no node %q", name)}
 	for _, m := range o.members() {
 		if m.Name != name && m.ID != name {
@@ -97,30 +96,29 @@ func (o *operator) node(name string) (consensus.NodeID, error) {
 }
 
 // Recover implements control.Node.
-func (o *operator) Recover(cluster string) error {
-	if err := o.clustered(); err != nil {
+func (o *adminService) Recover(cluster string) error {
+	if err := o.requireCluster(); err != nil {
 		return err
 	}
-	if err := o.agreement().Recover(cluster); err != nil {
+	if err := o.raft().Recover(cluster); err != nil {
 		return &control.Failure{Code: control.Conflict, Text: err.Error()}
 	}
 	return nil
 }
 
-// Rotate implements control.Node. The leader has a new key seal as soon as all
-// living nodes have it.
-func (o *operator) Rotate(ctx context.Context, w control.Write, rings []string) (control.Outcome, error) {
-	alone := o.cluster.resources.conf == nil
+// Rotate implements control.Node. The leader activates a new key once all live nodes have it.
+func (o *adminService) Rotate(ctx context.Context, w control.WriteOptions, rings []string) (control.Outcome, error) {
+	standalone := o.cluster.resources.conf == nil
 	if len(rings) == 0 {
 		rings = []string{"sticky", "ticket", "gossip"}
-		if alone {
+		if standalone {
 			rings = rings[:2]
 		}
 	}
-	if alone && slices.ContainsFunc(rings, func(name string) bool { return name == "gossip" || name == "secret" }) {
-		return control.Outcome{}, o.clustered()
+	if standalone && slices.ContainsFunc(rings, func(name string) bool { return name == "gossip" || name == "secret" }) {
+		return control.Outcome{}, o.requireCluster()
 	}
-	outcome, err := o.decide(ctx, w, &consensus.Command{}, func() (consensus.Change, error) {
+	outcome, err := o.planAndPropose(ctx, w, &consensus.Command{}, func() (consensus.Change, error) {
 		var batch consensus.Batch
 		for _, name := range rings {
 			kind := ringKinds()[name]
@@ -128,7 +126,7 @@ func (o *operator) Rotate(ctx context.Context, w control.Write, rings []string) 
 			if slices.ContainsFunc(ring, func(k consensus.Key) bool { return k.State == consensus.KeyNext }) {
 				return nil, &control.Failure{Code: control.Conflict, Text: fmt.Sprintf("a new %s key is waiting for all living nodes to have it", name)}
 			}
-			key := consensus.FreshKey(ring)
+			key := consensus.NewKey(ring)
 			batch = append(batch, &consensus.CreateKey{Ring: kind, ID: key.ID, Secret: key.Secret})
 		}
 		return &batch, nil

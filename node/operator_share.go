@@ -6,19 +6,19 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// This file tells operators how that fares which nodes do not agree on: checks,
-// learned sessions, and gossip, which carries both.
+// This file reports the status of state outside Raft: health checks, learned sessions, and the gossip that carries
+// both.
 
-// checks sums up the checks of all upstreams; nil: there are none.
-func (o *operator) checks() *control.CheckStatus {
+// checkStatus summarizes the health checks of all upstreams, or returns nil if there are none.
+func (o *adminService) checkStatus() *control.CheckStatus {
 	var sum control.CheckStatus
 	for _, u := range o.balancer.UpstreamConfigs() {
-		for _, p := range o.balancer.Checked(u.Key()) {
+		for _, p := range o.balancer.HealthCheckStatus(u.Key()) {
 			sum.Peers++
-			if p.Prober {
+			if p.IsProber {
 				sum.Here++
 			}
-			if p.Verdict == upstream.VerdictUnhealthy {
+			if p.Health == upstream.HealthUnhealthy {
 				sum.Unhealthy++
 			}
 			sum.Probes += p.Counts.Checks
@@ -31,21 +31,21 @@ func (o *operator) checks() *control.CheckStatus {
 	return &sum
 }
 
-// sessions tells how learned sessions fare; nil: nodes share none.
-func (o *operator) sessions() *control.SessionStatus {
-	known := o.balancer.Learning()
-	if !known.Shared {
+// sessionStatus returns statistics on learned sessions, or nil if none are shared.
+func (o *adminService) sessionStatus() *control.SessionStatus {
+	learning := o.balancer.SessionSyncStats()
+	if !learning.Shared {
 		return nil
 	}
-	told := o.cluster.gossipStats()
+	stats := o.cluster.gossipStats()
 	return &control.SessionStatus{
-		Kept: known.Kept, Room: known.Room, Evicted: known.Evicted,
-		Sent: told.SessionSent, Waiting: told.SessionWait, Lost: told.SessionDrop + known.Untold,
-		Asked: known.Asked, Found: known.Found, Unasked: known.Unasked,
+		Kept: learning.Sessions, Room: learning.Capacity, Evicted: learning.Evicted,
+		Sent: stats.SessionSent, Waiting: stats.SessionWait, Lost: stats.SessionDrop + learning.DroppedUpdates,
+		Asked: learning.Queries, Found: learning.Found, Unasked: learning.SkippedQueries,
 	}
 }
 
-// gossipStats are zero before gossip is open.
+// gossipStats returns the gossip counters, which are zero until gossip is open.
 func (c *cluster) gossipStats() (s gossip.Stats) {
 	if g := c.gossip.Load(); g != nil {
 		s = g.Stats()
@@ -56,7 +56,7 @@ func (c *cluster) gossipStats() (s gossip.Stats) {
 func (c *cluster) gossipStatus() control.GossipStatus {
 	s := c.gossipStats()
 	return control.GossipStatus{
-		Strangers: s.Strangers, Early: s.Early, Outside: s.Outside + c.link.Load().Outside(), Malformed: s.Malformed, Oversized: s.Oversized, Unknown: s.Unknown, Replayed: s.Replayed,
+		Strangers: s.Unauthenticated, Early: s.KeyPending, Outside: s.Disallowed + c.link.Load().BlockedConns(), Malformed: s.Malformed, Oversized: s.Oversized, Unknown: s.Unknown, Replayed: s.Replayed,
 		Dropped: s.Dropped, Full: s.Full, TCPOnly: s.LostPackets,
 	}
 }

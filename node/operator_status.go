@@ -14,43 +14,43 @@ import (
 )
 
 // Status implements control.Node.
-func (o *operator) Status() control.Status {
-	g, s, agreed := o.cluster.resources, o.cluster.state(), o.agreement().Status()
-	out := control.Status{ID: g.identity.ID, Version: o.version, Data: g.dir, Applied: agreed.Applied, Stopped: agreed.Stopped, Closed: o.cluster.keptClosed(), Draining: o.balancer.Readiness() == lb.Draining}
+func (o *adminService) Status() control.Status {
+	g, s, raftStatus := o.cluster.resources, o.cluster.state(), o.raft().Status()
+	out := control.Status{ID: g.identity.ID, Version: o.version, Data: g.dir, Applied: raftStatus.Applied, Stopped: raftStatus.Stopped, Closed: o.cluster.portsClosedReason(), Draining: o.balancer.Readiness() == lb.Draining}
 	for _, name := range control.Rings() {
 		if ring := s.Ring(ringKinds()[name]); len(ring) > 0 {
 			out.Rings = append(out.Rings, ringStatus(name, ring))
 		}
 	}
-	out.Checks, out.Traffic, out.Certificates = o.checks(), o.traffic(), o.certificates()
-	out.DNS = o.cluster.feed.dnsProblems()
+	out.Checks, out.Traffic, out.Certificates = o.checkStatus(), o.traffic(), o.certificates()
+	out.DNS = o.cluster.syncer.dnsProblems()
 	if g.conf == nil {
 		return out
 	}
 	out.Node = g.conf.Node
 	out.Cluster = &control.ClusterStatus{
-		Name: g.conf.Name, ID: agreed.Cluster.ID, Epoch: agreed.Cluster.Epoch, Part: string(agreed.Part), Awaits: agreed.Awaits,
-		Quorum: agreed.Quorum() && agreed.Leader != "", Voters: len(agreed.Voters), NonVoters: len(agreed.NonVoters),
-		Missing: o.nodeNames(agreed.Missing), Gossip: o.cluster.gossipStatus(), Sessions: o.sessions(),
-		Older: o.nodeNames(s.Older()),
+		Name: g.conf.Name, ID: raftStatus.Cluster.ID, Epoch: raftStatus.Cluster.Epoch, Part: string(raftStatus.Part), Awaits: raftStatus.Awaits,
+		Quorum: raftStatus.HasQuorum() && raftStatus.Leader != "", Voters: len(raftStatus.Voters), NonVoters: len(raftStatus.NonVoters),
+		Missing: o.nodeNames(raftStatus.Missing), Gossip: o.cluster.gossipStatus(), Sessions: o.sessionStatus(),
+		Older: o.nodeNames(s.OutdatedNodes()),
 	}
-	for id, what := range o.cluster.feed.drifts() {
-		out.Cluster.Differing = append(out.Cluster.Differing, o.cluster.nameOf(id)+": "+what)
+	for id, what := range o.cluster.syncer.configDiffs() {
+		out.Cluster.Differing = append(out.Cluster.Differing, o.cluster.nodeName(id)+": "+what)
 	}
-	for id, why := range o.cluster.troubles() {
-		out.Cluster.Straying = append(out.Cluster.Straying, o.cluster.nameOf(id)+": "+why)
+	for id, why := range o.cluster.nodeProblems() {
+		out.Cluster.Straying = append(out.Cluster.Straying, o.cluster.nodeName(id)+": "+why)
 	}
 	slices.Sort(out.Cluster.Differing)
 	slices.Sort(out.Cluster.Straying)
-	out.Cluster.Addresses = o.cluster.addressStatus()
-	if agreed.Leader != "" {
-		out.Cluster.Leader = &control.NodeName{ID: string(agreed.Leader), Name: o.cluster.nameOf(string(agreed.Leader))}
+	out.Cluster.Addresses = o.cluster.vipStatus()
+	if raftStatus.Leader != "" {
+		out.Cluster.Leader = &control.NodeName{ID: string(raftStatus.Leader), Name: o.cluster.nodeName(string(raftStatus.Leader))}
 	}
 	return out
 }
 
 // Applied implements control.Node.
-func (o *operator) Applied() uint64 { return o.agreement().Status().Applied }
+func (o *adminService) Applied() uint64 { return o.raft().Status().Applied }
 
 func ringStatus(name string, ring consensus.Ring) control.RingStatus {
 	out := control.RingStatus{Ring: name}
@@ -61,29 +61,28 @@ func ringStatus(name string, ring consensus.Ring) control.RingStatus {
 }
 
 // Members implements control.Node.
-func (o *operator) Members() []control.Member {
-	list, troubles := o.members(), o.cluster.troubles()
+func (o *adminService) Members() []control.Member {
+	list, problems := o.members(), o.cluster.nodeProblems()
 	for i := range list {
-		list[i].Trouble = troubles[list[i].ID]
+		list[i].Trouble = problems[list[i].ID]
 	}
 	return list
 }
 
-// members gives the nodes of the table, and those that are heard of but not in it
-// yet.
-func (o *operator) members() []control.Member {
-	agreed, self := o.agreement().Status(), string(o.cluster.self())
-	if conf := o.cluster.resources.conf; conf == nil || o.agreement().Removed() {
-		alone := control.Member{NodeName: control.NodeName{ID: self}, Part: "none", Alive: true, Ready: true, Applied: agreed.Applied, Self: true}
+// members returns the nodes in the node table, plus those that only gossip knows so far.
+func (o *adminService) members() []control.Member {
+	raftStatus, self := o.raft().Status(), string(o.cluster.selfID())
+	if conf := o.cluster.resources.conf; conf == nil || o.raft().Removed() {
+		standalone := control.Member{NodeName: control.NodeName{ID: self}, Part: "none", Alive: true, Ready: true, Applied: raftStatus.Applied, Self: true}
 		if conf != nil {
-			alone.Name, alone.Addr = conf.Node, conf.Listen.String()
+			standalone.Name, standalone.Addr = conf.Node, conf.Listen.String()
 		}
-		return []control.Member{alone}
+		return []control.Member{standalone}
 	}
 	known := map[string]*control.Member{}
 	at := func(id string) *control.Member {
 		if known[id] == nil {
-			known[id] = &control.Member{NodeName: control.NodeName{ID: id}, Part: partOf(&agreed, consensus.NodeID(id)), Self: id == self}
+			known[id] = &control.Member{NodeName: control.NodeName{ID: id}, Part: raftRole(&raftStatus, consensus.NodeID(id)), Self: id == self}
 		}
 		return known[id]
 	}
@@ -98,11 +97,11 @@ func (o *operator) members() []control.Member {
 		m.Name, m.Addr, m.Alive, m.Since, m.Applied = g.Name, g.Addr, g.Alive, g.Since, g.Applied
 		m.Boot, m.Ready, m.Draining, m.Stopped = g.Boot, g.Ready, g.Draining, !g.Alive && g.Restarting
 		if g.Alive {
-			m.Addresses = heldAddresses(&g.Meta)
+			m.Addresses = heldVIPs(&g.Meta)
 		}
 	}
 	if m := at(self); m.Self {
-		m.Name, m.Addr, m.Alive, m.Applied = o.cluster.resources.conf.Node, o.cluster.resources.conf.Listen.String(), true, agreed.Applied
+		m.Name, m.Addr, m.Alive, m.Applied = o.cluster.resources.conf.Node, o.cluster.resources.conf.Listen.String(), true, raftStatus.Applied
 	}
 	var list []control.Member
 	for _, m := range known {
@@ -112,8 +111,8 @@ func (o *operator) members() []control.Member {
 	return list
 }
 
-// partOf tells what a node does in reaching agreement.
-func partOf(s *consensus.Status, id consensus.NodeID) string {
+// raftRole returns a node's role in Raft.
+func raftRole(s *consensus.Status, id consensus.NodeID) string {
 	switch {
 	case id == s.Leader:
 		return "leader"
@@ -126,25 +125,24 @@ func partOf(s *consensus.Status, id consensus.NodeID) string {
 }
 
 // Upstreams implements control.Node.
-func (o *operator) Upstreams(name string) []control.Upstream {
+func (o *adminService) Upstreams(name string) []control.Upstream {
 	s := o.cluster.state()
 	out := []control.Upstream{}
 	for _, u := range o.balancer.Upstreams(config.UpstreamKey(name)) {
 		edits, _ := s.Upstream(u.Config.Key())
-		told := upstreamStatus(&u, &edits)
-		o.tellChecks(&told)
-		out = append(out, told)
+		status := upstreamStatus(&u, &edits)
+		o.addCheckDetails(&status)
+		out = append(out, status)
 	}
 	return out
 }
 
-// tellChecks adds why and since when peers of an upstream are unhealthy, and for how
-// long they are held that are. Two lines with one address are told alike: they
-// stand for one server.
-func (o *operator) tellChecks(u *control.Upstream) {
+// addCheckDetails adds the reason, start time and flap damping time to each unhealthy peer. Two lines with the same
+// address are one server and get the same details.
+func (o *adminService) addCheckDetails(u *control.Upstream) {
 	checks := map[string]health.PeerStatus{}
-	for _, c := range o.balancer.Checked(config.UpstreamKey(u.Name)) {
-		if c.Why != "" || c.Held > 0 {
+	for _, c := range o.balancer.HealthCheckStatus(config.UpstreamKey(u.Name)) {
+		if c.Detail != "" || c.HoldDown > 0 {
 			checks[c.Peer.Addr] = c
 		}
 	}
@@ -152,50 +150,49 @@ func (o *operator) tellChecks(u *control.Upstream) {
 		for j := range u.Servers[i].Peers {
 			if p := &u.Servers[i].Peers[j]; p.State == upstream.StateUnhealthy.String() {
 				c := checks[p.Addr]
-				p.Why, p.Since = c.Why, c.Since
-				p.HeldSeconds = int((c.Held + time.Second - 1) / time.Second)
+				p.Why, p.Since = c.Detail, c.Since
+				p.HeldSeconds = int((c.HoldDown + time.Second - 1) / time.Second)
 			}
 		}
 	}
 }
 
-// shutReason is why a peer is unavail.
-const shutReason = "requests failed (max_fails)"
+// unavailReason is the reason shown for a peer in state unavail.
+const unavailReason = "requests failed (max_fails)"
 
-// upstreamStatus joins what the balancer knows of an upstream with what was
-// agreed on.
+// upstreamStatus merges the balancer's view of an upstream with its committed edits.
 func upstreamStatus(u *lb.UpstreamStatus, edits *consensus.Edits) control.Upstream {
 	out := control.Upstream{Name: string(u.Config.Key()), Changeable: u.Config.Zone != "", Queued: u.Queued, Servers: []control.Server{}}
-	added, orders := map[consensus.ServerID]bool{}, map[consensus.ServerID]*control.Order{}
+	added, adminStates := map[consensus.ServerID]bool{}, map[consensus.ServerID]*control.AdminState{}
 	edits.Added.Each(func(id consensus.ServerID, _ consensus.Addition) { added[id] = true })
-	edits.Orders.Each(func(id consensus.ServerID, o consensus.Order) {
-		orders[id] = &control.Order{Kind: string(o.Kind), Who: o.Who, Why: o.Why, Since: time.UnixMilli(o.Since)}
+	edits.Orders.Each(func(id consensus.ServerID, o consensus.AdminStateRecord) {
+		adminStates[id] = &control.AdminState{Kind: string(o.Kind), Who: o.Who, Why: o.Why, Since: time.UnixMilli(o.Since)}
 	})
 	peers := map[upstream.ServerID][]control.Peer{}
 	for _, p := range u.Pool.Peers {
 		peer := control.Peer{Addr: p.Addr, ID: control.HexID(p.ID), State: p.State.String(), Active: p.Active, Requests: p.Requests, Fails: p.Fails}
-		tellReplies(&peer, &p)
+		addResponseStats(&peer, &p)
 		if p.State == upstream.StateUnavail {
-			peer.Why, peer.Since = shutReason, time.Now().Add(-p.OutFor)
+			peer.Why, peer.Since = unavailReason, time.Now().Add(-p.DisabledFor)
 		}
 		if p.ID != p.Line {
-			peer.Order = orders[consensus.ServerID(p.AdminID)]
+			peer.Order = adminStates[consensus.ServerID(p.AdminID)]
 		}
 		peers[p.Line] = append(peers[p.Line], peer)
 	}
 	for i := range u.Servers {
 		id := u.Servers[i].LineID(u.Config.Key())
 		at := consensus.ServerID(id)
-		line := u.Servers[i].Written()
+		line := u.Servers[i].ConfigLine()
 		s := control.Server{
-			Server: u.Servers[i].Name, ID: control.HexID(id), Source: "file", Parameters: line.Written(),
-			Order: orders[at], Modified: edits.ModifiedAt(at), Peers: append([]control.Peer{}, peers[id]...),
+			Server: u.Servers[i].Name, ID: control.HexID(id), Source: "file", Parameters: line.NonDefaultParams(),
+			Order: adminStates[at], Modified: edits.ModifiedAt(at), Peers: append([]control.Peer{}, peers[id]...),
 		}
 		if added[at] {
 			s.Source = "added"
 		}
 		out.Servers = append(out.Servers, s)
-		delete(peers, id) // of equal lines the first has them
+		delete(peers, id) // of duplicate lines, the first gets the peers
 	}
 	return out
 }

@@ -17,11 +17,10 @@ import (
 	"github.com/weir-lb/weir/node/link"
 )
 
-// operatedSite is a site whose data folders have short names, as paths of
-// sockets must be.
-func operatedSite(t *testing.T) *site {
+// newAdminTestCluster returns a testCluster with directory names short enough for socket paths.
+func newAdminTestCluster(t *testing.T) *testCluster {
 	t.Helper()
-	s := newSite(t)
+	s := newTestCluster(t)
 	dir, err := os.MkdirTemp("", "weir")
 	if err != nil {
 		t.Fatal(err)
@@ -31,13 +30,13 @@ func operatedSite(t *testing.T) *site {
 	return s
 }
 
-// hand returns the client of a node's control socket.
-func (s *site) hand(i int) *control.Client {
+// client returns a client for a node's control socket.
+func (s *testCluster) client(i int) *control.Client {
 	return &control.Client{Path: control.SocketPath(filepath.Join(s.dir, fmt.Sprintf("data%d", i)))}
 }
 
-// told returns what an error of a client says: its code and text, or the whole.
-func told(err error) string {
+// failureText returns the code and text of a control.Failure, or the text of another error.
+func failureText(err error) string {
 	var f *control.Failure
 	if errors.As(err, &f) {
 		return string(f.Code) + ": " + f.Error()
@@ -45,16 +44,14 @@ func told(err error) string {
 	return fmt.Sprint(err)
 }
 
-// TestOperatorAlone: what a node that is alone makes of the words of who
-// operates it.
-func TestOperatorAlone(t *testing.T) {
+func TestAdminStandalone(t *testing.T) {
 	t.Parallel()
-	s := operatedSite(t)
+	s := newAdminTestCluster(t)
 	conf := fmt.Sprintf(`data %[1]s/data1; pid %[1]s/pid; error_log stderr notice; events {} http { access_log off;
 		upstream app { zone app 64k; server 127.0.0.1:1 weight=2; server 127.0.0.1:2 route=b; }
 		upstream fixed { server 127.0.0.1:1; } server { listen %[2]s1:8080; location / { proxy_pass http://app; } } }`, s.dir, s.net)
-	s.begin(t, 1, conf)
-	c := s.hand(1)
+	s.startNode(t, 1, conf)
+	c := s.client(1)
 	word := func(v string) *string { return &v }
 	add := func(upstream string, words ...string) func() (control.Outcome, error) {
 		return func() (control.Outcome, error) {
@@ -98,16 +95,16 @@ func TestOperatorAlone(t *testing.T) {
 		{add("app", "127.0.0.7"), "<nil>"},
 		{set("app", "127.0.0.7:80", word("down")), "<nil>"},
 		{func() (control.Outcome, error) { return c.RemoveServer(t.Context(), "app", "127.0.0.7:80") }, "<nil>"},
-		{func() (control.Outcome, error) { return c.Transfer(t.Context()) }, `NoCluster: there is no cluster: the configuration has no "cluster" block`},
+		{func() (control.Outcome, error) { return c.TransferLeadership(t.Context()) }, `NoCluster: there is no cluster: the configuration has no "cluster" block`},
 		{func() (control.Outcome, error) { return c.Leave(t.Context()) }, `NoCluster: there is no cluster: the configuration has no "cluster" block`},
-		{func() (control.Outcome, error) { return c.Recover(t.Context(), control.Recovery{Cluster: "c"}) }, `NoCluster: there is no cluster: the configuration has no "cluster" block`},
-		{func() (control.Outcome, error) { return c.Rotate(t.Context(), control.Rotation{}) }, "<nil>"},
+		{func() (control.Outcome, error) { return c.Recover(t.Context(), control.RecoverRequest{Cluster: "c"}) }, `NoCluster: there is no cluster: the configuration has no "cluster" block`},
+		{func() (control.Outcome, error) { return c.RotateKeys(t.Context(), control.RotateRequest{}) }, "<nil>"},
 		{func() (control.Outcome, error) {
-			return c.Rotate(t.Context(), control.Rotation{Rings: []string{"gossip"}})
+			return c.RotateKeys(t.Context(), control.RotateRequest{Rings: []string{"gossip"}})
 		}, `NoCluster: there is no cluster: the configuration has no "cluster" block`},
 	} {
-		if _, err := step.do(); told(err) != step.want {
-			t.Errorf("%s\nwant %s", told(err), step.want)
+		if _, err := step.do(); failureText(err) != step.want {
+			t.Errorf("%s\nwant %s", failureText(err), step.want)
 		}
 	}
 	u, err := c.Upstream(t.Context(), "app")
@@ -116,7 +113,7 @@ func TestOperatorAlone(t *testing.T) {
 	}
 	var lines []string
 	for _, s := range u.Servers {
-		line := s.Source + " " + s.Server + " " + strings.Join(s.Words(), " ")
+		line := s.Source + " " + s.Server + " " + strings.Join(s.Args(), " ")
 		if s.Order != nil {
 			line += ", " + s.Order.Kind
 		}
@@ -131,15 +128,14 @@ func TestOperatorAlone(t *testing.T) {
 	}
 }
 
-// TestRepeatedRequest: a change that is asked for again under its name is
-// answered as it was, and not refused for having been done.
-func TestRepeatedRequest(t *testing.T) {
+// A retry with the same request ID gets the original outcome instead of a conflict.
+func TestRetriedRequestIsIdempotent(t *testing.T) {
 	t.Parallel()
-	s := operatedSite(t)
-	s.begin(t, 1, fmt.Sprintf(`data %[1]s/data1; pid %[1]s/pid; error_log stderr notice; events {} http { access_log off;
+	s := newAdminTestCluster(t)
+	s.startNode(t, 1, fmt.Sprintf(`data %[1]s/data1; pid %[1]s/pid; error_log stderr notice; events {} http { access_log off;
 		upstream app { zone app 64k; server 127.0.0.1:1; } server { listen %[2]s1:8080; location / { proxy_pass http://app; } } }`, s.dir, s.net))
-	c := s.hand(1)
-	c.Request = control.NewRequest()
+	c := s.client(1)
+	c.RequestID = control.NewRequestID()
 	first, err := c.AddServer(t.Context(), "app", control.NewServer{Server: "127.0.0.1:2"})
 	if err != nil {
 		t.Fatal(err)
@@ -148,51 +144,50 @@ func TestRepeatedRequest(t *testing.T) {
 	if err != nil || second.Index != first.Index {
 		t.Errorf("%+v, %v", second, err)
 	}
-	if o, err := c.Outcome(t.Context(), c.Request); err != nil || o.Index != first.Index {
+	if o, err := c.Outcome(t.Context(), c.RequestID); err != nil || o.Index != first.Index {
 		t.Errorf("%+v, %v", o, err)
 	}
-	c.Request = control.NewRequest()
-	if _, err := c.Outcome(t.Context(), c.Request); !strings.HasPrefix(told(err), "NotFound: ") {
+	c.RequestID = control.NewRequestID()
+	if _, err := c.Outcome(t.Context(), c.RequestID); !strings.HasPrefix(failureText(err), "NotFound: ") {
 		t.Errorf("%v", err)
 	}
 }
 
-// TestOperateCluster: any node is asked, all obey; a node is removed; without a
-// quorum the answer says who is missing, and the name of the request does a
-// change once.
-func TestOperateCluster(t *testing.T) {
+// A change sent to any node applies on all, and a node can be removed. Without a quorum the error names the unreachable
+// voters, and a request ID applies a change only once.
+func TestAdminCluster(t *testing.T) {
 	t.Parallel()
-	s := operatedSite(t)
-	one, two := app(t, "one"), app(t, "two")
-	nodes := map[int]*living{}
+	s := newAdminTestCluster(t)
+	one, two := startBackend(t, "one"), startBackend(t, "two")
+	nodes := map[int]*testNode{}
 	for i := 1; i <= 3; i++ {
 		group := "upstream app { zone app 64k; server " + one + "; }"
-		nodes[i] = s.begin(t, i, s.conf(i, 3, group)+fmt.Sprintf("\nstream { %s server { listen %s%d:9000; proxy_pass app; } }", group, s.net, i))
+		nodes[i] = s.startNode(t, i, s.conf(i, 3, group)+fmt.Sprintf("\nstream { %s server { listen %s%d:9000; proxy_pass app; } }", group, s.net, i))
 	}
 	for i := range nodes {
 		eventually(t, "a cluster of three", func() bool {
-			list, err := s.hand(i).Members(t.Context())
+			list, err := s.client(i).Members(t.Context())
 			return err == nil && len(list) == 3 && !slices.ContainsFunc(list, func(m control.Member) bool { return !m.Alive || m.Part != "leader" && m.Part != "voter" })
 		})
 	}
-	if _, err := s.hand(1).AddServer(t.Context(), "app", control.NewServer{Server: two}); err != nil {
+	if _, err := s.client(1).AddServer(t.Context(), "app", control.NewServer{Server: two}); err != nil {
 		t.Fatal(err)
 	}
 	drain, down := "drain", "down"
-	if _, err := s.hand(3).AddServer(t.Context(), "stream/app", control.NewServer{Server: two}); err != nil {
+	if _, err := s.client(3).AddServer(t.Context(), "stream/app", control.NewServer{Server: two}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.hand(1).EditServer(t.Context(), "stream/app", one, control.ServerEdit{Order: &down}); err != nil {
+	if _, err := s.client(1).EditServer(t.Context(), "stream/app", one, control.ServerEdit{Order: &down}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.hand(2).EditServer(t.Context(), "app", one, control.ServerEdit{Order: &drain, Why: "work"}); err != nil {
+	if _, err := s.client(2).EditServer(t.Context(), "app", one, control.ServerEdit{Order: &drain, Why: "work"}); err != nil {
 		t.Fatal(err)
 	}
 	for i, l := range nodes {
 		eventually(t, "only the added server", func() bool { return l.get(t) == "200 OK two" })
-		session := living{url: fmt.Sprintf("http://%s%d:9000/", s.net, i)}
+		session := testNode{url: fmt.Sprintf("http://%s%d:9000/", s.net, i)}
 		eventually(t, "only the added server of stream", func() bool { return session.get(t) == "200 OK two" })
-		c := s.hand(i)
+		c := s.client(i)
 		c.Linearizable = true
 		u, err := c.Upstream(t.Context(), "app")
 		if err != nil || len(u.Servers) != 2 || u.Servers[0].Order == nil || !strings.HasSuffix(u.Servers[0].Order.Who, " on n2") || u.Servers[0].Order.Why != "work" {
@@ -200,23 +195,23 @@ func TestOperateCluster(t *testing.T) {
 		}
 	}
 	var before control.Status
-	eventually(t, "that the leader hands over", func() bool { // it gives up when that takes long
+	eventually(t, "that the leader hands over", func() bool { // a slow transfer times out
 		var err error
-		before, err = s.hand(1).Status(t.Context())
+		before, err = s.client(1).Status(t.Context())
 		if err != nil || before.Cluster.Leader == nil || !before.Cluster.Quorum || before.Cluster.Voters != 3 {
 			t.Fatalf("%+v, %v", before.Cluster, err)
 		}
-		o, err := s.hand(3).Transfer(t.Context())
+		o, err := s.client(3).TransferLeadership(t.Context())
 		return err == nil && o.Leader != before.Cluster.Leader.Name && strings.HasPrefix(o.Leader, "n")
 	})
 	eventually(t, "another leader", func() bool {
-		after, err := s.hand(1).Status(t.Context())
+		after, err := s.client(1).Status(t.Context())
 		return err == nil && after.Cluster.Leader != nil && after.Cluster.Leader.ID != before.Cluster.Leader.ID
 	})
-	if _, err := s.hand(1).RemoveNode(t.Context(), "n9"); told(err) != "NodeNotFound: there is no node \"n9\"; there are: n1, n2, n3" {
+	if _, err := s.client(1).RemoveNode(t.Context(), "n9"); failureText(err) != "NodeNotFound: there is no node \"n9\"; there are: n1, n2, n3" {
 		t.Error(err)
 	}
-	o, err := s.hand(2).Rotate(t.Context(), control.Rotation{Rings: []string{"secret"}})
+	o, err := s.client(2).RotateKeys(t.Context(), control.RotateRequest{Rings: []string{"secret"}})
 	if err != nil || o.Index == 0 {
 		t.Errorf("%+v, %v", o, err)
 	}
@@ -226,35 +221,35 @@ func TestOperateCluster(t *testing.T) {
 			return err == nil
 		})
 	}
-	nodes[2].end(t)
-	nodes[3].end(t)
+	nodes[2].stop(t)
+	nodes[3].stop(t)
 	now := time.Duration(0)
-	c := s.hand(1)
+	c := s.client(1)
 	c.Wait = &now
-	eventually(t, "no quorum", func() bool { // long before gossip has lost both
+	eventually(t, "no quorum", func() bool { // long before gossip detects both failures
 		_, err = c.EditServer(t.Context(), "app", two, control.ServerEdit{Order: &down})
-		return strings.HasPrefix(told(err), "NoQuorum: no quorum: 2 of 3 voters cannot be reached (n2, n3)")
+		return strings.HasPrefix(failureText(err), "NoQuorum: no quorum: 2 of 3 voters cannot be reached (n2, n3)")
 	})
 	if got := nodes[1].get(t); got != "200 OK two" {
 		t.Errorf("without a quorum: %s", got)
 	}
 	// It may have been added on another node.
-	if _, err := c.RemoveServer(t.Context(), "app", "127.0.0.1:9"); !strings.HasPrefix(told(err), `NoQuorum: no quorum: 2 of 3 voters cannot be reached (n2, n3); upstream "app" has no server "127.0.0.1:9", as far as this node knows`) {
-		t.Errorf("%s", told(err))
+	if _, err := c.RemoveServer(t.Context(), "app", "127.0.0.1:9"); !strings.HasPrefix(failureText(err), `NoQuorum: no quorum: 2 of 3 voters cannot be reached (n2, n3); upstream "app" has no server "127.0.0.1:9", as far as this node knows`) {
+		t.Errorf("%s", failureText(err))
 	}
 	c.Linearizable = true
-	if _, err := c.Upstreams(t.Context()); told(err) != "NoQuorum: no quorum: 2 of 3 voters cannot be reached (n2, n3); this node may not know the newest state, requests go on to be served" {
-		t.Errorf("%s", told(err))
+	if _, err := c.Upstreams(t.Context()); failureText(err) != "NoQuorum: no quorum: 2 of 3 voters cannot be reached (n2, n3); this node may not know the newest state, requests go on to be served" {
+		t.Errorf("%s", failureText(err))
 	}
 	c.Linearizable = false
 	status, err := c.Status(t.Context())
 	if err != nil || status.Cluster.Quorum {
 		t.Errorf("%+v, %v", status.Cluster, err)
 	}
-	if _, err := c.Recover(t.Context(), control.Recovery{Cluster: "another"}); !strings.HasPrefix(told(err), "Conflict: ") {
+	if _, err := c.Recover(t.Context(), control.RecoverRequest{Cluster: "another"}); !strings.HasPrefix(failureText(err), "Conflict: ") {
 		t.Error(err)
 	}
-	if _, err := c.Recover(t.Context(), control.Recovery{Cluster: status.Cluster.ID}); err != nil {
+	if _, err := c.Recover(t.Context(), control.RecoverRequest{Cluster: status.Cluster.ID}); err != nil {
 		t.Error(err)
 	}
 	eventually(t, "a quorum of one", func() bool {
@@ -263,38 +258,37 @@ func TestOperateCluster(t *testing.T) {
 	})
 }
 
-// inTable starts three nodes, and waits until each knows of all.
-func (s *site) inTable(t *testing.T, http string) map[int]*living {
+// startThreeNodes starts three nodes and waits until each knows all.
+func (s *testCluster) startThreeNodes(t *testing.T, http string) map[int]*testNode {
 	t.Helper()
-	nodes := map[int]*living{}
+	nodes := map[int]*testNode{}
 	for i := 1; i <= 3; i++ {
-		nodes[i] = s.begin(t, i, s.conf(i, 3, http))
+		nodes[i] = s.startNode(t, i, s.conf(i, 3, http))
 	}
 	for i := range nodes {
-		eventually(t, "three nodes in the table", func() bool { return nodes[i].inTable() == 3 })
+		eventually(t, "three nodes in the table", func() bool { return nodes[i].nodeTableSize() == 3 })
 	}
 	return nodes
 }
 
-// inTable counts the nodes that have been agreed on, as far as a node knows.
-func (l *living) inTable() (n int) {
+// nodeTableSize returns the number of nodes in this node's node table.
+func (l *testNode) nodeTableSize() (n int) {
 	l.cluster.state().Nodes(func(consensus.NodeID, consensus.Node) { n++ })
 	return n
 }
 
-// isOut waits until a node knows that it was removed, and checks what it says to
-// who asks it for a change.
-func (s *site) isOut(t *testing.T, i int) {
+// checkRemoved waits until a node knows that it was removed, and checks how it rejects changes.
+func (s *testCluster) checkRemoved(t *testing.T, i int) {
 	t.Helper()
-	c := s.hand(i)
+	c := s.client(i)
 	eventually(t, "that it knows", func() bool {
 		status, err := c.Status(t.Context())
 		return err == nil && status.Stopped == "the cluster refuses this node: it was removed"
 	})
 	want := fmt.Sprintf(`NodeRefused: node "n%d" was removed from the cluster, ask another one; to have it join again, as a new node, stop it, empty its data folder "%s/data%d" and start it; the change was not accepted`, i, s.dir, i)
-	// A server that nobody has: it may have heard of others before it was shut out.
-	if _, err := c.AddServer(t.Context(), "app", control.NewServer{Server: "127.0.0.1:3"}); told(err) != want {
-		t.Errorf("%v\nwant %s", told(err), want)
+	// Use a new server: the node may have learned of others before its removal.
+	if _, err := c.AddServer(t.Context(), "app", control.NewServer{Server: "127.0.0.1:3"}); failureText(err) != want {
+		t.Errorf("%v\nwant %s", failureText(err), want)
 	}
 	eventually(t, "it sees nobody", func() bool {
 		list, err := c.Members(t.Context())
@@ -302,14 +296,13 @@ func (s *site) isOut(t *testing.T, i int) {
 	})
 }
 
-// TestChangeOfChange: what one node has acknowledged the next one can change at
-// once.
-func TestChangeOfChange(t *testing.T) {
+// A change acknowledged by one node can be edited on another immediately.
+func TestReadYourWritesAcrossNodes(t *testing.T) {
 	t.Parallel()
-	s := operatedSite(t)
-	s.inTable(t, "upstream app { zone app 64k; server "+app(t, "one")+"; }")
+	s := newAdminTestCluster(t)
+	s.startThreeNodes(t, "upstream app { zone app 64k; server "+startBackend(t, "one")+"; }")
 	for i := range 30 {
-		one, next := s.hand(1+i%3), s.hand(1+(i+1)%3)
+		one, next := s.client(1+i%3), s.client(1+(i+1)%3)
 		weight := 5
 		other := make(chan error)
 		go func() {
@@ -323,7 +316,7 @@ func TestChangeOfChange(t *testing.T) {
 		if _, err := next.AddServer(t.Context(), "app", control.NewServer{Server: "127.0.0.1:3", Parameters: control.Parameters{Weight: &weight}}); err == nil || !strings.Contains(err.Error(), "already") {
 			t.Fatalf("%d: it is added twice: %v", i, err)
 		}
-		route := fmt.Sprint("r", i) // gives it another id
+		route := fmt.Sprint("r", i) // changes its ID
 		if _, err := one.EditServer(t.Context(), "app", "127.0.0.1:3", control.ServerEdit{Parameters: control.Parameters{Route: &route}}); err != nil {
 			t.Fatalf("%d: %v", i, err)
 		}
@@ -333,137 +326,132 @@ func TestChangeOfChange(t *testing.T) {
 	}
 }
 
-// TestLeave: a node that has left is shut out, goes on serving, and says why
-// nothing can be changed through it. Who else stays can go on changing things.
+// A node that has left keeps serving and explains why it rejects changes. The remaining nodes still accept them.
 func TestLeave(t *testing.T) {
 	t.Parallel()
-	s := operatedSite(t)
-	one, two := app(t, "one"), app(t, "two")
-	nodes := s.inTable(t, "upstream app { zone app 64k; server "+one+"; }")
-	if _, err := s.hand(3).Leave(t.Context()); err != nil {
+	s := newAdminTestCluster(t)
+	one, two := startBackend(t, "one"), startBackend(t, "two")
+	nodes := s.startThreeNodes(t, "upstream app { zone app 64k; server "+one+"; }")
+	if _, err := s.client(3).Leave(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	for i := 1; i <= 2; i++ {
 		eventually(t, "two members", func() bool {
-			list, err := s.hand(i).Members(t.Context())
+			list, err := s.client(i).Members(t.Context())
 			return err == nil && len(list) == 2 && len(nodes[i].cluster.aliveNodes()) == 2
 		})
 	}
-	if _, err := s.hand(1).AddServer(t.Context(), "app", control.NewServer{Server: two}); err != nil {
+	if _, err := s.client(1).AddServer(t.Context(), "app", control.NewServer{Server: two}); err != nil {
 		t.Fatal(err)
 	}
 	if got := nodes[3].get(t); got != "200 OK one" {
 		t.Errorf("the node that left: %s", got)
 	}
-	s.isOut(t, 3)
+	s.checkRemoved(t, 3)
 }
 
-// TestRemovedWhileAway: a node that was removed while it did not run hears of it
-// when it is back, and can join again with an empty folder, and its name.
-func TestRemovedWhileAway(t *testing.T) {
+// A node removed while offline learns of it on restart, and can rejoin under its name with an empty data directory.
+func TestRemovedWhileOffline(t *testing.T) {
 	t.Parallel()
-	s := operatedSite(t)
-	http := "upstream app { zone app 64k; server " + app(t, "one") + "; }"
-	nodes := s.inTable(t, http)
-	nodes[3].end(t)
-	if _, err := s.hand(1).RemoveNode(t.Context(), "n3"); err != nil {
+	s := newAdminTestCluster(t)
+	http := "upstream app { zone app 64k; server " + startBackend(t, "one") + "; }"
+	nodes := s.startThreeNodes(t, http)
+	nodes[3].stop(t)
+	if _, err := s.client(1).RemoveNode(t.Context(), "n3"); err != nil {
 		t.Fatal(err)
 	}
-	back := s.begin(t, 3, s.conf(3, 3, http))
-	s.isOut(t, 3)
+	back := s.startNode(t, 3, s.conf(3, 3, http))
+	s.checkRemoved(t, 3)
 	back.stderr.wait(t, "Raft has stopped on this node: the cluster refuses this node: it was removed; the last agreed state stays in use. To have it join again, ")
 	if got := back.get(t); !strings.Contains(got, "connection refused") {
 		t.Errorf("it takes clients: %s", got)
 	}
 	back.stderr.wait(t, "the ports for clients stay closed: the cluster refuses this node: it was removed. To have it join again, ")
-	back.end(t)
+	back.stop(t)
 	if err := os.RemoveAll(filepath.Join(s.dir, "data3")); err != nil {
 		t.Fatal(err)
 	}
-	back = s.begin(t, 3, s.conf(3, 3, http))
+	back = s.startNode(t, 3, s.conf(3, 3, http))
 	eventually(t, "it is a member again", func() bool { return len(back.cluster.aliveNodes()) == 3 && len(nodes[1].cluster.aliveNodes()) == 3 })
-	if _, err := s.hand(3).AddServer(t.Context(), "app", control.NewServer{Server: "127.0.0.1:3"}); err != nil {
+	if _, err := s.client(3).AddServer(t.Context(), "app", control.NewServer{Server: "127.0.0.1:3"}); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestRotatePending: a key that waits for nodes is not followed by another one.
+// A rotation is rejected while the previous key is still pending.
 func TestRotatePending(t *testing.T) {
 	t.Parallel()
 	identity := link.NewIdentity()
-	agreement, err := consensus.Open(consensus.Options{ID: consensus.NodeID(identity.ID)}) // nobody moves its keys on
+	raft, err := consensus.Open(consensus.Options{ID: consensus.NodeID(identity.ID)}) // nothing advances its keys
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := &operator{cluster: &cluster{resources: &resources{identity: identity}}}
-	o.cluster.consensus.Store(agreement)
-	asked := control.Write{Patience: -1}
-	for _, want := range []string{"<nil>", "<nil>", "Conflict: a new sticky key is waiting for all living nodes to have it"} { // active, next, no more
-		asked.Request = control.NewRequest()
-		if _, err := o.Rotate(t.Context(), asked, []string{"sticky"}); told(err) != want {
-			t.Errorf("%s, want %s", told(err), want)
+	o := &adminService{cluster: &cluster{resources: &clusterResources{identity: identity}}}
+	o.cluster.consensus.Store(raft)
+	asked := control.WriteOptions{LeaderTimeout: -1}
+	for _, want := range []string{"<nil>", "<nil>", "Conflict: a new sticky key is waiting for all living nodes to have it"} { // active, next, rejected
+		asked.RequestID = control.NewRequestID()
+		if _, err := o.Rotate(t.Context(), asked, []string{"sticky"}); failureText(err) != want {
+			t.Errorf("%s, want %s", failureText(err), want)
 		}
 	}
-	if err := agreement.Close(); err != nil {
+	if err := raft.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestNodeLagsBehind: a node that does not keep up with the log says so, and that one may ask again.
+// A node that lags behind the log says so and suggests a retry.
 func TestNodeLagsBehind(t *testing.T) {
 	t.Parallel()
-	err := new(operator).failure(t.Context(), fmt.Errorf("waiting: %w", context.DeadlineExceeded), unchanged)
-	if got := told(err); !strings.HasPrefix(got, "NoQuorum: this node lags behind") || !strings.HasSuffix(got, unchanged) {
+	err := new(adminService).toFailure(t.Context(), fmt.Errorf("waiting: %w", context.DeadlineExceeded), msgNotAccepted)
+	if got := failureText(err); !strings.HasPrefix(got, "NoQuorum: this node lags behind") || !strings.HasSuffix(got, msgNotAccepted) {
 		t.Error(got)
 	}
 }
 
-// TestNodesOlder: who is told that some nodes are too old for a change is told
-// which.
-func TestNodesOlder(t *testing.T) {
+func TestTooOldNodesAreNamed(t *testing.T) {
 	t.Parallel()
-	err := (&operator{}).failure(t.Context(), &consensus.LevelError{Level: 2, Older: []string{"lb1", "lb3"}}, unchanged)
-	if want := "NodesOlder: a change of level 2 is not understood yet by lb1, lb3; nothing was changed, try again when all nodes run the newer version"; told(err) != want {
-		t.Errorf("%s, want %s", told(err), want)
+	err := (&adminService{}).toFailure(t.Context(), &consensus.LevelError{Level: 2, Older: []string{"lb1", "lb3"}}, msgNotAccepted)
+	if want := "NodesOlder: a change of level 2 is not understood yet by lb1, lb3; nothing was changed, try again when all nodes run the newer version"; failureText(err) != want {
+		t.Errorf("%s, want %s", failureText(err), want)
 	}
 }
 
-// TestLeaveOneByOne: of two nodes one votes, and may leave all the same: the other
-// leads from then on. The last one cannot leave, since nobody could go on.
+// The only voter of two nodes can leave, and the other becomes leader. The last node cannot leave.
 func TestLeaveOneByOne(t *testing.T) {
 	t.Parallel()
-	s := operatedSite(t)
-	http := "upstream app { zone app 64k; server " + app(t, "one") + "; }"
-	nodes := map[int]*living{}
+	s := newAdminTestCluster(t)
+	http := "upstream app { zone app 64k; server " + startBackend(t, "one") + "; }"
+	nodes := map[int]*testNode{}
 	for i := 1; i <= 2; i++ {
-		nodes[i] = s.begin(t, i, s.conf(i, 2, http))
+		nodes[i] = s.startNode(t, i, s.conf(i, 2, http))
 	}
 	for i := range nodes {
-		eventually(t, "two nodes that see each other", func() bool { return nodes[i].inTable() == 2 && len(nodes[i].cluster.aliveNodes()) == 2 })
+		eventually(t, "two nodes that see each other", func() bool { return nodes[i].nodeTableSize() == 2 && len(nodes[i].cluster.aliveNodes()) == 2 })
 	}
 	leader := 0
 	eventually(t, "one that votes, and leads", func() bool {
 		for i := range nodes {
 			status := nodes[i].cluster.consensus.Load().Status()
-			if status.Part == consensus.PartLeader && len(status.Voters) == 1 && len(status.NonVoters) == 1 {
+			if status.Part == consensus.RoleLeader && len(status.Voters) == 1 && len(status.NonVoters) == 1 {
 				leader = i
 			}
 		}
 		return leader != 0
 	})
-	if _, err := s.hand(leader).Leave(t.Context()); err != nil {
+	if _, err := s.client(leader).Leave(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	s.isOut(t, leader)
+	s.checkRemoved(t, leader)
 	last := 3 - leader
-	if _, err := s.hand(last).AddServer(t.Context(), "app", control.NewServer{Server: "127.0.0.1:3"}); err != nil {
+	if _, err := s.client(last).AddServer(t.Context(), "app", control.NewServer{Server: "127.0.0.1:3"}); err != nil {
 		t.Fatal(err)
 	}
 	want := fmt.Sprintf(`Conflict: node "n%d" cannot be removed: no other node is there that could lead`, last)
-	if _, err := s.hand(last).Leave(t.Context()); told(err) != want {
-		t.Errorf("%s\nwant %s", told(err), want)
+	if _, err := s.client(last).Leave(t.Context()); failureText(err) != want {
+		t.Errorf("%s\nwant %s", failureText(err), want)
 	}
-	if _, err := s.hand(last).AddServer(t.Context(), "app", control.NewServer{Server: "127.0.0.1:4"}); err != nil {
+	if _, err := s.client(last).AddServer(t.Context(), "app", control.NewServer{Server: "127.0.0.1:4"}); err != nil {
 		t.Error(err)
 	}
 }

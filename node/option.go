@@ -17,7 +17,7 @@ import (
 // DefaultPID is the pid file of a configuration without a pid directive.
 const DefaultPID = "/run/weir.pid"
 
-// Ports of a server without listen, with and without the rights of root.
+// Default ports of a server without listen, for root and for other users.
 const (
 	privilegedPort   = 80
 	unprivilegedPort = 8000
@@ -26,98 +26,89 @@ const (
 // StderrLog as Options.ErrorLog stands for the standard error stream.
 const StderrLog = "stderr"
 
-// Options say what a node runs.
+// Options configures a node.
 type Options struct {
 	File     string // main configuration file; config.DefaultFile if empty
-	Prefix   string // directory for relative names, that of File among them; the directory of File if empty
-	Globals  string // directives of the main context that belong to no file
-	ErrorLog string // until the configuration names one, and if it names none; config.DefaultErrorLog if empty
+	Prefix   string // base of relative paths, including File; the directory of File if empty
+	Globals  string // extra directives for the main context
+	ErrorLog string // used unless and until the configuration names one; config.DefaultErrorLog if empty
 	Version  string // for the log
 
-	// Stderr hears warnings and errors until the node has started, and the
-	// lines of `error_log stderr` after that.
+	// Stderr receives warnings and errors during startup, and the output of `error_log stderr` afterwards.
 	Stderr io.Writer
 
 	// Profile is the loopback address of an HTTP server for net/http/pprof;
 	// empty for none.
 	Profile string
 
-	// Keeper makes the command of a process that calls Keep with the same options
-	// and KeeperConn; see keeper.go. A configuration with a user needs it.
-	Keeper func() (*exec.Cmd, error)
+	// PrivilegedCommand returns the command for a process that calls RunPrivileged with the same options and
+	// PrivilegedConn; see keeper.go. The user directive requires it.
+	PrivilegedCommand func() (*exec.Cmd, error)
 
-	// StoreCheck makes the command of a process that exits as CheckStore says of
-	// a data folder: a badly damaged store can end the process that looks. Nil:
-	// the node looks itself.
+	// StoreCheck returns the command for a process that runs CheckStore on a data directory, since a corrupt store can
+	// crash its reader. If nil, the check runs in-process.
 	StoreCheck func(dir string) (*exec.Cmd, error)
 
-	// Program is the path by which this program was started, and Successor makes
-	// the command of a process that runs the program at a path with the same
-	// arguments and Predecessor; see upgrade.go. Nil: there are no upgrades.
-	Program   string
-	Successor func(program string) (*exec.Cmd, error)
-	// Predecessor leads to the process that this one is to succeed; nil: to none.
-	Predecessor *os.File
-	// Succeeded is told of the process that has taken the place of this one, for
-	// who watches over it; may be nil. Its error is logged.
-	Succeeded func(pid int) error
-	// Supervised says that systemd waits for notifications, and must become the
-	// parent of a successor.
+	// Binary is the path that this process was started by. UpgradeCommand returns the command that runs a binary with
+	// the same arguments and an OldProcessConn; see upgrade.go. If it is nil, upgrades are disabled.
+	Binary         string
+	UpgradeCommand func(binaryPath string) (*exec.Cmd, error)
+	// OldProcessConn is the handover connection to the process that this one replaces, or nil.
+	OldProcessConn *os.File
+	// OnUpgraded, if not nil, is called with the new process's PID after an upgrade, to notify a supervisor. Its error
+	// is logged.
+	OnUpgraded func(pid int) error
+	// Supervised means that systemd expects notifications and must become the parent of a new process.
 	Supervised bool
-	// Bound says that systemd ends all others with this process, and cannot be
-	// told of a successor.
-	Bound bool
+	// NoUpgradeNotify means that systemd cannot be notified of a new process and would kill it when this one exits.
+	NoUpgradeNotify bool
 
-	// Sockets are descriptors that listen already, those apart that a supervisor
-	// has lent and keeps. Those that the configuration does not name are closed.
-	Sockets struct{ Own, Lent []int }
+	// Sockets are inherited listening descriptors. Activated ones come from socket activation and stay open in the
+	// supervisor. Those that the configuration does not name are closed.
+	Sockets struct{ Own, Activated []int }
 
-	// OwnProcess lets the node change what belongs to the whole process: user,
-	// environment, limits, number of CPUs. At most one node of a process may.
+	// OwnProcess lets the node change process-wide settings: user, environment, limits and CPU count. At most one node
+	// per process may set it.
 	OwnProcess bool
 
-	// Announcing is called before the pid file appears; may be nil. Whoever
-	// reads that file may send signals: orders are not to be lost from there on.
-	Announcing func()
+	// BeforePIDFile, if not nil, is called before the pid file is written. Signals may arrive from then on and must not
+	// be lost.
+	BeforePIDFile func()
 
-	// Ready is called once the node serves and its pid file is there; may be
-	// nil. Its error is logged, the node goes on.
+	// Ready, if not nil, is called once the node is serving and its pid file exists. Its error is only logged.
 	Ready func() error
 
-	// NewBalancer makes the balancer; that of package lb if nil.
+	// NewBalancer creates the balancer. If nil, package lb is used.
 	NewBalancer func(BalancerOptions) (Balancer, error)
 
 	// Load reads the configuration; config.Load if nil.
 	Load func(config.Options) (*config.Config, error)
 
-	read *config.Config // by WantsDaemon, for the start
+	preloaded *config.Config // cached by WantsDaemon for startup
 
-	// What no configuration says is fixed at the start: a reload, when the rights
-	// are gone, must not choose otherwise.
+	// Defaults are fixed at startup, so that a reload after dropping privileges does not choose different ones.
 	defaultPort  uint16 // of a server without listen
 	defaultPaths defaultPaths
 }
 
-// BalancerOptions is what a balancer gets of its node.
+// BalancerOptions holds what a node provides to its balancer.
 type BalancerOptions struct {
 	Logs    *errorlog.Set    // the node reopens and closes it
-	Log     *errorlog.Logger // what belongs to no server; follows reloads
+	Log     *errorlog.Logger // main error log; stays valid across reloads
 	Version string
-	// Clustered says that the node is to share with others what they all need to
-	// know.
+	// Clustered enables sharing state with other nodes.
 	Clustered bool
 
-	// What may take more rights than the process has: reading a file that the
-	// configuration names, binding a socket, removing the file of a unix socket,
-	// keeping new connections off a port that drains.
+	// Operations that may need the privileged process: reading a configured file, binding a socket, removing a Unix
+	// socket, and blocking new connections to a draining port.
 	ReadFile     func(name string) ([]byte, error)
 	Bind         func(*listen.Spec) (*os.File, error)
 	RemoveSocket func(path string) error
 	Fence        func(socket *os.File, to netip.Addr) error
 }
 
-// validate fills in the defaults and makes every name absolute: a daemon or a
-// reload must not depend on the directory in which the command was typed.
+// validate fills in defaults and makes all paths absolute, so that a daemon or a reload does not depend on the working
+// directory.
 func (o *Options) validate() error {
 	if o.Stderr == nil {
 		return errors.New("node: no Stderr")
@@ -151,26 +142,26 @@ func (o *Options) validate() error {
 	if os.Geteuid() == 0 {
 		o.defaultPort = privilegedPort
 	}
-	o.setFunctions()
+	o.setDefaultFuncs()
 	return nil
 }
 
-func (o *Options) setFunctions() {
+func (o *Options) setDefaultFuncs() {
 	if o.Load == nil {
 		o.Load = config.Load
 	}
-	if o.Announcing == nil {
-		o.Announcing = func() {}
+	if o.BeforePIDFile == nil {
+		o.BeforePIDFile = func() {}
 	}
-	if o.Succeeded == nil {
-		o.Succeeded = func(int) error { return nil }
+	if o.OnUpgraded == nil {
+		o.OnUpgraded = func(int) error { return nil }
 	}
 	if o.Ready == nil {
 		o.Ready = func() error { return nil }
 	}
 }
 
-// absolute gives name below dir, or below the working directory without one.
+// absolute resolves name against dir, or against the working directory if dir is empty.
 func absolute(dir, name string) (string, error) {
 	if !filepath.IsAbs(name) {
 		name = filepath.Join(dir, name)
@@ -178,7 +169,7 @@ func absolute(dir, name string) (string, error) {
 	return filepath.Abs(name)
 }
 
-// errorLog gives the log for what no configuration has a say in.
+// errorLog returns the log to use when the configuration names none.
 func (o *Options) errorLog() string {
 	if o.ErrorLog == "" {
 		return o.defaultPaths.errorLog

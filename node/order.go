@@ -2,36 +2,36 @@ package node
 
 import "github.com/weir-lb/weir/node/control"
 
-// Verb is what a running node can be told to do.
-type Verb int
+// CommandKind selects what a Command does.
+type CommandKind int
 
-// The verbs of an Order.
+// Command kinds.
 const (
-	Stop    Verb = iota // end at once
-	Quit                // end when the last request is done
-	Reload              // take the configuration as it is now
-	Reopen              // open the log files anew
-	Upgrade             // hand over to a new program
-	Winch               // after Upgrade: leave the clients to the successor, and stay until Quit
-	Drain               // send clients elsewhere, and serve those who come
-	Up                  // end that
-	Dismiss             // end the process of before
+	Stop    CommandKind = iota // exit immediately
+	Quit                       // exit after the last request
+	Reload                     // reload the configuration
+	Reopen                     // reopen the log files
+	Upgrade                    // hand over to a new binary
+	Winch                      // after Upgrade: stop accepting, but stay until Quit
+	Drain                      // direct clients elsewhere, but serve those that still come
+	Up                         // undo Drain
+	StopOld                    // stop the old process of an upgrade
 )
 
-// Order tells a running node to do something.
-type Order struct {
-	Verb  Verb
+// Command is an instruction to a running node.
+type Command struct {
+	Kind  CommandKind
 	Cause string // for the log: "signal 1 (SIGHUP) received"
 
-	done chan<- error // hears what came of it, and has room for that; nil: nobody does
+	done chan<- error // buffered; receives the result; may be nil
 
-	atOnce   bool              // of Dismiss
-	upgrade  control.Upgrade   // how, of Upgrade
-	upgraded *control.Upgraded // set before done hears that it is; may be nil
+	immediate bool              // for StopOld
+	upgrade   control.Upgrade   // for Upgrade
+	upgraded  *control.Upgraded // set before success is sent on done; may be nil
 }
 
-// purpose words what an order is about to do, as nginx does.
-func (v Verb) purpose() string {
+// logText describes the command in nginx's words.
+func (v CommandKind) logText() string {
 	switch v {
 	case Stop:
 		return "exiting"
@@ -47,7 +47,7 @@ func (v Verb) purpose() string {
 		return "draining"
 	case Up:
 		return "taking clients as before"
-	case Dismiss:
+	case StopOld:
 		return "ending the process of before"
 	}
 	return "gracefully shutting down workers"

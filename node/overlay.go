@@ -11,36 +11,34 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// overlays translates what nodes have agreed on about upstreams into what the
-// balancer lays over its servers. Of a new state it translates what has changed
-// since the one before, so that ten thousand servers cost nothing while others
-// change. It belongs to one goroutine.
-type overlays struct {
-	cluster consensus.Cluster // whose indexes are meant below
-	index   uint64            // of the last overlay; of its own, since a cluster may be formed anew
-	edits   map[config.UpstreamKey]agreedEdits
-	answers map[consensus.Question]uint64 // when each was agreed on
+// overlayBuilder converts committed upstream edits into the overlay that the balancer applies to its configured
+// servers. It converts only what changed since the previous state, so ten thousand unchanged servers cost nothing. It
+// is not safe for concurrent use.
+type overlayBuilder struct {
+	cluster consensus.Cluster // the cluster whose log indexes are cached
+	index   uint64            // of the last overlay; not the Raft index, which restarts in a new cluster
+	edits   map[config.UpstreamKey]convertedEdits
+	answers map[consensus.Question]uint64 // log index of each DNS answer
 }
 
-// agreedEdits are those of an upstream as they were translated last.
-type agreedEdits struct {
-	of    consensus.Edits
-	edits upstream.Edits
+// convertedEdits caches the last conversion of an upstream's edits.
+type convertedEdits struct {
+	source consensus.Edits
+	edits  upstream.Edits
 }
 
-// overlay returns what is to be laid over the upstreams by a state, and whether
-// that is something else than before. A server that this version cannot read is
-// left out, with an error.
-func (o *overlays) overlay(s *consensus.State) (next upstream.Overlay, changed bool, err error) {
-	if c := s.Cluster(); c != o.cluster { // another log: what has the same index is not the same
+// build returns the overlay for s and reports whether it changed. A server that this version cannot parse is omitted,
+// with an error.
+func (o *overlayBuilder) build(s *consensus.State) (next upstream.Overlay, changed bool, err error) {
+	if c := s.Cluster(); c != o.cluster { // different log: indexes are not comparable
 		o.cluster, o.edits, o.answers = c, nil, nil
 	}
-	edits := map[config.UpstreamKey]agreedEdits{}
+	edits := map[config.UpstreamKey]convertedEdits{}
 	changed = o.edits == nil
 	s.Upstreams(func(name config.UpstreamKey, e consensus.Edits) {
 		known, ok := o.edits[name]
-		if !ok || known.of.Modified != e.Modified {
-			err = errors.Join(err, known.become(name, &e))
+		if !ok || known.source.Modified != e.Modified {
+			err = errors.Join(err, known.update(name, &e))
 			changed = true
 		}
 		edits[name] = known
@@ -57,22 +55,22 @@ func (o *overlays) overlay(s *consensus.State) (next upstream.Overlay, changed b
 	return next, true, err
 }
 
-// news reports whether answers were agreed on since it was asked last.
-func (o *overlays) news(s *consensus.State) (is bool) {
+// answersChanged reports whether DNS answers were committed since the last call.
+func (o *overlayBuilder) answersChanged(s *consensus.State) (changed bool) {
 	known := o.answers
 	o.answers = map[consensus.Question]uint64{}
 	s.Answers(func(a consensus.Answer) {
 		o.answers[a.Question] = a.Modified
-		is = is || known[a.Question] != a.Modified
+		changed = changed || known[a.Question] != a.Modified
 	})
-	return is
+	return changed
 }
 
-// become translates newer edits of an upstream: what is not as it was.
-func (a *agreedEdits) become(name config.UpstreamKey, e *consensus.Edits) (failed error) {
-	before, out := &a.of, &a.edits
+// update converts the parts of e that changed.
+func (a *convertedEdits) update(name config.UpstreamKey, e *consensus.Edits) (failed error) {
+	before, out := &a.source, &a.edits
 	out.Seeded = e.Seeded
-	failed = a.add(name, e)
+	failed = a.updateAdded(name, e)
 	if out.Changed == nil || !e.Changed.Same(before.Changed) {
 		out.Changed = map[upstream.ServerID]config.ServerEdit{}
 		e.Changed.Each(func(id consensus.ServerID, c consensus.Changed) {
@@ -83,71 +81,71 @@ func (a *agreedEdits) become(name config.UpstreamKey, e *consensus.Edits) (faile
 		out.Removed = map[upstream.ServerID]bool{}
 		e.Removed.Each(func(id consensus.ServerID, _ consensus.Removal) { out.Removed[upstream.ServerID(id)] = true })
 	}
-	if out.Orders == nil || !e.Orders.Same(before.Orders) {
-		out.Orders = ordersOf(e)
+	if out.AdminStates == nil || !e.Orders.Same(before.Orders) {
+		out.AdminStates = adminStatesOf(e)
 	}
-	a.of = *e
+	a.source = *e
 	return failed
 }
 
-func ordersOf(e *consensus.Edits) map[upstream.ServerID]upstream.Order {
-	kinds := map[consensus.OrderKind]upstream.Order{
-		consensus.OrderUp: upstream.OrderUp, consensus.OrderDrain: upstream.OrderDrain, consensus.OrderDown: upstream.OrderDown,
+func adminStatesOf(e *consensus.Edits) map[upstream.ServerID]upstream.AdminState {
+	kinds := map[consensus.AdminState]upstream.AdminState{
+		consensus.AdminStateUp: upstream.AdminUp, consensus.AdminStateDrain: upstream.AdminDrain, consensus.AdminStateDown: upstream.AdminDown,
 	}
-	orders := map[upstream.ServerID]upstream.Order{}
-	e.Orders.Each(func(id consensus.ServerID, o consensus.Order) { orders[upstream.ServerID(id)] = kinds[o.Kind] })
-	return orders
+	states := map[upstream.ServerID]upstream.AdminState{}
+	e.Orders.Each(func(id consensus.ServerID, o consensus.AdminStateRecord) {
+		states[upstream.ServerID(id)] = kinds[o.Kind]
+	})
+	return states
 }
 
-// add translates the servers that have been added to an upstream since, and
-// drops those that are there no more. They stand in the order of their age.
-func (a *agreedEdits) add(name config.UpstreamKey, e *consensus.Edits) (failed error) {
-	gone := map[uint64]bool{} // by age
-	var fresh []upstream.Addition
-	e.Added.Changes(a.of.Added, func(id consensus.ServerID, old, now *consensus.Addition) {
-		if old != nil && now != nil && old.Modified == now.Modified { // from a snapshot, and the same
+// updateAdded converts newly added servers and drops removed ones. The list stays in creation order.
+func (a *convertedEdits) updateAdded(name config.UpstreamKey, e *consensus.Edits) (failed error) {
+	removed := map[uint64]bool{} // by creation index
+	var added []upstream.Addition
+	e.Added.Changes(a.source.Added, func(id consensus.ServerID, old, now *consensus.Addition) {
+		if old != nil && now != nil && old.Modified == now.Modified { // unchanged, but restored from a snapshot
 			return
 		}
 		if old != nil {
-			gone[old.Created] = true
+			removed[old.Created] = true
 		}
 		if now == nil {
 			return
 		}
-		s, err := agreedServer(&now.Server)
+		s, err := convertServer(&now.Server)
 		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("server %q that was added to upstream %q: %w", now.Server.Address, name, err))
 			return
 		}
-		fresh = append(fresh, upstream.Addition{Index: now.Created, Server: s, ID: upstream.ServerID(id)})
+		added = append(added, upstream.Addition{Index: now.Created, Server: s, ID: upstream.ServerID(id)})
 	})
-	slices.SortFunc(fresh, func(x, y upstream.Addition) int { return cmp.Compare(x.Index, y.Index) })
-	a.edits.Added = merged(a.edits.Added, fresh, gone)
+	slices.SortFunc(added, func(x, y upstream.Addition) int { return cmp.Compare(x.Index, y.Index) })
+	a.edits.Added = mergeAdditions(a.edits.Added, added, removed)
 	return failed
 }
 
-// merged returns a list without some, and with others in their places. It leaves
-// the list as it is: others hold it. Those that come behind it may stand in the
-// same memory, which makes one of thousands cheap.
-func merged(list, fresh []upstream.Addition, gone map[uint64]bool) []upstream.Addition {
-	if len(gone) == 0 && (len(fresh) == 0 || len(list) == 0 || list[len(list)-1].Index < fresh[0].Index) {
-		return append(list, fresh...)
+// mergeAdditions returns list with removed dropped and added inserted in order. The elements of list are shared and
+// never modified. Appending may reuse its spare capacity, which makes adding one server to thousands cheap.
+func mergeAdditions(list, added []upstream.Addition, removed map[uint64]bool) []upstream.Addition {
+	if len(removed) == 0 && (len(added) == 0 || len(list) == 0 || list[len(list)-1].Index < added[0].Index) {
+		return append(list, added...)
 	}
-	next := make([]upstream.Addition, 0, len(list)+len(fresh))
+	next := make([]upstream.Addition, 0, len(list)+len(added))
 	for i := range list {
-		for len(fresh) > 0 && fresh[0].Index < list[i].Index {
-			next, fresh = append(next, fresh[0]), fresh[1:]
+		for len(added) > 0 && added[0].Index < list[i].Index {
+			next, added = append(next, added[0]), added[1:]
 		}
-		if !gone[list[i].Index] {
+		if !removed[list[i].Index] {
 			next = append(next, list[i])
 		}
 	}
-	return append(next, fresh...)
+	return append(next, added...)
 }
 
-// agreedServer translates a server that was added. All nodes must mean the same
-// addresses by its name, so a name is always followed, never looked up by each.
-func agreedServer(s *config.ServerLine) (upstream.Server, error) {
+// convertServer converts a server that was added at runtime. All nodes must use the same addresses for a name, so names
+// always go through DNS discovery instead of a local lookup.
+func convertServer(s *config.ServerLine) (upstream.Server, error) {
 	line, err := new(config.Upstream).ParseServer([]string{s.Address})
 	if err != nil {
 		return upstream.Server{}, err

@@ -14,19 +14,18 @@ import (
 )
 
 func addition(name config.UpstreamKey, server string) *consensus.AddServer {
-	s := config.ServerLine{Address: server, ServerParams: config.UnwrittenParams()}
+	s := config.ServerLine{Address: server, ServerParams: config.DefaultServerParams()}
 	return &consensus.AddServer{Target: consensus.Target{Upstream: name, ID: serverID(name, &s)}, Server: s}
 }
 
-// TestOverlayOfState: only what has changed is translated anew, and nothing is
-// told where nothing has.
+// Only changed parts are converted again, and an unchanged state yields no update.
 func TestOverlayOfState(t *testing.T) {
 	t.Parallel()
-	a := agreement{state: &consensus.State{}}
-	var o overlays
+	a := testState{state: &consensus.State{}}
+	var o overlayBuilder
 	step := func(wantChanged bool) upstream.Overlay {
 		t.Helper()
-		next, changed, err := o.overlay(a.state)
+		next, changed, err := o.build(a.state)
 		if err != nil || changed != wantChanged {
 			t.Errorf("changed %t, %v", changed, err)
 		}
@@ -36,35 +35,34 @@ func TestOverlayOfState(t *testing.T) {
 		t.Errorf("%+v", first)
 	}
 	step(false)
-	a.make(t, addition("u", "10.0.0.1:80"))
-	a.make(t, addition("v", "10.0.0.1:80"))
+	a.mustApply(t, addition("u", "10.0.0.1:80"))
+	a.mustApply(t, addition("v", "10.0.0.1:80"))
 	two := step(true)
-	a.make(t, &consensus.CreateKey{ID: 1, Secret: make(consensus.Secret, 32)})
+	a.mustApply(t, &consensus.CreateKey{ID: 1, Secret: make(consensus.Secret, 32)})
 	step(false)
-	a.make(t, addition("v", "10.0.0.2:80"))
+	a.mustApply(t, addition("v", "10.0.0.2:80"))
 	three := step(true)
 	if &two.Upstreams["u"].Added[0] != &three.Upstreams["u"].Added[0] || len(three.Upstreams["v"].Added) != 2 || three.Index <= two.Index {
 		t.Errorf("%+v", three)
 	}
-	a.make(t, &consensus.RemoveServer{Target: addition("u", "10.0.0.1:80").Target})
+	a.mustApply(t, &consensus.RemoveServer{Target: addition("u", "10.0.0.1:80").Target})
 	if last := step(true); len(last.Upstreams) != 1 {
 		t.Errorf("%+v", last)
 	}
-	a = agreement{state: &consensus.State{}} // a cluster formed anew
+	a = testState{state: &consensus.State{}} // a newly formed cluster
 	if again := step(true); again.Index <= three.Index {
 		t.Errorf("index %d after %d", again.Index, three.Index)
 	}
 }
 
-// TestOverlayReuses: of many servers that were added those that are the same are
-// not translated anew, and all are in the order of their age.
-func TestOverlayReuses(t *testing.T) {
+// Unchanged servers are not converted again, and all stay in creation order.
+func TestOverlayReusesUnchangedServers(t *testing.T) {
 	t.Parallel()
-	a := agreement{state: &consensus.State{}}
-	var o overlays
+	a := testState{state: &consensus.State{}}
+	var o overlayBuilder
 	step := func() (list []string, added []upstream.Addition) {
 		t.Helper()
-		next, _, err := o.overlay(a.state)
+		next, _, err := o.build(a.state)
 		if err != nil {
 			t.Error(err)
 		}
@@ -75,13 +73,13 @@ func TestOverlayReuses(t *testing.T) {
 		return list, added
 	}
 	for _, n := range []int{5, 1, 4, 2, 3} {
-		a.make(t, addition("u", fmt.Sprintf("10.0.0.%d:80", n)))
+		a.mustApply(t, addition("u", fmt.Sprintf("10.0.0.%d:80", n)))
 	}
 	_, before := step()
-	a.make(t, &consensus.RemoveServer{Target: addition("u", "10.0.0.4:80").Target})
+	a.mustApply(t, &consensus.RemoveServer{Target: addition("u", "10.0.0.4:80").Target})
 	heavy := 7
-	a.make(t, &consensus.EditServer{Target: addition("u", "10.0.0.2:80").Target, Edit: config.ServerEdit{Weight: &heavy}})
-	a.make(t, addition("u", "10.0.0.6:80"))
+	a.mustApply(t, &consensus.EditServer{Target: addition("u", "10.0.0.2:80").Target, Edit: config.ServerEdit{Weight: &heavy}})
+	a.mustApply(t, addition("u", "10.0.0.6:80"))
 	got, after := step()
 	if want := "[10.0.0.5:80=1 10.0.0.1:80=1 10.0.0.2:80=7 10.0.0.3:80=1 10.0.0.6:80=1]"; fmt.Sprint(got) != want {
 		t.Errorf("%v, not %s", got, want)
@@ -90,19 +88,18 @@ func TestOverlayReuses(t *testing.T) {
 	if !same(0, 0) || !same(1, 1) || same(3, 2) || !same(4, 3) {
 		t.Error("what is the same is translated anew, or what is not is taken for the same")
 	}
-	a.make(t, &consensus.RaiseEpoch{To: 3}) // another log may stand behind the same indexes
-	if _, anew := step(); &anew[0].Server.Addrs[0] == &after[0].Server.Addrs[0] {
+	a.mustApply(t, &consensus.RaiseEpoch{To: 3}) // the same indexes may now refer to another log
+	if _, again := step(); &again[0].Server.Addrs[0] == &after[0].Server.Addrs[0] {
 		t.Error("what was agreed on in another log is taken over")
 	}
 }
 
-// TestOverlayOfUnknownAddress: what another version has agreed on is left out,
-// and said.
-func TestOverlayOfUnknownAddress(t *testing.T) {
+// A server committed by another version that this one cannot parse is omitted, with an error.
+func TestOverlaySkipsUnparsableAddress(t *testing.T) {
 	t.Parallel()
-	a := agreement{state: &consensus.State{}}
-	a.make(t, &consensus.Batch{addition("u", "10.0.0.1:99999"), addition("u", "10.0.0.2:80")})
-	next, _, err := new(overlays).overlay(a.state)
+	a := testState{state: &consensus.State{}}
+	a.mustApply(t, &consensus.Batch{addition("u", "10.0.0.1:99999"), addition("u", "10.0.0.2:80")})
+	next, _, err := new(overlayBuilder).build(a.state)
 	if err == nil || !strings.Contains(err.Error(), `server "10.0.0.1:99999" that was added to upstream "u": invalid port`) {
 		t.Error(err)
 	}
@@ -111,53 +108,52 @@ func TestOverlayOfUnknownAddress(t *testing.T) {
 	}
 }
 
-// TestAnswersOfState: each answer is news once.
-func TestAnswersOfState(t *testing.T) {
+// Each DNS answer is reported as changed once.
+func TestAnswersChanged(t *testing.T) {
 	t.Parallel()
-	a := agreement{state: &consensus.State{}}
-	var o overlays
+	a := testState{state: &consensus.State{}}
+	var o overlayBuilder
 	put := func(host, service string, r ...config.Record) {
 		q := consensus.Question{Upstream: "u", Question: config.Question{Host: host, Service: service}}
-		a.make(t, &consensus.PutAnswer{Question: q, Records: r})
+		a.mustApply(t, &consensus.PutAnswer{Question: q, Records: r})
 	}
 	one := netip.MustParseAddr("10.0.0.1")
 	put("a.example", "", config.Record{Addrs: []netip.Addr{one}})
 	put("b.example", "http", config.Record{Target: "t", Port: 81, Priority: 1, Weight: 2, Addrs: []netip.Addr{one}})
-	if !o.news(a.state) {
+	if !o.answersChanged(a.state) {
 		t.Error("answers are no news")
 	}
 	put("a.example", "", config.Record{Addrs: []netip.Addr{one}})
-	if o.news(a.state) {
+	if o.answersChanged(a.state) {
 		t.Error("said again")
 	}
 	put("a.example", "")
-	if !o.news(a.state) {
+	if !o.answersChanged(a.state) {
 		t.Error("an answer without addresses is no news")
 	}
 }
 
-// TestManyAgreedServers: ten thousand servers in a hundred upstreams take little
-// memory, and a change of one little time.
-func TestManyAgreedServers(t *testing.T) {
-	a := agreement{state: &consensus.State{}}
+// Ten thousand servers in a hundred upstreams use little memory, and changing one is fast.
+func TestOverlayWithManyServers(t *testing.T) {
+	a := testState{state: &consensus.State{}}
 	before := heapInUse()
 	for u := range 100 {
 		batch := &consensus.Batch{}
 		for s := range 100 {
 			*batch = append(*batch, addition(config.UpstreamKey(fmt.Sprint("u", u)), fmt.Sprintf("10.0.%d.%d:80", u, s)))
 		}
-		a.make(t, batch)
+		a.mustApply(t, batch)
 	}
-	var o overlays
-	if _, _, err := o.overlay(a.state); err != nil {
+	var o overlayBuilder
+	if _, _, err := o.build(a.state); err != nil {
 		t.Fatal(err)
 	}
 	if took := heapInUse() - before; took > 30<<20 {
 		t.Errorf("%d MB", took>>20)
 	}
-	a.make(t, addition("u7", "10.9.9.9:80"))
+	a.mustApply(t, addition("u7", "10.9.9.9:80"))
 	if n := testing.AllocsPerRun(1, func() {
-		if _, changed, err := o.overlay(a.state); !changed || err != nil {
+		if _, changed, err := o.build(a.state); !changed || err != nil {
 			t.Error("nothing changed", err)
 		}
 		delete(o.edits, "u7") // once more
@@ -167,22 +163,21 @@ func TestManyAgreedServers(t *testing.T) {
 	runtime.KeepAlive(a)
 }
 
-// TestOneOfManyServersCostsLittle: to add a server to ten thousand of one upstream,
-// and to change or remove one, allocates nothing for each of the others.
+// Adding, changing or removing one of ten thousand servers in an upstream allocates nothing per other server.
 func TestOneOfManyServersCostsLittle(t *testing.T) {
 	const many, most = 10_000, 400
 	name := func(n int) string { return fmt.Sprintf("10.0.%d.%d:80", n>>8, n&255) }
-	a := agreement{state: &consensus.State{}}
+	a := testState{state: &consensus.State{}}
 	batch := &consensus.Batch{}
 	for n := range many {
 		if *batch = append(*batch, addition("u", name(n))); n%1000 == 999 {
-			a.make(t, batch)
+			a.mustApply(t, batch)
 			batch = &consensus.Batch{}
 		}
 	}
-	var o overlays
+	var o overlayBuilder
 	step := func() int {
-		next, changed, err := o.overlay(a.state)
+		next, changed, err := o.build(a.state)
 		if !changed || err != nil {
 			t.Fatal(changed, err)
 		}
@@ -195,22 +190,22 @@ func TestOneOfManyServersCostsLittle(t *testing.T) {
 	conf := &config.Upstream{Name: "u", Zone: "u"}
 	for _, tt := range []struct {
 		what   string
-		change func(e *edited) (consensus.Change, error)
+		change func(e *upstreamEditor) (consensus.Change, error)
 		want   func() int
 	}{
-		{"add", func(e *edited) (consensus.Change, error) { n++; return e.add([]string{name(n)}) }, func() int { return n }},
-		{"set", func(e *edited) (consensus.Change, error) {
+		{"add", func(e *upstreamEditor) (consensus.Change, error) { n++; return e.addServer([]string{name(n)}) }, func() int { return n }},
+		{"set", func(e *upstreamEditor) (consensus.Change, error) {
 			weight++
-			return e.set(name(7), []string{fmt.Sprint("weight=", weight)})
+			return e.setParams(name(7), []string{fmt.Sprint("weight=", weight)})
 		}, func() int { return n }},
-		{"order", func(e *edited) (consensus.Change, error) {
+		{"order", func(e *upstreamEditor) (consensus.Change, error) {
 			weight++
-			return e.order(name(7), "drain", fmt.Sprint(weight))
+			return e.setAdminState(name(7), "drain", fmt.Sprint(weight))
 		}, func() int { return n }},
-		{"remove", func(e *edited) (consensus.Change, error) { n--; return e.remove(name(n + 1)) }, func() int { return n }},
+		{"remove", func(e *upstreamEditor) (consensus.Change, error) { n--; return e.removeServer(name(n + 1)) }, func() int { return n }},
 	} {
 		allocations := testing.AllocsPerRun(5, func() {
-			e, err := edit(conf, a.state)
+			e, err := newUpstreamEditor(conf, a.state)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -218,7 +213,7 @@ func TestOneOfManyServersCostsLittle(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			a.make(t, change)
+			a.mustApply(t, change)
 			if got := step(); got != tt.want() {
 				t.Fatalf("%s: %d servers, want %d", tt.what, got, tt.want())
 			}
@@ -236,24 +231,24 @@ func heapInUse() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// TestKeysOfState: rings are translated by what their keys are for.
-func TestKeysOfState(t *testing.T) {
+// Rings are converted according to their keys' states.
+func TestKeyRingConversion(t *testing.T) {
 	t.Parallel()
-	a := agreement{state: &consensus.State{}}
+	a := testState{state: &consensus.State{}}
 	secret := func(n byte) consensus.Secret { return slices.Repeat(consensus.Secret{n}, 32) }
-	if keys, err := stickyKeys(nil, secret(9)); err != nil || !keys.Seals() {
+	if keys, err := stickyKeys(nil, secret(9)); err != nil || !keys.CanEncrypt() {
 		t.Error("nothing seals before there is a ring", err)
 	}
 	for ring := consensus.StickyRing; ring <= consensus.TicketRing; ring++ {
 		for n := range byte(4) {
-			a.make(t, &consensus.CreateKey{Ring: ring, ID: uint16(n), Secret: secret(n)})
+			a.mustApply(t, &consensus.CreateKey{Ring: ring, ID: uint16(n), Secret: secret(n)})
 			if n < 3 {
-				a.make(t, &consensus.ActivateKey{Ring: ring, ID: uint16(n)})
+				a.mustApply(t, &consensus.ActivateKey{Ring: ring, ID: uint16(n)})
 			}
 		}
 	}
 	keys, err := stickyKeys(a.state.Ring(consensus.StickyRing), secret(9))
-	if err != nil || !keys.Seals() {
+	if err != nil || !keys.CanEncrypt() {
 		t.Error(err)
 	}
 	var order []byte

@@ -19,7 +19,7 @@ import (
 type serverNames map[consensus.ServerID]string
 
 // namesFromHistory returns the names that past changes recorded, including those of lines that the file no longer has.
-func namesFromHistory(history []consensus.Past) serverNames {
+func namesFromHistory(history []consensus.HistoryEntry) serverNames {
 	names := serverNames{}
 	for i := range history {
 		if p := &history[i]; len(p.Servers) == 1 && p.Server != "" {
@@ -33,7 +33,7 @@ func namesFromHistory(history []consensus.Past) serverNames {
 func (c *cluster) serverNames() serverNames {
 	names := namesFromHistory(c.consensus.Load().History())
 	c.state().Upstreams(func(key config.UpstreamKey, _ consensus.Edits) {
-		for _, p := range c.feed.balancer.PeersOf(key) {
+		for _, p := range c.syncer.balancer.PeersOf(key) {
 			if p.AdminID != p.Line {
 				names[consensus.ServerID(p.AdminID)] = p.Text
 			}
@@ -42,26 +42,26 @@ func (c *cluster) serverNames() serverNames {
 	return names
 }
 
-// of returns the name of a server with the runtime changes a, or its ID in the form that commands accept.
-func (n serverNames) of(id consensus.ServerID, a *consensus.Agreed) string {
+// lookup returns the name of a server with the runtime changes a, or its ID in the form that commands accept.
+func (n serverNames) lookup(id consensus.ServerID, a *consensus.ServerOverrides) string {
 	if a.Added != nil {
 		return a.Added.Address
 	}
-	return cmp.Or(a.Address, n[id], control.ByID+control.HexID(id))
+	return cmp.Or(a.Address, n[id], control.IDPrefix+control.HexID(id))
 }
 
 // runtimeChanges lists the runtime changes in s. compareWithFile completes them.
 func runtimeChanges(s *consensus.State, names serverNames) (list []control.Override) {
 	s.Upstreams(func(key config.UpstreamKey, e consensus.Edits) {
 		for _, id := range e.IDs() {
-			a := e.Agreed(id)
-			o := control.Override{Upstream: string(key), Server: names.of(id, &a), ID: control.HexID(id), Added: a.Added != nil, Removed: a.Removed, Order: string(a.Order)}
+			a := e.Overrides(id)
+			o := control.Override{Upstream: string(key), Server: names.lookup(id, &a), ID: control.HexID(id), Added: a.Added != nil, Removed: a.Removed, Order: string(a.Order)}
 			if a.Added != nil {
-				written := a.Added.Written()
-				o.Parameters = written.Words()
+				written := a.Added.NonDefaultParams()
+				o.Parameters = written.Args()
 			}
 			if a.Edit != nil {
-				o.Parameters = append(o.Parameters, a.Edit.Words()...)
+				o.Parameters = append(o.Parameters, a.Edit.Args()...)
 			}
 			list = append(list, o)
 		}
@@ -117,7 +117,7 @@ func isAddressState(o *control.Override, u *config.Upstream) bool {
 }
 
 // Overrides implements control.Admin.
-func (o *operator) Overrides() []control.Override {
+func (o *adminService) Overrides() []control.Override {
 	return compareWithFile(runtimeChanges(o.cluster.state(), o.cluster.serverNames()), o.balancer.UpstreamConfigs())
 }
 
@@ -144,7 +144,7 @@ const overridesTimeout = 2 * time.Second
 
 // printOverrides warns on stderr of the runtime changes that override cfg: those of the running weir, or else those that the
 // next start would find in the data directory.
-func (j *journal) printOverrides(cfg *config.Config) {
+func (j *nodeLogger) printOverrides(cfg *config.Config) {
 	if !slices.ContainsFunc(cfg.Upstreams(), func(u *config.Upstream) bool { return u.Zone != "" }) {
 		return
 	}
@@ -157,24 +157,24 @@ func (j *journal) printOverrides(cfg *config.Config) {
 		}
 	}
 	for _, line := range overrideWarnings(compareWithFile(changes, cfg.Upstreams())) {
-		j.say("[warn] %s", line)
+		j.printf("[warn] %s", line)
 	}
 }
 
 // Reset implements control.Admin.
-func (o *operator) Reset(ctx context.Context, w control.Write, name, server string) (done control.ResetOutcome, err error) {
+func (o *adminService) Reset(ctx context.Context, w control.WriteOptions, name, server string) (done control.ResetOutcome, err error) {
 	done.Reset = []control.Override{}
-	for more := true; more; w.Request = control.NewRequest() {
+	for more := true; more; w.RequestID = control.NewRequestID() {
 		var batch []control.Override
 		command := consensus.Command{}
-		outcome, err := o.decide(ctx, w, &command, func() (consensus.Change, error) {
+		outcome, err := o.planAndPropose(ctx, w, &command, func() (consensus.Change, error) {
 			s := o.cluster.state()
 			e, list, err := o.resettable(s, name, server)
 			if err != nil {
 				return nil, err
 			}
 			batch, more = list[:min(len(list), consensus.MaxServersPerChange)], len(list) > consensus.MaxServersPerChange
-			command.Note = consensus.Note{Why: w.Why, Action: "reset"}
+			command.Note = consensus.Note{Why: w.Reason, Action: "reset"}
 			if len(batch) == 1 {
 				command.Note.Server = batch[0].Server
 			}
@@ -191,20 +191,20 @@ func (o *operator) Reset(ctx context.Context, w control.Write, name, server stri
 
 // resettable returns the overrides of an upstream, or of one of its servers or addresses. The upstream need not be configured
 // any more.
-func (o *operator) resettable(s *consensus.State, name, server string) (*edited, []control.Override, error) {
+func (o *adminService) resettable(s *consensus.State, name, server string) (*upstreamEditor, []control.Override, error) {
 	list := slices.DeleteFunc(o.Overrides(), func(c control.Override) bool { return c.Upstream != name })
-	conf, err := o.find(name)
+	conf, err := o.findUpstream(name)
 	if err != nil && len(list) == 0 {
 		return nil, nil, err
 	}
-	e := &edited{conf: cmp.Or(conf, &config.Upstream{}), peers: func() []*upstream.Peer { return o.balancer.PeersOf(config.UpstreamKey(name)) }}
+	e := &upstreamEditor{conf: cmp.Or(conf, &config.Upstream{}), peers: func() []*upstream.Peer { return o.balancer.PeersOf(config.UpstreamKey(name)) }}
 	e.edits, _ = s.Upstream(config.UpstreamKey(name))
 	if server == "" {
 		return e, list, nil
 	}
 	ids := e.idsNamed(server)
 	list = slices.DeleteFunc(list, func(c control.Override) bool {
-		return !ids[c.ID] && c.Server != canonicalAddress(server) && c.Server != server && control.ByID+c.ID != server
+		return !ids[c.ID] && c.Server != canonicalAddress(server) && c.Server != server && control.IDPrefix+c.ID != server
 	})
 	if len(list) == 0 && len(ids) == 0 {
 		return nil, nil, editFailure(e, &noServerError{name, server})
@@ -214,7 +214,7 @@ func (o *operator) resettable(s *consensus.State, name, server string) (*edited,
 
 // idsNamed returns the IDs, in hexadecimal, of the lines with a name and of their addresses, or of the address with that name.
 // Lines that were removed at runtime count.
-func (e *edited) idsNamed(name string) map[string]bool {
+func (e *upstreamEditor) idsNamed(name string) map[string]bool {
 	all := *e
 	all.edits.Removed = nil
 	ids, peers := map[string]bool{}, e.peersAt(name)
@@ -229,7 +229,7 @@ func (e *edited) idsNamed(name string) map[string]bool {
 }
 
 // reset returns the change that removes overrides, which are all of one upstream.
-func (e *edited) reset(list []control.Override) consensus.Change {
+func (e *upstreamEditor) reset(list []control.Override) consensus.Change {
 	steps := consensus.Batch{}
 	wanted := map[string]config.UpstreamKey{}
 	for _, o := range list {

@@ -13,13 +13,11 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// pidLimit bounds what is read of a pid file; no pid is longer.
-const pidLimit = 32
+// maxPIDFileSize limits how much of a pid file is read.
+const maxPIDFileSize = 32
 
-// writePID makes the pid file name hold pid. A new file appears with its
-// content in it: who waits for it may read it at once. What is no regular file
-// (/dev/null, a symbolic link) and what stands in a folder that cannot be
-// written is written in place.
+// writePID writes the pid file atomically, so a reader never sees it empty. A non-regular file (/dev/null, a symbolic
+// link) or a file in an unwritable directory is written in place.
 func writePID(name string, pid int) error {
 	text := []byte(strconv.Itoa(pid) + "\n")
 	info, err := os.Lstat(name)
@@ -40,7 +38,7 @@ func writePID(name string, pid int) error {
 		err = os.Rename(temp.Name(), name)
 	}
 	if err != nil {
-		_ = os.Remove(temp.Name()) // the error that counts is the one above
+		_ = os.Remove(temp.Name()) // the earlier error is the one to report
 		return fmt.Errorf("write() \"%s\" failed (%w)", name, errno.Of(err))
 	}
 	return nil
@@ -61,14 +59,14 @@ func writeInPlace(name string, text []byte) error {
 	return nil
 }
 
-// readPID gives the pid that the pid file name holds.
+// readPID returns the PID in a pid file.
 func readPID(name string) (int, error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return 0, openError(name, err)
 	}
 	defer f.Close()
-	var text [pidLimit]byte
+	var text [maxPIDFileSize]byte
 	n, err := f.Read(text[:])
 	if err != nil && !errors.Is(err, io.EOF) {
 		return 0, fmt.Errorf("read() \"%s\" failed (%w)", name, errno.Of(err))
@@ -94,10 +92,10 @@ func removePID(name string, pid int) error {
 	return nil
 }
 
-// errKill marks that a pid file was fine but its process could not be reached.
+// errKill means that the pid file was valid but sending the signal failed.
 var errKill = errors.New("kill")
 
-// sendSignal sends sig to the process that the pid file name holds.
+// sendSignal sends sig to the process in a pid file.
 func sendSignal(name string, sig syscall.Signal) error {
 	pid, err := readPID(name)
 	if err != nil {

@@ -26,9 +26,9 @@ func TestReadPID(t *testing.T) {
 		{"\n", 0, `invalid PID number "" in "NAME"`},
 		{"zz\n", 0, `invalid PID number "zz" in "NAME"`},
 		{"0\n", 0, `invalid PID number "0" in "NAME"`},
-		{"-1\n", 0, `invalid PID number "-1" in "NAME"`}, // kill would take it for everybody
+		{"-1\n", 0, `invalid PID number "-1" in "NAME"`}, // kill would signal every process
 		{"1 2\n", 0, `invalid PID number "1 2" in "NAME"`},
-		{strings.Repeat("1", 100), 0, `invalid PID number "` + strings.Repeat("1", pidLimit) + `" in "NAME"`},
+		{strings.Repeat("1", 100), 0, `invalid PID number "` + strings.Repeat("1", maxPIDFileSize) + `" in "NAME"`},
 	}
 	for _, tt := range tests {
 		if err := os.WriteFile(name, []byte(tt.text), 0o644); err != nil {
@@ -63,7 +63,7 @@ func TestWritePID(t *testing.T) {
 		if err := writePID(name, 7); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		if got := read(t, name); got != "7\n" {
+		if got := readTestFile(t, name); got != "7\n" {
 			t.Errorf("%s holds %q", name, got)
 		}
 	}
@@ -95,14 +95,14 @@ func TestSendSignal(t *testing.T) {
 	}
 	select {
 	case <-got:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Error("the signal did not arrive")
 	}
-	const nobody = 1<<22 + 1 // above the kernel's largest pid
-	if err := writePID(name, nobody); err != nil {
+	const unusedPID = 1<<22 + 1 // above the kernel's largest pid
+	if err := writePID(name, unusedPID); err != nil {
 		t.Fatal(err)
 	}
-	want := "kill(" + strconv.Itoa(nobody) + ", 1) failed (3: No such process)"
+	want := "kill(" + strconv.Itoa(unusedPID) + ", 1) failed (3: No such process)"
 	if err := sendSignal(name, syscall.SIGHUP); errText(err) != want {
 		t.Errorf("%v, want %s", err, want)
 	}

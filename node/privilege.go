@@ -15,8 +15,8 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// become turns the whole process into a, for good and without any capability, except CAP_NET_RAW if a.netRaw.
-func (a *account) become() error {
+// dropPrivileges permanently switches the process to a. It drops all capabilities, except CAP_NET_RAW if a.netRaw.
+func (a *account) dropPrivileges() error {
 	if a.netRaw {
 		if err := keepCapabilities(1); err != nil {
 			return err

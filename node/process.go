@@ -15,8 +15,8 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// setProcessors applies worker_processes. With auto, the default, GOMAXPROCS in the environment decides, or else the
-// runtime: the CPUs of the machine, or the share that the control group allows, kept up to date.
+// setProcessors applies worker_processes. With auto, the default, the GOMAXPROCS variable decides, or else the runtime,
+// which tracks the CPU count and the cgroup quota.
 func setProcessors(n int) {
 	if n <= 0 {
 		n, _ = strconv.Atoi(os.Getenv("GOMAXPROCS")) // SetDefaultGOMAXPROCS ignores it; the runtime ignores invalid values too
@@ -30,26 +30,26 @@ func setProcessors(n int) {
 	}
 }
 
-// addProcessor makes room for work that takes long, until setProcessors. A runtime whose processors are all at work looks
-// every 10 ms for requests that have come; with one more the system lets both run.
+// addProcessor raises GOMAXPROCS by one for long-running work, until setProcessors. When all processors are busy, the
+// runtime polls the network only every 10 ms; with a spare one, the OS schedules both.
 func addProcessor() { runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1) }
 
-// fileLimit is what worker_rlimit_nofile comes to in one process: as many descriptors as all workers of nginx have together,
-// or as many as Linux lets one process have. 0: the limit is left alone.
+// fileLimit converts worker_rlimit_nofile to a limit for one process: the sum over all nginx workers, capped at Linux's
+// per-process maximum. 0 leaves the limit unchanged.
 func fileLimit(m *config.Main) int64 {
-	each, workers, most := m.WorkerRlimitNofile, int64(m.Workers()), int64(math.MaxInt64)
+	perWorker, workers, limit := m.WorkerRlimitNofile, int64(m.Workers()), int64(math.MaxInt64)
 	if text, err := os.ReadFile("/proc/sys/fs/nr_open"); err == nil {
-		_, _ = fmt.Sscan(string(text), &most) // it is a number
+		_, _ = fmt.Sscan(string(text), &limit) // always a number
 	}
-	if each > most/workers {
-		return max(each, most)
+	if perWorker > limit/workers {
+		return max(perWorker, limit)
 	}
-	return each * workers
+	return perWorker * workers
 }
 
-// setFileLimit sets the limit of file descriptors; where the system refuses that, to as many as it allows. Without it the
-// limit is what the runtime made of it at start: as high as the system allows.
-// The hard limit is never lowered, so that a later reload may raise it again.
+// setFileLimit sets the descriptor limit to n, or to the hard limit if that is denied. By default the Go runtime has
+// already raised it to the hard limit. The hard limit is never lowered, so that a later reload can raise the limit
+// again.
 func setFileLimit(n int64) (limit int64, err error) {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
@@ -60,12 +60,12 @@ func setFileLimit(n int64) (limit int64, err error) {
 	if err = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 		err = fmt.Errorf("setrlimit(RLIMIT_NOFILE, %d) failed (%w)", n, errno.Of(err))
 		files.Cur, files.Max = hard, hard
-		_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files) // which everybody may
+		_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files) // needs no privileges
 	}
 	return int64(files.Cur), err
 }
 
-// raiseFileLimit lets another process set a limit up to n.
+// raiseFileLimit raises another process's hard descriptor limit to n.
 func raiseFileLimit(pid int, n int64) error {
 	var limit syscall.Rlimit
 	prlimit := func(set, get *syscall.Rlimit) error {
@@ -83,18 +83,16 @@ func raiseFileLimit(pid int, n int64) error {
 	return prlimit(&limit, nil)
 }
 
-// keptVariables are those of the environment that stay without an env
-// directive: nginx's own, the runtime's, which reads some of them again, and the one that says to each process of weir where
-// the configuration is.
-func keptVariables() []string {
+// preservedEnvVars returns the variables that are kept without an env directive: nginx's own, the Go runtime's, some of
+// which it rereads, and the configuration path for weir's subprocesses.
+func preservedEnvVars() []string {
 	return []string{"TZ", "GODEBUG", "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "GOTRACEBACK", "WEIR_CONF"}
 }
 
-// environment gives the environment that the env directives leave, as
-// "NAME=value". Later directives win.
+// environment returns the environment that results from the env directives, as "NAME=value". Later directives win.
 func environment(list []config.Env, lookup func(string) (string, bool)) []string {
 	values := map[string]string{}
-	order := keptVariables()
+	order := preservedEnvVars()
 	for _, name := range order {
 		if v, ok := lookup(name); ok {
 			values[name] = v
@@ -118,8 +116,7 @@ func environment(list []config.Env, lookup func(string) (string, bool)) []string
 	return env
 }
 
-// setEnvironment applies the env directives. A time zone among them counts from
-// here on; the runtime may have looked at TZ before.
+// setEnvironment applies the env directives. It applies TZ explicitly, because the runtime may have read it already.
 func setEnvironment(list []config.Env) error {
 	env := environment(list, os.LookupEnv)
 	zone := os.Getenv("TZ")

@@ -36,8 +36,8 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
-// TestReloadHasAProcessorMore: requests do not wait for one while a configuration is read, whatever worker_processes says.
-func TestReloadHasAProcessorMore(t *testing.T) {
+// Requests do not wait for a processor during a reload, regardless of worker_processes.
+func TestReloadAddsProcessor(t *testing.T) {
 	before := runtime.GOMAXPROCS(0)
 	h := newHarness(t)
 	h.loadErr = errors.New("no way")
@@ -48,9 +48,9 @@ func TestReloadHasAProcessorMore(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.cfg = &config.Config{Main: config.Main{WorkerProcesses: before}}
-	built := n.build()
+	built := n.startReload()
 	during := runtime.GOMAXPROCS(0)
-	if err := n.accept(<-built, false); !errors.Is(err, h.loadErr) {
+	if err := n.applyReload(<-built, false); !errors.Is(err, h.loadErr) {
 		t.Errorf("accept: %v", err)
 	}
 	if after := runtime.GOMAXPROCS(0); during != before+1 || after != before {
@@ -102,7 +102,7 @@ func TestFindAccount(t *testing.T) {
 	}
 }
 
-// TestRaiseFileLimit: the keeper lets the process that serves have more files.
+// The privileged process raises the serving process's descriptor limit.
 func TestRaiseFileLimit(t *testing.T) {
 	t.Parallel()
 	sleeper := exec.Command("sleep", "60")
@@ -115,7 +115,7 @@ func TestRaiseFileLimit(t *testing.T) {
 	})
 	limits := func() (soft, hard int64) {
 		t.Helper()
-		for line := range strings.Lines(read(t, fmt.Sprintf("/proc/%d/limits", sleeper.Process.Pid))) {
+		for line := range strings.Lines(readTestFile(t, fmt.Sprintf("/proc/%d/limits", sleeper.Process.Pid))) {
 			if rest, ok := strings.CutPrefix(line, "Max open files"); ok {
 				if _, err := fmt.Sscan(rest, &soft, &hard); err != nil {
 					t.Fatal(err)
@@ -131,7 +131,7 @@ func TestRaiseFileLimit(t *testing.T) {
 	if s, h := limits(); s != soft || h != hard {
 		t.Errorf("a lower limit: %d and %d, were %d and %d", s, h, soft, hard)
 	}
-	program.Permitted(t, "raise the limit of open files", raiseFileLimit(sleeper.Process.Pid, hard+1))
+	program.SkipIfDenied(t, "raise the limit of open files", raiseFileLimit(sleeper.Process.Pid, hard+1))
 	if s, h := limits(); s != soft || h != hard+1 {
 		t.Errorf("a higher limit: %d and %d, were %d and %d", s, h, soft, hard)
 	}

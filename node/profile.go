@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// openProfile serves profiles if that is wanted.
+// openProfile starts the pprof server if one is configured.
 func (n *Node) openProfile() (err error) {
 	if n.opts.Profile != "" {
 		n.profile, err = serveProfile(n.opts.Profile)
@@ -26,8 +26,8 @@ func (n *Node) closeProfile() error {
 	return p.Close()
 }
 
-// serveProfile serves net/http/pprof on a loopback address, for `make profile`.
-// Any other address is refused: profiles tell what runs through the process.
+// serveProfile serves net/http/pprof for `make profile`. Only loopback addresses are allowed, because profiles reveal
+// what the process handles.
 func serveProfile(address string) (io.Closer, error) {
 	addr, err := netip.ParseAddrPort(address)
 	if err != nil {

@@ -18,10 +18,10 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// checkProgram tells whether the program at a path may take the place of this one: it is a weir. With the rights of root it must also be root's
-// alone, with all the folders on the way to it: who could exchange it would be root.
-// It returns the path to execute, which has no symbolic links: those in /proc can change although root owns them.
-func checkProgram(path string) (resolved string, err error) {
+// checkBinary verifies that path is a weir binary that supports upgrades. When running as root, only root may be able
+// to write the file and its parent directories, since replacing it would grant root. It returns the path to execute,
+// with symbolic links resolved: those in /proc can change although root owns them.
+func checkBinary(path string) (resolved string, err error) {
 	if !filepath.IsAbs(path) {
 		return "", fmt.Errorf("%q is not an absolute path", path)
 	}
@@ -43,9 +43,9 @@ func checkResolved(path, resolved string) error {
 		if ownerOf(info) != 0 || info.Mode().Perm()&0o022 != 0 {
 			return fmt.Errorf("%q is not started with the rights of root: others than root may write it; install it as root: install -m 755", path)
 		}
-		for _, way := range []string{path, resolved} {
-			if folder, _, err := lead(way, rootAlone); err != nil || folder != "" {
-				return errors.Join(err, fmt.Errorf("%q is not started with the rights of root: others than root may write the folder %q, and exchange it", path, folder))
+		for _, p := range []string{path, resolved} {
+			if dir, _, err := findReplaceable(p, replaceableByNonRoot); err != nil || dir != "" {
+				return errors.Join(err, fmt.Errorf("%q is not started with the rights of root: others than root may write the folder %q, and exchange it", path, dir))
 			}
 		}
 	}
@@ -56,7 +56,7 @@ func checkResolved(path, resolved string) error {
 	if ours, known := debug.ReadBuildInfo(); known && theirs.Path != ours.Path {
 		return fmt.Errorf("%q is no weir, but %s", path, theirs.Path)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), helpPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), upgradeProbeTimeout)
 	defer cancel()
 	if err := exec.CommandContext(ctx, resolved, "help", "upgrade").Run(); err != nil {
 		return fmt.Errorf("%q is a version of weir that cannot take over from a running one (%w): stop this one and start that", path, err)
@@ -64,31 +64,31 @@ func checkResolved(path, resolved string) error {
 	return nil
 }
 
-// helpPatience is how long a program may take to say that it knows upgrades.
-const helpPatience = 10 * time.Second
+// upgradeProbeTimeout bounds the check that a binary supports upgrades.
+const upgradeProbeTimeout = 10 * time.Second
 
-// rootAlone tells whether others than root may put something else in the place of an entry of a folder.
-func rootAlone(folder string, entry fs.FileInfo) bool {
-	info, err := os.Lstat(folder)
+// replaceableByNonRoot reports whether a user other than root can replace an entry of a directory.
+func replaceableByNonRoot(dir string, entry fs.FileInfo) bool {
+	info, err := os.Lstat(dir)
 	if err != nil || ownerOf(info) != 0 {
 		return true
 	}
 	return info.Mode().Perm()&0o022 != 0 && (info.Mode()&fs.ModeSticky == 0 || entry == nil || ownerOf(entry) != 0)
 }
 
-// child is a program that was started to take the place of this one.
-type child struct {
-	line    *os.File // to it
+// childProcess is a new process started for an upgrade.
+type childProcess struct {
+	conn    *os.File // handover connection
 	process *os.Process
-	gone    chan struct{} // closed when it has ended
+	exited  chan struct{} // closed when it has exited
 }
 
-// successorCommand checks the program at a path and returns the command that starts it as a successor.
-func successorCommand(command func(program string) (*exec.Cmd, error), path string) (*exec.Cmd, error) {
+// newProcessCommand checks the binary at path and returns the command that starts it for an upgrade.
+func newProcessCommand(command func(binaryPath string) (*exec.Cmd, error), path string) (*exec.Cmd, error) {
 	if command == nil {
 		return nil, errors.New("there is no way to start a program")
 	}
-	resolved, err := checkProgram(path)
+	resolved, err := checkBinary(path)
 	if err != nil {
 		return nil, err
 	}
@@ -99,10 +99,10 @@ func successorCommand(command func(program string) (*exec.Cmd, error), path stri
 	return cmd, err
 }
 
-// startSuccessor starts the program at a path as the successor of the one that serves. With orphan it does not remain a child of
-// this process; see launcher.go.
-func startSuccessor(command func(program string) (*exec.Cmd, error), path string, orphan bool) (*child, error) {
-	cmd, err := successorCommand(command, path)
+// startNewProcess starts the binary at path for an upgrade. With orphan it does not remain a child of this process; see
+// launcher.go.
+func startNewProcess(command func(binaryPath string) (*exec.Cmd, error), path string, orphan bool) (*childProcess, error) {
+	cmd, err := newProcessCommand(command, path)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +110,7 @@ func startSuccessor(command func(program string) (*exec.Cmd, error), path string
 	if err != nil {
 		return nil, os.NewSyscallError("socketpair", err)
 	}
-	c := &child{line: os.NewFile(uintptr(fds[0]), "line"), gone: make(chan struct{})}
+	c := &childProcess{conn: os.NewFile(uintptr(fds[0]), "line"), exited: make(chan struct{})}
 	theirs := os.NewFile(uintptr(fds[1]), "line")
 	defer theirs.Close()
 	cmd.ExtraFiles = []*os.File{theirs}
@@ -123,20 +123,20 @@ func startSuccessor(command func(program string) (*exec.Cmd, error), path string
 		c.process = cmd.Process
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("%q does not start (%w)", path, errno.Of(err)), c.line.Close())
+		return nil, errors.Join(fmt.Errorf("%q does not start (%w)", path, errno.Of(err)), c.conn.Close())
 	}
 	go func() {
-		defer close(c.gone)
+		defer close(c.exited)
 		if !orphan {
-			_ = cmd.Wait() // the line tells that it has ended
+			_ = cmd.Wait() // the handover connection reports the exit
 		}
-		awaitEnd(pidfd)
+		waitForExit(pidfd)
 	}()
 	return c, nil
 }
 
-// awaitEnd waits for the end of a process, which may be no child of this one, by its pidfd. Where the kernel has none, fd is -1.
-func awaitEnd(fd int) {
+// waitForExit waits on a pidfd for a process, which need not be a child, to exit. fd is -1 on kernels without pidfd.
+func waitForExit(fd int) {
 	if fd < 0 {
 		return
 	}
@@ -146,13 +146,13 @@ func awaitEnd(fd int) {
 			break
 		}
 	}
-	_ = syscall.Close(fd) // nobody else has it
+	_ = syscall.Close(fd) // not shared
 }
 
-// kill ends the program whatever it does, and waits until it has ended.
-func (c *child) kill() {
+// kill kills the process and waits for it to exit.
+func (c *childProcess) kill() {
 	if errors.Is(c.process.Kill(), syscall.EPERM) { // any other error means that it has ended
 		_ = kill(c.process.Pid, syscall.SIGKILL)
 	}
-	<-c.gone
+	<-c.exited
 }

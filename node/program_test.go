@@ -9,9 +9,10 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// TestProgramInUserDirectory names a file of root in a directory of another user, who could replace it, in several ways.
-func TestProgramInUserDirectory(t *testing.T) {
-	program.Root(t)
+// A binary owned by root is in another user's directory, where that user could replace it. The test names it in several
+// ways.
+func TestBinaryInUserDirectoryRejected(t *testing.T) {
+	program.NeedRoot(t)
 	const nobody = 65534
 	safe := t.TempDir()
 	dir := filepath.Join(safe, "user")
@@ -32,11 +33,11 @@ func TestProgramInUserDirectory(t *testing.T) {
 		filepath.Join(safe, "link"): "others than root may write",
 		"/proc/self/cwd/weir":       "others than root may write",
 	} {
-		if _, err := checkProgram(path); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := checkBinary(path); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", path, err, want)
 		}
 	}
-	if folder, rest, err := (&account{uid: nobody}).confine("weir"); folder != dir || rest != "weir" || err != nil {
+	if folder, rest, err := (&account{uid: nobody}).untrustedDir("weir"); folder != dir || rest != "weir" || err != nil {
 		t.Errorf("a relative path is confined to %q, %q, %v", folder, rest, err)
 	}
 }

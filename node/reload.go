@@ -9,38 +9,37 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// candidate is a configuration built to take the place of the one that serves,
-// or the reason why there is none.
-type candidate struct {
-	cfg        *config.Config
-	log        *errorlog.Logger
-	echoes     bool
-	generation Generation
-	err        error
+// pendingConfig is a configuration prepared by a reload, or the error that prevented it.
+type pendingConfig struct {
+	cfg          *config.Config
+	log          *errorlog.Logger
+	logsToStderr bool
+	generation   Generation
+	err          error
 }
 
-// build makes a candidate of the files as they are now, beside what serves.
-func (n *Node) build() chan *candidate {
-	n.journal.logf(errorlog.Notice, "reconfiguring")
+// startReload loads and prepares the configuration in the background.
+func (n *Node) startReload() chan *pendingConfig {
+	n.logger.logf(errorlog.Notice, "reconfiguring")
 	if n.opts.OwnProcess {
 		addProcessor()
 	}
-	built := make(chan *candidate, 1)
+	built := make(chan *pendingConfig, 1)
 	go func() {
-		c := &candidate{}
+		c := &pendingConfig{}
 		c.err = c.prepare(n)
 		built <- c
 	}()
 	return built
 }
 
-// prepare does all that can fail. It leaves nothing open on an error.
-func (c *candidate) prepare(n *Node) (err error) {
-	if c.cfg, err = n.load(); err != nil {
+// prepare runs every step that can fail. It leaves nothing open on error.
+func (c *pendingConfig) prepare(n *Node) (err error) {
+	if c.cfg, err = n.loadConfig(); err != nil {
 		return err
 	}
-	n.tryTemporary(c.cfg)
-	if c.log, c.echoes, err = openMainLog(n.logs, c.cfg); err != nil {
+	n.checkTempDirs(c.cfg)
+	if c.log, c.logsToStderr, err = openMainLog(n.logs, c.cfg); err != nil {
 		return err
 	}
 	if c.generation, err = n.balancer.Prepare(c.cfg); err != nil {
@@ -49,101 +48,100 @@ func (c *candidate) prepare(n *Node) (err error) {
 	return nil
 }
 
-// discard gives back what a candidate holds.
-func (c *candidate) discard(j *journal) {
+// discard releases c's resources.
+func (c *pendingConfig) discard(j *nodeLogger) {
 	c.generation.Discard()
 	if err := c.log.Close(); err != nil {
 		j.logf(errorlog.Alert, "closing the error log of a discarded configuration: %s", err)
 	}
 }
 
-// accept puts a candidate in force, or tells why everything stays as it is. A
-// node that is leaving takes none.
-func (n *Node) accept(c *candidate, leaving bool) error {
+// applyReload activates c, or logs why the old configuration stays active. During shutdown it discards c.
+func (n *Node) applyReload(c *pendingConfig, shuttingDown bool) error {
 	defer n.limitProcessors()
 	err := c.err
-	if err == nil && leaving {
-		c.discard(n.journal)
-		return errLeaving
+	if err == nil && shuttingDown {
+		c.discard(n.logger)
+		return errShuttingDown
 	}
 	if err == nil {
 		if err = n.movePID(c.cfg); err != nil {
-			c.discard(n.journal)
+			c.discard(n.logger)
 		}
 	}
 	if err != nil {
-		n.journal.failed(&n.opts, err)
-		n.journal.logf(errorlog.Notice, "the configuration of before stays in force")
+		n.logger.logLoadError(&n.opts, err)
+		n.logger.logf(errorlog.Notice, "the configuration of before stays in force")
 		return err
 	}
-	former := n.cfg
+	prev := n.cfg
 	n.cfg = c.cfg
-	if err := n.journal.replace(c.log, c.echoes); err != nil {
-		n.journal.logf(errorlog.Alert, "closing the former error log: %s", err)
+	if err := n.logger.replace(c.log, c.logsToStderr); err != nil {
+		n.logger.logf(errorlog.Alert, "closing the former error log: %s", err)
 	}
-	n.journal.remarks(c.cfg, false)
-	n.warnFixed(former, c.cfg)
+	n.logger.logDiagnostics(c.cfg, false)
+	n.warnRestartRequired(prev, c.cfg)
 	n.applyLimits(c.cfg)
 	n.recordCrashes(c.cfg)
-	n.retire(c.generation.Start())
-	n.cluster.configure(c.cfg)
-	if err := n.keeper.keep(); err != nil {
-		n.journal.logf(errorlog.Alert, "%s", err)
+	n.advanceGeneration(c.generation.Start())
+	n.cluster.applyConfig(c.cfg)
+	if err := n.privsep.commitConfig(); err != nil {
+		n.logger.logf(errorlog.Alert, "%s", err)
 	}
 	return nil
 }
 
-// load reads the configuration, by the keeper if there is one.
-func (n *Node) load() (*config.Config, error) {
-	if n.keeper != nil {
-		return n.keeper.load(&n.opts)
+// loadConfig reads the configuration, through the privileged process if there is one.
+func (n *Node) loadConfig() (*config.Config, error) {
+	if n.privsep != nil {
+		return n.privsep.loadConfig(&n.opts)
 	}
 	return n.opts.load()
 }
 
-// movePID follows a pid directive that names another file.
+// movePID moves the pid file if the pid directive has changed.
 func (n *Node) movePID(cfg *config.Config) error {
-	former, next := n.pidFile, cfg.PID
-	if former == next {
+	prev, next := n.pidFile, cfg.PID
+	if prev == next {
 		return nil
 	}
 	if next != "" {
-		if err := n.keeper.writePID(next); err != nil {
+		if err := n.privsep.writePID(next); err != nil {
 			return err
 		}
 	}
 	n.pidFile = next
-	n.moveDoor()
-	if err := n.keeper.removePID(former); err != nil {
-		n.journal.logf(errorlog.Alert, "%s", err)
+	n.moveControlSocket()
+	if err := n.privsep.removePID(prev); err != nil {
+		n.logger.logf(errorlog.Alert, "%s", err)
 	}
 	return nil
 }
 
-// warnFixed tells of changes that only count at the start of the process.
-func (n *Node) warnFixed(former, next *config.Config) {
-	if former.Data != next.Data || !reflect.DeepEqual(clusterLines(former), clusterLines(next)) {
-		n.journal.logf(errorlog.Warn, `a changed "data" or "cluster" takes effect at the next start, not by a reload`)
+// warnRestartRequired warns about changes that take effect only at startup.
+func (n *Node) warnRestartRequired(prev, next *config.Config) {
+	if prev.Data != next.Data || !reflect.DeepEqual(clusterWithoutPositions(prev), clusterWithoutPositions(next)) {
+		n.logger.logf(errorlog.Warn, `a changed "data" or "cluster" takes effect at the next start, not by a reload`)
 	}
 	if !n.opts.OwnProcess {
 		return
 	}
-	if former.User != next.User || former.Group != next.Group {
-		n.journal.logf(errorlog.Warn, `a changed "user" takes effect at the next start, not by a reload`)
+	if prev.User != next.User || prev.Group != next.Group {
+		n.logger.logf(errorlog.Warn, `a changed "user" takes effect at the next start, not by a reload`)
 	}
-	if next.Transparent && n.keeper != nil && !hasNetRaw() {
-		n.journal.logf(errorlog.Warn, `connections with "transparent" will fail until a restart or "weir upgrade": this process has dropped CAP_NET_RAW`)
+	if next.Transparent && n.privsep != nil && !hasNetRaw() {
+		n.logger.logf(errorlog.Warn, `connections with "transparent" will fail until a restart or "weir upgrade": this process has dropped CAP_NET_RAW`)
 	}
-	if !slices.Equal(former.Env, next.Env) {
-		n.journal.logf(errorlog.Warn, `a changed "env" takes effect at the next start, not by a reload`)
+	if !slices.Equal(prev.Env, next.Env) {
+		n.logger.logf(errorlog.Warn, `a changed "env" takes effect at the next start, not by a reload`)
 	}
-	if former.Daemon != next.Daemon {
-		n.journal.logf(errorlog.Warn, `a changed "daemon" takes effect at the next start, not by a reload`)
+	if prev.Daemon != next.Daemon {
+		n.logger.logf(errorlog.Warn, `a changed "daemon" takes effect at the next start, not by a reload`)
 	}
 }
 
-// clusterLines gives the cluster block without its place in the file.
-func clusterLines(cfg *config.Config) config.Cluster {
+// clusterWithoutPositions returns the cluster block with its file positions cleared.
+func clusterWithoutPositions(cfg *config.Config) config.Cluster {
 	if cfg.Cluster == nil {
 		return config.Cluster{}
 	}
@@ -160,19 +158,18 @@ func clusterLines(cfg *config.Config) config.Cluster {
 	return lines
 }
 
-// retire notes that a generation has taken over, and tells when the one before
-// has served its last request.
-func (n *Node) retire(gone <-chan struct{}) {
+// advanceGeneration logs the new generation, and later the exit of the previous one.
+func (n *Node) advanceGeneration(retired <-chan struct{}) {
 	old := n.generation
 	n.generation++
-	n.journal.logf(errorlog.Notice, "generation %d serves", n.generation)
-	if gone == nil {
+	n.logger.logf(errorlog.Notice, "generation %d serves", n.generation)
+	if retired == nil {
 		return
 	}
-	n.waits.Go(func() {
+	n.background.Go(func() {
 		select {
-		case <-gone:
-			n.journal.logf(errorlog.Notice, "generation %d exited with code 0", old)
+		case <-retired:
+			n.logger.logf(errorlog.Notice, "generation %d exited with code 0", old)
 		case <-n.closed:
 		}
 	})

@@ -24,7 +24,7 @@ func (n *Node) signalReplicas(sig syscall.Signal) {
 		return
 	}
 	for _, pid := range plane.replication.Replicas() {
-		if n.elder == nil || pid != n.elder.greeting.PID {
+		if n.oldProc == nil || pid != n.oldProc.greeting.PID {
 			_ = syscall.Kill(pid, sig) // it may have just exited
 		}
 	}
@@ -33,32 +33,32 @@ func (n *Node) signalReplicas(sig syscall.Signal) {
 // applyReplicated activates a state that the primary has sent while this process is outside the cluster.
 func (c *cluster) applyReplicated(s *consensus.State) {
 	c.replicated.Store(s)
-	c.feed.adopt(s)
+	c.syncer.applyState(s)
 }
 
 const (
-	// recentSessions is how far back gossip may not have delivered learned sessions yet.
-	recentSessions = 2 * time.Second
-	flushTimeout   = 500 * time.Millisecond
+	// recentSessionWindow is how far back gossip may not have delivered learned sessions yet.
+	recentSessionWindow = 2 * time.Second
+	flushTimeout        = 500 * time.Millisecond
 )
 
 // flushSessions sends recently learned sessions to the other nodes, before this one leaves and they cannot query it.
 func (c *cluster) flushSessions() {
-	if !c.feed.balancer.Serves() {
+	if !c.syncer.balancer.HasConfig() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(c.life(), flushTimeout)
+	ctx, cancel := context.WithTimeout(c.lifetime(), flushTimeout)
 	defer cancel()
-	zones := c.feed.balancer.SessionsSince(time.Now().Add(-recentSessions))
+	zones := c.syncer.balancer.SessionsSince(time.Now().Add(-recentSessionWindow))
 	var calls sync.WaitGroup
 	for zone, list := range zones {
-		if _, shared := c.feed.balancer.FindSession(zone, list[0].Key); !shared {
+		if _, shared := c.syncer.balancer.FindSession(zone, list[0].Key); !shared {
 			continue
 		}
 		for _, id := range c.aliveNodes()[1:] {
 			calls.Go(func() {
-				for batch := range slices.Chunk(list, upstream.NewsBatch) {
-					if _, err := c.callNode(ctx, id, verbTell, gossip.EncodeSessions(zone, travelling(batch))); err != nil {
+				for batch := range slices.Chunk(list, upstream.UpdateBatchSize) {
+					if _, err := c.callNode(ctx, id, rpcPushSessions, gossip.EncodeSessions(zone, toGossipSessions(batch))); err != nil {
 						return // gossip may still deliver them
 					}
 				}

@@ -14,25 +14,25 @@ import (
 	"github.com/weir-lb/weir/node/link"
 )
 
-// resources is what agreement and gossip stand on: who the node is, where it keeps
-// what must outlive it, and what takes the rights of the start.
-type resources struct {
-	dir      string // empty: nothing outlives the process
+// clusterResources holds what Raft and gossip depend on: the node's identity, its data directory, and whatever must be
+// opened before privileges are dropped.
+type clusterResources struct {
+	dir      string // data directory; if empty, nothing is persisted
 	identity *link.Identity
-	conf     *config.Cluster // nil: the node is alone, and the rest is not set
+	conf     *config.Cluster // nil on a standalone node, as are the fields below
 	secret   *link.Secret
-	listener net.Listener // of the link
+	listener net.Listener // for the node-to-node link
 }
 
-// openResources opens all that cfg says of it, for a process that turns into a.
-func openResources(cfg *config.Config, a *account) (*resources, error) {
-	r := &resources{dir: cfg.Data, conf: cfg.Cluster}
+// openResources opens the resources that cfg names, for a process that will run as a.
+func openResources(cfg *config.Config, a *account) (*clusterResources, error) {
+	r := &clusterResources{dir: cfg.Data, conf: cfg.Cluster}
 	var err error
 	if r.dir == "" {
 		r.identity = link.NewIdentity()
 		return r, nil
 	}
-	if err := a.retry(func() error { return durable.MakeFolder(r.dir, 0o700) }); err != nil {
+	if err := a.retryAsUser(func() error { return durable.MkdirAll(r.dir, 0o700) }); err != nil {
 		return nil, fmt.Errorf("mkdir() %q failed (%w)", r.dir, errno.Of(err))
 	}
 	if r.conf != nil {
@@ -40,7 +40,7 @@ func openResources(cfg *config.Config, a *account) (*resources, error) {
 			return nil, err
 		}
 	}
-	err = a.retry(func() (err error) {
+	err = a.retryAsUser(func() (err error) {
 		r.identity, err = link.OpenIdentity(r.dir, a.owner())
 		return err
 	})
@@ -53,8 +53,8 @@ func openResources(cfg *config.Config, a *account) (*resources, error) {
 	return r, nil
 }
 
-// listen opens the port of the cluster.
-func (r *resources) listen() (err error) {
+// listen opens the node-to-node TCP port.
+func (r *clusterResources) listen() (err error) {
 	if r.conf == nil {
 		return nil
 	}
@@ -65,8 +65,8 @@ func (r *resources) listen() (err error) {
 	return nil
 }
 
-// reopen takes them again after close, without the rights of the start.
-func (r *resources) reopen() error {
+// reopen reacquires the resources after close, without the initial privileges.
+func (r *clusterResources) reopen() error {
 	if r.dir == "" {
 		return nil
 	}
@@ -79,8 +79,7 @@ func (r *resources) reopen() error {
 	return nil
 }
 
-// readSecret reads the secret of a cluster. One that others can read is no
-// secret.
+// readSecret reads the cluster secret. It rejects a world-accessible file.
 func readSecret(conf *config.Cluster) (*link.Secret, error) {
 	info, err := os.Stat(conf.Secret)
 	if err == nil && info.Mode().Perm()&0o007 != 0 {
@@ -96,15 +95,15 @@ func readSecret(conf *config.Cluster) (*link.Secret, error) {
 	return s, nil
 }
 
-// allow tells who may speak to the ports of the cluster; nil: everybody may.
-func (r *resources) allow() func(netip.Addr) bool {
+// allowFunc returns the address filter for the cluster ports, or nil to allow all.
+func (r *clusterResources) allowFunc() func(netip.Addr) bool {
 	if len(r.conf.Allow) == 0 {
 		return nil
 	}
 	return r.conf.Allows
 }
 
-// checkResources tests what openResources would need, and changes nothing.
+// checkResources checks what openResources needs, without side effects.
 func checkResources(cfg *config.Config) error {
 	if cfg.Cluster == nil {
 		return nil
@@ -113,16 +112,16 @@ func checkResources(cfg *config.Config) error {
 	return err
 }
 
-// own gives the account what it writes after the rights of the start are gone.
-func (r *resources) own(a *account) error {
+// chownDataDir gives the data directory to the account before privileges are dropped.
+func (r *clusterResources) chownDataDir(a *account) error {
 	if r.dir == "" {
 		return nil
 	}
-	return a.ownAll(r.dir)
+	return a.chownAll(r.dir)
 }
 
-// close gives up the folder, and the port if no link has taken it.
-func (r *resources) close() error {
+// close releases the data directory and the port.
+func (r *clusterResources) close() error {
 	if r.listener != nil {
 		_ = r.listener.Close() // the link may have closed it
 	}

@@ -23,10 +23,10 @@ import (
 const previousStateFile = "before-restore.backup"
 
 // Backup implements control.Admin.
-func (o *operator) Backup(ctx context.Context, allowStale bool) ([]byte, error) {
-	err := o.catchUp(ctx, answerTime)
+func (o *adminService) Backup(ctx context.Context, allowStale bool) ([]byte, error) {
+	err := o.catchUp(ctx, quorumTimeout)
 	if err != nil && !allowStale {
-		return nil, o.failure(ctx, err, "a backup could lack acknowledged changes (--force takes it anyway)")
+		return nil, o.toFailure(ctx, err, "a backup could lack acknowledged changes (--force takes it anyway)")
 	}
 	b := o.capture()
 	b.Stale = err != nil
@@ -34,28 +34,28 @@ func (o *operator) Backup(ctx context.Context, allowStale bool) ([]byte, error) 
 }
 
 // capture returns the runtime state of this node. Everything that is replicated is from one index of the log.
-func (o *operator) capture() *backup.Backup {
-	o.cluster.recall()
+func (o *adminService) capture() *backup.Backup {
+	o.cluster.fetchHistory()
 	s := o.cluster.state()
 	b := &backup.Backup{
 		Created: time.Now().UTC().Truncate(time.Millisecond), Version: o.version,
-		Upstreams: withStateFiles(s, o.balancer.UpstreamConfigs()).SaveUpstreams(), Zones: map[string]map[string]consensus.Pair{},
+		Upstreams: withStateFiles(s, o.balancer.UpstreamConfigs()).SaveUpstreams(), Zones: map[string]map[string]consensus.KeyvalEntry{},
 		StickyKeys: s.Ring(consensus.StickyRing), TicketKeys: s.Ring(consensus.TicketRing),
-		History: slices.DeleteFunc(o.agreement().History(), func(p consensus.Past) bool { return p.Index > s.Index() }),
+		History: slices.DeleteFunc(o.raft().History(), func(p consensus.HistoryEntry) bool { return p.Index > s.Index() }),
 	}
 	if conf := o.cluster.resources.conf; conf != nil {
 		b.Cluster, b.Node = conf.Name, conf.Node
 	}
 	zones := o.balancer.Keyvals()
 	for name, z := range zones {
-		b.Zones[name] = map[string]consensus.Pair{}
+		b.Zones[name] = map[string]consensus.KeyvalEntry{}
 		if !z.Shared {
 			for _, p := range z.All() {
-				b.Zones[name][p.Key] = *agreedPair(&p)
+				b.Zones[name][p.Key] = *replicatedEntry(&p)
 			}
 		}
 	}
-	s.PairChanges(&consensus.State{}, func(zone, key string, p *consensus.Pair) {
+	s.KeyvalChanges(&consensus.State{}, func(zone, key string, p *consensus.KeyvalEntry) {
 		if z := zones[zone]; z != nil && z.Shared && !expired(p, b.Created) {
 			b.Zones[zone][key] = *p
 		}
@@ -63,7 +63,7 @@ func (o *operator) capture() *backup.Backup {
 	return b
 }
 
-func expired(p *consensus.Pair, now time.Time) bool {
+func expired(p *consensus.KeyvalEntry, now time.Time) bool {
 	return p.Until != 0 && p.Until <= now.UnixMilli()
 }
 
@@ -71,7 +71,7 @@ func expired(p *consensus.Pair, now time.Time) bool {
 func withStateFiles(s *consensus.State, upstreams []*config.Upstream) *consensus.State {
 	for _, u := range upstreams {
 		if e, _ := s.Upstream(u.Key()); u.State != "" && !e.Seeded {
-			for _, batch := range seed(u, &e) {
+			for _, batch := range seedUpstream(u, &e) {
 				s, _ = s.Apply(consensus.Command{Change: batch}, s.Index()+1, s.Now())
 			}
 		}
@@ -80,7 +80,7 @@ func withStateFiles(s *consensus.State, upstreams []*config.Upstream) *consensus
 }
 
 // Restore implements control.Admin. Everything that can be checked is checked before the first change.
-func (o *operator) Restore(ctx context.Context, w control.Write, file []byte, force bool) (done control.RestoreOutcome, err error) {
+func (o *adminService) Restore(ctx context.Context, w control.WriteOptions, file []byte, force bool) (done control.RestoreOutcome, err error) {
 	b, err := backup.Decode(file)
 	if err != nil {
 		return done, &control.Failure{Code: control.BadRequest, Text: err.Error()}
@@ -96,8 +96,8 @@ func (o *operator) Restore(ctx context.Context, w control.Write, file []byte, fo
 		return done, &control.Failure{Code: control.Conflict, Text: "another restore is in progress on this node"}
 	}
 	defer o.restoring.Unlock()
-	if err := o.awaitLeader(ctx, w.Patience); err != nil {
-		return done, o.failure(ctx, err, "nothing was restored")
+	if err := o.awaitLeader(ctx, w.LeaderTimeout); err != nil {
+		return done, o.toFailure(ctx, err, "nothing was restored")
 	}
 	r.write, r.commands = w, o.cluster.state().PlanImport(&r.saved)
 	if err := r.savePrevious(); err != nil {
@@ -110,21 +110,22 @@ func (o *operator) Restore(ctx context.Context, w control.Write, file []byte, fo
 	return r.outcome, nil
 }
 
-// awaitLeader is catchUp for as long as the user wants to wait: a new cluster may still be forming.
-func (o *operator) awaitLeader(ctx context.Context, wait time.Duration) error {
+// awaitLeader retries catching up with the leader for as long as the user wants to wait: a new cluster may still be
+// forming.
+func (o *adminService) awaitLeader(ctx context.Context, wait time.Duration) error {
 	for deadline := time.Now().Add(wait); ; {
-		err := o.catchUp(ctx, answerTime)
+		err := o.catchUp(ctx, quorumTimeout)
 		if !errors.As(err, new(*consensus.NoQuorumError)) || ctx.Err() != nil || time.Now().After(deadline) {
 			return err
 		}
 	}
 }
 
-// restore is a restore in progress.
-type restore struct {
-	*operator
-	write    control.Write
-	history  []consensus.Past
+// restoreJob is a restore in progress.
+type restoreJob struct {
+	*adminService
+	write    control.WriteOptions
+	history  []consensus.HistoryEntry
 	saved    consensus.SavedState
 	commands []*consensus.Import
 	local    map[*keyval.Zone][]keyval.Pair // zones without sync that differ from the backup
@@ -133,9 +134,9 @@ type restore struct {
 }
 
 // planRestore checks a backup against the active configuration, which decides whether a zone is replicated.
-func (o *operator) planRestore(b *backup.Backup) (*restore, error) {
-	r := &restore{operator: o, history: b.History, local: map[*keyval.Zone][]keyval.Pair{}, saved: consensus.SavedState{
-		Upstreams: b.Upstreams, Zones: map[string]map[string]consensus.Pair{},
+func (o *adminService) planRestore(b *backup.Backup) (*restoreJob, error) {
+	r := &restoreJob{adminService: o, history: b.History, local: map[*keyval.Zone][]keyval.Pair{}, saved: consensus.SavedState{
+		Upstreams: b.Upstreams, Zones: map[string]map[string]consensus.KeyvalEntry{},
 		Rings: map[consensus.RingKind]consensus.Ring{consensus.StickyRing: b.StickyKeys, consensus.TicketRing: b.TicketKeys},
 	}}
 	for _, name := range slices.Sorted(maps.Keys(b.Zones)) {
@@ -144,7 +145,7 @@ func (o *operator) planRestore(b *backup.Backup) (*restore, error) {
 		}
 	}
 	for _, u := range b.Upstreams {
-		if conf, _ := o.find(string(u.Name)); conf == nil || conf.Zone == "" {
+		if conf, _ := o.findUpstream(string(u.Name)); conf == nil || conf.Zone == "" {
 			r.warn("upstream %q is not configured with a zone: its runtime changes are inactive until it is", u.Name)
 		}
 	}
@@ -154,11 +155,11 @@ func (o *operator) planRestore(b *backup.Backup) (*restore, error) {
 	return r, nil
 }
 
-func (r *restore) warn(format string, args ...any) {
+func (r *restoreJob) warn(format string, args ...any) {
 	r.outcome.Warnings = append(r.outcome.Warnings, fmt.Sprintf(format, args...))
 }
 
-func (r *restore) planZone(name string, entries map[string]consensus.Pair) error {
+func (r *restoreJob) planZone(name string, entries map[string]consensus.KeyvalEntry) error {
 	z := r.balancer.Keyvals()[name]
 	if z == nil {
 		r.warn("keyval zone %q is not configured: its %d entries were not restored", name, len(entries))
@@ -175,9 +176,9 @@ func (r *restore) planZone(name string, entries map[string]consensus.Pair) error
 		return err
 	}
 	if z.Shared {
-		r.saved.Zones[name] = make(map[string]consensus.Pair, len(list))
+		r.saved.Zones[name] = make(map[string]consensus.KeyvalEntry, len(list))
 		for i := range list {
-			r.saved.Zones[name][list[i].Key] = *agreedPair(&list[i])
+			r.saved.Zones[name][list[i].Key] = *replicatedEntry(&list[i])
 		}
 	} else if !slices.Equal(list, z.All()) {
 		r.local[z] = list
@@ -186,7 +187,7 @@ func (r *restore) planZone(name string, entries map[string]consensus.Pair) error
 }
 
 // savePrevious writes a backup of the state that is about to be replaced.
-func (r *restore) savePrevious() error {
+func (r *restoreJob) savePrevious() error {
 	dir := r.cluster.resources.dir
 	if dir == "" || len(r.commands)+len(r.local) == 0 { // restoring twice keeps the file of the first time
 		return nil
@@ -199,12 +200,12 @@ func (r *restore) savePrevious() error {
 	return durable.WriteFile(r.outcome.Previous, file, 0o600)
 }
 
-func (r *restore) run(ctx context.Context) error {
+func (r *restoreJob) run(ctx context.Context) error {
 	if err := r.importHistory(ctx); err != nil {
 		return err
 	}
 	for _, c := range r.commands {
-		if err := r.commit(ctx, consensus.Command{Change: c, Note: consensus.Note{Why: r.write.Why, Action: "restore"}}); err != nil {
+		if err := r.commit(ctx, consensus.Command{Change: c, Note: consensus.Note{Why: r.write.Reason, Action: "restore"}}); err != nil {
 			return err
 		}
 	}
@@ -219,14 +220,14 @@ func (r *restore) run(ctx context.Context) error {
 
 // importHistory adds the changes that the history lacks. A change is numbered by its log index, so each takes a command and
 // gets a new number.
-func (r *restore) importHistory(ctx context.Context) error {
+func (r *restoreJob) importHistory(ctx context.Context) error {
 	type identity struct {
 		at     int64
 		actor  string
 		server consensus.ServerID
 	}
-	identify := func(p *consensus.Past) identity { return identity{p.At, p.Actor, p.Servers[0].ID} }
-	current, known, renumbered := r.agreement().History(), map[identity]uint64{}, map[uint64]uint64{}
+	identify := func(p *consensus.HistoryEntry) identity { return identity{p.At, p.Actor, p.Servers[0].ID} }
+	current, known, renumbered := r.raft().History(), map[identity]uint64{}, map[uint64]uint64{}
 	for i := range current {
 		known[identify(&current[i])] = current[i].Index
 	}
@@ -249,9 +250,9 @@ func (r *restore) importHistory(ctx context.Context) error {
 	return nil
 }
 
-func (r *restore) commit(ctx context.Context, c consensus.Command) error {
+func (r *restoreJob) commit(ctx context.Context, c consensus.Command) error {
 	w := r.write
-	w.Request = control.NewRequest() // repeating a restore is safe without request IDs
+	w.RequestID = control.NewRequestID() // repeating a restore is safe without request IDs
 	outcome, err := r.propose(ctx, w, c)
 	if err == nil {
 		r.changed, r.outcome.Outcome = true, outcome
@@ -260,13 +261,13 @@ func (r *restore) commit(ctx context.Context, c consensus.Command) error {
 }
 
 // failure returns err, with the advice to repeat the restore if part of it has taken effect.
-func (r *restore) failure(err error) error {
+func (r *restoreJob) failure(err error) error {
 	if !r.changed {
 		return err
 	}
-	code := control.NotDone
+	code := control.CommandFailed
 	if f, ok := errors.AsType[*control.Failure](err); ok {
 		code = f.Code
 	}
-	return &control.Failure{Code: code, Request: r.write.Request, Text: fmt.Sprintf("the restore is incomplete, run it again: %v", err)}
+	return &control.Failure{Code: code, Request: r.write.RequestID, Text: fmt.Sprintf("the restore is incomplete, run it again: %v", err)}
 }

@@ -14,16 +14,16 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-func (s *site) backedUpConf(i int) string {
+func (s *testCluster) backedUpConf(i int) string {
 	return fmt.Sprintf(`keyval_zone zone=shared:64k timeout=1h sync; keyval_zone zone=local:64k state=%[1]s/local%[2]d.json;
 		upstream app { zone app 64k; server 127.0.0.1:1; server 127.0.0.1:2; server 127.0.0.1:3; }
 		upstream stored { zone stored 64k; state %[1]s/stored%[2]d; }`, s.dir, i)
 }
 
 // runtimeState describes what a backup must preserve.
-func (s *site) runtimeState(t *testing.T, i int, n *living) string {
+func (s *testCluster) runtimeState(t *testing.T, i int, n *testNode) string {
 	t.Helper()
-	c := s.hand(i)
+	c := s.client(i)
 	c.Linearizable = true
 	list, err := c.Upstreams(t.Context())
 	if err != nil {
@@ -32,16 +32,16 @@ func (s *site) runtimeState(t *testing.T, i int, n *living) string {
 	var text strings.Builder
 	for _, u := range list {
 		for _, server := range u.Servers {
-			fmt.Fprintln(&text, u.Name, server.Server, server.Words(), server.Order, server.Peers[0].State)
+			fmt.Fprintln(&text, u.Name, server.Server, server.Args(), server.Order, server.Peers[0].State)
 		}
 	}
-	fmt.Fprintln(&text, n.cluster.feed.balancer.Keyvals()["shared"].All())
+	fmt.Fprintln(&text, n.cluster.syncer.balancer.Keyvals()["shared"].All())
 	return text.String()
 }
 
-func (s *site) history(t *testing.T, i int) (list []string) {
+func (s *testCluster) history(t *testing.T, i int) (list []string) {
 	t.Helper()
-	changes, err := s.hand(i).Changes(t.Context())
+	changes, err := s.client(i).Changes(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func (s *site) history(t *testing.T, i int) (list []string) {
 	return list
 }
 
-func succeeds[T any](t *testing.T) func(T, error) T {
+func mustSucceed[T any](t *testing.T) func(T, error) T {
 	return func(v T, err error) T {
 		t.Helper()
 		if err != nil {
@@ -66,18 +66,18 @@ func succeeds[T any](t *testing.T) func(T, error) T {
 // TestBackupAndRestore backs up a single node, rolls it back, and restores the backup into a new cluster.
 func TestBackupAndRestore(t *testing.T) {
 	t.Parallel()
-	s := operatedSite(t)
+	s := newAdminTestCluster(t)
 	if err := os.WriteFile(s.dir+"/stored9", []byte("server 127.0.0.1:7;\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n, c, ctx, ok := s.begin(t, 9, s.single(9, s.backedUpConf(9), "")), s.hand(9), t.Context(), succeeds[control.Outcome](t)
+	n, c, ctx, ok := s.startNode(t, 9, s.standaloneConf(9, s.backedUpConf(9), "")), s.client(9), t.Context(), mustSucceed[control.Outcome](t)
 	keyvals := func(method, zone, body string) {
 		t.Helper()
 		if status, text := n.api(t, method, "9/http/keyvals/"+zone, body); status/100 != 2 {
 			t.Fatal(status, text)
 		}
 	}
-	c.Why = "test"
+	c.Reason = "test"
 	weight := 3
 	ok(c.AddServer(ctx, "app", control.NewServer{Server: "127.0.0.1:6"}))
 	ok(c.AddServer(ctx, "app", control.NewServer{Server: "127.0.0.1:5"}))
@@ -88,7 +88,7 @@ func TestBackupAndRestore(t *testing.T) {
 	keyvals("POST", "local", `{"b":"2"}`)
 	eventually(t, "a sticky key", func() bool { return len(n.cluster.state().Ring(consensus.StickyRing)) > 0 })
 	want, history, key := s.runtimeState(t, 9, n), s.history(t, 9), n.cluster.state().Ring(consensus.StickyRing)[0]
-	file := succeeds[[]byte](t)(c.Backup(ctx, false))
+	file := mustSucceed[[]byte](t)(c.Backup(ctx, false))
 
 	ok(c.RemoveServer(ctx, "app", "127.0.0.1:6"))
 	ok(c.AddServer(ctx, "app", control.NewServer{Server: "127.0.0.1:8"}))
@@ -96,26 +96,28 @@ func TestBackupAndRestore(t *testing.T) {
 	keyvals("PATCH", "shared", `{"a":"changed"}`)
 	keyvals("POST", "local", `{"c":"3"}`)
 	changed := s.runtimeState(t, 9, n)
-	if _, err := c.Restore(ctx, file[:len(file)/2], false); !strings.Contains(told(err), "truncated") || s.runtimeState(t, 9, n) != changed {
+	if _, err := c.Restore(ctx, file[:len(file)/2], false); !strings.Contains(failureText(err), "truncated") || s.runtimeState(t, 9, n) != changed {
 		t.Errorf("a truncated backup: %v", err)
 	}
-	done := succeeds[control.RestoreOutcome](t)(c.Restore(ctx, file, false))
+	done := mustSucceed[control.RestoreOutcome](t)(c.Restore(ctx, file, false))
 	if _, local := n.api(t, "GET", "9/http/keyvals/local", ""); s.runtimeState(t, 9, n) != want || local != `{"b":"2"}` {
 		t.Errorf("after the rollback:\n%s%s\nwant\n%s", s.runtimeState(t, 9, n), local, want)
 	}
-	succeeds[control.RestoreOutcome](t)(c.Restore(ctx, []byte(read(t, done.Previous)), false))
+	mustSucceed[control.RestoreOutcome](t)(c.Restore(ctx, []byte(readTestFile(t, done.Previous)), false))
 	if got := s.runtimeState(t, 9, n); got != changed {
 		t.Errorf("after restoring the previous state:\n%swant\n%s", got, changed)
 	}
-	n.end(t)
+	n.stop(t)
 
-	nodes := map[int]*living{}
+	nodes := map[int]*testNode{}
 	for i := 1; i <= 3; i++ {
-		nodes[i] = s.begin(t, i, s.conf(i, 3, s.backedUpConf(i)))
+		nodes[i] = s.startNode(t, i, s.conf(i, 3, s.backedUpConf(i)))
 	}
-	eventually(t, "three members", func() bool { return nodes[1].inTable() == 3 && nodes[2].inTable() == 3 && nodes[3].inTable() == 3 })
+	eventually(t, "three members", func() bool {
+		return nodes[1].nodeTableSize() == 3 && nodes[2].nodeTableSize() == 3 && nodes[3].nodeTableSize() == 3
+	})
 	for range 2 { // the second time changes nothing
-		succeeds[control.RestoreOutcome](t)(s.hand(2).Restore(ctx, file, false))
+		mustSucceed[control.RestoreOutcome](t)(s.client(2).Restore(ctx, file, false))
 	}
 	for i, n := range nodes {
 		if got := s.runtimeState(t, i, n); got != want {
@@ -128,24 +130,24 @@ func TestBackupAndRestore(t *testing.T) {
 			t.Errorf("node %d lacks the sticky key", i)
 		}
 	}
-	changes := succeeds[[]control.Change](t)(s.hand(1).Changes(ctx))
+	changes := mustSucceed[[]control.Change](t)(s.client(1).Changes(ctx))
 	at := slices.IndexFunc(changes, func(c control.Change) bool { return c.Action == "remove" })
-	ok(s.hand(1).Undo(ctx, strconv.FormatUint(changes[at].Index, 10)))
+	ok(s.client(1).Undo(ctx, strconv.FormatUint(changes[at].Index, 10)))
 	if got := s.states(t, 1, "app"); !strings.Contains(got, "127.0.0.1:2=up") {
 		t.Errorf("after undoing a restored change: %s", got)
 	}
 
 	for _, n := range nodes {
-		n.end(t)
+		n.stop(t)
 	}
-	n = s.begin(t, 2, s.conf(2, 3, s.backedUpConf(2)))
-	if got := n.cluster.feed.balancer.Keyvals()["local"].All(); !slices.Equal(got, []keyval.Pair{{Key: "b", Value: "2"}}) {
+	n = s.startNode(t, 2, s.conf(2, 3, s.backedUpConf(2)))
+	if got := n.cluster.syncer.balancer.Keyvals()["local"].All(); !slices.Equal(got, []keyval.Pair{{Key: "b", Value: "2"}}) {
 		t.Errorf("the zone without sync after a restart: %v", got)
 	}
-	if _, err := s.hand(2).Backup(ctx, false); !strings.HasPrefix(told(err), "NoQuorum") {
+	if _, err := s.client(2).Backup(ctx, false); !strings.HasPrefix(failureText(err), "NoQuorum") {
 		t.Errorf("a backup without a quorum: %v", err)
 	}
-	if file, err := s.hand(2).Backup(ctx, true); err != nil || !bytes.Contains(file, []byte(`"stale":true`)) || !bytes.Contains(file, []byte("127.0.0.1:6")) {
+	if file, err := s.client(2).Backup(ctx, true); err != nil || !bytes.Contains(file, []byte(`"stale":true`)) || !bytes.Contains(file, []byte("127.0.0.1:6")) {
 		t.Errorf("a forced backup without a quorum: %s, %v", file, err)
 	}
 }

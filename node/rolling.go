@@ -13,85 +13,85 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// A rolling restart is led by a command, which asks one node; that one passes the orders on. No program travels: an order names
-// a file that is on the node.
+// The CLI drives a rolling upgrade through one node, which forwards the commands to the others. No binary is
+// transferred: a command names a file on the target node.
 
-// verbProcess asks for control.Running, perhaps with a control.UpgradeOrder.
-const verbProcess = "process"
+// rpcProcess returns control.ProcessStatus and optionally carries a control.UpgradeRequest.
+const rpcProcess = "process"
 
-// succession is the way in which other programs take the place of this one.
-type succession struct {
+// upgrader runs this node's step of a rolling upgrade and tracks its status.
+type upgrader struct {
 	process    control.Process
-	testConfig func(program string) error
-	program    string // by which this one was started
+	testConfig func(binaryPath string) error
+	binary     string // path that this process was started by
 
-	mu  sync.Mutex
-	now control.Running
+	mu     sync.Mutex
+	status control.ProcessStatus
 }
 
-func newSuccession(n *Node) *succession {
-	return &succession{process: n, testConfig: n.testConfig, program: n.opts.Program, now: control.Running{Program: control.Program{Version: n.opts.Version, PID: os.Getpid()}}}
+func newUpgrader(n *Node) *upgrader {
+	return &upgrader{process: n, testConfig: n.testConfig, binary: n.opts.Binary, status: control.ProcessStatus{Program: control.Program{Version: n.opts.Version, PID: os.Getpid()}}}
 }
 
-// follow begins what an order says, if there is one, and returns the process as it is.
-func (s *succession) follow(order *control.UpgradeOrder) (control.Running, error) {
+// handle starts the requested upgrade, if any, and returns the process's status.
+func (s *upgrader) handle(order *control.UpgradeRequest) (control.ProcessStatus, error) {
 	var err error
 	if order != nil { // outside the lock: a test may take long
-		if program := cmp.Or(order.Binary, s.program); order.Check {
-			err = s.testConfig(program)
-		} else if _, err = checkProgram(program); errors.Is(err, fs.ErrPermission) {
-			err = nil // the keeper may read it
+		if binaryPath := cmp.Or(order.Binary, s.binary); order.Check {
+			err = s.testConfig(binaryPath)
+		} else if _, err = checkBinary(binaryPath); errors.Is(err, fs.ErrPermission) {
+			err = nil // the privileged process may be able to read it
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if order == nil {
-		return s.now, nil
+		return s.status, nil
 	}
 	switch {
-	case s.now.Upgrading:
-		return s.now, &control.Failure{Code: control.Conflict, Text: "an upgrade is under way already"}
+	case s.status.Upgrading:
+		return s.status, &control.Failure{Code: control.Conflict, Text: "an upgrade is under way already"}
 	case err != nil:
-		return s.now, &control.Failure{Code: control.BadParameter, Text: err.Error()}
+		return s.status, &control.Failure{Code: control.BadParameter, Text: err.Error()}
 	case order.Check:
-		return s.now, nil
+		return s.status, nil
 	}
-	s.now.Upgrading, s.now.Failed = true, ""
-	go func() { // which ends with the process, if all goes well
+	s.status.Upgrading, s.status.Failed = true, ""
+	go func() { // on success, ends with the process
 		_, err := s.process.Upgrade(order.Actor, order.Upgrade)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.now.Upgrading = false; err != nil {
-			s.now.Failed = err.Error()
+		if s.status.Upgrading = false; err != nil {
+			s.status.Failed = err.Error()
 		}
 	}()
-	return s.now, nil
+	return s.status, nil
 }
 
-// Running implements control.Node.
-func (o *operator) Running(ctx context.Context, node string, order *control.UpgradeOrder) (now control.Running, err error) {
-	at, err := o.memberOf(node)
+// ProcessStatus implements control.Node.
+func (o *adminService) ProcessStatus(ctx context.Context, node string, order *control.UpgradeRequest) (now control.ProcessStatus, err error) {
+	at, err := o.findMember(node)
 	if err != nil {
 		return now, err
 	}
 	if at.Self {
-		return o.succession.follow(order)
+		return o.upgrader.handle(order)
 	}
 	body, err := json.Marshal(order)
 	if err == nil {
-		err = o.askMember(ctx, at, verbProcess, body, &now)
+		err = o.callMember(ctx, at, rpcProcess, body, &now)
 	}
 	return now, err
 }
 
-// answerProcess is Running on behalf of another node.
-func (o *operator) answerProcess(body string) (control.Running, error) {
-	var order *control.UpgradeOrder
+// handleProcess serves rpcProcess.
+func (o *adminService) handleProcess(body string) (control.ProcessStatus, error) {
+	var order *control.UpgradeRequest
 	if err := json.Unmarshal([]byte(body), &order); err != nil {
-		return control.Running{}, fmt.Errorf("an order that this version does not understand: %w", err)
+		return control.ProcessStatus{}, fmt.Errorf("an order that this version does not understand: %w", err)
 	}
 	if order != nil {
 		order.Actor += " on another node"
 	}
-	return o.succession.follow(order)
+	return o.upgrader.handle(order)
 }

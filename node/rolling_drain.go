@@ -6,21 +6,21 @@ import (
 	"github.com/weir-lb/weir/node/line"
 )
 
-// part sends the clients of a node elsewhere, for a reboot say, or ends that. The
-// process forgets it with its end.
-func (c *course) part(on bool) error {
-	b, ok := c.balancer.(interface{ Part(on bool) })
+// setNodeDrain starts or stops directing clients to other nodes, for example before a reboot. The setting is not
+// persisted.
+func (c *mainLoop) setNodeDrain(on bool) error {
+	b, ok := c.balancer.(interface{ SetDraining(on bool) })
 	switch {
 	case c.drained != nil:
-		return errLeaving
-	case c.heir != nil && c.heir.stage > starting:
+		return errShuttingDown
+	case c.newProc != nil && c.newProc.stage > stageStarting:
 		return errUpgrading
 	case !ok:
 		return errors.New("the balancer cannot drain")
-	case c.cluster.keptClosed() != "":
-		return errors.New("the node takes no clients yet: " + c.cluster.keptClosed())
+	case c.cluster.portsClosedReason() != "":
+		return errors.New("the node takes no clients yet: " + c.cluster.portsClosedReason())
 	}
-	b.Part(on)
+	b.SetDraining(on)
 	c.cluster.setDraining(on)
 	if on {
 		c.notifyStandby(line.Draining, 1)

@@ -7,81 +7,83 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// Some things only one process can have: the data folder, the place among the other nodes, the control socket and the pid file. A process that hands
-// over gives them up while it serves, and takes them back if its successor fails.
+// Only one process can hold the exclusive resources: the data directory, the cluster membership, the control socket and
+// the pid file. During an upgrade the old process releases them while it keeps serving, and reacquires them if the new
+// process fails.
 
-// giveUp leaves them to a successor, which the pid file of this process stays beside.
-func (n *Node) giveUp(replicated bool) {
-	n.complain("telling the keeper of the successor", n.keeper.pass(true))
+// releaseToNewProcess releases the exclusive resources and writes the old process's pid file.
+func (n *Node) releaseToNewProcess(replicated bool) {
+	n.alertOnError("telling the keeper of the successor", n.privsep.setHandedOver(true))
 	if n.pidFile != "" {
-		n.complain("writing the pid file", n.keeper.writeOldPID(n.pidFile))
+		n.alertOnError("writing the pid file", n.privsep.writeOldPID(n.pidFile))
 	}
-	n.vacate(true, replicated)
+	n.releaseExclusive(true, replicated)
 }
 
-// vacate gives up all but the pid file. What fails is no reason to go back: who comes next finds out.
-// The process goes on as a replica; see replica.Process.Demote for the arguments.
-func (n *Node) vacate(standby, replicated bool) {
+// releaseExclusive releases everything but the pid file. Errors are only logged: the next owner detects any that
+// matter. The process continues as a replica; see replica.Process.Demote for the arguments.
+func (n *Node) releaseExclusive(standby, replicated bool) {
 	n.replication().Demote(standby, replicated)
 	defer n.replication().Follow()
 	if n.control != nil {
-		n.complain("closing the control socket", n.control.Leave())
+		n.alertOnError("closing the control socket", n.control.StopListening())
 	}
 	if n.cluster != nil {
-		n.complain("entrusting virtual addresses to the kernel", n.cluster.addresses.Load().Entrust(entrusted))
+		n.alertOnError("entrusting virtual addresses to the kernel", n.cluster.vipAgent.Load().HandOver(vipHandoverTimeout))
 	}
-	n.complain("stopping the profile server", n.closeProfile())
-	n.complain("leaving the other nodes", n.cluster.close())
-	n.cluster.apart()
-	n.complain("closing the data folder", n.resources.close())
+	n.alertOnError("stopping the profile server", n.closeProfile())
+	n.alertOnError("leaving the other nodes", n.cluster.close())
+	n.cluster.detach()
+	n.alertOnError("closing the data folder", n.resources.close())
 }
 
-// entrusted limits how long this process renews its virtual IPs for a new process that has not adopted them.
-const entrusted = 15 * time.Second
+// vipHandoverTimeout limits how long this process renews its virtual IPs for a new process that has not adopted them.
+const vipHandoverTimeout = 15 * time.Second
 
-func (n *Node) complain(what string, err error) {
+func (n *Node) alertOnError(what string, err error) {
 	if err != nil {
-		n.journal.logf(errorlog.Alert, "%s: %s", what, err)
+		n.logger.logf(errorlog.Alert, "%s: %s", what, err)
 	}
 }
 
-// seatPatience bounds how long a process that has failed may still hold what it had, seatPause is the time between two tries.
+// reacquireTimeout bounds the wait for a failed process to release the resources. reacquireInterval is the delay
+// between retries.
 const (
-	seatPatience = 5 * time.Second
-	seatPause    = 50 * time.Millisecond
+	reacquireTimeout  = 5 * time.Second
+	reacquireInterval = 50 * time.Millisecond
 )
 
-// reclaim takes back the pid file, and what the keeper has made.
-func (n *Node) reclaim() error {
-	err := n.keeper.pass(false)
+// reclaimFiles takes back the pid file and the files that the privileged process created.
+func (n *Node) reclaimFiles() error {
+	err := n.privsep.setHandedOver(false)
 	if n.pidFile != "" {
-		err = errors.Join(err, n.keeper.writePID(n.pidFile), n.keeper.removePID(oldPID(n.pidFile)))
+		err = errors.Join(err, n.privsep.writePID(n.pidFile), n.privsep.removePID(oldPIDPath(n.pidFile)))
 	}
 	return err
 }
 
-// takeBack takes the rest again from a successor that has failed, and goes on without one. What that one still holds is tried again later:
-// orders are followed meanwhile.
-func (c *course) takeBack() {
+// reacquireExclusive takes the other resources back from a failed new process and completes the rollback. If they are
+// still held, it schedules a retry so that the main loop keeps handling commands.
+func (c *mainLoop) reacquireExclusive() {
 	err := c.rejoin()
-	if err != nil && time.Now().Before(c.heir.over) {
-		c.heir.limit.Reset(seatPause)
+	if err != nil && time.Now().Before(c.newProc.reacquireDeadline) {
+		c.newProc.timer.Reset(reacquireInterval)
 		return
 	}
 	if err == nil {
-		c.cluster.knock() // so that the requests that wait find the other nodes
+		c.cluster.syncBeforeTakeover() // so that the requests that wait find the other nodes
 	}
-	c.complain("taking back the state files", c.replication().Promote())
+	c.alertOnError("taking back the state files", c.replication().Promote())
 	if err == nil {
 		err = c.openControl()
 	}
 	if err == nil {
 		c.serveControl()
 	}
-	c.goOn(errors.Join(err, c.openProfile(), c.keeper.keep()))
+	c.finishRollback(errors.Join(err, c.openProfile(), c.privsep.commitConfig()))
 }
 
-// rejoin opens the data folder again, and takes part in the cluster.
+// rejoin reopens the data directory and rejoins the cluster.
 func (n *Node) rejoin() error {
 	if err := n.resources.reopen(); err != nil {
 		return err

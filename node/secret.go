@@ -14,20 +14,19 @@ import (
 	"github.com/weir-lb/weir/node/link"
 )
 
-// secretsOf gives the cluster secrets that hold, the one first that signs: those
-// that were agreed on, and the configured one as long as not every node may have
-// heard of another.
-func secretsOf(s *consensus.State, configured *link.Secret, now time.Time) []*link.Secret {
+// validSecrets returns the valid cluster secrets, the signing one first. These are the committed secrets, plus the
+// configured one until every node can have received its replacement.
+func validSecrets(s *consensus.State, configured *link.Secret, now time.Time) []*link.Secret {
 	var list []*link.Secret
 	used, active := 0, -1 // keys that are or were active
 	ring := s.Ring(consensus.SecretRing)
 	for i, k := range ring {
 		secret, err := link.SecretOf(k.Secret)
-		if err != nil { // the ring takes none of another size
+		if err != nil { // the ring only accepts keys of the right size
 			continue
 		}
-		if k.State == consensus.KeyRetiring && !inGrace(k, now) {
-			continue // nobody has come to drop it yet
+		if k.State == consensus.KeyRetiring && !inGracePeriod(k, now) {
+			continue // expired, but not removed yet
 		}
 		if k.State != consensus.KeyNext {
 			used++
@@ -41,23 +40,22 @@ func secretsOf(s *consensus.State, configured *link.Secret, now time.Time) []*li
 	switch {
 	case active < 0:
 		return append([]*link.Secret{configured}, list...)
-	case used == 1 && inGrace(ring[active], now):
+	case used == 1 && inGracePeriod(ring[active], now):
 		return append(list, configured)
 	}
 	return list
 }
 
-// inGrace reports whether a key came into its state so lately that the one before it
-// opens as well. One that did so in a time to come was dated by a wrong clock.
-func inGrace(k consensus.Key, now time.Time) bool {
+// inGracePeriod reports whether k changed state so recently that the previous key is still accepted. A time far in the
+// future comes from a wrong clock.
+func inGracePeriod(k consensus.Key, now time.Time) bool {
 	return now.Sub(time.UnixMilli(k.Since)).Abs() < consensus.SecretGrace
 }
 
 func isActive(k consensus.Key) bool { return k.State == consensus.KeyActive }
 
-// gossipKeys gives the keys of gossip, the one that seals first: those that were
-// agreed on, or as long as there are none the one that follows from the secret.
-// That one goes on to open for a while, for nodes that are about to hear of it.
+// gossipKeys returns the gossip keys, the encrypting one first. Until keys are committed it uses one derived from the
+// secret. That key keeps decrypting for a grace period, for nodes that have not caught up.
 func gossipKeys(s *consensus.State, secret *link.Secret, now time.Time) [][]byte {
 	var list [][]byte
 	ring := s.Ring(consensus.GossipRing)
@@ -70,46 +68,46 @@ func gossipKeys(s *consensus.State, secret *link.Secret, now time.Time) [][]byte
 			list = append(list, ring[i].Secret)
 		}
 	}
-	if active < 0 || len(ring) == 1 && inGrace(ring[0], now) {
+	if active < 0 || len(ring) == 1 && inGracePeriod(ring[0], now) {
 		list = append(list, secret.GossipKey())
 	}
 	return list
 }
 
-// firstStickyKey is the sticky key that follows from the cluster secret in force.
-func (c *cluster) firstStickyKey(s *consensus.State) []byte {
-	return secretsOf(s, c.resources.secret, time.Now())[0].StickyKey()
+// bootstrapStickyKey returns the sticky key derived from the active cluster secret.
+func (c *cluster) bootstrapStickyKey(s *consensus.State) []byte {
+	return validSecrets(s, c.resources.secret, time.Now())[0].StickyKey()
 }
 
-// adoptSecrets has link and gossip use what a state says of secrets and keys.
-func (c *cluster) adoptSecrets(s *consensus.State) {
+// applySecrets passes the secrets and keys in s to the link and to gossip.
+func (c *cluster) applySecrets(s *consensus.State) {
 	c.keysMu.Lock()
 	defer c.keysMu.Unlock()
 	now := time.Now()
-	secrets := secretsOf(s, c.resources.secret, now)
+	secrets := validSecrets(s, c.resources.secret, now)
 	if !slices.EqualFunc(secrets, c.secrets, (*link.Secret).Equal) {
 		if err := c.link.Load().SetSecrets(secrets); err != nil {
 			c.log.Logf(errorlog.Alert, 0, "cluster: the new secret cannot be used: %v", err)
 			return
 		}
 		if len(c.secrets) > 0 && !secrets[0].Equal(c.secrets[0]) {
-			c.keepSecret(secrets[0])
+			c.saveSecret(secrets[0])
 		}
 		c.secrets = secrets
 	}
 	g, keys := c.gossip.Load(), gossipKeys(s, secrets[0], now)
-	if g == nil || slices.EqualFunc(keys, c.keys, bytes.Equal) {
+	if g == nil || slices.EqualFunc(keys, c.gossipKeyring, bytes.Equal) {
 		return
 	}
-	if err := changeGossipKeys(g, c.keys, keys); err != nil {
+	if err := changeGossipKeys(g, c.gossipKeyring, keys); err != nil {
 		c.log.Logf(errorlog.Alert, 0, "cluster: the new keys of gossip cannot be used: %v", err)
 		return
 	}
-	c.keys = keys
+	c.gossipKeyring = keys
 }
 
-// keepSecret writes an agreed secret where an operator finds it for new nodes.
-func (c *cluster) keepSecret(s *link.Secret) {
+// saveSecret writes a committed secret to the data directory, where an operator can copy it to new nodes.
+func (c *cluster) saveSecret(s *link.Secret) {
 	file := filepath.Join(c.resources.dir, "cluster.secret")
 	if err := durable.WriteFile(file, s.Format(), 0o600); err != nil {
 		c.log.Logf(errorlog.Alert, 0, "cluster: the new secret cannot be saved: open() %q failed (%s)", file, errno.Text(err))
@@ -118,8 +116,8 @@ func (c *cluster) keepSecret(s *link.Secret) {
 	c.log.Logf(errorlog.Notice, 0, "cluster: another secret is in use, it is in %q; new nodes, and those that were away, need it", file)
 }
 
-// changeGossipKeys brings a ring of gossip from the keys of before to the next.
-func changeGossipKeys(g *gossip.Gossip, former, next [][]byte) error {
+// changeGossipKeys changes the gossip key ring from prev to next.
+func changeGossipKeys(g *gossip.Gossip, prev, next [][]byte) error {
 	for _, key := range next {
 		if err := g.InstallKey(key); err != nil {
 			return err
@@ -128,7 +126,7 @@ func changeGossipKeys(g *gossip.Gossip, former, next [][]byte) error {
 	if err := g.UseKey(next[0]); err != nil {
 		return err
 	}
-	for _, key := range former {
+	for _, key := range prev {
 		if !slices.ContainsFunc(next, func(k []byte) bool { return bytes.Equal(k, key) }) {
 			if err := g.RemoveKey(key); err != nil {
 				return err

@@ -12,21 +12,21 @@ import (
 	"github.com/weir-lb/weir/node/link"
 )
 
-// key32 is a key whose bytes are all n.
+// key32 returns a key whose bytes are all n.
 func key32(n byte) consensus.Secret { return bytes.Repeat([]byte{n}, 32) }
 
-// agreedLog is what was agreed on in a test, one change a second.
-type agreedLog struct {
+// timedLog applies changes to a state, one second apart.
+type timedLog struct {
 	state *consensus.State
 	index uint64
 	now   time.Time
 }
 
-func newAgreedLog() *agreedLog {
-	return &agreedLog{state: &consensus.State{}, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
+func newTimedLog() *timedLog {
+	return &timedLog{state: &consensus.State{}, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
 }
 
-func (l *agreedLog) add(t *testing.T, c consensus.Change) {
+func (l *timedLog) add(t *testing.T, c consensus.Change) {
 	t.Helper()
 	l.index++
 	l.now = l.now.Add(time.Second)
@@ -36,18 +36,17 @@ func (l *agreedLog) add(t *testing.T, c consensus.Change) {
 	}
 }
 
-// TestSecrets: nobody is shut out before it can know the next secret, and the
-// former one does not open the door for ever.
-func TestSecrets(t *testing.T) {
+// No node is locked out before it can know the next secret, and the old secret eventually expires.
+func TestSecretGracePeriod(t *testing.T) {
 	t.Parallel()
 	configured, err := link.SecretOf(key32(100))
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := newAgreedLog()
+	l := newTimedLog()
 	show := func(later time.Duration) string {
 		out := ""
-		for _, s := range secretsOf(l.state, configured, l.now.Add(later)) {
+		for _, s := range validSecrets(l.state, configured, l.now.Add(later)) {
 			out += fmt.Sprint(" ", s.Bytes()[0])
 		}
 		out += " |"
@@ -82,7 +81,7 @@ func TestSecrets(t *testing.T) {
 		{nil, consensus.SecretGrace, " 11 | 2 1"},
 		{create(consensus.SecretRing, 12), consensus.SecretGrace, " 11 12 | 2 1"},
 		{activate(consensus.SecretRing, 12), 0, " 12 11 | 2 1"},
-		{nil, -10 * 365 * 24 * time.Hour, " 12 | 2 1"}, // it was dated by a wrong clock
+		{nil, -10 * 365 * 24 * time.Hour, " 12 | 2 1"}, // timestamp from a wrong clock
 	} {
 		if step.change != nil {
 			l.add(t, step.change)
@@ -93,14 +92,13 @@ func TestSecrets(t *testing.T) {
 	}
 }
 
-// TestSecretChanges: nodes follow to another secret, and leave it where an
-// operator finds it.
-func TestSecretChanges(t *testing.T) {
+// Nodes switch to a new secret and save it for the operator.
+func TestSecretRotation(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestCluster(t)
 	http := "upstream app { zone app 64k; server 127.0.0.1:1; }"
-	a, b := s.begin(t, 1, s.conf(1, 2, http)), s.begin(t, 2, s.conf(2, 2, http))
-	for _, l := range []*living{a, b} {
+	a, b := s.startNode(t, 1, s.conf(1, 2, http)), s.startNode(t, 2, s.conf(2, 2, http))
+	for _, l := range []*testNode{a, b} {
 		eventually(t, "two members", func() bool { return len(l.cluster.aliveNodes()) == 2 })
 	}
 	if r := a.propose(t, &consensus.CreateKey{Ring: consensus.SecretRing, ID: 1, Secret: key32(7)}); r.Code != consensus.Accepted {
@@ -117,5 +115,5 @@ func TestSecretChanges(t *testing.T) {
 			return err == nil && bytes.Equal(text, want.Format())
 		})
 	}
-	b.propose(t, appServer("127.0.0.1:2")) // they still understand each other
+	b.propose(t, appServer("127.0.0.1:2")) // the nodes can still communicate
 }

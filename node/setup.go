@@ -13,24 +13,23 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// start brings the node up, one straight line with settle: whatever is started is
-// followed by its stop, and unwind runs the stops backwards. Nothing is served
-// before all that can fail has been done.
+// start starts the node. Each component registers a stop hook, which shutdown runs in reverse order. Nothing is served
+// until every step that can fail has succeeded.
 func (n *Node) start() error {
-	if err := n.settle(); err != nil {
+	if err := n.setUpProcess(); err != nil {
 		return err
 	}
 	cfg := n.cfg
 	var err error
 	n.balancer, err = n.opts.NewBalancer(BalancerOptions{
-		Logs: n.logs, Log: n.journal.logger(), Version: n.opts.Version, Clustered: cfg.Cluster != nil,
-		ReadFile: n.keeper.readFile, Bind: n.keeper.bind, RemoveSocket: n.keeper.removeSocket, Fence: n.keeper.fence,
+		Logs: n.logs, Log: n.logger.errorLogger(), Version: n.opts.Version, Clustered: cfg.Cluster != nil,
+		ReadFile: n.privsep.readFile, Bind: n.privsep.bind, RemoveSocket: n.privsep.removeSocket, Fence: n.privsep.fence,
 	})
 	if err != nil {
 		return err
 	}
 	n.onStop("stopping the balancer", n.balancer.Close)
-	if err := n.inherit(); err != nil {
+	if err := n.inheritSockets(); err != nil {
 		return err
 	}
 
@@ -40,8 +39,8 @@ func (n *Node) start() error {
 		return err
 	}
 	n.pidFile = cfg.PID
-	n.opts.Announcing()
-	err = n.enterCluster()
+	n.opts.BeforePIDFile()
+	err = n.startCluster()
 	if err == nil {
 		err = n.openControl()
 	}
@@ -52,27 +51,26 @@ func (n *Node) start() error {
 
 	generation.Start()
 	n.generation = 1
-	n.cluster.configure(cfg)
-	if err := n.succeed(); err != nil {
+	n.cluster.applyConfig(cfg)
+	if err := n.takeOverClients(); err != nil {
 		return err
 	}
-	if err := n.announcePID(); err != nil {
+	if err := n.writePIDFile(); err != nil {
 		return err
 	}
 	n.serveControl()
-	n.arrived = n.cluster.arrive()
-	n.journal.logf(errorlog.Notice, "weir/%s, built with %s, %d CPUs", n.opts.Version, runtime.Version(), runtime.GOMAXPROCS(0))
-	if err := n.keeper.keep(); err != nil {
+	n.startupDone = n.cluster.startupSync()
+	n.logger.logf(errorlog.Notice, "weir/%s, built with %s, %d CPUs", n.opts.Version, runtime.Version(), runtime.GOMAXPROCS(0))
+	if err := n.privsep.commitConfig(); err != nil {
 		return err
 	}
-	n.serving()
+	n.notifyServing()
 	return nil
 }
 
-// settle makes the process what the configuration says: its log, its user, and
-// what only one process can have.
-func (n *Node) settle() error {
-	if err := n.greet(); err != nil { // who hears what may fail from here on
+// setUpProcess loads the configuration, opens the log, acquires the exclusive resources and drops privileges.
+func (n *Node) setUpProcess() error {
+	if err := n.connectToOldProcess(); err != nil { // first, so that the old process learns of any failure
 		return err
 	}
 	cfg, err := n.opts.load()
@@ -81,38 +79,38 @@ func (n *Node) settle() error {
 	}
 	n.cfg = cfg
 
-	account, err := n.ownAccount(cfg)
+	account, err := n.workerAccount(cfg)
 	if err != nil {
 		return err
 	}
-	log, echoes, err := openMainLog(n.logs, cfg)
+	log, logsToStderr, err := openMainLog(n.logs, cfg)
 	if err != nil {
 		return err
 	}
-	if err := n.journal.replace(log, echoes); err != nil {
+	if err := n.logger.replace(log, logsToStderr); err != nil {
 		return err
 	}
-	n.journal.remarks(cfg, false)
+	n.logger.logDiagnostics(cfg, false)
 	n.recordCrashes(cfg)
 
-	if err := n.ownProcess(cfg); err != nil {
+	if err := n.applyProcessSettings(cfg); err != nil {
 		return err
 	}
 
-	// The pid file goes last: who waits for that may start another weir.
+	// Remove the pid file last: a script that waits for it may start another weir.
 	n.onStop("removing the pid file", func() error {
 		if n.pidFile == "" {
 			return nil
 		}
-		return errors.Join(n.keeper.removePID(n.pidFile), n.keeper.removePID(oldPID(n.pidFile)))
+		return errors.Join(n.privsep.removePID(n.pidFile), n.privsep.removePID(oldPIDPath(n.pidFile)))
 	})
 	if account != nil {
-		if err := n.startKeeper(); err != nil {
+		if err := n.startPrivsep(); err != nil {
 			return err
 		}
 	}
 
-	if err := n.relieve(); err != nil {
+	if err := n.acquireFromOldProcess(); err != nil {
 		return err
 	}
 	if err := n.openProfile(); err != nil {
@@ -120,26 +118,26 @@ func (n *Node) settle() error {
 	}
 	n.onStop("stopping the profile server", n.closeProfile)
 
-	// What agreement stands on takes the rights of the start; nothing after it does.
+	// This is the last step that needs the initial privileges.
 	n.resources, err = openResources(cfg, account)
 	if err != nil {
 		return err
 	}
 	n.onStop("closing the data folder", n.resources.close)
 	if account != nil {
-		if cfg, err = n.assumeAccount(account); err != nil {
+		if cfg, err = n.switchUser(account); err != nil {
 			return err
 		}
 		n.cfg = cfg
 	}
-	n.tryTemporary(cfg)
+	n.checkTempDirs(cfg)
 	return nil
 }
 
-// enterCluster starts what the node shares with others, and waits for none of
-// them. It has been told the balancer what was agreed on last when it returns.
-func (n *Node) enterCluster() error {
-	f := feedOf(n.balancer)
+// startCluster starts the cluster components without waiting for other nodes. When it returns, the balancer has the
+// last known state.
+func (n *Node) startCluster() error {
+	f := clusterSyncOf(n.balancer)
 	if f == nil {
 		return nil
 	}
@@ -149,10 +147,10 @@ func (n *Node) enterCluster() error {
 		return err
 	}
 	n.onStop("leaving the other nodes", n.cluster.close)
-	plane := n.balancer.(*dataPlane) // which feedOf has found
-	hand := n.operator(plane)
-	n.cluster.operator.Store(hand)
-	plane.api.SetNode(hand)
+	plane := n.balancer.(*dataPlane) // checked by clusterSyncOf
+	admin := n.newAdminService(plane)
+	n.cluster.admin.Store(admin)
+	plane.api.SetNode(admin)
 	plane.replication.State, plane.replication.Apply = n.cluster.state, n.cluster.applyReplicated
 	n.onStop("stopping replication", func() error { plane.replication.Stop(); return nil })
 	return nil
@@ -160,105 +158,102 @@ func (n *Node) enterCluster() error {
 
 func (n *Node) clusterOptions() clusterOptions {
 	return clusterOptions{
-		resources: n.resources, feed: feedOf(n.balancer), log: n.journal.logger(), names: net.DefaultResolver, check: n.opts.checkStore, image: n.image,
-		keeper: n.keeper, syncReplicas: n.replication().Sync,
+		resources: n.resources, syncer: clusterSyncOf(n.balancer), log: n.logger.errorLogger(), resolver: net.DefaultResolver, check: n.opts.checkStore, initialState: n.inheritedState,
+		privsep: n.privsep, syncReplicas: n.replication().Sync,
 	}
 }
 
-// onStop has unwind call run.
+// onStop registers a function for shutdown to call.
 func (n *Node) onStop(name string, run func() error) {
-	n.stops = append(n.stops, stop{name, run})
+	n.stops = append(n.stops, stopHook{name, run})
 }
 
-// ownAccount gives the account to turn into, nil for none.
-func (n *Node) ownAccount(cfg *config.Config) (*account, error) {
+// workerAccount returns the account to switch to, or nil.
+func (n *Node) workerAccount(cfg *config.Config) (*account, error) {
 	if !n.opts.OwnProcess {
 		return nil, nil
 	}
-	return checkUser(cfg, os.Geteuid(), n.journal)
+	return checkUser(cfg, os.Geteuid(), n.logger)
 }
 
-// ownProcess applies what a configuration says of the process as a whole and
-// only counts at its start.
-func (n *Node) ownProcess(cfg *config.Config) error {
+// applyProcessSettings applies the process-wide settings at startup.
+func (n *Node) applyProcessSettings(cfg *config.Config) error {
 	if !n.opts.OwnProcess {
 		return nil
 	}
-	n.watchMemory()
+	n.startIdleReleaser()
 	n.limitProcessors()
 	n.applyLimits(cfg)
 	return setEnvironment(cfg.Env)
 }
 
-// applyLimits applies what a reload may change of the process. As in nginx, a
-// limit that the system refuses does not stop anything.
+// applyLimits applies the process limits that a reload may change. As in nginx, failing to set one is not fatal.
 func (n *Node) applyLimits(cfg *config.Config) {
 	if !n.opts.OwnProcess || cfg.WorkerRlimitNofile == 0 {
 		return
 	}
-	limit, err := n.keeper.limitFiles(fileLimit(&cfg.Main))
+	limit, err := n.privsep.setFileLimit(fileLimit(&cfg.Main))
 	if err == nil {
 		return
 	}
 	level := errorlog.Alert
-	if limit >= cfg.WorkerRlimitNofile { // nginx would have got it, in several processes
+	if limit >= cfg.WorkerRlimitNofile { // enough for each nginx worker
 		level = errorlog.Warn
 	}
-	n.journal.logf(level, "%s, the limit is %d", err, limit)
+	n.logger.logf(level, "%s, the limit is %d", err, limit)
 }
 
-// limitProcessors has the process use as many processors as the configuration in force says.
+// limitProcessors applies the active worker_processes setting.
 func (n *Node) limitProcessors() {
 	if n.opts.OwnProcess {
 		setProcessors(n.cfg.WorkerProcesses)
 	}
 }
 
-// tryTemporary tells of folders in which no temporary files can be made: requests
-// would find out one by one.
-func (n *Node) tryTemporary(cfg *config.Config) {
+// checkTempDirs warns about directories in which temporary files cannot be created, before requests fail on them.
+func (n *Node) checkTempDirs(cfg *config.Config) {
 	for _, path := range tempPaths(cfg) {
-		_ = makePrivate(path) // what fails is told below
-		f, err := request.OpenTemporary(path)
+		_ = makePrivateDir(path) // any failure is reported below
+		f, err := request.OpenTempFile(path)
 		if err != nil {
-			n.journal.logf(errorlog.Warn, `no temporary files can be made in "%s" (%s): what does not fit into buffers will be answered with 500`, path, errno.Text(err))
+			n.logger.logf(errorlog.Warn, `no temporary files can be made in "%s" (%s): what does not fit into buffers will be answered with 500`, path, errno.Text(err))
 			continue
 		}
-		_ = f.Close() // it had no name
+		_ = f.Close() // the file has no name
 	}
 }
 
-// announcePID writes the pid file; whoever sees it may connect, and send signals.
-func (n *Node) announcePID() error {
+// writePIDFile writes the pid file, which signals that the node accepts connections and signals.
+func (n *Node) writePIDFile() error {
 	if n.pidFile == "" {
 		return nil
 	}
-	return n.keeper.writePID(n.pidFile)
+	return n.privsep.writePID(n.pidFile)
 }
 
-// startKeeper starts the process that keeps the rights of the start.
-func (n *Node) startKeeper() error {
-	keeper, err := startKeeper(n.opts.Keeper, n.journal.logger())
+// startPrivsep starts the privileged process.
+func (n *Node) startPrivsep() error {
+	client, err := startPrivileged(n.opts.PrivilegedCommand, n.logger.errorLogger())
 	if err != nil {
 		return fmt.Errorf("starting the keeper: %w", err)
 	}
-	n.keeper = keeper
-	n.onStop("ending the keeper", keeper.finish)
-	if n.elder != nil {
-		_, _, err = keeper.ask(keeperRequest{Verb: verbTrial})
+	n.privsep = client
+	n.onStop("ending the keeper", client.shutdown)
+	if n.oldProc != nil {
+		_, _, err = client.call(privsepRequest{Verb: opStartProbation})
 	}
 	return err
 }
 
-// assumeAccount turns the process into a, for good, and reads the configuration
-// by the keeper, which from then on opens what a may not, such as a renewed key or
-// a port below 1024: a start finds out what a reload would.
-func (n *Node) assumeAccount(a *account) (*config.Config, error) {
-	if err := n.resources.own(a); err != nil {
+// switchUser permanently drops privileges to a and reads the configuration again through the privileged process. From
+// then on that process opens what a cannot, such as a renewed key or a port below 1024. Startup thus hits the same
+// errors that a reload would.
+func (n *Node) switchUser(a *account) (*config.Config, error) {
+	if err := n.resources.chownDataDir(a); err != nil {
 		return nil, err
 	}
-	if err := a.become(); err != nil {
+	if err := a.dropPrivileges(); err != nil {
 		return nil, err
 	}
-	return n.keeper.load(&n.opts)
+	return n.privsep.loadConfig(&n.opts)
 }

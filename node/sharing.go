@@ -17,101 +17,99 @@ import (
 	"github.com/weir-lb/weir/node/link"
 )
 
-// everyNode is up to how many nodes all learned sessions are told to all of
-// them. Where there are more each session has three owners, which are told.
-const everyNode = 5
+// maxFullReplicationNodes is the largest cluster in which every node gets every learned session. In larger ones each
+// session has three owners.
+const maxFullReplicationNodes = 5
 
-// keyWitnesses is how many nodes are asked for a key that this one lacks.
-const keyWitnesses = 5
+// keyQueryFanout is how many nodes are queried for a missing sticky key.
+const keyQueryFanout = 5
 
-// stickyTables is what sharing takes of the balancer.
+// stickyTables is the part of the balancer that sessionSync uses.
 type stickyTables interface {
-	SetKeys(*upstream.Keys)
-	PutSessions(zone string, list []upstream.LearnedSession)
+	SetStickyKeys(*upstream.KeyRing)
+	MergeSessions(zone string, list []upstream.LearnedSession)
 	FindSession(zone string, key upstream.SessionKey) (upstream.LearnedSession, bool)
 	AddCounts(name string, list []zone.Count, delay time.Duration)
 	SharedSessions(f func(zone string, list []upstream.LearnedSession) bool)
 }
 
-// sharing tells other nodes of learned sessions, and asks them about those, and
-// about sticky keys and OCSP responses, that this one does not have. Its methods may be called by
-// many goroutines.
-type sharing struct {
-	self   string
-	others func() []string // ids of the other nodes that are alive
-	tables stickyTables
-	staple func(cert.StapleID) ([]byte, error) // as this node has it
-	state  func() *consensus.State
-	first  func(*consensus.State) []byte // see stickyKeys
-	send   func(to []string, zone string, list []gossip.Session) error
-	count  func(to []string, zone string, list []gossip.Count)
-	ask    func(ctx context.Context, node, verb string, body []byte) ([]byte, error)
+// sessionSync sends learned sessions and rate limit counts to other nodes, and queries them for missing sessions,
+// sticky keys and OCSP responses. It is safe for concurrent use.
+type sessionSync struct {
+	self         string
+	others       func() []string // IDs of the other live nodes
+	tables       stickyTables
+	staple       func(cert.StapleID) ([]byte, error) // returns the local OCSP response
+	state        func() *consensus.State
+	bootstrapKey func(*consensus.State) []byte // see stickyKeys
+	sendSessions func(to []string, zone string, list []gossip.Session) error
+	sendCounts   func(to []string, zone string, list []gossip.Count)
+	call         func(ctx context.Context, node, method string, body []byte) ([]byte, error)
 
-	presence *presence // who is alive, for attend
+	live *liveNodes // for runRebalancer
 }
 
-// Verbs of the calls by which sharing asks.
+// RPC methods of sessionSync.
 const (
-	verbFindSession = "find-session"
-	verbFindKey     = "find-key"
-	verbStaple      = "staple"
+	rpcFindSession = "find-session"
+	rpcFindKey     = "find-key"
+	rpcStaple      = "staple"
 )
 
-// sessionQuestion asks for a session, by what stands for its id.
-type sessionQuestion struct {
+// sessionQuery requests a session by its key.
+type sessionQuery struct {
 	Zone string `json:"zone"`
 	Key  []byte `json:"key"`
 }
 
-// sessionAnswer is the answer; without Known the others are zero.
-type sessionAnswer struct {
+// sessionResponse is the response to a sessionQuery. The other fields are zero unless Known is set.
+type sessionResponse struct {
 	Known  bool   `json:"known"`
 	Server uint64 `json:"server,omitempty"`
 	Seen   int64  `json:"seen,omitempty"`
 }
 
-// keyQuestion asks for the ring that has a sticky key.
-type keyQuestion struct {
+// keyQuery requests the ring that contains a sticky key.
+type keyQuery struct {
 	ID uint16 `json:"id"`
 }
 
-// keyAnswer is the answer. Without the key it has no ring.
-type keyAnswer struct {
-	Index uint64         `json:"index"` // of the state that it is from
+// keyResponse is the response to a keyQuery. Ring is empty if the key is unknown.
+type keyResponse struct {
+	Index uint64         `json:"index"` // log index of the responder's state
 	Ring  consensus.Ring `json:"ring,omitempty"`
 }
 
-// owners are those of nodes that are told of a session.
-func owners(key upstream.SessionKey, nodes []string) []string {
-	if len(nodes) <= everyNode {
+// sessionOwners returns the nodes that store a session.
+func sessionOwners(key upstream.SessionKey, nodes []string) []string {
+	if len(nodes) <= maxFullReplicationNodes {
 		return nodes
 	}
 	return health.Probers(binary.BigEndian.Uint64(key[:]), nodes)
 }
 
-// Learned passes on what this node learned of sessions. What finds no room on
-// its way is counted by gossip, and asked for when it is missed.
-func (s *sharing) Learned(zone string, list []upstream.LearnedSession) {
+// PublishSessions sends newly learned sessions to their owners. Gossip counts sessions that overflow its queue, and a node that
+// misses one queries for it.
+func (s *sessionSync) PublishSessions(zone string, list []upstream.LearnedSession) {
 	others := s.others()
-	if len(others) < everyNode {
-		_ = s.send(others, zone, travelling(list)) // counted there
+	if len(others) < maxFullReplicationNodes {
+		_ = s.sendSessions(others, zone, toGossipSessions(list)) // gossip counts drops
 		return
 	}
 	all := append(others, s.self)
 	shares := map[string][]upstream.LearnedSession{}
 	for _, l := range list {
-		for _, to := range owners(l.Key, all) {
+		for _, to := range sessionOwners(l.Key, all) {
 			shares[to] = append(shares[to], l)
 		}
 	}
 	delete(shares, s.self)
 	for to, share := range shares {
-		_ = s.send([]string{to}, zone, travelling(share)) // likewise
+		_ = s.sendSessions([]string{to}, zone, toGossipSessions(share)) // gossip counts drops
 	}
 }
 
-// travelling is how gossip carries sessions.
-func travelling(list []upstream.LearnedSession) []gossip.Session {
+func toGossipSessions(list []upstream.LearnedSession) []gossip.Session {
 	out := make([]gossip.Session, len(list))
 	for i, l := range list {
 		out[i] = gossip.Session{Key: l.Key, Server: uint64(l.Server), Seen: l.Seen}
@@ -119,48 +117,48 @@ func travelling(list []upstream.LearnedSession) []gossip.Session {
 	return out
 }
 
-// hear takes over what another node tells of sessions.
-func (s *sharing) hear(zone string, list []gossip.Session) {
-	heard := make([]upstream.LearnedSession, len(list))
+// onSessions stores sessions received from another node.
+func (s *sessionSync) onSessions(zone string, list []gossip.Session) {
+	received := make([]upstream.LearnedSession, len(list))
 	for i, l := range list {
-		heard[i] = upstream.LearnedSession{Key: l.Key, Server: upstream.ServerID(l.Server), Seen: l.Seen}
+		received[i] = upstream.LearnedSession{Key: l.Key, Server: upstream.ServerID(l.Server), Seen: l.Seen}
 	}
-	s.tables.PutSessions(zone, heard)
+	s.tables.MergeSessions(zone, received)
 }
 
-// Counts gather for countPause for each node that is told, so that a large cluster does not cost a node more than a small one.
-const countPause = 20 * time.Millisecond
+// countBatchDelay is the batching delay per receiving node, so that a node's cost does not grow with the cluster.
+const countBatchDelay = 20 * time.Millisecond
 
-// Counted tells all other nodes what this one has let in by a limit that they
-// keep together.
-func (s *sharing) Counted(name string, list []zone.Count) (gather time.Duration) {
+// PublishCounts sends this node's counts for a cluster-wide limit to all other nodes. It returns how long to batch the next
+// counts.
+func (s *sessionSync) PublishCounts(name string, list []zone.Count) (delay time.Duration) {
 	out := make([]gossip.Count, len(list))
 	for i, c := range list {
 		out[i] = gossip.Count(c)
 	}
 	others := s.others()
-	s.count(others, name, out)
-	return time.Duration(max(len(others), 2)) * countPause
+	s.sendCounts(others, name, out)
+	return time.Duration(max(len(others), 2)) * countBatchDelay
 }
 
-// hearCounts takes over what another node has let in.
-func (s *sharing) hearCounts(name string, list []gossip.Count, delay time.Duration) {
-	heard := make([]zone.Count, len(list))
+// onCounts adds limit counts received from another node.
+func (s *sessionSync) onCounts(name string, list []gossip.Count, delay time.Duration) {
+	received := make([]zone.Count, len(list))
 	for i, c := range list {
-		heard[i] = zone.Count(c)
+		received[i] = zone.Count(c)
 	}
-	s.tables.AddCounts(name, heard, delay)
+	s.tables.AddCounts(name, received, delay)
 }
 
-// Ask asks the owners of a session that this node does not know.
-func (s *sharing) Ask(ctx context.Context, zone string, key upstream.SessionKey) (found upstream.LearnedSession, ok bool) {
-	whom := owners(key, append(s.others(), s.self))
-	body, err := json.Marshal(sessionQuestion{zone, key[:]})
+// QuerySession queries the owners of a session that this node does not have.
+func (s *sessionSync) QuerySession(ctx context.Context, zone string, key upstream.SessionKey) (found upstream.LearnedSession, ok bool) {
+	targets := sessionOwners(key, append(s.others(), s.self))
+	body, err := json.Marshal(sessionQuery{zone, key[:]})
 	if err != nil {
 		return found, false
 	}
-	s.askAll(ctx, whom, verbFindSession, body, func(answer []byte) (enough bool) {
-		var a sessionAnswer
+	s.callAll(ctx, targets, rpcFindSession, body, func(answer []byte) (done bool) {
+		var a sessionResponse
 		if json.Unmarshal(answer, &a) == nil && a.Known {
 			found, ok = upstream.LearnedSession{Key: key, Server: upstream.ServerID(a.Server), Seen: a.Seen}, true
 		}
@@ -172,99 +170,95 @@ func (s *sharing) Ask(ctx context.Context, zone string, key upstream.SessionKey)
 	return found, true
 }
 
-// AskKey asks other nodes for a sticky key. It is none if all that are asked
-// know of none. A node that is behind this one may know a key that was revoked
-// since: its word does not count.
-func (s *sharing) AskKey(ctx context.Context, id uint16) (none bool) {
-	whom := s.others()
-	whom = whom[:min(len(whom), keyWitnesses)]
-	body, err := json.Marshal(keyQuestion{id})
-	if err != nil || len(whom) == 0 {
+// QueryKey queries other nodes for a sticky key, and reports whether all of them lack it. A node that is not ahead of
+// this one counts as lacking it, since its key may have been revoked.
+func (s *sessionSync) QueryKey(ctx context.Context, id uint16) (none bool) {
+	targets := s.others()
+	targets = targets[:min(len(targets), keyQueryFanout)]
+	body, err := json.Marshal(keyQuery{id})
+	if err != nil || len(targets) == 0 {
 		return false
 	}
-	without, found, here := 0, false, s.state().Index()
-	s.askAll(ctx, whom, verbFindKey, body, func(answer []byte) (enough bool) {
-		var a keyAnswer
+	misses, found, localIndex := 0, false, s.state().Index()
+	s.callAll(ctx, targets, rpcFindKey, body, func(answer []byte) (done bool) {
+		var a keyResponse
 		if json.Unmarshal(answer, &a) != nil {
 			return false
 		}
-		if a.Index <= here || !hasKey(a.Ring, id) {
-			without++
+		if a.Index <= localIndex || !hasKey(a.Ring, id) {
+			misses++
 			return false
 		}
-		found = s.takeRing(&a)
+		found = s.applyNewerRing(&a)
 		return found
 	})
-	return !found && without == len(whom)
+	return !found && misses == len(targets)
 }
 
-// staplePatience is how long a node waits for another that asks a responder.
-const staplePatience = 15 * time.Second
+// stapleTimeout bounds the wait for another node to query an OCSP responder.
+const stapleTimeout = 15 * time.Second
 
-// ShareStaple is a cert.Share. Three nodes at most have the part to ask the responder
-// of a certificate, the first of them as long as it is there and can. Others, and
-// nodes that are older, ask for themselves when those have nothing.
-func (s *sharing) ShareStaple(ctx context.Context, id cert.StapleID, fetch func() error, take func(response []byte) error) error {
+// ShareStaple is a cert.ShareFunc. Up to three nodes are assigned to query a certificate's OCSP responder, in order of
+// preference. Other nodes, and older versions, query it themselves if those fail.
+func (s *sessionSync) ShareStaple(ctx context.Context, id cert.StapleID, fetch func() error, accept func(response []byte) error) error {
 	from := health.Probers(binary.BigEndian.Uint64(id[:]), append(s.others(), s.self))
 	if !slices.Contains(from, s.self) {
 		from = append(from, s.self)
 	}
-	var own error // tells more than what others say
+	var localErr error // more informative than a remote error
 	for _, node := range from {
 		if node != s.self {
-			if s.takeStaple(ctx, node, id, take) == nil {
+			if s.fetchStapleFrom(ctx, node, id, accept) == nil {
 				return nil
 			}
-		} else if own = fetch(); own == nil {
+		} else if localErr = fetch(); localErr == nil {
 			return nil
 		}
 	}
-	return own
+	return localErr
 }
 
-func (s *sharing) takeStaple(ctx context.Context, node string, id cert.StapleID, take func(response []byte) error) error {
-	ctx, cancel := context.WithTimeout(ctx, staplePatience)
+func (s *sessionSync) fetchStapleFrom(ctx context.Context, node string, id cert.StapleID, accept func(response []byte) error) error {
+	ctx, cancel := context.WithTimeout(ctx, stapleTimeout)
 	defer cancel()
-	response, err := s.ask(ctx, node, verbStaple, id[:])
+	response, err := s.call(ctx, node, rpcStaple, id[:])
 	if err != nil {
 		return err
 	}
-	return take(response)
+	return accept(response)
 }
 
-// answerStaple answers verbStaple. It tells what every client may know, so that nodes
-// which join are answered, too.
-func (s *sharing) answerStaple(_ context.Context, _ link.Node, body []byte) ([]byte, error) {
+// handleStaple serves rpcStaple. OCSP responses are public, so it also serves nodes that have not joined yet.
+func (s *sessionSync) handleStaple(_ context.Context, _ link.Node, body []byte) ([]byte, error) {
 	if len(body) != len(cert.StapleID{}) {
 		return nil, fmt.Errorf("an OCSP response is asked for by %d bytes, not %d", len(body), len(cert.StapleID{}))
 	}
 	return s.staple(cert.StapleID(body))
 }
 
-// takeRing goes on with the sticky keys of another node, if it is ahead of this
-// one.
-func (s *sharing) takeRing(a *keyAnswer) bool {
+// applyNewerRing applies another node's sticky keys if its state is newer, and reports whether it did.
+func (s *sessionSync) applyNewerRing(a *keyResponse) bool {
 	if a.Index <= s.state().Index() || len(a.Ring) == 0 {
 		return false
 	}
-	keys, err := stickyKeys(a.Ring, s.first(s.state()))
+	keys, err := stickyKeys(a.Ring, s.bootstrapKey(s.state()))
 	if err != nil {
 		return false
 	}
-	s.tables.SetKeys(keys)
+	s.tables.SetStickyKeys(keys)
 	return true
 }
 
-// tellAll tells a node that arrives all sessions of which it is an owner.
-func (s *sharing) tellAll(ctx context.Context, to string) (err error) {
+// pushAllSessions sends a starting node all sessions that it owns.
+func (s *sessionSync) pushAllSessions(ctx context.Context, to string) (err error) {
 	nodes := append(s.others(), s.self)
-	if !slices.Contains(nodes, to) { // it was taken for dead a moment ago
+	if !slices.Contains(nodes, to) { // it was just declared dead
 		nodes = append(nodes, to)
 	}
 	s.tables.SharedSessions(func(zone string, list []upstream.LearnedSession) (more bool) {
-		list = slices.DeleteFunc(list, func(l upstream.LearnedSession) bool { return !slices.Contains(owners(l.Key, nodes), to) })
+		list = slices.DeleteFunc(list, func(l upstream.LearnedSession) bool { return !slices.Contains(sessionOwners(l.Key, nodes), to) })
 		if len(list) > 0 {
-			_, err = s.ask(ctx, to, verbTell, gossip.EncodeSessions(zone, travelling(list)))
+			_, err = s.call(ctx, to, rpcPushSessions, gossip.EncodeSessions(zone, toGossipSessions(list)))
 		}
 		return err == nil
 	})
@@ -275,28 +269,27 @@ func hasKey(r consensus.Ring, id uint16) bool {
 	return slices.ContainsFunc(r, func(k consensus.Key) bool { return k.ID == id })
 }
 
-// askAll asks nodes at once, this one excepted, and has f see the answers, one
-// after the other, until it has enough. It returns then, when all have answered,
-// or with ctx.
-func (s *sharing) askAll(ctx context.Context, whom []string, verb string, body []byte, f func(answer []byte) (enough bool)) {
+// callAll calls the targets concurrently, except this node, and passes the responses to f one at a time. It returns
+// when f returns true, all have responded, or ctx is done.
+func (s *sessionSync) callAll(ctx context.Context, targets []string, method string, body []byte, f func(answer []byte) (done bool)) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answers := make(chan []byte, len(whom))
-	asked := 0
-	for _, node := range whom {
+	answers := make(chan []byte, len(targets))
+	pending := 0
+	for _, node := range targets {
 		if node == s.self {
 			continue
 		}
-		asked++
+		pending++
 		go func() {
-			answer, err := s.ask(ctx, node, verb, body)
+			answer, err := s.call(ctx, node, method, body)
 			if err != nil {
-				answer = nil // a node that cannot answer does not know
+				answer = nil // treat a failure as not found
 			}
 			answers <- answer
 		}()
 	}
-	for range asked {
+	for range pending {
 		select {
 		case answer := <-answers:
 			if answer != nil && f(answer) {
@@ -308,9 +301,9 @@ func (s *sharing) askAll(ctx context.Context, whom []string, verb string, body [
 	}
 }
 
-// answerSession answers verbFindSession.
-func (s *sharing) answerSession(body []byte) ([]byte, error) {
-	var q sessionQuestion
+// handleFindSession serves rpcFindSession.
+func (s *sessionSync) handleFindSession(body []byte) ([]byte, error) {
+	var q sessionQuery
 	if err := json.Unmarshal(body, &q); err != nil {
 		return nil, fmt.Errorf("no question about a session: %w", err)
 	}
@@ -318,18 +311,17 @@ func (s *sharing) answerSession(body []byte) ([]byte, error) {
 		return nil, fmt.Errorf("a session is asked for by %d bytes, not %d", len(q.Key), len(upstream.SessionKey{}))
 	}
 	l, ok := s.tables.FindSession(q.Zone, upstream.SessionKey(q.Key))
-	return json.Marshal(sessionAnswer{Known: ok, Server: uint64(l.Server), Seen: l.Seen})
+	return json.Marshal(sessionResponse{Known: ok, Server: uint64(l.Server), Seen: l.Seen})
 }
 
-// answerKey answers verbFindKey. It tells a secret, to nodes of the cluster
-// alone: who else calls is not let in.
-func (s *sharing) answerKey(body []byte) ([]byte, error) {
-	var q keyQuestion
+// handleFindKey serves rpcFindKey. The response is secret, so it must be wrapped in membersOnly.
+func (s *sessionSync) handleFindKey(body []byte) ([]byte, error) {
+	var q keyQuery
 	if err := json.Unmarshal(body, &q); err != nil {
 		return nil, fmt.Errorf("no question about a key: %w", err)
 	}
 	state := s.state()
-	a := keyAnswer{Index: state.Index()}
+	a := keyResponse{Index: state.Index()}
 	if ring := state.Ring(consensus.StickyRing); hasKey(ring, q.ID) {
 		a.Ring = ring
 	}

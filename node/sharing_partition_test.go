@@ -17,25 +17,25 @@ func TestSessionsAfterPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		w := newSharingNodes()
-		a, b, c := w.settle(ctx, "a"), w.settle(ctx, "b"), w.settle(ctx, "c")
-		sees := func(n *sharingNode, ids ...string) {
+		w := newFakeCluster()
+		a, b, c := w.startNode(ctx, "a"), w.startNode(ctx, "b"), w.startNode(ctx, "c")
+		sees := func(n *fakeNode, ids ...string) {
 			var list []gossip.Member
 			for _, id := range ids {
 				list = append(list, gossip.Member{ID: id, Alive: true, Meta: gossip.Meta{Boot: 1, Ready: true}})
 			}
-			n.presence.set(list)
-			time.Sleep(time.Second) // of fake time
+			n.live.set(list)
+			time.Sleep(time.Second) // fake time
 		}
 		sees(a, "a")
 		sees(b, "b", "c")
-		sees(c, "a", "b", "c") // it never takes a for dead
+		sees(c, "a", "b", "c") // c never considers a dead
 		const sessions = 200
-		w.do(func() { w.gone["b"], w.gone["c"] = true, true })
+		w.withLock(func() { w.gone["b"], w.gone["c"] = true, true })
 		a.learn(0, sessions/2)
-		w.do(func() { w.gone = map[string]bool{"a": true} })
+		w.withLock(func() { w.gone = map[string]bool{"a": true} })
 		b.learn(sessions/2, sessions)
-		w.do(func() { clear(w.gone) })
+		w.withLock(func() { clear(w.gone) })
 		sees(a, "a", "b")
 		sees(a, "a", "b", "c")
 		sees(b, "a", "b", "c")
@@ -50,13 +50,13 @@ func TestSessionsAfterPartition(t *testing.T) {
 // TestSessionOfLeavingNode checks that a query finds a session which its node sends just before it stops responding.
 func TestSessionOfLeavingNode(t *testing.T) {
 	t.Parallel()
-	w := newSharingNodes()
-	n, leaving := w.settle(t.Context(), "a"), w.settle(t.Context(), "b")
-	n.ask = func(context.Context, string, string, []byte) ([]byte, error) {
+	w := newFakeCluster()
+	n, leaving := w.startNode(t.Context(), "a"), w.startNode(t.Context(), "b")
+	n.call = func(context.Context, string, string, []byte) ([]byte, error) {
 		leaving.learn(0, 1)
 		return nil, net.ErrClosed
 	}
-	if l, ok := n.Ask(t.Context(), "zone", sessionOf(0)); !ok || l.Server != 1 {
+	if l, ok := n.QuerySession(t.Context(), "zone", sessionOf(0)); !ok || l.Server != 1 {
 		t.Errorf("%+v, %t", l, ok)
 	}
 }

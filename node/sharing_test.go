@@ -21,97 +21,96 @@ import (
 	"github.com/weir-lb/weir/node/link"
 )
 
-// sharingNodes are nodes that share sessions over a network of calls.
-type sharingNodes struct {
-	mu    sync.Mutex
-	nodes map[string]*sharingNode
-	gone  map[string]bool
-	boots map[string]uint64
-	since map[string]time.Time
-	young string // it has just started, and is not ready
-	deaf  string // nothing reaches it
-	told  int    // sessions, to one node each
-	full  int    // how many sends find no room yet
+// fakeCluster is a set of nodes that share sessions over a fake network.
+type fakeCluster struct {
+	mu          sync.Mutex
+	nodes       map[string]*fakeNode
+	gone        map[string]bool
+	boots       map[string]uint64
+	since       map[string]time.Time
+	starting    string // node that is not ready yet
+	unreachable string // node that receives nothing
+	sent        int    // sessions sent, counted per recipient
+	full        int    // number of sends that will find the queue full
 }
 
-// sharingNode is one of sharingNodes: a table of sessions, and what shares it.
-type sharingNode struct {
-	*sharing
-	table *upstream.Sessions
-	keys  *upstream.Keys
-	own   agreement
+// fakeNode is a session table with its sessionSync.
+type fakeNode struct {
+	*sessionSync
+	table     *upstream.Sessions
+	keys      *upstream.KeyRing
+	committed testState
 }
 
-func (c *sharingNode) SetKeys(k *upstream.Keys) { c.keys = k }
+func (c *fakeNode) SetStickyKeys(k *upstream.KeyRing) { c.keys = k }
 
-func (c *sharingNode) PutSessions(_ string, list []upstream.LearnedSession) {
+func (c *fakeNode) MergeSessions(_ string, list []upstream.LearnedSession) {
 	c.table.Merge(list, time.Now().UnixNano())
 }
 
-func (c *sharingNode) FindSession(_ string, key upstream.SessionKey) (upstream.LearnedSession, bool) {
+func (c *fakeNode) FindSession(_ string, key upstream.SessionKey) (upstream.LearnedSession, bool) {
 	return c.table.Get(key, time.Now().UnixNano())
 }
 
-func (c *sharingNode) AddCounts(string, []zone.Count, time.Duration) {}
+func (c *fakeNode) AddCounts(string, []zone.Count, time.Duration) {}
 
-func (c *sharingNode) SharedSessions(f func(zone string, list []upstream.LearnedSession) bool) {
-	var at upstream.Page
+func (c *fakeNode) SharedSessions(f func(zone string, list []upstream.LearnedSession) bool) {
+	var at upstream.Cursor
 	for list := c.table.Next(&at, 100); len(list) > 0 && f("zone", list); list = c.table.Next(&at, 100) {
 	}
 }
 
-func newSharingNodes() *sharingNodes {
-	return &sharingNodes{nodes: map[string]*sharingNode{}, gone: map[string]bool{}, boots: map[string]uint64{}, since: map[string]time.Time{}}
+func newFakeCluster() *fakeCluster {
+	return &fakeCluster{nodes: map[string]*fakeNode{}, gone: map[string]bool{}, boots: map[string]uint64{}, since: map[string]time.Time{}}
 }
 
-// do runs f while nothing else happens.
-func (w *sharingNodes) do(f func()) {
+func (w *fakeCluster) withLock(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f()
 }
 
-// settle makes a node, or makes it anew.
-func (w *sharingNodes) settle(ctx context.Context, id string) *sharingNode {
-	c := &sharingNode{own: agreement{state: &consensus.State{}}, table: upstream.NewSessions(1<<20, time.Hour)}
-	c.sharing = &sharing{
-		self: id, others: func() []string { return w.others(id) }, tables: c, state: func() *consensus.State { return c.own.state },
-		first: func(*consensus.State) []byte { return nil },
-		send:  func(to []string, zone string, list []gossip.Session) error { return w.send(to, zone, list) },
-		ask: func(ctx context.Context, node, verb string, body []byte) ([]byte, error) {
-			return w.ask(id, node, verb, body)
+// startNode starts or restarts a node.
+func (w *fakeCluster) startNode(ctx context.Context, id string) *fakeNode {
+	c := &fakeNode{committed: testState{state: &consensus.State{}}, table: upstream.NewSessions(1<<20, time.Hour)}
+	c.sessionSync = &sessionSync{
+		self: id, others: func() []string { return w.others(id) }, tables: c, state: func() *consensus.State { return c.committed.state },
+		bootstrapKey: func(*consensus.State) []byte { return nil },
+		sendSessions: func(to []string, zone string, list []gossip.Session) error { return w.send(to, zone, list) },
+		call: func(ctx context.Context, node, verb string, body []byte) ([]byte, error) {
+			return w.call(id, node, verb, body)
 		},
-		presence: newPresence(),
+		live: newLiveNodes(),
 	}
 	w.mu.Lock()
 	w.nodes[id], w.gone[id] = c, false
 	w.boots[id]++
 	w.since[id] = time.Now()
 	w.mu.Unlock()
-	go c.attend(ctx)
+	go c.runRebalancer(ctx)
 	return c
 }
 
-func (w *sharingNodes) others(id string) []string {
+func (w *fakeCluster) others(id string) []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.nodes)), func(o string) bool { return o == id || w.gone[o] })
 }
 
-// tell tells all nodes who is alive.
-func (w *sharingNodes) tell() {
+// broadcastMembers sends the list of live nodes to all nodes.
+func (w *fakeCluster) broadcastMembers() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var list []gossip.Member
 	for id := range w.nodes {
-		list = append(list, gossip.Member{ID: id, Alive: !w.gone[id], Since: w.since[id], Meta: gossip.Meta{Boot: w.boots[id], Ready: id != w.young}})
+		list = append(list, gossip.Member{ID: id, Alive: !w.gone[id], Since: w.since[id], Meta: gossip.Meta{Boot: w.boots[id], Ready: id != w.starting}})
 	}
 	for _, c := range w.nodes {
-		c.presence.set(list)
+		c.live.set(list)
 	}
 }
 
-func (w *sharingNodes) send(to []string, zone string, list []gossip.Session) error {
+func (w *fakeCluster) send(to []string, zone string, list []gossip.Session) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.full > 0 {
@@ -119,47 +118,47 @@ func (w *sharingNodes) send(to []string, zone string, list []gossip.Session) err
 		return errors.New("full")
 	}
 	for _, id := range to {
-		if !w.gone[id] && w.deaf != id {
-			w.told += len(list)
-			w.nodes[id].hear(zone, list)
+		if !w.gone[id] && w.unreachable != id {
+			w.sent += len(list)
+			w.nodes[id].onSessions(zone, list)
 		}
 	}
 	return nil
 }
 
-func (w *sharingNodes) ask(from, node, verb string, body []byte) ([]byte, error) {
+func (w *fakeCluster) call(from, node, verb string, body []byte) ([]byte, error) {
 	w.mu.Lock()
 	c, gone := w.nodes[node], w.gone[node] || w.gone[from]
 	w.mu.Unlock()
 	switch {
 	case gone:
 		return nil, errors.New("gone")
-	case verb == verbFindSession:
-		return c.answerSession(body)
-	case verb == verbStaple:
-		return c.answerStaple(context.Background(), link.Node{}, body)
-	case verb == verbTell:
+	case verb == rpcFindSession:
+		return c.handleFindSession(body)
+	case verb == rpcStaple:
+		return c.handleStaple(context.Background(), link.Node{}, body)
+	case verb == rpcPushSessions:
 		zone, list, err := gossip.DecodeSessions(body, time.Now())
-		c.hear(zone, list)
+		c.onSessions(zone, list)
 		return nil, err
 	}
-	return c.answerKey(body)
+	return c.handleFindKey(body)
 }
 
-// learn lets a node learn sessions.
-func (c *sharingNode) learn(from, to int) {
+// learn makes a node learn a range of sessions.
+func (c *fakeNode) learn(from, to int) {
 	var list []upstream.LearnedSession
 	for n := from; n < to; n++ {
 		list = append(list, upstream.LearnedSession{Key: sessionOf(n), Server: upstream.ServerID(n + 1), Seen: time.Now().UnixNano()})
 	}
 	c.table.Merge(list, time.Now().UnixNano())
-	c.Learned("zone", list)
+	c.PublishSessions("zone", list)
 }
 
 func sessionOf(n int) upstream.SessionKey { return upstream.SessionKeyOf(fmt.Append(nil, n)) }
 
-// copies counts on how many nodes that are alive a session is.
-func (w *sharingNodes) copies(n int) (count int) {
+// copies returns how many live nodes have a session.
+func (w *fakeCluster) copies(n int) (count int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for id, c := range w.nodes {
@@ -170,9 +169,9 @@ func (w *sharingNodes) copies(n int) (count int) {
 	return count
 }
 
-// TestSharing: up to five nodes know all sessions, of more at least three, also
-// when nodes go, come, and come back without memory.
-func TestSharing(t *testing.T) {
+// With up to five nodes, all have every session; with more, at least three do. This holds as nodes leave, join and
+// restart empty.
+func TestSessionReplication(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{2, 3, 5, 9} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
@@ -180,19 +179,19 @@ func TestSharing(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
-				w := newSharingNodes()
+				w := newFakeCluster()
 				for n := range nodes {
-					w.settle(ctx, fmt.Sprint("node", n))
+					w.startNode(ctx, fmt.Sprint("node", n))
 				}
-				w.tell()
+				w.broadcastMembers()
 				synctest.Wait()
 				const sessions = 500
 				check := func(when string) {
 					t.Helper()
-					time.Sleep(time.Minute) // of fake time
+					time.Sleep(time.Minute) // fake time
 					alive := len(w.others(""))
 					want := alive
-					if alive > everyNode {
+					if alive > maxFullReplicationNodes {
 						want = 3
 					}
 					for n := range sessions {
@@ -204,39 +203,39 @@ func TestSharing(t *testing.T) {
 				w.nodes["node0"].learn(0, sessions/2)
 				w.nodes["node1"].learn(sessions/2, sessions)
 				check("learned")
-				w.do(func() { w.gone["node0"] = true })
-				w.tell()
+				w.withLock(func() { w.gone["node0"] = true })
+				w.broadcastMembers()
 				check("one has gone")
-				w.settle(ctx, "node0")
-				w.do(func() { w.told, w.full, w.young = 0, 7, "node0" })
-				w.tell()
+				w.startNode(ctx, "node0")
+				w.withLock(func() { w.sent, w.full, w.starting = 0, 7, "node0" })
+				w.broadcastMembers()
 				check("it came back")
-				w.do(func() {
-					w.young = ""
-					if nodes <= everyNode && w.told != sessions {
-						t.Errorf("it was told %d sessions of %d", w.told, sessions)
+				w.withLock(func() {
+					w.starting = ""
+					if nodes <= maxFullReplicationNodes && w.sent != sessions {
+						t.Errorf("it was told %d sessions of %d", w.sent, sessions)
 					}
 				})
-				w.settle(ctx, "node1") // started anew so quickly that nobody saw it go
-				w.tell()
+				w.startNode(ctx, "node1") // restarted too quickly for failure detection
+				w.broadcastMembers()
 				check("another was started anew")
-				w.settle(ctx, "node1")
-				w.do(func() { w.deaf = "node1" }) // it is taken for dead while it is told, for so short that nobody sees it
-				w.tell()
+				w.startNode(ctx, "node1")
+				w.withLock(func() { w.unreachable = "node1" }) // considered dead during the transfer, too briefly to be noticed
+				w.broadcastMembers()
 				time.Sleep(time.Minute)
-				w.do(func() { w.deaf, w.since["node1"] = "", time.Now() })
-				w.tell()
+				w.withLock(func() { w.unreachable, w.since["node1"] = "", time.Now() })
+				w.broadcastMembers()
 				check("it was not dead")
-				w.settle(ctx, "another")
-				w.tell()
+				w.startNode(ctx, "another")
+				w.broadcastMembers()
 				check("one more")
 				for n := range sessions {
-					l, ok := w.nodes["another"].Ask(ctx, "zone", sessionOf(n))
+					l, ok := w.nodes["another"].QuerySession(ctx, "zone", sessionOf(n))
 					if _, has := w.nodes["another"].FindSession("", sessionOf(n)); !has && (!ok || l.Server != upstream.ServerID(n+1) || l.Key != sessionOf(n)) {
 						t.Fatalf("session %d asked for: %+v, %t", n, l, ok)
 					}
 				}
-				if l, ok := w.nodes["node1"].Ask(ctx, "zone", sessionOf(sessions)); ok {
+				if l, ok := w.nodes["node1"].QuerySession(ctx, "zone", sessionOf(sessions)); ok {
 					t.Errorf("a session nobody has: %+v", l)
 				}
 			})
@@ -244,45 +243,44 @@ func TestSharing(t *testing.T) {
 	}
 }
 
-// TestTellAll: a node that arrives is told each session of which it is an owner, and
-// no others.
-func TestTellAll(t *testing.T) {
+// A starting node receives exactly the sessions that it owns.
+func TestPushAllSessions(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{2, 9} {
-		w := newSharingNodes()
+		w := newFakeCluster()
 		for n := range nodes {
-			w.settle(t.Context(), fmt.Sprint("node", n))
+			w.startNode(t.Context(), fmt.Sprint("node", n))
 		}
 		const sessions = 500
 		w.nodes["node0"].learn(0, sessions)
-		fresh := w.settle(t.Context(), "fresh")
+		fresh := w.startNode(t.Context(), "fresh")
 		all := append(fresh.others(), "fresh")
 		for id, n := range w.nodes {
-			if err := n.tellAll(t.Context(), "fresh"); id != "fresh" && err != nil {
+			if err := n.pushAllSessions(t.Context(), "fresh"); id != "fresh" && err != nil {
 				t.Error(err)
 			}
 		}
 		for n := range sessions {
-			if _, has := fresh.FindSession("", sessionOf(n)); has != slices.Contains(owners(sessionOf(n), all), "fresh") {
+			if _, has := fresh.FindSession("", sessionOf(n)); has != slices.Contains(sessionOwners(sessionOf(n), all), "fresh") {
 				t.Errorf("%d nodes, session %d: told: %t", nodes, n, has)
 			}
 		}
-		w.do(func() { w.gone["fresh"] = true })
-		if w.nodes["node0"].tellAll(t.Context(), "fresh") == nil {
+		w.withLock(func() { w.gone["fresh"] = true })
+		if w.nodes["node0"].pushAllSessions(t.Context(), "fresh") == nil {
 			t.Error("one that has gone was told all")
 		}
 	}
 }
 
-// TestShareStaple: all nodes have the OCSP response of the first one that can ask the responder, and nobody else asks.
+// All nodes get the OCSP response from the first node that can reach the responder, and no other node queries it.
 func TestShareStaple(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3, 9} {
-		w := newSharingNodes()
+		w := newFakeCluster()
 		for n := range nodes {
-			w.settle(t.Context(), fmt.Sprint("node", n))
+			w.startNode(t.Context(), fmt.Sprint("node", n))
 		}
-		unable := map[string]bool{} // to reach the responder
+		unable := map[string]bool{} // cannot reach the responder
 		for range nodes {
 			asked, has := map[string]bool{}, map[string]string{}
 			for id, n := range w.nodes {
@@ -315,73 +313,72 @@ func TestShareStaple(t *testing.T) {
 				}
 			}
 			unable[able] = true
-			if len(unable) == 3 { // who have the part to ask
+			if len(unable) == 3 { // all the assigned nodes
 				break
 			}
 		}
 	}
 }
 
-// TestAskKey: a key is taken over with its ring from whoever has it; it is none
-// only if all say so.
+// A key is fetched with its ring from any node that has it. It is missing only if all nodes lack it.
 func TestAskKey(t *testing.T) {
 	t.Parallel()
-	w := newSharingNodes()
+	w := newFakeCluster()
 	for n := range 3 {
-		w.settle(t.Context(), fmt.Sprint("node", n))
+		w.startNode(t.Context(), fmt.Sprint("node", n))
 	}
 	a, b := w.nodes["node0"], w.nodes["node1"]
-	if !a.AskKey(t.Context(), 7) || a.keys != nil {
+	if !a.QueryKey(t.Context(), 7) || a.keys != nil {
 		t.Error("a key that nobody has")
 	}
-	w.do(func() { w.gone["node2"] = true })
+	w.withLock(func() { w.gone["node2"] = true })
 	create := &consensus.CreateKey{ID: 7, Secret: make(consensus.Secret, 32)}
-	w.nodes["node2"].own.make(t, create)
-	if !a.AskKey(t.Context(), 7) {
+	w.nodes["node2"].committed.mustApply(t, create)
+	if !a.QueryKey(t.Context(), 7) {
 		t.Error("a key that nobody has who is alive")
 	}
-	w.do(func() { w.gone["node2"] = false })
-	if a.AskKey(t.Context(), 7) || a.keys == nil || !a.keys.Seals() {
+	w.withLock(func() { w.gone["node2"] = false })
+	if a.QueryKey(t.Context(), 7) || a.keys == nil || !a.keys.CanEncrypt() {
 		t.Error("a key that another node has is not taken over")
 	}
 	a.keys = nil
-	for range 2 { // the index of the other, and one more
-		a.own.make(t, &consensus.Batch{})
-		if !a.AskKey(t.Context(), 7) || a.keys != nil {
+	for range 2 { // one index past the other node's
+		a.committed.mustApply(t, &consensus.Batch{})
+		if !a.QueryKey(t.Context(), 7) || a.keys != nil {
 			t.Error("a key is taken over from a node that is not ahead")
 		}
 	}
-	b.sharing.others = func() []string { return []string{"node0", "node9"} }
-	w.do(func() { w.gone["node9"] = true })
-	if b.AskKey(t.Context(), 7) {
+	b.sessionSync.others = func() []string { return []string{"node0", "node9"} }
+	w.withLock(func() { w.gone["node9"] = true })
+	if b.QueryKey(t.Context(), 7) {
 		t.Error("not all were asked, and the key is none")
 	}
-	if b.sharing.others = func() []string { return nil }; b.AskKey(t.Context(), 7) {
+	if b.sessionSync.others = func() []string { return nil }; b.QueryKey(t.Context(), 7) {
 		t.Error("nobody was asked, and the key is none")
 	}
 	for _, bad := range []string{"", "{", `{"key":"AA=="}`} {
-		if answer, err := a.answerSession([]byte(bad)); err == nil {
+		if answer, err := a.handleFindSession([]byte(bad)); err == nil {
 			t.Errorf("%q is answered %q", bad, answer)
 		}
 	}
-	if answer, err := a.answerStaple(t.Context(), link.Node{}, []byte("[")); err == nil {
+	if answer, err := a.handleStaple(t.Context(), link.Node{}, []byte("[")); err == nil {
 		t.Errorf("answered %q", answer)
 	}
-	if answer, err := a.answerKey([]byte("[")); err == nil {
+	if answer, err := a.handleFindKey([]byte("[")); err == nil {
 		t.Errorf("answered %q", answer)
 	}
 }
 
-// Counts gather the longer the more nodes are told, so that a large cluster does not cost each node more.
-func TestCountsGather(t *testing.T) {
+// The batching delay grows with the number of nodes, so that a node's cost does not.
+func TestCountBatchDelay(t *testing.T) {
 	t.Parallel()
 	for _, others := range []int{2, 4, 49} {
 		told := 0
-		s := &sharing{
-			others: func() []string { return make([]string, others) },
-			count:  func(to []string, _ string, _ []gossip.Count) { told = len(to) },
+		s := &sessionSync{
+			others:     func() []string { return make([]string, others) },
+			sendCounts: func(to []string, _ string, _ []gossip.Count) { told = len(to) },
 		}
-		gather := s.Counted("zone", nil)
+		gather := s.PublishCounts("zone", nil)
 		if perSecond := float64(told) / gather.Seconds(); told != others || perSecond > 50 || gather > time.Second {
 			t.Errorf("%d of %d others are told, by %.0f messages each second", told, others, perSecond)
 		}

@@ -21,22 +21,22 @@ import (
 	"github.com/weir-lb/weir/node/link"
 )
 
-// What one node shows of all: each is asked for what only it knows, at once, and those that do not answer in time, or run an
-// older program, are shown without it.
+// Cluster-wide views: a node queries all others concurrently for their local data. Nodes that time out or run an older
+// version are shown without it.
 
-// Verbs of the calls by which a node is asked for what another one shows.
+// RPC methods for cluster-wide views, with their response types.
 const (
-	verbFacts = "facts" // control.NodeFacts
-	verbViews = "views" // control.View
-	verbShow  = "show"  // control.Told
-	verbPast  = "past"  // []consensus.Past
+	rpcNodeInfo = "facts" // control.NodeFacts
+	rpcPeerView = "views" // control.View
+	rpcAPIGet   = "show"  // control.NodeResponse
+	rpcHistory  = "past"  // []consensus.HistoryEntry
 )
 
-// asked answers a call with what the operator's hand says.
-func (c *cluster) asked(answer func(ctx context.Context, o *operator, body string) (any, error)) link.Handler {
+// adminHandler returns a members-only RPC handler that calls the admin service.
+func (c *cluster) adminHandler(answer func(ctx context.Context, o *adminService, body string) (any, error)) link.Handler {
 	return func(ctx context.Context, from link.Node, body []byte) ([]byte, error) {
-		return c.amongMembers(func(body []byte) ([]byte, error) {
-			o := c.operator.Load()
+		return c.membersOnly(func(body []byte) ([]byte, error) {
+			o := c.admin.Load()
 			if o == nil {
 				return nil, errors.New("the node has just been started")
 			}
@@ -44,60 +44,60 @@ func (c *cluster) asked(answer func(ctx context.Context, o *operator, body strin
 			if err != nil {
 				return nil, err
 			}
-			return pack(told)
+			return encodeResponse(told)
 		})(ctx, from, body)
 	}
 }
 
-// packFrom is the size from which on answers are compressed: of thousands of servers they would not fit into a call.
-const packFrom = 256 << 10
+// compressThreshold is the size from which responses are compressed. With thousands of servers they would otherwise
+// exceed the RPC size limit.
+const compressThreshold = 256 << 10
 
-// pack writes an answer as JSON.
-func pack(answer any) ([]byte, error) {
+// encodeResponse encodes a response as JSON, gzipped if it is large.
+func encodeResponse(answer any) ([]byte, error) {
 	text, err := json.Marshal(answer)
-	if err != nil || len(text) < packFrom {
+	if err != nil || len(text) < compressThreshold {
 		return text, err
 	}
-	var packed bytes.Buffer
-	w, err := gzip.NewWriterLevel(&packed, gzip.BestSpeed)
+	var compressed bytes.Buffer
+	w, err := gzip.NewWriterLevel(&compressed, gzip.BestSpeed)
 	if err == nil {
 		_, err = w.Write(text)
 	}
 	if err == nil {
 		err = w.Close()
 	}
-	return packed.Bytes(), err
+	return compressed.Bytes(), err
 }
 
-// unpackLimit bounds what an answer may become.
-const unpackLimit = 64 << 20
+const maxDecompressedSize = 64 << 20
 
-// unpack reads what pack writes.
-func unpack(text []byte, into any) error {
+// decodeResponse is the inverse of encodeResponse.
+func decodeResponse(text []byte, into any) error {
 	if bytes.HasPrefix(text, []byte{0x1f, 0x8b}) { // gzip
 		r, err := gzip.NewReader(bytes.NewReader(text))
 		if err != nil {
 			return err
 		}
-		if text, err = io.ReadAll(io.LimitReader(r, unpackLimit)); err != nil {
+		if text, err = io.ReadAll(io.LimitReader(r, maxDecompressedSize)); err != nil {
 			return err
 		}
 	}
 	return json.Unmarshal(text, into)
 }
 
-// gather has all other nodes that are alive answer a call, and calls f with what comes of it, one after the other.
-func (c *cluster) gather(ctx context.Context, verb string, f func(id string, answer []byte, err error)) {
+// callAllNodes calls all other live nodes concurrently and passes the results to f one at a time.
+func (c *cluster) callAllNodes(ctx context.Context, method string, f func(id string, answer []byte, err error)) {
 	if c.link.Load() == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, callPatience)
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var calls sync.WaitGroup
 	for _, id := range c.aliveNodes()[1:] {
 		calls.Go(func() {
-			answer, err := c.callNode(ctx, id, verb, nil)
+			answer, err := c.callNode(ctx, id, method, nil)
 			mu.Lock()
 			defer mu.Unlock()
 			f(id, answer, err)
@@ -106,56 +106,56 @@ func (c *cluster) gather(ctx context.Context, verb string, f func(id string, ans
 	calls.Wait()
 }
 
-// recall asks the others for changes that this node has not followed, and reports whether any has responded.
-func (c *cluster) recall() (fetched bool) {
-	c.gather(c.life(), verbPast, func(_ string, answer []byte, err error) {
-		var list []consensus.Past
-		if err == nil && unpack(answer, &list) == nil {
-			c.consensus.Load().Remember(list)
+// fetchHistory fetches the change history from the other nodes and reports whether any responded.
+func (c *cluster) fetchHistory() (fetched bool) {
+	c.callAllNodes(c.lifetime(), rpcHistory, func(_ string, answer []byte, err error) {
+		var list []consensus.HistoryEntry
+		if err == nil && decodeResponse(answer, &list) == nil {
+			c.consensus.Load().MergeHistory(list)
 			fetched = true
 		}
 	})
 	return fetched
 }
 
-// syncHistory repeats recall until it succeeds or the cluster is closed. A snapshot has no history, and a node that has
-// just joined or reconnected may not see the others in gossip yet.
+// syncHistory retries fetchHistory until it succeeds or the cluster is closed. A snapshot has no history, and a node
+// that has just joined or reconnected may not see the others in gossip yet.
 func (c *cluster) syncHistory() {
-	ctx := c.life()
-	for backoff := arrivalPause; !c.recall() && pause(ctx, backoff); {
-		backoff = min(2*backoff, arrivalLimit)
+	ctx := c.lifetime()
+	for backoff := syncRetryInterval; !c.fetchHistory() && sleepCtx(ctx, backoff); {
+		backoff = min(2*backoff, syncTimeout)
 	}
 }
 
-// facts are what this node says of itself.
-func (o *operator) facts() control.NodeFacts {
-	agreed := o.agreement().Status()
-	f := control.NodeFacts{Version: o.version, Term: agreed.Term, Index: agreed.Last, Applied: agreed.Applied, Uptime: time.Since(o.began).Milliseconds()}
+// nodeInfo returns this node's version, Raft position and uptime.
+func (o *adminService) nodeInfo() control.NodeFacts {
+	raftStatus := o.raft().Status()
+	f := control.NodeFacts{Version: o.version, Term: raftStatus.Term, Index: raftStatus.Last, Applied: raftStatus.Applied, Uptime: time.Since(o.started).Milliseconds()}
 	if o.cluster.resources.conf != nil {
-		f.Configuration = o.cluster.feed.hash()
+		f.Configuration = o.cluster.syncer.configHash()
 	}
-	if o.balancer.Serves() {
+	if o.balancer.HasConfig() {
 		f.Loaded = o.balancer.Activity().Loaded.UTC().Truncate(time.Millisecond)
 	}
 	return f
 }
 
 // Nodes implements control.Node.
-func (o *operator) Nodes(ctx context.Context) []control.NodeState {
-	told := map[string]control.NodeFacts{string(o.cluster.self()): o.facts()}
-	dead := map[string]bool{} // whose port is closed, which gossip notices seconds later
-	o.cluster.gather(ctx, verbFacts, func(id string, answer []byte, err error) {
+func (o *adminService) Nodes(ctx context.Context) []control.NodeState {
+	told := map[string]control.NodeFacts{string(o.cluster.selfID()): o.nodeInfo()}
+	dead := map[string]bool{} // connection refused; gossip notices seconds later
+	o.cluster.callAllNodes(ctx, rpcNodeInfo, func(id string, answer []byte, err error) {
 		var f control.NodeFacts
-		if dead[id] = errors.Is(err, syscall.ECONNREFUSED); err == nil && unpack(answer, &f) == nil {
+		if dead[id] = errors.Is(err, syscall.ECONNREFUSED); err == nil && decodeResponse(answer, &f) == nil {
 			told[id] = f
 		}
 	})
-	list, differing := []control.NodeState{}, o.cluster.feed.drifts()
+	list, differing := []control.NodeState{}, o.cluster.syncer.configDiffs()
 	for _, m := range o.members() {
 		if m.Alive && dead[m.ID] {
 			m.Alive, m.Since = false, time.Now()
 		}
-		n := control.NodeState{Name: cmp.Or(m.Name, control.Alone), ID: m.ID, Address: m.Addr, State: stateOf(&m), Since: m.Since, Role: m.Part, Self: m.Self, Differs: differing[m.ID], NodeFacts: told[m.ID]}
+		n := control.NodeState{Name: cmp.Or(m.Name, control.StandaloneName), ID: m.ID, Address: m.Addr, State: memberStateName(&m), Since: m.Since, Role: m.Part, Self: m.Self, Differs: differing[m.ID], NodeFacts: told[m.ID]}
 		n.Applied = max(n.Applied, m.Applied)
 		switch {
 		case o.cluster.resources.conf == nil:
@@ -164,7 +164,7 @@ func (o *operator) Nodes(ctx context.Context) []control.NodeState {
 			n.Role = "learner"
 		}
 		if m.Self {
-			n.Since = o.began
+			n.Since = o.started
 		}
 		n.Since = n.Since.UTC().Truncate(time.Millisecond)
 		list = append(list, n)
@@ -172,8 +172,8 @@ func (o *operator) Nodes(ctx context.Context) []control.NodeState {
 	return list
 }
 
-// stateOf tells in a word how a node is.
-func stateOf(m *control.Member) string {
+// memberStateName returns a node's state as one word.
+func memberStateName(m *control.Member) string {
 	switch {
 	case m.Stopped:
 		return "left"
@@ -187,37 +187,37 @@ func stateOf(m *control.Member) string {
 	return "up"
 }
 
-// view is what this node sees of servers.
-func (o *operator) view() control.View {
-	v := control.View{Node: control.Alone, Down: map[string]control.PeerView{}}
+// peerView returns the peers that this node considers unavailable, with the reasons.
+func (o *adminService) peerView() control.View {
+	v := control.View{Node: control.StandaloneName, Down: map[string]control.PeerView{}}
 	if conf := o.cluster.resources.conf; conf != nil {
 		v.Node = conf.Node
 	}
 	for _, u := range o.balancer.UpstreamConfigs() {
-		shut := o.balancer.Shut(u.Key())
-		if len(shut) == 0 {
+		unavailable := o.balancer.UnavailablePeers(u.Key())
+		if len(unavailable) == 0 {
 			continue
 		}
 		edits, _ := o.cluster.state().Upstream(u.Key())
 		checks := map[string]health.PeerStatus{}
-		for _, c := range o.balancer.Checked(u.Key()) {
+		for _, c := range o.balancer.HealthCheckStatus(u.Key()) {
 			checks[c.Peer.Addr] = c
 		}
-		for _, p := range shut {
+		for _, p := range unavailable {
 			seen := control.PeerView{State: p.State.String()}
-			order, ordered := edits.Orders.Get(consensus.ServerID(p.AdminID))
-			if !ordered {
-				order, ordered = edits.Orders.Get(consensus.ServerID(p.Line))
+			adminState, hasAdminState := edits.Orders.Get(consensus.ServerID(p.AdminID))
+			if !hasAdminState {
+				adminState, hasAdminState = edits.Orders.Get(consensus.ServerID(p.Line))
 			}
 			switch c := checks[p.Text]; {
 			case p.State == upstream.StateUnavail:
-				seen.Reason, seen.Since = shutReason, time.Now().Add(-p.For)
+				seen.Reason, seen.Since = unavailReason, time.Now().Add(-p.For)
 			case p.State == upstream.StateUnhealthy:
-				seen.Reason, seen.Since = c.Why, c.Since
-			case ordered:
-				seen.Reason, seen.Since = cmp.Or(order.Why, fmt.Sprintf("ordered by %s", order.Who)), time.UnixMilli(order.Since)
+				seen.Reason, seen.Since = c.Detail, c.Since
+			case hasAdminState:
+				seen.Reason, seen.Since = cmp.Or(adminState.Why, fmt.Sprintf("ordered by %s", adminState.Who)), time.UnixMilli(adminState.Since)
 			}
-			seen.Since = seen.Since.UTC().Round(time.Second) // of some it is worked out each time, and has to come to the same
+			seen.Since = seen.Since.UTC().Round(time.Second) // some times are recomputed on each call and must stay stable
 			v.Down[control.HexID(p.ID)] = seen
 		}
 	}
@@ -225,61 +225,61 @@ func (o *operator) view() control.View {
 }
 
 // Views implements control.Node.
-func (o *operator) Views(ctx context.Context) []control.View {
-	list := []control.View{o.view()}
-	o.cluster.gather(ctx, verbViews, func(_ string, answer []byte, err error) {
+func (o *adminService) Views(ctx context.Context) []control.View {
+	list := []control.View{o.peerView()}
+	o.cluster.callAllNodes(ctx, rpcPeerView, func(_ string, answer []byte, err error) {
 		var v control.View
-		if err == nil && unpack(answer, &v) == nil {
+		if err == nil && decodeResponse(answer, &v) == nil {
 			list = append(list, v)
 		}
 	})
 	return list
 }
 
-// read answers a request to read something of the contract.
-func (o *operator) read(ctx context.Context, path string) (t control.Told, err error) {
-	status, answer := o.get(ctx, path)
+// localAPIGet serves a GET request to this node's API.
+func (o *adminService) localAPIGet(ctx context.Context, path string) (t control.NodeResponse, err error) {
+	status, answer := o.apiGet(ctx, path)
 	text, err := json.Marshal(answer)
-	return control.Told{Status: status, Body: text}, err
+	return control.NodeResponse{Status: status, Body: text}, err
 }
 
-// Ask implements control.Node.
-func (o *operator) Ask(ctx context.Context, node, path string) (t control.Told, err error) {
-	at, err := o.memberOf(node)
+// QueryNode implements control.Node.
+func (o *adminService) QueryNode(ctx context.Context, node, path string) (t control.NodeResponse, err error) {
+	at, err := o.findMember(node)
 	if err != nil {
 		return t, err
 	}
 	if at.Self {
-		return o.read(ctx, path)
+		return o.localAPIGet(ctx, path)
 	}
-	return t, o.askMember(ctx, at, verbShow, []byte(path), &t)
+	return t, o.callMember(ctx, at, rpcAPIGet, []byte(path), &t)
 }
 
-// memberOf finds a node by its name or id.
-func (o *operator) memberOf(node string) (control.Member, error) {
+// findMember returns the node with the given name or ID.
+func (o *adminService) findMember(node string) (control.Member, error) {
 	list := o.members()
-	i := slices.IndexFunc(list, func(m control.Member) bool { return cmp.Or(m.Name, control.Alone) == node || m.ID == node })
+	i := slices.IndexFunc(list, func(m control.Member) bool { return cmp.Or(m.Name, control.StandaloneName) == node || m.ID == node })
 	if i < 0 {
 		return control.Member{}, &control.Failure{Code: control.NodeNotFound, Text: fmt.Sprintf("there is no node %q", node)}
 	}
 	return list[i], nil
 }
 
-// askMember has another node answer a call, whose answer is read into into.
-func (o *operator) askMember(ctx context.Context, m control.Member, verb string, body []byte, into any) error {
-	answer, err := o.cluster.callNode(ctx, m.ID, verb, body)
-	refused, told := errors.AsType[*link.CallError](err)
-	said, spoke := errors.AsType[*link.HandlerError](err)
+// callMember sends an RPC to another node and decodes the response.
+func (o *adminService) callMember(ctx context.Context, m control.Member, method string, body []byte, into any) error {
+	answer, err := o.cluster.callNode(ctx, m.ID, method, body)
+	callErr, told := errors.AsType[*link.CallError](err)
+	handlerErr, isHandlerErr := errors.AsType[*link.HandlerError](err)
 	switch {
 	case err == nil:
-		err = unpack(answer, into)
-	case told && refused.Undone && spoke:
-		return &control.Failure{Code: control.NodesOlder, Text: fmt.Sprintf("node %q runs an older version, which does not know what it is asked", m)}
-	case spoke:
-		return &control.Failure{Code: control.Conflict, Text: fmt.Sprintf("node %q refuses: %s", m, said)}
+		err = decodeResponse(answer, into)
+	case told && callErr.NotExecuted && isHandlerErr:
+		return &control.Failure{Code: control.NodesOutdated, Text: fmt.Sprintf("node %q runs an older version, which does not know what it is asked", m)}
+	case isHandlerErr:
+		return &control.Failure{Code: control.Conflict, Text: fmt.Sprintf("node %q refuses: %s", m, handlerErr)}
 	}
 	if err != nil {
-		return &control.Failure{Code: control.NodeSilent, Text: fmt.Sprintf("node %q does not answer: %v", m, err)}
+		return &control.Failure{Code: control.NodeUnreachable, Text: fmt.Sprintf("node %q does not answer: %v", m, err)}
 	}
 	return nil
 }

@@ -15,45 +15,45 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// asks sends a request to the API of a node, and reads the answer into into.
-func (s *site) asks(t *testing.T, i int, method, path, body string, into any) (status int) {
+// callAPI sends a request to a node's API and decodes the response.
+func (s *testCluster) callAPI(t *testing.T, i int, method, path, body string, into any) (status int) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, fmt.Sprintf("http://%s%d:8090/api/%s", s.net, i, path), strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
-	reply, err := http.DefaultTransport.RoundTrip(r)
+	response, err := http.DefaultTransport.RoundTrip(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer reply.Body.Close()
-	text, err := io.ReadAll(reply.Body)
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if into != nil {
 		if err := json.Unmarshal(text, into); err != nil {
-			t.Fatalf("%s %s: %s %s: %v", method, path, reply.Status, text, err)
+			t.Fatalf("%s %s: %s %s: %v", method, path, response.Status, text, err)
 		}
 	}
-	return reply.StatusCode
+	return response.StatusCode
 }
 
-// reads opens the stream of events of a node, and returns what waits until there was all that is wanted, in any order.
-func (s *site) reads(t *testing.T, i int) func(want ...string) {
+// subscribeEvents opens a node's event stream. The returned function waits for the given events, in any order.
+func (s *testCluster) subscribeEvents(t *testing.T, i int) func(want ...string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*testTimeout)
 	t.Cleanup(cancel)
 	r, err := http.NewRequestWithContext(ctx, "GET", fmt.Sprintf("http://%s%d:8090/api/weir/1/events", s.net, i), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	reply, err := http.DefaultTransport.RoundTrip(r)
+	response, err := http.DefaultTransport.RoundTrip(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { reply.Body.Close() })
-	lines := bufio.NewScanner(reply.Body)
+	t.Cleanup(func() { response.Body.Close() })
+	lines := bufio.NewScanner(response.Body)
 	return func(want ...string) {
 		t.Helper()
 		for len(want) > 0 && lines.Scan() {
@@ -65,36 +65,35 @@ func (s *site) reads(t *testing.T, i int) func(want ...string) {
 	}
 }
 
-// TestClusterAPI: any node tells of all of them, of each server as each of them sees it, and who changed what, which any of
-// them takes back.
+// Any node reports on all nodes, on each node's view of the servers and on the change history, and can undo a change.
 func TestClusterAPI(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
-	one, two := app(t, "one"), app(t, "two")
-	var nodes []*living
+	s := newTestCluster(t)
+	one, two := startBackend(t, "one"), startBackend(t, "two")
+	var nodes []*testNode
 	for i := range 3 {
 		http := fmt.Sprintf("upstream app { zone app 64k; server %s; server 127.0.0.1:1 down; } server { listen %s%d:8090; location /api/ { api write=on; } }", one, s.net, i+1)
-		nodes = append(nodes, s.begin(t, i+1, s.conf(i+1, 3, http)))
+		nodes = append(nodes, s.startNode(t, i+1, s.conf(i+1, 3, http)))
 	}
 	var list []control.NodeState
 	eventually(t, "all nodes tell of themselves", func() bool {
-		s.asks(t, 2, "GET", "weir/1/nodes", "", &list)
+		s.callAPI(t, 2, "GET", "weir/1/nodes", "", &list)
 		return len(list) == 3 && list[0].Version != "" && list[2].Version != "" && list[0].State == "up" && list[2].State == "up" && list[0].Term > 0
 	})
 	if !list[1].Self || list[0].Self || list[0].Configuration != list[2].Configuration || list[0].Configuration == "" {
 		t.Errorf("%+v", list)
 	}
 
-	events := s.reads(t, 2)
+	events := s.subscribeEvents(t, 2)
 	events(`event: figures`)
-	if status := s.asks(t, 1, "POST", "9/http/upstreams/app/servers/?reason=more+of+them", `{"server":"`+two+`"}`, nil); status != 201 {
+	if status := s.callAPI(t, 1, "POST", "9/http/upstreams/app/servers/?reason=more+of+them", `{"server":"`+two+`"}`, nil); status != 201 {
 		t.Fatalf("adding: %d", status)
 	}
 	events(`event: server`, `"server":"`+two+`"`, `event: change`, `"reason":"more of them"`, `event: figures`, `"node":"n1"`, `"node":"n3"`)
 	var changes []control.Change
 	for i := range nodes {
 		eventually(t, "the change is told everywhere", func() bool {
-			s.asks(t, i+1, "GET", "weir/1/changes", "", &changes)
+			s.callAPI(t, i+1, "GET", "weir/1/changes", "", &changes)
 			return len(changes) == 1
 		})
 		if c := changes[0]; c.Action != "add" || c.Server != two || c.Before != nil || c.After.Server != two || !c.CanUndo || c.Reason != "more of them" || c.Node != "n1" || c.Protocol != "http" {
@@ -109,7 +108,7 @@ func TestClusterAPI(t *testing.T) {
 		}
 	}
 	eventually(t, "each node says what it sees", func() bool {
-		s.asks(t, 3, "GET", "weir/1/upstreams?name=app", "", &upstreams)
+		s.callAPI(t, 3, "GET", "weir/1/upstreams?name=app", "", &upstreams)
 		return len(upstreams[0].Servers[1].Views) == 3
 	})
 	if u := upstreams[0]; len(u.Servers) != 3 || u.Servers[0].State != "up" || u.Servers[1].State != "down" || u.Servers[1].Views[2].Node != "n3" || u.Servers[1].Views[2].State != "down" {
@@ -118,41 +117,41 @@ func TestClusterAPI(t *testing.T) {
 
 	var undone control.Change
 	path := fmt.Sprintf("weir/1/changes/%d/undo", changes[0].Index)
-	if status := s.asks(t, 2, "POST", path, "", &undone); status != 200 || undone.Action != "undo" || undone.After != nil || undone.Server != two {
+	if status := s.callAPI(t, 2, "POST", path, "", &undone); status != 200 || undone.Action != "undo" || undone.After != nil || undone.Server != two {
 		t.Errorf("%d: %+v", status, undone)
 	}
-	if status := s.asks(t, 3, "POST", path, "", nil); status != 409 {
+	if status := s.callAPI(t, 3, "POST", path, "", nil); status != 409 {
 		t.Errorf("twice: %d", status)
 	}
 
 	var served struct{ Build string }
-	if status := s.asks(t, 2, "GET", "weir/1/nodes/n3/9/nginx?fields=build", "", &served); status != 200 || served.Build == "" {
+	if status := s.callAPI(t, 2, "GET", "weir/1/nodes/n3/9/nginx?fields=build", "", &served); status != 200 || served.Build == "" {
 		t.Errorf("what another node says: %d, %+v", status, served)
 	}
 	for _, path := range []string{"", "configuration", "keys", "certificates"} {
-		if status := s.asks(t, 3, "GET", "weir/1/"+path, "", &[]any{}); status != 200 {
+		if status := s.callAPI(t, 3, "GET", "weir/1/"+path, "", &[]any{}); status != 200 {
 			t.Errorf("%q: %d", path, status)
 		}
 	}
 	for path, want := range map[string]int{"n2/9/http/upstreams/app": 200, "n3/9/nothing": 404, "n4/9/nginx": 404} {
-		if status := s.asks(t, 2, "GET", "weir/1/nodes/"+path, "", nil); status != want {
+		if status := s.callAPI(t, 2, "GET", "weir/1/nodes/"+path, "", nil); status != want {
 			t.Errorf("%s: %d, not %d", path, status, want)
 		}
 	}
 	missed := 0
-	nodes[0].cluster.gather(t.Context(), verbPast, func(_ string, answer []byte, err error) {
-		var list []consensus.Past
-		if err == nil && unpack(answer, &list) == nil && len(list) == 2 {
+	nodes[0].cluster.callAllNodes(t.Context(), rpcHistory, func(_ string, answer []byte, err error) {
+		var list []consensus.HistoryEntry
+		if err == nil && decodeResponse(answer, &list) == nil && len(list) == 2 {
 			missed++
 		}
 	})
 	if missed != 2 {
 		t.Errorf("%d nodes would tell a new one of what was changed", missed)
 	}
-	nodes[0].end(t)
+	nodes[0].stop(t)
 	events(`event: node`, `"state":"left"`)
 	eventually(t, "the node that has gone", func() bool {
-		s.asks(t, 2, "GET", "weir/1/nodes", "", &list)
+		s.callAPI(t, 2, "GET", "weir/1/nodes", "", &list)
 		return list[0].State == "left"
 	})
 }

@@ -16,9 +16,8 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// Signal sends one of the signals of -s (stop, quit, reopen, reload) to the
-// process whose pid file the configuration names. The error has been told on
-// stderr when it returns.
+// Signal sends a -s signal (stop, quit, reopen, reload) to the process in the configured pid file. It prints any error
+// to stderr before returning it.
 func Signal(o Options, name string) error {
 	if err := o.validate(); err != nil {
 		return err
@@ -37,53 +36,52 @@ func Signal(o Options, name string) error {
 		return fmt.Errorf("unknown signal %q", name)
 	}
 	set := errorlog.NewSet(errorlog.Options{Stderr: o.Stderr, Open: openLogFile})
-	j := openJournal(&o, set)
+	j := openNodeLogger(&o, set)
 	at, err := o.locate()
 	if err == nil && name == "reload" {
 		err = at.Problem
 	}
 	if err != nil {
-		j.failed(&o, err)
+		j.logLoadError(&o, err)
 		return errors.Join(err, j.close())
 	}
 	if at.Problem != nil {
-		j.say("[warn] %s", at.Warning())
+		j.printf("[warn] %s", at.Warning())
 	}
-	if err = o.deliver(at.cfg, name, sig, set, j); err == nil && name == "reload" {
+	if err = o.deliverSignal(at.cfg, name, sig, set, j); err == nil && name == "reload" {
 		j.printOverrides(at.cfg)
 	}
 	return errors.Join(err, j.close())
 }
 
-// deliver has the running weir do what is meant, and logs where cfg wants it. A
-// weir that answers at a control socket says what came of a reload; else, and for
-// orders to end, it gets the signal.
-func (o *Options) deliver(cfg *config.Config, name string, sig syscall.Signal, set *errorlog.Set, j *journal) error {
-	// A log that was moved away is for the running weir to make anew.
+// deliverSignal sends a -s command to the running weir and logs to cfg's error log. Reload and reopen use the control
+// socket if possible, which reports the result. Otherwise it sends the signal.
+func (o *Options) deliverSignal(cfg *config.Config, name string, sig syscall.Signal, set *errorlog.Set, j *nodeLogger) error {
+	// Leave it to the running weir to recreate a rotated log.
 	existing := *cfg
 	existing.ErrorLogs = slices.DeleteFunc(slices.Clone(cfg.ErrorLogs), func(l config.ErrorLog) bool {
 		_, err := os.Stat(l.Path)
 		return l.Path != "" && err != nil
 	})
-	log, echoes, err := openMainLog(set, &existing)
+	log, logsToStderr, err := openMainLog(set, &existing)
 	if err == nil {
-		err = j.replace(log, echoes)
+		err = j.replace(log, logsToStderr)
 	}
 	if err != nil && name == "reload" { // the other signals need nothing that the file names
 		j.logf(errorlog.Emerg, "%s", err)
 		return err
 	}
 	j.logf(errorlog.Notice, "signal process started")
-	if outcome, told := ask(cfg, name); told {
+	if outcome, handled := tryControlSocket(cfg, name); handled {
 		if outcome != nil {
-			for line := range strings.Lines(outcome.Error()) { // they are in the log of the running weir
-				j.say("[emerg] %s", strings.TrimSuffix(line, "\n"))
+			for line := range strings.Lines(outcome.Error()) { // already in the running weir's log
+				j.printf("[emerg] %s", strings.TrimSuffix(line, "\n"))
 			}
 		}
 		return outcome
 	}
 	if sig == syscall.SIGTERM || sig == syscall.SIGQUIT {
-		if err := dismiss(cfg, sig == syscall.SIGTERM); err != nil {
+		if err := stopOldProcess(cfg, sig == syscall.SIGTERM); err != nil {
 			j.logf(errorlog.Error, "the process of before the upgrade may go on: %s", err)
 		}
 	}
@@ -101,19 +99,19 @@ func (o *Options) deliver(cfg *config.Config, name string, sig syscall.Signal, s
 	return nil
 }
 
-// ask has a running weir reload or reopen by its control socket. It reports false
-// if nobody there could be asked: an older one, or none.
-func ask(cfg *config.Config, name string) (outcome error, told bool) {
+// tryControlSocket sends reload or reopen through the control socket. handled is false if no weir, or an older version,
+// is listening.
+func tryControlSocket(cfg *config.Config, name string) (outcome error, handled bool) {
 	client := &control.Client{Path: controlPath(cfg)}
-	order := map[string]func(context.Context) error{"reload": client.Reload, "reopen": client.Reopen}[name]
-	if order == nil {
+	send := map[string]func(context.Context) error{"reload": client.Reload, "reopen": client.Reopen}[name]
+	if send == nil {
 		return nil, false
 	}
-	ctx, end := whileAnswering(client)
-	defer end(nil)
-	err := order(ctx)
-	if context.Cause(ctx) == errSilent {
-		return silent(cfg, name), true
+	ctx, cancel := whileResponsive(client)
+	defer cancel(nil)
+	err := send(ctx)
+	if context.Cause(ctx) == errUnresponsive {
+		return unresponsiveError(cfg, name), true
 	}
 	failure, answered := errors.AsType[*control.Failure](err)
 	if err != nil && (!answered || failure.Code == control.NotFound) {
@@ -122,52 +120,52 @@ func ask(cfg *config.Config, name string) (outcome error, told bool) {
 	return err, true
 }
 
-// dismiss has a running weir end the process whose place it has taken, if that is there still: it would go on instead of the one
-// that the pid file names. While that one is not ready to serve, both end by a signal to stop; one to quit waits.
-func dismiss(cfg *config.Config, atOnce bool) error {
-	for late := time.Now().Add(control.UpgradeWithin); time.Now().Before(late); time.Sleep(successorPause) {
-		old, err := readPID(oldPID(cfg.PID))
+// stopOldProcess makes the running weir stop the old process of an upgrade, which would otherwise roll back and keep
+// serving. While the new process is not ready, stop ends both processes and quit waits.
+func stopOldProcess(cfg *config.Config, immediate bool) error {
+	for deadline := time.Now().Add(control.DefaultUpgradeTimeout); time.Now().Before(deadline); time.Sleep(newProcessPollInterval) {
+		old, err := readPID(oldPIDPath(cfg.PID))
 		if err != nil {
-			return nil // as nearly always
+			return nil // the usual case: no upgrade
 		}
 		if now, err := readPID(cfg.PID); err != nil || now != old {
 			break
 		}
-		if atOnce {
+		if immediate {
 			return nil
 		}
 	}
-	ctx, end := context.WithTimeout(context.Background(), silenceLimit)
-	defer end()
-	return (&control.Client{Path: controlPath(cfg)}).Dismiss(ctx, control.Dismissal{AtOnce: atOnce})
+	ctx, cancel := context.WithTimeout(context.Background(), unresponsiveTimeout)
+	defer cancel()
+	return (&control.Client{Path: controlPath(cfg)}).StopOld(ctx, control.StopOldRequest{AtOnce: immediate})
 }
 
-// successorPause is how often a successor is looked for.
-const successorPause = 20 * time.Millisecond
+const newProcessPollInterval = 20 * time.Millisecond
 
-// silenceLimit is how long a running weir may answer nothing at all while an order is carried out. What the order itself takes has no limit.
-const silenceLimit = 10 * time.Second
+// unresponsiveTimeout is how long a running weir may fail to respond to probes during a command. The command itself has
+// no time limit.
+const unresponsiveTimeout = 10 * time.Second
 
-var errSilent = errors.New("silent")
+var errUnresponsive = errors.New("silent")
 
-// whileAnswering returns a context that ends with errSilent once the process behind a control socket answers nothing any more.
-func whileAnswering(client *control.Client) (context.Context, context.CancelCauseFunc) {
-	ctx, end := context.WithCancelCause(context.Background())
+// whileResponsive returns a context that is canceled with errUnresponsive when the control socket stops responding.
+func whileResponsive(client *control.Client) (context.Context, context.CancelCauseFunc) {
+	ctx, cancel := context.WithCancelCause(context.Background())
 	go func() {
-		for client.Answers(silenceLimit) {
+		for client.IsResponsive(unresponsiveTimeout) {
 			select {
 			case <-ctx.Done():
 				return
 			case <-time.After(time.Second):
 			}
 		}
-		end(errSilent)
+		cancel(errUnresponsive)
 	}()
-	return ctx, end
+	return ctx, cancel
 }
 
-// silent tells what a process may have that does not answer.
-func silent(cfg *config.Config, name string) error {
+// unresponsiveError describes a process that hangs or is stopped, with the fix.
+func unresponsiveError(cfg *config.Config, name string) error {
 	process, remedy := "its process", ""
 	if pid, err := readPID(cfg.PID); err == nil {
 		process, remedy = fmt.Sprintf("process %d", pid), fmt.Sprintf(" (kill -CONT %d)", pid)

@@ -12,7 +12,7 @@ import (
 
 // checkStateFile refuses a change of an upstream whose state file is its only durable copy and cannot be replaced.
 // With a data directory the Raft log keeps the change.
-func (o *operator) checkStateFile(u *config.Upstream) error {
+func (o *adminService) checkStateFile(u *config.Upstream) error {
 	if u.State == "" || o.cluster.resources.dir != "" {
 		return nil
 	}

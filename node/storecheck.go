@@ -12,31 +12,30 @@ import (
 	"github.com/weir-lb/weir/consensus"
 )
 
-// Exit codes of a process that looks through a store.
+// Exit codes of the store check process.
 const (
-	storeSound   = 0
-	storeUnclear = 1 // it could not be looked at
-	storeCrash   = 2 // of a Go program that panics
-	storeDamaged = 3
+	exitStoreOK        = 0
+	exitStoreUnchecked = 1 // the check could not run
+	exitStorePanic     = 2 // Go's exit code for a panic
+	exitStoreCorrupt   = 3
 )
 
-// CheckStore is the life of a process that looks through the store of agreement
-// in a data folder, which may end it. It returns the exit code, and writes what
-// is wrong.
+// CheckStore is the main function of the process that checks the Raft store in a data directory; a corrupt store may
+// crash it. It prints any problem and returns the exit code.
 func CheckStore(dir string, stderr io.Writer) int {
 	err := consensus.CheckStore(dir)
 	if err == nil {
-		return storeSound
+		return exitStoreOK
 	}
-	_, _ = fmt.Fprintln(stderr, err) // the exit code says enough
+	_, _ = fmt.Fprintln(stderr, err) // the exit code is enough
 	if errors.Is(err, consensus.ErrStoreDamaged) {
-		return storeDamaged
+		return exitStoreCorrupt
 	}
-	return storeUnclear
+	return exitStoreUnchecked
 }
 
-// checkStore looks through a store, in another process if there can be one. Only
-// a store that is damaged for sure is called damaged: it would be put aside.
+// checkStore checks the Raft store, in a subprocess if possible. It reports corruption only when certain, because a
+// corrupt store is moved aside.
 func (o *Options) checkStore(dir string) error {
 	if o.StoreCheck == nil {
 		return consensus.CheckStore(dir)
@@ -45,40 +44,40 @@ func (o *Options) checkStore(dir string) error {
 	if err != nil {
 		return fmt.Errorf("looking through the store: %w", err)
 	}
-	var said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &said, &said
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &output, &output
 	if err := cmd.Start(); err != nil {
-		return consensus.CheckStore(dir) // the program cannot be reached any more, as after a change of user
+		return consensus.CheckStore(dir) // the binary may be inaccessible, as after a change of user
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	select {
 	case err := <-ended:
-		return judgeStore(err, firstLine(said.Bytes()))
-	case <-time.After(checkLimit):
-		_ = cmd.Process.Kill() // else it has ended; one that waits for the disk ends when that answers
-		return fmt.Errorf("looking through the store takes longer than %v", checkLimit)
+		return storeCheckResult(err, firstLine(output.Bytes()))
+	case <-time.After(storeCheckTimeout):
+		_ = cmd.Process.Kill() // it may have exited; one blocked on disk I/O exits later
+		return fmt.Errorf("looking through the store takes longer than %v", storeCheckTimeout)
 	}
 }
 
-// checkLimit is for how long a process may look through a store, which takes less than a second.
-const checkLimit = time.Minute
+// storeCheckTimeout bounds the store check, which normally takes less than a second.
+const storeCheckTimeout = time.Minute
 
-// judgeStore tells what the end of a process says of the store it looked at.
-func judgeStore(err error, said []byte) error {
+// storeCheckResult converts the exit status of the check process to an error.
+func storeCheckResult(err error, output []byte) error {
 	ended, ok := errors.AsType[*exec.ExitError](err)
 	if !ok {
-		return err // nil: all is well
+		return err // nil on success
 	}
 	status, _ := ended.Sys().(syscall.WaitStatus)
 	crashed := status.Signaled() && (status.Signal() == syscall.SIGSEGV || status.Signal() == syscall.SIGBUS || status.Signal() == syscall.SIGABRT)
-	if code := ended.ExitCode(); code == storeDamaged || code == storeCrash || crashed {
-		return fmt.Errorf("%w: %s", consensus.ErrStoreDamaged, said)
+	if code := ended.ExitCode(); code == exitStoreCorrupt || code == exitStorePanic || crashed {
+		return fmt.Errorf("%w: %s", consensus.ErrStoreDamaged, output)
 	}
-	return fmt.Errorf("looking through the store: %w: %s", err, said)
+	return fmt.Errorf("looking through the store: %w: %s", err, output)
 }
 
-// firstLine gives the first line of what a program said; of a crash the reason.
+// firstLine returns the first line of a process's output, which for a crash is the cause.
 func firstLine(out []byte) []byte {
 	line, _, _ := bytes.Cut(bytes.TrimSpace(out), []byte("\n"))
 	return line

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-lb/weir/consensus"
 )
 
-// TestStoreCheck: only what is damaged for sure is called damaged.
+// A store is reported as corrupt only when that is certain.
 func TestStoreCheck(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

@@ -15,47 +15,47 @@ import (
 	"github.com/weir-lb/weir/node/line"
 )
 
-// elder is the process that this one succeeds, as this one sees it; upgrade.go is the other side. If it ends on the way, this one goes on as after an
-// ordinary start.
-type elder struct {
-	line     *line.Line
+// oldProcess is the new process's handle to the process that it replaces; upgrade.go is the other side. If the old
+// process exits during the handover, startup continues normally.
+type oldProcess struct {
+	conn     *line.Line
 	greeting line.Greeting
-	said     chan line.Message // closed when the line breaks; from meet on
-	drained  bool              // it has sent clients elsewhere, as this one is to
-	gone     bool              // it has left everything to this process, or has ended
-	// Who waits for its having left everything to this one, by their order.
-	dismissed []chan<- error
-	queue     *line.Queue    // nil: it is a version without replication
-	state     *io.PipeWriter // to who learns what it knows; nil: nobody does
+	messages chan line.Message // set by notifyServing; closed when the connection breaks
+	drained  bool              // it was draining, so this process must drain too
+	released bool              // it has handed over everything, or exited
+	// stopWaiters are the StopOld commands that wait for released.
+	stopWaiters []chan<- error
+	queue       *line.Queue    // nil for a version without replication
+	stateWriter *io.PipeWriter // feeds its runtime state to the balancer; may be nil
 }
 
-// greet begins to speak to the process that this one is to succeed; nil: it succeeds nobody.
-func (n *Node) greet() error {
-	if n.opts.Predecessor == nil {
+// connectToOldProcess opens the handover connection if this process was started by an upgrade.
+func (n *Node) connectToOldProcess() error {
+	if n.opts.OldProcessConn == nil {
 		return nil
 	}
-	l, err := line.Open(n.opts.Predecessor)
+	l, err := line.Open(n.opts.OldProcessConn)
 	if err != nil {
 		return fmt.Errorf("no process to succeed: %w", err)
 	}
-	n.elder = &elder{line: l}
+	n.oldProc = &oldProcess{conn: l}
 	n.onStop("closing the line to the process of before", l.Close)
 	return l.SendJSON(line.Hello, line.Greeting{Line: line.Version, Version: n.opts.Version, PID: os.Getpid()})
 }
 
-// await takes what the process of before says until it says last.
-func (e *elder) await(last line.Kind, take func(*line.Message) error) error {
+// receiveUntil passes the old process's messages to handle, up to and including one of kind last.
+func (e *oldProcess) receiveUntil(last line.Kind, handle func(*line.Message) error) error {
 	for {
-		m, err := e.line.Receive()
+		m, err := e.conn.Receive()
 		if err == io.EOF {
-			e.gone = true
+			e.released = true
 			return nil
 		}
 		if err == nil && m.Kind == line.Hello {
 			err = json.Unmarshal(m.Body, &e.greeting)
 		}
 		if err == nil {
-			err = take(&m)
+			err = handle(&m)
 		}
 		m.Discard()
 		if err != nil || m.Kind == last {
@@ -64,30 +64,30 @@ func (e *elder) await(last line.Kind, take func(*line.Message) error) error {
 	}
 }
 
-// relieve has the process of before leave what only one process can have, and takes its listening sockets.
-func (n *Node) relieve() error {
-	e := n.elder
+// acquireFromOldProcess asks the old process to release the exclusive resources, and receives its listening sockets.
+func (n *Node) acquireFromOldProcess() error {
+	e := n.oldProc
 	if e == nil {
 		return nil
 	}
-	if err := e.line.Send(line.GiveWay, nil); err != nil {
-		e.gone = true
+	if err := e.conn.Send(line.RequestHandover, nil); err != nil {
+		e.released = true
 		return nil
 	}
-	var agreed bytes.Buffer
+	var snapshot bytes.Buffer
 	defer func() {
-		if agreed.Len() == 0 || n.cfg.Data != "" { // a data directory has a log of its own
+		if snapshot.Len() == 0 || n.cfg.Data != "" { // a data directory has its own Raft log
 			return
 		}
 		var err error
-		if n.image, err = consensus.ReadSnapshot(&agreed); err != nil {
-			n.journal.logf(errorlog.Alert, "changes that were made while weir ran are lost: %s", err)
+		if n.inheritedState, err = consensus.ReadSnapshot(&snapshot); err != nil {
+			n.logger.logf(errorlog.Alert, "changes that were made while weir ran are lost: %s", err)
 		}
 	}()
-	return e.await(line.Given, func(m *line.Message) error {
+	return e.receiveUntil(line.HandoverDone, func(m *line.Message) error {
 		switch m.Kind {
-		case line.Agreed:
-			agreed.Write(m.Body)
+		case line.RuntimeState:
+			snapshot.Write(m.Body)
 			return nil
 		case line.Replicas:
 			var err error
@@ -96,8 +96,8 @@ func (n *Node) relieve() error {
 			return err
 		case line.Sockets:
 			n.opts.Sockets.Own = append(n.opts.Sockets.Own, m.Files...)
-		case line.Lent:
-			n.opts.Sockets.Lent = append(n.opts.Sockets.Lent, m.Files...)
+		case line.ActivatedSockets:
+			n.opts.Sockets.Activated = append(n.opts.Sockets.Activated, m.Files...)
 		default:
 			return nil
 		}
@@ -106,197 +106,200 @@ func (n *Node) relieve() error {
 	})
 }
 
-// inherit gives the balancer the listening sockets that this process has got.
-func (n *Node) inherit() error {
-	b, ok := n.balancer.(successors)
+// inheritSockets passes the inherited listening sockets to the balancer.
+func (n *Node) inheritSockets() error {
+	b, ok := n.balancer.(handoverBalancer)
 	if !ok {
 		return nil
 	}
-	if n.elder != nil {
-		b.Succeed()
+	if n.oldProc != nil {
+		b.BeginTakeover()
 	}
-	return errors.Join(b.Inherit(n.opts.Sockets.Own, false), b.Inherit(n.opts.Sockets.Lent, true))
+	return errors.Join(b.Inherit(n.opts.Sockets.Own, false), b.Inherit(n.opts.Sockets.Activated, true))
 }
 
-// succeed takes the clients: everything that can fail has been done.
-func (n *Node) succeed() error {
-	e := n.elder
+// takeOverClients starts accepting clients in place of the old process. It runs after the other startup steps that can
+// fail.
+func (n *Node) takeOverClients() error {
+	e := n.oldProc
 	if e == nil {
 		return nil
 	}
-	if why := n.cluster.knock(); why != "" {
+	if why := n.cluster.syncBeforeTakeover(); why != "" {
 		return errors.New(why)
 	}
-	if !e.gone && e.line.Send(line.Ready, nil) == nil {
-		if err := n.takeOver(); err != nil {
+	if !e.released && e.conn.Send(line.Ready, nil) == nil {
+		if err := n.receiveState(); err != nil {
 			return err
 		}
 	}
 	if e.queue != nil {
 		n.replication().SetQueue(e.queue)
-		if e.gone {
+		if e.released {
 			n.replication().Serve(0)
 		} else {
 			n.replication().Serve(e.greeting.PID)
 		}
 	}
-	b := n.balancer.(successors)
+	b := n.balancer.(handoverBalancer)
 	if n.cluster != nil && n.cluster.resources.conf != nil {
-		n.cluster.openPorts()
+		n.cluster.openClientPorts()
 	} else if err := b.Listen(); err != nil {
 		return err
 	}
 	if e.drained {
-		b.Part(true)
+		b.SetDraining(true)
 		n.cluster.setDraining(true)
 	}
 	return nil
 }
 
-// takeOver learns what the process of before knew of servers and clients, when it accepts no more. What that one learns later comes the same way, see
-// serving.
-func (n *Node) takeOver() error {
+// receiveState loads the old process's server and client state once that process has stopped accepting. Later updates
+// use the same pipe; see notifyServing.
+func (n *Node) receiveState() error {
 	r, w := io.Pipe()
-	n.elder.state = w
-	taken := make(chan struct{})
+	n.oldProc.stateWriter = w
+	loaded := make(chan struct{})
 	go func() {
-		known := sync.OnceFunc(func() { close(taken) })
+		markLoaded := sync.OnceFunc(func() { close(loaded) })
 		for {
-			err := n.balancer.(successors).TakeOver(r)
+			err := n.balancer.(handoverBalancer).LoadState(r)
 			if err != nil && !errors.Is(err, io.EOF) {
-				n.journal.logf(errorlog.Alert, "some of what the process of before knew of servers and clients is lost: %s", err)
+				n.logger.logf(errorlog.Alert, "some of what the process of before knew of servers and clients is lost: %s", err)
 			}
-			known()
+			markLoaded()
 			if err != nil {
-				_, _ = io.Copy(io.Discard, r) // which cannot be understood any more
+				_, _ = io.Copy(io.Discard, r) // the rest cannot be parsed
 				return
 			}
 		}
 	}()
-	err := n.elder.await(line.Go, n.elder.learn)
-	if n.elder.gone || err != nil {
+	err := n.oldProc.receiveUntil(line.Proceed, n.oldProc.handleState)
+	if n.oldProc.released || err != nil {
 		_ = w.Close() // never fails
 	}
-	<-taken
+	<-loaded
 	return err
 }
 
-// learn passes on what a message says of servers and clients.
-func (e *elder) learn(m *line.Message) error {
+// handleState passes a message's runtime state to the balancer.
+func (e *oldProcess) handleState(m *line.Message) error {
 	e.drained = e.drained || m.Kind == line.Drained
-	if m.Kind != line.State || e.state == nil {
+	if m.Kind != line.State || e.stateWriter == nil {
 		return nil
 	}
-	_, err := e.state.Write(m.Body)
+	_, err := e.stateWriter.Write(m.Body)
 	return err
 }
 
-// serving tells the process of before that this one takes the clients, and goes on to hear it.
-func (n *Node) serving() {
-	e := n.elder
+// notifyServing notifies the old process that this one is accepting clients, and keeps reading its messages.
+func (n *Node) notifyServing() {
+	e := n.oldProc
 	if e == nil {
 		return
 	}
-	if e.gone {
-		n.own()
+	if e.released {
+		n.adoptSockets()
 	} else {
-		_ = e.line.Send(line.Serving, nil) // if it has ended, that is heard
+		_ = e.conn.Send(line.Serving, nil) // the reader below detects an exit
 	}
-	e.said = make(chan line.Message)
+	e.messages = make(chan line.Message)
 	go func() {
-		defer close(e.said)
-		if e.state != nil {
-			defer e.state.Close()
+		defer close(e.messages)
+		if e.stateWriter != nil {
+			defer e.stateWriter.Close()
 		}
 		for {
-			m, err := e.line.Receive()
+			m, err := e.conn.Receive()
 			if err != nil {
 				return
 			}
 			if m.Kind == line.State {
-				_ = e.learn(&m) // never fails
+				_ = e.handleState(&m) // never fails
 				continue
 			}
 			select {
-			case e.said <- m:
-			case <-n.leaving:
+			case e.messages <- m:
+			case <-n.stopping:
 				return
 			}
 		}
 	}()
 }
 
-// advice is what the process of before says; nil without one.
-func (n *Node) advice() <-chan line.Message {
-	if n.elder == nil {
+// oldProcessMessages returns the channel of messages from the old process, or nil.
+func (n *Node) oldProcessMessages() <-chan line.Message {
+	if n.oldProc == nil {
 		return nil
 	}
-	return n.elder.said
+	return n.oldProc.messages
 }
 
-// heed does what it says: once it goes, or has ended, this process is the one that removes the sockets in the end.
-func (n *Node) heed(m line.Message, open bool) {
+// handleOldProcessMessage takes ownership of the socket files once the old process has completed the handover or
+// exited.
+func (n *Node) handleOldProcessMessage(m line.Message, open bool) {
 	if !open {
-		n.elder.said = nil
+		n.oldProc.messages = nil
 	}
-	if (!open || m.Kind == line.Yours) && !n.elder.gone {
-		n.own()
-		tell(nil, n.elder.dismissed...)
-		n.elder.dismissed = nil
+	if (!open || m.Kind == line.Commit) && !n.oldProc.released {
+		n.adoptSockets()
+		sendResult(nil, n.oldProc.stopWaiters...)
+		n.oldProc.stopWaiters = nil
 	}
 	m.Discard()
 }
 
-// dismiss ends the process of before by a signal, as an operator does.
-func (n *Node) dismiss(o Order) {
-	if n.advice() == nil { // there was none, or it has ended
-		tell(nil, o.done)
+// stopOldProcess sends the old process SIGQUIT, or SIGTERM for an immediate stop.
+func (n *Node) stopOldProcess(o Command) {
+	if n.oldProcessMessages() == nil { // there was none, or it has exited
+		sendResult(nil, o.done)
 		return
 	}
 	sig := syscall.SIGQUIT
-	if o.atOnce {
+	if o.immediate {
 		sig = syscall.SIGTERM
 	}
-	err := syscall.Kill(n.elder.greeting.PID, sig)
-	if err != nil || n.elder.gone {
-		tell(err, o.done)
+	err := syscall.Kill(n.oldProc.greeting.PID, sig)
+	if err != nil || n.oldProc.released {
+		sendResult(err, o.done)
 		return
 	}
-	n.elder.dismissed = append(n.elder.dismissed, o.done)
+	n.oldProc.stopWaiters = append(n.oldProc.stopWaiters, o.done)
 }
 
-// resign gives everything back to the process that stands by, which accepts again. Clients that have come are served here to the end.
-func (n *Node) resign() {
-	e := n.elder
-	e.gone = true
-	if err := n.balancer.(successors).Pause(); err != nil {
-		n.journal.logf(errorlog.Alert, "%s", err)
+// handBack returns everything to the old process on standby, which resumes accepting. This process finishes serving its
+// existing clients.
+func (n *Node) handBack() {
+	e := n.oldProc
+	e.released = true
+	if err := n.balancer.(handoverBalancer).Pause(); err != nil {
+		n.logger.logf(errorlog.Alert, "%s", err)
 	}
-	n.vacate(false, e.queue != nil)
-	n.complain("telling the keeper of the process of before", n.keeper.pass(true))
-	n.pidFile, n.door = "", madeFile{} // that one makes them anew, and they are not to be removed here
-	_ = e.line.Send(line.Return, nil)  // if it has ended, nobody takes it
+	n.releaseExclusive(false, e.queue != nil)
+	n.alertOnError("telling the keeper of the process of before", n.privsep.setHandedOver(true))
+	n.pidFile, n.controlFile = "", ownedFile{} // the old process recreates them; do not remove them here
+	_ = e.conn.Send(line.Rollback, nil)        // it may have exited
 }
 
 // notifyStandby passes on an operator's command that the old process must repeat after a rollback.
 func (n *Node) notifyStandby(kind line.Kind, body ...byte) {
-	if n.elder != nil && !n.elder.gone {
-		_ = n.elder.line.Send(kind, body) // if it has exited, there is no rollback
+	if n.oldProc != nil && !n.oldProc.released {
+		_ = n.oldProc.conn.Send(kind, body) // if it has exited, there is no rollback
 	}
 }
 
-// own takes over the files of the sockets.
-func (n *Node) own() {
-	n.elder.gone = true
-	n.balancer.(successors).Own()
-	if err := n.keeper.adopt(); err != nil {
-		n.journal.logf(errorlog.Alert, "%s", err)
+// adoptSockets takes ownership of the Unix socket files.
+func (n *Node) adoptSockets() {
+	n.oldProc.released = true
+	n.balancer.(handoverBalancer).OwnSocketFiles()
+	if err := n.privsep.adoptSockets(); err != nil {
+		n.logger.logf(errorlog.Alert, "%s", err)
 	}
 }
 
-// confess tells the process of before why this one does not take its place.
-func (n *Node) confess(err error) {
-	if n.elder != nil && !n.elder.gone {
-		_ = n.elder.line.Send(line.Failed, []byte(err.Error())) // if it has ended, nobody needs to know
+// reportStartFailure sends the old process the reason why startup failed.
+func (n *Node) reportStartFailure(err error) {
+	if n.oldProc != nil && !n.oldProc.released {
+		_ = n.oldProc.conn.Send(line.Failed, []byte(err.Error())) // it may have exited
 	}
 }

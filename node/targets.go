@@ -13,21 +13,20 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// lookup is the part of net.Resolver that finding other nodes takes. It is the
-// system's: `resolver` directives are about upstreams.
-type lookup interface {
+// joinResolver is the part of net.Resolver used to find other nodes. It is the system resolver; `resolver` directives
+// apply only to upstreams.
+type joinResolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 	LookupSRV(ctx context.Context, service, proto, name string) (cname string, addrs []*net.SRV, err error)
 }
 
-// joinTargets gives the gossip addresses at which other nodes may be found, each
-// once, and without self. Names that say nothing, and addresses whose answers are
-// not allowed, are in the error; the others count all the same.
-func joinTargets(ctx context.Context, names lookup, conf *config.Cluster) ([]netip.AddrPort, error) {
+// joinTargets resolves `join` to distinct gossip addresses, excluding this node's. Failed lookups and disallowed
+// addresses are reported in the error; the other addresses are still returned.
+func joinTargets(ctx context.Context, resolver joinResolver, conf *config.Cluster) ([]netip.AddrPort, error) {
 	var list []netip.AddrPort
 	var failed []error
 	add := func(host string, port uint16) {
-		addrs, err := names.LookupNetIP(ctx, "ip", host)
+		addrs, err := resolver.LookupNetIP(ctx, "ip", host)
 		if err != nil {
 			failed = append(failed, fmt.Errorf("join %s: %w", net.JoinHostPort(host, strconv.Itoa(int(port))), err))
 		}
@@ -45,7 +44,7 @@ func joinTargets(ctx context.Context, names lookup, conf *config.Cluster) ([]net
 			add(j.Host, j.Port)
 			continue
 		}
-		_, records, err := names.LookupSRV(ctx, "", "", j.Host)
+		_, records, err := resolver.LookupSRV(ctx, "", "", j.Host)
 		if err != nil {
 			failed = append(failed, fmt.Errorf("join %s: %w", j.Host, err))
 		}

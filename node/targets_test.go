@@ -12,10 +12,10 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// fakeNames is what name servers say.
-type fakeNames map[string]string
+// fakeResolver maps names to DNS answers.
+type fakeResolver map[string]string
 
-func (f fakeNames) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {
+func (f fakeResolver) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {
 	if a, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{a}, nil
 	}
@@ -29,7 +29,7 @@ func (f fakeNames) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr,
 	return list, nil
 }
 
-func (f fakeNames) LookupSRV(_ context.Context, service, proto, name string) (string, []*net.SRV, error) {
+func (f fakeResolver) LookupSRV(_ context.Context, service, proto, name string) (string, []*net.SRV, error) {
 	if service+proto != "" || f[name] == "" {
 		return "", nil, errors.New("no such service")
 	}
@@ -44,11 +44,10 @@ func (f fakeNames) LookupSRV(_ context.Context, service, proto, name string) (st
 	return name, list, nil
 }
 
-// TestJoinTargets: addresses, names and services lead to addresses, and a name that
-// says nothing takes none of the others away.
+// Addresses, host names and SRV names resolve, and one failed lookup does not affect the others.
 func TestJoinTargets(t *testing.T) {
 	t.Parallel()
-	names := fakeNames{"lb.example.com": "10.0.0.1 10.0.0.2 ::ffff:10.0.0.2", "some.example.com": "10.0.2.9 10.0.3.9", "_weir._tcp.example.com": "9000:lb.example.com. 7946:gone.example.com."}
+	names := fakeResolver{"lb.example.com": "10.0.0.1 10.0.0.2 ::ffff:10.0.0.2", "some.example.com": "10.0.2.9 10.0.3.9", "_weir._tcp.example.com": "9000:lb.example.com. 7946:gone.example.com."}
 	self := netip.MustParseAddrPort("10.0.0.1:7946")
 	for _, c := range []struct {
 		join         config.JoinAddress

@@ -7,21 +7,21 @@ import (
 	"syscall"
 )
 
-// transcript is what a keeper has read of a configuration: the serving process
-// reads the same again from it.
-type transcript struct {
+// configSnapshot records the configuration files that the privileged process read, so that the serving process can
+// parse the same input.
+type configSnapshot struct {
 	Load  uint32              // number of the configuration
 	Files map[string][]byte   // by name
-	None  map[string]uint32   // files that could not be read, with the system's error
-	Why   []string            // words beside these errors
-	Names map[string][]string // of the files that a pattern has found
+	None  map[string]uint32   // errno of each file that could not be read
+	Why   []string            // details of those errors
+	Names map[string][]string // matches of each glob pattern
 
 	read func(name string) ([]byte, error) // reads a file; nil in the serving process
 	size int
 }
 
 // readFile reads a file for config.Options.
-func (t *transcript) readFile(name string) ([]byte, error) {
+func (t *configSnapshot) readFile(name string) ([]byte, error) {
 	if text, known := t.Files[name]; known {
 		return text, nil
 	}
@@ -33,53 +33,53 @@ func (t *transcript) readFile(name string) ([]byte, error) {
 	}
 	text, err := t.read(name)
 	if t.size += len(text); t.size > maxMessage/2 {
-		err = &sizeError{name}
+		err = &fileTooLargeError{name}
 	}
 	if err == nil {
-		put(&t.Files, name, text)
+		setMapEntry(&t.Files, name, text)
 		return text, nil
 	}
-	put(&t.None, name, numberOf(err))
-	if why := reason(err); why != "" {
+	setMapEntry(&t.None, name, errnoOf(err))
+	if why := denialReason(err); why != "" {
 		t.Why = append(t.Why, why)
 	}
 	return nil, err
 }
 
-// readAgain reads all files anew.
-func (t *transcript) readAgain() {
+// rereadAll reads all recorded files again.
+func (t *configSnapshot) rereadAll() {
 	before := t.Files
 	t.Files, t.size = nil, 0
 	for name := range before {
-		_, _ = t.readFile(name) // the serving process finds the error in its place
+		_, _ = t.readFile(name) // the error is recorded for the serving process
 	}
 }
 
 // glob finds files for config.Options.
-func (t *transcript) glob(pattern string) ([]string, error) {
+func (t *configSnapshot) glob(pattern string) ([]string, error) {
 	if t.read == nil {
-		_, err := filepath.Match(pattern, "") // the only error there is
+		_, err := filepath.Match(pattern, "") // a bad pattern is Glob's only error
 		return t.Names[pattern], err
 	}
 	names, err := filepath.Glob(pattern)
-	put(&t.Names, pattern, names)
+	setMapEntry(&t.Names, pattern, names)
 	return names, err
 }
 
-func put[V any](in *map[string]V, name string, v V) {
+func setMapEntry[V any](in *map[string]V, name string, v V) {
 	if *in == nil {
 		*in = map[string]V{}
 	}
 	(*in)[name] = v
 }
 
-func (t *transcript) encode() ([]byte, error) {
+func (t *configSnapshot) encode() ([]byte, error) {
 	var b bytes.Buffer
 	err := gob.NewEncoder(&b).Encode(t)
 	return b.Bytes(), err
 }
 
-func decodeTranscript(text []byte) (*transcript, error) {
-	t := &transcript{}
+func decodeConfigSnapshot(text []byte) (*configSnapshot, error) {
+	t := &configSnapshot{}
 	return t, gob.NewDecoder(bytes.NewReader(text)).Decode(t)
 }

@@ -17,370 +17,372 @@ import (
 	"github.com/weir-lb/weir/node/line"
 )
 
-// An upgrade in place: this process starts another program, its successor, which takes its listening sockets, its data folder and its place among
-// the other nodes, while this one serves. Both have the sockets, so that clients wait at most while neither accepts, for some milliseconds. Then this
-// one stands by for a while: if the successor ends in that time, it accepts again and takes back what it gave up. succeed.go is the successor's side,
-// and package line what they say to each other.
+// Binary upgrade, old process's side. While it keeps serving, this process starts a new binary, which takes over the
+// listening sockets, the data directory and the cluster membership. Both hold the sockets, so clients wait only for the
+// few milliseconds in which neither accepts. This process then stands by: if the new one exits during the watch period,
+// it resumes accepting and reacquires the resources. succeed.go is the new process's side, and package line is the
+// protocol.
 
-// heir is the successor as the process sees it that it succeeds.
-type heir struct {
-	line  *line.Line
-	kill  func()            // ends its process
-	said  chan line.Message // closed when the line breaks
-	limit *time.Timer       // of the stage
+// newProcess is the old process's handle to the process that replaces it.
+type newProcess struct {
+	conn     *line.Line
+	kill     func()
+	messages chan line.Message // closed when the connection breaks
+	timer    *time.Timer       // timeout of the current stage
 
-	stage stage
-	watch time.Duration
-	told  control.Upgraded
-	why   string // it has failed, in its own words or ours
-	order Order  // who waits for the outcome
-	quits bool   // this process is to end as soon as the successor serves
-	part  func() // ends the probes, and FollowUp
+	stage            upgradeStage
+	watch            time.Duration
+	result           control.Upgraded
+	failure          string  // why the upgrade failed
+	command          Command // receives the result
+	quitRequested    bool    // exit as soon as the new process serves
+	cancelBackground func()  // stops the probes and the state updates
 
-	unmark     func()     // ends control.MarkHandover
-	replicated bool       // it is a version with replication
-	probed     chan error // the result of watching it
-	reload     bool       // a reload is due in whichever process goes on
-	drained    bool       // "weir node drain" is active
-	over       time.Time  // until when what it had is tried to be taken back, when it has failed
+	clearMarker       func()     // ends control.MarkHandover
+	replicated        bool       // its version supports replication
+	watchDone         chan error // result of watchProcess
+	reloadPending     bool       // the surviving process must reload
+	drained           bool       // "weir node drain" is active
+	reacquireDeadline time.Time  // end of the retries during a rollback
 }
 
-// stage is how far an upgrade has come.
-type stage int
+// upgradeStage is the progress of an upgrade.
+type upgradeStage int
 
 const (
-	starting stage = iota
-	opening        // it has what only one process can have
-	failed         // it has ended, and this process takes that back
-	watched        // it serves
-	settled        // it goes on alone
+	stageStarting    upgradeStage = iota
+	stageAcquired                 // the new process has the exclusive resources
+	stageRollingBack              // it has exited, and this process is reacquiring them
+	stageWatching                 // it is serving; a rollback is still possible
+	stageDone                     // it continues alone
 )
 
-// mayUpgrade tells why no successor can be started now.
-func (c *course) mayUpgrade() error {
+// checkCanUpgrade returns an error if an upgrade cannot start now.
+func (c *mainLoop) checkCanUpgrade() error {
 	switch {
 	case c.drained != nil:
-		return errLeaving
-	case c.heir != nil:
-		return fmt.Errorf("an upgrade is under way already, to process %d", c.heir.told.After.PID)
-	case c.elder != nil && !c.elder.gone:
-		return fmt.Errorf("process %d stands by still, in case that this one fails: try again in some seconds", c.elder.greeting.PID)
+		return errShuttingDown
+	case c.newProc != nil:
+		return fmt.Errorf("an upgrade is under way already, to process %d", c.newProc.result.After.PID)
+	case c.oldProc != nil && !c.oldProc.released:
+		return fmt.Errorf("process %d stands by still, in case that this one fails: try again in some seconds", c.oldProc.greeting.PID)
 	case c.built != nil:
 		return errors.New("a reload is under way: try again when it is done")
 	case os.Getpid() == 1:
 		return errors.New("weir is process 1 of its container, with whose end all others end, too: start a container with the new program instead")
-	case c.opts.Bound:
+	case c.opts.NoUpgradeNotify:
 		return errors.New("systemd would end the new process with this one, since the service has no Type=notify: restart it instead, or add that line to its unit, then: systemctl daemon-reload; systemctl restart weir")
 	}
 	return nil
 }
 
-// upgrade starts a successor.
-func (c *course) upgrade(o Order) {
-	err := c.mayUpgrade()
+// startUpgrade handles the Upgrade command.
+func (c *mainLoop) startUpgrade(o Command) {
+	err := c.checkCanUpgrade()
 	if err == nil {
-		err = c.startHeir(&o)
+		err = c.spawnNewProcess(&o)
 	}
 	if err != nil {
-		c.journal.logf(errorlog.Error, "no upgrade: %s", err)
-		tell(err, o.done)
+		c.logger.logf(errorlog.Error, "no upgrade: %s", err)
+		sendResult(err, o.done)
 	}
 }
 
-func (c *course) startHeir(o *Order) error {
-	within, watch, err := o.upgrade.Times()
+func (c *mainLoop) spawnNewProcess(o *Command) error {
+	within, watch, err := o.upgrade.Durations()
 	if err != nil {
 		return err
 	}
-	program := o.upgrade.Binary
-	if program == "" {
-		program = c.opts.Program
+	binaryPath := o.upgrade.Binary
+	if binaryPath == "" {
+		binaryPath = c.opts.Binary
 	}
-	h := &heir{part: func() {}, unmark: func() {}, said: make(chan line.Message), probed: make(chan error, 1), limit: time.NewTimer(within), watch: watch, order: *o}
-	h.told.Before = control.Program{Version: c.opts.Version, PID: os.Getpid()}
+	h := &newProcess{cancelBackground: func() {}, clearMarker: func() {}, messages: make(chan line.Message), watchDone: make(chan error, 1), timer: time.NewTimer(within), watch: watch, command: *o}
+	h.result.Before = control.Program{Version: c.opts.Version, PID: os.Getpid()}
 	end := (*os.File)(nil)
-	if c.keeper != nil {
-		end, err = c.keeper.runProgram(verbSucceed, program)
-		h.kill = func() { _ = c.keeper.kill() } // without a keeper this process ends, too
+	if c.privsep != nil {
+		end, err = c.privsep.runBinary(opStartNewProcess, binaryPath)
+		h.kill = func() { _ = c.privsep.killNewProcess() } // fails only without a privileged process; then this one exits too
 	} else {
-		var p *child
-		if p, err = startSuccessor(c.opts.Successor, program, false); err == nil {
-			end, h.kill = p.line, p.kill
+		var p *childProcess
+		if p, err = startNewProcess(c.opts.UpgradeCommand, binaryPath, false); err == nil {
+			end, h.kill = p.conn, p.kill
 		}
 	}
 	if err != nil {
 		return err
 	}
-	if h.line, err = line.Open(end); err == nil {
-		err = h.line.Limit(within) // a successor that hangs must not hold up this process
+	if h.conn, err = line.Open(end); err == nil {
+		err = h.conn.SetWriteTimeout(within) // a hung new process must not block this one
 	}
 	if err != nil {
 		h.kill()
 		return err
 	}
-	c.heir = h
-	c.journal.logf(errorlog.Notice, "starting %q as the successor of this process", program)
-	go h.listen()
+	c.newProc = h
+	c.logger.logf(errorlog.Notice, "starting %q as the successor of this process", binaryPath)
+	go h.readLoop()
 	return nil
 }
 
-// listen passes on what the successor says, until the line breaks.
-func (h *heir) listen() {
-	defer close(h.said)
+// readLoop forwards the new process's messages until the connection breaks.
+func (h *newProcess) readLoop() {
+	defer close(h.messages)
 	for {
-		m, err := h.line.Receive()
+		m, err := h.conn.Receive()
 		if err != nil {
 			return
 		}
-		h.said <- m
+		h.messages <- m
 	}
 }
 
-// news is what the successor says; nil without one.
-func (c *course) news() <-chan line.Message {
-	if c.heir == nil {
+// newProcessMessages returns the channel of messages from the new process, or nil.
+func (c *mainLoop) newProcessMessages() <-chan line.Message {
+	if c.newProc == nil {
 		return nil
 	}
-	return c.heir.said
+	return c.newProc.messages
 }
 
-// late tells when a stage of the upgrade has lasted as long as it may.
-func (c *course) late() <-chan time.Time {
-	if c.heir == nil {
+// stageTimeout returns the timer channel of the current upgrade stage, or nil.
+func (c *mainLoop) stageTimeout() <-chan time.Time {
+	if c.newProc == nil {
 		return nil
 	}
-	return c.heir.limit.C
+	return c.newProc.timer.C
 }
 
-// hear does what the successor asks for.
-func (c *course) hear(m line.Message, open bool) {
+// handleNewProcessMessage advances the upgrade. open is false when the connection has closed.
+func (c *mainLoop) handleNewProcessMessage(m line.Message, open bool) {
 	if !open {
-		c.lose()
+		c.onNewProcessExit()
 		return
 	}
 	defer m.Discard()
-	h := c.heir
+	h := c.newProc
 	var err error
 	switch m.Kind {
 	case line.Hello:
 		var g line.Greeting
 		if err = json.Unmarshal(m.Body, &g); err == nil {
-			h.told.After, h.replicated = control.Program{Version: g.Version, PID: g.PID}, g.Line >= line.Replicating
-			err = h.line.SendJSON(line.Hello, line.Greeting{Line: line.Version, Version: c.opts.Version, PID: os.Getpid()})
+			h.result.After, h.replicated = control.Program{Version: g.Version, PID: g.PID}, g.Line >= line.MinReplicationVersion
+			err = h.conn.SendJSON(line.Hello, line.Greeting{Line: line.Version, Version: c.opts.Version, PID: os.Getpid()})
 		}
-	case line.GiveWay:
-		err = c.giveWay()
+	case line.RequestHandover:
+		err = c.handOverResources()
 	case line.Ready:
-		err = c.handOver()
+		err = c.handOverClients()
 	case line.Serving:
-		h.stage, err = watched, h.line.Limit(0)
-		c.journal.logf(errorlog.Notice, "process %d (weir/%s) takes the clients; this one stands by for %s", h.told.After.PID, h.told.After.Version, h.watch)
-		c.standBy()
+		h.stage, err = stageWatching, h.conn.SetWriteTimeout(0)
+		c.logger.logf(errorlog.Notice, "process %d (weir/%s) takes the clients; this one stands by for %s", h.result.After.PID, h.result.After.Version, h.watch)
+		c.startWatch()
 	case line.Reloaded:
-		h.reload = true
+		h.reloadPending = true
 	case line.Draining:
 		h.drained = bytes.Equal(m.Body, []byte{1})
-		c.balancer.(successors).Part(h.drained)
-	case line.Return: // it has given everything back, and stays for the clients that it has
-		h.why, h.kill = "it was told to end", func() {}
-		c.lose()
+		c.balancer.(handoverBalancer).SetDraining(h.drained)
+	case line.Rollback: // it has handed everything back and is draining its clients
+		h.failure, h.kill = "it was told to end", func() {}
+		c.onNewProcessExit()
 	case line.Reopen:
-		_ = c.reopen() // which tells what fails
+		_ = c.reopenLogs() // logs its own errors
 	case line.Failed:
-		h.why = string(m.Body)
+		h.failure = string(m.Body)
 	}
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		c.expire()
-	case err != nil && h.stage < settled:
-		h.why = err.Error()
-		h.kill() // which breaks the line
+		c.onStageTimeout()
+	case err != nil && h.stage < stageDone:
+		h.failure = err.Error()
+		h.kill() // closes the connection
 	}
 }
 
-// successors is a balancer whose sockets can pass to that of another process.
-type successors interface {
-	Inherit(fds []int, lent bool) error
-	Succeed()
-	Sockets() (own, lent []*os.File, err error)
+// handoverBalancer is a balancer that can pass its sockets and state to another process.
+type handoverBalancer interface {
+	Inherit(fds []int, activated bool) error
+	BeginTakeover()
+	Sockets() (own, activated []*os.File, err error)
 	Pause() error
 	Resume()
-	Own()
+	OwnSocketFiles()
 	Listen() error
-	Part(on bool)
+	SetDraining(on bool)
 	Readiness() lb.Readiness
-	HandOver(w io.Writer) error
-	TakeOver(r io.Reader) error
-	FollowUp(ctx context.Context, w io.Writer) error
+	SaveState(w io.Writer) error
+	LoadState(r io.Reader) error
+	ForwardSessions(ctx context.Context, w io.Writer) error
 }
 
-// giveWay leaves to the successor what only one process can have, and passes the listening sockets.
-func (c *course) giveWay() error {
-	b, ok := c.balancer.(successors)
+// handOverResources releases the exclusive resources and sends the listening sockets to the new process.
+func (c *mainLoop) handOverResources() error {
+	b, ok := c.balancer.(handoverBalancer)
 	if !ok {
 		return errors.New("the balancer cannot hand over")
 	}
-	own, lent, err := b.Sockets()
+	own, activated, err := b.Sockets()
 	if err != nil {
 		return err
 	}
 	defer func() {
-		for _, f := range append(own, lent...) {
-			_ = f.Close() // duplicates, which have been sent
+		for _, f := range append(own, activated...) {
+			_ = f.Close() // duplicates, already sent
 		}
 	}()
 	queue, err := c.replication().Queue()
 	if err == nil {
-		err = c.heir.line.SendQueue(queue)
+		err = c.newProc.conn.SendQueue(queue)
 	}
 	if err != nil {
 		return err
 	}
-	c.heir.stage, c.heir.drained = opening, b.Readiness() == lb.Draining
+	c.newProc.stage, c.newProc.drained = stageAcquired, b.Readiness() == lb.Draining
 	if marker, err := control.MarkHandover(controlPath(c.cfg)); err == nil { // without it commands fail instead of waiting
-		c.heir.unmark = func() { _ = marker.Close() }
+		c.newProc.clearMarker = func() { _ = marker.Close() }
 	}
-	c.giveUp(c.heir.replicated)
-	if c.resources.dir == "" && c.cluster != nil { // else the successor finds it there
-		out := bufio.NewWriterSize(c.heir.line.Writer(line.Agreed), stateSize)
+	c.releaseToNewProcess(c.newProc.replicated)
+	if c.resources.dir == "" && c.cluster != nil { // otherwise the new process reads the data directory
+		out := bufio.NewWriterSize(c.newProc.conn.Writer(line.RuntimeState), stateChunkSize)
 		if err := errors.Join(c.cluster.state().WriteSnapshot(out), out.Flush()); err != nil {
 			return err
 		}
 	}
-	return errors.Join(c.heir.line.SendFiles(line.Sockets, own), c.heir.line.SendFiles(line.Lent, lent), c.heir.line.Send(line.Given, nil))
+	return errors.Join(c.newProc.conn.SendFiles(line.Sockets, own), c.newProc.conn.SendFiles(line.ActivatedSockets, activated), c.newProc.conn.Send(line.HandoverDone, nil))
 }
 
-// stateSize is how much of the state goes in one message, in bytes.
-const stateSize = 64 << 10
+// stateChunkSize is the size of one state message, in bytes.
+const stateChunkSize = 64 << 10
 
-// handOver stops to accept, and tells the successor what is known of servers and clients.
-func (c *course) handOver() error {
-	b := c.balancer.(successors)
+// handOverClients stops accepting and sends the server and client state to the new process.
+func (c *mainLoop) handOverClients() error {
+	b := c.balancer.(handoverBalancer)
 	if err := b.Pause(); err != nil {
 		return err
 	}
-	out := bufio.NewWriterSize(c.heir.line.Writer(line.State), stateSize)
-	if err := errors.Join(b.HandOver(out), out.Flush()); err != nil {
-		c.journal.logf(errorlog.Alert, "the successor begins without some of what is known of servers and clients: %s", err)
+	out := bufio.NewWriterSize(c.newProc.conn.Writer(line.State), stateChunkSize)
+	if err := errors.Join(b.SaveState(out), out.Flush()); err != nil {
+		c.logger.logf(errorlog.Alert, "the successor begins without some of what is known of servers and clients: %s", err)
 	}
-	if c.heir.drained {
-		if err := c.heir.line.Send(line.Drained, nil); err != nil {
+	if c.newProc.drained {
+		if err := c.newProc.conn.Send(line.Drained, nil); err != nil {
 			return err
 		}
 	}
-	if err := c.heir.line.Send(line.Go, nil); err != nil {
+	if err := c.newProc.conn.Send(line.Proceed, nil); err != nil {
 		return err
 	}
-	if c.heir.replicated {
+	if c.newProc.replicated {
 		return nil
 	}
 	// This process gets no updates from that version, so its clients should move on at once.
-	b.Part(true)
+	b.SetDraining(true)
 	ctx, cancel := context.WithCancel(context.Background())
-	c.heir.part = cancel
-	to := c.heir.line.Writer(line.State)
-	go func() { _ = b.FollowUp(ctx, to) }() // an error is the end of the successor
+	c.newProc.cancelBackground = cancel
+	to := c.newProc.conn.Writer(line.State)
+	go func() { _ = b.ForwardSessions(ctx, to) }() // an error means that the new process has exited
 	return nil
 }
 
-// lose notes that the successor has ended.
-func (c *course) lose() {
-	h := c.heir
-	h.limit.Stop()
-	h.part()
-	if h.stage == settled {
-		h.said = nil // it went its way
+// onNewProcessExit rolls back the upgrade, unless it is already complete.
+func (c *mainLoop) onNewProcessExit() {
+	h := c.newProc
+	h.timer.Stop()
+	h.cancelBackground()
+	if h.stage == stageDone {
+		h.messages = nil // the upgrade is complete
 		return
 	}
-	h.kill() // it may have closed the line and hang
-	if h.why == "" {
-		h.why = "it ended without a word, see what it wrote into the error log"
+	h.kill() // it may have closed the connection and hung
+	if h.failure == "" {
+		h.failure = "it ended without a word, see what it wrote into the error log"
 	}
-	if h.stage == watched {
-		h.why = "it ended soon after it took the clients: " + h.why
+	if h.stage == stageWatching {
+		h.failure = "it ended soon after it took the clients: " + h.failure
 	}
-	if h.stage == starting {
-		c.goOn(nil)
+	if h.stage == stageStarting {
+		c.finishRollback(nil)
 		return
 	}
-	h.stage, h.said, h.over = failed, nil, time.Now().Add(seatPatience)
-	c.balancer.(successors).Resume() // clients first
-	if b := c.balancer.(successors); !h.drained && b.Readiness() == lb.Draining {
-		b.Part(false)
+	h.stage, h.messages, h.reacquireDeadline = stageRollingBack, nil, time.Now().Add(reacquireTimeout)
+	c.balancer.(handoverBalancer).Resume() // serve clients first
+	if b := c.balancer.(handoverBalancer); !h.drained && b.Readiness() == lb.Draining {
+		b.SetDraining(false)
 	}
 	c.replication().Stop()
-	c.complain("taking back the pid file", c.reclaim())
-	c.takeBack()
+	c.alertOnError("taking back the pid file", c.reclaimFiles())
+	c.reacquireExclusive()
 }
 
-// goOn ends an upgrade that has failed; trouble is what this process could not take back.
-func (c *course) goOn(trouble error) {
-	h := c.heir
-	c.heir = nil
-	h.unmark()
-	err := errors.Join(fmt.Errorf("the new program has failed, and process %d goes on: %s", os.Getpid(), h.why), trouble)
-	c.journal.tell(errorlog.Alert, err)
-	_ = h.line.Close()
-	tell(err, h.order.done)
-	if h.quits && !c.stays {
+// finishRollback ends a failed upgrade. rollbackErr describes what could not be reacquired.
+func (c *mainLoop) finishRollback(rollbackErr error) {
+	h := c.newProc
+	c.newProc = nil
+	h.clearMarker()
+	err := errors.Join(fmt.Errorf("the new program has failed, and process %d goes on: %s", os.Getpid(), h.failure), rollbackErr)
+	c.logger.logError(errorlog.Alert, err)
+	_ = h.conn.Close()
+	sendResult(err, h.command.done)
+	if h.quitRequested && !c.stayAfterDrain {
 		c.drained = c.drain()
 	}
-	c.stays = false
-	if h.reload {
-		c.obey(Order{Verb: Reload, Cause: "a reload was requested during the upgrade"})
+	c.stayAfterDrain = false
+	if h.reloadPending {
+		c.handleCommand(Command{Kind: Reload, Cause: "a reload was requested during the upgrade"})
 	}
 }
 
-// expire ends a stage that has lasted as long as it may.
-func (c *course) expire() {
-	switch h := c.heir; {
-	case h.stage == failed:
-		c.takeBack()
-	case h.stage < watched:
-		h.why = "it was not ready in time"
+// onStageTimeout retries a rollback, or kills a new process that is not ready in time.
+func (c *mainLoop) onStageTimeout() {
+	switch h := c.newProc; {
+	case h.stage == stageRollingBack:
+		c.reacquireExclusive()
+	case h.stage < stageWatching:
+		h.failure = "it was not ready in time"
 		h.kill()
 	}
 }
 
-// forsake ends a successor that does not serve yet, since this process ends, too, and removes what it has made.
-func (c *course) forsake() {
-	c.heir.kill()
-	if c.heir.stage == opening {
-		c.complain("taking back the pid file and the sockets", c.reclaim())
-		c.balancer.(successors).Own()
+// abortUpgrade kills a new process that is not serving yet, because this process is stopping. It reclaims the files so
+// that they are removed at exit.
+func (c *mainLoop) abortUpgrade() {
+	c.newProc.kill()
+	if c.newProc.stage == stageAcquired {
+		c.alertOnError("taking back the pid file and the sockets", c.reclaimFiles())
+		c.balancer.(handoverBalancer).OwnSocketFiles()
 	}
 }
 
-// depart is what an order to end means while an upgrade is under way: the successor is to serve first.
-func (c *course) depart() {
-	c.heir.quits = true
-	if c.heir.stage == watched {
-		c.stepDown()
+// quitAfterHandover defers a quit during an upgrade until the new process is serving.
+func (c *mainLoop) quitAfterHandover() {
+	c.newProc.quitRequested = true
+	if c.newProc.stage == stageWatching {
+		c.completeUpgrade()
 	}
 }
 
-// hearing is how long a successor that serves may take to hear what it is told.
-const hearing = 5 * time.Second
+// handoverWriteTimeout bounds sending the final message to the new process.
+const handoverWriteTimeout = 5 * time.Second
 
-// stepDown leaves everything to the successor and serves the clients that are left.
-func (c *course) stepDown() {
-	h := c.heir
-	h.unmark() // before the new process may start an upgrade of its own
-	if err := errors.Join(h.line.Limit(hearing), h.line.Send(line.Yours, nil), h.line.Limit(0)); err != nil {
-		c.lose()
+// completeUpgrade leaves everything to the new process and drains the remaining clients.
+func (c *mainLoop) completeUpgrade() {
+	h := c.newProc
+	h.clearMarker() // before the new process may start an upgrade of its own
+	if err := errors.Join(h.conn.SetWriteTimeout(handoverWriteTimeout), h.conn.Send(line.Commit, nil), h.conn.SetWriteTimeout(0)); err != nil {
+		c.onNewProcessExit()
 		return
 	}
-	h.limit.Stop()
-	h.stage = settled
+	h.timer.Stop()
+	h.stage = stageDone
 	c.replication().Retire()
-	if err := c.opts.Succeeded(h.told.After.PID); err != nil {
-		c.journal.logf(errorlog.Alert, "%s", err)
+	if err := c.opts.OnUpgraded(h.result.After.PID); err != nil {
+		c.logger.logf(errorlog.Alert, "%s", err)
 	}
-	c.journal.logf(errorlog.Notice, "process %d goes on alone, this one serves the clients that it has", h.told.After.PID)
-	if h.order.upgraded != nil {
-		*h.order.upgraded = h.told
+	c.logger.logf(errorlog.Notice, "process %d goes on alone, this one serves the clients that it has", h.result.After.PID)
+	if h.command.upgraded != nil {
+		*h.command.upgraded = h.result
 	}
-	tell(nil, h.order.done)
+	sendResult(nil, h.command.done)
 	if c.drained == nil {
 		c.drained = c.drain()
 	}

@@ -16,17 +16,17 @@ import (
 	"github.com/weir-lb/weir/node/link"
 )
 
-// account is the user and group that the process turns into.
+// account is the user and group that the serving process runs as.
 type account struct {
 	name   string
 	uid    int
 	gid    int
-	groups []int // with gid; the groups of which the user is a member
+	groups []int // gid and the supplementary groups
 
 	netRaw bool // the process keeps CAP_NET_RAW
 }
 
-// owner gives whom the files of the data folder belong to; a may be nil.
+// owner returns the owner for files in the data directory. a may be nil.
 func (a *account) owner() link.Owner {
 	if a == nil {
 		return link.Owner{UID: -1, GID: -1}
@@ -34,8 +34,9 @@ func (a *account) owner() link.Owner {
 	return link.Owner{UID: a.uid, GID: a.gid}
 }
 
-// retry calls f, and again as the account if it is denied, as root is without CAP_DAC_OVERRIDE. a may be nil.
-func (a *account) retry(f func() error) error {
+// retryAsUser calls f, and calls it again as the account if permission is denied, as it is for root without
+// CAP_DAC_OVERRIDE. a may be nil.
+func (a *account) retryAsUser(f func() error) error {
 	err := f()
 	if a == nil || !errors.Is(err, fs.ErrPermission) {
 		return err
@@ -43,7 +44,7 @@ func (a *account) retry(f func() error) error {
 	return control.AsUser(a.uid, a.gid, f)
 }
 
-// findAccount looks up the user directive; nil if there is none.
+// findAccount returns the account of the user directive, or nil if there is none.
 func findAccount(cfg *config.Config) (*account, error) { return nameService{getentPath}.account(cfg) }
 
 func (s nameService) account(cfg *config.Config) (*account, error) {
@@ -67,8 +68,8 @@ func (s nameService) account(cfg *config.Config) (*account, error) {
 		case cfg.Group != cfg.User:
 			return nil, cfg.UserPos.Errorf(`getgrnam("%s") failed`, cfg.Group)
 		}
-		// A group was not written, and there is none of the user's name (nobody
-		// is in nogroup on Debian): it stays with the user's own.
+		// No group was configured, and none has the user's name (nobody is in nogroup on Debian): use the user's
+		// primary group.
 	}
 	if a.gid, err = strconv.Atoi(group); err != nil {
 		return nil, cfg.UserPos.Errorf(`group of user "%s" has no numeric id`, cfg.User)
@@ -77,7 +78,7 @@ func (s nameService) account(cfg *config.Config) (*account, error) {
 	return a, err
 }
 
-// memberships gives the ids of all groups of u, gid first.
+// memberships returns the IDs of all of u's groups, gid first.
 func (s nameService) memberships(u *user.User, gid int) ([]int, error) {
 	ids, err := s.groupIDs(u)
 	if err != nil {
@@ -96,11 +97,9 @@ func (s nameService) memberships(u *user.User, gid int) ([]int, error) {
 	return groups, nil
 }
 
-// checkUser gives the account into which a process with the effective user id
-// euid would turn, nil if it stays what it is. It warns of files that this account
-// is to replace while weir runs, and cannot, and of those that it could and should
-// not.
-func checkUser(cfg *config.Config, euid int, j *journal) (*account, error) {
+// checkUser returns the account that a process with effective user ID euid would switch to, or nil. It warns about
+// state files that the account cannot replace and configuration files that it can.
+func checkUser(cfg *config.Config, euid int, j *nodeLogger) (*account, error) {
 	if cfg.User == "" {
 		return nil, nil
 	}
@@ -121,12 +120,12 @@ func checkUser(cfg *config.Config, euid int, j *journal) (*account, error) {
 	states := map[string]bool{}
 	for _, u := range cfg.Upstreams() {
 		states[u.State] = true
-		if folder := filepath.Dir(u.State); u.State != "" && exists(folder) && !a.decides(folder, nil) {
-			j.logf(errorlog.Warn, `user "%s" may not write "%s", so servers that are changed while weir runs will not get into the state file in %s`, a.name, folder, u.StatePos)
+		if dir := filepath.Dir(u.State); u.State != "" && exists(dir) && !a.canReplace(dir, nil) {
+			j.logf(errorlog.Warn, `user "%s" may not write "%s", so servers that are changed while weir runs will not get into the state file in %s`, a.name, dir, u.StatePos)
 		}
 	}
 	for _, f := range cfg.Files {
-		if !states[f.Name] && a.mayChange(f.Name) {
+		if !states[f.Name] && a.canModify(f.Name) {
 			j.logf(errorlog.Warn, `user "%s" may write "%s", and with it decide what weir opens with the rights of root: let it belong to root`, a.name, f.Name)
 		}
 	}

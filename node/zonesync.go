@@ -2,10 +2,10 @@ package node
 
 import "github.com/weir-lb/weir/api"
 
-var _ api.SyncReporter = (*operator)(nil)
+var _ api.SyncReporter = (*adminService)(nil)
 
 // SyncStatus implements api.SyncReporter.
-func (o *operator) SyncStatus() api.SyncStatus {
+func (o *adminService) SyncStatus() api.SyncStatus {
 	l := o.cluster.link.Load()
 	if l == nil {
 		return api.SyncStatus{}

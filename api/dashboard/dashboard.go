@@ -1,5 +1,5 @@
-// Package dashboard is the page that shows a cluster, and changes its servers: HTML, a style sheet and JavaScript modules in
-// the folder page, which ask the API of the same server and nobody else.
+// Package dashboard serves the web UI for monitoring a cluster and changing its servers. The HTML, style sheet and
+// JavaScript modules are embedded from the directory page, and contact only the API of the same server.
 package dashboard
 
 import (
@@ -18,12 +18,13 @@ import (
 //go:embed page/*.html page/*.css page/*.js page/*.svg
 var files embed.FS
 
-// policy lets the page load its own files and ask its own server, and makes texts of others stay texts.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; " +
+// contentSecurityPolicy restricts the page to its own files and its own server, and keeps untrusted text from being
+// parsed as HTML.
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; " +
 	"frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-// Handler serves the page that asks the API at a path. One location is enough for all its files: those beside the HTML stand
-// behind a question mark, as in /dashboard.html?main.js.
+// Handler serves the dashboard for the API at the given path. One location is enough for all its files, because assets
+// are selected by the query string, as in /dashboard.html?main.js.
 func Handler(api string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
@@ -33,17 +34,17 @@ func Handler(api string) http.Handler {
 		}
 		name := r.URL.RawQuery
 		text, err := fs.ReadFile(files, path.Join("page", path.Base("/"+name)))
-		if err != nil { // no file, or a question that is not for the page
-			name, text = "index.html", index(api)
+		if err != nil { // no query, or one that does not name an asset
+			name, text = "index.html", indexHTML(api)
 		}
 		h := w.Header()
-		if path.Ext(name) == ".js" { // modules name each other
-			text = bytes.ReplaceAll(text, []byte("from './"), []byte("from './"+last(r.URL.Path)+"?"))
+		if path.Ext(name) == ".js" { // rewrite imports between modules
+			text = bytes.ReplaceAll(text, []byte("from './"), []byte("from './"+lastSegment(r.URL.Path)+"?"))
 		}
 		sum := sha256.Sum256(text)
 		h.Set("ETag", `"`+hex.EncodeToString(sum[:8])+`"`)
 		h.Set("Cache-Control", "no-cache")
-		h.Set("Content-Security-Policy", policy)
+		h.Set("Content-Security-Policy", contentSecurityPolicy)
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Content-Type", contentType(name))
@@ -51,19 +52,19 @@ func Handler(api string) http.Handler {
 	})
 }
 
-// index is the HTML, which tells the modules where the API is.
-func index(api string) []byte {
-	text, _ := files.ReadFile("page/index.html") // embedded
+// indexHTML returns the HTML page with the API path filled in.
+func indexHTML(api string) []byte {
+	text, _ := files.ReadFile("page/index.html") // embedded, so it cannot fail
 	return bytes.Replace(text, []byte(`data-api="/api"`), []byte(`data-api="`+html.EscapeString(api)+`"`), 1)
 }
 
-// last is the part of the page's path to which its files are relative.
-func last(p string) string {
+// lastSegment returns the escaped last segment of the page's path, for relative asset URLs.
+func lastSegment(p string) string {
 	_, name := path.Split(p)
 	return url.PathEscape(name)
 }
 
-// contentType does not depend on the system's lists.
+// contentType returns the MIME type of a file without consulting the system's MIME tables.
 func contentType(name string) string {
 	switch path.Ext(name) {
 	case ".js":

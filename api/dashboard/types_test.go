@@ -7,10 +7,10 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// TestTypes has TypeScript's compiler check the modules of the page.
+// TestTypes type-checks the page's modules with the TypeScript compiler.
 func TestTypes(t *testing.T) {
 	t.Parallel()
-	program.Modules(t, ".")
+	program.NeedNodeModules(t, ".")
 	if out, err := exec.CommandContext(t.Context(), program.Need(t, "node"), "node_modules/typescript/bin/tsc").CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// runTime sums how long the threads of a process have run on a CPU, from the scheduler's own account, which is exact to
-// the nanosecond. Threads that have ended are not in it; the proxies here keep theirs.
-func runTime(pid int) (time.Duration, error) {
+// cpuTime returns the total CPU time of a process's threads from schedstat, which has nanosecond precision. Exited
+// threads are not counted; the proxies measured here keep theirs.
+func cpuTime(pid int) (time.Duration, error) {
 	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
 	if err != nil {
 		return 0, err
@@ -23,7 +23,7 @@ func runTime(pid int) (time.Duration, error) {
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
-			continue // the thread has just ended
+			continue // the thread has just exited
 		}
 		if err != nil {
 			return 0, fmt.Errorf("reading run time: %w", err)
@@ -40,7 +40,7 @@ func runTime(pid int) (time.Duration, error) {
 	return sum, nil
 }
 
-// parseSchedstat takes the first of its three numbers, the run time in nanoseconds.
+// parseSchedstat returns the first of the three fields, the run time in nanoseconds.
 func parseSchedstat(text []byte) (time.Duration, error) {
 	first, _, _ := strings.Cut(strings.TrimSpace(string(text)), " ")
 	n, err := strconv.ParseInt(first, 10, 64)
@@ -50,7 +50,7 @@ func parseSchedstat(text []byte) (time.Duration, error) {
 	return time.Duration(n), nil
 }
 
-// residentKB reads the resident memory of a process in KB.
+// residentKB returns the RSS of a process in KB.
 func residentKB(pid int) (int, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {

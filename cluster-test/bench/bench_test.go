@@ -39,7 +39,7 @@ Requests/sec:  39904.76
 Transfer/sec:     47.19MB
 `
 
-// TestMain lets the tests' program be the floor, as bench is.
+// TestMain lets the test binary act as the minimal relay, as the bench binary does.
 func TestMain(m *testing.M) {
 	if slices.Index(os.Args, "floor") == 1 {
 		main()
@@ -51,7 +51,7 @@ func TestMain(m *testing.M) {
 func TestParseWrk(t *testing.T) {
 	t.Parallel()
 	o, err := parseWrk(wrkText)
-	want := outcome{Requests: 83800, Failed: 15, Took: 2100 * time.Millisecond, P50: 1410 * time.Microsecond, P99: 950 * time.Microsecond}
+	want := loadResult{Requests: 83800, Failed: 15, Took: 2100 * time.Millisecond, P50: 1410 * time.Microsecond, P99: 950 * time.Microsecond}
 	if err != nil || o != want {
 		t.Errorf("%+v, %v; want %+v", o, err, want)
 	}
@@ -62,7 +62,7 @@ func TestParseWrk(t *testing.T) {
 	}
 }
 
-func TestParseAccounts(t *testing.T) {
+func TestParseProcStats(t *testing.T) {
 	t.Parallel()
 	if d, err := parseSchedstat([]byte("123456 7 8\n")); err != nil || d != 123456 {
 		t.Errorf("run time %d, %v", d, err)
@@ -76,7 +76,7 @@ func TestParseAccounts(t *testing.T) {
 	if _, err := parseResident([]byte("Name:\tx\n")); err == nil {
 		t.Error("a status without VmRSS has memory")
 	}
-	if d, err := runTime(os.Getpid()); err != nil || d <= 0 {
+	if d, err := cpuTime(os.Getpid()); err != nil || d <= 0 {
 		t.Errorf("our own run time: %v, %v", d, err)
 	}
 }
@@ -117,15 +117,15 @@ func TestQuantile(t *testing.T) {
 	}
 }
 
-func TestCompare(t *testing.T) {
+func TestFillRatios(t *testing.T) {
 	t.Parallel()
 	of := func(cost ...float64) (s []sample) {
 		for _, c := range cost {
-			s = append(s, sample{perRq: c})
+			s = append(s, sample{cost: c})
 		}
 		return s
 	}
-	rows := compare([]row{
+	rows := fillRatios([]row{
 		{proxy: "nginx", samples: of(20, 40, 10)},
 		{proxy: "weir", samples: of(10, 30, 9)},
 		{proxy: "haproxy", failure: errors.New("x")},
@@ -137,13 +137,13 @@ func TestCompare(t *testing.T) {
 
 func TestTable(t *testing.T) {
 	t.Parallel()
-	s := sample{outcome: outcome{Requests: 1000, Took: time.Second, P50: time.Millisecond, P99: 2 * time.Millisecond, Failed: 1}, cpu: time.Second / 2, perRq: 500}
+	s := sample{loadResult: loadResult{Requests: 1000, Took: time.Second, P50: time.Millisecond, P99: 2 * time.Millisecond, Failed: 1}, cpu: time.Second / 2, cost: 500}
 	var b bytes.Buffer
 	printTable(&b, []row{
 		{benchCase: benchCase{name: "get"}, proxy: "weir", samples: []sample{s, s}, ratios: []float64{0.8, 0.84}, rssKB: 2048},
 		{benchCase: benchCase{name: "get"}, proxy: "nginx", failure: errors.New("it\n | broke")},
-		{benchCase: benchCase{name: "rest", load: idle}, proxy: "weir", samples: []sample{{perRq: 5.5}}, ratios: []float64{9}, rssKB: 1024},
-		{benchCase: benchCase{name: "again", load: reloads}, proxy: "weir", samples: []sample{{perRq: 40, outcome: outcome{P50: time.Millisecond, P99: 2 * time.Millisecond, Worst: 3 * time.Millisecond}}}},
+		{benchCase: benchCase{name: "rest", load: idle}, proxy: "weir", samples: []sample{{cost: 5.5}}, ratios: []float64{9}, rssKB: 1024},
+		{benchCase: benchCase{name: "again", load: reloads}, proxy: "weir", samples: []sample{{cost: 40, loadResult: loadResult{P50: time.Millisecond, P99: 2 * time.Millisecond, Worst: 3 * time.Millisecond}}}},
 	})
 	for _, want := range []string{
 		"| again | weir | 40.0 ms |  |  | 1 | | 1.00 | 2.00, worst 3.00 | | | 0 |\n",
@@ -165,17 +165,17 @@ func TestTable(t *testing.T) {
 	}
 }
 
-func TestChoose(t *testing.T) {
+func TestSelectCases(t *testing.T) {
 	t.Parallel()
 	for names, want := range map[string]int{"": len(cases()), "get-1k": 1, "idle,get-1k": 2} {
-		if got, err := choose(names, false); err != nil || len(got) != want {
+		if got, err := selectCases(names, false); err != nil || len(got) != want {
 			t.Errorf("%q: %d cases, %v", names, len(got), err)
 		}
 	}
-	if got, err := choose("", true); err != nil || len(got) != 3 {
+	if got, err := selectCases("", true); err != nil || len(got) != 3 {
 		t.Errorf("quick: %d cases, %v", len(got), err)
 	}
-	if _, err := choose("no-such", false); err == nil {
+	if _, err := selectCases("no-such", false); err == nil {
 		t.Error("an unknown case was found")
 	}
 }
@@ -191,7 +191,7 @@ func TestSteadyKeepsItsRate(t *testing.T) {
 	}
 }
 
-// TestConfigurations lets the real programs read what is written for them, in every kind of case.
+// TestConfigurations checks that the real proxies accept the generated configuration of every kind of case.
 func TestConfigurations(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -205,23 +205,23 @@ func TestConfigurations(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop()
-	for i := range b.base.echoes { // which are a process of their own for bench
+	for i := range b.base.echoPorts { // bench runs these in a separate process
 		conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		b.base.echoes[i] = conn.LocalAddr().(*net.UDPAddr).Port
+		b.base.echoPorts[i] = conn.LocalAddr().(*net.UDPAddr).Port
 		go func() { _ = echo(conn) }() // until it is closed
 	}
 	for _, p := range proxies("", "") {
 		if p.name == "weir" {
-			continue // reads the file of nginx; bench itself shows whether it can
+			continue // uses nginx's file; running bench checks it
 		}
 		t.Run(p.name, func(t *testing.T) {
 			program.Need(t, p.program)
 			for _, c := range cases() {
-				if !p.fits(c) {
+				if !p.supports(c) {
 					continue
 				}
 				in, err := p.start(t.Context(), b.base, c, "0")
@@ -239,7 +239,7 @@ func TestMissingPrograms(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	b := &bench{proxies: proxies("bin/weir", "")}
 	var told bytes.Buffer
-	err := b.keepInstalled(&told)
+	err := b.filterInstalled(&told)
 	if err == nil || !strings.Contains(err.Error(), "apt-get install wrk util-linux nginx-light") {
 		t.Errorf("error %v", err)
 	}
@@ -257,7 +257,7 @@ status codes: 2999 2xx, 0 3xx, 0 4xx, 0 5xx
 time for request:     2.91ms    677.67ms    201.50ms    115.39ms    80.73%
 time for connect:     7.38ms     96.78ms     53.68ms     18.57ms    87.50%
 `)
-	want := outcome{Requests: 2998, Failed: 2, Took: 2500 * time.Millisecond, P50: 201500 * time.Microsecond, P99: 677670 * time.Microsecond}
+	want := loadResult{Requests: 2998, Failed: 2, Took: 2500 * time.Millisecond, P50: 201500 * time.Microsecond, P99: 677670 * time.Microsecond}
 	if err != nil || o != want {
 		t.Errorf("%+v, %v; want %+v", o, err, want)
 	}
@@ -266,8 +266,9 @@ time for connect:     7.38ms     96.78ms     53.68ms     18.57ms    87.50%
 	}
 }
 
-// TestParts: a stack belongs to the call that the program has made, whatever the kernel does within it.
-func TestParts(t *testing.T) {
+// TestStackCategories checks that a stack is attributed to the program's system call, whatever the kernel does inside
+// it.
+func TestStackCategories(t *testing.T) {
 	t.Parallel()
 	const stacks = `
 	ffffffff01 tcp_v4_rcv ([kernel.kallsyms])
@@ -288,7 +289,7 @@ func TestParts(t *testing.T) {
 	ffffffff07 do_syscall_64 ([kernel.kallsyms])
 `
 	counts := map[string]int{}
-	if err := countParts(strings.NewReader(stacks), counts); err != nil {
+	if err := countCategories(strings.NewReader(stacks), counts); err != nil {
 		t.Fatal(err)
 	}
 	if want := map[string]int{"sending": 1, "program": 2, "Go's runtime": 1, "waiting": 1, "other calls": 1}; !maps.Equal(counts, want) {
@@ -296,11 +297,11 @@ func TestParts(t *testing.T) {
 	}
 }
 
-// Loads that take turns all come to their end, also those that are stopped when others leave.
-func TestTurns(t *testing.T) {
+// TestTimeSlicer checks that all load generators finish, including those that are stopped when another exits.
+func TestTimeSlicer(t *testing.T) {
 	t.Parallel()
 	var all sync.WaitGroup
-	turns := &turns{}
+	turns := &timeSlicer{}
 	for i := range 5 {
 		all.Go(func() {
 			said, err := turns.output(exec.Command("sh", "-c", fmt.Sprintf("sleep 0.0%d; echo %d", i, i)))

@@ -6,17 +6,18 @@ import (
 	"strings"
 )
 
-// user keeps nginx, started by root, from becoming nobody, who cannot read what is made here.
-func user() string {
+// userDirective keeps an nginx started as root from switching to the user nobody, which cannot read the generated
+// files.
+func userDirective() string {
 	if os.Geteuid() == 0 {
 		return "user root;\n"
 	}
 	return ""
 }
 
-// backendConf is the nginx behind the proxies: two ports that answer as cheaply as can be.
+// backendConf configures the backend nginx, which responds on two ports as cheaply as possible.
 func backendConf(dir string, ports [2]int) string {
-	return user() + fmt.Sprintf(`worker_processes 1;
+	return userDirective() + fmt.Sprintf(`worker_processes 1;
 pid %[1]s/backend.pid;
 error_log %[1]s/error.log warn;
 events { worker_connections 12000; }
@@ -36,32 +37,32 @@ http {
         location = /30k { root %[1]s; default_type text/html; }
     }
 }
-`, dir, ports[0], ports[1], answer, manyListens(ports[1]))
+`, dir, ports[0], ports[1], return1K, poolListens(ports[1]))
 }
 
-// answer is what makes a server of nginx or weir answer with 1 KB.
-var answer = `return 200 "` + strings.Repeat("0123456789abcdef", 64) + `";`
+// return1K is a directive that responds with 1 KB.
+var return1K = `return 200 "` + strings.Repeat("0123456789abcdef", 64) + `";`
 
-// nginxConf is weirConf with folders for temporary files: an ordinary user may not write to nginx's own.
+// nginxConf is weirConf plus temporary directories, because an ordinary user cannot write to nginx's default ones.
 func nginxConf(s setup) string {
-	s.checks, s.clustered, s.sync = false, false, false
+	s.healthChecks, s.clustered, s.sync = false, false, false
 	if s.relayed {
 		return "load_module /usr/lib/nginx/modules/ngx_stream_module.so;\n" + weirConf(s)
 	}
-	folders := "http {\n"
+	tempPaths := "http {\n"
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
-		folders += fmt.Sprintf("    %s_temp_path %s/%[1]s;\n", kind, s.dir)
+		tempPaths += fmt.Sprintf("    %s_temp_path %s/%[1]s;\n", kind, s.dir)
 	}
-	return strings.Replace(weirConf(s), "http {\n", folders, 1)
+	return strings.Replace(weirConf(s), "http {\n", tempPaths, 1)
 }
 
-// weirConf is one file for nginx and for weir, also for an older one.
+// weirConf returns a configuration that both nginx and weir accept, including older versions.
 func weirConf(s setup) string {
 	if s.relayed {
 		return relayConf(s)
 	}
 	var b strings.Builder
-	b.WriteString(user())
+	b.WriteString(userDirective())
 	fmt.Fprintf(&b, `worker_processes 1;
 pid %[1]s/proxy.pid;
 error_log %[1]s/logs/error.log warn;
@@ -72,7 +73,7 @@ events { worker_connections 12000; }
 	}
 	b.WriteString("http {\n")
 	switch {
-	case s.realistic || s.many:
+	case s.realistic || s.largeConf:
 		fmt.Fprintf(&b, `    log_format site '$remote_addr - $remote_user [$time_local] "$request" $status $body_bytes_sent '
                     '"$http_referer" "$http_user_agent" $request_time $upstream_addr $upstream_response_time';
     access_log %s/logs/access.log site buffer=64k flush=1s;
@@ -106,7 +107,7 @@ events { worker_connections 12000; }
     proxy_set_header X-Real-IP $remote_addr;
     proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
 `, s.backends[0], s.backends[1], s.extras().group)
-	if s.cached { // with what makes nginx's quickest
+	if s.cached { // with nginx's fastest settings
 		fmt.Fprintf(&b, `    sendfile on;
     tcp_nopush on;
     open_file_cache max=1000 inactive=1h;
@@ -120,14 +121,14 @@ events { worker_connections 12000; }
 		fmt.Fprintf(&b, "    gzip on;\n    gzip_comp_level %d;\n", s.gzip)
 	}
 	switch {
-	case s.many:
-		writeMany(&b, s)
-	case s.size != size{}:
+	case s.largeConf:
+		writeLargeConf(&b, s)
+	case s.size != confSize{}:
 		writeSized(&b, s)
 	case s.realistic:
 		writeRealisticServers(&b, s)
-	case s.alone:
-		b.WriteString("    server {\n" + nginxListen(s) + "        location / { " + answer + " }\n    }\n")
+	case s.noUpstream:
+		b.WriteString("    server {\n" + nginxListen(s) + "        location / { " + return1K + " }\n    }\n")
 	default:
 		b.WriteString("    server {\n" + nginxListen(s) + "        location / { proxy_pass http://backends; }\n    }\n")
 	}
@@ -135,13 +136,13 @@ events { worker_connections 12000; }
 	return b.String()
 }
 
-// relayConf passes TCP or UDP on.
+// relayConf configures TCP or UDP proxying.
 func relayConf(s setup) string {
 	servers, listen := s.backends, "backlog=4096"
 	if s.udp {
-		servers, listen = s.echoes, "udp"
+		servers, listen = s.echoPorts, "udp"
 	}
-	return user() + fmt.Sprintf(`worker_processes 1;
+	return userDirective() + fmt.Sprintf(`worker_processes 1;
 pid %[1]s/proxy.pid;
 error_log %[1]s/logs/error.log warn;
 events { worker_connections 12000; }
@@ -168,7 +169,7 @@ func nginxListen(s setup) string {
 	}
 	h2 := ""
 	if s.h2 {
-		h2 = " http2" // nginx 1.22 has no directive of that name
+		h2 = " http2" // nginx 1.22 has no http2 directive
 	}
 	return fmt.Sprintf(`        listen 127.0.0.1:%d ssl%s backlog=4096;
         ssl_certificate %s/%s.crt;
@@ -178,14 +179,14 @@ func nginxListen(s setup) string {
 `, s.port, h2, s.ssl, s.key, resume)
 }
 
-// writeRealisticServers writes 20 servers of which the one asked for is found by a wildcard, and 50
-// locations in it, prefixes and regular expressions, with rules for fields in both directions.
+// writeRealisticServers writes 20 virtual servers. The requested one matches by wildcard and has 50 prefix and regex
+// locations with request and response header rules.
 func writeRealisticServers(b *strings.Builder, s setup) {
 	listen := nginxListen(s)
 	for i := range 19 {
 		fmt.Fprintf(b, "    server {\n%s        server_name site%d.example www.site%[2]d.example;\n"+
 			"        location / { proxy_pass http://backends; }\n    }\n", listen, i)
-		listen = strings.Replace(listen, " backlog=4096", "", 1) // a socket's options are given once
+		listen = strings.Replace(listen, " backlog=4096", "", 1) // socket options may appear only once
 	}
 	fmt.Fprintf(b, "    server {\n%s        server_name *.example.org;\n%s", listen, s.extras().server)
 	for i := range 40 {
@@ -213,8 +214,8 @@ func writeRealisticServers(b *strings.Builder, s setup) {
 }
 
 func haproxyConf(s setup) string {
-	if s.many {
-		return haproxyMany(s)
+	if s.largeConf {
+		return haproxyLargeConf(s)
 	}
 	bind := fmt.Sprintf("bind 127.0.0.1:%d backlog 4096", s.port)
 	tls := ""

@@ -1,6 +1,6 @@
 package main
 
-// limits are those of the full case, which nobody reaches.
+// limits holds the rate and connection limits of the full case, set too high to trigger.
 const limits = `    limit_req_zone $binary_remote_addr zone=requests:10m rate=1000000r/s%s;
     limit_conn_zone $binary_remote_addr zone=connections:10m;
     limit_req zone=requests burst=100000 nodelay;
@@ -11,11 +11,11 @@ const limits = `    limit_req_zone $binary_remote_addr zone=requests:10m rate=10
 type extras struct{ group, server, location string }
 
 func (s *setup) extras() extras {
-	if !s.full || !s.checks {
+	if !s.full || !s.healthChecks {
 		return extras{}
 	}
 	return extras{
-		group:    "        zone backends 256k;\n        sticky cookie srv_id expires=1h;\n", // no client has one yet: each reply brings it
+		group:    "        zone backends 256k;\n        sticky cookie srv_id expires=1h;\n", // clients send no cookie, so every response sets one
 		server:   "        status_zone shop;\n        location = /metrics { metrics; }\n",
 		location: "health_check uri=/1k; ",
 	}

@@ -5,51 +5,51 @@ import (
 	"strings"
 )
 
-// The configuration that proxies start with: many servers in pools, and many locations in sites with certificates.
+// Dimensions of the large configuration for the start and reload cases. Each site has a certificate.
 const (
-	manyPools     = 10
-	manyServers   = 100 // in each pool
-	manySites     = 4
-	manyLocations = 50 // in each site
+	largeConfPools   = 10
+	serversPerPool   = 100
+	largeConfSites   = 4
+	locationsPerSite = 50
 )
 
-// manyAddress is a server of the backend's second port, each with an address of its own.
-func manyAddress(s setup, pool, server int) string {
+// poolServerAddr returns a distinct address for each server, on the backend's second port.
+func poolServerAddr(s setup, pool, server int) string {
 	return fmt.Sprintf("127.1.%d.%d:%d", pool, server+1, s.backends[1])
 }
 
-// manyListens lets the backend have them all.
-func manyListens(port int) string {
+// poolListens returns the backend's listen directives for all of those addresses.
+func poolListens(port int) string {
 	var b strings.Builder
-	for pool := range manyPools {
-		for server := range manyServers {
-			fmt.Fprintf(&b, "        listen %s;\n", manyAddress(setup{backends: [2]int{1: port}}, pool, server))
+	for pool := range largeConfPools {
+		for server := range serversPerPool {
+			fmt.Fprintf(&b, "        listen %s;\n", poolServerAddr(setup{backends: [2]int{1: port}}, pool, server))
 		}
 	}
 	return b.String()
 }
 
-// writeMany writes the pools and sites for nginx and weir. Only weir checks its servers.
-func writeMany(b *strings.Builder, s setup) {
-	for pool := range manyPools {
+// writeLargeConf writes the pools and sites for nginx and weir. Only weir gets health checks.
+func writeLargeConf(b *strings.Builder, s setup) {
+	for pool := range largeConfPools {
 		fmt.Fprintf(b, "    upstream pool%d {\n        zone pool%[1]d 512k;\n        keepalive 32;\n", pool)
-		for server := range manyServers {
-			fmt.Fprintf(b, "        server %s max_fails=3 fail_timeout=10s;\n", manyAddress(s, pool, server))
+		for server := range serversPerPool {
+			fmt.Fprintf(b, "        server %s max_fails=3 fail_timeout=10s;\n", poolServerAddr(s, pool, server))
 		}
 		b.WriteString("    }\n")
 	}
-	for site := range manySites {
+	for site := range largeConfSites {
 		backlog := ""
 		if site == 0 {
 			backlog = " backlog=4096"
 		}
-		kind := []key{ecdsa, rsa}[site%2]
+		kind := []keyType{ecdsa, rsa}[site%2]
 		fmt.Fprintf(b, "    server {\n        listen 127.0.0.1:%d%s;\n        listen 127.0.0.1:%d ssl%[2]s;\n        server_name shop%[4]d.example.org *.shop%[4]d.example.org;\n"+
 			"        ssl_certificate %[5]s/%[6]s.crt;\n        ssl_certificate_key %[5]s/%[6]s.key;\n        add_header X-Edition %[7]d;\n",
-			s.port, backlog, s.tlsPort, site, s.ssl, kind, s.edition)
-		for location := range manyLocations {
-			fmt.Fprintf(b, "        location /area%d/ {\n            proxy_pass http://pool%d/;\n            proxy_set_header X-Area %[1]d;\n", location, location%manyPools)
-			if s.checks && site == 0 && location < manyPools {
+			s.port, backlog, s.tlsPort, site, s.ssl, kind, s.revision)
+		for location := range locationsPerSite {
+			fmt.Fprintf(b, "        location /area%d/ {\n            proxy_pass http://pool%d/;\n            proxy_set_header X-Area %[1]d;\n", location, location%largeConfPools)
+			if s.healthChecks && site == 0 && location < largeConfPools {
 				b.WriteString("            health_check interval=5s;\n")
 			}
 			b.WriteString("        }\n")
@@ -58,8 +58,8 @@ func writeMany(b *strings.Builder, s setup) {
 	}
 }
 
-// haproxyMany is writeMany for HAProxy.
-func haproxyMany(s setup) string {
+// haproxyLargeConf is the HAProxy equivalent of writeLargeConf.
+func haproxyLargeConf(s setup) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, `global
     nbthread 1
@@ -75,16 +75,16 @@ frontend in
     bind 127.0.0.1:%d backlog 4096
     bind 127.0.0.1:%d backlog 4096 ssl crt %s/ecdsa.pem crt %[3]s/rsa.pem
     http-response set-header X-Edition %[4]d
-`, s.port, s.tlsPort, s.ssl, s.edition)
-	for site := range manySites {
-		for location := range manyLocations {
-			fmt.Fprintf(&b, "    use_backend pool%d if { hdr(host) shop%d.example.org } { path_beg /area%d/ }\n", location%manyPools, site, location)
+`, s.port, s.tlsPort, s.ssl, s.revision)
+	for site := range largeConfSites {
+		for location := range locationsPerSite {
+			fmt.Fprintf(&b, "    use_backend pool%d if { hdr(host) shop%d.example.org } { path_beg /area%d/ }\n", location%largeConfPools, site, location)
 		}
 	}
-	for pool := range manyPools {
+	for pool := range largeConfPools {
 		fmt.Fprintf(&b, "backend pool%d\n    balance roundrobin\n    option httpchk GET /\n    default-server inter 5s\n", pool)
-		for server := range manyServers {
-			fmt.Fprintf(&b, "    server s%d %s check\n", server, manyAddress(s, pool, server))
+		for server := range serversPerPool {
+			fmt.Fprintf(&b, "    server s%d %s check\n", server, poolServerAddr(s, pool, server))
 		}
 	}
 	return b.String()

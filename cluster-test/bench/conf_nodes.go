@@ -15,16 +15,15 @@ import (
 	"github.com/weir-lb/weir/node/link"
 )
 
-// joinLimit is how long a node may take to join.
-const joinLimit = 30 * time.Second
+const joinTimeout = 30 * time.Second
 
-// mostNodes is the size of the largest cluster.
-const mostNodes = 50
+// maxNodes is the size of the largest cluster.
+const maxNodes = 50
 
-// clusterSizes puts nodes of clusters of different sizes in the place of proxies, the one that is alone first.
+// clusterSizes returns one weir per cluster size to compare, starting with the single node.
 func (b *bench) clusterSizes() (list []proxy) {
 	for _, p := range b.weirs() {
-		for _, nodes := range []int{1, 3, mostNodes} {
+		for _, nodes := range []int{1, 3, maxNodes} {
 			size := p
 			size.name, size.nodes = fmt.Sprint(p.name, "-", nodes), nodes
 			list = append(list, size)
@@ -33,37 +32,37 @@ func (b *bench) clusterSizes() (list []proxy) {
 	return list
 }
 
-// clusterConf is the block of a node. The first one forms the cluster.
+// clusterConf returns a node's cluster block. The first node bootstraps the cluster.
 func clusterConf(s setup) string {
 	begin := "expect 1"
-	if s.first != 0 {
-		begin = fmt.Sprintf("join 127.0.0.1:%d", s.first)
+	if s.seedPort != 0 {
+		begin = fmt.Sprintf("join 127.0.0.1:%d", s.seedPort)
 	}
 	return fmt.Sprintf("cluster {\n    name bench;\n    node n%d;\n    listen 127.0.0.1:%[1]d;\n    %s;\n    data %s/data;\n    secret %s;\n}\n",
 		s.clusterPort, begin, s.dir, s.secret)
 }
 
-// writeSecret makes the secret of a cluster.
+// writeSecret generates the cluster secret.
 func (s *setup) writeSecret() error {
 	s.secret = filepath.Join(s.dir, "secret")
 	return os.WriteFile(s.secret, link.NewSecret().Format(), 0o600)
 }
 
-// surround starts the other nodes of a cluster, with all processors, and has them rest where the load is made. They come one
-// after the other: a port that was found free is taken only when its node has started. Where one of the many connections has
-// taken it before, the node is started again.
-func (b *bench) surround(ctx context.Context, in *instance, c benchCase) error {
+// startOtherNodes starts the rest of the cluster on all CPUs, then pins those nodes to the load generator's CPUs. Nodes
+// start one at a time, because a free port is not reserved until its node binds it. If an outgoing connection takes the
+// port first, the start is retried.
+func (b *bench) startOtherNodes(ctx context.Context, in *instance, c benchCase) error {
 	for i := 1; i < in.proxy.nodes; i++ {
-		err := b.join(ctx, in, c, i)
+		err := b.joinNode(ctx, in, c, i)
 		for again := 0; err != nil && again < 3 && ctx.Err() == nil; again++ {
-			err = b.join(ctx, in, c, i)
+			err = b.joinNode(ctx, in, c, i)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	for _, other := range in.others {
-		text, err := exec.CommandContext(ctx, "taskset", "-a", "-c", "-p", b.loadCPUs, fmt.Sprint(other.ID())).CombinedOutput()
+	for _, other := range in.otherNodes {
+		text, err := exec.CommandContext(ctx, "taskset", "-a", "-c", "-p", b.loadCPUs, fmt.Sprint(other.PID())).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("taskset: %w: %s", err, text)
 		}
@@ -71,17 +70,17 @@ func (b *bench) surround(ctx context.Context, in *instance, c benchCase) error {
 	return nil
 }
 
-// join starts a node and waits until the first one, which knows some already, hears of it.
-func (b *bench) join(ctx context.Context, in *instance, c benchCase, known int) error {
+// joinNode starts a node and waits until the first node sees more than known nodes.
+func (b *bench) joinNode(ctx context.Context, in *instance, c benchCase, known int) error {
 	s, p := in.setup, in.proxy
-	s.first, p.name = in.setup.clusterPort, fmt.Sprint(in.proxy.name, "-", known+1)
-	p.env = nil // only the first one is looked at
+	s.seedPort, p.name = in.setup.clusterPort, fmt.Sprint(in.proxy.name, "-", known+1)
+	p.env = nil // only the first node is profiled
 	other, err := p.launch(s, c, b.proxyCPUs+","+b.loadCPUs)
 	if err != nil {
 		return err
 	}
-	err = other.Await(ctx, joinLimit, func() error {
-		alive, err := in.alive(c)
+	err = other.Await(ctx, joinTimeout, func() error {
+		alive, err := in.countAliveNodes(c)
 		if err == nil && alive <= known {
 			err = fmt.Errorf("the first one knows %d of %d nodes", alive, known+1)
 		}
@@ -91,12 +90,12 @@ func (b *bench) join(ctx context.Context, in *instance, c benchCase, known int) 
 		other.Stop(syscall.SIGKILL, time.Second)
 		return err
 	}
-	in.others = append(in.others, other.Process)
+	in.otherNodes = append(in.otherNodes, other.Process)
 	return nil
 }
 
-// alive counts the nodes that the first one hears of, and itself.
-func (in *instance) alive(c benchCase) (int, error) {
+// countAliveNodes returns the number of nodes that the first node considers alive, including itself.
+func (in *instance) countAliveNodes(c benchCase) (int, error) {
 	req, err := http.NewRequest(http.MethodGet, "http://"+in.addr+"/metrics", nil)
 	if err != nil {
 		return 0, err

@@ -5,27 +5,29 @@ import (
 	"strings"
 )
 
-// size is how many of each a configuration has. Requests ask for one location of one host, and go to all servers in turn.
-type size struct{ hosts, locations, servers int }
+// confSize gives the dimensions of a configuration. Requests go to one location of one host, and round-robin over all
+// servers.
+type confSize struct{ hosts, locations, servers int }
 
-// What is compared: ten of a kind, and ten thousand.
-const few, many = 10, 10_000
+// The two sizes that are compared.
+const smallSize, largeSize = 10, 10_000
 
-// floorSizes is configurationSizes for the floor, which knows of servers only. The backend would not take its connections and weir's.
+// floorSizes is configurationSizes for the minimal relay, which only has servers. It is a separate case because the
+// backend cannot hold both its connections and weir's.
 func floorSizes() []proxy {
 	small, large := floorProxy(), floorProxy()
-	small.name, small.size.servers = "floor-few", few
-	large.name, large.size.servers = "floor-servers", many
+	small.name, small.size.servers = "floor-few", smallSize
+	large.name, large.size.servers = "floor-servers", largeSize
 	return []proxy{small, large}
 }
 
-// configurationSizes puts weir with configurations of different sizes in the place of proxies, the smallest first.
+// configurationSizes returns one weir per configuration size to compare, smallest first.
 func (b *bench) configurationSizes() (list []proxy) {
 	for _, p := range b.weirs() {
 		for _, grown := range []struct {
 			name string
-			size size
-		}{{"few", size{few, few, few}}, {"hosts", size{many, few, few}}, {"locations", size{few, many, few}}, {"servers", size{few, few, many}}} {
+			size confSize
+		}{{"few", confSize{smallSize, smallSize, smallSize}}, {"hosts", confSize{largeSize, smallSize, smallSize}}, {"locations", confSize{smallSize, largeSize, smallSize}}, {"servers", confSize{smallSize, smallSize, largeSize}}} {
 			one := p
 			one.name, one.size = p.name+"-"+grown.name, grown.size
 			list = append(list, one)
@@ -34,11 +36,12 @@ func (b *bench) configurationSizes() (list []proxy) {
 	return list
 }
 
-// writeSized writes servers, hosts and locations. Each server keeps a connection of its own, though several have one address.
+// writeSized writes the servers, hosts and locations. Each server has its own keepalive connection, even if several
+// share an address.
 func writeSized(b *strings.Builder, s setup) {
 	b.WriteString("    upstream sized {\n        keepalive 11000;\n        keepalive_requests 1000000000;\n")
 	for i := range s.size.servers {
-		fmt.Fprintf(b, "        server %s;\n", manyAddress(s, i/manyServers%manyPools, i%manyServers))
+		fmt.Fprintf(b, "        server %s;\n", poolServerAddr(s, i/serversPerPool%largeConfPools, i%serversPerPool))
 	}
 	b.WriteString("    }\n    server {\n" + nginxListen(s) + "        server_name shop0.example.org;\n")
 	for i := range s.size.locations {

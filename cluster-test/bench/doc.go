@@ -1,12 +1,12 @@
-// Command bench measures what a request costs weir, beside nginx, HAProxy and Caddy, on this machine's loopback.
+// Command bench compares weir's CPU cost per request with that of nginx, HAProxy and Caddy, over loopback.
 //
-// Each proxy runs with one worker, pinned to the first CPU, in front of the same two backends; backends and load run on
-// the other CPUs. The figure is the scheduler's run time of all threads of the proxy divided by the requests that were
-// answered. It depends far less on how busy the machine is than requests per second do, which the load generator limits
-// first. All proxies run inside each round, in reversed order every other round, and a proxy is compared with nginx in
-// the same round only; shown is the median of these ratios with the middle half of the rounds.
+// Each proxy runs one worker, pinned to the first CPU, in front of the same two backends. The backends and the load
+// generator run on the other CPUs. The metric is the scheduler's run time for all of the proxy's threads, divided by
+// the number of completed requests. It is far less sensitive to machine load than requests per second, which the load
+// generator limits first. Every round runs all proxies, in reverse order in alternate rounds, and compares each with
+// nginx in the same round. The output shows the median and interquartile range of these ratios.
 //
-// The files: main.go reads the wishes; run.go is the story of a measurement; case.go lists what is measured; proxy.go
-// and conf*.go tell how each proxy is started; load*.go make requests; account.go reads the kernel's accounts; table.go
-// prints; profile.go looks inside weir; floor.go is the least that a proxy can do.
+// Files: main.go reads the options; run.go runs a benchmark; case.go lists the cases; proxy.go and conf*.go configure
+// and start the proxies; load*.go generate load; account.go reads the kernel's statistics; table.go prints results;
+// profile.go profiles weir; floor.go is a minimal relay that gives a lower bound.
 package main

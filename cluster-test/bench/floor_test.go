@@ -12,23 +12,23 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// corked is a connection whose writes leave together, at the next read.
-type corked struct {
+// corkedConn buffers writes until the next read.
+type corkedConn struct {
 	net.Conn
 	out *bufio.Writer
 }
 
-func (c corked) Write(p []byte) (int, error) { return c.out.Write(p) }
+func (c corkedConn) Write(p []byte) (int, error) { return c.out.Write(p) }
 
-func (c corked) Read(p []byte) (int, error) {
+func (c corkedConn) Read(p []byte) (int, error) {
 	if err := c.out.Flush(); err != nil {
 		return 0, err
 	}
 	return c.Conn.Read(p)
 }
 
-// The floor answers a request that comes together with the end of its handshake.
-func TestFloorAnswersAtTheHandshake(t *testing.T) {
+// The relay must serve a request that arrives together with the end of the TLS handshake.
+func TestFloorServesRequestSentWithHandshake(t *testing.T) {
 	t.Parallel()
 	program.Need(t, "nginx")
 	program.Need(t, "taskset")
@@ -50,8 +50,8 @@ func TestFloorAnswersAtTheHandshake(t *testing.T) {
 	}
 	defer plain.Close()
 	plain.SetDeadline(time.Now().Add(10 * time.Second))
-	conn := tls.Client(corked{plain, bufio.NewWriter(plain)}, &tls.Config{InsecureSkipVerify: true})
-	if _, err := io.WriteString(conn, c.head(in.addr)); err != nil {
+	conn := tls.Client(corkedConn{plain, bufio.NewWriter(plain)}, &tls.Config{InsecureSkipVerify: true})
+	if _, err := io.WriteString(conn, c.requestHeader(in.addr)); err != nil {
 		t.Fatal(err)
 	}
 	if resp, err := http.ReadResponse(bufio.NewReader(conn), nil); err != nil || resp.StatusCode != http.StatusOK {

@@ -19,24 +19,24 @@ import (
 	"time"
 )
 
-// outcome is what one run of load saw.
-type outcome struct {
+// loadResult is the result of one run of a load generator.
+type loadResult struct {
 	Requests int
-	Failed   int           // replies other than 200, broken connections, timeouts
-	Took     time.Duration // as the load generator measured it
+	Failed   int           // non-200 responses, broken connections and timeouts
+	Took     time.Duration // as measured by the load generator
 	P50, P99 time.Duration
-	Worst    time.Duration // where it is told
+	Worst    time.Duration // zero if not reported
 }
 
-// head returns the request of a case as it goes over the wire, without a body.
-func (c benchCase) head(addr string) string {
+// requestHeader returns the case's request line and headers in wire format.
+func (c benchCase) requestHeader(addr string) string {
 	method, host := "GET", cmp.Or(c.host, addr)
 	var b strings.Builder
 	if c.post > 0 {
 		method = "POST"
 	}
 	fmt.Fprintf(&b, "%s %s HTTP/1.1\r\nHost: %s\r\n", method, c.path, host)
-	for _, f := range c.fields {
+	for _, f := range c.headers {
 		b.WriteString(f + "\r\n")
 	}
 	if c.post > 0 {
@@ -46,7 +46,7 @@ func (c benchCase) head(addr string) string {
 	return b.String()
 }
 
-// dial opens a client connection to a proxy; its certificate is our own and not looked at.
+// dial connects to a proxy without verifying its self-signed certificate.
 func dial(addr string, c benchCase) (net.Conn, error) {
 	if c.key == plain {
 		return net.DialTimeout("tcp", addr, 5*time.Second)
@@ -55,10 +55,10 @@ func dial(addr string, c benchCase) (net.Conn, error) {
 	return tls.DialWithDialer(dialer, "tcp", addr, &tls.Config{InsecureSkipVerify: true})
 }
 
-// answersOnce makes one request of a case over a new connection, and checks that the whole reply is as it should be.
-func answersOnce(addr string, c benchCase) error {
+// probe sends one request of the case on a new connection and checks the response's status and length.
+func probe(addr string, c benchCase) error {
 	if c.load == datagrams {
-		return echoesOnce(addr)
+		return probeUDP(addr)
 	}
 	conn, err := dial(addr, c)
 	if err != nil {
@@ -66,7 +66,7 @@ func answersOnce(addr string, c benchCase) error {
 	}
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(5 * time.Second))
-	if _, err := io.WriteString(conn, c.head(addr)+strings.Repeat("x", c.post)); err != nil {
+	if _, err := io.WriteString(conn, c.requestHeader(addr)+strings.Repeat("x", c.post)); err != nil {
 		return err
 	}
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
@@ -99,10 +99,10 @@ func answersOnce(addr string, c benchCase) error {
 	return nil
 }
 
-// saturated runs wrk for a while on the CPUs of the load.
-func (b *bench) saturated(ctx context.Context, in *instance, c benchCase, d time.Duration) (outcome, error) {
+// runWrk runs wrk for d on the load generator's CPUs.
+func (b *bench) runWrk(ctx context.Context, in *instance, c benchCase, d time.Duration) (loadResult, error) {
 	args := []string{"-c", b.loadCPUs, "wrk", "-t1", fmt.Sprint("-c", c.conns), fmt.Sprintf("-d%.0fs", d.Seconds()), "--latency"}
-	for _, f := range c.fields {
+	for _, f := range c.headers {
 		args = append(args, "-H", f)
 	}
 	if c.host != "" {
@@ -115,20 +115,20 @@ func (b *bench) saturated(ctx context.Context, in *instance, c benchCase, d time
 		script := filepath.Join(b.dir, "post.lua")
 		text := fmt.Sprintf("wrk.method = 'POST'\nwrk.body = string.rep('x', %d)\n", c.post)
 		if err := os.WriteFile(script, []byte(text), 0o644); err != nil {
-			return outcome{}, err
+			return loadResult{}, err
 		}
 		args = append(args, "-s", script)
 	}
-	text, err := b.turns.output(exec.CommandContext(ctx, "taskset", append(args, in.url)...))
+	text, err := b.slicer.output(exec.CommandContext(ctx, "taskset", append(args, in.url)...))
 	if err != nil {
-		return outcome{}, fmt.Errorf("wrk: %w: %s", err, text)
+		return loadResult{}, fmt.Errorf("wrk: %w: %s", err, text)
 	}
 	return parseWrk(string(text))
 }
 
-// parseWrk reads what wrk --latency prints.
-func parseWrk(text string) (outcome, error) {
-	var o outcome
+// parseWrk parses the output of wrk --latency.
+func parseWrk(text string) (loadResult, error) {
+	var o loadResult
 	m := regexp.MustCompile(`(\d+) requests in ([0-9.]+)(us|ms|s|m|h),`).FindStringSubmatch(text)
 	if m == nil {
 		return o, fmt.Errorf("wrk printed no count of requests: %s", text)

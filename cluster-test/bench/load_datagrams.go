@@ -17,32 +17,32 @@ import (
 	"github.com/weir-lb/weir/cluster-test/process"
 )
 
-// startEchoes starts the servers behind the proxies of UDP, in a process on the CPUs of the load.
-func (b *bench) startEchoes(ctx context.Context) (stop func(), err error) {
+// startEchoServers starts the UDP backends in one process on the load generator's CPUs.
+func (b *bench) startEchoServers(ctx context.Context) (stop func(), err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	args := []string{"-c", b.loadCPUs, self, "echo"}
-	for i := range b.base.echoes {
-		if b.base.echoes[i], err = freePort(); err != nil {
+	for i := range b.base.echoPorts {
+		if b.base.echoPorts[i], err = freePort(); err != nil {
 			return nil, err
 		}
-		args = append(args, fmt.Sprintf("127.0.0.1:%d", b.base.echoes[i]))
+		args = append(args, fmt.Sprintf("127.0.0.1:%d", b.base.echoPorts[i]))
 	}
 	echoes, err := process.Start(process.Options{Name: "echo", Program: "taskset", Args: args, Log: filepath.Join(b.dir, "echo.log")})
 	if err != nil {
 		return nil, err
 	}
 	stop = func() { echoes.Stop(syscall.SIGTERM, 3*time.Second) }
-	if err := echoes.Await(ctx, 10*time.Second, func() error { return echoesOnce(args[len(args)-1]) }); err != nil {
+	if err := echoes.Await(ctx, 10*time.Second, func() error { return probeUDP(args[len(args)-1]) }); err != nil {
 		stop()
 		return nil, err
 	}
 	return stop, nil
 }
 
-// echoMain is that process: bench echo ADDRESS... answers each datagram with itself, until it is told to stop.
+// echoMain implements "bench echo ADDRESS...", which echoes datagrams until ctx is done.
 func echoMain(ctx context.Context, addrs []string) error {
 	failed := make(chan error, len(addrs))
 	for _, addr := range addrs {
@@ -60,28 +60,28 @@ func echoMain(ctx context.Context, addrs []string) error {
 	}
 }
 
-// Bursts are of datagrams of one size, which begin with how many of theirs are still to come.
+// burstSize is the size of each datagram in a burst. Its first byte counts the datagrams that follow.
 const burstSize = 1200
 
-// echo answers a burst when all of it is here, so that proxies are answered alike.
+// echo responds to a burst only once it is complete, so that all proxies get the same response pattern.
 func echo(conn *net.UDPConn) error {
-	if err := segment(conn); err != nil {
+	if err := enableGSO(conn); err != nil {
 		return err
 	}
 	buf := make([]byte, 1<<16)
-	came := make(map[netip.AddrPort]int) // of bursts that are not over
+	received := make(map[netip.AddrPort]int) // datagrams so far of incomplete bursts
 	for {
 		n, from, err := conn.ReadFromUDPAddrPort(buf)
 		if err != nil {
 			return err
 		}
 		if buf[0] > 0 {
-			came[from]++
+			received[from]++
 			continue
 		}
-		if len(came) > 0 {
-			n *= min(1+came[from], 32)
-			delete(came, from)
+		if len(received) > 0 {
+			n *= min(1+received[from], 32)
+			delete(received, from)
 		}
 		if _, err := conn.WriteToUDPAddrPort(buf[:n], from); err != nil {
 			return err
@@ -89,8 +89,8 @@ func echo(conn *net.UDPConn) error {
 	}
 }
 
-// segment has each write leave as datagrams of burstSize, as programs of QUIC do.
-func segment(conn *net.UDPConn) error {
+// enableGSO makes the kernel split each write into datagrams of burstSize, as QUIC implementations do.
+func enableGSO(conn *net.UDPConn) error {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return err
@@ -101,8 +101,8 @@ func segment(conn *net.UDPConn) error {
 	return cmp.Or(err, failed)
 }
 
-// echoesOnce sends one datagram and takes its answer.
-func echoesOnce(addr string) error {
+// probeUDP sends one datagram and reads the response.
+func probeUDP(addr string) error {
 	conn, err := net.Dial("udp", addr)
 	if err != nil {
 		return err
@@ -117,26 +117,26 @@ func echoesOnce(addr string) error {
 	return err
 }
 
-// asker is a client of UDP.
-type asker struct {
+type udpClient struct {
 	conn  *net.UDPConn
-	times []time.Duration // of each answer
+	times []time.Duration // latency of each response
 	lost  int
 	err   error
 }
 
-// run sends a message when the answers to the last are here. One that is lost holds it up for a while only: UDP may lose some.
-func (a *asker) run(burst int, end time.Time) {
+// run sends the next message once the previous one is fully answered. UDP may lose datagrams, so it waits only briefly
+// for each.
+func (a *udpClient) run(burst int, end time.Time) {
 	message := make([]byte, max(100, burst*burstSize))
 	for i := range burst {
 		message[i*burstSize] = byte(burst - 1 - i)
 	}
-	answer := make([]byte, burstSize)
+	response := make([]byte, burstSize)
 	for now := time.Now(); now.Before(end) && a.err == nil; now = time.Now() {
 		a.conn.SetReadDeadline(now.Add(100 * time.Millisecond))
 		_, a.err = a.conn.Write(message)
 		for missing := max(1, burst); missing > 0 && a.err == nil; missing-- {
-			_, a.err = a.conn.Read(answer)
+			_, a.err = a.conn.Read(response)
 			if errors.Is(a.err, os.ErrDeadlineExceeded) {
 				a.lost, a.err = a.lost+missing, nil
 				break
@@ -146,30 +146,30 @@ func (a *asker) run(burst int, end time.Time) {
 	}
 }
 
-// runDatagrams lets all clients of a case ask.
-func runDatagrams(addr string, c benchCase, d time.Duration) (outcome, error) {
+// runDatagrams runs all UDP clients of a case for d.
+func runDatagrams(addr string, c benchCase, d time.Duration) (loadResult, error) {
 	to, err := net.ResolveUDPAddr("udp", addr)
 	if err != nil {
-		return outcome{}, err
+		return loadResult{}, err
 	}
 	begin := time.Now()
-	askers := make([]asker, c.conns)
+	clients := make([]udpClient, c.conns)
 	var all sync.WaitGroup
-	for i := range askers {
-		a := &askers[i]
+	for i := range clients {
+		a := &clients[i]
 		if a.conn, err = net.DialUDP("udp", nil, to); err != nil {
-			return outcome{}, err
+			return loadResult{}, err
 		}
 		defer a.conn.Close()
-		if err := segment(a.conn); err != nil {
-			return outcome{}, err
+		if err := enableGSO(a.conn); err != nil {
+			return loadResult{}, err
 		}
 		all.Go(func() { a.run(c.burst, begin.Add(d)) })
 	}
 	all.Wait()
-	o := outcome{Took: time.Since(begin)}
+	o := loadResult{Took: time.Since(begin)}
 	var times []time.Duration
-	for _, a := range askers {
+	for _, a := range clients {
 		if a.err != nil {
 			return o, a.err
 		}

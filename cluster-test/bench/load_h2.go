@@ -13,32 +13,32 @@ import (
 	"time"
 )
 
-// multiplexed runs h2load on the CPUs of the load, with as many requests as take about so long: when it is told a time
-// instead, it does not come to an end with nginx. It tells no quantiles: its mean and its maximum stand in their places.
-func (b *bench) multiplexed(ctx context.Context, in *instance, c benchCase, d time.Duration) (outcome, error) {
-	few := 8 * c.conns * c.streams
-	if in.rate == 0 { // the first run only tells how many that are
-		first, err := b.h2load(ctx, in, c, few)
+// runH2Load runs h2load with a request count that takes about d, because with a duration h2load never finishes against
+// nginx. h2load reports no quantiles, so P50 holds the mean and P99 the maximum.
+func (b *bench) runH2Load(ctx context.Context, in *instance, c benchCase, d time.Duration) (loadResult, error) {
+	minRequests := 8 * c.conns * c.streams
+	if in.rate == 0 { // the first run calibrates the request count
+		first, err := b.h2load(ctx, in, c, minRequests)
 		if err != nil {
-			return outcome{}, err
+			return loadResult{}, err
 		}
-		o, err := b.h2load(ctx, in, c, max(int(in.rate*d.Seconds()), few))
+		o, err := b.h2load(ctx, in, c, max(int(in.rate*d.Seconds()), minRequests))
 		o.Requests += first.Requests
 		o.Took += first.Took
 		return o, err
 	}
-	return b.h2load(ctx, in, c, max(int(in.rate*d.Seconds()), few))
+	return b.h2load(ctx, in, c, max(int(in.rate*d.Seconds()), minRequests))
 }
 
-// h2load makes n requests.
-func (b *bench) h2load(ctx context.Context, in *instance, c benchCase, n int) (outcome, error) {
+// h2load sends n requests.
+func (b *bench) h2load(ctx context.Context, in *instance, c benchCase, n int) (loadResult, error) {
 	args := []string{"-c", b.loadCPUs, "h2load", "-t1", fmt.Sprint("-c", c.conns), fmt.Sprint("-m", c.streams), fmt.Sprint("-n", n)}
-	for _, f := range c.fields {
+	for _, f := range c.headers {
 		args = append(args, "-H", f)
 	}
-	text, err := b.turns.output(exec.CommandContext(ctx, "taskset", append(args, in.url)...))
+	text, err := b.slicer.output(exec.CommandContext(ctx, "taskset", append(args, in.url)...))
 	if err != nil {
-		return outcome{}, fmt.Errorf("h2load: %w: %s", err, text)
+		return loadResult{}, fmt.Errorf("h2load: %w: %s", err, text)
 	}
 	o, err := parseH2load(string(text))
 	if err == nil && o.Took > 0 {
@@ -47,9 +47,9 @@ func (b *bench) h2load(ctx context.Context, in *instance, c benchCase, n int) (o
 	return o, err
 }
 
-// parseH2load reads what h2load prints.
-func parseH2load(text string) (outcome, error) {
-	var o outcome
+// parseH2load parses the output of h2load.
+func parseH2load(text string) (loadResult, error) {
+	var o loadResult
 	m := regexp.MustCompile(`finished in ([0-9.]+(?:us|ms|s)),`).FindStringSubmatch(text)
 	n := regexp.MustCompile(`, (\d+) done, (\d+) succeeded, (\d+) failed`).FindStringSubmatch(text)
 	l := regexp.MustCompile(`time for request:\s+\S+\s+([0-9.]+(?:us|ms|s))\s+([0-9.]+(?:us|ms|s))`).FindStringSubmatch(text)
@@ -62,12 +62,12 @@ func parseH2load(text string) (outcome, error) {
 			return o, fmt.Errorf("h2load: %w", err)
 		}
 	}
-	o.Requests, _ = strconv.Atoi(n[2]) // digits only, as is the next
+	o.Requests, _ = strconv.Atoi(n[2]) // the regexp matches digits only
 	o.Failed, _ = strconv.Atoi(n[3])
 	return o, nil
 }
 
-// openOneH2 opens a connection, makes one request by HTTP/2 and leaves it open.
+// openOneH2 opens an HTTP/2 connection, sends one request and leaves the connection open.
 func openOneH2(addr string, c benchCase) (net.Conn, error) {
 	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: 5 * time.Second}, "tcp", addr, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})
 	if err != nil {

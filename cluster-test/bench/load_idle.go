@@ -11,13 +11,13 @@ import (
 	"time"
 )
 
-// settle is how long idle connections rest before memory is read: the proxies have timers that tidy up.
-const settle = 5 * time.Second
+// settleDelay is how long connections stay idle before memory is read, so that the proxies' cleanup timers can run.
+const settleDelay = 5 * time.Second
 
-// idled opens the connections of a case, makes one request on each, and returns the growth of the proxy's resident
-// memory in KB for each connection.
-func idled(ctx context.Context, in *instance, c benchCase) (float64, error) {
-	before, err := residentKB(in.ID())
+// memoryPerIdleConn opens the case's connections, sends one request on each, and returns the proxy's RSS growth in KB
+// per connection.
+func memoryPerIdleConn(ctx context.Context, in *instance, c benchCase) (float64, error) {
+	before, err := residentKB(in.PID())
 	if err != nil {
 		return 0, err
 	}
@@ -33,24 +33,24 @@ func idled(ctx context.Context, in *instance, c benchCase) (float64, error) {
 	select {
 	case <-ctx.Done():
 		return 0, ctx.Err()
-	case <-time.After(settle):
+	case <-time.After(settleDelay):
 	}
-	after, err := residentKB(in.ID())
+	after, err := residentKB(in.PID())
 	return float64(after-before) / float64(len(conns)), err
 }
 
-// openIdle opens connections a few at a time. What it returns with an error is to be closed, too.
+// openIdle opens connections a few at a time. The caller must close them even if it returns an error.
 func openIdle(ctx context.Context, addr string, c benchCase) ([]net.Conn, error) {
-	const atOnce = 32
+	const concurrency = 32
 	var (
 		mu    sync.Mutex
 		conns []net.Conn
 		first error
 		all   sync.WaitGroup
 	)
-	for part := range atOnce {
+	for part := range concurrency {
 		all.Go(func() {
-			for i := part; i < c.conns && ctx.Err() == nil; i += atOnce {
+			for i := part; i < c.conns && ctx.Err() == nil; i += concurrency {
 				conn, err := openOne(addr, c)
 				mu.Lock()
 				if err != nil {
@@ -78,16 +78,16 @@ func openOne(addr string, c benchCase) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := useOnce(conn, c.head(addr)); err != nil {
+	if err := roundTrip(conn, c.requestHeader(addr)); err != nil {
 		conn.Close()
 		return nil, err
 	}
 	return conn, nil
 }
 
-func useOnce(conn net.Conn, head string) error {
+func roundTrip(conn net.Conn, header string) error {
 	conn.SetDeadline(time.Now().Add(10 * time.Second))
-	if _, err := io.WriteString(conn, head); err != nil {
+	if _, err := io.WriteString(conn, header); err != nil {
 		return err
 	}
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)

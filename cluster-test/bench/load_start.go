@@ -13,34 +13,33 @@ import (
 )
 
 const (
-	// startLimit is how long a proxy may take to start, or to read its configuration again.
-	startLimit = 30 * time.Second
-	// usual is for how long requests are timed before a proxy reads its configuration again, and after it has.
-	usual = 200 * time.Millisecond
+	// startTimeout is how long a proxy may take to start or reload.
+	startTimeout = 30 * time.Second
+	// reloadMargin is how long requests are timed before and after a reload.
+	reloadMargin = 200 * time.Millisecond
 )
 
-// measureStarts starts each proxy anew in each round. What is timed is the start, or how long it takes until a changed
-// configuration serves while clients ask.
+// measureStarts restarts each proxy in every round. It times either the startup or a reload under load.
 func (b *bench) measureStarts(ctx context.Context, c benchCase) []row {
-	entrants := b.entrants(c)
-	rows := make([]row, len(entrants))
-	for i, p := range entrants {
+	candidates := b.proxiesFor(c)
+	rows := make([]row, len(candidates))
+	for i, p := range candidates {
 		rows[i] = row{benchCase: c, proxy: p.name}
 	}
 	for round := range b.rounds {
-		for i := range entrants {
+		for i := range candidates {
 			if round%2 == 1 {
-				i = len(entrants) - 1 - i
+				i = len(candidates) - 1 - i
 			}
 			if rows[i].failure != nil || ctx.Err() != nil {
 				continue
 			}
-			s, err := b.sampleStart(ctx, entrants[i], c)
+			s, err := b.sampleStart(ctx, candidates[i], c)
 			rows[i].samples, rows[i].failure = append(rows[i].samples, s), err
 		}
 		fmt.Fprintf(b.progress, "  round %d of %d\r", round+1, b.rounds)
 	}
-	return compare(rows)
+	return fillRatios(rows)
 }
 
 func (b *bench) sampleStart(ctx context.Context, p proxy, c benchCase) (s sample, err error) {
@@ -50,47 +49,47 @@ func (b *bench) sampleStart(ctx context.Context, p proxy, c benchCase) (s sample
 		return s, err
 	}
 	defer in.stop()
-	err = in.awaitEdition(ctx, c, begin)
+	err = in.awaitRevision(ctx, c, begin)
 	s.Took = time.Since(begin)
 	if err == nil && c.load == reloads {
-		s.outcome, err = in.reload(ctx, c)
+		s.loadResult, err = in.reload(ctx, c)
 	}
 	if err == nil {
-		s.cpu, err = runTime(in.ID())
+		s.cpu, err = cpuTime(in.PID())
 	}
-	s.perRq = float64(s.Took.Microseconds()) / 1e3
+	s.cost = float64(s.Took.Microseconds()) / 1e3
 	return s, err
 }
 
-// awaitEdition asks every millisecond until a reply comes from the configuration written last.
-func (in *instance) awaitEdition(ctx context.Context, c benchCase, begin time.Time) error {
+// awaitRevision polls every millisecond until a response comes from the latest configuration.
+func (in *instance) awaitRevision(ctx context.Context, c benchCase, begin time.Time) error {
 	for {
-		edition, err := in.edition(c)
-		if err == nil && edition == fmt.Sprint(in.setup.edition) {
+		revision, err := in.fetchRevision(c)
+		if err == nil && revision == fmt.Sprint(in.setup.revision) {
 			return nil
 		}
 		select {
 		case <-in.Done():
-			return in.Failure()
+			return in.ExitError()
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-time.After(time.Millisecond):
 		}
-		if time.Since(begin) > startLimit {
-			return fmt.Errorf("%s is not ready after %v: edition %q, %w", in.Name(), startLimit, edition, err)
+		if time.Since(begin) > startTimeout {
+			return fmt.Errorf("%s is not ready after %v: edition %q, %w", in.Name(), startTimeout, revision, err)
 		}
 	}
 }
 
-// edition makes a request over a new connection and returns which configuration answered it.
-func (in *instance) edition(c benchCase) (string, error) {
+// fetchRevision sends a request on a new connection and returns the revision of the configuration that served it.
+func (in *instance) fetchRevision(c benchCase) (string, error) {
 	conn, err := dial(in.addr, c)
 	if err != nil {
 		return "", err
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(startLimit))
-	if _, err := io.WriteString(conn, c.head(in.addr)); err != nil {
+	conn.SetDeadline(time.Now().Add(startTimeout))
+	if _, err := io.WriteString(conn, c.requestHeader(in.addr)); err != nil {
 		return "", err
 	}
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
@@ -104,41 +103,41 @@ func (in *instance) edition(c benchCase) (string, error) {
 	return resp.Header.Get("X-Edition"), err
 }
 
-// reload changes the configuration, and returns how long it took from the signal to the first reply by it, with what other
-// clients saw meanwhile.
-func (in *instance) reload(ctx context.Context, c benchCase) (outcome, error) {
+// reload changes the configuration. It returns the time from the signal to the first response from the new
+// configuration, and the latencies that other clients saw meanwhile.
+func (in *instance) reload(ctx context.Context, c benchCase) (loadResult, error) {
 	stop := make(chan struct{})
 	clients := make([]steadyClient, c.conns)
 	var all sync.WaitGroup
 	for i := range clients {
-		all.Go(func() { clients[i].keepAsking(in.addr, c, stop) })
+		all.Go(func() { clients[i].runUntilStopped(in.addr, c, stop) })
 	}
-	time.Sleep(usual)
-	in.setup.edition++
+	time.Sleep(reloadMargin)
+	in.setup.revision++
 	err := os.WriteFile(in.conf, []byte(in.proxy.conf(in.setup)), 0o644)
 	begin := time.Now()
 	var took time.Duration
 	if err == nil {
 		in.Signal(in.proxy.reload)
-		err = in.awaitEdition(ctx, c, begin)
+		err = in.awaitRevision(ctx, c, begin)
 		took = time.Since(begin)
 	}
-	time.Sleep(usual)
+	time.Sleep(reloadMargin)
 	close(stop)
 	all.Wait()
-	o := tally(clients, took)
+	o := summarize(clients, took)
 	for _, s := range clients {
 		o.Worst = max(o.Worst, slices.Max(append(s.times, 0)))
 	}
 	return o, err
 }
 
-// keepAsking makes requests at the rate of a case until it is told to stop. As browsers do, it repeats one for which the
-// proxy has ended the connection.
-func (s *steadyClient) keepAsking(addr string, c benchCase, stop <-chan struct{}) {
+// runUntilStopped sends requests at the case's rate until stop is closed. Like a browser, it retries a request if the
+// proxy closed the reused connection.
+func (s *steadyClient) runUntilStopped(addr string, c benchCase, stop <-chan struct{}) {
 	tick := time.NewTicker(time.Second * time.Duration(c.conns) / time.Duration(c.rate))
 	defer tick.Stop()
-	s.request = []byte(c.head(addr))
+	s.request = []byte(c.requestHeader(addr))
 	for {
 		select {
 		case <-stop:
@@ -149,9 +148,9 @@ func (s *steadyClient) keepAsking(addr string, c benchCase, stop <-chan struct{}
 		case <-tick.C:
 		}
 		begin, used := time.Now(), s.conn != nil
-		err := s.ask(addr, c)
+		err := s.send(addr, c)
 		if err != nil && used {
-			err = s.ask(addr, c)
+			err = s.send(addr, c)
 		}
 		if err != nil {
 			s.failed++
@@ -161,14 +160,14 @@ func (s *steadyClient) keepAsking(addr string, c benchCase, stop <-chan struct{}
 	}
 }
 
-// ask makes a request, over a new connection if there is none.
-func (s *steadyClient) ask(addr string, c benchCase) (err error) {
+// send sends a request, connecting first if needed.
+func (s *steadyClient) send(addr string, c benchCase) (err error) {
 	if s.conn == nil {
 		if s.conn, err = dial(addr, c); err != nil {
 			s.conn = nil
 			return err
 		}
-		s.conn.SetDeadline(time.Now().Add(startLimit))
+		s.conn.SetDeadline(time.Now().Add(startTimeout))
 		s.r = bufio.NewReader(s.conn)
 	}
 	if err = s.exchange(); err != nil {

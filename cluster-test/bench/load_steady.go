@@ -18,28 +18,28 @@ import (
 	"time"
 )
 
-// apart runs a load that wrk does not know in a process of its own, on the CPUs of the load: bench KIND CASE ADDRESS TIME RATE, which
-// prints its outcome as JSON.
-func (b *bench) apart(ctx context.Context, kind string, in *instance, c benchCase, d time.Duration) (outcome, error) {
+// runLoadProcess runs a load that wrk cannot generate in a child process on the load generator's CPUs. The child,
+// "bench KIND CASE ADDRESS TIME RATE", prints its result as JSON.
+func (b *bench) runLoadProcess(ctx context.Context, kind string, in *instance, c benchCase, d time.Duration) (loadResult, error) {
 	self, err := os.Executable()
 	if err != nil {
-		return outcome{}, err
+		return loadResult{}, err
 	}
 	cmd := exec.CommandContext(ctx, "taskset", "-c", b.loadCPUs, self, kind, c.name, in.addr, d.String(), strconv.Itoa(c.rate))
-	text, err := b.turns.output(cmd)
+	text, err := b.slicer.output(cmd)
 	if err != nil {
-		return outcome{}, fmt.Errorf("%s load: %w: %s", kind, err, bytes.TrimSpace(text))
+		return loadResult{}, fmt.Errorf("%s load: %w: %s", kind, err, bytes.TrimSpace(text))
 	}
-	var o outcome
+	var o loadResult
 	return o, json.Unmarshal(text, &o)
 }
 
-// loadMain is that process.
-func loadMain(run func(addr string, c benchCase, d time.Duration) (outcome, error), args []string) error {
+// loadMain is the entry point of that child process.
+func loadMain(run func(addr string, c benchCase, d time.Duration) (loadResult, error), args []string) error {
 	if len(args) != 4 {
 		return fmt.Errorf("a load takes CASE ADDRESS TIME RATE")
 	}
-	chosen, err := choose(args[0], false)
+	chosen, err := selectCases(args[0], false)
 	if err != nil {
 		return err
 	}
@@ -57,83 +57,81 @@ func loadMain(run func(addr string, c benchCase, d time.Duration) (outcome, erro
 	return json.NewEncoder(os.Stdout).Encode(o)
 }
 
-// runSteady spreads the rate evenly over the connections. A request's time counts from when it was due, so that a proxy
-// that stalls does not hide the requests which had to wait.
-func runSteady(addr string, c benchCase, d time.Duration) (outcome, error) {
+// runSteady spreads the rate evenly over the connections. Latency counts from when a request was due, to avoid
+// coordinated omission when a proxy stalls.
+func runSteady(addr string, c benchCase, d time.Duration) (loadResult, error) {
 	if c.rate <= 0 || c.conns <= 0 {
-		return outcome{}, fmt.Errorf("case %s has no rate", c.name)
+		return loadResult{}, fmt.Errorf("case %s has no rate", c.name)
 	}
 	clients := make([]steadyClient, c.conns)
 	for i := range clients {
 		conn, err := dial(addr, c)
 		if err != nil {
-			return outcome{}, fmt.Errorf("connecting for a steady load: %w", err)
+			return loadResult{}, fmt.Errorf("connecting for a steady load: %w", err)
 		}
 		defer conn.Close()
 		conn.SetDeadline(time.Now().Add(d + 10*time.Second))
 		s := &clients[i]
-		s.conn, s.request = conn, []byte(c.head(addr)+strings.Repeat("x", c.post))
-		length := &counter{r: conn}
+		s.conn, s.request = conn, []byte(c.requestHeader(addr)+strings.Repeat("x", c.post))
+		length := &countingReader{r: conn}
 		s.r = bufio.NewReader(length)
 		if err := s.exchange(); err != nil {
-			return outcome{}, err
+			return loadResult{}, err
 		}
-		s.reply = make([]byte, length.n)
+		s.response = make([]byte, length.n)
 	}
-	pause := time.Second * time.Duration(c.conns) / time.Duration(c.rate)
+	interval := time.Second * time.Duration(c.conns) / time.Duration(c.rate)
 	begin := time.Now()
 	var all sync.WaitGroup
 	for i := range clients {
-		first := begin.Add(pause * time.Duration(i) / time.Duration(c.conns))
-		all.Go(func() { clients[i].run(first, pause, begin.Add(d)) })
+		first := begin.Add(interval * time.Duration(i) / time.Duration(c.conns))
+		all.Go(func() { clients[i].run(first, interval, begin.Add(d)) })
 	}
 	all.Wait()
-	return tally(clients, time.Since(begin)), nil
+	return summarize(clients, time.Since(begin)), nil
 }
 
 type steadyClient struct {
-	conn    net.Conn
-	r       *bufio.Reader
-	request []byte
-	reply   []byte // as long as the first one
-	times   []time.Duration
-	failed  int
+	conn     net.Conn
+	r        *bufio.Reader
+	request  []byte
+	response []byte // sized to the first response
+	times    []time.Duration
+	failed   int
 }
 
-func (s *steadyClient) run(due time.Time, pause time.Duration, end time.Time) {
-	for ; due.Before(end); due = due.Add(pause) {
+func (s *steadyClient) run(due time.Time, interval time.Duration, end time.Time) {
+	for ; due.Before(end); due = due.Add(interval) {
 		time.Sleep(time.Until(due))
-		if err := s.repeat(); err != nil {
+		if err := s.fastExchange(); err != nil {
 			s.failed++
-			return // a broken connection ends this client; what it still had to send is missed in the count
+			return // this client stops; its remaining requests are not counted
 		}
 		s.times = append(s.times, time.Since(due))
 	}
 }
 
-// counter counts what is read.
-type counter struct {
+type countingReader struct {
 	r io.Reader
 	n int
 }
 
-func (c *counter) Read(b []byte) (int, error) {
+func (c *countingReader) Read(b []byte) (int, error) {
 	n, err := c.r.Read(b)
 	c.n += n
 	return n, err
 }
 
-// repeat is exchange for a client that knows how long the reply is: to read it costs next to nothing, so that the client is
-// not what is slow.
-func (s *steadyClient) repeat() error {
+// fastExchange is exchange for a response of known length. It skips parsing so that the client is not the bottleneck.
+func (s *steadyClient) fastExchange() error {
 	if _, err := s.conn.Write(s.request); err != nil {
 		return err
 	}
-	if _, err := io.ReadFull(s.r, s.reply); err != nil {
+	if _, err := io.ReadFull(s.r, s.response); err != nil {
 		return err
 	}
-	if !bytes.HasPrefix(s.reply, []byte("HTTP/1.1 200 ")) {
-		return fmt.Errorf("the reply is %.20q", s.reply)
+	if !bytes.HasPrefix(s.response, []byte("HTTP/1.1 200 ")) {
+		return fmt.Errorf("the reply is %.20q", s.response)
 	}
 	return nil
 }
@@ -154,8 +152,8 @@ func (s *steadyClient) exchange() error {
 	return err
 }
 
-func tally(clients []steadyClient, took time.Duration) outcome {
-	o := outcome{Took: took}
+func summarize(clients []steadyClient, took time.Duration) loadResult {
+	o := loadResult{Took: took}
 	var times []time.Duration
 	for _, s := range clients {
 		times = append(times, s.times...)

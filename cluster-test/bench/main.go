@@ -46,7 +46,7 @@ func mainError(ctx context.Context, args []string) error {
 	switch command {
 	case "list":
 		for _, c := range cases() {
-			fmt.Printf("  %-16s %s\n", c.name, c.about)
+			fmt.Printf("  %-16s %s\n", c.name, c.description)
 		}
 		return nil
 	case "steady":
@@ -65,7 +65,7 @@ func mainError(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	// The machine's own settings of OpenSSL would choose other keys for clients and nginx than are usual.
+	// The machine's OpenSSL settings could make clients and nginx negotiate unusual keys.
 	if err := os.Setenv("OPENSSL_CONF", os.DevNull); err != nil {
 		return err
 	}
@@ -77,16 +77,16 @@ func mainError(ctx context.Context, args []string) error {
 	case "profile":
 		return b.profile(ctx, os.Stdout)
 	case "parts":
-		return b.divide(ctx, os.Stdout)
+		return b.printBreakdown(ctx, os.Stdout)
 	case "cost":
-		b.turns = &turns{}
+		b.slicer = &timeSlicer{}
 	}
 	fmt.Fprintf(b.progress, "this takes about %v\n", b.estimate().Round(10*time.Second))
 	rows, err := b.run(ctx)
 	if len(rows) > 0 {
 		printMachine(os.Stdout, b)
 		show := printTable
-		if b.turns != nil {
+		if b.slicer != nil {
 			show = printCosts
 		}
 		show(os.Stdout, rows)
@@ -94,9 +94,9 @@ func mainError(ctx context.Context, args []string) error {
 	return err
 }
 
-// newBench reads the wishes from the environment and looks for the programs.
+// newBench reads the options from the environment and looks for the required programs.
 func newBench(getenv func(string) string) (*bench, error) {
-	b := &bench{rounds: 15, duration: 2 * time.Second, progress: os.Stderr, asked: getenv("PROXIES") != ""}
+	b := &bench{rounds: 15, duration: 2 * time.Second, progress: os.Stderr, explicitProxies: getenv("PROXIES") != ""}
 	quick := getenv("QUICK") != "" && getenv("QUICK") != "0"
 	if quick {
 		b.rounds, b.duration = 5, time.Second
@@ -113,7 +113,7 @@ func newBench(getenv func(string) string) (*bench, error) {
 		}
 	}
 	var err error
-	if b.cases, err = choose(getenv("CASE"), quick); err != nil {
+	if b.cases, err = selectCases(getenv("CASE"), quick); err != nil {
 		return nil, err
 	}
 	b.proxyCPUs, b.loadCPUs = "0", "0"
@@ -126,16 +126,16 @@ func newBench(getenv func(string) string) (*bench, error) {
 		fmt.Fprintln(b.progress, "there is one CPU only: load and proxy share it, and the figures say less")
 	}
 	b.proxies = proxies(cmp.Or(getenv("WEIR"), "bin/weir"), getenv("BEFORE"))
-	if b.asked {
-		if err := b.keepAsked(strings.Split(getenv("PROXIES"), ",")); err != nil {
+	if b.explicitProxies {
+		if err := b.filterRequested(strings.Split(getenv("PROXIES"), ",")); err != nil {
 			return nil, err
 		}
 	}
-	return b, b.keepInstalled(b.progress)
+	return b, b.filterInstalled(b.progress)
 }
 
-// keepAsked leaves out the proxies that were not asked for, but nginx.
-func (b *bench) keepAsked(names []string) error {
+// filterRequested removes the proxies that are not in names, except nginx and the "before" binary.
+func (b *bench) filterRequested(names []string) error {
 	for _, name := range names {
 		if !slices.ContainsFunc(b.proxies, func(p proxy) bool { return p.name == name }) {
 			return fmt.Errorf("there is no proxy %q in PROXIES, only nginx, weir, haproxy, caddy and floor", name)
@@ -145,9 +145,9 @@ func (b *bench) keepAsked(names []string) error {
 	return nil
 }
 
-// keepInstalled leaves out the proxies that are not installed and tells how to install them; without nginx, wrk or
-// weir itself there is nothing to measure.
-func (b *bench) keepInstalled(w io.Writer) error {
+// filterInstalled removes the proxies that are not installed and prints how to install them. It fails if nginx, wrk or
+// taskset is missing.
+func (b *bench) filterInstalled(w io.Writer) error {
 	missing := func(program string) bool {
 		_, err := exec.LookPath(program)
 		return err != nil
@@ -167,11 +167,11 @@ func (b *bench) keepInstalled(w io.Writer) error {
 		case !missing(p.program):
 			return false
 		case p.name == "nginx":
-			needed = append(needed, p.debian)
-		case p.debian != "":
-			wanted = append(wanted, p.debian)
+			needed = append(needed, p.debianPackage)
+		case p.debianPackage != "":
+			wanted = append(wanted, p.debianPackage)
 		default:
-			return false // weir: make built it, and its start tells what is wrong
+			return false // weir: built by make; starting it reports any problem
 		}
 		return true
 	})
@@ -184,17 +184,17 @@ func (b *bench) keepInstalled(w io.Writer) error {
 	return nil
 }
 
-// estimate is about how long the measurement takes.
+// estimate returns the approximate duration of the benchmark.
 func (b *bench) estimate() time.Duration {
 	var sum time.Duration
 	for _, c := range b.cases {
-		n := time.Duration(len(b.entrants(c)))
-		if c.many() {
+		n := time.Duration(len(b.proxiesFor(c)))
+		if c.usesLargeConf() {
 			sum += n * time.Duration(b.rounds) * time.Second
 			continue
 		}
 		if c.load == idle {
-			sum += n * time.Duration(min(b.rounds, 3)) * (settle + 4*time.Second)
+			sum += n * time.Duration(min(b.rounds, 3)) * (settleDelay + 4*time.Second)
 			continue
 		}
 		sum += n * (time.Duration(b.rounds)*(b.duration+50*time.Millisecond) + 1500*time.Millisecond)

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// page makes an HTML page of n bytes, always the same, that compresses about as well as a shop's.
-func page(n int) []byte {
+// samplePage returns a deterministic HTML page of n bytes that compresses about as well as an online shop's.
+func samplePage(n int) []byte {
 	words := strings.Fields(`about above after all also and another any are around as at available be been before best better between both
 		but by can care city colour come cotton could day delivery design different do down each easily every fabric family find first for
 		free from garden get give good great green hand has have help her here high his home hour house how if in into is it its just keep

@@ -14,71 +14,71 @@ import (
 	"time"
 )
 
-// parts is what a proxy does, in the order of the table.
-func parts() []string {
+// costCategories returns the categories of CPU time in table order.
+func costCategories() []string {
 	return []string{"program", "Go's runtime", "sending", "receiving", "waiting", "connecting", "accepting", "closing", "other calls"}
 }
 
-// partFor is how long each proxy is looked at in a round, and partRounds how often, in reversed order every other time.
+// Each proxy is sampled for breakdownDuration in each of breakdownRounds rounds, in reverse order in alternate rounds.
 const (
-	partFor    = 3 * time.Second
-	partRounds = 4
+	breakdownDuration = 3 * time.Second
+	breakdownRounds   = 4
 )
 
-// divide shows where the time of one request goes, in µs, for each proxy of each case.
-func (b *bench) divide(ctx context.Context, w io.Writer) error {
+// printBreakdown prints the CPU time per request in µs by category, for each case and proxy.
+func (b *bench) printBreakdown(ctx context.Context, w io.Writer) error {
 	stop, err := b.prepare(ctx)
 	if err != nil {
 		return err
 	}
 	defer stop()
-	fmt.Fprintf(w, "| case | proxy | all | %s |\n|---|---|--:|%s\n", strings.Join(parts(), " | "), strings.Repeat("--:|", len(parts())))
+	fmt.Fprintf(w, "| case | proxy | all | %s |\n|---|---|--:|%s\n", strings.Join(costCategories(), " | "), strings.Repeat("--:|", len(costCategories())))
 	for _, c := range b.cases {
-		if c.load == idle || c.many() {
+		if c.load == idle || c.usesLargeConf() {
 			return fmt.Errorf("case %s has no requests to divide", c.name)
 		}
-		if err := b.divideCase(ctx, w, c); err != nil {
+		if err := b.printCaseBreakdown(ctx, w, c); err != nil {
 			return fmt.Errorf("%s: %w", c.name, err)
 		}
 	}
 	return nil
 }
 
-// share is what is known of one proxy.
-type share struct {
+// breakdown holds the samples of one proxy.
+type breakdown struct {
 	in      *instance
-	costs   []float64 // of a request in µs, a round each
+	costs   []float64 // µs per request, one per round
 	samples map[string]int
 }
 
-func (b *bench) divideCase(ctx context.Context, w io.Writer, c benchCase) error {
-	var shares []*share
-	for _, p := range b.entrants(c) {
-		in, err := b.enter(ctx, p, &c)
+func (b *bench) printCaseBreakdown(ctx context.Context, w io.Writer, c benchCase) error {
+	var breakdowns []*breakdown
+	for _, p := range b.proxiesFor(c) {
+		in, err := b.startAndWarmUp(ctx, p, &c)
 		if in != nil {
 			defer in.stop()
 		}
 		if err != nil {
 			return err
 		}
-		shares = append(shares, &share{in: in, samples: map[string]int{}})
+		breakdowns = append(breakdowns, &breakdown{in: in, samples: map[string]int{}})
 	}
-	for range partRounds {
-		for _, s := range shares {
-			if err := b.look(ctx, s, c); err != nil {
+	for range breakdownRounds {
+		for _, s := range breakdowns {
+			if err := b.sampleStacks(ctx, s, c); err != nil {
 				return err
 			}
 		}
-		slices.Reverse(shares)
+		slices.Reverse(breakdowns)
 	}
-	for _, s := range shares {
+	for _, s := range breakdowns {
 		slices.Sort(s.costs)
 		cost, all := s.costs[len(s.costs)/2], 0
 		for _, n := range s.samples {
 			all += n
 		}
 		fmt.Fprintf(w, "| %s | %s | %.1f |", c.name, s.in.proxy.name, cost)
-		for _, part := range parts() {
+		for _, part := range costCategories() {
 			fmt.Fprintf(w, " %.1f |", cost*float64(s.samples[part])/float64(max(all, 1)))
 		}
 		fmt.Fprintln(w)
@@ -86,39 +86,39 @@ func (b *bench) divideCase(ctx context.Context, w io.Writer, c benchCase) error 
 	return nil
 }
 
-// look samples a proxy's stacks under the case's load.
-func (b *bench) look(ctx context.Context, s *share, c benchCase) error {
+// sampleStacks records a proxy's stacks with perf under the case's load.
+func (b *bench) sampleStacks(ctx context.Context, s *breakdown, c benchCase) error {
 	data := filepath.Join(b.dir, "parts.data")
-	record := exec.CommandContext(ctx, "perf", "record", "-q", "-g", "-F", "1999", "-o", data, "-p", strconv.Itoa(s.in.ID()),
-		"--", "sleep", fmt.Sprint(partFor.Seconds()))
-	var said bytes.Buffer
-	record.Stderr = &said
+	record := exec.CommandContext(ctx, "perf", "record", "-q", "-g", "-F", "1999", "-o", data, "-p", strconv.Itoa(s.in.PID()),
+		"--", "sleep", fmt.Sprint(breakdownDuration.Seconds()))
+	var stderr bytes.Buffer
+	record.Stderr = &stderr
 	if err := record.Start(); err != nil {
 		return err
 	}
-	o, failed := b.sample(ctx, s.in, c, partFor)
+	o, loadErr := b.sample(ctx, s.in, c, breakdownDuration)
 	if err := record.Wait(); err != nil {
-		return fmt.Errorf("perf record: %w: %s", err, bytes.TrimSpace(said.Bytes()))
+		return fmt.Errorf("perf record: %w: %s", err, bytes.TrimSpace(stderr.Bytes()))
 	}
-	if failed != nil {
-		return failed
+	if loadErr != nil {
+		return loadErr
 	}
-	s.costs = append(s.costs, o.perRq)
+	s.costs = append(s.costs, o.cost)
 	text, err := exec.CommandContext(ctx, "perf", "script", "-i", data, "-F", "ip,sym,dso").Output()
 	if err != nil {
 		return fmt.Errorf("perf script: %w", err)
 	}
-	return countParts(bytes.NewReader(text), s.samples)
+	return countCategories(bytes.NewReader(text), s.samples)
 }
 
-// countParts reads the stacks that perf script prints, the innermost function first and an empty line behind each, and counts
-// the part to which each belongs.
-func countParts(r io.Reader, counts map[string]int) error {
+// countCategories counts the stacks printed by perf script by category. Each stack lists its innermost frame first and
+// ends with an empty line.
+func countCategories(r io.Reader, counts map[string]int) error {
 	lines := bufio.NewScanner(r)
 	var stack []string
 	end := func() {
 		if len(stack) > 0 {
-			counts[partOf(stack)]++
+			counts[categorize(stack)]++
 			stack = stack[:0]
 		}
 	}
@@ -133,15 +133,16 @@ func countParts(r io.Reader, counts map[string]int) error {
 	return lines.Err()
 }
 
-// inRuntime tells of a frame that waits, wakes, locks or allocates for goroutines; to copy memory is the program's work.
+// inRuntime reports whether a frame is Go scheduling, locking or allocation. Memory copies count as the program's own
+// work.
 func inRuntime(frame string) bool {
 	in := func(prefix string) bool { return strings.Contains(frame, " "+prefix) }
 	return in("runtime.") && !in("runtime.mem") || in("internal/poll.") || in("sync.") || in("internal/sync.")
 }
 
-// partOf finds the outermost function of the kernel that tells why it was called: sending over loopback, it does the receiver's
-// work, too.
-func partOf(stack []string) string {
+// categorize classifies a stack by its outermost recognized kernel frame, because a send over loopback also does the
+// receiver's work.
+func categorize(stack []string) string {
 	if !strings.Contains(stack[0], "[kernel") {
 		if inRuntime(stack[0]) {
 			return "Go's runtime"

@@ -18,17 +18,17 @@ import (
 	"time"
 )
 
-// Lengths of the parts of a profile.
+// Durations of the profiling steps.
 const (
-	profileFor = 5 * time.Second
-	straceFor  = 3 * time.Second
+	profileDuration = 5 * time.Second
+	straceDuration  = 3 * time.Second
 )
 
-// profile runs weir alone under the first chosen case and looks at it from outside with perf and strace, and from inside
-// with Go's profiles where weir offers them. What it finds stays in run/profile/CASE.
+// profile runs weir alone under the first selected case and profiles it with perf, strace and, if available, pprof. The
+// results go to run/profile/CASE.
 func (b *bench) profile(ctx context.Context, w io.Writer) error {
 	c := b.cases[0]
-	if c.load == idle || c.many() {
+	if c.load == idle || c.usesLargeConf() {
 		return fmt.Errorf("case %s makes no load to profile", c.name)
 	}
 	at := slices.IndexFunc(b.proxies, func(p proxy) bool { return p.name == "weir" })
@@ -40,8 +40,8 @@ func (b *bench) profile(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	inside := fmt.Sprintf("127.0.0.1:%d", port)
-	weir.env = append(weir.env, "WEIR_PPROF="+inside)
+	pprofAddr := fmt.Sprintf("127.0.0.1:%d", port)
+	weir.env = append(weir.env, "WEIR_PPROF="+pprofAddr)
 	out := filepath.Join("run", "profile", c.name)
 	if err := os.MkdirAll(out, 0o755); err != nil {
 		return err
@@ -51,11 +51,11 @@ func (b *bench) profile(ctx context.Context, w io.Writer) error {
 		return err
 	}
 	defer stop()
-	if c.nodes || c.sizes { // the largest
-		all := b.entrants(c)
+	if c.varyNodes || c.varySize { // the largest
+		all := b.proxiesFor(c)
 		weir.nodes, weir.size = all[len(all)-1].nodes, all[len(all)-1].size
 	}
-	in, err := b.enter(ctx, weir, &c)
+	in, err := b.startAndWarmUp(ctx, weir, &c)
 	if in != nil {
 		defer in.stop()
 	}
@@ -63,8 +63,8 @@ func (b *bench) profile(ctx context.Context, w io.Writer) error {
 		return err
 	}
 
-	fmt.Fprintf(w, "profile of %s under case %s: %s\n\n", weir.versionLine(), c.name, c.about)
-	v := view{bench: b, in: in, c: c, inside: inside, out: out}
+	fmt.Fprintf(w, "profile of %s under case %s: %s\n\n", weir.versionLine(), c.name, c.description)
+	v := profiler{bench: b, in: in, c: c, pprofAddr: pprofAddr, out: out}
 	for _, part := range []func(context.Context, io.Writer) error{v.goProfiles, v.perf, v.syscalls} {
 		if err := part(ctx, w); err != nil {
 			fmt.Fprintf(w, "left out: %v\n\n", err)
@@ -73,35 +73,35 @@ func (b *bench) profile(ctx context.Context, w io.Writer) error {
 	return ctx.Err()
 }
 
-// view is a look at weir while it runs.
-type view struct {
+// profiler profiles a running weir.
+type profiler struct {
 	*bench
-	in     *instance
-	c      benchCase
-	inside string // address of Go's own profiles
-	out    string // folder for what is found
+	in        *instance
+	c         benchCase
+	pprofAddr string
+	out       string // output directory
 }
 
-// underLoad runs a look at weir while the case's load goes on.
-func (v view) underLoad(ctx context.Context, d time.Duration, look func() error) error {
+// underLoad calls observe while the case's load is running.
+func (v profiler) underLoad(ctx context.Context, d time.Duration, observe func() error) error {
 	loaded := make(chan error, 1)
 	go func() {
 		_, err := v.sample(ctx, v.in, v.c, d)
 		loaded <- err
 	}()
-	return cmp.Or(look(), <-loaded)
+	return cmp.Or(observe(), <-loaded)
 }
 
-// goProfiles fetches the profiles that net/http/pprof serves. Where weir does not serve them, it says so.
-func (v view) goProfiles(ctx context.Context, w io.Writer) error {
-	seconds := int(profileFor.Seconds())
+// goProfiles fetches the net/http/pprof profiles. It returns an error if weir does not serve them.
+func (v profiler) goProfiles(ctx context.Context, w io.Writer) error {
+	seconds := int(profileDuration.Seconds())
 	wanted := []string{"profile", "allocs", "mutex", "trace"}
-	if err := download(ctx, "http://"+v.inside+"/debug/pprof/cmdline", os.DevNull); err != nil {
+	if err := download(ctx, "http://"+v.pprofAddr+"/debug/pprof/cmdline", os.DevNull); err != nil {
 		return fmt.Errorf("weir serves no profiles: %w", err)
 	}
-	err := v.underLoad(ctx, time.Duration(len(wanted))*(profileFor+time.Second), func() error {
+	err := v.underLoad(ctx, time.Duration(len(wanted))*(profileDuration+time.Second), func() error {
 		for _, name := range wanted {
-			url := fmt.Sprintf("http://%s/debug/pprof/%s?seconds=%d", v.inside, name, seconds)
+			url := fmt.Sprintf("http://%s/debug/pprof/%s?seconds=%d", v.pprofAddr, name, seconds)
 			if err := download(ctx, url, filepath.Join(v.out, name)); err != nil {
 				return fmt.Errorf("fetching profiles: %w", err)
 			}
@@ -147,11 +147,11 @@ func download(ctx context.Context, url, path string) error {
 }
 
 // perf samples user and kernel stacks.
-func (v view) perf(ctx context.Context, w io.Writer) error {
+func (v profiler) perf(ctx context.Context, w io.Writer) error {
 	data := filepath.Join(v.out, "perf.data")
-	err := v.underLoad(ctx, profileFor+2*time.Second, func() error {
-		text, err := exec.CommandContext(ctx, "perf", "record", "-q", "-g", "-o", data, "-p", strconv.Itoa(v.in.ID()),
-			"--", "sleep", fmt.Sprint(profileFor.Seconds())).CombinedOutput()
+	err := v.underLoad(ctx, profileDuration+2*time.Second, func() error {
+		text, err := exec.CommandContext(ctx, "perf", "record", "-q", "-g", "-o", data, "-p", strconv.Itoa(v.in.PID()),
+			"--", "sleep", fmt.Sprint(profileDuration.Seconds())).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("perf record: %w: %s", err, bytes.TrimSpace(text))
 		}
@@ -176,23 +176,23 @@ func (v view) perf(ctx context.Context, w io.Writer) error {
 	return lines.Err()
 }
 
-// syscalls counts system calls for each request. strace slows weir down, so waiting looks rarer than it is; reads
-// and writes are exact.
-func (v view) syscalls(ctx context.Context, w io.Writer) error {
+// syscalls counts system calls per request. strace slows weir down, so waits appear rarer than they are; read and write
+// counts are exact.
+func (v profiler) syscalls(ctx context.Context, w io.Writer) error {
 	table := filepath.Join(v.out, "strace.txt")
-	tracer := exec.CommandContext(ctx, "strace", "-c", "-f", "-q", "-o", table, "-p", strconv.Itoa(v.in.ID()))
+	tracer := exec.CommandContext(ctx, "strace", "-c", "-f", "-q", "-o", table, "-p", strconv.Itoa(v.in.PID()))
 	if err := tracer.Start(); err != nil {
 		return fmt.Errorf("strace: %w", err)
 	}
-	s, err := v.sample(ctx, v.in, v.c, straceFor)
-	tracer.Process.Signal(syscall.SIGINT) // an error means that it has ended, as Wait tells
-	waited := tracer.Wait()
+	s, err := v.sample(ctx, v.in, v.c, straceDuration)
+	tracer.Process.Signal(syscall.SIGINT) // on error it has already exited, which Wait reports
+	waitErr := tracer.Wait()
 	if err != nil {
 		return err
 	}
 	text, err := os.ReadFile(table)
 	if err != nil || len(text) == 0 {
-		return fmt.Errorf("strace wrote no table: %w", cmp.Or(err, waited))
+		return fmt.Errorf("strace wrote no table: %w", cmp.Or(err, waitErr))
 	}
 	fmt.Fprintf(w, "system calls for each of %d requests (%s):\n\n", s.Requests, table)
 	for _, call := range parseStrace(string(text)) {
@@ -210,7 +210,7 @@ type syscallCount struct {
 	count, failed int
 }
 
-// parseStrace reads the table of strace -c: % time, seconds, usecs/call, calls, errors (or nothing), name.
+// parseStrace parses the table of strace -c: % time, seconds, usecs/call, calls, errors (optional), name.
 func parseStrace(table string) []syscallCount {
 	var counts []syscallCount
 	for line := range strings.Lines(table) {
@@ -220,7 +220,7 @@ func parseStrace(table string) []syscallCount {
 		}
 		count, err := strconv.Atoi(f[3])
 		if err != nil {
-			continue // a heading or a rule
+			continue // a heading or separator
 		}
 		c := syscallCount{name: f[len(f)-1], count: count}
 		if len(f) == 6 {

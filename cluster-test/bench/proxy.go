@@ -16,69 +16,71 @@ import (
 	"github.com/weir-lb/weir/cluster-test/process"
 )
 
-// setup is what a proxy's configuration depends on.
+// setup holds the parameters of a proxy's configuration.
 type setup struct {
-	dir       string // for its files
-	ssl       string // folder of KIND.crt, KIND.key and KIND.pem (both in one)
-	port      int
-	backends  [2]int // ports
-	key       key
-	h2        bool
-	resume    bool // whether TLS sessions may be resumed
-	realistic bool
-	logged    bool
-	cached    bool
-	alone     bool
-	gzip      int // level; 0: none
-	relayed   bool
-	spliced   bool // replies are long
-	size      size // zero: the case tells
-	udp       bool
-	echoes    [2]int // ports of servers that answer datagrams
+	dir        string // the proxy's working directory
+	ssl        string // directory of KIND.crt, KIND.key and the combined KIND.pem
+	port       int
+	backends   [2]int // ports
+	key        keyType
+	h2         bool
+	resume     bool // whether TLS sessions may be resumed
+	realistic  bool
+	logged     bool
+	cached     bool
+	noUpstream bool
+	gzip       int // level; 0 for none
+	relayed    bool
+	spliced    bool     // responses are large enough to splice
+	size       confSize // if zero, the case decides
+	udp        bool
+	echoPorts  [2]int // ports of the UDP backends
 
-	many        bool // see conf_many.go, as for what follows
-	edition     int  // of the configuration; each reply tells it
-	checks      bool // servers are checked, where nginx would not know the directive
-	full        bool // see benchCase
-	clustered   bool
-	tlsPort     int
-	clusterPort int
-	first       int    // port of the node that formed the cluster; 0: it is this one
-	secret      string // file, of the cluster
-	sync        bool   // limits count together
+	largeConf    bool // see conf_many.go, also for the next fields
+	revision     int  // configuration revision, sent in every response
+	healthChecks bool // enable health_check, which nginx does not have
+	full         bool // see benchCase
+	clustered    bool
+	tlsPort      int
+	clusterPort  int
+	seedPort     int    // cluster port of the first node; 0 on that node
+	secret       string // path of the cluster secret
+	sync         bool   // rate limits are cluster-wide
 }
 
-// proxy is a program under measure.
+// proxy is a program to benchmark.
 type proxy struct {
-	name    string
-	program string // a path, or a name in PATH
-	version []string
-	debian  string // the package to install
-	conf    func(s setup) string
-	args    func(conf string, s setup) []string
-	env     []string
-	reload  syscall.Signal
-	fits    func(c benchCase) bool
-	nodes   int  // of its cluster, see conf_nodes.go
-	size    size // of its configuration, see conf_sizes.go
+	name          string
+	program       string // a path, or a name in PATH
+	version       []string
+	debianPackage string
+	conf          func(s setup) string
+	args          func(conf string, s setup) []string
+	env           []string
+	reload        syscall.Signal
+	supports      func(c benchCase) bool
+	nodes         int      // cluster size; see conf_nodes.go
+	size          confSize // configuration size; see conf_sizes.go
 }
 
-// proxies returns all programs that can be measured; nginx is what the others are compared with. before is another
-// binary of weir, empty for none.
+// proxies returns all programs that can be benchmarked; nginx is the baseline. before is an optional second weir
+// binary.
 func proxies(weir, before string) []proxy {
 	all := func(benchCase) bool { return true }
 	simple := func(c benchCase) bool {
-		return !c.realistic && !c.logged && !c.cached && !c.alone && c.gzip == 0 && !c.clustered && !c.sizes
+		return !c.realistic && !c.logged && !c.cached && !c.noUpstream && c.gzip == 0 && !c.clustered && !c.varySize
 	}
 	haproxy := func(c benchCase) bool { return simple(c) && c.load != datagrams }
-	// Caddy has no switch for session tickets, with which wrk spares itself and Caddy the handshake.
-	caddy := func(c benchCase) bool { return simple(c) && !c.relayed && !c.many() && !(c.close && c.key != plain) }
+	// Caddy cannot disable session tickets, so wrk would resume sessions instead of doing full handshakes.
+	caddy := func(c benchCase) bool {
+		return simple(c) && !c.relayed && !c.usesLargeConf() && !(c.close && c.key != plain)
+	}
 	list := []proxy{
 		{
-			name: "nginx", program: "nginx", version: []string{"-v"}, debian: "nginx-light", conf: nginxConf, fits: all,
+			name: "nginx", program: "nginx", version: []string{"-v"}, debianPackage: "nginx-light", conf: nginxConf, supports: all,
 			args: func(conf string, s setup) []string {
 				global := "daemon off; master_process off;"
-				if s.many { // who reads it again needs a master
+				if s.largeConf { // reloading needs a master process
 					global = "daemon off;"
 				}
 				return []string{"-p", s.dir, "-c", conf, "-g", global}
@@ -86,14 +88,14 @@ func proxies(weir, before string) []proxy {
 			reload: syscall.SIGHUP,
 		},
 		{
-			name: "weir", program: weir, version: []string{"-v"}, conf: weirConf, fits: all,
+			name: "weir", program: weir, version: []string{"-v"}, conf: weirConf, supports: all,
 			args:   func(conf string, s setup) []string { return []string{"-p", s.dir, "-c", conf} },
 			reload: syscall.SIGHUP,
 		},
 		{
-			name: "haproxy", program: "haproxy", version: []string{"-v"}, debian: "haproxy", conf: haproxyConf, fits: haproxy,
+			name: "haproxy", program: "haproxy", version: []string{"-v"}, debianPackage: "haproxy", conf: haproxyConf, supports: haproxy,
 			args: func(conf string, s setup) []string {
-				if s.many {
+				if s.largeConf {
 					return []string{"-W", "-db", "-f", conf}
 				}
 				return []string{"-db", "-f", conf}
@@ -101,7 +103,7 @@ func proxies(weir, before string) []proxy {
 			reload: syscall.SIGUSR2,
 		},
 		{
-			name: "caddy", program: "caddy", version: []string{"version"}, debian: "caddy", conf: caddyConf, fits: caddy,
+			name: "caddy", program: "caddy", version: []string{"version"}, debianPackage: "caddy", conf: caddyConf, supports: caddy,
 			args: func(conf string, _ setup) []string {
 				return []string{"run", "--adapter", "caddyfile", "--config", conf}
 			},
@@ -117,7 +119,7 @@ func proxies(weir, before string) []proxy {
 	return list
 }
 
-// versionLine asks the program for its version; the first line of what it prints.
+// versionLine returns the first line of the program's version output.
 func (p proxy) versionLine() string {
 	out, err := exec.Command(p.program, p.version...).CombinedOutput()
 	if err != nil {
@@ -127,33 +129,33 @@ func (p proxy) versionLine() string {
 	return p.name + ": " + strings.TrimPrefix(line, p.name+" version: ")
 }
 
-// instance is a proxy that runs.
+// instance is a running proxy.
 type instance struct {
 	*process.Process
 	proxy proxy
-	conf  string // its configuration, made of setup
+	conf  string // path of the configuration generated from setup
 	setup setup
-	url   string // with the path of the case
+	url   string // includes the case's path
 	addr  string
-	rate  float64 // requests a second of the last run of h2load
+	rate  float64 // requests per second in the last h2load run
 
-	others []*process.Process // nodes of its cluster
+	otherNodes []*process.Process // the rest of its cluster
 }
 
-// start starts a proxy and waits until it answers.
+// start starts a proxy and waits until it responds.
 func (p proxy) start(ctx context.Context, s setup, c benchCase, cpus string) (*instance, error) {
 	in, err := p.launch(s, c, cpus)
 	if err != nil {
 		return nil, err
 	}
-	if err := in.Await(ctx, 30*time.Second, func() error { return answersOnce(in.addr, c) }); err != nil {
+	if err := in.Await(ctx, 30*time.Second, func() error { return probe(in.addr, c) }); err != nil {
 		in.stop()
 		return nil, fmt.Errorf("%w%s", err, process.LastLines(filepath.Join(in.setup.dir, "logs", "error.log"), 5))
 	}
 	return in, nil
 }
 
-// launch writes the configuration of a case and starts the proxy pinned to CPUs.
+// launch writes the case's configuration and starts the proxy pinned to cpus.
 func (p proxy) launch(s setup, c benchCase, cpus string) (*instance, error) {
 	for port, need := range map[*int]int{&s.port: 1, &s.tlsPort: 1, &s.clusterPort: 2} {
 		var err error
@@ -161,18 +163,18 @@ func (p proxy) launch(s setup, c benchCase, cpus string) (*instance, error) {
 			return nil, err
 		}
 	}
-	s.key, s.realistic, s.cached, s.alone, s.gzip = c.key, c.realistic, c.cached, c.alone, c.gzip
+	s.key, s.realistic, s.cached, s.noUpstream, s.gzip = c.key, c.realistic, c.cached, c.noUpstream, c.gzip
 	s.resume, s.h2 = !c.close, c.streams > 0
 	s.relayed, s.udp = c.relayed, c.load == datagrams
-	s.many, s.edition, s.clustered = c.many(), 1, c.clustered
-	s.full, s.sync, s.logged = c.full, c.nodes, c.logged
+	s.largeConf, s.revision, s.clustered = c.usesLargeConf(), 1, c.clustered
+	s.full, s.sync, s.logged = c.full, c.varyNodes, c.logged
 	s.size, s.spliced = p.size, c.path != "/1k"
-	s.checks = s.many || s.full
+	s.healthChecks = s.largeConf || s.full
 	s.dir = filepath.Join(s.dir, p.name+"-"+c.name)
 	if err := os.MkdirAll(filepath.Join(s.dir, "logs"), 0o755); err != nil {
 		return nil, err
 	}
-	if s.clustered && s.first == 0 {
+	if s.clustered && s.seedPort == 0 {
 		if err := s.writeSecret(); err != nil {
 			return nil, err
 		}
@@ -198,13 +200,13 @@ func (p proxy) launch(s setup, c benchCase, cpus string) (*instance, error) {
 
 func (in *instance) stop() {
 	in.Stop(syscall.SIGTERM, 3*time.Second)
-	for _, other := range in.others {
-		other.Stop(syscall.SIGKILL, 3*time.Second) // nobody is to take over from all of them in turn
+	for _, other := range in.otherNodes {
+		other.Stop(syscall.SIGKILL, 3*time.Second) // avoid one failover per node
 	}
 }
 
-// freePorts finds one or two ports in a row that nobody uses. Two are looked for below those that Linux gives to connections: after
-// a case with many, every other of these is taken for a minute.
+// freePorts finds one or two consecutive free ports. Pairs are chosen below the ephemeral range, where a case with many
+// connections leaves every second port in use for a minute.
 func freePorts(n int) (int, error) {
 	if n == 1 {
 		return freePort()
@@ -221,7 +223,7 @@ func freePorts(n int) (int, error) {
 	return 0, fmt.Errorf("there are no two free ports in a row")
 }
 
-// freePort asks the kernel for a port of 127.0.0.1 that nobody uses.
+// freePort returns a free port on 127.0.0.1, chosen by the kernel.
 func freePort() (int, error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -16,15 +16,15 @@ import (
 	"github.com/weir-lb/weir/examples/selfsigned"
 )
 
-// bench is one measurement: what was asked for, and what stands ready for it.
+// bench holds the options and shared resources of one benchmark run.
 type bench struct {
-	cases    []benchCase
-	proxies  []proxy
-	asked    bool // the proxies were named: all take part wherever they fit
-	rounds   int
-	duration time.Duration // of one run
-	progress io.Writer
-	turns    *turns // nil: the proxies have whole rounds for themselves
+	cases           []benchCase
+	proxies         []proxy
+	explicitProxies bool // PROXIES is set: each runs in every case it supports
+	rounds          int
+	duration        time.Duration // per sample
+	progress        io.Writer
+	slicer          *timeSlicer // nil if each proxy runs alone for a whole sample
 
 	dir                 string
 	proxyCPUs, loadCPUs string
@@ -33,26 +33,26 @@ type bench struct {
 
 // sample is one run of one proxy.
 type sample struct {
-	outcome
-	cpu   time.Duration // of the proxy
-	perRq float64       // µs for each request; KB for each connection when the case is idle
+	loadResult
+	cpu  time.Duration // CPU time of the proxy
+	cost float64       // µs per request, or KB per connection in idle cases
 }
 
-// row is what all rounds of one proxy in one case gave.
+// row holds the results of all rounds for one proxy in one case.
 type row struct {
 	benchCase benchCase
 	proxy     string
 	samples   []sample
-	ratios    []float64 // to nginx in the same round
+	ratios    []float64 // relative to nginx in the same round
 	rssKB     int
-	failure   error // why there is nothing
+	failure   error // why there is no result
 }
 
-// prepare makes certificates and bodies and starts the backends, which stop by the function it returns.
+// prepare creates certificates and response bodies and starts the backends. Call stop to stop them.
 func (b *bench) prepare(ctx context.Context) (stop func(), err error) {
 	b.base = setup{dir: b.dir, ssl: filepath.Join(b.dir, "ssl")}
 	for _, kind := range []selfsigned.Kind{selfsigned.ECDSA, selfsigned.RSA} {
-		pair, err := selfsigned.Make(kind, "127.0.0.1", "shop.example.org")
+		pair, err := selfsigned.Generate(kind, "127.0.0.1", "shop.example.org")
 		if err != nil {
 			return nil, err
 		}
@@ -73,7 +73,7 @@ func (b *bench) prepare(ctx context.Context) (stop func(), err error) {
 	if err != nil || !slices.ContainsFunc(b.cases, func(c benchCase) bool { return c.load == datagrams }) {
 		return stopBackends, err
 	}
-	stopEchoes, err := b.startEchoes(ctx)
+	stopEchoes, err := b.startEchoServers(ctx)
 	if err != nil {
 		stopBackends()
 		return nil, err
@@ -89,7 +89,7 @@ func (b *bench) startBackends(ctx context.Context) (stop func(), err error) {
 	if err := os.WriteFile(filepath.Join(dir, "100k"), bytes.Repeat([]byte("0123456789abcdef"), 100<<10/16), 0o644); err != nil {
 		return nil, err
 	}
-	if err := os.WriteFile(filepath.Join(dir, "30k"), page(30<<10), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "30k"), samplePage(30<<10), 0o644); err != nil {
 		return nil, err
 	}
 	if err := os.WriteFile(filepath.Join(dir, "10m"), make([]byte, 10<<20), 0o644); err != nil {
@@ -108,7 +108,7 @@ func (b *bench) startBackends(ctx context.Context) (stop func(), err error) {
 	}
 	stop = func() { backend.Stop(syscall.SIGTERM, 3*time.Second) }
 	err = backend.Await(ctx, 10*time.Second, func() error {
-		return answersOnce(fmt.Sprintf("127.0.0.1:%d", b.base.backends[1]), benchCase{path: "/1k"})
+		return probe(fmt.Sprintf("127.0.0.1:%d", b.base.backends[1]), benchCase{path: "/1k"})
 	})
 	if err != nil {
 		stop()
@@ -117,8 +117,8 @@ func (b *bench) startBackends(ctx context.Context) (stop func(), err error) {
 	return stop, nil
 }
 
-// run measures case after case. A proxy that cannot do a case is shown with the reason; only the user's wish to stop
-// ends everything.
+// run measures each case in order. A proxy that fails a case gets a row with the error; only cancellation aborts the
+// run.
 func (b *bench) run(ctx context.Context) ([]row, error) {
 	stop, err := b.prepare(ctx)
 	if err != nil {
@@ -127,11 +127,11 @@ func (b *bench) run(ctx context.Context) ([]row, error) {
 	defer stop()
 	var rows []row
 	for _, c := range b.cases {
-		fmt.Fprintf(b.progress, "%s: %s\n", c.name, c.about)
+		fmt.Fprintf(b.progress, "%s: %s\n", c.name, c.description)
 		switch {
 		case c.load == idle:
 			rows = append(rows, b.measureIdle(ctx, c)...)
-		case c.many():
+		case c.usesLargeConf():
 			rows = append(rows, b.measureStarts(ctx, c)...)
 		default:
 			rows = append(rows, b.measure(ctx, c)...)
@@ -143,23 +143,23 @@ func (b *bench) run(ctx context.Context) ([]row, error) {
 	return rows, nil
 }
 
-// entrants are the proxies that take part in a case.
-func (b *bench) entrants(c benchCase) []proxy {
+// proxiesFor returns the proxies that run in a case.
+func (b *bench) proxiesFor(c benchCase) []proxy {
 	switch {
-	case c.nodes:
+	case c.varyNodes:
 		return b.clusterSizes()
-	case c.sizes && c.floor:
+	case c.varySize && c.floor:
 		return floorSizes()
-	case c.sizes:
+	case c.varySize:
 		return b.configurationSizes()
 	}
 	return slices.DeleteFunc(slices.Clone(b.proxies), func(p proxy) bool {
-		usual := p.name == "nginx" || p.name == "weir" || p.name == "before" || c.others
-		return !p.fits(c) || !usual && !b.asked
+		usual := p.name == "nginx" || p.name == "weir" || p.name == "before" || c.allProxies
+		return !p.supports(c) || !usual && !b.explicitProxies
 	})
 }
 
-// weirs are the binaries of weir among the proxies.
+// weirs returns the weir binaries among the proxies.
 func (b *bench) weirs() []proxy {
 	return slices.DeleteFunc(slices.Clone(b.proxies), func(p proxy) bool { return p.name != "weir" && p.name != "before" })
 }
@@ -170,8 +170,8 @@ func (b *bench) measure(ctx context.Context, c benchCase) []row {
 		rows  []row
 		ready []*instance
 	)
-	for _, p := range b.entrants(c) {
-		in, err := b.enter(ctx, p, &c)
+	for _, p := range b.proxiesFor(c) {
+		in, err := b.startAndWarmUp(ctx, p, &c)
 		if in != nil {
 			defer in.stop()
 		}
@@ -191,13 +191,13 @@ func (b *bench) measure(ctx context.Context, c benchCase) []row {
 	}
 	for i := range rows {
 		if rows[i].failure == nil {
-			rows[i].rssKB, rows[i].failure = residentKB(ready[i].ID())
+			rows[i].rssKB, rows[i].failure = residentKB(ready[i].PID())
 		}
 	}
-	return compare(rows)
+	return fillRatios(rows)
 }
 
-// round takes a sample of each proxy that has not failed, one after the other or in turns.
+// round samples each proxy that has not failed, either sequentially or in time slices.
 func (b *bench) round(ctx context.Context, rows []row, ready []*instance, order []int) {
 	var all sync.WaitGroup
 	for _, i := range order {
@@ -205,63 +205,63 @@ func (b *bench) round(ctx context.Context, rows []row, ready []*instance, order 
 		if r.failure != nil || ctx.Err() != nil {
 			continue
 		}
-		take := func(d time.Duration) {
+		takeSample := func(d time.Duration) {
 			var s sample
 			s, r.failure = b.sample(ctx, ready[i], r.benchCase, d)
 			r.samples = append(r.samples, s)
 		}
-		if b.turns == nil || r.benchCase.load == steady { // which would make up for its pauses
-			take(b.duration)
+		if b.slicer == nil || r.benchCase.load == steady { // a steady load would catch up after each pause
+			takeSample(b.duration)
 		} else {
-			all.Go(func() { take(b.duration * time.Duration(len(order))) })
+			all.Go(func() { takeSample(b.duration * time.Duration(len(order))) })
 		}
 	}
 	all.Wait()
 }
 
-// enter starts a proxy and warms it up. What nginx can answer sets the rate of a case that asks for a share of it.
-func (b *bench) enter(ctx context.Context, p proxy, c *benchCase) (*instance, error) {
+// startAndWarmUp starts a proxy and warms it up. If the case has a rateFraction, nginx's throughput sets its rate.
+func (b *bench) startAndWarmUp(ctx context.Context, p proxy, c *benchCase) (*instance, error) {
 	in, err := p.start(ctx, b.base, *c, b.proxyCPUs)
 	if err != nil {
 		return nil, err
 	}
-	if err := b.surround(ctx, in, *c); err != nil {
+	if err := b.startOtherNodes(ctx, in, *c); err != nil {
 		return in, err
 	}
-	most := *c
-	if c.share > 0 {
-		most.load = saturate
+	warmup := *c
+	if c.rateFraction > 0 {
+		warmup.load = saturate
 	}
-	s, err := b.sample(ctx, in, most, max(time.Second, b.duration))
-	if c.share > 0 && p.name == "nginx" && err == nil {
-		c.rate = int(c.share * float64(s.Requests) / s.Took.Seconds())
+	s, err := b.sample(ctx, in, warmup, max(time.Second, b.duration))
+	if c.rateFraction > 0 && p.name == "nginx" && err == nil {
+		c.rate = int(c.rateFraction * float64(s.Requests) / s.Took.Seconds())
 	}
 	return in, err
 }
 
-// sample loads one proxy once.
+// sample runs the load once against one proxy.
 func (b *bench) sample(ctx context.Context, in *instance, c benchCase, d time.Duration) (sample, error) {
 	ctx, cancel := context.WithTimeout(ctx, d+20*time.Second)
 	defer cancel()
-	before, err := runTime(in.ID())
+	before, err := cpuTime(in.PID())
 	if err != nil {
 		return sample{}, err
 	}
-	var o outcome
+	var o loadResult
 	switch {
 	case c.load == steady:
-		o, err = b.apart(ctx, "steady", in, c, d)
+		o, err = b.runLoadProcess(ctx, "steady", in, c, d)
 	case c.load == datagrams:
-		o, err = b.apart(ctx, "datagrams", in, c, d)
+		o, err = b.runLoadProcess(ctx, "datagrams", in, c, d)
 	case c.streams > 0:
-		o, err = b.multiplexed(ctx, in, c, d)
+		o, err = b.runH2Load(ctx, in, c, d)
 	default:
-		o, err = b.saturated(ctx, in, c, d)
+		o, err = b.runWrk(ctx, in, c, d)
 	}
 	if err != nil {
 		return sample{}, err
 	}
-	after, err := runTime(in.ID())
+	after, err := cpuTime(in.PID())
 	if err != nil {
 		return sample{}, err
 	}
@@ -269,42 +269,42 @@ func (b *bench) sample(ctx context.Context, in *instance, c benchCase, d time.Du
 		return sample{}, fmt.Errorf("%s answered no request in %v; on a busy machine longer rounds may help (SECONDS=)", in.Name(), d)
 	}
 	cpu := after - before
-	return sample{outcome: o, cpu: cpu, perRq: float64(cpu.Nanoseconds()) / 1e3 / float64(o.Requests)}, nil
+	return sample{loadResult: o, cpu: cpu, cost: float64(cpu.Nanoseconds()) / 1e3 / float64(o.Requests)}, nil
 }
 
-// measureIdle starts each proxy anew for each round, because memory once taken is not always given back.
+// measureIdle restarts each proxy for every round, because a process does not always return memory to the OS.
 func (b *bench) measureIdle(ctx context.Context, c benchCase) []row {
 	var rows []row
-	for _, p := range b.entrants(c) {
+	for _, p := range b.proxiesFor(c) {
 		rows = append(rows, row{benchCase: c, proxy: p.name})
 	}
 	for round := range min(b.rounds, 3) {
-		for i, p := range b.entrants(c) {
+		for i, p := range b.proxiesFor(c) {
 			if rows[i].failure != nil || ctx.Err() != nil {
 				continue
 			}
 			var s sample
 			in, err := p.start(ctx, b.base, c, b.proxyCPUs)
 			if err == nil {
-				s.perRq, err = idled(ctx, in, c)
-				rows[i].rssKB, _ = residentKB(in.ID()) // it has just answered the same question
+				s.cost, err = memoryPerIdleConn(ctx, in, c)
+				rows[i].rssKB, _ = residentKB(in.PID()) // the same call has just succeeded
 				in.stop()
 			}
 			rows[i].samples, rows[i].failure = append(rows[i].samples, s), err
 		}
 		fmt.Fprintf(b.progress, "  round %d\r", round+1)
 	}
-	return compare(rows)
+	return fillRatios(rows)
 }
 
-// compare fills in the ratios to the first row, which is nginx or a node that is alone, and compared with itself.
-func compare(rows []row) []row {
+// fillRatios computes the ratios to the first row (nginx or the single node), including that row's own.
+func fillRatios(rows []row) []row {
 	if len(rows) == 0 || rows[0].failure != nil {
 		return rows
 	}
 	for i := range rows {
 		for round := range min(len(rows[i].samples), len(rows[0].samples)) {
-			if own, other := rows[i].samples[round].perRq, rows[0].samples[round].perRq; own > 0 && other > 0 {
+			if own, other := rows[i].samples[round].cost, rows[0].samples[round].cost; own > 0 && other > 0 {
 				rows[i].ratios = append(rows[i].ratios, own/other)
 			}
 		}

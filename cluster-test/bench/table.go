@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// quantile returns the value below which the share q of the values lies, between neighbours in proportion; 0 for none.
+// quantile returns the q-quantile of values with linear interpolation, or 0 if there are none.
 func quantile(values []float64, q float64) float64 {
 	if len(values) == 0 {
 		return 0
@@ -25,16 +25,16 @@ func quantile(values []float64, q float64) float64 {
 	return v[low] + (v[low+1]-v[low])*(at-float64(low))
 }
 
-// over takes one figure of each sample.
-func (r row) over(figure func(s sample) float64) []float64 {
+// collect returns one metric of each sample.
+func (r row) collect(metric func(s sample) float64) []float64 {
 	values := make([]float64, len(r.samples))
 	for i, s := range r.samples {
-		values[i] = figure(s)
+		values[i] = metric(s)
 	}
 	return values
 }
 
-// printCosts writes what is measured in turns as Markdown.
+// printCosts writes the time-sliced results as Markdown.
 func printCosts(w io.Writer, rows []row) {
 	fmt.Fprintln(w, "| case | proxy | cost of one | ratio to the first | middle half | rounds | failed |")
 	fmt.Fprintln(w, "|---|---|--:|--:|---|--:|--:|")
@@ -48,7 +48,7 @@ func printCosts(w io.Writer, rows []row) {
 			failed += s.Failed
 		}
 		fmt.Fprintf(w, "| %s | %s | %.1f µs | %.3f | %.2f to %.2f | %d | %d |\n", r.benchCase.name, r.proxy,
-			quantile(r.over(func(s sample) float64 { return s.perRq }), 0.5),
+			quantile(r.collect(func(s sample) float64 { return s.cost }), 0.5),
 			quantile(r.ratios, 0.5), quantile(r.ratios, 0.25), quantile(r.ratios, 0.75), len(r.samples), failed)
 	}
 }
@@ -70,18 +70,18 @@ func (r row) line() string {
 	if len(r.samples) == 0 {
 		return fmt.Sprintf("| %s | %s | not measured | | | | | | | | | |", r.benchCase.name, r.proxy)
 	}
-	ratio, half := "", ""
+	ratio, iqr := "", ""
 	if len(r.ratios) > 0 {
 		ratio = fmt.Sprintf("%.2f", quantile(r.ratios, 0.5))
-		half = fmt.Sprintf("%.2f to %.2f", quantile(r.ratios, 0.25), quantile(r.ratios, 0.75))
+		iqr = fmt.Sprintf("%.2f to %.2f", quantile(r.ratios, 0.25), quantile(r.ratios, 0.75))
 	}
-	perRq := quantile(r.over(func(s sample) float64 { return s.perRq }), 0.5)
+	perRq := quantile(r.collect(func(s sample) float64 { return s.cost }), 0.5)
 	if r.benchCase.load == idle {
 		return fmt.Sprintf("| %s | %s | %.1f KB | %s | %s | %d | | | | | %.0f | |",
-			r.benchCase.name, r.proxy, perRq, ratio, half, len(r.samples), float64(r.rssKB)/1024)
+			r.benchCase.name, r.proxy, perRq, ratio, iqr, len(r.samples), float64(r.rssKB)/1024)
 	}
-	if r.benchCase.many() {
-		return r.startLine(perRq, ratio, half)
+	if r.benchCase.usesLargeConf() {
+		return r.startLine(perRq, ratio, iqr)
 	}
 	failed := 0
 	for _, s := range r.samples {
@@ -89,16 +89,16 @@ func (r row) line() string {
 	}
 	ms := func(d time.Duration) float64 { return float64(d.Microseconds()) / 1e3 }
 	return fmt.Sprintf("| %s | %s | %.1f µs | %s | %s | %d | %.0f | %.2f | %.2f | %.2f | %.0f | %d |",
-		r.benchCase.name, r.proxy, perRq, ratio, half, len(r.samples),
-		quantile(r.over(func(s sample) float64 { return float64(s.Requests) / s.Took.Seconds() }), 0.5),
-		quantile(r.over(func(s sample) float64 { return ms(s.P50) }), 0.5),
-		quantile(r.over(func(s sample) float64 { return ms(s.P99) }), 0.5),
-		quantile(r.over(func(s sample) float64 { return s.cpu.Seconds() / s.Took.Seconds() }), 0.5),
+		r.benchCase.name, r.proxy, perRq, ratio, iqr, len(r.samples),
+		quantile(r.collect(func(s sample) float64 { return float64(s.Requests) / s.Took.Seconds() }), 0.5),
+		quantile(r.collect(func(s sample) float64 { return ms(s.P50) }), 0.5),
+		quantile(r.collect(func(s sample) float64 { return ms(s.P99) }), 0.5),
+		quantile(r.collect(func(s sample) float64 { return s.cpu.Seconds() / s.Took.Seconds() }), 0.5),
 		float64(r.rssKB)/1024, failed)
 }
 
-// startLine is the line of a start or a reload: how long it took, and of a reload what requests took meanwhile.
-func (r row) startLine(took float64, ratio, half string) string {
+// startLine formats the row of a start or reload case: its duration and, for a reload, the request latencies during it.
+func (r row) startLine(took float64, ratio, iqr string) string {
 	meanwhile, failed, worst := " | ", 0, time.Duration(0)
 	for _, s := range r.samples {
 		failed += s.Failed
@@ -106,13 +106,13 @@ func (r row) startLine(took float64, ratio, half string) string {
 	}
 	if r.benchCase.load == reloads {
 		ms := func(d time.Duration) float64 { return float64(d.Microseconds()) / 1e3 }
-		meanwhile = fmt.Sprintf("%.2f | %.2f, worst %.2f", quantile(r.over(func(s sample) float64 { return ms(s.P50) }), 0.5),
-			quantile(r.over(func(s sample) float64 { return ms(s.P99) }), 0.5), ms(worst))
+		meanwhile = fmt.Sprintf("%.2f | %.2f, worst %.2f", quantile(r.collect(func(s sample) float64 { return ms(s.P50) }), 0.5),
+			quantile(r.collect(func(s sample) float64 { return ms(s.P99) }), 0.5), ms(worst))
 	}
-	return fmt.Sprintf("| %s | %s | %.1f ms | %s | %s | %d | | %s | | | %d |", r.benchCase.name, r.proxy, took, ratio, half, len(r.samples), meanwhile, failed)
+	return fmt.Sprintf("| %s | %s | %.1f ms | %s | %s | %d | | %s | | | %d |", r.benchCase.name, r.proxy, took, ratio, iqr, len(r.samples), meanwhile, failed)
 }
 
-// printMachine writes what the figures depend on.
+// printMachine describes the hardware and software that produced the results.
 func printMachine(w io.Writer, b *bench) {
 	kernel, err := os.ReadFile("/proc/sys/kernel/osrelease")
 	if err != nil {

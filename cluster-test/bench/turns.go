@@ -10,47 +10,48 @@ import (
 	"time"
 )
 
-// turns has the loads of several proxies run one at a time, for a moment each, so that all meet the same machine: what other work
-// does to it changes from second to second. A load that waits is stopped, which shows in the times that it measures.
-type turns struct {
+// timeSlicer runs the load generators of several proxies one at a time in short slices, so that all see the same
+// background load, which changes from second to second. Waiting generators are stopped with SIGSTOP, which distorts
+// their latency measurements.
+type timeSlicer struct {
 	mu    sync.Mutex
-	loads []*os.Process // the first has its turn
+	loads []*os.Process // the first one is running
 	next  *time.Timer
 }
 
 const (
-	turnLasts = 40 * time.Millisecond
-	turnRests = 2 * time.Millisecond // between two, for what is still in work
+	sliceDuration = 40 * time.Millisecond
+	sliceGap      = 2 * time.Millisecond // lets in-flight requests finish between slices
 )
 
-// output is CombinedOutput of a load, which takes turns with others if there are turns.
-func (t *turns) output(load *exec.Cmd) ([]byte, error) {
+// output is like load.CombinedOutput, but time-slices the process unless t is nil.
+func (t *timeSlicer) output(load *exec.Cmd) ([]byte, error) {
 	if t == nil {
 		return load.CombinedOutput()
 	}
-	var said bytes.Buffer
-	load.Stdout, load.Stderr = &said, &said
+	var out bytes.Buffer
+	load.Stdout, load.Stderr = &out, &out
 	if err := load.Start(); err != nil {
 		return nil, err
 	}
-	t.join(load.Process)
+	t.add(load.Process)
 	err := load.Wait()
-	t.leave(load.Process)
-	return said.Bytes(), err
+	t.remove(load.Process)
+	return out.Bytes(), err
 }
 
-func (t *turns) join(load *os.Process) {
+func (t *timeSlicer) add(load *os.Process) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.loads = append(t.loads, load)
 	if len(t.loads) > 1 {
-		_ = load.Signal(syscall.SIGSTOP) // fails only for one that has ended
+		_ = load.Signal(syscall.SIGSTOP) // fails only if the process has exited
 		return
 	}
-	t.next = time.AfterFunc(turnLasts, t.change)
+	t.next = time.AfterFunc(sliceDuration, t.rotate)
 }
 
-func (t *turns) leave(load *os.Process) {
+func (t *timeSlicer) remove(load *os.Process) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.loads = slices.DeleteFunc(t.loads, func(p *os.Process) bool { return p == load })
@@ -58,21 +59,21 @@ func (t *turns) leave(load *os.Process) {
 		t.next.Stop()
 		return
 	}
-	_ = t.loads[0].Signal(syscall.SIGCONT) // likewise
+	_ = t.loads[0].Signal(syscall.SIGCONT) // fails only if the process has exited
 }
 
-// change gives the next load its turn.
-func (t *turns) change() {
+// rotate gives the next load generator its time slice.
+func (t *timeSlicer) rotate() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.loads) == 0 {
 		return
 	}
 	if len(t.loads) > 1 {
-		_ = t.loads[0].Signal(syscall.SIGSTOP) // likewise
+		_ = t.loads[0].Signal(syscall.SIGSTOP) // fails only if the process has exited
 		t.loads = append(t.loads[1:], t.loads[0])
-		time.Sleep(turnRests)
+		time.Sleep(sliceGap)
 		_ = t.loads[0].Signal(syscall.SIGCONT)
 	}
-	t.next.Reset(turnLasts)
+	t.next.Reset(sliceDuration)
 }

@@ -15,48 +15,47 @@ import (
 	"time"
 )
 
-// answer is what a client got, as text that can be compared.
-type answer struct {
-	status string
-	fields []string // "Name: value", sorted by name
-	body   string
-	end    string // how it ended: "", "broke off", "left"
+// clientResult is what a client received, as comparable text.
+type clientResult struct {
+	status  string
+	headers []string // "Name: value", sorted by name
+	body    string
+	end     string // how it ended: "", "broke off", "left"
 }
 
-// limit bounds one request.
-const limit = 5 * time.Second
+const requestTimeout = 5 * time.Second
 
-// ask sends a request to a proxy and reads the reply. heard is called whenever bytes of the body have come.
-func ask(p *proxy, q *request, heard func()) answer {
+// send sends a request to a proxy and reads the response. It calls onData whenever body bytes arrive.
+func send(p *proxy, q *request, onData func()) clientResult {
 	var resp *http.Response
 	var err error
-	if q.over == "h2" {
+	if q.protocol == "h2" {
 		var done func()
-		resp, done, err = askHTTP2(p, q)
+		resp, done, err = sendHTTP2(p, q)
 		defer done()
 	} else {
 		var conn net.Conn
-		if conn, err = dial(p, q.over); err == nil {
+		if conn, err = dial(p, q.protocol); err == nil {
 			defer conn.Close()
-			resp, err = askHTTP1(conn, q)
+			resp, err = sendHTTP1(conn, q)
 		}
 	}
 	if err != nil {
-		return answer{status: "none", end: reason(err)}
+		return clientResult{status: "none", end: normalizeError(err)}
 	}
 	defer resp.Body.Close()
-	a := answer{status: fmt.Sprint(resp.StatusCode)}
+	a := clientResult{status: fmt.Sprint(resp.StatusCode)}
 	var body strings.Builder
 	buffer := make([]byte, 64<<10)
 	for {
 		n, err := resp.Body.Read(buffer)
 		body.Write(buffer[:n])
 		if n > 0 {
-			if q.leave {
+			if q.abort {
 				a.end = "left"
 				break
 			}
-			heard()
+			onData()
 		}
 		if err != nil {
 			if err != io.EOF {
@@ -65,19 +64,20 @@ func ask(p *proxy, q *request, heard func()) answer {
 			break
 		}
 	}
-	if a.body = unpacked(body.String()); q.leave {
-		a.body = "" // how much has come by then is chance
+	if a.body = gunzip(body.String()); q.abort {
+		a.body = "" // the amount received by then is not deterministic
 	}
 	trailers := resp.Trailer
-	if q.leave {
-		trailers = nil // nor whether they have come
+	if q.abort {
+		trailers = nil // trailers may or may not have arrived
 	}
-	a.fields = fieldsOf(resp, trailers)
+	a.headers = comparableHeaders(resp, trailers)
 	return a
 }
 
-// unpacked is a body without its compression, by which the two programs differ. What is not whole stays a part.
-func unpacked(body string) string {
+// gunzip decompresses body if it is gzip, because the two proxies compress differently. A truncated body yields partial
+// output.
+func gunzip(body string) string {
 	z, err := gzip.NewReader(strings.NewReader(body))
 	if err != nil {
 		return body
@@ -89,53 +89,53 @@ func unpacked(body string) string {
 	return string(text)
 }
 
-// reason is an error without what differs from run to run.
-func reason(err error) string {
+// normalizeError describes err without details that vary between runs.
+func normalizeError(err error) string {
 	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
 		return "no answer in time"
 	}
 	return "the connection ended"
 }
 
-func dial(p *proxy, over string) (net.Conn, error) {
-	addr := p.plain
-	if over == "tls" {
-		addr = p.secure
+func dial(p *proxy, protocol string) (net.Conn, error) {
+	addr := p.httpAddr
+	if protocol == "tls" {
+		addr = p.tlsAddr
 	}
-	conn, err := net.DialTimeout("tcp", addr, limit)
+	conn, err := net.DialTimeout("tcp", addr, requestTimeout)
 	if err != nil {
 		return nil, err
 	}
-	conn.SetDeadline(time.Now().Add(limit))
-	if over == "tls" {
+	conn.SetDeadline(time.Now().Add(requestTimeout))
+	if protocol == "tls" {
 		return tls.Client(conn, &tls.Config{InsecureSkipVerify: true, ServerName: "a"}), nil
 	}
 	return conn, nil
 }
 
-// askHTTP1 writes the request as it stands, so that odd targets and fields stay odd.
-func askHTTP1(conn net.Conn, q *request) (*http.Response, error) {
+// sendHTTP1 writes the request verbatim, so that unusual targets and headers are not normalized.
+func sendHTTP1(conn net.Conn, q *request) (*http.Response, error) {
 	version := "1.1"
-	if q.old {
+	if q.http10 {
 		version = "1.0"
 	}
 	text := fmt.Sprintf("%s %s HTTP/%s\r\nHost: %s\r\n", q.method, q.target, version, q.host)
-	for _, f := range q.fields {
+	for _, f := range q.headers {
 		text += f + "\r\n"
 	}
 	switch {
-	case q.chunks:
+	case q.chunked:
 		text += fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", len(q.body), q.body)
 	case q.body != "":
 		text += fmt.Sprintf("Content-Length: %d\r\n\r\n%s", len(q.body), q.body)
 	default:
 		text += "\r\n"
 	}
-	go io.WriteString(conn, text) // a reply may come before all of it is read
+	go io.WriteString(conn, text) // the response may arrive before the whole request is read
 	return http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: q.method})
 }
 
-func askHTTP2(p *proxy, q *request) (resp *http.Response, done func(), err error) {
+func sendHTTP2(p *proxy, q *request) (resp *http.Response, done func(), err error) {
 	transport := &http.Transport{ForceAttemptHTTP2: true, DisableCompression: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true, ServerName: "a"}}
 	done = transport.CloseIdleConnections
 	target, query, hasQuery := strings.Cut(q.target, "?")
@@ -145,27 +145,27 @@ func askHTTP2(p *proxy, q *request) (resp *http.Response, done func(), err error
 	}
 	r := &http.Request{
 		Method: q.method, Host: q.host, Header: http.Header{"User-Agent": nil},
-		URL: &url.URL{Scheme: "https", Host: p.secure, Path: path, RawPath: target, RawQuery: query, ForceQuery: hasQuery},
+		URL: &url.URL{Scheme: "https", Host: p.tlsAddr, Path: path, RawPath: target, RawQuery: query, ForceQuery: hasQuery},
 	}
-	for _, f := range q.fields {
+	for _, f := range q.headers {
 		name, value, _ := strings.Cut(f, ":")
 		r.Header.Add(name, strings.TrimSpace(value))
 	}
 	if q.body != "" {
 		r.Body = io.NopCloser(strings.NewReader(q.body))
-		if r.ContentLength = int64(len(q.body)); q.chunks {
+		if r.ContentLength = int64(len(q.body)); q.chunked {
 			r.ContentLength = -1
 		}
 	}
 	resp, err = (&http.Client{
-		Transport: transport, Timeout: limit,
+		Transport: transport, Timeout: requestTimeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}).Do(r)
 	return resp, done, err
 }
 
-// fieldsOf gives the fields of a reply without those that tell of the moment or the program.
-func fieldsOf(resp *http.Response, trailers http.Header) []string {
+// comparableHeaders returns the response headers except those that depend on the time or the proxy's name.
+func comparableHeaders(resp *http.Response, trailers http.Header) []string {
 	var list []string
 	for name, values := range resp.Header {
 		if name == "Date" || name == "Server" && strings.HasPrefix(values[0], "nginx") || name == "Server" && strings.HasPrefix(values[0], "weir") {
@@ -173,7 +173,7 @@ func fieldsOf(resp *http.Response, trailers http.Header) []string {
 		}
 		value := strings.Join(values, " | ")
 		if kind, _, ok := strings.Cut(value, "; boundary="); ok {
-			value = kind // the boundary is made up each time
+			value = kind // the boundary varies per response
 		}
 		list = append(list, name+": "+value)
 	}

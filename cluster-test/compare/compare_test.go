@@ -7,10 +7,10 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// TestEveryDirectiveIsSampled fails for a directive in force that no configuration has and no reason leaves out.
+// TestEveryDirectiveIsSampled fails for a supported directive that has neither a sample nor a reason for exclusion.
 func TestEveryDirectiveIsSampled(t *testing.T) {
 	t.Parallel()
-	samples, left := samples(), leftOut()
+	samples, left := samples(), excludedDirectives()
 	known := map[string]bool{}
 	for _, d := range config.Directives() {
 		known[d.Name] = true
@@ -28,9 +28,9 @@ func TestEveryDirectiveIsSampled(t *testing.T) {
 	}
 }
 
-// TestNumbersNameCases: a number always stands for the same case, and each configuration is one that weir can read but
-// for what nginx refuses, too.
-func TestNumbersNameCases(t *testing.T) {
+// TestSeedsAreDeterministic checks that a seed always gives the same case, and that weir accepts each configuration
+// apart from what nginx rejects too.
+func TestSeedsAreDeterministic(t *testing.T) {
 	t.Parallel()
 	differ := false
 	for n := range uint64(20) {
@@ -48,14 +48,14 @@ func TestNumbersNameCases(t *testing.T) {
 	}
 }
 
-// TestRenderLeavesOut: a line number leads to the block it shows, also behind a block that was taken out.
-func TestRenderLeavesOut(t *testing.T) {
+// TestRenderSkipsRemovedBlocks checks that line numbers map to the right blocks after a block is removed.
+func TestRenderSkipsRemovedBlocks(t *testing.T) {
 	t.Parallel()
 	inner := &block{text: "b;"}
-	outer := &block{text: "a", is: true, inner: []*block{inner, {text: "c;"}}}
-	top := &block{is: true, inner: []*block{outer, {text: "d;"}}}
+	outer := &block{text: "a", isBlock: true, children: []*block{inner, {text: "c;"}}}
+	top := &block{isBlock: true, children: []*block{outer, {text: "d;"}}}
 	text, owners := render(top, map[*block]bool{inner: true})
-	if want := "a {\n    c;\n}\nd;\n"; text != want || owners[1] != outer.inner[1] || owners[2] != outer {
+	if want := "a {\n    c;\n}\nd;\n"; text != want || owners[1] != outer.children[1] || owners[2] != outer {
 		t.Errorf("got %q with %d owners, want %q", text, len(owners), want)
 	}
 }

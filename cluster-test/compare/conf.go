@@ -8,64 +8,65 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// block is a block of a configuration, or one directive when it has no head.
+// block is a configuration block or a simple directive.
 type block struct {
-	text  string // the directive with its semicolon, or what stands before the brace
-	inner []*block
-	is    bool // a block, even if it is empty
-	fixed bool // part of the frame: never taken out
+	text     string // the directive with its semicolon, or the text before the brace
+	children []*block
+	isBlock  bool // true even for an empty block
+	fixed    bool // part of the skeleton; never removed
 }
 
-// write appends the lines of b but for what is gone; each gives its block, so that a line number leads back to it.
-func (b *block) write(p *page, indent string) {
-	if p.gone[b] {
+// write appends the lines of b, except removed blocks. It records each line's block so that a line number can be mapped
+// back to it.
+func (b *block) write(p *confWriter, indent string) {
+	if p.removed[b] {
 		return
 	}
 	line := func(text string) {
 		p.lines, p.owners = append(p.lines, indent+text), append(p.owners, b)
 	}
-	if !b.is {
+	if !b.isBlock {
 		line(b.text)
 		return
 	}
 	line(b.text + " {")
-	for _, i := range b.inner {
+	for _, i := range b.children {
 		i.write(p, indent+"    ")
 	}
 	line("}")
 }
 
-// removable walks what may be taken out, outer blocks first.
+// removable returns the blocks that may be removed, outermost first.
 func (b *block) removable() []*block {
 	var all []*block
-	for _, i := range b.inner {
+	for _, i := range b.children {
 		if !i.fixed {
 			all = append(all, i)
 		}
 	}
-	for _, i := range b.inner {
+	for _, i := range b.children {
 		all = append(all, i.removable()...)
 	}
 	return all
 }
 
-// page is the text of a configuration while it is written.
-type page struct {
-	gone   map[*block]bool
-	lines  []string
-	owners []*block // of each line
+// confWriter accumulates the text of a configuration.
+type confWriter struct {
+	removed map[*block]bool
+	lines   []string
+	owners  []*block // the block of each line
 }
 
-// render gives the text of a configuration whose main context is b, without what is gone.
-func render(b *block, gone map[*block]bool) (text string, owners []*block) {
-	p := page{gone: gone}
-	for _, i := range b.inner {
+// render returns the text of the configuration whose main context is b, without the removed blocks.
+func render(b *block, removed map[*block]bool) (text string, owners []*block) {
+	p := confWriter{removed: removed}
+	for _, i := range b.children {
 		i.write(&p, "")
 	}
 	return strings.Join(p.lines, "\n") + "\n", p.owners
 }
 
-// fixed gives directives of the frame.
+// fixed returns directives that minimization never removes.
 func fixed(texts ...string) []*block {
 	var list []*block
 	for _, t := range texts {
@@ -74,26 +75,26 @@ func fixed(texts ...string) []*block {
 	return list
 }
 
-// maker makes configurations.
-type maker struct {
+// generator generates random configurations.
+type generator struct {
 	*rand.Rand
-	samples map[string][]string
-	in      map[string][]string // what may stand in a kind of block, sorted
+	samples   map[string][]string
+	byContext map[string][]string // sorted directive names allowed in each context
 }
 
-func newMaker(r *rand.Rand) *maker {
-	m := &maker{Rand: r, samples: samples(), in: map[string][]string{}}
+func newGenerator(r *rand.Rand) *generator {
+	m := &generator{Rand: r, samples: samples(), byContext: map[string][]string{}}
 	for _, d := range config.Directives() {
 		if len(m.samples[d.Name]) == 0 {
 			continue
 		}
 		for _, in := range d.In {
-			if !slices.Contains(m.in[in], d.Name) {
-				m.in[in] = append(m.in[in], d.Name)
+			if !slices.Contains(m.byContext[in], d.Name) {
+				m.byContext[in] = append(m.byContext[in], d.Name)
 			}
 		}
 	}
-	for _, names := range m.in {
+	for _, names := range m.byContext {
 		slices.Sort(names)
 	}
 	return m
@@ -101,12 +102,12 @@ func newMaker(r *rand.Rand) *maker {
 
 func pick[T any](r *rand.Rand, list []T) T { return list[r.IntN(len(list))] }
 
-// settings gives up to most directives of a kind of block, each name once.
-func (m *maker) settings(in string, most int) []*block {
+// directives picks up to limit distinct directives for a context. Repeatable ones may appear twice.
+func (m *generator) directives(in string, limit int) []*block {
 	var list []*block
 	var names []string
-	for range m.IntN(most + 1) {
-		name := pick(m.Rand, m.in[in])
+	for range m.IntN(limit + 1) {
+		name := pick(m.Rand, m.byContext[in])
 		if slices.Contains(names, name) {
 			continue
 		}
@@ -119,7 +120,7 @@ func (m *maker) settings(in string, most int) []*block {
 	return list
 }
 
-func (m *maker) directive(name string) *block {
+func (m *generator) directive(name string) *block {
 	text := strings.TrimSpace(name + " " + pick(m.Rand, m.samples[name]))
 	if !strings.HasSuffix(text, "}") {
 		text += ";"
@@ -127,8 +128,8 @@ func (m *maker) directive(name string) *block {
 	return &block{text: text}
 }
 
-// httpFrame returns the directives that every http block has.
-func httpFrame() []*block {
+// httpSkeleton returns the directives that every http block has.
+func httpSkeleton() []*block {
 	return fixed("access_log off;", "server_tokens off;", "proxy_http_version 1.1;", "client_body_temp_path TEMP;", "proxy_temp_path TEMP;",
 		"proxy_cache_path TEMP/cache keys_zone=CACHE:1m;", "upstream app { server ORIGIN; keepalive 4; }", "upstream two { server REFUSING; server ORIGIN; }",
 		"map $arg_x $mapped { default none; ~^a yes; }", "root DIR;", "charset_map koi8-r utf-8 { C1 D0B0; C2 D0B1; }",
@@ -136,55 +137,54 @@ func httpFrame() []*block {
 		"types { text/html html; text/plain txt; application/json json; }")
 }
 
-// whole makes a configuration.
-func (m *maker) whole() *block {
-	http := &block{text: "http", is: true, fixed: true}
-	http.inner = httpFrame()
-	http.inner = append(http.inner, m.settings("http", 4)...)
+// config generates a complete configuration.
+func (m *generator) config() *block {
+	http := &block{text: "http", isBlock: true, fixed: true}
+	http.children = httpSkeleton()
+	http.children = append(http.children, m.directives("http", 4)...)
 	for _, names := range []string{"a", "b *.b.example"} {
-		s := &block{text: "server", is: true, fixed: names == "a"}
-		s.inner = fixed("listen PLAIN;", "listen SECURE ssl http2;", "server_name "+names+";", "ssl_certificate CERT;", "ssl_certificate_key KEY;", "set $own own;",
+		s := &block{text: "server", isBlock: true, fixed: names == "a"}
+		s.children = fixed("listen PLAIN;", "listen SECURE ssl http2;", "server_name "+names+";", "ssl_certificate CERT;", "ssl_certificate_key KEY;", "set $own own;",
 			"location = /may { return 204; }", "location = /not { return 401; }")
-		s.inner = append(s.inner, m.settings("server", 4)...)
+		s.children = append(s.children, m.directives("server", 4)...)
 		if m.IntN(4) == 0 {
-			s.inner = append(s.inner, m.condition("if in server"))
+			s.children = append(s.children, m.ifBlock("if in server"))
 		}
-		s.inner = append(s.inner, m.locations()...)
-		http.inner = append(http.inner, s)
+		s.children = append(s.children, m.locations()...)
+		http.children = append(http.children, s)
 	}
-	return &block{is: true, inner: append(fixed("events { }"), http)}
+	return &block{isBlock: true, children: append(fixed("events { }"), http)}
 }
 
-// locations makes the locations of a server.
-func (m *maker) locations() []*block {
-	places := []string{"/", "/a/", "/a", "= /b", "^~ /a/deep/", "~ \\.txt$", "~* ^/(e|OLD)/(.*)$", "/b/", "= /a/x.txt", "/files/", "~ ^/([^/]+)/([^/]+)$"}
+// locations generates the locations of a server.
+func (m *generator) locations() []*block {
+	patterns := []string{"/", "/a/", "/a", "= /b", "^~ /a/deep/", "~ \\.txt$", "~* ^/(e|OLD)/(.*)$", "/b/", "= /a/x.txt", "/files/", "~ ^/([^/]+)/([^/]+)$"}
 	var list []*block
-	for _, i := range m.Perm(len(places))[:3+m.IntN(4)] {
-		list = append(list, m.location(places[i], 5))
+	for _, i := range m.Perm(len(patterns))[:3+m.IntN(4)] {
+		list = append(list, m.location(patterns[i], 5))
 	}
 	named := m.location("@named", 3)
 	return append(list, named)
 }
 
-func (m *maker) location(place string, most int) *block {
-	l := &block{text: "location " + place, is: true}
-	l.inner = m.settings("location", most)
+func (m *generator) location(pattern string, limit int) *block {
+	l := &block{text: "location " + pattern, isBlock: true}
+	l.children = m.directives("location", limit)
 	contents := []string{
 		"proxy_pass http://app;", "proxy_pass http://app;", "proxy_pass http://app;", "proxy_pass http://app/;", "proxy_pass http://app/up/;", "proxy_pass http://two;",
 		"proxy_pass http://ORIGIN$request_uri;", "proxy_pass http://ORIGIN/v/$own?$args;", "proxy_pass http://app/$1;",
 		"", "", "alias DIR/a/;", "limit_except GET { deny all; }", "empty_gif;", "flv;",
 	}
 	if text := pick(m.Rand, contents); text != "" {
-		l.inner = append([]*block{{text: text}}, l.inner...) // proxy_redirect default wants it first
+		l.children = append([]*block{{text: text}}, l.children...) // must precede proxy_redirect default
 	}
 	if m.IntN(5) == 0 {
-		l.inner = append(l.inner, m.condition("if in location"))
+		l.children = append(l.children, m.ifBlock("if in location"))
 	}
 	return l
 }
 
-// condition makes an if block.
-func (m *maker) condition(in string) *block {
+func (m *generator) ifBlock(in string) *block {
 	when := pick(m.Rand, []string{"$arg_x", "$request_method = POST", "$http_x_a ~ ^(.)", "-f $request_filename", "!-e $request_filename", "$uri ~* /(b|e)", "$mapped != yes"})
-	return &block{text: "if (" + when + ")", is: true, inner: append(m.settings(in, 2), m.directive("set"))}
+	return &block{text: "if (" + when + ")", isBlock: true, children: append(m.directives(in, 2), m.directive("set"))}
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/loopback"
 )
 
-// maxPeakMemory is the resident size that no case may reach. An idle weir has about 30 MB.
+// maxPeakMemory is the RSS that no case may reach. An idle weir uses about 30 MB.
 const maxPeakMemory = 256 << 20
 
 // TestNoRequestCrashes runs the real binary on generated configurations that pass -t and sends it generated requests and
@@ -36,19 +36,19 @@ func TestNoRequestCrashes(t *testing.T) {
 	if err := errors.Join(err, err2); err != nil {
 		t.Fatal(err)
 	}
-	c := newCrashBench(t)
+	c := newCrashHarness(t)
 	for seed := first; seed < first+count; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { c.run(t, rand.New(rand.NewPCG(seed, 2))) })
 	}
 }
 
-// crashBench is weir with its backend and files.
-type crashBench struct {
+// crashHarness is weir with its backend and files.
+type crashHarness struct {
 	*proxy
 	files, refusing, session string
 }
 
-func newCrashBench(t *testing.T) *crashBench {
+func newCrashHarness(t *testing.T) *crashHarness {
 	t.Helper()
 	dir := t.TempDir()
 	binary := os.Getenv("WEIR")
@@ -67,21 +67,21 @@ func newCrashBench(t *testing.T) *crashBench {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { backend.ln.Close() })
-	return &crashBench{files: dir, refusing: loopback.Refusing(t).String(), session: loopback.Free(t).String(), proxy: &proxy{
-		name: "weir", program: binary, dir: t.TempDir(), origin: backend, plain: loopback.Free(t).String(), secure: loopback.Free(t).String(),
+	return &crashHarness{files: dir, refusing: loopback.Refusing(t).String(), session: loopback.Free(t).String(), proxy: &proxy{
+		name: "weir", program: binary, dir: t.TempDir(), origin: backend, httpAddr: loopback.Free(t).String(), tlsAddr: loopback.Free(t).String(),
 		args: func(dir, conf string) []string {
 			return []string{"-p", dir, "-c", conf, "-e", "stderr", "-g", "pid " + dir + "/pid;"}
 		},
 	}}
 }
 
-// accepted removes the directives that -t refuses, and returns the remaining configuration.
-func (c *crashBench) accepted(t *testing.T, conf *block) string {
+// pruneRejected removes the directives that -t rejects and returns the remaining configuration.
+func (c *crashHarness) pruneRejected(t *testing.T, conf *block) string {
 	t.Helper()
-	gone, file := map[*block]bool{}, filepath.Join(c.dir, "proxy.conf")
+	removed, file := map[*block]bool{}, filepath.Join(c.dir, "proxy.conf")
 	for {
-		text, owners := render(conf, gone)
-		text = strings.ReplaceAll(c.text(text, c.files, c.refusing), "SESSION ", c.session+" ")
+		text, owners := render(conf, removed)
+		text = strings.ReplaceAll(c.expandConf(text, c.files, c.refusing), "SESSION ", c.session+" ")
 		text = strings.ReplaceAll(text, "SESSION;", c.session+";")
 		if err := errors.Join(os.MkdirAll(filepath.Join(c.dir, "temp"), 0o700), os.WriteFile(file, []byte(text), 0o644)); err != nil {
 			t.Fatal(err)
@@ -90,21 +90,21 @@ func (c *crashBench) accepted(t *testing.T, conf *block) string {
 		if err == nil {
 			return text
 		}
-		before := len(gone)
+		before := len(removed)
 		for _, m := range regexp.MustCompile(`(?m)\[emerg\] .* in \S*/proxy\.conf:(\d+)`).FindAllSubmatch(out, -1) {
 			if line, _ := strconv.Atoi(string(m[1])); !owners[line-1].fixed {
-				gone[owners[line-1]] = true
+				removed[owners[line-1]] = true
 			}
 		}
-		if len(gone) == before {
+		if len(removed) == before {
 			t.Fatalf("-t refuses the fixed part of the configuration:\n%s\n%s", out, text)
 		}
 	}
 }
 
-func (c *crashBench) run(t *testing.T, r *rand.Rand) {
-	m := newCrashMaker(r)
-	text := c.accepted(t, &block{is: true, inner: append(fixed("events { }"), m.httpBlock(), m.streamBlock())})
+func (c *crashHarness) run(t *testing.T, r *rand.Rand) {
+	m := newCrashGenerator(r)
+	text := c.pruneRejected(t, &block{isBlock: true, children: append(fixed("events { }"), m.httpBlock(), m.streamBlock())})
 	if err := c.start(t.Context(), text); err != nil {
 		t.Fatalf("%v\n%s", err, text)
 	}
@@ -112,13 +112,13 @@ func (c *crashBench) run(t *testing.T, r *rand.Rand) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	peak := make(chan int, 1)
-	go func() { peak <- watchMemory(ctx, c.running.ID(), c.running.Signal) }()
+	go func() { peak <- watchMemory(ctx, c.running.PID(), c.running.Signal) }()
 
 	for range 12 {
 		q := newCrashRequest(r)
-		c.origin.expect(q.reply)
-		a := ask(c.proxy, q, c.origin.received) // any answer will do
-		t.Logf("%s %s %.60s: %s %s", q.over, q.method, q.target, a.status, a.end)
+		c.origin.expect(q.response)
+		a := send(c.proxy, q, c.origin.received) // any response is acceptable
+		t.Logf("%s %s %.60s: %s %s", q.protocol, q.method, q.target, a.status, a.end)
 	}
 	c.openSessions()
 	select {
@@ -126,7 +126,7 @@ func (c *crashBench) run(t *testing.T, r *rand.Rand) {
 		t.Error("the process has ended")
 	default:
 	}
-	c.running.Signal(syscall.SIGQUIT) // it waits for requests in flight
+	c.running.Signal(syscall.SIGQUIT) // waits for in-flight requests
 	select {
 	case <-c.running.Done():
 	case <-time.After(time.Minute):
@@ -145,12 +145,12 @@ func (c *crashBench) run(t *testing.T, r *rand.Rand) {
 	}
 }
 
-// watchMemory returns the peak resident size of a process when ctx ends. It kills a process that exceeds maxPeakMemory.
+// watchMemory returns a process's peak RSS when ctx is done. It kills the process if it exceeds maxPeakMemory.
 func watchMemory(ctx context.Context, pid int, signal func(syscall.Signal)) (peak int) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for peak <= maxPeakMemory {
-		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // it fails once the process has ended
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // fails once the process has exited
 		if _, rest, ok := strings.Cut(string(status), "VmHWM:"); ok {
 			kb, _ := strconv.Atoi(strings.Fields(rest)[0])
 			peak = max(peak, kb<<10)
@@ -166,7 +166,7 @@ func watchMemory(ctx context.Context, pid int, signal func(syscall.Signal)) (pea
 }
 
 // openSessions sends a datagram, plain text, an MQTT CONNECT packet and TLS hellos to the stream port.
-func (c *crashBench) openSessions() {
+func (c *crashHarness) openSessions() {
 	if conn, err := net.Dial("udp", c.session); err == nil {
 		io.WriteString(conn, "datagram")
 		conn.Close()

@@ -23,7 +23,8 @@ import (
 //
 // No variable ever chooses a host, and file names start in the test's own directory.
 
-// httpTemplates returns directives whose arguments hold variables or lead to another location. They come on top of samples.
+// httpTemplates returns directives whose arguments contain variables or redirect to another location. They supplement
+// samples.
 func httpTemplates() map[string][]string {
 	all := map[string][]string{
 		"set": {`%O "%T"`, `$args "%T"`, `$limit_rate "10000000%V"`, `$arg_x "%T"`, `$http_x_a "%T"`}, "auth_request_set": {`%O "%T"`},
@@ -68,9 +69,9 @@ func builtinVariables(stream bool) []string {
 		lbrequest.AddVariables(t, lbrequest.Env{})
 		filter.AddVariables(t)
 		lbproxy.AddVariables(t)
-		access.NewLinks(t)
+		access.NewSecureLinks(t)
 		access.NewReferers(t)
-		access.NewTokens(t)
+		access.NewJWTVariables(t)
 	}
 	names, prefixes := t.Names()
 	for _, p := range prefixes {
@@ -79,30 +80,30 @@ func builtinVariables(stream bool) []string {
 	return names
 }
 
-// crashMaker makes configurations whose few variables refer to each other.
-type crashMaker struct {
-	*maker
+// crashGenerator generates configurations with a few variables that refer to each other.
+type crashGenerator struct {
+	*generator
 	pool      []string // the variables of this configuration
-	templates *maker
+	templates *generator
 }
 
-func newCrashMaker(r *rand.Rand) *crashMaker {
-	m := &crashMaker{maker: newMaker(r), templates: &maker{Rand: r, samples: httpTemplates(), in: map[string][]string{}}}
+func newCrashGenerator(r *rand.Rand) *crashGenerator {
+	m := &crashGenerator{generator: newGenerator(r), templates: &generator{Rand: r, samples: httpTemplates(), byContext: map[string][]string{}}}
 	for _, d := range config.Directives() {
 		for _, in := range d.In {
 			if m.templates.samples[d.Name] != nil {
-				m.templates.in[in] = append(m.templates.in[in], d.Name)
+				m.templates.byContext[in] = append(m.templates.byContext[in], d.Name)
 			}
 		}
 	}
-	for in := range maps.Keys(m.templates.in) {
-		slices.Sort(m.templates.in[in])
+	for in := range maps.Keys(m.templates.byContext) {
+		slices.Sort(m.templates.byContext[in])
 	}
 	return m
 }
 
 // expand replaces the placeholders in a template.
-func (m *crashMaker) expand(template string) string {
+func (m *crashGenerator) expand(template string) string {
 	return regexp.MustCompile(`%[TVORP]`).ReplaceAllStringFunc(template, func(code string) string {
 		switch code {
 		case "%V":
@@ -123,7 +124,7 @@ func (m *crashMaker) expand(template string) string {
 }
 
 // lines returns one directive for each template.
-func (m *crashMaker) lines(templates ...string) (list []*block) {
+func (m *crashGenerator) lines(templates ...string) (list []*block) {
 	for _, t := range templates {
 		list = append(list, &block{text: m.expand(t)})
 	}
@@ -131,7 +132,7 @@ func (m *crashMaker) lines(templates ...string) (list []*block) {
 }
 
 // define chooses the variables, and returns the directives that define those which are not built in.
-func (m *crashMaker) define(stream bool, zone string) []*block {
+func (m *crashGenerator) define(stream bool, zone string) []*block {
 	likely := []string{"document_root", "request_filename", "realpath_root", "secure_link", "jwt_claim_x", "invalid_referer", "uid_set", "args", "uri", "1"}
 	if stream {
 		likely = []string{"ssl_preread_server_name", "upstream_addr", "1"}
@@ -152,17 +153,17 @@ func (m *crashMaker) define(stream bool, zone string) []*block {
 	return list
 }
 
-// growth returns, in some cases, one statement repeated so often that it exhausts memory if it doubles a value.
-func (m *crashMaker) growth(statements ...string) []*block {
+// growth sometimes returns one statement, repeated often enough to exhaust memory if it doubles a value.
+func (m *crashGenerator) growth(statements ...string) []*block {
 	if m.IntN(6) != 0 {
 		return nil
 	}
 	return []*block{{text: `set $v0 "x%25"; ` + strings.Repeat(m.expand(pick(m.Rand, statements))+" ", pick(m.Rand, []int{16, 40}))}}
 }
 
-// directives returns directives for a kind of block, from the samples and from the templates.
-func (m *crashMaker) directives(in string) []*block {
-	list := append(m.settings(in, 2), m.templates.settings(in, 5)...)
+// mixedDirectives returns directives for a context, from both the samples and the templates.
+func (m *crashGenerator) mixedDirectives(in string) []*block {
+	list := append(m.directives(in, 2), m.templates.directives(in, 5)...)
 	for _, b := range list {
 		b.text = m.expand(b.text)
 	}
@@ -170,48 +171,48 @@ func (m *crashMaker) directives(in string) []*block {
 		list = append(list, m.growth(`set $v0 $v0$v0;`, `set %O "%T";`, `rewrite ^ $uri$uri;`, `rewrite ^ $uri?$args;`, `if ($v0 ~ (.*)) { set $v0 $1$1; }`)...)
 		if m.IntN(3) == 0 {
 			test := m.expand(pick(m.Rand, []string{`%V`, `%V ~ "%R"`, `%V != "%T"`, `!-f "DIR/%T"`}))
-			list = append(list, &block{text: "if (" + test + ")", is: true, inner: m.directives("if in " + in)})
+			list = append(list, &block{text: "if (" + test + ")", isBlock: true, children: m.mixedDirectives("if in " + in)})
 		}
 	}
 	return list
 }
 
-func (m *crashMaker) httpBlock() *block {
-	http := &block{text: "http", is: true, fixed: true}
-	http.inner = append(m.define(false, "HTTPZONE"), fixed("access_log off;", "client_body_temp_path TEMP;", "proxy_temp_path TEMP;", "root DIR;",
+func (m *crashGenerator) httpBlock() *block {
+	http := &block{text: "http", isBlock: true, fixed: true}
+	http.children = append(m.define(false, "HTTPZONE"), fixed("access_log off;", "client_body_temp_path TEMP;", "proxy_temp_path TEMP;", "root DIR;",
 		"proxy_cache_path TEMP/cache keys_zone=CACHE:1m;", "map $arg_x $mapped { default $v0; }", "map $uri $own { default $v1; }",
 		"charset_map koi8-r utf-8 { C1 D0B0; }", m.expand(`limit_req_zone "%T" zone=RATE:1m rate=1000r/s;`), m.expand(`limit_conn_zone "%T" zone=CONNS:1m;`))...)
 	balance := []string{`hash "%T";`, `hash "%T" consistent;`, `sticky route %V;`, `sticky cookie a domain=%V samesite=%V;`, `sticky learn create=%V lookup=%V zone=LEARN:1m;`}
-	http.inner = append(http.inner, &block{text: "upstream app", is: true, fixed: true, inner: append(m.lines(pick(m.Rand, balance)), fixed("server ORIGIN;")...)})
-	http.inner = append(http.inner, m.lines(`trace_requests 10 if=%V;`, `ssi_types *;`, pick(m.Rand, []string{"ssi on;", "ssi off;"}))...)
-	server := &block{text: "server", is: true, fixed: true}
-	server.inner = fixed("listen PLAIN;", "listen SECURE ssl http2;", "ssl_certificate CERT;", "ssl_certificate_key KEY;", "location = /may { return 204; }")
-	server.inner = append(server.inner, m.lines(`server_name "~%R";`)...)
+	http.children = append(http.children, &block{text: "upstream app", isBlock: true, fixed: true, children: append(m.lines(pick(m.Rand, balance)), fixed("server ORIGIN;")...)})
+	http.children = append(http.children, m.lines(`trace_requests 10 if=%V;`, `ssi_types *;`, pick(m.Rand, []string{"ssi on;", "ssi off;"}))...)
+	server := &block{text: "server", isBlock: true, fixed: true}
+	server.children = fixed("listen PLAIN;", "listen SECURE ssl http2;", "ssl_certificate CERT;", "ssl_certificate_key KEY;", "location = /may { return 204; }")
+	server.children = append(server.children, m.lines(`server_name "~%R";`)...)
 	if m.IntN(2) == 0 {
-		server.inner = append(server.inner, m.directives("server")...)
+		server.children = append(server.children, m.mixedDirectives("server")...)
 	}
 	for _, place := range []string{"/", "/a/", m.expand(`~ "^/b%R"`), "@named"} {
 		content := []string{"", "", "proxy_pass http://app;", "proxy_pass http://app;", `proxy_pass "http://app/%T";`, "grpc_pass REFUSING;"}
-		l := &block{text: "location " + place, is: true, inner: append(m.lines(pick(m.Rand, content)), m.directives("location")...)}
-		server.inner = append(server.inner, l)
+		l := &block{text: "location " + place, isBlock: true, children: append(m.lines(pick(m.Rand, content)), m.mixedDirectives("location")...)}
+		server.children = append(server.children, l)
 	}
-	http.inner = append(http.inner, server)
+	http.children = append(http.children, server)
 	return http
 }
 
-func (m *crashMaker) streamBlock() *block {
-	stream := &block{text: "stream", is: true, fixed: true}
-	stream.inner = append(m.define(true, "STREAMZONE"), fixed(m.expand(`limit_conn_zone "%T" zone=SESSIONS:1m;`), m.expand(`map "%T" $to { default tcp; }`),
+func (m *crashGenerator) streamBlock() *block {
+	stream := &block{text: "stream", isBlock: true, fixed: true}
+	stream.children = append(m.define(true, "STREAMZONE"), fixed(m.expand(`limit_conn_zone "%T" zone=SESSIONS:1m;`), m.expand(`map "%T" $to { default tcp; }`),
 		m.expand(`upstream tcp { hash "%T"; server ORIGIN; }`), "proxy_timeout 100ms;", "preread_timeout 100ms;", m.expand(`access_log TEMP/sessions all "if=%T";`))...)
 	for _, listen := range []string{"listen SESSION;", `listen SESSION; server_name "~%R";`, "listen SESSION udp;"} {
-		server := &block{text: "server", is: true, fixed: true, inner: fixed(m.expand(listen),
+		server := &block{text: "server", isBlock: true, fixed: true, children: fixed(m.expand(listen),
 			m.expand(pick(m.Rand, []string{`return "%T";`, "proxy_pass tcp;", "proxy_pass $to;", "pass PLAIN;", "pass SESSION;"})))}
-		server.inner = append(server.inner, m.lines(some(m.Rand, []string{
+		server.children = append(server.children, m.lines(pickHeaders(m.Rand, []string{
 			`set %O "%T";`, `ssl_preread on;`, `mqtt_preread on;`, `limit_conn SESSIONS 10;`, `proxy_upload_rate "10000000%V";`, `proxy_protocol on;`,
 			`proxy_ssl on; proxy_ssl_name "%T";`, `mqtt on; mqtt_set_connect clientid "%T";`, `access_log "TEMP/log%T" all;`,
 		}, 3)...)...)
-		server.inner = append(server.inner, m.growth(`set $v0 $v0$v0;`, `set %O "%T";`)...)
-		stream.inner = append(stream.inner, server)
+		server.children = append(server.children, m.growth(`set $v0 $v0$v0;`, `set %O "%T";`)...)
+		stream.children = append(stream.children, server)
 	}
 	return stream
 }
@@ -231,12 +232,12 @@ func crashPages() map[string]string {
 // newCrashRequest returns an ordinary request, in most cases with something that is long or slow to match.
 func newCrashRequest(r *rand.Rand) *request {
 	q := newRequest(r)
-	q.leave, q.reply.pieces = false, q.reply.pieces[:min(1, len(q.reply.pieces))]
-	q.reply.fields = slices.DeleteFunc(q.reply.fields, func(f string) bool { return strings.HasPrefix(f, "X-Accel-Limit-Rate") })
+	q.abort, q.response.chunks = false, q.response.chunks[:min(1, len(q.response.chunks))]
+	q.response.headers = slices.DeleteFunc(q.response.headers, func(f string) bool { return strings.HasPrefix(f, "X-Accel-Limit-Rate") })
 	long := pick(r, []string{"", "1", strings.Repeat("a", 40), strings.Repeat("%25+", 1500), "%ff%00"})
 	if r.IntN(3) != 0 {
 		q.target = pick(r, []string{"/", "/a/", "/b" + long, "/big.txt", "/loop.html", "/grow.html", "/a/stub.html", "/a/many.html"}) + "?x=" + long
-		q.fields = append(q.fields, "X: "+long, "Referer: http://"+long)
+		q.headers = append(q.headers, "X: "+long, "Referer: http://"+long)
 	}
 	return q
 }

@@ -6,19 +6,19 @@ import (
 	"strings"
 )
 
-// focus is a subject whose directives only have an effect together, and so would rarely meet in an ordinary case.
+// focus is a group of directives that only have an effect together, which a random case would rarely combine.
 type focus struct {
-	http      []string // always there
-	server    []string // some of them are chosen, as with location and fields
-	location  []string // for "location /"
-	content   []string // one is chosen
-	others    []string // further locations, always there
-	targets   []string
-	fields    []string
-	responses []string // headers of the upstream server's response
+	http           []string // always included
+	server         []string // a random subset is used, as for location and headers
+	location       []string // for "location /"
+	content        []string // one is chosen
+	otherLocations []string // always included
+	targets        []string
+	headers        []string
+	responses      []string // headers of the upstream server's response
 }
 
-// focusedEvery is how often a case is a focused one.
+// focusedEvery makes every nth case a focused one.
 const focusedEvery = 4
 
 func focuses() []focus { return []focus{assignments(), derivedVariables(), nonASCII(), subrequests()} }
@@ -35,12 +35,12 @@ func assignments() focus {
 		server:   sets,
 		location: sets,
 		content:  []string{"proxy_pass http://app;", "return 200 " + values + ";"},
-		others: []string{
+		otherLocations: []string{
 			"location /set/ { set $arg_page 2; set $arg_x 2; set $http_x_id 2; set $cookie_sid 2; proxy_pass http://app; }",
 			"location /unused/ { set $upstream_http_x_origin 2; set $sent_http_x_origin 2; }",
 		},
 		targets:   []string{"/", "/?page=7", "/?page=&x=a", "/old/a?page=7", "/set/?page=7", "/?PAGE=3&page=4"},
-		fields:    []string{"X-Id: bad", "X-Id: good", "Cookie: a=1; sid=good", "Cookie: sid=other"},
+		headers:   []string{"X-Id: bad", "X-Id: good", "Cookie: a=1; sid=good", "Cookie: sid=other"},
 		responses: []string{"X-Origin: yes"},
 	}
 }
@@ -62,7 +62,7 @@ func derivedVariables() focus {
 		server: uses, location: uses,
 		content: []string{"proxy_pass http://app; proxy_set_header X-Values " + values + ";", "return 200 " + values + ";"},
 		targets: []string{"/", "/?x=a", "/old/a?x=0", "/?x=10.1.2.3", "/cycle", "/b?x=192.0.2.1"},
-		fields:  []string{"X-A: one", "X-A: two"},
+		headers: []string{"X-A: one", "X-A: two"},
 	}
 }
 
@@ -79,12 +79,12 @@ func nonASCII() focus {
 			`sub_filter "Über uns" x;`, `sub_filter $http_x_a y;`, `sub_filter k z;`, "proxy_cookie_domain k.example other;", "proxy_cookie_domain Ä.example other;",
 			"proxy_cookie_path /ä /b;", "proxy_cookie_flags Ä secure;", "proxy_redirect /Ä /b;",
 		},
-		content: []string{"proxy_pass http://app;", "return 200 \"Über UNS, über uns, Ж ж, K \u212a\";"},
-		others:  []string{"location ~* ^/Ö { return 200 capital; }"},
+		content:        []string{"proxy_pass http://app;", "return 200 \"Über UNS, über uns, Ж ж, K \u212a\";"},
+		otherLocations: []string{"location ~* ^/Ö { return 200 capital; }"},
 		targets: []string{
 			"/%D0%93%D0%BB%D0%B0%D0%B2%D0%BD%D0%B0%D1%8F", "/%C3%84RZTE", "/%C3%A4rzte", "/%E2%84%AA", "/K?K=1", "/%C3%9CBER", "/%C3%BCBER", "/%D0%B6", "/%C3%B6", "/%C3%96", "/%FF",
 		},
-		fields: []string{"X-A: Ж", "X-A: ж", "X-A: \u212a", "X-A: K", "Cookie: \u212a=kelvin; K=ascii"},
+		headers: []string{"X-A: Ж", "X-A: ж", "X-A: \u212a", "X-A: K", "Cookie: \u212a=kelvin; K=ascii"},
 		responses: []string{
 			"Set-Cookie: ä=1; Domain=\u212a.example; Path=/ä", "Set-Cookie: Ä=1\u00a0; Domain=ä.example", "Set-Cookie: a=1; Domain=Ä.EXAMPLE", "Refresh: 1;İ\xff url=/Ä",
 		},
@@ -101,12 +101,12 @@ func subrequests() focus {
 			"add_before_body /part;", "add_after_body /a/x.txt;", "ssi on;", "gzip on;",
 		},
 		content: []string{"proxy_pass http://app;", ""},
-		others: []string{
+		otherLocations: []string{
 			"location = /auth " + auth + " }", "location = /part { proxy_pass http://app; }", "location /a/ { }",
 			"location = /auth/cached " + auth + " proxy_cache CACHE; proxy_cache_key $http_authorization; proxy_cache_valid 1m; }",
 		},
 		targets: []string{"/", "/page.html", "/parts.html", "/big.txt"},
-		fields: []string{
+		headers: []string{
 			"Authorization: Basic YTpi", "Cookie: a=1", "Accept-Encoding: gzip", "Range: bytes=0-4", "If-Modified-Since: Mon, 06 May 2024 07:08:09 GMT",
 			`If-None-Match: "663881d9-2"`, "Cache-Control: no-store", "X-A: one",
 		},
@@ -114,25 +114,25 @@ func subrequests() focus {
 	}
 }
 
-// trial makes a case about the subject.
+// trial generates a case from f.
 func (f focus) trial(r *rand.Rand) trial {
-	choose := func(list []string, most int) (chosen []*block) {
-		for _, i := range r.Perm(len(list))[:min(len(list), most)] {
+	choose := func(list []string, limit int) (chosen []*block) {
+		for _, i := range r.Perm(len(list))[:min(len(list), limit)] {
 			chosen = append(chosen, &block{text: list[i]})
 		}
 		return chosen
 	}
-	location := &block{text: "location /", is: true, fixed: true, inner: append(choose(f.location, 4), choose(f.content, 1)...)}
-	server := &block{text: "server", is: true, fixed: true, inner: slices.Concat(
-		fixed("listen PLAIN;", "listen SECURE ssl http2;", "ssl_certificate CERT;", "ssl_certificate_key KEY;"), choose(f.server, r.IntN(3)), []*block{location}, fixed(f.others...))}
-	http := &block{text: "http", is: true, fixed: true, inner: slices.Concat(httpFrame(), fixed(f.http...), []*block{server})}
-	t := trial{conf: &block{is: true, inner: append(fixed("events { }"), http)}, gone: map[*block]bool{}}
+	location := &block{text: "location /", isBlock: true, fixed: true, children: append(choose(f.location, 4), choose(f.content, 1)...)}
+	server := &block{text: "server", isBlock: true, fixed: true, children: slices.Concat(
+		fixed("listen PLAIN;", "listen SECURE ssl http2;", "ssl_certificate CERT;", "ssl_certificate_key KEY;"), choose(f.server, r.IntN(3)), []*block{location}, fixed(f.otherLocations...))}
+	http := &block{text: "http", isBlock: true, fixed: true, children: slices.Concat(httpSkeleton(), fixed(f.http...), []*block{server})}
+	t := trial{conf: &block{isBlock: true, children: append(fixed("events { }"), http)}, removed: map[*block]bool{}}
 	for range 16 {
 		t.requests = append(t.requests, &request{
-			over: pick(r, []string{"plain", "h2"}), method: "GET", target: pick(r, f.targets), host: "a", fields: some(r, f.fields, 2),
-			reply: reply{
-				status: pick(r, []int{200, 200, 200, 403}), framed: "length", fields: some(r, f.responses, 3),
-				pieces: []string{strings.Repeat("piece Über uns, ж K. ", 2)},
+			protocol: pick(r, []string{"plain", "h2"}), method: "GET", target: pick(r, f.targets), host: "a", headers: pickHeaders(r, f.headers, 2),
+			response: response{
+				status: pick(r, []int{200, 200, 200, 403}), framing: "length", headers: pickHeaders(r, f.responses, 3),
+				chunks: []string{strings.Repeat("piece Über uns, ж K. ", 2)},
 			},
 		})
 	}

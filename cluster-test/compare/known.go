@@ -6,29 +6,29 @@ import (
 	"strings"
 )
 
-// known gives the reason for a difference that is meant, and nothing for one that is not.
-func known(d difference) string {
+// knownReason returns the reason for an intentional difference, or "" if d is unexpected.
+func knownReason(d difference) string {
 	for _, k := range []struct{ lines, reason string }{
 		{"Accept-Ranges: bytes", "weir offers ranges where it cuts them itself, which is also where it caches"},
 		{"Content-Length: 0 Transfer-Encoding: chunked", "weir tells the length of a page that has no body"},
 	} {
-		if d.what == "fields" && without(d.nginx, k.lines) == without(d.weir, k.lines) {
+		if d.what == "fields" && withoutLines(d.nginx, k.lines) == withoutLines(d.weir, k.lines) {
 			return k.reason
 		}
 	}
 	if d.request != nil && d.request.body != "" && d.nginx == "none" {
 		return "nginx waits for a body that it has passed on already, before an X-Accel-Redirect"
 	}
-	if d.what == "upstream" && unconditional(d.nginx) == unconditional(d.weir) {
+	if d.what == "upstream" && withoutConditionals(d.nginx) == withoutConditionals(d.weir) {
 		return "weir asks for a head, or with the client's conditions, where the reply will not be stored, as by proxy_cache_min_uses"
 	}
-	if d.what == "upstream" && wholeParts(d.request, d.nginx) == wholeParts(d.request, d.weir) {
+	if d.what == "upstream" && normalizeSubrequests(d.request, d.nginx) == normalizeSubrequests(d.request, d.weir) {
 		return "weir requests the parts of a page uncompressed and whole; nginx passes on the client's Accept-Encoding, Range and conditions"
 	}
 	if d.what == "upstream" && withoutBody(d.nginx) == withoutBody(d.weir) {
 		return "weir sends a body once, nginx also with what add_before_body and its kind ask for"
 	}
-	if d.what == "status" && d.nginx == "none" && slices.Contains(d.request.reply.fields, "Content-Encoding: gzip") {
+	if d.what == "status" && d.nginx == "none" && slices.Contains(d.request.response.headers, "Content-Encoding: gzip") {
 		return "weir may have sent the head when gunzip finds that a body is none of gzip's"
 	}
 	for _, k := range []struct{ what, nginx, weir, reason string }{
@@ -49,29 +49,30 @@ func known(d difference) string {
 	return ""
 }
 
-// without takes lines out of a text, which are named as in "A: b C: d".
-func without(text, lines string) string {
+// withoutLines removes from text the lines listed in lines, as in "A: b C: d".
+func withoutLines(text, lines string) string {
 	return strings.Join(slices.DeleteFunc(strings.Split(text, "\n"), func(l string) bool { return l != "" && strings.Contains(lines, l) }), "\n")
 }
 
-// unconditional is a request to the upstream without the fields by which a client asks for less than all.
-func unconditional(seen string) string {
+// withoutConditionals removes Range and If-* headers from upstream requests and turns HEAD into GET.
+func withoutConditionals(seen string) string {
 	conditions := regexp.MustCompile(`(?m)^(Range|If-[A-Za-z-]+): .*\n`)
 	return strings.ReplaceAll(conditions.ReplaceAllString(seen, ""), "HEAD /", "GET /")
 }
 
-// wholeParts is what an upstream saw, without the headers that weir keeps from SSI includes and add_before_body.
-func wholeParts(q *request, seen string) string {
+// normalizeSubrequests removes from upstream requests the headers that weir does not pass to SSI includes and
+// add_before_body.
+func normalizeSubrequests(q *request, seen string) string {
 	requests := strings.Split(seen, "\n--\n")
 	for i, r := range requests {
 		if strings.HasPrefix(r, "GET ") && !strings.HasPrefix(r, "GET /auth") && !strings.HasPrefix(r, "GET "+q.target+" ") {
-			requests[i] = regexp.MustCompile(`(?m)^Accept-Encoding: .*\n`).ReplaceAllString(unconditional(r), "")
+			requests[i] = regexp.MustCompile(`(?m)^Accept-Encoding: .*\n`).ReplaceAllString(withoutConditionals(r), "")
 		}
 	}
 	return strings.Join(requests, "\n--\n")
 }
 
-// withoutBody is what an upstream saw without the bodies of its GET requests.
+// withoutBody removes the bodies of upstream GET requests.
 func withoutBody(seen string) string {
 	requests := strings.Split(seen, "\n--\n")
 	for i, r := range requests {
@@ -82,14 +83,15 @@ func withoutBody(seen string) string {
 	return strings.Join(requests, "\n--\n")
 }
 
-// judgedByWeir tells of a reply of which weir sent no more than the client asked for, and nginx all: one that a cache may
-// not store, or a compressed file, of which nginx gives parts since 1.23.4.
-func judgedByWeir(q *request, nginx, weir string) bool {
-	asks := func(name string) bool {
-		return slices.ContainsFunc(q.fields, func(f string) bool { return strings.HasPrefix(f, name) })
+// onlyWeirAppliedConditions reports whether weir honored a Range or conditional header where nginx sent the full
+// response. This happens for uncacheable responses, and for precompressed files, for which nginx supports ranges since
+// 1.23.4.
+func onlyWeirAppliedConditions(q *request, nginx, weir string) bool {
+	hasHeader := func(name string) bool {
+		return slices.ContainsFunc(q.headers, func(f string) bool { return strings.HasPrefix(f, name) })
 	}
 	return nginx == "200" && slices.Contains([]string{"206", "304", "412", "416"}, weir) &&
-		(asks("Range:") && asks("Accept-Encoding: gzip") || slices.ContainsFunc(q.reply.fields, func(f string) bool {
+		(hasHeader("Range:") && hasHeader("Accept-Encoding: gzip") || slices.ContainsFunc(q.response.headers, func(f string) bool {
 			return strings.HasPrefix(f, "Set-Cookie:") || strings.HasPrefix(f, "X-Accel-Expires: 0") || strings.HasPrefix(f, "Expires: Thu, 01 Jan 1970") ||
 				strings.HasPrefix(f, "Cache-Control:") && !strings.Contains(f, "max-age=60")
 		}))

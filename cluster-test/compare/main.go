@@ -37,7 +37,7 @@ func main() {
 	}
 }
 
-// compare runs the cases that the environment asks for.
+// compare runs the cases selected by the environment.
 func compare(ctx context.Context, getenv func(string) string, w io.Writer) error {
 	seed, err := strconv.ParseUint(cmp.Or(getenv("SEED"), "1"), 10, 64)
 	count, err2 := strconv.ParseUint(cmp.Or(getenv("COUNT"), "100"), 10, 64)
@@ -49,24 +49,24 @@ func compare(ctx context.Context, getenv func(string) string, w io.Writer) error
 		return err
 	}
 	defer os.RemoveAll(dir)
-	p, err := newPair(dir, cmp.Or(getenv("WEIR"), "bin/weir"))
+	p, err := newProxyPair(dir, cmp.Or(getenv("WEIR"), "bin/weir"))
 	if err != nil {
 		return err
 	}
-	begun, found, useless, tried := time.Now(), 0, 0, 0
+	start, found, skipped, tried := time.Now(), 0, 0, 0
 	for n := seed; n < seed+count && ctx.Err() == nil; n++ {
 		t := newTrial(n)
 		list, err := p.run(ctx, &t)
 		tried += len(t.requests)
 		switch {
-		case errors.Is(err, errUseless):
-			useless++
+		case errors.Is(err, errRejectedByNginx):
+			skipped++
 			continue
 		case err != nil:
 			return fmt.Errorf("case %d: %w", n, err)
 		}
 		for _, d := range list {
-			if known(d) != "" {
+			if knownReason(d) != "" {
 				continue
 			}
 			smaller := t
@@ -77,12 +77,12 @@ func compare(ctx context.Context, getenv func(string) string, w io.Writer) error
 			if again != nil {
 				found++
 				report(w, n, &smaller, again)
-				break // the others mostly have the same cause
+				break // the other differences usually have the same cause
 			}
 		}
 	}
 	fmt.Fprintf(w, "%d cases from number %d with %d requests in %.0f s: %d passed, %d failed, %d skipped\n",
-		count, seed, tried, time.Since(begun).Seconds(), int(count)-found-useless, found, useless)
+		count, seed, tried, time.Since(start).Seconds(), int(count)-found-skipped, found, skipped)
 	inStream, err := p.compareStream(ctx, seed, count, w)
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func compare(ctx context.Context, getenv func(string) string, w io.Writer) error
 }
 
 func report(w io.Writer, number uint64, t *trial, d *difference) {
-	text, _ := render(t.conf, t.gone)
+	text, _ := render(t.conf, t.removed)
 	fmt.Fprintf(w, "=== case %d differs in %s\n%s", number, d.what, text)
 	for _, q := range t.requests {
 		mark := "  "
@@ -106,8 +106,8 @@ func report(w io.Writer, number uint64, t *trial, d *difference) {
 	fmt.Fprintf(w, "nginx: %s\nweir:  %s\n\n", strings.ReplaceAll(d.nginx, "\n", "\n       "), strings.ReplaceAll(d.weir, "\n", "\n       "))
 }
 
-// newPair prepares the two programs, their upstream servers and the files that both serve.
-func newPair(dir, weir string) (*pair, error) {
+// newProxyPair sets up nginx and weir, their upstream servers and the files that both serve.
+func newProxyPair(dir, weir string) (*proxyPair, error) {
 	if _, err := exec.LookPath("nginx"); err != nil {
 		return nil, errors.New("nginx is needed: apt-get install nginx-light")
 	}
@@ -115,7 +115,7 @@ func newPair(dir, weir string) (*pair, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &pair{files: dir}
+	p := &proxyPair{files: dir}
 	if err := writeFiles(dir); err != nil {
 		return nil, err
 	}
@@ -124,7 +124,7 @@ func newPair(dir, weir string) (*pair, error) {
 		return nil, err
 	}
 	make := func(name, host, program string, args func(dir, conf string) []string) (*proxy, error) {
-		x := &proxy{name: name, program: program, args: args, dir: filepath.Join(dir, name), plain: host + ports[0], secure: host + ports[1]}
+		x := &proxy{name: name, program: program, args: args, dir: filepath.Join(dir, name), httpAddr: host + ports[0], tlsAddr: host + ports[1]}
 		if err := os.Mkdir(x.dir, 0o755); err != nil {
 			return nil, err
 		}
@@ -144,7 +144,7 @@ func newPair(dir, weir string) (*pair, error) {
 	return p, err
 }
 
-// writeFiles makes the folder that both serve, and a certificate.
+// writeFiles creates the shared document root and a certificate.
 func writeFiles(dir string) error {
 	when := time.Date(2024, 5, 6, 7, 8, 9, 0, time.UTC)
 	for name, text := range map[string]string{
@@ -159,25 +159,25 @@ func writeFiles(dir string) error {
 			return err
 		}
 	}
-	if err := writePacked(filepath.Join(dir, "www", "a", "x.txt.gz"), when); err != nil {
+	if err := writeGzipped(filepath.Join(dir, "www", "a", "x.txt.gz"), when); err != nil {
 		return err
 	}
-	pair, err := selfsigned.Make(selfsigned.ECDSA, "a", "b")
+	pair, err := selfsigned.Generate(selfsigned.ECDSA, "a", "b")
 	if err != nil {
 		return err
 	}
 	return pair.Write(dir, "a")
 }
 
-// writePacked puts a compressed file beside the one that it stands for.
-func writePacked(name string, when time.Time) error {
-	var packed bytes.Buffer
-	z := gzip.NewWriter(&packed)
+// writeGzipped writes a precompressed file for gzip_static.
+func writeGzipped(name string, when time.Time) error {
+	var compressed bytes.Buffer
+	z := gzip.NewWriter(&compressed)
 	_, err := io.WriteString(z, "a/x\n")
-	return errors.Join(err, z.Close(), os.WriteFile(name, packed.Bytes(), 0o644), os.Chtimes(name, when, when))
+	return errors.Join(err, z.Close(), os.WriteFile(name, compressed.Bytes(), 0o644), os.Chtimes(name, when, when))
 }
 
-// freePorts gives ports that nobody listens on, on any address of loopback.
+// freePorts returns n ports that are free on all loopback addresses.
 func freePorts(n int) ([]string, error) {
 	var ports []string
 	for range n {
@@ -185,7 +185,7 @@ func freePorts(n int) ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		defer ln.Close() // not before all are found
+		defer ln.Close() // hold each port until all are found
 		_, port, err := net.SplitHostPort(ln.Addr().String())
 		if err != nil {
 			return nil, err

@@ -12,20 +12,20 @@ import (
 	"time"
 )
 
-// patience is how long the server waits until the client has a piece, before it sends the next one all the same.
-const patience = 400 * time.Millisecond
+// chunkTimeout is how long the server waits for the client to receive a chunk before it sends the next one anyway.
+const chunkTimeout = 400 * time.Millisecond
 
-// origin is the upstream server of one of the two. It gives every request the same reply, that of the trial's present
-// request, and keeps what it saw.
+// origin is the upstream server of one proxy. It sends the current test request's response to every request and records
+// what it receives.
 type origin struct {
 	ln net.Listener
 
-	mu    sync.Mutex
-	reply reply
-	seen  []string
-	late  bool // a piece was held back until the next one came
-	cut   bool // the connection ended before all was sent
-	got   chan struct{}
+	mu       sync.Mutex
+	response response
+	seen     []string
+	delayed  bool // the proxy held a chunk back until the next one was sent
+	aborted  bool // the connection closed before the response was complete
+	got      chan struct{}
 }
 
 func newOrigin(addr string) (*origin, error) {
@@ -46,14 +46,14 @@ func newOrigin(addr string) (*origin, error) {
 	return o, nil
 }
 
-// expect sets the reply to whatever comes next, and forgets what was seen.
-func (o *origin) expect(r reply) {
+// expect sets the response for subsequent requests and clears the recorded ones.
+func (o *origin) expect(r response) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.reply, o.seen, o.late, o.cut, o.got = r, nil, false, false, make(chan struct{}, 100)
+	o.response, o.seen, o.delayed, o.aborted, o.got = r, nil, false, false, make(chan struct{}, 100)
 }
 
-// received tells that the client has read some bytes of a body.
+// received signals that the client has read some body bytes.
 func (o *origin) received() {
 	o.mu.Lock()
 	got := o.got
@@ -64,11 +64,11 @@ func (o *origin) received() {
 	}
 }
 
-// told returns what was seen since expect.
-func (o *origin) told() (seen []string, late, cut bool) {
+// observed returns what was recorded since expect.
+func (o *origin) observed() (seen []string, delayed, aborted bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return slices.Clone(o.seen), o.late, o.cut
+	return slices.Clone(o.seen), o.delayed, o.aborted
 }
 
 func (o *origin) serve(conn net.Conn) {
@@ -80,7 +80,7 @@ func (o *origin) serve(conn net.Conn) {
 			return
 		}
 		o.mu.Lock()
-		a, got := o.reply, o.got
+		a, got := o.response, o.got
 		o.mu.Unlock()
 		body, err := io.ReadAll(q.Body)
 		seen := describe(q, body)
@@ -88,109 +88,110 @@ func (o *origin) serve(conn net.Conn) {
 			seen += "\nthe body broke off"
 		}
 		o.mu.Lock()
-		if got != o.got { // its client has left, and the next request is expected already
+		if got != o.got { // stale request: its client has left and the next one has begun
 			o.mu.Unlock()
 			return
 		}
 		o.seen = append(o.seen, seen)
-		if len(o.seen) > 1 { // it leads back here again and again
-			a.fields = slices.DeleteFunc(slices.Clone(a.fields), func(f string) bool { return strings.HasPrefix(f, "X-Accel-Redirect:") })
+		if len(o.seen) > 1 { // avoid a redirect loop
+			a.headers = slices.DeleteFunc(slices.Clone(a.headers), func(f string) bool { return strings.HasPrefix(f, "X-Accel-Redirect:") })
 		}
 		o.mu.Unlock()
-		if !o.answer(conn, q, a, got) || a.framed == "close" || q.Close || slices.Contains(a.fields, "Connection: close") {
+		if !o.respond(conn, q, a, got) || a.framing == "close" || q.Close || slices.Contains(a.headers, "Connection: close") {
 			return
 		}
 	}
 }
 
-// describe is a request as the server saw it. The order of fields with different names says nothing.
+// describe formats a received request for comparison. The order of differently named headers is insignificant.
 func describe(q *http.Request, body []byte) string {
 	lines := []string{"Host: " + q.Host, "Framing: " + strings.Join(q.TransferEncoding, ",")}
 	for name, values := range q.Header {
 		if name == "Connection" || name == "Content-Length" && len(body) == 0 {
-			continue // weir keeps connections as later versions of nginx do; an empty body may be told or not
+			continue // weir uses keepalive like newer nginx; Content-Length: 0 is optional
 		}
 		lines = append(lines, name+": "+strings.Join(values, " | "))
 	}
 	slices.Sort(lines)
-	return fmt.Sprintf("%s %s %s\n%s\nbody: %s", q.Method, q.RequestURI, q.Proto, strings.Join(lines, "\n"), short(string(body)))
+	return fmt.Sprintf("%s %s %s\n%s\nbody: %s", q.Method, q.RequestURI, q.Proto, strings.Join(lines, "\n"), abbreviate(string(body)))
 }
 
-// short keeps reports readable; what was cut still counts by its length.
-func short(text string) string {
+// abbreviate shortens text for reports but includes its length, so lengths are still compared.
+func abbreviate(text string) string {
 	if len(text) <= 200 {
 		return fmt.Sprintf("%q", text)
 	}
 	return fmt.Sprintf("%q … %d bytes", text[:60], len(text))
 }
 
-// answer sends a reply piece by piece; false when the connection is no use any more.
-func (o *origin) answer(conn net.Conn, q *http.Request, a reply, got chan struct{}) bool {
-	head := fmt.Sprintf("HTTP/1.1 %d Told\r\n", a.status)
+// respond sends a response chunk by chunk. It returns false if the connection is no longer usable.
+func (o *origin) respond(conn net.Conn, q *http.Request, a response, got chan struct{}) bool {
+	header := fmt.Sprintf("HTTP/1.1 %d Told\r\n", a.status)
 	length := 0
-	for _, p := range a.pieces {
+	for _, p := range a.chunks {
 		length += len(p)
 	}
-	switch a.framed {
+	switch a.framing {
 	case "length":
-		head += fmt.Sprintf("Content-Length: %d\r\n", length)
+		header += fmt.Sprintf("Content-Length: %d\r\n", length)
 	case "chunked":
-		head += "Transfer-Encoding: chunked\r\n"
+		header += "Transfer-Encoding: chunked\r\n"
 	}
-	for _, f := range a.fields {
-		head += f + "\r\n"
+	for _, f := range a.headers {
+		header += f + "\r\n"
 	}
-	if q.Close && !slices.Contains(a.fields, "Connection: close") { // else nginx keeps the connection, and may use it before it learns of its end
-		head += "Connection: close\r\n"
+	if q.Close && !slices.Contains(a.headers, "Connection: close") { // otherwise nginx may reuse the connection before it sees the close
+		header += "Connection: close\r\n"
 	}
-	if _, err := io.WriteString(conn, head+"\r\n"); err != nil {
+	if _, err := io.WriteString(conn, header+"\r\n"); err != nil {
 		return false
 	}
 	if q.Method == http.MethodHead {
 		return true
 	}
-	for i, p := range a.pieces {
-		if i > 0 && !o.await(conn, got) {
+	for i, p := range a.chunks {
+		if i > 0 && !o.awaitDelivery(conn, got) {
 			return false
 		}
-		if a.framed == "chunked" {
+		if a.framing == "chunked" {
 			p = fmt.Sprintf("%x\r\n%s\r\n", len(p), p)
 		}
 		if _, err := io.WriteString(conn, p); err != nil {
-			o.note(&o.cut)
+			o.setFlag(&o.aborted)
 			return false
 		}
 	}
-	if a.framed == "chunked" {
+	if a.framing == "chunked" {
 		_, err := io.WriteString(conn, "0\r\n\r\n")
 		return err == nil
 	}
 	return true
 }
 
-// await waits until the client has the last piece; false when the proxy has ended the connection instead.
-func (o *origin) await(conn net.Conn, got chan struct{}) bool {
+// awaitDelivery waits for the client to receive the previous chunk. It returns false if the proxy closed the connection
+// instead.
+func (o *origin) awaitDelivery(conn net.Conn, got chan struct{}) bool {
 	select {
 	case <-got:
 		return true
-	case <-time.After(patience / 2):
+	case <-time.After(chunkTimeout / 2):
 	}
-	conn.SetReadDeadline(time.Now().Add(patience / 2))
+	conn.SetReadDeadline(time.Now().Add(chunkTimeout / 2))
 	defer conn.SetReadDeadline(time.Time{})
 	_, err := conn.Read(make([]byte, 1))
 	if timeout, ok := err.(net.Error); ok && !timeout.Timeout() || err == io.EOF {
-		o.note(&o.cut)
+		o.setFlag(&o.aborted)
 		return false
 	}
 	select {
 	case <-got:
 	default:
-		o.note(&o.late)
+		o.setFlag(&o.delayed)
 	}
 	return true
 }
 
-func (o *origin) note(what *bool) {
+func (o *origin) setFlag(what *bool) {
 	o.mu.Lock()
 	*what = true
 	o.mu.Unlock()

@@ -15,36 +15,36 @@ import (
 	"github.com/weir-lb/weir/cluster-test/process"
 )
 
-// proxy is one of the two programs, with a place and addresses of its own. Both have names of the same length, so that
-// a reply that holds them has the same length, too.
+// proxy is nginx or weir, with its own directory and addresses. Both names have the same length, so responses that
+// contain them do too.
 type proxy struct {
-	name    string
-	args    func(dir, conf string) []string
-	program string
-	dir     string // of the configuration, logs and temporary files
-	plain   string
-	secure  string
-	origin  *origin
-	running *process.Process
+	name     string
+	args     func(dir, conf string) []string
+	program  string
+	dir      string // holds the configuration, logs and temporary files
+	httpAddr string
+	tlsAddr  string
+	origin   *origin
+	running  *process.Process
 }
 
-// refused is what a program says of a configuration it does not take.
-type refused struct {
+// configError is a proxy's error message for a rejected configuration.
+type configError struct {
 	text string
 	line int
 }
 
-func (r *refused) Error() string { return r.text }
+func (r *configError) Error() string { return r.text }
 
-// text puts the addresses and folders of p into a configuration.
-func (p *proxy) text(conf, files, refusing string) string {
+// expandConf substitutes p's addresses and directories into a configuration.
+func (p *proxy) expandConf(conf, files, refusing string) string {
 	return strings.NewReplacer(
-		"PLAIN", p.plain, "SECURE", p.secure, "ORIGIN", p.origin.ln.Addr().String(), "REFUSING", refusing,
+		"PLAIN", p.httpAddr, "SECURE", p.tlsAddr, "ORIGIN", p.origin.ln.Addr().String(), "REFUSING", refusing,
 		"TEMP", filepath.Join(p.dir, "temp"), "DIR", filepath.Join(files, "www"), "CERT", filepath.Join(files, "a.crt"), "KEY", filepath.Join(files, "a.key"),
 	).Replace(conf)
 }
 
-// start runs the program on a configuration, and returns when it takes connections.
+// start runs the proxy with conf and returns once it accepts connections.
 func (p *proxy) start(ctx context.Context, conf string) error {
 	if err := os.RemoveAll(filepath.Join(p.dir, "temp")); err != nil {
 		return err
@@ -61,7 +61,7 @@ func (p *proxy) start(ctx context.Context, conf string) error {
 		return err
 	}
 	err = p.running.Await(ctx, 20*time.Second, func() error {
-		for _, addr := range []string{p.plain, p.secure} {
+		for _, addr := range []string{p.httpAddr, p.tlsAddr} {
 			conn, err := net.Dial("tcp", addr)
 			if err != nil {
 				return err
@@ -74,18 +74,18 @@ func (p *proxy) start(ctx context.Context, conf string) error {
 		return nil
 	}
 	p.stop()
-	if text, _ := os.ReadFile(log); len(text) > 0 { // else err says it
-		return refusal(string(text), err)
+	if text, _ := os.ReadFile(log); len(text) > 0 { // otherwise err explains the failure
+		return parseConfigError(string(text), err)
 	}
 	return err
 }
 
-// refusal finds the line of the configuration that a program complains of.
-func refusal(log string, err error) error {
+// parseConfigError extracts the rejected configuration line from a proxy's log.
+func parseConfigError(log string, err error) error {
 	for line := range strings.Lines(log) {
 		if m := regexp.MustCompile(`\[emerg\] (?:\d+#\d+: )?(.*) in \S*/proxy\.conf:(\d+)`).FindStringSubmatch(line); m != nil {
 			n, _ := strconv.Atoi(m[2]) // digits
-			return &refused{text: m[1], line: n}
+			return &configError{text: m[1], line: n}
 		}
 	}
 	return fmt.Errorf("%w", err)

@@ -5,22 +5,22 @@ import (
 	"strings"
 )
 
-// samples gives, for each directive, what may stand behind its name. A line is taken where config.Directives says that
-// the directive may stand. CACHE is a zone, DIR the folder of files.
+// samples returns sample arguments for each directive. They are used in the contexts that config.Directives allows.
+// CACHE stands for a cache zone and DIR for the document root.
 func samples() map[string][]string {
 	flag := []string{"on", "off"}
 	seconds := []string{"20s"}
 	all := map[string][]string{
-		// What a request may be.
+		// Request limits and client connections.
 		"client_max_body_size": {"0", "10", "1m"}, "client_body_buffer_size": {"1k", "16k"}, "large_client_header_buffers": {"4 8k", "2 1k"},
 		"ignore_invalid_headers": flag, "underscores_in_headers": flag, "merge_slashes": flag,
 		"client_body_timeout": seconds, "client_header_timeout": seconds, "send_timeout": seconds,
 		"keepalive_timeout": {"20s", "20s 10s"}, "keepalive_disable": {"none", "msie6 safari"}, "keepalive_time": {"1h"},
 		"lingering_close": {"on", "off", "always"}, "lingering_time": seconds, "lingering_timeout": {"2s"}, "reset_timedout_connection": flag,
-		// Who asks, and who may.
+		// Client address and access control.
 		"allow": {"127.0.0.1", "all", "10.0.0.0/8"}, "deny": {"127.0.0.1", "all", "10.0.0.0/8", "2001:db8::/32"}, "satisfy": {"all", "any"},
 		"set_real_ip_from": {"127.0.0.0/8", "unix:"}, "real_ip_header": {"X-Forwarded-For", "X-Real-IP"}, "real_ip_recursive": flag,
-		// The way to a location, and out of it.
+		// Rewrites and internal redirects.
 		"rewrite": {
 			"^/old/(.*)$ /a/$1 last", "^/old/(.*)$ /a/$1 break", "^/old/(.*)$ /a/$1?x=$arg_x", "^/old/(.*)$ /a/$1 redirect",
 			"^/old/(.*)$ https://other.example/$1? permanent", "^(.*)\\.php$ $1.txt last", "^/(.)(.*)$ /$2$1 break",
@@ -37,12 +37,12 @@ func samples() map[string][]string {
 			"404 /e$uri", "413 /x.txt", "401 403 @named", "502 =503 /a/",
 		},
 		"recursive_error_pages": flag, "absolute_redirect": flag, "port_in_redirect": flag, "server_name_in_redirect": flag,
-		// Files.
+		// Static files.
 		"root": {"DIR", "DIR/a"}, "index": {"index.html", "x.txt index.html", "missing /x.txt", "$mapped index.html"}, "etag": flag, "if_modified_since": {"off", "exact", "before"},
 		"max_ranges": {"0", "1", "2"}, "log_not_found": flag, "default_type": {"text/html", "application/x-own", "\"\""},
 		"expires": {"1h", "-1", "epoch", "max", "off", "modified 5m"}, "server_tokens": {"off"},
 		"types": {"{ text/x-own txt; application/json json; }", "{ }"},
-		// Fields of replies.
+		// Response headers.
 		"add_header": {
 			"X-Own $uri", "X-Own \"$status\" always", "Cache-Control no-store", "ETag \"own\"", "Last-Modified \"\"", "Set-Cookie a=$arg_x always", "Vary X-A",
 			"Content-Type text/own", "X-Args $args", "Expires never", "Location /own always", "X-Empty \"\"",
@@ -50,7 +50,7 @@ func samples() map[string][]string {
 		},
 		"add_trailer": {"X-Trailer $uri"}, "chunked_transfer_encoding": flag,
 		"limit_rate": {"10m", "0"}, "limit_rate_after": {"1m"},
-		// Towards the upstream server.
+		// Upstream requests.
 		"proxy_set_header": {
 			"Host $host", "Host $http_host", "X-Forwarded-For $proxy_add_x_forwarded_for", "X-Real-IP $remote_addr", "X-Uri \"$uri?$args\"",
 			"Connection \"\"", "Connection close", "X-Forwarded-Proto $scheme", "Accept-Encoding \"\"", "X-A own", "Cookie \"own=1; $http_cookie\"", "X-Empty \"\"",
@@ -61,7 +61,7 @@ func samples() map[string][]string {
 		"proxy_connect_timeout": seconds, "proxy_send_timeout": seconds, "proxy_read_timeout": seconds, "proxy_ignore_client_abort": flag, "proxy_bind": {"127.0.0.1", "off"},
 		"proxy_next_upstream":       {"error timeout http_502", "off", "error http_404 http_503 non_idempotent", "http_500 http_403 invalid_header"},
 		"proxy_next_upstream_tries": {"0", "1", "2"}, "proxy_next_upstream_timeout": seconds,
-		// Back from it.
+		// Upstream responses.
 		"proxy_buffering": flag, "proxy_buffer_size": {"4k", "2k"}, "proxy_buffers": {"8 4k", "4 16k"}, "proxy_max_temp_file_size": {"0", "1m"},
 		"proxy_hide_header": {"X-Origin", "ETag", "Vary"}, "proxy_pass_header": {"Server", "Date", "X-Accel-Expires"},
 		"proxy_ignore_headers": {"Cache-Control Expires", "X-Accel-Redirect", "Set-Cookie Vary", "X-Accel-Buffering X-Accel-Limit-Rate X-Accel-Charset"},
@@ -88,7 +88,7 @@ func samples() map[string][]string {
 	return all
 }
 
-// addVariables adds samples that tell the values of many variables.
+// addVariables adds samples that expose the values of many variables.
 func addVariables(all map[string][]string) {
 	variables := []string{
 		"\"$request_method $request_uri $uri $args$is_args $host $http_host $server_name $server_protocol $scheme$https\"",
@@ -99,18 +99,18 @@ func addVariables(all map[string][]string) {
 	}
 	for _, v := range variables {
 		all["add_header"] = append(all["add_header"], "X-Variables "+v+" always")
-		if !strings.Contains(v, "$upstream_status") { // for which there is no attempt yet in nginx
+		if !strings.Contains(v, "$upstream_status") { // nginx has no upstream attempt yet at that point
 			all["proxy_set_header"] = append(all["proxy_set_header"], "X-Variables "+v)
 		}
 		all["return"] = append(all["return"], "200 "+v)
 	}
 }
 
-// moreSamples is samples for what changes bodies, and for what bounds who may ask, and how often.
+// moreSamples returns the samples for body filters, authentication and rate limiting.
 func moreSamples() map[string][]string {
 	flag := []string{"on", "off"}
 	return map[string][]string{
-		// What becomes of their bodies.
+		// Response body filters.
 		"gzip": flag, "gzip_types": {"text/plain application/json", "*"}, "gzip_min_length": {"1", "100"}, "gzip_comp_level": {"1", "6"},
 		"gzip_http_version": {"1.0", "1.1"}, "gzip_proxied": {"any", "off", "expired no-cache no-store private auth", "no_etag no_last_modified"},
 		"gzip_vary": flag, "gzip_disable": {"msie6", "\"^own\""}, "gzip_static": {"on", "always", "off"}, "gunzip": flag,
@@ -122,7 +122,7 @@ func moreSamples() map[string][]string {
 		"disable_symlinks": {"on", "off", "if_not_owner from=$document_root"},
 		"userid":           {"on", "log", "v1", "off"}, "userid_name": {"a"}, "userid_domain": {"own.example"}, "userid_path": {"/a"}, "userid_flags": {"secure httponly", "samesite=lax"},
 		"userid_p3p": {"own"}, "userid_service": {"5"},
-		// Who may, by more than the address.
+		// Authentication and limits.
 		"auth_basic": {"closed", "off"}, "auth_basic_user_file": {"DIR/../users"}, "auth_request": {"/may", "/not", "off"}, "auth_request_set": {"$own $upstream_status"},
 		"secure_link": {"$arg_x", "$arg_x,$arg_y"}, "secure_link_md5": {"\"own$uri\""}, "valid_referers": {"none", "blocked server_names", "~a"},
 		"limit_req": {"zone=RATE", "zone=RATE burst=3 nodelay"}, "limit_req_status": {"429"}, "limit_req_dry_run": flag, "limit_req_log_level": {"info"},
@@ -130,23 +130,23 @@ func moreSamples() map[string][]string {
 	}
 }
 
-// leftOut gives the reason for each directive that no configuration here has.
-func leftOut() map[string]string {
+// excludedDirectives returns the reason why each directive without samples has none.
+func excludedDirectives() map[string]string {
 	const (
-		frame   = "every configuration has it, by conf.go"
-		process = "says how the process runs, not what a client sees"
-		newer   = "nginx has it in later versions than Debian's, or in its commercial one only"
-		own     = "weir's own"
-		grpc    = "gRPC has foreign clients and servers in tests of its own"
-		secure  = "TLS has its own cases beside nginx, in lb/testdata/directives"
-		scripts = "has its own cases beside nginx, in lb/testdata/directives"
-		tested  = "has tests of its own in lb"
-		session = "is about sessions of TCP and UDP, which have their own cases beside nginx, in lb/testdata/directives"
-		aside   = "goes on when the reply has ended, at a time of its own"
+		skeleton   = "every configuration has it, by conf.go"
+		process    = "says how the process runs, not what a client sees"
+		newer      = "nginx has it in later versions than Debian's, or in its commercial one only"
+		own        = "weir's own"
+		grpc       = "gRPC has foreign clients and servers in tests of its own"
+		secure     = "TLS has its own cases beside nginx, in lb/testdata/directives"
+		scripts    = "has its own cases beside nginx, in lb/testdata/directives"
+		tested     = "has tests of its own in lb"
+		session    = "is about sessions of TCP and UDP, which have their own cases beside nginx, in lb/testdata/directives"
+		background = "goes on when the reply has ended, at a time of its own"
 	)
 	all := map[string]string{}
 	for reason, names := range map[string][]string{
-		frame: {"events", "http", "server", "location", "listen", "server_name", "upstream", "map", "geo", "split_clients", "if", "limit_except",
+		skeleton: {"events", "http", "server", "location", "listen", "server_name", "upstream", "map", "geo", "split_clients", "if", "limit_except",
 			"proxy_pass", "alias", "keepalive", "stub_status", "empty_gif", "flv", "proxy_cache_path", "charset_map", "limit_req_zone", "limit_conn_zone", "ssl_certificate", "ssl_certificate_key", "pid", "error_log", "access_log", "log_format",
 			"client_body_temp_path", "proxy_temp_path"},
 		process: {"worker_processes", "worker_rlimit_nofile", "worker_shutdown_timeout", "daemon", "env", "user", "http2_recv_buffer_size"},
@@ -172,7 +172,7 @@ func leftOut() map[string]string {
 			"ssl_session_tickets", "ssl_session_timeout", "ssl_trusted_certificate", "ssl_verify_client", "ssl_verify_depth"},
 		session: {"stream", "pass", "proxy_requests", "proxy_responses", "proxy_protocol", "proxy_protocol_timeout", "preread_buffer_size", "preread_timeout", "ssl_preread", "mqtt_preread", "mqtt", "mqtt_buffers", "mqtt_rewrite_buffer_size", "mqtt_set_connect", "health_check_timeout",
 			"ssl_alpn", "ssl_handshake_timeout", "proxy_timeout", "proxy_half_close", "proxy_upload_rate", "proxy_download_rate", "proxy_ssl", "proxy_session_drop"},
-		aside: {"proxy_cache_background_update", "proxy_store", "proxy_store_access", "resolver", "resolver_timeout", "zone", "hash", "ip_hash", "random", "least_conn",
+		background: {"proxy_cache_background_update", "proxy_store", "proxy_store_access", "resolver", "resolver_timeout", "zone", "hash", "ip_hash", "random", "least_conn",
 			"http2_body_preread_size", "http2_chunk_size", "http2_max_concurrent_streams"},
 	} {
 		for _, name := range names {

@@ -14,31 +14,31 @@ import (
 	"time"
 )
 
-// streamPair is nginx and weir with what their stream configurations refer to.
+// streamPair is nginx and weir with the ports and backends that their stream configurations use.
 type streamPair struct {
-	*pair
+	*proxyPair
 	ports    []string // of the generated servers, the same for both proxies
 	backends []string
 }
 
-// sessionResult is what a session came to at one proxy.
+// sessionResult is the result of a session on one proxy.
 type sessionResult struct{ seen, logged string }
 
-// streamDifference is the first thing in which the proxies differed.
+// streamDifference is the first difference found between the proxies.
 type streamDifference struct {
-	session     *session // nil: weir refused the configuration
+	session     *session // nil if weir rejected the configuration
 	what        string
 	nginx, weir string
 }
 
-// compareStream runs the stream cases of count numbers from seed on, and returns how many differ.
-func (p *pair) compareStream(ctx context.Context, seed, count uint64, w io.Writer) (found int, err error) {
+// compareStream runs count stream cases starting at seed and returns how many differ.
+func (p *proxyPair) compareStream(ctx context.Context, seed, count uint64, w io.Writer) (found int, err error) {
 	s, stop, err := newStreamPair(p)
 	defer stop()
 	if err != nil {
 		return 0, err
 	}
-	begun := time.Now()
+	start := time.Now()
 	for n := seed; n < seed+count && ctx.Err() == nil; n++ {
 		c := newStreamCase(n)
 		d, err := s.run(ctx, &c)
@@ -54,12 +54,12 @@ func (p *pair) compareStream(ctx context.Context, seed, count uint64, w io.Write
 		}
 	}
 	fmt.Fprintf(w, "%d stream cases from number %d with %d sessions in %.0f s: %d passed, %d failed\n",
-		count, seed, count*streamSessions, time.Since(begun).Seconds(), int(count)-found, found)
+		count, seed, count*streamSessions, time.Since(start).Seconds(), int(count)-found, found)
 	return found, nil
 }
 
-// newStreamPair starts the backends. stop ends them, and must be called after an error, too.
-func newStreamPair(p *pair) (s *streamPair, stop func(), err error) {
+// newStreamPair starts the backends. The caller must call stop, even after an error.
+func newStreamPair(p *proxyPair) (s *streamPair, stop func(), err error) {
 	var stops []func()
 	stop = func() {
 		for _, f := range stops {
@@ -71,14 +71,14 @@ func newStreamPair(p *pair) (s *streamPair, stop func(), err error) {
 		return nil, stop, err
 	}
 	var ports []string
-	taken := func(port string) bool { // by the pair, which does not hold its ports between cases
-		return slices.ContainsFunc([]string{p.nginx.plain, p.nginx.secure, p.refusing}, func(addr string) bool { return strings.HasSuffix(addr, ":"+port) })
+	taken := func(port string) bool { // the pair does not keep its ports bound between cases
+		return slices.ContainsFunc([]string{p.nginx.httpAddr, p.nginx.tlsAddr, p.refusing}, func(addr string) bool { return strings.HasSuffix(addr, ":"+port) })
 	}
 	if ports, err = freePorts(streamServers + 6); err != nil {
 		return nil, stop, err
 	}
 	ports = slices.DeleteFunc(ports, taken)
-	s = &streamPair{pair: p, ports: ports[:streamServers]}
+	s = &streamPair{proxyPair: p, ports: ports[:streamServers]}
 	for i, port := range ports[streamServers:][:3] {
 		addr := "127.0.0.5:" + port
 		f, err := serveBackend(fmt.Sprint("backend", i), addr, &tls.Config{Certificates: []tls.Certificate{cert}})
@@ -91,11 +91,11 @@ func newStreamPair(p *pair) (s *streamPair, stop func(), err error) {
 }
 
 func (s *streamPair) listenAddr(x *proxy, index int) string {
-	host, _, _ := net.SplitHostPort(x.plain) // newPair has joined them
+	host, _, _ := net.SplitHostPort(x.httpAddr) // built by newProxyPair, so valid
 	return net.JoinHostPort(host, s.ports[index])
 }
 
-// start runs a proxy on a configuration, with an empty access log.
+// start runs a proxy with the configuration text and an empty access log.
 func (s *streamPair) start(ctx context.Context, x *proxy, text string) error {
 	log := filepath.Join(x.dir, "sessions.log")
 	if err := os.WriteFile(log, nil, 0o644); err != nil {
@@ -108,16 +108,16 @@ func (s *streamPair) start(ctx context.Context, x *proxy, text string) error {
 	for i, addr := range s.backends {
 		names = append(names, fmt.Sprint("BACKEND", i), addr)
 	}
-	text = x.text(strings.NewReplacer(names...).Replace(text), s.files, s.refusing)
+	text = x.expandConf(strings.NewReplacer(names...).Replace(text), s.files, s.refusing)
 	if x == s.nginx {
 		text = loadStreamModule() + text
 	}
 	return x.start(ctx, strings.ReplaceAll(text, "SESSIONLOG", log))
 }
 
-// run runs a case on both proxies at once.
+// run runs a case on both proxies concurrently.
 func (s *streamPair) run(ctx context.Context, c *streamCase) (*streamDifference, error) {
-	text, _ := render(c.conf, c.gone)
+	text, _ := render(c.conf, c.removed)
 	var results [2][]sessionResult
 	var errs [2]error
 	var both sync.WaitGroup
@@ -163,12 +163,13 @@ func (s *session) comparable(line string) string {
 		f[logSSLProtocol] = ""
 	}
 	if len(f) > logBytesReceived && !s.server.udp && f[logStatus] != "200" {
-		f[logBytesReceived] = "" // nginx counts what it happens to have read before a session ends without a server
+		f[logBytesReceived] = "" // nginx counts whatever it happened to read before the session failed
 	}
 	return strings.Join(f, "|")
 }
 
-// runSessions starts each session when the one before has been logged or stays open, so that both proxies are in the same state.
+// runSessions starts each session only after the previous one is logged or left open, so that both proxies are in the
+// same state.
 func (s *streamPair) runSessions(ctx context.Context, x *proxy, sessions []*session) []sessionResult {
 	results, open := make([]sessionResult, len(sessions)), make([]net.Conn, len(sessions))
 	logLine := func(q *session) string {
@@ -209,11 +210,11 @@ func (s *streamPair) runSessions(ctx context.Context, x *proxy, sessions []*sess
 	return results
 }
 
-// shrink makes a case smaller for as long as the same session differs in the same way. It returns nil if the difference does not
-// come again.
+// shrink minimizes a case while the same session differs in the same way. It returns nil if the difference does not
+// reproduce.
 func (s *streamPair) shrink(ctx context.Context, c *streamCase, of *streamDifference) (last *streamDifference, err error) {
 	try := func(smaller streamCase) bool {
-		d, _ := s.run(ctx, &smaller) // an error means that what was removed is needed
+		d, _ := s.run(ctx, &smaller) // an error means that the removed part is required
 		if d == nil || d.session != of.session || d.what != of.what {
 			return false
 		}
@@ -225,20 +226,20 @@ func (s *streamPair) shrink(ctx context.Context, c *streamCase, of *streamDiffer
 	}
 	for _, q := range slices.Backward(slices.Clone(c.sessions)) {
 		if q != of.session {
-			try(streamCase{c.conf, c.gone, slices.DeleteFunc(slices.Clone(c.sessions), func(o *session) bool { return o == q })})
+			try(streamCase{c.conf, c.removed, slices.DeleteFunc(slices.Clone(c.sessions), func(o *session) bool { return o == q })})
 		}
 	}
-	t := &trial{conf: c.conf, gone: c.gone}
-	t.halve(c.conf.removable(), func(smaller trial) bool {
-		ok := try(streamCase{c.conf, smaller.gone, c.sessions})
-		t.gone = c.gone
+	t := &trial{conf: c.conf, removed: c.removed}
+	t.bisect(c.conf.removable(), func(smaller trial) bool {
+		ok := try(streamCase{c.conf, smaller.removed, c.sessions})
+		t.removed = c.removed
 		return ok
 	})
 	return last, ctx.Err()
 }
 
 func (c *streamCase) report(w io.Writer, number uint64, d *streamDifference) {
-	text, _ := render(c.conf, c.gone)
+	text, _ := render(c.conf, c.removed)
 	fmt.Fprintf(w, "=== stream case %d differs in %s\n%s", number, d.what, text)
 	for _, q := range c.sessions {
 		mark := "  "

@@ -9,8 +9,9 @@ import (
 	"strings"
 )
 
-// serveBackend starts a stream backend on a TCP and a UDP port; stop closes both. It has no state, so that both proxies can use
-// the same ones and hash them alike. It answers each line with its name, what it knows of the connection, and the line.
+// serveBackend starts a stream backend on a TCP and a UDP port; stop closes both. Backends are stateless, so both
+// proxies can share them and hash them identically. The response to each line is the backend's name, connection details
+// and the line.
 func serveBackend(name, addr string, conf *tls.Config) (stop func(), err error) {
 	ln, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -27,10 +28,10 @@ func serveBackend(name, addr string, conf *tls.Config) (stop func(), err error) 
 			if err != nil {
 				return
 			}
-			go answerLines(name, conn, conf)
+			go serveLines(name, conn, conf)
 		}
 	}()
-	go answerDatagrams(name, packets)
+	go serveDatagrams(name, packets)
 	return func() {
 		ln.Close()
 		packets.Close()
@@ -45,14 +46,14 @@ type bufferedConn struct {
 
 func (c bufferedConn) Read(p []byte) (int, error) { return c.r.Read(p) }
 
-// answerLines serves one connection, which may begin with a PROXY header and a TLS handshake. It closes after the line "quit",
-// and says "bye" after the client's FIN.
-func answerLines(name string, conn net.Conn, conf *tls.Config) {
+// serveLines serves one connection, which may begin with a PROXY header and a TLS handshake. It closes after the line
+// "quit" and sends "bye" after the client's FIN.
+func serveLines(name string, conn net.Conn, conf *tls.Config) {
 	defer func() { conn.Close() }()
 	r := bufio.NewReader(conn)
 	about := name + " from " + sourceOf(conn.RemoteAddr())
 	if first, _ := r.Peek(1); string(first) == "P" {
-		header, _ := r.ReadString('\n') // an error comes again below
+		header, _ := r.ReadString('\n') // an error recurs on the next read
 		about += " " + proxyHeaderSource(header)
 	}
 	if first, _ := r.Peek(1); string(first) == "\x16" {
@@ -74,7 +75,7 @@ func answerLines(name string, conn net.Conn, conf *tls.Config) {
 	}
 }
 
-func answerDatagrams(name string, conn net.PacketConn) {
+func serveDatagrams(name string, conn net.PacketConn) {
 	buf := make([]byte, 64<<10)
 	for {
 		n, from, err := conn.ReadFrom(buf)
@@ -91,11 +92,12 @@ func answerDatagrams(name string, conn net.PacketConn) {
 
 // sourceOf returns the host of an address, which proxy_bind selects.
 func sourceOf(addr net.Addr) string {
-	host, _, _ := net.SplitHostPort(addr.String()) // it is one of TCP or UDP
+	host, _, _ := net.SplitHostPort(addr.String()) // always a TCP or UDP address
 	return host
 }
 
-// proxyHeaderSource returns what of a PROXY header is the same for both proxies: all but the destination address and the source port.
+// proxyHeaderSource returns a PROXY header without the destination address and source port, which differ between the
+// proxies.
 func proxyHeaderSource(header string) string {
 	if f := strings.Fields(header); len(f) == 6 {
 		return strings.Join([]string{f[0], f[1], f[2], f[5]}, " ")

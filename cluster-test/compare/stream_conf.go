@@ -13,17 +13,17 @@ const streamModule = "/usr/lib/nginx/modules/ngx_stream_module.so"
 type streamServer struct {
 	index         int // selects the port
 	udp           bool
-	tls           bool // TLS ends at the proxy
-	preread       bool // ssl_preread: TLS is passed on
+	tls           bool // TLS termination
+	preread       bool // TLS passthrough with ssl_preread
 	proxyProtocol bool
 	returns       bool // it has `return` and reads nothing
 	datagrams     int  // proxy_requests
 }
 
-// streamCase is a stream configuration and the sessions that are run against it, one after the other.
+// streamCase is a stream configuration and the sessions that run against it in order.
 type streamCase struct {
 	conf     *block
-	gone     map[*block]bool
+	removed  map[*block]bool
 	sessions []*session
 }
 
@@ -32,7 +32,8 @@ const (
 	streamSessions = 16
 )
 
-// The log formats leave out times and client ports. That of passed-through TLS also leaves out sizes, which vary with the signature.
+// The log formats omit times and client ports. The format for TLS passthrough also omits sizes, which vary with the
+// signature.
 const (
 	streamLogFields = "$realip_remote_addr|$protocol|$status|$ssl_protocol|$ssl_preread_protocol|$remote_addr|$server_port|$upstream_addr|" +
 		"$limit_conn_status|$zone|$split|$proxy_protocol_addr|$ssl_server_name|$ssl_alpn_protocol|$ssl_preread_server_name|$ssl_preread_alpn_protocols"
@@ -42,11 +43,11 @@ const (
 // Positions of fields in a log line.
 const logStatus, logSSLProtocol, logPrereadProtocol, logBytesReceived = 2, 3, 4, 16
 
-// newStreamCase generates the case of a number. In its text, BACKEND0 to BACKEND2 are the backends, REFUSING is an address
-// where nobody listens, LISTEN0 and up are the proxy's addresses, and SESSIONLOG is the access log.
+// newStreamCase generates the case for a seed. In its text, BACKEND0 to BACKEND2 are the backends, REFUSING is an
+// address that refuses connections, LISTEN0 and up are the proxy's addresses, and SESSIONLOG is the access log.
 func newStreamCase(number uint64) streamCase {
 	r := rand.New(rand.NewPCG(number, 2))
-	stream := &block{text: "stream", is: true, fixed: true, inner: fixed(
+	stream := &block{text: "stream", isBlock: true, fixed: true, children: fixed(
 		"log_format brief '"+streamLogFields+"';", "log_format sizes '"+streamLogFields+streamLogSizes+"';",
 		"ssl_certificate CERT;", "ssl_certificate_key KEY;", "ssl_protocols TLSv1.2 TLSv1.3;",
 		"limit_conn_zone $server_port zone=port:64k;", "limit_conn_zone $zone zone=zone:64k;", "limit_conn_zone $key zone=key:64k;",
@@ -54,23 +55,23 @@ func newStreamCase(number uint64) streamCase {
 		"split_clients ${remote_addr}x $split { 40% one; 30% BACKEND1; * two; }",
 		"map $ssl_preread_server_name$ssl_server_name $named { hostnames; default one; a.test two; *.b.test BACKEND2; ~^c BACKEND0; }",
 	)}
-	stream.inner = append(stream.inner, newStreamUpstream(r, "one", true), newStreamUpstream(r, "two", true), newStreamUpstream(r, "datagrams", false))
-	stream.inner = append(stream.inner, optional(r, 8, streamSamples()...)...)
+	stream.children = append(stream.children, newStreamUpstream(r, "one", true), newStreamUpstream(r, "two", true), newStreamUpstream(r, "datagrams", false))
+	stream.children = append(stream.children, optional(r, 8, streamSamples()...)...)
 	var servers []*streamServer
 	for i := range streamServers {
 		s, b := newStreamServer(r, i)
-		servers, stream.inner = append(servers, s), append(stream.inner, b)
+		servers, stream.children = append(servers, s), append(stream.children, b)
 	}
-	// These come last and tell that the proxy has started, without disturbing the state of the others.
-	stream.inner = append(stream.inner, fixed("server { listen PLAIN; listen SECURE; set $key ''; limit_conn key 1; return ''; }")...)
-	c := streamCase{conf: &block{is: true, inner: append(fixed("events {}"), stream)}, gone: map[*block]bool{}}
+	// These listeners come last and serve as a readiness probe that does not affect the other servers' state.
+	stream.children = append(stream.children, fixed("server { listen PLAIN; listen SECURE; set $key ''; limit_conn key 1; return ''; }")...)
+	c := streamCase{conf: &block{isBlock: true, children: append(fixed("events {}"), stream)}, removed: map[*block]bool{}}
 	for i := range streamSessions {
 		c.sessions = append(c.sessions, newSession(r, i, pick(r, servers)))
 	}
 	return c
 }
 
-// streamSamples are directives for the stream block and its servers. Each group is of one directive, or of some that go together.
+// streamSamples returns directives for the stream block and its servers, in groups of alternatives.
 func streamSamples() [][]string {
 	return [][]string{
 		{"deny 127.0.1.0/30;", "allow 127.0.1.0/29; allow 192.0.2.0/24; deny all;", "deny 192.0.2.0/25;", "allow all;"},
@@ -88,7 +89,7 @@ func streamSamples() [][]string {
 	}
 }
 
-// optional picks a line from each group with a chance of 1 in n.
+// optional picks a line from each group with probability 1/n.
 func optional(r *rand.Rand, n int, groups ...[]string) (list []*block) {
 	for _, lines := range groups {
 		if r.IntN(n) == 0 {
@@ -98,13 +99,13 @@ func optional(r *rand.Rand, n int, groups ...[]string) (list []*block) {
 	return list
 }
 
-// newStreamUpstream generates an upstream. Only one for TCP may have a server that fails: for UDP weir tries the next server,
-// and nginx does not.
+// newStreamUpstream generates an upstream. Only a TCP upstream may have a failing server, because for UDP weir tries
+// the next server and nginx does not.
 func newStreamUpstream(r *rand.Rand, name string, tcp bool) *block {
 	method := pick(r, []string{"", "", "least_conn;", "hash $remote_addr;", "hash $remote_addr consistent;", "hash $zone$server_port;"})
-	b := &block{text: "upstream " + name, is: true, fixed: true}
+	b := &block{text: "upstream " + name, isBlock: true, fixed: true}
 	if method != "" {
-		b.inner = append(b.inner, &block{text: method})
+		b.children = append(b.children, &block{text: method})
 	}
 	addrs := []string{"BACKEND0", "BACKEND1", "BACKEND2"}
 	if tcp && r.IntN(2) == 0 {
@@ -116,7 +117,7 @@ func newStreamUpstream(r *rand.Rand, name string, tcp bool) *block {
 		if i > 0 && !strings.HasPrefix(method, "hash") {
 			params = append(params, " backup")
 		}
-		b.inner = append(b.inner, &block{text: "server " + addr + " fail_timeout=1h" + pick(r, params) + ";", fixed: i == 0})
+		b.children = append(b.children, &block{text: "server " + addr + " fail_timeout=1h" + pick(r, params) + ";", fixed: i == 0})
 	}
 	return b
 }
@@ -124,7 +125,7 @@ func newStreamUpstream(r *rand.Rand, name string, tcp bool) *block {
 func newStreamServer(r *rand.Rand, index int) (*streamServer, *block) {
 	s := &streamServer{index: index, returns: r.IntN(6) == 0, datagrams: 1}
 	listen, format := fmt.Sprint("listen LISTEN", index), "sizes"
-	var frame []string
+	var skeleton []string
 	var extra []*block
 	switch r.IntN(5) {
 	case 0:
@@ -132,36 +133,36 @@ func newStreamServer(r *rand.Rand, index int) (*streamServer, *block) {
 		if !s.returns {
 			s.datagrams += r.IntN(3)
 		}
-		frame = append(frame, "proxy_responses 1;", fmt.Sprintf("proxy_requests %d;", s.datagrams))
+		skeleton = append(skeleton, "proxy_responses 1;", fmt.Sprintf("proxy_requests %d;", s.datagrams))
 	case 1:
 		s.tls, listen = true, listen+" ssl"
 	case 2:
 		s.preread, s.returns, format = true, false, "brief"
-		frame = append(frame, "ssl_preread on;")
+		skeleton = append(skeleton, "ssl_preread on;")
 	}
 	if s.proxyProtocol = !s.udp && r.IntN(3) == 0; s.proxyProtocol {
 		listen += " proxy_protocol"
 	}
 	switch {
 	case s.returns:
-		frame = append(frame, `return "$protocol $remote_addr $zone $key $ssl_server_name $proxy_protocol_port\n";`)
+		skeleton = append(skeleton, `return "$protocol $remote_addr $zone $key $ssl_server_name $proxy_protocol_port\n";`)
 	case s.udp:
-		frame = append(frame, "proxy_pass "+pick(r, []string{"datagrams", "datagrams", "BACKEND0"})+";")
+		skeleton = append(skeleton, "proxy_pass "+pick(r, []string{"datagrams", "datagrams", "BACKEND0"})+";")
 	default:
-		frame = append(frame, "proxy_pass "+pick(r, []string{"one", "one", "two", "two", "$named", "$split", "BACKEND0", "REFUSING"})+";")
+		skeleton = append(skeleton, "proxy_pass "+pick(r, []string{"one", "one", "two", "two", "$named", "$split", "BACKEND0", "REFUSING"})+";")
 		if !s.preread {
 			extra = optional(r, 3, []string{
 				"proxy_ssl on;", "proxy_ssl on; proxy_ssl_server_name on;", "proxy_ssl on; proxy_ssl_server_name on; proxy_ssl_name $zone.test;",
 			})
 		}
 	}
-	b := &block{text: "server", is: true, fixed: true, inner: fixed(append(frame, listen+";", "access_log SESSIONLOG "+format+";")...)}
-	b.inner = append(append(b.inner, extra...), optional(r, 2, []string{"set $key $server_port;", "set $key $zone;"})...)
-	b.inner = append(b.inner, optional(r, 4, streamSamples()...)...)
+	b := &block{text: "server", isBlock: true, fixed: true, children: fixed(append(skeleton, listen+";", "access_log SESSIONLOG "+format+";")...)}
+	b.children = append(append(b.children, extra...), optional(r, 2, []string{"set $key $server_port;", "set $key $zone;"})...)
+	b.children = append(b.children, optional(r, 4, streamSamples()...)...)
 	return s, b
 }
 
-// loadStreamModule returns the line that gives nginx its stream module, unless that is built in.
+// loadStreamModule returns nginx's load_module line for the stream module, or "" if it is built in.
 func loadStreamModule() string {
 	if _, err := os.Stat(streamModule); err != nil {
 		return ""

@@ -27,14 +27,14 @@ const (
 	staysOpen        sessionEnd = "stays open" // until the end of the case, for limit_conn, max_conns and least_conn
 )
 
-// session is what one client does.
+// session describes the behavior of one client.
 type session struct {
 	server  *streamServer
-	client  string // an address that no other session of the case has, by which its log line is found
+	client  string // source address, unique in the case; identifies the log line
 	proxied string // the address in its PROXY header
 	name    string // SNI
 	alpn    []string
-	version uint16 // the highest version of TLS
+	version uint16 // maximum TLS version
 	sizes   []int  // of its lines or datagrams
 	end     sessionEnd
 }
@@ -62,10 +62,10 @@ func (s *session) String() string {
 		s.client, s.server.index, s.proxied, s.name, s.alpn, tls.VersionName(s.version), s.sizes, s.end)
 }
 
-// payload returns a line of about a size.
+// payload returns a line of size bytes plus a newline.
 func payload(size int) string { return strings.Repeat("0123456789", size/10+1)[:size] + "\n" }
 
-// digest shortens a text but still depends on all of its bytes.
+// digest shortens text, adding a checksum of all of it.
 func digest(text string) string {
 	if len(text) <= 200 {
 		return text
@@ -73,7 +73,7 @@ func digest(text string) string {
 	return fmt.Sprintf("%s… %d bytes, CRC %08x\n", text[:100], len(text), crc32.ChecksumIEEE([]byte(text)))
 }
 
-// runTCP runs a session and returns what the client saw. If the session stays open, so does the connection returned.
+// runTCP runs a session and returns what the client received, and the connection if the session stays open.
 func (s *session) runTCP(addr string) (seen string, open net.Conn) {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(s.client)}, Timeout: sessionTimeout}
 	raw, err := dialer.Dial("tcp", addr)
@@ -82,7 +82,7 @@ func (s *session) runTCP(addr string) (seen string, open net.Conn) {
 	}
 	_ = raw.SetDeadline(time.Now().Add(sessionTimeout)) // fails only on a closed connection
 	var out strings.Builder
-	if err := s.converse(raw, &out); err != nil {
+	if err := s.runExchanges(raw, &out); err != nil {
 		// Whether a refused client sees a FIN or a reset depends on whether its bytes had arrived.
 		fmt.Fprintf(&out, "closed, timeout %v", errors.Is(err, os.ErrDeadlineExceeded))
 	} else if s.end == staysOpen {
@@ -92,8 +92,9 @@ func (s *session) runTCP(addr string) (seen string, open net.Conn) {
 	return out.String(), nil
 }
 
-// converse writes what arrives to out. It returns an error if the other side has ended the session.
-func (s *session) converse(raw net.Conn, out io.Writer) error {
+// runExchanges runs the session and writes what it receives to out. It returns an error if the other side closed the
+// connection.
+func (s *session) runExchanges(raw net.Conn, out io.Writer) error {
 	if s.server.proxyProtocol {
 		if _, err := fmt.Fprintf(raw, "PROXY TCP4 %s 198.51.100.1 40000 443\r\n", s.proxied); err != nil {
 			return err
@@ -141,7 +142,7 @@ func (s *session) converse(raw net.Conn, out io.Writer) error {
 	return drain(r, out)
 }
 
-// drain copies what still comes, and returns the error that ends it.
+// drain copies the rest of r to out and returns the error that ended it.
 func drain(r io.Reader, out io.Writer) error {
 	if _, err := io.Copy(out, r); err != nil {
 		return err

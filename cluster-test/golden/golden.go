@@ -1,5 +1,5 @@
-// Package golden holds what tests produce against the files that say what it should be. `go test PACKAGE -update` writes
-// what came out into them; the difference is then read as any other change.
+// Package golden compares test output with golden files. `go test PACKAGE -update` rewrites the files; review the diff
+// like any other change.
 package golden
 
 import (
@@ -13,10 +13,10 @@ import (
 
 var update = flag.Bool("update", false, "write what comes out into the golden files")
 
-// Updating reports whether the files are to be written instead of held against.
+// Updating reports whether -update was given.
 func Updating() bool { return *update }
 
-// Compare holds got against the content of a file.
+// Compare fails the test if got differs from the content of file. With -update it writes the file instead.
 func Compare(t testing.TB, file, got string) {
 	t.Helper()
 	if Updating() {
@@ -30,13 +30,13 @@ func Compare(t testing.TB, file, got string) {
 		t.Fatal(err)
 	}
 	if string(want) != got {
-		t.Errorf("%s differs (-update writes what came out)\n%s", file, Difference(lines(string(want)), lines(got)))
+		t.Errorf("%s differs (-update writes what came out)\n%s", file, Diff(lines(string(want)), lines(got)))
 	}
 }
 
-// Scripts plays each file that a pattern names, in a parallel test of its own. A script bears what comes out within itself:
-// play is given the text and returns it as it went.
-func Scripts(t *testing.T, pattern string, play func(t *testing.T, text string) string) {
+// RunScripts runs each file that matches pattern as a parallel subtest. A script contains its own expected output: run
+// receives the text and returns it with the actual output.
+func RunScripts(t *testing.T, pattern string, run func(t *testing.T, text string) string) {
 	t.Helper()
 	files, err := filepath.Glob(pattern)
 	if err != nil || len(files) == 0 {
@@ -50,15 +50,15 @@ func Scripts(t *testing.T, pattern string, play func(t *testing.T, text string) 
 			if err != nil {
 				t.Fatal(err)
 			}
-			Compare(t, file, play(t, string(text)))
+			Compare(t, file, run(t, string(text)))
 		})
 	}
 }
 
 func lines(text string) []string { return strings.Split(text, "\n") }
 
-// Difference shows the first line in which two texts differ, with some lines around it; it is empty if they are the same.
-func Difference(want, got []string) string {
+// Diff returns the first differing line of two texts with some context, or "" if they are equal.
+func Diff(want, got []string) string {
 	i := 0
 	for i < len(want) && i < len(got) && want[i] == got[i] {
 		i++

@@ -1,5 +1,5 @@
-// Package loopback gives tests addresses of loopback that stay theirs: to listen on, or to be refused at. Ports which
-// the kernel hands out for connections cannot do that: between two binds of a test it gives them to anybody.
+// Package loopback reserves loopback addresses for tests, to listen on or to have connections refused. Ephemeral ports
+// are unsuitable, because the kernel may reassign one between two binds of a test.
 package loopback
 
 import (
@@ -13,29 +13,29 @@ import (
 	"time"
 )
 
-// Where Free looks: below what Linux takes for outgoing connections and for port 0 (ip_local_port_range, from 32768).
+// The port range for Free is below Linux's ephemeral range (ip_local_port_range, from 32768).
 const (
-	lowest  = 12000
-	highest = 32000
+	minPort = 12000
+	maxPort = 32000
 )
 
 var host = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
-// Free returns an address that nobody listens on by TCP or UDP, for the test to listen on as often as it likes until it
-// ends. No other test has it meanwhile, of any process that asks here.
+// Free returns an address that is unused for both TCP and UDP. The test may bind it repeatedly. Until the test ends,
+// this package gives it to no other test in any process.
 func Free(t testing.TB) netip.AddrPort {
 	t.Helper()
-	return FreeRun(t, 1)
+	return FreeRange(t, 1)
 }
 
-// FreeRun is Free for as many ports in a row; it returns the first one's address.
-func FreeRun(t testing.TB, ports int) netip.AddrPort {
+// FreeRange is like Free for consecutive ports. It returns the address of the first.
+func FreeRange(t testing.TB, ports int) netip.AddrPort {
 	t.Helper()
 	var err error
 	for range 1000 {
-		first := lowest + rand.IntN(highest-lowest-ports)
+		first := minPort + rand.IntN(maxPort-minPort-ports)
 		var release func()
-		if release, err = take(first, ports); err == nil {
+		if release, err = reservePorts(first, ports); err == nil {
 			t.Cleanup(release)
 			return netip.AddrPortFrom(host, uint16(first))
 		}
@@ -44,16 +44,16 @@ func FreeRun(t testing.TB, ports int) netip.AddrPort {
 	return netip.AddrPort{}
 }
 
-// Refusing returns an address at which every TCP connection is refused until the test ends: its port is taken on every
-// address of IPv4, and nobody listens.
+// Refusing returns an address that refuses TCP connections until the test ends. Its port is bound on all IPv4
+// addresses, but nothing listens.
 func Refusing(t testing.TB) netip.AddrPort {
 	t.Helper()
-	_, at := bound(t, netip.IPv4Unspecified())
+	_, at := bindSocket(t, netip.IPv4Unspecified())
 	return at
 }
 
-// bound returns a socket of TCP that has a port of an address until the test ends, and where it is reached.
-func bound(t testing.TB, to netip.Addr) (int, netip.AddrPort) {
+// bindSocket binds a TCP socket until the test ends and returns it with its loopback address.
+func bindSocket(t testing.TB, to netip.Addr) (int, netip.AddrPort) {
 	t.Helper()
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -70,10 +70,10 @@ func bound(t testing.TB, to netip.Addr) (int, netip.AddrPort) {
 	return fd, netip.AddrPortFrom(host, uint16(name.(*syscall.SockaddrInet4).Port))
 }
 
-// Hanging returns an address at which attempts to connect get no answer until the test ends: its queue is full.
+// Hanging returns an address where connection attempts hang until the test ends, because its accept queue is full.
 func Hanging(t testing.TB) netip.AddrPort {
 	t.Helper()
-	fd, at := bound(t, host)
+	fd, at := bindSocket(t, host)
 	if err := syscall.Listen(fd, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -91,16 +91,15 @@ func Hanging(t testing.TB) netip.AddrPort {
 	return at
 }
 
-// Network returns the first three numbers of addresses 127.x.y.1 to 127.x.y.254, with a point behind each, which no other
-// test has that asks here, of any process, until the test ends. All their ports are the test's own, but for what listens on
-// all addresses of the host.
-func Network(t testing.TB) string {
+// Subnet reserves 127.x.y.1 to 127.x.y.254 across processes until the test ends, and returns the prefix "127.x.y.". The
+// test may use any port on them, except ports that something has bound on the wildcard address.
+func Subnet(t testing.TB) string {
 	t.Helper()
 	var err error
 	for range 1000 {
 		net := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.IntN(250))
 		var release func()
-		if release, err = mark("net-" + net); err == nil {
+		if release, err = reserveName("net-" + net); err == nil {
 			t.Cleanup(release)
 			return net
 		}
@@ -109,28 +108,29 @@ func Network(t testing.TB) string {
 	return ""
 }
 
-// mark takes a name for this process, by a socket with an abstract name, which the kernel frees if the process dies.
-func mark(name string) (release func(), err error) {
-	taken, err := net.Listen("unix", "@weir-test-"+name)
+// reserveName locks a name across processes with an abstract Unix socket, which the kernel releases if the process
+// dies.
+func reserveName(name string) (release func(), err error) {
+	lock, err := net.Listen("unix", "@weir-test-"+name)
 	if err != nil {
 		return nil, err
 	}
-	return func() { taken.Close() }, nil
+	return func() { lock.Close() }, nil
 }
 
-// take marks ports as ours for all processes, and tells whether they are free.
-func take(first, ports int) (release func(), err error) {
-	var marks []func()
+// reservePorts locks consecutive ports across processes. It fails if one is reserved or in use.
+func reservePorts(first, ports int) (release func(), err error) {
+	var releases []func()
 	release = func() {
-		for _, unmark := range marks {
-			unmark()
+		for _, releasePort := range releases {
+			releasePort()
 		}
 	}
 	for port := first; port < first+ports; port++ {
-		unmark, err := mark(fmt.Sprint("port-", port))
+		releasePort, err := reserveName(fmt.Sprint("port-", port))
 		if err == nil {
-			marks = append(marks, unmark)
-			err = idle(netip.AddrPortFrom(host, uint16(port)))
+			releases = append(releases, releasePort)
+			err = checkUnused(netip.AddrPortFrom(host, uint16(port)))
 		}
 		if err != nil {
 			release()
@@ -140,8 +140,8 @@ func take(first, ports int) (release func(), err error) {
 	return release, nil
 }
 
-// idle tells, by an error, that somebody uses an address. It asks for all addresses of the host, as tests may.
-func idle(addr netip.AddrPort) error {
+// checkUnused returns an error if the port is in use. It binds the wildcard address, because tests may do so too.
+func checkUnused(addr netip.AddrPort) error {
 	// A child forked meanwhile would keep the probe sockets bound until its exec.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()

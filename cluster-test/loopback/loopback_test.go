@@ -31,28 +31,28 @@ func TestFree(t *testing.T) {
 		}
 		l.Close()
 	}
-	if _, err := take(int(addr.Port()), 1); err == nil || !strings.Contains(err.Error(), "in use") {
+	if _, err := reservePorts(int(addr.Port()), 1); err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Errorf("a port was given twice: %v", err)
 	}
 }
 
-func TestFreeRun(t *testing.T) {
+func TestFreeRange(t *testing.T) {
 	t.Parallel()
-	first := int(FreeRun(t, 3).Port())
+	first := int(FreeRange(t, 3).Port())
 	for port := first; port < first+3; port++ {
-		if _, err := take(port, 1); err == nil {
+		if _, err := reservePorts(port, 1); err == nil {
 			t.Errorf("port %d was given twice", port)
 		}
 	}
 }
 
-func TestNetwork(t *testing.T) {
+func TestSubnet(t *testing.T) {
 	t.Parallel()
-	net := Network(t)
-	if other := Network(t); other == net {
+	net := Subnet(t)
+	if other := Subnet(t); other == net {
 		t.Errorf("%s was given twice", net)
 	}
-	if _, err := mark("net-" + net); err == nil {
+	if _, err := reserveName("net-" + net); err == nil {
 		t.Errorf("%s can be taken by another process", net)
 	}
 }
@@ -65,7 +65,7 @@ func TestFreeIsNotInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer udp.Close()
-	if err := idle(addr); err == nil {
+	if err := checkUnused(addr); err == nil {
 		t.Error("a UDP port in use is called idle")
 	}
 }

@@ -1,5 +1,5 @@
-// Package measured keeps what the long tests have found: `make measure` runs them, and each writes a line into
-// the table that ends docs/performance.md.
+// Package measured records the results of the long tests that `make measure` runs. Each test writes a row of the table
+// at the end of docs/performance.md.
 package measured
 
 import (
@@ -14,31 +14,30 @@ import (
 	"time"
 )
 
-// Record writes one line of the table. Tests of several packages may record at a time.
+// Record writes one row of the table. Tests in several packages may call it concurrently.
 func Record(t testing.TB, what string, trials int, result string) {
 	t.Helper()
-	Row(t, what, fmt.Sprintf("%d | %s | %d CPUs, %s | %s", trials, result, runtime.NumCPU(), runtime.Version(), time.Now().UTC().Format(time.DateOnly)))
+	WriteRow(t, what, fmt.Sprintf("%d | %s | %d CPUs, %s | %s", trials, result, runtime.NumCPU(), runtime.Version(), time.Now().UTC().Format(time.DateOnly)))
 }
 
-// Row writes the row of a table of the page whose first cell is what, in the place of an older one. A test that failed writes
-// nothing.
-func Row(t testing.TB, what, cells string) {
+// WriteRow adds or replaces the table row whose first cell is what. It does nothing if the test has failed.
+func WriteRow(t testing.TB, what, cells string) {
 	t.Helper()
 	if t.Failed() {
 		return
 	}
 	line := fmt.Sprintf("| %s | %s |\n", what, cells)
-	path, err := page()
+	path, err := performanceDocPath()
 	if err == nil {
-		err = change(path, func(text string) string { return with(text, what, line) })
+		err = rewriteLocked(path, func(text string) string { return upsertRow(text, what, line) })
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-// page finds docs/performance.md from the folder of the test, which is the package's.
-func page() (string, error) {
+// performanceDocPath finds docs/performance.md by walking up from the test's working directory.
+func performanceDocPath() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
 		return "", err
@@ -47,16 +46,16 @@ func page() (string, error) {
 		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
 			return filepath.Join(dir, "docs", "performance.md"), nil
 		}
-		above := filepath.Dir(dir)
-		if above == dir {
+		parent := filepath.Dir(dir)
+		if parent == dir {
 			return "", fmt.Errorf("no go.mod above the test: %w", os.ErrNotExist)
 		}
-		dir = above
+		dir = parent
 	}
 }
 
-// with puts a line into the page: in the place of that about the same thing, or at the end.
-func with(text, what, line string) string {
+// upsertRow replaces the row whose first cell is what, or appends line if there is none.
+func upsertRow(text, what, line string) string {
 	at := strings.Index(text, "\n| "+what+" |") + 1
 	if at == 0 {
 		return text + line
@@ -65,8 +64,8 @@ func with(text, what, line string) string {
 	return text[:at] + line + after
 }
 
-// change rewrites a file while nobody else does.
-func change(path string, rewrite func(string) string) error {
+// rewriteLocked rewrites a file under an exclusive flock.
+func rewriteLocked(path string, rewrite func(string) string) error {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestPage(t *testing.T) {
+func TestTableRowUpdate(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "performance.md")
 	const head = "# Performance\n\n|---|\n"
@@ -16,7 +16,7 @@ func TestPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, what := range []string{"a", "b", "a"} {
-		err := change(path, func(text string) string { return with(text, what, fmt.Sprintf("| %s | %d |\n", what, i)) })
+		err := rewriteLocked(path, func(text string) string { return upsertRow(text, what, fmt.Sprintf("| %s | %d |\n", what, i)) })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -25,7 +25,7 @@ func TestPage(t *testing.T) {
 	if want := head + "| a | 2 |\n| b | 1 |\n"; err != nil || string(text) != want {
 		t.Errorf("%v\n%s", err, text)
 	}
-	if found, err := page(); err != nil || !strings.HasSuffix(found, "docs/performance.md") {
+	if found, err := performanceDocPath(); err != nil || !strings.HasSuffix(found, "docs/performance.md") {
 		t.Errorf("%q %v", found, err)
 	}
 }

@@ -21,7 +21,7 @@ func TestTimes(t *testing.T) {
 		for i := range tt.trials { // the longest first
 			list = append(list, time.Duration(tt.trials-i)*time.Millisecond)
 		}
-		if got := list.Near(); got != tt.near || list.String() != tt.text {
+		if got := list.Tail(); got != tt.near || list.String() != tt.text {
 			t.Errorf("of %d: %s; %s", tt.trials, got, list)
 		}
 	}

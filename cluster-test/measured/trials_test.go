@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// TestRepeat: what others did to a trial is pardoned, what is slow by itself is not.
+// TestRepeat checks that a trial delayed by CPU contention is repeated, and a slow one is not.
 func TestRepeat(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
@@ -13,7 +13,7 @@ func TestRepeat(t *testing.T) {
 	late := func(took time.Duration) Trial { return Trial{Took: took, Waited: took} }
 	for _, tt := range []struct {
 		name   string
-		trials []Trial // the last goes on
+		trials []Trial // the last one repeats
 		made   int
 		near   time.Duration
 	}{
@@ -29,23 +29,23 @@ func TestRepeat(t *testing.T) {
 			made++
 			return tt.trials[min(made, len(tt.trials))-1]
 		})
-		if made != tt.made || len(got) != 4 || got.Near() != tt.near {
+		if made != tt.made || len(got) != 4 || got.Tail() != tt.near {
 			t.Errorf("%s: %d trials, %s; want %d, near %s", tt.name, made, got, tt.made, tt.near)
 		}
 	}
 }
 
-func TestWaited(t *testing.T) {
+func TestRunqueueWait(t *testing.T) {
 	t.Parallel()
-	if d := waitedOf("123456 789 10\n"); d != 789 {
+	if d := parseRunqueueWait("123456 789 10\n"); d != 789 {
 		t.Errorf("waited %d ns", d)
 	}
 	for _, bad := range []string{"", "1", "1 x 2"} {
-		if d := waitedOf(bad); d != 0 {
+		if d := parseRunqueueWait(bad); d != 0 {
 			t.Errorf("%q: %d ns", bad, d)
 		}
 	}
-	if d := Waited(); d != 0 {
+	if d := RunqueueWait(); d != 0 {
 		t.Errorf("nobody waited %s", d)
 	}
 }

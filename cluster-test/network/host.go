@@ -9,19 +9,19 @@ import (
 	"sync/atomic"
 )
 
-// Host is one machine at the network, as far as sockets and addresses go. Files and processes it shares with the machine.
-// What is done on a nil Host is done on the machine itself: a test that needs no cables can run in both places.
+// Host is a network namespace attached to a Network. It shares files and processes with the real machine. Methods on a
+// nil Host act on the real machine, so a test that injects no network faults can run with or without namespaces.
 type Host struct {
-	*space
+	*namespace
 	Name    string
 	Addr    netip.Addr
 	network *Network
-	port    string // its place in the switch
+	port    string // its bridge port
 
 	unplugged atomic.Bool
 }
 
-// Command is exec.Command on the host. It is the program itself, so that signals reach it.
+// Command is exec.Command on the host. The process is the program itself, not a wrapper, so signals reach it.
 func (h *Host) Command(program string, args ...string) *exec.Cmd {
 	if h == nil {
 		return exec.Command(program, args...)
@@ -29,17 +29,18 @@ func (h *Host) Command(program string, args ...string) *exec.Cmd {
 	return h.command(program, args...)
 }
 
-// Within runs something whose sockets are to be the host's. They stay there, wherever they are used.
-func (h *Host) Within(do func() error) error {
+// InNamespace runs do in the host's network namespace. Sockets that do creates stay in that namespace wherever they are
+// used.
+func (h *Host) InNamespace(do func() error) error {
 	if h == nil {
 		return do()
 	}
-	return h.within(do)
+	return h.run(do)
 }
 
-// Dial connects from the host, to the address of another one, a number.
+// Dial connects from the host to addr, which must be numeric.
 func (h *Host) Dial(ctx context.Context, network, addr string) (conn net.Conn, err error) {
-	err = h.Within(func() error {
+	err = h.InNamespace(func() error {
 		conn, err = new(net.Dialer).DialContext(ctx, network, addr)
 		return err
 	})
@@ -48,22 +49,22 @@ func (h *Host) Dial(ctx context.Context, network, addr string) (conn net.Conn, e
 
 // Listen listens on the host.
 func (h *Host) Listen(network, addr string) (l net.Listener, err error) {
-	err = h.Within(func() error {
+	err = h.InNamespace(func() error {
 		l, err = net.Listen(network, addr)
 		return err
 	})
 	return l, err
 }
 
-// Cut pulls the cable of the host.
-func (h *Host) Cut() {
+// Unplug takes the host's link down.
+func (h *Host) Unplug() {
 	h.unplugged.Store(true)
-	h.network.space.ip("link set " + h.port + " down")
+	h.network.ns.ip("link set " + h.port + " down")
 }
 
-// Mend plugs it in again.
-func (h *Host) Mend() {
-	h.network.space.ip("link set " + h.port + " up")
+// Replug brings the host's link back up.
+func (h *Host) Replug() {
+	h.network.ns.ip("link set " + h.port + " up")
 	h.unplugged.Store(false)
 }
 
@@ -79,6 +80,6 @@ func (h *Host) Reaches(other *Host) bool {
 // still passes. The returned function removes the rule.
 func (h *Host) Firewall(hook string) (remove func()) {
 	side := map[string]string{"input": "iif", "output": "oif"}[hook]
-	h.feed(fmt.Sprintf("table inet wall { chain packets { type filter hook %s priority 0; %s != lo drop; }; }\n", hook, side), "nft", "-f", "-")
-	return func() { h.feed("delete table inet wall\n", "nft", "-f", "-") }
+	h.runWithStdin(fmt.Sprintf("table inet wall { chain packets { type filter hook %s priority 0; %s != lo drop; }; }\n", hook, side), "nft", "-f", "-")
+	return func() { h.runWithStdin("delete table inet wall\n", "nft", "-f", "-") }
 }

@@ -17,37 +17,37 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// Machine is a host that is a whole computer, on which packages are installed and services run. It sees the files of this
-// machine, but what it writes is its own, and lies in memory. It has processes, a name and a systemd of its own.
+// Machine is a container-like Host on which tests install packages and run services. It sees the real machine's files
+// through an in-memory overlay, and has its own processes, hostname and systemd.
 type Machine struct {
 	*Host
-	disk   *os.File // the mount namespace with its files, which are there while it is off, too
-	groups string   // the control group in which its processes are
+	disk   *os.File // mount namespace; keeps the files while powered off
+	cgroup string   // directory of the cgroup that holds its processes
 	init   *exec.Cmd
-	off    chan struct{} // closed when init has ended
-	said   bytes.Buffer  // by init, to be read when it has ended
+	off    chan struct{} // closed when init has exited
+	output bytes.Buffer  // init's output; read only after it has exited
 }
 
 //go:embed boot.sh
 var boot string
 
-// patience is how long a machine may take to start, on a busy computer.
-const patience = time.Minute
+// bootTimeout is how long a machine may take to boot on a busy computer.
+const bootTimeout = time.Minute
 
-// Machine adds a machine and starts it. Its folder /weir is the folder that shared names, to be read.
+// Machine adds a machine and boots it. The directory shared is mounted read-only at /weir.
 func (n *Network) Machine(name, addr, shared string) *Machine {
 	n.t.Helper()
 	program.Need(n.t, "systemctl")
 	m := &Machine{Host: n.Host(name, addr)}
 	var err error
-	onThread(func() { err = m.mount(shared) })
-	program.Permitted(n.t, "mount file systems", err)
+	onDisposableThread(func() { err = m.mount(shared) })
+	program.SkipIfDenied(n.t, "mount file systems", err)
 	n.t.Cleanup(m.remove)
 	m.PowerOn()
 	return m
 }
 
-// mount makes the machine's files, and a control group, in a mount namespace of its own.
+// mount creates the machine's file system and cgroup in a new mount namespace.
 func (m *Machine) mount(shared string) error {
 	shared, err := filepath.Abs(shared)
 	if err != nil {
@@ -56,7 +56,7 @@ func (m *Machine) mount(shared string) error {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return err
 	}
-	from, err := os.Open(shared) // before something is mounted over it
+	from, err := os.Open(shared) // open it before a mount can hide it
 	if err != nil {
 		return err
 	}
@@ -77,13 +77,13 @@ func (m *Machine) mount(shared string) error {
 		},
 		func() error { return unix.Mount("", root+"/weir", "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY, "") },
 		func() error { return unix.Mount("cgroup2", "/mnt/groups", "cgroup2", 0, "") },
-		func() error { return m.settle(root) },
+		func() error { return m.resetRoot(root) },
 	} {
 		if err := step(); err != nil {
 			return err
 		}
 	}
-	m.groups, err = os.MkdirTemp("/mnt/groups", fmt.Sprintf("weir-test-%d-", os.Getpid()))
+	m.cgroup, err = os.MkdirTemp("/mnt/groups", fmt.Sprintf("weir-test-%d-", os.Getpid()))
 	if err != nil {
 		return err
 	}
@@ -91,11 +91,11 @@ func (m *Machine) mount(shared string) error {
 	return err
 }
 
-// settle makes the files those of a machine on which nothing has been set up yet.
-func (m *Machine) settle(root string) error {
+// resetRoot makes root look like a freshly installed system.
+func (m *Machine) resetRoot(root string) error {
 	enabled, err := filepath.Glob(root + "/etc/systemd/system/*.wants")
-	for _, folder := range enabled {
-		err = errors.Join(err, os.RemoveAll(folder))
+	for _, dir := range enabled {
+		err = errors.Join(err, os.RemoveAll(dir))
 	}
 	for name, text := range map[string]string{
 		"fstab":       "",
@@ -105,13 +105,13 @@ func (m *Machine) settle(root string) error {
 		"resolv.conf": "",
 	} {
 		path := filepath.Join(root, "etc", name)
-		os.Remove(path) // which may be a link
+		os.Remove(path) // may be a symlink
 		err = errors.Join(err, os.WriteFile(path, []byte(text), 0o644))
 	}
 	units := root + "/etc/systemd/system/"
 	for unit, link := range map[string]string{
 		"default.target":               "/lib/systemd/system/multi-user.target",
-		"modprobe@.service":            "/dev/null", // the kernel and its modules belong to this machine
+		"modprobe@.service":            "/dev/null", // the kernel and its modules belong to the real machine
 		"systemd-modules-load.service": "/dev/null",
 		"sys-kernel-debug.mount":       "/dev/null",
 		"sys-kernel-tracing.mount":     "/dev/null",
@@ -123,24 +123,24 @@ func (m *Machine) settle(root string) error {
 	return err
 }
 
-// PowerOn starts a machine that is off, and returns when its services run.
+// PowerOn boots a machine that is off and returns once its services are running.
 func (m *Machine) PowerOn() {
 	m.t.Helper()
 	m.off = make(chan struct{})
 	started := make(chan error)
-	go onThread(func() { // the thread lasts as long as the machine, which ends with it
+	go onDisposableThread(func() { // the machine is killed when this thread exits
 		defer close(m.off)
 		err := errors.Join(unix.Setns(int(m.file.Fd()), unix.CLONE_NEWNET), unix.Unshare(unix.CLONE_FS), unix.Setns(int(m.disk.Fd()), unix.CLONE_NEWNS))
 		var group *os.File
 		if err == nil {
-			group, err = os.Open(m.groups)
+			group, err = os.Open(m.cgroup)
 		}
 		if err == nil {
 			defer group.Close()
 			m.init = exec.Command("/bin/sh", "-c", boot, "boot", m.Name)
-			m.init.Env = environment()
+			m.init.Env = rootEnv()
 			m.init.Dir = "/"
-			m.init.Stdout, m.init.Stderr = &m.said, &m.said
+			m.init.Stdout, m.init.Stderr = &m.output, &m.output
 			m.init.SysProcAttr = &syscall.SysProcAttr{
 				Chroot:     "/mnt/root",
 				Cloneflags: unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC,
@@ -153,14 +153,14 @@ func (m *Machine) PowerOn() {
 			m.init.Wait() //nolint:errcheck // it is killed
 		}
 	})
-	program.Permitted(m.t, "start a machine", <-started)
-	m.await("systemctl is-system-running --wait | grep -q 'running\\|degraded'")
+	program.SkipIfDenied(m.t, "start a machine", <-started)
+	m.retryUntilSuccess("systemctl is-system-running --wait | grep -q 'running\\|degraded'")
 }
 
-// await repeats a command until it succeeds.
-func (m *Machine) await(script string) {
+// retryUntilSuccess runs script repeatedly until it succeeds.
+func (m *Machine) retryUntilSuccess(script string) {
 	m.t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(bootTimeout)
 	for {
 		out, err := m.Shell(script).CombinedOutput()
 		if err == nil {
@@ -168,7 +168,7 @@ func (m *Machine) await(script string) {
 		}
 		select {
 		case <-m.off:
-			m.t.Fatalf("%s has ended: %s", m.Name, &m.said)
+			m.t.Fatalf("%s has ended: %s", m.Name, &m.output)
 		case <-deadline:
 			m.t.Fatalf("%s: %s: %v: %s", m.Name, script, err, out)
 		case <-time.After(50 * time.Millisecond):
@@ -176,8 +176,8 @@ func (m *Machine) await(script string) {
 	}
 }
 
-// On tells whether the machine runs.
-func (m *Machine) On() bool {
+// IsOn reports whether the machine is running.
+func (m *Machine) IsOn() bool {
 	select {
 	case <-m.off:
 		return false
@@ -186,7 +186,7 @@ func (m *Machine) On() bool {
 	}
 }
 
-// PowerOff pulls the plug. What was written stays.
+// PowerOff kills the machine. Its files are preserved.
 func (m *Machine) PowerOff() {
 	if m.init != nil && m.init.Process != nil {
 		m.init.Process.Kill() //nolint:errcheck // it may be off
@@ -194,62 +194,62 @@ func (m *Machine) PowerOff() {
 	<-m.off
 }
 
-// Reboot waits until a machine that was told to reboot has ended, and starts it.
+// Reboot waits for a machine that is already rebooting to shut down, then boots it.
 func (m *Machine) Reboot() {
 	m.t.Helper()
 	select {
 	case <-m.off:
 		m.PowerOn()
-	case <-time.After(2 * patience): // systemd gives a service one minute to end
+	case <-time.After(2 * bootTimeout): // systemd gives a service one minute to stop
 		m.t.Fatalf("%s was told to reboot and still runs", m.Name)
 	}
 }
 
-// remove ends the machine for good.
+// remove stops the machine and releases its resources.
 func (m *Machine) remove() {
 	m.PowerOff()
-	onThread(func() {
+	onDisposableThread(func() {
 		if errors.Join(unix.Unshare(unix.CLONE_FS), unix.Setns(int(m.disk.Fd()), unix.CLONE_NEWNS)) != nil {
 			return
 		}
-		for deadline := time.Now().Add(patience); time.Now().Before(deadline) && removeGroup(m.groups) != nil; {
-			time.Sleep(10 * time.Millisecond) // until the kernel has cleared the last process away
+		for deadline := time.Now().Add(bootTimeout); time.Now().Before(deadline) && removeCgroup(m.cgroup) != nil; {
+			time.Sleep(10 * time.Millisecond) // wait for the kernel to clean up the last process
 		}
 	})
 	m.disk.Close()
 }
 
-// removeGroup removes a control group with those in it.
-func removeGroup(dir string) error {
+// removeCgroup removes a cgroup and its children.
+func removeCgroup(dir string) error {
 	inner, err := os.ReadDir(dir)
 	if err != nil {
 		return err
 	}
 	for _, entry := range inner {
 		if entry.IsDir() {
-			err = errors.Join(err, removeGroup(filepath.Join(dir, entry.Name())))
+			err = errors.Join(err, removeCgroup(filepath.Join(dir, entry.Name())))
 		}
 	}
 	return errors.Join(err, unix.Rmdir(dir))
 }
 
-// environment is that of a login of root.
-func environment() []string {
+// rootEnv returns the environment of a root login.
+func rootEnv() []string {
 	return []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "USER=root", "LANG=C.UTF-8"}
 }
 
-// Command is exec.Command on the machine, as root, in root's home.
+// Command is exec.Command on the machine, as root, in root's home directory.
 func (m *Machine) Command(name string, args ...string) *exec.Cmd {
 	target := fmt.Sprint(m.init.Process.Pid)
 	cmd := exec.Command("nsenter", append([]string{"--target=" + target, "--all", "--root", "--wd=/proc/" + target + "/root/root", "--", name}, args...)...)
-	cmd.Env = environment()
+	cmd.Env = rootEnv()
 	return cmd
 }
 
-// Shell is Command of a script.
+// Shell returns a command that runs a bash script on the machine.
 func (m *Machine) Shell(script string) *exec.Cmd { return m.Command("/bin/bash", "-c", script) }
 
-// Run runs a script, which has to succeed, and returns what it printed.
+// Run runs a script and returns its output. It fails the test if the script fails.
 func (m *Machine) Run(script string) string {
 	m.t.Helper()
 	out, err := m.Shell(script).CombinedOutput()
@@ -259,7 +259,7 @@ func (m *Machine) Run(script string) string {
 	return strings.TrimRight(string(out), "\n")
 }
 
-// Path leads to a file of a machine that is on.
+// Path returns the path at which the test can access a file of a running machine.
 func (m *Machine) Path(name string) string {
 	return filepath.Join("/proc", fmt.Sprint(m.init.Process.Pid), "root", name)
 }

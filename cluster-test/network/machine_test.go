@@ -7,7 +7,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/network"
 )
 
-// TestMachine: a machine has a name, files and services of its own, and keeps its files when the plug is pulled.
+// TestMachine checks that a machine has its own hostname, files and services, and keeps its files after a power-off.
 func TestMachine(t *testing.T) {
 	t.Parallel()
 	m := network.New(t, "10.77.0.0/24").Machine("one", "10.77.0.1", ".")

@@ -1,6 +1,6 @@
-// Package network gives tests hosts with a network of their own: each host is a network namespace, all are joined by a
-// switch, and cables can be pulled. Nothing of it is seen by the machine, or is left when the test's process ends, since
-// none of the namespaces has a name.
+// Package network gives tests an isolated network with fault injection: partitions, packet loss and unplugged links.
+// Each host is a network namespace, and a bridge connects them. The namespaces are anonymous, so the real machine does
+// not see them and they disappear with the test process.
 package network
 
 import (
@@ -16,32 +16,32 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// Network is hosts at one switch, which is a bridge in a namespace of its own.
+// Network is a set of hosts connected to one switch, a bridge in its own namespace.
 type Network struct {
 	t      testing.TB
 	prefix netip.Prefix
-	space  *space // of the switch
+	ns     *namespace // the switch's namespace
 
 	mu     sync.Mutex
 	hosts  int
 	blocks map[[2]*Host]bool // from, to
-	loss   string            // the rule of what is lost
+	loss   string            // nftables rule for packet loss
 }
 
-// Possible tells whether this process may make networks. New skips the test where it may not.
-func Possible() bool {
+// Available reports whether this process may create network namespaces. If it may not, New skips the test.
+func Available() bool {
 	err := error(unix.EPERM)
 	if os.Geteuid() == 0 {
-		onThread(func() { err = unix.Unshare(unix.CLONE_NEWNET) })
+		onDisposableThread(func() { err = unix.Unshare(unix.CLONE_NEWNET) })
 	}
 	return err == nil
 }
 
-// New makes a network for addresses of a prefix, such as 10.77.0.0/24, until the test ends. Tests may use the same prefix
-// at the same time. Without the rights it skips the test.
+// New creates a network for a prefix such as 10.77.0.0/24 and removes it when the test ends. Concurrent tests may use
+// the same prefix. Without the required privileges it skips the test.
 func New(t testing.TB, prefix string) *Network {
 	t.Helper()
-	program.Root(t)
+	program.NeedRoot(t)
 	for _, name := range []string{"ip", "nft", "nsenter"} {
 		program.Need(t, name)
 	}
@@ -49,12 +49,12 @@ func New(t testing.TB, prefix string) *Network {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &Network{t: t, prefix: addresses, space: newSpace(t), blocks: map[[2]*Host]bool{}}
-	n.space.ip("link add switch type bridge", "link set switch up")
+	n := &Network{t: t, prefix: addresses, ns: newNamespace(t), blocks: map[[2]*Host]bool{}}
+	n.ns.ip("link add switch type bridge", "link set switch up")
 	return n
 }
 
-// Host adds a host, whose eth0 has an address of the network.
+// Host adds a host whose eth0 has addr, which must be in the network's prefix.
 func (n *Network) Host(name, addr string) *Host {
 	n.t.Helper()
 	n.mu.Lock()
@@ -64,8 +64,8 @@ func (n *Network) Host(name, addr string) *Host {
 		n.t.Fatalf("%s is no address of %v", addr, n.prefix)
 	}
 	n.hosts++
-	h := &Host{space: newSpace(n.t), Name: name, Addr: at, network: n, port: fmt.Sprint("port", n.hosts)}
-	n.space.ip(
+	h := &Host{namespace: newNamespace(n.t), Name: name, Addr: at, network: n, port: fmt.Sprint("port", n.hosts)}
+	n.ns.ip(
 		fmt.Sprintf("link add %s type veth peer name eth0 netns %s", h.port, h.path()),
 		fmt.Sprintf("link set %s master switch up", h.port),
 	)
@@ -73,15 +73,19 @@ func (n *Network) Host(name, addr string) *Host {
 	return h
 }
 
-// Block keeps what one host sends from another one; the way back stays open.
-func (n *Network) Block(from, to *Host) { n.change(func() { n.blocks[[2]*Host{from, to}] = true }) }
+// Block drops packets from one host to another. The reverse direction stays open.
+func (n *Network) Block(from, to *Host) {
+	n.updateRules(func() { n.blocks[[2]*Host{from, to}] = true })
+}
 
-// Unblock opens the way again.
-func (n *Network) Unblock(from, to *Host) { n.change(func() { delete(n.blocks, [2]*Host{from, to}) }) }
+// Unblock undoes Block.
+func (n *Network) Unblock(from, to *Host) {
+	n.updateRules(func() { delete(n.blocks, [2]*Host{from, to}) })
+}
 
-// Split keeps groups of hosts from each other. Hosts that are in no group reach all.
-func (n *Network) Split(groups ...[]*Host) {
-	n.change(func() {
+// Partition blocks all traffic between the groups. Hosts in no group still reach every host.
+func (n *Network) Partition(groups ...[]*Host) {
+	n.updateRules(func() {
 		for i, group := range groups {
 			for _, others := range append(groups[:i:i], groups[i+1:]...) {
 				for _, from := range group {
@@ -94,17 +98,17 @@ func (n *Network) Split(groups ...[]*Host) {
 	})
 }
 
-// Heal opens all ways again, and loses nothing any more. Cables that were pulled stay out.
+// Heal removes all blocks and packet loss. Unplugged hosts stay unplugged.
 func (n *Network) Heal() {
-	n.change(func() {
+	n.updateRules(func() {
 		clear(n.blocks)
 		n.loss = ""
 	})
 }
 
-// Lose has the switch lose that many packets in a hundred, chosen at random: 0 for none, 100 for all.
-func (n *Network) Lose(percent int, udpOnly bool) {
-	n.change(func() {
+// SetPacketLoss makes the switch drop a random percentage of packets, from 0 to 100.
+func (n *Network) SetPacketLoss(percent int, udpOnly bool) {
+	n.updateRules(func() {
 		n.loss = fmt.Sprintf("numgen random mod 100 <= %d drop", percent-1)
 		if percent == 0 {
 			n.loss = ""
@@ -114,18 +118,18 @@ func (n *Network) Lose(percent int, udpOnly bool) {
 	})
 }
 
-// change alters the faults, and gives the switch its rules anew, all at once.
-func (n *Network) change(alter func()) {
+// updateRules calls alter and then atomically replaces the switch's nftables rules.
+func (n *Network) updateRules(alter func()) {
 	n.t.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	alter()
 	var rules strings.Builder
-	for way := range n.blocks {
-		fmt.Fprintf(&rules, "iifname %s oifname %s drop\n", way[0].port, way[1].port)
+	for route := range n.blocks {
+		fmt.Fprintf(&rules, "iifname %s oifname %s drop\n", route[0].port, route[1].port)
 	}
 	fmt.Fprintln(&rules, n.loss)
-	n.space.feed(fmt.Sprintf(`
+	n.ns.runWithStdin(fmt.Sprintf(`
 		add table bridge faults
 		delete table bridge faults
 		table bridge faults {

@@ -16,14 +16,14 @@ import (
 	"github.com/weir-lb/weir/cluster-test/process"
 )
 
-// Something that arrives has long to do so; what is lost is not waited for.
+// Wait long for a packet that should arrive, and briefly for one that should be dropped.
 const (
-	patience = time.Minute
-	lost     = 200 * time.Millisecond
+	deliveryTimeout = time.Minute
+	lossTimeout     = 200 * time.Millisecond
 )
 
-// greet has a host tell its name to who connects.
-func greet(t *testing.T, h *network.Host) {
+// serveName makes a host send its name to every client.
+func serveName(t *testing.T, h *network.Host) {
 	t.Helper()
 	l, err := h.Listen("tcp", h.Addr.String()+":80")
 	if err != nil {
@@ -38,7 +38,7 @@ func greet(t *testing.T, h *network.Host) {
 	}()
 }
 
-// reaches tells whether one host reaches another, which greets it.
+// reaches reports whether from can connect to the serveName server of to.
 func reaches(t *testing.T, from, to *network.Host, wait time.Duration) bool {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), wait)
@@ -55,19 +55,19 @@ func reaches(t *testing.T, from, to *network.Host, wait time.Duration) bool {
 	return true
 }
 
-// TestCables: hosts reach each other, but for where a fault is.
-func TestCables(t *testing.T) {
+// TestNetworkFaults checks that hosts reach each other except across an injected fault.
+func TestNetworkFaults(t *testing.T) {
 	t.Parallel()
 	n := network.New(t, "10.77.0.0/24")
 	a, b, c := n.Host("a", "10.77.0.1"), n.Host("b", "10.77.0.2"), n.Host("c", "10.77.0.3")
-	greet(t, a)
-	greet(t, b)
-	greet(t, c)
+	serveName(t, a)
+	serveName(t, b)
+	serveName(t, c)
 	check := func(fault string, from, to *network.Host, want bool) {
 		t.Helper()
-		wait := lost
+		wait := lossTimeout
 		if want {
-			wait = patience
+			wait = deliveryTimeout
 		}
 		if got := reaches(t, from, to, wait); got != want {
 			t.Errorf("%s: %s reaches %s: %v", fault, from.Name, to.Name, got)
@@ -75,35 +75,35 @@ func TestCables(t *testing.T) {
 	}
 	check("no fault", a, b, true)
 	check("no fault", b, c, true)
-	b.Cut()
+	b.Unplug()
 	check("b cut off", a, b, false)
 	check("b cut off", b, c, false)
 	check("b cut off", a, c, true)
-	b.Mend()
+	b.Replug()
 	check("b mended", a, b, true)
 	n.Block(a, b)
 	check("a blocked towards b", a, b, false)
-	check("a blocked towards b", b, a, false) // whose replies are lost
+	check("a blocked towards b", b, a, false) // the responses are dropped
 	check("a blocked towards b", a, c, true)
 	n.Unblock(a, b)
 	check("a unblocked", a, b, true)
-	n.Lose(100, true)
+	n.SetPacketLoss(100, true)
 	check("UDP lost", a, b, true)
-	n.Lose(100, false)
+	n.SetPacketLoss(100, false)
 	check("all lost", a, b, false)
-	n.Lose(30, false)
+	n.SetPacketLoss(30, false)
 	check("a third lost", a, b, true)
-	n.Lose(0, false)
+	n.SetPacketLoss(0, false)
 	check("nothing lost", b, a, true)
 }
 
-// TestLoseDatagrams: of UDP, too, about as many packets are lost as was said.
-func TestLoseDatagrams(t *testing.T) {
+// TestUDPPacketLoss checks that about the configured percentage of datagrams is dropped.
+func TestUDPPacketLoss(t *testing.T) {
 	t.Parallel()
 	n := network.New(t, "10.77.0.0/24")
 	a, b := n.Host("a", "10.77.0.1"), n.Host("b", "10.77.0.2")
 	var in net.PacketConn
-	err := b.Within(func() (err error) {
+	err := b.InNamespace(func() (err error) {
 		in, err = net.ListenPacket("udp", "10.77.0.2:53")
 		return err
 	})
@@ -116,15 +116,15 @@ func TestLoseDatagrams(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer out.Close()
-	const sent = 100 // which the socket's buffer holds
+	const sent = 100 // fits in the socket buffer
 	for _, percent := range []int{0, 30, 100} {
-		n.Lose(percent, true)
+		n.SetPacketLoss(percent, true)
 		for range sent {
 			if _, err := out.Write([]byte("x")); err != nil {
 				t.Fatal(err)
 			}
 		}
-		n.Lose(0, true)
+		n.SetPacketLoss(0, true)
 		if _, err := out.Write([]byte("last")); err != nil {
 			t.Fatal(err)
 		}
@@ -144,7 +144,7 @@ func TestLoseDatagrams(t *testing.T) {
 	}
 }
 
-// TestProcessOnHost: a program sees its host's addresses only, and signals reach it.
+// TestProcessOnHost checks that a process sees only its host's addresses and receives signals.
 func TestProcessOnHost(t *testing.T) {
 	t.Parallel()
 	h := network.New(t, "10.77.0.0/24").Host("a", "10.77.0.7")
@@ -155,8 +155,8 @@ func TestProcessOnHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer p.Stop(syscall.SIGKILL, patience)
-	err = p.Await(t.Context(), patience, func() error {
+	defer p.Stop(syscall.SIGKILL, deliveryTimeout)
+	err = p.Await(t.Context(), deliveryTimeout, func() error {
 		text, err := os.ReadFile(log)
 		if err == nil && !strings.Contains(string(text), "10.77.0.7/24") {
 			err = fmt.Errorf("its addresses: %s", text)
@@ -166,31 +166,31 @@ func TestProcessOnHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if p.Stop(syscall.SIGTERM, patience); p.State() != "exit status 7" {
-		t.Error(p.State())
+	if p.Stop(syscall.SIGTERM, deliveryTimeout); p.ExitStatus() != "exit status 7" {
+		t.Error(p.ExitStatus())
 	}
 }
 
-// TestProcessesOutliveDials: what was started before a connection from a host was made lives on after it.
+// TestProcessesOutliveDials checks that dialing from a host does not kill processes started earlier.
 func TestProcessesOutliveDials(t *testing.T) {
 	t.Parallel()
 	n := network.New(t, "10.77.0.0/24")
 	a, b := n.Host("a", "10.77.0.1"), n.Host("b", "10.77.0.2")
-	greet(t, b)
+	serveName(t, b)
 	var started []*process.Process
 	for range 20 { // from several threads
 		p, err := process.Start(process.Options{Name: "sleep", Program: "/bin/sleep", Args: []string{"1000"}, Log: filepath.Join(t.TempDir(), "log"), Command: a.Command})
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer p.Stop(syscall.SIGKILL, patience)
+		defer p.Stop(syscall.SIGKILL, deliveryTimeout)
 		started = append(started, p)
-		reaches(t, a, b, patience)
+		reaches(t, a, b, deliveryTimeout)
 	}
 	for _, p := range started {
 		select {
 		case <-p.Done():
-			t.Fatal("a process has ended: ", p.State())
+			t.Fatal("a process has ended: ", p.ExitStatus())
 		default:
 		}
 	}

@@ -1,7 +1,7 @@
 package network
 
-// Reaches reports whether the switch passes all packets between two hosts, in both directions. It does not know of
-// pulled cables. Without a network, on loopback, it reports true.
+// Reaches reports whether the switch forwards all packets between two hosts in both directions. It ignores unplugged
+// links. On a nil Network (loopback) it reports true.
 func (n *Network) Reaches(a, b *Host) bool {
 	if n == nil {
 		return true

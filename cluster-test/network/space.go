@@ -14,24 +14,23 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// space is a network namespace without a name: it lasts while its file is open, or a process or socket is in it.
-type space struct {
+// namespace is an anonymous network namespace. It exists while its file is open or a process or socket is in it.
+type namespace struct {
 	t    testing.TB
 	file *os.File
-	mu   sync.Mutex // held while the file is used by a client that may still connect when the test ends, or closed
+	mu   sync.Mutex // guards file against Close; clients may still be dialing when the test ends
 }
 
-// newSpace makes one.
-func newSpace(t testing.TB) *space {
+func newNamespace(t testing.TB) *namespace {
 	t.Helper()
-	s := &space{t: t}
-	var refused, err error
-	onThread(func() {
-		if refused = unix.Unshare(unix.CLONE_NEWNET); refused == nil {
+	s := &namespace{t: t}
+	var unshareErr, err error
+	onDisposableThread(func() {
+		if unshareErr = unix.Unshare(unix.CLONE_NEWNET); unshareErr == nil {
 			s.file, err = os.Open("/proc/thread-self/ns/net")
 		}
 	})
-	program.Permitted(t, "make network namespaces", refused)
+	program.SkipIfDenied(t, "make network namespaces", unshareErr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,20 +42,21 @@ func newSpace(t testing.TB) *space {
 	return s
 }
 
-// onThread runs something on a thread of its own, which ends with it: whatever it did to the thread, nobody else meets.
-func onThread(do func()) {
+// onDisposableThread runs do on a dedicated OS thread that exits afterwards, so changes to the thread affect no other
+// goroutine.
+func onDisposableThread(do func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // and never unlocks
+		runtime.LockOSThread() // never unlocked
 		do()
 	}()
 	<-done
 }
 
-// within runs something whose sockets are to be in the space.
-func (s *space) within(do func() error) (err error) {
-	onThread(func() {
+// run calls do on a thread in the namespace, so the sockets it creates belong to the namespace.
+func (s *namespace) run(do func() error) (err error) {
+	onDisposableThread(func() {
 		if err = s.enter(); err == nil {
 			err = do()
 		}
@@ -64,23 +64,23 @@ func (s *space) within(do func() error) (err error) {
 	return err
 }
 
-func (s *space) enter() error {
+func (s *namespace) enter() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return unix.Setns(int(s.file.Fd()), unix.CLONE_NEWNET)
 }
 
-// path leads to the space, for programs.
-func (s *space) path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), s.file.Fd()) }
+// path returns a path by which other programs can open the namespace.
+func (s *namespace) path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), s.file.Fd()) }
 
-// command is a program in the space. It is not started from a thread there, with which it would have to end where it is
-// told to end with us.
-func (s *space) command(program string, args ...string) *exec.Cmd {
+// command returns a command that runs program in the namespace. It uses nsenter because a child with Pdeathsig would be
+// killed when the disposable thread that started it exits.
+func (s *namespace) command(program string, args ...string) *exec.Cmd {
 	return exec.Command("nsenter", append([]string{"--net=" + s.path(), "--", program}, args...)...)
 }
 
-// feed runs a program in the space that reads what to do.
-func (s *space) feed(text, program string, args ...string) {
+// runWithStdin runs a program in the namespace with text as its input.
+func (s *namespace) runWithStdin(text, program string, args ...string) {
 	s.t.Helper()
 	cmd := s.command(program, args...)
 	cmd.Stdin = strings.NewReader(text)
@@ -89,8 +89,8 @@ func (s *space) feed(text, program string, args ...string) {
 	}
 }
 
-// ip gives the program ip commands to run.
-func (s *space) ip(commands ...string) {
+// ip runs a batch of ip(8) commands in the namespace.
+func (s *namespace) ip(commands ...string) {
 	s.t.Helper()
-	s.feed(strings.Join(commands, "\n")+"\n", "ip", "-batch", "-")
+	s.runWithStdin(strings.Join(commands, "\n")+"\n", "ip", "-batch", "-")
 }

@@ -1,5 +1,5 @@
-// Package process starts outside programs for examples, measurements and tests that need real processes: each writes
-// into a log file, ends with the process that started it whatever happens, and is stopped by its own id only.
+// Package process runs external programs for examples, benchmarks and tests. Each process writes to a log file, is
+// killed when its parent exits for any reason, and is signaled only by its own PID.
 package process
 
 import (
@@ -13,29 +13,29 @@ import (
 	"time"
 )
 
-// askEvery is how often Await asks.
-const askEvery = 20 * time.Millisecond
+// pollInterval is how often Await polls.
+const pollInterval = 20 * time.Millisecond
 
-// Options tell what to start.
+// Options describes the process to start.
 type Options struct {
-	Name    string   // in messages
-	Program string   // path, or a name to be found in PATH
-	Args    []string // without the program itself
-	Env     []string // added to our own environment
-	Log     string   // file for what it prints; truncated
+	Name    string   // used in error messages
+	Program string   // a path, or a name looked up in PATH
+	Args    []string // excluding the program name
+	Env     []string // appended to this process's environment
+	Log     string   // file for stdout and stderr; truncated
 
-	// Command makes the command where that is not exec.Command: as network.Host's does, for a process on that host.
+	// Command, if set, replaces exec.Command. Use network.Host's Command to run the process on that host.
 	Command func(program string, args ...string) *exec.Cmd
 }
 
-// Process is a running program. It stands in a process group of its own, so that a Ctrl-C at the terminal reaches only
-// us and the order of stopping stays ours. Its methods are safe for concurrent use.
+// Process is a running program. It has its own process group, so Ctrl-C reaches only the parent, which controls the
+// shutdown order. Its methods are safe for concurrent use.
 type Process struct {
 	name string
 	log  string
 	proc *os.Process
 	done chan struct{}
-	err  error // to be read after done is closed
+	err  error // valid once done is closed
 }
 
 // Start starts a program.
@@ -56,7 +56,7 @@ func Start(o Options) (*Process, error) {
 	p := &Process{name: o.Name, log: o.Log, done: make(chan struct{})}
 	started := make(chan error)
 	go func() {
-		// The kernel kills the process when the thread that started it ends, so that none but this goroutine may have it.
+		// The kernel kills the child when the thread that started it exits, so reserve the thread for this goroutine.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := cmd.Start()
@@ -73,14 +73,14 @@ func Start(o Options) (*Process, error) {
 	return p, nil
 }
 
-// Adopt returns a program that runs already, and that another one has started, such as its predecessor. Of how it ends
-// nothing is told.
+// Adopt returns a Process for a running program that something else started, such as the old process in an upgrade. Its
+// exit status is not available.
 func Adopt(name, log string, pid int) (*Process, error) {
 	proc, err := os.FindProcess(pid)
 	if err == nil {
 		err = proc.Signal(syscall.Signal(0))
 	}
-	if err == nil && !running(pid) { // a zombie still accepts signals
+	if err == nil && !isRunning(pid) { // a zombie still accepts signals
 		err = os.ErrProcessDone
 	}
 	if err != nil {
@@ -89,35 +89,35 @@ func Adopt(name, log string, pid int) (*Process, error) {
 	p := &Process{name: name, log: log, proc: proc, done: make(chan struct{})}
 	go func() {
 		defer close(p.done)
-		for running(pid) {
-			time.Sleep(askEvery)
+		for isRunning(pid) {
+			time.Sleep(pollInterval)
 		}
 	}()
 	return p, nil
 }
 
-// running tells whether there is a process that has not ended. One that nobody waits for stays listed.
-func running(pid int) bool {
+// isRunning reports whether pid exists and has not exited. A zombie stays listed in /proc until it is reaped.
+func isRunning(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	_, state, _ := strings.Cut(string(stat), ") ") // behind the name
+	_, state, _ := strings.Cut(string(stat), ") ") // the state follows the command name
 	if err != nil || !strings.HasPrefix(state, "Z") {
 		return err == nil
 	}
-	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid)) // none: it has gone meanwhile
-	return len(threads) > 1                                     // which hold its files and ports until they have ended, too
+	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid)) // empty if the process is gone by now
+	return len(threads) > 1                                     // remaining threads keep its files and ports open
 }
 
 // Name returns the name given to Start.
 func (p *Process) Name() string { return p.name }
 
-// ID returns the process id.
-func (p *Process) ID() int { return p.proc.Pid }
+// PID returns the process ID.
+func (p *Process) PID() int { return p.proc.Pid }
 
-// Done is closed when the process has ended.
+// Done returns a channel that is closed when the process has exited.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// State waits for the end and tells how the process ended, as the system words it.
-func (p *Process) State() string {
+// ExitStatus waits for the process to exit and describes how it did, such as "exit status 0".
+func (p *Process) ExitStatus() string {
 	<-p.done
 	if p.err == nil {
 		return "exit status 0"
@@ -125,53 +125,53 @@ func (p *Process) State() string {
 	return p.err.Error()
 }
 
-// Failure waits for the end, which should not have come, and returns it as an error with the last lines printed.
-func (p *Process) Failure() error {
-	return fmt.Errorf("%s has ended: %s%s", p.name, p.State(), LastLines(p.log, 15))
+// ExitError waits for the process to exit and returns an error that describes the unexpected exit, with the last lines
+// of output.
+func (p *Process) ExitError() error {
+	return fmt.Errorf("%s has ended: %s%s", p.name, p.ExitStatus(), LastLines(p.log, 15))
 }
 
-// Await asks until answers returns nil. It is an error when the process ends before that, when it takes longer than the
-// limit, or when the context ends.
-func (p *Process) Await(ctx context.Context, limit time.Duration, answers func() error) error {
-	deadline := time.After(limit)
-	tick := time.NewTicker(askEvery)
+// Await polls until ready returns nil. It returns an error if the process exits, the timeout expires or ctx is done
+// first.
+func (p *Process) Await(ctx context.Context, timeout time.Duration, ready func() error) error {
+	deadline := time.After(timeout)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
-		err := answers()
+		err := ready()
 		if err == nil {
 			return nil
 		}
 		select {
 		case <-p.done:
-			return p.Failure()
+			return p.ExitError()
 		case <-ctx.Done():
 			return fmt.Errorf("stopped before %s answered", p.name)
 		case <-deadline:
-			return fmt.Errorf("%s does not answer within %v: %w%s", p.name, limit, err, LastLines(p.log, 15))
+			return fmt.Errorf("%s does not answer within %v: %w%s", p.name, timeout, err, LastLines(p.log, 15))
 		case <-tick.C:
 		}
 	}
 }
 
-// Signal sends a signal; to a process that has ended it does nothing.
+// Signal sends a signal. It does nothing if the process has exited.
 func (p *Process) Signal(s syscall.Signal) {
-	p.proc.Signal(s) // the only error is that the process has ended
+	p.proc.Signal(s) // fails only if the process has exited
 }
 
-// Stop asks the process to end with the given signal, kills it when that takes longer than the limit, and returns when
-// it has ended.
-func (p *Process) Stop(ask syscall.Signal, limit time.Duration) {
-	p.Signal(ask)
+// Stop sends sig, kills the process if it is still running after timeout, and returns once it has exited.
+func (p *Process) Stop(sig syscall.Signal, timeout time.Duration) {
+	p.Signal(sig)
 	select {
 	case <-p.done:
-	case <-time.After(limit):
+	case <-time.After(timeout):
 		p.Signal(syscall.SIGKILL)
 		<-p.done
 	}
 }
 
-// LastLines returns the last n lines of a file, each on a new indented line, to be added to an error message; nothing
-// when the file is empty or cannot be read.
+// LastLines returns the last n lines of a file, each on a new indented line, for use in an error message. It returns ""
+// if the file is empty or unreadable.
 func LastLines(path string, n int) string {
 	text, err := os.ReadFile(path)
 	if err != nil || len(strings.TrimSpace(string(text))) == 0 {

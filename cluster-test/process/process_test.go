@@ -15,8 +15,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/process"
 )
 
-// patience bounds every wait for what is to come.
-const patience = time.Minute
+const testTimeout = time.Minute
 
 func startShell(t *testing.T, script string) (*process.Process, string) {
 	t.Helper()
@@ -29,8 +28,8 @@ func startShell(t *testing.T, script string) (*process.Process, string) {
 	return p, log
 }
 
-// prints is the question whether the log holds a word.
-func prints(log, word string) func() error {
+// logContains returns a probe that succeeds once the log contains word.
+func logContains(log, word string) func() error {
 	return func() error {
 		if text, _ := os.ReadFile(log); !strings.Contains(string(text), word) {
 			return errors.New("no " + word + " yet")
@@ -42,24 +41,24 @@ func prints(log, word string) func() error {
 func TestAwaitAndStop(t *testing.T) {
 	t.Parallel()
 	p, log := startShell(t, `trap 'kill $!; exit 7' TERM; sleep 1000 & echo $WORD; wait`)
-	if err := p.Await(t.Context(), patience, prints(log, "hello")); err != nil {
+	if err := p.Await(t.Context(), testTimeout, logContains(log, "hello")); err != nil {
 		t.Fatal(err)
 	}
-	p.Stop(syscall.SIGTERM, patience)
-	if p.State() != "exit status 7" {
-		t.Errorf("state %q", p.State())
+	p.Stop(syscall.SIGTERM, testTimeout)
+	if p.ExitStatus() != "exit status 7" {
+		t.Errorf("state %q", p.ExitStatus())
 	}
 }
 
 func TestStopKills(t *testing.T) {
 	t.Parallel()
 	p, log := startShell(t, `trap '' TERM; echo $WORD; exec sleep 1000`)
-	if err := p.Await(t.Context(), patience, prints(log, "hello")); err != nil {
+	if err := p.Await(t.Context(), testTimeout, logContains(log, "hello")); err != nil {
 		t.Fatal(err)
 	}
 	p.Stop(syscall.SIGTERM, 50*time.Millisecond)
-	if p.State() != "signal: killed" {
-		t.Errorf("state %q", p.State())
+	if p.ExitStatus() != "signal: killed" {
+		t.Errorf("state %q", p.ExitStatus())
 	}
 }
 
@@ -80,7 +79,7 @@ func TestAwaitFails(t *testing.T) {
 		p, _ := startShell(t, c.script)
 		limit := 200 * time.Millisecond
 		if strings.Contains(c.want, "ended") {
-			limit = patience
+			limit = testTimeout
 		}
 		if err := p.Await(c.ctx, limit, never); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", c.script, err, c.want)
@@ -106,7 +105,7 @@ func TestAdoptRefusesZombie(t *testing.T) {
 	if err != nil {
 		t.Fatal(errors.Join(err, cmd.Process.Kill()))
 	}
-	p.Stop(syscall.SIGTERM, patience)
+	p.Stop(syscall.SIGTERM, testTimeout)
 	if _, err := process.Adopt("sleep", os.DevNull, cmd.Process.Pid); err == nil {
 		t.Error("a process that has exited but is not reaped was adopted")
 	}
@@ -132,7 +131,7 @@ func TestAdopt(t *testing.T) {
 		t.Error("it has ended")
 	default:
 	}
-	p.Stop(syscall.SIGTERM, patience)
+	p.Stop(syscall.SIGTERM, testTimeout)
 	if _, err := process.Adopt("sleep", log, pid); err == nil {
 		t.Error("what has ended was adopted")
 	}

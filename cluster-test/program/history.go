@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// History returns the files of an earlier commit of the project as a tar archive, or skips the test: what was published, or
-// is shallow, has no such history. dir is in the repository.
-func History(t testing.TB, dir, commit string) []byte {
+// GitArchive returns the files of an earlier commit as a tar archive. It skips the test if the commit is missing, as in
+// a published or shallow checkout. dir must be inside the repository.
+func GitArchive(t testing.TB, dir, commit string) []byte {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), Need(t, "git"), "archive", "--format=tar", commit)
 	cmd.Dir = dir

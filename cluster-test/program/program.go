@@ -1,6 +1,6 @@
-// Package program tells tests which outside programs (nginx, node, openssl …) are at hand, and is the one place where
-// a test is skipped. A test that needs a program calls Need; without it the test is skipped with the word SKIP-PROGRAM,
-// and with WEIR_NEED_PROGRAMS=1 in the environment it fails, so that continuous integration cannot pass by skipping.
+// Package program checks the prerequisites of tests, such as external programs (nginx, node, openssl), and is the only
+// place that skips tests. A test that needs a program calls Need. If the program is missing, the test is skipped with
+// the marker SKIP-PROGRAM. With WEIR_NEED_PROGRAMS=1 it fails instead, so CI cannot pass by skipping.
 package program
 
 import (
@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// Need returns the path of an outside program found in PATH, or skips the test; it fails the test instead when
+// Need returns the path of an external program in PATH. If there is none it skips the test, or fails it when
 // WEIR_NEED_PROGRAMS is 1.
 func Need(t testing.TB, name string) string {
 	t.Helper()
@@ -27,9 +27,9 @@ func Need(t testing.TB, name string) string {
 	return ""
 }
 
-// Modules skips a test whose Node.js modules are not installed in a folder with a package.json; it fails the test
-// instead when WEIR_NEED_PROGRAMS is 1.
-func Modules(t testing.TB, dir string) {
+// NeedNodeModules skips the test if dir, which has a package.json, has no node_modules. It fails the test instead when
+// WEIR_NEED_PROGRAMS is 1.
+func NeedNodeModules(t testing.TB, dir string) {
 	t.Helper()
 	_, err := os.Stat(filepath.Join(dir, "node_modules"))
 	if err == nil {
@@ -41,38 +41,37 @@ func Modules(t testing.TB, dir string) {
 	t.Skipf("SKIP-PROGRAM modules of %s: npm ci --prefix %s installs them", dir, dir)
 }
 
-// Root skips a test that only root can run. Continuous integration runs all tests as an ordinary user and as root.
-func Root(t testing.TB) {
+// NeedRoot skips the test unless it runs as root. CI runs all tests both as an ordinary user and as root.
+func NeedRoot(t testing.TB) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("SKIP-PROGRAM root")
 	}
 }
 
-// Permitted skips a test to which the system refuses a right, as many
-// containers do even to root: no package brings it, unlike a program. Any other
-// error of trying fails it.
-func Permitted(t testing.TB, right string, tried error) {
+// SkipIfDenied skips the test if err is EPERM and fails it on any other error. Many containers deny privileges even to
+// root, and unlike a program a privilege cannot be installed.
+func SkipIfDenied(t testing.TB, privilege string, err error) {
 	t.Helper()
 	switch {
-	case tried == nil:
-	case !errors.Is(tried, syscall.EPERM):
-		t.Fatalf("%s: %v", right, tried)
+	case err == nil:
+	case !errors.Is(err, syscall.EPERM):
+		t.Fatalf("%s: %v", privilege, err)
 	default:
-		t.Skipf("SKIP-PROGRAM right to %s: %v", right, tried)
+		t.Skipf("SKIP-PROGRAM right to %s: %v", privilege, err)
 	}
 }
 
-// Measure skips a long test unless WEIR_MEASURE is 1, as `make measure` sets it.
-func Measure(t testing.TB) {
+// SkipUnlessMeasuring skips a long test unless WEIR_MEASURE is 1, as set by `make measure`.
+func SkipUnlessMeasuring(t testing.TB) {
 	t.Helper()
 	if os.Getenv("WEIR_MEASURE") != "1" {
 		t.Skip("a long test: make measure runs it")
 	}
 }
 
-// Story skips a story of a bad day unless WEIR_STORIES is 1, as `make cluster` sets it.
-func Story(t testing.TB) {
+// SkipUnlessScenarios skips a failure scenario unless WEIR_STORIES is 1, as set by `make cluster`.
+func SkipUnlessScenarios(t testing.TB) {
 	t.Helper()
 	if os.Getenv("WEIR_STORIES") != "1" {
 		t.Skip("a story: make cluster tells it")

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// recorder stands in for a test and remembers how it was ended.
+// recorder is a fake testing.TB that records whether it was skipped or failed.
 type recorder struct {
 	testing.TB
 	skipped, failed bool
@@ -18,8 +18,8 @@ func (r *recorder) Skip(...any)           { r.skipped = true }
 func (r *recorder) Skipf(string, ...any)  { r.skipped = true }
 func (r *recorder) Fatalf(string, ...any) { r.failed = true; panic(r) }
 
-// ended runs a function that ends the recorder's test.
-func ended(f func(r *recorder)) (r *recorder) {
+// runRecorded calls f with a new recorder and recovers from its Fatalf.
+func runRecorded(f func(r *recorder)) (r *recorder) {
 	r = &recorder{}
 	defer func() {
 		if p := recover(); p != nil && p != any(r) {
@@ -42,17 +42,17 @@ func TestNeed(t *testing.T) {
 	}
 	for _, c := range cases {
 		t.Setenv("WEIR_NEED_PROGRAMS", c.strict)
-		r := ended(func(r *recorder) { program.Need(r, c.program) })
+		r := runRecorded(func(r *recorder) { program.Need(r, c.program) })
 		if r.skipped != c.skipped || r.failed != c.failed {
 			t.Errorf("%+v: skipped %v, failed %v", c, r.skipped, r.failed)
 		}
 	}
 }
 
-func TestPermitted(t *testing.T) {
+func TestSkipIfDenied(t *testing.T) {
 	for tried, want := range map[error]string{nil: "runs", syscall.EPERM: "skipped", syscall.EINVAL: "failed"} {
 		got := "runs"
-		switch r := ended(func(r *recorder) { program.Permitted(r, "try", tried) }); {
+		switch r := runRecorded(func(r *recorder) { program.SkipIfDenied(r, "try", tried) }); {
 		case r.skipped:
 			got = "skipped"
 		case r.failed:
@@ -67,7 +67,7 @@ func TestPermitted(t *testing.T) {
 func TestMeasure(t *testing.T) {
 	for value, skipped := range map[string]bool{"": true, "0": true, "1": false} {
 		t.Setenv("WEIR_MEASURE", value)
-		if r := ended(func(r *recorder) { program.Measure(r) }); r.skipped != skipped {
+		if r := runRecorded(func(r *recorder) { program.SkipUnlessMeasuring(r) }); r.skipped != skipped {
 			t.Errorf("WEIR_MEASURE=%q: skipped %v", value, r.skipped)
 		}
 	}

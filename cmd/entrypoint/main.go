@@ -1,5 +1,5 @@
-// Command entrypoint starts weir in its container image, as the shell scripts of nginx's official image start nginx: it
-// fills templates from the environment, and then becomes the program that its arguments name.
+// Command entrypoint starts weir in its container image the way the shell scripts of the official nginx image start
+// nginx. It expands templates from environment variables and then execs its arguments.
 package main
 
 import (
@@ -22,9 +22,9 @@ func main() {
 		fail("no program is named; the image's own is: nginx -g 'daemon off;'")
 	}
 	if slices.Contains([]string{"nginx", "nginx-debug", "weir"}, os.Args[1]) {
-		tellScripts("/docker-entrypoint.d")
+		warnAboutScripts("/docker-entrypoint.d")
 		listenOnIPv6("/etc/nginx/conf.d/default.conf")
-		if err := fillTemplates(); err != nil {
+		if err := expandTemplates(); err != nil {
 			fail(err.Error())
 		}
 	}
@@ -40,16 +40,16 @@ func fail(text string) {
 	os.Exit(1)
 }
 
-// say tells what was done, unless nobody wants to know.
-func say(format string, args ...any) {
+// logf prints a progress message unless NGINX_ENTRYPOINT_QUIET_LOGS is set.
+func logf(format string, args ...any) {
 	if os.Getenv("NGINX_ENTRYPOINT_QUIET_LOGS") == "" {
 		fmt.Printf("entrypoint: "+format+"\n", args...)
 	}
 }
 
-// tellScripts names the scripts that nginx's image would run.
-func tellScripts(dir string) {
-	_ = walkFiles(dir, func(path string) error { // only a notice depends on it
+// warnAboutScripts warns about each script that the nginx image would run and this one cannot.
+func warnAboutScripts(dir string) {
+	_ = walkFiles(dir, func(path string) error { // an error only loses a warning
 		if strings.HasSuffix(path, ".sh") || strings.HasSuffix(path, ".envsh") {
 			fmt.Fprintf(os.Stderr, "entrypoint: %s does not run: this image has no shell. Do its work while you build your image, or in an init container\n", path)
 		}
@@ -57,7 +57,7 @@ func tellScripts(dir string) {
 	})
 }
 
-// listenOnIPv6 lets the default server listen on IPv6, too, if the machine has that and the file is as it was.
+// listenOnIPv6 adds an IPv6 listener to the default server if the machine has IPv6 and the file is unmodified.
 func listenOnIPv6(path string) {
 	text, err := os.ReadFile(path)
 	if _, missing := os.Stat("/proc/net/if_inet6"); missing != nil || err != nil || string(text) != defaultServer {
@@ -66,6 +66,6 @@ func listenOnIPv6(path string) {
 	const listen = "listen 80;"
 	both := strings.Replace(defaultServer, listen, listen+"\n    listen [::]:80;", 1)
 	if err := os.WriteFile(path, []byte(both), 0o644); err != nil {
-		say("no IPv6: %s", err)
+		logf("no IPv6: %s", err)
 	}
 }

@@ -13,28 +13,30 @@ import (
 	"syscall"
 )
 
-// fillTemplates makes configuration files of the templates in /etc/nginx/templates. Variables of the environment rule it,
-// by the names that nginx's image gives them.
-func fillTemplates() error {
-	dir := setting("TEMPLATE_DIR", "/etc/nginx/templates")
-	values, err := variables(os.Environ(), setting("FILTER", ""))
+// expandTemplates generates configuration files from the templates in /etc/nginx/templates. It honors the same
+// environment variables as the nginx image.
+func expandTemplates() error {
+	dir := envsubstOption("TEMPLATE_DIR", "/etc/nginx/templates")
+	values, err := templateVars(os.Environ(), envsubstOption("FILTER", ""))
 	if err != nil {
 		return err
 	}
-	if _, err := fill(dir, setting("TEMPLATE_SUFFIX", ".template"), setting("OUTPUT_DIR", "/etc/nginx/conf.d"), values); err != nil {
+	if _, err := expandDir(dir, envsubstOption("TEMPLATE_SUFFIX", ".template"), envsubstOption("OUTPUT_DIR", "/etc/nginx/conf.d"), values); err != nil {
 		return err
 	}
-	streams := setting("STREAM_OUTPUT_DIR", "/etc/nginx/stream-conf.d")
-	if n, err := fill(dir, setting("STREAM_TEMPLATE_SUFFIX", ".stream-template"), streams, values); n == 0 || err != nil {
+	streams := envsubstOption("STREAM_OUTPUT_DIR", "/etc/nginx/stream-conf.d")
+	if n, err := expandDir(dir, envsubstOption("STREAM_TEMPLATE_SUFFIX", ".stream-template"), streams, values); n == 0 || err != nil {
 		return err
 	}
-	return addStream(cmp.Or(os.Getenv("WEIR_CONF"), "/etc/nginx/nginx.conf"), streams)
+	return addStreamBlock(cmp.Or(os.Getenv("WEIR_CONF"), "/etc/nginx/nginx.conf"), streams)
 }
 
-func setting(name, usual string) string { return cmp.Or(os.Getenv("NGINX_ENVSUBST_"+name), usual) }
+func envsubstOption(name, fallback string) string {
+	return cmp.Or(os.Getenv("NGINX_ENVSUBST_"+name), fallback)
+}
 
-// variables returns what templates may name: the environment, as far as a filter matches the names.
-func variables(environment []string, filter string) (map[string]string, error) {
+// templateVars returns the environment variables whose names match filter.
+func templateVars(environment []string, filter string) (map[string]string, error) {
 	matches, err := regexp.CompilePOSIX(filter)
 	if err != nil {
 		return nil, fmt.Errorf("NGINX_ENVSUBST_FILTER: %w", err)
@@ -51,9 +53,9 @@ func variables(environment []string, filter string) (map[string]string, error) {
 	return values, nil
 }
 
-// nameServers returns those of a resolv.conf as the directive resolver takes them.
+// nameServers returns the name servers in a resolv.conf, formatted for the resolver directive.
 func nameServers(file string) string {
-	text, _ := os.ReadFile(file) // without the file there are none
+	text, _ := os.ReadFile(file) // a missing file means no servers
 	var servers []string
 	for line := range strings.Lines(string(text)) {
 		if words := strings.Fields(line); len(words) > 1 && words[0] == "nameserver" {
@@ -66,9 +68,9 @@ func nameServers(file string) string {
 	return strings.Join(servers, " ")
 }
 
-// fill writes each file below dir whose name has the suffix, filled, to the same place below out, without the suffix. It
-// returns how many there are.
-func fill(dir, suffix, out string, values map[string]string) (n int, err error) {
+// expandDir expands each file under dir that has the suffix and writes it to the same path under out, without the
+// suffix. It returns the number of templates.
+func expandDir(dir, suffix, out string, values map[string]string) (n int, err error) {
 	err = walkFiles(dir, func(path string) error {
 		if !strings.HasSuffix(path, suffix) {
 			return nil
@@ -87,15 +89,15 @@ func fill(dir, suffix, out string, values map[string]string) (n int, err error) 
 			return nil
 		}
 		if err == nil {
-			say("%s is made of %s", to, path)
+			logf("%s is made of %s", to, path)
 		}
 		return err
 	})
 	return n, err
 }
 
-// walkFiles calls visit for each file below dir, if dir exists. It follows symbolic links, of which a Kubernetes volume consists, and
-// skips such a volume's internal directories, whose names start with "..".
+// walkFiles calls visit for each file under dir, if dir exists. It follows symlinks, which Kubernetes volumes consist
+// of, and skips their internal directories, whose names start with "..".
 func walkFiles(dir string, visit func(path string) error, parents ...fs.FileInfo) error {
 	info, err := os.Stat(dir)
 	switch {
@@ -106,7 +108,7 @@ func walkFiles(dir string, visit func(path string) error, parents ...fs.FileInfo
 	case !info.IsDir():
 		return visit(dir)
 	case slices.ContainsFunc(parents, func(parent fs.FileInfo) bool { return os.SameFile(parent, info) }):
-		return nil // a loop of links
+		return nil // symlink loop
 	}
 	entries, err := os.ReadDir(dir)
 	for _, entry := range entries {
@@ -117,7 +119,7 @@ func walkFiles(dir string, visit func(path string) error, parents ...fs.FileInfo
 	return err
 }
 
-// substitute replaces $NAME and ${NAME} by the value of that name. Names without one, as those of nginx's variables, stay.
+// substitute replaces $NAME and ${NAME} with their values. Unknown names, such as nginx variables, are left unchanged.
 func substitute(text string, values map[string]string) string {
 	return regexp.MustCompile(`\$(\w+|\{\w+\})`).ReplaceAllStringFunc(text, func(word string) string {
 		if value, known := values[strings.Trim(word, "${}")]; known {
@@ -127,14 +129,15 @@ func substitute(text string, values map[string]string) string {
 	})
 }
 
-// addStream has a main file include the filled templates of stream, unless it has a stream block of its own.
-func addStream(file, dir string) error {
+// addStreamBlock makes the main configuration include the expanded stream templates, unless it already has a stream
+// block.
+func addStreamBlock(file, dir string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
 	if regexp.MustCompile(`stream\s*\{`).Match(text) {
-		say("%s has a stream block, which may include %s/*.conf", file, dir)
+		logf("%s has a stream block, which may include %s/*.conf", file, dir)
 		return nil
 	}
 	more := fmt.Sprintf("\nstream {\n    include %s/*.conf;\n}\n", dir)

@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// TestSubstitute holds the rules of envsubst when it is told which names to replace.
+// TestSubstitute checks that substitute behaves like envsubst with an explicit variable list.
 func TestSubstitute(t *testing.T) {
 	t.Parallel()
-	values, err := variables([]string{"APP_HOST=app", "APP_PORT=3000", "EMPTY=", "HOST=never", "APP_EQUAL=a=b"}, "^(APP_|EMPTY)")
+	values, err := templateVars([]string{"APP_HOST=app", "APP_PORT=3000", "EMPTY=", "HOST=never", "APP_EQUAL=a=b"}, "^(APP_|EMPTY)")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,8 +26,8 @@ func TestSubstitute(t *testing.T) {
 	}
 }
 
-// TestFill: templates keep their place, also behind links, as Kubernetes lays them out.
-func TestFill(t *testing.T) {
+// TestExpandDir checks that templates keep their relative paths, including behind Kubernetes-style symlinks.
+func TestExpandDir(t *testing.T) {
 	t.Parallel()
 	dir, out := t.TempDir(), t.TempDir()
 	for name, text := range map[string]string{"..data/site.conf.template": "listen $PORT;", "sub/b.conf.template": "b", "..data/linked/c.conf.template": "c", "other.conf": "$PORT"} {
@@ -44,7 +44,7 @@ func TestFill(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n, err := fill(dir+"/", ".template", out, map[string]string{"PORT": "81"}); n != 3 || err != nil {
+	if n, err := expandDir(dir+"/", ".template", out, map[string]string{"PORT": "81"}); n != 3 || err != nil {
 		t.Fatalf("%d templates, want 3: %v", n, err)
 	}
 	for name, want := range map[string]string{"site.conf": "listen 81;", "sub/b.conf": "b", "linked/c.conf": "c"} {
@@ -55,7 +55,7 @@ func TestFill(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(out, "other.conf")); err == nil {
 		t.Error("a file without the suffix was taken for a template")
 	}
-	if n, err := fill(filepath.Join(dir, "none"), ".template", out, nil); n != 0 || err != nil {
+	if n, err := expandDir(filepath.Join(dir, "none"), ".template", out, nil); n != 0 || err != nil {
 		t.Errorf("without a folder of templates: %d, %v", n, err)
 	}
 }

@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// archive is a tar archive in the making. All its files belong to root and bear one time, and folders need no mention, so
-// that it comes out the same each time.
+// archive builds a reproducible tar archive. All files are owned by root and have the same time. Parent directories are
+// added automatically.
 type archive struct {
 	entries map[string]entry
-	err     error // the first that came up
+	err     error // the first error
 }
 
 type entry struct {
@@ -37,7 +37,7 @@ func (a *archive) dir(name string, mode int64) {
 	a.add(name, tar.Header{Typeflag: tar.TypeDir, Mode: mode}, nil)
 }
 
-func (a *archive) link(name, to string) {
+func (a *archive) symlink(name, to string) {
 	a.add(name, tar.Header{Typeflag: tar.TypeSymlink, Mode: 0o777, Linkname: to}, nil)
 }
 
@@ -45,17 +45,17 @@ func (a *archive) file(name string, content []byte, mode int64) {
 	a.add(name, tar.Header{Typeflag: tar.TypeReg, Mode: mode, Size: int64(len(content))}, content)
 }
 
-// copy adds a file of this machine.
+// copy adds a local file.
 func (a *archive) copy(name, from string, mode int64) {
 	content, err := os.ReadFile(from)
 	a.err = cmp.Or(a.err, err)
 	a.file(name, content, mode)
 }
 
-// pack returns the archive.
-func (a *archive) pack(made time.Time) ([]byte, error) {
-	var packed bytes.Buffer
-	w := tar.NewWriter(&packed)
+// build returns the encoded archive.
+func (a *archive) build(modTime time.Time) ([]byte, error) {
+	var buf bytes.Buffer
+	w := tar.NewWriter(&buf)
 	var names []string
 	for name := range a.entries {
 		names = append(names, name)
@@ -64,7 +64,7 @@ func (a *archive) pack(made time.Time) ([]byte, error) {
 	err := a.err
 	for _, name := range names {
 		e := a.entries[name]
-		e.header.Name, e.header.ModTime = name, made
+		e.header.Name, e.header.ModTime = name, modTime
 		if e.header.Typeflag == tar.TypeDir {
 			e.header.Name += "/"
 		}
@@ -75,6 +75,6 @@ func (a *archive) pack(made time.Time) ([]byte, error) {
 			_, err = w.Write(e.content)
 		}
 	}
-	err = errors.Join(err, w.Close()) // which writes, too
-	return packed.Bytes(), err
+	err = errors.Join(err, w.Close()) // Close also writes
+	return buf.Bytes(), err
 }

@@ -10,9 +10,9 @@ import (
 	"strings"
 )
 
-// image writes a container image as an archive that follows the OCI's image layout, and that older Dockers load, too.
-func (r *release) image(program, arch string) error {
-	files, err := r.imageFiles(program, arch)
+// writeImage writes a container image as an OCI image layout archive that older Docker versions can also load.
+func (r *release) writeImage(binary, arch string) error {
+	files, err := r.imageFiles(binary, arch)
 	if err != nil {
 		return err
 	}
@@ -20,30 +20,30 @@ func (r *release) image(program, arch string) error {
 	if err != nil {
 		return err
 	}
-	start, err := startOf(string(dockerfile))
+	runConfig, err := parseImageConfig(string(dockerfile))
 	if err != nil {
 		return err
 	}
-	packed, err := zip(files)
+	compressed, err := gzipBytes(files)
 	if err != nil {
 		return err
 	}
 	var a archive
-	layer := a.blob("layer.v1.tar+gzip", packed)
-	config := a.blob("config.v1+json", encode(map[string]any{
-		"architecture": arch, "os": "linux", "created": r.made, "config": start,
+	layer := a.addBlob("layer.v1.tar+gzip", compressed)
+	config := a.addBlob("config.v1+json", mustJSON(map[string]any{
+		"architecture": arch, "os": "linux", "created": r.commitTime, "config": runConfig,
 		"rootfs": map[string]any{"type": "layers", "diff_ids": []string{digest(files)}},
 	}))
-	manifest := a.blob("manifest.v1+json", encode(map[string]any{
+	manifest := a.addBlob("manifest.v1+json", mustJSON(map[string]any{
 		"schemaVersion": 2, "mediaType": mediaType + "manifest.v1+json", "config": config, "layers": []descriptor{layer},
 	}))
 	tag := strings.NewReplacer("~", "-", "+", "-").Replace(r.version)
 	manifest.Platform = map[string]string{"architecture": arch, "os": "linux"}
 	manifest.Annotations = map[string]string{"org.opencontainers.image.ref.name": tag, "io.containerd.image.name": "docker.io/library/weir:" + tag}
-	a.file("index.json", encode(map[string]any{"schemaVersion": 2, "manifests": []descriptor{manifest}}), 0o644)
-	a.file("oci-layout", encode(map[string]any{"imageLayoutVersion": "1.0.0"}), 0o644)
-	a.file("manifest.json", encode([]any{map[string]any{"Config": config.path(), "RepoTags": []string{"weir:" + tag}, "Layers": []string{layer.path()}}}), 0o644)
-	text, err := a.pack(r.made)
+	a.file("index.json", mustJSON(map[string]any{"schemaVersion": 2, "manifests": []descriptor{manifest}}), 0o644)
+	a.file("oci-layout", mustJSON(map[string]any{"imageLayoutVersion": "1.0.0"}), 0o644)
+	a.file("manifest.json", mustJSON([]any{map[string]any{"Config": config.path(), "RepoTags": []string{"weir:" + tag}, "Layers": []string{layer.path()}}}), 0o644)
+	text, err := a.build(r.commitTime)
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func (r *release) image(program, arch string) error {
 
 const mediaType = "application/vnd.oci.image."
 
-// descriptor names a part of an image, as the specification of the OCI has it.
+// descriptor is an OCI content descriptor.
 type descriptor struct {
 	MediaType   string            `json:"mediaType"`
 	Digest      string            `json:"digest"`
@@ -65,15 +65,15 @@ func (d *descriptor) path() string { return "blobs/" + strings.Replace(d.Digest,
 
 func digest(content []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(content)) }
 
-// blob adds a part of an image.
-func (a *archive) blob(kind string, content []byte) descriptor {
+// addBlob adds a blob and returns its descriptor.
+func (a *archive) addBlob(kind string, content []byte) descriptor {
 	d := descriptor{MediaType: mediaType + kind, Digest: digest(content), Size: len(content)}
 	a.file(d.path(), content, 0o644)
 	return d
 }
 
-// encode writes JSON of what consists of texts, numbers and times, which cannot fail.
-func encode(v any) []byte {
+// mustJSON encodes v, which holds only strings, numbers and times and so cannot fail.
+func mustJSON(v any) []byte {
 	var text bytes.Buffer
 	if err := json.NewEncoder(&text).Encode(v); err != nil {
 		panic(err)
@@ -81,9 +81,9 @@ func encode(v any) []byte {
 	return text.Bytes()
 }
 
-// startOf reads from a Dockerfile how a container of its image is started.
-func startOf(dockerfile string) (map[string]any, error) {
-	start := map[string]any{}
+// parseImageConfig extracts the image's runtime configuration from a Dockerfile.
+func parseImageConfig(dockerfile string) (map[string]any, error) {
+	runConfig := map[string]any{}
 	var environment []string
 	for line := range strings.Lines(dockerfile[strings.LastIndex(dockerfile, "\nFROM ")+1:]) {
 		word, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
@@ -92,19 +92,19 @@ func startOf(dockerfile string) (map[string]any, error) {
 		case "ENV":
 			environment = append(environment, rest)
 		case "EXPOSE":
-			start["ExposedPorts"] = map[string]any{rest + "/tcp": struct{}{}}
+			runConfig["ExposedPorts"] = map[string]any{rest + "/tcp": struct{}{}}
 		case "STOPSIGNAL":
-			start["StopSignal"] = rest
+			runConfig["StopSignal"] = rest
 		case "ENTRYPOINT", "CMD":
 			var words []string
 			if err := json.Unmarshal([]byte(rest), &words); err != nil {
 				return nil, fmt.Errorf("%s in Dockerfile: %w", word, err)
 			}
-			start[map[string]string{"ENTRYPOINT": "Entrypoint", "CMD": "Cmd"}[word]] = words
+			runConfig[map[string]string{"ENTRYPOINT": "Entrypoint", "CMD": "Cmd"}[word]] = words
 		default:
 			return nil, fmt.Errorf("%s in Dockerfile is not known here", word)
 		}
 	}
-	start["Env"] = environment
-	return start, nil
+	runConfig["Env"] = environment
+	return runConfig, nil
 }

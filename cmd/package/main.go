@@ -1,5 +1,5 @@
-// Command package makes what is published: programs, packages for Debian and RPM systems, images, a list of parts and
-// checksums. `make packages` runs it at the top of the checkout.
+// Command package builds the release artifacts: binaries, Debian and RPM packages, container images, SBOMs and
+// checksums. `make packages` runs it from the repository root.
 package main
 
 import (
@@ -17,16 +17,16 @@ import (
 	"time"
 )
 
-// release is what is being made.
+// release describes the release being built.
 type release struct {
-	out     string // folder of what is published
-	stage   string // folder of what goes into packages
-	version string
-	made    time.Time // of the commit; all packed files bear it
-	program string    // for this machine; it tells of itself
+	out        string // output directory
+	stage      string // staging directory for package contents
+	version    string
+	commitTime time.Time // modification time of all packaged files
+	binary     string    // native binary, run for its version and help
 
-	// Outside tools, as `go run` takes them.
-	nfpm, markdown, parts string
+	// External tools, as arguments to `go run`.
+	nfpm, md2man, cyclonedx string
 }
 
 func main() {
@@ -36,10 +36,10 @@ func main() {
 	flag.StringVar(&archs, "arch", "amd64,arm64", "architectures")
 	flag.StringVar(&kinds, "kind", "program,deb,rpm,image", "what to make; files is those of the image")
 	flag.StringVar(&r.version, "version", "", "version in place of that of the commit")
-	flag.StringVar(&r.program, "program", "", "program for this machine, in place of a new build")
+	flag.StringVar(&r.binary, "program", "", "program for this machine, in place of a new build")
 	flag.StringVar(&r.nfpm, "nfpm", "", "module of nfpm, with its version")
-	flag.StringVar(&r.markdown, "md2man", "", "module of go-md2man, with its version")
-	flag.StringVar(&r.parts, "cyclonedx", "", "module of cyclonedx-gomod, with its version")
+	flag.StringVar(&r.md2man, "md2man", "", "module of go-md2man, with its version")
+	flag.StringVar(&r.cyclonedx, "cyclonedx", "", "module of cyclonedx-gomod, with its version")
 	flag.Parse()
 	if err := r.make(strings.Split(archs, ","), strings.Split(kinds, ",")); err != nil {
 		fmt.Fprintf(os.Stderr, "package: %s\n", err)
@@ -55,45 +55,45 @@ func (r *release) make(archs, kinds []string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(r.stage)) }()
-	if err := errors.Join(r.prepare(), r.clear()); err != nil {
+	if err := errors.Join(r.prepare(), r.removeOtherVersions()); err != nil {
 		return err
 	}
 	if slices.Contains(kinds, "deb") || slices.Contains(kinds, "rpm") {
-		if err := r.describe(); err != nil {
+		if err := r.stageDocs(); err != nil {
 			return err
 		}
 	}
 	for _, arch := range archs {
-		program := r.program
+		binary := r.binary
 		if arch != runtime.GOARCH {
-			program = filepath.Join(r.stage, "program-"+arch)
-			if err := build(program, arch, "./cmd/weir"); err != nil {
+			binary = filepath.Join(r.stage, "program-"+arch)
+			if err := build(binary, arch, "./cmd/weir"); err != nil {
 				return err
 			}
 		}
 		for _, kind := range kinds {
-			if err := r.makeKind(kind, program, arch); err != nil {
+			if err := r.makeKind(kind, binary, arch); err != nil {
 				return err
 			}
 		}
 	}
-	return r.sum()
+	return r.writeChecksums()
 }
 
-func (r *release) makeKind(kind, program, arch string) error {
+func (r *release) makeKind(kind, binary, arch string) error {
 	switch kind {
 	case "program":
 		path := filepath.Join(r.out, "weir_"+r.version+"_"+arch)
-		if err := copyFile(program, path, 0o755); err != nil {
+		if err := copyFile(binary, path, 0o755); err != nil {
 			return err
 		}
-		return r.listParts(path)
+		return r.writeSBOM(path)
 	case "deb", "rpm":
-		return r.pack(kind, program, arch)
+		return r.buildPackage(kind, binary, arch)
 	case "image":
-		return r.image(program, arch)
+		return r.writeImage(binary, arch)
 	case "files":
-		files, err := r.imageFiles(program, arch)
+		files, err := r.imageFiles(binary, arch)
 		if err != nil {
 			return err
 		}
@@ -102,16 +102,16 @@ func (r *release) makeKind(kind, program, arch string) error {
 	return fmt.Errorf("%q is nothing that is made here", kind)
 }
 
-// prepare builds the program for this machine, and asks it who it is.
+// prepare builds the native binary and determines the version, commit time and license text.
 func (r *release) prepare() (err error) {
-	if r.program == "" {
-		r.program = filepath.Join(r.stage, "program")
-		if err := build(r.program, runtime.GOARCH, "./cmd/weir"); err != nil {
+	if r.binary == "" {
+		r.binary = filepath.Join(r.stage, "program")
+		if err := build(r.binary, runtime.GOARCH, "./cmd/weir"); err != nil {
 			return err
 		}
 	}
 	if r.version == "" {
-		line, err := output(r.program, "version")
+		line, err := output(r.binary, "version")
 		if err != nil {
 			return err
 		}
@@ -121,47 +121,47 @@ func (r *release) prepare() (err error) {
 			return err
 		}
 	}
-	if made, err := output("git", "log", "-1", "--format=%ct"); err == nil { // no checkout has no time
-		seconds, err := strconv.ParseInt(made, 10, 64)
+	if timestamp, err := output("git", "log", "-1", "--format=%ct"); err == nil { // fails outside a git checkout
+		seconds, err := strconv.ParseInt(timestamp, 10, 64)
 		if err != nil {
 			return err
 		}
-		r.made = time.Unix(seconds, 0).UTC()
+		r.commitTime = time.Unix(seconds, 0).UTC()
 	} else {
-		r.made = time.Unix(0, 0).UTC()
+		r.commitTime = time.Unix(0, 0).UTC()
 	}
-	return r.license()
+	return r.stageLicenses()
 }
 
-// made is how the names begin of what is made here.
-var made = regexp.MustCompile(`^weir[_-][0-9]`)
+// artifactName matches the file names of release artifacts.
+var artifactName = regexp.MustCompile(`^weir[_-][0-9]`)
 
-// clear removes what was made of other versions: whoever installs weir_*.deb means the present one.
-func (r *release) clear() error {
+// removeOtherVersions removes stale artifacts, so that weir_*.deb matches only the current version.
+func (r *release) removeOtherVersions() error {
 	files, err := os.ReadDir(r.out)
 	errs := []error{err}
 	for _, file := range files {
-		if name := file.Name(); made.MatchString(name) && !strings.Contains(name, r.version) && !file.IsDir() {
+		if name := file.Name(); artifactName.MatchString(name) && !strings.Contains(name, r.version) && !file.IsDir() {
 			errs = append(errs, os.Remove(filepath.Join(r.out, name)))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// build makes a program for an architecture. Without cgo it runs on any Linux.
+// build compiles a binary for arch. It disables cgo so that the binary runs on any Linux.
 func build(path, arch, source string) error {
-	// The commit is stamped whatever GOFLAGS says, unless git cannot read the checkout.
+	// Stamp the commit regardless of GOFLAGS, unless git cannot read the checkout.
 	vcs := fmt.Sprint("-buildvcs=", exec.Command("git", "rev-parse", "HEAD").Run() == nil)
 	cmd := exec.Command("go", "build", vcs, "-trimpath", "-ldflags=-s", "-tags=timetzdata", "-o", path, source)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS=linux", "GOARCH="+arch)
 	return run(cmd)
 }
 
-// pack makes the package of a kind for an architecture.
-func (r *release) pack(kind, program, arch string) error {
+// buildPackage builds a deb or rpm package for arch.
+func (r *release) buildPackage(kind, binary, arch string) error {
 	cmd := exec.Command("go", "run", r.nfpm, "package", "--config", "cmd/package/linux/nfpm.yaml", "--packager", kind, "--target", r.out)
-	cmd.Env = append(os.Environ(), "ARCH="+arch, "VERSION="+r.version, "PROGRAM="+program,
-		"STAGE="+r.stage, fmt.Sprint("SOURCE_DATE_EPOCH=", r.made.Unix()))
+	cmd.Env = append(os.Environ(), "ARCH="+arch, "VERSION="+r.version, "PROGRAM="+binary,
+		"STAGE="+r.stage, fmt.Sprint("SOURCE_DATE_EPOCH=", r.commitTime.Unix()))
 	return run(cmd)
 }
 
@@ -173,7 +173,7 @@ func copyFile(from, to string, mode os.FileMode) error {
 	return os.WriteFile(to, text, mode)
 }
 
-// run runs a command, whose words appear where it fails.
+// run runs a command and includes its output in the error if it fails.
 func run(cmd *exec.Cmd) error {
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -182,7 +182,7 @@ func run(cmd *exec.Cmd) error {
 	return nil
 }
 
-// output returns what a command prints, without blanks around it.
+// output returns a command's standard output with surrounding white space trimmed.
 func output(name string, args ...string) (string, error) {
 	text, err := exec.Command(name, args...).Output()
 	if err != nil {

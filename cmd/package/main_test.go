@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestClear: packages of other versions go, and nothing else does.
-func TestClear(t *testing.T) {
+// TestRemoveOtherVersions checks that only the artifacts of other versions are removed.
+func TestRemoveOtherVersions(t *testing.T) {
 	t.Parallel()
 	r := release{out: t.TempDir(), version: "0.2.0~5"}
 	files := []string{"mine.txt", "weir", "weir-mine.conf", "weir-0.2.0~5-1.x86_64.rpm", "weir_0.2.0~4_amd64", "weir_0.2.0~4_amd64.deb", "weir_0.2.0~5_amd64.deb"}
@@ -17,7 +17,7 @@ func TestClear(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := r.clear(); err != nil {
+	if err := r.removeOtherVersions(); err != nil {
 		t.Fatal(err)
 	}
 	left, err := os.ReadDir(r.out)

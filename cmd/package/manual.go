@@ -13,11 +13,11 @@ import (
 	"time"
 )
 
-// describe writes the texts of the packages into the stage. Completions are the program's own; the man pages are its help
-// and the documentation in docs.
-func (r *release) describe() error {
+// stageDocs stages the shell completions, changelog and man pages. The binary generates the completions; the man pages
+// come from its help and from docs.
+func (r *release) stageDocs() error {
 	for _, shell := range []string{"bash", "zsh", "fish"} {
-		script, err := output(r.program, "completion", shell)
+		script, err := output(r.binary, "completion", shell)
 		if err != nil {
 			return err
 		}
@@ -29,7 +29,7 @@ func (r *release) describe() error {
 	if err != nil {
 		return err
 	}
-	if err := r.stageZipped("changelog.gz", changes); err != nil {
+	if err := r.stageGzipped("changelog.gz", changes); err != nil {
 		return err
 	}
 	usage, err := r.usage()
@@ -40,7 +40,7 @@ func (r *release) describe() error {
 	if err != nil {
 		return err
 	}
-	if err := r.manual("weir", 8, "load balancer that reads nginx's configuration", usage+body(string(running))); err != nil {
+	if err := r.stageManPage("weir", 8, "load balancer that reads nginx's configuration", usage+manPageBody(string(running))); err != nil {
 		return err
 	}
 	directives, err := os.ReadFile("docs/directives.md")
@@ -51,41 +51,41 @@ func (r *release) describe() error {
 	if err != nil {
 		return err
 	}
-	_, text, _ := strings.Cut(body(string(directives)), "-update`.\n") // how the page is made
-	return r.manual("weir.conf", 5, "configuration of weir", "# EXAMPLE\n\n"+code(string(example))+"\n# DESCRIPTION\n"+text)
+	_, text, _ := strings.Cut(manPageBody(string(directives)), "-update`.\n") // drop the note on how the page is generated
+	return r.stageManPage("weir.conf", 5, "configuration of weir", "# EXAMPLE\n\n"+codeBlock(string(example))+"\n# DESCRIPTION\n"+text)
 }
 
-// usage is the help of the program and of each of its commands, as a chapter.
+// usage returns the help of the binary and each subcommand as a man page section.
 func (r *release) usage() (string, error) {
-	help, err := output(r.program, "help")
+	help, err := output(r.binary, "help")
 	if err != nil {
 		return "", err
 	}
-	_, help, _ = strings.Cut(help, "\n") // the version
-	text := "# SYNOPSIS\n\n" + code(help)
+	_, help, _ = strings.Cut(help, "\n") // drop the version line
+	text := "# SYNOPSIS\n\n" + codeBlock(help)
 	_, commands, _ := strings.Cut(help, "\nCommands")
 	for _, m := range regexp.MustCompile(`(?m)^  (\w+) +: `).FindAllStringSubmatch(commands, -1) {
 		if m[1] == "help" || m[1] == "version" {
 			continue
 		}
-		more, err := output(r.program, "help", m[1])
+		more, err := output(r.binary, "help", m[1])
 		if err != nil {
 			return "", err
 		}
-		text += "\n## weir " + m[1] + "\n\n" + code(more)
+		text += "\n## weir " + m[1] + "\n\n" + codeBlock(more)
 	}
 	return text, nil
 }
 
-func code(text string) string { return "```\n" + strings.Trim(text, "\n") + "\n```\n" }
+func codeBlock(text string) string { return "```\n" + strings.Trim(text, "\n") + "\n```\n" }
 
-// body is a page of the documentation without its title. A terminal has no use for links, and little for tables: each row
-// becomes a term with what is said of it.
-func body(page string) string {
+// manPageBody adapts a documentation page to a terminal. It drops the title and links and turns each table row into a
+// definition list item.
+func manPageBody(page string) string {
 	_, text, _ := strings.Cut(page, "\n")
 	text = regexp.MustCompile(`\[([^\]]+)\]\([^)]+\)`).ReplaceAllString(text, "$1")
 	text = regexp.MustCompile(`(?m)^##`).ReplaceAllString(text, "#")
-	text = regexp.MustCompile(`(?m)^\|.*\n\|[-|]+\|\n`).ReplaceAllString(text, "") // the heads of tables
+	text = regexp.MustCompile(`(?m)^\|.*\n\|[-|]+\|\n`).ReplaceAllString(text, "") // table headers
 	return regexp.MustCompile(`(?m)^\| (.*?) \|(.*)\|$`).ReplaceAllStringFunc(text, func(row string) string {
 		cells := strings.Split(strings.Trim(row, "| "), " | ")
 		about := slices.DeleteFunc(cells[1:], func(cell string) bool { return strings.Trim(cell, " |") == "" })
@@ -93,35 +93,35 @@ func body(page string) string {
 	})
 }
 
-// manual writes a man page of Markdown.
-func (r *release) manual(name string, section int, about, text string) error {
-	head := fmt.Sprintf("%% %s %d \"%s\" \"weir %s\"\n\n# NAME\n\n%s - %s\n\n", name, section, r.made.Format(time.DateOnly), r.version, name, about)
-	cmd := exec.Command("go", "run", r.markdown)
-	cmd.Stdin, cmd.Stderr = strings.NewReader(head+text), os.Stderr
+// stageManPage converts Markdown to a man page.
+func (r *release) stageManPage(name string, section int, about, text string) error {
+	header := fmt.Sprintf("%% %s %d \"%s\" \"weir %s\"\n\n# NAME\n\n%s - %s\n\n", name, section, r.commitTime.Format(time.DateOnly), r.version, name, about)
+	cmd := exec.Command("go", "run", r.md2man)
+	cmd.Stdin, cmd.Stderr = strings.NewReader(header+text), os.Stderr
 	page, err := cmd.Output()
 	if err != nil {
-		return fmt.Errorf("%s: %w", r.markdown, err)
+		return fmt.Errorf("%s: %w", r.md2man, err)
 	}
-	return r.stageZipped(fmt.Sprintf("%s.%d.gz", name, section), page)
+	return r.stageGzipped(fmt.Sprintf("%s.%d.gz", name, section), page)
 }
 
-// stageZipped writes a file of the packages as gzip packs it.
-func (r *release) stageZipped(name string, text []byte) error {
-	packed, err := zip(text)
+// stageGzipped writes a gzip-compressed file to the staging directory.
+func (r *release) stageGzipped(name string, text []byte) error {
+	compressed, err := gzipBytes(text)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(r.stage, name), packed, 0o644)
+	return os.WriteFile(filepath.Join(r.stage, name), compressed, 0o644)
 }
 
-func zip(text []byte) ([]byte, error) {
-	var packed bytes.Buffer
-	z, err := gzip.NewWriterLevel(&packed, gzip.BestCompression)
+func gzipBytes(text []byte) ([]byte, error) {
+	var compressed bytes.Buffer
+	z, err := gzip.NewWriterLevel(&compressed, gzip.BestCompression)
 	if err == nil {
 		_, err = z.Write(text)
 	}
 	if err == nil {
 		err = z.Close()
 	}
-	return packed.Bytes(), err
+	return compressed.Bytes(), err
 }

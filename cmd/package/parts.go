@@ -13,9 +13,9 @@ import (
 	"strings"
 )
 
-// license writes under which licences weir and the libraries in it are, as each of them asks.
-func (r *release) license() error {
-	info, err := buildinfo.ReadFile(r.program)
+// stageLicenses writes the copyright file with the licenses of weir and its dependencies, as those licenses require.
+func (r *release) stageLicenses() error {
+	info, err := buildinfo.ReadFile(r.binary)
 	if err != nil {
 		return err
 	}
@@ -23,7 +23,7 @@ func (r *release) license() error {
 	if err != nil {
 		return err
 	}
-	download := []string{"mod", "download", "-json"} // they are here already, and it tells where
+	download := []string{"mod", "download", "-json"} // already cached; this prints their directories
 	for _, library := range info.Deps {
 		download = append(download, library.Path+"@"+library.Version)
 	}
@@ -39,7 +39,7 @@ func (r *release) license() error {
 		if err != nil || len(files) == 0 {
 			return fmt.Errorf("%s has no licence in %s", library.Path, library.Dir)
 		}
-		notices, err := filepath.Glob(filepath.Join(library.Dir, "NOTICE*")) // which the Apache License has passed on, too
+		notices, err := filepath.Glob(filepath.Join(library.Dir, "NOTICE*")) // the Apache License requires redistributing these
 		if err != nil {
 			return err
 		}
@@ -57,13 +57,13 @@ func (r *release) license() error {
 	return os.WriteFile(filepath.Join(r.stage, "copyright"), []byte(text), 0o644)
 }
 
-// listParts writes which libraries are in a program, in the form of CycloneDX.
-func (r *release) listParts(program string) error {
-	return run(exec.Command("go", "run", r.parts, "bin", "-json", "-noserial", "-notimestamp", "-version", r.version, "-output", program+".cdx.json", program))
+// writeSBOM writes a CycloneDX SBOM for a binary.
+func (r *release) writeSBOM(binary string) error {
+	return run(exec.Command("go", "run", r.cyclonedx, "bin", "-json", "-noserial", "-notimestamp", "-version", r.version, "-output", binary+".cdx.json", binary))
 }
 
-// sum writes the checksums of all that is published.
-func (r *release) sum() error {
+// writeChecksums writes SHA256SUMS for all artifacts.
+func (r *release) writeChecksums() error {
 	files, err := os.ReadDir(r.out)
 	if err != nil {
 		return err

@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// commitVersion returns the version of packages that are made of this checkout, where the program calls itself next.
+// commitVersion returns the package version for this checkout. next is the version that the binary reports.
 func commitVersion(next string) (string, error) {
 	at := exec.Command("git", "log", "-1", "--format=%cd.%h", "--abbrev=12", "--date=format-local:%Y%m%d%H%M%S")
 	at.Env = append(os.Environ(), "TZ=UTC")
 	commit, err := at.Output()
 	if err != nil {
-		return next, nil // an archive of a release, without its history
+		return next, nil // a release archive without git history
 	}
-	tag, _ := output("git", "describe", "--tags", "--abbrev=0", "--match=v[0-9]*") // fails where there is none
+	tag, _ := output("git", "describe", "--tags", "--abbrev=0", "--match=v[0-9]*") // fails if there is no tag
 	here, err := output("git", "tag", "--points-at=HEAD", "v[0-9]*")
 	if err != nil {
 		return "", err
@@ -31,9 +31,9 @@ func commitVersion(next string) (string, error) {
 	return packageVersion(next, tag, here != "" && changed == "", c)
 }
 
-// packageVersion has commits sort as they were made, in Debian's order and in that of RPM: before the release that they
-// lead to by ~, and behind the newest release by + while the program still has that one's number. tag is of the newest
-// release up to this commit, or empty; released tells that it is of this commit.
+// packageVersion returns a version that sorts chronologically for both dpkg and RPM. A commit sorts before the upcoming
+// release with ~, or after the latest release with + while the binary still has that release's number. tag is the
+// latest release tag up to this commit, or empty; released reports whether it points at this commit.
 func packageVersion(next, tag string, released bool, commit string) (string, error) {
 	switch {
 	case released && tag != "v"+next:

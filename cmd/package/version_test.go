@@ -7,7 +7,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// TestVersionsSort: packages of later commits are newer, for dpkg, around two releases.
+// TestVersionsSort checks that dpkg orders packages by commit, across two releases.
 func TestVersionsSort(t *testing.T) {
 	t.Parallel()
 	dpkg := program.Need(t, "dpkg")

@@ -14,9 +14,9 @@ import (
 	"github.com/weir-lb/weir/cluster-test/loopback"
 )
 
-// command runs weir with the site's configuration and checks the exit code and that the output has each of want. A text
-// behind "!" must be absent.
-func (s *site) command(line string, code int, want ...string) string {
+// command runs weir with the instance's configuration, and checks the exit code and that the output contains each of
+// want. A string prefixed with "!" must be absent.
+func (s *instance) command(line string, code int, want ...string) string {
 	s.t.Helper()
 	var out strings.Builder
 	args := append([]string{"weir"}, strings.Fields(strings.ReplaceAll(line, "DIR", s.dir))...)
@@ -33,22 +33,22 @@ func (s *site) command(line string, code int, want ...string) string {
 	return text
 }
 
-// balancerSite is a site that also listens on a loopback address of its own.
-type balancerSite struct {
-	*site
+// balancerInstance is an instance that also listens on its own loopback address.
+type balancerInstance struct {
+	*instance
 	address string
 }
 
-func newBalancer(t *testing.T, servers string) *balancerSite {
+func newBalancer(t *testing.T, servers string) *balancerInstance {
 	t.Helper()
-	s := &balancerSite{newSite(t), loopback.Network(t) + "1"}
+	s := &balancerInstance{newInstance(t), loopback.Subnet(t) + "1"}
 	s.writeBalancer(servers)
 	s.start()
 	return s
 }
 
 // writeBalancer writes a configuration with the given servers in upstream app, a keyval zone and the API.
-func (s *balancerSite) writeBalancer(servers string) {
+func (s *balancerInstance) writeBalancer(servers string) {
 	s.t.Helper()
 	writeFile(s.t, s.conf, strings.ReplaceAll(`pid DIR/weir.pid; data DIR/data; error_log DIR/error.log notice; events {}
 http { access_log DIR/access.log; client_body_temp_path DIR/body; proxy_temp_path DIR/proxy; log_subrequest on;
@@ -63,7 +63,7 @@ stream { upstream tcp { zone tcp 64k; server 127.0.0.1:1; } server { listen `+s.
 `, "DIR", s.dir))
 }
 
-func (s *site) api(method, path, body string) string {
+func (s *instance) api(method, path, body string) string {
 	s.t.Helper()
 	r, err := http.NewRequestWithContext(s.t.Context(), method, "http://weir/api/9/"+path, strings.NewReader(body))
 	if err != nil {
@@ -97,13 +97,13 @@ func TestOverridesAndReset(t *testing.T) {
 	s.command("-t", 0, append(all, "!127.0.0.1:5")...)
 	s.command("-t -q", 0, "!runtime change")
 	s.command("-s reload", 0, all...)
-	s.logs("runtime change overrides the configuration: upstream app, server 127.0.0.1:2: order=up")
+	s.waitForLog("runtime change overrides the configuration: upstream app, server 127.0.0.1:2: order=up")
 	s.command("status", 0, all...)
 	s.command("status --json", 0, `"overrides"`, `"weight=1"`)
 	s.command("upstream list app --json", 0, `"overrides"`, `"changeable"`)
 	s.command("upstream list", 0, append(all, "127.0.0.1:5: max_conns=2 (inactive")...)
 	s.signal("stop")
-	s.end()
+	s.waitForExit()
 	s.command("-t", 0, all...)
 	s.start()
 
@@ -143,7 +143,7 @@ func TestBackupCommands(t *testing.T) {
 	s.command("backup -", 0, "weir backup 1\n{", "!saved")
 	s.command("backup DIR/missing/file", exitRefused, "cannot write the backup", "No such file")
 	s.signal("stop")
-	s.end()
+	s.waitForExit()
 	s.command("backup DIR/weir.backup", exitUnreachable)
 	s.command("restore --check DIR/weir.backup", 0, "verified")
 	s.command("restore DIR/weir.backup", exitUnreachable, "start it first")
@@ -162,7 +162,7 @@ func TestBackupCommands(t *testing.T) {
 	}
 }
 
-func TestExplainAsksRunningWeir(t *testing.T) {
+func TestExplainQueriesRunningWeir(t *testing.T) {
 	t.Parallel()
 	s := newBalancer(t, "server 127.0.0.1:1;")
 	url := " http://" + s.address + ":8080/"
@@ -191,20 +191,20 @@ func TestExplainAsksRunningWeir(t *testing.T) {
 	s.writeBalancer("server 127.0.0.1:7;")
 	s.command("explain"+url, 0, "has changed since it was loaded", "127.0.0.1:2", "!127.0.0.1:7")
 	s.command("explain --offline"+url, 0, "127.0.0.1:7", "!weir:")
-	draft := *s.site
+	draft := *s.instance
 	draft.conf += ".new"
 	writeFile(t, draft.conf, s.read(s.conf))
 	draft.command("explain"+url, 0, "the running weir uses DIR/weir.conf;", "127.0.0.1:7")
 	s.signal("stop")
-	s.end()
+	s.waitForExit()
 	s.command("explain"+url, 0, "weir is not running; this answer comes from the configuration file only", "127.0.0.1:7")
 }
 
-// TestCommandsWithBrokenConfiguration: only a reload needs a valid file.
+// TestCommandsWithBrokenConfiguration checks that only a reload needs a valid configuration file.
 func TestCommandsWithBrokenConfiguration(t *testing.T) {
 	t.Parallel()
 	for _, main := range []string{"", "data DIR/data;"} {
-		s := newSite(t)
+		s := newInstance(t)
 		s.write("one", main, "")
 		s.start()
 		good := s.read(s.conf)
@@ -223,7 +223,7 @@ func TestCommandsWithBrokenConfiguration(t *testing.T) {
 			}
 			s.command("-s reload", 1, "[emerg]")
 		}
-		// A broken draft that names the same paths does not reach the weir of another file.
+		// A broken draft with the same paths must not reach the weir that runs another file.
 		draft := *s
 		draft.conf += ".new"
 		writeFile(t, draft.conf, good+"typo;")
@@ -231,7 +231,7 @@ func TestCommandsWithBrokenConfiguration(t *testing.T) {
 		// The pid file is enough for a signal, even if the error hides the control socket.
 		writeFile(t, s.conf, strings.Replace(good, "data ", "dta ", 1)+"typo;")
 		s.command("-s quit", 0)
-		s.end()
+		s.waitForExit()
 		s.command("status", exitRefused, `unknown directive "typo"`)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// transferTimeout replaces answerLimit for a backup or restore, which may have millions of keyval entries.
+// transferTimeout replaces commandTimeout for a backup or restore, which may have millions of keyval entries.
 const transferTimeout = 15 * time.Minute
 
 // standardStream as a file name means stdin or stdout.
@@ -46,7 +46,7 @@ func saveBackup(ctx context.Context, e *nodeCommand) error {
 	if err != nil {
 		return err
 	}
-	name := e.words[0]
+	name := e.args[0]
 	if name == standardStream {
 		_, err = e.out.Write(file)
 		return err
@@ -55,7 +55,7 @@ func saveBackup(ctx context.Context, e *nodeCommand) error {
 		return fmt.Errorf("cannot write the backup to %q (%w)", name, errno.Of(err))
 	}
 	summary := b.Summary()
-	return e.show(summary, func(w io.Writer) { writeSummary(w, "saved", name, &summary) })
+	return e.print(summary, func(w io.Writer) { writeSummary(w, "saved", name, &summary) })
 }
 
 // writePrivate atomically replaces a file by one that only its owner can read. A device or pipe is written to instead.
@@ -87,7 +87,7 @@ func readBackup(name string) ([]byte, error) {
 }
 
 func restoreBackup(ctx context.Context, e *nodeCommand) error {
-	name := e.words[0]
+	name := e.args[0]
 	file, err := readBackup(name)
 	if err != nil {
 		return fmt.Errorf("cannot read the backup %q (%w)", name, errno.Of(err))
@@ -98,11 +98,11 @@ func restoreBackup(ctx context.Context, e *nodeCommand) error {
 	}
 	summary := b.Summary()
 	if e.option.check {
-		return e.show(summary, func(w io.Writer) { writeSummary(w, "verified", name, &summary) })
+		return e.print(summary, func(w io.Writer) { writeSummary(w, "verified", name, &summary) })
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), transferTimeout)
 	defer cancel()
-	e.client.Why = e.option.why
+	e.client.Reason = e.option.reason
 	done, err := e.client.Restore(ctx, file, e.option.force)
 	if errors.As(err, new(*control.UnreachableError)) {
 		return fmt.Errorf("%w (a backup is restored into a running weir: start it first)", err)
@@ -110,7 +110,7 @@ func restoreBackup(ctx context.Context, e *nodeCommand) error {
 	if err != nil {
 		return explainUnsupported(err)
 	}
-	return e.show(struct {
+	return e.print(struct {
 		backup.Summary
 		control.RestoreOutcome
 	}{summary, done}, func(w io.Writer) {

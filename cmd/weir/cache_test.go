@@ -14,9 +14,9 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// writeCache makes a configuration with a cache in DIR/cache, and a server
-// behind it that answers with 1 KB, and below /large with 32.
-func (s *site) writeCache(main string) {
+// writeCache writes a configuration with a cache in DIR/cache, and starts a backend that responds with 1 KB, or 32 KB
+// under /large.
+func (s *instance) writeCache(main string) {
 	s.t.Helper()
 	peer, err := net.Listen("unix", filepath.Join(s.dir, "back"))
 	if err != nil {
@@ -54,42 +54,42 @@ http {
 `))
 }
 
-// fetch returns how the cache answered, and the length of the reply.
-func (s *site) fetch(path string) (status string, length int) {
+// fetch returns the cache status and the length of the response.
+func (s *instance) fetch(path string) (status string, length int) {
 	s.t.Helper()
-	reply, err := s.client.Get("http://weir" + path)
+	response, err := s.client.Get("http://weir" + path)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	defer reply.Body.Close()
-	body, err := io.ReadAll(reply.Body)
-	if err != nil || reply.StatusCode != http.StatusOK {
-		s.t.Errorf("%s: %s, %v", path, reply.Status, err)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode != http.StatusOK {
+		s.t.Errorf("%s: %s, %v", path, response.Status, err)
 	}
-	return reply.Header.Get("X-Cache"), len(body)
+	return response.Header.Get("X-Cache"), len(body)
 }
 
-// wants compares how the cache answers.
-func (s *site) wants(path, status string, length int) {
+// expectCacheStatus checks the cache status and the length of the response for path.
+func (s *instance) expectCacheStatus(path, status string, length int) {
 	s.t.Helper()
 	if got, n := s.fetch(path); got != status || n != length {
 		s.t.Errorf("%s: %s, %d bytes; not %s, %d bytes", path, got, n, status, length)
 	}
 }
 
-// TestUserOwnsCache: the directory of a cache, below one that only root may
-// write, is made and given to the user before weir turns into it.
+// TestUserOwnsCache checks that a cache directory under a root-only parent is created and chowned before weir drops
+// privileges.
 func TestUserOwnsCache(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
-	s := newSite(t)
+	program.NeedRoot(t)
+	s := newInstance(t)
 	if err := os.Mkdir(filepath.Join(s.dir, "cache"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	s.writeCache("user nobody;")
 	s.start()
-	s.wants("/", "MISS", 1<<10)
-	s.wants("/", "HIT", 1<<10)
+	s.expectCacheStatus("/", "MISS", 1<<10)
+	s.expectCacheStatus("/", "HIT", 1<<10)
 	info, err := os.Stat(filepath.Join(s.dir, "cache/deep"))
 	if err != nil {
 		t.Fatal(err)
@@ -98,37 +98,37 @@ func TestUserOwnsCache(t *testing.T) {
 		t.Errorf("%v", info)
 	}
 	s.signal("quit")
-	s.end()
+	s.waitForExit()
 	if log := s.read(s.log); strings.Contains(log, "[crit]") {
 		t.Error(log)
 	}
 }
 
-// TestCacheDiskFull: a cache on a disk without room. Requests are answered, and
-// the log has one line of it until there is room again.
+// TestCacheDiskFull checks that requests succeed when the cache disk is full, and that this is logged once until space
+// is available again.
 func TestCacheDiskFull(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
+	program.NeedRoot(t)
 	unshare := program.Need(t, "unshare")
-	s := newSite(t)
+	s := newInstance(t)
 	disk := filepath.Join(s.dir, "cache")
 	if err := os.Mkdir(disk, 0o755); err != nil {
 		t.Fatal(err)
 	}
 	s.writeCache("")
-	s.startBy(unshare, "-m", "sh", "-c", `mount -t tmpfs -o size=64k none "$0" && exec "$@"`, disk)
-	s.wants("/", "MISS", 1<<10)
-	s.wants("/large/1", "MISS", 32<<10)
+	s.startWithWrapper(unshare, "-m", "sh", "-c", `mount -t tmpfs -o size=64k none "$0" && exec "$@"`, disk)
+	s.expectCacheStatus("/", "MISS", 1<<10)
+	s.expectCacheStatus("/large/1", "MISS", 32<<10)
 	for _, path := range []string{"/large/2", "/large/3", "/large/2"} {
-		s.wants(path, "MISS", 32<<10)
+		s.expectCacheStatus(path, "MISS", 32<<10)
 	}
-	s.logs("(28: No space left on device)")
-	s.wants("/", "HIT", 1<<10)
-	s.wants("/large/1", "HIT", 32<<10)
+	s.waitForLog("(28: No space left on device)")
+	s.expectCacheStatus("/", "HIT", 1<<10)
+	s.expectCacheStatus("/large/1", "HIT", 32<<10)
 	if n := strings.Count(s.read(s.log), "No space left"); n != 1 {
 		t.Errorf("%d lines in the log:\n%s", n, s.read(s.log))
 	}
-	s.wants("/small", "MISS", 1<<10) // for which there is room
-	s.wants("/small", "HIT", 1<<10)
-	s.logs("writing files works again")
+	s.expectCacheStatus("/small", "MISS", 1<<10) // small enough to fit
+	s.expectCacheStatus("/small", "HIT", 1<<10)
+	s.waitForLog("writing files works again")
 }

@@ -12,11 +12,11 @@ import (
 // TestFewCapabilities checks the commands, and a second start, for root without CAP_DAC_OVERRIDE, CAP_FOWNER and CAP_KILL.
 func TestFewCapabilities(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
+	program.NeedRoot(t)
 	hardened := []string{program.Need(t, "setpriv"), "--inh-caps=-all", "--bounding-set=-all,+chown,+setuid,+setgid,+net_bind_service"}
-	program.Permitted(t, "drop capabilities", exec.Command(hardened[0], append(hardened[1:], "true")...).Run())
+	program.SkipIfDenied(t, "drop capabilities", exec.Command(hardened[0], append(hardened[1:], "true")...).Run())
 	for _, data := range []string{"", "data DIR/data;"} {
-		s := newSite(t)
+		s := newInstance(t)
 		s.write("one", "user nobody;"+data, "")
 		run := func(args ...string) {
 			t.Helper()
@@ -26,13 +26,13 @@ func TestFewCapabilities(t *testing.T) {
 			}
 		}
 		for _, end := range []string{"quit", "stop"} {
-			s.startBy(hardened...)
+			s.startWithWrapper(hardened...)
 			run("-s", "reload")
 			run("-s", "reopen")
 			run("status")
 			run("-t")
 			run("-s", end)
-			s.end()
+			s.waitForExit()
 			if err := os.Chown(s.log, nobody, nobody); err != nil { // as logrotate leaves it
 				t.Fatal(err)
 			}

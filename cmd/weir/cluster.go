@@ -13,8 +13,8 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// clusterVerbs are the commands of `weir cluster`.
-func clusterVerbs() []subcommand {
+// clusterSubcommands returns the subcommands of `weir cluster`.
+func clusterSubcommands() []subcommand {
 	return []subcommand{
 		{"status", "", "this node, the leader, the quorum, keys, and trouble if there is any", 0, 0, readOptions(), clusterStatus},
 		{"members", "", "the nodes", 0, 0, readOptions(), clusterMembers},
@@ -33,10 +33,10 @@ func clusterStatus(ctx context.Context, e *nodeCommand) error {
 	if err != nil {
 		return err
 	}
-	return e.show(s, func(w io.Writer) { writeStatus(w, &s) })
+	return e.print(s, func(w io.Writer) { writeStatus(w, &s) })
 }
 
-// writeStatus writes one line a fact.
+// writeStatus prints the cluster status, one fact per line.
 func writeStatus(w io.Writer, s *control.Status) {
 	var t table
 	if s.Closed != "" {
@@ -76,7 +76,7 @@ func writeStatus(w io.Writer, s *control.Status) {
 			if len(a.Nodes) > 0 {
 				holders = "on " + control.JoinNames(a.Nodes)
 			}
-			t.row("address:", a.Address+" "+holders+behind("; not on this node: ", a.Problem)+behind("; warning: ", a.Warning))
+			t.row("address:", a.Address+" "+holders+withPrefix("; not on this node: ", a.Problem)+withPrefix("; warning: ", a.Warning))
 		}
 	}
 	if s.Stopped != "" {
@@ -106,20 +106,20 @@ func writeStatus(w io.Writer, s *control.Status) {
 	t.write(w)
 }
 
-// gossipText tells what went wrong.
+// gossipText summarizes the gossip error counters.
 func gossipText(g *control.GossipStatus) string {
 	text := fmt.Sprintf("%d refused", g.Refused())
-	var why []string
+	var reasons []string
 	for _, part := range []struct {
 		n    uint64
 		what string
 	}{{g.Strangers, "without our key"}, {g.Outside, "from addresses that are not allowed"}, {g.Malformed, "malformed"}, {g.Oversized, "too long"}, {g.Unknown, "of no member"}, {g.Replayed, "replayed"}} {
 		if part.n > 0 {
-			why = append(why, fmt.Sprintf("%d %s", part.n, part.what))
+			reasons = append(reasons, fmt.Sprintf("%d %s", part.n, part.what))
 		}
 	}
-	if why != nil {
-		text += " (" + strings.Join(why, ", ") + ")"
+	if reasons != nil {
+		text += " (" + strings.Join(reasons, ", ") + ")"
 	}
 	return fmt.Sprintf("%s, %d dropped for want of room, %d pings by TCP only", text, g.Dropped+g.Full, g.TCPOnly)
 }
@@ -131,7 +131,7 @@ func clusterID(c *control.ClusterStatus) string {
 	return " (" + c.ID + ")"
 }
 
-// quorumText tells whether changes can be agreed on.
+// quorumText describes the voters and whether there is a quorum.
 func quorumText(c *control.ClusterStatus) string {
 	text := fmt.Sprintf("%d voters", c.Voters)
 	if c.NonVoters > 0 {
@@ -162,17 +162,17 @@ func clusterMembers(ctx context.Context, e *nodeCommand) error {
 	if err != nil {
 		return err
 	}
-	return e.show(list, func(w io.Writer) { writeMembers(w, list, time.Now()) })
+	return e.print(list, func(w io.Writer) { writeMembers(w, list, time.Now()) })
 }
 
 func writeMembers(w io.Writer, list []control.Member, now time.Time) {
 	var t table
 	holds := slices.ContainsFunc(list, func(m control.Member) bool { return len(m.Addresses) > 0 })
-	row := func(holding, trouble string, cells ...string) {
+	row := func(holding, problem string, cells ...string) {
 		if holds {
 			cells = append(cells, holding)
 		}
-		t.row(append(cells, trouble)...)
+		t.row(append(cells, problem)...)
 	}
 	row("HOLDS", "TROUBLE", "NODE", "ADDRESS", "ROLE", "STATE", "SINCE", "APPLIED", "ID")
 	for _, m := range list {
@@ -208,25 +208,24 @@ func memberState(m *control.Member) string {
 }
 
 func clusterTransfer(ctx context.Context, e *nodeCommand) error {
-	o, err := e.client.Transfer(ctx)
+	o, err := e.client.TransferLeadership(ctx)
 	if o.Leader == "" {
-		return e.done(o, err, "the leader has handed over; this node has not heard yet to whom")
+		return e.printOutcome(o, err, "the leader has handed over; this node has not heard yet to whom")
 	}
-	return e.done(o, err, "node %s is the leader", o.Leader)
+	return e.printOutcome(o, err, "node %s is the leader", o.Leader)
 }
 
 func clusterLeave(ctx context.Context, e *nodeCommand) error {
 	o, err := e.client.Leave(ctx)
-	return e.done(o, err, "this node has left its cluster; it goes on serving until it is stopped")
+	return e.printOutcome(o, err, "this node has left its cluster; it goes on serving until it is stopped")
 }
 
 func clusterRemove(ctx context.Context, e *nodeCommand) error {
-	o, err := e.client.RemoveNode(ctx, e.words[0])
-	return e.done(o, err, "node %s is removed", e.words[0])
+	o, err := e.client.RemoveNode(ctx, e.args[0])
+	return e.printOutcome(o, err, "node %s is removed", e.args[0])
 }
 
-// clusterRecover wants the cluster's id typed: what it does cannot be taken
-// back.
+// clusterRecover requires the cluster ID as confirmation, because recovery cannot be undone.
 func clusterRecover(ctx context.Context, e *nodeCommand) error {
 	if e.option.clusterID == "" {
 		s, err := e.client.Status(ctx)
@@ -241,14 +240,14 @@ func clusterRecover(ctx context.Context, e *nodeCommand) error {
 		}
 		return &usageError{fmt.Sprintf("what only other nodes know is lost by this. If so many of them are gone for good that there is no quorum, repeat it with --cluster-id %s", s.Cluster.ID)}
 	}
-	o, err := e.client.Recover(ctx, control.Recovery{Cluster: e.option.clusterID})
-	return e.done(o, err, "this node is the only voter; the others that are left join it again")
+	o, err := e.client.Recover(ctx, control.RecoverRequest{Cluster: e.option.clusterID})
+	return e.printOutcome(o, err, "this node is the only voter; the others that are left join it again")
 }
 
 func clusterKeys(ctx context.Context, e *nodeCommand) error {
-	if e.words[0] != "rotate" {
+	if e.args[0] != "rotate" {
 		return &usageError{"usage: weir cluster keys rotate [sticky|ticket|gossip|secret]..."}
 	}
-	o, err := e.client.Rotate(ctx, control.Rotation{Rings: e.words[1:]})
-	return e.done(o, err, "new keys are in use as soon as all living nodes have them: %s", strings.Join(o.Rings, ", "))
+	o, err := e.client.RotateKeys(ctx, control.RotateRequest{Rings: e.args[1:]})
+	return e.printOutcome(o, err, "new keys are in use as soon as all living nodes have them: %s", strings.Join(o.Rings, ", "))
 }

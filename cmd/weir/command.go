@@ -7,21 +7,21 @@ import (
 	"strings"
 )
 
-// command is a word that may stand first on the command line. Help and completion are made of this table.
+// command is a top-level command. Help and shell completion are generated from the table of commands.
 type command struct {
-	subcommand // a running weir is asked by do, if that is given
-	// verbs are the words that may follow; a running weir is asked by each.
-	verbs []subcommand
-	local func(args []string, stdout, stderr io.Writer) int // needs no running weir
+	subcommand // do, if set, uses the control socket
+	// subcommands all use the control socket.
+	subcommands []subcommand
+	local       func(args []string, stdout, stderr io.Writer) int // needs no running weir
 }
 
 func commands() []command {
 	return []command{
 		{subcommand: subcommand{name: "status", about: "whether all is well with a running weir, and what is not since when", options: readOptions(), do: showStatus}},
 		{subcommand: subcommand{name: "top", about: "live: traffic, servers and nodes, once a second", do: top}},
-		{subcommand: subcommand{name: "upstream", about: "list and change the servers of a running weir"}, verbs: upstreamVerbs()},
-		{subcommand: subcommand{name: "cluster", about: "how a cluster fares, and changes to it"}, verbs: clusterVerbs()},
-		{subcommand: subcommand{name: "node", about: "take this node out of service for a while, and back"}, verbs: nodeVerbs()},
+		{subcommand: subcommand{name: "upstream", about: "list and change the servers of a running weir"}, subcommands: upstreamSubcommands()},
+		{subcommand: subcommand{name: "cluster", about: "how a cluster fares, and changes to it"}, subcommands: clusterSubcommands()},
+		{subcommand: subcommand{name: "node", about: "take this node out of service for a while, and back"}, subcommands: nodeSubcommands()},
 		{subcommand: subcommand{name: "upgrade", about: "have a new program take the place of the one that runs, without a lost request", options: upgradeOptions(), do: upgrade}},
 		{subcommand: backupCommand()},
 		{subcommand: restoreCommand()},
@@ -33,7 +33,7 @@ func commands() []command {
 	}
 }
 
-// runCommand runs what the first argument names where it is no option; known is false where it names nothing.
+// runCommand runs the command named by the first argument. known is false if that argument is not a command.
 func runCommand(args []string, stdout, stderr io.Writer) (code int, known bool) {
 	if len(args) == 0 {
 		return 0, false
@@ -49,12 +49,12 @@ func runCommand(args []string, stdout, stderr io.Writer) (code int, known bool) 
 	}
 	switch c := &list[at]; {
 	case name == "help":
-		return helpOn(rest, stdout, stderr), true
-	case c.verbs != nil:
-		return askNode(c.name, c.verbs, rest, stdout, stderr), true
+		return helpCommand(rest, stdout, stderr), true
+	case c.subcommands != nil:
+		return runNodeCommand(c.name, c.subcommands, rest, stdout, stderr), true
 	case c.do != nil:
-		return askNode("", []subcommand{c.subcommand}, append([]string{c.name}, rest...), stdout, stderr), true
-	case asksHelp(rest):
+		return runNodeCommand("", []subcommand{c.subcommand}, append([]string{c.name}, rest...), stdout, stderr), true
+	case wantsHelp(rest):
 		fmt.Fprintf(stdout, "usage: weir %s\n", c.usage())
 		return 0, true
 	default:
@@ -62,8 +62,8 @@ func runCommand(args []string, stdout, stderr io.Writer) (code int, known bool) 
 	}
 }
 
-// helpOn is `weir help`, also with a command: weir help upstream add.
-func helpOn(words []string, stdout, stderr io.Writer) int {
+// helpCommand implements `weir help [COMMAND]...`, as in weir help upstream add.
+func helpCommand(words []string, stdout, stderr io.Writer) int {
 	if len(words) == 0 || words[0] == "help" || strings.HasPrefix(words[0], "-") {
 		printVersion(stdout)
 		printHelp(stdout)
@@ -77,7 +77,7 @@ func helpOn(words []string, stdout, stderr io.Writer) int {
 	return code
 }
 
-// asksHelp tells whether a command is only to say how it is used.
-func asksHelp(args []string) bool {
+// wantsHelp reports whether args request a command's usage.
+func wantsHelp(args []string) bool {
 	return len(args) == 1 && args[0] == "help" || slices.ContainsFunc(args, func(a string) bool { return a == "-h" || a == "-?" || a == "--help" })
 }

@@ -13,15 +13,15 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// completion is `weir completion SHELL`. What it writes has a shell ask `weir completion words WORD...` for the words that
-// may follow: those before the cursor are given, of which the last one, perhaps empty, is being typed.
+// completion implements `weir completion SHELL`. The script that it prints calls `weir completion words WORD...` with
+// the words before the cursor. The last word, possibly empty, is the one being typed.
 func completion(args []string, stdout, stderr io.Writer) int {
 	scripts := map[string]string{"bash": bashCompletion, "zsh": zshCompletion, "fish": fishCompletion}
 	switch {
 	case len(args) > 1 && args[0] == "words":
 		last := args[len(args)-1]
 		for _, c := range candidates(args[1:len(args)-1], last) {
-			if strings.HasPrefix(c.word, last) && !strings.ContainsFunc(c.word, unfit) {
+			if strings.HasPrefix(c.word, last) && !strings.ContainsFunc(c.word, isShellSpecial) {
 				fmt.Fprintf(stdout, "%s\t%s\n", c.word, printable(c.about))
 			}
 		}
@@ -34,8 +34,8 @@ func completion(args []string, stdout, stderr io.Writer) int {
 	return exitUsage
 }
 
-// unfit tells that a shell would take a character for something else than itself.
-func unfit(r rune) bool {
+// isShellSpecial reports whether a shell might interpret r specially.
+func isShellSpecial(r rune) bool {
 	return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-_.:/[]=%@+,", r)
 }
 
@@ -88,63 +88,63 @@ end
 complete -c weir -f -a '(__weir_words)'
 `
 
-// candidate is a word that may come next.
+// candidate is a possible completion with its description.
 type candidate struct{ word, about string }
 
-// candidates returns the words that may follow others, where last has been begun.
+// candidates returns the completions that can follow the words in before. last is the partial word being typed.
 func candidates(before []string, last string) (list []candidate) {
 	if len(before) == 0 {
 		for _, c := range commands() {
 			list = append(list, candidate{c.name, c.about})
 		}
-		return append(list, optionWords(last, flagsHelp())...)
+		return append(list, optionCandidates(last, flagsHelp())...)
 	}
 	for _, c := range commands() {
 		switch {
 		case c.name != before[0]:
 		case c.name == "help":
 			return candidates(before[1:], last)
-		case c.verbs != nil:
-			return verbCandidates(c.verbs, before[1:], last)
+		case c.subcommands != nil:
+			return subcommandCandidates(c.subcommands, before[1:], last)
 		case c.do != nil:
-			return verbCandidates([]subcommand{c.subcommand}, before, last)
+			return subcommandCandidates([]subcommand{c.subcommand}, before, last)
 		case len(before) == 1:
-			return c.words(0, nil)
+			return c.argCandidates(0, nil)
 		}
 	}
 	if before[len(before)-1] == "-s" {
 		return []candidate{{"stop", ""}, {"quit", ""}, {"reload", ""}, {"reopen", ""}}
 	}
-	return optionWords(last, flagsHelp())
+	return optionCandidates(last, flagsHelp())
 }
 
-// verbCandidates does it behind a word that has verbs.
-func verbCandidates(verbs []subcommand, before []string, last string) (list []candidate) {
+// subcommandCandidates returns the completions after a command that has subcommands.
+func subcommandCandidates(subcommands []subcommand, before []string, last string) (list []candidate) {
 	e := &nodeCommand{}
-	if err := e.parse(before); err != nil { // the value of an option comes next
+	if err := e.parse(before); err != nil { // an option's value comes next
 		return nil
 	}
-	if len(e.words) == 0 {
-		for _, v := range verbs {
+	if len(e.args) == 0 {
+		for _, v := range subcommands {
 			list = append(list, candidate{v.name, v.about})
 		}
 		return list
 	}
-	v, err := find("", verbs, e.words[0])
+	v, err := findSubcommand("", subcommands, e.args[0])
 	if err != nil {
 		return nil
 	}
 	if strings.HasPrefix(last, "-") {
-		return optionWords(last, v.optionsHelp())
+		return optionCandidates(last, v.optionsHelp())
 	}
 	if e.connect(io.Discard) != nil {
-		e.client = &control.Client{} // which reaches nobody
+		e.client = &control.Client{} // every request fails
 	}
-	return v.words(len(e.words)-1, e)
+	return v.argCandidates(len(e.args)-1, e)
 }
 
-// optionWords are the names of options; each is told with what it takes.
-func optionWords(last string, options [][2]string) (list []candidate) {
+// optionCandidates returns the option names with their descriptions, if last starts with a dash.
+func optionCandidates(last string, options [][2]string) (list []candidate) {
 	for _, o := range options {
 		for word := range strings.FieldsFuncSeq(o[0], func(r rune) bool { return r == ' ' || r == ',' }) {
 			if strings.HasPrefix(last, "-") && strings.HasPrefix(word, "-") {
@@ -155,12 +155,12 @@ func optionWords(last string, options [][2]string) (list []candidate) {
 	return list
 }
 
-// askPatience is how long somebody who types may have to wait.
-const askPatience = time.Second
+// completionTimeout limits how long completion waits for the running weir.
+const completionTimeout = time.Second
 
-// words returns what may stand at a place in the arguments. Words in capitals stand for what a running weir has; e, which
-// has the words that come before, asks it.
-func (v *subcommand) words(at int, e *nodeCommand) (list []candidate) {
+// argCandidates returns the completions for the argument at the given position. For upper-case argument names it
+// queries the running weir through e, which holds the preceding words.
+func (v *subcommand) argCandidates(at int, e *nodeCommand) (list []candidate) {
 	kinds := strings.Fields(v.arguments)
 	if len(kinds) > 0 && strings.HasSuffix(kinds[len(kinds)-1], "...") {
 		at = min(at, len(kinds)-1)
@@ -178,17 +178,17 @@ func (v *subcommand) words(at int, e *nodeCommand) (list []candidate) {
 		}
 		return list
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), askPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), completionTimeout)
 	defer cancel()
 	switch kind {
 	case "PARAMETER":
-		return parameterWords()
+		return parameterCandidates()
 	case "RING":
 		for _, ring := range control.Rings() {
 			list = append(list, candidate{ring, ""})
 		}
 	case "CHANGE":
-		changes, _ := e.client.Changes(ctx) // who does not answer has nothing to offer
+		changes, _ := e.client.Changes(ctx) // on error there are no completions
 		for i := range changes {
 			if c := &changes[i]; c.CanUndo {
 				list = append(list, candidate{strconv.FormatUint(c.Index, 10), c.Server + " " + changeText(c)})
@@ -210,8 +210,8 @@ func (v *subcommand) words(at int, e *nodeCommand) (list []candidate) {
 	return list
 }
 
-// parameterWords are the parameters of a server.
-func parameterWords() (list []candidate) {
+// parameterCandidates returns the names of the server parameters.
+func parameterCandidates() (list []candidate) {
 	for field := range reflect.TypeFor[control.Parameters]().Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 		if field.Type.Elem().Kind() != reflect.Bool {

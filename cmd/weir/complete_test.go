@@ -12,16 +12,16 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// serveOperated serves a fake node until the test ends, and returns the path of its control socket.
-func serveOperated(t *testing.T) string {
+// serveFakeNode serves a fake node until the test ends, and returns the path of its control socket.
+func serveFakeNode(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "weir") // short: a socket's path may not be long
+	dir, err := os.MkdirTemp("", "weir") // socket paths have a length limit
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	path := filepath.Join(dir, "s")
-	s, err := control.Open(control.Options{Path: path, Node: operated{}, Log: func(text string) { t.Error(text) }})
+	s, err := control.Open(control.Options{Path: path, Node: fakeNode{}, Log: func(text string) { t.Error(text) }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,12 +30,12 @@ func serveOperated(t *testing.T) string {
 	return path
 }
 
-// TestCompletion has bash complete lines, of which some ask a running weir. A bar is where bash begins its word, which is at
-// the last colon.
+// TestCompletion runs bash completion on command lines, some of which query a running weir. A bar marks where bash
+// starts the current word: at the last colon.
 func TestCompletion(t *testing.T) {
 	t.Parallel()
 	bash := program.Need(t, "bash")
-	socket := serveOperated(t)
+	socket := serveFakeNode(t)
 	var script strings.Builder
 	script.WriteString("source <(" + weirPath(t) + " completion bash)\n")
 	var want []string
@@ -70,9 +70,9 @@ func TestCompletion(t *testing.T) {
 	}
 	got := strings.Split(strings.TrimSuffix(string(out), "\n"), "\n")
 	for i, line := range want {
-		asked, reply, _ := strings.Cut(line, ": ")
-		if i >= len(got) || got[i] != reply {
-			t.Errorf("%s: %q, want %q", asked, got[min(i, len(got)-1)], reply)
+		asked, response, _ := strings.Cut(line, ": ")
+		if i >= len(got) || got[i] != response {
+			t.Errorf("%s: %q, want %q", asked, got[min(i, len(got)-1)], response)
 		}
 	}
 }

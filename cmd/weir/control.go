@@ -16,27 +16,26 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// Exit codes of the commands that ask a running weir. A script may repeat what
-// ended with exitNoQuorum as it is, and what ended with exitUnknown with the
-// request id that was told.
+// Exit codes of the commands that use the control socket. A script can retry unchanged after exitNoQuorum. After
+// exitUnknown it must retry with the request ID that was printed.
 const (
-	exitRefused     = 1 // it is not done: the arguments make no sense, or the cluster refused
-	exitUsage       = 2 // the command line makes no sense
-	exitUnreachable = 3 // nobody answers at the control socket
-	exitNoQuorum    = 4 // surely not done: too few nodes are there
-	exitUnknown     = 5 // it may have been done
-	exitTrouble     = 6 // `weir status`: weir runs, and not all is well
+	exitRefused     = 1 // not applied: invalid arguments, or the cluster rejected it
+	exitUsage       = 2 // invalid command line
+	exitUnreachable = 3 // cannot connect to the control socket
+	exitNoQuorum    = 4 // not applied: too few nodes are reachable
+	exitUnknown     = 5 // the change may have been applied
+	exitUnhealthy   = 6 // `weir status`: weir is running but has problems
 )
 
-// nodeCommand is one command that a running weir is asked to do.
+// nodeCommand is one invocation of a command that uses the control socket.
 type nodeCommand struct {
-	words  []string // the arguments that are no options
+	args   []string // positional arguments
 	option nodeOptions
 	client *control.Client
 	out    io.Writer
 }
 
-// nodeOptions are the options of all such commands.
+// nodeOptions holds the options of a nodeCommand.
 type nodeOptions struct {
 	flags
 	socket       string
@@ -45,113 +44,111 @@ type nodeOptions struct {
 	force        bool
 	check        bool
 	request      string
-	why          string
-	clusterID    string // where something cannot be taken back
+	reason       string
+	clusterID    string // confirms an irreversible command
 	wait         *time.Duration
 	timeout      *time.Duration
-	binary       string // of an upgrade, as the two that follow
+	binary       string // binary, within and watch are upgrade options
 	within       string
 	watch        string
 	help         bool
-	special      []string // those given that not every verb takes
+	specific     []string // given options that not every subcommand accepts
 }
 
-// subcommand is a command, or a verb of `weir upstream` or `weir cluster`, with its usage.
+// subcommand describes a command, or a subcommand of `weir upstream` or `weir cluster`, and its usage.
 type subcommand struct {
-	name, arguments string   // words in capitals stand for something
-	about           string   // one line of help
-	least, most     int      // how many arguments; most -1: any number
-	options         []string // it takes beside those that all take
-	do              func(ctx context.Context, e *nodeCommand) error
+	name, arguments  string   // upper-case words stand for values
+	about            string   // one line of help
+	minArgs, maxArgs int      // maxArgs is -1 for no limit
+	options          []string // accepted in addition to the common options
+	do               func(ctx context.Context, e *nodeCommand) error
 }
 
-// answerLimit bounds how long a command waits for its answer.
-const answerLimit = 90 * time.Second
+// commandTimeout limits how long a command waits for its response.
+const commandTimeout = 90 * time.Second
 
-// askNode is `weir upstream …` or `weir cluster …`, or without a group a command
-// that stands by itself: it has a running node do one of the verbs, and returns
-// the exit code.
-func askNode(group string, verbs []subcommand, args []string, stdout, stderr io.Writer) int {
+// runNodeCommand runs a subcommand of group, such as `weir upstream`, against the running node and returns the exit
+// code. group is empty for a top-level command.
+func runNodeCommand(group string, subcommands []subcommand, args []string, stdout, stderr io.Writer) int {
 	e := &nodeCommand{out: stdout}
-	e.option.json = slices.Contains(args, "--json") // what is wrong with the others is told in it, too
+	e.option.json = slices.Contains(args, "--json") // so that errors in the other options are JSON too
 	if err := e.parse(args); err != nil {
-		return e.failed(&usageError{err.Error()}, stderr)
+		return e.reportError(&usageError{err.Error()}, stderr)
 	}
-	if len(e.words) == 0 && e.option.json && !e.option.help {
-		return e.failed(&usageError{fmt.Sprintf("usage: weir %s COMMAND [OPTION]...", group)}, stderr)
+	if len(e.args) == 0 && e.option.json && !e.option.help {
+		return e.reportError(&usageError{fmt.Sprintf("usage: weir %s COMMAND [OPTION]...", group)}, stderr)
 	}
-	if asked := e.option.help || asksHelp(e.words); len(e.words) == 0 || asksHelp(e.words) {
-		return help(group, verbs, asked, stdout, stderr)
+	if requested := e.option.help || wantsHelp(e.args); len(e.args) == 0 || wantsHelp(e.args) {
+		return printGroupHelp(group, subcommands, requested, stdout, stderr)
 	}
-	v, err := find(group, verbs, e.words[0])
-	if err == nil && (e.option.help || group == "" && asksHelp(e.words[1:])) {
-		v.help(group, stdout)
+	v, err := findSubcommand(group, subcommands, e.args[0])
+	if err == nil && (e.option.help || group == "" && wantsHelp(e.args[1:])) {
+		v.printHelp(group, stdout)
 		return 0
 	}
 	if err == nil {
-		e.words = e.words[1:]
-		err = v.suits(group, e)
+		e.args = e.args[1:]
+		err = v.validateArgs(group, e)
 	}
 	if err != nil {
-		return e.failed(&usageError{err.Error()}, stderr)
+		return e.reportError(&usageError{err.Error()}, stderr)
 	}
 	if err = e.connect(stderr); err == nil {
-		ctx, cancel := context.WithTimeout(context.Background(), answerLimit)
+		ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 		defer cancel()
 		err = v.do(ctx, e)
 	}
 	if err != nil {
-		return e.failed(err, stderr)
+		return e.reportError(err, stderr)
 	}
 	return 0
 }
 
-// suits tells, by an error, that there are too few or too many arguments, or
-// options that would be of no effect.
-func (v *subcommand) suits(group string, e *nodeCommand) error {
-	if n := len(e.words); n < v.least || v.most >= 0 && n > v.most {
-		return fmt.Errorf("usage: weir %s", under(group, v.usage()))
+// validateArgs returns an error for a wrong number of arguments or an option that does not apply.
+func (v *subcommand) validateArgs(group string, e *nodeCommand) error {
+	if n := len(e.args); n < v.minArgs || v.maxArgs >= 0 && n > v.maxArgs {
+		return fmt.Errorf("usage: weir %s", joinCommand(group, v.usage()))
 	}
-	for _, name := range e.option.special {
+	for _, name := range e.option.specific {
 		if !slices.Contains(v.options, name) {
-			return fmt.Errorf("\"weir %s\" takes no option %s", under(group, v.name), name)
+			return fmt.Errorf("\"weir %s\" takes no option %s", joinCommand(group, v.name), name)
 		}
 	}
 	return nil
 }
 
-// What options verbs take beside those that all take, by what they do.
+// The options that reads and writes accept in addition to the common ones.
 func readOptions() []string   { return []string{"--linearizable"} }
 func changeOptions() []string { return []string{"--wait", "--request"} }
 func reasonOptions() []string { return append(changeOptions(), "--why") }
 
-// under puts a command behind the one that it belongs to, if there is one.
-func under(group, words string) string { return strings.TrimSpace(group + " " + words) }
+// joinCommand prefixes words with their parent command, if there is one.
+func joinCommand(group, words string) string { return strings.TrimSpace(group + " " + words) }
 
-func (v *subcommand) usage() string { return under(v.name, v.arguments) }
+func (v *subcommand) usage() string { return joinCommand(v.name, v.arguments) }
 
-// find returns the verb of a name.
-func find(group string, verbs []subcommand, name string) (*subcommand, error) {
+// findSubcommand returns the subcommand with the given name.
+func findSubcommand(group string, subcommands []subcommand, name string) (*subcommand, error) {
 	var known []string
-	for i := range verbs {
-		if verbs[i].name == name {
-			return &verbs[i], nil
+	for i := range subcommands {
+		if subcommands[i].name == name {
+			return &subcommands[i], nil
 		}
-		known = append(known, verbs[i].name)
+		known = append(known, subcommands[i].name)
 	}
 	return nil, fmt.Errorf("there is no \"weir %s %s\"; there are: %s", group, name, strings.Join(known, ", "))
 }
 
-// help writes what the commands of a group are: asked for, it is no error.
-func help(group string, verbs []subcommand, asked bool, stdout, stderr io.Writer) int {
+// printGroupHelp lists the subcommands of a group and returns the exit code, which is 0 only if help was requested.
+func printGroupHelp(group string, subcommands []subcommand, requested bool, stdout, stderr io.Writer) int {
 	to, code := stdout, 0
-	if !asked {
+	if !requested {
 		to, code = stderr, exitUsage
 	}
 	fmt.Fprintf(to, "usage: weir %s COMMAND [OPTION]...\n\n", group)
 	var t table
 	var all subcommand
-	for _, v := range verbs {
+	for _, v := range subcommands {
 		t.row("  "+v.usage(), v.about)
 		all.options = append(all.options, v.options...)
 	}
@@ -160,9 +157,9 @@ func help(group string, verbs []subcommand, asked bool, stdout, stderr io.Writer
 	return code
 }
 
-// help writes how one command is used.
-func (v *subcommand) help(group string, to io.Writer) {
-	fmt.Fprintf(to, "usage: weir %s [OPTION]...\n\n  %s\n", under(group, v.usage()), v.about)
+// printHelp prints the usage of one subcommand.
+func (v *subcommand) printHelp(group string, to io.Writer) {
+	fmt.Fprintf(to, "usage: weir %s [OPTION]...\n\n  %s\n", joinCommand(group, v.usage()), v.about)
 	writeOptions(to, v.optionsHelp())
 }
 
@@ -175,7 +172,7 @@ func writeOptions(to io.Writer, options [][2]string) {
 	t.write(to)
 }
 
-// optionsHelp are the options that a command takes.
+// optionsHelp returns the options that a subcommand accepts, with their help texts.
 func (v *subcommand) optionsHelp() [][2]string {
 	list := nodeOptionsHelp()
 	if text, own := forceHelp()[v.name]; own {
@@ -212,7 +209,7 @@ func (e *nodeCommand) parse(args []string) error {
 		word := args[0]
 		args = args[1:]
 		if len(word) < 2 || word[0] != '-' {
-			e.words = append(e.words, word)
+			e.args = append(e.args, word)
 			continue
 		}
 		rest, err := e.parseOption(word, args)
@@ -224,7 +221,7 @@ func (e *nodeCommand) parse(args []string) error {
 	return nil
 }
 
-// parseOption reads one option and gives the arguments that remain after it.
+// parseOption parses one option and returns the remaining arguments.
 func (e *nodeCommand) parseOption(word string, rest []string) ([]string, error) {
 	o := &e.option
 	name, value, given := strings.Cut(word, "=")
@@ -236,16 +233,16 @@ func (e *nodeCommand) parseOption(word string, rest []string) ([]string, error) 
 		o.json = true
 		return rest, nil
 	case "--force":
-		o.force, o.special = true, append(o.special, name)
+		o.force, o.specific = true, append(o.specific, name)
 		return rest, nil
 	case "--check":
-		o.check, o.special = true, append(o.special, name)
+		o.check, o.specific = true, append(o.specific, name)
 		return rest, nil
 	case "--linearizable":
-		o.linearizable, o.special = true, append(o.special, name)
+		o.linearizable, o.specific = true, append(o.specific, name)
 		return rest, nil
 	}
-	if word[1] != '-' { // as everywhere in weir, the value may follow directly
+	if word[1] != '-' { // a short option's value may follow without a space
 		if !strings.ContainsRune("cpg", rune(word[1])) {
 			return nil, fmt.Errorf("invalid option: %q", word)
 		}
@@ -263,18 +260,18 @@ func (e *nodeCommand) parseOption(word string, rest []string) ([]string, error) 
 	return rest, o.set(name, value)
 }
 
-// set takes an option with a value.
+// set stores the value of an option.
 func (o *nodeOptions) set(name, value string) error {
 	switch name {
 	case "-c", "-p", "-g":
-		place, _ := o.valued(name[1])
-		*place = value
+		dst, _ := o.valueOption(name[1])
+		*dst = value
 	case "--socket":
 		o.socket = value
 	case "--request":
 		o.request = value
 	case "--why":
-		o.why = value
+		o.reason = value
 	case "--cluster-id":
 		o.clusterID = value
 	case "--binary":
@@ -285,7 +282,7 @@ func (o *nodeOptions) set(name, value string) error {
 		o.watch = value
 	case "--wait", "--timeout":
 		if n, err := strconv.Atoi(value); err == nil && n >= 0 {
-			value += "s" // as in the configuration
+			value += "s" // seconds by default, as in the configuration
 		}
 		d, err := time.ParseDuration(value)
 		if err != nil || d < 0 {
@@ -300,12 +297,12 @@ func (o *nodeOptions) set(name, value string) error {
 		return fmt.Errorf("invalid option: %q", name)
 	}
 	if len(name) > 2 && name != "--socket" {
-		o.special = append(o.special, name)
+		o.specific = append(o.specific, name)
 	}
 	return nil
 }
 
-// connect finds the control socket.
+// connect locates the control socket and creates the client.
 func (e *nodeCommand) connect(stderr io.Writer) error {
 	path := e.option.socket
 	if path == "" && !e.option.check {
@@ -317,61 +314,61 @@ func (e *nodeCommand) connect(stderr io.Writer) error {
 			fmt.Fprintf(stderr, "weir: [warn] %s\n", printable(at.Warning()))
 		}
 	}
-	e.client = &control.Client{Path: path, Request: e.option.request, Linearizable: e.option.linearizable, Wait: e.option.wait}
+	e.client = &control.Client{Path: path, RequestID: e.option.request, Linearizable: e.option.linearizable, Wait: e.option.wait}
 	return nil
 }
 
-// failed tells what went wrong, as the control socket does if JSON is wanted, and
-// which exit code it is.
-func (e *nodeCommand) failed(err error, stderr io.Writer) int {
-	if errors.Is(err, errTrouble) {
-		return exitTrouble
+// reportError prints an error and returns the exit code for it. With --json it uses the error format of the control
+// socket.
+func (e *nodeCommand) reportError(err error, stderr io.Writer) int {
+	if errors.Is(err, errUnhealthy) {
+		return exitUnhealthy
 	}
-	var told *control.Failure
+	var failure *control.Failure
 	code := exitRefused
-	if !errors.As(err, &told) {
-		told = &control.Failure{Code: "Refused", Text: err.Error()}
+	if !errors.As(err, &failure) {
+		failure = &control.Failure{Code: "Refused", Text: err.Error()}
 	}
 	switch {
 	case errors.As(err, new(*control.UnreachableError)):
-		code, told.Code = exitUnreachable, "Unreachable"
+		code, failure.Code = exitUnreachable, "Unreachable"
 	case errors.As(err, new(*usageError)):
-		code, told.Code = exitUsage, "Usage"
-	case told.Code == control.NoQuorum:
+		code, failure.Code = exitUsage, "Usage"
+	case failure.Code == control.NoQuorum:
 		code = exitNoQuorum
-	case told.Code == control.OutcomeUnknown:
+	case failure.Code == control.OutcomeUnknown:
 		code = exitUnknown
 	}
 	if e.option.json {
-		_ = writeJSON(stderr, map[string]any{"error": told})
+		_ = writeJSON(stderr, map[string]any{"error": failure})
 		return code
 	}
 	lines := []string{err.Error()}
-	if errors.As(err, new(*config.LoadError)) { // it may have many faults
+	if errors.As(err, new(*config.LoadError)) { // may contain several errors
 		lines = strings.Split(lines[0], "\n")
 	}
 	for _, line := range lines {
 		fmt.Fprintf(stderr, "weir: %s\n", printable(line))
 	}
 	if code == exitUnknown {
-		fmt.Fprintf(stderr, "weir: it may have been done, or be yet. Repeat the same command with --request %s: it is done at most once\n", told.Request)
+		fmt.Fprintf(stderr, "weir: it may have been done, or be yet. Repeat the same command with --request %s: it is done at most once\n", failure.Request)
 	}
 	return code
 }
 
-// usageError is what is wrong with a command line.
+// usageError reports an invalid command line.
 type usageError struct{ text string }
 
 // Error returns the text.
 func (e *usageError) Error() string { return e.text }
 
-// show writes an answer as JSON if that is wanted, else as f does.
-func (e *nodeCommand) show(answer any, f func(w io.Writer)) error {
+// print writes result as JSON with --json, and otherwise calls f.
+func (e *nodeCommand) print(result any, f func(w io.Writer)) error {
 	if !e.option.json {
 		f(e.out)
 		return nil
 	}
-	return writeJSON(e.out, answer)
+	return writeJSON(e.out, result)
 }
 
 func writeJSON(w io.Writer, v any) error {
@@ -381,12 +378,12 @@ func writeJSON(w io.Writer, v any) error {
 	return j.Encode(v)
 }
 
-// done tells of a change that was made.
-func (e *nodeCommand) done(o control.Outcome, err error, format string, args ...any) error {
+// printOutcome prints the result of a write, or returns err if it failed.
+func (e *nodeCommand) printOutcome(o control.Outcome, err error, format string, args ...any) error {
 	if err != nil {
 		return err
 	}
-	return e.show(o, func(w io.Writer) {
+	return e.print(o, func(w io.Writer) {
 		fmt.Fprintln(w, printable(fmt.Sprintf(format, args...)))
 		if o.Note != "" {
 			fmt.Fprintln(w, printable(o.Note))

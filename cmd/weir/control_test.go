@@ -12,12 +12,11 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// TestControl follows testdata/control.txt: commands with the exit code and all
-// they write. DIR and ALONE are data folders of weirs that run, NONE is one of
-// none.
+// TestControl runs testdata/control.txt, which lists commands with their exit codes and output. DIR and ALONE are data
+// directories of running nodes, and NONE is one without a node.
 func TestControl(t *testing.T) {
 	t.Parallel()
-	base, err := os.MkdirTemp("", "weir") // short: a socket's path may not be long
+	base, err := os.MkdirTemp("", "weir") // socket paths have a length limit
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,14 +42,14 @@ func TestControl(t *testing.T) {
 			}
 			continue
 		}
-		s, err := control.Open(control.Options{Path: control.SocketPath(data), Node: operated{alone: name == "alone" || name == "well", lost: name == "lost", well: name == "well"}, Log: func(text string) { t.Error(text) }})
+		s, err := control.Open(control.Options{Path: control.SocketPath(data), Node: fakeNode{standalone: name == "alone" || name == "well", raftStopped: name == "lost", healthy: name == "well"}, Log: func(text string) { t.Error(text) }})
 		if err != nil {
 			t.Fatal(err)
 		}
 		s.Serve()
 		t.Cleanup(func() { _ = s.Close() })
 	}
-	follow(t, filepath.Join("testdata", "control.txt"), func(args []string) string {
+	runScript(t, filepath.Join("testdata", "control.txt"), func(args []string) string {
 		for i := range args {
 			args[i] = places.Replace(args[i])
 		}
@@ -60,9 +59,9 @@ func TestControl(t *testing.T) {
 	})
 }
 
-// follow runs the lines of a script that begin with "$ ", and holds the script
-// against what they give. Words in quotes may have spaces.
-func follow(t *testing.T, file string, do func(args []string) string) {
+// runScript runs the lines of a script that start with "$ " and compares their output with the script. Quoted words may
+// contain spaces.
+func runScript(t *testing.T, file string, do func(args []string) string) {
 	t.Helper()
 	script, err := os.ReadFile(file)
 	if err != nil {

@@ -20,10 +20,10 @@ const explainArguments = "[-c FILE] [-p PREFIX] [-g DIRECTIVES] [--socket PATH] 
 // explainCommand is a parsed `weir explain …`.
 type explainCommand struct {
 	flags
-	socket   string
-	offline  bool
-	question control.Question
-	stderr   io.Writer
+	socket  string
+	offline bool
+	request control.ExplainRequest
+	stderr  io.Writer
 }
 
 // explain prints the steps that a request takes. Notes on where the answer comes from go to stderr.
@@ -35,7 +35,7 @@ func explain(args []string, stdout, stderr io.Writer) int {
 		lines, err = c.run()
 	}
 	if err != nil {
-		return new(nodeCommand).failed(err, stderr)
+		return new(nodeCommand).reportError(err, stderr)
 	}
 	for _, line := range lines {
 		if _, err := fmt.Fprintln(stdout, printable(line)); err != nil {
@@ -47,14 +47,14 @@ func explain(args []string, stdout, stderr io.Writer) int {
 
 // run queries the weir that runs the configuration file. If there is none it evaluates the file, and says why.
 func (c *explainCommand) run() ([]string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), answerLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
 	o := c.options(c.stderr)
 	switch {
 	case c.offline:
-		return node.Explain(o, c.question)
+		return node.Explain(o, c.request)
 	case c.socket != "":
-		lines, err := (&control.Client{Path: c.socket}).Explain(ctx, c.question)
+		lines, err := (&control.Client{Path: c.socket}).Explain(ctx, c.request)
 		return lines, explainUnsupported(err)
 	}
 	at, err := node.Locate(o)
@@ -78,15 +78,15 @@ func (c *explainCommand) run() ([]string, error) {
 		if edited {
 			c.note("the configuration file has changed since it was loaded; this is the answer of the running weir, --offline evaluates the file")
 		}
-		return client.Explain(ctx, c.question)
+		return client.Explain(ctx, c.request)
 	}
 	c.note(why + "; this answer comes from the configuration file only, without runtime changes, health, sessions or keyval changes")
-	return node.Explain(o, c.question)
+	return node.Explain(o, c.request)
 }
 
 func (c *explainCommand) note(text string) { fmt.Fprintf(c.stderr, "weir: %s\n", printable(text)) }
 
-// parse reads the arguments; the value of an option may follow it directly, as everywhere in weir.
+// parse parses the arguments. A short option's value may follow without a space.
 func (c *explainCommand) parse(args []string) error {
 	var words []string
 	for len(args) > 0 {
@@ -116,27 +116,27 @@ func (c *explainCommand) parse(args []string) error {
 	}
 	switch len(words) {
 	case 1:
-		c.question.Method, c.question.URL = "GET", words[0]
+		c.request.Method, c.request.URL = "GET", words[0]
 	case 2:
-		c.question.Method, c.question.URL = strings.ToUpper(words[0]), words[1]
+		c.request.Method, c.request.URL = strings.ToUpper(words[0]), words[1]
 	default:
 		return errors.New(explainUsage)
 	}
 	return nil
 }
 
-// set takes one option with its value.
+// set stores the value of an option.
 func (c *explainCommand) set(name, value string) (err error) {
 	switch name {
 	case "-H":
-		c.question.Header = append(c.question.Header, value)
+		c.request.Header = append(c.request.Header, value)
 	case "-a":
-		if c.question.Client, err = netip.ParseAddr(value); err != nil {
+		if c.request.Client, err = netip.ParseAddr(value); err != nil {
 			return fmt.Errorf("-a takes the address of a client, not %q", value)
 		}
 	case "-c", "-p", "-g":
-		place, _ := c.valued(name[1])
-		*place = value
+		dst, _ := c.valueOption(name[1])
+		*dst = value
 	case "--socket":
 		c.socket = value
 	default:

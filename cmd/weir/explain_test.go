@@ -21,7 +21,7 @@ location / { return 200 $http_x; } } }`
 	for _, c := range []struct {
 		args []string
 		code int
-		want string // in what it says
+		want string // substring of the output
 	}{
 		{[]string{"-c", conf, "-H", "X: y", "GET", "http://a:8080/"}, 0, "\nreturn: status 200"},
 		{[]string{"-c" + conf, "http://a:8080/x"}, 0, "\n[error] access forbidden by rule\nreply: 403\n"},

@@ -8,58 +8,58 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// figures are what went on between two moments: `weir top`.
-type figures struct {
-	Who         string    `json:"who"`
-	Time        time.Time `json:"time"`
-	Requests    float64   `json:"requests_per_second"`
-	Connections float64   `json:"connections_per_second"` // opened
-	Busy        int64     `json:"requests_in_work"`
-	Open        int64     `json:"connections"`
-	Idle        int64     `json:"idle_connections"`
-	Troubles    []trouble `json:"troubles"`
-	Groups      []group   `json:"upstreams"`
+// topStats is the activity between two samples, as `weir top` shows it.
+type topStats struct {
+	Who         string          `json:"who"`
+	Time        time.Time       `json:"time"`
+	Requests    float64         `json:"requests_per_second"`
+	Connections float64         `json:"connections_per_second"` // newly opened
+	Busy        int64           `json:"requests_in_work"`
+	Open        int64           `json:"connections"`
+	Idle        int64           `json:"idle_connections"`
+	Troubles    []statusProblem `json:"troubles"`
+	Groups      []upstreamRates `json:"upstreams"`
 }
 
-// group is an upstream.
-type group struct {
-	Name    string `json:"name"`
-	Queued  int    `json:"queued"`
-	Servers []rate `json:"servers"`
+// upstreamRates is the activity of an upstream.
+type upstreamRates struct {
+	Name    string      `json:"name"`
+	Queued  int         `json:"queued"`
+	Servers []peerRates `json:"servers"`
 }
 
-// rate is what a server did.
-type rate struct {
+// peerRates is the activity of one peer.
+type peerRates struct {
 	Addr     string  `json:"addr"`
 	State    string  `json:"state"`
 	Requests float64 `json:"requests_per_second"`
-	Errors   float64 `json:"errors_per_second"` // statuses from 500 on, and attempts without a reply
-	MS       float64 `json:"response_ms"`       // on average; 0: there was no reply
+	Errors   float64 `json:"errors_per_second"` // 5xx responses, and attempts without a response
+	MS       float64 `json:"response_ms"`       // mean latency, or 0 without responses
 	Active   int     `json:"requests_in_work"`
 
-	replies, milliseconds float64
+	responses, milliseconds float64
 }
 
-// compare tells what went on from one moment to another.
-func compare(before, now *moment) figures {
+// diffSamples computes the rates between two samples.
+func diffSamples(before, now *sample) topStats {
 	seconds := max(now.at.Sub(before.at).Seconds(), 0.001)
 	a, b := &before.Traffic, &now.Traffic
-	f := figures{
-		Who: now.who(), Time: now.at, Requests: grown(a.Requests, b.Requests) / seconds, Connections: grown(a.Accepted, b.Accepted) / seconds,
-		Busy: b.Busy, Open: b.Active, Idle: b.Idle, Troubles: now.Troubles, Groups: []group{},
+	f := topStats{
+		Who: now.nodeLabel(), Time: now.at, Requests: counterDelta(a.Requests, b.Requests) / seconds, Connections: counterDelta(a.Accepted, b.Accepted) / seconds,
+		Busy: b.Busy, Open: b.Active, Idle: b.Idle, Troubles: now.Troubles, Groups: []upstreamRates{},
 	}
 	old := map[string]*control.Peer{}
 	eachPeer(before.upstreams, func(u *control.Upstream, s *control.Server, p *control.Peer) { old[u.Name+" "+s.ID+" "+p.Addr] = p })
 	for i := range now.upstreams {
 		u := &now.upstreams[i]
-		g := group{Name: u.Name, Queued: u.Queued, Servers: []rate{}}
+		g := upstreamRates{Name: u.Name, Queued: u.Queued, Servers: []peerRates{}}
 		eachPeer(now.upstreams[i:i+1], func(u *control.Upstream, s *control.Server, p *control.Peer) {
 			was := old[u.Name+" "+s.ID+" "+p.Addr]
 			if was == nil {
 				was = &control.Peer{}
 			}
-			r := rate{Addr: p.Addr, State: p.State, Active: p.Active, replies: grown(was.Replies, p.Replies), milliseconds: grown(was.ResponseMS, p.ResponseMS)}
-			r.Requests, r.Errors, r.MS = grown(was.Requests, p.Requests)/seconds, grown(was.Errors, p.Errors)/seconds, r.mean()
+			r := peerRates{Addr: p.Addr, State: p.State, Active: p.Active, responses: counterDelta(was.Replies, p.Replies), milliseconds: counterDelta(was.ResponseMS, p.ResponseMS)}
+			r.Requests, r.Errors, r.MS = counterDelta(was.Requests, p.Requests)/seconds, counterDelta(was.Errors, p.Errors)/seconds, r.meanLatency()
 			g.Servers = append(g.Servers, r)
 		})
 		f.Groups = append(f.Groups, g)
@@ -78,36 +78,36 @@ func eachPeer(list []control.Upstream, do func(*control.Upstream, *control.Serve
 	}
 }
 
-// grown is by how much a counter has grown; one that is smaller has begun anew.
-func grown[N int64 | uint64](before, now N) float64 {
+// counterDelta returns the increase of a counter. A smaller value means that the counter was reset.
+func counterDelta[N int64 | uint64](before, now N) float64 {
 	if now < before {
 		return float64(now)
 	}
 	return float64(now - before)
 }
 
-func (r *rate) mean() float64 { return r.milliseconds / max(r.replies, 1) }
+func (r *peerRates) meanLatency() float64 { return r.milliseconds / max(r.responses, 1) }
 
-// head tells of the node as a whole.
-func (f *figures) head() []string {
-	verdict := "all is well"
+// headerLines returns the summary of the node that precedes the table.
+func (f *topStats) headerLines() []string {
+	health := "all is well"
 	if n := len(f.Troubles); n > 0 {
-		verdict = f.Troubles[0].Text
+		health = f.Troubles[0].Text
 		if n > 1 {
-			verdict = fmt.Sprintf("%d things are not well: %s", n, verdict)
+			health = fmt.Sprintf("%d things are not well: %s", n, health)
 		}
 	}
 	return []string{
 		printable(f.Who) + "  " + f.Time.Format(time.TimeOnly),
-		printable(verdict),
-		fmt.Sprintf("%s requests/s, %d in work; %d connections, %d idle, %s new/s", short(f.Requests), f.Busy, f.Open, f.Idle, short(f.Connections)),
+		printable(health),
+		fmt.Sprintf("%s requests/s, %d in work; %d connections, %d idle, %s new/s", formatCompact(f.Requests), f.Busy, f.Open, f.Idle, formatCompact(f.Connections)),
 		"",
 	}
 }
 
-// table has a line for each upstream and, below it, one for each address. The first line is its head. Names are cut so that
-// it fits into some columns, 80 at least; with 0 they are not.
-func (f *figures) table(columns int) []string {
+// table returns a header line, then a line for each upstream followed by one for each of its peers. Names are truncated
+// to fit into columns (at least 80), unless columns is 0.
+func (f *topStats) table(columns int) []string {
 	const rest = " %-9s %7s %7s %7s %6s" // 41 columns
 	names := max(columns, 80) - 41
 	if columns == 0 {
@@ -118,19 +118,19 @@ func (f *figures) table(columns int) []string {
 		}
 	}
 	list := []string{fmt.Sprintf("%-*s"+rest, names, "UPSTREAM", "STATE", "REQ/S", "ERR/S", "MS", "ACTIVE")}
-	row := func(name, state string, r *rate) {
+	row := func(name, state string, r *peerRates) {
 		ms := "-"
-		if r.replies > 0 {
-			ms = short(r.mean())
+		if r.responses > 0 {
+			ms = formatCompact(r.meanLatency())
 		}
-		list = append(list, strings.TrimRight(fmt.Sprintf("%-*s"+rest, names, cut(printable(name), names), printable(state), short(r.Requests), short(r.Errors), ms, fmt.Sprint(r.Active)), " "))
+		list = append(list, strings.TrimRight(fmt.Sprintf("%-*s"+rest, names, truncate(printable(name), names), printable(state), formatCompact(r.Requests), formatCompact(r.Errors), ms, fmt.Sprint(r.Active)), " "))
 	}
 	for _, g := range f.Groups {
-		all, up := rate{}, 0
+		all, up := peerRates{}, 0
 		for i := range g.Servers {
 			s := &g.Servers[i]
 			all.Requests, all.Errors, all.Active = all.Requests+s.Requests, all.Errors+s.Errors, all.Active+s.Active
-			all.replies, all.milliseconds = all.replies+s.replies, all.milliseconds+s.milliseconds
+			all.responses, all.milliseconds = all.responses+s.responses, all.milliseconds+s.milliseconds
 			if s.State == "up" {
 				up++
 			}
@@ -147,8 +147,8 @@ func (f *figures) table(columns int) []string {
 	return list
 }
 
-// short writes a figure in few digits.
-func short(v float64) string {
+// formatCompact formats a number with few digits.
+func formatCompact(v float64) string {
 	switch {
 	case v == 0:
 		return "0"

@@ -17,13 +17,12 @@ type flags struct {
 	globals   string
 }
 
-// parseFlags reads the arguments after the program's name as nginx does:
-// switches may be run together, and the value of an option may follow it
-// directly or be the next argument. The standard flag package can do neither.
+// parseFlags parses the command line as nginx does: switches may be combined, and an option's value may follow directly
+// or be the next argument. The standard flag package supports neither.
 func parseFlags(args []string) (flags, error) {
 	var f flags
 	for len(args) > 0 {
-		rest, err := f.word(args[0], args[1:])
+		rest, err := f.parseArg(args[0], args[1:])
 		if err != nil {
 			return flags{}, err
 		}
@@ -36,8 +35,8 @@ func parseFlags(args []string) (flags, error) {
 	return flags{}, fmt.Errorf(`invalid option: "-s %s"`, f.signal)
 }
 
-// word reads one argument and gives the arguments that remain after it.
-func (f *flags) word(word string, rest []string) ([]string, error) {
+// parseArg parses one argument and returns the remaining ones.
+func (f *flags) parseArg(word string, rest []string) ([]string, error) {
 	switch word {
 	case "stop", "quit", "reopen", "reload":
 		return nil, fmt.Errorf(`invalid option: "%s"; to tell it to the running weir: weir -s %s`, word, word)
@@ -46,10 +45,10 @@ func (f *flags) word(word string, rest []string) ([]string, error) {
 		return nil, fmt.Errorf(`invalid option: "%s"`, word)
 	}
 	for i := 1; i < len(word); i++ {
-		if f.letter(word[i]) {
+		if f.setSwitch(word[i]) {
 			continue
 		}
-		value, wants := f.valued(word[i])
+		value, wants := f.valueOption(word[i])
 		if value == nil {
 			return nil, fmt.Errorf(`invalid option: "%c"`, word[i])
 		}
@@ -65,8 +64,8 @@ func (f *flags) word(word string, rest []string) ([]string, error) {
 	return rest, nil
 }
 
-// letter sets a switch, and tells whether c is one.
-func (f *flags) letter(c byte) bool {
+// setSwitch sets the boolean option c, and reports whether c is one.
+func (f *flags) setSwitch(c byte) bool {
 	switch c {
 	case '?', 'h':
 		f.help, f.version = true, true
@@ -86,9 +85,9 @@ func (f *flags) letter(c byte) bool {
 	return true
 }
 
-// valued gives the place of the value of option c and what the value is called;
-// nil if there is no such option.
-func (f *flags) valued(c byte) (*string, string) {
+// valueOption returns the destination for the value of option c and a description of that value, or nil if there is no
+// such option.
+func (f *flags) valueOption(c byte) (*string, string) {
 	switch c {
 	case 'p':
 		return &f.prefix, "directory name"

@@ -21,15 +21,15 @@ import (
 	"github.com/weir-lb/weir/examples/selfsigned"
 )
 
-// TestRenewedKey: as certbot leaves it, only root can read the key.
+// TestRenewedKey checks a renewed key that only root can read, as certbot leaves it.
 func TestRenewedKey(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
-	s := newSite(t)
+	program.NeedRoot(t)
+	s := newInstance(t)
 	private := filepath.Join(s.dir, "private")
 	renew := func(name string) {
 		t.Helper()
-		pair, err := selfsigned.Make(selfsigned.ECDSA, name)
+		pair, err := selfsigned.Generate(selfsigned.ECDSA, name)
 		if err == nil {
 			err = errors.Join(pair.Write(private, "weir"), os.Chmod(private, 0o700))
 		}
@@ -57,15 +57,14 @@ func TestRenewedKey(t *testing.T) {
 		t.Errorf("after the reload: %s", got)
 	}
 	s.signal("quit")
-	s.end()
+	s.waitForExit()
 }
 
-// TestUserSpools: bodies and replies that do not fit into buffers, in folders that
-// an earlier start as root has left.
+// TestUserSpools checks spooling of large request and response bodies to directories left by an earlier run as root.
 func TestUserSpools(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
-	s := newSite(t)
+	program.NeedRoot(t)
+	s := newInstance(t)
 	peer, err := net.Listen("unix", filepath.Join(s.dir, "peer"))
 	if err == nil {
 		err = errors.Join(os.Chmod(filepath.Join(s.dir, "peer"), 0o666), os.Mkdir(filepath.Join(s.dir, "body"), 0o700), os.Mkdir(filepath.Join(s.dir, "proxy"), 0o700))
@@ -87,38 +86,38 @@ func TestUserSpools(t *testing.T) {
 	}))
 	s.write("one", "user nobody;", "client_max_body_size 0; location /up { proxy_pass http://unix:DIR/peer; }")
 	s.start()
-	reply, err := s.client.Post("http://weir/up", "text/plain", bytes.NewReader(make([]byte, size)))
+	response, err := s.client.Post("http://weir/up", "text/plain", bytes.NewReader(make([]byte, size)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := io.ReadAll(reply.Body)
-	if reply.Body.Close(); string(got) != strconv.Itoa(size) || err != nil {
-		t.Errorf("an upload: %s, %q, %v", reply.Status, got, err)
+	got, err := io.ReadAll(response.Body)
+	if response.Body.Close(); string(got) != strconv.Itoa(size) || err != nil {
+		t.Errorf("an upload: %s, %q, %v", response.Status, got, err)
 	}
-	if reply, err = s.client.Get("http://weir/up"); err != nil {
+	if response, err = s.client.Get("http://weir/up"); err != nil {
 		t.Fatal(err)
 	}
 	<-written // though the client has read nothing yet
-	if n, err := io.Copy(io.Discard, reply.Body); n != size || err != nil {
+	if n, err := io.Copy(io.Discard, response.Body); n != size || err != nil {
 		t.Errorf("a reply: %d bytes, %v", n, err)
 	}
-	reply.Body.Close()
+	response.Body.Close()
 	s.signal("quit")
-	s.end()
+	s.waitForExit()
 	if log := s.read(s.log); strings.Contains(log, "[error]") || strings.Contains(log, "[crit]") || strings.Contains(log, "[alert]") {
 		t.Error(log)
 	}
 }
 
-// TestKeeperAndNodeEndTogether: whichever is killed, the other ends and says so.
-func TestKeeperAndNodeEndTogether(t *testing.T) {
+// TestPrivilegedProcessAndNodeExitTogether checks that when either process is killed, the other logs it and exits.
+func TestPrivilegedProcessAndNodeExitTogether(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
+	program.NeedRoot(t)
 	for victim, says := range map[string]string{
 		"keeper": "the keeper, the process that has kept the rights of root for this one, was killed or has crashed",
 		"node":   "which served, was killed or has crashed",
 	} {
-		s := newSite(t)
+		s := newInstance(t)
 		s.write("one", "user nobody;", "")
 		s.start()
 		keeper := s.child()
@@ -132,17 +131,17 @@ func TestKeeperAndNodeEndTogether(t *testing.T) {
 		if err := <-s.done; err == nil {
 			t.Errorf("%s: exit code 0", victim)
 		}
-		s.logs(says)
-		s.eventually("end of the keeper", func() bool { return !running(keeper) })
+		s.waitForLog(says)
+		s.eventually("end of the keeper", func() bool { return !processRunning(keeper) })
 	}
 }
 
-// TestSocketLeftInAFolderOfRoot: by a weir that was killed with its keeper, as when
-// memory runs out. One that somebody uses stays.
-func TestSocketLeftInAFolderOfRoot(t *testing.T) {
+// TestStaleSocketInRootOwnedDir checks that a socket is replaced after both processes were killed, as by the OOM
+// killer. A socket in use is left alone.
+func TestStaleSocketInRootOwnedDir(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
-	s := newSite(t)
+	program.NeedRoot(t)
+	s := newInstance(t)
 	s.write("one", "user nobody;", "")
 	left, err := net.ListenUnix("unix", &net.UnixAddr{Name: s.socket, Net: "unix"})
 	if err != nil {
@@ -159,11 +158,11 @@ func TestSocketLeftInAFolderOfRoot(t *testing.T) {
 		t.Errorf("left: %q", got)
 	}
 	s.signal("quit")
-	s.end()
+	s.waitForExit()
 }
 
-// child gives the only process that weir has started.
-func (s *site) child() int {
+// child returns the PID of weir's only child process.
+func (s *instance) child() int {
 	s.t.Helper()
 	pid := strconv.Itoa(s.cmd.Process.Pid)
 	children := strings.Fields(s.read("/proc/" + pid + "/task/" + pid + "/children"))
@@ -183,19 +182,18 @@ func (s *site) child() int {
 	return child
 }
 
-// running tells whether there is a process, which may be a dead one that nobody
-// has waited for.
-func running(pid int) bool {
+// processRunning reports whether a process exists and is not a zombie.
+func processRunning(pid int) bool {
 	text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	return err == nil && !bytes.Contains(text, []byte(") Z "))
 }
 
-// TestReloadTellsItsOutcome: whoever orders a reload hears whether the new
-// configuration is in force, and why not.
-func TestReloadTellsItsOutcome(t *testing.T) {
+// TestReloadReportsOutcome checks that the reload command reports whether the new configuration is active, and if not,
+// why.
+func TestReloadReportsOutcome(t *testing.T) {
 	t.Parallel()
 	for _, main := range []string{"", "data DIR/data;"} {
-		s := newSite(t)
+		s := newInstance(t)
 		s.write("one", main, "")
 		s.start()
 		s.write("two", main, "")
@@ -212,17 +210,18 @@ func TestReloadTellsItsOutcome(t *testing.T) {
 			t.Errorf("after a reload that failed: %q", got)
 		}
 		s.signal("quit")
-		s.end()
+		s.waitForExit()
 		if left, _ := filepath.Glob(s.dir + "/*.sock"); len(left) > 0 {
 			t.Errorf("left behind: %q", left)
 		}
 	}
 }
 
-// TestReloadOfStopped: who orders a reload does not wait for a process that does nothing, which reloads when it goes on.
-func TestReloadOfStopped(t *testing.T) {
+// TestReloadOfStoppedProcess checks that the reload command does not wait for a stopped process, which reloads when it
+// resumes.
+func TestReloadOfStoppedProcess(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newInstance(t)
 	s.write("one", "", "")
 	s.start()
 	s.write("two", "", "")
@@ -240,13 +239,13 @@ func TestReloadOfStopped(t *testing.T) {
 	}
 	s.eventually("the new configuration", func() bool { return s.get() == "two" })
 	s.signal("quit")
-	s.end()
+	s.waitForExit()
 }
 
-// TestNegativeSerial: old devices have certificates whose serial number is negative, as upstreams and clients do.
+// TestNegativeSerial checks upstream and client certificates with a negative serial number, as old devices have.
 func TestNegativeSerial(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newInstance(t)
 	for _, name := range []string{"negative-serial.crt", "negative-serial.key"} {
 		text, err := os.ReadFile(filepath.Join("testdata", name))
 		if err != nil {
@@ -260,14 +259,14 @@ func TestNegativeSerial(t *testing.T) {
 	}
 }
 
-// TestMovedPIDFile: the control socket beside it goes along.
+// TestMovedPIDFile checks that the control socket next to the pid file moves with it.
 func TestMovedPIDFile(t *testing.T) {
 	t.Parallel()
 	for _, main := range []string{"", "user nobody;"} {
 		if main != "" {
-			program.Root(t)
+			program.NeedRoot(t)
 		}
-		s := newSite(t)
+		s := newInstance(t)
 		s.write("one", main, "")
 		s.start()
 		writeFile(t, s.conf, strings.Replace(s.read(s.conf), "/weir.pid", "/other.pid", 1))
@@ -276,23 +275,23 @@ func TestMovedPIDFile(t *testing.T) {
 		}
 		s.eventually("the other control socket", func() bool { _, err := os.Lstat(s.dir + "/other.control.sock"); return err == nil })
 		s.signal("reload")
-		s.logs(`at the control socket, reconfiguring`)
+		s.waitForLog(`at the control socket, reconfiguring`)
 		s.signal("quit")
-		s.end()
+		s.waitForExit()
 		if left, _ := filepath.Glob(s.dir + "/*.[ps]*"); len(left) > 0 {
 			t.Errorf("left behind: %q", left)
 		}
 	}
 }
 
-// TestNotify: systemd hears when weir serves, also from a user without rights.
+// TestNotify checks that systemd is notified of readiness, also by an unprivileged user.
 func TestNotify(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newInstance(t)
 	path := filepath.Join(s.dir, "notify")
 	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err == nil {
-		err = errors.Join(os.Chmod(path, 0o666), socket.SetReadDeadline(time.Now().Add(patience)))
+		err = errors.Join(os.Chmod(path, 0o666), socket.SetReadDeadline(time.Now().Add(timeout)))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -303,21 +302,22 @@ func TestNotify(t *testing.T) {
 		main = "user nobody;"
 	}
 	s.write("one", main, "")
-	s.startBy("env", notifyVariable+"="+path)
+	s.startWithWrapper("env", notifyVariable+"="+path)
 	text := make([]byte, 100)
 	if n, err := socket.Read(text); string(text[:n]) != "READY=1" || err != nil {
 		t.Errorf("%q, %v", text[:n], err)
 	}
 	s.signal("quit")
-	s.end()
+	s.waitForExit()
 }
 
-// TestPortOfGossipInUse: a start that fails ends at once, though the keeper was to hold virtual addresses.
-func TestPortOfGossipInUse(t *testing.T) {
+// TestGossipPortInUse checks that a failed start exits immediately, even if the privileged process was set up to hold
+// virtual IPs.
+func TestGossipPortInUse(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
-	s := newSite(t)
-	taken, err := net.ListenPacket("udp", loopback.Network(t)+"1:7946")
+	program.NeedRoot(t)
+	s := newInstance(t)
+	taken, err := net.ListenPacket("udp", loopback.Subnet(t)+"1:7946")
 	if err != nil {
 		t.Fatal(err)
 	}

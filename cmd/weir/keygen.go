@@ -18,7 +18,7 @@ import (
 
 const keygenUsage = "usage: weir keygen [sticky] FILE"
 
-// keygen is `weir keygen [KIND] FILE`.
+// keygen implements `weir keygen [KIND] FILE`.
 func keygen(args []string, _, stderr io.Writer) int {
 	err := makeKey(args)
 	if err != nil {
@@ -27,11 +27,11 @@ func keygen(args []string, _, stderr io.Writer) int {
 	return exitCode(err)
 }
 
-// makeKey makes a new secret, that of a cluster unless a kind is named, and keeps
-// it in a new file that only its owner can read.
+// makeKey generates a cluster secret, or a key of the given kind, and writes it to a new file that only its owner can
+// read.
 func makeKey(args []string) error {
 	if i := slices.IndexFunc(args, func(a string) bool { return strings.HasPrefix(a, "-") }); i >= 0 {
-		return fmt.Errorf("invalid option: %q; %s", args[i], keygenUsage) // a file of such a name is ./-name
+		return fmt.Errorf("invalid option: %q; %s", args[i], keygenUsage) // write such a file name as ./-name
 	}
 	switch {
 	case len(args) == 1 && args[0] == "sticky":
@@ -40,7 +40,7 @@ func makeKey(args []string) error {
 		return writeSecret(args[0], link.NewSecret().Format())
 	case len(args) == 2 && args[0] == "sticky":
 		var secret [upstream.KeySize]byte
-		_, _ = rand.Read(secret[:]) // it ends the process rather than fail
+		_, _ = rand.Read(secret[:]) // crashes the process rather than return an error
 		return writeSecret(args[1], upstream.FormatKey(&secret))
 	case len(args) == 2:
 		return fmt.Errorf("there is no key of kind %q: weir keygen FILE for the secret of a cluster, weir keygen sticky FILE for sticky cookies", args[0])
@@ -48,13 +48,12 @@ func makeKey(args []string) error {
 	return errors.New(keygenUsage)
 }
 
-// writeSecret writes a file that must not exist yet, lest a key that is in use
-// be lost.
+// writeSecret creates a file. It fails if the file exists, so that a key in use is never overwritten.
 func writeSecret(file string, text []byte) error {
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return fmt.Errorf("open() %q failed (%w)", file, errno.Of(err))
 	}
 	_, err = f.Write(text)
-	return errors.Join(err, f.Sync(), f.Close(), durable.SyncFolder(filepath.Dir(file)))
+	return errors.Join(err, f.Sync(), f.Close(), durable.SyncDir(filepath.Dir(file)))
 }

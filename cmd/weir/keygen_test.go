@@ -11,8 +11,7 @@ import (
 	"github.com/weir-lb/weir/node/link"
 )
 
-// TestKeygen: a key is new each time, for its owner alone, and never replaces
-// one that is there.
+// TestKeygen checks that each key is new, readable only by its owner, and never overwrites a file.
 func TestKeygen(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -14,22 +14,22 @@ import (
 // that the old socket belongs to root, and back by a reload.
 func TestUpgradeBetweenWildcardAndAddress(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
+	program.NeedRoot(t)
 	address := loopback.Free(t)
-	s := &upgradeSite{site: newSite(t), address: address.String()}
+	s := &upgradeInstance{instance: newInstance(t), address: address.String()}
 	listen := func(main string, at any) {
 		s.write("one", main, fmt.Sprintf("listen %v;", at))
 	}
 	listen("", address.Port())
 	s.start()
-	t.Cleanup(s.endAll)
+	t.Cleanup(s.stopAll)
 	get := func() {
 		t.Helper()
 		conn, err := net.Dial("tcp", s.address)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r := lbtest.NewClient(t, conn).Ask("GET / HTTP/1.0"); r.Status != 200 {
+		if r := lbtest.NewClient(t, conn).Do("GET / HTTP/1.0"); r.Status != 200 {
 			t.Errorf("got %s", r)
 		}
 	}

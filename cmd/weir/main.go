@@ -1,10 +1,10 @@
 // OpenSSL takes certificates with a negative serial number, which old devices have.
 //go:debug x509negativeserial=1
 
-// Command weir balances HTTP as its configuration says; see `weir -h`.
+// Command weir is a load balancer that runs an nginx configuration; see `weir -h`.
 //
-// This package reads the command line, turns signals into orders to a node, and
-// an error into an exit code. Everything else is done by package node.
+// This package parses the command line, implements the CLI commands, translates signals into commands for the node, and
+// errors into exit codes. Package node does everything else.
 package main
 
 import (
@@ -29,7 +29,7 @@ func main() {
 	os.Exit(weir())
 }
 
-// run is weir with a command line; it returns the exit code.
+// run runs weir with the given command line and returns the exit code.
 func run(args []string, stdout, stderr io.Writer) int {
 	if args[0] == node.LauncherName {
 		err := node.Launch(args[1:])
@@ -39,7 +39,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return exitCode(err)
 	}
 	role := os.Getenv(roleVariable)
-	if role == roleChecker && len(args) == 2 {
+	if role == roleStoreCheck && len(args) == 2 {
 		return node.CheckStore(args[1], stderr)
 	}
 	if code, known := runCommand(args[1:], stdout, stderr); known {
@@ -58,10 +58,10 @@ func run(args []string, stdout, stderr io.Writer) int {
 	}
 	o := f.options(stderr)
 	switch {
-	case role == roleKeeper:
-		o.Successor = successorOf(args, false) // its parent is the node, which waits for no others
+	case role == rolePrivileged:
+		o.UpgradeCommand = upgradeCommandFunc(args, false) // its parent is the node, which reaps no other children
 		o.Supervised = os.Getenv(notifyVariable) != ""
-		return keep(o)
+		return runPrivileged(o)
 	case f.signal != "":
 		return exitCode(node.Signal(o, f.signal))
 	case f.test:
@@ -74,43 +74,42 @@ func run(args []string, stdout, stderr io.Writer) int {
 	return serve(args, o, role)
 }
 
-// serve runs a node until a signal ends it, in the background if the
-// configuration says so.
+// serve runs a node until a signal stops it, as a daemon if the configuration says so.
 func serve(args []string, o node.Options, role string) int {
-	node.TuneMemory()           // before the configuration is read, which would make the collector run
-	environment := os.Environ() // before the configuration has its say about it
+	node.TuneMemory()           // before loading the configuration, which would trigger the GC
+	environment := os.Environ() // before the configuration changes it
 	daemon := role == roleDaemon
 	switch {
-	case role == roleSuccessor:
-		succeeds(&o)
+	case role == roleNewProcess:
+		attachToOldProcess(&o)
 	case daemon:
-		syscall.CloseOnExec(readyFD) // a keeper must not hold it
-	case !notifyService() && node.WantsDaemon(&o):
+		syscall.CloseOnExec(readyFD) // the privileged process must not inherit it
+	case !isNotifyService() && node.WantsDaemon(&o):
 		if err := startDaemon(args); err != nil {
 			fmt.Fprintf(o.Stderr, "weir: %s\n", err)
 			return 1
 		}
 		return 0
 	default:
-		o.Sockets.Lent = lentSockets()
+		o.Sockets.Activated = activatedSockets()
 	}
 	supervisor := os.Getenv(notifyVariable)
-	o.Program, o.Successor = programPath(args[0]), successorOf(args, supervisor != "")
-	o.Keeper = func() (*exec.Cmd, error) { return newKeeper(args, environment, daemon) }
+	o.Binary, o.UpgradeCommand = binaryPath(args[0]), upgradeCommandFunc(args, supervisor != "")
+	o.PrivilegedCommand = func() (*exec.Cmd, error) { return privilegedCommand(args, environment, daemon) }
 	announcing := make(chan struct{})
-	list := orders(daemon || role == roleSuccessor, announcing)
-	o.Announcing = func() { close(announcing) }
+	list := signalCommands(daemon || role == roleNewProcess, announcing)
+	o.BeforePIDFile = func() { close(announcing) }
 	o.Ready = func() error {
 		switch role {
 		case roleDaemon:
 			return detach()
-		case roleSuccessor: // who waited for a start has been told
+		case roleNewProcess: // the first process has already signaled readiness
 			return nil
 		}
-		return notify(supervisor, "READY=1")
+		return sdNotify(supervisor, "READY=1")
 	}
-	o.Succeeded = func(pid int) error { return notify(supervisor, fmt.Sprintf("MAINPID=%d", pid)) }
-	o.Bound = supervisor == "" && os.Getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(os.Getpid())
+	o.OnUpgraded = func(pid int) error { return sdNotify(supervisor, fmt.Sprintf("MAINPID=%d", pid)) }
+	o.NoUpgradeNotify = supervisor == "" && os.Getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(os.Getpid())
 	n, err := node.New(o)
 	if err != nil {
 		fmt.Fprintf(o.Stderr, "weir: %s\n", err)
@@ -119,34 +118,37 @@ func serve(args []string, o node.Options, role string) int {
 	return exitCode(n.Run(list))
 }
 
-// notifyService reports whether systemd has started this process as a service of Type=notify, which must not fork into the background.
-// SYSTEMD_EXEC_PID is set since systemd 248.
-func notifyService() bool {
+// isNotifyService reports whether systemd has started this process as a service of Type=notify, which must not fork
+// into the background. SYSTEMD_EXEC_PID is set since systemd 248.
+func isNotifyService() bool {
 	return os.Getenv(notifyVariable) != "" && (os.Getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(os.Getpid()) || os.Getppid() == 1)
 }
 
-// successorOf gives what makes the command of a successor, with the environment as it is now.
-func successorOf(args []string, service bool) func(program string) (*exec.Cmd, error) {
+// upgradeCommandFunc captures the current environment and returns a function that builds the command for the new
+// process of an upgrade.
+func upgradeCommandFunc(args []string, service bool) func(binary string) (*exec.Cmd, error) {
 	environment := os.Environ()
-	return func(program string) (*exec.Cmd, error) { return newSuccessor(program, args, environment, service), nil }
+	return func(binary string) (*exec.Cmd, error) {
+		return newProcessCommand(binary, args, environment, service), nil
+	}
 }
 
-// options gives what the command line says to a node.
+// options converts the command line to node options.
 func (f *flags) options(stderr io.Writer) node.Options {
 	return node.Options{
-		File: cmp.Or(f.file, usualFile()), Prefix: f.prefix, Globals: f.globals, ErrorLog: f.errorLog,
+		File: cmp.Or(f.file, defaultConfigFile()), Prefix: f.prefix, Globals: f.globals, ErrorLog: f.errorLog,
 		Version:    version,
 		Stderr:     stderr,
 		Profile:    os.Getenv("WEIR_PPROF"),
-		StoreCheck: newChecker,
+		StoreCheck: storeCheckCommand,
 		OwnProcess: true,
 	}
 }
 
-// usualFile is the configuration without -c.
-func usualFile() string { return cmp.Or(os.Getenv("WEIR_CONF"), config.DefaultFile) }
+// defaultConfigFile returns the configuration file to use without -c.
+func defaultConfigFile() string { return cmp.Or(os.Getenv("WEIR_CONF"), config.DefaultFile) }
 
-// exitCode is 1 for an error that the node has told.
+// exitCode returns 1 for an error, which has already been printed, and otherwise 0.
 func exitCode(err error) int {
 	if err != nil {
 		return 1

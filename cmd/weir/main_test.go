@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// patience bounds every wait of these tests.
-const patience = time.Minute
+// timeout limits every wait in these tests.
+const timeout = time.Minute
 
-// weirPath is the path of the weir that the tests run.
+// weirPath returns the path of the binary under test.
 func weirPath(t *testing.T) string {
 	t.Helper()
 	return os.Getenv(programVariable)
@@ -21,7 +21,7 @@ func weirPath(t *testing.T) string {
 
 const programVariable = "WEIR_TEST_PROGRAM"
 
-// TestMain builds weir once, as `make build` does: what that has compiled is used again.
+// TestMain builds weir once, with the same flags as `make build` so that the build cache is reused.
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "weir-cmd")
 	if err != nil {
@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 		panic(string(out))
 	}
 	os.Setenv(programVariable, path)
-	// A test that runs as root must be able to let others run the program.
+	// Tests that run as root must be able to run the binary as another user.
 	if err := os.Chmod(dir, 0o755); err != nil {
 		panic(err)
 	}
@@ -57,7 +57,7 @@ func TestCommandLine(t *testing.T) {
 	tests := []struct {
 		args   string // separated by spaces; DIR is a directory with good.conf and bad.conf
 		code   int
-		stderr string // the beginning of it
+		stderr string // expected prefix
 		stdout string
 	}{
 		{"-v", 0, versionLine, ""},
@@ -135,7 +135,7 @@ func TestCommandLine(t *testing.T) {
 	}
 }
 
-// TestHelp: who asks for help by a word gets it where pagers read.
+// TestHelp checks that the help command writes to stdout, where pagers read.
 func TestHelp(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{
@@ -158,7 +158,7 @@ func TestCommit(t *testing.T) {
 		"v0.0.0-20261218231500-ff70aba01234": " (commit ff70aba01234 of 2026-12-18)",
 		"v0.1.1-0.20261218231500-ff70aba01234+dirty": " (commit ff70aba01234 of 2026-12-18, changed since)",
 	} {
-		if got := commit(module); got != want {
+		if got := commitSuffix(module); got != want {
 			t.Errorf("%s: %q, want %q", module, got, want)
 		}
 	}
@@ -188,7 +188,7 @@ func writeFile(t *testing.T, name, text string) {
 	}
 }
 
-// FuzzParseFlags: what is accepted has a known signal and no empty values.
+// FuzzParseFlags checks that accepted flags have a known signal and no empty values.
 func FuzzParseFlags(f *testing.F) {
 	f.Add("-tc\x00weir.conf")
 	f.Add("-sreload\x00-p\x00/x\x00-e/y")
@@ -212,7 +212,7 @@ func FuzzParseFlags(f *testing.F) {
 	})
 }
 
-// TestOrdinaryUser: who may not write what root may is told how to go without.
+// TestOrdinaryUser checks that a user who cannot write root's paths gets instructions for running without them.
 func TestOrdinaryUser(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -9,8 +9,8 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// nodeVerbs are the commands of `weir node`.
-func nodeVerbs() []subcommand {
+// nodeSubcommands returns the subcommands of `weir node`.
+func nodeSubcommands() []subcommand {
 	return []subcommand{
 		{"drain", "", "send clients to other nodes, for a reboot say, and wait until they have gone", 0, 0, []string{"--timeout", "--force"}, drainNode},
 		{"up", "", "take clients as before", 0, 0, nil, nodeUp},
@@ -18,18 +18,18 @@ func nodeVerbs() []subcommand {
 }
 
 const (
-	// drainLook is how often the clients that are left are counted, and drainQuiet for how long there must be none: who only
-	// looks whether the node is ready comes and goes.
-	drainLook  = 200 * time.Millisecond
-	drainQuiet = time.Second
-	// drainTell is how often they are told of.
-	drainTell = 2 * time.Second
+	// The remaining clients are counted every drainPollInterval. The count must stay at zero for drainQuietPeriod,
+	// because readiness probes come and go.
+	drainPollInterval = 200 * time.Millisecond
+	drainQuietPeriod  = time.Second
+	// drainReportInterval is the minimum time between progress messages.
+	drainReportInterval = 2 * time.Second
 )
 
-// drained is what is left when the waiting is over.
-type drained struct {
+// drainResult is the traffic that remains when the wait ends.
+type drainResult struct {
 	Connections int64 `json:"connections"`
-	Requests    int64 `json:"requests"` // in work
+	Requests    int64 `json:"requests"` // in flight
 }
 
 // checkStandby returns an error if draining the node would leave a virtual IP on no node.
@@ -56,16 +56,16 @@ func drainNode(ctx context.Context, e *nodeCommand) error {
 	if err := e.client.Drain(ctx); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // it may take long
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // draining may outlast commandTimeout
 	if e.option.timeout != nil {
 		ctx, cancel = context.WithTimeout(ctx, *e.option.timeout)
 	}
 	defer cancel()
-	left, err := e.awaitClients(ctx)
+	left, err := e.waitForDrain(ctx)
 	if err != nil {
 		return err
 	}
-	return e.show(left, func(w io.Writer) {
+	return e.print(left, func(w io.Writer) {
 		if left.Connections == 0 {
 			fmt.Fprintln(w, "no client is left")
 		} else {
@@ -75,38 +75,38 @@ func drainNode(ctx context.Context, e *nodeCommand) error {
 	})
 }
 
-// awaitClients waits until no client is left, or ctx ends, and tells on the way how many there are.
-func (e *nodeCommand) awaitClients(ctx context.Context) (left drained, err error) {
-	quiet, told, before := time.Now(), time.Time{}, drained{}
+// waitForDrain waits until no client is left or ctx ends, and prints progress.
+func (e *nodeCommand) waitForDrain(ctx context.Context) (left drainResult, err error) {
+	quietSince, lastReport, before := time.Now(), time.Time{}, drainResult{}
 	for {
 		s, err := e.client.Status(context.WithoutCancel(ctx))
 		if err != nil {
 			return left, err
 		}
 		now := time.Now()
-		if left = (drained{s.Traffic.Active, s.Traffic.Busy}); left.Connections > 0 {
-			quiet = now
+		if left = (drainResult{s.Traffic.Active, s.Traffic.Busy}); left.Connections > 0 {
+			quietSince = now
 		}
 		if !s.Draining {
 			return left, &control.Failure{Code: control.Conflict, Text: "the node takes clients again: somebody ended the draining, or weir was started anew"}
 		}
-		if !e.option.json && left != before && left.Connections > 0 && now.Sub(told) >= drainTell {
+		if !e.option.json && left != before && left.Connections > 0 && now.Sub(lastReport) >= drainReportInterval {
 			fmt.Fprintf(e.out, "draining; left are %s\n", left)
-			told, before = now, left
+			lastReport, before = now, left
 		}
-		if now.Sub(quiet) >= drainQuiet || !pause(ctx, drainLook) {
+		if now.Sub(quietSince) >= drainQuietPeriod || !sleepContext(ctx, drainPollInterval) {
 			return left, nil
 		}
 	}
 }
 
-// String counts what is left.
-func (d drained) String() string {
+// String describes the remaining traffic.
+func (d drainResult) String() string {
 	return fmt.Sprintf("%d connections, %d requests in work", d.Connections, d.Requests)
 }
 
-// pause reports false where ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
+// sleepContext sleeps for d. It returns false if ctx ends first.
+func sleepContext(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
 		return false
@@ -116,5 +116,5 @@ func pause(ctx context.Context, d time.Duration) bool {
 }
 
 func nodeUp(ctx context.Context, e *nodeCommand) error {
-	return e.done(control.Outcome{}, e.client.Up(ctx), "the node takes clients as before")
+	return e.printOutcome(control.Outcome{}, e.client.Up(ctx), "the node takes clients as before")
 }

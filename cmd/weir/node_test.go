@@ -11,10 +11,11 @@ import (
 	"testing"
 )
 
-// TestNodeDrain: clients are sent elsewhere, those who come are served, and the command waits for the last one.
+// TestNodeDrain checks that a draining node directs clients elsewhere but still serves them, and that the command waits
+// for the last one.
 func TestNodeDrain(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newInstance(t)
 	s.write("one", "", "location = /ready { ready; }")
 	s.start()
 	dial := func() (net.Conn, *bufio.Reader) {
@@ -29,12 +30,12 @@ func TestNodeDrain(t *testing.T) {
 		if _, err := io.WriteString(conn, line+" HTTP/1.1\r\nHost: a\r\n\r\n"); err != nil {
 			t.Fatal(err)
 		}
-		reply, err := http.ReadResponse(r, nil)
+		response, err := http.ReadResponse(r, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, _ = io.Copy(io.Discard, reply.Body) // its length has been checked
-		return reply.StatusCode, reply.Close
+		_, _ = io.Copy(io.Discard, response.Body) // its length has been checked
+		return response.StatusCode, response.Close
 	}
 	idle, idleReader := dial()
 	if status, closes := ask(idle, idleReader, "GET /"); status != 200 || closes {
@@ -75,7 +76,7 @@ func TestNodeDrain(t *testing.T) {
 	if err != nil || !strings.Contains(string(rest), "no client is left\nnext: ") || drain.Wait() != nil {
 		t.Errorf("it ends with %q, %v", rest, err)
 	}
-	if text, code := s.weir("status"); code != exitTrouble {
+	if text, code := s.weir("status"); code != exitUnhealthy {
 		t.Errorf("weir status: exit code %d, %s", code, text)
 	}
 	if text, code := s.weir("node", "up"); code != 0 {

@@ -10,25 +10,24 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// operated is a node of a cluster of three, of which the upstream named decides
-// what comes of changes.
-type operated struct {
-	control.Node // nil: the commands ask for nothing that is not below
+// fakeNode is a node in a cluster of three. The upstream name in a request selects the outcome of a change.
+type fakeNode struct {
+	control.Node // nil: the commands call only the methods defined below
 
-	alone bool
-	lost  bool // it takes no part in Raft
-	well  bool // nothing is the matter
+	standalone  bool
+	raftStopped bool
+	healthy     bool
 }
 
-func (operated) Applied() uint64 { return 0 }
+func (fakeNode) Applied() uint64 { return 0 }
 
-func (o operated) Status() control.Status {
+func (o fakeNode) Status() control.Status {
 	s := control.Status{ID: strings.Repeat("1", 32), Version: "0.1", Data: "/var/lib/weir", Applied: 42, Rings: []control.RingStatus{
 		{Ring: "sticky", Keys: []control.KeyStatus{{ID: 1, State: "retiring"}, {ID: 2, State: "active"}}}}}
 	at := time.Unix(0, 0)
 	s.Traffic = control.TrafficStatus{Accepted: 9, Active: 4, Idle: 3, Requests: 1000, Busy: 1}
 	s.Certificates = []control.CertificateStatus{{File: "/etc/weir/shop.pem", Names: []string{"shop.example"}, From: at, Until: at.AddDate(5000, 0, 0)}}
-	if o.alone {
+	if o.standalone {
 		return s
 	}
 	s.Certificates = append(s.Certificates, control.CertificateStatus{File: "old.pem", Names: []string{"a", "b", "c", "d"}, From: at, Until: at})
@@ -39,20 +38,20 @@ func (o operated) Status() control.Status {
 		Gossip:   control.GossipStatus{Strangers: 5, Outside: 9, Malformed: 4, Oversized: 3, Unknown: 2, Replayed: 1, Dropped: 6, Full: 1, TCPOnly: 8},
 		Name:     "shop", ID: strings.Repeat("c", 32), Part: "follower", Leader: &control.NodeName{ID: strings.Repeat("2", 32), Name: "lb2"},
 		Quorum: true, Voters: 3, Missing: []control.NodeName{{ID: strings.Repeat("3", 32), Name: "lb3"}},
-		Addresses: []control.VirtualAddress{
+		Addresses: []control.VirtualIP{
 			{Address: "10.0.0.9", Nodes: []control.NodeName{{ID: strings.Repeat("2", 32), Name: "lb2"}}}, {Address: "10.0.0.10"},
 		},
 		Straying:  []string{"lb2: another cluster secret"},
 		Differing: []string{"lb2: upstream app"}, Older: []control.NodeName{{ID: strings.Repeat("3", 32), Name: "lb3"}},
 	}
-	if o.lost {
+	if o.raftStopped {
 		s.Cluster.Leader, s.Cluster.Quorum, s.Stopped = nil, false, "the disk is almost full: 4 MiB are left"
 		s.Closed, s.Cluster.Awaits = "refused by the cluster", "2 more nodes, as \"expect 3\" says"
 	}
 	return s
 }
 
-func (o operated) Members() []control.Member {
+func (o fakeNode) Members() []control.Member {
 	return []control.Member{
 		{NodeName: control.NodeName{ID: strings.Repeat("1", 32), Name: "lb1"}, Addr: "10.0.0.1:7946", Part: "voter", Alive: true, Ready: true, Applied: 42, Self: true},
 		{NodeName: control.NodeName{ID: strings.Repeat("2", 32), Name: "lb2"}, Addr: "10.0.0.2:7946", Part: "leader", Alive: true, Draining: true, Applied: 42, Trouble: "another cluster secret", Addresses: []string{"10.0.0.9"}},
@@ -60,27 +59,27 @@ func (o operated) Members() []control.Member {
 	}
 }
 
-func (o operated) Upstreams(name string) []control.Upstream {
+func (o fakeNode) Upstreams(name string) []control.Upstream {
 	two, on := 2, true
 	at := time.Unix(0, 0)
 	list := []control.Upstream{
 		{Name: "app", Changeable: true, Servers: []control.Server{
 			{Server: "10.0.1.1:80", ID: "0000000000000001", Source: "file", Parameters: control.Parameters{Weight: &two, Backup: &on},
 				Peers: []control.Peer{{Addr: "10.0.1.1:80", State: "up", Active: 1, Requests: 1000, Fails: 2}}},
-			{Server: "app.example:80", ID: "0000000000000002", Source: "added", Order: &control.Order{Kind: "drain", Who: "root on lb2", Why: "new disk", Since: at},
-				Peers: []control.Peer{{Addr: "10.0.1.2:80", State: "draining"}, {Addr: "10.0.1.3:80", State: "down", Order: &control.Order{Kind: "down", Since: at}},
+			{Server: "app.example:80", ID: "0000000000000002", Source: "added", Order: &control.AdminState{Kind: "drain", Who: "root on lb2", Why: "new disk", Since: at},
+				Peers: []control.Peer{{Addr: "10.0.1.2:80", State: "draining"}, {Addr: "10.0.1.3:80", State: "down", Order: &control.AdminState{Kind: "down", Since: at}},
 					{Addr: "10.0.1.4:80", State: "unhealthy", HeldSeconds: 4, Why: "the answer has status 503"}}},
 			{Server: "new.example:80", ID: "0000000000000003", Source: "added"},
 		}},
 		{Name: "fixed", Servers: []control.Server{}},
 	}
-	if o.well {
+	if o.healthy {
 		list[0].Servers = list[0].Servers[:1]
 	}
 	return slices.DeleteFunc(list, func(u control.Upstream) bool { return name != "" && u.Name != name })
 }
 
-func (o operated) Changes(int) []control.Change {
+func (o fakeNode) Changes(int) []control.Change {
 	two, three, on := 2, 3, true
 	at := time.Unix(0, 0)
 	return []control.Change{
@@ -93,70 +92,72 @@ func (o operated) Changes(int) []control.Change {
 	}
 }
 
-func (o operated) Undo(_ context.Context, w control.Write, index uint64) (control.Outcome, error) {
+func (o fakeNode) Undo(_ context.Context, w control.WriteOptions, index uint64) (control.Outcome, error) {
 	if index == 43 {
-		return o.decide(w, "app")
+		return o.outcomeFor(w, "app")
 	}
-	return control.Outcome{}, &control.Failure{Code: control.ChangeNotFound, Text: fmt.Sprintf("there is no change %d among the last ones, %s", index, w.Why)}
+	return control.Outcome{}, &control.Failure{Code: control.ChangeNotFound, Text: fmt.Sprintf("there is no change %d among the last ones, %s", index, w.Reason)}
 }
 
-func (o operated) CatchUp(context.Context) error { return nil }
+func (o fakeNode) CatchUp(context.Context) error { return nil }
 
-func (o operated) TryCatchUp(context.Context) bool { return true }
+func (o fakeNode) TryCatchUp(context.Context) bool { return true }
 
-func (o operated) ReadUpstream(_ context.Context, _ string, read func()) (string, uint64) {
+func (o fakeNode) ReadUpstream(_ context.Context, _ string, read func()) (string, uint64) {
 	read()
 	return "", 0
 }
 
-func (o operated) Outcome(string) (control.Outcome, bool) { return control.Outcome{}, false }
+func (o fakeNode) Outcome(string) (control.Outcome, bool) { return control.Outcome{}, false }
 
-func (o operated) decide(w control.Write, upstream string) (control.Outcome, error) {
+func (o fakeNode) outcomeFor(w control.WriteOptions, upstream string) (control.Outcome, error) {
 	switch upstream {
 	case "app":
-		if o.lost {
+		if o.raftStopped {
 			return control.Outcome{Index: 43, Note: "this node does not apply it yet, since it takes no part in Raft: the disk is almost full"}, nil
 		}
 		return control.Outcome{Index: 43}, nil
 	case "lonely":
 		return control.Outcome{}, &control.Failure{Code: control.NoQuorum, Text: "no quorum: 2 of 3 voters cannot be reached (lb2, lb3); the change was not accepted"}
 	case "misty":
-		return control.Outcome{}, &control.Failure{Code: control.OutcomeUnknown, Text: fmt.Sprintf("outcome of request %s is unknown", w.Request), Request: w.Request}
+		return control.Outcome{}, &control.Failure{Code: control.OutcomeUnknown, Text: fmt.Sprintf("outcome of request %s is unknown", w.RequestID), Request: w.RequestID}
 	}
 	return control.Outcome{}, control.MissingUpstream(upstream, []string{"app", "fixed"})
 }
 
-func (o operated) AddServer(_ context.Context, w control.Write, upstream string, _ control.NewServer) (control.Outcome, error) {
-	return o.decide(w, upstream)
+func (o fakeNode) AddServer(_ context.Context, w control.WriteOptions, upstream string, _ control.NewServer) (control.Outcome, error) {
+	return o.outcomeFor(w, upstream)
 }
 
-func (o operated) EditServer(_ context.Context, w control.Write, upstream, _ string, _ control.ServerEdit) (control.Outcome, error) {
-	return o.decide(w, upstream)
+func (o fakeNode) EditServer(_ context.Context, w control.WriteOptions, upstream, _ string, _ control.ServerEdit) (control.Outcome, error) {
+	return o.outcomeFor(w, upstream)
 }
 
-func (o operated) RemoveServer(_ context.Context, w control.Write, upstream, _ string) (control.Outcome, error) {
-	return o.decide(w, upstream)
+func (o fakeNode) RemoveServer(_ context.Context, w control.WriteOptions, upstream, _ string) (control.Outcome, error) {
+	return o.outcomeFor(w, upstream)
 }
 
-func (o operated) cluster() (control.Outcome, error) {
-	if o.alone {
+func (o fakeNode) cluster() (control.Outcome, error) {
+	if o.standalone {
 		return control.Outcome{}, &control.Failure{Code: control.NoCluster, Text: `there is no cluster: the configuration has no "cluster" block`}
 	}
 	return control.Outcome{Index: 44}, nil
 }
 
-func (o operated) Transfer(context.Context) (control.Outcome, error) {
+func (o fakeNode) Transfer(context.Context) (control.Outcome, error) {
 	_, err := o.cluster()
 	return control.Outcome{Leader: "lb2"}, err
 }
 
-func (o operated) Leave(context.Context, control.Write) (control.Outcome, error) { return o.cluster() }
-
-func (o operated) RemoveNode(context.Context, control.Write, string) (control.Outcome, error) {
+func (o fakeNode) Leave(context.Context, control.WriteOptions) (control.Outcome, error) {
 	return o.cluster()
 }
 
-func (o operated) Recover(cluster string) error {
+func (o fakeNode) RemoveNode(context.Context, control.WriteOptions, string) (control.Outcome, error) {
+	return o.cluster()
+}
+
+func (o fakeNode) Recover(cluster string) error {
 	if cluster != strings.Repeat("c", 32) {
 		return &control.Failure{Code: control.Conflict, Text: "this is another cluster"}
 	}
@@ -164,7 +165,7 @@ func (o operated) Recover(cluster string) error {
 	return err
 }
 
-func (o operated) Rotate(_ context.Context, _ control.Write, rings []string) (control.Outcome, error) {
+func (o fakeNode) Rotate(_ context.Context, _ control.WriteOptions, rings []string) (control.Outcome, error) {
 	if len(rings) == 0 {
 		rings = []string{"sticky", "ticket"}
 	}

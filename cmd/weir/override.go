@@ -60,23 +60,23 @@ func writeOverrides(w io.Writer, lines []string) {
 
 func resetUpstream(ctx context.Context, e *nodeCommand) error {
 	server := ""
-	if len(e.words) > 1 {
-		if server = e.words[1]; server == "" { // an unset shell variable must not reset the whole upstream
+	if len(e.args) > 1 {
+		if server = e.args[1]; server == "" { // an unset shell variable must not reset the whole upstream
 			return &usageError{"the server name is empty"}
 		}
 	}
-	e.client.Why = e.option.why
-	done, err := e.client.Reset(ctx, e.words[0], server)
+	e.client.Reason = e.option.reason
+	done, err := e.client.Reset(ctx, e.args[0], server)
 	if err != nil {
 		return explainUnsupported(err)
 	}
-	return e.show(done, func(w io.Writer) {
+	return e.print(done, func(w io.Writer) {
 		for i := range done.Reset {
 			o := &done.Reset[i]
 			fmt.Fprintln(w, printable(fmt.Sprintf("upstream %s: server %s reset (was: %s)", o.Upstream, o.Server, o.Changes())))
 		}
 		if len(done.Reset) == 0 {
-			fmt.Fprintln(w, printable(fmt.Sprintf("upstream %s: nothing to reset", e.words[0])))
+			fmt.Fprintln(w, printable(fmt.Sprintf("upstream %s: nothing to reset", e.args[0])))
 		}
 		if done.Note != "" {
 			fmt.Fprintln(w, printable(done.Note))
@@ -92,23 +92,23 @@ func explainUnsupported(err error) error {
 	return err
 }
 
-// serverCandidates returns the completions of a SERVER argument of a verb.
-func serverCandidates(ctx context.Context, verb string, e *nodeCommand) (list []candidate) {
+// serverCandidates returns the completions of a subcommand's SERVER argument.
+func serverCandidates(ctx context.Context, subcmd string, e *nodeCommand) (list []candidate) {
 	add := func(word, about string) {
 		list = append(list, candidate{word, about})
 	}
-	if verb == "reset" {
-		overrides, _ := fetchOverrides(ctx, e.client, e.words[1]) // without a running weir there is nothing to offer
+	if subcmd == "reset" {
+		overrides, _ := fetchOverrides(ctx, e.client, e.args[1]) // without a running weir there is nothing to offer
 		for i := range overrides {
 			add(overrides[i].Server, overrides[i].Changes())
 		}
 		return list
 	}
-	u, _ := e.client.Upstream(ctx, e.words[1])
+	u, _ := e.client.Upstream(ctx, e.args[1])
 	for _, s := range u.Servers {
-		add(s.Server, strings.Join(s.Words(), " "))
+		add(s.Server, strings.Join(s.Args(), " "))
 		for _, p := range s.Peers {
-			if p.ID != "" && p.ID != s.ID && (verb == "up" || verb == "drain" || verb == "down") {
+			if p.ID != "" && p.ID != s.ID && (subcmd == "up" || subcmd == "drain" || subcmd == "down") {
 				add(p.Addr, "address of "+s.Server)
 			}
 		}

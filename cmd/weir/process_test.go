@@ -18,8 +18,8 @@ import (
 	"time"
 )
 
-// site is a weir with a configuration of one server, run as a process.
-type site struct {
+// instance is a weir process under test, with a configuration of one server.
+type instance struct {
 	t      *testing.T
 	dir    string
 	socket string
@@ -27,17 +27,16 @@ type site struct {
 	pid    string
 	log    string
 	cmd    *exec.Cmd
-	files  []*os.File // that it gets from descriptor 3 on
+	files  []*os.File // inherited from descriptor 3 on
 	stderr bytes.Buffer
 	done   chan error
 	client *http.Client
 }
 
-// newSite writes a configuration whose server answers with a word. Main holds
-// further directives of the main context, server those of the server block.
-func newSite(t *testing.T) *site {
+// newInstance creates the directory and paths for a weir process.
+func newInstance(t *testing.T) *instance {
 	t.Helper()
-	// Shorter than t.TempDir: the path of a unix socket has 107 bytes.
+	// Shorter than t.TempDir, because a unix socket path is limited to 107 bytes.
 	dir, err := os.MkdirTemp("", "weir")
 	if err != nil {
 		t.Fatal(err)
@@ -46,11 +45,11 @@ func newSite(t *testing.T) *site {
 	if err := os.Chmod(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	s := &site{
+	s := &instance{
 		t: t, dir: dir, socket: filepath.Join(dir, "socket"), conf: filepath.Join(dir, "weir.conf"),
 		pid: filepath.Join(dir, "weir.pid"), log: filepath.Join(dir, "error.log"), done: make(chan error, 1),
 	}
-	s.client = &http.Client{Timeout: patience, Transport: &http.Transport{
+	s.client = &http.Client{Timeout: timeout, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "unix", s.socket)
@@ -59,8 +58,9 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-// write makes a configuration that answers with word.
-func (s *site) write(word, main, server string) {
+// write writes a configuration that responds with word. main and server are extra directives for the main context and
+// the server block.
+func (s *instance) write(word, main, server string) {
 	s.t.Helper()
 	writeFile(s.t, s.conf, strings.NewReplacer("DIR", s.dir).Replace(fmt.Sprintf(`%s
 pid DIR/weir.pid;
@@ -79,11 +79,10 @@ http {
 `, main, server, word)))
 }
 
-// weir runs the program with arguments until it ends, and gives what it wrote
-// to stderr and its exit code.
-func (s *site) weir(args ...string) (string, int) {
+// weir runs the binary to completion and returns its stderr and exit code.
+func (s *instance) weir(args ...string) (string, int) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, weirPath(s.t), append(args, "-c", s.conf)...)
 	var stderr bytes.Buffer
@@ -97,7 +96,7 @@ func (s *site) weir(args ...string) (string, int) {
 }
 
 // signal runs weir -s.
-func (s *site) signal(name string) {
+func (s *instance) signal(name string) {
 	s.t.Helper()
 	if stderr, code := s.weir("-s", name); code != 0 || stderr != "" {
 		s.t.Errorf("-s %s: exit code %d, stderr: %s", name, code, stderr)
@@ -105,14 +104,13 @@ func (s *site) signal(name string) {
 }
 
 // start runs weir in the foreground and waits for its pid file.
-func (s *site) start() *site {
+func (s *instance) start() *instance {
 	s.t.Helper()
-	return s.startBy()
+	return s.startWithWrapper()
 }
 
-// startBy is start with words in front of the command, which must be replaced
-// by it.
-func (s *site) startBy(words ...string) *site {
+// startWithWrapper is like start, but prefixes the command with words. The wrapper must exec weir.
+func (s *instance) startWithWrapper(words ...string) *instance {
 	s.t.Helper()
 	command := append(words, weirPath(s.t), "-c", s.conf)
 	s.cmd = exec.Command(command[0], command[1:]...)
@@ -135,8 +133,8 @@ func (s *site) startBy(words ...string) *site {
 	return s
 }
 
-// end waits until the process has ended, with exit code 0.
-func (s *site) end() {
+// waitForExit waits for the process to exit with code 0.
+func (s *instance) waitForExit() {
 	s.t.Helper()
 	select {
 	case err := <-s.done:
@@ -146,45 +144,45 @@ func (s *site) end() {
 		if got := s.read(s.pid); got != "" {
 			s.t.Errorf("pid file after the end: %q", got)
 		}
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		s.t.Fatalf("weir does not end:\n%s", s.read(s.log))
 	}
 }
 
-// read gives a file's text; empty if it is missing.
-func (s *site) read(name string) string {
+// read returns a file's contents, or "" if it does not exist.
+func (s *instance) read(name string) string {
 	s.t.Helper()
 	text, err := os.ReadFile(name)
-	if err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, syscall.ESRCH) { // a file of /proc whose process has just gone
+	if err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, syscall.ESRCH) { // a /proc file whose process has just exited
 		s.t.Fatal(err)
 	}
 	return string(text)
 }
 
-// get gives the body of a reply; empty if there is none.
-func (s *site) get() string {
-	reply, err := s.client.Get("http://weir/")
+// get returns the response body for "/", or "" on error.
+func (s *instance) get() string {
+	response, err := s.client.Get("http://weir/")
 	if err != nil {
 		return ""
 	}
-	defer reply.Body.Close()
-	body, err := io.ReadAll(reply.Body)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
 	if err != nil {
 		return ""
 	}
 	return string(body)
 }
 
-// logs waits for a line in the error log.
-func (s *site) logs(line string) {
+// waitForLog waits for a line in the error log.
+func (s *instance) waitForLog(line string) {
 	s.t.Helper()
 	s.eventually(fmt.Sprintf("%q in the log", line), func() bool { return strings.Contains(s.read(s.log), line) })
 }
 
-// eventually asks until the answer is yes.
-func (s *site) eventually(what string, yes func() bool) {
+// eventually polls until yes returns true.
+func (s *instance) eventually(what string, yes func() bool) {
 	s.t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(timeout)
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for !yes() {
@@ -198,7 +196,7 @@ func (s *site) eventually(what string, yes func() bool) {
 
 func TestReloadAndQuit(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newInstance(t)
 	s.write("one", "", "")
 	s.start()
 	if got := s.get(); got != "one" {
@@ -208,13 +206,13 @@ func TestReloadAndQuit(t *testing.T) {
 	if err := s.cmd.Process.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	s.logs("generation 1 exited with code 0")
+	s.waitForLog("generation 1 exited with code 0")
 	if got := s.get(); got != "two" {
 		t.Errorf("after the reload: %q", got)
 	}
 	s.signal("reload")
 	for _, line := range []string{"signal 1 (SIGHUP) received, reconfiguring", ": reconfiguring\n", "signal process started"} {
-		s.logs(line)
+		s.waitForLog(line)
 	}
 
 	if err := os.Rename(s.log, s.log+".1"); err != nil {
@@ -224,15 +222,15 @@ func TestReloadAndQuit(t *testing.T) {
 	s.eventually("new log file", func() bool { _, err := os.Stat(s.log); return err == nil })
 
 	s.signal("quit")
-	s.end()
+	s.waitForExit()
 	for _, line := range []string{"signal 3 (SIGQUIT) received, shutting down", ": gracefully shutting down\n", ": exiting\n", ": exit\n"} {
-		s.logs(line)
+		s.waitForLog(line)
 	}
 }
 
 func TestFailedReloadChangesNothing(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newInstance(t)
 	s.write("one", "", "")
 	s.start()
 	for _, broken := range []struct{ main, server, log string }{
@@ -244,8 +242,8 @@ func TestFailedReloadChangesNothing(t *testing.T) {
 		if err := s.cmd.Process.Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
-		s.logs(broken.log)
-		s.logs("the configuration of before stays in force")
+		s.waitForLog(broken.log)
+		s.waitForLog("the configuration of before stays in force")
 		if got := s.get(); got != "one" {
 			t.Errorf("after a failed reload: %q", got)
 		}
@@ -253,18 +251,18 @@ func TestFailedReloadChangesNothing(t *testing.T) {
 	}
 	s.write("three", "", "")
 	s.signal("reload")
-	s.logs("generation 2 serves")
+	s.waitForLog("generation 2 serves")
 	if got := s.get(); got != "three" {
 		t.Errorf("after a good reload: %q", got)
 	}
 	s.signal("stop")
-	s.end()
+	s.waitForExit()
 }
 
 func TestFastStop(t *testing.T) {
 	t.Parallel()
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
-		s := newSite(t)
+		s := newInstance(t)
 		s.write("one", "", "")
 		s.start()
 		idle, err := net.Dial("unix", s.socket)
@@ -275,14 +273,14 @@ func TestFastStop(t *testing.T) {
 		if err := s.cmd.Process.Signal(sig); err != nil {
 			t.Fatal(err)
 		}
-		s.end()
-		s.logs(order(sig).Cause + ", exiting")
+		s.waitForExit()
+		s.waitForLog(commandForSignal(sig).Cause + ", exiting")
 	}
 }
 
-func TestKilledAndStartedAgain(t *testing.T) {
+func TestRestartAfterKill(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newInstance(t)
 	s.write("one", "", "")
 	s.start()
 	if err := s.cmd.Process.Kill(); err != nil {
@@ -300,7 +298,7 @@ func TestKilledAndStartedAgain(t *testing.T) {
 
 func TestDaemon(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newInstance(t)
 	s.write("one", "daemon on;", "")
 	if stderr, code := s.weir(); code != 0 || stderr != "" {
 		t.Fatalf("exit code %d, stderr: %s", code, stderr)
@@ -326,7 +324,7 @@ func TestDaemon(t *testing.T) {
 
 func TestDaemonThatCannotStart(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newInstance(t)
 	s.write("one", "daemon on;", "listen unix:DIR/no/socket;")
 	stderr, code := s.weir()
 	if code != 1 || !strings.Contains(stderr, "weir: [emerg] ") || !strings.Contains(stderr, "/no/socket") {
@@ -343,7 +341,7 @@ func sessionOf(pid int) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	// The command's name, in parentheses, may hold spaces.
+	// The command name, in parentheses, may contain spaces.
 	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 	return strconv.Atoi(fields[3])
 }

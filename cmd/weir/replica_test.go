@@ -21,20 +21,20 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// statefulSite has every kind of runtime state: learned sessions, keyval zones, admin state and health.
-type statefulSite struct {
-	*upgradeSite
+// statefulInstance has every kind of runtime state: learned sessions, keyval zones, admin state and health.
+type statefulInstance struct {
+	*upgradeInstance
 	backends  [2]string
 	unhealthy atomic.Bool // the first backend fails its health check
 	names     atomic.Int64
 }
 
-func newStatefulSite(t *testing.T, main string) *statefulSite {
+func newStatefulInstance(t *testing.T, main string) *statefulInstance {
 	t.Helper()
 	if strings.Contains(main, "user") {
-		program.Root(t)
+		program.NeedRoot(t)
 	}
-	s := &statefulSite{upgradeSite: &upgradeSite{site: newSite(t), address: loopback.Free(t).String()}}
+	s := &statefulInstance{upgradeInstance: &upgradeInstance{instance: newInstance(t), address: loopback.Free(t).String()}}
 	for i := range s.backends {
 		backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if id := r.URL.Query().Get("login"); id != "" {
@@ -52,7 +52,7 @@ func newStatefulSite(t *testing.T, main string) *statefulSite {
 		s.backends[i] = backend.Listener.Addr().String()
 	}
 	if strings.Contains(main, "cluster") {
-		main = strings.ReplaceAll(main, "CLUSTER", loopback.FreeRun(t, 2).String())
+		main = strings.ReplaceAll(main, "CLUSTER", loopback.FreeRange(t, 2).String())
 		if code := keygen([]string{s.dir + "/secret"}, io.Discard, io.Discard); code != 0 {
 			t.Fatal("no secret")
 		}
@@ -72,22 +72,22 @@ func newStatefulSite(t *testing.T, main string) *statefulSite {
 		keyval $arg_key $memory zone=memory; keyval $arg_key $file zone=file; keyval $arg_key $synced zone=synced;`,
 		s.backends[0], s.backends[1], s.dir, state), 1))
 	s.start()
-	t.Cleanup(s.endAll)
+	t.Cleanup(s.stopAll)
 	s.eventually("response", func() bool { return s.get() == "one" })
 	return s
 }
 
-func (s *statefulSite) uniqueName() string { return fmt.Sprint("n", s.names.Add(1)) }
+func (s *statefulInstance) uniqueName() string { return fmt.Sprint("n", s.names.Add(1)) }
 
 // pinnedClient sends requests over a single connection, and so to a single process.
 type pinnedClient struct {
-	s      *statefulSite
+	s      *statefulInstance
 	client *http.Client
 	pid    int
 }
 
-// connect opens a connection to the process that accepts now.
-func (s *statefulSite) connect(http2 bool) *pinnedClient {
+// connect opens a connection to the process that is currently accepting.
+func (s *statefulInstance) connect(http2 bool) *pinnedClient {
 	s.t.Helper()
 	var dialed atomic.Bool
 	transport := &http.Transport{Protocols: &http.Protocols{}, DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -99,7 +99,7 @@ func (s *statefulSite) connect(http2 bool) *pinnedClient {
 	transport.Protocols.SetHTTP1(!http2)
 	transport.Protocols.SetUnencryptedHTTP2(http2)
 	s.t.Cleanup(transport.CloseIdleConnections)
-	c := &pinnedClient{s: s, client: &http.Client{Transport: transport, Timeout: patience}}
+	c := &pinnedClient{s: s, client: &http.Client{Transport: transport, Timeout: timeout}}
 	c.do("GET", "/", "")
 	return c
 }
@@ -141,9 +141,9 @@ func (c *pinnedClient) addKey(zone, key string) {
 	}
 }
 
-// checkShared checks that what is written through one process holds in the other at once. Each function returns a client of
-// its process for one request.
-func (s *statefulSite) checkShared(writer, reader func() *pinnedClient) (key string) {
+// checkShared checks that a write through one process is immediately visible in the other. Each function returns a
+// client of its process for one request.
+func (s *statefulInstance) checkShared(writer, reader func() *pinnedClient) (key string) {
 	s.t.Helper()
 	for range 3 {
 		id := s.uniqueName()
@@ -173,7 +173,7 @@ func (s *statefulSite) checkShared(writer, reader func() *pinnedClient) (key str
 	return key
 }
 
-func (s *statefulSite) command(args ...string) {
+func (s *statefulInstance) command(args ...string) {
 	s.t.Helper()
 	if stderr, code := s.weir(args...); code != 0 {
 		s.t.Errorf("weir %q: %s", args, stderr)
@@ -181,7 +181,7 @@ func (s *statefulSite) command(args ...string) {
 }
 
 // beginUpgrade returns when the new process serves. The channel gets what the command prints to stderr.
-func (s *statefulSite) beginUpgrade(watch string) (pid int, result <-chan string) {
+func (s *statefulInstance) beginUpgrade(watch string) (pid int, result <-chan string) {
 	s.t.Helper()
 	before := strings.Count(s.read(s.log), "takes the clients")
 	done := make(chan string, 1)
@@ -190,10 +190,10 @@ func (s *statefulSite) beginUpgrade(watch string) (pid int, result <-chan string
 		done <- stderr
 	}()
 	s.eventually("new process", func() bool { return strings.Count(s.read(s.log), "takes the clients") > before })
-	return s.serving(), done
+	return s.servingPID(), done
 }
 
-func (s *site) kill(pid int, sig syscall.Signal) {
+func (s *instance) kill(pid int, sig syscall.Signal) {
 	s.t.Helper()
 	if err := syscall.Kill(pid, sig); err != nil {
 		s.t.Fatalf("%v: %v", sig, err)
@@ -203,7 +203,7 @@ func (s *site) kill(pid int, sig syscall.Signal) {
 func always(c *pinnedClient) func() *pinnedClient { return func() *pinnedClient { return c } }
 
 // pool opens n connections and hands each out once: a draining process closes a connection after its next response.
-func (s *statefulSite) pool(n int) func() *pinnedClient {
+func (s *statefulInstance) pool(n int) func() *pinnedClient {
 	var clients []*pinnedClient
 	for range n {
 		clients = append(clients, s.connect(false))
@@ -215,19 +215,19 @@ func (s *statefulSite) pool(n int) func() *pinnedClient {
 	}
 }
 
-func forEachMain(t *testing.T, test func(t *testing.T, s *statefulSite)) {
+func forEachMain(t *testing.T, test func(t *testing.T, s *statefulInstance)) {
 	t.Parallel()
 	for _, name := range []string{"plain", "data", "cluster and user"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			test(t, newStatefulSite(t, upgradeMains()[name]))
+			test(t, newStatefulInstance(t, upgradeConfigs()[name]))
 		})
 	}
 }
 
 // TestUpgradeSharesState checks both directions while the old process stands by, and after each kind of rollback.
 func TestUpgradeSharesState(t *testing.T) {
-	forEachMain(t, func(t *testing.T, s *statefulSite) {
+	forEachMain(t, func(t *testing.T, s *statefulInstance) {
 		for _, sig := range []syscall.Signal{syscall.SIGQUIT, syscall.SIGKILL} {
 			old := s.connect(sig == syscall.SIGKILL)
 			pid, result := s.beginUpgrade("50s")
@@ -271,10 +271,10 @@ func TestUpgradeSharesState(t *testing.T) {
 
 // TestOldestProcessFollowsLaterUpgrades keeps clients on the first process until the second one has exited.
 func TestOldestProcessFollowsLaterUpgrades(t *testing.T) {
-	forEachMain(t, func(t *testing.T, s *statefulSite) {
-		first, oldest := s.serving(), s.pool(24)
+	forEachMain(t, func(t *testing.T, s *statefulInstance) {
+		first, oldest := s.servingPID(), s.pool(24)
 		s.command("upgrade", "--watch", "1ms")
-		second := s.serving()
+		second := s.servingPID()
 		s.eventually("second upgrade", func() bool { _, code := s.weir("upgrade", "--watch", "1ms"); return code == 0 })
 		s.eventually("exit of the second process", func() bool { return s.exited(second) })
 		newest := s.connect(false)
@@ -290,16 +290,16 @@ func TestOldestProcessFollowsLaterUpgrades(t *testing.T) {
 		}
 
 		s.signal("reopen")
-		s.logs(fmt.Sprintf("%d#%d: reopening logs", first, first))
+		s.waitForLog(fmt.Sprintf("%d#%d: reopening logs", first, first))
 		s.signal("stop")
-		s.logs(fmt.Sprintf("%d#%d: signal 15 (SIGTERM) received", first, first))
+		s.waitForLog(fmt.Sprintf("%d#%d: signal 15 (SIGTERM) received", first, first))
 	})
 }
 
 // TestUpgradeSharesPurges purges through each process an entry that the other one holds in memory.
 func TestUpgradeSharesPurges(t *testing.T) {
 	t.Parallel()
-	s := newStatefulSite(t, "")
+	s := newStatefulInstance(t, "")
 	old := s.connect(false)
 	_, result := s.beginUpgrade("50s")
 	next := s.connect(false)
@@ -327,7 +327,7 @@ func TestUpgradeSharesPurges(t *testing.T) {
 
 // TestUpgradeLosesNoWrite writes over keepalive connections throughout an upgrade.
 func TestUpgradeLosesNoWrite(t *testing.T) {
-	forEachMain(t, func(t *testing.T, s *statefulSite) {
+	forEachMain(t, func(t *testing.T, s *statefulInstance) {
 		var writers sync.WaitGroup
 		var stop atomic.Bool
 		written := make([][]string, len(keyvalZones()))
@@ -342,7 +342,7 @@ func TestUpgradeLosesNoWrite(t *testing.T) {
 				}
 			})
 		}
-		old := s.serving()
+		old := s.servingPID()
 		_, result := s.beginUpgrade("50s")
 		stop.Store(true)
 		writers.Wait()
@@ -363,23 +363,23 @@ func TestUpgradeLosesNoWrite(t *testing.T) {
 
 func TestUpgradeRollsBackHungProcess(t *testing.T) {
 	t.Parallel()
-	s := newStatefulSite(t, "")
-	old := s.serving()
+	s := newStatefulInstance(t, "")
+	old := s.servingPID()
 	pid, result := s.beginUpgrade("4s")
 	s.kill(pid, syscall.SIGSTOP)
 	t.Cleanup(func() { _ = syscall.Kill(pid, syscall.SIGCONT) }) // if the test fails, so that it can be stopped
 	if stderr := <-result; !strings.Contains(stderr, "did not respond") {
 		t.Fatalf("weir upgrade printed %q", stderr)
 	}
-	if c := s.connect(false); c.pid != old || s.serving() != old || !s.exited(pid) {
-		t.Errorf("process %d serves, the pid file names %d, want %d", c.pid, s.serving(), old)
+	if c := s.connect(false); c.pid != old || s.servingPID() != old || !s.exited(pid) {
+		t.Errorf("process %d serves, the pid file names %d, want %d", c.pid, s.servingPID(), old)
 	}
 }
 
 // TestUpgradeOutlastsCommandTimeout checks that --watch may be longer than the timeout that other commands have.
 func TestUpgradeOutlastsCommandTimeout(t *testing.T) {
 	t.Parallel()
-	s := newUpgradeSite(t, "")
+	s := newUpgradeInstance(t, "")
 	ctx, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
 	e := &nodeCommand{client: &control.Client{Path: s.dir + "/weir.control.sock"}, out: io.Discard, option: nodeOptions{watch: "10ms"}}
@@ -391,7 +391,7 @@ func TestUpgradeOutlastsCommandTimeout(t *testing.T) {
 // TestCommandsWaitForHandover runs commands while neither process has the control socket.
 func TestCommandsWaitForHandover(t *testing.T) {
 	t.Parallel()
-	s := newStatefulSite(t, "data DIR/data;")
+	s := newStatefulInstance(t, "data DIR/data;")
 	// The new process opens logs after it has taken over the data directory, and blocks on this one until it has a reader.
 	pipe := s.dir + "/pipe"
 	if err := syscall.Mkfifo(pipe, 0o644); err != nil {
@@ -404,7 +404,7 @@ func TestCommandsWaitForHandover(t *testing.T) {
 	writeFile(t, s.conf, strings.Replace(s.read(s.conf), "return 200 one", "return 200 two", 1))
 	commands.Go(func() { s.command("upstream", "down", "app", s.backends[0]) })
 	commands.Go(func() { s.command("-s", "reload") })
-	s.logs("signal process started")
+	s.waitForLog("signal process started")
 	reader, err := os.OpenFile(pipe, os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -420,8 +420,8 @@ func TestCommandsWaitForHandover(t *testing.T) {
 // TestClusterRestartTestsConfiguration checks that the privileged process runs the test: only root can read the file.
 func TestClusterRestartTestsConfiguration(t *testing.T) {
 	t.Parallel()
-	s := newStatefulSite(t, upgradeMains()["cluster and user"])
-	good, old := s.read(s.conf), s.serving()
+	s := newStatefulInstance(t, upgradeConfigs()["cluster and user"])
+	good, old := s.read(s.conf), s.servingPID()
 	if err := os.Chmod(s.conf, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -433,7 +433,7 @@ func TestClusterRestartTestsConfiguration(t *testing.T) {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 	writeFile(t, s.conf, good)
-	if stderr, code := restart(); code != 0 || s.serving() == old {
+	if stderr, code := restart(); code != 0 || s.servingPID() == old {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 }
@@ -441,11 +441,11 @@ func TestClusterRestartTestsConfiguration(t *testing.T) {
 // TestCommandsSurviveUpgrade sends a reload to the old process, and a reload and a drain to a new one that is then rolled back.
 func TestCommandsSurviveUpgrade(t *testing.T) {
 	t.Parallel()
-	s := newStatefulSite(t, "")
+	s := newStatefulInstance(t, "")
 	respond := func(before, word string) {
 		writeFile(t, s.conf, strings.Replace(s.read(s.conf), "return 200 "+before, "return 200 "+word, 1))
 	}
-	old := s.serving()
+	old := s.servingPID()
 	pid, result := s.beginUpgrade("50s")
 	respond("one", "two")
 	s.kill(old, syscall.SIGHUP)

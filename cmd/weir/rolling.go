@@ -14,16 +14,16 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// A rolling restart, or upgrade, has another program take the place of each node's, one node after the other. The node that is
-// asked passes the orders on; the command waits after each until the cluster is whole again, and stops at the first trouble.
+// A rolling restart or upgrade replaces the process of each node in turn. The local node forwards the requests. After
+// each node the command waits until the cluster is healthy again, and it stops at the first problem.
 
 const (
-	// rollingLook is how often the command looks how the nodes are.
-	rollingLook = 200 * time.Millisecond
-	// preparePatience is how long the cluster may take to be whole before anything is begun: something may just have changed.
-	preparePatience = 5 * time.Second
-	// rollingPatience is how long a node may take to be ready again once its new program has begun.
-	rollingPatience = time.Minute
+	// rollingPollInterval is the interval between checks of the cluster.
+	rollingPollInterval = 200 * time.Millisecond
+	// prepareTimeout is how long to wait for a healthy cluster before starting, in case it has just changed.
+	prepareTimeout = 5 * time.Second
+	// nodeReadyTimeout is how long a node may take to become ready after its new process has started.
+	nodeReadyTimeout = time.Minute
 	// pollTimeout bounds one check of the cluster.
 	pollTimeout = 5 * time.Second
 	// unreachableTimeout is how long another node may be unreachable, and silenceTimeout how long the node being upgraded
@@ -32,35 +32,35 @@ const (
 	silenceTimeout     = 15 * time.Second
 )
 
-// rolling is a rolling restart on its way.
-type rolling struct {
+// rollingUpgrade is a rolling restart or upgrade in progress.
+type rollingUpgrade struct {
 	*nodeCommand
 	upgrade control.Upgrade
-	within  time.Duration // until the new program is there
-	watch   time.Duration // for which the old one stands by after that
+	within  time.Duration // timeout for the new process to start serving
+	watch   time.Duration // how long the old process then stands by
 	nodes   []control.Member
-	Done    []rolled `json:"nodes"`
+	Done    []upgradedNode `json:"nodes"`
 }
 
-// rolled is a node that is done.
-type rolled struct {
+// upgradedNode is the result for one node.
+type upgradedNode struct {
 	Node string `json:"node"`
 	control.Upgraded
 	Seconds float64 `json:"seconds"`
 }
 
-func clusterRestart(ctx context.Context, e *nodeCommand) error { return e.roll(ctx) }
+func clusterRestart(ctx context.Context, e *nodeCommand) error { return e.runRollingUpgrade(ctx) }
 
 func clusterUpgrade(ctx context.Context, e *nodeCommand) error {
 	if e.option.binary == "" {
 		return &usageError{"usage: weir cluster upgrade --binary PATH: a file that is on each node"}
 	}
-	return e.roll(ctx)
+	return e.runRollingUpgrade(ctx)
 }
 
-func (e *nodeCommand) roll(ctx context.Context) (err error) {
-	r := &rolling{nodeCommand: e, upgrade: control.Upgrade{Binary: e.option.binary, Within: e.option.within, Watch: e.option.watch}}
-	if r.within, r.watch, err = r.upgrade.Times(); err != nil {
+func (e *nodeCommand) runRollingUpgrade(ctx context.Context) (err error) {
+	r := &rollingUpgrade{nodeCommand: e, upgrade: control.Upgrade{Binary: e.option.binary, Within: e.option.within, Watch: e.option.watch}}
+	if r.within, r.watch, err = r.upgrade.Durations(); err != nil {
 		return err
 	}
 	if e.option.binary != "" && !filepath.IsAbs(e.option.binary) {
@@ -69,23 +69,23 @@ func (e *nodeCommand) roll(ctx context.Context) (err error) {
 	if err := r.prepare(ctx); err != nil {
 		return err
 	}
-	r.tell("one node after the other: %s", names(r.nodes))
+	r.printProgress("one node after the other: %s", memberNames(r.nodes))
 	for i := range r.nodes {
-		if err := r.next(context.WithoutCancel(ctx), &r.nodes[i]); err != nil {
-			return r.stopped(err, i)
+		if err := r.upgradeNode(context.WithoutCancel(ctx), &r.nodes[i]); err != nil {
+			return r.abortError(err, i)
 		}
 	}
-	return e.show(r, func(w io.Writer) { fmt.Fprintf(w, "done, %d of %d\n", len(r.Done), len(r.nodes)) })
+	return e.print(r, func(w io.Writer) { fmt.Fprintf(w, "done, %d of %d\n", len(r.Done), len(r.nodes)) })
 }
 
-// tell writes a line of progress.
-func (r *rolling) tell(format string, args ...any) {
+// printProgress prints a line of progress, unless the output is JSON.
+func (r *rollingUpgrade) printProgress(format string, args ...any) {
 	if !r.option.json {
 		fmt.Fprintln(r.out, printable(fmt.Sprintf(format, args...)))
 	}
 }
 
-func names(list []control.Member) string {
+func memberNames(list []control.Member) string {
 	words := make([]string, len(list))
 	for i := range list {
 		words[i] = list[i].String()
@@ -93,8 +93,8 @@ func names(list []control.Member) string {
 	return strings.Join(words, ", ")
 }
 
-// prepare puts the nodes in order, who leads last, and sees whether each of them could be upgraded: an error says that nothing was begun.
-func (r *rolling) prepare(ctx context.Context) (err error) {
+// prepare sorts the nodes with the leader last, and checks that each can be upgraded. On error no upgrade has started.
+func (r *rollingUpgrade) prepare(ctx context.Context) (err error) {
 	if r.nodes, err = r.client.Members(ctx); err != nil {
 		return err
 	}
@@ -102,16 +102,16 @@ func (r *rolling) prepare(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	for began := time.Now(); ; pause(ctx, rollingLook) {
-		trouble, err := r.trouble(ctx, s.Applied)
+	for start := time.Now(); ; sleepContext(ctx, rollingPollInterval) {
+		problem, err := r.clusterProblem(ctx, s.Applied)
 		if err != nil {
 			return err
 		}
-		if trouble == "" {
+		if problem == "" {
 			break
 		}
-		if time.Since(began) > preparePatience {
-			return fmt.Errorf("nothing was begun, since the cluster is not whole: %s; see \"weir cluster members\": start what is missing, or remove it, and repeat this", trouble)
+		if time.Since(start) > prepareTimeout {
+			return fmt.Errorf("nothing was begun, since the cluster is not whole: %s; see \"weir cluster members\": start what is missing, or remove it, and repeat this", problem)
 		}
 	}
 	order := []string{"none", "non-voter", "voter", "leader"}
@@ -121,28 +121,29 @@ func (r *rolling) prepare(ctx context.Context) (err error) {
 	return r.checkNodes(context.WithoutCancel(ctx))
 }
 
-// checkNodes has every node test the new binary and its configuration.
-func (r *rolling) checkNodes(ctx context.Context) error {
+// checkNodes makes every node test the new binary and its configuration.
+func (r *rollingUpgrade) checkNodes(ctx context.Context) error {
 	var older []control.Member
 	for _, m := range r.nodes {
-		limit, cancel := context.WithTimeout(ctx, answerLimit)
-		_, err := r.client.UpgradeNode(limit, m.ID, control.UpgradeOrder{Upgrade: r.upgrade, Check: true})
+		limit, cancel := context.WithTimeout(ctx, commandTimeout)
+		_, err := r.client.UpgradeNode(limit, m.ID, control.UpgradeRequest{Upgrade: r.upgrade, Check: true})
 		cancel()
-		if told, ok := errors.AsType[*control.Failure](err); ok && told.Code == control.NodesOlder {
+		if failure, ok := errors.AsType[*control.Failure](err); ok && failure.Code == control.NodesOutdated {
 			older = append(older, m)
 		} else if err != nil {
 			return fmt.Errorf("nothing was begun: node %s: %w", m, err)
 		}
 	}
 	if older != nil {
-		return &control.Failure{Code: control.NodesOlder, Text: fmt.Sprintf(
-			"nothing was begun, since these nodes run a version that does not know the order: %s; install the new program there, and stop and start it", names(older))}
+		return &control.Failure{Code: control.NodesOutdated, Text: fmt.Sprintf(
+			"nothing was begun, since these nodes run a version that does not know the order: %s; install the new program there, and stop and start it", memberNames(older))}
 	}
 	return nil
 }
 
-// trouble tells why the cluster is not whole, as the node that is asked sees it; "": it is. Each node is to have applied the log up to an index.
-func (r *rolling) trouble(ctx context.Context, index uint64) (string, error) {
+// clusterProblem returns why the cluster is unhealthy from the local node's view, or "". Every node must have applied
+// the log up to index.
+func (r *rollingUpgrade) clusterProblem(ctx context.Context, index uint64) (string, error) {
 	s, err := r.client.Status(ctx)
 	if err != nil {
 		return "", err
@@ -178,22 +179,23 @@ func (r *rolling) trouble(ctx context.Context, index uint64) (string, error) {
 	return "", nil
 }
 
-// next upgrades one node, and returns when the cluster has been healthy for as long as the old process stands by.
-func (r *rolling) next(ctx context.Context, m *control.Member) error {
-	began := time.Now()
-	limit, cancel := context.WithTimeout(ctx, answerLimit)
+// upgradeNode upgrades one node, and returns when the cluster has been healthy for as long as the old process stands
+// by.
+func (r *rollingUpgrade) upgradeNode(ctx context.Context, m *control.Member) error {
+	start := time.Now()
+	limit, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	s, err := r.client.Status(limit)
 	if err != nil {
 		return err
 	}
-	before, err := r.client.UpgradeNode(limit, m.ID, control.UpgradeOrder{Upgrade: r.upgrade})
+	before, err := r.client.UpgradeNode(limit, m.ID, control.UpgradeRequest{Upgrade: r.upgrade})
 	if err != nil {
 		return err
 	}
-	r.tell("%s: a new program takes the place of weir/%s, process %d", m, before.Version, before.PID)
-	p := &progress{node: m, before: before, now: before, index: s.Applied, responded: time.Now()}
-	for deadline := began.Add(r.within + r.watch + rollingPatience); p.healthy.IsZero() || time.Since(p.healthy) <= r.watch+time.Second; pause(ctx, rollingLook) {
+	r.printProgress("%s: a new program takes the place of weir/%s, process %d", m, before.Version, before.PID)
+	p := &progress{node: m, before: before, now: before, index: s.Applied, lastResponse: time.Now()}
+	for deadline := start.Add(r.within + r.watch + nodeReadyTimeout); p.healthySince.IsZero() || time.Since(p.healthySince) <= r.watch+time.Second; sleepContext(ctx, rollingPollInterval) {
 		problem, err := r.poll(ctx, p)
 		if other, ok := errors.AsType[*unreachableError](err); ok && p.now.PID != before.PID {
 			other.upgraded = true
@@ -203,27 +205,27 @@ func (r *rolling) next(ctx context.Context, m *control.Member) error {
 		case err != nil:
 			return err
 		case problem != "" && time.Now().After(deadline):
-			return fmt.Errorf("it is not ready after %s: %s", time.Since(began).Round(time.Second), problem)
+			return fmt.Errorf("it is not ready after %s: %s", time.Since(start).Round(time.Second), problem)
 		case problem != "":
-			p.healthy = time.Time{}
-		case p.healthy.IsZero():
-			p.healthy = time.Now()
+			p.healthySince = time.Time{}
+		case p.healthySince.IsZero():
+			p.healthySince = time.Now()
 		}
 	}
-	done := rolled{m.String(), control.Upgraded{Before: before.Program, After: p.now.Program}, time.Since(began).Seconds()}
+	done := upgradedNode{m.String(), control.Upgraded{Before: before.Program, After: p.now.Program}, time.Since(start).Seconds()}
 	r.Done = append(r.Done, done)
-	r.tell("%s: weir/%s, process %d, serves and is ready, after %.0f s", m, p.now.Version, p.now.PID, done.Seconds)
+	r.printProgress("%s: weir/%s, process %d, serves and is ready, after %.0f s", m, p.now.Version, p.now.PID, done.Seconds)
 	return nil
 }
 
 // progress is the state of the upgrade of one node.
 type progress struct {
-	node        *control.Member
-	before, now control.Running
-	index       uint64    // that every node must have applied
-	healthy     time.Time // since when the cluster is; zero: it is not
-	responded   time.Time // when the node last did
-	missing     time.Time // since when another node is unreachable; zero: none is
+	node         *control.Member
+	before, now  control.ProcessStatus
+	index        uint64    // log index that every node must have applied
+	healthySince time.Time // zero while the cluster is unhealthy
+	lastResponse time.Time // from the node being upgraded
+	missingSince time.Time // since when another node is unreachable, or zero
 }
 
 // unreachableError reports that a node other than the one being upgraded has failed.
@@ -234,11 +236,11 @@ type unreachableError struct {
 
 // Error implements error.
 func (e *unreachableError) Error() string {
-	return fmt.Sprintf("node %s is unreachable", names(e.nodes))
+	return fmt.Sprintf("node %s is unreachable", memberNames(e.nodes))
 }
 
-// poll checks the cluster once. It returns a problem that may pass, or an error that ends the command.
-func (r *rolling) poll(ctx context.Context, p *progress) (problem string, _ error) {
+// poll checks the cluster once. It returns a possibly transient problem, or an error that ends the command.
+func (r *rollingUpgrade) poll(ctx context.Context, p *progress) (problem string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	if members, err := r.client.Members(ctx); err == nil {
@@ -247,39 +249,39 @@ func (r *rolling) poll(ctx context.Context, p *progress) (problem string, _ erro
 		})
 		switch {
 		case len(dead) == 0:
-			p.missing = time.Time{}
-		case p.missing.IsZero():
-			p.missing = time.Now()
-		case time.Since(p.missing) > unreachableTimeout:
+			p.missingSince = time.Time{}
+		case p.missingSince.IsZero():
+			p.missingSince = time.Now()
+		case time.Since(p.missingSince) > unreachableTimeout:
 			return "", &unreachableError{nodes: dead}
 		}
 	}
-	running, err := r.client.Running(ctx, p.node.ID)
+	running, err := r.client.ProcessStatus(ctx, p.node.ID)
 	if err != nil {
 		limit := silenceTimeout
 		if p.now.PID == p.before.PID { // neither process responds while the new one starts
 			limit += r.within
 		}
-		if time.Since(p.responded) > limit {
-			return "", fmt.Errorf("it has been unreachable for %s: %w", time.Since(p.responded).Round(time.Second), err)
+		if time.Since(p.lastResponse) > limit {
+			return "", fmt.Errorf("it has been unreachable for %s: %w", time.Since(p.lastResponse).Round(time.Second), err)
 		}
 		return err.Error(), nil
 	}
-	p.responded, p.now = time.Now(), running
+	p.lastResponse, p.now = time.Now(), running
 	switch {
 	case running.PID == p.before.PID && running.Failed != "":
 		return "", errors.New(running.Failed)
 	case running.PID == p.before.PID:
 		return "the new program is not there yet", nil
 	}
-	if problem, err = r.trouble(ctx, p.index); err != nil {
+	if problem, err = r.clusterProblem(ctx, p.index); err != nil {
 		return err.Error(), nil
 	}
 	return problem, nil
 }
 
-// stopped tells how things stand after trouble during the upgrade of the node at an index.
-func (r *rolling) stopped(err error, at int) error {
+// abortError describes the state of the cluster after the upgrade of node at failed with err.
+func (r *rollingUpgrade) abortError(err error, at int) error {
 	text, done := fmt.Sprintf("stopped at node %s: %v.", r.nodes[at], err), r.nodes[:at]
 	if other, ok := errors.AsType[*unreachableError](err); ok {
 		text = fmt.Sprintf("stopped: %v.", err)
@@ -290,10 +292,10 @@ func (r *rolling) stopped(err error, at int) error {
 		}
 	}
 	if len(done) > 0 {
-		text += " Done: " + names(done) + "."
+		text += " Done: " + memberNames(done) + "."
 	}
 	if rest := r.nodes[at+1:]; len(rest) > 0 {
-		text += " Not touched: " + names(rest) + "."
+		text += " Not touched: " + memberNames(rest) + "."
 	}
 	return errors.New(text + " The nodes work together as they are. Repeat the command when the cause is gone, or go back by \"weir cluster upgrade --binary\" with the old program")
 }

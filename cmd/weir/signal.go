@@ -9,37 +9,34 @@ import (
 	"github.com/weir-lb/weir/node"
 )
 
-// queuedSignals is how many signals may wait while an order is carried out; the
-// runtime drops what does not fit.
+// queuedSignals is how many signals can wait while a command runs. The runtime drops any more.
 const queuedSignals = 16
 
-// orders gives the signals of the process as orders to a node, from now on and
-// until the process ends. Until announcing is closed nobody takes orders, and one
-// to end ends the process on the spot: a start may be waiting for a name server.
-// After that they wait until the node takes them; it leaves no pid file behind.
-// Only a daemon heeds SIGWINCH: in the foreground the terminal sends it when its
-// window changes.
-func orders(daemon bool, announcing <-chan struct{}) <-chan node.Order {
-	// Whoever reads our stderr may go away without taking weir along.
-	discard(syscall.SIGPIPE)
+// signalCommands translates the signals of this process into commands for the node. Until announcing is closed the node
+// reads no commands, so a stop or quit signal exits immediately: startup may be blocked on DNS. After that, commands
+// wait for the node, so that it removes its pid file. Only a daemon handles SIGWINCH, because in the foreground the
+// terminal sends it on resize.
+func signalCommands(daemon bool, announcing <-chan struct{}) <-chan node.Command {
+	// Keep running if the reader of stderr goes away.
+	discardSignals(syscall.SIGPIPE)
 	signals := make(chan os.Signal, queuedSignals)
-	heeded := []os.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2}
+	handled := []os.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2}
 	if daemon {
-		heeded = append(heeded, syscall.SIGWINCH)
+		handled = append(handled, syscall.SIGWINCH)
 	}
-	signal.Notify(signals, heeded...)
-	list := make(chan node.Order)
+	signal.Notify(signals, handled...)
+	list := make(chan node.Command)
 	go func() {
 		for s := range signals {
 			sig, ok := s.(syscall.Signal)
 			if !ok {
 				continue
 			}
-			o := order(sig)
+			o := commandForSignal(sig)
 			select {
 			case <-announcing:
 			default:
-				if o.Verb == node.Stop || o.Verb == node.Quit {
+				if o.Kind == node.Stop || o.Kind == node.Quit {
 					os.Exit(1)
 				}
 			}
@@ -49,26 +46,27 @@ func orders(daemon bool, announcing <-chan struct{}) <-chan node.Order {
 	return list
 }
 
-// discard makes signals have no effect on this process. Unlike with signal.Ignore, programs that it starts get the defaults.
-func discard(signals ...os.Signal) { signal.Notify(make(chan os.Signal, 1), signals...) }
+// discardSignals makes signals have no effect on this process. Unlike with signal.Ignore, child processes keep the
+// default handling.
+func discardSignals(signals ...os.Signal) { signal.Notify(make(chan os.Signal, 1), signals...) }
 
-// order translates a signal as nginx does.
-func order(sig syscall.Signal) node.Order {
-	o := node.Order{Verb: node.Stop}
+// commandForSignal maps a signal to a command as nginx does.
+func commandForSignal(sig syscall.Signal) node.Command {
+	o := node.Command{Kind: node.Stop}
 	name := "SIGTERM"
 	switch sig {
 	case syscall.SIGINT:
 		name = "SIGINT"
 	case syscall.SIGQUIT:
-		name, o.Verb = "SIGQUIT", node.Quit
+		name, o.Kind = "SIGQUIT", node.Quit
 	case syscall.SIGHUP:
-		name, o.Verb = "SIGHUP", node.Reload
+		name, o.Kind = "SIGHUP", node.Reload
 	case syscall.SIGUSR1:
-		name, o.Verb = "SIGUSR1", node.Reopen
+		name, o.Kind = "SIGUSR1", node.Reopen
 	case syscall.SIGUSR2:
-		name, o.Verb = "SIGUSR2", node.Upgrade
+		name, o.Kind = "SIGUSR2", node.Upgrade
 	case syscall.SIGWINCH:
-		name, o.Verb = "SIGWINCH", node.Winch
+		name, o.Kind = "SIGWINCH", node.Winch
 	}
 	o.Cause = fmt.Sprintf("signal %d (%s) received", int(sig), name)
 	return o

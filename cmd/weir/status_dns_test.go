@@ -11,8 +11,8 @@ import (
 func TestStatusReportsDNS(t *testing.T) {
 	t.Parallel()
 	const problem = "app: DNS lookup of app.example fails on lb1: 2: Server failure"
-	r := report{Status: control.Status{DNS: []string{problem}}}
-	if r.judge(time.Now()); r.Well || len(r.Troubles) != 1 || r.Troubles[0].Text != problem {
+	r := statusReport{Status: control.Status{DNS: []string{problem}}}
+	if r.findProblems(time.Now()); r.Well || len(r.Troubles) != 1 || r.Troubles[0].Text != problem {
 		t.Errorf("%+v", r.Troubles)
 	}
 }

@@ -20,12 +20,12 @@ import (
 // needUnshare skips the test unless it may create the namespaces of an unshare option.
 func needUnshare(t *testing.T, options ...string) {
 	t.Helper()
-	program.Root(t)
-	program.Permitted(t, "create namespaces", exec.Command(program.Need(t, "unshare"), append(options, "true")...).Run())
+	program.NeedRoot(t)
+	program.SkipIfDenied(t, "create namespaces", exec.Command(program.Need(t, "unshare"), append(options, "true")...).Run())
 }
 
 // childrenOf returns the ids of a process's children, zombies included.
-func (s *site) childrenOf(pid int) (ids []int) {
+func (s *instance) childrenOf(pid int) (ids []int) {
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	for _, file := range files {
 		for word := range strings.FieldsSeq(s.read(file)) {
@@ -36,13 +36,13 @@ func (s *site) childrenOf(pid int) (ids []int) {
 	return ids
 }
 
-// TestGOMAXPROCS checks that the variable decides unless worker_processes does.
+// TestGOMAXPROCS checks that the environment variable applies unless worker_processes is set.
 func TestGOMAXPROCS(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{"": ", 77 CPUs", "worker_processes auto;": ", 77 CPUs", "worker_processes 1;": ", 1 CPUs"} {
-		s := newSite(t)
+		s := newInstance(t)
 		s.write("one", line, "")
-		s.startBy("env", "GOMAXPROCS=77").logs(want)
+		s.startWithWrapper("env", "GOMAXPROCS=77").waitForLog(want)
 	}
 }
 
@@ -50,8 +50,8 @@ func TestGOMAXPROCS(t *testing.T) {
 func TestOrphansAreReaped(t *testing.T) {
 	t.Parallel()
 	needUnshare(t, "--pid", "--fork")
-	s := newSite(t)
-	s.write("one", "data DIR/data;", "") // whose check is a child that weir waits for
+	s := newInstance(t)
+	s.write("one", "data DIR/data;", "") // the store check is a child process that weir waits for
 	cmd := exec.Command("unshare", "--pid", "--kill-child", weirPath(t), "-c", s.conf)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -70,13 +70,13 @@ func TestOrphansAreReaped(t *testing.T) {
 	}
 }
 
-// TestNoIgnoredSignals checks that neither process ignores a signal, because the programs of run= would inherit that.
+// TestNoIgnoredSignals checks that neither process ignores a signal, because run= hooks would inherit that.
 func TestNoIgnoredSignals(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
-	s := newSite(t)
+	program.NeedRoot(t)
+	s := newInstance(t)
 	s.write("one", "user nobody;", "")
-	s.startBy("env", "--default-signal")
+	s.startWithWrapper("env", "--default-signal")
 	for _, pid := range append(s.childrenOf(s.cmd.Process.Pid), s.cmd.Process.Pid) {
 		if status := s.read(fmt.Sprintf("/proc/%d/status", pid)); !strings.Contains(status, "SigIgn:\t0000000000000000") {
 			t.Errorf("process %d ignores signals:\n%s", pid, status)
@@ -92,18 +92,18 @@ func TestLogToSocket(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		journal, out := os.NewFile(uintptr(fds[0]), "journal"), os.NewFile(uintptr(fds[1]), "stdout")
-		defer journal.Close()
+		logger, out := os.NewFile(uintptr(fds[0]), "journal"), os.NewFile(uintptr(fds[1]), "stdout")
+		defer logger.Close()
 		defer out.Close()
-		s := newSite(t)
+		s := newInstance(t)
 		s.files = []*os.File{out}
 		s.write("one", user+" error_log /dev/stderr notice;", "access_log /dev/stdout;")
-		s.startBy("sh", "-c", `exec "$@" >&3 2>&3 3>&-`, "sh")
+		s.startWithWrapper("sh", "-c", `exec "$@" >&3 2>&3 3>&-`, "sh")
 		s.cmd.Process.Signal(syscall.SIGUSR1)
-		s.logs("reopening logs")
+		s.waitForLog("reopening logs")
 		s.get()
-		journal.SetReadDeadline(time.Now().Add(patience))
-		lines := bufio.NewScanner(journal)
+		logger.SetReadDeadline(time.Now().Add(timeout))
+		lines := bufio.NewScanner(logger)
 		for _, want := range []string{"reopening logs", `"GET / HTTP/1.1" 200`} {
 			for !strings.Contains(lines.Text(), want) {
 				if !lines.Scan() {
@@ -126,7 +126,7 @@ func TestTransparentWithUser(t *testing.T) {
 	go http.Serve(backend, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.RemoteAddr) }))
 	server := fmt.Sprintf("location = / { proxy_bind 127.0.0.9 transparent; proxy_pass http://%s; }", backend.Addr())
 
-	s := newSite(t)
+	s := newInstance(t)
 	s.write("one", "user nobody;", server)
 	if got := s.start().get(); !strings.HasPrefix(got, "127.0.0.9:") {
 		t.Errorf("response: %q\n%s", got, s.read(s.log))
@@ -137,22 +137,22 @@ func TestTransparentWithUser(t *testing.T) {
 		}
 	}
 
-	s = newSite(t)
+	s = newInstance(t)
 	s.write("one", "user nobody;", "")
 	s.start().write("one", "user nobody;", server)
 	s.signal("reload")
-	s.logs("this process has dropped CAP_NET_RAW")
+	s.waitForLog("this process has dropped CAP_NET_RAW")
 }
 
 // TestBindSharesPorts checks that proxy_bind can use each local port once per server.
 func TestBindSharesPorts(t *testing.T) {
 	t.Parallel()
 	needUnshare(t, "--net")
-	s := newSite(t)
+	s := newInstance(t)
 	// With one local port, the second hop connects only if it shares the port of the first.
 	s.write("one", "", `listen 127.0.0.1:81; listen 127.0.0.1:82; proxy_bind 127.0.0.9;
 		location = / { proxy_pass http://127.0.0.1:81/hop; } location = /hop { proxy_pass http://127.0.0.1:82/end; }`)
-	s.startBy("unshare", "--net", "sh", "-c",
+	s.startWithWrapper("unshare", "--net", "sh", "-c",
 		program.Need(t, "ip")+` link set lo up && echo 40000 40000 >/proc/sys/net/ipv4/ip_local_port_range && exec "$@"`, "sh")
 	if got := s.get(); got != "one" {
 		t.Errorf("response: %q\n%s", got, s.read(s.log))

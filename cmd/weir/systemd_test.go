@@ -13,10 +13,11 @@ import (
 	"github.com/weir-lb/weir/cluster-test/loopback"
 )
 
-// TestSystemd: weir serves on sockets that systemd has opened, leaves their files, and tells it when it serves and which process does.
+// TestSystemd checks that weir serves on activated sockets, leaves their files in place, and notifies systemd of
+// readiness and of its main PID.
 func TestSystemd(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newInstance(t)
 	notices, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(s.dir, "notify"), Net: "unixgram"})
 	if err != nil {
 		t.Fatal(err)
@@ -25,7 +26,7 @@ func TestSystemd(t *testing.T) {
 	heard := func(want string) {
 		t.Helper()
 		buf := make([]byte, 100)
-		if err := notices.SetReadDeadline(time.Now().Add(patience)); err != nil {
+		if err := notices.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 			t.Fatal(err)
 		}
 		if n, err := notices.Read(buf); err != nil || string(buf[:n]) != want {
@@ -46,13 +47,13 @@ func TestSystemd(t *testing.T) {
 		defer f.Close()
 		s.files = append(s.files, f)
 	}
-	waits, err := net.Dial("tcp", address) // before there is any weir
+	waits, err := net.Dial("tcp", address) // before weir has started
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer waits.Close()
 	s.write("one", "env ONLY=this;", "listen "+address+";")
-	s.startBy("env", "NOTIFY_SOCKET="+notices.LocalAddr().String(), "LISTEN_FDS=2", "sh", "-c", `LISTEN_PID=$$ exec "$0" "$@"`)
+	s.startWithWrapper("env", "NOTIFY_SOCKET="+notices.LocalAddr().String(), "LISTEN_FDS=2", "sh", "-c", `LISTEN_PID=$$ exec "$0" "$@"`)
 	heard("READY=1")
 	if _, err := fmt.Fprint(waits, "GET / HTTP/1.0\r\n\r\n"); err != nil {
 		t.Fatal(err)
@@ -60,27 +61,27 @@ func TestSystemd(t *testing.T) {
 	if n, err := waits.Read(make([]byte, 1)); n != 1 {
 		t.Errorf("who has waited gets nothing: %v", err)
 	}
-	u := &upgradeSite{site: s, address: address}
-	t.Cleanup(u.endAll)
+	u := &upgradeInstance{instance: s, address: address}
+	t.Cleanup(u.stopAll)
 	for range 2 {
 		if stderr, code := s.weir("upgrade", "--watch", "1ms"); code != 0 {
 			t.Fatal(stderr)
 		}
-		heard(fmt.Sprintf("MAINPID=%d", u.serving()))
-		// Others than its own children systemd kills at once when the service is to end.
-		if !strings.Contains(s.read(fmt.Sprintf("/proc/%d/status", u.serving())), fmt.Sprintf("\nPPid:\t%d\n", os.Getpid())) {
+		heard(fmt.Sprintf("MAINPID=%d", u.servingPID()))
+		// When the service stops, systemd immediately kills processes that are not its own children.
+		if !strings.Contains(s.read(fmt.Sprintf("/proc/%d/status", u.servingPID())), fmt.Sprintf("\nPPid:\t%d\n", os.Getpid())) {
 			t.Error("the successor is no child of who started weir")
 		}
 	}
-	old := u.serving()
+	old := u.servingPID()
 	if err := syscall.Kill(old, syscall.SIGUSR2); err != nil {
 		t.Fatal(err)
 	}
-	s.logs("this one stands by for 10s")
-	if err := syscall.Kill(old, syscall.SIGTERM); err != nil { // which leaves all to the new one
+	s.waitForLog("this one stands by for 10s")
+	if err := syscall.Kill(old, syscall.SIGTERM); err != nil { // the new process keeps serving
 		t.Fatal(err)
 	}
-	heard(fmt.Sprintf("MAINPID=%d", u.serving()))
+	heard(fmt.Sprintf("MAINPID=%d", u.servingPID()))
 	if got := s.get(); got != "one" {
 		t.Errorf("by the unix socket: %q", got)
 	}

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// table is text in columns.
+// table formats text in aligned columns.
 type table struct{ rows [][]string }
 
 func (t *table) row(cells ...string) {
@@ -18,8 +18,8 @@ func (t *table) row(cells ...string) {
 	t.rows = append(t.rows, cells)
 }
 
-// printable writes what cannot be shown as Go does. Names come from
-// configurations, and from other nodes: nothing in them is to command a terminal.
+// printable escapes unprintable characters in Go syntax. Names come from configurations and other nodes, and must not
+// inject terminal control sequences.
 func printable(text string) string {
 	if !strings.ContainsFunc(text, func(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }) {
 		return text
@@ -36,7 +36,7 @@ func printable(text string) string {
 	return out.String()
 }
 
-// write aligns the columns to the left, two spaces apart.
+// write prints the table with left-aligned columns, two spaces apart.
 func (t *table) write(w io.Writer) {
 	var widths []int
 	for _, row := range t.rows {
@@ -57,5 +57,5 @@ func (t *table) write(w io.Writer) {
 		text.WriteString(strings.TrimRight(line.String(), " "))
 		text.WriteByte('\n')
 	}
-	_, _ = io.WriteString(w, text.String()) // nobody is left to tell of a broken pipe
+	_, _ = io.WriteString(w, text.String()) // a broken pipe cannot be reported
 }

@@ -11,9 +11,9 @@ import (
 func TestReasonText(t *testing.T) {
 	t.Parallel()
 	since := time.Date(2026, 12, 18, 14, 3, 7, 0, time.Local)
-	drain := &control.Order{Kind: "drain", Who: "root", Why: "new disk", Since: since.Add(time.Hour)}
+	drain := &control.AdminState{Kind: "drain", Who: "root", Why: "new disk", Since: since.Add(time.Hour)}
 	for _, c := range []struct {
-		order *control.Order
+		order *control.AdminState
 		peer  control.Peer
 		want  string
 	}{
@@ -28,13 +28,12 @@ func TestReasonText(t *testing.T) {
 	}
 }
 
-// TestNothingCommandsTerminals: whatever a name holds, tables and errors show it
-// and no more.
-func TestNothingCommandsTerminals(t *testing.T) {
+// TestControlCharactersAreEscaped checks that names in tables and errors cannot inject terminal control sequences.
+func TestControlCharactersAreEscaped(t *testing.T) {
 	t.Parallel()
 	bad := "\x1b[31m\u009bK\n\x7f\u202e\xff"
 	var out strings.Builder
-	order := &control.Order{Kind: bad, Who: bad, Why: bad}
+	order := &control.AdminState{Kind: bad, Who: bad, Why: bad}
 	writeUpstreams(&out, []control.Upstream{
 		{Name: bad, Servers: []control.Server{{Server: bad, Source: bad, Order: order, Parameters: control.Parameters{Route: &bad}, Peers: []control.Peer{{Addr: bad, State: bad, Why: bad, Since: time.Unix(0, 0)}}}}},
 		{Name: bad, Changeable: true},
@@ -43,17 +42,17 @@ func TestNothingCommandsTerminals(t *testing.T) {
 	name := control.NodeName{Name: bad}
 	writeStatus(&out, &control.Status{Node: bad, ID: bad, Version: bad, Data: bad, Stopped: bad, Cluster: &control.ClusterStatus{
 		Name: bad, ID: bad, Part: bad, Leader: &name, Missing: []control.NodeName{name}, Differing: []string{bad}, Older: []control.NodeName{name}}})
-	now := moment{report: report{Status: control.Status{Node: bad, ID: bad, Version: bad, Cluster: &control.ClusterStatus{Name: bad, Part: bad, Leader: &name, Straying: []string{bad}},
+	now := sample{statusReport: statusReport{Status: control.Status{Node: bad, ID: bad, Version: bad, Cluster: &control.ClusterStatus{Name: bad, Part: bad, Leader: &name, Straying: []string{bad}},
 		Certificates: []control.CertificateStatus{{File: bad, Names: []string{bad}}}},
 		members:   []control.Member{{NodeName: name}},
 		upstreams: []control.Upstream{{Name: bad, Servers: []control.Server{{Server: bad, Peers: []control.Peer{{Addr: bad, State: "unhealthy", Why: bad}}}, {Server: bad}}}}}}
-	now.judge(time.Now())
+	now.findProblems(time.Now())
 	now.write(&out)
-	f := compare(&moment{}, &now)
-	out.WriteString(strings.Join(append(f.head(), f.table(0)...), "\n") + "\n")
+	f := diffSamples(&sample{}, &now)
+	out.WriteString(strings.Join(append(f.headerLines(), f.table(0)...), "\n") + "\n")
 	e := &nodeCommand{out: &out}
-	e.failed(&control.Failure{Code: control.OutcomeUnknown, Text: bad, Known: []string{bad}, Request: "1"}, &out)
-	if err := e.done(control.Outcome{Note: bad}, nil, "node %s is the leader", bad); err != nil {
+	e.reportError(&control.Failure{Code: control.OutcomeUnknown, Text: bad, Known: []string{bad}, Request: "1"}, &out)
+	if err := e.printOutcome(control.Outcome{Note: bad}, nil, "node %s is the leader", bad); err != nil {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(out.String()) {

@@ -15,50 +15,50 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// pace is how often `weir top` looks.
-const pace = time.Second
+// topInterval is the refresh interval of `weir top`.
+const topInterval = time.Second
 
-// moment is what was told at a time.
-type moment struct {
+// sample is a status report with its time.
+type sample struct {
 	at time.Time
-	report
+	statusReport
 }
 
-func look(ctx context.Context, c *control.Client) (m moment, err error) {
+func takeSample(ctx context.Context, c *control.Client) (m sample, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	m.report, err = ask(ctx, c)
+	m.statusReport, err = fetchReport(ctx, c)
 	m.at = time.Now()
 	return m, err
 }
 
-// top is `weir top`. Where nobody watches, it tells of one second and ends.
+// top implements `weir top`. Without a terminal, or with --json, it prints the rates of one second and exits.
 func top(ctx context.Context, e *nodeCommand) error {
-	before, err := look(ctx, e.client)
+	before, err := takeSample(ctx, e.client)
 	if err != nil {
 		return err
 	}
 	screen, isFile := e.out.(*os.File)
 	if isFile && !e.option.json && term.IsTerminal(int(screen.Fd())) {
-		return watch(context.WithoutCancel(ctx), e.client, screen, before)
+		return runInteractive(context.WithoutCancel(ctx), e.client, screen, before)
 	}
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(pace):
+	case <-time.After(topInterval):
 	}
-	now, err := look(ctx, e.client)
+	now, err := takeSample(ctx, e.client)
 	if err != nil {
 		return err
 	}
-	f := compare(&before, &now)
-	return e.show(f, func(w io.Writer) {
-		_, _ = io.WriteString(w, strings.Join(append(f.head(), f.table(0)...), "\n")+"\n") // nobody is left to tell of a broken pipe
+	f := diffSamples(&before, &now)
+	return e.print(f, func(w io.Writer) {
+		_, _ = io.WriteString(w, strings.Join(append(f.headerLines(), f.table(0)...), "\n")+"\n") // a broken pipe cannot be reported
 	})
 }
 
-// watch draws what goes on until a key or a signal ends it, and leaves the terminal as it was.
-func watch(ctx context.Context, c *control.Client, screen *os.File, before moment) error {
+// runInteractive redraws the screen until a key or signal ends it, then restores the terminal.
+func runInteractive(ctx context.Context, c *control.Client, screen *os.File, before sample) error {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	defer stop()
 	keys := make(chan string)
@@ -67,11 +67,11 @@ func watch(ctx context.Context, c *control.Client, screen *os.File, before momen
 		if err != nil {
 			return err
 		}
-		defer func() { _ = term.Restore(in, old) }() // a terminal that is gone needs none
+		defer func() { _ = term.Restore(in, old) }() // fails only if the terminal is gone
 		go readKeys(ctx, os.Stdin, keys)
 	}
 	out := bufio.NewWriterSize(screen, 64<<10)
-	const enter, leave = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l" // another page, without a cursor
+	const enter, leave = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l" // alternate screen, hidden cursor
 	_, _ = out.WriteString(enter)
 	defer func() {
 		_, _ = out.WriteString(leave)
@@ -80,8 +80,8 @@ func watch(ctx context.Context, c *control.Client, screen *os.File, before momen
 	resized := make(chan os.Signal, 1)
 	signal.Notify(resized, syscall.SIGWINCH)
 	defer signal.Stop(resized)
-	v := view{f: compare(&before, &before)}
-	tick := time.NewTicker(pace)
+	v := topView{f: diffSamples(&before, &before)}
+	tick := time.NewTicker(topInterval)
 	defer tick.Stop()
 	for {
 		width, height, err := term.GetSize(int(screen.Fd()))
@@ -96,19 +96,19 @@ func watch(ctx context.Context, c *control.Client, screen *os.File, before momen
 			return nil
 		case <-resized:
 		case key := <-keys:
-			if !v.press(key) {
+			if !v.handleKey(key) {
 				return nil
 			}
 		case <-tick.C:
-			now, err := look(ctx, c)
+			now, err := takeSample(ctx, c)
 			if v.err = err; err == nil {
-				v.f, before = compare(&before, &now), now
+				v.f, before = diffSamples(&before, &now), now
 			}
 		}
 	}
 }
 
-// readKeys gives what is typed, a key at a time: a letter, or what begins with Escape.
+// readKeys sends each keypress to keys: a single byte or an escape sequence.
 func readKeys(ctx context.Context, in io.Reader, keys chan<- string) {
 	buf := make([]byte, 16)
 	for {
@@ -131,44 +131,44 @@ func readKeys(ctx context.Context, in io.Reader, keys chan<- string) {
 	}
 }
 
-// view is what stands on the screen.
-type view struct {
-	f    figures
-	err  error // why the figures are old
-	skip int   // lines of the table above the first that is shown
-	page int   // how many are shown
+// topView is the state of the screen.
+type topView struct {
+	f        topStats
+	err      error // why the stats are stale
+	scroll   int   // index of the first visible row
+	pageSize int   // number of visible rows
 }
 
-// press does what a key stands for; false: it is the end.
-func (v *view) press(key string) bool {
+// handleKey handles a keypress. It returns false to quit.
+func (v *topView) handleKey(key string) bool {
 	switch key {
 	case "q", "Q", "\x03", "\x1b":
 		return false
 	case "\x1b[A", "\x1bOA", "k":
-		v.skip--
+		v.scroll--
 	case "\x1b[B", "\x1bOB", "j":
-		v.skip++
+		v.scroll++
 	case "\x1b[5~", "b":
-		v.skip -= v.page
+		v.scroll -= v.pageSize
 	case "\x1b[6~", " ":
-		v.skip += v.page
+		v.scroll += v.pageSize
 	case "\x1b[H", "\x1b[1~", "g":
-		v.skip = 0
+		v.scroll = 0
 	}
 	return true
 }
 
-// draw writes over the lines that were there, so that nothing flickers.
-func (v *view) draw(w *bufio.Writer, width, height int) error {
-	head, table := v.f.head(), v.f.table(width)
+// draw overwrites the previous lines in place, to avoid flicker.
+func (v *topView) draw(w *bufio.Writer, width, height int) error {
+	header, table := v.f.headerLines(), v.f.table(width)
 	if v.err != nil {
-		head = []string{printable(v.err.Error()), ""}
+		header = []string{printable(v.err.Error()), ""}
 	}
-	v.page = max(1, height-len(head)-2) // its own head, and the last line
+	v.pageSize = max(1, height-len(header)-2) // minus the table header and the footer
 	rows := table[1:]
-	v.skip = max(0, min(v.skip, len(rows)-v.page))
-	shown := rows[v.skip:min(len(rows), v.skip+v.page)]
-	lines := append(append(head, table[0]), shown...)
+	v.scroll = max(0, min(v.scroll, len(rows)-v.pageSize))
+	shown := rows[v.scroll:min(len(rows), v.scroll+v.pageSize)]
+	lines := append(append(header, table[0]), shown...)
 	for len(lines) < height-1 {
 		lines = append(lines, "")
 	}
@@ -178,17 +178,17 @@ func (v *view) draw(w *bufio.Writer, width, height int) error {
 		if i > 0 {
 			_, _ = w.WriteString("\r\n")
 		}
-		text := cut(line, width)
-		if i == len(head) || i == len(lines)-1 {
+		text := truncate(line, width)
+		if i == len(header) || i == len(lines)-1 {
 			text = "\x1b[7m" + text + strings.Repeat(" ", max(0, width-len([]rune(text)))) + "\x1b[0m"
 		}
 		_, _ = w.WriteString(text + "\x1b[K")
 	}
-	return w.Flush() // which tells of all writes before
+	return w.Flush() // also reports errors from earlier writes
 }
 
-// cut leaves what fits into a line.
-func cut(line string, width int) string {
+// truncate shortens line to width characters, with an ellipsis.
+func truncate(line string, width int) string {
 	if runes := []rune(line); len(runes) > width {
 		return string(runes[:max(0, width-1)]) + "…"
 	}

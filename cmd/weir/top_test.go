@@ -13,10 +13,10 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// second is a moment and the one a second later, with 30 servers of an upstream.
-func second() (before, now moment) {
+// twoSamples returns samples one second apart, for an upstream with 30 servers.
+func twoSamples() (before, now sample) {
 	at := time.Date(2026, 12, 18, 14, 3, 7, 0, time.Local)
-	make := func(n uint64) moment {
+	make := func(n uint64) sample {
 		servers := []control.Server{{ID: "1", Peers: []control.Peer{
 			{Addr: "10.0.1.1:80", State: "up", Requests: 1000 * n, Replies: 1000 * n, ResponseMS: int64(12500 * n), Active: 2},
 			{Addr: "10.0.1.2:80", State: "unhealthy", Why: "status 503", Requests: 5, Errors: 3 * n, Since: at},
@@ -24,23 +24,23 @@ func second() (before, now moment) {
 		for range 28 {
 			servers = append(servers, control.Server{ID: "2", Peers: []control.Peer{{Addr: "a-server-with-quite-a-long-name.example.com:8080", State: "up"}}})
 		}
-		m := moment{at: at.Add(time.Duration(n) * time.Second), report: report{upstreams: []control.Upstream{{Name: "app", Queued: 4, Servers: servers}}}}
+		m := sample{at: at.Add(time.Duration(n) * time.Second), statusReport: statusReport{upstreams: []control.Upstream{{Name: "app", Queued: 4, Servers: servers}}}}
 		m.Version, m.Traffic = "0.1", control.TrafficStatus{Accepted: int64(7 * n), Active: 40, Idle: 30, Requests: int64(123456 * n), Busy: 10}
-		m.judge(m.at)
+		m.findProblems(m.at)
 		return m
 	}
 	return make(1), make(2)
 }
 
-// TestTop: what stands on a terminal of 80 columns.
+// TestTop checks the output on an 80-column terminal.
 func TestTop(t *testing.T) {
 	t.Parallel()
-	before, now := second()
-	v := view{f: compare(&before, &now)}
+	before, now := twoSamples()
+	v := topView{f: diffSamples(&before, &now)}
 	var screen strings.Builder
 	draw := func(keys ...string) string {
 		for _, key := range keys {
-			if !v.press(key) {
+			if !v.handleKey(key) {
 				t.Errorf("%q ends it", key)
 			}
 		}
@@ -61,25 +61,25 @@ func TestTop(t *testing.T) {
 	}
 	out := draw() + "\n" + draw("\x1b[B", "j", "\x1b[A") + "\n" + draw(" ", " ", " ", " ", " ", " ", " ")
 	golden.Compare(t, "testdata/top.txt", out)
-	if v.press("q") {
+	if v.handleKey("q") {
 		t.Error("q does not end it")
 	}
 }
 
-// TestCounterBeganAnew: after a restart of weir no rate is below zero.
-func TestCounterBeganAnew(t *testing.T) {
+// TestCounterReset checks that no rate is negative after weir restarts.
+func TestCounterReset(t *testing.T) {
 	t.Parallel()
-	before, now := second()
-	f := compare(&now, &before)
+	before, now := twoSamples()
+	f := diffSamples(&now, &before)
 	if f.Requests != 123456/0.001 || f.Groups[0].Servers[0].Requests < 0 {
 		t.Errorf("%+v", f)
 	}
 }
 
-// TestTopOnTerminal: it takes keys, and leaves the terminal as it was.
+// TestTopOnTerminal checks that top handles keys and restores the terminal.
 func TestTopOnTerminal(t *testing.T) {
 	t.Parallel()
-	socket := serveOperated(t)
+	socket := serveFakeNode(t)
 	cmd := exec.CommandContext(t.Context(), program.Need(t, "script"), "-qec", weirPath(t)+" top --socket "+socket, os.DevNull)
 	keys, err := cmd.StdinPipe()
 	if err != nil {
@@ -102,7 +102,7 @@ func TestTopOnTerminal(t *testing.T) {
 		}
 		if !pressed && strings.Contains(seen.String(), "10.0.1.4:80") {
 			pressed = true
-			if _, err := keys.Write([]byte("jq")); err != nil { // two keys at a time, as a slow machine has them
+			if _, err := keys.Write([]byte("jq")); err != nil { // two keys in one read, as on a slow machine
 				t.Fatal(err)
 			}
 		}

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// traffic is clients of all kinds that take no failure for granted: nothing is tried again.
+// traffic runs clients of all kinds. They never retry, so every failure is recorded.
 type traffic struct {
 	address string
 	served  atomic.Int64
@@ -25,25 +25,26 @@ type traffic struct {
 	failed []string
 }
 
-// startTraffic begins to ask a weir, whose location /echo leads to echoes; newcomers is how many clients connect anew for each request.
-func startTraffic(t *testing.T, address string, newcomers int) *traffic {
+// startTraffic starts clients against a weir whose location /echo proxies to echoServer. newConnClients of them open a
+// new connection for each request.
+func startTraffic(t *testing.T, address string, newConnClients int) *traffic {
 	t.Helper()
 	c := &traffic{address: address, stop: make(chan struct{})}
 	for i := range 8 {
-		c.clients.Go(func() { c.keep(time.Duration(i*i) * 5 * time.Millisecond) })
+		c.clients.Go(func() { c.runKeepaliveClient(time.Duration(i*i) * 5 * time.Millisecond) })
 	}
-	for range newcomers {
-		c.clients.Go(c.renew)
+	for range newConnClients {
+		c.clients.Go(c.runNewConnClient)
 	}
 	for range 2 {
-		c.clients.Go(c.multiplex)
+		c.clients.Go(c.runHTTP2Client)
 	}
-	c.clients.Go(c.converse)
+	c.clients.Go(c.runWebSocketClient)
 	return c
 }
 
-// end stops all clients, none of which may have failed.
-func (c *traffic) end(s *site) {
+// stopAndCheck stops all clients and fails the test if any request failed.
+func (c *traffic) stopAndCheck(s *instance) {
 	s.t.Helper()
 	close(c.stop)
 	c.clients.Wait()
@@ -54,7 +55,7 @@ func (c *traffic) end(s *site) {
 	s.t.Logf("%d requests served", served)
 }
 
-func (c *traffic) goes() bool {
+func (c *traffic) isRunning() bool {
 	select {
 	case <-c.stop:
 		return false
@@ -63,13 +64,13 @@ func (c *traffic) goes() bool {
 	}
 }
 
-// pause is what a client does between requests, for up to most.
-func (c *traffic) pause(most time.Duration) {
-	if most == 0 {
+// pause sleeps between requests for up to maxDelay.
+func (c *traffic) pause(maxDelay time.Duration) {
+	if maxDelay == 0 {
 		return
 	}
 	select {
-	case <-time.After(rand.N(most)):
+	case <-time.After(rand.N(maxDelay)):
 	case <-c.stop:
 	}
 }
@@ -84,20 +85,20 @@ func (c *traffic) count(kind string, err error) {
 	c.failed = append(c.failed, fmt.Sprintf("%s %s: %v", time.Now().Format("05.000"), kind, err))
 }
 
-// keep asks over connections that are kept, with a pause between requests, until a reply says that one ends.
-func (c *traffic) keep(pause time.Duration) {
+// runKeepaliveClient sends requests with a pause between them, and reuses each connection until a response closes it.
+func (c *traffic) runKeepaliveClient(pause time.Duration) {
 	var conn net.Conn
-	var replies *bufio.Reader
-	for c.goes() {
+	var responses *bufio.Reader
+	for c.isRunning() {
 		var err error
 		if conn == nil {
 			if conn, err = net.Dial("tcp", c.address); err != nil {
 				c.count("a new kept connection", err)
 				continue
 			}
-			replies = bufio.NewReader(conn)
+			responses = bufio.NewReader(conn)
 		}
-		ends, err := exchange(conn, replies, "")
+		ends, err := exchange(conn, responses, "")
 		c.count(fmt.Sprintf("kept connection, pause %s", pause), err)
 		if err != nil || ends {
 			conn.Close()
@@ -110,15 +111,15 @@ func (c *traffic) keep(pause time.Duration) {
 	}
 }
 
-// exchange sends a request and reads the reply.
-func exchange(conn net.Conn, replies *bufio.Reader, fields string) (ends bool, err error) {
-	if err := conn.SetDeadline(time.Now().Add(patience)); err != nil {
+// exchange sends a request and reads the response.
+func exchange(conn net.Conn, responses *bufio.Reader, fields string) (ends bool, err error) {
+	if err := conn.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return false, err
 	}
 	if _, err := io.WriteString(conn, "GET / HTTP/1.1\r\nHost: a\r\n"+fields+"\r\n"); err != nil {
 		return false, err
 	}
-	r, err := http.ReadResponse(replies, nil)
+	r, err := http.ReadResponse(responses, nil)
 	if err != nil {
 		return false, err
 	}
@@ -131,9 +132,9 @@ func exchange(conn net.Conn, replies *bufio.Reader, fields string) (ends bool, e
 	return r.Close, err
 }
 
-// renew asks over a new connection each time.
-func (c *traffic) renew() {
-	for c.goes() {
+// runNewConnClient opens a new connection for each request.
+func (c *traffic) runNewConnClient() {
+	for c.isRunning() {
 		conn, err := net.Dial("tcp", c.address)
 		if err == nil {
 			_, err = exchange(conn, bufio.NewReader(conn), "Connection: close\r\n")
@@ -143,14 +144,14 @@ func (c *traffic) renew() {
 	}
 }
 
-// multiplex speaks HTTP/2.
-func (c *traffic) multiplex() {
+// runHTTP2Client sends requests over HTTP/2.
+func (c *traffic) runHTTP2Client() {
 	transport := &http.Transport{Protocols: &http.Protocols{}}
 	transport.Protocols.SetUnencryptedHTTP2(true)
 	defer transport.CloseIdleConnections()
-	client := &http.Client{Transport: transport, Timeout: patience}
-	for c.goes() {
-		// The client repeats it only where HTTP/2 says that the server has not begun with it.
+	client := &http.Client{Transport: transport, Timeout: timeout}
+	for c.isRunning() {
+		// The client retries a POST only if HTTP/2 guarantees that the server has not processed it.
 		r, err := client.Post("http://"+c.address+"/", "text/plain", strings.NewReader("body"))
 		if err == nil {
 			_, err = io.Copy(io.Discard, r.Body)
@@ -163,26 +164,26 @@ func (c *traffic) multiplex() {
 	}
 }
 
-// converse holds one connection that has left HTTP, as a WebSocket does, from the beginning to the end.
-func (c *traffic) converse() {
+// runWebSocketClient keeps one upgraded connection open for the whole test.
+func (c *traffic) runWebSocketClient() {
 	conn, err := net.Dial("tcp", c.address)
 	if err != nil {
 		c.count("WebSocket", err)
 		return
 	}
 	defer conn.Close()
-	replies := bufio.NewReader(conn)
+	responses := bufio.NewReader(conn)
 	_, err = io.WriteString(conn, "GET /echo HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
 	if err == nil {
-		_, err = http.ReadResponse(replies, nil)
+		_, err = http.ReadResponse(responses, nil)
 	}
-	for err == nil && c.goes() {
+	for err == nil && c.isRunning() {
 		word := fmt.Sprintln(rand.Int())
-		err = conn.SetDeadline(time.Now().Add(patience))
+		err = conn.SetDeadline(time.Now().Add(timeout))
 		if _, failed := io.WriteString(conn, word); failed != nil {
 			err = failed
 		}
-		if back, failed := replies.ReadString('\n'); failed != nil || back != word {
+		if back, failed := responses.ReadString('\n'); failed != nil || back != word {
 			err = fmt.Errorf("%q came back as %q: %v", word, back, failed)
 		}
 		c.count("WebSocket", err)
@@ -193,7 +194,7 @@ func (c *traffic) converse() {
 	}
 }
 
-// echoServer takes any upgrade and sends back what comes.
+// echoServer accepts any protocol upgrade and echoes the data.
 func echoServer(t *testing.T) (address string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -214,7 +215,7 @@ func echoServer(t *testing.T) (address string) {
 					return
 				}
 				if _, err := io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"); err == nil {
-					_, _ = io.Copy(conn, in) // until the client leaves
+					_, _ = io.Copy(conn, in) // until the client closes
 				}
 			}()
 		}

@@ -16,24 +16,24 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// upgradeSite is a weir that is upgraded, with traffic on it.
-type upgradeSite struct {
-	*site
+// upgradeInstance is an instance that is upgraded under traffic.
+type upgradeInstance struct {
+	*instance
 	address string
 }
 
-// upgradeMains gives the kinds of weir that differ in what is handed over.
-func upgradeMains() map[string]string {
+// upgradeConfigs returns main-context directives for the setups that differ in what is handed over.
+func upgradeConfigs() map[string]string {
 	const cluster = "cluster { name shop; node lb1; listen CLUSTER; join CLUSTER; expect 1; data DIR/data; secret DIR/secret; }"
 	return map[string]string{"plain": "", "data": "data DIR/data;", "user": "user nobody;\ndata DIR/data;", "cluster": cluster, "daemon": "daemon on; user nobody;", "cluster and user": "user nobody; " + cluster}
 }
 
-// newUpgradeSite starts one with further directives of the main context.
-func newUpgradeSite(t *testing.T, main string) *upgradeSite {
+// newUpgradeInstance starts an instance with extra directives in the main context.
+func newUpgradeInstance(t *testing.T, main string) *upgradeInstance {
 	t.Helper()
-	s := &upgradeSite{site: newSite(t), address: loopback.Free(t).String()}
+	s := &upgradeInstance{instance: newInstance(t), address: loopback.Free(t).String()}
 	if strings.Contains(main, "cluster") {
-		main = strings.ReplaceAll(main, "CLUSTER", loopback.FreeRun(t, 2).String())
+		main = strings.ReplaceAll(main, "CLUSTER", loopback.FreeRange(t, 2).String())
 		if code := keygen([]string{s.dir + "/secret"}, io.Discard, io.Discard); code != 0 {
 			t.Fatal("no secret")
 		}
@@ -44,13 +44,13 @@ func newUpgradeSite(t *testing.T, main string) *upgradeSite {
 	} else if stderr, code := s.weir(); code != 0 {
 		t.Fatal(stderr)
 	}
-	t.Cleanup(s.endAll)
-	s.eventually("reply", func() bool { return s.get() == "one" }) // a node of a cluster asks the others first
+	t.Cleanup(s.stopAll)
+	s.eventually("reply", func() bool { return s.get() == "one" }) // a cluster node first syncs with the others
 	return s
 }
 
-// serving is the process that the pid file names.
-func (s *upgradeSite) serving() int {
+// servingPID returns the PID in the pid file.
+func (s *upgradeInstance) servingPID() int {
 	s.t.Helper()
 	pid, err := strconv.Atoi(strings.TrimSpace(s.read(s.pid)))
 	if err != nil {
@@ -60,42 +60,42 @@ func (s *upgradeSite) serving() int {
 }
 
 // exited reports whether a process has exited, even if its parent has not reaped it yet.
-func (s *site) exited(pid int) bool {
+func (s *instance) exited(pid int) bool {
 	status := s.read(fmt.Sprintf("/proc/%d/status", pid))
 	return status == "" || strings.Contains(status, "zombie") && strings.Contains(status, "Threads:\t1\n")
 }
 
-// endAll ends the process that serves at last; those of before end with their clients.
-func (s *upgradeSite) endAll() {
+// stopAll stops the newest process. Old processes exit when their clients are gone.
+func (s *upgradeInstance) stopAll() {
 	if pid, err := strconv.Atoi(strings.TrimSpace(s.read(s.pid))); err == nil {
-		_ = syscall.Kill(pid, syscall.SIGTERM) // it may have ended
+		_ = syscall.Kill(pid, syscall.SIGTERM) // it may have exited
 		s.eventually("end of the last process", func() bool { return s.read(s.pid) == "" })
 	}
 }
 
-// TestUpgrade: one program after the other takes over under traffic, and no client notices.
+// TestUpgrade checks that successive upgrades under traffic fail no request.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	count := 3
 	if n, err := strconv.Atoi(os.Getenv("WEIR_UPGRADES")); err == nil {
 		count = n
 	}
-	for name, main := range upgradeMains() {
+	for name, main := range upgradeConfigs() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if strings.Contains(main, "user") {
-				program.Root(t)
+				program.NeedRoot(t)
 			}
-			s := newUpgradeSite(t, main)
+			s := newUpgradeInstance(t, main)
 			clients := startTraffic(t, s.address, 2)
 			for range count {
-				before := s.serving()
+				before := s.servingPID()
 				stderr, code := s.weir("upgrade", "--watch", "500ms")
-				if after := s.serving(); code != 0 || after == before {
+				if after := s.servingPID(); code != 0 || after == before {
 					t.Errorf("exit code %d, process %d after %d: %s", code, after, before, stderr)
 				}
 			}
-			clients.end(s.site)
+			clients.stopAndCheck(s.instance)
 			s.eventually("end of the processes of before", func() bool { return s.read(s.pid+".oldbin") == "" })
 			if got := s.get(); got != "one" {
 				t.Errorf("by the unix socket: %q", got)
@@ -104,24 +104,25 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
-// TestFailedUpgrade: whatever becomes of the successor, the old process goes on with all that it had, and no client notices.
+// TestFailedUpgrade checks that however the new process fails, the old one keeps serving with all its state and no
+// request fails.
 func TestFailedUpgrade(t *testing.T) {
 	t.Parallel()
-	for name, main := range upgradeMains() {
+	for name, main := range upgradeConfigs() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if strings.Contains(main, "user") {
-				program.Root(t)
+				program.NeedRoot(t)
 			}
-			s := newUpgradeSite(t, main)
-			old := s.serving()
+			s := newUpgradeInstance(t, main)
+			old := s.servingPID()
 			good := s.read(s.conf)
 			clients := startTraffic(t, s.address, 2)
 			fails := func(what, said string, args ...string) {
 				t.Helper()
 				stderr, code := s.weir(append([]string{"upgrade"}, args...)...)
-				if code != 1 || !strings.Contains(stderr, said) || s.serving() != old {
-					t.Errorf("%s: exit code %d, process %d after %d: %s", what, code, s.serving(), old, stderr)
+				if code != 1 || !strings.Contains(stderr, said) || s.servingPID() != old {
+					t.Errorf("%s: exit code %d, process %d after %d: %s", what, code, s.servingPID(), old, stderr)
 				}
 				if _, err := os.Stat(s.pid + ".oldbin"); err == nil {
 					t.Errorf("%s: two pid files", what)
@@ -142,27 +143,27 @@ func TestFailedUpgrade(t *testing.T) {
 				t.Helper()
 				go func() {
 					s.eventually("successor", func() bool { return s.read(s.pid) != fmt.Sprintln(old) && s.read(s.pid) != "" })
-					_ = syscall.Kill(s.serving(), sig)
+					_ = syscall.Kill(s.servingPID(), sig)
 				}()
 				fails(sig.String(), said)
 			}
-			end(syscall.SIGQUIT, "told to end") // it serves those who have come
-			clients.end(s.site)
-			clients = startTraffic(t, s.address, 0) // who has connected to a process that is killed cannot be helped
+			end(syscall.SIGQUIT, "told to end") // it finishes serving its clients
+			clients.stopAndCheck(s.instance)
+			clients = startTraffic(t, s.address, 0) // new connections to a killed process would necessarily fail
 			end(syscall.SIGKILL, "ended")
 			end(syscall.SIGTERM, "ended")
-			clients.end(s.site)
-			if stderr, code := s.weir("upgrade", "--watch", "1ms"); code != 0 || s.serving() == old {
+			clients.stopAndCheck(s.instance)
+			if stderr, code := s.weir("upgrade", "--watch", "1ms"); code != 0 || s.servingPID() == old {
 				t.Errorf("a good successor at last: exit code %d: %s", code, stderr)
 			}
 		})
 	}
 }
 
-// TestUpgradeByHand: the signals that nginx takes have the effects that they have there.
-func TestUpgradeByHand(t *testing.T) {
+// TestUpgradeBySignals checks that nginx's upgrade signals have the same effects as in nginx.
+func TestUpgradeBySignals(t *testing.T) {
 	t.Parallel()
-	s := newUpgradeSite(t, "daemon on;") // else a terminal may send WINCH
+	s := newUpgradeInstance(t, "daemon on;") // only a daemon handles SIGWINCH
 	clients := startTraffic(t, s.address, 2)
 	signal := func(pid int, sig syscall.Signal) {
 		t.Helper()
@@ -172,7 +173,7 @@ func TestUpgradeByHand(t *testing.T) {
 	}
 	begin := func() (old int) {
 		t.Helper()
-		old = s.serving()
+		old = s.servingPID()
 		signal(old, syscall.SIGUSR2)
 		s.eventually("successor", func() bool { return s.read(s.pid) != fmt.Sprintln(old) })
 		if got := s.read(s.pid + ".oldbin"); got != fmt.Sprintln(old) {
@@ -185,81 +186,82 @@ func TestUpgradeByHand(t *testing.T) {
 		s.eventually("end of the old process", func() bool { return s.read(s.pid+".oldbin") == "" })
 	}
 	signal(begin(), syscall.SIGQUIT)
-	s.logs("goes on alone")
-	clients.end(s.site) // of whom one has stayed with the old process
+	s.waitForLog("goes on alone")
+	clients.stopAndCheck(s.instance) // one client has stayed with the old process
 	ended()
 
 	old := begin()
 	signal(old, syscall.SIGWINCH)
-	s.logs(fmt.Sprintf("%d#%d: all clients have been served; waiting for a signal to end", old, old))
+	s.waitForLog(fmt.Sprintf("%d#%d: all clients have been served; waiting for a signal to end", old, old))
 	if err := os.Rename(s.log, s.log+".1"); err != nil {
 		t.Fatal(err)
 	}
-	s.signal("reopen") // which goes to the new one, and from there to the old one
+	s.signal("reopen") // the new process forwards it to the old one
 	s.eventually("word of the old process", func() bool {
 		return strings.Contains(s.read(s.log+".1"), fmt.Sprintf("%d#%d: reopening logs", old, old))
 	})
 	signal(old, syscall.SIGQUIT)
 	ended()
-	s.logs(fmt.Sprintf("%d#%d: exit", old, old))
+	s.waitForLog(fmt.Sprintf("%d#%d: exit", old, old))
 	if got := s.get(); got != "one" {
 		t.Errorf("by the unix socket: %q", got)
 	}
 }
 
-// TestGoBack: a successor that is told to end, or is killed in the last moment, leaves the clients to the old process at once, though one of
-// them stays with it.
-func TestGoBack(t *testing.T) {
+// TestUpgradeRollback checks that the old process takes over immediately when the new one is stopped or killed at the
+// last moment, even if a client is still connected to the new one.
+func TestUpgradeRollback(t *testing.T) {
 	t.Parallel()
-	s := newUpgradeSite(t, "daemon on;") // else a terminal may send WINCH
-	old := s.serving()
+	s := newUpgradeInstance(t, "daemon on;") // only a daemon handles SIGWINCH
+	old := s.servingPID()
 	signal := func(pid int, sig syscall.Signal) {
 		t.Helper()
 		if err := syscall.Kill(pid, sig); err != nil {
 			t.Errorf("%v: %v", sig, err)
 		}
 	}
-	begin := func() (successor int) {
+	begin := func() (newPID int) {
 		t.Helper()
 		signal(old, syscall.SIGUSR2)
 		s.eventually("successor", func() bool { return s.read(s.pid) != fmt.Sprintln(old) })
-		successor = s.serving()
-		s.logs(fmt.Sprintf("process %d (weir/%s) takes the clients", successor, version))
-		return successor
+		newPID = s.servingPID()
+		s.waitForLog(fmt.Sprintf("process %d (weir/%s) takes the clients", newPID, version))
+		return newPID
 	}
 	back := func() {
 		t.Helper()
 		s.eventually("answer of the old process", func() bool { return s.read(s.pid) == fmt.Sprintln(old) && s.get() == "one" })
 	}
 
-	successor := begin()
+	newPID := begin()
 	clients := startTraffic(t, s.address, 2)
 	s.eventually("traffic", func() bool { return clients.served.Load() > 100 })
-	signal(successor, syscall.SIGQUIT)
+	signal(newPID, syscall.SIGQUIT)
 	back()
-	signal(successor, 0) // it is there still
-	clients.end(s.site)
+	signal(newPID, 0) // it is still running
+	clients.stopAndCheck(s.instance)
 
-	successor = begin()
-	signal(old, syscall.SIGSTOP) // so that it hears of both at once
-	signal(successor, syscall.SIGKILL)
-	s.eventually("end of the successor", func() bool { return s.exited(successor) })
+	newPID = begin()
+	signal(old, syscall.SIGSTOP) // so that it sees both events at once
+	signal(newPID, syscall.SIGKILL)
+	s.eventually("end of the successor", func() bool { return s.exited(newPID) })
 	signal(old, syscall.SIGWINCH)
 	signal(old, syscall.SIGCONT)
 	back()
 }
 
-// TestStopAmidUpgrade: who is told to end while its successor starts takes that along, and leaves nothing behind.
-func TestStopAmidUpgrade(t *testing.T) {
+// TestStopDuringUpgrade checks that stopping the old process while the new one starts also stops the new one and leaves
+// nothing behind.
+func TestStopDuringUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, main := range []string{"", "user nobody;"} {
 		t.Run(main, func(t *testing.T) {
 			t.Parallel()
 			if main != "" {
-				program.Root(t)
+				program.NeedRoot(t)
 			}
-			s := newUpgradeSite(t, main)
-			pipe := s.dir + "/pipe" // nobody writes, so that the successor waits
+			s := newUpgradeInstance(t, main)
+			pipe := s.dir + "/pipe" // without a writer, the new process blocks
 			if err := syscall.Mkfifo(pipe, 0o644); err != nil {
 				t.Fatal(err)
 			}
@@ -289,7 +291,8 @@ func TestStopAmidUpgrade(t *testing.T) {
 	}
 }
 
-// TestStopAfterUpgrade: who ends weir by -s ends the process of before, too, whether it stands by or has a client left.
+// TestStopAfterUpgrade checks that stopping weir with -s also stops the old process, whether it is standing by or still
+// has a client.
 func TestStopAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"stop", "quit", "stop, after it has stood by", "quit, with user"} {
@@ -299,11 +302,11 @@ func TestStopAfterUpgrade(t *testing.T) {
 			order, _, user := strings.Cut(order, ", with")
 			main := ""
 			if user {
-				program.Root(t)
+				program.NeedRoot(t)
 				main = "user nobody;"
 			}
-			s := newUpgradeSite(t, main)
-			old := s.serving()
+			s := newUpgradeInstance(t, main)
+			old := s.servingPID()
 			if later {
 				c, err := net.Dial("tcp", s.address)
 				if err != nil {
@@ -320,11 +323,11 @@ func TestStopAfterUpgrade(t *testing.T) {
 			} else if err := syscall.Kill(old, syscall.SIGUSR2); err != nil {
 				t.Fatal(err)
 			}
-			s.logs("takes the clients")
-			successor := s.serving()
+			s.waitForLog("takes the clients")
+			newPID := s.servingPID()
 			s.signal(order)
-			for _, pid := range []int{successor, old} {
-				s.logs(fmt.Sprintf("%d#%d: exit\n", pid, pid))
+			for _, pid := range []int{newPID, old} {
+				s.waitForLog(fmt.Sprintf("%d#%d: exit\n", pid, pid))
 			}
 			if strings.Contains(s.read(s.log), "[alert]") {
 				t.Errorf("log:\n%s", s.read(s.log))
@@ -338,14 +341,14 @@ func TestStopAfterUpgrade(t *testing.T) {
 	}
 }
 
-// TestUpgradeKeepsOrders: what operators have ordered while weir ran holds on, also where no data folder keeps it.
-func TestUpgradeKeepsOrders(t *testing.T) {
+// TestUpgradeKeepsAdminState checks that runtime changes survive an upgrade, even without a data directory.
+func TestUpgradeKeepsAdminState(t *testing.T) {
 	t.Parallel()
-	s := &upgradeSite{site: newSite(t)}
+	s := &upgradeInstance{instance: newInstance(t)}
 	s.write("one", "", "location /ready { ready; } location /app { proxy_pass http://app; }")
 	writeFile(t, s.conf, strings.Replace(s.read(s.conf), "http {", "http { upstream app { zone app 64k; server 127.0.0.1:1; }", 1))
 	s.start()
-	t.Cleanup(s.endAll)
+	t.Cleanup(s.stopAll)
 	order := func(args ...string) {
 		t.Helper()
 		if stderr, code := s.weir(args...); code != 0 {
@@ -357,12 +360,12 @@ func TestUpgradeKeepsOrders(t *testing.T) {
 	for range 2 {
 		order("upgrade", "--watch", "1ms")
 		order("upstream", "drain", "app", "127.0.0.1:2")
-		reply, err := s.client.Get("http://weir/ready")
+		response, err := s.client.Get("http://weir/ready")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if reply.Body.Close(); reply.StatusCode != 503 {
-			t.Errorf("a drained node is %s after an upgrade", reply.Status)
+		if response.Body.Close(); response.StatusCode != 503 {
+			t.Errorf("a drained node is %s after an upgrade", response.Status)
 		}
 	}
 	order("node", "up")

@@ -13,15 +13,15 @@ import (
 	"github.com/weir-lb/weir/node/control"
 )
 
-// upstreamVerbs are the commands of `weir upstream`.
-func upstreamVerbs() []subcommand {
+// upstreamSubcommands returns the subcommands of `weir upstream`.
+func upstreamSubcommands() []subcommand {
 	return []subcommand{
 		{"list", "[UPSTREAM]", "servers with their addresses, as this node sees them", 0, 1, readOptions(), listUpstreams},
 		{"add", "UPSTREAM ADDRESS [PARAMETER]...", "add a server: weight=2 backup …, as in a server line", 2, -1, reasonOptions(), addServer},
 		{"set", "UPSTREAM SERVER PARAMETER...", "change parameters; backup=off takes one back; order=none an order", 3, -1, reasonOptions(), setServer},
-		{"drain", "UPSTREAM SERVER", "order: only clients that are bound to it", 2, 2, reasonOptions(), giveOrder("drain")},
-		{"down", "UPSTREAM SERVER", "order: no requests", 2, 2, reasonOptions(), giveOrder("down")},
-		{"up", "UPSTREAM SERVER", "order: requests, whatever its line says", 2, 2, reasonOptions(), giveOrder("up")},
+		{"drain", "UPSTREAM SERVER", "order: only clients that are bound to it", 2, 2, reasonOptions(), setAdminState("drain")},
+		{"down", "UPSTREAM SERVER", "order: no requests", 2, 2, reasonOptions(), setAdminState("down")},
+		{"up", "UPSTREAM SERVER", "order: requests, whatever its line says", 2, 2, reasonOptions(), setAdminState("up")},
 		{"remove", "UPSTREAM SERVER", "take a server out", 2, 2, reasonOptions(), removeServer},
 		{"reset", "UPSTREAM [SERVER]", "remove runtime changes, so that the configuration file applies again", 1, 2, reasonOptions(), resetUpstream},
 		{"history", "[UPSTREAM]", "the last changes of servers: what, when, by whom and why", 0, 1, readOptions(), showHistory},
@@ -31,8 +31,8 @@ func upstreamVerbs() []subcommand {
 
 func listUpstreams(ctx context.Context, e *nodeCommand) error {
 	var list []control.Upstream
-	if len(e.words) == 1 {
-		u, err := e.client.Upstream(ctx, e.words[0])
+	if len(e.args) == 1 {
+		u, err := e.client.Upstream(ctx, e.args[0])
 		if err != nil {
 			return err
 		}
@@ -43,11 +43,11 @@ func listUpstreams(ctx context.Context, e *nodeCommand) error {
 			return err
 		}
 	}
-	overrides, err := fetchOverrides(ctx, e.client, strings.Join(e.words, ""))
+	overrides, err := fetchOverrides(ctx, e.client, strings.Join(e.args, ""))
 	if err != nil {
 		return err
 	}
-	return e.show(withOverrides(list, overrides), func(w io.Writer) {
+	return e.print(withOverrides(list, overrides), func(w io.Writer) {
 		writeUpstreams(w, list)
 		writeOverrides(w, overrideLines(overrides))
 	})
@@ -67,7 +67,7 @@ func writeUpstreams(w io.Writer, list []control.Upstream) {
 		}
 		for _, s := range u.Servers {
 			if len(s.Peers) == 0 {
-				t.row(name, s.Server, "(not resolved)", "", sinceText(s.Order, time.Time{}), reasonText(s.Order, ""), "", "", "", s.Source, strings.Join(s.Words(), " "))
+				t.row(name, s.Server, "(not resolved)", "", sinceText(s.Order, time.Time{}), reasonText(s.Order, ""), "", "", "", s.Source, strings.Join(s.Args(), " "))
 			}
 			for _, p := range s.Peers {
 				o := p.Order
@@ -75,14 +75,14 @@ func writeUpstreams(w io.Writer, list []control.Upstream) {
 					o = s.Order
 				}
 				t.row(name, s.Server, p.Addr, stateText(&p), sinceText(o, p.Since), reasonText(o, p.Why), strconv.Itoa(p.Active),
-					strconv.FormatUint(p.Requests, 10), strconv.FormatUint(p.Fails, 10), s.Source, strings.Join(s.Words(), " "))
+					strconv.FormatUint(p.Requests, 10), strconv.FormatUint(p.Fails, 10), s.Source, strings.Join(s.Args(), " "))
 			}
 		}
 	}
 	t.write(w)
 }
 
-// stateText tells the state of a peer, and for how long it stays so at least.
+// stateText returns the state of a peer, with its flap damping time, if any.
 func stateText(p *control.Peer) string {
 	if p.HeldSeconds == 0 {
 		return p.State
@@ -90,9 +90,9 @@ func stateText(p *control.Peer) string {
 	return fmt.Sprintf("%s (held %ds)", p.State, p.HeldSeconds)
 }
 
-// sinceText tells since when a peer is in its state, or else since when an order holds, by the clock of this machine as its
-// logs are.
-func sinceText(o *control.Order, since time.Time) string {
+// sinceText returns when a peer entered its state, or else when its admin state was set. It uses local time, like the
+// logs.
+func sinceText(o *control.AdminState, since time.Time) string {
 	if since.IsZero() && o != nil {
 		since = o.Since
 	}
@@ -102,14 +102,14 @@ func sinceText(o *control.Order, since time.Time) string {
 	return since.Local().Format(time.DateTime)
 }
 
-// reasonText tells what is wrong with a peer, and what was ordered.
-func reasonText(o *control.Order, why string) string {
+// reasonText describes a peer's failure and its admin state.
+func reasonText(o *control.AdminState, reason string) string {
 	var parts []string
-	if why != "" {
-		parts = append(parts, why)
+	if reason != "" {
+		parts = append(parts, reason)
 	}
 	if o != nil {
-		parts = append(parts, orderText(o))
+		parts = append(parts, adminStateText(o))
 	}
 	if parts == nil {
 		return "-"
@@ -117,8 +117,8 @@ func reasonText(o *control.Order, why string) string {
 	return strings.Join(parts, "; ")
 }
 
-// orderText tells an order with who gave it and why.
-func orderText(o *control.Order) string {
+// adminStateText describes an admin state with its author and reason.
+func adminStateText(o *control.AdminState) string {
 	text := o.Kind
 	if o.Who != "" {
 		text += " by " + o.Who
@@ -130,21 +130,21 @@ func orderText(o *control.Order) string {
 }
 
 func addServer(ctx context.Context, e *nodeCommand) error {
-	p, err := config.ParseParams(e.words[2:])
+	p, err := config.ParseParams(e.args[2:])
 	if err != nil {
 		return &usageError{err.Error()}
 	}
-	e.client.Why = e.option.why
-	o, err := e.client.AddServer(ctx, e.words[0], control.NewServer{Server: e.words[1], Parameters: p})
-	return e.done(o, err, "upstream %s: server %s added", e.words[0], e.words[1])
+	e.client.Reason = e.option.reason
+	o, err := e.client.AddServer(ctx, e.args[0], control.NewServer{Server: e.args[1], Parameters: p})
+	return e.printOutcome(o, err, "upstream %s: server %s added", e.args[0], e.args[1])
 }
 
 func setServer(ctx context.Context, e *nodeCommand) error {
 	edit := control.ServerEdit{}
 	var words []string
-	for _, word := range e.words[2:] {
+	for _, word := range e.args[2:] {
 		if kind, ok := strings.CutPrefix(word, "order="); ok {
-			edit.Order, edit.Why = &kind, e.option.why
+			edit.Order, edit.Why = &kind, e.option.reason
 			continue
 		}
 		words = append(words, word)
@@ -154,24 +154,24 @@ func setServer(ctx context.Context, e *nodeCommand) error {
 		return &usageError{err.Error()}
 	}
 	if edit.Order == nil {
-		e.client.Why = e.option.why
+		e.client.Reason = e.option.reason
 	}
-	o, err := e.client.EditServer(ctx, e.words[0], e.words[1], edit)
-	return e.done(o, err, "upstream %s: server %s changed", e.words[0], e.words[1])
+	o, err := e.client.EditServer(ctx, e.args[0], e.args[1], edit)
+	return e.printOutcome(o, err, "upstream %s: server %s changed", e.args[0], e.args[1])
 }
 
-// giveOrder returns the verb that gives an order.
-func giveOrder(kind string) func(context.Context, *nodeCommand) error {
+// setAdminState returns the subcommand function that sets the given admin state.
+func setAdminState(kind string) func(context.Context, *nodeCommand) error {
 	return func(ctx context.Context, e *nodeCommand) error {
-		o, err := e.client.EditServer(ctx, e.words[0], e.words[1], control.ServerEdit{Order: &kind, Why: e.option.why})
-		return e.done(o, err, "upstream %s: server %s is ordered %s", e.words[0], e.words[1], kind)
+		o, err := e.client.EditServer(ctx, e.args[0], e.args[1], control.ServerEdit{Order: &kind, Why: e.option.reason})
+		return e.printOutcome(o, err, "upstream %s: server %s is ordered %s", e.args[0], e.args[1], kind)
 	}
 }
 
 func removeServer(ctx context.Context, e *nodeCommand) error {
-	e.client.Why = e.option.why
-	o, err := e.client.RemoveServer(ctx, e.words[0], e.words[1])
-	return e.done(o, err, "upstream %s: server %s removed", e.words[0], e.words[1])
+	e.client.Reason = e.option.reason
+	o, err := e.client.RemoveServer(ctx, e.args[0], e.args[1])
+	return e.printOutcome(o, err, "upstream %s: server %s removed", e.args[0], e.args[1])
 }
 
 func showHistory(ctx context.Context, e *nodeCommand) error {
@@ -179,24 +179,24 @@ func showHistory(ctx context.Context, e *nodeCommand) error {
 	if err != nil {
 		return err
 	}
-	if len(e.words) == 1 {
-		list = slices.DeleteFunc(list, func(c control.Change) bool { return c.Upstream != e.words[0] })
+	if len(e.args) == 1 {
+		list = slices.DeleteFunc(list, func(c control.Change) bool { return c.Upstream != e.args[0] })
 	}
-	return e.show(list, func(w io.Writer) { writeHistory(w, list) })
+	return e.print(list, func(w io.Writer) { writeHistory(w, list) })
 }
 
-// writeHistory writes a line for each change, the newest first.
+// writeHistory writes a line for each change, newest first.
 func writeHistory(w io.Writer, list []control.Change) {
 	var t table
 	t.row("CHANGE", "TIME", "WHO", "UPSTREAM", "SERVER", "WHAT", "WHY")
 	for i := range list {
 		c := &list[i]
-		t.row(strconv.FormatUint(c.Index, 10), c.Time.Local().Format(time.DateTime), c.Actor+behind(" on ", c.Node), c.Upstream, c.Server, changeText(c), c.Reason)
+		t.row(strconv.FormatUint(c.Index, 10), c.Time.Local().Format(time.DateTime), c.Actor+withPrefix(" on ", c.Node), c.Upstream, c.Server, changeText(c), c.Reason)
 	}
 	t.write(w)
 }
 
-// changeText tells what was changed: what has gone, and what has come.
+// changeText describes a change as its action and the removed (-) and added (+) parameters.
 func changeText(c *control.Change) string {
 	text := c.Action
 	if c.Undoes != 0 {
@@ -220,7 +220,7 @@ func changedWords(s *control.ChangedServer) []string {
 	if s == nil {
 		return nil
 	}
-	words := s.Words()
+	words := s.Args()
 	if s.Order != "" {
 		words = append(words, "order="+s.Order)
 	}
@@ -228,7 +228,7 @@ func changedWords(s *control.ChangedServer) []string {
 }
 
 func undoChange(ctx context.Context, e *nodeCommand) error {
-	e.client.Why = e.option.why
-	o, err := e.client.Undo(ctx, e.words[0])
-	return e.done(o, err, "change %s is taken back", e.words[0])
+	e.client.Reason = e.option.reason
+	o, err := e.client.Undo(ctx, e.args[0])
+	return e.printOutcome(o, err, "change %s is taken back", e.args[0])
 }

@@ -16,15 +16,14 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// nobody is the number of the user that weir turns into in these tests.
+// nobody is the ID of the user that weir switches to in these tests.
 const nobody = 65534
 
-// TestUser gives up all rights of root, has what a reload needs, and leaves
-// nothing behind.
+// TestUser checks that weir drops all root privileges, can still reload, and leaves no files behind.
 func TestUser(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
-	s := newSite(t)
+	program.NeedRoot(t)
+	s := newInstance(t)
 	s.write("one", "user nobody;", "")
 	s.start()
 	if got := s.get(); got != "one" {
@@ -45,36 +44,35 @@ func TestUser(t *testing.T) {
 	s.signal("reopen")
 	s.eventually("new log", func() bool { _, err := os.Stat(s.log); return err == nil })
 
-	// A port below 1024, on an address of loopback that is this test's own.
+	// A privileged port, on a loopback address unique to this test.
 	address := fmt.Sprintf("127.%d.%d.%d:99", 100+s.cmd.Process.Pid>>16&63, s.cmd.Process.Pid>>8&255, s.cmd.Process.Pid&255)
 	s.write("two", "user nobody;", "listen "+address+";")
 	s.signal("reload")
-	s.logs("generation 2 serves")
-	reply, err := http.Get("http://" + address + "/")
+	s.waitForLog("generation 2 serves")
+	response, err := http.Get("http://" + address + "/")
 	if err != nil {
 		t.Fatal(err)
 	}
-	reply.Body.Close()
+	response.Body.Close()
 
 	if stderr, _ := s.weir("-t"); strings.Contains(stderr, "[warn]") {
 		t.Errorf("-t warns: %s", stderr)
 	}
 
 	s.signal("quit")
-	s.end()
+	s.waitForExit()
 	if _, err := os.Lstat(s.socket); err == nil {
 		t.Error("the unix socket is left behind")
 	}
 }
 
-// TestUserData: the data folder belongs to whom the process turns into from
-// the pid file on, also what a start as root finds or makes there, and is of use
-// at the next start. What replaces a file never belongs to another, not for a
-// moment: a start that fails may leave it.
+// TestUserData checks that by the time the pid file exists, the configured user owns the data directory, including
+// files that a start as root finds or creates, and that the next start can use it. A replacement file must never have
+// another owner, even briefly, because a failed start may leave it behind.
 func TestUserData(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
-	s := newSite(t)
+	program.NeedRoot(t)
+	s := newInstance(t)
 	if err := os.Chmod(s.dir, 0o711); err != nil {
 		t.Fatal(err)
 	}
@@ -88,19 +86,19 @@ func TestUserData(t *testing.T) {
 		checkOwners(t, data)
 		stop()
 		s.signal("quit")
-		s.end()
+		s.waitForExit()
 	}
 	if log := s.read(s.log); strings.Contains(log, "[error]") || strings.Contains(log, "[alert]") || strings.Contains(log, "[warn] changes") {
 		t.Error(log)
 	}
 }
 
-// checkOwners fails the test for each file in dir that does not belong to nobody.
+// checkOwners fails the test for each file in dir that the user nobody does not own.
 func checkOwners(t *testing.T, dir string) {
 	t.Helper()
 	err := filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
 		if errors.Is(err, os.ErrNotExist) {
-			return nil // it was there while weir wrote another file
+			return nil // a temporary file that weir has since renamed
 		}
 		if err != nil {
 			return err
@@ -115,8 +113,7 @@ func checkOwners(t *testing.T, dir string) {
 	}
 }
 
-// watchOwner fails the test if the file path, whenever it is there, belongs to
-// another than nobody, until stop is called.
+// watchOwner fails the test if path ever exists with an owner other than the user nobody, until stop is called.
 func watchOwner(t *testing.T, path string) (stop func()) {
 	t.Helper()
 	end, ended := make(chan struct{}), make(chan struct{})
@@ -141,8 +138,8 @@ func watchOwner(t *testing.T, path string) (stop func()) {
 	return stop
 }
 
-// threads gives lines of /proc/PID/status of every thread.
-func (s *site) threads(names ...string) []string {
+// threads returns the named lines of the /proc status of every thread.
+func (s *instance) threads(names ...string) []string {
 	s.t.Helper()
 	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", s.cmd.Process.Pid))
 	if err != nil || len(files) == 0 {
@@ -152,7 +149,7 @@ func (s *site) threads(names ...string) []string {
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
-			continue // the thread has ended since
+			continue // the thread has exited
 		}
 		if err != nil {
 			s.t.Fatal(err)
@@ -168,12 +165,12 @@ func (s *site) threads(names ...string) []string {
 	return lines
 }
 
-// TestControlSocketOfUser: root and the user that weir runs as may operate it,
-// others not, and the socket is gone at the end.
+// TestControlSocketOfUser checks that only root and the configured user can use the control socket, and that it is
+// removed on exit.
 func TestControlSocketOfUser(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
-	s := newSite(t)
+	program.NeedRoot(t)
+	s := newInstance(t)
 	s.write("one", "user nobody; data DIR/data;", "")
 	s.start()
 	s.eventually("control socket", func() bool { _, err := os.Stat(s.dir + "/data/control.sock"); return err == nil })
@@ -194,7 +191,7 @@ func TestControlSocketOfUser(t *testing.T) {
 		}
 	}
 	s.signal("quit")
-	s.end()
+	s.waitForExit()
 	if _, err := os.Lstat(s.dir + "/data/control.sock"); err == nil {
 		t.Error("the control socket is left behind")
 	}

@@ -12,13 +12,14 @@ import (
 	"github.com/weir-lb/weir/node"
 )
 
-// version is that of the next release.
+// version is the version of the next release.
 const version = "0.1.0"
 
-// nginxVersion is the version of nginx whose directives weir knows.
+// nginxVersion is the version of nginx whose directives weir recognizes.
 const nginxVersion = "1.31.1"
 
-// printVersion answers -v, -h and -V. When weir is run under the name nginx, -V also prints what tools such as certbot look for.
+// printVersion handles -v, -h and -V. When weir is run under the name nginx, -V also prints what tools such as certbot
+// look for.
 func (f *flags) printVersion(w io.Writer, asNginx bool) {
 	printVersion(w)
 	if f.help {
@@ -29,20 +30,18 @@ func (f *flags) printVersion(w io.Writer, asNginx bool) {
 	}
 }
 
-// printVersion writes the version in the form of nginx's, and the commit that was
-// built unless it is a release.
+// printVersion prints the version in nginx's format, with the commit unless this is a release build.
 func printVersion(w io.Writer) {
 	var built string
 	if info, ok := debug.ReadBuildInfo(); ok {
-		built = commit(info.Main.Version)
+		built = commitSuffix(info.Main.Version)
 	}
 	fmt.Fprintf(w, "weir version: weir/%s%s\n", version, built)
 }
 
-// commit tells in parentheses of which commit a version of the module is, if it
-// ends with the time and the hash of one. Both a build in a checkout and `go
-// install` give it such a version.
-func commit(module string) string {
+// commitSuffix returns the commit and date of a module pseudo-version in parentheses, or "" for other versions. Both a
+// build in a checkout and `go install` produce pseudo-versions.
+func commitSuffix(module string) string {
 	m := regexp.MustCompile(`(\d{4})(\d\d)(\d\d)\d{6}-([0-9a-f]{12})(\+dirty)?$`).FindStringSubmatch(module)
 	if m == nil {
 		return ""
@@ -54,8 +53,8 @@ func commit(module string) string {
 	return text + ")"
 }
 
-// printBuild tells how weir was built. Its last line has the form of nginx's, in which
-// scripts look for the place of the configuration file.
+// printBuild prints the build information. The last line has nginx's format, because scripts parse it for the path of
+// the configuration file.
 func printBuild(w io.Writer, asNginx bool) {
 	modules := ""
 	if asNginx {
@@ -72,7 +71,7 @@ func printBuild(w io.Writer, asNginx bool) {
 	}
 	fmt.Fprintf(w, "\nTLS SNI support enabled\n")
 	fmt.Fprintf(w, "configure arguments: --prefix=%s --conf-path=%s --error-log-path=%s --http-log-path=%s --pid-path=%s%s\n",
-		filepath.Dir(usualFile()), usualFile(), config.DefaultErrorLog, config.DefaultAccessLog, node.DefaultPID, modules)
+		filepath.Dir(defaultConfigFile()), defaultConfigFile(), config.DefaultErrorLog, config.DefaultAccessLog, node.DefaultPID, modules)
 }
 
 // printHelp lists options and commands.
@@ -97,9 +96,9 @@ func flagsHelp() [][2]string {
 		{"-T", "test configuration, dump it and exit"},
 		{"-q", "suppress non-error messages during configuration testing"},
 		{"-s signal", "send signal to a running weir: stop, quit, reopen, reload"},
-		{"-p prefix", fmt.Sprintf("set prefix path (default: the directory of the configuration file, %s)", filepath.Dir(usualFile()))},
+		{"-p prefix", fmt.Sprintf("set prefix path (default: the directory of the configuration file, %s)", filepath.Dir(defaultConfigFile()))},
 		{"-e filename", fmt.Sprintf("set error log file (default: %s)", config.DefaultErrorLog)},
-		{"-c filename", fmt.Sprintf("set configuration file (default: %s)", usualFile())},
+		{"-c filename", fmt.Sprintf("set configuration file (default: %s)", defaultConfigFile())},
 		{"-g directives", "set global directives out of configuration file"},
 	}
 }

@@ -1,7 +1,8 @@
 // Package ascii folds case and trims white space for ASCII only, as nginx and the HTTP and DNS specifications do.
 //
-// The functions of the same purpose in strings and bytes decode UTF-8: they take "Ä" for "ä" and the Kelvin sign for "k",
-// trim no-break spaces, and replace invalid bytes, which changes offsets. Here every byte above 0x7f is left as it is.
+// The equivalent functions in strings and bytes decode UTF-8: they fold "Ä" to "ä" and the Kelvin sign to "k", trim
+// no-break spaces, and replace invalid bytes, which changes offsets. This package leaves every byte above 0x7f
+// unchanged.
 package ascii
 
 import "strings"

@@ -1,6 +1,6 @@
-// Package durable changes files so that a loss of power finds them as they were,
-// or as they are to be. For that the folder has to be on disk as well as the file:
-// without it a file that was made, or renamed, may have its name no more.
+// Package durable provides crash-safe file operations: after a power loss, a file has either its old or its new state.
+// This requires syncing the directory as well as the file; otherwise a created or renamed file may lose its directory
+// entry.
 package durable
 
 import (
@@ -11,15 +11,14 @@ import (
 	"syscall"
 )
 
-// WriteFile puts a file of mode with the given text in the place of the one of
-// that name. Whoever reads it finds the one or the other as a whole. It returns
-// when the new one is on disk. Its errors are those of package os.
+// WriteFile atomically replaces the named file with one that has the given contents and mode. Readers see either the
+// old or the new file in full. It returns once the new file is on disk. Errors come from package os.
 func WriteFile(name string, text []byte, mode fs.FileMode) error {
 	return WriteFileAs(name, text, mode, -1, -1)
 }
 
-// WriteFileAs is WriteFile for a file that is to belong to a user and a group; -1
-// for those of the process. It has its owner before it has its name.
+// WriteFileAs is like WriteFile, but sets the file's owner and group before renaming it into place. An ID of -1 keeps
+// that of the process.
 func WriteFileAs(name string, text []byte, mode fs.FileMode, uid, gid int) error {
 	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*")
 	if err != nil {
@@ -32,47 +31,45 @@ func WriteFileAs(name string, text []byte, mode fs.FileMode, uid, gid int) error
 	if err := os.Rename(f.Name(), name); err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	return SyncFolder(filepath.Dir(name))
+	return SyncDir(filepath.Dir(name))
 }
 
-// Rename renames a file or folder, whose content is on disk already, and returns
-// when it is on disk that it was.
+// Rename renames a file or directory whose contents are already synced, and returns once the rename is on disk.
 func Rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	left, entered := filepath.Dir(from), filepath.Dir(to)
-	err := SyncFolder(entered)
-	if left != entered {
-		err = errors.Join(err, SyncFolder(left))
+	fromDir, toDir := filepath.Dir(from), filepath.Dir(to)
+	err := SyncDir(toDir)
+	if fromDir != toDir {
+		err = errors.Join(err, SyncDir(fromDir))
 	}
 	return err
 }
 
-// MakeFolder makes a folder of mode, with those above it that are missing, and
-// returns when they are on disk. It does nothing if the folder is there.
-func MakeFolder(dir string, mode fs.FileMode) error {
+// MkdirAll creates a directory and any missing parents with the given mode, and returns once they are on disk. It does
+// nothing if the directory exists.
+func MkdirAll(dir string, mode fs.FileMode) error {
 	if info, err := os.Stat(dir); err == nil && info.IsDir() {
 		return nil
 	}
-	if above := filepath.Dir(dir); above != dir {
-		if err := MakeFolder(above, mode); err != nil {
+	if parent := filepath.Dir(dir); parent != dir {
+		if err := MkdirAll(parent, mode); err != nil {
 			return err
 		}
 	}
 	if err := os.Mkdir(dir, mode); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if info, err := os.Stat(dir); err != nil || !info.IsDir() { // another may have been faster
+	if info, err := os.Stat(dir); err != nil || !info.IsDir() { // something else may have created the path first
 		return errors.Join(err, &fs.PathError{Op: "mkdir", Path: dir, Err: syscall.ENOTDIR})
 	}
-	return SyncFolder(filepath.Dir(dir))
+	return SyncDir(filepath.Dir(dir))
 }
 
-// SyncFolder returns when it is on disk which files are in a folder. Some file
-// systems have nothing of the kind to do, and say that they cannot: that is no
-// error, nor is a folder in which one may write but not read.
-func SyncFolder(dir string) error {
+// SyncDir flushes a directory's entries to disk. It is not an error if the file system does not support this, or if the
+// directory is writable but not readable.
+func SyncDir(dir string) error {
 	f, err := os.Open(dir)
 	if errors.Is(err, fs.ErrPermission) {
 		return nil

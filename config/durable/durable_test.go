@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// What a loss of power leaves cannot be tested here; that what is written is
-// there as a whole, and nothing else is left behind, can.
+// A power loss cannot be simulated here. This checks that the file is written in full and no temporary file remains.
 func TestWriteFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -41,12 +40,12 @@ func TestWriteFile(t *testing.T) {
 	}
 }
 
-func TestFolders(t *testing.T) {
+func TestDirectoryOperations(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	deep := filepath.Join(dir, "a", "b", "c")
-	for range 2 { // it may be there
-		if err := MakeFolder(deep, 0o700); err != nil {
+	for range 2 { // the directory may already exist
+		if err := MkdirAll(deep, 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -63,7 +62,7 @@ func TestFolders(t *testing.T) {
 	if err := Rename(deep, moved); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("what is not there was renamed: %v", err)
 	}
-	if err := SyncFolder(deep); !errors.Is(err, fs.ErrNotExist) {
+	if err := SyncDir(deep); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("what is not there is on disk: %v", err)
 	}
 	file := filepath.Join(dir, "file")
@@ -71,7 +70,7 @@ func TestFolders(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, name := range []string{file, filepath.Join(file, "below")} {
-		if err := MakeFolder(name, 0o700); err == nil {
+		if err := MkdirAll(name, 0o700); err == nil {
 			t.Errorf("%s is a folder now", name)
 		}
 	}

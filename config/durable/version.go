@@ -6,20 +6,20 @@ import (
 	"fmt"
 )
 
-// ErrNewer says that a newer version of the program wrote something, and that this one
-// may not use it, since it could overlook what is in it. That version can go on with it.
+// ErrNewer indicates data written by a newer version of weir. This version must not use the data, because it could miss
+// something important. The newer version can still use it.
 var ErrNewer = errors.New("written by a newer version of weir")
 
-// ReadJSON reads a JSON file that may come from another version. Its "version", which is
-// 1 where none is said, grows only by what others must not overlook: one above known is
-// ErrNewer, and fields that into does not have are passed over.
-func ReadJSON(text []byte, known int, into any) error {
-	said := struct{ Version int }{1}
-	if err := json.Unmarshal(text, &said); err != nil {
+// ReadJSON decodes a JSON file that another version of weir may have written. The file's "version" defaults to 1 and
+// increases only for changes that older readers must not ignore. A version above maxVersion returns ErrNewer. Unknown
+// fields are ignored.
+func ReadJSON(text []byte, maxVersion int, into any) error {
+	header := struct{ Version int }{1}
+	if err := json.Unmarshal(text, &header); err != nil {
 		return err
 	}
-	if said.Version > known {
-		return fmt.Errorf("%w: version %d, this program knows version %d", ErrNewer, said.Version, known)
+	if header.Version > maxVersion {
+		return fmt.Errorf("%w: version %d, this program knows version %d", ErrNewer, header.Version, maxVersion)
 	}
 	return json.Unmarshal(text, into)
 }

@@ -1,6 +1,5 @@
-// Package errno words errors of the operating system as nginx's logs do: the
-// number, and the C library's text, "2: No such file or directory". Users
-// search for these texts, so every part of weir takes them from here.
+// Package errno formats operating system errors as nginx's logs do, with the number and the C library's text: "2: No
+// such file or directory". Users search for these messages, so all of weir formats them with this package.
 package errno
 
 import (
@@ -14,17 +13,17 @@ import (
 // syscall.Errno in it.
 type Error syscall.Errno
 
-// Error returns number and text, "111: Connection refused".
-func (e Error) Error() string { return strconv.Itoa(int(e)) + ": " + capital(syscall.Errno(e)) }
+// Error returns the number and text, as in "111: Connection refused".
+func (e Error) Error() string { return strconv.Itoa(int(e)) + ": " + capitalizedText(syscall.Errno(e)) }
 
-// Unwrap returns the number.
+// Unwrap returns the syscall.Errno.
 func (e Error) Unwrap() error { return syscall.Errno(e) }
 
-// Of reduces err to the system error within it, without the operation and the
-// file, which the message around it names. Other errors stay as they are.
+// Of returns the system error wrapped in err, without the operation and file name, which the caller's message supplies.
+// Other errors are returned unchanged.
 func Of(err error) error {
-	if no, ok := errors.AsType[syscall.Errno](err); ok {
-		return Error(no)
+	if num, ok := errors.AsType[syscall.Errno](err); ok {
+		return Error(num)
 	}
 	return err
 }
@@ -32,16 +31,16 @@ func Of(err error) error {
 // Text returns the text of Of(err).
 func Text(err error) string { return Of(err).Error() }
 
-// Bare is Text without the number, as OpenSSL's errors end.
-func Bare(err error) string {
-	if no, ok := errors.AsType[syscall.Errno](err); ok {
-		return capital(no)
+// Strerror is like Text but omits the number, as OpenSSL's error messages do.
+func Strerror(err error) string {
+	if num, ok := errors.AsType[syscall.Errno](err); ok {
+		return capitalizedText(num)
 	}
 	return err.Error()
 }
 
-// capital returns the C library's text, whose first letter Go has in lower case.
-func capital(no syscall.Errno) string {
-	text := no.Error()
+// capitalizedText returns the C library's text, which Go starts with a lower-case letter.
+func capitalizedText(num syscall.Errno) string {
+	text := num.Error()
 	return strings.ToUpper(text[:1]) + text[1:]
 }

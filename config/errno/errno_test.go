@@ -25,7 +25,7 @@ func TestText(t *testing.T) {
 		if got := Text(tt.err); got != tt.text {
 			t.Errorf("%v: %q, not %q", tt.err, got, tt.text)
 		}
-		if got := Bare(tt.err); got != tt.bare {
+		if got := Strerror(tt.err); got != tt.bare {
 			t.Errorf("%v: %q, not %q", tt.err, got, tt.bare)
 		}
 	}

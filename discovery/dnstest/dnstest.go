@@ -1,5 +1,4 @@
-// Package dnstest runs name servers for tests, inside the test's process and
-// on loopback, that answer by script.
+// Package dnstest provides scripted, in-process DNS servers on loopback for tests.
 package dnstest
 
 import (
@@ -15,50 +14,49 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Response codes for Reply.Rcode.
+// Response codes for Response.Rcode.
 const (
 	ServerFailure = dns.RcodeServerFailure
 	NameError     = dns.RcodeNameError
 	Refused       = dns.RcodeRefused
 )
 
-// Reply is what a server does about one question. The zero Reply is an empty
-// answer: the name exists and has no such records.
-type Reply struct {
-	Records []string // of the answer section, as a zone file has them
-	Extra   []string // of the additional section
+// Response describes how a server responds to one query. The zero Response is NODATA: the name exists but has no
+// records of that type.
+type Response struct {
+	Records []string // answer section, in zone file format
+	Extra   []string // additional section
 	Rcode   int      // such as ServerFailure
 
-	Shuffle       bool            // another order of the records each time
-	Truncated     bool            // over UDP: no records, but the flag to come again over TCP
-	WrongID       bool            // the reply carries another id
-	WrongQuestion bool            // the reply carries another question
-	Silent        bool            // no reply at all
-	NoEDNS        bool            // FORMERR, without a question, to queries with EDNS
-	Raw           []byte          // these bytes behind the query's id, instead of a reply
-	Before        *Reply          // is done first, as what a stranger's packet would do
-	Hold          <-chan struct{} // the reply waits until it is closed
+	Shuffle       bool            // randomize the record order each time
+	Truncated     bool            // over UDP, send no records and set the TC bit
+	WrongID       bool            // respond with a different ID
+	WrongQuestion bool            // respond with a different question
+	Silent        bool            // do not respond
+	NoEDNS        bool            // respond to EDNS queries with FORMERR and no question
+	Raw           []byte          // send the query's ID followed by these bytes
+	Before        *Response       // sent first, to simulate a spoofed packet
+	Hold          <-chan struct{} // delay the response until this is closed
 }
 
 // Server is one name server. Its methods are safe for concurrent use.
 type Server struct {
-	// Addr is where it listens, over UDP and TCP: "127.0.0.1:40053".
+	// Addr is the UDP and TCP listen address, such as "127.0.0.1:40053".
 	Addr string
 
 	mu      sync.Mutex
-	script  map[string][]Reply
-	asked   []string
-	changed chan struct{} // closed and replaced with each question
+	script  map[string][]Response
+	queries []string
+	changed chan struct{} // closed and replaced on each query
 	closed  chan struct{}
 }
 
-// Start runs a server until the test ends. It says NXDOMAIN to whatever its
-// script does not know.
+// Start runs a server until the test ends. It responds with NXDOMAIN to unscripted queries.
 func Start(t testing.TB) *Server {
 	t.Helper()
 	udp, tcp := listen(t)
 	s := &Server{
-		Addr: udp.LocalAddr().String(), script: map[string][]Reply{},
+		Addr: udp.LocalAddr().String(), script: map[string][]Response{},
 		changed: make(chan struct{}), closed: make(chan struct{}),
 	}
 	for _, d := range []*dns.Server{{PacketConn: udp, Handler: s}, {Listener: tcp, Handler: s}} {
@@ -78,7 +76,7 @@ func Start(t testing.TB) *Server {
 			<-ended
 		})
 	}
-	t.Cleanup(func() { close(s.closed) }) // before the servers wait for what is held
+	t.Cleanup(func() { close(s.closed) }) // runs first, so that held responses do not block shutdown
 	return s
 }
 
@@ -94,49 +92,48 @@ func listen(t testing.TB) (net.PacketConn, net.Listener) {
 		if err == nil {
 			return udp, tcp
 		}
-		_ = tcp.Close() // another one is tried
+		_ = tcp.Close() // try another port
 	}
 	t.Fatal("no port is free for UDP and TCP")
 	return nil, nil
 }
 
-// On tells what to do about questions for a name and a type ("A", "AAAA"): one
-// reply after the other, and the last again and again. It replaces what was
-// said before.
-func (s *Server) On(name, qtype string, replies ...Reply) {
+// On sets the responses for a name and type ("A", "AAAA"), replacing earlier ones. They are used in order, and the last
+// one repeats.
+func (s *Server) On(name, qtype string, responses ...Response) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.script[strings.ToLower(dns.Fqdn(name))+" "+qtype] = replies
+	s.script[strings.ToLower(dns.Fqdn(name))+" "+qtype] = responses
 }
 
-// Host gives a name addresses that live for ttl seconds.
-func (s *Server) Host(name string, ttl int, addrs ...string) {
-	var four, six Reply
+// SetHost sets the A and AAAA records of a name, with a TTL in seconds.
+func (s *Server) SetHost(name string, ttl int, addrs ...string) {
+	var v4, v6 Response
 	for _, a := range addrs {
 		if strings.Contains(a, ":") {
-			six.Records = append(six.Records, fmt.Sprintf("%s %d IN AAAA %s", dns.Fqdn(name), ttl, a))
+			v6.Records = append(v6.Records, fmt.Sprintf("%s %d IN AAAA %s", dns.Fqdn(name), ttl, a))
 		} else {
-			four.Records = append(four.Records, fmt.Sprintf("%s %d IN A %s", dns.Fqdn(name), ttl, a))
+			v4.Records = append(v4.Records, fmt.Sprintf("%s %d IN A %s", dns.Fqdn(name), ttl, a))
 		}
 	}
-	s.On(name, "A", four)
-	s.On(name, "AAAA", six)
+	s.On(name, "A", v4)
+	s.On(name, "AAAA", v6)
 }
 
-// Asked returns the questions so far, such as "udp a.example. A".
-func (s *Server) Asked() []string {
+// Queries returns the queries received so far, such as "udp a.example. A".
+func (s *Server) Queries() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return append([]string(nil), s.asked...)
+	return append([]string(nil), s.queries...)
 }
 
-// Wait returns when at least n questions have been asked.
+// Wait blocks until at least n queries have been received.
 func (s *Server) Wait(t testing.TB, n int) {
 	t.Helper()
 	deadline := time.After(time.Minute)
 	for {
 		s.mu.Lock()
-		have, changed := len(s.asked), s.changed
+		have, changed := len(s.queries), s.changed
 		s.mu.Unlock()
 		if have >= n {
 			return
@@ -144,7 +141,7 @@ func (s *Server) Wait(t testing.TB, n int) {
 		select {
 		case <-changed:
 		case <-deadline:
-			t.Fatalf("%d questions were asked, want %d: %q", have, n, s.Asked())
+			t.Fatalf("%d questions were asked, want %d: %q", have, n, s.Queries())
 		}
 	}
 }
@@ -155,31 +152,31 @@ func (s *Server) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 	question := q.Question[0]
 	name := strings.ToLower(question.Name) + " " + dns.TypeToString[question.Qtype]
 	s.mu.Lock()
-	s.asked = append(s.asked, network+" "+name)
+	s.queries = append(s.queries, network+" "+name)
 	close(s.changed)
 	s.changed = make(chan struct{})
-	reply := Reply{Rcode: dns.RcodeNameError}
+	response := Response{Rcode: dns.RcodeNameError}
 	if list := s.script[name]; len(list) > 0 {
-		if reply = list[0]; len(list) > 1 {
+		if response = list[0]; len(list) > 1 {
 			s.script[name] = list[1:]
 		}
 	}
 	s.mu.Unlock()
-	if reply.Hold != nil {
+	if response.Hold != nil {
 		select {
-		case <-reply.Hold:
+		case <-response.Hold:
 		case <-s.closed:
 			return
 		}
 	}
-	if reply.Before != nil {
-		s.write(w, q, reply.Before, network)
+	if response.Before != nil {
+		s.write(w, q, response.Before, network)
 	}
-	s.write(w, q, &reply, network)
+	s.write(w, q, &response, network)
 }
 
-// write sends one reply. A client that does not wait for it is none of ours.
-func (s *Server) write(w dns.ResponseWriter, q *dns.Msg, r *Reply, network string) {
+// write sends one response. Write errors are ignored, since the client may have gone.
+func (s *Server) write(w dns.ResponseWriter, q *dns.Msg, r *Response, network string) {
 	if r.Silent {
 		return
 	}
@@ -195,7 +192,7 @@ func (s *Server) write(w dns.ResponseWriter, q *dns.Msg, r *Reply, network strin
 	case r.Truncated && network == "udp":
 		m.Truncated = true
 	default:
-		m.Answer, m.Extra = parse(r.Records), append(m.Extra, parse(r.Extra)...)
+		m.Answer, m.Extra = parseRecords(r.Records), append(m.Extra, parseRecords(r.Extra)...)
 	}
 	if r.Shuffle {
 		rand.Shuffle(len(m.Answer), func(i, j int) { m.Answer[i], m.Answer[j] = m.Answer[j], m.Answer[i] })
@@ -206,14 +203,14 @@ func (s *Server) write(w dns.ResponseWriter, q *dns.Msg, r *Reply, network strin
 	if r.WrongQuestion {
 		m.Question[0].Name = "other.example."
 	}
-	if network == "udp" && m.Len() > max(dns.MinMsgSize, size(q.IsEdns0())) {
+	if network == "udp" && m.Len() > max(dns.MinMsgSize, udpSize(q.IsEdns0())) {
 		m.Answer, m.Extra, m.Truncated = nil, nil, true
 	}
 	_ = w.WriteMsg(m)
 }
 
-// parse reads records as a zone file has them.
-func parse(lines []string) (list []dns.RR) {
+// parseRecords parses records in zone file format.
+func parseRecords(lines []string) (list []dns.RR) {
 	for _, line := range lines {
 		rr, err := dns.NewRR(line)
 		if err != nil {
@@ -224,8 +221,8 @@ func parse(lines []string) (list []dns.RR) {
 	return list
 }
 
-// size is the packet that a client takes.
-func size(opt *dns.OPT) int {
+// udpSize returns the client's advertised UDP payload size, or 0 without EDNS.
+func udpSize(opt *dns.OPT) int {
 	if opt == nil {
 		return 0
 	}

@@ -1,4 +1,5 @@
-// Package zone is a name server for one zone, whose name stands for all nodes of a cluster that take clients.
+// Package zone is an authoritative DNS server for one zone, whose apex resolves to all cluster nodes that accept
+// clients.
 package zone
 
 import (
@@ -16,21 +17,22 @@ import (
 )
 
 const (
-	lifetime = 5    // seconds for which a resolver may go by an answer
-	stable   = 3600 // the SOA timers for secondary servers
-	// largest is the longest answer by UDP to who can take it: longer ones get cut into pieces on their way.
-	largest = 1232
-	idle    = 10 * time.Second // of a connection
+	recordTTL  = 5    // seconds
+	soaRefresh = 3600 // seconds; base of the SOA timers for secondary servers
+	// maxUDPSize is the largest UDP response to an EDNS client. Larger ones would be fragmented.
+	maxUDPSize  = 1232
+	idleTimeout = 10 * time.Second // of a TCP connection
 )
 
-// Node is a node with the addresses at which clients reach it. Its name is one of the zone, too, and it serves the zone.
+// Node is a cluster node and its client-facing addresses. Each node has a name in the zone and is one of its name
+// servers.
 type Node struct {
 	Name  string
-	Ready bool // it takes clients
+	Ready bool // it accepts clients
 	Addrs []netip.Addr
 }
 
-// Server answers by UDP and TCP.
+// Server serves the zone over UDP and TCP.
 type Server struct {
 	zone  string
 	nodes func() []Node
@@ -39,22 +41,22 @@ type Server struct {
 	ended chan error
 }
 
-// Serve begins to answer at two sockets, which it takes over. The zone has a dot at its end and is in lower case. nodes
-// gives those that are alive; it is asked for each answer.
+// Serve starts serving on the two sockets and takes ownership of them. zone must be in lower case with a trailing dot.
+// nodes returns the live nodes and is called for each query.
 func Serve(zone string, nodes func() []Node, udp net.PacketConn, tcp net.Listener) *Server {
 	s := &Server{zone: zone, nodes: nodes, ended: make(chan error, 2)}
 	s.udp = &dns.Server{PacketConn: udp, Handler: s}
-	s.tcp = &dns.Server{Listener: tcp, Handler: s, IdleTimeout: func() time.Duration { return idle }}
-	for _, one := range []*dns.Server{s.udp, s.tcp} {
+	s.tcp = &dns.Server{Listener: tcp, Handler: s, IdleTimeout: func() time.Duration { return idleTimeout }}
+	for _, srv := range []*dns.Server{s.udp, s.tcp} {
 		started := make(chan struct{})
-		one.NotifyStartedFunc = func() { close(started) }
-		go func() { s.ended <- one.ActivateAndServe() }()
-		<-started // before that it cannot be ended
+		srv.NotifyStartedFunc = func() { close(started) }
+		go func() { s.ended <- srv.ActivateAndServe() }()
+		<-started // Shutdown fails before the server has started
 	}
 	return s
 }
 
-// Close ends it.
+// Close stops the server.
 func (s *Server) Close() error {
 	err := errors.Join(s.udp.Shutdown(), s.tcp.Shutdown())
 	return errors.Join(err, <-s.ended, <-s.ended)
@@ -62,103 +64,103 @@ func (s *Server) Close() error {
 
 // ServeDNS implements dns.Handler.
 func (s *Server) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
-	reply := s.answer(q)
+	response := s.respond(q)
 	if w.LocalAddr().Network() == "udp" {
 		size := dns.MinMsgSize
 		if edns := q.IsEdns0(); edns != nil {
-			size = min(max(size, int(edns.UDPSize())), largest)
+			size = min(max(size, int(edns.UDPSize())), maxUDPSize)
 		}
-		reply.Truncate(size)
+		response.Truncate(size)
 	}
-	_ = w.WriteMsg(reply) // who does not get it asks again
+	_ = w.WriteMsg(response) // the client retries if it gets no response
 }
 
-// answer makes the reply to a question.
-func (s *Server) answer(q *dns.Msg) *dns.Msg {
-	reply := new(dns.Msg)
-	reply.SetReply(q)
+// respond returns the response to q.
+func (s *Server) respond(q *dns.Msg) *dns.Msg {
+	response := new(dns.Msg)
+	response.SetReply(q)
 	if edns := q.IsEdns0(); edns != nil {
-		reply.SetEdns0(largest, false)
+		response.SetEdns0(maxUDPSize, false)
 		if edns.Version() != 0 {
-			reply.Rcode = dns.RcodeBadVers
-			return reply
+			response.Rcode = dns.RcodeBadVers
+			return response
 		}
 	}
 	switch {
 	case q.Opcode != dns.OpcodeQuery:
-		reply.Rcode = dns.RcodeNotImplemented
-		return reply
+		response.Rcode = dns.RcodeNotImplemented
+		return response
 	case len(q.Question) != 1:
-		reply.Rcode = dns.RcodeFormatError
-		return reply
+		response.Rcode = dns.RcodeFormatError
+		return response
 	}
-	asked := q.Question[0]
-	name := ascii.ToLower(asked.Name)
-	if asked.Qclass != dns.ClassINET || !dns.IsSubDomain(s.zone, name) {
-		reply.Rcode = dns.RcodeRefused
-		return reply
+	question := q.Question[0]
+	name := ascii.ToLower(question.Name)
+	if question.Qclass != dns.ClassINET || !dns.IsSubDomain(s.zone, name) {
+		response.Rcode = dns.RcodeRefused
+		return response
 	}
-	reply.Authoritative = true
+	response.Authoritative = true
 	nodes := s.nodes()
-	known := name == s.zone
+	exists := name == s.zone
 	var addrs []netip.Addr
 	for _, n := range nodes {
-		if name == s.zone && n.Ready || name == s.server(n.Name) {
-			addrs, known = append(addrs, n.Addrs...), true
+		if name == s.zone && n.Ready || name == s.nodeName(n.Name) {
+			addrs, exists = append(addrs, n.Addrs...), true
 		}
 		// NXDOMAIN would deny all names below this one, and a node's name may have dots (RFC 8020).
-		known = known || dns.IsSubDomain(name, s.server(n.Name))
+		exists = exists || dns.IsSubDomain(name, s.nodeName(n.Name))
 	}
 	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
-	if !known {
-		reply.Rcode = dns.RcodeNameError
+	if !exists {
+		response.Rcode = dns.RcodeNameError
 	}
-	reply.Answer = addresses(asked.Name, asked.Qtype, addrs)
+	response.Answer = addressRecords(question.Name, question.Qtype, addrs)
 	switch {
 	case name != s.zone:
-	case asked.Qtype == dns.TypeSOA:
-		reply.Answer = []dns.RR{s.soa()}
-	case asked.Qtype == dns.TypeNS:
+	case question.Qtype == dns.TypeSOA:
+		response.Answer = []dns.RR{s.soa()}
+	case question.Qtype == dns.TypeNS:
 		for _, n := range nodes {
-			reply.Answer = append(reply.Answer, &dns.NS{Hdr: head(s.zone, dns.TypeNS, lifetime), Ns: s.server(n.Name)})
-			reply.Extra = append(addresses(s.server(n.Name), dns.TypeANY, n.Addrs), reply.Extra...)
+			response.Answer = append(response.Answer, &dns.NS{Hdr: rrHeader(s.zone, dns.TypeNS, recordTTL), Ns: s.nodeName(n.Name)})
+			response.Extra = append(addressRecords(s.nodeName(n.Name), dns.TypeANY, n.Addrs), response.Extra...)
 		}
 	}
-	if len(reply.Answer) == 0 {
-		reply.Ns = []dns.RR{s.soa()}
+	if len(response.Answer) == 0 {
+		response.Ns = []dns.RR{s.soa()}
 	}
-	return reply
+	return response
 }
 
-// server is the name of a node in the zone.
-func (s *Server) server(node string) string { return ascii.ToLower(node) + "." + s.zone }
+// nodeName returns a node's domain name in the zone.
+func (s *Server) nodeName(node string) string { return ascii.ToLower(node) + "." + s.zone }
 
-func head(name string, kind uint16, ttl uint32) dns.RR_Header {
-	return dns.RR_Header{Name: name, Rrtype: kind, Class: dns.ClassINET, Ttl: ttl}
+func rrHeader(name string, rrtype uint16, ttl uint32) dns.RR_Header {
+	return dns.RR_Header{Name: name, Rrtype: rrtype, Class: dns.ClassINET, Ttl: ttl}
 }
 
-// addresses makes the records of a type of some addresses.
-func addresses(name string, kind uint16, list []netip.Addr) (records []dns.RR) {
+// addressRecords returns the A or AAAA records of the addresses that match rrtype.
+func addressRecords(name string, rrtype uint16, list []netip.Addr) (records []dns.RR) {
 	for _, a := range list {
 		switch {
-		case a.Is4() && (kind == dns.TypeA || kind == dns.TypeANY):
-			records = append(records, &dns.A{Hdr: head(name, dns.TypeA, lifetime), A: a.AsSlice()})
-		case a.Is6() && (kind == dns.TypeAAAA || kind == dns.TypeANY):
-			records = append(records, &dns.AAAA{Hdr: head(name, dns.TypeAAAA, lifetime), AAAA: a.AsSlice()})
+		case a.Is4() && (rrtype == dns.TypeA || rrtype == dns.TypeANY):
+			records = append(records, &dns.A{Hdr: rrHeader(name, dns.TypeA, recordTTL), A: a.AsSlice()})
+		case a.Is6() && (rrtype == dns.TypeAAAA || rrtype == dns.TypeANY):
+			records = append(records, &dns.AAAA{Hdr: rrHeader(name, dns.TypeAAAA, recordTTL), AAAA: a.AsSlice()})
 		}
 	}
 	return records
 }
 
-// soa is the head of the zone. Nobody copies the zone, so its number says nothing. The name of its first server is that of
-// the node which comes first, the same on all.
+// soa returns the zone's SOA record. The serial is constant because there are no zone transfers. The primary name
+// server is the node whose name sorts first, so that all nodes report the same one.
 func (s *Server) soa() dns.RR {
 	first := "ns." + s.zone
 	if nodes := s.nodes(); len(nodes) > 0 {
-		first = s.server(slices.MinFunc(nodes, func(a, b Node) int { return strings.Compare(s.server(a.Name), s.server(b.Name)) }).Name)
+		first = s.nodeName(slices.MinFunc(nodes, func(a, b Node) int { return strings.Compare(s.nodeName(a.Name), s.nodeName(b.Name)) }).Name)
 	}
 	return &dns.SOA{
-		Hdr: head(s.zone, dns.TypeSOA, lifetime), Ns: first, Mbox: "hostmaster." + s.zone,
-		Serial: 1, Refresh: stable, Retry: 600, Expire: 24 * stable, Minttl: lifetime,
+		Hdr: rrHeader(s.zone, dns.TypeSOA, recordTTL), Ns: first, Mbox: "hostmaster." + s.zone,
+		Serial: 1, Refresh: soaRefresh, Retry: 600, Expire: 24 * soaRefresh, Minttl: recordTTL,
 	}
 }

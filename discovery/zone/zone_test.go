@@ -36,7 +36,7 @@ func start(t *testing.T, list []zone.Node) string {
 	return udp.LocalAddr().String()
 }
 
-// listen finds a port that is free for both.
+// listen finds a port that is free for both UDP and TCP.
 func listen(t *testing.T) (net.PacketConn, net.Listener) {
 	t.Helper()
 	for try := 1; ; try++ {
@@ -63,7 +63,7 @@ func TestAnswers(t *testing.T) {
 		{"lb.example.com.", "NS", "NOERROR lb1.lb.example.com. lb2.lb.example.com. lb3.lb.example.com."},
 		{"lb.example.com.", "MX", "NOERROR, SOA"},
 		{"lb.example.com.", "SOA", "NOERROR lb1.lb.example.com."},
-		{"lb3.lb.example.com.", "A", "NOERROR 10.0.0.3"}, // it serves the zone still
+		{"lb3.lb.example.com.", "A", "NOERROR 10.0.0.3"}, // it is still a name server of the zone
 		{"lb4.lb.example.com.", "A", "NXDOMAIN, SOA"},
 		{"example.com.", "A", "REFUSED"},
 		{"other.org.", "A", "REFUSED"},
@@ -71,11 +71,11 @@ func TestAnswers(t *testing.T) {
 		for _, network := range []string{"udp", "tcp"} {
 			q := new(dns.Msg)
 			q.SetQuestion(c.name, dns.StringToType[c.kind])
-			reply, _, err := (&dns.Client{Net: network}).Exchange(q, addr)
+			response, _, err := (&dns.Client{Net: network}).Exchange(q, addr)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := told(reply); got != c.want {
+			if got := summarize(response); got != c.want {
 				t.Errorf("%s %s by %s: %q, want %q", c.name, c.kind, network, got, c.want)
 			}
 		}
@@ -94,14 +94,14 @@ func TestDottedNodeName(t *testing.T) {
 		{"rack3.fra.", "A", "NXDOMAIN, SOA"},
 		{"", "NS", "NOERROR lb1.rack2.fra.lb.example.com."},
 	} {
-		reply, _, err := new(dns.Client).Exchange(new(dns.Msg).SetQuestion(c.name+"lb.example.com.", dns.StringToType[c.kind]), addr)
+		response, _, err := new(dns.Client).Exchange(new(dns.Msg).SetQuestion(c.name+"lb.example.com.", dns.StringToType[c.kind]), addr)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := told(reply); got != c.want {
+		if got := summarize(response); got != c.want {
 			t.Errorf("%s %s: %q, want %q", c.name, c.kind, got, c.want)
 		}
-		for _, r := range reply.Answer {
+		for _, r := range response.Answer {
 			if r.Header().Ttl != 5 {
 				t.Errorf("%v: want a TTL of 5 s", r)
 			}
@@ -109,10 +109,10 @@ func TestDottedNodeName(t *testing.T) {
 	}
 }
 
-// told sums up a reply.
-func told(reply *dns.Msg) string {
+// summarize formats a response for comparison.
+func summarize(response *dns.Msg) string {
 	var words []string
-	for _, r := range reply.Answer {
+	for _, r := range response.Answer {
 		switch r := r.(type) {
 		case *dns.A:
 			words = append(words, r.A.String())
@@ -125,15 +125,15 @@ func told(reply *dns.Msg) string {
 		}
 	}
 	slices.Sort(words)
-	text := strings.Join(append([]string{dns.RcodeToString[reply.Rcode]}, words...), " ")
-	for range reply.Ns {
+	text := strings.Join(append([]string{dns.RcodeToString[response.Rcode]}, words...), " ")
+	for range response.Ns {
 		text += ", SOA"
 	}
 	return text
 }
 
-// TestManyNodes: what does not fit into a packet is asked for again by TCP.
-func TestManyNodes(t *testing.T) {
+// A response that does not fit in a UDP packet is retried over TCP.
+func TestLargeResponseNeedsTCP(t *testing.T) {
 	t.Parallel()
 	var names []string
 	for i := range 50 {
@@ -152,18 +152,19 @@ func TestManyNodes(t *testing.T) {
 	}
 }
 
-// TestLaterEDNS: who speaks a version of EDNS to come hears of ours, by the one OPT record that a message may have (RFC 6891, 6.1.1).
-func TestLaterEDNS(t *testing.T) {
+// A query with a later EDNS version gets the supported version, in the single OPT record that a message may have (RFC
+// 6891, 6.1.1).
+func TestUnsupportedEDNSVersion(t *testing.T) {
 	t.Parallel()
 	q := new(dns.Msg)
 	q.SetQuestion("lb.example.com.", dns.TypeA)
 	q.SetEdns0(1232, false)
 	q.IsEdns0().SetVersion(1)
-	reply, _, err := new(dns.Client).Exchange(q, start(t, nodes("lb1")))
+	response, _, err := new(dns.Client).Exchange(q, start(t, nodes("lb1")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if reply.Rcode != dns.RcodeBadVers || len(reply.Extra) != 1 || reply.IsEdns0() == nil {
-		t.Errorf("%v", reply)
+	if response.Rcode != dns.RcodeBadVers || len(response.Extra) != 1 || response.IsEdns0() == nil {
+		t.Errorf("%v", response)
 	}
 }

@@ -13,12 +13,12 @@ import (
 	"time"
 )
 
-// Bounds of what one request may ask for; server.js has the same.
+// Request limits; server.js has the same.
 const (
 	maxForm = 16 << 10 // bytes of a login form
-	maxEcho = 64 << 10 // bytes of a body given back as text; longer ones are only counted and hashed
+	maxEcho = 64 << 10 // body bytes echoed as text; longer bodies are only counted and hashed
 	maxWait = 10 * time.Minute
-	maxKB   = 1 << 20 // KB of one /webapp/big reply
+	maxKB   = 1 << 20 // KB in one /webapp/big response
 )
 
 // App is the application: an http.Handler, safe for concurrent use.
@@ -28,13 +28,13 @@ type App struct {
 	cached atomic.Int64
 
 	mu       sync.Mutex
-	sessions map[string]string // session id → user; lost with the process, on purpose
+	sessions map[string]string // session ID → user; deliberately not persisted
 }
 
-// New returns an application that calls itself name in every reply.
+// New returns an application that identifies itself as name in every response.
 func New(name string) *App {
 	a := &App{name: name, mux: http.NewServeMux(), sessions: map[string]string{}}
-	a.mux.HandleFunc("GET /{$}", a.toPage)
+	a.mux.HandleFunc("GET /{$}", a.redirectToPage)
 	a.mux.HandleFunc("GET /webapp/{$}", a.showPage)
 	a.mux.HandleFunc("POST /webapp/login", a.login)
 	a.mux.HandleFunc("POST /webapp/logout", a.logout)
@@ -54,7 +54,7 @@ func New(name string) *App {
 	return a
 }
 
-// ServeHTTP answers one request; the X-Server field names the application.
+// ServeHTTP serves a request and sets the X-Server header to the application's name.
 func (a *App) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Server", a.name)
 	a.mux.ServeHTTP(w, r)
@@ -86,7 +86,7 @@ func (a *App) login(w http.ResponseWriter, r *http.Request) {
 	sendText(w, http.StatusSeeOther, fmt.Sprintf("signed in on %s\n", a.name))
 }
 
-func (a *App) toPage(w http.ResponseWriter, _ *http.Request) {
+func (a *App) redirectToPage(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Location", "/webapp/")
 	sendText(w, http.StatusFound, "the page is at /webapp/\n")
 }
@@ -102,7 +102,7 @@ func (a *App) logout(w http.ResponseWriter, r *http.Request) {
 	sendText(w, http.StatusSeeOther, fmt.Sprintf("signed out on %s\n", a.name))
 }
 
-// user returns who is signed in here by the request's cookie.
+// user returns the user signed in with the request's session cookie.
 func (a *App) user(r *http.Request) (string, bool) {
 	c, err := r.Cookie("sid")
 	if err != nil {
@@ -125,7 +125,7 @@ func (a *App) showUser(w http.ResponseWriter, r *http.Request) {
 
 func (a *App) showCached(w http.ResponseWriter, r *http.Request) {
 	count := a.cached.Add(1)
-	w.Header().Set("Cache-Control", fmt.Sprintf("max-age=%d", number(r.URL.Query(), "s", 60, 0, 86400)))
+	w.Header().Set("Cache-Control", fmt.Sprintf("max-age=%d", intParam(r.URL.Query(), "s", 60, 0, 86400)))
 	w.Header().Set("ETag", `"v1"`)
 	if r.Header.Get("If-None-Match") == `"v1"` {
 		w.WriteHeader(http.StatusNotModified)
@@ -154,8 +154,8 @@ func send(w http.ResponseWriter, code int, kind string, body []byte) {
 	w.Write(body)
 }
 
-// number reads a query parameter as a whole number between low and high, or gives the fallback.
-func number(query url.Values, name string, fallback, low, high int) int {
+// intParam returns an integer query parameter clamped to [low, high], or fallback if it is missing or invalid.
+func intParam(query url.Values, name string, fallback, low, high int) int {
 	n, err := strconv.ParseUint(query.Get(name), 10, 31)
 	if err != nil {
 		return fallback

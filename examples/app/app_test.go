@@ -18,7 +18,7 @@ import (
 	"github.com/weir-lb/weir/examples/app"
 )
 
-// forBoth runs a test against the Go application and against server.js, both called "one".
+// forBoth runs a test against the Go application and against server.js, both named "one".
 func forBoth(t *testing.T, test func(t *testing.T, base string)) {
 	t.Parallel()
 	t.Run("go", func(t *testing.T) {
@@ -49,7 +49,7 @@ func startNode(t *testing.T) string {
 	}
 	t.Cleanup(func() {
 		cancel()
-		cmd.Wait() // killed: its error is not news
+		cmd.Wait() // killed, so an error is expected
 	})
 	line, err := bufio.NewReader(out).ReadString('\n')
 	if err != nil {
@@ -62,7 +62,7 @@ func startNode(t *testing.T) string {
 	return base
 }
 
-// client neither follows redirects nor waits for ever.
+// client returns an HTTP client with a timeout that does not follow redirects.
 func client() *http.Client {
 	return &http.Client{
 		Timeout:       30 * time.Second,
@@ -97,8 +97,8 @@ func TestPages(t *testing.T) {
 	cases := []struct {
 		method, path string
 		code         int
-		field        string // one field of the reply, as "Name: value"
-		body         string // a part of the body
+		field        string // an expected response header, "Name: value"
+		body         string // a substring of the body
 	}{
 		{"GET", "/webapp/", 200, "Content-Type: text/html; charset=utf-8", "Hello world"},
 		{"GET", "/webapp/", 200, "X-Server: one", `<strong id="server">one</strong>`},
@@ -134,7 +134,7 @@ func TestPages(t *testing.T) {
 	})
 }
 
-func TestLoginLivesInOneServer(t *testing.T) {
+func TestSessionIsLocalToOneServer(t *testing.T) {
 	forBoth(t, func(t *testing.T, base string) {
 		req := newRequest(t, "POST", base+"/webapp/login", url.Values{"user": {"Ann <a>"}}.Encode())
 		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
@@ -175,7 +175,7 @@ func TestEcho(t *testing.T) {
 		{"GET", "", ""},
 		{"POST", "hello", "hello"},
 		{"PUT", strings.Repeat("a", 64<<10), strings.Repeat("a", 64<<10)},
-		{"PUT", strings.Repeat("a", 64<<10+1), ""}, // too long to be given back
+		{"PUT", strings.Repeat("a", 64<<10+1), ""}, // too long to be echoed
 	}
 	forBoth(t, func(t *testing.T, base string) {
 		for _, c := range cases {
@@ -237,7 +237,7 @@ func TestNotModified(t *testing.T) {
 	})
 }
 
-func TestDropBreaksTheBody(t *testing.T) {
+func TestDropTruncatesBody(t *testing.T) {
 	forBoth(t, func(t *testing.T, base string) {
 		resp, err := client().Do(newRequest(t, "GET", base+"/webapp/drop?kb=2", ""))
 		if err != nil {

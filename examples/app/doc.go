@@ -1,5 +1,4 @@
-// Package app is the example application of server.js once more, in Go: a web application to stand behind a load
-// balancer, whose every reply names the server that made it and whose logins live in one process only. It serves
-// machines without node, and tests that want the application in their own process. README.md lists the paths; one
-// table of tests holds both programs to them.
+// Package app is a Go port of the example backend in server.js. Every response names the server that produced it, and
+// login sessions are local to the process. It is used on machines without Node.js and by tests that need an in-process
+// backend. README.md lists the paths; the same test table checks both implementations.
 package app

@@ -18,7 +18,7 @@ const (
 	maxMessage    = 1 << 20                                // bytes
 )
 
-// Frame kinds (RFC 6455 section 5.2) and the reasons for closing used here (section 7.4.1).
+// Opcodes (RFC 6455 section 5.2) and the close codes used here (section 7.4.1).
 const (
 	opContinuation = 0x0
 	opText         = 0x1
@@ -32,12 +32,12 @@ const (
 	closeTooBig        = 1009
 )
 
-// closeError tells why the connection must be closed.
+// closeError is the close code with which the connection must be closed.
 type closeError uint16
 
 func (e closeError) Error() string { return fmt.Sprintf("websocket closed with code %d", uint16(e)) }
 
-// webSocket answers the upgrade request and gives text and binary messages back until either side closes.
+// webSocket upgrades the connection and echoes text and binary messages until either side closes.
 func (a *App) webSocket(w http.ResponseWriter, r *http.Request) {
 	key := r.Header.Get("Sec-WebSocket-Key")
 	if r.Method != http.MethodGet || !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") || key == "" {
@@ -60,14 +60,14 @@ func (a *App) webSocket(w http.ResponseWriter, r *http.Request) {
 	sum := sha1.Sum([]byte(key + webSocketGUID))
 	fmt.Fprintf(rw, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"+
 		"Sec-WebSocket-Accept: %s\r\nX-Server: %s\r\n\r\n", base64.StdEncoding.EncodeToString(sum[:]), a.name)
-	// The first frame travels with the 101 when there is a greeting, so that both arrive in one segment.
+	// The greeting is buffered with the 101 response, so that both arrive in one segment.
 	if r.URL.Query().Get("greet") != "" {
 		writeFrame(rw, opText, []byte("connected to "+a.name))
 	}
 	echoMessages(rw)
 }
 
-// echoMessages runs until the client closes or breaks a rule.
+// echoMessages runs until the client closes or violates the protocol.
 func echoMessages(rw *bufio.ReadWriter) {
 	for {
 		if rw.Reader.Buffered() == 0 && rw.Flush() != nil {
@@ -91,7 +91,7 @@ func echoMessages(rw *bufio.ReadWriter) {
 	}
 }
 
-// readMessage returns the next text, binary or close message, answering pings on the way.
+// readMessage returns the next text, binary or close message. It responds to any pings before it.
 func readMessage(rw *bufio.ReadWriter) (kind byte, message []byte, err error) {
 	for {
 		op, fin, payload, err := readFrame(rw.Reader)
@@ -133,28 +133,28 @@ func readMessage(rw *bufio.ReadWriter) (kind byte, message []byte, err error) {
 	}
 }
 
-// readFrame reads one client frame and takes its mask off.
+// readFrame reads and unmasks one client frame.
 func readFrame(r io.Reader) (op byte, fin bool, payload []byte, err error) {
-	var head [8]byte
-	if _, err := io.ReadFull(r, head[:2]); err != nil {
+	var header [8]byte
+	if _, err := io.ReadFull(r, header[:2]); err != nil {
 		return 0, false, nil, err
 	}
-	op, fin = head[0]&0x0f, head[0]&0x80 != 0
-	size := uint64(head[1] & 0x7f)
-	if head[0]&0x70 != 0 || head[1]&0x80 == 0 || op >= opClose && (size > 125 || !fin) {
+	op, fin = header[0]&0x0f, header[0]&0x80 != 0
+	size := uint64(header[1] & 0x7f)
+	if header[0]&0x70 != 0 || header[1]&0x80 == 0 || op >= opClose && (size > 125 || !fin) {
 		return 0, false, nil, closeError(closeProtocolError)
 	}
 	switch size {
 	case 126:
-		if _, err := io.ReadFull(r, head[:2]); err != nil {
+		if _, err := io.ReadFull(r, header[:2]); err != nil {
 			return 0, false, nil, err
 		}
-		size = uint64(binary.BigEndian.Uint16(head[:2]))
+		size = uint64(binary.BigEndian.Uint16(header[:2]))
 	case 127:
-		if _, err := io.ReadFull(r, head[:8]); err != nil {
+		if _, err := io.ReadFull(r, header[:8]); err != nil {
 			return 0, false, nil, err
 		}
-		size = binary.BigEndian.Uint64(head[:8])
+		size = binary.BigEndian.Uint64(header[:8])
 	}
 	if size > maxMessage {
 		return 0, false, nil, closeError(closeTooBig)
@@ -173,17 +173,17 @@ func readFrame(r io.Reader) (op byte, fin bool, payload []byte, err error) {
 	return op, fin, payload, nil
 }
 
-// writeFrame writes one unmasked, final frame, as servers send them. A failed write shows at the next Flush.
+// writeFrame writes one unmasked, final frame. Write errors surface at the next Flush.
 func writeFrame(w io.Writer, op byte, payload []byte) {
-	head := []byte{0x80 | op}
+	header := []byte{0x80 | op}
 	switch n := len(payload); {
 	case n < 126:
-		head = append(head, byte(n))
+		header = append(header, byte(n))
 	case n < 1<<16:
-		head = binary.BigEndian.AppendUint16(append(head, 126), uint16(n))
+		header = binary.BigEndian.AppendUint16(append(header, 126), uint16(n))
 	default:
-		head = binary.BigEndian.AppendUint64(append(head, 127), uint64(n))
+		header = binary.BigEndian.AppendUint64(append(header, 127), uint64(n))
 	}
-	w.Write(head)
+	w.Write(header)
 	w.Write(payload)
 }

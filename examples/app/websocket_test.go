@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// dialWebSocket makes the handshake by hand and returns the open connection, with early bytes sent in one write with it.
+// dialWebSocket performs the handshake, sending early in the same write, and returns the open connection.
 func dialWebSocket(t *testing.T, base, path string, early []byte) (net.Conn, *bufio.Reader) {
 	t.Helper()
 	conn, err := net.Dial("tcp", strings.TrimPrefix(base, "http://"))
@@ -32,14 +32,14 @@ func dialWebSocket(t *testing.T, base, path string, early []byte) (net.Conn, *bu
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The key and the answer to it are the example of RFC 6455 section 1.3.
+	// The key and its accept value are the example in RFC 6455 section 1.3.
 	if resp.StatusCode != 101 || resp.Header.Get("Sec-WebSocket-Accept") != "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=" || resp.Header.Get("X-Server") != "one" {
 		t.Fatalf("handshake: %s %v", resp.Status, resp.Header)
 	}
 	return conn, r
 }
 
-// clientFrame builds a masked frame; first holds the final bit and the kind.
+// clientFrame builds a masked frame; first holds the FIN bit and the opcode.
 func clientFrame(first byte, payload string) []byte {
 	b := []byte{first}
 	switch n := len(payload); {
@@ -86,7 +86,7 @@ func TestWebSocket(t *testing.T) {
 	cases := []struct {
 		name  string
 		send  []byte
-		first byte // of the frame expected in return
+		first byte // first byte of the expected response frame
 		want  string
 	}{
 		{"text", clientFrame(0x81, "hello"), 0x81, "hello"},
@@ -144,7 +144,7 @@ func TestWebSocketBytesWithTheHandshake(t *testing.T) {
 	})
 }
 
-func TestWebSocketRefusals(t *testing.T) {
+func TestWebSocketRejectsBadHandshake(t *testing.T) {
 	cases := []struct {
 		path, version, key string
 		code               int

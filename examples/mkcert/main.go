@@ -23,7 +23,7 @@ func main() {
 	if *rsa {
 		kind = selfsigned.RSA
 	}
-	pair, err := selfsigned.Make(kind, flag.Args()...)
+	pair, err := selfsigned.Generate(kind, flag.Args()...)
 	if err == nil {
 		err = pair.Write(*dir, *name)
 	}

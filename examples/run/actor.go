@@ -9,101 +9,100 @@ import (
 	"github.com/weir-lb/weir/cluster-test/process"
 )
 
-// actor is a process of the example: a server or a node. It is started again when it ends, which is what the example is
-// about.
-type actor struct {
+// service is a backend server or a weir node. It is restarted when it exits, so that users can try failover.
+type service struct {
 	*process.Process
 	kind, name string
-	where      string // it is found, in words
+	location   string // where to find it, shown to the user
 	run        func() (*process.Process, error)
-	answers    func() error
-	explain    func(error) error // of one that does not answer
-	end        syscall.Signal    // asks it to end
+	probe      func() error
+	wrapError  func(error) error // adds details to a failed probe
+	stopSignal syscall.Signal
 }
 
-// String names it.
-func (a *actor) String() string { return a.kind + " " + a.name }
+// String returns the service's kind and name.
+func (a *service) String() string { return a.kind + " " + a.name }
 
-// actors are the two servers, and then the nodes.
-func (s *stage) actors() (list []*actor) {
+// services returns the two backend servers followed by the nodes.
+func (s *demo) services() (list []*service) {
 	for i, name := range []string{"one", "two"} {
-		list = append(list, &actor{
-			kind: "server", name: name, where: fmt.Sprintf("in the log: 127.0.0.1:%d", s.appPorts[i]), end: syscall.SIGTERM,
-			run: func() (*process.Process, error) { return s.startApp(i) }, answers: s.appAnswers(i), explain: func(err error) error { return err },
+		list = append(list, &service{
+			kind: "server", name: name, location: fmt.Sprintf("in the log: 127.0.0.1:%d", s.appPorts[i]), stopSignal: syscall.SIGTERM,
+			run: func() (*process.Process, error) { return s.startApp(i) }, probe: s.appProbe(i), wrapError: func(err error) error { return err },
 		})
 	}
 	for _, n := range s.nodes {
-		list = append(list, &actor{
-			kind: "node", name: n.name, where: fmt.Sprintf("https://localhost:%d/webapp/", n.httpsPort), end: syscall.SIGQUIT,
-			run: n.start, answers: n.answers, explain: n.explain,
+		list = append(list, &service{
+			kind: "node", name: n.name, location: fmt.Sprintf("https://localhost:%d/webapp/", n.httpsPort), stopSignal: syscall.SIGQUIT,
+			run: n.start, probe: n.probe, wrapError: n.withErrorLog,
 		})
 	}
 	return list
 }
 
-// start starts actors together, and waits until all of them answer.
-func start(ctx context.Context, actors []*actor) (err error) {
-	for _, a := range actors {
+// start starts the services concurrently and waits until all are ready.
+func start(ctx context.Context, services []*service) (err error) {
+	for _, a := range services {
 		if a.Process, err = a.run(); err != nil {
 			return err
 		}
 	}
-	for _, a := range actors {
-		if err := a.Await(ctx, startTimeout, a.answers); err != nil {
-			return a.explain(err)
+	for _, a := range services {
+		if err := a.Await(ctx, startTimeout, a.probe); err != nil {
+			return a.wrapError(err)
 		}
 	}
 	return nil
 }
 
-// stop ends those that run, the nodes first.
-func stop(actors []*actor) {
-	for i := len(actors) - 1; i >= 0; i-- {
-		if actors[i].Process != nil {
-			actors[i].Signal(actors[i].end)
+// stop stops the running services, nodes first.
+func stop(services []*service) {
+	for i := len(services) - 1; i >= 0; i-- {
+		if services[i].Process != nil {
+			services[i].Signal(services[i].stopSignal)
 		}
 	}
-	for _, a := range actors {
+	for _, a := range services {
 		if a.Process != nil {
-			a.Stop(a.end, stopTimeout)
+			a.Stop(a.stopSignal, stopTimeout)
 		}
 	}
 }
 
-// watch waits for Ctrl-C, and starts again after a while what has ended.
-func watch(ctx context.Context, actors []*actor, restartAfter time.Duration) error {
-	ended, back := make(chan *actor), make(chan *actor)
-	tell := func(c chan *actor, a *actor) {
+// supervise restarts exited services after restartAfter, until ctx is done.
+func supervise(ctx context.Context, services []*service, restartAfter time.Duration) error {
+	exited, restart := make(chan *service), make(chan *service)
+	notify := func(c chan *service, a *service) {
 		select {
 		case c <- a:
 		case <-ctx.Done():
 		}
 	}
-	await := func(a *actor) {
+	await := func(a *service) {
 		done := a.Done()
 		go func() {
 			<-done
-			tell(ended, a)
+			notify(exited, a)
 		}()
 	}
-	for _, a := range actors {
+	for _, a := range services {
 		await(a)
 	}
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case a := <-ended:
-			fmt.Printf("--- %s has ended (%v); the others go on; it is started again in %v\n", a, a.State(), restartAfter)
-			time.AfterFunc(restartAfter, func() { tell(back, a) })
-		case a := <-back:
+		case a := <-exited:
+			fmt.Printf("--- %s has ended (%v); the others go on; it is started again in %v\n", a, a.ExitStatus(), restartAfter)
+			time.AfterFunc(restartAfter, func() { notify(restart, a) })
+		case a := <-restart:
 			p, err := a.run()
 			if err != nil {
 				return err
 			}
 			a.Process = p
 			await(a)
-			fmt.Printf("--- %s is back, process %d\n", a, a.ID())
+			fmt.Printf("--- %s is back, process %d\n", a, a.PID())
 		}
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// follow copies what is appended to a file from now on, as tail -F does, until the context ends. The file may not be
-// there yet, and may be replaced, as when logs are rotated.
-func follow(ctx context.Context, path string, to io.Writer) {
+// tailFile copies data appended to a file, like tail -F, until ctx is done. The file may not exist yet and may be
+// rotated.
+func tailFile(ctx context.Context, path string, to io.Writer) {
 	var file *os.File
 	if f, err := os.Open(path); err == nil {
 		if _, err := f.Seek(0, io.SeekEnd); err == nil {
@@ -26,22 +26,22 @@ func follow(ctx context.Context, path string, to io.Writer) {
 			return
 		case <-tick.C:
 		}
-		file = current(file, path)
+		file = reopenIfRotated(file, path)
 		if file != nil {
 			io.Copy(to, file)
 		}
 	}
 }
 
-// named writes whole lines with a name before each.
-type named struct {
+// prefixWriter prefixes each complete line with a name.
+type prefixWriter struct {
 	name string
 	to   io.Writer
-	rest []byte // of a line that goes on
+	rest []byte // incomplete last line
 }
 
 // Write implements io.Writer.
-func (n *named) Write(p []byte) (int, error) {
+func (n *prefixWriter) Write(p []byte) (int, error) {
 	n.rest = append(n.rest, p...)
 	for {
 		end := bytes.IndexByte(n.rest, '\n') + 1
@@ -55,8 +55,8 @@ func (n *named) Write(p []byte) (int, error) {
 	}
 }
 
-// current returns the file to read from: the open one, or the one that has taken its place, or nil.
-func current(open *os.File, path string) *os.File {
+// reopenIfRotated returns the file to read: open, the file that has replaced it, or nil if there is none yet.
+func reopenIfRotated(open *os.File, path string) *os.File {
 	now, err := os.Stat(path)
 	if err != nil {
 		return open

@@ -1,12 +1,11 @@
-// Command run is what `make run` starts: two example application servers and three nodes of weir in front of them, which
-// form a cluster, all on 127.0.0.1 and on unprivileged ports, with a certificate it makes. It waits until everything
-// answers, prints what to open and what to kill, follows the access logs until Ctrl-C, starts again what ends, and in the
-// end stops every process that it started.
+// Command run implements `make run`. It starts two example backends and a three-node weir cluster in front of them, on
+// unprivileged ports of 127.0.0.1 with a self-signed certificate. Once everything is ready, it prints URLs to open and
+// processes to kill, tails the access logs and restarts processes that exit. Ctrl-C stops them all.
 //
-// The environment chooses ports: HTTP_PORT (8080), HTTPS_PORT (8443) and DASHBOARD_PORT (8090) of the first node, the others
-// have the next ones; CLUSTER_PORT (7946) and the five behind it for what nodes tell each other; APP1_PORT (3001), APP2_PORT (3002). WEIR
-// names the binary (bin/weir), TWIN the Go application server to use where node is missing (bin/twin). RESTART_AFTER (15s)
-// is how long what has ended is left alone.
+// Environment variables set the ports: HTTP_PORT (8080), HTTPS_PORT (8443) and DASHBOARD_PORT (8090) for the first
+// node, with the following ports for the others; CLUSTER_PORT (7946) and the next five for cluster traffic; APP1_PORT
+// (3001) and APP2_PORT (3002). WEIR is the weir binary (bin/weir), TWIN the Go backend used if Node.js is missing
+// (bin/twin), and RESTART_AFTER (15s) the delay before a restart.
 package main
 
 import (
@@ -18,7 +17,7 @@ import (
 	"time"
 )
 
-// Patience: with each step of the start, with the applications, and with weir's last requests.
+// Timeouts for each process to become ready and to shut down gracefully.
 const (
 	startTimeout = 20 * time.Second
 	stopTimeout  = 5 * time.Second
@@ -31,12 +30,12 @@ func main() {
 	}
 }
 
-// run is the whole story: look, prepare, start, show, follow, stop.
+// run sets up and starts the example, and supervises it until interrupted.
 func run() error {
 	ctx, cancel := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer cancel()
 
-	s, err := newStage(os.Getenv)
+	s, err := newDemo(os.Getenv)
 	if err != nil {
 		return err
 	}
@@ -45,19 +44,19 @@ func run() error {
 	}
 	fmt.Println(s.about)
 
-	actors := s.actors()
-	defer stop(actors)
-	if err := start(ctx, actors[:len(s.appPorts)]); err != nil {
+	services := s.services()
+	defer stop(services)
+	if err := start(ctx, services[:len(s.appPorts)]); err != nil {
 		return err
 	}
-	if err := start(ctx, actors[len(s.appPorts):]); err != nil {
+	if err := start(ctx, services[len(s.appPorts):]); err != nil {
 		return err
 	}
-	s.show(os.Stdout, actors)
+	s.printInstructions(os.Stdout, services)
 	for _, n := range s.nodes {
-		go follow(ctx, n.log("access.log"), &named{name: n.name, to: os.Stdout})
+		go tailFile(ctx, n.logPath("access.log"), &prefixWriter{name: n.name, to: os.Stdout})
 	}
-	err = watch(ctx, actors, s.restartAfter)
+	err = supervise(ctx, services, s.restartAfter)
 	fmt.Println("\nstopping")
 	return err
 }

@@ -15,29 +15,28 @@ import (
 	"github.com/weir-lb/weir/cluster-test/loopback"
 )
 
-// patience bounds every wait of these tests.
-const patience = time.Minute
+const testTimeout = time.Minute
 
-// env makes a getenv of a map.
+// env returns a getenv function backed by a map.
 func env(values map[string]string) func(string) string {
 	return func(name string) string { return values[name] }
 }
 
-// fromTop lets a test see the checkout as make does.
-func fromTop(t *testing.T) { t.Chdir(filepath.Join("..", "..")) }
+// chdirToRepoRoot gives the test the same working directory as make.
+func chdirToRepoRoot(t *testing.T) { t.Chdir(filepath.Join("..", "..")) }
 
-// freePorts are the ports of an example, which nobody uses, as its environment names them.
+// freePorts returns environment variables that select free ports for a demo.
 func freePorts(t *testing.T) map[string]string {
 	t.Helper()
 	ports := map[string]string{}
-	for name, together := range map[string]int{"HTTP_PORT": nodes, "HTTPS_PORT": nodes, "DASHBOARD_PORT": nodes, "CLUSTER_PORT": 2 * nodes, "APP1_PORT": 1, "APP2_PORT": 1} {
-		ports[name] = fmt.Sprint(loopback.FreeRun(t, together).Port())
+	for name, together := range map[string]int{"HTTP_PORT": nodeCount, "HTTPS_PORT": nodeCount, "DASHBOARD_PORT": nodeCount, "CLUSTER_PORT": 2 * nodeCount, "APP1_PORT": 1, "APP2_PORT": 1} {
+		ports[name] = fmt.Sprint(loopback.FreeRange(t, together).Port())
 	}
 	return ports
 }
 
-func TestStageRefuses(t *testing.T) {
-	fromTop(t)
+func TestDemoRejectsBadSettings(t *testing.T) {
+	chdirToRepoRoot(t)
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -53,43 +52,43 @@ func TestStageRefuses(t *testing.T) {
 		{map[string]string{"HTTP_PORT": "70000"}, "HTTP_PORT=70000 is not a port"},
 	}
 	for _, c := range cases {
-		if _, err := newStage(env(c.env)); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := newDemo(env(c.env)); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v: %v, want %q", c.env, err, c.want)
 		}
 	}
 }
 
-func TestStageNeedsTheCheckout(t *testing.T) {
+func TestDemoRequiresRepoRoot(t *testing.T) {
 	t.Chdir(t.TempDir())
-	if _, err := newStage(env(nil)); err == nil || !strings.Contains(err.Error(), "top folder of the checkout") {
+	if _, err := newDemo(env(nil)); err == nil || !strings.Contains(err.Error(), "top folder of the checkout") {
 		t.Errorf("%v", err)
 	}
 }
 
-func TestStageWithoutNode(t *testing.T) {
-	fromTop(t)
+func TestDemoWithoutNodeJS(t *testing.T) {
+	chdirToRepoRoot(t)
 	t.Setenv("PATH", t.TempDir())
 	ports := freePorts(t)
 	ports["TWIN"] = "/nowhere/twin"
-	if _, err := newStage(env(ports)); err == nil || !strings.Contains(err.Error(), "node is not installed, and its Go twin is not built") {
+	if _, err := newDemo(env(ports)); err == nil || !strings.Contains(err.Error(), "node is not installed, and its Go twin is not built") {
 		t.Errorf("without both: %v", err)
 	}
 	ports["TWIN"] = filepath.Join("Makefile") // any file will do
-	s, err := newStage(env(ports))
+	s, err := newDemo(env(ports))
 	if err != nil || !strings.Contains(s.about, "node is not installed: two servers of its Go twin") {
 		t.Errorf("with the twin: %v, %+v", err, s)
 	}
 }
 
-// Two runs in one checkout have their own folders.
-func TestFolderOfEachRun(t *testing.T) {
-	fromTop(t)
+// Two runs in one checkout must use different directories.
+func TestRunsUseSeparateDirs(t *testing.T) {
+	chdirToRepoRoot(t)
 	t.Setenv("PATH", t.TempDir())
 	seen := map[string]bool{}
 	for range 2 {
 		ports := freePorts(t)
 		ports["TWIN"] = "Makefile"
-		s, err := newStage(env(ports))
+		s, err := newDemo(env(ports))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -100,10 +99,10 @@ func TestFolderOfEachRun(t *testing.T) {
 	}
 }
 
-func TestNamedLines(t *testing.T) {
+func TestPrefixWriter(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
-	w := &named{name: "n1", to: &out}
+	w := &prefixWriter{name: "n1", to: &out}
 	for _, part := range []string{"a\nb", "c\n", "d\n\ne"} {
 		if n, err := w.Write([]byte(part)); n != len(part) || err != nil {
 			t.Error(n, err)
@@ -115,12 +114,12 @@ func TestNamedLines(t *testing.T) {
 }
 
 func TestPortsInTheConfiguration(t *testing.T) {
-	fromTop(t)
+	chdirToRepoRoot(t)
 	root, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &stage{root: root, dir: t.TempDir(), httpPort: 81, httpsPort: 444, clusterPort: 90, appPorts: [2]int{82, 83}}
+	s := &demo{root: root, dir: t.TempDir(), httpPort: 81, httpsPort: 444, clusterPort: 90, appPorts: [2]int{82, 83}}
 	s.addNodes()
 	second := s.nodes[1]
 	if err := second.prepare(); err != nil {
@@ -146,7 +145,7 @@ func TestPortsInTheConfiguration(t *testing.T) {
 	}
 }
 
-// lockedBuffer collects what another goroutine writes.
+// lockedBuffer is a bytes.Buffer that is safe for concurrent use.
 type lockedBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -164,7 +163,7 @@ func (l *lockedBuffer) String() string {
 	return l.b.String()
 }
 
-// eventually waits until something holds.
+// eventually polls until holds returns true.
 func eventually(t *testing.T, limit time.Duration, what string, holds func() bool) {
 	t.Helper()
 	deadline := time.After(limit)
@@ -179,7 +178,7 @@ func eventually(t *testing.T, limit time.Duration, what string, holds func() boo
 	}
 }
 
-func TestFollow(t *testing.T) {
+func TestTailFile(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "access.log")
 	add := func(text string) {
@@ -199,11 +198,11 @@ func TestFollow(t *testing.T) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		follow(ctx, path, &out)
+		tailFile(ctx, path, &out)
 	}()
 	shows := func(text string) func() bool { return func() bool { return strings.HasSuffix(out.String(), text) } }
-	// What is added before follow has opened the file counts as old, so add until it shows.
-	eventually(t, patience, "following", func() bool {
+	// Data appended before tailFile opens the file is skipped, so append until it appears.
+	eventually(t, testTimeout, "following", func() bool {
 		add("one\n")
 		return shows("one\n")()
 	})
@@ -211,7 +210,7 @@ func TestFollow(t *testing.T) {
 		t.Fatal(err)
 	}
 	add("two\n")
-	eventually(t, patience, "in the new file", shows("two\n"))
+	eventually(t, testTimeout, "in the new file", shows("two\n"))
 	cancel()
 	<-ended
 	if strings.Contains(out.String(), "old") {

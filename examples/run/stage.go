@@ -22,38 +22,38 @@ import (
 	"github.com/weir-lb/weir/examples/selfsigned"
 )
 
-// Ports as they stand in examples/*.conf. Further nodes have the ports behind those of HTTP, HTTPS and the dashboard.
+// The ports in examples/*.conf. Additional nodes use the next HTTP, HTTPS and dashboard ports.
 const (
-	fileHTTP      = 8080
-	fileHTTPS     = 8443
-	fileDashboard = 8090
-	fileApp1      = 3001
-	fileApp2      = 3002
+	defaultHTTPPort      = 8080
+	defaultHTTPSPort     = 8443
+	defaultDashboardPort = 8090
+	defaultApp1Port      = 3001
+	defaultApp2Port      = 3002
 )
 
-// stage is everything that is decided before the first process starts.
-type stage struct {
-	root  string // the checkout
-	dir   string // run/, or run/PORT where HTTP has another port than usual: certificate, logs of the applications, and a folder for each node
+// demo holds the settings that are determined before any process starts.
+type demo struct {
+	root  string // repository root
+	dir   string // run/, or run/PORT for a non-default HTTP port; holds the certificate, backend logs and node directories
 	weir  string // binary
 	app   []string
-	about string // one line on the application servers
+	about string // one-line description of the backends
 
 	httpPort, httpsPort, dashboardPort, clusterPort int // of the first node
 
 	appPorts     [2]int
-	restartAfter time.Duration // what has ended is left alone for so long
+	restartAfter time.Duration // delay before an exited process is restarted
 	nodes        []*node
 	client       *http.Client // trusts the example's certificate
 }
 
-// newStage reads the environment; getenv is os.Getenv but in tests.
-func newStage(getenv func(string) string) (*stage, error) {
+// newDemo reads the settings from the environment. getenv is os.Getenv except in tests.
+func newDemo(getenv func(string) string) (*demo, error) {
 	root, err := os.Getwd()
 	if err != nil {
 		return nil, err
 	}
-	s := &stage{
+	s := &demo{
 		root: root,
 		weir: cmp.Or(getenv("WEIR"), filepath.Join(root, "bin", "weir")),
 	}
@@ -63,28 +63,28 @@ func newStage(getenv func(string) string) (*stage, error) {
 	ports := []struct {
 		name     string
 		port     *int
-		in       int
-		together int // how many in a row
+		fallback int
+		count    int // number of consecutive ports
 	}{
-		{"HTTP_PORT", &s.httpPort, fileHTTP, nodes}, {"HTTPS_PORT", &s.httpsPort, fileHTTPS, nodes}, {"DASHBOARD_PORT", &s.dashboardPort, fileDashboard, nodes},
-		{"CLUSTER_PORT", &s.clusterPort, config.DefaultClusterPort, 2 * nodes},
-		{"APP1_PORT", &s.appPorts[0], fileApp1, 1}, {"APP2_PORT", &s.appPorts[1], fileApp2, 1},
+		{"HTTP_PORT", &s.httpPort, defaultHTTPPort, nodeCount}, {"HTTPS_PORT", &s.httpsPort, defaultHTTPSPort, nodeCount}, {"DASHBOARD_PORT", &s.dashboardPort, defaultDashboardPort, nodeCount},
+		{"CLUSTER_PORT", &s.clusterPort, config.DefaultClusterPort, 2 * nodeCount},
+		{"APP1_PORT", &s.appPorts[0], defaultApp1Port, 1}, {"APP2_PORT", &s.appPorts[1], defaultApp2Port, 1},
 	}
 	for _, p := range ports {
-		*p.port = p.in
+		*p.port = p.fallback
 		if text := getenv(p.name); text != "" {
-			if *p.port, err = strconv.Atoi(text); err != nil || *p.port < 1 || *p.port+p.together > 65536 {
+			if *p.port, err = strconv.Atoi(text); err != nil || *p.port < 1 || *p.port+p.count > 65536 {
 				return nil, fmt.Errorf("%s=%s is not a port", p.name, text)
 			}
 		}
-		for i := range p.together {
-			if err := mustBeFree(p.name, *p.port+i); err != nil {
+		for i := range p.count {
+			if err := checkPortFree(p.name, *p.port+i); err != nil {
 				return nil, err
 			}
 		}
 	}
 	s.dir = filepath.Join(root, "run")
-	if s.httpPort != fileHTTP { // several can run in one checkout
+	if s.httpPort != defaultHTTPPort { // lets several demos run in one checkout
 		s.dir = filepath.Join(s.dir, strconv.Itoa(s.httpPort))
 	}
 	s.dir = cmp.Or(getenv("RUN_DIR"), s.dir)
@@ -95,8 +95,8 @@ func newStage(getenv func(string) string) (*stage, error) {
 	return s, s.chooseApp(getenv("TWIN"))
 }
 
-// mustBeFree tells early, and in words, that a port is in use.
-func mustBeFree(name string, port int) error {
+// checkPortFree returns a helpful error if a port is in use.
+func checkPortFree(name string, port int) error {
 	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return fmt.Errorf("port %d of 127.0.0.1 is taken by another program; choose another one, such as: make run %s=%d",
@@ -108,8 +108,8 @@ func mustBeFree(name string, port int) error {
 	return listener.Close()
 }
 
-// chooseApp takes node when it is there and works, else the Go twin.
-func (s *stage) chooseApp(twin string) error {
+// chooseApp selects the Node.js backend if node works, and otherwise the Go one.
+func (s *demo) chooseApp(twin string) error {
 	if node, err := exec.LookPath("node"); err == nil {
 		if version, err := exec.Command(node, "--version").Output(); err == nil {
 			s.app = []string{node, filepath.Join(s.root, "examples", "app", "server.js")}
@@ -126,14 +126,14 @@ func (s *stage) chooseApp(twin string) error {
 	return nil
 }
 
-// prepare makes folders, certificate, empty logs, and the configuration of each node.
-func (s *stage) prepare() error {
+// prepare creates the directories, the certificate and each node's configuration.
+func (s *demo) prepare() error {
 	if err := os.MkdirAll(filepath.Join(s.dir, "logs"), 0o755); err != nil {
 		return err
 	}
 	ssl := filepath.Join(s.dir, "ssl")
-	if !selfsigned.Fresh(ssl, "localhost") {
-		pair, err := selfsigned.Make(selfsigned.ECDSA, "localhost", "127.0.0.1", "::1")
+	if !selfsigned.IsValid(ssl, "localhost") {
+		pair, err := selfsigned.Generate(selfsigned.ECDSA, "localhost", "127.0.0.1", "::1")
 		if err != nil {
 			return err
 		}
@@ -155,7 +155,7 @@ func (s *stage) prepare() error {
 	return s.prepareNodes()
 }
 
-func (s *stage) startApp(i int) (*process.Process, error) {
+func (s *demo) startApp(i int) (*process.Process, error) {
 	name := [2]string{"one", "two"}[i]
 	env := []string{"HOST=127.0.0.1", fmt.Sprint("PORT=", s.appPorts[i]), "NAME=" + name}
 	return process.Start(process.Options{
@@ -163,12 +163,14 @@ func (s *stage) startApp(i int) (*process.Process, error) {
 	})
 }
 
-// appAnswers makes the question whether application server i is ready.
-func (s *stage) appAnswers(i int) func() error {
-	return func() error { return s.ask(fmt.Sprintf("http://127.0.0.1:%d/health", s.appPorts[i]), http.StatusOK) }
+// appProbe returns a readiness probe for backend i.
+func (s *demo) appProbe(i int) func() error {
+	return func() error {
+		return s.checkStatus(fmt.Sprintf("http://127.0.0.1:%d/health", s.appPorts[i]), http.StatusOK)
+	}
 }
 
-func (s *stage) ask(url string, want int) error {
+func (s *demo) checkStatus(url string, want int) error {
 	resp, err := s.client.Get(url)
 	if err != nil {
 		return err

@@ -24,7 +24,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// build builds commands of the checkout into a folder of the test.
+// build compiles packages of the repository into dir.
 func build(t *testing.T, dir string, packages ...string) {
 	t.Helper()
 	args := append([]string{"build", "-trimpath", "-buildvcs=false", "-o", dir + "/"}, packages...)
@@ -35,22 +35,22 @@ func build(t *testing.T, dir string, packages ...string) {
 	}
 }
 
-// restartAfter is how long the example leaves alone what has ended.
+// restartAfter is the example's delay before it restarts a process.
 const restartAfter = time.Second
 
 // example is a `make run` under test.
 type example struct {
 	*process.Process
-	ports  map[string]string // of its environment
+	ports  map[string]string // by environment variable
 	dir    string
 	output string // path
 	client *http.Client
 }
 
-// startExample runs the real thing, with weir and the Go servers or node, on free ports.
+// startExample runs the real command on free ports, with weir and the Go or Node.js backends.
 func startExample(t *testing.T) *example {
 	t.Helper()
-	fromTop(t)
+	chdirToRepoRoot(t)
 	bin := t.TempDir()
 	build(t, bin, "./cmd/weir", "./examples/run", "./examples/app/twin")
 	e := &example{ports: freePorts(t), dir: t.TempDir(), output: filepath.Join(bin, "output")}
@@ -63,8 +63,8 @@ func startExample(t *testing.T) *example {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { e.Stop(syscall.SIGTERM, patience) })
-	if err := e.Await(t.Context(), patience, e.prints("Ctrl-C stops everything")); err != nil {
+	t.Cleanup(func() { e.Stop(syscall.SIGTERM, testTimeout) })
+	if err := e.Await(t.Context(), testTimeout, e.outputContains("Ctrl-C stops everything")); err != nil {
 		t.Fatal(err)
 	}
 	jar, err := cookiejar.New(nil)
@@ -73,15 +73,15 @@ func startExample(t *testing.T) *example {
 	}
 	e.client = &http.Client{
 		Jar:           jar,
-		Timeout:       patience,
+		Timeout:       testTimeout,
 		Transport:     &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	return e
 }
 
-// prints is the question whether a text was printed.
-func (e *example) prints(text string) func() error {
+// outputContains returns a probe that succeeds once text has been printed.
+func (e *example) outputContains(text string) func() error {
 	return func() error {
 		if !strings.Contains(process.LastLines(e.output, 1000), text) {
 			return fmt.Errorf("nothing printed %q", text)
@@ -90,18 +90,18 @@ func (e *example) prints(text string) func() error {
 	}
 }
 
-// at is the begin of URLs for one of the nodes.
-func (e *example) at(scheme string, node int) string {
+// baseURL returns the URL prefix of a node.
+func (e *example) baseURL(scheme string, node int) string {
 	first, err := strconv.Atoi(e.ports[strings.ToUpper(scheme)+"_PORT"])
 	if err != nil {
-		panic(err) // we chose it
+		panic(err) // the test set this value
 	}
 	return fmt.Sprintf("%s://localhost:%d", scheme, first+node)
 }
 
 func (e *example) get(t *testing.T, scheme, path string) (*http.Response, string) {
 	t.Helper()
-	resp, err := e.client.Get(e.at(scheme, 0) + path)
+	resp, err := e.client.Get(e.baseURL(scheme, 0) + path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,12 +113,12 @@ func (e *example) get(t *testing.T, scheme, path string) (*http.Response, string
 	return resp, string(body)
 }
 
-// TestWholeExample is what README promises of `make run`, done by a newcomer.
-func TestWholeExample(t *testing.T) {
+// TestExampleEndToEnd checks what the README promises for `make run`, from a new user's point of view.
+func TestExampleEndToEnd(t *testing.T) {
 	e := startExample(t)
 
 	resp, _ := e.get(t, "http", "/webapp/?a=b")
-	if want := e.at("https", 0) + "/webapp/?a=b"; resp.StatusCode != 301 || resp.Header.Get("Location") != want {
+	if want := e.baseURL("https", 0) + "/webapp/?a=b"; resp.StatusCode != 301 || resp.Header.Get("Location") != want {
 		t.Errorf("plain HTTP: %s to %q, want 301 to %q", resp.Status, resp.Header.Get("Location"), want)
 	}
 	if resp, _ := e.get(t, "https", "/"); resp.StatusCode != 302 || !strings.HasSuffix(resp.Header.Get("Location"), "/webapp/") {
@@ -135,17 +135,17 @@ func TestWholeExample(t *testing.T) {
 		}
 	}
 	e.tryWebSocket(t)
-	if err := e.Await(t.Context(), patience, e.prints(`n1  127.0.0.1 "GET /webapp/me HTTP/1.1" 401`)); err != nil {
+	if err := e.Await(t.Context(), testTimeout, e.outputContains(`n1  127.0.0.1 "GET /webapp/me HTTP/1.1" 401`)); err != nil {
 		t.Errorf("the access log is not followed: %v", err)
 	}
 
 	e.killNode(t)
 	e.killUnderLoad(t, server)
-	if err := e.Await(t.Context(), patience, e.prints("server "+server+" has ended")); err != nil {
+	if err := e.Await(t.Context(), testTimeout, e.outputContains("server "+server+" has ended")); err != nil {
 		t.Error(err)
 	}
 
-	for i := range nodes {
+	for i := range nodeCount {
 		text, err := os.ReadFile(filepath.Join(e.dir, fmt.Sprint("n", i+1), "logs", "error.log"))
 		if err != nil || strings.Contains(string(text), "differs from that of this node") {
 			t.Errorf("node n%d, whose configuration is that of the others: %v\n%s", i+1, err, text)
@@ -153,9 +153,9 @@ func TestWholeExample(t *testing.T) {
 	}
 
 	e.client.CloseIdleConnections()
-	e.Stop(syscall.SIGINT, patience)
-	if e.State() != "exit status 0" {
-		t.Errorf("Ctrl-C: %s%s", e.State(), process.LastLines(e.output, 20))
+	e.Stop(syscall.SIGINT, testTimeout)
+	if e.ExitStatus() != "exit status 0" {
+		t.Errorf("Ctrl-C: %s%s", e.ExitStatus(), process.LastLines(e.output, 20))
 	}
 	for _, port := range e.ports {
 		if conn, err := net.Dial("tcp", "127.0.0.1:"+port); err == nil {
@@ -165,10 +165,10 @@ func TestWholeExample(t *testing.T) {
 	}
 }
 
-// killNode signs in at the first node and kills it: the login holds at the others.
+// killNode signs in on the first node, kills it, and checks that the session works on the others.
 func (e *example) killNode(t *testing.T) {
 	t.Helper()
-	resp, err := e.client.PostForm(e.at("https", 0)+"/webapp/login", url.Values{"user": {"anna"}})
+	resp, err := e.client.PostForm(e.baseURL("https", 0)+"/webapp/login", url.Values{"user": {"anna"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,11 +177,11 @@ func (e *example) killNode(t *testing.T) {
 		t.Fatalf("login: %s", resp.Status)
 	}
 	e.kill(t, "node n1")
-	if err := e.Await(t.Context(), patience, e.prints("node n1 has ended")); err != nil {
+	if err := e.Await(t.Context(), testTimeout, e.outputContains("node n1 has ended")); err != nil {
 		t.Error(err)
 	}
-	for i := 1; i < nodes; i++ {
-		resp, err := e.client.Get(e.at("https", i) + "/webapp/me")
+	for i := 1; i < nodeCount; i++ {
+		resp, err := e.client.Get(e.baseURL("https", i) + "/webapp/me")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -191,15 +191,15 @@ func (e *example) killNode(t *testing.T) {
 			t.Errorf("node n%d, after the death of n1: %s %s %v", i+1, resp.Status, body, err)
 		}
 	}
-	if err := e.Await(t.Context(), 2*restartAfter+patience, e.prints("node n1 is back")); err != nil {
+	if err := e.Await(t.Context(), 2*restartAfter+testTimeout, e.outputContains("node n1 is back")); err != nil {
 		t.Error(err)
 	}
 	e.client.Jar, err = cookiejar.New(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := e.Await(t.Context(), patience, func() error {
-		resp, err := e.client.Get(e.at("https", 0) + "/webapp/health")
+	if err := e.Await(t.Context(), testTimeout, func() error {
+		resp, err := e.client.Get(e.baseURL("https", 0) + "/webapp/health")
 		if err == nil {
 			resp.Body.Close()
 		}
@@ -209,7 +209,7 @@ func (e *example) killNode(t *testing.T) {
 	}
 }
 
-// killUnderLoad kills a server while clients ask it; no request may fail.
+// killUnderLoad kills a backend under load and checks that no request fails.
 func (e *example) killUnderLoad(t *testing.T, server string) {
 	t.Helper()
 	const clients, each = 8, 60
@@ -221,7 +221,7 @@ func (e *example) killUnderLoad(t *testing.T, server string) {
 		all.Go(func() {
 			for range each {
 				started <- struct{}{}
-				resp, err := e.client.Get(e.at("https", 0) + "/webapp/me")
+				resp, err := e.client.Get(e.baseURL("https", 0) + "/webapp/me")
 				if err != nil {
 					t.Errorf("while %s dies: %v", server, err)
 					return
@@ -241,7 +241,7 @@ func (e *example) killUnderLoad(t *testing.T, server string) {
 	all.Wait()
 }
 
-// kill ends a server as `kill -9` does, by the number that the example prints.
+// kill sends SIGKILL to a process, using the PID that the example printed.
 func (e *example) kill(t *testing.T, name string) {
 	t.Helper()
 	m := regexp.MustCompile(`kill -9 (\d+) +# ` + name).FindStringSubmatch(process.LastLines(e.output, 1000))
@@ -265,7 +265,7 @@ func (e *example) tryWebSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(patience))
+	conn.SetDeadline(time.Now().Add(testTimeout))
 	fmt.Fprint(conn, "GET /wstunnel/?greet=1 HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"+
 		"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n")
 	r := bufio.NewReader(conn)

@@ -1,5 +1,5 @@
-// Package selfsigned makes a certificate that signs itself, for examples, tests and measurements, so that nobody has to
-// install openssl to try TLS. Browsers warn of such a certificate; production needs one of a certificate authority.
+// Package selfsigned generates self-signed certificates for examples, tests and benchmarks, so that trying TLS does not
+// require openssl. Browsers warn about these certificates; production needs one issued by a CA.
 package selfsigned
 
 import (
@@ -19,42 +19,42 @@ import (
 	"time"
 )
 
-// validity is how long a certificate lasts: long enough for a checkout to be forgotten and found again, and within the
-// 825 days that some clients accept at most.
+// validity is the certificate lifetime: long enough for an old checkout, and within the 825-day maximum of some
+// clients.
 const validity = 800 * 24 * time.Hour
 
-// Kind is the kind of key.
+// Kind is a key type.
 type Kind string
 
-// The kinds of key: ECDSA signs far cheaper in Go than RSA and is the one to prefer.
+// Key types. Prefer ECDSA, whose signatures are far cheaper than RSA's in Go.
 const (
 	ECDSA Kind = "ecdsa" // curve P-256
 	RSA   Kind = "rsa"   // 2,048 bits
 )
 
-// Pair is a certificate and its key, both PEM; the key in PKCS #8 form.
-type Pair struct {
+// KeyPair is a PEM-encoded certificate and its PKCS #8 private key.
+type KeyPair struct {
 	Certificate, Key []byte
 }
 
-// Make makes a pair for the given host names and addresses, of which there must be at least one.
-func Make(kind Kind, hosts ...string) (Pair, error) {
+// Generate creates a key pair for one or more host names or IP addresses.
+func Generate(kind Kind, hosts ...string) (KeyPair, error) {
 	if len(hosts) == 0 {
-		return Pair{}, fmt.Errorf("a certificate needs a host name")
+		return KeyPair{}, fmt.Errorf("a certificate needs a host name")
 	}
 	key, err := newKey(kind)
 	if err != nil {
-		return Pair{}, err
+		return KeyPair{}, err
 	}
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
-		return Pair{}, fmt.Errorf("making a serial number: %w", err)
+		return KeyPair{}, fmt.Errorf("making a serial number: %w", err)
 	}
 	now := time.Now()
 	leaf := &x509.Certificate{
 		SerialNumber:          serial,
 		Subject:               pkix.Name{CommonName: hosts[0]},
-		NotBefore:             now.Add(-time.Hour), // clocks differ
+		NotBefore:             now.Add(-time.Hour), // allow for clock skew
 		NotAfter:              now.Add(validity),
 		KeyUsage:              x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
@@ -70,13 +70,13 @@ func Make(kind Kind, hosts ...string) (Pair, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, leaf, leaf, key.Public(), key)
 	if err != nil {
-		return Pair{}, fmt.Errorf("signing the certificate: %w", err)
+		return KeyPair{}, fmt.Errorf("signing the certificate: %w", err)
 	}
 	secret, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
-		return Pair{}, fmt.Errorf("encoding the key: %w", err)
+		return KeyPair{}, fmt.Errorf("encoding the key: %w", err)
 	}
-	return Pair{
+	return KeyPair{
 		Certificate: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
 		Key:         pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret}),
 	}, nil
@@ -92,9 +92,8 @@ func newKey(kind Kind) (crypto.Signer, error) {
 	return nil, fmt.Errorf("unknown kind of key %q, want %q or %q", kind, ECDSA, RSA)
 }
 
-// Write puts the pair into DIR/NAME.crt and DIR/NAME.key, the key readable by its owner only, and makes the folder if
-// it is missing.
-func (p Pair) Write(dir, name string) error {
+// Write writes DIR/NAME.crt and DIR/NAME.key, creating the directory if needed. Only the owner can read the key.
+func (p KeyPair) Write(dir, name string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("writing the certificate: %w", err)
 	}
@@ -107,8 +106,8 @@ func (p Pair) Write(dir, name string) error {
 	return nil
 }
 
-// Fresh tells whether DIR/NAME.crt and its key are there, belong together and last for another day.
-func Fresh(dir, name string) bool {
+// IsValid reports whether DIR/NAME.crt and its key exist, match and are valid for at least another day.
+func IsValid(dir, name string) bool {
 	cert, err := os.ReadFile(filepath.Join(dir, name+".crt"))
 	if err != nil {
 		return false

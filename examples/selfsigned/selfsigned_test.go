@@ -10,7 +10,7 @@ import (
 	"github.com/weir-lb/weir/examples/selfsigned"
 )
 
-func TestMake(t *testing.T) {
+func TestGenerate(t *testing.T) {
 	t.Parallel()
 	cases := []struct {
 		kind  selfsigned.Kind
@@ -23,7 +23,7 @@ func TestMake(t *testing.T) {
 		{kind: "dsa", hosts: []string{"localhost"}, bad: true},
 	}
 	for _, c := range cases {
-		pair, err := selfsigned.Make(c.kind, c.hosts...)
+		pair, err := selfsigned.Generate(c.kind, c.hosts...)
 		if (err != nil) != c.bad {
 			t.Errorf("%s %v: error %v", c.kind, c.hosts, err)
 		}
@@ -44,21 +44,21 @@ func TestMake(t *testing.T) {
 	}
 }
 
-func TestFresh(t *testing.T) {
+func TestIsValid(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "ssl")
-	if selfsigned.Fresh(dir, "a") {
+	if selfsigned.IsValid(dir, "a") {
 		t.Error("a missing certificate is fresh")
 	}
 	for _, name := range []string{"a", "b"} {
-		pair, err := selfsigned.Make(selfsigned.ECDSA, "localhost")
+		pair, err := selfsigned.Generate(selfsigned.ECDSA, "localhost")
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := pair.Write(dir, name); err != nil {
 			t.Fatal(err)
 		}
-		if !selfsigned.Fresh(dir, name) {
+		if !selfsigned.IsValid(dir, name) {
 			t.Errorf("%s was just made, but is not fresh", name)
 		}
 	}
@@ -69,7 +69,7 @@ func TestFresh(t *testing.T) {
 	if err := os.Rename(filepath.Join(dir, "b.key"), filepath.Join(dir, "a.key")); err != nil {
 		t.Fatal(err)
 	}
-	if selfsigned.Fresh(dir, "a") {
+	if selfsigned.IsValid(dir, "a") {
 		t.Error("a certificate with a foreign key is fresh")
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// rules reads "allow 10.0.0.0/8; deny all".
-func rules(t testing.TB, text string) (list []config.AccessRule) {
+// parseRules parses "allow 10.0.0.0/8; deny all".
+func parseRules(t testing.TB, text string) (list []config.AccessRule) {
 	t.Helper()
 	for part := range strings.SplitSeq(text, ";") {
 		words := strings.Fields(part)
@@ -27,15 +27,15 @@ func rules(t testing.TB, text string) (list []config.AccessRule) {
 		case "unix:":
 			r.Unix = true
 		default:
-			r.Prefix = prefix(words[1])
+			r.Prefix = parsePrefix(words[1])
 		}
 		list = append(list, r)
 	}
 	return list
 }
 
-// prefix reads a network or a single address.
-func prefix(text string) netip.Prefix {
+// parsePrefix parses a network or a single address.
+func parsePrefix(text string) netip.Prefix {
 	if strings.Contains(text, "/") {
 		return netip.MustParsePrefix(text)
 	}
@@ -43,7 +43,7 @@ func prefix(text string) netip.Prefix {
 	return netip.PrefixFrom(a, a.BitLen())
 }
 
-// clientAddr is an address, invalid for "unix:".
+// clientAddr parses an address; "unix:" yields the invalid address.
 func clientAddr(text string) netip.Addr {
 	if text == "unix:" {
 		return netip.Addr{}
@@ -55,7 +55,7 @@ func TestRules(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		rules, client string
-		want          Outcome
+		want          Decision
 	}{
 		{"", "1.2.3.4", Undecided},
 		{"", "unix:", Undecided},
@@ -82,7 +82,7 @@ func TestRules(t *testing.T) {
 		{"deny fe80::/10", "fe80::1%eth0", Undecided},
 	}
 	for _, test := range tests {
-		if got := Compile(rules(t, test.rules)).Decide(clientAddr(test.client)); got != test.want {
+		if got := Compile(parseRules(t, test.rules)).Decide(clientAddr(test.client)); got != test.want {
 			t.Errorf("%q, client %s: got %v, want %v", test.rules, test.client, got, test.want)
 		}
 	}
@@ -102,12 +102,12 @@ func newRequest(addr string) (*request.Request, *[]string) {
 	return r, lines
 }
 
-// says is a check with one answer; it leaves a field behind where it is 401.
-type says int
+// fixedCheck always returns its own value. For 401 it also adds a challenge header.
+type fixedCheck int
 
-func (s says) Check(r *request.Request) int {
+func (s fixedCheck) Check(r *request.Request) int {
 	if s == 401 {
-		r.Reply.Add("WWW-Authenticate", []byte("Basic"))
+		r.Response.Add("WWW-Authenticate", []byte("Basic"))
 	}
 	return int(s)
 }
@@ -118,31 +118,31 @@ func TestSatisfy(t *testing.T) {
 	tests := []struct {
 		name   string
 		any    bool
-		checks []Check
+		checks []Checker
 		want   int // status, or next
-		added  int // fields of the reply
+		added  int // number of added response headers
 	}{
 		{"no checks", false, nil, next, 0},
-		{"all: nothing to say", false, []Check{says(0)}, next, 0},
-		{"all: allowed", false, []Check{says(200), says(200)}, next, 0},
-		{"all: denied first", false, []Check{says(403), says(401)}, 403, 0},
-		{"all: password missing", false, []Check{says(200), says(401)}, 401, 1},
-		{"all: check failed", false, []Check{says(200), says(500)}, 500, 0},
-		{"any: nothing to say", true, []Check{says(0), says(0)}, next, 0},
-		{"any: first", true, []Check{says(200), says(403)}, next, 0},
-		{"any: second", true, []Check{says(403), says(200)}, next, 0},
-		{"any: password not needed after all", true, []Check{says(403), says(401), says(200)}, next, 0},
-		{"any: none, no password possible", true, []Check{says(403), says(0)}, 403, 0},
-		{"any: none, password asked for", true, []Check{says(403), says(401)}, 401, 1},
-		{"any: 401 stays", true, []Check{says(401), says(403)}, 401, 1},
-		{"any: check failed", true, []Check{says(403), says(500), says(200)}, 500, 0},
+		{"all: nothing to say", false, []Checker{fixedCheck(0)}, next, 0},
+		{"all: allowed", false, []Checker{fixedCheck(200), fixedCheck(200)}, next, 0},
+		{"all: denied first", false, []Checker{fixedCheck(403), fixedCheck(401)}, 403, 0},
+		{"all: password missing", false, []Checker{fixedCheck(200), fixedCheck(401)}, 401, 1},
+		{"all: check failed", false, []Checker{fixedCheck(200), fixedCheck(500)}, 500, 0},
+		{"any: nothing to say", true, []Checker{fixedCheck(0), fixedCheck(0)}, next, 0},
+		{"any: first", true, []Checker{fixedCheck(200), fixedCheck(403)}, next, 0},
+		{"any: second", true, []Checker{fixedCheck(403), fixedCheck(200)}, next, 0},
+		{"any: password not needed after all", true, []Checker{fixedCheck(403), fixedCheck(401), fixedCheck(200)}, next, 0},
+		{"any: none, no password possible", true, []Checker{fixedCheck(403), fixedCheck(0)}, 403, 0},
+		{"any: none, password asked for", true, []Checker{fixedCheck(403), fixedCheck(401)}, 401, 1},
+		{"any: 401 stays", true, []Checker{fixedCheck(401), fixedCheck(403)}, 401, 1},
+		{"any: check failed", true, []Checker{fixedCheck(403), fixedCheck(500), fixedCheck(200)}, 500, 0},
 	}
 	for _, test := range tests {
 		r, _ := newRequest("192.0.2.1")
 		verdict := NewSatisfy(&config.Settings{SatisfyAny: test.any}, test.checks...).Serve(r)
-		got := r.Reply.Status
-		if (verdict == request.Next) != (got == next) || got != test.want || len(r.Reply.Added) != test.added {
-			t.Errorf("%s: verdict %v, status %d, %d fields; want %d, %d", test.name, verdict, got, len(r.Reply.Added), test.want, test.added)
+		got := r.Response.Status
+		if (verdict == request.Next) != (got == next) || got != test.want || len(r.Response.AddedHeaders) != test.added {
+			t.Errorf("%s: verdict %v, status %d, %d fields; want %d, %d", test.name, verdict, got, len(r.Response.AddedHeaders), test.want, test.added)
 		}
 	}
 }
@@ -151,7 +151,7 @@ func TestForbiddenIsLogged(t *testing.T) {
 	t.Parallel()
 	r, lines := newRequest("192.0.2.1")
 	r.ServerName = []byte("a")
-	if v := NewSatisfy(&config.Settings{}, Compile(rules(t, "deny all"))).Serve(r); v != request.Respond {
+	if v := NewSatisfy(&config.Settings{}, Compile(parseRules(t, "deny all"))).Serve(r); v != request.Respond {
 		t.Errorf("verdict %v", v)
 	}
 	want := []string{"error access forbidden by rule, client: 192.0.2.1, server: a"}
@@ -162,14 +162,14 @@ func TestForbiddenIsLogged(t *testing.T) {
 
 func TestNoAllocations(t *testing.T) {
 	r, _ := newRequest("192.0.2.1")
-	allow := NewSatisfy(&config.Settings{SatisfyAny: true}, Compile(rules(t, "allow 10.0.0.0/8; allow 192.0.2.0/24; deny all")))
+	allow := NewSatisfy(&config.Settings{SatisfyAny: true}, Compile(parseRules(t, "allow 10.0.0.0/8; allow 192.0.2.0/24; deny all")))
 	realip, err := NewRealIP(config.RealIP{
-		From: []config.RealIPSource{{Prefix: prefix("192.0.2.0/24")}}, Header: "X-Forwarded-For", Recursive: true,
+		From: []config.RealIPSource{{Prefix: parsePrefix("192.0.2.0/24")}}, Header: "X-Forwarded-For", Recursive: true,
 	}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Head.Add([]byte("X-Forwarded-For"), []byte("2001:db8::1, 192.0.2.7:80"))
+	r.Header.Add([]byte("X-Forwarded-For"), []byte("2001:db8::1, 192.0.2.7:80"))
 	conn := *r.Conn
 	if n := testing.AllocsPerRun(100, func() {
 		r.Arena().Reset()

@@ -9,27 +9,26 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// AuthRequest is the check that asks another path, behind which an authentication
-// server stands, whether a request may go in (`auth_request`).
+// AuthRequest authorizes a request with a subrequest to an authentication server (`auth_request`).
 type AuthRequest struct {
 	path []byte
 	set  []assignment
 }
 
-// assignment is one auth_request_set.
+// assignment is one auth_request_set directive.
 type assignment struct {
-	to    *variable.Variable
-	value *variable.Text
+	target *variable.Variable
+	value  *variable.Template
 }
 
-// NewAuthRequest compiles the check of a location; nil without one.
+// NewAuthRequest compiles a location's auth_request, or returns nil if there is none.
 func NewAuthRequest(conf *config.SubrequestSettings, table *variable.Table) (*AuthRequest, error) {
 	if conf.AuthRequest == "" {
 		return nil, nil
 	}
 	a := &AuthRequest{path: []byte(conf.AuthRequest)}
 	for _, set := range conf.AuthRequestSet {
-		to, err := table.AddAssigned(set.Name)
+		to, err := table.AddAssignable(set.Name)
 		if err != nil {
 			return nil, set.Pos.Errorf("%v", err)
 		}
@@ -42,33 +41,33 @@ func NewAuthRequest(conf *config.SubrequestSettings, table *variable.Table) (*Au
 	return a, nil
 }
 
-// Check implements Check.
+// Check implements Checker.
 func (a *AuthRequest) Check(r *request.Request) int {
 	s := r.Subrequest(a.path, nil, nil)
 	if s == nil {
 		return http.StatusInternalServerError
 	}
-	if s.Reply.Broken && !s.Reply.HeadSent { // the client has left
-		r.Reply.Broken = true
-		return s.Reply.Status
+	if s.Response.Aborted && !s.Response.HeadersSent { // the client disconnected
+		r.Response.Aborted = true
+		return s.Response.Status
 	}
-	if r.Explanation != nil && s.Reply.Status == 0 {
+	if r.Explanation != nil && s.Response.Status == 0 {
 		r.Explainf("auth_request: taken as let in")
 		return http.StatusOK
 	}
 	for i := range a.set {
-		a.set[i].to.Set(r, a.set[i].value.Value(s))
+		a.set[i].target.Set(r, a.set[i].value.Value(s))
 	}
-	switch status := s.Reply.Status; {
+	switch status := s.Response.Status; {
 	case status >= 200 && status < 300:
 		return http.StatusOK
 	case status == http.StatusForbidden:
 		return status
 	case status == http.StatusUnauthorized:
-		challenge(r, s, request.FieldWWWAuthenticate)
+		copyChallenge(r, s, request.HeaderWWWAuthenticate)
 		return status
-	case status == http.StatusProxyAuthRequired && r.Verb == request.VerbConnect:
-		challenge(r, s, request.FieldProxyAuthenticate)
+	case status == http.StatusProxyAuthRequired && r.MethodID == request.MethodConnect:
+		copyChallenge(r, s, request.HeaderProxyAuthenticate)
 		return status
 	default:
 		r.Logf(errorlog.Error, "auth request unexpected status: %d", status)
@@ -76,17 +75,17 @@ func (a *AuthRequest) Check(r *request.Request) int {
 	}
 }
 
-// challenge passes on what the client is to prove itself by.
-func challenge(r, s *request.Request, id request.FieldID) {
-	field := id.String()
-	for _, f := range s.Reply.Added {
-		if f.Name == field {
-			r.Reply.Add(field, f.Value)
+// copyChallenge copies the authentication challenge headers of subrequest s to r's response.
+func copyChallenge(r, s *request.Request, id request.HeaderID) {
+	name := id.String()
+	for _, f := range s.Response.AddedHeaders {
+		if f.Name == name {
+			r.Response.Add(name, f.Value)
 		}
 	}
 	for i := range s.Upstream.Fields {
 		if f := &s.Upstream.Fields[i]; f.ID == id {
-			r.Reply.Add(field, s.Upstream.Value(f))
+			r.Response.Add(name, s.Upstream.Value(f))
 		}
 	}
 }

@@ -12,15 +12,15 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Basic lets in who knows a password (`auth_basic`).
-type Basic struct {
-	realm *variable.Text
-	file  fileName[*password.Users]
+// BasicAuth checks HTTP Basic authentication (`auth_basic`).
+type BasicAuth struct {
+	realm *variable.Template
+	file  fileRef[*password.Users]
 }
 
-// NewBasic compiles the settings of a location; nil where nobody is asked for a
-// password. Relative names of files begin at prefix.
-func NewBasic(conf *config.AuthSettings, table *variable.Table, files *password.Files, prefix string) (*Basic, error) {
+// NewBasicAuth compiles a location's settings, or returns nil if basic auth is off. Relative file names are resolved
+// against prefix.
+func NewBasicAuth(conf *config.AuthSettings, table *variable.Table, files *password.Files, prefix string) (*BasicAuth, error) {
 	if conf.AuthBasic.IsZero() || conf.AuthBasic.Value == "off" || conf.AuthBasicUserFile.IsZero() {
 		return nil, nil
 	}
@@ -28,22 +28,22 @@ func NewBasic(conf *config.AuthSettings, table *variable.Table, files *password.
 	if err != nil {
 		return nil, err
 	}
-	file, err := newFileName(conf.AuthBasicUserFile, table, files, prefix)
-	return &Basic{realm, file}, err
+	file, err := newFileRef(conf.AuthBasicUserFile, table, files, prefix)
+	return &BasicAuth{realm, file}, err
 }
 
-// Check implements Check.
-func (b *Basic) Check(r *request.Request) int {
+// Check implements Checker.
+func (b *BasicAuth) Check(r *request.Request) int {
 	realm := b.realm.Value(r)
 	if string(realm) == "off" {
 		return 0
 	}
-	user, secret, ok := r.Credentials()
+	user, secret, ok := r.BasicAuth()
 	if !ok {
 		r.LogError(errorlog.Info, "no user/password was provided for basic authentication")
 		return challengeBasic(r, realm)
 	}
-	file, err := b.file.of(r)
+	file, err := b.file.resolve(r)
 	if err != nil {
 		r.Logf(errorlog.Error, "auth_basic_user_file: %v", err)
 		return http.StatusForbidden
@@ -51,10 +51,10 @@ func (b *Basic) Check(r *request.Request) int {
 	users, err := file.Read()
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		logUnread(r, file.Name(), err)
+		logReadError(r, file.Name(), err)
 		return http.StatusForbidden
 	case err != nil:
-		logUnread(r, file.Name(), err)
+		logReadError(r, file.Name(), err)
 		return http.StatusInternalServerError
 	case users.Match(user, secret):
 		return http.StatusOK
@@ -69,18 +69,18 @@ func (b *Basic) Check(r *request.Request) int {
 // challengeBasic requests a password. For CONNECT weir acts as a proxy, which has its own
 // status and headers (RFC 9110, 11.7).
 func challengeBasic(r *request.Request, realm []byte) int {
-	status := ask(r, "Basic", realm, "")
-	if r.Verb != request.VerbConnect {
+	status := addChallenge(r, "Basic", realm, "")
+	if r.MethodID != request.MethodConnect {
 		return status
 	}
-	r.Reply.Added[len(r.Reply.Added)-1].Name = request.FieldProxyAuthenticate.String()
+	r.Response.AddedHeaders[len(r.Response.AddedHeaders)-1].Name = request.HeaderProxyAuthenticate.String()
 	return http.StatusProxyAuthRequired
 }
 
-// ask tells the client how to log in; more follows the realm.
-func ask(r *request.Request, scheme string, realm []byte, more string) int {
+// addChallenge adds a WWW-Authenticate header, with params after the realm, and returns 401.
+func addChallenge(r *request.Request, scheme string, realm []byte, params string) int {
 	a := r.Arena()
-	value := append(append(a.Take(), scheme...), ` realm="`...)
-	r.Reply.Add("WWW-Authenticate", a.Keep(append(append(append(value, realm...), '"'), more...)))
+	value := append(append(a.Scratch(), scheme...), ` realm="`...)
+	r.Response.Add("WWW-Authenticate", a.Commit(append(append(append(value, realm...), '"'), params...)))
 	return http.StatusUnauthorized
 }

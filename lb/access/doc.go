@@ -1,8 +1,6 @@
-// Package access decides who may ask: by address (`allow` and `deny`), password,
-// token, or the answer of an authentication server, and how these count together
-// (`satisfy`). It tells which address a client behind trusted proxies really has
-// (`set_real_ip_from`), and judges signed links and referers for variables.
+// Package access implements access control: IP rules (`allow`, `deny`), basic auth, JWT and `auth_request`, combined by
+// `satisfy`. It also finds the real client address behind trusted proxies (`set_real_ip_from`) and provides
+// $secure_link and $invalid_referer.
 //
-// What is compiled here is safe for concurrent use, and allocates nothing per
-// request but for tokens and questions to servers.
+// Compiled checks are safe for concurrent use. Only JWTs and subrequests allocate per request.
 package access

@@ -13,15 +13,15 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// fileName names a file that requests need, perhaps another for each.
-type fileName[T any] struct {
-	name   *variable.Text
-	files  *kept.Files[T]
-	file   *kept.File[T] // nil: the name holds variables
-	prefix string        // of relative names
+// fileRef refers to a cached file whose name may differ per request.
+type fileRef[T any] struct {
+	name   *variable.Template
+	files  *kept.Cache[T]
+	file   *kept.File[T] // nil if the name contains variables
+	prefix string        // for relative names
 }
 
-func newFileName[T any](name config.Text, t *variable.Table, files *kept.Files[T], prefix string) (f fileName[T], err error) {
+func newFileRef[T any](name config.Text, t *variable.Table, files *kept.Cache[T], prefix string) (f fileRef[T], err error) {
 	f.files, f.prefix = files, prefix
 	if f.name, err = variable.CompileConfig(t, name); err != nil {
 		return f, err
@@ -32,8 +32,8 @@ func newFileName[T any](name config.Text, t *variable.Table, files *kept.Files[T
 	return f, nil
 }
 
-// of returns the file for a request, or an error if its variables make an unsafe path.
-func (f *fileName[T]) of(r *request.Request) (*kept.File[T], error) {
+// resolve returns the file for a request, or an error if its variables produce an unsafe path.
+func (f *fileRef[T]) resolve(r *request.Request) (*kept.File[T], error) {
 	if f.file != nil {
 		return f.file, nil
 	}
@@ -47,8 +47,8 @@ func (f *fileName[T]) of(r *request.Request) (*kept.File[T], error) {
 	return f.files.Get(name), nil
 }
 
-// logUnread tells why a file cannot be read, in nginx's words.
-func logUnread(r *request.Request, name string, err error) {
+// logReadError logs a failure to read a file, in nginx's wording.
+func logReadError(r *request.Request, name string, err error) {
 	reason, level := err.Error(), errorlog.Crit
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		call := "open"

@@ -13,25 +13,25 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// JWT lets in who brings a token that one of the keys has signed (`auth_jwt`).
+// JWT requires a token signed by one of the configured keys (`auth_jwt`).
 type JWT struct {
-	realm    *variable.Text
-	token    variable.Getter // nil where Authorization brings it
-	kind     config.JWTType
-	leeway   time.Duration
-	files    []fileName[*token.Keys]
-	requests []*keyRequest
-	require  []requirement
-	known    *Tokens
+	realm       *variable.Template
+	token       variable.Getter // nil if the token comes from the Authorization header
+	kind        config.JWTType
+	leeway      time.Duration
+	keyFiles    []fileRef[*token.KeySet]
+	keyRequests []*keyRequest
+	require     []requirement
+	vars        *JWTVariables
 }
 
-// NewJWT compiles the settings of a location; nil where nobody is asked for a
-// token. Relative names of files begin at prefix.
-func (t *Tokens) NewJWT(at request.Site, conf *config.JWT, files *kept.Files[*token.Keys], prefix string) (*JWT, error) {
+// NewJWT compiles a location's settings, or returns nil if auth_jwt is off. Relative file names are resolved against
+// prefix.
+func (t *JWTVariables) NewJWT(loc request.Location, conf *config.JWT, files *kept.Cache[*token.KeySet], prefix string) (*JWT, error) {
 	if conf.Realm.IsZero() || conf.Realm.Value == "off" {
 		return nil, nil
 	}
-	j := &JWT{kind: conf.Type, leeway: conf.Leeway, known: t}
+	j := &JWT{kind: conf.Type, leeway: conf.Leeway, vars: t}
 	var err error
 	if j.realm, err = variable.CompileConfig(t.table, conf.Realm); err != nil {
 		return nil, err
@@ -45,82 +45,81 @@ func (t *Tokens) NewJWT(at request.Site, conf *config.JWT, files *kept.Files[*to
 		j.token = variable.Guard("token="+text.String(), func(s variable.Source) ([]byte, bool) { return text.Value(s), true })
 	}
 	for _, name := range conf.KeyFiles {
-		f, err := newFileName(name, t.table, files, prefix)
+		f, err := newFileRef(name, t.table, files, prefix)
 		if err != nil {
 			return nil, err
 		}
-		j.files = append(j.files, f)
+		j.keyFiles = append(j.keyFiles, f)
 	}
 	for _, path := range conf.KeyPaths {
 		text, err := variable.CompileConfig(t.table, path)
 		if err != nil {
 			return nil, err
 		}
-		j.requests = append(j.requests, &keyRequest{path: text, keep: conf.KeyCache, byPath: map[string]*keyReply{}})
+		j.keyRequests = append(j.keyRequests, &keyRequest{path: text, ttl: conf.KeyCache, byPath: map[string]*cachedKeySet{}})
 	}
 	if j.require, err = newRequirements(conf.Require, t.table); err != nil {
 		return nil, err
 	}
-	t.sites[at] = j
+	t.byLocation[loc] = j
 	return j, nil
 }
 
-// Check implements Check. What a token claims that was refused is forgotten, so that
-// no error page takes it for true.
+// Check implements Checker. It clears the claims of a rejected token, so that an error page cannot trust them.
 func (j *JWT) Check(r *request.Request) int {
-	status := j.judge(r)
+	status := j.authenticate(r)
 	if status != http.StatusOK {
-		j.known.forget(r)
+		j.vars.clearVerified(r)
 	}
 	return status
 }
 
-func (j *JWT) judge(r *request.Request) int {
+func (j *JWT) authenticate(r *request.Request) int {
 	realm := j.realm.Value(r)
 	if string(realm) == "off" {
 		return 0
 	}
-	text := j.text(r)
+	text := j.rawToken(r)
 	if len(text) == 0 {
 		r.LogError(errorlog.Info, "no token was provided for JWT authentication")
-		return ask(r, "Bearer", realm, "")
+		return addChallenge(r, "Bearer", realm, "")
 	}
-	j.known.forget(r) // the names of key files depend on this token, not on that of an earlier location
-	unverified := *r.Memo(j.known.unverified)
-	opened, status := j.open(r, text)
-	*r.Memo(j.known.unverified) = unverified // what those names have read is not kept in any variable
+	j.vars.clearVerified(r) // key file names must depend on this token, not on an earlier location's
+	unverified := *r.Memo(j.vars.unverifiedSlot)
+	verified, status := j.verify(r, text)
+	*r.Memo(j.vars.unverifiedSlot) = unverified // values read for key file names are not stored in any variable
 	if status != 0 {
 		return status
 	}
-	if opened == nil {
-		return refuse(r, realm)
+	if verified == nil {
+		return rejectToken(r, realm)
 	}
-	if err := opened.Timely(time.Now(), j.leeway); err != nil {
+	if err := verified.ValidateTime(time.Now(), j.leeway); err != nil {
 		r.Logf(errorlog.Error, "JWT is refused: %v", err)
-		return refuse(r, realm)
+		return rejectToken(r, realm)
 	}
-	if readOther(unverified, text) {
+	if usedOtherToken(unverified, text) {
 		r.LogError(errorlog.Error, "JWT is refused: variables were read earlier from another, unverified token of the request")
-		return refuse(r, realm)
+		return rejectToken(r, realm)
 	}
-	j.known.remember(r, text, opened)
-	switch status := unmet(r, j.require); status {
+	j.vars.setVerified(r, text, verified)
+	switch status := checkRequirements(r, j.require); status {
 	case 0:
 		return http.StatusOK
 	case http.StatusUnauthorized:
-		return refuse(r, realm)
+		return rejectToken(r, realm)
 	default:
 		return status
 	}
 }
 
-// text is the token as the client sent it.
-func (j *JWT) text(r *request.Request) []byte {
+// rawToken returns the token as the client sent it.
+func (j *JWT) rawToken(r *request.Request) []byte {
 	if j.token != nil {
 		text, _ := j.token(r)
 		return text
 	}
-	v, _ := r.Head.Get(request.FieldAuthorization)
+	v, _ := r.Header.Get(request.HeaderAuthorization)
 	scheme, text, _ := bytes.Cut(v, []byte(" "))
 	if !request.EqualFold(scheme, []byte("Bearer")) {
 		return nil
@@ -128,30 +127,30 @@ func (j *JWT) text(r *request.Request) []byte {
 	return bytes.TrimLeft(text, " ")
 }
 
-// open tries all keys on a token; nil where none fits. A status tells that there
-// are keys which cannot be had.
-func (j *JWT) open(r *request.Request, text []byte) (opened *token.Token, status int) {
-	var sets []*token.Keys
-	for i := range j.files {
-		file, err := j.files[i].of(r)
+// verify tries all key sets and returns nil if none accepts the token. A non-zero status means that keys could not be
+// loaded.
+func (j *JWT) verify(r *request.Request, text []byte) (verified *token.Token, status int) {
+	var sets []*token.KeySet
+	for i := range j.keyFiles {
+		file, err := j.keyFiles[i].resolve(r)
 		if err != nil {
 			r.Logf(errorlog.Error, "JWT is refused: %v", err)
 			return nil, 0
 		}
 		keys, err := file.Read()
 		if err != nil {
-			logUnread(r, file.Name(), err)
+			logReadError(r, file.Name(), err)
 			return nil, http.StatusInternalServerError
 		}
 		sets = append(sets, keys)
 	}
-	for _, q := range j.requests {
+	for _, q := range j.keyRequests {
 		path, err := q.path.Path(r)
 		if err != nil {
 			r.Logf(errorlog.Error, "JWT is refused: %v", err)
 			return nil, 0
 		}
-		keys, err := q.keys(r, path)
+		keys, err := q.fetchKeys(r, path)
 		if err != nil {
 			r.Logf(errorlog.Error, "keys for JWT cannot be had: %v", err)
 			return nil, http.StatusInternalServerError
@@ -162,19 +161,19 @@ func (j *JWT) open(r *request.Request, text []byte) (opened *token.Token, status
 		r.LogError(errorlog.Error, `there is neither "auth_jwt_key_file" nor "auth_jwt_key_request", so that no JWT holds`)
 		return nil, http.StatusInternalServerError
 	}
-	var reason error
+	var lastErr error
 	for _, keys := range sets {
 		var err error
-		if opened, err = keys.Open(text, j.kind); err == nil {
-			return opened, 0
+		if verified, err = keys.Verify(text, j.kind); err == nil {
+			return verified, 0
 		}
-		reason = err
+		lastErr = err
 	}
-	r.Logf(errorlog.Error, "JWT is refused: %v", reason)
+	r.Logf(errorlog.Error, "JWT is refused: %v", lastErr)
 	return nil, 0
 }
 
-// refuse asks for another token.
-func refuse(r *request.Request, realm []byte) int {
-	return ask(r, "Bearer", realm, `,error="invalid_token"`)
+// rejectToken adds an invalid_token challenge and returns 401.
+func rejectToken(r *request.Request, realm []byte) int {
+	return addChallenge(r, "Bearer", realm, `,error="invalid_token"`)
 }

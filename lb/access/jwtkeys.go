@@ -16,47 +16,47 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// keyRequest gets a set of keys by a subrequest (`auth_jwt_key_request`).
+// keyRequest fetches a key set with a subrequest (`auth_jwt_key_request`).
 type keyRequest struct {
-	path *variable.Text
-	keep time.Duration // `auth_jwt_key_cache`
+	path *variable.Template
+	ttl  time.Duration // `auth_jwt_key_cache`
 
 	mu     sync.Mutex
-	byPath map[string]*keyReply
+	byPath map[string]*cachedKeySet
 }
 
-type keyReply struct {
-	text  []byte
-	keys  *token.Keys
-	until time.Time
+type cachedKeySet struct {
+	body    []byte
+	keys    *token.KeySet
+	expires time.Time
 }
 
-// mostKeySets is how many sets are kept: clients may have a part in their paths.
-const mostKeySets = 100
+// maxKeySets limits the number of cached key sets, because clients may influence the paths.
+const maxKeySets = 100
 
-// keys returns the set, which is asked for anew when its time is over.
-func (q *keyRequest) keys(r *request.Request, path []byte) (*token.Keys, error) {
+// fetchKeys returns the cached key set for path, fetching it again if it has expired.
+func (q *keyRequest) fetchKeys(r *request.Request, path []byte) (*token.KeySet, error) {
 	q.mu.Lock()
 	last := q.byPath[string(path)]
 	q.mu.Unlock()
-	if last != nil && time.Now().Before(last.until) {
+	if last != nil && time.Now().Before(last.expires) {
 		return last.keys, nil
 	}
-	var body collected
+	var body bodyBuffer
 	uri, args, _ := bytes.Cut(path, []byte("?"))
 	s := r.AnonymousSubrequest(uri, args, &body)
 	switch {
 	case s == nil:
 		return nil, errors.New("subrequests lead to each other")
-	case s.Reply.Status != 200:
-		return nil, fmt.Errorf("%q answers %d", path, s.Reply.Status)
+	case s.Response.Status != 200:
+		return nil, fmt.Errorf("%q answers %d", path, s.Response.Status)
 	}
-	next := &keyReply{text: body.text, until: time.Now().Add(q.keep)}
-	if last != nil && bytes.Equal(last.text, body.text) { // and so are the tokens that the set remembers
+	next := &cachedKeySet{body: body.data, expires: time.Now().Add(q.ttl)}
+	if last != nil && bytes.Equal(last.body, body.data) { // unchanged, so keep its cache of verified tokens
 		next.keys = last.keys
 	} else {
 		var err error
-		if next.keys, err = token.ParseKeys(body.text); err != nil {
+		if next.keys, err = token.ParseKeySet(body.data); err != nil {
 			return nil, fmt.Errorf("%q: %w", path, err)
 		}
 		for _, err := range next.keys.Skipped {
@@ -65,17 +65,17 @@ func (q *keyRequest) keys(r *request.Request, path []byte) (*token.Keys, error) 
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.byPath) >= mostKeySets {
+	if len(q.byPath) >= maxKeySets {
 		clear(q.byPath)
 	}
 	q.byPath[string(path)] = next
 	return next.keys, nil
 }
 
-// NewKeyFiles returns the cache of the files of auth_jwt_key_file. Keys that are skipped are reported to warn.
-func NewKeyFiles(warn func(error)) *kept.Files[*token.Keys] {
-	return kept.NewFiles(func(name string, text []byte) (*token.Keys, error) {
-		keys, err := token.ParseKeys(text)
+// NewKeyFiles returns the file cache for auth_jwt_key_file. Skipped keys are reported to warn.
+func NewKeyFiles(warn func(error)) *kept.Cache[*token.KeySet] {
+	return kept.NewCache(func(name string, text []byte) (*token.KeySet, error) {
+		keys, err := token.ParseKeySet(text)
 		if err != nil {
 			return nil, err
 		}
@@ -86,30 +86,30 @@ func NewKeyFiles(warn func(error)) *kept.Files[*token.Keys] {
 	})
 }
 
-// collected is the body of a reply that is wanted in memory.
-type collected struct {
-	request.Nowhere
-	text []byte
+// bodyBuffer collects a response body in memory.
+type bodyBuffer struct {
+	request.DiscardWriter
+	data []byte
 }
 
-// mostKeys bounds it.
-const mostKeys = 1 << 20
+// maxKeySetSize limits the size of a key set response, in bytes.
+const maxKeySetSize = 1 << 20
 
-// Write implements request.Out.
-func (c *collected) Write(p []byte) error {
-	if len(c.text)+len(p) > mostKeys {
-		return fmt.Errorf("the reply has more than %d bytes", mostKeys)
+// Write implements request.ResponseWriter.
+func (c *bodyBuffer) Write(p []byte) error {
+	if len(c.data)+len(p) > maxKeySetSize {
+		return fmt.Errorf("the reply has more than %d bytes", maxKeySetSize)
 	}
-	c.text = append(c.text, p...)
+	c.data = append(c.data, p...)
 	return nil
 }
 
-// Offer implements request.Out.
-func (c *collected) Offer(p []byte) (behind bool, err error) { return false, c.Write(p) }
+// TryWrite implements request.ResponseWriter.
+func (c *bodyBuffer) TryWrite(p []byte) (pending bool, err error) { return false, c.Write(p) }
 
-// SendFile implements request.Out.
-func (c *collected) SendFile(f *os.File, offset, n int64) error {
-	text, err := io.ReadAll(io.NewSectionReader(f, offset, min(n, mostKeys+1)))
+// SendFile implements request.ResponseWriter.
+func (c *bodyBuffer) SendFile(f *os.File, offset, n int64) error {
+	text, err := io.ReadAll(io.NewSectionReader(f, offset, min(n, maxKeySetSize+1)))
 	if err != nil {
 		return err
 	}

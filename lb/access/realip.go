@@ -11,16 +11,15 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Trusted is a set of addresses, that of `set_real_ip_from`.
-type Trusted struct {
+// TrustedProxies is the set of addresses in `set_real_ip_from`.
+type TrustedProxies struct {
 	prefixes []netip.Prefix
 	unix     bool
 }
 
-// NewTrusted compiles the sources of a configuration. Names are resolved by
-// lookup, once.
-func NewTrusted(from []config.RealIPSource, lookup func(host string) ([]netip.Addr, error)) (*Trusted, error) {
-	t := &Trusted{}
+// NewTrustedProxies compiles set_real_ip_from directives. It resolves host names once, with lookup.
+func NewTrustedProxies(from []config.RealIPSource, lookup func(host string) ([]netip.Addr, error)) (*TrustedProxies, error) {
+	t := &TrustedProxies{}
 	for _, f := range from {
 		switch {
 		case f.Unix:
@@ -41,9 +40,8 @@ func NewTrusted(from []config.RealIPSource, lookup func(host string) ([]netip.Ad
 	return t, nil
 }
 
-// Has tells whether an address is in the set; an invalid one is that of a
-// unix socket's client.
-func (t *Trusted) Has(a netip.Addr) bool {
+// Contains reports whether a is trusted. An invalid address stands for a unix socket client.
+func (t *TrustedProxies) Contains(a netip.Addr) bool {
 	if !a.IsValid() {
 		return t.unix
 	}
@@ -56,58 +54,55 @@ func (t *Trusted) Has(a netip.Addr) bool {
 	return false
 }
 
-// RealIP is the handler that replaces the client's address by the one a
-// trusted proxy tells of (`real_ip_header`). The connection's own address
-// stays in r.Conn.
+// RealIP is the handler that replaces the client address with the one reported by a trusted proxy (`real_ip_header`).
+// The connection's own address remains in r.Conn.
 type RealIP struct {
-	trusted       *Trusted
+	trusted       *TrustedProxies
 	header        []byte
-	forwardedFor  bool // X-Forwarded-For: every field of it counts
+	forwardedFor  bool // the header is X-Forwarded-For, so all its occurrences are read
 	proxyProtocol bool
 	recursive     bool
 }
 
-// NewRealIP compiles the realip settings of a location; nil where no source is
-// trusted.
+// NewRealIP compiles a location's realip settings, or returns nil if no proxy is trusted.
 func NewRealIP(c config.RealIP, lookup func(host string) ([]netip.Addr, error)) (*RealIP, error) {
 	if len(c.From) == 0 {
 		return nil, nil
 	}
-	trusted, err := NewTrusted(c.From, lookup)
+	trusted, err := NewTrustedProxies(c.From, lookup)
 	if err != nil {
 		return nil, err
 	}
 	p := &RealIP{
 		trusted:       trusted,
 		header:        []byte(c.Header),
-		forwardedFor:  ascii.EqualFold(c.Header, request.FieldXForwardedFor.String()),
+		forwardedFor:  ascii.EqualFold(c.Header, request.HeaderXForwardedFor.String()),
 		proxyProtocol: ascii.EqualFold(c.Header, "proxy_protocol"),
 		recursive:     c.Recursive,
 	}
 	if c.Header == "" {
-		p.header = []byte(request.FieldXRealIP.String())
+		p.header = []byte(request.HeaderXRealIP.String())
 	}
 	return p, nil
 }
 
-// Serve implements request.Handler. A request whose client was replaced
-// before, by the server's settings, is left as it is.
-func (p *RealIP) Serve(r *request.Request) request.Verdict {
+// Serve implements request.Handler. It does nothing if the server's settings have already replaced the address.
+func (p *RealIP) Serve(r *request.Request) request.Action {
 	if r.ClientPort != r.Conn.Remote.Port() || !bytes.Equal(r.ClientText, r.Conn.RemoteText) {
 		return request.Next
 	}
-	client, found := p.find(r)
+	client, found := p.findClient(r)
 	if !found {
 		return request.Next
 	}
 	arena := r.Arena()
 	r.Client, r.ClientPort = client.Addr(), client.Port()
-	r.ClientText = arena.Keep(client.Addr().AppendTo(arena.Take()))
+	r.ClientText = arena.Commit(client.Addr().AppendTo(arena.Scratch()))
 	return request.Next
 }
 
-// find returns the address that the request's proxies tell of.
-func (p *RealIP) find(r *request.Request) (client netip.AddrPort, found bool) {
+// findClient returns the client address reported by the proxies.
+func (p *RealIP) findClient(r *request.Request) (client netip.AddrPort, found bool) {
 	direct := r.Conn.Remote.Addr()
 	switch {
 	case p.proxyProtocol:
@@ -115,31 +110,30 @@ func (p *RealIP) find(r *request.Request) (client netip.AddrPort, found bool) {
 		if proxied == nil {
 			return client, false
 		}
-		return proxied.Source, proxied.Source.IsValid() && p.trusted.Has(direct)
+		return proxied.Source, proxied.Source.IsValid() && p.trusted.Contains(direct)
 	case p.forwardedFor:
-		return p.lastForwarded(&r.Head, direct)
+		return p.lastForwarded(&r.Header, direct)
 	}
-	value, ok := r.Head.Find(p.header)
+	value, ok := r.Header.Find(p.header)
 	if !ok {
 		return client, false
 	}
-	client, _, found = p.trusted.Client(value, direct, p.recursive)
+	client, _, found = p.trusted.ClientAddr(value, direct, p.recursive)
 	return client, found
 }
 
-// lastForwarded walks the fields of X-Forwarded-For from the last to the
-// first: the last was written by the nearest proxy.
-func (p *RealIP) lastForwarded(h *request.Head, direct netip.Addr) (client netip.AddrPort, found bool) {
-	first := h.First(request.FieldXForwardedFor)
+// lastForwarded reads the X-Forwarded-For headers in reverse order, because the nearest proxy wrote the last one.
+func (p *RealIP) lastForwarded(h *request.Header, direct netip.Addr) (client netip.AddrPort, found bool) {
+	first := h.Index(request.HeaderXForwardedFor)
 	if first < 0 {
 		return client, false
 	}
 	for i := len(h.Fields) - 1; i >= first; i-- {
 		f := &h.Fields[i]
-		if f.ID != request.FieldXForwardedFor {
+		if f.ID != request.HeaderXForwardedFor {
 			continue
 		}
-		next, more, ok := p.trusted.Client(h.Value(f), direct, p.recursive)
+		next, more, ok := p.trusted.ClientAddr(h.Value(f), direct, p.recursive)
 		if ok {
 			client, found, direct = next, true, next.Addr()
 		}
@@ -150,12 +144,10 @@ func (p *RealIP) lastForwarded(h *request.Head, direct netip.Addr) (client netip
 	return client, found
 }
 
-// Client reads a list of addresses, the nearest last, as a trusted proxy
-// wrote it. It returns the last one, or with recursive the last that is not
-// itself trusted. nearest is who sent the list; more tells that the whole list
-// was read and the proxy before it may have left another.
-func (t *Trusted) Client(list []byte, nearest netip.Addr, recursive bool) (client netip.AddrPort, more, found bool) {
-	for t.Has(nearest) {
+// ClientAddr returns the last address in list or, if recursive, the last untrusted one. nearest is the sender of the
+// list and must be trusted. more reports that the search may continue in an earlier header.
+func (t *TrustedProxies) ClientAddr(list []byte, nearest netip.Addr, recursive bool) (client netip.AddrPort, more, found bool) {
+	for t.Contains(nearest) {
 		list = bytes.TrimRight(list, " ,")
 		at := bytes.LastIndexAny(list, " ,") + 1
 		a, ok := variable.ParseAddrPort(list[at:])

@@ -13,12 +13,12 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-func trusted(list ...string) (from []config.RealIPSource) {
+func trustedSources(list ...string) (from []config.RealIPSource) {
 	for _, text := range list {
 		if text == "unix:" {
 			from = append(from, config.RealIPSource{Unix: true})
 		} else {
-			from = append(from, config.RealIPSource{Prefix: prefix(text)})
+			from = append(from, config.RealIPSource{Prefix: parsePrefix(text)})
 		}
 	}
 	return from
@@ -33,8 +33,8 @@ func newRealIP(t *testing.T, c config.RealIP) *RealIP {
 	return p
 }
 
-// became tells what the handler made of a request's client, "-" for nothing.
-func became(t *testing.T, p *RealIP, r *request.Request) string {
+// applyRealIP runs the handler and returns the new client address, or "-" if it is unchanged.
+func applyRealIP(t *testing.T, p *RealIP, r *request.Request) string {
 	t.Helper()
 	if v := p.Serve(r); v != request.Next {
 		t.Errorf("verdict %v", v)
@@ -63,7 +63,7 @@ func TestRealIPScript(t *testing.T) {
 			continue
 		}
 		columns := strings.Split(line, "|")
-		c := config.RealIP{From: trusted("127.0.0.1", "10.0.0.0/8", "2001:db8::/32"), Header: "X-Forwarded-For", Recursive: true}
+		c := config.RealIP{From: trustedSources("127.0.0.1", "10.0.0.0/8", "2001:db8::/32"), Header: "X-Forwarded-For", Recursive: true}
 		if header, ok := strings.CutPrefix(strings.TrimSpace(columns[0]), "header "); ok {
 			c.Header = header
 		} else {
@@ -79,56 +79,56 @@ func TestRealIPScript(t *testing.T) {
 				name = "X-Forwarded-For"
 			}
 			value = strings.ReplaceAll(strings.TrimSpace(value), `\t`, "\t")
-			r.Head.Add([]byte(name), []byte(value))
+			r.Header.Add([]byte(name), []byte(value))
 		}
 		want := strings.TrimSpace(columns[2])
 		if addr, port, ok := strings.Cut(want, " "); ok {
 			want = ":" + port + addr
 		}
-		if got := became(t, newRealIP(t, c), r); got != want {
+		if got := applyRealIP(t, newRealIP(t, c), r); got != want {
 			t.Errorf("%s: got %s", line, got)
 		}
 	}
 }
 
-func TestRealIPOfUntrusted(t *testing.T) {
+func TestRealIPIgnoresUntrustedProxy(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		from []config.RealIPSource
 		peer string
 		want string
 	}{
-		{trusted("10.0.0.0/8"), "10.255.0.1", "1.2.3.4"},
-		{trusted("10.0.0.0/8"), "::ffff:10.0.0.1", "1.2.3.4"},
-		{trusted("10.0.0.0/8"), "11.0.0.1", "-"},
-		{trusted("10.0.0.0/8"), "unix:", "-"},
-		{trusted("unix:"), "unix:", "1.2.3.4"},
-		{trusted("unix:"), "10.0.0.1", "-"},
-		{trusted("0.0.0.0/0"), "::1", "-"},
+		{trustedSources("10.0.0.0/8"), "10.255.0.1", "1.2.3.4"},
+		{trustedSources("10.0.0.0/8"), "::ffff:10.0.0.1", "1.2.3.4"},
+		{trustedSources("10.0.0.0/8"), "11.0.0.1", "-"},
+		{trustedSources("10.0.0.0/8"), "unix:", "-"},
+		{trustedSources("unix:"), "unix:", "1.2.3.4"},
+		{trustedSources("unix:"), "10.0.0.1", "-"},
+		{trustedSources("0.0.0.0/0"), "::1", "-"},
 	}
 	for _, test := range tests {
 		r, _ := newRequest(test.peer)
-		r.Head.Add([]byte("X-Real-IP"), []byte("1.2.3.4"))
-		if got := became(t, newRealIP(t, config.RealIP{From: test.from}), r); got != test.want {
+		r.Header.Add([]byte("X-Real-IP"), []byte("1.2.3.4"))
+		if got := applyRealIP(t, newRealIP(t, config.RealIP{From: test.from}), r); got != test.want {
 			t.Errorf("from %v, peer %s: got %s, want %s", test.from, test.peer, got, test.want)
 		}
 	}
 }
 
-func TestRealIPOfProxyProtocol(t *testing.T) {
+func TestRealIPFromProxyProtocol(t *testing.T) {
 	t.Parallel()
-	p := newRealIP(t, config.RealIP{From: trusted("127.0.0.1"), Header: "proxy_protocol"})
+	p := newRealIP(t, config.RealIP{From: trustedSources("127.0.0.1"), Header: "proxy_protocol"})
 	r, _ := newRequest("127.0.0.1")
-	if got := became(t, p, r); got != "-" {
+	if got := applyRealIP(t, p, r); got != "-" {
 		t.Errorf("without a PROXY header: %s", got)
 	}
-	r.Conn.Proxied = &client.Proxied{Source: netip.MustParseAddrPort("203.0.113.9:4711")}
-	if got := became(t, p, r); got != ":4711203.0.113.9" {
+	r.Conn.Proxied = &client.ProxyHeader{Source: netip.MustParseAddrPort("203.0.113.9:4711")}
+	if got := applyRealIP(t, p, r); got != ":4711203.0.113.9" {
 		t.Errorf("with a PROXY header: %s", got)
 	}
 	r, _ = newRequest("127.0.0.2")
-	r.Conn.Proxied = &client.Proxied{Source: netip.MustParseAddrPort("203.0.113.9:4711")}
-	if got := became(t, p, r); got != "-" {
+	r.Conn.Proxied = &client.ProxyHeader{Source: netip.MustParseAddrPort("203.0.113.9:4711")}
+	if got := applyRealIP(t, p, r); got != "-" {
 		t.Errorf("from a stranger: %s", got)
 	}
 }
@@ -136,17 +136,17 @@ func TestRealIPOfProxyProtocol(t *testing.T) {
 func TestRealIPIsReplacedOnce(t *testing.T) {
 	t.Parallel()
 	r, _ := newRequest("127.0.0.1")
-	r.Head.Add([]byte("X-Real-IP"), []byte("1.1.1.1"))
-	r.Head.Add([]byte("X-Client"), []byte("2.2.2.2"))
-	server := newRealIP(t, config.RealIP{From: trusted("127.0.0.1")})
-	location := newRealIP(t, config.RealIP{From: trusted("127.0.0.1", "1.1.1.1"), Header: "X-Client"})
-	became(t, server, r)
-	if got := became(t, location, r); got != "1.1.1.1" {
+	r.Header.Add([]byte("X-Real-IP"), []byte("1.1.1.1"))
+	r.Header.Add([]byte("X-Client"), []byte("2.2.2.2"))
+	server := newRealIP(t, config.RealIP{From: trustedSources("127.0.0.1")})
+	location := newRealIP(t, config.RealIP{From: trustedSources("127.0.0.1", "1.1.1.1"), Header: "X-Client"})
+	applyRealIP(t, server, r)
+	if got := applyRealIP(t, location, r); got != "1.1.1.1" {
 		t.Errorf("the location replaced what the server had found: %s", got)
 	}
 }
 
-func TestRealIPNames(t *testing.T) {
+func TestRealIPResolvesHostNames(t *testing.T) {
 	t.Parallel()
 	from := []config.RealIPSource{{Host: "proxy.example", Pos: config.Pos{File: "c", Line: 2}}}
 	p, err := NewRealIP(config.RealIP{From: from}, func(host string) ([]netip.Addr, error) {
@@ -156,7 +156,7 @@ func TestRealIPNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	for addr, want := range map[string]bool{"192.0.2.9": true, "2001:db8::9": true, "192.0.2.8": false} {
-		if got := p.trusted.Has(netip.MustParseAddr(addr)); got != want {
+		if got := p.trusted.Contains(netip.MustParseAddr(addr)); got != want {
 			t.Errorf("%s: %v", addr, got)
 		}
 	}
@@ -173,10 +173,10 @@ func TestRealIPNames(t *testing.T) {
 func FuzzClient(f *testing.F) {
 	f.Add("1.2.3.4, 10.0.0.1, [2001:db8::1]:80", true)
 	f.Add("0.00.0.0", true)
-	zeros := regexp.MustCompile(`(^|[^0-9])0+([0-9])`) // which are read as in nginx, and not given back
-	all := &Trusted{prefixes: []netip.Prefix{prefix("0.0.0.0/0"), prefix("::/0")}}
+	zeros := regexp.MustCompile(`(^|[^0-9])0+([0-9])`) // leading zeros are accepted, as in nginx, but not preserved
+	all := &TrustedProxies{prefixes: []netip.Prefix{parsePrefix("0.0.0.0/0"), parsePrefix("::/0")}}
 	f.Fuzz(func(t *testing.T, list string, recursive bool) {
-		client, more, found := all.Client([]byte(list), netip.IPv4Unspecified(), recursive)
+		client, more, found := all.ClientAddr([]byte(list), netip.IPv4Unspecified(), recursive)
 		if found && !client.Addr().IsValid() || more && !found {
 			t.Fatalf("%q: %v, %v, %v", list, client, more, found)
 		}

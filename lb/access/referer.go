@@ -8,13 +8,12 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Referers are the settings of $invalid_referer by location. They are filled
-// while a configuration is compiled; from then on nothing changes them.
-type Referers map[request.Site]*referers
+// Referers holds the $invalid_referer settings of each location. It is read-only once the configuration is compiled.
+type Referers map[request.Location]*refererRules
 
-type referers struct {
+type refererRules struct {
 	none, blocked bool
-	hosts         variable.Hostnames[string] // with the head of the path
+	hosts         variable.HostMap[string] // values are path prefixes
 	regexes       []refererRegex
 }
 
@@ -23,13 +22,12 @@ type refererRegex struct {
 	hostOnly bool
 }
 
-// NewReferers adds $invalid_referer to the table, which is empty for a page
-// from which links are welcome, and else "1".
+// NewReferers registers $invalid_referer, which is empty for an allowed referer and "1" otherwise.
 func NewReferers(t *variable.Table) Referers {
 	all := Referers{}
 	t.AddDerived("invalid_referer", func(s variable.Source) ([]byte, bool) {
 		r := s.(*request.Request)
-		if x := all[r.Site]; x == nil || x.welcome(r) {
+		if x := all[r.Location]; x == nil || x.isValid(r) {
 			return nil, true
 		}
 		return textYes, true
@@ -38,11 +36,11 @@ func NewReferers(t *variable.Table) Referers {
 }
 
 // Add compiles the settings of a location.
-func (l Referers) Add(at request.Site, conf *config.Referers) error {
+func (l Referers) Add(loc request.Location, conf *config.Referers) error {
 	if len(conf.Pages) == 0 {
 		return nil
 	}
-	x := &referers{none: conf.None, blocked: conf.Blocked}
+	x := &refererRules{none: conf.None, blocked: conf.Blocked}
 	for _, p := range conf.Pages {
 		if p.Regex == nil {
 			if !x.hosts.Add(p.Host, p.Path) {
@@ -56,12 +54,12 @@ func (l Referers) Add(at request.Site, conf *config.Referers) error {
 		}
 		x.regexes = append(x.regexes, refererRegex{re, p.HostOnly})
 	}
-	l[at] = x
+	l[loc] = x
 	return nil
 }
 
-func (x *referers) welcome(r *request.Request) bool {
-	page, ok := r.Head.Get(request.FieldReferer)
+func (x *refererRules) isValid(r *request.Request) bool {
+	page, ok := r.Header.Get(request.HeaderReferer)
 	if !ok {
 		return x.none
 	}

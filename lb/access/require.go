@@ -7,13 +7,12 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Require is the handler that lets a request in where values are true, whatever
-// `satisfy` says (`auth_require`).
+// Require is the handler for `auth_require`. It rejects a request unless all values are true, regardless of `satisfy`.
 type Require []requirement
 
-// requirement is one auth_require or auth_jwt_require.
+// requirement is one auth_require or auth_jwt_require directive.
 type requirement struct {
-	values []*variable.Text
+	values []*variable.Template
 	status int
 }
 
@@ -37,11 +36,11 @@ func newRequirements(conf []config.Require, t *variable.Table) (list []requireme
 	return list, nil
 }
 
-// unmet is the status of the first that does not hold; 0: all do.
-func unmet(r *request.Request, list []requirement) int {
+// checkRequirements returns the status of the first unmet requirement, or 0 if all are met.
+func checkRequirements(r *request.Request, list []requirement) int {
 	for i := range list {
 		for _, text := range list[i].values {
-			if !variable.True(text.Value(r)) {
+			if !variable.IsTrue(text.Value(r)) {
 				r.Logf(errorlog.Error, `access is refused, since "%s" is "%s"`, text, text.Value(r))
 				return list[i].status
 			}
@@ -51,11 +50,11 @@ func unmet(r *request.Request, list []requirement) int {
 }
 
 // Serve implements request.Handler.
-func (q Require) Serve(r *request.Request) request.Verdict {
-	if r.Parent != nil { // a subrequest, whose parent was let in
+func (q Require) Serve(r *request.Request) request.Action {
+	if r.Parent != nil { // the parent has already been authorized
 		return request.Next
 	}
-	if status := unmet(r, q); status != 0 {
+	if status := checkRequirements(r, q); status != 0 {
 		return r.Reject(status)
 	}
 	return request.Next

@@ -8,56 +8,56 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// Outcome is what one check says of a client.
-type Outcome uint8
+// Decision is the result of matching a client address against Rules.
+type Decision uint8
 
-// The outcomes.
+// Decision values.
 const (
-	Undecided Outcome = iota // the check has nothing to say
+	Undecided Decision = iota // no rule matches
 	Allowed
 	Denied
 )
 
-// Rules is the compiled list of `allow` and `deny` of a location. The first
-// rule that matches decides. The zero Rules have nothing to say.
+// Rules is a location's compiled list of `allow` and `deny` directives. The first matching rule wins. The zero value
+// matches no client.
 type Rules struct {
-	v4, v6 []rule // apart, so that a client meets only rules of its family
-	unix   Outcome
+	v4, v6 []rule // separate, so that a lookup scans only one address family
+	unix   Decision
 }
 
 type rule struct {
-	prefix  netip.Prefix
-	outcome Outcome
+	prefix   netip.Prefix
+	decision Decision
 }
 
-// Compile turns the rules of a configuration, in their order, into Rules.
+// Compile compiles allow and deny directives, preserving their order.
 func Compile(rules []config.AccessRule) *Rules {
 	c := &Rules{}
 	for _, r := range rules {
-		outcome := Denied
+		decision := Denied
 		if r.Allow {
-			outcome = Allowed
+			decision = Allowed
 		}
 		if (r.All || r.Unix) && c.unix == Undecided {
-			c.unix = outcome
+			c.unix = decision
 		}
 		switch {
 		case r.All:
-			c.v4 = append(c.v4, rule{netip.PrefixFrom(netip.IPv4Unspecified(), 0), outcome})
-			c.v6 = append(c.v6, rule{netip.PrefixFrom(netip.IPv6Unspecified(), 0), outcome})
+			c.v4 = append(c.v4, rule{netip.PrefixFrom(netip.IPv4Unspecified(), 0), decision})
+			c.v6 = append(c.v6, rule{netip.PrefixFrom(netip.IPv6Unspecified(), 0), decision})
 		case r.Unix:
 		case r.Prefix.Addr().Is4():
-			c.v4 = append(c.v4, rule{r.Prefix.Masked(), outcome})
+			c.v4 = append(c.v4, rule{r.Prefix.Masked(), decision})
 		default:
-			c.v6 = append(c.v6, rule{r.Prefix.Masked(), outcome})
+			c.v6 = append(c.v6, rule{r.Prefix.Masked(), decision})
 		}
 	}
 	return c
 }
 
-// Decide judges a client's address. An invalid address is that of a client of
-// a unix socket; IPv4 in IPv6 (::ffff:a.b.c.d) counts as IPv4.
-func (c *Rules) Decide(client netip.Addr) Outcome {
+// Decide returns the decision for a client address. An invalid address stands for a unix socket client. IPv4-mapped
+// addresses (::ffff:a.b.c.d) count as IPv4.
+func (c *Rules) Decide(client netip.Addr) Decision {
 	if !client.IsValid() {
 		return c.unix
 	}
@@ -68,13 +68,13 @@ func (c *Rules) Decide(client netip.Addr) Outcome {
 	}
 	for i := range rules {
 		if rules[i].prefix.Contains(client) {
-			return rules[i].outcome
+			return rules[i].decision
 		}
 	}
 	return Undecided
 }
 
-// Check implements Check on the client's address after realip.
+// Check implements Checker, using the client address after realip.
 func (c *Rules) Check(r *request.Request) int {
 	switch c.Decide(r.Client) {
 	case Allowed:

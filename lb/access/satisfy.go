@@ -9,68 +9,66 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// Check is one way to judge a request.
-type Check interface {
-	// Check returns 0 where it has nothing to say, 200 to let the request in,
-	// 401, 403 or 407 to keep it out, and any other status where the check itself
-	// failed and the request ends with that status. Fields it adds to r.Reply
-	// are taken back when another check lets the request in.
+// Checker is one access control method.
+type Checker interface {
+	// Check returns 0 if the check does not apply, 200 to allow the request, and 401, 403 or 407 to deny it. Any other
+	// status means that the check itself failed, and ends the request. Response headers that it adds are removed if
+	// another check allows the request.
 	Check(r *request.Request) int
 }
 
-// Satisfy is the handler that lets a request in where all of its checks do
-// (`satisfy all`), or one of them (`satisfy any`). Where none has anything to
-// say, the request goes in.
+// Satisfy is the handler that allows a request if all checks pass (`satisfy all`) or at least one does (`satisfy any`).
+// If no check applies, the request is allowed.
 type Satisfy struct {
-	checks []Check
+	checks []Checker
 	any    bool
-	delay  time.Duration // of replies with 401 or 407 (`auth_delay`)
+	delay  time.Duration // delay before a 401 or 407 (`auth_delay`)
 }
 
-// NewSatisfy combines checks in the order in which they are asked.
-func NewSatisfy(conf *config.Settings, checks ...Check) *Satisfy {
+// NewSatisfy combines checks, which run in the given order.
+func NewSatisfy(conf *config.Settings, checks ...Checker) *Satisfy {
 	return &Satisfy{checks: checks, any: conf.SatisfyAny, delay: conf.AuthDelay}
 }
 
-// Serve implements request.Handler. Subrequests are let in: their parent was.
-func (s *Satisfy) Serve(r *request.Request) request.Verdict {
+// Serve implements request.Handler. Subrequests are allowed because their parent has been.
+func (s *Satisfy) Serve(r *request.Request) request.Action {
 	if r.Parent != nil {
 		return request.Next
 	}
-	refused, added := 0, len(r.Reply.Added)
+	denied, added := 0, len(r.Response.AddedHeaders)
 	for _, c := range s.checks {
 		status := c.Check(r)
 		switch {
 		case status == 0:
 		case status == http.StatusOK:
 			if s.any {
-				r.Reply.Added = r.Reply.Added[:added]
+				r.Response.AddedHeaders = r.Response.AddedHeaders[:added]
 				return request.Next
 			}
 		case s.any && (status == http.StatusForbidden || isChallenge(status)):
-			// A client that could still present a password is told so.
-			if !isChallenge(refused) {
-				refused = status
+			// Prefer a challenge to 403: the client could still send credentials.
+			if !isChallenge(denied) {
+				denied = status
 			}
 		default:
-			_, ruled := c.(*Rules)
-			return s.refuse(r, status, ruled)
+			_, byRule := c.(*Rules)
+			return s.deny(r, status, byRule)
 		}
 	}
-	if refused != 0 {
-		return s.refuse(r, refused, refused == http.StatusForbidden)
+	if denied != 0 {
+		return s.deny(r, denied, denied == http.StatusForbidden)
 	}
 	return request.Next
 }
 
-func (s *Satisfy) refuse(r *request.Request, status int, ruled bool) request.Verdict {
-	if ruled {
+func (s *Satisfy) deny(r *request.Request, status int, byRule bool) request.Action {
+	if byRule {
 		r.LogError(errorlog.Error, "access forbidden by rule")
 	}
 	if isChallenge(status) && s.delay > 0 {
 		r.LogError(errorlog.Info, "delaying unauthorized request")
 		if err := r.Out.Pause(s.delay); err != nil {
-			r.Reply.Status, r.Reply.Broken = 499, true
+			r.Response.Status, r.Response.Aborted = 499, true
 			return request.Done
 		}
 	}

@@ -14,41 +14,40 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Links are the settings of $secure_link by location. They are filled while a
-// configuration is compiled; from then on nothing changes them.
-type Links map[request.Site]*link
+// SecureLinks holds the $secure_link settings of each location. It is read-only once the configuration is compiled.
+type SecureLinks map[request.Location]*secureLink
 
-type link struct {
-	value, hashed *variable.Text
+type secureLink struct {
+	value, hashed *variable.Template
 	secret        []byte
 }
 
-// NewLinks adds $secure_link and $secure_link_expires to the table.
-func NewLinks(t *variable.Table) Links {
-	links := Links{}
-	add := func(name string, get func(*link, *request.Request) ([]byte, bool)) {
+// NewSecureLinks registers $secure_link and $secure_link_expires.
+func NewSecureLinks(t *variable.Table) SecureLinks {
+	links := SecureLinks{}
+	add := func(name string, get func(*secureLink, *request.Request) ([]byte, bool)) {
 		t.AddDerived(name, func(s variable.Source) ([]byte, bool) {
 			r := s.(*request.Request)
-			if l := links[r.Site]; l != nil {
+			if l := links[r.Location]; l != nil {
 				return get(l, r)
 			}
 			return nil, false
 		})
 	}
-	add("secure_link", (*link).judge)
-	add("secure_link_expires", func(l *link, r *request.Request) ([]byte, bool) {
-		_, expires, ok := l.parts(r)
+	add("secure_link", (*secureLink).verify)
+	add("secure_link_expires", func(l *secureLink, r *request.Request) ([]byte, bool) {
+		_, expires, ok := l.parseValue(r)
 		return expires, ok && expires != nil
 	})
 	return links
 }
 
 // Add compiles the settings of a location.
-func (l Links) Add(at request.Site, conf *config.SecureLink, t *variable.Table) error {
+func (l SecureLinks) Add(at request.Location, conf *config.SecureLink, t *variable.Table) error {
 	if conf.Secret == "" && (conf.Link.IsZero() || conf.MD5.IsZero()) {
 		return nil
 	}
-	x := &link{secret: []byte(conf.Secret)}
+	x := &secureLink{secret: []byte(conf.Secret)}
 	var err error
 	if x.value, err = variable.CompileConfig(t, conf.Link); err != nil {
 		return err
@@ -60,13 +59,12 @@ func (l Links) Add(at request.Site, conf *config.SecureLink, t *variable.Table) 
 	return nil
 }
 
-// judge is $secure_link: "1" for a link that holds, "0" for one whose time is
-// over, else nothing.
-func (l *link) judge(r *request.Request) ([]byte, bool) {
+// verify returns $secure_link: "1" for a valid link, "0" for an expired one, and no value otherwise.
+func (l *secureLink) verify(r *request.Request) ([]byte, bool) {
 	if len(l.secret) > 0 {
-		return l.inPath(r)
+		return l.verifyPathHash(r)
 	}
-	value, expires, ok := l.parts(r)
+	value, expires, ok := l.parseValue(r)
 	if !ok || len(value) > 24 {
 		return nil, false
 	}
@@ -84,18 +82,18 @@ func (l *link) judge(r *request.Request) ([]byte, bool) {
 
 var textNo, textYes = []byte("0"), []byte("1")
 
-// parts splits "hash" or "hash,time"; ok is false where the time is none.
-func (l *link) parts(r *request.Request) (hash, expires []byte, ok bool) {
-	hash, expires, timed := bytes.Cut(l.value.Value(r), []byte(","))
-	if !timed {
+// parseValue splits "hash" or "hash,time". ok is false if the time is invalid.
+func (l *secureLink) parseValue(r *request.Request) (hash, expires []byte, ok bool) {
+	hash, expires, hasExpiry := bytes.Cut(l.value.Value(r), []byte(","))
+	if !hasExpiry {
 		return hash, nil, true
 	}
 	at, err := strconv.ParseUint(string(expires), 10, 63)
 	return hash, expires, err == nil && at > 0
 }
 
-// inPath is $secure_link of the older way, "/prefix/hash/link": the link.
-func (l *link) inPath(r *request.Request) ([]byte, bool) {
+// verifyPathHash implements secure_link_secret. For "/prefix/hash/link" with a valid hash, it returns the link.
+func (l *secureLink) verifyPathHash(r *request.Request) ([]byte, bool) {
 	_, rest, _ := bytes.Cut(r.URI()[min(1, len(r.URI())):], []byte("/"))
 	text, to, _ := bytes.Cut(rest, []byte("/"))
 	var hash [md5.Size]byte

@@ -8,15 +8,13 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// place is a location without anything.
-type place struct{}
+type stubLocation struct{}
 
-func (place) Catches(int) bool               { return false }
-func (place) Hold() (release func())         { return func() {} }
-func (place) Rewrites(*request.Request) bool { return false }
+func (stubLocation) HasErrorPage(int) bool                { return false }
+func (stubLocation) Retain() (release func())             { return func() {} }
+func (stubLocation) TransformsBody(*request.Request) bool { return false }
 
-// FuzzLinksAndReferers reads what clients send: no signature but the right one
-// holds, whatever stands around it.
+// FuzzLinksAndReferers checks that only the correct signature is accepted, whatever else the client sends.
 func FuzzLinksAndReferers(f *testing.F) {
 	for _, x := range [][2]string{
 		{"", ""}, {"X03MO1qnZdYdgyfeuILPmQ", "http://a.example/x"}, {"x,1", "https://"}, {"x,-1", "://"}, {",", "http://A.EXAMPLE:80"}, {"/a/b", "x"},
@@ -25,23 +23,23 @@ func FuzzLinksAndReferers(f *testing.F) {
 	}
 	t := variable.NewTable()
 	request.AddVariables(t, request.Env{})
-	links, pages := NewLinks(t), NewReferers(t)
+	links, pages := NewSecureLinks(t), NewReferers(t)
 	text := func(s string) config.Text { return config.Text{Value: s, Pos: config.Pos{Line: 1}} }
-	if err := links.Add(place{}, &config.SecureLink{Link: text("$http_x_link"), MD5: text("nobody knows this")}, t); err != nil {
+	if err := links.Add(stubLocation{}, &config.SecureLink{Link: text("$http_x_link"), MD5: text("nobody knows this")}, t); err != nil {
 		f.Fatal(err)
 	}
-	if err := pages.Add(place{}, &config.Referers{Pages: []config.RefererPage{{Host: "a.example", Path: "/x"}}}); err != nil {
+	if err := pages.Add(stubLocation{}, &config.Referers{Pages: []config.RefererPage{{Host: "a.example", Path: "/x"}}}); err != nil {
 		f.Fatal(err)
 	}
 	f.Fuzz(func(t *testing.T, signature, page string) {
 		r, _ := newRequest("192.0.2.1")
-		r.Site = place{}
-		r.Head.Add([]byte("X-Link"), []byte(signature))
-		r.Head.Add([]byte("Referer"), []byte(page))
-		if v, ok := links[r.Site].judge(r); ok {
+		r.Location = stubLocation{}
+		r.Header.Add([]byte("X-Link"), []byte(signature))
+		r.Header.Add([]byte("Referer"), []byte(page))
+		if v, ok := links[r.Location].verify(r); ok {
 			t.Errorf("%q gives %q", signature, v)
 		}
-		if pages[r.Site].welcome(r) && (len(page) < len("http://a.example/x")) {
+		if pages[r.Location].isValid(r) && (len(page) < len("http://a.example/x")) {
 			t.Errorf("%q is welcome", page)
 		}
 	})

@@ -6,42 +6,45 @@ import (
 )
 
 const (
-	// batchSize is PIPE_BUF: a pipe takes so much in one piece, whoever else writes to it.
+	// batchSize is PIPE_BUF, the largest write to a pipe that is atomic.
 	batchSize = 4096
-	// minBatch is the number of lines that are worth waiting for.
+	// minBatch is the smallest number of lines that makes yielding worthwhile.
 	minBatch = 4
-	// maxBackoff is how many lines at most are written at once between two waits.
+	// maxBackoff is the maximum number of writes that skip yielding in a row.
 	maxBackoff = 256
 )
 
-// batched is a file without buffer=. No line waits for a time, or for a later request; but those of requests that end at the same
-// moment leave by one write. That saves 9 % of a small request under load (logged of the bench).
+// batchedSink writes to a file without buffer=. Lines never wait for a timer or a later request, but those of requests
+// that finish at the same time share one write. Under load this saves 9% of the cost of a small request (the "logged"
+// benchmark).
 //
-// It is a group commit. Who brings the first line is the leader, and writes; the others leave theirs in the buffer.
-type batched struct {
-	*buffered
-	lines atomic.Int32 // that wait for the leader
+// It is a group commit: the goroutine with the first line becomes the leader and writes, and the others only append to
+// the buffer.
+type batchedSink struct {
+	*bufferedSink
+	pendingLines atomic.Int32 // lines waiting for the leader
 
-	backoff, skip int // the leader's: how many waits were to be left out, and still are
+	backoff, skip int // leader only: yields to skip, in total and remaining
 }
 
-func (b *batched) write(line []byte) {
-	b.buffered.write(line)
-	if leader := b.lines.Add(1) == 1; leader {
-		b.awaitOthers()
-		b.lines.Store(0) // before the Flush: a line that comes too late for that has a new leader
+func (b *batchedSink) write(line []byte) {
+	b.bufferedSink.write(line)
+	if leader := b.pendingLines.Add(1) == 1; leader {
+		b.yieldToWriters()
+		b.pendingLines.Store(0) // before Flush, so that a line that misses it gets a new leader
 		b.Flush()
 	}
 }
 
-// awaitOthers lets the goroutines run that are ready. Where few of them bring a line that only costs time, and is done half as often.
-func (b *batched) awaitOthers() {
+// yieldToWriters lets runnable goroutines add their lines. If few do, yielding only costs time, so it backs off
+// exponentially.
+func (b *batchedSink) yieldToWriters() {
 	if b.skip > 0 {
 		b.skip--
 		return
 	}
 	runtime.Gosched()
-	if b.lines.Load() >= minBatch {
+	if b.pendingLines.Load() >= minBatch {
 		b.backoff = 0
 	} else {
 		b.backoff = min(2*b.backoff+1, maxBackoff)

@@ -12,11 +12,11 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// TestLinesLeaveTogether: lines without a buffer that come at one moment take few writes, of whole lines that a pipe takes in one
-// piece, and none is left waiting. It has the only processor, on which goroutines come one after the other.
-func TestLinesLeaveTogether(t *testing.T) {
+// Concurrent unbuffered lines need few writes, each of whole lines and atomic on a pipe, and no line stays buffered.
+// The test uses one processor, so that goroutines run one at a time.
+func TestConcurrentLinesAreBatched(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_SEQPACKET|syscall.SOCK_CLOEXEC, 0) // which keeps writes apart
+	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_SEQPACKET|syscall.SOCK_CLOEXEC, 0) // preserves write boundaries
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,12 +24,12 @@ func TestLinesLeaveTogether(t *testing.T) {
 	s, _ := newSet(t, nil)
 	s.opts.Outputs = errorlog.NewSet(errorlog.Options{Open: func(path string) (*os.File, error) { return os.NewFile(uintptr(pair[0]), path), nil }})
 	defer s.Close()
-	l := mustOpen(t, s, to("/log", "a"))
+	l := mustOpen(t, s, logTo("/log", "a"))
 
 	const requests, length = 100, 100
 	var all sync.WaitGroup
 	for i := range requests {
-		all.Go(func() { l.Write(line(fmt.Sprintf("%0*d", length-1, i))) })
+		all.Go(func() { l.Write(sourceWithA(fmt.Sprintf("%0*d", length-1, i))) })
 	}
 	all.Wait()
 	writes, lines := 0, map[string]bool{}
@@ -50,17 +50,17 @@ func TestLinesLeaveTogether(t *testing.T) {
 	}
 }
 
-// TestLoneLinesSeldomWait: lines that come one by one wait for others ever less often, and a full batch makes up for all of that.
-func TestLoneLinesSeldomWait(t *testing.T) {
+// Isolated lines yield less and less often, and a full batch resets the backoff.
+func TestBatchingBacksOff(t *testing.T) {
 	t.Parallel()
-	var b batched
+	var b batchedSink
 	waits := func(lines int32, times int) (n int) {
-		b.lines.Store(lines)
+		b.pendingLines.Store(lines)
 		for range times {
 			if b.skip == 0 {
 				n++
 			}
-			b.awaitOthers()
+			b.yieldToWriters()
 		}
 		return n
 	}

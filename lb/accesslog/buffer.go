@@ -11,34 +11,32 @@ import (
 
 // bufferOptions are the parameters of a buffered log.
 type bufferOptions struct {
-	size  int64         // bytes; 0: unbuffered
-	flush time.Duration // longest time a line is held back; 0: no bound
-	gzip  int           // level; 0: none
+	size  int64         // in bytes; 0 means unbuffered
+	flush time.Duration // maximum time that a line stays buffered; 0 means no limit
+	gzip  int           // compression level; 0 means off
 }
 
-// buffered holds lines back until its buffer is full or the oldest has waited
-// for the flush time.
-type buffered struct {
+// bufferedSink buffers lines until the buffer is full or the oldest line has waited for the flush interval.
+type bufferedSink struct {
 	file   *errorlog.File
 	opts   bufferOptions
-	report *reporter
+	report *errorReporter
 
 	mu    sync.Mutex
-	size  int64 // of the buffer; 0: nothing is held back any more
+	size  int64 // buffer size; 0 after writeThrough
 	buf   []byte
-	timer *time.Timer // set while something is held back; nil without flush=
+	timer *time.Timer // runs while the buffer is not empty; nil without flush=
 
-	// out is held during a write. It is taken under mu and mu is released
-	// before the write, so that lines keep their order while others fill the
-	// spare buffer.
-	out        sync.Mutex
+	// writeMu is held during a write. It is acquired under mu, which is released before the write, so lines stay in
+	// order while other goroutines fill the spare buffer.
+	writeMu    sync.Mutex
 	spare      []byte
 	compressor *gzip.Writer // nil without gzip
 	compressed bytes.Buffer
 }
 
-func newBuffered(f *errorlog.File, o bufferOptions, report *reporter) (*buffered, error) {
-	b := &buffered{
+func newBufferedSink(f *errorlog.File, o bufferOptions, report *errorReporter) (*bufferedSink, error) {
+	b := &bufferedSink{
 		file: f, opts: o, report: report, size: o.size,
 		buf: make([]byte, 0, o.size), spare: make([]byte, 0, o.size),
 	}
@@ -56,7 +54,7 @@ func newBuffered(f *errorlog.File, o bufferOptions, report *reporter) (*buffered
 	return b, nil
 }
 
-func (b *buffered) write(line []byte) {
+func (b *bufferedSink) write(line []byte) {
 	b.mu.Lock()
 	for len(b.buf) > 0 && int64(len(b.buf)+len(line)) > b.size {
 		b.swapAndWrite()
@@ -66,34 +64,33 @@ func (b *buffered) write(line []byte) {
 		b.timer.Reset(b.opts.flush)
 	}
 	b.buf = append(b.buf, line...)
-	if int64(len(b.buf)) > b.size { // a line that never fits is not held back
+	if int64(len(b.buf)) > b.size { // a line larger than the buffer is written immediately
 		b.swapAndWrite()
 		return
 	}
 	b.mu.Unlock()
 }
 
-// Flush writes what is held back.
-func (b *buffered) Flush() {
+// Flush writes the buffered lines.
+func (b *bufferedSink) Flush() {
 	b.mu.Lock()
 	b.swapAndWrite()
 }
 
-// writeThrough writes what is held back, and holds back nothing from now on.
-func (b *buffered) writeThrough() {
+// writeThrough flushes the buffer and disables buffering.
+func (b *bufferedSink) writeThrough() {
 	b.mu.Lock()
 	b.size = 0
 	b.swapAndWrite()
 }
 
-// swapAndWrite empties the buffer into the file; called with mu held, it
-// returns without it.
-func (b *buffered) swapAndWrite() {
+// swapAndWrite writes the buffer to the file. The caller must hold mu, which swapAndWrite releases.
+func (b *bufferedSink) swapAndWrite() {
 	if b.timer != nil {
 		b.timer.Stop()
 	}
-	b.out.Lock()
-	defer b.out.Unlock()
+	b.writeMu.Lock()
+	defer b.writeMu.Unlock()
 	full := b.buf
 	b.buf = b.spare[:0]
 	b.mu.Unlock()
@@ -105,14 +102,14 @@ func (b *buffered) swapAndWrite() {
 	if len(full) == 0 {
 		return
 	}
-	if err := b.emit(full); err != nil {
-		b.report.failed(err)
+	if err := b.writeOut(full); err != nil {
+		b.report.logError(err)
 	}
 }
 
-// emit writes the bytes, compressed as one gzip member where that is asked
-// for: members that follow each other are one gzip file (RFC 1952, 2.2).
-func (b *buffered) emit(full []byte) error {
+// writeOut writes full to the file, as one gzip member if compression is on. Concatenated members form a valid gzip
+// file (RFC 1952, 2.2).
+func (b *bufferedSink) writeOut(full []byte) error {
 	if b.compressor != nil {
 		b.compressed.Reset()
 		b.compressor.Reset(&b.compressed)
@@ -128,7 +125,7 @@ func (b *buffered) emit(full []byte) error {
 	return err
 }
 
-func (b *buffered) close() error {
+func (b *bufferedSink) close() error {
 	b.file.Detach(b)
 	b.Flush()
 	return b.file.Close()

@@ -12,12 +12,12 @@ import (
 // Format is a compiled `log_format`. It is immutable and safe for concurrent
 // use with different sources.
 type Format struct {
-	text   *variable.Text
-	escape variable.Escape
+	text   *variable.Template
+	escape variable.EscapeFunc
 }
 
 // Compile resolves the variables of a log format.
-func Compile(t variable.Names, f *config.LogFormat) (*Format, error) {
+func Compile(t variable.Namespace, f *config.LogFormat) (*Format, error) {
 	text, err := variable.CompileConfig(t, f.Format)
 	if err != nil {
 		return nil, err
@@ -28,21 +28,20 @@ func Compile(t variable.Names, f *config.LogFormat) (*Format, error) {
 	case config.EscapeJSON:
 		return &Format{text, appendJSON}, nil
 	case config.EscapeNone:
-		return &Format{text, appendNone}, nil
+		return &Format{text, appendUnescaped}, nil
 	}
 	return nil, fmt.Errorf("log format %q has an unknown escape %d", f.Name, f.Escape)
 }
 
-// Append writes a whole line, its line feed included, behind dst, which must
-// not be memory of the source's arena.
+// Append appends a whole log line, including the newline, to dst, which must not be in the source's arena.
 func (f *Format) Append(dst []byte, s variable.Source) []byte {
 	return append(f.text.AppendEscaped(dst, s, f.escape), '\n')
 }
 
 const hexDigits = "0123456789ABCDEF"
 
-// appendDefault writes a hyphen for a missing value, and everything that is
-// not printable ASCII, quotes and backslashes as \xXX.
+// appendDefault implements escape=default. A missing value becomes a hyphen. Quotes, backslashes and bytes that are not
+// printable ASCII become \xXX.
 func appendDefault(dst, value []byte, found bool) []byte {
 	if !found {
 		return append(dst, '-')
@@ -53,7 +52,7 @@ func appendDefault(dst, value []byte, found bool) []byte {
 			i += 8
 			continue
 		}
-		// The word has such a byte, or it is the rest: go on byte by byte.
+		// Slow path for a word that needs escaping, and for the tail.
 		for end := min(i+8, len(value)); i < end; i++ {
 			c := value[i]
 			if !escapedByDefault[c] {
@@ -67,25 +66,24 @@ func appendDefault(dst, value []byte, found bool) []byte {
 	return append(dst, value[from:]...)
 }
 
-// isPlainWord tells whether none of eight bytes is escaped by default. Nearly
-// all of them are plain, and log lines are long enough for this to show.
+// isPlainWord reports whether none of the eight bytes in w needs default escaping. That is the common case, and log
+// lines are long enough for the fast path to matter.
 func isPlainWord(w uint64) bool {
 	const ones, highs = 0x0101010101010101, 0x8080808080808080
 	quote, slash, del := w^('"'*ones), w^('\\'*ones), w^(0x7f*ones)
-	// x-ones has a high bit over every zero byte of x, w-' ' over every
-	// control byte; a borrow can only add bits above a true one.
+	// x-ones sets the high bit of each zero byte of x, and w-' '*ones that of each control byte. A borrow causes false
+	// positives only above a true one.
 	found := (w-' '*ones)&^w | (quote-ones)&^quote | (slash-ones)&^slash | (del-ones)&^del | w
 	return found&highs == 0
 }
 
-// appendJSON writes what may stand between the quotes of a JSON string, and
-// nothing for a missing value. Bytes that are no UTF-8, which JSON must be,
-// become U+FFFD.
+// appendJSON implements escape=json. A missing value becomes empty. Invalid UTF-8, which JSON does not allow, becomes
+// U+FFFD.
 func appendJSON(dst, value []byte, _ bool) []byte {
 	from := 0
 	for i := 0; i < len(value); i++ {
 		c := value[i]
-		if !lookedAtInJSON[c] {
+		if !specialInJSON[c] {
 			continue
 		}
 		if c >= utf8.RuneSelf {
@@ -98,16 +96,15 @@ func appendJSON(dst, value []byte, _ bool) []byte {
 		if c >= utf8.RuneSelf {
 			dst = append(dst, `\ufffd`...)
 		} else {
-			dst = AppendJSONByte(dst, c)
+			dst = AppendJSONEscape(dst, c)
 		}
 		from = i + 1
 	}
 	return append(dst, value[from:]...)
 }
 
-// AppendJSONByte writes a quote, a backslash or a control character as it may
-// stand in a JSON string.
-func AppendJSONByte(dst []byte, c byte) []byte {
+// AppendJSONEscape appends the JSON escape sequence for a quote, backslash or control character.
+func AppendJSONEscape(dst []byte, c byte) []byte {
 	switch c {
 	case '"', '\\':
 		return append(dst, '\\', c)
@@ -125,15 +122,15 @@ func AppendJSONByte(dst []byte, c byte) []byte {
 	return append(dst, '\\', 'u', '0', '0', hexDigits[c>>4], hexDigits[c&15])
 }
 
-func appendNone(dst, value []byte, _ bool) []byte { return append(dst, value...) }
+func appendUnescaped(dst, value []byte, _ bool) []byte { return append(dst, value...) }
 
-// Which bytes each escape changes; made once and never changed.
+// Read-only lookup tables of the bytes that each escape mode must handle.
 var (
-	escapedByDefault = bytesWhere(func(c byte) bool { return c < ' ' || c > '~' || c == '"' || c == '\\' })
-	lookedAtInJSON   = bytesWhere(func(c byte) bool { return c < ' ' || c == '"' || c == '\\' || c >= utf8.RuneSelf })
+	escapedByDefault = makeByteSet(func(c byte) bool { return c < ' ' || c > '~' || c == '"' || c == '\\' })
+	specialInJSON    = makeByteSet(func(c byte) bool { return c < ' ' || c == '"' || c == '\\' || c >= utf8.RuneSelf })
 )
 
-func bytesWhere(is func(byte) bool) (table [256]bool) {
+func makeByteSet(is func(byte) bool) (table [256]bool) {
 	for c := range table {
 		table[c] = is(byte(c))
 	}

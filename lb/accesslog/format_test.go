@@ -12,7 +12,7 @@ import (
 
 func compile(t testing.TB, escape config.Escape, text string) *Format {
 	t.Helper()
-	f, err := Compile(table(), &config.LogFormat{Name: "f", Escape: escape, Format: config.Text{Value: text}})
+	f, err := Compile(newTable(), &config.LogFormat{Name: "f", Escape: escape, Format: config.Text{Value: text}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -21,7 +21,7 @@ func compile(t testing.TB, escape config.Escape, text string) *Format {
 
 func TestFormat(t *testing.T) {
 	t.Parallel()
-	const odd = "a\"b\\c\x01\x7f\xc3\xa9\td\x08\x0c\x1f/" // with what nginx 1.22 made of it
+	const odd = "a\"b\\c\x01\x7f\xc3\xa9\td\x08\x0c\x1f/" // expected values are from nginx 1.22
 	tests := []struct {
 		name   string
 		escape config.Escape
@@ -41,7 +41,7 @@ func TestFormat(t *testing.T) {
 	}
 	for _, test := range tests {
 		f := compile(t, test.escape, test.text)
-		if got := string(f.Append([]byte("before"), with(map[string]string{"a": test.a}))); got != "before"+test.want+"\n" {
+		if got := string(f.Append([]byte("before"), newSource(map[string]string{"a": test.a}))); got != "before"+test.want+"\n" {
 			t.Errorf("%s: got %q, want %q", test.name, got, test.want)
 		}
 	}
@@ -49,11 +49,11 @@ func TestFormat(t *testing.T) {
 
 func TestCombined(t *testing.T) {
 	t.Parallel()
-	f, err := Compile(table(), combined())
+	f, err := Compile(newTable(), combined())
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := string(f.Append(nil, with(map[string]string{
+	got := string(f.Append(nil, newSource(map[string]string{
 		"remote_addr": "127.0.0.1", "time_local": "23/Nov/2026:00:33:38 +0000", "request": "GET / HTTP/1.0",
 		"status": "403", "body_bytes_sent": "153",
 	})))
@@ -65,7 +65,7 @@ func TestCombined(t *testing.T) {
 
 func TestUnknownVariable(t *testing.T) {
 	t.Parallel()
-	_, err := Compile(table(), &config.LogFormat{
+	_, err := Compile(newTable(), &config.LogFormat{
 		Format: config.Text{Value: "$nothing", Pos: config.Pos{File: "weir.conf", Line: 3}},
 	})
 	if err == nil || err.Error() != `unknown "nothing" variable in weir.conf:3` {
@@ -73,8 +73,8 @@ func TestUnknownVariable(t *testing.T) {
 	}
 }
 
-// TestEveryByteInEveryPlace tells the escape by words from one by bytes.
-func TestEveryByteInEveryPlace(t *testing.T) {
+// Compares word-at-a-time escaping with bytewise escaping.
+func TestEscapeEveryByteAtEveryOffset(t *testing.T) {
 	t.Parallel()
 	for c := range 256 {
 		for place := range 17 {
@@ -128,7 +128,7 @@ func BenchmarkCombined(b *testing.B) {
 		b.Fatal(err)
 	}
 	var line []byte
-	s := with(nil)
+	s := newSource(nil)
 	b.ReportAllocs()
 	for b.Loop() {
 		line = f.Append(line[:0], s)

@@ -14,30 +14,30 @@ type Log struct {
 // entry is one `access_log` directive.
 type entry struct {
 	format    *Format
-	condition *variable.Text // of if=; nil: always
-	sink      sink           // nil: path names the file
-	path      *variable.Text
+	condition *variable.Template // if= condition, or nil
+	sink      sink               // nil if path contains variables
+	path      *variable.Template
 }
 
-// Write logs one finished request or session. The line may be written by the Write of another that ends at this moment (batch.go).
+// Write logs a finished request or session. A concurrent Write call may write the line on its behalf (see batch.go).
 func (l *Log) Write(s variable.Source) {
 	if l == nil {
 		return
 	}
-	line := l.set.borrow()
+	line := l.set.acquireBuffer()
 	for i := range l.entries {
 		e := &l.entries[i]
-		if e.condition != nil && !variable.True(e.condition.Value(s)) {
+		if e.condition != nil && !variable.IsTrue(e.condition.Value(s)) {
 			continue
 		}
 		*line = e.format.Append((*line)[:0], s)
 		if e.sink != nil {
 			e.sink.write(*line)
 		} else if name, err := e.path.Path(s); err != nil {
-			l.set.named.report.failed(err)
+			l.set.dynamic.report.logError(err)
 		} else if l.set.rootExists(s) {
-			l.set.named.write(name, *line)
+			l.set.dynamic.write(name, *line)
 		}
 	}
-	l.set.giveBack(line)
+	l.set.releaseBuffer(line)
 }

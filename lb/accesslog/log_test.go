@@ -28,7 +28,7 @@ func contents(t *testing.T, path string) string {
 	return string(text)
 }
 
-func line(a string) *source { return with(map[string]string{"a": a}) }
+func sourceWithA(a string) *fakeSource { return newSource(map[string]string{"a": a}) }
 
 func TestNilLog(t *testing.T) {
 	t.Parallel()
@@ -37,7 +37,7 @@ func TestNilLog(t *testing.T) {
 	if l != nil || err != nil {
 		t.Fatalf("off gives %v, %v", l, err)
 	}
-	l.Write(line("dropped"))
+	l.Write(sourceWithA("dropped"))
 }
 
 func TestSeveralLogs(t *testing.T) {
@@ -45,11 +45,11 @@ func TestSeveralLogs(t *testing.T) {
 	dir := t.TempDir()
 	one, two := filepath.Join(dir, "one"), filepath.Join(dir, "two")
 	s, errs := newSet(t, nil)
-	conditional := to(two, "a")
+	conditional := logTo(two, "a")
 	conditional.If = config.Text{Value: "$loggable"}
-	l := mustOpen(t, s, to(one, "a"), conditional)
+	l := mustOpen(t, s, logTo(one, "a"), conditional)
 	for _, loggable := range []string{"", "0", "1", "00", "no"} {
-		l.Write(with(map[string]string{"a": "<" + loggable + ">", "loggable": loggable}))
+		l.Write(newSource(map[string]string{"a": "<" + loggable + ">", "loggable": loggable}))
 	}
 	if got := contents(t, one); got != "<>\n<0>\n<1>\n<00>\n<no>\n" {
 		t.Errorf("unconditional log: %q", got)
@@ -77,11 +77,11 @@ func TestBuffer(t *testing.T) {
 	for _, test := range tests {
 		path := filepath.Join(t.TempDir(), "log")
 		s, errs := newSet(t, nil)
-		a := to(path, "a")
+		a := logTo(path, "a")
 		a.Buffer = 10
 		l := mustOpen(t, s, a)
 		for _, text := range test.lines {
-			l.Write(line(text))
+			l.Write(sourceWithA(text))
 		}
 		if got := contents(t, path); got != test.file {
 			t.Errorf("%s: file has %q before close, want %q", test.name, got, test.file)
@@ -103,18 +103,18 @@ func TestFlushTime(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newSet(t, nil)
-		a := to(path, "a")
+		a := logTo(path, "a")
 		a.Buffer, a.Flush = 100, 5*time.Second
 		l := mustOpen(t, s, a)
 		steps := []struct {
 			wait  time.Duration
 			write string
-			want  string // the file afterwards
+			want  string // file contents afterwards
 		}{
 			{0, "one", ""},
-			{4 * time.Second, "two", ""},              // does not move the time of the first
+			{4 * time.Second, "two", ""},              // does not restart the timer
 			{1 * time.Second, "", "one\ntwo\n"},       // five seconds after the first
-			{60 * time.Second, "three", "one\ntwo\n"}, // the clock starts with the first line
+			{60 * time.Second, "three", "one\ntwo\n"}, // the timer starts with the first line
 			{4 * time.Second, "", "one\ntwo\n"},
 			{1 * time.Second, "", "one\ntwo\nthree\n"},
 		}
@@ -122,7 +122,7 @@ func TestFlushTime(t *testing.T) {
 			<-time.After(step.wait)
 			synctest.Wait()
 			if step.write != "" {
-				l.Write(line(step.write))
+				l.Write(sourceWithA(step.write))
 			}
 			if got := contents(t, path); got != step.want {
 				t.Errorf("step %d: file has %q, want %q", i, got, step.want)
@@ -138,12 +138,12 @@ func TestGzip(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "log.gz")
 	s, _ := newSet(t, nil)
-	a := to(path, "a")
+	a := logTo(path, "a")
 	a.Buffer, a.Gzip = 64, 6
 	l := mustOpen(t, s, a)
 	var want strings.Builder
 	for i := range 100 {
-		l.Write(line(fmt.Sprint("line ", i)))
+		l.Write(sourceWithA(fmt.Sprint("line ", i)))
 		fmt.Fprintln(&want, "line", i)
 	}
 	if err := s.Close(); err != nil {
@@ -162,17 +162,17 @@ func TestReopenFlushesToTheOldFile(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "log")
 	s, _ := newSet(t, nil)
-	a := to(path, "a")
+	a := logTo(path, "a")
 	a.Buffer = 1000
 	l := mustOpen(t, s, a)
-	l.Write(line("old"))
+	l.Write(sourceWithA("old"))
 	if err := os.Rename(path, path+".1"); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.opts.Outputs.Reopen(); err != nil {
 		t.Fatal(err)
 	}
-	l.Write(line("new"))
+	l.Write(sourceWithA("new"))
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -185,12 +185,12 @@ func TestOneSinkForOnePath(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "log")
 	s, _ := newSet(t, nil)
-	a := to(path, "a")
+	a := logTo(path, "a")
 	a.Buffer = 1000
 	x, y := mustOpen(t, s, a), mustOpen(t, s, a)
-	x.Write(line("1"))
-	y.Write(line("2"))
-	x.Write(line("3"))
+	x.Write(sourceWithA("1"))
+	y.Write(sourceWithA("2"))
+	x.Write(sourceWithA("3"))
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -225,7 +225,7 @@ func TestOpenErrors(t *testing.T) {
 	}
 	for _, test := range tests {
 		s, _ := newSet(t, nil)
-		mustOpen(t, s, to(dir+"/taken", "a"))
+		mustOpen(t, s, logTo(dir+"/taken", "a"))
 		if _, err := s.Open([]config.AccessLog{test.log}); err == nil || err.Error() != test.want {
 			t.Errorf("%s: got %v, want %s", test.name, err, test.want)
 		}
@@ -251,7 +251,7 @@ func TestSyslog(t *testing.T) {
 	}})
 	long := strings.Repeat("x", 4000)
 	for _, text := range []string{"hello", long} {
-		l.Write(line(text))
+		l.Write(sourceWithA(text))
 		if err := server.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
 			t.Fatal(err)
 		}
@@ -270,19 +270,18 @@ func TestSyslog(t *testing.T) {
 	}
 }
 
-// full is a file on a full disk.
-type full struct{}
+type fullDiskFile struct{}
 
-func (full) Write([]byte) (int, error) {
+func (fullDiskFile) Write([]byte) (int, error) {
 	return 0, fmt.Errorf(`write() to "x" failed (no space left on device)`)
 }
-func (full) Close() error { return nil }
+func (fullDiskFile) Close() error { return nil }
 
 func TestFailuresAreReportedOncePerMinute(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s, errs := newSet(t, nil)
-		d := &direct{full{}, &reporter{log: s.opts.Errors}}
+		d := &directSink{fullDiskFile{}, &errorReporter{log: s.opts.Errors}}
 		for range 130 {
 			d.write([]byte("lost\n"))
 			<-time.After(time.Second)
@@ -294,23 +293,23 @@ func TestFailuresAreReportedOncePerMinute(t *testing.T) {
 	})
 }
 
-func TestNamedFiles(t *testing.T) {
+func TestDynamicFiles(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		s, errs := newSet(t, func(o *Options) {
 			o.Prefix = dir + "/"
-			o.RootExists = func(src variable.Source) bool { v, _ := value(src, "b"); return string(v) != "gone" }
+			o.RootExists = func(src variable.Source) bool { v, _ := lookupValue(src, "b"); return string(v) != "gone" }
 		})
-		l := mustOpen(t, s, to("$host.log", "a"))
-		write := func(host, a, b string) { l.Write(with(map[string]string{"host": host, "a": a, "b": b})) }
-		const hosts = 2*maxNamedFiles + 1
+		l := mustOpen(t, s, logTo("$host.log", "a"))
+		write := func(host, a, b string) { l.Write(newSource(map[string]string{"host": host, "a": a, "b": b})) }
+		const hosts = 2*maxDynamicFiles + 1
 		for round := range 2 {
 			for i := range hosts {
 				write(fmt.Sprint("h", i), fmt.Sprint(round, " ", i), "")
 			}
-			if n := len(s.opts.Outputs.Paths()); n != maxNamedFiles {
-				t.Errorf("%d files are open, want %d", n, maxNamedFiles)
+			if n := len(s.opts.Outputs.Paths()); n != maxDynamicFiles {
+				t.Errorf("%d files are open, want %d", n, maxDynamicFiles)
 			}
 		}
 		for i := range hosts {
@@ -335,18 +334,17 @@ func TestNamedFiles(t *testing.T) {
 	})
 }
 
-// TestNamedFilesStayInTheirFolder: a client's word in a name may lead down, not
-// up; the operator's own may.
-func TestNamedFilesStayInTheirFolder(t *testing.T) {
+// Client input in a path may select a subdirectory but not a parent. ".." in the configuration is allowed.
+func TestDynamicFilesRejectTraversal(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if err := os.MkdirAll(dir+"/logs/a", 0o755); err != nil {
 		t.Fatal(err)
 	}
 	s, errs := newSet(t, func(o *Options) { o.Prefix = dir + "/" })
-	l := mustOpen(t, s, to("logs/.$host.log", "a"), to("logs/a/../$host", "a"))
+	l := mustOpen(t, s, logTo("logs/.$host.log", "a"), logTo("logs/a/../$host", "a"))
 	for _, host := range []string{"./../up", "a/../../../up", "a/b"} {
-		l.Write(with(map[string]string{"host": host, "a": host}))
+		l.Write(newSource(map[string]string{"host": host, "a": host}))
 	}
 	if err := s.Close(); err != nil {
 		t.Error(err)
@@ -363,20 +361,20 @@ func TestNamedFilesStayInTheirFolder(t *testing.T) {
 	}
 }
 
-func TestNamedFileIsFollowedWithoutReopen(t *testing.T) {
+func TestDynamicFileDetectsRotation(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newSet(t, nil)
-		l := mustOpen(t, s, to(dir+"/$host.log", "a"))
-		write := func(a string) { l.Write(with(map[string]string{"host": "h", "a": a})) }
+		l := mustOpen(t, s, logTo(dir+"/$host.log", "a"))
+		write := func(a string) { l.Write(newSource(map[string]string{"host": "h", "a": a})) }
 		write("one")
 		if err := os.Rename(dir+"/h.log", dir+"/h.old"); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(recheck)
+		<-time.After(recheckInterval)
 		write("two")
-		<-time.After(recheck)
+		<-time.After(recheckInterval)
 		write("three")
 		if old, now := contents(t, dir+"/h.old"), contents(t, dir+"/h.log"); old != "one\n" || now != "two\nthree\n" {
 			t.Errorf("rotated %q, new %q", old, now)
@@ -389,13 +387,13 @@ func TestNamedFileIsFollowedWithoutReopen(t *testing.T) {
 
 func TestConcurrentWriters(t *testing.T) {
 	t.Parallel()
-	a := to(filepath.Join(t.TempDir(), "log"), "a")
+	a := logTo(filepath.Join(t.TempDir(), "log"), "a")
 	writeConcurrently(t, a)
 	a.Path.Value, a.Buffer, a.Flush = a.Path.Value+"-buffered", 256, time.Millisecond
 	writeConcurrently(t, a)
 }
 
-// writeConcurrently holds that a log has the lines of each writer, in their order.
+// writeConcurrently checks that the log has each writer's lines in order.
 func writeConcurrently(t *testing.T, a config.AccessLog) {
 	t.Helper()
 	s, _ := newSet(t, nil)
@@ -406,12 +404,12 @@ func writeConcurrently(t *testing.T, a config.AccessLog) {
 	for w := range writers {
 		wg.Go(func() {
 			for i := range each {
-				l.Write(line(fmt.Sprintf("writer %d line %03d", w, i)))
+				l.Write(sourceWithA(fmt.Sprintf("writer %d line %03d", w, i)))
 			}
 		})
 	}
 	wg.Wait()
-	s.WriteThrough() // of a buffer that was asked for
+	s.WriteThrough() // flushes a configured buffer
 	next := make([]int, writers)
 	for text := range bytes.Lines([]byte(contents(t, a.Path.Value))) {
 		var w, i int
@@ -430,12 +428,12 @@ func writeConcurrently(t *testing.T, a config.AccessLog) {
 func TestWriteAllocatesNothing(t *testing.T) {
 	dir := t.TempDir()
 	s, _ := newSet(t, nil)
-	buffer := to(dir+"/buffered", "plain")
+	buffer := logTo(dir+"/buffered", "plain")
 	buffer.Buffer = 1 << 10
 	s.opts.Formats = append(s.opts.Formats, &config.LogFormat{Name: "plain", Format: config.Text{Value: `a plain line "$missing"`}})
 	s.opts.Variables.(*variable.Table).Add(variable.Variable{Name: "missing", Get: func(variable.Source) ([]byte, bool) { return nil, false }})
-	l := mustOpen(t, s, to(dir+"/direct", "plain"), buffer)
-	src := line("x")
+	l := mustOpen(t, s, logTo(dir+"/direct", "plain"), buffer)
+	src := sourceWithA("x")
 	if n := testing.AllocsPerRun(200, func() { l.Write(src) }); n != 0 {
 		t.Errorf("%v allocations for a line", n)
 	}

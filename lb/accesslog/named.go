@@ -10,38 +10,37 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// maxNamedFiles bounds how many files named by variables are open at a time.
-const maxNamedFiles = 64
+// maxDynamicFiles limits the number of open files with variables in their path.
+const maxDynamicFiles = 64
 
-// recheck is how long a file named by variables is trusted to be where its
-// name says: without USR1 a renamed file still gets the lines of this time.
-const recheck = time.Second
+// recheckInterval is how often a dynamic file is checked for rotation. Without USR1, a renamed file keeps receiving
+// lines for this long.
+const recheckInterval = time.Second
 
-// namedFiles is the open files whose names come from variables; the least
-// recently used is closed when there are too many.
-type namedFiles struct {
+// dynamicFiles is an LRU cache of open log files whose paths contain variables.
+type dynamicFiles struct {
 	outputs *errorlog.Set
 	prefix  string
-	report  *reporter
+	report  *errorReporter
 
 	mu     sync.Mutex
-	byName map[string]*list.Element // of *namedFile
-	recent list.List                // the front was used last
+	byName map[string]*list.Element // values are *dynamicFile
+	lru    list.List                // most recently used first
 }
 
-type namedFile struct {
+type dynamicFile struct {
 	name    string
 	file    *errorlog.File
 	checked time.Time
 }
 
-func newNamedFiles(outputs *errorlog.Set, prefix string, report *reporter) *namedFiles {
-	return &namedFiles{outputs: outputs, prefix: prefix, report: report, byName: map[string]*list.Element{}}
+func newDynamicFiles(outputs *errorlog.Set, prefix string, report *errorReporter) *dynamicFiles {
+	return &dynamicFiles{outputs: outputs, prefix: prefix, report: report, byName: map[string]*list.Element{}}
 }
 
-// write appends a line to the file of that name. The lock is held meanwhile,
-// so that the file is not closed by another name's turn.
-func (n *namedFiles) write(name, line []byte) {
+// write appends a line to the named file. It holds the lock throughout, so that the file cannot be evicted during the
+// write.
+func (n *dynamicFiles) write(name, line []byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f, err := n.open(name)
@@ -49,25 +48,25 @@ func (n *namedFiles) write(name, line []byte) {
 		_, err = f.Write(line)
 	}
 	if err != nil {
-		n.report.failed(err)
+		n.report.logError(err)
 	}
 }
 
-// open finds or opens the file of a name.
-func (n *namedFiles) open(name []byte) (*errorlog.File, error) {
+// open returns the cached file for name, or opens it.
+func (n *dynamicFiles) open(name []byte) (*errorlog.File, error) {
 	now := time.Now()
 	if e := n.byName[string(name)]; e != nil {
-		f := e.Value.(*namedFile)
-		if now.Sub(f.checked) < recheck {
-			n.recent.MoveToFront(e)
+		f := e.Value.(*dynamicFile)
+		if now.Sub(f.checked) < recheckInterval {
+			n.lru.MoveToFront(e)
 			return f.file, nil
 		}
-		if !f.file.Moved() {
+		if !f.file.Rotated() {
 			f.checked = now
-			n.recent.MoveToFront(e)
+			n.lru.MoveToFront(e)
 			return f.file, nil
 		}
-		if err := n.drop(e); err != nil {
+		if err := n.evict(e); err != nil {
 			return nil, err
 		}
 	}
@@ -79,25 +78,25 @@ func (n *namedFiles) open(name []byte) (*errorlog.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.byName[string(name)] = n.recent.PushFront(&namedFile{string(name), file, now})
-	if n.recent.Len() > maxNamedFiles {
-		err = n.drop(n.recent.Back())
+	n.byName[string(name)] = n.lru.PushFront(&dynamicFile{string(name), file, now})
+	if n.lru.Len() > maxDynamicFiles {
+		err = n.evict(n.lru.Back())
 	}
 	return file, err
 }
 
-func (n *namedFiles) drop(e *list.Element) error {
-	f := n.recent.Remove(e).(*namedFile)
+func (n *dynamicFiles) evict(e *list.Element) error {
+	f := n.lru.Remove(e).(*dynamicFile)
 	delete(n.byName, f.name)
 	return f.file.Close()
 }
 
-func (n *namedFiles) close() error {
+func (n *dynamicFiles) close() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var errs []error
-	for e := n.recent.Front(); e != nil; e = n.recent.Front() {
-		errs = append(errs, n.drop(e))
+	for e := n.lru.Front(); e != nil; e = n.lru.Front() {
+		errs = append(errs, n.evict(e))
 	}
 	return errors.Join(errs...)
 }

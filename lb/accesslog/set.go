@@ -11,54 +11,52 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Options is what a Set needs of its surroundings.
+// Options holds the dependencies of a Set.
 type Options struct {
-	Outputs   *errorlog.Set  // where files and syslog senders are opened
-	Variables variable.Names // what formats may name
+	Outputs   *errorlog.Set      // opens files and syslog senders
+	Variables variable.Namespace // variables available to formats
 	Formats   []*config.LogFormat
-	Errors    *errorlog.Logger // told of logs that cannot be written; nil: nobody
-	Prefix    string           // directory for names that variables leave relative
-	// RootExists tells whether the directory a request is served from exists.
-	// Files named by variables are only written where it does, so that clients
-	// cannot make files by inventing hosts. nil: do not ask.
+	Errors    *errorlog.Logger // receives write errors; may be nil
+	Prefix    string           // base directory for relative paths with variables
+	// RootExists reports whether the request's document root exists. Files with variables in their path are written
+	// only if it does, so that clients cannot create files by inventing hosts. If nil, the check is skipped.
 	RootExists func(variable.Source) bool
 }
 
-// Set is the formats and sinks of one configuration. Open is called by one
-// goroutine while the configuration is compiled; the Logs it returns are safe
-// for concurrent use.
+// Set holds the formats and sinks of one configuration. Open is called by one goroutine while the configuration is
+// compiled; the Logs that it returns are safe for concurrent use.
 type Set struct {
 	opts    Options
 	formats map[string]*Format
-	sinks   map[string]opened
-	named   *namedFiles
-	lines   sync.Pool // of *[]byte
+	sinks   map[string]openSink
+	dynamic *dynamicFiles
+	bufPool sync.Pool // of *[]byte
 }
 
-// opened is a sink with the parameters it was opened with.
-type opened struct {
+// openSink is a sink and the parameters that it was opened with.
+type openSink struct {
 	sink   sink
 	buffer bufferOptions
 }
 
-// NewSet returns a set in which nothing is open.
+// NewSet returns an empty Set.
 func NewSet(o Options) *Set {
 	return &Set{
 		opts:    o,
 		formats: map[string]*Format{},
-		sinks:   map[string]opened{},
-		named:   newNamedFiles(o.Outputs, o.Prefix, &reporter{log: o.Errors}),
+		sinks:   map[string]openSink{},
+		dynamic: newDynamicFiles(o.Outputs, o.Prefix, &errorReporter{log: o.Errors}),
 	}
 }
 
-// Open returns the log of an `access_log` setting, nil where it is off.
+// Open returns the Log for an `access_log` setting, or nil if logging is off.
 func (s *Set) Open(logs []config.AccessLog) (*Log, error) {
 	if len(logs) == 0 {
 		return nil, nil
 	}
 	l := &Log{set: s, entries: make([]entry, 0, len(logs))}
 	for i := range logs {
-		e, err := s.entry(&logs[i])
+		e, err := s.newEntry(&logs[i])
 		if err != nil {
 			return nil, err
 		}
@@ -67,8 +65,8 @@ func (s *Set) Open(logs []config.AccessLog) (*Log, error) {
 	return l, nil
 }
 
-func (s *Set) entry(a *config.AccessLog) (e entry, err error) {
-	if e.format, err = s.format(a); err != nil {
+func (s *Set) newEntry(a *config.AccessLog) (e entry, err error) {
+	if e.format, err = s.compileFormat(a); err != nil {
 		return e, err
 	}
 	if !a.If.IsZero() {
@@ -77,21 +75,21 @@ func (s *Set) entry(a *config.AccessLog) (e entry, err error) {
 		}
 	}
 	if a.Syslog != nil {
-		e.sink, err = s.syslog(a)
+		e.sink, err = s.syslogSink(a)
 		return e, err
 	}
 	if e.path, err = variable.CompileConfig(s.opts.Variables, a.Path); err != nil {
 		return e, err
 	}
 	if path, static := e.path.Static(); static {
-		e.sink, err = s.file(a, string(path))
+		e.sink, err = s.fileSink(a, string(path))
 	} else if a.Buffer > 0 {
 		err = a.Pos.Errorf("buffered logs cannot have variables in name")
 	}
 	return e, err
 }
 
-func (s *Set) format(a *config.AccessLog) (*Format, error) {
+func (s *Set) compileFormat(a *config.AccessLog) (*Format, error) {
 	if f := s.formats[a.Format]; f != nil {
 		return f, nil
 	}
@@ -105,7 +103,7 @@ func (s *Set) format(a *config.AccessLog) (*Format, error) {
 	return nil, a.Pos.Errorf("unknown log format %q", a.Format)
 }
 
-func (s *Set) file(a *config.AccessLog, path string) (sink, error) {
+func (s *Set) fileSink(a *config.AccessLog, path string) (sink, error) {
 	b := bufferOptions{size: a.Buffer, flush: a.Flush, gzip: a.Gzip}
 	if o, ok := s.sinks[path]; ok {
 		if o.buffer != b {
@@ -115,28 +113,28 @@ func (s *Set) file(a *config.AccessLog, path string) (sink, error) {
 	}
 	f, err := s.opts.Outputs.OpenFile(path)
 	if err != nil {
-		return nil, at(a.Pos, err)
+		return nil, withPos(a.Pos, err)
 	}
-	buffer, err := newBuffered(f, cmp.Or(b, bufferOptions{size: batchSize}), &reporter{log: s.opts.Errors})
+	buffer, err := newBufferedSink(f, cmp.Or(b, bufferOptions{size: batchSize}), &errorReporter{log: s.opts.Errors})
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	var made sink = buffer
+	var out sink = buffer
 	if b.size == 0 {
-		made = &batched{buffered: buffer}
+		out = &batchedSink{bufferedSink: buffer}
 	}
-	s.sinks[path] = opened{made, b}
-	return made, nil
+	s.sinks[path] = openSink{out, b}
+	return out, nil
 }
 
-func (s *Set) syslog(a *config.AccessLog) (sink, error) {
+func (s *Set) syslogSink(a *config.AccessLog) (sink, error) {
 	o := errorlog.SyslogOptions{
 		Server: a.Syslog.Server, Facility: a.Syslog.Facility, Tag: a.Syslog.Tag, NoHost: a.Syslog.NoHost,
 	}
 	if a.Syslog.Severity != "" {
 		var err error
 		if o.Severity, err = errorlog.ParseLevel(a.Syslog.Severity); err != nil {
-			return nil, at(a.Pos, err)
+			return nil, withPos(a.Pos, err)
 		}
 	}
 	key := fmt.Sprintf("syslog:%+v", o)
@@ -145,61 +143,59 @@ func (s *Set) syslog(a *config.AccessLog) (sink, error) {
 	}
 	sender, err := s.opts.Outputs.OpenSyslog(o)
 	if err != nil {
-		return nil, at(a.Pos, err)
+		return nil, withPos(a.Pos, err)
 	}
-	made := &direct{sender, &reporter{log: s.opts.Errors}}
-	s.sinks[key] = opened{sink: made}
-	return made, nil
+	out := &directSink{sender, &errorReporter{log: s.opts.Errors}}
+	s.sinks[key] = openSink{sink: out}
+	return out, nil
 }
 
 func (s *Set) rootExists(src variable.Source) bool {
 	return s.opts.RootExists == nil || s.opts.RootExists(src)
 }
 
-// borrow lends a buffer for one line.
-func (s *Set) borrow() *[]byte {
-	if b, ok := s.lines.Get().(*[]byte); ok {
+// acquireBuffer returns a pooled buffer for one line.
+func (s *Set) acquireBuffer() *[]byte {
+	if b, ok := s.bufPool.Get().(*[]byte); ok {
 		return b
 	}
 	b := make([]byte, 0, 1024)
 	return &b
 }
 
-func (s *Set) giveBack(b *[]byte) {
-	const keep = 32 << 10 // one odd line must not pin a large buffer
-	if cap(*b) <= keep {
-		s.lines.Put(b)
+func (s *Set) releaseBuffer(b *[]byte) {
+	const maxPooled = 32 << 10 // one unusual line must not pin a large buffer
+	if cap(*b) <= maxPooled {
+		s.bufPool.Put(b)
 	}
 }
 
-// WriteThrough writes what is held back, and lets no further line wait: the set
-// has served its time, though requests may still be in work. A nil Set has
-// nothing.
+// WriteThrough flushes all buffers and disables buffering. It is called when the configuration is retired, while
+// requests may still be in flight. s may be nil.
 func (s *Set) WriteThrough() {
 	if s == nil {
 		return
 	}
 	for _, o := range s.sinks {
-		if b, ok := o.sink.(*buffered); ok {
+		if b, ok := o.sink.(*bufferedSink); ok {
 			b.writeThrough()
 		}
 	}
 }
 
-// Close writes what is held back and gives all outputs back; nothing may be
-// logged afterwards.
+// Close flushes all buffers and releases the outputs. Nothing may be logged afterwards.
 func (s *Set) Close() error {
 	var errs []error
 	for _, o := range s.sinks {
 		errs = append(errs, o.sink.close())
 	}
 	clear(s.sinks)
-	errs = append(errs, s.named.close())
+	errs = append(errs, s.dynamic.close())
 	return errors.Join(errs...)
 }
 
-// at adds the place of a directive to an error.
-func at(p config.Pos, err error) error {
+// withPos adds a directive's position to err.
+func withPos(p config.Pos, err error) error {
 	if p.IsZero() {
 		return err
 	}

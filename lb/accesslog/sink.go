@@ -8,39 +8,38 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// sink takes whole lines. It is safe for concurrent use.
+// sink is a destination for whole lines. It is safe for concurrent use.
 type sink interface {
 	write(line []byte)
 	close() error
 }
 
-// direct hands each line on at once, to syslog.
-type direct struct {
+// directSink writes each line immediately. It is used for syslog.
+type directSink struct {
 	out    io.WriteCloser
-	report *reporter
+	report *errorReporter
 }
 
-func (d *direct) write(line []byte) {
+func (d *directSink) write(line []byte) {
 	if _, err := d.out.Write(line); err != nil {
-		d.report.failed(err)
+		d.report.logError(err)
 	}
 }
 
-func (d *direct) close() error { return d.out.Close() }
+func (d *directSink) close() error { return d.out.Close() }
 
-// reportInterval is how often nginx repeats that a log cannot be written.
+// reportInterval is the interval at which nginx repeats a log write error.
 const reportInterval = time.Minute
 
-// reporter tells the error log that a sink fails, and does not repeat it for
-// every line.
-type reporter struct {
+// errorReporter logs a sink's write errors, at most once per reportInterval.
+type errorReporter struct {
 	log *errorlog.Logger
 
 	mu   sync.Mutex
 	last time.Time
 }
 
-func (r *reporter) failed(err error) {
+func (r *errorReporter) logError(err error) {
 	now := time.Now()
 	r.mu.Lock()
 	due := r.last.IsZero() || now.Sub(r.last) >= reportInterval

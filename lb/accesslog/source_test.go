@@ -8,32 +8,32 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// source is a request reduced to the values of some variables.
-type source struct {
+// fakeSource is a request that has only variable values.
+type fakeSource struct {
 	arena  variable.Arena
 	budget variable.Budget
 	values map[string]string
 }
 
-func (s *source) Arena() *variable.Arena          { return &s.arena }
-func (s *source) Memo(int) *variable.Memo         { return nil }
-func (s *source) Budget() *variable.Budget        { return &s.budget }
-func (s *source) LogError(errorlog.Level, string) {}
+func (s *fakeSource) Arena() *variable.Arena          { return &s.arena }
+func (s *fakeSource) Memo(int) *variable.Memo         { return nil }
+func (s *fakeSource) Budget() *variable.Budget        { return &s.budget }
+func (s *fakeSource) LogError(errorlog.Level, string) {}
 
-func with(values map[string]string) *source { return &source{values: values} }
-func value(s variable.Source, n string) ([]byte, bool) {
-	v, ok := s.(*source).values[n]
+func newSource(values map[string]string) *fakeSource { return &fakeSource{values: values} }
+func lookupValue(s variable.Source, n string) ([]byte, bool) {
+	v, ok := s.(*fakeSource).values[n]
 	return []byte(v), ok
 }
 
-// table knows the variables that the tests use.
-func table() *variable.Table {
+// newTable returns the variables that the tests use.
+func newTable() *variable.Table {
 	t := variable.NewTable()
 	for _, name := range []string{
 		"remote_addr", "remote_user", "time_local", "request", "status", "body_bytes_sent", "http_referer",
 		"http_user_agent", "a", "b", "host", "loggable",
 	} {
-		t.Add(variable.Variable{Name: name, Get: func(s variable.Source) ([]byte, bool) { return value(s, name) }})
+		t.Add(variable.Variable{Name: name, Get: func(s variable.Source) ([]byte, bool) { return lookupValue(s, name) }})
 	}
 	return t
 }
@@ -43,17 +43,17 @@ func combined() *config.LogFormat {
 		`$status $body_bytes_sent "$http_referer" "$http_user_agent"`}}
 }
 
-// formats are "combined", and "a" which writes the variable of that name.
+// formats returns "combined" and "a", which logs $a.
 func formats() []*config.LogFormat {
 	return []*config.LogFormat{combined(), {Name: "a", Format: config.Text{Value: "$a"}}}
 }
 
-// newSet returns a set and the lines its error log gets.
+// newSet returns a Set and the lines of its error log.
 func newSet(t *testing.T, change func(*Options)) (*Set, *[]string) {
 	t.Helper()
 	errs := new([]string)
 	o := Options{
-		Outputs: errorlog.NewSet(errorlog.Options{Hostname: "box"}), Variables: table(), Formats: formats(),
+		Outputs: errorlog.NewSet(errorlog.Options{Hostname: "box"}), Variables: newTable(), Formats: formats(),
 		Errors: errorlog.NewFunc(errorlog.Debug, func(l errorlog.Level, _ uint64, m string) {
 			*errs = append(*errs, l.String()+" "+m)
 		}),
@@ -73,6 +73,6 @@ func mustOpen(t *testing.T, s *Set, logs ...config.AccessLog) *Log {
 	return l
 }
 
-func to(path, format string) config.AccessLog {
+func logTo(path, format string) config.AccessLog {
 	return config.AccessLog{Path: config.Text{Value: path}, Format: format}
 }

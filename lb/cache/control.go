@@ -7,63 +7,60 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// control is what the Cache-Control fields of a message say (RFC 9111, 5.2).
-// Times are in seconds, -1 where they are not given.
-type control struct {
+// cacheControl holds the Cache-Control directives of a message (RFC 9111, 5.2). Durations are in seconds, or -1 if
+// absent.
+type cacheControl struct {
 	noStore, noCache, private, public               bool
 	mustRevalidate, proxyRevalidate, mustUnderstand bool
 	onlyIfCached                                    bool
 	maxAge, sMaxAge, minFresh, maxStale             int64
-	staleWhile, staleError                          int64
-	noCacheFields, privateFields                    []byte // the lists of their qualified forms
+	staleWhileRevalidate, staleIfError              int64
+	noCacheFields, privateFields                    []byte // header names listed in the qualified forms
 }
 
-// anyTime stands for max-stale without a number, and for numbers too large to
-// matter.
-const anyTime = 1 << 31
+// maxDeltaSeconds caps delta-seconds values. It is also the value of max-stale without an argument.
+const maxDeltaSeconds = 1 << 31
 
-// nothingSaid is a control without any directive.
-func nothingSaid() control {
-	return control{maxAge: -1, sMaxAge: -1, minFresh: -1, maxStale: -1, staleWhile: -1, staleError: -1}
+// emptyCacheControl returns a cacheControl with no directives.
+func emptyCacheControl() cacheControl {
+	return cacheControl{maxAge: -1, sMaxAge: -1, minFresh: -1, maxStale: -1, staleWhileRevalidate: -1, staleIfError: -1}
 }
 
-// controlOf reads all Cache-Control fields of a head.
-func controlOf(h *request.Head) control {
-	c := nothingSaid()
-	i := h.First(request.FieldCacheControl)
+// parseCacheControl parses all Cache-Control headers in h.
+func parseCacheControl(h *request.Header) cacheControl {
+	c := emptyCacheControl()
+	i := h.Index(request.HeaderCacheControl)
 	if i < 0 {
 		return c
 	}
 	for ; i < len(h.Fields); i++ {
-		if h.Fields[i].ID == request.FieldCacheControl {
-			c.read(h.Value(&h.Fields[i]))
+		if h.Fields[i].ID == request.HeaderCacheControl {
+			c.parse(h.Value(&h.Fields[i]))
 		}
 	}
 	return c
 }
 
-// between are the bytes that part directives. The comma alone is well-formed; a
-// directive is heeded all the same, since who sends "private" in quotation marks,
-// or followed by a semicolon, does not want his reply to be given to others.
-const between = ",; \t"
+// directiveSeparators are the bytes that separate directives. Only the comma is valid, but parsing is lenient: an
+// upstream that quotes "private" or follows it with a semicolon still does not want the response shared.
+const directiveSeparators = ",; \t"
 
-func (c *control) read(list []byte) {
+func (c *cacheControl) parse(list []byte) {
 	for {
-		list = bytes.TrimLeft(list, between+`"`)
+		list = bytes.TrimLeft(list, directiveSeparators+`"`)
 		if len(list) == 0 {
 			return
 		}
 		var name, arg []byte
-		var given bool
-		name, arg, given, list = nextDirective(list)
-		c.set(name, arg, given)
+		var hasArg bool
+		name, arg, hasArg, list = nextDirective(list)
+		c.setDirective(name, arg, hasArg)
 	}
 }
 
-// nextDirective cuts one directive off a list. An argument may be a token or
-// a quoted string.
-func nextDirective(list []byte) (name, arg []byte, given bool, rest []byte) {
-	name, rest = cutToken(list, between+`="`)
+// nextDirective splits the first directive off list. Its argument may be a token or a quoted string.
+func nextDirective(list []byte) (name, arg []byte, hasArg bool, rest []byte) {
+	name, rest = cutToken(list, directiveSeparators+`="`)
 	if arg = bytes.TrimLeft(rest, " \t"); len(arg) == 0 || arg[0] != '=' {
 		return name, nil, false, rest
 	}
@@ -73,11 +70,11 @@ func nextDirective(list []byte) (name, arg []byte, given bool, rest []byte) {
 			return name, arg[1 : 1+close], true, arg[close+2:]
 		}
 	}
-	arg, rest = cutToken(arg, between+`"`)
+	arg, rest = cutToken(arg, directiveSeparators+`"`)
 	return name, arg, true, rest
 }
 
-// cutToken cuts off what stands before any of some bytes.
+// cutToken splits list before the first byte that occurs in ends.
 func cutToken(list []byte, ends string) (token, rest []byte) {
 	end := bytes.IndexAny(list, ends)
 	if end < 0 {
@@ -86,17 +83,17 @@ func cutToken(list []byte, ends string) (token, rest []byte) {
 	return list[:end], list[end:]
 }
 
-func (c *control) set(name, arg []byte, given bool) {
+func (c *cacheControl) setDirective(name, arg []byte, hasArg bool) {
 	is := func(word string) bool { return request.EqualFold(name, []byte(word)) }
 	switch {
 	case is("max-age"):
-		atMost(&c.maxAge, arg)
+		setMinSeconds(&c.maxAge, arg)
 	case is("s-maxage"):
-		atMost(&c.sMaxAge, arg)
+		setMinSeconds(&c.sMaxAge, arg)
 	case is("no-cache"):
-		qualified(&c.noCache, &c.noCacheFields, arg, given)
+		setQualified(&c.noCache, &c.noCacheFields, arg, hasArg)
 	case is("private"):
-		qualified(&c.private, &c.privateFields, arg, given)
+		setQualified(&c.private, &c.privateFields, arg, hasArg)
 	case is("no-store"):
 		c.noStore = true
 	case is("public"):
@@ -110,45 +107,45 @@ func (c *control) set(name, arg []byte, given bool) {
 	case is("only-if-cached"):
 		c.onlyIfCached = true
 	case is("min-fresh"):
-		c.minFresh = seconds(arg)
+		c.minFresh = parseDeltaSeconds(arg)
 	case is("max-stale"):
-		if c.maxStale = anyTime; given {
-			c.maxStale = seconds(arg)
+		if c.maxStale = maxDeltaSeconds; hasArg {
+			c.maxStale = parseDeltaSeconds(arg)
 		}
 	case is("stale-while-revalidate"):
-		c.staleWhile = seconds(arg)
+		c.staleWhileRevalidate = parseDeltaSeconds(arg)
 	case is("stale-if-error"):
-		c.staleError = seconds(arg)
+		c.staleIfError = parseDeltaSeconds(arg)
 	}
 }
 
-// atMost takes the smaller of repeated times; one that is not a number counts
-// as over already (RFC 9111, 4.2.1).
-func atMost(to *int64, arg []byte) {
-	n := max(seconds(arg), 0)
+// setMinSeconds keeps the smallest value of a repeated directive. An invalid value counts as already expired (RFC 9111,
+// 4.2.1).
+func setMinSeconds(to *int64, arg []byte) {
+	n := max(parseDeltaSeconds(arg), 0)
 	if *to < 0 || n < *to {
 		*to = n
 	}
 }
 
-// qualified notes a directive that a list of fields may restrict. Two lists
-// count as none: then it holds for all of the message.
-func qualified(whole *bool, fields *[]byte, arg []byte, given bool) {
-	if !given || len(arg) == 0 || *fields != nil {
+// setQualified records a directive that may be restricted to a list of headers. With no list, or with two, it applies
+// to the whole message.
+func setQualified(whole *bool, fields *[]byte, arg []byte, hasArg bool) {
+	if !hasArg || len(arg) == 0 || *fields != nil {
 		*whole = true
 		return
 	}
 	*fields = arg
 }
 
-// seconds reads delta-seconds; -1 is no number.
-func seconds(arg []byte) int64 {
+// parseDeltaSeconds parses a delta-seconds value. It returns -1 if arg is not a number.
+func parseDeltaSeconds(arg []byte) int64 {
 	n := int64(0)
 	for _, c := range arg {
 		if c < '0' || c > '9' {
 			return -1
 		}
-		n = min(10*n+int64(c-'0'), anyTime)
+		n = min(10*n+int64(c-'0'), maxDeltaSeconds)
 	}
 	if len(arg) == 0 {
 		return -1
@@ -156,8 +153,8 @@ func seconds(arg []byte) int64 {
 	return n
 }
 
-// lists tells whether a comma-separated list holds a name, in any case.
-func lists(list, name []byte) bool {
+// listContains reports whether a comma-separated list contains name, ignoring case.
+func listContains(list, name []byte) bool {
 	for len(list) > 0 {
 		var one []byte
 		one, list, _ = bytes.Cut(list, []byte(","))

@@ -1,26 +1,26 @@
-// Package cache answers requests from stored replies (RFC 9111, and nginx's
-// proxy_cache). A Cache is a request.Fetcher that stands before another one:
-// what it stores is the upstream's own reply, never one client's.
+// Package cache implements HTTP caching (RFC 9111 and nginx's proxy_cache). A Cache is a request.Fetcher that wraps
+// another one, so it stores the upstream's response as received, before any per-client change.
 //
-//	handler.go   the story: hit, stale, miss
-//	request.go   what a request asks of a cache, and its key
-//	control.go   Cache-Control read
-//	targeted.go  CDN-Cache-Control read
-//	fresh.go     how long a reply may be kept, or the reason why it may not
-//	vary.go      which of several replies of one key a request gets
-//	lock.go      one fetch per key, and what the others wait for
-//	fetch.go     a reply fetched, and stored on its way
-//	revalidate.go  a stored reply asked about, in the foreground or not
-//	present.go   conditions and ranges answered from the whole reply
-//	stored.go    a stored reply on its way to the client
-//	head.go      heads written down and read back
-//	slice.go     long replies stored in parts
-//	part.go      parts of replies stored, used and completed
-//	parts.go     what those of one reply make up together
-//	purge.go     entries removed by requests
-//	force.go     ranges of what is not stored
-//	filestore.go proxy_store: replies kept as plain files
-//	zone.go      what outlives configurations: the store, fetches, counters
+//	handler.go     main flow: hit, stale, miss
+//	request.go     per-location settings and per-request lookup state
+//	key.go         the cache key
+//	control.go     Cache-Control parsing
+//	targeted.go    CDN-Cache-Control parsing
+//	fresh.go       cacheability and freshness lifetime
+//	vary.go        variant selection by Vary
+//	lock.go        cache lock: one fetch per key while other requests wait
+//	fetch.go       fetching a response and storing it as it streams
+//	revalidate.go  foreground and background revalidation
+//	present.go     conditional and range requests
+//	stored.go      serving a stored response
+//	head.go        encoding of stored headers
+//	slice.go       the slice directive
+//	part.go        storing, serving and completing partial responses
+//	parts.go       assembling a full response from partial ones
+//	purge.go       purge and invalidation
+//	force.go       proxy_force_ranges for uncached responses
+//	filestore.go   proxy_store: responses saved as plain files
+//	zone.go        state that survives reloads: store, fetches, counters
 //
-// What is kept where, and what becomes of it, is package store's.
+// Package store handles storage and eviction.
 package cache

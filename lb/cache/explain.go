@@ -7,19 +7,18 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// explain tells what the cache would do with a request that only asks, and
-// lets it go on.
-func (c *Cache) explain(r *request.Request, z *Zone) (request.Incoming, request.Verdict) {
-	l := lookup{c: c, r: r, z: z, now: r.Start.Unix(), text: c.keyOf(r)}
-	r.Explainf("cache %q: key %q", z.Name(), l.text)
+// explain describes what the cache would do with a dry-run request, then passes the request to the next Fetcher.
+func (c *Cache) explain(r *request.Request, z *Zone) (request.ResponseBody, request.Action) {
+	l := lookup{c: c, r: r, z: z, now: r.Start.Unix(), keyText: c.cacheKey(r)}
+	r.Explainf("cache %q: key %q", z.Name(), l.keyText)
 	switch {
-	case holdsAny(c.purge, r):
+	case anyTrue(c.purge, r):
 		r.Explainf("cache %q: proxy_cache_purge removes what is stored", z.Name())
-	case !c.handles(r.Verb):
+	case !c.cachesMethod(r.MethodID):
 		r.Explainf("cache %q: the method is not one of proxy_cache_methods", z.Name())
-	case holdsAny(c.bypass, r):
+	case anyTrue(c.bypass, r):
 		r.Explainf("cache %q: proxy_cache_bypass says not to look", z.Name())
-	case len(l.text) > store.MaxText:
+	case len(l.keyText) > store.MaxKeyLen:
 		r.Explainf("cache %q: %v", z.Name(), KeyTooLong)
 	default:
 		l.explainStored()
@@ -27,13 +26,13 @@ func (c *Cache) explain(r *request.Request, z *Zone) (request.Incoming, request.
 	return c.next.Fetch(r)
 }
 
-// explainStored tells what is there for the request.
+// explainStored describes what is stored for the request.
 func (l *lookup) explainStored() {
-	l.main = store.KeyOf(l.text)
-	l.asks()
-	e := l.find()
+	l.mainKey = store.KeyOf(l.keyText)
+	l.parseRequestControl()
+	e := l.findEntry()
 	if e == nil {
-		if n := len(l.z.Parts(l.main)); n > 0 {
+		if n := len(l.z.Parts(l.mainKey)); n > 0 {
 			l.r.Explainf("cache %q: %d parts of the reply are stored, not all of it", l.z.Name(), n)
 			return
 		}
@@ -41,9 +40,9 @@ func (l *lookup) explainStored() {
 		return
 	}
 	defer e.Release()
-	fresh := time.Duration(e.Meta().Valid-l.now) * time.Second
-	switch l.c.usable(e.Meta(), &l.asked, l.now) {
-	case useFresh, useAccept:
+	fresh := time.Duration(e.Meta().FreshUntil-l.now) * time.Second
+	switch l.c.checkFreshness(e.Meta(), &l.requestControl, l.now) {
+	case useFresh, useMaxStale:
 		l.r.Explainf("cache %q: a reply of status %d is stored and answers, fresh for %v", l.z.Name(), e.Meta().Status, fresh)
 	default:
 		l.r.Explainf("cache %q: a reply of status %d is stored, but not used without asking, fresh for %v", l.z.Name(), e.Meta().Status, fresh)

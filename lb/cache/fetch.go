@@ -11,99 +11,100 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// through has the request fetched as it is; nothing of it is stored.
-func (l *lookup) through(s request.CacheStatus, why Reason) (request.Incoming, request.Verdict) {
-	l.land(false)
-	l.drop()
-	l.r.Cached.Status = s
-	body, verdict := l.fetchUnstored()
+// passThrough fetches the response for the unmodified request and does not store it.
+func (l *lookup) passThrough(s request.CacheStatus, reason Reason) (request.ResponseBody, request.Action) {
+	l.finishFetch(false)
+	l.releaseStored()
+	l.r.Cache.Status = s
+	body, action := l.fetchUnstored()
 	if body != nil {
-		l.tell(why)
+		l.explainNotStored(reason)
 	}
-	return body, verdict
+	return body, action
 }
 
 // fetchUnstored fetches the response, or the current slice of it, without storing it.
-func (l *lookup) fetchUnstored() (request.Incoming, request.Verdict) {
-	l.r.Wish = request.Wish{Range: l.r.Cached.Slice}
-	body, verdict := l.c.next.Fetch(l.r)
-	l.r.Wish = request.Wish{}
+func (l *lookup) fetchUnstored() (request.ResponseBody, request.Action) {
+	l.r.FetchOptions = request.FetchOptions{Range: l.r.Cache.Slice}
+	body, action := l.c.next.Fetch(l.r)
+	l.r.FetchOptions = request.FetchOptions{}
 	if body == nil {
-		return nil, verdict
+		return nil, action
 	}
-	return l.c.force(l.r, body)
+	return l.c.applyForcedRanges(l.r, body)
 }
 
-// tell writes down why a reply is not stored.
-func (l *lookup) tell(why Reason) {
-	if l.r.Explains() {
-		l.r.Explainf("cache %q: not stored: %v", l.z.Name(), why)
+// explainNotStored logs why the response is not stored, for `weir explain` and the debug log.
+func (l *lookup) explainNotStored(reason Reason) {
+	if l.r.ExplainEnabled() {
+		l.r.Explainf("cache %q: not stored: %v", l.z.Name(), reason)
 	}
 }
 
-// ask says that the upstream is about to be asked for a reply to store.
-func (l *lookup) ask() {
-	before := l.expect
-	l.expect = l.z.Expect(l.main, l.text)
-	if l.flight != nil {
-		l.z.flights.asks(l.flight, l.expect)
+// registerPending tells the store that a fetch is about to start, so that a concurrent purge can cancel storing its
+// response.
+func (l *lookup) registerPending() {
+	before := l.pending
+	l.pending = l.z.AddPending(l.mainKey, l.keyText)
+	if l.inflight != nil {
+		l.z.fetches.setPending(l.inflight, l.pending)
 	}
 	if before != nil {
 		before.End()
 	}
 }
 
-// land ends the fetch that this request leads, if it leads one.
-func (l *lookup) land(again bool) {
-	if l.flight != nil {
-		l.z.flights.land(l.leads, l.flight, again)
-		l.flight = nil
+// finishFetch releases the cache lock, if this request holds it, and ends the pending registration.
+func (l *lookup) finishFetch(retry bool) {
+	if l.inflight != nil {
+		l.z.fetches.release(l.lockKey, l.inflight, retry)
+		l.inflight = nil
 	}
-	if l.expect != nil {
-		l.expect.End()
-		l.expect = nil
+	if l.pending != nil {
+		l.pending.End()
+		l.pending = nil
 	}
 }
 
-// anew fetches the reply, to be stored if it may be.
-func (l *lookup) anew(s request.CacheStatus) (request.Incoming, request.Verdict) {
+// fetchAndStore fetches the response and stores it if it is cacheable.
+func (l *lookup) fetchAndStore(s request.CacheStatus) (request.ResponseBody, request.Action) {
 	c, r := l.c, l.r
 	switch {
-	case r.Verb == request.VerbHead && !c.ConvertHead:
-		return l.through(s, HeadReply)
-	case c.MaxRangeOffset >= 0 && !l.alone && c.tooFar(r):
-		return l.through(s, RangeTooFar)
+	case r.MethodID == request.MethodHead && !c.ConvertHead:
+		return l.passThrough(s, HeadResponse)
+	case c.MaxRangeOffset >= 0 && !l.background && c.exceedsMaxRangeOffset(r):
+		return l.passThrough(s, RangeBeyondMaxOffset)
 	}
-	l.status, r.Cached.Status = s, s
-	asked := l.wish()
-	l.ask()
-	body, verdict := c.next.Fetch(r)
-	r.Wish = request.Wish{Stay: !l.alone} // as far as it concerns what is still to come
+	l.status, r.Cache.Status = s, s
+	conditional := l.setFetchOptions()
+	l.registerPending()
+	body, action := c.next.Fetch(r)
+	r.FetchOptions = request.FetchOptions{IgnoreClientAbort: !l.background} // only this option still matters for the body
 	if body == nil {
-		return l.failed(verdict)
+		return l.handleFetchError(action)
 	}
-	if asked && r.Reply.Status == http.StatusNotModified {
-		return l.revalidated(body)
+	if conditional && r.Response.Status == http.StatusNotModified {
+		return l.serveRevalidated(body)
 	}
-	if l.entry != nil && l.serveInstead(staleStatus(r.Reply.Status)) {
+	if l.entry != nil && l.canServeStaleOn(useStaleForStatus(r.Response.Status)) {
 		body.Close()
-		l.land(true)
-		return l.serve(l.take(), request.CacheStale)
+		l.finishFetch(true)
+		return l.serveEntry(l.detachEntry(), request.CacheStale)
 	}
-	if body = l.complete(body); body == nil {
-		return l.anew(s)
+	if body = l.mergeWithParts(body); body == nil {
+		return l.fetchAndStore(s)
 	}
-	l.drop()
-	return l.keep(body)
+	l.releaseStored()
+	return l.storeIfCacheable(body)
 }
 
-// wish says what the upstream is asked for: the whole reply, and whether the
-// stored one still holds where there is something to ask with.
-func (l *lookup) wish() (asked bool) {
+// setFetchOptions requests the full response from the upstream. If the stored response has validators it makes the
+// request conditional, and reports whether it did.
+func (l *lookup) setFetchOptions() (conditional bool) {
 	c, r := l.c, l.r
-	r.Wish = request.Wish{Whole: true, Get: r.Verb == request.VerbHead, Stay: !l.alone, Range: r.Cached.Slice}
+	r.FetchOptions = request.FetchOptions{FullResponse: true, ConvertHead: r.MethodID == request.MethodHead, IgnoreClientAbort: !l.background, Range: r.Cache.Slice}
 	if l.entry == nil {
-		l.wishMissing()
+		l.requestMissingRange()
 		return false
 	}
 	if !c.rfc && !c.Revalidate {
@@ -111,61 +112,60 @@ func (l *lookup) wish() (asked bool) {
 	}
 	m := l.entry.Meta()
 	if len(m.ETag) > 0 {
-		r.Wish.ETag = r.Arena().Copy(m.ETag)
+		r.FetchOptions.ETag = r.Arena().Copy(m.ETag)
 	}
 	if m.LastModified > 0 {
 		at := time.Unix(m.LastModified, 0).UTC()
-		r.Wish.LastModified = r.Arena().Keep(at.AppendFormat(r.Arena().Take(), http.TimeFormat))
+		r.FetchOptions.LastModified = r.Arena().Commit(at.AppendFormat(r.Arena().Scratch(), http.TimeFormat))
 	}
-	r.Cached.ETag, r.Cached.LastModified = r.Wish.ETag, r.Wish.LastModified
-	return r.Wish.ETag != nil || r.Wish.LastModified != nil
+	r.Cache.ETag, r.Cache.LastModified = r.FetchOptions.ETag, r.FetchOptions.LastModified
+	return r.FetchOptions.ETag != nil || r.FetchOptions.LastModified != nil
 }
 
-// failed answers when the fetch brought no reply: with what is stored, where
-// that is allowed.
-func (l *lookup) failed(verdict request.Verdict) (request.Incoming, request.Verdict) {
-	l.land(true)
+// handleFetchError handles a fetch that produced no response. It serves the stale entry if that is allowed.
+func (l *lookup) handleFetchError(action request.Action) (request.ResponseBody, request.Action) {
+	l.finishFetch(true)
 	r := l.r
-	r.Wish = request.Wish{}
-	if l.entry == nil || r.Fault == request.FaultNone {
-		l.drop()
-		return nil, verdict
+	r.FetchOptions = request.FetchOptions{}
+	if l.entry == nil || r.FetchFailure == request.FailureNone {
+		l.releaseStored()
+		return nil, action
 	}
-	if l.serveInstead(staleFault(r.Fault)) {
-		return l.serve(l.take(), request.CacheStale)
+	if l.canServeStaleOn(useStaleForError(r.FetchFailure)) {
+		return l.serveEntry(l.detachEntry(), request.CacheStale)
 	}
-	strict := l.c.rfc && l.entry.Meta().Flags&(flagStrict|flagShared|flagNoCache) != 0
-	if l.drop(); strict { // RFC 9111, 5.2.2.2
+	strict := l.c.rfc && l.entry.Meta().Flags&(flagMustRevalidate|flagSMaxAge|flagNoCache) != 0
+	if l.releaseStored(); strict { // RFC 9111, 5.2.2.2
 		return nil, r.Reject(http.StatusGatewayTimeout)
 	}
-	return nil, verdict
+	return nil, action
 }
 
-// serveInstead tells whether the stored reply takes the place of a failure.
-func (l *lookup) serveInstead(of config.UseStale) bool {
+// canServeStaleOn reports whether the stale entry may be served after the given failure.
+func (l *lookup) canServeStaleOn(failure config.UseStale) bool {
 	c, m := l.c, l.entry.Meta()
-	until := m.StaleError
-	if of&stalePermitted == 0 {
+	until := m.StaleIfError
+	if failure&staleIfErrorFailures == 0 {
 		until = 0
 	}
-	return of != 0 && c.mayServe(m, c.UseStale&of != 0, until, l.now)
+	return failure != 0 && c.canServeStale(m, c.UseStale&failure != 0, until, l.now)
 }
 
-// stalePermitted are the failures that stale-if-error speaks of (RFC 5861, 4).
-const stalePermitted = config.StaleError | config.StaleTimeout | config.StaleInvalidHeader | config.StaleHTTP500 |
+// staleIfErrorFailures are the failures that stale-if-error covers (RFC 5861, 4).
+const staleIfErrorFailures = config.StaleError | config.StaleTimeout | config.StaleInvalidHeader | config.StaleHTTP500 |
 	config.StaleHTTP502 | config.StaleHTTP503 | config.StaleHTTP504
 
-func staleFault(f request.Fault) config.UseStale {
+func useStaleForError(f request.FetchFailure) config.UseStale {
 	switch f {
-	case request.FaultTimeout:
+	case request.FailureTimeout:
 		return config.StaleTimeout
-	case request.FaultInvalid:
+	case request.FailureInvalid:
 		return config.StaleInvalidHeader
 	}
 	return config.StaleError
 }
 
-func staleStatus(status int) config.UseStale {
+func useStaleForStatus(status int) config.UseStale {
 	switch status {
 	case 500:
 		return config.StaleHTTP500
@@ -185,99 +185,96 @@ func staleStatus(status int) config.UseStale {
 	return 0
 }
 
-// updating tells whether stale replies are served while they are updated.
-func (c *Cache) updating() bool { return c.UseStale&config.StaleUpdating != 0 }
+// servesStaleWhileUpdating reports whether proxy_cache_use_stale includes "updating".
+func (c *Cache) servesStaleWhileUpdating() bool { return c.UseStale&config.StaleUpdating != 0 }
 
-// keep stores the reply on its way to the client, if it may be stored.
-func (l *lookup) keep(body request.Incoming) (request.Incoming, request.Verdict) {
-	if span, total := l.partOf(l.r.Reply.Status); total > 0 && span.Len() == total { // which is the whole
-		l.r.Reply.Status, l.r.Reply.Reason, l.r.Reply.Length = http.StatusOK, nil, total
-		l.r.Upstream.SkipAll(request.FieldContentRange)
-		l.cuts = true
+// storeIfCacheable stores a cacheable response while it streams to the client.
+func (l *lookup) storeIfCacheable(body request.ResponseBody) (request.ResponseBody, request.Action) {
+	if span, total := l.storablePart(l.r.Response.Status); total > 0 && span.Len() == total { // the range covers the whole body
+		l.r.Response.Status, l.r.Response.Reason, l.r.Response.Length = http.StatusOK, nil, total
+		l.r.Upstream.SkipID(request.HeaderContentRange)
+		l.upstreamSentRange = true
 	}
-	m, why := l.terms(&l.r.Upstream, l.r.Reply.Status)
-	if why == Stored && l.unbuffered() {
-		why = PassedUnbuffered
+	m, reason := l.buildMeta(&l.r.Upstream, l.r.Response.Status)
+	if reason == Stored && l.isUnbuffered() {
+		reason = Unbuffered
 	}
-	if why == Stored && (holdsAny(l.c.noStore, l.r) || l.r.Failed()) {
-		why = ByDirective
+	if reason == Stored && (anyTrue(l.c.noStore, l.r) || l.r.Failed()) {
+		reason = ProxyNoCache
 	}
-	if why != Stored {
-		return l.notKept(body, why)
+	if reason != Stored {
+		return l.serveUnstored(body, reason)
 	}
-	m.Head = writeHead(l.r.Arena().Take(), l.r.Reply.Reason, &l.r.Upstream, l.without[:]...)
-	m.Head = l.r.Arena().Keep(m.Head)
-	return l.store(body, m)
+	m.Header = encodeHeader(l.r.Arena().Scratch(), l.r.Response.Reason, &l.r.Upstream, l.omitHeaders[:]...)
+	m.Header = l.r.Arena().Commit(m.Header)
+	return l.startFill(body, m)
 }
 
-// store has the body stored on its way, and answers with it.
-func (l *lookup) store(body request.Incoming, m store.Meta) (request.Incoming, request.Verdict) {
-	length := l.r.Reply.Length
-	if bodyless(m.Status) {
+// startFill creates the cache entry and returns a body that writes to it as it is read.
+func (l *lookup) startFill(body request.ResponseBody, m store.Meta) (request.ResponseBody, request.Action) {
+	length := l.r.Response.Length
+	if isBodylessStatus(m.Status) {
 		length = 0
 	}
-	key, ok := l.place(&m)
+	key, ok := l.storageKey(&m)
 	if !ok {
-		return l.notKept(body, PartialReply)
+		return l.serveUnstored(body, PartialResponse)
 	}
-	fill, err := l.z.Begin(store.FillOptions{Key: key, Text: l.text, Meta: m, Length: length, Expected: l.expect})
+	fill, err := l.z.Begin(store.FillOptions{Key: key, KeyText: l.keyText, Meta: m, Length: length, Pending: l.pending})
 	switch {
 	case errors.Is(err, store.ErrPurged):
-		l.land(true) // who waits may ask anew, and that may be stored
-		return l.notKept(body, Purged)
+		l.finishFetch(true) // waiters may retry; their response can be stored
+		return l.serveUnstored(body, Purged)
 	case errors.Is(err, store.ErrTooLarge):
-		return l.notKept(body, TooLarge)
+		return l.serveUnstored(body, TooLarge)
 	case err != nil:
-		return l.notKept(body, StoreFailed)
+		return l.serveUnstored(body, StoreFailed)
 	}
-	if l.flight != nil && l.storesPart(&m) { // who waits wants another part, perhaps, or the whole
-		l.z.flights.land(l.leads, l.flight, false)
-		l.flight = nil
+	if l.inflight != nil && l.needsPartKey(&m) { // waiters may need another range, or the full response
+		l.z.fetches.release(l.lockKey, l.inflight, false)
+		l.inflight = nil
 	}
-	f := &filling{Incoming: body, fill: fill, l: *l}
-	l.expect = nil // it is f's to end
-	if l.flight != nil {
-		l.z.flights.filling(l.flight, fill)
-		l.flight = nil // it is f's to land
+	f := &fillingBody{ResponseBody: body, fill: fill, l: *l}
+	l.pending = nil // f owns it now
+	if l.inflight != nil {
+		l.z.fetches.setFill(l.inflight, fill)
+		l.inflight = nil // f owns it now
 	}
-	return l.present(headOnly(l.r, f), fill.Meta(), length)
+	return l.applyConditions(dropBodyForHEAD(l.r, f), fill.Meta(), length)
 }
 
-// headOnly keeps a client that asked for a head from waiting for the body that
-// was fetched in its place.
-func headOnly(r *request.Request, body request.Incoming) request.Incoming {
-	if r.Verb == request.VerbHead {
-		return &trimmed{Incoming: body}
+// dropBodyForHEAD keeps a HEAD client from waiting for the body of the GET that was sent upstream.
+func dropBodyForHEAD(r *request.Request, body request.ResponseBody) request.ResponseBody {
+	if r.MethodID == request.MethodHead {
+		return &rangeBody{ResponseBody: body}
 	}
 	return body
 }
 
-// bodyless tells the statuses without a body.
-func bodyless(status int) bool {
+func isBodylessStatus(status int) bool {
 	return status == http.StatusNoContent || status == http.StatusNotModified
 }
 
-// notKept passes a reply on that is not stored. The upstream was asked for the whole of it, without the client's conditions
-// and ranges, so that these are judged here all the same.
-func (l *lookup) notKept(body request.Incoming, why Reason) (request.Incoming, request.Verdict) {
-	l.land(false)
-	l.tell(why)
-	l.r.Wish.Stay = false
-	m := store.Meta{Status: l.r.Reply.Status, Flags: rangeFlags(&l.r.Upstream)}
-	if l.cuts {
-		m.Flags = flagRanges
+// serveUnstored forwards a response that is not stored. The upstream request omitted the client's conditional and Range
+// headers, so they are still evaluated here.
+func (l *lookup) serveUnstored(body request.ResponseBody, reason Reason) (request.ResponseBody, request.Action) {
+	l.finishFetch(false)
+	l.explainNotStored(reason)
+	l.r.FetchOptions.IgnoreClientAbort = false
+	m := store.Meta{Status: l.r.Response.Status, Flags: rangeFlags(&l.r.Upstream)}
+	if l.upstreamSentRange {
+		m.Flags = flagAcceptRanges
 	}
-	if m.Flags == 0 { // each range would cost the upstream the whole reply, which only its own word allows
+	if m.Flags == 0 { // each range costs a full upstream response, so require Accept-Ranges
 		m.Flags = flagNoRanges
 	}
-	noteValidators(&m, &l.r.Upstream)
-	return l.present(headOnly(l.r, body), &m, l.r.Reply.Length)
+	setValidators(&m, &l.r.Upstream)
+	return l.applyConditions(dropBodyForHEAD(l.r, body), &m, l.r.Response.Length)
 }
 
-// unbuffered tells whether the reply goes on as it comes, and is not for
-// others.
-func (l *lookup) unbuffered() bool {
-	if v, ok := l.r.Upstream.Get(request.FieldXAccelBuffering); ok && l.c.heeds(request.FieldXAccelBuffering) {
+// isUnbuffered reports whether buffering is off for the response, which prevents caching it.
+func (l *lookup) isUnbuffered() bool {
+	if v, ok := l.r.Upstream.Get(request.HeaderXAccelBuffering); ok && l.c.honors(request.HeaderXAccelBuffering) {
 		if request.EqualFold(v, []byte("no")) {
 			return true
 		}
@@ -288,131 +285,130 @@ func (l *lookup) unbuffered() bool {
 	return !l.c.buffering
 }
 
-// terms decides about a reply, and begins what is stored of it.
-func (l *lookup) terms(head *request.Head, status int) (m store.Meta, why Reason) {
+// buildMeta decides whether a response is cacheable and, if so, returns its metadata.
+func (l *lookup) buildMeta(header *request.Header, status int) (m store.Meta, reason Reason) {
 	l.now = time.Now().Unix()
 	k := candidate{
-		status: status, head: head, authorized: l.authorized(), asked: l.asked, now: l.now,
-		validator: head.Has(request.FieldETag) || head.Has(request.FieldLastModified),
-		sliced:    l.r.Cached.Slice != nil,
+		status: status, header: header, hasAuthorization: l.hasAuthorization(), requestControl: l.requestControl, now: l.now,
+		hasValidator:   header.Has(request.HeaderETag) || header.Has(request.HeaderLastModified),
+		isStorablePart: l.r.Cache.Slice != nil,
 	}
-	if _, total := l.partOf(status); total > 0 {
-		k.sliced = true
+	if _, total := l.storablePart(status); total > 0 {
+		k.isStorablePart = true
 	}
-	t, why := l.c.judge(&k)
-	if why != Stored {
-		return m, why
+	t, reason := l.c.evaluate(&k)
+	if reason != Stored {
+		return m, reason
 	}
-	l.without = t.without
-	m = store.Meta{Status: status, Stored: l.now}
-	t.put(&m)
-	noteValidators(&m, head)
-	if !l.c.heeds(request.FieldVary) {
+	l.omitHeaders = t.omitHeaders
+	m = store.Meta{Status: status, StoredAt: l.now}
+	t.copyTo(&m)
+	setValidators(&m, header)
+	if !l.c.honors(request.HeaderVary) {
 		return m, Stored
 	}
-	if m.Vary, why = varyOf(l.r.Arena(), head); why == Stored && m.Vary != nil {
-		m.Variant = digest(l.r, m.Vary)
+	if m.Vary, reason = joinVary(l.r.Arena(), header); reason == Stored && m.Vary != nil {
+		m.Variant = variantDigest(l.r, m.Vary)
 	}
-	return m, why
+	return m, reason
 }
 
-// authorized reports whether the request's Authorization header restricts storing (RFC 9111, 3.5). A
-// subrequest is exempt, as in nginx, unless its key would share the response with every other client.
-func (l *lookup) authorized() bool {
+// hasAuthorization reports whether the request's Authorization header restricts storing (RFC 9111, 3.5). A subrequest
+// is exempt, as in nginx, unless its key would share the response with every other client.
+func (l *lookup) hasAuthorization() bool {
 	r := l.r
-	return r.Head.Has(request.FieldAuthorization) && !r.Withheld.Has(request.FieldAuthorization) && (r.Depth == 0 || l.c.keyIsURL)
+	return r.Header.Has(request.HeaderAuthorization) && !r.HiddenHeaders.Has(request.HeaderAuthorization) && (r.Depth == 0 || l.c.keyIsURL)
 }
 
-func noteValidators(m *store.Meta, head *request.Head) {
-	v := validators(head)
+func setValidators(m *store.Meta, header *request.Header) {
+	v := validatorsFromHeader(header)
 	if m.ETag = v.ETag; !v.LastModified.IsZero() {
 		m.LastModified = v.LastModified.Unix()
 	}
 }
 
-// place is the key under which a reply is stored: the main one, or that of a
-// variant where another variant has the main one already. ok is false where
-// there is no place for a part.
-func (l *lookup) place(m *store.Meta) (key store.Key, ok bool) {
-	if l.storesPart(m) {
-		value, _ := l.r.Upstream.Get(request.FieldContentRange)
-		return l.placeOfPart(m, value)
+// storageKey returns the key to store a response under: the main key, or a variant key if another variant already has
+// the main one. ok is false for a partial response that cannot be stored.
+func (l *lookup) storageKey(m *store.Meta) (key store.Key, ok bool) {
+	if l.needsPartKey(m) {
+		value, _ := l.r.Upstream.Get(request.HeaderContentRange)
+		return l.partKey(m, value)
 	}
 	if m.Vary == nil {
-		return l.main, true
+		return l.mainKey, true
 	}
-	e := l.z.Get(l.main, l.text, l.now)
+	e := l.z.Get(l.mainKey, l.keyText, l.now)
 	if e == nil {
-		return l.main, true
+		return l.mainKey, true
 	}
 	defer e.Release()
 	if string(e.Meta().Vary) == string(m.Vary) && e.Meta().Variant != m.Variant {
-		return l.main.Variant(m.Variant), true
+		return l.mainKey.Variant(m.Variant), true
 	}
-	return l.main, true
+	return l.mainKey, true
 }
 
-// filling is a reply's body that is stored on its way to the client.
-type filling struct {
-	request.Incoming
+// fillingBody is a response body that is written to the cache as it streams to the client.
+type fillingBody struct {
+	request.ResponseBody
 	fill  *store.Fill
 	l     lookup
 	bytes int64
-	ended bool // the fill is
+	ended bool // the fill was committed or aborted
 }
 
-// Next implements request.Incoming.
-func (f *filling) Next() (request.Piece, error) {
-	p, err := f.Incoming.Next()
+// Next implements request.ResponseBody.
+func (f *fillingBody) Next() (request.Chunk, error) {
+	p, err := f.ResponseBody.Next()
 	switch {
 	case f.ended:
 	case err == io.EOF:
-		f.end(f.fill.Commit() == nil)
+		f.finish(f.fill.Commit() == nil)
 	case err != nil:
-		kept := f.keepPart()
-		if !kept {
+		stored := f.commitPartial()
+		if !stored {
 			f.fill.Abort()
 		}
-		if f.end(false); !kept {
-			f.l.tell(BrokeOff)
+		if f.finish(false); !stored {
+			f.l.explainNotStored(Truncated)
 		}
 	default:
 		f.bytes += int64(len(p.Bytes))
-		if f.l.flight != nil && len(p.Bytes) > 0 {
-			f.l.flight.recordProgress()
+		if f.l.inflight != nil && len(p.Bytes) > 0 {
+			f.l.inflight.recordProgress()
 		}
-		_, bad := f.fill.Write(p.Bytes)
-		if bad != nil {
+		_, writeErr := f.fill.Write(p.Bytes)
+		if writeErr != nil {
 			f.fill.Abort()
-			f.end(false)
-			f.l.tell(StoreFailed)
+			f.finish(false)
+			f.l.explainNotStored(StoreFailed)
 		}
 	}
 	return p, err
 }
 
-// end lets those who wait for the reply go on.
-func (f *filling) end(kept bool) {
+// finish wakes the requests that are waiting for this response.
+func (f *fillingBody) finish(stored bool) {
 	f.ended = true
-	if f.l.flight != nil {
-		f.l.flight.stored = kept
+	if f.l.inflight != nil {
+		f.l.inflight.stored = stored
 	}
-	f.l.land(true)
-	if kept {
-		f.replaceParts()
-		f.l.z.noteKept(f.l.status, f.bytes)
+	f.l.finishFetch(true)
+	if stored {
+		f.removeCoveredParts()
+		f.l.z.recordStored(f.l.status, f.bytes)
 	}
 }
 
-// Close implements request.Incoming. What the client does not want, because
-// it has left or asked for a part, is still stored.
-func (f *filling) Close() {
+// Close implements request.ResponseBody. It reads and stores the rest of the body, even if the client disconnected or
+// requested only a range.
+func (f *fillingBody) Close() {
 	for !f.ended {
 		if _, err := f.Next(); err != nil {
 			break
 		}
 	}
-	f.l.r.Wish = request.Wish{}
-	f.l.z.note(f.l.status, f.l.r.Reply.BodySent)
-	f.Incoming.Close()
+	f.l.r.FetchOptions = request.FetchOptions{}
+	f.l.z.recordResponse(f.l.status, f.l.r.Response.BodySent)
+	f.ResponseBody.Close()
 }

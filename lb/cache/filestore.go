@@ -18,19 +18,19 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// FileStoreOptions are what a location's proxy_store is made of.
+// FileStoreOptions configure a location's proxy_store.
 type FileStoreOptions struct {
 	Location *config.Location
 	Table    *variable.Table
-	Prefix   string // of relative names
+	Prefix   string // base directory for relative paths
 	Next     request.Fetcher
 }
 
-// FileStore keeps what another Fetcher brings as plain files (proxy_store), which
-// it never reads: `try_files` and the like do.
+// FileStore saves the responses of another Fetcher as plain files (proxy_store). It never reads them; directives such
+// as try_files do.
 type FileStore struct {
 	next   request.Fetcher
-	path   *variable.Text // nil: where root or alias leads
+	path   *variable.Template // nil means the path given by root or alias
 	prefix string
 	temp   string
 	access fs.FileMode
@@ -48,39 +48,38 @@ func NewFileStore(o FileStoreOptions) (*FileStore, error) {
 	return m, err
 }
 
-// Fetch implements request.Fetcher. Whole replies to GET with status 200 are
-// kept.
-func (m *FileStore) Fetch(r *request.Request) (request.Incoming, request.Verdict) {
-	body, verdict := m.next.Fetch(r)
-	if body == nil || r.Verb != request.VerbGet || r.Reply.Status != http.StatusOK {
-		return body, verdict
+// Fetch implements request.Fetcher. It saves complete 200 responses to GET requests.
+func (m *FileStore) Fetch(r *request.Request) (request.ResponseBody, request.Action) {
+	body, action := m.next.Fetch(r)
+	if body == nil || r.MethodID != request.MethodGet || r.Response.Status != http.StatusOK {
+		return body, action
 	}
-	to, ok := m.file(r)
+	target, ok := m.targetPath(r)
 	if !ok {
-		return body, verdict
+		return body, action
 	}
-	file, err := m.create(to)
+	file, err := m.createTemp(target)
 	if err != nil {
-		m.failed(r, err)
-		return body, verdict
+		m.logError(r, err)
+		return body, action
 	}
-	r.Wish.Stay = true
-	return &filed{Incoming: body, m: m, r: r, file: file, to: to, length: r.Reply.Length}, verdict
+	r.FetchOptions.IgnoreClientAbort = true
+	return &fileStoreBody{ResponseBody: body, m: m, r: r, file: file, target: target, length: r.Response.Length}, action
 }
 
-// file is where the reply goes; false where that would lead out of its place.
-func (m *FileStore) file(r *request.Request) (string, bool) {
+// targetPath returns the file to save the response in, or false if the path is invalid or could escape its directory.
+func (m *FileStore) targetPath(r *request.Request) (string, bool) {
 	var name []byte
 	if m.path != nil {
 		name = m.path.Value(r)
 	} else {
 		cut := 0
-		if r.Alias && r.AliasCut > 0 {
-			cut = min(r.AliasCut, len(r.Path))
+		if r.Alias && r.AliasPrefixLen > 0 {
+			cut = min(r.AliasPrefixLen, len(r.Path))
 		}
 		name = append(append(name, r.Root.Value(r)...), r.Path[cut:]...)
 	}
-	if r.Failed() || len(name) == 0 || name[len(name)-1] == '/' || bytes.IndexByte(name, 0) >= 0 || leadsUp(name) {
+	if r.Failed() || len(name) == 0 || name[len(name)-1] == '/' || bytes.IndexByte(name, 0) >= 0 || hasDotDot(name) {
 		return "", false
 	}
 	if !filepath.IsAbs(string(name)) {
@@ -89,8 +88,8 @@ func (m *FileStore) file(r *request.Request) (string, bool) {
 	return string(name), true
 }
 
-// leadsUp tells whether a segment of a path is "..".
-func leadsUp(name []byte) bool {
+// hasDotDot reports whether a path contains a ".." segment.
+func hasDotDot(name []byte) bool {
 	for len(name) > 0 {
 		var segment []byte
 		if segment, name, _ = bytes.Cut(name, []byte("/")); string(segment) == ".." {
@@ -100,10 +99,9 @@ func leadsUp(name []byte) bool {
 	return false
 }
 
-// create makes the file that will take the place, beside where it goes, so
-// that it comes there in one step.
-func (m *FileStore) create(to string) (*os.File, error) {
-	dir := filepath.Dir(to)
+// createTemp creates a temporary file in the target's directory, so that the rename is atomic.
+func (m *FileStore) createTemp(target string) (*os.File, error) {
+	dir := filepath.Dir(target)
 	file, err := os.CreateTemp(dir, ".weir-store-*")
 	if errors.Is(err, fs.ErrNotExist) {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -114,78 +112,77 @@ func (m *FileStore) create(to string) (*os.File, error) {
 	return file, err
 }
 
-func (m *FileStore) failed(r *request.Request, err error) {
-	r.LogError(errorlog.Crit, "proxy_store: "+describe(err))
+func (m *FileStore) logError(r *request.Request, err error) {
+	r.LogError(errorlog.Crit, "proxy_store: "+formatFSError(err))
 }
 
-// describe words an error of the file system as nginx does.
-func describe(err error) string {
+// formatFSError formats a file system error as nginx does.
+func formatFSError(err error) string {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		return fmt.Sprintf("%s() %q failed (%s)", e.Op, e.Path, errno.Text(err))
 	}
 	return errno.Text(err)
 }
 
-// filed is a body that is kept as a file on its way to the client.
-type filed struct {
-	request.Incoming
+// fileStoreBody is a response body that is written to a file as it streams to the client.
+type fileStoreBody struct {
+	request.ResponseBody
 	m      *FileStore
 	r      *request.Request
-	file   *os.File // nil: it has ended
-	to     string
-	length int64 // as announced; -1: unknown
+	file   *os.File // nil once finished
+	target string
+	length int64 // declared length, or -1 if unknown
 	size   int64
 }
 
-// Next implements request.Incoming.
-func (b *filed) Next() (request.Piece, error) {
-	p, err := b.Incoming.Next()
+// Next implements request.ResponseBody.
+func (b *fileStoreBody) Next() (request.Chunk, error) {
+	p, err := b.ResponseBody.Next()
 	switch {
 	case b.file == nil:
 	case err == io.EOF:
-		b.end(b.length < 0 || b.size == b.length)
+		b.finish(b.length < 0 || b.size == b.length)
 	case err != nil:
-		b.end(false)
+		b.finish(false)
 	default:
 		b.size += int64(len(p.Bytes))
-		if _, bad := b.file.Write(p.Bytes); bad != nil {
-			b.m.failed(b.r, bad)
-			b.end(false)
+		if _, writeErr := b.file.Write(p.Bytes); writeErr != nil {
+			b.m.logError(b.r, writeErr)
+			b.finish(false)
 		}
 	}
 	return p, err
 }
 
-// end moves the file to its place, or removes it.
-func (b *filed) end(whole bool) {
+// finish renames the file to its target if it is complete, and otherwise removes it.
+func (b *fileStoreBody) finish(complete bool) {
 	file := b.file
 	b.file = nil
 	err := errors.Join(file.Chmod(b.m.access), file.Close())
-	if err == nil && whole {
-		if v, ok := b.r.Upstream.Get(request.FieldLastModified); ok {
+	if err == nil && complete {
+		if v, ok := b.r.Upstream.Get(request.HeaderLastModified); ok {
 			if at, ok := request.ParseDate(v); ok {
 				err = os.Chtimes(file.Name(), time.Now(), at)
 			}
 		}
 		if err == nil {
-			err = os.Rename(file.Name(), b.to)
+			err = os.Rename(file.Name(), b.target)
 		}
 	}
-	if err != nil || !whole {
+	if err != nil || !complete {
 		err = errors.Join(err, os.Remove(file.Name()))
 	}
 	if err != nil {
-		b.m.failed(b.r, err)
+		b.m.logError(b.r, err)
 	}
 }
 
-// Close implements request.Incoming: what the client did not take is kept all
-// the same.
-func (b *filed) Close() {
+// Close implements request.ResponseBody. It also saves the part of the body that the client did not read.
+func (b *fileStoreBody) Close() {
 	for b.file != nil {
 		if _, err := b.Next(); err != nil {
 			break
 		}
 	}
-	b.Incoming.Close()
+	b.ResponseBody.Close()
 }

@@ -7,72 +7,72 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// Ranger cuts ranges out of what another Fetcher brings, whether the upstream
-// knows ranges or not (proxy_force_ranges).
-type Ranger struct {
-	next  request.Fetcher
-	force force
+// RangeFetcher serves byte ranges from another Fetcher's responses, whether or not the upstream supports ranges
+// (proxy_force_ranges).
+type RangeFetcher struct {
+	next   request.Fetcher
+	ranges forcedRanges
 }
 
-// NewRanger makes the Ranger of a location without a cache.
-func NewRanger(conf *config.Location, next request.Fetcher) *Ranger {
-	return &Ranger{next: next, force: force{conf.ProxySettings.Cache.ForceRanges, conf.MaxRanges}}
+// NewRangeFetcher returns the RangeFetcher for a location without a cache.
+func NewRangeFetcher(conf *config.Location, next request.Fetcher) *RangeFetcher {
+	return &RangeFetcher{next: next, ranges: forcedRanges{conf.ProxySettings.Cache.ForceRanges, conf.MaxRanges}}
 }
 
 // Fetch implements request.Fetcher.
-func (f *Ranger) Fetch(r *request.Request) (request.Incoming, request.Verdict) {
-	body, verdict := f.next.Fetch(r)
+func (f *RangeFetcher) Fetch(r *request.Request) (request.ResponseBody, request.Action) {
+	body, action := f.next.Fetch(r)
 	if body == nil {
-		return nil, verdict
+		return nil, action
 	}
-	return f.force.cut(r, body)
+	return f.ranges.apply(r, body)
 }
 
-// force is proxy_force_ranges with max_ranges.
-type force struct {
-	on        bool
+// forcedRanges holds the proxy_force_ranges and max_ranges settings.
+type forcedRanges struct {
+	enabled   bool
 	maxRanges int
 }
 
-// force cuts a reply that is not stored.
-func (c *Cache) force(r *request.Request, body request.Incoming) (request.Incoming, request.Verdict) {
-	return force{c.ForceRanges, c.maxRanges}.cut(r, body)
+// applyForcedRanges applies proxy_force_ranges to an uncached response.
+func (c *Cache) applyForcedRanges(r *request.Request, body request.ResponseBody) (request.ResponseBody, request.Action) {
+	return forcedRanges{c.ForceRanges, c.maxRanges}.apply(r, body)
 }
 
-// cut restricts a whole reply to the one range that was asked for.
-func (f force) cut(r *request.Request, body request.Incoming) (request.Incoming, request.Verdict) {
-	p := &r.Reply
-	if !f.on || f.maxRanges == 0 || r.Parent != nil {
+// apply trims a full response to the single range that the client requested.
+func (f forcedRanges) apply(r *request.Request, body request.ResponseBody) (request.ResponseBody, request.Action) {
+	p := &r.Response
+	if !f.enabled || f.maxRanges == 0 || r.Parent != nil {
 		return body, request.Next
 	}
-	r.Upstream.SkipAll(request.FieldAcceptRanges) // ours counts
+	r.Upstream.SkipID(request.HeaderAcceptRanges) // replaced by our own
 	if p.Status != http.StatusOK || p.Length < 0 {
 		return body, request.Next
 	}
-	p.Ranges = true
-	value, ok := r.Head.Get(request.FieldRange)
-	if !ok || !r.SendsParts(&r.Upstream, validators(&r.Upstream)) {
+	p.AcceptRanges = true
+	value, ok := r.Header.Get(request.HeaderRange)
+	if !ok || !r.RangeApplies(&r.Upstream, validatorsFromHeader(&r.Upstream)) {
 		return body, request.Next
 	}
 	ranges, outcome := request.ParseRanges(nil, value, p.Length, 1)
 	switch outcome {
 	case request.RangeUnsatisfiable:
 		body.Close()
-		p.Add("Content-Range", r.Arena().Keep(request.AppendUnsatisfied(r.Arena().Take(), p.Length)))
+		p.Add("Content-Range", r.Arena().Commit(request.AppendUnsatisfiedRange(r.Arena().Scratch(), p.Length)))
 		return nil, r.Reject(http.StatusRequestedRangeNotSatisfiable)
 	case request.RangePartial:
-		r.Upstream.SkipAll(request.FieldContentRange)
-		p.Add("Content-Range", r.Arena().Keep(request.AppendContentRange(r.Arena().Take(), ranges[0], p.Length)))
-		p.Status, p.Reason, p.Length, p.Ranges = http.StatusPartialContent, nil, ranges[0].Len(), false
-		return &trimmed{Incoming: body, from: ranges[0].Start, to: ranges[0].End}, request.Next
+		r.Upstream.SkipID(request.HeaderContentRange)
+		p.Add("Content-Range", r.Arena().Commit(request.AppendContentRange(r.Arena().Scratch(), ranges[0], p.Length)))
+		p.Status, p.Reason, p.Length, p.AcceptRanges = http.StatusPartialContent, nil, ranges[0].Len(), false
+		return &rangeBody{ResponseBody: body, from: ranges[0].Start, to: ranges[0].End}, request.Next
 	}
 	return body, request.Next
 }
 
-// validators are those of an upstream's reply.
-func validators(h *request.Head) (v request.Validators) {
-	v.ETag, _ = h.Get(request.FieldETag)
-	if text, ok := h.Get(request.FieldLastModified); ok {
+// validatorsFromHeader returns the ETag and Last-Modified of an upstream response.
+func validatorsFromHeader(h *request.Header) (v request.Validators) {
+	v.ETag, _ = h.Get(request.HeaderETag)
+	if text, ok := h.Get(request.HeaderLastModified); ok {
 		v.LastModified, _ = request.ParseDate(text)
 	}
 	return v

@@ -11,108 +11,107 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// Flags of a stored reply, in store.Meta.
+// Flags of a stored response, kept in store.Meta.
 const (
-	flagNoCache  uint32 = 1 << iota // never used without asking first
-	flagStrict                      // must-revalidate or proxy-revalidate: never stale
-	flagShared                      // s-maxage: stale only as the reply itself allows
-	flagRanges                      // the upstream offers ranges
-	flagNoRanges                    // the upstream refuses ranges
-	flagPartial                     // a part of a whole: sent as it is
+	flagNoCache        uint32 = 1 << iota // always revalidate before use
+	flagMustRevalidate                    // must-revalidate or proxy-revalidate: never serve stale
+	flagSMaxAge                           // s-maxage: serve stale only if the response allows it
+	flagAcceptRanges                      // the upstream supports ranges
+	flagNoRanges                          // the upstream does not support ranges
+	flagPartial                           // a 206 response, served as is
 )
 
-// rules are what decides about storing beside the messages themselves.
-type rules struct {
-	rfc    bool
-	valid  []config.CacheValid
-	guess  int64  // proxy_cache_heuristic in seconds
-	ignore uint64 // fields of replies that are not heeded, as bits
-	// partial lets 206 be stored: the key tells the ranges apart, as the
-	// operator has set it up.
-	partial bool
+// policy holds the settings that decide what is cached and for how long.
+type policy struct {
+	rfc            bool
+	valid          []config.CacheValid
+	maxHeuristic   int64  // proxy_cache_heuristic in seconds
+	ignoredHeaders uint64 // bit set of proxy_ignore_headers
+	// keyIncludesRange allows storing 206 responses, because the configured cache key distinguishes ranges.
+	keyIncludesRange bool
 }
 
-// candidate is a reply about whose storing is decided.
+// candidate is a response whose cacheability is being evaluated.
 type candidate struct {
-	status     int
-	head       *request.Head
-	authorized bool    // the request had Authorization
-	asked      control // Cache-Control of the request
-	now        int64   // seconds of Unix time
-	validator  bool    // there is an ETag or a Last-Modified
-	sliced     bool    // it is a part that may be stored as such
+	status           int
+	header           *request.Header
+	hasAuthorization bool         // the request had an Authorization header
+	requestControl   cacheControl // the request's Cache-Control
+	now              int64        // Unix seconds
+	hasValidator     bool         // ETag or Last-Modified is present
+	isStorablePart   bool         // a slice or partial response that may be stored
 }
 
-// terms say how long a reply may be used; seconds of Unix time.
-type terms struct {
-	valid, staleWhile, staleError int64
-	age                           int64 // when it came
-	flags                         uint32
-	without                       [2][]byte // lists of fields that are not stored
+// freshness says how long a response may be served. Times are Unix seconds.
+type freshness struct {
+	freshUntil, staleWhileRevalidate, staleIfError int64
+	age                                            int64 // age on arrival, in seconds
+	flags                                          uint32
+	omitHeaders                                    [2][]byte // lists of header names not to store
 }
 
-func (t *terms) put(m *store.Meta) {
-	m.Valid, m.StaleWhile, m.StaleError = t.valid, t.staleWhile, t.staleError
+func (t *freshness) copyTo(m *store.Meta) {
+	m.FreshUntil, m.StaleWhileRevalidate, m.StaleIfError = t.freshUntil, t.staleWhileRevalidate, t.staleIfError
 	m.Age, m.Flags = t.age, t.flags
 }
 
-func (u *rules) heeds(id request.FieldID) bool { return u.ignore&(1<<id) == 0 }
+func (p *policy) honors(id request.HeaderID) bool { return p.ignoredHeaders&(1<<id) == 0 }
 
-// judge decides whether a reply may be stored, and for how long.
-func (u *rules) judge(k *candidate) (t terms, why Reason) {
+// evaluate decides whether a response may be stored, and for how long.
+func (p *policy) evaluate(k *candidate) (t freshness, reason Reason) {
 	if k.status < 200 {
-		return t, LeavesHTTP
+		return t, SwitchingProtocols
 	}
-	if (k.status == http.StatusPartialContent || k.head.Kept(request.FieldContentRange)) && !u.partial && !k.sliced {
-		return t, PartialReply
+	if (k.status == http.StatusPartialContent || k.header.HasUnskipped(request.HeaderContentRange)) && !p.keyIncludesRange && !k.isStorablePart {
+		return t, PartialResponse
 	}
-	if k.head.Has(request.FieldXAccelRedirect) && u.heeds(request.FieldXAccelRedirect) {
+	if k.header.Has(request.HeaderXAccelRedirect) && p.honors(request.HeaderXAccelRedirect) {
 		return t, AccelRedirected
 	}
-	if u.rfc {
-		why = u.judgeRFC(k, &t)
+	if p.rfc {
+		reason = p.evaluateRFC(k, &t)
 	} else {
-		why = u.judgeOld(k, &t)
+		reason = p.evaluateNginx(k, &t)
 	}
-	t.flags |= rangeFlags(k.head)
+	t.flags |= rangeFlags(k.header)
 	if k.status == http.StatusPartialContent {
 		t.flags |= flagPartial
 	}
-	return t, why
+	return t, reason
 }
 
-// rangeFlags tells whether the upstream offers ranges, or refuses them.
-func rangeFlags(head *request.Head) uint32 {
-	v, ok := head.Get(request.FieldAcceptRanges)
+// rangeFlags returns the flag that corresponds to the upstream's Accept-Ranges header, or 0.
+func rangeFlags(header *request.Header) uint32 {
+	v, ok := header.Get(request.HeaderAcceptRanges)
 	switch {
 	case !ok:
 		return 0
 	case request.EqualFold(v, []byte("none")):
 		return flagNoRanges
 	}
-	return flagRanges
+	return flagAcceptRanges
 }
 
-// judgeOld is nginx's way: only the reply counts, and Age is not known.
-func (u *rules) judgeOld(k *candidate, t *terms) Reason {
-	if k.head.Has(request.FieldSetCookie) && u.heeds(request.FieldSetCookie) {
+// evaluateNginx applies nginx's rules: only response headers count, and Age is ignored.
+func (p *policy) evaluateNginx(k *candidate, t *freshness) Reason {
+	if k.header.Has(request.HeaderSetCookie) && p.honors(request.HeaderSetCookie) {
 		return SetsCookie
 	}
-	c := u.controlOf(k)
-	t.staleWhile, t.staleError = max(c.staleWhile, 0), max(c.staleError, 0)
-	until, accel := u.accelExpires(k)
+	c := p.responseCacheControl(k)
+	t.staleWhileRevalidate, t.staleIfError = max(c.staleWhileRevalidate, 0), max(c.staleIfError, 0)
+	until, accel := p.accelExpires(k)
 	if accel {
-		return t.accel(until)
+		return t.applyAccelExpires(until)
 	}
-	lifetime, given := int64(0), false
-	if u.heeds(request.FieldCacheControl) {
+	lifetime, found := int64(0), false
+	if p.honors(request.HeaderCacheControl) {
 		switch {
 		case c.noStore:
-			return SaysNoStore
+			return ResponseNoStore
 		case c.private || c.privateFields != nil:
-			return SaysPrivate
+			return ResponsePrivate
 		case c.noCache || c.noCacheFields != nil:
-			return SaysNoCache
+			return ResponseNoCache
 		}
 		if lifetime = c.maxAge; c.sMaxAge >= 0 {
 			lifetime = c.sMaxAge
@@ -120,76 +119,75 @@ func (u *rules) judgeOld(k *candidate, t *terms) Reason {
 		if lifetime == 0 {
 			return AlreadyStale
 		}
-		given = lifetime > 0
+		found = lifetime > 0
 	}
-	if v, ok := k.head.Get(request.FieldExpires); ok && !given && u.heeds(request.FieldExpires) {
+	if v, ok := k.header.Get(request.HeaderExpires); ok && !found && p.honors(request.HeaderExpires) {
 		at, ok := request.ParseDate(v)
 		if !ok || at.Unix() < k.now {
 			return AlreadyStale
 		}
-		lifetime, given = at.Unix()-k.now, true
+		lifetime, found = at.Unix()-k.now, true
 	}
-	if !given {
-		if lifetime = u.byStatus(k.status); lifetime <= 0 {
-			lifetime = u.byModified(k)
+	if !found {
+		if lifetime = p.lifetimeForStatus(k.status); lifetime <= 0 {
+			lifetime = p.heuristicLifetime(k)
 		}
 		if lifetime <= 0 {
 			return NoLifetime
 		}
 	}
-	t.until(k.now + lifetime)
+	t.setFreshUntil(k.now + lifetime)
 	return Stored
 }
 
-// controlOf reads the reply's Cache-Control, where that is heeded.
-func (u *rules) controlOf(k *candidate) control {
-	if !u.heeds(request.FieldCacheControl) {
-		return nothingSaid()
+// responseCacheControl parses the response's Cache-Control, unless that header is ignored.
+func (p *policy) responseCacheControl(k *candidate) cacheControl {
+	if !p.honors(request.HeaderCacheControl) {
+		return emptyCacheControl()
 	}
-	return controlOf(k.head)
+	return parseCacheControl(k.header)
 }
 
-// until makes the windows of staleness, which are lengths before, begin where
-// the reply's freshness ends.
-func (t *terms) until(valid int64) {
-	t.valid = valid
-	if t.staleWhile > 0 {
-		t.staleWhile += valid
+// setFreshUntil sets the expiry time and converts the stale windows from durations to absolute times.
+func (t *freshness) setFreshUntil(valid int64) {
+	t.freshUntil = valid
+	if t.staleWhileRevalidate > 0 {
+		t.staleWhileRevalidate += valid
 	}
-	if t.staleError > 0 {
-		t.staleError += valid
+	if t.staleIfError > 0 {
+		t.staleIfError += valid
 	}
 }
 
-// accelExpires reads X-Accel-Expires: seconds, or "@" and a time, which may
-// have passed. until is 0 where nothing is to be stored.
-func (u *rules) accelExpires(k *candidate) (until int64, given bool) {
-	v, ok := k.head.Get(request.FieldXAccelExpires)
-	if !ok || !u.heeds(request.FieldXAccelExpires) || len(v) == 0 {
+// accelExpires parses X-Accel-Expires: either seconds, or "@" and a Unix time that may be in the past. until is 0 if
+// the response must not be stored.
+func (p *policy) accelExpires(k *candidate) (until int64, found bool) {
+	v, ok := k.header.Get(request.HeaderXAccelExpires)
+	if !ok || !p.honors(request.HeaderXAccelExpires) || len(v) == 0 {
 		return 0, false
 	}
 	if v[0] == '@' {
-		until = seconds64(v[1:])
+		until = parseDecimal(v[1:])
 		return max(until, 0), until >= 0
 	}
-	n := seconds(v)
+	n := parseDeltaSeconds(v)
 	if n <= 0 {
 		return 0, n == 0
 	}
 	return k.now + n, true
 }
 
-// accel takes the word of X-Accel-Expires.
-func (t *terms) accel(until int64) Reason {
+// applyAccelExpires sets the expiry time from X-Accel-Expires.
+func (t *freshness) applyAccelExpires(until int64) Reason {
 	if until == 0 {
-		return SaysAccelExpires
+		return AccelExpiresZero
 	}
-	t.until(until)
+	t.setFreshUntil(until)
 	return Stored
 }
 
-// seconds64 is seconds for points in time.
-func seconds64(v []byte) int64 {
+// parseDecimal is like parseDeltaSeconds, but for larger values such as timestamps.
+func parseDecimal(v []byte) int64 {
 	n := int64(0)
 	for _, c := range v {
 		if c < '0' || c > '9' || n > 1<<50 {
@@ -203,9 +201,9 @@ func seconds64(v []byte) int64 {
 	return n
 }
 
-// byStatus is what proxy_cache_valid says, in seconds.
-func (u *rules) byStatus(status int) int64 {
-	for _, v := range u.valid {
+// lifetimeForStatus returns the proxy_cache_valid time for a status, in seconds.
+func (p *policy) lifetimeForStatus(status int) int64 {
+	for _, v := range p.valid {
 		if v.Status == 0 || v.Status == status {
 			return int64(v.Time / time.Second)
 		}
@@ -213,22 +211,21 @@ func (u *rules) byStatus(status int) int64 {
 	return 0
 }
 
-// byModified guesses how long the reply is fresh: a tenth of the time for which
-// it had not changed when it was made (RFC 9111, 4.2.2), at most proxy_cache_heuristic.
-func (u *rules) byModified(k *candidate) int64 {
-	if u.guess == 0 || !mayGuess(k.status) {
+// heuristicLifetime returns a tenth of the time between Last-Modified and Date (RFC 9111, 4.2.2), capped at
+// proxy_cache_heuristic.
+func (p *policy) heuristicLifetime(k *candidate) int64 {
+	if p.maxHeuristic == 0 || !isHeuristicallyCacheable(k.status) {
 		return 0
 	}
-	v := validators(k.head)
+	v := validatorsFromHeader(k.header)
 	if v.LastModified.IsZero() {
 		return 0
 	}
-	return min((dateOf(k)-v.LastModified.Unix())/10, u.guess)
+	return min((responseDate(k)-v.LastModified.Unix())/10, p.maxHeuristic)
 }
 
-// mayGuess tells the statuses that may be stored without a word on freshness
-// (RFC 9110, 15.1).
-func mayGuess(status int) bool {
+// isHeuristicallyCacheable reports whether a status may be cached without an explicit lifetime (RFC 9110, 15.1).
+func isHeuristicallyCacheable(status int) bool {
 	switch status {
 	case 200, 203, 204, 206, 300, 301, 308, 404, 405, 410, 414, 501:
 		return true
@@ -236,99 +233,98 @@ func mayGuess(status int) bool {
 	return false
 }
 
-// judgeRFC follows RFC 9111, 3 and 4.2. X-Accel-Expires speaks to this very
-// cache, so that it comes before everything that speaks to caches in general.
-func (u *rules) judgeRFC(k *candidate, t *terms) Reason {
-	c, aimed := u.targeted(k)
-	if !aimed {
-		c = u.controlOf(k)
+// evaluateRFC applies RFC 9111, 3 and 4.2. X-Accel-Expires targets this cache specifically, so it takes precedence over
+// the general caching headers.
+func (p *policy) evaluateRFC(k *candidate, t *freshness) Reason {
+	c, isTargeted := p.cdnCacheControl(k)
+	if !isTargeted {
+		c = p.responseCacheControl(k)
 	}
-	t.without = [2][]byte{c.noCacheFields, c.privateFields}
-	until, accel := u.accelExpires(k)
+	t.omitHeaders = [2][]byte{c.noCacheFields, c.privateFields}
+	until, accel := p.accelExpires(k)
 	switch {
-	case k.asked.noStore:
+	case k.requestControl.noStore:
 		return RequestNoStore
-	case k.head.Has(request.FieldSetCookie) && u.heeds(request.FieldSetCookie) && !isListed([]byte("set-cookie"), t.without[:]):
+	case k.header.Has(request.HeaderSetCookie) && p.honors(request.HeaderSetCookie) && !anyListContains([]byte("set-cookie"), t.omitHeaders[:]):
 		return SetsCookie
 	case accel:
-		t.age, _ = u.apparentAge(k)
-		t.allowStale(&c)
-		return t.accel(until)
-	case c.mustUnderstand && !understood(k.status):
-		return NotUnderstood
+		t.age, _ = p.initialAge(k)
+		t.setStaleWindows(&c)
+		return t.applyAccelExpires(until)
+	case c.mustUnderstand && !isUnderstoodStatus(k.status):
+		return StatusNotUnderstood
 	case c.noStore && !c.mustUnderstand:
-		return SaysNoStore
+		return ResponseNoStore
 	case c.private:
-		return SaysPrivate
-	case k.authorized && !c.public && !c.mustRevalidate && c.sMaxAge < 0:
-		return RequestAuthorized
+		return ResponsePrivate
+	case k.hasAuthorization && !c.public && !c.mustRevalidate && c.sMaxAge < 0:
+		return RequestHasAuthorization
 	}
-	t.constrain(&c)
-	lifetime, given := c.sMaxAge, c.sMaxAge >= 0
-	if !given {
-		lifetime, given = c.maxAge, c.maxAge >= 0
+	t.applyCacheControl(&c)
+	lifetime, found := c.sMaxAge, c.sMaxAge >= 0
+	if !found {
+		lifetime, found = c.maxAge, c.maxAge >= 0
 	}
-	if !given && !aimed && u.heeds(request.FieldExpires) {
-		lifetime, given = expiresAfter(k)
+	if !found && !isTargeted && p.honors(request.HeaderExpires) {
+		lifetime, found = expiresLifetime(k)
 	}
-	if !given {
+	if !found {
 		lifetime = -1
 	}
-	return u.lifetimeRFC(k, lifetime, t)
+	return p.setLifetimeRFC(k, lifetime, t)
 }
 
-// constrain notes what Cache-Control says of stale use.
-func (t *terms) constrain(c *control) {
+// applyCacheControl records the directives that govern serving a stale response.
+func (t *freshness) applyCacheControl(c *cacheControl) {
 	if c.noCache {
 		t.flags |= flagNoCache
 	}
 	if c.sMaxAge >= 0 {
-		t.flags |= flagShared
+		t.flags |= flagSMaxAge
 	}
-	t.allowStale(c)
+	t.setStaleWindows(c)
 }
 
-// allowStale notes for how long the reply may be used when it is stale.
-func (t *terms) allowStale(c *control) {
+// setStaleWindows records how long the response may be served after it becomes stale.
+func (t *freshness) setStaleWindows(c *cacheControl) {
 	if c.mustRevalidate || c.proxyRevalidate {
-		t.flags |= flagStrict
+		t.flags |= flagMustRevalidate
 		return
 	}
-	t.staleWhile, t.staleError = max(c.staleWhile, 0), max(c.staleError, 0)
+	t.staleWhileRevalidate, t.staleIfError = max(c.staleWhileRevalidate, 0), max(c.staleIfError, 0)
 }
 
-// lifetimeRFC sets until when the reply is fresh (RFC 9111, 4.2.1), by the
-// lifetime that it gives itself; -1: none.
-func (u *rules) lifetimeRFC(k *candidate, lifetime int64, t *terms) Reason {
-	age, known := u.apparentAge(k)
+// setLifetimeRFC sets the expiry time (RFC 9111, 4.2.1). lifetime is the response's explicit lifetime, or -1 if it has
+// none.
+func (p *policy) setLifetimeRFC(k *candidate, lifetime int64, t *freshness) Reason {
+	age, known := p.initialAge(k)
 	t.age = age
-	mustAsk := t.flags&flagNoCache != 0
+	mustRevalidate := t.flags&flagNoCache != 0
 	switch {
 	case lifetime >= 0 && !known:
-		lifetime = age // over
+		lifetime = age // invalid Age: treat as expired
 	case lifetime < 0:
-		if lifetime = u.byStatus(k.status); lifetime > 0 {
-			age = 0 // the operator's word counts from now
-		} else if lifetime = u.byModified(k); (lifetime <= 0 || !known) && !mustAsk {
+		if lifetime = p.lifetimeForStatus(k.status); lifetime > 0 {
+			age = 0 // proxy_cache_valid counts from now
+		} else if lifetime = p.heuristicLifetime(k); (lifetime <= 0 || !known) && !mustRevalidate {
 			return NoLifetime
 		}
 	}
-	if mustAsk {
-		if t.until(k.now); !k.validator {
-			return SaysNoCache
+	if mustRevalidate {
+		if t.setFreshUntil(k.now); !k.hasValidator {
+			return ResponseNoCache
 		}
 		return Stored
 	}
-	if t.until(k.now + lifetime - age); t.valid <= k.now && !k.validator && t.staleWhile <= k.now && t.staleError <= k.now {
+	if t.setFreshUntil(k.now + lifetime - age); t.freshUntil <= k.now && !k.hasValidator && t.staleWhileRevalidate <= k.now && t.staleIfError <= k.now {
 		return AlreadyStale
 	}
 	return Stored
 }
 
-// expiresAfter is the lifetime that Expires gives, counted from Date. What is
-// not a date has expired.
-func expiresAfter(k *candidate) (lifetime int64, given bool) {
-	v, ok := k.head.Get(request.FieldExpires)
+// expiresLifetime returns Expires minus Date. An invalid Expires counts as already expired.
+func expiresLifetime(k *candidate) (lifetime int64, found bool) {
+	v, ok := k.header.Get(request.HeaderExpires)
 	if !ok {
 		return 0, false
 	}
@@ -336,12 +332,12 @@ func expiresAfter(k *candidate) (lifetime int64, given bool) {
 	if !ok {
 		return 0, true
 	}
-	return max(at.Unix()-dateOf(k), 0), true
+	return max(at.Unix()-responseDate(k), 0), true
 }
 
-// dateOf is when the reply was made; now where it does not say so.
-func dateOf(k *candidate) int64 {
-	if v, ok := k.head.Get(request.FieldDate); ok {
+// responseDate returns the time in the Date header, or the current time if there is no valid one.
+func responseDate(k *candidate) int64 {
+	if v, ok := k.header.Get(request.HeaderDate); ok {
 		if at, ok := request.ParseDate(v); ok {
 			return at.Unix()
 		}
@@ -349,22 +345,21 @@ func dateOf(k *candidate) int64 {
 	return k.now
 }
 
-// apparentAge is the age of the reply as it came (RFC 9111, 4.2.3). Of several
-// values of Age the first counts; known is false where that is no number: nobody
-// can say then for how long the reply is fresh still.
-func (u *rules) apparentAge(k *candidate) (age int64, known bool) {
-	age = max(k.now-dateOf(k), 0)
-	v, ok := k.head.Get(request.FieldAge)
-	if !ok || !u.heeds(request.FieldAge) {
+// initialAge returns the age of the response on arrival (RFC 9111, 4.2.3). Only the first Age value counts. If that is
+// not a number, known is false and the remaining freshness cannot be determined.
+func (p *policy) initialAge(k *candidate) (age int64, known bool) {
+	age = max(k.now-responseDate(k), 0)
+	v, ok := k.header.Get(request.HeaderAge)
+	if !ok || !p.honors(request.HeaderAge) {
 		return age, true
 	}
 	first, _, _ := bytes.Cut(v, []byte(","))
-	said := seconds(ascii.TrimSpace(first))
-	return max(age, said), said >= 0
+	ageValue := parseDeltaSeconds(ascii.TrimSpace(first))
+	return max(age, ageValue), ageValue >= 0
 }
 
-// understood tells the statuses of which weir knows all that caching needs.
-func understood(status int) bool {
+// isUnderstoodStatus reports whether weir implements all caching requirements of a status (must-understand).
+func isUnderstoodStatus(status int) bool {
 	switch status {
 	case 200, 203, 204, 206, 300, 301, 302, 303, 307, 308, 404, 405, 410, 414, 451, 501:
 		return true
@@ -372,49 +367,49 @@ func understood(status int) bool {
 	return false
 }
 
-// use is what may be done with a stored reply.
-type use uint8
+// usability says whether a stored response can satisfy a request.
+type usability uint8
 
 const (
-	useFresh  use = iota // send it
-	useStale             // it is too old
-	useAsked             // the client wants it asked about
-	useAccept            // it is too old, but the client takes it so
+	useFresh      usability = iota // fresh: serve it
+	useStale                       // expired
+	useRevalidate                  // the client demands revalidation
+	useMaxStale                    // expired, but within the client's max-stale
 )
 
-// usable tells what a request may get of a stored reply (RFC 9111, 4 and 5.2.1).
-func (u *rules) usable(m *store.Meta, asked *control, now int64) use {
-	if !u.rfc {
-		if m.Valid >= now {
+// checkFreshness returns the usability of a stored response for a request (RFC 9111, 4 and 5.2.1).
+func (p *policy) checkFreshness(m *store.Meta, requestControl *cacheControl, now int64) usability {
+	if !p.rfc {
+		if m.FreshUntil >= now {
 			return useFresh
 		}
 		return useStale
 	}
-	age := m.Age + now - m.Stored
-	fresh := m.Valid > now && m.Flags&flagNoCache == 0
-	// A client can have each entry asked about once a second, no more often.
-	if now > m.Stored && (asked.noCache || asked.maxAge >= 0 && age > asked.maxAge) {
+	age := m.Age + now - m.StoredAt
+	fresh := m.FreshUntil > now && m.Flags&flagNoCache == 0
+	// Clients can force revalidation of an entry at most once a second.
+	if now > m.StoredAt && (requestControl.noCache || requestControl.maxAge >= 0 && age > requestControl.maxAge) {
 		if !fresh {
 			return useStale
 		}
-		return useAsked
+		return useRevalidate
 	}
 	switch {
-	case fresh && asked.minFresh >= 0 && m.Valid-now < asked.minFresh:
-		return useAsked
+	case fresh && requestControl.minFresh >= 0 && m.FreshUntil-now < requestControl.minFresh:
+		return useRevalidate
 	case fresh:
 		return useFresh
-	case asked.maxStale >= 0 && m.Flags&(flagNoCache|flagStrict|flagShared) == 0 && now-m.Valid <= asked.maxStale:
-		return useAccept
+	case requestControl.maxStale >= 0 && m.Flags&(flagNoCache|flagMustRevalidate|flagSMaxAge) == 0 && now-m.FreshUntil <= requestControl.maxStale:
+		return useMaxStale
 	}
 	return useStale
 }
 
-// mayServe tells whether a stale reply may be sent where the configuration
-// (listed) or the reply's own window, up to until, allows it.
-func (u *rules) mayServe(m *store.Meta, listed bool, until, now int64) bool {
+// canServeStale reports whether a stale response may be served, either because proxy_cache_use_stale allows it
+// (configured) or because the response's own stale window, which ends at until, is still open.
+func (p *policy) canServeStale(m *store.Meta, configured bool, until, now int64) bool {
 	if now < until {
-		return !u.rfc || m.Flags&flagNoCache == 0
+		return !p.rfc || m.Flags&flagNoCache == 0
 	}
-	return listed && (!u.rfc || m.Flags&(flagNoCache|flagStrict|flagShared) == 0)
+	return configured && (!p.rfc || m.Flags&(flagNoCache|flagMustRevalidate|flagSMaxAge) == 0)
 }

@@ -8,246 +8,248 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// Fetch implements request.Fetcher: the story of one request and the cache.
-func (c *Cache) Fetch(r *request.Request) (request.Incoming, request.Verdict) {
-	z, ok := c.zoneOf(r)
+// Fetch implements request.Fetcher. It serves r from the cache or fetches it from the upstream.
+func (c *Cache) Fetch(r *request.Request) (request.ResponseBody, request.Action) {
+	z, ok := c.resolveZone(r)
 	if !ok {
 		return nil, r.Reject(http.StatusInternalServerError)
 	}
 	if z == nil {
-		return c.uncached(r)
+		return c.fetchUncached(r)
 	}
-	if c.name != nil {
-		c.name(r)
+	if c.setProxyHost != nil {
+		c.setProxyHost(r)
 	}
 	if r.Explanation != nil {
 		return c.explain(r, z)
 	}
 	// $request_method is the client's, and must not turn a subrequest's GET into a purge.
-	if holdsAny(c.purge, r) && r.Verb == r.Main().Verb {
+	if anyTrue(c.purge, r) && r.MethodID == r.Main().MethodID {
 		return nil, c.purgeKey(r, z)
 	}
-	if !c.handles(r.Verb) {
-		return c.pass(r, z)
+	if !c.cachesMethod(r.MethodID) {
+		return c.fetchUncacheableMethod(r, z)
 	}
-	if err := r.Body.Keep(c.keeping); err != nil { // the key may hold it
-		return nil, r.RefuseBody(err)
+	if err := r.Body.Buffer(c.bodyBuffering); err != nil { // the key may include the request body
+		return nil, r.RejectBody(err)
 	}
-	if c.slicing && r.Verb != request.VerbPost {
-		return c.sliced(r, z)
+	if c.slicing && r.MethodID != request.MethodPost {
+		return c.fetchSliced(r, z)
 	}
 	l := lookup{c: c, r: r, z: z, now: r.Start.Unix()}
 	return l.fetch()
 }
 
-// uncached fetches a response while proxy_cache is off. slice and proxy_force_ranges still apply.
-func (c *Cache) uncached(r *request.Request) (request.Incoming, request.Verdict) {
-	if c.slicesUncached && r.Explanation == nil && (r.Verb == request.VerbGet || r.Verb == request.VerbHead) {
-		return c.sliced(r, nil)
+// fetchUncached fetches a response while proxy_cache is off. slice and proxy_force_ranges still apply.
+func (c *Cache) fetchUncached(r *request.Request) (request.ResponseBody, request.Action) {
+	if c.slicesUncached && r.Explanation == nil && (r.MethodID == request.MethodGet || r.MethodID == request.MethodHead) {
+		return c.fetchSliced(r, nil)
 	}
-	body, verdict := c.next.Fetch(r)
+	body, action := c.next.Fetch(r)
 	if body == nil {
-		return nil, verdict
+		return nil, action
 	}
-	return c.force(r, body)
+	return c.applyForcedRanges(r, body)
 }
 
-// fetch finds what is stored, or gets it.
-func (l *lookup) fetch() (request.Incoming, request.Verdict) {
+// fetch serves the stored response if it is usable, and otherwise fetches from the upstream.
+func (l *lookup) fetch() (request.ResponseBody, request.Action) {
 	c, r := l.c, l.r
-	l.text = c.keyOf(r)
-	if r.Cached.Slice != nil && !c.keyTellsSlice {
-		text := append(r.Arena().Take(), l.text...)
-		l.text = r.Arena().Keep(append(text, r.Cached.Slice...))
+	l.keyText = c.cacheKey(r)
+	if r.Cache.Slice != nil && !c.keyIncludesSlice {
+		keyText := append(r.Arena().Scratch(), l.keyText...)
+		l.keyText = r.Arena().Commit(append(keyText, r.Cache.Slice...))
 	}
-	r.Cached.Key = l.text
-	if len(l.text) > store.MaxText {
-		return l.through(request.CacheMiss, KeyTooLong)
+	r.Cache.Key = l.keyText
+	if len(l.keyText) > store.MaxKeyLen {
+		return l.passThrough(request.CacheMiss, KeyTooLong)
 	}
-	l.main = store.KeyOf(l.text)
-	l.asks()
-	if holdsAny(c.bypass, r) {
-		return l.anew(request.CacheBypass)
+	l.mainKey = store.KeyOf(l.keyText)
+	l.parseRequestControl()
+	if anyTrue(c.bypass, r) {
+		return l.fetchAndStore(request.CacheBypass)
 	}
-	for turn := 0; ; turn++ {
-		// Hit: the reply is there, and may be used.
-		e := l.find()
+	for attempt := 0; ; attempt++ {
+		// Hit: a usable response is stored.
+		e := l.findEntry()
 		if e != nil {
-			switch use := c.usable(e.Meta(), &l.asked, l.now); use {
+			switch use := c.checkFreshness(e.Meta(), &l.requestControl, l.now); use {
 			case useFresh:
-				return l.serve(e, request.CacheHit)
-			case useAccept:
-				return l.serve(e, request.CacheStale)
+				return l.serveEntry(e, request.CacheHit)
+			case useMaxStale:
+				return l.serveEntry(e, request.CacheStale)
 			default:
 				l.entry = e
-				if body, verdict, done := l.stale(use); done {
-					return body, verdict
+				if body, action, done := l.tryServeStale(use); done {
+					return body, action
 				}
 			}
-		} else if body, verdict, done := l.fromParts(); done {
-			return body, verdict
-		} else if l.asked.onlyIfCached {
-			l.drop()
+		} else if body, action, done := l.serveFromParts(); done {
+			return body, action
+		} else if l.requestControl.onlyIfCached {
+			l.releaseStored()
 			return nil, r.Reject(http.StatusGatewayTimeout)
-		} else if few := c.MinUses > 1 && l.z.Count(l.main, l.now) < c.MinUses; few && turn == 0 {
-			return l.through(request.CacheMiss, TooFewUses)
+		} else if tooFewUses := c.MinUses > 1 && l.z.CountUse(l.mainKey, l.now) < c.MinUses; tooFewUses && attempt == 0 {
+			return l.passThrough(request.CacheMiss, TooFewUses)
 		}
-		// Miss, or too old: one fetch for all who ask, where that is wanted.
-		switch l.board() {
-		case boardAgain:
-			l.drop()
+		// Miss or stale: with the cache lock, concurrent requests share one fetch.
+		switch l.acquireLock() {
+		case lockRetry:
+			l.releaseStored()
 			l.now = time.Now().Unix()
 			continue
-		case boardAlone:
-			return l.through(l.missed(), LockTimedOut)
-		case boardLeft:
-			return nil, l.clientLeft()
-		case boardShared:
-			if body, verdict, ok := l.share(); ok {
-				return body, verdict
+		case lockTimeout:
+			return l.passThrough(l.missStatus(), LockTimedOut)
+		case lockClientClosed:
+			return nil, l.abortClientClosed()
+		case lockShare:
+			if body, action, ok := l.serveShared(); ok {
+				return body, action
 			}
-			l.drop()
+			l.releaseStored()
 			l.now = time.Now().Unix()
 			continue
 		}
-		return l.anew(l.missed())
+		return l.fetchAndStore(l.missStatus())
 	}
 }
 
-// statusClientGone is what the log shows for a client that left.
-const statusClientGone = 499
+// statusClientClosedRequest is the status logged when the client disconnects.
+const statusClientClosedRequest = 499
 
-// clientLeft ends a request whose client left while it waited for the cache lock.
-func (l *lookup) clientLeft() request.Verdict {
-	l.drop()
-	l.r.Reply.Broken = true
-	return l.r.Reject(statusClientGone)
+// abortClientClosed ends a request whose client disconnected while waiting for the cache lock.
+func (l *lookup) abortClientClosed() request.Action {
+	l.releaseStored()
+	l.r.Response.Aborted = true
+	return l.r.Reject(statusClientClosedRequest)
 }
 
-// asks reads what the client's Cache-Control says, or Pragma in its place;
-// nginx does not listen to either. They do not apply to subrequests.
-func (l *lookup) asks() {
-	h := &l.r.Head
-	l.asked = nothingSaid()
+// parseRequestControl parses the client's Cache-Control header, falling back to Pragma. nginx ignores both. They do not
+// apply to subrequests.
+func (l *lookup) parseRequestControl() {
+	h := &l.r.Header
+	l.requestControl = emptyCacheControl()
 	if !l.c.rfc || l.r.Depth > 0 {
 		return
 	}
-	if h.Has(request.FieldCacheControl) {
-		l.asked = controlOf(h)
-	} else if v, ok := h.Get(request.FieldPragma); ok && lists(v, []byte("no-cache")) {
-		l.asked.noCache = true
+	if h.Has(request.HeaderCacheControl) {
+		l.requestControl = parseCacheControl(h)
+	} else if v, ok := h.Get(request.HeaderPragma); ok && listContains(v, []byte("no-cache")) {
+		l.requestControl.noCache = true
 	}
 }
 
-// missed is how the request counts when it has to be fetched.
-func (l *lookup) missed() request.CacheStatus {
+// missStatus returns the cache status of a request that must be fetched: EXPIRED or MISS.
+func (l *lookup) missStatus() request.CacheStatus {
 	if l.entry != nil {
 		return request.CacheExpired
 	}
 	return request.CacheMiss
 }
 
-// stale decides about a stored reply that is too old, or that the client
-// wants asked about: whether it is sent all the same, while it is updated.
-func (l *lookup) stale(why use) (request.Incoming, request.Verdict, bool) {
+// tryServeStale handles an entry that has expired or that the client wants revalidated. If allowed, it serves the entry
+// while it is being updated. The last result reports whether the request was handled.
+func (l *lookup) tryServeStale(why usability) (request.ResponseBody, request.Action, bool) {
 	c, m := l.c, l.entry.Meta()
-	if why == useAsked || l.asked.noCache || l.asked.maxAge >= 0 {
+	if why == useRevalidate || l.requestControl.noCache || l.requestControl.maxAge >= 0 {
 		return nil, 0, false
 	}
-	if l.asked.onlyIfCached {
-		l.drop()
+	if l.requestControl.onlyIfCached {
+		l.releaseStored()
 		return nil, l.r.Reject(http.StatusGatewayTimeout), true
 	}
-	byReply := l.now < m.StaleWhile
-	if !c.mayServe(m, c.updating(), m.StaleWhile, l.now) {
+	inStaleWindow := l.now < m.StaleWhileRevalidate
+	if !c.canServeStale(m, c.servesStaleWhileUpdating(), m.StaleWhileRevalidate, l.now) {
 		return nil, 0, false
 	}
-	if l.z.flights.busy(l.key, time.Now(), c.LockAge) {
-		body, verdict := l.serve(l.take(), request.CacheUpdating)
-		return body, verdict, true
+	if l.z.fetches.isFetching(l.key, time.Now(), c.LockAge) {
+		body, action := l.serveEntry(l.detachEntry(), request.CacheUpdating)
+		return body, action, true
 	}
-	if (c.Background || byReply && c.backgroundByReply) && l.update() {
-		body, verdict := l.serve(l.take(), request.CacheStale)
-		return body, verdict, true
+	if (c.Background || inStaleWindow && c.backgroundOnStaleWhileRevalidate) && l.startRefresh() {
+		body, action := l.serveEntry(l.detachEntry(), request.CacheStale)
+		return body, action, true
 	}
 	return nil, 0, false
 }
 
-// take hands the stored reply over to the caller.
-func (l *lookup) take() *store.Entry {
+// detachEntry transfers ownership of the stale entry to the caller.
+func (l *lookup) detachEntry() *store.Entry {
 	e := l.entry
 	l.entry = nil
 	return e
 }
 
-// boarding is how a request gets on with the fetches of its key.
-type boarding uint8
+// lockResult is the outcome of trying to acquire the cache lock for a key.
+type lockResult uint8
 
 const (
-	boardLead   boarding = iota // fetch, for the others too, or without regard to them
-	boardShared                 // another's reply arrives
-	boardAgain                  // look again for what is stored
-	boardAlone                  // waited for too long
-	boardLeft                   // the client has gone
+	lockFetch        lockResult = iota // fetch, with or without holding the lock
+	lockShare                          // read the response that another request is fetching
+	lockRetry                          // repeat the cache lookup
+	lockTimeout                        // proxy_cache_lock_timeout expired
+	lockClientClosed                   // the client disconnected
 )
 
-// board joins the fetch that is at work for the key, or begins one.
-func (l *lookup) board() boarding {
+// acquireLock joins the in-flight fetch for the key, or starts one.
+func (l *lookup) acquireLock() lockResult {
 	c := l.c
-	waits := c.Lock || l.entry != nil && c.rfc && l.asked.forces()
-	if !waits && l.entry == nil {
-		return boardLead // as many fetches as there are requests, as in nginx
+	shouldWait := c.Lock || l.entry != nil && c.rfc && l.requestControl.forcesRevalidation()
+	if !shouldWait && l.entry == nil {
+		return lockFetch // one fetch per request, as in nginx
 	}
 	now := time.Now()
-	if l.arrived.IsZero() {
-		l.arrived = now
+	if l.lockWaitStart.IsZero() {
+		l.lockWaitStart = now
 	}
-	f, leads := l.z.flights.lead(l.key, now, c.LockAge)
-	if leads {
-		l.flight, l.leads = f, l.key
-		return boardLead
+	f, acquired := l.z.fetches.acquire(l.key, now, c.LockAge)
+	if acquired {
+		l.inflight, l.lockKey = f, l.key
+		return lockFetch
 	}
-	if !waits {
-		return boardLead
+	if !shouldWait {
+		return lockFetch
 	}
-	limit := c.LockTimeout - now.Sub(l.arrived)
+	limit := c.LockTimeout - now.Sub(l.lockWaitStart)
 	if limit <= 0 {
-		return boardAlone
+		return lockTimeout
 	}
-	switch wait(l.r, f.settled, min(limit, c.LockAge-f.idle(now))) {
-	case waitLeft:
-		return boardLeft
+	switch waitForSignal(l.r, f.decided, min(limit, c.LockAge-f.idleTime(now))) {
+	case waitClientClosed:
+		return lockClientClosed
 	case waitTimedOut:
-		return boardAgain
+		return lockRetry
 	}
 	switch {
 	case f.fill != nil:
-		l.flight = f
-		return boardShared
-	case f.again:
-		return boardAgain
+		l.inflight = f
+		return lockShare
+	case f.retry:
+		return lockRetry
 	}
-	return boardLead // what came is not for sharing
+	return lockFetch // the other request's response cannot be shared
 }
 
-// forces tells that a request does not take what is fresh.
-func (c *control) forces() bool { return c.noCache || c.maxAge >= 0 || c.minFresh >= 0 }
-
-// pass has a request fetched that the cache has no part in. One that changes
-// the resource makes what is stored invalid (RFC 9111, 4.4).
-func (c *Cache) pass(r *request.Request, z *Zone) (request.Incoming, request.Verdict) {
-	text := c.keyOf(r)
-	body, verdict := c.next.Fetch(r)
-	if body == nil || !c.rfc || isSafe(r.Verb) || len(text) > store.MaxText {
-		return body, verdict
-	}
-	if s := r.Reply.Status; s >= 200 && s < 400 {
-		z.invalidate(text)
-	}
-	return body, verdict
+// forcesRevalidation reports whether the request's directives can rule out a fresh response.
+func (c *cacheControl) forcesRevalidation() bool {
+	return c.noCache || c.maxAge >= 0 || c.minFresh >= 0
 }
 
-// isSafe tells the methods that change nothing; what is not known may.
-func isSafe(v request.Verb) bool {
-	return v == request.VerbGet || v == request.VerbHead || v == request.VerbOptions || v == request.VerbTrace
+// fetchUncacheableMethod forwards a request whose method is not cached. A successful unsafe request invalidates the
+// stored response (RFC 9111, 4.4).
+func (c *Cache) fetchUncacheableMethod(r *request.Request, z *Zone) (request.ResponseBody, request.Action) {
+	keyText := c.cacheKey(r)
+	body, action := c.next.Fetch(r)
+	if body == nil || !c.rfc || isSafeMethod(r.MethodID) || len(keyText) > store.MaxKeyLen {
+		return body, action
+	}
+	if s := r.Response.Status; s >= 200 && s < 400 {
+		z.invalidate(keyText)
+	}
+	return body, action
+}
+
+// isSafeMethod reports whether a method is read-only. Unknown methods are unsafe.
+func isSafeMethod(v request.MethodID) bool {
+	return v == request.MethodGet || v == request.MethodHead || v == request.MethodOptions || v == request.MethodTrace
 }

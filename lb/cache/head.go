@@ -6,15 +6,15 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// A head is stored as the reason phrase and the fields, each a line.
+// A header block is stored as one line for the reason phrase and one line per header.
 
-// writeHead writes down the reply's head, less what belongs to one connection,
-// tells a length, or is named in a list of what is not to be kept.
-func writeHead(dst, reason []byte, h *request.Head, without ...[]byte) []byte {
+// encodeHeader appends the response headers to dst. It omits hop-by-hop headers, Content-Length, Trailer and the
+// headers listed in omit.
+func encodeHeader(dst, reason []byte, h *request.Header, omit ...[]byte) []byte {
 	dst = append(append(dst, reason...), "\r\n"...)
 	for i := range h.Fields {
 		f := &h.Fields[i]
-		if h.Skips(f) || f.ID == request.FieldContentLength || f.ID == request.FieldTrailer || isListed(h.Name(f), without) {
+		if h.IsSkipped(f) || f.ID == request.HeaderContentLength || f.ID == request.HeaderTrailer || anyListContains(h.Name(f), omit) {
 			continue
 		}
 		dst = append(dst, h.Name(f)...)
@@ -25,19 +25,19 @@ func writeHead(dst, reason []byte, h *request.Head, without ...[]byte) []byte {
 	return dst
 }
 
-func isListed(name []byte, names [][]byte) bool {
+func anyListContains(name []byte, names [][]byte) bool {
 	for _, list := range names {
-		if lists(list, name) {
+		if listContains(list, name) {
 			return true
 		}
 	}
 	return false
 }
 
-// readHead puts a stored head into h, whose bytes it stays; it returns the
-// reason phrase. What is not of writeHead's making ends the head.
-func readHead(h *request.Head, stored []byte) (reason []byte) {
-	buf := stored[:len(stored):len(stored)] // what is added goes elsewhere
+// decodeHeader parses stored headers into h and returns the reason phrase. h aliases stored. Parsing stops at the first
+// malformed line.
+func decodeHeader(h *request.Header, stored []byte) (reason []byte) {
+	buf := stored[:len(stored):len(stored)] // cap the slice so that appends copy
 	h.Reset(buf)
 	at := bytes.Index(buf, []byte("\r\n"))
 	if at < 0 {
@@ -53,49 +53,48 @@ func readHead(h *request.Head, stored []byte) (reason []byte) {
 		}
 		name := request.Span{Off: uint32(at), End: uint32(at + colon)}
 		at += end + 1
-		h.Append(request.Field{
+		h.Append(request.HeaderField{
 			Name: name, Value: request.Span{Off: name.End + 2, End: uint32(at - 2)}, LineEnd: uint32(at),
-			ID: request.Known(line[:colon]),
+			ID: request.LookupHeaderID(line[:colon]),
 		})
 	}
 	return reason
 }
 
-// merged is the head of a stored reply brought up to date by a 304 (RFC 9111,
-// 3.2): its fields take the place of all that have their names, but for those
-// that describe the body that is stored.
-func merged(stored []byte, news *request.Head) (head *request.Head, reason []byte) {
-	var old request.Head
-	reason = readHead(&old, stored)
-	head = &request.Head{}
-	head.Reset(make([]byte, 0, len(stored)+256))
+// mergeNotModified returns the stored headers updated from a 304 response (RFC 9111, 3.2). The 304's headers replace
+// all stored ones of the same name, except those that describe the stored body.
+func mergeNotModified(stored []byte, update *request.Header) (header *request.Header, reason []byte) {
+	var old request.Header
+	reason = decodeHeader(&old, stored)
+	header = &request.Header{}
+	header.Reset(make([]byte, 0, len(stored)+256))
 	for i := range old.Fields {
 		f := &old.Fields[i]
-		if f.ID == request.FieldAge || replaces(news, old.Name(f)) {
+		if f.ID == request.HeaderAge || replacesHeader(update, old.Name(f)) {
 			continue
 		}
-		head.Add(old.Name(f), old.Value(f))
+		header.Add(old.Name(f), old.Value(f))
 	}
-	for i := range news.Fields {
-		if f := &news.Fields[i]; !news.Skips(f) && !describesBody(f.ID) {
-			head.Add(news.Name(f), news.Value(f))
+	for i := range update.Fields {
+		if f := &update.Fields[i]; !update.IsSkipped(f) && !describesBody(f.ID) {
+			header.Add(update.Name(f), update.Value(f))
 		}
 	}
-	return head, reason
+	return header, reason
 }
 
-// replaces tells whether a 304 says anew what a stored field says.
-func replaces(news *request.Head, name []byte) bool {
-	if describesBody(request.Known(name)) {
+// replacesHeader reports whether a 304 response replaces the stored header with this name.
+func replacesHeader(update *request.Header, name []byte) bool {
+	if describesBody(request.LookupHeaderID(name)) {
 		return false
 	}
-	_, ok := news.Find(name)
+	_, ok := update.Find(name)
 	return ok
 }
 
-func describesBody(id request.FieldID) bool {
+func describesBody(id request.HeaderID) bool {
 	switch id {
-	case request.FieldContentLength, request.FieldContentEncoding, request.FieldContentType, request.FieldContentRange:
+	case request.HeaderContentLength, request.HeaderContentEncoding, request.HeaderContentType, request.HeaderContentRange:
 		return true
 	}
 	return false

@@ -9,97 +9,98 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// flight is one fetch for a key, for which others may wait.
-type flight struct {
-	began   time.Time
-	asked   *store.Expected // while it is; guarded by flights.mu
-	landed  chan struct{}   // closed when it is over
-	settled chan struct{}   // closed when it is known what comes of it:
-	fill    *store.Fill     // the entry in the making; nil: none
-	again   bool            // no fill, but it is worth to look again, or to try
+// inflightFetch is an upstream fetch that holds the cache lock for a key. Other requests may wait for it.
+type inflightFetch struct {
+	started time.Time
+	pending *store.Pending // set while the upstream request runs; guarded by fetchGroup.mu
+	done    chan struct{}  // closed when the fetch ends
+	decided chan struct{}  // closed once fill and retry are final
+	fill    *store.Fill    // the entry being written, or nil
+	retry   bool           // no fill, but waiters should repeat the lookup
 
-	filledAt time.Time    // when fill was set
-	progress atomic.Int64 // time from began to the latest body bytes
-	stored   bool         // the body is complete; valid once landed is closed
+	fillStarted time.Time    // when fill was set
+	progress    atomic.Int64 // time from started to the latest body bytes
+	stored      bool         // the body is complete; valid once done is closed
 }
 
 // recordProgress notes that body bytes have arrived.
-func (f *flight) recordProgress() { f.progress.Store(int64(time.Since(f.began))) }
+func (f *inflightFetch) recordProgress() { f.progress.Store(int64(time.Since(f.started))) }
 
 // lastProgress returns when body bytes last arrived, or else when the fetch began.
-func (f *flight) lastProgress() time.Time { return f.began.Add(time.Duration(f.progress.Load())) }
-
-// idle returns the time that counts against proxy_cache_lock_age.
-func (f *flight) idle(now time.Time) time.Duration { return now.Sub(f.lastProgress()) }
-
-// flights are the fetches at work in a zone, one for each key.
-type flights struct {
-	mu  sync.Mutex
-	all map[store.Key]*flight
+func (f *inflightFetch) lastProgress() time.Time {
+	return f.started.Add(time.Duration(f.progress.Load()))
 }
 
-// lead returns the fetch of a key, and whether it is the caller's to do. One
-// that has begun longer than age ago does not count any more.
-func (s *flights) lead(key store.Key, now time.Time, age time.Duration) (f *flight, leads bool) {
+// idleTime returns the time that counts against proxy_cache_lock_age.
+func (f *inflightFetch) idleTime(now time.Time) time.Duration { return now.Sub(f.lastProgress()) }
+
+// fetchGroup tracks a zone's in-flight fetches, one per key.
+type fetchGroup struct {
+	mu    sync.Mutex
+	byKey map[store.Key]*inflightFetch
+}
+
+// acquire returns the fetch for key and reports whether the caller must perform it. A fetch that has made no progress
+// for lockAge is replaced.
+func (s *fetchGroup) acquire(key store.Key, now time.Time, lockAge time.Duration) (f *inflightFetch, acquired bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f := s.all[key]; f != nil && f.counts(now, age) {
+	if f := s.byKey[key]; f != nil && f.isJoinable(now, lockAge) {
 		return f, false
 	}
-	f = &flight{began: now, settled: make(chan struct{}), landed: make(chan struct{})}
-	if s.all == nil {
-		s.all = map[store.Key]*flight{}
+	f = &inflightFetch{started: now, decided: make(chan struct{}), done: make(chan struct{})}
+	if s.byKey == nil {
+		s.byKey = map[store.Key]*inflightFetch{}
 	}
-	s.all[key] = f
+	s.byKey[key] = f
 	return f, true
 }
 
-// busy tells whether a fetch of the key is at work that counts.
-func (s *flights) busy(key store.Key, now time.Time, age time.Duration) bool {
+// isFetching reports whether a joinable fetch for key is in flight.
+func (s *fetchGroup) isFetching(key store.Key, now time.Time, lockAge time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f := s.all[key]
-	return f != nil && f.counts(now, age)
+	f := s.byKey[key]
+	return f != nil && f.isJoinable(now, lockAge)
 }
 
-// counts tells whether those who come now wait for the fetch: not if it takes
-// too long to begin, stalls, or brings what was purged meanwhile; flights.mu is locked.
-func (f *flight) counts(now time.Time, age time.Duration) bool {
-	if f.asked != nil && f.asked.Purged() {
+// isJoinable reports whether new requests should wait for f. They should not if it is slow to start, has stalled, or
+// its key was purged. fetchGroup.mu must be held.
+func (f *inflightFetch) isJoinable(now time.Time, lockAge time.Duration) bool {
+	if f.pending != nil && f.pending.Purged() {
 		return false
 	}
-	return f.idle(now) < age
+	return f.idleTime(now) < lockAge
 }
 
-// asks notes that the upstream is asked.
-func (s *flights) asks(f *flight, x *store.Expected) {
+// setPending records the store's registration of f's upstream request.
+func (s *fetchGroup) setPending(f *inflightFetch, x *store.Pending) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f.asked = x
+	f.pending = x
 }
 
-// filling tells those who wait that the reply is being stored.
-func (s *flights) filling(f *flight, fill *store.Fill) {
+// setFill notifies waiters that the response is being stored.
+func (s *fetchGroup) setFill(f *inflightFetch, fill *store.Fill) {
 	s.mu.Lock()
-	f.fill, f.filledAt = fill, time.Now()
+	f.fill, f.fillStarted = fill, time.Now()
 	s.mu.Unlock()
-	close(f.settled)
+	close(f.decided)
 }
 
-// land ends a fetch. Those who wait still look again, or go their own ways
-// where what came is not for sharing.
-func (s *flights) land(key store.Key, f *flight, again bool) {
+// release ends a fetch. Remaining waiters repeat the lookup if retry is set, and otherwise fetch on their own.
+func (s *fetchGroup) release(key store.Key, f *inflightFetch, retry bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f.asked = nil
-	if s.all[key] == f {
-		delete(s.all, key)
+	f.pending = nil
+	if s.byKey[key] == f {
+		delete(s.byKey, key)
 	}
 	if f.fill == nil {
-		f.again = again
-		close(f.settled)
+		f.retry = retry
+		close(f.decided)
 	}
-	close(f.landed)
+	close(f.done)
 }
 
 // The interval at which awaitBody checks for progress doubles between these bounds.
@@ -108,40 +109,40 @@ const minProgressPoll, maxProgressPoll = 50 * time.Millisecond, 500 * time.Milli
 // awaitBody waits until the response of f can be shared: it is complete, or its body is still
 // arriving after the first burst. A client that has been sent the headers cannot switch to
 // another response, so the lock's limits must be applied before that.
-func (l *lookup) awaitBody(f *flight) boarding {
+func (l *lookup) awaitBody(f *inflightFetch) lockResult {
 	since := time.Now()
-	if burstEnd := f.filledAt.Add(minProgressPoll); burstEnd.After(since) {
+	if burstEnd := f.fillStarted.Add(minProgressPoll); burstEnd.After(since) {
 		since = burstEnd
 	}
 	for poll := minProgressPoll; !f.lastProgress().After(since); poll = min(2*poll, maxProgressPoll) {
 		now := time.Now()
-		limit := min(l.c.LockTimeout-now.Sub(l.arrived), l.c.LockAge-f.idle(now))
-		switch result := wait(l.r, f.landed, min(poll, limit)); {
-		case result == waitLeft:
-			return boardLeft
-		case result == waitSettled && f.stored:
-			return boardShared
-		case result == waitSettled || limit <= 0:
-			return boardAgain
+		limit := min(l.c.LockTimeout-now.Sub(l.lockWaitStart), l.c.LockAge-f.idleTime(now))
+		switch result := waitForSignal(l.r, f.done, min(poll, limit)); {
+		case result == waitClientClosed:
+			return lockClientClosed
+		case result == waitSignaled && f.stored:
+			return lockShare
+		case result == waitSignaled || limit <= 0:
+			return lockRetry
 		}
 	}
-	return boardShared
+	return lockShare
 }
 
-// waited is how a wait ended.
-type waited uint8
+// waitResult is the outcome of waitForSignal.
+type waitResult uint8
 
 const (
-	waitSettled waited = iota
+	waitSignaled waitResult = iota
 	waitTimedOut
-	waitLeft // the client has gone
+	waitClientClosed // the client disconnected
 )
 
-// wait waits for what happens to a fetch, holding nothing.
-func wait(r *request.Request, what <-chan struct{}, limit time.Duration) waited {
+// waitForSignal blocks until signal is closed, limit elapses or the client disconnects. It holds no lock.
+func waitForSignal(r *request.Request, signal <-chan struct{}, limit time.Duration) waitResult {
 	select {
-	case <-what:
-		return waitSettled
+	case <-signal:
+		return waitSignaled
 	default:
 	}
 	if limit <= 0 {
@@ -153,11 +154,11 @@ func wait(r *request.Request, what <-chan struct{}, limit time.Duration) waited 
 	t := time.NewTimer(limit)
 	defer t.Stop()
 	select {
-	case <-what:
-		return waitSettled
+	case <-signal:
+		return waitSignaled
 	case <-t.C:
 		return waitTimedOut
 	case <-gone:
-		return waitLeft
+		return waitClientClosed
 	}
 }

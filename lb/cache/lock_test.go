@@ -11,49 +11,49 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// slowBody is a body whose pieces come a second apart.
+// slowBody delivers one chunk per second.
 type slowBody struct{ scriptBody }
 
-func (b *slowBody) Next() (request.Piece, error) {
+func (b *slowBody) Next() (request.Chunk, error) {
 	time.Sleep(time.Second)
 	return b.scriptBody.Next()
 }
 
-// origin is an upstream that takes its time.
+// origin is a fake upstream with configurable latency.
 type origin struct {
-	fetches atomic.Int32
-	think   time.Duration
-	fields  string // "Name: value|Name: value"
-	pieces  []string
-	breaks  bool
-	fault   request.Fault
+	fetches   atomic.Int32
+	latency   time.Duration
+	headers   string // "Name: value|Name: value"
+	chunks    []string
+	truncates bool
+	failure   request.FetchFailure
 }
 
-func (o *origin) fetch(r *request.Request) (request.Incoming, request.Verdict) {
+func (o *origin) fetch(r *request.Request) (request.ResponseBody, request.Action) {
 	o.fetches.Add(1)
-	time.Sleep(o.think)
-	r.Fault = o.fault
-	if o.fault != request.FaultNone {
+	time.Sleep(o.latency)
+	r.FetchFailure = o.failure
+	if o.failure != request.FailureNone {
 		return nil, r.Reject(502)
 	}
 	r.Upstream.Reset(nil)
-	for _, f := range strings.Split(o.fields, "|") {
+	for _, f := range strings.Split(o.headers, "|") {
 		if name, value, ok := strings.Cut(f, ": "); ok {
 			r.Upstream.Add([]byte(name), []byte(value))
 		}
 	}
-	r.Reply.Status, r.Reply.Reason = 200, nil
-	r.Reply.Length = int64(len(strings.Join(o.pieces, "")))
-	if r.Wish.ETag != nil {
-		r.Reply.Status, r.Reply.Length = 304, 0
+	r.Response.Status, r.Response.Reason = 200, nil
+	r.Response.Length = int64(len(strings.Join(o.chunks, "")))
+	if r.FetchOptions.ETag != nil {
+		r.Response.Status, r.Response.Length = 304, 0
 		return &scriptBody{}, request.Next
 	}
-	return &slowBody{scriptBody{pieces: append([]string(nil), o.pieces...), breaks: o.breaks}}, request.Next
+	return &slowBody{scriptBody{chunks: append([]string(nil), o.chunks...), truncates: o.truncates}}, request.Next
 }
 
-// crowd asks for the same at once and counts the answers, each as its status
-// in the cache, its body, and the seconds it took.
-func (w *world) crowd(n int, lines ...string) map[string]int {
+// requestConcurrently sends n identical requests at once and counts the responses by cache status, body and duration in
+// seconds.
+func (w *fixture) requestConcurrently(n int, lines ...string) map[string]int {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	got := map[string]int{}
@@ -72,72 +72,72 @@ func (w *world) crowd(n int, lines ...string) map[string]int {
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			got[strings.TrimSpace(r.Cached.Status.String()+" "+text+" "+time.Since(began).String())]++
+			got[strings.TrimSpace(r.Cache.Status.String()+" "+text+" "+time.Since(began).String())]++
 		})
 	}
 	wg.Wait()
 	return got
 }
 
-// TestOneFetch: how many fetches a crowd causes, and what each of it gets.
-func TestOneFetch(t *testing.T) {
+// TestLockCollapsesFetches checks how many fetches concurrent requests cause, and what each request receives.
+func TestLockCollapsesFetches(t *testing.T) {
 	t.Parallel()
 	const lock = "proxy_cache_lock on; proxy_cache_valid 10s;"
 	for _, c := range []struct {
 		name, conf string
 		origin     *origin
-		before     string // asked for once, and then this is waited
+		before     string // a request sent first, followed by a pause of wait
 		wait       time.Duration
 		lines      []string
 		fetches    int32
 		want       map[string]int
 	}{
 		{name: "no lock: as many as there are requests, as in nginx", conf: "proxy_cache_valid 10s;",
-			origin: &origin{pieces: []string{"a"}}, fetches: 5, want: map[string]int{"MISS a 2s": 5}},
+			origin: &origin{chunks: []string{"a"}}, fetches: 5, want: map[string]int{"MISS a 2s": 5}},
 		{name: "lock: one, whose bytes all get as they arrive", conf: lock,
-			origin: &origin{think: time.Second, pieces: []string{"a", "b"}}, fetches: 1, want: map[string]int{"MISS ab 4s": 1, "HIT ab 4s": 4}},
+			origin: &origin{latency: time.Second, chunks: []string{"a", "b"}}, fetches: 1, want: map[string]int{"MISS ab 4s": 1, "HIT ab 4s": 4}},
 		{name: "not for sharing: all go on when that is known", conf: lock,
-			origin: &origin{think: time.Second, fields: "Cache-Control: private", pieces: []string{"a"}}, fetches: 5,
+			origin: &origin{latency: time.Second, headers: "Cache-Control: private", chunks: []string{"a"}}, fetches: 5,
 			want: map[string]int{"MISS a 3s": 1, "MISS a 4s": 4}},
 		{name: "timeout: then without the cache", conf: lock + "proxy_cache_lock_timeout 2s; proxy_cache_lock_age 1m;",
-			origin: &origin{think: 5 * time.Second, pieces: []string{"a"}}, fetches: 5, want: map[string]int{"MISS a 7s": 1, "MISS a 9s": 4}},
+			origin: &origin{latency: 5 * time.Second, chunks: []string{"a"}}, fetches: 5, want: map[string]int{"MISS a 7s": 1, "MISS a 9s": 4}},
 		{name: "age: then one more may try", conf: lock + "proxy_cache_lock_timeout 1m; proxy_cache_lock_age 2s;",
-			origin: &origin{think: 3 * time.Second, pieces: []string{"a"}}, fetches: 3, want: map[string]int{"MISS a 5s": 1, "MISS a 7s": 1, "MISS a 9s": 1, "HIT a 6s": 2}},
+			origin: &origin{latency: 3 * time.Second, chunks: []string{"a"}}, fetches: 3, want: map[string]int{"MISS a 5s": 1, "MISS a 7s": 1, "MISS a 9s": 1, "HIT a 6s": 2}},
 		{name: "a fetch that fails: the next one tries", conf: lock,
-			origin: &origin{think: time.Second, fault: request.FaultError}, fetches: 5,
+			origin: &origin{latency: time.Second, failure: request.FailureError}, fetches: 5,
 			want: map[string]int{"MISS none 1s": 1, "MISS none 2s": 1, "MISS none 3s": 1, "MISS none 4s": 1, "MISS none 5s": 1}},
 		{name: "one that breaks off looks so to all", conf: lock,
-			origin: &origin{pieces: []string{"a"}, breaks: true}, fetches: 1, want: map[string]int{"MISS a broken 2s": 1, "HIT a broken 2s": 4}},
+			origin: &origin{chunks: []string{"a"}, truncates: true}, fetches: 1, want: map[string]int{"MISS a broken 2s": 1, "HIT a broken 2s": 4}},
 		{name: "expired, lock: one", conf: lock,
-			origin: &origin{pieces: []string{"a"}}, before: "GET /", wait: 20 * time.Second, fetches: 2, want: map[string]int{"EXPIRED a 2s": 1, "HIT a 2s": 4}},
+			origin: &origin{chunks: []string{"a"}}, before: "GET /", wait: 20 * time.Second, fetches: 2, want: map[string]int{"EXPIRED a 2s": 1, "HIT a 2s": 4}},
 		{name: "expired, revalidated: one", conf: lock,
-			origin: &origin{think: time.Second, fields: `ETag: "1"`, pieces: []string{"a"}}, before: "GET /", wait: 20 * time.Second, fetches: 2,
+			origin: &origin{latency: time.Second, headers: `ETag: "1"`, chunks: []string{"a"}}, before: "GET /", wait: 20 * time.Second, fetches: 2,
 			want: map[string]int{"REVALIDATED a 1s": 1, "HIT a 1s": 4}},
 		{name: "expired, updating: the others do not wait", conf: "proxy_cache_valid 10s; proxy_cache_use_stale updating;",
-			origin: &origin{pieces: []string{"a"}}, before: "GET /", wait: 20 * time.Second, fetches: 2, want: map[string]int{"EXPIRED a 2s": 1, "UPDATING a 0s": 4}},
+			origin: &origin{chunks: []string{"a"}}, before: "GET /", wait: 20 * time.Second, fetches: 2, want: map[string]int{"EXPIRED a 2s": 1, "UPDATING a 0s": 4}},
 		{name: "stale-while-revalidate: nobody waits", conf: "",
-			origin: &origin{fields: "Cache-Control: max-age=10, stale-while-revalidate=100", pieces: []string{"a"}}, before: "GET /", wait: 20 * time.Second, fetches: 2,
+			origin: &origin{headers: "Cache-Control: max-age=10, stale-while-revalidate=100", chunks: []string{"a"}}, before: "GET /", wait: 20 * time.Second, fetches: 2,
 			want: map[string]int{"STALE a 0s": 1, "UPDATING a 0s": 4}},
 		{name: "clients' no-cache: one question a second", conf: "proxy_cache_valid 1h;",
-			origin: &origin{think: time.Second / 2, fields: `ETag: "1"`, pieces: []string{"a"}}, before: "GET /", wait: 20 * time.Second,
+			origin: &origin{latency: time.Second / 2, headers: `ETag: "1"`, chunks: []string{"a"}}, before: "GET /", wait: 20 * time.Second,
 			lines: []string{"GET /", "Cache-Control: no-cache"}, fetches: 2, want: map[string]int{"REVALIDATED a 500ms": 1, "HIT a 500ms": 4}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, c.conf)
+				w := newFixture(t, c.conf)
 				defer w.z.Close()
 				w.fetch = c.origin.fetch
 				if c.before != "" {
-					w.crowd(1, c.before)
+					w.requestConcurrently(1, c.before)
 					time.Sleep(c.wait)
 				}
 				lines := c.lines
 				if lines == nil {
 					lines = []string{"GET /"}
 				}
-				got := w.crowd(5, lines...)
+				got := w.requestConcurrently(5, lines...)
 				synctest.Wait()
-				time.Sleep(time.Minute) // what goes on in the background
+				time.Sleep(time.Minute) // let background updates finish
 				if n := c.origin.fetches.Load(); n != c.fetches {
 					t.Errorf("%d fetches, want %d", n, c.fetches)
 				}
@@ -152,24 +152,24 @@ func TestOneFetch(t *testing.T) {
 	}
 }
 
-// TestVariantsUnderLock: requests for two variants get theirs, at the cost of
-// one fetch each.
+// TestVariantsUnderLock checks that concurrent requests for two variants each get the right one, with one fetch per
+// variant.
 func TestVariantsUnderLock(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "proxy_cache_lock on; proxy_cache_valid 1h;")
+		w := newFixture(t, "proxy_cache_lock on; proxy_cache_valid 1h;")
 		defer w.z.Close()
-		o := &origin{fields: "Vary: Accept", pieces: []string{"x"}}
-		w.fetch = func(r *request.Request) (request.Incoming, request.Verdict) {
-			accept, _ := r.Head.Find([]byte("Accept"))
-			body, verdict := o.fetch(r)
-			body.(*slowBody).pieces = []string{string(accept)}
-			return body, verdict
+		o := &origin{headers: "Vary: Accept", chunks: []string{"x"}}
+		w.fetch = func(r *request.Request) (request.ResponseBody, request.Action) {
+			accept, _ := r.Header.Find([]byte("Accept"))
+			body, action := o.fetch(r)
+			body.(*slowBody).chunks = []string{string(accept)}
+			return body, action
 		}
 		var wg sync.WaitGroup
 		for _, a := range []string{"a", "b"} {
 			wg.Go(func() {
-				for text := range w.crowd(3, "GET /", "Accept: "+a) {
+				for text := range w.requestConcurrently(3, "GET /", "Accept: "+a) {
 					if !strings.Contains(text, " "+a+" ") {
 						t.Errorf("asked for %s, got %q", a, text)
 					}
@@ -183,147 +183,145 @@ func TestVariantsUnderLock(t *testing.T) {
 	})
 }
 
-// TestLeavingClientLeavesTheFill: the reply that a client began to fetch is
-// stored when the client has gone, and others get it whole.
-func TestLeavingClientLeavesTheFill(t *testing.T) {
+// TestFillSurvivesClientDisconnect checks that a response is stored, and fully served to others, after the client that
+// started the fetch disconnects.
+func TestFillSurvivesClientDisconnect(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "proxy_cache_lock on; proxy_cache_valid 1h;")
+		w := newFixture(t, "proxy_cache_lock on; proxy_cache_valid 1h;")
 		defer w.z.Close()
-		o := &origin{pieces: []string{"a", "b", "c"}}
+		o := &origin{chunks: []string{"a", "b", "c"}}
 		w.fetch = o.fetch
 		first := w.newRequest([]string{"GET /"})
 		body, _ := w.c.Fetch(first)
-		if !first.Wish.Stay {
+		if !first.FetchOptions.IgnoreClientAbort {
 			t.Error("the fetch ends with its client")
 		}
 		if p, err := body.Next(); string(p.Bytes) != "a" || err != nil {
 			t.Fatal(p, err)
 		}
 		others := make(chan map[string]int)
-		go func() { others <- w.crowd(2, "GET /") }()
+		go func() { others <- w.requestConcurrently(2, "GET /") }()
 		synctest.Wait()
 		body.Close()
 		if got := <-others; got["HIT abc 3s"] != 2 {
 			t.Errorf("the others got %v", got)
 		}
-		if got := w.crowd(1, "GET /"); got["HIT abc 0s"] != 1 || o.fetches.Load() != 1 {
+		if got := w.requestConcurrently(1, "GET /"); got["HIT abc 0s"] != 1 || o.fetches.Load() != 1 {
 			t.Errorf("afterwards: %v, %d fetches", got, o.fetches.Load())
 		}
 	})
 }
 
-// leaver is an Out whose client leaves after a time.
-type leaver struct {
-	request.Nowhere
+// disconnectingOut is an Out whose client disconnects after a delay.
+type disconnectingOut struct {
+	request.DiscardWriter
 	after time.Duration
 }
 
-func (l *leaver) Watch(gone func()) { time.AfterFunc(l.after, gone) }
+func (l *disconnectingOut) Watch(gone func()) { time.AfterFunc(l.after, gone) }
 
-// TestWaitingClientLeaves: one that waits for another's fetch is let go at
-// once, and counts as gone.
-func TestWaitingClientLeaves(t *testing.T) {
+// TestClientDisconnectsWhileWaitingForLock checks that such a request ends immediately and is reported as closed by the
+// client.
+func TestClientDisconnectsWhileWaitingForLock(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "proxy_cache_lock on; proxy_cache_valid 1h;")
+		w := newFixture(t, "proxy_cache_lock on; proxy_cache_valid 1h;")
 		defer w.z.Close()
-		o := &origin{think: 4 * time.Second, pieces: []string{"a"}}
+		o := &origin{latency: 4 * time.Second, chunks: []string{"a"}}
 		w.fetch = o.fetch
 		done := make(chan map[string]int)
-		go func() { done <- w.crowd(1, "GET /") }()
+		go func() { done <- w.requestConcurrently(1, "GET /") }()
 		synctest.Wait()
 		r := w.newRequest([]string{"GET /"})
-		r.Out = &leaver{after: time.Second}
+		r.Out = &disconnectingOut{after: time.Second}
 		began := time.Now()
-		body, verdict := w.c.Fetch(r)
-		if body != nil || verdict != request.Respond || r.Reply.Status != 499 || !r.Reply.Broken || time.Since(began) != time.Second {
-			t.Errorf("%v, %v, %d after %v", body, verdict, r.Reply.Status, time.Since(began))
+		body, action := w.c.Fetch(r)
+		if body != nil || action != request.Respond || r.Response.Status != 499 || !r.Response.Aborted || time.Since(began) != time.Second {
+			t.Errorf("%v, %v, %d after %v", body, action, r.Response.Status, time.Since(began))
 		}
 		<-done
 	})
 }
 
-// TestEndOfZone: a refresh in the background does not outlast the zone.
-func TestEndOfZone(t *testing.T) {
+// TestZoneCloseCancelsRefresh checks that a background update does not outlive its zone.
+func TestZoneCloseCancelsRefresh(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		left := make(chan struct{})
-		o := &origin{fields: "Cache-Control: max-age=10, stale-while-revalidate=100", pieces: []string{"a"}}
-		w.fetch = func(r *request.Request) (request.Incoming, request.Verdict) {
+		o := &origin{headers: "Cache-Control: max-age=10, stale-while-revalidate=100", chunks: []string{"a"}}
+		w.fetch = func(r *request.Request) (request.ResponseBody, request.Action) {
 			if o.fetches.Load() == 0 {
 				return o.fetch(r)
 			}
 			r.Out.Watch(func() { close(left) })
 			defer r.Out.Unwatch()
-			<-left // an upstream that never answers
+			<-left // an upstream that never responds
 			return nil, r.Reject(502)
 		}
-		w.crowd(1, "GET /")
+		w.requestConcurrently(1, "GET /")
 		time.Sleep(20 * time.Second)
-		if got := w.crowd(1, "GET /"); got["STALE a 0s"] != 1 {
+		if got := w.requestConcurrently(1, "GET /"); got["STALE a 0s"] != 1 {
 			t.Error(got)
 		}
 		synctest.Wait()
-		w.z.Close() // waits for it
+		w.z.Close() // waits for the refresh
 	})
 }
 
-// TestBrokenStore: when the store takes nothing, clients get their replies.
-func TestBrokenStore(t *testing.T) {
+func TestResponseServedWhenStoreRejectsIt(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "proxy_cache_valid 1h;")
+		w := newFixture(t, "proxy_cache_valid 1h;")
 		defer w.z.Close()
-		w.fetch = (&origin{pieces: []string{"a"}}).fetch
+		w.fetch = (&origin{chunks: []string{"a"}}).fetch
 		target := "/" + strings.Repeat("x", 40<<10) // a key that is too long
 		for range 2 {
-			if got := w.crowd(1, "GET "+target); got["MISS a 2s"] != 1 {
+			if got := w.requestConcurrently(1, "GET "+target); got["MISS a 2s"] != 1 {
 				t.Error(got)
 			}
 		}
 	})
 }
 
-// TestHeadDoesNotWait: a client that asks for a head has it at once, while the
-// body is fetched and stored.
-func TestHeadDoesNotWait(t *testing.T) {
+// TestHEADDoesNotWaitForBody checks that a HEAD request is answered immediately while the body is fetched and stored.
+func TestHEADDoesNotWaitForBody(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "proxy_cache_valid 1h;")
+		w := newFixture(t, "proxy_cache_valid 1h;")
 		defer w.z.Close()
-		o := &origin{pieces: []string{"a", "b", "c"}}
+		o := &origin{chunks: []string{"a", "b", "c"}}
 		w.fetch = o.fetch
 		r := w.newRequest([]string{"HEAD /"})
 		body, _ := w.c.Fetch(r)
 		began := time.Now()
-		if _, err := readAll(body, r); err != nil || time.Since(began) != 0 || r.Reply.Length != 3 {
-			t.Errorf("%v, %d bytes after %v", err, r.Reply.Length, time.Since(began))
+		if _, err := readAll(body, r); err != nil || time.Since(began) != 0 || r.Response.Length != 3 {
+			t.Errorf("%v, %d bytes after %v", err, r.Response.Length, time.Since(began))
 		}
 		body.Close()
-		if got := w.crowd(1, "GET /"); got["HIT abc 0s"] != 1 {
+		if got := w.requestConcurrently(1, "GET /"); got["HIT abc 0s"] != 1 {
 			t.Error(got)
 		}
 	})
 }
 
-// A fault in weir during an update in the background ends that update alone.
-func TestFaultInTheBackground(t *testing.T) {
+// A panic during a background update ends only that update.
+func TestPanicInBackgroundRefresh(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "proxy_cache_valid 1s; proxy_cache_use_stale updating; proxy_cache_background_update on;")
+		w := newFixture(t, "proxy_cache_valid 1s; proxy_cache_use_stale updating; proxy_cache_background_update on;")
 		defer w.z.Close()
-		w.fetch = (&origin{pieces: []string{"a"}}).fetch
-		w.crowd(1, "GET /")
+		w.fetch = (&origin{chunks: []string{"a"}}).fetch
+		w.requestConcurrently(1, "GET /")
 		time.Sleep(time.Minute)
 		updates := 0
-		w.fetch = func(*request.Request) (request.Incoming, request.Verdict) {
+		w.fetch = func(*request.Request) (request.ResponseBody, request.Action) {
 			updates++
 			panic("fault")
 		}
 		for want := 1; want <= 2; want++ {
-			got := w.crowd(1, "GET /")
+			got := w.requestConcurrently(1, "GET /")
 			if synctest.Wait(); got["STALE a 0s"] != 1 || updates != want {
 				t.Errorf("%v after %d updates", got, updates)
 			}

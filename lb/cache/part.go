@@ -11,54 +11,48 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// A reply of which only a part came is stored as that part (RFC 9111, 3.3). It
-// answers ranges inside it; for everything else the upstream is asked for what is
-// missing of the whole, which then takes the place of the parts.
+// An incomplete response is stored as a part (RFC 9111, 3.3), which serves the ranges it contains. For any other
+// request the missing bytes are fetched, and the full response then replaces the parts.
 
-// maxParts bounds how many parts of one reply are kept: each request that is not
-// answered from the whole looks at the heads of all. Replies that are read in many
-// pieces are for `slice`.
+// maxParts limits the stored parts per response, because every request without a full entry reads the headers of all
+// parts. Use the slice directive for responses that are read in many ranges.
 const maxParts = 32
 
-// strong tells whether an entity tag stands for the very bytes of a body, so that
-// parts with it fit together (RFC 9110, 8.8.3).
-func strong(tag []byte) bool { return len(tag) > 2 && tag[0] == '"' }
+// isStrongETag reports whether tag is a strong validator, which is required for combining parts (RFC 9110, 8.8.3).
+func isStrongETag(tag []byte) bool { return len(tag) > 2 && tag[0] == '"' }
 
-// partOf tells which part of a whole the upstream's reply is that may be stored
-// as such; total is 0 where it is none.
-func (l *lookup) partOf(status int) (span request.Range, total int64) {
+// storablePart returns the range and total length of a 206 response that may be stored as a part. Otherwise total is 0.
+func (l *lookup) storablePart(status int) (span request.Range, total int64) {
 	r := l.r
-	tag, _ := r.Upstream.Get(request.FieldETag)
-	if status != http.StatusPartialContent || !l.c.rfc || l.c.partial || r.Cached.Slice != nil || r.Verb == request.VerbPost || !strong(tag) {
+	tag, _ := r.Upstream.Get(request.HeaderETag)
+	if status != http.StatusPartialContent || !l.c.rfc || l.c.keyIncludesRange || r.Cache.Slice != nil || r.MethodID == request.MethodPost || !isStrongETag(tag) {
 		return span, 0
 	}
-	value, _ := r.Upstream.Get(request.FieldContentRange)
-	if span, total = contentRange(value); r.Reply.Length >= 0 && r.Reply.Length != span.Len() {
+	value, _ := r.Upstream.Get(request.HeaderContentRange)
+	if span, total = parseContentRange(value); r.Response.Length >= 0 && r.Response.Length != span.Len() {
 		total = 0
 	}
 	return span, total
 }
 
-// storesPart tells whether what is about to be stored is a part, other than
-// those that their keys tell apart.
-func (l *lookup) storesPart(m *store.Meta) bool {
-	return m.Flags&flagPartial != 0 && !l.c.partial && l.r.Cached.Slice == nil
+// needsPartKey reports whether m describes a partial response whose range is not already in the cache key.
+func (l *lookup) needsPartKey(m *store.Meta) bool {
+	return m.Flags&flagPartial != 0 && !l.c.keyIncludesRange && l.r.Cache.Slice == nil
 }
 
-// placeOfPart is the key under which a part is stored, by its Content-Range;
-// false where it would be of no use, or there are too many already. Those that are
-// too old, which nobody can ask about, make room.
-func (l *lookup) placeOfPart(m *store.Meta, value []byte) (key store.Key, ok bool) {
-	key = l.main.Part(md5.Sum(append(m.Variant[:], value...)))
-	if m.Valid <= l.now {
+// partKey returns the key for a part, derived from its Content-Range value. ok is false if the part has already expired
+// or there are too many. Expired parts cannot be revalidated, so they are removed to make room.
+func (l *lookup) partKey(m *store.Meta, value []byte) (key store.Key, ok bool) {
+	key = l.mainKey.Part(md5.Sum(append(m.Variant[:], value...)))
+	if m.FreshUntil <= l.now {
 		return key, false
 	}
-	stored := l.z.Parts(l.main)
+	stored := l.z.Parts(l.mainKey)
 	if len(stored) < maxParts || slices.Contains(stored, key) {
 		return key, true
 	}
 	for _, a := range l.storedParts() {
-		if a.meta.Valid <= l.now {
+		if a.meta.FreshUntil <= l.now {
 			l.z.RemovePart(a.key)
 			ok = true
 		}
@@ -66,54 +60,52 @@ func (l *lookup) placeOfPart(m *store.Meta, value []byte) (key store.Key, ok boo
 	return key, ok
 }
 
-// keepPart stores what has come of a whole that broke off, if the rest can be
-// asked for later.
-func (f *filling) keepPart() bool {
+// commitPartial stores the received prefix of a truncated response, if the rest can be requested later.
+func (f *fillingBody) commitPartial() bool {
 	l, m, total := &f.l, *f.fill.Meta(), f.fill.Length()
-	if !l.c.rfc || m.Status != http.StatusOK || !strong(m.ETag) || m.Flags&flagNoRanges != 0 || f.bytes == 0 || f.bytes >= total ||
-		l.r.Verb == request.VerbPost || l.r.Cached.Slice != nil {
+	if !l.c.rfc || m.Status != http.StatusOK || !isStrongETag(m.ETag) || m.Flags&flagNoRanges != 0 || f.bytes == 0 || f.bytes >= total ||
+		l.r.MethodID == request.MethodPost || l.r.Cache.Slice != nil {
 		return false
 	}
 	span := request.Range{End: f.bytes}
 	value := request.AppendContentRange(nil, span, total)
-	key, ok := l.placeOfPart(&m, value)
+	key, ok := l.partKey(&m, value)
 	if !ok {
 		return false
 	}
 	m.Status, m.Flags = http.StatusPartialContent, m.Flags|flagPartial
-	m.Head = slices.Concat(m.Head, []byte("Content-Range: "), value, []byte("\r\n"))
+	m.Header = slices.Concat(m.Header, []byte("Content-Range: "), value, []byte("\r\n"))
 	if f.fill.CommitPart(key, m) != nil {
 		return false
 	}
-	l.prune(key, &m, span)
+	l.pruneParts(key, &m, span)
 	return true
 }
 
-// replaceParts removes the parts of which there is no more need, now that a
-// reply is stored that holds them.
-func (f *filling) replaceParts() {
+// removeCoveredParts removes the parts that the newly stored response contains.
+func (f *fillingBody) removeCoveredParts() {
 	l, m := &f.l, f.fill.Meta()
 	span := request.Range{End: math.MaxInt64}
-	if l.storesPart(m) {
-		span = partAt(l.main, m, 0).span
+	if l.needsPartKey(m) {
+		span = newPart(l.mainKey, m, 0).span
 	}
-	l.prune(f.fill.Key(), m, span)
+	l.pruneParts(f.fill.Key(), m, span)
 }
 
-// prune removes the parts of a variant that lie within a span, but for one key.
-func (l *lookup) prune(but store.Key, m *store.Meta, span request.Range) {
+// pruneParts removes the parts of m's variant that lie within span, apart from the one with key except.
+func (l *lookup) pruneParts(except store.Key, m *store.Meta, span request.Range) {
 	for _, a := range l.storedParts() {
-		if a.key != but && a.meta.Variant == m.Variant && a.span.Start >= span.Start && a.span.End <= span.End {
+		if a.key != except && a.meta.Variant == m.Variant && a.span.Start >= span.Start && a.span.End <= span.End {
 			l.z.RemovePart(a.key)
 		}
 	}
 }
 
-// storedParts returns all parts that are stored under the key.
+// storedParts returns all parts stored for the key.
 func (l *lookup) storedParts() (all []part) {
-	for _, key := range l.z.Parts(l.main) {
-		if m, length := l.z.Peek(key, l.text); m != nil {
-			if a := partAt(key, m, length); a.of > 0 {
+	for _, key := range l.z.Parts(l.mainKey) {
+		if m, length := l.z.Peek(key, l.keyText); m != nil {
+			if a := newPart(key, m, length); a.total > 0 {
 				all = append(all, a)
 			}
 		}
@@ -121,48 +113,48 @@ func (l *lookup) storedParts() (all []part) {
 	return all
 }
 
-// partAt reads which part an entry is.
-func partAt(key store.Key, m *store.Meta, length int64) part {
+// newPart builds a part from an entry's metadata. Its total is 0 if the entry is not a valid part.
+func newPart(key store.Key, m *store.Meta, length int64) part {
 	a := part{key: key, meta: m}
-	var head request.Head
-	readHead(&head, m.Head)
-	value, _ := head.Get(request.FieldContentRange)
-	if a.span, a.of = contentRange(value); a.span.Len() != length || !strong(m.ETag) {
-		a.of = 0
+	var header request.Header
+	decodeHeader(&header, m.Header)
+	value, _ := header.Get(request.HeaderContentRange)
+	if a.span, a.total = parseContentRange(value); a.span.Len() != length || !isStrongETag(m.ETag) {
+		a.total = 0
 	}
 	return a
 }
 
-// gather finds the parts that may be used, of the state that came last.
-func (l *lookup) gather() (p parts) {
+// usableParts returns the fresh parts of the most recent version of the response.
+func (l *lookup) usableParts() (p partSet) {
 	for _, a := range l.storedParts() {
-		if l.c.usable(a.meta, &l.asked, l.now) != useFresh ||
-			len(a.meta.Vary) > 0 && l.c.heeds(request.FieldVary) && digest(l.r, a.meta.Vary) != a.meta.Variant {
+		if l.c.checkFreshness(a.meta, &l.requestControl, l.now) != useFresh ||
+			len(a.meta.Vary) > 0 && l.c.honors(request.HeaderVary) && variantDigest(l.r, a.meta.Vary) != a.meta.Variant {
 			continue
 		}
-		if len(p.all) > 0 && (a.of != p.total() || !bytes.Equal(a.meta.ETag, p.all[0].meta.ETag)) {
-			if a.meta.Stored < p.newest().meta.Stored {
+		if len(p.all) > 0 && (a.total != p.total() || !bytes.Equal(a.meta.ETag, p.all[0].meta.ETag)) {
+			if a.meta.StoredAt < p.newest().meta.StoredAt {
 				continue
 			}
 			p.all = nil
 		}
 		p.all = append(p.all, a)
 	}
-	p.measure()
+	p.computeGap()
 	return p
 }
 
-// fromParts answers with a range that lies inside a stored part, or with the whole
-// where all of it is there. Otherwise what there is stays in l.parts, for the fetch.
-func (l *lookup) fromParts() (body request.Incoming, verdict request.Verdict, done bool) {
-	if !l.c.rfc || l.r.Verb == request.VerbPost || l.r.Cached.Slice != nil {
+// serveFromParts serves a range that lies within one stored part, or the full response if the parts cover it. Otherwise
+// it leaves the parts in l.parts for the fetch.
+func (l *lookup) serveFromParts() (body request.ResponseBody, action request.Action, done bool) {
+	if !l.c.rfc || l.r.MethodID == request.MethodPost || l.r.Cache.Slice != nil {
 		return nil, 0, false
 	}
-	if l.parts = l.gather(); len(l.parts.all) == 0 {
+	if l.parts = l.usableParts(); len(l.parts.all) == 0 {
 		return nil, 0, false
 	}
-	if body, verdict, done = l.fromPart(); done {
-		return body, verdict, true
+	if body, action, done = l.serveFromSinglePart(); done {
+		return body, action, true
 	}
 	if l.parts.gap.Len() == 0 {
 		l.parts.open(l)
@@ -170,64 +162,63 @@ func (l *lookup) fromParts() (body request.Incoming, verdict request.Verdict, do
 	if l.parts.gap.Len() > 0 || len(l.parts.all) == 0 {
 		return nil, 0, false
 	}
-	p := l.takeParts()
+	p := l.detachParts()
 	m := *p.newest().meta
-	l.showWhole(&m, p.total())
-	m.Head = l.r.Arena().Keep(writeHead(l.r.Arena().Take(), nil, &l.r.Upstream))
-	l.status, l.r.Cached.Status = request.CacheHit, request.CacheHit
-	l.ask()
-	if body, verdict = l.store(&assembled{parts: p}, m); body != nil {
+	l.setFullResponseHeader(&m, p.total())
+	m.Header = l.r.Arena().Commit(encodeHeader(l.r.Arena().Scratch(), nil, &l.r.Upstream))
+	l.status, l.r.Cache.Status = request.CacheHit, request.CacheHit
+	l.registerPending()
+	if body, action = l.startFill(&assembledBody{partSet: p}, m); body != nil {
 		l.addAge(&m)
 	}
-	return body, verdict, true
+	return body, action, true
 }
 
-// fromPart answers what one stored part is enough for: a range inside it, a
-// condition, or a request for the head.
-func (l *lookup) fromPart() (body request.Incoming, verdict request.Verdict, done bool) {
-	r, before, newest := l.r, l.r.Reply, l.parts.newest()
-	m, total := *newest.meta, newest.of
-	l.showWhole(&m, total) // by which present judges, too
-	a, ok := l.enough(&m)
+// serveFromSinglePart serves a request that needs only one part: a range within it, a conditional request or HEAD.
+func (l *lookup) serveFromSinglePart() (body request.ResponseBody, action request.Action, done bool) {
+	r, before, newest := l.r, l.r.Response, l.parts.newest()
+	m, total := *newest.meta, newest.total
+	l.setFullResponseHeader(&m, total) // applyConditions reads these headers too
+	a, ok := l.findSufficientPart(&m)
 	var e *store.Entry
 	if ok {
-		e = l.z.Get(a.key, l.text, l.now)
+		e = l.z.Get(a.key, l.keyText, l.now)
 	}
 	if e == nil {
-		r.Reply = before
+		r.Response = before
 		r.Upstream.Reset(nil)
 		return nil, 0, false
 	}
-	l.parts = parts{}
-	b := l.bodyOf(e, request.CacheHit)
-	body, verdict = l.present(b, &m, total)
+	l.parts = partSet{}
+	b := l.newStoredBody(e, request.CacheHit)
+	body, action = l.applyConditions(b, &m, total)
 	switch {
 	case body == nil:
-		return nil, verdict, true
-	case r.Verb == request.VerbHead:
+		return nil, action, true
+	case r.MethodID == request.MethodHead:
 		b.ranges = nil
-	case r.Reply.Status == http.StatusPartialContent:
+	case r.Response.Status == http.StatusPartialContent:
 		b.ranges[0].Start -= a.span.Start
 		b.ranges[0].End -= a.span.Start
 	}
 	l.addAge(&m)
-	return body, verdict, true
+	return body, action, true
 }
 
-// enough finds a part that is all the request needs of the whole that m tells of.
-func (l *lookup) enough(m *store.Meta) (a part, ok bool) {
-	r, newest, v := l.r, *l.parts.newest(), validatorsOf(m)
-	if r.Parent != nil { // it becomes a part of another reply, whole
+// findSufficientPart returns a part that alone satisfies the request. m describes the full response.
+func (l *lookup) findSufficientPart(m *store.Meta) (a part, ok bool) {
+	r, newest, v := l.r, *l.parts.newest(), validatorsFromMeta(m)
+	if r.Parent != nil { // a subrequest needs the full body
 		return a, false
 	}
-	if r.Verb == request.VerbHead || l.c.condition(&r.Head, v) != 0 {
+	if r.MethodID == request.MethodHead || l.c.checkPreconditions(&r.Header, v) != 0 {
 		return newest, true
 	}
-	if !l.rangesAllowed(m) || !r.SendsParts(&r.Upstream, v) {
+	if !l.rangesAllowed(m) || !r.RangeApplies(&r.Upstream, v) {
 		return a, false
 	}
-	value, _ := r.Head.Get(request.FieldRange)
-	ranges, outcome := request.ParseRanges(nil, value, newest.of, l.c.maxRanges)
+	value, _ := r.Header.Get(request.HeaderRange)
+	ranges, outcome := request.ParseRanges(nil, value, newest.total, l.c.maxRanges)
 	switch {
 	case outcome == request.RangeUnsatisfiable:
 		return newest, true
@@ -238,59 +229,58 @@ func (l *lookup) enough(m *store.Meta) (a part, ok bool) {
 	return a, a.span.End >= ranges[0].End
 }
 
-// showWhole makes what is known of a part the head of the whole reply.
-func (l *lookup) showWhole(m *store.Meta, total int64) {
+// setFullResponseHeader converts a part's metadata into the status and headers of the full response.
+func (l *lookup) setFullResponseHeader(m *store.Meta, total int64) {
 	m.Status, m.Flags = http.StatusOK, m.Flags&^flagPartial
-	l.reply(m, total)
-	l.r.Reply.Reason = nil // that of a part
-	l.r.Upstream.SkipAll(request.FieldContentRange)
+	l.setResponseHeader(m, total)
+	l.r.Response.Reason = nil // it belonged to the 206
+	l.r.Upstream.SkipID(request.HeaderContentRange)
 }
 
-// takeParts hands the parts over to the caller.
-func (l *lookup) takeParts() parts {
+// detachParts transfers ownership of the parts to the caller.
+func (l *lookup) detachParts() partSet {
 	p := l.parts
-	l.parts = parts{}
+	l.parts = partSet{}
 	return p
 }
 
-// wishMissing asks the upstream for what is missing of the whole alone, if the
-// reply is still the same. What proxy_set_header makes of the client's Range
-// comes first.
-func (l *lookup) wishMissing() {
+// requestMissingRange sets Range and If-Range so that the upstream sends only the missing bytes if the response is
+// unchanged. A Range set by proxy_set_header takes precedence.
+func (l *lookup) requestMissingRange() {
 	p, r := &l.parts, l.r
-	free := l.c.setRange == "" || l.c.setRange == "$http_range" && !r.Head.Has(request.FieldRange) && !r.Head.Has(request.FieldIfRange)
-	if p.gap.Len() == p.total() || !free {
+	canSetRange := l.c.rangeOverride == "" || l.c.rangeOverride == "$http_range" && !r.Header.Has(request.HeaderRange) && !r.Header.Has(request.HeaderIfRange)
+	if p.gap.Len() == p.total() || !canSetRange {
 		return
 	}
 	if p.open(l); p.gap.Len() == p.total() {
 		return
 	}
-	r.Wish.Range = r.Arena().Keep(appendRange(r.Arena().Take(), p.gap))
-	r.Wish.IfRange = r.Arena().Copy(p.newest().meta.ETag)
-	p.asked = true
+	r.FetchOptions.Range = r.Arena().Commit(appendRange(r.Arena().Scratch(), p.gap))
+	r.FetchOptions.IfRange = r.Arena().Copy(p.newest().meta.ETag)
+	p.gapRequested = true
 }
 
-// complete makes the whole of what is stored and what has come. nil: they do not
-// fit together, and the whole is to be asked for.
-func (l *lookup) complete(body request.Incoming) request.Incoming {
-	p, r := l.takeParts(), l.r
-	status := r.Reply.Status
-	if !p.asked || status != http.StatusPartialContent && status != http.StatusRequestedRangeNotSatisfiable {
+// mergeWithParts combines the stored parts with the fetched range. It returns nil if they do not match, and the caller
+// must then fetch the full response.
+func (l *lookup) mergeWithParts(body request.ResponseBody) request.ResponseBody {
+	p, r := l.detachParts(), l.r
+	status := r.Response.Status
+	if !p.gapRequested || status != http.StatusPartialContent && status != http.StatusRequestedRangeNotSatisfiable {
 		p.release()
 		return body
 	}
 	m := *p.newest().meta
-	value, _ := r.Upstream.Get(request.FieldContentRange)
-	tag, _ := r.Upstream.Get(request.FieldETag)
-	if span, total := contentRange(value); span != p.gap || total != p.total() || !bytes.Equal(tag, m.ETag) {
+	value, _ := r.Upstream.Get(request.HeaderContentRange)
+	tag, _ := r.Upstream.Get(request.HeaderETag)
+	if span, total := parseContentRange(value); span != p.gap || total != p.total() || !bytes.Equal(tag, m.ETag) {
 		body.Close()
 		p.release()
-		l.prune(l.main, &m, request.Range{End: math.MaxInt64})
+		l.pruneParts(l.mainKey, &m, request.Range{End: math.MaxInt64})
 		return nil
 	}
-	head, _ := merged(m.Head, &r.Upstream)
-	m.Head = r.Arena().Keep(writeHead(r.Arena().Take(), nil, head))
-	l.showWhole(&m, p.total())
-	l.cuts = true
-	return &assembled{Incoming: body, parts: p}
+	header, _ := mergeNotModified(m.Header, &r.Upstream)
+	m.Header = r.Arena().Commit(encodeHeader(r.Arena().Scratch(), nil, header))
+	l.setFullResponseHeader(&m, p.total())
+	l.upstreamSentRange = true
+	return &assembledBody{ResponseBody: body, partSet: p}
 }

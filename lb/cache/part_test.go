@@ -6,20 +6,20 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// FuzzGap: whatever parts there are, those outside the gap make up the rest of
-// the whole, and the gap neither begins nor ends with what is there.
+// FuzzGap checks that the parts cover everything outside the gap, and that the gap's first and last bytes are really
+// missing.
 func FuzzGap(f *testing.F) {
 	for _, s := range []string{"", "\x00\x04\x08\x02", "\x04\x02", "\x00\x14", "\x01\x04\x03\x07\x04\x02", "\x00\x05\x05\x0f", "\x05\x0f\x06\x01"} {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, spans []byte) {
 		const total = 20
-		var p parts
+		var p partSet
 		for i := 0; i+1 < len(spans); i += 2 {
 			start := int64(spans[i] % total)
-			p.all = append(p.all, part{of: total, span: request.Range{Start: start, End: min(start+1+int64(spans[i+1]%total), total)}})
+			p.all = append(p.all, part{total: total, span: request.Range{Start: start, End: min(start+1+int64(spans[i+1]%total), total)}})
 		}
-		p.measure()
+		p.computeGap()
 		for at := range p.total() {
 			there := p.covering(at).span.End > at
 			switch {

@@ -10,44 +10,43 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// part is a stored part of a reply.
+// part is a stored partial response.
 type part struct {
-	key  store.Key
-	meta *store.Meta
-	span request.Range // which part it is,
-	of   int64         // of how many bytes
-	e    *store.Entry  // nil: not open
+	key   store.Key
+	meta  *store.Meta
+	span  request.Range // the bytes it holds
+	total int64         // length of the full response
+	entry *store.Entry  // nil until opened
 }
 
-// parts are those of one state of a reply, by their places. The zero parts are none.
-type parts struct {
-	all   []part
-	gap   request.Range // what is missing, from the first byte to the last
-	asked bool          // the upstream was asked for that alone
+// partSet holds the parts of one version of a response, sorted by offset. The zero value is empty.
+type partSet struct {
+	all          []part
+	gap          request.Range // from the first missing byte to the last
+	gapRequested bool          // only gap was requested from the upstream
 }
 
-// newest is the part that came last.
-func (p *parts) newest() *part {
+// newest returns the most recently stored part.
+func (p *partSet) newest() *part {
 	newest := &p.all[0]
 	for i := range p.all {
-		if p.all[i].meta.Stored > newest.meta.Stored {
+		if p.all[i].meta.StoredAt > newest.meta.StoredAt {
 			newest = &p.all[i]
 		}
 	}
 	return newest
 }
 
-// total is the length of the whole; 0: there are no parts.
-func (p *parts) total() int64 {
+// total returns the length of the full response, or 0 if there are no parts.
+func (p *partSet) total() int64 {
 	if len(p.all) == 0 {
 		return 0
 	}
-	return p.all[0].of
+	return p.all[0].total
 }
 
-// measure puts the parts in order, and finds the gap between those that follow
-// each other from the first byte on and those that do so up to the last.
-func (p *parts) measure() {
+// computeGap sorts the parts and finds the gap between the contiguous prefix and the contiguous suffix that they cover.
+func (p *partSet) computeGap() {
 	slices.SortFunc(p.all, func(a, b part) int { return cmp.Compare(a.span.Start, b.span.Start) })
 	p.gap = request.Range{End: p.total()}
 	for _, a := range p.all {
@@ -63,8 +62,8 @@ func (p *parts) measure() {
 	p.gap.End = max(p.gap.End, p.gap.Start)
 }
 
-// covering is the part that reaches farthest from a place on.
-func (p *parts) covering(at int64) (best part) {
+// covering returns the part that contains offset at and extends farthest.
+func (p *partSet) covering(at int64) (best part) {
 	for _, a := range p.all {
 		if a.span.Start <= at && a.span.End > max(at, best.span.End) {
 			best = a
@@ -73,94 +72,94 @@ func (p *parts) covering(at int64) (best part) {
 	return best
 }
 
-// open opens all parts, to be released. Those that have gone meanwhile are missing.
-func (p *parts) open(l *lookup) {
+// open opens all parts and drops those that no longer exist. The caller must call release.
+func (p *partSet) open(l *lookup) {
 	for i := range p.all {
-		if a := &p.all[i]; a.e == nil {
-			a.e = l.z.Get(a.key, l.text, l.now)
+		if a := &p.all[i]; a.entry == nil {
+			a.entry = l.z.Get(a.key, l.keyText, l.now)
 		}
 	}
-	p.all = slices.DeleteFunc(p.all, func(a part) bool { return a.e == nil })
-	p.measure()
+	p.all = slices.DeleteFunc(p.all, func(a part) bool { return a.entry == nil })
+	p.computeGap()
 }
 
-func (p *parts) release() {
+func (p *partSet) release() {
 	for _, a := range p.all {
-		if a.e != nil {
-			a.e.Release()
+		if a.entry != nil {
+			a.entry.Release()
 		}
 	}
-	*p = parts{}
+	*p = partSet{}
 }
 
-// assembled is a whole reply made of stored parts and of what was missing.
-type assembled struct {
-	request.Incoming // what was missing; nil: nothing
-	parts
-	at  int64
-	buf []byte
+// assembledBody is a full response body made of stored parts and the fetched gap.
+type assembledBody struct {
+	request.ResponseBody // the gap, or nil if there is none
+	partSet
+	offset int64
+	buf    []byte
 }
 
-// Next implements request.Incoming.
-func (a *assembled) Next() (request.Piece, error) {
+// Next implements request.ResponseBody.
+func (a *assembledBody) Next() (request.Chunk, error) {
 	switch {
-	case a.at == a.total():
-		return request.Piece{}, io.EOF
-	case a.at < a.gap.Start, a.at >= a.gap.End:
-		return a.stored()
+	case a.offset == a.total():
+		return request.Chunk{}, io.EOF
+	case a.offset < a.gap.Start, a.offset >= a.gap.End:
+		return a.nextStoredChunk()
 	}
-	p, err := a.Incoming.Next()
+	p, err := a.ResponseBody.Next()
 	if err == io.EOF {
-		err = brokenPart(nil)
+		err = truncatedPartError(nil)
 	}
-	p.Bytes = p.Bytes[:min(int64(len(p.Bytes)), a.gap.End-a.at)]
-	a.at += int64(len(p.Bytes))
+	p.Bytes = p.Bytes[:min(int64(len(p.Bytes)), a.gap.End-a.offset)]
+	a.offset += int64(len(p.Bytes))
 	return p, err
 }
 
-// stored returns the next piece out of a stored part.
-func (a *assembled) stored() (request.Piece, error) {
-	from := a.covering(a.at)
+// nextStoredChunk returns the next chunk from a stored part.
+func (a *assembledBody) nextStoredChunk() (request.Chunk, error) {
+	from := a.covering(a.offset)
 	end := from.span.End
-	if a.at < a.gap.Start {
+	if a.offset < a.gap.Start {
 		end = min(end, a.gap.Start)
 	}
-	at, n := a.at-from.span.Start, end-a.at
-	p, ok := from.e.Bytes()
+	at, n := a.offset-from.span.Start, end-a.offset
+	p, ok := from.entry.Bytes()
 	if ok {
 		p = p[at : at+n]
 	} else {
 		if a.buf == nil {
-			a.buf = make([]byte, arrivingBuffer)
+			a.buf = make([]byte, readBufferSize)
 		}
-		file, offset := from.e.File()
+		file, offset := from.entry.File()
 		p = a.buf[:min(n, int64(len(a.buf)))]
 		if _, err := file.ReadAt(p, offset+at); err != nil {
-			return request.Piece{}, brokenPart(err)
+			return request.Chunk{}, truncatedPartError(err)
 		}
 	}
-	a.at += int64(len(p))
-	return request.Piece{Bytes: p}, nil
+	a.offset += int64(len(p))
+	return request.Chunk{Bytes: p}, nil
 }
 
-func brokenPart(cause error) error {
-	return &request.Error{Source: request.Upstream, Status: http.StatusBadGateway, Reason: BrokeOff.String(), Cause: cause}
+func truncatedPartError(cause error) error {
+	return &request.Error{Source: request.Upstream, Status: http.StatusBadGateway, Reason: Truncated.String(), Cause: cause}
 }
 
-// Left implements request.Incoming.
-func (a *assembled) Left() int64 { return a.total() - a.at }
+// Remaining implements request.ResponseBody.
+func (a *assembledBody) Remaining() int64 { return a.total() - a.offset }
 
-// Describe implements request.Incoming.
-func (a *assembled) Describe() {
-	if a.Incoming != nil {
-		a.Incoming.Describe()
+// SetLogContext implements request.ResponseBody.
+func (a *assembledBody) SetLogContext() {
+	if a.ResponseBody != nil {
+		a.ResponseBody.SetLogContext()
 	}
 }
 
-// Close implements request.Incoming.
-func (a *assembled) Close() {
+// Close implements request.ResponseBody.
+func (a *assembledBody) Close() {
 	a.release()
-	if a.Incoming != nil {
-		a.Incoming.Close()
+	if a.ResponseBody != nil {
+		a.ResponseBody.Close()
 	}
 }

@@ -10,41 +10,41 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// present answers the client's conditions and ranges from a whole reply, whose
-// body it takes over. length is -1 where it is not known yet.
-func (l *lookup) present(body request.Incoming, m *store.Meta, length int64) (request.Incoming, request.Verdict) {
+// applyConditions evaluates the client's conditional and Range headers against a full response. It takes ownership of
+// body. length is -1 if not yet known.
+func (l *lookup) applyConditions(body request.ResponseBody, m *store.Meta, length int64) (request.ResponseBody, request.Action) {
 	c, r := l.c, l.r
-	l.offerRanges(m)
-	h := &r.Head
-	if r.Parent != nil || r.Reply.Status != http.StatusOK || r.Verb == request.VerbPost || !isConditional(h) {
+	l.setAcceptRanges(m)
+	h := &r.Header
+	if r.Parent != nil || r.Response.Status != http.StatusOK || r.MethodID == request.MethodPost || !isConditional(h) {
 		return body, request.Next
 	}
-	v := validatorsOf(m)
-	switch c.condition(h, v) {
+	v := validatorsFromMeta(m)
+	switch c.checkPreconditions(h, v) {
 	case http.StatusPreconditionFailed:
 		body.Close()
 		return nil, r.Reject(http.StatusPreconditionFailed)
 	case http.StatusNotModified:
-		return &trimmed{Incoming: body, from: 0, to: 0}, l.notModified()
+		return &rangeBody{ResponseBody: body, from: 0, to: 0}, l.setNotModified()
 	}
-	value, ok := h.Get(request.FieldRange)
-	if !ok || length < 0 || !l.rangesAllowed(m) || !r.SendsParts(&r.Upstream, v) {
+	value, ok := h.Get(request.HeaderRange)
+	if !ok || length < 0 || !l.rangesAllowed(m) || !r.RangeApplies(&r.Upstream, v) {
 		return body, request.Next
 	}
 	ranges, outcome := request.ParseRanges(nil, value, length, c.maxRanges)
 	switch {
 	case outcome == request.RangeUnsatisfiable:
 		body.Close()
-		r.Reply.Add("Content-Range", r.Arena().Keep(request.AppendUnsatisfied(r.Arena().Take(), length)))
+		r.Response.Add("Content-Range", r.Arena().Commit(request.AppendUnsatisfiedRange(r.Arena().Scratch(), length)))
 		return nil, r.Reject(http.StatusRequestedRangeNotSatisfiable)
 	case outcome == request.RangePartial:
-		return l.partial(body, ranges, length)
+		return l.servePartialContent(body, ranges, length)
 	}
 	return body, request.Next
 }
 
-// validatorsOf are those of a stored reply.
-func validatorsOf(m *store.Meta) request.Validators {
+// validatorsFromMeta returns the ETag and Last-Modified of a stored response.
+func validatorsFromMeta(m *store.Meta) request.Validators {
 	v := request.Validators{ETag: m.ETag}
 	if m.LastModified > 0 {
 		v.LastModified = time.Unix(m.LastModified, 0).UTC()
@@ -52,108 +52,108 @@ func validatorsOf(m *store.Meta) request.Validators {
 	return v
 }
 
-// isConditional tells whether there is anything to judge.
-func isConditional(h *request.Head) bool {
-	return h.Has(request.FieldIfNoneMatch) || h.Has(request.FieldIfModifiedSince) || h.Has(request.FieldRange) ||
-		h.Has(request.FieldIfMatch) || h.Has(request.FieldIfUnmodifiedSince)
+// isConditional reports whether h has a conditional or Range header.
+func isConditional(h *request.Header) bool {
+	return h.Has(request.HeaderIfNoneMatch) || h.Has(request.HeaderIfModifiedSince) || h.Has(request.HeaderRange) ||
+		h.Has(request.HeaderIfMatch) || h.Has(request.HeaderIfUnmodifiedSince)
 }
 
-// condition judges the conditional fields: in the order of RFC 9110, 13.2.2,
-// or as nginx does.
-func (c *Cache) condition(h *request.Head, v request.Validators) int {
+// checkPreconditions evaluates the conditional headers in the order of RFC 9110, 13.2.2, or as nginx does if
+// proxy_cache_rfc is off.
+func (c *Cache) checkPreconditions(h *request.Header, v request.Validators) int {
 	if c.rfc {
-		return request.Precondition(h, v)
+		return request.CheckPreconditionsRFC(h, v)
 	}
-	return request.Condition(h, v, c.modified)
+	return request.CheckPreconditions(h, v, c.ifModifiedSince)
 }
 
-// notModified makes the reply a 304.
-func (l *lookup) notModified() request.Verdict {
+// setNotModified turns the response into a 304.
+func (l *lookup) setNotModified() request.Action {
 	r := l.r
-	p := &r.Reply
-	p.Status, p.Reason, p.Length, p.NoBody, p.Ranges = http.StatusNotModified, nil, -1, true, false
-	for _, id := range []request.FieldID{request.FieldContentType, request.FieldContentEncoding, request.FieldAcceptRanges} {
-		r.Upstream.SkipAll(id)
+	p := &r.Response
+	p.Status, p.Reason, p.Length, p.NoBody, p.AcceptRanges = http.StatusNotModified, nil, -1, true, false
+	for _, id := range []request.HeaderID{request.HeaderContentType, request.HeaderContentEncoding, request.HeaderAcceptRanges} {
+		r.Upstream.SkipID(id)
 	}
 	return request.Next
 }
 
-// rangesAllowed tells whether parts of a reply are sent. By the RFC a cache
-// may always do so; nginx asks that the upstream offers it.
+// rangesAllowed reports whether ranges of the response may be served. The RFC always allows a cache to do so; nginx
+// requires Accept-Ranges from the upstream.
 func (l *lookup) rangesAllowed(m *store.Meta) bool {
 	c := l.c
 	switch {
 	case c.maxRanges == 0 || m.Flags&flagPartial != 0:
 		return false
-	case c.ForceRanges || m.Flags&flagRanges != 0:
+	case c.ForceRanges || m.Flags&flagAcceptRanges != 0:
 		return true
 	}
 	return c.rfc && m.Flags&flagNoRanges == 0
 }
 
-// offerRanges says Accept-Ranges on whole replies, whatever the upstream says.
-func (l *lookup) offerRanges(m *store.Meta) {
+// setAcceptRanges replaces the upstream's Accept-Ranges with our own, which is sent on 200 responses only.
+func (l *lookup) setAcceptRanges(m *store.Meta) {
 	if l.rangesAllowed(m) {
-		l.r.Upstream.SkipAll(request.FieldAcceptRanges)
-		l.r.Reply.Ranges = m.Status == http.StatusOK
+		l.r.Upstream.SkipID(request.HeaderAcceptRanges)
+		l.r.Response.AcceptRanges = m.Status == http.StatusOK
 	}
 }
 
-// partial makes the reply a 206.
-func (l *lookup) partial(body request.Incoming, ranges []request.Range, length int64) (request.Incoming, request.Verdict) {
+// servePartialContent turns the response into a 206.
+func (l *lookup) servePartialContent(body request.ResponseBody, ranges []request.Range, length int64) (request.ResponseBody, request.Action) {
 	r := l.r
-	p := &r.Reply
-	r.Upstream.SkipAll(request.FieldContentRange)
+	p := &r.Response
+	r.Upstream.SkipID(request.HeaderContentRange)
 	if len(ranges) > 1 {
 		if _, ok := body.(*storedBody); !ok {
-			return body, request.Next // its parts may come in another order than asked for
+			return body, request.Next // a stream cannot serve ranges out of order
 		}
-		p.Parts = request.NewMultipart(ranges, length)
+		p.Multipart = request.NewMultipart(ranges, length)
 	} else {
 		p.Length = ranges[0].Len()
-		p.Add("Content-Range", r.Arena().Keep(request.AppendContentRange(r.Arena().Take(), ranges[0], length)))
+		p.Add("Content-Range", r.Arena().Commit(request.AppendContentRange(r.Arena().Scratch(), ranges[0], length)))
 	}
-	p.Status, p.Reason, p.Ranges = http.StatusPartialContent, nil, false
+	p.Status, p.Reason, p.AcceptRanges = http.StatusPartialContent, nil, false
 	if b, ok := body.(*storedBody); ok {
-		b.pick(ranges, p.Parts)
+		b.setRanges(ranges, p.Multipart)
 		return b, request.Next
 	}
-	return &trimmed{Incoming: body, from: ranges[0].Start, to: ranges[0].End}, request.Next
+	return &rangeBody{ResponseBody: body, from: ranges[0].Start, to: ranges[0].End}, request.Next
 }
 
-// trimmed is a part of a body: what lies outside does not go to the client.
-type trimmed struct {
-	request.Incoming
-	at, from, to int64
+// rangeBody passes on only the bytes of a body between from and to.
+type rangeBody struct {
+	request.ResponseBody
+	offset, from, to int64
 }
 
-// Next implements request.Incoming.
-func (t *trimmed) Next() (request.Piece, error) {
-	for t.at < t.to {
-		p, err := t.Incoming.Next()
+// Next implements request.ResponseBody.
+func (t *rangeBody) Next() (request.Chunk, error) {
+	for t.offset < t.to {
+		p, err := t.ResponseBody.Next()
 		if err != nil {
-			return request.Piece{}, err
+			return request.Chunk{}, err
 		}
-		start := t.at
-		t.at += pieceLen(p)
-		if p, ok := cut(p, start, t.from, t.to); ok {
+		start := t.offset
+		t.offset += chunkLen(p)
+		if p, ok := trimChunk(p, start, t.from, t.to); ok {
 			return p, nil
 		}
 	}
-	return request.Piece{}, io.EOF
+	return request.Chunk{}, io.EOF
 }
 
-func pieceLen(p request.Piece) int64 {
+func chunkLen(p request.Chunk) int64 {
 	if p.File != nil {
 		return p.Length
 	}
 	return int64(len(p.Bytes))
 }
 
-// cut returns what of a piece, which begins at start, lies between from and
-// to; false where there is nothing.
-func cut(p request.Piece, start, from, to int64) (request.Piece, bool) {
-	first, last := max(from-start, 0), min(to-start, pieceLen(p))
+// trimChunk returns the bytes of p that lie between from and to, or false if there are none. start is p's offset in the
+// body.
+func trimChunk(p request.Chunk, start, from, to int64) (request.Chunk, bool) {
+	first, last := max(from-start, 0), min(to-start, chunkLen(p))
 	if first >= last {
 		return p, false
 	}
@@ -165,23 +165,22 @@ func cut(p request.Piece, start, from, to int64) (request.Piece, bool) {
 	return p, true
 }
 
-// Left implements request.Incoming.
-func (t *trimmed) Left() int64 { return max(t.to-max(t.at, t.from), 0) }
+// Remaining implements request.ResponseBody.
+func (t *rangeBody) Remaining() int64 { return max(t.to-max(t.offset, t.from), 0) }
 
-// tooFar tells whether a request is for a range that begins behind
-// proxy_cache_max_range_offset, or for one that is counted from the end.
-func (c *Cache) tooFar(r *request.Request) bool {
-	v, ok := r.Head.Get(request.FieldRange)
+// exceedsMaxRangeOffset reports whether r requests a suffix range or one that starts at or beyond
+// proxy_cache_max_range_offset.
+func (c *Cache) exceedsMaxRangeOffset(r *request.Request) bool {
+	v, ok := r.Header.Get(request.HeaderRange)
 	if !ok || r.Depth > 0 {
 		return false
 	}
-	from, ok := rangeBegins(v)
+	from, ok := firstRangeStart(v)
 	return !ok || from >= c.MaxRangeOffset
 }
 
-// rangeBegins is where the first range of a Range field begins; false where it
-// does not say.
-func rangeBegins(v []byte) (from int64, ok bool) {
+// firstRangeStart returns the start of the first range in a Range header, or false if it has none.
+func firstRangeStart(v []byte) (from int64, ok bool) {
 	const unit = "bytes="
 	if len(v) < len(unit) || !request.EqualFold(v[:len(unit)], []byte(unit)) {
 		return 0, false

@@ -6,11 +6,10 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// purgeKey removes what is stored for the key of a request, or on its way from
-// the upstream: 204, or 404 where there is nothing. A key that ends in "*" stands for all that begin so. Where
-// something may be left, which the store has logged, the answer is 500.
-func (c *Cache) purgeKey(r *request.Request, z *Zone) request.Verdict {
-	key := c.keyOf(r)
+// purgeKey removes the stored and in-flight responses for the request's key. A key that ends in "*" is a prefix. It
+// responds with 204, with 404 if nothing matched, or with 500 if entries may remain (the store logs the error).
+func (c *Cache) purgeKey(r *request.Request, z *Zone) request.Action {
+	key := c.cacheKey(r)
 	if r.Failed() {
 		return r.Reject(http.StatusInternalServerError)
 	}
@@ -25,12 +24,11 @@ func (c *Cache) purgeKey(r *request.Request, z *Zone) request.Verdict {
 	return r.Reject(http.StatusNoContent)
 }
 
-// invalidate removes what is stored for a key, as a request that changes the
-// resource has succeeded. Other than with purgeKey, a "*" is a letter: no
-// client may empty the cache by asking for it.
-func (z *Zone) invalidate(text []byte) {
-	_, _ = z.Remove(text) // logged by the store; the reply that is due has come
-	z.sharePurge(text, false)
+// invalidate removes the entries for a key after a successful unsafe request. Unlike purgeKey it treats "*" literally,
+// so that clients cannot empty the cache.
+func (z *Zone) invalidate(keyText []byte) {
+	_, _ = z.Remove(keyText) // the store logs errors; the response is valid regardless
+	z.sharePurge(keyText, false)
 }
 
 // PurgeFunc repeats the removal of a key in other processes, and reports whether they had an entry. explicit is true for a purge

@@ -1,51 +1,51 @@
 package cache
 
-// Reason is why a reply was not stored.
+// Reason says why a response was not stored.
 type Reason uint8
 
-// The reasons.
+// Values of Reason.
 const (
-	Stored            Reason = iota // it was
-	NoLifetime                      // neither the reply nor proxy_cache_valid says how long it is fresh
-	AlreadyStale                    // its time was over when it came, and nothing allows to ask about it later
-	SaysNoStore                     // Cache-Control: no-store
-	SaysPrivate                     // Cache-Control: private
-	SaysNoCache                     // Cache-Control: no-cache, and nothing to ask with whether it still holds
-	SaysAccelExpires                // X-Accel-Expires: 0
-	RequestNoStore                  // the client's Cache-Control: no-store
-	RequestAuthorized               // Authorization, and the reply does not allow to share it
-	SetsCookie                      // Set-Cookie
-	VariesByAll                     // Vary: *
-	VariesTooMuch                   // Vary names more than can be kept
-	PartialReply                    // 206, or Content-Range, where no slice was asked for
-	HeadReply                       // a reply to HEAD, without a body
-	LeavesHTTP                      // 101: the connection speaks otherwise from here on
-	NotUnderstood                   // must-understand, and a status that is not
-	ByDirective                     // proxy_no_cache
-	TooFewUses                      // proxy_cache_min_uses
-	RangeTooFar                     // proxy_cache_max_range_offset
-	PassedUnbuffered                // proxy_buffering off, or X-Accel-Buffering: no
-	AccelRedirected                 // X-Accel-Redirect: another location's reply is sent
-	KeyTooLong                      // longer than can be kept
-	LockTimedOut                    // proxy_cache_lock_timeout
-	SliceMismatch                   // the parts of a sliced reply do not fit together
-	Purged                          // while it was asked for
-	TooLarge                        // for max_size, or its head for any entry
-	StoreFailed                     // the store could not take it, which it has logged
-	BrokeOff                        // the reply did not come to its end
-	reasons
+	Stored                  Reason = iota // the response was stored
+	NoLifetime                            // neither the response nor proxy_cache_valid gives a lifetime
+	AlreadyStale                          // expired on arrival and cannot be revalidated
+	ResponseNoStore                       // Cache-Control: no-store
+	ResponsePrivate                       // Cache-Control: private
+	ResponseNoCache                       // Cache-Control: no-cache without a validator
+	AccelExpiresZero                      // X-Accel-Expires: 0
+	RequestNoStore                        // the client's Cache-Control: no-store
+	RequestHasAuthorization               // Authorization, and the response does not allow sharing
+	SetsCookie                            // Set-Cookie
+	VaryWildcard                          // Vary: *
+	VaryTooLong                           // Vary exceeds maxVary
+	PartialResponse                       // 206 or Content-Range, but no slice was requested
+	HeadResponse                          // a response to HEAD has no body
+	SwitchingProtocols                    // status 101
+	StatusNotUnderstood                   // must-understand with an unknown status
+	ProxyNoCache                          // proxy_no_cache
+	TooFewUses                            // proxy_cache_min_uses
+	RangeBeyondMaxOffset                  // proxy_cache_max_range_offset
+	Unbuffered                            // proxy_buffering off, or X-Accel-Buffering: no
+	AccelRedirected                       // X-Accel-Redirect: another location responds
+	KeyTooLong                            // the key exceeds the store's limit
+	LockTimedOut                          // proxy_cache_lock_timeout
+	SliceMismatch                         // the slices do not belong to one response
+	Purged                                // purged during the fetch
+	TooLarge                              // exceeds max_size or the header size limit
+	StoreFailed                           // the store returned an error, which it has logged
+	Truncated                             // the body ended early
+	numReasons
 )
 
-var reasonTexts = [reasons]string{
-	Stored: "stored", NoLifetime: "no lifetime", AlreadyStale: "already stale", SaysNoStore: "no-store",
-	SaysPrivate: "private", SaysNoCache: "no-cache without validator", SaysAccelExpires: "X-Accel-Expires: 0",
-	RequestNoStore: "no-store in the request", RequestAuthorized: "Authorization in the request", SetsCookie: "Set-Cookie",
-	VariesByAll: "Vary: *", VariesTooMuch: "Vary too long", PartialReply: "partial reply", HeadReply: "reply to HEAD",
-	LeavesHTTP: "another protocol", NotUnderstood: "status not understood", ByDirective: "proxy_no_cache", TooFewUses: "fewer than proxy_cache_min_uses",
-	RangeTooFar: "range beyond proxy_cache_max_range_offset", PassedUnbuffered: "unbuffered", AccelRedirected: "X-Accel-Redirect",
+var reasonTexts = [numReasons]string{
+	Stored: "stored", NoLifetime: "no lifetime", AlreadyStale: "already stale", ResponseNoStore: "no-store",
+	ResponsePrivate: "private", ResponseNoCache: "no-cache without validator", AccelExpiresZero: "X-Accel-Expires: 0",
+	RequestNoStore: "no-store in the request", RequestHasAuthorization: "Authorization in the request", SetsCookie: "Set-Cookie",
+	VaryWildcard: "Vary: *", VaryTooLong: "Vary too long", PartialResponse: "partial reply", HeadResponse: "reply to HEAD",
+	SwitchingProtocols: "another protocol", StatusNotUnderstood: "status not understood", ProxyNoCache: "proxy_no_cache", TooFewUses: "fewer than proxy_cache_min_uses",
+	RangeBeyondMaxOffset: "range beyond proxy_cache_max_range_offset", Unbuffered: "unbuffered", AccelRedirected: "X-Accel-Redirect",
 	KeyTooLong: "key too long", LockTimedOut: "proxy_cache_lock_timeout", SliceMismatch: "slices do not fit",
-	Purged: "purged meanwhile", TooLarge: "too large", StoreFailed: "store failed", BrokeOff: "broke off",
+	Purged: "purged meanwhile", TooLarge: "too large", StoreFailed: "store failed", Truncated: "broke off",
 }
 
-// String returns the reason in the words of the debug log.
+// String returns the reason as it appears in the debug log.
 func (r Reason) String() string { return reasonTexts[r] }

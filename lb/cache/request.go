@@ -12,83 +12,83 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Options are what a location's cache is made of.
+// Options configure a location's cache.
 type Options struct {
 	Location *config.Location
 	Table    *variable.Table
-	// Zone finds a zone by its name; nil: there is none.
+	// Zone returns the zone with the given name, or nil.
 	Zone func(name string) *Zone
 	Next request.Fetcher
-	// Name sets $proxy_host and $proxy_port of a request, which keys tell
-	// upstreams apart by; nil: the keys have no use for them.
-	Name func(*request.Request)
+	// SetProxyHost sets a request's $proxy_host and $proxy_port, which distinguish upstreams in cache keys. It is nil
+	// if the keys do not need them.
+	SetProxyHost func(*request.Request)
 }
 
-// Cache answers the requests of one location from what is stored, and has the
-// rest fetched by another Fetcher. It is immutable and safe for concurrent use.
+// Cache serves the requests of one location from stored responses and passes misses to another Fetcher. It is immutable
+// and safe for concurrent use.
 type Cache struct {
 	settings
-	rules
-	next request.Fetcher
-	name func(*request.Request) // Options.Name
-	zone func(name string) *Zone
-	one  *Zone // the zone, where its name has no variables
+	policy
+	next         request.Fetcher
+	setProxyHost func(*request.Request) // Options.SetProxyHost
+	findZone     func(name string) *Zone
+	staticZone   *Zone // set if the zone name has no variables
 
-	keeping request.Keeping
+	bodyBuffering request.BufferOptions
 }
 
 // settings are the proxy_cache* directives of a location.
 type settings struct {
 	*config.CacheSettings
-	zoneName, key          *variable.Text
-	bypass, noStore, purge []*variable.Text
-	modified               config.ModifiedSince
-	maxRanges              int
-	buffering              bool
-	slicing                bool
-	slicesUncached         bool // slice applies even without a zone
-	backgroundByReply      bool // stale-while-revalidate updates in the background
-	keyTellsSlice          bool
-	keyIsURL               bool   // the key has no variable that could identify a client
-	setRange               string // what proxy_set_header says of Range; empty: nothing, or that there is none
+	zoneName, key                    *variable.Template
+	bypass, noStore, purge           []*variable.Template
+	ifModifiedSince                  config.ModifiedSince
+	maxRanges                        int
+	buffering                        bool
+	slicing                          bool
+	slicesUncached                   bool // slice applies even without a zone
+	backgroundOnStaleWhileRevalidate bool // stale-while-revalidate updates in the background
+	keyIncludesSlice                 bool
+	keyIsURL                         bool   // the key has no variable that could identify a client
+	rangeOverride                    string // value of "proxy_set_header Range"; empty if unset or cleared
 }
 
 // New compiles the cache of a location whose proxy_cache is on, or that UsesSlices.
 func New(o Options) (*Cache, error) {
 	ps := o.Location.ProxySettings
 	conf := &ps.Cache
-	c := &Cache{next: o.Next, name: o.Name, zone: o.Zone, keeping: request.NewKeeping(o.Location.Settings)}
+	c := &Cache{next: o.Next, setProxyHost: o.SetProxyHost, findZone: o.Zone, bodyBuffering: request.NewBufferOptions(o.Location.Settings)}
 	c.settings = settings{
-		CacheSettings: conf, modified: o.Location.IfModifiedSince, maxRanges: o.Location.MaxRanges, buffering: ps.Buffering,
-		slicing: conf.Slice > 0, slicesUncached: UsesSlices(ps), backgroundByReply: conf.RFC,
+		CacheSettings: conf, ifModifiedSince: o.Location.IfModifiedSince, maxRanges: o.Location.MaxRanges, buffering: ps.Buffering,
+		slicing: conf.Slice > 0, slicesUncached: UsesSlices(ps), backgroundOnStaleWhileRevalidate: conf.RFC,
 	}
-	c.keyTellsSlice = strings.Contains(conf.Key.Value, "$slice_range")
+	c.keyIncludesSlice = strings.Contains(conf.Key.Value, "$slice_range")
 	c.keyIsURL = !strings.Contains(urlVariables.ReplaceAllString(conf.Key.Value, ""), "$")
-	c.rules = rules{rfc: conf.RFC, valid: conf.Valid, guess: int64(conf.Heuristic / time.Second)}
+	c.policy = policy{rfc: conf.RFC, valid: conf.Valid, maxHeuristic: int64(conf.Heuristic / time.Second)}
 	for _, h := range ps.SetHeaders {
-		if request.Known([]byte(h.Name)) == request.FieldRange {
-			c.setRange, c.partial = h.Value.Value, strings.Contains(conf.Key.Value, "$http_range")
+		if request.LookupHeaderID([]byte(h.Name)) == request.HeaderRange {
+			c.rangeOverride, c.keyIncludesRange = h.Value.Value, strings.Contains(conf.Key.Value, "$http_range")
 		}
 	}
 	for _, name := range ps.IgnoreHeaders {
-		c.ignore |= 1 << request.Known([]byte(name))
+		c.ignoredHeaders |= 1 << request.LookupHeaderID([]byte(name))
 	}
-	if err := c.texts(o.Table, conf); err != nil {
+	if err := c.compileVariables(o.Table, conf); err != nil {
 		return nil, err
 	}
 	if name, ok := c.zoneName.Static(); ok && !conf.Zone.IsZero() {
-		if c.one = o.Zone(string(name)); c.one == nil {
+		if c.staticZone = o.Zone(string(name)); c.staticZone == nil {
 			return nil, fmt.Errorf("cache %q is not there", name)
 		}
 	}
 	return c, nil
 }
 
-// texts compiles what may hold variables.
-func (c *Cache) texts(table *variable.Table, conf *config.CacheSettings) (err error) {
+// compileVariables compiles the settings that may contain variables.
+func (c *Cache) compileVariables(table *variable.Table, conf *config.CacheSettings) (err error) {
 	for _, t := range []struct {
 		from config.Text
-		to   **variable.Text
+		to   **variable.Template
 	}{{conf.Zone, &c.zoneName}, {conf.Key, &c.key}} {
 		if *t.to, err = variable.CompileConfig(table, t.from); err != nil {
 			return err
@@ -96,7 +96,7 @@ func (c *Cache) texts(table *variable.Table, conf *config.CacheSettings) (err er
 	}
 	for _, t := range []struct {
 		from []config.Text
-		to   *[]*variable.Text
+		to   *[]*variable.Template
 	}{{conf.Bypass, &c.bypass}, {conf.NoStore, &c.noStore}, {conf.Purge, &c.purge}} {
 		for _, text := range t.from {
 			x, err := variable.CompileConfig(table, text)
@@ -109,68 +109,68 @@ func (c *Cache) texts(table *variable.Table, conf *config.CacheSettings) (err er
 	return nil
 }
 
-// holdsAny tells whether one of the conditions holds.
-func holdsAny(list []*variable.Text, r *request.Request) bool {
+// anyTrue reports whether any condition in list is true for r.
+func anyTrue(list []*variable.Template, r *request.Request) bool {
 	for _, t := range list {
-		if variable.True(t.Value(r)) {
+		if variable.IsTrue(t.Value(r)) {
 			return true
 		}
 	}
 	return false
 }
 
-// zoneOf finds the zone of a request; nil: the cache is off for it. ok is
-// false if a variable names a zone that does not exist.
-func (c *Cache) zoneOf(r *request.Request) (z *Zone, ok bool) {
-	if c.one != nil {
-		return c.one, true
+// resolveZone returns the zone for a request, or nil if caching is off for it. ok is false if a variable names an
+// unknown zone.
+func (c *Cache) resolveZone(r *request.Request) (z *Zone, ok bool) {
+	if c.staticZone != nil {
+		return c.staticZone, true
 	}
 	name := c.zoneName.Value(r)
 	if len(name) == 0 || string(name) == "off" {
 		return nil, true
 	}
-	if z = c.zone(string(name)); z == nil {
+	if z = c.findZone(string(name)); z == nil {
 		r.LogError(errorlog.Error, `cache "`+string(name)+`" not found`)
 	}
 	return z, z != nil
 }
 
-// handles tells whether a method is answered from the cache.
-func (c *Cache) handles(v request.Verb) bool {
+// cachesMethod reports whether requests with this method are served from the cache.
+func (c *Cache) cachesMethod(v request.MethodID) bool {
 	switch v {
-	case request.VerbGet, request.VerbHead:
+	case request.MethodGet, request.MethodHead:
 		return true
-	case request.VerbPost:
+	case request.MethodPost:
 		return c.Methods&config.CachePost != 0
 	}
 	return false
 }
 
-// lookup is one request on its way through the cache.
+// lookup holds the cache's state for one request.
 type lookup struct {
-	c      *Cache
-	r      *request.Request
-	z      *Zone
-	text   []byte    // of the key
-	main   store.Key // of the text
-	key    store.Key // main, or that of the request's variant
-	now    int64     // seconds of Unix time
-	asked  control
-	entry  *store.Entry    // stored, too old; held until release
-	parts  parts           // stored in place of the whole; likewise
-	flight *flight         // that this request leads; nil: none
-	leads  store.Key       // of the flight
-	expect *store.Expected // the reply that is asked for; nil: none
-	status request.CacheStatus
+	c              *Cache
+	r              *request.Request
+	z              *Zone
+	keyText        []byte
+	mainKey        store.Key // hash of keyText
+	key            store.Key // mainKey, or the key of the request's variant
+	now            int64     // Unix seconds
+	requestControl cacheControl
+	entry          *store.Entry   // the stale entry; held until releaseStored
+	parts          partSet        // parts stored instead of a full entry; also held
+	inflight       *inflightFetch // the fetch whose lock this request holds, or nil
+	lockKey        store.Key      // key of inflight
+	pending        *store.Pending // the registered upstream request, or nil
+	status         request.CacheStatus
 
-	cuts    bool      // the upstream has sent a part, of what goes on as the whole
-	alone   bool      // no client waits for the reply
-	without [2][]byte // lists of fields that are not stored
-	arrived time.Time // at the fetches of the key; zero: not yet
+	upstreamSentRange bool      // a 206 from the upstream is served as a full response
+	background        bool      // no client is waiting for the response
+	omitHeaders       [2][]byte // lists of header names not to store
+	lockWaitStart     time.Time // time of the first lock attempt, or zero
 }
 
-// drop lets go what is stored.
-func (l *lookup) drop() {
+// releaseStored releases the stale entry and the parts.
+func (l *lookup) releaseStored() {
 	l.parts.release()
 	if l.entry != nil {
 		l.entry.Release()
@@ -178,21 +178,20 @@ func (l *lookup) drop() {
 	}
 }
 
-// find looks for what is stored for the request: the reply of the key, or of
-// the variant that it leads to.
-func (l *lookup) find() *store.Entry {
-	l.key = l.main
-	e := l.z.Get(l.main, l.text, l.now)
-	if e == nil || len(e.Meta().Vary) == 0 || !l.c.heeds(request.FieldVary) {
+// findEntry returns the stored entry for the request's key and variant, or nil.
+func (l *lookup) findEntry() *store.Entry {
+	l.key = l.mainKey
+	e := l.z.Get(l.mainKey, l.keyText, l.now)
+	if e == nil || len(e.Meta().Vary) == 0 || !l.c.honors(request.HeaderVary) {
 		return e
 	}
-	d := digest(l.r, e.Meta().Vary)
+	d := variantDigest(l.r, e.Meta().Vary)
 	if d == e.Meta().Variant {
 		return e
 	}
 	e.Release()
-	l.key = l.main.Variant(d)
-	if e = l.z.Get(l.key, l.text, l.now); e != nil && e.Meta().Variant != d {
+	l.key = l.mainKey.Variant(d)
+	if e = l.z.Get(l.key, l.keyText, l.now); e != nil && e.Meta().Variant != d {
 		e.Release()
 		return nil
 	}

@@ -8,176 +8,175 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// revalidated answers with the stored reply, which the upstream says still
-// holds; it gets the lifetime that comes with this.
-func (l *lookup) revalidated(body request.Incoming) (request.Incoming, request.Verdict) {
-	r, e := l.r, l.take()
+// serveRevalidated serves the stored response after a 304 and renews its lifetime.
+func (l *lookup) serveRevalidated(body request.ResponseBody) (request.ResponseBody, request.Action) {
+	r, e := l.r, l.detachEntry()
 	body.Close()
 	old := e.Meta()
-	if tag, ok := r.Upstream.Get(request.FieldETag); ok && len(old.ETag) > 0 && !sameTag(tag, old.ETag) {
-		// It speaks of another state than ours: what we have is of no use.
+	if tag, ok := r.Upstream.Get(request.HeaderETag); ok && len(old.ETag) > 0 && !weakETagMatch(tag, old.ETag) {
+		// The 304 refers to a different version, so the stored one is useless.
 		l.z.Delete(e)
 		e.Release()
-		r.Wish, r.Cached.ETag, r.Cached.LastModified = request.Wish{}, nil, nil
-		return l.anew(request.CacheExpired)
+		r.FetchOptions, r.Cache.ETag, r.Cache.LastModified = request.FetchOptions{}, nil, nil
+		return l.fetchAndStore(request.CacheExpired)
 	}
-	head, reason := &r.Upstream, []byte(nil)
+	header, reason := &r.Upstream, []byte(nil)
 	if l.c.rfc {
-		head, reason = merged(old.Head, &r.Upstream)
+		header, reason = mergeNotModified(old.Header, &r.Upstream)
 	} else {
-		head = l.c.renewalHead(old.Head, &r.Upstream, time.Now().Unix())
+		header = l.c.renewalHeader(old.Header, &r.Upstream, time.Now().Unix())
 	}
-	m, why := l.terms(head, old.Status)
+	m, why := l.buildMeta(header, old.Status)
 	switch {
-	case why != Stored: // it may be sent this once
+	case why != Stored: // it may still be served this once
 		// Only the backend may evict the entry, not a client's headers or a missing lifetime.
-		if why != RequestNoStore && why != RequestAuthorized && why != NoLifetime {
+		if why != RequestNoStore && why != RequestHasAuthorization && why != NoLifetime {
 			l.z.Delete(e)
 		}
-		l.land(true)
-		l.tell(why)
-		return l.serve(e, request.CacheRevalidated)
+		l.finishFetch(true)
+		l.explainNotStored(why)
+		return l.serveEntry(e, request.CacheRevalidated)
 	case l.c.rfc:
-		m.Head = writeHead(nil, reason, head, l.without[:]...)
+		m.Header = encodeHeader(nil, reason, header, l.omitHeaders[:]...)
 	default:
-		m.Head, m.ETag, m.LastModified = old.Head, old.ETag, old.LastModified
+		m.Header, m.ETag, m.LastModified = old.Header, old.ETag, old.LastModified
 		m.Flags = old.Flags
 	}
 	m.Vary, m.Variant = old.Vary, old.Variant
-	next := l.z.Update(e, m, l.expect)
+	next := l.z.Update(e, m, l.pending)
 	e.Release()
-	l.land(true)
-	return l.serve(next, request.CacheRevalidated)
+	l.finishFetch(true)
+	return l.serveEntry(next, request.CacheRevalidated)
 }
 
-// renewalHead returns the headers that give an entry its next lifetime with proxy_cache_rfc off. As in
-// nginx they are those of the 304 if it specifies a lifetime, and otherwise the stored ones.
-func (u *rules) renewalHead(stored []byte, confirmed *request.Head, now int64) *request.Head {
-	k := &candidate{head: confirmed, now: now}
-	c := u.controlOf(k)
+// renewalHeader returns the headers that give an entry its next lifetime with proxy_cache_rfc off. As in nginx they are
+// those of the 304 if it specifies a lifetime, and otherwise the stored ones.
+func (u *policy) renewalHeader(stored []byte, notModified *request.Header, now int64) *request.Header {
+	k := &candidate{header: notModified, now: now}
+	c := u.responseCacheControl(k)
 	_, accel := u.accelExpires(k)
-	from := confirmed
+	from := notModified
 	if !accel && c.maxAge < 0 && c.sMaxAge < 0 && !c.noStore && !c.noCache && !c.private &&
-		!(confirmed.Has(request.FieldExpires) && u.heeds(request.FieldExpires)) {
-		from = &request.Head{}
-		readHead(from, stored)
+		!(notModified.Has(request.HeaderExpires) && u.honors(request.HeaderExpires)) {
+		from = &request.Header{}
+		decodeHeader(from, stored)
 	}
-	head := &request.Head{}
+	header := &request.Header{}
 	for i := range from.Fields {
 		switch f := &from.Fields[i]; f.ID {
-		case request.FieldExpires: // a stored date that has passed leaves it to proxy_cache_valid
-			if at, _ := request.ParseDate(from.Value(f)); from == confirmed || at.Unix() > now {
-				head.Add(from.Name(f), from.Value(f))
+		case request.HeaderExpires: // skip a past stored date, so that proxy_cache_valid applies
+			if at, _ := request.ParseDate(from.Value(f)); from == notModified || at.Unix() > now {
+				header.Add(from.Name(f), from.Value(f))
 			}
-		case request.FieldCacheControl, request.FieldXAccelExpires, request.FieldLastModified:
-			head.Add(from.Name(f), from.Value(f))
+		case request.HeaderCacheControl, request.HeaderXAccelExpires, request.HeaderLastModified:
+			header.Add(from.Name(f), from.Value(f))
 		}
 	}
-	return head
+	return header
 }
 
-// sameTag compares entity tags without regard to weakness.
-func sameTag(a, b []byte) bool {
+// weakETagMatch compares entity tags, ignoring the W/ prefix.
+func weakETagMatch(a, b []byte) bool {
 	return bytes.Equal(bytes.TrimPrefix(a, []byte("W/")), bytes.TrimPrefix(b, []byte("W/")))
 }
 
-// update begins to update the stored reply in the background; false where
-// somebody else does, or the request cannot be repeated.
-func (l *lookup) update() bool {
-	if l.r.Verb != request.VerbGet && l.r.Verb != request.VerbHead {
+// startRefresh starts a background update of the stored response, unless one is running. It returns false if the
+// request's method cannot be repeated.
+func (l *lookup) startRefresh() bool {
+	if l.r.MethodID != request.MethodGet && l.r.MethodID != request.MethodHead {
 		return false
 	}
-	f, leads := l.z.flights.lead(l.key, time.Now(), l.c.LockAge)
-	if !leads {
-		return true // it is being done
+	f, acquired := l.z.fetches.acquire(l.key, time.Now(), l.c.LockAge)
+	if !acquired {
+		return true // already in progress
 	}
-	own := &lookup{
-		c: l.c, r: l.r.Detached(), z: l.z, text: bytes.Clone(l.text), main: l.main, key: l.key, now: l.now,
-		asked: nothingSaid(), flight: f, leads: l.key,
+	bg := &lookup{
+		c: l.c, r: l.r.CloneDetached(), z: l.z, keyText: bytes.Clone(l.keyText), mainKey: l.mainKey, key: l.key, now: l.now,
+		requestControl: emptyCacheControl(), inflight: f, lockKey: l.key,
 	}
-	own.r.Cached.Slice = bytes.Clone(l.r.Cached.Slice)
-	own.r.Out = &refreshOut{all: &l.z.refreshes}
-	own.alone = true
-	release := l.r.Site.Hold()
-	if !l.z.refreshes.begin() {
-		own.land(true)
+	bg.r.Cache.Slice = bytes.Clone(l.r.Cache.Slice)
+	bg.r.Out = &refreshOut{group: &l.z.refreshes}
+	bg.background = true
+	release := l.r.Location.Retain()
+	if !l.z.refreshes.add() {
+		bg.finishFetch(true)
 		release()
-		return true // the zone ends
+		return true // the zone is closing
 	}
-	all := &l.z.refreshes
+	group := &l.z.refreshes
 	go func() {
-		defer release() // which may end the zone, that waits for the refreshes
-		defer all.done.Done()
-		_ = own.r.Survive(own.refresh) // which has logged what there is to say
+		defer release() // may close the zone, which waits for wg, so it runs last
+		defer group.wg.Done()
+		_ = bg.r.RunWithRecover(bg.refresh) // errors are already logged
 	}()
 	return true
 }
 
-// refresh fetches a reply for nobody but the cache.
+// refresh fetches a response only to update the cache.
 func (l *lookup) refresh() error {
-	defer l.land(true) // after a fault, which must not keep others waiting
-	l.entry = l.z.Get(l.key, l.text, l.now)
-	l.r.Verb = request.VerbGet
-	body, _ := l.anew(request.CacheExpired)
+	defer l.finishFetch(true) // release waiters even after a panic
+	l.entry = l.z.Get(l.key, l.keyText, l.now)
+	l.r.MethodID = request.MethodGet
+	body, _ := l.fetchAndStore(request.CacheExpired)
 	if body != nil {
 		body.Close()
 	}
 	return nil
 }
 
-// refreshes are the fetches of a zone for which no client waits.
-type refreshes struct {
-	done  sync.WaitGroup
-	mu    sync.Mutex
-	ended bool
-	outs  map[*refreshOut]func()
+// refreshGroup tracks a zone's background updates.
+type refreshGroup struct {
+	wg      sync.WaitGroup
+	mu      sync.Mutex
+	closed  bool
+	cancels map[*refreshOut]func()
 }
 
-// begin counts one more; false when the zone has ended.
-func (s *refreshes) begin() bool {
+// add registers a background update. It returns false if the zone is closed.
+func (s *refreshGroup) add() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ended {
+	if s.closed {
 		return false
 	}
-	s.done.Add(1)
+	s.wg.Add(1)
 	return true
 }
 
-// end gives all of them up, and waits for that.
-func (s *refreshes) end() {
+// cancelAndWait cancels all background updates and waits for them to end.
+func (s *refreshGroup) cancelAndWait() {
 	s.mu.Lock()
-	s.ended = true
-	for _, gone := range s.outs {
-		gone()
+	s.closed = true
+	for _, cancel := range s.cancels {
+		cancel()
 	}
 	s.mu.Unlock()
-	s.done.Wait()
+	s.wg.Wait()
 }
 
-// refreshOut is the Out of a refresh: its client leaves when the zone ends.
+// refreshOut is the Out of a background update. It reports a client disconnect when the zone closes.
 type refreshOut struct {
-	request.Nowhere
-	all *refreshes
+	request.DiscardWriter
+	group *refreshGroup
 }
 
-// Watch implements request.Out.
-func (o *refreshOut) Watch(gone func()) {
-	o.all.mu.Lock()
-	defer o.all.mu.Unlock()
-	if o.all.ended {
-		gone()
+// Watch implements request.ResponseWriter.
+func (o *refreshOut) Watch(cancel func()) {
+	o.group.mu.Lock()
+	defer o.group.mu.Unlock()
+	if o.group.closed {
+		cancel()
 		return
 	}
-	if o.all.outs == nil {
-		o.all.outs = map[*refreshOut]func(){}
+	if o.group.cancels == nil {
+		o.group.cancels = map[*refreshOut]func(){}
 	}
-	o.all.outs[o] = gone
+	o.group.cancels[o] = cancel
 }
 
-// Unwatch implements request.Out.
+// Unwatch implements request.ResponseWriter.
 func (o *refreshOut) Unwatch() {
-	o.all.mu.Lock()
-	delete(o.all.outs, o)
-	o.all.mu.Unlock()
+	o.group.mu.Lock()
+	delete(o.group.cancels, o)
+	o.group.mu.Unlock()
 }

@@ -21,45 +21,43 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// The files of testdata/*.script tell what becomes of requests, one case after
-// the other. A case is
+// fixture runs one test case: a cache in front of a scripted upstream. The files testdata/*.script hold the cases. The
+// input lines are:
 //
 //	== title
 //	conf: directives of the location
-//	> GET /path          a request, and its fields; the clients' own line
-//	^ 200                what the upstream answers if it is asked, with fields,
-//	^ | body             and its body; "^ error", "^ timeout", "^ invalid" and
-//	^ breaks             "^ breaks" (after the body) are its faults; "^ length 10"
-//	                     announces more than there is
-//	+10s                 the clock goes on
+//	> GET /path          a client request and its headers
+//	^ 200                the upstream's response, if it is contacted, with headers
+//	^ | body             and body. "^ error", "^ timeout", "^ invalid" and
+//	^ breaks             "^ breaks" (after the body) inject failures; "^ length 10"
+//	                     declares more bytes than are sent
+//	+10s                 advance the clock
 //
-// and between these what follows, which -update writes:
+// The expected output, which -update writes, goes between them:
 //
-//	? If-None-Match: "a" what the upstream was asked with beside the client's
-//	?                    own head ("?" alone: as the client asked; nothing: it
-//	                     was not asked); in the background it is "?? "
-//	< 200 HIT            the reply, and $upstream_cache_status
-//	<   Age: 3           its fields, and its body
+//	? If-None-Match: "a" headers that the cache added to the upstream request
+//	?                    ("?" alone: the request was unchanged; no line: there was
+//	                     no upstream request); "?? " marks a background request
+//	< 200 HIT            the response status and $upstream_cache_status
+//	<   Age: 3           its headers and body
 //	! not stored: …      the debug log
-//
-// world is one case: a cache before an upstream that says what the script says.
-type world struct {
-	t     *testing.T
-	c     *cache.Cache
-	z     *cache.Zone
-	table *variable.Table
-	conf  *config.Location
-	log   *errorlog.Logger
-	reply []string // of the upstream, for the request at hand
-	told  []string // outcomes
-	own   *request.Request
-	done  chan struct{} // closed when the own request has its reply
-	// fetch answers in place of the script; nil: the script does
-	fetch func(r *request.Request) (request.Incoming, request.Verdict)
+type fixture struct {
+	t             *testing.T
+	c             *cache.Cache
+	z             *cache.Zone
+	table         *variable.Table
+	conf          *config.Location
+	log           *errorlog.Logger
+	response      []string // the upstream's response to the current request
+	output        []string
+	clientRequest *request.Request
+	done          chan struct{} // closed when clientRequest has its response
+	// fetch, if set, responds instead of the script.
+	fetch func(r *request.Request) (request.ResponseBody, request.Action)
 }
 
-func newWorld(t *testing.T, conf string) *world {
-	w := &world{t: t, table: variable.NewTable()}
+func newFixture(t *testing.T, conf string) *fixture {
+	w := &fixture{t: t, table: variable.NewTable()}
 	request.AddVariables(w.table, request.Env{})
 	w.table.Add(variable.Variable{Name: "proxy_host", Get: func(variable.Source) ([]byte, bool) { return []byte("up"), true }})
 	text := `http { proxy_cache_path ` + t.TempDir() + `/c keys_zone=c:1m; server { listen 80; location / { proxy_pass http://up; proxy_cache c; ` + conf + ` } } }`
@@ -76,7 +74,7 @@ func newWorld(t *testing.T, conf string) *world {
 			return
 		}
 		message, _, _ = strings.Cut(message, ", client:")
-		w.told = append(w.told, "! "+strings.TrimPrefix(message, `cache "c": `))
+		w.output = append(w.output, "! "+strings.TrimPrefix(message, `cache "c": `))
 	})
 	p := loaded.HTTP.CachePaths[0]
 	o := store.Options{Name: p.Zone, Path: p.Path, KeysSize: p.Size, Inactive: p.Inactive, Log: w.log}
@@ -97,95 +95,95 @@ func newWorld(t *testing.T, conf string) *world {
 	return w
 }
 
-// newRequest makes the request of script lines.
-func (w *world) newRequest(lines []string) *request.Request {
+// newRequest builds a request from script lines.
+func (w *fixture) newRequest(lines []string) *request.Request {
 	r := &request.Request{}
 	conn := &client.Info{RemoteText: []byte("client")}
 	r.Reset(conn, w.table.Slots())
 	method, target, _ := strings.Cut(lines[0], " ")
 	line := method + " " + target + " HTTP/1.1"
-	r.Head.Reset([]byte(line))
+	r.Header.Reset([]byte(line))
 	r.Line = request.Span{End: uint32(len(line))}
 	r.Method = request.Span{End: uint32(len(method))}
 	r.Target = request.Span{Off: r.Method.End + 1, End: r.Method.End + 1 + uint32(len(target))}
-	r.Verb, r.Version = request.VerbOf([]byte(method)), request.HTTP11
+	r.MethodID, r.Version = request.LookupMethodID([]byte(method)), request.HTTP11
 	path, args, _ := strings.Cut(target, "?")
 	r.Path, r.Args = []byte(path), []byte(args)
 	for _, f := range lines[1:] {
 		name, value, _ := strings.Cut(f, ":")
-		r.Head.Add([]byte(name), []byte(strings.TrimSpace(value)))
+		r.Header.Add([]byte(name), []byte(strings.TrimSpace(value)))
 	}
-	r.Start, r.Log, r.Out, r.Site = time.Now(), w.log, request.Nowhere{}, w
+	r.Start, r.Log, r.Out, r.Location = time.Now(), w.log, request.DiscardWriter{}, w
 	return r
 }
 
-// Catches implements request.Site.
-func (w *world) Catches(int) bool { return false }
+// HasErrorPage implements request.Location.
+func (w *fixture) HasErrorPage(int) bool { return false }
 
-// Rewrites implements request.Site.
-func (w *world) Rewrites(*request.Request) bool { return false }
+// TransformsBody implements request.Location.
+func (w *fixture) TransformsBody(*request.Request) bool { return false }
 
-// Hold implements request.Site.
-func (w *world) Hold() func() { return func() {} }
+// Retain implements request.Location.
+func (w *fixture) Retain() func() { return func() {} }
 
-// Fetch implements request.Fetcher: it answers as the script says.
-func (w *world) Fetch(r *request.Request) (request.Incoming, request.Verdict) {
+// Fetch implements request.Fetcher with the scripted response.
+func (w *fixture) Fetch(r *request.Request) (request.ResponseBody, request.Action) {
 	if w.fetch != nil {
 		return w.fetch(r)
 	}
 	mark := "?"
-	if r != w.own && r.Cached.Slice == nil {
-		<-w.done // so that the script has one order
+	if r != w.clientRequest && r.Cache.Slice == nil {
+		<-w.done // keeps the output order deterministic
 		mark = "??"
 	}
 	wish := ""
 	for _, f := range []struct {
 		name  string
 		value []byte
-	}{{"If-None-Match", r.Wish.ETag}, {"If-Modified-Since", r.Wish.LastModified}, {"Range", r.Wish.Range}, {"If-Range", r.Wish.IfRange}} {
+	}{{"If-None-Match", r.FetchOptions.ETag}, {"If-Modified-Since", r.FetchOptions.LastModified}, {"Range", r.FetchOptions.Range}, {"If-Range", r.FetchOptions.IfRange}} {
 		if f.value != nil {
 			wish += " " + f.name + ": " + string(f.value)
 		}
 	}
-	if r.Wish.Get {
+	if r.FetchOptions.ConvertHead {
 		wish += " GET"
 	}
-	if r.Wish.Whole {
+	if r.FetchOptions.FullResponse {
 		wish += " whole"
 	}
-	w.told = append(w.told, mark+wish)
-	return w.answer(r)
+	w.output = append(w.output, mark+wish)
+	return w.scriptedResponse(r)
 }
 
-func (w *world) answer(r *request.Request) (request.Incoming, request.Verdict) {
-	if len(w.reply) == 0 {
-		w.told = append(w.told, "(the upstream has nothing to say)")
-		r.Fault = request.FaultError
+func (w *fixture) scriptedResponse(r *request.Request) (request.ResponseBody, request.Action) {
+	if len(w.response) == 0 {
+		w.output = append(w.output, "(the upstream has nothing to say)")
+		r.FetchFailure = request.FailureError
 		return nil, r.Reject(502)
 	}
-	r.Fault = request.FaultNone
-	switch w.reply[0] {
+	r.FetchFailure = request.FailureNone
+	switch w.response[0] {
 	case "error":
-		r.Fault = request.FaultError
+		r.FetchFailure = request.FailureError
 		return nil, r.Reject(502)
 	case "timeout":
-		r.Fault = request.FaultTimeout
+		r.FetchFailure = request.FailureTimeout
 		return nil, r.Reject(504)
 	case "invalid":
-		r.Fault = request.FaultInvalid
+		r.FetchFailure = request.FailureInvalid
 		return nil, r.Reject(502)
 	}
-	status, _ := strconv.Atoi(w.reply[0])
+	status, _ := strconv.Atoi(w.response[0])
 	b := &scriptBody{}
 	r.Upstream.Reset(nil)
 	length := int64(-2)
-	for _, line := range w.reply[1:] {
+	for _, line := range w.response[1:] {
 		if text, ok := strings.CutPrefix(line, "|"); ok {
-			b.pieces = append(b.pieces, strings.TrimPrefix(text, " "))
+			b.chunks = append(b.chunks, strings.TrimPrefix(text, " "))
 			continue
 		}
 		if line == "breaks" {
-			b.breaks = true
+			b.truncates = true
 			continue
 		}
 		if line == "chunked" {
@@ -204,69 +202,69 @@ func (w *world) answer(r *request.Request) (request.Incoming, request.Verdict) {
 		r.Upstream.Add([]byte(name), []byte(value))
 	}
 	if length == -2 {
-		length = int64(len(strings.Join(b.pieces, "")))
+		length = int64(len(strings.Join(b.chunks, "")))
 	}
-	r.Reply.Status, r.Reply.Reason, r.Reply.Length = status, nil, length
-	r.Reply.NoBody = r.Verb == request.VerbHead
+	r.Response.Status, r.Response.Reason, r.Response.Length = status, nil, length
+	r.Response.NoBody = r.MethodID == request.MethodHead
 	return b, request.Next
 }
 
-// scriptBody is a body of a script.
+// scriptBody is a scripted response body.
 type scriptBody struct {
-	pieces []string
-	breaks bool
+	chunks    []string
+	truncates bool
 }
 
-func (b *scriptBody) Next() (request.Piece, error) {
-	if len(b.pieces) == 0 {
-		if b.breaks {
-			return request.Piece{}, &request.Error{Source: request.Upstream, Reason: "broke off"}
+func (b *scriptBody) Next() (request.Chunk, error) {
+	if len(b.chunks) == 0 {
+		if b.truncates {
+			return request.Chunk{}, &request.Error{Source: request.Upstream, Reason: "broke off"}
 		}
-		return request.Piece{}, io.EOF
+		return request.Chunk{}, io.EOF
 	}
-	p := b.pieces[0]
-	b.pieces = b.pieces[1:]
-	return request.Piece{Bytes: []byte(p)}, nil
+	p := b.chunks[0]
+	b.chunks = b.chunks[1:]
+	return request.Chunk{Bytes: []byte(p)}, nil
 }
 
-func (b *scriptBody) Left() int64 { return int64(len(strings.Join(b.pieces, ""))) }
-func (b *scriptBody) Describe()   {}
-func (b *scriptBody) Close()      {}
+func (b *scriptBody) Remaining() int64 { return int64(len(strings.Join(b.chunks, ""))) }
+func (b *scriptBody) SetLogContext()   {}
+func (b *scriptBody) Close()           {}
 
-// ask sends a request through the cache and tells what comes back.
-func (w *world) ask(lines []string) {
+// doRequest sends a request through the cache and records the response.
+func (w *fixture) doRequest(lines []string) {
 	r := w.newRequest(lines)
-	w.own, w.done = r, make(chan struct{})
+	w.clientRequest, w.done = r, make(chan struct{})
 	defer close(w.done)
-	body, verdict := w.c.Fetch(r)
+	body, action := w.c.Fetch(r)
 	if body == nil {
-		w.told = append(w.told, strings.TrimSpace(fmt.Sprintf("< %d %s", r.Reply.Status, r.Cached.Status)))
-		w.tellAdded(r)
-		if verdict != request.Respond {
-			w.told = append(w.told, fmt.Sprintf("(verdict %d)", verdict))
+		w.output = append(w.output, strings.TrimSpace(fmt.Sprintf("< %d %s", r.Response.Status, r.Cache.Status)))
+		w.printAddedHeaders(r)
+		if action != request.Respond {
+			w.output = append(w.output, fmt.Sprintf("(verdict %d)", action))
 		}
 		return
 	}
-	r.Reply.Head = &r.Upstream
-	r.Reply.AnnounceParts() // as whoever passes the head on does
+	r.Response.Header = &r.Upstream
+	r.Response.SetMultipartHeader() // as the code that sends the headers does
 	text, err := readAll(body, r)
 	body.Close()
-	w.told = append(w.told, strings.TrimSpace(fmt.Sprintf("< %d %s", r.Reply.Status, r.Cached.Status)))
+	w.output = append(w.output, strings.TrimSpace(fmt.Sprintf("< %d %s", r.Response.Status, r.Cache.Status)))
 	for i := range r.Upstream.Fields {
-		if f := &r.Upstream.Fields[i]; !r.Upstream.Skips(f) && f.ID != request.FieldDate {
-			w.told = append(w.told, "<   "+string(r.Upstream.Name(f))+": "+string(r.Upstream.Value(f)))
+		if f := &r.Upstream.Fields[i]; !r.Upstream.IsSkipped(f) && f.ID != request.HeaderDate {
+			w.output = append(w.output, "<   "+string(r.Upstream.Name(f))+": "+string(r.Upstream.Value(f)))
 		}
 	}
-	if r.Reply.ContentType != nil {
-		kind, _, _ := strings.Cut(string(r.Reply.ContentType), "=")
-		w.told = append(w.told, "<   Content-Type: "+kind)
+	if r.Response.ContentType != nil {
+		kind, _, _ := strings.Cut(string(r.Response.ContentType), "=")
+		w.output = append(w.output, "<   Content-Type: "+kind)
 	}
-	if r.Reply.Ranges {
-		w.told = append(w.told, "<   Accept-Ranges: bytes")
+	if r.Response.AcceptRanges {
+		w.output = append(w.output, "<   Accept-Ranges: bytes")
 	}
-	w.tellAdded(r)
-	if r.Reply.Length >= 0 && !r.Reply.NoBody && int64(len(text)) != r.Reply.Length {
-		w.told = append(w.told, fmt.Sprintf("(%d bytes, announced were %d)", len(text), r.Reply.Length))
+	w.printAddedHeaders(r)
+	if r.Response.Length >= 0 && !r.Response.NoBody && int64(len(text)) != r.Response.Length {
+		w.output = append(w.output, fmt.Sprintf("(%d bytes, announced were %d)", len(text), r.Response.Length))
 	}
 	if text != "" {
 		for _, line := range strings.Split(strings.TrimRight(text, "\r\n"), "\n") {
@@ -274,22 +272,22 @@ func (w *world) ask(lines []string) {
 			if strings.HasPrefix(line, "--0") || strings.HasPrefix(line, "--1") || len(line) > 20 && strings.Trim(line, "-0123456789") == "" {
 				line = "--boundary"
 			}
-			w.told = append(w.told, strings.TrimRight("<   | "+line, " "))
+			w.output = append(w.output, strings.TrimRight("<   | "+line, " "))
 		}
 	}
 	if err != nil {
-		w.told = append(w.told, "<   (broken off)")
+		w.output = append(w.output, "<   (broken off)")
 	}
 }
 
-func (w *world) tellAdded(r *request.Request) {
-	for _, f := range r.Reply.Added {
-		w.told = append(w.told, "<   "+f.Name+": "+string(f.Value))
+func (w *fixture) printAddedHeaders(r *request.Request) {
+	for _, f := range r.Response.AddedHeaders {
+		w.output = append(w.output, "<   "+f.Name+": "+string(f.Value))
 	}
 }
 
-// readAll takes a body as the delivery does.
-func readAll(body request.Incoming, r *request.Request) (string, error) {
+// readAll reads a body as the proxy does when forwarding it.
+func readAll(body request.ResponseBody, r *request.Request) (string, error) {
 	var text strings.Builder
 	for {
 		p, err := body.Next()
@@ -306,7 +304,7 @@ func readAll(body request.Incoming, r *request.Request) (string, error) {
 			}
 			p.Bytes = part
 		}
-		if !r.Reply.NoBody && r.Verb != request.VerbHead {
+		if !r.Response.NoBody && r.MethodID != request.MethodHead {
 			text.Write(p.Bytes)
 		}
 	}
@@ -344,25 +342,25 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-// runScript runs a case and returns it as it went.
+// runScript runs one case and returns the script with its actual output.
 func runScript(t *testing.T, lines []string) (got string) {
 	conf := ""
-	var out, asking []string
+	var out, requestLines []string
 	for len(lines) > 0 && strings.HasPrefix(lines[0], "conf:") {
 		conf += strings.TrimPrefix(lines[0], "conf:") + "\n"
 		out, lines = append(out, lines[0]), lines[1:]
 	}
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, conf)
+		w := newFixture(t, conf)
 		defer w.z.Close()
 		flush := func() {
-			if asking == nil {
+			if requestLines == nil {
 				return
 			}
-			w.ask(asking)
+			w.doRequest(requestLines)
 			synctest.Wait()
-			out = append(out, w.told...)
-			asking, w.told, w.reply = nil, nil, nil
+			out = append(out, w.output...)
+			requestLines, w.output, w.response = nil, nil, nil
 		}
 		for _, line := range lines {
 			mark, rest, _ := strings.Cut(line, " ")
@@ -371,9 +369,9 @@ func runScript(t *testing.T, lines []string) (got string) {
 				if method, _, _ := strings.Cut(rest, " "); method == strings.ToUpper(method) && !strings.HasSuffix(method, ":") {
 					flush()
 				}
-				asking = append(asking, rest)
+				requestLines = append(requestLines, rest)
 			case mark == "^":
-				w.reply = append(w.reply, rest)
+				w.response = append(w.response, rest)
 			case strings.HasPrefix(line, "+"):
 				flush()
 				d, err := time.ParseDuration(line[1:])
@@ -384,7 +382,7 @@ func runScript(t *testing.T, lines []string) (got string) {
 			case line == "" || strings.HasPrefix(line, "#"):
 				flush()
 			default:
-				continue // an outcome
+				continue // an output line
 			}
 			out = append(out, line)
 		}

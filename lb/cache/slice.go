@@ -24,215 +24,214 @@ func UsesSlices(ps *config.ProxySettings) bool {
 	})
 }
 
-// sliced answers from slices: parts of a reply that are fetched and stored one
-// by one, as far as the client wants them. With a nil zone nothing is stored.
-func (c *Cache) sliced(r *request.Request, z *Zone) (request.Incoming, request.Verdict) {
+// fetchSliced serves a response in slices, which are fetched and stored one at a time as the client needs them. With a
+// nil zone nothing is stored.
+func (c *Cache) fetchSliced(r *request.Request, z *Zone) (request.ResponseBody, request.Action) {
 	start := int64(0)
-	if v, ok := r.Head.Get(request.FieldRange); ok && r.Depth == 0 && !r.Head.Has(request.FieldIfRange) && bytes.IndexByte(v, ',') < 0 {
-		from, _ := rangeBegins(v)
+	if v, ok := r.Header.Get(request.HeaderRange); ok && r.Depth == 0 && !r.Header.Has(request.HeaderIfRange) && bytes.IndexByte(v, ',') < 0 {
+		from, _ := firstRangeStart(v)
 		start = from / c.Slice * c.Slice
 	}
-	j := &joined{c: c, z: z, r: r, next: start}
-	body, verdict := j.slice(r)
-	if body == nil || r.Reply.Status != http.StatusPartialContent {
-		return body, verdict
+	s := &slicedBody{c: c, z: z, r: r, nextStart: start}
+	body, action := s.fetchSlice(r)
+	if body == nil || r.Response.Status != http.StatusPartialContent {
+		return body, action
 	}
-	if !j.fits() {
+	if !s.hasExpectedRange() {
 		body.Close()
-		j.complain("unexpected range in slice response")
+		s.logError("unexpected range in slice response")
 		return nil, r.Reject(http.StatusBadGateway)
 	}
-	j.body, j.at, j.end = body, start, j.total
-	tag, _ := r.Upstream.Get(request.FieldETag)
-	j.tag = bytes.Clone(tag)
-	r.Upstream.SkipAll(request.FieldContentRange)
-	p := &r.Reply
-	p.Status, p.Reason, p.Length = http.StatusOK, nil, j.total
-	return j.present()
+	s.body, s.offset, s.end = body, start, s.total
+	tag, _ := r.Upstream.Get(request.HeaderETag)
+	s.etag = bytes.Clone(tag)
+	r.Upstream.SkipID(request.HeaderContentRange)
+	p := &r.Response
+	p.Status, p.Reason, p.Length = http.StatusOK, nil, s.total
+	return s.applyConditions()
 }
 
-// joined is a body made of slices, of which one is at hand at a time.
-type joined struct {
-	c     *Cache
-	z     *Zone
-	r     *request.Request
-	sub   *request.Request // that fetches the slices after the first
-	body  request.Incoming // the slice at hand
-	span  request.Range    // of it
-	total int64            // length of the whole
-	tag   []byte           // entity tag of the first slice
-	next  int64            // where the next slice begins
-	at    int64            // how far the pieces came
-	from  int64            // where those begin that the client gets,
-	end   int64            // and end
+// slicedBody is a body made of slices, with one slice open at a time.
+type slicedBody struct {
+	c         *Cache
+	z         *Zone
+	r         *request.Request
+	sub       *request.Request     // fetches the slices after the first
+	body      request.ResponseBody // the current slice
+	span      request.Range        // range of the current slice
+	total     int64                // length of the full response
+	etag      []byte               // ETag of the first slice
+	nextStart int64                // offset of the next slice
+	offset    int64                // current read position
+	from      int64                // start of the client's range
+	end       int64                // end of the client's range
 }
 
-// slice looks for, or fetches, the slice at j.next.
-func (j *joined) slice(r *request.Request) (request.Incoming, request.Verdict) {
-	r.Cached.Slice = r.Arena().Keep(appendRange(r.Arena().Take(), request.Range{Start: j.next, End: j.next + j.c.Slice}))
-	body, verdict := j.fetch(r)
-	if body == nil || r.Reply.Status != http.StatusPartialContent {
-		return body, verdict
+// fetchSlice looks up or fetches the slice at s.nextStart.
+func (s *slicedBody) fetchSlice(r *request.Request) (request.ResponseBody, request.Action) {
+	r.Cache.Slice = r.Arena().Commit(appendRange(r.Arena().Scratch(), request.Range{Start: s.nextStart, End: s.nextStart + s.c.Slice}))
+	body, action := s.fetch(r)
+	if body == nil || r.Response.Status != http.StatusPartialContent {
+		return body, action
 	}
-	value, _ := r.Upstream.Get(request.FieldContentRange)
-	j.span, j.total = contentRange(value)
-	return body, verdict
+	value, _ := r.Upstream.Get(request.HeaderContentRange)
+	s.span, s.total = parseContentRange(value)
+	return body, action
 }
 
-func (j *joined) fetch(r *request.Request) (request.Incoming, request.Verdict) {
-	l := lookup{c: j.c, r: r, z: j.z, now: r.Start.Unix()}
-	if j.z == nil {
+func (s *slicedBody) fetch(r *request.Request) (request.ResponseBody, request.Action) {
+	l := lookup{c: s.c, r: r, z: s.z, now: r.Start.Unix()}
+	if s.z == nil {
 		return l.fetchUnstored()
 	}
 	return l.fetch()
 }
 
-// appendRange writes the value of Range that asks for a span.
+// appendRange appends the Range header value for span.
 func appendRange(dst []byte, span request.Range) []byte {
 	dst = append(strconv.AppendInt(append(dst, "bytes="...), span.Start, 10), '-')
 	return strconv.AppendInt(dst, span.End-1, 10)
 }
 
-// fits tells whether the slice is as long as it was asked for, but for the
-// last one.
-func (j *joined) fits() bool {
-	return j.total > 0 && j.span.Start == j.next && j.span.End == min(j.next+j.c.Slice, j.total)
+// hasExpectedRange reports whether the slice covers the requested range. Only the last slice may be shorter.
+func (s *slicedBody) hasExpectedRange() bool {
+	return s.total > 0 && s.span.Start == s.nextStart && s.span.End == min(s.nextStart+s.c.Slice, s.total)
 }
 
-// contentRange reads "bytes 0-9/100"; what is not so is an empty range.
-func contentRange(v []byte) (span request.Range, total int64) {
+// parseContentRange parses "bytes 0-9/100". It returns an empty range for anything else.
+func parseContentRange(v []byte) (span request.Range, total int64) {
 	v, ok := bytes.CutPrefix(v, []byte("bytes "))
 	first, rest, ok2 := bytes.Cut(v, []byte("-"))
 	last, all, ok3 := bytes.Cut(rest, []byte("/"))
-	from, to, total := seconds64(first), seconds64(last), seconds64(all)
+	from, to, total := parseDecimal(first), parseDecimal(last), parseDecimal(all)
 	if !ok || !ok2 || !ok3 || from < 0 || to < from || total <= to {
 		return request.Range{}, 0
 	}
 	return request.Range{Start: from, End: to + 1}, total
 }
 
-// present answers the client's conditions and range from the whole.
-func (j *joined) present() (request.Incoming, request.Verdict) {
-	l := lookup{c: j.c, r: j.r, z: j.z}
-	m := store.Meta{Status: http.StatusOK, ETag: j.tag, Flags: flagRanges}
-	if v, ok := j.r.Upstream.Get(request.FieldLastModified); ok {
+// applyConditions evaluates the client's conditional and Range headers against the full response.
+func (s *slicedBody) applyConditions() (request.ResponseBody, request.Action) {
+	l := lookup{c: s.c, r: s.r, z: s.z}
+	m := store.Meta{Status: http.StatusOK, ETag: s.etag, Flags: flagAcceptRanges}
+	if v, ok := s.r.Upstream.Get(request.HeaderLastModified); ok {
 		if at, ok := request.ParseDate(v); ok {
 			m.LastModified = at.Unix()
 		}
 	}
-	body, verdict := l.present(j, &m, j.total)
-	if t, ok := body.(*trimmed); ok { // the slices themselves are picked here
-		j.from, j.end = t.from, t.to
-		body = j
+	body, action := l.applyConditions(s, &m, s.total)
+	if t, ok := body.(*rangeBody); ok { // slicedBody applies the range itself
+		s.from, s.end = t.from, t.to
+		body = s
 	}
-	if j.r.Verb == request.VerbHead {
-		j.end = j.from
+	if s.r.MethodID == request.MethodHead {
+		s.end = s.from
 	}
-	return body, verdict
+	return body, action
 }
 
-// Next implements request.Incoming.
-func (j *joined) Next() (request.Piece, error) {
-	for j.at < j.end {
-		if j.at == j.span.End {
-			if err := j.advance(); err != nil {
-				return request.Piece{}, err
+// Next implements request.ResponseBody.
+func (s *slicedBody) Next() (request.Chunk, error) {
+	for s.offset < s.end {
+		if s.offset == s.span.End {
+			if err := s.nextSlice(); err != nil {
+				return request.Chunk{}, err
 			}
 		}
-		p, err := j.body.Next()
-		if err == io.EOF && j.at != j.span.End {
-			j.complain("a slice is shorter than it says")
-			return request.Piece{}, broken()
+		p, err := s.body.Next()
+		if err == io.EOF && s.offset != s.span.End {
+			s.logError("a slice is shorter than it says")
+			return request.Chunk{}, sliceMismatchError()
 		}
 		if err == io.EOF {
 			continue
 		}
 		if err != nil {
-			return request.Piece{}, err
+			return request.Chunk{}, err
 		}
-		start := j.at
-		j.at += pieceLen(p)
-		if p, ok := cut(p, start, j.from, j.end); ok {
+		start := s.offset
+		s.offset += chunkLen(p)
+		if p, ok := trimChunk(p, start, s.from, s.end); ok {
 			return p, nil
 		}
 	}
-	return request.Piece{}, io.EOF
+	return request.Chunk{}, io.EOF
 }
 
-func broken() error {
+func sliceMismatchError() error {
 	return &request.Error{Source: request.Upstream, Status: http.StatusBadGateway, Reason: SliceMismatch.String()}
 }
 
-// advance goes on to the next slice, which must be of the same whole.
-func (j *joined) advance() error {
-	j.body.Close()
-	j.body = nil
-	j.sub = cmp.Or(j.sub, j.r).Detached() // a new one for each slice, so that memory does not grow with their number
-	j.sub.Start, j.sub.Out = time.Now(), sliceOut{r: j.r}
-	if j.r.Reply.HeadSent && !j.r.Reply.Spooled {
-		if err := j.r.Out.Flush(); err != nil {
-			return request.ErrLeft
+// nextSlice opens the next slice and checks that it belongs to the same response.
+func (s *slicedBody) nextSlice() error {
+	s.body.Close()
+	s.body = nil
+	s.sub = cmp.Or(s.sub, s.r).CloneDetached() // a new one for each slice, so that memory does not grow with their number
+	s.sub.Start, s.sub.Out = time.Now(), sliceOut{r: s.r}
+	if s.r.Response.HeadersSent && !s.r.Response.Spooled {
+		if err := s.r.Out.Flush(); err != nil {
+			return request.ErrClientClosed
 		}
 	}
-	j.next = j.span.End
-	total := j.total
-	j.sub.Reply = request.Reply{Length: -1}
-	body, _ := j.slice(j.sub)
-	if j.body = body; body == nil || j.sub.Reply.Status != http.StatusPartialContent {
-		j.complain("unexpected status in slice response")
-		return broken()
+	s.nextStart = s.span.End
+	total := s.total
+	s.sub.Response = request.Response{Length: -1}
+	body, _ := s.fetchSlice(s.sub)
+	if s.body = body; body == nil || s.sub.Response.Status != http.StatusPartialContent {
+		s.logError("unexpected status in slice response")
+		return sliceMismatchError()
 	}
-	j.sub.Reply.HeadSent = true // that of the whole
-	tag, _ := j.sub.Upstream.Get(request.FieldETag)
+	s.sub.Response.HeadersSent = true // the full response's headers were sent
+	tag, _ := s.sub.Upstream.Get(request.HeaderETag)
 	switch {
-	case j.total != total || !j.fits():
-		j.complain("unexpected range in slice response")
-		return broken()
-	case !bytes.Equal(tag, j.tag):
-		j.complain("etag mismatch in slice response")
-		return broken()
+	case s.total != total || !s.hasExpectedRange():
+		s.logError("unexpected range in slice response")
+		return sliceMismatchError()
+	case !bytes.Equal(tag, s.etag):
+		s.logError("etag mismatch in slice response")
+		return sliceMismatchError()
 	}
 	return nil
 }
 
-// sliceOut is the Out of a slice that the client gets as a part of the whole:
-// what is held back of that is sent while more of the slice is waited for.
+// sliceOut is the Out of a slice subrequest. It flushes the client's buffered output while the subrequest waits for
+// more data.
 type sliceOut struct {
-	request.Nowhere
+	request.DiscardWriter
 	r *request.Request
 }
 
-// Flush implements request.Out.
+// Flush implements request.ResponseWriter.
 func (o sliceOut) Flush() error {
-	if o.r.Reply.Spooled {
+	if o.r.Response.Spooled {
 		return nil
 	}
 	return o.r.Out.Flush()
 }
 
-// Push implements request.Out.
-func (o sliceOut) Push() (rest bool, err error) {
-	if o.r.Reply.Spooled {
+// TryFlush implements request.ResponseWriter.
+func (o sliceOut) TryFlush() (rest bool, err error) {
+	if o.r.Response.Spooled {
 		return false, nil
 	}
-	return o.r.Out.Push()
+	return o.r.Out.TryFlush()
 }
 
-func (j *joined) complain(what string) { j.r.LogError(errorlog.Error, what) }
+func (s *slicedBody) logError(msg string) { s.r.LogError(errorlog.Error, msg) }
 
-// Left implements request.Incoming.
-func (j *joined) Left() int64 { return max(j.end-max(j.at, j.from), 0) }
+// Remaining implements request.ResponseBody.
+func (s *slicedBody) Remaining() int64 { return max(s.end-max(s.offset, s.from), 0) }
 
-// Describe implements request.Incoming.
-func (j *joined) Describe() {
-	if j.body != nil {
-		j.body.Describe()
+// SetLogContext implements request.ResponseBody.
+func (s *slicedBody) SetLogContext() {
+	if s.body != nil {
+		s.body.SetLogContext()
 	}
 }
 
-// Close implements request.Incoming.
-func (j *joined) Close() {
-	if j.body != nil {
-		j.body.Close()
+// Close implements request.ResponseBody.
+func (s *slicedBody) Close() {
+	if s.body != nil {
+		s.body.Close()
 	}
 }

@@ -15,7 +15,7 @@ type stalledBody struct {
 	started bool
 }
 
-func (b *stalledBody) Next() (request.Piece, error) {
+func (b *stalledBody) Next() (request.Chunk, error) {
 	if b.started {
 		time.Sleep(time.Minute)
 	}
@@ -30,18 +30,18 @@ func TestLockLimitsApplyToStalledBody(t *testing.T) {
 		"proxy_cache_lock_timeout 1h; proxy_cache_lock_age 3s;": {"MISS xy 2m0s": 1, "MISS a 5s": 1, "HIT a 5s": 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t, "proxy_cache_lock on; proxy_cache_valid 1h;"+conf)
+			w := newFixture(t, "proxy_cache_lock on; proxy_cache_valid 1h;"+conf)
 			defer w.z.Close()
-			o := &origin{pieces: []string{"a"}}
-			w.fetch = func(r *request.Request) (request.Incoming, request.Verdict) {
+			o := &origin{chunks: []string{"a"}}
+			w.fetch = func(r *request.Request) (request.ResponseBody, request.Action) {
 				first := o.fetches.Load() == 0
-				body, verdict := o.fetch(r)
+				body, action := o.fetch(r)
 				if first {
-					body, r.Reply.Length = &stalledBody{scriptBody: scriptBody{pieces: []string{"x", "y"}}}, 2
+					body, r.Response.Length = &stalledBody{scriptBody: scriptBody{chunks: []string{"x", "y"}}}, 2
 				}
-				return body, verdict
+				return body, action
 			}
-			if got := w.crowd(3, "GET /"); !maps.Equal(got, want) {
+			if got := w.requestConcurrently(3, "GET /"); !maps.Equal(got, want) {
 				t.Errorf("%s got %v, want %v", conf, got, want)
 			}
 		})
@@ -51,13 +51,13 @@ func TestLockLimitsApplyToStalledBody(t *testing.T) {
 func TestLockSharesBodyThatKeepsArriving(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "proxy_cache_lock on; proxy_cache_valid 1h; proxy_cache_lock_timeout 2s; proxy_cache_lock_age 2s;")
+		w := newFixture(t, "proxy_cache_lock on; proxy_cache_valid 1h; proxy_cache_lock_timeout 2s; proxy_cache_lock_age 2s;")
 		defer w.z.Close()
-		o := &origin{pieces: []string{"a", "b", "c", "d", "e", "f"}}
+		o := &origin{chunks: []string{"a", "b", "c", "d", "e", "f"}}
 		w.fetch = o.fetch
-		go w.crowd(1, "GET /")
+		go w.requestConcurrently(1, "GET /")
 		time.Sleep(3500 * time.Millisecond)
-		if got := w.crowd(2, "GET /"); got["HIT abcdef 3.5s"] != 2 || o.fetches.Load() != 1 {
+		if got := w.requestConcurrently(2, "GET /"); got["HIT abcdef 3.5s"] != 2 || o.fetches.Load() != 1 {
 			t.Errorf("%v after %d fetches", got, o.fetches.Load())
 		}
 	})
@@ -73,18 +73,18 @@ func TestBare304RenewsEntryWithRFCOff(t *testing.T) {
 		{"proxy_cache_valid 10s;", "Expires: Sat, 01 Jan 2000 00:00:10 GMT", ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t, "proxy_cache_rfc off; proxy_cache_revalidate on;"+c.conf)
+			w := newFixture(t, "proxy_cache_rfc off; proxy_cache_revalidate on;"+c.conf)
 			defer w.z.Close()
-			o := &origin{fields: `ETag: "1"|` + c.stored, pieces: []string{"a"}}
+			o := &origin{headers: `ETag: "1"|` + c.stored, chunks: []string{"a"}}
 			w.fetch = o.fetch
-			w.crowd(1, "GET /")
-			o.fields = c.confirmed
+			w.requestConcurrently(1, "GET /")
+			o.headers = c.confirmed
 			for _, step := range []struct {
 				after time.Duration
 				want  string
 			}{{20 * time.Second, "REVALIDATED a 0s"}, {5 * time.Second, "HIT a 0s"}, {20 * time.Second, "REVALIDATED a 0s"}} {
 				time.Sleep(step.after)
-				if got := w.crowd(1, "GET /"); got[step.want] != 1 {
+				if got := w.requestConcurrently(1, "GET /"); got[step.want] != 1 {
 					t.Errorf("%v: got %v, want %s", c, got, step.want)
 				}
 			}

@@ -11,182 +11,180 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// serve answers with a stored reply, which it takes over.
-func (l *lookup) serve(e *store.Entry, s request.CacheStatus) (request.Incoming, request.Verdict) {
-	b := l.bodyOf(e, s)
-	l.reply(e.Meta(), e.Len())
-	body, verdict := l.present(b, e.Meta(), e.Len())
+// serveEntry responds with a stored entry and takes ownership of it.
+func (l *lookup) serveEntry(e *store.Entry, s request.CacheStatus) (request.ResponseBody, request.Action) {
+	b := l.newStoredBody(e, s)
+	l.setResponseHeader(e.Meta(), e.Len())
+	body, action := l.applyConditions(b, e.Meta(), e.Len())
 	if body != nil {
 		l.addAge(e.Meta())
 	}
-	return body, verdict
+	return body, action
 }
 
-// bodyOf makes an entry the body of the reply.
-func (l *lookup) bodyOf(e *store.Entry, s request.CacheStatus) *storedBody {
-	b := storedBodies.Get().(*storedBody)
-	b.e, b.z, b.r, b.status = e, l.z, l.r, s
-	b.one[0] = request.Range{End: e.Len()}
-	b.ranges = b.one[:1]
-	l.r.Cached.Status = s
+// newStoredBody returns a response body that reads from e.
+func (l *lookup) newStoredBody(e *store.Entry, s request.CacheStatus) *storedBody {
+	b := storedBodyPool.Get().(*storedBody)
+	b.entry, b.z, b.r, b.status = e, l.z, l.r, s
+	b.singleRange[0] = request.Range{End: e.Len()}
+	b.ranges = b.singleRange[:1]
+	l.r.Cache.Status = s
 	return b
 }
 
-// reply makes a stored head the upstream's.
-func (l *lookup) reply(m *store.Meta, length int64) {
+// setResponseHeader loads the stored status and headers as if the upstream had sent them.
+func (l *lookup) setResponseHeader(m *store.Meta, length int64) {
 	r := l.r
-	p := &r.Reply
+	p := &r.Response
 	p.Status, p.Length = m.Status, length
-	p.NoBody = r.Verb == request.VerbHead || bodyless(m.Status)
-	if p.Reason = readHead(&r.Upstream, m.Head); len(p.Reason) == 0 {
-		p.Reason = nil // HTTP/2 has none
+	p.NoBody = r.MethodID == request.MethodHead || isBodylessStatus(m.Status)
+	if p.Reason = decodeHeader(&r.Upstream, m.Header); len(p.Reason) == 0 {
+		p.Reason = nil // HTTP/2 has no reason phrase
 	}
 	r.Trailers.Reset(nil)
 }
 
-// addAge tells how old a stored reply is (RFC 9111, 5.1), and when it was made,
-// which nginx does not. One that the upstream has just confirmed is as good as new.
+// addAge sets Age (RFC 9111, 5.1) and the original Date on a stored response; nginx does neither. A response that was
+// just revalidated counts as new.
 func (l *lookup) addAge(m *store.Meta) {
 	r := l.r
-	r.Cached.Age = max(m.Age+l.now-m.Stored, 0)
-	if !l.c.rfc || r.Cached.Status == request.CacheRevalidated {
+	r.Cache.Age = max(m.Age+l.now-m.StoredAt, 0)
+	if !l.c.rfc || r.Cache.Status == request.CacheRevalidated {
 		return
 	}
-	r.Upstream.SkipAll(request.FieldAge)
-	r.Reply.Add("Age", r.Arena().Keep(strconv.AppendInt(r.Arena().Take(), r.Cached.Age, 10)))
-	if made, ok := r.Upstream.Get(request.FieldDate); ok {
-		r.Reply.Date = r.Arena().Copy(made)
+	r.Upstream.SkipID(request.HeaderAge)
+	r.Response.Add("Age", r.Arena().Commit(strconv.AppendInt(r.Arena().Scratch(), r.Cache.Age, 10)))
+	if date, ok := r.Upstream.Get(request.HeaderDate); ok {
+		r.Response.Date = r.Arena().Copy(date)
 	} else {
-		r.Reply.Date = r.Arena().Keep(time.Unix(m.Stored, 0).UTC().AppendFormat(r.Arena().Take(), http.TimeFormat))
+		r.Response.Date = r.Arena().Commit(time.Unix(m.StoredAt, 0).UTC().AppendFormat(r.Arena().Scratch(), http.TimeFormat))
 	}
 }
 
-// storedBody is the body of a stored reply, or the ranges of it that were
-// asked for.
+// storedBody is the body of a stored response, or the requested ranges of it.
 type storedBody struct {
-	e      *store.Entry
-	z      *Zone
-	r      *request.Request
-	status request.CacheStatus
-	ranges []request.Range
-	one    [1]request.Range
-	parts  *request.Multipart // several ranges; nil: one
-	next   int                // of ranges
-	inside bool               // the part's head has been sent
-	head   []byte
+	entry         *store.Entry
+	z             *Zone
+	r             *request.Request
+	status        request.CacheStatus
+	ranges        []request.Range
+	singleRange   [1]request.Range
+	multipart     *request.Multipart // nil for a single range
+	next          int                // index into ranges
+	delimiterSent bool               // the current part's multipart header was sent
+	delimiter     []byte
 }
 
-var storedBodies = sync.Pool{New: func() any { return &storedBody{} }}
+var storedBodyPool = sync.Pool{New: func() any { return &storedBody{} }}
 
-// Next implements request.Incoming.
-func (b *storedBody) Next() (request.Piece, error) {
+// Next implements request.ResponseBody.
+func (b *storedBody) Next() (request.Chunk, error) {
 	if b.next == len(b.ranges) {
-		if b.parts == nil || b.inside {
-			return request.Piece{}, io.EOF
+		if b.multipart == nil || b.delimiterSent {
+			return request.Chunk{}, io.EOF
 		}
-		b.inside = true // the end is sent once
-		b.head = b.parts.AppendEnd(b.head[:0])
-		return request.Piece{Bytes: b.head}, nil
+		b.delimiterSent = true // send the closing delimiter only once
+		b.delimiter = b.multipart.AppendEnd(b.delimiter[:0])
+		return request.Chunk{Bytes: b.delimiter}, nil
 	}
 	part := b.ranges[b.next]
-	if b.parts != nil && !b.inside {
-		b.inside = true
-		b.head = b.parts.AppendPart(b.head[:0], part)
-		return request.Piece{Bytes: b.head}, nil
+	if b.multipart != nil && !b.delimiterSent {
+		b.delimiterSent = true
+		b.delimiter = b.multipart.AppendPartHeader(b.delimiter[:0], part)
+		return request.Chunk{Bytes: b.delimiter}, nil
 	}
-	b.inside = false
+	b.delimiterSent = false
 	b.next++
-	if mem, ok := b.e.Bytes(); ok {
-		return request.Piece{Bytes: mem[part.Start:part.End:part.End], Held: true}, nil
+	if mem, ok := b.entry.Bytes(); ok {
+		return request.Chunk{Bytes: mem[part.Start:part.End:part.End], Stable: true}, nil
 	}
-	f, offset := b.e.File()
-	return request.Piece{File: f, Offset: offset + part.Start, Length: part.Len()}, nil
+	f, offset := b.entry.File()
+	return request.Chunk{File: f, Offset: offset + part.Start, Length: part.Len()}, nil
 }
 
-// Left implements request.Incoming.
-func (b *storedBody) Left() int64 {
+// Remaining implements request.ResponseBody.
+func (b *storedBody) Remaining() int64 {
 	left := int64(0)
 	for _, part := range b.ranges[b.next:] {
 		left += part.Len()
 	}
-	if left == 0 && b.parts != nil && !b.inside {
-		return -1 // its end
+	if left == 0 && b.multipart != nil && !b.delimiterSent {
+		return -1 // the closing delimiter remains
 	}
 	return left
 }
 
-// Describe implements request.Incoming: no upstream took part.
-func (b *storedBody) Describe() {}
+// SetLogContext implements request.ResponseBody. No upstream was involved.
+func (b *storedBody) SetLogContext() {}
 
-// Close implements request.Incoming.
+// Close implements request.ResponseBody.
 func (b *storedBody) Close() {
-	b.z.note(b.status, b.r.Reply.BodySent)
-	b.e.Release()
-	*b = storedBody{head: b.head[:0]}
-	storedBodies.Put(b)
+	b.z.recordResponse(b.status, b.r.Response.BodySent)
+	b.entry.Release()
+	*b = storedBody{delimiter: b.delimiter[:0]}
+	storedBodyPool.Put(b)
 }
 
-// pick restricts the body to some of its ranges; several are framed as parts.
-func (b *storedBody) pick(ranges []request.Range, parts *request.Multipart) {
-	b.ranges, b.parts = ranges, parts
+// setRanges restricts the body to ranges. Multiple ranges are sent as multipart/byteranges.
+func (b *storedBody) setRanges(ranges []request.Range, parts *request.Multipart) {
+	b.ranges, b.multipart = ranges, parts
 }
 
-// share answers with the reply that another request has begun to store; ok is
-// false where it has arrived meanwhile, failed or stalled, and has to be looked for again.
-func (l *lookup) share() (body request.Incoming, verdict request.Verdict, ok bool) {
-	f := l.flight
+// serveShared serves the response that another request is storing. ok is false if that fill has since completed, failed
+// or stalled; the caller must then repeat the lookup.
+func (l *lookup) serveShared() (body request.ResponseBody, action request.Action, ok bool) {
+	f := l.inflight
 	fill := f.fill
-	l.flight = nil
+	l.inflight = nil
 	m := fill.Meta()
-	if len(m.Vary) > 0 && l.c.heeds(request.FieldVary) && digest(l.r, m.Vary) != m.Variant {
-		body, verdict = l.anew(l.missed()) // it is another variant
-		return body, verdict, true
+	if len(m.Vary) > 0 && l.c.honors(request.HeaderVary) && variantDigest(l.r, m.Vary) != m.Variant {
+		body, action = l.fetchAndStore(l.missStatus()) // a different variant
+		return body, action, true
 	}
 	reader := fill.Reader(0)
 	if reader == nil {
-		wait(l.r, f.landed, l.c.LockTimeout) // it is being put in its place
+		waitForSignal(l.r, f.done, l.c.LockTimeout) // the fill is being committed
 		return nil, 0, false
 	}
 	switch l.awaitBody(f) {
-	case boardAgain:
+	case lockRetry:
 		reader.Close()
 		return nil, 0, false
-	case boardLeft:
+	case lockClientClosed:
 		reader.Close()
-		return nil, l.clientLeft(), true
+		return nil, l.abortClientClosed(), true
 	}
-	l.drop()
+	l.releaseStored()
 	l.now = time.Now().Unix()
-	l.status, l.r.Cached.Status = request.CacheHit, request.CacheHit
-	l.reply(m, fill.Length())
-	b := &arriving{r: l.r, z: l.z, reader: reader, left: fill.Length()}
-	if body, verdict = l.present(b, m, fill.Length()); body != nil {
+	l.status, l.r.Cache.Status = request.CacheHit, request.CacheHit
+	l.setResponseHeader(m, fill.Length())
+	b := &sharedBody{r: l.r, z: l.z, reader: reader, remaining: fill.Length()}
+	if body, action = l.applyConditions(b, m, fill.Length()); body != nil {
 		l.addAge(m)
 	}
-	return body, verdict, true
+	return body, action, true
 }
 
-// arriving is the body of a reply that another request stores at the moment.
-type arriving struct {
-	r       *request.Request
-	z       *Zone
-	reader  *store.FillReader
-	left    int64 // -1: unknown
-	buf     []byte
-	watched bool
+// sharedBody reads a response body while another request stores it.
+type sharedBody struct {
+	r         *request.Request
+	z         *Zone
+	reader    *store.FillReader
+	remaining int64 // -1 if unknown
+	buf       []byte
+	watched   bool
 }
 
-// arrivingBuffer is how much is read at once.
-const arrivingBuffer = 32 << 10
+const readBufferSize = 32 << 10
 
-// Next implements request.Incoming.
-func (b *arriving) Next() (request.Piece, error) {
+// Next implements request.ResponseBody.
+func (b *sharedBody) Next() (request.Chunk, error) {
 	if b.buf == nil {
-		b.buf = make([]byte, arrivingBuffer)
+		b.buf = make([]byte, readBufferSize)
 	}
-	if b.r.Reply.HeadSent && !b.r.Reply.Spooled {
-		if err := b.r.Out.Flush(); err != nil { // what comes next may take its time
-			return request.Piece{}, request.ErrLeft
+	if b.r.Response.HeadersSent && !b.r.Response.Spooled {
+		if err := b.r.Out.Flush(); err != nil { // the next read may block
+			return request.Chunk{}, request.ErrClientClosed
 		}
 	}
 	if !b.watched {
@@ -197,31 +195,30 @@ func (b *arriving) Next() (request.Piece, error) {
 	switch err {
 	case nil:
 	case io.EOF:
-		b.left = 0
-		return request.Piece{}, io.EOF
+		b.remaining = 0
+		return request.Chunk{}, io.EOF
 	case store.ErrInterrupted:
-		return request.Piece{}, request.ErrLeft
+		return request.Chunk{}, request.ErrClientClosed
 	default:
-		return request.Piece{}, &request.Error{Source: request.Upstream, Reason: BrokeOff.String(), Cause: err}
+		return request.Chunk{}, &request.Error{Source: request.Upstream, Reason: Truncated.String(), Cause: err}
 	}
-	if b.left > 0 {
-		b.left -= int64(len(p))
+	if b.remaining > 0 {
+		b.remaining -= int64(len(p))
 	}
-	return request.Piece{Bytes: p}, nil
+	return request.Chunk{Bytes: p}, nil
 }
 
-// Left implements request.Incoming.
-func (b *arriving) Left() int64 { return b.left }
+// Remaining implements request.ResponseBody.
+func (b *sharedBody) Remaining() int64 { return b.remaining }
 
-// Describe implements request.Incoming: the other request tells of its
-// upstream.
-func (b *arriving) Describe() {}
+// SetLogContext implements request.ResponseBody. The fetching request reports the upstream.
+func (b *sharedBody) SetLogContext() {}
 
-// Close implements request.Incoming.
-func (b *arriving) Close() {
+// Close implements request.ResponseBody.
+func (b *sharedBody) Close() {
 	if b.watched {
 		b.r.Out.Unwatch()
 	}
-	b.z.note(request.CacheHit, b.r.Reply.BodySent)
+	b.z.recordResponse(request.CacheHit, b.r.Response.BodySent)
 	b.reader.Close()
 }

@@ -8,50 +8,48 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// targeted reads CDN-Cache-Control, which speaks to caches that stand in for the
-// server, as weir does, and counts in place of Cache-Control and Expires (RFC
-// 9213). aimed is false where there is none, or none that is well-formed.
-func (u *rules) targeted(k *candidate) (c control, aimed bool) {
-	if !k.head.Has(request.FieldCDNCacheControl) || !u.heeds(request.FieldCDNCacheControl) {
+// cdnCacheControl parses CDN-Cache-Control, which targets gateway caches such as weir and overrides Cache-Control and
+// Expires (RFC 9213). found is false if the header is absent or malformed.
+func (p *policy) cdnCacheControl(k *candidate) (c cacheControl, found bool) {
+	if !k.header.Has(request.HeaderCDNCacheControl) || !p.honors(request.HeaderCDNCacheControl) {
 		return c, false
 	}
 	var lines []string
-	for i := range k.head.Fields {
-		if f := &k.head.Fields[i]; f.ID == request.FieldCDNCacheControl {
-			lines = append(lines, string(k.head.Value(f)))
+	for i := range k.header.Fields {
+		if f := &k.header.Fields[i]; f.ID == request.HeaderCDNCacheControl {
+			lines = append(lines, string(k.header.Value(f)))
 		}
 	}
-	said, err := httpsfv.UnmarshalDictionary(lines)
-	if err != nil || len(said.Names()) == 0 {
+	dict, err := httpsfv.UnmarshalDictionary(lines)
+	if err != nil || len(dict.Names()) == 0 {
 		return c, false
 	}
-	c = nothingSaid()
-	for _, name := range said.Names() {
-		member, _ := said.Get(name)
-		if arg, given, ok := directiveArg(name, member); ok {
-			c.set([]byte(name), arg, given)
+	c = emptyCacheControl()
+	for _, name := range dict.Names() {
+		member, _ := dict.Get(name)
+		if arg, hasArg, ok := directiveArg(name, member); ok {
+			c.setDirective([]byte(name), arg, hasArg)
 		}
 	}
 	return c, true
 }
 
-// directiveArg turns the value of a member into what Cache-Control would have
-// as argument; one of another type than the directive's becomes no number, or no
-// list of fields. ok is false for a directive that says it does not hold.
-func directiveArg(name string, member httpsfv.Member) (arg []byte, given, ok bool) {
-	fields := name == "no-cache" || name == "private" // which may name some
-	item, _ := member.(httpsfv.Item)                  // a list in its place has no value
+// directiveArg converts a dictionary member to the equivalent Cache-Control argument. A value of the wrong type becomes
+// an invalid number or an absent header list. ok is false if the value is the boolean false.
+func directiveArg(name string, member httpsfv.Member) (arg []byte, hasArg, ok bool) {
+	takesHeaderList := name == "no-cache" || name == "private"
+	item, _ := member.(httpsfv.Item) // an inner list yields no value
 	switch v := item.Value.(type) {
 	case bool:
 		return nil, false, v
 	case int64:
 		arg = strconv.AppendInt(nil, v, 10)
 	case string:
-		if fields {
+		if takesHeaderList {
 			return []byte(v), true, true
 		}
 	}
-	if fields {
+	if takesHeaderList {
 		return nil, false, true
 	}
 	return arg, true, true

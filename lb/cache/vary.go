@@ -9,20 +9,18 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// maxVary bounds the Vary of a reply that is stored, in bytes: each hit has to
-// go through it.
+// maxVary limits the Vary value of a stored response, in bytes, because every hit processes it.
 const maxVary = 1 << 10
 
-// varyOf joins the Vary fields of a reply. The reason is not Stored where the
-// reply cannot be chosen by them.
-func varyOf(arena *variable.Arena, h *request.Head) ([]byte, Reason) {
-	i := h.First(request.FieldVary)
+// joinVary joins the Vary headers of a response. The Reason is not Stored if they make it uncacheable.
+func joinVary(arena *variable.Arena, h *request.Header) ([]byte, Reason) {
+	i := h.Index(request.HeaderVary)
 	if i < 0 {
 		return nil, Stored
 	}
-	dst := arena.Take()
+	dst := arena.Scratch()
 	for ; i < len(h.Fields); i++ {
-		if h.Fields[i].ID != request.FieldVary {
+		if h.Fields[i].ID != request.HeaderVary {
 			continue
 		}
 		if len(dst) > 0 {
@@ -30,47 +28,46 @@ func varyOf(arena *variable.Arena, h *request.Head) ([]byte, Reason) {
 		}
 		dst = append(dst, h.Value(&h.Fields[i])...)
 	}
-	dst = arena.Keep(dst)
+	dst = arena.Commit(dst)
 	switch {
-	case lists(dst, []byte("*")):
-		return nil, VariesByAll
+	case listContains(dst, []byte("*")):
+		return nil, VaryWildcard
 	case len(dst) > maxVary:
-		return nil, VariesTooMuch
+		return nil, VaryTooLong
 	case len(bytes.Trim(dst, " \t,")) == 0:
 		return nil, Stored
 	}
 	return dst, Stored
 }
 
-// digest tells the requests apart that Vary tells apart: by the values of the
-// fields that it names (RFC 9111, 4.1). Several fields of a name count as one
-// list, and white space around its members does not count.
-func digest(r *request.Request, vary []byte) [md5.Size]byte {
-	dst := r.Arena().Take()
+// variantDigest hashes the values of the request headers that vary names (RFC 9111, 4.1). Repeated headers count as one
+// list, and whitespace around its members is ignored.
+func variantDigest(r *request.Request, vary []byte) [md5.Size]byte {
+	dst := r.Arena().Scratch()
 	dst = append(append(dst, vary...), '\n')
 	for list := vary; len(list) > 0; {
 		var name []byte
 		name, list, _ = bytes.Cut(list, []byte(","))
-		if name = ascii.TrimSpace(name); r.Withheld == 0 || !r.Withheld.Has(request.Known(name)) {
-			dst = appendValues(dst, &r.Head, name)
+		if name = ascii.TrimSpace(name); r.HiddenHeaders == 0 || !r.HiddenHeaders.Has(request.LookupHeaderID(name)) {
+			dst = appendHeaderValues(dst, &r.Header, name)
 		}
 		dst = append(dst, '\n')
 	}
-	return md5.Sum(r.Arena().Keep(dst))
+	return md5.Sum(r.Arena().Commit(dst))
 }
 
-func appendValues(dst []byte, h *request.Head, name []byte) []byte {
-	id := request.Known(name)
+func appendHeaderValues(dst []byte, h *request.Header, name []byte) []byte {
+	id := request.LookupHeaderID(name)
 	for i := range h.Fields {
 		f := &h.Fields[i]
-		if f.ID != id || id == request.FieldOther && !request.EqualFold(h.Name(f), name) {
+		if f.ID != id || id == request.HeaderOther && !request.EqualFold(h.Name(f), name) {
 			continue
 		}
 		for value := h.Value(f); ; {
 			var member []byte
 			var more bool
 			member, value, more = bytes.Cut(value, []byte(","))
-			dst = append(append(dst, ','), ascii.TrimSpace(member)...) // ahead of each, so that an empty field differs from none
+			dst = append(append(dst, ','), ascii.TrimSpace(member)...) // a leading comma distinguishes an empty header from a missing one
 			if !more {
 				break
 			}

@@ -8,67 +8,65 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// Zone is what stands behind one `proxy_cache_path`: the store, the fetches at
-// work, and the counters. It outlives configurations.
+// Zone holds the state of one proxy_cache_path: the store, in-flight fetches and counters. It survives reloads.
 type Zone struct {
 	*store.Zone
-	flights   flights
-	refreshes refreshes
-	counters  [request.CacheStatuses]counter
-	users     int // guarded by Set.mu
+	fetches   fetchGroup
+	refreshes refreshGroup
+	counters  [request.NumCacheStatuses]counter
+	refs      int // guarded by Set.mu
 	set       *Set
 }
 
-// counter counts the replies of one status.
+// counter counts the responses with one cache status.
 type counter struct {
-	responses, bytes         atomic.Int64
-	responsesKept, bytesKept atomic.Int64 // of those: what was stored
+	responses, bytes             atomic.Int64
+	responsesStored, bytesStored atomic.Int64 // the subset that was stored
 }
 
-// Count is what a counter has come to.
+// Count is a snapshot of the counters for one cache status.
 type Count struct {
 	Responses, Bytes         int64
-	ResponsesKept, BytesKept int64 // of those that were fetched: what was stored
+	ResponsesKept, BytesKept int64 // fetched responses that were stored
 }
 
-// Counted returns how many replies of a status there were, and their bytes.
-func (z *Zone) Counted(s request.CacheStatus) Count {
+// CountFor returns the number of responses and bytes with cache status s.
+func (z *Zone) CountFor(s request.CacheStatus) Count {
 	c := &z.counters[s]
-	return Count{c.responses.Load(), c.bytes.Load(), c.responsesKept.Load(), c.bytesKept.Load()}
+	return Count{c.responses.Load(), c.bytes.Load(), c.responsesStored.Load(), c.bytesStored.Load()}
 }
 
-// ResetCounts sets the counters back.
+// ResetCounts sets all counters to zero.
 func (z *Zone) ResetCounts() {
 	for i := range z.counters {
 		c := &z.counters[i]
-		for _, n := range []*atomic.Int64{&c.responses, &c.bytes, &c.responsesKept, &c.bytesKept} {
+		for _, n := range []*atomic.Int64{&c.responses, &c.bytes, &c.responsesStored, &c.bytesStored} {
 			n.Store(0)
 		}
 	}
 }
 
-// Counts returns all that was counted, by status, for the process that takes this one's place.
+// Counts returns all counters, indexed by cache status, for handover to the new process.
 func (z *Zone) Counts() []Count {
-	list := make([]Count, request.CacheStatuses)
+	list := make([]Count, request.NumCacheStatuses)
 	for s := range list {
-		list[s] = z.Counted(request.CacheStatus(s))
+		list[s] = z.CountFor(request.CacheStatus(s))
 	}
 	return list
 }
 
-// AddCounts adds what the process before this one has counted.
+// AddCounts adds the counters of the old process.
 func (z *Zone) AddCounts(list []Count) {
 	for s := range min(len(list), len(z.counters)) {
 		c := &z.counters[s]
 		c.responses.Add(list[s].Responses)
 		c.bytes.Add(list[s].Bytes)
-		c.responsesKept.Add(list[s].ResponsesKept)
-		c.bytesKept.Add(list[s].BytesKept)
+		c.responsesStored.Add(list[s].ResponsesKept)
+		c.bytesStored.Add(list[s].BytesKept)
 	}
 }
 
-// Set holds the zones of one balancer. The zero Set is ready; it is safe for
-// concurrent use.
+// Set holds the zones of one balancer. The zero value is ready to use, and a Set is safe for concurrent use.
 type Set struct {
 	stores store.Set
 	mu     sync.Mutex
@@ -77,55 +75,55 @@ type Set struct {
 	onPurge atomic.Pointer[PurgeFunc] // nil until the first upgrade
 }
 
-// Yield is that of store.Set.
-func (s *Set) Yield(on bool) { s.stores.Yield(on) }
+// PauseEviction pauses or resumes eviction in all zones. See store.Set.PauseEviction.
+func (s *Set) PauseEviction(on bool) { s.stores.PauseEviction(on) }
 
-// Open returns the zone of a directory, made where there is none yet; each
-// Open is followed by a Close in the end. See store.Set.Open.
+// Open returns the zone for a directory, creating it if needed. Each Open must be matched by a Close. See
+// store.Set.Open.
 func (s *Set) Open(o store.Options) (*Zone, error) {
-	under, err := s.stores.Open(o)
+	storeZone, err := s.stores.Open(o)
 	if err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	z := s.zones[under]
+	z := s.zones[storeZone]
 	if z == nil {
-		z = &Zone{Zone: under, set: s}
+		z = &Zone{Zone: storeZone, set: s}
 		if s.zones == nil {
 			s.zones = map[*store.Zone]*Zone{}
 		}
-		s.zones[under] = z
+		s.zones[storeZone] = z
 	}
-	z.users++
+	z.refs++
 	return z, nil
 }
 
-// Close gives up one Open.
+// Close releases the reference obtained by Open.
 func (z *Zone) Close() {
 	z.set.mu.Lock()
-	z.users--
-	last := z.users == 0
+	z.refs--
+	last := z.refs == 0
 	if last {
 		delete(z.set.zones, z.Zone)
 	}
 	z.set.mu.Unlock()
 	if last {
-		z.refreshes.end()
+		z.refreshes.cancelAndWait()
 	}
 	z.Zone.Close()
 }
 
-// note counts a reply.
-func (z *Zone) note(s request.CacheStatus, bytes int64) {
+// recordResponse counts a served response.
+func (z *Zone) recordResponse(s request.CacheStatus, bytes int64) {
 	c := &z.counters[s]
 	c.responses.Add(1)
 	c.bytes.Add(bytes)
 }
 
-// noteKept counts a reply that was stored.
-func (z *Zone) noteKept(s request.CacheStatus, bytes int64) {
+// recordStored counts a stored response.
+func (z *Zone) recordStored(s request.CacheStatus, bytes int64) {
 	c := &z.counters[s]
-	c.responsesKept.Add(1)
-	c.bytesKept.Add(bytes)
+	c.responsesStored.Add(1)
+	c.bytesStored.Add(bytes)
 }

@@ -6,22 +6,24 @@ import (
 	"strings"
 )
 
-// CipherList is a cipher list in OpenSSL's syntax, resolved.
+// CipherList is a parsed OpenSSL cipher list.
 type CipherList struct {
-	// IDs are the suites for TLS 1.2 and before, as crypto/tls numbers them, in the order of the list (which crypto/tls ignores).
+	// IDs are the crypto/tls IDs of the suites for TLS 1.2 and earlier, in list order (which crypto/tls ignores).
 	IDs []uint16
-	// Ignored are the words that named no known suite or group. OpenSSL passes over them too; the operator may like to know.
+	// Ignored lists the names that match no known suite or alias. OpenSSL ignores them too; they are kept to notify the
+	// operator.
 	Ignored []string
 }
 
-// defaultCiphers is what the word DEFAULT at the beginning of a list stands for.
+// defaultCiphers is the expansion of a leading DEFAULT.
 const defaultCiphers = "ALL:!COMPLEMENTOFDEFAULT:!eNULL"
 
-// ParseCiphers resolves a value of ssl_ciphers or proxy_ssl_ciphers: suite names and group words, joined by colons, commas or
-// spaces; groups intersected with "+"; "!" removes for good, "-" removes, a leading "+" moves to the end; @STRENGTH sorts by key
-// length. @SECLEVEL is understood and sets nothing, since crypto/tls has bounds of its own. A list that selects nothing is an error.
+// ParseCiphers parses a value of ssl_ciphers or proxy_ssl_ciphers: suite names and aliases separated by colons, commas
+// or spaces. "+" between aliases intersects them. The prefix "!" removes permanently, "-" removes and "+" moves to the
+// end. @STRENGTH sorts by key length. @SECLEVEL is accepted but ignored, since crypto/tls has its own limits. A list
+// that selects nothing is an error.
 func ParseCiphers(list string) (CipherList, error) {
-	p := cipherParser{known: suites(), list: list}
+	p := cipherParser{available: cipherSuites(), list: list}
 	words := strings.FieldsFunc(list, func(r rune) bool { return strings.ContainsRune(":, ;", r) })
 	if len(words) > 0 && words[0] == "DEFAULT" {
 		words = append(strings.Split(defaultCiphers, ":"), words[1:]...)
@@ -31,31 +33,31 @@ func ParseCiphers(list string) (CipherList, error) {
 			return CipherList{}, err
 		}
 	}
-	if len(p.chosen) == 0 {
-		return CipherList{}, p.failed(noCipherMatch)
+	if len(p.selected) == 0 {
+		return CipherList{}, p.listError(noCipherMatch)
 	}
 	result := CipherList{Ignored: p.ignored}
-	for _, s := range p.chosen {
+	for _, s := range p.selected {
 		result.IDs = append(result.IDs, s.id)
 	}
 	return result, nil
 }
 
 type cipherParser struct {
-	list    string
-	known   []suite // those not removed for good
-	chosen  []suite
-	ignored []string
+	list      string
+	available []cipherSuite // suites not removed by "!"
+	selected  []cipherSuite
+	ignored   []string
 }
 
-func (p *cipherParser) failed(reason string) error {
-	return failed(fmt.Sprintf("SSL_CTX_set_cipher_list(%q)", p.list), reason)
+func (p *cipherParser) listError(reason string) error {
+	return opensslError(fmt.Sprintf("SSL_CTX_set_cipher_list(%q)", p.list), reason)
 }
 
-// apply carries out one word of the list.
+// apply applies one element of the list.
 func (p *cipherParser) apply(text string) error {
 	if strings.HasPrefix(text, "@") {
-		return p.command(text)
+		return p.applyCommand(text)
 	}
 	operator := text[0]
 	name := strings.TrimLeft(text[:1], "!-+") + text[1:]
@@ -66,8 +68,8 @@ func (p *cipherParser) apply(text string) error {
 	}
 	switch operator {
 	case '!':
-		p.known = slices.DeleteFunc(p.known, selects)
-		p.chosen = slices.DeleteFunc(p.chosen, selects)
+		p.available = slices.DeleteFunc(p.available, selects)
+		p.selected = slices.DeleteFunc(p.selected, selects)
 	case '-':
 		p.remove(selects)
 	case '+':
@@ -78,36 +80,36 @@ func (p *cipherParser) apply(text string) error {
 	return nil
 }
 
-func (p *cipherParser) command(text string) error {
+func (p *cipherParser) applyCommand(text string) error {
 	level, isLevel := strings.CutPrefix(text, "@SECLEVEL=")
 	switch {
 	case text == "@STRENGTH":
-		slices.SortStableFunc(p.chosen, func(a, b suite) int { return b.bits - a.bits })
+		slices.SortStableFunc(p.selected, func(a, b cipherSuite) int { return b.bits - a.bits })
 	case isLevel && len(level) == 1 && level[0] >= '0' && level[0] <= '5':
 	default:
-		return p.failed("SSL routines::invalid command")
+		return p.listError("SSL routines::invalid command")
 	}
 	return nil
 }
 
-// selector returns the test for one suite name or for an intersection of group words.
-func (p *cipherParser) selector(name string) (func(suite) bool, bool) {
-	for _, s := range suites() {
+// selector returns a predicate for a suite name or an intersection of aliases.
+func (p *cipherParser) selector(name string) (func(cipherSuite) bool, bool) {
+	for _, s := range cipherSuites() {
 		if s.name == name {
-			return func(t suite) bool { return t.id == s.id }, true
+			return func(t cipherSuite) bool { return t.id == s.id }, true
 		}
 	}
-	var words []word
+	var words []cipherAlias
 	for part := range strings.SplitSeq(name, "+") {
-		w, ok := groupWord(part)
+		w, ok := lookupAlias(part)
 		if !ok {
 			return nil, false
 		}
 		words = append(words, w)
 	}
-	return func(s suite) bool {
+	return func(s cipherSuite) bool {
 		for _, w := range words {
-			if !w.selects(&s) {
+			if !w.matches(&s) {
 				return false
 			}
 		}
@@ -115,37 +117,37 @@ func (p *cipherParser) selector(name string) (func(suite) bool, bool) {
 	}, true
 }
 
-// add appends the selected suites that are not chosen yet. Those that "-" took away come first, as OpenSSL keeps them at the head.
-func (p *cipherParser) add(selects func(suite) bool) {
-	for _, s := range p.known {
-		if selects(s) && !slices.ContainsFunc(p.chosen, func(c suite) bool { return c.id == s.id }) {
-			p.chosen = append(p.chosen, s)
+// add appends the matching suites that are not selected yet. As in OpenSSL, those removed by "-" come first.
+func (p *cipherParser) add(selects func(cipherSuite) bool) {
+	for _, s := range p.available {
+		if selects(s) && !slices.ContainsFunc(p.selected, func(c cipherSuite) bool { return c.id == s.id }) {
+			p.selected = append(p.selected, s)
 		}
 	}
 }
 
-func (p *cipherParser) remove(selects func(suite) bool) {
-	var away, stay []suite
-	for _, s := range p.chosen {
+func (p *cipherParser) remove(selects func(cipherSuite) bool) {
+	var removed, remaining []cipherSuite
+	for _, s := range p.selected {
 		if selects(s) {
-			away = append(away, s)
+			removed = append(removed, s)
 		} else {
-			stay = append(stay, s)
+			remaining = append(remaining, s)
 		}
 	}
-	p.chosen = stay
-	rest := slices.DeleteFunc(slices.Clone(p.known), func(s suite) bool { return slices.Contains(away, s) })
-	p.known = append(away, rest...)
+	p.selected = remaining
+	rest := slices.DeleteFunc(slices.Clone(p.available), func(s cipherSuite) bool { return slices.Contains(removed, s) })
+	p.available = append(removed, rest...)
 }
 
-func (p *cipherParser) moveToEnd(selects func(suite) bool) {
-	var moved, stay []suite
-	for _, s := range p.chosen {
+func (p *cipherParser) moveToEnd(selects func(cipherSuite) bool) {
+	var moved, remaining []cipherSuite
+	for _, s := range p.selected {
 		if selects(s) {
 			moved = append(moved, s)
 		} else {
-			stay = append(stay, s)
+			remaining = append(remaining, s)
 		}
 	}
-	p.chosen = append(stay, moved...)
+	p.selected = append(remaining, moved...)
 }

@@ -50,12 +50,13 @@ func TestParseCiphers(t *testing.T) {
 	}
 }
 
-// TestCiphersLikeOpenSSL compares with the openssl program: the same suites in the same order, but for those crypto/tls lacks.
-func TestCiphersLikeOpenSSL(t *testing.T) {
+// TestCiphersMatchOpenSSL checks that the openssl command selects the same suites in the same order, apart from those
+// that crypto/tls lacks.
+func TestCiphersMatchOpenSSL(t *testing.T) {
 	t.Parallel()
 	openssl := program.Need(t, "openssl")
 	known := make(map[string]bool)
-	for _, s := range suites() {
+	for _, s := range cipherSuites() {
 		known[s.name] = true
 	}
 	for _, list := range cipherLists() {
@@ -84,7 +85,7 @@ func cipherNames(l CipherList) string {
 	return strings.Join(names, " ")
 }
 
-// FuzzCiphers checks that any text gives either suites or an error.
+// FuzzCiphers checks that any input yields either suites or an error.
 func FuzzCiphers(f *testing.F) {
 	for _, list := range cipherLists() {
 		f.Add(list)

@@ -18,14 +18,14 @@ func newClient(t *testing.T, o ClientOptions) *Client {
 
 func TestClientVerify(t *testing.T) {
 	t.Parallel()
-	root := newAuthority(t, "root")
+	root := newTestCA(t, "root")
 	good, goodKey := root.issue(leafOptions{name: "cn.example", dnsNames: []string{"up.example", "*.wild.example"}})
 	expired, expiredKey := root.issue(leafOptions{name: "up.example", dnsNames: []string{"up.example"}, end: time.Now().Add(-time.Minute)})
 	nameless, namelessKey := root.issue(leafOptions{name: "cn.example"})
-	self, selfKey := (&authority{t: t}).issue(leafOptions{name: "up.example", dnsNames: []string{"up.example"}})
+	self, selfKey := (&testCA{t: t}).issue(leafOptions{name: "up.example", dnsNames: []string{"up.example"}})
 	server := func(c []tls.Certificate) *tls.Config { return &tls.Config{Certificates: c} }
 	valid := server(tlsCertificate(goodKey, good))
-	ca := file(t, root.cert)
+	ca := writeCertFile(t, root.cert)
 	revoked := writeFile(t, root.revoke(time.Now().Add(time.Hour), good))
 	tests := []struct {
 		name    string
@@ -56,7 +56,7 @@ func TestClientVerify(t *testing.T) {
 
 func TestClientServerName(t *testing.T) {
 	t.Parallel()
-	server := newServer(t, ServerOptions{Pairs: []Pair{testPair("ec.crt", "ec-sec1.key")}})
+	server := newServer(t, ServerOptions{KeyPairs: []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")}})
 	tests := []struct {
 		options ClientOptions
 		want    string
@@ -82,7 +82,7 @@ func TestClientServerName(t *testing.T) {
 
 func TestClientSessionReuse(t *testing.T) {
 	t.Parallel()
-	server := newServer(t, ServerOptions{Pairs: []Pair{testPair("ec.crt", "ec-sec1.key")}, TicketKeys: NewTicketKeys()})
+	server := newServer(t, ServerOptions{KeyPairs: []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")}, TicketKeys: NewTicketKeys()})
 	for _, reuse := range []bool{true, false} {
 		c := newClient(t, ClientOptions{SessionReuse: reuse, Name: "up.example", ServerName: true})
 		var state tls.ConnectionState
@@ -100,16 +100,16 @@ func TestClientSessionReuse(t *testing.T) {
 
 func TestClientCertificate(t *testing.T) {
 	t.Parallel()
-	other := newAuthority(t, "other")
-	server := newServer(t, ServerOptions{Pairs: []Pair{testPair("ec.crt", "ec-sec1.key")}, ClientVerify: VerifyOptional, ClientCA: file(t, other.cert)})
-	c := newClient(t, ClientOptions{Pair: testPair("rsa.crt", "rsa-pbes2-aes128.key"), PasswordFile: "testdata/passwords"})
+	other := newTestCA(t, "other")
+	server := newServer(t, ServerOptions{KeyPairs: []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")}, ClientVerify: VerifyOptional, ClientCA: writeCertFile(t, other.cert)})
+	c := newClient(t, ClientOptions{KeyPair: testKeyPair("rsa.crt", "rsa-pbes2-aes128.key"), PasswordFile: "testdata/passwords"})
 	state, _, err, _ := handshake(t, server.Config(), c.Config())
 	if err != nil || len(state.PeerCertificates) != 1 || state.PeerCertificates[0].Subject.CommonName != "rsa.example" {
 		t.Errorf("%d certificates, %v", len(state.PeerCertificates), err)
 	}
 }
 
-func TestNewClientRefuses(t *testing.T) {
+func TestNewClientErrors(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name    string
@@ -118,8 +118,8 @@ func TestNewClientRefuses(t *testing.T) {
 	}{
 		{"no CA", ClientOptions{Verify: true}, "no proxy_ssl_trusted_certificate for proxy_ssl_verify"},
 		{"missing CA", ClientOptions{Verify: true, TrustedCA: "testdata/none"}, "SSL_CTX_load_verify_locations"},
-		{"missing certificate", ClientOptions{Pair: testPair("none", "none")}, "cannot load certificate"},
-		{"missing passwords", ClientOptions{Pair: testPair("ec.crt", "ec-sec1.key"), PasswordFile: "testdata/none"}, "open()"},
+		{"missing certificate", ClientOptions{KeyPair: testKeyPair("none", "none")}, "cannot load certificate"},
+		{"missing passwords", ClientOptions{KeyPair: testKeyPair("ec.crt", "ec-sec1.key"), PasswordFile: "testdata/none"}, "open()"},
 		{"ciphers", ClientOptions{Ciphers: "FOO"}, "no cipher match"},
 		{"protocols", ClientOptions{Protocols: []string{"SSLv2"}}, "none of the protocols"},
 	}

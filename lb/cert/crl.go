@@ -9,20 +9,20 @@ import (
 	"time"
 )
 
-// revocations are the certificate revocation lists of an ssl_crl file. As in nginx, every certificate of a chain must be covered by
-// a list of its issuer, those of authorities included.
-type revocations struct {
+// crlSet holds the certificate revocation lists of an ssl_crl file. As in nginx, every certificate in a chain,
+// including CAs, must be covered by a CRL from its issuer.
+type crlSet struct {
 	lists []*revocationList
 }
 
 type revocationList struct {
 	list    *x509.RevocationList
-	revoked map[string]bool // by the bytes of the serial number
+	revoked map[string]bool // keyed by serial number bytes
 }
 
-func parseRevocations(text []byte) (*revocations, error) {
-	r := &revocations{}
-	found, err := blocks(text)
+func parseCRLs(text []byte) (*crlSet, error) {
+	r := &crlSet{}
+	found, err := decodePEMBlocks(text)
 	if err != nil {
 		return nil, err
 	}
@@ -36,26 +36,26 @@ func parseRevocations(text []byte) (*revocations, error) {
 		}
 		l := &revocationList{list: list, revoked: make(map[string]bool, len(list.RevokedCertificateEntries))}
 		for _, e := range list.RevokedCertificateEntries {
-			if e.ReasonCode != 8 { // removeFromCRL, of delta lists
+			if e.ReasonCode != 8 { // removeFromCRL, used in delta CRLs
 				l.revoked[string(e.SerialNumber.Bytes())] = true
 			}
 		}
 		r.lists = append(r.lists, l)
 	}
 	if len(r.lists) == 0 {
-		return nil, errors.New(noCertInFile + insteadOf("revocation list", text, found))
+		return nil, errors.New(noCertInFile + wrongContentHint("revocation list", text, found))
 	}
 	return r, nil
 }
 
-// parseRevocationList reads a list, also one of version 1, which crypto/x509 refuses: it differs from version 2 in that it does not
-// name its version (RFC 5280, 5.1). It is parsed with a version, and its signature holds for what it was without.
+// parseRevocationList parses a CRL, including version 1, which crypto/x509 rejects. A version 1 CRL has no version
+// field (RFC 5280, 5.1), so one is inserted for parsing, and the original bytes are restored for the signature check.
 func parseRevocationList(der []byte) (*x509.RevocationList, error) {
 	var signed struct{ List, Algorithm, Signature asn1.RawValue }
 	if rest, err := asn1.Unmarshal(der, &signed); err != nil || len(rest) > 0 || bytes.HasPrefix(signed.List.Bytes, []byte{asn1.TagInteger}) {
 		return x509.ParseRevocationList(der)
 	}
-	first := signed.List.FullBytes
+	originalTBS := signed.List.FullBytes
 	signed.List = asn1.RawValue{Tag: asn1.TagSequence, IsCompound: true, Bytes: append([]byte{asn1.TagInteger, 1, 1}, signed.List.Bytes...)}
 	versioned, err := asn1.Marshal(signed)
 	if err != nil {
@@ -63,13 +63,13 @@ func parseRevocationList(der []byte) (*x509.RevocationList, error) {
 	}
 	list, err := x509.ParseRevocationList(versioned)
 	if err == nil {
-		list.RawTBSRevocationList = first
+		list.RawTBSRevocationList = originalTBS
 	}
 	return list, err
 }
 
-// check returns the last fault it finds going down a verified chain, leaf first in the slice, or 0.
-func (r *revocations) check(chain []*x509.Certificate, now time.Time) int {
+// check returns the code of the last error in a verified chain (leaf first), or 0.
+func (r *crlSet) check(chain []*x509.Certificate, now time.Time) int {
 	code := 0
 	for i := range chain {
 		issuer := chain[min(i+1, len(chain)-1)]
@@ -80,8 +80,8 @@ func (r *revocations) check(chain []*x509.Certificate, now time.Time) int {
 	return code
 }
 
-// checkOne looks one certificate up in the newest list of its issuer.
-func (r *revocations) checkOne(c, issuer *x509.Certificate, now time.Time) int {
+// checkOne checks c against its issuer's newest CRL.
+func (r *crlSet) checkOne(c, issuer *x509.Certificate, now time.Time) int {
 	var newest *revocationList
 	for _, l := range r.lists {
 		if bytes.Equal(l.list.RawIssuer, c.RawIssuer) && (newest == nil || l.list.ThisUpdate.After(newest.list.ThisUpdate)) {

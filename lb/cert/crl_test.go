@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// TestVersion1 reads a list as "openssl ca -gencrl" writes it without extensions, behind the certificate that it revokes and its
-// issuer's.
-func TestVersion1(t *testing.T) {
+// TestVersion1CRL parses a CRL that "openssl ca -gencrl" wrote without extensions. In the file it follows the revoked
+// certificate and its issuer.
+func TestVersion1CRL(t *testing.T) {
 	t.Parallel()
 	const file = "testdata/version1.crl"
-	chain, err := new(Files).loadAuthorities(file)
+	chain, err := new(Files).loadCAs(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	lists, err := new(Files).loadRevocations(file)
+	lists, err := new(Files).loadCRLs(file)
 	if err != nil {
 		t.Fatal(err)
 	}

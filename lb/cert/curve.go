@@ -8,8 +8,8 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// ParseCurves reads the value of ssl_ecdh_curve, names joined by colons, and returns those that are not known here apart. "auto" and
-// the empty string leave the choice to crypto/tls, which prefers X25519MLKEM768. A list of which nothing is known is an error.
+// ParseCurves parses the colon-separated value of ssl_ecdh_curve and returns unsupported names in ignored. "auto" and
+// "" leave the choice to crypto/tls, which prefers X25519MLKEM768. A list with no supported curve is an error.
 func ParseCurves(value string) (list []tls.CurveID, ignored []string, err error) {
 	if value == "" || value == "auto" {
 		return nil, nil, nil
@@ -22,7 +22,7 @@ func ParseCurves(value string) (list []tls.CurveID, ignored []string, err error)
 		}
 	}
 	if len(list) == 0 {
-		return nil, nil, failed(fmt.Sprintf("SSL_CTX_set1_curves_list(%q)", value),
+		return nil, nil, opensslError(fmt.Sprintf("SSL_CTX_set1_curves_list(%q)", value),
 			fmt.Sprintf("SSL routines::passed invalid argument:group '%s' cannot be set", ignored[0]))
 	}
 	return list, ignored, nil
@@ -68,11 +68,11 @@ func CurveName(id tls.CurveID) string {
 	case tls.SecP384r1MLKEM1024:
 		return "SecP384r1MLKEM1024"
 	}
-	return otherCurveName(uint16(id))
+	return unsupportedCurveName(uint16(id))
 }
 
-// otherCurveName names groups that only clients know.
-func otherCurveName(id uint16) string {
+// unsupportedCurveName names the groups that clients may offer but crypto/tls lacks.
+func unsupportedCurveName(id uint16) string {
 	switch id {
 	case 21:
 		return "secp224r1"

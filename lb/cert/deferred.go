@@ -11,33 +11,33 @@ import (
 	"github.com/weir-lb/weir/lb/turns"
 )
 
-// Deferred loads certificates whose file names are known at the handshake only. A few are kept, each as long as its files stay as
-// they are, so that a renewed certificate is used without a reload. It is safe for use by many goroutines.
-type Deferred struct {
+// DynamicLoader loads certificates whose file names are known only at handshake time. It caches a limited number until
+// their files change, so a renewed certificate is used without a reload. It is safe for concurrent use.
+type DynamicLoader struct {
 	passwords [][]byte
-	turns     *turns.Turns
+	slots     *turns.Slots
 
-	mu     sync.Mutex
-	loaded map[Pair]*loaded
+	mu    sync.Mutex
+	cache map[KeyPair]*cachedCert
 }
 
-// loaded is a certificate with what its files were like.
-type loaded struct {
+// cachedCert is a certificate with the state of its files at load time.
+type cachedCert struct {
 	certificate *tls.Certificate
-	files       [2]stamp
+	files       [2]fileStamp
 }
 
-// stamp tells whether a file has changed; the zero stamp stands for inline text, which cannot.
-type stamp struct {
+// fileStamp detects changes to a file. It is zero for inline PEM data.
+type fileStamp struct {
 	modified time.Time
 	size     int64
 }
 
-// maxLoaded bounds how many certificates are kept, since clients may choose their names.
-const maxLoaded = 256
+// maxCachedCerts limits the cache, since clients may control the file names.
+const maxCachedCerts = 256
 
-// NewDeferred returns a Deferred with nothing loaded. The passwords are those of a file, which may be "".
-func NewDeferred(files *Files, passwordFile string) (*Deferred, error) {
+// NewDynamicLoader returns a DynamicLoader with an empty cache. passwordFile may be empty.
+func NewDynamicLoader(files *Files, passwordFile string) (*DynamicLoader, error) {
 	if files == nil {
 		files = &Files{}
 	}
@@ -45,11 +45,11 @@ func NewDeferred(files *Files, passwordFile string) (*Deferred, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Deferred{passwords: passwords, turns: files.Turns, loaded: map[Pair]*loaded{}}, nil
+	return &DynamicLoader{passwords: passwords, slots: files.SigningSlots, cache: map[KeyPair]*cachedCert{}}, nil
 }
 
-// Find returns the certificate for a handshake: of several pairs the one that suits the client best.
-func (d *Deferred) Find(hello *tls.ClientHelloInfo, pairs []Pair) (*tls.Certificate, error) {
+// Select loads the key pairs and returns the best certificate for the client.
+func (d *DynamicLoader) Select(hello *tls.ClientHelloInfo, pairs []KeyPair) (*tls.Certificate, error) {
 	list := make([]*tls.Certificate, 0, len(pairs))
 	for _, p := range pairs {
 		c, err := d.Load(p)
@@ -58,38 +58,38 @@ func (d *Deferred) Find(hello *tls.ClientHelloInfo, pairs []Pair) (*tls.Certific
 		}
 		list = append(list, c)
 	}
-	return choose(byPreference(list), hello), nil
+	return selectCertificate(byPreference(list), hello), nil
 }
 
-// Load returns one certificate, from memory where its files are as they were.
-func (d *Deferred) Load(p Pair) (*tls.Certificate, error) {
-	files, err := stamps(p)
+// Load returns one certificate, from the cache if its files are unchanged.
+func (d *DynamicLoader) Load(p KeyPair) (*tls.Certificate, error) {
+	files, err := statKeyPair(p)
 	if err == nil {
 		d.mu.Lock()
-		known := d.loaded[p]
+		cached := d.cache[p]
 		d.mu.Unlock()
-		if known != nil && known.files == files {
-			return known.certificate, nil
+		if cached != nil && cached.files == files {
+			return cached.certificate, nil
 		}
-	} // else loading says what is wrong
-	c, err := (&Files{Turns: d.turns}).load(p, d.passwords)
+	} // otherwise load reports the error
+	c, err := (&Files{SigningSlots: d.slots}).load(p, d.passwords)
 	if err != nil {
 		return nil, err
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if _, known := d.loaded[p]; !known && len(d.loaded) >= maxLoaded {
-		for victim := range d.loaded { // any will do: it costs one more reading
-			delete(d.loaded, victim)
+	if _, cached := d.cache[p]; !cached && len(d.cache) >= maxCachedCerts {
+		for victim := range d.cache { // evict any entry; the cost is one more read
+			delete(d.cache, victim)
 			break
 		}
 	}
-	// The stamps are from before the reading: if a file changed in between, it is read once more.
-	d.loaded[p] = &loaded{certificate: c, files: files}
+	// The stamps predate the read, so a file that changed in between is read again next time.
+	d.cache[p] = &cachedCert{certificate: c, files: files}
 	return c, nil
 }
 
-func stamps(p Pair) (s [2]stamp, err error) {
+func statKeyPair(p KeyPair) (s [2]fileStamp, err error) {
 	for i, name := range []string{p.Certificate, p.Key} {
 		if strings.HasPrefix(name, "data:") {
 			continue
@@ -98,7 +98,7 @@ func stamps(p Pair) (s [2]stamp, err error) {
 		if info, err = os.Stat(name); err != nil {
 			return s, err
 		}
-		s[i] = stamp{modified: info.ModTime(), size: info.Size()}
+		s[i] = fileStamp{modified: info.ModTime(), size: info.Size()}
 	}
 	return s, nil
 }

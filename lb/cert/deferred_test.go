@@ -8,46 +8,46 @@ import (
 	"time"
 )
 
-// deferredServer finds certificates by the name the client asks for, in the given pairs.
-func deferredServer(t *testing.T, passwordFile string, pairs func(name string) []Pair) (*tls.Config, *Deferred) {
+// dynamicServer returns a configuration that loads the key pairs that pairs returns for the client's SNI name.
+func dynamicServer(t *testing.T, passwordFile string, pairs func(name string) []KeyPair) (*tls.Config, *DynamicLoader) {
 	t.Helper()
-	d, err := NewDeferred(nil, passwordFile)
+	d, err := NewDynamicLoader(nil, passwordFile)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := newServer(t, ServerOptions{Deferred: true})
+	s := newServer(t, ServerOptions{DynamicCertificates: true})
 	return s.WithCertificate(func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-		return d.Find(hello, pairs(hello.ServerName))
+		return d.Select(hello, pairs(hello.ServerName))
 	}).Config(), d
 }
 
-func TestDeferredByName(t *testing.T) {
+func TestDynamicCertificateBySNI(t *testing.T) {
 	t.Parallel()
-	config, _ := deferredServer(t, "", func(name string) []Pair { return []Pair{testPair(name+".crt", name+"-sec1.key")} })
-	_, state, _, err := handshake(t, config, anyServer("ec"))
+	config, _ := dynamicServer(t, "", func(name string) []KeyPair { return []KeyPair{testKeyPair(name+".crt", name+"-sec1.key")} })
+	_, state, _, err := handshake(t, config, insecureClientConfig("ec"))
 	if err != nil || state.PeerCertificates[0].Subject.CommonName != "ec.example" {
 		t.Errorf("%v", err)
 	}
-	_, _, serverErr, _ := handshake(t, config, anyServer("none"))
+	_, _, serverErr, _ := handshake(t, config, insecureClientConfig("none"))
 	wantError(t, "missing file", serverErr, `cannot load certificate "testdata/none.crt"`)
 }
 
-func TestDeferredWithoutFinder(t *testing.T) {
+func TestDynamicWithoutCertificateSource(t *testing.T) {
 	t.Parallel()
-	_, _, serverErr, _ := handshake(t, newServer(t, ServerOptions{Deferred: true}).Config(), anyServer("ec"))
+	_, _, serverErr, _ := handshake(t, newServer(t, ServerOptions{DynamicCertificates: true}).Config(), insecureClientConfig("ec"))
 	wantError(t, "no certificate", serverErr, "no certificates configured")
 }
 
-// Of several certificates each client gets the one that it can verify.
-func TestDeferredSeveral(t *testing.T) {
+// With several certificates, each client gets one that it supports.
+func TestDynamicMultipleCertificates(t *testing.T) {
 	t.Parallel()
-	config, _ := deferredServer(t, "", func(string) []Pair {
-		return []Pair{testPair("rsa.crt", "rsa-pkcs8.key"), testPair("ec.crt", "ec-sec1.key")}
+	config, _ := dynamicServer(t, "", func(string) []KeyPair {
+		return []KeyPair{testKeyPair("rsa.crt", "rsa-pkcs8.key"), testKeyPair("ec.crt", "ec-sec1.key")}
 	})
 	for suite, want := range map[uint16]string{
 		tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256: "rsa.example", tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256: "ec.example",
 	} {
-		client := anyServer("a")
+		client := insecureClientConfig("a")
 		client.MaxVersion, client.CipherSuites = tls.VersionTLS12, []uint16{suite}
 		_, state, serverErr, err := handshake(t, config, client)
 		if err != nil || state.PeerCertificates[0].Subject.CommonName != want {
@@ -56,7 +56,7 @@ func TestDeferredSeveral(t *testing.T) {
 	}
 }
 
-func TestDeferredInline(t *testing.T) {
+func TestDynamicInlineCertificate(t *testing.T) {
 	t.Parallel()
 	read := func(name string) string {
 		text, err := os.ReadFile(filepath.Join("testdata", name))
@@ -65,31 +65,31 @@ func TestDeferredInline(t *testing.T) {
 		}
 		return "data:" + string(text)
 	}
-	inline := Pair{Certificate: read("ec.crt"), Key: read("ec-sec1.key")}
-	config, d := deferredServer(t, "", func(string) []Pair { return []Pair{inline} })
+	inline := KeyPair{Certificate: read("ec.crt"), Key: read("ec-sec1.key")}
+	config, d := dynamicServer(t, "", func(string) []KeyPair { return []KeyPair{inline} })
 	for range 2 {
-		if _, _, serverErr, err := handshake(t, config, anyServer("ec")); err != nil {
+		if _, _, serverErr, err := handshake(t, config, insecureClientConfig("ec")); err != nil {
 			t.Error(err, serverErr)
 		}
 	}
-	if len(d.loaded) != 1 {
-		t.Errorf("%d certificates are kept", len(d.loaded))
+	if len(d.cache) != 1 {
+		t.Errorf("%d certificates are kept", len(d.cache))
 	}
 }
 
-// A certificate is read again when its file has changed, and only then.
-func TestDeferredRenewal(t *testing.T) {
+// A certificate is reloaded only when its file has changed.
+func TestDynamicCertificateRenewal(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "a")
+	a := newTestCA(t, "a")
 	first, key := a.issue(leafOptions{name: "first"})
-	p := pairFiles(t, key, first)
-	d, err := NewDeferred(nil, "")
+	p := writeKeyPair(t, key, first)
+	d, err := NewDynamicLoader(nil, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	find := func() *tls.Certificate {
 		t.Helper()
-		c, err := d.Find(&tls.ClientHelloInfo{}, []Pair{p})
+		c, err := d.Select(&tls.ClientHelloInfo{}, []KeyPair{p})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -100,7 +100,7 @@ func TestDeferredRenewal(t *testing.T) {
 		t.Error("an unchanged certificate was read again")
 	}
 	second, key := a.issue(leafOptions{name: "second"})
-	renewed := pairFiles(t, key, second)
+	renewed := writeKeyPair(t, key, second)
 	later := time.Now().Add(time.Second)
 	for from, to := range map[string]string{renewed.Certificate: p.Certificate, renewed.Key: p.Key} {
 		if err := os.Rename(from, to); err != nil {
@@ -116,14 +116,14 @@ func TestDeferredRenewal(t *testing.T) {
 	if err := os.Remove(p.Key); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := d.Find(&tls.ClientHelloInfo{}, []Pair{p}); err == nil {
+	if _, err := d.Select(&tls.ClientHelloInfo{}, []KeyPair{p}); err == nil {
 		t.Error("a key that is gone is in use")
 	}
 }
 
-func TestDeferredIsBounded(t *testing.T) {
+func TestDynamicCacheIsBounded(t *testing.T) {
 	t.Parallel()
-	d, err := NewDeferred(nil, "")
+	d, err := NewDynamicLoader(nil, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,15 +131,15 @@ func TestDeferredIsBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := testPair("ec.crt", "ec-sec1.key")
-	for range maxLoaded + 10 {
+	p := testKeyPair("ec.crt", "ec-sec1.key")
+	for range maxCachedCerts + 10 {
 		text = append(text, '\n')
 		p.Certificate = "data:" + string(text)
 		if _, err := d.Load(p); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if len(d.loaded) != maxLoaded {
-		t.Errorf("%d certificates are kept", len(d.loaded))
+	if len(d.cache) != maxCachedCerts {
+		t.Errorf("%d certificates are kept", len(d.cache))
 	}
 }

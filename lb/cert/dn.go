@@ -8,17 +8,19 @@ import (
 	"unicode/utf16"
 )
 
-// attributeValue is one part of a distinguished name, its value not interpreted yet.
+// attributeValue is one attribute of a distinguished name, with its value still encoded.
 type attributeValue struct {
 	Type  asn1.ObjectIdentifier
 	Value asn1.RawValue
 }
 
-// relativeSET is a part of a distinguished name, nearly always of one attribute. The suffix makes encoding/asn1 read a SET.
+// relativeSET is a relative distinguished name (RDN), which usually has one attribute. The suffix makes encoding/asn1
+// parse a SET.
 type relativeSET []attributeValue
 
-// nameRFC2253 prints a distinguished name as OpenSSL does with XN_FLAG_RFC2253: last part first, all but ASCII escaped.
-func nameRFC2253(der []byte) string {
+// formatDNRFC2253 formats a distinguished name like OpenSSL's XN_FLAG_RFC2253: last RDN first, with non-ASCII bytes
+// escaped.
+func formatDNRFC2253(der []byte) string {
 	var name []relativeSET
 	if _, err := asn1.Unmarshal(der, &name); err != nil {
 		return ""
@@ -36,8 +38,8 @@ func nameRFC2253(der []byte) string {
 	return strings.Join(parts, ",")
 }
 
-// nameLegacy prints a distinguished name in OpenSSL's old form, "/C=DE/O=Firm/CN=name".
-func nameLegacy(der []byte) string {
+// formatDNLegacy formats a distinguished name in OpenSSL's legacy form, "/C=DE/O=Firm/CN=name".
+func formatDNLegacy(der []byte) string {
 	var name []relativeSET
 	if _, err := asn1.Unmarshal(der, &name); err != nil {
 		return ""
@@ -46,7 +48,7 @@ func nameLegacy(der []byte) string {
 	for _, set := range name {
 		for i, a := range set {
 			key, _ := attributeName(a.Type)
-			b.WriteString(separator(i) + key + "=")
+			b.WriteString(legacySeparator(i) + key + "=")
 			for _, c := range a.Value.Bytes {
 				if c < ' ' || c > '~' {
 					fmt.Fprintf(&b, "\\x%02X", c)
@@ -59,8 +61,8 @@ func nameLegacy(der []byte) string {
 	return b.String()
 }
 
-// separator returns what stands before the attribute with this index in its part of a legacy name.
-func separator(index int) string {
+// legacySeparator returns the separator that precedes the attribute at index in an RDN.
+func legacySeparator(index int) string {
 	if index == 0 {
 		return "/"
 	}
@@ -69,14 +71,14 @@ func separator(index int) string {
 
 func (a *attributeValue) rfc2253() string {
 	key, known := attributeName(a.Type)
-	text, isText := textOf(&a.Value)
+	text, isText := decodeASN1String(&a.Value)
 	if !known || !isText {
 		return fmt.Sprintf("%s=#%X", key, a.Value.FullBytes)
 	}
 	return key + "=" + escapeRFC2253(text)
 }
 
-// escapeRFC2253 escapes what section 2.4 of RFC 2253 names, control characters, and all bytes beyond ASCII.
+// escapeRFC2253 escapes the special characters of RFC 2253, 2.4, control characters and non-ASCII bytes.
 func escapeRFC2253(s string) string {
 	var b strings.Builder
 	for i := range len(s) {
@@ -95,15 +97,15 @@ func escapeRFC2253(s string) string {
 	return b.String()
 }
 
-// textOf returns the value of a string type in UTF-8, and false for any other type.
-func textOf(v *asn1.RawValue) (string, bool) {
+// decodeASN1String returns an ASN.1 string as UTF-8, or false for any other type.
+func decodeASN1String(v *asn1.RawValue) (string, bool) {
 	if v.Class != asn1.ClassUniversal {
 		return "", false
 	}
 	switch v.Tag {
 	case asn1.TagUTF8String, asn1.TagPrintableString, asn1.TagIA5String, asn1.TagNumericString, 26: // 26: VisibleString
 		return string(v.Bytes), true
-	case asn1.TagT61String: // taken for Latin-1
+	case asn1.TagT61String: // treated as Latin-1
 		runes := make([]rune, len(v.Bytes))
 		for i, c := range v.Bytes {
 			runes[i] = rune(c)
@@ -119,7 +121,7 @@ func textOf(v *asn1.RawValue) (string, bool) {
 	return "", false
 }
 
-// attributeName returns OpenSSL's short name of an attribute type, or its number and false.
+// attributeName returns OpenSSL's short name for an attribute type, or the dotted OID and false.
 func attributeName(oid asn1.ObjectIdentifier) (string, bool) {
 	number := oid.String()
 	switch number {

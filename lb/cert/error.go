@@ -6,7 +6,7 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// Texts of the OpenSSL errors that nginx users look for.
+// OpenSSL error strings that nginx users search for.
 const (
 	badEndLine    = "PEM routines::bad end line"
 	noStartLine   = "PEM routines::no start line"
@@ -19,25 +19,27 @@ const (
 	noCertInFile  = "x509 certificate routines::no certificate or crl found"
 )
 
-// failed words an error as nginx words a failing call of OpenSSL.
-func failed(call, reason string) error { return fmt.Errorf("%s failed (SSL: error:%s)", call, reason) }
+// opensslError formats an error as nginx formats a failed OpenSSL call.
+func opensslError(call, reason string) error {
+	return fmt.Errorf("%s failed (SSL: error:%s)", call, reason)
+}
 
-// readReason turns an error of reading a file into OpenSSL's words: "system library::No such file or directory".
-func readReason(err error) string { return "system library::" + errno.Bare(err) }
+// readErrorReason formats a read error as OpenSSL does: "system library::No such file or directory".
+func readErrorReason(err error) string { return "system library::" + errno.Strerror(err) }
 
-// openFailed words a file that nginx itself opens: open() "F" failed (2: No such file or directory).
-func openFailed(file string, err error) error {
+// openError formats the error for a file that nginx opens itself: open() "F" failed (2: No such file or directory).
+func openError(file string, err error) error {
 	return fmt.Errorf("open() %q failed (%w)", file, errno.Of(err))
 }
 
-// FileError is a fault of a file, for whoever knows where it is named.
+// FileError is an error caused by a file. File lets the caller find the directive that names it.
 type FileError struct {
 	File string
 	Err  error
 }
 
-// Error returns the words of the fault alone, which name the file.
+// Error returns the underlying error's message, which already names the file.
 func (e *FileError) Error() string { return e.Err.Error() }
 
-// Unwrap returns the fault.
+// Unwrap returns the underlying error.
 func (e *FileError) Unwrap() error { return e.Err }

@@ -10,25 +10,25 @@ import (
 	"github.com/weir-lb/weir/lb/turns"
 )
 
-// Files reads all that a configuration names, and remembers it while one generation is built, so that many virtual servers with the
-// same files share them in memory, and a password file that is a named pipe is read once only. It is not safe for use by several
-// goroutines. The zero value is ready for use; every generation needs a new one, as files change.
+// Files loads the files that a configuration names and caches them while one generation is built. Virtual servers with
+// the same files therefore share memory, and a password file that is a named pipe is read only once. The zero value is
+// ready to use. It is not safe for concurrent use, and each generation needs a new one because files change.
 type Files struct {
-	// ReadFile reads a file, perhaps with more rights than this process has; os.ReadFile if nil.
+	// ReadFile reads a file, possibly with more privileges than this process has. If nil, os.ReadFile is used.
 	ReadFile func(name string) ([]byte, error)
-	// Warn takes what is amiss and refuses nothing; nil: nobody is told.
+	// Warn receives non-fatal warnings. It may be nil.
 	Warn func(text string)
-	// Turns has RSA keys sign in turn; nil: at once.
-	Turns *turns.Turns
+	// SigningSlots throttles RSA operations. If nil, they are not throttled.
+	SigningSlots *turns.Slots
 
-	passwords   map[string][][]byte
-	pairs       map[pairKey]*tls.Certificate
-	authorities map[string][]*x509.Certificate
-	revocations map[string]*revocations
+	passwords map[string][][]byte
+	keyPairs  map[keyPairID]*tls.Certificate
+	cas       map[string][]*x509.Certificate
+	crls      map[string]*crlSet
 }
 
-type pairKey struct {
-	Pair
+type keyPairID struct {
+	KeyPair
 	passwordFile string
 }
 
@@ -46,7 +46,7 @@ func (f *Files) Read(name string) ([]byte, error) {
 	return f.ReadFile(name)
 }
 
-// readPEM returns the text of a file, or what follows the prefix "data:".
+// readPEM returns the contents of a file, or the inline text after a "data:" prefix.
 func (f *Files) readPEM(name string) ([]byte, error) {
 	if text, ok := strings.CutPrefix(name, "data:"); ok {
 		return []byte(text), nil
@@ -54,9 +54,9 @@ func (f *Files) readPEM(name string) ([]byte, error) {
 	return f.Read(name)
 }
 
-// Load is like the function Load, with the passwords of a file, which may be "".
-func (f *Files) Load(p Pair, passwordFile string) (*tls.Certificate, error) {
-	return remember(&f.pairs, pairKey{p, passwordFile}, func() (*tls.Certificate, error) {
+// Load is like the package-level Load but reads the passwords from passwordFile, which may be empty.
+func (f *Files) Load(p KeyPair, passwordFile string) (*tls.Certificate, error) {
+	return memoize(&f.keyPairs, keyPairID{p, passwordFile}, func() (*tls.Certificate, error) {
 		passwords, err := f.readPasswords(passwordFile)
 		if err != nil {
 			return nil, err
@@ -69,7 +69,7 @@ func (f *Files) readPasswords(file string) ([][]byte, error) {
 	if file == "" {
 		return nil, nil
 	}
-	return remember(&f.passwords, file, func() ([][]byte, error) {
+	return memoize(&f.passwords, file, func() ([][]byte, error) {
 		list, err := f.loadPasswords(file)
 		if err != nil {
 			return nil, &FileError{file, err}
@@ -78,18 +78,18 @@ func (f *Files) readPasswords(file string) ([][]byte, error) {
 	})
 }
 
-// remember returns what a map has under a key, and makes it the first time.
-func remember[K comparable, V any](known *map[K]V, key K, load func() (V, error)) (V, error) {
-	if v, ok := (*known)[key]; ok {
+// memoize returns the cached value for key, calling load on a miss.
+func memoize[K comparable, V any](cache *map[K]V, key K, load func() (V, error)) (V, error) {
+	if v, ok := (*cache)[key]; ok {
 		return v, nil
 	}
 	v, err := load()
 	if err != nil {
 		return v, err
 	}
-	if *known == nil {
-		*known = make(map[K]V)
+	if *cache == nil {
+		*cache = make(map[K]V)
 	}
-	(*known)[key] = v
+	(*cache)[key] = v
 	return v, nil
 }

@@ -18,14 +18,14 @@ import (
 	"time"
 )
 
-// authority is a certificate authority made for one test.
-type authority struct {
+// testCA is a certificate authority created for one test.
+type testCA struct {
 	t    testing.TB
 	cert *x509.Certificate
 	key  crypto.Signer
 }
 
-// leafOptions shape a certificate; the zero value is a good one for clients and servers.
+// leafOptions configure a certificate. The zero value is valid for both clients and servers.
 type leafOptions struct {
 	name       string
 	start, end time.Time
@@ -34,15 +34,15 @@ type leafOptions struct {
 	isCA       bool
 }
 
-func newAuthority(t testing.TB, name string) *authority {
+func newTestCA(t testing.TB, name string) *testCA {
 	t.Helper()
-	a := &authority{t: t}
+	a := &testCA{t: t}
 	a.cert, a.key = a.issue(leafOptions{name: name, isCA: true})
 	return a
 }
 
-// issue makes a certificate signed by the authority, or by itself if the authority has no certificate yet.
-func (a *authority) issue(o leafOptions) (*x509.Certificate, crypto.Signer) {
+// issue creates a certificate signed by the CA, or a self-signed one if the CA has no certificate yet.
+func (a *testCA) issue(o leafOptions) (*x509.Certificate, crypto.Signer) {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -83,15 +83,15 @@ func (a *authority) issue(o leafOptions) (*x509.Certificate, crypto.Signer) {
 	return c, key
 }
 
-// sub returns an intermediate authority.
-func (a *authority) sub(name string) *authority {
-	s := &authority{t: a.t}
+// newIntermediate returns an intermediate CA.
+func (a *testCA) newIntermediate(name string) *testCA {
+	s := &testCA{t: a.t}
 	s.cert, s.key = a.issue(leafOptions{name: name, isCA: true})
 	return s
 }
 
-// revoke returns a revocation list of the authority.
-func (a *authority) revoke(next time.Time, revoked ...*x509.Certificate) []byte {
+// revoke returns a CRL signed by the CA.
+func (a *testCA) revoke(next time.Time, revoked ...*x509.Certificate) []byte {
 	a.t.Helper()
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now().Add(-2 * time.Hour), NextUpdate: next}
 	for _, c := range revoked {
@@ -105,8 +105,8 @@ func (a *authority) revoke(next time.Time, revoked ...*x509.Certificate) []byte 
 	return pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: der})
 }
 
-// file writes certificates in PEM form and returns the file's name.
-func file(t *testing.T, certificates ...*x509.Certificate) string {
+// writeCertFile writes certificates to a PEM file and returns its path.
+func writeCertFile(t *testing.T, certificates ...*x509.Certificate) string {
 	t.Helper()
 	var text []byte
 	for _, c := range certificates {
@@ -128,21 +128,21 @@ func writeFile(t *testing.T, text []byte) string {
 	return f.Name()
 }
 
-// pairFiles writes a certificate and its key.
-func pairFiles(t *testing.T, key crypto.Signer, chain ...*x509.Certificate) Pair {
+// writeKeyPair writes a certificate chain and its key to files.
+func writeKeyPair(t *testing.T, key crypto.Signer, chain ...*x509.Certificate) KeyPair {
 	t.Helper()
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Pair{Certificate: file(t, chain...), Key: writeFile(t, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))}
+	return KeyPair{Certificate: writeCertFile(t, chain...), Key: writeFile(t, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))}
 }
 
-func testPair(certificate, key string) Pair {
-	return Pair{Certificate: filepath.Join("testdata", certificate), Key: filepath.Join("testdata", key)}
+func testKeyPair(certificate, key string) KeyPair {
+	return KeyPair{Certificate: filepath.Join("testdata", certificate), Key: filepath.Join("testdata", key)}
 }
 
-// tlsCertificate is what a client offers.
+// tlsCertificate returns a client certificate for tls.Config.
 func tlsCertificate(key crypto.Signer, chain ...*x509.Certificate) []tls.Certificate {
 	c := tls.Certificate{PrivateKey: key}
 	for _, x := range chain {
@@ -151,7 +151,8 @@ func tlsCertificate(key crypto.Signer, chain ...*x509.Certificate) []tls.Certifi
 	return []tls.Certificate{c}
 }
 
-// handshake connects the two sides over loopback, exchanges a byte each way, so that tickets arrive, and returns what each side sees.
+// handshake connects both sides over loopback, exchanges a byte each way so that session tickets arrive, and returns
+// each side's state.
 func handshake(t *testing.T, server, client *tls.Config) (ss, cs tls.ConnectionState, serverErr, clientErr error) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -197,7 +198,7 @@ func exchangeByte(c *tls.Conn) error {
 	return err
 }
 
-// wantError checks that an error holds all the given words, or is nil if there are none.
+// wantError checks that err contains all the given strings, or is nil if there are none.
 func wantError(t *testing.T, what string, err error, words ...string) {
 	t.Helper()
 	if len(words) == 0 || words[0] == "" {

@@ -9,59 +9,61 @@ import (
 	"github.com/weir-lb/weir/lb/preread"
 )
 
-// Hello is what a client's hello told of it, for the variables $ssl_ciphers, $ssl_curves and $ssl_session_id. It does not change.
+// Hello holds the ParseClientHello data needed for $ssl_ciphers, $ssl_curves and $ssl_session_id. It does not change after
+// the handshake.
 type Hello struct {
-	ciphers []uint16
-	curves  []tls.CurveID
-	session []byte
-	shown   *tls.Certificate // what the server showed
+	ciphers    []uint16
+	curves     []tls.CurveID
+	sessionID  []byte
+	serverCert *tls.Certificate // the certificate that the server presented
 }
 
-// HelloHead is how many of a connection's first bytes hold the hello's session id.
-const HelloHead = preread.SessionHead
+// HelloPrefixLen is the number of initial connection bytes that contain the ParseClientHello's session ID.
+const HelloPrefixLen = preread.SessionIDPrefixLen
 
-// NewHello takes down a hello but for its session id, which crypto/tls does not show; see WithSession.
+// NewHello records a ParseClientHello without its session ID, which crypto/tls does not expose. See WithSession.
 func NewHello(hello *tls.ClientHelloInfo) *Hello {
 	return &Hello{ciphers: hello.CipherSuites, curves: hello.SupportedCurves}
 }
 
-// WithSession returns h with the session id that the connection's first bytes hold, of which HelloHead are enough.
-func (h *Hello) WithSession(first []byte) *Hello {
-	with := *h
-	with.session = preread.SessionID(first)
-	return &with
+// WithSession returns a copy of h with the session ID parsed from the connection's first bytes. HelloPrefixLen bytes
+// are enough.
+func (h *Hello) WithSession(prefix []byte) *Hello {
+	clone := *h
+	clone.sessionID = preread.SessionID(prefix)
+	return &clone
 }
 
-// Ciphers is $ssl_ciphers: what the client offers in its order, ciphers without a name in hexadecimal.
+// Ciphers returns $ssl_ciphers: the cipher suites that the client offered, in its order, with unknown ones in hex.
 func (h *Hello) Ciphers() string {
 	if h == nil {
 		return ""
 	}
 	names := make([]string, len(h.ciphers))
 	for i, id := range h.ciphers {
-		if names[i] = offeredName(id); names[i] == "" {
+		if names[i] = offeredCipherName(id); names[i] == "" {
 			names[i] = hexName(id)
 		}
 	}
 	return strings.Join(names, ":")
 }
 
-// Shows notes the certificate that the server shows for it.
-func (h *Hello) Shows(c *tls.Certificate) {
+// SetServerCertificate records the certificate that the server presents.
+func (h *Hello) SetServerCertificate(c *tls.Certificate) {
 	if h != nil {
-		h.shown = c
+		h.serverCert = c
 	}
 }
 
-// KeyType is $ssl_server_cert_type: the kind of the key in the certificate that the server showed.
+// KeyType returns $ssl_server_cert_type: the key algorithm of the server's certificate.
 func (h *Hello) KeyType() string {
-	if h == nil || h.shown == nil || h.shown.Leaf == nil {
+	if h == nil || h.serverCert == nil || h.serverCert.Leaf == nil {
 		return ""
 	}
-	return ascii.ToUpper(h.shown.Leaf.PublicKeyAlgorithm.String())
+	return ascii.ToUpper(h.serverCert.Leaf.PublicKeyAlgorithm.String())
 }
 
-// Curves is $ssl_curves, the key exchange groups that the client offers.
+// Curves returns $ssl_curves: the key exchange groups that the client offered.
 func (h *Hello) Curves() string {
 	if h == nil {
 		return ""
@@ -75,10 +77,10 @@ func (h *Hello) Curves() string {
 
 func hexName(id uint16) string { return fmt.Sprintf("0x%04x", id) }
 
-// offeredName is OpenSSL's name of a cipher that clients offer, whether or not it is known here; empty for those that OpenSSL as
-// distributed does not name, or that no common client offers.
-func offeredName(id uint16) string {
-	for _, s := range suites() {
+// offeredCipherName returns OpenSSL's name for a cipher suite, whether or not weir supports it. It returns "" for
+// suites that stock OpenSSL does not name or that no common client offers.
+func offeredCipherName(id uint16) string {
+	for _, s := range cipherSuites() {
 		if s.id == id {
 			return s.name
 		}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The names are those that nginx printed for the same offers.
+// The expected names are what nginx printed for the same ClientHellos.
 func TestHelloNames(t *testing.T) {
 	t.Parallel()
 	h := NewHello(&tls.ClientHelloInfo{

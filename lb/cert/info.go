@@ -14,12 +14,12 @@ import (
 	"time"
 )
 
-// Info tells the values of the $ssl_* variables of one connection. It keeps only what they need, not the connection's TLS state,
-// and computes what concerns the client's certificate when it is first asked for. It is safe for use by many goroutines.
+// Info provides the $ssl_* variables of one connection. It keeps only the data they need, not the TLS connection state,
+// and computes the client certificate values on first use. It is safe for concurrent use.
 type Info struct {
 	Verification Verification // $ssl_client_verify
-	Hello        *Hello       // nil: was not noted
-	ALPN         string       // the protocol agreed on
+	Hello        *Hello       // nil if not recorded
+	ALPN         string       // the negotiated protocol
 
 	version    uint16
 	cipher     uint16
@@ -28,23 +28,23 @@ type Info struct {
 	serverName string
 	leaf       *x509.Certificate
 
-	once   sync.Once
-	client *clientFields // nil: nobody has asked
+	clientOnce sync.Once
+	client     *clientFields // nil until first use
 
-	named   sync.Once
-	session string
+	sessionOnce sync.Once
+	session     string
 }
 
-// clientFields are the texts made of the client's certificate.
+// clientFields are the formatted values of the client certificate.
 type clientFields struct {
 	subject, subjectLegacy, issuer, issuerLegacy string
 	altNames                                     string
-	serial, fingerprint                          string // in hexadecimal digits; the latter by SHA-1
+	serial, fingerprint                          string // in hex; the fingerprint is SHA-1
 	start, end                                   string // such as "Nov  2 09:00:00 2026 GMT"
 	pem                                          string
 }
 
-// NewInfo takes down a finished handshake and the judgement on the client's certificate.
+// NewInfo records a completed handshake and the result of client certificate verification.
 func NewInfo(state *tls.ConnectionState, v Verification) *Info {
 	i := &Info{
 		Verification: v,
@@ -61,20 +61,20 @@ func NewInfo(state *tls.ConnectionState, v Verification) *Info {
 	return i
 }
 
-// Resumed tells whether the handshake went on with what was agreed on in another.
+// Resumed reports whether the handshake resumed an earlier session.
 func (i *Info) Resumed() bool { return i.resumed }
 
-// Value returns $ssl_NAME, and whether there is one.
+// Value returns the value of $ssl_NAME and reports whether it is set.
 func (i *Info) Value(name string) (value string, ok bool) {
 	var client *clientFields
 	if strings.HasPrefix(name, "client_") {
-		client = i.fields()
+		client = i.clientCertFields()
 	}
 	switch name {
 	case "protocol":
 		value = ProtocolName(i.version)
 	case "cipher":
-		value = CipherName(i.cipher) // in OpenSSL's naming
+		value = CipherName(i.cipher) // OpenSSL's name
 	case "ciphers":
 		value = i.Hello.Ciphers()
 	case "curve":
@@ -93,7 +93,7 @@ func (i *Info) Value(name string) (value string, ok bool) {
 		value = i.serverName
 	case "alpn_protocol":
 		value = i.ALPN
-	case "client_s_dn": // by RFC 2253
+	case "client_s_dn": // RFC 2253 format
 		value = client.subject
 	case "client_s_dn_legacy": // as "/C=DE/CN=name"
 		value = client.subjectLegacy
@@ -112,71 +112,71 @@ func (i *Info) Value(name string) (value string, ok bool) {
 	case "client_v_end":
 		value = client.end
 	case "client_v_remain":
-		value = i.remain(time.Now())
+		value = i.daysRemaining(time.Now())
 	case "client_raw_cert":
 		value = client.pem
-	case "client_cert": // fit for a header field: each line but the first begins with a tab
+	case "client_cert": // usable as a header value: continuation lines start with a tab
 		value = strings.ReplaceAll(strings.TrimSuffix(client.pem, "\n"), "\n", "\n\t")
-	case "client_escaped_cert": // all but unreserved characters percent-encoded
-		value = escape(client.pem)
+	case "client_escaped_cert": // percent-encoded except for unreserved characters
+		value = percentEncode(client.pem)
 	}
 	return value, value != ""
 }
 
-// Verified is $ssl_client_verify: "SUCCESS", "NONE" or "FAILED:reason".
-func (i *Info) Verified() string { return i.Verification.String() }
+// ClientVerify returns $ssl_client_verify: "SUCCESS", "NONE" or "FAILED:reason".
+func (i *Info) ClientVerify() string { return i.Verification.String() }
 
-// sessionID is $ssl_session_id in hexadecimal digits, as OpenSSL names sessions that live in tickets: one of TLS 1.3 by random
-// bytes, a resumed one of TLS 1.2 by what its client calls it, and a new one of TLS 1.2 not at all.
+// sessionID returns $ssl_session_id in hex. As with OpenSSL's ticket-based sessions, it is random for TLS 1.3, the
+// client's session ID for a resumed TLS 1.2 session, and empty for a new TLS 1.2 session.
 func (i *Info) sessionID() string {
-	i.named.Do(func() {
+	i.sessionOnce.Do(func() {
 		switch {
 		case i.version >= tls.VersionTLS13:
 			var id [32]byte
-			_, _ = rand.Read(id[:]) // it cannot fail
+			_, _ = rand.Read(id[:]) // never fails
 			i.session = hex.EncodeToString(id[:])
 		case i.resumed && i.Hello != nil:
-			i.session = hex.EncodeToString(i.Hello.session)
+			i.session = hex.EncodeToString(i.Hello.sessionID)
 		}
 	})
 	return i.session
 }
 
-// remain is $ssl_client_v_remain: the whole days until the certificate expires, "0" if it has.
-func (i *Info) remain(now time.Time) string {
+// daysRemaining returns $ssl_client_v_remain: the whole days until the certificate expires, or "0" if it has expired.
+func (i *Info) daysRemaining(now time.Time) string {
 	if i.leaf == nil {
 		return ""
 	}
 	return strconv.Itoa(max(0, int(i.leaf.NotAfter.Sub(now)/(24*time.Hour))))
 }
 
-func (i *Info) fields() *clientFields {
-	i.once.Do(func() {
+func (i *Info) clientCertFields() *clientFields {
+	i.clientOnce.Do(func() {
 		i.client = &clientFields{}
 		if i.leaf != nil {
-			*i.client = describe(i.leaf)
+			*i.client = newClientFields(i.leaf)
 		}
 	})
 	return i.client
 }
 
-func describe(c *x509.Certificate) clientFields {
-	digest := sha1.Sum(c.Raw) // nothing is secured by it: the variable is defined so
+func newClientFields(c *x509.Certificate) clientFields {
+	digest := sha1.Sum(c.Raw) // not used for security; the variable is defined as SHA-1
 	return clientFields{
-		subject:       nameRFC2253(c.RawSubject),
-		subjectLegacy: nameLegacy(c.RawSubject),
-		issuer:        nameRFC2253(c.RawIssuer),
-		issuerLegacy:  nameLegacy(c.RawIssuer),
+		subject:       formatDNRFC2253(c.RawSubject),
+		subjectLegacy: formatDNLegacy(c.RawSubject),
+		issuer:        formatDNRFC2253(c.RawIssuer),
+		issuerLegacy:  formatDNLegacy(c.RawIssuer),
 		altNames:      altNames(c),
-		serial:        serialText(c),
+		serial:        formatSerial(c),
 		fingerprint:   hex.EncodeToString(digest[:]),
-		start:         timeText(c.NotBefore),
-		end:           timeText(c.NotAfter),
+		start:         formatTime(c.NotBefore),
+		end:           formatTime(c.NotAfter),
 		pem:           string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})),
 	}
 }
 
-// altNames lists the other names of a certificate's subject in OpenSSL's words, kind by kind.
+// altNames formats the subject alternative names as OpenSSL does, grouped by type.
 func altNames(c *x509.Certificate) string {
 	var list []string
 	for _, name := range c.DNSNames {
@@ -194,8 +194,8 @@ func altNames(c *x509.Certificate) string {
 	return strings.Join(list, ", ")
 }
 
-// serialText prints whole bytes, so the number of digits is even.
-func serialText(c *x509.Certificate) string {
+// formatSerial returns the serial number in hex with an even number of digits.
+func formatSerial(c *x509.Certificate) string {
 	b := c.SerialNumber.Bytes()
 	if len(b) == 0 {
 		return "00"
@@ -207,9 +207,9 @@ func serialText(c *x509.Certificate) string {
 	return sign + fmt.Sprintf("%X", b)
 }
 
-func timeText(t time.Time) string { return t.UTC().Format("Jan _2 15:04:05 2006") + " GMT" }
+func formatTime(t time.Time) string { return t.UTC().Format("Jan _2 15:04:05 2006") + " GMT" }
 
-func escape(s string) string {
+func percentEncode(s string) string {
 	var b strings.Builder
 	for _, c := range []byte(s) {
 		if c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || strings.IndexByte("-._~", c) >= 0 {

@@ -11,14 +11,14 @@ import (
 
 func readCertificate(t *testing.T, name string) *x509.Certificate {
 	t.Helper()
-	list, err := new(Files).loadAuthorities("testdata/" + name)
+	list, err := new(Files).loadCAs("testdata/" + name)
 	if err != nil || len(list) != 1 {
 		t.Fatal(list, err)
 	}
 	return list[0]
 }
 
-// TestInfo has the texts that the openssl program gives for the same certificate.
+// TestInfo expects the values that the openssl command prints for the same certificate.
 func TestInfo(t *testing.T) {
 	t.Parallel()
 	leaf := readCertificate(t, "names.crt")
@@ -28,28 +28,28 @@ func TestInfo(t *testing.T) {
 	}, Verification{Present: true})
 	two := NewInfo(&tls.ConnectionState{PeerCertificates: []*x509.Certificate{readCertificate(t, "names2.crt")}}, Verification{})
 	tests := []struct{ name, got, want string }{
-		{"protocol", value(i, "protocol"), "TLSv1.2"},
-		{"cipher", value(i, "cipher"), "ECDHE-RSA-AES128-GCM-SHA256"},
-		{"curve", value(i, "curve"), "X25519"},
-		{"server name", value(i, "server_name"), "a.example"},
-		{"alpn", value(i, "alpn_protocol"), "h2"},
-		{"reused", value(i, "session_reused"), "r"},
-		{"verify", i.Verified(), "SUCCESS"},
-		{"s_dn", value(i, "client_s_dn"), `emailAddress=a@b.c,CN=\ lead#,OU=b,O=Gr\C3\B6\C3\9Fe\, S\C3\B6hne,ST=Bayern,C=DE`},
-		{"s_dn_legacy", value(i, "client_s_dn_legacy"), `/C=DE/ST=Bayern/O=Gr\xC3\xB6\xC3\x9Fe, S\xC3\xB6hne/OU=b/CN= lead#/emailAddress=a@b.c`},
-		{"i_dn", value(i, "client_i_dn"), value(i, "client_s_dn")},
-		{"i_dn_legacy", value(i, "client_i_dn_legacy"), value(i, "client_s_dn_legacy")},
-		{"serial", value(i, "client_serial"), "ABCDEF0123"},
-		{"fingerprint", value(i, "client_fingerprint"), "212a0993c30c6f9b270986b9e1b105346eac95bf"},
-		{"v_start", value(i, "client_v_start"), "Nov 23 00:49:39 2026 GMT"},
-		{"v_end", value(i, "client_v_end"), "Oct 30 00:49:39 2126 GMT"},
-		{"v_remain", i.remain(leaf.NotAfter.Add(-49 * time.Hour)), "2"},
-		{"v_remain, expired", i.remain(leaf.NotAfter.Add(49 * time.Hour)), "0"},
-		{"several in one part", value(two, "client_s_dn"), "UID=u1+CN=m,DC=org"},
-		{"several in one part, legacy", value(two, "client_s_dn_legacy"), "/DC=org/CN=m+UID=u1"},
-		{"serial 0", value(two, "client_serial"), "00"},
-		{"new session", value(two, "session_reused"), "."},
-		{"no certificate seen", two.Verified(), "NONE"},
+		{"protocol", sslVariable(i, "protocol"), "TLSv1.2"},
+		{"cipher", sslVariable(i, "cipher"), "ECDHE-RSA-AES128-GCM-SHA256"},
+		{"curve", sslVariable(i, "curve"), "X25519"},
+		{"server name", sslVariable(i, "server_name"), "a.example"},
+		{"alpn", sslVariable(i, "alpn_protocol"), "h2"},
+		{"reused", sslVariable(i, "session_reused"), "r"},
+		{"verify", i.ClientVerify(), "SUCCESS"},
+		{"s_dn", sslVariable(i, "client_s_dn"), `emailAddress=a@b.c,CN=\ lead#,OU=b,O=Gr\C3\B6\C3\9Fe\, S\C3\B6hne,ST=Bayern,C=DE`},
+		{"s_dn_legacy", sslVariable(i, "client_s_dn_legacy"), `/C=DE/ST=Bayern/O=Gr\xC3\xB6\xC3\x9Fe, S\xC3\xB6hne/OU=b/CN= lead#/emailAddress=a@b.c`},
+		{"i_dn", sslVariable(i, "client_i_dn"), sslVariable(i, "client_s_dn")},
+		{"i_dn_legacy", sslVariable(i, "client_i_dn_legacy"), sslVariable(i, "client_s_dn_legacy")},
+		{"serial", sslVariable(i, "client_serial"), "ABCDEF0123"},
+		{"fingerprint", sslVariable(i, "client_fingerprint"), "212a0993c30c6f9b270986b9e1b105346eac95bf"},
+		{"v_start", sslVariable(i, "client_v_start"), "Nov 23 00:49:39 2026 GMT"},
+		{"v_end", sslVariable(i, "client_v_end"), "Oct 30 00:49:39 2126 GMT"},
+		{"v_remain", i.daysRemaining(leaf.NotAfter.Add(-49 * time.Hour)), "2"},
+		{"v_remain, expired", i.daysRemaining(leaf.NotAfter.Add(49 * time.Hour)), "0"},
+		{"several in one part", sslVariable(two, "client_s_dn"), "UID=u1+CN=m,DC=org"},
+		{"several in one part, legacy", sslVariable(two, "client_s_dn_legacy"), "/DC=org/CN=m+UID=u1"},
+		{"serial 0", sslVariable(two, "client_serial"), "00"},
+		{"new session", sslVariable(two, "session_reused"), "."},
+		{"no certificate seen", two.ClientVerify(), "NONE"},
 	}
 	for _, tt := range tests {
 		if tt.got != tt.want {
@@ -65,13 +65,13 @@ func TestInfoCertificateText(t *testing.T) {
 		t.Fatal(err)
 	}
 	i := NewInfo(&tls.ConnectionState{PeerCertificates: []*x509.Certificate{readCertificate(t, "names.crt")}}, Verification{})
-	if value(i, "client_raw_cert") != string(text) {
-		t.Errorf("raw: %q", value(i, "client_raw_cert"))
+	if sslVariable(i, "client_raw_cert") != string(text) {
+		t.Errorf("raw: %q", sslVariable(i, "client_raw_cert"))
 	}
-	if got := strings.ReplaceAll(value(i, "client_cert"), "\n\t", "\n") + "\n"; got != string(text) || strings.Count(value(i, "client_cert"), "\t") != strings.Count(got, "\n")-1 {
-		t.Errorf("header form: %q", value(i, "client_cert"))
+	if got := strings.ReplaceAll(sslVariable(i, "client_cert"), "\n\t", "\n") + "\n"; got != string(text) || strings.Count(sslVariable(i, "client_cert"), "\t") != strings.Count(got, "\n")-1 {
+		t.Errorf("header form: %q", sslVariable(i, "client_cert"))
 	}
-	escaped := value(i, "client_escaped_cert")
+	escaped := sslVariable(i, "client_escaped_cert")
 	if !strings.HasPrefix(escaped, "-----BEGIN%20CERTIFICATE-----%0AMI") || strings.ContainsAny(escaped, "+/=\n ") {
 		t.Errorf("escaped: %q", escaped)
 	}
@@ -80,8 +80,8 @@ func TestInfoCertificateText(t *testing.T) {
 func TestInfoWithoutCertificate(t *testing.T) {
 	t.Parallel()
 	i := NewInfo(&tls.ConnectionState{}, Verification{})
-	for _, got := range []string{value(i, "client_s_dn"), value(i, "client_serial"), value(i, "client_raw_cert"), value(i, "client_cert"), value(i, "client_escaped_cert"),
-		i.remain(time.Now()), value(i, "client_v_start"), value(i, "curve")} {
+	for _, got := range []string{sslVariable(i, "client_s_dn"), sslVariable(i, "client_serial"), sslVariable(i, "client_raw_cert"), sslVariable(i, "client_cert"), sslVariable(i, "client_escaped_cert"),
+		i.daysRemaining(time.Now()), sslVariable(i, "client_v_start"), sslVariable(i, "curve")} {
 		if got != "" {
 			t.Errorf("got %q of no certificate", got)
 		}
@@ -90,14 +90,14 @@ func TestInfoWithoutCertificate(t *testing.T) {
 
 func FuzzName(f *testing.F) {
 	for _, name := range []string{"names.crt", "names2.crt"} {
-		list, err := new(Files).loadAuthorities("testdata/" + name)
+		list, err := new(Files).loadCAs("testdata/" + name)
 		if err != nil {
 			f.Fatal(err)
 		}
 		f.Add(list[0].RawSubject)
 	}
 	f.Fuzz(func(t *testing.T, der []byte) {
-		for _, text := range []string{nameRFC2253(der), nameLegacy(der)} {
+		for _, text := range []string{formatDNRFC2253(der), formatDNLegacy(der)} {
 			if strings.IndexFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) >= 0 {
 				t.Errorf("%q holds characters that could break a header or log line", text)
 			}
@@ -105,7 +105,7 @@ func FuzzName(f *testing.F) {
 	})
 }
 
-func value(i *Info, name string) string {
+func sslVariable(i *Info, name string) string {
 	v, _ := i.Value(name)
 	return v
 }

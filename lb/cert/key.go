@@ -9,24 +9,24 @@ import (
 	"strings"
 )
 
-// parseKey returns the first private key of a PEM text.
+// parseKey returns the first private key in PEM data.
 func parseKey(text []byte, passwords [][]byte) (crypto.Signer, error) {
-	list, err := blocks(text)
+	list, err := decodePEMBlocks(text)
 	if err != nil {
 		return nil, err
 	}
 	for _, block := range list {
 		switch {
 		case block.Type == "ENCRYPTED PRIVATE KEY":
-			return tryPasswords(passwords, func(password []byte) (any, error) { return openPKCS8(block.Bytes, password) })
+			return tryPasswords(passwords, func(password []byte) (any, error) { return decryptPKCS8(block.Bytes, password) })
 		case !strings.HasSuffix(block.Type, "PRIVATE KEY"):
 			continue // certificates, EC PARAMETERS
 		case strings.Contains(block.Headers["Proc-Type"], "ENCRYPTED"):
-			return tryPasswords(passwords, func(password []byte) (any, error) { return openTraditional(block, password) })
+			return tryPasswords(passwords, func(password []byte) (any, error) { return decryptLegacyPEM(block, password) })
 		}
-		return signer(parseDER(block.Type, block.Bytes))
+		return asSigner(parseDER(block.Type, block.Bytes))
 	}
-	return nil, errors.New(unsupported + ":No supported data to decode. Input type: PEM" + insteadOf("private key", text, list))
+	return nil, errors.New(unsupported + ":No supported data to decode. Input type: PEM" + wrongContentHint("private key", text, list))
 }
 
 func parseDER(kind string, der []byte) (any, error) {
@@ -38,17 +38,17 @@ func parseDER(kind string, der []byte) (any, error) {
 	case "PRIVATE KEY":
 		key, err := x509.ParsePKCS8PrivateKey(der)
 		if _, signs := key.(crypto.Signer); err != nil || !signs {
-			return key, keyFault(der, err)
+			return key, keyParseError(der, err)
 		}
 		return key, nil
 	case "DSA PRIVATE KEY":
-		return nil, unknownKind("DSA")
+		return nil, unsupportedKeyTypeError("DSA")
 	}
 	return nil, fmt.Errorf("%s:%s", unsupported, kind)
 }
 
-// signer narrows a parsed key to those a certificate can be used with.
-func signer(key any, err error) (crypto.Signer, error) {
+// asSigner converts a parsed key to a crypto.Signer, rejecting keys that cannot sign.
+func asSigner(key any, err error) (crypto.Signer, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -59,11 +59,11 @@ func signer(key any, err error) (crypto.Signer, error) {
 	return s, nil
 }
 
-// firstElement returns the first element of a sequence of DER elements, or everything if there is none.
+// firstElement returns the first DER element of der, or all of der if it is malformed.
 func firstElement(der []byte) []byte {
 	var first asn1.RawValue
 	if _, err := asn1.Unmarshal(der, &first); err != nil {
-		return der // the parser of certificates will say what is wrong
+		return der // the certificate parser reports the error
 	}
 	return first.FullBytes
 }

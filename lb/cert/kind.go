@@ -7,17 +7,18 @@ import (
 	"math/big"
 )
 
-// unknownKind names the kind of a key that cannot be used here.
-type unknownKind string
+// unsupportedKeyTypeError names an unsupported key type.
+type unsupportedKeyTypeError string
 
 // Error implements error.
-func (e unknownKind) Error() string {
+func (e unsupportedKeyTypeError) Error() string {
 	return fmt.Sprintf("%s: the key is of the kind %s, which is not known here; take a certificate for an RSA key, or for an ECDSA key that "+
 		`"openssl ecparam -name prime256v1 -genkey -noout" makes`, unsupported, string(e))
 }
 
-// kindOf names the kinds of keys that OpenSSL makes and crypto/x509 does not know; empty for all others.
-func kindOf(a pkix.AlgorithmIdentifier) string {
+// unsupportedKeyType returns the name of a key type that OpenSSL supports and crypto/x509 does not, or "" for any
+// other.
+func unsupportedKeyType(a pkix.AlgorithmIdentifier) string {
 	const ecdsa = "1.2.840.10045.2.1"
 	id := a.Algorithm.String()
 	if id == ecdsa {
@@ -44,20 +45,21 @@ func kindOf(a pkix.AlgorithmIdentifier) string {
 	}[id]
 }
 
-// keyFault names the kind of a PKCS#8 key that could not be parsed, if that is why.
-func keyFault(der []byte, err error) error {
+// keyParseError returns an unsupportedKeyTypeError if the key type is why a PKCS#8 key failed to parse, and err
+// otherwise.
+func keyParseError(der []byte, err error) error {
 	var key struct {
 		Version   int
 		Algorithm pkix.AlgorithmIdentifier
 	}
-	if _, failed := asn1.Unmarshal(der, &key); failed == nil && kindOf(key.Algorithm) != "" {
-		return unknownKind(kindOf(key.Algorithm))
+	if _, parseErr := asn1.Unmarshal(der, &key); parseErr == nil && unsupportedKeyType(key.Algorithm) != "" {
+		return unsupportedKeyTypeError(unsupportedKeyType(key.Algorithm))
 	}
 	return err
 }
 
-// certificateFault is keyFault for a certificate and the key that it is for.
-func certificateFault(der []byte, err error) error {
+// certificateParseError is like keyParseError for a certificate's public key.
+func certificateParseError(der []byte, err error) error {
 	var certificate struct {
 		Body struct {
 			Version                   int `asn1:"optional,explicit,default:0,tag:0"`
@@ -67,8 +69,8 @@ func certificateFault(der []byte, err error) error {
 			Key                       struct{ Algorithm pkix.AlgorithmIdentifier }
 		}
 	}
-	if _, failed := asn1.Unmarshal(der, &certificate); failed == nil && kindOf(certificate.Body.Key.Algorithm) != "" {
-		return unknownKind(kindOf(certificate.Body.Key.Algorithm))
+	if _, parseErr := asn1.Unmarshal(der, &certificate); parseErr == nil && unsupportedKeyType(certificate.Body.Key.Algorithm) != "" {
+		return unsupportedKeyTypeError(unsupportedKeyType(certificate.Body.Key.Algorithm))
 	}
 	return err
 }

@@ -15,18 +15,20 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Pair names the files of a certificate with its chain and of its private key. Instead of a file name either may hold the PEM
-// text itself after the prefix "data:". Both may be the same file.
-type Pair struct {
+// KeyPair names the files of a certificate chain and its private key, which may be the same file. Either field may
+// instead hold inline PEM after the prefix "data:".
+type KeyPair struct {
 	Certificate string
 	Key         string
 }
 
-// Load reads a certificate chain, leaf first, and its key, which may be in PKCS#1, PKCS#8 or SEC1 form, plain or encrypted.
-// The passwords are tried in order on an encrypted key. Errors have nginx's wording and tell which file is at fault.
-func Load(p Pair, passwords [][]byte) (*tls.Certificate, error) { return new(Files).load(p, passwords) }
+// Load reads a certificate chain, leaf first, and its key in PKCS#1, PKCS#8 or SEC1 form. If the key is encrypted, the
+// passwords are tried in order. Errors use nginx's wording and identify the file.
+func Load(p KeyPair, passwords [][]byte) (*tls.Certificate, error) {
+	return new(Files).load(p, passwords)
+}
 
-func (f *Files) load(p Pair, passwords [][]byte) (*tls.Certificate, error) {
+func (f *Files) load(p KeyPair, passwords [][]byte) (*tls.Certificate, error) {
 	c, err := f.loadChain(p.Certificate)
 	if err != nil {
 		return nil, &FileError{p.Certificate, err}
@@ -35,61 +37,62 @@ func (f *Files) load(p Pair, passwords [][]byte) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, &FileError{p.Key, err}
 	}
-	if err := match(c.Leaf, key); err != nil {
-		return nil, &FileError{p.Key, failed(fmt.Sprintf("SSL_CTX_use_PrivateKey(%q)", shown(p.Key)), err.Error()+ownerOf(key, c.Certificate))}
+	if err := checkKeyMatches(c.Leaf, key); err != nil {
+		return nil, &FileError{p.Key, opensslError(fmt.Sprintf("SSL_CTX_use_PrivateKey(%q)", displayName(p.Key)), err.Error()+chainOrderHint(key, c.Certificate))}
 	}
-	c.PrivateKey = inTurn(key, f.Turns)
-	f.warnOfDates(fmt.Sprintf("certificate %q", shown(p.Certificate)), c.Leaf)
+	c.PrivateKey = throttleIfRSA(key, f.SigningSlots)
+	f.warnIfOutsideValidity(fmt.Sprintf("certificate %q", displayName(p.Certificate)), c.Leaf)
 	for i, der := range c.Certificate[1:] {
-		if next, err := x509.ParseCertificate(der); err == nil { // else it is the clients' to understand
-			f.warnOfDates(fmt.Sprintf("certificate %d of %q", i+2, shown(p.Certificate)), next)
+		if next, err := x509.ParseCertificate(der); err == nil { // otherwise leave it to clients to parse
+			f.warnIfOutsideValidity(fmt.Sprintf("certificate %d of %q", i+2, displayName(p.Certificate)), next)
 		}
 	}
 	return c, nil
 }
 
-// ownerOf tells to which certificate of a chain a key belongs that is not the first one's.
-func ownerOf(key crypto.Signer, chain [][]byte) string {
+// chainOrderHint returns a hint for the error message if key belongs to a certificate other than the first in the
+// chain.
+func chainOrderHint(key crypto.Signer, chain [][]byte) string {
 	for i, der := range chain {
-		if c, err := x509.ParseCertificate(der); err == nil && match(c, key) == nil {
+		if c, err := x509.ParseCertificate(der); err == nil && checkKeyMatches(c, key) == nil {
 			return fmt.Sprintf(": the key is that of certificate %d of the chain, which has to be the first", i+1)
 		}
 	}
 	return ""
 }
 
-// warnOfDates tells of a certificate that clients refuse for its time.
-func (f *Files) warnOfDates(what string, c *x509.Certificate) {
+// warnIfOutsideValidity warns if c has expired or is not yet valid.
+func (f *Files) warnIfOutsideValidity(what string, c *x509.Certificate) {
 	switch now := time.Now(); {
 	case now.After(c.NotAfter):
-		f.warn("%s has expired: it was valid until %s", what, timeText(c.NotAfter))
+		f.warn("%s has expired: it was valid until %s", what, formatTime(c.NotAfter))
 	case now.Before(c.NotBefore):
-		f.warn("%s is not valid yet: it is from %s on", what, timeText(c.NotBefore))
+		f.warn("%s is not valid yet: it is from %s on", what, formatTime(c.NotBefore))
 	}
 }
 
-// loadChain reads a certificate and those that follow it, of which only the first needs to be understood here.
+// loadChain reads a certificate chain. Only the leaf must be parsable by crypto/x509.
 func (f *Files) loadChain(name string) (*tls.Certificate, error) {
 	fail := func(call, reason string) (*tls.Certificate, error) {
-		return nil, fmt.Errorf("cannot load certificate %q: %w", shown(name), failed(call, reason))
+		return nil, fmt.Errorf("cannot load certificate %q: %w", displayName(name), opensslError(call, reason))
 	}
 	text, err := f.readPEM(name)
 	if err != nil {
-		return fail("BIO_new_file()", readReason(err))
+		return fail("BIO_new_file()", readErrorReason(err))
 	}
-	list, err := blocks(text)
+	list, err := decodePEMBlocks(text)
 	if err != nil {
 		return fail("PEM_read_bio_X509()", err.Error())
 	}
 	c := &tls.Certificate{Certificate: certificatesOf(list)}
 	if len(c.Certificate) == 0 {
-		return fail("PEM_read_bio_X509_AUX()", noStartLine+":Expecting: TRUSTED CERTIFICATE"+insteadOf("certificate", text, list))
+		return fail("PEM_read_bio_X509_AUX()", noStartLine+":Expecting: TRUSTED CERTIFICATE"+wrongContentHint("certificate", text, list))
 	}
 	if c.Leaf, err = x509.ParseCertificate(c.Certificate[0]); err != nil {
-		return fail("PEM_read_bio_X509()", fmt.Sprintf("certificate 1: %v", certificateFault(c.Certificate[0], err)))
+		return fail("PEM_read_bio_X509()", fmt.Sprintf("certificate 1: %v", certificateParseError(c.Certificate[0], err)))
 	}
 	for i, der := range c.Certificate {
-		if _, ok := sequence(der); !ok {
+		if _, ok := parseDERSequence(der); !ok {
 			return fail("PEM_read_bio_X509()", fmt.Sprintf("certificate %d is damaged", i+1))
 		}
 	}
@@ -99,17 +102,17 @@ func (f *Files) loadChain(name string) (*tls.Certificate, error) {
 func (f *Files) loadKey(name string, passwords [][]byte) (crypto.Signer, error) {
 	text, err := f.readPEM(name)
 	if err != nil {
-		return nil, fmt.Errorf("cannot load certificate key %q: %w", shown(name), failed("BIO_new_file()", readReason(err)))
+		return nil, fmt.Errorf("cannot load certificate key %q: %w", displayName(name), opensslError("BIO_new_file()", readErrorReason(err)))
 	}
 	key, err := parseKey(text, passwords)
 	if err != nil {
-		return nil, fmt.Errorf("cannot load certificate key %q: %w", shown(name), failed("PEM_read_bio_PrivateKey()", err.Error()))
+		return nil, fmt.Errorf("cannot load certificate key %q: %w", displayName(name), opensslError("PEM_read_bio_PrivateKey()", err.Error()))
 	}
 	return key, nil
 }
 
-// shown keeps inline certificates and keys out of messages.
-func shown(name string) string {
+// displayName returns a file name for messages, hiding inline certificates and keys.
+func displayName(name string) string {
 	if strings.HasPrefix(name, "data:") {
 		return "data:"
 	}
@@ -130,7 +133,7 @@ func certificatesOf(list []*pem.Block) [][]byte {
 	return found
 }
 
-func match(leaf *x509.Certificate, key crypto.Signer) error {
+func checkKeyMatches(leaf *x509.Certificate, key crypto.Signer) error {
 	if reflect.TypeOf(leaf.PublicKey) != reflect.TypeOf(key.Public()) {
 		return errors.New(typeMismatch)
 	}
@@ -141,12 +144,12 @@ func match(leaf *x509.Certificate, key crypto.Signer) error {
 	return nil
 }
 
-// loadPasswords returns the lines of an ssl_password_file, which may be a named pipe. Empty lines are passed over, since an
+// loadPasswords returns the lines of an ssl_password_file, which may be a named pipe. It skips empty lines, since an
 // empty password encrypts nothing.
 func (f *Files) loadPasswords(file string) ([][]byte, error) {
 	text, err := f.Read(file)
 	if err != nil {
-		return nil, openFailed(file, err)
+		return nil, openError(file, err)
 	}
 	if text, err = config.PlainText(text); err != nil {
 		return nil, fmt.Errorf("%q: %w", file, err)

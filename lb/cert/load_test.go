@@ -57,7 +57,7 @@ func TestLoad(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c, err := Load(testPair(tt.certificate, tt.key), passwords)
+		c, err := Load(testKeyPair(tt.certificate, tt.key), passwords)
 		wantError(t, tt.certificate+" "+tt.key, err, tt.failure)
 		if err == nil && (c.Leaf == nil || len(c.Certificate) != 1 || c.PrivateKey == nil) {
 			t.Errorf("%s %s: incomplete %+v", tt.certificate, tt.key, c)
@@ -67,10 +67,10 @@ func TestLoad(t *testing.T) {
 
 func TestLoadMismatch(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	c1, _ := a.issue(leafOptions{name: "1"})
 	_, key2 := a.issue(leafOptions{name: "2"})
-	_, err := Load(pairFiles(t, key2, c1), nil)
+	_, err := Load(writeKeyPair(t, key2, c1), nil)
 	wantError(t, "foreign key", err, "SSL_CTX_use_PrivateKey(", "key values mismatch")
 }
 
@@ -80,10 +80,10 @@ func TestLoadInline(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Load(Pair{"data:" + string(text), "data:" + string(text)}, nil); err != nil {
+	if _, err := Load(KeyPair{"data:" + string(text), "data:" + string(text)}, nil); err != nil {
 		t.Error(err)
 	}
-	_, err = Load(Pair{"data:" + string(text), "data:secret words"}, nil)
+	_, err = Load(KeyPair{"data:" + string(text), "data:secret words"}, nil)
 	wantError(t, "inline key", err, `cannot load certificate key "data:"`)
 	if strings.Contains(err.Error(), "secret") {
 		t.Errorf("the key is in the message: %v", err)
@@ -119,23 +119,23 @@ func TestFilesReadOnce(t *testing.T) {
 	}
 	go os.WriteFile(fifo, []byte("secret\n"), 0)
 	var files Files
-	first, err := files.Load(testPair("rsa.crt", "rsa-pbes2-aes128.key"), fifo)
+	first, err := files.Load(testKeyPair("rsa.crt", "rsa-pbes2-aes128.key"), fifo)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := files.Load(testPair("ec.crt", "ec-traditional-aes128.key"), fifo); err != nil { // nobody writes again
+	if _, err := files.Load(testKeyPair("ec.crt", "ec-traditional-aes128.key"), fifo); err != nil { // a second read of the FIFO would block
 		t.Error(err)
 	}
-	again, err := files.Load(testPair("rsa.crt", "rsa-pbes2-aes128.key"), fifo)
+	again, err := files.Load(testKeyPair("rsa.crt", "rsa-pbes2-aes128.key"), fifo)
 	if err != nil || again != first {
 		t.Errorf("a second copy of the certificate, %v", err)
 	}
-	if _, err := files.Load(testPair("rsa.crt", "rsa-pbes2-aes128.key"), ""); err == nil {
+	if _, err := files.Load(testKeyPair("rsa.crt", "rsa-pbes2-aes128.key"), ""); err == nil {
 		t.Error("an encrypted key was given without its password file")
 	}
 }
 
-// FuzzKey checks that no key file, however broken, does worse than an error.
+// FuzzKey checks that a malformed key file causes at most an error.
 func FuzzKey(f *testing.F) {
 	names, err := filepath.Glob("testdata/*.key")
 	if err != nil || len(names) == 0 {
@@ -143,7 +143,7 @@ func FuzzKey(f *testing.F) {
 	}
 	for _, name := range names {
 		if strings.Contains(name, "pbes2") || strings.Contains(name, "scrypt") || strings.Contains(name, "pkcs12") {
-			continue // deriving their keys takes as long as the file says; TestLoad covers them
+			continue // the file controls the key derivation time; TestLoad covers these
 		}
 		text, err := os.ReadFile(name)
 		if err != nil {
@@ -156,7 +156,7 @@ func FuzzKey(f *testing.F) {
 		if (key == nil) == (err == nil) {
 			t.Errorf("key %v, error %v", key, err)
 		}
-		if _, err := parseRevocations(text); err != nil && err.Error() == "" {
+		if _, err := parseCRLs(text); err != nil && err.Error() == "" {
 			t.Error("an error without words")
 		}
 	})

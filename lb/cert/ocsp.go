@@ -17,72 +17,72 @@ import (
 )
 
 const (
-	responderPatience = 60 * time.Second // nginx's
-	longestAnswer     = 64 << 10
-	clocksDiffer      = 5 * time.Minute
+	responderTimeout    = 60 * time.Second // as in nginx
+	maxOCSPResponseSize = 64 << 10
+	maxClockSkew        = 5 * time.Minute
 )
 
-// Responders asks whether certificates are revoked (RFC 6960). It outlives generations, is safe for use by many goroutines, and
-// keeps what it heard of the certificates of servers.
-type Responders struct {
-	log    func(text string)
-	share  Share
-	client http.Client
-	ctx    context.Context
-	stop   context.CancelFunc
-	asking sync.WaitGroup
+// OCSPClient queries OCSP responders (RFC 6960) and caches the responses for server certificates. It outlives
+// generations and is safe for concurrent use.
+type OCSPClient struct {
+	log      func(text string)
+	share    ShareFunc
+	client   http.Client
+	ctx      context.Context
+	cancel   context.CancelFunc
+	renewals sync.WaitGroup
 
 	mu      sync.Mutex
 	staples map[StapleID]*staple
 }
 
-// NewResponders returns Responders that tell log what goes wrong behind the back of clients. Without others share is nil.
-func NewResponders(log func(text string), share Share) *Responders {
+// NewOCSPClient returns an OCSPClient that reports background errors to log. share is nil outside a cluster.
+func NewOCSPClient(log func(text string), share ShareFunc) *OCSPClient {
 	if share == nil {
 		share = func(_ context.Context, _ StapleID, fetch func() error, _ func([]byte) error) error { return fetch() }
 	}
-	r := &Responders{log: log, share: share, staples: map[StapleID]*staple{}}
+	r := &OCSPClient{log: log, share: share, staples: map[StapleID]*staple{}}
 	r.client = http.Client{
-		Timeout: responderPatience, Transport: &http.Transport{DisableKeepAlives: true},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // nobody else is asked
+		Timeout: responderTimeout, Transport: &http.Transport{DisableKeepAlives: true},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // do not follow redirects
 	}
-	r.ctx, r.stop = context.WithCancel(context.Background())
+	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
 
-// Close ends what is under way.
-func (r *Responders) Close() {
-	r.stop()
-	r.asking.Wait()
+// Close cancels the queries in flight and waits for background renewals to end.
+func (r *OCSPClient) Close() {
+	r.cancel()
+	r.renewals.Wait()
 }
 
-// ask returns what the responder says of c, unchecked. The address is that in the certificate where none is given.
-func (r *Responders) ask(c, issuer *x509.Certificate, responder string) ([]byte, error) {
-	if responder = cmp.Or(responder, responderOf(c)); responder == "" {
+// query returns the unverified OCSP response for c. If responder is empty, it uses the URL in the certificate.
+func (r *OCSPClient) query(c, issuer *x509.Certificate, responder string) ([]byte, error) {
+	if responder = cmp.Or(responder, responderURL(c)); responder == "" {
 		return nil, fmt.Errorf("no OCSP responder URL in the certificate")
 	}
-	question, err := ocsp.CreateRequest(c, issuer, nil)
+	ocspRequest, err := ocsp.CreateRequest(c, issuer, nil)
 	if err != nil {
 		return nil, err
 	}
-	// As nginx asks, so that caches in between can answer (RFC 5019, 5).
-	address := strings.TrimSuffix(responder, "/") + "/" + url.PathEscape(base64.StdEncoding.EncodeToString(question))
+	// Use GET, as nginx does, so that intermediate caches can answer (RFC 5019, 5).
+	address := strings.TrimSuffix(responder, "/") + "/" + url.PathEscape(base64.StdEncoding.EncodeToString(ocspRequest))
 	request, err := http.NewRequestWithContext(r.ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return nil, err
 	}
-	reply, err := r.client.Do(request)
+	response, err := r.client.Do(request)
 	if err != nil {
 		return nil, err
 	}
-	defer reply.Body.Close()
-	if reply.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("OCSP responder sent status %d", reply.StatusCode)
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("OCSP responder sent status %d", response.StatusCode)
 	}
-	return io.ReadAll(io.LimitReader(reply.Body, longestAnswer))
+	return io.ReadAll(io.LimitReader(response.Body, maxOCSPResponseSize))
 }
 
-func responderOf(c *x509.Certificate) string {
+func responderURL(c *x509.Certificate) string {
 	if len(c.OCSPServer) == 0 {
 		return ""
 	}

@@ -16,14 +16,14 @@ import (
 	"golang.org/x/crypto/ocsp"
 )
 
-// TestResponderAnswers: only a good answer of this time, by the issuer, is sent to clients; after any other the last good one stays
-// as long as it is valid.
-func TestResponderAnswers(t *testing.T) {
+// TestOnlyValidResponsesAreStapled checks that only a current "good" response from the issuer is stapled. After any
+// other, the last good one is used until it expires.
+func TestOnlyValidResponsesAreStapled(t *testing.T) {
 	t.Parallel()
-	ca, stranger := newAuthority(t, "ca"), newAuthority(t, "stranger")
+	ca, stranger := newTestCA(t, "ca"), newTestCA(t, "stranger")
 	leaf, _ := ca.issue(leafOptions{name: "site"})
 	other, _ := ca.issue(leafOptions{name: "other"})
-	say := func(by *authority, of *x509.Certificate, status int, from, until time.Duration) string {
+	say := func(by *testCA, of *x509.Certificate, status int, from, until time.Duration) string {
 		now := time.Now()
 		answer, err := ocsp.CreateResponse(by.cert, by.cert, ocsp.Response{Status: status, SerialNumber: of.SerialNumber,
 			ThisUpdate: now.Add(from), NextUpdate: now.Add(until), RevokedAt: now, IssuerHash: crypto.SHA1}, by.key)
@@ -42,7 +42,7 @@ func TestResponderAnswers(t *testing.T) {
 		{500, good, "status 500"},
 		{302, good, "status 302"},
 		{200, "<html>nonsense", "asn1"},
-		{200, strings.Repeat("x", 2*longestAnswer), "asn1"},
+		{200, strings.Repeat("x", 2*maxOCSPResponseSize), "asn1"},
 		{200, string(ocsp.TryLaterErrorResponse), "try later"},
 		{200, say(stranger, leaf, ocsp.Good, -hour, hour), "verification"},
 		{200, say(ca, other, ocsp.Good, -hour, hour), "no response matching"},
@@ -57,9 +57,9 @@ func TestResponderAnswers(t *testing.T) {
 			w.Write([]byte(c.answer))
 		}))
 		told := ""
-		r := NewResponders(func(text string) { told += text }, nil)
-		s := r.find(leaf, ca.cert, server.URL)
-		if r.find(leaf, ca.cert, server.URL) != s {
+		r := NewOCSPClient(func(text string) { told += text }, nil)
+		s := r.stapleFor(leaf, ca.cert, server.URL)
+		if r.stapleFor(leaf, ca.cert, server.URL) != s {
 			t.Error("a reload forgets what was heard")
 		}
 		s.renew()
@@ -68,26 +68,26 @@ func TestResponderAnswers(t *testing.T) {
 		if got := string(s.response()); (got == good) != (c.told == "") || !strings.Contains(told, c.told) || (told == "") != (c.told == "") {
 			t.Errorf("%d %.20q: told %q, want %q; %d bytes are stapled", c.status, c.answer, told, c.told, len(got))
 		}
-		s.answer.Store(&stapled{[]byte("old"), time.Time{}, time.Now().Add(-time.Second)})
+		s.current.Store(&stapledResponse{[]byte("old"), time.Time{}, time.Now().Add(-time.Second)})
 		if s.response() != nil {
 			t.Error("an old response is sent")
 		}
 	}
 }
 
-// roundTrip answers requests without a network.
+// roundTrip is a fake http.RoundTripper.
 type roundTrip func() (*http.Response, error)
 
 func (f roundTrip) RoundTrip(*http.Request) (*http.Response, error) { return f() }
 
-// TestResponderRests: however many nodes want a response, its responder is asked once an hour, and earlier only if that failed or
-// the response ends. Others get the old one as long as it is valid.
-func TestResponderRests(t *testing.T) {
+// TestResponderQueryInterval checks that the responder is queried once an hour however many nodes request a response,
+// and sooner only after a failure or before expiry. In between, nodes get the cached response while it is valid.
+func TestResponderQueryInterval(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ca := newAuthority(t, "ca")
+		ca := newTestCA(t, "ca")
 		leaf, _ := ca.issue(leafOptions{name: "site", end: time.Now().Add(1000 * time.Hour)})
-		r := NewResponders(func(string) {}, nil)
+		r := NewOCSPClient(func(string) {}, nil)
 		defer r.Close()
 		questions, works, valid := 0, true, 24*time.Hour
 		r.client.Transport = roundTrip(func() (*http.Response, error) {
@@ -102,7 +102,7 @@ func TestResponderRests(t *testing.T) {
 		if response, err := r.Staple(StapleID{}); err == nil {
 			t.Errorf("%d bytes for a certificate that is not here", len(response))
 		}
-		s := r.find(leaf, ca.cert, "http://responder")
+		s := r.stapleFor(leaf, ca.cert, "http://responder")
 		for _, c := range []struct {
 			works     bool
 			valid     time.Duration
@@ -111,7 +111,7 @@ func TestResponderRests(t *testing.T) {
 			staples   bool
 		}{
 			{true, 24 * time.Hour, 59 * time.Minute, 1, true},
-			{true, 20 * time.Minute, 59 * time.Minute, 4, true}, // at 1 minute, and 15 after each
+			{true, 20 * time.Minute, 59 * time.Minute, 4, true}, // at 1 minute, then every 15
 			{false, 0, 5 * time.Minute, 2, true},
 			{false, 0, time.Hour, 20, false},
 			{true, time.Minute, 9 * time.Minute, 3, true},

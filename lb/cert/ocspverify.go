@@ -98,8 +98,8 @@ func verifyOCSP(der []byte, c, issuer *x509.Certificate) (*ocsp.Response, error)
 	if err := d.checkIssuer(response, c, issuer); err != nil {
 		return nil, err
 	}
-	if response.ThisUpdate.After(now.Add(clocksDiffer)) || !response.NextUpdate.IsZero() && response.NextUpdate.Before(now.Add(-clocksDiffer)) {
-		return nil, fmt.Errorf("the OCSP response is not current: it is valid from %s to %s", timeText(response.ThisUpdate), timeText(response.NextUpdate))
+	if response.ThisUpdate.After(now.Add(maxClockSkew)) || !response.NextUpdate.IsZero() && response.NextUpdate.Before(now.Add(-maxClockSkew)) {
+		return nil, fmt.Errorf("the OCSP response is not current: it is valid from %s to %s", formatTime(response.ThisUpdate), formatTime(response.NextUpdate))
 	}
 	return response, nil
 }
@@ -120,7 +120,7 @@ func (d *decodedOCSP) checkSigner(response *ocsp.Response, issuer *x509.Certific
 		case !slices.Contains(signer.ExtKeyUsage, x509.ExtKeyUsageOCSPSigning):
 			err = fmt.Errorf("the OCSP signer %q lacks the extended key usage OCSPSigning", signer.Subject)
 		case now.Before(signer.NotBefore) || now.After(signer.NotAfter):
-			err = fmt.Errorf("the OCSP signer %q is only valid from %s to %s", signer.Subject, timeText(signer.NotBefore), timeText(signer.NotAfter))
+			err = fmt.Errorf("the OCSP signer %q is only valid from %s to %s", signer.Subject, formatTime(signer.NotBefore), formatTime(signer.NotAfter))
 		default:
 			return nil
 		}

@@ -38,11 +38,11 @@ func goodResponse(t testing.TB, leaf, issuer, signer *x509.Certificate, key cryp
 
 func TestOCSPSigners(t *testing.T) {
 	t.Parallel()
-	root := newAuthority(t, "root")
-	ca, sibling := root.sub("ca"), root.sub("sibling")
+	root := newTestCA(t, "root")
+	ca, sibling := root.newIntermediate("ca"), root.newIntermediate("sibling")
 	leaf, leafKey := ca.issue(leafOptions{name: "client"})
 	signing := []x509.ExtKeyUsage{x509.ExtKeyUsageOCSPSigning}
-	byDelegate := func(from *authority, o leafOptions, before ...*x509.Certificate) []byte {
+	byDelegate := func(from *testCA, o leafOptions, before ...*x509.Certificate) []byte {
 		o.name = "responder"
 		c, key := from.issue(o)
 		return goodResponse(t, leaf, ca.cert, c, key, crypto.SHA1, append(before, c)...)
@@ -61,7 +61,7 @@ func TestOCSPSigners(t *testing.T) {
 		"expired delegate":                 {byDelegate(ca, leafOptions{usage: signing, end: time.Now().Add(-time.Minute)}), "only valid"},
 		"delegate not yet valid":           {byDelegate(ca, leafOptions{usage: signing, start: time.Now().Add(time.Hour)}), "only valid"},
 		"delegate of another CA":           {byDelegate(sibling, leafOptions{usage: signing}), "not issued by"},
-		"delegate of a CA of equal name":   {byDelegate(newAuthority(t, "ca"), leafOptions{usage: signing}), "not issued by"},
+		"delegate of a CA of equal name":   {byDelegate(newTestCA(t, "ca"), leafOptions{usage: signing}), "not issued by"},
 		"another CA":                       {goodResponse(t, leaf, ca.cert, sibling.cert, sibling.key, crypto.SHA1), "bad OCSP signature"},
 		"same serial under another issuer": {goodResponse(t, leaf, sibling.cert, ca.cert, ca.key, crypto.SHA1), "another issuer"},
 	} {
@@ -77,7 +77,7 @@ func TestOCSPSigners(t *testing.T) {
 
 func TestOCSPRevocationCountsAsRevoked(t *testing.T) {
 	t.Parallel()
-	for code, want := range map[int]bool{codeRevoked: true, codeStatusRevoked: true, codeStatusUnknown: false, 0: false} {
+	for code, want := range map[int]bool{codeRevoked: true, codeOCSPRevoked: true, codeOCSPUnknown: false, 0: false} {
 		if got := (Verification{Present: true, Code: code}).Revoked(); got != want {
 			t.Errorf("code %d: revoked is %v", code, got)
 		}
@@ -86,7 +86,7 @@ func TestOCSPRevocationCountsAsRevoked(t *testing.T) {
 
 // FuzzDecodeOCSP checks that no input crashes the decoder, or is accepted for a CA that has signed nothing.
 func FuzzDecodeOCSP(f *testing.F) {
-	ca, other := newAuthority(f, "ca"), newAuthority(f, "ca")
+	ca, other := newTestCA(f, "ca"), newTestCA(f, "ca")
 	leaf, _ := ca.issue(leafOptions{name: "client"})
 	f.Add(goodResponse(f, leaf, ca.cert, other.cert, other.key, crypto.SHA1, other.cert))
 	f.Add(ocsp.TryLaterErrorResponse)

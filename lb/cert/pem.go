@@ -13,9 +13,9 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// blocks returns the PEM blocks of a text, which may hold other text around them. One that breaks off, or is damaged, is an error, as
-// in OpenSSL: the rest of a bundle could be taken for the whole.
-func blocks(text []byte) ([]*pem.Block, error) {
+// decodePEMBlocks returns the PEM blocks in text, ignoring anything between them. As in OpenSSL, a truncated or corrupt
+// block is an error, so that part of a bundle is not mistaken for all of it.
+func decodePEMBlocks(text []byte) ([]*pem.Block, error) {
 	text, err := config.PlainText(text)
 	if err != nil {
 		return nil, err
@@ -31,23 +31,24 @@ func blocks(text []byte) ([]*pem.Block, error) {
 			text = text[next:]
 			continue
 		}
-		own := text // as far as the next block
+		segment := text // up to the next block
 		if end := bytes.Index(text[next:], []byte("\n"+begin)); end >= 0 {
-			own = text[:next+end+1]
+			segment = text[:next+end+1]
 		}
-		block, _ := pem.Decode(own)
+		block, _ := pem.Decode(segment)
 		if block == nil {
 			return nil, fmt.Errorf("%s: the block that begins in line %d breaks off or is damaged", badEndLine, line)
 		}
 		list = append(list, block)
-		line += bytes.Count(own, []byte("\n")) - 1
-		text = text[len(own):]
+		line += bytes.Count(segment, []byte("\n")) - 1
+		text = text[len(segment):]
 	}
 	return list, nil
 }
 
-// insteadOf tells what a file holds in which nothing was found that was wanted; it follows a message of OpenSSL.
-func insteadOf(wanted string, text []byte, found []*pem.Block) string {
+// wrongContentHint describes what a file contains instead of the wanted PEM block. The result is appended to an OpenSSL
+// message.
+func wrongContentHint(wanted string, text []byte, found []*pem.Block) string {
 	if len(found) > 0 {
 		var kinds []string
 		for _, b := range found {
@@ -55,7 +56,7 @@ func insteadOf(wanted string, text []byte, found []*pem.Block) string {
 		}
 		return fmt.Sprintf(": the file holds no %s but %s", wanted, strings.Join(slices.Compact(kinds), ", "))
 	}
-	if form, convert := binaryForm(text); form != "" {
+	if form, convert := detectBinaryFormat(text); form != "" {
 		return fmt.Sprintf(": the file is in %s form, not in PEM form; convert it with \"openssl %s\"", form, convert)
 	}
 	at := bytes.Index(text, []byte("-----BEGIN"))
@@ -68,8 +69,9 @@ func insteadOf(wanted string, text []byte, found []*pem.Block) string {
 	return fmt.Sprintf(": -----BEGIN does not begin its line %d, or a line of its own does not follow", 1+bytes.Count(text[:at], []byte("\n")))
 }
 
-// binaryForm names what is often given in the place of PEM, and the openssl command that makes PEM of it.
-func binaryForm(text []byte) (form, convert string) {
+// detectBinaryFormat recognizes formats that are often supplied instead of PEM. It returns the format and the openssl
+// command that converts it.
+func detectBinaryFormat(text []byte) (form, convert string) {
 	var outer struct {
 		Version int
 		Rest    asn1.RawValue
@@ -85,7 +87,7 @@ func binaryForm(text []byte) (form, convert string) {
 			return "DER", "pkey -inform DER"
 		}
 	}
-	if rest, ok := sequence(text); ok {
+	if rest, ok := parseDERSequence(text); ok {
 		if _, err := asn1.Unmarshal(rest, &outer.Version); err == nil && outer.Version == 3 {
 			return "PKCS#12", "pkcs12 -nodes"
 		}
@@ -94,8 +96,8 @@ func binaryForm(text []byte) (form, convert string) {
 	return "", ""
 }
 
-// sequence returns the contents of a text that is one DER sequence.
-func sequence(text []byte) ([]byte, bool) {
+// parseDERSequence returns the contents of text if it is exactly one DER SEQUENCE.
+func parseDERSequence(text []byte) ([]byte, bool) {
 	var outer asn1.RawValue
 	rest, err := asn1.Unmarshal(text, &outer)
 	return outer.Bytes, err == nil && len(rest) == 0 && outer.Tag == asn1.TagSequence && outer.IsCompound

@@ -11,10 +11,11 @@ import (
 	"time"
 )
 
-// TestFilesAsPeopleHaveThem: what differs in form only is read; else the message names the cause.
-func TestFilesAsPeopleHaveThem(t *testing.T) {
+// TestCommonPEMFileVariants checks that formatting differences are tolerated, and that errors for other files name the
+// cause.
+func TestCommonPEMFileVariants(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	leaf, key := a.issue(leafOptions{name: "leaf"})
 	secret, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
@@ -48,7 +49,7 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 		{"other text", "see the wiki", private, "the file holds no PEM text"},
 		{"chain in the wrong order", two + one, private, "key values mismatch: the key is that of certificate 2 of the chain, which has to be the first"},
 	} {
-		_, err := Load(Pair{writeFile(t, []byte(tt.certificate)), writeFile(t, []byte(tt.key))}, nil)
+		_, err := Load(KeyPair{writeFile(t, []byte(tt.certificate)), writeFile(t, []byte(tt.key))}, nil)
 		wantError(t, tt.name, err, tt.failure)
 		if err != nil && strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: more than one line: %q", tt.name, err)
@@ -56,17 +57,17 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 	}
 }
 
-// TestPartsThatCannotBeRead: crypto/x509 refuses what OpenSSL reads, such as negative serial numbers; that hinders nothing but the
-// part itself.
-func TestPartsThatCannotBeRead(t *testing.T) {
+// TestUnparsableCertificateInBundle checks that a certificate that OpenSSL accepts but crypto/x509 rejects, such as one
+// with a negative serial number, does not affect the rest of the file.
+func TestUnparsableCertificateInBundle(t *testing.T) {
 	t.Parallel()
-	a, b := newAuthority(t, "a"), newAuthority(t, "b")
+	a, b := newTestCA(t, "a"), newTestCA(t, "b")
 	odd := bytes.Clone(b.cert.Raw)
 	serial, err := asn1.Marshal(b.cert.SerialNumber)
 	if err != nil {
 		t.Fatal(err)
 	}
-	odd[bytes.Index(odd, serial)+2] |= 0x80 // the first byte of the number, which makes it negative
+	odd[bytes.Index(odd, serial)+2] |= 0x80 // set the sign bit of the serial number
 	if _, err := x509.ParseCertificate(odd); err == nil {
 		t.Fatal("it can be read")
 	}
@@ -82,39 +83,39 @@ func TestPartsThatCannotBeRead(t *testing.T) {
 	var told []string
 	files := &Files{Warn: func(text string) { told = append(told, text) }}
 	mixed := bundle(odd, a.cert.Raw)
-	list, err := files.loadAuthorities(mixed)
+	list, err := files.loadCAs(mixed)
 	if err != nil || len(list) != 1 || !list[0].Equal(a.cert) {
 		t.Errorf("%d authorities, %v", len(list), err)
 	}
 	if want := fmt.Sprintf("certificate 1 of %q cannot be read and is left out of the trusted ones: ", mixed); len(told) != 1 || !strings.HasPrefix(told[0], want) {
 		t.Errorf("told %q", told)
 	}
-	_, err = files.loadAuthorities(bundle(odd))
+	_, err = files.loadCAs(bundle(odd))
 	wantError(t, "none is left", err, "SSL_CTX_load_verify_locations", "x509: ")
-	_, err = files.loadAuthorities(bundle(a.cert.Raw, damaged))
+	_, err = files.loadCAs(bundle(a.cert.Raw, damaged))
 	wantError(t, "damaged", err, "certificate 2 is damaged")
 
-	pair := pairFiles(t, key, leaf)
-	c, err := files.Load(Pair{bundle(leaf.Raw, odd), pair.Key}, "")
+	pair := writeKeyPair(t, key, leaf)
+	c, err := files.Load(KeyPair{bundle(leaf.Raw, odd), pair.Key}, "")
 	if err != nil || !bytes.Equal(c.Certificate[1], odd) {
 		t.Errorf("a chain with one that cannot be read: %v", err)
 	}
-	_, err = files.Load(Pair{bundle(leaf.Raw, damaged), pair.Key}, "")
+	_, err = files.Load(KeyPair{bundle(leaf.Raw, damaged), pair.Key}, "")
 	wantError(t, "damaged chain", err, "certificate 2 is damaged")
 }
 
-func TestDatesAreTold(t *testing.T) {
+func TestValidityWarnings(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	past, future := time.Now().Add(-time.Minute), time.Now().Add(time.Hour)
 	load := func(o leafOptions) func(*Files) error {
 		c, key := a.issue(o)
-		return func(f *Files) error { _, err := f.Load(pairFiles(t, key, c), ""); return err }
+		return func(f *Files) error { _, err := f.Load(writeKeyPair(t, key, c), ""); return err }
 	}
 	chained := func(end time.Time) func(*Files) error {
 		c, key := a.issue(leafOptions{name: "x"})
 		next, _ := a.issue(leafOptions{name: "y", end: end})
-		return func(f *Files) error { _, err := f.Load(pairFiles(t, key, c, next), ""); return err }
+		return func(f *Files) error { _, err := f.Load(writeKeyPair(t, key, c, next), ""); return err }
 	}
 	trusted := func(ends ...time.Time) func(*Files) error {
 		var text []byte
@@ -122,10 +123,10 @@ func TestDatesAreTold(t *testing.T) {
 			c, _ := a.issue(leafOptions{name: "x", end: end})
 			text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
 		}
-		return func(f *Files) error { _, err := f.loadAuthorities(writeFile(t, text)); return err }
+		return func(f *Files) error { _, err := f.loadCAs(writeFile(t, text)); return err }
 	}
 	revocations := func(next time.Time) func(*Files) error {
-		return func(f *Files) error { _, err := f.loadRevocations(writeFile(t, a.revoke(next))); return err }
+		return func(f *Files) error { _, err := f.loadCRLs(writeFile(t, a.revoke(next))); return err }
 	}
 	for _, tt := range []struct {
 		name string
@@ -133,14 +134,14 @@ func TestDatesAreTold(t *testing.T) {
 		want string
 	}{
 		{"good", load(leafOptions{name: "x"}), ""},
-		{"old", load(leafOptions{name: "x", end: past}), "has expired: it was valid until " + timeText(past)},
-		{"early", load(leafOptions{name: "x", start: future}), "is not valid yet: it is from " + timeText(future)},
+		{"old", load(leafOptions{name: "x", end: past}), "has expired: it was valid until " + formatTime(past)},
+		{"early", load(leafOptions{name: "x", start: future}), "is not valid yet: it is from " + formatTime(future)},
 		{"old one in the chain", chained(past), "certificate 2 of "},
 		{"good one in the chain", chained(future), ""},
 		{"old authorities", trusted(past), "have expired: what they have signed is refused"},
 		{"good authorities", trusted(past, future), ""},
 		{"good list", revocations(future), ""},
-		{"old list", revocations(past), "has expired: it was valid until " + timeText(past)},
+		{"old list", revocations(past), "has expired: it was valid until " + formatTime(past)},
 	} {
 		told := ""
 		if err := tt.act(&Files{Warn: func(text string) { told += text }}); err != nil {

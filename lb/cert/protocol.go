@@ -9,14 +9,14 @@ import (
 	"github.com/weir-lb/weir/lb/preread"
 )
 
-// Protocols is a set of protocol versions as ssl_protocols names them.
+// Protocols is the range of TLS versions enabled by ssl_protocols.
 type Protocols struct {
-	Min, Max uint16 // crypto/tls version numbers; zero in the zero value, which stands for TLSv1.2 and TLSv1.3
+	Min, Max uint16 // crypto/tls version numbers; zero means TLSv1.2 and TLSv1.3
 }
 
-// ParseProtocols reads the words of ssl_protocols. No words at all stand for nginx's default, TLSv1.2 and TLSv1.3.
-// SSLv2 and SSLv3 exist no more: they are ignored next to others, as OpenSSL does, and an error when alone.
-// crypto/tls takes a range, so a list with a gap is an error.
+// ParseProtocols parses the arguments of ssl_protocols. An empty list means nginx's default, TLSv1.2 and TLSv1.3. SSLv2
+// and SSLv3 are unsupported: as in OpenSSL they are ignored alongside other versions, and alone they are an error.
+// crypto/tls takes a range, so a gap in the list is an error.
 func ParseProtocols(words []string) (Protocols, error) {
 	if len(words) == 0 {
 		return Protocols{tls.VersionTLS12, tls.VersionTLS13}, nil

@@ -2,7 +2,7 @@ package cert
 
 import "fmt"
 
-// The numbers OpenSSL gives to what can be wrong with a certificate.
+// OpenSSL's certificate verification error codes.
 const (
 	codeUnspecified        = 1
 	codeNoIssuer           = 2
@@ -22,13 +22,13 @@ const (
 	codeInvalidCA          = 79
 	codePermittedViolation = 47
 
-	// What OCSP says, for which OpenSSL has no number here.
-	codeStatusRevoked = -1
-	codeStatusUnknown = -2
-	codeStatusFailed  = -3
+	// OCSP results, which have no OpenSSL code here.
+	codeOCSPRevoked = -1
+	codeOCSPUnknown = -2
+	codeOCSPFailed  = -3
 )
 
-// reasonText returns OpenSSL 3's words for a number.
+// reasonText returns OpenSSL 3's message for a code.
 func reasonText(code int) string {
 	switch code {
 	case 0:
@@ -65,11 +65,11 @@ func reasonText(code int) string {
 		return "unsuitable certificate purpose"
 	case codeInvalidCA:
 		return "invalid CA certificate"
-	case codeStatusRevoked:
+	case codeOCSPRevoked:
 		return "certificate revoked"
-	case codeStatusUnknown:
+	case codeOCSPUnknown:
 		return "certificate status unknown"
-	case codeStatusFailed:
+	case codeOCSPFailed:
 		return "certificate status request failed"
 	case codePermittedViolation:
 		return "permitted subtree violation"
@@ -77,8 +77,8 @@ func reasonText(code int) string {
 	return fmt.Sprintf("error number %d", code)
 }
 
-// untrustedOnly says whether the only fault is that the chain ends at an unknown authority, which optional_no_ca lets pass.
-func untrustedOnly(code int) bool {
+// isUntrustedCACode reports whether code only means that the chain ends at an unknown CA, which optional_no_ca allows.
+func isUntrustedCACode(code int) bool {
 	switch code {
 	case codeSelfSignedLeaf, codeSelfSignedInChain, codeNoLocalIssuer, codeLeafNotVerified:
 		return true

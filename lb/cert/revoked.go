@@ -10,30 +10,30 @@ import (
 	"golang.org/x/crypto/ocsp"
 )
 
-// Checking says how the certificates of clients are asked about by OCSP. The zero value asks about none.
-type Checking struct {
-	By        *Responders // nil: nobody is asked
+// OCSPCheckOptions configure OCSP validation of client certificates. The zero value disables it.
+type OCSPCheckOptions struct {
+	Client    *OCSPClient // nil disables OCSP validation
 	LeafOnly  bool        // ssl_ocsp leaf
 	Responder string      // ssl_ocsp_responder
-	Cache     int64       // ssl_ocsp_cache: bytes
+	CacheSize int64       // ssl_ocsp_cache size in bytes
 }
 
-// checker asks about clients' certificates.
-type checker struct {
-	Checking
+// ocspChecker validates client certificates with OCSP.
+type ocspChecker struct {
+	OCSPCheckOptions
 	mu    sync.Mutex
-	known map[[sha256.Size]byte]knownStatus
+	cache map[[sha256.Size]byte]cachedStatus
 }
 
-type knownStatus struct {
-	code  int
-	until time.Time
+type cachedStatus struct {
+	code    int
+	expires time.Time
 }
 
-const bytesPerStatus = 256 // about what nginx takes for one
+const bytesPerStatus = 256 // about what nginx uses per entry
 
-// check returns the code of what is wrong with a chain that is good otherwise. Only the connection of this client waits.
-func (k *checker) check(chain []*x509.Certificate) int {
+// check returns the OCSP error code for an otherwise valid chain, or 0. It blocks only this client's connection.
+func (k *ocspChecker) check(chain []*x509.Certificate) int {
 	for i, c := range chain[:len(chain)-1] {
 		if i > 0 && k.LeafOnly {
 			break
@@ -45,46 +45,46 @@ func (k *checker) check(chain []*x509.Certificate) int {
 	return 0
 }
 
-func (k *checker) status(c, issuer *x509.Certificate) int {
+func (k *ocspChecker) status(c, issuer *x509.Certificate) int {
 	key := sha256.Sum256(c.Raw)
 	k.mu.Lock()
-	known, ok := k.known[key]
+	cached, ok := k.cache[key]
 	k.mu.Unlock()
-	if ok && time.Now().Before(known.until) {
-		return known.code
+	if ok && time.Now().Before(cached.expires) {
+		return cached.code
 	}
-	response, err := k.By.ask(c, issuer, k.Responder)
-	var answer *ocsp.Response
+	response, err := k.Client.query(c, issuer, k.Responder)
+	var verified *ocsp.Response
 	if err == nil {
-		answer, err = verifyOCSP(response, c, issuer)
+		verified, err = verifyOCSP(response, c, issuer)
 	}
 	if err != nil {
-		k.By.log(fmt.Sprintf("%v while requesting the status of the client certificate %q", err, c.Subject))
-		return codeStatusFailed
+		k.Client.log(fmt.Sprintf("%v while requesting the status of the client certificate %q", err, c.Subject))
+		return codeOCSPFailed
 	}
-	code := codeStatusUnknown
-	switch answer.Status {
+	code := codeOCSPUnknown
+	switch verified.Status {
 	case ocsp.Good:
 		code = 0
 	case ocsp.Revoked:
-		code = codeStatusRevoked
+		code = codeOCSPRevoked
 	}
-	k.keep(key, knownStatus{code, answer.NextUpdate})
+	k.cacheStatus(key, cachedStatus{code, verified.NextUpdate})
 	return code
 }
 
-// keep remembers a status for as long as the responder has said, as far as there is room.
-func (k *checker) keep(key [sha256.Size]byte, s knownStatus) {
-	if k.Cache == 0 || s.until.IsZero() {
+// cacheStatus caches a status until the response's nextUpdate time, evicting an entry if the cache is full.
+func (k *ocspChecker) cacheStatus(key [sha256.Size]byte, s cachedStatus) {
+	if k.CacheSize == 0 || s.expires.IsZero() {
 		return
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if int64(len(k.known)) >= k.Cache/bytesPerStatus {
-		for victim := range k.known { // any will do: it costs one more question
-			delete(k.known, victim)
+	if int64(len(k.cache)) >= k.CacheSize/bytesPerStatus {
+		for victim := range k.cache { // evict any entry; the cost is one more query
+			delete(k.cache, victim)
 			break
 		}
 	}
-	k.known[key] = s
+	k.cache[key] = s
 }

@@ -16,113 +16,115 @@ import (
 	"golang.org/x/crypto/ocsp"
 )
 
-// Stapling says which OCSP responses are sent to clients with the certificates of a server. The zero value sends none.
-type Stapling struct {
-	By        *Responders // nil: none
+// StaplingOptions configure OCSP stapling for a server's certificates. The zero value disables it.
+type StaplingOptions struct {
+	Client    *OCSPClient // nil disables stapling
 	File      string      // ssl_stapling_file
 	Responder string      // ssl_stapling_responder
 }
 
-// When a responder is asked anew, as in nginx. Handshakes have a response looked for each stapleRetry, since another node may have
-// a newer one.
+// Intervals between OCSP queries, as in nginx. Handshakes trigger a renewal every stapleRetryInterval, since another
+// node may have a newer response.
 const (
-	stapleAgain = time.Hour
-	stapleRetry = 5 * time.Minute
+	stapleRefreshInterval = time.Hour
+	stapleRetryInterval   = 5 * time.Minute
 )
 
-// StapleID stands for a certificate and who is asked about it, alike on all nodes.
+// StapleID identifies a certificate and its OCSP responder. It is the same on all nodes.
 type StapleID [sha256.Size]byte
 
-// Share gets an OCSP response from the nodes whose part it is to ask the responder, one after the other, until one is taken. This
-// node asks by fetch; what another has got is handed to take.
-type Share func(ctx context.Context, id StapleID, fetch func() error, take func(response []byte) error) error
+// ShareFunc obtains an OCSP response from the nodes responsible for querying the responder, trying each until one
+// succeeds. It calls fetch to query from this node, and passes another node's response to accept.
+type ShareFunc func(ctx context.Context, id StapleID, fetch func() error, accept func(response []byte) error) error
 
-// staple is the OCSP response of one certificate. A handshake finds it or does without: it only begins to ask.
+// staple holds the OCSP response for one certificate. A handshake never waits for it; it only starts a background
+// renewal.
 type staple struct {
-	by           *Responders
+	client       *OCSPClient
 	id           StapleID
 	leaf, issuer *x509.Certificate
 	responder    string
 
-	answer atomic.Pointer[stapled]
-	next   atomic.Int64 // Unix time from which it is looked for
+	current     atomic.Pointer[stapledResponse]
+	nextRenewal atomic.Int64 // Unix seconds
 
-	fetching sync.Mutex // held while the responder is asked
-	again    time.Time  // before that it is not asked
-	failed   error      // what came of it last
+	fetchMu   sync.Mutex // held while querying the responder
+	nextFetch time.Time  // earliest time of the next query
+	lastErr   error      // result of the last query
 }
 
-type stapled struct {
-	response    []byte
-	from, until time.Time // until zero: for ever
+type stapledResponse struct {
+	response               []byte
+	thisUpdate, nextUpdate time.Time // a zero nextUpdate never expires
 }
 
-// response returns what to send; nil: nothing.
+// response returns the OCSP response to staple, or nil. It starts a renewal if one is due.
 func (s *staple) response() []byte {
 	if s == nil {
 		return nil
 	}
 	now := time.Now()
-	if next := s.next.Load(); s.by != nil && now.Unix() >= next && s.next.CompareAndSwap(next, now.Add(stapleRetry).Unix()) {
-		s.by.asking.Go(s.renew)
+	if next := s.nextRenewal.Load(); s.client != nil && now.Unix() >= next && s.nextRenewal.CompareAndSwap(next, now.Add(stapleRetryInterval).Unix()) {
+		s.client.renewals.Go(s.renew)
 	}
-	return s.answer.Load().valid(now)
+	return s.current.Load().responseIfValid(now)
 }
 
-// valid returns the response as long as it may be sent.
-func (a *stapled) valid(now time.Time) []byte {
-	if a == nil || !a.until.IsZero() && now.After(a.until) {
+// responseIfValid returns the response, or nil if it is missing or has expired.
+func (a *stapledResponse) responseIfValid(now time.Time) []byte {
+	if a == nil || !a.nextUpdate.IsZero() && now.After(a.nextUpdate) {
 		return nil
 	}
 	return a.response
 }
 
-// renew looks for a newer response. Where there is none the old one stays as long as it is valid.
+// renew tries to get a newer response. On failure the old one stays in use until it expires.
 func (s *staple) renew() {
-	if err := s.by.share(s.by.ctx, s.id, s.fetch, s.take); err != nil && s.by.ctx.Err() == nil {
-		s.by.log(fmt.Sprintf("%v while requesting certificate status for %q", err, s.leaf.Subject.CommonName))
+	if err := s.client.share(s.client.ctx, s.id, s.fetch, s.accept); err != nil && s.client.ctx.Err() == nil {
+		s.client.log(fmt.Sprintf("%v while requesting certificate status for %q", err, s.leaf.Subject.CommonName))
 	}
 }
 
-// fetch asks the responder, unless that was done a short while ago.
+// fetch queries the responder, unless it was queried recently.
 func (s *staple) fetch() error {
-	s.fetching.Lock()
-	defer s.fetching.Unlock()
+	s.fetchMu.Lock()
+	defer s.fetchMu.Unlock()
 	now := time.Now()
-	if now.Before(s.again) {
-		return s.failed
+	if now.Before(s.nextFetch) {
+		return s.lastErr
 	}
-	response, err := s.by.ask(s.leaf, s.issuer, s.responder)
+	response, err := s.client.query(s.leaf, s.issuer, s.responder)
 	if err == nil {
-		err = s.take(response)
+		err = s.accept(response)
 	}
-	soon, again := now.Add(stapleRetry/2), now.Add(stapleAgain) // soon is over when a handshake here looks for it next
+	earliest, refreshAt := now.Add(stapleRetryInterval/2), now.Add(stapleRefreshInterval) // earliest falls before this node's next renewal
 	if err != nil {
-		again = soon
-	} else if a := s.answer.Load(); !a.until.IsZero() && a.until.Add(-stapleRetry).Before(again) {
-		again = a.until.Add(-stapleRetry)
+		refreshAt = earliest
+	} else if a := s.current.Load(); !a.nextUpdate.IsZero() && a.nextUpdate.Add(-stapleRetryInterval).Before(refreshAt) {
+		refreshAt = a.nextUpdate.Add(-stapleRetryInterval)
 	}
-	s.failed, s.again = err, slices.MaxFunc([]time.Time{soon, again}, time.Time.Compare)
+	s.lastErr, s.nextFetch = err, slices.MaxFunc([]time.Time{earliest, refreshAt}, time.Time.Compare)
 	return err
 }
 
-// take checks a response, wherever it is from, and sends it from now on if it is not older than the one before.
-func (s *staple) take(response []byte) error {
-	answer, err := verifyOCSP(response, s.leaf, s.issuer)
+// accept verifies a response from any source and staples it from now on, unless it is older than the current one.
+func (s *staple) accept(response []byte) error {
+	verified, err := verifyOCSP(response, s.leaf, s.issuer)
 	if err != nil {
 		return err
 	}
-	if answer.Status != ocsp.Good {
-		return fmt.Errorf("certificate status %q in the OCSP response", statusText(answer.Status))
+	if verified.Status != ocsp.Good {
+		return fmt.Errorf("certificate status %q in the OCSP response", ocspStatusText(verified.Status))
 	}
-	if a := s.answer.Load(); a == nil || !answer.ThisUpdate.Before(a.from) {
-		s.answer.Store(&stapled{response, answer.ThisUpdate, answer.NextUpdate})
+	if a := s.current.Load(); a == nil || !verified.ThisUpdate.Before(a.thisUpdate) {
+		s.current.Store(&stapledResponse{response, verified.ThisUpdate, verified.NextUpdate})
 	}
 	return nil
 }
 
-// Staple answers another node, which got to this one by its Share. The responder is asked first if it is time.
-func (r *Responders) Staple(id StapleID) ([]byte, error) {
+// Staple returns the OCSP response that another node requests through its ShareFunc. It first queries the responder if
+// a refresh is due.
+func (r *OCSPClient) Staple(id StapleID) ([]byte, error) {
 	r.mu.Lock()
 	s := r.staples[id]
 	r.mu.Unlock()
@@ -130,14 +132,14 @@ func (r *Responders) Staple(id StapleID) ([]byte, error) {
 		return nil, errors.New("no server here staples an OCSP response for this certificate")
 	}
 	err := s.fetch()
-	if response := s.answer.Load().valid(time.Now()); response != nil {
+	if response := s.current.Load().responseIfValid(time.Now()); response != nil {
 		return response, nil
 	}
 	return nil, err
 }
 
-// find returns the staple of a certificate, which an earlier generation may have begun.
-func (r *Responders) find(leaf, issuer *x509.Certificate, responder string) *staple {
+// stapleFor returns the staple for a certificate, reusing the one from an earlier generation if it exists.
+func (r *OCSPClient) stapleFor(leaf, issuer *x509.Certificate, responder string) *staple {
 	key := StapleID(sha256.Sum256(append([]byte(responder+"\n"), leaf.Raw...)))
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -145,13 +147,14 @@ func (r *Responders) find(leaf, issuer *x509.Certificate, responder string) *sta
 		return s
 	}
 	maps.DeleteFunc(r.staples, func(_ StapleID, s *staple) bool { return time.Now().After(s.leaf.NotAfter) })
-	s := &staple{by: r, id: key, leaf: leaf, issuer: issuer, responder: responder}
+	s := &staple{client: r, id: key, leaf: leaf, issuer: issuer, responder: responder}
 	r.staples[key] = s
 	return s
 }
 
-// newStaple finds or reads the response for one certificate of a server; nil: there is none to be had, which is told.
-func (f *Files) newStaple(o *Stapling, name string, c *tls.Certificate, trusted []*x509.Certificate) (*staple, error) {
+// newStaple returns the staple for a server certificate. If stapling is not possible, it logs a warning and returns
+// nil.
+func (f *Files) newStaple(o *StaplingOptions, name string, c *tls.Certificate, trusted []*x509.Certificate) (*staple, error) {
 	if o.File != "" {
 		der, err := f.Read(o.File)
 		if err == nil {
@@ -161,7 +164,7 @@ func (f *Files) newStaple(o *Stapling, name string, c *tls.Certificate, trusted 
 			return nil, &FileError{o.File, fmt.Errorf("cannot load OCSP response %q: %w", o.File, err)}
 		}
 		s := &staple{}
-		s.answer.Store(&stapled{response: der})
+		s.current.Store(&stapledResponse{response: der})
 		return s, nil
 	}
 	issuers := slices.Clone(trusted)
@@ -173,22 +176,22 @@ func (f *Files) newStaple(o *Stapling, name string, c *tls.Certificate, trusted 
 	i := slices.IndexFunc(issuers, func(i *x509.Certificate) bool { return c.Leaf.CheckSignatureFrom(i) == nil })
 	switch {
 	case i < 0:
-		f.warn(`"ssl_stapling" ignored, issuer certificate not found for certificate %q`, shown(name))
+		f.warn(`"ssl_stapling" ignored, issuer certificate not found for certificate %q`, displayName(name))
 		return nil, nil
-	case o.Responder == "" && responderOf(c.Leaf) == "":
-		f.warn(`"ssl_stapling" ignored, no OCSP responder URL in the certificate %q`, shown(name))
+	case o.Responder == "" && responderURL(c.Leaf) == "":
+		f.warn(`"ssl_stapling" ignored, no OCSP responder URL in the certificate %q`, displayName(name))
 		return nil, nil
 	}
-	return o.By.find(c.Leaf, issuers[i], o.Responder), nil
+	return o.Client.stapleFor(c.Leaf, issuers[i], o.Responder), nil
 }
 
-// setStapling makes handshakes send the responses. It comes after all that concerns certificates.
+// setStapling enables OCSP stapling. It must run after all other certificate setup.
 func (s *Server) setStapling(o *ServerOptions, files *Files) error {
-	if o.Stapling.By == nil || o.Deferred {
+	if o.Stapling.Client == nil || o.DynamicCertificates {
 		return nil
 	}
 	staples := map[*x509.Certificate]*staple{}
-	for i, pair := range o.Pairs {
+	for i, pair := range o.KeyPairs {
 		c, err := files.Load(pair, o.PasswordFile)
 		if err != nil {
 			return err
@@ -197,13 +200,13 @@ func (s *Server) setStapling(o *ServerOptions, files *Files) error {
 			return err
 		}
 	}
-	find := s.config.GetCertificate
-	if find == nil {
-		find = chooser(s.config.Certificates)
+	getCertificate := s.config.GetCertificate
+	if getCertificate == nil {
+		getCertificate = newCertificateSelector(s.config.Certificates)
 	}
 	s.config.Certificates = nil
 	s.config.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-		c, err := find(hello)
+		c, err := getCertificate(hello)
 		if err != nil {
 			return nil, err
 		}
@@ -211,14 +214,14 @@ func (s *Server) setStapling(o *ServerOptions, files *Files) error {
 		if response == nil {
 			return c, nil
 		}
-		with := *c
-		with.OCSPStaple = response
-		return &with, nil
+		clone := *c
+		clone.OCSPStaple = response
+		return &clone, nil
 	}
 	return nil
 }
 
-func statusText(status int) string {
+func ocspStatusText(status int) string {
 	switch status {
 	case ocsp.Good:
 		return "good"

@@ -13,62 +13,62 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// defaultSessionTimeout is nginx's ssl_session_timeout.
+// defaultSessionTimeout is nginx's default for ssl_session_timeout.
 const defaultSessionTimeout = 5 * time.Minute
 
 // ServerOptions are the ssl_* settings of a virtual server. The zero value of each field is nginx's default.
 type ServerOptions struct {
-	Pairs        []Pair // ssl_certificate with ssl_certificate_key, in order
-	PasswordFile string // ssl_password_file
-	Files        *Files // shared while a generation is built; nil reads everything anew
+	KeyPairs     []KeyPair // ssl_certificate with ssl_certificate_key, in order
+	PasswordFile string    // ssl_password_file
+	Files        *Files    // cache shared within a generation; nil rereads every file
 
-	// Deferred says that certificates are chosen at each handshake, as for names with variables: Pairs are not read, and every
-	// connection needs WithCertificate.
-	Deferred bool
+	// DynamicCertificates means that certificates are chosen per handshake, as for file names with variables. KeyPairs
+	// is not read, and every connection needs WithCertificate.
+	DynamicCertificates bool
 
 	Protocols []string // ssl_protocols
 	Ciphers   string   // ssl_ciphers; empty is HIGH:!aNULL:!MD5
 	Curves    string   // ssl_ecdh_curve
-	ALPN      []string // protocols offered, most wanted first; none disables ALPN
+	ALPN      []string // offered protocols in order of preference; empty disables ALPN
 
-	TicketKeys     *TicketKeys   // nil, or NoTickets: sessions are not resumed
+	TicketKeys     *TicketKeys   // nil, like NoTickets, disables session resumption
 	NoTickets      bool          // ssl_session_tickets off
 	SessionTimeout time.Duration // ssl_session_timeout; 0 is five minutes
 
 	ClientVerify    VerifyMode // ssl_verify_client
-	ClientCA        string     // ssl_client_certificate: trusted, and named to clients
-	TrustedCA       string     // ssl_trusted_certificate: trusted only
+	ClientCA        string     // ssl_client_certificate: trusted and advertised to clients
+	TrustedCA       string     // ssl_trusted_certificate: trusted but not advertised
 	CRL             string     // ssl_crl
 	VerifyDepth     int        // ssl_verify_depth; see VerifyDepthSet
-	VerifyDepthSet  bool       // VerifyDepth was given; otherwise it is 1
+	VerifyDepthSet  bool       // if false, the depth is 1
 	RejectHandshake bool       // ssl_reject_handshake on
 
-	Stapling Stapling
-	Checking Checking
+	Stapling  StaplingOptions
+	OCSPCheck OCSPCheckOptions
 }
 
-// Server is the TLS side of one virtual server, immutable and safe for use by many goroutines.
+// Server holds the TLS configuration of one virtual server. It is immutable and safe for concurrent use.
 type Server struct {
-	config   *tls.Config
-	mode     VerifyMode
-	verifier *verifier
-	checker  *checker // nil: OCSP is not asked about clients
-	ignored  struct{ ciphers, curves []string }
-	leaves   []*x509.Certificate
+	config      *tls.Config
+	mode        VerifyMode
+	verifier    *verifier
+	ocspChecker *ocspChecker // nil if ssl_ocsp is off
+	ignored     struct{ ciphers, curves []string }
+	leaves      []*x509.Certificate
 }
 
-// NewServer reads the files the options name and checks everything that can be checked before a connection comes.
+// NewServer loads the files that the options name and validates everything that does not depend on a connection.
 func NewServer(o *ServerOptions) (*Server, error) {
 	s := &Server{mode: o.ClientVerify}
 	if o.RejectHandshake {
 		s.config = &tls.Config{} // without a certificate crypto/tls answers with the alert unrecognized_name
 		return s, nil
 	}
-	suite, err := parseParameters(o.Protocols, o.Ciphers, "HIGH:!aNULL:!MD5", o.Curves)
+	params, err := parseTLSParams(o.Protocols, o.Ciphers, "HIGH:!aNULL:!MD5", o.Curves)
 	if err != nil {
 		return nil, err
 	}
-	s.config, s.ignored.ciphers, s.ignored.curves = suite.config(), suite.ciphers.Ignored, suite.unknown
+	s.config, s.ignored.ciphers, s.ignored.curves = params.config(), params.ciphers.Ignored, params.ignoredCurves
 	s.config.NextProtos = o.ALPN
 	files := o.Files
 	if files == nil {
@@ -94,28 +94,30 @@ func NewServer(o *ServerOptions) (*Server, error) {
 	return s, nil
 }
 
-// Config returns the configuration that all connections of the server share. It must not be altered or cloned per connection.
+// Config returns the configuration that all connections of the server share. It must not be modified or cloned per
+// connection.
 func (s *Server) Config() *tls.Config { return s.config }
 
-// IgnoredCiphers returns the words of the cipher list that name nothing known, for a notice to the operator.
+// IgnoredCiphers returns the unknown names in the cipher list, for a notice to the operator.
 func (s *Server) IgnoredCiphers() []string { return s.ignored.ciphers }
 
-// IgnoredCurves returns those of the curves, likewise.
+// IgnoredCurves returns the unknown names in the curve list.
 func (s *Server) IgnoredCurves() []string { return s.ignored.curves }
 
-// Leaves returns the server's own certificates, in the order of ServerOptions.Pairs.
+// Leaves returns the server's leaf certificates, in the order of ServerOptions.KeyPairs.
 func (s *Server) Leaves() []*x509.Certificate { return s.leaves }
 
-// Foreign returns those of the names, as server_name has them, that no certificate of the server is for. A wildcard in front is fine
-// if one name below it is. Names with one at their end, and words without a dot, as for a server that takes all names, are passed over.
-func (s *Server) Foreign(names []string) []string {
+// UncoveredNames returns the server_name values that none of the server's certificates covers. A leading wildcard
+// counts as covered if any name under it is. Names with a trailing wildcard and names without a dot, such as catch-all
+// names, are skipped.
+func (s *Server) UncoveredNames(names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		return !strings.Contains(strings.Trim(name, ".*"), ".") || name[len(name)-1] == '*' || len(s.leaves) == 0 || slices.ContainsFunc(s.leaves, func(c *x509.Certificate) bool { return isFor(c, name) })
+		return !strings.Contains(strings.Trim(name, ".*"), ".") || name[len(name)-1] == '*' || len(s.leaves) == 0 || slices.ContainsFunc(s.leaves, func(c *x509.Certificate) bool { return coversName(c, name) })
 	})
 }
 
-// Names returns the names that the certificates are for, as many as make a message.
-func (s *Server) Names() string {
+// NamesSummary lists up to five names that the certificates cover, for use in messages.
+func (s *Server) NamesSummary() string {
 	var names []string
 	for _, c := range s.leaves {
 		if names = append(names, c.DNSNames...); len(c.DNSNames) == 0 {
@@ -128,34 +130,34 @@ func (s *Server) Names() string {
 	return strings.Join(names, ", ")
 }
 
-func isFor(c *x509.Certificate, name string) bool {
-	below := strings.TrimPrefix(name, "*")
-	return matchesName(c, name) || below[0] == '.' && slices.ContainsFunc(append(c.DNSNames, c.Subject.CommonName), func(own string) bool {
-		return strings.HasSuffix("."+ascii.ToLower(own), below)
+func coversName(c *x509.Certificate, name string) bool {
+	suffix := strings.TrimPrefix(name, "*")
+	return matchesName(c, name) || suffix[0] == '.' && slices.ContainsFunc(append(c.DNSNames, c.Subject.CommonName), func(certName string) bool {
+		return strings.HasSuffix("."+ascii.ToLower(certName), suffix)
 	})
 }
 
-// Shown returns the certificate that a client's hello leads to; nil: there is none.
-func (s *Server) Shown(hello *tls.ClientHelloInfo) *tls.Certificate {
+// CertificateFor returns the certificate that the server presents for hello, or nil.
+func (s *Server) CertificateFor(hello *tls.ClientHelloInfo) *tls.Certificate {
 	if len(s.config.Certificates) > 0 {
 		return &s.config.Certificates[0]
 	}
 	if s.config.GetCertificate == nil {
 		return nil
 	}
-	c, _ := s.config.GetCertificate(hello) // the handshake tells of its fault
+	c, _ := s.config.GetCertificate(hello) // the handshake reports the error
 	return c
 }
 
-// WithCertificate returns s with another source of certificates, for one handshake.
-func (s *Server) WithCertificate(find func(*tls.ClientHelloInfo) (*tls.Certificate, error)) *Server {
+// WithCertificate returns a copy of s with a different certificate source, for one handshake.
+func (s *Server) WithCertificate(getCertificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)) *Server {
 	t := *s
 	t.config = s.config.Clone()
-	t.config.GetCertificate = find
+	t.config.GetCertificate = getCertificate
 	return &t
 }
 
-// WithALPN returns s offering other protocols, most wanted first.
+// WithALPN returns a copy of s that offers the given protocols, in order of preference.
 func (s *Server) WithALPN(protocols ...string) *Server {
 	t := *s
 	t.config = s.config.Clone()
@@ -163,31 +165,31 @@ func (s *Server) WithALPN(protocols ...string) *Server {
 	return &t
 }
 
-// Front returns the configuration for a listening address: each handshake goes on with the server that choose returns for the
-// client's hello. A nil server refuses the handshake with unrecognized_name. The first function called
-// may read a generation pointer, so one Front serves over reloads.
-func Front(choose func(hello *tls.ClientHelloInfo) *Server) *tls.Config {
-	refuse := &tls.Config{}
+// ListenerConfig returns the TLS configuration for a listening address. Each handshake continues with the server that
+// selectServer returns for the ParseClientHello; nil rejects it with unrecognized_name. selectServer may read the current
+// generation, so one configuration works across reloads.
+func ListenerConfig(selectServer func(hello *tls.ClientHelloInfo) *Server) *tls.Config {
+	reject := &tls.Config{}
 	return &tls.Config{
-		MinVersion:             tls.VersionTLS10, // the chosen server decides
-		SessionTicketsDisabled: true,             // likewise; saves keys nobody uses
+		MinVersion:             tls.VersionTLS10, // the selected server's config decides
+		SessionTicketsDisabled: true,             // likewise; avoids generating unused keys
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-			if s := choose(hello); s != nil {
+			if s := selectServer(hello); s != nil {
 				return s.config, nil
 			}
-			return refuse, nil
+			return reject, nil
 		},
 	}
 }
 
 func (s *Server) setCertificates(o *ServerOptions, files *Files) error {
-	if o.Deferred {
+	if o.DynamicCertificates {
 		return nil // without WithCertificate crypto/tls finds none and refuses the handshake
 	}
-	if len(o.Pairs) == 0 {
+	if len(o.KeyPairs) == 0 {
 		return errors.New(`no "ssl_certificate" is defined`)
 	}
-	for _, pair := range o.Pairs {
+	for _, pair := range o.KeyPairs {
 		c, err := files.Load(pair, o.PasswordFile)
 		if err != nil {
 			return err
@@ -196,21 +198,23 @@ func (s *Server) setCertificates(o *ServerOptions, files *Files) error {
 		s.leaves = append(s.leaves, c.Leaf)
 	}
 	if len(s.config.Certificates) > 1 {
-		// Beside a list the function would not be asked for clients that name no server.
-		s.config.GetCertificate, s.config.Certificates = chooser(s.config.Certificates), nil
+		// If Certificates is set, crypto/tls does not call GetCertificate for clients without SNI.
+		s.config.GetCertificate, s.config.Certificates = newCertificateSelector(s.config.Certificates), nil
 	}
 	return nil
 }
 
-// chooser returns the function that chooses among several certificates of one server by what the client can verify. Elliptic
-// curves come first: their signatures cost a small part of RSA's.
-func chooser(certificates []tls.Certificate) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+// newCertificateSelector returns a GetCertificate function that picks a certificate the client supports. It prefers
+// elliptic curve keys, whose signatures are much cheaper than RSA's.
+func newCertificateSelector(certificates []tls.Certificate) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	order := make([]*tls.Certificate, len(certificates))
 	for i := range certificates {
 		order[i] = &certificates[i]
 	}
 	order = byPreference(order)
-	return func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) { return choose(order, hello), nil }
+	return func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		return selectCertificate(order, hello), nil
+	}
 }
 
 // byPreference returns the certificates that may be served, cheapest signature first. As in
@@ -225,12 +229,12 @@ func byPreference(list []*tls.Certificate) (order []*tls.Certificate) {
 	return order
 }
 
-// choose returns the first certificate that the client can verify, else the last.
-func choose(order []*tls.Certificate, hello *tls.ClientHelloInfo) *tls.Certificate {
-	anyName := *hello
-	anyName.ServerName = "" // the virtual server is chosen already, whatever names its certificates hold
+// selectCertificate returns the first certificate that the client supports, or else the last.
+func selectCertificate(order []*tls.Certificate, hello *tls.ClientHelloInfo) *tls.Certificate {
+	withoutSNI := *hello
+	withoutSNI.ServerName = "" // the virtual server is already selected, so skip name matching
 	for _, c := range order {
-		if anyName.SupportsCertificate(c) == nil {
+		if withoutSNI.SupportsCertificate(c) == nil {
 			return c
 		}
 	}
@@ -245,15 +249,15 @@ func signingCost(c *tls.Certificate) int {
 	return 1
 }
 
-// parameters are the settings that servers and clients have alike.
-type parameters struct {
-	protocols Protocols
-	ciphers   CipherList
-	curves    []tls.CurveID
-	unknown   []string // curves that are left out
+// tlsParams are the settings common to servers and clients.
+type tlsParams struct {
+	protocols     Protocols
+	ciphers       CipherList
+	curves        []tls.CurveID
+	ignoredCurves []string
 }
 
-func parseParameters(protocols []string, ciphers, defaultCiphers, curves string) (p parameters, err error) {
+func parseTLSParams(protocols []string, ciphers, defaultCiphers, curves string) (p tlsParams, err error) {
 	if p.protocols, err = ParseProtocols(protocols); err != nil {
 		return p, err
 	}
@@ -263,11 +267,11 @@ func parseParameters(protocols []string, ciphers, defaultCiphers, curves string)
 	if p.ciphers, err = ParseCiphers(ciphers); err != nil {
 		return p, err
 	}
-	p.curves, p.unknown, err = ParseCurves(curves)
+	p.curves, p.ignoredCurves, err = ParseCurves(curves)
 	return p, err
 }
 
-func (p *parameters) config() *tls.Config {
+func (p *tlsParams) config() *tls.Config {
 	return &tls.Config{
 		MinVersion:       p.protocols.Min,
 		MaxVersion:       p.protocols.Max,

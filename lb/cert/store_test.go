@@ -16,17 +16,17 @@ func newServer(t *testing.T, o ServerOptions) *Server {
 	return s
 }
 
-// anyServer is a client's configuration that takes every certificate.
-func anyServer(name string) *tls.Config {
+// insecureClientConfig returns a client configuration that accepts any certificate.
+func insecureClientConfig(name string) *tls.Config {
 	return &tls.Config{InsecureSkipVerify: true, ServerName: name}
 }
 
-func TestChoiceByName(t *testing.T) {
+func TestServerSelectionBySNI(t *testing.T) {
 	t.Parallel()
-	rsa := newServer(t, ServerOptions{Pairs: []Pair{testPair("rsa.crt", "rsa-pkcs1.key")}, Protocols: []string{"TLSv1.2"}})
-	ec := newServer(t, ServerOptions{Pairs: []Pair{testPair("ec.crt", "ec-sec1.key")}, ALPN: []string{"h2", "http/1.1"}})
+	rsa := newServer(t, ServerOptions{KeyPairs: []KeyPair{testKeyPair("rsa.crt", "rsa-pkcs1.key")}, Protocols: []string{"TLSv1.2"}})
+	ec := newServer(t, ServerOptions{KeyPairs: []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")}, ALPN: []string{"h2", "http/1.1"}})
 	reject := newServer(t, ServerOptions{RejectHandshake: true})
-	front := Front(func(hello *tls.ClientHelloInfo) *Server {
+	front := ListenerConfig(func(hello *tls.ClientHelloInfo) *Server {
 		switch hello.ServerName {
 		case "rsa.example":
 			return rsa
@@ -49,7 +49,7 @@ func TestChoiceByName(t *testing.T) {
 		{"gone.example", "", 0, "unrecognized name"},
 	}
 	for _, tt := range tests {
-		client := anyServer(tt.name)
+		client := insecureClientConfig(tt.name)
 		client.NextProtos = []string{"http/1.1"}
 		_, state, _, err := handshake(t, front, client)
 		wantError(t, tt.name, err, tt.failure)
@@ -68,7 +68,7 @@ func TestChoiceByName(t *testing.T) {
 func TestSeveralCertificates(t *testing.T) {
 	t.Parallel()
 	both := newServer(t, ServerOptions{
-		Pairs:     []Pair{testPair("rsa.crt", "rsa-pkcs1.key"), testPair("ec.crt", "ec-sec1.key")},
+		KeyPairs:  []KeyPair{testKeyPair("rsa.crt", "rsa-pkcs1.key"), testKeyPair("ec.crt", "ec-sec1.key")},
 		Protocols: []string{"TLSv1.2"},
 	})
 	tests := []struct {
@@ -82,7 +82,7 @@ func TestSeveralCertificates(t *testing.T) {
 		{"a client with ECDSA only", []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256}, "ec.example"},
 	}
 	for _, tt := range tests {
-		client := anyServer("elsewhere.example")
+		client := insecureClientConfig("elsewhere.example")
 		client.CipherSuites = tt.suites
 		_, state, _, err := handshake(t, both.Config(), client)
 		if err != nil {
@@ -95,48 +95,48 @@ func TestSeveralCertificates(t *testing.T) {
 	}
 }
 
-func TestParametersInForce(t *testing.T) {
+func TestTLSParametersApply(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, ServerOptions{
-		Pairs: []Pair{testPair("rsa.crt", "rsa-pkcs1.key")}, Protocols: []string{"TLSv1.2"},
+		KeyPairs: []KeyPair{testKeyPair("rsa.crt", "rsa-pkcs1.key")}, Protocols: []string{"TLSv1.2"},
 		Ciphers: "AES128-GCM-SHA256:ECDHE-RSA-AES256-GCM-SHA384:nonsense", Curves: "secp384r1",
 	})
 	if got := s.IgnoredCiphers(); len(got) != 1 || got[0] != "nonsense" {
 		t.Errorf("ignored %q", got)
 	}
-	state, _, err, _ := handshake(t, s.Config(), anyServer(""))
+	state, _, err, _ := handshake(t, s.Config(), insecureClientConfig(""))
 	if err != nil || CipherName(state.CipherSuite) != "ECDHE-RSA-AES256-GCM-SHA384" || state.CurveID != tls.CurveP384 {
 		t.Errorf("%s %v, %v", CipherName(state.CipherSuite), state.CurveID, err)
 	}
-	old := anyServer("")
+	old := insecureClientConfig("")
 	old.MinVersion, old.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
 	_, _, _, err = handshake(t, s.Config(), old)
 	wantError(t, "old protocol", err, "protocol version")
-	other := anyServer("")
+	other := insecureClientConfig("")
 	other.CipherSuites = []uint16{tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256}
 	_, _, _, err = handshake(t, s.Config(), other)
 	wantError(t, "other cipher", err, "handshake failure")
 }
 
-func TestNewServerRefuses(t *testing.T) {
+func TestNewServerErrors(t *testing.T) {
 	t.Parallel()
-	pair := []Pair{testPair("ec.crt", "ec-sec1.key")}
+	pair := []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")}
 	tests := []struct {
 		name    string
 		options ServerOptions
 		failure string
 	}{
 		{"no certificate", ServerOptions{}, `no "ssl_certificate" is defined`},
-		{"no password file", ServerOptions{Pairs: pair, PasswordFile: "testdata/none"}, `open() "testdata/none" failed`},
-		{"protocol", ServerOptions{Pairs: pair, Protocols: []string{"TLSv9"}}, `invalid value "TLSv9"`},
-		{"ciphers", ServerOptions{Pairs: pair, Ciphers: "LOW"}, "no cipher match"},
-		{"curves", ServerOptions{Pairs: pair, Curves: "foo"}, "group 'foo' cannot be set"},
-		{"no CA", ServerOptions{Pairs: pair, ClientCA: "testdata/none"},
+		{"no password file", ServerOptions{KeyPairs: pair, PasswordFile: "testdata/none"}, `open() "testdata/none" failed`},
+		{"protocol", ServerOptions{KeyPairs: pair, Protocols: []string{"TLSv9"}}, `invalid value "TLSv9"`},
+		{"ciphers", ServerOptions{KeyPairs: pair, Ciphers: "LOW"}, "no cipher match"},
+		{"curves", ServerOptions{KeyPairs: pair, Curves: "foo"}, "group 'foo' cannot be set"},
+		{"no CA", ServerOptions{KeyPairs: pair, ClientCA: "testdata/none"},
 			`SSL_CTX_load_verify_locations("testdata/none") failed (SSL: error:system library::No such file or directory)`},
-		{"bad CA", ServerOptions{Pairs: pair, TrustedCA: "testdata/garbage"},
+		{"bad CA", ServerOptions{KeyPairs: pair, TrustedCA: "testdata/garbage"},
 			`SSL_CTX_load_verify_locations("testdata/garbage") failed (SSL: error:x509 certificate routines::no certificate or crl found: the file holds no PEM text`},
-		{"no CRL", ServerOptions{Pairs: pair, CRL: "testdata/none"}, `X509_LOOKUP_load_file("testdata/none") failed`},
-		{"bad CRL", ServerOptions{Pairs: pair, CRL: "testdata/garbage"}, "no certificate or crl found"},
+		{"no CRL", ServerOptions{KeyPairs: pair, CRL: "testdata/none"}, `X509_LOOKUP_load_file("testdata/none") failed`},
+		{"bad CRL", ServerOptions{KeyPairs: pair, CRL: "testdata/garbage"}, "no certificate or crl found"},
 	}
 	for _, tt := range tests {
 		_, err := NewServer(&tt.options)
@@ -144,14 +144,14 @@ func TestNewServerRefuses(t *testing.T) {
 	}
 }
 
-func TestAuthoritiesAreAdvertised(t *testing.T) {
+func TestClientCAsAreAdvertised(t *testing.T) {
 	t.Parallel()
-	named, silent := newAuthority(t, "named"), newAuthority(t, "silent")
+	named, silent := newTestCA(t, "named"), newTestCA(t, "silent")
 	s := newServer(t, ServerOptions{
-		Pairs: []Pair{testPair("ec.crt", "ec-sec1.key")}, ClientVerify: VerifyOptional,
-		ClientCA: file(t, named.cert), TrustedCA: file(t, silent.cert),
+		KeyPairs: []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")}, ClientVerify: VerifyOptional,
+		ClientCA: writeCertFile(t, named.cert), TrustedCA: writeCertFile(t, silent.cert),
 	})
-	client := anyServer("")
+	client := insecureClientConfig("")
 	var asked [][]byte
 	client.GetClientCertificate = func(r *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		asked = r.AcceptableCAs
@@ -173,15 +173,15 @@ func TestAuthoritiesAreAdvertised(t *testing.T) {
 	}
 }
 
-func TestForeign(t *testing.T) {
+func TestUncoveredNames(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t, "ca")
+	a := newTestCA(t, "ca")
 	leaf, key := a.issue(leafOptions{name: "old.example", dnsNames: []string{"example.com", "*.example.com"}})
 	bare, bareKey := a.issue(leafOptions{name: "Bare.Example"})
-	s := newServer(t, ServerOptions{Pairs: []Pair{pairFiles(t, key, leaf), pairFiles(t, bareKey, bare)}})
+	s := newServer(t, ServerOptions{KeyPairs: []KeyPair{writeKeyPair(t, key, leaf), writeKeyPair(t, bareKey, bare)}})
 	names := strings.Fields("example.com www.example.com *.example.com .example.com www.example.* bare.example _ localhost " +
 		"a.b.example.com example.org *.example.org .example.org mail.* 192.0.2.1")
-	if got := strings.Join(s.Foreign(append(names, "")), " "); got != "a.b.example.com example.org *.example.org .example.org 192.0.2.1" {
+	if got := strings.Join(s.UncoveredNames(append(names, "")), " "); got != "a.b.example.com example.org *.example.org .example.org 192.0.2.1" {
 		t.Errorf("not covered: %s", got)
 	}
 }

@@ -2,11 +2,11 @@ package cert
 
 import "crypto/tls"
 
-// attribute is one property of a cipher suite that a word of a cipher list can ask for.
-type attribute uint32
+// suiteAttr is a bit set of the cipher suite properties that an alias can select.
+type suiteAttr uint32
 
 const (
-	kxECDHE attribute = 1 << iota
+	kxECDHE suiteAttr = 1 << iota
 	kxRSA
 	authRSA
 	authECDSA
@@ -22,13 +22,13 @@ const (
 	sinceTLS12 // not usable before TLS 1.2
 )
 
-// suite is a cipher suite of TLS 1.2 and before that both OpenSSL as distributed and crypto/tls have. RC4 and 3DES are not among
-// them: crypto/tls could, but OpenSSL 3 no longer does, so that no nginx configuration can mean them.
-type suite struct {
-	id   uint16
-	name string // OpenSSL's
-	is   attribute
-	bits int
+// cipherSuite is a suite for TLS 1.2 and earlier that both stock OpenSSL and crypto/tls support. RC4 and 3DES are
+// omitted: OpenSSL 3 dropped them, so no nginx configuration can select them.
+type cipherSuite struct {
+	id    uint16
+	name  string // OpenSSL's name
+	attrs suiteAttr
+	bits  int
 }
 
 const (
@@ -41,9 +41,9 @@ const (
 	cbcSHA256  = encCBC | macSHA256 | sinceTLS12
 )
 
-// suites lists the suites in OpenSSL's order of preference.
-func suites() []suite {
-	return []suite{
+// cipherSuites returns the suites in OpenSSL's order of preference.
+func cipherSuites() []cipherSuite {
+	return []cipherSuite{
 		{tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, "ECDHE-ECDSA-AES256-GCM-SHA384", ecdheECDSA | encAES256 | gcm, 256},
 		{tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, "ECDHE-RSA-AES256-GCM-SHA384", ecdheRSA | encAES256 | gcm, 256},
 		{tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, "ECDHE-ECDSA-CHACHA20-POLY1305", ecdheECDSA | chacha, 256},
@@ -66,7 +66,7 @@ func suites() []suite {
 
 // CipherName returns OpenSSL's name of a negotiated cipher suite, such as "ECDHE-RSA-AES128-GCM-SHA256", as $ssl_cipher shows it.
 func CipherName(id uint16) string {
-	switch id { // those of TLS 1.3 have the same name everywhere, and are by far the most asked for
+	switch id { // fast path for TLS 1.3 suites, the most common, which have standard names
 	case tls.TLS_AES_128_GCM_SHA256:
 		return "TLS_AES_128_GCM_SHA256"
 	case tls.TLS_AES_256_GCM_SHA384:
@@ -74,7 +74,7 @@ func CipherName(id uint16) string {
 	case tls.TLS_CHACHA20_POLY1305_SHA256:
 		return "TLS_CHACHA20_POLY1305_SHA256"
 	}
-	for _, s := range suites() {
+	for _, s := range cipherSuites() {
 		if s.id == id {
 			return s.name
 		}
@@ -82,62 +82,64 @@ func CipherName(id uint16) string {
 	return tls.CipherSuiteName(id)
 }
 
-// word says which suites a group word of OpenSSL selects: those with all of all, one of any (unless it is zero), and none of not.
-type word struct {
-	all, any, not attribute
-	none          bool // the word exists, but no suite here has the property
+// cipherAlias is an OpenSSL cipher alias such as AESGCM. It matches the suites that have every attribute in all, at
+// least one in any (if nonzero) and none in not.
+type cipherAlias struct {
+	all, any, not suiteAttr
+	none          bool // valid alias that matches no supported suite
 }
 
-func (w word) selects(s *suite) bool {
-	return !w.none && s.is&w.all == w.all && (w.any == 0 || s.is&w.any != 0) && s.is&w.not == 0
+func (w cipherAlias) matches(s *cipherSuite) bool {
+	return !w.none && s.attrs&w.all == w.all && (w.any == 0 || s.attrs&w.any != 0) && s.attrs&w.not == 0
 }
 
-// groupWord looks up a group word of a cipher list.
-func groupWord(name string) (word, bool) {
+// lookupAlias returns the OpenSSL cipher alias with the given name.
+func lookupAlias(name string) (cipherAlias, bool) {
 	switch name {
 	case "ALL", "HIGH", "FIPS":
-		return word{}, true
+		return cipherAlias{}, true
 	case "kEECDH", "kECDHE", "ECDH":
-		return word{all: kxECDHE}, true
+		return cipherAlias{all: kxECDHE}, true
 	case "EECDH", "ECDHE":
-		return word{any: kxECDHE}, true
+		return cipherAlias{any: kxECDHE}, true
 	case "kRSA", "RSA":
-		return word{all: kxRSA}, true
+		return cipherAlias{all: kxRSA}, true
 	case "aRSA":
-		return word{all: authRSA}, true
+		return cipherAlias{all: authRSA}, true
 	case "aECDSA", "ECDSA":
-		return word{all: authECDSA}, true
+		return cipherAlias{all: authECDSA}, true
 	case "AES":
-		return word{any: encAES128 | encAES256}, true
+		return cipherAlias{any: encAES128 | encAES256}, true
 	case "AES128":
-		return word{all: encAES128}, true
+		return cipherAlias{all: encAES128}, true
 	case "AES256":
-		return word{all: encAES256}, true
+		return cipherAlias{all: encAES256}, true
 	case "AESGCM":
-		return word{all: encGCM}, true
+		return cipherAlias{all: encGCM}, true
 	case "CHACHA20":
-		return word{all: encChaCha20}, true
+		return cipherAlias{all: encChaCha20}, true
 	case "SHA", "SHA1":
-		return word{all: macSHA1}, true
+		return cipherAlias{all: macSHA1}, true
 	case "SHA256":
-		return word{all: macSHA256}, true
+		return cipherAlias{all: macSHA256}, true
 	case "SHA384":
-		return word{all: macSHA384}, true
+		return cipherAlias{all: macSHA384}, true
 	case "TLSv1.2":
-		return word{all: sinceTLS12}, true
+		return cipherAlias{all: sinceTLS12}, true
 	case "TLSv1", "TLSv1.0":
-		return word{all: kxECDHE, not: sinceTLS12}, true
+		return cipherAlias{all: kxECDHE, not: sinceTLS12}, true
 	case "SSLv3":
-		return word{all: kxRSA, not: sinceTLS12}, true
+		return cipherAlias{all: kxRSA, not: sinceTLS12}, true
 	}
-	if emptyWord(name) {
-		return word{none: true}, true
+	if isEmptyAlias(name) {
+		return cipherAlias{none: true}, true
 	}
-	return word{}, false
+	return cipherAlias{}, false
 }
 
-// emptyWord knows the group words that select nothing: their suites are in neither library, or need what TLS servers here lack.
-func emptyWord(name string) bool {
+// isEmptyAlias reports whether name is a valid alias that selects nothing, because its suites are in neither library or
+// need features that weir lacks.
+func isEmptyAlias(name string) bool {
 	switch name {
 	case "COMPLEMENTOFALL", "COMPLEMENTOFDEFAULT", "MEDIUM", "LOW", "EXP", "EXPORT", "EXPORT40", "EXPORT56",
 		"eNULL", "NULL", "aNULL", "ADH", "AECDH", "kDHE", "kEDH", "DHE", "EDH", "DH", "kDHr", "kDHd", "kDH", "aDSS", "DSS", "aDH",

@@ -14,40 +14,40 @@ import (
 )
 
 const (
-	// rotatePeriod is how often self-made ticket keys change, keptKeys how many of them open tickets. A ticket is thus good for
-	// at least a day, if the session timeout allows.
-	rotatePeriod = 12 * time.Hour
-	keptKeys     = 3
+	// rotatePeriod is how often generated ticket keys rotate, and maxTicketKeys is how many are kept for decryption. A
+	// ticket is thus valid for at least a day, if the session timeout allows.
+	rotatePeriod  = 12 * time.Hour
+	maxTicketKeys = 3
 
-	// stampTag begins the field of a session that tells when it was made.
-	stampTag = "weir session made at "
+	// createdAtTag prefixes the session's Extra field that holds its creation time.
+	createdAtTag = "weir session made at "
 )
 
-// TicketKeys seal and open TLS session tickets. Sharing one value between virtual servers, and keeping it over reloads, lets
-// clients resume their sessions everywhere. It is safe for use by many goroutines.
+// TicketKeys encrypts and decrypts TLS session tickets. Sharing one value across virtual servers and reloads lets
+// clients resume their sessions everywhere. It is safe for concurrent use.
 type TicketKeys struct {
-	config tls.Config // never used for a connection: it holds the keys
+	config tls.Config // only holds the keys; never used for a connection
 
-	mu      sync.Mutex
-	keys    [][32]byte   // the first seals
-	changed atomic.Int64 // when self-made keys were last changed, Unix seconds; 0: the keys were given
+	mu        sync.Mutex
+	keys      [][32]byte   // the first encrypts
+	rotatedAt atomic.Int64 // Unix seconds; 0 if the keys were supplied externally
 }
 
-// NewTicketKeys returns random keys that renew themselves while in use.
+// NewTicketKeys returns random keys that rotate automatically while in use.
 func NewTicketKeys() *TicketKeys {
 	t := &TicketKeys{}
 	t.rotate(time.Now())
 	return t
 }
 
-// LoadTicketKeys reads ssl_session_ticket_key files of 48 or 80 random bytes. The first seals new tickets, all open them. The 32
-// bytes used are derived from the whole file, so tickets are not interchangeable with nginx's.
+// LoadTicketKeys reads ssl_session_ticket_key files of 48 or 80 random bytes. The first key encrypts new tickets, and
+// all keys decrypt. Each 32-byte key is derived from the whole file, so tickets are not compatible with nginx's.
 func (f *Files) LoadTicketKeys(files []string) (*TicketKeys, error) {
 	var keys [][32]byte
 	for _, file := range files {
 		secret, err := f.Read(file)
 		if err != nil {
-			return nil, openFailed(file, err)
+			return nil, openError(file, err)
 		}
 		if len(secret) != 48 && len(secret) != 80 {
 			return nil, fmt.Errorf("%q must be 48 or 80 bytes", file)
@@ -66,34 +66,34 @@ func (f *Files) LoadTicketKeys(files []string) (*TicketKeys, error) {
 	return t, nil
 }
 
-// Set replaces the keys by given ones and ends their renewing by themselves. The first seals, all open. Without any, self-made keys
-// follow those that were given, which open for a while.
+// Set replaces the keys and stops automatic rotation. The first key encrypts, and all keys decrypt. An empty list
+// resumes rotation; the previous keys still decrypt until they are rotated out.
 func (t *TicketKeys) Set(keys [][32]byte) {
 	if len(keys) == 0 {
-		t.renewAlone()
+		t.resumeRotation()
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if slices.Equal(t.keys, keys) && t.changed.Load() == 0 {
+	if slices.Equal(t.keys, keys) && t.rotatedAt.Load() == 0 {
 		return
 	}
 	t.keys = slices.Clone(keys)
-	t.changed.Store(0)
+	t.rotatedAt.Store(0)
 	t.config.SetSessionTicketKeys(t.keys)
 }
 
-// SavedTicketKeys are self-made keys, for the process that takes this one's place.
+// SavedTicketKeys holds generated keys for handover to the new process.
 type SavedTicketKeys struct {
-	Keys    [][]byte // the first seals; none: they are not self-made
+	Keys    [][]byte // the first encrypts; empty if the keys were supplied externally
 	Changed int64    // Unix seconds
 }
 
-// Save returns the keys.
+// Save exports the generated keys.
 func (t *TicketKeys) Save() (saved SavedTicketKeys) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if saved.Changed = t.changed.Load(); saved.Changed != 0 {
+	if saved.Changed = t.rotatedAt.Load(); saved.Changed != 0 {
 		for _, key := range t.keys {
 			saved.Keys = append(saved.Keys, key[:])
 		}
@@ -101,11 +101,11 @@ func (t *TicketKeys) Save() (saved SavedTicketKeys) {
 	return saved
 }
 
-// Load puts the keys of the process before this one in the place of self-made ones.
+// Load replaces generated keys with those of the old process.
 func (t *TicketKeys) Load(saved SavedTicketKeys) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.changed.Load() == 0 || len(saved.Keys) == 0 {
+	if t.rotatedAt.Load() == 0 || len(saved.Keys) == 0 {
 		return
 	}
 	t.keys = nil
@@ -115,39 +115,39 @@ func (t *TicketKeys) Load(saved SavedTicketKeys) {
 		t.keys = append(t.keys, k)
 	}
 	t.config.SetSessionTicketKeys(t.keys)
-	t.changed.Store(saved.Changed)
+	t.rotatedAt.Store(saved.Changed)
 }
 
-// renewAlone lets keys that were given be followed by self-made ones.
-func (t *TicketKeys) renewAlone() {
-	if t.changed.CompareAndSwap(0, 1) { // made long ago
+// resumeRotation switches from externally supplied keys back to generated ones.
+func (t *TicketKeys) resumeRotation() {
+	if t.rotatedAt.CompareAndSwap(0, 1) { // an old timestamp forces a rotation
 		t.rotate(time.Now())
 	}
 }
 
-// rotate puts a new random key in front if the time has come.
+// rotate prepends a new random key if a rotation is due.
 func (t *TicketKeys) rotate(now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	last := t.changed.Load()
+	last := t.rotatedAt.Load()
 	if len(t.keys) > 0 && (last == 0 || now.Unix()-last < int64(rotatePeriod/time.Second)) {
-		return // given from outside, or another goroutine was faster
+		return // external keys, or another goroutine already rotated
 	}
 	var key [32]byte
 	rand.Read(key[:]) // never fails
-	t.keys = append([][32]byte{key}, t.keys[:min(len(t.keys), keptKeys-1)]...)
+	t.keys = append([][32]byte{key}, t.keys[:min(len(t.keys), maxTicketKeys-1)]...)
 	t.config.SetSessionTicketKeys(t.keys)
-	t.changed.Store(now.Unix())
+	t.rotatedAt.Store(now.Unix())
 }
 
-// install makes a server's configuration use the keys, for sessions that last for at most timeout.
+// install makes config use these keys, with sessions that expire after timeout.
 func (t *TicketKeys) install(config *tls.Config, timeout time.Duration) {
 	config.WrapSession = func(state tls.ConnectionState, session *tls.SessionState) ([]byte, error) {
 		now := time.Now()
-		if last := t.changed.Load(); last != 0 && now.Unix()-last >= int64(rotatePeriod/time.Second) {
+		if last := t.rotatedAt.Load(); last != 0 && now.Unix()-last >= int64(rotatePeriod/time.Second) {
 			t.rotate(now)
 		}
-		session.Extra = append(session.Extra, binary.BigEndian.AppendUint64([]byte(stampTag), uint64(now.Unix())))
+		session.Extra = append(session.Extra, binary.BigEndian.AppendUint64([]byte(createdAtTag), uint64(now.Unix())))
 		return t.config.EncryptTicket(state, session)
 	}
 	config.UnwrapSession = func(ticket []byte, state tls.ConnectionState) (*tls.SessionState, error) {
@@ -155,19 +155,19 @@ func (t *TicketKeys) install(config *tls.Config, timeout time.Duration) {
 		if session == nil || err != nil {
 			return nil, err
 		}
-		made, ok := madeAt(session)
-		if age := time.Since(made); !ok || age < -time.Minute || age > timeout {
-			return nil, nil // a full handshake follows
+		created, ok := sessionCreatedAt(session)
+		if age := time.Since(created); !ok || age < -time.Minute || age > timeout {
+			return nil, nil // fall back to a full handshake
 		}
 		return session, nil
 	}
 }
 
-// madeAt returns when a session was made, which crypto/tls knows but does not tell.
-func madeAt(session *tls.SessionState) (time.Time, bool) {
+// sessionCreatedAt returns a session's creation time, which crypto/tls records but does not expose.
+func sessionCreatedAt(session *tls.SessionState) (time.Time, bool) {
 	for _, field := range session.Extra {
-		if len(field) == len(stampTag)+8 && string(field[:len(stampTag)]) == stampTag {
-			return time.Unix(int64(binary.BigEndian.Uint64(field[len(stampTag):])), 0), true
+		if len(field) == len(createdAtTag)+8 && string(field[:len(createdAtTag)]) == createdAtTag {
+			return time.Unix(int64(binary.BigEndian.Uint64(field[len(createdAtTag):])), 0), true
 		}
 	}
 	return time.Time{}, false

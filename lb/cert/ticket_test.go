@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// resume makes two connections of one client, to the first and then to the second configuration, and says whether the second
-// resumed the session of the first.
+// resume connects one client to the first configuration and then to the second, and reports whether the session was
+// resumed.
 func resume(t *testing.T, version uint16, first, second *tls.Config) bool {
 	t.Helper()
-	client := anyServer("ec.example")
+	client := insecureClientConfig("ec.example")
 	client.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 	client.MaxVersion = version
 	var state tls.ConnectionState
@@ -29,15 +29,15 @@ func TestResumption(t *testing.T) {
 	t.Parallel()
 	keys, others := NewTicketKeys(), NewTicketKeys()
 	server := func(k *TicketKeys, change func(*ServerOptions)) *tls.Config {
-		o := ServerOptions{Pairs: []Pair{testPair("ec.crt", "ec-sec1.key")}, TicketKeys: k}
+		o := ServerOptions{KeyPairs: []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")}, TicketKeys: k}
 		if change != nil {
 			change(&o)
 		}
 		s := newServer(t, o)
-		return Front(func(*tls.ClientHelloInfo) *Server { return s })
+		return ListenerConfig(func(*tls.ClientHelloInfo) *Server { return s })
 	}
 	none := func(o *ServerOptions) { o.NoTickets = true }
-	short := func(o *ServerOptions) { o.SessionTimeout = -1 } // every session is too old
+	short := func(o *ServerOptions) { o.SessionTimeout = -1 } // every session has expired
 	tests := []struct {
 		name          string
 		first, second *tls.Config
@@ -61,14 +61,14 @@ func TestResumption(t *testing.T) {
 
 func TestResumedClientIsVerifiedAgain(t *testing.T) {
 	t.Parallel()
-	one, two := newAuthority(t, "one"), newAuthority(t, "two")
+	one, two := newTestCA(t, "one"), newTestCA(t, "two")
 	c, key := one.issue(leafOptions{name: "client"})
 	keys := NewTicketKeys()
-	server := func(a *authority) *Server {
-		return newServer(t, ServerOptions{Pairs: []Pair{testPair("ec.crt", "ec-sec1.key")}, TicketKeys: keys,
-			ClientVerify: VerifyOn, ClientCA: file(t, a.cert)})
+	server := func(a *testCA) *Server {
+		return newServer(t, ServerOptions{KeyPairs: []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")}, TicketKeys: keys,
+			ClientVerify: VerifyOn, ClientCA: writeCertFile(t, a.cert)})
 	}
-	client := anyServer("ec.example")
+	client := insecureClientConfig("ec.example")
 	client.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 	client.Certificates = tlsCertificate(key, c)
 	trusting, distrusting := server(one), server(two)
@@ -94,7 +94,7 @@ func TestTicketKeyFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return newServer(t, ServerOptions{Pairs: []Pair{testPair("ec.crt", "ec-sec1.key")}, TicketKeys: k}).Config()
+		return newServer(t, ServerOptions{KeyPairs: []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")}, TicketKeys: k}).Config()
 	}
 	tests := []struct {
 		name          string

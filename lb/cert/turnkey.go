@@ -8,31 +8,32 @@ import (
 	"github.com/weir-lb/weir/lb/turns"
 )
 
-// inTurn returns a key that signs in turn, if its signatures take long. Without turns it stays as it is.
-func inTurn(key crypto.Signer, t *turns.Turns) crypto.Signer {
-	if slow, ok := key.(*rsa.PrivateKey); ok && t != nil {
-		return turnKey{slow, t}
+// throttleIfRSA wraps an RSA key so that each operation takes a slot from t. It returns other keys, or any key if t is
+// nil, unchanged.
+func throttleIfRSA(key crypto.Signer, t *turns.Slots) crypto.Signer {
+	if rsaKey, ok := key.(*rsa.PrivateKey); ok && t != nil {
+		return throttledKey{rsaKey, t}
 	}
 	return key
 }
 
-// turnKey keeps signatures of RSA from holding up everything else: each takes a processor for about a millisecond, and many clients
-// may shake hands at once.
-type turnKey struct {
+// throttledKey keeps RSA operations from starving other work: each uses a CPU for about a millisecond, and many
+// handshakes may run at once.
+type throttledKey struct {
 	*rsa.PrivateKey
-	turns *turns.Turns
+	slots *turns.Slots
 }
 
 // Sign implements crypto.Signer.
-func (k turnKey) Sign(rand io.Reader, digest []byte, opts crypto.SignerOpts) ([]byte, error) {
-	k.turns.Take()
-	defer k.turns.End()
+func (k throttledKey) Sign(rand io.Reader, digest []byte, opts crypto.SignerOpts) ([]byte, error) {
+	k.slots.Acquire()
+	defer k.slots.Release()
 	return k.PrivateKey.Sign(rand, digest, opts)
 }
 
-// Decrypt implements crypto.Decrypter, for clients that exchange their secret by RSA.
-func (k turnKey) Decrypt(rand io.Reader, sealed []byte, opts crypto.DecrypterOpts) ([]byte, error) {
-	k.turns.Take()
-	defer k.turns.End()
-	return k.PrivateKey.Decrypt(rand, sealed, opts)
+// Decrypt implements crypto.Decrypter, for RSA key exchange.
+func (k throttledKey) Decrypt(rand io.Reader, ciphertext []byte, opts crypto.DecrypterOpts) ([]byte, error) {
+	k.slots.Acquire()
+	defer k.slots.Release()
+	return k.PrivateKey.Decrypt(rand, ciphertext, opts)
 }

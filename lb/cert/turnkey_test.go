@@ -11,14 +11,14 @@ import (
 	"github.com/weir-lb/weir/lb/turns"
 )
 
-// As many signatures of RSA run at a time as there are processors; the next one waits for the end of one.
-func TestTurns(t *testing.T) {
+// At most GOMAXPROCS RSA signatures run at once; the next waits for a free slot.
+func TestRSASigningIsThrottled(t *testing.T) {
 	t.Parallel()
 	all, err := turns.New()
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := (&Files{Turns: all}).Load(testPair("rsa.crt", "rsa-pkcs1.key"), "")
+	c, err := (&Files{SigningSlots: all}).Load(testKeyPair("rsa.crt", "rsa-pkcs1.key"), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,16 +32,16 @@ func TestTurns(t *testing.T) {
 		signed <- err
 	}
 	for range runtime.GOMAXPROCS(0) {
-		all.Take()
+		all.Acquire()
 	}
 	go sign()
 	select {
 	case <-signed:
 		t.Fatal("signed out of turn")
-	case <-time.After(100 * time.Millisecond): // a hundred times what a signature takes
+	case <-time.After(100 * time.Millisecond): // 100 times the duration of a signature
 	}
 	for range runtime.GOMAXPROCS(0) {
-		all.End()
+		all.Release()
 	}
 	if err := <-signed; err != nil {
 		t.Error(err)
@@ -49,7 +49,7 @@ func TestTurns(t *testing.T) {
 	if err := all.Close(); err != nil {
 		t.Error(err)
 	}
-	for range 2 * runtime.GOMAXPROCS(0) { // without turns nobody waits
+	for range 2 * runtime.GOMAXPROCS(0) { // without slots, signing never blocks
 		if sign(); <-signed != nil {
 			t.Error("no signature after the end")
 		}

@@ -14,25 +14,25 @@ type VerifyMode uint8
 // The values of ssl_verify_client.
 const (
 	VerifyOff          VerifyMode = iota
-	VerifyOn                      // a good certificate is required
-	VerifyOptional                // none is fine, a bad one is not
-	VerifyOptionalNoCA            // its chain may end at an authority that is not trusted
+	VerifyOn                      // a valid certificate is required
+	VerifyOptional                // a certificate is optional but must be valid
+	VerifyOptionalNoCA            // like optional, but the CA need not be trusted
 )
 
-// The codes of nginx's internal statuses for client certificates; both are sent as 400.
+// nginx's internal status codes for client certificate errors. Both are sent as 400.
 const (
-	StatusCertError  = 495 // a bad certificate
-	StatusNoCert     = 496 // no certificate where one is required
-	defaultMaxDepth  = 1
-	reasonSuccessful = "SUCCESS"
+	StatusCertError    = 495 // invalid certificate
+	StatusNoCert       = 496 // required certificate is missing
+	defaultVerifyDepth = 1
+	reasonSuccessful   = "SUCCESS"
 )
 
-// Verification is the judgement on a peer's certificate.
+// Verification is the result of verifying a peer's certificate.
 type Verification struct {
 	Present bool // a certificate was sent
-	Code    int  // OpenSSL's number of the reason, 0 if there is nothing wrong
+	Code    int  // OpenSSL's error code, or 0 if valid
 	Reason  string
-	// Status is 0 if requests may go on, StatusCertError or StatusNoCert otherwise.
+	// Status is 0 if requests may proceed, and otherwise StatusCertError or StatusNoCert.
 	Status int
 }
 
@@ -47,13 +47,13 @@ func (v Verification) String() string {
 	return "FAILED:" + v.Reason
 }
 
-// Expired tells whether a certificate was refused because its time is over, and Revoked because it was taken back.
+// Expired reports whether verification failed because a certificate has expired.
 func (v Verification) Expired() bool { return v.Code == codeExpired }
 
 // Revoked reports whether a CRL or an OCSP response lists the certificate as revoked.
-func (v Verification) Revoked() bool { return v.Code == codeRevoked || v.Code == codeStatusRevoked }
+func (v Verification) Revoked() bool { return v.Code == codeRevoked || v.Code == codeOCSPRevoked }
 
-// LogText returns the words nginx logs about a connection whose Status is not 0, and "" for any other.
+// LogText returns nginx's log message for a failed verification, or "" if Status is 0.
 func (v Verification) LogText() string {
 	switch v.Status {
 	case StatusNoCert:
@@ -67,7 +67,8 @@ func (v Verification) LogText() string {
 	return ""
 }
 
-// Verify judges the client's certificate after the handshake. It costs signatures, so its result is to be kept with the connection.
+// Verify verifies the client certificate after the handshake. It checks signatures, so callers should cache the result
+// with the connection.
 func (s *Server) Verify(state *tls.ConnectionState) Verification {
 	if s.mode == VerifyOff {
 		return Verification{}
@@ -81,29 +82,31 @@ func (s *Server) Verify(state *tls.ConnectionState) Verification {
 	}
 	v := Verification{Present: true}
 	var chain []*x509.Certificate
-	if chain, v.Code = s.verifier.judge(state.PeerCertificates, time.Now()); v.Code == 0 && s.checker != nil {
-		v.Code = s.checker.check(chain)
+	if chain, v.Code = s.verifier.verifyChain(state.PeerCertificates, time.Now()); v.Code == 0 && s.ocspChecker != nil {
+		v.Code = s.ocspChecker.check(chain)
 	}
 	v.Reason = reasonText(v.Code)
-	if v.Code != 0 && !(s.mode == VerifyOptionalNoCA && untrustedOnly(v.Code)) {
+	if v.Code != 0 && !(s.mode == VerifyOptionalNoCA && isUntrustedCACode(v.Code)) {
 		v.Status = StatusCertError
 	}
 	return v
 }
 
-// SameClients tells whether both servers judge clients alike, by the contents of their authorities and revocation lists.
-func (s *Server) SameClients(o *Server) bool {
-	return s.mode == o.mode && (s.mode == VerifyOff || s.SameAuthorities(o))
+// SameClientAuth reports whether both servers authenticate clients identically: the same mode, and the same CA and CRL
+// contents.
+func (s *Server) SameClientAuth(o *Server) bool {
+	return s.mode == o.mode && (s.mode == VerifyOff || s.SameCAs(o))
 }
 
-// SameAuthorities tells whether both servers come to the same verdict on a certificate, whatever follows from it.
-func (s *Server) SameAuthorities(o *Server) bool {
-	return s.verifier == o.verifier || s.verifier != nil && o.verifier != nil && s.verifier.rules == o.verifier.rules
+// SameCAs reports whether both servers reach the same verification result for any certificate, regardless of their
+// modes.
+func (s *Server) SameCAs(o *Server) bool {
+	return s.verifier == o.verifier || s.verifier != nil && o.verifier != nil && s.verifier.policyHash == o.verifier.policyHash
 }
 
 func (s *Server) setClientVerify(o *ServerOptions, files *Files) error {
 	if o.ClientCA != "" {
-		advertised, err := files.loadAuthorities(o.ClientCA)
+		advertised, err := files.loadCAs(o.ClientCA)
 		if err != nil {
 			return err
 		}
@@ -112,15 +115,15 @@ func (s *Server) setClientVerify(o *ServerOptions, files *Files) error {
 			s.config.ClientCAs.AddCert(c)
 		}
 	}
-	depth := defaultMaxDepth
+	depth := defaultVerifyDepth
 	if o.VerifyDepthSet {
 		depth = o.VerifyDepth
 	}
 	var err error
 	s.verifier, err = files.newVerifier([]string{o.ClientCA, o.TrustedCA}, o.CRL, depth, x509.ExtKeyUsageClientAuth)
-	if o.Checking.By != nil && err == nil {
-		s.checker = &checker{Checking: o.Checking, known: map[[sha256.Size]byte]knownStatus{}}
-		s.verifier.rules = sha256.Sum256(fmt.Append(s.verifier.rules[:], o.Checking.LeafOnly, o.Checking.Responder))
+	if o.OCSPCheck.Client != nil && err == nil {
+		s.ocspChecker = &ocspChecker{OCSPCheckOptions: o.OCSPCheck, cache: map[[sha256.Size]byte]cachedStatus{}}
+		s.verifier.policyHash = sha256.Sum256(fmt.Append(s.verifier.policyHash[:], o.OCSPCheck.LeafOnly, o.OCSPCheck.Responder))
 	}
 	if o.ClientVerify != VerifyOff {
 		s.config.ClientAuth = tls.RequestClientCert

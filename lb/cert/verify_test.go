@@ -8,19 +8,19 @@ import (
 	"time"
 )
 
-// TestVerify has the results that nginx with OpenSSL 3.0 gives for the same certificates.
+// TestVerify expects the results of nginx with OpenSSL 3.0 for the same certificates.
 func TestVerify(t *testing.T) {
 	t.Parallel()
-	root, foreign := newAuthority(t, "root"), newAuthority(t, "foreign")
-	middle := root.sub("middle")
-	deep := middle.sub("deep")
+	root, foreign := newTestCA(t, "root"), newTestCA(t, "foreign")
+	middle := root.newIntermediate("middle")
+	deep := middle.newIntermediate("deep")
 	past, future := time.Now().Add(-time.Minute), time.Now().Add(time.Hour)
 
 	type client struct {
 		chain []*x509.Certificate
 		key   crypto.Signer
 	}
-	issue := func(a *authority, o leafOptions, above ...*x509.Certificate) client {
+	issue := func(a *testCA, o leafOptions, above ...*x509.Certificate) client {
 		c, key := a.issue(o)
 		return client{append([]*x509.Certificate{c}, above...), key}
 	}
@@ -30,11 +30,11 @@ func TestVerify(t *testing.T) {
 	early := issue(root, leafOptions{name: "early", start: future})
 	alien := issue(foreign, leafOptions{name: "alien"})
 	alienChain := issue(foreign, leafOptions{name: "alien"}, foreign.cert)
-	alienMiddle := issue(foreign.sub("m"), leafOptions{name: "alien"}, foreign.sub("other").cert)
-	alienAuthority := foreign.sub("m2")
+	alienMiddle := issue(foreign.newIntermediate("m"), leafOptions{name: "alien"}, foreign.newIntermediate("other").cert)
+	alienAuthority := foreign.newIntermediate("m2")
 	alienBelow := issue(alienAuthority, leafOptions{name: "alien"}, alienAuthority.cert)
 	alienExpired := issue(foreign, leafOptions{name: "alien", end: past})
-	self := issue(&authority{t: t}, leafOptions{name: "self"})
+	self := issue(&testCA{t: t}, leafOptions{name: "self"})
 	serverOnly := issue(root, leafOptions{name: "server", usage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
 	below := issue(middle, leafOptions{name: "below"}, middle.cert)
 	tooDeep := issue(deep, leafOptions{name: "too deep"}, deep.cert, middle.cert)
@@ -76,10 +76,10 @@ func TestVerify(t *testing.T) {
 		{"stale CRL", good, VerifyOn, staleCRL, "FAILED:CRL has expired", StatusCertError},
 		{"CRL of another", good, VerifyOn, foreignCRL, "FAILED:unable to get certificate CRL", StatusCertError},
 	}
-	ca := file(t, root.cert)
+	ca := writeCertFile(t, root.cert)
 	for _, tt := range tests {
-		s := newServer(t, ServerOptions{Pairs: []Pair{testPair("ec.crt", "ec-sec1.key")}, ClientVerify: tt.mode, ClientCA: ca, CRL: tt.crl})
-		config := anyServer("")
+		s := newServer(t, ServerOptions{KeyPairs: []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")}, ClientVerify: tt.mode, ClientCA: ca, CRL: tt.crl})
+		config := insecureClientConfig("")
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return &tlsCertificate(tt.client.key, tt.client.chain...)[0], nil
 		}
@@ -98,12 +98,12 @@ func TestVerify(t *testing.T) {
 	}
 }
 
-// TestVerifyDepth has the results of nginx for what is trusted, sent and allowed as depth.
+// TestVerifyDepth expects nginx's results for each combination of trusted CAs, sent chain and depth.
 func TestVerifyDepth(t *testing.T) {
 	t.Parallel()
-	root := newAuthority(t, "root")
-	middle := root.sub("middle")
-	deep := middle.sub("deep")
+	root := newTestCA(t, "root")
+	middle := root.newIntermediate("middle")
+	deep := middle.newIntermediate("deep")
 	direct, _ := root.issue(leafOptions{name: "direct"})
 	below, _ := middle.issue(leafOptions{name: "below"})
 	far, _ := deep.issue(leafOptions{name: "far"})
@@ -121,14 +121,14 @@ func TestVerifyDepth(t *testing.T) {
 		{list{m, r}, list{below, m}, [3]string{noIssuer, good, good}},
 		{list{m, r}, list{far, d}, [3]string{noLocal, noIssuer, good}},
 		{list{d, m, r}, list{far}, [3]string{noIssuer, noIssuer, good}},
-		{list{m}, list{below}, [3]string{noIssuer, noIssuer, noIssuer}}, // no chain ends there
+		{list{m}, list{below}, [3]string{noIssuer, noIssuer, noIssuer}}, // a chain cannot end at an intermediate
 		{list{d, r}, list{far, d, m}, [3]string{noIssuer, noIssuer, noIssuer}},
 		{list{below, r}, list{below, m}, [3]string{noLocal, good, good}},
 	}
 	for i, tt := range tests {
 		for depth, want := range tt.want {
 			s := newServer(t, ServerOptions{
-				Pairs: []Pair{testPair("ec.crt", "ec-sec1.key")}, ClientVerify: VerifyOn, ClientCA: file(t, tt.trusted...),
+				KeyPairs: []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")}, ClientVerify: VerifyOn, ClientCA: writeCertFile(t, tt.trusted...),
 				VerifyDepth: depth, VerifyDepthSet: true,
 			})
 			if got := s.Verify(&tls.ConnectionState{PeerCertificates: tt.sent}).String(); got != want {
@@ -138,7 +138,7 @@ func TestVerifyDepth(t *testing.T) {
 	}
 }
 
-func TestVerificationWords(t *testing.T) {
+func TestVerificationMessages(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		v    Verification

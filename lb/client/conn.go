@@ -1,6 +1,6 @@
-// Package client holds the connections of clients, whatever is spoken on them:
-// from accepting one over the PROXY header and the TLS handshake to the waking of
-// idle ones when the configuration changes or the process drains.
+// Package client manages accepted client connections independently of the application protocol. It reads the PROXY
+// protocol header, performs the TLS handshake, parks idle connections, and wakes or closes them on a reload or graceful
+// shutdown.
 package client
 
 import (
@@ -14,25 +14,23 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Conn is one client's connection. One goroutine reads from it and changes its
-// state. The Set wakes it or shuts it down from others; who else may read or
-// write meanwhile is the protocol's matter.
+// Conn is a client connection. One goroutine reads from it and changes its state. The Set may wake it or shut it down
+// from other goroutines; any further concurrent use is up to the protocol.
 type Conn struct {
 	Info
 	wire.Stream
 	set      *Set
-	Listener *listen.Socket // that accepted it
-	// Generation is the number of the configuration in which the connection was
-	// given a place last, as far as 32 bits tell it.
+	Listener *listen.Socket // the listener that accepted it
+	// Generation is the low 32 bits of the configuration generation that the connection was last bound to.
 	Generation uint32
-	idleness   atomic.Int32 // see IdleSince
+	idleStamp  atomic.Int32 // see SetIdleSince
 
-	hurried bool // it waits for a last request while the set drains
-	state   atomic.Int32
-	parking *parking // nil: a goroutine has it
+	awaitingLastRequest bool // set while the Set drains
+	state               atomic.Int32
+	parking             *parkState // nil unless parked
 }
 
-// Init makes a Conn of an accepted connection.
+// Init initializes c from an accepted connection.
 func (c *Conn) Init(set *Set, nc net.Conn, socket *listen.Socket) error {
 	c.set, c.Listener = set, socket
 	c.Number, c.Start = set.accepted.Add(1), time.Now()
@@ -41,8 +39,8 @@ func (c *Conn) Init(set *Set, nc net.Conn, socket *listen.Socket) error {
 	}
 	accepted, ok := nc.(*listen.Conn)
 	if ok {
-		c.Start = c.Start.Add(-accepted.Waited())
-		c.takeOver(accepted.Handed)
+		c.Start = c.Start.Add(-accepted.DeferredFor())
+		c.inheritInfo(accepted.Handoff)
 	}
 	if ok && accepted.Remote().IsValid() {
 		c.Remote, c.Local = accepted.Remote(), accepted.Local()
@@ -56,185 +54,179 @@ func (c *Conn) Init(set *Set, nc net.Conn, socket *listen.Socket) error {
 	return nil
 }
 
-// passed is the TLS of a client's connection that was spoken before this one was handed on. Nothing was agreed on here.
-type passed struct{ TLS }
+// inheritedTLS is the TLS information of the client connection from which this one was handed over. No handshake took
+// place on this connection.
+type inheritedTLS struct{ TLS }
 
-// takeOver notes what is known of a connection that was handed on.
-func (c *Conn) takeOver(h *listen.Handing) {
+// inheritInfo copies the TLS information from the original of a handed-over connection.
+func (c *Conn) inheritInfo(h *listen.Handoff) {
 	if h == nil {
 		return
 	}
-	if known, ok := h.About.(*Info); ok && known.TLS != nil {
-		c.Info.TLS = passed{known.TLS}
+	if origin, ok := h.Info.(*Info); ok && origin.TLS != nil {
+		c.Info.TLS = inheritedTLS{origin.TLS}
 	}
 }
 
-// Place finds the connection a place in the current configuration, and sets
-// Generation; false where it has none, so that the connection must end.
-type Place func() bool
+// A BindFunc binds a connection to the current configuration and sets its Generation. It returns false if that
+// configuration does not serve the connection, which must then be closed.
+type BindFunc func() bool
 
-// firstByte waits for the first byte of a connection and leaves it there. Until
-// then the connection is idle: what ends idle ones ends it, with
-// wire.ErrInterrupted.
-func (c *Conn) firstByte(within time.Duration, place Place) (byte, error) {
-	c.ReadWithin(wire.Now(), within)
-	c.IdleSince(wire.Now(), false)
+// peekFirstByte waits for the first byte without consuming it. Until then the connection counts as idle, and it returns
+// wire.ErrInterrupted if idle connections are being closed.
+func (c *Conn) peekFirstByte(timeout time.Duration, bind BindFunc) (byte, error) {
+	c.SetReadTimeout(wire.Now(), timeout)
+	c.SetIdleSince(wire.Now(), false)
 	for {
 		c.MarkIdle()
 		first, err := c.PeekByte()
 		c.MarkBusy()
-		if err == wire.ErrTimeout && c.hurried {
+		if err == wire.ErrTimeout && c.awaitingLastRequest {
 			err = wire.ErrInterrupted
 		}
-		if err != wire.ErrInterrupted || !c.Stays(false, place) {
+		if err != wire.ErrInterrupted || !c.ShouldKeepWaiting(false, bind) {
 			return first, err
 		}
 	}
 }
 
-// ReadProxy reads the header of the PROXY protocol.
-func (c *Conn) ReadProxy(within time.Duration, place Place) error {
-	if _, err := c.firstByte(within, place); err == wire.ErrInterrupted || err == wire.ErrTimeout {
+// ReadProxyHeader reads the PROXY protocol header.
+func (c *Conn) ReadProxyHeader(timeout time.Duration, bind BindFunc) error {
+	if _, err := c.peekFirstByte(timeout, bind); err == wire.ErrInterrupted || err == wire.ErrTimeout {
 		return err
 	}
-	h, err := listen.ReadProxy(c.Stream.Conn(), within)
-	c.DeadlineLost()
+	h, err := listen.ReadProxy(c.Stream.Conn(), timeout)
+	c.InvalidateDeadline()
 	if err != nil {
 		return err
 	}
-	c.Proxied = &Proxied{Source: h.Source, Destination: h.Destination, TLVs: h.Values()}
+	c.Proxied = &ProxyHeader{Source: h.Source, Destination: h.Destination, TLVs: h.Values()}
 	return nil
 }
 
-// Handshake is how a connection comes to speak TLS.
-type Handshake struct {
-	Within time.Duration
-	Place  Place
-	// Choose finds the server by the name that a client asks for. It is called
-	// anew for each connection, during the handshake.
-	Choose func(hello *tls.ClientHelloInfo, offer *cert.Hello) *cert.Server
-	// Verify judges the certificate of the client.
+// HandshakeOptions configures the TLS handshake of a connection.
+type HandshakeOptions struct {
+	Timeout time.Duration
+	Bind    BindFunc
+	// SelectServer picks the server by SNI. It is called during each handshake.
+	SelectServer func(hello *tls.ClientHelloInfo, helloInfo *cert.Hello) *cert.Server
+	// Verify verifies the client certificate.
 	Verify func(*tls.ConnectionState) cert.Verification
-	// Notes tells whether variables need what the client offers; else offer is nil.
-	Notes func() bool
+	// NeedsClientHello reports whether any variable uses the ParseClientHello. If not, SelectServer gets a nil *cert.Hello.
+	NeedsClientHello func() bool
 }
 
-// StartTLS makes the handshake. plain: the client begins with a letter, where a
-// record of TLS begins with 22; nothing was read then.
-func (c *Conn) StartTLS(h *Handshake) (plain bool, err error) {
-	first, err := c.firstByte(h.Within, h.Place)
+// StartTLS performs the TLS handshake. If the first byte is a letter rather than a TLS handshake record (22), it
+// consumes nothing and sets plain.
+func (c *Conn) StartTLS(h *HandshakeOptions) (plain bool, err error) {
+	first, err := c.peekFirstByte(h.Timeout, h.Bind)
 	if err != nil {
 		return false, err
 	}
 	if first >= 'A' && first <= 'z' {
 		return true, nil
 	}
-	notes := h.Notes()
-	if notes {
-		c.NoteFirst(cert.HelloHead)
+	needsHello := h.NeedsClientHello()
+	if needsHello {
+		c.CapturePrefix(cert.HelloPrefixLen)
 	}
-	var offer *cert.Hello
-	config := cert.Front(func(hello *tls.ClientHelloInfo) *cert.Server {
-		if notes {
-			offer = cert.NewHello(hello)
+	var helloInfo *cert.Hello
+	config := cert.ListenerConfig(func(hello *tls.ClientHelloInfo) *cert.Server {
+		if needsHello {
+			helloInfo = cert.NewHello(hello)
 		}
-		return h.Choose(hello, offer)
+		return h.SelectServer(hello, helloInfo)
 	})
-	if err := c.Stream.StartTLS(config, true, h.Within); err != nil {
+	if err := c.Stream.StartTLS(config, true, h.Timeout); err != nil {
 		return false, err
 	}
-	c.set.trimmer.note()
+	c.set.trimmer.record()
 	state := c.Stream.TLS().ConnectionState()
 	info := cert.NewInfo(&state, h.Verify(&state))
-	if offer != nil {
-		info.Hello = offer.WithSession(c.First())
+	if helloInfo != nil {
+		info.Hello = helloInfo.WithSession(c.TakePrefix())
 	}
 	c.Info.TLS = info
 	return false, nil
 }
 
-// The states of a connection, as others may see them. Its own goroutine goes
+// Connection states, visible to other goroutines. The connection's own goroutine makes these transitions:
 //
-//	busy → idle        by MarkIdle, before it waits for a request; IdleSince tells relieve.go from when
-//	busy → partial     by MarkPartial, before it waits for the rest of a head
-//	idle → parked      by Park, when that wait has lasted for a second
-//	any → busy         by MarkBusy, when bytes have come
+//	busy → idle        MarkIdle, before waiting for a request; SetIdleSince records the time for relieve.go
+//	busy → partial     MarkPartial, before waiting for the rest of a header
+//	idle → parked      Park, after waiting for a second
+//	any → busy         MarkBusy, when data arrives
 //
-// and others make an idle or parked one woken, by wake.
+// Other goroutines call wake to move an idle or parked connection to woken.
 const (
-	busy    int32 = iota // something is in work, or has not begun
-	idle                 // nothing is lost when the connection is woken
-	parked               // likewise, and no goroutine has it
-	woken                // it was, and looks whether it may stay
-	partial              // see MarkPartial
+	stateBusy    int32 = iota // handling a request, or not yet started
+	stateIdle                 // safe to wake
+	stateParked               // idle, without a goroutine
+	stateWoken                // interrupted; checking whether it may stay open
+	statePartial              // see MarkPartial
 )
 
-// MarkIdle says that the connection may be woken. What would have woken it a
-// moment ago does so now.
+// MarkIdle marks the connection as safe to wake. If it missed a drain or reload while busy, it is woken immediately.
 func (c *Conn) MarkIdle() {
-	c.become(idle)
-	if c.Leaving() && !c.hurried || uint32(c.set.generation.Load()) != c.Generation {
+	c.setState(stateIdle)
+	if c.IsDraining() && !c.awaitingLastRequest || uint32(c.set.generation.Load()) != c.Generation {
 		c.wake()
 	}
 }
 
-// become changes the state, unless the connection was woken: only by that does MarkBusy know of the Interrupt.
-func (c *Conn) become(state int32) {
-	for was := c.state.Load(); was != woken && !c.state.CompareAndSwap(was, state); {
-		was = c.state.Load()
+// setState changes the state unless it is stateWoken, which MarkBusy needs to see in order to clear the Interrupt.
+func (c *Conn) setState(state int32) {
+	for old := c.state.Load(); old != stateWoken && !c.state.CompareAndSwap(old, state); {
+		old = c.state.Load()
 	}
 }
 
-// MarkBusy says that something has begun. If the connection was woken in this
-// very moment that comes first.
+// MarkBusy marks the connection as active. This overrides a concurrent wake.
 func (c *Conn) MarkBusy() {
-	if c.state.Swap(busy) == woken {
-		c.set.settle(c, busy)
+	if c.state.Swap(stateBusy) == stateWoken {
+		c.set.clearWake(c, stateBusy)
 	}
 }
 
-// Woken takes note of a waking, after which the connection is idle as before.
-func (c *Conn) Woken() { c.set.settle(c, idle) }
+// AckWake acknowledges a wake and returns the connection to the idle state.
+func (c *Conn) AckWake() { c.set.clearWake(c, stateIdle) }
 
-// wake makes an idle connection look whether it may stay; the set's lock must
-// be held by callers on other goroutines.
+// wake interrupts an idle connection so that it checks whether it may stay open. Callers on other goroutines must hold
+// the Set's lock.
 func (c *Conn) wake() {
 	switch {
-	case c.state.CompareAndSwap(idle, woken):
+	case c.state.CompareAndSwap(stateIdle, stateWoken):
 		c.Interrupt()
-	case c.state.CompareAndSwap(parked, woken):
+	case c.state.CompareAndSwap(stateParked, stateWoken):
 		c.Interrupt()
-		c.set.workers.serve(accepted{parked: c})
+		c.set.workers.dispatch(connTask{parked: c})
 	}
 }
 
-// LeaveAfter is how long a client may still ask for something when the process
-// drains.
-const LeaveAfter = time.Second
+// DrainGracePeriod is how long an idle client may still send a request once the process starts draining.
+const DrainGracePeriod = time.Second
 
-// Stays tells whether a connection that was woken goes on waiting. While the set
-// drains it does for a last request: its client may be about to send one, which is
-// answered with the word that the connection ends. Closing it would meet that on its
-// way.
-func (c *Conn) Stays(served bool, place Place) bool {
-	if c.Unneeded() {
+// ShouldKeepWaiting reports whether a woken connection should stay open. During a drain it waits for one last request,
+// whose response announces the close. Closing immediately would race with a request already in flight.
+func (c *Conn) ShouldKeepWaiting(served bool, bind BindFunc) bool {
+	if c.ShouldShed() {
 		return false
 	}
-	if c.Leaving() {
-		if c.hurried {
+	if c.IsDraining() {
+		if c.awaitingLastRequest {
 			return false
 		}
-		c.hurried = true
-		if !served || !c.set.patient.Load() {
-			c.ReadWithin(wire.Now(), LeaveAfter)
+		c.awaitingLastRequest = true
+		if !served || !c.set.keepIdleOnDrain.Load() {
+			c.SetReadTimeout(wire.Now(), DrainGracePeriod)
 		}
 	}
-	return place()
+	return bind()
 }
 
-// Hurried tells whether the connection waits for a last request because the set
-// drains; Begun ends that.
-func (c *Conn) Hurried() bool { return c.hurried }
+// AwaitingLastRequest reports whether the connection is waiting for its last request during a drain. SetupDone clears
+// this.
+func (c *Conn) AwaitingLastRequest() bool { return c.awaitingLastRequest }
 
-// Begun says that what comes before the first request is done.
-func (c *Conn) Begun() { c.hurried = false }
+// SetupDone records that the PROXY header and TLS handshake, if any, are complete.
+func (c *Conn) SetupDone() { c.awaitingLastRequest = false }

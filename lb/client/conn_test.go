@@ -14,51 +14,51 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// echo serves lines of text, a protocol that is not HTTP.
-type echo struct {
+// echoServer implements a line-based, non-HTTP protocol.
+type echoServer struct {
 	set     *Set
-	watcher *wire.Watcher // parks connections that wait; nil: they are not
-	number  atomic.Uint64 // of the configuration
-	dropped atomic.Bool   // it has no place for the connections
+	watcher *wire.Watcher // parks idle connections; nil disables parking
+	number  atomic.Uint64 // configuration generation
+	dropped atomic.Bool   // the configuration no longer serves the connections
 }
 
-func (e *echo) serve(nc net.Conn, socket *listen.Socket) {
+func (e *echoServer) serve(nc net.Conn, socket *listen.Socket) {
 	c := &Conn{}
-	if err := c.Init(e.set, nc, socket); err != nil || !e.set.Enter(c) {
+	if err := c.Init(e.set, nc, socket); err != nil || !e.set.Add(c) {
 		nc.Close()
 		return
 	}
-	place := func() bool {
+	bind := func() bool {
 		c.Generation = uint32(e.number.Load())
 		return !e.dropped.Load()
 	}
-	if !place() || c.ReadProxy(time.Minute, place) != nil {
+	if !bind() || c.ReadProxyHeader(time.Minute, bind) != nil {
 		e.end(c)
 		return
 	}
-	c.Begun()
-	e.converse(c, place, false, false)
+	c.SetupDone()
+	e.serveLines(c, bind, false, false)
 }
 
-func (e *echo) end(c *Conn) {
-	c.End(Ending{})
-	e.set.Leave(c)
+func (e *echoServer) end(c *Conn) {
+	c.CloseWith(CloseOptions{})
+	e.set.Remove(c)
 }
 
-// converse serves lines until the connection ends or is parked. parked: it was.
-func (e *echo) converse(c *Conn, place Place, served, parked bool) {
+// serveLines echoes lines until the connection ends or is parked. parked is true on resume.
+func (e *echoServer) serveLines(c *Conn, bind BindFunc, served, parked bool) {
 	buf := make([]byte, 100)
 	for waits := parked; ; parked = false {
-		if !waits { // else the wait goes on
-			c.ReadWithin(wire.Now(), time.Minute)
+		if !waits { // otherwise keep the current deadline
+			c.SetReadTimeout(wire.Now(), time.Minute)
 		}
 		c.MarkIdle()
-		if e.watcher != nil && !parked && c.Park(e.watcher, func() { e.converse(c, place, served, true) }) {
+		if e.watcher != nil && !parked && c.Park(e.watcher, func() { e.serveLines(c, bind, served, true) }) {
 			return
 		}
 		n, err := c.Read(buf)
 		c.MarkBusy()
-		if waits = err == wire.ErrInterrupted && c.Stays(served, place); waits {
+		if waits = err == wire.ErrInterrupted && c.ShouldKeepWaiting(served, bind); waits {
 			continue
 		}
 		if err == nil {
@@ -72,12 +72,10 @@ func (e *echo) converse(c *Conn, place Place, served, parked bool) {
 	}
 }
 
-// TestAnyProtocol: what comes before a protocol, and the waking by a reload and
-// by draining, are the same for one that is not HTTP, and for connections that
-// are parked.
+// Connection setup, and waking on reload and drain, also work for a non-HTTP protocol and for parked connections.
 func TestAnyProtocol(t *testing.T) {
 	t.Parallel()
-	anyProtocol(t, &echo{})
+	testAnyProtocol(t, &echoServer{})
 }
 
 func TestParked(t *testing.T) {
@@ -86,13 +84,13 @@ func TestParked(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	anyProtocol(t, &echo{watcher: w})
+	testAnyProtocol(t, &echoServer{watcher: w})
 	if err := w.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-func anyProtocol(t *testing.T, e *echo) {
+func testAnyProtocol(t *testing.T, e *echoServer) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -7,87 +7,90 @@ import (
 )
 
 const (
-	// departFirst is how long clients are told to go while new ones are served, departSettle how long one that has been answered may take
-	// then to complete its connection, departLast how long what is in work, or about to be, may take from then on.
-	departFirst  = 250 * time.Millisecond
-	departSettle = 50 * time.Millisecond
-	departLast   = 200 * time.Millisecond
-	departLook   = 5 * time.Millisecond
-	// departLate is how long after the addresses a connection may show up that the kernel has had since before. It is less than it takes
-	// to get an address back.
-	departLate = 100 * time.Millisecond
+	// The phases of an IP drain. For ipDrainNotice, clients are asked to leave while new connections are still served.
+	// ipDrainSettle lets TCP handshakes in progress complete. ipDrainGrace is then left for active and imminent
+	// requests.
+	ipDrainNotice       = 250 * time.Millisecond
+	ipDrainSettle       = 50 * time.Millisecond
+	ipDrainGrace        = 200 * time.Millisecond
+	ipDrainPollInterval = 5 * time.Millisecond
+	// ipDrainLinger is how long after an address is removed a connection queued in the kernel may still be accepted. It
+	// is shorter than the time needed to reacquire the address.
+	ipDrainLinger = 100 * time.Millisecond
 )
 
-// departure is that of some addresses from this machine.
-type departure struct {
-	addrs []netip.Addr
-	over  bool // nobody is served at them any more; under the lock of the set
+// ipDrain tracks IP addresses that are being removed from this machine.
+type ipDrain struct {
+	addrs  []netip.Addr
+	closed bool // no more connections are served; guarded by Set.mu
 }
 
-func (d *departure) concerns(c *Conn) bool {
+func (d *ipDrain) covers(c *Conn) bool {
 	return d != nil && slices.Contains(d.addrs, c.Local.Addr())
 }
 
-// Leaving tells whether the client is to go after the next reply: the set drains, or the address that it came to is about to be on another
-// machine.
-func (c *Conn) Leaving() bool {
-	return c.set.draining.Load() || c.set.departing.Load().concerns(c)
+// IsDraining reports whether the connection should close after the next response, because the Set is draining or its
+// local address is about to move to another machine.
+func (c *Conn) IsDraining() bool {
+	return c.set.draining.Load() || c.set.ipDrain.Load().covers(c)
 }
 
-// Depart has clients go who came to addresses that are about to leave this machine. last is called to keep new ones off, when there is a
-// moment left for requests in work. Connections that are there after that end: nothing that is sent on them would arrive.
-func (s *Set) Depart(addrs []netip.Addr, last func()) {
-	d := &departure{addrs: addrs}
-	s.departing.Store(d)
+// DrainIPs gracefully closes the connections to addresses that are about to leave this machine. It calls blockNew to
+// stop new connections shortly before the end, leaving time for active requests. Remaining connections are then shut
+// down, because nothing sent on them would arrive.
+func (s *Set) DrainIPs(addrs []netip.Addr, blockNew func()) {
+	d := &ipDrain{addrs: addrs}
+	s.ipDrain.Store(d)
 	s.WakeIdle()
-	s.awaitDeparted(d, departFirst, func(*Conn) bool { return true })
-	last()
-	young := time.Now().Add(-departLast) // the first request of one that has come since may be on its way
-	time.Sleep(departSettle)
-	s.awaitDeparted(d, departLast, func(c *Conn) bool { return c.state.Load() == busy || c.Start.After(young) })
-	s.cut(d)
+	s.waitForConns(d, ipDrainNotice, func(*Conn) bool { return true })
+	blockNew()
+	recent := time.Now().Add(-ipDrainGrace) // a newer connection's first request may still be in flight
+	time.Sleep(ipDrainSettle)
+	s.waitForConns(d, ipDrainGrace, func(c *Conn) bool { return c.state.Load() == stateBusy || c.Start.After(recent) })
+	s.shutdownDrained(d)
 }
 
-// Lose ends the connections to addresses that this machine is losing at once: as long as it has them it can tell their clients.
-func (s *Set) Lose(addrs []netip.Addr) {
-	d := &departure{addrs: addrs}
-	s.departing.Store(d)
-	s.cut(d)
+// CloseIPs immediately shuts down the connections to addresses that this machine is losing, while it can still notify
+// their clients.
+func (s *Set) CloseIPs(addrs []netip.Addr) {
+	d := &ipDrain{addrs: addrs}
+	s.ipDrain.Store(d)
+	s.shutdownDrained(d)
 }
 
-func (s *Set) cut(d *departure) {
+func (s *Set) shutdownDrained(d *ipDrain) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	d.over = true
+	d.closed = true
 	for c := range s.conns {
-		if d.concerns(c) {
+		if d.covers(c) {
 			c.Shutdown()
 		}
 	}
 }
 
-// Departed says that the addresses have gone. They may come back.
-func (s *Set) Departed() {
-	d := s.departing.Load()
-	time.AfterFunc(departLate, func() { s.departing.CompareAndSwap(d, nil) })
+// IPsRemoved ends an IP drain once the addresses are gone. They may be added again later.
+func (s *Set) IPsRemoved() {
+	d := s.ipDrain.Load()
+	time.AfterFunc(ipDrainLinger, func() { s.ipDrain.CompareAndSwap(d, nil) })
 }
 
-// awaitDeparted waits until none of the connections to the addresses is one of those that count, for so long at most.
-func (s *Set) awaitDeparted(d *departure, limit time.Duration, counts func(*Conn) bool) {
-	there := func() bool {
+// waitForConns waits up to limit until no connection to the drained addresses satisfies match.
+func (s *Set) waitForConns(d *ipDrain, limit time.Duration, match func(*Conn) bool) {
+	anyLeft := func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.coming.Load() > 0 {
+		if s.pending.Load() > 0 {
 			return true
 		}
 		for c := range s.conns {
-			if d.concerns(c) && counts(c) {
+			if d.covers(c) && match(c) {
 				return true
 			}
 		}
 		return false
 	}
-	for end := time.Now().Add(limit); there() && time.Now().Before(end); {
-		time.Sleep(departLook)
+	for end := time.Now().Add(limit); anyLeft() && time.Now().Before(end); {
+		time.Sleep(ipDrainPollInterval)
 	}
 }

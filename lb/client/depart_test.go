@@ -7,32 +7,32 @@ import (
 	"time"
 )
 
-// TestDepartLate: who connected in the moment before an address leaves may still ask for something, and who comes after that moment is
-// not kept: its client has gone to another machine, and a handshake with nobody would hold up the end of the process.
-func TestDepartLate(t *testing.T) {
+// A client that connects just before an address is removed may still send a request. A later connection is dropped: its
+// client has moved to another machine, and a stalled handshake would delay shutdown.
+func TestDrainIPsLateConnections(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := NewSet(nil, func() {})
 		here, there := netip.MustParseAddrPort("192.0.2.1:443"), netip.MustParseAddrPort("192.0.2.2:443")
 		enter := func(at netip.AddrPort) (*Conn, bool) {
 			c := &Conn{set: s, Info: Info{Start: time.Now(), Local: at}}
-			c.state.Store(woken) // it waits, and there is no socket to interrupt
-			s.coming.Add(1)
-			return c, s.Enter(c)
+			c.state.Store(stateWoken) // waiting, with no socket to interrupt
+			s.pending.Add(1)
+			return c, s.Add(c)
 		}
 		served := 0
-		s.Depart([]netip.Addr{here.Addr()}, func() {
+		s.DrainIPs([]netip.Addr{here.Addr()}, func() {
 			first, _ := enter(here)
 			go func() {
-				time.Sleep(departSettle / 2) // the time of a client's answer
+				time.Sleep(ipDrainSettle / 2) // one client round trip
 				second, ok := enter(here)
 				if !ok {
 					t.Error("one that had been answered is refused")
 				}
-				time.Sleep(departLast / 2)
+				time.Sleep(ipDrainGrace / 2)
 				for _, c := range []*Conn{first, second} {
 					served++
-					s.Leave(c)
+					s.Remove(c)
 				}
 			}()
 		})
@@ -46,9 +46,9 @@ func TestDepartLate(t *testing.T) {
 			if _, ok := enter(there); !ok {
 				t.Errorf("one to another address is refused %s it", when)
 			}
-			s.Departed()
+			s.IPsRemoved()
 		}
-		time.Sleep(2 * departLate)
+		time.Sleep(2 * ipDrainLinger)
 		if _, ok := enter(here); !ok {
 			t.Error("the address is back, and nobody is served")
 		}

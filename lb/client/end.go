@@ -7,47 +7,45 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Ending is how a connection is closed.
-type Ending struct {
-	Reset  bool // the kernel forgets it at once
-	Cut    bool // what was sent last is not complete, which the client must see
-	Shared bool // other goroutines may still wait for it
-	// What the client still sends is read for Linger, and no longer than it is
-	// silent for Silence; 0: not at all.
-	Linger, Silence time.Duration
+// CloseOptions controls how a connection is closed.
+type CloseOptions struct {
+	Reset     bool // close with a TCP RST
+	Truncated bool // the last response is incomplete, and the client must notice
+	Shared    bool // other goroutines may still be blocked on the connection
+	// Client input is read and discarded for up to Linger, or until the client is silent for LingerTimeout. 0 disables
+	// lingering.
+	Linger, LingerTimeout time.Duration
 }
 
-// notifyWithin is how long the end of a TLS session may wait for a client that
-// does not read.
-const notifyWithin = 3 * time.Second
+// closeNotifyTimeout limits how long the TLS close_notify may block on a client that is not reading.
+const closeNotifyTimeout = 3 * time.Second
 
-// End closes the connection. Closing on bytes that are unread would reset it and
-// could take with it what was sent last, which is why some of them are read. The
-// end of a TLS session is told to the client (RFC 8446, 6.1).
-func (c *Conn) End(how Ending) {
-	lingers := how.Silence > 0
-	if lingers || c.Stream.TLS() != nil && !how.Cut && !how.Reset {
-		c.WriteWithin(notifyWithin)
+// CloseWith closes the connection, sending close_notify on TLS (RFC 8446, 6.1). It can linger first, because closing
+// with unread input sends a RST that may destroy the last response.
+func (c *Conn) CloseWith(opts CloseOptions) {
+	lingers := opts.LingerTimeout > 0
+	if lingers || c.Stream.TLS() != nil && !opts.Truncated && !opts.Reset {
+		c.SetWriteTimeout(closeNotifyTimeout)
 		if err := c.CloseWrite(); err == nil && lingers {
-			c.Discard(how.Linger, how.Silence)
+			c.Discard(opts.Linger, opts.LingerTimeout)
 		}
 	}
-	if accepted, ok := c.Stream.Conn().(*listen.Conn); ok && how.Reset {
-		_ = accepted.ResetOnClose() // else it is only closed
+	if accepted, ok := c.Stream.Conn().(*listen.Conn); ok && opts.Reset {
+		_ = accepted.ResetOnClose() // on failure it is closed normally
 	}
-	if how.Shared {
-		_ = c.Close() // whatever was to be sent has been sent
+	if opts.Shared {
+		_ = c.Close() // all output has been sent
 		return
 	}
-	_ = c.Retire() // likewise
+	_ = c.CloseBatched() // likewise
 }
 
-// Discard reads what the client sends, as Ending says.
-func (c *Conn) Discard(linger, silence time.Duration) {
-	c.ClearInterrupt() // of an upload that was given up
+// Discard reads and discards client input for up to linger, or until the client is silent for idleTimeout.
+func (c *Conn) Discard(linger, idleTimeout time.Duration) {
+	c.ClearInterrupt() // left by a canceled upload
 	buf := make([]byte, 8<<10)
 	for until := wire.Now() + int64(linger); wire.Now() < until; {
-		c.ReadWithin(wire.Now(), silence)
+		c.SetReadTimeout(wire.Now(), idleTimeout)
 		if _, err := c.Read(buf); err != nil {
 			return
 		}

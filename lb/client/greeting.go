@@ -2,26 +2,26 @@ package client
 
 import "github.com/weir-lb/weir/lb/cert"
 
-// Greeting gives the `$ssl_…` variables of a connection whose client has said hello and no more: the name it asked for, and
-// what it offers. It implements TLS.
-type Greeting struct {
-	Name  string
-	Offer *cert.Hello
+// HelloInfo implements TLS for a connection that has sent only its ParseClientHello. It provides the `$ssl_…` variables for
+// the server name, ciphers and curves.
+type HelloInfo struct {
+	ServerName string
+	Hello      *cert.Hello
 }
 
-// Verified implements TLS.
-func (Greeting) Verified() string { return "NONE" }
+// ClientVerify implements TLS.
+func (HelloInfo) ClientVerify() string { return "NONE" }
 
 // Value implements TLS.
-func (g Greeting) Value(name string) (string, bool) {
+func (g HelloInfo) Value(name string) (string, bool) {
 	v := ""
 	switch name {
 	case "server_name":
-		v = g.Name
+		v = g.ServerName
 	case "ciphers":
-		v = g.Offer.Ciphers()
+		v = g.Hello.Ciphers()
 	case "curves":
-		v = g.Offer.Curves()
+		v = g.Hello.Curves()
 	}
 	return v, v != ""
 }

@@ -5,32 +5,29 @@ import (
 	"time"
 )
 
-// Info is what is known of a client's connection, for variables and logs. It
-// stays the same from the first request on.
+// Info describes a client connection, for variables and logs. It does not change after the first request starts.
 type Info struct {
-	Number     uint64 // counts connections since the process started ($connection)
+	Number     uint64 // connection serial number ($connection)
 	Start      time.Time
-	Remote     netip.AddrPort // the client as the socket tells it; invalid for unix sockets
-	RemoteText []byte         // its address in text: "192.0.2.1", "unix:"
-	Local      netip.AddrPort // the address it reached
+	Remote     netip.AddrPort // the socket's peer address; invalid for unix sockets
+	RemoteText []byte         // Remote's IP as text: "192.0.2.1", "unix:"
+	Local      netip.AddrPort // the address that the client connected to
 	UnixPath   string         // the listening path of a unix socket
-	Proxied    *Proxied       // nil: no PROXY header came
-	TLS        TLS            // nil: plain
+	Proxied    *ProxyHeader   // nil without the PROXY protocol
+	TLS        TLS            // nil for plaintext
 }
 
-// Proxied is what the header of the PROXY protocol told of a connection.
-type Proxied struct {
+// ProxyHeader holds the contents of a PROXY protocol header.
+type ProxyHeader struct {
 	Source      netip.AddrPort  // the client
-	Destination netip.AddrPort  // what it reached
-	TLVs        map[byte][]byte // what else it told, by type; nil: nothing
+	Destination netip.AddrPort  // the address that the client connected to
+	TLVs        map[byte][]byte // by type; nil if there are none
 }
 
-// TLS gives the values of the `$ssl_…` variables of a connection.
+// TLS provides the `$ssl_…` variables of a connection.
 type TLS interface {
-	// Value returns the value of the variable named `$ssl_NAME`; ok is false
-	// where it has none.
+	// Value returns the value of `$ssl_NAME`. ok is false if it is not set.
 	Value(name string) (value string, ok bool)
-	// Verified is the outcome of checking the client's certificate: "NONE",
-	// "SUCCESS" or "FAILED:reason".
-	Verified() string
+	// ClientVerify returns the result of client certificate verification: "NONE", "SUCCESS" or "FAILED:reason".
+	ClientVerify() string
 }

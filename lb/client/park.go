@@ -7,52 +7,50 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// parking is what a connection has in the place of a goroutine.
-type parking struct {
-	mu      sync.Mutex // held while it is made
-	watcher *wire.Watcher
-	again   func()
-	limit   *time.Timer // nil: it may rest for ever
+// parkState is what a parked connection holds instead of a goroutine.
+type parkState struct {
+	mu       sync.Mutex // held during Park
+	watcher  *wire.Watcher
+	onResume func()
+	timer    *time.Timer // read timeout, or nil for none
 }
 
-// Park lets an idle connection rest without a goroutine, whose stack would be
-// most of what it holds. The caller lets go of it; again serves it on another
-// goroutine when bytes come, its time has passed or it is woken. false: it was
-// woken just now or cannot be watched, and the caller goes on.
-func (c *Conn) Park(watcher *wire.Watcher, again func()) bool {
-	p := &parking{watcher: watcher, again: again}
+// Park lets an idle connection wait without a goroutine, whose stack would be most of its memory. If it returns true,
+// the caller must stop using c; onResume runs on another goroutine when data arrives, the read times out or c is woken.
+// It returns false if c was just woken or cannot be watched, and the caller keeps serving it.
+func (c *Conn) Park(watcher *wire.Watcher, onResume func()) bool {
+	p := &parkState{watcher: watcher, onResume: onResume}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c.parking = p
-	if !c.state.CompareAndSwap(idle, parked) {
+	if !c.state.CompareAndSwap(stateIdle, stateParked) {
 		return false
 	}
-	if watcher.Await(&c.Socket, c.unpark) != nil { // for want of memory
-		return !c.state.CompareAndSwap(parked, idle) // else somebody has woken it, and again runs
+	if watcher.WatchReadable(&c.Socket, c.unpark) != nil { // out of memory
+		return !c.state.CompareAndSwap(stateParked, stateIdle) // if the swap fails, c was woken and onResume runs
 	}
-	if end := c.ReadUntil(); end != 0 {
-		p.limit = time.AfterFunc(time.Duration(end-wire.Now()), c.unpark)
+	if end := c.ReadDeadline(); end != 0 {
+		p.timer = time.AfterFunc(time.Duration(end-wire.Now()), c.unpark)
 	}
 	return true
 }
 
-// unpark has a parked connection served again. It may come late, when the
-// connection was served since: then it rests a little less.
+// unpark hands a parked connection to a worker. A stale call is harmless: it only ends a later park early.
 func (c *Conn) unpark() {
-	if c.state.CompareAndSwap(parked, idle) {
-		c.set.workers.serve(accepted{parked: c})
+	if c.state.CompareAndSwap(stateParked, stateIdle) {
+		c.set.workers.dispatch(connTask{parked: c})
 	}
 }
 
-// resume is the beginning of a parked connection's new goroutine.
+// resume continues a parked connection on its new goroutine.
 func (c *Conn) resume() {
 	p := c.parking
-	p.mu.Lock() // behind Park
+	p.mu.Lock() // wait for Park to finish
 	c.parking = nil
 	p.mu.Unlock()
-	if p.limit != nil {
-		p.limit.Stop()
+	if p.timer != nil {
+		p.timer.Stop()
 	}
 	p.watcher.Unwatch(&c.Socket)
-	p.again()
+	p.onResume()
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// resting returns an idle connection that may rest for a time, and its client.
-func resting(t *testing.T, s *Set, within time.Duration) (*Conn, net.Conn) {
+// newIdleConn returns an idle connection with the given read timeout, and its client end.
+func newIdleConn(t *testing.T, s *Set, within time.Duration) (*Conn, net.Conn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -29,12 +29,12 @@ func resting(t *testing.T, s *Set, within time.Duration) (*Conn, net.Conn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close(); far.Close() })
-	c.ReadWithin(wire.Now(), within)
+	c.SetReadTimeout(wire.Now(), within)
 	c.MarkIdle()
 	return c, far
 }
 
-// TestPark: whatever ends the rest of a parked connection, it goes on once, and learns what it was.
+// Whatever unparks a connection, it resumes exactly once and sees the cause.
 func TestPark(t *testing.T) {
 	t.Parallel()
 	w, err := wire.NewWatcher()
@@ -55,7 +55,7 @@ func TestPark(t *testing.T) {
 		{"no time, and bytes", 0, func(_ *Conn, far net.Conn) { far.Write([]byte("x")) }, nil},
 	} {
 		s := NewSet(nil, nil)
-		c, far := resting(t, s, tt.within)
+		c, far := newIdleConn(t, s, tt.within)
 		again := make(chan error, 2)
 		if !c.Park(w, func() {
 			_, err := c.PeekByte()
@@ -74,14 +74,14 @@ func TestPark(t *testing.T) {
 			t.Errorf("%s: not served again", tt.name)
 		}
 		c.unpark() // too late
-		s.workers.end()
+		s.workers.stop()
 		if len(again) > 0 {
 			t.Errorf("%s: served twice", tt.name)
 		}
 	}
 }
 
-// TestParkWoken: a connection that was woken is not parked.
+// A woken connection is not parked.
 func TestParkWoken(t *testing.T) {
 	t.Parallel()
 	w, err := wire.NewWatcher()
@@ -89,7 +89,7 @@ func TestParkWoken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Close()
-	c, _ := resting(t, NewSet(nil, nil), time.Minute)
+	c, _ := newIdleConn(t, NewSet(nil, nil), time.Minute)
 	c.wake()
 	if c.Park(w, func() { t.Error("served by another") }) {
 		t.Error("parked")

@@ -8,90 +8,91 @@ import (
 )
 
 const (
-	relievePart = 32 // of the idle connections end at a time
+	shedDivisor = 32 // 1/32 of the idle connections are shed at a time
 
-	// relieveAge is for how many milliseconds they have been idle at least.
-	relieveAge = 100
-	// awaitedFor is for how many more one is spared whose client has had no reply yet: that client takes the end for a failure,
-	// where others ask again, and a busy one may be late with its request.
-	awaitedFor = 200
+	// shedMinIdleMillis is how long a connection must have been idle to be shed.
+	shedMinIdleMillis = 100
+	// firstRequestGraceMillis is extra time for a connection that has had no response yet. Its client treats a close as
+	// a failure instead of retrying, and a busy client may be slow to send its request.
+	firstRequestGraceMillis = 200
 )
 
-// idleness is since when a connection has been idle, in one word that others may read and swap: milliseconds, which wrap around, with
-// the lowest two bits given up for these flags; or unneeded.
-type idleness int32
+// idleStamp records when a connection became idle, in one atomic word. It is either a wrapping millisecond time with
+// flags in the two low bits, or stampShed.
+type idleStamp int32
 
 const (
-	timed    idleness = 1 // it holds a time
-	awaited  idleness = 2 // see awaitedFor
-	unneeded idleness = 4 // it is to end for the sake of others
+	stampValid      idleStamp = 1 // holds a time
+	stampUnanswered idleStamp = 2 // see firstRequestGraceMillis
+	stampShed       idleStamp = 4 // selected for shedding
 )
 
-// age is for how many milliseconds it counts as idle.
-func (i idleness) age(now int32) int32 {
-	if i&awaited != 0 {
-		return now - int32(i) - awaitedFor
+// age returns the idle time in milliseconds, minus any grace period.
+func (i idleStamp) age(now int32) int32 {
+	if i&stampUnanswered != 0 {
+		return now - int32(i) - firstRequestGraceMillis
 	}
 	return now - int32(i)
 }
 
-// IdleSince notes that a connection has been idle since now; it may end when descriptors run out. answered: its client has had a reply.
-func (c *Conn) IdleSince(now int64, answered bool) {
-	since := idleness(now/int64(time.Millisecond)) | timed | awaited
+// SetIdleSince records that the connection became idle at now, so it may be shed when file descriptors run out.
+// answered reports whether the client has had a response.
+func (c *Conn) SetIdleSince(now int64, answered bool) {
+	since := idleStamp(now/int64(time.Millisecond)) | stampValid | stampUnanswered
 	if answered {
-		since &^= awaited
+		since &^= stampUnanswered
 	}
-	c.idleness.Store(int32(since))
+	c.idleStamp.Store(int32(since))
 }
 
-// NotIdle takes IdleSince back, for a connection whose goroutine waits while others serve its requests.
-func (c *Conn) NotIdle() { c.idleness.Store(0) }
+// ClearIdleSince undoes SetIdleSince, for a connection whose reader waits while other goroutines serve its requests.
+func (c *Conn) ClearIdleSince() { c.idleStamp.Store(0) }
 
-// MarkPartial notes that a request has begun to come at a time, and is not here whole. Like an idle connection this one may end when
-// descriptors run out, and for no other reason.
+// MarkPartial records that an incomplete request started arriving at since. Like an idle connection, it may be shed
+// when file descriptors run out, but nothing else wakes it.
 func (c *Conn) MarkPartial(since int64) {
-	c.IdleSince(since, false)
-	c.become(partial)
+	c.SetIdleSince(since, false)
+	c.setState(statePartial)
 }
 
-// Unneeded tells whether a connection that was woken is to end for the sake of others. One that its client uses again is not.
-func (c *Conn) Unneeded() bool {
-	return idleness(c.idleness.Load()) == unneeded && c.CheckIdle() == nil
+// ShouldShed reports whether a woken connection was selected for shedding and has received no data since.
+func (c *Conn) ShouldShed() bool {
+	return idleStamp(c.idleStamp.Load()) == stampShed && c.CheckIdle() == nil
 }
 
-// Relieve ends some of the connections that are idle or partial, those first that have been so for longest, since descriptors run
-// out. It returns how many there are.
-func (s *Set) Relieve() (idlers int) {
+// ShedIdle closes some idle or partial connections, oldest first, to free file descriptors. It returns the total number
+// of such connections.
+func (s *Set) ShedIdle() (idleCount int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	type idler struct {
 		c     *Conn
-		since idleness
+		since idleStamp
 	}
 	var old []idler
 	now := int32(wire.Now() / int64(time.Millisecond))
-	if s.young.at == now && s.young.idlers > 0 {
-		return s.young.idlers
+	if s.noneToShed.at == now && s.noneToShed.idleCount > 0 {
+		return s.noneToShed.idleCount
 	}
 	for c := range s.conns {
-		state, since := c.state.Load(), idleness(c.idleness.Load())
-		if state != idle && state != parked && state != partial || since&timed == 0 {
+		state, since := c.state.Load(), idleStamp(c.idleStamp.Load())
+		if state != stateIdle && state != stateParked && state != statePartial || since&stampValid == 0 {
 			continue
 		}
-		idlers++
-		if since.age(now) >= relieveAge {
+		idleCount++
+		if since.age(now) >= shedMinIdleMillis {
 			old = append(old, idler{c, since})
 		}
 	}
 	if len(old) == 0 {
-		s.young.at, s.young.idlers = now, idlers
+		s.noneToShed.at, s.noneToShed.idleCount = now, idleCount
 	}
 	slices.SortFunc(old, func(a, b idler) int { return int(b.since.age(now) - a.since.age(now)) })
-	for _, one := range old[:min(len(old), (idlers+relievePart-1)/relievePart)] {
-		if one.c.idleness.CompareAndSwap(int32(one.since), int32(unneeded)) {
-			one.c.state.CompareAndSwap(partial, idle)
-			one.c.wake()
+	for _, victim := range old[:min(len(old), (idleCount+shedDivisor-1)/shedDivisor)] {
+		if victim.c.idleStamp.CompareAndSwap(int32(victim.since), int32(stampShed)) {
+			victim.c.state.CompareAndSwap(statePartial, stateIdle)
+			victim.c.wake()
 		}
 	}
-	return idlers
+	return idleCount
 }

@@ -11,57 +11,56 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 )
 
-// Set is all connections that one protocol serves. Its methods are safe for
-// concurrent use.
+// A Set tracks all client connections of one protocol. Its methods are safe for concurrent use.
 type Set struct {
-	generation atomic.Uint64 // the number of the current one
-	draining   atomic.Bool
-	patient    atomic.Bool               // see SetPatient
-	departing  atomic.Pointer[departure] // see Depart; nil: none
-	accepted   atomic.Uint64
-	coming     atomic.Int64 // connections accepted and not among conns yet
-	workers    workers
-	trimmer    trimmer
-	gone       func()
+	generation      atomic.Uint64 // number of the current generation
+	draining        atomic.Bool
+	keepIdleOnDrain atomic.Bool             // see SetKeepIdleOnDrain
+	ipDrain         atomic.Pointer[ipDrain] // see DrainIPs; nil if none
+	accepted        atomic.Uint64
+	pending         atomic.Int64 // accepted but not yet in conns
+	workers         workerPool
+	trimmer         trimmer
+	onClosed        func()
 
-	mu     sync.Mutex
-	shut   bool // nothing is accepted any more, since it drains
-	conns  map[*Conn]struct{}
-	closed bool
-	empty  chan struct{} // closed when draining or closed, and the last connection has ended
-	young  struct {      // the ms when Relieve found so many idle and none old enough: hundreds may ask in it
-		at     int32
-		idlers int
+	mu              sync.Mutex
+	listenersClosed bool // Drain has stopped accepting
+	conns           map[*Conn]struct{}
+	closed          bool
+	empty           chan struct{} // closed when the last connection ends after Drain or Close
+	noneToShed      struct {      // caches a fruitless ShedIdle for one millisecond, in which hundreds may call it
+		at        int32
+		idleCount int
 	}
 }
 
-// NewSet returns a set without connections. serve serves one; it calls Enter and
-// Leave. gone is called when the last one has left after Close.
-func NewSet(serve func(net.Conn, *listen.Socket), gone func()) *Set {
-	s := &Set{gone: gone, conns: map[*Conn]struct{}{}, empty: make(chan struct{})}
-	s.workers.handle, s.workers.begun = serve, s.trimmer.note
+// NewSet returns an empty set. serve handles one connection and must call Add and Remove. onClosed is called when the
+// last connection is gone after Close.
+func NewSet(serve func(net.Conn, *listen.Socket), onClosed func()) *Set {
+	s := &Set{onClosed: onClosed, conns: map[*Conn]struct{}{}, empty: make(chan struct{})}
+	s.workers.handle, s.workers.onSpawn = serve, s.trimmer.record
 	return s
 }
 
-// Accept has a connection served on a goroutine of its own.
+// Accept serves a connection on its own goroutine.
 func (s *Set) Accept(nc net.Conn, socket *listen.Socket) {
-	s.coming.Add(1)
-	s.workers.serve(accepted{conn: nc, socket: socket})
+	s.pending.Add(1)
+	s.workers.dispatch(connTask{conn: nc, socket: socket})
 }
 
-// Number counts a client in that has no connection, and returns its number.
-func (s *Set) Number() uint64 { return s.accepted.Add(1) }
+// NextNumber allocates a connection number for a client that has no connection.
+func (s *Set) NextNumber() uint64 { return s.accepted.Add(1) }
 
-// Skip leaves numbers out that an earlier process has given.
-func (s *Set) Skip(numbers uint64) { s.accepted.Add(numbers) }
+// SkipNumbers skips the connection numbers that the old process has used.
+func (s *Set) SkipNumbers(numbers uint64) { s.accepted.Add(numbers) }
 
-// Enter counts a connection in; false when no more are served. Without one it
-// only counts what was accepted in vain.
-func (s *Set) Enter(c *Conn) bool {
+// Add registers an accepted connection and reports whether it may be served. Pass nil for a connection that failed to
+// initialize.
+func (s *Set) Add(c *Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.coming.Add(-1)
-	if d := s.departing.Load(); s.closed || c == nil || d.concerns(c) && d.over {
+	s.pending.Add(-1)
+	if d := s.ipDrain.Load(); s.closed || c == nil || d.covers(c) && d.closed {
 		s.signalEmpty()
 		return false
 	}
@@ -69,20 +68,20 @@ func (s *Set) Enter(c *Conn) bool {
 	return true
 }
 
-// Leave counts a connection out.
-func (s *Set) Leave(c *Conn) {
+// Remove unregisters a connection.
+func (s *Set) Remove(c *Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.conns, c)
 	s.signalEmpty()
 	if s.closed && len(s.conns) == 0 {
-		s.gone()
+		s.onClosed()
 	}
 }
 
-// signalEmpty is called with the lock held.
+// signalEmpty closes s.empty once a drained or closed set has no connections. s.mu must be held.
 func (s *Set) signalEmpty() {
-	if !s.shut && !s.closed || len(s.conns) > 0 || s.coming.Load() > 0 {
+	if !s.listenersClosed && !s.closed || len(s.conns) > 0 || s.pending.Load() > 0 {
 		return
 	}
 	select {
@@ -92,13 +91,11 @@ func (s *Set) signalEmpty() {
 	}
 }
 
-// SetGeneration tells the number of the configuration that connections need a
-// place in from now on.
+// SetGeneration sets the configuration generation that connections must bind to.
 func (s *Set) SetGeneration(number uint64) { s.generation.Store(number) }
 
-// WakeIdle makes idle connections look whether they may stay: the set may drain,
-// their listener be gone from the new configuration, or the rules about their
-// client have changed.
+// WakeIdle makes idle connections check whether they may stay open: the set may be draining, their listener may have
+// been removed, or the rules for their client may have changed.
 func (s *Set) WakeIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -107,26 +104,26 @@ func (s *Set) WakeIdle() {
 	}
 }
 
-// settle forgets the Interrupt of a waking, and puts a state in its place.
-func (s *Set) settle(c *Conn, state int32) {
-	s.mu.Lock() // behind the Interrupt that belongs to the waking
+// clearWake clears the Interrupt caused by wake and sets the state.
+func (s *Set) clearWake(c *Conn, state int32) {
+	s.mu.Lock() // wait for wake's Interrupt call
 	defer s.mu.Unlock()
 	c.ClearInterrupt()
 	c.state.Store(state)
 }
 
-// SetPatient has Drain leave idle connections their keepalive_timeout, since
-// nobody waits for the process to end.
-func (s *Set) SetPatient(on bool) { s.patient.Store(on) }
+// SetKeepIdleOnDrain makes Drain give idle connections their full keepalive_timeout. Use it when nothing is waiting for
+// the process to exit.
+func (s *Set) SetKeepIdleOnDrain(on bool) { s.keepIdleOnDrain.Store(on) }
 
-// Drain has stop end the taking of new connections, and returns when the last one
-// is done or ctx ends. Idle ones wait a moment for a last request.
+// Drain calls stop to stop accepting connections, and returns when the last one has closed or ctx is done. Idle
+// connections wait briefly for one last request.
 func (s *Set) Drain(ctx context.Context, stop func() error) error {
 	s.draining.Store(true)
 	s.WakeIdle()
 	err := stop()
 	s.mu.Lock()
-	s.shut = true
+	s.listenersClosed = true
 	s.signalEmpty()
 	s.mu.Unlock()
 	select {
@@ -137,46 +134,45 @@ func (s *Set) Drain(ctx context.Context, stop func() error) error {
 	}
 }
 
-// Part has clients go elsewhere, as Drain does, or stay again; new ones are taken all the while.
-func (s *Set) Part(on bool) {
+// SetDraining starts or stops asking clients to disconnect, as Drain does. New connections are still accepted.
+func (s *Set) SetDraining(on bool) {
 	s.draining.Store(on)
 	s.WakeIdle()
 }
 
-// Draining tells whether clients are to go.
+// Draining reports whether clients are being asked to disconnect.
 func (s *Set) Draining() bool { return s.draining.Load() }
 
-// farewells is how long Close waits for connections to end that it has shut.
-const farewells = time.Second
+// closeWaitTimeout is how long Close waits for the connections that it has shut down.
+const closeWaitTimeout = time.Second
 
-// Close ends all connections at once, and waits until what was in work is in the
-// log. It comes once, and after the last Accept.
+// Close shuts down all connections and waits until active requests have been logged. It must be called only once, after
+// the last Accept.
 func (s *Set) Close() {
 	s.mu.Lock()
 	s.closed = true
 	for c := range s.conns {
-		c.Shutdown() // its goroutine sees it and ends, and so does its upstream's exchange
+		c.Shutdown() // its goroutine notices and exits, which also ends the upstream request
 	}
 	last := len(s.conns) == 0
 	s.mu.Unlock()
-	s.workers.end()
+	s.workers.stop()
 	if last {
-		s.gone()
+		s.onClosed()
 		return
 	}
 	select {
 	case <-s.empty:
-	case <-time.After(farewells):
+	case <-time.After(closeWaitTimeout):
 	}
 }
 
-// Count returns how many connections there are, and how many there were.
+// Count returns the number of open connections and the total accepted.
 func (s *Set) Count() (open, accepted int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return int64(len(s.conns)), int64(s.accepted.Load())
 }
 
-// Trim gives memory back that past connections have left; it is called once a
-// second.
+// Trim returns memory left by past connections to the OS. It is called once a second.
 func (s *Set) Trim() { s.trimmer.trim() }

@@ -5,36 +5,35 @@ import (
 	"sync/atomic"
 )
 
-// What trimmer goes by.
+// Thresholds for trimmer.
 const (
-	trimAfter = 500 // handshakes leave some ten megabytes, new goroutines one
-	trimQuiet = 20  // of them a second that are no burst any more
+	trimThreshold = 500 // this many handshakes leave about 10 MB; new goroutines about 1 MB
+	trimQuietRate = 20  // events per second at which a burst is over
 )
 
-// trimmer gives memory back after many handshakes and new connections that
-// stay. A handshake leaves garbage and a grown stack, several times what its
-// idle connection needs afterwards, and a new goroutine the stack that it has
-// outgrown; a process that has turned quiet would not collect for minutes, since
-// the collector is paced by allocation. It is for one goroutine, but for note.
+// trimmer frees memory after a burst of handshakes or new long-lived connections. A handshake leaves garbage and a
+// grown stack, several times what the idle connection needs, and a new goroutine leaves the stack it outgrew. The
+// garbage collector is paced by allocation, so a quiet process would not collect for minutes. Only record is safe for
+// concurrent use.
 type trimmer struct {
-	noted   atomic.Int64 // since the last look
-	pending int64        // since the last collection
-	rounds  int          // of collections that are still due
+	recent  atomic.Int64 // events since the last check
+	pending int64        // events since the last collection
+	rounds  int          // collections still to run
 }
 
-// note counts a handshake, or a new goroutine for a connection.
-func (t *trimmer) note() { t.noted.Add(1) }
+// record counts a handshake or a new connection goroutine.
+func (t *trimmer) record() { t.recent.Add(1) }
 
-// due looks once a second whether a collection is worth its cost now. Each
-// burst is worth two: one collection only halves a stack.
-func (t *trimmer) due() bool {
-	fresh := t.noted.Swap(0)
+// shouldCollect is called once a second and reports whether a collection is worthwhile. Each burst gets two, because
+// one collection only halves a stack.
+func (t *trimmer) shouldCollect() bool {
+	fresh := t.recent.Swap(0)
 	t.pending += fresh
 	switch {
-	case fresh > trimQuiet:
+	case fresh > trimQuietRate:
 		t.rounds = 0
 		return false
-	case t.pending >= trimAfter:
+	case t.pending >= trimThreshold:
 		t.pending, t.rounds = 0, 2
 	case t.rounds == 0:
 		return false
@@ -43,9 +42,9 @@ func (t *trimmer) due() bool {
 	return true
 }
 
-// trim collects if that is due.
+// trim runs a collection if one is due.
 func (t *trimmer) trim() {
-	if t.due() {
+	if t.shouldCollect() {
 		debug.FreeOSMemory()
 	}
 }

@@ -7,86 +7,83 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 )
 
-// maxSpare is how many goroutines wait for a connection at most. Their stacks
-// hold 4 KB each, and up to 32 KB after a TLS handshake until the next
-// collection.
-const maxSpare = 64
+// maxIdleWorkers limits the goroutines waiting for a connection. Each stack takes 4 KB, or up to 32 KB between a TLS
+// handshake and the next collection.
+const maxIdleWorkers = 64
 
-// accepted is a connection on its way to the goroutine that serves it.
-type accepted struct {
+// connTask is a new or parked connection to be served by a worker.
+type connTask struct {
 	conn   net.Conn
 	socket *listen.Socket
-	parked *Conn // nil: it is new, else the others are
+	parked *Conn // if set, conn and socket are nil
 }
 
-// workers are the goroutines that serve connections, one each. One whose
-// connection has ended takes the next that is accepted: a new goroutine begins
-// with a stack that is too small for a request, and moving to a larger one
-// costs more than all else that weir does for a new connection.
-type workers struct {
-	handle func(net.Conn, *listen.Socket) // serves one connection
-	begun  func()                         // is called for each new goroutine; nil: nothing is
+// workerPool runs one goroutine per connection and reuses it for a later connection. A new goroutine's stack is too
+// small for a request, and growing it costs more than everything else weir does for a new connection.
+type workerPool struct {
+	handle  func(net.Conn, *listen.Socket) // serves one connection
+	onSpawn func()                         // called for each new goroutine; may be nil
 
-	mu    sync.Mutex
-	spare []chan accepted // of those that wait, the last to come on top: its stack is in the processor's cache
-	ended bool
+	mu      sync.Mutex
+	idle    []chan connTask // LIFO, because the newest stack is still in the CPU cache
+	stopped bool
 }
 
-// serve gives a connection to a goroutine.
-func (w *workers) serve(a accepted) {
+// dispatch hands a connection to an idle or new goroutine.
+func (w *workerPool) dispatch(a connTask) {
 	w.mu.Lock()
-	if n := len(w.spare) - 1; n >= 0 {
-		next := w.spare[n]
-		w.spare = w.spare[:n]
+	if n := len(w.idle) - 1; n >= 0 {
+		next := w.idle[n]
+		w.idle = w.idle[:n]
 		w.mu.Unlock()
-		next <- a // which has room for it
+		next <- a // buffered; never blocks
 		return
 	}
 	w.mu.Unlock()
-	if w.begun != nil {
-		w.begun()
+	if w.onSpawn != nil {
+		w.onSpawn()
 	}
 	go w.run(a)
 }
 
-// run serves connections as long as they come.
-func (w *workers) run(a accepted) {
-	var next chan accepted
+// run serves connections until the worker is no longer needed.
+func (w *workerPool) run(a connTask) {
+	var next chan connTask
 	for more := true; more; {
 		if a.parked != nil {
 			a.parked.resume()
 		} else {
 			w.handle(a.conn, a.socket)
 		}
-		if next = w.standBy(next); next == nil {
+		if next = w.addIdle(next); next == nil {
 			return
 		}
 		a, more = <-next
 	}
 }
 
-// standBy makes a goroutine wait for a connection on the channel returned; nil
-// where enough of them do. A first connection may last and needs no channel.
-func (w *workers) standBy(next chan accepted) chan accepted {
+// addIdle registers the goroutine as idle and returns the channel to wait on, or nil if enough are idle. The channel is
+// created lazily because the first connection may be long-lived.
+func (w *workerPool) addIdle(next chan connTask) chan connTask {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.ended || len(w.spare) >= maxSpare {
+	if w.stopped || len(w.idle) >= maxIdleWorkers {
 		return nil
 	}
 	if next == nil {
-		next = make(chan accepted, 1)
+		next = make(chan connTask, 1)
 	}
-	w.spare = append(w.spare, next)
+	w.idle = append(w.idle, next)
 	return next
 }
 
-// end lets those go that wait; the others go when their connection ends.
-func (w *workers) end() {
+// stop ends idle workers now and busy ones when their connection ends.
+func (w *workerPool) stop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.ended = true
-	for _, next := range w.spare {
+	w.stopped = true
+	for _, next := range w.idle {
 		close(next)
 	}
-	w.spare = nil
+	w.idle = nil
 }

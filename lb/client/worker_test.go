@@ -8,34 +8,33 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 )
 
-// TestWorkers: goroutines whose connection has ended serve the next one, no
-// more than maxSpare of them wait, and none is left at the end.
+// Workers are reused for later connections, at most maxIdleWorkers stay idle, and none is left after stop.
 func TestWorkers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		hold := make(chan struct{})
-		served := make(chan struct{}, 2*maxSpare)
-		w := workers{handle: func(net.Conn, *listen.Socket) { <-hold; served <- struct{}{} }}
-		for range maxSpare + 10 {
-			w.serve(accepted{})
+		served := make(chan struct{}, 2*maxIdleWorkers)
+		w := workerPool{handle: func(net.Conn, *listen.Socket) { <-hold; served <- struct{}{} }}
+		for range maxIdleWorkers + 10 {
+			w.dispatch(connTask{})
 		}
 		close(hold)
 		synctest.Wait()
-		if n := len(w.spare); n != maxSpare {
-			t.Errorf("%d wait, want %d", n, maxSpare)
+		if n := len(w.idle); n != maxIdleWorkers {
+			t.Errorf("%d wait, want %d", n, maxIdleWorkers)
 		}
-		w.serve(accepted{}) // by one of these
+		w.dispatch(connTask{}) // served by an idle worker
 		synctest.Wait()
-		if n := len(w.spare); n != maxSpare {
-			t.Errorf("%d wait afterwards, want %d", n, maxSpare)
+		if n := len(w.idle); n != maxIdleWorkers {
+			t.Errorf("%d wait afterwards, want %d", n, maxIdleWorkers)
 		}
-		if n := len(served); n != maxSpare+11 {
-			t.Errorf("%d were served, want %d", n, maxSpare+11)
+		if n := len(served); n != maxIdleWorkers+11 {
+			t.Errorf("%d were served, want %d", n, maxIdleWorkers+11)
 		}
-		w.end()
-		w.serve(accepted{})
+		w.stop()
+		w.dispatch(connTask{})
 		synctest.Wait()
-		if n := len(w.spare); n != 0 {
+		if n := len(w.idle); n != 0 {
 			t.Errorf("%d wait after the end", n)
 		}
 	})

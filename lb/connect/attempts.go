@@ -10,64 +10,63 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Target is an upstream as its clients see it: its pool may be swapped while
-// they use it, its idle connections outlive every pool.
+// Target is an upstream as its clients see it. Its pool may be swapped while in use; its idle connections outlive any
+// pool.
 type Target struct {
 	Name string
 	Pool *atomic.Pointer[upstream.Pool]
 	Idle *Group
-	Key  *variable.Text // of the hash methods
+	Key  *variable.Template // key for the hash methods
 
-	Transient bool // made for a host that variables name, not by the configuration
+	Transient bool // created for a host from variables, not from the configuration
 }
 
-// Attempter is what a client wants of a peer, whatever is spoken there.
+// Attempter is the protocol-specific part of the retry loop.
 type Attempter interface {
-	// Pick takes a peer for the next attempt; Attempts has what it needs.
+	// Pick picks the peer for the next attempt, using the state in Attempts.
 	Pick() (*upstream.Peer, error)
-	// Attempt dials the peer and asks it. One that has answered is the
-	// Attempter's until it calls End; else the outcome tells what came of it.
-	Attempt(p *upstream.Peer) (upstream.Outcome, Then)
-	// Disabled hears that its failures have shut out the peer that was asked.
-	Disabled()
+	// Attempt connects to the peer and sends the request. On success the Attempter holds the peer until it calls End.
+	// Otherwise the outcome describes the failure.
+	Attempt(p *upstream.Peer) (upstream.Outcome, Decision)
+	// PeerDisabled is called when the last failure made the peer reach max_fails.
+	PeerDisabled()
 }
 
-// Then is what follows an attempt.
-type Then uint8
+// Decision says what to do after an attempt.
+type Decision uint8
 
-// What follows an attempt.
+// Decisions after an attempt.
 const (
-	Answered Then = iota // nothing: it was the last one
-	Pending              // like Answered, but only a later Confirm shows that the peer is there (UDP)
-	Next                 // another, if one is left
-	GiveUp               // none, since no peer is to blame, or the client's rules say so
+	Succeeded Decision = iota // the peer responded
+	Pending                   // like Succeeded, but the peer is only confirmed by a later Confirm (UDP)
+	Retry                     // try another peer if attempts remain
+	GiveUp                    // do not retry: the peer is not at fault, or the retry rules forbid it
 )
 
-// Limits bound the attempts of one client (proxy_next_upstream_tries and
-// proxy_next_upstream_timeout); 0: none.
+// Limits restricts a client's attempts (proxy_next_upstream_tries and proxy_next_upstream_timeout). Zero means no
+// limit.
 type Limits struct {
 	Tries   int
 	Timeout time.Duration
 }
 
-// Attempts are those of one client at one upstream.
+// Attempts is the retry state of one client at one upstream.
 type Attempts struct {
-	Target *Target
-	Args   upstream.PickArgs
-	Pool   *upstream.Pool // which the peer is from
-	Now    int64          // the last reading of wire.Now; one serves for all that follows at once
-	Begun  int64          // the current attempt
+	Target       *Target
+	Args         upstream.PickArgs
+	Pool         *upstream.Pool // the pool of the current peer
+	Now          int64          // last reading of wire.Now, reused by the steps that directly follow
+	AttemptStart int64          // start of the current attempt
 
 	limits     Limits
-	start      int64 // the first attempt
+	start      int64 // start of the first attempt
 	left, made int
 }
 
-// ErrSpent says that the last attempt has failed.
-var ErrSpent = errors.New("no attempt is left")
+// ErrAttemptsExhausted means that the last allowed attempt failed.
+var ErrAttemptsExhausted = errors.New("no attempt is left")
 
-// Begin prepares the way to Target for a client. Its address, and what ties it
-// to a peer, are to be put into Args.
+// Begin initializes a for a client of Target. The caller must put the client's address and sticky binding into Args.
 func (a *Attempts) Begin(l Limits, client variable.Source) {
 	a.Now = wire.Now()
 	a.Pool, a.limits, a.start, a.made = a.Target.Pool.Load(), l, a.Now, 0
@@ -80,39 +79,38 @@ func (a *Attempts) Begin(l Limits, client variable.Source) {
 	}
 }
 
-// Clear forgets the client but keeps the memory for another.
+// Clear resets a for another client but retains its memory.
 func (a *Attempts) Clear() {
 	a.Args.Reset()
 	a.Pool, a.Target = nil, nil
 }
 
-// Run is the way of a client to a peer that answers. The error is that of Pick,
-// or ErrSpent.
+// Run makes attempts until one succeeds. It returns Pick's error or ErrAttemptsExhausted on failure.
 func (a *Attempts) Run(x Attempter) error {
 	for {
-		if a.made > 0 { // the pool may have been swapped since
+		if a.made > 0 { // the pool may have been swapped
 			a.Pool = a.Target.Pool.Load()
 		}
 		a.left--
 		a.made++
-		a.Begun, a.Args.Now = a.Now, a.Now
+		a.AttemptStart, a.Args.Now = a.Now, a.Now
 		peer, err := x.Pick()
 		if err != nil {
 			return err
 		}
-		outcome, then := x.Attempt(peer)
-		switch then {
-		case Answered:
+		outcome, decision := x.Attempt(peer)
+		switch decision {
+		case Succeeded:
 			a.Confirm(a.Now)
 			return nil
 		case Pending:
 			return nil
 		}
 		if a.End(outcome) {
-			x.Disabled()
+			x.PeerDisabled()
 		}
-		if then == GiveUp || !a.More() {
-			return ErrSpent
+		if decision == GiveUp || !a.CanRetry() {
+			return ErrAttemptsExhausted
 		}
 	}
 }
@@ -120,20 +118,19 @@ func (a *Attempts) Run(x Attempter) error {
 // Confirm records that the peer of the current attempt works, see upstream.Pool.Confirm.
 func (a *Attempts) Confirm(now int64) { a.Pool.Confirm(&a.Args, now) }
 
-// End gives the peer of the current attempt back. It tells whether its failures
-// have shut it out.
+// End releases the peer of the current attempt and reports whether this outcome disabled it.
 func (a *Attempts) End(o upstream.Outcome) (disabled bool) { return a.Pool.Release(&a.Args, o) }
 
-// More tells whether another attempt may follow: there is time, and one is left
-// of those that there were peers for at first, or a peer has come since.
-func (a *Attempts) More() bool {
+// CanRetry reports whether another attempt is allowed: the timeout has not expired, and either one of the initial tries
+// remains or a new peer has been added.
+func (a *Attempts) CanRetry() bool {
 	if a.limits.Timeout > 0 && wire.Now()-a.start >= int64(a.limits.Timeout) {
 		return false
 	}
 	if a.left > 0 {
 		return true
 	}
-	if a.limits.Tries > 0 && a.made >= a.limits.Tries || !a.Target.Pool.Load().HasNew(&a.Args) {
+	if a.limits.Tries > 0 && a.made >= a.limits.Tries || !a.Target.Pool.Load().HasNewPeer(&a.Args) {
 		return false
 	}
 	a.left = 1

@@ -12,33 +12,33 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// caller speaks no protocol at all: a peer answers, or it does not.
-type caller struct {
+// fakeAttempter is an Attempter without I/O: a peer either responds or fails.
+type fakeAttempter struct {
 	connect.Attempts
-	answers int // the number of the peer that does; 0: none
-	then    connect.Then
-	change  func() // runs at each attempt
-	asked   []string
-	out     int
+	workingPeer int // number of the peer that responds, or 0
+	decision    connect.Decision
+	onAttempt   func()
+	tried       []string
+	numDisabled int
 }
 
-func (c *caller) Pick() (*upstream.Peer, error) { return c.Pool.Pick(&c.Args) }
+func (c *fakeAttempter) Pick() (*upstream.Peer, error) { return c.Pool.Pick(&c.Args) }
 
-func (c *caller) Attempt(p *upstream.Peer) (upstream.Outcome, connect.Then) {
-	c.asked = append(c.asked, p.Server)
-	if c.change != nil {
-		c.change()
+func (c *fakeAttempter) Attempt(p *upstream.Peer) (upstream.Outcome, connect.Decision) {
+	c.tried = append(c.tried, p.Server)
+	if c.onAttempt != nil {
+		c.onAttempt()
 	}
-	if p.Server == fmt.Sprint("s", c.answers) {
-		return upstream.Outcome{}, connect.Answered
+	if p.Server == fmt.Sprint("s", c.workingPeer) {
+		return upstream.Outcome{}, connect.Succeeded
 	}
-	return upstream.Outcome{Now: c.Now, Failed: c.then == connect.Next, HeaderTime: -1}, c.then
+	return upstream.Outcome{Now: c.Now, Failed: c.decision == connect.Retry, HeaderTime: -1}, c.decision
 }
 
-func (c *caller) Disabled() { c.out++ }
+func (c *fakeAttempter) PeerDisabled() { c.numDisabled++ }
 
-// serversOf makes a pool of n servers on the one before it.
-func serversOf(t *testing.T, n int, before *upstream.Pool) *upstream.Pool {
+// poolWithServers builds a pool of n servers based on before.
+func poolWithServers(t *testing.T, n int, before *upstream.Pool) *upstream.Pool {
 	t.Helper()
 	var cfg upstream.Config
 	for i := range n {
@@ -54,38 +54,37 @@ func serversOf(t *testing.T, n int, before *upstream.Pool) *upstream.Pool {
 	return pool
 }
 
-// TestAttempts: peers are asked one after the other until one answers, within
-// the limits of the client, and each is given back.
+// Peers are tried in turn, within the client's limits, until one responds. Each is released.
 func TestAttempts(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		answers int
-		then    connect.Then
+		then    connect.Decision
 		limits  connect.Limits
-		grow    bool // a fourth server comes meanwhile
+		grow    bool // a fourth server is added during the attempts
 		asked   []string
 		err     error
 	}{
-		"the first":             {1, connect.Next, connect.Limits{}, false, []string{"s1"}, nil},
-		"the last":              {3, connect.Next, connect.Limits{}, false, []string{"s1", "s2", "s3"}, nil},
-		"none":                  {0, connect.Next, connect.Limits{}, false, []string{"s1", "s2", "s3"}, connect.ErrSpent},
-		"no more tries":         {3, connect.Next, connect.Limits{Tries: 2}, false, []string{"s1", "s2"}, connect.ErrSpent},
-		"no more time":          {3, connect.Next, connect.Limits{Timeout: 1}, false, []string{"s1"}, connect.ErrSpent},
-		"given up":              {3, connect.GiveUp, connect.Limits{}, false, []string{"s1"}, connect.ErrSpent},
-		"one that came since":   {4, connect.Next, connect.Limits{}, true, []string{"s1", "s2", "s3", "s4"}, nil},
-		"that is one too many":  {4, connect.Next, connect.Limits{Tries: 3}, true, []string{"s1", "s2", "s3"}, connect.ErrSpent},
-		"those that were tried": {0, connect.Next, connect.Limits{}, true, []string{"s1", "s2", "s3", "s4"}, connect.ErrSpent},
+		"the first":             {1, connect.Retry, connect.Limits{}, false, []string{"s1"}, nil},
+		"the last":              {3, connect.Retry, connect.Limits{}, false, []string{"s1", "s2", "s3"}, nil},
+		"none":                  {0, connect.Retry, connect.Limits{}, false, []string{"s1", "s2", "s3"}, connect.ErrAttemptsExhausted},
+		"no more tries":         {3, connect.Retry, connect.Limits{Tries: 2}, false, []string{"s1", "s2"}, connect.ErrAttemptsExhausted},
+		"no more time":          {3, connect.Retry, connect.Limits{Timeout: 1}, false, []string{"s1"}, connect.ErrAttemptsExhausted},
+		"given up":              {3, connect.GiveUp, connect.Limits{}, false, []string{"s1"}, connect.ErrAttemptsExhausted},
+		"one that came since":   {4, connect.Retry, connect.Limits{}, true, []string{"s1", "s2", "s3", "s4"}, nil},
+		"that is one too many":  {4, connect.Retry, connect.Limits{Tries: 3}, true, []string{"s1", "s2", "s3"}, connect.ErrAttemptsExhausted},
+		"those that were tried": {0, connect.Retry, connect.Limits{}, true, []string{"s1", "s2", "s3", "s4"}, connect.ErrAttemptsExhausted},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var current atomic.Pointer[upstream.Pool]
-			current.Store(serversOf(t, 3, nil))
-			c := &caller{answers: tt.answers, then: tt.then}
+			current.Store(poolWithServers(t, 3, nil))
+			c := &fakeAttempter{workingPeer: tt.answers, decision: tt.then}
 			if tt.grow {
-				c.change = func() {
-					if len(c.asked) == 3 {
+				c.onAttempt = func() {
+					if len(c.tried) == 3 {
 						before := current.Load()
-						next := serversOf(t, 4, before)
+						next := poolWithServers(t, 4, before)
 						current.Store(next)
 						next.TakeOver(before)
 					}
@@ -93,10 +92,10 @@ func TestAttempts(t *testing.T) {
 			}
 			c.Target = &connect.Target{Name: "u", Pool: &current}
 			c.Begin(tt.limits, nil)
-			if err := c.Run(c); err != tt.err || !slices.Equal(c.asked, tt.asked) {
-				t.Errorf("asked %v, %v; want %v, %v", c.asked, err, tt.asked, tt.err)
+			if err := c.Run(c); err != tt.err || !slices.Equal(c.tried, tt.asked) {
+				t.Errorf("asked %v, %v; want %v, %v", c.tried, err, tt.asked, tt.err)
 			}
-			failed := len(c.asked)
+			failed := len(c.tried)
 			if tt.err == nil {
 				failed--
 				c.End(upstream.Outcome{Now: c.Now})
@@ -104,8 +103,8 @@ func TestAttempts(t *testing.T) {
 			if tt.then == connect.GiveUp {
 				failed = 0
 			}
-			if c.Args.Peer() != nil || c.out != failed {
-				t.Errorf("%d of %d are shut out, %v is still held", c.out, failed, c.Args.Peer())
+			if c.Args.Peer() != nil || c.numDisabled != failed {
+				t.Errorf("%d of %d are shut out, %v is still held", c.numDisabled, failed, c.Args.Peer())
 			}
 		})
 	}

@@ -9,10 +9,10 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// binding is proxy_bind: the address from which connections are made.
+// binding is a compiled proxy_bind: the local address for upstream connections.
 type binding struct {
 	fixed       netip.AddrPort
-	text        *variable.Text // instead of fixed, where variables give it
+	text        *variable.Template // used instead of fixed if the address has variables
 	transparent bool
 }
 
@@ -29,24 +29,23 @@ func newBinding(t *variable.Table, b config.ProxyBind) (x binding, err error) {
 		return x, nil
 	}
 	x.text = nil
-	if x.fixed, static = localAddress(string(literal)); !static {
+	if x.fixed, static = parseLocalAddress(string(literal)); !static {
 		return x, b.Address.Pos.Errorf(`invalid address "%s"`, literal)
 	}
 	return x, nil
 }
 
-// localAddress reads an address with an optional port; 0 leaves the port to
-// the system.
-func localAddress(text string) (netip.AddrPort, bool) {
+// parseLocalAddress parses an address with an optional port. Port 0 lets the kernel choose.
+func parseLocalAddress(text string) (netip.AddrPort, bool) {
 	if addr, err := netip.ParseAddr(text); err == nil {
 		return netip.AddrPortFrom(addr, 0), true
 	}
-	both, err := netip.ParseAddrPort(text)
-	return both, err == nil
+	addrPort, err := netip.ParseAddrPort(text)
+	return addrPort, err == nil
 }
 
-// from puts an address into a profile and its key.
-func (b *binding) from(p *Profile, addr netip.AddrPort) {
+// apply sets addr as the bind address of p and adds it to p's key.
+func (b *binding) apply(p *Profile, addr netip.AddrPort) {
 	if !addr.IsValid() {
 		return
 	}
@@ -54,18 +53,18 @@ func (b *binding) from(p *Profile, addr netip.AddrPort) {
 	p.Key += " from " + addr.String()
 }
 
-// bound returns a profile with the address that a client's variables give.
-// What is no address binds to none.
-func (b *binding) bound(c Client, p *Profile) *Profile {
+// profileFor returns a copy of p with the bind address from the client's variables, or p itself if the value is not a
+// valid address.
+func (b *binding) profileFor(c Client, p *Profile) *Profile {
 	value := b.text.Value(c)
-	addr, ok := localAddress(string(value))
+	addr, ok := parseLocalAddress(string(value))
 	if !ok {
 		if len(value) > 0 {
 			c.LogError(errorlog.Error, fmt.Sprintf(`invalid local address "%s"`, value))
 		}
 		return p
 	}
-	made := *p
-	b.from(&made, addr)
-	return &made
+	profile := *p
+	b.apply(&profile, addr)
+	return &profile
 }

@@ -14,7 +14,7 @@ const (
 
 // setBindOptions prepares a TCP socket for binding to f.Bind, with the options that nginx sets.
 func (f *Profile) setBindOptions(network, _ string, c syscall.RawConn) error {
-	var failed error
+	var sockErr error
 	err := c.Control(func(fd uintptr) {
 		// Without this option, bind() reserves a port for all destinations; with it, connect() picks one per destination.
 		level, option := syscall.IPPROTO_IP, optionBindAddressNoPort
@@ -29,7 +29,7 @@ func (f *Profile) setBindOptions(network, _ string, c syscall.RawConn) error {
 		if strings.HasSuffix(network, "6") {
 			level, option = syscall.IPPROTO_IPV6, optionIPv6Transparent
 		}
-		failed = syscall.SetsockoptInt(int(fd), level, option, 1)
+		sockErr = syscall.SetsockoptInt(int(fd), level, option, 1)
 	})
-	return cmp.Or(err, failed)
+	return cmp.Or(err, sockErr)
 }

@@ -7,30 +7,30 @@ import (
 )
 
 const (
-	// small is the size of the buffer that an exchange starts with, large that for long replies, of which it makes few reads.
-	small, large = 16 << 10, 128 << 10
-	// mostLarge is how many large buffers the replies of one upstream have at a time. They have one for a moment only, unless
-	// their client makes them wait; then further replies do with small ones.
-	mostLarge = 32
+	// An exchange starts with a small buffer. Long responses use a large one, which needs fewer reads.
+	smallBufferSize, largeBufferSize = 16 << 10, 128 << 10
+	// maxLargeBuffers limits the large buffers in use per upstream. They are held only briefly unless a client is slow;
+	// further responses then use small buffers.
+	maxLargeBuffers = 32
 )
 
 var (
-	smallBuffers = sync.Pool{New: func() any { b := make([]byte, small); return &b }}
-	largeBuffers = sync.Pool{New: func() any { b := make([]byte, large); return &b }}
+	smallBuffers = sync.Pool{New: func() any { b := make([]byte, smallBufferSize); return &b }}
+	largeBuffers = sync.Pool{New: func() any { b := make([]byte, largeBufferSize); return &b }}
 )
 
-// buffer is what a connection has received and nobody has consumed yet. It has memory from a read until Free, and a plain
-// connection none while it waits with nothing buffered.
+// buffer holds a connection's received but unconsumed bytes. It has memory from a read until Free. A plaintext
+// connection holds none while it waits with nothing buffered.
 type buffer struct {
 	buf  *[]byte
 	r, w int
 
-	long    bool          // a long reply is read: Lend tries for a large buffer
-	larges  *atomic.Int32 // counts those that the upstream's connections have
-	counted bool          // buf is counted there
+	wantLarge  bool          // a long response is being read; prefer a large buffer
+	largeCount *atomic.Int32 // the upstream's count of large buffers
+	counted    bool          // buf is included in largeCount
 }
 
-// Buffered returns the bytes received and not yet consumed. They are void after the next Fill, RoundTrip or Free.
+// Buffered returns the unconsumed bytes. They are valid until the next Fill, RoundTrip or Free.
 func (b *buffer) Buffered() []byte {
 	if b.buf == nil {
 		return nil
@@ -46,12 +46,12 @@ func (b *buffer) Consume(n int) {
 	}
 }
 
-// Lend implements wire.Lender: it returns empty memory, which the buffer has from now on.
-func (b *buffer) Lend() []byte {
+// AcquireBuffer implements wire.BufferProvider. It returns empty memory, which b then owns.
+func (b *buffer) AcquireBuffer() []byte {
 	switch {
 	case b.buf != nil:
-	case b.long && b.larges.Load() < mostLarge:
-		b.larges.Add(1)
+	case b.wantLarge && b.largeCount.Load() < maxLargeBuffers:
+		b.largeCount.Add(1)
 		b.buf, b.counted = largeBuffers.Get().(*[]byte), true
 	default:
 		b.buf = smallBuffers.Get().(*[]byte)
@@ -59,31 +59,31 @@ func (b *buffer) Lend() []byte {
 	return *b.buf
 }
 
-// Reclaim implements wire.Lender.
-func (b *buffer) Reclaim() { b.Free() }
+// ReleaseBuffer implements wire.BufferProvider.
+func (b *buffer) ReleaseBuffer() { b.Free() }
 
-// Free gives the memory back; what it held is lost.
+// Free returns the memory to its pool and discards any buffered bytes.
 func (b *buffer) Free() {
 	switch {
 	case b.buf == nil:
-	case len(*b.buf) == small:
+	case len(*b.buf) == smallBufferSize:
 		smallBuffers.Put(b.buf)
-	case len(*b.buf) == large:
+	case len(*b.buf) == largeBufferSize:
 		largeBuffers.Put(b.buf)
 	}
 	if b.counted {
-		b.larges.Add(-1)
+		b.largeCount.Add(-1)
 	}
 	b.buf, b.r, b.w, b.counted = nil, 0, 0, false
 }
 
-// room makes space behind bytes that are buffered, which are the beginning of a head.
-func (b *buffer) room() ([]byte, error) {
+// makeSpace returns free space after the buffered bytes, which are an incomplete header.
+func (b *buffer) makeSpace() ([]byte, error) {
 	switch {
 	case b.w < len(*b.buf):
 	case b.r > 0:
 		b.r, b.w = 0, copy(*b.buf, b.Buffered())
-	case len(*b.buf) < large:
+	case len(*b.buf) < largeBufferSize:
 		b.moveTo(largeBuffers.Get().(*[]byte))
 	default:
 		return nil, io.ErrShortBuffer
@@ -91,8 +91,8 @@ func (b *buffer) room() ([]byte, error) {
 	return (*b.buf)[b.w:], nil
 }
 
-// Widen makes room for a head that a large buffer does not hold; what is buffered stays.
-func (b *buffer) Widen(size int) {
+// Grow makes space for a header that does not fit in a large buffer. Buffered bytes are preserved.
+func (b *buffer) Grow(size int) {
 	wide := make([]byte, size)
 	b.moveTo(&wide)
 }

@@ -7,53 +7,49 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Conn is one connection to a peer. It is used by one exchange at a time.
+// Conn is a connection to a peer. It serves one exchange at a time.
 type Conn struct {
 	wire.Stream
 	buffer
 
-	// Peer is the peer it was made for; Reused tells that an exchange went
-	// over it before.
+	// Peer is the connected peer. Reused is set if the connection served an earlier exchange.
 	Peer   *upstream.Peer
 	Reused bool
 
-	profile  *Profile
-	born     int64 // wire.Now
-	requests int
-	open     bool // the peer may send much ahead
+	profile      *Profile
+	createdAt    int64 // wire.Now
+	requests     int
+	windowOpened bool // the receive window was enlarged
 
-	// The lists of a Group; see there.
-	older, newer *Conn // of the same peer
-	prev, next   *Conn // of the whole group
-	since        int64 // idle since
+	// Links for the Group's idle lists.
+	older, newer *Conn // per peer
+	prev, next   *Conn // across the group
+	idleSince    int64
 
-	// Patience is for how long the peer says that it keeps the connection when it
-	// is idle (Keep-Alive: timeout); 0: it does not say.
-	Patience time.Duration
+	// PeerIdleTimeout is the idle timeout that the peer announced (Keep-Alive: timeout), or 0.
+	PeerIdleTimeout time.Duration
 }
 
-// ahead is how much of a long reply the peer may send before any is read: as
-// much as a connection of HTTP/2 holds of one for a slow client.
-const ahead = 256 << 10
+// receiveWindow is how much of a long response the peer may send before any is read. It equals what an HTTP/2
+// connection buffers of one response for a slow client.
+const receiveWindow = 256 << 10
 
-// AllowAhead lets the peer send much of a long reply before any is read.
-func (c *Conn) AllowAhead() {
-	if !c.open {
-		c.open = true
-		c.OpenWindow(ahead)
+// OpenReceiveWindow enlarges the TCP receive window for a long response.
+func (c *Conn) OpenReceiveWindow() {
+	if !c.windowOpened {
+		c.windowOpened = true
+		c.GrowReceiveWindow(receiveWindow)
 	}
 }
 
-// Enlarge prepares for a long reply that is read into memory, until the
-// connection is put back into its group: reads that follow when nothing is buffered
-// are large ones, and find much. One of TLS never finds more than a record.
-func (c *Conn) Enlarge(g *Group) {
-	c.long, c.larges = c.Plain(), &g.larges
-	c.AllowAhead()
+// UseLargeReads prepares for reading a long response into memory. Until the connection returns to its group, reads into
+// an empty buffer use a large one. TLS connections keep small buffers, because a read returns at most one record.
+func (c *Conn) UseLargeReads(g *Group) {
+	c.wantLarge, c.largeCount = c.IsPlaintext(), &g.largeCount
+	c.OpenReceiveWindow()
 }
 
-// RoundTrip sends a request and waits for the first bytes of the reply, which
-// are buffered then.
+// RoundTrip sends a request and waits until the first response bytes are buffered.
 func (c *Conn) RoundTrip(out []byte) error {
 	c.Begin()
 	n, err := c.Stream.RoundTrip(out, c)
@@ -67,8 +63,8 @@ func (c *Conn) Begin() {
 	c.Free()
 }
 
-// Fill waits for more bytes behind the buffered ones. io.EOF is the end of the
-// peer's side, io.ErrShortBuffer a buffer that is full.
+// Fill waits for more bytes and appends them to the buffer. It returns io.EOF if the peer closed its side and
+// io.ErrShortBuffer if the buffer is full.
 func (c *Conn) Fill() error {
 	if c.r == c.w {
 		c.Free()
@@ -76,7 +72,7 @@ func (c *Conn) Fill() error {
 		c.w += n
 		return err
 	}
-	p, err := c.room()
+	p, err := c.makeSpace()
 	if err != nil {
 		return err
 	}
@@ -85,7 +81,7 @@ func (c *Conn) Fill() error {
 	return err
 }
 
-// Read takes buffered bytes first; io.EOF is the end.
+// Read implements io.Reader, returning buffered bytes first.
 func (c *Conn) Read(p []byte) (int, error) {
 	if b := c.Buffered(); len(b) > 0 {
 		n := copy(p, b)
@@ -95,23 +91,21 @@ func (c *Conn) Read(p []byte) (int, error) {
 	return c.Stream.Read(p)
 }
 
-// Close closes the connection at once.
+// Close closes the connection immediately.
 func (c *Conn) Close() error {
 	c.Free()
 	c.CloseNotify()
 	return c.Stream.Close()
 }
 
-// outlived tells whether a connection has been idle for too long: by our own
-// limit, 0 for none, or so long that the peer is about to close it, and may do
-// so while a request is on its way.
-func (c *Conn) outlived(limit time.Duration, now int64) bool {
-	idle := time.Duration(now - c.since)
-	return limit > 0 && idle >= limit || c.Patience > 0 && idle >= max(c.Patience-time.Second, c.Patience/2)
+// idleExpired reports whether the connection has been idle for limit (0 means no limit), or so long that the peer may
+// close it while a request is in transit.
+func (c *Conn) idleExpired(limit time.Duration, now int64) bool {
+	idle := time.Duration(now - c.idleSince)
+	return limit > 0 && idle >= limit || c.PeerIdleTimeout > 0 && idle >= max(c.PeerIdleTimeout-time.Second, c.PeerIdleTimeout/2)
 }
 
-// usable tells whether the connection may serve another exchange under the
-// limits of its group.
-func (c *Conn) usable(k *Keepalive, now int64) bool {
-	return c.requests < k.Requests && (k.Time <= 0 || now-c.born < int64(k.Time))
+// isReusable reports whether the keepalive limits allow another exchange.
+func (c *Conn) isReusable(k *Keepalive, now int64) bool {
+	return c.requests < k.Requests && (k.Time <= 0 || now-c.createdAt < int64(k.Time))
 }

@@ -16,39 +16,39 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Profile tells how connections are made. Two exchanges may share an idle
-// connection when their profiles have the same Key and the same Files; it is the
-// caller's to make these say all that matters.
+// Profile describes how to make a connection. An idle connection is reused only for a profile with the same Key and
+// Files, so the caller must encode everything relevant in those two.
 type Profile struct {
-	Key       string      // what is written about them
-	Files     string      // what is in the files that are named there
-	TLS       *tls.Config // nil: plain; for Join it must offer "h2" by ALPN
+	Key       string      // identifies the configured settings
+	Files     string      // identifies the contents of the files they name
+	TLS       *tls.Config // nil for plaintext; must offer "h2" by ALPN for ReserveOrDial
 	Bind      netip.AddrPort
-	First     []byte // is sent before anything else, a TLS handshake included
+	Preamble  []byte // sent first, even before the TLS handshake
 	Keepalive bool   // TCP keepalive probes (proxy_socket_keepalive)
 
-	Within time.Duration // the time to connect in, a handshake not included; 0: the context tells
+	ConnectTimeout time.Duration // excludes the handshake; if 0, only the context applies
 
-	Transparent bool // Bind may be an address of another machine
+	Transparent bool // Bind may be a non-local address
 
-	Relieve func() bool // ends what can be done without when descriptors run out; false: there is nothing. Nil: nobody does
+	ShedIdle func() bool // optional; closes idle connections on EMFILE and reports whether there were any
 }
 
-// same tells whether a connection made for one profile serves the other.
-func (f *Profile) same(o *Profile) bool { return f == o || f.Key == o.Key && f.Files == o.Files }
+// matches reports whether connections are interchangeable between f and o.
+func (f *Profile) matches(o *Profile) bool { return f == o || f.Key == o.Key && f.Files == o.Files }
 
-// Dial connects to a peer before ctx ends, the TLS handshake included, which
-// has the limit handshake of its own.
+// Dial connects to a peer and completes any TLS handshake before ctx is done. handshake is an additional timeout for
+// the handshake alone.
 func Dial(ctx context.Context, p *upstream.Peer, f *Profile, handshake time.Duration) (*Conn, error) {
-	return DialFor(ctx, nil, p, f, handshake)
+	return DialRelay(ctx, nil, p, f, handshake)
 }
 
-// DialFor is Dial for the server's side of a relay, which waits for the connection at less cost, but does not heed ctx meanwhile.
-func DialFor(ctx context.Context, relay *wire.Relay, p *upstream.Peer, f *Profile, handshake time.Duration) (*Conn, error) {
-	c := &Conn{Peer: p, profile: f, born: wire.Now()}
+// DialRelay is like Dial for the upstream side of a relay. The relay waits for the connection more cheaply but ignores
+// ctx meanwhile.
+func DialRelay(ctx context.Context, relay *wire.Relay, p *upstream.Peer, f *Profile, handshake time.Duration) (*Conn, error) {
+	c := &Conn{Peer: p, profile: f, createdAt: wire.Now()}
 	nc, err := dial(ctx, &p.Addr, f, relay)
 	if err == nil {
-		err = begin(ctx, &c.Stream, nc, f, handshake)
+		err = initStream(ctx, &c.Stream, nc, f, handshake)
 	}
 	if err != nil {
 		return nil, err
@@ -56,11 +56,11 @@ func DialFor(ctx context.Context, relay *wire.Relay, p *upstream.Peer, f *Profil
 	return c, nil
 }
 
-// dial connects a socket, for which others may have to end.
+// dial connects a socket, shedding idle connections if file descriptors run out.
 func dial(ctx context.Context, to *upstream.Addr, f *Profile, relay *wire.Relay) (net.Conn, error) {
 	nc, err := dialSocket(ctx, to, f, relay)
-	for tries := 0; tries < relieveTries && errors.Is(err, syscall.EMFILE) && f.Relieve != nil && f.Relieve(); tries++ {
-		time.Sleep(relievePause)
+	for tries := 0; tries < maxShedRetries && errors.Is(err, syscall.EMFILE) && f.ShedIdle != nil && f.ShedIdle(); tries++ {
+		time.Sleep(shedRetryDelay)
 		nc, err = dialSocket(ctx, to, f, relay)
 	}
 	if err != nil {
@@ -69,13 +69,13 @@ func dial(ctx context.Context, to *upstream.Addr, f *Profile, relay *wire.Relay)
 	return nc, nil
 }
 
-// begin says what comes first on a connection, and shakes hands.
-func begin(ctx context.Context, s *wire.Stream, nc net.Conn, f *Profile, limit time.Duration) error {
+// initStream wraps nc in s, sends the preamble and performs the TLS handshake.
+func initStream(ctx context.Context, s *wire.Stream, nc net.Conn, f *Profile, limit time.Duration) error {
 	if err := s.Init(nc); err != nil {
 		return errors.Join(err, nc.Close())
 	}
-	if len(f.First) > 0 {
-		if _, err := s.Write(f.First); err != nil {
+	if len(f.Preamble) > 0 {
+		if _, err := s.Write(f.Preamble); err != nil {
 			return errors.Join(err, s.Close())
 		}
 	}
@@ -87,23 +87,22 @@ func begin(ctx context.Context, s *wire.Stream, nc net.Conn, f *Profile, limit t
 	return nil
 }
 
-// Where descriptors run out others end to make room, which takes them a moment.
+// Shed connections take a moment to release their file descriptors.
 const (
-	relieveTries = 200 // more than the milliseconds for which young connections are spared
-	relievePause = time.Millisecond
+	maxShedRetries = 200 // in total, longer than the grace period for new connections
+	shedRetryDelay = time.Millisecond
 )
 
-// Blameless tells of an error for which no peer is to blame: this process, or the machine, has too little of something.
-func Blameless(err error) bool {
+// IsResourceError reports whether err is a local shortage of descriptors or memory, which is not the peer's fault.
+func IsResourceError(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOBUFS) || errors.Is(err, syscall.ENOMEM)
 }
 
-// dialSocket connects a socket.
 func dialSocket(ctx context.Context, to *upstream.Addr, f *Profile, relay *wire.Relay) (net.Conn, error) {
 	if to.Path == "" && !f.Bind.IsValid() && !f.Keepalive && to.AddrPort.Addr().Zone() == "" {
-		return dialTCP(ctx, to.AddrPort, f.Within, relay)
+		return dialTCP(ctx, to.AddrPort, f.ConnectTimeout, relay)
 	}
-	d := net.Dialer{KeepAlive: -1, Timeout: f.Within}
+	d := net.Dialer{KeepAlive: -1, Timeout: f.ConnectTimeout}
 	if f.Keepalive {
 		d.KeepAlive = 0
 	}
@@ -116,7 +115,7 @@ func dialSocket(ctx context.Context, to *upstream.Addr, f *Profile, relay *wire.
 	return d.DialContext(ctx, "tcp", to.AddrPort.String())
 }
 
-// handshake runs over the stream, so that the socket's own limits hold.
+// handshake runs the TLS handshake on the stream, so that the socket's own timeouts apply.
 func handshake(ctx context.Context, s *wire.Stream, cfg *tls.Config, limit time.Duration) error {
 	stop := context.AfterFunc(ctx, s.Interrupt)
 	defer stop()
@@ -128,24 +127,24 @@ func handshake(ctx context.Context, s *wire.Stream, cfg *tls.Config, limit time.
 	case err == nil, errors.Is(err, wire.ErrInterrupted):
 		return err
 	case errors.Is(err, wire.ErrTimeout):
-		return ErrSlowHandshake
+		return ErrHandshakeTimeout
 	}
 	return &HandshakeError{err}
 }
 
-// ErrSlowHandshake is a TLS handshake that was not over in time.
-var ErrSlowHandshake = fmt.Errorf("SSL handshake %w", wire.ErrTimeout)
+// ErrHandshakeTimeout means that the TLS handshake timed out.
+var ErrHandshakeTimeout = fmt.Errorf("SSL handshake %w", wire.ErrTimeout)
 
-// HandshakeError is a TLS handshake that failed for another reason than time.
+// HandshakeError is a TLS handshake failure other than a timeout.
 type HandshakeError struct{ Err error }
 
-// Error returns the reason.
+// Error returns the message in nginx's format.
 func (e *HandshakeError) Error() string { return "SSL_do_handshake() failed: " + e.Err.Error() }
 
 // Unwrap returns the cause.
 func (e *HandshakeError) Unwrap() error { return e.Err }
 
-// dialError reduces an error of the net package to what the log needs.
+// dialError converts an error from package net to the form used in the error log.
 func dialError(err error) error {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, syscall.ETIMEDOUT):

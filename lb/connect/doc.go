@@ -1,17 +1,14 @@
-// Package connect reaches the peers of upstreams, whatever is spoken there.
+// Package connect dials and pools connections to upstream peers, independent of the application protocol.
 //
-// Settings say how: from which address, by TLS or not, with which certificate.
-// What they come to for one client is a Profile.
+// Settings holds the compiled connection directives: bind address, TLS and client certificate. Evaluating them for one
+// client gives a Profile.
 //
-// Attempts are the way of one client to a peer that answers: a peer is picked,
-// asked, and given back, until one has answered or no other is to be tried.
+// Attempts is the retry loop: it picks a peer, tries it and releases it, until one responds or no more attempts are
+// allowed.
 //
-// Idle connections of one upstream hang in a Group, newest first for each
-// peer; only one of the same Profile fits an exchange. A Group outlives reloads
-// together with its upstream, and so do its connections.
+// A Group pools the idle connections of one upstream, newest first per peer. A connection is reused only with a
+// matching Profile. A Group and its connections survive reloads along with their upstream.
 //
-// A connection of HTTP/1 belongs to one exchange at a time (conn.go), and
-// borrows memory for what it receives (buffer.go). Those of HTTP/2 are
-// shared (share.go), and only as many are made as the exchanges that run at a
-// time need.
+// An HTTP/1 connection serves one exchange at a time (conn.go) and takes its read buffer from a pool (buffer.go).
+// HTTP/2 connections are shared (share.go), and only as many are opened as the concurrent exchanges need.
 package connect

@@ -21,21 +21,21 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// far is the other end of all connections of a test.
-type far struct {
-	addr netip.AddrPort
-	mu   sync.Mutex
-	ends []net.Conn
-	come chan net.Conn
+// testListener is the server side of a test's connections.
+type testListener struct {
+	addr     netip.AddrPort
+	mu       sync.Mutex
+	conns    []net.Conn
+	accepted chan net.Conn
 }
 
-func listen(t *testing.T) *far {
+func listen(t *testing.T) *testListener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &far{addr: l.Addr().(*net.TCPAddr).AddrPort(), come: make(chan net.Conn, 64)}
+	f := &testListener{addr: l.Addr().(*net.TCPAddr).AddrPort(), accepted: make(chan net.Conn, 64)}
 	go func() {
 		for {
 			c, err := l.Accept()
@@ -43,16 +43,16 @@ func listen(t *testing.T) *far {
 				return
 			}
 			f.mu.Lock()
-			f.ends = append(f.ends, c)
+			f.conns = append(f.conns, c)
 			f.mu.Unlock()
-			f.come <- c
+			f.accepted <- c
 		}
 	}()
 	t.Cleanup(func() {
 		_ = l.Close()
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		for _, c := range f.ends {
+		for _, c := range f.conns {
 			_ = c.Close()
 		}
 	})
@@ -63,7 +63,7 @@ func listen(t *testing.T) *far {
 func poolOf(t *testing.T, addr upstream.Addr) (*upstream.Pool, *upstream.Peer) {
 	t.Helper()
 	p, err := upstream.NewPool(upstream.Config{Key: "u", Servers: []upstream.Server{{
-		Name: addr.String(), Addrs: []upstream.Addr{addr}, ServerParams: config.UnwrittenParams(),
+		Name: addr.String(), Addrs: []upstream.Addr{addr}, ServerParams: config.DefaultServerParams(),
 	}}}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -78,7 +78,7 @@ func poolOf(t *testing.T, addr upstream.Addr) (*upstream.Pool, *upstream.Peer) {
 
 func dial(t *testing.T, g *connect.Group, p *upstream.Peer, f *connect.Profile) *connect.Conn {
 	t.Helper()
-	g.Enter()
+	g.MarkBusy()
 	c, err := connect.Dial(t.Context(), p, f, time.Second)
 	if err != nil {
 		t.Fatal(err)
@@ -87,22 +87,22 @@ func dial(t *testing.T, g *connect.Group, p *upstream.Peer, f *connect.Profile) 
 	return c
 }
 
-// exchanged does what an exchange does to a connection.
-func exchanged(t *testing.T, c *connect.Conn, end net.Conn) {
+// simulateExchange runs one round trip on c.
+func simulateExchange(t *testing.T, c *connect.Conn, end net.Conn) {
 	t.Helper()
 	go func() {
 		b := make([]byte, 1)
 		_, _ = io.ReadFull(end, b)
 		_, _ = end.Write(b)
 	}()
-	c.ReadWithin(wire.Now(), 30*time.Second)
+	c.SetReadTimeout(wire.Now(), 30*time.Second)
 	if err := c.RoundTrip([]byte("x")); err != nil || string(c.Buffered()) != "x" {
 		t.Fatalf("%q %v", c.Buffered(), err)
 	}
 	c.Consume(1)
 }
 
-func TestGroupLendsTheNewest(t *testing.T) {
+func TestGroupReusesNewestConn(t *testing.T) {
 	t.Parallel()
 	f := listen(t)
 	_, peer := poolOf(t, upstream.Addr{AddrPort: f.addr})
@@ -110,10 +110,10 @@ func TestGroupLendsTheNewest(t *testing.T) {
 	profile := &connect.Profile{}
 	a, b, c := dial(t, g, peer, profile), dial(t, g, peer, profile), dial(t, g, peer, profile)
 	for _, x := range []*connect.Conn{a, b, c} {
-		g.Put(x, wire.Now())
+		g.Release(x, wire.Now())
 	}
 	for i, want := range []*connect.Conn{c, b, a, nil} {
-		if got := g.Take(peer, profile); got != want {
+		if got := g.Acquire(peer, profile); got != want {
 			t.Errorf("take %d gave another one", i)
 		} else if got != nil && !got.Reused {
 			t.Errorf("take %d is not marked", i)
@@ -128,7 +128,7 @@ func TestGroupLimits(t *testing.T) {
 		name   string
 		limits connect.Keepalive
 		put    int
-		later  int64 // between dialling and putting back
+		later  int64 // time between dial and release
 		idle   int
 	}{
 		{"none", connect.Keepalive{Requests: 100}, 3, 0, 0},
@@ -147,12 +147,12 @@ func TestGroupLimits(t *testing.T) {
 				conns = append(conns, dial(t, g, peer, &connect.Profile{}))
 			}
 			for _, x := range conns {
-				g.Put(x, wire.Now()+c.later)
+				g.Release(x, wire.Now()+c.later)
 			}
-			if n := g.Idle(); n != c.idle {
+			if n := g.NumIdle(); n != c.idle {
 				t.Errorf("%d idle, want %d", n, c.idle)
 			}
-			if g.Close(); g.Idle() != 0 {
+			if g.Close(); g.NumIdle() != 0 {
 				t.Error("idle ones are left")
 			}
 		})
@@ -165,55 +165,55 @@ func TestGroupRequests(t *testing.T) {
 	_, peer := poolOf(t, upstream.Addr{AddrPort: f.addr})
 	g := connect.NewGroup(connect.Keepalive{Connections: 8, Requests: 2})
 	c := dial(t, g, peer, &connect.Profile{})
-	end := <-f.come
-	exchanged(t, c, end)
-	if g.Put(c, wire.Now()); g.Idle() != 1 {
+	end := <-f.accepted
+	simulateExchange(t, c, end)
+	if g.Release(c, wire.Now()); g.NumIdle() != 1 {
 		t.Fatal("closed after the first request")
 	}
-	if g.Take(peer, &connect.Profile{}) != c {
+	if g.Acquire(peer, &connect.Profile{}) != c {
 		t.Fatal("not lent")
 	}
-	exchanged(t, c, end)
-	if g.Put(c, wire.Now()); g.Idle() != 0 {
+	simulateExchange(t, c, end)
+	if g.Release(c, wire.Now()); g.NumIdle() != 0 {
 		t.Error("kept after the second request")
 	}
 }
 
-func TestGroupTellsProfilesApart(t *testing.T) {
+func TestGroupSeparatesProfiles(t *testing.T) {
 	t.Parallel()
 	f := listen(t)
 	_, peer := poolOf(t, upstream.Addr{AddrPort: f.addr})
 	g := connect.NewGroup(connect.Keepalive{Connections: 8, Requests: 100})
-	g.Put(dial(t, g, peer, &connect.Profile{Key: "a"}), wire.Now())
-	if g.Take(peer, &connect.Profile{Key: "b"}) != nil {
+	g.Release(dial(t, g, peer, &connect.Profile{Key: "a"}), wire.Now())
+	if g.Acquire(peer, &connect.Profile{Key: "b"}) != nil {
 		t.Error("a connection of another profile was lent")
 	}
-	if g.Take(peer, &connect.Profile{Key: "a"}) == nil {
+	if g.Acquire(peer, &connect.Profile{Key: "a"}) == nil {
 		t.Error("that of an equal profile was not")
 	}
 }
 
-func TestGroupDropsWhatIsNotClean(t *testing.T) {
+func TestGroupDiscardsConnWithUnreadData(t *testing.T) {
 	t.Parallel()
 	f := listen(t)
 	_, peer := poolOf(t, upstream.Addr{AddrPort: f.addr})
 	g := connect.NewGroup(connect.Keepalive{Connections: 8, Requests: 100})
 	c := dial(t, g, peer, &connect.Profile{})
-	end := <-f.come
-	exchanged(t, c, end)
+	end := <-f.accepted
+	simulateExchange(t, c, end)
 	_, _ = end.Write([]byte("more"))
 	if err := c.Fill(); err != nil {
 		t.Fatal(err)
 	}
-	if g.Put(c, wire.Now()); g.Idle() != 0 {
+	if g.Release(c, wire.Now()); g.NumIdle() != 0 {
 		t.Error("a connection with unread bytes was kept")
 	}
 }
 
-// TestGroupDropsRecordsTooMany: over TLS what a peer has sent too much may have left the socket with the reply, and wait unread.
-func TestGroupDropsRecordsTooMany(t *testing.T) {
+// Over TLS, excess data from the peer may have been read from the socket with the response and still be buffered.
+func TestGroupDiscardsConnWithExtraTLSRecords(t *testing.T) {
 	t.Parallel()
-	pair, err := selfsigned.Make(selfsigned.ECDSA, "127.0.0.1")
+	pair, err := selfsigned.Generate(selfsigned.ECDSA, "127.0.0.1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -227,7 +227,7 @@ func TestGroupDropsRecordsTooMany(t *testing.T) {
 		sent := make(chan struct{})
 		go func() {
 			defer close(sent)
-			end := tls.Server(<-f.come, &tls.Config{Certificates: []tls.Certificate{certificate}})
+			end := tls.Server(<-f.accepted, &tls.Config{Certificates: []tls.Certificate{certificate}})
 			for range records {
 				_, _ = end.Write([]byte("x"))
 			}
@@ -239,8 +239,8 @@ func TestGroupDropsRecordsTooMany(t *testing.T) {
 			t.Fatalf("%q %v", c.Buffered(), err)
 		}
 		c.Consume(1)
-		if g.Put(c, wire.Now()); g.Idle() != kept {
-			t.Errorf("%d connections are kept after %d records", g.Idle(), records)
+		if g.Release(c, wire.Now()); g.NumIdle() != kept {
+			t.Errorf("%d connections are kept after %d records", g.NumIdle(), records)
 		}
 	}
 }
@@ -251,18 +251,18 @@ func TestSweep(t *testing.T) {
 	pool, peer := poolOf(t, upstream.Addr{AddrPort: f.addr})
 	g := connect.NewGroup(connect.Keepalive{Connections: 8, Requests: 100, Timeout: time.Minute})
 	old, fresh := dial(t, g, peer, &connect.Profile{}), dial(t, g, peer, &connect.Profile{})
-	g.Put(old, wire.Now()-int64(time.Hour))
-	g.Put(fresh, wire.Now())
-	if g.Sweep(); g.Idle() != 1 {
-		t.Errorf("%d idle", g.Idle())
+	g.Release(old, wire.Now()-int64(time.Hour))
+	g.Release(fresh, wire.Now())
+	if g.Sweep(); g.NumIdle() != 1 {
+		t.Errorf("%d idle", g.NumIdle())
 	}
 	pool.Retire()
-	if g.Sweep(); g.Idle() != 0 {
+	if g.Sweep(); g.NumIdle() != 0 {
 		t.Error("connections of a peer that is gone are left")
 	}
 }
 
-// TestIdleState: what a look at an unused connection tells.
+// TestIdleState checks the result of probing an idle connection.
 func TestIdleState(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -280,9 +280,9 @@ func TestIdleState(t *testing.T) {
 			_, peer := poolOf(t, upstream.Addr{AddrPort: f.addr})
 			g := connect.NewGroup(connect.Keepalive{Connections: 8, Requests: 100})
 			conn := dial(t, g, peer, &connect.Profile{})
-			c.do(<-f.come)
+			c.do(<-f.accepted)
 			if !c.ok {
-				_, _ = conn.PeekByte() // until it has come
+				_, _ = conn.PeekByte() // wait until it arrives
 			}
 			if err := conn.Stream.CheckIdle(); (err == nil) != c.ok {
 				t.Errorf("%v", err)
@@ -320,22 +320,21 @@ func TestDialErrors(t *testing.T) {
 	}
 }
 
-// TestBuffer: bytes stay in place while they are a message's beginning, and a
-// full buffer says so.
+// The start of a message stays buffered, and a full buffer returns an error.
 func TestBuffer(t *testing.T) {
 	t.Parallel()
 	f := listen(t)
 	_, peer := poolOf(t, upstream.Addr{AddrPort: f.addr})
 	g := connect.NewGroup(connect.Keepalive{})
 	c := dial(t, g, peer, &connect.Profile{})
-	end := <-f.come
+	end := <-f.accepted
 	data := make([]byte, 200<<10)
 	for i := range data {
 		data[i] = byte(i % 251)
 	}
 	go func() { _, _ = end.Write(data) }()
 	var err error
-	for c.ReadWithin(wire.Now(), 30*time.Second); err == nil; err = c.Fill() {
+	for c.SetReadTimeout(wire.Now(), 30*time.Second); err == nil; err = c.Fill() {
 	}
 	if !errors.Is(err, io.ErrShortBuffer) || len(c.Buffered()) != 128<<10 {
 		t.Fatalf("%d bytes, %v", len(c.Buffered()), err)
@@ -355,9 +354,9 @@ func TestBuffer(t *testing.T) {
 	}
 }
 
-// TestFewLargeBuffers: replies that keep their buffers, since their clients take nothing, get small ones from some on, until another
-// has given its own back.
-func TestFewLargeBuffers(t *testing.T) {
+// When responses for stalled clients hold all large buffers, further responses get small ones until a large one is
+// freed.
+func TestLargeBuffersAreLimited(t *testing.T) {
 	t.Parallel()
 	g := connect.NewGroup(connect.Keepalive{})
 	f := listen(t)
@@ -366,45 +365,44 @@ func TestFewLargeBuffers(t *testing.T) {
 	held := 0
 	for range 50 {
 		c := dial(t, g, peer, &connect.Profile{})
-		<-f.come
-		c.Enlarge(g)
-		conns, held = append(conns, c), held+len(c.Lend())
+		<-f.accepted
+		c.UseLargeReads(g)
+		conns, held = append(conns, c), held+len(c.AcquireBuffer())
 	}
 	if want := 32*128<<10 + 18*16<<10; held != want {
 		t.Errorf("they hold %d bytes, want %d", held, want)
 	}
-	g.Drop(conns[0])
+	g.Discard(conns[0])
 	last := conns[len(conns)-1]
-	last.Reclaim()
-	if n := len(last.Lend()); n != 128<<10 {
+	last.ReleaseBuffer()
+	if n := len(last.AcquireBuffer()); n != 128<<10 {
 		t.Errorf("%d bytes when a large buffer has come back", n)
 	}
 }
 
-// TestEnlarge: a connection reads a long reply in large pieces, but only the
-// one that it was enlarged for, and holds no buffer between its pieces.
-func TestEnlarge(t *testing.T) {
+// Large reads apply only to the current response, and the connection holds no buffer between chunks.
+func TestUseLargeReads(t *testing.T) {
 	t.Parallel()
 	f := listen(t)
 	_, peer := poolOf(t, upstream.Addr{AddrPort: f.addr})
 	g := connect.NewGroup(connect.Keepalive{Connections: 1, Requests: 100})
 	c := dial(t, g, peer, &connect.Profile{})
-	end := <-f.come
+	end := <-f.accepted
 	for _, step := range []struct {
 		name string
 		do   func()
 		want int
 	}{
 		{"at first", func() {}, 16 << 10},
-		{"with room for what is sent ahead", c.AllowAhead, 16 << 10},
-		{"enlarged amid a reply", func() { exchanged(t, c, end); c.Enlarge(g); c.Free() }, 128 << 10},
-		{"before the next part", func() { exchanged(t, c, end) }, 128 << 10},
-		{"kept", func() { g.Put(c, wire.Now()) }, 16 << 10},
+		{"with room for what is sent ahead", c.OpenReceiveWindow, 16 << 10},
+		{"enlarged amid a reply", func() { simulateExchange(t, c, end); c.UseLargeReads(g); c.Free() }, 128 << 10},
+		{"before the next part", func() { simulateExchange(t, c, end) }, 128 << 10},
+		{"kept", func() { g.Release(c, wire.Now()) }, 16 << 10},
 	} {
 		step.do()
-		if n := len(c.Lend()); n != step.want {
+		if n := len(c.AcquireBuffer()); n != step.want {
 			t.Errorf("%s: %d bytes", step.name, n)
 		}
-		c.Reclaim()
+		c.ReleaseBuffer()
 	}
 }

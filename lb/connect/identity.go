@@ -9,20 +9,20 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// identity is the certificate that is shown to peers, where variables name it.
-type identity struct {
-	certificate, key *variable.Text
-	prefix           string // of relative names
-	loaded           *cert.Deferred
+// dynamicCert is an upstream client certificate whose file names contain variables.
+type dynamicCert struct {
+	certificate, key *variable.Template
+	prefix           string // prepended to relative paths
+	loaded           *cert.DynamicLoader
 }
 
-// newIdentity returns nil where the names have no variables.
-func newIdentity(o *Options) (*identity, error) {
+// newDynamicCert returns nil if the file names have no variables.
+func newDynamicCert(o *Options) (*dynamicCert, error) {
 	t := o.TLS
 	if !strings.Contains(t.Certificate.Value, "$") && !strings.Contains(t.CertificateKey.Value, "$") {
 		return nil, nil
 	}
-	id := &identity{prefix: o.ConfPrefix}
+	id := &dynamicCert{prefix: o.ConfPrefix}
 	var err error
 	if id.certificate, err = variable.CompileConfig(o.Table, t.Certificate); err != nil {
 		return nil, err
@@ -30,13 +30,12 @@ func newIdentity(o *Options) (*identity, error) {
 	if id.key, err = variable.CompileConfig(o.Table, t.CertificateKey); err != nil {
 		return nil, err
 	}
-	id.loaded, err = cert.NewDeferred(o.Files, t.PasswordFile)
+	id.loaded, err = cert.NewDynamicLoader(o.Files, t.PasswordFile)
 	return id, err
 }
 
-// of finds the certificate of a client, and its name. A name that comes out
-// empty means none.
-func (id *identity) of(c Client) (name string, shown *tls.Certificate, err error) {
+// load returns the certificate for a client and its file name. An empty name means no certificate.
+func (id *dynamicCert) load(c Client) (name string, clientCert *tls.Certificate, err error) {
 	certificate, err := id.certificate.Path(c)
 	if name = string(certificate); name == "" {
 		return "", nil, err
@@ -45,12 +44,12 @@ func (id *identity) of(c Client) (name string, shown *tls.Certificate, err error
 	if err != nil {
 		return "", nil, err
 	}
-	shown, err = id.loaded.Load(cert.Pair{Certificate: id.path(name), Key: id.path(string(key))})
-	return name, shown, err
+	clientCert, err = id.loaded.Load(cert.KeyPair{Certificate: id.path(name), Key: id.path(string(key))})
+	return name, clientCert, err
 }
 
-// path completes the name of a file; inline text stays as it is.
-func (id *identity) path(name string) string {
+// path resolves a relative file name. Inline "data:" values are unchanged.
+func (id *dynamicCert) path(name string) string {
 	if strings.HasPrefix(name, "data:") || filepath.IsAbs(name) {
 		return name
 	}

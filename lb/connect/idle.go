@@ -11,70 +11,68 @@ import (
 
 // Keepalive limits the idle connections of one upstream.
 type Keepalive struct {
-	// Connections to keep idle at most; 0 keeps none, Auto as many as were in
-	// use at a time within the last minute.
+	// Connections is the maximum number of idle connections. 0 disables keepalive, and Auto follows the peak
+	// concurrency of the last minute.
 	Connections int
-	Requests    int           // over one connection
-	Time        time.Duration // from its beginning; 0: no limit
-	Timeout     time.Duration // of being idle; 0: no limit
+	Requests    int           // maximum per connection
+	Time        time.Duration // maximum lifetime; 0 means no limit
+	Timeout     time.Duration // idle timeout; 0 means no limit
 }
 
-// Auto lets a group size itself.
+// Auto, as Keepalive.Connections, sizes the pool automatically.
 const Auto = -1
 
-// autoFloor is what a self-sized group keeps in any case; nginx's default.
-const autoFloor = 32
+// minAutoConns is the lowest limit that Auto chooses. It is nginx's default.
+const minAutoConns = 32
 
-// Group keeps the idle connections of one upstream. It is safe for concurrent
-// use.
+// Group is the keepalive connection pool of one upstream. It is safe for concurrent use.
 type Group struct {
 	mu     sync.Mutex
 	limits Keepalive
 
-	newest, oldest *Conn // of all idle ones
+	newest, oldest *Conn // list of all idle connections
 	idle           int
-	busy           int // handed out or dialled, and not yet put back or dropped
-	peak, before   int // most busy in this minute and in the one before
-	turn           int64
+	busy           int // acquired or dialed, and not yet released or discarded
+	peak, prevPeak int // highest busy count in this minute and the previous one
+	windowStart    int64
 
-	shared []*shared // see share.go
+	shared []*sharedConn // see share.go
 
-	larges atomic.Int32 // the large buffers that its connections have, see mostLarge
+	largeCount atomic.Int32 // large buffers in use; see maxLargeBuffers
 }
 
-// peerConns is what hangs on a Peer: its idle connections, newest first, and those
-// that exchanges share.
+// peerConns holds a peer's idle connections, newest first, and its shared HTTP/2 connections.
 type peerConns struct {
-	newest *Conn
-	shared []*shared  // oldest first
-	dials  []*dialing // being made
-	room   int        // for how many exchanges the last one had room that was full; at first a guess
+	newest     *Conn
+	shared     []*sharedConn  // oldest first
+	dials      []*pendingDial // in progress
+	maxStreams int            // stream limit of the last full connection; initially a guess
 }
 
-// connsOf returns what hangs on a peer.
+// connsOf returns the peer's connection lists, creating them if needed.
 func connsOf(p *upstream.Peer) *peerConns {
 	if s, _ := p.Conns().(*peerConns); s != nil {
 		return s
 	}
-	return p.SetConns(&peerConns{room: firstRoom}).(*peerConns)
+	return p.SetConns(&peerConns{maxStreams: initialMaxStreams}).(*peerConns)
 }
 
-// NewGroup returns a group without connections.
+// NewGroup returns an empty Group.
 func NewGroup(limits Keepalive) *Group { return &Group{limits: limits} }
 
-// Configure sets new limits, which hold for what is put back from now on.
+// Configure sets the limits for connections released from now on.
 func (g *Group) Configure(limits Keepalive) {
 	g.mu.Lock()
 	g.limits = limits
 	g.mu.Unlock()
 }
 
-// Take returns the newest idle connection to a peer that fits a profile, or
-// nil. Either way the caller counts as busy until Put or Drop.
-func (g *Group) Take(p *upstream.Peer, f *Profile) *Conn { return g.TakeAt(p, f, wire.Now()) }
+// Acquire returns the newest idle connection to p that matches f, or nil. Either way the caller counts as busy until
+// Release or Discard.
+func (g *Group) Acquire(p *upstream.Peer, f *Profile) *Conn { return g.AcquireAt(p, f, wire.Now()) }
 
-// TakeAt is Take for who knows the time (wire.Now).
-func (g *Group) TakeAt(p *upstream.Peer, f *Profile, now int64) *Conn {
+// AcquireAt is like Acquire with the current wire.Now supplied by the caller.
+func (g *Group) AcquireAt(p *upstream.Peer, f *Profile, now int64) *Conn {
 	s, _ := p.Conns().(*peerConns)
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -84,7 +82,7 @@ func (g *Group) TakeAt(p *upstream.Peer, f *Profile, now int64) *Conn {
 		return nil
 	}
 	for c := s.newest; c != nil; c = c.older {
-		if c.profile.same(f) && !c.outlived(g.limits.Timeout, now) {
+		if c.profile.matches(f) && !c.idleExpired(g.limits.Timeout, now) {
 			g.unlink(s, c)
 			c.Peer = p
 			c.Reused = true
@@ -94,23 +92,23 @@ func (g *Group) TakeAt(p *upstream.Peer, f *Profile, now int64) *Conn {
 	return nil
 }
 
-// Enter counts the caller as busy, as Take does, without taking anything.
-func (g *Group) Enter() {
+// MarkBusy counts the caller as busy, as Acquire does, without taking a connection.
+func (g *Group) MarkBusy() {
 	g.mu.Lock()
 	g.busy++
 	g.peak = max(g.peak, g.busy)
 	g.mu.Unlock()
 }
 
-// Put keeps a connection whose exchange has ended cleanly, or closes one; now
-// is wire.Now.
-func (g *Group) Put(c *Conn, now int64) {
-	if len(c.Buffered()) > 0 || c.HasUnread() { // the peer sent what nobody asked for
-		g.Drop(c)
+// Release returns a connection to the pool after a clean exchange. It closes this or the oldest connection if the
+// limits require it. now is wire.Now.
+func (g *Group) Release(c *Conn, now int64) {
+	if len(c.Buffered()) > 0 || c.HasUnread() { // the peer sent unsolicited data
+		g.Discard(c)
 		return
 	}
 	c.Free()
-	c.long = false
+	c.wantLarge = false
 	c.ClearInterrupt()
 	s := connsOf(c.Peer)
 	var victim *Conn
@@ -118,42 +116,41 @@ func (g *Group) Put(c *Conn, now int64) {
 	g.busy--
 	limit := g.limit(now)
 	switch {
-	case limit == 0 || c.Peer.Retired() || !c.usable(&g.limits, now):
+	case limit == 0 || c.Peer.Retired() || !c.isReusable(&g.limits, now):
 		victim = c
 	default:
 		if g.idle >= limit {
 			victim = g.oldest
 			g.unlink(victim.Peer.Conns().(*peerConns), victim)
 		}
-		c.since = now
+		c.idleSince = now
 		g.link(s, c)
 	}
 	g.mu.Unlock()
 	if victim != nil {
-		_ = victim.Close() // nothing is lost with an idle connection
+		_ = victim.Close() // an idle connection has no data to lose
 	}
 }
 
-// Drop ends the use of a connection that cannot serve again, nil if none could
-// be made.
-func (g *Group) Drop(c *Conn) {
+// Discard closes a connection that cannot be reused and ends the caller's busy state. c is nil if the dial failed.
+func (g *Group) Discard(c *Conn) {
 	g.mu.Lock()
 	g.busy--
 	g.mu.Unlock()
 	if c != nil {
-		_ = c.Close() // the exchange's own error has been reported already
+		_ = c.Close() // the exchange's error was already reported
 	}
 }
 
-// limit is how many may be idle now.
+// limit returns the current maximum number of idle connections.
 func (g *Group) limit(now int64) int {
 	if g.limits.Connections != Auto {
 		return g.limits.Connections
 	}
-	if now-g.turn > int64(time.Minute) {
-		g.before, g.peak, g.turn = g.peak, g.busy, now
+	if now-g.windowStart > int64(time.Minute) {
+		g.prevPeak, g.peak, g.windowStart = g.peak, g.busy, now
 	}
-	return max(autoFloor, g.peak, g.before)
+	return max(minAutoConns, g.peak, g.prevPeak)
 }
 
 func (g *Group) link(s *peerConns, c *Conn) {
@@ -195,33 +192,31 @@ func (g *Group) unlink(s *peerConns, c *Conn) {
 	g.idle--
 }
 
-// Sweep closes what has been idle for too long or belongs to a peer that is no
-// longer part of the upstream. It is called about once a second.
+// Sweep closes connections that have been idle too long or whose peer was removed. It is called about once a second.
 func (g *Group) Sweep() {
 	now := wire.Now()
 	g.mu.Lock()
 	g.sweepShared(now)
 	g.mu.Unlock()
-	g.end(func(c *Conn) bool { return c.outlived(g.limits.Timeout, now) || c.Peer.Retired() })
+	g.closeIdleFunc(func(c *Conn) bool { return c.idleExpired(g.limits.Timeout, now) || c.Peer.Retired() })
 }
 
-// relieveAge is how long a connection is idle before it ends for the sake of others.
-const relieveAge = 100 * time.Millisecond
+// shedMinIdle is how long a connection must be idle before ShedIdle closes it.
+const shedMinIdle = 100 * time.Millisecond
 
-// Relieve closes what has not been used for a moment, since descriptors run out,
-// and returns how many those were.
-func (g *Group) Relieve() int {
+// ShedIdle closes idle connections to free file descriptors and returns how many it closed.
+func (g *Group) ShedIdle() int {
 	now := wire.Now()
-	return g.end(func(c *Conn) bool { return c.outlived(relieveAge, now) })
+	return g.closeIdleFunc(func(c *Conn) bool { return c.idleExpired(shedMinIdle, now) })
 }
 
-// end closes the idle connections that are unwanted, and returns how many.
-func (g *Group) end(unwanted func(*Conn) bool) int {
+// closeIdleFunc closes the idle connections for which shouldClose returns true and returns their number.
+func (g *Group) closeIdleFunc(shouldClose func(*Conn) bool) int {
 	var closing []*Conn
 	g.mu.Lock()
 	for c := g.oldest; c != nil; {
 		newer := c.prev
-		if unwanted(c) {
+		if shouldClose(c) {
 			g.unlink(c.Peer.Conns().(*peerConns), c)
 			closing = append(closing, c)
 		}
@@ -229,24 +224,24 @@ func (g *Group) end(unwanted func(*Conn) bool) int {
 	}
 	g.mu.Unlock()
 	for _, c := range closing {
-		_ = c.Close() // nothing is lost with an idle connection
+		_ = c.Close() // an idle connection has no data to lose
 	}
 	return len(closing)
 }
 
-// Idle is how many connections are kept.
-func (g *Group) Idle() int {
+// NumIdle returns the number of idle connections.
+func (g *Group) NumIdle() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.idle
 }
 
-// Close closes all idle connections; those that exchanges share end with them.
+// Close closes all idle connections. Shared HTTP/2 connections close when their exchanges finish.
 func (g *Group) Close() {
 	g.mu.Lock()
 	for _, s := range g.shared {
-		s.client.Retire()
+		s.client.StopReuse()
 	}
 	g.mu.Unlock()
-	g.end(func(*Conn) bool { return true })
+	g.closeIdleFunc(func(*Conn) bool { return true })
 }

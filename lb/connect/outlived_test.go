@@ -9,16 +9,15 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// TestGroupLendsNoneThatIsTooOld: a connection is not used from the moment on
-// at which it is to be closed, nor shortly before the peer closes it.
-func TestGroupLendsNoneThatIsTooOld(t *testing.T) {
+// A connection is not reused after its idle timeout, or shortly before the peer's.
+func TestGroupSkipsExpiredIdleConns(t *testing.T) {
 	t.Parallel()
 	f := listen(t)
 	for _, c := range []struct {
-		name            string
-		limit, patience time.Duration // of ours and of the peer
-		idle            time.Duration
-		lent            bool
+		name           string
+		limit, timeout time.Duration // our idle timeout and the peer's
+		idle           time.Duration
+		lent           bool
 	}{
 		{"no limit", 0, 0, time.Hour, true},
 		{"in time", 2 * time.Second, 0, 1900 * time.Millisecond, true},
@@ -32,10 +31,10 @@ func TestGroupLendsNoneThatIsTooOld(t *testing.T) {
 			_, peer := poolOf(t, upstream.Addr{AddrPort: f.addr})
 			g := connect.NewGroup(connect.Keepalive{Connections: 8, Requests: 100, Timeout: c.limit})
 			conn := dial(t, g, peer, &connect.Profile{})
-			conn.Patience = c.patience
+			conn.PeerIdleTimeout = c.timeout
 			now := wire.Now()
-			g.Put(conn, now)
-			if lent := g.TakeAt(peer, &connect.Profile{}, now+int64(c.idle)) != nil; lent != c.lent {
+			g.Release(conn, now)
+			if lent := g.AcquireAt(peer, &connect.Profile{}, now+int64(c.idle)) != nil; lent != c.lent {
 				t.Errorf("lent: %v", lent)
 			}
 		})

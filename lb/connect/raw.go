@@ -6,11 +6,10 @@ import (
 	"unsafe"
 )
 
-// The system calls here do not block, and are not announced to the scheduler as
-// those of package syscall are: that wakes the runtime's monitor thread, which
-// then costs more than the calls.
+// These system calls never block, so they bypass the scheduler notification in package syscall. That would wake the
+// runtime's sysmon thread, which costs more than the calls themselves.
 
-// sockaddr is an address as the system takes it.
+// sockaddr is a socket address in the kernel's format.
 type sockaddr struct {
 	family   int
 	loopback bool
@@ -18,9 +17,9 @@ type sockaddr struct {
 	v6       syscall.RawSockaddrInet6
 }
 
-// sockaddrOf makes one of an address without a zone.
+// sockaddrOf converts an address that has no IPv6 zone.
 func sockaddrOf(to netip.AddrPort) *sockaddr {
-	port := to.Port()<<8 | to.Port()>>8 // in network order
+	port := to.Port()<<8 | to.Port()>>8 // network byte order
 	sa := &sockaddr{loopback: to.Addr().IsLoopback()}
 	if addr := to.Addr().Unmap(); addr.Is4() {
 		sa.family, sa.v4 = syscall.AF_INET, syscall.RawSockaddrInet4{Family: syscall.AF_INET, Port: port, Addr: addr.As4()}
@@ -30,7 +29,7 @@ func sockaddrOf(to netip.AddrPort) *sockaddr {
 	return sa
 }
 
-// raw is where the system finds the address, and its size.
+// raw returns the pointer and size to pass to a system call.
 func (sa *sockaddr) raw() (p unsafe.Pointer, size uint32) {
 	if sa.family == syscall.AF_INET6 {
 		return unsafe.Pointer(&sa.v6), uint32(unsafe.Sizeof(sa.v6))
@@ -38,23 +37,23 @@ func (sa *sockaddr) raw() (p unsafe.Pointer, size uint32) {
 	return unsafe.Pointer(&sa.v4), uint32(unsafe.Sizeof(sa.v4))
 }
 
-// isOf tells whether it is the address of a socket's own side.
-func (sa *sockaddr) isOf(fd int) bool {
+// isLocalAddrOf reports whether sa is the local address of socket fd.
+func (sa *sockaddr) isLocalAddrOf(fd int) bool {
 	own := sockaddr{family: sa.family, loopback: sa.loopback}
 	p, size := own.raw()
 	_, _, errno := syscall.RawSyscall(syscall.SYS_GETSOCKNAME, uintptr(fd), uintptr(p), uintptr(unsafe.Pointer(&size)))
 	return errno == 0 && own == *sa
 }
 
-// connect begins to connect a non-blocking socket, or asks what has come of it:
-// EINPROGRESS while nothing has.
+// connect starts connecting a non-blocking socket or polls the result. It returns EINPROGRESS while the connection is
+// pending.
 func (sa *sockaddr) connect(fd int) error {
 	p, size := sa.raw()
 	switch _, _, errno := syscall.RawSyscall(syscall.SYS_CONNECT, uintptr(fd), uintptr(p), uintptr(size)); errno {
 	case 0, syscall.EISCONN:
 		return nil
 	case syscall.EINPROGRESS:
-		if sa.loopback { // it is there by now, or refused
+		if sa.loopback { // on loopback it has already succeeded or been refused
 			return sa.connect(fd)
 		}
 		return errno
@@ -65,7 +64,7 @@ func (sa *sockaddr) connect(fd int) error {
 	}
 }
 
-// setNoDelay lets small writes leave at once.
+// setNoDelay sets TCP_NODELAY.
 func setNoDelay(fd int) error {
 	on := int32(1)
 	_, _, errno := syscall.RawSyscall6(syscall.SYS_SETSOCKOPT, uintptr(fd), syscall.IPPROTO_TCP, syscall.TCP_NODELAY,

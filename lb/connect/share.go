@@ -14,9 +14,8 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// shared is one connection of HTTP/2, over which many exchanges run. A
-// goroutine of its own reads from it as long as it lives.
-type shared struct {
+// sharedConn is an HTTP/2 connection that multiplexes many exchanges. It has its own reader goroutine.
+type sharedConn struct {
 	stream  wire.Stream
 	client  *http2.Client
 	peer    *upstream.Peer
@@ -24,31 +23,28 @@ type shared struct {
 	group   *Group
 }
 
-// dialing is a connection that is being made; others who need one wait for it.
-type dialing struct {
-	profile *Profile
-	room    int // for how many more it will do
-	done    chan struct{}
-	err     error // once done is closed
+// pendingDial is a dial in progress that other requests can wait for.
+type pendingDial struct {
+	profile  *Profile
+	capacity int // how many more waiters the connection can serve
+	done     chan struct{}
+	err      error // valid once done is closed
 }
 
 const (
-	// unread is how long a peer may take none of what it is sent.
-	unread = time.Minute
-	// restAfter is how long a connection must have been idle for its memory to
-	// be given back.
-	restAfter = int64(time.Second)
-	// firstRoom is for how many exchanges a connection is expected to have room
-	// before any has told (RFC 9113, 6.5.2).
-	firstRoom = 100
+	// sharedWriteTimeout is how long a write to the peer may stall.
+	sharedWriteTimeout = time.Minute
+	// trimAfterIdle is the idle time after which a connection's memory is released.
+	trimAfterIdle = int64(time.Second)
+	// initialMaxStreams is the assumed concurrent stream limit until the peer announces one (RFC 9113, 6.5.2).
+	initialMaxStreams = 100
 )
 
-// ErrNotHTTP2 is a TLS server that does not speak HTTP/2.
+// ErrNotHTTP2 means that a TLS server did not negotiate HTTP/2.
 var ErrNotHTTP2 = errors.New("upstream did not choose HTTP/2 by ALPN")
 
-// Reserve returns a connection to a peer with room for one more exchange, or
-// nil; what was reserved is used up by Open or Unreserve of the client. now is
-// wire.Now.
+// Reserve reserves a stream on an existing connection to p, or returns nil. The client's Open or Unreserve consumes the
+// reservation. now is wire.Now.
 func (g *Group) Reserve(p *upstream.Peer, f *Profile, now int64) *http2.Client {
 	s, _ := p.Conns().(*peerConns)
 	if s == nil {
@@ -59,28 +55,26 @@ func (g *Group) Reserve(p *upstream.Peer, f *Profile, now int64) *http2.Client {
 	return g.reserve(s, f, now)
 }
 
-// reserve takes the oldest connection that has room, so that those made for a
-// rush become idle again.
+// reserve uses the oldest connection with capacity, so that connections opened for a burst become idle again.
 func (g *Group) reserve(s *peerConns, f *Profile, now int64) *http2.Client {
 	limits := http2.ClientLimits{
-		Requests: g.limits.Requests, Time: g.limits.Time, Once: g.limits.Connections == 0,
+		MaxRequests: g.limits.Requests, MaxLifetime: g.limits.Time, CloseWhenIdle: g.limits.Connections == 0,
 	}
 	for _, c := range s.shared {
-		if !c.profile.same(f) {
+		if !c.profile.matches(f) {
 			continue
 		}
 		if c.client.Reserve(now, &limits) {
 			return c.client
 		}
-		s.room = c.client.Room()
+		s.maxStreams = c.client.MaxStreams()
 	}
 	return nil
 }
 
-// Join is Reserve, but where no connection has room it makes one, or waits for
-// one that is being made, before ctx ends. fresh tells that it was made for
-// the caller.
-func (g *Group) Join(ctx context.Context, p *upstream.Peer, f *Profile, handshake time.Duration) (c *http2.Client, fresh bool, err error) {
+// ReserveOrDial is like Reserve, but if no connection has capacity it dials one or waits for a pending dial, until ctx
+// is done. fresh reports whether the connection was dialed for this caller.
+func (g *Group) ReserveOrDial(ctx context.Context, p *upstream.Peer, f *Profile, handshake time.Duration) (c *http2.Client, fresh bool, err error) {
 	s := connsOf(p)
 	for {
 		g.mu.Lock()
@@ -88,53 +82,51 @@ func (g *Group) Join(ctx context.Context, p *upstream.Peer, f *Profile, handshak
 			g.mu.Unlock()
 			return c, false, nil
 		}
-		d := s.dial(f)
+		d := s.findPendingDial(f)
 		if d == nil {
-			d = &dialing{profile: f, room: max(s.room, 1) - 1, done: make(chan struct{})}
+			d = &pendingDial{profile: f, capacity: max(s.maxStreams, 1) - 1, done: make(chan struct{})}
 			s.dials = append(s.dials, d)
 			g.mu.Unlock()
-			c, err := g.share(ctx, d, p, f, handshake)
+			c, err := g.dialShared(ctx, d, p, f, handshake)
 			return c, true, err
 		}
-		d.room--
+		d.capacity--
 		g.mu.Unlock()
 		select {
 		case <-d.done:
 		case <-ctx.Done():
 			return nil, false, dialError(ctx.Err())
 		}
-		// Its time and its client were not ours.
+		// A timeout or cancellation applies only to the request that dialed.
 		if d.err != nil && !errors.Is(d.err, wire.ErrTimeout) && !errors.Is(d.err, wire.ErrInterrupted) {
 			return nil, false, d.err
 		}
 	}
 }
 
-// dial returns a connection that is being made for a profile and will have
-// room, if one is.
-func (s *peerConns) dial(f *Profile) *dialing {
+// findPendingDial returns a pending dial for f that has spare capacity, or nil.
+func (s *peerConns) findPendingDial(f *Profile) *pendingDial {
 	for _, d := range s.dials {
-		if d.profile.same(f) && d.room > 0 {
+		if d.profile.matches(f) && d.capacity > 0 {
 			return d
 		}
 	}
 	return nil
 }
 
-// share makes a connection, reserves room for the caller, and lets those who
-// wait for it go on.
-func (g *Group) share(ctx context.Context, d *dialing, p *upstream.Peer, f *Profile, handshake time.Duration) (*http2.Client, error) {
-	c := &shared{peer: p, profile: f, group: g}
+// dialShared dials a connection, reserves a stream for the caller and wakes the waiters.
+func (g *Group) dialShared(ctx context.Context, d *pendingDial, p *upstream.Peer, f *Profile, handshake time.Duration) (*http2.Client, error) {
+	c := &sharedConn{peer: p, profile: f, group: g}
 	d.err = c.connect(ctx, handshake)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	s := connsOf(p)
-	s.dials = slices.DeleteFunc(s.dials, func(x *dialing) bool { return x == d })
+	s.dials = slices.DeleteFunc(s.dials, func(x *pendingDial) bool { return x == d })
 	close(d.done)
 	if d.err != nil {
 		return nil, d.err
 	}
-	limits := http2.ClientLimits{Once: g.limits.Connections == 0}
+	limits := http2.ClientLimits{CloseWhenIdle: g.limits.Connections == 0}
 	if !c.client.Reserve(wire.Now(), &limits) {
 		return nil, errors.Join(io.ErrUnexpectedEOF, c.stream.Close())
 	}
@@ -144,11 +136,11 @@ func (g *Group) share(ctx context.Context, d *dialing, p *upstream.Peer, f *Prof
 	return c.client, nil
 }
 
-// connect dials; over TLS the peer must choose HTTP/2.
-func (c *shared) connect(ctx context.Context, handshake time.Duration) error {
+// connect dials the peer. Over TLS, the peer must negotiate HTTP/2.
+func (c *sharedConn) connect(ctx context.Context, handshake time.Duration) error {
 	nc, err := dial(ctx, &c.peer.Addr, c.profile, nil)
 	if err == nil {
-		err = begin(ctx, &c.stream, nc, c.profile, handshake)
+		err = initStream(ctx, &c.stream, nc, c.profile, handshake)
 	}
 	if err != nil {
 		return err
@@ -156,32 +148,31 @@ func (c *shared) connect(ctx context.Context, handshake time.Duration) error {
 	if t := c.stream.TLS(); t != nil && t.ConnectionState().NegotiatedProtocol != "h2" {
 		return errors.Join(&HandshakeError{ErrNotHTTP2}, c.stream.Close())
 	}
-	c.stream.ReadWithin(wire.Now(), 0)
-	c.stream.WriteWithin(unread)
+	c.stream.SetReadTimeout(wire.Now(), 0)
+	c.stream.SetWriteTimeout(sharedWriteTimeout)
 	c.client = http2.NewClient(c)
 	return nil
 }
 
-// run reads until the connection ends, and buries it.
-func (c *shared) run() {
-	err := c.read()
-	c.client.End(err)
+// run reads until the connection ends, then removes it from the group and closes it.
+func (c *sharedConn) run() {
+	err := c.readLoop()
+	c.client.CloseWithError(err)
 	g := c.group
 	g.mu.Lock()
-	same := func(x *shared) bool { return x == c }
+	same := func(x *sharedConn) bool { return x == c }
 	s := connsOf(c.peer)
 	s.shared = slices.DeleteFunc(s.shared, same)
 	g.shared = slices.DeleteFunc(g.shared, same)
 	g.mu.Unlock()
-	_ = c.stream.Close() // its exchanges know the reason already
+	_ = c.stream.Close() // its exchanges already have the error
 }
 
 var sharedBuffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
 
-// read hands everything that comes to the client. A plain connection holds no
-// buffer while it waits.
-func (c *shared) read() error {
-	if !c.stream.Plain() {
+// readLoop passes all received bytes to the HTTP/2 client. A plaintext connection holds no buffer while it waits.
+func (c *sharedConn) readLoop() error {
+	if !c.stream.IsPlaintext() {
 		buf := make([]byte, 16<<10)
 		for {
 			n, err := c.stream.Read(buf)
@@ -193,7 +184,7 @@ func (c *shared) read() error {
 			}
 		}
 	}
-	var failed error
+	var readErr error
 	err := c.stream.Serve(func(fd uintptr) bool {
 		buf := sharedBuffers.Get().(*[64 << 10]byte)
 		defer sharedBuffers.Put(buf)
@@ -205,39 +196,39 @@ func (c *shared) read() error {
 			if err == nil {
 				err = c.client.Receive(buf[:n])
 			}
-			if failed = err; err != nil {
+			if readErr = err; err != nil {
 				return true
 			}
 		}
 	})
 	if err == nil {
-		err = failed
+		err = readErr
 	}
 	return err
 }
 
-// Offer implements http2.Transport.
-func (c *shared) Offer(p []byte) (int, error) { return c.stream.Offer(p) }
+// TryWrite implements http2.Transport.
+func (c *sharedConn) TryWrite(p []byte) (int, error) { return c.stream.TryWrite(p) }
 
 // Pending implements http2.Transport.
-func (c *shared) Pending() bool { return c.stream.Pending() }
+func (c *sharedConn) Pending() bool { return c.stream.Pending() }
 
 // Write implements http2.Transport.
-func (c *shared) Write(p []byte) (int, error) { return c.stream.Write(p) }
+func (c *sharedConn) Write(p []byte) (int, error) { return c.stream.Write(p) }
 
 // Shutdown implements http2.Transport.
-func (c *shared) Shutdown() { c.stream.Shutdown() }
+func (c *sharedConn) Shutdown() { c.stream.Shutdown() }
 
-// sweepShared ends connections that have been idle for too long, that are too
-// many, or whose peer is no longer part of the upstream; g.mu is held.
+// sweepShared retires connections that have been idle too long, exceed the idle limit, or belong to a removed peer.
+// g.mu must be held.
 func (g *Group) sweepShared(now int64) {
 	idle := 0
 	for i := len(g.shared) - 1; i >= 0; i-- {
 		c := g.shared[i]
-		since, ok := c.client.Idle()
+		since, ok := c.client.IdleSince()
 		if !ok {
 			if c.peer.Retired() {
-				c.client.Retire()
+				c.client.StopReuse()
 			}
 			continue
 		}
@@ -245,8 +236,8 @@ func (g *Group) sweepShared(now int64) {
 		timeout := int64(g.limits.Timeout)
 		switch {
 		case timeout > 0 && now-since >= timeout, c.peer.Retired(), idle > g.limit(now):
-			c.client.Retire()
-		case now-since >= restAfter:
+			c.client.StopReuse()
+		case now-since >= trimAfterIdle:
 			c.client.Trim()
 		}
 	}

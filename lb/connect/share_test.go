@@ -26,7 +26,7 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// server is an HTTP/2 server that tells over which connection a request came.
+// server is an HTTP/2 server that reports which connection a request used.
 type server struct {
 	*httptest.Server
 	addr   upstream.Addr
@@ -60,21 +60,21 @@ func newServer(t *testing.T, secure bool) *server {
 	return s
 }
 
-// ask makes one exchange over a client with room for it.
-func ask(t *testing.T, c *http2.Client) string {
+// roundTrip runs one exchange on a client with a reserved stream.
+func roundTrip(t *testing.T, c *http2.Client) string {
 	t.Helper()
-	s, _, err := c.Open(&http2.Opening{Head: []byte("POST / HTTP/1.1\r\nHost: h\r\n\r\n"), Body: []byte("hello"), End: true})
+	s, _, err := c.Open(&http2.ClientRequest{Header: []byte("POST / HTTP/1.1\r\nHost: h\r\n\r\n"), Body: []byte("hello"), End: true})
 	if err != nil {
 		t.Error(err)
 		return ""
 	}
 	defer s.Close()
-	s.ReadWithin(wire.Now(), 10*time.Second)
-	var h request.Head
+	s.SetReadTimeout(wire.Now(), 10*time.Second)
+	var h request.Header
 	var body strings.Builder
 	for answered := false; ; {
 		if !answered {
-			status, err := s.Head(&h, nil)
+			status, err := s.ResponseHeader(&h, nil)
 			if err != nil {
 				t.Error(err)
 				return ""
@@ -95,16 +95,16 @@ func ask(t *testing.T, c *http2.Client) string {
 	}
 }
 
-func join(t *testing.T, g *connect.Group, p *upstream.Peer, f *connect.Profile) *http2.Client {
+func reserveOrDial(t *testing.T, g *connect.Group, p *upstream.Peer, f *connect.Profile) *http2.Client {
 	t.Helper()
-	c, _, err := g.Join(t.Context(), p, f, 30*time.Second)
+	c, _, err := g.ReserveOrDial(t.Context(), p, f, 30*time.Second)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return c
 }
 
-// eventually waits for what other goroutines do.
+// eventually waits until ok returns true.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(30 * time.Second); !ok(); runtime.Gosched() {
@@ -114,14 +114,14 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-var many = connect.Keepalive{Connections: connect.Auto, Requests: 1000}
+var generousLimits = connect.Keepalive{Connections: connect.Auto, Requests: 1000}
 
-func TestSharedByAll(t *testing.T) {
+func TestSharedConnIsMultiplexed(t *testing.T) {
 	t.Parallel()
 	for _, secure := range []bool{false, true} {
 		s := newServer(t, secure)
 		_, peer := poolOf(t, s.addr)
-		g := connect.NewGroup(many)
+		g := connect.NewGroup(generousLimits)
 		t.Cleanup(g.Close)
 		f := &connect.Profile{}
 		if secure {
@@ -133,12 +133,12 @@ func TestSharedByAll(t *testing.T) {
 		var all sync.WaitGroup
 		for range 50 {
 			all.Go(func() {
-				c, _, err := g.Join(t.Context(), peer, f, 10*time.Second)
+				c, _, err := g.ReserveOrDial(t.Context(), peer, f, 10*time.Second)
 				if err != nil {
 					t.Error(err)
 					return
 				}
-				if got := ask(t, c); !strings.HasPrefix(got, "HTTP/2.0 ") || !strings.HasSuffix(got, " hello") {
+				if got := roundTrip(t, c); !strings.HasPrefix(got, "HTTP/2.0 ") || !strings.HasSuffix(got, " hello") {
 					t.Errorf("answer %q", got)
 				}
 			})
@@ -151,24 +151,24 @@ func TestSharedByAll(t *testing.T) {
 		if c == nil {
 			t.Fatal("the connection is gone")
 		}
-		ask(t, c)
+		roundTrip(t, c)
 		if g.Reserve(peer, &connect.Profile{Key: "other"}, wire.Now()) != nil {
 			t.Error("used for another profile")
 		}
 	}
 }
 
-// TestSharedRoom: what one connection does not hold goes over another.
-func TestSharedRoom(t *testing.T) {
+// Streams beyond one connection's limit use another connection.
+func TestSharedConnStreamLimit(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, false)
 	_, peer := poolOf(t, s.addr)
-	g := connect.NewGroup(many)
+	g := connect.NewGroup(generousLimits)
 	t.Cleanup(g.Close)
 	f := &connect.Profile{}
 	seen := map[*http2.Client]int{}
 	for range 300 {
-		seen[join(t, g, peer, f)]++
+		seen[reserveOrDial(t, g, peer, f)]++
 	}
 	if len(seen) != 3 {
 		t.Errorf("%d connections", len(seen))
@@ -187,7 +187,7 @@ func TestSharedLimits(t *testing.T) {
 		limits connect.Keepalive
 		dialed int32
 	}{
-		{"none", many, 1},
+		{"none", generousLimits, 1},
 		{"requests", connect.Keepalive{Connections: 8, Requests: 2}, 2},
 		{"time", connect.Keepalive{Connections: 8, Requests: 100, Time: 1}, 4},
 		{"nothing idle", connect.Keepalive{Requests: 100}, 4},
@@ -197,7 +197,7 @@ func TestSharedLimits(t *testing.T) {
 		g := connect.NewGroup(c.limits)
 		t.Cleanup(g.Close)
 		for range 4 {
-			ask(t, join(t, g, peer, &connect.Profile{}))
+			roundTrip(t, reserveOrDial(t, g, peer, &connect.Profile{}))
 		}
 		if n := s.dialed.Load(); n != c.dialed {
 			t.Errorf("%s: %d connections, want %d", c.name, n, c.dialed)
@@ -215,14 +215,14 @@ func TestSharedSweep(t *testing.T) {
 	}{
 		{"stays", connect.Keepalive{Connections: 8, Requests: 100, Timeout: time.Hour}, false, true},
 		{"timeout", connect.Keepalive{Connections: 8, Requests: 100, Timeout: 1}, false, false},
-		{"peer is gone", many, true, false},
+		{"peer is gone", generousLimits, true, false},
 	} {
 		s := newServer(t, false)
 		pool, peer := poolOf(t, s.addr)
 		g := connect.NewGroup(c.limits)
 		t.Cleanup(g.Close)
 		f := &connect.Profile{}
-		ask(t, join(t, g, peer, f))
+		roundTrip(t, reserveOrDial(t, g, peer, f))
 		if c.retire {
 			pool.Retire()
 		}
@@ -237,14 +237,14 @@ func TestSharedSweep(t *testing.T) {
 	}
 }
 
-// TestSharedEnds: a connection that the peer closes is not used again.
-func TestSharedEnds(t *testing.T) {
+// A connection that the peer closed is not reused.
+func TestSharedConnClosedByPeer(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, false)
 	_, peer := poolOf(t, s.addr)
-	g := connect.NewGroup(many)
+	g := connect.NewGroup(generousLimits)
 	f := &connect.Profile{}
-	ask(t, join(t, g, peer, f))
+	roundTrip(t, reserveOrDial(t, g, peer, f))
 	s.CloseClientConnections()
 	eventually(t, "the end is noticed", func() bool {
 		c := g.Reserve(peer, f, wire.Now())
@@ -253,13 +253,13 @@ func TestSharedEnds(t *testing.T) {
 		}
 		return c == nil
 	})
-	ask(t, join(t, g, peer, f))
+	roundTrip(t, reserveOrDial(t, g, peer, f))
 	if n := s.dialed.Load(); n != 2 {
 		t.Errorf("%d connections", n)
 	}
 }
 
-// tlsListener is a TLS server that knows nothing of ALPN.
+// tlsListener starts a TLS server without ALPN support.
 func tlsListener(t *testing.T) netip.AddrPort {
 	t.Helper()
 	keys := httptest.NewTLSServer(http.NotFoundHandler())
@@ -302,8 +302,8 @@ func TestSharedErrors(t *testing.T) {
 		{"HTTP/1 only", t.Context(), silent, insecure, connect.ErrNotHTTP2},
 	} {
 		_, peer := poolOf(t, upstream.Addr{AddrPort: c.addr})
-		g := connect.NewGroup(many)
-		if _, _, err := g.Join(c.ctx, peer, &connect.Profile{TLS: c.tls}, time.Second); !errors.Is(err, c.want) {
+		g := connect.NewGroup(generousLimits)
+		if _, _, err := g.ReserveOrDial(c.ctx, peer, &connect.Profile{TLS: c.tls}, time.Second); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}

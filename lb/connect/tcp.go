@@ -11,20 +11,17 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Adopt makes a Conn, of no peer, of one that is connected.
+// Adopt wraps an established connection in a Conn that has no peer.
 func Adopt(to net.Conn) (*Conn, error) {
 	c := &Conn{}
 	return c, c.Stream.Init(to)
 }
 
-// dialTCP connects to an address without a zone before ctx ends, and within a
-// time, if that is not 0. Errors are those of the system, or that of ctx. It
-// stands for net.Dialer where an address is all that matters. That asks for both
-// addresses and guards each wait by a goroutine: 110 µs of processor time for a
-// connection on loopback, both ends counted, where this takes 80. Requests to
-// peers that keep none cost a tenth less for it, and so does whatever needs one
-// for each client.
-func dialTCP(ctx context.Context, to netip.AddrPort, within time.Duration, relay *wire.Relay) (net.Conn, error) {
+// dialTCP connects to an address without an IPv6 zone, subject to ctx and to timeout if that is not 0. It returns
+// system errors or ctx's error. It replaces net.Dialer, which queries both socket addresses and uses a goroutine to
+// guard each wait: a loopback connection takes 110 µs of CPU time with net.Dialer, counting both ends, and 80 µs here.
+// That saves a tenth on requests without keepalive and wherever each client needs its own connection.
+func dialTCP(ctx context.Context, to netip.AddrPort, timeout time.Duration, relay *wire.Relay) (net.Conn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -35,32 +32,32 @@ func dialTCP(ctx context.Context, to netip.AddrPort, within time.Duration, relay
 	}
 	c := listen.NewConn(fd, to)
 	if relay != nil {
-		err = relay.Connect(fd, within, sa.connect)
+		err = relay.Connect(fd, timeout, sa.connect)
 	} else {
-		err = await(ctx, c, sa, within)
+		err = connectAndWait(ctx, c, sa, timeout)
 	}
 	if err == nil {
 		err = setNoDelay(fd)
 	}
-	if err == nil && sa.loopback && sa.isOf(fd) {
-		err = syscall.ECONNREFUSED // nobody listens: by chance it has connected to itself
+	if err == nil && sa.loopback && sa.isLocalAddrOf(fd) {
+		err = syscall.ECONNREFUSED // TCP self-connect: nothing listens on the port
 	}
 	if err != nil {
-		_ = c.Close() // the first error tells more
+		_ = c.Close() // the first error is more useful
 		return nil, err
 	}
 	return c, nil
 }
 
-// await connects, and waits until the connection is there. Often it is at once,
-// and then there is nothing to guard.
-func await(ctx context.Context, c *listen.Conn, sa *sockaddr, within time.Duration) error {
+// connectAndWait connects and waits for completion. The connect often succeeds immediately, and then no cancellation
+// needs to be set up.
+func connectAndWait(ctx context.Context, c *listen.Conn, sa *sockaddr, timeout time.Duration) error {
 	if err := sa.connect(int(c.Descriptor())); err != syscall.EINPROGRESS {
 		return err
 	}
-	if within > 0 {
+	if timeout > 0 {
 		var cancel func()
-		ctx, cancel = context.WithTimeout(ctx, within)
+		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
 	raw, err := c.SyscallConn()
@@ -68,21 +65,21 @@ func await(ctx context.Context, c *listen.Conn, sa *sockaddr, within time.Durati
 		return err
 	}
 	var state error
-	var end func() bool // of the guard
-	waiting := raw.Write(func(fd uintptr) bool {
+	var stop func() bool // unregisters the ctx callback
+	waitErr := raw.Write(func(fd uintptr) bool {
 		if state = sa.connect(int(fd)); state != syscall.EINPROGRESS {
 			return true
 		}
-		if end == nil {
-			end = context.AfterFunc(ctx, func() { _ = c.SetWriteDeadline(time.Unix(1, 0)) }) // fails only on a closed connection
+		if stop == nil {
+			stop = context.AfterFunc(ctx, func() { _ = c.SetWriteDeadline(time.Unix(1, 0)) }) // fails only on a closed connection
 		}
 		return false
 	})
-	if end != nil && !end() { // time is over, even if the socket came first
+	if stop != nil && !stop() { // ctx is done, even if the socket was ready first
 		return ctx.Err()
 	}
-	if waiting != nil {
-		return waiting
+	if waitErr != nil {
+		return waitErr
 	}
 	return state
 }

@@ -14,8 +14,7 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// TestTCP: a connection knows its ends, carries bytes both ways, and can end
-// one of them.
+// A connection reports both addresses, carries data both ways and supports half-close.
 func TestTCP(t *testing.T) {
 	t.Parallel()
 	for _, host := range []string{"127.0.0.1:0", "[::1]:0", "[::ffff:127.0.0.1]:0"} {
@@ -65,8 +64,8 @@ func TestTCP(t *testing.T) {
 	}
 }
 
-// TestTCPWaits: the wait for a connection ends with the context, or with the profile's time.
-func TestTCPWaits(t *testing.T) {
+// A dial ends when the context is done or the profile's timeout expires.
+func TestDialTimeoutAndCancel(t *testing.T) {
 	t.Parallel()
 	_, peer := poolOf(t, upstream.Addr{AddrPort: loopback.Hanging(t)})
 	short, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
@@ -74,7 +73,7 @@ func TestTCPWaits(t *testing.T) {
 	if _, err := connect.Dial(short, peer, &connect.Profile{}, 0); err != wire.ErrTimeout {
 		t.Errorf("%v", err)
 	}
-	for _, f := range []connect.Profile{{Within: 20 * time.Millisecond}, {Within: 20 * time.Millisecond, Keepalive: true}} {
+	for _, f := range []connect.Profile{{ConnectTimeout: 20 * time.Millisecond}, {ConnectTimeout: 20 * time.Millisecond, Keepalive: true}} {
 		if _, err := connect.Dial(t.Context(), peer, &f, 0); err != wire.ErrTimeout {
 			t.Errorf("%+v: %v", f, err)
 		}
@@ -86,18 +85,18 @@ func TestTCPWaits(t *testing.T) {
 	}
 }
 
-// TestNobody: where nobody listens, the system now and then gives a connection the very port that it asks for, and so connects it
-// to itself. That is none to a peer.
-func TestNobody(t *testing.T) {
+// When dialing an unused local port, the kernel sometimes picks that same port as the source and connects the socket to
+// itself. This must count as a failure.
+func TestDialRejectsSelfConnect(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	free := ln.Addr().(*net.TCPAddr).AddrPort().Port() - 1 // Linux gives odd ports to who listens, and even ones to who connects
+	free := ln.Addr().(*net.TCPAddr).AddrPort().Port() - 1 // Linux assigns odd ports to listeners and even ports to outgoing connections
 	_, peer := poolOf(t, upstream.Addr{AddrPort: netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), free)})
-	for try := range 1 << 14 { // by then it has tried all of them
+	for try := range 1 << 14 { // enough to cycle through all source ports
 		c, err := connect.Dial(t.Context(), peer, &connect.Profile{}, 0)
 		if err != nil {
 			continue
@@ -105,6 +104,6 @@ func TestNobody(t *testing.T) {
 		if own := c.Conn().LocalAddr().String(); own == peer.Addr.AddrPort.String() {
 			t.Errorf("try %d: %s is connected to itself", try, own)
 		}
-		_ = c.Close() // of somebody else who has come to listen there, if it is no failure
+		_ = c.Close() // unless the test failed, another process has started listening there
 	}
 }

@@ -6,43 +6,44 @@ import (
 	"time"
 )
 
-// Newcomer is a client without a flow.
-type Newcomer struct {
+// NewClient is a client that has no flow yet.
+type NewClient struct {
 	Client netip.AddrPort
-	Local  netip.AddrPort // the address of ours that it has reached
-	First  []byte         // its first datagram, void when Open has returned
+	Local  netip.AddrPort // the local address it sent to
+	First  []byte         // its first datagram; valid only during Open
 
 	listener *Listener
-	from     *client
+	from     *clientKey
 }
 
-// mostAside bounds how many newcomers are decided on aside.
-const mostAside = 256
+// maxAsyncOpens limits the concurrent OpenAsync calls.
+const maxAsyncOpens = 256
 
-// decision is what was decided on a newcomer aside.
-type decision struct {
-	from   client
-	first  []byte
-	flow   Flow
-	answer []byte
-	ok     bool
+// openResult is the result of an asynchronous open.
+type openResult struct {
+	from     clientKey
+	first    []byte
+	flow     Flow
+	response []byte
+	ok       bool
 }
 
-// Aside has a newcomer decided on by a goroutine of its own, since that may take its time, as names do that are looked up. Open
-// returns false then. Some of what the client sends meanwhile is kept. False: too many wait already.
-func (n *Newcomer) Aside(decide func() (f Flow, answer []byte, ok bool)) bool {
+// OpenAsync runs open in a new goroutine, for work that may block such as a DNS lookup. Open must then return false. A
+// limited number of the client's datagrams are buffered meanwhile. OpenAsync returns false if too many opens are
+// pending.
+func (n *NewClient) OpenAsync(open func() (f Flow, response []byte, ok bool)) bool {
 	l := n.listener
-	if len(l.aside) >= mostAside {
+	if len(l.opening) >= maxAsyncOpens {
 		return false
 	}
-	l.aside[*n.from] = nil
-	d := decision{from: *n.from, first: bytes.Clone(n.First)}
+	l.opening[*n.from] = nil
+	d := openResult{from: *n.from, first: bytes.Clone(n.First)}
 	go func() {
-		d.flow, d.answer, d.ok = decide()
+		d.flow, d.response, d.ok = open()
 		l.mu.Lock()
-		late := l.shut
+		late := l.stopped
 		if !late {
-			l.decided = append(l.decided, d)
+			l.openResults = append(l.openResults, d)
 		}
 		l.mu.Unlock()
 		if late {
@@ -54,68 +55,70 @@ func (n *Newcomer) Aside(decide func() (f Flow, answer []byte, ok bool)) bool {
 	return true
 }
 
-// wake makes the listener's goroutine call adopt. It may be called from any goroutine.
+// wake makes the listener's goroutine call applyPending. It may be called from any goroutine.
 func (l *Listener) wake() {
-	l.news.Store(true)
-	_ = l.epoll.SetDeadline(time.Unix(1, 0)) // fails when it was closed, after which nobody waits
+	l.hasPending.Store(true)
+	_ = l.epoll.SetDeadline(time.Unix(1, 0)) // fails only if closed, when there is nothing to wake
 }
 
-// mostKeptAside is how many bytes a newcomer may send while it is decided on; as many datagrams as a batch has at most.
-const mostKeptAside = 32 << 10
+// maxAsyncBytes limits the bytes buffered per client during an asynchronous open. The number of datagrams is limited to
+// batchSize.
+const maxAsyncBytes = 32 << 10
 
-// keepAside tells whether a client is being decided on, and keeps its datagram if there is room.
-func (l *Listener) keepAside(from *client, data []byte) bool {
-	kept, waits := l.aside[*from]
+// bufferIfOpening reports whether an asynchronous open is pending for the client, and if so buffers data within the
+// limits.
+func (l *Listener) bufferIfOpening(from *clientKey, data []byte) bool {
+	buffered, opening := l.opening[*from]
 	size := len(data)
-	for _, one := range kept {
+	for _, one := range buffered {
 		size += len(one)
 	}
-	if waits && len(kept) < batchSize && size <= mostKeptAside {
-		l.aside[*from] = append(kept, bytes.Clone(data))
+	if opening && len(buffered) < batchSize && size <= maxAsyncBytes {
+		l.opening[*from] = append(buffered, bytes.Clone(data))
 	}
-	return waits
+	return opening
 }
 
-// drop ends a flow that has not begun.
-func (d *decision) drop() {
+// drop notifies the owner of a flow that will never start.
+func (d *openResult) drop() {
 	if d.ok {
-		d.flow.Owner.Ended(&Counts{}, ErrClosed)
+		d.flow.Owner.OnClose(&Counts{}, ErrClosed)
 	}
 }
 
-// adopt applies what other goroutines have asked for: the budget, and what was decided aside.
-func (l *Listener) adopt() {
-	l.news.Store(false)
-	l.shed()
+// applyPending handles requests from other goroutines: enforcing the budget and completing asynchronous opens.
+func (l *Listener) applyPending() {
+	l.hasPending.Store(false)
+	l.enforceBudget()
 	l.mu.Lock()
-	decided := l.decided
-	l.decided = nil
+	decided := l.openResults
+	l.openResults = nil
 	l.mu.Unlock()
 	for i := range decided {
 		d := &decided[i]
-		since := l.aside[d.from]
-		delete(l.aside, d.from)
+		buffered := l.opening[d.from]
+		delete(l.opening, d.from)
 		switch {
 		case d.ok:
 			l.load(d.first)
-			if f := l.install(&d.from, d.flow); f != nil {
+			if f := l.startFlow(&d.from, d.flow); f != nil {
 				l.forward(f, 0, 1)
 			}
-			l.requests.renew(1)
-		case d.answer != nil:
-			l.answer(&d.from, d.answer)
+			l.requests.reset(1)
+		case d.response != nil:
+			l.respond(&d.from, d.response)
 		}
-		for _, data := range since {
-			l.passKept(&d.from, data)
+		for _, data := range buffered {
+			l.dispatchBuffered(&d.from, data)
 		}
 	}
 }
 
-// abandon ends what was decided aside and comes too late.
-func (l *Listener) abandon() {
+// dropPending discards the results of asynchronous opens at shutdown.
+func (l *Listener) dropPending() {
 	l.mu.Lock()
-	l.shut = true
-	decided := l.decided
+	l.stopped = true
+	decided := l.openResults
 	l.mu.Unlock()
 	for i := range decided {
 		decided[i].drop()

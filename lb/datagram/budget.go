@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Budget is how many descriptors the flows of several listeners may have together. Any listener may use what is free. When none
-// is, the listener with the most flows ends one, so a flood of one port cannot starve the others.
+// Budget limits the total descriptors used by the flows of several listeners. Any listener may use the free ones. When
+// none is free, the listener with the most flows evicts one, so a flood on one port cannot starve the others.
 type Budget struct {
 	Files int
 	used  atomic.Int64
@@ -20,8 +20,8 @@ type Budget struct {
 	listeners []*Listener
 }
 
-// NewBudget is half of the descriptors that the process may have. Each flow takes a port, too, of which the machine keeps an
-// eighth: without any it could not even look up a name.
+// NewBudget returns a budget of half the process's descriptor limit. Each flow also needs an ephemeral port, so the
+// budget leaves an eighth of those free; without any the host could not even resolve names.
 func NewBudget() *Budget {
 	b := &Budget{Files: 1 << 20}
 	var files unix.Rlimit
@@ -29,7 +29,7 @@ func NewBudget() *Budget {
 		b.Files = int(min(uint64(b.Files), files.Cur/2))
 	}
 	var low, high int
-	ports, _ := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range") // else nothing is known of them
+	ports, _ := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range") // on error the port range is ignored
 	if _, err := fmt.Sscan(string(ports), &low, &high); err == nil {
 		b.Files = min(b.Files, (high-low+1)*7/8)
 	}
@@ -60,21 +60,21 @@ func (b *Budget) largest(l *Listener) *Listener {
 	return l
 }
 
-// count records that n flows have begun, or ended if n is negative.
+// count adds n, which may be negative, to the number of open flows.
 func (l *Listener) count(n int64) {
 	l.open.Add(n)
 	l.Budget.used.Add(n)
 }
 
-// shed brings the flows back within the budget. Only a listener's own goroutine can end its flows, so the budget is exceeded for a
-// moment when that has to be woken.
-func (l *Listener) shed() {
+// enforceBudget evicts flows until the budget is met. Only a listener's own goroutine can close its flows, so the
+// budget is briefly exceeded while another listener wakes up.
+func (l *Listener) enforceBudget() {
 	for b := l.Budget; b.used.Load() > int64(b.Files); {
 		if other := b.largest(l); other != l {
 			other.wake()
 			return
 		}
-		if !l.makeRoom() {
+		if !l.evictOne() {
 			return
 		}
 	}

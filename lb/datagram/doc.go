@@ -1,14 +1,14 @@
-// Package datagram passes UDP datagrams between clients and the servers that are picked for them, both ways through the client's
-// listening socket. It knows neither who picks nor by which rules.
+// Package datagram proxies UDP datagrams between clients and upstream servers, receiving and responding through the
+// listening socket. The caller selects the servers.
 //
-// A client's datagrams belong to one [Flow] for as long as they keep coming. A flow has a socket of its own, connected to its
-// server, which tells the clients apart by its address.
+// A client's datagrams belong to one [Flow] until it ends or times out. Each flow has its own socket connected to its
+// server, so the server can distinguish clients by source address.
 //
-// One goroutine serves a listening socket with all its flows, so that nothing is locked, and no flow costs a stack. It waits for
-// all of their sockets at once, takes up to 32 datagrams by one system call, and sends as many by another where they leave by the
-// same socket: the replies to all clients do.
+// One goroutine serves a listening socket and all its flows, so flows need no locks and no stacks. It polls all their
+// sockets together, receives up to 32 datagrams per system call, and sends as many per call if they leave through the
+// same socket, as all responses do.
 //
-// Flows are bounded in number. One more ends the one that was silent for longest, and one whose client sent a single datagram
-// goes before all others. While datagrams come faster than they can be passed on, those of clients without a flow stand back in a
-// queue of bounded size: a flood from many addresses takes the time for new flows, not that of those that exist.
+// The number of flows is limited. A new flow evicts the one idle the longest, preferring flows whose client sent only
+// one datagram. Under overload, datagrams from new clients wait in a bounded queue, so a flood from many addresses
+// delays new flows but not existing ones.
 package datagram

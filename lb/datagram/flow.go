@@ -6,52 +6,53 @@ import (
 	"time"
 )
 
-// Opener knows where a client's datagrams are to go. It is asked by the goroutine that serves all clients of a listening socket,
-// and must not wait; see Newcomer.Aside.
+// Opener selects the destination for new clients. It is called on the goroutine that serves the whole listening socket
+// and must not block; see NewClient.OpenAsync.
 type Opener interface {
-	// Open is told of a client without a flow. Where it gives none it may give an answer of our own; nil is none.
-	Open(n *Newcomer) (f Flow, answer []byte, ok bool)
+	// Open returns the flow for a new client. If ok is false, a non-nil response is sent to the client directly.
+	Open(n *NewClient) (f Flow, response []byte, ok bool)
 }
 
-// Flow says where the datagrams of one client go, and until when.
+// Flow describes where one client's datagrams go and when the flow ends.
 type Flow struct {
 	Server      netip.AddrPort
-	Path        string         // of a unix socket, in its place
-	From        netip.AddrPort // of ours; invalid: as the system chooses
-	Transparent bool           // From may be an address of another machine
-	Head        []byte         // put in front of the first datagram, as the header of the PROXY protocol is
+	Path        string         // Unix socket path, used instead of Server
+	From        netip.AddrPort // source address; if invalid, the system chooses
+	Transparent bool           // From may be a non-local address
+	Header      []byte         // prepended to the first datagram, e.g. a PROXY protocol header
 
-	Timeout   time.Duration // without a datagram in either direction
-	Requests  int           // datagrams after which the client's next one begins another flow; 0: none does
-	Responses int           // datagrams that answer each of the client's; the flow ends with the last. -1: any number
+	Timeout   time.Duration // idle timeout, counting both directions
+	Requests  int           // client datagrams per flow; 0 is unlimited
+	Responses int           // responses expected per client datagram; the last ends the flow. -1 is unlimited
 
-	UploadRate, DownloadRate int64 // in bytes a second, to the server and back; 0: any
+	UploadRate, DownloadRate int64 // bytes per second to and from the server; 0 is unlimited
 
 	Owner Owner
 }
 
-// Owner is who has opened a flow. It is called by the same goroutine as the Opener.
+// Owner receives the events of a flow, on the same goroutine as the Opener.
 type Owner interface {
-	// Over tells, before a datagram of the client is sent, that its flow shall end; the datagram begins another.
-	Over() bool
-	// Reached is called once for each server: when it has answered, or has refused nothing for a second.
-	Reached()
-	// Next is asked for another server when one fails before it has answered.
-	Next(why error) (Flow, bool)
-	// Ended is told once how the flow ended: nil where all was well, ErrSilent, ErrFull, ErrClosed, ErrOver, or the error of its
-	// socket, for which the last server is to blame.
-	Ended(c *Counts, err error)
+	// ShouldClose is called before a client datagram is sent. If it returns true, the flow ends and the datagram starts
+	// a new one.
+	ShouldClose() bool
+	// OnReachable is called once per server, when it has responded or has not refused a datagram for a second.
+	OnReachable()
+	// NextServer returns another server to try after one fails before responding.
+	NextServer(cause error) (Flow, bool)
+	// OnClose is called once when the flow ends. err is nil on success, ErrTimeout, ErrEvicted, ErrClosed,
+	// ErrClosedByOwner, or a socket error attributable to the last server.
+	OnClose(c *Counts, err error)
 }
 
-// Why flows end before their time.
+// Reasons for a flow to end early.
 var (
-	ErrSilent = errors.New("the server has not answered in time")
-	ErrFull   = errors.New("other clients need the place")
-	ErrClosed = errors.New("the listening socket is closed")
-	ErrOver   = errors.New("the flow was ended by its owner")
+	ErrTimeout       = errors.New("the server has not answered in time")
+	ErrEvicted       = errors.New("other clients need the place")
+	ErrClosed        = errors.New("the listening socket is closed")
+	ErrClosedByOwner = errors.New("the flow was ended by its owner")
 )
 
-// Volume is an amount of datagrams, and of the bytes in them.
+// Volume counts datagrams and their bytes.
 type Volume struct{ Datagrams, Bytes int64 }
 
 func (v *Volume) add(bytes int) {
@@ -59,177 +60,178 @@ func (v *Volume) add(bytes int) {
 	v.Bytes += int64(bytes)
 }
 
-// Counts tell what went through a flow.
+// Counts holds a flow's traffic statistics.
 type Counts struct {
-	Requests  Volume // of the client
-	Responses Volume // of the server
+	Requests  Volume // from the client
+	Responses Volume // from the server
 
-	First, Last int64 // when the server's came, by wire.Now; 0: none did
+	First, Last int64 // wire.Now of the first and last response; 0 if none
 }
 
-// flow is a Flow at work.
+// flow is the state of an active Flow.
 type flow struct {
 	Flow
 	Counts
-	client client
-	fd     int32  // -1: it has none
-	turn   int    // of the listener, when replies were taken last
-	bound  bool   // the client's next datagram belongs here
-	latest []byte // the client's latest datagram, until a server has answered; nil: there was no room for it
-	trial  int64  // when the server counts as reached even without an answer; 0: Owner.Reached has been called
+	client    clientKey
+	fd        int32  // -1 without a socket
+	lastRound int    // Listener.round at the last read of responses
+	attached  bool   // the client's next datagram belongs to this flow
+	retryData []byte // the client's latest datagram, until a server responds; nil if over maxRetryBytes
+	confirmAt int64  // when the server counts as reachable without a response; 0 after OnReachable
 
-	uploadDue, downloadDue int64 // when the rates allow the next datagram
+	uploadDue, downloadDue int64 // when the rate limits allow the next datagram
 
-	queue      *queue
+	list       *lruList
 	prev, next *flow
-	last       int64 // a datagram in either direction
+	lastActive int64 // last datagram in either direction
 }
 
-// complete tells whether nothing more is expected. It lets the client go when it has sent all that may.
+// complete reports whether the flow expects no more datagrams. It detaches the client once that has sent its allowed
+// number.
 func (l *Listener) complete(f *flow) bool {
 	if f.Flow.Requests > 0 {
 		if f.Counts.Requests.Datagrams < int64(f.Flow.Requests) {
 			return false
 		}
-		l.release(f)
+		l.detachClient(f)
 	}
-	return f.Flow.Responses >= 0 && f.answered()
+	return f.Flow.Responses >= 0 && f.hasAllResponses()
 }
 
-func (f *flow) answered() bool {
+func (f *flow) hasAllResponses() bool {
 	return f.Flow.Responses < 0 || f.Counts.Responses.Datagrams >= int64(f.Flow.Responses)*f.Counts.Requests.Datagrams
 }
 
-// mostKept bounds the bytes of datagrams that are kept for another server.
-const mostKept = 64 << 20
+// maxRetryBytes limits the total size of the datagrams saved for retries.
+const maxRetryBytes = 64 << 20
 
-// keep copies a datagram for the next server, in place of the one before. An ICMP error does not say which datagram was refused,
-// so only the latest is known not to have been delivered.
-func (l *Listener) keep(f *flow, data []byte) {
-	if f.latest == nil || len(data) > cap(f.latest) {
-		if l.forget(f); l.kept+len(data) > mostKept {
+// saveForRetry copies a datagram for the next server, replacing the previous one. An ICMP error does not say which
+// datagram was refused, so only the latest is known to be undelivered.
+func (l *Listener) saveForRetry(f *flow, data []byte) {
+	if f.retryData == nil || len(data) > cap(f.retryData) {
+		if l.dropRetryData(f); l.retryBytes+len(data) > maxRetryBytes {
 			return
 		}
-		f.latest = make([]byte, len(data))
-		l.kept += len(data)
+		f.retryData = make([]byte, len(data))
+		l.retryBytes += len(data)
 	}
-	f.latest = append(f.latest[:0], data...)
+	f.retryData = append(f.retryData[:0], data...)
 }
 
-func (l *Listener) forget(f *flow) {
-	l.kept -= cap(f.latest)
-	f.latest = nil
+func (l *Listener) dropRetryData(f *flow) {
+	l.retryBytes -= cap(f.retryData)
+	f.retryData = nil
 }
 
-// trialTime is how long an ICMP error may take to arrive.
-const trialTime = int64(time.Second)
+// icmpWait is how long an ICMP error may take to arrive.
+const icmpWait = int64(time.Second)
 
-func (f *flow) reached() {
-	if f.trial != 0 {
-		f.trial = 0
-		f.Owner.Reached()
+func (f *flow) markReachable() {
+	if f.confirmAt != 0 {
+		f.confirmAt = 0
+		f.Owner.OnReachable()
 	}
 }
 
-// release lets the client begin another flow.
-func (l *Listener) release(f *flow) {
-	if f.bound {
+// detachClient makes the client's next datagram start a new flow.
+func (l *Listener) detachClient(f *flow) {
+	if f.attached {
 		delete(l.clients, f.client)
-		f.bound = false
+		f.attached = false
 	}
 }
 
-// queue holds flows of one timeout, the one that was silent for longest first. Those with a single datagram of the client have
-// one of their own.
-type queue struct {
-	timeout int64
-	known   bool
-	ends    flow // whose next is the first flow, and whose prev is the last
+// lruList holds the flows that share a timeout, least recently active first. Flows with only one client datagram are
+// kept in a separate list.
+type lruList struct {
+	timeout     int64
+	established bool
+	root        flow // sentinel: next is the first flow, prev the last
 }
 
-func (f *flow) leave() { f.prev.next, f.next.prev = f.next, f.prev }
+func (f *flow) unlink() { f.prev.next, f.next.prev = f.next, f.prev }
 
-// touch notes a datagram, which puts the flow last in its queue.
+// touch records activity and moves the flow to the end of its list.
 func (l *Listener) touch(f *flow) {
-	if known := f.Counts.Requests.Datagrams > 1; f.queue == nil || f.queue.known != known {
-		if f.queue != nil {
-			f.leave()
+	if established := f.Counts.Requests.Datagrams > 1; f.list == nil || f.list.established != established {
+		if f.list != nil {
+			f.unlink()
 		}
-		f.queue = l.queueOf(int64(f.Timeout), known)
+		f.list = l.listFor(int64(f.Timeout), established)
 	} else {
-		f.leave()
+		f.unlink()
 	}
-	ends := &f.queue.ends
-	f.prev, f.next = ends.prev, ends
-	f.prev.next, ends.prev = f, f
-	f.last = l.now
+	root := &f.list.root
+	f.prev, f.next = root.prev, root
+	f.prev.next, root.prev = f, f
+	f.lastActive = l.now
 }
 
-func (l *Listener) queueOf(timeout int64, known bool) *queue {
-	for _, q := range l.queues {
-		if q.timeout == timeout && q.known == known {
+func (l *Listener) listFor(timeout int64, established bool) *lruList {
+	for _, q := range l.lists {
+		if q.timeout == timeout && q.established == established {
 			return q
 		}
 	}
-	q := &queue{timeout: timeout, known: known}
-	q.ends.prev, q.ends.next = &q.ends, &q.ends
-	l.queues = append(l.queues, q)
+	q := &lruList{timeout: timeout, established: established}
+	q.root.prev, q.root.next = &q.root, &q.root
+	l.lists = append(l.lists, q)
 	return q
 }
 
-// first is the flow of a queue that was silent for longest, or nil.
-func (q *queue) first() *flow {
-	if q.ends.next == &q.ends {
+// first returns the least recently active flow, or nil.
+func (q *lruList) first() *flow {
+	if q.root.next == &q.root {
 		return nil
 	}
-	return q.ends.next
+	return q.root.next
 }
 
-// makeRoom ends a flow for another, and reports whether there was one.
-func (l *Listener) makeRoom() bool {
-	var out *flow
-	for _, q := range l.queues {
+// evictOne closes one flow to make room, and reports whether there was one.
+func (l *Listener) evictOne() bool {
+	var victim *flow
+	for _, q := range l.lists {
 		f := q.first()
-		if f != nil && (out == nil || !q.known && out.queue.known || q.known == out.queue.known && f.last < out.last) {
-			out = f
+		if f != nil && (victim == nil || !q.established && victim.list.established || q.established == victim.list.established && f.lastActive < victim.lastActive) {
+			victim = f
 		}
 	}
-	if out != nil {
-		l.end(out, ErrFull)
+	if victim != nil {
+		l.closeFlow(victim, ErrEvicted)
 	}
-	return out != nil
+	return victim != nil
 }
 
-// expire ends the flows that were silent for too long, and sees to it that the next such is noticed.
+// expire closes the flows that have timed out and schedules the next expiry.
 func (l *Listener) expire() {
-	l.due = 0
-	l.resume()
-	for _, q := range l.queues {
+	l.nextExpiry = 0
+	l.resumeThrottled()
+	for _, q := range l.lists {
 		for f := q.first(); f != nil; f = q.first() {
-			if end := f.last + q.timeout; end > l.now {
+			if end := f.lastActive + q.timeout; end > l.now {
 				l.wakeAt(end)
 				break
 			}
-			if f.downloadDue > l.now && q.timeout > 0 { // it is not silent by itself
+			if f.downloadDue > l.now && q.timeout > 0 { // idle only because of the rate limit
 				l.touch(f)
 				continue
 			}
 			var err error
-			if !f.answered() {
-				err = ErrSilent
+			if !f.hasAllResponses() {
+				err = ErrTimeout
 			}
-			l.end(f, err)
+			l.closeFlow(f, err)
 		}
 	}
-	if l.due == 0 {
+	if l.nextExpiry == 0 {
 		l.setDeadline(time.Time{})
 	}
 }
 
-// wakeAt makes expire be called at a time, if nothing does before.
+// wakeAt schedules expire to run no later than end.
 func (l *Listener) wakeAt(end int64) {
-	if l.due == 0 || end < l.due {
-		l.due = end
+	if l.nextExpiry == 0 || end < l.nextExpiry {
+		l.nextExpiry = end
 		l.setDeadline(time.Now().Add(time.Duration(end - l.now)))
 	}
 }

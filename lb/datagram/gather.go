@@ -9,20 +9,20 @@ import (
 )
 
 const (
-	// gatherFrom is from how many datagrams a turn on others are worth waiting for.
-	gatherFrom = 2
-	// gatherEach is how long for each of them. The kernel adds some 50 µs, see PR_SET_TIMERSLACK.
-	gatherEach = 3 * time.Microsecond
+	// coalesceThreshold is the number of datagrams per round from which waiting for more pays off.
+	coalesceThreshold = 2
+	// coalesceDelay is the wait per datagram. The kernel adds about 50 µs; see PR_SET_TIMERSLACK.
+	coalesceDelay = 3 * time.Microsecond
 )
 
-// gather waits a moment while many datagrams come, so that the next turn has more of them: each turn has its cost, and so has each
-// waking of those who get them. A datagram with its answer costs a fifth less by it (udp of the bench), and may take 50 to 150 µs
-// longer. What a full turn has left behind is not kept waiting, nor are newcomers.
-func (l *Listener) gather() {
-	if l.taken < gatherFrom || l.taken >= batchSize || l.newcomers.any() {
+// coalesce sleeps briefly under load so that the next round handles more datagrams, which amortizes the cost of the
+// round and of waking the receivers. It makes a request and its response a fifth cheaper (benchmark udp) and may add 50
+// to 150 µs of latency. It does not sleep after a full batch or while new clients are queued.
+func (l *Listener) coalesce() {
+	if l.received < coalesceThreshold || l.received >= batchSize || l.backlog.nonEmpty() {
 		return
 	}
 	runtime.Gosched()
-	moment := unix.NsecToTimespec(int64(l.taken) * int64(gatherEach))
-	_, _, _ = unix.RawSyscall(unix.SYS_NANOSLEEP, uintptr(unsafe.Pointer(&moment)), 0, 0)
+	delay := unix.NsecToTimespec(int64(l.received) * int64(coalesceDelay))
+	_, _, _ = unix.RawSyscall(unix.SYS_NANOSLEEP, uintptr(unsafe.Pointer(&delay)), 0, 0)
 }

@@ -16,72 +16,72 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Options of a Listener.
+// Options configures a Listener.
 type Options struct {
-	Opener Opener
-	Flows  int     // at a time, at most; 0 is 65,536
-	Budget *Budget // which may not allow as many; nil: one of its own
-	// Report takes errors that end nothing but a datagram.
+	Opener   Opener
+	MaxFlows int     // 0 means 65,536
+	Budget   *Budget // may lower the limit; if nil, the listener gets its own
+	// Report receives errors that cost at most a datagram.
 	Report func(error)
 }
 
-// Listener passes the datagrams of one listening socket.
+// Listener proxies the datagrams of one listening socket.
 type Listener struct {
 	Options
-	socket *os.File // kept, so that its descriptor is
-	fd     int
-	bound  netip.AddrPort
-	ending atomic.Bool
-	paused atomic.Bool // see Pause
-	ended  chan struct{}
+	socket  *os.File // referenced to keep its descriptor open
+	fd      int
+	bound   netip.AddrPort
+	closing atomic.Bool
+	paused  atomic.Bool // see Pause
+	done    chan struct{}
 
-	// What follows is for the goroutine of serve.
-	epoll     *epoll.Instance
-	taking    func([]epoll.Event) // take, bound once
-	now       int64
-	requests  *batch
-	headed    [2]unix.Iovec // a flow's head and its first datagram
-	replies   *batch
-	gathered  int // replies that wait to be sent
-	clients   map[client]*flow
-	flows     []*flow      // by descriptor
-	open      atomic.Int64 // of them; the budget reads it
-	kept      int          // bytes of datagrams kept for another server
-	queues    []*queue
-	told      int64 // when lost has reported last
-	due       int64 // when expire is called at the latest; 0: never
-	newcomers waiting
-	turn      int                 // how often datagrams were taken
-	taken     int                 // how many the last time
-	aside     map[client][][]byte // newcomers who are decided on elsewhere, and what they have sent since
-	paced     []*flow             // whose servers are not listened to for a while; the next to go on first
+	// The following fields belong to the serve goroutine.
+	epoll            *epoll.Instance
+	handleEventsFunc func([]epoll.Event) // handleEvents, allocated once
+	now              int64
+	requests         *batch
+	headerIovecs     [2]unix.Iovec // a flow's Header and its first datagram
+	responses        *batch
+	unsent           int // responses waiting to be sent
+	clients          map[clientKey]*flow
+	flows            []*flow      // by descriptor
+	open             atomic.Int64 // number of flows; read by the budget
+	retryBytes       int          // total size of the flows' retryData
+	lists            []*lruList
+	lastDropReport   int64
+	nextExpiry       int64 // when expire must run next; 0 means never
+	backlog          backlog
+	round            int                    // number of handleEvents calls
+	received         int                    // datagrams in the last round
+	opening          map[clientKey][][]byte // clients in OpenAsync, with their buffered datagrams
+	throttled        []*flow                // flows paused by their download rate, earliest due first
 
-	news    atomic.Bool // there is something in decided, or the budget wants flows ended
-	mu      sync.Mutex
-	decided []decision
-	shut    bool // nobody looks at decided any more
+	hasPending  atomic.Bool // openResults is not empty, or the budget is exceeded
+	mu          sync.Mutex
+	openResults []openResult
+	stopped     bool // openResults is no longer read
 }
 
-// newFlows is how many flows begin before the sockets are looked at again, while datagrams wait there.
-const newFlows = 8
+// newFlowsPerRound is how many queued clients get a flow before the sockets are polled again.
+const newFlowsPerRound = 8
 
-// Serve passes the datagrams of a socket until Close. The socket stays the caller's, who must not close it before. It should be a
-// blocking one: Go's poller, which wakes for all others, has nothing to do with it.
+// Serve proxies a socket's datagrams until Close. The caller still owns the socket and must not close it earlier. It
+// should be in blocking mode, so that Go's netpoller does not also wake up for it.
 func Serve(socket *os.File, o Options) (*Listener, error) {
-	if o.Flows == 0 {
-		o.Flows = 1 << 16
+	if o.MaxFlows == 0 {
+		o.MaxFlows = 1 << 16
 	}
 	if o.Budget == nil {
 		o.Budget = NewBudget()
 	}
-	l := &Listener{Options: o, socket: socket, ended: make(chan struct{}), clients: make(map[client]*flow), aside: make(map[client][][]byte)}
+	l := &Listener{Options: o, socket: socket, done: make(chan struct{}), clients: make(map[clientKey]*flow), opening: make(map[clientKey][][]byte)}
 	raw, err := socket.SyscallConn()
 	if err != nil {
 		return nil, err
 	}
-	var prepared error
-	err = raw.Control(func(fd uintptr) { prepared = l.prepare(int(fd)) })
-	if err = errors.Join(err, prepared); err != nil {
+	var initErr error
+	err = raw.Control(func(fd uintptr) { initErr = l.init(int(fd)) })
+	if err = errors.Join(err, initErr); err != nil {
 		return nil, errors.Join(err, l.free())
 	}
 	l.Budget.add(l)
@@ -89,8 +89,8 @@ func Serve(socket *os.File, o Options) (*Listener, error) {
 	return l, nil
 }
 
-// prepare makes all that the goroutine needs.
-func (l *Listener) prepare(fd int) (err error) {
+// init allocates what the serve goroutine needs.
+func (l *Listener) init(fd int) (err error) {
 	l.fd = fd
 	at, err := unix.Getsockname(fd)
 	if err != nil {
@@ -100,9 +100,9 @@ func (l *Listener) prepare(fd int) (err error) {
 	case *unix.SockaddrInet4:
 		l.bound = netip.AddrPortFrom(netip.AddrFrom4(at.Addr), uint16(at.Port))
 	case *unix.SockaddrInet6:
-		l.bound = netip.AddrPortFrom(zoned(at.Addr, at.ZoneId), uint16(at.Port))
+		l.bound = netip.AddrPortFrom(addrWithZone(at.Addr, at.ZoneId), uint16(at.Port))
 	}
-	if l.bound.Addr().IsUnspecified() { // each client may have reached another address
+	if l.bound.Addr().IsUnspecified() { // clients may send to different local addresses
 		level, option := unix.IPPROTO_IP, unix.IP_PKTINFO
 		if l.bound.Addr().Is6() {
 			level, option = unix.IPPROTO_IPV6, unix.IPV6_RECVPKTINFO
@@ -114,7 +114,7 @@ func (l *Listener) prepare(fd int) (err error) {
 	if l.requests, err = newBatch(true); err != nil {
 		return err
 	}
-	if l.replies, err = newBatch(false); err != nil {
+	if l.responses, err = newBatch(false); err != nil {
 		return err
 	}
 	if l.epoll, err = epoll.Open(); err != nil {
@@ -128,7 +128,7 @@ func (l *Listener) free() error {
 	if l.epoll != nil {
 		errs = append(errs, l.epoll.Close())
 	}
-	for _, b := range []*batch{l.requests, l.replies} {
+	for _, b := range []*batch{l.requests, l.responses} {
 		if b != nil {
 			errs = append(errs, b.free())
 		}
@@ -136,34 +136,34 @@ func (l *Listener) free() error {
 	return errors.Join(errs...)
 }
 
-// Close ends all flows, and returns when nothing uses the socket any more.
+// Close closes all flows and returns once the socket is no longer in use.
 func (l *Listener) Close() error {
-	l.ending.Store(true)
+	l.closing.Store(true)
 	err := l.epoll.Close()
-	<-l.ended
+	<-l.done
 	return err
 }
 
 func (l *Listener) serve() {
-	defer close(l.ended)
-	l.taking = l.take
+	defer close(l.done)
+	l.handleEventsFunc = l.handleEvents
 	for {
-		err := l.epoll.Wait(l.round)
+		err := l.epoll.Wait(l.runRounds)
 		l.now = wire.Now()
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			break
 		}
-		l.adopt()
+		l.applyPending()
 		l.expire()
 	}
-	l.abandon()
+	l.dropPending()
 	defer l.Budget.remove(l)
 	for _, f := range l.flows {
 		if f != nil {
-			l.end(f, ErrClosed)
+			l.closeFlow(f, ErrClosed)
 		}
 	}
-	l.report(errors.Join(l.requests.free(), l.replies.free()))
+	l.report(errors.Join(l.requests.free(), l.responses.free()))
 }
 
 func (l *Listener) report(err error) {
@@ -172,101 +172,102 @@ func (l *Listener) report(err error) {
 	}
 }
 
-// lost reports why a datagram was lost, once a second at most: clients can bring it about as often as they like.
-func (l *Listener) lost(err error) {
-	if l.told == 0 || l.now-l.told >= int64(time.Second) {
-		l.told = l.now
+// reportDrop reports why a datagram was dropped, at most once a second, since clients can trigger drops at will.
+func (l *Listener) reportDrop(err error) {
+	if l.lastDropReport == 0 || l.now-l.lastDropReport >= int64(time.Second) {
+		l.lastDropReport = l.now
 		l.report(err)
 	}
 }
 
-// round empties sockets that have datagrams, and those that get some meanwhile.
-func (l *Listener) round(list []epoll.Event) {
-	l.take(list)
-	for before := 0; (l.turn != before || l.newcomers.any()) && !l.ending.Load(); {
-		before = l.turn
-		l.welcome()
-		l.gather()
-		l.report(l.epoll.Look(l.taking))
+// runRounds handles ready sockets and polls again until none has datagrams.
+func (l *Listener) runRounds(list []epoll.Event) {
+	l.handleEvents(list)
+	for before := 0; (l.round != before || l.backlog.nonEmpty()) && !l.closing.Load(); {
+		before = l.round
+		l.openBacklog()
+		l.coalesce()
+		l.report(l.epoll.Poll(l.handleEventsFunc))
 	}
 }
 
-// take empties sockets as far as a batch goes.
-func (l *Listener) take(list []epoll.Event) {
-	l.turn++
-	l.taken = 0
+// handleEvents runs one round: it reads up to a batch from each ready socket.
+func (l *Listener) handleEvents(list []epoll.Event) {
+	l.round++
+	l.received = 0
 	l.now = wire.Now()
-	if l.due > 0 && l.now >= l.due { // there may be no pause in which the deadline is seen
+	if l.nextExpiry > 0 && l.now >= l.nextExpiry { // under constant load the deadline may never fire
 		l.expire()
 	}
-	if l.news.Load() {
-		l.adopt()
+	if l.hasPending.Load() {
+		l.applyPending()
 	}
 	clients := false
 	for _, e := range list {
 		if fd := int(e.Fd); fd == l.fd {
 			clients = !l.paused.Load()
 		} else if fd < len(l.flows) && l.flows[fd] != nil {
-			l.collect(l.flows[fd])
+			l.readResponses(l.flows[fd])
 		}
 	}
-	l.deliver()
+	l.flushResponses()
 	if clients {
-		l.receive()
+		l.readRequests()
 	}
 }
 
-// collect takes replies of a server: one, which is most often all there is, and all if there were more the last time.
-func (l *Listener) collect(f *flow) {
-	n, err := l.replies.receive(int(f.fd), l.gathered, f.turn != l.turn-1 || f.DownloadRate > 0)
-	f.turn = l.turn
-	if err == unix.EMSGSIZE { // a router tells of one that was sent; the next are cut to its size
-		l.lost(os.NewSyscallError("send", err))
+// readResponses reads a server's responses: usually just one, or all available if the socket was also ready in the
+// previous round.
+func (l *Listener) readResponses(f *flow) {
+	n, err := l.responses.receive(int(f.fd), l.unsent, f.lastRound != l.round-1 || f.DownloadRate > 0)
+	f.lastRound = l.round
+	if err == unix.EMSGSIZE { // an ICMP error for an earlier datagram; later ones are fragmented to the path MTU
+		l.reportDrop(os.NewSyscallError("send", err))
 	} else if err != nil && err != unix.EAGAIN {
-		l.move(f, os.NewSyscallError("recv", err))
+		l.failover(f, os.NewSyscallError("recv", err))
 	}
 	if err != nil {
 		return
 	}
-	l.taken += n
+	l.received += n
 	for range n {
-		f.Counts.Responses.add(int(l.replies.messages[l.gathered].Len))
-		l.replies.reply(l.gathered, &f.client)
-		l.gathered++
+		f.Counts.Responses.add(int(l.responses.messages[l.unsent].Len))
+		l.responses.prepareResponse(l.unsent, &f.client)
+		l.unsent++
 	}
 	if f.First == 0 {
 		f.First = l.now
-		l.forget(f)
-		f.reached()
+		l.dropRetryData(f)
+		f.markReachable()
 	}
 	f.Last = l.now
 	l.touch(f)
 	if l.complete(f) {
-		l.end(f, nil)
+		l.closeFlow(f, nil)
 	} else if f.DownloadRate > 0 {
-		l.pace(f, int(l.replies.messages[l.gathered-1].Len))
+		l.throttle(f, int(l.responses.messages[l.unsent-1].Len))
 	}
-	if l.gathered == batchSize {
-		l.deliver()
+	if l.unsent == batchSize {
+		l.flushResponses()
 	}
 }
 
-// deliver sends the replies that were gathered.
-func (l *Listener) deliver() {
-	for sent := 0; sent < l.gathered; {
-		n, err := send(l.fd, l.replies.messages[sent:l.gathered])
+// flushResponses sends the batched responses.
+func (l *Listener) flushResponses() {
+	for sent := 0; sent < l.unsent; {
+		n, err := send(l.fd, l.responses.messages[sent:l.unsent])
 		if err != nil {
-			l.lost(os.NewSyscallError("sendmsg", err))
-			n = 1 // which is lost
+			l.reportDrop(os.NewSyscallError("sendmsg", err))
+			n = 1 // skip the failed datagram
 		}
 		sent += n
 	}
-	l.replies.renew(l.gathered)
-	l.gathered = 0
+	l.responses.reset(l.unsent)
+	l.unsent = 0
 }
 
-// receive takes datagrams of clients.
-func (l *Listener) receive() {
+// readRequests reads and forwards a batch of client datagrams.
+func (l *Listener) readRequests() {
 	n, err := l.requests.receive(l.fd, 0, false)
 	if err != nil {
 		if err != unix.EAGAIN {
@@ -274,12 +275,12 @@ func (l *Listener) receive() {
 		}
 		return
 	}
-	l.taken += n
+	l.received += n
 	busy := n == batchSize
 	for i := 0; i < n; {
 		from := &l.requests.from[i]
-		if l.clients[*from] == nil && (busy || l.newcomers.any()) {
-			l.newcomers.add(from, l.requests.data(i))
+		if l.clients[*from] == nil && (busy || l.backlog.nonEmpty()) {
+			l.backlog.add(from, l.requests.data(i))
 			i++
 			continue
 		}
@@ -287,84 +288,85 @@ func (l *Listener) receive() {
 		for end < n && l.requests.from[end] == *from {
 			end++
 		}
-		i += l.pass(from, i, end)
+		i += l.dispatch(from, i, end)
 	}
-	l.requests.renew(n)
+	l.requests.reset(n)
 }
 
-// welcome begins flows for some of those who stood back. All that one of them has sent goes with it, lest the next overtake it.
-func (l *Listener) welcome() {
-	for range newFlows {
-		for n := l.newcomers.next(); n != nil; n = l.newcomers.behind(n) {
-			if l.passKept(&n.client, l.newcomers.data(n)); l.clients[n.client] == nil {
+// openBacklog opens flows for some queued clients. It forwards all of a client's queued datagrams together, so that
+// newer ones cannot overtake them.
+func (l *Listener) openBacklog() {
+	for range newFlowsPerRound {
+		for n := l.backlog.next(); n != nil; n = l.backlog.nextOfClient(n) {
+			if l.dispatchBuffered(&n.clientKey, l.backlog.data(n)); l.clients[n.clientKey] == nil {
 				break
 			}
 		}
 	}
 }
 
-// passKept is pass for a datagram that was kept.
-func (l *Listener) passKept(from *client, data []byte) {
+// dispatchBuffered calls dispatch for a buffered datagram.
+func (l *Listener) dispatchBuffered(from *clientKey, data []byte) {
 	l.load(data)
-	l.pass(from, 0, 1)
-	l.requests.renew(1)
+	l.dispatch(from, 0, 1)
+	l.requests.reset(1)
 }
 
-// load makes a datagram that was kept the first of requests.
+// load puts a buffered datagram in the first slot of l.requests.
 func (l *Listener) load(data []byte) {
 	l.requests.messages[0].Len = uint32(len(data))
 	if len(data) > 0 {
-		l.requests.parts[0].Base = &data[0]
+		l.requests.iovecs[0].Base = &data[0]
 	}
 }
 
-// pass sends datagrams of one client to its server, and returns how many are done with.
-func (l *Listener) pass(from *client, i, end int) int {
+// dispatch sends one client's datagrams to its server, opening a flow if necessary, and returns how many it consumed.
+func (l *Listener) dispatch(from *clientKey, i, end int) int {
 	f := l.clients[*from]
-	if f != nil && f.Owner.Over() {
-		l.end(f, ErrOver)
+	if f != nil && f.Owner.ShouldClose() {
+		l.closeFlow(f, ErrClosedByOwner)
 		f = nil
 	}
 	if f != nil {
 		if n := l.forward(f, i, end); n > 0 {
 			return n
 		}
-		// What failed is an earlier datagram, of which the system tells now. This one may find another server.
+		// The error belongs to an earlier datagram. This one may get another server.
 	}
-	if f = l.begin(from, i); f == nil {
+	if f = l.openFlow(from, i); f == nil {
 		return 1
 	}
 	return max(1, l.forward(f, i, end))
 }
 
-// forward is pass by an existing flow. It returns 0 when the flow has failed, and so ended.
+// forward sends datagrams on an existing flow. It returns 0 if the flow has failed and was closed.
 func (l *Listener) forward(f *flow, i, end int) (n int) {
 	if f.Flow.Requests > 0 {
 		end = min(end, i+f.Flow.Requests-int(f.Counts.Requests.Datagrams))
 	}
-	if f.Flow.Responses == 0 || f.Counts.Requests.Datagrams == 0 { // each datagram is all of a flow, or the first tries the server
+	if f.Flow.Responses == 0 || f.Counts.Requests.Datagrams == 0 { // one flow per datagram, or the first one probes the server
 		end = i + 1
 	}
 	if f.UploadRate > 0 {
 		if f.uploadDue > l.now {
-			return 1 // dropped: the socket is that of all clients, and cannot wait for one
+			return 1 // dropped: the shared socket cannot apply backpressure to one client
 		}
 		f.uploadDue, end = l.dueAfter(f.uploadDue, len(l.requests.data(i)), f.UploadRate), i+1
 	}
 	for k := i; k < end; k++ {
-		l.requests.forward(k)
+		l.requests.prepareForward(k)
 	}
 	n, err := l.send(f, i, end)
 	for err != nil {
-		if !l.move(f, err) {
+		if !l.failover(f, err) {
 			return 0
 		}
 		n, err = l.send(f, i, end)
 	}
 	if f.First == 0 {
-		l.keep(f, l.requests.data(i+n-1))
-		if l.now >= f.trial {
-			f.reached()
+		l.saveForRetry(f, l.requests.data(i+n-1))
+		if l.now >= f.confirmAt {
+			f.markReachable()
 		}
 	}
 	for k := range n {
@@ -372,79 +374,79 @@ func (l *Listener) forward(f *flow, i, end int) (n int) {
 	}
 	l.touch(f)
 	if l.complete(f) {
-		l.end(f, nil)
+		l.closeFlow(f, nil)
 	}
 	return n
 }
 
-// send sends datagrams by the socket of a flow, the first one with the flow's head in front. An error is one for which the server
-// is to blame.
+// send writes datagrams to a flow's socket, prepending the flow's Header to the first. It returns only errors
+// attributable to the server.
 func (l *Listener) send(f *flow, i, end int) (n int, err error) {
-	if len(f.Head) > 0 {
+	if len(f.Header) > 0 {
 		end = i + 1
-		l.headed[0].Base, l.headed[1] = &f.Head[0], l.requests.parts[i]
-		l.headed[0].SetLen(len(f.Head))
-		l.requests.messages[i].Hdr.Iov = &l.headed[0]
-		l.requests.messages[i].Hdr.SetIovlen(len(l.headed))
+		l.headerIovecs[0].Base, l.headerIovecs[1] = &f.Header[0], l.requests.iovecs[i]
+		l.headerIovecs[0].SetLen(len(f.Header))
+		l.requests.messages[i].Hdr.Iov = &l.headerIovecs[0]
+		l.requests.messages[i].Hdr.SetIovlen(len(l.headerIovecs))
 	}
 	if f.Path == "" {
 		n, err = send(int(f.fd), l.requests.messages[i:end])
-	} else { // it is full for as long as its server reads nothing
-		n, err = transfer(unix.SYS_SENDMMSG, int(f.fd), l.requests.messages[i:end])
+	} else { // do not wait: a Unix socket stays full while its server does not read
+		n, err = mmsg(unix.SYS_SENDMMSG, int(f.fd), l.requests.messages[i:end])
 	}
-	if len(f.Head) > 0 {
-		l.requests.messages[i].Len = uint32(l.headed[1].Len) // the kernel counts the head, too
+	if len(f.Header) > 0 {
+		l.requests.messages[i].Len = uint32(l.headerIovecs[1].Len) // the kernel's count includes the header
 	}
 	switch err {
 	case nil:
-		f.Head = nil
+		f.Header = nil
 		return n, nil
-	case unix.EAGAIN, unix.EMSGSIZE, unix.ENOBUFS: // lost, as on any way
-		l.lost(os.NewSyscallError("send", err))
+	case unix.EAGAIN, unix.EMSGSIZE, unix.ENOBUFS: // ordinary packet loss
+		l.reportDrop(os.NewSyscallError("send", err))
 		return 1, nil
 	}
 	return 0, os.NewSyscallError("send", err)
 }
 
-// begin opens a flow for a client; nil: the datagram is dropped, or waits.
-func (l *Listener) begin(from *client, i int) *flow {
-	if l.keepAside(from, l.requests.data(i)) {
+// openFlow opens a flow for a client. It returns nil if the datagram is dropped or buffered.
+func (l *Listener) openFlow(from *clientKey, i int) *flow {
+	if l.bufferIfOpening(from, l.requests.data(i)) {
 		return nil
 	}
-	way, answer, ok := l.Opener.Open(&Newcomer{
-		Client: from.name.address(), Local: from.reached(l.bound), First: l.requests.data(i), listener: l, from: from,
+	spec, response, ok := l.Opener.Open(&NewClient{
+		Client: from.remote.address(), Local: from.localAddr(l.bound), First: l.requests.data(i), listener: l, from: from,
 	})
 	if !ok {
-		if answer != nil {
-			l.answer(from, answer)
+		if response != nil {
+			l.respond(from, response)
 		}
 		return nil
 	}
-	return l.install(from, way)
+	return l.startFlow(from, spec)
 }
 
-// install makes a flow that was opened one at work; nil: no server could be reached.
-func (l *Listener) install(from *client, way Flow) *flow {
-	if l.open.Load() >= int64(l.Flows) {
-		l.makeRoom()
+// startFlow activates an opened flow. It returns nil if no server could be reached.
+func (l *Listener) startFlow(from *clientKey, spec Flow) *flow {
+	if l.open.Load() >= int64(l.MaxFlows) {
+		l.evictOne()
 	}
 	l.count(1)
-	l.shed()
-	f := &flow{Flow: way, client: *from, bound: true, fd: -1, uploadDue: math.MinInt64, downloadDue: math.MinInt64}
+	l.enforceBudget()
+	f := &flow{Flow: spec, client: *from, attached: true, fd: -1, uploadDue: math.MinInt64, downloadDue: math.MinInt64}
 	err := l.connect(f)
-	if (errors.Is(err, unix.EMFILE) || errors.Is(err, unix.EAGAIN)) && l.makeRoom() { // no descriptor is left, or no port
+	if (errors.Is(err, unix.EMFILE) || errors.Is(err, unix.EAGAIN)) && l.evictOne() { // out of descriptors or ports
 		err = l.connect(f)
 	}
 	l.clients[f.client] = f
 	l.touch(f)
 	l.wakeAt(l.now + int64(f.Timeout))
-	if err != nil && !l.move(f, err) {
+	if err != nil && !l.failover(f, err) {
 		return nil
 	}
 	return f
 }
 
-// connect gives a flow a socket.
+// connect creates a flow's upstream socket.
 func (l *Listener) connect(f *flow) error {
 	fd, err := dial(&f.Flow)
 	if err != nil {
@@ -456,7 +458,7 @@ func (l *Listener) connect(f *flow) error {
 	for fd >= len(l.flows) {
 		l.flows = append(l.flows, make([]*flow, max(64, len(l.flows)))...)
 	}
-	f.fd, l.flows[fd], f.trial = int32(fd), f, l.now+trialTime
+	f.fd, l.flows[fd], f.confirmAt = int32(fd), f, l.now+icmpWait
 	return nil
 }
 
@@ -471,49 +473,50 @@ func (l *Listener) disconnect(f *flow) {
 	f.fd = -1
 }
 
-// move takes a flow to another server when one has failed. Where there is none, or the client has had answers, it ends the flow.
-func (l *Listener) move(f *flow, why error) bool {
+// failover moves a flow to the next server after a failure. It closes the flow instead if there is none or the client
+// has already had a response.
+func (l *Listener) failover(f *flow, cause error) bool {
 	for f.Counts.Responses.Datagrams == 0 {
-		next, ok := f.Owner.Next(why)
+		next, ok := f.Owner.NextServer(cause)
 		if !ok {
 			break
 		}
 		l.disconnect(f)
 		f.Flow = next
-		if why = l.connect(f); why == nil && f.latest != nil {
-			_, err := unix.Write(int(f.fd), slices.Concat(f.Head, f.latest))
-			f.Head, why = nil, os.NewSyscallError("send", err)
+		if cause = l.connect(f); cause == nil && f.retryData != nil {
+			_, err := unix.Write(int(f.fd), slices.Concat(f.Header, f.retryData))
+			f.Header, cause = nil, os.NewSyscallError("send", err)
 		}
-		if why == nil {
+		if cause == nil {
 			return true
 		}
 	}
-	l.end(f, why)
+	l.closeFlow(f, cause)
 	return false
 }
 
-// answer sends a client words of our own.
-func (l *Listener) answer(to *client, words []byte) {
-	l.replies.messages[0].Len = uint32(copy(l.replies.room[:slotSize], words))
-	l.replies.reply(0, to)
-	l.gathered = 1
-	l.deliver()
+// respond sends a locally generated datagram to a client.
+func (l *Listener) respond(to *clientKey, payload []byte) {
+	l.responses.messages[0].Len = uint32(copy(l.responses.buf[:slotSize], payload))
+	l.responses.prepareResponse(0, to)
+	l.unsent = 1
+	l.flushResponses()
 }
 
-// end ends a flow, if it has not ended.
-func (l *Listener) end(f *flow, why error) {
-	l.release(f)
-	f.leave()
-	l.unpace(f)
-	l.forget(f)
+// closeFlow releases a flow's resources and notifies its owner.
+func (l *Listener) closeFlow(f *flow, cause error) {
+	l.detachClient(f)
+	f.unlink()
+	l.removeThrottled(f)
+	l.dropRetryData(f)
 	l.disconnect(f)
 	l.count(-1)
-	f.Owner.Ended(&f.Counts, why)
+	f.Owner.OnClose(&f.Counts, cause)
 }
 
 func (l *Listener) setDeadline(t time.Time) {
-	_ = l.epoll.SetDeadline(t) // fails when it was closed, and nothing needs it then
-	if l.news.Load() {         // whose waking may just have been undone
+	_ = l.epoll.SetDeadline(t) // fails only if closed
+	if l.hasPending.Load() {   // a concurrent wake may just have been overwritten
 		_ = l.epoll.SetDeadline(time.Unix(1, 0))
 	}
 }

@@ -15,32 +15,32 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// patience bounds every wait for what is to come.
-const patience = 20 * time.Second
+// testTimeout bounds every wait.
+const testTimeout = 20 * time.Second
 
-// house opens flows to servers in turn, and takes down how they ended.
-type house struct {
+// fakeOpener opens flows to its servers round-robin and records how they end.
+type fakeOpener struct {
 	flow    Flow
 	servers []netip.AddrPort
 
-	mu     sync.Mutex
-	opened int
-	local  netip.AddrPort
-	ended  chan ending
-	over   bool
-	slow   chan struct{} // closed when a client that says so may go on
-	next   bool          // there is another server for who has met a dead one
+	mu          sync.Mutex
+	opened      int
+	local       netip.AddrPort
+	ended       chan flowResult
+	shouldClose bool
+	slow        chan struct{} // closed to let a client that sent "slow" proceed
+	failover    bool          // offer another server after a failure
 }
 
-type ending struct {
+type flowResult struct {
 	Counts
 	err error
 }
 
-func (h *house) Open(n *Newcomer) (Flow, []byte, bool) {
+func (h *fakeOpener) Open(n *NewClient) (Flow, []byte, bool) {
 	if h.slow != nil && string(n.First) == "slow" {
 		local := n.Local
-		n.Aside(func() (Flow, []byte, bool) {
+		n.OpenAsync(func() (Flow, []byte, bool) {
 			<-h.slow
 			return h.open(local, []byte("slow"))
 		})
@@ -49,7 +49,7 @@ func (h *house) Open(n *Newcomer) (Flow, []byte, bool) {
 	return h.open(n.Local, n.First)
 }
 
-func (h *house) open(local netip.AddrPort, first []byte) (Flow, []byte, bool) {
+func (h *fakeOpener) open(local netip.AddrPort, first []byte) (Flow, []byte, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.servers) == 0 {
@@ -62,49 +62,49 @@ func (h *house) open(local netip.AddrPort, first []byte) (Flow, []byte, bool) {
 	return f, nil, true
 }
 
-// seen tells how many flows there were, and the address that the last one's client reached.
-func (h *house) seen() (opened int, local netip.AddrPort) {
+// seen returns the number of flows opened and the local address of the last one.
+func (h *fakeOpener) seen() (opened int, local netip.AddrPort) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.opened, h.local
 }
 
-func (h *house) Over() bool {
+func (h *fakeOpener) ShouldClose() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.over
+	return h.shouldClose
 }
 
-func (h *house) Reached() {}
+func (h *fakeOpener) OnReachable() {}
 
-func (h *house) Next(error) (Flow, bool) {
-	if !h.next {
+func (h *fakeOpener) NextServer(error) (Flow, bool) {
+	if !h.failover {
 		return Flow{}, false
 	}
 	f, _, ok := h.open(netip.AddrPort{}, nil)
 	return f, ok
 }
 
-func (h *house) Ended(c *Counts, err error) { h.ended <- ending{*c, err} }
+func (h *fakeOpener) OnClose(c *Counts, err error) { h.ended <- flowResult{*c, err} }
 
-func (h *house) end(t *testing.T) ending {
+func (h *fakeOpener) awaitClose(t *testing.T) flowResult {
 	t.Helper()
 	select {
 	case e := <-h.ended:
 		return e
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("no flow has ended")
-		return ending{}
+		return flowResult{}
 	}
 }
 
-// serve starts a Listener on an address, for flows that last and may be answered at will, if h does not say otherwise.
-func serve(t testing.TB, address string, h *house, o Options) netip.AddrPort {
+// serve starts a Listener on address. Unless h says otherwise, flows are long-lived and allow any number of responses.
+func serve(t testing.TB, address string, h *fakeOpener, o Options) netip.AddrPort {
 	t.Helper()
 	if h.flow.Timeout == 0 {
 		h.flow.Timeout = time.Hour
 	}
-	h.ended = make(chan ending, 10000)
+	h.ended = make(chan flowResult, 10000)
 	at := netip.MustParseAddrPort(address)
 	family, sa := sockaddr(at)
 	fd, err := syscall.Socket(family, syscall.SOCK_DGRAM|syscall.SOCK_CLOEXEC, 0)
@@ -131,7 +131,7 @@ func serve(t testing.TB, address string, h *house, o Options) netip.AddrPort {
 	return l.bound
 }
 
-// server answers each datagram n times, with its name in front.
+// server responds to each datagram n times, prefixed with name.
 func server(t testing.TB, name string, n int) netip.AddrPort {
 	t.Helper()
 	conn := listenUDP(t, "127.0.0.1:0")
@@ -160,7 +160,7 @@ func listenUDP(t testing.TB, address string) *net.UDPConn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	if err := conn.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(testTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	return conn
@@ -171,7 +171,7 @@ func addressOf(c *net.UDPConn) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().Unmap(), a.Port())
 }
 
-// dialUDP is a client, which takes replies only from the address that it has asked.
+// dialUDP returns a connected client, which accepts responses only from to.
 func dialUDP(t testing.TB, to netip.AddrPort) *net.UDPConn {
 	t.Helper()
 	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
@@ -179,20 +179,20 @@ func dialUDP(t testing.TB, to netip.AddrPort) *net.UDPConn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	if err := conn.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(testTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	return conn
 }
 
-func say(t testing.TB, c net.Conn, words string) {
+func sendText(t testing.TB, c net.Conn, words string) {
 	t.Helper()
 	if _, err := c.Write([]byte(words)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func hear(t testing.TB, c net.Conn, want string) {
+func expectText(t testing.TB, c net.Conn, want string) {
 	t.Helper()
 	buf := make([]byte, 1<<16)
 	n, err := c.Read(buf)
@@ -203,7 +203,7 @@ func hear(t testing.TB, c net.Conn, want string) {
 
 func TestManyClients(t *testing.T) {
 	t.Parallel()
-	h := &house{flow: Flow{Responses: -1}, servers: []netip.AddrPort{server(t, "a:", 1), server(t, "b:", 1)}}
+	h := &fakeOpener{flow: Flow{Responses: -1}, servers: []netip.AddrPort{server(t, "a:", 1), server(t, "b:", 1)}}
 	at := serve(t, "127.0.0.1:0", h, Options{})
 	var done sync.WaitGroup
 	for i := range 100 {
@@ -232,18 +232,18 @@ func TestManyClients(t *testing.T) {
 	}
 }
 
-// A reply comes from the address that was asked, which may be any of this machine.
-func TestReached(t *testing.T) {
+// A response comes from the address that the client sent to, which may be any local address.
+func TestResponseSourceAddress(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ listen, ask string }{
 		{"0.0.0.0:0", "127.0.47.9"}, {"127.0.47.8:0", "127.0.47.8"}, {"[::]:0", "::1"}, {"[::]:0", "127.0.47.9"}, {"[::1]:0", "::1"},
 	} {
-		h := &house{flow: Flow{Responses: -1}, servers: []netip.AddrPort{server(t, "", 1)}}
+		h := &fakeOpener{flow: Flow{Responses: -1}, servers: []netip.AddrPort{server(t, "", 1)}}
 		at := netip.AddrPortFrom(netip.MustParseAddr(tt.ask), serve(t, tt.listen, h, Options{}).Port())
 		c := dialUDP(t, at)
 		for _, words := range []string{"first", "", string(bytes.Repeat([]byte("x"), 60000))} {
-			say(t, c, words)
-			hear(t, c, words)
+			sendText(t, c, words)
+			expectText(t, c, words)
 		}
 		if _, local := h.seen(); local != at {
 			t.Errorf("%s, asked at %s, says %s", tt.listen, at, local)
@@ -251,7 +251,7 @@ func TestReached(t *testing.T) {
 	}
 }
 
-func TestEnd(t *testing.T) {
+func TestFlowEnd(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name            string
@@ -265,20 +265,20 @@ func TestEnd(t *testing.T) {
 		{"no answer wanted", Flow{Responses: 0}, 0, 2, 2, nil, 1, 0},
 		{"two requests, four answers", Flow{Requests: 2, Responses: 2}, 2, 2, 1, nil, 2, 4},
 		{"silence after answers", Flow{Responses: -1, Timeout: 50 * time.Millisecond}, 1, 1, 1, nil, 1, 1},
-		{"silence in place of one", Flow{Responses: 2, Timeout: 50 * time.Millisecond}, 1, 1, 1, ErrSilent, 1, 1},
+		{"silence in place of one", Flow{Responses: 2, Timeout: 50 * time.Millisecond}, 1, 1, 1, ErrTimeout, 1, 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			h := &house{flow: tt.flow, servers: []netip.AddrPort{server(t, "", tt.answers)}}
+			h := &fakeOpener{flow: tt.flow, servers: []netip.AddrPort{server(t, "", tt.answers)}}
 			c := dialUDP(t, serve(t, "127.0.0.1:0", h, Options{}))
 			for range tt.ask {
-				say(t, c, "hello")
+				sendText(t, c, "hello")
 				for range tt.answers {
-					hear(t, c, "hello")
+					expectText(t, c, "hello")
 				}
 			}
 			for range tt.opened {
-				e := h.end(t)
+				e := h.awaitClose(t)
 				if e.err != tt.err || e.Requests != (Volume{tt.asked, 5 * tt.asked}) || e.Responses != (Volume{tt.answered, 5 * tt.answered}) {
 					t.Errorf("ended by %v with %+v", e.err, e.Counts)
 				}
@@ -290,108 +290,108 @@ func TestEnd(t *testing.T) {
 	}
 }
 
-// A server that is gone costs its clients one datagram at most, which the system tells of when the next one is sent.
+// A dead server costs its clients at most one datagram; the error is reported on the next send.
 func TestServerGone(t *testing.T) {
 	t.Parallel()
 	gone := listenUDP(t, "127.0.0.1:0")
-	h := &house{flow: Flow{Responses: -1}, servers: []netip.AddrPort{addressOf(gone), server(t, "", 1)}}
+	h := &fakeOpener{flow: Flow{Responses: -1}, servers: []netip.AddrPort{addressOf(gone), server(t, "", 1)}}
 	gone.Close()
 	c := dialUDP(t, serve(t, "127.0.0.1:0", h, Options{}))
-	say(t, c, "lost")
-	if e := h.end(t); !errors.Is(e.err, syscall.ECONNREFUSED) {
+	sendText(t, c, "lost")
+	if e := h.awaitClose(t); !errors.Is(e.err, syscall.ECONNREFUSED) {
 		t.Errorf("ended by %v", e.err)
 	}
-	say(t, c, "hello")
-	hear(t, c, "hello")
+	sendText(t, c, "hello")
+	expectText(t, c, "hello")
 }
 
-// With others at hand it costs none, until there are answers.
-func TestNext(t *testing.T) {
+// With other servers available no datagram is lost, as long as there has been no response.
+func TestFailover(t *testing.T) {
 	t.Parallel()
 	gone := listenUDP(t, "127.0.0.1:0")
-	h := &house{next: true, flow: Flow{Responses: -1, Head: []byte("PROXY ")}, servers: []netip.AddrPort{addressOf(gone), server(t, "", 1)}}
+	h := &fakeOpener{failover: true, flow: Flow{Responses: -1, Header: []byte("PROXY ")}, servers: []netip.AddrPort{addressOf(gone), server(t, "", 1)}}
 	gone.Close()
 	c := dialUDP(t, serve(t, "127.0.0.1:0", h, Options{}))
-	say(t, c, "one")
-	hear(t, c, "PROXY one")
-	say(t, c, "two")
-	hear(t, c, "two")
+	sendText(t, c, "one")
+	expectText(t, c, "PROXY one")
+	sendText(t, c, "two")
+	expectText(t, c, "two")
 	if n, _ := h.seen(); n != 2 || len(h.ended) > 0 {
 		t.Errorf("%d servers, %d flows ended", n, len(h.ended))
 	}
 }
 
-// Who waits for a decision holds nobody up, and gets the answers to what it has sent meanwhile.
-func TestAside(t *testing.T) {
+// A client in OpenAsync blocks no others, and gets responses to what it sent meanwhile.
+func TestOpenAsync(t *testing.T) {
 	t.Parallel()
-	h := &house{slow: make(chan struct{}), flow: Flow{Responses: -1}, servers: []netip.AddrPort{server(t, "", 1)}}
+	h := &fakeOpener{slow: make(chan struct{}), flow: Flow{Responses: -1}, servers: []netip.AddrPort{server(t, "", 1)}}
 	at := serve(t, "127.0.0.1:0", h, Options{})
 	waiting, other := dialUDP(t, at), dialUDP(t, at)
-	say(t, waiting, "slow")
-	say(t, waiting, "second")
+	sendText(t, waiting, "slow")
+	sendText(t, waiting, "second")
 	for range 3 {
-		say(t, other, "hello")
-		hear(t, other, "hello")
+		sendText(t, other, "hello")
+		expectText(t, other, "hello")
 	}
 	close(h.slow)
-	hear(t, waiting, "slow")
-	hear(t, waiting, "second")
-	say(t, waiting, "quick")
-	hear(t, waiting, "quick")
+	expectText(t, waiting, "slow")
+	expectText(t, waiting, "second")
+	sendText(t, waiting, "quick")
+	expectText(t, waiting, "quick")
 	if n, _ := h.seen(); n != 2 {
 		t.Errorf("%d flows", n)
 	}
 }
 
-func TestAnswer(t *testing.T) {
+func TestLocalResponse(t *testing.T) {
 	t.Parallel()
-	c := dialUDP(t, serve(t, "0.0.0.0:0", &house{}, Options{}))
+	c := dialUDP(t, serve(t, "0.0.0.0:0", &fakeOpener{}, Options{}))
 	for _, words := range []string{"one", "two"} {
-		say(t, c, words)
-		hear(t, c, "no "+words)
+		sendText(t, c, words)
+		expectText(t, c, "no "+words)
 	}
 }
 
-func TestOver(t *testing.T) {
+func TestClosedByOwner(t *testing.T) {
 	t.Parallel()
-	h := &house{flow: Flow{Responses: -1, Head: []byte("PROXY ")}, servers: []netip.AddrPort{server(t, "a:", 1), server(t, "b:", 1)}}
+	h := &fakeOpener{flow: Flow{Responses: -1, Header: []byte("PROXY ")}, servers: []netip.AddrPort{server(t, "a:", 1), server(t, "b:", 1)}}
 	c := dialUDP(t, serve(t, "127.0.0.1:0", h, Options{}))
-	say(t, c, "one")
-	hear(t, c, "a:PROXY one")
-	say(t, c, "two")
-	hear(t, c, "a:two")
+	sendText(t, c, "one")
+	expectText(t, c, "a:PROXY one")
+	sendText(t, c, "two")
+	expectText(t, c, "a:two")
 	h.mu.Lock()
-	h.over = true
+	h.shouldClose = true
 	h.mu.Unlock()
-	say(t, c, "three")
-	hear(t, c, "b:PROXY three")
-	if e := h.end(t); e.err != ErrOver {
+	sendText(t, c, "three")
+	expectText(t, c, "b:PROXY three")
+	if e := h.awaitClose(t); e.err != ErrClosedByOwner {
 		t.Errorf("ended by %v", e.err)
 	}
 }
 
-// The client that goes on asking keeps its place, whoever else comes.
-func TestFull(t *testing.T) {
+// An active client keeps its flow, however many new clients arrive.
+func TestEvictionSparesActiveClient(t *testing.T) {
 	t.Parallel()
-	h := &house{flow: Flow{Responses: -1}, servers: []netip.AddrPort{server(t, "", 1)}}
-	at := serve(t, "127.0.0.1:0", h, Options{Flows: 10})
+	h := &fakeOpener{flow: Flow{Responses: -1}, servers: []netip.AddrPort{server(t, "", 1)}}
+	at := serve(t, "127.0.0.1:0", h, Options{MaxFlows: 10})
 	known := dialUDP(t, at)
 	for range 2 {
-		say(t, known, "hello")
-		hear(t, known, "hello")
+		sendText(t, known, "hello")
+		expectText(t, known, "hello")
 	}
 	for range 30 {
 		c := dialUDP(t, at)
-		say(t, c, "once")
-		hear(t, c, "once")
+		sendText(t, c, "once")
+		expectText(t, c, "once")
 	}
 	for range 21 {
-		if e := h.end(t); e.err != ErrFull || e.Requests.Datagrams != 1 {
+		if e := h.awaitClose(t); e.err != ErrEvicted || e.Requests.Datagrams != 1 {
 			t.Errorf("ended by %v after %+v", e.err, e.Requests)
 		}
 	}
-	say(t, known, "hello")
-	hear(t, known, "hello")
+	sendText(t, known, "hello")
+	expectText(t, known, "hello")
 	if n, _ := h.seen(); n != 31 {
 		t.Errorf("%d flows", n)
 	}
@@ -401,21 +401,21 @@ func TestFull(t *testing.T) {
 func TestBudget(t *testing.T) {
 	t.Parallel()
 	servers, budget := []netip.AddrPort{server(t, "", 1)}, &Budget{Files: 20}
-	var houses [5]*house
+	var houses [5]*fakeOpener
 	var addrs [5]netip.AddrPort
 	for i := range houses {
-		houses[i] = &house{flow: Flow{Responses: -1}, servers: servers}
+		houses[i] = &fakeOpener{flow: Flow{Responses: -1}, servers: servers}
 		addrs[i] = serve(t, "127.0.0.1:0", houses[i], Options{Budget: budget})
 	}
 	const busy, quiet = 0, 1
 	for _, step := range []struct{ listener, clients, ended int }{{busy, 20, 0}, {quiet, 5, 5}, {busy, 10, 10}} {
 		for range step.clients {
 			c := dialUDP(t, addrs[step.listener])
-			say(t, c, "hello")
-			hear(t, c, "hello")
+			sendText(t, c, "hello")
+			expectText(t, c, "hello")
 		}
 		for range step.ended {
-			if e := houses[busy].end(t); e.err != ErrFull {
+			if e := houses[busy].awaitClose(t); e.err != ErrEvicted {
 				t.Errorf("ended by %v", e.err)
 			}
 		}
@@ -425,10 +425,10 @@ func TestBudget(t *testing.T) {
 	}
 }
 
-// Many datagrams at once, of clients that are known and of others, all get through.
+// A burst of datagrams from known and new clients gets through completely.
 func TestBurst(t *testing.T) {
 	t.Parallel()
-	h := &house{flow: Flow{Responses: -1}, servers: []netip.AddrPort{server(t, "", 1)}}
+	h := &fakeOpener{flow: Flow{Responses: -1}, servers: []netip.AddrPort{server(t, "", 1)}}
 	at := serve(t, "127.0.0.1:0", h, Options{})
 	clients := make([]*net.UDPConn, 100)
 	for i := range clients {
@@ -436,35 +436,35 @@ func TestBurst(t *testing.T) {
 	}
 	for range 2 {
 		for _, c := range clients {
-			say(t, c, "hello")
+			sendText(t, c, "hello")
 		}
 		for _, c := range clients {
-			hear(t, c, "hello")
+			expectText(t, c, "hello")
 		}
 	}
 }
 
-// The datagrams of a newcomer keep their order, though the first ones stand back.
-func TestOrderOfNewcomer(t *testing.T) {
+// A new client's datagrams keep their order, although the first ones are queued.
+func TestBacklogKeepsOrder(t *testing.T) {
 	t.Parallel()
 	far := listenUDP(t, "127.0.0.1:0")
-	h := &house{flow: Flow{Responses: -1}, servers: []netip.AddrPort{addressOf(far)}}
+	h := &fakeOpener{flow: Flow{Responses: -1}, servers: []netip.AddrPort{addressOf(far)}}
 	at := serve(t, "127.0.0.1:0", h, Options{})
 	first, c := dialUDP(t, at), dialUDP(t, at)
-	h.mu.Lock() // which holds the listener up
-	say(t, first, "first")
+	h.mu.Lock() // blocks the listener
+	sendText(t, first, "first")
 	for i := range 3 * batchSize {
-		say(t, c, fmt.Sprint(i))
+		sendText(t, c, fmt.Sprint(i))
 	}
 	h.mu.Unlock()
-	hear(t, far, "first")
+	expectText(t, far, "first")
 	for i := range 3 * batchSize {
-		hear(t, far, fmt.Sprint(i))
+		expectText(t, far, fmt.Sprint(i))
 	}
 }
 
 func TestNoAllocation(t *testing.T) {
-	h := &house{flow: Flow{Responses: -1}, servers: []netip.AddrPort{server(t, "", 1)}}
+	h := &fakeOpener{flow: Flow{Responses: -1}, servers: []netip.AddrPort{server(t, "", 1)}}
 	c := dialUDP(t, serve(t, "127.0.0.1:0", h, Options{}))
 	buf := make([]byte, 100)
 	if n := testing.AllocsPerRun(1000, func() {
@@ -479,19 +479,19 @@ func TestNoAllocation(t *testing.T) {
 	}
 }
 
-// TestWaiting: there is room again when those who waited have been served.
-func TestWaiting(t *testing.T) {
+// TestBacklogFreesCapacity checks that the backlog has capacity again once it has been served.
+func TestBacklogFreesCapacity(t *testing.T) {
 	t.Parallel()
-	var w waiting
+	var w backlog
 	for range 2 {
 		n := 0
-		for range 2 * mostWaiting / 256 {
-			w.add(&client{}, []byte("hello"))
+		for range 2 * maxBacklogBytes / 256 {
+			w.add(&clientKey{}, []byte("hello"))
 		}
-		for ; w.any(); n++ {
+		for ; w.nonEmpty(); n++ {
 			w.next()
 		}
-		if n != mostWaiting/256 {
+		if n != maxBacklogBytes/256 {
 			t.Errorf("%d have waited", n)
 		}
 	}

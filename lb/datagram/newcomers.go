@@ -1,65 +1,65 @@
 package datagram
 
-// mostWaiting bounds the bytes that newcomers' datagrams take; what exceeds it is dropped, as it would be by a full socket.
-const mostWaiting = 1 << 20
+// maxBacklogBytes limits the size of the backlog. Further datagrams are dropped, as by a full socket buffer.
+const maxBacklogBytes = 1 << 20
 
-// waiting are datagrams of clients without a flow, which have none yet because others are served first.
-type waiting struct {
-	from  []newcomer
-	bytes []byte
-	done  int            // of from, the first that is not taken
-	last  map[client]int // of from, the last of each
+// backlog queues datagrams from clients without a flow while existing flows are served first.
+type backlog struct {
+	entries []backlogEntry
+	bytes   []byte
+	head    int               // index of the first unconsumed entry
+	last    map[clientKey]int // index of each client's last entry
 }
 
-type newcomer struct {
-	client
-	begin, end int // in bytes
-	behind     int // of from, the next of the same client; 0: there is none
-	taken      bool
+type backlogEntry struct {
+	clientKey
+	begin, end int // offsets in backlog.bytes
+	next       int // index of the same client's next entry, or 0
+	consumed   bool
 }
 
-func (w *waiting) any() bool { return w.done < len(w.from) }
+func (w *backlog) nonEmpty() bool { return w.head < len(w.entries) }
 
-func (w *waiting) add(from *client, data []byte) {
-	if !w.any() {
-		*w = waiting{from: w.from[:0], bytes: w.bytes[:0], last: map[client]int{}}
+func (w *backlog) add(from *clientKey, data []byte) {
+	if !w.nonEmpty() {
+		*w = backlog{entries: w.entries[:0], bytes: w.bytes[:0], last: map[clientKey]int{}}
 	}
-	if len(w.bytes)+len(data) > mostWaiting || len(w.from) >= mostWaiting/256 {
+	if len(w.bytes)+len(data) > maxBacklogBytes || len(w.entries) >= maxBacklogBytes/256 {
 		return
 	}
 	if before, ok := w.last[*from]; ok {
-		w.from[before].behind = len(w.from)
+		w.entries[before].next = len(w.entries)
 	}
-	w.last[*from] = len(w.from)
+	w.last[*from] = len(w.entries)
 	begin := len(w.bytes)
 	w.bytes = append(w.bytes, data...)
-	w.from = append(w.from, newcomer{client: *from, begin: begin, end: len(w.bytes)})
+	w.entries = append(w.entries, backlogEntry{clientKey: *from, begin: begin, end: len(w.bytes)})
 }
 
-// next takes the datagram that came first, valid until the next add, or nil.
-func (w *waiting) next() *newcomer {
-	if !w.any() {
-		if w.from != nil {
-			*w = waiting{} // a flood is rare
+// next dequeues the oldest datagram, or returns nil. The result is valid until the next add.
+func (w *backlog) next() *backlogEntry {
+	if !w.nonEmpty() {
+		if w.entries != nil {
+			*w = backlog{} // free the memory; floods are rare
 		}
 		return nil
 	}
-	return w.take(w.done)
+	return w.consume(w.head)
 }
 
-// behind takes the next datagram of the same client, or nil.
-func (w *waiting) behind(n *newcomer) *newcomer {
-	if n.behind == 0 {
+// nextOfClient dequeues the same client's next datagram, or returns nil.
+func (w *backlog) nextOfClient(n *backlogEntry) *backlogEntry {
+	if n.next == 0 {
 		return nil
 	}
-	return w.take(n.behind)
+	return w.consume(n.next)
 }
 
-func (w *waiting) take(i int) *newcomer {
-	for w.from[i].taken = true; w.any() && w.from[w.done].taken; {
-		w.done++
+func (w *backlog) consume(i int) *backlogEntry {
+	for w.entries[i].consumed = true; w.nonEmpty() && w.entries[w.head].consumed; {
+		w.head++
 	}
-	return &w.from[i]
+	return &w.entries[i]
 }
 
-func (w *waiting) data(n *newcomer) []byte { return w.bytes[n.begin:n.end] }
+func (w *backlog) data(n *backlogEntry) []byte { return w.bytes[n.begin:n.end] }

@@ -4,14 +4,14 @@ import (
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
-// Pause leaves datagrams of clients in the socket, for another process that has it or for Resume. What servers answer goes on to be
-// passed, and a flow that gets no more of its client ends in its time.
+// Pause stops reading client datagrams, leaving them for another process or for Resume. Responses are still forwarded,
+// and flows time out normally.
 func (l *Listener) Pause() error {
 	l.paused.Store(true)
 	return l.epoll.Remove(l.fd)
 }
 
-// Resume ends Pause.
+// Resume undoes Pause.
 func (l *Listener) Resume() error {
 	l.paused.Store(false)
 	return l.epoll.Add(l.fd, epoll.Readable)

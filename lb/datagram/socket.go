@@ -10,7 +10,7 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 )
 
-// dial makes the socket of a flow.
+// dial creates and connects a flow's upstream socket.
 func dial(f *Flow) (fd int, err error) {
 	family, to := sockaddr(f.Server)
 	if f.Path != "" {
@@ -20,7 +20,7 @@ func dial(f *Flow) (fd int, err error) {
 	if err != nil {
 		return -1, os.NewSyscallError("socket", err)
 	}
-	if f.Path != "" { // the kernel finds it a name, to which the server can answer
+	if f.Path != "" { // autobind, so that the server has an address to respond to
 		err = os.NewSyscallError("bind", unix.Bind(fd, &unix.SockaddrUnix{}))
 	} else if f.From.IsValid() {
 		err = bind(fd, family, f)
@@ -44,7 +44,7 @@ func bind(fd, family int, f *Flow) error {
 			return os.NewSyscallError("setsockopt(IP_TRANSPARENT)", err)
 		}
 	}
-	if f.From.Port() != 0 { // several sessions may share the port, each to another server
+	if f.From.Port() != 0 { // sessions to different servers may share the port
 		if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
 			return os.NewSyscallError("setsockopt(SO_REUSEADDR)", err)
 		}

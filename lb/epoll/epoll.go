@@ -1,7 +1,6 @@
-// Package epoll waits for many descriptors with one goroutine: an epoll
-// instance of its own, for which Go's poller waits like for any descriptor.
-// It is for descriptors that Go's poller does not know, or of which something
-// is to be known that it does not tell.
+// Package epoll waits on many file descriptors from one goroutine. It creates a separate epoll instance, which the Go
+// poller watches like any other descriptor. Use it for descriptors that are not registered with the Go poller, or for
+// events that the Go poller does not report.
 package epoll
 
 import (
@@ -12,33 +11,33 @@ import (
 	"unsafe"
 )
 
-// The events of epoll(7) that matter here.
+// The epoll(7) events and flags that weir uses.
 const (
-	Readable = syscall.EPOLLIN      // there are bytes, or the end
-	Writable = syscall.EPOLLOUT     // there is room for bytes
-	Urgent   = syscall.EPOLLPRI     // there is an urgent byte of TCP
-	HungUp   = syscall.EPOLLRDHUP   // the peer has ended its side, or all of the connection
-	Once     = syscall.EPOLLONESHOT // nothing more is told after the first event
-	Edge     = 1 << 31              // (EPOLLET) something is told when it becomes so, not as long as it is
+	Readable      = syscall.EPOLLIN      // data or EOF is available
+	Writable      = syscall.EPOLLOUT     // the send buffer has space
+	Urgent        = syscall.EPOLLPRI     // TCP urgent data is available
+	PeerClosed    = syscall.EPOLLRDHUP   // the peer closed its side or the whole connection
+	OneShot       = syscall.EPOLLONESHOT // report only the first event
+	EdgeTriggered = 1 << 31              // EPOLLET: report changes, not levels
 )
 
 // Instance is an epoll instance. Add and Remove may be called from any
 // goroutine, but not after Close.
 type Instance struct {
-	file *os.File // of which Go's poller knows
+	file *os.File // registered with the Go poller
 	raw  syscall.RawConn
 	fd   int
 
-	events [64]Event // for the goroutine that waits
+	events [64]Event // owned by the goroutine in Wait
 }
 
-// Open makes an instance. It holds one descriptor until Close.
+// Open creates an instance. It holds one descriptor until Close.
 func Open() (*Instance, error) {
 	fd, err := syscall.EpollCreate1(syscall.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil, os.NewSyscallError("epoll_create1", err)
 	}
-	if err := syscall.SetNonblock(fd, true); err != nil { // so that package os makes Go's poller know it
+	if err := syscall.SetNonblock(fd, true); err != nil { // so that package os registers it with the Go poller
 		return nil, errors.Join(err, syscall.Close(fd))
 	}
 	i := &Instance{file: os.NewFile(uintptr(fd), "epoll"), fd: fd}
@@ -48,61 +47,60 @@ func Open() (*Instance, error) {
 	return i, nil
 }
 
-// Add begins to watch a descriptor. Closing the descriptor ends that, too.
+// Add starts watching fd. Closing fd also removes it.
 func (i *Instance) Add(fd int, events uint32) error {
 	event := syscall.EpollEvent{Events: events, Fd: int32(fd)}
 	return os.NewSyscallError("epoll_ctl", syscall.EpollCtl(i.fd, syscall.EPOLL_CTL_ADD, fd, &event))
 }
 
-// Again has Wait told once more of what is so already with a descriptor that is watched by Edge.
-func (i *Instance) Again(fd int, events uint32) error {
+// Modify sets the events of a watched descriptor and rearms it: conditions that already hold are reported again, even
+// with EdgeTriggered.
+func (i *Instance) Modify(fd int, events uint32) error {
 	event := syscall.EpollEvent{Events: events, Fd: int32(fd)}
 	return os.NewSyscallError("epoll_ctl", syscall.EpollCtl(i.fd, syscall.EPOLL_CTL_MOD, fd, &event))
 }
 
-// Remove ends the watching of a descriptor. Events of it that Wait has been
-// given already may still come.
+// Remove stops watching fd. Events that Wait has already fetched may still be delivered.
 func (i *Instance) Remove(fd int) error {
 	return os.NewSyscallError("epoll_ctl", syscall.EpollCtl(i.fd, syscall.EPOLL_CTL_DEL, fd, nil))
 }
 
-// Event tells of a descriptor, Fd, what has happened to it, Events.
+// Event reports the Events that occurred on descriptor Fd.
 type Event = syscall.EpollEvent
 
-// Wait gives what happens to take, until Close or the deadline (which is
-// os.ErrDeadlineExceeded). One goroutine at a time may wait. The list is void
-// when take returns.
-func (i *Instance) Wait(take func(list []Event)) error {
-	var failed error
+// Wait passes batches of events to handle until Close is called or the deadline expires (os.ErrDeadlineExceeded). Only
+// one goroutine may wait at a time. The list is valid only until handle returns.
+func (i *Instance) Wait(handle func(list []Event)) error {
+	var pollErr error
 	err := i.raw.Read(func(uintptr) bool {
 		for {
-			n, err := i.look(take)
-			if failed = err; err != nil {
+			n, err := i.poll(handle)
+			if pollErr = err; err != nil {
 				return true
 			}
-			if n < len(i.events) { // that was all; what comes from now on causes an event of the instance
+			if n < len(i.events) { // drained; further events make the instance readable again
 				return false
 			}
 		}
 	})
-	return errors.Join(err, failed)
+	return errors.Join(err, pollErr)
 }
 
-// Look gives what has happened to take, without waiting. It is for the
-// goroutine that Wait has called, whose list is void then.
-func (i *Instance) Look(take func(list []Event)) error {
-	_, err := i.look(take)
+// Poll passes pending events to handle without blocking. It must be called from Wait's callback, and invalidates that
+// callback's list.
+func (i *Instance) Poll(handle func(list []Event)) error {
+	_, err := i.poll(handle)
 	return err
 }
 
-// look asks without waiting, so that the scheduler need not know.
-func (i *Instance) look(take func(list []Event)) (int, error) {
+// poll never blocks, so it can bypass the scheduler.
+func (i *Instance) poll(handle func(list []Event)) (int, error) {
 	for {
 		n, _, errno := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(i.fd), uintptr(unsafe.Pointer(&i.events)), uintptr(len(i.events)), 0, 0, 0)
 		switch errno {
 		case 0:
 			if n > 0 {
-				take(i.events[:n])
+				handle(i.events[:n])
 			}
 			return int(n), nil
 		case syscall.EINTR:
@@ -112,9 +110,9 @@ func (i *Instance) look(take func(list []Event)) (int, error) {
 	}
 }
 
-// SetDeadline ends a Wait, this one or the next, at a time; none for the zero
-// time. It may be called from any goroutine.
+// SetDeadline sets the deadline for the current or next Wait. The zero time means no deadline. It may be called from
+// any goroutine.
 func (i *Instance) SetDeadline(t time.Time) error { return i.file.SetReadDeadline(t) }
 
-// Close ends Wait and all watching.
+// Close closes the instance and unblocks Wait.
 func (i *Instance) Close() error { return i.file.Close() }

@@ -11,10 +11,10 @@ import (
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
-// patience is more than a busy machine needs for anything here.
-const patience = 20 * time.Second
+// timeout is generous enough for a loaded machine.
+const timeout = 20 * time.Second
 
-// pipe returns the ends of a pipe, of which Go's poller does not know.
+// pipe returns the ends of a pipe that is not registered with the Go poller.
 func pipe(t *testing.T) (r, w int) {
 	t.Helper()
 	var fds [2]int
@@ -25,25 +25,25 @@ func pipe(t *testing.T) (r, w int) {
 	return fds[0], fds[1]
 }
 
-// waiting is an instance somebody waits for.
-type waiting struct {
+// waiter is an instance with a goroutine in Wait.
+type waiter struct {
 	*epoll.Instance
 	seen  chan int32
 	ended chan error
 }
 
-func open(t *testing.T) *waiting {
+func open(t *testing.T) *waiter {
 	t.Helper()
 	i, err := epoll.Open()
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &waiting{Instance: i, seen: make(chan int32, 1000), ended: make(chan error, 1)}
+	w := &waiter{Instance: i, seen: make(chan int32, 1000), ended: make(chan error, 1)}
 	w.wait()
 	return w
 }
 
-func (w *waiting) wait() {
+func (w *waiter) wait() {
 	go func() {
 		w.ended <- w.Wait(func(list []epoll.Event) {
 			for _, e := range list {
@@ -53,29 +53,29 @@ func (w *waiting) wait() {
 	}()
 }
 
-func (w *waiting) next(t *testing.T) int32 {
+func (w *waiter) next(t *testing.T) int32 {
 	t.Helper()
 	select {
 	case fd := <-w.seen:
 		return fd
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		t.Fatal("no event")
 		return 0
 	}
 }
 
-func (w *waiting) end(t *testing.T) error {
+func (w *waiter) end(t *testing.T) error {
 	t.Helper()
 	select {
 	case err := <-w.ended:
 		return err
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		t.Fatal("Wait goes on")
 		return nil
 	}
 }
 
-func put(t *testing.T, fd int) {
+func writeByte(t *testing.T, fd int) {
 	t.Helper()
 	if _, err := syscall.Write(fd, []byte("x")); err != nil {
 		t.Error(err)
@@ -89,9 +89,9 @@ func TestEvents(t *testing.T) {
 	before, fillBefore := pipe(t)
 	after, fillAfter := pipe(t)
 	removed, fillRemoved := pipe(t)
-	put(t, fillBefore)
+	writeByte(t, fillBefore)
 	for _, fd := range []int{before, after, removed} {
-		if err := w.Add(fd, epoll.Readable|epoll.Once); err != nil {
+		if err := w.Add(fd, epoll.Readable|epoll.OneShot); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -101,9 +101,9 @@ func TestEvents(t *testing.T) {
 	if err := w.Remove(removed); err != nil {
 		t.Error(err)
 	}
-	put(t, fillRemoved)
-	put(t, fillBefore) // which was told once
-	put(t, fillAfter)
+	writeByte(t, fillRemoved)
+	writeByte(t, fillBefore) // already reported once
+	writeByte(t, fillAfter)
 	if got := w.next(t); got != int32(after) {
 		t.Errorf("second %d, want %d", got, after)
 	}
@@ -115,7 +115,7 @@ func TestEvents(t *testing.T) {
 	}
 }
 
-// TestManyAtOnce has more events than one look takes.
+// TestManyAtOnce produces more events than fit in one batch.
 func TestManyAtOnce(t *testing.T) {
 	t.Parallel()
 	w := open(t)
@@ -125,13 +125,13 @@ func TestManyAtOnce(t *testing.T) {
 	fill := make([]int, 0, n)
 	for range n {
 		r, f := pipe(t)
-		if err := w.Add(r, epoll.Readable|epoll.Once); err != nil {
+		if err := w.Add(r, epoll.Readable|epoll.OneShot); err != nil {
 			t.Fatal(err)
 		}
 		want, fill = append(want, int32(r)), append(fill, f)
 	}
 	for _, f := range fill {
-		put(t, f)
+		writeByte(t, f)
 	}
 	for range n {
 		got = append(got, w.next(t))
@@ -146,13 +146,13 @@ func TestWaitEnds(t *testing.T) {
 	t.Parallel()
 	w := open(t)
 	r, fill := pipe(t)
-	if err := errors.Join(w.Add(r, epoll.Readable|epoll.Once), w.SetDeadline(time.Unix(1, 0))); err != nil {
+	if err := errors.Join(w.Add(r, epoll.Readable|epoll.OneShot), w.SetDeadline(time.Unix(1, 0))); err != nil {
 		t.Fatal(err)
 	}
 	if err := w.end(t); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("deadline: %v", err)
 	}
-	put(t, fill) // while nobody waits
+	writeByte(t, fill) // while no Wait is running
 	if err := w.SetDeadline(time.Time{}); err != nil {
 		t.Error(err)
 	}

@@ -1,10 +1,9 @@
-// Package errorlog writes the error log: lines with nginx's prefix of time,
-// level, process and connection, to files, stderr or syslog.
+// Package errorlog writes the error log to files, stderr or syslog. Lines have nginx's prefix of time, level, process
+// ID and connection number.
 //
-// A Set holds the open outputs of one balancer by name, so that a file named
-// by many settings, by an old and a new configuration, or by an access log as
-// well is opened once and reopened once. A Logger is one `error_log` setting:
-// the outputs it names, each from a level on.
+// A Set holds the open outputs of one balancer by name, so that a file is opened and reopened only once even if several
+// directives, an old and a new configuration, or an access log share it. A Logger is one `error_log` setting: a list of
+// outputs, each with a minimum severity.
 package errorlog
 
 import (
@@ -13,7 +12,7 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// Level is a severity; lower is worse, as in nginx.
+// Level is a log severity. As in nginx, lower values are more severe.
 type Level int
 
 // The levels of `error_log`.
@@ -28,7 +27,7 @@ const (
 	Debug
 )
 
-// String returns the word of the configuration and of the log's lines.
+// String returns the level's name as used in the configuration and in log lines.
 func (l Level) String() string {
 	switch l {
 	case Emerg:
@@ -51,8 +50,7 @@ func (l Level) String() string {
 	return fmt.Sprintf("level(%d)", int(l))
 }
 
-// ParseLevel returns the level of a word of the configuration, in any case;
-// the error is nginx's.
+// ParseLevel parses a case-insensitive level name. The error uses nginx's wording.
 func ParseLevel(word string) (Level, error) {
 	for l := Emerg; l <= Debug; l++ {
 		if ascii.EqualFold(l.String(), word) {

@@ -28,7 +28,7 @@ func TestParseLevel(t *testing.T) {
 	}
 }
 
-func TestLineForm(t *testing.T) {
+func TestLineFormat(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		level   Level
@@ -60,7 +60,7 @@ func TestLineForm(t *testing.T) {
 	}
 }
 
-func TestLongLineIsCut(t *testing.T) {
+func TestLongLineIsTruncated(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
 	l, err := NewSet(Options{Stderr: &out}).Open([]Target{{Level: Error, Stderr: true}})
@@ -179,17 +179,17 @@ func TestOpenFails(t *testing.T) {
 	}
 }
 
-// failing is a stream of which nothing can be written to, as on a full disk.
-type failing struct{}
+// failingWriter fails every write, as on a full disk.
+type failingWriter struct{}
 
-func (failing) writeLine(Level, []byte) error { return fmt.Errorf("no space left on device") }
-func (failing) Close() error                  { return nil }
+func (failingWriter) writeLine(Level, []byte) error { return fmt.Errorf("no space left on device") }
+func (failingWriter) Close() error                  { return nil }
 
 func TestFailureIsReportedOncePerMinute(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var stderr bytes.Buffer
-		l := &Logger{level: Error, stderr: &stderr, outputs: []output{{level: Error, lines: failing{}}}}
+		l := &Logger{level: Error, stderr: &stderr, outputs: []output{{level: Error, lines: failingWriter{}}}}
 		for _, wait := range []time.Duration{0, 0, 59 * time.Second, time.Second, time.Second} {
 			<-time.After(wait)
 			l.Log(Error, 1, "lost")
@@ -200,7 +200,7 @@ func TestFailureIsReportedOncePerMinute(t *testing.T) {
 	})
 }
 
-func TestConcurrentLinesStayWhole(t *testing.T) {
+func TestConcurrentLinesDoNotInterleave(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "log")
 	set := NewSet(Options{})

@@ -10,27 +10,27 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// filePerm is the mode of a log file that weir makes, before the umask.
+// filePerm is the mode of new log files, before the umask.
 const filePerm = 0o644
 
 // File is a log file of a Set, open for appending. It is safe for concurrent
 // use.
 type File struct {
-	set   *Set
-	path  string
-	users int // guarded by set.mu
+	set  *Set
+	path string
+	refs int // guarded by set.mu
 
-	mu       sync.RWMutex // written to exchange what follows
+	mu       sync.RWMutex // guards the fields below; write-locked to replace them
 	file     *os.File
 	flushers []Flusher
 }
 
-// Flusher holds back what is to be written to a File. Flush writes it.
+// Flusher is a buffer in front of a File. Flush writes its contents to the file.
 type Flusher interface {
 	Flush()
 }
 
-// openAppend opens a log file in nginx's words of failure.
+// openAppend opens a log file. The error uses nginx's wording.
 func (s *Set) openAppend(path string) (*os.File, error) {
 	f, err := s.open(path)
 	if err != nil {
@@ -58,35 +58,34 @@ func (f *File) writeLine(_ Level, line []byte) error {
 	return err
 }
 
-// Moved tells whether the path no longer leads to this file: it was renamed or
-// removed since it was opened.
-func (f *File) Moved() bool {
+// Rotated reports whether the file has been renamed or removed since it was opened.
+func (f *File) Rotated() bool {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	here, err := f.file.Stat()
+	opened, err := f.file.Stat()
 	if err != nil {
 		return true
 	}
-	there, err := os.Stat(f.path)
-	return err != nil || !os.SameFile(here, there)
+	current, err := os.Stat(f.path)
+	return err != nil || !os.SameFile(opened, current)
 }
 
-// RecordCrashes has the runtime write the trace of a panic into the file, too, as
-// it is now: what ends the process comes too suddenly for a Logger.
-func (f *File) RecordCrashes() error {
+// SetCrashOutput makes the runtime also write crash traces to the currently open file, because a fatal error bypasses
+// the Logger.
+func (f *File) SetCrashOutput() error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return debug.SetCrashOutput(f.file, debug.CrashOptions{}) // it keeps a copy
+	return debug.SetCrashOutput(f.file, debug.CrashOptions{}) // duplicates the descriptor
 }
 
-// Attach has b flushed before the file is reopened.
+// Attach registers b to be flushed before the file is reopened.
 func (f *File) Attach(b Flusher) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.flushers = append(f.flushers, b)
 }
 
-// Detach ends what Attach began.
+// Detach undoes Attach.
 func (f *File) Detach(b Flusher) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -95,7 +94,7 @@ func (f *File) Detach(b Flusher) {
 	}
 }
 
-// reopen opens the path anew and leaves the old file.
+// reopen flushes the attached buffers, opens the path again and closes the old file.
 func (f *File) reopen() error {
 	f.mu.RLock()
 	flushers := slices.Clone(f.flushers)
@@ -113,11 +112,11 @@ func (f *File) reopen() error {
 	return file.Close()
 }
 
-// Close gives the file back; the last user closes it.
+// Close drops a reference. The last one closes the file.
 func (f *File) Close() error {
 	f.set.mu.Lock()
-	f.users--
-	last := f.users == 0
+	f.refs--
+	last := f.refs == 0
 	if last {
 		delete(f.set.files, f.path)
 	}

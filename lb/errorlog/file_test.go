@@ -57,7 +57,7 @@ func TestFileIsShared(t *testing.T) {
 	}
 }
 
-func TestReopenFollowsTheName(t *testing.T) {
+func TestReopenAfterRename(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path, rotated := filepath.Join(dir, "log"), filepath.Join(dir, "log.1")
@@ -100,14 +100,14 @@ func TestReopenFailureKeepsTheFile(t *testing.T) {
 	}
 }
 
-// heldBack writes its text when it is flushed.
-type heldBack struct {
+// fakeFlusher writes its text when it is flushed.
+type fakeFlusher struct {
 	file *File
 	text string
 }
 
-func (h *heldBack) Flush() {
-	_, _ = h.file.Write([]byte(h.text)) // the test looks at the file
+func (h *fakeFlusher) Flush() {
+	_, _ = h.file.Write([]byte(h.text)) // the test checks the file
 }
 
 func TestReopenFlushesFirst(t *testing.T) {
@@ -116,7 +116,7 @@ func TestReopenFlushesFirst(t *testing.T) {
 	path, rotated := filepath.Join(dir, "log"), filepath.Join(dir, "log.1")
 	s := NewSet(Options{})
 	f := mustOpen(t, s, path)
-	stays, leaves := &heldBack{f, "held back\n"}, &heldBack{f, "detached\n"}
+	stays, leaves := &fakeFlusher{f, "held back\n"}, &fakeFlusher{f, "detached\n"}
 	f.Attach(stays)
 	f.Attach(leaves)
 	f.Detach(leaves)
@@ -131,23 +131,23 @@ func TestReopenFlushesFirst(t *testing.T) {
 	}
 }
 
-func TestMoved(t *testing.T) {
+func TestRotated(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "log")
 	f := mustOpen(t, NewSet(Options{}), path)
-	if f.Moved() {
+	if f.Rotated() {
 		t.Error("a file just opened counts as moved")
 	}
 	if err := os.Rename(path, path+".1"); err != nil {
 		t.Fatal(err)
 	}
-	if !f.Moved() {
+	if !f.Rotated() {
 		t.Error("a renamed file does not count as moved")
 	}
 	if err := os.WriteFile(path, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if !f.Moved() {
+	if !f.Rotated() {
 		t.Error("a file replaced by another does not count as moved")
 	}
 }

@@ -10,25 +10,23 @@ import (
 	"time"
 )
 
-// maxLine is where nginx cuts a line off, its line end included; what reads
-// the log may rely on it.
+// maxLine is the length, including the newline, at which nginx truncates a line. Log parsers may rely on it.
 const maxLine = 2048
 
-// complaintInterval keeps a full disk or a missing syslog server from being
-// reported more often than nginx does.
-const complaintInterval = time.Minute
+// reportInterval limits reports of a full disk or an unreachable syslog server to nginx's rate.
+const reportInterval = time.Minute
 
 // Logger writes to the outputs of one `error_log` setting. It is safe for
 // concurrent use. A nil Logger drops everything.
 type Logger struct {
-	level   Level // of the most talkative output
+	level   Level // level of the most verbose output
 	outputs []output
 	pid     int
-	lines   sync.Pool // of *[]byte
-	stderr  io.Writer // told of outputs that fail
+	bufPool sync.Pool // of *[]byte
+	stderr  io.Writer // receives write errors
 
-	mu       sync.Mutex
-	complain time.Time // when an output's failure was last reported
+	mu         sync.Mutex
+	lastReport time.Time // when a write error was last reported
 }
 
 // output is one destination of a Logger.
@@ -38,14 +36,13 @@ type output struct {
 	lines lineWriter
 }
 
-// lineWriter takes whole lines that end in a line feed.
+// lineWriter writes whole, newline-terminated lines.
 type lineWriter interface {
 	writeLine(level Level, line []byte) error
 	io.Closer
 }
 
-// Target is one `error_log` directive. Exactly one of Path, Stderr and Syslog
-// is given.
+// Target is one `error_log` directive. Exactly one of Path, Stderr and Syslog is set.
 type Target struct {
 	Level  Level
 	Path   string
@@ -53,8 +50,8 @@ type Target struct {
 	Syslog *SyslogOptions
 }
 
-// Open returns the logger that writes to all targets, and shares their files
-// and sockets with the other users of the set. Close gives them back.
+// Open returns a Logger that writes to all targets. It shares files and sockets with other users of the Set until it is
+// closed.
 func (s *Set) Open(targets []Target) (*Logger, error) {
 	l := &Logger{pid: s.pid, stderr: s.stderr}
 	for _, t := range targets {
@@ -79,13 +76,13 @@ func (s *Set) openTarget(t Target) (lineWriter, error) {
 	}
 }
 
-// NewFunc returns a logger that hands every line of a level to a function
-// instead of writing it. The function must be safe for concurrent use.
+// NewFunc returns a Logger that passes each message at or above the given severity to write, which must be safe for
+// concurrent use.
 func NewFunc(level Level, write func(level Level, conn uint64, message string)) *Logger {
 	return &Logger{level: level, outputs: []output{{level: level, write: write}}}
 }
 
-// Close gives the outputs back to their set; nothing may be logged afterwards.
+// Close releases the outputs. Nothing may be logged afterwards.
 func (l *Logger) Close() error {
 	if l == nil {
 		return nil
@@ -99,11 +96,10 @@ func (l *Logger) Close() error {
 	return errors.Join(errs...)
 }
 
-// Enabled tells whether a line of this level would be written; callers ask
-// before they build one.
+// Enabled reports whether messages of this level are logged. Callers check it before building a message.
 func (l *Logger) Enabled(level Level) bool { return l != nil && level <= l.level }
 
-// Log writes one line; conn is the connection's number, 0 for none.
+// Log writes one line. conn is the connection number, or 0 if there is none.
 func (l *Logger) Log(level Level, conn uint64, message string) {
 	if !l.Enabled(level) {
 		return
@@ -119,30 +115,29 @@ func (l *Logger) Log(level Level, conn uint64, message string) {
 			continue
 		}
 		if line == nil {
-			buf, ok := l.lines.Get().(*[]byte)
+			buf, ok := l.bufPool.Get().(*[]byte)
 			if !ok {
 				buf = new([]byte)
 			}
-			defer l.lines.Put(buf)
+			defer l.bufPool.Put(buf)
 			*buf = l.appendLine((*buf)[:0], level, conn, message)
 			line = *buf
 		}
 		if err := o.lines.writeLine(level, line); err != nil {
-			l.report(err)
+			l.reportWriteError(err)
 		}
 	}
 }
 
-// Logf writes one line in the manner of fmt.Sprintf; nothing is formatted
-// where the level is not written.
+// Logf is like Log with fmt.Sprintf formatting, which it skips if the level is disabled.
 func (l *Logger) Logf(level Level, conn uint64, format string, args ...any) {
 	if l.Enabled(level) {
 		l.Log(level, conn, fmt.Sprintf(format, args...))
 	}
 }
 
-// appendLine writes the whole line. nginx prints the thread's number behind
-// the process's; for a process without threads of its own both are the same.
+// appendLine formats a whole line. nginx prints PID#TID, which are equal in a single-threaded process, so the PID
+// appears twice.
 func (l *Logger) appendLine(dst []byte, level Level, conn uint64, message string) []byte {
 	dst = time.Now().AppendFormat(dst, "2006/01/02 15:04:05")
 	dst = append(dst, " ["...)
@@ -164,8 +159,8 @@ func (l *Logger) appendLine(dst []byte, level Level, conn uint64, message string
 	return append(dst, '\n')
 }
 
-// appendPrintable writes control bytes as \xXX, so that what a client sent
-// can neither begin a line of its own nor steer a terminal.
+// appendPrintable escapes control bytes as \xXX, so that client input cannot inject log lines or terminal escape
+// sequences.
 func appendPrintable(dst []byte, s string) []byte {
 	const hex = "0123456789ABCDEF"
 	for i := 0; i < len(s) && len(dst) < maxLine; i++ {
@@ -181,22 +176,22 @@ func appendPrintable(dst []byte, s string) []byte {
 	return dst
 }
 
-// report tells stderr that an output fails; a log has no better place left.
-func (l *Logger) report(err error) {
+// reportWriteError reports a failing output on stderr, the only destination left.
+func (l *Logger) reportWriteError(err error) {
 	now := time.Now()
 	l.mu.Lock()
-	due := l.complain.IsZero() || now.Sub(l.complain) >= complaintInterval
+	due := l.lastReport.IsZero() || now.Sub(l.lastReport) >= reportInterval
 	if due {
-		l.complain = now
+		l.lastReport = now
 	}
 	l.mu.Unlock()
 	if due {
 		line := l.appendLine(nil, Alert, 0, "error log: "+err.Error())
-		_, _ = l.stderr.Write(line) // nothing is left to tell if this fails too
+		_, _ = l.stderr.Write(line) // there is nowhere to report this error
 	}
 }
 
-// streamWriter writes lines to a stream that is not ours to close.
+// streamWriter writes lines to a stream that it does not own and never closes.
 type streamWriter struct{ w io.Writer }
 
 func (s streamWriter) writeLine(_ Level, line []byte) error {
@@ -206,8 +201,8 @@ func (s streamWriter) writeLine(_ Level, line []byte) error {
 
 func (s streamWriter) Close() error { return nil }
 
-// Writer returns a stream each of whose lines becomes a line of the log, for
-// libraries that know no better way to speak. It is safe for concurrent use.
+// Writer returns an io.Writer that logs each line written to it, for libraries that can only log to a writer. It is
+// safe for concurrent use.
 func (l *Logger) Writer(level Level) io.Writer { return &lineSplitter{log: l, level: level} }
 
 type lineSplitter struct {
@@ -215,7 +210,7 @@ type lineSplitter struct {
 	level Level
 }
 
-// Write logs every line of p; an unfinished last line counts as one.
+// Write logs each line of p, including an unterminated last line.
 func (w *lineSplitter) Write(p []byte) (int, error) {
 	for line := range bytes.Lines(p) {
 		if line = bytes.TrimRight(line, "\r\n"); len(line) > 0 {

@@ -8,75 +8,75 @@ import (
 )
 
 const (
-	quietFor   = 10 * time.Minute // between two lines about the same
-	mostThings = 1024             // that are told apart
-	mostHosts  = 10               // lines about one reason in that time: addresses of packets can be forged
+	throttleWindow    = 10 * time.Minute // period to which the limits apply
+	maxThrottleKeys   = 1024             // distinct keys tracked
+	maxHostsPerReason = 10               // lines per reason and window; source addresses can be spoofed
 )
 
-// Repeats keeps a flood of the same trouble from being a flood of lines. The zero value is ready. It may be used by many
-// goroutines.
-type Repeats struct {
+// Throttle rate-limits repeated log messages by key. The zero value is ready to use and safe for concurrent use.
+type Throttle struct {
 	mu   sync.Mutex
-	told map[string]*telling
+	keys map[string]*throttleState
 }
 
-// telling is what has been written about one thing since a time.
-type telling struct {
-	at     time.Time
-	lines  int
-	untold int
+// throttleState counts the messages for one key in the current window.
+type throttleState struct {
+	windowStart time.Time
+	logged      int
+	suppressed  int
 }
 
-// May reports whether there may be another line about a thing, of which there are at most some in ten minutes, and how
-// many were left out before it.
-func (r *Repeats) May(about string, lines int) (untold int, may bool) {
+// Allow reports whether a message for key may be logged, given a limit per ten minutes, and how many messages were
+// suppressed before it.
+func (r *Throttle) Allow(key string, limit int) (suppressed int, ok bool) {
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	t := r.told[about]
-	if t == nil || now.Sub(t.at) >= quietFor {
+	t := r.keys[key]
+	if t == nil || now.Sub(t.windowStart) >= throttleWindow {
 		if t != nil {
-			untold = t.untold
+			suppressed = t.suppressed
 		}
-		if r.told == nil || len(r.told) >= mostThings {
-			r.told = map[string]*telling{}
+		if r.keys == nil || len(r.keys) >= maxThrottleKeys {
+			r.keys = map[string]*throttleState{}
 		}
-		t = &telling{at: now}
-		r.told[about] = t
+		t = &throttleState{windowStart: now}
+		r.keys[key] = t
 	}
-	if t.lines >= lines {
-		t.untold++
+	if t.logged >= limit {
+		t.suppressed++
 		return 0, false
 	}
-	t.lines++
-	return untold, true
+	t.logged++
+	return suppressed, true
 }
 
-// More ends a line before which others were left out.
-func More(untold int) string {
-	if untold == 0 {
+// SuppressedSuffix returns the text that reports the number of suppressed messages, or "" if it is 0.
+func SuppressedSuffix(suppressed int) string {
+	if suppressed == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" (and %d more since the last line about it)", untold)
+	return fmt.Sprintf(" (and %d more since the last line about it)", suppressed)
 }
 
-// Refusals words what is said of strangers that were refused. The zero value is ready. It may be used by many goroutines.
-type Refusals struct{ hosts, reasons Repeats }
+// RejectionThrottle formats and rate-limits log messages about rejected unauthenticated senders. The zero value is
+// ready to use and safe for concurrent use.
+type RejectionThrottle struct{ hosts, reasons Throttle }
 
-// Line is what to write about something that came from an address, with a port or without, and was refused; nothing if
-// enough has been written.
-func (r *Refusals) Line(from, why string) string {
+// Message returns the log message for traffic rejected from an address, with or without a port, or "" if the message is
+// suppressed.
+func (r *RejectionThrottle) Message(from, reason string) string {
 	host, _, err := net.SplitHostPort(from)
 	if err != nil {
 		host = from
 	}
-	again, first := r.hosts.May(host+" "+why, 1)
+	suppressedForHost, first := r.hosts.Allow(host+" "+reason, 1)
 	if !first {
 		return ""
 	}
-	others, may := r.reasons.May(why, mostHosts)
-	if !may {
+	suppressedForReason, ok := r.reasons.Allow(reason, maxHostsPerReason)
+	if !ok {
 		return ""
 	}
-	return fmt.Sprintf("refused what came from %s: %s%s", from, why, More(again+others))
+	return fmt.Sprintf("refused what came from %s: %s%s", from, reason, SuppressedSuffix(suppressedForHost+suppressedForReason))
 }

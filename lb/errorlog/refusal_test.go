@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// TestRefusals: neither one stranger nor many forged addresses fill the log.
-func TestRefusals(t *testing.T) {
+// Neither one sender nor many spoofed addresses can flood the log.
+func TestRejectionThrottle(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var r Refusals
+		var r RejectionThrottle
 		var lines []string
 		refuse := func(from, why string) {
-			if line := r.Line(from, why); line != "" {
+			if line := r.Message(from, why); line != "" {
 				lines = append(lines, line)
 			}
 		}
@@ -28,10 +28,10 @@ func TestRefusals(t *testing.T) {
 		for i := range 5000 {
 			refuse(fmt.Sprintf("10.%d.%d.1:7946", i>>8, i&255), "it is not encrypted")
 		}
-		if len(lines) != 1+mostHosts || len(r.hosts.told) > mostThings {
-			t.Errorf("%d lines, %d things", len(lines), len(r.hosts.told))
+		if len(lines) != 1+maxHostsPerReason || len(r.hosts.keys) > maxThrottleKeys {
+			t.Errorf("%d lines, %d things", len(lines), len(r.hosts.keys))
 		}
-		time.Sleep(quietFor)
+		time.Sleep(throttleWindow)
 		refuse("10.9.9.9", "it is not encrypted")
 		if last := lines[len(lines)-1]; !strings.HasSuffix(last, "10.9.9.9: it is not encrypted (and 4990 more since the last line about it)") {
 			t.Errorf("the last is %q", last)

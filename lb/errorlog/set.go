@@ -8,19 +8,17 @@ import (
 	"syscall"
 )
 
-// Options configures a Set. The zero Options describe the running process.
+// Options configures a Set. The zero value uses the settings of the current process.
 type Options struct {
 	Stderr   io.Writer // os.Stderr if nil
 	PID      int       // os.Getpid() if 0
 	Hostname string    // sent to syslog; os.Hostname() if empty
 
-	// Open opens a log file for appending, and makes it if it is missing; this
-	// process does it if nil.
+	// Open opens a log file for appending, creating it if necessary. If nil, OpenAppend is used.
 	Open func(path string) (*os.File, error)
 }
 
-// Set is the log outputs that one balancer holds open, shared by name and
-// counted by use. It is safe for concurrent use.
+// Set holds the open log outputs of one balancer, shared by name and reference-counted. It is safe for concurrent use.
 type Set struct {
 	stderr   io.Writer
 	pid      int
@@ -32,7 +30,7 @@ type Set struct {
 	syslogs map[SyslogOptions]*Syslog
 }
 
-// NewSet returns a set in which nothing is open.
+// NewSet returns an empty Set.
 func NewSet(o Options) *Set {
 	s := &Set{
 		stderr: o.Stderr, pid: o.PID, hostname: o.Hostname, open: o.Open,
@@ -48,7 +46,7 @@ func NewSet(o Options) *Set {
 		s.pid = os.Getpid()
 	}
 	if s.hostname == "" {
-		// A host without a name sends its lines without one, as with nohostname.
+		// On error, lines are sent without a host name, as with nohostname.
 		s.hostname, _ = os.Hostname()
 	}
 	return s
@@ -67,17 +65,17 @@ func OpenAppend(path string) (*os.File, error) {
 		if syscall.Fstat(fd, &std) != nil || std.Dev != named.Dev || std.Ino != named.Ino {
 			continue
 		}
-		duplicate, _, failed := syscall.Syscall(syscall.SYS_FCNTL, uintptr(fd), syscall.F_DUPFD_CLOEXEC, 3)
-		if failed != 0 {
-			return nil, failed
+		duplicate, _, sysErr := syscall.Syscall(syscall.SYS_FCNTL, uintptr(fd), syscall.F_DUPFD_CLOEXEC, 3)
+		if sysErr != 0 {
+			return nil, sysErr
 		}
 		return os.NewFile(duplicate, path), nil
 	}
 	return nil, err
 }
 
-// OpenFile opens a log file for appending, or counts one more user of it if
-// it is open already. Each user closes it once.
+// OpenFile opens a log file for appending, or adds a reference if it is already open. Each call must be matched by one
+// Close.
 func (s *Set) OpenFile(path string) (*File, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,13 +88,12 @@ func (s *Set) OpenFile(path string) (*File, error) {
 		f = &File{set: s, path: path, file: file}
 		s.files[path] = f
 	}
-	f.users++
+	f.refs++
 	return f, nil
 }
 
-// OpenSyslog returns the sender to a syslog server, shared like a file. A
-// server's host name is resolved at once; its socket is opened by the first
-// message.
+// OpenSyslog returns a sender for a syslog server, reference-counted like a File. The host name is resolved
+// immediately; the socket is opened for the first message.
 func (s *Set) OpenSyslog(o SyslogOptions) (*Syslog, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -108,18 +105,17 @@ func (s *Set) OpenSyslog(o SyslogOptions) (*Syslog, error) {
 		}
 		s.syslogs[o] = l
 	}
-	l.users++
+	l.refs++
 	return l, nil
 }
 
-// Reopen flushes every file to where it was and opens its path anew, for
-// rotation of logs. A file that cannot be opened goes on as it was; the error
-// joins one for each.
+// Reopen flushes and reopens all files, for log rotation. If a path cannot be opened, the old file stays in use. All
+// errors are joined.
 func (s *Set) Reopen() error {
 	s.mu.Lock()
 	open := make([]*File, 0, len(s.files))
 	for _, f := range s.files {
-		f.users++ // must not be closed while it is being reopened
+		f.refs++ // must not be closed while it is being reopened
 		open = append(open, f)
 	}
 	s.mu.Unlock()
@@ -130,7 +126,7 @@ func (s *Set) Reopen() error {
 	return errors.Join(errs...)
 }
 
-// Paths returns the names of the files that are open, in no order.
+// Paths returns the paths of the open files, in no particular order.
 func (s *Set) Paths() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,23 +7,23 @@ import (
 	"strings"
 )
 
-// The levels of log/slog that have no name there.
+// Levels that log/slog does not define.
 const (
 	SlogNotice = slog.LevelInfo + 2
 	SlogCrit   = slog.LevelError + 4
 )
 
-// NewHandler lets components that speak log/slog write into an error log; the
-// attributes follow the message as "key=value". The time is the log's own.
+// NewHandler returns a slog.Handler that writes to l. Attributes follow the message as "key=value". The record's time
+// is ignored in favor of the Logger's.
 func NewHandler(l *Logger) slog.Handler { return &handler{log: l} }
 
 type handler struct {
 	log    *Logger
-	prefix string // of attribute names: the groups opened so far
-	attrs  string // those given by With, as they stand in the line
+	prefix string // attribute name prefix from WithGroup
+	attrs  string // preformatted attributes from WithAttrs
 }
 
-// levelOf maps a level of log/slog; those between take the name below them.
+// levelOf converts a slog level, rounding down to the less severe Level.
 func levelOf(l slog.Level) Level {
 	switch {
 	case l < slog.LevelInfo:

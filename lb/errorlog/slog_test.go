@@ -8,8 +8,8 @@ import (
 	"testing/slogtest"
 )
 
-// collect returns a logger and the lines it wrote.
-func collect(level Level) (*Logger, *[]string) {
+// newRecordingLogger returns a Logger and the lines that it has logged.
+func newRecordingLogger(level Level) (*Logger, *[]string) {
 	lines := new([]string)
 	return NewFunc(level, func(l Level, _ uint64, message string) {
 		*lines = append(*lines, "["+l.String()+"] "+message)
@@ -18,7 +18,7 @@ func collect(level Level) (*Logger, *[]string) {
 
 func TestSlogLines(t *testing.T) {
 	t.Parallel()
-	l, lines := collect(Debug)
+	l, lines := newRecordingLogger(Debug)
 	log := slog.New(NewHandler(l))
 	log.Debug("d")
 	log.Info("joined", "node", "b", "members", 3)
@@ -41,7 +41,7 @@ func TestSlogLines(t *testing.T) {
 
 func TestSlogLevel(t *testing.T) {
 	t.Parallel()
-	l, lines := collect(Warn)
+	l, lines := newRecordingLogger(Warn)
 	log := slog.New(NewHandler(l))
 	log.Info("not written")
 	log.Warn("written")
@@ -50,13 +50,13 @@ func TestSlogLevel(t *testing.T) {
 	}
 }
 
-// TestSlogHandler runs the standard library's own test of handlers.
+// TestSlogHandler runs the standard library's handler conformance tests.
 func TestSlogHandler(t *testing.T) {
 	t.Parallel()
 	var lines *[]string
 	slogtest.Run(t, func(*testing.T) slog.Handler {
 		var l *Logger
-		l, lines = collect(Debug)
+		l, lines = newRecordingLogger(Debug)
 		return NewHandler(l)
 	}, func(t *testing.T) map[string]any {
 		return parseLine(t, (*lines)[len(*lines)-1])

@@ -14,22 +14,20 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// maxSyslogHead bounds priority, time, host name and tag; an error line of
-// full length fits behind it.
-const maxSyslogHead = 21 + 255 + 1 + 32 + 2
+// maxSyslogHeader is the maximum size of priority, time, host name and tag. A full-length error line fits after it.
+const maxSyslogHeader = 21 + 255 + 1 + 32 + 2
 
 // SyslogOptions is one syslog destination.
 type SyslogOptions struct {
 	Server   string // "host:port" or "unix:/path"
 	Facility string // "local7" if empty
-	Severity Level  // of access log lines; Info if 0. Error log lines bear their own level
+	Severity Level  // for access log lines; Info if 0. Error log lines use their own level
 	Tag      string // "nginx" if empty
-	NoHost   bool   // leave out the host name
+	NoHost   bool   // omit the host name
 }
 
-// Syslog sends lines to a syslog server as datagrams in the form of RFC 3164.
-// Sending never waits: a datagram that does not fit is lost. It is safe for
-// concurrent use.
+// Syslog sends lines to a syslog server as RFC 3164 datagrams. Sending never blocks: a datagram that does not fit is
+// dropped. It is safe for concurrent use.
 type Syslog struct {
 	set      *Set
 	opts     SyslogOptions
@@ -37,19 +35,18 @@ type Syslog struct {
 	address  string
 	facility int
 	severity Level
-	ident    string // what stands between the time and the message
-	users    int    // guarded by set.mu
+	ident    string // host name and tag, between the time and the message
+	refs     int    // guarded by set.mu
 
 	mu     sync.Mutex
 	conn   net.Conn
 	raw    syscall.RawConn
 	packet []byte
-	send   func(fd uintptr) bool // made once, so that sending allocates nothing
-	err    error                 // of the last send
+	send   func(fd uintptr) bool // created once, so that sending does not allocate
+	err    error                 // result of the last send
 }
 
-// facilities returns the names of syslog facilities in the order of their
-// numbers.
+// facilities returns the syslog facility names, indexed by number.
 func facilities() []string {
 	return []string{
 		"kern", "user", "mail", "daemon", "auth", "intern", "lpr", "news", "uucp", "clock", "authpriv",
@@ -96,7 +93,7 @@ func (l *Syslog) writeLine(level Level, line []byte) error {
 	return l.Send(level, line)
 }
 
-// Write sends a line of the access log, with the severity of the options.
+// Write sends an access log line with the configured severity.
 func (l *Syslog) Write(line []byte) (int, error) {
 	if err := l.Send(l.severity, line); err != nil {
 		return 0, err
@@ -104,8 +101,7 @@ func (l *Syslog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// Send sends one line, whose line end stays behind, with a severity of its
-// own.
+// Send sends one line, without its newline, with the given severity.
 func (l *Syslog) Send(severity Level, line []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -114,21 +110,20 @@ func (l *Syslog) Send(severity Level, line []byte) error {
 			return err
 		}
 	}
-	l.packet = l.appendHead(l.packet[:0], severity)
+	l.packet = l.appendHeader(l.packet[:0], severity)
 	l.packet = append(l.packet, bytes.TrimSuffix(line, []byte("\n"))...)
 	if err := l.raw.Write(l.send); err != nil {
 		l.err = err
 	}
 	if l.err != nil {
-		_ = l.conn.Close() // the next message finds a server that came back
+		_ = l.conn.Close() // redial on the next message, in case the server has restarted
 		l.conn = nil
 		return fmt.Errorf("send() to syslog server %q failed (%w)", l.opts.Server, errno.Of(l.err))
 	}
 	return nil
 }
 
-// sendPacket makes one attempt; it never asks to be called again, for a
-// request must not wait until a log server takes a line.
+// sendPacket makes one attempt and always returns true, because a request must not block on the log server.
 func (l *Syslog) sendPacket(fd uintptr) bool {
 	for {
 		_, l.err = syscall.Write(int(fd), l.packet)
@@ -149,13 +144,13 @@ func (l *Syslog) dial() error {
 		return fmt.Errorf("connect() to syslog server %q failed (%w)", l.opts.Server, errno.Of(err))
 	}
 	if l.packet == nil {
-		l.packet = make([]byte, 0, maxSyslogHead+maxLine)
+		l.packet = make([]byte, 0, maxSyslogHeader+maxLine)
 	}
 	l.conn, l.raw = conn, raw
 	return nil
 }
 
-func (l *Syslog) appendHead(dst []byte, severity Level) []byte {
+func (l *Syslog) appendHeader(dst []byte, severity Level) []byte {
 	dst = append(dst, '<')
 	dst = strconv.AppendInt(dst, int64(l.facility*8+int(severity)-1), 10)
 	dst = append(dst, '>')
@@ -163,11 +158,11 @@ func (l *Syslog) appendHead(dst []byte, severity Level) []byte {
 	return append(dst, l.ident...)
 }
 
-// Close gives the sender back; the last user closes its socket.
+// Close drops a reference. The last one closes the socket.
 func (l *Syslog) Close() error {
 	l.set.mu.Lock()
-	l.users--
-	last := l.users == 0
+	l.refs--
+	last := l.refs == 0
 	if last {
 		delete(l.set.syslogs, l.opts)
 	}

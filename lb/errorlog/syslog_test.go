@@ -35,14 +35,14 @@ func listenPacket(t *testing.T, network, address string) net.PacketConn {
 	return c
 }
 
-func TestSyslogForm(t *testing.T) {
+func TestSyslogFormat(t *testing.T) {
 	t.Parallel()
 	const at = `[A-Z][a-z]{2} [ \d]\d \d\d:\d\d:\d\d `
 	tests := []struct {
 		name  string
 		opts  SyslogOptions
 		level Level
-		want  string // of the whole datagram
+		want  string // the whole datagram
 	}{
 		{"defaults", SyslogOptions{}, Error, `<187>` + at + `box nginx: hello`},
 		{"no host", SyslogOptions{NoHost: true, Tag: "weir"}, Debug, `<191>` + at + `weir: hello`},
@@ -86,7 +86,7 @@ func TestErrorLogToSyslog(t *testing.T) {
 	}
 }
 
-func TestSyslogServerComesLater(t *testing.T) {
+func TestSyslogReconnects(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "s")
 	var stderr bytes.Buffer
@@ -103,7 +103,7 @@ func TestSyslogServerComesLater(t *testing.T) {
 	if got := receive(t, server); !strings.HasSuffix(got, "*1 found") {
 		t.Errorf("got %q", got)
 	}
-	_ = server.Close() // a restart: its socket goes and comes back
+	_ = server.Close() // simulate a restart
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
@@ -115,10 +115,10 @@ func TestSyslogServerComesLater(t *testing.T) {
 	}
 }
 
-func TestSyslogDoesNotWait(t *testing.T) {
+func TestSyslogDoesNotBlock(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "s")
-	listenPacket(t, "unixgram", path) // and nobody reads
+	listenPacket(t, "unixgram", path) // never read
 	l, err := NewSet(Options{}).OpenSyslog(SyslogOptions{Server: "unix:" + path})
 	if err != nil {
 		t.Fatal(err)

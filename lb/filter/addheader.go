@@ -6,29 +6,29 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// added are the lines of add_header or add_trailer.
-type added []addedField
+// addedHeaders holds compiled add_header or add_trailer directives.
+type addedHeaders []addedHeader
 
-type addedField struct {
+type addedHeader struct {
 	name   string
-	id     request.FieldID
-	value  *variable.Text
+	id     request.HeaderID
+	value  *variable.Template
 	always bool
 }
 
-func newAdded(conf []config.AddHeader, table *variable.Table) (list added, err error) {
+func compileAddedHeaders(conf []config.AddHeader, table *variable.Table) (list addedHeaders, err error) {
 	for _, h := range conf {
 		x, err := variable.Compile(table, h.Value.Value)
 		if err != nil {
 			return nil, h.Pos.Errorf("%v", err)
 		}
-		list = append(list, addedField{name: h.Name, id: request.Known([]byte(h.Name)), value: x, always: h.Always})
+		list = append(list, addedHeader{name: h.Name, id: request.LookupHeaderID([]byte(h.Name)), value: x, always: h.Always})
 	}
 	return list, nil
 }
 
-// adds tells whether a reply gets headers without "always", and `expires`.
-func adds(status int) bool {
+// statusGetsHeaders reports whether expires, and add_header without "always", apply to a status.
+func statusGetsHeaders(status int) bool {
 	switch status {
 	case 200, 201, 204, 206, 301, 302, 303, 304, 307, 308:
 		return true
@@ -36,73 +36,72 @@ func adds(status int) bool {
 	return false
 }
 
-// addHeader is the filter of `add_header`.
-func addHeader(conf *config.Location, table *variable.Table) (Filter, error) {
-	list, err := newAdded(conf.AddHeaders, table)
+// newAddHeaderFilter returns the filter for add_header.
+func newAddHeaderFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+	list, err := compileAddedHeaders(conf.AddHeaders, table)
 	if len(list) == 0 {
 		return Filter{}, err
 	}
-	return Filter{Head: list.head, Validators: list.validators}, nil
+	return Filter{Header: list.filterHeader, Validators: list.validators}, nil
 }
 
-func (list added) validators(r *request.Request, v request.Validators) request.Validators {
+func (list addedHeaders) validators(r *request.Request, v request.Validators) request.Validators {
 	for i := range list {
 		switch h := &list[i]; h.id {
-		case request.FieldETag:
+		case request.HeaderETag:
 			v.ETag = h.value.Value(r)
-		case request.FieldLastModified:
+		case request.HeaderLastModified:
 			v.LastModified, _ = request.ParseDate(h.value.Value(r))
 		}
 	}
 	return v
 }
 
-func (list added) head(r *request.Request) {
-	p := &r.Reply
+func (list addedHeaders) filterHeader(r *request.Request) {
+	p := &r.Response
 	for i := range list {
 		h := &list[i]
-		if !h.always && !adds(p.Status) {
+		if !h.always && !statusGetsHeaders(p.Status) {
 			continue
 		}
 		switch v := h.value.Value(r); {
-		case h.id == request.FieldETag || h.id == request.FieldLastModified || h.id == request.FieldAge: // a reply has one of each
+		case h.id == request.HeaderETag || h.id == request.HeaderLastModified || h.id == request.HeaderAge: // single-valued, so replace
 			p.Set(h.id, v)
 		case len(v) > 0:
-			if (h.id == request.FieldCacheControl || h.id == request.FieldExpires) && !p.Head.Kept(request.FieldCacheControl) && !p.Head.Kept(request.FieldExpires) {
-				p.Renew()
+			if (h.id == request.HeaderCacheControl || h.id == request.HeaderExpires) && !p.Header.HasUnskipped(request.HeaderCacheControl) && !p.Header.HasUnskipped(request.HeaderExpires) {
+				p.ResetAge()
 			}
 			p.Add(h.name, v)
 		}
 	}
 }
 
-// Trailers are the lines of `add_trailer`. They are no Filter, since protocols
-// differ in where trailers may stand.
-type Trailers struct{ added }
+// Trailers holds the add_trailer directives. It is not a Filter, because protocols differ in when they allow trailers.
+type Trailers struct{ addedHeaders }
 
-// NewTrailers compiles them.
+// NewTrailers compiles a location's add_trailer directives.
 func NewTrailers(conf *config.Location, table *variable.Table) (t Trailers, err error) {
-	t.added, err = newAdded(conf.AddTrailers, table)
+	t.addedHeaders, err = compileAddedHeaders(conf.AddTrailers, table)
 	return t, err
 }
 
-// Any tells whether there is something for a reply. Its body is then chunked
-// although its length is known.
-func (t Trailers) Any(status int) bool {
-	for i := range t.added {
-		if t.added[i].always || adds(status) {
+// AppliesTo reports whether a response with this status gets any trailer. If so, its body is chunked even if the length
+// is known.
+func (t Trailers) AppliesTo(status int) bool {
+	for i := range t.addedHeaders {
+		if t.addedHeaders[i].always || statusGetsHeaders(status) {
 			return true
 		}
 	}
 	return false
 }
 
-// Append puts them behind the trailers of the upstream, which may be nil.
-func (t Trailers) Append(r *request.Request, trailers *request.Head) *request.Head {
-	for i := range t.added {
-		r.Reply.Trailers = trailers // for $sent_trailer_*
-		h := &t.added[i]
-		if !h.always && !adds(r.Reply.Status) {
+// Append adds the configured trailers after the upstream's trailers, which may be nil.
+func (t Trailers) Append(r *request.Request, trailers *request.Header) *request.Header {
+	for i := range t.addedHeaders {
+		r.Response.Trailers = trailers // for $sent_trailer_*
+		h := &t.addedHeaders[i]
+		if !h.always && !statusGetsHeaders(r.Response.Status) {
 			continue
 		}
 		v := h.value.Value(r)
@@ -110,7 +109,7 @@ func (t Trailers) Append(r *request.Request, trailers *request.Head) *request.He
 			continue
 		}
 		if trailers == nil {
-			trailers = &request.Head{}
+			trailers = &request.Header{}
 			trailers.Reset(nil)
 		}
 		trailers.Add([]byte(h.name), v)

@@ -6,75 +6,75 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// addition is the filter of `add_before_body` and `add_after_body`. It stands behind those that change text, which
-// change that of a subrequest by the settings of its own location.
-type addition struct{ *config.AdditionSettings }
+// additionFilter implements add_before_body and add_after_body. It runs after the text filters, because a subrequest's
+// body is filtered with the settings of its own location.
+type additionFilter struct{ *config.AdditionSettings }
 
-func addBodies(conf *config.Location, _ *variable.Table) (Filter, error) {
-	a := addition{&conf.Addition}
+func newAdditionFilter(conf *config.Location, _ *variable.Table) (Filter, error) {
+	a := additionFilter{&conf.Addition}
 	if a.Before == "" && a.After == "" {
 		return Filter{}, nil
 	}
-	return Filter{Rewrites: a.rewrites, Head: a.head, Body: a.body}, nil
+	return Filter{Rewrites: a.rewrites, Header: a.filterHeader, Body: a.filterBody}, nil
 }
 
-func (a addition) rewrites(r *request.Request) bool {
-	kind, _ := cutCharset(contentType(&r.Reply))
-	return r.Reply.Status == 200 && a.Types.Has(kind) && !isEncoded(&r.Reply)
+func (a additionFilter) rewrites(r *request.Request) bool {
+	mediaType, _ := cutCharset(contentType(&r.Response))
+	return r.Response.Status == 200 && a.Types.Has(mediaType) && !isEncoded(&r.Response)
 }
 
-func (a addition) head(r *request.Request) {
-	rewriteHead(r)
-	r.Reply.Serial = true
+func (a additionFilter) filterHeader(r *request.Request) {
+	markRewritten(r)
+	r.Response.SyncWrites = true
 }
 
-func (a addition) body(r *request.Request, next request.Out) request.Out {
-	return rewrite(r, next, &adder{addition: a, r: r, next: next})
+func (a additionFilter) filterBody(r *request.Request, next request.ResponseWriter) request.ResponseWriter {
+	return newRewriteOut(r, next, &additionRewriter{additionFilter: a, r: r, next: next})
 }
 
-// adder puts the replies of subrequests around a body.
-type adder struct {
-	addition
-	r     *request.Request
-	next  request.Out
-	begun bool
+// additionRewriter surrounds a body with the responses of subrequests.
+type additionRewriter struct {
+	additionFilter
+	r       *request.Request
+	next    request.ResponseWriter
+	started bool
 }
 
-func (a *adder) write(dst, p []byte) ([]byte, error) {
-	dst, err := a.begin(dst)
+func (a *additionRewriter) write(dst, p []byte) ([]byte, error) {
+	dst, err := a.writeBefore(dst)
 	return append(dst, p...), err
 }
 
-// begin sends what comes before the body, once.
-func (a *adder) begin(dst []byte) ([]byte, error) {
-	if a.begun {
+// writeBefore sends the add_before_body subrequest's response, once.
+func (a *additionRewriter) writeBefore(dst []byte) ([]byte, error) {
+	if a.started {
 		return dst, nil
 	}
-	a.begun = true
-	return a.ask(dst, a.Before)
+	a.started = true
+	return a.includeSubrequest(dst, a.Before)
 }
 
-// ask sends what was made, and the reply to a subrequest behind it.
-func (a *adder) ask(dst []byte, path string) ([]byte, error) {
+// includeSubrequest writes the pending output in dst, followed by the response to a subrequest for path.
+func (a *additionRewriter) includeSubrequest(dst []byte, path string) ([]byte, error) {
 	if path == "" {
 		return dst, nil
 	}
-	dst, err := handOn(a.next, dst)
+	dst, err := writePending(a.next, dst)
 	if err != nil {
 		return dst, err
 	}
-	if s := a.r.Subrequest([]byte(path), nil, a.next); s != nil && s.Reply.Broken && !s.Reply.HeadSent {
-		return dst, request.ErrLeft
+	if s := a.r.Subrequest([]byte(path), nil, a.next); s != nil && s.Response.Aborted && !s.Response.HeadersSent {
+		return dst, request.ErrClientClosed
 	}
 	return dst, nil
 }
 
-func (a *adder) flush(dst []byte) ([]byte, error) { return dst, nil }
+func (a *additionRewriter) flush(dst []byte) ([]byte, error) { return dst, nil }
 
-func (a *adder) end(dst []byte) ([]byte, error) {
-	dst, err := a.begin(dst)
+func (a *additionRewriter) end(dst []byte) ([]byte, error) {
+	dst, err := a.writeBefore(dst)
 	if err != nil {
 		return dst, err
 	}
-	return a.ask(dst, a.After)
+	return a.includeSubrequest(dst, a.After)
 }

@@ -7,19 +7,18 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// charset says in which character set replies leave: that of `charset`, or of X-Accel-Charset, by which an upstream
-// chooses it.
-type charset struct {
+// charsetFilter selects the charset of responses, from the charset directive or the upstream's X-Accel-Charset header.
+type charsetFilter struct {
 	*config.CharsetSettings
-	target, source *variable.Text
+	target, source *variable.Template
 }
 
-// newCharset returns nil where no reply can be told another charset.
-func newCharset(conf *config.Location, table *variable.Table) (c *charset, err error) {
+// compileCharset returns nil if the configuration cannot change any response's charset.
+func compileCharset(conf *config.Location, table *variable.Table) (c *charsetFilter, err error) {
 	if len(conf.Charset.Sets.Names) == 0 && conf.Charset.Target.IsZero() {
 		return nil, nil
 	}
-	c = &charset{CharsetSettings: &conf.Charset}
+	c = &charsetFilter{CharsetSettings: &conf.Charset}
 	if c.target, err = variable.CompileConfig(table, conf.Charset.Target); err != nil {
 		return nil, err
 	}
@@ -27,53 +26,53 @@ func newCharset(conf *config.Location, table *variable.Table) (c *charset, err e
 	return c, err
 }
 
-// nameCharset is the filter that tells clients the charset.
-func nameCharset(conf *config.Location, table *variable.Table) (Filter, error) {
-	c, err := newCharset(conf, table)
+// newCharsetFilter returns the filter that adds the charset to Content-Type.
+func newCharsetFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+	c, err := compileCharset(conf, table)
 	if c == nil {
 		return Filter{}, err
 	}
-	return Filter{Subrequests: true, Head: c.head}, err
+	return Filter{Subrequests: true, Header: c.filterHeader}, err
 }
 
-func (c *charset) head(r *request.Request) {
-	kind, from, to := c.choose(r)
+func (c *charsetFilter) filterHeader(r *request.Request) {
+	mediaType, from, to := c.selectCharsets(r)
 	switch {
 	case len(to) > 0 && (len(from) == 0 || request.EqualFold(from, to)):
-		setCharset(r, kind, to)
-	case len(to) > 0 && !declaresCoding(&r.Reply):
+		setCharset(r, mediaType, to)
+	case len(to) > 0 && !hasContentEncoding(&r.Response):
 		r.LogError(errorlog.Error, `no "charset_map" between the charsets "`+string(from)+`" and "`+string(to)+`"`)
-	case len(r.Charset) > 0 && len(kind) > 0 && !c.Sets.Has(string(r.Charset)):
+	case len(r.Charset) > 0 && len(mediaType) > 0 && !c.Sets.Has(string(r.Charset)):
 		r.LogError(errorlog.Error, `unknown charset "`+string(r.Charset)+`" to override`)
 	}
 }
 
-// choose returns the type of a reply, the charset that it comes in, empty where nobody knows, and the one to send it in,
-// empty where it is to stay as it is.
-func (c *charset) choose(r *request.Request) (kind, from, to []byte) {
-	kind, from = cutCharset(contentType(&r.Reply))
+// selectCharsets returns a response's media type and its source and target charsets. from is empty if unknown, and to
+// is empty if the charset should not change.
+func (c *charsetFilter) selectCharsets(r *request.Request) (mediaType, from, to []byte) {
+	mediaType, from = cutCharset(contentType(&r.Response))
 	switch {
-	case len(kind) == 0:
-		return kind, from, nil
-	case r.Parent != nil: // a part of a reply is in the charset of the whole
-		_, to = cutCharset(contentType(&r.Main().Reply))
+	case len(mediaType) == 0:
+		return mediaType, from, nil
+	case r.Parent != nil: // a subrequest uses the main response's charset
+		_, to = cutCharset(contentType(&r.Main().Response))
 	case len(r.Charset) > 0:
 		if c.Sets.Has(string(r.Charset)) {
 			to = r.Charset
 		}
-	case len(from) > 0 && c.Override, len(from) == 0 && c.Types.Has(kind):
+	case len(from) > 0 && c.Override, len(from) == 0 && c.Types.Has(mediaType):
 		to = c.target.Value(r)
 	}
 	if len(from) == 0 && len(to) > 0 {
 		from = c.source.Value(r)
 	}
-	return kind, from, to
+	return mediaType, from, to
 }
 
-// setCharset tells the client the charset, but not with a redirect: old browsers take it for that of the next page.
-func setCharset(r *request.Request, kind, to []byte) {
-	if r.Reply.Status != 301 && r.Reply.Status != 302 {
-		kind = r.Arena().Keep(append(append(append(r.Arena().Take(), kind...), "; charset="...), to...))
+// setCharset sets the charset in Content-Type, except on redirects: old browsers would apply it to the next page.
+func setCharset(r *request.Request, mediaType, to []byte) {
+	if r.Response.Status != 301 && r.Response.Status != 302 {
+		mediaType = r.Arena().Commit(append(append(append(r.Arena().Scratch(), mediaType...), "; charset="...), to...))
 	}
-	setContentType(&r.Reply, kind)
+	setContentType(&r.Response, mediaType)
 }

@@ -11,48 +11,48 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// recoder is the filter that writes replies in another charset, by `charset_map`. Request.Recoding tells the way: twice the
-// number of the map, from 1, and one more on the way back.
-type recoder struct {
-	*charset
-	utf8 bool // by maps to or from UTF-8 only; else by the others, which leave the length of a text, and parts of it, as it is
+// recodeFilter converts response bodies between charsets using charset_map. Request.Recoding identifies the conversion:
+// twice the map's 1-based index, plus one for the reverse direction.
+type recodeFilter struct {
+	*charsetFilter
+	utf8 bool // use only UTF-8 maps; otherwise only single-byte maps, which preserve length and ranges
 }
 
-func recode(conf *config.Location, table *variable.Table) (Filter, error) {
-	d, err := newRecoder(conf, table, true)
+func newUTF8RecodeFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+	d, err := compileRecodeFilter(conf, table, true)
 	if d == nil {
 		return Filter{}, err
 	}
-	rewrites := func(r *request.Request) bool { return d.way(r) > 0 }
-	return Filter{Subrequests: true, Rewrites: rewrites, Head: d.head, Body: d.body}, err
+	rewrites := func(r *request.Request) bool { return d.conversion(r) > 0 }
+	return Filter{Subrequests: true, Rewrites: rewrites, Header: d.filterHeader, Body: d.filterBody}, err
 }
 
-func recodeBytes(conf *config.Location, table *variable.Table) (Filter, error) {
-	d, err := newRecoder(conf, table, false)
+func newSingleByteRecodeFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+	d, err := compileRecodeFilter(conf, table, false)
 	if d == nil {
 		return Filter{}, err
 	}
-	return Filter{Subrequests: true, Head: d.head, Body: d.body}, err
+	return Filter{Subrequests: true, Header: d.filterHeader, Body: d.filterBody}, err
 }
 
-// newRecoder returns nil where there is no map.
-func newRecoder(conf *config.Location, table *variable.Table, utf8 bool) (*recoder, error) {
-	if !slices.ContainsFunc(conf.Charset.Sets.Maps, func(m *config.CharsetMap) bool { return m.ToUTF8() == utf8 }) {
+// compileRecodeFilter returns nil if there is no map of the given kind.
+func compileRecodeFilter(conf *config.Location, table *variable.Table, utf8 bool) (*recodeFilter, error) {
+	if !slices.ContainsFunc(conf.Charset.Sets.Maps, func(m *config.CharsetMap) bool { return m.TargetIsUTF8() == utf8 }) {
 		return nil, nil
 	}
-	c, err := newCharset(conf, table)
-	return &recoder{c, utf8}, err
+	c, err := compileCharset(conf, table)
+	return &recodeFilter{c, utf8}, err
 }
 
-// way is the Recoding of a reply; 0: it stays in its charset.
-func (d *recoder) way(r *request.Request) int {
-	_, from, to := d.choose(r)
-	if len(from) == 0 || len(to) == 0 || declaresCoding(&r.Reply) {
+// conversion returns the Recoding value for a response, or 0 if it is not converted.
+func (d *recodeFilter) conversion(r *request.Request) int {
+	_, from, to := d.selectCharsets(r)
+	if len(from) == 0 || len(to) == 0 || hasContentEncoding(&r.Response) {
 		return 0
 	}
 	for i, m := range d.Sets.Maps {
 		switch {
-		case m.ToUTF8() != d.utf8:
+		case m.TargetIsUTF8() != d.utf8:
 		case ascii.EqualFold(m.From, string(from)) && ascii.EqualFold(m.To, string(to)):
 			return 2*i + 2
 		case ascii.EqualFold(m.To, string(from)) && ascii.EqualFold(m.From, string(to)):
@@ -62,40 +62,40 @@ func (d *recoder) way(r *request.Request) int {
 	return 0
 }
 
-func (d *recoder) head(r *request.Request) {
-	way := d.way(r)
-	if way == 0 {
+func (d *recodeFilter) filterHeader(r *request.Request) {
+	conversion := d.conversion(r)
+	if conversion == 0 {
 		return
 	}
-	r.Recoding = way
+	r.CharsetConversion = conversion
 	if d.utf8 {
-		unmeasure(r)
+		clearLength(r)
 	}
-	kind, _, to := d.choose(r)
-	setCharset(r, kind, to)
+	mediaType, _, to := d.selectCharsets(r)
+	setCharset(r, mediaType, to)
 }
 
-func (d *recoder) body(r *request.Request, next request.Out) request.Out {
-	if r.Recoding == 0 {
+func (d *recodeFilter) filterBody(r *request.Request, next request.ResponseWriter) request.ResponseWriter {
+	if r.CharsetConversion == 0 {
 		return next
 	}
-	m, back := d.Sets.Maps[r.Recoding/2-1], r.Recoding%2 == 1
+	m, reverse := d.Sets.Maps[r.CharsetConversion/2-1], r.CharsetConversion%2 == 1
 	switch {
-	case m.ToUTF8() != d.utf8:
+	case m.TargetIsUTF8() != d.utf8:
 		return next
-	case !back:
-		return rewrite(r, next, (*recodeForth)(m))
+	case !reverse:
+		return newRewriteOut(r, next, (*forwardRecoder)(m))
 	case d.utf8:
-		return rewrite(r, next, &recodeUTF8{back: m.Back})
+		return newRewriteOut(r, next, &fromUTF8Recoder{reverse: m.Back})
 	}
-	return rewrite(r, next, (*recodeBack)(m))
+	return newRewriteOut(r, next, (*reverseRecoder)(m))
 }
 
-// recodeForth writes the bytes of one charset in another.
-type recodeForth config.CharsetMap
+// forwardRecoder converts from a map's first charset to its second.
+type forwardRecoder config.CharsetMap
 
-func (m *recodeForth) write(dst, p []byte) ([]byte, error) {
-	if (*config.CharsetMap)(m).ToUTF8() {
+func (m *forwardRecoder) write(dst, p []byte) ([]byte, error) {
+	if (*config.CharsetMap)(m).TargetIsUTF8() {
 		for _, c := range p {
 			dst = utf8.AppendRune(dst, m.Forth[c])
 		}
@@ -107,13 +107,13 @@ func (m *recodeForth) write(dst, p []byte) ([]byte, error) {
 	return dst, nil
 }
 
-func (m *recodeForth) flush(dst []byte) ([]byte, error) { return dst, nil }
-func (m *recodeForth) end(dst []byte) ([]byte, error)   { return dst, nil }
+func (m *forwardRecoder) flush(dst []byte) ([]byte, error) { return dst, nil }
+func (m *forwardRecoder) end(dst []byte) ([]byte, error)   { return dst, nil }
 
-// recodeBack is the way back to the first charset of a map from another one of single bytes.
-type recodeBack config.CharsetMap
+// reverseRecoder converts from a map's second, single-byte charset to its first.
+type reverseRecoder config.CharsetMap
 
-func (m *recodeBack) write(dst, p []byte) ([]byte, error) {
+func (m *reverseRecoder) write(dst, p []byte) ([]byte, error) {
 	for _, c := range p {
 		b, ok := m.Back[rune(c)]
 		if !ok {
@@ -124,42 +124,42 @@ func (m *recodeBack) write(dst, p []byte) ([]byte, error) {
 	return dst, nil
 }
 
-func (m *recodeBack) flush(dst []byte) ([]byte, error) { return dst, nil }
-func (m *recodeBack) end(dst []byte) ([]byte, error)   { return dst, nil }
+func (m *reverseRecoder) flush(dst []byte) ([]byte, error) { return dst, nil }
+func (m *reverseRecoder) end(dst []byte) ([]byte, error)   { return dst, nil }
 
-// recodeUTF8 is the way back from UTF-8. Characters that the other charset lacks become references, which HTML knows.
-type recodeUTF8 struct {
-	back  map[rune]byte
-	begun []byte // of a character
+// fromUTF8Recoder converts from UTF-8 to a map's first charset. Unmapped characters become HTML character references.
+type fromUTF8Recoder struct {
+	reverse     map[rune]byte
+	partialRune []byte // incomplete UTF-8 sequence from the previous chunk
 }
 
-func (w *recodeUTF8) write(dst, p []byte) ([]byte, error) {
-	for len(w.begun) > 0 && len(p) > 0 {
-		w.begun = append(w.begun, p[0])
+func (w *fromUTF8Recoder) write(dst, p []byte) ([]byte, error) {
+	for len(w.partialRune) > 0 && len(p) > 0 {
+		w.partialRune = append(w.partialRune, p[0])
 		p = p[1:]
-		if utf8.FullRune(w.begun) {
-			begun := w.begun
-			w.begun = begun[:0]
-			dst = w.recode(dst, begun)
+		if utf8.FullRune(w.partialRune) {
+			partial := w.partialRune
+			w.partialRune = partial[:0]
+			dst = w.recode(dst, partial)
 		}
 	}
 	return w.recode(dst, p), nil
 }
 
-// recode writes p, but for a character that is not whole.
-func (w *recodeUTF8) recode(dst, p []byte) []byte {
+// recode converts p, buffering an incomplete character at its end.
+func (w *fromUTF8Recoder) recode(dst, p []byte) []byte {
 	for len(p) > 0 {
 		if p[0] < utf8.RuneSelf {
 			dst, p = append(dst, p[0]), p[1:]
 			continue
 		}
 		if !utf8.FullRune(p) {
-			w.begun = append(w.begun, p...)
+			w.partialRune = append(w.partialRune, p...)
 			break
 		}
 		c, n := utf8.DecodeRune(p)
 		p = p[n:]
-		if b, ok := w.back[c]; ok {
+		if b, ok := w.reverse[c]; ok {
 			dst = append(dst, b)
 		} else if c == utf8.RuneError && n == 1 {
 			dst = append(dst, '?')
@@ -170,5 +170,5 @@ func (w *recodeUTF8) recode(dst, p []byte) []byte {
 	return dst
 }
 
-func (w *recodeUTF8) flush(dst []byte) ([]byte, error) { return dst, nil }
-func (w *recodeUTF8) end(dst []byte) ([]byte, error)   { return dst, nil }
+func (w *fromUTF8Recoder) flush(dst []byte) ([]byte, error) { return dst, nil }
+func (w *fromUTF8Recoder) end(dst []byte) ([]byte, error)   { return dst, nil }

@@ -6,16 +6,16 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// writeAll sends a body through a rewriter in pieces of n bytes.
-func writeAll(t *testing.T, by rewriter, body string, n int) string {
+// writeAll passes a body through a rewriter in chunks of n bytes.
+func writeAll(t *testing.T, rw rewriter, body string, n int) string {
 	t.Helper()
 	var got []byte
 	var err error
 	for i := 0; i < len(body) && err == nil; i += n {
-		got, err = by.write(got, []byte(body[i:min(i+n, len(body))]))
+		got, err = rw.write(got, []byte(body[i:min(i+n, len(body))]))
 	}
 	if err == nil {
-		got, err = by.end(got)
+		got, err = rw.end(got)
 	}
 	if err != nil {
 		t.Errorf("%q: %v", body, err)
@@ -39,10 +39,10 @@ func TestRecode(t *testing.T) {
 		by       func() rewriter
 		in, want string
 	}{
-		{"to UTF-8", func() rewriter { return (*recodeForth)(cyrillic) }, "a\xc0\xc1\xc2", "aюа?"},
-		{"from UTF-8", func() rewriter { return &recodeUTF8{back: cyrillic.Back} }, "aю€😀\xffа\xe2\x82x\xe2\xe2\x82", "a\xc0&#8364;&#128512;?\xc1??x?"},
-		{"bytes", func() rewriter { return (*recodeForth)(single) }, "a\xc0\xc1", "a\xfe?"},
-		{"bytes back", func() rewriter { return (*recodeBack)(single) }, "a\xfe\xc1", "a\xc0?"},
+		{"to UTF-8", func() rewriter { return (*forwardRecoder)(cyrillic) }, "a\xc0\xc1\xc2", "aюа?"},
+		{"from UTF-8", func() rewriter { return &fromUTF8Recoder{reverse: cyrillic.Back} }, "aю€😀\xffа\xe2\x82x\xe2\xe2\x82", "a\xc0&#8364;&#128512;?\xc1??x?"},
+		{"bytes", func() rewriter { return (*forwardRecoder)(single) }, "a\xc0\xc1", "a\xfe?"},
+		{"bytes back", func() rewriter { return (*reverseRecoder)(single) }, "a\xfe\xc1", "a\xc0?"},
 	} {
 		for _, n := range []int{1, 2, 3, len(tt.in)} {
 			if got := writeAll(t, tt.by(), tt.in, n); got != tt.want {

@@ -13,17 +13,17 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// The content codings, in the words of Content-Encoding.
+// Content coding names, as used in Content-Encoding.
 const (
 	codingBrotli = "br"
 	codingZstd   = "zstd"
 	codingGzip   = "gzip"
 )
 
-// coding is one way in which a location compresses replies.
+// coding is a compression algorithm with a location's settings for it.
 type coding struct {
 	name  string
-	value []byte // of Content-Encoding
+	value []byte // Content-Encoding value
 	conf  *config.Coding
 
 	windowBits int // brotli_window as a power of two
@@ -36,17 +36,17 @@ const minBrotliBits, defaultBrotliBits, maxBrotliBits = 10, 16, 24
 // pool returns the compressors for a body of that length, which is -1 if unknown.
 func (c *coding) pool(length int64) *sync.Pool {
 	if c.name != codingBrotli {
-		return packers[c.name][c.conf.Level]
+		return compressorPools[c.name][c.conf.Level]
 	}
 	window := c.windowBits
 	if length >= 0 {
 		window = min(window, max(bits.Len64(uint64(length)), defaultBrotliBits))
 	}
-	return brotliPackers[window][c.conf.Level]
+	return brotliPools[window][c.conf.Level]
 }
 
-// codingsOf returns those of which want holds, the best one first.
-func codingsOf(conf *config.CodingSettings, want func(*config.Coding) bool) (list []coding) {
+// selectCodings returns the codings that want accepts, in order of preference.
+func selectCodings(conf *config.CodingSettings, want func(*config.Coding) bool) (list []coding) {
 	windowBits := defaultBrotliBits
 	if conf.BrotliWindow > 0 {
 		windowBits = min(max(bits.Len64(uint64(conf.BrotliWindow))-1, minBrotliBits), maxBrotliBits)
@@ -62,42 +62,42 @@ func codingsOf(conf *config.CodingSettings, want func(*config.Coding) bool) (lis
 	return list
 }
 
-// packers are the compressors of gzip and Zstandard by their levels.
-var packers = map[string][]*sync.Pool{
-	codingGzip: packersOf(9, func(level int) encoder {
-		e, _ := gzip.NewWriterLevel(nil, level) // fails for levels that do not exist
+// compressorPools holds the gzip and Zstandard compressors, by coding and level.
+var compressorPools = map[string][]*sync.Pool{
+	codingGzip: newCompressorPools(9, func(level int) encoder {
+		e, _ := gzip.NewWriterLevel(nil, level) // fails only for invalid levels
 		return e
 	}),
-	codingZstd: packersOf(22, func(level int) encoder {
-		e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.EncoderLevelFromZstd(level)), // fails for impossible options
+	codingZstd: newCompressorPools(22, func(level int) encoder {
+		e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.EncoderLevelFromZstd(level)), // fails only for invalid options
 			zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(zstdWindow))
 		return e
 	}),
 }
 
-// brotliPackers are the Brotli compressors by window bits and level.
-var brotliPackers = func() (all [maxBrotliBits + 1][]*sync.Pool) {
+// brotliPools holds the Brotli compressors, by window bits and level.
+var brotliPools = func() (all [maxBrotliBits + 1][]*sync.Pool) {
 	for window := minBrotliBits; window <= maxBrotliBits; window++ {
-		all[window] = packersOf(11, func(level int) encoder {
+		all[window] = newCompressorPools(11, func(level int) encoder {
 			return brotli.NewWriterOptions(nil, brotli.WriterOptions{Quality: level, LGWin: window})
 		})
 	}
 	return all
 }()
 
-// zstdWindow bounds the memory of both sides; browsers take 8 MB at most.
+// zstdWindow limits encoder and decoder memory. Browsers accept at most 8 MB.
 const zstdWindow = 512 << 10
 
-func packersOf(most int, open func(level int) encoder) (list []*sync.Pool) {
-	for level := range most + 1 {
-		list = append(list, &sync.Pool{New: func() any { return &packer{encoder: open(level)} }})
+func newCompressorPools(maxLevel int, newEncoder func(level int) encoder) (list []*sync.Pool) {
+	for level := range maxLevel + 1 {
+		list = append(list, &sync.Pool{New: func() any { return &bodyCompressor{encoder: newEncoder(level)} }})
 	}
 	return list
 }
 
-// quality is how much, in thousandths, an Accept-Encoding field wants a coding; 0: not
-// at all. As in nginx "*" stands for none.
-func quality(accept []byte, name string) int {
+// acceptQuality returns the q-value, in thousandths, that an Accept-Encoding header gives a coding, or 0 if it is not
+// accepted. As in nginx, "*" is ignored.
+func acceptQuality(accept []byte, name string) int {
 	for len(accept) > 0 {
 		element, rest, _ := bytes.Cut(accept, []byte(","))
 		accept = rest
@@ -108,13 +108,13 @@ func quality(accept []byte, name string) int {
 		if !weighted {
 			return 1000
 		}
-		return parseWeight(bytes.Trim(weight, " \t"))
+		return parseQValue(bytes.Trim(weight, " \t"))
 	}
 	return 0
 }
 
-// parseWeight reads "q=0.5" (RFC 9110, 12.4.2); what is malformed is 0.
-func parseWeight(b []byte) int {
+// parseQValue parses "q=0.5" (RFC 9110, 12.4.2). It returns 0 for malformed input.
+func parseQValue(b []byte) int {
 	if len(b) < 3 || b[0]|0x20 != 'q' || b[1] != '=' {
 		return 0
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-func TestQuality(t *testing.T) {
+func TestAcceptQuality(t *testing.T) {
 	t.Parallel()
 	for accept, want := range map[string]int{
 		"": 0, "gzip": 1000, "GZip": 1000, "br, gzip": 1000, "br,gzip ,x": 1000, "x-gzip": 0, "gzipped": 0, "*": 0, "gzi": 0,
@@ -25,72 +25,72 @@ func TestQuality(t *testing.T) {
 		"gzip;q=0": 0, "gzip;q=0.000": 0, "gzip;q=0.": 0, "gzip;q=": 0, "gzip;q=2": 0, "gzip;q=0.1234": 0, "gzip;q=0,5": 0, "gzip;x=1": 0,
 		"gzip;": 0, ",,gzip": 1000, "gzip;q=0.5, gzip": 500,
 	} {
-		if got := quality([]byte(accept), codingGzip); got != want {
+		if got := acceptQuality([]byte(accept), codingGzip); got != want {
 			t.Errorf("%q: %d, not %d", accept, got, want)
 		}
 	}
 }
 
-func unpack(t *testing.T, coding string, packed io.Reader) io.Reader {
+func decompressReader(t *testing.T, coding string, compressed io.Reader) io.Reader {
 	t.Helper()
 	switch coding {
 	case codingBrotli:
-		return brotli.NewReader(packed)
+		return brotli.NewReader(compressed)
 	case codingZstd:
-		z, err := zstd.NewReader(packed, zstd.WithDecoderConcurrency(1))
+		z, err := zstd.NewReader(compressed, zstd.WithDecoderConcurrency(1))
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(z.Close)
 		return z
 	}
-	z, err := gzip.NewReader(packed)
+	z, err := gzip.NewReader(compressed)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return z
 }
 
-// Every level of every coding, by a compressor that served another request before.
-func TestPackers(t *testing.T) {
+// TestCompressors covers every level of every coding, using a compressor that already served another request.
+func TestCompressors(t *testing.T) {
 	t.Parallel()
 	text := []byte(strings.Repeat("Once there was a page, and it was long. ", 5000))
-	for coding, pools := range packers {
+	for coding, pools := range compressorPools {
 		for level, pool := range pools {
 			for range 2 {
-				r, s := &request.Request{}, &sink{room: -1}
+				r, s := &request.Request{}, &sink{capacity: -1}
 				r.Reset(&client.Info{}, 0)
-				r.Out = rewrite(r, s, pack(r, pool))
+				r.Out = newRewriteOut(r, s, acquireCompressor(r, pool))
 				if err := errors.Join(r.Out.Write(text), r.Out.End(nil)); err != nil {
 					t.Fatal(coding, level, err)
 				}
 				size := s.body.Len()
-				got, err := io.ReadAll(unpack(t, coding, &s.body))
+				got, err := io.ReadAll(decompressReader(t, coding, &s.body))
 				if err != nil || !bytes.Equal(got, text) {
 					t.Errorf("%s %d: %d bytes, %v", coding, level, len(got), err)
 				}
 				if level > 0 && size > len(text)/10 {
 					t.Errorf("%s %d: still %d bytes long", coding, level, size)
 				}
-				if r.Reply.Unpacked != int64(len(text)) {
-					t.Errorf("%s %d: %d bytes counted", coding, level, r.Reply.Unpacked)
+				if r.Response.UncompressedBytes != int64(len(text)) {
+					t.Errorf("%s %d: %d bytes counted", coding, level, r.Response.UncompressedBytes)
 				}
-				r.GiveBack()
+				r.Release()
 			}
 		}
 	}
 }
 
-// What is flushed can be read before the rest comes.
-func TestPackersFlush(t *testing.T) {
+// Flushed output can be decoded before the rest arrives.
+func TestCompressorFlush(t *testing.T) {
 	t.Parallel()
-	for coding, pools := range packers {
-		r, s := &request.Request{}, &sink{room: -1}
+	for coding, pools := range compressorPools {
+		r, s := &request.Request{}, &sink{capacity: -1}
 		r.Reset(&client.Info{}, 0)
-		r.Reply.Hurry = true
-		r.Out = rewrite(r, s, pack(r, pools[1]))
-		got, piece := []byte(nil), make([]byte, 100)
-		var in pieces
+		r.Response.Unbuffered = true
+		r.Out = newRewriteOut(r, s, acquireCompressor(r, pools[1]))
+		got, chunk := []byte(nil), make([]byte, 100)
+		var in chunkReader
 		plain := io.Reader(nil)
 		for _, word := range []string{"one", "two", "three"} {
 			if err := errors.Join(r.Out.Write([]byte(word)), r.Out.Flush()); err != nil {
@@ -99,25 +99,25 @@ func TestPackersFlush(t *testing.T) {
 			in = append(in, bytes.TrimSuffix(bytes.Clone(s.body.Bytes()), []byte("|")))
 			s.body.Reset()
 			if plain == nil {
-				plain = unpack(t, coding, &in)
+				plain = decompressReader(t, coding, &in)
 			}
 			for len(got) < len("onetwothree") && !bytes.HasSuffix(got, []byte(word)) {
-				n, err := plain.Read(piece)
-				if got = append(got, piece[:n]...); err != nil {
+				n, err := plain.Read(chunk)
+				if got = append(got, chunk[:n]...); err != nil {
 					t.Fatalf("%s: %q, then %v", coding, got, err)
 				}
 			}
 		}
-		r.GiveBack()
+		r.Release()
 	}
 }
 
-// pieces are read one after the other; there is an error where none is left.
-type pieces [][]byte
+// chunkReader returns its chunks in order, then an error.
+type chunkReader [][]byte
 
 var errTooEarly = errors.New("asked for what is not there yet")
 
-func (p *pieces) Read(b []byte) (int, error) {
+func (p *chunkReader) Read(b []byte) (int, error) {
 	if len(*p) == 0 {
 		return 0, errTooEarly
 	}
@@ -141,7 +141,7 @@ func gzipped(t testing.TB, text []byte) []byte {
 	return b.Bytes()
 }
 
-func TestUnpacker(t *testing.T) {
+func TestDecompressor(t *testing.T) {
 	t.Parallel()
 	text := make([]byte, 100_000)
 	for i := range text {
@@ -149,9 +149,9 @@ func TestUnpacker(t *testing.T) {
 	}
 	whole := gzipped(t, text)
 	for _, step := range []int{1, 7, 1000, len(whole)} {
-		r, s := &request.Request{}, &sink{room: -1}
+		r, s := &request.Request{}, &sink{capacity: -1}
 		r.Reset(&client.Info{}, 0)
-		r.Out = rewrite(r, s, newUnpacker(r))
+		r.Out = newRewriteOut(r, s, newDecompressor(r))
 		for rest := whole; len(rest) > 0; {
 			n := min(step, len(rest))
 			if err := r.Out.Write(rest[:n]); err != nil {
@@ -162,20 +162,19 @@ func TestUnpacker(t *testing.T) {
 		if err := r.Out.End(nil); err != nil || !bytes.Equal(s.body.Bytes(), text) {
 			t.Errorf("in steps of %d: %d bytes, %v", step, s.body.Len(), err)
 		}
-		r.GiveBack()
+		r.Release()
 	}
 }
 
-// A reply that breaks off, or was never compressed, is an error, and leaves no
-// goroutine behind.
-func TestUnpackerFaults(t *testing.T) {
+// A truncated or uncompressed body is an error and leaks no goroutine.
+func TestDecompressorErrors(t *testing.T) {
 	t.Parallel()
 	whole := gzipped(t, []byte("some text"))
 	for name, body := range map[string][]byte{"cut": whole[:len(whole)-9], "no gzip": []byte("some text, as it is"), "wrong sum": append(whole[:len(whole)-8:len(whole)-8], "12345678"...)} {
-		r, s := &request.Request{}, &sink{room: -1}
+		r, s := &request.Request{}, &sink{capacity: -1}
 		r.Reset(&client.Info{}, 0)
-		u := newUnpacker(r)
-		r.Out = rewrite(r, s, u)
+		u := newDecompressor(r)
+		r.Out = newRewriteOut(r, s, u)
 		err := r.Out.Write(body)
 		if err == nil {
 			err = r.Out.End(nil)
@@ -183,15 +182,15 @@ func TestUnpackerFaults(t *testing.T) {
 		if err == nil || s.closed {
 			t.Errorf("%s: no error", name)
 		}
-		r.GiveBack()
+		r.Release()
 		if _, more := u.next(); more {
 			t.Errorf("%s: it goes on", name)
 		}
 	}
 }
 
-// 64 MB of nothing are 64 KB compressed.
-func TestUnpackerMemoryIsBounded(t *testing.T) {
+// 64 MB of zeros compress to 64 KB.
+func TestDecompressorMemoryIsBounded(t *testing.T) {
 	var bomb bytes.Buffer
 	z, err := gzip.NewWriterLevel(&bomb, gzip.BestCompression)
 	if err != nil {
@@ -206,14 +205,14 @@ func TestUnpackerMemoryIsBounded(t *testing.T) {
 	if err := z.Close(); err != nil {
 		t.Fatal(err)
 	}
-	r, s := &request.Request{}, &sink{room: 1 << 10}
+	r, s := &request.Request{}, &sink{capacity: 1 << 10}
 	r.Reset(&client.Info{}, 0)
-	r.Out = rewrite(r, s, newUnpacker(r))
-	defer r.GiveBack()
+	r.Out = newRewriteOut(r, s, newDecompressor(r))
+	defer r.Release()
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	for range 2 { // the client does not take anything
-		if _, err := r.Out.Offer(bomb.Bytes()); err != nil {
+	for range 2 { // the client reads nothing
+		if _, err := r.Out.TryWrite(bomb.Bytes()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -221,7 +220,7 @@ func TestUnpackerMemoryIsBounded(t *testing.T) {
 	if grown := after.TotalAlloc - before.TotalAlloc; grown > 16<<20 {
 		t.Errorf("%d bytes were allocated", grown)
 	}
-	if len(s.rest) > 2<<20 {
-		t.Errorf("%d bytes wait for the client", len(s.rest))
+	if len(s.pending) > 2<<20 {
+		t.Errorf("%d bytes wait for the client", len(s.pending))
 	}
 }

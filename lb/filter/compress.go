@@ -8,63 +8,63 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// compressor is the filter of `gzip`, `brotli` and `zstd`.
-type compressor struct {
-	taker   *taker
-	codings []coding
+// compressFilter implements the gzip, brotli and zstd directives.
+type compressFilter struct {
+	negotiator *negotiator
+	codings    []coding
 }
 
-func compress(conf *config.Location, table *variable.Table) (Filter, error) {
-	codings := codingsOf(&conf.Coding, func(c *config.Coding) bool { return c.On })
+func newCompressFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+	codings := selectCodings(&conf.Coding, func(c *config.Coding) bool { return c.On })
 	if len(codings) == 0 {
 		return Filter{}, nil
 	}
-	t, err := newTaker(&conf.Coding, table)
-	c := &compressor{t, codings}
+	t, err := newNegotiator(&conf.Coding, table)
+	c := &compressFilter{t, codings}
 	return Filter{
-		Rewrites: func(r *request.Request) bool { return c.choose(r) != nil },
-		Head:     c.head, Body: c.body,
+		Rewrites: func(r *request.Request) bool { return c.selectCoding(r) != nil },
+		Header:   c.filterHeader, Body: c.filterBody,
 	}, err
 }
 
-// choose returns the coding of a reply that the client wants most, of equal ones the
-// first; nil: none. It notes where that depends on the client.
-func (c *compressor) choose(r *request.Request) (best *coding) {
-	p := &r.Reply
+// selectCoding returns the applicable coding with the highest q-value (the first on a tie), or nil. It also records
+// whether the response needs Vary: Accept-Encoding.
+func (c *compressFilter) selectCoding(r *request.Request) (best *coding) {
+	p := &r.Response
 	switch p.Status {
 	case http.StatusOK, http.StatusForbidden, http.StatusNotFound:
 	default:
 		return nil
 	}
-	kind, _ := cutCharset(contentType(p))
-	if len(kind) == 0 || declaresCoding(p) {
+	mediaType, _ := cutCharset(contentType(p))
+	if len(mediaType) == 0 || hasContentEncoding(p) {
 		return nil
 	}
-	most := 0
+	bestQuality := 0
 	for i := range c.codings {
 		x := &c.codings[i]
-		if p.Length >= 0 && p.Length < x.conf.MinLength || !x.conf.Types.Has(kind) {
+		if p.Length >= 0 && p.Length < x.conf.MinLength || !x.conf.Types.Has(mediaType) {
 			continue
 		}
-		p.Varies = c.taker.conf.GzipVary
-		if q := c.taker.wants(r, x.name); q > most {
-			best, most = x, q
+		p.VaryEncoding = c.negotiator.conf.GzipVary
+		if q := c.negotiator.quality(r, x.name); q > bestQuality {
+			best, bestQuality = x, q
 		}
 	}
 	return best
 }
 
-func (c *compressor) head(r *request.Request) {
-	x := c.choose(r)
-	r.Reply.Coding, r.Reply.Unpacked, r.Reply.PlainLength = x.name, 0, r.Reply.Length
-	r.Reply.Set(request.FieldContentEncoding, x.value)
-	rewriteHead(r)
+func (c *compressFilter) filterHeader(r *request.Request) {
+	x := c.selectCoding(r)
+	r.Response.Encoding, r.Response.UncompressedBytes, r.Response.UncompressedLength = x.name, 0, r.Response.Length
+	r.Response.Set(request.HeaderContentEncoding, x.value)
+	markRewritten(r)
 }
 
-func (c *compressor) body(r *request.Request, next request.Out) request.Out {
+func (c *compressFilter) filterBody(r *request.Request, next request.ResponseWriter) request.ResponseWriter {
 	for i := range c.codings {
-		if x := &c.codings[i]; x.name == r.Reply.Coding {
-			return rewrite(r, next, pack(r, x.pool(r.Reply.PlainLength)))
+		if x := &c.codings[i]; x.name == r.Response.Encoding {
+			return newRewriteOut(r, next, acquireCompressor(r, x.pool(r.Response.UncompressedLength)))
 		}
 	}
 	return next

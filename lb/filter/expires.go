@@ -10,10 +10,9 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// expires is the filter of `expires`, whose fields take the place of the
-// upstream's.
-func expires(conf *config.Location, table *variable.Table) (f Filter, err error) {
-	var text *variable.Text
+// newExpiresFilter returns the filter for expires, which replaces the upstream's Expires and Cache-Control headers.
+func newExpiresFilter(conf *config.Location, table *variable.Table) (f Filter, err error) {
+	var text *variable.Template
 	switch conf.Expires.Kind {
 	case config.ExpiresOff:
 		return f, nil
@@ -22,26 +21,26 @@ func expires(conf *config.Location, table *variable.Table) (f Filter, err error)
 			return f, err
 		}
 	}
-	f.Head = func(r *request.Request) {
-		p := &r.Reply
-		if !adds(p.Status) {
+	f.Header = func(r *request.Request) {
+		p := &r.Response
+		if !statusGetsHeaders(p.Status) {
 			return
 		}
-		x, ok := expiryOf(conf.Expires, text.Value(r), time.Now(), p.Modified())
+		x, ok := computeExpiry(conf.Expires, text.Value(r), time.Now(), p.ModTime())
 		if !ok {
 			return
 		}
-		p.Renew()
-		p.Set(request.FieldExpires, r.Arena().Keep(http1.AppendDate(r.Arena().Take(), x.expires)))
-		p.Set(request.FieldCacheControl, r.Arena().Keep(x.appendCacheControl(r.Arena().Take())))
+		p.ResetAge()
+		p.Set(request.HeaderExpires, r.Arena().Commit(http1.AppendDate(r.Arena().Scratch(), x.expires)))
+		p.Set(request.HeaderCacheControl, r.Arena().Commit(x.appendCacheControl(r.Arena().Scratch())))
 	}
 	return f, nil
 }
 
-// expiry is what `expires` adds to a reply, in place of what stood there.
+// expiry holds the header values that the expires directive sets.
 type expiry struct {
-	expires time.Time // for the Expires field
-	maxAge  int64     // for Cache-Control, in seconds; -1: no-cache
+	expires time.Time // for the Expires header
+	maxAge  int64     // for Cache-Control, in seconds; -1 means no-cache
 }
 
 // appendCacheControl appends the value of Cache-Control.
@@ -52,17 +51,16 @@ func (x expiry) appendCacheControl(dst []byte) []byte {
 	return strconv.AppendInt(append(dst, "max-age="...), x.maxAge, 10)
 }
 
-// Fixed values of `expires`: a date in the past that is not the epoch itself,
-// which some clients take for no date, and ten years for "max".
+// Fixed values for expires. "epoch" is one second after the Unix epoch, because some clients treat zero as no date.
+// "max" is ten years.
 const (
 	epochSeconds = 1
 	maxAgeOfMax  = 10 * 365 * 24 * 60 * 60
 )
 
-// expiryOf computes what an `expires` directive adds to a reply made now of
-// something last modified then (zero: unknown); ok is false where it is off.
-// For ExpiresText, text is the value of its variables.
-func expiryOf(e config.Expires, text []byte, now, modified time.Time) (x expiry, ok bool) {
+// computeExpiry evaluates an expires directive. modified is the response's Last-Modified time, or zero if unknown. For
+// ExpiresText, text is the expanded value. ok is false if the directive is off.
+func computeExpiry(e config.Expires, text []byte, now, modified time.Time) (x expiry, ok bool) {
 	if e.Kind == config.ExpiresText {
 		if len(text) == 0 {
 			return x, false
@@ -79,7 +77,7 @@ func expiryOf(e config.Expires, text []byte, now, modified time.Time) (x expiry,
 	case config.ExpiresMax:
 		return expiry{time.Date(2037, time.December, 31, 23, 55, 55, 0, time.UTC), maxAgeOfMax}, true
 	case config.ExpiresDaily:
-		at := nextTime(now, e.Time)
+		at := nextTimeOfDay(now, e.Time)
 		return expiry{at, int64(at.Sub(now.Truncate(time.Second)) / time.Second)}, true
 	}
 	from := now
@@ -94,8 +92,8 @@ func expiryOf(e config.Expires, text []byte, now, modified time.Time) (x expiry,
 	return expiry{at.UTC(), age}, true
 }
 
-// nextTime returns when it is that time of the local day the next time.
-func nextTime(now time.Time, ofDay time.Duration) time.Time {
+// nextTimeOfDay returns the next occurrence of a local time of day.
+func nextTimeOfDay(now time.Time, ofDay time.Duration) time.Time {
 	year, month, day := now.Date()
 	s := int(ofDay / time.Second)
 	at := time.Date(year, month, day, 0, 0, s, 0, now.Location())

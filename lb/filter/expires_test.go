@@ -42,7 +42,7 @@ func TestExpires(t *testing.T) {
 	}
 	for _, test := range tests {
 		got := ""
-		if x, ok := expiryOf(test.expires, []byte(test.text), now, test.modified); ok {
+		if x, ok := computeExpiry(test.expires, []byte(test.text), now, test.modified); ok {
 			got = x.expires.Format(form) + " | " + string(x.appendCacheControl(nil))
 		}
 		if got != test.want {

@@ -1,10 +1,9 @@
-// Package filter changes replies on their way to the client, by the settings of
-// a location. Each filter has a file of its own; this one says which come first.
-// Their settings are in config/filter.go.
+// Package filter implements the response filters: added headers, compression, substitution, SSI, charsets and bandwidth
+// limiting. Each filter has its own file, and this one defines their order. Their per-location settings are in
+// config/filter.go.
 //
-// Conditions (If-Modified-Since and its kind) and ranges are judged before, where
-// the body comes from (packages static and cache): there a part can be had without
-// the rest.
+// Conditional and range requests are handled earlier, at the source of the body (packages static and cache), where a
+// range can be read without the rest.
 package filter
 
 import (
@@ -13,60 +12,57 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// filters are all there are. The head of a reply passes them in this order, and
-// so does each piece of its body.
-var filters = [...]func(*config.Location, *variable.Table) (Filter, error){
-	expires,
-	addHeader,
-	userID,
-	absoluteRedirect,
-	gunzip,
-	substitute,
-	recode,
-	recodeBytes,
-	nameCharset,
-	includeParts,
-	addBodies,
-	compress,
-	limitRate,
+// filterConstructors lists all filters in the order in which they process the response headers and each body chunk.
+var filterConstructors = [...]func(*config.Location, *variable.Table) (Filter, error){
+	newExpiresFilter,
+	newAddHeaderFilter,
+	newUserIDFilter,
+	newRedirectFilter,
+	newGunzipFilter,
+	newSubFilter,
+	newUTF8RecodeFilter,
+	newSingleByteRecodeFilter,
+	newCharsetFilter,
+	newSSIFilter,
+	newAdditionFilter,
+	newCompressFilter,
+	newLimitRateFilter,
 }
 
-// Filter is what one of them does to the replies of a location. It serves many
-// requests at a time; a function that it does not need is nil.
+// Filter is one filter, compiled for a location. It is shared by concurrent requests. Functions that it does not need
+// are nil.
 type Filter struct {
-	// Subrequests tells that replies to subrequests pass the filter, too, which
-	// become parts of another reply.
+	// Subrequests makes the filter also apply to subrequest responses, which are embedded in another response.
 	Subrequests bool
-	// Rewrites tells by the head whether the body of a reply becomes another one;
-	// where it does not, the filter leaves the reply alone. It changes nothing but
-	// Reply.Varies, and is also asked before parts of a body are chosen, which there
-	// are none of then.
+	// Rewrites reports, from the headers, whether the filter changes the body. If it returns false, the filter is
+	// skipped. Its only side effect is on Reply.Varies. It is also called before ranges are selected, since a rewritten
+	// body cannot be served in ranges.
 	Rewrites func(r *request.Request) bool
-	// Validators returns the ETag and Last-Modified that Head will give a response that has v.
+	// Validators returns the ETag and Last-Modified that Header will give a response that has v.
 	Validators func(r *request.Request, v request.Validators) request.Validators
-	// Head changes the head of a reply, whose status is final.
-	Head func(r *request.Request)
-	// Body returns what the body is written to instead of next, or next itself
-	// where it stays as it is. It comes after all Heads.
-	Body func(r *request.Request, next request.Out) request.Out
+	// Header filters the response headers. The status is final by then.
+	Header func(r *request.Request)
+	// Body returns a writer that wraps next, or next itself if the body is unchanged. It is called after all Header
+	// functions.
+	Body func(r *request.Request, next request.ResponseWriter) request.ResponseWriter
 }
 
-// Chain are the filters of a location that have something to do.
+// Chain holds the filters that are active in a location.
 type Chain struct{ filters []Filter }
 
-// Compile makes the filters of a location ready; fault is told of each mistake.
-func Compile(conf *config.Location, table *variable.Table, fault func(error)) (c Chain) {
-	for _, compile := range filters {
+// Compile builds a location's filter chain and passes each configuration error to reportError.
+func Compile(conf *config.Location, table *variable.Table, reportError func(error)) (c Chain) {
+	for _, compile := range filterConstructors {
 		f, err := compile(conf, table)
-		fault(err)
-		if f.Head != nil || f.Body != nil {
+		reportError(err)
+		if f.Header != nil || f.Body != nil {
 			c.filters = append(c.filters, f)
 		}
 	}
 	return c
 }
 
-// Rewrites tells whether one of them would make another body of a reply.
+// Rewrites reports whether any filter would change the response body.
 func (c *Chain) Rewrites(r *request.Request) bool {
 	for i := range c.filters {
 		if f := &c.filters[i]; f.Rewrites != nil && (r.Parent == nil || f.Subrequests) && f.Rewrites(r) {
@@ -86,9 +82,9 @@ func (c *Chain) Validators(r *request.Request, v request.Validators) request.Val
 	return v
 }
 
-// Head changes the head of a reply, whose status is final.
-func (c *Chain) Head(r *request.Request) {
-	r.Reply.Rewriters = 0
+// Header filters the response headers. The status is final by then.
+func (c *Chain) Header(r *request.Request) {
+	r.Response.BodyFilters = 0
 	for i := range c.filters {
 		f := &c.filters[i]
 		if r.Parent != nil && !f.Subrequests {
@@ -98,20 +94,19 @@ func (c *Chain) Head(r *request.Request) {
 			if !f.Rewrites(r) {
 				continue
 			}
-			r.Reply.Rewriters |= 1 << i
+			r.Response.BodyFilters |= 1 << i
 		}
-		if f.Head != nil {
-			f.Head(r)
+		if f.Header != nil {
+			f.Header(r)
 		}
 	}
 }
 
-// Body returns what the body of a reply is written to, so that it comes to out
-// through all filters.
-func (c *Chain) Body(r *request.Request, out request.Out) request.Out {
+// Body returns a writer that passes the response body through all filters to out.
+func (c *Chain) Body(r *request.Request, out request.ResponseWriter) request.ResponseWriter {
 	for i := len(c.filters) - 1; i >= 0; i-- {
 		f := &c.filters[i]
-		if f.Body == nil || r.Parent != nil && !f.Subrequests || f.Rewrites != nil && (r.Reply.NoBody || r.Reply.Rewriters&(1<<i) == 0) {
+		if f.Body == nil || r.Parent != nil && !f.Subrequests || f.Rewrites != nil && (r.Response.NoBody || r.Response.BodyFilters&(1<<i) == 0) {
 			continue
 		}
 		out = f.Body(r, out)

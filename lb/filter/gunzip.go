@@ -16,60 +16,59 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// gunzip is the filter of `gunzip`: clients that do not accept gzip get a reply that
-// is compressed by it as it was before.
-func gunzip(conf *config.Location, table *variable.Table) (Filter, error) {
+// newGunzipFilter returns the filter for gunzip, which decompresses gzip responses for clients that do not accept gzip.
+func newGunzipFilter(conf *config.Location, table *variable.Table) (Filter, error) {
 	if !conf.Coding.Gunzip {
 		return Filter{}, nil
 	}
-	t, err := newTaker(&conf.Coding, table)
+	t, err := newNegotiator(&conf.Coding, table)
 	return Filter{
 		Subrequests: true,
 		Rewrites: func(r *request.Request) bool {
-			coding, _ := sent(&r.Reply, request.FieldContentEncoding)
-			if !request.EqualFold(coding, []byte(codingGzip)) || r.Reply.Status == http.StatusPartialContent {
+			coding, _ := responseHeader(&r.Response, request.HeaderContentEncoding)
+			if !request.EqualFold(coding, []byte(codingGzip)) || r.Response.Status == http.StatusPartialContent {
 				return false
 			}
-			r.Reply.Varies = conf.Coding.GzipVary
-			return t.wants(r, codingGzip) == 0
+			r.Response.VaryEncoding = conf.Coding.GzipVary
+			return t.quality(r, codingGzip) == 0
 		},
-		Head: func(r *request.Request) {
-			r.Reply.Set(request.FieldContentEncoding, nil)
-			rewriteHead(r)
+		Header: func(r *request.Request) {
+			r.Response.Set(request.HeaderContentEncoding, nil)
+			markRewritten(r)
 		},
-		Body: func(r *request.Request, next request.Out) request.Out {
-			return rewrite(r, next, newUnpacker(r))
+		Body: func(r *request.Request, next request.ResponseWriter) request.ResponseWriter {
+			return newRewriteOut(r, next, newDecompressor(r))
 		},
 	}, err
 }
 
-// unpacker is the rewriter that undoes gzip. The library asks for its input, which
-// here is given to it: it runs as a coroutine, which rests where it lacks some.
-type unpacker struct {
-	r    *request.Request
-	in   []byte // what was given and not read yet
-	last bool   // nothing more comes
-	err  error
-	next func() (piece []byte, ok bool) // ok is false at the end, nil asks for input
-	stop func()
-	rest func([]byte) bool // gives back a piece, until more is asked for
+// decompressor is the rewriter that decodes gzip. gzip.Reader pulls its input while a rewriter has input pushed to it,
+// so the reader runs as a coroutine that yields when it needs more.
+type decompressor struct {
+	r     *request.Request
+	in    []byte // unread input
+	eof   bool   // no more input will come
+	err   error
+	next  func() (chunk []byte, ok bool) // ok is false at the end; a nil chunk requests more input
+	stop  func()
+	yield func([]byte) bool // suspends the coroutine until next is called
 }
 
-func newUnpacker(r *request.Request) *unpacker {
-	u := &unpacker{r: r}
-	u.next, u.stop = iter.Pull(u.unpack)
-	return u
+func newDecompressor(r *request.Request) *decompressor {
+	d := &decompressor{r: r}
+	d.next, d.stop = iter.Pull(d.decompress)
+	return d
 }
 
-// gunzipReaders and gunzipInputs are what unpackers are lent.
+// Pools of readers and buffers for decompressors.
 var (
 	gunzipReaders = sync.Pool{New: func() any { return new(gzip.Reader) }}
-	gunzipInputs  = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, rewrittenPiece) }}
+	gunzipInputs  = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, rewriteChunkSize) }}
 	gunzipOutputs = sync.Pool{New: func() any { return new([16 << 10]byte) }}
 )
 
-// unpack yields the body in pieces.
-func (u *unpacker) unpack(yield func([]byte) bool) {
+// decompress yields the decompressed body in chunks.
+func (d *decompressor) decompress(yield func([]byte) bool) {
 	z, in, out := gunzipReaders.Get().(*gzip.Reader), gunzipInputs.Get().(*bufio.Reader), gunzipOutputs.Get().(*[16 << 10]byte)
 	defer func() {
 		in.Reset(nil)
@@ -77,64 +76,64 @@ func (u *unpacker) unpack(yield func([]byte) bool) {
 		gunzipInputs.Put(in)
 		gunzipOutputs.Put(out)
 	}()
-	u.rest = yield
-	in.Reset(u)
-	if u.err = z.Reset(in); u.err == io.EOF { // an empty body is none of gzip's making, and needs no undoing
-		u.err = nil
+	d.yield = yield
+	in.Reset(d)
+	if d.err = z.Reset(in); d.err == io.EOF { // an empty body is not gzip data and needs no decoding
+		d.err = nil
 		return
 	}
-	for u.err == nil {
+	for d.err == nil {
 		var n int
-		n, u.err = z.Read(out[:])
+		n, d.err = z.Read(out[:])
 		if n > 0 && !yield(out[:n]) {
 			return
 		}
 	}
-	if u.err == io.EOF {
-		u.err = nil
+	if d.err == io.EOF {
+		d.err = nil
 	}
 }
 
-var errGivenUp = errors.New("reply given up")
+var errResponseAborted = errors.New("reply given up")
 
-// Read implements io.Reader for the library.
-func (u *unpacker) Read(p []byte) (int, error) {
-	for len(u.in) == 0 {
-		if u.last {
+// Read implements io.Reader. It supplies the input of gzip.Reader.
+func (d *decompressor) Read(p []byte) (int, error) {
+	for len(d.in) == 0 {
+		if d.eof {
 			return 0, io.EOF
 		}
-		if !u.rest(nil) {
-			return 0, errGivenUp
+		if !d.yield(nil) {
+			return 0, errResponseAborted
 		}
 	}
-	n := copy(p, u.in)
-	u.in = u.in[n:]
+	n := copy(p, d.in)
+	d.in = d.in[n:]
 	return n, nil
 }
 
-func (u *unpacker) write(dst, p []byte) ([]byte, error) {
-	u.in = p
+func (d *decompressor) write(dst, p []byte) ([]byte, error) {
+	d.in = p
 	for {
-		piece, ok := u.next()
+		chunk, ok := d.next()
 		switch {
 		case !ok:
-			if u.err != nil {
-				u.r.LogError(errorlog.Error, "inflate() failed: "+u.err.Error())
+			if d.err != nil {
+				d.r.LogError(errorlog.Error, "inflate() failed: "+d.err.Error())
 			}
-			return dst, u.err
-		case piece == nil:
+			return dst, d.err
+		case chunk == nil:
 			return dst, nil
 		}
-		dst = append(dst, piece...)
+		dst = append(dst, chunk...)
 	}
 }
 
-func (u *unpacker) flush(dst []byte) ([]byte, error) { return dst, nil }
+func (d *decompressor) flush(dst []byte) ([]byte, error) { return dst, nil }
 
-func (u *unpacker) end(dst []byte) ([]byte, error) {
-	u.last = true
-	return u.write(dst, nil)
+func (d *decompressor) end(dst []byte) ([]byte, error) {
+	d.eof = true
+	return d.write(dst, nil)
 }
 
-// GiveBack implements request.Lent.
-func (u *unpacker) GiveBack() { u.stop() }
+// Release implements request.Resource.
+func (d *decompressor) Release() { d.stop() }

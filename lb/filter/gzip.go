@@ -9,60 +9,60 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// taker judges which clients may get replies in a content coding.
-type taker struct {
+// negotiator decides which content codings a client may receive.
+type negotiator struct {
 	conf    *config.CodingSettings
 	disable []*variable.Regex
 }
 
-func newTaker(conf *config.CodingSettings, table *variable.Table) (*taker, error) {
-	t := &taker{conf: conf}
+func newNegotiator(conf *config.CodingSettings, table *variable.Table) (*negotiator, error) {
+	n := &negotiator{conf: conf}
 	for _, expression := range conf.GzipDisable {
 		x, err := variable.CompileRegex(table, *expression)
 		if err != nil {
 			return nil, err
 		}
-		t.disable = append(t.disable, x)
+		n.disable = append(n.disable, x)
 	}
-	return t, nil
+	return n, nil
 }
 
-// Wants returns a function that tells how much, in thousandths, the client of a request
-// wants a content coding; 0: it must not get it.
-func Wants(conf *config.CodingSettings, table *variable.Table) (func(*request.Request, string) int, error) {
-	t, err := newTaker(conf, table)
-	return t.wants, err
+// NewQualityFunc returns a function that gives a request's q-value for a content coding, in thousandths, or 0 if the
+// coding must not be used.
+func NewQualityFunc(conf *config.CodingSettings, table *variable.Table) (func(*request.Request, string) int, error) {
+	n, err := newNegotiator(conf, table)
+	return n.quality, err
 }
 
-// wants is how much, in thousandths, the client wants a coding; 0: it does not get it.
-// For gzip, the settings of gzip_disable and its kind have a say, too.
-func (t *taker) wants(r *request.Request, name string) int {
-	accept, ok := r.Head.Get(request.FieldAcceptEncoding)
-	if !ok || r.Parent != nil { // what a subrequest brings becomes part of a reply, or is read here
+// quality returns the client's q-value for a coding, in thousandths, or 0 if the coding must not be used. For gzip it
+// also applies gzip_disable and related directives.
+func (n *negotiator) quality(r *request.Request, name string) int {
+	accept, ok := r.Header.Get(request.HeaderAcceptEncoding)
+	if !ok || r.Parent != nil { // subrequest bodies are embedded in a response or read internally
 		return 0
 	}
-	q := quality(accept, name)
-	if q == 0 || name == codingGzip && !t.mayGzip(r) {
+	q := acceptQuality(accept, name)
+	if q == 0 || name == codingGzip && !n.gzipAllowed(r) {
 		return 0
 	}
 	return q
 }
 
-// mayGzip is what nginx asks beside Accept-Encoding.
-func (t *taker) mayGzip(r *request.Request) bool {
-	conf := t.conf
+// gzipAllowed applies nginx's checks other than Accept-Encoding.
+func (n *negotiator) gzipAllowed(r *request.Request) bool {
+	conf := n.conf
 	if r.Version < request.HTTP10 || r.Version < request.HTTP11 && !conf.GzipHTTP10 {
 		return false
 	}
-	agent, known := r.Head.Get(request.FieldUserAgent)
-	if known && conf.GzipDisableMSIE6 && request.IsMSIE6(agent) {
+	agent, hasAgent := r.Header.Get(request.HeaderUserAgent)
+	if hasAgent && conf.GzipDisableMSIE6 && request.IsMSIE6(agent) {
 		return false
 	}
-	if r.Head.Has(request.FieldVia) && !t.mayGzipProxied(r) {
+	if r.Header.Has(request.HeaderVia) && !n.gzipProxiedAllowed(r) {
 		return false
 	}
-	if known {
-		for _, x := range t.disable {
+	if hasAgent {
+		for _, x := range n.disable {
 			if found, err := x.Find(agent); err != nil || found != nil { // uncompressed is always safe
 				return false
 			}
@@ -71,38 +71,38 @@ func (t *taker) mayGzip(r *request.Request) bool {
 	return true
 }
 
-// mayGzipProxied judges by gzip_proxied for a request that came by a proxy.
-func (t *taker) mayGzipProxied(r *request.Request) bool {
-	words := t.conf.GzipProxied
-	has := func(word config.GzipProxied) bool { return words&word != 0 }
+// gzipProxiedAllowed applies gzip_proxied to a request that came through a proxy.
+func (n *negotiator) gzipProxiedAllowed(r *request.Request) bool {
+	flags := n.conf.GzipProxied
+	has := func(token config.GzipProxied) bool { return flags&token != 0 }
 	switch {
 	case has(config.GzipProxiedOff):
 		return false
-	case has(config.GzipProxiedAny), has(config.GzipProxiedAuth) && r.Head.Has(request.FieldAuthorization):
+	case has(config.GzipProxiedAny), has(config.GzipProxiedAuth) && r.Header.Has(request.HeaderAuthorization):
 		return true
 	}
-	if expires, ok := sent(&r.Reply, request.FieldExpires); ok {
-		return has(config.GzipProxiedExpired) && expired(r, expires)
+	if expires, ok := responseHeader(&r.Response, request.HeaderExpires); ok {
+		return has(config.GzipProxiedExpired) && isExpired(r, expires)
 	}
-	if control, ok := sent(&r.Reply, request.FieldCacheControl); ok {
-		return has(config.GzipProxiedNoCache) && says(control, "no-cache") ||
-			has(config.GzipProxiedNoStore) && says(control, "no-store") ||
-			has(config.GzipProxiedPrivate) && says(control, "private")
+	if control, ok := responseHeader(&r.Response, request.HeaderCacheControl); ok {
+		return has(config.GzipProxiedNoCache) && hasToken(control, "no-cache") ||
+			has(config.GzipProxiedNoStore) && hasToken(control, "no-store") ||
+			has(config.GzipProxiedPrivate) && hasToken(control, "private")
 	}
-	_, modified := sent(&r.Reply, request.FieldLastModified)
-	_, tagged := sent(&r.Reply, request.FieldETag)
-	return !(has(config.GzipProxiedNoLastModified) && modified ||
-		has(config.GzipProxiedNoETag) && (tagged || r.Reply.ETag != nil))
+	_, hasLastModified := responseHeader(&r.Response, request.HeaderLastModified)
+	_, hasETag := responseHeader(&r.Response, request.HeaderETag)
+	return !(has(config.GzipProxiedNoLastModified) && hasLastModified ||
+		has(config.GzipProxiedNoETag) && (hasETag || r.Response.ETag != nil))
 }
 
-// expired tells whether a reply is too old at its own date.
-func expired(r *request.Request, expires []byte) bool {
+// isExpired reports whether Expires is earlier than the response's Date, or than now if it has none.
+func isExpired(r *request.Request, expires []byte) bool {
 	end, ok := request.ParseDate(expires)
 	if !ok {
 		return false
 	}
 	now := time.Now()
-	if date, ok := sent(&r.Reply, request.FieldDate); ok {
+	if date, ok := responseHeader(&r.Response, request.HeaderDate); ok {
 		if now, ok = request.ParseDate(date); !ok {
 			return false
 		}
@@ -110,24 +110,24 @@ func expired(r *request.Request, expires []byte) bool {
 	return end.Before(now)
 }
 
-// sent returns the first value of a field that the client will get.
-func sent(p *request.Reply, id request.FieldID) ([]byte, bool) {
-	if p.Head.Kept(id) {
-		return p.Head.Get(id)
+// responseHeader returns the first value of a header that will be sent to the client.
+func responseHeader(p *request.Response, id request.HeaderID) ([]byte, bool) {
+	if p.Header.HasUnskipped(id) {
+		return p.Header.Get(id)
 	}
-	for i := range p.Added {
-		if f := &p.Added[i]; request.EqualFold([]byte(f.Name), []byte(id.String())) {
+	for i := range p.AddedHeaders {
+		if f := &p.AddedHeaders[i]; request.EqualFold([]byte(f.Name), []byte(id.String())) {
 			return f.Value, true
 		}
 	}
 	return nil, false
 }
 
-// says tells whether a list such as Cache-Control holds a word without a value.
-func says(list []byte, word string) bool {
+// hasToken reports whether a list such as Cache-Control contains token without a value.
+func hasToken(list []byte, token string) bool {
 	for len(list) > 0 {
 		element, rest, _ := bytes.Cut(list, []byte(","))
-		if request.EqualFold(bytes.Trim(element, " \t"), []byte(word)) {
+		if request.EqualFold(bytes.Trim(element, " \t"), []byte(token)) {
 			return true
 		}
 		list = rest

@@ -11,14 +11,14 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// limitRate is the filter of `limit_rate` and `limit_rate_after`, which `set
-// $limit_rate` and X-Accel-Limit-Rate overrule.
-func limitRate(conf *config.Location, table *variable.Table) (Filter, error) {
-	f := Filter{Body: func(r *request.Request, next request.Out) request.Out {
+// newLimitRateFilter returns the filter for limit_rate and limit_rate_after. `set $limit_rate` and X-Accel-Limit-Rate
+// override the configured rate.
+func newLimitRateFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+	f := Filter{Body: func(r *request.Request, next request.ResponseWriter) request.ResponseWriter {
 		if r.RateLimit <= 0 {
 			return next
 		}
-		return &pacedOut{Out: next, r: r}
+		return &rateLimitedOut{ResponseWriter: next, r: r}
 	}}
 	if conf.LimitRate.IsZero() && conf.LimitRateAfter.IsZero() {
 		return f, nil
@@ -31,101 +31,100 @@ func limitRate(conf *config.Location, table *variable.Table) (Filter, error) {
 	if err != nil {
 		return f, err
 	}
-	f.Head = func(r *request.Request) {
-		if !r.RateSet {
-			r.RateLimit, _ = config.ParseSize(string(rate.Value(r))) // what is no size is 0
+	f.Header = func(r *request.Request) {
+		if !r.RateOverridden {
+			r.RateLimit, _ = config.ParseSize(string(rate.Value(r))) // an invalid size counts as 0
 		}
 		r.RateAfter, _ = config.ParseSize(string(after.Value(r)))
 	}
 	return f, nil
 }
 
-// pacer keeps one reply below limit_rate. As in nginx each second since the
-// request's start allows as many bytes, the head's among them, and behind each
-// piece there is a pause of the time that the piece is worth.
+// pacer keeps one response within limit_rate. As in nginx, the budget grows with the time since the request started and
+// includes header bytes, and each chunk is followed by a pause proportional to its size.
 type pacer struct {
-	due time.Duration // since the request's start: the end of the pause
+	pauseUntil time.Duration // relative to the start of the request
 }
 
-// next tells how many of n bytes may be sent at a time since the request's
-// start, when sent ones have been, or how long to wait before asking again.
-func (p *pacer) next(r *request.Request, at time.Duration, sent int64, n int) (piece int, wait time.Duration) {
-	if at < p.due {
-		return 0, p.due - at
+// allowance returns how many of n bytes may be sent now, or how long to wait before calling it again. elapsed is the
+// time since the request started, and sent is the byte count so far.
+func (p *pacer) allowance(r *request.Request, elapsed time.Duration, sent int64, n int) (chunk int, wait time.Duration) {
+	if elapsed < p.pauseUntil {
+		return 0, p.pauseUntil - elapsed
 	}
 	rate := float64(r.RateLimit)
-	room := rate*(at+time.Second).Seconds() - float64(sent-r.RateAfter)
-	if room < 1 {
-		return 0, time.Duration((1-room)/rate*float64(time.Second)) + time.Millisecond
+	budget := rate*(elapsed+time.Second).Seconds() - float64(sent-r.RateAfter)
+	if budget < 1 {
+		return 0, time.Duration((1-budget)/rate*float64(time.Second)) + time.Millisecond
 	}
-	return int(min(room, float64(n), math.MaxInt32)), 0
+	return int(min(budget, float64(n), math.MaxInt32)), 0
 }
 
-// sent notes a piece: there were so many bytes before it, and so many now. What
-// limit_rate_after lets through is worth no time, and less than a millisecond
-// is not waited for.
-func (p *pacer) sent(r *request.Request, at time.Duration, before, now int64) {
-	counted := max(now-r.RateAfter, 0) - max(before-r.RateAfter, 0)
-	p.due = at + time.Duration(float64(counted)/float64(r.RateLimit)*1000)*time.Millisecond
+// recordSent schedules the pause after a chunk, given the byte counts before and after it. Bytes within
+// limit_rate_after do not count, and pauses under a millisecond are skipped.
+func (p *pacer) recordSent(r *request.Request, elapsed time.Duration, before, after int64) {
+	counted := max(after-r.RateAfter, 0) - max(before-r.RateAfter, 0)
+	p.pauseUntil = elapsed + time.Duration(float64(counted)/float64(r.RateLimit)*1000)*time.Millisecond
 }
 
-// pacedOut is an Out that the body reaches no faster than limit_rate allows.
-// What is sent leaves at once.
-type pacedOut struct {
-	request.Out
+// rateLimitedOut is an Out that sends the body no faster than limit_rate. It flushes after every chunk.
+type rateLimitedOut struct {
+	request.ResponseWriter
 	r     *request.Request
 	pacer pacer
 }
 
-// pace has n bytes sent piece by piece.
-func (o *pacedOut) pace(n int64, send func(n int64) error) error {
+// sendPaced sends n bytes in rate-limited chunks.
+func (o *rateLimitedOut) sendPaced(n int64, send func(n int64) error) error {
 	r := o.r
-	sent := func() int64 { return r.Reply.HeadSize + r.Reply.BodySent }
-	for n > 0 && !r.Reply.NoBody {
+	sent := func() int64 { return r.Response.HeaderBytes + r.Response.BodySent }
+	for n > 0 && !r.Response.NoBody {
 		before := sent()
-		piece, wait := o.pacer.next(r, time.Since(r.Start), before, int(n))
-		if piece == 0 {
+		chunk, wait := o.pacer.allowance(r, time.Since(r.Start), before, int(n))
+		if chunk == 0 {
 			if err := o.Pause(wait); err != nil {
 				return err
 			}
 			continue
 		}
-		if err := send(int64(piece)); err != nil {
+		if err := send(int64(chunk)); err != nil {
 			return err
 		}
 		if err := o.Flush(); err != nil {
 			return err
 		}
-		o.pacer.sent(r, time.Since(r.Start), before, sent())
-		n -= int64(piece)
+		o.pacer.recordSent(r, time.Since(r.Start), before, sent())
+		n -= int64(chunk)
 	}
 	return nil
 }
 
-// Write implements request.Out.
-func (o *pacedOut) Write(p []byte) error {
-	return o.pace(int64(len(p)), func(n int64) error {
-		piece := p[:n]
+// Write implements request.ResponseWriter.
+func (o *rateLimitedOut) Write(p []byte) error {
+	return o.sendPaced(int64(len(p)), func(n int64) error {
+		chunk := p[:n]
 		p = p[n:]
-		return o.Out.Write(piece)
+		return o.ResponseWriter.Write(chunk)
 	})
 }
 
-// Offer implements request.Out: what limit_rate_after lets through need not wait.
-func (o *pacedOut) Offer(p []byte) (behind bool, err error) {
-	if o.r.Reply.BodySent+int64(len(p)) <= o.r.RateAfter {
-		return o.Out.Offer(p)
+// TryWrite implements request.ResponseWriter. Bytes within limit_rate_after are not delayed.
+func (o *rateLimitedOut) TryWrite(p []byte) (behind bool, err error) {
+	if o.r.Response.BodySent+int64(len(p)) <= o.r.RateAfter {
+		return o.ResponseWriter.TryWrite(p)
 	}
 	return false, o.Write(p)
 }
 
-// SendFile implements request.Out.
-func (o *pacedOut) SendFile(f *os.File, offset, n int64) error {
-	return o.pace(n, func(n int64) error {
+// SendFile implements request.ResponseWriter.
+func (o *rateLimitedOut) SendFile(f *os.File, offset, n int64) error {
+	return o.sendPaced(n, func(n int64) error {
 		offset += n
-		return o.Out.SendFile(f, offset-n, n)
+		return o.ResponseWriter.SendFile(f, offset-n, n)
 	})
 }
 
-// Splice implements request.Out: the kernel would not keep to the rate.
-func (o *pacedOut) Splice(*wire.Socket, int64, time.Duration) (done wire.Splicing) { return done }
+// Splice implements request.ResponseWriter. It splices nothing, because the kernel would not enforce the rate.
+func (o *rateLimitedOut) Splice(*wire.Socket, int64, time.Duration) (done wire.SpliceResult) {
+	return done
+}

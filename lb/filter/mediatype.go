@@ -6,51 +6,51 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// contentType returns the Content-Type that a reply will have.
-func contentType(p *request.Reply) []byte {
-	if p.Head.Kept(request.FieldContentType) {
-		value, _ := p.Head.Get(request.FieldContentType)
+// contentType returns the Content-Type that the response will be sent with.
+func contentType(p *request.Response) []byte {
+	if p.Header.HasUnskipped(request.HeaderContentType) {
+		value, _ := p.Header.Get(request.HeaderContentType)
 		return value
 	}
 	return p.ContentType
 }
 
-// setContentType replaces it.
-func setContentType(p *request.Reply, value []byte) {
-	if p.Head != nil {
-		p.Head.SkipAll(request.FieldContentType)
+// setContentType replaces the response's Content-Type.
+func setContentType(p *request.Response, value []byte) {
+	if p.Header != nil {
+		p.Header.SkipID(request.HeaderContentType)
 	}
 	p.ContentType = value
 }
 
-// cutCharset takes the charset, and what follows it, off a Content-Type. What is left is the type as filters compare it:
-// with any other parameter.
-func cutCharset(value []byte) (kind, charset []byte) {
+// cutCharset splits a Content-Type at its charset parameter. mediaType keeps any earlier parameters and is the value
+// that filters compare.
+func cutCharset(value []byte) (mediaType, charset []byte) {
 	for at := 0; ; {
 		i := bytes.IndexByte(value[at:], ';')
 		if i < 0 {
 			return value, nil
 		}
-		kind, at = value[:at+i], at+i+1
+		mediaType, at = value[:at+i], at+i+1
 		const name = "charset="
 		parameter := bytes.TrimLeft(value[at:], " ")
 		if len(parameter) < len(name) || !request.EqualFold(parameter[:len(name)], []byte(name)) {
 			continue
 		}
 		charset = bytes.TrimPrefix(parameter[len(name):], []byte(`"`))
-		return kind, bytes.TrimSuffix(charset, []byte(`"`))
+		return mediaType, bytes.TrimSuffix(charset, []byte(`"`))
 	}
 }
 
-// isEncoded tells whether the body is compressed, so that its text cannot be seen.
-func isEncoded(p *request.Reply) bool {
-	coding, _ := sent(p, request.FieldContentEncoding)
+// isEncoded reports whether the body is compressed, so that text filters cannot process it.
+func isEncoded(p *request.Response) bool {
+	coding, _ := responseHeader(p, request.HeaderContentEncoding)
 	return len(coding) > 0 && !request.EqualFold(coding, []byte("identity"))
 }
 
-// declaresCoding reports whether the response has any Content-Encoding. As in nginx, even "identity"
-// turns compression and charset conversion off.
-func declaresCoding(p *request.Reply) bool {
-	coding, _ := sent(p, request.FieldContentEncoding)
+// hasContentEncoding reports whether the response has any Content-Encoding. As in nginx, even "identity" turns
+// compression and charset conversion off.
+func hasContentEncoding(p *request.Response) bool {
+	coding, _ := responseHeader(p, request.HeaderContentEncoding)
 	return len(coding) > 0
 }

@@ -25,12 +25,12 @@ func TestCompressorMemory(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}
-	for _, c := range codingsOf(&conf, func(*config.Coding) bool { return true }) {
+	for _, c := range selectCodings(&conf, func(*config.Coding) bool { return true }) {
 		for _, size := range []int{2700, len(text)} {
 			before := heap()
-			p := pack(&request.Request{}, c.pool(-1))
-			for at := 0; at < size; at += rewrittenPiece {
-				if _, err := p.write(nil, text[at:min(at+rewrittenPiece, size)]); err != nil {
+			p := acquireCompressor(&request.Request{}, c.pool(-1))
+			for at := 0; at < size; at += rewriteChunkSize {
+				if _, err := p.write(nil, text[at:min(at+rewriteChunkSize, size)]); err != nil {
 					t.Fatal(err)
 				}
 			}

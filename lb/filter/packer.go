@@ -7,65 +7,65 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// encoder is what the libraries of all codings offer.
+// encoder is the interface common to all compression libraries.
 type encoder interface {
 	io.WriteCloser
 	Flush() error
 	Reset(io.Writer)
 }
 
-// packer is the rewriter that compresses a body.
-type packer struct {
+// bodyCompressor is the rewriter that compresses a body.
+type bodyCompressor struct {
 	encoder
-	made []byte // where the encoder writes to
-	r    *request.Request
-	home *sync.Pool
+	output []byte // the encoder appends here
+	r      *request.Request
+	pool   *sync.Pool
 }
 
-// pack lends a request a compressor.
-func pack(r *request.Request, pool *sync.Pool) *packer {
-	p := pool.Get().(*packer)
-	p.r, p.home = r, pool
-	p.Reset((*packed)(p))
+// acquireCompressor takes a compressor from pool for a request.
+func acquireCompressor(r *request.Request, pool *sync.Pool) *bodyCompressor {
+	p := pool.Get().(*bodyCompressor)
+	p.r, p.pool = r, pool
+	p.Reset((*compressorSink)(p))
 	return p
 }
 
-// packed is the side of a packer that the encoder writes to.
-type packed packer
+// compressorSink is the io.Writer through which the encoder appends to a bodyCompressor's output.
+type compressorSink bodyCompressor
 
 // Write implements io.Writer.
-func (p *packed) Write(b []byte) (int, error) {
-	p.made = append(p.made, b...)
+func (p *compressorSink) Write(b []byte) (int, error) {
+	p.output = append(p.output, b...)
 	return len(b), nil
 }
 
-// GiveBack implements request.Lent.
-func (p *packer) GiveBack() {
-	home := p.home
-	p.r, p.home, p.made = nil, nil, nil
-	home.Put(p)
+// Release implements request.Resource.
+func (p *bodyCompressor) Release() {
+	pool := p.pool
+	p.r, p.pool, p.output = nil, nil, nil
+	pool.Put(p)
 }
 
-func (p *packer) write(dst, b []byte) ([]byte, error) {
-	p.r.Reply.Unpacked += int64(len(b))
-	p.made = dst
+func (p *bodyCompressor) write(dst, b []byte) ([]byte, error) {
+	p.r.Response.UncompressedBytes += int64(len(b))
+	p.output = dst
 	_, err := p.Write(b)
-	return p.take(err)
+	return p.takeOutput(err)
 }
 
-func (p *packer) flush(dst []byte) ([]byte, error) {
-	p.made = dst
-	return p.take(p.Flush())
+func (p *bodyCompressor) flush(dst []byte) ([]byte, error) {
+	p.output = dst
+	return p.takeOutput(p.Flush())
 }
 
-func (p *packer) end(dst []byte) ([]byte, error) {
-	p.made = dst
-	return p.take(p.Close())
+func (p *bodyCompressor) end(dst []byte) ([]byte, error) {
+	p.output = dst
+	return p.takeOutput(p.Close())
 }
 
-// take returns what the encoder has written.
-func (p *packer) take(err error) ([]byte, error) {
-	made := p.made
-	p.made = nil
-	return made, err
+// takeOutput returns and clears the encoder's output.
+func (p *bodyCompressor) takeOutput(err error) ([]byte, error) {
+	output := p.output
+	p.output = nil
+	return output, err
 }

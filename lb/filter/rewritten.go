@@ -10,61 +10,60 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// rewriter turns the body of one reply into another. Each method appends what may
-// leave now to dst. One that is also a request.Lent is given back at the request's
-// end, whether the body came to its end or not.
+// rewriter transforms the body of one response. Each method appends the output that is ready to dst. A rewriter that is
+// also a request.Resource is released when the request ends, even if the body is incomplete.
 type rewriter interface {
-	write(dst, p []byte) ([]byte, error) // p is the next piece; what needs more of the body to decide is kept inside
-	flush(dst []byte) ([]byte, error)    // the client shall have all that can be said now (unbuffered replies)
+	write(dst, p []byte) ([]byte, error) // processes the next chunk; may buffer input it cannot decide on yet
+	flush(dst []byte) ([]byte, error)    // emits as much as possible now, for unbuffered responses
 	end(dst []byte) ([]byte, error)      // the body is complete
 }
 
-// rewrite returns an Out that sends the body through by.
-func rewrite(r *request.Request, next request.Out, by rewriter) *rewrittenOut {
-	o := rewrittenOuts.Get().(*rewrittenOut)
-	o.Out, o.r, o.by, o.chunk = next, r, by, rewrittenPiece
-	kind, _ := cutCharset(contentType(&r.Reply))
-	o.events = request.EqualFold(kind, []byte("text/event-stream"))
-	r.Lend(o)
+// newRewriteOut returns an Out that passes the body through rw to next.
+func newRewriteOut(r *request.Request, next request.ResponseWriter, rw rewriter) *rewriteOut {
+	o := rewriteOutPool.Get().(*rewriteOut)
+	o.ResponseWriter, o.r, o.rewriter, o.chunkSize = next, r, rw, rewriteChunkSize
+	mediaType, _ := cutCharset(contentType(&r.Response))
+	o.isEventStream = request.EqualFold(mediaType, []byte("text/event-stream"))
+	r.Attach(o)
 	return o
 }
 
-// rewriteHead changes the head of a reply whose body becomes another one: its length is
-// not known, no parts of it are offered, and a strong entity tag becomes weak.
-func rewriteHead(r *request.Request) {
-	unmeasure(r)
+// markRewritten updates the headers of a response whose body is rewritten: the length becomes unknown, ranges are
+// disabled and a strong ETag becomes weak.
+func markRewritten(r *request.Request) {
+	clearLength(r)
 	weakenETag(r)
 }
 
-// rewriteDated is rewriteHead for bodies that may become another one each time: unless
-// they are said to keep their date, clients cannot ask whether they have changed.
-func rewriteDated(r *request.Request, keep bool) {
-	if keep {
-		rewriteHead(r)
+// markDynamic is like markRewritten for bodies that may differ on every request. Unless keepValidators is set, it
+// removes Last-Modified and ETag.
+func markDynamic(r *request.Request, keepValidators bool) {
+	if keepValidators {
+		markRewritten(r)
 		return
 	}
-	unmeasure(r)
-	r.Reply.Set(request.FieldLastModified, nil)
-	r.Reply.Set(request.FieldETag, nil)
+	clearLength(r)
+	r.Response.Set(request.HeaderLastModified, nil)
+	r.Response.Set(request.HeaderETag, nil)
 }
 
-// unmeasure takes the length of a reply back, and the offer of parts.
-func unmeasure(r *request.Request) {
-	p := &r.Reply
-	p.Length, p.Ranges = -1, false
-	if p.Head != nil {
-		p.Head.SkipAll(request.FieldContentLength)
-		p.Head.SkipAll(request.FieldAcceptRanges)
+// clearLength removes Content-Length and Accept-Ranges.
+func clearLength(r *request.Request) {
+	p := &r.Response
+	p.Length, p.AcceptRanges = -1, false
+	if p.Header != nil {
+		p.Header.SkipID(request.HeaderContentLength)
+		p.Header.SkipID(request.HeaderAcceptRanges)
 	}
 }
 
-// weakenETag makes a strong entity tag weak, and drops what is none.
+// weakenETag makes a strong ETag weak and removes a malformed one.
 func weakenETag(r *request.Request) {
-	p := &r.Reply
-	tag, own := p.ETag, true
-	if p.Head.Kept(request.FieldETag) {
-		tag, _ = p.Head.Get(request.FieldETag)
-		own = false
+	p := &r.Response
+	tag, generated := p.ETag, true
+	if p.Header.HasUnskipped(request.HeaderETag) {
+		tag, _ = p.Header.Get(request.HeaderETag)
+		generated = false
 	}
 	switch {
 	case tag == nil || bytes.HasPrefix(tag, []byte("W/")):
@@ -72,79 +71,79 @@ func weakenETag(r *request.Request) {
 	case len(tag) == 0 || tag[0] != '"':
 		tag = nil
 	default:
-		tag = r.Arena().Keep(append(append(r.Arena().Take(), "W/"...), tag...))
+		tag = r.Arena().Commit(append(append(r.Arena().Scratch(), "W/"...), tag...))
 	}
-	if own {
+	if generated {
 		p.ETag = tag
 		return
 	}
-	p.Set(request.FieldETag, tag)
+	p.Set(request.HeaderETag, tag)
 }
 
 const (
-	// rewrittenPiece is how much of a body a rewriter gets at a time, so that what
-	// it makes of it is bounded however much longer it becomes.
-	rewrittenPiece = 1 << 10
-	// rewrittenSent is how much is held back, to leave in one piece.
-	rewrittenSent = 4 << 10
-	// rewrittenKept is how large a buffer may be that the next request gets.
-	rewrittenKept = 64 << 10
+	// rewriteChunkSize is the amount of input that a rewriter gets at a time. It bounds the output even if the rewriter
+	// expands its input greatly.
+	rewriteChunkSize = 1 << 10
+	// rewriteSendThreshold is the amount of output that is buffered before a write.
+	rewriteSendThreshold = 4 << 10
+	// maxPooledBuffer is the largest buffer that is reused for another request.
+	maxPooledBuffer = 64 << 10
 )
 
-var rewrittenOuts = sync.Pool{New: func() any { return new(rewrittenOut) }}
+var rewriteOutPool = sync.Pool{New: func() any { return new(rewriteOut) }}
 
-// rewrittenOut is an Out whose body passes a rewriter.
-type rewrittenOut struct {
-	request.Out
-	r     *request.Request
-	by    rewriter
-	chunk int    // how much of the body it gets at a time
-	made  []byte // what the rewriter made and next has not got
-	left  []byte // what came by Offer while the client was behind
-	fresh bool   // the rewriter may hold something that the client lacks
+// rewriteOut is an Out that passes the body through a rewriter.
+type rewriteOut struct {
+	request.ResponseWriter
+	r          *request.Request
+	rewriter   rewriter
+	chunkSize  int    // input bytes per call of the rewriter
+	output     []byte // output not yet written to Out
+	backlog    []byte // input that Offer deferred because of backpressure
+	needsFlush bool   // the rewriter may be holding back output
 
-	events bool // the client shall have each as it comes
+	isEventStream bool // text/event-stream: events must not be delayed
 }
 
-// GiveBack implements request.Lent.
-func (o *rewrittenOut) GiveBack() {
-	if by, ok := o.by.(request.Lent); ok {
-		by.GiveBack()
+// Release implements request.Resource.
+func (o *rewriteOut) Release() {
+	if rw, ok := o.rewriter.(request.Resource); ok {
+		rw.Release()
 	}
-	made, left := o.made[:0], o.left[:0]
-	if cap(made) > rewrittenKept {
-		made = nil
+	output, backlog := o.output[:0], o.backlog[:0]
+	if cap(output) > maxPooledBuffer {
+		output = nil
 	}
-	if cap(left) > rewrittenKept {
-		left = nil
+	if cap(backlog) > maxPooledBuffer {
+		backlog = nil
 	}
-	*o = rewrittenOut{made: made, left: left}
-	rewrittenOuts.Put(o)
+	*o = rewriteOut{output: output, backlog: backlog}
+	rewriteOutPool.Put(o)
 }
 
-// rewrite has the rewriter take a first piece of p, and returns the rest.
-func (o *rewrittenOut) rewrite(p []byte) (rest []byte, err error) {
-	n := min(len(p), o.chunk)
-	o.fresh = true
-	o.made, err = o.by.write(o.made, p[:n])
+// rewriteChunk passes the first chunk of p to the rewriter and returns the rest.
+func (o *rewriteOut) rewriteChunk(p []byte) (rest []byte, err error) {
+	n := min(len(p), o.chunkSize)
+	o.needsFlush = true
+	o.output, err = o.rewriter.write(o.output, p[:n])
 	return p[n:], err
 }
 
-// Write implements request.Out.
-func (o *rewrittenOut) Write(p []byte) error {
-	if err := o.catchUp(); err != nil {
+// Write implements request.ResponseWriter.
+func (o *rewriteOut) Write(p []byte) error {
+	if err := o.writeBacklog(); err != nil {
 		return err
 	}
 	return o.write(p)
 }
 
-func (o *rewrittenOut) write(p []byte) (err error) {
+func (o *rewriteOut) write(p []byte) (err error) {
 	for len(p) > 0 {
-		if p, err = o.rewrite(p); err != nil {
+		if p, err = o.rewriteChunk(p); err != nil {
 			return err
 		}
-		if len(o.made) >= rewrittenSent {
-			if err = o.send(); err != nil {
+		if len(o.output) >= rewriteSendThreshold {
+			if err = o.writeOutput(); err != nil {
 				return err
 			}
 		}
@@ -152,67 +151,67 @@ func (o *rewrittenOut) write(p []byte) (err error) {
 	return nil
 }
 
-// handOn sends what a rewriter has made, before it writes to next itself.
-func handOn(next request.Out, made []byte) ([]byte, error) {
-	if len(made) == 0 {
-		return made, nil
+// writePending writes a rewriter's pending output. A rewriter calls it before writing to next directly.
+func writePending(next request.ResponseWriter, output []byte) ([]byte, error) {
+	if len(output) == 0 {
+		return output, nil
 	}
-	return made[:0], next.Write(made)
+	return output[:0], next.Write(output)
 }
 
-// send hands on what was made.
-func (o *rewrittenOut) send() error {
-	if len(o.made) == 0 {
+// writeOutput writes the buffered output to the next Out.
+func (o *rewriteOut) writeOutput() error {
+	if len(o.output) == 0 {
 		return nil
 	}
-	err := o.Out.Write(o.made)
-	o.made = o.made[:0]
+	err := o.ResponseWriter.Write(o.output)
+	o.output = o.output[:0]
 	return err
 }
 
-// catchUp writes what Offer has left.
-func (o *rewrittenOut) catchUp() error {
-	if len(o.left) == 0 {
+// writeBacklog processes the input that Offer deferred.
+func (o *rewriteOut) writeBacklog() error {
+	if len(o.backlog) == 0 {
 		return nil
 	}
-	left := o.left
-	o.left = left[:0]
-	return o.write(left)
+	backlog := o.backlog
+	o.backlog = backlog[:0]
+	return o.write(backlog)
 }
 
-// Offer implements request.Out. Once the client is behind, the rest of p is kept as
-// it came, which may be much less than what becomes of it.
-func (o *rewrittenOut) Offer(p []byte) (behind bool, err error) {
-	if len(o.left) > 0 {
-		o.left = append(o.left, p...)
+// TryWrite implements request.ResponseWriter. Once the client falls behind, the rest of p is buffered as input, which may be much
+// smaller than its output.
+func (o *rewriteOut) TryWrite(p []byte) (behind bool, err error) {
+	if len(o.backlog) > 0 {
+		o.backlog = append(o.backlog, p...)
 		return true, nil
 	}
 	for len(p) > 0 && !behind {
-		if p, err = o.rewrite(p); err != nil {
+		if p, err = o.rewriteChunk(p); err != nil {
 			return false, err
 		}
-		if len(o.made) >= rewrittenSent {
-			if behind, err = o.offer(); err != nil {
+		if len(o.output) >= rewriteSendThreshold {
+			if behind, err = o.offerOutput(); err != nil {
 				return false, err
 			}
 		}
 	}
-	o.left = append(o.left, p...)
+	o.backlog = append(o.backlog, p...)
 	return behind, nil
 }
 
-// offer is send without waiting.
-func (o *rewrittenOut) offer() (behind bool, err error) {
-	if len(o.made) == 0 {
+// offerOutput is the non-blocking form of writeOutput.
+func (o *rewriteOut) offerOutput() (behind bool, err error) {
+	if len(o.output) == 0 {
 		return false, nil
 	}
-	behind, err = o.Out.Offer(o.made)
-	o.made = o.made[:0]
+	behind, err = o.ResponseWriter.TryWrite(o.output)
+	o.output = o.output[:0]
 	return behind, err
 }
 
-// SendFile implements request.Out.
-func (o *rewrittenOut) SendFile(f *os.File, offset, n int64) error {
+// SendFile implements request.ResponseWriter.
+func (o *rewriteOut) SendFile(f *os.File, offset, n int64) error {
 	buf := fileBuffers.Get().(*[16 << 10]byte)
 	defer fileBuffers.Put(buf)
 	return request.CopyFile(o, f, offset, n, buf[:])
@@ -220,63 +219,63 @@ func (o *rewrittenOut) SendFile(f *os.File, offset, n int64) error {
 
 var fileBuffers = sync.Pool{New: func() any { return new([16 << 10]byte) }}
 
-// Splice implements request.Out: the body must be seen.
-func (o *rewrittenOut) Splice(*wire.Socket, int64, time.Duration) (done wire.Splicing) { return done }
+// Splice implements request.ResponseWriter. It splices nothing, because the rewriter must see the body.
+func (o *rewriteOut) Splice(*wire.Socket, int64, time.Duration) (done wire.SpliceResult) { return done }
 
-// sayAll has the rewriter make something of all that has come, where the client waits
-// for it: unbuffered replies and events. Others would grow by it for nothing.
-func (o *rewrittenOut) sayAll() (err error) {
-	if o.fresh && (o.events || o.r.Reply.Hurry) {
-		o.fresh = false
-		o.made, err = o.by.flush(o.made)
+// flushRewriter flushes the rewriter for unbuffered responses and event streams. For other responses a flush would only
+// enlarge the output.
+func (o *rewriteOut) flushRewriter() (err error) {
+	if o.needsFlush && (o.isEventStream || o.r.Response.Unbuffered) {
+		o.needsFlush = false
+		o.output, err = o.rewriter.flush(o.output)
 	}
 	return err
 }
 
-// Flush implements request.Out.
-func (o *rewrittenOut) Flush() error {
-	if err := o.catchUp(); err != nil {
+// Flush implements request.ResponseWriter.
+func (o *rewriteOut) Flush() error {
+	if err := o.writeBacklog(); err != nil {
 		return err
 	}
-	if err := o.sayAll(); err != nil {
+	if err := o.flushRewriter(); err != nil {
 		return err
 	}
-	if err := o.send(); err != nil {
+	if err := o.writeOutput(); err != nil {
 		return err
 	}
-	return o.Out.Flush()
+	return o.ResponseWriter.Flush()
 }
 
-// Push implements request.Out.
-func (o *rewrittenOut) Push() (rest bool, err error) {
-	if rest, err = o.Out.Push(); rest || err != nil {
+// TryFlush implements request.ResponseWriter.
+func (o *rewriteOut) TryFlush() (rest bool, err error) {
+	if rest, err = o.ResponseWriter.TryFlush(); rest || err != nil {
 		return rest, err
 	}
-	left := o.left
-	o.left = nil // Offer may leave a part of it again
-	if rest, err = o.Offer(left); rest || err != nil {
+	backlog := o.backlog
+	o.backlog = nil // Offer may defer part of it again
+	if rest, err = o.TryWrite(backlog); rest || err != nil {
 		return rest, err
 	}
-	if err = o.sayAll(); err != nil {
+	if err = o.flushRewriter(); err != nil {
 		return false, err
 	}
-	if rest, err = o.offer(); rest || err != nil {
+	if rest, err = o.offerOutput(); rest || err != nil {
 		return rest, err
 	}
-	return o.Out.Push()
+	return o.ResponseWriter.TryFlush()
 }
 
-// End implements request.Out.
-func (o *rewrittenOut) End(trailers *request.Head) error {
-	if err := o.catchUp(); err != nil {
+// End implements request.ResponseWriter.
+func (o *rewriteOut) End(trailers *request.Header) error {
+	if err := o.writeBacklog(); err != nil {
 		return err
 	}
 	var err error
-	if o.made, err = o.by.end(o.made); err != nil {
+	if o.output, err = o.rewriter.end(o.output); err != nil {
 		return err
 	}
-	if err = o.send(); err != nil {
+	if err = o.writeOutput(); err != nil {
 		return err
 	}
-	return o.Out.End(trailers)
+	return o.ResponseWriter.End(trailers)
 }

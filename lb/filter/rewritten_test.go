@@ -11,66 +11,65 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// sink is a client in memory. It takes so many bytes at once of what is offered;
-// "|" marks each flush.
+// sink is an in-memory client that accepts a limited number of bytes from Offer. It marks each flush with "|".
 type sink struct {
-	request.Nowhere
-	body   bytes.Buffer
-	room   int // for Offer; below 0: for all
-	rest   []byte
-	closed bool
+	request.DiscardWriter
+	body     bytes.Buffer
+	capacity int // limit for Offer; negative means unlimited
+	pending  []byte
+	closed   bool
 }
 
 func (s *sink) Write(p []byte) error {
-	s.take()
+	s.drain()
 	s.body.Write(p)
 	return nil
 }
 
-func (s *sink) Offer(p []byte) (behind bool, err error) {
-	s.rest = append(s.rest, p...)
-	if s.room < 0 || len(s.rest) <= s.room {
-		s.take()
+func (s *sink) TryWrite(p []byte) (behind bool, err error) {
+	s.pending = append(s.pending, p...)
+	if s.capacity < 0 || len(s.pending) <= s.capacity {
+		s.drain()
 	}
-	return len(s.rest) > 0, nil
+	return len(s.pending) > 0, nil
 }
 
-func (s *sink) take() {
-	s.body.Write(s.rest)
-	s.rest = nil
+func (s *sink) drain() {
+	s.body.Write(s.pending)
+	s.pending = nil
 }
 
 func (s *sink) Flush() error {
-	s.take()
+	s.drain()
 	s.body.WriteByte('|')
 	return nil
 }
 
-func (s *sink) Push() (rest bool, err error) {
-	if s.room < 0 {
-		s.take()
+func (s *sink) TryFlush() (rest bool, err error) {
+	if s.capacity < 0 {
+		s.drain()
 	}
-	return len(s.rest) > 0, nil
+	return len(s.pending) > 0, nil
 }
 
-func (s *sink) End(*request.Head) error {
-	s.take()
+func (s *sink) End(*request.Header) error {
+	s.drain()
 	s.closed = true
 	return nil
 }
 
-// twice writes every byte twice, and keeps the last one until it must say it.
-type twice struct {
-	held  []byte
-	given int // how often it was given back
+// doubler is a rewriter that writes every byte twice and holds back the last one until it is flushed.
+type doubler struct {
+	held     []byte
+	releases int // number of times it was released
 }
 
-var errSour = errors.New("sour milk")
+var errRewrite = errors.New("sour milk")
 
-func (d *twice) write(dst, p []byte) ([]byte, error) {
+func (d *doubler) write(dst, p []byte) ([]byte, error) {
 	for _, c := range p {
 		if c == '!' {
-			return dst, errSour
+			return dst, errRewrite
 		}
 		dst = append(append(dst, d.held...), d.held...)
 		d.held = []byte{c}
@@ -78,27 +77,27 @@ func (d *twice) write(dst, p []byte) ([]byte, error) {
 	return dst, nil
 }
 
-func (d *twice) flush(dst []byte) ([]byte, error) {
+func (d *doubler) flush(dst []byte) ([]byte, error) {
 	dst = append(append(dst, d.held...), d.held...)
 	d.held = nil
 	return dst, nil
 }
 
-func (d *twice) end(dst []byte) ([]byte, error) {
+func (d *doubler) end(dst []byte) ([]byte, error) {
 	dst, err := d.flush(dst)
 	return append(dst, '.'), err
 }
 
-func (d *twice) GiveBack() { d.given++ }
+func (d *doubler) Release() { d.releases++ }
 
-func newReply(room int) (*request.Request, *sink, *twice) {
-	r, s, by := &request.Request{}, &sink{room: room}, &twice{}
+func newRewriteFixture(capacity int) (*request.Request, *sink, *doubler) {
+	r, s, rw := &request.Request{}, &sink{capacity: capacity}, &doubler{}
 	r.Reset(&client.Info{}, 0)
-	r.Out = rewrite(r, s, by)
-	return r, s, by
+	r.Out = newRewriteOut(r, s, rw)
+	return r, s, rw
 }
 
-func TestRewriteWaysOfWriting(t *testing.T) {
+func TestRewriteWriteMethods(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(path, []byte("0123456789"), 0o600); err != nil {
@@ -111,79 +110,79 @@ func TestRewriteWaysOfWriting(t *testing.T) {
 	defer func() { _ = file.Close() }()
 	for name, tt := range map[string]struct {
 		hurry bool
-		do    func(o request.Out) error
+		do    func(o request.ResponseWriter) error
 		want  string
 	}{
-		"write":            {false, func(o request.Out) error { return o.Write([]byte("abc")) }, "aabbcc."},
-		"buffered flush":   {false, func(o request.Out) error { return errors.Join(o.Write([]byte("abc")), o.Flush()) }, "aabb|cc."},
-		"unbuffered flush": {true, func(o request.Out) error { return errors.Join(o.Write([]byte("abc")), o.Flush(), o.Flush()) }, "aabbcc||."},
-		"only a head":      {true, func(o request.Out) error { return o.Flush() }, "|."},
-		"file":             {false, func(o request.Out) error { return o.SendFile(file, 2, 3) }, "223344."},
-		"offer": {false, func(o request.Out) error {
-			behind, err := o.Offer([]byte("abc"))
+		"write":            {false, func(o request.ResponseWriter) error { return o.Write([]byte("abc")) }, "aabbcc."},
+		"buffered flush":   {false, func(o request.ResponseWriter) error { return errors.Join(o.Write([]byte("abc")), o.Flush()) }, "aabb|cc."},
+		"unbuffered flush": {true, func(o request.ResponseWriter) error { return errors.Join(o.Write([]byte("abc")), o.Flush(), o.Flush()) }, "aabbcc||."},
+		"only a head":      {true, func(o request.ResponseWriter) error { return o.Flush() }, "|."},
+		"file":             {false, func(o request.ResponseWriter) error { return o.SendFile(file, 2, 3) }, "223344."},
+		"offer": {false, func(o request.ResponseWriter) error {
+			behind, err := o.TryWrite([]byte("abc"))
 			if behind {
 				t.Error("behind")
 			}
 			return err
 		}, "aabbcc."},
-		"splice": {false, func(o request.Out) error {
+		"splice": {false, func(o request.ResponseWriter) error {
 			if done := o.Splice(nil, 5, 0); done.Moved != 0 {
 				t.Error("something was moved unseen")
 			}
 			return nil
 		}, "."},
 	} {
-		r, s, by := newReply(-1)
-		r.Reply.Hurry = tt.hurry
+		r, s, rw := newRewriteFixture(-1)
+		r.Response.Unbuffered = tt.hurry
 		if err := errors.Join(tt.do(r.Out), r.Out.End(nil)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		if got := s.body.String(); got != tt.want || !s.closed {
 			t.Errorf("%s: got %q, want %q; ended: %v", name, got, tt.want, s.closed)
 		}
-		r.GiveBack()
-		r.GiveBack()
-		if by.given != 1 {
-			t.Errorf("%s: given back %d times", name, by.given)
+		r.Release()
+		r.Release()
+		if rw.releases != 1 {
+			t.Errorf("%s: given back %d times", name, rw.releases)
 		}
 	}
 }
 
-// A client that does not keep up has as much waiting as came, not as much as would
-// become of it; nothing is lost, whatever is called next.
-func TestRewriteForASlowClient(t *testing.T) {
+// For a slow client, the input is buffered rather than the larger output. No data is lost, whichever method is called
+// next.
+func TestRewriteBackpressure(t *testing.T) {
 	t.Parallel()
-	long := bytes.Repeat([]byte("0123456789abcdef"), 4*rewrittenSent/16)
-	for name, next := range map[string]func(s *sink, o request.Out) error{
-		"end":   func(*sink, request.Out) error { return nil },
-		"write": func(_ *sink, o request.Out) error { return o.Write(nil) },
-		"flush": func(_ *sink, o request.Out) error { return o.Flush() },
-		"push": func(s *sink, o request.Out) error {
-			if rest, err := o.Push(); !rest || err != nil {
+	long := bytes.Repeat([]byte("0123456789abcdef"), 4*rewriteSendThreshold/16)
+	for name, next := range map[string]func(s *sink, o request.ResponseWriter) error{
+		"end":   func(*sink, request.ResponseWriter) error { return nil },
+		"write": func(_ *sink, o request.ResponseWriter) error { return o.Write(nil) },
+		"flush": func(_ *sink, o request.ResponseWriter) error { return o.Flush() },
+		"push": func(s *sink, o request.ResponseWriter) error {
+			if rest, err := o.TryFlush(); !rest || err != nil {
 				t.Error("push to a client that is behind:", rest, err)
 			}
-			s.room = -1
-			rest, err := o.Push()
+			s.capacity = -1
+			rest, err := o.TryFlush()
 			if rest {
 				t.Error("something is left for a client that takes all")
 			}
 			return err
 		},
-		"offer": func(_ *sink, o request.Out) error {
-			behind, err := o.Offer(nil)
+		"offer": func(_ *sink, o request.ResponseWriter) error {
+			behind, err := o.TryWrite(nil)
 			if !behind {
 				t.Error("an offer went past what waits")
 			}
 			return err
 		},
 	} {
-		r, s, _ := newReply(100)
-		behind, err := r.Out.Offer(long)
+		r, s, _ := newRewriteFixture(100)
+		behind, err := r.Out.TryWrite(long)
 		if err != nil || !behind {
 			t.Errorf("%s: behind %v, %v", name, behind, err)
 		}
-		if len(s.rest) > 2*rewrittenSent {
-			t.Errorf("%s: %d bytes wait for the client", name, len(s.rest))
+		if len(s.pending) > 2*rewriteSendThreshold {
+			t.Errorf("%s: %d bytes wait for the client", name, len(s.pending))
 		}
 		if err := errors.Join(next(s, r.Out), r.Out.End(nil)); err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -195,17 +194,17 @@ func TestRewriteForASlowClient(t *testing.T) {
 		if got := bytes.ReplaceAll(s.body.Bytes(), []byte("|"), nil); !bytes.Equal(got, append(want, '.')) {
 			t.Errorf("%s: %d bytes arrived, not %d", name, len(got), len(want)+1)
 		}
-		r.GiveBack()
+		r.Release()
 	}
 }
 
-func TestRewriteFault(t *testing.T) {
+func TestRewriteError(t *testing.T) {
 	t.Parallel()
-	r, s, _ := newReply(-1)
-	if err := r.Out.Write([]byte("ab!c")); !errors.Is(err, errSour) {
+	r, s, _ := newRewriteFixture(-1)
+	if err := r.Out.Write([]byte("ab!c")); !errors.Is(err, errRewrite) {
 		t.Error("write:", err)
 	}
-	if _, err := r.Out.Offer([]byte("!")); !errors.Is(err, errSour) {
+	if _, err := r.Out.TryWrite([]byte("!")); !errors.Is(err, errRewrite) {
 		t.Error("offer:", err)
 	}
 	if s.body.Len() > 0 {
@@ -213,7 +212,7 @@ func TestRewriteFault(t *testing.T) {
 	}
 }
 
-func TestRewriteHead(t *testing.T) {
+func TestMarkRewritten(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ own, upstream, want string }{
 		{`"a"`, "", `W/"a"`},
@@ -226,29 +225,29 @@ func TestRewriteHead(t *testing.T) {
 	} {
 		r := &request.Request{}
 		r.Reset(&client.Info{}, 0)
-		p := &r.Reply
-		p.Length, p.Ranges = 5, true
+		p := &r.Response
+		p.Length, p.AcceptRanges = 5, true
 		if tt.own != "" {
 			p.ETag = []byte(tt.own)
 		}
 		if tt.upstream != "" {
-			p.Head = &r.Upstream
-			p.Head.AddText("Accept-Ranges", "bytes")
-			p.Head.AddText("ETag", tt.upstream)
+			p.Header = &r.Upstream
+			p.Header.AddString("Accept-Ranges", "bytes")
+			p.Header.AddString("ETag", tt.upstream)
 		}
-		rewriteHead(r)
+		markRewritten(r)
 		got := string(p.ETag)
-		for _, f := range p.Added {
+		for _, f := range p.AddedHeaders {
 			got += string(f.Value)
 		}
-		if p.Head.Kept(request.FieldETag) {
-			v, _ := p.Head.Get(request.FieldETag)
+		if p.Header.HasUnskipped(request.HeaderETag) {
+			v, _ := p.Header.Get(request.HeaderETag)
 			got += string(v)
 		}
 		if got != tt.want {
 			t.Errorf("%+v: got %q", tt, got)
 		}
-		if p.Length != -1 || p.Ranges || p.Head.Kept(request.FieldAcceptRanges) {
+		if p.Length != -1 || p.AcceptRanges || p.Header.HasUnskipped(request.HeaderAcceptRanges) {
 			t.Errorf("%+v: length or ranges are still promised", tt)
 		}
 	}

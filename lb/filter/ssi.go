@@ -12,82 +12,82 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// ssi is the filter of `ssi`, which carries out the commands in pages: ssi_parse.go reads them, ssi_command.go does what
-// they say, and ssi_value.go puts in the values of variables.
-type ssi struct {
+// ssiFilter implements server side includes (the ssi directive). ssi_parse.go parses commands, ssi_command.go executes
+// them, and ssi_value.go expands variables.
+type ssiFilter struct {
 	*config.SSISettings
 	table *variable.Table
 }
 
-func includeParts(conf *config.Location, table *variable.Table) (Filter, error) {
-	s := &ssi{&conf.SSI, table}
+func newSSIFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+	s := &ssiFilter{&conf.SSI, table}
 	if !s.On {
 		return Filter{}, nil
 	}
-	return Filter{Subrequests: true, Rewrites: s.rewrites, Head: s.head, Body: s.body}, nil
+	return Filter{Subrequests: true, Rewrites: s.rewrites, Header: s.filterHeader, Body: s.filterBody}, nil
 }
 
-func (s *ssi) rewrites(r *request.Request) bool {
-	kind, _ := cutCharset(contentType(&r.Reply))
-	return r.Reply.Length != 0 && s.Types.Has(kind) && !isEncoded(&r.Reply)
+func (s *ssiFilter) rewrites(r *request.Request) bool {
+	mediaType, _ := cutCharset(contentType(&r.Response))
+	return r.Response.Length != 0 && s.Types.Has(mediaType) && !isEncoded(&r.Response)
 }
 
-func (s *ssi) head(r *request.Request) {
-	rewriteDated(r, s.LastModified)
-	r.Reply.Serial = true
+func (s *ssiFilter) filterHeader(r *request.Request) {
+	markDynamic(r, s.LastModified)
+	r.Response.SyncWrites = true
 }
 
-func (s *ssi) body(r *request.Request, next request.Out) request.Out {
-	return rewrite(r, next, s.page(r, next))
+func (s *ssiFilter) filterBody(r *request.Request, next request.ResponseWriter) request.ResponseWriter {
+	return newRewriteOut(r, next, s.newPage(r, next))
 }
 
-// page returns what carries out the commands in a body that belongs to r.
-func (s *ssi) page(r *request.Request, next request.Out) *ssiPage {
-	return &ssiPage{ssi: s, r: r, next: next, shared: r.SharedPage(), sends: true,
-		fault: []byte("[an error occurred while processing the directive]")}
+// newPage returns the rewriter that executes the SSI commands in r's body.
+func (s *ssiFilter) newPage(r *request.Request, next request.ResponseWriter) *ssiPage {
+	return &ssiPage{ssiFilter: s, r: r, next: next, shared: r.SharedSSIState(), outputEnabled: true,
+		errMsg: []byte("[an error occurred while processing the directive]")}
 }
 
-const ssiOpening = "<!--#"
+const ssiPrefix = "<!--#"
 
-// ssiPage is a body whose commands are carried out where they stand.
+// ssiPage is the rewriter that executes the SSI commands in one body.
 type ssiPage struct {
-	*ssi
+	*ssiFilter
 	r      *request.Request
-	next   request.Out
-	shared *request.Page
+	next   request.ResponseWriter
+	shared *request.SSIState
 
-	opened  int  // how much of an opening came last
-	reading bool // a command
-	command ssiCommand
+	prefixMatched int // bytes of ssiPrefix matched so far
+	inCommand     bool
+	command       ssiCommand
 
-	sends    bool // text goes to the client
-	branch   ssiBranch
-	chosen   bool   // a branch of the condition was sent
-	block    []byte // the name of the one that text is kept for; nil: none
-	kept     []byte
-	encoding ssiEncoding
-	fault    []byte // what is sent in the place of a command with a fault
+	outputEnabled bool // text is sent to the client
+	branch        ssiBranch
+	branchTaken   bool   // a branch of the current "if" was taken
+	blockName     []byte // name of the block being recorded, or nil
+	blockBody     []byte
+	encoding      ssiEncoding
+	errMsg        []byte // sent in place of a failed command
 }
 
 // write implements rewriter.
 func (w *ssiPage) write(dst, p []byte) ([]byte, error) {
 	for len(p) > 0 {
-		if !w.reading {
-			dst, p = w.text(dst, p)
+		if !w.inCommand {
+			dst, p = w.copyText(dst, p)
 			continue
 		}
-		end := w.command.read(p[0])
+		end := w.command.parseByte(p[0])
 		p = p[1:]
 		if !end {
 			continue
 		}
-		w.reading = false
+		w.inCommand = false
 		var err error
-		if dst, err = w.carryOut(dst); err != nil {
+		if dst, err = w.runCommand(dst); err != nil {
 			return dst, err
 		}
-		if len(dst) > rewrittenKept { // a short command can echo a long value
-			if dst, err = handOn(w.next, dst); err != nil {
+		if len(dst) > maxPooledBuffer { // a short command can echo a long value
+			if dst, err = writePending(w.next, dst); err != nil {
 				return dst, err
 			}
 		}
@@ -98,30 +98,30 @@ func (w *ssiPage) write(dst, p []byte) ([]byte, error) {
 // flush implements rewriter.
 func (w *ssiPage) flush(dst []byte) ([]byte, error) { return dst, nil }
 
-// end implements rewriter. A command that does not end is lost.
+// end implements rewriter. An unterminated command is dropped.
 func (w *ssiPage) end(dst []byte) ([]byte, error) {
-	dst = w.put(dst, []byte(ssiOpening[:w.opened]))
-	w.opened = 0
+	dst = w.emit(dst, []byte(ssiPrefix[:w.prefixMatched]))
+	w.prefixMatched = 0
 	return dst, nil
 }
 
-// text passes p on up to the next command.
-func (w *ssiPage) text(dst, p []byte) (written, rest []byte) {
+// copyText emits p up to the next command.
+func (w *ssiPage) copyText(dst, p []byte) (written, rest []byte) {
 	for len(p) > 0 {
 		switch {
-		case w.opened == 0:
-			i := bytes.IndexByte(p, ssiOpening[0])
+		case w.prefixMatched == 0:
+			i := bytes.IndexByte(p, ssiPrefix[0])
 			if i < 0 {
-				return w.put(dst, p), nil
+				return w.emit(dst, p), nil
 			}
-			dst, p, w.opened = w.put(dst, p[:i]), p[i+1:], 1
-		case p[0] != ssiOpening[w.opened]:
-			dst = w.put(dst, []byte(ssiOpening[:w.opened]))
-			w.opened = 0
+			dst, p, w.prefixMatched = w.emit(dst, p[:i]), p[i+1:], 1
+		case p[0] != ssiPrefix[w.prefixMatched]:
+			dst = w.emit(dst, []byte(ssiPrefix[:w.prefixMatched]))
+			w.prefixMatched = 0
 		default:
 			p = p[1:]
-			if w.opened++; w.opened == len(ssiOpening) {
-				w.opened, w.reading = 0, true
+			if w.prefixMatched++; w.prefixMatched == len(ssiPrefix) {
+				w.prefixMatched, w.inCommand = 0, true
 				w.command = ssiCommand{valueLimit: int(w.ValueLength)}
 				return dst, p
 			}
@@ -130,41 +130,41 @@ func (w *ssiPage) text(dst, p []byte) (written, rest []byte) {
 	return dst, nil
 }
 
-// put passes text on, or keeps it for a block.
-func (w *ssiPage) put(dst, text []byte) []byte {
-	if w.block != nil {
-		w.keep(text)
-	} else if w.sends {
+// emit appends text to the output, or to the block being recorded.
+func (w *ssiPage) emit(dst, text []byte) []byte {
+	if w.blockName != nil {
+		w.appendToBlock(text)
+	} else if w.outputEnabled {
 		dst = append(dst, text...)
 	}
 	return dst
 }
 
-// ssiFault is why a command is not carried out; empty: that has been logged.
-type ssiFault string
+// ssiError is the reason that a command failed. It is empty if already logged.
+type ssiError string
 
 // Error implements error.
-func (f ssiFault) Error() string { return string(f) }
+func (f ssiError) Error() string { return string(f) }
 
-func ssiFaultf(format string, args ...any) error { return ssiFault(fmt.Sprintf(format, args...)) }
+func ssiErrorf(format string, args ...any) error { return ssiError(fmt.Sprintf(format, args...)) }
 
-// carryOut does what the command says that was read.
-func (w *ssiPage) carryOut(dst []byte) ([]byte, error) {
-	dst, err := w.do(dst)
+// runCommand executes the parsed command and reports SSI errors in the log and the page.
+func (w *ssiPage) runCommand(dst []byte) ([]byte, error) {
+	dst, err := w.dispatch(dst)
 	if w.r.Failed() { // the response has begun, so only this command can fail
 		w.r.Budget().ClearFailure()
 		w.shared.Failed = true
-		err = cmp.Or(err, error(ssiFault("")))
+		err = cmp.Or(err, error(ssiError("")))
 	}
-	fault, ok := errors.AsType[ssiFault](err)
+	ssiErr, ok := errors.AsType[ssiError](err)
 	if !ok {
 		return dst, err
 	}
-	if fault != "" {
-		w.r.LogError(errorlog.Error, string(fault))
+	if ssiErr != "" {
+		w.r.LogError(errorlog.Error, string(ssiErr))
 	}
 	if !w.SilentErrors {
-		dst = append(dst, w.fault...)
+		dst = append(dst, w.errMsg...)
 	}
 	return dst, nil
 }

@@ -12,21 +12,22 @@ import (
 )
 
 const (
-	ssiKeptLimit  = 1 << 20 // bytes of a block, or of what `include set` takes
-	ssiPartsLimit = 64535   // that a page may include with its parts, as in nginx
-	ssiEntrySize  = 128     // what a variable or block counts for besides its name and value
+	ssiBufferLimit  = 1 << 20 // maximum bytes in a block or an `include set` response
+	ssiIncludeLimit = 64535   // maximum includes per page, including nested ones, as in nginx
+	ssiEntrySize    = 128     // overhead counted per variable or block
 )
 
-// ssiBranch is the part of a condition that a page is in.
+// ssiBranch is the current position within an "if" command.
 type ssiBranch uint8
 
 const (
-	ssiOutside ssiBranch = iota
-	ssiInIf              // or in elif
+	ssiOutsideIf ssiBranch = iota
+	ssiInIf                // or in elif
 	ssiInElse
 )
 
-// ssiParameters returns the parameters that a command knows, and how many of them must be there; nil: it is none.
+// ssiParameters returns a command's parameter names, of which the first required are mandatory. known is nil for an
+// unknown command.
 func ssiParameters(command string) (known []string, required int) {
 	switch command {
 	case "include":
@@ -47,29 +48,29 @@ func ssiParameters(command string) (known []string, required int) {
 	return nil, 0
 }
 
-// do carries the command out, if it stands where text is sent.
-func (w *ssiPage) do(dst []byte) ([]byte, error) {
+// dispatch executes the command, unless it is in a skipped branch or a block.
+func (w *ssiPage) dispatch(dst []byte) ([]byte, error) {
 	c := &w.command
-	if c.fault != "" {
-		return dst, ssiFault(c.fault)
+	if c.parseErr != "" {
+		return dst, ssiError(c.parseErr)
 	}
 	name := string(c.name)
 	known, required := ssiParameters(name)
-	branches := name == "elif" || name == "else" || name == "endif"
+	isBranchCommand := name == "elif" || name == "else" || name == "endif"
 	switch {
-	case known == nil && w.sends:
-		return dst, ssiFaultf(`invalid SSI command: "%s"`, name)
+	case known == nil && w.outputEnabled:
+		return dst, ssiErrorf(`invalid SSI command: "%s"`, name)
 	case known == nil:
 		return dst, nil
-	case w.block != nil && name != "endblock":
-		w.keep(c.text())
+	case w.blockName != nil && name != "endblock":
+		w.appendToBlock(c.source())
 		return dst, nil
-	case !w.sends && w.block == nil && !branches:
+	case !w.outputEnabled && w.blockName == nil && !isBranchCommand:
 		return dst, nil
-	case branches && (w.branch == ssiOutside || w.branch == ssiInElse && name != "endif"):
-		return dst, ssiFaultf(`invalid context of SSI command: "%s"`, name)
+	case isBranchCommand && (w.branch == ssiOutsideIf || w.branch == ssiInElse && name != "endif"):
+		return dst, ssiErrorf(`invalid context of SSI command: "%s"`, name)
 	}
-	if err := c.check(known, required); err != nil {
+	if err := c.checkParams(known, required); err != nil {
 		return dst, err
 	}
 	switch name {
@@ -80,27 +81,27 @@ func (w *ssiPage) do(dst []byte) ([]byte, error) {
 	case "config":
 		return dst, w.configure()
 	case "set":
-		value, err := w.evaluate(c.value("value"))
+		value, err := w.expand(c.value("value"))
 		if err == nil {
-			err = w.set(c.value("var"), value)
+			err = w.setVariable(c.value("var"), value)
 		}
 		return dst, err
 	case "if", "elif":
-		return dst, w.choose(name)
+		return dst, w.evalIf(name)
 	case "else":
-		w.sends, w.branch = !w.chosen, ssiInElse
+		w.outputEnabled, w.branch = !w.branchTaken, ssiInElse
 	case "endif":
-		w.sends, w.chosen, w.branch = true, false, ssiOutside
+		w.outputEnabled, w.branchTaken, w.branch = true, false, ssiOutsideIf
 	case "block":
-		w.block, w.sends = c.value("name"), false
+		w.blockName, w.outputEnabled = c.value("name"), false
 	case "endblock":
 		return dst, w.endBlock()
 	}
 	return dst, nil
 }
 
-// set gives a variable of the page its value.
-func (w *ssiPage) set(name, value []byte) error {
+// setVariable sets a page variable.
+func (w *ssiPage) setVariable(name, value []byte) error {
 	return w.store(w.shared.Variables, string(ascii.ToLower(name)), value)
 }
 
@@ -111,74 +112,74 @@ func (w *ssiPage) store(all map[string][]byte, name string, value []byte) error 
 		growth = len(value) - len(old)
 	}
 	if w.shared.Size+growth > variable.MaxSize {
-		return w.tooLarge()
+		return w.sizeLimitError()
 	}
 	w.shared.Size += growth
 	all[name] = value
 	return nil
 }
 
-// tooLarge marks the page as failed and returns the error, which is logged only once.
-func (w *ssiPage) tooLarge() error {
+// sizeLimitError marks the page as failed and returns the error, which is logged only once.
+func (w *ssiPage) sizeLimitError() error {
 	if w.shared.Failed {
-		return ssiFault("")
+		return ssiError("")
 	}
 	w.shared.Failed = true
-	return ssiFaultf("SSI variables exceed the limit of %d MB per request", variable.MaxSize>>20)
+	return ssiErrorf("SSI variables exceed the limit of %d MB per request", variable.MaxSize>>20)
 }
 
 func (w *ssiPage) configure() error {
-	if fault := w.command.value("errmsg"); fault != nil {
-		w.fault = fault
+	if errMsg := w.command.value("errmsg"); errMsg != nil {
+		w.errMsg = errMsg
 	}
 	if format := w.command.value("timefmt"); format != nil {
 		if err := w.r.SetDateFormat(string(format)); err != nil {
-			return ssiFaultf(`invalid "timefmt" parameter "%s" (%v)`, format, err)
+			return ssiErrorf(`invalid "timefmt" parameter "%s" (%v)`, format, err)
 		}
 	}
 	return nil
 }
 
-// choose decides whether the text up to the next branch of a condition is sent.
-func (w *ssiPage) choose(name string) error {
-	if name == "if" && w.branch != ssiOutside {
-		return ssiFault(`the "if" command inside the "if" command`)
+// evalIf evaluates an "if" or "elif" command and enables output if its branch is taken.
+func (w *ssiPage) evalIf(name string) error {
+	if name == "if" && w.branch != ssiOutsideIf {
+		return ssiError(`the "if" command inside the "if" command`)
 	}
-	if w.chosen {
-		w.sends = false
+	if w.branchTaken {
+		w.outputEnabled = false
 		return nil
 	}
-	holds, err := w.holds(w.command.value("expr"))
+	isTrue, err := w.evalCondition(w.command.value("expr"))
 	switch {
-	case w.shared.Failed || w.r.Failed(): // any branch may be the wrong one
-		w.sends, w.chosen, w.branch = false, true, ssiInIf
-		return cmp.Or(err, error(ssiFault("")))
+	case w.shared.Failed || w.r.Failed(): // the result is unreliable, so skip all branches
+		w.outputEnabled, w.branchTaken, w.branch = false, true, ssiInIf
+		return cmp.Or(err, error(ssiError("")))
 	case err == nil:
-		w.sends, w.chosen, w.branch = holds, holds, ssiInIf
+		w.outputEnabled, w.branchTaken, w.branch = isTrue, isTrue, ssiInIf
 	}
 	return err
 }
 
-// keep adds text to a block.
-func (w *ssiPage) keep(text []byte) {
-	if len(w.kept)+len(text) <= ssiKeptLimit {
-		w.kept = append(w.kept, text...)
+// appendToBlock adds text to the current block, up to ssiBufferLimit.
+func (w *ssiPage) appendToBlock(text []byte) {
+	if len(w.blockBody)+len(text) <= ssiBufferLimit {
+		w.blockBody = append(w.blockBody, text...)
 	}
 }
 
-// endBlock makes a block known to `include stub`; of two with one name the first counts.
+// endBlock registers the block for `include stub`. Of two blocks with the same name, the first wins.
 func (w *ssiPage) endBlock() (err error) {
-	if w.block == nil {
+	if w.blockName == nil {
 		return nil
 	}
-	if _, known := w.shared.Blocks[string(w.block)]; !known {
-		err = w.store(w.shared.Blocks, string(w.block), w.kept)
+	if _, known := w.shared.Blocks[string(w.blockName)]; !known {
+		err = w.store(w.shared.Blocks, string(w.blockName), w.blockBody)
 	}
-	w.block, w.kept, w.sends = nil, nil, true
+	w.blockName, w.blockBody, w.outputEnabled = nil, nil, true
 	return err
 }
 
-// include puts the reply to a subrequest into the page, or into a variable.
+// include writes a subrequest's response into the page or into a variable.
 func (w *ssiPage) include(dst []byte) ([]byte, error) {
 	c := &w.command
 	target, set, stub := c.value("virtual"), c.value("set"), c.value("stub")
@@ -188,79 +189,81 @@ func (w *ssiPage) include(dst []byte) ([]byte, error) {
 	if target == nil {
 		target = c.value("file")
 	}
-	path, args, err := w.target(target)
+	path, args, err := w.resolveInclude(target)
 	if err != nil {
 		return dst, err
 	}
 	block, known := w.shared.Blocks[string(stub)]
 	if stub != nil && !known {
-		return dst, ssiFaultf(`"stub"="%s" for "include" not found`, stub)
+		return dst, ssiErrorf(`"stub"="%s" for "include" not found`, stub)
 	}
-	if w.shared.Parts++; w.shared.Parts > ssiPartsLimit {
-		return dst, ssiFaultf(`request reference counter overflow while processing "%s"`, path)
+	if w.shared.Includes++; w.shared.Includes > ssiIncludeLimit {
+		return dst, ssiErrorf(`request reference counter overflow while processing "%s"`, path)
 	}
-	if dst, err = handOn(w.next, dst); err != nil {
+	if dst, err = writePending(w.next, dst); err != nil {
 		return dst, err
 	}
 	out := w.next
-	var part *heldPart
+	var buffer *includeBuffer
 	if set != nil || stub != nil {
-		part = &heldPart{Out: w.next, whole: set != nil}
-		out = part
+		buffer = &includeBuffer{ResponseWriter: w.next, captureOnly: set != nil}
+		out = buffer
 	}
 	mark := w.r.MarkSubrequest()
 	s := w.r.Subrequest(path, args, out)
 	if s == nil {
-		return dst, ssiFault("")
+		return dst, ssiError("")
 	}
 	defer w.r.ReleaseSubrequest(s, mark)
 	switch {
-	case s.Reply.Broken && !s.Reply.HeadSent:
-		return dst, request.ErrLeft
+	case s.Response.Aborted && !s.Response.HeadersSent:
+		return dst, request.ErrClientClosed
 	case set != nil:
-		if part.long {
-			return dst, ssiFaultf(`too big subrequest response: "%s"`, path)
+		if buffer.overflowed {
+			return dst, ssiErrorf(`too big subrequest response: "%s"`, path)
 		}
-		if failed(s) {
-			part.held = nil
+		if isLocalErrorResponse(s) {
+			buffer.buf = nil
 		}
-		err = w.set(set, part.held)
-	case stub != nil && !part.long && (len(part.held) == 0 || failed(s)):
-		inner := w.page(s, w.next) // one deeper, as the part would be
+		err = w.setVariable(set, buffer.buf)
+	case stub != nil && !buffer.overflowed && (len(buffer.buf) == 0 || isLocalErrorResponse(s)):
+		inner := w.newPage(s, w.next) // at the subrequest's nesting depth
 		if dst, err = inner.write(dst, block); err == nil {
 			dst, err = inner.end(dst)
 		}
 	case stub != nil:
-		return dst, part.release()
+		return dst, buffer.writeBuffered()
 	}
 	return dst, err
 }
 
-// failed tells whether the reply to a subrequest is but weir's word that there is none.
-func failed(s *request.Request) bool { return s.Reply.Local && s.Reply.Status >= 300 }
+// isLocalErrorResponse reports whether a subrequest got an error or redirect that weir generated itself.
+func isLocalErrorResponse(s *request.Request) bool {
+	return s.Response.Local && s.Response.Status >= 300
+}
 
-// checkInclude refuses parameters that contradict each other.
+// checkInclude rejects conflicting parameters.
 func (w *ssiPage) checkInclude() error {
 	c := &w.command
 	virtual, file, wait := c.value("virtual"), c.value("file"), c.value("wait")
 	switch {
 	case virtual != nil && file != nil:
-		return ssiFaultf(`inclusion may be either virtual="%s" or file="%s"`, virtual, file)
+		return ssiErrorf(`inclusion may be either virtual="%s" or file="%s"`, virtual, file)
 	case virtual == nil && file == nil:
-		return ssiFault(`no parameter in "include" SSI command`)
+		return ssiError(`no parameter in "include" SSI command`)
 	case c.value("set") != nil && c.value("stub") != nil:
-		return ssiFault(`"set" and "stub" cannot be used together in "include" SSI command`)
+		return ssiError(`"set" and "stub" cannot be used together in "include" SSI command`)
 	case wait != nil && virtual == nil:
-		return ssiFaultf(`"wait" cannot be used with file="%s"`, file)
+		return ssiErrorf(`"wait" cannot be used with file="%s"`, file)
 	case wait != nil && !ascii.EqualFold(wait, []byte("yes")) && !ascii.EqualFold(wait, []byte("no")):
-		return ssiFaultf(`invalid value "%s" in the "wait" parameter`, wait)
+		return ssiErrorf(`invalid value "%s" in the "wait" parameter`, wait)
 	}
 	return nil
 }
 
-// target returns where a part is: beside the page, unless it says otherwise.
-func (w *ssiPage) target(text []byte) (path, args []byte, err error) {
-	text, err = w.evaluate(text)
+// resolveInclude returns the path and query of an include. A relative path is resolved against the page's directory.
+func (w *ssiPage) resolveInclude(text []byte) (path, args []byte, err error) {
+	text, err = w.expand(text)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -268,52 +271,51 @@ func (w *ssiPage) target(text []byte) (path, args []byte, err error) {
 		text = append(bytes.Clone(w.r.Path[:bytes.LastIndexByte(w.r.Path, '/')+1]), text...)
 	}
 	raw, args, _ := bytes.Cut(text, []byte("?"))
-	path, safe := http1.DecodeRedirect(nil, raw)
+	path, safe := http1.DecodeRedirectPath(nil, raw)
 	if !safe {
-		return nil, nil, ssiFaultf(`unsafe URI "%s" was detected`, text)
+		return nil, nil, ssiErrorf(`unsafe URI "%s" was detected`, text)
 	}
 	return path, args, nil
 }
 
-// heldPart holds back what a subrequest answers until it is known what becomes of it, or until it is long. What is
-// wanted whole is then lost.
-type heldPart struct {
-	request.Out
-	whole bool
-	long  bool
-	held  []byte
+// includeBuffer buffers a subrequest's response until the caller decides how to use it. Above ssiBufferLimit it streams
+// the response instead, or discards it if captureOnly is set.
+type includeBuffer struct {
+	request.ResponseWriter
+	captureOnly bool
+	overflowed  bool
+	buf         []byte
 }
 
-// Write implements request.Out.
-func (h *heldPart) Write(p []byte) error {
-	if !h.long && len(h.held)+len(p) <= ssiKeptLimit {
-		h.held = append(h.held, p...)
+// Write implements request.ResponseWriter.
+func (h *includeBuffer) Write(p []byte) error {
+	if !h.overflowed && len(h.buf)+len(p) <= ssiBufferLimit {
+		h.buf = append(h.buf, p...)
 		return nil
 	}
-	h.long = true
-	if h.whole {
+	h.overflowed = true
+	if h.captureOnly {
 		return nil
 	}
-	if err := h.release(); err != nil {
+	if err := h.writeBuffered(); err != nil {
 		return err
 	}
-	return h.Out.Write(p)
+	return h.ResponseWriter.Write(p)
 }
 
-// release sends what is held.
-func (h *heldPart) release() error {
-	held := h.held
-	if h.held = nil; len(held) == 0 {
+func (h *includeBuffer) writeBuffered() error {
+	buf := h.buf
+	if h.buf = nil; len(buf) == 0 {
 		return nil
 	}
-	return h.Out.Write(held)
+	return h.ResponseWriter.Write(buf)
 }
 
-// Offer implements request.Out.
-func (h *heldPart) Offer(p []byte) (behind bool, err error) { return false, h.Write(p) }
+// TryWrite implements request.ResponseWriter.
+func (h *includeBuffer) TryWrite(p []byte) (behind bool, err error) { return false, h.Write(p) }
 
-// SendFile implements request.Out.
-func (h *heldPart) SendFile(f *os.File, offset, n int64) error {
+// SendFile implements request.ResponseWriter.
+func (h *includeBuffer) SendFile(f *os.File, offset, n int64) error {
 	buf := fileBuffers.Get().(*[16 << 10]byte)
 	defer fileBuffers.Put(buf)
 	return request.CopyFile(h, f, offset, n, buf[:])

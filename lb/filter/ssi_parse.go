@@ -6,21 +6,21 @@ import (
 	"slices"
 )
 
-// Limits of a command, as nginx has them.
+// Limits on a command, as in nginx.
 const (
-	ssiNameLimit  = 32 // bytes of its name, and of that of a parameter
+	ssiNameLimit  = 32 // maximum bytes in a command or parameter name
 	ssiParamLimit = 16
 )
 
-// ssiCommand is a command of a page, read byte by byte behind its opening: `name parameter="value" -->`.
+// ssiCommand is an SSI command, parsed byte by byte after ssiPrefix: `name parameter="value" -->`.
 type ssiCommand struct {
 	name       []byte
 	params     []ssiParam
-	fault      string // why it cannot be carried out
+	parseErr   string // empty if the command is well-formed
 	valueLimit int
 
 	state  ssiState
-	dashes int // seen of its end
+	dashes int // dashes of the closing "-->" seen so far
 }
 
 type ssiParam struct {
@@ -28,7 +28,7 @@ type ssiParam struct {
 	quote       byte
 }
 
-// ssiState is what comes next in a command.
+// ssiState is the state of the command parser.
 type ssiState uint8
 
 const (
@@ -39,29 +39,29 @@ const (
 	ssiBeforeEqual
 	ssiBeforeValue
 	ssiValue
-	ssiEscaped // the character behind a backslash in a value
-	ssiBehindValue
+	ssiEscaped // after a backslash in a value
+	ssiAfterValue
 	ssiEnding
-	ssiBroken // what is left of a command with a fault
+	ssiSkipInvalid // skipping the rest of a malformed command
 )
 
-// read takes the next byte and tells whether it was the last one.
-func (s *ssiCommand) read(c byte) (end bool) {
+// parseByte consumes one byte and reports whether it ends the command.
+func (s *ssiCommand) parseByte(c byte) (end bool) {
 	switch s.state {
 	case ssiBeforeName, ssiName:
-		s.readName(c)
+		s.parseName(c)
 	case ssiBeforeParam, ssiParamName, ssiBeforeEqual, ssiBeforeValue:
-		s.readParam(c)
+		s.parseParam(c)
 	case ssiValue, ssiEscaped:
-		s.readValue(c)
-	case ssiBehindValue:
+		s.parseValue(c)
+	case ssiAfterValue:
 		switch {
 		case isBlank(c):
 			s.state = ssiBeforeParam
 		case c == '-':
 			s.state, s.dashes = ssiEnding, 1
 		default:
-			p := s.param()
+			p := s.currentParam()
 			s.fail(c, `unexpected "%c" symbol after "%s" value of "%s" parameter in "%s" SSI command`, c, p.value, p.name, s.name)
 		}
 	case ssiEnding:
@@ -71,7 +71,7 @@ func (s *ssiCommand) read(c byte) (end bool) {
 		}
 		s.dashes++
 		return c == '>'
-	case ssiBroken:
+	case ssiSkipInvalid:
 		if c == '-' {
 			s.dashes++
 			return false
@@ -82,9 +82,9 @@ func (s *ssiCommand) read(c byte) (end bool) {
 	return end
 }
 
-// fail says what is wrong with c. The rest of the command is passed over.
+// fail records a syntax error at c. The rest of the command is skipped.
 func (s *ssiCommand) fail(c byte, format string, args ...any) {
-	s.fault, s.state, s.dashes = fmt.Sprintf(format, args...), ssiBroken, 0
+	s.parseErr, s.state, s.dashes = fmt.Sprintf(format, args...), ssiSkipInvalid, 0
 	if c == '-' {
 		s.dashes = 1
 	}
@@ -92,7 +92,7 @@ func (s *ssiCommand) fail(c byte, format string, args ...any) {
 
 func isBlank(c byte) bool { return c == ' ' || c == '\t' || c == '\r' || c == '\n' }
 
-func (s *ssiCommand) readName(c byte) {
+func (s *ssiCommand) parseName(c byte) {
 	switch {
 	case s.state == ssiBeforeName:
 		if !isBlank(c) {
@@ -109,24 +109,24 @@ func (s *ssiCommand) readName(c byte) {
 	}
 }
 
-// param is the parameter that is being read.
-func (s *ssiCommand) param() *ssiParam { return &s.params[len(s.params)-1] }
+// currentParam returns the parameter being parsed.
+func (s *ssiCommand) currentParam() *ssiParam { return &s.params[len(s.params)-1] }
 
-// readParam reads up to the quote that begins a value.
-func (s *ssiCommand) readParam(c byte) {
+// parseParam parses a parameter up to the opening quote of its value.
+func (s *ssiCommand) parseParam(c byte) {
 	if s.state == ssiBeforeParam {
 		switch {
 		case isBlank(c):
 		case c == '-':
 			s.state, s.dashes = ssiEnding, 1
-		case len(s.params) > ssiParamLimit: // there is one too many already
+		case len(s.params) > ssiParamLimit: // already over the limit
 			s.state = ssiParamName
 		default:
 			s.params, s.state = append(s.params, ssiParam{name: []byte{c}}), ssiParamName
 		}
 		return
 	}
-	p := s.param()
+	p := s.currentParam()
 	switch {
 	case s.state != ssiParamName && isBlank(c):
 	case s.state != ssiBeforeValue && c == '=':
@@ -148,11 +148,11 @@ func (s *ssiCommand) readParam(c byte) {
 	}
 }
 
-func (s *ssiCommand) readValue(c byte) {
-	p := s.param()
+func (s *ssiCommand) parseValue(c byte) {
+	p := s.currentParam()
 	switch {
 	case s.state == ssiValue && c == p.quote:
-		s.state = ssiBehindValue
+		s.state = ssiAfterValue
 		return
 	case len(p.value) == s.valueLimit:
 		s.fail(c, `too long "%s%c..." value of "%s" parameter in "%s" SSI command`, p.value, c, p.name, s.name)
@@ -165,10 +165,10 @@ func (s *ssiCommand) readValue(c byte) {
 	p.value = append(p.value, c)
 }
 
-// text is the command as it stands in a page.
-func (s *ssiCommand) text() []byte {
+// source formats the command as it would appear in a page.
+func (s *ssiCommand) source() []byte {
 	var b bytes.Buffer
-	b.WriteString(ssiOpening)
+	b.WriteString(ssiPrefix)
 	b.Write(s.name)
 	for _, p := range s.params {
 		fmt.Fprintf(&b, " %s=%c%s%c", p.name, p.quote, p.value, p.quote)
@@ -177,7 +177,7 @@ func (s *ssiCommand) text() []byte {
 	return b.Bytes()
 }
 
-// value returns that of a parameter; nil: it is not there.
+// value returns a parameter's value, or nil if it is absent.
 func (s *ssiCommand) value(name string) []byte {
 	for _, p := range s.params {
 		if string(p.name) == name {
@@ -187,25 +187,25 @@ func (s *ssiCommand) value(name string) []byte {
 	return nil
 }
 
-// check holds the parameters against those that a command knows, of which so many must be there.
-func (s *ssiCommand) check(known []string, required int) error {
+// checkParams validates the parameters against known, whose first required names are mandatory.
+func (s *ssiCommand) checkParams(known []string, required int) error {
 	if len(s.params) > ssiParamLimit {
-		return ssiFaultf(`too many SSI command parameters: "%s"`, s.name)
+		return ssiErrorf(`too many SSI command parameters: "%s"`, s.name)
 	}
-	there := map[string]bool{}
+	seen := map[string]bool{}
 	for _, p := range s.params {
 		name := string(p.name)
-		if there[name] {
-			return ssiFaultf(`duplicate "%s" parameter in "%s" SSI command`, name, s.name)
+		if seen[name] {
+			return ssiErrorf(`duplicate "%s" parameter in "%s" SSI command`, name, s.name)
 		}
-		there[name] = true
+		seen[name] = true
 		if !slices.Contains(known, name) {
-			return ssiFaultf(`invalid parameter name: "%s" in "%s" SSI command`, name, s.name)
+			return ssiErrorf(`invalid parameter name: "%s" in "%s" SSI command`, name, s.name)
 		}
 	}
 	for _, name := range known[:required] {
-		if !there[name] {
-			return ssiFaultf(`mandatory "%s" parameter is absent in "%s" SSI command`, name, s.name)
+		if !seen[name] {
+			return ssiErrorf(`mandatory "%s" parameter is absent in "%s" SSI command`, name, s.name)
 		}
 	}
 	return nil

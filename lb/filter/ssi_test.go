@@ -10,44 +10,45 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// parts answers subrequests: each path with its text, "/long" with more than is kept, others with weir's own page.
-type parts struct {
-	request.Chain // which does nothing else here
+// fakeSubrequests answers each known path with its text, "/long" with more than ssiBufferLimit, and other paths with
+// weir's error page.
+type fakeSubrequests struct {
+	request.Chain // only Subrequest is used
 	texts         map[string]string
 }
 
-func (p parts) Subrequest(path, args []byte, out request.Out) *request.Request {
+func (p fakeSubrequests) Subrequest(path, args []byte, out request.ResponseWriter) *request.Request {
 	s := &request.Request{}
 	s.Reset(&client.Info{}, 0)
 	s.Chain, s.Path = p, path
-	s.Reply.Status = 200
+	s.Response.Status = 200
 	text, ok := p.texts[string(path)]
 	if !ok {
-		s.Reply.Status, s.Reply.Local = 404, true
+		s.Response.Status, s.Response.Local = 404, true
 		text = "no " + string(path)
 	}
 	if len(args) > 0 {
 		text += "?" + string(args)
 	}
 	if string(path) == "/long" {
-		text = strings.Repeat("x", ssiKeptLimit+1)
+		text = strings.Repeat("x", ssiBufferLimit+1)
 	}
 	if out.Write([]byte(text)) != nil {
-		s.Reply.Broken = true
+		s.Response.Aborted = true
 	}
 	return s
 }
 
-// carryOut returns a page whose commands were carried out, written in pieces of n bytes.
-func carryOut(t testing.TB, page string, n int) string {
+// renderSSI processes page in chunks of n bytes and returns the output.
+func renderSSI(t testing.TB, page string, n int) string {
 	t.Helper()
-	r, client, table := &request.Request{}, &sink{room: -1}, variable.NewTable()
+	r, client, table := &request.Request{}, &sink{capacity: -1}, variable.NewTable()
 	table.Add(variable.Variable{Name: "uri", Get: func(s variable.Source) ([]byte, bool) { return s.(*request.Request).Path, true }})
 	table.Add(variable.Variable{Name: "nothing", Get: func(variable.Source) ([]byte, bool) { return nil, true }})
 	reset(r)
-	r.Path, r.Chain = []byte("/dir/page"), parts{texts: map[string]string{"/a": "A", "/dir/b": "B", "/empty": "", "/long": ""}}
-	s := &ssi{&config.SSISettings{ValueLength: 60}, table}
-	r.Out = rewrite(r, client, s.page(r, client))
+	r.Path, r.Chain = []byte("/dir/page"), fakeSubrequests{texts: map[string]string{"/a": "A", "/dir/b": "B", "/empty": "", "/long": ""}}
+	s := &ssiFilter{&config.SSISettings{ValueLength: 60}, table}
+	r.Out = newRewriteOut(r, client, s.newPage(r, client))
 	for i := 0; i < len(page); i += n {
 		if err := r.Out.Write([]byte(page[i:min(i+n, len(page))])); err != nil {
 			t.Fatalf("%q: %v", page, err)
@@ -56,7 +57,7 @@ func carryOut(t testing.TB, page string, n int) string {
 	if err := r.Out.End(nil); err != nil {
 		t.Fatalf("%q: %v", page, err)
 	}
-	r.GiveBack()
+	r.Release()
 	return client.body.String()
 }
 
@@ -120,45 +121,45 @@ func TestSSI(t *testing.T) {
 		`<!--#block name="s"-->S`:                                                                                     "",
 	} {
 		for _, n := range []int{1, 2, 7, len(page)} {
-			if got := carryOut(t, page, n); got != want {
+			if got := renderSSI(t, page, n); got != want {
 				t.Errorf("%s in pieces of %d:\ngot  %q\nwant %q", page, n, got, want)
 			}
 		}
 	}
 }
 
-// A stub that asks for itself goes deeper each time, until there are no subrequests any more.
-func TestSSIPartsEnd(t *testing.T) {
+// A stub that includes itself recurses until the subrequest depth limit stops it.
+func TestSSIRecursionIsBounded(t *testing.T) {
 	t.Parallel()
 	r := &request.Request{}
 	reset(r)
-	r.Chain = deep{}
-	s := &ssi{&config.SSISettings{ValueLength: 40}, variable.NewTable()}
-	by := s.page(r, request.Nowhere{})
-	by.fault = []byte("end")
+	r.Chain = recursiveSubrequests{}
+	s := &ssiFilter{&config.SSISettings{ValueLength: 40}, variable.NewTable()}
+	by := s.newPage(r, request.DiscardWriter{})
+	by.errMsg = []byte("end")
 	got := writeAll(t, by, `<!--#block name="s"--><!--#include virtual="/x" stub="s"--><!--#endblock--><!--#include virtual="/x" stub="s"-->`, 1000)
 	if !strings.HasSuffix(got, "directive]") {
 		t.Errorf("%q", got)
 	}
 }
 
-// deep is how many subrequests have led to each other.
-type deep struct {
-	request.Chain // which does nothing else here
+// recursiveSubrequests tracks the subrequest nesting depth.
+type recursiveSubrequests struct {
+	request.Chain // only Subrequest is used
 	n             int
 }
 
-func (d deep) Subrequest(path, _ []byte, _ request.Out) *request.Request {
+func (d recursiveSubrequests) Subrequest(path, _ []byte, _ request.ResponseWriter) *request.Request {
 	if d.n == 50 {
 		return nil
 	}
 	s := &request.Request{}
 	reset(s)
-	s.Path, s.Chain = path, deep{n: d.n + 1}
+	s.Path, s.Chain = path, recursiveSubrequests{n: d.n + 1}
 	return s
 }
 
-// Whatever a page holds, it gives the same however it comes.
+// FuzzSSI checks that the output does not depend on how the page is split into chunks.
 func FuzzSSI(f *testing.F) {
 	for _, page := range []string{
 		`a<!--#echo var="uri" default='x' encoding="url" -->b`, `<!--#if expr="$a = /b(c)/" --><!--#elif expr="$a != b" --><!--#else --><!--#endif -->`,
@@ -171,7 +172,7 @@ func FuzzSSI(f *testing.F) {
 		if len(page) > 4096 {
 			return
 		}
-		whole, parts := carryOut(t, page, max(len(page), 1)), carryOut(t, page, int(n)+1)
+		whole, parts := renderSSI(t, page, max(len(page), 1)), renderSSI(t, page, int(n)+1)
 		if whole != parts {
 			t.Errorf("whole %q, in parts %q", whole, parts)
 		}

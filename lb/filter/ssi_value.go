@@ -11,9 +11,9 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// lookup returns the value of a variable: a group of the last expression that matched, one that the page has set, or any
-// other of the configuration.
-func (w *ssiPage) lookup(name []byte) (value []byte, found bool) {
+// lookupVariable returns the value of a variable. It tries the captures of the last regex match, then the page's
+// variables, then the configuration's.
+func (w *ssiPage) lookupVariable(name []byte) (value []byte, found bool) {
 	lower := string(ascii.ToLower(name))
 	if len(lower) == 1 && '0' <= lower[0] && lower[0] <= '9' {
 		if value, found = w.shared.Captures.Group(int(lower[0] - '0')); found {
@@ -30,22 +30,22 @@ func (w *ssiPage) lookup(name []byte) (value []byte, found bool) {
 	return v.Get(w.r)
 }
 
-// evaluate puts the values of variables into a parameter, and takes away the backslashes that protect a character.
-func (w *ssiPage) evaluate(text []byte) ([]byte, error) {
+// expand substitutes variables in a parameter value and removes escaping backslashes.
+func (w *ssiPage) expand(text []byte) ([]byte, error) {
 	out := make([]byte, 0, len(text))
 	for i := 0; i < len(text); {
 		switch {
 		case text[i] == '$':
-			name, n, err := ssiVariable(text, i+1)
+			name, n, err := parseSSIVariable(text, i+1)
 			if err != nil {
 				return nil, err
 			}
-			value, _ := w.lookup(name)
+			value, _ := w.lookupVariable(name)
 			switch {
 			case w.r.Failed():
-				return nil, ssiFault("")
+				return nil, ssiError("")
 			case len(out)+len(value) > variable.MaxSize:
-				return nil, w.tooLarge()
+				return nil, w.sizeLimitError()
 			}
 			out, i = append(out, value...), n
 		case text[i] == '\\':
@@ -63,8 +63,8 @@ func (w *ssiPage) evaluate(text []byte) ([]byte, error) {
 	return out, nil
 }
 
-// ssiVariable returns the name of a variable that begins at an offset, and where it ends.
-func ssiVariable(text []byte, from int) (name []byte, end int, err error) {
+// parseSSIVariable returns the variable name that starts at offset from, and the offset after it.
+func parseSSIVariable(text []byte, from int) (name []byte, end int, err error) {
 	bracket := from < len(text) && text[from] == '{'
 	if bracket {
 		from++
@@ -74,12 +74,12 @@ func ssiVariable(text []byte, from int) (name []byte, end int, err error) {
 	name = text[from:end]
 	if bracket {
 		if end == len(text) || text[end] != '}' {
-			return nil, 0, ssiFaultf(`the closing bracket in "%s" variable is missing`, name)
+			return nil, 0, ssiErrorf(`the closing bracket in "%s" variable is missing`, name)
 		}
 		end++
 	}
 	if len(name) == 0 {
-		return nil, 0, ssiFaultf(`invalid variable name in "%s"`, text)
+		return nil, 0, ssiErrorf(`invalid variable name in "%s"`, text)
 	}
 	return name, end, nil
 }
@@ -88,13 +88,13 @@ func isWordByte(c byte) bool {
 	return c == '_' || '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z'
 }
 
-// holds judges a condition: `$a`, `$a = text`, `$a != text`, or either with an /expression/.
-func (w *ssiPage) holds(expr []byte) (bool, error) {
+// evalCondition evaluates `$a`, `$a = text` or `$a != text`, where text may be a /regex/.
+func (w *ssiPage) evalCondition(expr []byte) (bool, error) {
 	n := 0
 	for n < len(expr) && (isWordByte(expr[n]) || strings.IndexByte(`${}"'`, expr[n]) >= 0) {
 		n++
 	}
-	left, err := w.evaluate(ascii.ToLower(expr[:n]))
+	left, err := w.expand(ascii.ToLower(expr[:n]))
 	if err != nil {
 		return false, err
 	}
@@ -106,7 +106,7 @@ func (w *ssiPage) holds(expr []byte) (bool, error) {
 	if !same {
 		var differs bool
 		if right, differs = bytes.CutPrefix(rest, []byte("!=")); !differs {
-			return false, ssiFaultf(`invalid expression in "%s"`, expr)
+			return false, ssiErrorf(`invalid expression in "%s"`, expr)
 		}
 	}
 	right = bytes.TrimLeft(right, " ")
@@ -114,37 +114,37 @@ func (w *ssiPage) holds(expr []byte) (bool, error) {
 		if bytes.HasPrefix(right, []byte(`\/`)) {
 			right = right[1:]
 		}
-		right, err = w.evaluate(right)
+		right, err = w.expand(right)
 		return bytes.Equal(left, right) == same, err
 	}
 	if right[len(right)-1] != '/' {
-		return false, ssiFaultf(`invalid expression in "%s"`, expr)
+		return false, ssiErrorf(`invalid expression in "%s"`, expr)
 	}
-	matched, err := w.matches(left, right[1:len(right)-1])
+	matched, err := w.matchRegex(left, right[1:len(right)-1])
 	return matched == same, err
 }
 
 // ssiPatternLimit bounds a regular expression into which variables were expanded: compiling can take 1000 times its size.
 const ssiPatternLimit = 1 << 10
 
-// matches holds text against a regular expression, whose groups become variables of the page.
-func (w *ssiPage) matches(text, pattern []byte) (bool, error) {
-	pattern, err := w.evaluate(pattern)
+// matchRegex matches text against a regular expression and stores its captures as page variables.
+func (w *ssiPage) matchRegex(text, pattern []byte) (bool, error) {
+	pattern, err := w.expand(pattern)
 	if err != nil {
 		return false, err
 	}
 	if len(pattern) > max(ssiPatternLimit, int(w.ValueLength)) {
 		w.shared.Failed = true
-		return false, ssiFaultf(`too long regular expression "%.32s..."`, pattern)
+		return false, ssiErrorf(`too long regular expression "%.32s..."`, pattern)
 	}
 	regex, err := variable.CompileRegex(nil, config.Regex{Pattern: string(pattern)})
 	if err != nil {
-		return false, ssiFault(err.Error())
+		return false, ssiError(err.Error())
 	}
 	pairs, err := regex.Find(text)
 	if err != nil {
 		w.shared.Failed = true
-		return false, ssiFault(err.Error())
+		return false, ssiError(err.Error())
 	}
 	if pairs == nil {
 		return false, nil
@@ -152,14 +152,14 @@ func (w *ssiPage) matches(text, pattern []byte) (bool, error) {
 	w.shared.Captures.Set(text, pairs)
 	for name, group := range regex.Names() {
 		value, _ := w.shared.Captures.Group(group)
-		if err := w.set([]byte(name), bytes.Clone(value)); err != nil { // a view would keep all of text alive
+		if err := w.setVariable([]byte(name), bytes.Clone(value)); err != nil { // a subslice would keep all of text alive
 			return false, err
 		}
 	}
 	return true, nil
 }
 
-// ssiEncoding is how `echo` writes values, up to where a page says otherwise.
+// ssiEncoding is how echo encodes values. It stays in effect until the page changes it.
 type ssiEncoding uint8
 
 const (
@@ -171,7 +171,7 @@ const (
 // echo writes the value of a variable.
 func (w *ssiPage) echo(dst []byte) ([]byte, error) {
 	c := &w.command
-	value, found := w.lookup(c.value("var"))
+	value, found := w.lookupVariable(c.value("var"))
 	if !found {
 		if value = c.value("default"); value == nil {
 			value = []byte("(none)")
@@ -196,13 +196,13 @@ func (w *ssiPage) echo(dst []byte) ([]byte, error) {
 	case ssiPlain:
 		return append(dst, value...), nil
 	case ssiURL:
-		return appendURL(dst, value), nil
+		return appendURLEscaped(dst, value), nil
 	}
-	return request.AppendHTML(dst, value), nil
+	return request.AppendHTMLEscaped(dst, value), nil
 }
 
-// appendURL writes what cannot stand in a URL within HTML in hexadecimal digits.
-func appendURL(dst, text []byte) []byte {
+// appendURLEscaped appends text, percent-encoding the bytes that are unsafe in a URL inside HTML.
+func appendURLEscaped(dst, text []byte) []byte {
 	const digits = "0123456789ABCDEF"
 	for _, c := range text {
 		if c > ' ' && c < 0x7f && strings.IndexByte("\"#%'<>\\^`{|}", c) < 0 {

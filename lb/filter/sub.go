@@ -9,130 +9,130 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// substitution is the filter of `sub_filter`, which replaces text in replies.
-type substitution struct {
+// subFilter implements sub_filter, which replaces text in responses.
+type subFilter struct {
 	*config.SubSettings
-	pairs []subPair
+	rules []subRule
 }
 
-type subPair struct{ pattern, with *variable.Text }
+type subRule struct{ pattern, replacement *variable.Template }
 
-func substitute(conf *config.Location, table *variable.Table) (f Filter, err error) {
-	s := &substitution{SubSettings: &conf.Sub}
+func newSubFilter(conf *config.Location, table *variable.Table) (f Filter, err error) {
+	s := &subFilter{SubSettings: &conf.Sub}
 	for _, c := range conf.Sub.Filters {
-		var p subPair
+		var p subRule
 		if p.pattern, err = variable.CompileConfig(table, c.Pattern); err != nil {
 			return f, err
 		}
-		if p.with, err = variable.CompileConfig(table, c.With); err != nil {
+		if p.replacement, err = variable.CompileConfig(table, c.With); err != nil {
 			return f, err
 		}
-		s.pairs = append(s.pairs, p)
+		s.rules = append(s.rules, p)
 	}
-	if len(s.pairs) == 0 {
+	if len(s.rules) == 0 {
 		return f, nil
 	}
-	return Filter{Subrequests: true, Rewrites: s.rewrites, Head: s.head, Body: s.body}, nil
+	return Filter{Subrequests: true, Rewrites: s.rewrites, Header: s.filterHeader, Body: s.filterBody}, nil
 }
 
-// rewrites tells whether there is text to look for in a reply. What is compressed has none.
-func (s *substitution) rewrites(r *request.Request) bool {
-	p := &r.Reply
-	kind, _ := cutCharset(contentType(p))
-	if p.Length == 0 || !s.Types.Has(kind) || isEncoded(p) {
+// rewrites reports whether the response is uncompressed, has a matching type, and there is a pattern to search for.
+func (s *subFilter) rewrites(r *request.Request) bool {
+	p := &r.Response
+	mediaType, _ := cutCharset(contentType(p))
+	if p.Length == 0 || !s.Types.Has(mediaType) || isEncoded(p) {
 		return false
 	}
-	for i := range s.pairs {
-		if len(s.pairs[i].pattern.Value(r)) > 0 {
+	for i := range s.rules {
+		if len(s.rules[i].pattern.Value(r)) > 0 {
 			return true
 		}
 	}
 	return false
 }
 
-func (s *substitution) head(r *request.Request) { rewriteDated(r, s.LastModified) }
+func (s *subFilter) filterHeader(r *request.Request) { markDynamic(r, s.LastModified) }
 
-func (s *substitution) body(r *request.Request, next request.Out) request.Out {
-	w := substitutors.Get().(*substitutor)
+func (s *subFilter) filterBody(r *request.Request, next request.ResponseWriter) request.ResponseWriter {
+	w := substitutorPool.Get().(*substitutor)
 	w.once = s.Once
-	for i := range s.pairs {
-		if pattern := s.pairs[i].pattern.Value(r); len(pattern) > 0 {
-			w.terms = append(w.terms, subTerm{ascii.ToLower(pattern), s.pairs[i].with.Value(r)})
+	for i := range s.rules {
+		if pattern := s.rules[i].pattern.Value(r); len(pattern) > 0 {
+			w.terms = append(w.terms, subTerm{ascii.ToLower(pattern), s.rules[i].replacement.Value(r)})
 		}
 	}
-	w.find()
-	out := rewrite(r, next, w)
+	w.indexFirstBytes()
+	out := newRewriteOut(r, next, w)
 	for _, t := range w.terms { // a long replacement must not multiply a whole chunk
-		out.chunk = min(out.chunk, len(t.pattern)*max(1, rewrittenKept/(1+len(t.with))))
+		out.chunkSize = min(out.chunkSize, len(t.pattern)*max(1, maxPooledBuffer/(1+len(t.replacement))))
 	}
 	return out
 }
 
-var substitutors = sync.Pool{New: func() any { return new(substitutor) }}
+var substitutorPool = sync.Pool{New: func() any { return new(substitutor) }}
 
-// substitutor replaces the terms in one body. Where several begin at the same place the first of them counts. It holds
-// back no more than the beginning of one.
+// substitutor replaces the search terms in one body. If several match at the same position, the first wins. It buffers
+// at most a prefix of one term.
 type substitutor struct {
-	once  bool
-	terms []subTerm // those that are still looked for
-	first [256]bool // bytes with which one of them begins
-	held  []byte
+	once       bool
+	terms      []subTerm // terms still being searched for
+	firstBytes [256]bool // bytes that can start a term
+	pending    []byte
 }
 
 type subTerm struct {
-	pattern []byte // in lower case
-	with    []byte
+	pattern     []byte // in lower case
+	replacement []byte
 }
 
-// GiveBack implements request.Lent.
-func (w *substitutor) GiveBack() {
+// Release implements request.Resource.
+func (w *substitutor) Release() {
 	clear(w.terms)
-	held := w.held[:0]
-	if cap(held) > rewrittenKept {
-		held = nil
+	pending := w.pending[:0]
+	if cap(pending) > maxPooledBuffer {
+		pending = nil
 	}
-	*w = substitutor{terms: w.terms[:0], held: held}
-	substitutors.Put(w)
+	*w = substitutor{terms: w.terms[:0], pending: pending}
+	substitutorPool.Put(w)
 }
 
-// find notes how terms begin.
-func (w *substitutor) find() {
-	clear(w.first[:])
+// indexFirstBytes rebuilds firstBytes from the terms.
+func (w *substitutor) indexFirstBytes() {
+	clear(w.firstBytes[:])
 	for i := range w.terms {
 		c := w.terms[i].pattern[0]
-		w.first[c] = true
+		w.firstBytes[c] = true
 		if 'a' <= c && c <= 'z' {
-			w.first[c-'a'+'A'] = true
+			w.firstBytes[c-'a'+'A'] = true
 		}
 	}
 }
 
 func (w *substitutor) write(dst, p []byte) ([]byte, error) {
-	if len(w.held) == 0 {
+	if len(w.pending) == 0 {
 		dst, rest := w.replace(dst, p, false)
-		w.held = append(w.held, rest...)
+		w.pending = append(w.pending, rest...)
 		return dst, nil
 	}
-	w.held = append(w.held, p...)
-	dst, rest := w.replace(dst, w.held, false)
-	w.held = w.held[:copy(w.held, rest)]
+	w.pending = append(w.pending, p...)
+	dst, rest := w.replace(dst, w.pending, false)
+	w.pending = w.pending[:copy(w.pending, rest)]
 	return dst, nil
 }
 
-// flush implements rewriter: what may be the beginning of a term waits for the rest.
+// flush implements rewriter. A possible prefix of a term stays buffered.
 func (w *substitutor) flush(dst []byte) ([]byte, error) { return dst, nil }
 
 func (w *substitutor) end(dst []byte) ([]byte, error) {
-	dst, _ = w.replace(dst, w.held, true)
-	w.held = w.held[:0]
+	dst, _ = w.replace(dst, w.pending, true)
+	w.pending = w.pending[:0]
 	return dst, nil
 }
 
-// replace writes p with all terms replaced. Unless p is the last of the body, what may begin one is left over.
+// replace appends p to dst with all terms replaced. Unless last is set, it returns a trailing partial match as rest.
 func (w *substitutor) replace(dst, p []byte, last bool) (written, rest []byte) {
 	from, i := 0, 0
 	for i < len(p) && len(w.terms) > 0 {
-		if !w.first[p[i]] {
+		if !w.firstBytes[p[i]] {
 			i++
 			continue
 		}
@@ -146,13 +146,14 @@ func (w *substitutor) replace(dst, p []byte, last bool) (written, rest []byte) {
 			dst = append(dst, p[from:i]...)
 			i += len(w.terms[term].pattern)
 			from = i
-			dst = w.put(dst, term)
+			dst = w.appendReplacement(dst, term)
 		}
 	}
 	return append(dst, p[from:]...), nil
 }
 
-// match returns the first term with which p begins, or that may go on behind p; below 0: there is none.
+// match returns the index of the first term that matches at the start of p, or -1. whole is false if the term extends
+// beyond p.
 func (w *substitutor) match(p []byte, last bool) (term int, whole bool) {
 	for i := range w.terms {
 		pattern := w.terms[i].pattern
@@ -164,12 +165,12 @@ func (w *substitutor) match(p []byte, last bool) (term int, whole bool) {
 	return -1, false
 }
 
-// put writes what stands in the place of a term.
-func (w *substitutor) put(dst []byte, term int) []byte {
-	dst = append(dst, w.terms[term].with...)
+// appendReplacement appends a term's replacement. With sub_filter_once, it also removes the term.
+func (w *substitutor) appendReplacement(dst []byte, term int) []byte {
+	dst = append(dst, w.terms[term].replacement...)
 	if w.once {
 		w.terms = append(w.terms[:term], w.terms[term+1:]...)
-		w.find()
+		w.indexFirstBytes()
 	}
 	return dst
 }

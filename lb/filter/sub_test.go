@@ -11,7 +11,7 @@ func newSubstitutor(once bool, pairs ...string) *substitutor {
 	for i := 0; i < len(pairs); i += 2 {
 		w.terms = append(w.terms, subTerm{[]byte(pairs[i]), []byte(pairs[i+1])})
 	}
-	w.find()
+	w.indexFirstBytes()
 	return w
 }
 
@@ -40,8 +40,8 @@ func TestSubstitute(t *testing.T) {
 	}
 }
 
-// Text of few letters is full of beginnings that do not go on.
-func TestSubstituteLikeReplacer(t *testing.T) {
+// A small alphabet produces many partial matches.
+func TestSubstituteMatchesReplacer(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
 	text := func(n int) string {

@@ -15,77 +15,77 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// clientID is what a client is known again by, in nginx's form: the server or
-// service that made it, the time, and what tells it from others of that second.
-// nginx counts for the last; here it is random, so that nodes need not agree.
+// clientID is the value of the userid cookie, in nginx's format: the issuing server or service, the time, and a part
+// that is unique within that second. nginx uses a counter for the last; weir uses random bytes, so that nodes need no
+// coordination.
 type clientID [16]byte
 
-// encodedID is how long one is in base64 without "==", in place of which the
-// cookie may have a mark and "=".
-const encodedID = 22
+// encodedIDLen is the length of a clientID in base64 without the "==" padding. The cookie may have a mark and "=" in
+// place of the padding.
+const encodedIDLen = 22
 
-// UserIDSite is a request.Site that knows the settings of `userid`.
+// UserIDSite is a request.Location that provides the userid settings.
 type UserIDSite interface{ UserID() *config.UserID }
 
-// identity finds out who a client is, by $uid_got and $uid_reset.
-type identity struct {
-	got   variable.Getter
-	table *variable.Table // a map may redefine $uid_reset later
+// uidVariables computes $uid_set from $uid_got and $uid_reset.
+type uidVariables struct {
+	uidGot variable.Getter
+	table  *variable.Table // a map may redefine $uid_reset later
 }
 
-// AddVariables adds the variables of filters.
+// AddVariables registers $uid_got, $uid_set and $uid_reset.
 func AddVariables(t *variable.Table) {
 	slot := t.NewSlot()
 	reset := func(s variable.Source) ([]byte, bool) { return s.Memo(slot).Value, true }
 	t.Add(variable.Variable{Name: "uid_reset", Get: reset, Set: func(s variable.Source, value []byte) { *s.Memo(slot) = variable.Memo{Value: value} }})
 	got := t.AddCached("uid_got", func(s variable.Source) ([]byte, bool) {
 		r := s.(*request.Request)
-		site, ok := r.Site.(UserIDSite)
+		site, ok := r.Location.(UserIDSite)
 		if !ok || site.UserID().Mode == config.UserIDOff {
 			return nil, false
 		}
-		id, ok := sentID(r, site.UserID())
+		id, ok := idFromCookie(r, site.UserID())
 		if !ok {
 			return nil, false
 		}
-		return id.text(r, site.UserID()), true
+		return id.format(r, site.UserID()), true
 	})
-	i := &identity{got, t}
-	t.AddDerived("uid_set", func(s variable.Source) ([]byte, bool) { return i.toSet(s.(*request.Request)) })
+	i := &uidVariables{got, t}
+	t.AddDerived("uid_set", func(s variable.Source) ([]byte, bool) { return i.uidSet(s.(*request.Request)) })
 }
 
-// sentID reads the cookie that the client brings.
-func sentID(r *request.Request, conf *config.UserID) (id clientID, ok bool) {
+// idFromCookie parses the client's userid cookie.
+func idFromCookie(r *request.Request, conf *config.UserID) (id clientID, ok bool) {
 	value, ok := r.Cookie(conf.CookieName())
 	if !ok {
 		return id, false
 	}
-	complaint := "client sent too short userid cookie"
-	if len(value) >= encodedID {
-		_, err := base64.RawStdEncoding.Decode(id[:], value[:encodedID])
+	msg := "client sent too short userid cookie"
+	if len(value) >= encodedIDLen {
+		_, err := base64.RawStdEncoding.Decode(id[:], value[:encodedIDLen])
 		if err == nil {
 			return id, binary.LittleEndian.Uint32(id[12:]) != 0
 		}
-		complaint = "client sent invalid userid cookie"
+		msg = "client sent invalid userid cookie"
 	}
-	field, _ := r.Head.Get(request.FieldCookie)
-	r.LogError(errorlog.Error, fmt.Sprintf(`%s "%s"`, complaint, field))
+	header, _ := r.Header.Get(request.HeaderCookie)
+	r.LogError(errorlog.Error, fmt.Sprintf(`%s "%s"`, msg, header))
 	return id, false
 }
 
-// toSet is what the client's cookie becomes; nothing where it stays.
-func (i *identity) toSet(r *request.Request) ([]byte, bool) {
-	site, ok := r.Site.(UserIDSite)
+// uidSet returns the value of $uid_set, or false if the cookie does not change.
+func (i *uidVariables) uidSet(r *request.Request) ([]byte, bool) {
+	site, ok := r.Location.(UserIDSite)
 	if !ok || site.UserID().Mode < config.UserIDV1 {
 		return nil, false
 	}
 	conf := site.UserID()
-	got, known := i.got(r)
+	got, known := i.uidGot(r)
 	v, _ := i.table.Find("uid_reset")
 	reset, _ := v.Get(r)
-	if known && !variable.True(reset) {
+	if known && !variable.IsTrue(reset) {
 		cookie, _ := r.Cookie(conf.CookieName())
-		if conf.Mark == "" || len(cookie) > encodedID+1 && string(cookie[encodedID:encodedID+2]) == conf.Mark+"=" {
+		if conf.Mark == "" || len(cookie) > encodedIDLen+1 && string(cookie[encodedIDLen:encodedIDLen+2]) == conf.Mark+"=" {
 			return nil, false
 		}
 		return got, true
@@ -94,11 +94,11 @@ func (i *identity) toSet(r *request.Request) ([]byte, bool) {
 		r.LogError(errorlog.Notice, fmt.Sprintf(`userid cookie "%s" was reset`, got))
 	}
 	id := newID(r, conf)
-	return id.text(r, conf), true
+	return id.format(r, conf), true
 }
 
 func newID(r *request.Request, conf *config.UserID) (id clientID) {
-	_, _ = rand.Read(id[8:]) // which never fails
+	_, _ = rand.Read(id[8:]) // never fails
 	now := uint32(time.Now().Unix())
 	if conf.Mode == config.UserIDV1 {
 		if conf.Service != nil {
@@ -119,16 +119,16 @@ func newID(r *request.Request, conf *config.UserID) (id clientID) {
 	return id
 }
 
-// text writes the ID as the variables have it: as four numbers of 32 bits.
-func (id *clientID) text(r *request.Request, conf *config.UserID) []byte {
-	out := append(append(r.Arena().Take(), conf.CookieName()...), '=')
+// format returns the ID as the variables show it: the cookie name, "=" and four 32-bit numbers in hex.
+func (id *clientID) format(r *request.Request, conf *config.UserID) []byte {
+	out := append(append(r.Arena().Scratch(), conf.CookieName()...), '=')
 	for i := 0; i < len(id); i += 4 {
 		out = fmt.Appendf(out, "%08X", binary.LittleEndian.Uint32(id[i:]))
 	}
-	return r.Arena().Keep(out)
+	return r.Arena().Commit(out)
 }
 
-// parseID reads what text wrote.
+// parseID parses the output of format.
 func parseID(text []byte) (id clientID) {
 	if _, err := hex.Decode(id[:], text[len(text)-2*len(id):]); err != nil {
 		return clientID{}
@@ -139,22 +139,21 @@ func parseID(text []byte) (id clientID) {
 	return id
 }
 
-// userID is the filter that sends the cookie of `userid`, which is what $uid_set
-// tells.
-func userID(conf *config.Location, table *variable.Table) (f Filter, err error) {
+// newUserIDFilter returns the filter for userid, which sets the cookie from $uid_set.
+func newUserIDFilter(conf *config.Location, table *variable.Table) (f Filter, err error) {
 	u := &conf.UserID
 	if u.Mode < config.UserIDV1 {
 		return f, nil
 	}
-	toSet, err := table.Lookup("uid_set")
+	uidSet, err := table.Lookup("uid_set")
 	if err != nil {
 		return f, err
 	}
-	f.Head = func(r *request.Request) {
-		if text, ok := toSet.Get(r); ok {
-			r.Reply.Add("Set-Cookie", r.Arena().Keep(appendUserID(r.Arena().Take(), u, parseID(text))))
+	f.Header = func(r *request.Request) {
+		if text, ok := uidSet.Get(r); ok {
+			r.Response.Add("Set-Cookie", r.Arena().Commit(appendUserID(r.Arena().Scratch(), u, parseID(text))))
 			if u.P3P != "" {
-				r.Reply.Add("P3P", []byte(u.P3P))
+				r.Response.Add("P3P", []byte(u.P3P))
 			}
 		}
 	}

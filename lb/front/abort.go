@@ -2,22 +2,22 @@ package front
 
 import "github.com/weir-lb/weir/lb/request"
 
-// maxAborts is the failure at which the built-in 500 page is sent, whatever else fails.
+// maxAborts is the number of failures at which the built-in 500 page is sent unconditionally.
 const maxAborts = 2
 
-// mustAbort reports whether an evaluation has failed, so that the response in the making must not be sent.
-func (x *exchange) mustAbort() bool { return x.r.Failed() && x.aborts < maxAborts && !x.refused }
+// mustAbort reports whether a variable evaluation has failed, so that the pending response must not be sent.
+func (x *exchange) mustAbort() bool { return x.r.Failed() && x.aborts < maxAborts && !x.malformed }
 
-// abort replaces the response with 500 after an evaluation has failed. The first time error_page applies.
-func (x *exchange) abort() request.Verdict {
+// abort replaces the response with a 500 after a failed evaluation. error_page applies only the first time.
+func (x *exchange) abort() request.Action {
 	r := &x.r
 	r.Budget().ClearFailure()
-	if r.Reply.HeadSent || x.aborts == maxAborts {
+	if r.Response.HeadersSent || x.aborts == maxAborts {
 		return request.Done
 	}
 	if x.aborts++; x.aborts == maxAborts {
-		return x.fail(500)
+		return x.failWithBuiltinPage(500)
 	}
-	r.Reply.Clear()
+	r.Response.Clear()
 	return r.Reject(500)
 }

@@ -9,23 +9,22 @@ import (
 	"github.com/weir-lb/weir/lb/site"
 )
 
-// certificateError is a certificate that could not be loaded at a handshake.
+// certificateError is a failure to load a certificate during a handshake.
 type certificateError struct{ error }
 
-// find is the source of certificates for the handshake of one connection. The
-// variables are those that a connection has before its first request.
-func (c *conn) find(s *site.Server, hello *tls.ClientHelloInfo, offer *cert.Hello) (*tls.Certificate, error) {
-	x := c.front.takeExchange()
+// findCertificate selects a certificate during the handshake. Only connection-level variables are available.
+func (c *conn) findCertificate(s *site.Server, hello *tls.ClientHelloInfo, helloInfo *cert.Hello) (*tls.Certificate, error) {
+	x := c.front.getExchange()
 	defer c.front.putExchange(x)
 	r := &x.r
-	known := c.Info // a copy: what is known of TLS now is less than later
-	known.TLS = client.Greeting{Name: hello.ServerName, Offer: offer}
-	r.Reset(&known, s.Own.Generation.Slots)
-	r.Start, r.ServerName, r.Site, r.Log = time.Now(), s.Name, s.Own, s.Own.Log
+	info := c.Info // a copy, because the TLS information is still incomplete
+	info.TLS = client.HelloInfo{ServerName: hello.ServerName, Hello: helloInfo}
+	r.Reset(&info, s.DefaultLocation.Generation.Slots)
+	r.Start, r.ServerName, r.Location, r.Log = time.Now(), s.Name, s.DefaultLocation, s.DefaultLocation.Log
 	found, err := s.Certificates.Find(r, hello)
 	if err != nil {
 		return nil, certificateError{err}
 	}
-	offer.Shows(found)
+	helloInfo.SetServerCertificate(found)
 	return found, nil
 }

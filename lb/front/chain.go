@@ -8,33 +8,33 @@ import (
 	"github.com/weir-lb/weir/lb/site"
 )
 
-// The phases of a request are nginx's, and this file is their list:
+// This file runs the request phases, which are the same as nginx's:
 //
-//	host      the virtual server by Host, then its realip
+//	host      select the virtual server by Host, then apply its realip
 //	server    the server's rewrite script
-//	location  the location by path
-//	rewrite   the location's rewrite script; a changed path leads back to location,
+//	location  select the location by path
+//	rewrite   the location's rewrite script; a changed path returns to location,
 //	          at most ten times
-//	realip    the location's own
+//	realip    the location's realip
 //	limits    limit_req, then limit_conn
-//	access    allow, deny and what else `satisfy` combines
-//	content   try_files, then the proxy, the files or what else the location serves
-//	log       in finish, on every path
+//	access    allow, deny and the other checks that `satisfy` combines
+//	content   try_files, then the proxy, static files or another content handler
+//	log       in finish, for every request
 //
-// A phase that answers with a status goes through `error_page`, which may lead
-// back to location. A failed evaluation overrides the verdict of any phase (abort.go).
+// A status returned by a phase goes through `error_page`, which may return to location. A failed evaluation overrides
+// the result of any phase (abort.go).
 
-// handle takes a parsed request through the phases.
+// handle runs a parsed request through all phases.
 func (x *exchange) handle() {
-	v := x.host()
+	v := x.selectServer()
 	if v == request.Next {
 		v = request.Reroute
 	}
-	x.follow(v)
+	x.runPhases(v)
 }
 
-// follow takes a request through the phases from where a verdict leads to.
-func (x *exchange) follow(v request.Verdict) {
+// runPhases runs the remaining phases, starting with action v.
+func (x *exchange) runPhases(v request.Action) {
 	for v != request.Done || x.r.Failed() {
 		if x.r.Failed() {
 			v = x.abort()
@@ -43,36 +43,36 @@ func (x *exchange) follow(v request.Verdict) {
 		switch v {
 		case request.Reroute:
 			if x.r.Redirects > route.MaxRedirects {
-				v = x.cycle()
-			} else if v = x.rewriteServer(); v == request.Next {
-				v = x.route()
+				v = x.failRedirectCycle()
+			} else if v = x.runServerRewrite(); v == request.Next {
+				v = x.selectLocation()
 			}
 		case request.Next:
-			v = x.content()
+			v = x.runHandlers()
 		case request.Respond:
 			v = x.respond()
 		}
 	}
 }
 
-// host finds the virtual server.
-func (x *exchange) host() request.Verdict {
+// selectServer selects the virtual server and decodes the request path.
+func (x *exchange) selectServer() request.Action {
 	r := &x.r
 	x.srv = x.address.Default
-	r.Host = r.Head.Bytes(r.HostName)
-	if r.HostUpper {
-		r.Host = r.Arena().Keep(http1.AppendLower(r.Arena().Take(), r.Host))
+	r.Host = r.Header.Bytes(r.HostName)
+	if r.HostHasUpper {
+		r.Host = r.Arena().Commit(http1.AppendLower(r.Arena().Scratch(), r.Host))
 	}
 	x.srv = x.address.Hosts.Find(r.Host, r)
 	x.enterServer()
-	x.enterZone()
-	if r.Explains() {
+	x.enterStatusZone()
+	if r.ExplainEnabled() {
 		x.explainServer()
 	}
 	if len(r.Host) == 0 {
 		r.Host = x.srv.Name
 	}
-	if x.misnamed() {
+	if x.isMisdirected() {
 		r.LogError(errorlog.Info, "client attempted to request the server name different from the one that was negotiated")
 		return r.Reject(421)
 	}
@@ -81,76 +81,76 @@ func (x *exchange) host() request.Verdict {
 		return r.Reject(421)
 	}
 	target, args, hasArgs := http1.SplitTarget(r.URI())
-	path, plain, bad := http1.DecodePath(r.Arena().Take(), target, x.srv.Conf.MergeSlashes)
+	path, plain, bad := http1.DecodePath(r.Arena().Scratch(), target, x.srv.Conf.MergeSlashes)
 	if bad != nil {
 		r.LogError(errorlog.Info, bad.Error())
-		r.Reply.Close = true
+		r.Response.Close = true
 		return r.Reject(bad.Status)
 	}
 	if !plain {
-		path = r.Arena().Keep(path)
+		path = r.Arena().Commit(path)
 	}
-	r.Path, r.Plain, r.Args, r.HasArgs = path, plain, args, hasArgs
-	if status := x.tlsStatus(); status != 0 {
+	r.Path, r.PathVerbatim, r.Args, r.HasArgs = path, plain, args, hasArgs
+	if status := x.checkTLS(); status != 0 {
 		return r.Reject(status)
 	}
-	if p := x.srv.Own.RealIP; p != nil {
+	if p := x.srv.DefaultLocation.RealIP; p != nil {
 		return p.Serve(r)
 	}
 	return request.Next
 }
 
-// enterServer makes the server's own settings hold until a location is found.
+// enterServer applies the server-level settings until a location is selected.
 func (x *exchange) enterServer() {
 	x.r.ServerName = x.srv.Name
-	x.enter(x.srv.Own)
+	x.enterLocation(x.srv.DefaultLocation)
 }
 
-// enter makes a location's settings hold.
-func (x *exchange) enter(loc *site.Location) {
+// enterLocation applies a location's settings.
+func (x *exchange) enterLocation(loc *site.Location) {
 	x.loc = loc
 	r := &x.r
-	r.Site, r.Log = loc, loc.Log
-	r.Root, r.Alias, r.AliasCut = loc.Root, loc.Conf.Root.Alias, loc.AliasCut
+	r.Location, r.Log = loc, loc.Log
+	r.Root, r.Alias, r.AliasPrefixLen = loc.Root, loc.Conf.Root.Alias, loc.AliasPrefixLen
 }
 
-// rewriteServer runs the server's script, after an internal redirect to a path
-// anew.
-func (x *exchange) rewriteServer() request.Verdict {
-	if x.r.Named != nil {
+// runServerRewrite runs the server-level rewrite script. It runs again after an internal redirect, except to a named
+// location.
+func (x *exchange) runServerRewrite() request.Action {
+	if x.r.NamedLocation != nil {
 		return request.Next
 	}
-	x.r.Moved = false
-	if x.loc != x.srv.Own {
-		x.enter(x.srv.Own)
+	x.r.RewriteBreak = false
+	if x.loc != x.srv.DefaultLocation {
+		x.enterLocation(x.srv.DefaultLocation)
 	}
 	o := x.srv.Script.Run(&x.r, x)
 	if o.Action == route.Respond {
-		return x.outcome(&o)
+		return x.respondFromScript(&o)
 	}
 	return request.Next
 }
 
-// route finds the location and runs its script until the path stays.
-func (x *exchange) route() request.Verdict {
+// selectLocation finds the location and runs its rewrite script, until the path no longer changes.
+func (x *exchange) selectLocation() request.Action {
 	r := &x.r
 	for {
 		if r.Redirects > route.MaxRedirects {
-			return x.cycle()
+			return x.failRedirectCycle()
 		}
-		hit, found := x.find()
+		hit, found := x.findLocation()
 		if r.Failed() {
 			return request.Done
 		}
 		if !found {
-			r.LogError(errorlog.Error, "could not find named location \""+string(r.Named)+"\"")
+			r.LogError(errorlog.Error, "could not find named location \""+string(r.NamedLocation)+"\"")
 			return r.Reject(500)
 		}
 		loc := hit.Value
-		x.enter(loc)
-		x.once = x.once || loc.Conf.KeepaliveTimeout <= 0
+		x.enterLocation(loc)
+		x.noKeepalive = x.noKeepalive || loc.Conf.KeepaliveTimeout <= 0
 		switch {
-		case !r.Explains():
+		case !r.ExplainEnabled():
 		case hit.Redirect != nil:
 			r.Explainf("location: %s is not there, but is with a slash at its end", r.Path)
 		default:
@@ -159,137 +159,135 @@ func (x *exchange) route() request.Verdict {
 		if loc.Conf.Internal && !r.Internal {
 			return r.Reject(404)
 		}
-		if e := loc.Except; e != nil && !e.Allows(r.MethodName()) {
-			loc = e.Body // in whose place not even the location's script runs
-			x.enter(loc)
+		if e := loc.LimitExcept; e != nil && !e.Allows(r.MethodName()) {
+			loc = e.Body // even the location's rewrite script is skipped
+			x.enterLocation(loc)
 		}
-		if v := x.checkLength(); v != request.Next {
+		if v := x.checkContentLength(); v != request.Next {
 			return v
 		}
 		if hit.Redirect != nil {
-			return x.addSlash(hit.Redirect)
+			return x.redirectWithSlash(hit.Redirect)
 		}
 		o := loc.Script.Run(r, x)
 		if o.Action == route.Relocate {
 			r.Redirects++
-			r.Named = nil
+			r.NamedLocation = nil
 			continue
 		}
 		if o.Action == route.Respond {
-			return x.outcome(&o)
+			return x.respondFromScript(&o)
 		}
 		return request.Next
 	}
 }
 
-// EnterIf implements route.Site.
+// EnterIf implements route.BranchSwitcher.
 func (x *exchange) EnterIf(branch int) {
-	x.enter(x.loc.Branches[branch])
-	if x.r.Explains() {
+	x.enterLocation(x.loc.Branches[branch])
+	if x.r.ExplainEnabled() {
 		x.explainLocation()
 	}
 }
 
-// cycle gives up a request that is led on and on.
-func (x *exchange) cycle() request.Verdict {
+// failRedirectCycle fails a request that has had too many internal redirects.
+func (x *exchange) failRedirectCycle() request.Action {
 	x.r.LogError(errorlog.Error, "rewrite or internal redirection cycle while processing \""+string(x.r.Path)+"\"")
-	return x.fail(500)
+	return x.failWithBuiltinPage(500)
 }
 
-// find looks the location up; found is false where a named one is not there.
-func (x *exchange) find() (hit route.Hit[*site.Location], found bool) {
+// findLocation looks up the location. found is false only for a missing named location.
+func (x *exchange) findLocation() (hit route.LocationMatch[*site.Location], found bool) {
 	r := &x.r
-	if r.Named != nil {
-		hit.Value, found = x.srv.Locations.Named(r.Named)
+	if r.NamedLocation != nil {
+		hit.Value, found = x.srv.Locations.Named(r.NamedLocation)
 		return hit, found
 	}
 	if hit = x.srv.Locations.Find(r.Path, r); !hit.Found {
-		hit.Value = x.srv.Own
+		hit.Value = x.srv.DefaultLocation
 	}
 	return hit, true
 }
 
-// addSlash sends the client to the location's name with the slash at its end.
-func (x *exchange) addSlash(to []byte) request.Verdict {
+// redirectWithSlash redirects the client to the location's path with a trailing slash.
+func (x *exchange) redirectWithSlash(to []byte) request.Action {
 	r := &x.r
 	if len(r.Args) > 0 {
-		to = r.Arena().Keep(append(append(append(r.Arena().Take(), to...), '?'), r.Args...))
+		to = r.Arena().Commit(append(append(append(r.Arena().Scratch(), to...), '?'), r.Args...))
 	}
-	r.Reply.Location = to
+	r.Response.Location = to
 	return r.Reject(301)
 }
 
-// checkLength refuses a body that is too large for the location that a path led
-// to, as far as its length was announced, or is known since another location.
-// The body of a mirror subrequest has passed the limit of the original location.
-func (x *exchange) checkLength() request.Verdict {
+// checkContentLength enforces client_max_body_size for a location selected by path, if the body size was declared or is
+// known from an earlier location. A mirror subrequest has already passed the limit of the original location.
+func (x *exchange) checkContentLength() request.Action {
 	r, limit := &x.r, x.loc.Conf.ClientMaxBodySize
 	length := max(r.Body.Length, r.Body.Size)
-	if limit == 0 || r.Named != nil || r.Body.Framing == request.FramingNone || r.Parent != nil || length <= limit {
+	if limit == 0 || r.NamedLocation != nil || r.Body.Framing == request.FramingNone || r.Parent != nil || length <= limit {
 		return request.Next
 	}
 	r.LogError(errorlog.Error, "client intended to send too large body: "+itoa(length)+" bytes")
-	r.Reply.Close = true
-	r.Body.GiveUp()
+	r.Response.Close = true
+	r.Body.Discard()
 	return r.Reject(413)
 }
 
-// outcome answers as a script said.
-func (x *exchange) outcome(o *route.Outcome) request.Verdict {
+// respondFromScript sends the response that a rewrite script produced.
+func (x *exchange) respondFromScript(o *route.Result) request.Action {
 	r := &x.r
-	if r.Explains() {
+	if r.ExplainEnabled() {
 		x.explainOutcome(o)
 	}
-	if o.Body == nil && endsUnanswered(o.Status) {
-		return x.closeUnanswered(o.Status)
+	if o.Body == nil && closesWithoutResponse(o.Status) {
+		return x.closeWithoutResponse(o.Status)
 	}
 	if o.Location != nil {
-		r.Reply.Location = o.Location
+		r.Response.Location = o.Location
 		return r.Reject(o.Status)
 	}
 	if o.Body == nil {
 		return r.Reject(o.Status)
 	}
-	r.Reply.Status = o.Status
+	r.Response.Status = o.Status
 	if o.Status != 204 {
-		x.loc.Types.Set(r)
+		x.loc.Types.SetContentType(r)
 	}
-	return x.replyText(o.Body)
+	return x.sendBody(o.Body)
 }
 
-// endsUnanswered tells whether a status alone closes the connection without an answer.
-func endsUnanswered(status int) bool { return status == 444 || status == 499 || status == 408 }
+// closesWithoutResponse reports whether status, without a body, closes the connection without a response.
+func closesWithoutResponse(status int) bool { return status == 444 || status == 499 || status == 408 }
 
-// content runs the rest of the phases of the location that was found.
-func (x *exchange) content() request.Verdict {
+// runHandlers runs the remaining phases of the selected location.
+func (x *exchange) runHandlers() request.Action {
 	last := len(x.loc.Handlers) - 1
 	for i, h := range x.loc.Handlers {
-		if x.r.Explains() {
+		if x.r.ExplainEnabled() {
 			x.explainContent(h, i == last)
 		}
 		if v := h.Serve(&x.r); v != request.Next || x.r.Failed() {
-			return x.followed(v)
+			return x.countRedirect(v)
 		}
 	}
 	return x.r.Reject(404)
 }
 
-// followed counts an internal redirect.
-func (x *exchange) followed(v request.Verdict) request.Verdict {
+// countRedirect counts v if it is an internal redirect, and returns it.
+func (x *exchange) countRedirect(v request.Action) request.Action {
 	if v == request.Reroute {
 		x.r.Redirects++
 	}
 	return v
 }
 
-// log counts the request in its zones and writes the access log. It is reached on
-// every path of a request that was received.
-func (x *exchange) log() {
+// logRequest updates the status zones and writes the access log. It is called for every request received.
+func (x *exchange) logRequest() {
 	if x.loc == nil || x.r.Explanation != nil {
 		return
 	}
-	x.countInZones()
-	x.loc.Access.Write(&x.r)
+	x.updateStatusZones()
+	x.loc.AccessLog.Write(&x.r)
 	if t := x.gen.Tracer; t != nil {
 		t.Ended(&x.r)
 	}

@@ -8,24 +8,23 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// clock holds what need not be newer than a second: the value of Date, and
-// wire.Now.
-type clock struct {
-	said atomic.Pointer[said]
-	mono atomic.Int64
+// coarseClock caches the Date header and wire.Now with one-second resolution.
+type coarseClock struct {
+	headers atomic.Pointer[cachedHeaders]
+	mono    atomic.Int64
 }
 
-// said is what a reply says of the time and of weir.
-type said struct {
-	date []byte // value of Date
-	lead []byte // http1.HeadOptions.Lead, with the usual value of Server
+// cachedHeaders holds the preformatted Date and Server headers.
+type cachedHeaders struct {
+	date            []byte // value of Date
+	serverDateLines []byte // both header lines, with the default Server value
 }
 
-// set makes it now; server is the usual value of Server.
-func (c *clock) set(now time.Time, server []byte) {
+// update refreshes the cached values. server is the default Server value.
+func (c *coarseClock) update(now time.Time, server []byte) {
 	c.mono.Store(wire.Now())
 	date := http1.AppendDate(nil, now)
-	c.said.Store(&said{date: date, lead: http1.AppendLead(nil, server, date)})
+	c.headers.Store(&cachedHeaders{date: date, serverDateLines: http1.AppendServerDateLines(nil, server, date)})
 }
 
-func (c *clock) date() []byte { return c.said.Load().date }
+func (c *coarseClock) date() []byte { return c.headers.Load().date }

@@ -11,86 +11,85 @@ import (
 	"github.com/weir-lb/weir/lb/site"
 )
 
-// conn is one client's connection.
+// conn is an HTTP client connection.
 type conn struct {
 	client.Conn
 	front   *Front
-	address *site.Address // of the generation seen last
-	sni     *site.Server  // the virtual server of the handshake, as of the generation seen last
+	address *site.Address // from the last generation bound
+	sni     *site.Server  // the server selected by SNI, from the last generation bound
 
-	// keepFor is the keepalive_timeout of the last request's location.
-	keepFor time.Duration
+	// keepaliveTimeout is the keepalive_timeout of the last request's location.
+	keepaliveTimeout time.Duration
 
-	exchange *http1Exchange        // the request in work or partly received; nil while idle
-	ready    func(fd uintptr) bool // c.readable, bound once
-	next     step                  // with which the callback has ended
-	inside   bool                  // it runs
-	shared   bool                  // a request was served aside, where other goroutines may use the connection
-	waiting  bool                  // the wait for the next request has begun, and its end is set
-	reset    bool                  // it is closed so that the kernel forgets it at once
-	cut      bool                  // the last reply was not completed, which the client must see
-	// misdirected: plain HTTP came where TLS is spoken
-	misdirected bool
-	requests    uint32 // so far, the one in work included
+	exchange   *http1Exchange        // the active or partly received request; nil while idle
+	ready      func(fd uintptr) bool // c.onReadable, bound once
+	next       step                  // the result of the read callback
+	inCallback bool                  // the read callback is running
+	shared     bool                  // other goroutines may use the connection, as on the blocking path
+	waiting    bool                  // waiting for the next request, with the deadline set
+	reset      bool                  // close with a TCP RST
+	truncated  bool                  // the last response is incomplete, and the client must notice
+	// plainOnTLSPort is set if plaintext HTTP arrived on a TLS port.
+	plainOnTLSPort bool
+	requests       uint32 // including the current one
 }
 
 // newConn wraps an accepted connection.
 func (f *Front) newConn(nc net.Conn, socket *listen.Socket) (*conn, error) {
 	c := &conn{front: f}
-	c.ready = c.readable
+	c.ready = c.onReadable
 	return c, c.Init(f.clients, nc, socket)
 }
 
-// locate finds the virtual servers of the connection's address in a
-// generation; false where that has none, so that the connection must end.
-func (c *conn) locate(g *site.Generation) bool {
+// bind looks up the connection's listen address in generation g. It returns false if g cannot serve the connection,
+// which must then be closed.
+func (c *conn) bind(g *site.Generation) bool {
 	if c.Generation == uint32(g.Number) {
 		return true
 	}
-	site := g.Find(c.Listener, c.Stream.Conn().LocalAddr())
-	if site == nil || c.address != nil && site.TLS != c.address.TLS {
+	addr := g.FindAddress(c.Listener, c.Stream.Conn().LocalAddr())
+	if addr == nil || c.address != nil && addr.TLS != c.address.TLS {
 		return false
 	}
 	if c.address != nil && c.sni != nil {
-		next, _, err := site.Named(c.askedName())
-		if err != nil || !c.sni.TLS.SameClients(next.TLS) {
+		next, _, err := addr.ServerForSNI(c.sniName())
+		if err != nil || !c.sni.TLS.SameClientAuth(next.TLS) {
 			return false
 		}
 		c.sni = next
 	}
-	c.address, c.Generation = site, uint32(g.Number)
+	c.address, c.Generation = addr, uint32(g.Number)
 	return true
 }
 
-// place finds the connection a place in the current generation.
-func (c *conn) place() bool {
-	g := c.front.acquire()
+// bindCurrent binds the connection to the current generation.
+func (c *conn) bindCurrent() bool {
+	g := c.front.acquireGeneration()
 	defer g.Release()
-	return c.locate(g)
+	return c.bind(g)
 }
 
-// complain logs what ended a connection before its request was read.
-func (c *conn) complain(level errorlog.Level, format string, args ...any) {
-	g := c.front.acquire()
+// logf logs a connection-level error that belongs to no request.
+func (c *conn) logf(level errorlog.Level, format string, args ...any) {
+	g := c.front.acquireGeneration()
 	defer g.Release()
 	log := c.front.log
-	if c.locate(g) { // else its address was dropped meanwhile, and its log with it
-		log = c.address.Default.Own.Log
+	if c.bind(g) { // otherwise a reload has removed its address and log
+		log = c.address.Default.DefaultLocation.Log
 	}
 	if log.Enabled(level) {
 		log.Log(level, c.Number, fmt.Sprintf(format, args...)+", client: "+string(c.RemoteText)+", server: "+c.Listener.Name())
 	}
 }
 
-// close ends the connection; with linger what the client still sends is read
-// for a while.
+// close closes the connection. If linger is not nil, its settings control a lingering close.
 func (c *conn) close(linger *site.Location) {
-	how := client.Ending{Reset: c.reset, Cut: c.cut, Shared: c.shared}
+	opts := client.CloseOptions{Reset: c.reset, Truncated: c.truncated, Shared: c.shared}
 	switch {
 	case linger != nil:
-		how.Linger, how.Silence = linger.Conf.LingeringTime, linger.Conf.LingeringTimeout
-	case c.waiting && c.Leaving(): // a request that is on its way sees the end, not a reset
-		how.Linger, how.Silence = farewell, farewell
+		opts.Linger, opts.LingerTimeout = linger.Conf.LingeringTime, linger.Conf.LingeringTimeout
+	case c.waiting && c.IsDraining(): // a request in flight gets EOF instead of a RST
+		opts.Linger, opts.LingerTimeout = closeLingerTime, closeLingerTime
 	}
-	c.End(how)
+	c.CloseWith(opts)
 }

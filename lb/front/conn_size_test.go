@@ -5,8 +5,7 @@ import (
 	"unsafe"
 )
 
-// TestConnStaysSmall: an idle connection holds this and little else; a field
-// more would make the allocator take the next size.
+// conn is most of an idle connection's memory. One more field would push it into the next size class.
 func TestConnStaysSmall(t *testing.T) {
 	t.Parallel()
 	if got := unsafe.Sizeof(conn{}); got > 384 {

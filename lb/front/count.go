@@ -5,73 +5,73 @@ import (
 	"github.com/weir-lb/weir/lb/statuszone"
 )
 
-// Counts are $connections_active and its kind, as nginx has them: each request
-// of HTTP/2 counts as one that is written.
-func (f *Front) Counts() (active, reading, writing, waiting int64) {
+// ConnCounts returns $connections_active and the related gauges as nginx defines them. Each HTTP/2 request counts as
+// writing.
+func (f *Front) ConnCounts() (active, reading, writing, waiting int64) {
 	active, _ = f.clients.Count()
 	active += f.deferred()
-	reading, writing = f.reading.Load(), f.busy.Load()
+	reading, writing = f.reading.Load(), f.activeRequests.Load()
 	return active, reading, writing, max(active-reading-writing, 0)
 }
 
-// Totals are how many connections were accepted and how many requests were read.
+// Totals returns the number of connections accepted and requests read.
 func (f *Front) Totals() (connections, requests int64) {
 	_, connections = f.clients.Count()
 	return connections, int64(f.requests.Load())
 }
 
-// Saved is what was counted of all clients, for the process that takes this one's place.
-type Saved struct {
+// SavedStats holds the client counters that are handed to the new process in an upgrade.
+type SavedStats struct {
 	Connections, Requests uint64
 	TLS                   []uint64
 }
 
-// Save returns what was counted of all clients.
-func (f *Front) Save() Saved {
+// Save returns the client counters.
+func (f *Front) Save() SavedStats {
 	connections, requests := f.Totals()
-	return Saved{uint64(connections), uint64(requests), f.TLS.Save()}
+	return SavedStats{uint64(connections), uint64(requests), f.TLS.Save()}
 }
 
-// Load adds what the process before this one has counted, so that the numbers of connections go on, too.
-func (f *Front) Load(saved Saved) {
-	f.clients.Skip(saved.Connections)
+// Load adds the old process's counters, so that connection numbers continue too.
+func (f *Front) Load(saved SavedStats) {
+	f.clients.SkipNumbers(saved.Connections)
 	f.requests.Add(saved.Requests)
 	f.TLS.Load(saved.TLS)
 }
 
-// beginHead notes that a head has come in part only.
-func (f *Front) beginHead(x *http1Exchange, now int64) {
-	x.began = now
+// beginPartialHeader counts a connection as reading an incomplete header.
+func (f *Front) beginPartialHeader(x *http1Exchange, now int64) {
+	x.headerStart = now
 	f.reading.Add(1)
 }
 
-// endHead notes that no head is waited for any more.
-func (f *Front) endHead(x *http1Exchange) {
-	if x.began != 0 {
-		x.began = 0
+// endPartialHeader undoes beginPartialHeader, if it was called.
+func (f *Front) endPartialHeader(x *http1Exchange) {
+	if x.headerStart != 0 {
+		x.headerStart = 0
 		f.reading.Add(-1)
 	}
 }
 
-// enterZone notes that the request is in work in the zone of its server.
-func (x *exchange) enterZone() {
+// enterStatusZone counts the request as active in its server's status zone.
+func (x *exchange) enterStatusZone() {
 	if x.srv.Zone != nil && x.r.Explanation == nil {
-		x.zoned = true
+		x.inStatusZone = true
 		x.srv.Zone.Begin(x.c.Number)
 	}
 }
 
-// countInZones counts the request, which has ended, in the zones of its server and of its location.
-func (x *exchange) countInZones() {
+// updateStatusZones records a finished request in the status zones of its server and location.
+func (x *exchange) updateStatusZones() {
 	if x.srv.Zone == nil && x.loc.Zone == nil || x.r.Parent != nil {
 		return
 	}
 	r := &x.r
-	done := statuszone.Done{
-		Status: r.Reply.Status, Answered: r.Reply.HeadSent, Received: r.Length + r.Body.Received + r.Body.Framed, Sent: r.Reply.Sent,
+	done := statuszone.Result{
+		Status: r.Response.Status, Responded: r.Response.HeadersSent, Received: r.Length + r.Body.Received + r.Body.FramingBytes, Sent: r.Response.Sent,
 	}
-	if x.zoned {
-		x.zoned = false
+	if x.inStatusZone {
+		x.inStatusZone = false
 		x.srv.Zone.End(x.c.Number, done)
 	} else {
 		x.srv.Zone.Count(x.c.Number, done)
@@ -79,7 +79,7 @@ func (x *exchange) countInZones() {
 	x.loc.Zone.Count(x.c.Number, done)
 }
 
-// countHandshake counts what came of a handshake.
+// countHandshake records the result of a TLS handshake.
 func (c *conn) countHandshake(err error) { site.CountHandshake(err, c.Info.TLS, c.countTLS) }
 
 func (c *conn) countTLS(o statuszone.Outcome) {

@@ -1,5 +1,4 @@
-// Package front serves the connections of HTTP clients: it reads requests, takes
-// each through the phases by the generation that is current (package site), and
-// writes replies and logs. The package comment of lb tells the way of a request
-// through these files.
+// Package front is the client-facing HTTP server. It reads requests, runs each through the request phases using the
+// current configuration generation (package site), and writes responses and logs. The package comment of lb traces a
+// request through these files.
 package front

@@ -10,109 +10,109 @@ import (
 
 func itoa(n int64) string { return strconv.FormatInt(n, 10) }
 
-// respond answers with r.Reply.Status: by an error_page, or by weir itself.
-func (x *exchange) respond() request.Verdict {
+// respond responds with r.Reply.Status, using error_page or the built-in page.
+func (x *exchange) respond() request.Action {
 	r := &x.r
-	status := r.Reply.Status
-	r.ErrStatus = 0 // an error of an error page takes the place of the first
-	if x.cutOff && !r.Reply.HeadSent {
-		r.Reply.Broken = true
+	status := r.Response.Status
+	r.StatusOverride = 0 // an error in an error page replaces the original status
+	if x.requestTruncated && !r.Response.HeadersSent {
+		r.Response.Aborted = true
 	}
-	if r.Reply.Broken {
-		return request.Done // the client has left; the status is for the log
+	if r.Response.Aborted {
+		return request.Done // the client is gone; the status is only logged
 	}
-	if status == 444 || endsUnanswered(status) && !x.loc.Catches(status) {
-		return x.closeUnanswered(status)
+	if status == 444 || closesWithoutResponse(status) && !x.loc.HasErrorPage(status) {
+		return x.closeWithoutResponse(status)
 	}
-	if closes(status) {
-		r.Reply.Close = true
+	if statusClosesConn(status) {
+		r.Response.Close = true
 	}
-	if page, ok := x.errorPage(status); ok {
-		if r.Explains() {
+	if page, ok := x.findErrorPage(status); ok {
+		if r.ExplainEnabled() {
 			r.Explainf("error_page: status %d is answered by %s", status, page.Target)
 		}
-		return x.errorRedirect(status, page)
+		return x.redirectToErrorPage(status, page)
 	}
-	return x.reject(status)
+	return x.sendBuiltinPage(status)
 }
 
-// closeUnanswered ends the request without a response; status is only logged.
-func (x *exchange) closeUnanswered(status int) request.Verdict {
-	x.timedOut()
-	x.r.Reply.Status, x.r.Reply.Broken, x.r.ErrStatus = status, true, 0
+// closeWithoutResponse ends the request without a response; status is only logged.
+func (x *exchange) closeWithoutResponse(status int) request.Action {
+	x.markTimedOut()
+	x.r.Response.Status, x.r.Response.Aborted, x.r.StatusOverride = status, true, 0
 	return request.Done
 }
 
-// errorPage finds the error_page for a status. While one is being made,
-// another counts only where recursive_error_pages was on for the first.
-func (x *exchange) errorPage(status int) (route.Page, bool) {
-	if status < 300 || x.loc.Pages == nil || x.paged ||
+// findErrorPage returns the error_page for status. Within an error page, another applies only if recursive_error_pages
+// was on for the first.
+func (x *exchange) findErrorPage(status int) (route.ResolvedPage, bool) {
+	if status < 300 || x.loc.ErrorPages == nil || x.inErrorPage ||
 		x.r.Redirects > route.MaxRedirects {
-		return route.Page{}, false
+		return route.ResolvedPage{}, false
 	}
-	return x.loc.Pages.Find(status, &x.r)
+	return x.loc.ErrorPages.Find(status, &x.r)
 }
 
-// errorRedirect leads the request to its error page.
-func (x *exchange) errorRedirect(status int, page route.Page) request.Verdict {
+// redirectToErrorPage redirects the request to its error page, internally or externally.
+func (x *exchange) redirectToErrorPage(status int, page route.ResolvedPage) request.Action {
 	r := &x.r
-	x.paged = x.paged || !x.loc.Conf.RecursiveErrorPages
-	r.ErrStatus = page.Status
-	location, added := r.Reply.Location, r.Reply.Added
-	r.Reply.Clear()
-	r.Reply.Added = added // Content-Range, WWW-Authenticate: they belong to the status
+	x.inErrorPage = x.inErrorPage || !x.loc.Conf.RecursiveErrorPages
+	r.StatusOverride = page.Status
+	location, added := r.Response.Location, r.Response.AddedHeaders
+	r.Response.Clear()
+	r.Response.AddedHeaders = added // Content-Range, WWW-Authenticate: they belong to the status
 	if page.Kind == route.PageRedirect {
-		r.ErrStatus = 0
-		r.Reply.Location = page.Target
+		r.StatusOverride = 0
+		r.Response.Location = page.Target
 		if status = page.Status; !route.IsRedirect(status) {
 			status = 302
 		}
-		return x.reject(status)
+		return x.sendBuiltinPage(status)
 	}
 	if location != nil && status < 400 {
-		r.Reply.Location = location
+		r.Response.Location = location
 	}
-	if r.Verb != request.VerbHead && page.Kind == route.PagePath {
-		r.Verb = request.VerbGet
+	if r.MethodID != request.MethodHead && page.Kind == route.PagePath {
+		r.MethodID = request.MethodGet
 	}
 	r.Redirects++
-	return r.RedirectTo(page.Target, page.Args)
+	return r.InternalRedirect(page.Target, page.Args)
 }
 
-// fail answers with weir's own page where error pages themselves are at fault.
-func (x *exchange) fail(status int) request.Verdict {
-	x.r.Reply.Clear()
-	x.r.ErrStatus = 0
-	return x.reject(status)
+// failWithBuiltinPage discards the pending response and sends the built-in page, bypassing error_page.
+func (x *exchange) failWithBuiltinPage(status int) request.Action {
+	x.r.Response.Clear()
+	x.r.StatusOverride = 0
+	return x.sendBuiltinPage(status)
 }
 
-// reject answers with weir's own page for a status.
-func (x *exchange) reject(status int) request.Verdict {
+// sendBuiltinPage responds with weir's built-in page for status.
+func (x *exchange) sendBuiltinPage(status int) request.Action {
 	r := &x.r
-	p := &r.Reply
-	shown := status
-	if status >= 494 && status <= 497 { // internal statuses are told as 400
-		shown = 400
+	p := &r.Response
+	clientStatus := status
+	if status >= 494 && status <= 497 { // internal status codes are sent as 400
+		clientStatus = 400
 	}
-	p.Status = shown
-	if r.ErrStatus != 0 {
-		shown = r.ErrStatus
+	p.Status = clientStatus
+	if r.StatusOverride != 0 {
+		clientStatus = r.StatusOverride
 	}
-	p.Head, p.Reason, p.Local = nil, nil, true
-	if closes(status) {
+	p.Header, p.Reason, p.Local = nil, nil, true
+	if statusClosesConn(status) {
 		p.Close = true
 	}
-	if shown == 204 || shown == 304 || http1.StatusText(shown) == "" || shown < 200 {
+	if clientStatus == 204 || clientStatus == 304 || http1.StatusText(clientStatus) == "" || clientStatus < 200 {
 		p.ContentType = nil
-		return x.replyText(nil)
+		return x.sendBody(nil)
 	}
 	p.ContentType = []byte("text/html")
-	return x.replyText(x.c.front.page(status, shown, string(x.loc.ServerTokens.Value(r)) != "off"))
+	return x.sendBody(x.c.front.builtinPage(status, clientStatus, string(x.loc.ServerTokens.Value(r)) != "off"))
 }
 
-// closes tells whether the connection ends with a reply of that status, since
-// the rest of the request cannot be trusted or is not wanted.
-func closes(status int) bool {
+// statusClosesConn reports whether a response with this status closes the connection, because the rest of the request
+// is untrusted or unwanted.
+func statusClosesConn(status int) bool {
 	switch status {
 	case 400, 413, 414, 494, 495, 496, 497, 500, 501, 505:
 		return true
@@ -120,34 +120,34 @@ func closes(status int) bool {
 	return false
 }
 
-// replyText sends a reply of which the whole body is here.
-func (x *exchange) replyText(body []byte) request.Verdict {
+// sendBody sends a response whose whole body is in memory.
+func (x *exchange) sendBody(body []byte) request.Action {
 	r := &x.r
-	p := &r.Reply
+	p := &r.Response
 	p.Length = int64(len(body))
 	p.Local = true
-	if err := r.Out.Begin(); err != nil {
-		p.Broken = true
+	if err := r.Out.WriteHeader(); err != nil {
+		p.Aborted = true
 		return request.Done
 	}
 	if err := r.Out.Write(body); err != nil {
-		p.Broken = true
+		p.Aborted = true
 		return request.Done
 	}
 	if err := r.Out.End(nil); err != nil {
-		p.Broken = true
+		p.Aborted = true
 	}
 	return request.Done
 }
 
-// page is the body that weir sends with a status; it is made once for each.
-func (f *Front) page(status, shown int, full bool) []byte {
-	key := pageKey{status, shown, full}
-	if p, ok := f.pages.Load(key); ok {
+// builtinPage returns the cached HTML body for a status.
+func (f *Front) builtinPage(status, clientStatus int, withVersion bool) []byte {
+	key := pageKey{status, clientStatus, withVersion}
+	if p, ok := f.builtinPages.Load(key); ok {
 		return p.([]byte)
 	}
-	heading := itoa(int64(shown)) + " " + http1.StatusText(shown)
-	switch shown { // unlike the status line
+	heading := itoa(int64(clientStatus)) + " " + http1.StatusText(clientStatus)
+	switch clientStatus { // these differ from the status line
 	case 302:
 		heading = "302 Found"
 	case 401:
@@ -155,20 +155,20 @@ func (f *Front) page(status, shown int, full bool) []byte {
 	}
 	title, detail := heading, internalReason(status)
 	if detail != "" {
-		title = itoa(int64(shown)) + " " + detail
+		title = itoa(int64(clientStatus)) + " " + detail
 		detail = "<center>" + detail + "</center>\r\n"
 	}
 	server := "weir"
-	if full {
+	if withVersion {
 		server = string(f.serverToken)
 	}
 	body := []byte("<html>\r\n<head><title>" + title + "</title></head>\r\n<body>\r\n<center><h1>" + heading +
 		"</h1></center>\r\n" + detail + "<hr><center>" + server + "</center>\r\n</body>\r\n</html>\r\n")
-	f.pages.Store(key, body)
+	f.builtinPages.Store(key, body)
 	return body
 }
 
-// internalReason tells what the statuses mean that clients see as 400.
+// internalReason returns the description of an internal status code that clients see as 400.
 func internalReason(status int) string {
 	switch status {
 	case 494:
@@ -184,6 +184,6 @@ func internalReason(status int) string {
 }
 
 type pageKey struct {
-	status, shown int
-	full          bool
+	status, clientStatus int
+	withVersion          bool
 }

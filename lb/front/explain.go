@@ -17,27 +17,27 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// MadeUp is a request that nobody has sent.
-type MadeUp struct {
+// DryRunRequest is a synthetic request for Explain.
+type DryRunRequest struct {
 	Address *site.Address
-	Name    string         // of the address
-	Local   netip.AddrPort // likewise
+	Name    string         // name of Address
+	Local   netip.AddrPort // IP and port of Address
 	Client  netip.Addr
 	TLS     bool
-	Host    string // that the handshake names
-	Head    []byte
+	Host    string // SNI name
+	Header  []byte
 }
 
-// Explain tells which way a request takes through a generation, step by step, up to the peer that it would be sent to.
-func (f *Front) Explain(g *site.Generation, m *MadeUp) []string {
-	x := &madeUpExchange{}
+// Explain traces a request through generation g, step by step, up to the peer that it would be sent to.
+func (f *Front) Explain(g *site.Generation, m *DryRunRequest) []string {
+	x := &dryRunExchange{}
 	c := &x.conn
 	c.front, c.address = f, m.Address
-	c.misdirected = m.Address.TLS && !m.TLS
+	c.plainOnTLSPort = m.Address.TLS && !m.TLS
 	c.Remote, c.Local = netip.AddrPortFrom(m.Client, 50000), m.Local
 	c.RemoteText = m.Client.AppendTo(nil)
 	if m.TLS {
-		c.sni, _, _ = m.Address.Named([]byte(ascii.ToLower(m.Host)))
+		c.sni, _, _ = m.Address.ServerForSNI([]byte(ascii.ToLower(m.Host)))
 		c.Info.TLS = &cert.Info{}
 	}
 	x.begin(c, g)
@@ -45,8 +45,8 @@ func (f *Front) Explain(g *site.Generation, m *MadeUp) []string {
 	r.Explanation = &request.Explanation{}
 	r.Out = x
 	r.Explainf("address: %s", m.Name)
-	if _, bad := m.Address.ParseRequest(r, m.Head); bad != nil {
-		x.refuse(bad)
+	if _, bad := m.Address.ParseRequest(r, m.Header); bad != nil {
+		x.rejectMalformed(bad)
 		return r.Explanation.Lines
 	}
 	r.Body.Source = x
@@ -54,24 +54,24 @@ func (f *Front) Explain(g *site.Generation, m *MadeUp) []string {
 	return r.Explanation.Lines
 }
 
-// madeUpExchange is that of a made-up request.
-type madeUpExchange struct {
+// dryRunExchange is the exchange of a DryRunRequest.
+type dryRunExchange struct {
 	exchange
-	request.Nowhere // but for its head
-	conn            conn
+	request.DiscardWriter // discards all output except the header
+	conn                  conn
 }
 
-// explainServer tells which virtual server was chosen and by what.
+// explainServer reports which virtual server was selected and why.
 func (x *exchange) explainServer() {
 	name := string(x.srv.Name)
 	if name == "" {
 		name = "without a name"
 	}
-	x.r.Explainf("server: %s, %s, in %s", name, x.whyServer(), x.srv.Conf.Pos)
+	x.r.Explainf("server: %s, %s, in %s", name, x.serverMatchReason(), x.srv.Conf.Pos)
 }
 
-// whyServer tells what of its names led to the server.
-func (x *exchange) whyServer() string {
+// serverMatchReason describes which server name matched.
+func (x *exchange) serverMatchReason() string {
 	host := string(x.r.Host)
 	if host == "" {
 		return "the default server, since the request names no host"
@@ -89,7 +89,7 @@ func (x *exchange) whyServer() string {
 	return "the default server, since none has the name " + host
 }
 
-// matchesName tells whether a server name without an expression fits.
+// matchesName reports whether an exact or wildcard server name matches host.
 func matchesName(n *config.ServerName, host string) bool {
 	switch n.Kind {
 	case config.NameExact:
@@ -113,7 +113,7 @@ func matchesRegex(n *config.ServerName, host string) bool {
 	return err == nil && found != nil
 }
 
-// explainLocation tells which location was entered and by what.
+// explainLocation reports which location was selected and why.
 func (x *exchange) explainLocation() {
 	conf := x.loc.Conf
 	how := ""
@@ -142,13 +142,12 @@ func (x *exchange) explainLocation() {
 	x.r.Explainf("location: %s, in %s", how, conf.Pos)
 }
 
-// explainContent tells what is going to serve the request, or what it passes
-// before.
+// explainContent reports the content handler, or a handler that runs before it.
 func (x *exchange) explainContent(h request.Handler, last bool) {
 	conf := x.loc.Conf
 	switch {
 	case !last:
-		x.explainEntry(h)
+		x.explainPreContent(h)
 	case conf.API != config.APIOff:
 		x.r.Explainf("content: api")
 	case conf.Dashboard:
@@ -170,8 +169,8 @@ func (x *exchange) explainContent(h request.Handler, last bool) {
 	}
 }
 
-// explainEntry tells of a handler before the content.
-func (x *exchange) explainEntry(h request.Handler) {
+// explainPreContent reports a handler that runs before the content phase.
+func (x *exchange) explainPreContent(h request.Handler) {
 	switch h.(type) {
 	case *access.RealIP:
 		x.r.Explainf("realip: the connection is from %s", x.r.ClientText)
@@ -188,8 +187,8 @@ func (x *exchange) explainEntry(h request.Handler) {
 	}
 }
 
-// explainOutcome tells what a rewrite script answers.
-func (x *exchange) explainOutcome(o *route.Outcome) {
+// explainOutcome reports the response of a rewrite script.
+func (x *exchange) explainOutcome(o *route.Result) {
 	switch {
 	case o.Location != nil:
 		x.r.Explainf("return: status %d, to %s", o.Status, o.Location)
@@ -200,14 +199,14 @@ func (x *exchange) explainOutcome(o *route.Outcome) {
 	}
 }
 
-// Begin implements request.Out: it tells of the reply instead of sending it.
-func (x *madeUpExchange) Begin() error {
-	x.finalize()
+// WriteHeader implements request.ResponseWriter. It describes the response instead of sending it.
+func (x *dryRunExchange) WriteHeader() error {
+	x.finalizeHeader()
 	if x.mustAbort() {
 		return request.ErrEvaluation
 	}
-	p := &x.r.Reply
-	p.HeadSent = true
+	p := &x.r.Response
+	p.HeadersSent = true
 	if len(p.Location) > 0 {
 		x.r.Explainf("reply: %d, Location: %s", p.Status, p.Location)
 		return nil
@@ -216,11 +215,11 @@ func (x *madeUpExchange) Begin() error {
 	return nil
 }
 
-// Next implements request.BodySource: there is no body, whatever the head says.
-func (x *madeUpExchange) Next() ([]byte, error) { return nil, io.EOF }
+// Next implements request.BodySource. The body is always empty, regardless of the headers.
+func (x *dryRunExchange) Next() ([]byte, error) { return nil, io.EOF }
 
-// Whole implements request.BodySource.
-func (x *madeUpExchange) Whole() ([]byte, bool) { return nil, true }
+// ReadIfComplete implements request.BodySource.
+func (x *dryRunExchange) ReadIfComplete() ([]byte, bool) { return nil, true }
 
 // Cancel implements request.BodySource.
-func (x *madeUpExchange) Cancel() {}
+func (x *dryRunExchange) Cancel() {}

@@ -12,105 +12,102 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// outputSize is what is held back for the client: a head with a small body
-// leaves in one write.
-const outputSize = 16 << 10
+// outputBufferSize is the size of the response buffer. A header and a small body go out in one write.
+const outputBufferSize = 16 << 10
 
-// takeOut takes the memory for what is held back. It is taken for the making
-// of a reply only: requests that wait for a peer have none, so that the few
-// buffers in use stay in the processor's cache however many requests there are.
-func (x *http1Exchange) takeOut() {
-	if x.pooled == nil {
-		x.pooled = x.c.front.outputs.Get().(*[]byte)
-		x.out = (*x.pooled)[:0]
+// acquireOutput gets an output buffer from the pool. Requests that are waiting for an upstream hold none, so the few
+// buffers in use stay in the CPU cache regardless of concurrency.
+func (x *http1Exchange) acquireOutput() {
+	if x.outBuf == nil {
+		x.outBuf = x.c.front.outputBuffers.Get().(*[]byte)
+		x.out = (*x.outBuf)[:0]
 	}
 }
 
-// putOut gives it back; what was still held back is lost.
-func (x *http1Exchange) putOut() {
-	if x.pooled == nil {
+// releaseOutput returns the buffer to the pool, discarding unsent data.
+func (x *http1Exchange) releaseOutput() {
+	if x.outBuf == nil {
 		return
 	}
-	if c := cap(x.out); c > cap(*x.pooled) && c <= 2*outputSize { // chunks made it grow, and will again
-		*x.pooled = x.out
+	if c := cap(x.out); c > cap(*x.outBuf) && c <= 2*outputBufferSize { // chunk framing grew it and would again
+		*x.outBuf = x.out
 	}
-	x.c.front.outputs.Put(x.pooled)
-	x.pooled, x.out = nil, nil
+	x.c.front.outputBuffers.Put(x.outBuf)
+	x.outBuf, x.out = nil, nil
 }
 
-// Begin implements request.Out.
-func (x *http1Exchange) Begin() error {
+// WriteHeader implements request.ResponseWriter.
+func (x *http1Exchange) WriteHeader() error {
 	r := &x.r
-	p := &r.Reply
-	x.finalize()
-	if r.Verb == request.VerbConnect {
-		if p.Close = true; p.Status >= 200 && p.Status < 300 { // to the client this would mean that it is connected
+	p := &r.Response
+	x.finalizeHeader()
+	if r.MethodID == request.MethodConnect {
+		if p.Close = true; p.Status >= 200 && p.Status < 300 { // the client would take this for an established tunnel
 			p.Status, p.Reason = 502, nil
 		}
 	}
 	mayChunk := !p.NoBody && r.Version >= request.HTTP11 && x.loc.Conf.ChunkedTransferEncoding
-	if mayChunk && x.loc.Trailers.Any(p.Status) {
+	if mayChunk && x.loc.Trailers.AppliesTo(p.Status) {
 		p.Length = -1
 	}
 	x.chunked = mayChunk && p.Length < 0
 	if p.Length < 0 && !p.NoBody && !x.chunked {
-		p.Close = true // the body's end is the connection's
+		p.Close = true // closing the connection delimits the body
 	}
-	x.keep = x.mayKeep()
-	p.Close = !x.keep // for the log
-	x.c.keepFor = x.loc.Conf.KeepaliveTimeout
-	x.c.WriteWithin(x.loc.Conf.SendTimeout)
-	o := http1.HeadOptions{
-		Server: x.serverToken(), Chunked: x.chunked, KeepAlive: x.keep, KeepAliveValue: x.loc.KeepaliveHeader,
+	x.keepalive = x.canKeepAlive()
+	p.Close = !x.keepalive // for the log
+	x.c.keepaliveTimeout = x.loc.Conf.KeepaliveTimeout
+	x.c.SetWriteTimeout(x.loc.Conf.SendTimeout)
+	o := http1.HeaderOptions{
+		Server: x.serverToken(), Chunked: x.chunked, KeepAlive: x.keepalive, KeepAliveValue: x.loc.KeepaliveHeader,
 	}
-	now := x.c.front.clock.said.Load()
-	if o.Date = now.date; x.loc.UsualToken {
-		o.Lead = now.lead
+	now := x.c.front.clock.headers.Load()
+	if o.Date = now.date; x.loc.ShowVersion {
+		o.ServerDateLines = now.serverDateLines
 	}
 	if p.Date != nil {
-		o.Date, o.Lead = p.Date, nil
+		o.Date, o.ServerDateLines = p.Date, nil
 	}
-	x.takeOut()
+	x.acquireOutput()
 	from := len(x.out)
-	x.out = http1.AppendReplyHead(x.out, r, &o)
+	x.out = http1.AppendResponseHeader(x.out, r, &o)
 	out := x.loc.Filters.Body(r, x)
 	if x.mustAbort() {
 		x.out = x.out[:from]
 		return request.ErrEvaluation
 	}
 	r.Out = out
-	p.HeadSent = true
-	p.HeadSize += int64(len(x.out) - from)
+	p.HeadersSent = true
+	p.HeaderBytes += int64(len(x.out) - from)
 	return nil
 }
 
-// mayKeep tells whether the connection can serve another request.
-func (x *http1Exchange) mayKeep() bool {
+// canKeepAlive reports whether the connection can serve another request.
+func (x *http1Exchange) canKeepAlive() bool {
 	r, c, conf := &x.r, x.c, x.loc.Conf
 	switch {
-	case r.Reply.Close || !http1.KeepAliveWanted(r) || c.Leaving():
+	case r.Response.Close || !http1.WantsKeepAlive(r) || c.IsDraining():
 		return false
-	case r.Body.Expect && !x.body.Done(): // the body may come or not: nobody can tell where the next request begins
+	case r.Body.ExpectContinue && !x.body.Done(): // the body may or may not follow, so the start of the next request is unknown
 		return false
-	case x.once || conf.KeepaliveTimeout <= 0 || uint64(c.requests) >= uint64(conf.KeepaliveRequests):
+	case x.noKeepalive || conf.KeepaliveTimeout <= 0 || uint64(c.requests) >= uint64(conf.KeepaliveRequests):
 		return false
-	case conf.KeepaliveTime > 0 && c.front.clock.mono.Load()-wire.At(c.Start) >= int64(conf.KeepaliveTime):
+	case conf.KeepaliveTime > 0 && c.front.clock.mono.Load()-wire.MonoTime(c.Start) >= int64(conf.KeepaliveTime):
 		return false
 	}
-	return !x.loc.RefusesKeepalive(r)
+	return !x.loc.KeepaliveDisabled(r)
 }
 
-// Write implements request.Out: each piece is a chunk of its own where the body is
-// chunked.
+// Write implements request.ResponseWriter. With chunked encoding, each call produces one chunk.
 func (x *http1Exchange) Write(p []byte) error {
-	if x.r.Reply.NoBody || len(p) == 0 {
+	if x.r.Response.NoBody || len(p) == 0 {
 		return nil
 	}
-	x.r.Reply.BodySent += int64(len(p))
+	x.r.Response.BodySent += int64(len(p))
 	if x.chunked {
-		x.out = http1.AppendChunkHead(x.out, len(p))
+		x.out = http1.AppendChunkHeader(x.out, len(p))
 	}
-	if err := x.put(p); err != nil {
+	if err := x.writeBuffered(p); err != nil {
 		return err
 	}
 	if x.chunked {
@@ -119,57 +116,56 @@ func (x *http1Exchange) Write(p []byte) error {
 	return nil
 }
 
-// hold holds back as much of p as there is room for, and returns the rest.
-func (x *http1Exchange) hold(p []byte) (rest []byte) {
-	n := max(min(len(p), outputSize-len(x.out)), 0)
+// fillBuffer buffers as much of p as fits and returns the rest.
+func (x *http1Exchange) fillBuffer(p []byte) (rest []byte) {
+	n := max(min(len(p), outputBufferSize-len(x.out)), 0)
 	x.out = append(x.out, p[:n]...)
 	return p[n:]
 }
 
-// uncopied is the length from which on a rest is written where it lies.
-const uncopied = outputSize / 2
+// directWriteSize is the size from which data is written directly instead of being copied to the buffer.
+const directWriteSize = outputBufferSize / 2
 
-// put holds bytes back while there is room, and writes when there is none.
-func (x *http1Exchange) put(p []byte) error {
-	if p = x.hold(p); len(p) == 0 {
+// writeBuffered buffers p and flushes when the buffer is full.
+func (x *http1Exchange) writeBuffered(p []byte) error {
+	if p = x.fillBuffer(p); len(p) == 0 {
 		return nil
 	}
 	if err := x.Flush(); err != nil {
 		return err
 	}
-	if len(p) >= uncopied {
-		return x.send(p)
+	if len(p) >= directWriteSize {
+		return x.writeConn(p)
 	}
 	x.out = append(x.out, p...)
 	return nil
 }
 
-// Offer is Write without waiting, for upstreams that must not be held up by
-// their clients. What the client does not take at once is kept and leaves with
-// the next Flush; behind tells that there is such a rest.
-func (x *http1Exchange) Offer(p []byte) (behind bool, err error) {
+// TryWrite is a non-blocking Write, so that a slow client cannot stall the upstream. Unsent data is buffered until the
+// next Flush; behind reports that there is some.
+func (x *http1Exchange) TryWrite(p []byte) (behind bool, err error) {
 	r := &x.r
-	if r.Reply.NoBody || len(p) == 0 {
+	if r.Response.NoBody || len(p) == 0 {
 		return false, nil
 	}
-	r.Reply.BodySent += int64(len(p))
+	r.Response.BodySent += int64(len(p))
 	if x.chunked {
-		x.out = http1.AppendChunkHead(x.out, len(p))
+		x.out = http1.AppendChunkHeader(x.out, len(p))
 	}
-	if behind, err = x.offer(p); err == nil && x.chunked {
+	if behind, err = x.writeNonBlocking(p); err == nil && x.chunked {
 		x.out = append(x.out, http1.ChunkTail...)
 	}
 	return behind, err
 }
 
-// offer is put without waiting: what the client does not take is held back, too.
-func (x *http1Exchange) offer(p []byte) (behind bool, err error) {
-	if p = x.hold(p); len(p) == 0 {
+// writeNonBlocking is like writeBuffered, but buffers whatever cannot be written immediately.
+func (x *http1Exchange) writeNonBlocking(p []byte) (behind bool, err error) {
+	if p = x.fillBuffer(p); len(p) == 0 {
 		return false, nil
 	}
-	if behind, err = x.Push(); err == nil && !behind && len(p) >= uncopied {
+	if behind, err = x.TryFlush(); err == nil && !behind && len(p) >= directWriteSize {
 		var n int
-		n, err = x.give(p)
+		n, err = x.tryWriteConn(p)
 		p = p[n:]
 		behind = len(p) > 0 || x.c.Pending()
 	}
@@ -180,184 +176,182 @@ func (x *http1Exchange) offer(p []byte) (behind bool, err error) {
 	return behind, nil
 }
 
-// give writes what the client takes at once.
-func (x *http1Exchange) give(p []byte) (int, error) {
-	n, err := x.c.Stream.Offer(p)
+// tryWriteConn writes to the connection without blocking.
+func (x *http1Exchange) tryWriteConn(p []byte) (int, error) {
+	n, err := x.c.Stream.TryWrite(p)
 	x.slow = n < len(p) || x.c.Pending()
-	x.r.Reply.Sent += int64(n)
+	x.r.Response.Sent += int64(n)
 	return n, err
 }
 
-// Flush implements request.Out.
+// Flush implements request.ResponseWriter.
 func (x *http1Exchange) Flush() error {
 	if len(x.out) == 0 && !x.c.Pending() {
 		return nil
 	}
-	err := x.send(x.out)
+	err := x.writeConn(x.out)
 	x.out = x.out[:0]
 	return err
 }
 
-// Push is Flush without waiting for the client; rest tells that it did not take
-// all at once.
-func (x *http1Exchange) Push() (rest bool, err error) {
+// TryFlush is a non-blocking Flush. rest reports that some data is still unsent.
+func (x *http1Exchange) TryFlush() (rest bool, err error) {
 	if len(x.out) == 0 && !x.c.Pending() {
 		return false, nil
 	}
-	n, err := x.give(x.out)
+	n, err := x.tryWriteConn(x.out)
 	x.out = x.out[:copy(x.out, x.out[n:])]
 	return len(x.out) > 0 || x.c.Pending(), err
 }
 
-func (x *http1Exchange) send(p []byte) error {
+func (x *http1Exchange) writeConn(p []byte) error {
 	n, err := x.c.Stream.Write(p)
-	x.wrote(int64(n), err)
+	x.recordWrite(int64(n), err)
 	return err
 }
 
-// wrote takes note of how a write went that may wait for the client.
-func (x *http1Exchange) wrote(n int64, err error) {
-	x.r.Reply.Sent += n
-	x.stalled = x.stalled || err == wire.ErrTimeout
+// recordWrite records the result of a blocking write.
+func (x *http1Exchange) recordWrite(n int64, err error) {
+	x.r.Response.Sent += n
+	x.sendTimedOut = x.sendTimedOut || err == wire.ErrTimeout
 }
 
-// End implements request.Out.
-func (x *http1Exchange) End(trailers *request.Head) error {
+// End implements request.ResponseWriter.
+func (x *http1Exchange) End(trailers *request.Header) error {
 	if x.chunked {
 		trailers = x.loc.Trailers.Append(&x.r, trailers)
 		x.out = http1.AppendLastChunk(x.out, trailers)
-		x.r.Reply.Trailers = trailers
+		x.r.Response.Trailers = trailers
 	}
-	x.r.Reply.Completed = true
+	x.r.Response.Completed = true
 	if !x.slow { // otherwise Flush may block, and the request counts until it returns
-		x.r.LeavePlaces()
+		x.r.ReleaseConnSlots()
 	}
 	return x.Flush()
 }
 
-// Interim implements request.Out; clients of HTTP/1.0 do not know such replies.
-func (x *http1Exchange) Interim(status int, h *request.Head) error {
+// WriteInterim implements request.ResponseWriter. HTTP/1.0 clients do not support 1xx responses.
+func (x *http1Exchange) WriteInterim(status int, h *request.Header) error {
 	if x.r.Version < request.HTTP11 {
 		return nil
 	}
 	if err := x.Flush(); err != nil {
 		return err
 	}
-	head := http1.AppendInterimHead(nil, status, h)
-	x.r.Reply.HeadSize += int64(len(head))
-	return x.send(head)
+	header := http1.AppendInterimHeader(nil, status, h)
+	x.r.Response.HeaderBytes += int64(len(header))
+	return x.writeConn(header)
 }
 
-// SendFile implements request.Out.
+// SendFile implements request.ResponseWriter.
 func (x *http1Exchange) SendFile(f *os.File, offset, n int64) error {
-	if x.r.Reply.NoBody || n == 0 {
+	if x.r.Response.NoBody || n == 0 {
 		return nil
 	}
-	if n <= int64(cap(x.out)-len(x.out)) || x.chunked || !x.c.Plain() {
+	if n <= int64(cap(x.out)-len(x.out)) || x.chunked || !x.c.IsPlaintext() {
 		return x.copyFile(x, f, offset, n)
 	}
 	sent, moved, err := x.c.SendFile(x.out, f, offset, n)
 	x.out = x.out[:0]
-	x.wrote(int64(sent)+moved, err)
-	x.r.Reply.BodySent += moved
+	x.recordWrite(int64(sent)+moved, err)
+	x.r.Response.BodySent += moved
 	return err
 }
 
-// Splice lets the kernel move n bytes of the body from an upstream's socket;
-// see wire.Socket.SpliceFrom. It moves nothing where the bytes must be seen.
-func (x *http1Exchange) Splice(src *wire.Socket, n int64, patience time.Duration) (done wire.Splicing) {
+// Splice moves n body bytes from an upstream socket inside the kernel; see wire.Socket.SpliceFrom. It moves nothing if
+// the data needs framing or encryption.
+func (x *http1Exchange) Splice(src *wire.Socket, n int64, timeout time.Duration) (res wire.SpliceResult) {
 	r := &x.r
-	if r.Reply.NoBody || x.chunked || !x.c.Plain() {
-		return done
+	if r.Response.NoBody || x.chunked || !x.c.IsPlaintext() {
+		return res
 	}
-	if done.Peer = x.Flush(); done.Peer != nil {
-		return done
+	if res.WriteErr = x.Flush(); res.WriteErr != nil {
+		return res
 	}
-	done = x.c.SpliceFrom(src, n, patience)
-	x.wrote(done.Moved, done.Peer)
-	r.Reply.BodySent += done.Moved
-	return done
+	res = x.c.SpliceFrom(src, n, timeout)
+	x.recordWrite(res.Moved, res.WriteErr)
+	r.Response.BodySent += res.Moved
+	return res
 }
 
-// stalledReply is what the log says of a client that has taken nothing for send_timeout.
-const stalledReply = "client timed out (110: Connection timed out) while sending to client"
+// msgSendTimeout is logged when send_timeout expires.
+const msgSendTimeout = "client timed out (110: Connection timed out) while sending to client"
 
-// errLeft ends a pause whose client has gone.
-var errLeft = errors.New("client prematurely closed connection")
+// errClientGone is returned when the client disconnects during a limit_rate delay.
+var errClientGone = errors.New("client prematurely closed connection")
 
-// unwatchedPause is so short that a client that leaves meanwhile may be noticed
-// at its end.
-const unwatchedPause = 20 * time.Millisecond
+// maxUnwatchedPause is the longest delay that does not watch for a client disconnect.
+const maxUnwatchedPause = 20 * time.Millisecond
 
-// Pause implements request.Out.
+// Pause implements request.ResponseWriter.
 func (x *http1Exchange) Pause(d time.Duration) error {
-	if err := x.Flush(); err != nil { // the head may still be held back
+	if err := x.Flush(); err != nil { // the header may still be buffered
 		return err
 	}
-	if d <= unwatchedPause {
+	if d <= maxUnwatchedPause {
 		time.Sleep(d)
 		return nil
 	}
-	left := make(chan struct{})
-	if err := x.c.front.pauses.Watch(&x.c.Socket, func() { close(left) }); err != nil {
+	disconnected := make(chan struct{})
+	if err := x.c.front.throttleWatcher.Watch(&x.c.Socket, func() { close(disconnected) }); err != nil {
 		return err
 	}
-	defer x.c.front.pauses.Unwatch(&x.c.Socket)
+	defer x.c.front.throttleWatcher.Unwatch(&x.c.Socket)
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
 	case <-t.C:
 		return nil
-	case <-left:
-		x.left = true
-		return errLeft
+	case <-disconnected:
+		x.clientGone = true
+		return errClientGone
 	}
 }
 
-// Watch implements request.Out.
-func (x *http1Exchange) Watch(gone func()) {
-	if err := x.c.front.watcher.Watch(&x.c.Socket, gone); err != nil {
+// Watch implements request.ResponseWriter.
+func (x *http1Exchange) Watch(onClose func()) {
+	if err := x.c.front.watcher.Watch(&x.c.Socket, onClose); err != nil {
 		x.r.LogError(errorlog.Alert, "epoll_ctl() failed ("+errno.Text(err)+")")
 	}
 }
 
-// Unwatch implements request.Out.
+// Unwatch implements request.ResponseWriter.
 func (x *http1Exchange) Unwatch() { x.c.front.watcher.Unwatch(&x.c.Socket) }
 
-// Tunnel implements request.Out.
+// Tunnel implements request.ResponseWriter.
 func (x *http1Exchange) Tunnel() (request.Tunnel, bool) {
-	x.loc.Filters.Head(&x.r)
-	o := http1.HeadOptions{Server: x.serverToken(), Date: x.c.front.clock.date()}
-	x.takeOut()
-	x.out = http1.AppendReplyHead(x.out, &x.r, &o)
-	x.r.Reply.HeadSent = true
-	x.r.Reply.HeadSize += int64(len(x.out))
+	x.loc.Filters.Header(&x.r)
+	o := http1.HeaderOptions{Server: x.serverToken(), Date: x.c.front.clock.date()}
+	x.acquireOutput()
+	x.out = http1.AppendResponseHeader(x.out, &x.r, &o)
+	x.r.Response.HeadersSent = true
+	x.r.Response.HeaderBytes += int64(len(x.out))
 	if err := x.Flush(); err != nil {
 		return nil, false
 	}
-	x.putOut()
+	x.releaseOutput()
 	x.gen.EnterTunnel()
 	x.tunnel = true
 	return &http1Tunnel{x}, true
 }
 
-// http1Tunnel is a client's connection after it left HTTP.
-type http1Tunnel struct{ j *http1Exchange }
+// http1Tunnel is a client connection that has switched protocols.
+type http1Tunnel struct{ x *http1Exchange }
 
-// Each implements request.Tunnel.
-func (t *http1Tunnel) Each(take func(p []byte) error, alive func() (until int64)) error {
-	x := t.j
+// ReadLoop implements request.Tunnel.
+func (t *http1Tunnel) ReadLoop(handle func(p []byte) error, deadline func() (until int64)) error {
+	x := t.x
 	if first := x.in[x.pos:x.end]; len(first) > 0 {
 		x.pos = x.end
-		if err := take(first); err != nil {
+		if err := handle(first); err != nil {
 			return err
 		}
 	}
-	return x.c.Each(take, alive)
+	return x.c.ReadLoop(handle, deadline)
 }
 
 // Write implements request.Tunnel.
-func (t *http1Tunnel) Write(p []byte) (int, error) { return t.j.c.Stream.Write(p) }
+func (t *http1Tunnel) Write(p []byte) (int, error) { return t.x.c.Stream.Write(p) }
 
 // Interrupt implements request.Tunnel.
-func (t *http1Tunnel) Interrupt() { t.j.c.Interrupt() }
+func (t *http1Tunnel) Interrupt() { t.x.c.Interrupt() }

@@ -10,19 +10,18 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// A connection of HTTP/1 waits for its next request, or for the rest of a head. Here are the limits of these waits, and what follows
-// when one ends without a request.
+// This file sets the timeouts while an HTTP/1 connection waits for its next request or the rest of a header, and
+// handles waits that end without a request.
 
-// probeAfter is how long a connection is idle before it is read from once
-// more: a client that ended its side together with its last request causes no
-// event. One that stays idle is parked then.
-const probeAfter = time.Second
+// idleProbeDelay is how long a connection is idle before it is read once more, because a FIN that arrived with the last
+// request triggers no event. A connection that is still idle is then parked.
+const idleProbeDelay = time.Second
 
-// prepareWait ends the callback's work: it sets the limits of the wait that follows.
+// prepareWait runs at the end of the read callback and sets the timeouts for the next wait.
 func (c *conn) prepareWait() step {
 	if now := wire.Now(); c.exchange.end > 0 {
-		c.awaitHead(now)
-	} else if park := c.awaitRequest(now); park {
+		c.prepareHeaderWait(now)
+	} else if park := c.prepareIdleWait(now); park {
 		return stepPark
 	}
 	if c.Rearm() != nil {
@@ -31,97 +30,97 @@ func (c *conn) prepareWait() step {
 	return stepRead
 }
 
-// awaitHead prepares the wait for the rest of a head, whose time runs from its first bytes.
-func (c *conn) awaitHead(now int64) {
+// prepareHeaderWait prepares to wait for the rest of a header. The timeout runs from its first bytes.
+func (c *conn) prepareHeaderWait(now int64) {
 	x := c.exchange
-	if x.began == 0 {
-		c.front.beginHead(x, now)
-		c.ReadWithin(now, c.address.Default.Conf.ClientHeaderTimeout)
+	if x.headerStart == 0 {
+		c.front.beginPartialHeader(x, now)
+		c.SetReadTimeout(now, c.address.Default.Conf.ClientHeaderTimeout)
 	}
-	c.OnPause(now, probeAfter, nil) // a FIN may have come with the last bytes
-	c.MarkPartial(x.began)
+	c.OnSlowRead(now, idleProbeDelay, nil) // a FIN may have arrived with the last data
+	c.MarkPartial(x.headerStart)
 }
 
-// awaitRequest prepares the wait for the next request: everything that only a request needs is given back. It is called again
-// when probeAfter has passed and nothing has come, and tells then that the connection is to be parked.
-func (c *conn) awaitRequest(now int64) (park bool) {
+// prepareIdleWait releases the per-request state and prepares to wait for the next request. If nothing arrives within
+// idleProbeDelay, it is called again and reports that the connection should be parked.
+func (c *conn) prepareIdleWait(now int64) (park bool) {
 	c.front.putExchange(c.exchange)
 	c.exchange = nil
 	if c.waiting {
-		park = c.Paused()
+		park = c.SlowReadFired()
 	} else {
 		c.waiting = true
-		c.IdleSince(now, c.requests > 0)
-		if c.requests > 0 { // else the time of the first one runs since the start
-			c.ReadWithin(now, c.keepFor)
+		c.SetIdleSince(now, c.requests > 0)
+		if c.requests > 0 { // the first request's timeout runs from the start of the connection
+			c.SetReadTimeout(now, c.keepaliveTimeout)
 		}
-		c.OnPause(now, probeAfter, nil)
-		park = c.cameSilent()
+		c.OnSlowRead(now, idleProbeDelay, nil)
+		park = c.silentSinceAccept()
 	}
 	c.MarkIdle()
 	return park
 }
 
-// cameSilent tells of a new connection that has waited for its first bytes already, in package listen. It is parked at once: a
-// goroutine for each of a flood of these would take more memory than all else that they do.
-func (c *conn) cameSilent() bool {
-	if c.requests > 0 || !c.Plain() {
+// silentSinceAccept reports whether a new connection has already waited for its first bytes in package listen. It is
+// then parked immediately: in a flood of such connections, goroutines would take most of the memory.
+func (c *conn) silentSinceAccept() bool {
+	if c.requests > 0 || !c.IsPlaintext() {
 		return false
 	}
 	accepted, ok := c.Stream.Conn().(*listen.Conn)
-	return ok && accepted.Waited() > 0
+	return ok && accepted.DeferredFor() > 0
 }
 
-// interrupted decides about a connection whose wait was ended.
-func (c *conn) interrupted(err error) step {
+// handleWaitError returns the next step after a wait was interrupted or failed.
+func (c *conn) handleWaitError(err error) step {
 	switch {
-	case err == wire.ErrInterrupted && c.stays():
+	case err == wire.ErrInterrupted && c.shouldKeepWaiting():
 		return stepRead
 	case err == wire.ErrTimeout && c.exchange != nil && c.exchange.end > 0:
-		c.headCutOff(408, "client timed out (110: Connection timed out)")
-	case err == wire.ErrTimeout && c.requests == 0 && !c.Hurried():
-		c.complain(errorlog.Info, "client timed out (110: Connection timed out) while waiting for request")
+		c.logIncompleteHeader(408, "client timed out (110: Connection timed out)")
+	case err == wire.ErrTimeout && c.requests == 0 && !c.AwaitingLastRequest():
+		c.logf(errorlog.Info, "client timed out (110: Connection timed out) while waiting for request")
 	}
 	return stepClose
 }
 
-// stays tells whether a connection that was woken goes on waiting. HTTP/2 asks its
-// client to leave instead.
-func (c *conn) stays() bool { return c.Stays(c.requests > 0 || c.shared, c.place) }
+// shouldKeepWaiting reports whether a woken HTTP/1 connection stays open. HTTP/2 sends GOAWAY instead.
+func (c *conn) shouldKeepWaiting() bool {
+	return c.ShouldKeepWaiting(c.requests > 0 || c.shared, c.bindCurrent)
+}
 
-// hungUp logs the request of a client that has gone, if one had begun.
-func (c *conn) hungUp(err error) {
+// handleDisconnect logs the partial request, if any, of a client that has disconnected.
+func (c *conn) handleDisconnect(err error) {
 	if c.exchange != nil && c.exchange.end > 0 && err == io.EOF {
-		c.headCutOff(400, "client prematurely closed connection")
+		c.logIncompleteHeader(400, "client prematurely closed connection")
 	}
 }
 
-// headCutOff logs a request of which only a part of the head came; there is
-// nobody to answer.
-func (c *conn) headCutOff(status int, reason string) {
-	g := c.front.acquire()
-	if !c.locate(g) {
-		g.Release() // the address was dropped, and its log with it
+// logIncompleteHeader logs a request whose header was never completed. No response is sent.
+func (c *conn) logIncompleteHeader(status int, reason string) {
+	g := c.front.acquireGeneration()
+	if !c.bind(g) {
+		g.Release() // a reload has removed its address and log
 		return
 	}
 	x := c.exchange
 	x.begin(c, g)
-	x.srv, x.loc = c.address.Default, c.address.Default.Own
+	x.srv, x.loc = c.address.Default, c.address.Default.DefaultLocation
 	r := &x.r
-	r.ServerName, r.Site = x.srv.Name, x.loc
-	// What there is of the head is for the logs; that it is not whole is known.
+	r.ServerName, r.Location = x.srv.Name, x.loc
+	// Parse the partial header for the logs, ignoring the result.
 	_, _ = http1.ParseRequest(r, x.in[:x.end], &c.address.Default.Limits)
-	doing := " while reading client request headers"
+	phase := " while reading client request headers"
 	if r.Line.Len() == 0 {
 		r.Line.End = uint32(x.end)
-		doing = " while reading client request line"
+		phase = " while reading client request line"
 	}
-	r.LogError(errorlog.Info, reason+doing)
-	r.Reply.Status = status
+	r.LogError(errorlog.Info, reason+phase)
+	r.Response.Status = status
 	if status == 408 {
 		c.reset = c.reset || x.loc.Conf.ResetTimedoutConnection
 	}
-	x.log()
+	x.logRequest()
 	g.Release()
 	x.gen = nil
 }

@@ -12,35 +12,33 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// http2Conn is a client's connection that speaks HTTP/2. Its goroutine reads
-// inside one callback, as with HTTP/1; the streams run on the balancer's
-// workers, which also write.
+// http2Conn is an HTTP/2 client connection. Its goroutine reads inside one Serve callback, as for HTTP/1. Streams run
+// on the Front's worker pool and do their own writing.
 type http2Conn struct {
 	*conn
-	core *http2.ServerConn
+	sc *http2.ServerConn
 
-	ready  func(fd uintptr) bool // m.readable, bound once
-	turnAt uint32                // how many requests it had made at its last turn
-	quiet  bool                  // since the wait began nothing has come or was in work
-	began  int64                 // wire.Now at the start
-	since  int64                 // wire.Now when what has not come whole began; 0: nothing
-	taken  uint64                // frames that had come then
-	leave  int64                 // wire.Now when the client was asked to leave; 0: it was not
-	over   bool
-	failed error // why it ended; nil: the client left, or was asked to
+	ready        func(fd uintptr) bool // m.onReadable, bound once
+	lastYield    uint32                // request count at the last yield
+	quiet        bool                  // no data or active stream since the wait began
+	startedAt    int64                 // wire.Now
+	partialSince int64                 // wire.Now when an incomplete frame or header block started, or 0
+	framesRead   uint64                // frames received at partialSince
+	drainStart   int64                 // wire.Now when draining started, or 0
+	done         bool
+	err          error // why it ended; nil after a disconnect or drain
 }
 
-// agreedHTTP2 tells whether the handshake has led to HTTP/2 (RFC 7301).
-func (c *conn) agreedHTTP2() bool {
+// negotiatedHTTP2 reports whether ALPN selected HTTP/2 (RFC 7301).
+func (c *conn) negotiatedHTTP2() bool {
 	info, ok := c.Info.TLS.(*cert.Info)
 	return ok && info.ALPN == "h2"
 }
 
-// startsHTTP2 tells whether the first bytes of a plain connection are the
-// preface of HTTP/2, which a client may send that knows that it is understood.
-// part: they could become it.
-func (c *conn) startsHTTP2(p []byte) (whole, part bool) {
-	if !c.mayPreface() {
+// matchHTTP2Preface reports whether a plaintext connection starts with the whole HTTP/2 preface (prior knowledge), or
+// with part of it.
+func (c *conn) matchHTTP2Preface(p []byte) (whole, part bool) {
+	if !c.allowsH2C() {
 		return false, false
 	}
 	n := min(len(p), len(http2.Preface))
@@ -48,45 +46,43 @@ func (c *conn) startsHTTP2(p []byte) (whole, part bool) {
 	return part && n == len(http2.Preface), part
 }
 
-// mayPreface tells whether the first bytes may be those of HTTP/2. Where they
-// are, what is no request line is taken for a bad preface, which gets no answer
-// (RFC 9113, 3.4).
-func (c *conn) mayPreface() bool {
+// allowsH2C reports whether the connection may start with the plaintext HTTP/2 preface. If so, an invalid request line
+// is treated as a bad preface and gets no response (RFC 9113, 3.4).
+func (c *conn) allowsH2C() bool {
 	return !c.address.TLS && (c.address.HTTP2 || c.address.Default.Conf.HTTP2.On)
 }
 
-// serveHTTP2 is the rest of a connection's life; first is what was read of it.
-// parked: another goroutine goes on with it.
+// serveHTTP2 serves the rest of the connection as HTTP/2. first is the data already read. If it returns true, the
+// connection is parked and another goroutine will resume it.
 func (c *conn) serveHTTP2(first []byte) (parked bool) {
 	m := newHTTP2Conn(c)
-	m.greet(first)
+	m.start(first)
 	return m.serve()
 }
 
-// serveAgain goes on with a connection that was parked.
-func (m *http2Conn) serveAgain() {
+// resume continues a parked connection.
+func (m *http2Conn) resume() {
 	parked := false
 	defer func() {
 		if !parked {
-			m.front.clients.Leave(&m.Conn)
+			m.front.clients.Remove(&m.Conn)
 		}
 	}()
-	defer m.survive()
+	defer m.recoverPanic()
 	parked = m.serve()
 }
 
-// newHTTP2Conn begins to speak HTTP/2 on a connection.
+// newHTTP2Conn switches a connection to HTTP/2.
 func newHTTP2Conn(c *conn) *http2Conn {
-	m := &http2Conn{conn: c, began: wire.Now()}
-	m.ready = m.readable
-	c.WriteWithin(m.server().Own.Conf.SendTimeout) // the handshake had a limit of its own
-	c.shared = true                                // other goroutines use it
-	m.core = http2.NewServerConn(m, m, &c.front.workers, c.address.HTTP2Limits(m.server()), c.Number)
+	m := &http2Conn{conn: c, startedAt: wire.Now()}
+	m.ready = m.onReadable
+	c.SetWriteTimeout(m.server().DefaultLocation.Conf.SendTimeout) // replaces the handshake's timeout
+	c.shared = true                                                // stream goroutines write to it
+	m.sc = http2.NewServerConn(m, m, &c.front.workers, c.address.HTTP2Limits(m.server()), c.Number)
 	return m
 }
 
-// server is the one of the name that led here, in the generation that the
-// connection was found a place in last.
+// server returns the server selected by SNI, or the default server, in the last generation bound.
 func (m *http2Conn) server() *site.Server {
 	if m.sni != nil {
 		return m.sni
@@ -94,62 +90,61 @@ func (m *http2Conn) server() *site.Server {
 	return m.address.Default
 }
 
-// greet takes in what was read of the connection, and sends the settings.
-func (m *http2Conn) greet(first []byte) {
-	if m.Leaving() {
-		m.core.Drain()
+// start processes the data already read and sends the server's SETTINGS.
+func (m *http2Conn) start(first []byte) {
+	if m.IsDraining() {
+		m.sc.Drain()
 	}
-	m.IdleSince(m.began, false)
-	m.MarkIdle() // it may be woken whenever its goroutine waits
+	m.SetIdleSince(m.startedAt, false)
+	m.MarkIdle() // it may be woken whenever the reader is waiting
 	m.receive(first)
 	if m.exchange != nil {
 		m.front.putExchange(m.exchange)
 		m.exchange = nil
 	}
-	m.core.Flush()
+	m.sc.Flush()
 	m.prepareWait(wire.Now())
 }
 
-// serve is the life of the connection, until it ends or is parked.
+// serve runs the read loop until the connection ends or is parked.
 func (m *http2Conn) serve() (parked bool) {
-	for !m.over {
+	for !m.done {
 		switch err := m.conn.Serve(m.ready); {
 		case err != nil:
-			m.waited(err)
-		case !m.over && m.park():
-			return true // another goroutine may have it already
+			m.handleWaitError(err)
+		case !m.done && m.park():
+			return true // another goroutine may already own it
 		}
 	}
-	m.core.Fail(m.failed)
-	m.core.Wait()
-	m.end()
+	m.sc.Fail(m.err)
+	m.sc.Wait()
+	m.shutdown()
 	return false
 }
 
-// park lets a connection that has been quiet for long wait without a goroutine;
-// false: it goes on as before.
+// park lets an idle connection wait without a goroutine. If it returns false, the caller keeps serving it.
 func (m *http2Conn) park() bool {
 	m.quiet = false
-	m.core.Trim()
-	if m.Park(m.front.watcher, m.serveAgain) {
+	m.sc.Trim()
+	if m.Park(m.front.watcher, m.resume) {
 		return true
 	}
 	m.prepareWait(wire.Now())
 	return false
 }
 
-// readable is the Serve callback; true leaves it, to end or to be parked.
-func (m *http2Conn) readable(fd uintptr) bool {
-	m.takeTurn()
-	input := m.server().Input // what is received may bring a later one
+// onReadable is the Serve callback. It returns true to close or park the connection.
+func (m *http2Conn) onReadable(fd uintptr) bool {
+	m.maybeYield()
+	input := m.server().HTTP2ReadBuffers // saved, because receive may bind a newer generation
 	buf := input.Get().(*[]byte)
-	for !m.over {
+	for !m.done {
 		n, err := m.ReadNow(fd, *buf)
 		if err == syscall.EAGAIN {
 			break
 		}
 		if err != nil {
-			m.over = true
+			m.done = true
 			break
 		}
 		m.receive((*buf)[:n])
@@ -158,125 +153,123 @@ func (m *http2Conn) readable(fd uintptr) bool {
 		}
 	}
 	input.Put(buf)
-	if m.over {
+	if m.done {
 		return true
 	}
-	m.core.Flush()
+	m.sc.Flush()
 	park := m.prepareWait(wire.Now())
 	if err := m.Rearm(); err != nil {
-		m.over = true
+		m.done = true
 	}
-	return m.over || park
+	return m.done || park
 }
 
 const (
-	// A connection waits for a turn after so many requests, and for so long at most.
-	requestsOfTurn = 32
-	turnWithin     = 20 * time.Millisecond
+	// A connection yields after this many requests, for at most this long.
+	requestsPerYield = 32
+	maxYieldTime     = 20 * time.Millisecond
 )
 
-// takeTurn lets replies that have come go before further requests. Else all that
-// the clients have sent would be in work at once under load, which is more than the
-// processor's caches hold, and costs an eighth more (h2-1k of the bench).
-func (m *http2Conn) takeTurn() {
-	if m.requests-m.turnAt < requestsOfTurn {
+// maybeYield lets upstream responses that have arrived be handled before more requests are read. Otherwise, under load,
+// all client requests would be active at once, which overflows the CPU caches and costs an eighth more (the h2-1k
+// benchmark).
+func (m *http2Conn) maybeYield() {
+	if m.requests-m.lastYield < requestsPerYield {
 		return
 	}
-	m.turnAt = m.requests
-	m.front.turns.Yield(turnWithin)
+	m.lastYield = m.requests
+	m.front.turns.Yield(maxYieldTime)
 }
 
-// receive hands bytes to the protocol.
+// receive passes data to the HTTP/2 server.
 func (m *http2Conn) receive(p []byte) {
 	m.quiet = false
-	if err := m.core.Receive(p); err != nil {
-		m.failed, m.over = err, true
+	if err := m.sc.Receive(p); err != nil {
+		m.err, m.done = err, true
 	}
 }
 
-// farewell is how long what an abusive client still sends is read, so that it
-// gets the GOAWAY before the connection is gone.
-const farewell = 200 * time.Millisecond
+// closeLingerTime is how long input is discarded before closing, so that an abusive client still receives the GOAWAY.
+const closeLingerTime = 200 * time.Millisecond
 
-// end closes the connection, after a line in the log where the client is at
-// fault.
-func (m *http2Conn) end() {
-	e, ok := errors.AsType[*http2.ConnError](m.failed)
+// shutdown closes the connection, logging any protocol error by the client.
+func (m *http2Conn) shutdown() {
+	e, ok := errors.AsType[*http2.ConnError](m.err)
 	if !ok || e.Reason == "" {
-		if m.Unneeded() { // its descriptor is wanted now
+		if m.ShouldShed() { // its descriptor is needed now, so do not linger
 			m.close(nil)
 			return
 		}
-		m.close(m.address.Default.Own)
+		m.close(m.address.Default.DefaultLocation)
 		return
 	}
 	level := errorlog.Info
 	if e.Code == http2.EnhanceYourCalm {
 		level = errorlog.Warn
 	}
-	m.complain(level, "%v while processing HTTP/2 connection", e)
+	m.logf(level, "%v while processing HTTP/2 connection", e)
 	if err := m.CloseWrite(); err == nil {
-		m.Discard(farewell, farewell)
+		m.Discard(closeLingerTime, closeLingerTime)
 	}
 	m.close(nil)
 }
 
-// Write implements http2.Wire, whose Offer and Pending are those of the wire.Stream.
+// Write implements http2.ServerTransport. TryWrite and Pending are promoted from wire.Stream.
 func (m *http2Conn) Write(p []byte) error {
 	_, err := m.conn.Stream.Write(p)
 	return err
 }
 
-// Active implements http2.Host.
-func (m *http2Conn) Active(active bool) {
+// SetActive implements http2.Handler.
+func (m *http2Conn) SetActive(active bool) {
 	if active {
-		m.NotIdle()
+		m.ClearIdleSince()
 	} else {
-		m.IdleSince(wire.Now(), true)
+		m.SetIdleSince(wire.Now(), true)
 	}
 }
 
-// Wake implements http2.Host.
+// Wake implements http2.Handler.
 func (m *http2Conn) Wake() { m.Interrupt() }
 
-// Refused implements http2.Host.
-func (m *http2Conn) Refused(reason string) {
-	m.complain(errorlog.Info, "%s while processing HTTP/2 connection", reason)
+// OnStreamError implements http2.Handler.
+func (m *http2Conn) OnStreamError(reason string) {
+	m.logf(errorlog.Info, "%s while processing HTTP/2 connection", reason)
 }
 
-// Open implements http2.Host.
-func (m *http2Conn) Open() *http2.ServerStream {
+// NewStream implements http2.Handler.
+func (m *http2Conn) NewStream() *http2.ServerStream {
 	c := m.conn
-	g := c.front.acquire()
-	if !c.locate(g) {
+	g := c.front.acquireGeneration()
+	if !c.bind(g) {
 		g.Release()
-		m.core.Drain()
+		m.sc.Drain()
 		return nil
 	}
 	c.requests++
 	x := c.front.http2Exchanges.Get().(*http2Exchange)
 	x.begin(c, g)
-	own := m.address.Default.Own
+	own := m.address.Default.DefaultLocation
 	if uint64(c.requests) >= uint64(own.Conf.KeepaliveRequests) ||
-		own.Conf.KeepaliveTime > 0 && c.front.clock.mono.Load()-wire.At(c.Start) >= int64(own.Conf.KeepaliveTime) {
-		m.core.Drain()
+		own.Conf.KeepaliveTime > 0 && c.front.clock.mono.Load()-wire.MonoTime(c.Start) >= int64(own.Conf.KeepaliveTime) {
+		m.sc.Drain()
 	}
 	return &x.stream
 }
 
-// Serve implements http2.Host.
-func (m *http2Conn) Serve(s *http2.ServerStream) { s.Job.(*http2Exchange).serve() }
+// Serve implements http2.Handler.
+func (m *http2Conn) Serve(s *http2.ServerStream) { s.UserData.(*http2Exchange).serve() }
 
-// Release implements http2.Host.
+// Release implements http2.Handler.
 func (m *http2Conn) Release(s *http2.ServerStream) {
-	x := s.Job.(*http2Exchange)
-	x.leave()
-	x.forget()
+	x := s.UserData.(*http2Exchange)
+	x.release()
+	x.clearRefs()
 	s.Trim()
 	m.front.http2Exchanges.Put(x)
 }
 
-// LimitsOf implements http2.Host.
-func (m *http2Conn) LimitsOf(authority string) *http2.Limits {
-	return m.address.HTTP2LimitsOf(authority)
+// LimitsFor implements http2.Handler.
+func (m *http2Conn) LimitsFor(authority string) *http2.Limits {
+	return m.address.HTTP2LimitsForHost(authority)
 }

@@ -17,279 +17,279 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// http2Exchange is everything that a request of HTTP/2 needs while it is in work.
+// http2Exchange is the state of an active HTTP/2 request.
 type http2Exchange struct {
 	exchange
 	stream http2.ServerStream
 
-	trailing bool // add_trailer has something for the reply
+	hasTrailers bool // add_trailer applies to the response
 }
 
 func newHTTP2Exchange() *http2Exchange {
 	x := &http2Exchange{}
-	x.stream.Request, x.stream.Job = &x.r, x
+	x.stream.Request, x.stream.UserData = &x.r, x
 	return x
 }
 
-// begin makes it ready for a request of the connection.
+// begin prepares x for a new request on c.
 func (x *http2Exchange) begin(c *conn, g *site.Generation) {
 	x.exchange.begin(c, g)
 	x.r.Out = x
 	x.r.Body.Source = x
-	x.trailing = false
+	x.hasTrailers = false
 }
 
-// serve takes one request through the chain and to the log.
+// serve runs one request through the phases and logs it.
 func (x *http2Exchange) serve() {
-	defer x.survive()
+	defer x.recoverPanic()
 	x.c.front.requests.Add(1)
-	x.count()
-	if bad := x.check(); bad != nil {
-		x.refuse(bad)
+	x.markActive()
+	if bad := x.validateRequest(); bad != nil {
+		x.rejectMalformed(bad)
 	} else {
 		x.handle()
 	}
-	if x.r.LimitConns != zone.Unasked {
-		x.stream.LeavePlaces()
+	if x.r.LimitConnStatus != zone.NotChecked {
+		x.stream.ReleaseConnLimits()
 	}
-	x.uncount()
+	x.markInactive()
 	x.finish()
 }
 
-// check looks at the head as a whole, by the rules of HTTP/1.
-func (x *http2Exchange) check() *request.Error {
+// validateRequest validates the headers as a whole, using the HTTP/1 rules.
+func (x *http2Exchange) validateRequest() *request.Error {
 	switch {
 	case x.stream.Malformed != "":
-		return refusal(400, x.stream.Malformed)
+		return clientError(400, x.stream.Malformed)
 	case x.stream.TooLarge:
-		return refusal(494, "client sent too large request while reading client request headers")
+		return clientError(494, "client sent too large request while reading client request headers")
 	}
-	if r := &x.r; r.Verb == request.VerbOptions && string(r.Head.Bytes(r.Target)) == "*" {
-		return refusal(400, "client sent invalid :path header: \"*\"") // as over HTTP/1, weir does not answer for all of itself
+	if r := &x.r; r.MethodID == request.MethodOptions && string(r.Header.Bytes(r.Target)) == "*" {
+		return clientError(400, "client sent invalid :path header: \"*\"") // "OPTIONS *" is unsupported, as in HTTP/1
 	}
 	return http1.CheckRequest(&x.r)
 }
 
-// finish writes the log and lets the generation go.
+// finish logs the request and releases its generation.
 func (x *http2Exchange) finish() {
 	r := &x.r
 	switch {
 	case x.tunnel:
-		_ = x.stream.Finish(true) // a client that has gone needs no end
-	case errors.Is(x.stream.Err(), http2.ErrStalled):
-		r.LogError(errorlog.Info, stalledReply)
-	case x.left:
-		r.LogError(errorlog.Info, errLeft.Error())
+		_ = x.stream.Finish(true) // fails only if the client is gone
+	case errors.Is(x.stream.Err(), http2.ErrClientTimeout):
+		r.LogError(errorlog.Info, msgSendTimeout)
+	case x.clientGone:
+		r.LogError(errorlog.Info, errClientGone.Error())
 	}
-	if r.Reply.Cancelled {
-		x.stream.BreakCode = http2.Cancel
+	if r.Response.Cancelled {
+		x.stream.ResetCode = http2.Cancel
 	}
-	r.Reply.Sent = x.stream.Sent()
+	r.Response.Sent = x.stream.Sent()
 	if x.loc != nil && x.loc.Conf.PostAction != "" {
-		_ = x.stream.Flush() // else the reply leaves behind the log; a client that has gone needs none
+		_ = x.stream.Flush() // otherwise the response would go out after the log; fails only if the client is gone
 	}
 	x.postAction()
-	x.log()
+	x.logRequest()
 	r.Body.Release()
-	x.leave()
+	x.release()
 }
 
-// survive keeps a fault in weir itself from ending more than the request that
-// met it.
-func (x *http2Exchange) survive() {
-	if fault := recover(); fault != nil {
-		x.c.front.log.Logf(errorlog.Alert, x.c.Number, "request given up after a fault in weir: %v\n%s", fault, debug.Stack())
-		x.uncount()
-		x.leave()
+// recoverPanic logs a panic and ends only this request.
+func (x *http2Exchange) recoverPanic() {
+	if panicValue := recover(); panicValue != nil {
+		x.c.front.log.Logf(errorlog.Alert, x.c.Number, "request given up after a fault in weir: %v\n%s", panicValue, debug.Stack())
+		x.markInactive()
+		x.release()
 	}
 }
 
 // Next implements request.BodySource.
 func (x *http2Exchange) Next() ([]byte, error) {
-	if x.r.Body.Expect {
-		x.r.Body.Expect = false
-		if err := x.Interim(100, nil); err != nil {
-			return nil, refusal(499, "client closed connection")
+	if x.r.Body.ExpectContinue {
+		x.r.Body.ExpectContinue = false
+		if err := x.WriteInterim(100, nil); err != nil {
+			return nil, clientError(499, "client closed connection")
 		}
 	}
 	x.stream.BodyTimeout = x.loc.Conf.ClientBodyTimeout
 	p, err := x.stream.Read()
 	switch {
 	case err == nil:
-		return p, x.checkSize(len(p))
+		return p, x.checkBodySize(len(p))
 	case err == io.EOF:
 		return nil, err
-	case err == http2.ErrStalled:
-		x.cutOff = true
-		return nil, refusal(408, "client timed out (110: Connection timed out)")
-	case err == http2.ErrCancelled: // by ourselves: the client waits for its answer
-		return nil, refusal(400, "body given up")
+	case err == http2.ErrClientTimeout:
+		x.requestTruncated = true
+		return nil, clientError(408, "client timed out (110: Connection timed out)")
+	case err == http2.ErrCancelled: // canceled by weir; the client still expects a response
+		return nil, clientError(400, "body given up")
 	}
 	if bad, ok := errors.AsType[*http2.StreamError](err); ok {
-		return nil, refusal(400, bad.Reason)
+		return nil, clientError(400, bad.Reason)
 	}
-	x.cutOff = true
-	return nil, refusal(400, "client prematurely closed stream")
+	x.requestTruncated = true
+	return nil, clientError(400, "client prematurely closed stream")
 }
 
-// Whole implements request.BodySource.
-func (x *http2Exchange) Whole() ([]byte, bool) {
+// ReadIfComplete implements request.BodySource.
+func (x *http2Exchange) ReadIfComplete() ([]byte, bool) {
 	if x.r.Body.Framing != request.FramingLength {
 		return nil, false
 	}
-	return x.stream.ReadWhole()
+	return x.stream.ReadBufferedBody()
 }
 
 // Cancel implements request.BodySource.
 func (x *http2Exchange) Cancel() { x.stream.CancelRead() }
 
-// Begin implements request.Out.
-func (x *http2Exchange) Begin() error {
-	x.finalize()
+// WriteHeader implements request.ResponseWriter.
+func (x *http2Exchange) WriteHeader() error {
+	x.finalizeHeader()
 	r := &x.r
-	p := &r.Reply
-	if x.stream.Connect && p.Status >= 200 && p.Status < 300 {
-		// To the client this would mean that the other protocol is spoken now.
+	p := &r.Response
+	if x.stream.ExtendedConnect && p.Status >= 200 && p.Status < 300 {
+		// The client would take a 2xx for a successful protocol switch.
 		p.Status, p.Reason = 502, nil
 	}
-	x.tune()
-	x.trailing = !p.NoBody && x.loc.Trailers.Any(p.Status)
-	o := http2.HeadOptions{
+	x.configureStream()
+	x.hasTrailers = !p.NoBody && x.loc.Trailers.AppliesTo(p.Status)
+	o := http2.HeaderOptions{
 		Server: x.serverToken(), Date: x.c.front.clock.date(),
-		End: p.NoBody || p.Length == 0 && !x.trailing,
+		EndStream: p.NoBody || p.Length == 0 && !x.hasTrailers,
 	}
 	if p.Date != nil {
 		o.Date = p.Date
 	}
 	if !p.LastModified.IsZero() {
-		o.LastModified = r.Arena().Keep(http1.AppendDate(r.Arena().Take(), p.LastModified))
+		o.LastModified = r.Arena().Commit(http1.AppendDate(r.Arena().Scratch(), p.LastModified))
 	}
 	out := x.loc.Filters.Body(r, x)
 	if x.mustAbort() {
 		return request.ErrEvaluation
 	}
 	r.Out = out
-	p.HeadSent = true
-	return x.stream.WriteHead(&o)
+	p.HeadersSent = true
+	return x.stream.WriteHeader(&o)
 }
 
-// mostHeld bounds what proxy_buffers may make a stream keep for its client: a
-// connection has many.
-const mostHeld = 256 << 10
+// maxStreamBuffer caps the per-stream buffer derived from proxy_buffers, because a connection has many streams.
+const maxStreamBuffer = 256 << 10
 
-// tune tells the stream what the location says of sending.
-func (x *http2Exchange) tune() {
+// configureStream applies the location's send settings to the stream.
+func (x *http2Exchange) configureStream() {
 	conf := x.loc.Conf
-	x.stream.SendTimeout, x.stream.Chunk = conf.SendTimeout, int(conf.HTTP2ChunkSize)
+	x.stream.SendTimeout, x.stream.ChunkSize = conf.SendTimeout, int(conf.HTTP2ChunkSize)
 	buffers := &conf.ProxySettings.Buffers
-	x.stream.Hold = min(buffers.Number*int(buffers.Size), mostHeld)
-	if r := &x.r; r.Reply.Status < 300 && !r.Reply.Close && !r.Body.Expect && !x.stream.Connect && conf.LingeringClose != config.LingeringOff {
-		x.stream.Linger = conf.LingeringTime // who is refused stops by itself
+	x.stream.BufferSize = min(buffers.Number*int(buffers.Size), maxStreamBuffer)
+	if r := &x.r; r.Response.Status < 300 && !r.Response.Close && !r.Body.ExpectContinue && !x.stream.ExtendedConnect && conf.LingeringClose != config.LingeringOff {
+		x.stream.Linger = conf.LingeringTime // a rejected client stops sending by itself
 	}
 }
 
-// last tells whether the body is complete with what was made of it.
-func (x *http2Exchange) last() bool {
-	p := &x.r.Reply
-	return p.Length >= 0 && p.BodySent >= p.Length && !x.trailing
+// bodyComplete reports whether the declared length has been written and no trailers follow.
+func (x *http2Exchange) bodyComplete() bool {
+	p := &x.r.Response
+	return p.Length >= 0 && p.BodySent >= p.Length && !x.hasTrailers
 }
 
-// Write implements request.Out.
+// Write implements request.ResponseWriter.
 func (x *http2Exchange) Write(p []byte) error {
-	if x.r.Reply.NoBody || len(p) == 0 {
+	if x.r.Response.NoBody || len(p) == 0 {
 		return nil
 	}
-	x.r.Reply.BodySent += int64(len(p))
-	return x.stream.Write(p, x.last())
+	x.r.Response.BodySent += int64(len(p))
+	return x.stream.Write(p, x.bodyComplete())
 }
 
-// Pause implements request.Out.
+// Pause implements request.ResponseWriter.
 func (x *http2Exchange) Pause(d time.Duration) error {
 	if err := x.Flush(); err != nil {
 		return err
 	}
-	if err := x.stream.Pause(d); err != nil {
-		x.left = true
-		return errLeft
+	if err := x.stream.Sleep(d); err != nil {
+		x.clientGone = true
+		return errClientGone
 	}
 	return nil
 }
 
-// Offer implements request.Out.
-func (x *http2Exchange) Offer(p []byte) (behind bool, err error) {
-	if x.r.Reply.NoBody || len(p) == 0 {
+// TryWrite implements request.ResponseWriter.
+func (x *http2Exchange) TryWrite(p []byte) (behind bool, err error) {
+	if x.r.Response.NoBody || len(p) == 0 {
 		return false, nil
 	}
-	x.r.Reply.BodySent += int64(len(p))
-	return x.stream.Offer(p, x.last())
+	x.r.Response.BodySent += int64(len(p))
+	return x.stream.WriteOrBuffer(p, x.bodyComplete())
 }
 
-// Push implements request.Out.
-func (x *http2Exchange) Push() (rest bool, err error) { return false, x.stream.Flush() }
+// TryFlush implements request.ResponseWriter.
+func (x *http2Exchange) TryFlush() (rest bool, err error) { return false, x.stream.Flush() }
 
-// Splice implements request.Out: bodies go in frames, which are made here.
-func (x *http2Exchange) Splice(*wire.Socket, int64, time.Duration) (done wire.Splicing) { return done }
+// Splice implements request.ResponseWriter. It moves nothing, because the body must be framed.
+func (x *http2Exchange) Splice(*wire.Socket, int64, time.Duration) (res wire.SpliceResult) {
+	return res
+}
 
-// Flush implements request.Out.
+// Flush implements request.ResponseWriter.
 func (x *http2Exchange) Flush() error {
 	return x.stream.Flush()
 }
 
-// End implements request.Out.
-func (x *http2Exchange) End(trailers *request.Head) error {
+// End implements request.ResponseWriter.
+func (x *http2Exchange) End(trailers *request.Header) error {
 	r := &x.r
-	if r.Reply.NoBody {
-		r.Reply.Completed = true
+	if r.Response.NoBody {
+		r.Response.Completed = true
 		return x.stream.Err()
 	}
-	if x.trailing || trailers != nil {
+	if x.hasTrailers || trailers != nil {
 		trailers = x.loc.Trailers.Append(r, trailers)
-		r.Reply.Trailers = trailers
+		r.Response.Trailers = trailers
 	}
 	err := x.stream.Finish(trailers == nil)
 	if err == nil && trailers != nil {
 		err = x.stream.WriteTrailers(trailers)
 	}
-	r.Reply.Completed = err == nil
+	r.Response.Completed = err == nil
 	return err
 }
 
-// Interim implements request.Out.
-func (x *http2Exchange) Interim(status int, h *request.Head) error {
+// WriteInterim implements request.ResponseWriter.
+func (x *http2Exchange) WriteInterim(status int, h *request.Header) error {
 	return x.stream.WriteInterim(status, h)
 }
 
-// SendFile implements request.Out.
+// SendFile implements request.ResponseWriter.
 func (x *http2Exchange) SendFile(f *os.File, offset, n int64) error {
-	if x.r.Reply.NoBody || n == 0 {
+	if x.r.Response.NoBody || n == 0 {
 		return nil
 	}
-	buf := x.c.front.outputs.Get().(*[]byte) // as large as the largest frame
-	defer x.c.front.outputs.Put(buf)
-	return request.CopyFile(x, f, offset, n, (*buf)[:outputSize])
+	buf := x.c.front.outputBuffers.Get().(*[]byte) // the size of the largest frame
+	defer x.c.front.outputBuffers.Put(buf)
+	return request.CopyFile(x, f, offset, n, (*buf)[:outputBufferSize])
 }
 
-// Watch implements request.Out.
-func (x *http2Exchange) Watch(gone func()) { x.stream.Watch(gone) }
+// Watch implements request.ResponseWriter.
+func (x *http2Exchange) Watch(onClose func()) { x.stream.Watch(onClose) }
 
-// Unwatch implements request.Out.
+// Unwatch implements request.ResponseWriter.
 func (x *http2Exchange) Unwatch() { x.stream.Unwatch() }
 
-// Tunnel implements request.Out: an upstream of HTTP/1 has switched protocols,
-// which a client that asked by extended CONNECT (RFC 8441) is told by 200.
+// Tunnel implements request.ResponseWriter. When an HTTP/1 upstream switches protocols, an extended CONNECT (RFC 8441) client gets
+// a 200.
 func (x *http2Exchange) Tunnel() (request.Tunnel, bool) {
-	if !x.stream.Connect {
+	if !x.stream.ExtendedConnect {
 		return nil, false
 	}
-	p := &x.r.Reply
+	p := &x.r.Response
 	p.Status, p.NoBody, p.Length = 200, false, -1
-	x.loc.Filters.Head(&x.r)
-	if p.Head != nil {
-		p.Head.SkipName([]byte("Sec-WebSocket-Accept"))
+	x.loc.Filters.Header(&x.r)
+	if p.Header != nil {
+		p.Header.SkipName([]byte("Sec-WebSocket-Accept"))
 	}
-	x.tune()
-	p.HeadSent = true
-	if err := x.stream.WriteHead(&http2.HeadOptions{Server: x.serverToken(), Date: x.c.front.clock.date()}); err != nil {
+	x.configureStream()
+	p.HeadersSent = true
+	if err := x.stream.WriteHeader(&http2.HeaderOptions{Server: x.serverToken(), Date: x.c.front.clock.date()}); err != nil {
 		return nil, false
 	}
 	if err := x.stream.Flush(); err != nil {
@@ -303,16 +303,16 @@ func (x *http2Exchange) Tunnel() (request.Tunnel, bool) {
 // http2Tunnel is a stream that carries another protocol.
 type http2Tunnel struct{ s *http2.ServerStream }
 
-// Each implements request.Tunnel.
-func (t *http2Tunnel) Each(take func(p []byte) error, alive func() (until int64)) error {
+// ReadLoop implements request.Tunnel.
+func (t *http2Tunnel) ReadLoop(handle func(p []byte) error, deadline func() (until int64)) error {
 	for {
-		p, err := t.s.ReadWithin(time.Duration(alive() - wire.Now()))
+		p, err := t.s.ReadWithTimeout(time.Duration(deadline() - wire.Now()))
 		switch {
 		case err == nil:
-			err = take(p)
+			err = handle(p)
 		case err == io.EOF:
 			return nil
-		case err == http2.ErrStalled && alive() > wire.Now():
+		case err == http2.ErrClientTimeout && deadline() > wire.Now():
 			continue
 		}
 		if err != nil {

@@ -9,100 +9,99 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// The goroutine of a connection of HTTP/2 waits for frames, also while streams are in work. Here are the limits of that wait, and what
-// follows when it ends without any.
+// The goroutine of an HTTP/2 connection waits for frames even while streams are active. This file sets the timeouts for
+// that wait and handles waits that end without data.
 
-// prepareWait sets how long the next wait may last, and tells whether the connection
-// is to be parked. Streams end without waking the reader, so it looks again after
-// each probeAfter: a connection that was quiet at the last look, too, is parked.
+// prepareWait sets the next read timeout and reports whether the connection should be parked. Streams end without
+// waking the reader, so it checks again every idleProbeDelay and parks a connection that was idle twice in a row.
 func (m *http2Conn) prepareWait(now int64) (park bool) {
-	st := m.core.State()
-	if m.over = m.over || st.Over; m.over {
+	st := m.sc.State()
+	if m.done = m.done || st.Done; m.done {
 		return false
 	}
 	switch {
 	case !st.Partial:
-		m.since = 0
-	case m.since == 0 || m.taken != st.Taken:
-		m.since, m.taken = now, st.Taken
+		m.partialSince = 0
+	case m.partialSince == 0 || m.framesRead != st.FramesRead:
+		m.partialSince, m.framesRead = now, st.FramesRead
 	}
 	if !st.Active {
-		m.IdleSince(now, m.requests > 0)
+		m.SetIdleSince(now, m.requests > 0)
 	}
-	m.ReadWithin(now, m.patience(now, &st))
+	m.SetReadTimeout(now, m.readTimeout(now, &st))
 	quiet := !st.Active && !st.Partial && !st.Draining
 	if quiet && m.quiet {
-		return m.Paused() // else it was woken before the time
+		return m.SlowReadFired() // false if it was woken early
 	}
 	m.quiet = quiet
-	m.OnPause(now, probeAfter, nil)
+	m.OnSlowRead(now, idleProbeDelay, nil)
 	return false
 }
 
-// patience is how long the next wait may last.
-func (m *http2Conn) patience(now int64, st *http2.State) time.Duration {
-	wait := m.address.Default.Own.Conf.KeepaliveTimeout
+// readTimeout returns the timeout for the next wait.
+func (m *http2Conn) readTimeout(now int64, st *http2.State) time.Duration {
+	wait := m.address.Default.DefaultLocation.Conf.KeepaliveTimeout
 	switch {
-	case m.since != 0:
-		wait = m.server().Conf.ClientHeaderTimeout - time.Duration(now-m.since)
-	case !st.Opened: // from the start, however often the wait is set anew
-		wait = m.server().Conf.ClientHeaderTimeout - time.Duration(now-m.began)
+	case m.partialSince != 0:
+		wait = m.server().Conf.ClientHeaderTimeout - time.Duration(now-m.partialSince)
+	case !st.HadRequest: // measured from the start, however often the wait is rearmed
+		wait = m.server().Conf.ClientHeaderTimeout - time.Duration(now-m.startedAt)
 	case !st.Active:
 		wait -= st.Idle
 	}
 	if st.Draining {
-		if m.leave == 0 {
-			m.leave = now
+		if m.drainStart == 0 {
+			m.drainStart = now
 		}
-		wait = min(wait, client.LeaveAfter-time.Duration(now-m.leave))
+		wait = min(wait, client.DrainGracePeriod-time.Duration(now-m.drainStart))
 	}
 	return max(wait, time.Millisecond)
 }
 
-// waited decides what the end of a wait means.
-func (m *http2Conn) waited(err error) {
+// handleWaitError handles a wait that was interrupted or failed.
+func (m *http2Conn) handleWaitError(err error) {
 	now := wire.Now()
 	switch {
 	case err == wire.ErrInterrupted:
-		m.woken()
+		m.handleWake()
 	case err == wire.ErrTimeout:
-		m.timedOut(now)
+		m.handleTimeout(now)
 	default:
-		m.over = true
+		m.done = true
 	}
-	if !m.over {
+	if !m.done {
 		m.prepareWait(now)
 	}
 }
 
-// woken looks why the wait was interrupted.
-func (m *http2Conn) woken() {
-	m.Woken()
-	if m.Unneeded() {
-		m.dismiss()
+// handleWake closes or drains a woken connection if necessary.
+func (m *http2Conn) handleWake() {
+	m.AckWake()
+	if m.ShouldShed() {
+		m.closeIdle()
 		return
 	}
-	if m.Leaving() || !m.place() {
-		m.core.Drain()
+	if m.IsDraining() || !m.bindCurrent() {
+		m.sc.Drain()
 	}
 }
 
-// timedOut looks what has lasted for too long.
-func (m *http2Conn) timedOut(now int64) {
-	st := m.core.State()
+// handleTimeout acts on whichever timeout has expired.
+func (m *http2Conn) handleTimeout(now int64) {
+	st := m.sc.State()
 	switch {
-	case st.Draining && m.leave != 0 && now-m.leave >= int64(client.LeaveAfter):
-		m.core.Depart()
-	case m.since != 0 && now-m.since >= int64(m.server().Conf.ClientHeaderTimeout):
-		m.complain(errorlog.Info, "client timed out (110: Connection timed out) while processing HTTP/2 connection")
-		m.dismiss()
-	case !st.Opened:
-		m.complain(errorlog.Info, "client timed out (110: Connection timed out) while waiting for request")
-		m.dismiss()
-	case !st.Active && st.Idle >= m.address.Default.Own.Conf.KeepaliveTimeout:
-		m.dismiss()
+	case st.Draining && m.drainStart != 0 && now-m.drainStart >= int64(client.DrainGracePeriod):
+		m.sc.FinishDrain()
+	case m.partialSince != 0 && now-m.partialSince >= int64(m.server().Conf.ClientHeaderTimeout):
+		m.logf(errorlog.Info, "client timed out (110: Connection timed out) while processing HTTP/2 connection")
+		m.closeIdle()
+	case !st.HadRequest:
+		m.logf(errorlog.Info, "client timed out (110: Connection timed out) while waiting for request")
+		m.closeIdle()
+	case !st.Active && st.Idle >= m.address.Default.DefaultLocation.Conf.KeepaliveTimeout:
+		m.closeIdle()
 	}
 }
 
-// dismiss ends a connection on which nothing is in work.
-func (m *http2Conn) dismiss() { m.failed, m.over = &http2.ConnError{Code: http2.NoError}, true }
+// closeIdle ends an idle connection with GOAWAY(NO_ERROR).
+func (m *http2Conn) closeIdle() { m.err, m.done = &http2.ConnError{Code: http2.NoError}, true }

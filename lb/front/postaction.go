@@ -2,23 +2,22 @@ package front
 
 import "github.com/weir-lb/weir/lb/request"
 
-// postAction leads a request whose client has its reply to the path that
-// `post_action` names, which can read of the reply what the log can. As in nginx
-// the log then tells that path, and its status in place of one below 300.
+// postAction redirects a finished request to the `post_action` path, which sees the same response variables as the
+// access log. As in nginx, the log then shows that path, and its status if the original was below 300.
 func (x *exchange) postAction() {
-	if x.loc == nil || x.loc.Conf.PostAction == "" || x.refused || x.tunnel {
+	if x.loc == nil || x.loc.Conf.PostAction == "" || x.malformed || x.tunnel {
 		return
 	}
 	r := &x.r
-	if !r.Body.Kept {
-		r.Body.GiveUp()
+	if !r.Body.Buffered {
+		r.Body.Discard()
 	}
-	reply := r.Reply
-	r.Out = request.Nowhere{}
-	x.follow(r.RedirectTo([]byte(x.loc.Conf.PostAction), nil))
-	r.LeavePlaces()
-	if reply.Status < 300 {
-		reply.Status = r.Reply.Status
+	response := r.Response
+	r.Out = request.DiscardWriter{}
+	x.runPhases(r.InternalRedirect([]byte(x.loc.Conf.PostAction), nil))
+	r.ReleaseConnSlots()
+	if response.Status < 300 {
+		response.Status = r.Response.Status
 	}
-	r.Reply, r.ErrStatus = reply, 0
+	r.Response, r.StatusOverride = response, 0
 }

@@ -14,53 +14,52 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// serve is the story of one connection: accept → handshake → requests. What
-// follows a handshake runs on a goroutine of its own, for a handshake takes a
-// stack several times as large as a connection needs that rests afterwards; the
-// goroutine that has it shakes hands with the next client.
+// serve handles one connection: accept → handshake → requests. After a TLS handshake it continues on a new goroutine,
+// because the handshake grows the stack to several times what an idle connection needs. The goroutine with the large
+// stack is reused for the next handshake.
 func (f *Front) serve(nc net.Conn, socket *listen.Socket) {
-	if f.other != nil && f.other(nc, socket) {
+	if f.serveOther != nil && f.serveOther(nc, socket) {
 		return
 	}
 	c, err := f.newConn(nc, socket)
 	if err != nil {
 		f.log.Logf(errorlog.Alert, 0, "%v", err)
 		_ = nc.Close() // it was never used
-		f.clients.Enter(nil)
+		f.clients.Add(nil)
 		return
 	}
-	if !f.clients.Enter(&c.Conn) {
+	if !f.clients.Add(&c.Conn) {
 		_ = c.Close() // it was never used
 		return
 	}
 	switch {
-	case !c.begin():
-		f.clients.Leave(&c.Conn)
+	case !c.setup():
+		f.clients.Remove(&c.Conn)
 	case c.Stream.TLS() != nil:
-		go c.converse()
+		go c.startServing()
 	default:
-		c.converse()
+		c.startServing()
 	}
 }
 
-// begin reads what comes before the first request: the PROXY header, and the
-// handshake. It returns false when the connection has ended.
-func (c *conn) begin() bool {
-	defer c.survive()
-	// The generation that accepts decides about TLS and the PROXY header.
-	g := c.front.acquire()
-	known := c.locate(g)
-	proxied := known && c.address.ProxyProtocol
-	secure := known && c.address.TLS
+// setup reads the PROXY header and performs the TLS handshake, if configured. It returns false if the connection has
+// been closed.
+func (c *conn) setup() bool {
+	defer c.recoverPanic()
+	// The generation at accept time determines whether TLS and the PROXY protocol are used.
+	g := c.front.acquireGeneration()
+	bound := c.bind(g)
+	proxied := bound && c.address.ProxyProtocol
+	secure := bound && c.address.TLS
 	g.Release()
-	if !known {
-		_ = c.Close() // its address was dropped while it was being accepted
+	if !bound {
+		_ = c.Close() // a reload removed its address during accept
 		return false
 	}
-	c.WriteWithin(c.address.Default.Own.Conf.SendTimeout)
+	c.SetWriteTimeout(c.address.Default.DefaultLocation.Conf.SendTimeout)
 	if proxied {
-		if err := c.ReadProxy(c.address.Default.Conf.ClientHeaderTimeout, c.place); err != nil {
-			c.proxyHeaderFailed(err)
+		if err := c.ReadProxyHeader(c.address.Default.Conf.ClientHeaderTimeout, c.bindCurrent); err != nil {
+			c.logProxyHeaderError(err)
 			c.close(nil)
 			return false
 		}
@@ -69,7 +68,7 @@ func (c *conn) begin() bool {
 		err := c.handshake()
 		c.countHandshake(err)
 		if err != nil {
-			c.handshakeFailed(err)
+			c.logHandshakeError(err)
 			c.close(nil)
 			return false
 		}
@@ -77,50 +76,50 @@ func (c *conn) begin() bool {
 	return true
 }
 
-// converse is the connection's life from its first request on.
-func (c *conn) converse() {
-	c.Begun()
-	c.ReadWithin(wire.Now(), c.address.Default.Conf.ClientHeaderTimeout)
-	c.converseOn()
+// startServing serves the connection from its first request on.
+func (c *conn) startServing() {
+	c.SetupDone()
+	c.SetReadTimeout(wire.Now(), c.address.Default.Conf.ClientHeaderTimeout)
+	c.serveLoop()
 }
 
-// step is what a connection of HTTP/1 does next.
+// step is the next action of an HTTP/1 connection.
 type step uint8
 
 const (
-	stepRead  step = iota // wait for requests, and serve those that are here whole
-	stepAside             // serve one that is not
-	stepPark              // go on waiting without a goroutine
-	stepHTTP2             // the client has begun with its preface
+	stepRead     step = iota // wait for requests and serve those that are fully buffered
+	stepBlocking             // serve a request that needs blocking reads
+	stepPark                 // keep waiting without a goroutine
+	stepHTTP2                // the client sent the HTTP/2 preface
 	stepClose
 )
 
-// converseOn serves requests, one after the other, and closes the connection;
-// or it parks it, to be called again when something comes.
-func (c *conn) converseOn() {
+// serveLoop serves requests in sequence and then closes the connection. If it parks the connection instead, it is
+// called again on resume.
+func (c *conn) serveLoop() {
 	parked := false
 	defer func() {
 		if !parked {
-			c.front.clients.Leave(&c.Conn)
+			c.front.clients.Remove(&c.Conn)
 		}
 	}()
-	defer c.survive()
-	if c.agreedHTTP2() {
+	defer c.recoverPanic()
+	if c.negotiatedHTTP2() {
 		parked = c.serveHTTP2(nil)
 		return
 	}
-	c.OnPause(wire.Now(), probeAfter, nil) // one that was unparked for nothing is parked again
+	c.OnSlowRead(wire.Now(), idleProbeDelay, nil) // park again after a spurious unpark
 	for next := stepRead; next != stepClose; {
 		switch next {
 		case stepRead:
-			next = c.serveInside()
-		case stepAside:
-			next = c.serveAside()
+			next = c.serveInCallback()
+		case stepBlocking:
+			next = c.serveBlocking()
 		case stepPark:
-			if parked = c.Park(c.front.watcher, c.converseOn); parked {
-				return // another goroutine may have it already
+			if parked = c.Park(c.front.watcher, c.serveLoop); parked {
+				return // another goroutine may already own it
 			}
-			c.OnPause(wire.Now(), probeAfter, nil) // to try again
+			c.OnSlowRead(wire.Now(), idleProbeDelay, nil) // retry parking later
 			next = stepRead
 		case stepHTTP2:
 			parked = c.serveHTTP2(c.exchange.in[:c.exchange.end])
@@ -129,106 +128,104 @@ func (c *conn) converseOn() {
 	}
 	var linger *site.Location
 	if c.exchange != nil {
-		linger = c.exchange.lingering()
+		linger = c.exchange.lingerLocation()
 		c.front.putExchange(c.exchange)
 		c.exchange = nil
 	}
 	c.close(linger)
 }
 
-// proxyHeaderFailed logs why it is not known for whom a connection stands.
-func (c *conn) proxyHeaderFailed(err error) {
+// logProxyHeaderError logs a failure to read the PROXY protocol header.
+func (c *conn) logProxyHeaderError(err error) {
 	switch {
-	case errors.Is(err, wire.ErrInterrupted): // the connection was not needed any more
+	case errors.Is(err, wire.ErrInterrupted): // closed as an idle connection
 	case errors.Is(err, wire.ErrTimeout), errors.Is(err, os.ErrDeadlineExceeded):
-		c.complain(errorlog.Info, "client timed out (110: Connection timed out) while reading PROXY protocol")
+		c.logf(errorlog.Info, "client timed out (110: Connection timed out) while reading PROXY protocol")
 	default:
-		c.complain(errorlog.Error, "broken header: %v while reading PROXY protocol", err)
+		c.logf(errorlog.Error, "broken header: %v while reading PROXY protocol", err)
 	}
 }
 
-// survive keeps a fault in weir itself from ending more than the connection
-// that met it.
-func (c *conn) survive() {
-	if fault := recover(); fault != nil {
-		c.front.log.Logf(errorlog.Alert, c.Number, "connection given up after a fault in weir: %v\n%s", fault, debug.Stack())
+// recoverPanic logs a panic and closes only this connection.
+func (c *conn) recoverPanic() {
+	if panicValue := recover(); panicValue != nil {
+		c.front.log.Logf(errorlog.Alert, c.Number, "connection given up after a fault in weir: %v\n%s", panicValue, debug.Stack())
 		_ = c.Close() // whatever state it is in
 		if c.exchange != nil {
-			c.exchange.uncount()
-			c.exchange.leave()
+			c.exchange.markInactive()
+			c.exchange.release()
 		}
 	}
 }
 
-// serveInside serves requests inside one read callback, which waits between them
-// and may last as long as the connection (see package wire).
-func (c *conn) serveInside() step {
-	c.inside = true
+// serveInCallback is the fast path. It serves requests inside one read callback, which may last for the life of the
+// connection (see package wire).
+func (c *conn) serveInCallback() step {
+	c.inCallback = true
 	err := c.Serve(c.ready)
-	c.inside = false
+	c.inCallback = false
 	if err == nil && c.next == stepPark {
 		return stepPark
 	}
 	c.MarkBusy()
 	if err != nil {
-		return c.interrupted(err)
+		return c.handleWaitError(err)
 	}
 	return c.next
 }
 
-// serveAside serves a request whose body is still to come, or that may leave
-// HTTP, outside of the callback, where its connection can be read; and those that
-// came together with it.
-func (c *conn) serveAside() step {
+// serveBlocking is the blocking path, outside the read callback. It serves a request whose body is incomplete or that
+// may switch protocols, and then any pipelined requests.
+func (c *conn) serveBlocking() step {
 	c.shared = true
 	if !c.serveRequest() {
 		return stepClose
 	}
-	c.ReadWithin(wire.Now(), 0) // the last limit may have passed; the callback sets the next
+	c.SetReadTimeout(wire.Now(), 0) // the old deadline may have passed; the callback sets the next one
 	return c.serveInput()
 }
 
-// readable is the callback of serveInside; false waits for bytes, true leaves it for c.next.
-func (c *conn) readable(fd uintptr) bool {
+// onReadable is the callback of serveInCallback. It returns false to keep waiting, or true to continue with c.next.
+func (c *conn) onReadable(fd uintptr) bool {
 	if c.next = c.readInput(fd); c.next == stepRead {
 		c.next = c.prepareWait()
 	}
 	return c.next != stepRead
 }
 
-// readInput reads all that has arrived, and serves it.
+// readInput reads all available data and serves the requests in it.
 func (c *conn) readInput(fd uintptr) step {
 	if c.exchange == nil {
-		c.exchange = c.front.takeExchange()
+		c.exchange = c.front.getExchange()
 	}
 	x := c.exchange
 	for {
-		room := x.room(c.address.MaxHead())
-		if room == nil {
-			return c.serveInput() // too large: parsing says how
+		space := x.headerReadSpace(c.address.MaxHeaderSize())
+		if space == nil {
+			return c.serveInput() // the header is too large; the parser reports which limit
 		}
-		n, err := c.ReadNow(fd, room)
+		n, err := c.ReadNow(fd, space)
 		if err == syscall.EAGAIN {
 			return stepRead
 		}
 		if err != nil {
-			c.hungUp(err)
+			c.handleDisconnect(err)
 			return stepClose
 		}
 		c.MarkBusy()
 		c.waiting = false
 		x.end += n
-		if next := c.serveInput(); next != stepRead || c.Drained(n, len(room)) {
+		if next := c.serveInput(); next != stepRead || c.Drained(n, len(space)) {
 			return next
 		}
 	}
 }
 
-// serveInput parses what has been read, and serves the requests that are whole.
+// serveInput parses the buffered input and serves the complete requests.
 func (c *conn) serveInput() step {
 	x := c.exchange
 	if c.requests == 0 {
-		switch whole, part := c.startsHTTP2(x.in[:x.end]); {
+		switch whole, part := c.matchHTTP2Preface(x.in[:x.end]); {
 		case whole:
 			return stepHTTP2
 		case part:
@@ -236,28 +233,28 @@ func (c *conn) serveInput() step {
 		}
 	}
 	for x.end > 0 {
-		g := c.front.acquire()
-		if !c.locate(g) {
+		g := c.front.acquireGeneration()
+		if !c.bind(g) {
 			g.Release()
 			return stepClose
 		}
 		x.begin(c, g)
 		n, bad := c.address.ParseRequest(&x.r, x.in[:x.end])
-		if n == 0 && bad == nil { // the rest of the head is still to come
+		if n == 0 && bad == nil { // the header is incomplete
 			c.requests--
 			g.Release()
 			return stepRead
 		}
 		if bad != nil {
-			x.accept(x.end) // what there is of it can be logged; nothing follows
-			x.cutOff = c.requests == 1 && bad.Status == 400 && len(x.r.Head.Fields) == 0 && c.mayPreface()
-			x.refuse(bad)
+			x.acceptHeader(x.end) // keep the input for logging; no further request is read
+			x.requestTruncated = c.requests == 1 && bad.Status == 400 && len(x.r.Header.Fields) == 0 && c.allowsH2C()
+			x.rejectMalformed(bad)
 			x.finish()
 			return stepClose
 		}
-		x.accept(n)
-		if !x.whole() {
-			return stepAside
+		x.acceptHeader(n)
+		if !x.isFullyBuffered() {
+			return stepBlocking
 		}
 		if !c.serveRequest() {
 			return stepClose
@@ -266,31 +263,30 @@ func (c *conn) serveInput() step {
 	return stepRead
 }
 
-// serveRequest takes one request through the chain and to the log. It returns
-// false when the connection ends.
+// serveRequest runs one request through the phases and logs it. It returns false if the connection must close.
 func (c *conn) serveRequest() bool {
 	x := c.exchange
-	x.count()
+	x.markActive()
 	x.handle()
-	x.uncount()
+	x.markInactive()
 	return x.finish()
 }
 
-// accept notes what of the input is the request's head, and readies its body.
-func (x *http1Exchange) accept(n int) {
+// acceptHeader takes the first n input bytes as the request header and sets up the body decoder.
+func (x *http1Exchange) acceptHeader(n int) {
 	r := &x.r
 	x.c.front.requests.Add(1)
-	r.Head.Buf = x.in[:n:n]
+	r.Header.Buf = x.in[:n:n]
 	x.pos = n
-	x.c.front.endHead(x)
+	x.c.front.endPartialHeader(x)
 	x.body.Reset(r.Body.Framing, r.Body.Length, &r.Body.Trailers, &x.c.address.Default.Limits)
 	r.Body.Source = x
 }
 
-// whole tells whether the request can be served without reading further.
-func (x *http1Exchange) whole() bool {
+// isFullyBuffered reports whether the request can be served without further reads.
+func (x *http1Exchange) isFullyBuffered() bool {
 	r := &x.r
-	if r.Head.Has(request.FieldUpgrade) || r.Verb == request.VerbConnect {
+	if r.Header.Has(request.HeaderUpgrade) || r.MethodID == request.MethodConnect {
 		return false
 	}
 	switch r.Body.Framing {
@@ -302,30 +298,30 @@ func (x *http1Exchange) whole() bool {
 	return false
 }
 
-// finish ends a request: its body's rest is read or given up, the log written,
-// the generation let go. It tells whether the connection can go on.
+// finish discards any unread body, logs the request and releases its generation. It reports whether the connection can
+// be reused.
 func (x *http1Exchange) finish() bool {
-	if x.left {
-		x.r.LogError(errorlog.Info, errLeft.Error())
+	if x.clientGone {
+		x.r.LogError(errorlog.Info, errClientGone.Error())
 	}
-	if x.stalled {
-		x.r.LogError(errorlog.Info, stalledReply)
-		x.timedOut()
+	if x.sendTimedOut {
+		x.r.LogError(errorlog.Info, msgSendTimeout)
+		x.markTimedOut()
 	}
-	x.putOut()
-	x.uncancel()
-	keep := x.keep && x.r.Reply.Completed && !x.r.Reply.Broken
-	if keep && !x.body.Done() {
-		keep = x.drain()
+	x.releaseOutput()
+	x.clearCancel()
+	keepalive := x.keepalive && x.r.Response.Completed && !x.r.Response.Aborted
+	if keepalive && !x.body.Done() {
+		keepalive = x.discardBody()
 	}
 	x.postAction()
-	x.log()
+	x.logRequest()
 	x.r.Body.Release()
-	x.c.reset, x.c.cut = x.c.reset || x.reset, x.r.Reply.Broken
-	x.leave()
-	if !keep {
+	x.c.reset, x.c.truncated = x.c.reset || x.reset, x.r.Response.Aborted
+	x.release()
+	if !keepalive {
 		return false
 	}
-	x.advance()
+	x.compactInput()
 	return true
 }

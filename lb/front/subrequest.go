@@ -9,155 +9,153 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// maxDepth is how many subrequests may be on their way, one for the other, as in
-// nginx.
-const maxDepth = 51
+// maxSubrequestDepth limits the nesting of subrequests, as in nginx.
+const maxSubrequestDepth = 51
 
-// subExchange is that of a subrequest. Its reply goes to whoever asked for it.
+// subExchange is the exchange of a subrequest. Its response goes to the caller instead of the client.
 type subExchange struct {
 	exchange
-	to request.Out // of the body; nil: only the head counts
+	bodyOut request.ResponseWriter // receives the body; nil if only the header is needed
 }
 
 // Subrequest implements request.Chain.
-func (x *exchange) Subrequest(path, args []byte, out request.Out) *request.Request {
+func (x *exchange) Subrequest(path, args []byte, out request.ResponseWriter) *request.Request {
 	r := &x.r
 	if r.Failed() {
 		return nil
 	}
-	if r.Depth == maxDepth {
+	if r.Depth == maxSubrequestDepth {
 		r.LogError(errorlog.Error, "subrequests cycle while processing \""+string(path)+"\"")
 		return nil
 	}
 	s := x.c.front.subrequests.Get().(*subExchange)
-	r.Lend(s)
+	r.Attach(s)
 	s.begin(x, path, args)
-	if s.to = out; out != nil {
-		s.r.Withheld |= request.RepresentationFields
+	if s.bodyOut = out; out != nil {
+		s.r.HiddenHeaders |= request.RepresentationHeaders
 	}
 	s.serve()
 	return &s.r
 }
 
-// begin makes s ready for a subrequest of x.
+// begin prepares s for a subrequest of x.
 func (s *subExchange) begin(x *exchange, path, args []byte) {
-	s.place(x.c, x.gen, x.address, x.sni)
+	s.initState(x.c, x.gen, x.address, x.sni)
 	s.srv = x.srv
-	x.r.Begin(&s.r, path, args)
+	x.r.InitSubrequest(&s.r, path, args)
 	s.r.Out, s.r.Chain = s, &s.exchange
 }
 
-// serve takes it through the phases and, where it is wished, to the log.
+// serve runs the subrequest through the phases and logs it if log_subrequest is on.
 func (s *subExchange) serve() {
 	s.enterServer()
-	s.follow(request.Reroute)
+	s.runPhases(request.Reroute)
 	if s.loc.Conf.LogSubrequest {
-		s.log()
-		s.r.Budget().ClearFailure() // a log line does not fail the parent
+		s.logRequest()
+		s.r.Budget().ClearFailure() // a logging failure must not fail the parent
 	}
 }
 
 // Request returns the subrequest, for request.ReleaseSubrequest.
 func (s *subExchange) Request() *request.Request { return &s.r }
 
-// GiveBack implements request.Lent.
-func (s *subExchange) GiveBack() {
+// Release implements request.Resource.
+func (s *subExchange) Release() {
 	f := s.c.front
-	s.r.GiveBack()
-	s.r.End()
-	s.forget()
-	s.to = nil
+	s.r.Release()
+	s.r.EndSubrequest()
+	s.clearRefs()
+	s.bodyOut = nil
 	f.subrequests.Put(s)
 }
 
-// Begin implements request.Out.
-func (s *subExchange) Begin() error {
-	s.finalize()
+// WriteHeader implements request.ResponseWriter.
+func (s *subExchange) WriteHeader() error {
+	s.finalizeHeader()
 	out := s.loc.Filters.Body(&s.r, s)
 	if s.mustAbort() {
 		return request.ErrEvaluation
 	}
-	s.r.Out, s.r.Reply.HeadSent = out, true
+	s.r.Out, s.r.Response.HeadersSent = out, true
 	return nil
 }
 
-// mostUnwanted is how much of a body that nobody wants is read to its end, so that
-// the upstream's connection can be used again.
-const mostUnwanted = 64 << 10
+// maxDiscardBytes is how much of an unwanted body is read so that the upstream connection can be reused.
+const maxDiscardBytes = 64 << 10
 
-// passes counts n bytes of the body; false where they go no further.
-func (s *subExchange) passes(n int64) (bool, error) {
-	p := &s.r.Reply
+// shouldForward counts n body bytes and reports whether to forward them.
+func (s *subExchange) shouldForward(n int64) (bool, error) {
+	p := &s.r.Response
 	if p.NoBody || n == 0 {
 		return false, nil
 	}
-	if p.BodySent += n; s.to == nil && p.BodySent > mostUnwanted {
-		return false, request.ErrLeft
+	if p.BodySent += n; s.bodyOut == nil && p.BodySent > maxDiscardBytes {
+		return false, request.ErrClientClosed
 	}
-	return s.to != nil, nil
+	return s.bodyOut != nil, nil
 }
 
-// Write implements request.Out.
+// Write implements request.ResponseWriter.
 func (s *subExchange) Write(p []byte) error {
-	if on, err := s.passes(int64(len(p))); !on {
+	if forward, err := s.shouldForward(int64(len(p))); !forward {
 		return err
 	}
-	return s.to.Write(p)
+	return s.bodyOut.Write(p)
 }
 
-// Offer implements request.Out.
-func (s *subExchange) Offer(p []byte) (behind bool, err error) {
-	if on, err := s.passes(int64(len(p))); !on {
+// TryWrite implements request.ResponseWriter.
+func (s *subExchange) TryWrite(p []byte) (behind bool, err error) {
+	if forward, err := s.shouldForward(int64(len(p))); !forward {
 		return false, err
 	}
-	return s.to.Offer(p)
+	return s.bodyOut.TryWrite(p)
 }
 
-// SendFile implements request.Out.
+// SendFile implements request.ResponseWriter.
 func (s *subExchange) SendFile(f *os.File, offset, n int64) error {
-	if on, err := s.passes(n); !on {
+	if forward, err := s.shouldForward(n); !forward {
 		return err
 	}
-	return s.to.SendFile(f, offset, n)
+	return s.bodyOut.SendFile(f, offset, n)
 }
 
-// Splice implements request.Out: the body becomes a part of another one.
-func (*subExchange) Splice(*wire.Socket, int64, time.Duration) (done wire.Splicing) { return done }
+// Splice implements request.ResponseWriter. It moves nothing, because the body becomes part of another response.
+func (*subExchange) Splice(*wire.Socket, int64, time.Duration) (res wire.SpliceResult) { return res }
 
-// Flush implements request.Out. What is not here yet of a body that nobody wants is
-// not waited for.
+// Flush implements request.ResponseWriter. For an unwanted body it returns an error, so that the caller does not wait for the
+// rest.
 func (s *subExchange) Flush() error {
-	if s.to == nil {
-		return request.ErrLeft
+	if s.bodyOut == nil {
+		return request.ErrClientClosed
 	}
-	return s.to.Flush()
+	return s.bodyOut.Flush()
 }
 
-// Push implements request.Out.
-func (s *subExchange) Push() (rest bool, err error) {
-	if s.to == nil {
-		return false, request.ErrLeft
+// TryFlush implements request.ResponseWriter.
+func (s *subExchange) TryFlush() (rest bool, err error) {
+	if s.bodyOut == nil {
+		return false, request.ErrClientClosed
 	}
-	return s.to.Push()
+	return s.bodyOut.TryFlush()
 }
 
-// Pause implements request.Out.
+// Pause implements request.ResponseWriter.
 func (s *subExchange) Pause(d time.Duration) error { return s.r.Parent.Out.Pause(d) }
 
-// End implements request.Out: what the body is a part of goes on.
-func (s *subExchange) End(*request.Head) error {
-	s.r.Reply.Completed = true
+// End implements request.ResponseWriter. The parent's response continues.
+func (s *subExchange) End(*request.Header) error {
+	s.r.Response.Completed = true
 	return nil
 }
 
-// Interim implements request.Out: such replies are for clients.
-func (*subExchange) Interim(int, *request.Head) error { return nil }
+// WriteInterim implements request.ResponseWriter. 1xx responses to subrequests are dropped.
+func (*subExchange) WriteInterim(int, *request.Header) error { return nil }
 
-// Watch implements request.Out: the client is the parent's.
-func (s *subExchange) Watch(gone func()) { s.r.Parent.Out.Watch(gone) }
+// Watch implements request.ResponseWriter by watching the parent's client.
+func (s *subExchange) Watch(onClose func()) { s.r.Parent.Out.Watch(onClose) }
 
-// Unwatch implements request.Out.
+// Unwatch implements request.ResponseWriter.
 func (s *subExchange) Unwatch() { s.r.Parent.Out.Unwatch() }
 
-// Tunnel implements request.Out: no part of a reply can leave HTTP.
+// Tunnel implements request.ResponseWriter. A subrequest cannot switch protocols.
 func (*subExchange) Tunnel() (request.Tunnel, bool) { return nil, false }

@@ -7,8 +7,8 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// logged returns an exchange whose log lines are kept.
-func logged(lines *[]string) *exchange {
+// newLoggingExchange returns an exchange that appends its log lines to lines.
+func newLoggingExchange(lines *[]string) *exchange {
 	log := errorlog.NewFunc(errorlog.Warn, func(_ errorlog.Level, _ uint64, line string) { *lines = append(*lines, line) })
 	c := &conn{front: &Front{log: log}}
 	x := &exchange{c: c}
@@ -16,38 +16,37 @@ func logged(lines *[]string) *exchange {
 	return x
 }
 
-// Copies that a slow mirror holds up cannot fill the memory.
+// A slow mirror cannot make mirrored requests exhaust memory.
 func TestMirrorsAreBounded(t *testing.T) {
 	t.Parallel()
 	var lines []string
-	x := logged(&lines)
-	x.c.front.mirrored.Store(mostMirrored)
+	x := newLoggingExchange(&lines)
+	x.c.front.mirrorBytes.Store(maxMirrorBytes)
 	x.Mirror([]byte("/copy"), true)
 	want := `the request is not copied to "/copy", since too many copies are under way: what answers them is too slow, client: , server: `
-	if held := x.c.front.mirrored.Load(); held != mostMirrored || !slices.Equal(lines, []string{want}) {
+	if held := x.c.front.mirrorBytes.Load(); held != maxMirrorBytes || !slices.Equal(lines, []string{want}) {
 		t.Errorf("%d bytes held, logged %q", held, lines)
 	}
 }
 
-// A copy that meets a fault in weir ends nothing but itself. Here it finds no memory,
-// which no code expects.
-func TestFaultsOfMirrorsAreSurvived(t *testing.T) {
+// A panic in a mirrored request ends only that request. Here the panic is caused by an uninitialized subrequest pool.
+func TestMirrorPanicIsRecovered(t *testing.T) {
 	t.Parallel()
 	var lines []string
-	x := logged(&lines)
-	x.c.front.mirrored.Store(5)
-	x.mirror([]byte("/copy"), 5)
-	if held := x.c.front.mirrored.Load(); held != 0 || len(lines) != 1 {
+	x := newLoggingExchange(&lines)
+	x.c.front.mirrorBytes.Store(5)
+	x.serveMirror([]byte("/copy"), 5)
+	if held := x.c.front.mirrorBytes.Load(); held != 0 || len(lines) != 1 {
 		t.Errorf("%d bytes held, logged %q", held, lines)
 	}
 }
 
-// As in nginx, the 52nd subrequest within another is refused.
-func TestSubrequestsEnd(t *testing.T) {
+// As in nginx, the 52nd nested subrequest is rejected.
+func TestSubrequestDepthLimit(t *testing.T) {
 	t.Parallel()
 	var lines []string
-	x := logged(&lines)
-	x.r.Depth = maxDepth
+	x := newLoggingExchange(&lines)
+	x.r.Depth = maxSubrequestDepth
 	if s := x.Subrequest([]byte("/again"), nil, nil); s != nil || len(lines) != 1 || lines[0] != `subrequests cycle while processing "/again", client: , server: ` {
 		t.Errorf("%v, logged %q", s, lines)
 	}

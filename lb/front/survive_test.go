@@ -8,13 +8,13 @@ import (
 	"github.com/weir-lb/weir/lb/site"
 )
 
-// A request that meets a fault in weir is no longer one in work, and lets its
-// generation go. Here it has no address, which no code expects.
-func TestFaultsLeaveNoRequestInWork(t *testing.T) {
+// A request that panics no longer counts as active and releases its generation. Here the panic is caused by a missing
+// address.
+func TestPanicReleasesRequest(t *testing.T) {
 	t.Parallel()
 	for name, serve := range map[string]func(c *conn, g *site.Generation){
 		"HTTP/1": func(c *conn, g *site.Generation) {
-			defer c.survive()
+			defer c.recoverPanic()
 			c.exchange = newHTTP1Exchange()
 			c.exchange.c, c.exchange.gen = c, g
 			c.serveRequest()
@@ -34,7 +34,7 @@ func TestFaultsLeaveNoRequestInWork(t *testing.T) {
 			t.Fatal(err)
 		}
 		g := site.New(1, func() {})
-		g.Hold()
+		g.Retain()
 		serve(c, g)
 		g.Release()
 		select {
@@ -42,7 +42,7 @@ func TestFaultsLeaveNoRequestInWork(t *testing.T) {
 		default:
 			t.Errorf("%s: the generation is held for ever", name)
 		}
-		if n := c.front.busy.Load(); n != 0 || faults != 1 {
+		if n := c.front.activeRequests.Load(); n != 0 || faults != 1 {
 			t.Errorf("%s: %d requests in work after %d faults", name, n, faults)
 		}
 	}

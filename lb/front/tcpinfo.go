@@ -5,8 +5,7 @@ import (
 	"unsafe"
 )
 
-// TCPInfo tells how the kernel sees the client's connection, for the variables
-// `$tcpinfo_…`.
+// TCPInfo returns the TCP_INFO of the client connection, for the `$tcpinfo_…` variables.
 func (x *exchange) TCPInfo() (info syscall.TCPInfo, ok bool) {
 	conn, ok := x.c.Socket.Conn().(syscall.Conn)
 	if !ok {

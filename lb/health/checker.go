@@ -11,27 +11,26 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// Prober asks a peer how it is. One Prober asks many peers at a time.
+// Prober probes peers. It must be safe for concurrent use.
 type Prober interface {
-	// Probe returns what came of one question; it ends early with ctx.
-	Probe(ctx context.Context, p *Place) Finding
+	// Probe runs one probe and returns its result. It returns early if ctx is done.
+	Probe(ctx context.Context, p *Endpoint) Result
 }
 
-// Check is one health_check line, made ready.
+// Check is a compiled health_check directive.
 type Check struct {
-	Key  string // checks of equal keys go on over a reload where they were
-	Name string // for the log: the name of the match block
-	// Asked tells the log what is asked.
-	Asked string
+	Key  string // a check with the same key keeps its state across a reload
+	Name string // name of the match block, for the log
+	// Description describes the probe for the log.
+	Description string
 
 	Interval, Jitter time.Duration
 	Fails, Passes    int
 	Mandatory        bool
-	Local            bool // every node checks for itself, whatever others say
-	// Persistent lets a peer that was healthy before a reload go on so under a
-	// check that is another one than before.
+	Local            bool // every node checks independently and ignores other nodes' reports
+	// Persistent keeps a healthy peer healthy across a reload that changes the check.
 	Persistent    bool
-	Port          uint16 // 0: that of the peer
+	Port          uint16 // 0 means the peer's port
 	KeepaliveTime time.Duration
 	Prober        Prober
 }
@@ -42,172 +41,169 @@ type Plan struct {
 	Checks   []*Check
 }
 
-// Options are what a Checker needs.
+// Options configures a Checker.
 type Options struct {
 	Log *errorlog.Logger
-	// Report hears what this node says of a peer, whenever that changes, when
-	// requests fail there, and when another node wants to know; nil: nobody
-	// does. It must not wait.
+	// Report, if not nil, receives this node's report on a peer when it changes, when requests to the peer fail, and
+	// when another node asks for it. It must not block.
 	Report func(Report)
 }
 
-// Checker checks the peers of upstreams. All its methods may be called by many
-// goroutines, but for Apply.
+// Checker checks the peers of upstreams. All methods except Apply are safe for concurrent use.
 type Checker struct {
 	o      Options
 	boot   uint64
 	ctx    context.Context
 	cancel context.CancelFunc
-	wake   chan struct{} // holds one word that the queue has a new head
-	all    sync.WaitGroup
+	wake   chan struct{} // signals that the queue's first task has changed
+	wg     sync.WaitGroup
 
-	suspects chan upstream.PeerID // where requests have failed
+	suspects chan upstream.PeerID // peers with failed requests
 
-	mu     sync.Mutex
-	groups map[config.UpstreamKey]*group // by upstream
-	queue  queue
-	seq    uint64 // of reports
-	number int    // of targets so far
-	closed bool
-	// firstAt is when the next new target may be probed.
-	firstAt time.Time
+	mu         sync.Mutex
+	groups     map[config.UpstreamKey]*checkedUpstream // by upstream
+	queue      taskQueue
+	seq        uint64 // sequence number of the last report
+	numTargets int    // probe tasks created so far
+	closed     bool
+	// nextFirstProbe is the earliest time at which the next new task may run.
+	nextFirstProbe time.Time
 
-	nodes    nodeList
-	received received
-	budget   budget     // of probes on doubt
-	sweepAt  time.Time  // when silent nodes are looked for
-	stale    bool       // there was one the last time
-	settled  time.Time  // when those who share have been heard, if they say anything
-	doubted  []*subject // that this node reported though it does not check them
-	held     []*subject // each once
+	nodes          nodeList
+	received       reportStore
+	budget         rateLimiter    // rate limit for verification probes
+	sweepAt        time.Time      // next scan for silent nodes
+	hadStaleNode   bool           // the last scan found a silent node
+	settleDeadline time.Time      // when reports should have arrived after a membership change
+	suspected      []*checkedPeer // peers that this node reported as suspect but does not check
+	damped         []*checkedPeer // peers held down by flap damping, without duplicates
 }
 
-// group is an upstream under check.
-type group struct {
+// checkedUpstream is an upstream that has health checks.
+type checkedUpstream struct {
 	upstream *upstream.Upstream
 	checks   []*Check
-	subjects map[upstream.PeerID]*subject
+	peers    map[upstream.PeerID]*checkedPeer
 	stop     chan struct{}
-	round    uint64 // how often its peers were looked at
+	round    uint64 // number of syncPeers calls
 }
 
-// subject is a peer under check.
-type subject struct {
-	group   *group
-	id      upstream.PeerID
-	key     uint64
-	peer    *upstream.Peer
-	twins   []*upstream.Peer // of equal server lines
-	round   uint64           // of the group, when the peer was there last
-	targets []*target
+// checkedPeer is the health check state of one peer.
+type checkedPeer struct {
+	group      *checkedUpstream
+	id         upstream.PeerID
+	key        uint64
+	peer       *upstream.Peer
+	duplicates []*upstream.Peer // peers of identical server lines
+	round      uint64           // the last round in which the peer was present
+	targets    []*probeTask
 
 	probers  probers
 	assigned bool // this node is one of the probers
-	extra    bool // it checks though it is not: it doubts what the others say
+	extra    bool // this node checks temporarily, although it is not assigned
 
-	own      Status    // what the checks here say
-	ownSince time.Time // since when
-	passedAt time.Time // when one passed last
-	report   Report    // what was told to others last
+	local      Status // result of this node's checks
+	localSince time.Time
+	passedAt   time.Time // time of the last passed probe
+	report     Report    // last report sent to other nodes
 
-	nodes      Status    // what the nodes conclude
-	nodesSince time.Time // since when
-	agreed     bool      // own was StatusDown, too, while nodes is
-	steadiness steadiness
+	cluster       Status // combined result of all probers
+	clusterSince  time.Time
+	confirmedDown bool // local was also StatusDown since cluster became StatusDown
+	damping       flapDamping
 
-	verdict   upstream.Verdict
-	since     time.Time // of verdict
-	reason    Reason    // of verdict
-	failure   string    // what a check here found last that failed
-	suspectAt time.Time // when somebody said last that the peer may be ill
+	health      upstream.HealthStatus
+	since       time.Time // when health last changed
+	reason      Reason    // reason for health
+	lastFailure string    // description of the last failed local probe
+	suspectAt   time.Time // when the peer was last reported as suspect
 }
 
-// target is one check of one peer.
-type target struct {
-	subject *subject
-	check   *Check
-	place   *Place // nil while the node does not ask
-	tally   tally
-	due     time.Time
-	index   int // in the queue; -1: it is not there
-	busy    bool
-	gone    bool
-	begun   time.Time
-	spread  bool // the second probe is over
-	rush    bool // while the status changes, probes come as fast as may be
-	again   bool // a probe is wanted that begins after the one on its way
-	asked   bool // another node waits for the result, whatever it is
-	vouches bool // the last probe passed, and began after the peer was last disabled
-	number  int
-	counts  Counts
+// probeTask is one check of one peer.
+type probeTask struct {
+	peer                *checkedPeer
+	check               *Check
+	endpoint            *Endpoint // nil while this node is not probing
+	tally               tally
+	due                 time.Time
+	index               int // index in the queue, or -1
+	busy                bool
+	canceled            bool
+	startedAt           time.Time
+	staggered           bool // the phase offset was applied to the second probe
+	urgent              bool // probe as fast as allowed while the status is changing
+	repeat              bool // start another probe after the running one
+	reportRequested     bool // another node awaits the result, even if it is unchanged
+	passedSinceDisabled bool // the last probe passed, and began after the peer was last disabled
+	number              int
+	counts              Counts
 }
 
-// NewChecker returns a checker without work.
+// NewChecker returns a running Checker with no checks.
 func NewChecker(o Options) *Checker {
 	ctx, cancel := context.WithCancel(context.Background())
 	c := &Checker{
-		o: o, boot: uint64(time.Now().UnixNano()), ctx: ctx, cancel: cancel, wake: make(chan struct{}, 1), groups: map[config.UpstreamKey]*group{},
-		suspects: make(chan upstream.PeerID, mostSuspects), nodes: newNodeList(Nodes{}),
+		o: o, boot: uint64(time.Now().UnixNano()), ctx: ctx, cancel: cancel, wake: make(chan struct{}, 1), groups: map[config.UpstreamKey]*checkedUpstream{},
+		suspects: make(chan upstream.PeerID, maxPendingSuspects), nodes: newNodeList(Nodes{}),
 	}
-	c.all.Add(1)
+	c.wg.Add(1)
 	go c.run()
 	return c
 }
 
-// Apply replaces all that is checked. What stays under an equal check keeps
-// what was found about it; whatever is no longer checked counts as usable.
+// Apply replaces the set of checks. Peers keep their results for unchanged checks, and peers that are no longer checked
+// become usable.
 func (c *Checker) Apply(plans []Plan) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return
 	}
-	stay := map[config.UpstreamKey]bool{}
+	remaining := map[config.UpstreamKey]bool{}
 	for _, p := range plans {
 		name := p.Upstream.Key()
-		stay[name] = true
+		remaining[name] = true
 		g := c.groups[name]
-		if g != nil && g.upstream != p.Upstream { // it was gone in between
-			c.drop(name)
+		if g != nil && g.upstream != p.Upstream { // the upstream was removed and recreated
+			c.removeUpstream(name)
 			g = nil
 		}
 		if g == nil {
-			g = &group{upstream: p.Upstream, subjects: map[upstream.PeerID]*subject{}, stop: make(chan struct{})}
+			g = &checkedUpstream{upstream: p.Upstream, peers: map[upstream.PeerID]*checkedPeer{}, stop: make(chan struct{})}
 			c.groups[name] = g
-			c.all.Add(1)
-			go c.follow(g)
+			c.wg.Add(1)
+			go c.watchPeers(g)
 		}
 		g.checks = p.Checks
-		g.upstream.Suspects(c.suspects)
-		c.refresh(g, true)
+		g.upstream.NotifyFailures(c.suspects)
+		c.syncPeers(g, true)
 	}
 	for name := range c.groups {
-		if !stay[name] {
-			c.drop(name)
+		if !remaining[name] {
+			c.removeUpstream(name)
 		}
 	}
 }
 
-// Close ends all checks and waits for the probes that are on their way, which
-// end at once.
+// Close stops all checks, cancels running probes and waits for them to return.
 func (c *Checker) Close() {
 	c.mu.Lock()
 	c.closed = true
 	for _, g := range c.groups {
 		close(g.stop)
-		for _, s := range g.subjects {
-			c.end(s.targets)
+		for _, s := range g.peers {
+			c.cancelTasks(s.targets)
 		}
 	}
 	clear(c.groups)
 	c.mu.Unlock()
 	c.cancel()
-	c.all.Wait()
+	c.wg.Wait()
 }
 
-// follow looks after peers that come and go.
-func (c *Checker) follow(g *group) {
-	defer c.all.Done()
+// watchPeers calls syncPeers whenever the upstream's peers change.
+func (c *Checker) watchPeers(g *checkedUpstream) {
+	defer c.wg.Done()
 	for {
 		changed := g.upstream.Changed()
 		c.mu.Lock()
@@ -217,7 +213,7 @@ func (c *Checker) follow(g *group) {
 			return
 		default:
 		}
-		c.refresh(g, false)
+		c.syncPeers(g, false)
 		c.mu.Unlock()
 		select {
 		case <-changed:
@@ -227,48 +223,47 @@ func (c *Checker) follow(g *group) {
 	}
 }
 
-// refresh makes the peers of an upstream, as they are now, the ones under its
-// checks. Peers that were there before go on as they do, unless anew says that
-// the checks may be others. c.mu is held.
-func (c *Checker) refresh(g *group, anew bool) {
+// syncPeers starts and stops checks to match the upstream's current peers. Existing peers are left alone unless
+// checksChanged is set. c.mu must be held.
+func (c *Checker) syncPeers(g *checkedUpstream, checksChanged bool) {
 	pool := g.upstream.Pool()
 	if pool == nil {
 		return
 	}
 	g.round++
-	var changes judgements
+	var changes healthUpdates
 	for _, p := range pool.Peers() {
 		id := p.PeerID()
-		s := g.subjects[id]
+		s := g.peers[id]
 		if s == nil {
-			s = &subject{group: g, id: id, key: id.Key(), since: time.Now(), report: Report{Peer: id, Boot: c.boot}}
-			g.subjects[id] = s
+			s = &checkedPeer{group: g, id: id, key: id.Key(), since: time.Now(), report: Report{Peer: id, Boot: c.boot}}
+			g.peers[id] = s
 		}
-		if s.round == g.round { // an equal line
-			s.twins = append(s.twins, p)
+		if s.round == g.round { // duplicate server line
+			s.duplicates = append(s.duplicates, p)
 			continue
 		}
 		s.round = g.round
 		known := s.peer != nil && s.peer.Same(p)
-		s.peer, s.twins = p, nil
-		if known && !anew {
+		s.peer, s.duplicates = p, nil
+		if known && !checksChanged {
 			continue
 		}
-		c.renew(s)
-		c.decide(s)
+		c.syncChecks(s)
+		c.updateHealth(s)
 		changes.add(s)
 	}
-	for id, s := range g.subjects {
+	for id, s := range g.peers {
 		if s.round != g.round {
-			c.forget(s)
-			delete(g.subjects, id)
+			c.removePeer(s)
+			delete(g.peers, id)
 		}
 	}
-	changes.tell()
+	changes.apply()
 }
 
-// mandatory reports whether a new peer waits for its first check.
-func (g *group) mandatory() bool {
+// isMandatory reports whether a new peer must pass a check before it gets traffic.
+func (g *checkedUpstream) isMandatory() bool {
 	for _, check := range g.checks {
 		if check.Mandatory {
 			return true
@@ -277,22 +272,22 @@ func (g *group) mandatory() bool {
 	return false
 }
 
-// local reports whether every node checks the peers for itself.
-func (g *group) local() bool {
+// isLocal reports whether every node checks the peers independently.
+func (g *checkedUpstream) isLocal() bool {
 	return slices.ContainsFunc(g.checks, func(check *Check) bool { return check.Local })
 }
 
-// renew lets a peer be under the checks of its upstream as they are now.
-func (c *Checker) renew(s *subject) {
+// syncChecks updates a peer's probe tasks to match its upstream's checks.
+func (c *Checker) syncChecks(s *checkedPeer) {
 	before := s.targets
 	s.targets = nil
-	healthy := len(before) > 0 && s.own != StatusUnknown && s.verdict == upstream.VerdictUsable
-	var fresh []*target
+	healthy := len(before) > 0 && s.local != StatusUnknown && s.health == upstream.HealthUsable
+	var fresh []*probeTask
 	for _, check := range s.group.checks {
-		t := takeEqual(&before, check)
+		t := removeByKey(&before, check)
 		if t == nil {
-			t = &target{subject: s, index: -1, number: c.number}
-			c.number++
+			t = &probeTask{peer: s, index: -1, number: c.numTargets}
+			c.numTargets++
 			if healthy && check.Persistent {
 				t.tally.status = StatusUp
 			}
@@ -301,29 +296,28 @@ func (c *Checker) renew(s *subject) {
 		t.check = check
 		s.targets = append(s.targets, t)
 	}
-	c.end(before)
-	if !c.assign(s) && s.asks() {
+	c.cancelTasks(before)
+	if !c.assign(s) && s.isProbing() {
 		for _, t := range fresh {
-			c.schedule(t, c.firstTurn())
+			c.schedule(t, c.firstProbeTime())
 		}
 	}
-	s.setOwn(statusOf(s.targets))
+	s.setLocal(statusOf(s.targets))
 }
 
-// firstTurn is when a new target is probed: at once, but for the gap between it
-// and others that are new. c.mu is held.
-func (c *Checker) firstTurn() time.Time {
+// firstProbeTime returns when to run a new task: now, but at least firstProbeGap after the previous new one. c.mu must
+// be held.
+func (c *Checker) firstProbeTime() time.Time {
 	at := time.Now()
-	if c.firstAt.After(at) {
-		at = c.firstAt
+	if c.nextFirstProbe.After(at) {
+		at = c.nextFirstProbe
 	}
-	c.firstAt = at.Add(firstGap)
+	c.nextFirstProbe = at.Add(firstProbeGap)
 	return at
 }
 
-// takeEqual takes the target of an equal check out of a list; nil: there is
-// none.
-func takeEqual(list *[]*target, check *Check) *target {
+// removeByKey removes and returns the task whose check has the same key, or returns nil.
+func removeByKey(list *[]*probeTask, check *Check) *probeTask {
 	for i, t := range *list {
 		if t.check.Key == check.Key {
 			*list = append((*list)[:i:i], (*list)[i+1:]...)
@@ -333,32 +327,32 @@ func takeEqual(list *[]*target, check *Check) *target {
 	return nil
 }
 
-// drop ends the checks of an upstream. c.mu is held.
-func (c *Checker) drop(name config.UpstreamKey) {
+// removeUpstream stops checking an upstream. c.mu must be held.
+func (c *Checker) removeUpstream(name config.UpstreamKey) {
 	g := c.groups[name]
 	delete(c.groups, name)
 	close(g.stop)
-	var usable judgements
-	for _, s := range g.subjects {
-		c.forget(s)
-		s.verdict = upstream.VerdictUsable
+	var usable healthUpdates
+	for _, s := range g.peers {
+		c.removePeer(s)
+		s.health = upstream.HealthUsable
 		usable.add(s)
 	}
-	usable.tell()
+	usable.apply()
 }
 
-// forget ends the checking of a peer. c.mu is held.
-func (c *Checker) forget(s *subject) {
-	c.end(s.targets)
+// removePeer stops checking a peer. c.mu must be held.
+func (c *Checker) removePeer(s *checkedPeer) {
+	c.cancelTasks(s.targets)
 	c.retract(s)
-	c.received.clean(s.id)
-	c.held = slices.DeleteFunc(c.held, func(h *subject) bool { return h == s })
+	c.received.prune(s.id)
+	c.damped = slices.DeleteFunc(c.damped, func(h *checkedPeer) bool { return h == s })
 }
 
-// end ends checks of a peer. c.mu is held.
-func (c *Checker) end(list []*target) {
+// cancelTasks stops the given tasks for good. c.mu must be held.
+func (c *Checker) cancelTasks(list []*probeTask) {
 	for _, t := range list {
-		t.gone = true
-		c.rest(t)
+		t.canceled = true
+		c.idleTask(t)
 	}
 }

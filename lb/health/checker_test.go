@@ -16,30 +16,30 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// story is a checker on fake time, whose peers do as they are told.
-type story struct {
+// scenario is a Checker on a fake clock with scripted peers.
+type scenario struct {
 	t       *testing.T
 	start   time.Time
 	checker *Checker
 	table   upstream.Table
 
-	mu      sync.Mutex
-	ill     map[string]bool // by address
-	slow    time.Duration   // what a probe takes
-	probes  []string        // "seconds address", since the last look
-	log     []string
-	reports []string
-	running int
-	most    int
+	mu            sync.Mutex
+	failing       map[string]bool // by address
+	probeDuration time.Duration
+	probes        []string // "seconds address", since the last expectProbes
+	log           []string
+	reports       []string
+	running       int
+	maxRunning    int
 }
 
 // Probe implements Prober.
-func (s *story) Probe(ctx context.Context, p *Place) Finding {
+func (s *scenario) Probe(ctx context.Context, p *Endpoint) Result {
 	s.mu.Lock()
 	s.probes = append(s.probes, fmt.Sprintf("%g %s", time.Since(s.start).Seconds(), p.peer.Text))
 	s.running++
-	s.most = max(s.most, s.running)
-	slow := s.slow
+	s.maxRunning = max(s.maxRunning, s.running)
+	slow := s.probeDuration
 	s.mu.Unlock()
 	if slow > 0 {
 		select {
@@ -50,18 +50,17 @@ func (s *story) Probe(ctx context.Context, p *Place) Finding {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running--
-	if s.ill[p.peer.Text] {
-		return Finding{Reason: ReasonStatus, Detail: "500"}
+	if s.failing[p.peer.Text] {
+		return Result{Reason: ReasonStatus, Detail: "500"}
 	}
-	return Finding{}
+	return Result{}
 }
 
-// tell runs a story.
-func tell(t *testing.T, act func(*story)) {
+func runScenario(t *testing.T, act func(*scenario)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := &story{t: t, start: time.Now(), ill: map[string]bool{}}
+		s := &scenario{t: t, start: time.Now(), failing: map[string]bool{}}
 		s.table.Now = func() int64 { return int64(time.Since(s.start)) }
 		s.checker = NewChecker(Options{
 			Log: errorlog.NewFunc(errorlog.Info, func(l errorlog.Level, _ uint64, text string) { s.log = append(s.log, l.String()+": "+text) }),
@@ -74,9 +73,8 @@ func tell(t *testing.T, act func(*story)) {
 	})
 }
 
-// serve puts a configuration in force: the last numbers of the servers'
-// addresses, and the checks.
-func (s *story) serve(servers string, checks ...*Check) {
+// configure applies a configuration. servers lists the last octets of the addresses.
+func (s *scenario) configure(servers string, checks ...*Check) {
 	s.t.Helper()
 	cfg := upstream.Config{Key: "u", AllowEmpty: true}
 	for n := range strings.FieldsSeq(servers) {
@@ -85,7 +83,7 @@ func (s *story) serve(servers string, checks ...*Check) {
 	}
 	for _, c := range checks {
 		if c.Prober = s; c.Mandatory {
-			cfg.Unjudged = upstream.VerdictChecking
+			cfg.InitialHealth = upstream.HealthChecking
 		}
 	}
 	change, err := s.table.Prepare(cfg)
@@ -102,8 +100,8 @@ func (s *story) serve(servers string, checks ...*Check) {
 	s.checker.Apply([]Plan{{Upstream: s.table.Find("u"), Checks: checks}})
 }
 
-// states are the states of the peers now.
-func (s *story) states() string {
+// states returns the current states of the peers.
+func (s *scenario) states() string {
 	synctest.Wait()
 	var words []string
 	for _, p := range s.table.Find("u").Pool().Status(0).Peers {
@@ -112,28 +110,27 @@ func (s *story) states() string {
 	return strings.Join(words, " ")
 }
 
-func (s *story) expect(states string) {
+func (s *scenario) expect(states string) {
 	s.t.Helper()
 	if got := s.states(); got != states {
 		s.t.Errorf("after %s: %s, want %s", time.Since(s.start), got, states)
 	}
 }
 
-func (s *story) health(n string, ill bool) {
+func (s *scenario) setFailing(n string, failing bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ill["10.0.0."+n+":80"] = ill
+	s.failing["10.0.0."+n+":80"] = failing
 }
 
-// takes sets how long a probe takes.
-func (s *story) takes(slow time.Duration) {
+func (s *scenario) setProbeDuration(slow time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.slow = slow
+	s.probeDuration = slow
 }
 
-// probed compares the probes since the last look; times in seconds.
-func (s *story) probed(want ...string) {
+// expectProbes checks the probes since the last call. Times are in seconds.
+func (s *scenario) expectProbes(want ...string) {
 	s.t.Helper()
 	synctest.Wait()
 	s.mu.Lock()
@@ -148,7 +145,7 @@ func (s *story) probed(want ...string) {
 	s.probes = nil
 }
 
-func check(change func(*Check)) *Check {
+func newCheck(change func(*Check)) *Check {
 	c := &Check{Key: "k", Name: "m", Interval: 5 * time.Second, Fails: 1, Passes: 1}
 	if change != nil {
 		change(c)
@@ -157,10 +154,10 @@ func check(change func(*Check)) *Check {
 }
 
 func TestCheckerInterval(t *testing.T) {
-	tell(t, func(s *story) {
-		s.serve("1", check(nil))
+	runScenario(t, func(s *scenario) {
+		s.configure("1", newCheck(nil))
 		time.Sleep(12 * time.Second)
-		s.probed("0 1", "5 1", "10 1")
+		s.expectProbes("0 1", "5 1", "10 1")
 		s.expect("up")
 		if len(s.log) != 0 {
 			t.Errorf("a peer that is well is in the log: %q", s.log)
@@ -168,27 +165,26 @@ func TestCheckerInterval(t *testing.T) {
 	})
 }
 
-// While a status is changing, probes come faster; when it has changed, they
-// do not.
+// Probes are more frequent while the status is changing, and return to the interval afterwards.
 func TestCheckerFasterWhileChanging(t *testing.T) {
-	tell(t, func(s *story) {
-		s.serve("1", check(func(c *Check) { c.Fails, c.Passes = 3, 2 }))
+	runScenario(t, func(s *scenario) {
+		s.configure("1", newCheck(func(c *Check) { c.Fails, c.Passes = 3, 2 }))
 		time.Sleep(4 * time.Second)
-		s.probed("0 1", "1 1")
-		s.health("1", true)
+		s.expectProbes("0 1", "1 1")
+		s.setFailing("1", true)
 		time.Sleep(3500 * time.Millisecond) // 7.5
 		s.expect("up")
-		s.probed("6 1", "7 1")
+		s.expectProbes("6 1", "7 1")
 		time.Sleep(time.Second)
 		s.expect("unhealthy")
 		time.Sleep(4600 * time.Millisecond) // 13.1
-		s.probed("8 1", "13 1")
-		s.health("1", false)
+		s.expectProbes("8 1", "13 1")
+		s.setFailing("1", false)
 		time.Sleep(5 * time.Second) // 18.1
 		s.expect("unhealthy")
 		time.Sleep(time.Second)
 		s.expect("up")
-		s.probed("18 1", "19 1")
+		s.expectProbes("18 1", "19 1")
 		want := []string{
 			`error: peer is unhealthy (status: 500), health check "m" of peer 10.0.0.1:80 in upstream "u"`,
 			`notice: peer is healthy, health check "m" of peer 10.0.0.1:80 in upstream "u"`,
@@ -203,25 +199,25 @@ func TestCheckerFasterWhileChanging(t *testing.T) {
 }
 
 func TestCheckerFastBounds(t *testing.T) {
-	tell(t, func(s *story) {
-		s.health("1", true)
-		s.serve("1", check(func(c *Check) { c.Interval, c.Fails = 300*time.Millisecond, 3 }))
+	runScenario(t, func(s *scenario) {
+		s.setFailing("1", true)
+		s.configure("1", newCheck(func(c *Check) { c.Interval, c.Fails = 300*time.Millisecond, 3 }))
 		time.Sleep(250 * time.Millisecond)
-		s.probed("0 1", "0.1 1", "0.2 1")
-		s.serve("1", check(func(c *Check) { c.Key, c.Interval, c.Fails = "slow", time.Hour, 2 }))
+		s.expectProbes("0 1", "0.1 1", "0.2 1")
+		s.configure("1", newCheck(func(c *Check) { c.Key, c.Interval, c.Fails = "slow", time.Hour, 2 }))
 		time.Sleep(2 * time.Second)
-		s.probed("0.25 1", "1.25 1")
+		s.expectProbes("0.25 1", "1.25 1")
 	})
 }
 
-// Each probe of many comes at another time, the first ones as soon as may be.
-func TestCheckerSpreads(t *testing.T) {
-	tell(t, func(s *story) {
+// Probes of many peers are staggered, and the first ones run as early as possible.
+func TestCheckerStaggersProbes(t *testing.T) {
+	runScenario(t, func(s *scenario) {
 		var servers []string
 		for i := range 200 {
 			servers = append(servers, fmt.Sprint(i+1))
 		}
-		s.serve(strings.Join(servers, " "), check(nil))
+		s.configure(strings.Join(servers, " "), newCheck(nil))
 		time.Sleep(200 * time.Millisecond)
 		synctest.Wait()
 		s.mu.Lock()
@@ -230,7 +226,7 @@ func TestCheckerSpreads(t *testing.T) {
 		}
 		s.probes = nil
 		s.mu.Unlock()
-		time.Sleep(10 * time.Second) // the first probes were together, the second ones find their places
+		time.Sleep(10 * time.Second) // the first probes ran together; the second ones spread out
 		s.mu.Lock()
 		s.probes = nil
 		s.mu.Unlock()
@@ -247,7 +243,7 @@ func TestCheckerSpreads(t *testing.T) {
 			}
 		}
 		for at, n := range perStroke {
-			if n > 14 { // 10 would be even
+			if n > 14 { // an even spread would give 10
 				t.Errorf("%d probes in a quarter of a second, at %d", n, at)
 			}
 		}
@@ -258,8 +254,8 @@ func TestCheckerSpreads(t *testing.T) {
 }
 
 func TestCheckerJitter(t *testing.T) {
-	tell(t, func(s *story) {
-		s.serve("1", check(func(c *Check) { c.Jitter = 2 * time.Second }))
+	runScenario(t, func(s *scenario) {
+		s.configure("1", newCheck(func(c *Check) { c.Jitter = 2 * time.Second }))
 		time.Sleep(1000 * time.Second)
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -278,100 +274,98 @@ func TestCheckerJitter(t *testing.T) {
 	})
 }
 
-// One probe at a time, and no next one before it is back.
+// The next probe does not start until the previous one has finished.
 func TestCheckerSlowPeer(t *testing.T) {
-	tell(t, func(s *story) {
-		s.takes(12 * time.Second)
-		s.serve("1", check(nil))
+	runScenario(t, func(s *scenario) {
+		s.setProbeDuration(12 * time.Second)
+		s.configure("1", newCheck(nil))
 		time.Sleep(30 * time.Second)
-		s.probed("0 1", "12 1", "24 1")
-		if s.most != 1 {
-			t.Errorf("%d probes of one peer at a time", s.most)
+		s.expectProbes("0 1", "12 1", "24 1")
+		if s.maxRunning != 1 {
+			t.Errorf("%d probes of one peer at a time", s.maxRunning)
 		}
 	})
 }
 
 func TestCheckerMandatory(t *testing.T) {
-	tell(t, func(s *story) {
-		mandatory := func() *Check { return check(func(c *Check) { c.Mandatory, c.Passes = true, 2 }) }
-		s.health("2", true)
-		s.serve("1 2", mandatory())
+	runScenario(t, func(s *scenario) {
+		mandatory := func() *Check { return newCheck(func(c *Check) { c.Mandatory, c.Passes = true, 2 }) }
+		s.setFailing("2", true)
+		s.configure("1 2", mandatory())
 		time.Sleep(time.Millisecond)
 		s.expect("checking unhealthy")
 		time.Sleep(1500 * time.Millisecond)
 		s.expect("up unhealthy")
-		s.serve("1 2 3", mandatory()) // one more
+		s.configure("1 2 3", mandatory()) // add a server
 		s.expect("up unhealthy checking")
 		time.Sleep(1500 * time.Millisecond)
 		s.expect("up unhealthy up")
 	})
 }
 
-// A reload keeps what equal checks have found. Another check begins anew,
-// unless it is persistent.
+// A reload keeps the results of unchanged checks. A changed check starts over unless it is persistent.
 func TestCheckerReload(t *testing.T) {
-	tell(t, func(s *story) {
+	runScenario(t, func(s *scenario) {
 		with := func(key string, persistent bool) *Check {
-			return check(func(c *Check) { c.Key, c.Mandatory, c.Persistent, c.Passes = key, true, persistent, 2 })
+			return newCheck(func(c *Check) { c.Key, c.Mandatory, c.Persistent, c.Passes = key, true, persistent, 2 })
 		}
-		s.health("2", true)
-		s.serve("1 2", with("a", false))
+		s.setFailing("2", true)
+		s.configure("1 2", with("a", false))
 		time.Sleep(1500 * time.Millisecond)
 		s.expect("up unhealthy")
-		s.probed("0 1", "0.001 2", "1 1")
-		s.serve("1 2", with("a", false))
+		s.expectProbes("0 1", "0.001 2", "1 1")
+		s.configure("1 2", with("a", false))
 		s.expect("up unhealthy")
-		s.probed() // nothing is due
-		s.takes(time.Second)
-		s.serve("1 2", with("b", false))
+		s.expectProbes() // nothing is due
+		s.setProbeDuration(time.Second)
+		s.configure("1 2", with("b", false))
 		s.expect("checking checking")
-		s.takes(0)
+		s.setProbeDuration(0)
 		time.Sleep(3 * time.Second)
 		s.expect("up unhealthy")
-		s.takes(time.Second)
-		s.serve("1 2", with("c", true))
+		s.setProbeDuration(time.Second)
+		s.configure("1 2", with("c", true))
 		s.expect("up checking")
 		time.Sleep(3 * time.Second)
 		s.expect("up unhealthy")
-		s.serve("1 2")
+		s.configure("1 2")
 		s.expect("up up")
 		s.mu.Lock()
 		s.probes = nil
 		s.mu.Unlock()
 		time.Sleep(time.Minute)
-		s.probed()
+		s.expectProbes()
 	})
 }
 
-// One failing check of several is enough, and its recovery alone is not.
+// One failing check makes a peer unhealthy, and all checks must pass for it to recover.
 func TestCheckerSeveralChecks(t *testing.T) {
-	tell(t, func(s *story) {
-		s.health("1", true)
-		s.serve("1", check(nil), check(func(c *Check) { c.Key, c.Fails = "b", 2 }))
+	runScenario(t, func(s *scenario) {
+		s.setFailing("1", true)
+		s.configure("1", newCheck(nil), newCheck(func(c *Check) { c.Key, c.Fails = "b", 2 }))
 		s.expect("unhealthy")
 		time.Sleep(4 * time.Second)
-		s.health("1", false)
+		s.setFailing("1", false)
 		time.Sleep(1500 * time.Millisecond)
-		s.expect("unhealthy") // the second check has not looked yet
+		s.expect("unhealthy") // the second check has not run yet
 		time.Sleep(5 * time.Second)
 		s.expect("up")
 		if len(s.log) != 2 {
 			t.Errorf("log %q", s.log)
 		}
 		for _, st := range s.checker.Status("u") {
-			if st.Counts.Checks < 5 || st.Counts.Unhealthy != 2 || !st.Counts.Passed || st.Verdict != upstream.VerdictUsable {
+			if st.Counts.Checks < 5 || st.Counts.Unhealthy != 2 || !st.Counts.Passed || st.Health != upstream.HealthUsable {
 				t.Errorf("status %+v", st)
 			}
 		}
 	})
 }
 
-// Peers that name servers bring are checked as those of the file, and those
-// that go are not any more.
-func TestCheckerFoundPeers(t *testing.T) {
-	tell(t, func(s *story) {
+// Peers from DNS are checked like configured ones, until they are removed.
+func TestCheckerResolvedPeers(t *testing.T) {
+	runScenario(t, func(s *scenario) {
 		q := config.Question{Host: "app"}
-		cfg := upstream.Config{Key: "u", AllowEmpty: true, Servers: []upstream.Server{{Name: "app", ServerParams: config.ServerParams{Weight: 1}, Question: q, Port: 80}}}
+		cfg := upstream.Config{Key: "u", AllowEmpty: true, Servers: []upstream.Server{{Name: "app", ServerParams: config.ServerParams{Weight: 1}, Query: q, Port: 80}}}
 		change, err := s.table.Prepare(cfg)
 		if err == nil {
 			err = s.table.Commit([]*upstream.Change{change})
@@ -379,7 +373,7 @@ func TestCheckerFoundPeers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := check(nil)
+		c := newCheck(nil)
 		c.Prober = s
 		r := s.table.Find("u")
 		s.checker.Apply([]Plan{{Upstream: r, Checks: []*Check{c}}})
@@ -388,16 +382,16 @@ func TestCheckerFoundPeers(t *testing.T) {
 			for _, addr := range addrs {
 				a[0].Addrs = append(a[0].Addrs, netip.MustParseAddr(addr))
 			}
-			if err := r.SetAnswer(q, a); err != nil {
+			if err := r.SetDNSAnswer(q, a); err != nil {
 				t.Error(err)
 			}
 		}
-		s.health("2", true)
+		s.setFailing("2", true)
 		answer("10.0.0.1", "10.0.0.2")
-		s.expect("up up") // the second one is a millisecond later
+		s.expect("up up") // the second peer is probed a millisecond later
 		time.Sleep(time.Millisecond)
 		s.expect("up unhealthy")
-		s.probed("0 1", "0.001 2")
+		s.expectProbes("0 1", "0.001 2")
 		answer("10.0.0.2", "10.0.0.3")
 		s.expect("unhealthy up")
 		time.Sleep(5 * time.Second)

@@ -16,45 +16,44 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// cluster is several checkers on fake time that tell each other what they find,
-// and servers that do as they are told.
-type cluster struct {
+// testCluster is several Checkers that exchange reports on a fake clock, with scripted servers.
+type testCluster struct {
 	t     *testing.T
 	start time.Time
 	nodes []*clusterNode
-	rand  *rand.Rand // under mu
+	rand  *rand.Rand // guarded by mu
 
-	mu       sync.Mutex
-	ill      map[string]Reason // servers by address; "node address": for one node only
-	slow     time.Duration     // what a probe of an ill server takes
-	probes   int
-	apart    map[int]bool                   // nodes that hear nobody and that nobody hears
-	delay    func(*rand.Rand) time.Duration // of a report
-	reported int
+	mu        sync.Mutex
+	failing   map[string]Reason // by server address, or by "node address" for a single node
+	failDelay time.Duration     // duration of a failing probe
+	probes    int
+	isolated  map[int]bool                   // nodes partitioned from all others
+	delay     func(*rand.Rand) time.Duration // report delivery latency
+	reported  int
 }
 
-// clusterNode is one of them.
+// clusterNode is a node of a testCluster.
 type clusterNode struct {
-	all     *cluster
-	id      string
-	checker *Checker
-	table   upstream.Table
-	log     []string
-	probes  map[string]int // by address
-	told    time.Duration  // when the last line of the log was written
+	cluster   *testCluster
+	id        string
+	checker   *Checker
+	table     upstream.Table
+	log       []string
+	probes    map[string]int // by address
+	lastLogAt time.Duration  // time of the last log line
 }
 
 // Probe implements Prober.
-func (n *clusterNode) Probe(ctx context.Context, p *Place) Finding {
-	c, addr := n.all, p.peer.Text
+func (n *clusterNode) Probe(ctx context.Context, p *Endpoint) Result {
+	c, addr := n.cluster, p.peer.Text
 	c.mu.Lock()
 	c.probes++
 	n.probes[addr]++
-	why, ill := c.ill[addr]
+	reason, ill := c.failing[addr]
 	if !ill {
-		why, ill = c.ill[n.id+" "+addr]
+		reason, ill = c.failing[n.id+" "+addr]
 	}
-	slow := c.slow
+	slow := c.failDelay
 	c.mu.Unlock()
 	if ill && slow > 0 {
 		select {
@@ -62,35 +61,35 @@ func (n *clusterNode) Probe(ctx context.Context, p *Place) Finding {
 		case <-ctx.Done():
 		}
 	}
-	return Finding{Reason: why}
+	return Result{Reason: reason}
 }
 
-// share runs a story of n nodes.
-func share(t *testing.T, n int, act func(*cluster)) {
+// runCluster runs a scenario on n nodes.
+func runCluster(t *testing.T, n int, act func(*testCluster)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{
-			t: t, start: time.Now(), ill: map[string]Reason{}, apart: map[int]bool{}, rand: rand.New(rand.NewPCG(1, uint64(n))),
+		c := &testCluster{
+			t: t, start: time.Now(), failing: map[string]Reason{}, isolated: map[int]bool{}, rand: rand.New(rand.NewPCG(1, uint64(n))),
 			delay: func(r *rand.Rand) time.Duration {
 				return 5*time.Millisecond + time.Duration(r.Int64N(int64(50*time.Millisecond)))
 			},
 		}
 		for i, id := range nodeIDs(n) {
-			node := &clusterNode{all: c, id: id, probes: map[string]int{}}
+			node := &clusterNode{cluster: c, id: id, probes: map[string]int{}}
 			node.table.Now = func() int64 { return int64(time.Since(c.start)) }
 			node.checker = NewChecker(Options{
 				Log: errorlog.NewFunc(errorlog.Info, func(l errorlog.Level, _ uint64, text string) {
-					node.log, node.told = append(node.log, l.String()+": "+text), time.Since(c.start)
+					node.log, node.lastLogAt = append(node.log, l.String()+": "+text), time.Since(c.start)
 				}),
 				Report: func(r Report) {
 					r.Node = id
-					c.spread(i, r)
+					c.broadcast(i, r)
 				},
 			})
 			c.nodes = append(c.nodes, node)
 		}
-		c.alive()
+		c.updateMembership()
 		act(c)
 		for _, n := range c.nodes {
 			n.checker.Close()
@@ -98,39 +97,39 @@ func share(t *testing.T, n int, act func(*cluster)) {
 	})
 }
 
-// spread brings a report to all other nodes that can be reached when it comes.
-func (c *cluster) spread(from int, r Report) {
+// broadcast delivers a report to all other nodes that are reachable when it arrives.
+func (c *testCluster) broadcast(from int, r Report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.reported++
 	for i, to := range c.nodes {
-		if i != from && !c.apart[i] && !c.apart[from] {
-			time.AfterFunc(c.delay(c.rand), func() { to.checker.Hear([]Report{r}) })
+		if i != from && !c.isolated[i] && !c.isolated[from] {
+			time.AfterFunc(c.delay(c.rand), func() { to.checker.ReceiveReports([]Report{r}) })
 		}
 	}
 }
 
-// cut sets some nodes apart, or joins them again.
-func (c *cluster) cut(apart bool, nodes ...int) {
+// setIsolated partitions the given nodes or reconnects them.
+func (c *testCluster) setIsolated(isolated bool, nodes ...int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, i := range nodes {
-		c.apart[i] = apart
+		c.isolated[i] = isolated
 	}
 }
 
-// random is a number from 0 to n-1.
-func (c *cluster) random(n int) int {
+// random returns a number in [0, n).
+func (c *testCluster) random(n int) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.rand.IntN(n)
 }
 
-// alive tells all nodes who is there: those that are apart see only themselves.
-func (c *cluster) alive() {
-	together := c.together()
+// updateMembership gives each node its list of live nodes. Isolated nodes see only themselves.
+func (c *testCluster) updateMembership() {
+	together := c.connectedNodes()
 	for i, n := range c.nodes {
-		if c.apart[i] {
+		if c.isolated[i] {
 			n.checker.SetNodes(Nodes{Self: n.id, Alive: []string{n.id}})
 		} else {
 			n.checker.SetNodes(Nodes{Self: n.id, Alive: together})
@@ -138,24 +137,24 @@ func (c *cluster) alive() {
 	}
 }
 
-// together are the nodes that are not apart.
-func (c *cluster) together() []string {
+// connectedNodes returns the nodes that are not isolated.
+func (c *testCluster) connectedNodes() []string {
 	var ids []string
 	for i, n := range c.nodes {
-		if !c.apart[i] {
+		if !c.isolated[i] {
 			ids = append(ids, n.id)
 		}
 	}
 	return ids
 }
 
-// pass lets time go by, in which nodes give each other signs of life.
-func (c *cluster) pass(d time.Duration) {
+// advance lets time pass while the nodes exchange heartbeats.
+func (c *testCluster) advance(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		time.Sleep(min(time.Second, time.Until(end)))
 		for i, n := range c.nodes {
-			if !c.apart[i] {
-				n.checker.Refresh(c.together())
+			if !c.isolated[i] {
+				n.checker.RenewReports(c.connectedNodes())
 			}
 		}
 	}
@@ -164,14 +163,14 @@ func (c *cluster) pass(d time.Duration) {
 
 func serverAddr(i int) string { return fmt.Sprintf("10.0.%d.%d:80", i>>8, i&255) }
 
-// serve puts a configuration in force on all nodes: servers 1 to n and a check.
-func (c *cluster) serve(n int, check *Check) {
+// configure applies servers 1 to n and a check on all nodes.
+func (c *testCluster) configure(n int, check *Check) {
 	c.t.Helper()
-	c.serveOn(c.nodes, n, check)
+	c.configureOn(c.nodes, n, check)
 }
 
-// serveOn is serve for some of the nodes.
-func (c *cluster) serveOn(nodes []*clusterNode, n int, check *Check) {
+// configureOn is like configure for the given nodes.
+func (c *testCluster) configureOn(nodes []*clusterNode, n int, check *Check) {
 	c.t.Helper()
 	for _, node := range nodes {
 		cfg := upstream.Config{Key: "u", AllowEmpty: true}
@@ -182,7 +181,7 @@ func (c *cluster) serveOn(nodes []*clusterNode, n int, check *Check) {
 		own := *check
 		own.Prober = node
 		if own.Mandatory {
-			cfg.Unjudged = upstream.VerdictChecking
+			cfg.InitialHealth = upstream.HealthChecking
 		}
 		change, err := node.table.Prepare(cfg)
 		if err == nil {
@@ -195,17 +194,17 @@ func (c *cluster) serveOn(nodes []*clusterNode, n int, check *Check) {
 	}
 }
 
-// health makes a server ill; ReasonNone: well.
-func (c *cluster) health(server string, why Reason) {
+// setFailure makes a server's probes fail for the given reason, or pass with ReasonNone.
+func (c *testCluster) setFailure(server string, reason Reason) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ill[server] = why; why == ReasonNone {
-		delete(c.ill, server)
+	if c.failing[server] = reason; reason == ReasonNone {
+		delete(c.failing, server)
 	}
 }
 
-// states are the states of a server on all nodes.
-func (c *cluster) states(server string) string {
+// states returns a server's state on each node.
+func (c *testCluster) states(server string) string {
 	synctest.Wait()
 	var words []string
 	for _, n := range c.nodes {
@@ -218,18 +217,18 @@ func (c *cluster) states(server string) string {
 	return strings.Join(words, " ")
 }
 
-func (c *cluster) expect(server, want string) {
+func (c *testCluster) expect(server, want string) {
 	c.t.Helper()
 	if got := c.states(server); got != want {
 		c.t.Errorf("after %s: %s, want %s", time.Since(c.start), got, want)
 	}
 }
 
-// probers are the positions of the nodes that check a server.
-func (c *cluster) probers(server string) (on, off []int) {
+// probers returns the indexes of the nodes that do and do not check a server.
+func (c *testCluster) probers(server string) (on, off []int) {
 	for i, n := range c.nodes {
 		for _, st := range n.checker.Status("u") {
-			if st.Peer.Addr == server && st.Prober {
+			if st.Peer.Addr == server && st.IsProber {
 				on = append(on, i)
 			} else if st.Peer.Addr == server {
 				off = append(off, i)
@@ -239,8 +238,8 @@ func (c *cluster) probers(server string) (on, off []int) {
 	return on, off
 }
 
-// probed returns how many probes there were since the last call.
-func (c *cluster) probed() int {
+// takeProbeCount returns the number of probes since the last call.
+func (c *testCluster) takeProbeCount() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n := c.probes
@@ -248,9 +247,9 @@ func (c *cluster) probed() int {
 	return n
 }
 
-// suspect lets a request fail at a server on a node.
+// suspect reports a failed request to server on this node.
 func (n *clusterNode) suspect(server string) {
 	n.checker.Suspect(upstream.PeerID{Upstream: "u", Server: server, Addr: server})
 }
 
-func words(n int, w string) string { return strings.TrimSpace(strings.Repeat(w+" ", n)) }
+func repeatWord(n int, w string) string { return strings.TrimSpace(strings.Repeat(w+" ", n)) }

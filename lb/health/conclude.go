@@ -9,106 +9,105 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// judgements are verdicts that take effect together.
-type judgements map[*upstream.Upstream][]upstream.Judgement
+// healthUpdates collects health changes to be applied together.
+type healthUpdates map[*upstream.Upstream][]upstream.HealthUpdate
 
-// add notes the verdict on a peer.
-func (j *judgements) add(s *subject) {
+// add records the peer's current health status.
+func (j *healthUpdates) add(s *checkedPeer) {
 	if *j == nil {
-		*j = judgements{}
+		*j = healthUpdates{}
 	}
-	(*j)[s.group.upstream] = append((*j)[s.group.upstream], upstream.Judgement{Peer: s.id, Verdict: s.verdict})
+	(*j)[s.group.upstream] = append((*j)[s.group.upstream], upstream.HealthUpdate{Peer: s.id, Health: s.health})
 }
 
-// tell puts them in force.
-func (j judgements) tell() {
+// apply passes the updates to their upstreams.
+func (j healthUpdates) apply() {
 	for upstream, list := range j {
-		upstream.SetVerdicts(list...)
+		upstream.SetHealth(list...)
 	}
 }
 
-// probe makes one check.
-func (c *Checker) probe(t *target, check *Check) {
-	defer c.all.Done()
+// probe runs one probe and handles its result.
+func (c *Checker) probe(t *probeTask, check *Check) {
+	defer c.wg.Done()
 	began := time.Now()
-	f := check.Prober.Probe(c.ctx, t.place)
+	f := check.Prober.Probe(c.ctx, t.endpoint)
 	f.Latency = time.Since(began)
-	c.conclude(t, f)
+	c.handleResult(t, f)
 }
 
-// conclude draws the consequences of a finding: the verdict is in force when it
-// returns.
-func (c *Checker) conclude(t *target, f Finding) {
+// handleResult records a probe result and schedules the next probe. Any health change is applied before it returns.
+func (c *Checker) handleResult(t *probeTask, f Result) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t.busy = false
-	s := t.subject
-	if t.gone || !s.asks() {
-		c.rest(t)
+	s := t.peer
+	if t.canceled || !s.isProbing() {
+		c.idleTask(t)
 		return
 	}
 	now := time.Now()
-	c.count(t, f, now)
-	if t.vouches = f.Passed() && !t.again; s.passesAll() {
+	c.recordResult(t, f, now)
+	if t.passedSinceDisabled = f.Passed() && !t.repeat; s.passesAll() {
 		c.reinstate(s)
 	}
-	if s.extra && !s.assigned && s.confirms(f) {
-		c.layDown(s)
+	if s.extra && !s.assigned && s.confirmsCluster(f) {
+		c.stopProbing(s)
 	} else {
-		c.schedule(t, c.next(t, now, rand.N(t.check.Jitter+1)))
-		if s.own != s.report.Status && s.own != StatusUnknown || t.asked && f.Passed() {
-			c.publish(s, s.own, f)
+		c.schedule(t, c.nextProbeTime(t, now, rand.N(t.check.Jitter+1)))
+		if s.local != s.report.Status && s.local != StatusUnknown || t.reportRequested && f.Passed() {
+			c.publish(s, s.local, f)
 		}
 	}
-	t.asked = t.asked && t.again
-	if c.decide(s) {
-		var change judgements
+	t.reportRequested = t.reportRequested && t.repeat
+	if c.updateHealth(s) {
+		var change healthUpdates
 		change.add(s)
-		change.tell()
-		c.tell(t, f)
+		change.apply()
+		c.logProbeChange(t, f)
 	}
 }
 
-// confirms reports whether the checks here say of a peer what the nodes do.
-func (s *subject) confirms(f Finding) bool {
-	if s.nodes == StatusDown {
+// confirmsCluster reports whether this node's checks agree with the cluster's status for the peer.
+func (s *checkedPeer) confirmsCluster(f Result) bool {
+	if s.cluster == StatusDown {
 		return !f.Passed()
 	}
-	return s.own == StatusUp && !s.disabled()
+	return s.local == StatusUp && !s.isDisabled()
 }
 
-// count counts a finding.
-func (c *Checker) count(t *target, f Finding, now time.Time) {
-	s, before := t.subject, t.tally.status
+// recordResult adds a probe result to the task's tally and counters.
+func (c *Checker) recordResult(t *probeTask, f Result, now time.Time) {
+	s, before := t.peer, t.tally.status
 	t.tally.add(f.Passed(), t.check.Fails, t.check.Passes)
 	t.counts.add(f, before, t.tally.status)
 	if f.Passed() {
 		s.passedAt = now
 	} else {
-		s.failure = t.told(f)
+		s.lastFailure = t.describeFailure(f)
 	}
-	s.setOwn(statusOf(s.targets))
+	s.setLocal(statusOf(s.targets))
 	switch {
-	case !t.tally.changing():
-		t.rush = false
-	case !f.Passed() && !c.nodes.alone():
-		t.rush = true
+	case !t.tally.isChanging():
+		t.urgent = false
+	case !f.Passed() && !c.nodes.isStandalone():
+		t.urgent = true
 	}
 }
 
-// setOwn notes what the checks here say.
-func (s *subject) setOwn(status Status) {
-	if s.own != status {
-		s.own, s.ownSince = status, time.Now()
+// setLocal records the result of this node's checks.
+func (s *checkedPeer) setLocal(status Status) {
+	if s.local != status {
+		s.local, s.localSince = status, time.Now()
 	}
-	if status == StatusDown && s.nodes == StatusDown {
-		s.agreed = true
+	if status == StatusDown && s.cluster == StatusDown {
+		s.confirmedDown = true
 	}
 }
 
-// publish tells others what this node says of a peer.
-func (c *Checker) publish(s *subject, status Status, f Finding) {
-	if s.group.local() && !c.nodes.alone() {
+// publish sends this node's report on a peer to the other nodes.
+func (c *Checker) publish(s *checkedPeer, status Status, f Result) {
+	if s.group.isLocal() && !c.nodes.isStandalone() {
 		return
 	}
 	c.seq++
@@ -118,77 +117,74 @@ func (c *Checker) publish(s *subject, status Status, f Finding) {
 	}
 }
 
-// retract tells others that this node says nothing of a peer any more.
-func (c *Checker) retract(s *subject) {
+// retract withdraws this node's report on a peer.
+func (c *Checker) retract(s *checkedPeer) {
 	if s.report.Status != StatusUnknown {
-		c.publish(s, StatusUnknown, Finding{})
+		c.publish(s, StatusUnknown, Result{})
 	}
 }
 
-// decide makes the verdict on a peer of all that is known now, and reports
-// whether it is another one than before.
-func (c *Checker) decide(s *subject) bool {
+// updateHealth recomputes a peer's health status and reports whether it changed.
+func (c *Checker) updateHealth(s *checkedPeer) bool {
 	now := time.Now()
 	e := c.evidence(s, now)
-	nodes := e.Nodes()
-	if nodes != s.nodes {
-		before := s.nodes
-		s.nodes, s.nodesSince, s.agreed = nodes, now, nodes == StatusDown && s.own == StatusDown
-		c.turn(s, before, now)
-		e.Proven = false
+	cluster := e.ClusterStatus()
+	if cluster != s.cluster {
+		before := s.cluster
+		s.cluster, s.clusterSince, s.confirmedDown = cluster, now, cluster == StatusDown && s.local == StatusDown
+		c.updateDamping(s, before, now)
+		e.LocalOverride = false
 		switch {
-		case nodes == StatusDown && s.own != StatusDown:
-			c.doubt(s, now)
-		case nodes != StatusDown && s.own != StatusDown && s.extra && !s.assigned:
-			c.layDown(s)
-			e.Own = s.own
+		case cluster == StatusDown && s.local != StatusDown:
+			c.verify(s, now)
+		case cluster != StatusDown && s.local != StatusDown && s.extra && !s.assigned:
+			c.stopProbing(s)
+			e.Local = s.local
 		}
 	}
-	verdict := e.Here(nodes)
-	s.reason = c.reasonOf(s, now, verdict)
-	if verdict == s.verdict {
+	health := e.LocalHealth(cluster)
+	s.reason = c.reasonOf(s, now, health)
+	if health == s.health {
 		return false
 	}
-	if s.verdict == upstream.VerdictUnhealthy && verdict == upstream.VerdictUsable {
+	if s.health == upstream.HealthUnhealthy && health == upstream.HealthUsable {
 		c.reinstate(s)
 	}
-	s.verdict, s.since = verdict, now
+	s.health, s.since = health, now
 	return true
 }
 
-// tell writes a change of a verdict into the log that a finding has led to.
-func (c *Checker) tell(t *target, f Finding) {
-	s := t.subject
-	if !f.Passed() != (s.verdict == upstream.VerdictUnhealthy) { // others had the last word
-		c.tellOfNodes(s)
+// logProbeChange logs a health change caused by a local probe.
+func (c *Checker) logProbeChange(t *probeTask, f Result) {
+	s := t.peer
+	if !f.Passed() != (s.health == upstream.HealthUnhealthy) { // other nodes' reports decided it
+		c.logClusterChange(s)
 		return
 	}
-	level, state, asked := errorlog.Notice, "healthy", ""
-	if s.verdict == upstream.VerdictUnhealthy {
-		level, state, asked = errorlog.Error, "unhealthy ("+f.words()+")", t.asks()
+	level, state, suffix := errorlog.Notice, "healthy", ""
+	if s.health == upstream.HealthUnhealthy {
+		level, state, suffix = errorlog.Error, "unhealthy ("+f.describe()+")", t.logSuffix()
 	}
-	c.o.Log.Log(level, 0, fmt.Sprintf("peer is %s, health check %q of peer %s in upstream %q%s", state, t.check.Name, s.id.Addr, s.id.Upstream, asked))
+	c.o.Log.Log(level, 0, fmt.Sprintf("peer is %s, health check %q of peer %s in upstream %q%s", state, t.check.Name, s.id.Addr, s.id.Upstream, suffix))
 }
 
-// asks tells what the check asks, behind a comma.
-func (t *target) asks() string {
-	if t.check.Asked == "" {
+// logSuffix returns the check's description after a comma, or "" if it has none.
+func (t *probeTask) logSuffix() string {
+	if t.check.Description == "" {
 		return ""
 	}
-	return ", " + t.check.Asked
+	return ", " + t.check.Description
 }
 
-// told tells of a check that has failed.
-func (t *target) told(f Finding) string { return f.words() + t.asks() }
+func (t *probeTask) describeFailure(f Result) string { return f.describe() + t.logSuffix() }
 
-// tellOfNodes writes a change of a verdict into the log that the reports of
-// other nodes have led to.
-func (c *Checker) tellOfNodes(s *subject) {
+// logClusterChange logs a health change caused by other nodes' reports.
+func (c *Checker) logClusterChange(s *checkedPeer) {
 	level, state := errorlog.Notice, "healthy"
-	switch s.verdict {
-	case upstream.VerdictUnhealthy:
+	switch s.health {
+	case upstream.HealthUnhealthy:
 		level, state = errorlog.Error, "unhealthy ("+s.reason.String()+")"
-	case upstream.VerdictChecking:
+	case upstream.HealthChecking:
 		state = "unknown"
 	}
 	c.o.Log.Log(level, 0, fmt.Sprintf("peer is %s, reports of other nodes on peer %s in upstream %q", state, s.id.Addr, s.id.Upstream))

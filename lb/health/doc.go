@@ -1,31 +1,28 @@
-// Package health finds out how the peers of upstreams fare, by asking them
-// (health_check), and tells the upstreams what it concludes.
+// Package health runs active health checks (health_check) against upstream peers and passes the resulting health status
+// to the upstreams.
 //
-// A [Check] is one health_check line made ready. The [Checker] keeps when which
-// peer is due in one heap with one timer; a goroutine exists only while a probe
-// is on its way. The results of one check of one peer are counted in a row by a
-// tally, all tallies of a peer make this node's own [Report] of it, and of the
-// reports of all nodes that check the peer, [Evidence], a verdict is made. Only
-// verdicts that change are told, to the upstream at once and to the log in one
+// A [Check] is a compiled health_check directive. The [Checker] schedules all probes with one heap and one timer; a
+// goroutine exists only while a probe is running. A tally counts consecutive results of one check of one peer, and all
+// tallies of a peer form this node's [Report]. The reports of all nodes that check the peer are the [Evidence] from
+// which its health status is computed. Only changes are passed on: to the upstream immediately, and to the log as one
 // line.
 //
-// Where there are other nodes (SetNodes), three check each peer and tell the
-// others. The first sign that a peer may be ill, by a check or by a request,
-// lets all three look at once.
+// In a cluster (SetNodes), three nodes check each peer and send their reports to the others. The first sign of a
+// problem, whether a failed probe or a failed request, makes all three probe immediately.
 //
-//	checker.go   which peers are checked
-//	schedule.go  when
-//	nodes.go     by whom
-//	conclude.go  what a result leads to
-//	tally.go     results in a row
-//	report.go    what a node says of a peer, and why
-//	received.go  what other nodes say
-//	share.go     the work of the nodes, as they come and go
-//	suspect.go   looking at once
-//	reinstate.go peers that max_fails has disabled
-//	judge.go     the verdict
-//	hold.go      peers that come and go too often
-//	probe.go     one question to a peer, by the client that requests use, too
-//	match.go     whether its answer is a good one
-//	grpc.go      the gRPC health checking protocol
+//	checker.go       tracking the peers under check
+//	schedule.go      probe scheduling
+//	nodes.go         assigning peers to nodes
+//	conclude.go        handling probe results
+//	tally.go         counting consecutive results
+//	report.go        reports and failure reasons
+//	received.go      reports from other nodes
+//	share.go       sharing the work as nodes join and leave
+//	suspect.go       immediate probes after a failure
+//	reinstate.go     re-enabling peers disabled by max_fails
+//	judge.go      computing the health status
+//	hold.go       flap damping
+//	probe.go         HTTP probes, sent with the same client as proxied requests
+//	match.go         matching probe responses
+//	grpc.go          the gRPC health checking protocol
 package health

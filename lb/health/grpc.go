@@ -9,23 +9,20 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// This file is the gRPC health checking protocol: a call of
-// grpc.health.v1.Health/Check, whose messages are so small that they are
-// written and read here by hand.
+// This file implements the gRPC health checking protocol (grpc.health.v1.Health/Check). The messages are small enough
+// to encode and decode by hand.
 
-// GRPCPath is the method that is called.
+// GRPCPath is the path of the health check method.
 const GRPCPath = "/grpc.health.v1.Health/Check"
 
-// The fields of its messages, as protocol buffers number them, shifted by the
-// three bits of the wire type: 2 is a text, 0 a number.
+// Protobuf tags: the field number shifted left by three bits, plus the wire type (2 for a string, 0 for a varint).
 const (
 	serviceField = 1<<3 | 2 // HealthCheckRequest.service
 	statusField  = 1 << 3   // HealthCheckResponse.status
 	serving      = 1        // HealthCheckResponse.SERVING
 )
 
-// GRPCBody is the message that asks for a service; empty: the server as a
-// whole.
+// GRPCBody returns the request body that checks service, or the whole server if service is empty.
 func GRPCBody(service string) []byte {
 	var message []byte
 	if service != "" {
@@ -37,20 +34,19 @@ func GRPCBody(service string) []byte {
 	return append(body, message...)
 }
 
-// GRPCAnswer expects a service to be serving or, with a status other than 0,
-// a call to end with that gRPC status.
-type GRPCAnswer struct{ Status int }
+// GRPCMatcher expects the service to be SERVING or, if Status is not 0, the call to end with that gRPC status.
+type GRPCMatcher struct{ Status int }
 
-// WantsBody implements Answer.
-func (GRPCAnswer) WantsBody() bool { return true }
+// WantsBody implements Matcher.
+func (GRPCMatcher) WantsBody() bool { return true }
 
-// Test implements Answer.
-func (a GRPCAnswer) Test(r *request.Request, body []byte) (why Reason, detail string) {
+// Match implements Matcher.
+func (a GRPCMatcher) Match(r *request.Request, body []byte) (reason Reason, detail string) {
 	if s := r.Attempts[0].Status; s != 200 {
 		return ReasonStatus, strconv.Itoa(s)
 	}
 	value, ok := r.Trailers.Find([]byte("grpc-status"))
-	if !ok { // a call that fails at once has one head only
+	if !ok { // a call that fails immediately has a trailers-only response
 		value, ok = r.Upstream.Find([]byte("grpc-status"))
 	}
 	status, err := strconv.Atoi(string(value))
@@ -62,18 +58,17 @@ func (a GRPCAnswer) Test(r *request.Request, body []byte) (why Reason, detail st
 	case status != 0:
 		return ReasonNone, ""
 	}
-	state, err := grpcState(body)
+	state, err := parseServingStatus(body)
 	switch {
 	case err != nil:
 		return ReasonMalformed, err.Error()
 	case state != serving:
-		return ReasonService, servingWord(state)
+		return ReasonService, servingStatusName(state)
 	}
 	return ReasonNone, ""
 }
 
-// servingWord names a state that is not SERVING.
-func servingWord(state uint64) string {
+func servingStatusName(state uint64) string {
 	names := [...]string{"UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"}
 	if state < uint64(len(names)) {
 		return names[state]
@@ -81,32 +76,32 @@ func servingWord(state uint64) string {
 	return fmt.Sprintf("serving status %d", state)
 }
 
-var errMessage = errors.New("upstream sent an invalid health message")
+var errInvalidMessage = errors.New("upstream sent an invalid health message")
 
-// grpcState reads the state out of a reply's only message.
-func grpcState(body []byte) (state uint64, err error) {
+// parseServingStatus returns the status in a response body, which must hold exactly one message.
+func parseServingStatus(body []byte) (state uint64, err error) {
 	if len(body) < 5 || body[0] != 0 || uint64(binary.BigEndian.Uint32(body[1:5])) != uint64(len(body)-5) {
-		return 0, errMessage // compressed, cut off, or more than one
+		return 0, errInvalidMessage // compressed, truncated, or more than one message
 	}
 	for m := body[5:]; len(m) > 0; {
 		tag, n := binary.Uvarint(m)
 		if n <= 0 {
-			return 0, errMessage
+			return 0, errInvalidMessage
 		}
 		m = m[n:]
 		value, n := binary.Uvarint(m)
 		if n <= 0 {
-			return 0, errMessage
+			return 0, errInvalidMessage
 		}
 		m = m[n:]
 		switch {
 		case tag == statusField:
 			state = value
-		case tag&7 == 0: // a number of a later version
+		case tag&7 == 0: // unknown varint field
 		case tag&7 == 2 && value <= uint64(len(m)):
 			m = m[value:]
 		default:
-			return 0, errMessage
+			return 0, errInvalidMessage
 		}
 	}
 	return state, nil

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// TestGRPCBody compares the message with what protocol buffers make of it.
+// TestGRPCBody compares the message with the protobuf encoding.
 func TestGRPCBody(t *testing.T) {
 	t.Parallel()
 	for service, want := range map[string]string{
@@ -28,19 +28,18 @@ func TestGRPCBody(t *testing.T) {
 	}
 }
 
-// TestGRPCState reads messages of all kinds.
-func TestGRPCState(t *testing.T) {
+func TestParseServingStatus(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]uint64{
 		"0000000000": 0, "00000000020801": 1, "00000000020802": 2,
-		"0000000006120261620801": 1, // a field of a later version
+		"0000000006120261620801": 1, // an unknown field
 		"00000000041801080 3":    3,
 	} {
 		body, err := hex.DecodeString(strings.ReplaceAll(text, " ", ""))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := grpcState(body); got != want || err != nil {
+		if got, err := parseServingStatus(body); got != want || err != nil {
 			t.Errorf("%s: %d, %v; want %d", text, got, err, want)
 		}
 	}
@@ -49,7 +48,7 @@ func TestGRPCState(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if state, err := grpcState(body); !errors.Is(err, errMessage) {
+		if state, err := parseServingStatus(body); !errors.Is(err, errInvalidMessage) {
 			t.Errorf("%s: %d, %v", text, state, err)
 		}
 	}
@@ -61,14 +60,14 @@ func FuzzGRPCState(f *testing.F) {
 		r := &request.Request{}
 		r.Reset(&client.Info{}, 0)
 		r.Attempts = append(r.Attempts, request.Attempt{Status: 200})
-		r.Upstream.AddText("grpc-status", "0")
-		if why, detail := (GRPCAnswer{}).Test(r, body); why == ReasonNone && (len(body) < 7 || detail != "") {
+		r.Upstream.AddString("grpc-status", "0")
+		if why, detail := (GRPCMatcher{}).Match(r, body); why == ReasonNone && (len(body) < 7 || detail != "") {
 			t.Errorf("%x passed", body)
 		}
 	})
 }
 
-// grpcServer speaks HTTP/2 without TLS and answers calls of the health service.
+// grpcServer serves the health service over cleartext HTTP/2.
 func grpcServer(t *testing.T, handle http.HandlerFunc) upstream.Addr {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -83,7 +82,7 @@ func grpcServer(t *testing.T, handle http.HandlerFunc) upstream.Addr {
 	return upstream.Addr{AddrPort: ln.Addr().(*net.TCPAddr).AddrPort()}
 }
 
-// TestGRPCProbe asks servers about the service app.Store.
+// TestGRPCProbe probes servers for the service app.Store.
 func TestGRPCProbe(t *testing.T) {
 	t.Parallel()
 	message := func(hexText, status string) http.HandlerFunc {
@@ -94,8 +93,8 @@ func TestGRPCProbe(t *testing.T) {
 				return
 			}
 			w.Header().Set("Trailer", "Grpc-Status")
-			reply, _ := hex.DecodeString(hexText)
-			_, _ = w.Write(reply)
+			response, _ := hex.DecodeString(hexText)
+			_, _ = w.Write(response)
 			w.Header().Set("Grpc-Status", status)
 		}
 	}
@@ -121,19 +120,19 @@ func TestGRPCProbe(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			q := questionOf(t, "", "grpc_pass 127.0.0.1:1; grpc_read_timeout 1s;", false)
-			q.Answer = GRPCAnswer{tt.status}
-			p := at(t, grpcServer(t, tt.handle), &Check{})
+			q := proberForLocation(t, "", "grpc_pass 127.0.0.1:1; grpc_read_timeout 1s;", false)
+			q.Matcher = GRPCMatcher{tt.status}
+			p := endpointAt(t, grpcServer(t, tt.handle), &Check{})
 			for range 2 {
-				if got := q.Probe(t.Context(), p).words(); !strings.HasPrefix(got, tt.want) {
+				if got := q.Probe(t.Context(), p).describe(); !strings.HasPrefix(got, tt.want) {
 					t.Errorf("%s, want %s", got, tt.want)
 				}
 			}
 		})
 	}
-	addr, _ := serve(t, says("HTTP/1.1 200 OK\r\n\r\n"))
-	q := questionOf(t, "", "grpc_pass 127.0.0.1:1;", false)
-	if got := q.Probe(t.Context(), at(t, upstream.Addr{AddrPort: addr}, &Check{})); got.Passed() {
+	addr, _ := startServer(t, respondWith("HTTP/1.1 200 OK\r\n\r\n"))
+	q := proberForLocation(t, "", "grpc_pass 127.0.0.1:1;", false)
+	if got := q.Probe(t.Context(), endpointAt(t, upstream.Addr{AddrPort: addr}, &Check{})); got.Passed() {
 		t.Error("a server of HTTP/1 passed")
 	}
 }

@@ -10,127 +10,124 @@ import (
 )
 
 const (
-	// The first and the longest hold.
-	leastHold = time.Second
-	mostHold  = 30 * time.Second
-	// quietHolds is for how many holds, the last one or the least, a peer must
-	// be up to count as steady: so holds keep it away for less than a tenth of
-	// the time for which it would be of use.
-	quietHolds = 10
+	// The first and the longest hold-down time.
+	minHoldDown = time.Second
+	maxHoldDown = 30 * time.Second
+	// stableFactor is how many hold-down times (the last one, or the minimum) a peer must stay up to count as stable.
+	// Damping thus costs less than a tenth of the peer's uptime.
+	stableFactor = 10
 )
 
-// steadiness is how often in a row the nodes have lost a peer soon after they
-// had taken it back. The zero value is that of a steady peer.
-type steadiness struct {
-	back  time.Time     // when they took it back last; zero: they never lost it
-	hold  time.Duration // how long it was held when they lost it last; 0: not at all
-	until time.Time     // when the last hold is over
+// flapDamping tracks a peer that repeatedly goes down soon after recovering. The zero value describes a stable peer.
+type flapDamping struct {
+	recoveredAt time.Time     // last recovery; zero if it was never down
+	holdDown    time.Duration // hold-down time after its last failure, or 0
+	until       time.Time     // end of the last hold-down
 }
 
-// fallen is what becomes of it when the nodes lose the peer: who was steady may
-// come back as soon as checks pass, who was not is held, for twice as long each
-// time. It has no side effects.
-func (s steadiness) fallen(now time.Time) steadiness {
-	if s.back.IsZero() || now.Sub(s.back) >= quietHolds*max(s.hold, leastHold) {
-		return steadiness{}
+// afterFailure returns the state after the cluster marks the peer down. A stable peer may return as soon as its checks
+// pass. A flapping peer is held down, twice as long each time. It has no side effects.
+func (s flapDamping) afterFailure(now time.Time) flapDamping {
+	if s.recoveredAt.IsZero() || now.Sub(s.recoveredAt) >= stableFactor*max(s.holdDown, minHoldDown) {
+		return flapDamping{}
 	}
-	s.hold = min(max(2*s.hold, leastHold), mostHold)
-	s.until = now.Add(s.hold)
+	s.holdDown = min(max(2*s.holdDown, minHoldDown), maxHoldDown)
+	s.until = now.Add(s.holdDown)
 	return s
 }
 
-// holds reports whether the peer may not be taken back yet.
-func (s steadiness) holds(now time.Time) bool { return now.Before(s.until) }
+// isHeldDown reports whether the peer must still be kept out of service.
+func (s flapDamping) isHeldDown(now time.Time) bool { return now.Before(s.until) }
 
-// shares reports whether nodes share the checking of a peer.
-func (c *Checker) shares(s *subject) bool { return !c.nodes.alone() && !s.group.local() }
+// isShared reports whether several nodes share the checking of a peer.
+func (c *Checker) isShared(s *checkedPeer) bool { return !c.nodes.isStandalone() && !s.group.isLocal() }
 
-// turn notes that the nodes have lost a peer, or have taken it back. Each node
-// does so by itself: all see the same turns, though not quite at the same time.
-func (c *Checker) turn(s *subject, before Status, now time.Time) {
+// updateDamping records that the cluster marked a peer down or up. Each node does this independently: all see the same
+// transitions, at slightly different times.
+func (c *Checker) updateDamping(s *checkedPeer, before Status, now time.Time) {
 	switch {
-	case !c.shares(s):
-		s.steadiness = steadiness{}
+	case !c.isShared(s):
+		s.damping = flapDamping{}
 	case before == StatusDown:
-		s.steadiness.back, s.steadiness.until = now, time.Time{}
-	case s.nodes == StatusDown:
-		was := s.steadiness
-		if s.steadiness = was.fallen(now); s.steadiness.hold == 0 && len(c.held) == 0 {
+		s.damping.recoveredAt, s.damping.until = now, time.Time{}
+	case s.cluster == StatusDown:
+		was := s.damping
+		if s.damping = was.afterFailure(now); s.damping.holdDown == 0 && len(c.damped) == 0 {
 			return
 		}
-		if s.group.short() {
-			s.steadiness = steadiness{}
-			c.relent(s.group)
-		} else if s.steadiness.hold > 0 {
-			if !slices.Contains(c.held, s) {
-				c.held = append(c.held, s)
+		if s.group.isShortOfPeers() {
+			s.damping = flapDamping{}
+			c.liftDamping(s.group)
+		} else if s.damping.holdDown > 0 {
+			if !slices.Contains(c.damped, s) {
+				c.damped = append(c.damped, s)
 			}
-			c.nudge() // it ends in time
-			c.tellOfHold(s, now.Sub(was.back))
+			c.wakeLoop() // so that the hold-down ends on time
+			c.logHoldDown(s, now.Sub(was.recoveredAt))
 		}
 	}
 }
 
-// short reports whether less than half of the peers that are wanted are up. Then
-// it is not one of them that is unsteady, and each is needed.
-func (g *group) short() bool {
-	wanted, up := 0, 0
+// isShortOfPeers reports whether fewer than half of the enabled peers are up. The problem is then not one flapping
+// peer, and every peer is needed.
+func (g *checkedUpstream) isShortOfPeers() bool {
+	enabled, up := 0, 0
 	for _, p := range g.upstream.Pool().Peers() {
-		s := g.subjects[p.PeerID()]
-		if s == nil || !p.Wanted() {
+		s := g.peers[p.PeerID()]
+		if s == nil || !p.IsAdminUp() {
 			continue
 		}
-		wanted++
-		if s.nodes != StatusDown && s.verdict != upstream.VerdictChecking {
+		enabled++
+		if s.cluster != StatusDown && s.health != upstream.HealthChecking {
 			up++
 		}
 	}
-	return 2*up < wanted
+	return 2*up < enabled
 }
 
-// relent ends all holds of an upstream, a moment later.
-func (c *Checker) relent(g *group) {
-	for _, s := range c.held {
+// liftDamping ends all hold-downs in an upstream. The main loop applies the change shortly afterwards.
+func (c *Checker) liftDamping(g *checkedUpstream) {
+	for _, s := range c.damped {
 		if s.group == g {
-			s.steadiness = steadiness{}
-			c.nudge()
+			s.damping = flapDamping{}
+			c.wakeLoop()
 		}
 	}
 }
 
-// relentWhereShort ends the holds of upstreams that have become short of peers,
-// by an order say.
-func (c *Checker) relentWhereShort() {
-	for _, s := range c.held {
-		if s.steadiness.hold > 0 && s.group.short() {
-			c.relent(s.group)
+// liftDampingIfShort ends the hold-downs in upstreams that have become short of peers, for example through an admin
+// state change.
+func (c *Checker) liftDampingIfShort() {
+	for _, s := range c.damped {
+		if s.damping.holdDown > 0 && s.group.isShortOfPeers() {
+			c.liftDamping(s.group)
 		}
 	}
 }
 
-// release makes the verdicts anew on peers whose holds are over, and returns
-// when to call it again. c.mu is held.
-func (c *Checker) release(now time.Time) time.Duration {
+// expireHoldDowns recomputes the health of peers whose hold-down has ended and returns the time until the next one
+// ends. c.mu must be held.
+func (c *Checker) expireHoldDowns(now time.Time) time.Duration {
 	wait := forever
-	var free []*subject
-	c.held = slices.DeleteFunc(c.held, func(s *subject) bool {
-		if s.steadiness.holds(now) {
-			wait = min(wait, s.steadiness.until.Sub(now))
+	var expired []*checkedPeer
+	c.damped = slices.DeleteFunc(c.damped, func(s *checkedPeer) bool {
+		if s.damping.isHeldDown(now) {
+			wait = min(wait, s.damping.until.Sub(now))
 			return false
 		}
-		free = append(free, s)
+		expired = append(expired, s)
 		return true
 	})
-	var changes judgements
-	for _, s := range free {
-		c.judge(s, &changes)
+	var changes healthUpdates
+	for _, s := range expired {
+		c.reevaluate(s, &changes)
 	}
-	changes.tell()
+	changes.apply()
 	return wait
 }
 
-// tellOfHold writes into the log that a peer is held, and after which time.
-func (c *Checker) tellOfHold(s *subject, up time.Duration) {
+// logHoldDown logs that a peer is held down after being healthy for only up.
+func (c *Checker) logHoldDown(s *checkedPeer, up time.Duration) {
 	c.o.Log.Log(errorlog.Warn, 0, fmt.Sprintf("peer is held for %s, it failed again %s after it was healthy, peer %s in upstream %q",
-		s.steadiness.hold, up.Round(time.Millisecond), s.id.Addr, s.id.Upstream))
+		s.damping.holdDown, up.Round(time.Millisecond), s.id.Addr, s.id.Upstream))
 }

@@ -2,40 +2,38 @@ package health
 
 import "github.com/weir-lb/weir/lb/upstream"
 
-// Evidence is all that is known of a peer when a verdict is made.
+// Evidence holds the inputs from which a peer's health status is computed.
 type Evidence struct {
-	Before Status // what the nodes have concluded so far: unknown, up or down
-	Own    Status // what this node's checks say
-	Prober bool   // this node checks the peer
-	// Votes are what the other probers say; StatusUnknown: nothing
-	// that is fresh.
-	Votes     [mostProbers]Status
-	Others    int // how many votes there are
+	Previous Status // the cluster's previous status: unknown, up or down
+	Local    Status // result of this node's checks
+	IsProber bool   // this node is assigned to the peer
+	// Votes holds the other probers' reports. A missing or stale report is StatusUnknown.
+	Votes     [maxProbers]Status
+	NumVotes  int
 	Mandatory bool
-	Settling  bool // the nodes have just become others, who may not have been heard yet
-	Held      bool // it is down and may not be taken back yet: it was, and failed again soon
-	// Proven: this node's checks have passed since the nodes said down, and it
-	// had not said so itself; or they have passed for an interval.
-	Proven bool
+	Settling  bool // membership just changed, and new probers may not have reported yet
+	HeldDown  bool // flap damping keeps the peer down
+	// LocalOverride means that local checks passed after the cluster marked the peer down, and either this node never
+	// saw it down or they have passed for a full interval.
+	LocalOverride bool
 }
 
-// counts are the votes of all probers.
-type counts struct{ up, down, known, size int }
+// voteCounts sums the votes of all probers.
+type voteCounts struct{ up, down, known, size int }
 
-// count counts the votes.
-func (e *Evidence) count() counts {
-	n := counts{size: e.Others}
-	for _, v := range e.Votes[:e.Others] {
+func (e *Evidence) countVotes() voteCounts {
+	n := voteCounts{size: e.NumVotes}
+	for _, v := range e.Votes[:e.NumVotes] {
 		n.add(v)
 	}
-	if e.Prober {
+	if e.IsProber {
 		n.size++
-		n.add(e.Own)
+		n.add(e.Local)
 	}
 	return n
 }
 
-func (n *counts) add(s Status) {
+func (n *voteCounts) add(s Status) {
 	switch s {
 	case StatusUp:
 		n.up++
@@ -47,39 +45,38 @@ func (n *counts) add(s Status) {
 	}
 }
 
-// majority is how many of the probers are more than half of them.
-func (n *counts) majority() int { return n.size/2 + 1 }
+// majority returns the smallest number of probers that is more than half.
+func (n *voteCounts) majority() int { return n.size/2 + 1 }
 
-// Nodes concludes what holds for the peer in the cluster: down when two of the
-// probers say so (or its only one), up when most do and it is not held, else
-// what was concluded before, as long as any prober knows anything. It
-// has no side effects.
-func (e *Evidence) Nodes() Status {
-	n := e.count()
+// ClusterStatus returns the peer's cluster-wide status. It is down if two probers, or the only one, report down, and up
+// if a majority report up and the peer is not held down. Otherwise the previous status stays, as long as any prober has
+// a result. It has no side effects.
+func (e *Evidence) ClusterStatus() Status {
+	n := e.countVotes()
 	switch {
 	case n.known == 0 && !e.Settling:
 		return StatusUnknown
 	case n.down >= min(2, n.size):
 		return StatusDown
-	case n.up >= n.majority() && !e.Held:
+	case n.up >= n.majority() && !e.HeldDown:
 		return StatusUp
 	}
-	return e.Before
+	return e.Previous
 }
 
-// Here concludes whether this node sends requests to the peer, nodes being what
-// Nodes has concluded. It has no side effects.
+// LocalHealth returns the health status that this node uses for routing, given the result of ClusterStatus. It has no
+// side effects.
 //
-// What its own checks say counts more than what the others do: its own way to
-// the peer is what matters here.
-func (e *Evidence) Here(nodes Status) upstream.Verdict {
+// Local checks take precedence over other nodes' reports, because what matters is this node's own network path to the
+// peer.
+func (e *Evidence) LocalHealth(cluster Status) upstream.HealthStatus {
 	switch {
-	case nodes == StatusDown && !(e.Proven && e.Own == StatusUp):
-		return upstream.VerdictUnhealthy
-	case e.Own == StatusDown:
-		return upstream.VerdictUnhealthy
-	case nodes == StatusUnknown && e.Own == StatusUnknown && e.Mandatory:
-		return upstream.VerdictChecking
+	case cluster == StatusDown && !(e.LocalOverride && e.Local == StatusUp):
+		return upstream.HealthUnhealthy
+	case e.Local == StatusDown:
+		return upstream.HealthUnhealthy
+	case cluster == StatusUnknown && e.Local == StatusUnknown && e.Mandatory:
+		return upstream.HealthChecking
 	}
-	return upstream.VerdictUsable
+	return upstream.HealthUsable
 }

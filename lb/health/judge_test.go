@@ -7,13 +7,12 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// evidenceOf reads evidence: what held, then what the other probers say,
-// this one's in brackets.
-func evidenceOf(t *testing.T, text string) Evidence {
+// parseEvidence parses the previous status followed by the probers' votes, with this node's in brackets.
+func parseEvidence(t *testing.T, text string) Evidence {
 	t.Helper()
 	status := map[string]Status{"?": StatusUnknown, "up": StatusUp, "suspect": StatusSuspect, "down": StatusDown}
 	words := strings.Fields(text)
-	e := Evidence{Before: status[words[0]]}
+	e := Evidence{Previous: status[words[0]]}
 	for _, w := range words[1:] {
 		bare := strings.Trim(w, "()[]")
 		s, known := status[bare]
@@ -22,18 +21,18 @@ func evidenceOf(t *testing.T, text string) Evidence {
 		}
 		switch w[0] {
 		case '[': // a prober
-			e.Prober, e.Own = true, s
-		case '(': // not on it
-			e.Own = s
+			e.IsProber, e.Local = true, s
+		case '(': // not a prober
+			e.Local = s
 		default:
-			e.Votes[e.Others] = s
-			e.Others++
+			e.Votes[e.NumVotes] = s
+			e.NumVotes++
 		}
 	}
 	return e
 }
 
-func TestJudge(t *testing.T) {
+func TestHealthFromEvidence(t *testing.T) {
 	t.Parallel()
 	last := "" // title
 	for _, line := range strings.Split(strings.TrimSpace(`
@@ -87,14 +86,14 @@ func TestJudge(t *testing.T) {
 		if title != "" {
 			last = title
 		}
-		e := evidenceOf(t, f[1])
+		e := parseEvidence(t, f[1])
 		e.Settling = strings.HasSuffix(last, "settling")
-		e.Held = strings.HasSuffix(last, "held")
-		e.Mandatory, e.Proven = strings.HasSuffix(last, "mandatory"), strings.HasSuffix(last, "proven")
-		nodes := e.Nodes()
-		here := map[upstream.Verdict]string{
-			upstream.VerdictUsable: "usable", upstream.VerdictChecking: "checking", upstream.VerdictUnhealthy: "unhealthy",
-		}[e.Here(nodes)]
+		e.HeldDown = strings.HasSuffix(last, "held")
+		e.Mandatory, e.LocalOverride = strings.HasSuffix(last, "mandatory"), strings.HasSuffix(last, "proven")
+		nodes := e.ClusterStatus()
+		here := map[upstream.HealthStatus]string{
+			upstream.HealthUsable: "usable", upstream.HealthChecking: "checking", upstream.HealthUnhealthy: "unhealthy",
+		}[e.LocalHealth(nodes)]
 		if n := strings.Replace(nodes.String(), "unknown", "?", 1); n != want[0] || here != want[1] {
 			t.Errorf("%s: %s: %s %s, want %s", last, f[1], n, here, want)
 		}

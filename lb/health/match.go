@@ -10,11 +10,11 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// match is a match block made ready. It implements Answer.
+// match is a compiled match block. It implements Matcher.
 type match struct {
 	status  *config.MatchStatus
 	headers []headerTest
-	body    *variable.Regex // nil: any
+	body    *variable.Regex // nil accepts any body
 	notBody bool
 	require []requirement
 }
@@ -28,12 +28,12 @@ type headerTest struct {
 
 type requirement struct {
 	name string
-	text *variable.Text
+	text *variable.Template
 }
 
-// NewMatch makes a match block ready; nil stands for what holds without one: a
-// status from 200 to 399. Errors name the directive's place.
-func NewMatch(t *variable.Table, conf *config.Match) (Answer, error) {
+// NewMatch compiles a match block. A nil conf gives the default, which accepts statuses 200 to 399. Errors include the
+// directive's position.
+func NewMatch(t *variable.Table, conf *config.Match) (Matcher, error) {
 	if conf == nil {
 		return &match{status: &config.MatchStatus{Ranges: []config.StatusRange{{First: 200, Last: 399}}}}, nil
 	}
@@ -65,16 +65,16 @@ func NewMatch(t *variable.Table, conf *config.Match) (Answer, error) {
 	return m, nil
 }
 
-// WantsBody implements Answer.
+// WantsBody implements Matcher.
 func (m *match) WantsBody() bool { return m.body != nil }
 
-// Test implements Answer. All tests must hold.
-func (m *match) Test(r *request.Request, body []byte) (why Reason, detail string) {
-	if s := r.Attempts[0].Status; !statusFits(m.status, s) {
+// Match implements Matcher. All tests must pass.
+func (m *match) Match(r *request.Request, body []byte) (reason Reason, detail string) {
+	if s := r.Attempts[0].Status; !statusMatches(m.status, s) {
 		return ReasonStatus, strconv.Itoa(s)
 	}
 	for i := range m.headers {
-		if h := &m.headers[i]; !h.holds(r) || r.Failed() {
+		if h := &m.headers[i]; !h.matches(r) || r.Failed() {
 			return ReasonHeader, string(h.name)
 		}
 	}
@@ -82,15 +82,15 @@ func (m *match) Test(r *request.Request, body []byte) (why Reason, detail string
 		return ReasonBody, fmt.Sprintf("%d bytes were looked at", len(body))
 	}
 	for _, q := range m.require {
-		if !variable.True(q.text.Value(r)) {
+		if !variable.IsTrue(q.text.Value(r)) {
 			return ReasonRequire, q.name
 		}
 	}
 	return ReasonNone, ""
 }
 
-// statusFits is the status test; nil is none.
-func statusFits(m *config.MatchStatus, status int) bool {
+// statusMatches reports whether status passes the test m. A nil m accepts any status.
+func statusMatches(m *config.MatchStatus, status int) bool {
 	if m == nil {
 		return true
 	}
@@ -102,22 +102,22 @@ func statusFits(m *config.MatchStatus, status int) bool {
 	return m.Not
 }
 
-// holds looks at all fields of the name: for "=" and "~" one must fit, for
-// their opposites all, and there must be one.
-func (h *headerTest) holds(r *request.Request) bool {
-	head := &r.Upstream
-	seen, fits := false, false
-	for i := range head.Fields {
-		f := &head.Fields[i]
-		if !request.EqualFold(head.Name(f), h.name) {
+// matches tests all headers with the name. "=" and "~" need one matching value. Their negations need the header to be
+// present with no matching value.
+func (h *headerTest) matches(r *request.Request) bool {
+	header := &r.Upstream
+	seen, matched := false, false
+	for i := range header.Fields {
+		f := &header.Fields[i]
+		if !request.EqualFold(header.Name(f), h.name) {
 			continue
 		}
 		seen = true
-		switch value := head.Value(f); {
+		switch value := header.Value(f); {
 		case h.regex != nil:
-			fits = fits || h.regex.Match(r, value)
+			matched = matched || h.regex.Match(r, value)
 		default:
-			fits = fits || bytes.Equal(value, h.value)
+			matched = matched || bytes.Equal(value, h.value)
 		}
 	}
 	switch h.op {
@@ -126,7 +126,7 @@ func (h *headerTest) holds(r *request.Request) bool {
 	case config.MatchAbsent:
 		return !seen
 	case config.MatchNotEqual, config.MatchNotLike:
-		return seen && !fits
+		return seen && !matched
 	}
-	return fits
+	return matched
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// keys are those of the peers of an upstream of n servers.
-func keys(n int) []uint64 {
+// peerKeys returns the keys of n peers.
+func peerKeys(n int) []uint64 {
 	list := make([]uint64, n)
 	for i := range list {
 		list[i] = upstream.PeerID{Upstream: "u", Server: "s", Addr: fmt.Sprint(i)}.Key()
@@ -25,14 +25,13 @@ func nodeIDs(n int) []string {
 	return list
 }
 
-// Three nodes check each peer, or all where there are fewer, and the work is
-// shared evenly.
-func TestProbersShare(t *testing.T) {
+// Each peer gets three probers, or all nodes if there are fewer, and the work is spread evenly.
+func TestProbersAreBalanced(t *testing.T) {
 	t.Parallel()
 	const peers = 3000
 	for _, n := range []int{0, 1, 2, 3, 5, 50} {
 		share := map[string]int{}
-		for _, key := range keys(peers) {
+		for _, key := range peerKeys(peers) {
 			list := Probers(key, nodeIDs(n))
 			if len(list) != min(n, 3) {
 				t.Fatalf("%d probers of %d nodes", len(list), n)
@@ -51,15 +50,14 @@ func TestProbersShare(t *testing.T) {
 	}
 }
 
-// The order of the nodes has no meaning, and one that goes moves only what it
-// checked: each peer loses it and nobody else.
-func TestProbersMove(t *testing.T) {
+// The order of the nodes does not matter, and removing a node reassigns only its own checks.
+func TestProbersChangeMinimally(t *testing.T) {
 	t.Parallel()
 	all := nodeIDs(20)
 	fewer := slices.Clone(all[1:])
 	slices.Reverse(fewer)
 	moved := 0
-	for _, key := range keys(10000) {
+	for _, key := range peerKeys(10000) {
 		before, after := Probers(key, all), Probers(key, fewer)
 		if i := slices.Index(before, all[0]); i >= 0 {
 			moved++
@@ -75,7 +73,7 @@ func TestProbersMove(t *testing.T) {
 	}
 }
 
-func TestKeyIsFixed(t *testing.T) {
+func TestPeerKeyIsStable(t *testing.T) {
 	t.Parallel()
 	id := upstream.PeerID{Upstream: "app", Server: "10.0.0.1", Addr: "10.0.0.1:80"}
 	if got := fmt.Sprintf("%016x", id.Key()); got != "4480ea82b8bdcf6f" {

@@ -10,17 +10,16 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// Place is where a check asks: at a peer or at another port of it, over a
-// connection that is kept between probes where the check wants that. Traffic
-// has no part in it.
-type Place struct {
-	peer   *upstream.Peer // a stand-in for the one that requests go to
+// Endpoint is the destination of a check: a peer's address, possibly with another port, and an optional keepalive
+// connection. It is not shared with client traffic.
+type Endpoint struct {
+	peer   *upstream.Peer // a private copy of the real peer
 	pool   atomic.Pointer[upstream.Pool]
 	target connect.Target
 }
 
-// newPlace returns the place of one check of a peer.
-func newPlace(p *upstream.Peer, check *Check) *Place {
+// newEndpoint returns the endpoint for one check of a peer.
+func newEndpoint(p *upstream.Peer, check *Check) *Endpoint {
 	addr := p.Addr
 	if check.Port != 0 && addr.Path == "" {
 		addr.AddrPort = netip.AddrPortFrom(addr.AddrPort.Addr(), check.Port)
@@ -30,20 +29,20 @@ func newPlace(p *upstream.Peer, check *Check) *Place {
 		Key: name, Servers: []upstream.Server{{Name: p.Server, Addrs: []upstream.Addr{addr}, ServerParams: config.ServerParams{Weight: 1}}},
 	}, nil)
 	if err != nil {
-		panic(err) // one server is always enough, and it has no limits
+		panic(err) // a pool of one server without limits is always valid
 	}
 	limits := connect.Keepalive{Requests: math.MaxInt, Time: check.KeepaliveTime}
 	if check.KeepaliveTime > 0 {
 		limits.Connections = 1
 	}
-	place := &Place{peer: pool.Peers()[0]}
-	place.pool.Store(pool)
-	place.target = connect.Target{Name: string(name), Pool: &place.pool, Idle: connect.NewGroup(limits)}
-	return place
+	endpoint := &Endpoint{peer: pool.Peers()[0]}
+	endpoint.pool.Store(pool)
+	endpoint.target = connect.Target{Name: string(name), Pool: &endpoint.pool, Idle: connect.NewGroup(limits)}
+	return endpoint
 }
 
-// close closes what is kept.
-func (p *Place) close() {
+// close closes the keepalive connection, if any.
+func (p *Endpoint) close() {
 	p.pool.Load().Retire()
 	p.target.Idle.Close()
 }

@@ -17,71 +17,69 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Client asks a peer as requests do: with all that its location says about
-// connections, and in the same protocol.
+// Client sends probes like proxied requests, with the location's connection settings and protocol.
 type Client interface {
-	// Ask takes the head of the reply into r, and its body behind body.
-	Ask(ctx context.Context, at *connect.Target, peer *upstream.Peer, r *request.Request, body []byte) ([]byte, error)
+	// RoundTrip sends a probe, stores the response header in r and appends the response body to body.
+	RoundTrip(ctx context.Context, at *connect.Target, peer *upstream.Peer, r *request.Request, body []byte) ([]byte, error)
 }
 
-// Question is what a check asks, and which replies are good; all places of the
-// check share it. It implements Prober.
-type Question struct {
-	Client Client
-	Slots  int // memos that the variables of Answer need
-	Answer Answer
+// HTTPProber sends a check's request and matches the response. All endpoints of the check share it. It implements
+// Prober.
+type HTTPProber struct {
+	Client  Client
+	Slots   int // number of variable cache slots that Matcher needs
+	Matcher Matcher
 }
 
-// Answer tells good replies from bad ones. It is used by many goroutines at a
-// time.
-type Answer interface {
-	// WantsBody reports whether the body is looked at.
+// Matcher decides whether a response is healthy. It must be safe for concurrent use.
+type Matcher interface {
+	// WantsBody reports whether Match needs the response body.
 	WantsBody() bool
-	// Test looks at a reply: r.Upstream, r.Trailers, its status in r.Attempts,
-	// and the begin of its body. The reason is ReasonNone for a good one.
-	Test(r *request.Request, body []byte) (why Reason, detail string)
+	// Match examines a response: r.Upstream, r.Trailers, the status in r.Attempts and the start of the body. It returns
+	// ReasonNone for a healthy one.
+	Match(r *request.Request, body []byte) (reason Reason, detail string)
 }
 
-// asking is the memory of one probe.
-type asking struct {
+// probeState is the pooled memory of one probe.
+type probeState struct {
 	r    request.Request
 	conn client.Info
 	body []byte
 }
 
-var askings = sync.Pool{New: func() any { return new(asking) }}
+var probeStatePool = sync.Pool{New: func() any { return new(probeState) }}
 
 // Probe implements Prober.
-func (q *Question) Probe(ctx context.Context, p *Place) Finding {
-	x := askings.Get().(*asking)
+func (q *HTTPProber) Probe(ctx context.Context, p *Endpoint) Result {
+	x := probeStatePool.Get().(*probeState)
 	defer x.free()
 	x.r.Reset(&x.conn, q.Slots)
 	x.r.Start = time.Now()
 	var err error
-	if x.body, err = q.Client.Ask(ctx, &p.target, p.peer, &x.r, x.body); err != nil {
-		return Finding{Reason: reasonOf(err), Detail: detailOf(err)}
+	if x.body, err = q.Client.RoundTrip(ctx, &p.target, p.peer, &x.r, x.body); err != nil {
+		return Result{Reason: reasonOf(err), Detail: detailOf(err)}
 	}
 	a := &x.r.Attempts[0]
 	a.Response, a.Length = time.Since(x.r.Start), int64(len(x.body))
-	why, detail := q.Answer.Test(&x.r, x.body)
-	return Finding{Reason: why, Detail: detail}
+	reason, detail := q.Matcher.Match(&x.r, x.body)
+	return Result{Reason: reason, Detail: detail}
 }
 
-// free gives the memory back for the next probe.
-func (x *asking) free() {
+// free returns x to the pool.
+func (x *probeState) free() {
 	x.body = x.body[:0]
 	x.r.Reset(&x.conn, 0)
 	if cap(x.body) > 64<<10 {
 		x.body = nil
 	}
-	askings.Put(x)
+	probeStatePool.Put(x)
 }
 
-// reasonOf finds the reason in an error.
+// reasonOf classifies a probe error.
 func reasonOf(err error) Reason {
-	var broken *request.Error
+	var protoErr *request.Error
 	if f, ok := errors.AsType[*http2.Failure](err); ok {
-		return reasonOfFailure(f)
+		return reasonOfHTTP2Failure(f)
 	}
 	if _, ok := errors.AsType[*connect.HandshakeError](err); ok {
 		return ReasonTLS
@@ -89,7 +87,7 @@ func reasonOf(err error) Reason {
 	switch {
 	case errors.Is(err, wire.ErrTimeout):
 		return ReasonTimeout
-	case errors.As(err, &broken):
+	case errors.As(err, &protoErr):
 		return ReasonMalformed
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return ReasonRefused
@@ -99,25 +97,24 @@ func reasonOf(err error) Reason {
 	return ReasonUnreachable
 }
 
-// reasonOfFailure is reasonOf for an exchange over HTTP/2.
-func reasonOfFailure(f *http2.Failure) Reason {
+func reasonOfHTTP2Failure(f *http2.Failure) Reason {
 	if f.Malformed {
 		return ReasonMalformed
 	}
 	return ReasonClosed
 }
 
-// detailOf is what the log is told beyond the reason.
+// detailOf returns the error text to log in addition to the reason.
 func detailOf(err error) string {
-	var system syscall.Errno
-	var worded errno.Error
+	var sysErr syscall.Errno
+	var callErr errno.Error
 	switch {
 	case errors.Is(err, wire.ErrTimeout), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return ""
-	case errors.As(err, &worded):
+	case errors.As(err, &callErr):
 		return err.Error()
-	case errors.As(err, &system):
-		return errno.Text(system)
+	case errors.As(err, &sysErr):
+		return errno.Text(sysErr)
 	}
 	return err.Error()
 }

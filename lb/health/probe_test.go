@@ -26,9 +26,8 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// serve runs a server that treats each connection as it is told. It counts
-// the connections.
-func serve(t *testing.T, treat func(c net.Conn)) (addr netip.AddrPort, conns *atomic.Int32) {
+// startServer runs a server that calls handle for each connection and counts the connections.
+func startServer(t *testing.T, handle func(c net.Conn)) (addr netip.AddrPort, conns *atomic.Int32) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -45,15 +44,15 @@ func serve(t *testing.T, treat func(c net.Conn)) (addr netip.AddrPort, conns *at
 			conns.Add(1)
 			go func() {
 				defer c.Close()
-				treat(c)
+				handle(c)
 			}()
 		}
 	}()
 	return ln.Addr().(*net.TCPAddr).AddrPort(), conns
 }
 
-// readHead reads a request's head.
-func readHead(r *bufio.Reader) (head string, err error) {
+// readHeader reads a request header.
+func readHeader(r *bufio.Reader) (head string, err error) {
 	for !strings.HasSuffix(head, "\r\n\r\n") {
 		line, err := r.ReadString('\n')
 		if err != nil {
@@ -64,24 +63,23 @@ func readHead(r *bufio.Reader) (head string, err error) {
 	return head, nil
 }
 
-// says is a server that answers every request with the same bytes and then
-// closes.
-func says(reply string) func(net.Conn) {
+// respondWith returns a handler that sends a fixed response and closes the connection.
+func respondWith(response string) func(net.Conn) {
 	return func(c net.Conn) {
-		if _, err := readHead(bufio.NewReader(c)); err == nil {
-			_, _ = io.WriteString(c, reply)
+		if _, err := readHeader(bufio.NewReader(c)); err == nil {
+			_, _ = io.WriteString(c, response)
 		}
 	}
 }
 
-// question asks with the given tests.
-func question(t *testing.T, tests string) *Question {
+// proberWithMatch returns a prober for a match block with the given tests.
+func proberWithMatch(t *testing.T, tests string) *HTTPProber {
 	t.Helper()
-	return questionOf(t, tests, "proxy_pass http://127.0.0.1; proxy_set_header Host u;", false)
+	return proberForLocation(t, tests, "proxy_pass http://127.0.0.1; proxy_set_header Host u;", false)
 }
 
-// questionOf asks as a location of the given directives does.
-func questionOf(t *testing.T, tests, location string, keep bool) *Question {
+// proberForLocation is like proberWithMatch for a location with the given directives.
+func proberForLocation(t *testing.T, tests, location string, keep bool) *HTTPProber {
 	t.Helper()
 	text := "http { match m { " + tests + " } server { location / { " + location + " } } }"
 	if tests == "" {
@@ -99,11 +97,11 @@ func questionOf(t *testing.T, tests, location string, keep bool) *Question {
 	table := variable.NewTable()
 	request.AddVariables(table, request.Env{})
 	proxy.AddVariables(table)
-	var match *config.Match // nil: what holds without one
+	var match *config.Match // nil selects the default match
 	if tests != "" {
 		match = conf.HTTP.Matches[0]
 	}
-	var answer Answer
+	var answer Matcher
 	if answer, err = NewMatch(table, match); err != nil {
 		t.Fatal(err)
 	}
@@ -112,34 +110,34 @@ func questionOf(t *testing.T, tests, location string, keep bool) *Question {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := proxy.ProbeOptions{Request: &request.Request{}, Keep: keep, Looks: answer.WantsBody()}
+	o := proxy.ProbeOptions{Request: &request.Request{}, KeepAlive: keep, ReadBody: answer.WantsBody()}
 	line := "GET / HTTP/1.1\r\n"
 	if at.Proxy.GRPC {
 		line = "POST " + GRPCPath + " HTTP/1.1\r\n"
-		o.Body, o.Looks = GRPCBody("app.Store"), true
-		o.Fields = [][2]string{{"Content-Type", "application/grpc"}, {"TE", "trailers"}}
+		o.Body, o.ReadBody = GRPCBody("app.Store"), true
+		o.Headers = [][2]string{{"Content-Type", "application/grpc"}, {"TE", "trailers"}}
 	}
 	r := o.Request
 	r.Reset(&client.Info{}, table.Slots())
-	r.Head.Reset([]byte(line))
+	r.Header.Reset([]byte(line))
 	r.Method.End = uint32(strings.IndexByte(line, ' '))
 	r.Target = request.Span{Off: r.Method.End + 1, End: uint32(strings.LastIndexByte(line, ' '))}
-	r.Verb = request.VerbOf([]byte(line[:r.Method.End]))
+	r.MethodID = request.LookupMethodID([]byte(line[:r.Method.End]))
 	p, err := h.Source.(*proxy.Fetcher).Probe(o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Question{Client: p, Slots: table.Slots(), Answer: answer}
+	return &HTTPProber{Client: p, Slots: table.Slots(), Matcher: answer}
 }
 
-// at returns the place of a server.
-func at(t *testing.T, addr upstream.Addr, c *Check) *Place {
+// endpointAt returns the endpoint for a server address.
+func endpointAt(t *testing.T, addr upstream.Addr, c *Check) *Endpoint {
 	t.Helper()
 	pool, err := upstream.NewPool(upstream.Config{Key: "u", Servers: []upstream.Server{{Name: "s", ServerParams: config.ServerParams{Weight: 1}, Addrs: []upstream.Addr{addr}}}}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := newPlace(pool.Peers()[0], c)
+	p := newEndpoint(pool.Peers()[0], c)
 	t.Cleanup(p.close)
 	return p
 }
@@ -149,12 +147,12 @@ const (
 	html = ok + "Content-Type: text/html; charset=utf-8\r\nX-A: one\r\nX-A: two\r\nContent-Length: 11\r\n\r\nHello world"
 )
 
-// TestMatch asks servers that answer at once and close.
+// TestMatch probes servers that respond immediately and close.
 func TestMatch(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		tests, reply string
-		want         string
+		tests, response string
+		want            string
 	}{
 		// Without a match block.
 		{"", html, ""},
@@ -167,7 +165,7 @@ func TestMatch(t *testing.T) {
 		{"", "HTTP/1.1 100 Continue\r\n\r\n" + html, ""},
 		{"", "HTTP/1.1 103 Early Hints\r\nLink: a\r\n\r\n" + "HTTP/1.1 503 Busy\r\n\r\n", "status: 503"},
 		{"", strings.Repeat("HTTP/1.1 100 Continue\r\n\r\n", 1000), "malformed: upstream sent too many interim responses"},
-		// The guide's.
+		// The example from the guide.
 		{`status 200; header Content-Type ~ text/html; body ~ "Hello world";`, html, ""},
 		{`status 200; header Content-Type ~ text/html; body ~ "Hello world";`, ok + "Content-Type: text/plain\r\n\r\nHello world", "header: Content-Type"},
 		{`status 200; header Content-Type ~ text/html; body ~ "Hello World";`, html, "body: 11 bytes were looked at"},
@@ -178,8 +176,8 @@ func TestMatch(t *testing.T) {
 		{`status 200-299 304;`, "HTTP/1.1 300 Choices\r\n\r\n", "status: 300"},
 		{`status ! 500-599;`, "HTTP/1.1 499 Odd\r\n\r\n", ""},
 		{`status ! 301 302;`, "HTTP/1.1 302 Found\r\n\r\n", "status: 302"},
-		{`body ~ x;`, "HTTP/1.1 500 Error\r\nContent-Length: 1\r\n\r\nx", ""}, // no status test: any
-		// Headers; the name in any case, the value exactly.
+		{`body ~ x;`, "HTTP/1.1 500 Error\r\nContent-Length: 1\r\n\r\nx", ""}, // without a status test, any status passes
+		// Headers: names are case-insensitive, values are not.
 		{`header x-a;`, html, ""},
 		{`header X-B;`, html, "header: X-B"},
 		{`header ! X-B;`, html, ""},
@@ -196,7 +194,7 @@ func TestMatch(t *testing.T) {
 		{`header X-B !~ one;`, html, "header: X-B"},
 		// Bodies of all kinds.
 		{`body ~ world$;`, ok + "Transfer-Encoding: chunked\r\n\r\n6\r\nHello \r\n5\r\nworld\r\n0\r\n\r\n", ""},
-		{`body ~ world;`, ok + "\r\nHello world", ""}, // until the end of the connection
+		{`body ~ world;`, ok + "\r\nHello world", ""}, // delimited by connection close
 		{`body ~ world;`, "HTTP/1.0 200 OK\r\n\r\nHello world", ""},
 		{`body !~ error;`, html, ""},
 		{`body !~ world;`, html, "body: 11 bytes were looked at"},
@@ -205,13 +203,13 @@ func TestMatch(t *testing.T) {
 		{`body ~ Hello;`, ok + "Transfer-Encoding: chunked\r\n\r\n5\r\nHello\r\n", "closed"},
 		{`body ~ Hello;`, ok + "Transfer-Encoding: chunked\r\n\r\nzz\r\nHello\r\n", "malformed: upstream sent invalid chunked response: invalid chunk size"},
 		{`body ~ ^(?=Hello);`, html, ""}, // an expression that needs backtracking
-		// Variables of the reply.
+		// Response variables.
 		{`require $upstream_http_x_a;`, html, ""},
 		{`require $upstream_http_x_b;`, html, "require: $upstream_http_x_b"},
 		{`require $upstream_http_x_a $upstream_http_x_load;`, ok + "X-A: 1\r\nX-Load: 0\r\n\r\n", "require: $upstream_http_x_load"},
 		{`header X-A ~ (?<which>two); require $which;`, html, ""},
 		{`require $upstream_status $upstream_addr $upstream_response_time;`, html, ""},
-		// What is no reply.
+		// Missing or malformed responses.
 		{"", "", "closed"},
 		{"", "HTTP/1.1 200", "closed"},
 		{"", "SSH-2.0-OpenSSH_9.6\r\n", "malformed: upstream sent no valid HTTP/1.0 header"},
@@ -220,25 +218,25 @@ func TestMatch(t *testing.T) {
 		{"", ok + "Content-Length: 1\r\nContent-Length: 2\r\n\r\n", "malformed: upstream sent invalid \"Content-Length\" header"},
 		{"", ok + "X-A: " + strings.Repeat("a", 8000) + "\r\n\r\n", "malformed: upstream sent too big header"},
 	} {
-		addr, _ := serve(t, says(tt.reply))
-		f := question(t, tt.tests).Probe(t.Context(), at(t, upstream.Addr{AddrPort: addr}, &Check{}))
-		got := f.words()
+		addr, _ := startServer(t, respondWith(tt.response))
+		f := proberWithMatch(t, tt.tests).Probe(t.Context(), endpointAt(t, upstream.Addr{AddrPort: addr}, &Check{}))
+		got := f.describe()
 		if f.Passed() {
 			got = ""
 		}
 		if got != tt.want && (!strings.HasPrefix(tt.want, "malformed") || !strings.HasPrefix(got, tt.want)) {
-			t.Errorf("match { %s } of %.60q: %q, want %q", tt.tests, tt.reply, got, tt.want)
+			t.Errorf("match { %s } of %.60q: %q, want %q", tt.tests, tt.response, got, tt.want)
 		}
 	}
 }
 
-// TestProbeFaults asks servers that misbehave as connections go.
-func TestProbeFaults(t *testing.T) {
+// TestProbeConnectionErrors probes servers that misbehave at the connection level.
+func TestProbeConnectionErrors(t *testing.T) {
 	t.Parallel()
 	hang := func(c net.Conn) { _, _ = io.Copy(io.Discard, c) }
 	trickle := func(begin string) func(net.Conn) {
 		return func(c net.Conn) {
-			_, _ = readHead(bufio.NewReader(c))
+			_, _ = readHeader(bufio.NewReader(c))
 			if _, err := io.WriteString(c, begin); err != nil {
 				return
 			}
@@ -262,47 +260,49 @@ func TestProbeFaults(t *testing.T) {
 		"trickles chunks":        {trickle(ok + "Transfer-Encoding: chunked\r\n\r\n1;"), "body ~ b;", "timeout"},
 		"a body nobody looks at": {trickle(ok + "\r\n"), "", ""},
 		"resets at once":         {func(c net.Conn) { _ = c.(*net.TCPConn).SetLinger(0) }, "", "closed"},
-		"resets after the head":  {func(c net.Conn) { says(ok + "Content-Length: 9\r\n\r\nab")(c); _ = c.(*net.TCPConn).SetLinger(0) }, "body ~ a;", "closed"},
-		"closes without a word":  {func(net.Conn) {}, "", "closed"},
+		"resets after the head": {func(c net.Conn) {
+			respondWith(ok + "Content-Length: 9\r\n\r\nab")(c)
+			_ = c.(*net.TCPConn).SetLinger(0)
+		}, "body ~ a;", "closed"},
+		"closes without a word": {func(net.Conn) {}, "", "closed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			addr, _ := serve(t, tt.treat)
-			q := questionOf(t, tt.tests, "proxy_pass http://127.0.0.1; proxy_read_timeout 1s;", false)
-			f := q.Probe(t.Context(), at(t, upstream.Addr{AddrPort: addr}, &Check{}))
+			addr, _ := startServer(t, tt.treat)
+			q := proberForLocation(t, tt.tests, "proxy_pass http://127.0.0.1; proxy_read_timeout 1s;", false)
+			f := q.Probe(t.Context(), endpointAt(t, upstream.Addr{AddrPort: addr}, &Check{}))
 			if got := f.Reason.String(); got != tt.want && !(f.Passed() && tt.want == "") {
-				t.Errorf("%s, want %s", f.words(), tt.want)
+				t.Errorf("%s, want %s", f.describe(), tt.want)
 			}
 		})
 	}
 }
 
-// TestProbeUnreachable asks where nobody is.
+// TestProbeUnreachable probes addresses without a server.
 func TestProbeUnreachable(t *testing.T) {
 	t.Parallel()
 	for want, addr := range map[string]upstream.Addr{
 		"refused: connect() failed (111: Connection refused)":          {AddrPort: loopback.Refusing(t)},
 		"unreachable: connect() failed (2: No such file or directory)": {Path: filepath.Join(t.TempDir(), "none")},
-		"unreachable: connect() failed (101: Network is unreachable)":  {AddrPort: netip.MustParseAddrPort("224.0.0.1:80")}, // TCP has no groups
+		"unreachable: connect() failed (101: Network is unreachable)":  {AddrPort: netip.MustParseAddrPort("224.0.0.1:80")}, // TCP does not support multicast
 	} {
-		f := question(t, "").Probe(t.Context(), at(t, addr, &Check{}))
-		if got := f.words(); got != want {
+		f := proberWithMatch(t, "").Probe(t.Context(), endpointAt(t, addr, &Check{}))
+		if got := f.describe(); got != want {
 			t.Errorf("%s: %s", want, got)
 		}
 	}
 }
 
-// TestProbeEndlessBody: what a server sends without an end costs no more than
-// is looked at.
+// An endless response body is read only up to the limit.
 func TestProbeEndlessBody(t *testing.T) {
 	t.Parallel()
 	for begin, tests := range map[string]string{
 		ok + "\r\n": "body ~ nothing;", ok + "Content-Length: 99999999999\r\n\r\n": "body !~ nothing;",
 	} {
 		sent := make(chan int, 1)
-		addr, _ := serve(t, func(c net.Conn) {
+		addr, _ := startServer(t, func(c net.Conn) {
 			_ = c.(*net.TCPConn).SetWriteBuffer(64 << 10)
-			_, _ = readHead(bufio.NewReader(c))
+			_, _ = readHeader(bufio.NewReader(c))
 			n, _ := io.WriteString(c, begin)
 			for chunk := make([]byte, 16<<10); ; {
 				m, err := c.Write(chunk)
@@ -312,25 +312,24 @@ func TestProbeEndlessBody(t *testing.T) {
 				}
 			}
 		})
-		q := question(t, tests)
-		f := q.Probe(t.Context(), at(t, upstream.Addr{AddrPort: addr}, &Check{}))
+		q := proberWithMatch(t, tests)
+		f := q.Probe(t.Context(), endpointAt(t, upstream.Addr{AddrPort: addr}, &Check{}))
 		if strings.Contains(tests, "!") != f.Passed() || !f.Passed() && f.Detail != "262144 bytes were looked at" {
-			t.Errorf("%s: %s", tests, f.words())
+			t.Errorf("%s: %s", tests, f.describe())
 		}
-		if n := <-sent; n > 16<<20 { // mostly what the kernel holds for both ends
+		if n := <-sent; n > 16<<20 { // mostly socket buffers on both ends
 			t.Errorf("the server could send %d bytes", n)
 		}
 	}
 }
 
-// TestProbeKeepalive: probes share a connection as long as keepalive_time
-// allows, and one that has died meanwhile says nothing about the peer.
+// Probes reuse a connection for keepalive_time, and a stale connection does not count against the peer.
 func TestProbeKeepalive(t *testing.T) {
 	t.Parallel()
 	keep := func(c net.Conn) {
 		r := bufio.NewReader(c)
 		for range 3 {
-			if _, err := readHead(r); err != nil {
+			if _, err := readHeader(r); err != nil {
 				return
 			}
 			_, _ = io.WriteString(c, html)
@@ -339,19 +338,19 @@ func TestProbeKeepalive(t *testing.T) {
 	for _, tt := range []struct {
 		keep  time.Duration
 		tests string
-		conns int32 // of eight probes
+		conns int32 // for eight probes
 	}{
 		{0, "", 8},
 		{time.Hour, "", 3},
 		{time.Hour, `body ~ "Hello world";`, 3},
 		{time.Nanosecond, "", 8},
 	} {
-		addr, conns := serve(t, keep)
-		q := questionOf(t, tt.tests, "proxy_pass http://127.0.0.1;", tt.keep > 0)
-		p := at(t, upstream.Addr{AddrPort: addr}, &Check{KeepaliveTime: tt.keep})
+		addr, conns := startServer(t, keep)
+		q := proberForLocation(t, tt.tests, "proxy_pass http://127.0.0.1;", tt.keep > 0)
+		p := endpointAt(t, upstream.Addr{AddrPort: addr}, &Check{KeepaliveTime: tt.keep})
 		for i := range 8 {
 			if f := q.Probe(t.Context(), p); !f.Passed() {
-				t.Errorf("probe %d: %s", i, f.words())
+				t.Errorf("probe %d: %s", i, f.describe())
 			}
 		}
 		if n := conns.Load(); n != tt.conns {
@@ -360,25 +359,24 @@ func TestProbeKeepalive(t *testing.T) {
 	}
 }
 
-// TestProbePort asks another port than that of the peer.
+// TestProbePort probes a port other than the peer's.
 func TestProbePort(t *testing.T) {
 	t.Parallel()
-	addr, conns := serve(t, says(html))
-	p := at(t, upstream.Addr{AddrPort: netip.AddrPortFrom(addr.Addr(), 1)}, &Check{Port: addr.Port()})
-	if f := question(t, "").Probe(t.Context(), p); !f.Passed() || conns.Load() != 1 {
-		t.Errorf("%s, %d connections", f.words(), conns.Load())
+	addr, conns := startServer(t, respondWith(html))
+	p := endpointAt(t, upstream.Addr{AddrPort: netip.AddrPortFrom(addr.Addr(), 1)}, &Check{Port: addr.Port()})
+	if f := proberWithMatch(t, "").Probe(t.Context(), p); !f.Passed() || conns.Load() != 1 {
+		t.Errorf("%s, %d connections", f.describe(), conns.Load())
 	}
 }
 
-// TestProbeTLS asks over TLS: well, without a certificate that is trusted, and
-// where no TLS is spoken.
+// TestProbeTLS covers a successful handshake, an untrusted certificate and a server without TLS.
 func TestProbeTLS(t *testing.T) {
 	t.Parallel()
-	pair, err := selfsigned.Make(selfsigned.ECDSA, "app.example")
+	pair, err := selfsigned.Generate(selfsigned.ECDSA, "app.example")
 	if err != nil {
 		t.Fatal(err)
 	}
-	other, err := selfsigned.Make(selfsigned.ECDSA, "app.example")
+	other, err := selfsigned.Generate(selfsigned.ECDSA, "app.example")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -390,11 +388,11 @@ func TestProbeTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	secure, _ := serve(t, func(c net.Conn) {
-		says(html)(tls.Server(c, &tls.Config{Certificates: []tls.Certificate{certificate}}))
+	secure, _ := startServer(t, func(c net.Conn) {
+		respondWith(html)(tls.Server(c, &tls.Config{Certificates: []tls.Certificate{certificate}}))
 	})
-	plain, _ := serve(t, func(c net.Conn) { _, _ = io.WriteString(c, html) })
-	silent, _ := serve(t, func(c net.Conn) { _, _ = io.Copy(io.Discard, c) })
+	plain, _ := startServer(t, func(c net.Conn) { _, _ = io.WriteString(c, html) })
+	silent, _ := startServer(t, func(c net.Conn) { _, _ = io.Copy(io.Discard, c) })
 	for _, tt := range []struct {
 		addr   netip.AddrPort
 		verify bool
@@ -406,19 +404,19 @@ func TestProbeTLS(t *testing.T) {
 		if tt.verify {
 			location += "proxy_ssl_verify on; proxy_ssl_trusted_certificate " + trusted + ";"
 		}
-		f := questionOf(t, "", location, false).Probe(t.Context(), at(t, upstream.Addr{AddrPort: tt.addr}, &Check{}))
+		f := proberForLocation(t, "", location, false).Probe(t.Context(), endpointAt(t, upstream.Addr{AddrPort: tt.addr}, &Check{}))
 		if f.Reason != tt.want {
-			t.Errorf("%s, want %s", f.words(), tt.want)
+			t.Errorf("%s, want %s", f.describe(), tt.want)
 		}
 	}
 }
 
-// TestProbeEndsWithItsContext: closing the checker leaves nobody waiting.
-func TestProbeEndsWithItsContext(t *testing.T) {
+// Closing the checker leaves no probe waiting.
+func TestProbeStopsOnContextCancel(t *testing.T) {
 	t.Parallel()
 	asked := make(chan struct{})
-	addr, _ := serve(t, func(c net.Conn) {
-		_, _ = readHead(bufio.NewReader(c))
+	addr, _ := startServer(t, func(c net.Conn) {
+		_, _ = readHeader(bufio.NewReader(c))
 		close(asked)
 		_, _ = io.Copy(io.Discard, c)
 	})
@@ -427,18 +425,17 @@ func TestProbeEndsWithItsContext(t *testing.T) {
 		<-asked
 		cancel()
 	}()
-	if f := question(t, "").Probe(ctx, at(t, upstream.Addr{AddrPort: addr}, &Check{})); f.Passed() {
+	if f := proberWithMatch(t, "").Probe(ctx, endpointAt(t, upstream.Addr{AddrPort: addr}, &Check{})); f.Passed() {
 		t.Error("passed")
 	}
 }
 
-// TestReasons names what errors mean.
-func TestReasons(t *testing.T) {
+func TestReasonOfErrors(t *testing.T) {
 	t.Parallel()
 	for err, want := range map[error]string{
 		syscall.ECONNRESET: "closed: 104: Connection reset by peer", io.EOF: "closed", syscall.EHOSTUNREACH: "unreachable: 113: No route to host",
 	} {
-		if got := (Finding{Reason: reasonOf(err), Detail: detailOf(err)}).words(); got != want {
+		if got := (Result{Reason: reasonOf(err), Detail: detailOf(err)}).describe(); got != want {
 			t.Errorf("%v: %s, want %s", err, got, want)
 		}
 	}

@@ -7,41 +7,40 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// received holds what other nodes say of peers, the newest of each. The order in
-// which reports come has no meaning, nor has their repetition.
-type received struct {
+// reportStore holds the latest report from each other node on each peer. Reports may arrive out of order or more than
+// once.
+type reportStore struct {
 	nodes map[string]*reporter
-	peers map[upstream.PeerID][]heard
+	peers map[upstream.PeerID][]receivedReport
 }
 
-// reporter is a node that has been heard.
+// reporter is a node that has sent reports.
 type reporter struct {
-	boot uint64    // the newest process of it; reports of others do not count
-	seen time.Time // the last sign of life
-	gone time.Time // since when it is not alive; zero: it is, or may be
+	boot      uint64 // its newest process; reports from older ones are ignored
+	lastSeen  time.Time
+	deadSince time.Time // zero unless the node is known to be unreachable
 }
 
-// heard is a report and when it came.
-type heard struct {
+// receivedReport is a report with its sender and arrival time.
+type receivedReport struct {
 	Report
-	by *reporter
-	at time.Time
+	sender *reporter
+	at     time.Time
 }
 
 const (
-	// leastFresh is how long the reports of a silent node count at least.
-	leastFresh = 10 * time.Second
-	// keptAfter is how long reports of a node that is not alive are kept: it
-	// may be the network that is broken.
-	keptAfter = time.Hour
+	// minReportTTL is the minimum time for which a silent node's reports stay valid.
+	minReportTTL = 10 * time.Second
+	// deadNodeRetention is how long an unreachable node's reports are kept, in case of a network partition.
+	deadNodeRetention = time.Hour
 )
 
-// reporter finds the entry of a node, or makes it.
-func (l *received) reporter(node string) *reporter {
+// reporter returns the entry for a node, creating it if needed.
+func (l *reportStore) reporter(node string) *reporter {
 	w := l.nodes[node]
 	if w == nil {
 		if l.nodes == nil {
-			l.nodes, l.peers = map[string]*reporter{}, map[upstream.PeerID][]heard{}
+			l.nodes, l.peers = map[string]*reporter{}, map[upstream.PeerID][]receivedReport{}
 		}
 		w = &reporter{}
 		l.nodes[node] = w
@@ -49,49 +48,49 @@ func (l *received) reporter(node string) *reporter {
 	return w
 }
 
-// merge takes a report in and tells whether it says anything new.
-func (l *received) merge(r Report, now time.Time) bool {
+// merge stores r and reports whether it is new.
+func (l *reportStore) merge(r Report, now time.Time) bool {
 	w := l.reporter(r.Node)
 	if r.Boot < w.boot {
 		return false
 	}
-	w.boot, w.seen = r.Boot, now
+	w.boot, w.lastSeen = r.Boot, now
 	list := l.peers[r.Peer]
-	i := slices.IndexFunc(list, func(h heard) bool { return h.by == w })
+	i := slices.IndexFunc(list, func(h receivedReport) bool { return h.sender == w })
 	if i < 0 {
-		l.peers[r.Peer] = append(list, heard{r, w, now})
+		l.peers[r.Peer] = append(list, receivedReport{r, w, now})
 		return true
 	}
 	if h := &list[i]; h.Boot > r.Boot || h.Boot == r.Boot && h.Seq >= r.Seq {
 		return false
 	}
-	list[i] = heard{r, w, now}
+	list[i] = receivedReport{r, w, now}
 	return true
 }
 
-// of finds what a node says of a peer; nil: nothing that counts.
-func (l *received) of(peer upstream.PeerID, node string, now time.Time, fresh time.Duration) *heard {
+// lookup returns a node's report on a peer, or nil if there is no valid one.
+func (l *reportStore) lookup(peer upstream.PeerID, node string, now time.Time, ttl time.Duration) *receivedReport {
 	w := l.nodes[node]
-	if w == nil || now.Sub(w.seen) > fresh {
+	if w == nil || now.Sub(w.lastSeen) > ttl {
 		return nil
 	}
 	list := l.peers[peer]
 	for i := range list {
-		if h := &list[i]; h.by == w && h.Boot == w.boot {
+		if h := &list[i]; h.sender == w && h.Boot == w.boot {
 			return h
 		}
 	}
 	return nil
 }
 
-// clean forgets what says nothing about a peer that is not checked here.
-func (l *received) clean(peer upstream.PeerID) {
-	l.keep(peer, func(h heard) bool { return h.Status != StatusUnknown && h.Boot == h.by.boot })
+// prune drops retracted and obsolete reports on a peer that is not checked here.
+func (l *reportStore) prune(peer upstream.PeerID) {
+	l.filter(peer, func(h receivedReport) bool { return h.Status != StatusUnknown && h.Boot == h.sender.boot })
 }
 
-// keep forgets what is said about a peer, but for some of it.
-func (l *received) keep(peer upstream.PeerID, wanted func(heard) bool) {
-	list := slices.DeleteFunc(l.peers[peer], func(h heard) bool { return !wanted(h) })
+// filter keeps only the reports on a peer for which wanted returns true.
+func (l *reportStore) filter(peer upstream.PeerID, wanted func(receivedReport) bool) {
+	list := slices.DeleteFunc(l.peers[peer], func(h receivedReport) bool { return !wanted(h) })
 	if len(list) == 0 {
 		delete(l.peers, peer)
 	} else {
@@ -99,17 +98,16 @@ func (l *received) keep(peer upstream.PeerID, wanted func(heard) bool) {
 	}
 }
 
-// alive notes which nodes are alive, and forgets those that have not been so
-// for long.
-func (l *received) alive(ids []string, now time.Time) {
+// setAlive records which nodes are alive and drops those that have been unreachable for longer than deadNodeRetention.
+func (l *reportStore) setAlive(ids []string, now time.Time) {
 	var lost []*reporter
 	for id, w := range l.nodes {
 		switch {
 		case slices.Contains(ids, id):
-			w.gone = time.Time{}
-		case w.gone.IsZero():
-			w.gone = now
-		case now.Sub(w.gone) > keptAfter:
+			w.deadSince = time.Time{}
+		case w.deadSince.IsZero():
+			w.deadSince = now
+		case now.Sub(w.deadSince) > deadNodeRetention:
 			lost = append(lost, w)
 			delete(l.nodes, id)
 		}
@@ -118,6 +116,6 @@ func (l *received) alive(ids []string, now time.Time) {
 		return
 	}
 	for peer := range l.peers {
-		l.keep(peer, func(h heard) bool { return !slices.Contains(lost, h.by) })
+		l.filter(peer, func(h receivedReport) bool { return !slices.Contains(lost, h.sender) })
 	}
 }

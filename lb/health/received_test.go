@@ -9,9 +9,9 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// Whatever order reports come in, and however often, the newest of each node
-// and peer counts, and none of an older process.
-func TestLedgerMerges(t *testing.T) {
+// Regardless of order and duplicates, the newest report per node and peer wins, and reports from an older process are
+// ignored.
+func TestReportStoreKeepsNewest(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	peers := []upstream.PeerID{{Addr: "a"}, {Addr: "b"}}
@@ -20,7 +20,7 @@ func TestLedgerMerges(t *testing.T) {
 		for boot := uint64(1); boot <= 3; boot++ {
 			for seq := uint64(1); seq <= 4; seq++ {
 				if boot == 3 && seq > 1 {
-					continue // b is not told of by the newest process
+					continue // the newest process did not report on b
 				}
 				all = append(all, Report{Node: node, Boot: boot, Seq: seq, Peer: peers[(seq+boot)%2], Status: Status(1 + seq%3)})
 			}
@@ -28,12 +28,12 @@ func TestLedgerMerges(t *testing.T) {
 	}
 	for range 200 {
 		rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-		var l received
+		var l reportStore
 		for _, r := range append(all, all[:5]...) {
 			l.merge(r, now)
 		}
 		for _, node := range []string{"n1", "n2"} {
-			a, b := l.of(peers[0], node, now, time.Second), l.of(peers[1], node, now, time.Second)
+			a, b := l.lookup(peers[0], node, now, time.Second), l.lookup(peers[1], node, now, time.Second)
 			if a == nil || a.Boot != 3 || a.Seq != 1 || b != nil {
 				t.Fatalf("%s: %+v, %+v", node, a, b)
 			}
@@ -41,44 +41,43 @@ func TestLedgerMerges(t *testing.T) {
 	}
 }
 
-// What a node says is fresh as long as it gives signs of life, and is forgotten
-// long after it was seen alive.
-func TestLedgerAges(t *testing.T) {
+// A node's reports stay valid while it sends heartbeats, and are dropped long after it was last alive.
+func TestReportStoreExpires(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	var l received
+	var l reportStore
 	peer := upstream.PeerID{Addr: "a"}
-	if l.merge(Report{Node: "n", Boot: 1, Seq: 1, Peer: peer}, now); l.of(peer, "n", now.Add(time.Second), time.Second) == nil {
+	if l.merge(Report{Node: "n", Boot: 1, Seq: 1, Peer: peer}, now); l.lookup(peer, "n", now.Add(time.Second), time.Second) == nil {
 		t.Error("not fresh after a second")
 	}
 	later := now.Add(2 * time.Second)
-	if l.of(peer, "n", later, time.Second) != nil {
+	if l.lookup(peer, "n", later, time.Second) != nil {
 		t.Error("fresh after two seconds")
 	}
-	l.reporter("n").seen = later
-	if l.of(peer, "n", later, time.Second) == nil {
+	l.reporter("n").lastSeen = later
+	if l.lookup(peer, "n", later, time.Second) == nil {
 		t.Error("not fresh after a sign of life")
 	}
 	if l.merge(Report{Node: "n", Boot: 1, Seq: 1, Peer: peer, Status: StatusDown}, later) {
 		t.Error("a repetition is news")
 	}
 	for i, after := range []time.Duration{0, time.Minute, 2 * time.Hour} {
-		l.alive(nil, later.Add(after))
+		l.setAlive(nil, later.Add(after))
 		if kept := len(l.peers) > 0; kept != (i < 2) {
 			t.Errorf("%s without life: kept %v", after, kept)
 		}
 	}
 }
 
-// What nothing is said about takes no room.
-func TestLedgerCleans(t *testing.T) {
+// Retracted reports use no memory.
+func TestReportStorePrunes(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	var l received
+	var l reportStore
 	for i := range 10 {
 		peer := upstream.PeerID{Addr: fmt.Sprint(i)}
 		l.merge(Report{Node: "n", Boot: 1, Seq: uint64(i), Peer: peer, Status: Status(i % 2)}, now)
-		l.clean(peer)
+		l.prune(peer)
 	}
 	if len(l.peers) != 5 {
 		t.Errorf("%d peers are kept", len(l.peers))

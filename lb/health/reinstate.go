@@ -8,18 +8,18 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// disabled reports whether max_fails has disabled the peer on this node.
-func (s *subject) disabled() bool {
-	return s.peer.Disabled() || slices.ContainsFunc(s.twins, (*upstream.Peer).Disabled)
+// isDisabled reports whether max_fails has disabled the peer on this node.
+func (s *checkedPeer) isDisabled() bool {
+	return s.peer.Disabled() || slices.ContainsFunc(s.duplicates, (*upstream.Peer).Disabled)
 }
 
 // recheck probes a disabled peer at once. This node does so even if others are assigned to the peer, because max_fails is about
 // the path from here. It needs no rate limit of its own: each call follows a failed request. c.mu is held.
-func (c *Checker) recheck(s *subject, now time.Time) {
-	s.checkExtra()
+func (c *Checker) recheck(s *checkedPeer, now time.Time) {
+	s.startExtraChecks()
 	for _, t := range s.targets {
-		t.vouches = false
-		if t.again = t.busy; !t.busy { // a running probe may be older than the failure
+		t.passedSinceDisabled = false
+		if t.repeat = t.busy; !t.busy { // a running probe may be older than the failure
 			c.unschedule(t)
 			c.schedule(t, now)
 		}
@@ -27,15 +27,15 @@ func (c *Checker) recheck(s *subject, now time.Time) {
 }
 
 // passesAll reports whether every check has passed since the peer was disabled, and none is still counting up to `passes`.
-func (s *subject) passesAll() bool {
-	return !slices.ContainsFunc(s.targets, func(t *target) bool { return !t.vouches || t.tally.status != StatusUp })
+func (s *checkedPeer) passesAll() bool {
+	return !slices.ContainsFunc(s.targets, func(t *probeTask) bool { return !t.passedSinceDisabled || t.tally.status != StatusUp })
 }
 
 // reinstate enables a disabled peer without waiting for fail_timeout. c.mu is held.
-func (c *Checker) reinstate(s *subject) {
+func (c *Checker) reinstate(s *checkedPeer) {
 	enabled := s.group.upstream.Reinstate(s.peer)
-	for _, twin := range s.twins {
-		enabled = s.group.upstream.Reinstate(twin) || enabled
+	for _, dup := range s.duplicates {
+		enabled = s.group.upstream.Reinstate(dup) || enabled
 	}
 	if enabled {
 		c.o.Log.Logf(errorlog.Notice, 0, "upstream server enabled again after a health check, peer %s in upstream %q", s.id.Addr, s.id.Upstream)

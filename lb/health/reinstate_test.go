@@ -20,20 +20,20 @@ func (n *clusterNode) failRequest() {
 
 // A disabled server returns at once, whether or not this node is one of those that check it, and however often it happens.
 func TestReinstate(t *testing.T) {
-	share(t, 5, func(c *cluster) {
-		c.serve(2, check(func(k *Check) { k.Interval = time.Minute }))
-		c.pass(10 * time.Second)
+	runCluster(t, 5, func(c *testCluster) {
+		c.configure(2, newCheck(func(k *Check) { k.Interval = time.Minute }))
+		c.advance(10 * time.Second)
 		for _, n := range c.nodes {
 			for range 3 {
 				n.failRequest()
-				c.expect(serverAddr(1), words(5, "up"))
-				c.expect(serverAddr(2), words(5, "up"))
+				c.expect(serverAddr(1), repeatWord(5, "up"))
+				c.expect(serverAddr(2), repeatWord(5, "up"))
 			}
 		}
-		c.pass(10 * time.Second)
-		c.probed()
-		c.pass(time.Minute)
-		if n := c.probed(); n > 2*mostProbers {
+		c.advance(10 * time.Second)
+		c.takeProbeCount()
+		c.advance(time.Minute)
+		if n := c.takeProbeCount(); n > 2*maxProbers {
 			t.Errorf("%d probes in an interval: some node has gone on checking", n)
 		}
 	})
@@ -41,18 +41,18 @@ func TestReinstate(t *testing.T) {
 
 // A disabled server whose check fails stays out, and returns on every node when the cluster finds it healthy.
 func TestReinstateAfterRecovery(t *testing.T) {
-	share(t, 5, func(c *cluster) {
+	runCluster(t, 5, func(c *testCluster) {
 		server := serverAddr(1)
-		c.serve(2, check(nil))
-		c.pass(10 * time.Second)
-		c.health(server, ReasonRefused)
+		c.configure(2, newCheck(nil))
+		c.advance(10 * time.Second)
+		c.setFailure(server, ReasonRefused)
 		for _, n := range c.nodes {
 			n.failRequest()
 		}
-		c.pass(time.Second)
-		c.expect(server, words(5, "unhealthy"))
-		c.health(server, ReasonNone)
-		c.pass(15 * time.Second)
-		c.expect(server, words(5, "up"))
+		c.advance(time.Second)
+		c.expect(server, repeatWord(5, "unhealthy"))
+		c.setFailure(server, ReasonNone)
+		c.advance(15 * time.Second)
+		c.expect(server, repeatWord(5, "up"))
 	})
 }

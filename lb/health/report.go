@@ -7,66 +7,66 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// Reason is why a check of a peer failed.
+// Reason says why a health check failed.
 type Reason uint8
 
-// The reasons.
+// Failure reasons.
 const (
-	ReasonNone        Reason = iota // it passed
-	ReasonRefused                   // nobody listens
-	ReasonUnreachable               // no connection for another reason
+	ReasonNone        Reason = iota // the check passed
+	ReasonRefused                   // connection refused
+	ReasonUnreachable               // any other connection error
 	ReasonTimeout
 	ReasonTLS       // the handshake failed
-	ReasonClosed    // the connection broke off
-	ReasonMalformed // the reply breaks the rules of its protocol
-	ReasonStatus    // not the right one, as for all that follow
+	ReasonClosed    // the connection was closed or reset
+	ReasonMalformed // the response violates the protocol
+	ReasonStatus    // this and the next two: the response does not match
 	ReasonHeader
 	ReasonBody
 	ReasonRequire // a variable is empty or "0"
-	ReasonService // what a gRPC server says of its service
-	ReasonPassive // failures in traffic
+	ReasonService // the gRPC service is not SERVING
+	ReasonPassive // client requests failed
 )
 
-// String names the reason in one word.
+// String returns a one-word name for r.
 func (r Reason) String() string {
 	names := [...]string{"none", "refused", "unreachable", "timeout", "tls", "closed", "malformed", "status", "header", "body",
 		"require", "service", "passive"}
 	if int(r) < len(names) {
 		return names[r]
 	}
-	return fmt.Sprintf("reason %d", r) // which a node of a later version has told
+	return fmt.Sprintf("reason %d", r) // reported by a node with a newer version
 }
 
-// Finding is what one probe came to.
-type Finding struct {
-	Reason  Reason // ReasonNone: passed
-	Detail  string // for the log, beyond the reason; empty: nothing to add
+// Result is the outcome of one probe.
+type Result struct {
+	Reason  Reason // ReasonNone if it passed
+	Detail  string // optional extra text for the log
 	Latency time.Duration
 }
 
-// Passed reports whether the peer did what was asked of it.
-func (f Finding) Passed() bool { return f.Reason == ReasonNone }
+// Passed reports whether the probe succeeded.
+func (f Result) Passed() bool { return f.Reason == ReasonNone }
 
-// words tell of a failure in the log.
-func (f Finding) words() string {
+// describe returns the log text for a failure.
+func (f Result) describe() string {
 	if f.Detail == "" {
 		return f.Reason.String()
 	}
 	return f.Reason.String() + ": " + f.Detail
 }
 
-// Status is what one node says of a peer.
+// Status is one node's view of a peer.
 type Status uint8
 
-// The statuses.
+// Peer statuses.
 const (
-	StatusUnknown Status = iota // not enough checks were made
+	StatusUnknown Status = iota // not enough probes yet
 	StatusUp
 	StatusSuspect // up, but the last check failed
 	StatusDown
 )
 
-// String names the status in one word.
+// String returns a one-word name for s.
 func (s Status) String() string {
 	names := [...]string{"unknown", "up", "suspect", "down"}
 	if int(s) < len(names) {
@@ -75,15 +75,15 @@ func (s Status) String() string {
 	return fmt.Sprintf("status %d", s)
 }
 
-// Report is what one node says of one peer, made of all its checks. Of two by
-// the same node that with the larger Boot and then Seq is the newer one.
+// Report is one node's combined result of all checks of one peer. Reports from the same node are ordered by Boot, then
+// Seq.
 type Report struct {
 	Peer    upstream.PeerID
-	Node    string // who says it; empty: this one
-	Boot    uint64 // of the node's process
-	Seq     uint64 // grows with every report of the process
+	Node    string // the sender; empty for this node
+	Boot    uint64 // identifies the sender's process
+	Seq     uint64 // increases with each report from that process
 	Status  Status
-	Reason  Reason        // of StatusSuspect and StatusDown
-	Since   time.Time     // when it was found, or found again because another node wanted to know
-	Latency time.Duration // of the probe that led to it
+	Reason  Reason        // set for StatusSuspect and StatusDown
+	Since   time.Time     // when it was observed, or confirmed at another node's request
+	Latency time.Duration // of the probe that triggered the report
 }

@@ -7,29 +7,29 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// Saved is what is known of a peer, for the process that takes this one's place.
+// Saved is a peer's health check state, handed to the new process during an upgrade.
 type Saved struct {
 	Peer    upstream.PeerID
-	Checks  []SavedCheck // of the peer, in the order of the configuration
+	Checks  []SavedCheck // in configuration order
 	Nodes   Status
-	Verdict upstream.Verdict
-	Since   time.Time // of the verdict
+	Verdict upstream.HealthStatus
+	Since   time.Time // when the health status last changed
 	Reason  Reason
 	Failure string
 
-	Back, Until time.Time // as in steadiness, likewise Hold
+	Back, Until time.Time // these and Hold are the fields of flapDamping
 	Hold        time.Duration
 }
 
-// SavedCheck is what one check has found.
+// SavedCheck is the saved state of one check.
 type SavedCheck struct {
 	Status Status
-	Passed bool // what the results in Row were
+	Passed bool // whether the results counted in Row passed
 	Row    int
 	Counts Counts
 }
 
-// Save returns what is known of the peers of an upstream.
+// Save returns the health check state of an upstream's peers.
 func (c *Checker) Save(key config.UpstreamKey) (list []Saved) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -37,64 +37,64 @@ func (c *Checker) Save(key config.UpstreamKey) (list []Saved) {
 	if g == nil {
 		return nil
 	}
-	for _, s := range g.subjects {
-		known := Saved{
-			Peer: s.id, Nodes: s.nodes, Verdict: s.verdict, Since: s.since, Reason: s.reason, Failure: s.failure,
-			Back: s.steadiness.back, Until: s.steadiness.until, Hold: s.steadiness.hold,
+	for _, s := range g.peers {
+		saved := Saved{
+			Peer: s.id, Nodes: s.cluster, Verdict: s.health, Since: s.since, Reason: s.reason, Failure: s.lastFailure,
+			Back: s.damping.recoveredAt, Until: s.damping.until, Hold: s.damping.holdDown,
 		}
 		for _, t := range s.targets {
-			known.Checks = append(known.Checks, SavedCheck{t.tally.status, t.tally.passed, t.tally.row, t.counts})
+			saved.Checks = append(saved.Checks, SavedCheck{t.tally.status, t.tally.passed, t.tally.streak, t.counts})
 		}
-		list = append(list, known)
+		list = append(list, saved)
 	}
 	return list
 }
 
-// Load lets peers count as the process before this one has found them, until checks here say otherwise.
+// Load restores the old process's results. They apply until local checks change them.
 func (c *Checker) Load(list []Saved) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var changes judgements
+	var changes healthUpdates
 	for i := range list {
-		known := &list[i]
-		s := c.subject(known.Peer)
+		saved := &list[i]
+		s := c.findPeer(saved.Peer)
 		if s == nil {
 			continue
 		}
-		s.inherit(known)
-		if c.decide(s) {
+		s.restore(saved)
+		if c.updateHealth(s) {
 			changes.add(s)
 		}
-		if s.verdict == known.Verdict {
-			s.since, s.reason = known.Since, known.Reason
+		if s.health == saved.Verdict {
+			s.since, s.reason = saved.Since, saved.Reason
 		}
 	}
-	changes.tell()
+	changes.apply()
 }
 
-// inherit takes over what was known of a peer, as far as nothing has been found here.
-func (s *subject) inherit(known *Saved) {
+// restore applies saved state where this process has no results of its own yet.
+func (s *checkedPeer) restore(saved *Saved) {
 	for i, t := range s.targets {
-		if i == len(known.Checks) {
+		if i == len(saved.Checks) {
 			break
 		}
-		before := &known.Checks[i]
-		if t.counts.Checks == 0 && s.asks() {
+		before := &saved.Checks[i]
+		if t.counts.Checks == 0 && s.isProbing() {
 			t.tally = tally{before.Status, before.Passed, before.Row}
 		}
-		t.counts.inherit(before.Counts)
+		t.counts.addSaved(before.Counts)
 	}
-	if s.asks() {
-		s.setOwn(statusOf(s.targets))
+	if s.isProbing() {
+		s.setLocal(statusOf(s.targets))
 	}
-	if s.nodes == StatusUnknown {
-		s.nodes, s.failure = known.Nodes, known.Failure
-		s.steadiness = steadiness{back: known.Back, until: known.Until, hold: known.Hold}
+	if s.cluster == StatusUnknown {
+		s.cluster, s.lastFailure = saved.Nodes, saved.Failure
+		s.damping = flapDamping{recoveredAt: saved.Back, until: saved.Until, holdDown: saved.Hold}
 	}
 }
 
-// inherit adds what was counted before.
-func (n *Counts) inherit(before Counts) {
+// addSaved adds the old process's counts.
+func (n *Counts) addSaved(before Counts) {
 	if n.Checks == 0 {
 		n.Passed = before.Passed
 	}
@@ -103,15 +103,15 @@ func (n *Counts) inherit(before Counts) {
 	n.Unhealthy += before.Unhealthy
 }
 
-// Verdicts returns the health status of every checked peer.
-func (c *Checker) Verdicts() map[upstream.PeerID]upstream.Verdict {
+// HealthStatuses returns the health status of every checked peer.
+func (c *Checker) HealthStatuses() map[upstream.PeerID]upstream.HealthStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	verdicts := map[upstream.PeerID]upstream.Verdict{}
+	statuses := map[upstream.PeerID]upstream.HealthStatus{}
 	for _, g := range c.groups {
-		for id, s := range g.subjects {
-			verdicts[id] = s.verdict
+		for id, s := range g.peers {
+			statuses[id] = s.health
 		}
 	}
-	return verdicts
+	return statuses
 }

@@ -9,38 +9,36 @@ import (
 const (
 	forever time.Duration = math.MaxInt64
 
-	// firstGap keeps the first probes of many peers from leaving all at once.
-	firstGap = time.Millisecond
-	// A check whose results are changing is repeated after a fraction of its
-	// interval, within these bounds.
-	fastFraction = 5
-	fastest      = 100 * time.Millisecond
-	slowestFast  = time.Second
-	// Probes that are not urgent leave together with others, at the strokes of
-	// a clock: waking up costs more than a probe.
-	longestStroke  = 250 * time.Millisecond
-	strokeFraction = 20
+	// firstProbeGap spaces out the first probes of many new peers.
+	firstProbeGap = time.Millisecond
+	// While a check's status is changing, it repeats after a fraction of its interval, within these bounds.
+	fastIntervalDivisor = 5
+	minFastInterval     = 100 * time.Millisecond
+	maxFastInterval     = time.Second
+	// Non-urgent probes are batched on clock ticks, because a wakeup costs more than a probe.
+	maxTick          = 250 * time.Millisecond
+	ticksPerInterval = 20
 )
 
-// queue holds the targets by the time they are due; it implements heap.Interface.
-type queue []*target
+// taskQueue orders probe tasks by due time. It implements heap.Interface.
+type taskQueue []*probeTask
 
-func (q queue) Len() int           { return len(q) }
-func (q queue) Less(i, j int) bool { return q[i].due.Before(q[j].due) }
-func (q queue) Swap(i, j int) {
+func (q taskQueue) Len() int           { return len(q) }
+func (q taskQueue) Less(i, j int) bool { return q[i].due.Before(q[j].due) }
+func (q taskQueue) Swap(i, j int) {
 	q[i], q[j] = q[j], q[i]
 	q[i].index, q[j].index = i, j
 }
 
-// Push adds a target at the end.
-func (q *queue) Push(x any) {
-	t := x.(*target)
+// Push implements heap.Interface.
+func (q *taskQueue) Push(x any) {
+	t := x.(*probeTask)
 	t.index = len(*q)
 	*q = append(*q, t)
 }
 
-// Pop takes the last target out.
-func (q *queue) Pop() any {
+// Pop implements heap.Interface.
+func (q *taskQueue) Pop() any {
 	last := len(*q) - 1
 	t := (*q)[last]
 	(*q)[last] = nil
@@ -49,25 +47,25 @@ func (q *queue) Pop() any {
 	return t
 }
 
-// schedule makes a target due. c.mu is held.
-func (c *Checker) schedule(t *target, at time.Time) {
+// schedule queues t to run at the given time. c.mu must be held.
+func (c *Checker) schedule(t *probeTask, at time.Time) {
 	t.due = at
 	heap.Push(&c.queue, t)
 	if t.index == 0 {
-		c.nudge()
+		c.wakeLoop()
 	}
 }
 
-// nudge lets run look what is to be done.
-func (c *Checker) nudge() {
+// wakeLoop wakes the run goroutine.
+func (c *Checker) wakeLoop() {
 	select {
 	case c.wake <- struct{}{}:
-	default: // it was told already
+	default: // a wakeup is already pending
 	}
 }
 
-// unschedule takes a target out, if it waits. c.mu is held.
-func (c *Checker) unschedule(t *target) {
+// unschedule removes t from the queue if it is queued. c.mu must be held.
+func (c *Checker) unschedule(t *probeTask) {
 	if t.index >= 0 {
 		heap.Remove(&c.queue, t.index)
 	}
@@ -75,7 +73,7 @@ func (c *Checker) unschedule(t *target) {
 
 // run starts probes as they become due, until the checker is closed.
 func (c *Checker) run() {
-	defer c.all.Done()
+	defer c.wg.Done()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -87,76 +85,73 @@ func (c *Checker) run() {
 		case <-c.wake:
 		case <-timer.C:
 		}
-		timer.Reset(c.start())
+		timer.Reset(c.startDueProbes())
 	}
 }
 
-// start starts what is due and tells how long nothing more will be.
-func (c *Checker) start() time.Duration {
+// startDueProbes starts all due probes and returns the time until more work is due.
+func (c *Checker) startDueProbes() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
-	idle := min(c.sweep(now), c.release(now))
+	idle := min(c.sweep(now), c.expireHoldDowns(now))
 	for len(c.queue) > 0 {
 		next := c.queue[0]
 		if wait := next.due.Sub(now); wait > 0 {
 			return min(wait, idle)
 		}
 		heap.Pop(&c.queue)
-		if next.place == nil {
-			next.place = newPlace(next.subject.peer, next.check)
+		if next.endpoint == nil {
+			next.endpoint = newEndpoint(next.peer.peer, next.check)
 		}
-		next.busy, next.again, next.begun = true, false, now
-		c.all.Add(1)
+		next.busy, next.repeat, next.startedAt = true, false, now
+		c.wg.Add(1)
 		go c.probe(next, next.check)
 	}
 	return idle
 }
 
-// next is when a target is due again after a probe. The second probe comes
-// early by a part of the interval that differs from target to target, so that
-// those which began together are spread over it from then on. Where nodes share
-// the checking, all times are aligned instead.
-func (c *Checker) next(t *target, now time.Time, jitter time.Duration) time.Time {
+// nextProbeTime returns when t is due again. The second probe comes early by a per-task fraction of the interval, which
+// spreads out tasks that started together. In a cluster, probes are aligned to the wall clock instead.
+func (c *Checker) nextProbeTime(t *probeTask, now time.Time, jitter time.Duration) time.Time {
 	check := t.check
 	wait := check.Interval
 	switch {
-	case t.again:
+	case t.repeat:
 		wait, jitter = 0, 0
-	case t.tally.changing() && t.rush:
-		wait, jitter = min(check.Interval, fastest), 0
-	case t.tally.changing():
-		wait = min(check.Interval, max(check.Interval/fastFraction, fastest), slowestFast)
-	case !c.nodes.alone() && check.Jitter == 0:
-		return t.aligned(now)
-	case !t.spread:
-		t.spread = true
+	case t.tally.isChanging() && t.urgent:
+		wait, jitter = min(check.Interval, minFastInterval), 0
+	case t.tally.isChanging():
+		wait = min(check.Interval, max(check.Interval/fastIntervalDivisor, minFastInterval), maxFastInterval)
+	case !c.nodes.isStandalone() && check.Jitter == 0:
+		return t.nextAlignedTime(now)
+	case !t.staggered:
+		t.staggered = true
 		wait -= time.Duration(float64(check.Interval) * phase(t.number))
 	}
 	at := t.due.Add(wait + jitter)
 	if at.Before(now) { // the probe took longer than the interval
 		at = now.Add(jitter)
 	}
-	if t.tally.changing() || t.again {
+	if t.tally.isChanging() || t.repeat {
 		return at
 	}
-	return t.stroke(at)
+	return t.roundUpToTick(at)
 }
 
-// stroke is the first stroke of the clock that is not before a time.
-func (t *target) stroke(at time.Time) time.Time {
-	length := int64(min(t.check.Interval/strokeFraction, longestStroke))
+// roundUpToTick returns the first tick at or after at.
+func (t *probeTask) roundUpToTick(at time.Time) time.Time {
+	length := int64(min(t.check.Interval/ticksPerInterval, maxTick))
 	if past := at.UnixNano() % length; past > 0 {
 		return at.Add(time.Duration(length - past))
 	}
 	return at
 }
 
-// aligned is the next turn of a target by the clock on the wall: each peer has
-// its own, and its probers are spread over the interval. It leaves
-// half an interval at least since the last turn.
-func (t *target) aligned(now time.Time) time.Time {
-	s, interval := t.subject, int64(t.check.Interval)
+// nextAlignedTime returns the task's next wall-clock slot. Each peer has its own offset, and its probers are spread
+// over the interval. The result is at least half an interval after the previous slot.
+func (t *probeTask) nextAlignedTime(now time.Time) time.Time {
+	s, interval := t.peer, int64(t.check.Interval)
 	part := float64(s.key>>11) / (1 << 53)
 	if rank := s.probers.rank(); rank > 0 {
 		part += float64(rank) / float64(s.probers.n)
@@ -166,12 +161,11 @@ func (t *target) aligned(now time.Time) time.Time {
 		from = earliest
 	}
 	first := int64(part * float64(interval))
-	turns := (from-first)/interval + 1
-	return t.stroke(now.Add(time.Duration(first + turns*interval - now.UnixNano())))
+	periods := (from-first)/interval + 1
+	return t.roundUpToTick(now.Add(time.Duration(first + periods*interval - now.UnixNano())))
 }
 
-// phase is the n-th point of a sequence in [0, 1) that is even however many of
-// its points are taken.
+// phase returns the nth point of a low-discrepancy sequence in [0, 1): any prefix of it is evenly spread.
 func phase(n int) float64 {
 	const golden = 0.6180339887498949
 	_, fraction := math.Modf(float64(n) * golden)

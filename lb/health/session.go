@@ -17,58 +17,59 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Session asks a server whether it takes a session, and perhaps whether it says what is expected. It implements Prober.
-type Session struct {
+// StreamProber checks that a TCP or UDP server accepts a session and, optionally, sends an expected response. It
+// implements Prober.
+type StreamProber struct {
 	Profile *connect.Profile
 	Timeout time.Duration
 	UDP     bool
 
-	Send   []byte
-	Expect []byte          // empty: anything, or nothing
-	Like   *variable.Regex // instead of Expect
+	Send        []byte
+	Expect      []byte          // if empty, no response is required
+	ExpectRegex *variable.Regex // alternative to Expect
 }
 
-// mostExpected is how much of an answer is looked at.
-const mostExpected = 64 << 10
+// maxExpectBytes limits how much of a response is searched.
+const maxExpectBytes = 64 << 10
 
 // Probe implements Prober.
-func (s *Session) Probe(ctx context.Context, p *Place) Finding {
+func (s *StreamProber) Probe(ctx context.Context, p *Endpoint) Result {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
 	c, err := s.dial(ctx, p)
 	if err != nil {
-		return Finding{Reason: reasonOf(err), Detail: detailOf(err)}
+		return Result{Reason: reasonOf(err), Detail: detailOf(err)}
 	}
 	defer c.Close()
 	send := s.Send
 	if s.UDP && len(send) == 0 {
-		send = []byte("nginx health check") // what servers know
+		send = []byte("nginx health check") // nginx's default payload, which servers may expect
 	}
 	if s.UDP {
-		send = slices.Concat(s.Profile.First, send)
+		send = slices.Concat(s.Profile.Preamble, send)
 	}
 	if _, err := c.Write(send); err != nil {
-		return Finding{Reason: reasonOf(err), Detail: detailOf(err)}
+		return Result{Reason: reasonOf(err), Detail: detailOf(err)}
 	}
-	if !s.UDP && len(s.Expect) == 0 && s.Like == nil {
-		return Finding{}
+	if !s.UDP && len(s.Expect) == 0 && s.ExpectRegex == nil {
+		return Result{}
 	}
-	return s.listen(c)
+	return s.awaitExpected(c)
 }
 
-// dial gets a connection, or a socket for datagrams.
-func (s *Session) dial(ctx context.Context, p *Place) (io.ReadWriteCloser, error) {
+// dial opens a connection or a datagram socket.
+func (s *StreamProber) dial(ctx context.Context, p *Endpoint) (io.ReadWriteCloser, error) {
 	if !s.UDP {
 		c, err := connect.Dial(ctx, p.peer, s.Profile, s.Timeout)
 		if err != nil {
 			return nil, err
 		}
-		c.ReadWithin(wire.Now(), s.Timeout)
-		c.WriteWithin(s.Timeout)
+		c.SetReadTimeout(wire.Now(), s.Timeout)
+		c.SetWriteTimeout(s.Timeout)
 		return c, nil
 	}
 	d, network, to := net.Dialer{}, "udp", p.peer.Addr.AddrPort.String()
-	if path := p.peer.Addr.Path; path != "" { // the answer needs a name to come to
+	if path := p.peer.Addr.Path; path != "" { // bind to a name so that the server can respond
 		d.LocalAddr, network, to = &net.UnixAddr{Net: "unixgram", Name: "@" + rand.Text()}, "unixgram", path
 	}
 	c, err := d.DialContext(ctx, network, to)
@@ -78,28 +79,28 @@ func (s *Session) dial(ctx context.Context, p *Place) (io.ReadWriteCloser, error
 	return c, c.SetDeadline(time.Now().Add(s.Timeout))
 }
 
-// listen waits for what is expected. A server for datagrams of which nothing is expected is healthy as long as its host does not
-// say that nobody listens.
-func (s *Session) listen(c io.Reader) Finding {
+// awaitExpected reads until the expected response arrives. If none is expected, a UDP server is healthy unless its host
+// refuses the datagram.
+func (s *StreamProber) awaitExpected(c io.Reader) Result {
 	var got []byte
-	piece := make([]byte, 4<<10)
-	for len(got) < mostExpected {
-		n, err := c.Read(piece)
-		got = append(got, piece[:n]...)
+	chunk := make([]byte, 4<<10)
+	for len(got) < maxExpectBytes {
+		n, err := c.Read(chunk)
+		got = append(got, chunk[:n]...)
 		switch {
-		case s.Like != nil && s.Like.Match(nil, got), len(s.Expect) > 0 && bytes.Contains(got, s.Expect):
-			return Finding{}
-		case len(s.Expect) == 0 && s.Like == nil && (n > 0 || errors.Is(err, os.ErrDeadlineExceeded)):
-			return Finding{}
+		case s.ExpectRegex != nil && s.ExpectRegex.Match(nil, got), len(s.Expect) > 0 && bytes.Contains(got, s.Expect):
+			return Result{}
+		case len(s.Expect) == 0 && s.ExpectRegex == nil && (n > 0 || errors.Is(err, os.ErrDeadlineExceeded)):
+			return Result{}
 		case errors.Is(err, syscall.ECONNREFUSED):
-			return Finding{Reason: ReasonRefused}
+			return Result{Reason: ReasonRefused}
 		case errors.Is(err, wire.ErrTimeout), errors.Is(err, os.ErrDeadlineExceeded):
-			return Finding{Reason: ReasonTimeout}
+			return Result{Reason: ReasonTimeout}
 		case err != nil && len(got) == 0:
-			return Finding{Reason: reasonOf(err), Detail: detailOf(err)}
+			return Result{Reason: reasonOf(err), Detail: detailOf(err)}
 		case err != nil:
-			return Finding{Reason: ReasonBody}
+			return Result{Reason: ReasonBody}
 		}
 	}
-	return Finding{Reason: ReasonBody}
+	return Result{Reason: ReasonBody}
 }

@@ -6,227 +6,222 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// mostBudget is how many probes on doubt a node makes in a second at most.
-const mostBudget = 50
+// maxVerifyRate limits a node's verification probes per second.
+const maxVerifyRate = 50
 
-// budget bounds probes on doubt: mostBudget at once, and as many in a second.
-type budget struct {
+// rateLimiter is a token bucket for verification probes. Its rate and burst are both maxVerifyRate.
+type rateLimiter struct {
 	spent float64
 	at    time.Time
 }
 
-// take takes one, if there is one left.
-func (b *budget) take(now time.Time) bool {
-	b.spent = max(0, b.spent-mostBudget*now.Sub(b.at).Seconds())
+// allow takes a token and reports whether one was available.
+func (b *rateLimiter) allow(now time.Time) bool {
+	b.spent = max(0, b.spent-maxVerifyRate*now.Sub(b.at).Seconds())
 	b.at = now
-	if b.spent > mostBudget-1 {
+	if b.spent > maxVerifyRate-1 {
 		return false
 	}
 	b.spent++
 	return true
 }
 
-// SetNodes tells who shares the checking; telling the same again changes
-// nothing. Peers that this node is to check now
-// and did not before begin with what is known of them, and are probed when it
-// is their turn.
+// SetNodes sets the nodes that share the health checks. It is idempotent. Peers newly assigned to this node start from
+// their known status and are probed at their next slot.
 func (c *Checker) SetNodes(n Nodes) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, next := time.Now(), newNodeList(n)
-	if next.same(&c.nodes) {
+	if next.equal(&c.nodes) {
 		return
 	}
 	c.nodes = next
-	if !c.nodes.alone() {
-		c.settled = now.Add(leastFresh)
+	if !c.nodes.isStandalone() {
+		c.settleDeadline = now.Add(minReportTTL)
 	}
-	c.received.alive(n.Alive, now)
-	c.everyone(func(s *subject) { c.assign(s) })
-	c.nudge() // there may be silent nodes to look for
+	c.received.setAlive(n.Alive, now)
+	c.updateAllPeers(func(s *checkedPeer) { c.assign(s) })
+	c.wakeLoop() // the loop may need to scan for silent nodes
 }
 
-// Hear takes in what other nodes say, in any order and any number of times; the
-// newest of each node and peer, by Boot and Seq, counts. All verdicts that
-// change by it change together.
-func (c *Checker) Hear(list []Report) {
+// ReceiveReports merges reports from other nodes. They may be out of order or repeated: the newest per node and peer,
+// by Boot and Seq, wins. The resulting health changes are applied together.
+func (c *Checker) ReceiveReports(list []Report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
-	var changes judgements
+	var changes healthUpdates
 	for i := range list {
 		r := &list[i]
 		if r.Node == c.nodes.ids[0] || !c.received.merge(*r, now) {
 			continue
 		}
-		if s := c.subject(r.Peer); s == nil {
-			c.received.clean(r.Peer)
-		} else if !s.group.local() {
-			c.heed(s, r, now)
-			c.judge(s, &changes)
+		if s := c.findPeer(r.Peer); s == nil {
+			c.received.prune(r.Peer)
+		} else if !s.group.isLocal() {
+			c.handleReport(s, r, now)
+			c.reevaluate(s, &changes)
 		}
 	}
-	changes.tell()
+	changes.apply()
 }
 
-// Refresh notes that all that some nodes have said so far holds on.
-func (c *Checker) Refresh(nodes []string) {
+// RenewReports records that the existing reports of the given nodes are still valid.
+func (c *Checker) RenewReports(nodes []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
 	for _, node := range nodes {
-		c.received.reporter(node).seen = now
+		c.received.reporter(node).lastSeen = now
 	}
 }
 
-// subject finds a peer under check; nil: it is not.
-func (c *Checker) subject(id upstream.PeerID) *subject {
+// findPeer returns the checked peer with the given ID, or nil.
+func (c *Checker) findPeer(id upstream.PeerID) *checkedPeer {
 	if g := c.groups[id.Upstream]; g != nil {
-		return g.subjects[id]
+		return g.peers[id]
 	}
 	return nil
 }
 
-// everyone does something with each peer under check, and makes its verdict
-// anew. c.mu is held.
-func (c *Checker) everyone(do func(*subject)) {
-	var changes judgements
+// updateAllPeers calls do for each checked peer and recomputes its health. c.mu must be held.
+func (c *Checker) updateAllPeers(do func(*checkedPeer)) {
+	var changes healthUpdates
 	for _, g := range c.groups {
-		for _, s := range g.subjects {
+		for _, s := range g.peers {
 			do(s)
-			c.judge(s, &changes)
+			c.reevaluate(s, &changes)
 		}
 	}
-	changes.tell()
+	changes.apply()
 }
 
-// judge makes the verdict on a peer, after reports of others, and notes a change.
-func (c *Checker) judge(s *subject, changes *judgements) {
-	if c.decide(s) {
+// reevaluate recomputes a peer's health without a local probe. It logs any change and adds it to changes.
+func (c *Checker) reevaluate(s *checkedPeer, changes *healthUpdates) {
+	if c.updateHealth(s) {
 		changes.add(s)
-		c.tellOfNodes(s)
+		c.logClusterChange(s)
 	}
 }
 
-// asks reports whether this node checks a peer.
-func (s *subject) asks() bool { return s.assigned || s.extra }
+// isProbing reports whether this node currently checks the peer.
+func (s *checkedPeer) isProbing() bool { return s.assigned || s.extra }
 
-// assign finds out whether this node is to check a peer, lets it begin or end,
-// and reports whether it has done either. c.mu is held.
-func (c *Checker) assign(s *subject) bool {
+// assign recomputes a peer's probers, starts or stops probing on this node, and reports whether it did either. c.mu
+// must be held.
+func (c *Checker) assign(s *checkedPeer) bool {
 	s.probers = c.nodes.probers(s.key)
-	assigned := s.group.local() || s.probers.rank() >= 0
+	assigned := s.group.isLocal() || s.probers.rank() >= 0
 	if assigned == s.assigned {
 		return false
 	}
 	if s.assigned = assigned; !assigned {
-		c.layDown(s)
+		c.stopProbing(s)
 		return true
 	}
 	now := time.Now()
-	known := s.nodes
-	if known == StatusUnknown { // it is new here, but may not be to others
+	known := s.cluster
+	if known == StatusUnknown { // new to this node, but others may have reported on it
 		e := c.evidence(s, now)
-		known = e.Nodes()
+		known = e.ClusterStatus()
 	}
 	for _, t := range s.targets {
 		if !s.extra && t.tally.status == StatusUnknown {
 			t.tally.status = known
 		}
 		switch {
-		case t.busy || t.index >= 0: // it asks already
+		case t.busy || t.index >= 0: // already running or scheduled
 		case known == StatusUnknown:
-			c.schedule(t, c.firstTurn())
+			c.schedule(t, c.firstProbeTime())
 		default:
-			c.schedule(t, t.aligned(now))
+			c.schedule(t, t.nextAlignedTime(now))
 		}
 	}
 	s.extra = false
-	s.setOwn(statusOf(s.targets))
+	s.setLocal(statusOf(s.targets))
 	return true
 }
 
-// layDown ends the checking of a peer by this node. c.mu is held.
-func (c *Checker) layDown(s *subject) {
+// stopProbing stops this node's checks of a peer. c.mu must be held.
+func (c *Checker) stopProbing(s *checkedPeer) {
 	s.extra = false
 	for _, t := range s.targets {
-		t.tally, t.rush, t.again, t.asked = tally{}, false, false, false
-		c.rest(t)
+		t.tally, t.urgent, t.repeat, t.reportRequested = tally{}, false, false, false
+		c.idleTask(t)
 	}
-	s.setOwn(StatusUnknown)
+	s.setLocal(StatusUnknown)
 	c.retract(s)
 }
 
-// rest lets a target wait for nothing, and closes its connection, unless a
-// probe is on its way. c.mu is held.
-func (c *Checker) rest(t *target) {
+// idleTask unschedules t and, unless a probe is running, closes its connection. c.mu must be held.
+func (c *Checker) idleTask(t *probeTask) {
 	c.unschedule(t)
-	if !t.busy && t.place != nil {
-		t.place.close()
-		t.place = nil
+	if !t.busy && t.endpoint != nil {
+		t.endpoint.close()
+		t.endpoint = nil
 	}
 }
 
-// fresh is how long reports on a peer count after a sign of life of their node.
-func (s *subject) fresh() time.Duration {
-	longest := leastFresh
+// reportTTL returns how long reports on the peer stay valid after their sender was last seen.
+func (s *checkedPeer) reportTTL() time.Duration {
+	ttl := minReportTTL
 	for _, t := range s.targets {
-		longest = max(longest, 3*t.check.Interval)
+		ttl = max(ttl, 3*t.check.Interval)
 	}
-	return longest
+	return ttl
 }
 
-// evidence puts together what is known of a peer.
-func (c *Checker) evidence(s *subject, now time.Time) Evidence {
-	e := Evidence{Before: s.nodes, Own: s.own, Prober: s.assigned, Mandatory: s.group.mandatory(), Proven: s.proven(now)}
-	if s.group.local() {
+// evidence collects the inputs for a peer's health status.
+func (c *Checker) evidence(s *checkedPeer, now time.Time) Evidence {
+	e := Evidence{Previous: s.cluster, Local: s.local, IsProber: s.assigned, Mandatory: s.group.isMandatory(), LocalOverride: s.overridesCluster(now)}
+	if s.group.isLocal() {
 		return e
 	}
-	e.Settling, e.Held = now.Before(c.settled), c.shares(s) && s.steadiness.holds(now)
-	fresh := s.fresh()
-	for _, who := range s.probers.who[:s.probers.n] {
-		if who == 0 {
+	e.Settling, e.HeldDown = now.Before(c.settleDeadline), c.isShared(s) && s.damping.isHeldDown(now)
+	ttl := s.reportTTL()
+	for _, idx := range s.probers.indexes[:s.probers.n] {
+		if idx == 0 {
 			continue
 		}
-		if h := c.received.of(s.id, c.nodes.ids[who], now, fresh); h != nil {
-			e.Votes[e.Others] = h.Status
+		if h := c.received.lookup(s.id, c.nodes.ids[idx], now, ttl); h != nil {
+			e.Votes[e.NumVotes] = h.Status
 		}
-		e.Others++
+		e.NumVotes++
 	}
 	return e
 }
 
-// proven reports whether the checks here contradict what the nodes say of a
-// peer that they call down: they have passed since, though this node did not
-// agree before, or for an interval, unless the peer is held.
-func (s *subject) proven(now time.Time) bool {
-	if s.own != StatusUp || s.nodes != StatusDown || !s.passedAt.After(s.nodesSince) {
+// overridesCluster reports whether local checks override the cluster's down status. They must have passed since the
+// peer was marked down. If this node also saw it down, they must have passed for a full interval, and the peer must not
+// be held down.
+func (s *checkedPeer) overridesCluster(now time.Time) bool {
+	if s.local != StatusUp || s.cluster != StatusDown || !s.passedAt.After(s.clusterSince) {
 		return false
 	}
-	if !s.agreed {
+	if !s.confirmedDown {
 		return true
 	}
-	if s.steadiness.holds(now) {
+	if s.damping.isHeldDown(now) {
 		return false
 	}
 	for _, t := range s.targets {
-		if now.Sub(s.ownSince) < t.check.Interval {
+		if now.Sub(s.localSince) < t.check.Interval {
 			return false
 		}
 	}
 	return true
 }
 
-// reasonOf finds out why a verdict is what it is.
-func (c *Checker) reasonOf(s *subject, now time.Time, v upstream.Verdict) Reason {
-	if v != upstream.VerdictUnhealthy {
+// reasonOf returns the reason for the peer's health status v.
+func (c *Checker) reasonOf(s *checkedPeer, now time.Time, v upstream.HealthStatus) Reason {
+	if v != upstream.HealthUnhealthy {
 		return ReasonNone
 	}
-	if s.own == StatusDown && s.report.Status == StatusDown {
+	if s.local == StatusDown && s.report.Status == StatusDown {
 		return s.report.Reason
 	}
-	for _, who := range s.probers.who[:s.probers.n] {
-		if h := c.received.of(s.id, c.nodes.ids[who], now, s.fresh()); h != nil && h.Status == StatusDown {
+	for _, idx := range s.probers.indexes[:s.probers.n] {
+		if h := c.received.lookup(s.id, c.nodes.ids[idx], now, s.reportTTL()); h != nil && h.Status == StatusDown {
 			return h.Reason
 		}
 	}

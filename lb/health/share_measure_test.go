@@ -10,22 +10,22 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// gossiped is how long a report takes to another node: about evenly up to most,
-// and one in a thousand is lost and comes with the next digest.
-func gossiped(most time.Duration) func(*rand.Rand) time.Duration {
+// gossipDelay models report latency: roughly uniform up to maxDelay, with one report in a thousand lost and delivered
+// by the next digest.
+func gossipDelay(maxDelay time.Duration) func(*rand.Rand) time.Duration {
 	return func(r *rand.Rand) time.Duration {
 		if r.IntN(1000) == 0 {
 			return time.Duration(r.Int64N(int64(1500 * time.Millisecond)))
 		}
-		return 2*time.Millisecond + time.Duration(r.Int64N(int64(most)))
+		return 2*time.Millisecond + time.Duration(r.Int64N(int64(maxDelay)))
 	}
 }
 
-// spells are the bounds to hold on how long it takes until no node uses a server any more.
-var spells = []struct {
+// detectionGoals limit the time until no node uses a failed server.
+var detectionGoals = []struct {
 	name            string
 	nodes           int
-	gossip          time.Duration // a report takes that long at most
+	gossip          time.Duration // maximum report latency
 	refused, silent time.Duration // goals
 }{
 	{"3", 3, 100 * time.Millisecond, 300 * time.Millisecond, 2300 * time.Millisecond},
@@ -33,12 +33,11 @@ var spells = []struct {
 	{"50", 50, 300 * time.Millisecond, 800 * time.Millisecond, 3000 * time.Millisecond},
 }
 
-// TestTimeToStop lets a server refuse connections, or fall silent (probes and
-// requests wait for a second), while one node has traffic for it: how long until
-// all nodes stop using it, from the first request that meets it.
-func TestTimeToStop(t *testing.T) {
+// TestFailureDetectionTime makes a server refuse connections or hang (probes and requests time out after a second)
+// while one node sends it traffic. It measures the time from the first failed request until all nodes stop using it.
+func TestFailureDetectionTime(t *testing.T) {
 	t.Parallel()
-	for _, tt := range spells {
+	for _, tt := range detectionGoals {
 		trials := 200
 		if tt.nodes > 10 {
 			trials = 20
@@ -49,113 +48,110 @@ func TestTimeToStop(t *testing.T) {
 			goal time.Duration
 		}{{ReasonRefused, 0, tt.refused}, {ReasonTimeout, time.Second, tt.silent}} {
 			t.Run(tt.name+" "+ill.why.String(), func(t *testing.T) {
-				share(t, tt.nodes, func(c *cluster) {
-					c.delay = gossiped(tt.gossip)
-					c.stopTimes(ill.why, ill.slow, trials).Within(t, t.Name(), ill.goal)
+				runCluster(t, tt.nodes, func(c *testCluster) {
+					c.delay = gossipDelay(tt.gossip)
+					c.detectionTimes(ill.why, ill.slow, trials).CheckTail(t, t.Name(), ill.goal)
 				})
 			})
 		}
 	}
 }
 
-// TestMeasureTimeToStop is the same among fifty nodes, in so many trials that
-// one of a hundred can be told from the worst.
-func TestMeasureTimeToStop(t *testing.T) {
-	program.Measure(t)
+// TestMeasureFailureDetectionTime does the same on 50 nodes, with enough trials to distinguish the 99th percentile from
+// the maximum.
+func TestMeasureFailureDetectionTime(t *testing.T) {
+	program.SkipUnlessMeasuring(t)
 	const trials = 200
-	large := spells[len(spells)-1]
+	large := detectionGoals[len(detectionGoals)-1]
 	var refused, silent measured.Times
-	t.Run("trials", func(t *testing.T) { // which ends with both
+	t.Run("trials", func(t *testing.T) { // returns when both subtests are done
 		t.Run("refused", func(t *testing.T) {
-			share(t, large.nodes, func(c *cluster) {
-				c.delay = gossiped(large.gossip)
-				refused = c.stopTimes(ReasonRefused, 0, trials)
-				refused.Within(t, "refused", large.refused)
+			runCluster(t, large.nodes, func(c *testCluster) {
+				c.delay = gossipDelay(large.gossip)
+				refused = c.detectionTimes(ReasonRefused, 0, trials)
+				refused.CheckTail(t, "refused", large.refused)
 			})
 		})
 		t.Run("silent", func(t *testing.T) {
-			share(t, large.nodes, func(c *cluster) {
-				c.delay = gossiped(large.gossip)
-				silent = c.stopTimes(ReasonTimeout, time.Second, trials)
-				silent.Within(t, "silent", large.silent)
+			runCluster(t, large.nodes, func(c *testCluster) {
+				c.delay = gossipDelay(large.gossip)
+				silent = c.detectionTimes(ReasonTimeout, time.Second, trials)
+				silent.CheckTail(t, "silent", large.silent)
 			})
 		})
 	})
 	if t.Failed() {
-		return // there may be no times
+		return // there may be no samples
 	}
 	measured.Record(t, "fifty nodes in a simulation stop using a server that refuses connections", trials, refused.String())
 	measured.Record(t, "fifty nodes in a simulation stop using a silent server", trials, silent.String())
 }
 
-// stopTimes makes a server ill again and again, and tells how long each time
-// took until no node used it.
-func (c *cluster) stopTimes(why Reason, slow time.Duration, trials int) (took measured.Times) {
+// detectionTimes fails a server repeatedly and returns how long it took each time until no node used it.
+func (c *testCluster) detectionTimes(reason Reason, slow time.Duration, trials int) (took measured.Times) {
 	c.t.Helper()
-	c.slow = slow
-	c.serve(1, check(nil))
+	c.failDelay = slow
+	c.configure(1, newCheck(nil))
 	for range trials {
-		took = append(took, c.stopTime(why, slow))
+		took = append(took, c.detectionTime(reason, slow))
 	}
 	return took
 }
 
-// stopTime makes a server ill at any time, and well again.
-func (c *cluster) stopTime(why Reason, slow time.Duration) time.Duration {
+// detectionTime fails a server at a random time, measures the detection, and restores it.
+func (c *testCluster) detectionTime(reason Reason, slow time.Duration) time.Duration {
 	c.t.Helper()
-	c.pass(7*time.Second + time.Duration(c.random(int(5*time.Second))))
-	c.expect(one, words(len(c.nodes), "up"))
+	c.advance(7*time.Second + time.Duration(c.random(int(5*time.Second))))
+	c.expect(firstServer, repeatWord(len(c.nodes), "up"))
 	n := c.nodes[c.random(len(c.nodes))]
-	c.health(one, why)
+	c.setFailure(firstServer, reason)
 	began := time.Since(c.start)
-	c.pass(slow)
-	n.suspect(one)
-	c.pass(6 * time.Second)
-	c.expect(one, words(len(c.nodes), "unhealthy"))
+	c.advance(slow)
+	n.suspect(firstServer)
+	c.advance(6 * time.Second)
+	c.expect(firstServer, repeatWord(len(c.nodes), "unhealthy"))
 	var last time.Duration
 	for _, n := range c.nodes {
-		last = max(last, n.told-began)
+		last = max(last, n.lastLogAt-began)
 	}
-	c.health(one, ReasonNone)
+	c.setFailure(firstServer, ReasonNone)
 	return last
 }
 
-// probesPerServer is the bound on how often a server is asked in one interval,
-// by all nodes together.
+// probesPerServer limits the probes per server and interval, summed over all nodes.
 const probesPerServer = 3.2
 
-// TestProbeLoad: however many nodes there are, a server is asked about three
-// times in an interval, by all of them together, and by none at once with others.
+// Regardless of cluster size, a server gets about three probes per interval in total, and they are spread out.
 func TestProbeLoad(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{3, 5, 50} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
-			share(t, nodes, func(c *cluster) { c.probeLoad(100, 12) })
+			runCluster(t, nodes, func(c *testCluster) { c.probeLoad(100, 12) })
 		})
 	}
 }
 
-// TestMeasureProbeLoad is the same with more servers, for longer.
+// TestMeasureProbeLoad is TestProbeLoad with more servers and a longer run.
 func TestMeasureProbeLoad(t *testing.T) {
-	program.Measure(t)
+	program.SkipUnlessMeasuring(t)
 	const servers, intervals = 1000, 60
 	perServer := 0.0
 	t.Run("trial", func(t *testing.T) {
 		t.Run("50", func(t *testing.T) {
-			share(t, 50, func(c *cluster) { perServer = c.probeLoad(servers, intervals) })
+			runCluster(t, 50, func(c *testCluster) { perServer = c.probeLoad(servers, intervals) })
 		})
 	})
 	measured.Record(t, "probes of a server in an interval, by fifty nodes in a simulation", servers*intervals, fmt.Sprintf("%.2f", perServer))
 }
 
-// probeLoad counts the probes of some intervals.
-func (c *cluster) probeLoad(servers, intervals int) (perServer float64) {
+// probeLoad counts the probes over several intervals.
+func (c *testCluster) probeLoad(servers, intervals int) (perServer float64) {
 	c.t.Helper()
-	c.serve(servers, check(nil))
-	c.pass(20 * time.Second)
-	c.probed()
-	c.pass(time.Duration(intervals) * 5 * time.Second)
-	perServer = float64(c.probed()) / float64(servers) / float64(intervals)
+	c.configure(servers, newCheck(nil))
+	c.advance(20 * time.Second)
+	c.takeProbeCount()
+	c.advance(time.Duration(intervals) * 5 * time.Second)
+	perServer = float64(c.takeProbeCount()) / float64(servers) / float64(intervals)
 	c.t.Logf("%d nodes: %.2f probes per server and interval", len(c.nodes), perServer)
 	if perServer > probesPerServer || perServer < 2.8 {
 		c.t.Errorf("%d nodes: %.2f probes per server and interval", len(c.nodes), perServer)

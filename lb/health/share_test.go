@@ -8,29 +8,28 @@ import (
 	"time"
 )
 
-const one = "10.0.0.1:80"
+const firstServer = "10.0.0.1:80"
 
-// Three nodes check a server, whatever their number, all nodes go by what these
-// find, and each writes one line about it.
-func TestShareVerdict(t *testing.T) {
-	share(t, 7, func(c *cluster) {
-		c.serve(1, check(nil))
-		c.pass(20 * time.Second)
-		on, _ := c.probers(one)
+// In a cluster of any size, three nodes check a server. All nodes use their result, and each logs one line.
+func TestClusterAgreesOnHealth(t *testing.T) {
+	runCluster(t, 7, func(c *testCluster) {
+		c.configure(1, newCheck(nil))
+		c.advance(20 * time.Second)
+		on, _ := c.probers(firstServer)
 		if len(on) != 3 {
 			t.Fatalf("nodes %v check the server", on)
 		}
-		c.probed()
-		c.pass(60 * time.Second)
-		if n := c.probed(); n < 34 || n > 38 {
+		c.takeProbeCount()
+		c.advance(60 * time.Second)
+		if n := c.takeProbeCount(); n < 34 || n > 38 {
 			t.Errorf("%d probes in 12 intervals", n)
 		}
-		c.health(one, ReasonRefused)
-		c.pass(3 * time.Second)
-		c.expect(one, words(7, "unhealthy"))
-		c.health(one, ReasonNone)
-		c.pass(6 * time.Second)
-		c.expect(one, words(7, "up"))
+		c.setFailure(firstServer, ReasonRefused)
+		c.advance(3 * time.Second)
+		c.expect(firstServer, repeatWord(7, "unhealthy"))
+		c.setFailure(firstServer, ReasonNone)
+		c.advance(6 * time.Second)
+		c.expect(firstServer, repeatWord(7, "up"))
 		for i, n := range c.nodes {
 			if len(n.log) != 2 || !strings.Contains(n.log[0], "error: peer is unhealthy (refused), ") || !strings.Contains(n.log[1], "notice: peer is healthy, ") {
 				t.Errorf("node %d: %q", i, n.log)
@@ -39,83 +38,80 @@ func TestShareVerdict(t *testing.T) {
 	})
 }
 
-// A request that fails lets those who check the server look at once, on
-// whatever node it was.
-func TestShareSuspicion(t *testing.T) {
-	share(t, 5, func(c *cluster) {
-		c.serve(1, check(func(c *Check) { c.Interval, c.Fails = time.Hour, 3 }))
-		c.pass(time.Second)
-		_, off := c.probers(one)
-		c.probed()
-		c.health(one, ReasonRefused)
-		c.nodes[off[0]].suspect(one)
-		c.pass(50 * time.Millisecond)
-		c.expect(one, words(5, "up"))
-		c.pass(350 * time.Millisecond) // the word, three probes 100 ms apart, the word
-		c.expect(one, words(5, "unhealthy"))
-		if n := c.probed(); n < 12 || n > 14 { // three nodes and the one whose request failed three times; who doubts is wrong once
+// A failed request on any node makes the server's probers probe it immediately.
+func TestClusterProbesAfterFailedRequest(t *testing.T) {
+	runCluster(t, 5, func(c *testCluster) {
+		c.configure(1, newCheck(func(c *Check) { c.Interval, c.Fails = time.Hour, 3 }))
+		c.advance(time.Second)
+		_, off := c.probers(firstServer)
+		c.takeProbeCount()
+		c.setFailure(firstServer, ReasonRefused)
+		c.nodes[off[0]].suspect(firstServer)
+		c.advance(50 * time.Millisecond)
+		c.expect(firstServer, repeatWord(5, "up"))
+		c.advance(350 * time.Millisecond) // the suspect report, three probes 100 ms apart, the down report
+		c.expect(firstServer, repeatWord(5, "unhealthy"))
+		if n := c.takeProbeCount(); n < 12 || n > 14 { // three each from the probers and the suspecting node, plus one per verifying node
 			t.Errorf("%d probes", n)
 		}
 	})
 }
 
-// A suspicion that nobody shares leads to one probe of each at most, and is not
-// told again and again.
-func TestShareFalseSuspicion(t *testing.T) {
-	share(t, 5, func(c *cluster) {
-		c.serve(1, check(func(c *Check) { c.Interval = time.Hour }))
-		c.pass(time.Second)
-		_, off := c.probers(one)
-		c.probed()
+// An unconfirmed suspicion causes at most one probe per node and is not reported repeatedly.
+func TestClusterFalseSuspicion(t *testing.T) {
+	runCluster(t, 5, func(c *testCluster) {
+		c.configure(1, newCheck(func(c *Check) { c.Interval = time.Hour }))
+		c.advance(time.Second)
+		_, off := c.probers(firstServer)
+		c.takeProbeCount()
 		c.reported = 0
 		for range 20 {
-			c.nodes[off[0]].suspect(one)
+			c.nodes[off[0]].suspect(firstServer)
 		}
-		c.pass(time.Second)
-		c.expect(one, words(5, "up"))
-		if n := c.probed(); n < 1 || n > 4 {
+		c.advance(time.Second)
+		c.expect(firstServer, repeatWord(5, "up"))
+		if n := c.takeProbeCount(); n < 1 || n > 4 {
 			t.Errorf("%d probes", n)
 		}
 		before := c.reported
-		if before < 2 || before > 5 { // the suspicion, what others answer, that it is taken back
+		if before < 2 || before > 5 { // the suspect report, the responses to it, and its retraction
 			t.Errorf("%d reports", before)
 		}
-		c.pass(15 * time.Second)
-		if n := c.reported - before + c.probed(); n != 0 {
+		c.advance(15 * time.Second)
+		if n := c.reported - before + c.takeProbeCount(); n != 0 {
 			t.Errorf("%d reports and probes later", n)
 		}
 	})
 }
 
-// A node that alone cannot reach a server shuts it out for itself for as long as
-// that lasts, and never for the others; so does one that does not check it, once
-// a request has failed there.
-func TestShareIsolatedNode(t *testing.T) {
+// If only one node cannot reach a server, only that node marks it unhealthy, for as long as the problem lasts. A node
+// that is not a prober does so after a failed request.
+func TestClusterOneNodeCannotReachServer(t *testing.T) {
 	for _, prober := range []bool{true, false} {
 		t.Run(fmt.Sprint("prober ", prober), func(t *testing.T) {
-			share(t, 5, func(c *cluster) {
-				c.serve(1, check(func(c *Check) { c.Fails, c.Passes = 2, 2 }))
-				c.pass(10 * time.Second)
-				on, off := c.probers(one)
+			runCluster(t, 5, func(c *testCluster) {
+				c.configure(1, newCheck(func(c *Check) { c.Fails, c.Passes = 2, 2 }))
+				c.advance(10 * time.Second)
+				on, off := c.probers(firstServer)
 				cut := on[1]
 				if !prober {
 					cut = off[1]
 				}
-				c.health(c.nodes[cut].id+" "+one, ReasonTimeout)
+				c.setFailure(c.nodes[cut].id+" "+firstServer, ReasonTimeout)
 				if !prober {
-					c.nodes[cut].suspect(one)
+					c.nodes[cut].suspect(firstServer)
 				}
-				c.pass(6 * time.Second)
-				want := strings.Fields(words(5, "up"))
+				c.advance(6 * time.Second)
+				want := strings.Fields(repeatWord(5, "up"))
 				want[cut] = "unhealthy"
 				for range 100 {
-					c.expect(one, strings.Join(want, " "))
-					c.pass(time.Second)
+					c.expect(firstServer, strings.Join(want, " "))
+					c.advance(time.Second)
 				}
-				c.health(c.nodes[cut].id+" "+one, ReasonNone)
-				c.pass(10 * time.Second)
-				c.expect(one, words(5, "up"))
-				if now, _ := c.probers(one); len(now) != 3 {
+				c.setFailure(c.nodes[cut].id+" "+firstServer, ReasonNone)
+				c.advance(10 * time.Second)
+				c.expect(firstServer, repeatWord(5, "up"))
+				if now, _ := c.probers(firstServer); len(now) != 3 {
 					t.Errorf("nodes %v check it", now)
 				}
 			})
@@ -123,108 +119,106 @@ func TestShareIsolatedNode(t *testing.T) {
 	}
 }
 
-// Recovery takes passes in a row on two of the three.
-func TestShareRecovery(t *testing.T) {
-	share(t, 5, func(c *cluster) {
-		c.serve(1, check(func(c *Check) { c.Passes = 2 }))
-		c.pass(10 * time.Second)
-		on, _ := c.probers(one)
-		c.health(one, ReasonStatus)
-		c.pass(10 * time.Second)
-		c.expect(one, words(5, "unhealthy"))
+// Recovery needs consecutive passes on two of the three probers.
+func TestClusterRecoveryNeedsMajority(t *testing.T) {
+	runCluster(t, 5, func(c *testCluster) {
+		c.configure(1, newCheck(func(c *Check) { c.Passes = 2 }))
+		c.advance(10 * time.Second)
+		on, _ := c.probers(firstServer)
+		c.setFailure(firstServer, ReasonStatus)
+		c.advance(10 * time.Second)
+		c.expect(firstServer, repeatWord(5, "unhealthy"))
 		for _, i := range on {
-			c.health(c.nodes[i].id+" "+one, ReasonStatus)
+			c.setFailure(c.nodes[i].id+" "+firstServer, ReasonStatus)
 		}
-		c.health(one, ReasonNone)
-		c.health(c.nodes[on[0]].id+" "+one, ReasonNone) // one of three
-		c.pass(5500 * time.Millisecond)
-		c.expect(one, words(5, "unhealthy"))
-		c.health(c.nodes[on[1]].id+" "+one, ReasonNone)
-		c.pass(7 * time.Second)
-		want := strings.Fields(words(5, "up"))
+		c.setFailure(firstServer, ReasonNone)
+		c.setFailure(c.nodes[on[0]].id+" "+firstServer, ReasonNone) // one of three
+		c.advance(5500 * time.Millisecond)
+		c.expect(firstServer, repeatWord(5, "unhealthy"))
+		c.setFailure(c.nodes[on[1]].id+" "+firstServer, ReasonNone)
+		c.advance(7 * time.Second)
+		want := strings.Fields(repeatWord(5, "up"))
 		want[on[2]] = "unhealthy" // it still cannot reach it
-		c.expect(one, strings.Join(want, " "))
+		c.expect(firstServer, strings.Join(want, " "))
 	})
 }
 
-// A node that reaches a server which the others call down keeps using it, and
-// checks it itself from then on, until the others agree.
-func TestShareProven(t *testing.T) {
-	share(t, 6, func(c *cluster) {
-		c.serve(1, check(nil))
-		c.pass(10 * time.Second)
-		on, off := c.probers(one)
+// A node that can reach a server that the others report down keeps using it, and checks it until the others agree.
+func TestLocalChecksOverrideCluster(t *testing.T) {
+	runCluster(t, 6, func(c *testCluster) {
+		c.configure(1, newCheck(nil))
+		c.advance(10 * time.Second)
+		on, off := c.probers(firstServer)
 		for _, i := range on {
-			c.health(c.nodes[i].id+" "+one, ReasonUnreachable)
+			c.setFailure(c.nodes[i].id+" "+firstServer, ReasonUnreachable)
 		}
-		c.health(c.nodes[off[0]].id+" "+one, ReasonUnreachable)
-		c.pass(20 * time.Second)
-		want := strings.Fields(words(6, "unhealthy"))
+		c.setFailure(c.nodes[off[0]].id+" "+firstServer, ReasonUnreachable)
+		c.advance(20 * time.Second)
+		want := strings.Fields(repeatWord(6, "unhealthy"))
 		want[off[1]], want[off[2]] = "up", "up"
-		c.expect(one, strings.Join(want, " "))
-		if now, _ := c.probers(one); len(now) != 5 || !slices.Contains(now, off[1]) {
+		c.expect(firstServer, strings.Join(want, " "))
+		if now, _ := c.probers(firstServer); len(now) != 5 || !slices.Contains(now, off[1]) {
 			t.Errorf("nodes %v check it", now)
 		}
 		for _, i := range on {
-			c.health(c.nodes[i].id+" "+one, ReasonNone)
+			c.setFailure(c.nodes[i].id+" "+firstServer, ReasonNone)
 		}
-		c.pass(10 * time.Second)
-		c.expect(one, words(6, "up"))
-		if now, _ := c.probers(one); len(now) != 3 {
+		c.advance(10 * time.Second)
+		c.expect(firstServer, repeatWord(6, "up"))
+		if now, _ := c.probers(firstServer); len(now) != 3 {
 			t.Errorf("nodes %v check it", now)
 		}
 	})
 }
 
-// A node that is cut off checks everything itself, and so do the others.
-func TestShareIsland(t *testing.T) {
-	share(t, 5, func(c *cluster) {
-		c.serve(40, check(nil))
-		c.pass(20 * time.Second)
-		c.cut(true, 0)
-		c.alive()
-		c.probed()
-		c.pass(60 * time.Second)
-		if n := c.probed(); n < 40*4*11 || n > 40*4*13 { // three of four, and one of one
+// In a network partition, each side checks all servers.
+func TestClusterPartitionedNodeChecksAll(t *testing.T) {
+	runCluster(t, 5, func(c *testCluster) {
+		c.configure(40, newCheck(nil))
+		c.advance(20 * time.Second)
+		c.setIsolated(true, 0)
+		c.updateMembership()
+		c.takeProbeCount()
+		c.advance(60 * time.Second)
+		if n := c.takeProbeCount(); n < 40*4*11 || n > 40*4*13 { // three probers on the four-node side, one on the other
 			t.Errorf("%d probes in 12 intervals", n)
 		}
-		c.health(c.nodes[0].id+" "+one, ReasonRefused)
-		c.pass(6 * time.Second)
-		c.expect(one, "unhealthy "+words(4, "up"))
-		c.health(c.nodes[0].id+" "+one, ReasonNone)
-		c.health("10.0.0.2:80", ReasonRefused)
-		c.pass(6 * time.Second)
-		c.expect(one, words(5, "up"))
-		c.expect("10.0.0.2:80", words(5, "unhealthy"))
-		c.cut(false, 0)
-		c.alive()
-		c.pass(30 * time.Second)
-		c.expect(one, words(5, "up"))
-		c.expect("10.0.0.2:80", words(5, "unhealthy"))
+		c.setFailure(c.nodes[0].id+" "+firstServer, ReasonRefused)
+		c.advance(6 * time.Second)
+		c.expect(firstServer, "unhealthy "+repeatWord(4, "up"))
+		c.setFailure(c.nodes[0].id+" "+firstServer, ReasonNone)
+		c.setFailure("10.0.0.2:80", ReasonRefused)
+		c.advance(6 * time.Second)
+		c.expect(firstServer, repeatWord(5, "up"))
+		c.expect("10.0.0.2:80", repeatWord(5, "unhealthy"))
+		c.setIsolated(false, 0)
+		c.updateMembership()
+		c.advance(30 * time.Second)
+		c.expect(firstServer, repeatWord(5, "up"))
+		c.expect("10.0.0.2:80", repeatWord(5, "unhealthy"))
 	})
 }
 
-// Nodes that come and go move checks without a storm, and without a change of
-// what is known.
-func TestShareMoves(t *testing.T) {
-	share(t, 5, func(c *cluster) {
-		c.health(one, ReasonStatus)
-		c.serve(400, check(nil))
-		c.pass(20 * time.Second)
+// Membership changes reassign checks without a burst of probes or a change of status.
+func TestClusterReassignsChecks(t *testing.T) {
+	runCluster(t, 5, func(c *testCluster) {
+		c.setFailure(firstServer, ReasonStatus)
+		c.configure(400, newCheck(nil))
+		c.advance(20 * time.Second)
 		for _, gone := range []bool{true, false} {
-			c.cut(gone, 4)
-			c.alive()
-			c.probed()
-			c.expect(one, words(5, "unhealthy"))
-			// 240 checks move to four others, 400*3/5 is what a fifth has; a
-			// cut-off node has 400 of its own instead of 240.
-			c.pass(500 * time.Millisecond)
-			if n := c.probed(); n > 2*160 {
+			c.setIsolated(gone, 4)
+			c.updateMembership()
+			c.takeProbeCount()
+			c.expect(firstServer, repeatWord(5, "unhealthy"))
+			// The 240 checks of one node (400*3/5) move to the four others. The partitioned node then runs all 400
+			// itself.
+			c.advance(500 * time.Millisecond)
+			if n := c.takeProbeCount(); n > 2*160 {
 				t.Errorf("gone %v: %d probes in half a second, 160 would be even", gone, n)
 			}
-			c.pass(10 * time.Second)
-			c.expect(one, words(5, "unhealthy"))
-			c.expect("10.0.0.2:80", words(5, "up"))
+			c.advance(10 * time.Second)
+			c.expect(firstServer, repeatWord(5, "unhealthy"))
+			c.expect("10.0.0.2:80", repeatWord(5, "up"))
 		}
 		for i, n := range c.nodes {
 			if len(n.log) != 1 {
@@ -234,106 +228,104 @@ func TestShareMoves(t *testing.T) {
 	})
 }
 
-// Nodes that are told again are no news: what is known does not begin to settle
-// anew, and nothing is probed.
-func TestShareSameNodes(t *testing.T) {
-	share(t, 4, func(c *cluster) {
-		c.serve(10, check(nil))
-		c.pass(20 * time.Second)
-		settled := c.nodes[0].checker.settled
-		c.probed()
-		c.alive()
+// Setting the same nodes again neither restarts the settling period nor triggers probes.
+func TestSetNodesIsIdempotent(t *testing.T) {
+	runCluster(t, 4, func(c *testCluster) {
+		c.configure(10, newCheck(nil))
+		c.advance(20 * time.Second)
+		settled := c.nodes[0].checker.settleDeadline
+		c.takeProbeCount()
+		c.updateMembership()
 		c.nodes[0].checker.SetNodes(Nodes{Self: c.nodes[0].id, Alive: []string{c.nodes[3].id, c.nodes[1].id, c.nodes[2].id}})
-		if n := c.probed(); n > 0 || c.nodes[0].checker.settled != settled {
-			t.Errorf("%d probes, settled at %s instead of %s", n, c.nodes[0].checker.settled, settled)
+		if n := c.takeProbeCount(); n > 0 || c.nodes[0].checker.settleDeadline != settled {
+			t.Errorf("%d probes, settled at %s instead of %s", n, c.nodes[0].checker.settleDeadline, settled)
 		}
 		c.nodes[0].checker.SetNodes(Nodes{Self: c.nodes[0].id})
-		if c.nodes[0].checker.settled != settled || !c.nodes[0].checker.nodes.alone() {
+		if c.nodes[0].checker.settleDeadline != settled || !c.nodes[0].checker.nodes.isStandalone() {
 			t.Error("a node alone waits for others")
 		}
 	})
 }
 
-// A server that is new to a node begins as the others know it.
-func TestShareKnownVerdict(t *testing.T) {
-	share(t, 3, func(c *cluster) {
-		c.cut(true, 0)
-		c.alive()
-		c.health(one, ReasonStatus)
-		mandatory := check(func(c *Check) { c.Mandatory = true })
+// A server that is new to a node starts with the status that the others report.
+func TestNewPeerStartsWithClusterStatus(t *testing.T) {
+	runCluster(t, 3, func(c *testCluster) {
+		c.setIsolated(true, 0)
+		c.updateMembership()
+		c.setFailure(firstServer, ReasonStatus)
+		mandatory := newCheck(func(c *Check) { c.Mandatory = true })
 		late, now := c.nodes[0], c.nodes[1:]
-		c.serveOn(now, 2, mandatory)
-		c.pass(3 * time.Second)
-		c.cut(false, 0)
-		c.alive()
+		c.configureOn(now, 2, mandatory)
+		c.advance(3 * time.Second)
+		c.setIsolated(false, 0)
+		c.updateMembership()
 		for _, n := range now {
 			for _, st := range n.checker.Status("u") {
-				r := n.checker.subject(st.Peer).report
+				r := n.checker.findPeer(st.Peer).report
 				r.Node = n.id
-				late.checker.Hear([]Report{r})
+				late.checker.ReceiveReports([]Report{r})
 			}
 		}
-		c.probed()
-		c.serveOn(c.nodes[:1], 2, mandatory)
-		c.expect(one, "unhealthy unhealthy unhealthy")
+		c.takeProbeCount()
+		c.configureOn(c.nodes[:1], 2, mandatory)
+		c.expect(firstServer, "unhealthy unhealthy unhealthy")
 		c.expect("10.0.0.2:80", "up up up")
-		if n := c.probed(); n != 0 {
+		if n := c.takeProbeCount(); n != 0 {
 			t.Errorf("%d probes at once", n)
 		}
-		c.pass(5 * time.Second)
-		if late.probes[one] == 0 {
+		c.advance(5 * time.Second)
+		if late.probes[firstServer] == 0 {
 			t.Error("it never looked itself")
 		}
 	})
 }
 
-// `local` lets every node check for itself, and go by that alone.
-func TestShareLocal(t *testing.T) {
-	share(t, 5, func(c *cluster) {
-		c.serve(1, check(func(c *Check) { c.Local = true }))
-		c.pass(10 * time.Second)
-		if on, _ := c.probers(one); len(on) != 5 {
+// With `local`, every node checks independently and uses only its own results.
+func TestClusterLocalChecks(t *testing.T) {
+	runCluster(t, 5, func(c *testCluster) {
+		c.configure(1, newCheck(func(c *Check) { c.Local = true }))
+		c.advance(10 * time.Second)
+		if on, _ := c.probers(firstServer); len(on) != 5 {
 			t.Errorf("nodes %v check it", on)
 		}
-		c.health(c.nodes[2].id+" "+one, ReasonRefused)
-		c.pass(6 * time.Second)
-		c.expect(one, "up up unhealthy up up")
+		c.setFailure(c.nodes[2].id+" "+firstServer, ReasonRefused)
+		c.advance(6 * time.Second)
+		c.expect(firstServer, "up up unhealthy up up")
 		if c.reported != 0 {
 			t.Errorf("%d reports", c.reported)
 		}
 	})
 }
 
-// What silent nodes have said counts no longer.
-func TestShareSilence(t *testing.T) {
-	share(t, 3, func(c *cluster) {
-		c.serve(1, check(nil))
-		c.pass(20 * time.Second)
-		c.cut(true, 1, 2) // but nobody says they are dead
-		c.health(c.nodes[0].id+" "+one, ReasonRefused)
-		c.pass(25 * time.Second)
-		c.expect(one, "unhealthy up up")
-		c.cut(false, 1, 2)
-		c.pass(3 * time.Second)
-		if e := c.nodes[0].checker.evidence(c.nodes[0].checker.subject(c.nodes[0].checker.Status("u")[0].Peer), time.Now()); e.Votes[0] != StatusUp {
+func TestSilentNodeReportsExpire(t *testing.T) {
+	runCluster(t, 3, func(c *testCluster) {
+		c.configure(1, newCheck(nil))
+		c.advance(20 * time.Second)
+		c.setIsolated(true, 1, 2) // without marking them as dead
+		c.setFailure(c.nodes[0].id+" "+firstServer, ReasonRefused)
+		c.advance(25 * time.Second)
+		c.expect(firstServer, "unhealthy up up")
+		c.setIsolated(false, 1, 2)
+		c.advance(3 * time.Second)
+		if e := c.nodes[0].checker.evidence(c.nodes[0].checker.findPeer(c.nodes[0].checker.Status("u")[0].Peer), time.Now()); e.Votes[0] != StatusUp {
 			t.Errorf("evidence %+v after signs of life", e)
 		}
 	})
 }
 
-// Who asks learns why a server gets no requests, and since when; also from a node
-// of a later version, which may have reasons that this one does not know.
-func TestShareWhy(t *testing.T) {
-	share(t, 4, func(c *cluster) {
-		c.serve(1, check(func(c *Check) { c.Asked = `request: "GET / HTTP/1.1"` }))
-		c.pass(20 * time.Second)
-		c.health(one, Reason(99))
-		c.pass(10 * time.Second)
-		on, off := c.probers(one)
+// The status shows why and since when a server is unhealthy, even for an unknown reason from a node with a later
+// version.
+func TestClusterStatusShowsReason(t *testing.T) {
+	runCluster(t, 4, func(c *testCluster) {
+		c.configure(1, newCheck(func(c *Check) { c.Description = `request: "GET / HTTP/1.1"` }))
+		c.advance(20 * time.Second)
+		c.setFailure(firstServer, Reason(99))
+		c.advance(10 * time.Second)
+		on, off := c.probers(firstServer)
 		for i, want := range map[int]string{on[0]: `reason 99, request: "GET / HTTP/1.1"`, off[0]: "reason 99, as other nodes report"} {
 			st := c.nodes[i].checker.Status("u")[0]
-			if st.Why != want {
-				t.Errorf("%q, want %q", st.Why, want)
+			if st.Detail != want {
+				t.Errorf("%q, want %q", st.Detail, want)
 			}
 			if ago := time.Since(st.Since); ago < 5*time.Second || ago > 10*time.Second {
 				t.Errorf("since %v", ago)

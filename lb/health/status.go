@@ -7,16 +7,16 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// Counts are what the checks of a peer have come to so far.
+// Counts holds a peer's health check statistics.
 type Counts struct {
 	Checks    uint64
 	Fails     uint64
 	Unhealthy uint64 // how often the peer became unhealthy
-	Passed    bool   // the last check; of no meaning while Checks is 0
+	Passed    bool   // result of the last check; undefined while Checks is 0
 }
 
-// add counts a finding that has led from one status to another.
-func (n *Counts) add(f Finding, from, to Status) {
+// add counts a probe result and the status transition it caused.
+func (n *Counts) add(f Result, from, to Status) {
 	n.Checks++
 	if n.Passed = f.Passed(); !n.Passed {
 		n.Fails++
@@ -26,34 +26,32 @@ func (n *Counts) add(f Finding, from, to Status) {
 	}
 }
 
-// PeerStatus is what the checks have found about a peer.
+// PeerStatus is a snapshot of a peer's health check state.
 type PeerStatus struct {
-	Peer    upstream.PeerID
-	Verdict upstream.Verdict
-	Since   time.Time // of the verdict
-	Reason  Reason    // why the verdict is what it is; ReasonNone: the last change was for the better
-	Why     string    // the same in words, with what was asked where this node has done so; empty unless it is unhealthy
-	Nodes   Status    // what the nodes conclude together; without other nodes: what this one does
-	Prober  bool      // this node asks the peer
-	// Held is for how long it may not be taken back, since it failed again soon
-	// after it had been.
-	Held   time.Duration
-	Counts Counts // of all its checks together
+	Peer     upstream.PeerID
+	Health   upstream.HealthStatus
+	Since    time.Time // when Health last changed
+	Reason   Reason    // why the peer is unhealthy; ReasonNone otherwise
+	Detail   string    // Reason as text, with the probe if it was local; empty unless unhealthy
+	Cluster  Status    // the cluster-wide status, or the local one on a standalone node
+	IsProber bool      // this node probes the peer
+	// HoldDown is the remaining time for which flap damping keeps the peer out of service.
+	HoldDown time.Duration
+	Counts   Counts // summed over all its checks
 }
 
-// why tells in words why a peer is unhealthy.
-func (s *subject) why() string {
+// failureDetail describes why a peer is unhealthy.
+func (s *checkedPeer) failureDetail() string {
 	switch {
-	case s.verdict != upstream.VerdictUnhealthy:
+	case s.health != upstream.HealthUnhealthy:
 		return ""
-	case s.own == StatusDown:
-		return s.failure
+	case s.local == StatusDown:
+		return s.lastFailure
 	}
 	return s.reason.String() + ", as other nodes report"
 }
 
-// Status returns what is known of the peers of an upstream, in no order; nil
-// where it has no checks.
+// Status returns the state of an upstream's peers in no particular order, or nil if it has no checks.
 func (c *Checker) Status(key config.UpstreamKey) []PeerStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,11 +59,11 @@ func (c *Checker) Status(key config.UpstreamKey) []PeerStatus {
 	if g == nil {
 		return nil
 	}
-	list := make([]PeerStatus, 0, len(g.subjects))
-	for _, s := range g.subjects {
-		st := PeerStatus{Peer: s.id, Verdict: s.verdict, Since: s.since, Reason: s.reason, Why: s.why(), Nodes: s.nodes, Prober: s.asks()}
-		if st.Verdict == upstream.VerdictUnhealthy && c.shares(s) {
-			st.Held = max(0, time.Until(s.steadiness.until))
+	list := make([]PeerStatus, 0, len(g.peers))
+	for _, s := range g.peers {
+		st := PeerStatus{Peer: s.id, Health: s.health, Since: s.since, Reason: s.reason, Detail: s.failureDetail(), Cluster: s.cluster, IsProber: s.isProbing()}
+		if st.Health == upstream.HealthUnhealthy && c.isShared(s) {
+			st.HoldDown = max(0, time.Until(s.damping.until))
 		}
 		for i, t := range s.targets {
 			st.Counts.Checks += t.counts.Checks

@@ -8,73 +8,69 @@ import (
 )
 
 const (
-	// mostSuspects is how many failures of requests may wait to be looked at.
-	mostSuspects = 1024
-	// suspectGap is how often at most a node tells of requests that fail at a
-	// peer, or repeats what another has told.
-	suspectGap = time.Second
-	// suspectKept is how long what a node has told of a peer that it does not
-	// check stands.
-	suspectKept = 10 * time.Second
-	// sweepEvery is how often silent nodes are looked for.
-	sweepEvery = time.Second
+	// maxPendingSuspects limits the queue of request failure notifications.
+	maxPendingSuspects = 1024
+	// minSuspectInterval is the minimum time before a node reports a peer as suspect after it or another node did so.
+	minSuspectInterval = time.Second
+	// suspectTTL is how long a suspect report lasts if its sender does not check the peer.
+	suspectTTL = 10 * time.Second
+	// sweepInterval is the time between scans for silent nodes.
+	sweepInterval = time.Second
 )
 
-// Suspect says that a request has failed at a peer. Where nodes share the
-// checking, all who check the peer probe it at once, and so does this one: it may
-// be the only one that cannot reach it. A peer that max_fails has disabled is
-// probed at once in any case.
+// Suspect reports a failed request to a peer. In a cluster, all its probers probe it immediately, and so does this
+// node, which may be the only one that cannot reach it. A peer disabled by max_fails is probed immediately in any case.
 func (c *Checker) Suspect(id upstream.PeerID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := c.subject(id)
-	if s == nil || s.verdict == upstream.VerdictUnhealthy {
+	s := c.findPeer(id)
+	if s == nil || s.health == upstream.HealthUnhealthy {
 		return
 	}
 	now := time.Now()
-	if s.disabled() {
+	if s.isDisabled() {
 		c.recheck(s, now)
 	}
-	if !c.shares(s) {
+	if !c.isShared(s) {
 		return
 	}
-	if now.Sub(s.suspectAt) >= suspectGap {
+	if now.Sub(s.suspectAt) >= minSuspectInterval {
 		s.suspectAt = now
-		c.publish(s, StatusSuspect, Finding{Reason: ReasonPassive})
-		if !s.asks() && !c.doubt(s, now) {
-			c.doubted = append(c.doubted, s)
+		c.publish(s, StatusSuspect, Result{Reason: ReasonPassive})
+		if !s.isProbing() && !c.verify(s, now) {
+			c.suspected = append(c.suspected, s)
 		}
 	}
-	c.rouse(s, now, false)
+	c.probeNow(s, now, false)
 }
 
-// heed looks at what another node says of a peer: who checks it and does not
-// say the same looks again at once.
-func (c *Checker) heed(s *subject, r *Report, now time.Time) {
+// handleReport probes a peer immediately if this node checks it and another node's report disagrees with the local
+// result.
+func (c *Checker) handleReport(s *checkedPeer, r *Report, now time.Time) {
 	switch {
-	case (r.Status == StatusSuspect || r.Status == StatusDown) && s.own != StatusDown:
+	case (r.Status == StatusSuspect || r.Status == StatusDown) && s.local != StatusDown:
 		s.suspectAt = now
-		c.rouse(s, now, true)
-	case r.Status == StatusUp && s.own == StatusDown:
-		c.rouse(s, now, false)
+		c.probeNow(s, now, true)
+	case r.Status == StatusUp && s.local == StatusDown:
+		c.probeNow(s, now, false)
 	}
 }
 
-// rouse lets this node probe a peer at once, if it is one that checks it. asked
-// says that another node waits for the result. c.mu is held.
-func (c *Checker) rouse(s *subject, now time.Time, asked bool) {
-	if !s.asks() {
+// probeNow probes a peer immediately if this node checks it. reportRequested means that another node awaits the result.
+// c.mu must be held.
+func (c *Checker) probeNow(s *checkedPeer, now time.Time, reportRequested bool) {
+	if !s.isProbing() {
 		return
 	}
 	for _, t := range s.targets {
-		t.rush = true
-		t.asked = t.asked || asked
-		if t.busy { // that probe may be older than the fault
-			t.again = true
+		t.urgent = true
+		t.reportRequested = t.reportRequested || reportRequested
+		if t.busy { // the running probe may predate the failure
+			t.repeat = true
 			continue
 		}
 		at := now
-		if soonest := t.begun.Add(fastest); soonest.After(at) {
+		if soonest := t.startedAt.Add(minFastInterval); soonest.After(at) {
 			at = soonest
 		}
 		if t.index < 0 || at.Before(t.due) {
@@ -84,21 +80,20 @@ func (c *Checker) rouse(s *subject, now time.Time, asked bool) {
 	}
 }
 
-// doubt lets this node probe a peer at once of which the others say something
-// else than it has seen, unless there have been too many such probes. c.mu is
-// held.
-func (c *Checker) doubt(s *subject, now time.Time) bool {
-	if !c.shares(s) || !c.budget.take(now) {
+// verify starts an immediate probe of a peer on which the other nodes disagree with this node's observations. It
+// returns false if checks are not shared or the rate limit is exceeded. c.mu must be held.
+func (c *Checker) verify(s *checkedPeer, now time.Time) bool {
+	if !c.isShared(s) || !c.budget.allow(now) {
 		return false
 	}
-	s.checkExtra()
-	c.rouse(s, now, false)
+	s.startExtraChecks()
+	c.probeNow(s, now, false)
 	return true
 }
 
-// checkExtra makes this node check a peer for a while, if it does not already.
-func (s *subject) checkExtra() {
-	if s.asks() {
+// startExtraChecks makes this node check a peer temporarily, if it does not already.
+func (s *checkedPeer) startExtraChecks() {
+	if s.isProbing() {
 		return
 	}
 	s.extra = true
@@ -107,35 +102,34 @@ func (s *subject) checkExtra() {
 	}
 }
 
-// sweep looks for nodes that have fallen silent, whose reports count no longer,
-// and for suspicions that are over. It returns when to call it again; c.mu is
+// sweep expires suspect reports and the reports of silent nodes. It returns the time until the next sweep. c.mu must be
 // held.
 func (c *Checker) sweep(now time.Time) time.Duration {
-	if c.nodes.alone() {
+	if c.nodes.isStandalone() {
 		return forever
 	}
 	if wait := c.sweepAt.Sub(now); wait > 0 {
 		return wait
 	}
-	c.sweepAt = now.Add(sweepEvery)
-	c.doubted = slices.DeleteFunc(c.doubted, func(s *subject) bool {
-		if s.asks() || s.report.Status != StatusSuspect {
+	c.sweepAt = now.Add(sweepInterval)
+	c.suspected = slices.DeleteFunc(c.suspected, func(s *checkedPeer) bool {
+		if s.isProbing() || s.report.Status != StatusSuspect {
 			return true
 		}
-		if now.Sub(s.report.Since) < suspectKept {
+		if now.Sub(s.report.Since) < suspectTTL {
 			return false
 		}
 		c.retract(s)
 		return true
 	})
-	c.relentWhereShort()
+	c.liftDampingIfShort()
 	stale := slices.ContainsFunc(c.nodes.ids[1:], func(id string) bool {
 		w := c.received.nodes[id]
-		return w != nil && now.Sub(w.seen) > leastFresh
+		return w != nil && now.Sub(w.lastSeen) > minReportTTL
 	})
-	if stale || c.stale {
-		c.everyone(func(*subject) {})
+	if stale || c.hadStaleNode {
+		c.updateAllPeers(func(*checkedPeer) {})
 	}
-	c.stale = stale || now.Before(c.settled)
-	return sweepEvery
+	c.hadStaleNode = stale || now.Before(c.settleDeadline)
+	return sweepInterval
 }

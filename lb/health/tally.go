@@ -1,38 +1,36 @@
 package health
 
-// tally counts the results of one check of one peer. Its status changes when
-// enough of them in a row say otherwise.
+// tally counts the results of one check of one peer. Its status flips after enough consecutive opposite results.
 type tally struct {
 	status Status // StatusUnknown, StatusUp or StatusDown
-	passed bool   // what the results in row were
-	row    int    // results in a row that say otherwise than status
+	passed bool   // whether the results in streak passed
+	streak int    // consecutive results that contradict status
 }
 
-// add counts a result. fails and passes are what it takes.
+// add counts a result. fails and passes are the thresholds for changing the status.
 func (t *tally) add(passed bool, fails, passes int) {
 	if passed != t.passed {
-		t.passed, t.row = passed, 0
+		t.passed, t.streak = passed, 0
 	}
 	if passed && t.status == StatusUp || !passed && t.status == StatusDown {
-		t.row = 0
+		t.streak = 0
 		return
 	}
-	t.row++
+	t.streak++
 	switch {
-	case passed && t.row >= passes:
-		t.status, t.row = StatusUp, 0
-	case !passed && t.row >= fails:
-		t.status, t.row = StatusDown, 0
+	case passed && t.streak >= passes:
+		t.status, t.streak = StatusUp, 0
+	case !passed && t.streak >= fails:
+		t.status, t.streak = StatusDown, 0
 	}
 }
 
-// changing reports whether the status is about to change, so that the next
-// result is of interest soon.
-func (t *tally) changing() bool { return t.row > 0 }
+// isChanging reports whether the last result contradicts the status, so that the next probe should come soon.
+func (t *tally) isChanging() bool { return t.streak > 0 }
 
-// statusOf puts the tallies of all checks of a peer together: one that fails is
-// enough, and one that is mandatory must be known.
-func statusOf(targets []*target) Status {
+// statusOf combines the tallies of a peer's checks. One failing check makes it down; otherwise it is unknown until
+// every mandatory check has a status.
+func statusOf(targets []*probeTask) Status {
 	status := StatusUnknown
 	for _, t := range targets {
 		switch {
@@ -41,7 +39,7 @@ func statusOf(targets []*target) Status {
 		case t.tally.status == StatusUp && status == StatusUnknown:
 			status = StatusUp
 		}
-		if t.tally.changing() && !t.tally.passed && status == StatusUp {
+		if t.tally.isChanging() && !t.tally.passed && status == StatusUp {
 			status = StatusSuspect
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestTally counts results: + passed, - failed. After each one stands the
-// status: u(nknown), U(p) or D(own), with "!" while it is about to change.
+// In TestTally, + is a passed probe and - a failed one. Each is followed by the expected status: u(nknown), U(p) or
+// D(own), with "!" while it is changing.
 func TestTally(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -28,7 +28,7 @@ func TestTally(t *testing.T) {
 		for _, r := range tt.results {
 			tl.add(r == '+', tt.fails, tt.passes)
 			s := map[Status]string{StatusUnknown: "u", StatusUp: "U", StatusDown: "D"}[tl.status]
-			if tl.changing() {
+			if tl.isChanging() {
 				s += "!"
 			}
 			got = append(got, s)
@@ -39,10 +39,9 @@ func TestTally(t *testing.T) {
 	}
 }
 
-// TestOpinion puts the checks of one peer together. A word is a check: u, U or
-// D, with "m" if it is mandatory and "!" after a failure that does not count
-// yet.
-func TestOpinion(t *testing.T) {
+// Each word is one check of the peer: u, U or D, with "m" if it is mandatory and "!" after a failure below the
+// threshold.
+func TestStatusOfCombinesChecks(t *testing.T) {
 	t.Parallel()
 	for checks, want := range map[string]Status{
 		"u": StatusUnknown, "U": StatusUp, "D": StatusDown, "U!": StatusSuspect, "um": StatusUnknown,
@@ -50,12 +49,12 @@ func TestOpinion(t *testing.T) {
 		"u U": StatusUp, "um U": StatusUnknown, "U um": StatusUnknown, "Um u": StatusUp, "U! U": StatusSuspect, "U U!": StatusSuspect,
 		"D U!": StatusDown, "u! U": StatusUp,
 	} {
-		var list []*target
+		var list []*probeTask
 		for word := range strings.FieldsSeq(checks) {
-			tg := &target{check: &Check{Mandatory: strings.Contains(word, "m")}}
+			tg := &probeTask{check: &Check{Mandatory: strings.Contains(word, "m")}}
 			tg.tally.status = map[byte]Status{'u': StatusUnknown, 'U': StatusUp, 'D': StatusDown}[word[0]]
 			if strings.Contains(word, "!") {
-				tg.tally.row = 1
+				tg.tally.streak = 1
 			}
 			list = append(list, tg)
 		}

@@ -6,7 +6,7 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// smallRequest is what load generators send; browserRequest what browsers do.
+// smallRequest is typical of load generators, and browserRequest of browsers.
 const (
 	smallRequest   = "GET /index.html HTTP/1.1\r\nHost: 127.0.0.1:8080\r\n\r\n"
 	browserRequest = "GET /assets/application-3f2a.js?v=17 HTTP/1.1\r\n" +
@@ -22,7 +22,7 @@ const (
 		"Sec-Fetch-Dest: document\r\n" +
 		"Sec-Fetch-Mode: navigate\r\n" +
 		"Sec-Fetch-Site: same-origin\r\n\r\n"
-	nodeReply = "HTTP/1.1 200 OK\r\n" +
+	nodeResponse = "HTTP/1.1 200 OK\r\n" +
 		"X-Powered-By: Express\r\n" +
 		"Content-Type: text/html; charset=utf-8\r\n" +
 		"Content-Length: 1024\r\n" +
@@ -32,12 +32,12 @@ const (
 		"Keep-Alive: timeout=5\r\n\r\n"
 )
 
-// work is what is done over and over for messages.
-func work(tb testing.TB) map[string]func() {
+// codecWorkloads returns the per-message operations to measure, by name.
+func codecWorkloads(tb testing.TB) map[string]func() {
 	lim := nginxLimits()
 	var r request.Request
-	var h request.Head
-	var line ReplyLine
+	var h request.Header
+	var line StatusLine
 	var d Decoder
 	var out []byte
 	fail := func(what string) { tb.Fatal(what) }
@@ -49,27 +49,27 @@ func work(tb testing.TB) map[string]func() {
 			}
 		}
 	}
-	reply := []byte(nodeReply)
-	readReply := func() {
-		n, err := ParseReply(&h, &line, reply, lim)
-		_, length, keep, framingErr := ReplyFraming(request.VerbGet, &line, &h)
-		if n != len(reply) || err != nil || length != 1024 || !keep || framingErr != nil {
-			fail(nodeReply)
+	response := []byte(nodeResponse)
+	readResponse := func() {
+		n, err := ParseResponse(&h, &line, response, lim)
+		_, length, keep, framingErr := ResponseFraming(request.MethodGet, &line, &h)
+		if n != len(response) || err != nil || length != 1024 || !keep || framingErr != nil {
+			fail(nodeResponse)
 		}
 	}
 	chunks := AppendLastChunk(AppendChunk(AppendChunk(nil, make([]byte, 1000)), make([]byte, 50)), nil)
-	options := HeadOptions{Server: []byte("weir"), Date: []byte("Thu, 01 Jan 1970 00:00:00 GMT"), KeepAlive: true}
+	options := HeaderOptions{Server: []byte("weir"), Date: []byte("Thu, 01 Jan 1970 00:00:00 GMT"), KeepAlive: true}
 	path, host := []byte("/assets/application-3f2a.js"), []byte("www.example.com")
 	return map[string]func(){
 		"request/small":   parse(smallRequest),
 		"request/browser": parse(browserRequest),
-		"reply":           readReply,
+		"reply":           readResponse,
 		"head": func() {
-			readReply()
+			readResponse()
 			SkipHopByHop(&h)
-			h.SkipAll(request.FieldDate)
-			r.Reply = request.Reply{Status: line.Status, Reason: h.Bytes(line.Reason), Length: 1024, Head: &h}
-			if out = AppendReplyHead(out[:0], &r, &options); len(out) < 200 {
+			h.SkipID(request.HeaderDate)
+			r.Response = request.Response{Status: line.Status, Reason: h.Bytes(line.Reason), Length: 1024, Header: &h}
+			if out = AppendResponseHeader(out[:0], &r, &options); len(out) < 200 {
 				fail(string(out))
 			}
 		},
@@ -97,7 +97,7 @@ func work(tb testing.TB) map[string]func() {
 }
 
 func BenchmarkCodec(b *testing.B) {
-	for name, f := range work(b) {
+	for name, f := range codecWorkloads(b) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
@@ -107,10 +107,10 @@ func BenchmarkCodec(b *testing.B) {
 	}
 }
 
-// TestNoAllocations: well-formed messages cost no memory once the buffers have
-// grown. It is not parallel, because it counts for the whole process.
+// Well-formed messages do not allocate once the buffers have grown. The test is not parallel because it counts
+// allocations process-wide.
 func TestNoAllocations(t *testing.T) {
-	for name, f := range work(t) {
+	for name, f := range codecWorkloads(t) {
 		f()
 		if n := testing.AllocsPerRun(100, f); n != 0 {
 			t.Errorf("%s: %v allocations", name, n)

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// What can be wrong with a body. The caller says whose it is.
+// Errors for malformed bodies. The caller adds whether the client or the upstream sent it.
 var (
 	ErrChunkSize = errors.New("invalid chunk size")
 	ErrChunkLine = errors.New("invalid end of a chunk")
@@ -17,61 +17,58 @@ var (
 	ErrTooLarge  = errors.New("too large trailer section")
 )
 
-// maxExtension is how many bytes of chunk extensions are read over beyond
-// twice the body's bytes, so that nobody makes weir read for ever without
-// delivering anything (RFC 9112, 7.1.1).
-const maxExtension = 16 << 10
+// maxExtensionBytes is how many bytes of chunk extensions are allowed on top of twice the body size. It stops a peer
+// from making weir read forever without sending data (RFC 9112, 7.1.1).
+const maxExtensionBytes = 16 << 10
 
-// maxDigits bounds a chunk's size with its leading zeros.
-const maxDigits = 16
+// maxChunkSizeDigits limits the length of a chunk size, including leading zeros.
+const maxChunkSizeDigits = 16
 
-// chunkState is where in the chunked coding the decoder stands.
+// chunkState is the state of the chunked decoder.
 type chunkState uint8
 
 const (
 	chunkSize  chunkState = iota // before the first digit of a size
-	chunkDigit                   // behind a digit
-	chunkBlank                   // in white space that may come before ";"
+	chunkDigit                   // after a digit
+	chunkBlank                   // in optional white space before ";"
 	chunkExt                     // in an extension
-	chunkLF                      // behind the CR of the size's line
+	chunkLF                      // after the CR of the size line
 	chunkData                    // in data
-	chunkCR                      // behind data
-	chunkEnd                     // behind the CR that follows data
+	chunkCR                      // after data
+	chunkEnd                     // after the CR that follows data
 	chunkTrailer
 )
 
-// Decoder takes the framing off a body piece by piece; it holds no bytes but
-// those of trailers. It serves both directions. The zero value is a body that
-// is complete; Reset begins another one.
+// A Decoder incrementally removes the framing from a request or response body. It buffers only trailers. The zero value
+// represents a complete body; Reset starts a new one.
 type Decoder struct {
-	framing  request.Framing
-	state    chunkState
-	done     bool
-	digits   uint8 // of the chunk's size so far
-	left     int64 // of the body, or of the chunk; bytes
-	spare    int64 // what extensions may still use
-	trailers trailerReader
+	framing         request.Framing
+	state           chunkState
+	done            bool
+	digits          uint8 // digits of the chunk size read so far
+	remaining       int64 // bytes left in the body or the current chunk
+	extensionBudget int64 // bytes of extensions still allowed
+	trailers        trailerReader
 }
 
-// Reset begins a body. length counts with FramingLength only. Trailers go
-// into the given Head, where it is not nil, up to the sizes of lim.
-func (d *Decoder) Reset(f request.Framing, length int64, trailers *request.Head, lim *Limits) {
+// Reset starts a new body. length is used only with FramingLength. Trailers are limited by lim and stored in trailers,
+// if that is not nil.
+func (d *Decoder) Reset(f request.Framing, length int64, trailers *request.Header, lim *Limits) {
 	d.framing = f
 	d.state = chunkSize
-	d.left, d.digits = 0, 0
-	d.spare = maxExtension
+	d.remaining, d.digits = 0, 0
+	d.extensionBudget = maxExtensionBytes
 	d.trailers.reset(trailers, lim)
 	d.done = f == request.FramingNone || f == request.FramingLength && length <= 0
 	if f == request.FramingLength {
-		d.left = length
+		d.remaining = length
 	}
 }
 
-// Next takes received bytes and returns the next piece of the body, a view of
-// src, and how many bytes of src were used up for it. It is called again with
-// the rest until src is used up or Done; a piece may be empty. Bytes behind the
-// body's end are never used. After an error the body is lost.
-func (d *Decoder) Next(src []byte) (piece []byte, used int, err error) {
+// Next decodes src. It returns the next body data, a possibly empty subslice of src, and the number of bytes consumed.
+// Call it again with the remainder until src is exhausted or Done returns true. It never consumes bytes past the end of
+// the body. Errors are not recoverable.
+func (d *Decoder) Next(src []byte) (chunk []byte, used int, err error) {
 	switch {
 	case d.done:
 		return nil, 0, nil
@@ -80,31 +77,30 @@ func (d *Decoder) Next(src []byte) (piece []byte, used int, err error) {
 	case d.framing == request.FramingChunked:
 		return d.nextChunked(src)
 	}
-	piece = d.take(src)
-	d.done = d.left == 0
-	return piece, len(piece), nil
+	chunk = d.consumeData(src)
+	d.done = d.remaining == 0
+	return chunk, len(chunk), nil
 }
 
-// Done tells whether the end of the body was seen.
+// Done reports whether the end of the body has been reached.
 func (d *Decoder) Done() bool { return d.done }
 
-// Left is how many bytes of a body of known length are still to come.
-func (d *Decoder) Left() int64 {
+// Remaining returns the number of bytes left in a body of known length.
+func (d *Decoder) Remaining() int64 {
 	if d.framing != request.FramingLength {
 		return 0
 	}
-	return d.left
+	return d.remaining
 }
 
-// Advance counts n bytes of a body of known length that were moved past the
-// decoder; n is at most Left.
+// Advance accounts for n bytes of a known-length body that bypassed the decoder. n must not exceed Remaining.
 func (d *Decoder) Advance(n int64) {
-	d.left -= n
-	d.done = d.left <= 0
+	d.remaining -= n
+	d.done = d.remaining <= 0
 }
 
-// Close is called when the connection ended. It returns io.ErrUnexpectedEOF
-// for a body that was cut off; one that lasts until then is complete.
+// Close signals that the connection has ended. It returns io.ErrUnexpectedEOF for a truncated body; a close-delimited
+// body is complete.
 func (d *Decoder) Close() error {
 	if d.framing == request.FramingUntilClose {
 		d.done = true
@@ -115,24 +111,24 @@ func (d *Decoder) Close() error {
 	return nil
 }
 
-// take cuts the data off the front of src.
-func (d *Decoder) take(src []byte) []byte {
-	n := min(int64(len(src)), d.left)
-	d.left -= n
+// consumeData returns the body data at the start of src.
+func (d *Decoder) consumeData(src []byte) []byte {
+	n := min(int64(len(src)), d.remaining)
+	d.remaining -= n
 	return src[:n:n]
 }
 
-// nextChunked goes through framing until there is data or src is used up.
-func (d *Decoder) nextChunked(src []byte) (piece []byte, used int, err error) {
+// nextChunked consumes framing until it reaches data or the end of src.
+func (d *Decoder) nextChunked(src []byte) (chunk []byte, used int, err error) {
 	for used < len(src) && !d.done {
 		switch d.state {
 		case chunkData:
-			piece = d.take(src[used:])
-			d.spare = min(d.spare+2*int64(len(piece)), math.MaxInt32)
-			if d.left == 0 {
+			chunk = d.consumeData(src[used:])
+			d.extensionBudget = min(d.extensionBudget+2*int64(len(chunk)), math.MaxInt32)
+			if d.remaining == 0 {
 				d.state = chunkCR
 			}
-			return piece, used + len(piece), nil
+			return chunk, used + len(chunk), nil
 		case chunkTrailer:
 			n, err := d.trailers.next(src[used:])
 			if err != nil {
@@ -141,7 +137,7 @@ func (d *Decoder) nextChunked(src []byte) (piece []byte, used int, err error) {
 			used += n
 			d.done = d.trailers.done
 		default:
-			if err := d.frame(src[used]); err != nil {
+			if err := d.parseFramingByte(src[used]); err != nil {
 				return nil, used, err
 			}
 			used++
@@ -150,13 +146,12 @@ func (d *Decoder) nextChunked(src []byte) (piece []byte, used int, err error) {
 	return nil, used, nil
 }
 
-// frame takes one byte of framing.
-func (d *Decoder) frame(c byte) error {
+func (d *Decoder) parseFramingByte(c byte) error {
 	switch d.state {
 	case chunkSize, chunkDigit:
-		return d.size(c)
+		return d.parseSizeByte(c)
 	case chunkBlank, chunkExt:
-		return d.extension(c)
+		return d.parseExtensionByte(c)
 	case chunkCR:
 		if c != '\r' {
 			return ErrChunkLine
@@ -172,21 +167,21 @@ func (d *Decoder) frame(c byte) error {
 			return ErrChunkSize
 		}
 		d.state, d.digits = chunkData, 0
-		if d.left == 0 {
+		if d.remaining == 0 {
 			d.state = chunkTrailer
 		}
 	}
 	return nil
 }
 
-// size takes one byte of a chunk's size or the first one behind it (RFC 9112,
-// 7.1). A size that does not fit into 63 bits is refused, not cut.
-func (d *Decoder) size(c byte) error {
+// parseSizeByte parses a digit of the chunk size or the first byte after it (RFC 9112, 7.1). A size that overflows 63
+// bits is rejected, not truncated.
+func (d *Decoder) parseSizeByte(c byte) error {
 	if v, ok := unhex(c); ok {
-		if d.left > math.MaxInt64>>4 || d.digits == maxDigits {
+		if d.remaining > math.MaxInt64>>4 || d.digits == maxChunkSizeDigits {
 			return ErrChunkSize
 		}
-		d.left = d.left<<4 | int64(v)
+		d.remaining = d.remaining<<4 | int64(v)
 		d.digits++
 		d.state = chunkDigit
 		return nil
@@ -207,12 +202,12 @@ func (d *Decoder) size(c byte) error {
 	return nil
 }
 
-// extension reads over an extension (RFC 9112, 7.1.1). No control byte may
-// stand in it, so that its end is the same for every reader.
-func (d *Decoder) extension(c byte) error {
-	d.spare--
+// parseExtensionByte skips one byte of a chunk extension (RFC 9112, 7.1.1). Control characters are rejected so that all
+// parsers agree on where the extension ends.
+func (d *Decoder) parseExtensionByte(c byte) error {
+	d.extensionBudget--
 	switch {
-	case d.spare < 0:
+	case d.extensionBudget < 0:
 		return ErrExtension
 	case c == '\r':
 		d.state = chunkLF

@@ -9,8 +9,7 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// decode feeds src to a decoder in parts of the given size. It returns the
-// body and what was not used.
+// decode feeds src to a decoder in parts of the given size. It returns the body and the unconsumed input.
 func decode(d *Decoder, src []byte, size int) (body string, rest []byte, err error) {
 	var out []byte
 	held := []byte(nil)
@@ -18,8 +17,8 @@ func decode(d *Decoder, src []byte, size int) (body string, rest []byte, err err
 		n := min(size, len(src))
 		held, src = append(held, src[:n]...), src[n:]
 		for len(held) > 0 && !d.Done() {
-			piece, used, err := d.Next(held)
-			out = append(out, piece...)
+			chunk, used, err := d.Next(held)
+			out = append(out, chunk...)
 			if err != nil {
 				return string(out), nil, err
 			}
@@ -34,7 +33,7 @@ func decode(d *Decoder, src []byte, size int) (body string, rest []byte, err err
 
 func TestChunkedBody(t *testing.T) {
 	t.Parallel()
-	long := strings.Repeat("x", maxExtension)
+	long := strings.Repeat("x", maxExtensionBytes)
 	tests := []struct {
 		name, in, body, trailers, rest string
 		err                            error
@@ -73,7 +72,7 @@ func TestChunkedBody(t *testing.T) {
 		{"bare CR in extension", "1;a\rb|a|0||", "", "", "", ErrChunkSize},
 		{"NUL in extension", "1;\x00|a|0||", "", "", "", ErrExtension},
 		{"extension too long", "1;" + long + "|a|0||", "", "", "", ErrExtension},
-		{"extensions too long together", strings.Repeat("1;"+long[:maxExtension/4]+"|a|", 8), "aaaa", "", "", ErrExtension},
+		{"extensions too long together", strings.Repeat("1;"+long[:maxExtensionBytes/4]+"|a|", 8), "aaaa", "", "", ErrExtension},
 		{"data longer than size", "1|ab|0||", "a", "", "", ErrChunkLine},
 		{"bare LF behind data", "1|a\n0||", "a", "", "", ErrChunkLine},
 		{"bare CR behind data", "1|a\r0||", "a", "", "", ErrChunkLine},
@@ -91,7 +90,7 @@ func TestChunkedBody(t *testing.T) {
 			t.Parallel()
 			for _, size := range []int{1, 2, 3, 7, 1 << 20} {
 				var d Decoder
-				var trailers request.Head
+				var trailers request.Header
 				d.Reset(request.FramingChunked, -1, &trailers, &Limits{TotalSize: 90, MaxFields: 5, FieldSize: 64})
 				if tt.err == ErrTooLarge {
 					d.Reset(request.FramingChunked, -1, &trailers, &Limits{TotalSize: 64, MaxFields: 3})
@@ -111,8 +110,7 @@ func TestChunkedBody(t *testing.T) {
 	}
 }
 
-// TestTrailersUnwanted sees to it that they are checked all the same.
-func TestTrailersUnwanted(t *testing.T) {
+func TestDiscardedTrailersAreValidated(t *testing.T) {
 	t.Parallel()
 	for in, want := range map[string]error{"0|A: b||": nil, "0|A : b||": ErrTrailer} {
 		var d Decoder
@@ -123,8 +121,8 @@ func TestTrailersUnwanted(t *testing.T) {
 	}
 }
 
-// TestExtensionsOfLongBody: what is small beside the body has no end.
-func TestExtensionsOfLongBody(t *testing.T) {
+// Extensions that are small relative to the body never hit the limit.
+func TestExtensionBudgetGrowsWithBody(t *testing.T) {
 	t.Parallel()
 	chunk := crlf("100;sign=" + strings.Repeat("s", 64) + "|" + strings.Repeat("x", 256) + "|")
 	var d Decoder
@@ -173,28 +171,28 @@ func TestAdvance(t *testing.T) {
 	t.Parallel()
 	var d Decoder
 	d.Reset(request.FramingLength, 10, nil, nginxLimits())
-	if _, _, err := d.Next([]byte("abc")); err != nil || d.Left() != 7 {
-		t.Fatalf("left %d, err %v", d.Left(), err)
+	if _, _, err := d.Next([]byte("abc")); err != nil || d.Remaining() != 7 {
+		t.Fatalf("left %d, err %v", d.Remaining(), err)
 	}
 	d.Advance(6)
-	if d.Left() != 1 || d.Done() || d.Close() == nil {
-		t.Errorf("left %d, done %v", d.Left(), d.Done())
+	if d.Remaining() != 1 || d.Done() || d.Close() == nil {
+		t.Errorf("left %d, done %v", d.Remaining(), d.Done())
 	}
 	d.Advance(1)
-	if d.Left() != 0 || !d.Done() || d.Close() != nil {
-		t.Errorf("left %d, done %v", d.Left(), d.Done())
+	if d.Remaining() != 0 || !d.Done() || d.Close() != nil {
+		t.Errorf("left %d, done %v", d.Remaining(), d.Done())
 	}
 }
 
 func TestAppendChunk(t *testing.T) {
 	t.Parallel()
 	for n, want := range map[int]string{1: "1", 15: "f", 16: "10", 255: "ff", 4096: "1000", 1<<31 - 1: "7fffffff", 1<<63 - 1: "7fffffffffffffff"} {
-		got := string(AppendChunkHead(nil, n))
+		got := string(AppendChunkHeader(nil, n))
 		if got != want+"\r\n" || len(got)+len(ChunkTail) > ChunkOverhead {
 			t.Errorf("head of %d bytes: %q", n, got)
 		}
 	}
-	var trailers request.Head
+	var trailers request.Header
 	trailers.Reset(nil)
 	trailers.Add([]byte("A"), []byte("b"))
 	got := AppendLastChunk(AppendChunk(AppendChunk(nil, nil), []byte("hello")), &trailers)

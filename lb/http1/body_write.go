@@ -2,15 +2,15 @@ package http1
 
 import "github.com/weir-lb/weir/lb/request"
 
-// ChunkTail stands behind the data of every chunk.
+// ChunkTail follows the data of every chunk.
 const ChunkTail = "\r\n"
 
-// ChunkOverhead is how many bytes AppendChunkHead and ChunkTail take at most.
+// ChunkOverhead is the maximum combined size of a chunk header and ChunkTail.
 const ChunkOverhead = 16 + 2 + len(ChunkTail)
 
-// AppendChunkHead appends the line that comes before n bytes of data (RFC
-// 9112, 7.1). n is above 0: a chunk of 0 bytes would end the body.
-func AppendChunkHead(dst []byte, n int) []byte {
+// AppendChunkHeader appends the size line for n bytes of data (RFC 9112, 7.1). n must be positive, because an empty
+// chunk ends the body.
+func AppendChunkHeader(dst []byte, n int) []byte {
 	const digits = "0123456789abcdef"
 	shift := 0
 	for n>>shift > 15 {
@@ -22,19 +22,18 @@ func AppendChunkHead(dst []byte, n int) []byte {
 	return append(dst, "\r\n"...)
 }
 
-// AppendChunk appends p as one chunk; nothing where p is empty.
+// AppendChunk appends p as one chunk, or nothing if p is empty.
 func AppendChunk(dst, p []byte) []byte {
 	if len(p) == 0 {
 		return dst
 	}
-	dst = AppendChunkHead(dst, len(p))
+	dst = AppendChunkHeader(dst, len(p))
 	dst = append(dst, p...)
 	return append(dst, ChunkTail...)
 }
 
-// AppendLastChunk appends the end of a chunked body, with the trailers that
-// are not skipped; trailers may be nil.
-func AppendLastChunk(dst []byte, trailers *request.Head) []byte {
+// AppendLastChunk appends the final chunk and all trailers that are not marked as skipped. trailers may be nil.
+func AppendLastChunk(dst []byte, trailers *request.Header) []byte {
 	dst = append(dst, "0\r\n"...)
 	if trailers != nil {
 		dst = trailers.AppendFields(dst)

@@ -2,18 +2,17 @@ package http1
 
 import "github.com/weir-lb/weir/lb/request"
 
-// keepAlive is what most Connection fields say.
+// keepAlive is the most common Connection value.
 const keepAlive = "keep-alive"
 
-// HasConnectionOption tells whether one of the Connection fields holds the
-// option, in any case (RFC 9110, 7.6.1).
-func HasConnectionOption(h *request.Head, option string) bool {
-	i := h.First(request.FieldConnection)
+// HasConnectionOption reports whether any Connection header lists option, ignoring case (RFC 9110, 7.6.1).
+func HasConnectionOption(h *request.Header, option string) bool {
+	i := h.Index(request.HeaderConnection)
 	if i < 0 {
 		return false
 	}
 	for ; i < len(h.Fields); i++ {
-		if h.Fields[i].ID != request.FieldConnection {
+		if h.Fields[i].ID != request.HeaderConnection {
 			continue
 		}
 		for list := h.Value(&h.Fields[i]); len(list) > 0; {
@@ -26,60 +25,55 @@ func HasConnectionOption(h *request.Head, option string) bool {
 	return false
 }
 
-// SkipHopByHop marks the fields that are meant for this connection only, and
-// those that Connection names, as not to be written on (RFC 9110, 7.6.1). It
-// is used in both directions.
+// SkipHopByHop marks hop-by-hop headers, including those listed in Connection, so that they are not forwarded (RFC
+// 9110, 7.6.1). It applies to requests and responses.
 //
-// Connection cannot name away what is defined for the whole way, such as Host,
-// Content-Length or Cookie: a sender must not do so (same section), and obeying
-// would let a client take from a request what the peer relies on. Fields that
-// weir itself sets are not in h and are never touched.
-func SkipHopByHop(h *request.Head) {
-	if i := h.First(request.FieldConnection); i >= 0 {
+// Connection cannot remove end-to-end headers such as Host, Content-Length or Cookie. The RFC forbids listing them, and
+// honoring it would let a client strip headers that the upstream relies on. Headers that weir adds are not in h and are
+// unaffected.
+func SkipHopByHop(h *request.Header) {
+	if i := h.Index(request.HeaderConnection); i >= 0 {
 		for ; i < len(h.Fields); i++ {
-			if h.Fields[i].ID == request.FieldConnection {
-				skipNamed(h, h.Value(&h.Fields[i]))
+			if h.Fields[i].ID == request.HeaderConnection {
+				skipListedHeaders(h, h.Value(&h.Fields[i]))
 			}
 		}
 	}
-	h.SkipEach(hopByHop)
+	h.SkipSet(hopByHopHeaders)
 }
 
-// hopByHop are the fields that are meant for one connection only.
-var hopByHop = request.Set(
-	request.FieldConnection, request.FieldKeepAlive, request.FieldProxyConnection,
-	request.FieldTE, request.FieldTransferEncoding, request.FieldUpgrade,
+var hopByHopHeaders = request.NewHeaderSet(
+	request.HeaderConnection, request.HeaderKeepAlive, request.HeaderProxyConnection,
+	request.HeaderTE, request.HeaderTransferEncoding, request.HeaderUpgrade,
 )
 
-// skipNamed marks every field that a Connection list names.
-func skipNamed(h *request.Head, list []byte) {
-	if string(list) == keepAlive { // which is skipped anyway
+// skipListedHeaders marks every header listed in a Connection value as skipped.
+func skipListedHeaders(h *request.Header, list []byte) {
+	if string(list) == keepAlive { // Keep-Alive is always skipped
 		return
 	}
 	for len(list) > 0 {
 		var token []byte
 		token, list = nextToken(list)
-		if len(token) > 0 && mayBeNamed(request.Known(token)) {
+		if len(token) > 0 && canBeHopByHop(request.LookupHeaderID(token)) {
 			h.SkipName(token)
 		}
 	}
 }
 
-// mayBeNamed tells whether Connection may name a field: those that are not
-// known, and the known ones that are not defined for the whole way.
-func mayBeNamed(id request.FieldID) bool {
+// canBeHopByHop reports whether Connection may list a header: it must be unknown, or known not to be end-to-end.
+func canBeHopByHop(id request.HeaderID) bool {
 	switch id {
-	case request.FieldOther, request.FieldKeepAlive, request.FieldProxyConnection,
-		request.FieldTE, request.FieldTransferEncoding, request.FieldUpgrade,
-		request.FieldTrailer, request.FieldHTTP2Settings, request.FieldXForwardedFor,
-		request.FieldXRealIP, request.FieldXPad:
+	case request.HeaderOther, request.HeaderKeepAlive, request.HeaderProxyConnection,
+		request.HeaderTE, request.HeaderTransferEncoding, request.HeaderUpgrade,
+		request.HeaderTrailer, request.HeaderHTTP2Settings, request.HeaderXForwardedFor,
+		request.HeaderXRealIP, request.HeaderXPad:
 		return true
 	}
 	return false
 }
 
-// nextToken cuts the first element off a comma-separated list, without the
-// white space around it; it may be empty.
+// nextToken splits the first element off a comma-separated list and trims white space from it. The token may be empty.
 func nextToken(list []byte) (token, rest []byte) {
 	i := 0
 	for i < len(list) && list[i] != ',' {
@@ -98,7 +92,7 @@ func nextToken(list []byte) (token, rest []byte) {
 	return token, rest
 }
 
-// equalFold compares with a lower-case word, without regard to the case of a.
+// equalFold reports whether a equals the lower-case word, ignoring ASCII case.
 func equalFold(a []byte, word string) bool {
 	if len(a) != len(word) {
 		return false

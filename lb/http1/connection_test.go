@@ -28,9 +28,9 @@ func TestSkipHopByHop(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			var h request.Head
-			var line ReplyLine
-			if _, err := ParseReply(&h, &line, []byte(crlf("HTTP/1.1 200 OK|"+tt.fields+"|")), nginxLimits()); err != nil {
+			var h request.Header
+			var line StatusLine
+			if _, err := ParseResponse(&h, &line, []byte(crlf("HTTP/1.1 200 OK|"+tt.fields+"|")), nginxLimits()); err != nil {
 				t.Fatal(err)
 			}
 			SkipHopByHop(&h)

@@ -1,20 +1,17 @@
-// Package http1 is the codec of HTTP/1: heads and bodies between bytes and the
-// nouns of package request. It is pure: no goroutine, socket or clock, and no
-// heap allocation for a message that is well-formed.
+// Package http1 is the HTTP/1 codec. It converts headers and bodies between bytes and the types of package request. It
+// uses no goroutines, sockets or clock, and does not allocate for well-formed messages.
 //
-// Parsing starts again from the first byte when a head was not complete, and
-// its outcome never depends on how the bytes arrived. Every byte is taken
-// literally or the message is refused; nothing is repaired on the way in, so
-// that no two readers of a message can disagree about it:
+// An incomplete header is parsed again from the start when more data arrives, so the result never depends on how the
+// input was split. Input is either taken literally or rejected, never repaired, so that two parsers cannot interpret a
+// message differently (request smuggling):
 //
 //   - request line and status line: read_line.go, read_reply.go (RFC 9112, 3, 4)
-//   - field lines: read_field.go (RFC 9112, 5)
-//   - where a message ends: framing.go (RFC 9112, 6), the only place
-//   - the chunked coding and trailers: body_read.go, trailer.go (RFC 9112, 7)
-//   - what Connection asks for: connection.go (RFC 9110, 7.6.1)
-//   - host and path of a target: host.go, target.go (RFC 3986)
-//   - the way out: write_head.go, body_write.go
+//   - header fields: read_field.go (RFC 9112, 5)
+//   - message length: only in framing.go (RFC 9112, 6)
+//   - chunked encoding and trailers: body_read.go, trailer.go (RFC 9112, 7)
+//   - Connection options: connection.go (RFC 9110, 7.6.1)
+//   - host and path of the request target: host.go, target.go (RFC 3986)
+//   - serialization: write_head.go, body_write.go
 //
-// Where a standard leaves a choice, the strict reading is taken; where it
-// leaves none, nginx's words and statuses are used.
+// Where a standard allows a choice, the parser is strict. Otherwise it uses nginx's messages and status codes.
 package http1

@@ -6,37 +6,36 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// refuse is the error of a request that is answered with status.
-func refuse(status int, reason string) *request.Error {
+// requestError returns the error for a request that is rejected with status.
+func requestError(status int, reason string) *request.Error {
 	return &request.Error{Source: request.Downstream, Status: status, Reason: reason}
 }
 
-// refuseHead is refuse with the words that nginx adds while it reads a head.
-func refuseHead(status int, reason string) *request.Error {
-	return refuse(status, reason+" while reading client request headers")
+// headerError is like requestError, with the suffix that nginx logs while reading headers.
+func headerError(status int, reason string) *request.Error {
+	return requestError(status, reason+" while reading client request headers")
 }
 
-// broken is the error of a reply that makes no sense; nothing of it was passed
-// on, so that another peer may be tried.
-func broken(reason string) *request.Error {
+// upstreamError returns the error for a malformed response. Nothing has been forwarded yet, so the request can be
+// retried on another peer.
+func upstreamError(reason string) *request.Error {
 	return &request.Error{Source: request.Upstream, Status: 502, Retry: true, Reason: reason}
 }
 
-// excerptSize bounds how much of a bad line is quoted in an error.
-const excerptSize = 100
+// maxExcerptSize limits how much of a bad line is quoted in an error.
+const maxExcerptSize = 100
 
-// excerpt quotes the start of the line at the beginning of b. Bytes that could
-// confuse a reader of the log are escaped.
+// excerpt quotes the start of the first line of b, escaped for the log.
 func excerpt(b []byte) string {
-	n := lineLength(b[:min(len(b), excerptSize+1)])
-	if n <= excerptSize {
+	n := lineLength(b[:min(len(b), maxExcerptSize+1)])
+	if n <= maxExcerptSize {
 		return strconv.QuoteToASCII(string(b[:n]))
 	}
-	q := strconv.QuoteToASCII(string(b[:excerptSize]))
+	q := strconv.QuoteToASCII(string(b[:maxExcerptSize]))
 	return q[:len(q)-1] + "...\""
 }
 
-// lineLength is the number of bytes before the first CR or LF.
+// lineLength returns the number of bytes before the first CR or LF.
 func lineLength(b []byte) int {
 	for i, c := range b {
 		if c == '\r' || c == '\n' {

@@ -7,7 +7,7 @@ import (
 
 func TestExcerpt(t *testing.T) {
 	t.Parallel()
-	long := strings.Repeat("x", excerptSize)
+	long := strings.Repeat("x", maxExcerptSize)
 	tests := []struct{ in, want string }{
 		{"", `""`},
 		{"A: b\r\nC: d", `"A: b"`},

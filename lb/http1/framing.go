@@ -7,94 +7,89 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// RequestFraming decides where the request's body ends, by RFC 9112, 6.3, and
-// fills in r.Body. ParseRequest calls it; the head must have been checked for
-// double fields.
+// RequestFraming determines the length of the request body (RFC 9112, 6.3) and fills in r.Body. ParseRequest calls it.
+// The header must already have been checked for duplicate fields.
 //
-//   - 6.1: Transfer-Encoding together with Content-Length is an attempt to
-//     smuggle: 400.
-//   - 6.1: Transfer-Encoding in a message of HTTP/1.0: 400.
-//   - 6.1, 7: the only coding understood is one "chunked"; everything else is
-//     501, however it is spelled.
-//   - 6.3 (5): Content-Length is one number of decimal digits, else 400. A list
-//     of equal numbers, which may be repaired, is refused.
-//   - 6.3 (7): without either there is no body.
+//   - 6.1: Transfer-Encoding together with Content-Length is a request smuggling attempt: 400.
+//   - 6.1: Transfer-Encoding in an HTTP/1.0 message: 400.
+//   - 6.1, 7: the only supported coding is a single "chunked"; anything else: 501.
+//   - 6.3 (5): Content-Length must be one decimal number, otherwise 400. A list
+//     of equal numbers is rejected, although the RFC allows repairing it.
+//   - 6.3 (7): with neither header there is no body.
 func RequestFraming(r *request.Request) *request.Error {
 	b := &r.Body
-	b.Framing, b.Length, b.Expect = request.FramingNone, 0, false
-	if r.Head.Seen()&framingFields == 0 {
+	b.Framing, b.Length, b.ExpectContinue = request.FramingNone, 0, false
+	if r.Header.Present()&framingHeaders == 0 {
 		return nil
 	}
-	length, hasLength := r.Head.Get(request.FieldContentLength)
-	coding, hasCoding := r.Head.Get(request.FieldTransferEncoding)
+	length, hasLength := r.Header.Get(request.HeaderContentLength)
+	coding, hasCoding := r.Header.Get(request.HeaderTransferEncoding)
 	switch {
 	case hasCoding && r.Version < request.HTTP11:
-		return refuseHead(400, "client sent HTTP/1.0 request with \"Transfer-Encoding\" header")
+		return headerError(400, "client sent HTTP/1.0 request with \"Transfer-Encoding\" header")
 	case hasCoding && hasLength:
-		return refuseHead(400, "client sent \"Content-Length\" and \"Transfer-Encoding\" headers at the same time")
+		return headerError(400, "client sent \"Content-Length\" and \"Transfer-Encoding\" headers at the same time")
 	case hasCoding:
 		if !isChunked(coding) {
-			return refuseHead(501, "client sent unknown \"Transfer-Encoding\": "+excerpt(coding))
+			return headerError(501, "client sent unknown \"Transfer-Encoding\": "+excerpt(coding))
 		}
 		b.Framing, b.Length = request.FramingChunked, -1
 	case hasLength:
-		n, ok := parseLength(length)
+		n, ok := parseContentLength(length)
 		if !ok {
-			return refuseHead(400, "client sent invalid \"Content-Length\" header")
+			return headerError(400, "client sent invalid \"Content-Length\" header")
 		}
 		if n > 0 {
 			b.Framing, b.Length = request.FramingLength, n
 		}
 	}
-	b.Expect = b.Framing != request.FramingNone && expectsContinue(r)
+	b.ExpectContinue = b.Framing != request.FramingNone && expectsContinue(r)
 	return nil
 }
 
-// framingFields are those that tell of a body.
-var framingFields = request.Set(request.FieldContentLength, request.FieldTransferEncoding)
+// framingHeaders are the headers that announce a body.
+var framingHeaders = request.NewHeaderSet(request.HeaderContentLength, request.HeaderTransferEncoding)
 
-// ReplyFraming decides where a reply's body ends, by RFC 9112, 6.3. verb is
-// the request's. length is -1 where it is not known beforehand; without a body
-// (FramingNone) it is the announced length or -1. keepalive tells whether the
-// connection may carry another exchange once the body's end was seen.
+// ResponseFraming determines the length of a response body (RFC 9112, 6.3). method is the request's method. length is
+// -1 if unknown; with FramingNone it is the declared length or -1. keepalive reports whether the connection can be
+// reused after the body.
 //
-//   - 6.3 (1): replies to HEAD, 1xx, 204 and 304 have no body.
-//   - 6.3 (3): Transfer-Encoding together with Content-Length, a coding that is
-//     not known, or a coding in a message of HTTP/1.0 cannot be trusted: error.
-//   - 6.3 (5): Content-Length that is double or not a number: error.
-//   - 6.3 (8): without either the body lasts until the connection closes.
+//   - 6.3 (1): responses to HEAD, and 1xx, 204 and 304 responses, have no body.
+//   - 6.3 (3): Transfer-Encoding with Content-Length, with an unknown coding
+//     or in an HTTP/1.0 message is an error.
+//   - 6.3 (5): a duplicate or non-numeric Content-Length is an error.
+//   - 6.3 (8): with neither header the body ends when the connection closes.
 //
-// After 101 the connection speaks another protocol, which is the caller's.
-func ReplyFraming(verb request.Verb, line *ReplyLine, h *request.Head) (f request.Framing, length int64, keepalive bool, err *request.Error) {
-	value, hasLength := h.Get(request.FieldContentLength)
-	coding, hasCoding := h.Get(request.FieldTransferEncoding)
+// After a 101 response the connection has switched protocols, which the caller handles.
+func ResponseFraming(method request.MethodID, line *StatusLine, h *request.Header) (f request.Framing, length int64, keepalive bool, err *request.Error) {
+	value, hasLength := h.Get(request.HeaderContentLength)
+	coding, hasCoding := h.Get(request.HeaderTransferEncoding)
 	length = -1
 	if hasLength {
 		var ok bool
-		if length, ok = parseLength(value); !ok || !single(h, request.FieldContentLength) {
-			return 0, -1, false, broken("upstream sent invalid \"Content-Length\" header: " + excerpt(value))
+		if length, ok = parseContentLength(value); !ok || !atMostOnce(h, request.HeaderContentLength) {
+			return 0, -1, false, upstreamError("upstream sent invalid \"Content-Length\" header: " + excerpt(value))
 		}
 	}
 	if hasCoding {
 		switch {
 		case hasLength:
-			return 0, -1, false, broken("upstream sent \"Content-Length\" and \"Transfer-Encoding\" headers at the same time")
+			return 0, -1, false, upstreamError("upstream sent \"Content-Length\" and \"Transfer-Encoding\" headers at the same time")
 		case line.Version < request.HTTP11:
-			return 0, -1, false, broken("upstream sent HTTP/1.0 reply with \"Transfer-Encoding\" header")
-		case !isChunked(coding) || !single(h, request.FieldTransferEncoding):
-			return 0, -1, false, broken("upstream sent unknown \"Transfer-Encoding\": " + excerpt(coding))
+			return 0, -1, false, upstreamError("upstream sent HTTP/1.0 reply with \"Transfer-Encoding\" header")
+		case !isChunked(coding) || !atMostOnce(h, request.HeaderTransferEncoding):
+			return 0, -1, false, upstreamError("upstream sent unknown \"Transfer-Encoding\": " + excerpt(coding))
 		}
 	}
-	keepalive = persistent(line.Version, h)
-	if bodyless(line.Status) {
-		// A body that must not be there may come all the same; the next reply
-		// must not be looked for behind it. After 304 the fields only tell what
-		// another status would have brought.
-		stray := line.Status != 304 && (hasCoding || length > 0)
-		return request.FramingNone, length, keepalive && !stray, nil
+	keepalive = isPersistent(line.Version, h)
+	if statusHasNoBody(line.Status) {
+		// The upstream may send a forbidden body anyway, so do not reuse the connection. In a 304 these headers only
+		// describe the response that would otherwise have been sent.
+		mayHaveBody := line.Status != 304 && (hasCoding || length > 0)
+		return request.FramingNone, length, keepalive && !mayHaveBody, nil
 	}
 	switch {
-	case verb == request.VerbHead:
+	case method == request.MethodHead:
 		return request.FramingNone, length, keepalive, nil
 	case hasCoding:
 		return request.FramingChunked, -1, keepalive, nil
@@ -106,25 +101,23 @@ func ReplyFraming(verb request.Verb, line *ReplyLine, h *request.Head) (f reques
 	return request.FramingUntilClose, -1, false, nil
 }
 
-// bodyless tells whether replies with the status never have a body.
-func bodyless(status int) bool {
+func statusHasNoBody(status int) bool {
 	return status < 200 || status == 204 || status == 304
 }
 
-// KeepAliveWanted tells whether the client wants the connection to stay open
-// after the reply (RFC 9112, 9.3): in HTTP/1.1 unless Connection says "close",
-// in HTTP/1.0 only if it says "keep-alive".
-func KeepAliveWanted(r *request.Request) bool {
-	return persistent(r.Version, &r.Head)
+// WantsKeepAlive reports whether the client wants a persistent connection (RFC 9112, 9.3): in HTTP/1.1 unless
+// Connection lists "close", and in HTTP/1.0 only if it lists "keep-alive".
+func WantsKeepAlive(r *request.Request) bool {
+	return isPersistent(r.Version, &r.Header)
 }
 
-// persistent applies the rule of RFC 9112, 9.3; "close" wins.
-func persistent(v request.Version, h *request.Head) bool {
-	value, ok := h.Get(request.FieldConnection)
+// isPersistent implements RFC 9112, 9.3. "close" takes precedence.
+func isPersistent(v request.Version, h *request.Header) bool {
+	value, ok := h.Get(request.HeaderConnection)
 	switch {
 	case !ok:
 		return v >= request.HTTP11
-	case single(h, request.FieldConnection) && string(value) == keepAlive:
+	case atMostOnce(h, request.HeaderConnection) && string(value) == keepAlive:
 		return true
 	}
 	if HasConnectionOption(h, "close") {
@@ -133,8 +126,8 @@ func persistent(v request.Version, h *request.Head) bool {
 	return v >= request.HTTP11 || HasConnectionOption(h, keepAlive)
 }
 
-// parseLength reads a Content-Length (RFC 9110, 8.6): decimal digits only.
-func parseLength(value []byte) (n int64, ok bool) {
+// parseContentLength parses a Content-Length value (RFC 9110, 8.6). Only decimal digits are allowed.
+func parseContentLength(value []byte) (n int64, ok bool) {
 	if len(value) == 0 {
 		return 0, false
 	}
@@ -151,49 +144,48 @@ func parseLength(value []byte) (n int64, ok bool) {
 	return n, true
 }
 
-// isChunked tells whether a Transfer-Encoding is the one coding that weir
-// understands (RFC 9112, 7.1); codings have no regard to case.
+// isChunked reports whether a Transfer-Encoding value is "chunked", ignoring case. weir supports no other coding (RFC
+// 9112, 7.1).
 func isChunked(value []byte) bool { return equalFold(value, "chunked") }
 
-// expectsContinue tells whether the client waits for 100 Continue (RFC 9110,
-// 10.1.1). Other expectations, and those of HTTP/1.0, are passed over.
+// expectsContinue reports whether the client is waiting for 100 Continue (RFC 9110, 10.1.1). Other expectations, and
+// any in HTTP/1.0, are ignored.
 func expectsContinue(r *request.Request) bool {
-	value, ok := r.Head.Get(request.FieldExpect)
+	value, ok := r.Header.Get(request.HeaderExpect)
 	return ok && r.Version >= request.HTTP11 && equalFold(value, "100-continue")
 }
 
-// singleFields are those of which a second one makes a request ambiguous.
-var singleFields = request.Set(
-	request.FieldHost, request.FieldContentLength, request.FieldTransferEncoding,
-	request.FieldAuthorization, request.FieldExpect, request.FieldContentRange,
-	request.FieldIfModifiedSince, request.FieldIfUnmodifiedSince, request.FieldIfMatch,
-	request.FieldIfNoneMatch, request.FieldIfRange,
+// singletonHeaders make a request ambiguous if they occur more than once.
+var singletonHeaders = request.NewHeaderSet(
+	request.HeaderHost, request.HeaderContentLength, request.HeaderTransferEncoding,
+	request.HeaderAuthorization, request.HeaderExpect, request.HeaderContentRange,
+	request.HeaderIfModifiedSince, request.HeaderIfUnmodifiedSince, request.HeaderIfMatch,
+	request.HeaderIfNoneMatch, request.HeaderIfRange,
 )
 
-// checkSingle refuses double fields, even with equal values: two readers may
-// choose differently (RFC 9110, 5.3; RFC 9112, 3.2 and 6.3).
-func checkSingle(h *request.Head) *request.Error {
-	double := h.Double() & singleFields
-	if double == 0 {
+// checkDuplicates rejects repeated singleton headers, even with equal values, because two parsers might pick different
+// ones (RFC 9110, 5.3; RFC 9112, 3.2 and 6.3).
+func checkDuplicates(h *request.Header) *request.Error {
+	duplicates := h.Repeated() & singletonHeaders
+	if duplicates == 0 {
 		return nil
 	}
 	for i := range h.Fields {
-		if id := h.Fields[i].ID; double.Has(id) {
-			return duplicate(h, id)
+		if id := h.Fields[i].ID; duplicates.Has(id) {
+			return duplicateHeaderError(h, id)
 		}
 	}
 	return nil
 }
 
-// duplicate is the error of a request with two fields of one name.
-func duplicate(h *request.Head, id request.FieldID) *request.Error {
+func duplicateHeaderError(h *request.Header, id request.HeaderID) *request.Error {
 	what := "header line"
-	if id == request.FieldHost {
+	if id == request.HeaderHost {
 		what = "host header"
 	}
 	value, _ := h.Get(id)
-	return refuseHead(400, fmt.Sprintf("client sent duplicate %s: %q, previous value: %s", what, id, excerpt(value)))
+	return headerError(400, fmt.Sprintf("client sent duplicate %s: %q, previous value: %s", what, id, excerpt(value)))
 }
 
-// single tells whether a known field is there at most once.
-func single(h *request.Head, id request.FieldID) bool { return !h.Double().Has(id) }
+// atMostOnce reports whether a known header occurs at most once.
+func atMostOnce(h *request.Header, id request.HeaderID) bool { return !h.Repeated().Has(id) }

@@ -17,7 +17,7 @@ func TestRequestFraming(t *testing.T) {
 		framing request.Framing
 		length  int64
 	}{
-		// RFC 9112, 6.3 (7): nothing said, no body.
+		// RFC 9112, 6.3 (7): no framing header, no body.
 		{"", "1.1", 0, none, 0},
 		{"", "1.0", 0, none, 0},
 		// 6.3 (6): Content-Length.
@@ -26,7 +26,7 @@ func TestRequestFraming(t *testing.T) {
 		{"Content-Length: 0|", "1.1", 0, none, 0},
 		{"Content-Length: \t007 |", "1.1", 0, length, 7},
 		{"Content-Length: 9223372036854775807|", "1.1", 0, length, 1<<63 - 1},
-		// 6.3 (5): what is not a number.
+		// 6.3 (5): invalid numbers.
 		{"Content-Length: 9223372036854775808|", "1.1", 400, 0, 0},
 		{"Content-Length: 18446744073709551621|", "1.1", 400, 0, 0},
 		{"Content-Length:|", "1.1", 400, 0, 0},
@@ -37,9 +37,9 @@ func TestRequestFraming(t *testing.T) {
 		{"Content-Length: 5_0|", "1.1", 400, 0, 0},
 		{"Content-Length: 5.|", "1.1", 400, 0, 0},
 		{"Content-Length: \"5\"|", "1.1", 400, 0, 0},
-		{"Content-Length: \xd9\xa5|", "1.1", 400, 0, 0}, // an Arabic five
+		{"Content-Length: \xd9\xa5|", "1.1", 400, 0, 0}, // an Arabic-Indic digit five
 		{"Content-Length: 5\x0b|", "1.1", 400, 0, 0},
-		// 6.3 (5): lists and doubles, equal or not.
+		// 6.3 (5): lists and duplicates, equal or not.
 		{"Content-Length: 5, 5|", "1.1", 400, 0, 0},
 		{"Content-Length: 5,|", "1.1", 400, 0, 0},
 		{"Content-Length: 5|Content-Length: 5|", "1.1", 400, 0, 0},
@@ -49,7 +49,7 @@ func TestRequestFraming(t *testing.T) {
 		{"Transfer-Encoding: chunked|", "1.1", 0, chunked, -1},
 		{"transfer-encoding:\tChunked |", "1.1", 0, chunked, -1},
 		{"Transfer-Encoding: chunked|", "1.7", 0, chunked, -1},
-		// 6.1: codings that are not known, however they are hidden.
+		// 6.1: unknown codings, however they are obfuscated.
 		{"Transfer-Encoding: gzip, chunked|", "1.1", 501, 0, 0},
 		{"Transfer-Encoding: chunked, gzip|", "1.1", 501, 0, 0},
 		{"Transfer-Encoding: chunked, chunked|", "1.1", 501, 0, 0},
@@ -69,13 +69,13 @@ func TestRequestFraming(t *testing.T) {
 		{"Transfer-Encoding: x\nTransfer-Encoding: chunked|", "1.1", 400, 0, 0},
 		{"Transfer-Encoding: chunked|Transfer-Encoding: chunked|", "1.1", 400, 0, 0},
 		{"X: y\rTransfer-Encoding: chunked|", "1.1", 400, 0, 0},
-		// 6.1: both ways of framing, and HTTP/1.0.
+		// 6.1: both framing headers, and HTTP/1.0.
 		{"Content-Length: 5|Transfer-Encoding: chunked|", "1.1", 400, 0, 0},
 		{"Transfer-Encoding: chunked|Content-Length: 5|", "1.1", 400, 0, 0},
 		{"Transfer-Encoding: identity|Content-Length: 5|", "1.1", 400, 0, 0},
 		{"Transfer-Encoding: chunked|", "1.0", 400, 0, 0},
 		{"Transfer-Encoding: chunked|Content-Length: 5|", "1.0", 400, 0, 0},
-		// A name that only looks like one that frames is dropped.
+		// A name that only resembles a framing header is dropped.
 		{"Transfer_Encoding: chunked|", "1.1", 0, none, 0},
 		{"Content_Length: 5|", "1.1", 0, none, 0},
 		{"Transfer-Encoding\xa0: chunked|", "1.1", 0, none, 0},
@@ -111,25 +111,25 @@ func TestExpect(t *testing.T) {
 		if _, err := ParseRequest(&r, []byte(crlf("POST / HTTP/"+in)), nginxLimits()); err != nil {
 			t.Fatal(err)
 		}
-		if r.Body.Expect != want {
-			t.Errorf("%s: Expect is %v", in, r.Body.Expect)
+		if r.Body.ExpectContinue != want {
+			t.Errorf("%s: Expect is %v", in, r.Body.ExpectContinue)
 		}
 	}
 }
 
-func TestReplyFraming(t *testing.T) {
+func TestResponseFraming(t *testing.T) {
 	t.Parallel()
 	const none, length, chunked, untilClose = request.FramingNone, request.FramingLength, request.FramingChunked, request.FramingUntilClose
-	const get, head = request.VerbGet, request.VerbHead
+	const get, head = request.MethodGet, request.MethodHead
 	tests := []struct {
-		verb    request.Verb
+		verb    request.MethodID
 		in      string
 		framing request.Framing
 		length  int64
 		keep    bool
-		reason  string // of the error
+		reason  string // expected error text
 	}{
-		// RFC 9112, 6.3 (1): no body whatever the fields say.
+		// RFC 9112, 6.3 (1): no body, regardless of the headers.
 		{head, "1.1 200 OK|Content-Length: 5|", none, 5, true, ""},
 		{head, "1.1 200 OK|Transfer-Encoding: chunked|", none, -1, true, ""},
 		{head, "1.1 200 OK|", none, -1, true, ""},
@@ -147,14 +147,14 @@ func TestReplyFraming(t *testing.T) {
 		{get, "1.1 200 OK|Content-Length: 0|", none, 0, true, ""},
 		{get, "1.1 200 OK|", untilClose, -1, false, ""},
 		{get, "1.1 200 OK|Connection: keep-alive|", untilClose, -1, false, ""},
-		// 9.3: how long the connection lasts.
+		// 9.3: connection persistence.
 		{get, "1.1 200 OK|Content-Length: 5|Connection: close|", length, 5, false, ""},
 		{get, "1.1 200 OK|Content-Length: 5|Connection: x, Close|", length, 5, false, ""},
 		{get, "1.1 200 OK|Content-Length: 5|Connection: keep-alive|Connection: close|", length, 5, false, ""},
 		{get, "1.1 200 OK|Content-Length: 5|Connection: closed|", length, 5, true, ""},
 		{get, "1.0 200 OK|Content-Length: 5|", length, 5, false, ""},
 		{get, "1.0 200 OK|Content-Length: 5|Connection: Keep-Alive|", length, 5, true, ""},
-		// 6.1, 6.3 (3), (5): what cannot be trusted.
+		// 6.1, 6.3 (3), (5): invalid framing.
 		{get, "1.1 200 OK|Content-Length: 5|Transfer-Encoding: chunked|", 0, 0, false, "same time"},
 		{get, "1.0 200 OK|Transfer-Encoding: chunked|", 0, 0, false, "HTTP/1.0"},
 		{get, "1.1 200 OK|Transfer-Encoding: gzip, chunked|", 0, 0, false, "unknown \"Transfer-Encoding\""},
@@ -166,12 +166,12 @@ func TestReplyFraming(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.in, func(t *testing.T) {
 			t.Parallel()
-			var h request.Head
-			var line ReplyLine
-			if _, err := ParseReply(&h, &line, []byte(crlf("HTTP/"+tt.in+"|")), nginxLimits()); err != nil {
+			var h request.Header
+			var line StatusLine
+			if _, err := ParseResponse(&h, &line, []byte(crlf("HTTP/"+tt.in+"|")), nginxLimits()); err != nil {
 				t.Fatal(err)
 			}
-			f, n, keep, err := ReplyFraming(tt.verb, &line, &h)
+			f, n, keep, err := ResponseFraming(tt.verb, &line, &h)
 			if err != nil {
 				if tt.reason == "" || !strings.Contains(err.Reason, tt.reason) || err.Status != 502 {
 					t.Errorf("got %d %s", err.Status, err)
@@ -185,7 +185,7 @@ func TestReplyFraming(t *testing.T) {
 	}
 }
 
-func TestKeepAliveWanted(t *testing.T) {
+func TestWantsKeepAlive(t *testing.T) {
 	t.Parallel()
 	for in, want := range map[string]bool{
 		"1.1|Host: h||":                                 true,
@@ -201,7 +201,7 @@ func TestKeepAliveWanted(t *testing.T) {
 		if _, err := ParseRequest(&r, []byte(crlf("GET / HTTP/"+in)), nginxLimits()); err != nil {
 			t.Fatal(err)
 		}
-		if got := KeepAliveWanted(&r); got != want {
+		if got := WantsKeepAlive(&r); got != want {
 			t.Errorf("%s: %v", in, got)
 		}
 	}

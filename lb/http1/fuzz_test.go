@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// seeds are messages at the edges, for all fuzz targets of requests.
+// seeds are edge-case messages for all request fuzz targets.
 var seeds = []string{
 	"GET / HTTP/1.1|Host: h||",
 	"|GET http://u:80/%2e?q#f HTTP/1.1\nHost: h\n\n",
@@ -27,13 +27,13 @@ var seeds = []string{
 	"A /#00000% HTTP/1.0|0000:0||",
 }
 
-// fuzzLimits are small, so that their edges are reached.
+// fuzzLimits returns limits small enough for the fuzzer to reach.
 func fuzzLimits() *Limits {
 	return &Limits{LineSize: 200, FieldSize: 100, TotalSize: 400, MaxFields: 10, IgnoreInvalid: true}
 }
 
-// FuzzParseRequest looks at every beginning of the bytes: the outcome must be
-// the same as for all of them, and all spans must lie within the head.
+// FuzzParseRequest parses every prefix of the input. The result must be consistent with that of the whole input, and
+// all spans must lie within the header.
 func FuzzParseRequest(f *testing.F) {
 	for _, s := range seeds {
 		f.Add([]byte(crlf(s)))
@@ -56,21 +56,21 @@ func FuzzParseRequest(f *testing.F) {
 		if n == 0 {
 			return
 		}
-		checkSpans(t, &whole.Head, n)
-		for line, ok := NextDropped(&whole, 0); ok; line, ok = NextDropped(&whole, line.End) {
+		checkSpans(t, &whole.Header, n)
+		for line, ok := NextDroppedHeader(&whole, 0); ok; line, ok = NextDroppedHeader(&whole, line.End) {
 			if line.Len() == 0 || int(line.End) >= n {
 				t.Fatalf("dropped line %v", line)
 			}
 		}
-		host, _, ok := NormalizeHost(nil, whole.Head.Bytes(whole.HostRaw))
+		host, _, ok := NormalizeHost(nil, whole.Header.Bytes(whole.HostRaw))
 		if whole.HostRaw.Len() > 0 && (!ok || len(host) == 0) {
 			t.Fatalf("host %q", host)
 		}
 	})
 }
 
-// checkSpans sees to it that no field has a byte that could end it.
-func checkSpans(t *testing.T, h *request.Head, n int) {
+// checkSpans checks that no field contains a byte that could terminate it.
+func checkSpans(t *testing.T, h *request.Header, n int) {
 	t.Helper()
 	at := uint32(0)
 	for i := range h.Fields {
@@ -83,11 +83,11 @@ func checkSpans(t *testing.T, h *request.Head, n int) {
 		}
 		at = f.LineEnd
 	}
-	// What is written on must be read as the same fields again.
-	var again request.Head
-	var line ReplyLine
+	// The serialized header must parse to the same fields.
+	var again request.Header
+	var line StatusLine
 	out := append([]byte("HTTP/1.1 200 OK\r\n"), h.AppendFields(nil)...)
-	if _, err := ParseReply(&again, &line, append(out, "\r\n"...), &Limits{}); err != nil || len(again.Fields) != len(h.Fields) {
+	if _, err := ParseResponse(&again, &line, append(out, "\r\n"...), &Limits{}); err != nil || len(again.Fields) != len(h.Fields) {
 		t.Fatalf("%d fields became %d: %v", len(h.Fields), len(again.Fields), err)
 	}
 	for i := range again.Fields {
@@ -102,34 +102,33 @@ func FuzzParseReply(f *testing.F) {
 		f.Add([]byte(crlf(s)))
 	}
 	f.Fuzz(func(t *testing.T, in []byte) {
-		var h request.Head
-		var line ReplyLine
+		var h request.Header
+		var line StatusLine
 		for i := range min(len(in), 1000) {
-			if n, err := ParseReply(&h, &line, in[:i], fuzzLimits()); n > i || err != nil && n != 0 {
+			if n, err := ParseResponse(&h, &line, in[:i], fuzzLimits()); n > i || err != nil && n != 0 {
 				t.Fatalf("after %d bytes: n %d, err %v", i, n, err)
 			}
 		}
-		n, err := ParseReply(&h, &line, in, fuzzLimits())
+		n, err := ParseResponse(&h, &line, in, fuzzLimits())
 		if err != nil || n == 0 {
 			return
 		}
 		checkSpans(t, &h, n)
-		framing, length, keep, err := ReplyFraming(request.VerbGet, &line, &h)
+		framing, length, keep, err := ResponseFraming(request.MethodGet, &line, &h)
 		if err == nil && (line.Status < 100 || line.Status > 999 || keep && framing == request.FramingUntilClose || framing == request.FramingLength && length <= 0) {
 			t.Fatalf("status %d, framing %d, length %d", line.Status, framing, length)
 		}
 	})
 }
 
-// FuzzDecoder compares a chunked body that arrives whole with the same body
-// byte by byte.
+// FuzzDecoder checks that a chunked body decodes the same whole and byte by byte.
 func FuzzDecoder(f *testing.F) {
 	for _, s := range []string{"5;a=b|hello|0|A: b||rest", "1 |a|0||", "8000000000000000|", "0|A: b\n|"} {
 		f.Add([]byte(crlf(s)))
 	}
 	f.Fuzz(func(t *testing.T, in []byte) {
 		var whole, bytewise Decoder
-		var trailers, trailersBytewise request.Head
+		var trailers, trailersBytewise request.Header
 		whole.Reset(request.FramingChunked, -1, &trailers, fuzzLimits())
 		bytewise.Reset(request.FramingChunked, -1, &trailersBytewise, fuzzLimits())
 		body, rest, err := decode(&whole, in, len(in)+1)
@@ -143,8 +142,8 @@ func FuzzDecoder(f *testing.F) {
 	})
 }
 
-// FuzzAgainstNetHTTP sees to it that what weir accepts ends, and means, the
-// same for Go's standard library; weir may only be the stricter one.
+// FuzzAgainstNetHTTP checks that net/http frames and interprets every request that weir accepts in the same way. weir
+// may be stricter.
 func FuzzAgainstNetHTTP(f *testing.F) {
 	for _, s := range seeds {
 		f.Add([]byte(crlf(s)))
@@ -152,7 +151,7 @@ func FuzzAgainstNetHTTP(f *testing.F) {
 	f.Fuzz(func(t *testing.T, in []byte) {
 		var r request.Request
 		n, parseErr := ParseRequest(&r, in, fuzzLimits())
-		if parseErr != nil || n == 0 || beyondNetHTTP(&r) {
+		if parseErr != nil || n == 0 || rejectedOnlyByNetHTTP(&r) {
 			return
 		}
 		var d Decoder
@@ -177,7 +176,7 @@ func FuzzAgainstNetHTTP(f *testing.F) {
 		if string(stdBody) != body || string(stdRest) != string(rest) {
 			t.Fatalf("body %q, rest %q; net/http: body %q, rest %q", body, rest, stdBody, stdRest)
 		}
-		if std.Method != string(r.MethodName()) || std.Host != string(r.Head.Bytes(r.HostRaw)) {
+		if std.Method != string(r.MethodName()) || std.Host != string(r.Header.Bytes(r.HostRaw)) {
 			t.Fatalf("net/http has method %q, host %q", std.Method, std.Host)
 		}
 		if std.ContentLength != r.Body.Length {
@@ -188,23 +187,22 @@ func FuzzAgainstNetHTTP(f *testing.F) {
 
 func isControl(c rune) bool { return c < ' ' && c != '\t' || c == 0x7f }
 
-// beyondNetHTTP tells of requests that are good, but that net/http refuses for
-// reasons of its own.
-func beyondNetHTTP(r *request.Request) bool {
+// rejectedOnlyByNetHTTP reports whether r is valid but net/http rejects it for its own reasons.
+func rejectedOnlyByNetHTTP(r *request.Request) bool {
 	path, _, _ := SplitTarget(r.URI())
 	_, _, err := DecodePath(nil, path, false)
 	_, fragment, _ := bytes.Cut(r.URI(), []byte("#"))
-	_, dropped := NextDropped(r, 0)
-	return err != nil || // it decodes the path at once
-		bytes.IndexByte(fragment, '%') >= 0 || // and the fragment, which weir leaves off
-		slices.ContainsFunc(r.Head.Fields, func(f request.Field) bool { return bytes.ContainsFunc(r.Head.Value(&f), isControl) }) || // nginx passes such values on
-		dropped || // it does not drop fields, but refuses or keeps them
-		r.Scheme.Len() > 0 && r.Head.Bytes(r.HostRaw)[0] == '[' || // it checks the sense of an IPv6 address
-		r.Head.Has(request.FieldTrailer) // it refuses names that weir does not pass on
+	_, dropped := NextDroppedHeader(r, 0)
+	return err != nil || // net/http decodes the path eagerly
+		bytes.IndexByte(fragment, '%') >= 0 || // and the fragment, which weir discards
+		slices.ContainsFunc(r.Header.Fields, func(f request.HeaderField) bool { return bytes.ContainsFunc(r.Header.Value(&f), isControl) }) || // nginx forwards such values
+		dropped || // net/http rejects or keeps fields, but never drops them
+		r.Scheme.Len() > 0 && r.Header.Bytes(r.HostRaw)[0] == '[' || // net/http fully validates IPv6 addresses
+		r.Header.Has(request.HeaderTrailer) // net/http rejects trailer names that weir merely does not forward
 }
 
-// blankInChunkLine: white space before an extension is to be removed (RFC
-// 9112, 7.1.1), which net/http does not do.
+// blankInChunkLine reports white space before a chunk extension. RFC 9112, 7.1.1 says to remove it, but net/http does
+// not.
 func blankInChunkLine(body []byte) bool {
 	return bytes.Contains(body, []byte(" ;")) || bytes.Contains(body, []byte("\t;"))
 }
@@ -231,7 +229,7 @@ func FuzzChunkedAgainstNetHTTP(f *testing.F) {
 		stdRest, restErr := io.ReadAll(reader)
 		control := func(r rune) bool { return isControl(r) && !strings.ContainsRune("\x00\r\n", r) }
 		if err != nil && strings.Contains(err.Error(), "malformed MIME header") && bytes.ContainsFunc(in, control) {
-			return // such a character in a trailer is let through, as in nginx
+			return // weir accepts such a character in a trailer, as nginx does
 		}
 		if err := errors.Join(err, restErr); err != nil || string(stdBody) != body || string(stdRest) != string(rest) {
 			t.Fatalf("body %q, rest %q; net/http: body %q, rest %q, err %v", body, rest, stdBody, stdRest, err)
@@ -239,7 +237,7 @@ func FuzzChunkedAgainstNetHTTP(f *testing.F) {
 	})
 }
 
-// FuzzDecodePath: a normalised path stays as it is, and never leads upwards.
+// FuzzDecodePath checks that normalization is idempotent and never escapes the root.
 func FuzzDecodePath(f *testing.F) {
 	for _, s := range []string{"/", "/a/%2e%2e/b", "//a/./..", "/%2f..%2f", "/a%00", "/%"} {
 		f.Add([]byte(s), true)

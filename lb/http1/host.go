@@ -6,38 +6,35 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// checkHost checks Host and sets HostRaw, HostName and HostUpper (RFC 9112, 3.2).
-// The host of an absolute-form target, checked before, wins; Host must be right
-// all the same.
+// checkHost validates Host and sets HostRaw, HostName and HostHasUpper (RFC 9112, 3.2). The host of an absolute-form
+// target, validated earlier, takes precedence, but the Host header must still be valid.
 func checkHost(r *request.Request) *request.Error {
-	if i := r.Head.First(request.FieldHost); i >= 0 {
-		f := &r.Head.Fields[i]
-		name, upper := hostName(r.Head.Value(f))
+	if i := r.Header.Index(request.HeaderHost); i >= 0 {
+		f := &r.Header.Fields[i]
+		name, upper := hostNameLength(r.Header.Value(f))
 		if name == 0 {
-			return refuseHead(400, "client sent invalid host header")
+			return headerError(400, "client sent invalid host header")
 		}
 		if r.HostRaw.Len() == 0 || r.HostRaw == f.Value {
 			r.HostRaw = f.Value
 			r.HostName = request.Span{Off: f.Value.Off, End: f.Value.Off + uint32(name)}
-			r.HostUpper = upper
+			r.HostHasUpper = upper
 			return nil
 		}
 	} else if r.Version >= request.HTTP11 {
-		return refuseHead(400, "client sent HTTP/1.1 request without \"Host\" header")
+		return headerError(400, "client sent HTTP/1.1 request without \"Host\" header")
 	}
-	name, upper := hostName(r.Head.Bytes(r.HostRaw))
+	name, upper := hostNameLength(r.Header.Bytes(r.HostRaw))
 	r.HostName = request.Span{Off: r.HostRaw.Off, End: r.HostRaw.Off + uint32(name)}
-	r.HostUpper = upper
+	r.HostHasUpper = upper
 	return nil
 }
 
-// NormalizeHost takes apart the host and port of a request (RFC 3986, 3.2):
-// host is in lower case, without port and trailing dot, an IPv6 address in its
-// brackets; port is empty where there is none. Where raw is in lower case
-// already, host is a view of it, else it is appended to dst. ok is false for
-// what cannot be a host, user names included.
+// NormalizeHost splits raw into host and port (RFC 3986, 3.2). host is in lower case and has no trailing dot; an IPv6
+// address keeps its brackets. port is empty if absent. host is a subslice of raw if that is already in lower case, and
+// is appended to dst otherwise. ok is false for an invalid host, including one with userinfo.
 func NormalizeHost(dst, raw []byte) (host, port []byte, ok bool) {
-	name, upper := hostName(raw)
+	name, upper := hostNameLength(raw)
 	if name == 0 {
 		return nil, nil, false
 	}
@@ -51,7 +48,7 @@ func NormalizeHost(dst, raw []byte) (host, port []byte, ok bool) {
 	return AppendLower(dst, raw[:name])[len(dst):], port, true
 }
 
-// AppendLower appends a host in lower case.
+// AppendLower appends host in lower case.
 func AppendLower(dst, host []byte) []byte {
 	for _, c := range host {
 		if 'A' <= c && c <= 'Z' {
@@ -62,10 +59,9 @@ func AppendLower(dst, host []byte) []byte {
 	return dst
 }
 
-// hostName tells how many bytes of a host with its port are the name, without
-// the final dot, and whether there are capitals among them; 0: it cannot be a
-// host.
-func hostName(raw []byte) (n int, upper bool) {
+// hostNameLength returns the length of the name in host[:port], excluding a trailing dot, and whether it contains
+// upper-case letters. It returns 0 for an invalid host.
+func hostNameLength(raw []byte) (n int, upper bool) {
 	n, upper, ok := hostEnd(raw)
 	if !ok || n < len(raw) && !isPort(raw[n+1:]) {
 		return 0, false
@@ -77,15 +73,15 @@ func hostName(raw []byte) (n int, upper bool) {
 }
 
 func validHost(raw []byte) bool {
-	n, _ := hostName(raw)
+	n, _ := hostNameLength(raw)
 	return n > 0
 }
 
-// hostEnd returns where the host ends: at the colon of the port or with raw.
-// The host is not empty and has no empty label but after the last dot.
+// hostEnd returns the offset of the colon before the port, or len(raw). The host must not be empty, and only the label
+// after the last dot may be.
 func hostEnd(raw []byte) (end int, upper, ok bool) {
 	if len(raw) > 0 && raw[0] == '[' {
-		return literalEnd(raw)
+		return ipv6LiteralEnd(raw)
 	}
 	for i, c := range raw {
 		switch class := byteClass[c] & (byteHost | byteUpper); {
@@ -101,9 +97,9 @@ func hostEnd(raw []byte) (end int, upper, ok bool) {
 	return len(raw), upper, len(raw) > 0
 }
 
-// literalEnd is hostEnd for an IPv6 address in brackets (RFC 3986, 3.2.2). Its
-// bytes are checked, not its sense: it is only compared with names.
-func literalEnd(raw []byte) (end int, upper, ok bool) {
+// ipv6LiteralEnd is hostEnd for a bracketed IPv6 address (RFC 3986, 3.2.2). It validates only the characters, because
+// the address is only compared with server names.
+func ipv6LiteralEnd(raw []byte) (end int, upper, ok bool) {
 	colons := 0
 	for i := 1; i < len(raw); i++ {
 		c := raw[i]
@@ -122,7 +118,7 @@ func literalEnd(raw []byte) (end int, upper, ok bool) {
 	return 0, false, false
 }
 
-// isPort tells whether p is a port, which may be empty.
+// isPort reports whether p is a valid port number or empty.
 func isPort(p []byte) bool {
 	n := 0
 	for _, c := range p {

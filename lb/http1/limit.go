@@ -2,26 +2,23 @@ package http1
 
 import "math"
 
-// Limits bounds what is read of a head, and says which field names pass. It
-// is made once per configuration and shared by all connections; nothing here
-// changes it. A size of 0 means no limit. All sizes are in bytes and count
-// line ends.
+// Limits holds the header size limits and the rules for header names. It is created once per configuration, shared by
+// all connections and never modified. Sizes are in bytes and include line endings; 0 means no limit.
 type Limits struct {
-	LineSize      int  // of a request or status line
-	FieldSize     int  // of one field line
-	TotalSize     int  // of the whole head, and of the trailers of a body
-	MaxFields     int  // number of field lines (max_headers)
-	Underscores   bool // names with "_" pass (underscores_in_headers)
-	IgnoreInvalid bool // other odd names are dropped (ignore_invalid_headers)
-	Connect       bool // CONNECT is served (tunnel_pass)
+	LineSize         int  // request line or status line
+	FieldSize        int  // one header line
+	TotalSize        int  // the whole header, and also the trailers
+	MaxFields        int  // number of header lines (max_headers)
+	AllowUnderscores bool // accept "_" in names (underscores_in_headers)
+	IgnoreInvalid    bool // drop other invalid names (ignore_invalid_headers)
+	AllowConnect     bool // accept CONNECT (tunnel_pass)
 }
 
-// mostFields is what the index of a head can count.
-const mostFields = math.MaxUint16 - 1
+// maxHeaderFields is the most fields that a header's index can hold.
+const maxHeaderFields = math.MaxUint16 - 1
 
-// upTo returns at+size, cut to the end of the bytes that are here; a size of
-// 0 does not cut.
-func upTo(at, size, end int) int {
+// limitEnd returns the smaller of at+size and end, or end if size is 0.
+func limitEnd(at, size, end int) int {
 	if size > 0 && size < end-at {
 		return at + size
 	}
@@ -29,8 +26,8 @@ func upTo(at, size, end int) int {
 }
 
 func (l *Limits) maxFields() int {
-	if l.MaxFields <= 0 || l.MaxFields > mostFields {
-		return mostFields
+	if l.MaxFields <= 0 || l.MaxFields > maxHeaderFields {
+		return maxHeaderFields
 	}
 	return l.MaxFields
 }

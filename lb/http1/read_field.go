@@ -2,92 +2,90 @@ package http1
 
 import "github.com/weir-lb/weir/lb/request"
 
-// fault is why a line or a head could not be taken.
-type fault uint8
+// parseStatus is the result of parsing a line or a header block.
+type parseStatus uint8
 
 const (
-	faultNone  fault = iota
-	faultMore        // it is not complete yet
-	faultLine        // the line is not well-formed
-	faultLong        // the line is longer than allowed
-	faultLarge       // the head is larger than allowed
-	faultMany        // it has too many fields
+	parseOK         parseStatus = iota
+	parseIncomplete             // more data is needed
+	parseBadLine                // the line is malformed
+	parseLineTooLong
+	parseHeaderTooLarge
+	parseTooManyFields
 )
 
-// section is where fields stand; each has rules of its own.
+// section identifies the kind of header block. Each kind has its own rules.
 type section uint8
 
 const (
-	// Names that nginx finds odd are dropped or passed, as Limits says.
-	requestHead section = iota
-	// White space before the colon is taken away (RFC 9112, 5.1).
-	replyHead
-	// Every line ends in CR LF, like all of the chunked coding.
-	trailerPart
+	// Names that nginx considers invalid are dropped or accepted according to Limits.
+	requestSection section = iota
+	// White space before the colon is removed (RFC 9112, 5.1).
+	responseSection
+	// Every line must end in CRLF, as everywhere in chunked encoding.
+	trailerSection
 )
 
-// fieldReader reads the field lines of one head.
+// fieldReader parses the field lines of one header block.
 type fieldReader struct {
-	head    *request.Head
+	header  *request.Header
 	lim     *Limits
 	section section
-	start   int // where the whole head begins, for Limits.TotalSize
-	at      int // where the next line begins; after a fault, the bad line
+	start   int // offset of the start of the header, for Limits.TotalSize
+	pos     int // offset of the next line, or of the bad line after an error
 }
 
-// read appends every field to the head and moves behind the empty line. It
-// never looks beyond what the limits allow, so that the outcome does not
-// depend on how many bytes have arrived.
-func (f *fieldReader) read() fault {
-	all := f.head.Buf
-	most := f.lim.maxFields()
-	total := upTo(f.start, f.lim.TotalSize, len(all))
+// read appends all fields to the header and advances past the empty line. It never reads beyond the limits, so the
+// result does not depend on how much data has arrived.
+func (f *fieldReader) read() parseStatus {
+	all := f.header.Buf
+	maxFields := f.lim.maxFields()
+	total := limitEnd(f.start, f.lim.TotalSize, len(all))
 	for lines := 0; ; lines++ {
-		end := upTo(f.at, f.lim.FieldSize, total)
-		if lines < most {
-			if n := f.tidy(all[f.at:end]); n > 0 {
-				f.at += n
+		end := limitEnd(f.pos, f.lim.FieldSize, total)
+		if lines < maxFields {
+			if n := f.readCanonicalLine(all[f.pos:end]); n > 0 {
+				f.pos += n
 				continue
 			}
 		}
-		next, flt := f.line(all[:end])
-		if flt == faultMore {
-			return f.lack()
+		next, status := f.readLine(all[:end])
+		if status == parseIncomplete {
+			return f.incompleteStatus()
 		}
-		if flt != faultNone {
-			return flt
+		if status != parseOK {
+			return status
 		}
 		if next < 0 {
-			return faultNone
+			return parseOK
 		}
-		if lines >= most {
-			return faultMany
+		if lines >= maxFields {
+			return parseTooManyFields
 		}
-		f.at = next
+		f.pos = next
 	}
 }
 
-// lack tells why a line is not complete. A limit that is just reached counts:
-// there may be no room for the byte that would tell.
-func (f *fieldReader) lack() fault {
-	all := len(f.head.Buf)
+// incompleteStatus returns the status for an unterminated line. Reaching a limit exactly counts as exceeding it,
+// because the buffer may have no space for another byte.
+func (f *fieldReader) incompleteStatus() parseStatus {
+	all := len(f.header.Buf)
 	switch {
-	case f.lim.FieldSize > 0 && all-f.at >= f.lim.FieldSize:
-		return faultLong
+	case f.lim.FieldSize > 0 && all-f.pos >= f.lim.FieldSize:
+		return parseLineTooLong
 	case f.lim.TotalSize > 0 && all-f.start >= f.lim.TotalSize:
-		return faultLarge
+		return parseHeaderTooLarge
 	}
-	return faultMore
+	return parseIncomplete
 }
 
-// tidy reads a line as most are, "Name: value" with CR LF, at the start of line,
-// and returns its length; 0, and nothing is done, where it is another, or not
-// all here.
-func (f *fieldReader) tidy(line []byte) int {
-	if len(line) == 0 || line[0] <= ' ' { // the end of the head, behind which a body would be searched in vain
+// readCanonicalLine is the fast path for a line of the form "Name: value" CRLF. It returns the line's length, or 0
+// without side effects if the line has another form or is incomplete.
+func (f *fieldReader) readCanonicalLine(line []byte) int {
+	if len(line) == 0 || line[0] <= ' ' { // end of the header; avoid searching the body for a colon
 		return 0
 	}
-	colon := colonIn(line)
+	colon := indexColon(line)
 	if len(line)-colon < 3 || line[colon+1] != ' ' || line[colon+2] <= ' ' {
 		return 0
 	}
@@ -96,173 +94,172 @@ func (f *fieldReader) tidy(line []byte) int {
 	if len(line)-end < 2 || line[end] != '\r' || line[end+1] != '\n' || line[end-1] == ' ' {
 		return 0
 	}
-	id := request.Known(line[:colon])
-	if id == request.FieldOther && (colon == 0 || skipName(line[:colon], 0) < colon) {
+	id := request.LookupHeaderID(line[:colon])
+	if id == request.HeaderOther && (colon == 0 || skipName(line[:colon], 0) < colon) {
 		return 0
 	}
-	at := uint32(f.at)
-	field := f.head.Next(id)
+	at := uint32(f.pos)
+	field := f.header.AppendEmpty(id)
 	field.Name = request.Span{Off: at, End: at + uint32(colon)}
 	field.Value = request.Span{Off: at + uint32(value), End: at + uint32(end)}
 	field.LineEnd = at + uint32(end) + 2
 	return end + 2
 }
 
-// line reads one line of any kind and returns where the next one begins; -1 when it was
-// the empty line, behind which f.at then stands.
-func (f *fieldReader) line(buf []byte) (next int, flt fault) {
-	if f.at >= len(buf) {
-		return 0, faultMore
+// readLine parses a line of any form and returns the offset of the next one. For the empty line it returns -1 and
+// advances f.pos past it.
+func (f *fieldReader) readLine(buf []byte) (next int, status parseStatus) {
+	if f.pos >= len(buf) {
+		return 0, parseIncomplete
 	}
-	switch buf[f.at] {
+	switch buf[f.pos] {
 	case '\r', '\n':
-		end, flt := f.lineEnd(buf, f.at)
-		if flt == faultNone {
-			f.at = end
+		end, status := f.readLineEnd(buf, f.pos)
+		if status == parseOK {
+			f.pos = end
 		}
-		return -1, flt
+		return -1, status
 	}
-	return f.field(buf)
+	return f.readField(buf)
 }
 
-// lineEnd takes the line end at i. Only CR LF and a single LF are line ends;
-// a CR elsewhere makes the message invalid (RFC 9112, 2.2).
-func (f *fieldReader) lineEnd(buf []byte, i int) (next int, flt fault) {
+// readLineEnd consumes the CRLF or bare LF at i. A bare CR makes the message invalid (RFC 9112, 2.2).
+func (f *fieldReader) readLineEnd(buf []byte, i int) (next int, status parseStatus) {
 	if buf[i] == '\n' {
-		if f.section == trailerPart {
-			return 0, faultLine
+		if f.section == trailerSection {
+			return 0, parseBadLine
 		}
-		f.head.CRLF = false
-		return i + 1, faultNone
+		f.header.CRLF = false
+		return i + 1, parseOK
 	}
 	if i+1 >= len(buf) {
-		return 0, faultMore
+		return 0, parseIncomplete
 	}
 	if buf[i] != '\r' || buf[i+1] != '\n' {
-		return 0, faultLine
+		return 0, parseBadLine
 	}
-	return i + 2, faultNone
+	return i + 2, parseOK
 }
 
-// field reads one field line: name, colon, value. A line that begins with
-// white space (obs-fold) has no name and is refused (RFC 9112, 5.2).
-func (f *fieldReader) field(buf []byte) (next int, flt fault) {
-	nameStop := skipName(buf, f.at)
+// readField parses one header line. A line that starts with white space (obs-fold) has no name and is rejected (RFC
+// 9112, 5.2).
+func (f *fieldReader) readField(buf []byte) (next int, status parseStatus) {
+	nameStop := skipName(buf, f.pos)
 	colon, seen := nameStop, uint8(0)
 	if colon >= len(buf) || buf[colon] != ':' {
-		nameStop, colon, seen, flt = f.oddName(buf)
-		if flt == faultLine && f.section == replyHead && !isBlank(buf[f.at]) {
-			return f.passOver(buf)
+		nameStop, colon, seen, status = f.scanUnusualName(buf)
+		if status == parseBadLine && f.section == responseSection && !isBlank(buf[f.pos]) {
+			return f.skipLine(buf)
 		}
-		if flt != faultNone {
-			return 0, flt
+		if status != parseOK {
+			return 0, status
 		}
 	}
-	if nameStop == f.at {
-		return 0, faultLine
+	if nameStop == f.pos {
+		return 0, parseBadLine
 	}
-	tidy := nameStop == colon
+	canonical := nameStop == colon
 	value := colon + 1
 	if value < len(buf) && buf[value] == ' ' {
 		value++
 	}
 	for value < len(buf) && isBlank(buf[value]) {
 		value++
-		tidy = false
+		canonical = false
 	}
-	end, flt := valueEnd(buf, value)
-	if flt != faultNone {
-		return 0, flt
+	end, status := valueEnd(buf, value)
+	if status != parseOK {
+		return 0, status
 	}
-	if next, flt = f.lineEnd(buf, end); flt != faultNone {
-		return 0, flt
+	if next, status = f.readLineEnd(buf, end); status != parseOK {
+		return 0, status
 	}
 	if seen != 0 {
-		if keep, ok := f.judge(seen); !ok {
-			return 0, faultLine
+		if keep, ok := f.checkNameClasses(seen); !ok {
+			return 0, parseBadLine
 		} else if !keep {
-			return next, faultNone
+			return next, parseOK
 		}
 	}
 	for end > value && isBlank(buf[end-1]) {
 		end--
-		tidy = false
+		canonical = false
 	}
-	if !tidy {
-		f.head.CRLF = false
+	if !canonical {
+		f.header.CRLF = false
 	}
-	f.head.Append(request.Field{
-		Name:    request.Span{Off: uint32(f.at), End: uint32(nameStop)},
+	f.header.Append(request.HeaderField{
+		Name:    request.Span{Off: uint32(f.pos), End: uint32(nameStop)},
 		Value:   request.Span{Off: uint32(value), End: uint32(end)},
 		LineEnd: uint32(next),
-		ID:      request.Known(buf[f.at:nameStop]),
+		ID:      request.LookupHeaderID(buf[f.pos:nameStop]),
 	})
-	return next, faultNone
+	return next, parseOK
 }
 
-// passOver drops a line of a reply that is no field, such as one without a colon: applications write them, and a site is
-// not to fail for it.
-func (f *fieldReader) passOver(buf []byte) (next int, flt fault) {
-	end, flt := valueEnd(buf, f.at)
-	if flt != faultNone {
-		return 0, flt
+// skipLine drops a response line that is not a valid field, such as one without a colon. Some applications send these,
+// and they should not break the site.
+func (f *fieldReader) skipLine(buf []byte) (next int, status parseStatus) {
+	end, status := valueEnd(buf, f.pos)
+	if status != parseOK {
+		return 0, status
 	}
-	return f.lineEnd(buf, end)
+	return f.readLineEnd(buf, end)
 }
 
-// oddName finds the end of a name that has more in it than letters, digits
-// and hyphens, and tells what it has.
-func (f *fieldReader) oddName(buf []byte) (nameStop, colon int, seen uint8, flt fault) {
-	i := f.at
-	for i < len(buf) && nameClass[buf[i]] < nameEnd {
+// scanUnusualName finds the end of a name that contains more than letters, digits and hyphens, and returns the byte
+// classes seen.
+func (f *fieldReader) scanUnusualName(buf []byte) (nameStop, colon int, seen uint8, status parseStatus) {
+	i := f.pos
+	for i < len(buf) && nameClass[buf[i]] < nameColon {
 		seen |= nameClass[buf[i]]
 		i++
 	}
 	nameStop = i
-	if f.section == replyHead && i > f.at {
+	if f.section == responseSection && i > f.pos {
 		for i < len(buf) && isBlank(buf[i]) {
 			i++
 		}
 	}
 	switch {
 	case i >= len(buf):
-		return 0, 0, 0, faultMore
+		return 0, 0, 0, parseIncomplete
 	case buf[i] != ':':
-		return 0, 0, 0, faultLine
+		return 0, 0, 0, parseBadLine
 	}
-	return nameStop, i, seen, faultNone
+	return nameStop, i, seen, parseOK
 }
 
-// valueEnd returns the index of the line end behind a value, which may hold any
-// byte but NUL (RFC 9110, 5.5).
-func valueEnd(buf []byte, i int) (int, fault) {
+// valueEnd returns the offset of the line ending after a value. A value may contain any byte except NUL (RFC 9110,
+// 5.5).
+func valueEnd(buf []byte, i int) (int, parseStatus) {
 	for {
 		i = skipText(buf, i)
 		if i >= len(buf) {
-			return 0, faultMore
+			return 0, parseIncomplete
 		}
 		switch buf[i] {
 		case '\r', '\n':
-			return i, faultNone
+			return i, parseOK
 		case 0:
-			return 0, faultLine
+			return 0, parseBadLine
 		}
 		i++
 	}
 }
 
-// judge tells by the kinds of bytes seen in a name whether its field is kept,
-// and whether the message is acceptable at all.
-func (f *fieldReader) judge(seen uint8) (keep, ok bool) {
+// checkNameClasses reports, from the byte classes seen in a name, whether to keep the field and whether the message is
+// valid.
+func (f *fieldReader) checkNameClasses(seen uint8) (keep, ok bool) {
 	switch f.section {
-	case replyHead:
-		return seen&nameForeign == 0, true
-	case trailerPart:
-		return true, seen&nameForeign == 0
+	case responseSection:
+		return seen&nameNonToken == 0, true
+	case trailerSection:
+		return true, seen&nameNonToken == 0
 	}
-	odd := seen&(nameToken|nameForeign) != 0 || !f.lim.Underscores
+	odd := seen&(nameToken|nameNonToken) != 0 || !f.lim.AllowUnderscores
 	if odd && f.lim.IgnoreInvalid {
 		return false, true
 	}
-	return true, seen&nameForeign == 0
+	return true, seen&nameNonToken == 0
 }

@@ -6,15 +6,14 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// TestTidy: what is read the short way comes out as by the long one, for every
-// byte in every place.
-func TestTidy(t *testing.T) {
+// The fast and slow field parsers agree for every byte at every position.
+func TestFastPathMatchesSlowPath(t *testing.T) {
 	t.Parallel()
-	read := func(buf []byte, s section) (field request.Field, crlf bool, next int) {
-		h := request.Head{Buf: buf, CRLF: true}
-		f := fieldReader{head: &h, lim: nginxLimits(), section: s}
-		next, flt := f.line(buf)
-		if flt != faultNone || len(h.Fields) != 1 {
+	read := func(buf []byte, s section) (field request.HeaderField, crlf bool, next int) {
+		h := request.Header{Buf: buf, CRLF: true}
+		f := fieldReader{header: &h, lim: nginxLimits(), section: s}
+		next, status := f.readLine(buf)
+		if status != parseOK || len(h.Fields) != 1 {
 			return field, false, 0
 		}
 		return h.Fields[0], h.CRLF, next
@@ -25,10 +24,10 @@ func TestTidy(t *testing.T) {
 			for c := range 256 {
 				buf := []byte(line)
 				buf[place] = byte(c)
-				for _, s := range []section{requestHead, replyHead, trailerPart} {
-					h := request.Head{Buf: buf, CRLF: true}
-					f := fieldReader{head: &h, lim: nginxLimits(), section: s}
-					n := f.tidy(buf)
+				for _, s := range []section{requestSection, responseSection, trailerSection} {
+					h := request.Header{Buf: buf, CRLF: true}
+					f := fieldReader{header: &h, lim: nginxLimits(), section: s}
+					n := f.readCanonicalLine(buf)
 					if n == 0 {
 						if len(h.Fields) != 0 {
 							t.Fatalf("%q: refused, but there is a field", buf)

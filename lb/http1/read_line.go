@@ -6,121 +6,119 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// Faults of a request line, beside those of any line.
+// Additional statuses for the request line.
 const (
-	faultMethod fault = iota + 100
-	faultVersion
+	parseBadMethod parseStatus = iota + 100
+	parseBadVersion
 )
 
-// requestLine reads "method SP target SP version" and its line end. buf ends
-// where the line must have ended.
-type requestLine struct {
-	buf     []byte
-	at      int
-	connect bool // CONNECT is served
+// requestLineParser parses "method SP target SP version" and the line ending. buf is truncated to the line length
+// limit.
+type requestLineParser struct {
+	buf          []byte
+	pos          int
+	allowConnect bool
 }
 
-// parse fills in the parts of the line and moves behind it. Exactly one space
-// stands between two parts: what else a lenient reader could take for a
-// separator is refused (RFC 9112, 3).
-func (l *requestLine) parse(r *request.Request) fault {
-	start := l.at
-	if flt := l.method(r); flt != faultNone {
-		return flt
+// parse stores the parts of the line in r and advances past it. Parts must be separated by exactly one space; other
+// separators that a lenient parser might accept are rejected (RFC 9112, 3).
+func (l *requestLineParser) parse(r *request.Request) parseStatus {
+	start := l.pos
+	if status := l.parseMethod(r); status != parseOK {
+		return status
 	}
-	if flt := l.target(r); flt != faultNone {
-		return flt
+	if status := l.parseTarget(r); status != parseOK {
+		return status
 	}
-	if flt := l.version(r); flt != faultNone {
-		return flt
+	if status := l.parseVersion(r); status != parseOK {
+		return status
 	}
-	r.Line = request.Span{Off: uint32(start), End: uint32(l.at)}
-	return l.lineEnd()
+	r.Line = request.Span{Off: uint32(start), End: uint32(l.pos)}
+	return l.parseLineEnd()
 }
 
-func (l *requestLine) method(r *request.Request) fault {
-	i := l.at
+func (l *requestLineParser) parseMethod(r *request.Request) parseStatus {
+	i := l.pos
 	if rest := l.buf[i:]; len(rest) > 4 && string(rest[:4]) == "GET " {
-		r.Method, r.Verb = request.Span{Off: uint32(i), End: uint32(i + 3)}, request.VerbGet
-		l.at = i + 4
-		return faultNone
+		r.Method, r.MethodID = request.Span{Off: uint32(i), End: uint32(i + 3)}, request.MethodGet
+		l.pos = i + 4
+		return parseOK
 	}
 	for i < len(l.buf) && byteClass[l.buf[i]]&byteMethod != 0 {
 		i++
 	}
 	if i >= len(l.buf) {
-		return faultMore
+		return parseIncomplete
 	}
-	if i == l.at || l.buf[i] != ' ' {
-		return faultMethod
+	if i == l.pos || l.buf[i] != ' ' {
+		return parseBadMethod
 	}
-	r.Method = request.Span{Off: uint32(l.at), End: uint32(i)}
-	r.Verb = request.VerbOf(l.buf[l.at:i])
-	l.at = i + 1
-	return faultNone
+	r.Method = request.Span{Off: uint32(l.pos), End: uint32(i)}
+	r.MethodID = request.LookupMethodID(l.buf[l.pos:i])
+	l.pos = i + 1
+	return parseOK
 }
 
-// target takes origin-form and absolute-form (RFC 9112, 3.2), and authority-form
-// where CONNECT is served. The fourth is for "OPTIONS *", which weir does not answer.
-func (l *requestLine) target(r *request.Request) fault {
-	i := l.at
-	if l.connect && r.Verb == request.VerbConnect {
-		return l.authority(r)
+// parseTarget accepts origin-form and absolute-form (RFC 9112, 3.2), and authority-form if CONNECT is allowed.
+// Asterisk-form ("OPTIONS *") is not supported.
+func (l *requestLineParser) parseTarget(r *request.Request) parseStatus {
+	i := l.pos
+	if l.allowConnect && r.MethodID == request.MethodConnect {
+		return l.parseAuthority(r)
 	}
 	if i >= len(l.buf) {
-		return faultMore
+		return parseIncomplete
 	}
 	if l.buf[i] != '/' && !isAlpha(l.buf[i]) {
-		return faultLine
+		return parseBadLine
 	}
 	end := skipVisible(l.buf, i)
 	if end >= len(l.buf) {
-		return faultMore
+		return parseIncomplete
 	}
 	if l.buf[end] != ' ' {
-		return faultLine
+		return parseBadLine
 	}
 	r.Scheme, r.HostRaw = request.Span{}, request.Span{}
 	r.Target = request.Span{Off: uint32(i), End: uint32(end)}
-	l.at = end + 1
+	l.pos = end + 1
 	if l.buf[i] != '/' {
-		return absoluteForm(r, l.buf[:end], i)
+		return parseAbsoluteForm(r, l.buf[:end], i)
 	}
-	return faultNone
+	return parseOK
 }
 
-// authority takes host and port of CONNECT (RFC 9112, 3.2.3). Target is the slash of
-// the version behind them, so that it reads "/".
-func (l *requestLine) authority(r *request.Request) fault {
-	end := skipVisible(l.buf, l.at)
+// parseAuthority parses the host and port of a CONNECT request (RFC 9112, 3.2.3). Target points at the slash in the
+// HTTP version, so that it reads as "/".
+func (l *requestLineParser) parseAuthority(r *request.Request) parseStatus {
+	end := skipVisible(l.buf, l.pos)
 	if end >= len(l.buf) {
-		return faultMore
+		return parseIncomplete
 	}
-	_, port, ok := NormalizeHost(nil, l.buf[l.at:end])
+	_, port, ok := NormalizeHost(nil, l.buf[l.pos:end])
 	if n, err := strconv.ParseUint(string(port), 10, 16); !ok || err != nil || n == 0 || l.buf[end] != ' ' {
-		return faultLine
+		return parseBadLine
 	}
 	slash := end + len(" HTTP")
 	if slash >= len(l.buf) {
-		return faultMore
+		return parseIncomplete
 	}
 	r.Scheme = request.Span{}
-	r.HostRaw = request.Span{Off: uint32(l.at), End: uint32(end)}
+	r.HostRaw = request.Span{Off: uint32(l.pos), End: uint32(end)}
 	r.Target = request.Span{Off: uint32(slash), End: uint32(slash + 1)}
-	l.at = end + 1
-	return faultNone
+	l.pos = end + 1
+	return parseOK
 }
 
-// absoluteForm takes apart a URI at i, whose end is buf's (RFC 9112, 3.2.2).
-// Where it has no path, Target is the first slash of "://", so that it reads
-// "/", or begins with the "?" of the query.
-func absoluteForm(r *request.Request, buf []byte, i int) fault {
+// parseAbsoluteForm parses the URI in buf[i:] (RFC 9112, 3.2.2). If the URI has no path, Target starts at the "?" of
+// the query, or else points at the first slash of "://" so that it reads as "/".
+func parseAbsoluteForm(r *request.Request, buf []byte, i int) parseStatus {
 	colon := i
 	for colon < len(buf) && byteClass[buf[colon]]&byteScheme != 0 {
 		colon++
 	}
 	if len(buf)-colon < 3 || string(buf[colon:colon+3]) != "://" {
-		return faultLine
+		return parseBadLine
 	}
 	host := colon + 3
 	path := host
@@ -128,7 +126,7 @@ func absoluteForm(r *request.Request, buf []byte, i int) fault {
 		path++
 	}
 	if !validHost(buf[host:path]) {
-		return faultLine
+		return parseBadLine
 	}
 	r.Scheme = request.Span{Off: uint32(i), End: uint32(colon)}
 	r.HostRaw = request.Span{Off: uint32(host), End: uint32(path)}
@@ -136,54 +134,53 @@ func absoluteForm(r *request.Request, buf []byte, i int) fault {
 	if path == len(buf) {
 		r.Target = request.Span{Off: uint32(colon + 1), End: uint32(colon + 2)}
 	}
-	return faultNone
+	return parseOK
 }
 
-// versionLength is that of "HTTP/1.1".
+// versionLength is the length of "HTTP/1.1".
 const versionLength = 8
 
-// version takes "HTTP/1." and a digit. A minor version above 1 is read as 1.1
-// (RFC 9110, 2.5).
-func (l *requestLine) version(r *request.Request) fault {
-	v := l.buf[l.at:]
+// parseVersion accepts "HTTP/1." followed by a digit. A minor version above 1 is treated as 1.1 (RFC 9110, 2.5).
+func (l *requestLineParser) parseVersion(r *request.Request) parseStatus {
+	v := l.buf[l.pos:]
 	if len(v) < versionLength {
 		if lineLength(v) < len(v) {
-			return faultLine
+			return parseBadLine
 		}
-		return faultMore
+		return parseIncomplete
 	}
 	v = v[:versionLength]
 	if string(v) == "HTTP/1.1" {
 		r.Version = request.HTTP11
-		l.at += versionLength
-		return faultNone
+		l.pos += versionLength
+		return parseOK
 	}
 	if string(v[:5]) != "HTTP/" || v[5] < '1' || v[5] > '9' || v[6] != '.' || !isDigit(v[7]) {
-		return faultLine
+		return parseBadLine
 	}
 	if v[5] != '1' {
-		return faultVersion
+		return parseBadVersion
 	}
 	r.Version = request.HTTP11
 	if v[7] == '0' {
 		r.Version = request.HTTP10
 	}
-	l.at += versionLength
-	return faultNone
+	l.pos += versionLength
+	return parseOK
 }
 
-// lineEnd takes CR LF or a single LF (RFC 9112, 2.2).
-func (l *requestLine) lineEnd() fault {
-	rest := l.buf[l.at:]
+// parseLineEnd accepts CRLF or a bare LF (RFC 9112, 2.2).
+func (l *requestLineParser) parseLineEnd() parseStatus {
+	rest := l.buf[l.pos:]
 	switch {
 	case len(rest) > 0 && rest[0] == '\n':
-		l.at++
+		l.pos++
 	case len(rest) == 0 || rest[0] == '\r' && len(rest) == 1:
-		return faultMore
+		return parseIncomplete
 	case rest[0] == '\r' && rest[1] == '\n':
-		l.at += 2
+		l.pos += 2
 	default:
-		return faultLine
+		return parseBadLine
 	}
-	return faultNone
+	return parseOK
 }

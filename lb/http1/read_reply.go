@@ -2,91 +2,89 @@ package http1
 
 import "github.com/weir-lb/weir/lb/request"
 
-// ReplyLine is the status line of an upstream's reply. Reason refers to the
-// buffer of the reply's head.
-type ReplyLine struct {
+// StatusLine is the status line of an upstream response. Reason refers to the response header's buffer.
+type StatusLine struct {
 	Version request.Version
 	Status  int // 100 to 999
 	Reason  request.Span
 }
 
-// ParseReply parses the status line and the fields of a reply at the start of
-// buf (RFC 9112, 4). n is the number of bytes of the head, 0 when more are
-// needed; then the call is made again with all of them. Spans refer to buf.
-// The error's reason is in the words of the error log.
-func ParseReply(h *request.Head, line *ReplyLine, buf []byte, lim *Limits) (n int, err *request.Error) {
+// ParseResponse parses the status line and headers at the start of buf (RFC 9112, 4). It returns the header length, or
+// 0 if more data is needed; in that case call it again with the whole input. Spans refer to buf. An error's reason is
+// worded for the error log.
+func ParseResponse(h *request.Header, line *StatusLine, buf []byte, lim *Limits) (n int, err *request.Error) {
 	h.Reset(buf)
-	at, flt := line.parse(buf[:upTo(0, lim.LineSize, len(buf))])
-	if flt == faultMore && lim.LineSize > 0 && len(buf) >= lim.LineSize {
-		flt = faultLarge
+	at, status := line.parse(buf[:limitEnd(0, lim.LineSize, len(buf))])
+	if status == parseIncomplete && lim.LineSize > 0 && len(buf) >= lim.LineSize {
+		status = parseHeaderTooLarge
 	}
-	fields := fieldReader{head: h, lim: lim, section: replyHead, at: at}
-	if flt == faultNone {
-		flt = fields.read()
-	} else if flt == faultLine {
-		return 0, broken("upstream sent no valid HTTP/1.0 header: " + excerpt(buf))
+	fields := fieldReader{header: h, lim: lim, section: responseSection, pos: at}
+	if status == parseOK {
+		status = fields.read()
+	} else if status == parseBadLine {
+		return 0, upstreamError("upstream sent no valid HTTP/1.0 header: " + excerpt(buf))
 	}
-	switch flt {
-	case faultNone:
-		return fields.at, nil
-	case faultMore:
+	switch status {
+	case parseOK:
+		return fields.pos, nil
+	case parseIncomplete:
 		return 0, nil
-	case faultLong, faultLarge:
-		return 0, broken("upstream sent too big header")
-	case faultMany:
-		return 0, broken("upstream sent too many header lines")
+	case parseLineTooLong, parseHeaderTooLarge:
+		return 0, upstreamError("upstream sent too big header")
+	case parseTooManyFields:
+		return 0, upstreamError("upstream sent too many header lines")
 	}
-	return 0, broken("upstream sent invalid header: " + excerpt(buf[fields.at:]))
+	return 0, upstreamError("upstream sent invalid header: " + excerpt(buf[fields.pos:]))
 }
 
-// statusEnd is where the status code of "HTTP/1.1 200" ends.
+// statusEnd is the offset just past the status code in "HTTP/1.1 200".
 const statusEnd = 12
 
-// parse reads the line and its line end. A missing reason, even with the space
-// before it, is common and harmless.
-func (l *ReplyLine) parse(buf []byte) (at int, flt fault) {
-	head := buf[:min(len(buf), statusEnd)]
-	if len(head) < statusEnd || string(head[:9]) != "HTTP/1.1 " || !isDigit(head[11]) || !isDigit(head[10]) || !statusByte(9, head[9]) {
-		for i, c := range head {
-			if !statusByte(i, c) {
-				return 0, faultLine
+// parse parses the status line and its line ending. The reason phrase, and the space before it, may be missing; that is
+// common and harmless.
+func (l *StatusLine) parse(buf []byte) (at int, status parseStatus) {
+	prefix := buf[:min(len(buf), statusEnd)]
+	if len(prefix) < statusEnd || string(prefix[:9]) != "HTTP/1.1 " || !isDigit(prefix[11]) || !isDigit(prefix[10]) || !isStatusLineByte(9, prefix[9]) {
+		for i, c := range prefix {
+			if !isStatusLineByte(i, c) {
+				return 0, parseBadLine
 			}
 		}
-		if len(head) < statusEnd {
-			return 0, faultMore
+		if len(prefix) < statusEnd {
+			return 0, parseIncomplete
 		}
 	}
 	l.Version = request.HTTP11
-	if head[7] == '0' {
+	if prefix[7] == '0' {
 		l.Version = request.HTTP10
 	}
-	l.Status = int(head[9]-'0')*100 + int(head[10]-'0')*10 + int(head[11]-'0')
+	l.Status = int(prefix[9]-'0')*100 + int(prefix[10]-'0')*10 + int(prefix[11]-'0')
 	i := statusEnd
 	if i < len(buf) && buf[i] == ' ' {
 		i++
 	}
-	end, flt := valueEnd(buf, i)
-	if flt != faultNone {
-		return 0, flt
+	end, status := valueEnd(buf, i)
+	if status != parseOK {
+		return 0, status
 	}
 	if i == statusEnd && end > i {
-		return 0, faultLine
+		return 0, parseBadLine
 	}
 	l.Reason = request.Span{Off: uint32(i), End: uint32(end)}
 	if buf[end] == '\n' {
-		return end + 1, faultNone
+		return end + 1, parseOK
 	}
 	if end+1 >= len(buf) {
-		return 0, faultMore
+		return 0, parseIncomplete
 	}
 	if buf[end+1] != '\n' {
-		return 0, faultLine
+		return 0, parseBadLine
 	}
-	return end + 2, faultNone
+	return end + 2, parseOK
 }
 
-// statusByte tells whether c may stand at place i of "HTTP/1.d ddd".
-func statusByte(i int, c byte) bool {
+// isStatusLineByte reports whether c is valid at offset i of "HTTP/1.d ddd".
+func isStatusLineByte(i int, c byte) bool {
 	const form = "HTTP/1.d sdd"
 	switch form[i] {
 	case 'd':

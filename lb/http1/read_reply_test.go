@@ -7,14 +7,14 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-func TestParseReplyAccepts(t *testing.T) {
+func TestParseResponseAccepts(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		in      string
 		version request.Version
 		status  int
 		reason  string
-		fields  string // as they are written on
+		fields  string // as forwarded
 	}{
 		{"HTTP/1.1 200 OK|A: b||", request.HTTP11, 200, "OK", "A: b|"},
 		{"HTTP/1.0 404 Not Found||", request.HTTP10, 404, "Not Found", ""},
@@ -27,10 +27,10 @@ func TestParseReplyAccepts(t *testing.T) {
 		{"HTTP/1.1 200 OK|A: b|no field|X-Y|C(d): e|F/G: h|I: j||", request.HTTP11, 200, "OK", "A: b|I: j|"},
 	}
 	for _, tt := range tests {
-		var h request.Head
-		var line ReplyLine
+		var h request.Header
+		var line StatusLine
 		in := strings.ReplaceAll(tt.in, "|", "\r\n")
-		n, err := ParseReply(&h, &line, []byte(in), nginxLimits())
+		n, err := ParseResponse(&h, &line, []byte(in), nginxLimits())
 		if err != nil || n != len(in) {
 			t.Errorf("%q: n %d, err %v", tt.in, n, err)
 			continue
@@ -40,14 +40,14 @@ func TestParseReplyAccepts(t *testing.T) {
 			t.Errorf("%q: %+v %q, fields %q", tt.in, line, h.Bytes(line.Reason), got)
 		}
 		for i := range n {
-			if m, err := ParseReply(&h, &line, []byte(in[:i]), nginxLimits()); m != 0 || err != nil {
+			if m, err := ParseResponse(&h, &line, []byte(in[:i]), nginxLimits()); m != 0 || err != nil {
 				t.Errorf("%q: after %d bytes: n %d, err %v", tt.in, i, m, err)
 			}
 		}
 	}
 }
 
-func TestParseReplyRefuses(t *testing.T) {
+func TestParseResponseRefuses(t *testing.T) {
 	t.Parallel()
 	small := &Limits{LineSize: 32, FieldSize: 32, TotalSize: 32, MaxFields: 2}
 	tests := []struct{ in, reason string }{
@@ -71,9 +71,9 @@ func TestParseReplyRefuses(t *testing.T) {
 		{"HTTP/1.1 200 OK|A:|B:|C:||", "too many header lines"},
 	}
 	for _, tt := range tests {
-		var h request.Head
-		var line ReplyLine
-		n, err := ParseReply(&h, &line, []byte(crlf(tt.in)), small)
+		var h request.Header
+		var line StatusLine
+		n, err := ParseResponse(&h, &line, []byte(crlf(tt.in)), small)
 		if err == nil {
 			t.Errorf("%q: accepted %d bytes", tt.in, n)
 			continue

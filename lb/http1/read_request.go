@@ -2,71 +2,69 @@ package http1
 
 import "github.com/weir-lb/weir/lb/request"
 
-// ParseRequest parses the head of a request at the start of buf (RFC 9112, 2
-// and 3) into r: Head, Line, Method, Target, Scheme, the host, Version, Length,
-// Verb and the framing of Body. n is the number of bytes of the head with the
-// empty lines that came before it; 0 means that more bytes are needed, and the
-// call is made again with all of them. Spans refer to buf.
+// ParseRequest parses the request header at the start of buf into r (RFC 9112, 2 and 3): the request line, header
+// fields, host, length and body framing. It returns the header length including any leading empty lines, or 0 if more
+// data is needed; in that case call it again with the whole input. Spans refer to buf.
 //
-// An error tells the status to answer with, after which the connection must be
-// closed; Line is then as much of the request line as can be shown.
+// An error carries the status to respond with, after which the connection must be closed. r.Line then holds as much of
+// the request line as can be logged.
 func ParseRequest(r *request.Request, buf []byte, lim *Limits) (n int, err *request.Error) {
-	r.Head.Reset(buf)
-	start, flt := skipEmptyLines(buf, lim)
-	if flt != faultNone {
-		return 0, lineError(r, start, flt)
+	r.Header.Reset(buf)
+	start, status := skipEmptyLines(buf, lim)
+	if status != parseOK {
+		return 0, requestLineError(r, start, status)
 	}
-	line := requestLine{buf: buf[:upTo(start, lim.LineSize, len(buf))], at: start, connect: lim.Connect}
-	flt = line.parse(r)
-	if flt == faultMore && lim.LineSize > 0 && len(buf)-start >= lim.LineSize {
-		flt = faultLong
+	line := requestLineParser{buf: buf[:limitEnd(start, lim.LineSize, len(buf))], pos: start, allowConnect: lim.AllowConnect}
+	status = line.parse(r)
+	if status == parseIncomplete && lim.LineSize > 0 && len(buf)-start >= lim.LineSize {
+		status = parseLineTooLong
 	}
-	if flt != faultNone {
-		return 0, lineError(r, start, flt)
+	if status != parseOK {
+		return 0, requestLineError(r, start, status)
 	}
-	fields := fieldReader{head: &r.Head, lim: lim, section: requestHead, start: start, at: line.at}
-	if flt = fields.read(); flt != faultNone {
-		return 0, fieldError(buf[fields.at:], flt)
+	fields := fieldReader{header: &r.Header, lim: lim, section: requestSection, start: start, pos: line.pos}
+	if status = fields.read(); status != parseOK {
+		return 0, fieldError(buf[fields.pos:], status)
 	}
-	r.Length = int64(fields.at - start)
-	if err := checkRequest(r, lim.Connect); err != nil {
+	r.Length = int64(fields.pos - start)
+	if err := checkRequest(r, lim.AllowConnect); err != nil {
 		return 0, err
 	}
-	return fields.at, nil
+	return fields.pos, nil
 }
 
-// skipEmptyLines returns where the request line begins (RFC 9112, 2.2). There
-// may be as many empty lines as fit into a request line.
-func skipEmptyLines(buf []byte, lim *Limits) (at int, flt fault) {
-	end := upTo(0, lim.LineSize, len(buf))
+// skipEmptyLines returns the offset of the request line (RFC 9112, 2.2). Leading empty lines are limited to the maximum
+// size of a request line.
+func skipEmptyLines(buf []byte, lim *Limits) (at int, status parseStatus) {
+	end := limitEnd(0, lim.LineSize, len(buf))
 	for at < end {
 		switch {
 		case buf[at] == '\n':
 			at++
 		case buf[at] != '\r':
-			return at, faultNone
+			return at, parseOK
 		case at+1 >= end:
-			return at, lackOf(at+1, lim.LineSize)
+			return at, incompleteOrTooLong(at+1, lim.LineSize)
 		case buf[at+1] == '\n':
 			at += 2
 		default:
-			return at, faultLine
+			return at, parseBadLine
 		}
 	}
-	return at, lackOf(at, lim.LineSize)
+	return at, incompleteOrTooLong(at, lim.LineSize)
 }
 
-// lackOf tells whether more bytes may help when n of at most size are here.
-func lackOf(n, size int) fault {
+// incompleteOrTooLong returns parseBadLine if n has reached the limit size, and parseIncomplete otherwise.
+func incompleteOrTooLong(n, size int) parseStatus {
 	if size > 0 && n >= size {
-		return faultLine
+		return parseBadLine
 	}
-	return faultMore
+	return parseIncomplete
 }
 
-// checkRequest looks at the head as a whole; connect tells that CONNECT is served.
+// checkRequest validates the header as a whole. connect allows the CONNECT method.
 func checkRequest(r *request.Request, connect bool) *request.Error {
-	if err := checkSingle(&r.Head); err != nil {
+	if err := checkDuplicates(&r.Header); err != nil {
 		return err
 	}
 	if err := checkHost(r); err != nil {
@@ -75,72 +73,71 @@ func checkRequest(r *request.Request, connect bool) *request.Error {
 	if err := RequestFraming(r); err != nil {
 		return err
 	}
-	if connect && r.Verb == request.VerbConnect {
+	if connect && r.MethodID == request.MethodConnect {
 		if r.Version < request.HTTP11 {
-			return refuseHead(405, "client sent CONNECT method")
+			return headerError(405, "client sent CONNECT method")
 		}
 		if r.Body.Framing != request.FramingNone {
-			return refuseHead(400, "client sent CONNECT request with body")
+			return headerError(400, "client sent CONNECT request with body")
 		}
 		return nil
 	}
-	return checkVerb(r)
+	return checkMethod(r)
 }
 
-// CheckRequest looks at a head that another protocol has brought, as a whole
-// and by the same rules; how its body is framed is the other protocol's.
+// CheckRequest applies the HTTP/1 validation rules to a request received over another protocol. Body framing is left to
+// that protocol.
 func CheckRequest(r *request.Request) *request.Error {
-	if err := checkSingle(&r.Head); err != nil {
+	if err := checkDuplicates(&r.Header); err != nil {
 		return err
 	}
 	if err := checkHost(r); err != nil {
 		return err
 	}
-	return checkVerb(r)
+	return checkMethod(r)
 }
 
-// checkVerb refuses methods that a proxy of this kind does not serve.
-func checkVerb(r *request.Request) *request.Error {
-	switch r.Verb {
-	case request.VerbConnect:
-		return refuseHead(405, "client sent CONNECT method")
-	case request.VerbTrace:
-		return refuseHead(405, "client sent TRACE method")
+// checkMethod rejects methods that a reverse proxy does not serve.
+func checkMethod(r *request.Request) *request.Error {
+	switch r.MethodID {
+	case request.MethodConnect:
+		return headerError(405, "client sent CONNECT method")
+	case request.MethodTrace:
+		return headerError(405, "client sent TRACE method")
 	}
 	return nil
 }
 
-// lineError turns a fault in the request line into an error, nil when only
-// more bytes are needed.
-func lineError(r *request.Request, start int, flt fault) *request.Error {
-	if flt == faultMore {
+// requestLineError converts the status of a request line to an error, or nil if more data is needed.
+func requestLineError(r *request.Request, start int, status parseStatus) *request.Error {
+	if status == parseIncomplete {
 		return nil
 	}
-	rest := r.Head.Buf[start:]
+	rest := r.Header.Buf[start:]
 	r.Line = request.Span{Off: uint32(start), End: uint32(start + lineLength(rest))}
-	switch flt {
-	case faultMethod:
-		return refuse(400, "client sent invalid method while reading client request line")
-	case faultVersion:
-		return refuse(505, "client sent invalid version while reading client request line")
-	case faultLong:
-		return refuse(414, "client sent too long URI while reading client request line")
+	switch status {
+	case parseBadMethod:
+		return requestError(400, "client sent invalid method while reading client request line")
+	case parseBadVersion:
+		return requestError(505, "client sent invalid version while reading client request line")
+	case parseLineTooLong:
+		return requestError(414, "client sent too long URI while reading client request line")
 	}
-	return refuse(400, "client sent invalid request while reading client request line")
+	return requestError(400, "client sent invalid request while reading client request line")
 }
 
-// fieldError turns a fault in the field lines into an error, nil when only
-// more bytes are needed. line begins with the line at fault.
-func fieldError(line []byte, flt fault) *request.Error {
-	switch flt {
-	case faultMore:
+// fieldError converts the status of the header lines to an error, or nil if more data is needed. line starts at the
+// offending line.
+func fieldError(line []byte, status parseStatus) *request.Error {
+	switch status {
+	case parseIncomplete:
 		return nil
-	case faultLong:
-		return refuseHead(494, "client sent too long header line: "+excerpt(line))
-	case faultLarge:
-		return refuseHead(494, "client sent too large request")
-	case faultMany:
-		return refuseHead(494, "client sent too many header lines")
+	case parseLineTooLong:
+		return headerError(494, "client sent too long header line: "+excerpt(line))
+	case parseHeaderTooLarge:
+		return headerError(494, "client sent too large request")
+	case parseTooManyFields:
+		return headerError(494, "client sent too many header lines")
 	}
-	return refuseHead(400, "client sent invalid header line: "+excerpt(line))
+	return headerError(400, "client sent invalid header line: "+excerpt(line))
 }

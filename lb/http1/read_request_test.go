@@ -7,12 +7,12 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// nginxLimits are nginx's defaults.
+// nginxLimits returns nginx's default limits.
 func nginxLimits() *Limits {
 	return &Limits{LineSize: 8 << 10, FieldSize: 8 << 10, TotalSize: 32 << 10, MaxFields: 1000, IgnoreInvalid: true}
 }
 
-// crlf turns the "|" of a test's message into line ends.
+// crlf replaces each "|" with CRLF.
 func crlf(s string) string { return strings.ReplaceAll(s, "|", "\r\n") }
 
 func TestParseRequestAccepts(t *testing.T) {
@@ -66,10 +66,10 @@ func TestParseRequestAccepts(t *testing.T) {
 			if got := string(r.URI()); got != tt.target {
 				t.Errorf("target %q, want %q", got, tt.target)
 			}
-			if got := string(r.Head.Bytes(r.HostRaw)); got != tt.host {
+			if got := string(r.Header.Bytes(r.HostRaw)); got != tt.host {
 				t.Errorf("host %q, want %q", got, tt.host)
 			}
-			checkSplits(t, in[:n], n, 0)
+			checkPrefixes(t, in[:n], n, 0)
 		})
 	}
 }
@@ -140,14 +140,14 @@ func TestParseRequestRefuses(t *testing.T) {
 			if err.Status != tt.status || err.Reason != tt.reason || err.Source != request.Downstream {
 				t.Errorf("got %d %s", err.Status, err.Reason)
 			}
-			checkSplits(t, in, 0, tt.status)
+			checkPrefixes(t, in, 0, tt.status)
 		})
 	}
 }
 
-// checkSplits parses every beginning of a head: none but the whole may be
-// taken, and an error is the same however early it is seen.
-func checkSplits(t *testing.T, in string, n, status int) {
+// checkPrefixes parses every prefix of a header. Only the whole header may be accepted, and an error must be the same
+// however early it is detected.
+func checkPrefixes(t *testing.T, in string, n, status int) {
 	t.Helper()
 	var r request.Request
 	for i := range len(in) + 1 {
@@ -186,7 +186,7 @@ func TestRequestLimits(t *testing.T) {
 		{"as many fields as allowed", "GET / HTTP/1.0|A: b|A: b||", Limits{MaxFields: 2}, 0},
 		{"too many fields", "GET / HTTP/1.0|A: b|A: b|A: b||", Limits{MaxFields: 2}, 494},
 		{"dropped fields count", "GET / HTTP/1.0|A_: b|A_: b|A: b||", Limits{MaxFields: 2, IgnoreInvalid: true}, 494},
-		{"more fields than an index can hold", "GET / HTTP/1.0|" + strings.Repeat("A: b|", mostFields+1) + "|", Limits{}, 494},
+		{"more fields than an index can hold", "GET / HTTP/1.0|" + strings.Repeat("A: b|", maxHeaderFields+1) + "|", Limits{}, 494},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -224,7 +224,7 @@ func TestFieldNameRules(t *testing.T) {
 	}
 	for _, tt := range tests {
 		lim := nginxLimits()
-		lim.Underscores, lim.IgnoreInvalid = tt.underscores, tt.ignore
+		lim.AllowUnderscores, lim.IgnoreInvalid = tt.underscores, tt.ignore
 		var r request.Request
 		in := "GET / HTTP/1.1\r\nHost: h\r\n" + tt.name + ": v\r\n\r\n"
 		n, err := ParseRequest(&r, []byte(in), lim)
@@ -234,15 +234,15 @@ func TestFieldNameRules(t *testing.T) {
 			}
 			continue
 		}
-		_, kept := r.Head.Find([]byte(tt.name))
-		_, dropped := NextDropped(&r, 0)
+		_, kept := r.Header.Find([]byte(tt.name))
+		_, dropped := NextDroppedHeader(&r, 0)
 		if tt.status != 0 || n != len(in) || kept != tt.kept || dropped == tt.kept {
 			t.Errorf("%+v: n %d, kept %v, dropped %v", tt, n, kept, dropped)
 		}
 	}
 }
 
-func TestNextDropped(t *testing.T) {
+func TestNextDroppedHeader(t *testing.T) {
 	t.Parallel()
 	tests := []struct{ in, want string }{
 		{"GET / HTTP/1.1|Host: h||", ""},
@@ -257,8 +257,8 @@ func TestNextDropped(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := ""
-		for line, ok := NextDropped(&r, 0); ok; line, ok = NextDropped(&r, line.End) {
-			got += string(r.Head.Bytes(line)) + ";"
+		for line, ok := NextDroppedHeader(&r, 0); ok; line, ok = NextDroppedHeader(&r, line.End) {
+			got += string(r.Header.Bytes(line)) + ";"
 		}
 		if got != tt.want {
 			t.Errorf("%q: dropped %q, want %q", tt.in, got, tt.want)
@@ -277,14 +277,14 @@ func TestLineOfRefusedRequest(t *testing.T) {
 		if _, err := ParseRequest(&r, []byte(in), nginxLimits()); err == nil {
 			t.Errorf("%q was accepted", in)
 		}
-		if got := string(r.Head.Bytes(r.Line)); got != want {
+		if got := string(r.Header.Bytes(r.Line)); got != want {
 			t.Errorf("line of %q is %q, want %q", in, got, want)
 		}
 	}
 }
 
-// TestRequestIsUsedAgain sees to it that nothing of an earlier request stays.
-func TestRequestIsUsedAgain(t *testing.T) {
+// A reused Request keeps nothing from the previous request.
+func TestRequestReuse(t *testing.T) {
 	t.Parallel()
 	var r request.Request
 	first := crlf("POST http://u/ HTTP/1.0|Host: a|Content-Length: 4|Connection: keep-alive||")
@@ -296,8 +296,8 @@ func TestRequestIsUsedAgain(t *testing.T) {
 	if err != nil || n != len(second) || r.Length != int64(n) {
 		t.Fatalf("n %d, length %d, err %v", n, r.Length, err)
 	}
-	if r.Scheme.Len() != 0 || r.Body.Framing != request.FramingNone || r.Body.Length != 0 || r.Verb != request.VerbGet ||
-		r.Version != request.HTTP11 || len(r.Head.Fields) != 1 || string(r.Head.Bytes(r.HostRaw)) != "b" {
+	if r.Scheme.Len() != 0 || r.Body.Framing != request.FramingNone || r.Body.Length != 0 || r.MethodID != request.MethodGet ||
+		r.Version != request.HTTP11 || len(r.Header.Fields) != 1 || string(r.Header.Bytes(r.HostRaw)) != "b" {
 		t.Errorf("left over: %+v", r)
 	}
 }

@@ -1,7 +1,6 @@
 package http1
 
-// StatusText returns the reason that nginx writes behind a status code, empty
-// for a code without one.
+// StatusText returns nginx's reason phrase for a status code, or "" if it has none.
 func StatusText(code int) string {
 	if code < 100 || code >= 100+len(statusTexts) {
 		return ""
@@ -9,8 +8,8 @@ func StatusText(code int) string {
 	return statusTexts[code-100]
 }
 
-// statusTexts are the reasons by code minus 100; some are older than today's
-// standard, because users know and match them.
+// statusTexts holds the reason phrases, indexed by code minus 100. Some predate the current standard and are kept
+// because users match on them.
 var statusTexts = [...]string{
 	0: "Continue", 1: "Switching Protocols", 2: "Processing", 3: "Early Hints",
 	100: "OK", 101: "Created", 102: "Accepted", 104: "No Content", 106: "Partial Content",

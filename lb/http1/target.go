@@ -6,9 +6,8 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// SplitTarget cuts a request target into path and query. A fragment, which
-// does not belong into a request, is left off both. path is empty where an
-// absolute-form target had none; DecodePath makes "/" of it.
+// SplitTarget splits a request target into path and query. A fragment, which is not valid in a request, is discarded.
+// path is empty for an absolute-form target without one; DecodePath turns that into "/".
 func SplitTarget(target []byte) (path, args []byte, hasArgs bool) {
 	if i := bytes.IndexByte(target, '#'); i >= 0 {
 		target = target[:i:i]
@@ -29,37 +28,33 @@ const (
 
 var pathClass = [256]uint8{'/': pathSlash, '.': pathDot, '%': pathEscape}
 
-// DecodePath decodes and normalises the path of a target as locations are
-// matched with it ($uri): percent-encodings are resolved, then "." and ".."
-// segments, and neighbouring slashes become one with mergeSlashes. plain is
-// true where the result is raw itself, byte for byte; path is then raw, else it
-// is appended to dst. A ".." above the root, "%00" and a "%" without two
-// hexadecimal digits are refused.
+// DecodePath decodes and normalizes a path for location matching ($uri). It decodes percent-escapes, resolves "." and
+// ".." segments and, with mergeSlashes, collapses repeated slashes. If nothing changes, it returns raw and sets plain;
+// otherwise it appends the result to dst. It rejects ".." above the root, "%00" and malformed escapes.
 func DecodePath(dst, raw []byte, mergeSlashes bool) (path []byte, plain bool, err *request.Error) {
-	if isPlain(raw, mergeSlashes) {
+	if isNormalized(raw, mergeSlashes) {
 		return raw, true, nil
 	}
-	d := pathDecoder{out: dst, from: len(dst), merge: mergeSlashes}
+	d := pathDecoder{out: dst, start: len(dst), mergeSlashes: mergeSlashes}
 	if !d.decode(raw) {
-		return nil, false, refuse(400, "client sent invalid request while reading client request line")
+		return nil, false, requestError(400, "client sent invalid request while reading client request line")
 	}
-	if path = d.out[d.from:]; bytes.Equal(path, raw) { // dots that mean nothing
+	if path = d.out[d.start:]; bytes.Equal(path, raw) { // the dots were not dot segments
 		return raw, true, nil
 	}
 	return path, false, nil
 }
 
-// DecodeRedirect decodes the path by which an upstream leads on a request. None and one with a ".." segment are not safe:
-// part of it may come from what a client sent.
-func DecodeRedirect(dst, raw []byte) (path []byte, safe bool) {
-	d := pathDecoder{out: dst, from: len(dst)}
-	safe = len(raw) > 0 && d.decode(raw) && !d.climbed
-	return d.out[d.from:], safe
+// DecodeRedirectPath decodes the path of an internal redirect requested by an upstream. An empty path or one with a
+// ".." segment is unsafe, because part of it may come from the client.
+func DecodeRedirectPath(dst, raw []byte) (path []byte, safe bool) {
+	d := pathDecoder{out: dst, start: len(dst)}
+	safe = len(raw) > 0 && d.decode(raw) && !d.sawDotDot
+	return d.out[d.start:], safe
 }
 
-// isPlain tells whether there is nothing to do, by the pairs of bytes that
-// might need something.
-func isPlain(raw []byte, mergeSlashes bool) bool {
+// isNormalized is a quick check that raw needs no decoding. It looks for byte pairs that might.
+func isNormalized(raw []byte, mergeSlashes bool) bool {
 	if len(raw) == 0 {
 		return false
 	}
@@ -78,16 +73,16 @@ func isPlain(raw []byte, mergeSlashes bool) bool {
 	return true
 }
 
-// pathDecoder writes a path segment by segment.
+// pathDecoder builds a normalized path segment by segment.
 type pathDecoder struct {
-	out   []byte
-	from  int // where the path begins in out
-	merge bool
+	out          []byte
+	start        int // offset of the path in out
+	mergeSlashes bool
 
-	climbed bool // there was a ".." segment
+	sawDotDot bool
 }
 
-// decode resolves raw; an encoded slash or dot counts like a plain one.
+// decode normalizes raw. Encoded slashes and dots are treated like literal ones.
 func (d *pathDecoder) decode(raw []byte) bool {
 	if len(raw) == 0 || raw[0] != '/' {
 		d.out = append(d.out, '/')
@@ -114,7 +109,7 @@ func (d *pathDecoder) decode(raw []byte) bool {
 		if !ok {
 			return false
 		}
-		if dots || d.merge && len(d.out) > d.from && d.out[len(d.out)-1] == '/' {
+		if dots || d.mergeSlashes && len(d.out) > d.start && d.out[len(d.out)-1] == '/' {
 			continue
 		}
 		d.out = append(d.out, '/')
@@ -123,11 +118,10 @@ func (d *pathDecoder) decode(raw []byte) bool {
 	return ok
 }
 
-// endSegment resolves the segment behind the last slash if it consists of dots
-// that mean something; out then ends in the slash before it. ok is false where
-// that would lead above the root.
+// endSegment resolves the last segment if it is "." or "..", leaving a trailing slash in out. ok is false if that would
+// go above the root.
 func (d *pathDecoder) endSegment() (dots, ok bool) {
-	p := d.out[d.from:]
+	p := d.out[d.start:]
 	i := bytes.LastIndexByte(p, '/')
 	if i < 0 {
 		return false, true
@@ -135,13 +129,13 @@ func (d *pathDecoder) endSegment() (dots, ok bool) {
 	switch string(p[i+1:]) {
 	case ".":
 	case "..":
-		d.climbed = true
+		d.sawDotDot = true
 		if i = bytes.LastIndexByte(p[:i], '/'); i < 0 {
 			return false, false
 		}
 	default:
 		return false, true
 	}
-	d.out = d.out[:d.from+i+1]
+	d.out = d.out[:d.start+i+1]
 	return true, true
 }

@@ -6,7 +6,7 @@ func TestDecodePath(t *testing.T) {
 	t.Parallel()
 	const refused = "refused"
 	tests := []struct {
-		raw, merged, unmerged string // unmerged is empty where it is the same
+		raw, merged, unmerged string // unmerged is empty if it equals merged
 	}{
 		{"/", "/", ""},
 		{"/a/b.c", "/a/b.c", ""},
@@ -30,7 +30,7 @@ func TestDecodePath(t *testing.T) {
 		{"/a//b///c", "/a/b/c", "/a//b///c"},
 		{"/a//../b", "/b", "/a/b"},
 		{"/a//./b", "/a/b", "/a//b"},
-		// Percent-encoding: an encoded byte means what the byte means.
+		// Percent-encoding: an encoded byte is treated like the literal one.
 		{"/%41%7a", "/Az", ""},
 		{"/%C3%a4", "/\xc3\xa4", ""},
 		{"/a%20b+c", "/a b+c", ""},
@@ -44,7 +44,7 @@ func TestDecodePath(t *testing.T) {
 		{"/%2f..%2f", refused, "/"},
 		{"/a/%2e%2e%2f%2e%2e", refused, ""},
 		{"/%0a", "/\n", ""},
-		// What cannot be decoded.
+		// Invalid paths.
 		{"/%00", refused, ""},
 		{"/%", refused, ""},
 		{"/%4", refused, ""},

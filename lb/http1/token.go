@@ -5,21 +5,21 @@ import (
 	"math/bits"
 )
 
-// Classes of the bytes of a field name. The classes of bytes that may stand in
-// a name are bits, so that one pass tells which kinds a name holds.
+// Byte classes for header names. Those that can occur in a name are bit flags, so one pass collects all classes
+// present.
 const (
 	nameUnderscore = 1 << iota // nginx: valid with underscores_in_headers
-	nameToken                  // valid by RFC 9110, 5.6.2, odd for nginx
-	nameForeign                // visible or above ASCII, but no token byte
-	nameEnd                    // colon
+	nameToken                  // valid in RFC 9110, 5.6.2, but not for nginx
+	nameNonToken               // printable or non-ASCII, but not a token character
+	nameColon                  // colon
 	nameForbidden              // control bytes and space
 )
 
 // Bits of byteClass.
 const (
-	byteMethod = 1 << iota // of a method, as nginx takes it: A-Z _ -
-	byteScheme             // of a URI scheme (RFC 3986, 3.1)
-	byteHost               // of a registered name in a host (RFC 3986, 3.2.2)
+	byteMethod = 1 << iota // valid in a method, as in nginx: A-Z _ -
+	byteScheme             // valid in a URI scheme (RFC 3986, 3.1)
+	byteHost               // valid in a host's reg-name (RFC 3986, 3.2.2)
 	byteDigit
 	byteHex
 	byteUpper
@@ -37,7 +37,7 @@ func makeNameClass() (t [256]uint8) {
 		case c <= ' ' || c == 0x7f:
 			t[i] = nameForbidden
 		case c == ':':
-			t[i] = nameEnd
+			t[i] = nameColon
 		case c == '_':
 			t[i] = nameUnderscore
 		case isAlpha(c) || isDigit(c) || c == '-':
@@ -45,7 +45,7 @@ func makeNameClass() (t [256]uint8) {
 		case isOneOf(c, "!#$%&'*+.^`|~"):
 			t[i] = nameToken
 		default:
-			t[i] = nameForeign
+			t[i] = nameNonToken
 		}
 	}
 	return t
@@ -61,8 +61,8 @@ func makeByteClass() (t [256]uint8) {
 		if isAlpha(c) || isDigit(c) || isOneOf(c, "+-.") {
 			t[i] |= byteScheme
 		}
-		// unreserved and sub-delims; the dot is looked at apart. Percent-encoding
-		// is left out: two readers would take such a host for two hosts.
+		// unreserved and sub-delims; the dot is handled separately. Percent-encoding is excluded because two parsers
+		// could disagree about such a host.
 		if isAlpha(c) || isDigit(c) || isOneOf(c, "-_~!$&'()*+,;=") {
 			t[i] |= byteHost
 		}
@@ -105,27 +105,24 @@ func unhex(c byte) (v byte, ok bool) {
 	return 0, false
 }
 
-// eachByte repeats a byte eight times.
-const eachByte = 0x0101010101010101
+// swarOnes has 1 in every byte. Multiplying a byte by it fills a word with that byte.
+const swarOnes = 0x0101010101010101
 
-// skipText returns the index of the first byte from i on that is a control
-// byte (below 0x20, or 0x7f), or len(b).
-func skipText(b []byte, i int) int { return skipFrom(b, i, 0x20) }
+// skipText returns the index of the first control character (below 0x20, or 0x7f) at or after i, or len(b).
+func skipText(b []byte, i int) int { return skipAtLeast(b, i, 0x20) }
 
-// skipVisible returns the index of the first byte from i on that is a control
-// byte or a space, or len(b).
-func skipVisible(b []byte, i int) int { return skipFrom(b, i, 0x21) }
+// skipVisible returns the index of the first control character or space at or after i, or len(b).
+func skipVisible(b []byte, i int) int { return skipAtLeast(b, i, 0x21) }
 
-// skipFrom looks for a byte below low, or 0x7f, eight bytes at a time. In a
-// mask the lowest bit that is set may be wrong only because 1 was carried from
-// a 0xff below it: then the rest is searched byte by byte.
-func skipFrom(b []byte, i int, low byte) int {
+// skipAtLeast finds the first byte that is below low or equals 0x7f, eight bytes at a time. A carry from a preceding
+// 0xff can cause a false match, in which case the rest is scanned byte by byte.
+func skipAtLeast(b []byte, i int, low byte) int {
 	rest := b[i:]
-	lows := eachByte * uint64(low)
+	lows := swarOnes * uint64(low)
 	n := 0
 	for ; n <= len(rest)-8; n += 8 {
 		x := binary.LittleEndian.Uint64(rest[n:])
-		if m := ((x - lows) | (x + eachByte)) &^ x & (eachByte << 7); m != 0 {
+		if m := ((x - lows) | (x + swarOnes)) &^ x & (swarOnes << 7); m != 0 {
 			n += bits.TrailingZeros64(m) >> 3
 			break
 		}
@@ -136,13 +133,12 @@ func skipFrom(b []byte, i int, low byte) int {
 	return i + n
 }
 
-// colonIn returns the index of the first colon, or len(b). The lowest bit of
-// each mask is exact.
-func colonIn(b []byte) int {
+// indexColon returns the index of the first colon, or len(b). The lowest set bit of each mask is exact.
+func indexColon(b []byte) int {
 	n := 0
 	for ; n <= len(b)-8; n += 8 {
-		x := binary.LittleEndian.Uint64(b[n:]) ^ eachByte*':'
-		if m := (x - eachByte) &^ x & (eachByte << 7); m != 0 {
+		x := binary.LittleEndian.Uint64(b[n:]) ^ swarOnes*':'
+		if m := (x - swarOnes) &^ x & (swarOnes << 7); m != 0 {
 			return n + bits.TrailingZeros64(m)>>3
 		}
 	}
@@ -152,21 +148,20 @@ func colonIn(b []byte) int {
 	return n
 }
 
-// skipName returns the index of the first byte from i on that is no letter,
-// digit or hyphen, or len(b); eight bytes at a time. Bytes are compared by
-// adding to their lower seven bits what carries into the eighth, so that
-// nothing spreads to a neighbour.
+// skipName returns the index of the first byte at or after i that is not a letter, digit or hyphen, or len(b). It scans
+// eight bytes at a time. Each range check adds to the low seven bits of a byte and tests the eighth, so no carry
+// reaches the next byte.
 func skipName(b []byte, i int) int {
-	const high = eachByte << 7
+	const high = swarOnes << 7
 	rest := b[i:]
 	n := 0
 	for ; n <= len(rest)-8; n += 8 {
 		x := binary.LittleEndian.Uint64(rest[n:])
 		y := x &^ high
-		z := y | eachByte*0x20
-		letter := (z + eachByte*(0x80-'a')) &^ (z + eachByte*(0x7f-'z'))
-		digit := (y + eachByte*(0x80-'0')) &^ (y + eachByte*(0x7f-'9'))
-		hyphen := ^((y ^ eachByte*'-') + eachByte*0x7f)
+		z := y | swarOnes*0x20
+		letter := (z + swarOnes*(0x80-'a')) &^ (z + swarOnes*(0x7f-'z'))
+		digit := (y + swarOnes*(0x80-'0')) &^ (y + swarOnes*(0x7f-'9'))
+		hyphen := ^((y ^ swarOnes*'-') + swarOnes*0x7f)
 		if m := ^(letter | digit | hyphen) | x; m&high != 0 {
 			return i + n + bits.TrailingZeros64(m&high)>>3
 		}

@@ -6,9 +6,8 @@ import (
 	"testing"
 )
 
-// TestSkips compares the searches in steps of eight bytes with the plain
-// definition, for every byte in every place.
-func TestSkips(t *testing.T) {
+// The eight-byte scans agree with the bytewise definition for every byte at every position.
+func TestWordScansMatchBytewise(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name string
@@ -25,7 +24,7 @@ func TestSkips(t *testing.T) {
 			for place := range fill {
 				b := []byte(fill)
 				b[place] = byte(c)
-				if place > 0 && c&1 == 0 { // from which a sum may carry
+				if place > 0 && c&1 == 0 { // a neighbor that can cause a carry
 					b[place-1] = 0xff
 				}
 				want := slices.IndexFunc(b, func(c byte) bool { return tt.stop(c) })
@@ -48,12 +47,12 @@ func TestNameClass(t *testing.T) {
 	const odd = "!#$%&'*+.^`|~"
 	for c := range 256 {
 		b := byte(c)
-		want := uint8(nameForeign)
+		want := uint8(nameNonToken)
 		switch {
 		case b <= ' ' || b == 0x7f:
 			want = nameForbidden
 		case b == ':':
-			want = nameEnd
+			want = nameColon
 		case b == '_':
 			want = nameUnderscore
 		case b == '-' || '0' <= b && b <= '9' || 'a' <= b && b <= 'z' || 'A' <= b && b <= 'Z':

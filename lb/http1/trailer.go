@@ -9,25 +9,25 @@ import (
 // trailerReader collects the trailer section of a chunked body (RFC 9112,
 // 7.1.2) and parses it when it is complete.
 type trailerReader struct {
-	head *request.Head
-	own  request.Head // where the caller wants no trailers
-	lim  *Limits
-	line int // where the line being read begins in the head's buffer
-	done bool
+	header    *request.Header
+	scratch   request.Header // used if the caller does not want the trailers
+	lim       *Limits
+	lineStart int // offset of the current line in header.Buf
+	done      bool
 }
 
-// reset begins a section; memory of the one before is used again.
-func (t *trailerReader) reset(head *request.Head, lim *Limits) {
-	t.head, t.lim, t.line, t.done = head, lim, 0, false
-	if t.head == nil {
-		t.head = &t.own
+// reset starts a new trailer section, reusing the buffer.
+func (t *trailerReader) reset(head *request.Header, lim *Limits) {
+	t.header, t.lim, t.lineStart, t.done = head, lim, 0, false
+	if t.header == nil {
+		t.header = &t.scratch
 	}
-	t.head.Reset(t.head.Buf[:0])
+	t.header.Reset(t.header.Buf[:0])
 }
 
-// next takes bytes and returns how many of them belong to the section.
+// next consumes trailer bytes from src and returns how many it used.
 func (t *trailerReader) next(src []byte) (used int, err error) {
-	if len(t.head.Buf) == 0 && bytes.HasPrefix(src, []byte("\r\n")) { // nothing: no memory is needed
+	if len(t.header.Buf) == 0 && bytes.HasPrefix(src, []byte("\r\n")) { // no trailers: avoid allocating
 		t.done = true
 		return 2, nil
 	}
@@ -36,14 +36,14 @@ func (t *trailerReader) next(src []byte) (used int, err error) {
 		if i := bytes.IndexByte(line, '\n'); i >= 0 {
 			line = line[:i+1]
 		}
-		h := t.head
+		h := t.header
 		if t.lim.TotalSize > 0 && len(h.Buf)+len(line) > t.lim.TotalSize {
 			return used, ErrTooLarge
 		}
 		h.Buf = append(h.Buf, line...)
 		used += len(line)
 		if line[len(line)-1] == '\n' {
-			if err := t.lineDone(); err != nil {
+			if err := t.endLine(); err != nil {
 				return used, err
 			}
 		}
@@ -51,27 +51,27 @@ func (t *trailerReader) next(src []byte) (used int, err error) {
 	return used, nil
 }
 
-// lineDone looks at a complete line; the empty one ends the section.
-func (t *trailerReader) lineDone() error {
-	h := t.head
-	line := h.Buf[t.line:]
-	t.line = len(h.Buf)
+// endLine handles a complete line. An empty line ends the section.
+func (t *trailerReader) endLine() error {
+	h := t.header
+	line := h.Buf[t.lineStart:]
+	t.lineStart = len(h.Buf)
 	if len(line) > 2 {
 		return nil
 	}
 	if string(line) != "\r\n" {
 		return ErrTrailer
 	}
-	fields := fieldReader{head: h, lim: t.lim, section: trailerPart}
+	fields := fieldReader{header: h, lim: t.lim, section: trailerSection}
 	switch fields.read() {
-	case faultNone:
-	case faultLong, faultLarge, faultMany:
+	case parseOK:
+	case parseLineTooLong, parseHeaderTooLarge, parseTooManyFields:
 		return ErrTooLarge
 	default:
 		return ErrTrailer
 	}
 	for i := range h.Fields {
-		h.Fields[i].Skip = !h.Fields[i].ID.MayTrail()
+		h.Fields[i].Skip = !h.Fields[i].ID.AllowedInTrailer()
 	}
 	t.done = true
 	return nil

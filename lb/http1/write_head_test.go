@@ -8,99 +8,98 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-func TestAppendReplyHead(t *testing.T) {
+func TestAppendResponseHeader(t *testing.T) {
 	t.Parallel()
-	own := HeadOptions{Server: []byte("weir"), Date: []byte("Thu, 01 Jan 1970 00:00:00 GMT"), KeepAlive: true}
-	bare := HeadOptions{}
-	chunked := HeadOptions{Chunked: true, KeepAlive: true, KeepAliveValue: []byte("timeout=5")}
+	own := HeaderOptions{Server: []byte("weir"), Date: []byte("Thu, 01 Jan 1970 00:00:00 GMT"), KeepAlive: true}
+	bare := HeaderOptions{}
+	chunked := HeaderOptions{Chunked: true, KeepAlive: true, KeepAliveValue: []byte("timeout=5")}
 	const names = "Server: weir|Date: Thu, 01 Jan 1970 00:00:00 GMT|"
 	tests := []struct {
 		name     string
-		reply    request.Reply
+		response request.Response
 		upstream string // the fields of Reply.Head
-		options  *HeadOptions
+		options  *HeaderOptions
 		want     string
 	}{
-		{"weir's own", request.Reply{Status: 404, Length: 5, ContentType: []byte("text/html")}, "", &own,
+		{"weir's own", request.Response{Status: 404, Length: 5, ContentType: []byte("text/html")}, "", &own,
 			"404 Not Found|" + names + "Content-Type: text/html|Content-Length: 5|Connection: keep-alive||"},
-		{"a file", request.Reply{Status: 200, Length: 5, ContentType: []byte("a/b"), LastModified: time.Unix(1e9, 0), ETag: []byte(`"e"`), Ranges: true}, "", &bare,
+		{"a file", request.Response{Status: 200, Length: 5, ContentType: []byte("a/b"), LastModified: time.Unix(1e9, 0), ETag: []byte(`"e"`), AcceptRanges: true}, "", &bare,
 			"200 OK|Content-Type: a/b|Content-Length: 5|Last-Modified: Sun, 09 Sep 2001 01:46:40 GMT|Connection: close|ETag: \"e\"|Accept-Ranges: bytes||"},
-		{"redirect", request.Reply{Status: 302, Length: 0, Location: []byte("/x")}, "", &bare,
+		{"redirect", request.Response{Status: 302, Length: 0, Location: []byte("/x")}, "", &bare,
 			"302 Moved Temporarily|Content-Length: 0|Location: /x|Connection: close||"},
-		{"chunked", request.Reply{Status: 200, Length: -1}, "", &chunked,
+		{"chunked", request.Response{Status: 200, Length: -1}, "", &chunked,
 			"200 OK|Transfer-Encoding: chunked|Connection: keep-alive|Keep-Alive: timeout=5||"},
-		{"chunked in spite of a length", request.Reply{Status: 200, Length: 5}, "Content-Length: 5|A: b|", &chunked,
+		{"chunked in spite of a length", request.Response{Status: 200, Length: 5}, "Content-Length: 5|A: b|", &chunked,
 			"200 OK|Transfer-Encoding: chunked|Connection: keep-alive|Keep-Alive: timeout=5|A: b||"},
-		{"until close", request.Reply{Status: 200, Length: -1}, "Content-Length: 5|", &bare, "200 OK|Connection: close||"},
-		{"204 has no length", request.Reply{Status: 204, Length: 0}, "Content-Length: 0|", &bare, "204 No Content|Connection: close||"},
-		{"code without reason", request.Reply{Status: 418, Length: 0}, "", &bare, "418 |Content-Length: 0|Connection: close||"},
-		{"reason of an upstream", request.Reply{Status: 200, Reason: []byte("Fine"), Length: 0}, "", &bare, "200 Fine|Content-Length: 0|Connection: close||"},
-		{"empty reason of an upstream", request.Reply{Status: 200, Reason: []byte(""), Length: 0}, "", &bare, "200 |Content-Length: 0|Connection: close||"},
-		{"upstream's fields stay in one run", request.Reply{Status: 200, Length: 5}, "A: b|Content-Length: 5|ETag: x|", &bare,
+		{"until close", request.Response{Status: 200, Length: -1}, "Content-Length: 5|", &bare, "200 OK|Connection: close||"},
+		{"204 has no length", request.Response{Status: 204, Length: 0}, "Content-Length: 0|", &bare, "204 No Content|Connection: close||"},
+		{"code without reason", request.Response{Status: 418, Length: 0}, "", &bare, "418 |Content-Length: 0|Connection: close||"},
+		{"reason of an upstream", request.Response{Status: 200, Reason: []byte("Fine"), Length: 0}, "", &bare, "200 Fine|Content-Length: 0|Connection: close||"},
+		{"empty reason of an upstream", request.Response{Status: 200, Reason: []byte(""), Length: 0}, "", &bare, "200 |Content-Length: 0|Connection: close||"},
+		{"upstream's fields stay in one run", request.Response{Status: 200, Length: 5}, "A: b|Content-Length: 5|ETag: x|", &bare,
 			"200 OK|Connection: close|A: b|Content-Length: 5|ETag: x||"},
-		{"nothing is doubled", request.Reply{Status: 200, Length: 5, ContentType: []byte("own"), ETag: []byte("own"), Location: []byte("own"), LastModified: time.Unix(0, 0), Ranges: true},
+		{"nothing is doubled", request.Response{Status: 200, Length: 5, ContentType: []byte("own"), ETag: []byte("own"), Location: []byte("own"), LastModified: time.Unix(0, 0), AcceptRanges: true},
 			"Server: s|Date: d|Content-Type: c|Last-Modified: l|Location: o|ETag: e|Accept-Ranges: a|", &own,
 			"200 OK|Content-Length: 5|Connection: keep-alive|Server: s|Date: d|Content-Type: c|Last-Modified: l|Location: o|ETag: e|Accept-Ranges: a||"},
-		{"a length that is another", request.Reply{Status: 200, Length: 5}, "Content-Length: 6|A: b|", &bare, "200 OK|Content-Length: 5|Connection: close|A: b||"},
-		{"a length that is doubled", request.Reply{Status: 200, Length: 5}, "Content-Length: 5|Content-Length: 6|", &bare, "200 OK|Content-Length: 5|Connection: close||"},
-		{"framing is weir's", request.Reply{Status: 200, Length: 0}, "Connection: x|Keep-Alive: y|Transfer-Encoding: chunked|Upgrade: h2c|", &own,
+		{"a length that is another", request.Response{Status: 200, Length: 5}, "Content-Length: 6|A: b|", &bare, "200 OK|Content-Length: 5|Connection: close|A: b||"},
+		{"a length that is doubled", request.Response{Status: 200, Length: 5}, "Content-Length: 5|Content-Length: 6|", &bare, "200 OK|Content-Length: 5|Connection: close||"},
+		{"framing is weir's", request.Response{Status: 200, Length: 0}, "Connection: x|Keep-Alive: y|Transfer-Encoding: chunked|Upgrade: h2c|", &own,
 			"200 OK|" + names + "Content-Length: 0|Connection: keep-alive||"},
-		{"upgrade", request.Reply{Status: 101, Length: -1}, "Upgrade: websocket|Connection: Upgrade|A: b|", &bare,
+		{"upgrade", request.Response{Status: 101, Length: -1}, "Upgrade: websocket|Connection: Upgrade|A: b|", &bare,
 			"101 Switching Protocols|Connection: upgrade|Upgrade: websocket|A: b||"},
-		{"added fields", request.Reply{Status: 200, Length: 0, Added: []request.AddedField{{Name: "X", Value: []byte("y")}, {Name: "X", Value: []byte("z")}}}, "", &bare,
+		{"added fields", request.Response{Status: 200, Length: 0, AddedHeaders: []request.AddedHeader{{Name: "X", Value: []byte("y")}, {Name: "X", Value: []byte("z")}}}, "", &bare,
 			"200 OK|Content-Length: 0|Connection: close|X: y|X: z||"},
-		{"values cannot break out", request.Reply{Status: 200, Reason: []byte("O\r\nK"), Length: 0, Location: []byte("/\r\nSet-Cookie: a=b"), ContentType: []byte("a\x00b\n"),
-			Added: []request.AddedField{{Name: "X: y\r\nZ", Value: []byte("\r\n\r\n<html>")}}}, "", &bare,
+		{"values cannot break out", request.Response{Status: 200, Reason: []byte("O\r\nK"), Length: 0, Location: []byte("/\r\nSet-Cookie: a=b"), ContentType: []byte("a\x00b\n"),
+			AddedHeaders: []request.AddedHeader{{Name: "X: y\r\nZ", Value: []byte("\r\n\r\n<html>")}}}, "", &bare,
 			"200 O  K|Content-Type: a b |Content-Length: 0|Location: /  Set-Cookie: a=b|Connection: close|X--y--Z:     <html>||"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			r := request.Request{Reply: tt.reply}
+			r := request.Request{Response: tt.response}
 			if tt.upstream != "" {
-				var line ReplyLine
-				r.Reply.Head = new(request.Head)
-				if _, err := ParseReply(r.Reply.Head, &line, []byte(crlf("HTTP/1.1 200 OK|"+tt.upstream+"|")), nginxLimits()); err != nil {
+				var line StatusLine
+				r.Response.Header = new(request.Header)
+				if _, err := ParseResponse(r.Response.Header, &line, []byte(crlf("HTTP/1.1 200 OK|"+tt.upstream+"|")), nginxLimits()); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if got := string(AppendReplyHead(nil, &r, tt.options)); got != crlf("HTTP/1.1 "+tt.want) {
+			if got := string(AppendResponseHeader(nil, &r, tt.options)); got != crlf("HTTP/1.1 "+tt.want) {
 				t.Errorf("got\n%s", strings.ReplaceAll(got, "\r\n", "|"))
 			}
 		})
 	}
 }
 
-// TestUpgradeAfterHopByHop: the fields for one connection are skipped before a
-// reply is written, but a 101 says what is spoken from then on.
+// A 101 response keeps its Upgrade header, even though hop-by-hop headers were skipped.
 func TestUpgradeAfterHopByHop(t *testing.T) {
 	t.Parallel()
-	var h request.Head
-	var line ReplyLine
+	var h request.Header
+	var line StatusLine
 	in := crlf("HTTP/1.1 101 Switching Protocols|Upgrade: websocket|Connection: Upgrade|A: b||")
-	if _, err := ParseReply(&h, &line, []byte(in), nginxLimits()); err != nil {
+	if _, err := ParseResponse(&h, &line, []byte(in), nginxLimits()); err != nil {
 		t.Fatal(err)
 	}
 	SkipHopByHop(&h)
-	r := request.Request{Reply: request.Reply{Status: 101, Length: -1, Head: &h}}
+	r := request.Request{Response: request.Response{Status: 101, Length: -1, Header: &h}}
 	want := crlf("HTTP/1.1 101 Switching Protocols|Connection: upgrade|Upgrade: websocket|A: b||")
-	if got := string(AppendReplyHead(nil, &r, &HeadOptions{})); got != want {
+	if got := string(AppendResponseHeader(nil, &r, &HeaderOptions{})); got != want {
 		t.Errorf("got %q", got)
 	}
 }
 
-func TestAppendInterimHead(t *testing.T) {
+func TestAppendInterimHeader(t *testing.T) {
 	t.Parallel()
-	if got := string(AppendInterimHead(nil, 100, nil)); got != "HTTP/1.1 100 Continue\r\n\r\n" {
+	if got := string(AppendInterimHeader(nil, 100, nil)); got != "HTTP/1.1 100 Continue\r\n\r\n" {
 		t.Errorf("got %q", got)
 	}
-	var h request.Head
-	var line ReplyLine
+	var h request.Header
+	var line StatusLine
 	in := crlf("HTTP/1.1 103 Early Hints|Link: </a>|Connection: x|x: y|Content-Length: 5||")
-	if _, err := ParseReply(&h, &line, []byte(in), nginxLimits()); err != nil {
+	if _, err := ParseResponse(&h, &line, []byte(in), nginxLimits()); err != nil {
 		t.Fatal(err)
 	}
-	if got := string(AppendInterimHead(nil, 103, &h)); got != crlf("HTTP/1.1 103 Early Hints|Link: </a>||") {
+	if got := string(AppendInterimHeader(nil, 103, &h)); got != crlf("HTTP/1.1 103 Early Hints|Link: </a>||") {
 		t.Errorf("got %q", got)
 	}
 }

@@ -8,179 +8,170 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Transport carries the bytes of a client's connection to the peer. Only one
-// goroutine at a time is in Offer or Write.
+// A Transport carries a Client's output to the peer. Only one goroutine at a time calls TryWrite or Write.
 type Transport interface {
-	// Offer sends what can be sent of p without waiting, and returns how much
-	// was taken.
-	Offer(p []byte) (n int, err error)
-	// Pending tells whether bytes that Offer took still wait for room.
+	// TryWrite writes as much of p as it can without blocking and returns the number of bytes accepted.
+	TryWrite(p []byte) (n int, err error)
+	// Pending reports whether bytes accepted by TryWrite are still unsent.
 	Pending() bool
-	// Write sends those bytes and all of p; it may wait.
+	// Write sends any pending bytes and all of p. It may block.
 	Write(p []byte) (int, error)
-	// Shutdown ends both directions, so that whoever reads sees the end. It
-	// may be called from any goroutine.
+	// Shutdown shuts down both directions, so the reader sees EOF. It may be called from any goroutine.
 	Shutdown()
 }
 
-// ClientLimits bounds the use of a connection to an upstream.
+// ClientLimits limits the reuse of an upstream connection.
 type ClientLimits struct {
-	Requests int           // over one connection; 0: no limit
-	Time     time.Duration // from its beginning; 0: no limit
-	Once     bool          // it ends when no exchange runs
+	MaxRequests   int           // per connection; 0 means no limit
+	MaxLifetime   time.Duration // 0 means no limit
+	CloseWhenIdle bool          // close as soon as no stream is active
 }
 
 const (
-	// mostStreams is how many exchanges run over one connection at most, even
-	// where the peer allows more: another connection is better then than another
-	// exchange behind the same reader.
-	mostStreams = 128
-	// firstStreams is how many run before the peer has told what it allows; it
-	// should allow as many (RFC 9113, 6.5.2).
-	firstStreams = 100
-	// clientWindow is how many bytes of one reply may wait to be passed on.
+	// maxClientStreams caps the concurrent streams per connection, even if the peer allows more. Beyond that, a new
+	// connection is better than more load on one reader.
+	maxClientStreams = 128
+	// initialMaxStreams is the limit assumed until the peer's SETTINGS arrive. It is the recommended minimum (RFC 9113,
+	// 6.5.2).
+	initialMaxStreams = 100
+	// clientWindow is the stream receive window: the most that is buffered per response.
 	clientWindow = 256 << 10
-	// clientTableSize bounds the memory for the peer's compressed fields; it is
-	// the size that needs no SETTINGS.
+	// clientTableSize is the size of the HPACK decoder's table. It is the default, so it needs no SETTINGS entry.
 	clientTableSize = 4096
-	// lastStream leaves room below the largest number of a stream.
-	lastStream = maxStream - 1024
+	// clientStreamIDLimit leaves a margin below the largest stream ID.
+	clientStreamIDLimit = maxStreamID - 1024
 )
 
-// Client is one connection to an upstream, over which many exchanges run, each
-// on a ClientStream. Receive belongs to the goroutine that reads from the
-// connection; everything else may be called from any goroutine.
+// A Client is one multiplexed connection to an upstream; each request uses a ClientStream. Only the reading goroutine
+// may call Receive. All other methods are safe for concurrent use.
 type Client struct {
 	transport Transport
-	born      int64 // wire.Now
+	createdAt int64 // wire.Now
 
-	mu      sync.Mutex
-	out     []byte // frames that wait to be written
-	spare   []byte // the buffer that is not in use
-	writing bool   // a goroutine is writing
-	encoder Encoder
-	peer    Settings
-	window  SendWindow
-	// received is the window of the whole connection, which is never the
-	// narrow one.
-	received RecvWindow
-	scratch  []byte // names in lower case
+	mu         sync.Mutex
+	out        []byte // frames queued for writing
+	spare      []byte // the second output buffer, while unused
+	writing    bool   // a goroutine is writing
+	encoder    Encoder
+	peer       Settings
+	sendWindow SendWindow
+	// recvWindow is the connection-level window. It is never the bottleneck.
+	recvWindow RecvWindow
+	scratch    []byte // for lower-casing header names
 
-	table  [mostStreams]*ClientStream // by number, see find
-	first  *ClientStream              // of all that are open
-	unused *ClientStream              // those that were, to be used again
-	active int                        // open or promised by Reserve
-	begun  int                        // exchanges so far, promised ones included
-	nextID uint32
-	since  int64 // wire.Now, no exchange since then
-	heard  int64 // wire.Now of the last bytes received
+	table       [maxClientStreams]*ClientStream // hash table by stream ID; see findStream
+	streams     *ClientStream                   // list of open streams
+	freeStreams *ClientStream                   // free list
+	active      int                             // streams open or reserved
+	requests    int                             // total requests, including reserved ones
+	nextID      uint32
+	idleSince   int64 // wire.Now when the last stream ended
+	lastReadAt  int64 // wire.Now when data last arrived
 
-	once    bool  // it ends when no exchange runs
-	closing bool  // no further exchange may begin
-	parted  bool  // the peer was told that the connection ends
-	broken  error // nothing can be sent any more, and why
-	ended   error // the connection is over, and why
+	closeWhenIdle bool // close as soon as no stream is active
+	closing       bool // no new streams are allowed
+	sentGoAway    bool
+	writeErr      error // set once writing has failed
+	closeErr      error // set once the connection has ended
 
 	receiver receiver
 }
 
-// NewClient returns the client of a new connection. What HTTP/2 begins with
-// leaves together with the first request.
+// NewClient returns a client for a new connection. The connection preface is sent with the first request.
 func NewClient(t Transport) *Client {
 	c := &Client{
-		transport: t, born: wire.Now(), peer: DefaultSettings(), nextID: 1,
-		window: NewSendWindow(DefaultSettings().InitialWindow), received: NewRecvWindow(maxWindow),
+		transport: t, createdAt: wire.Now(), peer: DefaultSettings(), nextID: 1,
+		sendWindow: NewSendWindow(DefaultSettings().InitialWindow), recvWindow: NewRecvWindow(maxWindow),
 	}
-	c.since, c.heard = c.born, c.born
+	c.idleSince, c.lastReadAt = c.createdAt, c.createdAt
 	c.receiver.init(c)
 	c.out = append(c.out, Preface...)
 	c.out = AppendSettings(c.out,
 		Setting{SettingEnablePush, 0},
 		Setting{SettingInitialWindowSize, clientWindow})
-	// What waits is bounded by the windows of the exchanges; that of the
-	// connection would only let one of them hold up the others.
+	// The stream windows already bound buffering. A small connection window would only let one stream block the others.
 	c.out = AppendWindowUpdate(c.out, 0, maxWindow-DefaultSettings().InitialWindow)
 	return c
 }
 
-// Reserve promises room for one exchange, which must be followed by Begin of a
-// stream or by Unreserve; false where there is none.
+// Reserve reserves a stream slot and reports whether one was available. On success the caller must call Open or
+// Unreserve.
 func (c *Client) Reserve(now int64, limits *ClientLimits) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case c.closing || c.ended != nil:
+	case c.closing || c.closeErr != nil:
 		return false
-	case limits.Requests > 0 && c.begun >= limits.Requests, c.nextID > lastStream,
-		limits.Time > 0 && now-c.born >= int64(limits.Time):
+	case limits.MaxRequests > 0 && c.requests >= limits.MaxRequests, c.nextID > clientStreamIDLimit,
+		limits.MaxLifetime > 0 && now-c.createdAt >= int64(limits.MaxLifetime):
 		c.closing = true
-		c.finish()
+		c.closeIfDone()
 		return false
-	case uint32(c.active) >= c.room():
+	case uint32(c.active) >= c.maxStreamsLocked():
 		return false
 	}
 	c.active++
-	c.begun++
-	c.once = limits.Once
+	c.requests++
+	c.closeWhenIdle = limits.CloseWhenIdle
 	return true
 }
 
-// Room is how many exchanges the peer lets run at a time.
-func (c *Client) Room() int {
+// MaxStreams returns the maximum number of concurrent streams.
+func (c *Client) MaxStreams() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return int(c.room())
+	return int(c.maxStreamsLocked())
 }
 
-// room is Room with c.mu held.
-func (c *Client) room() uint32 {
-	if !c.receiver.begun {
-		return firstStreams
+// maxStreamsLocked is MaxStreams with c.mu held.
+func (c *Client) maxStreamsLocked() uint32 {
+	if !c.receiver.sawSettings {
+		return initialMaxStreams
 	}
-	return min(mostStreams, c.peer.MaxStreams)
+	return min(maxClientStreams, c.peer.MaxStreams)
 }
 
-// Unreserve takes a Reserve back.
+// Unreserve cancels a reservation.
 func (c *Client) Unreserve() {
 	c.mu.Lock()
-	c.leave()
-	c.finish()
+	c.releaseSlot()
+	c.closeIfDone()
 	c.mu.Unlock()
 }
 
-// leave ends the use of the connection by one exchange; c.mu is held.
-func (c *Client) leave() {
+// releaseSlot releases one stream slot. c.mu must be held.
+func (c *Client) releaseSlot() {
 	if c.active--; c.active == 0 {
-		c.since = wire.Now()
-		c.closing = c.closing || c.once
+		c.idleSince = wire.Now()
+		c.closing = c.closing || c.closeWhenIdle
 	}
 }
 
-// finish ends a connection that is of no use any more; c.mu is held.
-func (c *Client) finish() {
+// closeIfDone shuts down a closing connection once it has no streams or output left. c.mu must be held.
+func (c *Client) closeIfDone() {
 	if !c.closing || c.active > 0 || c.writing || len(c.out) > 0 {
 		return
 	}
-	if c.broken == nil && c.ended == nil && !c.parted {
-		c.parted = true
-		_, _ = c.transport.Offer(AppendGoAway(nil, 0, NoError)) // a courtesy, before an end in any case
+	if c.writeErr == nil && c.closeErr == nil && !c.sentGoAway {
+		c.sentGoAway = true
+		_, _ = c.transport.TryWrite(AppendGoAway(nil, 0, NoError)) // best effort: the connection closes anyway
 	}
 	c.transport.Shutdown()
 }
 
-// Retire lets no further exchange begin; the connection ends with the last one.
-func (c *Client) Retire() {
+// StopReuse prevents new streams. The connection closes when the last stream ends.
+func (c *Client) StopReuse() {
 	c.mu.Lock()
 	c.closing = true
-	c.finish()
+	c.closeIfDone()
 	c.mu.Unlock()
 }
 
-// Idle tells since when (wire.Now) no exchange runs; ok is false while one does.
-func (c *Client) Idle() (since int64, ok bool) {
+// IdleSince returns the time (wire.Now) at which the connection became idle. ok is false while a stream is active.
+func (c *Client) IdleSince() (since int64, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.since, c.active == 0
+	return c.idleSince, c.active == 0
 }
 
 // Trim frees memory that an idle connection does not need.
@@ -195,67 +186,65 @@ func (c *Client) Trim() {
 	if len(c.out) == 0 {
 		c.out = nil
 	}
-	c.spare, c.unused = nil, nil
+	c.spare, c.freeStreams = nil, nil
 }
 
-// End ends all exchanges because the connection has ended. err is io.EOF, an
-// error of the connection, or what Receive returned. Bytes that could not be
-// sent are lost.
-func (c *Client) End(err error) {
+// CloseWithError fails all streams after the connection has ended. err is io.EOF, an I/O error or the error from
+// Receive. Unsent data is discarded.
+func (c *Client) CloseWithError(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ended != nil {
+	if c.closeErr != nil {
 		return
 	}
-	c.closing, c.ended = true, err
-	for s := c.first; s != nil; s = s.next {
-		s.fail(c.failure(err))
+	c.closing, c.closeErr = true, err
+	for s := c.streams; s != nil; s = s.next {
+		s.fail(c.connFailure(err))
 	}
 	c.out = nil
 }
 
-// failure is what the end of the connection means for an exchange.
-func (c *Client) failure(err error) *Failure {
-	if broken, ok := errors.AsType[*ConnError](err); ok {
-		return &Failure{Reason: "upstream sent invalid HTTP/2: " + broken.Error(), Malformed: true, Cause: err}
+// connFailure converts a connection-level error to a stream's Failure.
+func (c *Client) connFailure(err error) *Failure {
+	if connErr, ok := errors.AsType[*ConnError](err); ok {
+		return &Failure{Reason: "upstream sent invalid HTTP/2: " + connErr.Error(), Malformed: true, Cause: err}
 	}
 	return &Failure{Reason: "upstream connection ended", Cause: err}
 }
 
-// find returns the stream of a number, nil if it is not open.
-func (c *Client) find(id uint32) *ClientStream {
-	s := c.table[id/2%mostStreams]
+// findStream returns the open stream with the given ID, or nil.
+func (c *Client) findStream(id uint32) *ClientStream {
+	s := c.table[id/2%maxClientStreams]
 	for s != nil && s.id != id {
-		s = s.chain
+		s = s.hashNext
 	}
 	return s
 }
 
-// enter puts a stream into the table and the list.
-func (c *Client) enter(s *ClientStream) {
-	slot := &c.table[s.id/2%mostStreams]
-	s.chain, *slot = *slot, s
-	s.prev, s.next = nil, c.first
-	if c.first != nil {
-		c.first.prev = s
+// addStream adds s to the hash table and the stream list.
+func (c *Client) addStream(s *ClientStream) {
+	slot := &c.table[s.id/2%maxClientStreams]
+	s.hashNext, *slot = *slot, s
+	s.prev, s.next = nil, c.streams
+	if c.streams != nil {
+		c.streams.prev = s
 	}
-	c.first = s
+	c.streams = s
 }
 
-// remove takes it out.
-func (c *Client) remove(s *ClientStream) {
-	at := &c.table[s.id/2%mostStreams]
+func (c *Client) removeStream(s *ClientStream) {
+	at := &c.table[s.id/2%maxClientStreams]
 	for *at != s {
-		at = &(*at).chain
+		at = &(*at).hashNext
 	}
-	*at = s.chain
+	*at = s.hashNext
 	if s.prev != nil {
 		s.prev.next = s.next
 	} else {
-		c.first = s.next
+		c.streams = s.next
 	}
 	if s.next != nil {
 		s.next.prev = s.prev
 	}
-	s.chain, s.prev, s.next = nil, nil, nil
+	s.hashNext, s.prev, s.next = nil, nil, nil
 }

@@ -9,21 +9,20 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// TestClientAllocations: an exchange whose fields both sides know allocates
-// nothing.
+// A request whose headers are in both HPACK tables does not allocate.
 func TestClientAllocations(t *testing.T) {
-	f := newFar(t, "")
+	f := newFakeServer(t, "")
 	head := []byte("GET /path HTTP/1.1\r\nHost: h\r\nUser-Agent: a\r\nX-Forwarded-For: 10.0.0.1\r\n\r\n")
 	status := f.frame("headers 1 :status=200")
 	body := f.frame("data 1 end hello")
 	limits := &ClientLimits{}
-	var h request.Head
+	var h request.Header
 	buf := make([]byte, 0, 4096)
 	exchange := func() {
 		if !f.c.Reserve(wire.Now(), limits) {
 			t.Fatal("no room")
 		}
-		s, _, err := f.c.Open(&Opening{Head: head, End: true})
+		s, _, err := f.c.Open(&ClientRequest{Header: head, End: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -36,7 +35,7 @@ func TestClientAllocations(t *testing.T) {
 		if err := s.Wait(); err != nil {
 			t.Fatal(err)
 		}
-		if status, err := s.Head(&h, buf); status != 200 || err != nil {
+		if status, err := s.ResponseHeader(&h, buf); status != 200 || err != nil {
 			t.Fatal(status, err)
 		}
 		if p, done, err := s.Next(); string(p) != "hello" || !done || err != nil {

@@ -2,47 +2,45 @@ package http2
 
 import "sync"
 
-// The sizes of buffers in which a reply's body waits to be passed on. What is
-// smaller belongs to the stream; larger ones are shared by all.
+// Sizes of response body buffers. A small buffer belongs to its stream; the larger ones are pooled.
 const (
-	ownBody    = 16 << 10
-	middleBody = 64 << 10
-	largeBody  = clientWindow // more never waits
+	smallBodySize  = 16 << 10
+	mediumBodySize = 64 << 10
+	largeBodySize  = clientWindow // flow control allows no more
 )
 
 var (
-	middleBodies = sync.Pool{New: func() any { return new([middleBody]byte) }}
-	largeBodies  = sync.Pool{New: func() any { return new([largeBody]byte) }}
+	mediumBodyPool = sync.Pool{New: func() any { return new([mediumBodySize]byte) }}
+	largeBodyPool  = sync.Pool{New: func() any { return new([largeBodySize]byte) }}
 )
 
-// withRoom returns buf, or a larger buffer with the same bytes, that has room
-// for n bytes more.
-func withRoom(buf []byte, n int) []byte {
+// growBodyBuffer returns buf, or a larger pooled copy of it, for appending n more bytes.
+func growBodyBuffer(buf []byte, n int) []byte {
 	need := len(buf) + n
 	var larger []byte
 	switch {
-	case need <= cap(buf), need <= ownBody, need > largeBody:
-		return buf // append sees to it
-	case need <= middleBody:
-		larger = middleBodies.Get().(*[middleBody]byte)[:0]
+	case need <= cap(buf), need <= smallBodySize, need > largeBodySize:
+		return buf // append grows it if necessary
+	case need <= mediumBodySize:
+		larger = mediumBodyPool.Get().(*[mediumBodySize]byte)[:0]
 	default:
-		larger = largeBodies.Get().(*[largeBody]byte)[:0]
+		larger = largeBodyPool.Get().(*[largeBodySize]byte)[:0]
 	}
 	larger = append(larger, buf...)
-	release(buf)
+	releaseBodyBuffer(buf)
 	return larger
 }
 
-// release gives a buffer back; what is the stream's own is returned, for its
-// next use.
-func release(buf []byte) []byte {
+// releaseBodyBuffer returns a pooled buffer to its pool. A small buffer is emptied and returned to the caller for
+// reuse.
+func releaseBodyBuffer(buf []byte) []byte {
 	switch cap(buf) {
-	case middleBody:
-		middleBodies.Put((*[middleBody]byte)(buf[:middleBody]))
-	case largeBody:
-		largeBodies.Put((*[largeBody]byte)(buf[:largeBody]))
+	case mediumBodySize:
+		mediumBodyPool.Put((*[mediumBodySize]byte)(buf[:mediumBodySize]))
+	case largeBodySize:
+		largeBodyPool.Put((*[largeBodySize]byte)(buf[:largeBodySize]))
 	default:
-		if cap(buf) <= ownBody {
+		if cap(buf) <= smallBodySize {
 			return buf[:0]
 		}
 	}

@@ -8,11 +8,10 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// FuzzClient gives a client with open exchanges any bytes, in two pieces: it
-// must not fail, never hold more than its windows allow, and what it hands over
-// must be fit for HTTP/1.
+// FuzzClient feeds arbitrary bytes, in two chunks, to a client with open streams. It must not crash or buffer more than
+// its windows allow, and its output must be valid in HTTP/1.
 func FuzzClient(f *testing.F) {
-	peer := newFar(&testing.T{}, "-")
+	peer := newFakeServer(&testing.T{}, "-")
 	for _, frames := range [][]string{
 		{"settings", "headers 1 :status=200 a=b", "data 1 abc", "data 3 end x", "headers 1 end x=y"},
 		{"settings window=5 streams=1 frame=20000", "part 3 end :status=204", "continuation 3 a=b", "window 0 5", "window 1 6"},
@@ -29,14 +28,14 @@ func FuzzClient(f *testing.F) {
 	f.Add([]byte("\x00\x00\x00\x040\x00\x00\x00\x00\x00\x00\x06\x01\x04\x00\x00\x00\x01\x88@\x010\x010\x00\x00\x03\x000\x00\x00\x00\x01000"+
 		"\x00\x00\x01\x000\x00\x00\x00\x030\x00\x00\x05\x01\x05\x00\x00\x00\x01X\x00X\x010"), 0)
 	f.Fuzz(func(t *testing.T, in []byte, cut int) {
-		m := newMemory()
+		m := newMemTransport()
 		c := NewClient(m)
 		var streams []*ClientStream
 		for range 3 {
 			if !c.Reserve(wire.Now(), &ClientLimits{}) {
 				t.Fatal("no room")
 			}
-			s, _, err := c.Open(&Opening{Head: []byte("GET / HTTP/1.1\r\nHost: h\r\n\r\n"), Body: []byte("body")})
+			s, _, err := c.Open(&ClientRequest{Header: []byte("GET / HTTP/1.1\r\nHost: h\r\n\r\n"), Body: []byte("body")})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -48,27 +47,27 @@ func FuzzClient(f *testing.F) {
 			err = c.Receive(in[cut:])
 		}
 		if err != nil {
-			c.End(err)
+			c.CloseWithError(err)
 		}
 		for _, s := range streams {
 			drain(t, s)
 			s.Close()
 		}
-		if since, ok := c.Idle(); !ok || since == 0 {
+		if since, ok := c.IdleSince(); !ok || since == 0 {
 			t.Error("not idle after the last exchange")
 		}
 	})
 }
 
-// drain takes all that came for an exchange.
+// drain consumes everything that a stream has received.
 func drain(t *testing.T, s *ClientStream) {
-	var h request.Head
+	var h request.Header
 	for {
-		status, err := s.Head(&h, nil)
+		status, err := s.ResponseHeader(&h, nil)
 		if err != nil || status == 0 {
 			return
 		}
-		checkHead(t, &h)
+		checkHeader(t, &h)
 		if status >= 200 {
 			break
 		}
@@ -77,13 +76,13 @@ func drain(t *testing.T, s *ClientStream) {
 	for {
 		p, done, err := s.Next()
 		total += len(p)
-		if length := s.Length(); length >= 0 && int64(total) > length && !s.bodyless {
+		if length := s.ContentLength(); length >= 0 && int64(total) > length && !s.noBody {
 			t.Errorf("%d bytes of %d", total, length)
 		}
 		if done {
-			var trailers request.Head
+			var trailers request.Header
 			s.Trailers(&trailers, nil)
-			checkHead(t, &trailers)
+			checkHeader(t, &trailers)
 		}
 		if done || err != nil || len(p) == 0 {
 			return
@@ -91,11 +90,11 @@ func drain(t *testing.T, s *ClientStream) {
 	}
 }
 
-func checkHead(t *testing.T, h *request.Head) {
-	kept := 0 // some fields are no trailers, and are not passed on as such
+func checkHeader(t *testing.T, h *request.Header) {
+	kept := 0 // fields that are not allowed in trailers are not forwarded
 	for i := range h.Fields {
 		f := &h.Fields[i]
-		if !h.Skips(f) {
+		if !h.IsSkipped(f) {
 			kept++
 		}
 		if len(h.Name(f)) == 0 || bytes.ContainsAny(h.Name(f), " :\r\n\x00") || bytes.ContainsAny(h.Value(f), "\r\n\x00") {

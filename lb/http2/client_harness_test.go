@@ -16,19 +16,19 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// memory is a Transport that keeps what is sent.
-type memory struct {
+// memTransport is a Transport that records what is written.
+type memTransport struct {
 	mu   sync.Mutex
 	out  bytes.Buffer
-	full bool // takes nothing without waiting
+	full bool // non-blocking writes accept nothing
 	free chan struct{}
 	down bool
 	err  error
 }
 
-func newMemory() *memory { return &memory{free: make(chan struct{})} }
+func newMemTransport() *memTransport { return &memTransport{free: make(chan struct{})} }
 
-func (m *memory) Offer(p []byte) (int, error) {
+func (m *memTransport) TryWrite(p []byte) (int, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.full || m.err != nil {
@@ -37,9 +37,9 @@ func (m *memory) Offer(p []byte) (int, error) {
 	return m.out.Write(p)
 }
 
-func (m *memory) Pending() bool { return false }
+func (m *memTransport) Pending() bool { return false }
 
-func (m *memory) Write(p []byte) (int, error) {
+func (m *memTransport) Write(p []byte) (int, error) {
 	m.mu.Lock()
 	full := m.full
 	m.mu.Unlock()
@@ -54,54 +54,53 @@ func (m *memory) Write(p []byte) (int, error) {
 	return m.out.Write(p)
 }
 
-func (m *memory) Shutdown() {
+func (m *memTransport) Shutdown() {
 	m.mu.Lock()
 	m.down = true
 	m.mu.Unlock()
 }
 
-func (m *memory) isDown() bool {
+func (m *memTransport) isDown() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.down
 }
 
-// far is the peer of a client under test. It speaks and hears frames as words:
-// "headers 1 end :status=200 a=b", "data 1 hello", "rst 1 CANCEL".
-type far struct {
+// fakeServer is the peer of a client under test. It sends and reports frames as text: "headers 1 end :status=200 a=b",
+// "data 1 hello", "rst 1 CANCEL".
+type fakeServer struct {
 	t       *testing.T
 	c       *Client
-	m       *memory
+	m       *memTransport
 	enc     *hpack.Encoder
 	encoded bytes.Buffer
 	dec     *hpack.Decoder
 	fields  []string
 }
 
-// newFar connects a client to a peer whose SETTINGS have arrived.
-func newFar(t *testing.T, settings string) *far {
+// newFakeServer returns a server and its client, which has received the server's SETTINGS.
+func newFakeServer(t *testing.T, settings string) *fakeServer {
 	t.Helper()
-	f := &far{t: t, m: newMemory()}
+	f := &fakeServer{t: t, m: newMemTransport()}
 	f.enc = hpack.NewEncoder(&f.encoded)
 	f.dec = hpack.NewDecoder(4096, func(h hpack.HeaderField) { f.fields = append(f.fields, h.Name+"="+h.Value) })
 	f.c = NewClient(f.m)
 	if settings != "-" {
-		f.says(strings.TrimSpace("settings " + settings))
-		f.answered()
+		f.send(strings.TrimSpace("settings " + settings))
+		f.waitForWrites()
 	}
 	return f
 }
 
-// answered waits until what the reader had to answer was written, and forgets
-// it.
-func (f *far) answered() string {
+// waitForWrites waits until the client has written its queued frames, and consumes them.
+func (f *fakeServer) waitForWrites() string {
 	f.t.Helper()
 	for i := 0; ; i++ {
 		f.c.mu.Lock()
 		idle := !f.c.writing && len(f.c.out) == 0
 		f.c.mu.Unlock()
 		if idle {
-			return f.heard()
+			return f.received()
 		}
 		if i > 1e6 {
 			f.t.Fatal("nothing is written")
@@ -110,8 +109,8 @@ func (f *far) answered() string {
 	}
 }
 
-// says gives the client frames; the error is the client's.
-func (f *far) says(frames ...string) error {
+// send feeds frames to the client and returns the client's error.
+func (f *fakeServer) send(frames ...string) error {
 	f.t.Helper()
 	var wire []byte
 	for _, text := range frames {
@@ -129,8 +128,8 @@ func codeNamed(name string) ErrorCode {
 	return 0xff
 }
 
-// frame makes a frame of words.
-func (f *far) frame(text string) []byte {
+// frame encodes a frame from its text form.
+func (f *fakeServer) frame(text string) []byte {
 	f.t.Helper()
 	word := strings.Fields(text)
 	number := func(i int) uint64 {
@@ -161,7 +160,7 @@ func (f *far) frame(text string) []byte {
 	case "window":
 		return AppendWindowUpdate(nil, stream, int32(number(2)))
 	case "push":
-		return AppendFrameHead(nil, FrameHead{Type: FramePushPromise, Stream: stream})
+		return AppendFrameHeader(nil, FrameHeader{Type: FramePushPromise, Stream: stream})
 	case "data":
 		return f.data(stream, text)
 	case "headers", "part", "continuation":
@@ -171,7 +170,7 @@ func (f *far) frame(text string) []byte {
 	return nil
 }
 
-func (f *far) settings(word []string) []byte {
+func (f *fakeServer) settings(word []string) []byte {
 	ids := map[string]SettingID{"streams": SettingMaxConcurrentStreams, "window": SettingInitialWindowSize, "frame": SettingMaxFrameSize}
 	var list []Setting
 	for _, w := range word {
@@ -182,10 +181,10 @@ func (f *far) settings(word []string) []byte {
 	return AppendSettings(nil, list...)
 }
 
-// data is "data 1 [end] text", of which text may be "×N" bytes.
-func (f *far) data(stream uint32, text string) []byte {
+// data encodes "data 1 [end] text", where text may be "×N" for N bytes.
+func (f *fakeServer) data(stream uint32, text string) []byte {
 	rest := strings.SplitN(text, " ", 3)
-	h := FrameHead{Type: FrameData, Stream: stream}
+	h := FrameHeader{Type: FrameData, Stream: stream}
 	body := ""
 	if len(rest) > 2 {
 		body = rest[2]
@@ -198,12 +197,12 @@ func (f *far) data(stream uint32, text string) []byte {
 		body = strings.Repeat("x", n)
 	}
 	h.Length = len(body)
-	return append(AppendFrameHead(nil, h), body...)
+	return append(AppendFrameHeader(nil, h), body...)
 }
 
-// headers is "headers 1 [end] name=value …"; "part" lets a continuation follow.
-func (f *far) headers(stream uint32, word []string) []byte {
-	h := FrameHead{Type: FrameHeaders, Stream: stream, Flags: FlagEndHeaders}
+// headers encodes "headers 1 [end] name=value …". With "part", a CONTINUATION must follow.
+func (f *fakeServer) headers(stream uint32, word []string) []byte {
+	h := FrameHeader{Type: FrameHeaders, Stream: stream, Flags: FlagEndHeaders}
 	switch word[0] {
 	case "part":
 		h.Flags = 0
@@ -217,7 +216,7 @@ func (f *far) headers(stream uint32, word []string) []byte {
 			continue
 		}
 		name, value, _ := strings.Cut(w, "=")
-		if i := strings.IndexByte(name[1:], ':'); i >= 0 { // for names with "=" there is ":name:value"
+		if i := strings.IndexByte(name[1:], ':'); i >= 0 { // ":name:value" is the form for names that contain "="
 			name, value = name[:i+1], name[i+2:]
 		}
 		if err := f.enc.WriteField(hpack.HeaderField{Name: name, Value: strings.NewReplacer("␠", " ", "␍", "\r\n").Replace(value)}); err != nil {
@@ -225,11 +224,11 @@ func (f *far) headers(stream uint32, word []string) []byte {
 		}
 	}
 	h.Length = f.encoded.Len()
-	return append(AppendFrameHead(nil, h), f.encoded.Bytes()...)
+	return append(AppendFrameHeader(nil, h), f.encoded.Bytes()...)
 }
 
-// heard tells what the client has sent since the last call, one frame a line.
-func (f *far) heard() string {
+// received returns the frames that the client has sent since the last call, one per line.
+func (f *fakeServer) received() string {
 	f.t.Helper()
 	f.m.mu.Lock()
 	b := bytes.Clone(f.m.out.Bytes())
@@ -240,15 +239,15 @@ func (f *far) heard() string {
 		lines, b = append(lines, "preface"), rest
 	}
 	for len(b) > 0 {
-		h := parseFrameHead(b)
-		lines = append(lines, f.words(&h, b[FrameHeadSize:FrameHeadSize+h.Length]))
-		b = b[FrameHeadSize+h.Length:]
+		h := parseFrameHeader(b)
+		lines = append(lines, f.formatFrame(&h, b[FrameHeaderSize:FrameHeaderSize+h.Length]))
+		b = b[FrameHeaderSize+h.Length:]
 	}
 	return strings.Join(lines, "\n")
 }
 
-// words tells a frame.
-func (f *far) words(h *FrameHead, p []byte) string {
+// formatFrame returns the text form of a frame.
+func (f *fakeServer) formatFrame(h *FrameHeader, p []byte) string {
 	end := ""
 	if h.Has(FlagEndStream) {
 		end = " end"
@@ -274,7 +273,7 @@ func (f *far) words(h *FrameHead, p []byte) string {
 	case FrameGoAway:
 		return fmt.Sprintf("goaway %d %v", p[3], ErrorCode(p[7]))
 	case FrameWindowUpdate:
-		n, _ := windowUpdate(h, p)
+		n, _ := parseWindowUpdate(h, p)
 		return fmt.Sprintf("window %d %d", h.Stream, n)
 	case FrameSettings:
 		if h.Has(FlagAck) {
@@ -287,11 +286,11 @@ func (f *far) words(h *FrameHead, p []byte) string {
 	return fmt.Sprintf("frame %d", h.Type)
 }
 
-// open begins a GET, or a POST with a body.
-func (f *far) open(o *Opening) *ClientStream {
+// open starts a GET, or a POST with a body.
+func (f *fakeServer) open(o *ClientRequest) *ClientStream {
 	f.t.Helper()
-	if o.Head == nil {
-		o.Head = []byte("GET / HTTP/1.1\r\nHost: h\r\n\r\n")
+	if o.Header == nil {
+		o.Header = []byte("GET / HTTP/1.1\r\nHost: h\r\n\r\n")
 		o.End = true
 	}
 	if !f.c.Reserve(wire.Now(), &ClientLimits{}) {
@@ -304,34 +303,33 @@ func (f *far) open(o *Opening) *ClientStream {
 	return s
 }
 
-// get begins an exchange whose request is of no interest.
-func (f *far) get() *ClientStream {
+// get starts a request and discards its frames.
+func (f *fakeServer) get() *ClientStream {
 	f.t.Helper()
-	s := f.open(&Opening{})
-	f.answered()
+	s := f.open(&ClientRequest{})
+	f.waitForWrites()
 	return s
 }
 
-// reply tells all that has come for an exchange: head, body, trailers or why
-// there is no more.
-func reply(s *ClientStream) string {
+// formatResponse describes everything that a stream has received: headers, body, trailers or error.
+func formatResponse(s *ClientStream) string {
 	var b strings.Builder
-	var h request.Head
+	var h request.Header
 	for {
-		status, err := s.Head(&h, nil)
+		status, err := s.ResponseHeader(&h, nil)
 		if err != nil {
 			return b.String() + err.Error()
 		}
 		if status == 0 {
 			return b.String() + "no head"
 		}
-		fmt.Fprintf(&b, "%d%s", status, tell(&h))
+		fmt.Fprintf(&b, "%d%s", status, formatHeader(&h))
 		if status >= 200 {
 			break
 		}
 		b.WriteString(" | ")
 	}
-	fmt.Fprintf(&b, " [%d] ", s.Length())
+	fmt.Fprintf(&b, " [%d] ", s.ContentLength())
 	for {
 		p, done, err := s.Next()
 		b.Write(p)
@@ -339,16 +337,16 @@ func reply(s *ClientStream) string {
 		case err != nil:
 			return b.String() + "! " + err.Error()
 		case done:
-			var trailers request.Head
+			var trailers request.Header
 			s.Trailers(&trailers, nil)
-			return b.String() + "." + tell(&trailers)
+			return b.String() + "." + formatHeader(&trailers)
 		case len(p) == 0:
 			return b.String() + "…"
 		}
 	}
 }
 
-func tell(h *request.Head) string {
+func formatHeader(h *request.Header) string {
 	var list []string
 	for i := range h.Fields {
 		f := &h.Fields[i]

@@ -6,74 +6,72 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// fieldReader takes the fields of one header block of a reply and finds what
-// is wrong with them.
-type fieldReader struct {
-	head     *request.Head // nil: nobody wants them
-	trailing bool          // it is the part behind the body
-	status   int
-	length   int64 // announced; -1: not
-	size     int   // in the measure of RFC 9113, 6.5.2
-	limit    int   // of size
-	bad      string
+// responseHeaderParser collects and validates the fields of one response header block.
+type responseHeaderParser struct {
+	header        *request.Header // nil if the block is discarded
+	isTrailer     bool
+	status        int
+	contentLength int64 // -1 if absent
+	size          int   // header list size as defined in RFC 9113, 6.5.2
+	limit         int   // maximum size
+	errMsg        string
 }
 
-// begin makes ready for a block of a stream; nil: nobody wants its fields.
-func (f *fieldReader) begin(s *ClientStream) {
-	*f = fieldReader{length: -1}
-	if s == nil || s.ended {
+// begin prepares for a header block on s. If s is nil, the block is discarded.
+func (f *responseHeaderParser) begin(s *ClientStream) {
+	*f = responseHeaderParser{contentLength: -1}
+	if s == nil || s.gotEnd {
 		return
 	}
-	f.limit, f.trailing = s.headLimit, s.answered
-	if f.head = &s.head; s.answered {
-		f.head = &s.trailers
+	f.limit, f.isTrailer = s.headerLimit, s.gotHeader
+	if f.header = &s.header; s.gotHeader {
+		f.header = &s.trailers
 	}
-	f.head.Reset(f.head.Buf[:0])
+	f.header.Reset(f.header.Buf[:0])
 }
 
-// field takes one field; the decoder calls it.
-func (v *receiver) field(name, value string) {
+// onField is the HPACK decoder's callback.
+func (v *receiver) onField(name, value string) {
 	f := &v.fields
-	if f.bad != "" {
+	if f.errMsg != "" {
 		return
 	}
-	if f.bad = f.take(name, value); f.bad != "" {
+	if f.errMsg = f.addField(name, value); f.errMsg != "" {
 		v.decoder.Ignore()
 	}
 }
 
-// take adds a field to the head, or tells what is wrong with it.
-func (f *fieldReader) take(name, value string) (bad string) {
+// addField adds a field to the header, or returns an error message if it is invalid.
+func (f *responseHeaderParser) addField(name, value string) (errMsg string) {
 	if f.size += len(name) + len(value) + entryOverhead; f.size > f.limit {
 		return "upstream sent too big header"
 	}
 	if len(name) > 0 && name[0] == ':' {
-		return f.pseudo(name, value)
+		return f.addPseudoHeader(name, value)
 	}
-	value = trimmed(value)
+	value = trimBlanks(value)
 	switch {
-	case classOfName(name)&nameBad != 0:
+	case classifyName(name)&nameInvalid != 0:
 		return "upstream sent invalid header name"
 	case !validValue(value):
 		return "upstream sent invalid header value"
 	case isConnectionSpecific(name):
 		return "upstream sent a connection-specific header"
-	case f.status == 0 && !f.trailing:
+	case f.status == 0 && !f.isTrailer:
 		return "upstream sent no :status header before the others"
-	case name == "content-length" && !f.trailing:
-		if bad := f.contentLength(value); bad != "" {
-			return bad
+	case name == "content-length" && !f.isTrailer:
+		if errMsg := f.setContentLength(value); errMsg != "" {
+			return errMsg
 		}
 	}
-	f.head.Add(bytesOf(name), bytesOf(value))
+	f.header.Add(bytesOf(name), bytesOf(value))
 	return ""
 }
 
-// pseudo takes a pseudo-header field, of which a reply has one (RFC 9113,
-// 8.3.2).
-func (f *fieldReader) pseudo(name, value string) (bad string) {
+// addPseudoHeader parses :status, the only pseudo-header allowed in a response (RFC 9113, 8.3.2).
+func (f *responseHeaderParser) addPseudoHeader(name, value string) (errMsg string) {
 	switch {
-	case f.trailing:
+	case f.isTrailer:
 		return "upstream sent a pseudo-header in trailers"
 	case name != ":status":
 		return "upstream sent unknown pseudo-header"
@@ -95,49 +93,48 @@ func (f *fieldReader) pseudo(name, value string) (bad string) {
 	return ""
 }
 
-func (f *fieldReader) contentLength(value string) (bad string) {
-	n, ok := parseLength(value)
-	if !ok || f.length >= 0 {
+func (f *responseHeaderParser) setContentLength(value string) (errMsg string) {
+	n, ok := parseContentLength(value)
+	if !ok || f.contentLength >= 0 {
 		return "upstream sent invalid \"Content-Length\" header"
 	}
-	f.length = n
+	f.contentLength = n
 	return ""
 }
 
-// bytesOf is a view of a string, for callees that only read.
+// bytesOf returns the bytes of s without copying. They must not be modified.
 func bytesOf(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
 
-// headers takes a HEADERS frame: the begin of a head or of trailers.
-func (c *Client) headers(h *FrameHead, p []byte) error {
-	block, _, err := blockOf(h, p)
+// handleHeaders handles a HEADERS frame, which starts response headers or trailers.
+func (c *Client) handleHeaders(h *FrameHeader, p []byte) error {
+	block, _, err := parseHeadersFrame(h, p)
 	if err != nil {
 		return err
 	}
-	s, err := c.open(h)
+	s, err := c.streamForFrame(h)
 	if err != nil {
 		return err
 	}
-	if s != nil && s.closed {
+	if s != nil && s.wasReset {
 		s = nil
 	}
 	v := &c.receiver
-	v.block, v.stream, v.endsStream = h.Stream, s, h.Has(FlagEndStream)
+	v.blockStreamID, v.stream, v.endsStream = h.Stream, s, h.Has(FlagEndStream)
 	v.fields.begin(s)
-	v.decoder.Begin(v.fields.head != nil)
-	return c.blockPart(h, block)
+	v.decoder.Begin(v.fields.header != nil)
+	return c.decodeFragment(h, block)
 }
 
-// continuation takes the next part of a header block.
-func (c *Client) continuation(h *FrameHead, p []byte) error {
-	if c.receiver.block == 0 {
+func (c *Client) handleContinuation(h *FrameHeader, p []byte) error {
+	if c.receiver.blockStreamID == 0 {
 		return connError(ProtocolError, "CONTINUATION frame without a header block")
 	}
-	return c.blockPart(h, p)
+	return c.decodeFragment(h, p)
 }
 
-func (c *Client) blockPart(h *FrameHead, p []byte) error {
+func (c *Client) decodeFragment(h *FrameHeader, p []byte) error {
 	v := &c.receiver
-	if err := v.decoder.Write(p, blockLimit); err != nil {
+	if err := v.decoder.Write(p, maxHeaderBlockSize); err != nil {
 		return err
 	}
 	if !h.Has(FlagEndHeaders) {
@@ -147,101 +144,100 @@ func (c *Client) blockPart(h *FrameHead, p []byte) error {
 		return err
 	}
 	s := v.stream
-	v.block, v.stream = 0, nil
+	v.blockStreamID, v.stream = 0, nil
 	if s == nil {
 		return nil
 	}
-	v.useless = 0
-	if s.ended {
+	v.uselessFrames = 0
+	if s.gotEnd {
 		return streamError(s.id, StreamClosed, "HEADERS behind the end of the reply")
 	}
-	c.news(s)
-	if bad := c.headDone(s); bad != "" {
+	c.markUpdated(s)
+	if errMsg := c.finishHeaderBlock(s); errMsg != "" {
 		c.out = AppendRSTStream(c.out, s.id, ProtocolError)
-		s.closed = true
-		s.fail(malformed(bad))
+		s.wasReset = true
+		s.fail(malformedFailure(errMsg))
 	}
 	return nil
 }
 
-// headDone takes a complete header block of a stream, or tells what is wrong
-// with it.
-func (c *Client) headDone(s *ClientStream) (bad string) {
+// finishHeaderBlock applies a complete header block to s, or returns an error message if it is invalid.
+func (c *Client) finishHeaderBlock(s *ClientStream) (errMsg string) {
 	v := &c.receiver
 	f := &v.fields
 	switch {
-	case f.bad != "":
-		return f.bad
-	case f.trailing && !v.endsStream:
+	case f.errMsg != "":
+		return f.errMsg
+	case f.isTrailer && !v.endsStream:
 		return "upstream sent trailers that do not end the reply"
-	case f.trailing:
-		return s.end()
+	case f.isTrailer:
+		return s.endResponse()
 	case f.status == 0:
 		return "upstream sent no :status header"
 	case f.status < 200:
-		return s.interim(f.status, v.endsStream)
+		return s.handleInterim(f.status, v.endsStream)
 	}
-	s.status, s.length = f.status, f.length
+	s.status, s.contentLength = f.status, f.contentLength
 	if s.status == 204 || s.status == 304 {
-		s.bodyless = true
+		s.noBody = true
 	}
 	if v.endsStream {
-		bad = s.end()
+		errMsg = s.endResponse()
 	}
-	s.answered = bad == ""
-	return bad
+	s.gotHeader = errMsg == ""
+	return errMsg
 }
 
-// interim takes a reply before the final one, of which only hints are of use.
-func (s *ClientStream) interim(status int, ends bool) (bad string) {
+// handleInterim handles a 1xx response. Only 103 Early Hints is kept.
+func (s *ClientStream) handleInterim(status int, ends bool) (errMsg string) {
 	s.interims++
 	switch {
 	case ends:
 		return "upstream ended the reply without a final status"
-	case s.interims > mostInterims:
+	case s.interims > maxInterimResponses:
 		return "upstream sent too many informational replies"
 	case status != 103:
 		return ""
 	}
-	if !s.hinted {
-		s.hinted = true
+	if !s.hasHints {
+		s.hasHints = true
 		s.hints.Reset(s.hints.Buf[:0])
 	}
-	for i := range s.head.Fields {
-		f := &s.head.Fields[i]
-		s.hints.Add(s.head.Name(f), s.head.Value(f))
+	for i := range s.header.Fields {
+		f := &s.header.Fields[i]
+		s.hints.Add(s.header.Name(f), s.header.Value(f))
 	}
 	return ""
 }
 
-// end takes the end of the reply; it must have brought what it announced.
-func (s *ClientStream) end() (bad string) {
-	if s.length >= 0 && s.got != s.length && !s.bodyless {
+// endResponse handles END_STREAM and checks the body against Content-Length.
+func (s *ClientStream) endResponse() (errMsg string) {
+	if s.contentLength >= 0 && s.bodyBytes != s.contentLength && !s.noBody {
 		return "upstream sent less or more data than specified in \"Content-Length\" header"
 	}
-	s.ended = true
+	s.gotEnd = true
 	return ""
 }
 
-// take takes a piece of the body; flow is its length on the wire, with padding.
-func (s *ClientStream) take(data []byte, flow int, end bool) error {
+// receiveData buffers body data. frameLen is the flow-controlled length, including padding.
+func (s *ClientStream) receiveData(data []byte, frameLen int, end bool) error {
 	switch {
-	case s.ended:
+	case s.gotEnd:
 		return streamError(s.id, StreamClosed, "DATA behind the end of the reply")
-	case !s.answered:
+	case !s.gotHeader:
 		return streamError(s.id, ProtocolError, "DATA before the head of the reply")
-	case !s.received.Receive(flow):
+	case !s.recvWindow.Receive(frameLen):
 		return streamError(s.id, FlowControlError, "more DATA than the window of the stream allows")
-	case len(data) > 0 && s.bodyless, s.length >= 0 && s.got+int64(len(data)) > s.length:
+	case len(data) > 0 && s.noBody, s.contentLength >= 0 && s.bodyBytes+int64(len(data)) > s.contentLength:
 		return streamError(s.id, ProtocolError, "more data than the reply may have")
 	}
-	if padding := flow - len(data); padding > 0 {
-		s.giveBack(padding)
+	if padding := frameLen - len(data); padding > 0 {
+		s.returnFlowCredit(padding)
 	}
-	s.got += int64(len(data))
-	s.in = append(withRoom(s.in, len(data)), data...)
+	s.bodyBytes += int64(len(data))
+	s.in = append(growBodyBuffer(s.in, len(data)), data...)
 	if end {
-		if bad := s.end(); bad != "" {
+		if errMsg := s.endResponse(); errMsg != "" {
 			return streamError(s.id, ProtocolError, "less data than specified in \"Content-Length\" header")
 		}
 	}

@@ -8,95 +8,92 @@ import (
 )
 
 const (
-	// outputRoom is how many bytes may wait to be written before bodies have
-	// to wait for room.
-	outputRoom = 256 << 10
-	// outputMost is where a peer that takes nothing but makes us answer is
-	// given up.
-	outputMost = 4 * outputRoom
+	// clientOutputHighWater is the amount of queued output at which request bodies block.
+	clientOutputHighWater = 256 << 10
+	// maxClientOutput is the amount of queued output at which the connection is dropped, because the peer solicits
+	// acknowledgements without reading them.
+	maxClientOutput = 4 * clientOutputHighWater
 )
 
-// errNotTaken ends a connection whose peer makes weir answer but reads no
-// answers.
-var errNotTaken = errors.New("too many answers that the peer does not read")
+// errPeerNotReading is returned when maxClientOutput is exceeded.
+var errPeerNotReading = errors.New("too many answers that the peer does not read")
 
-// flush writes what waits unless another goroutine is at it, which then sees
-// to it. c.mu is held, and given up while bytes are written.
+// flush writes the queued output, unless another goroutine is already writing and will send it. c.mu must be held and
+// is released during writes.
 func (c *Client) flush() {
-	if c.idleOutput() {
+	if c.skipFlush() {
 		return
 	}
 	c.writing = true
-	if c.active > 1 { // let others who are about to send come along: one write for all
+	if c.active > 1 { // yield so that other streams can join this write
 		c.mu.Unlock()
 		runtime.Gosched()
 		c.mu.Lock()
 	}
-	// More may have been added in the meantime. That is written as well, but not
-	// for ever: an exchange has other things to do.
+	// More output may be queued meanwhile. Write that too, but only a few times: the caller has its own request to
+	// serve.
 	for range 3 {
 		if !c.writeOnce() {
 			return
 		}
 		if len(c.out) == 0 {
-			c.written()
+			c.finishWriting()
 			return
 		}
 	}
-	go c.writeRest(nil)
+	go c.writeLoop(nil)
 }
 
-// flushAside is flush for the goroutine that reads, which must never wait for
-// the peer to read.
-func (c *Client) flushAside() {
-	if c.idleOutput() {
+// flushAsync is flush for the reading goroutine, which must never block on a write.
+func (c *Client) flushAsync() {
+	if c.skipFlush() {
 		return
 	}
 	c.writing = true
-	go c.writeRest(nil)
+	go c.writeLoop(nil)
 }
 
-// idleOutput tells that there is nothing to write, or that it is being done.
-func (c *Client) idleOutput() bool {
-	if c.broken != nil || c.ended != nil {
+// skipFlush reports whether there is nothing to write or a write is already in progress.
+func (c *Client) skipFlush() bool {
+	if c.writeErr != nil || c.closeErr != nil {
 		c.out = c.out[:0]
 	}
 	return c.writing || len(c.out) == 0
 }
 
-// swap takes the bytes that wait, and puts the other buffer in their place.
-func (c *Client) swap() []byte {
+// swapOutput returns the queued output and switches to the spare buffer.
+func (c *Client) swapOutput() []byte {
 	buf := c.out
 	c.out, c.spare = c.spare[:0], nil
 	return buf
 }
 
-// writeOnce offers the peer what waits. False: it did not take it all at once,
-// or is gone; another goroutine goes on with what is left.
+// writeOnce writes the queued output without blocking. It returns false if the write failed, or was partial and
+// writeLoop has taken over.
 func (c *Client) writeOnce() bool {
-	buf := c.swap()
+	buf := c.swapOutput()
 	c.mu.Unlock()
-	n, err := c.transport.Offer(buf)
-	behind := err == nil && (n < len(buf) || c.transport.Pending())
+	n, err := c.transport.TryWrite(buf)
+	wouldBlock := err == nil && (n < len(buf) || c.transport.Pending())
 	c.mu.Lock()
 	switch {
 	case err != nil:
-		c.writeFailed(err)
+		c.handleWriteError(err)
 		return false
-	case behind:
-		go c.writeRest(buf[n:])
+	case wouldBlock:
+		go c.writeLoop(buf[n:])
 		return false
 	}
 	c.spare = buf
 	return true
 }
 
-// writeRest runs on a goroutine of its own and writes until nothing waits.
-func (c *Client) writeRest(rest []byte) {
+// writeLoop runs on its own goroutine and writes until the queue is empty.
+func (c *Client) writeLoop(rest []byte) {
 	for {
 		if _, err := c.transport.Write(rest); err != nil {
 			c.mu.Lock()
-			c.writeFailed(err)
+			c.handleWriteError(err)
 			c.mu.Unlock()
 			return
 		}
@@ -105,40 +102,39 @@ func (c *Client) writeRest(rest []byte) {
 			c.spare = rest[:0]
 		}
 		if len(c.out) == 0 {
-			c.written()
+			c.finishWriting()
 			c.mu.Unlock()
 			return
 		}
-		rest = c.swap()
+		rest = c.swapOutput()
 		c.mu.Unlock()
 	}
 }
 
-// written ends the writing when all has gone.
-func (c *Client) written() {
+// finishWriting is called when all output has been written.
+func (c *Client) finishWriting() {
 	c.writing = false
 	c.wakeBlocked()
-	c.finish()
+	c.closeIfDone()
 }
 
-// writeFailed gives a connection up that takes no more bytes. Replies that are
-// on their way are still read; the reader then sees the end.
-func (c *Client) writeFailed(err error) {
+// handleWriteError marks the connection as unwritable. Responses in flight are still read until the reader sees EOF.
+func (c *Client) handleWriteError(err error) {
 	c.writing, c.closing = false, true
 	c.out = nil
-	c.broken = err
+	c.writeErr = err
 	c.wakeBlocked()
-	if c.active == 0 || errors.Is(err, errNotTaken) || errors.Is(err, wire.ErrTimeout) {
+	if c.active == 0 || errors.Is(err, errPeerNotReading) || errors.Is(err, wire.ErrTimeout) {
 		c.transport.Shutdown()
 	}
 }
 
-// wakeBlocked wakes those that wait for room to send.
+// wakeBlocked wakes all streams that are blocked on sending.
 func (c *Client) wakeBlocked() {
-	for s := c.first; s != nil; s = s.next {
+	for s := c.streams; s != nil; s = s.next {
 		if s.blocked {
 			s.blocked = false
-			s.sending.wake()
+			s.writeWaiter.wake()
 		}
 	}
 }

@@ -8,137 +8,134 @@ import (
 )
 
 const (
-	// headLimit is the least limit of a reply's head, for which HTTP/2 needs no
-	// buffer in one piece.
-	headLimit = 64 << 10
-	// blockLimit bounds one compressed header block.
-	blockLimit = 1 << 20
-	// emptyLimit is how many frames without any use may follow each other, while
-	// nothing is sent.
-	emptyLimit = 1000
+	// minHeaderLimit is the lower bound of the response header limit. HTTP/2 does not need the header in one contiguous
+	// buffer.
+	minHeaderLimit = 64 << 10
+	// maxHeaderBlockSize limits one compressed header block.
+	maxHeaderBlockSize = 1 << 20
+	// maxUselessFrames limits consecutive frames that make no progress while nothing is being sent.
+	maxUselessFrames = 1000
 )
 
-// receiver is what the reading side of a Client knows.
+// receiver is the read-side state of a Client.
 type receiver struct {
-	frames  FrameReader
-	decoder *Decoder
-	begun   bool // the peer's first SETTINGS has come
-	useless int  // frames in a row that brought nothing
+	frames        FrameReader
+	decoder       *Decoder
+	sawSettings   bool
+	uselessFrames int // consecutive frames that made no progress
 
-	// The header block that is being read; see client_head.go.
-	block      uint32        // its stream, 0: none
-	stream     *ClientStream // nil: nobody wants it any more
-	endsStream bool
-	fields     fieldReader
-	woken      []*ClientStream // to be told when all that has come is read
+	// The header block being read; see client_head.go.
+	blockStreamID uint32        // 0 if no block is open
+	stream        *ClientStream // nil if the block is discarded
+	endsStream    bool
+	fields        responseHeaderParser
+	toWake        []*ClientStream // woken after all received data is processed
 }
 
 func (v *receiver) init(c *Client) {
-	v.decoder = NewDecoder(clientTableSize, v.field)
+	v.decoder = NewDecoder(clientTableSize, v.onField)
 }
 
-// Receive takes bytes that came from the peer. After an error the connection
-// cannot go on: the peer has been told, and the caller closes it and calls End.
+// Receive processes bytes from the peer. Errors are fatal for the connection: the peer has been notified, and the
+// caller must close the connection and call CloseWithError.
 func (c *Client) Receive(p []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := wire.Now()
-	if now-c.heard > int64(time.Second) {
-		c.receiver.useless = 0
+	if now-c.lastReadAt > int64(time.Second) {
+		c.receiver.uselessFrames = 0
 	}
-	c.heard = now
+	c.lastReadAt = now
 	for len(p) > 0 {
 		h, payload, rest, ok, err := c.receiver.frames.Next(p)
 		if err == nil && ok {
-			err = c.frame(&h, payload)
+			err = c.handleFrame(&h, payload)
 		}
 		if stream, is := err.(*StreamError); is {
-			c.streamFailed(stream)
+			c.handleStreamError(stream)
 			err = nil
 		}
 		if err != nil {
-			c.tellEnd(err)
+			c.sendGoAway(err)
 			return err
 		}
 		p = rest
 	}
-	c.tell()
-	if len(c.out) > outputMost {
-		return errNotTaken
+	c.wakeUpdated()
+	if len(c.out) > maxClientOutput {
+		return errPeerNotReading
 	}
-	c.flushAside()
-	c.finish()
+	c.flushAsync()
+	c.closeIfDone()
 	return nil
 }
 
-// tell wakes the exchanges for which something came.
-func (c *Client) tell() {
-	for i, s := range c.receiver.woken {
-		s.told = false
-		s.reply.wake()
-		c.receiver.woken[i] = nil
+// wakeUpdated wakes the streams that received something.
+func (c *Client) wakeUpdated() {
+	for i, s := range c.receiver.toWake {
+		s.wakeQueued = false
+		s.readWaiter.wake()
+		c.receiver.toWake[i] = nil
 	}
-	c.receiver.woken = c.receiver.woken[:0]
+	c.receiver.toWake = c.receiver.toWake[:0]
 }
 
-// news notes that something came for an exchange.
-func (c *Client) news(s *ClientStream) {
-	s.news = true
-	if !s.told {
-		s.told = true
-		c.receiver.woken = append(c.receiver.woken, s)
+// markUpdated records that s received something and queues it for wakeUpdated.
+func (c *Client) markUpdated(s *ClientStream) {
+	s.updated = true
+	if !s.wakeQueued {
+		s.wakeQueued = true
+		c.receiver.toWake = append(c.receiver.toWake, s)
 	}
 }
 
-// tellEnd says GOAWAY for an error of the connection, if the peer takes it at
-// once.
-func (c *Client) tellEnd(err error) {
-	broken, ok := err.(*ConnError)
+// sendGoAway sends GOAWAY for a connection error if it can do so without blocking.
+func (c *Client) sendGoAway(err error) {
+	connErr, ok := err.(*ConnError)
 	if !ok || c.writing {
 		return
 	}
 	c.closing = true
-	_, _ = c.transport.Offer(AppendGoAway(nil, 0, broken.Code)) // the connection ends in any case
+	_, _ = c.transport.TryWrite(AppendGoAway(nil, 0, connErr.Code)) // the connection closes anyway
 }
 
-// streamFailed ends an exchange whose peer broke the rules of streams.
-func (c *Client) streamFailed(e *StreamError) {
+// handleStreamError resets and fails a stream on which the peer violated the protocol.
+func (c *Client) handleStreamError(e *StreamError) {
 	c.out = AppendRSTStream(c.out, e.Stream, e.Code)
-	if s := c.find(e.Stream); s != nil {
-		s.closed = true
-		s.fail(malformed("upstream sent invalid HTTP/2: " + e.Error()))
-		c.news(s)
+	if s := c.findStream(e.Stream); s != nil {
+		s.wasReset = true
+		s.fail(malformedFailure("upstream sent invalid HTTP/2: " + e.Error()))
+		c.markUpdated(s)
 	}
 }
 
-// frame takes one frame.
-func (c *Client) frame(h *FrameHead, p []byte) error {
+func (c *Client) handleFrame(h *FrameHeader, p []byte) error {
 	v := &c.receiver
-	if v.block != 0 && (h.Type != FrameContinuation || h.Stream != v.block) {
+	if v.blockStreamID != 0 && (h.Type != FrameContinuation || h.Stream != v.blockStreamID) {
 		return connError(ProtocolError, "header block interrupted by another frame")
 	}
-	if !v.begun {
+	if !v.sawSettings {
 		if h.Type != FrameSettings || h.Has(FlagAck) {
 			return connError(ProtocolError, "first frame is not SETTINGS")
 		}
-		v.begun = true
+		v.sawSettings = true
 	}
-	if v.useless++; v.useless > emptyLimit {
+	if v.uselessFrames++; v.uselessFrames > maxUselessFrames {
 		return connError(EnhanceYourCalm, "too many frames without use")
 	}
 	switch h.Type {
 	case FrameData:
-		return c.data(h, p)
+		return c.handleData(h, p)
 	case FrameHeaders:
-		return c.headers(h, p)
+		return c.handleHeaders(h, p)
 	case FrameContinuation:
-		return c.continuation(h, p)
+		return c.handleContinuation(h, p)
 	case FrameRSTStream:
-		return c.rstStream(h, p)
+		return c.handleRSTStream(h, p)
 	case FrameWindowUpdate:
-		return c.windowUpdate(h, p)
+		return c.handleWindowUpdate(h, p)
 	case FrameSettings, FramePing, FrameGoAway:
-		return c.control(h, p)
+		return c.handleConnFrame(h, p)
 	case FramePushPromise:
 		return connError(ProtocolError, "PUSH_PROMISE frame though push is off")
 	case FramePriority:
@@ -149,29 +146,29 @@ func (c *Client) frame(h *FrameHead, p []byte) error {
 	return nil
 }
 
-// control takes a frame that concerns the whole connection.
-func (c *Client) control(h *FrameHead, p []byte) error {
+// handleConnFrame handles SETTINGS, PING and GOAWAY.
+func (c *Client) handleConnFrame(h *FrameHeader, p []byte) error {
 	if h.Stream != 0 {
 		return connError(ProtocolError, "frame of the connection on a stream")
 	}
 	switch h.Type {
 	case FrameSettings:
-		return c.settings(h, p)
+		return c.handleSettings(h, p)
 	case FramePing:
-		return c.ping(h, p)
+		return c.handlePing(h, p)
 	}
-	return c.goAway(p)
+	return c.handleGoAway(p)
 }
 
-// open returns the stream that a frame is for; nil for one that has ended.
-func (c *Client) open(h *FrameHead) (*ClientStream, error) {
+// streamForFrame returns the frame's stream, or nil if it is closed.
+func (c *Client) streamForFrame(h *FrameHeader) (*ClientStream, error) {
 	if h.Stream == 0 || h.Stream&1 == 0 || h.Stream >= c.nextID {
 		return nil, connError(ProtocolError, "frame on a stream that was never opened")
 	}
-	return c.find(h.Stream), nil
+	return c.findStream(h.Stream), nil
 }
 
-func (c *Client) settings(h *FrameHead, p []byte) error {
+func (c *Client) handleSettings(h *FrameHeader, p []byte) error {
 	if h.Has(FlagAck) {
 		if len(p) > 0 {
 			return connError(FrameSizeError, "SETTINGS acknowledgement with a payload")
@@ -183,9 +180,9 @@ func (c *Client) settings(h *FrameHead, p []byte) error {
 		return err
 	}
 	c.encoder.SetLimit(c.peer.HeaderTableSize)
-	if step := c.peer.InitialWindow - before; step != 0 {
-		for s := c.first; s != nil; s = s.next {
-			if !s.window.Add(step) {
+	if delta := c.peer.InitialWindow - before; delta != 0 {
+		for s := c.streams; s != nil; s = s.next {
+			if !s.sendWindow.Add(delta) {
 				return connError(FlowControlError, "window too large")
 			}
 		}
@@ -195,7 +192,7 @@ func (c *Client) settings(h *FrameHead, p []byte) error {
 	return nil
 }
 
-func (c *Client) ping(h *FrameHead, p []byte) error {
+func (c *Client) handlePing(h *FrameHeader, p []byte) error {
 	if len(p) != 8 {
 		return connError(FrameSizeError, "PING frame of invalid length")
 	}
@@ -205,94 +202,94 @@ func (c *Client) ping(h *FrameHead, p []byte) error {
 	return nil
 }
 
-// goAway lets no further exchange begin; those that the peer does not work on
-// end, and may be made anew elsewhere (RFC 9113, 6.8).
-func (c *Client) goAway(p []byte) error {
+// handleGoAway prevents new streams and fails those that the peer will not process. They can be retried elsewhere (RFC
+// 9113, 6.8).
+func (c *Client) handleGoAway(p []byte) error {
 	if len(p) < 8 {
 		return connError(FrameSizeError, "GOAWAY frame of invalid length")
 	}
-	last := binary.BigEndian.Uint32(p) & maxStream
+	last := binary.BigEndian.Uint32(p) & maxStreamID
 	code := ErrorCode(binary.BigEndian.Uint32(p[4:]))
-	for s := c.first; s != nil; s = s.next {
+	for s := c.streams; s != nil; s = s.next {
 		if s.id > last {
-			s.closed = true
-			s.fail(refused("upstream closes the connection with " + code.String()))
-			c.news(s)
+			s.wasReset = true
+			s.fail(unprocessedFailure("upstream closes the connection with " + code.String()))
+			c.markUpdated(s)
 		}
 	}
 	c.closing = true
 	return nil
 }
 
-func (c *Client) rstStream(h *FrameHead, p []byte) error {
+func (c *Client) handleRSTStream(h *FrameHeader, p []byte) error {
 	if len(p) != 4 {
 		return connError(FrameSizeError, "RST_STREAM frame of invalid length")
 	}
-	s, err := c.open(h)
+	s, err := c.streamForFrame(h)
 	if s == nil || err != nil {
 		return err
 	}
-	s.closed = true
+	s.wasReset = true
 	s.blocked = false
-	s.sending.wake()
-	if s.ended { // the reply is whole: only the rest of the request is not wanted
+	s.writeWaiter.wake()
+	if s.gotEnd { // the response is complete; the peer only declines the rest of the request
 		return nil
 	}
-	s.fail(reset(ErrorCode(binary.BigEndian.Uint32(p))))
-	c.news(s)
+	s.fail(resetFailure(ErrorCode(binary.BigEndian.Uint32(p))))
+	c.markUpdated(s)
 	return nil
 }
 
-func (c *Client) windowUpdate(h *FrameHead, p []byte) error {
-	n, err := windowUpdate(h, p)
+func (c *Client) handleWindowUpdate(h *FrameHeader, p []byte) error {
+	n, err := parseWindowUpdate(h, p)
 	if err != nil {
 		return err
 	}
 	if h.Stream == 0 {
-		if !c.window.Add(n) {
+		if !c.sendWindow.Add(n) {
 			return connError(FlowControlError, "window too large")
 		}
 		c.wakeBlocked()
 		return nil
 	}
-	s, err := c.open(h)
+	s, err := c.streamForFrame(h)
 	if s == nil || err != nil {
 		return err
 	}
-	if !s.window.Add(n) {
+	if !s.sendWindow.Add(n) {
 		return streamError(h.Stream, FlowControlError, "window too large")
 	}
 	if s.blocked {
 		s.blocked = false
-		s.sending.wake()
+		s.writeWaiter.wake()
 	}
 	return nil
 }
 
-func (c *Client) data(h *FrameHead, p []byte) error {
-	data, err := dataOf(h, p)
+func (c *Client) handleData(h *FrameHeader, p []byte) error {
+	data, err := parseDataFrame(h, p)
 	if err != nil {
 		return err
 	}
-	s, err := c.open(h)
+	s, err := c.streamForFrame(h)
 	if err != nil {
 		return err
 	}
-	if !c.received.Receive(len(p)) {
+	if !c.recvWindow.Receive(len(p)) {
 		return connError(FlowControlError, "more DATA than the window of the connection allows")
 	}
-	if n := c.received.Consume(len(p)); n > 0 {
+	if n := c.recvWindow.Consume(len(p)); n > 0 {
 		c.out = AppendWindowUpdate(c.out, 0, n)
 	}
 	if len(data) > 0 || h.Has(FlagEndStream) {
-		c.receiver.useless = 0
+		c.receiver.uselessFrames = 0
 	}
-	if s == nil || s.closed {
+	if s == nil || s.wasReset {
 		return nil
 	}
-	if err := s.take(data, len(p), h.Has(FlagEndStream)); err != nil {
+	if err := s.receiveData(data, len(p), h.Has(FlagEndStream)); err != nil {
 		return err
 	}
-	c.news(s)
+	c.markUpdated(s)
 	return nil
 }

@@ -9,21 +9,20 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// ErrUnwanted ends the sending of a request whose rest the peer does not want:
-// its reply, or the reason why there is none, is there to be read.
-var ErrUnwanted = errors.New("the peer does not want the rest of the request")
+// ErrRequestAborted means that the peer does not want the rest of the request. The response, or the reason for its
+// absence, can still be read.
+var ErrRequestAborted = errors.New("the peer does not want the rest of the request")
 
-// Write sends a piece of the body; end tells that nothing follows it. It waits
-// until the peer is ready for all of it. The error is ErrUnwanted, or
-// wire.ErrTimeout.
+// Write sends part of the request body; end marks the last part. It blocks until flow control has admitted all of p.
+// The error is ErrRequestAborted or wire.ErrTimeout.
 func (s *ClientStream) Write(p []byte, end bool) error {
 	c := s.c
-	due := dueAt(wire.Now(), s.patience)
+	deadline := deadlineAfter(wire.Now(), s.writeTimeout)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for {
-		if s.closed || s.failure != nil || c.broken != nil || c.ended != nil {
-			return ErrUnwanted
+		if s.wasReset || s.failure != nil || c.writeErr != nil || c.closeErr != nil {
+			return ErrRequestAborted
 		}
 		n := c.appendData(s, p, end)
 		c.flush()
@@ -32,86 +31,85 @@ func (s *ClientStream) Write(p []byte, end bool) error {
 		}
 		now := wire.Now()
 		if n > 0 {
-			due = dueAt(now, s.patience)
-		} else if due != 0 && now >= due {
+			deadline = deadlineAfter(now, s.writeTimeout)
+		} else if deadline != 0 && now >= deadline {
 			return wire.ErrTimeout
 		}
-		if s.blocked = !c.roomFor(s); s.blocked {
+		if s.blocked = !c.canSend(s); s.blocked {
 			c.mu.Unlock()
-			s.sending.sleep(now, due)
+			s.writeWaiter.sleep(now, deadline)
 			c.mu.Lock()
 		}
 	}
 }
 
-// WriteTrailers ends a request with fields behind its body.
-func (s *ClientStream) WriteTrailers(h *request.Head) error {
+// WriteTrailers ends the request with trailers.
+func (s *ClientStream) WriteTrailers(h *request.Header) error {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || c.broken != nil || c.ended != nil {
-		return ErrUnwanted
+	if s.wasReset || c.writeErr != nil || c.closeErr != nil {
+		return ErrRequestAborted
 	}
 	at := len(c.out)
-	var room [FrameHeadSize]byte
-	c.out = c.encoder.Begin(append(c.out, room[:]...))
+	var reserved [FrameHeaderSize]byte
+	c.out = c.encoder.Begin(append(c.out, reserved[:]...))
 	for i := range h.Fields {
-		if f := &h.Fields[i]; !h.Skips(f) {
+		if f := &h.Fields[i]; !h.IsSkipped(f) {
 			c.scratch = appendLower(c.scratch[:0], h.Name(f))
 			c.out = c.encoder.Append(c.out, c.scratch, h.Value(f))
 		}
 	}
-	c.endBlock(s, at, true)
-	s.sent = true
+	c.frameHeaderBlock(s, at, true)
+	s.sentEnd = true
 	c.flush()
 	return nil
 }
 
-// roomFor tells whether a piece of a body can be sent now.
-func (c *Client) roomFor(s *ClientStream) bool {
-	return s.window.Size() > 0 && c.window.Size() > 0 && len(c.out) < outputRoom
+// canSend reports whether s can send DATA now.
+func (c *Client) canSend(s *ClientStream) bool {
+	return s.sendWindow.Size() > 0 && c.sendWindow.Size() > 0 && len(c.out) < clientOutputHighWater
 }
 
-// appendData appends as much of p as the windows and the room for output
-// allow, in frames, and returns how much that was.
-func (c *Client) appendData(s *ClientStream, p []byte, end bool) (taken int) {
-	for taken < len(p) {
-		n := min(len(p)-taken, s.window.Size(), c.window.Size(), outputRoom-len(c.out), int(c.peer.MaxFrameSize), DefaultFrameSize)
+// appendData queues as much of p as flow control and the output limit allow, and returns the number of bytes queued.
+func (c *Client) appendData(s *ClientStream, p []byte, end bool) (consumed int) {
+	for consumed < len(p) {
+		n := min(len(p)-consumed, s.sendWindow.Size(), c.sendWindow.Size(), clientOutputHighWater-len(c.out), int(c.peer.MaxFrameSize), DefaultFrameSize)
 		if n <= 0 {
-			return taken
+			return consumed
 		}
-		c.appendDataFrame(s, p[taken:taken+n], end && taken+n == len(p))
-		taken += n
+		c.appendDataFrame(s, p[consumed:consumed+n], end && consumed+n == len(p))
+		consumed += n
 	}
 	if len(p) == 0 && end {
 		c.appendDataFrame(s, nil, true)
 	}
-	return taken
+	return consumed
 }
 
-// appendDataFrame appends one DATA frame, for which there must be room.
+// appendDataFrame queues one DATA frame, which must fit the windows.
 func (c *Client) appendDataFrame(s *ClientStream, p []byte, end bool) {
-	h := FrameHead{Length: len(p), Type: FrameData, Stream: s.id}
+	h := FrameHeader{Length: len(p), Type: FrameData, Stream: s.id}
 	if end {
 		h.Flags = FlagEndStream
-		s.sent = true
+		s.sentEnd = true
 	}
-	c.out = append(AppendFrameHead(c.out, h), p...)
-	s.window.Take(len(p))
-	c.window.Take(len(p))
-	c.receiver.useless = 0 // the peer may answer each with a PING and a WINDOW_UPDATE, and nothing else for long
+	c.out = append(AppendFrameHeader(c.out, h), p...)
+	s.sendWindow.Consume(len(p))
+	c.sendWindow.Consume(len(p))
+	c.receiver.uselessFrames = 0 // the peer may answer each frame with just a PING and a WINDOW_UPDATE for a long time
 }
 
 // appendRequest appends the HEADERS of a request.
-func (c *Client) appendRequest(s *ClientStream, o *Opening, end bool) {
-	line, fields, _ := bytes.Cut(o.Head, []byte("\r\n"))
+func (c *Client) appendRequest(s *ClientStream, o *ClientRequest, end bool) {
+	line, fields, _ := bytes.Cut(o.Header, []byte("\r\n"))
 	method, target, _ := bytes.Cut(line, []byte(" "))
 	if i := bytes.LastIndexByte(target, ' '); i >= 0 { // the version
 		target = target[:i]
 	}
 	at := len(c.out)
-	var room [FrameHeadSize]byte
-	dst := c.encoder.Begin(append(c.out, room[:]...))
+	var reserved [FrameHeaderSize]byte
+	dst := c.encoder.Begin(append(c.out, reserved[:]...))
 	switch string(method) {
 	case "GET":
 		dst = c.encoder.AppendIndexed(dst, staticMethodGet)
@@ -126,19 +124,18 @@ func (c *Client) appendRequest(s *ClientStream, o *Opening, end bool) {
 		dst = c.encoder.AppendIndexed(dst, staticSchemeHTTP)
 	}
 	dst = c.encoder.Append(dst, []byte(":path"), target)
-	if host, ok := findLine(fields, "host"); ok {
+	if host, ok := findHeader(fields, "host"); ok {
 		dst = c.encoder.Append(dst, []byte(":authority"), host)
 	}
 	c.out = c.appendFields(dst, fields)
-	c.endBlock(s, at, end)
-	s.sent = end
+	c.frameHeaderBlock(s, at, end)
+	s.sentEnd = end
 }
 
-// appendFields appends the fields of a head of HTTP/1 but for what only HTTP/1
-// knows (RFC 9113, 8.2.2).
+// appendFields encodes HTTP/1 header lines, omitting connection-specific ones (RFC 9113, 8.2.2).
 func (c *Client) appendFields(dst, lines []byte) []byte {
 	for {
-		name, value, rest, ok := cutLine(lines)
+		name, value, rest, ok := cutHeaderLine(lines)
 		if !ok {
 			return dst
 		}
@@ -157,9 +154,8 @@ func (c *Client) appendFields(dst, lines []byte) []byte {
 	}
 }
 
-// cutLine cuts the first field off lines that end in CR LF; ok is false at the
-// empty line.
-func cutLine(lines []byte) (name, value, rest []byte, ok bool) {
+// cutHeaderLine splits the first field off CRLF-terminated lines. ok is false at the empty line.
+func cutHeaderLine(lines []byte) (name, value, rest []byte, ok bool) {
 	end := bytes.IndexByte(lines, '\n')
 	if end <= 1 {
 		return nil, nil, nil, false
@@ -172,10 +168,10 @@ func cutLine(lines []byte) (name, value, rest []byte, ok bool) {
 	return line[:colon], bytes.Trim(line[colon+1:], " \t"), lines[end+1:], true
 }
 
-// findLine returns the value of the first field of a name, given in lower case.
-func findLine(lines []byte, name string) ([]byte, bool) {
+// findHeader returns the value of the first header with the given lower-case name.
+func findHeader(lines []byte, name string) ([]byte, bool) {
 	for {
-		n, value, rest, ok := cutLine(lines)
+		n, value, rest, ok := cutHeaderLine(lines)
 		if !ok {
 			return nil, false
 		}
@@ -186,28 +182,28 @@ func findLine(lines []byte, name string) ([]byte, bool) {
 	}
 }
 
-// endBlock writes the frame's head before the header block that begins at at,
-// and cuts a block that is too large for one frame.
-func (c *Client) endBlock(s *ClientStream, at int, end bool) {
+// frameHeaderBlock fills in the frame header reserved at offset at, splitting an oversized block into CONTINUATION
+// frames.
+func (c *Client) frameHeaderBlock(s *ClientStream, at int, end bool) {
 	flags := uint8(0)
 	if end {
 		flags = FlagEndStream
 	}
-	most := int(c.peer.MaxFrameSize)
-	size := len(c.out) - at - FrameHeadSize
-	if size <= most {
-		setFrameHead(c.out[at:], FrameHead{Length: size, Type: FrameHeaders, Flags: flags | FlagEndHeaders, Stream: s.id})
+	maxSize := int(c.peer.MaxFrameSize)
+	size := len(c.out) - at - FrameHeaderSize
+	if size <= maxSize {
+		setFrameHeader(c.out[at:], FrameHeader{Length: size, Type: FrameHeaders, Flags: flags | FlagEndHeaders, Stream: s.id})
 		return
 	}
-	block := bytes.Clone(c.out[at+FrameHeadSize:])
+	block := bytes.Clone(c.out[at+FrameHeaderSize:])
 	c.out = c.out[:at]
-	h := FrameHead{Type: FrameHeaders, Flags: flags, Stream: s.id}
+	h := FrameHeader{Type: FrameHeaders, Flags: flags, Stream: s.id}
 	for len(block) > 0 {
-		n := min(len(block), most)
+		n := min(len(block), maxSize)
 		if h.Length = n; n == len(block) {
 			h.Flags |= FlagEndHeaders
 		}
-		c.out = append(AppendFrameHead(c.out, h), block[:n]...)
+		c.out = append(AppendFrameHeader(c.out, h), block[:n]...)
 		block = block[n:]
 		h.Type, h.Flags = FrameContinuation, 0
 	}

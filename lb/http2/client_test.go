@@ -15,74 +15,74 @@ import (
 
 func yield() { runtime.Gosched() }
 
-// TestClientRequests: what requests look like to the peer.
+// TestClientRequests checks the frames that requests produce.
 func TestClientRequests(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name string
-		o    Opening
+		o    ClientRequest
 		want string
 	}{
-		{"get", Opening{Head: []byte("GET /a?b=c HTTP/1.1\r\nHost: h:1\r\nAccept: */*\r\n\r\n"), End: true},
+		{"get", ClientRequest{Header: []byte("GET /a?b=c HTTP/1.1\r\nHost: h:1\r\nAccept: */*\r\n\r\n"), End: true},
 			"headers 1 end :method=GET :scheme=http :path=/a?b=c :authority=h:1 accept=*/*"},
-		{"secure", Opening{Head: []byte("GET / HTTP/1.1\r\nHost: h\r\n\r\n"), Secure: true, End: true},
+		{"secure", ClientRequest{Header: []byte("GET / HTTP/1.1\r\nHost: h\r\n\r\n"), Secure: true, End: true},
 			"headers 1 end :method=GET :scheme=https :path=/ :authority=h"},
-		{"host comes first wherever it stands", Opening{Head: []byte("HEAD / HTTP/1.1\r\nX: y\r\nHoSt:  h \r\nA: b\r\n\r\n"), End: true},
+		{"host comes first wherever it stands", ClientRequest{Header: []byte("HEAD / HTTP/1.1\r\nX: y\r\nHoSt:  h \r\nA: b\r\n\r\n"), End: true},
 			"headers 1 end :method=HEAD :scheme=http :path=/ :authority=h x=y a=b"},
-		{"no host", Opening{Head: []byte("OPTIONS * HTTP/1.1\r\n\r\n"), End: true},
+		{"no host", ClientRequest{Header: []byte("OPTIONS * HTTP/1.1\r\n\r\n"), End: true},
 			"headers 1 end :method=OPTIONS :scheme=http :path=*"},
-		{"what only HTTP/1 knows", Opening{Head: []byte("GET / HTTP/1.1\r\nHost: h\r\nConnection: x\r\nKeep-Alive: 1\r\nProxy-Connection: a\r\n" +
+		{"what only HTTP/1 knows", ClientRequest{Header: []byte("GET / HTTP/1.1\r\nHost: h\r\nConnection: x\r\nKeep-Alive: 1\r\nProxy-Connection: a\r\n" +
 			"Transfer-Encoding: chunked\r\nUpgrade: websocket\r\nHTTP2-Settings: AA\r\nTE: gzip\r\n\r\n"), End: true},
 			"headers 1 end :method=GET :scheme=http :path=/ :authority=h"},
-		{"trailers", Opening{Head: []byte("GET / HTTP/1.1\r\nTE: gzip, Trailers\r\n\r\n"), End: true},
+		{"trailers", ClientRequest{Header: []byte("GET / HTTP/1.1\r\nTE: gzip, Trailers\r\n\r\n"), End: true},
 			"headers 1 end :method=GET :scheme=http :path=/ te=trailers"},
-		{"body", Opening{Head: []byte("POST / HTTP/1.1\r\nContent-Length: 4\r\n\r\n"), Body: []byte("body"), End: true},
+		{"body", ClientRequest{Header: []byte("POST / HTTP/1.1\r\nContent-Length: 4\r\n\r\n"), Body: []byte("body"), End: true},
 			"headers 1 :method=POST :scheme=http :path=/ content-length=4\ndata 1 end body"},
-		{"begin of a body", Opening{Head: []byte("PUT / HTTP/1.1\r\n\r\n"), Body: []byte("bo")},
+		{"begin of a body", ClientRequest{Header: []byte("PUT / HTTP/1.1\r\n\r\n"), Body: []byte("bo")},
 			"headers 1 :method=PUT :scheme=http :path=/\ndata 1 bo"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			f := newFar(t, "")
+			f := newFakeServer(t, "")
 			f.open(&c.o)
-			if got := f.answered(); got != c.want {
+			if got := f.waitForWrites(); got != c.want {
 				t.Errorf("sent\n%s\nwant\n%s", got, c.want)
 			}
 		})
 	}
 }
 
-func TestClientBegins(t *testing.T) {
+func TestClientPreface(t *testing.T) {
 	t.Parallel()
-	f := newFar(t, "-")
-	f.open(&Opening{})
+	f := newFakeServer(t, "-")
+	f.open(&ClientRequest{})
 	want := "preface\nsettings\nwindow 0 2147418112\nheaders 1 end :method=GET :scheme=http :path=/ :authority=h"
-	if got := f.answered(); got != want {
+	if got := f.waitForWrites(); got != want {
 		t.Errorf("sent\n%s", got)
 	}
-	if err := f.says("settings", "ping"); err != nil {
+	if err := f.send("settings", "ping"); err != nil {
 		t.Error(err)
 	}
-	if got := f.answered(); got != "ack\npong" {
+	if got := f.waitForWrites(); got != "ack\npong" {
 		t.Errorf("answered %q", got)
 	}
 }
 
-// TestClientHeadOfManyFrames: a head that no frame holds goes out in several.
-func TestClientHeadOfManyFrames(t *testing.T) {
+// A header that exceeds the frame size is split into several frames.
+func TestClientSplitsLargeHeader(t *testing.T) {
 	t.Parallel()
-	f := newFar(t, "")
+	f := newFakeServer(t, "")
 	long := strings.Repeat("v", 40000)
-	f.open(&Opening{Head: []byte("GET / HTTP/1.1\r\nX: " + long + "\r\n\r\n"), End: true})
-	got := f.answered()
+	f.open(&ClientRequest{Header: []byte("GET / HTTP/1.1\r\nX: " + long + "\r\n\r\n"), End: true})
+	got := f.waitForWrites()
 	lines := strings.Split(got, "\n")
 	if len(lines) != 3 || !strings.HasPrefix(lines[0], "headers 1 end ") || !strings.HasSuffix(lines[2], "x="+long) {
 		t.Errorf("%d frames: %.60s … %.60s", len(lines), got, lines[len(lines)-1])
 	}
 }
 
-// TestClientReplies: what frames of the peer make of the first exchange.
-func TestClientReplies(t *testing.T) {
+// TestClientResponses checks how the peer's frames affect the first stream.
+func TestClientResponses(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, frames, want, told string }{
 		{"head only", "headers 1 end :status=204", "204 [-1] .", ""},
@@ -134,27 +134,27 @@ func TestClientReplies(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			f := newFar(t, "")
+			f := newFakeServer(t, "")
 			s := f.get()
-			if err := f.says(strings.Split(c.frames, "; ")...); err != nil {
+			if err := f.send(strings.Split(c.frames, "; ")...); err != nil {
 				t.Fatalf("the connection ended: %v", err)
 			}
-			if got := reply(s); got != c.want {
+			if got := formatResponse(s); got != c.want {
 				t.Errorf("reply\n%s\nwant\n%s", got, c.want)
 			}
-			if got := f.answered(); got != c.told {
+			if got := f.waitForWrites(); got != c.told {
 				t.Errorf("told %q, want %q", got, c.told)
 			}
-			// Whatever happened to it, the next exchange is not touched.
-			f.open(&Opening{})
-			if err := f.says("headers 3 end :status=204"); err != nil {
+			// The next stream is unaffected in every case.
+			f.open(&ClientRequest{})
+			if err := f.send("headers 3 end :status=204"); err != nil {
 				t.Errorf("the connection ended: %v", err)
 			}
 		})
 	}
 }
 
-// TestClientConnectionErrors: what ends the connection with all its exchanges.
+// TestClientConnectionErrors checks the errors that end the connection and all its streams.
 func TestClientConnectionErrors(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, frames, want string }{
@@ -184,18 +184,18 @@ func TestClientConnectionErrors(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			f := newFar(t, "")
+			f := newFakeServer(t, "")
 			s := f.get()
-			err := f.says(strings.Split(c.frames, "; ")...)
+			err := f.send(strings.Split(c.frames, "; ")...)
 			broken, ok := errors.AsType[*ConnError](err)
 			if !ok || !strings.HasPrefix(err.Error(), c.want) {
 				t.Fatalf("got %v, want %s", err, c.want)
 			}
-			if got, want := f.heard(), "goaway 0 "+broken.Code.String(); !strings.HasSuffix(got, want) {
+			if got, want := f.received(), "goaway 0 "+broken.Code.String(); !strings.HasSuffix(got, want) {
 				t.Errorf("told %q, want %q", got, want)
 			}
-			f.c.End(err)
-			if got := reply(s); !strings.HasSuffix(got, "upstream sent invalid HTTP/2: "+err.Error()) {
+			f.c.CloseWithError(err)
+			if got := formatResponse(s); !strings.HasSuffix(got, "upstream sent invalid HTTP/2: "+err.Error()) {
 				t.Errorf("reply %q", got)
 			}
 			if f.c.Reserve(wire.Now(), &ClientLimits{}) {
@@ -208,17 +208,17 @@ func TestClientConnectionErrors(t *testing.T) {
 func TestClientFirstFrame(t *testing.T) {
 	t.Parallel()
 	for _, frames := range []string{"ping", "ack", "headers 1 end :status=200"} {
-		f := newFar(t, "-")
-		f.open(&Opening{})
-		if err := f.says(frames); err == nil || err.Error() != "first frame is not SETTINGS (PROTOCOL_ERROR)" {
+		f := newFakeServer(t, "-")
+		f.open(&ClientRequest{})
+		if err := f.send(frames); err == nil || err.Error() != "first frame is not SETTINGS (PROTOCOL_ERROR)" {
 			t.Errorf("%s: %v", frames, err)
 		}
 	}
 }
 
-func TestClientBigHead(t *testing.T) {
+func TestClientOversizedResponseHeader(t *testing.T) {
 	t.Parallel()
-	f := newFar(t, "")
+	f := newFakeServer(t, "")
 	s := f.get()
 	frames := []string{"part 1 :status=200"}
 	for range 5 {
@@ -238,52 +238,52 @@ func TestClientBigHead(t *testing.T) {
 	if err := f.c.Receive(wire); err != nil {
 		t.Fatal(err)
 	}
-	if got := reply(s); got != "upstream sent too big header" {
+	if got := formatResponse(s); got != "upstream sent too big header" {
 		t.Errorf("reply %q", got)
 	}
-	// The peer's compression goes on where it was.
+	// The HPACK state stays in sync.
 	next := f.get()
-	if err := f.says("headers 3 end :status=200 a=b"); err != nil || reply(next) != "200 a=b [0] ." {
-		t.Errorf("next: %v, %s", err, reply(next))
+	if err := f.send("headers 3 end :status=200 a=b"); err != nil || formatResponse(next) != "200 a=b [0] ." {
+		t.Errorf("next: %v, %s", err, formatResponse(next))
 	}
 }
 
-// TestClientGoAway: which exchanges may be made anew.
+// TestClientGoAway checks which requests can be retried after GOAWAY.
 func TestClientGoAway(t *testing.T) {
 	t.Parallel()
-	f := newFar(t, "")
+	f := newFakeServer(t, "")
 	a, b := f.get(), f.get()
-	if err := f.says("goaway 1 NO_ERROR"); err != nil {
+	if err := f.send("goaway 1 NO_ERROR"); err != nil {
 		t.Fatal(err)
 	}
-	_, err := b.Head(&request.Head{}, nil)
+	_, err := b.ResponseHeader(&request.Header{}, nil)
 	if failure, ok := errors.AsType[*Failure](err); !ok || !failure.Unprocessed {
 		t.Errorf("the second: %v", err)
 	}
 	if f.c.Reserve(wire.Now(), &ClientLimits{}) {
 		t.Error("another exchange may begin")
 	}
-	if err := f.says("headers 1 end :status=200"); err != nil || reply(a) != "200 [0] ." {
-		t.Errorf("the first: %v, %s", err, reply(a))
+	if err := f.send("headers 1 end :status=200"); err != nil || formatResponse(a) != "200 [0] ." {
+		t.Errorf("the first: %v, %s", err, formatResponse(a))
 	}
 	b.Close()
 	if f.m.isDown() {
 		t.Error("closed under an exchange")
 	}
-	f.answered()
+	f.waitForWrites()
 	a.Close()
-	if told := f.answered(); told != "goaway 0 NO_ERROR" || !f.m.isDown() {
+	if told := f.waitForWrites(); told != "goaway 0 NO_ERROR" || !f.m.isDown() {
 		t.Errorf("closed with the last exchange: %v, told %q", f.m.isDown(), told)
 	}
 }
 
-// TestClientEnd: a connection that breaks leaves open what the peer has done.
-func TestClientEnd(t *testing.T) {
+// After a connection failure it is unknown whether the peer processed the request.
+func TestClientCloseWithError(t *testing.T) {
 	t.Parallel()
-	f := newFar(t, "")
+	f := newFakeServer(t, "")
 	s := f.get()
-	f.c.End(io.EOF)
-	_, err := s.Head(&request.Head{}, nil)
+	f.c.CloseWithError(io.EOF)
+	_, err := s.ResponseHeader(&request.Header{}, nil)
 	failure, ok := errors.AsType[*Failure](err)
 	if !ok || failure.Unprocessed || failure.Malformed || !errors.Is(err, io.EOF) {
 		t.Errorf("%+v", err)
@@ -293,18 +293,18 @@ func TestClientEnd(t *testing.T) {
 
 func TestClientRefused(t *testing.T) {
 	t.Parallel()
-	f := newFar(t, "")
+	f := newFakeServer(t, "")
 	s := f.get()
-	if err := f.says("rst 1 REFUSED_STREAM"); err != nil {
+	if err := f.send("rst 1 REFUSED_STREAM"); err != nil {
 		t.Fatal(err)
 	}
-	_, err := s.Head(&request.Head{}, nil)
+	_, err := s.ResponseHeader(&request.Header{}, nil)
 	if failure, ok := errors.AsType[*Failure](err); !ok || !failure.Unprocessed {
 		t.Errorf("%+v", err)
 	}
 }
 
-func TestClientCloseTellsThePeer(t *testing.T) {
+func TestClientCloseResetsStream(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, frames, want string }{
 		{"nothing came", "", "rst 1 CANCEL"},
@@ -312,28 +312,28 @@ func TestClientCloseTellsThePeer(t *testing.T) {
 		{"all done", "headers 1 :status=200; data 1 end abc", ""},
 		{"reset before", "rst 1 CANCEL", ""},
 	} {
-		f := newFar(t, "")
+		f := newFakeServer(t, "")
 		s := f.get()
 		if c.frames != "" {
-			if err := f.says(strings.Split(c.frames, "; ")...); err != nil {
+			if err := f.send(strings.Split(c.frames, "; ")...); err != nil {
 				t.Fatal(err)
 			}
 		}
 		s.Close()
-		if got := f.answered(); got != c.want {
+		if got := f.waitForWrites(); got != c.want {
 			t.Errorf("%s: told %q, want %q", c.name, got, c.want)
 		}
-		// What comes late for it does no harm.
-		if err := f.says("data 1 end x", "window 1 5", "rst 1 CANCEL"); err != nil {
+		// Late frames for the stream are harmless.
+		if err := f.send("data 1 end x", "window 1 5", "rst 1 CANCEL"); err != nil {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}
 }
 
-// TestClientReserve: when another exchange may begin.
+// TestClientReserve checks when another stream may start.
 func TestClientReserve(t *testing.T) {
 	t.Parallel()
-	count := func(f *far, limits *ClientLimits) (n int) {
+	count := func(f *fakeServer, limits *ClientLimits) (n int) {
 		for n < 1000 && f.c.Reserve(wire.Now(), limits) {
 			n++
 		}
@@ -344,14 +344,14 @@ func TestClientReserve(t *testing.T) {
 		limits   ClientLimits
 		want     int
 	}{
-		{"", ClientLimits{}, mostStreams},
-		{"-", ClientLimits{}, firstStreams},
+		{"", ClientLimits{}, maxClientStreams},
+		{"-", ClientLimits{}, initialMaxStreams},
 		{"streams=3", ClientLimits{}, 3},
-		{"streams=1000", ClientLimits{}, mostStreams},
-		{"", ClientLimits{Requests: 7}, 7},
-		{"", ClientLimits{Time: 1}, 0},
+		{"streams=1000", ClientLimits{}, maxClientStreams},
+		{"", ClientLimits{MaxRequests: 7}, 7},
+		{"", ClientLimits{MaxLifetime: 1}, 0},
 	} {
-		f := newFar(t, c.settings)
+		f := newFakeServer(t, c.settings)
 		if got := count(f, &c.limits); got != c.want {
 			t.Errorf("%q %+v: %d exchanges, want %d", c.settings, c.limits, got, c.want)
 		}
@@ -365,12 +365,12 @@ func TestClientReserve(t *testing.T) {
 	}
 }
 
-// TestClientSendsWithinWindows: bodies wait for the peer.
+// Request bodies obey flow control.
 func TestClientSendsWithinWindows(t *testing.T) {
 	t.Parallel()
-	f := newFar(t, "window=10")
-	s := f.open(&Opening{Head: []byte("POST / HTTP/1.1\r\n\r\n"), Body: []byte("0123456")})
-	if got := f.answered(); !strings.HasSuffix(got, "\ndata 1 0123456") {
+	f := newFakeServer(t, "window=10")
+	s := f.open(&ClientRequest{Header: []byte("POST / HTTP/1.1\r\n\r\n"), Body: []byte("0123456")})
+	if got := f.waitForWrites(); !strings.HasSuffix(got, "\ndata 1 0123456") {
 		t.Fatalf("sent %q", got)
 	}
 	done := make(chan error)
@@ -379,7 +379,7 @@ func TestClientSendsWithinWindows(t *testing.T) {
 		t.Helper()
 		var got string
 		for i := 0; !strings.HasSuffix(got, want) && i < 1e7; i++ {
-			if line := f.heard(); line != "" {
+			if line := f.received(); line != "" {
 				got += "\n" + line
 			}
 			yield()
@@ -389,15 +389,15 @@ func TestClientSendsWithinWindows(t *testing.T) {
 		}
 	}
 	expect("data 1 789")
-	if err := f.says("window 1 2"); err != nil {
+	if err := f.send("window 1 2"); err != nil {
 		t.Error(err)
 	}
 	expect("data 1 ab")
-	if err := f.says("settings window=13"); err != nil {
+	if err := f.send("settings window=13"); err != nil {
 		t.Error(err)
 	}
 	expect("data 1 cde")
-	if err := f.says("window 1 5"); err != nil {
+	if err := f.send("window 1 5"); err != nil {
 		t.Error(err)
 	}
 	expect("data 1 end f")
@@ -406,130 +406,129 @@ func TestClientSendsWithinWindows(t *testing.T) {
 	}
 }
 
-// TestClientWindowOfConnection: one window bounds all bodies.
-func TestClientWindowOfConnection(t *testing.T) {
+// The connection window limits all bodies together.
+func TestClientConnectionWindow(t *testing.T) {
 	t.Parallel()
-	f := newFar(t, "window=1000000")
+	f := newFakeServer(t, "window=1000000")
 	body := make([]byte, 100000)
-	s, taken := f.posts(body)
-	if got := f.answered(); taken != 65535 || strings.Count(got, "data") != 4 {
+	s, taken := f.post(body)
+	if got := f.waitForWrites(); taken != 65535 || strings.Count(got, "data") != 4 {
 		t.Fatalf("took %d: %s", taken, got)
 	}
 	done := make(chan error)
 	go func() { done <- s.Write(body[taken:], true) }()
-	if err := f.says("window 0 100000"); err != nil {
+	if err := f.send("window 0 100000"); err != nil {
 		t.Error(err)
 	}
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	if got := f.answered(); !strings.Contains(got, "data 1 end ×") {
+	if got := f.waitForWrites(); !strings.Contains(got, "data 1 end ×") {
 		t.Errorf("sent %q", got)
 	}
 }
 
-func (f *far) posts(body []byte) (*ClientStream, int) {
+func (f *fakeServer) post(body []byte) (*ClientStream, int) {
 	f.t.Helper()
 	if !f.c.Reserve(wire.Now(), &ClientLimits{}) {
 		f.t.Fatal("no room for an exchange")
 	}
-	s, taken, err := f.c.Open(&Opening{Head: []byte("POST / HTTP/1.1\r\n\r\n"), Body: body, End: true})
+	s, taken, err := f.c.Open(&ClientRequest{Header: []byte("POST / HTTP/1.1\r\n\r\n"), Body: body, End: true})
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	return s, taken
 }
 
-// TestClientGivesWindowsBack: the peer may send on as the body is taken, and
-// is held up while it is not.
-func TestClientGivesWindowsBack(t *testing.T) {
+// The peer gets window updates as the body is consumed, and is blocked while it is not.
+func TestClientSendsWindowUpdates(t *testing.T) {
 	t.Parallel()
-	f := newFar(t, "")
+	f := newFakeServer(t, "")
 	s := f.get()
-	if err := f.says("headers 1 :status=200"); err != nil {
+	if err := f.send("headers 1 :status=200"); err != nil {
 		t.Fatal(err)
 	}
 	for range clientWindow / 16384 {
-		if err := f.says("data 1 ×16384"); err != nil {
+		if err := f.send("data 1 ×16384"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got := f.answered(); got != "" {
+	if got := f.waitForWrites(); got != "" {
 		t.Errorf("told %q though nothing was taken", got)
 	}
-	for range 2 { // a piece is done with when the next is asked for
+	for range 2 { // a chunk counts as consumed when the next is requested
 		if _, _, err := s.Next(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got := f.answered(); got != "window 1 262144" {
+	if got := f.waitForWrites(); got != "window 1 262144" {
 		t.Errorf("told %q", got)
 	}
 	for range clientWindow / 16384 {
-		if err := f.says("data 1 ×16384"); err != nil {
+		if err := f.send("data 1 ×16384"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := f.says("data 1 x"); err != nil {
+	if err := f.send("data 1 x"); err != nil {
 		t.Fatal(err)
 	}
-	if got := f.answered(); got != "rst 1 FLOW_CONTROL_ERROR" {
+	if got := f.waitForWrites(); got != "rst 1 FLOW_CONTROL_ERROR" {
 		t.Errorf("too much: told %q", got)
 	}
 }
 
-// TestClientUnwanted: a peer that has answered may not want the rest.
-func TestClientUnwanted(t *testing.T) {
+// A peer that has responded may decline the rest of the request.
+func TestClientRequestAborted(t *testing.T) {
 	t.Parallel()
-	f := newFar(t, "window=1")
-	s, _ := f.posts([]byte("abc"))
+	f := newFakeServer(t, "window=1")
+	s, _ := f.post([]byte("abc"))
 	done := make(chan error)
 	go func() { done <- s.Write([]byte("bc"), true) }()
-	if err := f.says("headers 1 end :status=413", "rst 1 NO_ERROR"); err != nil {
+	if err := f.send("headers 1 end :status=413", "rst 1 NO_ERROR"); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-done; !errors.Is(err, ErrUnwanted) {
+	if err := <-done; !errors.Is(err, ErrRequestAborted) {
 		t.Errorf("Write: %v", err)
 	}
-	if got := reply(s); got != "413 [0] ." {
+	if got := formatResponse(s); got != "413 [0] ." {
 		t.Errorf("reply %q", got)
 	}
 }
 
-func TestClientTrailersOfRequest(t *testing.T) {
+func TestClientRequestTrailers(t *testing.T) {
 	t.Parallel()
-	f := newFar(t, "")
-	s := f.open(&Opening{Head: []byte("POST / HTTP/1.1\r\n\r\n"), Body: []byte("abc")})
-	var h request.Head
+	f := newFakeServer(t, "")
+	s := f.open(&ClientRequest{Header: []byte("POST / HTTP/1.1\r\n\r\n"), Body: []byte("abc")})
+	var h request.Header
 	h.Reset(nil)
 	h.Add([]byte("X-Sum"), []byte("1"))
 	if err := s.WriteTrailers(&h); err != nil {
 		t.Fatal(err)
 	}
-	if got := f.answered(); !strings.HasSuffix(got, "data 1 abc\nheaders 1 end x-sum=1") {
+	if got := f.waitForWrites(); !strings.HasSuffix(got, "data 1 abc\nheaders 1 end x-sum=1") {
 		t.Errorf("sent %q", got)
 	}
 }
 
-// TestClientWaits: how a wait for the reply ends.
+// TestClientWaits checks the ways in which Wait returns.
 func TestClientWaits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := newFar(t, "")
+		f := newFakeServer(t, "")
 		s := f.get()
 		begin := time.Now()
-		s.ReadWithin(wire.Now(), time.Minute)
+		s.SetReadTimeout(wire.Now(), time.Minute)
 		pauses := 0
-		s.OnPause(wire.Now(), time.Second, func() { pauses++ })
+		s.OnSlowRead(wire.Now(), time.Second, func() { pauses++ })
 		if err := s.Wait(); !errors.Is(err, wire.ErrTimeout) || time.Since(begin) != time.Minute || pauses != 1 {
 			t.Errorf("%v after %v with %d pauses", err, time.Since(begin), pauses)
 		}
 		if f.c.Reserve(wire.Now(), &ClientLimits{}) {
 			t.Error("a connection silent for so long is used again")
 		}
-		// Something that comes ends the wait once.
-		s.ReadWithin(wire.Now(), time.Minute)
-		time.AfterFunc(time.Second, func() { _ = f.says("headers 1 :status=200") })
+		// Each update ends one Wait.
+		s.SetReadTimeout(wire.Now(), time.Minute)
+		time.AfterFunc(time.Second, func() { _ = f.send("headers 1 :status=200") })
 		if err := s.Wait(); err != nil {
 			t.Error(err)
 		}
@@ -541,25 +540,24 @@ func TestClientWaits(t *testing.T) {
 	})
 }
 
-// TestClientStuck: a peer that takes nothing holds up nobody but those who send
-// to it.
-func TestClientStuck(t *testing.T) {
+// A peer that does not read blocks only the goroutines that send to it.
+func TestClientPeerNotReading(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := newFar(t, "window=10000000")
+		f := newFakeServer(t, "window=10000000")
 		f.m.mu.Lock()
 		f.m.full = true
 		f.m.mu.Unlock()
-		s := f.open(&Opening{Head: []byte("POST / HTTP/1.1\r\n\r\n"), Body: make([]byte, 60000)})
-		if err := f.says("window 0 10000000"); err != nil {
+		s := f.open(&ClientRequest{Header: []byte("POST / HTTP/1.1\r\n\r\n"), Body: make([]byte, 60000)})
+		if err := f.send("window 0 10000000"); err != nil {
 			t.Fatal(err)
 		}
-		s.WriteWithin(time.Second)
+		s.SetWriteTimeout(time.Second)
 		if err := s.Write(make([]byte, 1<<20), true); !errors.Is(err, wire.ErrTimeout) {
 			t.Errorf("Write: %v", err)
 		}
-		if err := f.says("headers 1 end :status=200"); err != nil || reply(s) != "200 [0] ." {
-			t.Errorf("reply %v %s", err, reply(s))
+		if err := f.send("headers 1 end :status=200"); err != nil || formatResponse(s) != "200 [0] ." {
+			t.Errorf("reply %v %s", err, formatResponse(s))
 		}
 		f.m.mu.Lock()
 		f.m.full = false
@@ -567,24 +565,24 @@ func TestClientStuck(t *testing.T) {
 		close(f.m.free)
 		s.Close()
 		synctest.Wait()
-		if got := f.answered(); !strings.HasSuffix(got, "rst 1 CANCEL") {
+		if got := f.waitForWrites(); !strings.HasSuffix(got, "rst 1 CANCEL") {
 			t.Errorf("sent %s", got)
 		}
 	})
 }
 
-// TestClientPings: a peer may measure a long upload by a PING for each piece.
+// A peer may send a PING for each chunk of a long upload.
 func TestClientPings(t *testing.T) {
 	t.Parallel()
-	f := newFar(t, "")
-	s := f.open(&Opening{Head: []byte("POST / HTTP/1.1\r\nHost: h\r\n\r\n")})
+	f := newFakeServer(t, "")
+	s := f.open(&ClientRequest{Header: []byte("POST / HTTP/1.1\r\nHost: h\r\n\r\n")})
 	for i := range 3000 {
 		if err := s.Write([]byte("x"), false); err != nil {
 			t.Fatal(err)
 		}
-		if err := f.says("ping"); err != nil {
+		if err := f.send("ping"); err != nil {
 			t.Fatalf("after %d: %v", i, err)
 		}
-		f.answered()
+		f.waitForWrites()
 	}
 }

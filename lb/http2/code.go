@@ -2,7 +2,7 @@ package http2
 
 import "fmt"
 
-// ErrorCode tells the peer why a stream or a connection ends (RFC 9113, 7).
+// ErrorCode is the reason sent in RST_STREAM and GOAWAY (RFC 9113, 7).
 type ErrorCode uint32
 
 // The error codes.
@@ -42,7 +42,7 @@ type ConnError struct {
 	Reason string // for the log
 }
 
-// Error tells the reason and the code.
+// Error returns the reason and the code.
 func (e *ConnError) Error() string { return e.Reason + " (" + e.Code.String() + ")" }
 
 // StreamError ends one stream with RST_STREAM (RFC 9113, 5.4.2).
@@ -52,13 +52,11 @@ type StreamError struct {
 	Reason string // for the log
 }
 
-// Error tells the reason and the code.
+// Error returns the reason and the code.
 func (e *StreamError) Error() string { return e.Reason + " (" + e.Code.String() + ")" }
 
-// connError makes the error that ends a connection.
 func connError(code ErrorCode, reason string) error { return &ConnError{code, reason} }
 
-// streamError makes the error that ends a stream.
 func streamError(stream uint32, code ErrorCode, reason string) error {
 	return &StreamError{stream, code, reason}
 }

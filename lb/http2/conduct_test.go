@@ -9,20 +9,19 @@ import (
 	"time"
 )
 
-// TestAbuse plays what is known to bring servers down, one client each, and
-// holds that the connection ends with a code and a reason, and that memory
-// stays bounded.
+// TestAbuse replays known denial-of-service patterns, one per client. It checks that the connection ends with an error
+// code and a reason, and that memory stays bounded.
 func TestAbuse(t *testing.T) {
 	t.Parallel()
 	hang := func(s *ServerStream) {
-		_, _ = s.ReadWithin(time.Hour) // until the client goes
+		_, _ = s.ReadWithTimeout(time.Hour) // until the client disconnects
 	}
 	many := strings.Repeat("y", 16000)
 	for name, c := range map[string]struct {
-		serve  func(s *ServerStream)
-		attack func(i int) string
-		want   string
-		most   int // frames that may come before the end
+		serve     func(s *ServerStream)
+		attack    func(i int) string
+		want      string
+		maxFrames int // frames allowed before the connection ends
 	}{
 		"rapid reset": {hang, func(i int) string { return fmt.Sprintf("H%d post; R%d 8", 2*i+1, 2*i+1) },
 			"client opened and reset too many streams (ENHANCE_YOUR_CALM)", 700},
@@ -75,18 +74,18 @@ func TestAbuse(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				r := newRig(t, c.serve)
+				r := newServerTester(t, c.serve)
 				r.start()
-				for i := range 10 * c.most {
+				for i := range 10 * c.maxFrames {
 					if err := r.send(c.attack(i)); err != nil {
 						synctest.Wait()
-						if got := r.told(); err.Error() != c.want || i > c.most || !strings.Contains(got, "ENHANCE_YOUR_CALM") {
+						if got := r.received(); err.Error() != c.want || i > c.maxFrames || !strings.Contains(got, "ENHANCE_YOUR_CALM") {
 							t.Errorf("after %d: %v; told %.200s", i, err, got)
 						}
 						return
 					}
-					synctest.Wait() // else streams may be refused because workers are slow, which counts otherwise
-					if running := r.running(); running > 2*limits().MaxStreams {
+					synctest.Wait() // otherwise slow workers could cause refused streams, which count as another kind
+					if running := r.running(); running > 2*testLimits().MaxStreams {
 						t.Fatalf("%d in work", running)
 					}
 				}
@@ -96,42 +95,41 @@ func TestAbuse(t *testing.T) {
 	}
 }
 
-// running is how many streams are in work.
-func (r *rig) running() int {
+// running returns the number of running tasks.
+func (r *serverTester) running() int {
 	r.c.mu.Lock()
 	defer r.c.mu.Unlock()
 	return r.c.running
 }
 
-// A client that reads nothing holds no more memory than the connection's
-// output and its streams' own buffers, whatever it asks for.
-func TestUnreadAnswersAreBounded(t *testing.T) {
+// Whatever it requests, a client that reads nothing pins only the connection's output and the stream buffers.
+func TestUnreadOutputIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, echo)
+		r := newServerTester(t, echo)
 		r.start()
-		r.take(0)
+		r.setWriteBudget(0)
 		err := error(nil)
 		n := 0
 		for ; err == nil && n < 100_000; n++ {
 			err = r.send("P x")
 			if n%400 == 399 { // slowly enough not to be a flood
-				time.Sleep(conductPeriod)
+				time.Sleep(floodPeriod)
 			}
 		}
-		if codeOf(err) != EnhanceYourCalm || n > controlFull+10 {
+		if codeOf(err) != EnhanceYourCalm || n > maxQueuedControlFrames+10 {
 			t.Errorf("after %d pings: %v", n, err)
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
 		text := strings.Repeat("x", 1<<20)
-		r := newRig(t, func(s *ServerStream) {
+		r := newServerTester(t, func(s *ServerStream) {
 			s.SendTimeout = time.Minute
-			s.Hold = 32 << 10
-			answer(s, text)
+			s.BufferSize = 32 << 10
+			writeTextResponse(s, text)
 		})
 		r.start()
-		r.take(0)
+		r.setWriteBudget(0)
 		for i := range 4 {
 			if err := r.send(fmt.Sprintf("H%de get; W%d 100000000", 2*i+1, 2*i+1)); err != nil {
 				t.Fatal(err)
@@ -144,26 +142,25 @@ func TestUnreadAnswersAreBounded(t *testing.T) {
 		r.c.mu.Lock()
 		held := r.c.output.size()
 		for _, s := range r.c.streams {
-			held += s.held.size
+			held += s.sendBuf.size
 		}
 		r.c.mu.Unlock()
-		if held > 2*outputFull+4*(33<<10) {
+		if held > 2*outputHighWater+4*(33<<10) {
 			t.Errorf("%d bytes are held", held)
 		}
-		time.Sleep(2 * time.Minute) // the wire's own timeout is not this test's
+		time.Sleep(2 * time.Minute) // this test is not about the transport's timeout
 		synctest.Wait()
-		if n := r.running(); n != 1 { // the one that sends
+		if n := r.running(); n != 1 { // the task that is writing
 			t.Errorf("%d streams still wait for a client that reads nothing", n)
 		}
 	})
 }
 
-// A window that is opened by a few bytes at a time cuts replies into crumbs
-// only so often.
+// Tiny window updates can fragment responses only up to a limit.
 func TestTinyWindows(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, func(s *ServerStream) { answer(s, strings.Repeat("x", 1<<20)) })
+		r := newServerTester(t, func(s *ServerStream) { writeTextResponse(s, strings.Repeat("x", 1<<20)) })
 		r.start()
 		if err := r.send("S 4=0; H1e get"); err != nil {
 			t.Fatal(err)
@@ -180,61 +177,59 @@ func TestTinyWindows(t *testing.T) {
 	})
 }
 
-// A client that keeps a stream's window shut has it reset after send_timeout;
-// the connection goes on.
-func TestShutWindow(t *testing.T) {
+// A stream whose window stays closed is reset after send_timeout. The connection survives.
+func TestClosedWindowTimesOut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var failed error
-		r := newRig(t, func(s *ServerStream) {
+		r := newServerTester(t, func(s *ServerStream) {
 			s.SendTimeout = time.Minute
-			if len(s.Request.Head.Fields) > 1 {
-				answer(s, strings.Repeat("x", 200_000))
+			if len(s.Request.Header.Fields) > 1 {
+				writeTextResponse(s, strings.Repeat("x", 200_000))
 				failed = s.Err()
 				return
 			}
-			answer(s, "ok")
+			writeTextResponse(s, "ok")
 		})
 		r.start()
 		_ = r.send("H1e get a=b")
 		time.Sleep(59 * time.Second)
 		_ = r.send("H3e get")
 		synctest.Wait()
-		if got := r.told(); !strings.HasSuffix(got, "H3 :status=200 content-length=2") { // the connection's window is used up
+		if got := r.received(); !strings.HasSuffix(got, "H3 :status=200 content-length=2") { // the connection's window is used up
 			t.Error(got[max(0, len(got)-100):])
 		}
 		time.Sleep(2 * time.Second)
 		_ = r.send("W0 1000")
 		synctest.Wait()
-		if got := r.told(); got != "R1 CANCEL; D3e ok" || failed != ErrStalled {
+		if got := r.received(); got != "R1 CANCEL; D3e ok" || failed != ErrClientTimeout {
 			t.Errorf("%s %v", got, failed)
 		}
 	})
 }
 
-// What SETTINGS let go leaves behind their acknowledgement.
+// Data unblocked by SETTINGS is sent after the ACK.
 func TestSettingsOpenWindow(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, func(s *ServerStream) { answer(s, "ok") })
+		r := newServerTester(t, func(s *ServerStream) { writeTextResponse(s, "ok") })
 		r.start()
 		_ = r.send("S 4=0; H1e get")
 		synctest.Wait()
-		_ = r.told()
+		_ = r.received()
 		_ = r.send("S 4=2")
 		synctest.Wait()
-		if got := r.told(); got != "S ack; D1e ok" {
+		if got := r.received(); got != "S ack; D1e ok" {
 			t.Error(got)
 		}
 	})
 }
 
-// Uploads hold no more than the connection's window, whoever does not read
-// them; what the peer sends beyond ends the connection.
+// Unread uploads buffer no more than the connection window. Exceeding it ends the connection.
 func TestConnectionWindow(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, func(s *ServerStream) { s.Pause(time.Hour) })
+		r := newServerTester(t, func(s *ServerStream) { s.Sleep(time.Hour) })
 		r.c.limits.Window = maxWindow
 		r.start()
 		_ = r.send("H1 post")
@@ -248,44 +243,42 @@ func TestConnectionWindow(t *testing.T) {
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, echo)
+		r := newServerTester(t, echo)
 		r.start()
 		_ = r.send("H1 post; D1 " + strings.Repeat("x", 100) + "; D1e " + strings.Repeat("y", 100))
 		synctest.Wait()
-		if got := r.told(); !strings.HasPrefix(got, "W1") && !strings.HasPrefix(got, "H1e :status=200") {
+		if got := r.received(); !strings.HasPrefix(got, "W1") && !strings.HasPrefix(got, "H1e :status=200") {
 			t.Error(got)
 		}
-		if r.c.recv.left+r.c.recv.owed != connWindow {
+		if r.c.recv.available+r.c.recv.unsent != connWindow {
 			t.Errorf("%+v: bytes that were read are not given back", r.c.recv)
 		}
 	})
 }
 
-// Bytes of streams that have been reset count for the connection's window, and
-// come back.
-func TestWindowOfTheReset(t *testing.T) {
+// Data for reset streams counts against the connection window and is credited back.
+func TestResetStreamsReturnWindow(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, func(s *ServerStream) { answer(s, "early") })
+		r := newServerTester(t, func(s *ServerStream) { writeTextResponse(s, "early") })
 		r.start()
 		_ = r.send("H1 post; D1 abc")
-		time.Sleep(restPatience)
+		time.Sleep(discardTimeout)
 		synctest.Wait()
-		if got := r.told(); got != "H1 :status=200 content-length=5; D1e early; R1 NO_ERROR" {
+		if got := r.received(); got != "H1 :status=200 content-length=5; D1e early; R1 NO_ERROR" {
 			t.Error(got)
 		}
 		_ = r.send("D1 more; D1e end")
 		synctest.Wait()
-		if got := r.told(); got != "" || r.c.recv.left+r.c.recv.owed != connWindow {
+		if got := r.received(); got != "" || r.c.recv.available+r.c.recv.unsent != connWindow {
 			t.Errorf("%s, %+v", got, r.c.recv)
 		}
 	})
 }
 
-// Many clients lose a complete reply when RST_STREAM comes right behind it: the
-// rest of a request that was not read has its time to come, within the window
-// that it had.
-func TestRestOfTheRequest(t *testing.T) {
+// Many clients lose a complete response if RST_STREAM follows immediately, so the rest of an unread request gets time
+// to arrive, within its existing window.
+func TestResetWaitsForRequestEnd(t *testing.T) {
 	t.Parallel()
 	const early = "H1 :status=200 content-length=5; D1e early"
 	for rest, want := range map[string]string{
@@ -297,7 +290,7 @@ func TestRestOfTheRequest(t *testing.T) {
 		"D1e short of length": "; R1 PROTOCOL_ERROR; later ",
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r := newRig(t, func(s *ServerStream) { answer(s, "early") })
+			r := newServerTester(t, func(s *ServerStream) { writeTextResponse(s, "early") })
 			r.start()
 			length := ""
 			if strings.Contains(want, "PROTOCOL_ERROR") {
@@ -305,45 +298,45 @@ func TestRestOfTheRequest(t *testing.T) {
 			}
 			_ = r.send("H1 post" + length + "; D1 abc")
 			synctest.Wait()
-			got := r.told()
+			got := r.received()
 			if rest != "" {
 				_ = r.send(rest)
 				synctest.Wait()
 			}
-			if more := r.told(); more != "" {
+			if more := r.received(); more != "" {
 				got += "; " + more
 			}
-			time.Sleep(restPatience)
+			time.Sleep(discardTimeout)
 			synctest.Wait()
-			if got += "; later " + r.told(); got != early+want {
+			if got += "; later " + r.received(); got != early+want {
 				t.Errorf("%s:\n got  %s\n want %s", rest, got, early+want)
 			}
-			if r.c.recv.left+r.c.recv.owed != connWindow || r.c.running != 0 {
+			if r.c.recv.available+r.c.recv.unsent != connWindow || r.c.running != 0 {
 				t.Errorf("%s: %+v, %d in work", rest, r.c.recv, r.c.running)
 			}
 		})
 	}
 }
 
-// Every waiting goroutine ends with the connection.
+// Every blocked goroutine returns when the connection ends.
 func TestFail(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		gone := 0
-		r := newRig(t, func(s *ServerStream) {
+		r := newServerTester(t, func(s *ServerStream) {
 			s.Watch(func() { gone++ })
-			s.Watch(func() { gone += 100 }) // for a part, which ends before
+			s.Watch(func() { gone += 100 }) // a nested watch that is canceled first
 			s.Unwatch()
 			switch s.id {
 			case 1:
 				_, err := s.Read()
-				if err != ErrConnGone {
+				if err != ErrConnClosed {
 					t.Error(err)
 				}
 			case 3:
-				answer(s, strings.Repeat("x", 1<<20))
+				writeTextResponse(s, strings.Repeat("x", 1<<20))
 			default:
-				if err := s.Pause(time.Hour); err != ErrConnGone {
+				if err := s.Sleep(time.Hour); err != ErrConnClosed {
 					t.Error(err)
 				}
 			}
@@ -360,37 +353,36 @@ func TestFail(t *testing.T) {
 	})
 }
 
-// Streams that wait get turns; urgent ones come first, and none starves.
-func TestTurns(t *testing.T) {
+// Blocked streams are scheduled by urgency, and none starves.
+func TestStreamScheduling(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, func(s *ServerStream) {
-			s.Chunk, s.Hold = 8<<10, 256<<10
-			answer(s, strings.Repeat("x", 128<<10))
+		r := newServerTester(t, func(s *ServerStream) {
+			s.ChunkSize, s.BufferSize = 8<<10, 256<<10
+			writeTextResponse(s, strings.Repeat("x", 128<<10))
 		})
 		r.start()
-		r.take(0)
+		r.setWriteBudget(0)
 		_ = r.send("W0 10000000; S 4=1000000; H1e get; H3e get priority=u=5; H5e get priority=u=1; H7e get priority=u=5")
 		synctest.Wait()
-		r.take(-1)
+		r.setWriteBudget(-1)
 		synctest.Wait()
 		var order []string
-		for f := range strings.SplitSeq(r.told(), "; ") {
+		for f := range strings.SplitSeq(r.received(), "; ") {
 			if strings.HasPrefix(f, "D") && strings.Contains(f, "e") {
 				order = append(order, f[:2])
 			}
 		}
-		// Stream 1 may have filled the output before the others came.
+		// Stream 1 may have filled the output before the others started.
 		if got := strings.Join(order, " "); len(order) != 4 || strings.Index(got, "D5") > strings.Index(got, "D3") || strings.Index(got, "D5") > strings.Index(got, "D7") {
 			t.Errorf("ended in the order %s", got)
 		}
 	})
 }
 
-// Clients of gRPC that are busy are no abuse: they send a PING behind each
-// message that comes, and reset calls whose time has run out, or that the server
-// has ended.
-func TestBusyClients(t *testing.T) {
+// Busy gRPC clients are not abusive. They send a PING after each message received, and reset calls that timed out or
+// that the server has ended.
+func TestBusyClientsAreNotFloods(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		serve func(s *ServerStream)
@@ -398,9 +390,9 @@ func TestBusyClients(t *testing.T) {
 		pause time.Duration
 	}{
 		"a PING for each message": {func(s *ServerStream) {
-			p := &s.Request.Reply
+			p := &s.Request.Response
 			p.Status, p.Length = 200, -1
-			_ = s.WriteHead(&HeadOptions{})
+			_ = s.WriteHeader(&HeaderOptions{})
 			for {
 				if _, err := s.Read(); err != nil {
 					return
@@ -416,7 +408,7 @@ func TestBusyClients(t *testing.T) {
 		}, time.Millisecond},
 		"SETTINGS for each call": {echo, func(i int) string { return fmt.Sprintf("S 4=%d; H%de get", 70000+i, 2*i+1) }, time.Millisecond},
 		"a PING for each call":   {echo, func(i int) string { return fmt.Sprintf("H%de get; P x", 2*i+1) }, time.Millisecond},
-		"deadlines": {func(s *ServerStream) { _, _ = s.ReadWithin(time.Hour) },
+		"deadlines": {func(s *ServerStream) { _, _ = s.ReadWithTimeout(time.Hour) },
 			func(i int) string {
 				if i == 0 {
 					return "H1 post"
@@ -433,23 +425,23 @@ func TestBusyClients(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				r := newRig(t, c.serve)
+				r := newServerTester(t, c.serve)
 				r.start()
 				for i := range 5000 {
 					if err := r.send(c.act(i)); err != nil {
 						t.Fatalf("after %d: %v", i, err)
 					}
 					time.Sleep(c.pause)
-					r.told()
+					r.received()
 				}
 			})
 		})
 	}
 }
 
-// A request that does not fit into its window is read away before its reply ends,
-// as long as it comes. Who still reads it learns that it is not whole.
-func TestUnreadRequest(t *testing.T) {
+// A request that exceeds its window is discarded, while it keeps arriving, before the response ends. A concurrent
+// reader gets an error.
+func TestUnreadRequestIsDiscarded(t *testing.T) {
 	t.Parallel()
 	const head, end = "H1 :status=200 content-length=5", "D1e early"
 	for name, c := range map[string]struct{ request, first, rest, want string }{
@@ -463,21 +455,21 @@ func TestUnreadRequest(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				r := newRig(t, func(s *ServerStream) {
+				r := newServerTester(t, func(s *ServerStream) {
 					s.Linger = 5 * time.Second
 					if name != "offered" {
-						answer(s, "early")
+						writeTextResponse(s, "early")
 						return
 					}
-					p := &s.Request.Reply
+					p := &s.Request.Response
 					p.Status, p.Length = 200, 5
-					_ = s.WriteHead(&HeadOptions{})
+					_ = s.WriteHeader(&HeaderOptions{})
 					read := make(chan error, 1)
 					go func() {
 						_, err := s.Read()
 						read <- err
 					}()
-					_, _ = s.Offer([]byte("early"), true)
+					_, _ = s.WriteOrBuffer([]byte("early"), true)
 					_ = s.Write(nil, true)
 					if err := <-read; err != ErrCancelled {
 						t.Error(err)
@@ -486,15 +478,15 @@ func TestUnreadRequest(t *testing.T) {
 				r.start()
 				_ = r.send(c.request)
 				synctest.Wait()
-				if got := r.told(); got != c.first {
+				if got := r.received(); got != c.first {
 					t.Errorf("at first %s, want %s", got, c.first)
 				}
 				for range 6 { // 96,000 bytes
 					if strings.HasPrefix(c.rest, "D") {
 						_ = r.send(c.rest)
-						time.Sleep(restPatience / 2)
+						time.Sleep(discardTimeout / 2)
 						synctest.Wait()
-						if got := r.told(); strings.Contains(got, "D1e") {
+						if got := r.received(); strings.Contains(got, "D1e") {
 							t.Errorf("the reply ended before the request: %s", got)
 						}
 					}
@@ -507,9 +499,9 @@ func TestUnreadRequest(t *testing.T) {
 				case c.rest != "":
 					_ = r.send(c.rest)
 				}
-				time.Sleep(3 * restPatience)
+				time.Sleep(3 * discardTimeout)
 				synctest.Wait()
-				if got := r.told(); got != c.want {
+				if got := r.received(); got != c.want {
 					t.Errorf("then %s, want %s", got, c.want)
 				}
 			})

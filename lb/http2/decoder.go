@@ -2,39 +2,36 @@ package http2
 
 import "golang.org/x/net/http2/hpack"
 
-// maxContinuations is how many CONTINUATION frames one header block may have.
+// maxContinuations limits the CONTINUATION frames per header block.
 const maxContinuations = 64
 
-// Decoder decompresses the header fields of one direction of a connection. It
-// is for one goroutine.
+// A Decoder is the HPACK decoder for one direction of a connection. It is not safe for concurrent use.
 type Decoder struct {
 	hpack *hpack.Decoder
-	take  func(name, value string)
+	emit  func(name, value string)
 
-	size   int // bytes of the block so far, compressed
-	frames int // of the block so far
+	size   int // compressed bytes in the current block
+	frames int // frames in the current block
 }
 
-// NewDecoder returns a decoder with a dynamic table of at most tableSize
-// bytes. take gets each field in the order of the block.
-func NewDecoder(tableSize uint32, take func(name, value string)) *Decoder {
-	d := &Decoder{take: take}
-	d.hpack = hpack.NewDecoder(tableSize, func(f hpack.HeaderField) { d.take(f.Name, f.Value) })
+// NewDecoder returns a decoder with a dynamic table of at most tableSize bytes. It calls emit for each field in order.
+func NewDecoder(tableSize uint32, emit func(name, value string)) *Decoder {
+	d := &Decoder{emit: emit}
+	d.hpack = hpack.NewDecoder(tableSize, func(f hpack.HeaderField) { d.emit(f.Name, f.Value) })
 	return d
 }
 
-// Begin begins a header block. The fields of one that nobody wants are not
-// handed on, but it has to be read like any other.
+// Begin starts a header block. An unwanted block must still be decoded, but its fields are not emitted.
 func (d *Decoder) Begin(wanted bool) {
 	d.size, d.frames = 0, 0
 	d.hpack.SetEmitEnabled(wanted)
 }
 
-// Ignore hands on no further field of the block.
+// Ignore stops emitting fields for the rest of the block.
 func (d *Decoder) Ignore() { d.hpack.SetEmitEnabled(false) }
 
-// Write takes one frame's part of the block; limit bounds the compressed block
-// in bytes. Every error ends the connection.
+// Write decodes one header block fragment. limit is the maximum compressed size of the block in bytes. All errors are
+// connection errors.
 func (d *Decoder) Write(p []byte, limit int) error {
 	d.size += len(p)
 	d.frames++
@@ -55,5 +52,5 @@ func (d *Decoder) End() error {
 	return nil
 }
 
-// Size is the length of the block so far, compressed.
+// Size returns the compressed size of the block so far.
 func (d *Decoder) Size() int { return d.size }

@@ -5,69 +5,67 @@ import (
 	"sync"
 )
 
-// Encoder compresses the header fields of one direction of a connection
-// (RFC 7541). A field is entered into the dynamic table when it comes for the
-// second time in a short while, so that what never comes again does not drive
-// out what does. It is for one goroutine at a time, and allocates nothing in
-// steady state. The zero value is ready.
+// An Encoder is the HPACK encoder (RFC 7541) for one direction of a connection. It adds a field to the dynamic table
+// only when the field recurs soon, so one-off values do not evict useful entries. It is not safe for concurrent use and
+// does not allocate in steady state. The zero value is ready to use.
 type Encoder struct {
-	table  *table        // nil: empty, and no memory is held
-	limit  uint32        // what the peer allows; 0 until told otherwise means 4096
-	told   bool          // limit was set
-	lowest uint32        // the smallest limit since the last block, of which the peer must hear
-	update bool          // the next block begins with the table's size
-	seen   [16][4]uint32 // fields that came a short while ago, the latest first in each set
+	table             *dynamicTable // nil while empty
+	limit             uint32        // the peer's table size limit; 4096 applies until limitSet
+	limitSet          bool
+	minLimit          uint32        // smallest limit since the last block, which must be signaled to the peer
+	sizeUpdatePending bool          // the next block starts with a table size update
+	recent            [16][4]uint32 // set-associative cache of recent field hashes, newest first
 }
 
 var tables = sync.Pool{New: func() any { return newTable() }}
 
-// SetLimit obeys the peer's SETTINGS_HEADER_TABLE_SIZE.
+// SetLimit applies the peer's SETTINGS_HEADER_TABLE_SIZE.
 func (e *Encoder) SetLimit(n uint32) {
-	n = min(n, tableBytes)
-	if !e.told {
-		e.told, e.limit = true, tableBytes
+	n = min(n, maxTableSize)
+	if !e.limitSet {
+		e.limitSet, e.limit = true, maxTableSize
 	}
 	if n == e.limit {
 		return
 	}
-	if !e.update || n < e.lowest {
-		e.lowest = n
+	if !e.sizeUpdatePending || n < e.minLimit {
+		e.minLimit = n
 	}
-	e.update, e.limit = true, n
+	e.sizeUpdatePending, e.limit = true, n
 	if e.table != nil {
 		e.table.resize(int(n))
 	}
 }
 
-// Trim gives the table's memory back; the peer will be told to empty its own.
+// Trim releases the dynamic table. The next block instructs the peer to clear its copy.
 func (e *Encoder) Trim() {
 	if e.table == nil {
 		return
 	}
-	if !e.told {
-		e.told, e.limit = true, tableBytes
+	if !e.limitSet {
+		e.limitSet, e.limit = true, maxTableSize
 	}
 	e.table.clear()
 	tables.Put(e.table)
 	e.table = nil
-	e.update, e.lowest = true, 0
-	clear(e.seen[:])
+	e.sizeUpdatePending, e.minLimit = true, 0
+	clear(e.recent[:])
 }
 
-// Begin appends what must stand at the start of a header block.
+// Begin starts a header block, appending any pending table size updates.
 func (e *Encoder) Begin(dst []byte) []byte {
 	if e.table == nil {
-		e.table = tables.Get().(*table)
-		if e.told {
+		e.table = tables.Get().(*dynamicTable)
+		if e.limitSet {
 			e.table.resize(int(e.limit))
 		}
 	}
-	if e.update {
-		if e.lowest < e.limit {
-			dst = appendInt(dst, 5, 0x20, uint64(e.lowest))
+	if e.sizeUpdatePending {
+		if e.minLimit < e.limit {
+			dst = appendInt(dst, 5, 0x20, uint64(e.minLimit))
 		}
 		dst = appendInt(dst, 5, 0x20, uint64(e.limit))
-		e.update = false
+		e.sizeUpdatePending = false
 	}
 	return dst
 }
@@ -77,57 +75,55 @@ func (e *Encoder) AppendIndexed(dst []byte, index uint64) []byte {
 	return appendInt(dst, 7, 0x80, index)
 }
 
-// AppendStatus appends the pseudo-header field of a reply.
+// AppendStatus appends the :status pseudo-header.
 func (e *Encoder) AppendStatus(dst []byte, status int) []byte {
-	if i := staticStatus(status); i != 0 {
+	if i := staticStatusIndex(status); i != 0 {
 		return e.AppendIndexed(dst, i)
 	}
 	var text [8]byte
 	return e.Append(dst, []byte(":status"), strconv.AppendInt(text[:0], int64(status), 10))
 }
 
-// Append appends a field; its name must be in lower case. Fields that hold
-// secrets are never entered into a table, neither here nor by those who pass
-// them on (RFC 7541, 7.1).
+// Append appends a field, whose name must be in lower case. Sensitive fields are encoded as never indexed, which also
+// binds intermediaries (RFC 7541, 7.1).
 func (e *Encoder) Append(dst []byte, name, value []byte) []byte {
-	static := staticName(name)
-	if isSecret(static) {
+	static := staticNameIndex(name)
+	if isSensitive(static) {
 		return appendLiteral(dst, neverIndexed, static, name, value)
 	}
 	t := e.table
-	n, pair := t.hash(name, value)
-	both, only := t.find(n, pair, name, value)
-	if both != 0 {
-		return appendInt(dst, 7, 0x80, both)
+	n, fieldHash := t.hash(name, value)
+	fieldIndex, nameIndex := t.find(n, fieldHash, name, value)
+	if fieldIndex != 0 {
+		return appendInt(dst, 7, 0x80, fieldIndex)
 	}
 	if static != 0 {
-		only = static
+		nameIndex = static
 	}
-	if !e.returns(pair) || !t.fits(name, value) {
-		return appendLiteral(dst, notIndexed, only, name, value)
+	if !e.seenRecently(fieldHash) || !t.fits(name, value) {
+		return appendLiteral(dst, notIndexed, nameIndex, name, value)
 	}
-	dst = appendLiteral(dst, entered, only, name, value)
-	t.add(n, pair, name, value)
+	dst = appendLiteral(dst, incrementalIndexing, nameIndex, name, value)
+	t.add(n, fieldHash, name, value)
 	return dst
 }
 
-// returns notes a field and tells whether it was noted a short while ago. Sets
-// of several keep two fields that always come together from driving each other
-// out.
-func (e *Encoder) returns(pair uint32) bool {
-	set := &e.seen[pair/2%uint32(len(e.seen))]
+// seenRecently records a field hash and reports whether it was already recorded. The cache is four-way associative so
+// that two fields that always occur together do not keep evicting each other.
+func (e *Encoder) seenRecently(fieldHash uint32) bool {
+	set := &e.recent[fieldHash/2%uint32(len(e.recent))]
 	for _, known := range set {
-		if known == pair {
+		if known == fieldHash {
 			return true
 		}
 	}
 	copy(set[1:], set[:])
-	set[0] = pair
+	set[0] = fieldHash
 	return false
 }
 
-// isSecret tells whether a field of the static table may hold a secret.
-func isSecret(static uint64) bool {
+// isSensitive reports whether the header with this static table index may contain credentials.
+func isSensitive(static uint64) bool {
 	switch static {
 	case 23, 32, 49, 55: // authorization, cookie, proxy-authorization, set-cookie
 		return true
@@ -135,18 +131,17 @@ func isSecret(static uint64) bool {
 	return false
 }
 
-// The forms of a literal field (RFC 7541, 6.2).
+// Literal field representations (RFC 7541, 6.2).
 const (
-	entered      = 0x40 // into the dynamic table
-	notIndexed   = 0x00
-	neverIndexed = 0x10
+	incrementalIndexing = 0x40 // adds the field to the dynamic table
+	notIndexed          = 0x00
+	neverIndexed        = 0x10
 )
 
-// appendLiteral appends a field that is in no table, its name by index if that
-// is not 0.
+// appendLiteral appends a literal field. If index is not 0, it encodes the name.
 func appendLiteral(dst []byte, form byte, index uint64, name, value []byte) []byte {
 	prefix := uint8(4)
-	if form == entered {
+	if form == incrementalIndexing {
 		prefix = 6
 	}
 	dst = appendInt(dst, prefix, form, index)
@@ -158,7 +153,7 @@ func appendLiteral(dst []byte, form byte, index uint64, name, value []byte) []by
 	return append(dst, value...)
 }
 
-// appendInt appends an integer behind a bit pattern (RFC 7541, 5.1).
+// appendInt appends a prefixed integer (RFC 7541, 5.1).
 func appendInt(dst []byte, prefix uint8, pattern byte, n uint64) []byte {
 	limit := uint64(1)<<prefix - 1
 	if n < limit {

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// peer reads blocks as any other implementation would.
+// peer decodes blocks with an independent HPACK implementation.
 type peer struct {
 	t   testing.TB
 	dec *hpack.Decoder
@@ -34,7 +34,7 @@ func (p *peer) decode(block []byte) string {
 	return strings.Join(p.got, "|")
 }
 
-func TestEncoderIsUnderstood(t *testing.T) {
+func TestEncoderRoundTrip(t *testing.T) {
 	t.Parallel()
 	var e Encoder
 	p := newPeer(t)
@@ -57,14 +57,14 @@ func TestEncoderIsUnderstood(t *testing.T) {
 	}
 }
 
-func TestEncoderIndexesWhatComesTwice(t *testing.T) {
+func TestEncoderIndexesRepeatedFields(t *testing.T) {
 	t.Parallel()
 	var e Encoder
 	var lengths [3]int
 	for i := range lengths {
 		lengths[i] = len(e.Append(e.Begin(nil), []byte("server"), []byte("weir/1")))
 	}
-	if lengths != [3]int{9, 8, 1} { // without, with entering, by index; the name is static
+	if lengths != [3]int{9, 8, 1} { // not indexed, incrementally indexed, indexed; the name is static
 		t.Errorf("lengths %v", lengths)
 	}
 	for range 3 {
@@ -125,8 +125,7 @@ func TestEncoderAllocatesNothing(t *testing.T) {
 	}
 }
 
-// FuzzEncoder: whatever is encoded is decoded to the same, over changes of the
-// table's size.
+// FuzzEncoder checks that encoding round-trips across table size changes.
 func FuzzEncoder(f *testing.F) {
 	f.Add([]byte("\x03abcserver\x00weir"))
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -1,10 +1,10 @@
 package http2
 
-// Bits of the bytes of a field's name.
+// Byte classes for header names.
 const (
-	nameOdd        uint8 = 1 << iota // of a token (RFC 9110, 5.6.2), but neither letter, digit nor hyphen
-	nameUnderscore                   // odd by another directive
-	nameBad                          // must not stand in a name, upper case included (RFC 9113, 8.2.1)
+	namePunct      uint8 = 1 << iota // token character (RFC 9110, 5.6.2) other than a letter, digit or hyphen
+	nameUnderscore                   // governed by underscores_in_headers
+	nameInvalid                      // not allowed in a name, including upper case (RFC 9113, 8.2.1)
 )
 
 var nameClass = makeNameClass()
@@ -15,16 +15,16 @@ func makeNameClass() (t [256]uint8) {
 		case 'a' <= c && c <= 'z' || '0' <= c && c <= '9' || c == '-':
 		case c == '_':
 			t[i] = nameUnderscore
-		case isOdd(c):
-			t[i] = nameOdd
+		case isTokenPunct(c):
+			t[i] = namePunct
 		default:
-			t[i] = nameBad
+			t[i] = nameInvalid
 		}
 	}
 	return t
 }
 
-func isOdd(c byte) bool {
+func isTokenPunct(c byte) bool {
 	const odd = "!#$%&'*+.^`|~"
 	for i := range len(odd) {
 		if odd[i] == c {
@@ -34,11 +34,10 @@ func isOdd(c byte) bool {
 	return false
 }
 
-// classOfName returns what kinds of bytes a field's name holds; an empty name
-// is bad.
-func classOfName(name string) (seen uint8) {
+// classifyName returns the byte classes in a header name. An empty name is invalid.
+func classifyName(name string) (seen uint8) {
 	if name == "" {
-		return nameBad
+		return nameInvalid
 	}
 	for i := range len(name) {
 		seen |= nameClass[name[i]]
@@ -46,23 +45,22 @@ func classOfName(name string) (seen uint8) {
 	return seen
 }
 
-// isBreak tells whether a byte ends a line or a text elsewhere.
-func isBreak(c byte) bool { return c <= '\r' && (c == '\r' || c == '\n' || c == 0) }
+func isCRLFOrNUL(c byte) bool { return c <= '\r' && (c == '\r' || c == '\n' || c == 0) }
 
-// validValue tells whether a value holds no such byte (RFC 9113, 8.2.1). Other
-// control bytes pass, as in nginx.
+// validValue reports whether v is free of CR, LF and NUL (RFC 9113, 8.2.1). Other control characters are accepted, as
+// in nginx.
 func validValue(v string) bool {
 	for i := range len(v) {
-		if isBreak(v[i]) {
+		if isCRLFOrNUL(v[i]) {
 			return false
 		}
 	}
 	return true
 }
 
-// trimmed is a value without the blanks around it, which belong to lines of
-// HTTP/1 (RFC 9110, 5.5) but which many send here, too.
-func trimmed(v string) string {
+// trimBlanks removes the white space around a value. It belongs to HTTP/1 syntax (RFC 9110, 5.5), but many peers also
+// send it in HTTP/2.
+func trimBlanks(v string) string {
 	for len(v) > 0 && isBlank(v[0]) {
 		v = v[1:]
 	}
@@ -74,8 +72,7 @@ func trimmed(v string) string {
 
 func isBlank(c byte) bool { return c == ' ' || c == '\t' }
 
-// isConnectionSpecific tells whether a field belongs to one connection of
-// HTTP/1, which HTTP/2 knows by other means (RFC 9113, 8.2.2).
+// isConnectionSpecific reports whether name is an HTTP/1 connection-specific header (RFC 9113, 8.2.2).
 func isConnectionSpecific(name string) bool {
 	switch name {
 	case "connection", "proxy-connection", "keep-alive", "transfer-encoding", "upgrade":
@@ -84,15 +81,14 @@ func isConnectionSpecific(name string) bool {
 	return false
 }
 
-// appendLower appends a name in lower case; a byte that cannot stand in a name
-// becomes a hyphen.
+// appendLower appends name in lower case, replacing invalid bytes with hyphens.
 func appendLower[T string | []byte](dst []byte, name T) []byte {
 	for i := range len(name) {
 		c := name[i]
 		if 'A' <= c && c <= 'Z' {
 			c |= 0x20
 		}
-		if nameClass[c]&nameBad != 0 {
+		if nameClass[c]&nameInvalid != 0 {
 			c = '-'
 		}
 		dst = append(dst, c)
@@ -100,21 +96,20 @@ func appendLower[T string | []byte](dst []byte, name T) []byte {
 	return dst
 }
 
-// cleanValue returns a value in which bytes that would end a line of HTTP/1 are
-// spaces; where there are any, it is made anew in scratch.
-func cleanValue(scratch *[]byte, v []byte) []byte {
+// sanitizeValue returns v with CR, LF and NUL replaced by spaces. If there are any, the result is a copy in scratch.
+func sanitizeValue(scratch *[]byte, v []byte) []byte {
 	for i, c := range v {
-		if isBreak(c) {
-			return replaceBreaks(scratch, v, i)
+		if isCRLFOrNUL(c) {
+			return replaceCRLFAndNUL(scratch, v, i)
 		}
 	}
 	return v
 }
 
-func replaceBreaks(scratch *[]byte, v []byte, from int) []byte {
+func replaceCRLFAndNUL(scratch *[]byte, v []byte, from int) []byte {
 	dst := append((*scratch)[:0], v...)
 	for i := from; i < len(dst); i++ {
-		if isBreak(dst[i]) {
+		if isCRLFOrNUL(dst[i]) {
 			dst[i] = ' '
 		}
 	}
@@ -122,8 +117,8 @@ func replaceBreaks(scratch *[]byte, v []byte, from int) []byte {
 	return dst
 }
 
-// parseLength reads a Content-Length (RFC 9110, 8.6): decimal digits only.
-func parseLength(v string) (n int64, ok bool) {
+// parseContentLength parses a Content-Length value (RFC 9110, 8.6). Only decimal digits are allowed.
+func parseContentLength(v string) (n int64, ok bool) {
 	if v == "" || len(v) > 18 {
 		return 0, false
 	}

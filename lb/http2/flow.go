@@ -2,25 +2,23 @@ package http2
 
 import "encoding/binary"
 
-// maxWindow is the largest a window may get (RFC 9113, 6.9.1).
+// maxWindow is the maximum flow-control window (RFC 9113, 6.9.1).
 const maxWindow = 1<<31 - 1
 
-// SendWindow is how many bytes of DATA the peer is ready to take, of a stream
-// or of a connection. It may be negative after the peer has made its initial
-// window smaller.
+// SendWindow is the outbound flow-control window of a stream or connection. It can be negative after the peer lowers
+// its initial window size.
 type SendWindow struct{ n int32 }
 
 // NewSendWindow returns a window of n bytes.
 func NewSendWindow(n int32) SendWindow { return SendWindow{n} }
 
-// Size returns how many bytes may be sent; 0 or less: none.
+// Size returns the number of bytes that may be sent. It can be negative.
 func (w *SendWindow) Size() int { return int(w.n) }
 
-// Take uses up n bytes, of which there must be as many.
-func (w *SendWindow) Take(n int) { w.n -= int32(n) }
+// Consume subtracts n bytes, which must be available.
+func (w *SendWindow) Consume(n int) { w.n -= int32(n) }
 
-// Add enlarges the window, or makes it smaller by a negative n; false when it
-// would become larger than RFC 9113, 6.9.1 allows.
+// Add adds n, which may be negative. It returns false if the window would exceed the limit of RFC 9113, 6.9.1.
 func (w *SendWindow) Add(n int32) bool {
 	sum := int64(w.n) + int64(n)
 	if sum > maxWindow || sum < -maxWindow {
@@ -30,52 +28,48 @@ func (w *SendWindow) Add(n int32) bool {
 	return true
 }
 
-// RecvWindow is how many bytes of DATA the peer may send, of a stream or of a
-// connection. What was consumed is given back in large pieces.
+// RecvWindow is the inbound flow-control window of a stream or connection. It batches window updates.
 type RecvWindow struct {
-	size int32 // what the window is when nothing waits
-	left int32 // what the peer may send now
-	owed int32 // consumed and not yet given back
+	size      int32 // window size when nothing is buffered
+	available int32 // bytes the peer may send now
+	unsent    int32 // bytes consumed but not yet returned in a WINDOW_UPDATE
 }
 
 // NewRecvWindow returns a window of n bytes.
-func NewRecvWindow(n int32) RecvWindow { return RecvWindow{size: n, left: n} }
+func NewRecvWindow(n int32) RecvWindow { return RecvWindow{size: n, available: n} }
 
-// Receive takes note of n bytes received; false when they were too many.
+// Receive accounts for n received bytes. It returns false if they exceed the window.
 func (w *RecvWindow) Receive(n int) bool {
-	if int64(n) > int64(w.left) {
+	if int64(n) > int64(w.available) {
 		return false
 	}
-	w.left -= int32(n)
+	w.available -= int32(n)
 	return true
 }
 
-// Consume takes note of n bytes that are no longer held, and returns how much
-// to tell the peer by WINDOW_UPDATE now, 0 for nothing.
+// Consume releases n buffered bytes and returns the WINDOW_UPDATE increment to send now, or 0.
 func (w *RecvWindow) Consume(n int) (update int32) {
-	w.owed += int32(n)
-	if w.owed < w.size/2 {
+	w.unsent += int32(n)
+	if w.unsent < w.size/2 {
 		return 0
 	}
-	update, w.owed = w.owed, 0
-	w.left += update
+	update, w.unsent = w.unsent, 0
+	w.available += update
 	return update
 }
 
-// Grow makes the window larger and returns how much to tell the peer; 0 when
-// it is as large already.
+// Grow raises the window to size and returns the WINDOW_UPDATE increment, or 0 if it is already that large.
 func (w *RecvWindow) Grow(size int32) (update int32) {
 	if size <= w.size {
 		return 0
 	}
 	update = size - w.size
 	w.size = size
-	w.left += update
+	w.available += update
 	return update
 }
 
-// windowUpdate reads the payload of a WINDOW_UPDATE.
-func windowUpdate(h *FrameHead, p []byte) (n int32, err error) {
+func parseWindowUpdate(h *FrameHeader, p []byte) (n int32, err error) {
 	if len(p) != 4 {
 		return 0, connError(FrameSizeError, "WINDOW_UPDATE frame of invalid length")
 	}

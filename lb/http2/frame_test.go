@@ -14,7 +14,7 @@ func TestFrameReader(t *testing.T) {
 	wire = AppendSettings(wire, Setting{SettingInitialWindowSize, 1 << 20}, Setting{SettingMaxFrameSize, 20000})
 	wire = AppendPing(wire, [8]byte{1, 2, 3}, true)
 	wire = AppendWindowUpdate(wire, 5, 77)
-	wire = append(AppendFrameHead(wire, FrameHead{Length: 300, Type: FrameData, Flags: FlagEndStream, Stream: 7}), bytes.Repeat([]byte("x"), 300)...)
+	wire = append(AppendFrameHeader(wire, FrameHeader{Length: 300, Type: FrameData, Flags: FlagEndStream, Stream: 7}), bytes.Repeat([]byte("x"), 300)...)
 	wire = AppendRSTStream(wire, 9, Cancel)
 	wire = AppendGoAway(wire, 11, EnhanceYourCalm)
 	want := "4:0:0:12 6:1:0:8 8:0:5:4 0:1:7:300 3:0:9:4 7:0:0:8 "
@@ -35,7 +35,7 @@ func TestFrameReader(t *testing.T) {
 				got += fmt.Sprintf("%d:%d:%d:%d ", h.Type, h.Flags, h.Stream, len(payload))
 			}
 		}
-		if got != want || r.Partial() {
+		if got != want || r.HasPartial() {
 			t.Errorf("in pieces of %d: %s, want %s", size, got, want)
 		}
 	}
@@ -45,7 +45,7 @@ func TestFrameReader(t *testing.T) {
 	}
 }
 
-// codeOf returns the code of an error, NoError for none.
+// codeOf returns the error code of err, or NoError.
 func codeOf(err error) ErrorCode {
 	if e, ok := errors.AsType[*ConnError](err); ok {
 		return e.Code
@@ -78,13 +78,13 @@ func TestPadding(t *testing.T) {
 		{FrameHeaders, FlagPriority, "\x00\x00\x00\x03", "", FrameSizeError},
 		{FrameHeaders, FlagPriority | FlagPadded, "\x01\x00\x00\x00\x03\x10abc.", "abc", NoError},
 	} {
-		h := FrameHead{Length: len(c.payload), Type: c.kind, Flags: c.flags, Stream: 1}
+		h := FrameHeader{Length: len(c.payload), Type: c.kind, Flags: c.flags, Stream: 1}
 		var got []byte
 		var err error
 		if c.kind == FrameData {
-			got, err = dataOf(&h, []byte(c.payload))
+			got, err = parseDataFrame(&h, []byte(c.payload))
 		} else {
-			got, _, err = blockOf(&h, []byte(c.payload))
+			got, _, err = parseHeadersFrame(&h, []byte(c.payload))
 		}
 		if string(got) != c.want || codeOf(err) != c.code {
 			t.Errorf("%d %#x %q: %q, %v", c.kind, c.flags, c.payload, got, err)
@@ -112,7 +112,7 @@ func TestSettings(t *testing.T) {
 		{0xff, 2, NoError},
 	} {
 		s := DefaultSettings()
-		if err := s.Apply(AppendSettings(nil, Setting{c.id, c.value})[FrameHeadSize:]); codeOf(err) != c.code {
+		if err := s.Apply(AppendSettings(nil, Setting{c.id, c.value})[FrameHeaderSize:]); codeOf(err) != c.code {
 			t.Errorf("%#x = %d: %v", c.id, c.value, err)
 		}
 	}
@@ -123,7 +123,7 @@ func TestSettings(t *testing.T) {
 	list := AppendSettings(nil, Setting{SettingInitialWindowSize, 1}, Setting{SettingMaxFrameSize, 16385},
 		Setting{SettingMaxConcurrentStreams, 2}, Setting{SettingHeaderTableSize, 3}, Setting{SettingMaxHeaderListSize, 4},
 		Setting{SettingEnableConnectProtocol, 1})
-	if err := s.Apply(list[FrameHeadSize:]); err != nil || s != (Settings{3, 2, 1, 16385, 4, true}) {
+	if err := s.Apply(list[FrameHeaderSize:]); err != nil || s != (Settings{3, 2, 1, 16385, 4, true}) {
 		t.Errorf("%+v, %v", s, err)
 	}
 }
@@ -131,7 +131,7 @@ func TestSettings(t *testing.T) {
 func TestWindows(t *testing.T) {
 	t.Parallel()
 	w := NewSendWindow(10)
-	w.Take(10)
+	w.Consume(10)
 	if !w.Add(-5) || w.Size() != -5 {
 		t.Errorf("a window may become negative: %d", w.Size())
 	}
@@ -156,10 +156,10 @@ func TestWindows(t *testing.T) {
 func TestNamesAndValues(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]uint8{
-		"accept": 0, "x-1": 0, "a_b": nameUnderscore, "a+b": nameOdd, "": nameBad, "Accept": nameBad, "a b": nameBad,
-		"a:": nameBad, "a\x00": nameBad, "ä": nameBad, "a\r\nb": nameBad,
+		"accept": 0, "x-1": 0, "a_b": nameUnderscore, "a+b": namePunct, "": nameInvalid, "Accept": nameInvalid, "a b": nameInvalid,
+		"a:": nameInvalid, "a\x00": nameInvalid, "ä": nameInvalid, "a\r\nb": nameInvalid,
 	} {
-		if got := classOfName(name); got&nameBad != want&nameBad || want&nameBad == 0 && got != want {
+		if got := classifyName(name); got&nameInvalid != want&nameInvalid || want&nameInvalid == 0 && got != want {
 			t.Errorf("%q: %b, want %b", name, got, want)
 		}
 	}
@@ -175,11 +175,11 @@ func TestNamesAndValues(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 	var scratch []byte
-	if got := cleanValue(&scratch, []byte("a\r\nb\x00")); string(got) != "a  b " {
+	if got := sanitizeValue(&scratch, []byte("a\r\nb\x00")); string(got) != "a  b " {
 		t.Errorf("%q", got)
 	}
 	for v, want := range map[string]int64{"0": 0, "12": 12, "": -1, "+1": -1, "1 ": -1, strings.Repeat("9", 19): -1} {
-		if n, ok := parseLength(v); ok != (want >= 0) || ok && n != want {
+		if n, ok := parseContentLength(v); ok != (want >= 0) || ok && n != want {
 			t.Errorf("%q: %d %v", v, n, ok)
 		}
 	}

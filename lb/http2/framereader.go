@@ -1,62 +1,61 @@
 package http2
 
-// FrameReader cuts received bytes into frames. It holds nothing but the bytes
-// of a frame that has not come whole. It is for one goroutine.
+// A FrameReader splits received bytes into frames. It buffers only an incomplete frame. It is not safe for concurrent
+// use.
 type FrameReader struct {
 	// MaxSize is the largest payload allowed; 0 means DefaultFrameSize.
 	MaxSize int
 
-	held []byte // the beginning of a frame
+	partial []byte // an incomplete frame
 }
 
-// Next cuts the next frame off p and returns what lies behind it. ok is false
-// when p does not complete a frame; its bytes are kept then, and the next call
-// gets the bytes that follow. payload is void at the next call.
-func (r *FrameReader) Next(p []byte) (h FrameHead, payload, rest []byte, ok bool, err error) {
-	if len(r.held) > 0 {
-		return r.complete(p)
+// Next returns the next frame in p and the bytes after it. If p does not complete a frame, Next buffers it and ok is
+// false; pass only new data to the next call. payload is valid until the next call.
+func (r *FrameReader) Next(p []byte) (h FrameHeader, payload, rest []byte, ok bool, err error) {
+	if len(r.partial) > 0 {
+		return r.continuePartial(p)
 	}
-	if len(p) < FrameHeadSize {
-		r.keep(p)
+	if len(p) < FrameHeaderSize {
+		r.savePartial(p)
 		return h, nil, nil, false, nil
 	}
-	h = parseFrameHead(p)
-	if err := r.check(&h); err != nil {
+	h = parseFrameHeader(p)
+	if err := r.checkSize(&h); err != nil {
 		return h, nil, nil, false, err
 	}
-	if end := FrameHeadSize + h.Length; end <= len(p) {
-		return h, p[FrameHeadSize:end:end], p[end:], true, nil
+	if end := FrameHeaderSize + h.Length; end <= len(p) {
+		return h, p[FrameHeaderSize:end:end], p[end:], true, nil
 	}
-	r.keep(p)
+	r.savePartial(p)
 	return h, nil, nil, false, nil
 }
 
-// complete goes on with the frame whose beginning is held.
-func (r *FrameReader) complete(p []byte) (h FrameHead, payload, rest []byte, ok bool, err error) {
-	if n := FrameHeadSize - len(r.held); n > 0 {
+// continuePartial adds p to the buffered incomplete frame.
+func (r *FrameReader) continuePartial(p []byte) (h FrameHeader, payload, rest []byte, ok bool, err error) {
+	if n := FrameHeaderSize - len(r.partial); n > 0 {
 		n = min(n, len(p))
-		r.held, p = append(r.held, p[:n]...), p[n:]
-		if len(r.held) < FrameHeadSize {
+		r.partial, p = append(r.partial, p[:n]...), p[n:]
+		if len(r.partial) < FrameHeaderSize {
 			return h, nil, nil, false, nil
 		}
 	}
-	h = parseFrameHead(r.held)
-	if err := r.check(&h); err != nil {
+	h = parseFrameHeader(r.partial)
+	if err := r.checkSize(&h); err != nil {
 		return h, nil, nil, false, err
 	}
-	n := min(FrameHeadSize+h.Length-len(r.held), len(p))
-	r.held, p = append(r.held, p[:n]...), p[n:]
-	if len(r.held) < FrameHeadSize+h.Length {
+	n := min(FrameHeaderSize+h.Length-len(r.partial), len(p))
+	r.partial, p = append(r.partial, p[:n]...), p[n:]
+	if len(r.partial) < FrameHeaderSize+h.Length {
 		return h, nil, nil, false, nil
 	}
-	payload = r.held[FrameHeadSize:]
-	r.held = r.held[:0]
+	payload = r.partial[FrameHeaderSize:]
+	r.partial = r.partial[:0]
 	return h, payload, p, true, nil
 }
 
-func (r *FrameReader) keep(p []byte) { r.held = append(r.held[:0], p...) }
+func (r *FrameReader) savePartial(p []byte) { r.partial = append(r.partial[:0], p...) }
 
-func (r *FrameReader) check(h *FrameHead) error {
+func (r *FrameReader) checkSize(h *FrameHeader) error {
 	limit := r.MaxSize
 	if limit == 0 {
 		limit = DefaultFrameSize
@@ -67,12 +66,12 @@ func (r *FrameReader) check(h *FrameHead) error {
 	return nil
 }
 
-// Partial tells whether the beginning of a frame is held.
-func (r *FrameReader) Partial() bool { return len(r.held) > 0 }
+// HasPartial reports whether an incomplete frame is buffered.
+func (r *FrameReader) HasPartial() bool { return len(r.partial) > 0 }
 
-// Trim frees the memory that a reader without a partial frame does not need.
+// Trim frees the buffer if it is empty.
 func (r *FrameReader) Trim() {
-	if len(r.held) == 0 {
-		r.held = nil
+	if len(r.partial) == 0 {
+		r.partial = nil
 	}
 }

@@ -5,51 +5,51 @@ import (
 	"sync"
 )
 
-// held is what a stream has taken from its upstream and the connection has no
-// room for yet. It belongs to the connection's lock.
-type held struct {
-	pieces []*piece
-	from   int // where it begins in the first of them
-	size   int
-	end    bool // the stream ends behind it
+// sendBuffer holds response data of one stream that the connection cannot send yet. It is guarded by the connection's
+// mutex.
+type sendBuffer struct {
+	chunks    []*sendChunk
+	offset    int // start of the data in the first chunk
+	size      int
+	endStream bool // send END_STREAM after the data
 }
 
-// piece is a part of it. One byte more would make it take an eighth more memory.
-type piece [pieceSize]byte
+// sendChunk is one block of a sendBuffer. One more byte would put it in a size class an eighth larger.
+type sendChunk [sendChunkSize]byte
 
-const pieceSize = 16 << 10
+const sendChunkSize = 16 << 10
 
-var heldPieces = sync.Pool{New: func() any { return new(piece) }}
+var sendChunkPool = sync.Pool{New: func() any { return new(sendChunk) }}
 
-// put takes in a copy of p.
-func (h *held) put(p []byte) {
+// write appends a copy of p.
+func (h *sendBuffer) write(p []byte) {
 	for len(p) > 0 {
-		at := (h.from + h.size) % pieceSize
+		at := (h.offset + h.size) % sendChunkSize
 		if at == 0 {
-			h.pieces = append(h.pieces, heldPieces.Get().(*piece))
+			h.chunks = append(h.chunks, sendChunkPool.Get().(*sendChunk))
 		}
-		n := copy(h.pieces[len(h.pieces)-1][at:], p)
+		n := copy(h.chunks[len(h.chunks)-1][at:], p)
 		h.size += n
 		p = p[n:]
 	}
 }
 
-// first returns the bytes that go next.
-func (h *held) first() []byte { return h.pieces[0][h.from:min(h.from+h.size, pieceSize)] }
+// peek returns the next contiguous bytes to send.
+func (h *sendBuffer) peek() []byte { return h.chunks[0][h.offset:min(h.offset+h.size, sendChunkSize)] }
 
-// drop takes n bytes of first away that have gone.
-func (h *held) drop(n int) {
-	h.from, h.size = h.from+n, h.size-n
-	if h.from == pieceSize || h.size == 0 {
-		heldPieces.Put(h.pieces[0])
-		h.pieces, h.from = slices.Delete(h.pieces, 0, 1), 0
+// discard removes the first n bytes returned by peek.
+func (h *sendBuffer) discard(n int) {
+	h.offset, h.size = h.offset+n, h.size-n
+	if h.offset == sendChunkSize || h.size == 0 {
+		sendChunkPool.Put(h.chunks[0])
+		h.chunks, h.offset = slices.Delete(h.chunks, 0, 1), 0
 	}
 }
 
-// clear forgets everything.
-func (h *held) clear() {
+// clear discards all data.
+func (h *sendBuffer) clear() {
 	for h.size > 0 {
-		h.drop(len(h.first()))
+		h.discard(len(h.peek()))
 	}
-	h.end = false
+	h.endStream = false
 }

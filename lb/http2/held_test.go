@@ -6,13 +6,13 @@ import (
 	"testing"
 )
 
-// TestHeld: bytes come out as they went in, in whatever parts, and take no more pieces than they need.
-func TestHeld(t *testing.T) {
+// Data comes out unchanged however it is split, and uses no more chunks than needed.
+func TestSendBuffer(t *testing.T) {
 	t.Parallel()
 	source := rand.NewChaCha8([32]byte{})
 	rng := rand.New(source)
-	sizes := []int{1, 100, pieceSize - 1, pieceSize, pieceSize + 1, 2 * pieceSize}
-	var h held
+	sizes := []int{1, 100, sendChunkSize - 1, sendChunkSize, sendChunkSize + 1, 2 * sendChunkSize}
+	var h sendBuffer
 	var want bytes.Buffer
 	for range 2000 {
 		n := sizes[rng.IntN(len(sizes))]
@@ -23,17 +23,17 @@ func TestHeld(t *testing.T) {
 		case step < 10 || h.size == 0:
 			p := make([]byte, n)
 			source.Read(p)
-			h.put(p)
+			h.write(p)
 			want.Write(p)
 		default:
-			n = min(n, len(h.first()))
-			if n == 0 || !bytes.Equal(h.first()[:n], want.Next(n)) {
+			n = min(n, len(h.peek()))
+			if n == 0 || !bytes.Equal(h.peek()[:n], want.Next(n)) {
 				t.Fatalf("%d other bytes than were put in", n)
 			}
-			h.drop(n)
+			h.discard(n)
 		}
-		if h.size != want.Len() || len(h.pieces) != (h.from+h.size+pieceSize-1)/pieceSize {
-			t.Fatalf("%d bytes in %d pieces, want %d", h.size, len(h.pieces), want.Len())
+		if h.size != want.Len() || len(h.chunks) != (h.offset+h.size+sendChunkSize-1)/sendChunkSize {
+			t.Fatalf("%d bytes in %d pieces, want %d", h.size, len(h.chunks), want.Len())
 		}
 	}
 }

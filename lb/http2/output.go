@@ -7,196 +7,189 @@ import (
 )
 
 const (
-	// outputFull is how many bytes a connection holds back for its client;
-	// streams that have more wait.
-	outputFull = 64 << 10
-	// controlFull is how many answers to frames may wait for a client that
-	// reads none of them.
-	controlFull = 1000
+	// outputHighWater is the amount of buffered output per connection at which streams block.
+	outputHighWater = 64 << 10
+	// maxQueuedControlFrames limits the control frames queued for a client that is not reading.
+	maxQueuedControlFrames = 1000
 )
 
-// buffer is a piece of output.
+// buffer is a pooled output buffer.
 type buffer struct{ b []byte }
 
-var buffers = sync.Pool{New: func() any { return &buffer{make([]byte, 0, outputFull+DefaultFrameSize)} }}
+var buffers = sync.Pool{New: func() any { return &buffer{make([]byte, 0, outputHighWater+DefaultFrameSize)} }}
 
-// output is what a connection has to send. Whoever appends to it leaves the
-// sending to one who is at it, or does it himself; so what many streams have
-// ready leaves in one write. It belongs to the connection's lock, but for the
-// bytes being sent.
+// output is a connection's write queue. A goroutine that appends to it also flushes it, unless a flush is in progress,
+// so frames from many streams share one write. It is guarded by the connection's mutex, except for the bytes being
+// written.
 type output struct {
-	now      *buffer // appended to; nil: nothing is there
-	rest     *buffer // what the client did not take at once, from restAt on
-	restAt   int
-	sending  bool // somebody does
-	late     bool // somebody is about to, when all that can run has run
-	controls int  // answers in now
-	pieces   int  // of DATA, since the reader last asked
-	crumbs   int  // of them such that only a tiny window made them small
+	queued         *buffer // the buffer being appended to, or nil
+	unsent         *buffer // remainder of a partial write, from unsentOffset
+	unsentOffset   int
+	sending        bool // a write is in progress
+	flushScheduled bool // a goroutine will flush after yielding
+	controlFrames  int  // control frames in queued
+	dataFrames     int  // DATA frames since the reader last collected the count
+	tinyFrames     int  // DATA frames that were small only because of a tiny window
 }
 
-// open returns what to append to.
-func (o *output) open() []byte {
-	if o.now == nil {
-		o.now = buffers.Get().(*buffer)
+// buf returns the buffer to append to. Pass the result to commit.
+func (o *output) buf() []byte {
+	if o.queued == nil {
+		o.queued = buffers.Get().(*buffer)
 	}
-	return o.now.b
+	return o.queued.b
 }
 
-// close puts back what open returned, with more behind it.
-func (o *output) close(dst []byte) { o.now.b = dst }
+// commit stores the extended slice obtained from buf.
+func (o *output) commit(dst []byte) { o.queued.b = dst }
 
-// control is close for an answer to the client's frames, of which only so many
-// may wait.
-func (o *output) control(dst []byte) error {
-	o.now.b = dst
-	if o.controls++; o.controls > controlFull {
+// commitControl is commit for a control frame triggered by the client. It enforces maxQueuedControlFrames.
+func (o *output) commitControl(dst []byte) error {
+	o.queued.b = dst
+	if o.controlFrames++; o.controlFrames > maxQueuedControlFrames {
 		return connError(EnhanceYourCalm, "client does not read the answers to its frames")
 	}
 	return nil
 }
 
-// size is how many bytes wait to be sent.
+// size returns the number of queued bytes.
 func (o *output) size() int {
-	if o.now == nil {
+	if o.queued == nil {
 		return 0
 	}
-	return len(o.now.b)
+	return len(o.queued.b)
 }
 
-// full tells whether streams have to wait.
-func (o *output) full() bool { return o.size() >= outputFull }
+// full reports whether streams must wait.
+func (o *output) full() bool { return o.size() >= outputHighWater }
 
-// free gives a buffer back.
+// free returns b to the pool.
 func (b *buffer) free() {
-	if cap(b.b) > 2*outputFull {
-		return // one odd reply must not pin a large buffer
+	if cap(b.b) > 2*outputHighWater {
+		return // one unusual response must not pin a large buffer
 	}
 	b.b = b.b[:0]
 	buffers.Put(b)
 }
 
-// flush sends what is there, unless somebody is at it or about to. The lock is
-// held, and let go meanwhile.
+// flush sends the queued output unless a flush is in progress or scheduled. c.mu must be held and is released during
+// the write.
 func (c *ServerConn) flush() {
-	if !c.output.late {
+	if !c.output.flushScheduled {
 		c.flushNow()
 	}
 }
 
-// flushNow sends what is there, unless somebody is at it. It never waits: what
-// the client does not take at once is left to a worker. The lock is held, and
-// let go meanwhile.
+// flushNow sends the queued output unless a write is in progress. It never blocks: a worker finishes a partial write.
+// c.mu must be held and is released during the write.
 func (c *ServerConn) flushNow() {
 	o := &c.output
 	if o.sending {
 		return
 	}
-	for o.now != nil && c.err == nil {
-		b := o.now
-		o.now, o.controls, o.sending = nil, 0, true
+	for o.queued != nil && c.err == nil {
+		b := o.queued
+		o.queued, o.controlFrames, o.sending = nil, 0, true
 		c.mu.Unlock()
-		n, err := c.wire.Offer(b.b)
-		left := err == nil && (n < len(b.b) || c.wire.Pending())
+		n, err := c.transport.TryWrite(b.b)
+		wouldBlock := err == nil && (n < len(b.b) || c.transport.Pending())
 		c.mu.Lock()
-		if left {
-			o.rest, o.restAt = b, n
-			c.runup()
+		if wouldBlock {
+			o.unsent, o.unsentOffset = b, n
+			c.taskStarted()
 			c.workers.run(task{c, nil})
 			return
 		}
 		o.sending = false
 		b.free()
 		if err != nil {
-			c.broken()
+			c.handleWriteError()
 			return
 		}
-		c.wakeNext()
+		c.scheduleStreams()
 	}
 }
 
-// flushLate ends a worker's task: what it has appended is sent when all that
-// can run has run, so that as much as possible leaves together.
-func (c *ServerConn) flushLate() {
+// flushAfterYield ends a worker's task. It yields before flushing, so that other runnable streams can join the same
+// write.
+func (c *ServerConn) flushAfterYield() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if o := &c.output; c.running > 1 && o.now != nil && !o.sending && !o.late {
-		o.late = true
+	if o := &c.output; c.running > 1 && o.queued != nil && !o.sending && !o.flushScheduled {
+		o.flushScheduled = true
 		c.mu.Unlock()
 		runtime.Gosched()
 		c.mu.Lock()
-		o.late = false
+		o.flushScheduled = false
 	}
 	c.flush()
-	c.rundown()
+	c.taskDone()
 }
 
-// sendRest waits for the client to take what it did not take at once.
-func (c *ServerConn) sendRest() {
+// writeUnsent finishes a partial write, blocking if necessary.
+func (c *ServerConn) writeUnsent() {
 	o := &c.output
-	err := c.wire.Write(o.rest.b[o.restAt:]) // nobody else touches it now
+	err := c.transport.Write(o.unsent.b[o.unsentOffset:]) // no other goroutine uses it now
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	o.rest.free()
-	o.rest, o.sending = nil, false
+	o.unsent.free()
+	o.unsent, o.sending = nil, false
 	if err != nil {
-		c.broken()
+		c.handleWriteError()
 	} else {
-		c.wakeNext()
+		c.scheduleStreams()
 		c.flush()
 	}
-	c.rundown()
+	c.taskDone()
 }
 
-// runup counts a task in; the lock is held.
-func (c *ServerConn) runup() {
+// taskStarted counts a running task. c.mu must be held.
+func (c *ServerConn) taskStarted() {
 	if c.running++; c.running == 1 {
-		c.host.Active(true)
+		c.handler.SetActive(true)
 	}
 }
 
-// rundown counts a task off; the lock is held.
-func (c *ServerConn) rundown() {
+// taskDone undoes taskStarted. c.mu must be held.
+func (c *ServerConn) taskDone() {
 	if c.running--; c.running > 0 {
 		return
 	}
-	c.idle = time.Now()
-	c.host.Active(false)
-	c.ended.Broadcast()
-	if c.leaving == departed || c.err != nil {
-		c.host.Wake()
+	c.idleSince = time.Now()
+	c.handler.SetActive(false)
+	c.idleCond.Broadcast()
+	if c.drainState == drainFinal || c.err != nil {
+		c.handler.Wake()
 	}
 }
 
-// broken ends the connection because the client cannot be written to; the lock
-// is held.
-func (c *ServerConn) broken() {
-	c.kill(ErrConnGone)
-	c.host.Wake()
+// handleWriteError ends the connection after a failed write. c.mu must be held.
+func (c *ServerConn) handleWriteError() {
+	c.abortStreams(ErrConnClosed)
+	c.handler.Wake()
 }
 
-// kill ends all streams; the lock is held.
-func (c *ServerConn) kill(reason error) {
+// abortStreams closes all streams. c.mu must be held.
+func (c *ServerConn) abortStreams(reason error) {
 	if c.err == nil {
 		c.err = reason
 	}
 	for len(c.streams) > 0 {
-		c.close(c.streams[0], ErrConnGone)
+		c.closeStream(c.streams[0], ErrConnClosed)
 	}
 }
 
-// wakeNext lets the streams whose turn it is go on, as long as there is room.
-// The lock is held.
-func (c *ServerConn) wakeNext() {
+// scheduleStreams lets queued streams send, in priority order, until the output is full. c.mu must be held.
+func (c *ServerConn) scheduleStreams() {
 	for c.queue.n > 0 && !c.output.full() {
-		s := c.queue.next(c.send.Size() > 0)
+		s := c.queue.pop(c.send.Size() > 0)
 		switch {
 		case s == nil:
 			return
-		case s.heading:
-			s.cond.Broadcast() // it will append a head itself
+		case s.headerPending:
+			s.cond.Broadcast() // the stream appends its header block itself
 			return
 		}
-		s.sendHeld()
+		s.sendBuffered()
 	}
 }

@@ -1,17 +1,16 @@
 package http2
 
-// Priority tells how soon a client wants a reply (RFC 9218, 4).
+// Priority is the client's priority for a response (RFC 9218, 4).
 type Priority struct {
 	Urgency     uint8 // 0 the most urgent, 7 the least
-	Incremental bool  // pieces are of use before the whole is there
+	Incremental bool  // the response is useful before it is complete
 }
 
-// defaultPriority is that of replies about which nothing was said.
+// defaultPriority returns the priority of requests that specify none.
 func defaultPriority() Priority { return Priority{Urgency: 3} }
 
-// parsePriority reads the value of a Priority field: a dictionary (RFC 8941,
-// 3.2) of which only "u" and "i" mean something. What cannot be read is passed
-// over, as RFC 9218, 5 advises for values that are out of range.
+// parsePriority parses a Priority header, a dictionary (RFC 8941, 3.2) in which only "u" and "i" are used. Malformed
+// members are ignored, as RFC 9218, 5 advises for out-of-range values.
 func parsePriority[T string | []byte](v T) Priority {
 	p := defaultPriority()
 	for i := 0; i < len(v); {
@@ -22,13 +21,13 @@ func parsePriority[T string | []byte](v T) Priority {
 		for i < len(v) && v[i] != ',' {
 			i++
 		}
-		p.member(string(v[from:i]))
+		p.parseMember(string(v[from:i]))
 	}
 	return p
 }
 
-// member reads one member of the dictionary.
-func (p *Priority) member(m string) {
+// parseMember parses one dictionary member.
+func (p *Priority) parseMember(m string) {
 	for len(m) > 0 && isBlank(m[len(m)-1]) {
 		m = m[:len(m)-1]
 	}

@@ -1,55 +1,53 @@
 package http2
 
-// queue holds the streams that wait for room, each urgency (RFC 9218) in the
-// order of their coming. It belongs to the connection's lock.
-type queue struct {
-	lines [8][]*ServerStream
-	n     int
+// writeQueue holds the streams that are waiting to send, with one FIFO per urgency (RFC 9218). It is guarded by the
+// connection's mutex.
+type writeQueue struct {
+	byUrgency [8][]*ServerStream
+	n         int
 }
 
-// join puts a stream behind the others of its urgency.
-func (q *queue) join(s *ServerStream) {
+// push appends s to the FIFO for its urgency, unless it is already queued.
+func (q *writeQueue) push(s *ServerStream) {
 	if s.queued {
 		return
 	}
 	s.queued = true
-	line := &q.lines[s.priority.Urgency]
-	*line = append(*line, s)
+	streams := &q.byUrgency[s.priority.Urgency]
+	*streams = append(*streams, s)
 	q.n++
 }
 
-// leave takes a stream out.
-func (q *queue) leave(s *ServerStream) {
+func (q *writeQueue) remove(s *ServerStream) {
 	if !s.queued {
 		return
 	}
 	s.queued = false
-	for u := range q.lines {
-		for i, other := range q.lines[u] {
+	for u := range q.byUrgency {
+		for i, other := range q.byUrgency[u] {
 			if other == s {
-				q.cut(u, i)
+				q.removeAt(u, i)
 				return
 			}
 		}
 	}
 }
 
-func (q *queue) cut(u, i int) {
-	line := q.lines[u]
-	copy(line[i:], line[i+1:])
-	line[len(line)-1] = nil
-	q.lines[u] = line[:len(line)-1]
+func (q *writeQueue) removeAt(u, i int) {
+	streams := q.byUrgency[u]
+	copy(streams[i:], streams[i+1:])
+	streams[len(streams)-1] = nil
+	q.byUrgency[u] = streams[:len(streams)-1]
 	q.n--
 }
 
-// next takes out the first stream of the most urgent ones that may send: a
-// head always, a body when its window is open and the connection's is, too;
-// nil: there is none.
-func (q *queue) next(open bool) *ServerStream {
-	for u := range q.lines {
-		for i, s := range q.lines[u] {
-			if open && s.send.Size() > 0 || s.heading {
-				q.cut(u, i)
+// pop removes and returns the most urgent stream that can send, or nil. Headers can always be sent; DATA needs both the
+// stream and the connection window.
+func (q *writeQueue) pop(connWindowOpen bool) *ServerStream {
+	for u := range q.byUrgency {
+		for i, s := range q.byUrgency[u] {
+			if connWindowOpen && s.send.Size() > 0 || s.headerPending {
+				q.removeAt(u, i)
 				s.queued = false
 				return s
 			}

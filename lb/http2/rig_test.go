@@ -19,54 +19,53 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// rig is a connection without a socket, whose client speaks in words:
+// serverTester drives a ServerConn without a socket. Client frames are written as text:
 //
-//	S 4=100      SETTINGS, by the numbers of RFC 9113
-//	H1 get a=b   HEADERS on stream 1; "get" and "post" stand for their fields
-//	H1+ get      the same without END_HEADERS, C1 and C1+ are CONTINUATION
+//	S 4=100      SETTINGS, with the IDs of RFC 9113
+//	H1 get a=b   HEADERS on stream 1; "get" and "post" expand to their fields
+//	H1+ get      the same without END_HEADERS; C1 and C1+ are CONTINUATION
 //	D1 text      DATA
-//	e            behind a stream's number: END_STREAM
+//	e            after a stream ID: END_STREAM
 //	R1 8         RST_STREAM
 //	W1 100       WINDOW_UPDATE
 //	P text       PING
-//	X 0a0b       bytes
+//	X 0a0b       raw bytes
 //
-// and whose server's frames are told in the same way, those of the opening
-// left out.
-type rig struct {
-	t     testing.TB
-	c     *ServerConn
-	serve func(s *ServerStream)
-	ready []*ServerStream // as a host's pool
-	gate  sync.Mutex      // held while bytes arrive: what comes together is here before any of it is served
+// Server frames are reported in the same notation, except for the connection preface.
+type serverTester struct {
+	t           testing.TB
+	c           *ServerConn
+	serve       func(s *ServerStream)
+	freeStreams []*ServerStream // like a Handler's pool
+	gate        sync.Mutex      // held during Receive, so that a whole batch arrives before any of it is served
 
-	mu      sync.Mutex
-	out     bytes.Buffer // what the server has sent
-	room    int          // bytes that the client takes; -1: any
-	more    *sync.Cond   // room has grown
-	refused []string
-	woken   int
-	open    int // streams that have not been released
+	mu          sync.Mutex
+	out         bytes.Buffer // what the server has sent
+	writeBudget int          // bytes that the client accepts, or -1 for no limit
+	budgetCond  *sync.Cond   // signaled when writeBudget grows
+	refused     []string
+	woken       int
+	open        int // streams that have not been released
 
 	block bytes.Buffer
 	enc   *hpack.Encoder
 	dec   *hpack.Decoder
 }
 
-func limits() Limits {
-	return Limits{MaxStreams: 4, Window: 65535, HeadSize: 4096, FieldSize: 1024, MaxFields: 30, IgnoreInvalid: true}
+func testLimits() Limits {
+	return Limits{MaxStreams: 4, Window: 65535, HeaderSize: 4096, FieldSize: 1024, MaxFields: 30, IgnoreInvalid: true}
 }
 
-// newRig must be called in a bubble of synctest.
-func newRig(t testing.TB, serve func(s *ServerStream)) *rig {
-	r := &rig{t: t, serve: serve, room: -1}
-	r.more = sync.NewCond(&r.mu)
+// newServerTester must be called in a synctest bubble.
+func newServerTester(t testing.TB, serve func(s *ServerStream)) *serverTester {
+	r := &serverTester{t: t, serve: serve, writeBudget: -1}
+	r.budgetCond = sync.NewCond(&r.mu)
 	r.enc = hpack.NewEncoder(&r.block)
 	r.dec = hpack.NewDecoder(4096, nil)
-	workers := &Workers{}
-	r.c = NewServerConn(r, r, workers, limits(), 1)
+	workers := &WorkerPool{}
+	r.c = NewServerConn(r, r, workers, testLimits(), 1)
 	t.Cleanup(func() {
-		r.take(-1)
+		r.setWriteBudget(-1)
 		r.c.Fail(io.EOF)
 		r.c.Wait()
 		workers.Close()
@@ -77,13 +76,13 @@ func newRig(t testing.TB, serve func(s *ServerStream)) *rig {
 	return r
 }
 
-func (r *rig) Open() *ServerStream {
+func (r *serverTester) NewStream() *ServerStream {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.open++
-	if n := len(r.ready); n > 0 {
-		s := r.ready[n-1]
-		r.ready = r.ready[:n-1]
+	if n := len(r.freeStreams); n > 0 {
+		s := r.freeStreams[n-1]
+		r.freeStreams = r.freeStreams[:n-1]
 		s.Request.Reset(&client.Info{}, 0)
 		return s
 	}
@@ -92,55 +91,55 @@ func (r *rig) Open() *ServerStream {
 	return s
 }
 
-func (r *rig) Serve(s *ServerStream) {
-	r.gate.Lock() // passed one by one; then streams serve beside each other
+func (r *serverTester) Serve(s *ServerStream) {
+	r.gate.Lock() // streams pass the gate one by one and then run concurrently
 	serve := r.serve
 	r.gate.Unlock()
 	serve(s)
 }
 
-func (r *rig) Release(s *ServerStream) {
+func (r *serverTester) Release(s *ServerStream) {
 	s.Trim()
 	r.mu.Lock()
-	r.ready = append(r.ready, s)
+	r.freeStreams = append(r.freeStreams, s)
 	r.open--
 	r.mu.Unlock()
 }
 
-func (r *rig) LimitsOf(authority string) *Limits {
+func (r *serverTester) LimitsFor(authority string) *Limits {
 	if authority != "narrow" {
 		return nil
 	}
-	l := limits()
-	l.FieldSize, l.Underscores = 100, true
+	l := testLimits()
+	l.FieldSize, l.AllowUnderscores = 100, true
 	return &l
 }
 
-func (r *rig) Refused(reason string) { r.refused = append(r.refused, reason) }
-func (r *rig) Active(bool)           {}
-func (r *rig) Wake()                 { r.woken++ }
+func (r *serverTester) OnStreamError(reason string) { r.refused = append(r.refused, reason) }
+func (r *serverTester) SetActive(bool)              {}
+func (r *serverTester) Wake()                       { r.woken++ }
 
-// Offer implements Wire.
-func (r *rig) Offer(p []byte) (int, error) {
+// TryWrite implements ServerTransport.
+func (r *serverTester) TryWrite(p []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.room >= 0 {
-		p = p[:min(len(p), r.room)]
-		r.room -= len(p)
+	if r.writeBudget >= 0 {
+		p = p[:min(len(p), r.writeBudget)]
+		r.writeBudget -= len(p)
 	}
 	return r.out.Write(p)
 }
 
-func (r *rig) Pending() bool { return false }
+func (r *serverTester) Pending() bool { return false }
 
-// Write implements Wire.
-func (r *rig) Write(p []byte) error {
+// Write implements ServerTransport.
+func (r *serverTester) Write(p []byte) error {
 	for len(p) > 0 {
-		n, _ := r.Offer(p)
+		n, _ := r.TryWrite(p)
 		if p = p[n:]; len(p) > 0 {
 			r.mu.Lock()
-			for r.room == 0 {
-				r.more.Wait()
+			for r.writeBudget == 0 {
+				r.budgetCond.Wait()
 			}
 			r.mu.Unlock()
 		}
@@ -148,16 +147,16 @@ func (r *rig) Write(p []byte) error {
 	return nil
 }
 
-// take lets the client take so many bytes; -1: any.
-func (r *rig) take(room int) {
+// setWriteBudget sets how many bytes the client accepts; -1 means no limit.
+func (r *serverTester) setWriteBudget(room int) {
 	r.mu.Lock()
-	r.room = room
-	r.more.Broadcast()
+	r.writeBudget = room
+	r.budgetCond.Broadcast()
 	r.mu.Unlock()
 }
 
-// send speaks for the client, words parted by ";".
-func (r *rig) send(words string) error {
+// send sends client frames, separated by ";".
+func (r *serverTester) send(words string) error {
 	r.t.Helper()
 	var wire []byte
 	for word := range strings.SplitSeq(words, ";") {
@@ -174,16 +173,16 @@ func (r *rig) send(words string) error {
 }
 
 // start sends the preface.
-func (r *rig) start() {
+func (r *serverTester) start() {
 	r.t.Helper()
 	if err := r.send("X " + hex.EncodeToString([]byte(Preface)) + "; S"); err != nil {
 		r.t.Fatal(err)
 	}
 	synctest.Wait()
-	r.told()
+	r.received()
 }
 
-func (r *rig) append(dst []byte, word string) []byte {
+func (r *serverTester) append(dst []byte, word string) []byte {
 	r.t.Helper()
 	verb, rest, _ := strings.Cut(word, " ")
 	kind := verb[0]
@@ -193,7 +192,7 @@ func (r *rig) append(dst []byte, word string) []byte {
 	if strings.Contains(verb, "e") {
 		flags |= FlagEndStream
 	}
-	h := FrameHead{Stream: uint32(id), Flags: flags}
+	h := FrameHeader{Stream: uint32(id), Flags: flags}
 	var payload []byte
 	switch kind {
 	case 'S':
@@ -233,11 +232,11 @@ func (r *rig) append(dst []byte, word string) []byte {
 		r.t.Fatalf("unknown word %q", word)
 	}
 	h.Length = len(payload)
-	return append(AppendFrameHead(dst, h), payload...)
+	return append(AppendFrameHeader(dst, h), payload...)
 }
 
-// encode makes a header block of "name=value" words.
-func (r *rig) encode(fields string) []byte {
+// encode builds a header block from "name=value" pairs.
+func (r *serverTester) encode(fields string) []byte {
 	r.block.Reset()
 	for _, f := range strings.Fields(fields) {
 		switch f {
@@ -262,9 +261,8 @@ func (r *rig) encode(fields string) []byte {
 	return bytes.Clone(r.block.Bytes())
 }
 
-// told tells what the server has sent since the last call, as another
-// implementation reads it.
-func (r *rig) told() string {
+// received returns the frames that the server has sent since the last call, as parsed by an independent implementation.
+func (r *serverTester) received() string {
 	r.t.Helper()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -320,40 +318,40 @@ func describe(f xhttp2.Frame) string {
 	return h.Type.String()
 }
 
-// answer sends a whole reply.
-func answer(s *ServerStream, text string) {
-	p := &s.Request.Reply
+// writeTextResponse sends a complete response.
+func writeTextResponse(s *ServerStream, text string) {
+	p := &s.Request.Response
 	p.Status, p.Length = 200, int64(len(text))
-	if s.WriteHead(&HeadOptions{End: text == ""}) == nil && text != "" {
+	if s.WriteHeader(&HeaderOptions{EndStream: text == ""}) == nil && text != "" {
 		_ = s.Write([]byte(text), true)
 		_ = s.Finish(true)
 	}
 }
 
-// refuse answers a request that breaks the rules.
-func refuse(s *ServerStream) {
-	s.Request.Reply.Status = 400
-	_ = s.WriteHead(&HeadOptions{End: true}) // the client may have gone
+// rejectRequest responds to a malformed request with 400.
+func rejectRequest(s *ServerStream) {
+	s.Request.Response.Status = 400
+	_ = s.WriteHeader(&HeaderOptions{EndStream: true}) // the client may be gone
 }
 
-// echo replies with what it got: the head in the form of HTTP/1, and the body.
+// echo responds with the request header, in HTTP/1 format, and the body.
 func echo(s *ServerStream) {
 	if s.TooLarge {
-		answer(s, "too large")
+		writeTextResponse(s, "too large")
 		return
 	}
 	if s.Malformed != "" {
-		refuse(s)
+		rejectRequest(s)
 		return
 	}
-	text := strings.ReplaceAll(string(s.Request.Head.Buf), "\r\n", "|")
+	text := strings.ReplaceAll(string(s.Request.Header.Buf), "\r\n", "|")
 	for {
 		p, err := s.Read()
 		if err == io.EOF {
 			break
 		}
 		if _, ok := errors.AsType[*StreamError](err); ok {
-			refuse(s)
+			rejectRequest(s)
 			return
 		}
 		if err != nil {
@@ -366,6 +364,6 @@ func echo(s *ServerStream) {
 	for i := range t.Fields {
 		text += " trailer: " + string(t.Name(&t.Fields[i]))
 	}
-	s.Request.Reply.Added = append(s.Request.Reply.Added[:0], request.AddedField{Name: "X-Got", Value: []byte(text)})
-	answer(s, "")
+	s.Request.Response.AddedHeaders = append(s.Request.Response.AddedHeaders[:0], request.AddedHeader{Name: "X-Got", Value: []byte(text)})
+	writeTextResponse(s, "")
 }

@@ -5,136 +5,124 @@ import (
 	"time"
 )
 
-// Wire is where a ServerConn's bytes go. One goroutine at a time uses it.
-type Wire interface {
-	// Offer writes what the peer takes of p at once, and returns how much that
-	// was.
-	Offer(p []byte) (n int, err error)
-	// Pending tells whether bytes that an Offer took still wait for room.
+// A ServerTransport carries a ServerConn's output. Only one goroutine uses it at a time.
+type ServerTransport interface {
+	// TryWrite writes as much of p as it can without blocking and returns the number of bytes accepted.
+	TryWrite(p []byte) (n int, err error)
+	// Pending reports whether bytes accepted by TryWrite are still unsent.
 	Pending() bool
-	// Write writes what is pending and all of p. It may wait, but not for
-	// longer than a client may be given.
+	// Write sends any pending bytes and all of p. It may block, but must enforce a send timeout.
 	Write(p []byte) error
 }
 
-// Host runs the requests of a ServerConn.
-type Host interface {
-	// Open returns a stream whose Request is ready for another request; nil
-	// where no more are served.
-	Open() *ServerStream
-	// Serve takes the request of a stream to its end. It runs on a goroutine of
-	// its own.
+// A Handler serves the requests of a ServerConn.
+type Handler interface {
+	// NewStream returns a stream with a fresh Request, or nil if no more requests are accepted.
+	NewStream() *ServerStream
+	// Serve serves the stream's request to completion. It runs on its own goroutine.
 	Serve(s *ServerStream)
-	// LimitsOf returns those of a request's head where they depend on whom it is
-	// for, else nil. None is looser than the connection's.
-	LimitsOf(authority string) *Limits
-	// Release takes back a stream, served or not.
+	// LimitsFor returns the header limits specific to authority, or nil. They are never looser than the connection's.
+	LimitsFor(authority string) *Limits
+	// Release takes back a stream, whether or not it was served.
 	Release(s *ServerStream)
-	// Refused tells why a stream was reset before its request was served.
-	Refused(reason string)
-	// Active tells that [State].Active has changed. It must not block, nor call
-	// the connection.
-	Active(active bool)
-	// Wake makes the goroutine that reads look at the connection. It must not
-	// block.
+	// OnStreamError reports why a stream was reset before its request was served.
+	OnStreamError(reason string)
+	// SetActive is called when [State].Active changes. It must not block or call the connection.
+	SetActive(active bool)
+	// Wake interrupts the reader so that it rechecks the connection's state. It must not block.
 	Wake()
 }
 
-// Limits bound what a client may ask of a connection. They are shared and
-// never changed.
+// Limits holds the per-connection limits for clients. It is shared and never modified.
 type Limits struct {
-	MaxStreams    int   // at a time
-	Window        int32 // of a stream whose body nobody reads yet, in bytes
-	HeadSize      int   // of a request's head, in bytes
-	FieldSize     int   // of one of its fields
-	MaxFields     int   // number of fields
-	Underscores   bool  // names with "_" pass
-	IgnoreInvalid bool  // other odd names are dropped
+	MaxStreams       int   // concurrent streams
+	Window           int32 // initial stream window in bytes, until the body is read
+	HeaderSize       int   // request header size in bytes
+	FieldSize        int   // size of one header field
+	MaxFields        int   // number of fields
+	AllowUnderscores bool  // accept "_" in names
+	IgnoreInvalid    bool  // drop other invalid names
 }
 
-// ServerConn is the server's side of one connection. Receive, and what is
-// said to be the reader's, is for the goroutine that reads; everything else is
-// safe for concurrent use.
+// A ServerConn is the server side of one connection. Receive and the methods marked as reader-only must be called from
+// the reading goroutine. All others are safe for concurrent use.
 type ServerConn struct {
-	host    Host
-	wire    Wire
-	workers *Workers
-	limits  Limits // those that the client was told
-	group   int    // of its workers
+	handler   Handler
+	transport ServerTransport
+	workers   *WorkerPool
+	limits    Limits // as advertised to the client
+	group     int    // index of its worker group
 
-	// The reader's own.
-	preface int // bytes of the preface received
-	greeted bool
-	taken   uint64 // frames, those amid a header block left out
-	frames  FrameReader
-	decoder *Decoder
-	block   headBlock
-	last    uint32 // the highest stream begun
-	conduct conduct
+	// Owned by the reader.
+	preface      int // bytes of the preface received
+	sawSettings  bool
+	framesRead   uint64 // a header block counts as one frame
+	frames       FrameReader
+	decoder      *Decoder
+	block        headerBlock
+	lastStreamID uint32 // highest stream ID opened
+	flood        floodGuard
 
-	mu      sync.Mutex
-	peer    Settings
-	encoder Encoder
-	send    SendWindow
-	recv    RecvWindow
-	ids     []uint32        // of the streams that are not closed
-	streams []*ServerStream // in the same order
-	reset   [32]uint32      // streams that this side has reset lately
-	resets  uint32          // how many that were
-	running int             // streams in work, some of them closed
-	output  output
-	queue   queue
-	idle    time.Time // when the last stream in work ended
-	ended   sync.Cond // running has become 0
-	leaving leaving
-	name    []byte // of a field being written, and a value made anew
-	value   []byte
-	drained [8]byte // the PING that tells when the client has seen the GOAWAY
-	err     error   // why the connection has ended; nil: it has not
+	mu           sync.Mutex
+	peer         Settings
+	encoder      Encoder
+	send         SendWindow
+	recv         RecvWindow
+	ids          []uint32        // IDs of the open streams
+	streams      []*ServerStream // parallel to ids
+	recentResets [32]uint32      // ring of streams that the server reset recently
+	resetCount   uint32          // total written to recentResets
+	running      int             // running tasks, including those of closed streams
+	output       output
+	queue        writeQueue
+	idleSince    time.Time // when the last task ended
+	idleCond     sync.Cond // signaled when running drops to 0
+	drainState   drainState
+	nameBuf      []byte // scratch space for encoding headers
+	valueBuf     []byte
+	drainPing    [8]byte // payload of the PING that confirms the first GOAWAY
+	err          error   // set once the connection has ended
 }
 
-// leaving is how far the graceful end has come.
-type leaving uint8
+// drainState is the stage of a graceful shutdown.
+type drainState uint8
 
 const (
-	staying  leaving = iota
-	willing          // as soon as the client has asked for something
-	warned           // a GOAWAY that allows all streams was sent
-	departed         // the final GOAWAY was sent
+	drainNone      drainState = iota
+	drainPending              // starts at the client's first request
+	drainAnnounced            // a GOAWAY with the maximum stream ID was sent
+	drainFinal                // the final GOAWAY was sent
 )
 
 const (
-	// connWindow is the window of a connection: what all bodies together may
-	// hold in memory.
+	// connWindow is the connection receive window. It bounds the memory for all request bodies together.
 	connWindow = 1 << 20
-	// bodyWindow is the window of a stream whose body is being read.
+	// bodyWindow is the receive window of a stream whose body is being read.
 	bodyWindow = 256 << 10
 )
 
-// NewServerConn makes the server's side of a connection; number is any that
-// differs between connections.
-func NewServerConn(h Host, w Wire, workers *Workers, l Limits, number uint64) *ServerConn {
+// NewServerConn returns the server side of a new connection. number is any value that varies between connections.
+func NewServerConn(h Handler, w ServerTransport, workers *WorkerPool, l Limits, number uint64) *ServerConn {
 	c := &ServerConn{
-		host: h, wire: w, workers: workers, limits: l, group: groupOf(number),
-		peer: DefaultSettings(), send: NewSendWindow(65535), recv: NewRecvWindow(connWindow), idle: time.Now(),
-		drained: [8]byte{'w', 'e', 'i', 'r', 'd', 'o', 'n', 'e'},
+		handler: h, transport: w, workers: workers, limits: l, group: workerGroupIndex(number),
+		peer: DefaultSettings(), send: NewSendWindow(65535), recv: NewRecvWindow(connWindow), idleSince: time.Now(),
+		drainPing: [8]byte{'w', 'e', 'i', 'r', 'd', 'o', 'n', 'e'},
 	}
-	c.ended.L = &c.mu
-	c.decoder = NewDecoder(4096, c.field)
-	dst := c.output.open()
+	c.idleCond.L = &c.mu
+	c.decoder = NewDecoder(4096, c.onField)
+	dst := c.output.buf()
 	dst = AppendSettings(dst,
 		Setting{SettingMaxConcurrentStreams, uint32(l.MaxStreams)},
 		Setting{SettingInitialWindowSize, uint32(l.Window)},
-		Setting{SettingMaxHeaderListSize, uint32(l.HeadSize)},
+		Setting{SettingMaxHeaderListSize, uint32(l.HeaderSize)},
 		Setting{SettingEnableConnectProtocol, 1},
 		Setting{SettingNoRFC7540Priorities, 1},
 	)
-	c.output.close(AppendWindowUpdate(dst, 0, connWindow-65535))
+	c.output.commit(AppendWindowUpdate(dst, 0, connWindow-65535))
 	return c
 }
 
-// Receive takes bytes from the client. It is the reader's. An error, which is
-// a *ConnError, ends the connection: the reader calls Fail with it.
+// Receive processes bytes from the client. An error is a *ConnError, which the caller must pass to Fail. Reader-only.
 func (c *ServerConn) Receive(p []byte) error {
 	if c.preface < len(Preface) {
 		n := min(len(Preface)-c.preface, len(p))
@@ -144,17 +132,17 @@ func (c *ServerConn) Receive(p []byte) error {
 		c.preface += n
 		p = p[n:]
 	}
-	c.conduct.tick(time.Now())
+	c.flood.tick(time.Now())
 	for len(p) > 0 {
 		h, payload, rest, ok, err := c.frames.Next(p)
 		if err == nil && ok {
-			err = c.frame(&h, payload)
+			err = c.handleFrame(&h, payload)
 			if c.block.stream == 0 {
-				c.taken++
+				c.framesRead++
 			}
 		}
 		if err != nil {
-			err = c.faulted(err)
+			err = c.handleStreamError(err)
 		}
 		if err != nil || !ok {
 			return err
@@ -164,28 +152,27 @@ func (c *ServerConn) Receive(p []byte) error {
 	return nil
 }
 
-// faulted resets the stream that an error is about; errors about the
-// connection are handed on.
-func (c *ServerConn) faulted(err error) error {
+// handleStreamError resets the stream if err is a *StreamError. Other errors are returned unchanged.
+func (c *ServerConn) handleStreamError(err error) error {
 	e, ok := err.(*StreamError)
 	if !ok {
 		return err
 	}
 	c.mu.Lock()
-	if s := c.find(e.Stream); s != nil {
-		c.close(s, err)
+	if s := c.findStream(e.Stream); s != nil {
+		c.closeStream(s, err)
 	}
 	c.resetStream(e.Stream, e.Code)
 	c.mu.Unlock()
-	c.host.Refused(e.Error())
+	c.handler.OnStreamError(e.Error())
 	if e.Code == RefusedStream {
-		return c.conduct.count(clientResets, 1) // streams that were reset are still in work
+		return c.flood.count(clientResets, 1) // streams that the client reset are still running
 	}
-	return c.conduct.count(serverResets, 1)
+	return c.flood.count(serverResets, 1)
 }
 
-// find returns a stream that is not closed; the lock is held.
-func (c *ServerConn) find(id uint32) *ServerStream {
+// findStream returns the open stream with the given ID, or nil. c.mu must be held.
+func (c *ServerConn) findStream(id uint32) *ServerStream {
 	for i, other := range c.ids {
 		if other == id {
 			return c.streams[i]
@@ -194,8 +181,8 @@ func (c *ServerConn) find(id uint32) *ServerStream {
 	return nil
 }
 
-// remove takes a stream off the list; the lock is held.
-func (c *ServerConn) remove(s *ServerStream) {
+// removeStream removes s from the open streams. c.mu must be held.
+func (c *ServerConn) removeStream(s *ServerStream) {
 	for i, other := range c.ids {
 		if other == s.id {
 			end := len(c.ids) - 1
@@ -207,39 +194,38 @@ func (c *ServerConn) remove(s *ServerStream) {
 	}
 }
 
-// close ends a stream for a reason that everybody who waits for it learns; the
-// lock is held.
-func (c *ServerConn) close(s *ServerStream, reason error) {
+// closeStream closes s and fails its waiters with reason. c.mu must be held.
+func (c *ServerConn) closeStream(s *ServerStream, reason error) {
 	if s.err == nil {
 		s.err = reason
 	}
 	s.recvEnd, s.sendEnd = true, true
-	c.remove(s)
-	c.queue.leave(s)
-	s.held.clear()
+	c.removeStream(s)
+	c.queue.remove(s)
+	s.sendBuf.clear()
 	s.cond.Broadcast()
-	for _, gone := range s.gone {
-		gone()
+	for _, onClose := range s.onClose {
+		onClose()
 	}
-	s.gone = s.gone[:0]
+	s.onClose = s.onClose[:0]
 }
 
-// resetStream tells the client that a stream has ended; the lock is held.
+// resetStream queues a RST_STREAM frame. c.mu must be held.
 func (c *ServerConn) resetStream(id uint32, code ErrorCode) {
-	c.noteReset(id)
-	c.output.control(AppendRSTStream(c.output.open(), id, code))
+	c.recordReset(id)
+	c.output.commitControl(AppendRSTStream(c.output.buf(), id, code))
 }
 
-// noteReset is for wasReset; the lock is held.
-func (c *ServerConn) noteReset(id uint32) {
-	c.reset[c.resets%uint32(len(c.reset))] = id
-	c.resets++
+// recordReset records id for wasReset. c.mu must be held.
+func (c *ServerConn) recordReset(id uint32) {
+	c.recentResets[c.resetCount%uint32(len(c.recentResets))] = id
+	c.resetCount++
 }
 
-// wasReset tells whether this side has reset a stream lately, so that what the
-// client sends on it may have been underway; the lock is held.
+// wasReset reports whether the server reset the stream recently, so that frames for it may still be in flight. c.mu
+// must be held.
 func (c *ServerConn) wasReset(id uint32) bool {
-	for _, other := range c.reset {
+	for _, other := range c.recentResets {
 		if other == id {
 			return true
 		}

@@ -9,67 +9,67 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// still is a host and a wire that allocate nothing.
-type still struct {
-	s     *ServerStream
-	head  HeadOptions
-	body  []byte
-	done  chan struct{}
-	bytes int
+// noAllocHandler is a Handler and ServerTransport that does not allocate.
+type noAllocHandler struct {
+	s      *ServerStream
+	header HeaderOptions
+	body   []byte
+	done   chan struct{}
+	bytes  int
 }
 
-func (h *still) Open() *ServerStream {
+func (h *noAllocHandler) NewStream() *ServerStream {
 	h.s.Request.Reset(h.s.Request.Conn, 0)
 	return h.s
 }
 
-func (h *still) Serve(s *ServerStream) {
-	s.Request.Reply.Status, s.Request.Reply.Length = 200, int64(len(Preface))
-	if s.WriteHead(&h.head) == nil {
+func (h *noAllocHandler) Serve(s *ServerStream) {
+	s.Request.Response.Status, s.Request.Response.Length = 200, int64(len(Preface))
+	if s.WriteHeader(&h.header) == nil {
 		_ = s.Write(h.body, true)
 	}
 }
 
-func (h *still) Release(*ServerStream)   { h.done <- struct{}{} }
-func (h *still) Refused(string)          {}
-func (h *still) LimitsOf(string) *Limits { return nil }
-func (h *still) Active(bool)             {}
-func (h *still) Wake()                   {}
+func (h *noAllocHandler) Release(*ServerStream)    { h.done <- struct{}{} }
+func (h *noAllocHandler) OnStreamError(string)     {}
+func (h *noAllocHandler) LimitsFor(string) *Limits { return nil }
+func (h *noAllocHandler) SetActive(bool)           {}
+func (h *noAllocHandler) Wake()                    {}
 
-func (h *still) Offer(p []byte) (int, error) {
+func (h *noAllocHandler) TryWrite(p []byte) (int, error) {
 	h.bytes += len(p)
 	return len(p), nil
 }
 
-func (h *still) Pending() bool      { return false }
-func (h *still) Write([]byte) error { return nil }
+func (h *noAllocHandler) Pending() bool      { return false }
+func (h *noAllocHandler) Write([]byte) error { return nil }
 
-// asking returns what makes one request and waits for its reply; the fields of
-// the next one are in the tables.
-func asking(t testing.TB) (ask func()) {
-	h := &still{s: &ServerStream{Request: &request.Request{}}, done: make(chan struct{}, 1), body: []byte(Preface)}
-	h.head = HeadOptions{Server: []byte("weir"), Date: []byte("Thu, 24 Dec 2026 17:00:00 GMT")}
+// newRequester returns a function that makes one request and waits for the response. The request's headers are already
+// in the HPACK tables.
+func newRequester(t testing.TB) (doRequest func()) {
+	h := &noAllocHandler{s: &ServerStream{Request: &request.Request{}}, done: make(chan struct{}, 1), body: []byte(Preface)}
+	h.header = HeaderOptions{Server: []byte("weir"), Date: []byte("Thu, 24 Dec 2026 17:00:00 GMT")}
 	h.s.Request.Reset(&client.Info{}, 0)
-	workers := &Workers{}
+	workers := &WorkerPool{}
 	t.Cleanup(workers.Close)
-	c := NewServerConn(h, h, workers, limits(), 1)
+	c := NewServerConn(h, h, workers, testLimits(), 1)
 	if err := c.Receive([]byte(Preface + string(AppendSettings(nil)))); err != nil {
 		t.Fatal(err)
 	}
 	var e Encoder
 	id := uint32(1)
 	wire := make([]byte, 0, 512)
-	ask = func() {
-		wire = AppendFrameHead(wire[:0], FrameHead{Length: 4, Type: FrameWindowUpdate})
+	doRequest = func() {
+		wire = AppendFrameHeader(wire[:0], FrameHeader{Length: 4, Type: FrameWindowUpdate})
 		wire = append(wire, 0, 0, 0, byte(len(Preface))) // the length of a reply
 		at := len(wire)
-		wire = e.Begin(AppendFrameHead(wire, FrameHead{}))
+		wire = e.Begin(AppendFrameHeader(wire, FrameHeader{}))
 		for _, i := range []uint64{staticMethodGet, staticSchemeHTTPS, staticPathRoot} {
 			wire = e.AppendIndexed(wire, i)
 		}
 		wire = e.Append(wire, []byte(":authority"), []byte("site.example"))
 		wire = e.Append(wire, []byte("user-agent"), []byte("a client of some kind"))
-		setFrameHead(wire[at:], FrameHead{Length: len(wire) - at - FrameHeadSize, Type: FrameHeaders, Flags: FlagEndHeaders | FlagEndStream, Stream: id})
+		setFrameHeader(wire[at:], FrameHeader{Length: len(wire) - at - FrameHeaderSize, Type: FrameHeaders, Flags: FlagEndHeaders | FlagEndStream, Stream: id})
 		id += 2
 		if err := c.Receive(wire); err != nil {
 			t.Fatal(err)
@@ -77,24 +77,23 @@ func asking(t testing.TB) (ask func()) {
 		<-h.done
 	}
 	for range 10 {
-		ask()
+		doRequest()
 	}
 	if h.bytes == 0 {
 		t.Error("nothing was sent")
 	}
-	return ask
+	return doRequest
 }
 
-// A request whose fields are in the tables costs no allocation, from its frame
-// to the last byte of its reply.
+// A request whose headers are in the HPACK tables does not allocate, from its first frame to the end of the response.
 func TestServerAllocatesNothing(t *testing.T) {
-	if n := testing.AllocsPerRun(1000, asking(t)); n >= 1 {
+	if n := testing.AllocsPerRun(1000, newRequester(t)); n >= 1 {
 		t.Errorf("%v allocations for a request", n)
 	}
 }
 
 func BenchmarkRequest(b *testing.B) {
-	for ask := asking(b); b.Loop(); {
-		ask()
+	for doRequest := newRequester(b); b.Loop(); {
+		doRequest()
 	}
 }

@@ -5,110 +5,106 @@ import (
 	"time"
 )
 
-// Fail ends the connection: the client is told why if err is a *ConnError, and
-// everybody who waits for it learns of the end. It is the reader's; what is to
-// be sent still has been offered when it returns.
+// Fail ends the connection and fails all its streams. If err is a *ConnError, it first tries a non-blocking write of
+// GOAWAY and the remaining output. Reader-only.
 func (c *ServerConn) Fail(err error) {
-	if s := c.block.s; s != nil && !c.block.trailers { // its head was not taken
-		c.host.Release(s)
+	if s := c.block.s; s != nil && !c.block.trailers { // its request header was never completed
+		c.handler.Release(s)
 		c.block.s = nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e, ok := errors.AsType[*ConnError](err); ok && c.err == nil {
-		c.output.close(AppendGoAway(c.output.open(), c.last, e.Code))
+		c.output.commit(AppendGoAway(c.output.buf(), c.lastStreamID, e.Code))
 		c.flushNow()
 	}
-	c.kill(err)
+	c.abortStreams(err)
 }
 
-// Wait returns when nothing of the connection is in work any more; no bytes
-// may be received after it.
+// Wait blocks until all of the connection's tasks have finished. Receive must not be called afterward.
 func (c *ServerConn) Wait() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for c.running > 0 {
-		c.ended.Wait()
+		c.idleCond.Wait()
 	}
-	if o := &c.output; o.now != nil {
-		o.now.free()
-		o.now = nil
+	if o := &c.output; o.queued != nil {
+		o.queued.free()
+		o.queued = nil
 	}
 	c.encoder.Trim()
 }
 
-// Flush sends what Receive has made the connection answer. It never waits.
+// Flush sends the frames queued by Receive. It never blocks.
 func (c *ServerConn) Flush() {
 	c.mu.Lock()
 	c.flush()
 	c.mu.Unlock()
 }
 
-// Drain begins the graceful end (RFC 9113, 6.8): the client is asked to open
-// no more streams, and Depart follows when it has seen that, or is called after
-// a second. Before its first request it is not asked, since clients take that for
-// a connection that cannot be had. It is the reader's.
+// Drain starts a graceful shutdown (RFC 9113, 6.8) by sending a first GOAWAY. FinishDrain follows automatically when
+// the client has seen it, or is called after a second. The GOAWAY is deferred until the first request, because clients
+// treat an earlier one as a connection failure. Reader-only.
 func (c *ServerConn) Drain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case c.leaving >= warned || c.err != nil:
-	case c.last == 0:
-		c.leaving = willing
+	case c.drainState >= drainAnnounced || c.err != nil:
+	case c.lastStreamID == 0:
+		c.drainState = drainPending
 	default:
-		c.warn()
+		c.announceDrain()
 	}
 }
 
-func (c *ServerConn) warn() {
-	c.leaving = warned
-	dst := AppendGoAway(c.output.open(), maxStream, NoError)
-	c.output.close(AppendPing(dst, c.drained, false))
+func (c *ServerConn) announceDrain() {
+	c.drainState = drainAnnounced
+	dst := AppendGoAway(c.output.buf(), maxStreamID, NoError)
+	c.output.commit(AppendPing(dst, c.drainPing, false))
 	c.flush()
 }
 
-// Depart takes no more streams from here on. It is the reader's.
-func (c *ServerConn) Depart() {
+// FinishDrain sends the final GOAWAY and stops accepting streams. Reader-only.
+func (c *ServerConn) FinishDrain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.depart()
+	c.finishDrainLocked()
 }
 
-func (c *ServerConn) depart() {
-	if c.leaving == departed || c.err != nil {
+func (c *ServerConn) finishDrainLocked() {
+	if c.drainState == drainFinal || c.err != nil {
 		return
 	}
-	c.leaving = departed
-	c.output.close(AppendGoAway(c.output.open(), c.last, NoError))
+	c.drainState = drainFinal
+	c.output.commit(AppendGoAway(c.output.buf(), c.lastStreamID, NoError))
 	c.flush()
 }
 
-// State is what the reader decides by how long it waits.
+// State is a snapshot from which the reader computes its timeout.
 type State struct {
-	Active   bool          // something is in work
-	Idle     time.Duration // since nothing is
-	Partial  bool          // a frame or a header block has not come whole
-	Taken    uint64        // frames and header blocks that have
-	Opened   bool          // there was a request
-	Draining bool          // Depart has to follow
-	Over     bool          // the connection can be closed
+	Active     bool          // a task is running
+	Idle       time.Duration // time since the last task ended
+	Partial    bool          // a frame or header block is incomplete
+	FramesRead uint64        // complete frames and header blocks received
+	HadRequest bool
+	Draining   bool // FinishDrain is still due
+	Done       bool // the connection can be closed
 }
 
-// State tells how the connection is. It is the reader's.
+// State returns the connection's current state. Reader-only.
 func (c *ServerConn) State() State {
-	partial := c.frames.Partial() || c.block.stream != 0 || c.preface < len(Preface)
+	partial := c.frames.HasPartial() || c.block.stream != 0 || c.preface < len(Preface)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	st := State{Active: c.running > 0, Partial: partial, Taken: c.taken, Opened: c.last > 0, Draining: c.leaving == warned || c.leaving == willing}
+	st := State{Active: c.running > 0, Partial: partial, FramesRead: c.framesRead, HadRequest: c.lastStreamID > 0, Draining: c.drainState == drainAnnounced || c.drainState == drainPending}
 	if !st.Active {
-		st.Idle = time.Since(c.idle)
+		st.Idle = time.Since(c.idleSince)
 	}
-	st.Over = c.err != nil || c.leaving == departed && !st.Active
+	st.Done = c.err != nil || c.drainState == drainFinal && !st.Active
 	return st
 }
 
-// Trim gives back the memory that a connection without a stream does not need.
-// It is the reader's.
+// Trim frees memory that an idle connection does not need. Reader-only.
 func (c *ServerConn) Trim() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -117,9 +113,9 @@ func (c *ServerConn) Trim() {
 	}
 	c.frames.Trim()
 	c.encoder.Trim()
-	c.block.cookies, c.block.own, c.block.head = nil, nil, nil
-	c.name, c.value, c.ids, c.streams = nil, nil, nil, nil
-	for u := range c.queue.lines {
-		c.queue.lines[u] = nil
+	c.block.cookies, c.block.trailerBuf, c.block.header = nil, nil, nil
+	c.nameBuf, c.valueBuf, c.ids, c.streams = nil, nil, nil, nil
+	for u := range c.queue.byUrgency {
+		c.queue.byUrgency[u] = nil
 	}
 }

@@ -12,11 +12,10 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// FuzzServer feeds a connection with whatever may come: nothing panics, every
-// stream ends with the connection, what it sends is well-formed, and memory
-// stays within bounds.
+// FuzzServer feeds arbitrary input to a connection. Nothing may panic, every stream must end with the connection, the
+// output must be well-formed, and memory must stay bounded.
 func FuzzServer(f *testing.F) {
-	r := &rig{t: f}
+	r := &serverTester{t: f}
 	r.enc = hpack.NewEncoder(&r.block)
 	for _, words := range []string{
 		"H1e get", "H1 post; D1 abc; D1e def", "H1+ get; C1 a=b; D1e", "P 1; S 4=0 1=0; W0 5; R1 8", "H1 post content-length=3; D1e ab; H3e get; W3 1",
@@ -30,8 +29,8 @@ func FuzzServer(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte, size uint16) {
 		synctest.Test(t, func(t *testing.T) {
-			r := newRig(t, func(s *ServerStream) {
-				s.Hold = 1 << 10
+			r := newServerTester(t, func(s *ServerStream) {
+				s.BufferSize = 1 << 10
 				echo(s)
 				_ = s.Finish(true)
 			})
@@ -45,10 +44,10 @@ func FuzzServer(f *testing.F) {
 				data = data[n:]
 				r.c.Flush()
 				synctest.Wait()
-				r.told() // fails where it cannot be read
+				r.received() // fails if the output cannot be parsed
 			}
 			r.c.mu.Lock()
-			if len(r.c.streams) > limits().MaxStreams || r.c.running > 2*limits().MaxStreams || r.c.output.size() > 4*outputFull {
+			if len(r.c.streams) > testLimits().MaxStreams || r.c.running > 2*testLimits().MaxStreams || r.c.output.size() > 4*outputHighWater {
 				t.Errorf("%d streams, %d in work, %d bytes to send", len(r.c.streams), r.c.running, r.c.output.size())
 			}
 			r.c.mu.Unlock()
@@ -61,8 +60,7 @@ func FuzzServer(f *testing.F) {
 	})
 }
 
-// FuzzHead makes requests of any fields: what passes is a head that HTTP/1
-// reads in the same way, line by line.
+// FuzzHead builds requests from arbitrary fields. Any accepted header must mean the same in HTTP/1, line by line.
 func FuzzHead(f *testing.F) {
 	f.Add("GET", "/", "a", "x-a", "b", "cookie", "c=d")
 	f.Add("POST", "/a?b#c", "a:80", "content-length", "3", "te", "trailers")
@@ -70,11 +68,11 @@ func FuzzHead(f *testing.F) {
 	f.Fuzz(func(t *testing.T, method, path, authority, n1, v1, n2, v2 string) {
 		synctest.Test(t, func(t *testing.T) {
 			var lines []string
-			r := newRig(t, func(s *ServerStream) {
+			r := newServerTester(t, func(s *ServerStream) {
 				if !s.TooLarge && s.Malformed == "" {
-					lines = headLines(t, s.Request)
+					lines = headerLines(t, s.Request)
 				}
-				answer(s, "")
+				writeTextResponse(s, "")
 			})
 			r.start()
 			r.block.Reset()
@@ -82,13 +80,13 @@ func FuzzHead(f *testing.F) {
 				{Name: ":method", Value: method}, {Name: ":scheme", Value: "https"}, {Name: ":path", Value: path},
 				{Name: ":authority", Value: authority}, {Name: n1, Value: v1}, {Name: n2, Value: v2},
 			} {
-				_ = r.enc.WriteField(h) // a buffer takes anything
+				_ = r.enc.WriteField(h) // writes to a buffer cannot fail
 			}
-			h := FrameHead{Length: r.block.Len(), Type: FrameHeaders, Flags: FlagEndHeaders, Stream: 1}
+			h := FrameHeader{Length: r.block.Len(), Type: FrameHeaders, Flags: FlagEndHeaders, Stream: 1}
 			if h.Length > DefaultFrameSize {
 				return
 			}
-			if err := r.c.Receive(append(AppendFrameHead(nil, h), r.block.Bytes()...)); err != nil {
+			if err := r.c.Receive(append(AppendFrameHeader(nil, h), r.block.Bytes()...)); err != nil {
 				r.c.Fail(err)
 			}
 			synctest.Wait()
@@ -100,7 +98,7 @@ func FuzzHead(f *testing.F) {
 			}
 			for _, line := range lines[1:] {
 				name, value, ok := strings.Cut(line, ": ")
-				if !ok || classOfName(name)&nameBad != 0 || !validValue(value) || isConnectionSpecific(name) {
+				if !ok || classifyName(name)&nameInvalid != 0 || !validValue(value) || isConnectionSpecific(name) {
 					t.Errorf("line %q", line)
 				}
 			}
@@ -108,10 +106,9 @@ func FuzzHead(f *testing.F) {
 	})
 }
 
-// headLines parts a head at its line ends, and holds that its spans say the
-// same.
-func headLines(t *testing.T, r *request.Request) []string {
-	h := &r.Head
+// headerLines splits a header into lines and checks that its spans agree.
+func headerLines(t *testing.T, r *request.Request) []string {
+	h := &r.Header
 	text, ok := bytes.CutSuffix(h.Buf, []byte("\r\n"))
 	lines := strings.Split(string(text), "\r\n")
 	if !ok || len(lines) != 1+len(h.Fields) || string(h.Bytes(r.Line)) != lines[0] {

@@ -8,32 +8,32 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// headBlock is a header block on its way in: a request's head, or trailers, or
-// one that nobody wants but that must be read for the decoder's sake.
-type headBlock struct {
-	stream    uint32 // 0: no block is open
-	id        uint32 // of the stream, also after the block
-	s         *ServerStream
-	trailers  bool
-	endStream bool
-	fields    int
-	size      int // of the fields, in the form of HTTP/1
-	largest   int // of them
-	limits    *Limits
-	bad       string // what is malformed; empty: nothing
-	large     bool   // the limits of a head are exceeded
-	head      *request.Head
-	own       *request.Head // of trailers, whose request may end before they are complete
+// headerBlock is the header block being received: request headers, trailers, or a discarded block that must be decoded
+// to keep the HPACK state in sync.
+type headerBlock struct {
+	stream       uint32 // 0 if no block is open
+	id           uint32 // stream ID; stays set after the block ends
+	s            *ServerStream
+	trailers     bool
+	endStream    bool
+	fields       int
+	size         int // total size in HTTP/1 format
+	largestField int
+	limits       *Limits
+	errMsg       string // why the block is malformed, or ""
+	tooLarge     bool   // a header limit was exceeded
+	header       *request.Header
+	trailerBuf   *request.Header // separate, because the request may finish before its trailers do
 
-	// The pseudo-header fields, and what else is decided at the end.
+	// Pseudo-headers and other state that is evaluated at the end of the block.
 	method, scheme, path, authority, protocol string
 	seen                                      uint8
-	regular                                   bool // a field that is none has come
+	sawRegular                                bool // a regular (non-pseudo) header was seen
 	cookies                                   []byte
-	length                                    int64 // Content-Length, -1: none
+	contentLength                             int64 // -1 if absent
 }
 
-// Bits of headBlock.seen.
+// Bits of headerBlock.seen.
 const (
 	sawMethod = 1 << iota
 	sawScheme
@@ -42,102 +42,101 @@ const (
 	sawProtocol
 )
 
-// begin starts a block; what the last one held is void.
-func (b *headBlock) begin(h *FrameHead, s *ServerStream, trailers bool) {
-	own := b.own
-	*b = headBlock{
-		stream: h.Stream, id: h.Stream, s: s, trailers: trailers, endStream: h.Has(FlagEndStream), cookies: b.cookies[:0], length: -1, own: own,
+// begin starts a new block, invalidating the previous one.
+func (b *headerBlock) begin(h *FrameHeader, s *ServerStream, trailers bool) {
+	own := b.trailerBuf
+	*b = headerBlock{
+		stream: h.Stream, id: h.Stream, s: s, trailers: trailers, endStream: h.Has(FlagEndStream), cookies: b.cookies[:0], contentLength: -1, trailerBuf: own,
 	}
 	switch {
 	case s == nil:
 		return
 	case trailers:
-		if b.own == nil {
-			b.own = &request.Head{}
+		if b.trailerBuf == nil {
+			b.trailerBuf = &request.Header{}
 		}
-		b.head = b.own
-		b.head.Reset(b.head.Buf[:0])
+		b.header = b.trailerBuf
+		b.header.Reset(b.header.Buf[:0])
 	default:
-		b.head = &s.Request.Head
-		b.head.Reset(s.buf[:0])
+		b.header = &s.Request.Header
+		b.header.Reset(s.buf[:0])
 	}
 }
 
-// headersFrame begins a request, or the trailers of one.
-func (c *ServerConn) headersFrame(h *FrameHead, p []byte) error {
+// handleHeaders handles a HEADERS frame, which starts a request or its trailers.
+func (c *ServerConn) handleHeaders(h *FrameHeader, p []byte) error {
 	if h.Stream == 0 {
 		return connError(ProtocolError, "HEADERS frame without a stream")
 	}
 	if h.Stream%2 == 0 {
 		return connError(ProtocolError, "HEADERS frame on a stream of the server's")
 	}
-	part, parent, err := blockOf(h, p)
+	fragment, parent, err := parseHeadersFrame(h, p)
 	if err != nil {
 		return err
 	}
 	if len(p) == 0 {
-		if err := c.conduct.count(emptyFrames, 1); err != nil {
+		if err := c.flood.count(emptyFrames, 1); err != nil {
 			return err
 		}
 	}
-	var failed error // of the stream; the block is read all the same
-	if h.Stream > c.last {
+	var streamErr error // the block is decoded even after a stream error
+	if h.Stream > c.lastStreamID {
 		var s *ServerStream
-		s, failed = c.openStream(h.Stream)
+		s, streamErr = c.openStream(h.Stream)
 		c.block.begin(h, s, false)
-	} else if failed, err = c.trailerBlock(h); err != nil {
+	} else if streamErr, err = c.beginTrailers(h); err != nil {
 		return err
 	}
-	if failed == nil && parent == h.Stream && h.Has(FlagPriority) {
-		failed = streamError(h.Stream, ProtocolError, "stream that depends on itself")
+	if streamErr == nil && parent == h.Stream && h.Has(FlagPriority) {
+		streamErr = streamError(h.Stream, ProtocolError, "stream that depends on itself")
 	}
-	if failed != nil {
+	if streamErr != nil {
 		if s := c.block.s; s != nil && !c.block.trailers {
-			c.host.Release(s)
+			c.handler.Release(s)
 		}
 		c.block.s = nil
 	}
 	c.decoder.Begin(c.block.s != nil)
-	if err := c.blockPart(h, part); err != nil {
+	if err := c.decodeFragment(h, fragment); err != nil {
 		return err
 	}
-	return failed
+	return streamErr
 }
 
-// openStream begins the stream of a request. An error refuses it; nil alone
-// passes over it, since the client was told that none is taken any more.
+// openStream opens a request stream, or returns an error to refuse it. After the final GOAWAY it returns nil, nil and
+// the stream is ignored.
 func (c *ServerConn) openStream(id uint32) (*ServerStream, error) {
-	c.last = id
+	c.lastStreamID = id
 	c.mu.Lock()
-	if c.leaving == willing && c.err == nil {
-		c.warn()
+	if c.drainState == drainPending && c.err == nil {
+		c.announceDrain()
 	}
-	over := c.leaving == departed
-	if over {
-		c.noteReset(id) // what follows on it means nothing
+	draining := c.drainState == drainFinal
+	if draining {
+		c.recordReset(id) // ignore further frames on it
 	}
 	full := len(c.streams) >= c.limits.MaxStreams || c.running >= 2*c.limits.MaxStreams
 	c.mu.Unlock()
 	switch {
-	case over:
+	case draining:
 		return nil, nil
 	case full:
 		return nil, streamError(id, RefusedStream, "concurrent streams exceeded")
 	}
-	s := c.host.Open()
+	s := c.handler.NewStream()
 	if s == nil {
 		return nil, streamError(id, RefusedStream, "no place for a request")
 	}
-	s.open(c, id)
+	s.init(c, id)
 	return s, nil
 }
 
-// trailerBlock begins a block on a stream that was begun before. failed ends
-// the stream, err the connection.
-func (c *ServerConn) trailerBlock(h *FrameHead) (failed, err error) {
+// beginTrailers starts a header block on an existing stream. streamErr resets the stream; err ends the connection.
+func (c *ServerConn) beginTrailers(h *FrameHeader) (streamErr, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := c.find(h.Stream)
+	s := c.findStream(h.Stream)
 	c.block.begin(h, nil, true)
 	switch {
 	case s == nil && c.wasReset(h.Stream):
@@ -153,21 +152,21 @@ func (c *ServerConn) trailerBlock(h *FrameHead) (failed, err error) {
 	return nil, nil
 }
 
-func (c *ServerConn) continuationFrame(h *FrameHead, p []byte) error {
+func (c *ServerConn) handleContinuation(h *FrameHeader, p []byte) error {
 	if c.block.stream == 0 {
 		return connError(ProtocolError, "CONTINUATION frame without a header block")
 	}
 	if len(p) == 0 {
-		if err := c.conduct.count(emptyFrames, 1); err != nil {
+		if err := c.flood.count(emptyFrames, 1); err != nil {
 			return err
 		}
 	}
-	return c.blockPart(h, p)
+	return c.decodeFragment(h, p)
 }
 
-// blockPart takes what one frame holds of the block.
-func (c *ServerConn) blockPart(h *FrameHead, part []byte) error {
-	if err := c.decoder.Write(part, 2*c.limits.HeadSize+DefaultFrameSize); err != nil {
+// decodeFragment decodes one header block fragment and finishes the block at END_HEADERS.
+func (c *ServerConn) decodeFragment(h *FrameHeader, fragment []byte) error {
+	if err := c.decoder.Write(fragment, 2*c.limits.HeaderSize+DefaultFrameSize); err != nil {
 		return err
 	}
 	if !h.Has(FlagEndHeaders) {
@@ -181,79 +180,79 @@ func (c *ServerConn) blockPart(h *FrameHead, part []byte) error {
 	if b.s == nil {
 		return nil
 	}
-	end := c.endHead
+	end := c.finishHeaders
 	if b.trailers {
-		end = c.endTrailers
+		end = c.finishTrailers
 	}
 	if err := end(); err != nil {
 		return err
 	}
-	b.s, b.head = nil, nil // an idle connection holds no stream, and nothing of its host's
+	b.s, b.header = nil, nil // an idle connection must not retain the stream or the handler's memory
 	return nil
 }
 
-// field takes one field of the block, from the decoder.
-func (c *ServerConn) field(name, value string) {
+// onField is the HPACK decoder's callback.
+func (c *ServerConn) onField(name, value string) {
 	b, l := &c.block, &c.limits
 	if b.limits != nil {
 		l = b.limits
 	}
-	if b.bad != "" || b.large {
+	if b.errMsg != "" || b.tooLarge {
 		return
 	}
-	if b.isLine(name) {
+	if b.countsAsHeader(name) {
 		b.fields++
 	}
 	b.size += len(name) + len(value) + 4
-	b.largest = max(b.largest, len(name)+len(value)+4)
-	if b.large = b.exceeds(l); b.large {
+	b.largestField = max(b.largestField, len(name)+len(value)+4)
+	if b.tooLarge = b.exceeds(l); b.tooLarge {
 		return
 	}
 	if !validValue(value) {
-		b.bad = "client sent an invalid value of header \"" + shown(name) + "\""
+		b.errMsg = "client sent an invalid value of header \"" + sanitizeForLog(name) + "\""
 		return
 	}
 	if len(name) > 0 && name[0] == ':' {
-		b.pseudo(name, value, c.host)
+		b.addPseudoHeader(name, value, c.handler)
 		return
 	}
-	value = trimmed(value)
-	seen := classOfName(name)
-	if seen&nameBad != 0 {
-		b.bad = "client sent an invalid header name \"" + shown(name) + "\""
+	value = trimBlanks(value)
+	seen := classifyName(name)
+	if seen&nameInvalid != 0 {
+		b.errMsg = "client sent an invalid header name \"" + sanitizeForLog(name) + "\""
 		return
 	}
-	if !b.regular && !b.trailers {
-		b.startLine()
+	if !b.sawRegular && !b.trailers {
+		b.buildRequestLine()
 	}
-	b.regular = true
-	if b.special(name, value) {
+	b.sawRegular = true
+	if b.handleSpecialHeader(name, value) {
 		return
 	}
-	if odd := seen&nameOdd != 0 || seen&nameUnderscore != 0 && !l.Underscores; odd && l.IgnoreInvalid {
+	if odd := seen&namePunct != 0 || seen&nameUnderscore != 0 && !l.AllowUnderscores; odd && l.IgnoreInvalid {
 		return // dropped, as in HTTP/1
 	}
-	b.head.AddText(name, value)
+	b.header.AddString(name, value)
 }
 
-// exceeds tells whether the head, as far as it has come, is too large.
-func (b *headBlock) exceeds(l *Limits) bool {
-	return l.FieldSize > 0 && b.largest > l.FieldSize || l.HeadSize > 0 && b.size > l.HeadSize || l.MaxFields > 0 && b.fields > l.MaxFields
+// exceeds reports whether the headers received so far exceed l.
+func (b *headerBlock) exceeds(l *Limits) bool {
+	return l.FieldSize > 0 && b.largestField > l.FieldSize || l.HeaderSize > 0 && b.size > l.HeaderSize || l.MaxFields > 0 && b.fields > l.MaxFields
 }
 
-// isLine reports whether a field counts against max_headers: pseudo-headers do not,
-// and all pieces of a cookie count once.
-func (b *headBlock) isLine(name string) bool {
+// countsAsHeader reports whether a field counts against max_headers. Pseudo-headers do not, and all cookie fields
+// together count once.
+func (b *headerBlock) countsAsHeader(name string) bool {
 	if name == "cookie" {
 		return len(b.cookies) == 0
 	}
 	return name == "" || name[0] != ':'
 }
 
-// pseudo takes a pseudo-header field (RFC 9113, 8.3).
-func (b *headBlock) pseudo(name, value string, host Host) {
-	if b.trailers || b.regular {
-		b.bad = "client sent pseudo-header \"" + shown(name) + "\" out of place"
+// addPseudoHeader records a pseudo-header (RFC 9113, 8.3).
+func (b *headerBlock) addPseudoHeader(name, value string, handler Handler) {
+	if b.trailers || b.sawRegular {
+		b.errMsg = "client sent pseudo-header \"" + sanitizeForLog(name) + "\" out of place"
 		return
 	}
 	var bit uint8
@@ -265,29 +264,28 @@ func (b *headBlock) pseudo(name, value string, host Host) {
 	case ":path":
 		bit, b.path = sawPath, value
 	case ":authority":
-		bit, b.authority, b.limits = sawAuthority, value, host.LimitsOf(value)
+		bit, b.authority, b.limits = sawAuthority, value, handler.LimitsFor(value)
 	case ":protocol":
 		bit, b.protocol = sawProtocol, value
 	default:
-		b.bad = "client sent unknown pseudo-header \"" + shown(name) + "\""
+		b.errMsg = "client sent unknown pseudo-header \"" + sanitizeForLog(name) + "\""
 		return
 	}
 	if b.seen&bit != 0 {
-		b.bad = "client sent duplicate pseudo-header \"" + shown(name) + "\""
+		b.errMsg = "client sent duplicate pseudo-header \"" + sanitizeForLog(name) + "\""
 	}
 	b.seen |= bit
 }
 
-// special takes the fields that HTTP/2 has rules of its own for; true where
-// the field is done with.
-func (b *headBlock) special(name, value string) bool {
+// handleSpecialHeader applies the HTTP/2 rules for particular headers. It reports whether it consumed the field.
+func (b *headerBlock) handleSpecialHeader(name, value string) bool {
 	switch name {
 	case "te":
 		if value != "trailers" {
-			b.bad = "client sent invalid \"te\" header"
+			b.errMsg = "client sent invalid \"te\" header"
 		}
-		return b.bad != ""
-	case "cookie": // a cookie for each field is allowed (RFC 9113, 8.2.3)
+		return b.errMsg != ""
+	case "cookie": // cookies may be split across fields (RFC 9113, 8.2.3)
 		if b.trailers {
 			return false
 		}
@@ -297,47 +295,45 @@ func (b *headBlock) special(name, value string) bool {
 		b.cookies = append(b.cookies, value...)
 		return true
 	case "content-length":
-		n, ok := parseLength(value)
-		if !ok || b.length >= 0 {
-			b.bad = "client sent invalid \"content-length\" header"
+		n, ok := parseContentLength(value)
+		if !ok || b.contentLength >= 0 {
+			b.errMsg = "client sent invalid \"content-length\" header"
 		}
-		b.length = n
-		return b.bad != ""
+		b.contentLength = n
+		return b.errMsg != ""
 	case "host":
-		return !b.trailers && b.hostField(value)
+		return !b.trailers && b.handleHostHeader(value)
 	case "priority":
 		if !b.trailers {
 			b.s.priority = parsePriority(value)
 		}
 	}
 	if isConnectionSpecific(name) {
-		b.bad = "client sent connection-specific header \"" + shown(name) + "\""
+		b.errMsg = "client sent connection-specific header \"" + sanitizeForLog(name) + "\""
 		return true
 	}
 	return false
 }
 
-// hostField compares Host with the authority, beside which it says nothing
-// new; true where it is not to be passed on.
-func (b *headBlock) hostField(value string) bool {
+// handleHostHeader checks Host against :authority. It reports whether Host is redundant and should be dropped.
+func (b *headerBlock) handleHostHeader(value string) bool {
 	if b.seen&sawAuthority == 0 {
 		return false
 	}
 	if !request.EqualFold([]byte(value), []byte(b.authority)) {
-		b.bad = "client sent \"host\" and \":authority\" that differ"
+		b.errMsg = "client sent \"host\" and \":authority\" that differ"
 	}
 	return true
 }
 
-// startLine checks the pseudo-header fields and writes what HTTP/1 would have
-// for them: the request line and Host.
-func (b *headBlock) startLine() {
+// buildRequestLine validates the pseudo-headers and writes the equivalent HTTP/1 request line and Host header.
+func (b *headerBlock) buildRequestLine() {
 	if bad := b.checkPseudo(); bad != "" {
-		b.bad = cmp.Or(b.bad, bad)
+		b.errMsg = cmp.Or(b.errMsg, bad)
 		return
 	}
-	r := &b.s.Request.Facts
-	h := b.head
+	r := &b.s.Request.Metadata
+	h := b.header
 	method := b.method
 	if b.protocol != "" {
 		method = "GET"
@@ -351,19 +347,19 @@ func (b *headBlock) startLine() {
 	dst = append(dst, " HTTP/2.0"...)
 	r.Line = request.Span{Off: 0, End: uint32(len(dst))}
 	h.Buf = append(dst, "\r\n"...)
-	r.Verb = request.VerbOf(bytesOf(method))
+	r.MethodID = request.LookupMethodID(bytesOf(method))
 	r.Version = request.HTTP20
 	if b.seen&sawAuthority != 0 {
-		h.AddText("host", b.authority)
+		h.AddString("host", b.authority)
 	}
 	if b.protocol != "" {
-		h.AddText("upgrade", b.protocol)
-		h.AddText("connection", "Upgrade")
+		h.AddString("upgrade", b.protocol)
+		h.AddString("connection", "Upgrade")
 	}
 }
 
-// checkPseudo tells what is wrong with the pseudo-header fields, if anything.
-func (b *headBlock) checkPseudo() string {
+// checkPseudo validates the pseudo-headers and returns an error message, or "".
+func (b *headerBlock) checkPseudo() string {
 	const all = sawMethod | sawScheme | sawPath
 	connect := b.method == "CONNECT"
 	switch {
@@ -377,18 +373,18 @@ func (b *headBlock) checkPseudo() string {
 	case b.seen&sawProtocol != 0 && (!connect || b.seen&sawAuthority == 0 || !isToken(b.protocol)):
 		return "client sent invalid :protocol header"
 	case !isMethod(b.method):
-		return "client sent invalid method: \"" + shown(b.method) + "\""
-	case !isPath(b.path) && (b.path != "*" || b.method != "OPTIONS"): // who serves the request refuses that one
-		return "client sent invalid :path header: \"" + shown(b.path) + "\""
+		return "client sent invalid method: \"" + sanitizeForLog(b.method) + "\""
+	case !isPath(b.path) && (b.path != "*" || b.method != "OPTIONS"): // the handler rejects "OPTIONS *"
+		return "client sent invalid :path header: \"" + sanitizeForLog(b.path) + "\""
 	case !isToken(b.scheme):
-		return "client sent invalid :scheme header: \"" + shown(b.scheme) + "\""
+		return "client sent invalid :scheme header: \"" + sanitizeForLog(b.scheme) + "\""
 	case b.seen&sawAuthority != 0 && !isPrintable(b.authority):
-		return "client sent invalid :authority header: \"" + shown(b.authority) + "\""
+		return "client sent invalid :authority header: \"" + sanitizeForLog(b.authority) + "\""
 	}
 	return ""
 }
 
-// isMethod takes what weir takes in HTTP/1.
+// isMethod accepts the same methods as the HTTP/1 parser.
 func isMethod(s string) bool {
 	for i := range len(s) {
 		if c := s[i]; (c < 'A' || c > 'Z') && c != '_' && c != '-' {
@@ -398,10 +394,10 @@ func isMethod(s string) bool {
 	return s != ""
 }
 
-// isPath tells whether a target can stand in a request line.
+// isPath reports whether s is a valid target for a request line.
 func isPath(s string) bool { return s != "" && s[0] == '/' && isPrintable(s) }
 
-// isPrintable tells whether nothing of s ends a word of HTTP/1.
+// isPrintable reports whether s is free of spaces and control characters.
 func isPrintable(s string) bool {
 	for i := range len(s) {
 		if s[i] <= ' ' || s[i] == 0x7f {
@@ -411,24 +407,24 @@ func isPrintable(s string) bool {
 	return true
 }
 
-// isToken tells whether s is a token (RFC 9110, 5.6.2).
+// isToken reports whether s is a token (RFC 9110, 5.6.2).
 func isToken(s string) bool {
 	for i := range len(s) {
 		c := s[i]
 		if 'A' <= c && c <= 'Z' {
 			c |= 0x20
 		}
-		if nameClass[c]&nameBad != 0 {
+		if nameClass[c]&nameInvalid != 0 {
 			return false
 		}
 	}
 	return s != ""
 }
 
-// shown is a bounded part of what a client sent, for the log.
-func shown(s string) string {
-	const most = 60
-	clean := []byte(s[:min(len(s), most)])
+// sanitizeForLog truncates client input and replaces unsafe characters.
+func sanitizeForLog(s string) string {
+	const maxLen = 60
+	clean := []byte(s[:min(len(s), maxLen)])
 	for i, c := range clean {
 		if c < ' ' || c >= 0x7f || c == '"' {
 			clean[i] = '?'
@@ -437,105 +433,104 @@ func shown(s string) string {
 	return string(clean)
 }
 
-// endHead takes a request whose head is complete.
-func (c *ServerConn) endHead() error {
+// finishHeaders dispatches a request whose headers are complete.
+func (c *ServerConn) finishHeaders() error {
 	b := &c.block
 	s := b.s
-	b.large = b.large || b.limits != nil && b.exceeds(b.limits)
-	if !b.regular && !b.large {
-		b.startLine()
+	b.tooLarge = b.tooLarge || b.limits != nil && b.exceeds(b.limits)
+	if !b.sawRegular && !b.tooLarge {
+		b.buildRequestLine()
 	}
-	if b.bad == "" && b.endStream && b.length > 0 {
-		b.bad = "client sent no body, but a Content-Length"
+	if b.errMsg == "" && b.endStream && b.contentLength > 0 {
+		b.errMsg = "client sent no body, but a Content-Length"
 	}
-	if b.large {
-		b.bad = ""
+	if b.tooLarge {
+		b.errMsg = ""
 	}
-	if s.Malformed = b.bad; b.bad != "" {
-		if err := c.conduct.count(serverResets, 1); err != nil {
+	if s.Malformed = b.errMsg; b.errMsg != "" {
+		if err := c.flood.count(serverResets, 1); err != nil {
 			return err
 		}
-		b.length = -1
+		b.contentLength = -1
 	} else {
-		c.conduct.served++
+		c.flood.requests++
 	}
-	if len(b.cookies) > 0 && !b.large {
-		b.head.Add([]byte("cookie"), b.cookies)
+	if len(b.cookies) > 0 && !b.tooLarge {
+		b.header.Add([]byte("cookie"), b.cookies)
 	}
-	b.describe(s, c.decoder.Size())
-	s.TooLarge = b.large
+	b.populateRequest(s, c.decoder.Size())
+	s.TooLarge = b.tooLarge
 	c.mu.Lock()
 	s.recvEnd = b.endStream
-	s.announced = b.length
+	s.bodyRemaining = b.contentLength
 	c.ids, c.streams = append(c.ids, s.id), append(c.streams, s)
-	c.runup()
+	c.taskStarted()
 	c.mu.Unlock()
 	c.workers.run(task{c, s})
 	return nil
 }
 
-// describe tells the request about its body, and about itself where its head
-// was too large to be read to its end.
-func (b *headBlock) describe(s *ServerStream, size int) {
+// populateRequest fills in the body framing, and the basic request fields in case the headers were too large to parse
+// completely.
+func (b *headerBlock) populateRequest(s *ServerStream, size int) {
 	r := s.Request
-	s.buf = b.head.Buf[:0] // it has grown
+	s.buf = b.header.Buf[:0] // keep the grown buffer
 	r.Version = request.HTTP20
 	r.Length = int64(size)
-	if i := b.head.First(request.FieldHost); i >= 0 {
-		r.HostRaw = b.head.Fields[i].Value
+	if i := b.header.Index(request.HeaderHost); i >= 0 {
+		r.HostRaw = b.header.Fields[i].Value
 	}
 	body := &r.Body
 	switch {
 	case b.protocol != "" && s.Malformed == "":
-		s.Connect = true
-		b.webSocketKey()
+		s.ExtendedConnect = true
+		b.addWebSocketKey()
 	case b.endStream:
-	case b.length >= 0:
-		body.Framing, body.Length = request.FramingLength, b.length
+	case b.contentLength >= 0:
+		body.Framing, body.Length = request.FramingLength, b.contentLength
 	default:
 		body.Framing, body.Length = request.FramingChunked, -1
 	}
-	if v, ok := b.head.Get(request.FieldExpect); ok && body.Framing != request.FramingNone {
-		body.Expect = request.EqualFold(v, []byte("100-continue"))
+	if v, ok := b.header.Get(request.HeaderExpect); ok && body.Framing != request.FramingNone {
+		body.ExpectContinue = request.EqualFold(v, []byte("100-continue"))
 	}
 }
 
-// webSocketKey adds what an upstream of HTTP/1 asks for and HTTP/2 does
-// without (RFC 8441, 5.1).
-func (b *headBlock) webSocketKey() {
-	if _, ok := b.head.Find([]byte("sec-websocket-key")); ok || b.protocol != "websocket" {
+// addWebSocketKey adds Sec-WebSocket-Key, which HTTP/1 upstreams require and HTTP/2 omits (RFC 8441, 5.1).
+func (b *headerBlock) addWebSocketKey() {
+	if _, ok := b.header.Find([]byte("sec-websocket-key")); ok || b.protocol != "websocket" {
 		return
 	}
 	var key [16]byte
 	_, _ = rand.Read(key[:]) // never fails
-	b.head.AddText("sec-websocket-key", base64.StdEncoding.EncodeToString(key[:]))
+	b.header.AddString("sec-websocket-key", base64.StdEncoding.EncodeToString(key[:]))
 }
 
-// endTrailers takes trailers that are complete.
-func (c *ServerConn) endTrailers() error {
+// finishTrailers attaches complete trailers to the request.
+func (c *ServerConn) finishTrailers() error {
 	b := &c.block
-	if b.bad != "" || b.large {
-		if b.large {
-			b.bad = "client sent too large trailers"
+	if b.errMsg != "" || b.tooLarge {
+		if b.tooLarge {
+			b.errMsg = "client sent too large trailers"
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.find(b.id) != b.s {
-		return nil // it has ended meanwhile, and may serve another request by now
+	if c.findStream(b.id) != b.s {
+		return nil // the stream has ended and may have been reused
 	}
-	if b.s.announced > 0 {
-		b.bad = cmp.Or(b.bad, wrongLength)
+	if b.s.bodyRemaining > 0 {
+		b.errMsg = cmp.Or(b.errMsg, msgContentLengthMismatch)
 	}
-	if b.bad != "" {
-		return c.malform(b.s, b.bad)
+	if b.errMsg != "" {
+		return c.markMalformed(b.s, b.errMsg)
 	}
 	to := &b.s.Request.Body.Trailers
-	to.Reset(append(to.Buf[:0], b.head.Buf...))
-	for _, f := range b.head.Fields {
-		f.Skip = !f.ID.MayTrail()
+	to.Reset(append(to.Buf[:0], b.header.Buf...))
+	for _, f := range b.header.Fields {
+		f.Skip = !f.ID.AllowedInTrailer()
 		to.Append(f)
 	}
-	c.receivedAll(b.s)
+	c.endRequest(b.s)
 	return nil
 }

@@ -6,127 +6,124 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// HeadOptions is what a reply's head needs beside the reply itself.
-type HeadOptions struct {
-	Server []byte // value of server; empty: none
-	Date   []byte // value of date
-	// LastModified is the value of last-modified; empty: none.
+// HeaderOptions holds the values for a response header that are not part of the response itself.
+type HeaderOptions struct {
+	Server []byte // omitted if empty
+	Date   []byte // Date value
+	// LastModified is the Last-Modified value. It is omitted if empty.
 	LastModified []byte
-	End          bool // no body follows, nor trailers
+	EndStream    bool // no body or trailers follow
 }
 
-// WriteHead sends the head of the stream's reply, to leave together with what
-// follows. A byte of a value that would end a line of HTTP/1 becomes a space.
-func (s *ServerStream) WriteHead(o *HeadOptions) error {
+// WriteHeader queues the response headers, to be sent with whatever follows. CR, LF and NUL in values become spaces.
+func (s *ServerStream) WriteHeader(o *HeaderOptions) error {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if o.End {
-		s.readAway()
+	if o.EndStream {
+		s.discardRequestBody()
 	}
-	if err := s.awaitHead(); err != nil {
+	if err := s.waitForHeaderSpace(); err != nil {
 		return err
 	}
 	w := c.beginBlock(s)
-	w.reply(&s.Request.Reply, o)
-	w.end(o.End)
+	w.writeResponse(&s.Request.Response, o)
+	w.end(o.EndStream)
 	return nil
 }
 
-// WriteTrailers ends the reply with the fields of h that are not skipped.
-func (s *ServerStream) WriteTrailers(h *request.Head) error {
+// WriteTrailers ends the response with the fields of h that are not skipped.
+func (s *ServerStream) WriteTrailers(h *request.Header) error {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := s.awaitHead(); err != nil {
+	if err := s.waitForHeaderSpace(); err != nil {
 		return err
 	}
 	w := c.beginBlock(s)
-	w.fields(h)
+	w.writeFields(h)
 	w.end(true)
 	return nil
 }
 
-// WriteInterim sends a reply before the final one (RFC 9113, 8.1); h may be
-// nil.
-func (s *ServerStream) WriteInterim(status int, h *request.Head) error {
+// WriteInterim sends a 1xx response (RFC 9113, 8.1). h may be nil.
+func (s *ServerStream) WriteInterim(status int, h *request.Header) error {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := s.awaitHead(); err != nil {
+	if err := s.waitForHeaderSpace(); err != nil {
 		return err
 	}
 	w := c.beginBlock(s)
 	w.dst = c.encoder.AppendStatus(w.dst, status)
 	if h != nil {
-		h.SkipAll(request.FieldContentLength)
-		w.fields(h)
+		h.SkipID(request.HeaderContentLength)
+		w.writeFields(h)
 	}
 	w.end(false)
 	c.flush()
 	return nil
 }
 
-// awaitHead waits while more is held back than a connection may hold, and
-// until all that was written before has its place.
-func (s *ServerStream) awaitHead() error {
+// waitForHeaderSpace blocks while the connection has too much output queued to add a header block.
+func (s *ServerStream) waitForHeaderSpace() error {
 	c := s.c
-	if c.output.size() < 2*outputFull {
+	if c.output.size() < 2*outputHighWater {
 		return s.err
 	}
-	for until := deadline(s.SendTimeout); s.err == nil; {
+	for until := deadlineFromNow(s.SendTimeout); s.err == nil; {
 		c.flushNow()
-		if s.err != nil || c.output.size() < 2*outputFull {
+		if s.err != nil || c.output.size() < 2*outputHighWater {
 			break
 		}
-		s.heading = true
-		c.queue.join(s)
-		late := !s.wait(writing, until)
-		c.queue.leave(s)
-		if s.heading = false; late {
-			s.stall()
+		s.headerPending = true
+		c.queue.push(s)
+		timedOut := !s.wait(waitWrite, until)
+		c.queue.remove(s)
+		if s.headerPending = false; timedOut {
+			s.resetOnTimeout()
 		}
 	}
 	return s.err
 }
 
-// blockWriter writes one header block. It holds the connection's lock.
+// blockWriter writes one header block. The connection's mutex must be held while it is in use.
 type blockWriter struct {
-	s   *ServerStream
-	dst []byte
-	at  int // where the HEADERS frame begins
+	s     *ServerStream
+	dst   []byte
+	start int // offset of the HEADERS frame in dst
 }
 
 func (c *ServerConn) beginBlock(s *ServerStream) blockWriter {
-	dst := c.output.open()
+	dst := c.output.buf()
 	at := len(dst)
-	dst = AppendFrameHead(dst, FrameHead{})
-	return blockWriter{s: s, dst: c.encoder.Begin(dst), at: at}
+	dst = AppendFrameHeader(dst, FrameHeader{})
+	return blockWriter{s: s, dst: c.encoder.Begin(dst), start: at}
 }
 
-// end completes the frames of the block.
+// end frames the block and commits it to the output.
 func (w *blockWriter) end(endStream bool) {
 	s, c := w.s, w.s.c
-	h := FrameHead{Length: len(w.dst) - w.at - FrameHeadSize, Type: FrameHeaders, Flags: FlagEndHeaders, Stream: s.id}
+	h := FrameHeader{Length: len(w.dst) - w.start - FrameHeaderSize, Type: FrameHeaders, Flags: FlagEndHeaders, Stream: s.id}
 	if endStream {
 		h.Flags |= FlagEndStream
 	}
 	if h.Length > DefaultFrameSize {
 		w.split(h)
 	} else {
-		setFrameHead(w.dst[w.at:], h)
+		setFrameHeader(w.dst[w.start:], h)
 	}
-	s.sent += int64(len(w.dst) - w.at)
-	c.output.close(w.dst)
+	s.sent += int64(len(w.dst) - w.start)
+	c.output.commit(w.dst)
 	if endStream {
-		s.ended()
+		s.endResponse()
 	}
 }
 
-// split puts a block that is too large for one frame into several.
-func (w *blockWriter) split(h FrameHead) {
-	block := append([]byte(nil), w.dst[w.at+FrameHeadSize:]...)
-	w.dst = w.dst[:w.at]
+// split splits an oversized block into HEADERS and CONTINUATION frames.
+func (w *blockWriter) split(h FrameHeader) {
+	block := append([]byte(nil), w.dst[w.start+FrameHeaderSize:]...)
+	w.dst = w.dst[:w.start]
 	h.Flags &^= FlagEndHeaders
 	for first := true; len(block) > 0; first = false {
 		h.Length = min(len(block), DefaultFrameSize)
@@ -136,86 +133,85 @@ func (w *blockWriter) split(h FrameHead) {
 		if h.Length == len(block) {
 			h.Flags |= FlagEndHeaders
 		}
-		w.dst = append(AppendFrameHead(w.dst, h), block[:h.Length]...)
+		w.dst = append(AppendFrameHeader(w.dst, h), block[:h.Length]...)
 		block = block[h.Length:]
 	}
 }
 
-// bytes appends one field whose name is in lower case.
-func (w *blockWriter) bytes(name string, value []byte) {
+// writeField appends one field, whose name must be in lower case.
+func (w *blockWriter) writeField(name string, value []byte) {
 	c := w.s.c
-	w.dst = c.encoder.Append(w.dst, bytesOf(name), cleanValue(&c.value, value))
+	w.dst = c.encoder.Append(w.dst, bytesOf(name), sanitizeValue(&c.valueBuf, value))
 }
 
-// reply appends the fields of a reply in nginx's order. What an upstream has
-// sent and is not skipped wins over weir's own.
-func (w *blockWriter) reply(p *request.Reply, o *HeadOptions) {
-	c, h := w.s.c, p.Head
-	skipConnection(h)
+// writeResponse appends the response headers in nginx's order. Upstream headers that are not skipped replace weir's
+// own.
+func (w *blockWriter) writeResponse(p *request.Response, o *HeaderOptions) {
+	c, h := w.s.c, p.Header
+	skipConnectionHeaders(h)
 	if h != nil && p.Status == 204 {
-		h.SkipAll(request.FieldContentType) // as nginx does
+		h.SkipID(request.HeaderContentType) // as nginx does
 	}
 	w.dst = c.encoder.AppendStatus(w.dst, p.Status)
-	if len(o.Server) > 0 && !h.Kept(request.FieldServer) {
-		w.bytes("server", o.Server)
+	if len(o.Server) > 0 && !h.HasUnskipped(request.HeaderServer) {
+		w.writeField("server", o.Server)
 	}
-	if len(o.Date) > 0 && !h.Kept(request.FieldDate) {
-		w.bytes("date", o.Date)
+	if len(o.Date) > 0 && !h.HasUnskipped(request.HeaderDate) {
+		w.writeField("date", o.Date)
 	}
-	if p.ContentType != nil && !h.Kept(request.FieldContentType) {
-		w.bytes("content-type", p.ContentType)
+	if p.ContentType != nil && !h.HasUnskipped(request.HeaderContentType) {
+		w.writeField("content-type", p.ContentType)
 	}
 	if p.Length >= 0 && p.Status >= 200 && p.Status != 204 {
-		c.value = strconv.AppendInt(c.value[:0], p.Length, 10)
-		w.bytes("content-length", c.value)
+		c.valueBuf = strconv.AppendInt(c.valueBuf[:0], p.Length, 10)
+		w.writeField("content-length", c.valueBuf)
 	}
-	if len(o.LastModified) > 0 && !h.Kept(request.FieldLastModified) {
-		w.bytes("last-modified", o.LastModified)
+	if len(o.LastModified) > 0 && !h.HasUnskipped(request.HeaderLastModified) {
+		w.writeField("last-modified", o.LastModified)
 	}
-	if p.Location != nil && !h.Kept(request.FieldLocation) {
-		w.bytes("location", p.Location)
+	if p.Location != nil && !h.HasUnskipped(request.HeaderLocation) {
+		w.writeField("location", p.Location)
 	}
-	if p.Varies {
-		w.bytes("vary", []byte("Accept-Encoding"))
+	if p.VaryEncoding {
+		w.writeField("vary", []byte("Accept-Encoding"))
 	}
-	if p.ETag != nil && !h.Kept(request.FieldETag) {
-		w.bytes("etag", p.ETag)
+	if p.ETag != nil && !h.HasUnskipped(request.HeaderETag) {
+		w.writeField("etag", p.ETag)
 	}
-	if p.Ranges && !h.Kept(request.FieldAcceptRanges) {
-		w.bytes("accept-ranges", []byte("bytes"))
+	if p.AcceptRanges && !h.HasUnskipped(request.HeaderAcceptRanges) {
+		w.writeField("accept-ranges", []byte("bytes"))
 	}
 	if h != nil {
-		w.fields(h)
+		w.writeFields(h)
 	}
-	for i := range p.Added {
-		c.name = appendLower(c.name[:0], p.Added[i].Name)
-		w.dst = c.encoder.Append(w.dst, c.name, cleanValue(&c.value, p.Added[i].Value))
+	for i := range p.AddedHeaders {
+		c.nameBuf = appendLower(c.nameBuf[:0], p.AddedHeaders[i].Name)
+		w.dst = c.encoder.Append(w.dst, c.nameBuf, sanitizeValue(&c.valueBuf, p.AddedHeaders[i].Value))
 	}
 }
 
-// skipConnection marks what only a connection of HTTP/1 knows (RFC 9113,
-// 8.2.2), and the length, which is written from the reply.
-func skipConnection(h *request.Head) {
+// skipConnectionHeaders marks the connection-specific headers (RFC 9113, 8.2.2) as skipped, and also Content-Length,
+// which is generated separately.
+func skipConnectionHeaders(h *request.Header) {
 	if h != nil {
-		h.SkipEach(notHere)
+		h.SkipSet(connectionHeaders)
 	}
 }
 
-// notHere are the fields that skipConnection marks.
-var notHere = request.Set(
-	request.FieldConnection, request.FieldKeepAlive, request.FieldProxyConnection, request.FieldTransferEncoding,
-	request.FieldUpgrade, request.FieldContentLength,
+var connectionHeaders = request.NewHeaderSet(
+	request.HeaderConnection, request.HeaderKeepAlive, request.HeaderProxyConnection, request.HeaderTransferEncoding,
+	request.HeaderUpgrade, request.HeaderContentLength,
 )
 
-// fields appends the fields of a head that are not skipped.
-func (w *blockWriter) fields(h *request.Head) {
+// writeFields appends the fields of h that are not skipped.
+func (w *blockWriter) writeFields(h *request.Header) {
 	c := w.s.c
 	for i := range h.Fields {
 		f := &h.Fields[i]
-		if h.Skips(f) {
+		if h.IsSkipped(f) {
 			continue
 		}
-		c.name = appendLower(c.name[:0], h.Name(f))
-		w.dst = c.encoder.Append(w.dst, c.name, cleanValue(&c.value, h.Value(f)))
+		c.nameBuf = appendLower(c.nameBuf[:0], h.Name(f))
+		w.dst = c.encoder.Append(w.dst, c.nameBuf, sanitizeValue(&c.valueBuf, h.Value(f)))
 	}
 }

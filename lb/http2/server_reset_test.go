@@ -5,30 +5,30 @@ import (
 	"time"
 )
 
-// busyWire takes nothing, and meanwhile something else happens on the connection.
-type busyWire struct {
-	Wire
-	meanwhile func()
+// blockedTransport accepts no data and calls onWrite during each TryWrite.
+type blockedTransport struct {
+	ServerTransport
+	onWrite func()
 }
 
-func (w busyWire) Offer([]byte) (int, error) {
-	w.meanwhile()
+func (w blockedTransport) TryWrite([]byte) (int, error) {
+	w.onWrite()
 	return 0, nil
 }
 
-// A stream that its client resets while its head waits for room is not reset in turn.
-func TestResetWhileHeadWaits(t *testing.T) {
+// If the client resets a stream whose header is waiting for output space, the server does not reset it too.
+func TestResetWhileHeaderBlocked(t *testing.T) {
 	t.Parallel()
-	c := &ServerConn{workers: &Workers{}, running: 1}
-	c.workers.groups[0].parked = []worker{make(worker, 1)}        // which never sends the rest
-	s := &ServerStream{c: c, id: 1, SendTimeout: time.Nanosecond} // which has passed when it would wait
+	c := &ServerConn{workers: &WorkerPool{}, running: 1}
+	c.workers.groups[0].idle = []worker{make(worker, 1)}          // this worker never finishes the write
+	s := &ServerStream{c: c, id: 1, SendTimeout: time.Nanosecond} // expires before the wait starts
 	s.cond.L = &c.mu
-	fill := func() { c.output.close(append(c.output.open(), make([]byte, 2*outputFull)...)) }
-	c.wire = busyWire{meanwhile: func() { s.err = ErrClientReset; fill() }}
+	fill := func() { c.output.commit(append(c.output.buf(), make([]byte, 2*outputHighWater)...)) }
+	c.transport = blockedTransport{onWrite: func() { s.err = ErrClientReset; fill() }}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	fill()
-	if err := s.awaitHead(); err != ErrClientReset || c.resets != 0 {
-		t.Errorf("%v, after %d resets", err, c.resets)
+	if err := s.waitForHeaderSpace(); err != ErrClientReset || c.resetCount != 0 {
+		t.Errorf("%v, after %d resets", err, c.resetCount)
 	}
 }

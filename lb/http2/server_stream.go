@@ -11,199 +11,191 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// Why a stream ends before its time. They end every wait on it.
+// Errors for a stream that ends prematurely. They unblock all waits on the stream.
 var (
-	// ErrClientReset: the client has sent RST_STREAM.
+	// ErrClientReset means that the client sent RST_STREAM.
 	ErrClientReset = errors.New("client reset the stream")
-	// ErrConnGone: the connection has ended.
-	ErrConnGone = errors.New("client closed the connection")
-	// ErrStalled: the client let a wait last for too long.
-	ErrStalled = errors.New("client timed out")
-	// ErrCancelled: this side has given up the wait.
+	// ErrConnClosed means that the connection has ended.
+	ErrConnClosed = errors.New("client closed the connection")
+	// ErrClientTimeout means that a read from or write to the client timed out.
+	ErrClientTimeout = errors.New("client timed out")
+	// ErrCancelled means that the server canceled the read.
 	ErrCancelled = errors.New("given up")
 )
 
-// ServerStream is one request and its reply. Its host makes it, with Request
-// and Job, and may use it again. One goroutine may read while another writes.
+// A ServerStream is one request and its response. The Handler allocates it, sets Request and UserData, and may reuse
+// it. One goroutine may read while another writes.
 type ServerStream struct {
-	Request *request.Request
-	Job     any // the host's own
+	Request  *request.Request
+	UserData any // for use by the Handler
 
-	// Connect tells that the request asks for another protocol on the stream
-	// (RFC 8441); TooLarge that its head exceeds the limits and is not whole;
-	// Malformed how it breaks the rules of RFC 9113, so that it must be refused.
-	// All are set before Serve.
-	Connect, TooLarge bool
-	Malformed         string
-	// Chunk is how much one DATA frame holds at most, in bytes; 0: as much as
-	// the client takes.
-	Chunk int
-	// Hold is how many bytes of the reply the stream keeps for a client that
-	// does not take them at once, before Write waits.
-	Hold int
-	// BodyTimeout and SendTimeout bound the waits for bytes from the client and
-	// for it to take some; 0: no bound.
+	// ExtendedConnect marks an RFC 8441 request for another protocol. TooLarge means that the headers exceeded the
+	// limits and are incomplete. Malformed describes a violation of RFC 9113 for which the request must be rejected.
+	// All are set before Serve is called.
+	ExtendedConnect, TooLarge bool
+	Malformed                 string
+	// ChunkSize is the maximum DATA payload in bytes. 0 means no additional limit.
+	ChunkSize int
+	// BufferSize is how many response bytes are buffered for a slow client before Write blocks.
+	BufferSize int
+	// BodyTimeout and SendTimeout limit each wait for the client to send or accept data. 0 means no timeout.
 	BodyTimeout, SendTimeout time.Duration
-	// Linger is for how long the rest of a request is read away before its reply
-	// ends. Some clients read nothing more behind that end, not even that they may
-	// send the rest, and wait for ever.
+	// Linger is how long the rest of the request body is read and discarded before the response ends. Some clients stop
+	// reading at the end of the response, miss the window update they need to finish sending, and hang.
 	Linger time.Duration
-	// BreakCode tells the client why its reply breaks off; 0: InternalError.
-	BreakCode ErrorCode
+	// ResetCode is the RST_STREAM code for an aborted response. 0 means InternalError.
+	ResetCode ErrorCode
 
-	c     *ServerConn
-	id    uint32
-	begun time.Time
-	buf   []byte // of the request's head
+	c        *ServerConn
+	id       uint32
+	openedAt time.Time
+	buf      []byte // buffer for the request headers
 
-	// What follows belongs to the connection's lock.
-	cond      sync.Cond
-	err       error // why the stream has ended before its time
-	fault     error // how the body breaks the rules; the stream ends behind the reply
-	sent      int64 // bytes of the reply's frames
-	recvEnd   bool  // nothing more comes
-	sendEnd   bool  // nothing more is sent
-	cancelled bool  // nobody reads any more
-	discard   bool  // nobody will: what comes is dropped
-	received  int64 // bytes of the body received
-	announced int64 // bytes that Content-Length still promises; -1: nothing was said
-	recv      RecvWindow
-	send      SendWindow
-	in, taken []byte // received; handed out
-	held      held
-	wanted    int // a wait ends when no more than so many bytes are held
-	priority  Priority
-	queued    bool
-	heading   bool           // it waits to send a head, for which no window is needed
-	gone      []func()       // one watch within another
-	timers    [2]*time.Timer // that end waits
+	// The fields below are guarded by c.mu.
+	cond          sync.Cond
+	err           error // why the stream ended prematurely
+	bodyErr       error // protocol error in the body; the stream is reset after the response
+	sent          int64 // response bytes, including framing
+	recvEnd       bool  // the receive side is closed
+	sendEnd       bool  // the send side is closed
+	cancelled     bool  // reads are canceled
+	discard       bool  // incoming data is dropped
+	received      int64 // body bytes received
+	bodyRemaining int64 // bytes still expected by Content-Length, or -1 if absent
+	recv          RecvWindow
+	send          SendWindow
+	in, lastRead  []byte // body data: buffered, and last returned by Read
+	sendBuf       sendBuffer
+	lowWater      int // wake the writer when sendBuf shrinks to this size
+	priority      Priority
+	queued        bool
+	headerPending bool           // waiting to send headers, which need no window
+	onClose       []func()       // nested Watch callbacks
+	timers        [2]*time.Timer // indexed by waitRead and waitWrite
 
-	timedUnder atomic.Pointer[sync.Mutex] // the lock under which a timer was set last
+	timerMu atomic.Pointer[sync.Mutex] // the mutex under which a timer was last set
 }
 
-// open makes a stream ready for a request.
-func (s *ServerStream) open(c *ServerConn, id uint32) {
-	s.Connect, s.TooLarge, s.Malformed, s.Chunk, s.Hold, s.BodyTimeout, s.SendTimeout, s.Linger = false, false, "", 0, 0, 0, 0, 0
-	s.BreakCode = 0
-	s.c, s.id, s.begun, s.cond.L = c, id, c.conduct.now, &c.mu
-	s.err, s.fault, s.recvEnd, s.sendEnd, s.cancelled, s.discard = nil, nil, false, false, false, false
-	s.announced, s.sent, s.received = -1, 0, 0
-	s.in, s.taken, s.wanted = s.in[:0], s.taken[:0], 0
-	s.priority, s.queued, s.heading, s.gone = defaultPriority(), false, false, s.gone[:0]
+// init resets s for a new request.
+func (s *ServerStream) init(c *ServerConn, id uint32) {
+	s.ExtendedConnect, s.TooLarge, s.Malformed, s.ChunkSize, s.BufferSize, s.BodyTimeout, s.SendTimeout, s.Linger = false, false, "", 0, 0, 0, 0, 0
+	s.ResetCode = 0
+	s.c, s.id, s.openedAt, s.cond.L = c, id, c.flood.now, &c.mu
+	s.err, s.bodyErr, s.recvEnd, s.sendEnd, s.cancelled, s.discard = nil, nil, false, false, false, false
+	s.bodyRemaining, s.sent, s.received = -1, 0, 0
+	s.in, s.lastRead, s.lowWater = s.in[:0], s.lastRead[:0], 0
+	s.priority, s.queued, s.headerPending, s.onClose = defaultPriority(), false, false, s.onClose[:0]
 	s.recv = NewRecvWindow(c.limits.Window)
-	s.send = NewSendWindow(c.peer.InitialWindow) // which only the reader changes
+	s.send = NewSendWindow(c.peer.InitialWindow) // only the reader changes c.peer
 }
 
-// Trim gives back what one odd request has made large; the host calls it
-// between two requests.
+// Trim frees buffers that an unusual request made large. The Handler calls it between requests.
 func (s *ServerStream) Trim() {
-	const most = 32 << 10
-	for _, b := range []*[]byte{&s.buf, &s.in, &s.taken} {
-		if cap(*b) > most {
+	const maxRetained = 32 << 10
+	for _, b := range []*[]byte{&s.buf, &s.in, &s.lastRead} {
+		if cap(*b) > maxRetained {
 			*b = nil
 		}
 	}
 	s.c = nil
 }
 
-// The waits of a stream, of which there may be one of each kind at a time.
+// The kinds of wait. A stream can have one of each at a time.
 const (
-	reading = iota
-	writing
+	waitRead = iota
+	waitWrite
 )
 
-// wait ends when something about the stream has changed, or false when the
-// time is over. The lock is held.
+// wait blocks until the stream's state may have changed. It returns false if until has passed. c.mu must be held.
 func (s *ServerStream) wait(kind int, until time.Time) bool {
 	if !until.IsZero() {
 		left := time.Until(until)
 		if left <= 0 {
 			return false
 		}
-		s.wakeIn(kind, left)
+		s.setTimer(kind, left)
 	}
 	s.cond.Wait()
 	return true
 }
 
-// wakeIn sets the timer of a wait. The lock is held.
-func (s *ServerStream) wakeIn(kind int, d time.Duration) {
-	s.timedUnder.Store(&s.c.mu)
+// setTimer arms the timer for a wait. c.mu must be held.
+func (s *ServerStream) setTimer(kind int, d time.Duration) {
+	s.timerMu.Store(&s.c.mu)
 	if t := s.timers[kind]; t != nil {
 		t.Reset(d)
 	} else {
-		s.timers[kind] = time.AfterFunc(d, s.expired)
+		s.timers[kind] = time.AfterFunc(d, s.onTimer)
 	}
 }
 
-// expired ends a wait so that it looks at the clock. The stream may serve
-// another request by now: a look too many is harmless.
-func (s *ServerStream) expired() {
-	mu := s.timedUnder.Load()
-	mu.Lock() // behind the begin of the wait, which would miss this otherwise
+// onTimer wakes waiters so that they check their deadlines. The stream may have been reused; a spurious wakeup is
+// harmless.
+func (s *ServerStream) onTimer() {
+	mu := s.timerMu.Load()
+	mu.Lock() // ensures that the waiter is asleep and cannot miss the broadcast
 	defer mu.Unlock()
 	s.cond.Broadcast()
 }
 
-// deadline is when a wait of a bounded length that begins now must end.
-func deadline(limit time.Duration) (t time.Time) {
-	if limit > 0 {
-		t = time.Now().Add(limit)
+// deadlineFromNow returns the deadline for timeout, or the zero time if there is no timeout.
+func deadlineFromNow(timeout time.Duration) (t time.Time) {
+	if timeout > 0 {
+		t = time.Now().Add(timeout)
 	}
 	return t
 }
 
-// Read returns the next piece of the request's body, void at the next call,
-// and io.EOF at its end; a *StreamError where the body breaks the rules.
-func (s *ServerStream) Read() ([]byte, error) { return s.ReadWithin(s.BodyTimeout) }
+// Read returns the next chunk of the request body, which is valid until the next call. It returns io.EOF at the end and
+// a *StreamError for a malformed body.
+func (s *ServerStream) Read() ([]byte, error) { return s.ReadWithTimeout(s.BodyTimeout) }
 
-// ReadWithin is Read with a bound of its own.
-func (s *ServerStream) ReadWithin(limit time.Duration) ([]byte, error) {
+// ReadWithTimeout is like Read but uses timeout instead of BodyTimeout.
+func (s *ServerStream) ReadWithTimeout(timeout time.Duration) ([]byte, error) {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !s.recvEnd && len(s.in) == 0 {
-		c.widen(s)
+		c.growWindow(s)
 		c.flush()
 	}
-	until := deadline(limit)
+	until := deadlineFromNow(timeout)
 	for {
 		switch {
 		case len(s.in) > 0:
-			s.taken, s.in = s.in, s.taken[:0]
-			c.credit(s, len(s.taken))
+			s.lastRead, s.in = s.in, s.lastRead[:0]
+			c.returnFlowCredit(s, len(s.lastRead))
 			c.flush()
-			return s.taken, nil
+			return s.lastRead, nil
 		case s.err != nil:
 			return nil, s.err
-		case s.fault != nil:
-			return nil, s.fault
+		case s.bodyErr != nil:
+			return nil, s.bodyErr
 		case s.recvEnd:
 			return nil, io.EOF
 		case s.cancelled:
 			return nil, ErrCancelled
 		}
-		if !s.wait(reading, until) {
-			return nil, ErrStalled
+		if !s.wait(waitRead, until) {
+			return nil, ErrClientTimeout
 		}
 	}
 }
 
-// ReadWhole returns the whole body if all of it is here; nothing is left to
-// read then.
-func (s *ServerStream) ReadWhole() ([]byte, bool) {
+// ReadBufferedBody consumes and returns the whole body if all of it has arrived.
+func (s *ServerStream) ReadBufferedBody() ([]byte, bool) {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !s.recvEnd || s.err != nil || s.fault != nil || len(s.in) == 0 {
+	if !s.recvEnd || s.err != nil || s.bodyErr != nil || len(s.in) == 0 {
 		return nil, false
 	}
-	s.taken, s.in = s.in, s.taken[:0]
-	c.credit(s, len(s.taken))
-	return s.taken, true
+	s.lastRead, s.in = s.in, s.lastRead[:0]
+	c.returnFlowCredit(s, len(s.lastRead))
+	return s.lastRead, true
 }
 
-// CancelRead ends a Read that waits on another goroutine, and all that follow.
+// CancelRead unblocks a concurrent Read and cancels all later ones.
 func (s *ServerStream) CancelRead() {
 	s.c.mu.Lock()
 	s.cancelled = true
@@ -211,154 +203,149 @@ func (s *ServerStream) CancelRead() {
 	s.c.mu.Unlock()
 }
 
-// Watch calls gone once if the client resets the stream or leaves before
-// Unwatch, at once if it has done so already. gone must not block, nor call
-// the stream. A part of a reply may watch within the watch of the whole.
-func (s *ServerStream) Watch(gone func()) {
+// Watch calls onClose once if the client resets the stream or disconnects before Unwatch, or immediately if it already
+// has. onClose must not block or call the stream. Watches can be nested, as for subrequests.
+func (s *ServerStream) Watch(onClose func()) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	if s.err != nil {
-		gone()
+		onClose()
 		return
 	}
-	s.gone = append(s.gone, gone)
+	s.onClose = append(s.onClose, onClose)
 }
 
-// Unwatch ends the last Watch; its gone never runs after it has returned.
+// Unwatch cancels the most recent Watch. Its callback never runs after Unwatch returns.
 func (s *ServerStream) Unwatch() {
 	s.c.mu.Lock()
-	s.gone = s.gone[:max(0, len(s.gone)-1)]
+	s.onClose = s.onClose[:max(0, len(s.onClose)-1)]
 	s.c.mu.Unlock()
 }
 
-// Pause waits, but not for a client that has left.
-func (s *ServerStream) Pause(d time.Duration) error {
+// Sleep blocks for d. It returns early with an error if the stream ends.
+func (s *ServerStream) Sleep(d time.Duration) error {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	for until := time.Now().Add(d); s.err == nil; {
-		if !s.wait(writing, until) {
+		if !s.wait(waitWrite, until) {
 			return nil
 		}
 	}
 	return s.err
 }
 
-// Sent is how many bytes of frames the reply has taken so far.
+// Sent returns the number of response bytes so far, including framing.
 func (s *ServerStream) Sent() int64 {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	return s.sent
 }
 
-// Err tells why the stream has ended before its time; nil: it has not.
+// Err returns the reason the stream ended prematurely, or nil.
 func (s *ServerStream) Err() error {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	return s.err
 }
 
-// do serves a stream on the worker's goroutine, or sends what the client did
-// not take at once.
-func (c *ServerConn) do(s *ServerStream) {
+// runTask runs on a worker. It serves s or, if s is nil, finishes a partial write.
+func (c *ServerConn) runTask(s *ServerStream) {
 	if s == nil {
-		c.sendRest()
+		c.writeUnsent()
 		return
 	}
-	c.host.Serve(s)
-	c.finish(s)
+	c.handler.Serve(s)
+	c.finishStream(s)
 }
 
-// restPatience is how long the rest of a request may take to come whose reply
-// is complete.
-const restPatience = time.Second
+// discardTimeout is how long to wait for the rest of a request once its response is complete.
+const discardTimeout = time.Second
 
-// awaitRest lets the rest of a request come, as far as its window allows.
-// Clients of many makes lose a complete reply that RST_STREAM follows closely.
-// The lock is held.
-func (c *ServerConn) awaitRest(s *ServerStream) {
-	s.discard, s.gone = true, s.gone[:0]
+// waitForRequestEnd waits for the rest of the request, without opening its window. Many clients lose a complete
+// response if RST_STREAM follows it closely. c.mu must be held.
+func (c *ServerConn) waitForRequestEnd(s *ServerStream) {
+	s.discard, s.onClose = true, s.onClose[:0]
 	c.dropInput(s)
 	c.flush()
-	for until := deadline(restPatience); !s.recvEnd; {
-		if !s.wait(reading, until) {
+	for until := deadlineFromNow(discardTimeout); !s.recvEnd; {
+		if !s.wait(waitRead, until) {
 			return
 		}
 	}
 }
 
-// lingers tells whether more of the request is to come than its window lets in.
-func (s *ServerStream) lingers() bool {
-	return s.Linger > 0 && !s.recvEnd && !s.discard && (s.announced < 0 || s.announced > int64(s.recv.left))
+// needsLinger reports whether lingering is enabled and the rest of the request may exceed its window.
+func (s *ServerStream) needsLinger() bool {
+	return s.Linger > 0 && !s.recvEnd && !s.discard && (s.bodyRemaining < 0 || s.bodyRemaining > int64(s.recv.available))
 }
 
-// readAway reads the rest of a request, if that exceeds its window, before its
-// reply ends, for as long as it comes and Linger allows. Who still reads it is
-// told that it is given up. The lock is held.
-func (s *ServerStream) readAway() {
+// discardRequestBody discards the rest of a request that exceeds its window, before the response ends. It continues
+// while data keeps arriving, for at most Linger, and cancels any concurrent read. c.mu must be held.
+func (s *ServerStream) discardRequestBody() {
 	c := s.c
-	if !s.lingers() {
+	if !s.needsLinger() {
 		return
 	}
 	s.discard, s.cancelled = true, true
 	s.cond.Broadcast()
-	c.widen(s)
+	c.growWindow(s)
 	c.dropInput(s)
 	c.flush()
 	end := time.Now().Add(s.Linger)
-	for until, got := deadline(restPatience), s.received; !s.recvEnd; {
-		if !s.wait(reading, until) {
+	for until, got := deadlineFromNow(discardTimeout), s.received; !s.recvEnd; {
+		if !s.wait(waitRead, until) {
 			break
 		}
 		if s.received != got && time.Now().Before(end) {
-			until, got = deadline(restPatience), s.received
+			until, got = deadlineFromNow(discardTimeout), s.received
 		}
 	}
 	s.Linger = 0
 }
 
-// widen opens the window of a stream whose body is being read; the lock is held.
-func (c *ServerConn) widen(s *ServerStream) {
+// growWindow raises the stream's receive window to bodyWindow. c.mu must be held.
+func (c *ServerConn) growWindow(s *ServerStream) {
 	if update := s.recv.Grow(bodyWindow); update > 0 {
-		c.output.close(AppendWindowUpdate(c.output.open(), s.id, update))
+		c.output.commit(AppendWindowUpdate(c.output.buf(), s.id, update))
 	}
 }
 
-// dropInput forgets what came and was not read; the lock is held.
+// dropInput discards unread body data. c.mu must be held.
 func (c *ServerConn) dropInput(s *ServerStream) {
 	if left := len(s.in); left > 0 {
 		s.in = s.in[:0]
 		if s.Linger == 0 {
-			s = nil // its window stays closed
+			s = nil // the stream's window stays closed
 		}
-		c.credit(s, left)
+		c.returnFlowCredit(s, left)
 	}
 }
 
-// finish ends a stream that was served, whole or not.
-func (c *ServerConn) finish(s *ServerStream) {
+// finishStream cleans up after Serve returns, and resets the stream if it is incomplete.
+func (c *ServerConn) finishStream(s *ServerStream) {
 	c.mu.Lock()
 	if s.sendEnd && !s.recvEnd {
-		c.awaitRest(s)
+		c.waitForRequestEnd(s)
 	}
 	switch {
-	case s.err == nil && (s.Malformed != "" || s.fault != nil):
-		c.resetStream(s.id, ProtocolError) // behind the refusal (RFC 9113, 8.1.1)
+	case s.err == nil && (s.Malformed != "" || s.bodyErr != nil):
+		c.resetStream(s.id, ProtocolError) // after the error response (RFC 9113, 8.1.1)
 	case !s.sendEnd:
-		c.resetStream(s.id, cmp.Or(s.BreakCode, InternalError))
+		c.resetStream(s.id, cmp.Or(s.ResetCode, InternalError))
 	case !s.recvEnd:
-		c.resetStream(s.id, NoError) // the rest of the request is of no use (RFC 9113, 8.1)
+		c.resetStream(s.id, NoError) // the rest of the request is not needed (RFC 9113, 8.1)
 	}
-	s.recvEnd, s.sendEnd, s.gone = true, true, s.gone[:0]
+	s.recvEnd, s.sendEnd, s.onClose = true, true, s.onClose[:0]
 	c.dropInput(s)
-	c.remove(s)
-	c.queue.leave(s)
-	s.held.clear()
+	c.removeStream(s)
+	c.queue.remove(s)
+	s.sendBuf.clear()
 	for _, t := range s.timers {
 		if t != nil {
 			t.Stop()
 		}
 	}
 	c.mu.Unlock()
-	c.host.Release(s)
-	c.flushLate()
+	c.handler.Release(s)
+	c.flushAfterYield()
 }

@@ -6,17 +6,17 @@ import (
 	"time"
 )
 
-// A wait ends at its time also where that comes between the setting of its timer and its sleep.
-func TestTimerBeforeTheWait(t *testing.T) {
+// A wait times out even if its timer fires between being set and the goroutine going to sleep.
+func TestTimerFiresBeforeWait(t *testing.T) {
 	t.Parallel()
 	c, s := &ServerConn{}, &ServerStream{}
-	s.open(c, 1)
+	s.init(c, 1)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		s.wakeIn(reading, time.Millisecond)
+		s.setTimer(waitRead, time.Millisecond)
 		<-time.After(50 * time.Millisecond)
 		s.cond.Wait()
 	}()
@@ -27,13 +27,13 @@ func TestTimerBeforeTheWait(t *testing.T) {
 	}
 }
 
-// The end of a reply that has filled the output leaves, though another stream waits for its window.
-func TestFinishBesideAStreamThatWaits(t *testing.T) {
+// The end of a response that filled the output is sent even while another stream is blocked on its window.
+func TestFinishWhileOtherStreamBlocked(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, func(s *ServerStream) {
-			if s.Write(make([]byte, outputFull+quantum/2), false) == nil {
-				_ = s.Finish(true) // what is in work tells
+		r := newServerTester(t, func(s *ServerStream) {
+			if s.Write(make([]byte, outputHighWater+writeQuantum/2), false) == nil {
+				_ = s.Finish(true) // the test checks the running tasks instead
 			}
 		})
 		r.start()

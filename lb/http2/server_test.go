@@ -6,14 +6,12 @@ import (
 	"testing/synctest"
 )
 
-// TestRules holds the server against RFC 9113: what each violation is answered
-// with. Every case begins with a connection that has been opened; "…" stands for
-// what may come before and behind.
-func TestRules(t *testing.T) {
+// TestProtocolViolations checks the server's response to each violation of RFC 9113. Every case starts with an
+// established connection. "…" matches any leading or trailing output.
+func TestProtocolViolations(t *testing.T) {
 	t.Parallel()
 	const echoed = "H1e :status=200 content-length=0 x-got="
-	// A request that is malformed is told so before its stream ends: clients that
-	// only see the end ask again.
+	// A malformed request gets a 400 before the stream is reset, because clients retry after a bare reset.
 	const refused = "H1e :status=400; R1 PROTOCOL_ERROR"
 	head := "GET / HTTP/2.0|host: a|"
 	for name, c := range map[string][2]string{
@@ -131,11 +129,11 @@ func TestRules(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				r := newRig(t, echo)
+				r := newServerTester(t, echo)
 				r.start()
 				_ = r.send(c[0])
 				synctest.Wait()
-				got := r.told()
+				got := r.received()
 				want, part := strings.CutPrefix(c[1], "… ")
 				if got != want && !(part && strings.Contains(got, want)) {
 					t.Errorf("%s\n got  %s\n want %s\n%q", c[0], got, c[1], r.refused)
@@ -145,20 +143,20 @@ func TestRules(t *testing.T) {
 	}
 }
 
-// TestDrainBeforeTheFirstRequest: who has just come is asked to go with the first reply, not before; one who asks for nothing can be left.
+// A new client gets GOAWAY with its first response, not before. A connection that sends no request can be closed.
 func TestDrainBeforeTheFirstRequest(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		for _, asks := range []bool{true, false} {
-			r := newRig(t, func(s *ServerStream) { answer(s, "ok") })
+			r := newServerTester(t, func(s *ServerStream) { writeTextResponse(s, "ok") })
 			r.start()
 			r.c.Drain()
-			if got := r.told(); got != "" || !r.c.State().Draining {
+			if got := r.received(); got != "" || !r.c.State().Draining {
 				t.Errorf("before the first request: %s", got)
 			}
 			if !asks {
-				r.c.Depart()
-				if got := r.told(); got != "G 0 NO_ERROR" || !r.c.State().Over {
+				r.c.FinishDrain()
+				if got := r.received(); got != "G 0 NO_ERROR" || !r.c.State().Done {
 					t.Errorf("at the end: %s", got)
 				}
 				continue
@@ -167,7 +165,7 @@ func TestDrainBeforeTheFirstRequest(t *testing.T) {
 				t.Fatal(err)
 			}
 			synctest.Wait()
-			if got := r.told(); !strings.HasPrefix(got, "G 2147483647 NO_ERROR; P ") || !strings.HasSuffix(got, "D1e ok") {
+			if got := r.received(); !strings.HasPrefix(got, "G 2147483647 NO_ERROR; P ") || !strings.HasSuffix(got, "D1e ok") {
 				t.Errorf("with the first request: %s", got)
 			}
 		}

@@ -2,81 +2,78 @@ package http2
 
 import "time"
 
-// quantum is how many bytes a stream may add before others that wait have
-// their turn: about a TLS record.
-const quantum = 16 << 10
+// writeQuantum is how many bytes a stream may queue before yielding to waiting streams: about one TLS record.
+const writeQuantum = 16 << 10
 
-// crumbSize is what a DATA frame that could hold more should hold at least.
-const crumbSize = 64
+// tinyFrameSize is the size below which a truncated DATA frame counts against the flood limits.
+const tinyFrameSize = 64
 
-// Write sends a piece of the reply's body, the last one with end. It waits
-// where neither the client nor the stream's own buffer takes more.
+// Write sends part of the response body; end marks the last part. It blocks when the client is not accepting data and
+// the stream's buffer is full.
 func (s *ServerStream) Write(p []byte, end bool) error {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	return s.write(p, end)
 }
 
-// write is Write with the lock held.
+// write is Write with c.mu held.
 func (s *ServerStream) write(p []byte, end bool) error {
 	c := s.c
 	if end {
-		s.readAway()
+		s.discardRequestBody()
 	}
-	if s.held.size > 0 { // perhaps by an Offer that has left the end to this
-		s.held.end = end && len(p) == 0
-		c.queue.join(s)
-		c.wakeNext()
+	if s.sendBuf.size > 0 { // possibly from a WriteOrBuffer that left END_STREAM to this call
+		s.sendBuf.endStream = end && len(p) == 0
+		c.queue.push(s)
+		c.scheduleStreams()
 	}
-	if _, stalled := s.push(p, end, s.SendTimeout); stalled {
-		s.stall()
+	if _, stalled := s.enqueueData(p, end, s.SendTimeout); stalled {
+		s.resetOnTimeout()
 	}
 	return s.err
 }
 
-// offerPatience is how long who offers waits for a client that takes nothing:
-// one that is only busy will have taken something by then.
-const offerPatience = 50 * time.Millisecond
+// slowClientThreshold is how long WriteOrBuffer waits for the client to make progress. A client that is merely busy
+// accepts some data within this time.
+const slowClientThreshold = 50 * time.Millisecond
 
-// Offer is Write for who must not be held up by a client. behind tells that the
-// client does not keep up: further bytes had better be offered to somebody
-// else first. What was offered is taken all the same.
-func (s *ServerStream) Offer(p []byte, end bool) (behind bool, err error) {
+// WriteOrBuffer is like Write, for callers that a slow client must not block. It always accepts all of p. slow reports
+// that the client is not keeping up, so further data should be spooled elsewhere.
+func (s *ServerStream) WriteOrBuffer(p []byte, end bool) (slow bool, err error) {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if end && s.lingers() { // for which a Write has the time
-		s.held.put(p)
+	if end && s.needsLinger() { // leave lingering to a later Write, which may block
+		s.sendBuf.write(p)
 		return false, s.err
 	}
-	if rest, stalled := s.push(p, end, offerPatience); stalled {
-		s.held.put(rest)
-		s.held.end = end
-		c.queue.join(s)
+	if rest, stalled := s.enqueueData(p, end, slowClientThreshold); stalled {
+		s.sendBuf.write(rest)
+		s.sendBuf.endStream = end
+		c.queue.push(s)
 		return true, nil
 	}
 	return false, s.err
 }
 
-// Finish ends the body, and with end the reply, and waits until the client has
-// taken, or the connection is about to send, all that was written.
+// Finish ends the body, and the stream too if end is set. It blocks until all written data has been sent or moved to
+// the connection's output.
 func (s *ServerStream) Finish(end bool) error {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	if err := s.write(nil, end); err != nil {
 		return err
 	}
-	for s.held.size > 0 && s.err == nil {
-		s.c.flushNow() // which makes room
-		if !s.await(deadline(s.SendTimeout), 0) {
-			s.stall()
+	for s.sendBuf.size > 0 && s.err == nil {
+		s.c.flushNow() // frees output space
+		if !s.waitForProgress(deadlineFromNow(s.SendTimeout), 0) {
+			s.resetOnTimeout()
 		}
 	}
 	return s.err
 }
 
-// Flush sends what is held back for the client, without waiting until it has
-// taken it.
+// Flush sends the connection's queued output without blocking.
 func (s *ServerStream) Flush() error {
 	c := s.c
 	c.mu.Lock()
@@ -85,138 +82,136 @@ func (s *ServerStream) Flush() error {
 	return s.err
 }
 
-// push appends DATA frames as there is room, and then fills the stream's own
-// buffer. Where that is full it waits, but not for longer than patience: then it
-// has stalled, and returns what was not taken. The lock is held.
-func (s *ServerStream) push(p []byte, end bool, patience time.Duration) (rest []byte, stalled bool) {
+// enqueueData appends DATA frames while it can, and then fills the stream's buffer. If that is full, it waits up to
+// timeout for progress; on timeout it sets stalled and returns the unwritten data. c.mu must be held.
+func (s *ServerStream) enqueueData(p []byte, end bool, timeout time.Duration) (rest []byte, stalled bool) {
 	c := s.c
-	for turn := 0; len(p) > 0 && s.err == nil; {
+	for written := 0; len(p) > 0 && s.err == nil; {
 		n := 0
-		if s.held.size == 0 && (turn < quantum || c.queue.n == 0) {
-			if n = s.room(len(p)); n == 0 {
+		if s.sendBuf.size == 0 && (written < writeQuantum || c.queue.n == 0) {
+			if n = s.nextFrameSize(len(p)); n == 0 {
 				c.flushNow()
-				n = s.room(len(p))
+				n = s.nextFrameSize(len(p))
 			}
 		}
-		switch space := max(s.Hold, quantum) - s.held.size; {
+		switch space := max(s.BufferSize, writeQuantum) - s.sendBuf.size; {
 		case s.err != nil:
 		case n > 0:
-			s.data(p[:n], end && n == len(p))
+			s.appendDataFrame(p[:n], end && n == len(p))
 			p = p[n:]
-			turn += n
+			written += n
 		case space > 0:
 			n = min(space, len(p))
-			s.held.put(p[:n])
+			s.sendBuf.write(p[:n])
 			p = p[n:]
-			c.queue.join(s)
-			c.wakeNext()
+			c.queue.push(s)
+			c.scheduleStreams()
 		default:
 			c.flushNow()
-			if !s.await(deadline(patience), max(s.Hold, quantum)/2) {
+			if !s.waitForProgress(deadlineFromNow(timeout), max(s.BufferSize, writeQuantum)/2) {
 				return p, true
 			}
 		}
 	}
 	if end && s.err == nil && !s.sendEnd {
-		if s.held.size > 0 {
-			s.held.end = true
+		if s.sendBuf.size > 0 {
+			s.sendBuf.endStream = true
 		} else {
-			s.data(nil, true)
+			s.appendDataFrame(nil, true)
 		}
 	}
 	return nil, false
 }
 
-// sendHeld moves a turn's worth of what is held into the output.
-func (s *ServerStream) sendHeld() {
-	for turn := 0; turn < quantum && s.held.size > 0; {
-		p := s.held.first()
-		n := s.room(len(p))
+// sendBuffered moves about one writeQuantum from the stream's buffer to the output.
+func (s *ServerStream) sendBuffered() {
+	for written := 0; written < writeQuantum && s.sendBuf.size > 0; {
+		p := s.sendBuf.peek()
+		n := s.nextFrameSize(len(p))
 		if n == 0 {
 			break
 		}
-		s.data(p[:n], s.held.end && n == s.held.size)
-		s.held.drop(n)
-		turn += n
+		s.appendDataFrame(p[:n], s.sendBuf.endStream && n == s.sendBuf.size)
+		s.sendBuf.discard(n)
+		written += n
 	}
 	switch {
-	case s.held.size > 0:
-		s.c.queue.join(s)
+	case s.sendBuf.size > 0:
+		s.c.queue.push(s)
 	case s.sendEnd:
-		s.held.end = false
+		s.sendBuf.endStream = false
 	}
-	if s.held.size <= s.wanted {
+	if s.sendBuf.size <= s.lowWater {
 		s.cond.Broadcast()
 	}
 }
 
-// room is how many of n bytes the next frame may hold.
-func (s *ServerStream) room(n int) int {
+// nextFrameSize returns how many of n bytes fit in the next DATA frame.
+func (s *ServerStream) nextFrameSize(n int) int {
 	c := s.c
 	if c.output.full() {
 		return 0
 	}
-	most := min(n, DefaultFrameSize, s.send.Size(), c.send.Size())
-	if s.Chunk > 0 {
-		most = min(most, s.Chunk)
+	limit := min(n, DefaultFrameSize, s.send.Size(), c.send.Size())
+	if s.ChunkSize > 0 {
+		limit = min(limit, s.ChunkSize)
 	}
-	if most < crumbSize && most < n && most > 0 {
-		c.output.crumbs++
+	if limit < tinyFrameSize && limit < n && limit > 0 {
+		c.output.tinyFrames++
 	}
-	return max(most, 0)
+	return max(limit, 0)
 }
 
-// data appends one DATA frame.
-func (s *ServerStream) data(p []byte, end bool) {
+func (s *ServerStream) appendDataFrame(p []byte, end bool) {
 	c := s.c
-	h := FrameHead{Length: len(p), Type: FrameData, Stream: s.id}
+	h := FrameHeader{Length: len(p), Type: FrameData, Stream: s.id}
 	if end {
 		h.Flags = FlagEndStream
 	}
-	c.output.close(append(AppendFrameHead(c.output.open(), h), p...))
-	c.output.pieces++
-	s.sent += int64(FrameHeadSize + len(p))
-	s.send.Take(len(p))
-	c.send.Take(len(p))
+	c.output.commit(append(AppendFrameHeader(c.output.buf(), h), p...))
+	c.output.dataFrames++
+	s.sent += int64(FrameHeaderSize + len(p))
+	s.send.Consume(len(p))
+	c.send.Consume(len(p))
 	if end {
-		s.ended()
+		s.endResponse()
 	}
 }
 
-// LeavePlaces releases the request's limit_conn slots if the response did not end, and so
-// did not release them. It takes the lock because queued frames may still end it.
-func (s *ServerStream) LeavePlaces() {
+// ReleaseConnLimits releases the request's limit_conn slots if the response did not end, and so did not release them.
+// It takes the lock because queued frames may still end the response.
+func (s *ServerStream) ReleaseConnLimits() {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	s.Request.LeavePlaces()
+	s.Request.ReleaseConnSlots()
 }
 
-// ended notes that the reply is complete. The request counts for limit_conn until here:
-// as long as flow control holds its response back, but not once the client can have it.
-func (s *ServerStream) ended() {
-	s.Request.LeavePlaces()
+// endResponse marks the response as complete. The request counts for limit_conn until now: while flow control delays
+// the response, but not once the client can receive it.
+func (s *ServerStream) endResponse() {
+	s.Request.ReleaseConnSlots()
 	s.sendEnd = true
 	if s.recvEnd {
-		s.c.remove(s)
+		s.c.removeStream(s)
 	}
 }
 
-// await waits until the client has taken something or the stream has ended; false: the time has passed first. It is woken when no
-// more than so many bytes are held.
-func (s *ServerStream) await(until time.Time, most int) bool {
-	s.wanted = most
-	defer func() { s.wanted = 0 }()
-	for before := s.held.size; s.held.size > most && s.held.size >= before && s.err == nil; {
-		if !s.wait(writing, until) {
+// waitForProgress blocks until the stream's buffer has shrunk or the stream has ended, and returns false on timeout. It
+// is woken when at most limit bytes remain buffered.
+func (s *ServerStream) waitForProgress(until time.Time, limit int) bool {
+	s.lowWater = limit
+	defer func() { s.lowWater = 0 }()
+	for before := s.sendBuf.size; s.sendBuf.size > limit && s.sendBuf.size >= before && s.err == nil; {
+		if !s.wait(waitWrite, until) {
 			return false
 		}
 	}
 	return true
 }
 
-// stall resets a stream whose client takes nothing.
-func (s *ServerStream) stall() {
+// resetOnTimeout resets a stream after a send timeout.
+func (s *ServerStream) resetOnTimeout() {
 	s.c.resetStream(s.id, Cancel)
-	s.c.close(s, ErrStalled)
+	s.c.closeStream(s, ErrClientTimeout)
 	s.c.flush()
 }

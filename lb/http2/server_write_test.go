@@ -5,26 +5,25 @@ import (
 	"testing/synctest"
 )
 
-// A stream whose output is full sends it, also while another one, at its end,
-// lets all that can run go first: what it kept instead would be cold when its
-// turn comes.
-func TestFullOutputLeavesAtOnce(t *testing.T) {
+// A stream that fills the output flushes it even while a finished stream is yielding before its own flush. Buffered
+// data would otherwise be cold in the CPU cache by the time it is sent.
+func TestFullOutputIsSentImmediately(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		const size = 3 * outputFull
+		const size = 3 * outputHighWater
 		kept := -1
-		r := newRig(t, func(s *ServerStream) {
-			p := &s.Request.Reply
+		r := newServerTester(t, func(s *ServerStream) {
+			p := &s.Request.Response
 			p.Status, p.Length = 200, size
-			s.Hold = 2 * size
-			_ = s.WriteHead(&HeadOptions{})
+			s.BufferSize = 2 * size
+			_ = s.WriteHeader(&HeaderOptions{})
 			s.c.mu.Lock()
-			s.c.output.late = true
+			s.c.output.flushScheduled = true
 			s.c.mu.Unlock()
 			_ = s.Write(make([]byte, size), true)
 			s.c.mu.Lock()
-			kept = s.held.size
-			s.c.output.late = false
+			kept = s.sendBuf.size
+			s.c.output.flushScheduled = false
 			s.c.mu.Unlock()
 		})
 		r.start()

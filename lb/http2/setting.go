@@ -2,10 +2,10 @@ package http2
 
 import "encoding/binary"
 
-// SettingID names a setting (RFC 9113, 6.5.2).
+// SettingID identifies a setting (RFC 9113, 6.5.2).
 type SettingID uint16
 
-// The settings that mean something here; others are passed over.
+// The supported settings. Others are ignored.
 const (
 	SettingHeaderTableSize       SettingID = 0x1
 	SettingEnablePush            SettingID = 0x2
@@ -17,17 +17,17 @@ const (
 	SettingNoRFC7540Priorities   SettingID = 0x9 // RFC 9218, 2.1
 )
 
-// Settings are what one side of a connection has told the other.
+// Settings holds the values that one endpoint has advertised.
 type Settings struct {
 	HeaderTableSize   uint32
 	MaxStreams        uint32
 	InitialWindow     int32
 	MaxFrameSize      uint32
-	MaxHeaderListSize uint32 // advice only
+	MaxHeaderListSize uint32 // advisory
 	ConnectProtocol   bool
 }
 
-// DefaultSettings hold until the first SETTINGS frame (RFC 9113, 6.5.2).
+// DefaultSettings returns the values that apply until the first SETTINGS frame (RFC 9113, 6.5.2).
 func DefaultSettings() Settings {
 	return Settings{
 		HeaderTableSize: 4096, MaxStreams: 1<<32 - 1, InitialWindow: 65535, MaxFrameSize: DefaultFrameSize,
@@ -43,7 +43,7 @@ type Setting struct {
 
 // AppendSettings appends a SETTINGS frame.
 func AppendSettings(dst []byte, list ...Setting) []byte {
-	dst = AppendFrameHead(dst, FrameHead{Length: 6 * len(list), Type: FrameSettings})
+	dst = AppendFrameHeader(dst, FrameHeader{Length: 6 * len(list), Type: FrameSettings})
 	for _, s := range list {
 		dst = binary.BigEndian.AppendUint16(dst, uint16(s.ID))
 		dst = binary.BigEndian.AppendUint32(dst, s.Value)
@@ -51,13 +51,12 @@ func AppendSettings(dst []byte, list ...Setting) []byte {
 	return dst
 }
 
-// AppendSettingsAck appends the answer to a SETTINGS frame.
+// AppendSettingsAck appends a SETTINGS acknowledgement.
 func AppendSettingsAck(dst []byte) []byte {
-	return AppendFrameHead(dst, FrameHead{Type: FrameSettings, Flags: FlagAck})
+	return AppendFrameHeader(dst, FrameHeader{Type: FrameSettings, Flags: FlagAck})
 }
 
-// Apply takes in the payload of a SETTINGS frame that is no acknowledgement.
-// Every error ends the connection.
+// Apply applies the payload of a non-ACK SETTINGS frame. All errors are connection errors.
 func (s *Settings) Apply(p []byte) error {
 	if len(p)%6 != 0 {
 		return connError(FrameSizeError, "SETTINGS frame with an incomplete setting")

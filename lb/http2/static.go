@@ -1,6 +1,6 @@
 package http2
 
-// Entries of the static table that are used whole (RFC 7541, appendix A).
+// Indexes in the HPACK static table (RFC 7541, appendix A).
 const (
 	staticAuthority   = 1
 	staticMethodGet   = 2
@@ -12,8 +12,8 @@ const (
 	staticLast        = 61
 )
 
-// staticStatus returns the entry of the static table for a status, 0: none.
-func staticStatus(status int) uint64 {
+// staticStatusIndex returns the static table index for status, or 0.
+func staticStatusIndex(status int) uint64 {
 	switch status {
 	case 200:
 		return staticStatus200
@@ -33,7 +33,7 @@ func staticStatus(status int) uint64 {
 	return 0
 }
 
-// staticNames are the names of the static table, from index 1 on.
+// staticNames holds the names in the static table, starting at index 1.
 var staticNames = [staticLast + 1]string{
 	1: ":authority", 2: ":method", 4: ":path", 6: ":scheme", 8: ":status", 15: "accept-charset",
 	16: "accept-encoding", 17: "accept-language", 18: "accept-ranges", 19: "accept",
@@ -50,8 +50,7 @@ var staticNames = [staticLast + 1]string{
 
 const staticSize = 256
 
-// staticTable finds an entry by a small hash of its name; it is made once and
-// never changed.
+// staticTable is a read-only hash table from name to static index.
 var staticTable = makeStaticTable()
 
 func staticHash(name []byte) uint {
@@ -59,7 +58,7 @@ func staticHash(name []byte) uint {
 	return (uint(n)*5 + uint(name[0])*31 + uint(name[n-1])*17 + uint(name[n/2])*101) % staticSize
 }
 
-// makeStaticTable places every name in the first free place behind its hash.
+// makeStaticTable builds staticTable with linear probing.
 func makeStaticTable() (t [staticSize]uint8) {
 	for i, name := range staticNames {
 		if name == "" {
@@ -74,8 +73,8 @@ func makeStaticTable() (t [staticSize]uint8) {
 	return t
 }
 
-// staticName returns the first entry of the static table with a name, 0: none.
-func staticName(name []byte) uint64 {
+// staticNameIndex returns the first static table index with this name, or 0.
+func staticNameIndex(name []byte) uint64 {
 	if len(name) == 0 {
 		return 0
 	}

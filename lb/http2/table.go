@@ -3,115 +3,114 @@ package http2
 import "hash/maphash"
 
 const (
-	// tableBytes is the most that an encoder's dynamic table may hold, in the
-	// measure of RFC 7541, 4.1, whatever the peer would allow.
-	tableBytes = 4096
+	// maxTableSize caps the encoder's dynamic table size (RFC 7541, 4.1), even if the peer allows more.
+	maxTableSize = 4096
 
-	entryOverhead = 32
-	tableEntries  = tableBytes / entryOverhead // a power of two
+	entryOverhead   = 32
+	maxTableEntries = maxTableSize / entryOverhead // a power of two
 )
 
-// table is the dynamic table of an encoder (RFC 7541, 2.3.2): a ring of
-// entries whose bytes lie one behind the other in one buffer.
-type table struct {
-	seed    maphash.Seed
-	pairs   [tableEntries]uint32 // hashes of name and value
-	names   [tableEntries]uint32 // hashes of the name
-	entries [tableEntries]entry
-	first   uint32 // number of the oldest entry
-	next    uint32 // number of the entry to come
-	size    int    // by RFC 7541, 4.1
-	max     int
-	buf     []byte
+// dynamicTable is an encoder's dynamic table (RFC 7541, 2.3.2): a ring of entries whose bytes are stored contiguously
+// in one buffer.
+type dynamicTable struct {
+	seed        maphash.Seed
+	fieldHashes [maxTableEntries]uint32 // hashes of name and value
+	nameHashes  [maxTableEntries]uint32
+	entries     [maxTableEntries]tableEntry
+	first       uint32 // sequence number of the oldest entry
+	next        uint32 // sequence number of the next entry
+	size        int    // as defined in RFC 7541, 4.1
+	max         int
+	buf         []byte
 }
 
-// entry tells where the bytes of a name and its value lie.
-type entry struct {
-	at          uint32
-	name, value uint16
+// tableEntry locates a name and its value in the table's buffer.
+type tableEntry struct {
+	offset            uint32
+	nameLen, valueLen uint16
 }
 
-func (e entry) size() int { return int(e.name) + int(e.value) + entryOverhead }
+func (e tableEntry) size() int { return int(e.nameLen) + int(e.valueLen) + entryOverhead }
 
-func newTable() *table { return &table{seed: maphash.MakeSeed(), max: tableBytes} }
+func newTable() *dynamicTable { return &dynamicTable{seed: maphash.MakeSeed(), max: maxTableSize} }
 
-// hash returns the hashes of a name alone and with its value.
-func (t *table) hash(name, value []byte) (n, pair uint32) {
+// hash returns the hash of name and the hash of name and value.
+func (t *dynamicTable) hash(name, value []byte) (nameHash, fieldHash uint32) {
 	h := maphash.Bytes(t.seed, name)
 	return uint32(h), uint32(maphash.Bytes(t.seed, value)+h*0x9e3779b1) | 1
 }
 
-func (t *table) slot(number uint32) uint32 { return number % tableEntries }
+func (t *dynamicTable) slot(number uint32) uint32 { return number % maxTableEntries }
 
-// find returns the index (RFC 7541, 2.3.3) of the entry with name and value,
-// or of one with the name; 0: there is none.
-func (t *table) find(n, pair uint32, name, value []byte) (both, only uint64) {
+// find returns the index (RFC 7541, 2.3.3) of an entry that matches name and value or, failing that, the name alone. 0
+// means no match.
+func (t *dynamicTable) find(nameHash, fieldHash uint32, name, value []byte) (fieldIndex, nameIndex uint64) {
 	for i := t.next; i != t.first; i-- {
 		at := t.slot(i - 1)
-		if t.pairs[at] == pair && t.is(at, name, value) {
+		if t.fieldHashes[at] == fieldHash && t.matchesField(at, name, value) {
 			return staticLast + uint64(t.next-i) + 1, 0
 		}
-		if only == 0 && t.names[at] == n && t.bears(at, name) {
-			only = staticLast + uint64(t.next-i) + 1
+		if nameIndex == 0 && t.nameHashes[at] == nameHash && t.matchesName(at, name) {
+			nameIndex = staticLast + uint64(t.next-i) + 1
 		}
 	}
-	return 0, only
+	return 0, nameIndex
 }
 
-func (t *table) bears(at uint32, name []byte) bool {
+func (t *dynamicTable) matchesName(at uint32, name []byte) bool {
 	e := t.entries[at]
-	return string(t.buf[e.at:e.at+uint32(e.name)]) == string(name)
+	return string(t.buf[e.offset:e.offset+uint32(e.nameLen)]) == string(name)
 }
 
-func (t *table) is(at uint32, name, value []byte) bool {
+func (t *dynamicTable) matchesField(at uint32, name, value []byte) bool {
 	e := t.entries[at]
-	from := e.at + uint32(e.name)
-	return t.bears(at, name) && string(t.buf[from:from+uint32(e.value)]) == string(value)
+	from := e.offset + uint32(e.nameLen)
+	return t.matchesName(at, name) && string(t.buf[from:from+uint32(e.valueLen)]) == string(value)
 }
 
-// fits tells whether an entry can be added without emptying the table.
-func (t *table) fits(name, value []byte) bool {
+// fits reports whether a field takes at most half the table, so adding it does not evict everything.
+func (t *dynamicTable) fits(name, value []byte) bool {
 	return len(name)+len(value)+entryOverhead <= t.max/2
 }
 
-// add puts a field into the table; it must fit.
-func (t *table) add(n, pair uint32, name, value []byte) {
+// add inserts a field, which must fit.
+func (t *dynamicTable) add(nameHash, fieldHash uint32, name, value []byte) {
 	need := len(name) + len(value)
 	for t.size+need+entryOverhead > t.max {
 		t.evict()
 	}
-	if len(t.buf)+need > 2*tableBytes {
+	if len(t.buf)+need > 2*maxTableSize {
 		t.compact()
 	}
 	at := t.slot(t.next)
-	t.pairs[at], t.names[at] = pair, n
-	t.entries[at] = entry{uint32(len(t.buf)), uint16(len(name)), uint16(len(value))}
+	t.fieldHashes[at], t.nameHashes[at] = fieldHash, nameHash
+	t.entries[at] = tableEntry{uint32(len(t.buf)), uint16(len(name)), uint16(len(value))}
 	t.buf = append(append(t.buf, name...), value...)
 	t.size += need + entryOverhead
 	t.next++
 }
 
 // evict drops the oldest entry.
-func (t *table) evict() {
+func (t *dynamicTable) evict() {
 	t.size -= t.entries[t.slot(t.first)].size()
 	t.first++
 }
 
-// compact moves what is in use to the front of the buffer.
-func (t *table) compact() {
+// compact moves the live entries to the front of the buffer.
+func (t *dynamicTable) compact() {
 	if t.first == t.next {
 		t.buf = t.buf[:0]
 		return
 	}
-	from := t.entries[t.slot(t.first)].at
+	from := t.entries[t.slot(t.first)].offset
 	t.buf = t.buf[:copy(t.buf, t.buf[from:])]
 	for i := t.first; i != t.next; i++ {
-		t.entries[t.slot(i)].at -= from
+		t.entries[t.slot(i)].offset -= from
 	}
 }
 
-// resize makes the table's bound smaller or larger.
-func (t *table) resize(max int) {
+// resize sets the maximum size and evicts entries as needed.
+func (t *dynamicTable) resize(max int) {
 	t.max = max
 	for t.size > max {
 		t.evict()
@@ -119,7 +118,7 @@ func (t *table) resize(max int) {
 }
 
 // clear empties the table.
-func (t *table) clear() {
-	t.first, t.next, t.size, t.max = 0, 0, 0, tableBytes
+func (t *dynamicTable) clear() {
+	t.first, t.next, t.size, t.max = 0, 0, 0, maxTableSize
 	t.buf = t.buf[:0]
 }

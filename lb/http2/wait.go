@@ -4,62 +4,59 @@ import (
 	"time"
 )
 
-// waiter lets one goroutine wait for another's sign, or for a time. Its timer
-// is lazy: one that would fire too early is left as it is, since whoever waits
-// looks again in any case.
+// waiter lets one goroutine wait for a signal or a deadline. Its timer is lazy: a timer that would fire too early is
+// left alone, because the caller rechecks its condition anyway.
 type waiter struct {
-	sign  chan struct{}
-	timer *time.Timer
-	armed int64 // wire.Now when the timer fires, 0: it does not
+	signal  chan struct{}
+	timer   *time.Timer
+	timerAt int64 // wire.Now when the timer fires, or 0 if it is stopped
 }
 
-// init makes a waiter ready.
 func (w *waiter) init() {
-	w.sign = make(chan struct{}, 1)
+	w.signal = make(chan struct{}, 1)
 	w.timer = time.NewTimer(time.Hour)
 	w.timer.Stop()
 }
 
-// wake gives the sign; it may come from any goroutine, and before the wait.
+// wake signals the waiter. It may be called from any goroutine, even before the wait.
 func (w *waiter) wake() {
 	select {
-	case w.sign <- struct{}{}:
-	default: // one sign says it all
+	case w.signal <- struct{}{}:
+	default: // a signal is already pending
 	}
 }
 
-// reset forgets a sign that nobody waited for.
+// reset discards a pending signal.
 func (w *waiter) reset() {
 	select {
-	case <-w.sign:
+	case <-w.signal:
 	default:
 	}
 }
 
-// sleep returns after a sign, or when the clock may have reached due, which is
-// 0 for no limit.
-func (w *waiter) sleep(now, due int64) {
-	if due != 0 && (w.armed == 0 || w.armed > due) {
-		w.timer.Reset(time.Duration(max(due-now, 0)))
-		w.armed = due
+// sleep blocks until a signal arrives or deadline may have passed. A deadline of 0 means none.
+func (w *waiter) sleep(now, deadline int64) {
+	if deadline != 0 && (w.timerAt == 0 || w.timerAt > deadline) {
+		w.timer.Reset(time.Duration(max(deadline-now, 0)))
+		w.timerAt = deadline
 	}
 	select {
-	case <-w.sign:
+	case <-w.signal:
 	case <-w.timer.C:
-		w.armed = 0
+		w.timerAt = 0
 	}
 }
 
-// earlier is the first of two times of which 0 means never.
-func earlier(a, b int64) int64 {
+// earlierDeadline returns the earlier of two deadlines, where 0 means none.
+func earlierDeadline(a, b int64) int64 {
 	if a == 0 || b != 0 && b < a {
 		return b
 	}
 	return a
 }
 
-// dueAt is the time d from now on; 0 where d is no limit.
-func dueAt(now int64, d time.Duration) int64 {
+// deadlineAfter returns now+d, or 0 if d means no timeout.
+func deadlineAfter(now int64, d time.Duration) int64 {
 	if d <= 0 {
 		return 0
 	}

@@ -5,110 +5,107 @@ import (
 	"sync"
 )
 
-// Workers are the goroutines that streams run on. One whose stream has ended
-// waits for another, the one that was busy last goes first, so that stacks
-// that have grown are used again. They serve all connections of a process
-// part. The zero value is ready; all methods are safe for concurrent use.
-type Workers struct {
+// A WorkerPool runs streams on reusable goroutines. Idle workers are reused in LIFO order, to take advantage of their
+// grown stacks. One pool serves all connections of a subsystem. The zero value is ready to use, and all methods are
+// safe for concurrent use.
+type WorkerPool struct {
 	groups [workerGroups]workerGroup
 }
 
-// workerGroups parts the lock; a connection always asks the same group.
+// workerGroups is the number of lock shards. A connection always uses the same one.
 const workerGroups = 16
 
-// groupOf is that of a connection. No more are used than there are processors:
-// the fewer there are, the more lately has the next worker run.
-func groupOf(number uint64) int {
+// workerGroupIndex returns a connection's shard. At most GOMAXPROCS shards are used: with fewer shards, the next worker
+// has run more recently.
+func workerGroupIndex(number uint64) int {
 	return int(number % uint64(min(runtime.GOMAXPROCS(0), workerGroups)))
 }
 
 type workerGroup struct {
-	mu     sync.Mutex
-	parked []worker
-	fewest int // parked at a time since the last Trim: nobody has needed these
-	closed bool
-	_      [64]byte // its neighbour's lock is on another cache line
+	mu      sync.Mutex
+	idle    []worker
+	minIdle int // low-water mark of idle since the last Trim; that many were not needed
+	closed  bool
+	_       [64]byte // padding against false sharing
 }
 
-// worker is one goroutine, by the channel on which it gets its tasks.
+// worker is the task channel of one goroutine.
 type worker chan task
 
-// task is the work on one stream, or where there is none on what a connection
-// has to send.
+// task serves stream s or, if s is nil, finishes a partial write on c.
 type task struct {
 	c *ServerConn
 	s *ServerStream
 }
 
-// run does a task on a goroutine of its own.
-func (w *Workers) run(t task) {
+// run runs t on an idle or new worker.
+func (w *WorkerPool) run(t task) {
 	g := &w.groups[t.c.group]
 	g.mu.Lock()
-	n := len(g.parked)
+	n := len(g.idle)
 	if n == 0 {
 		g.mu.Unlock()
-		one := make(worker, 1)
-		one <- t
-		go one.work(g)
+		wk := make(worker, 1)
+		wk <- t
+		go wk.work(g)
 		return
 	}
-	one := g.parked[n-1]
-	g.parked[n-1] = nil
-	g.parked = g.parked[:n-1]
-	g.fewest = min(g.fewest, n-1)
+	wk := g.idle[n-1]
+	g.idle[n-1] = nil
+	g.idle = g.idle[:n-1]
+	g.minIdle = min(g.minIdle, n-1)
 	g.mu.Unlock()
-	one <- t
+	wk <- t
 }
 
-// work does tasks until the worker is let go.
-func (one worker) work(g *workerGroup) {
-	for t := range one {
-		t.c.do(t.s)
-		if !g.park(one) {
+// work runs tasks until the worker is stopped.
+func (wk worker) work(g *workerGroup) {
+	for t := range wk {
+		t.c.runTask(t.s)
+		if !g.park(wk) {
 			return
 		}
 	}
 }
 
-// park puts a worker back that has nothing to do.
-func (g *workerGroup) park(one worker) bool {
+// park adds a worker to the idle list. It returns false if the pool is closed.
+func (g *workerGroup) park(wk worker) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.closed {
 		return false
 	}
-	g.parked = append(g.parked, one)
+	g.idle = append(g.idle, wk)
 	return true
 }
 
-// Trim lets go of those that nobody has needed since the last call.
-func (w *Workers) Trim() {
+// Trim stops the workers that have been idle since the previous call.
+func (w *WorkerPool) Trim() {
 	for i := range w.groups {
 		g := &w.groups[i]
 		g.mu.Lock()
-		surplus := g.parked[:g.fewest] // the ones that wait for longest
-		for _, one := range surplus {
-			close(one)
+		surplus := g.idle[:g.minIdle] // the longest-idle workers
+		for _, wk := range surplus {
+			close(wk)
 		}
-		rest := copy(g.parked, g.parked[g.fewest:])
-		clear(g.parked[rest:])
-		g.parked = g.parked[:rest]
-		g.fewest = rest
+		rest := copy(g.idle, g.idle[g.minIdle:])
+		clear(g.idle[rest:])
+		g.idle = g.idle[:rest]
+		g.minIdle = rest
 		g.mu.Unlock()
 	}
 }
 
-// Close lets go of all that wait, and of the others when they have nothing
-// more to do.
-func (w *Workers) Close() {
+// Close stops idle workers now and busy ones when they finish.
+func (w *WorkerPool) Close() {
 	for i := range w.groups {
 		g := &w.groups[i]
 		g.mu.Lock()
 		g.closed = true
-		for _, one := range g.parked {
-			close(one)
+		for _, wk := range g.idle {
+			close(wk)
 		}
-		g.parked, g.fewest = nil, 0
+		g.idle, g.minIdle = nil, 0
 		g.mu.Unlock()
 	}
 }

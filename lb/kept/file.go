@@ -1,5 +1,5 @@
-// Package kept keeps what was read from files as long as these stay the same, so
-// that a changed file counts at once and an unchanged one costs next to nothing.
+// Package kept caches the parsed contents of files. A changed file takes effect almost immediately, and reading an
+// unchanged one costs next to nothing.
 package kept
 
 import (
@@ -12,125 +12,125 @@ import (
 	"time"
 )
 
-// Files are all files that are read in one way, T being what is made of one.
-type Files[T any] struct {
+// Cache is a set of files that share a parser. T is the parsed form of a file.
+type Cache[T any] struct {
 	parse func(name string, text []byte) (T, error)
 
 	mu     sync.Mutex
 	byName map[string]*File[T]
 }
 
-// NewFiles returns Files that have read nothing yet.
-func NewFiles[T any](parse func(name string, text []byte) (T, error)) *Files[T] {
-	return &Files[T]{parse: parse, byName: map[string]*File[T]{}}
+// NewCache returns an empty cache that parses files with parse.
+func NewCache[T any](parse func(name string, text []byte) (T, error)) *Cache[T] {
+	return &Cache[T]{parse: parse, byName: map[string]*File[T]{}}
 }
 
-// most is how many files are kept: clients may have a part in their names.
-const most = 1000
+// maxFiles limits the number of cached files, because clients may influence the names.
+const maxFiles = 1000
 
-// Get returns the file of that name, whether or not it is there.
-func (f *Files[T]) Get(name []byte) *File[T] {
+// Get returns the cache entry for name, whether or not the file exists.
+func (f *Cache[T]) Get(name []byte) *File[T] {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	file := f.byName[string(name)]
 	if file == nil {
-		if len(f.byName) >= most {
+		if len(f.byName) >= maxFiles {
 			clear(f.byName)
 		}
-		file = &File[T]{files: f, name: string(name)}
+		file = &File[T]{cache: f, name: string(name)}
 		f.byName[file.name] = file
 	}
 	return file
 }
 
-// File is one of them.
+// File is an entry of a Cache.
 type File[T any] struct {
-	files   *Files[T]
+	cache   *Cache[T]
 	name    string
-	mu      sync.Mutex // held by the one who reads
-	reading atomic.Pointer[reading[T]]
+	mu      sync.Mutex // held while reloading
+	current atomic.Pointer[snapshot[T]]
 }
 
-// reading is what the file held when it was read.
-type reading[T any] struct {
-	held   T
-	stamp  stamp
-	unsure bool         // the file had just been changed, and may have been once more since
-	looked atomic.Int64 // when it was the same last
+// snapshot is the parsed content of a file at one point in time.
+type snapshot[T any] struct {
+	value     T
+	stamp     fileStamp
+	racy      bool         // read just after a change, so the stamp may miss another one
+	lastCheck atomic.Int64 // when the file was last found unchanged, in Unix nanoseconds
 }
 
-// stamp tells that a file is another one, or was changed.
-type stamp struct {
-	device, inode   uint64
-	size            int64
-	changed, status syscall.Timespec
+// fileStamp detects that a file has been replaced or modified.
+type fileStamp struct {
+	device, inode uint64
+	size          int64
+	mtime, ctime  syscall.Timespec
 }
 
 const (
-	// glance is for how long a file counts as unchanged without a look.
-	glance = 5 * time.Millisecond
-	// tick is how exactly file systems note times at least.
-	tick = 20 * time.Millisecond
-	// largest is the size from which on a file is hardly the one that was meant.
-	largest = 64 << 20
+	// checkInterval is how long a file is assumed unchanged without a stat call.
+	checkInterval = 5 * time.Millisecond
+	// mtimeGranularity is the coarsest timestamp resolution expected of a file system.
+	mtimeGranularity = 20 * time.Millisecond
+	// maxFileSize is the size above which a file is probably the wrong one.
+	maxFileSize = 64 << 20
 )
 
 // Name returns the file's name.
 func (f *File[T]) Name() string { return f.name }
 
-// Read returns what the file holds at this moment.
-func (f *File[T]) Read() (held T, err error) {
+// Read returns the parsed current contents of the file.
+func (f *File[T]) Read() (value T, err error) {
 	now := time.Now()
-	if r := f.reading.Load(); r != nil && now.UnixNano()-r.looked.Load() < int64(glance) {
-		return r.held, nil
+	if r := f.current.Load(); r != nil && now.UnixNano()-r.lastCheck.Load() < int64(checkInterval) {
+		return r.value, nil
 	}
 	info, err := os.Stat(f.name)
 	if err != nil {
-		return held, err
+		return value, err
 	}
 	s := stampOf(info)
-	if r := f.reading.Load(); r.holds(&s) {
-		r.looked.Store(now.UnixNano())
-		return r.held, nil
+	if r := f.current.Load(); r.isCurrent(&s) {
+		r.lastCheck.Store(now.UnixNano())
+		return r.value, nil
 	}
-	return f.read(now)
+	return f.reload(now)
 }
 
-func (r *reading[T]) holds(s *stamp) bool { return r != nil && r.stamp == *s && !r.unsure }
+func (r *snapshot[T]) isCurrent(s *fileStamp) bool { return r != nil && r.stamp == *s && !r.racy }
 
-func stampOf(info os.FileInfo) stamp {
+func stampOf(info os.FileInfo) fileStamp {
 	s := info.Sys().(*syscall.Stat_t)
-	return stamp{device: uint64(s.Dev), inode: s.Ino, size: s.Size, changed: s.Mtim, status: s.Ctim}
+	return fileStamp{device: uint64(s.Dev), inode: s.Ino, size: s.Size, mtime: s.Mtim, ctime: s.Ctim}
 }
 
-// read reads the file, once for all who wait for it.
-func (f *File[T]) read(now time.Time) (held T, err error) {
+// reload reads and parses the file. Concurrent callers share the result.
+func (f *File[T]) reload(now time.Time) (value T, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	file, err := os.Open(f.name)
 	if err != nil {
-		return held, err
+		return value, err
 	}
 	defer file.Close()
 	info, err := file.Stat()
 	if err != nil {
-		return held, err
+		return value, err
 	}
-	r := &reading[T]{stamp: stampOf(info), unsure: now.Sub(info.ModTime()).Abs() < tick}
-	r.looked.Store(now.UnixNano())
-	if last := f.reading.Load(); last.holds(&r.stamp) {
-		return last.held, nil
+	r := &snapshot[T]{stamp: stampOf(info), racy: now.Sub(info.ModTime()).Abs() < mtimeGranularity}
+	r.lastCheck.Store(now.UnixNano())
+	if last := f.current.Load(); last.isCurrent(&r.stamp) {
+		return last.value, nil
 	}
-	text, err := io.ReadAll(io.LimitReader(file, largest+1))
+	text, err := io.ReadAll(io.LimitReader(file, maxFileSize+1))
 	if err != nil {
-		return held, err
+		return value, err
 	}
-	if len(text) > largest {
-		return held, fmt.Errorf("%s has more than %d MB, and is hardly the file that was meant", f.name, largest>>20)
+	if len(text) > maxFileSize {
+		return value, fmt.Errorf("%s has more than %d MB, and is hardly the file that was meant", f.name, maxFileSize>>20)
 	}
-	if r.held, err = f.files.parse(f.name, text); err != nil {
-		return held, fmt.Errorf("%s: %w", f.name, err)
+	if r.value, err = f.cache.parse(f.name, text); err != nil {
+		return value, fmt.Errorf("%s: %w", f.name, err)
 	}
-	f.reading.Store(r)
-	return r.held, nil
+	f.current.Store(r)
+	return r.value, nil
 }

@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-func TestChangedFilesCount(t *testing.T) {
+func TestChangedFileIsReloaded(t *testing.T) {
 	t.Parallel()
 	var parsed atomic.Int32
-	files := NewFiles(func(_ string, text []byte) (string, error) {
+	files := NewCache(func(_ string, text []byte) (string, error) {
 		parsed.Add(1)
 		if string(text) == "bad" {
 			return "", errors.New("cannot be read")
@@ -36,7 +36,7 @@ func TestChangedFilesCount(t *testing.T) {
 			}
 		}
 	}
-	for _, text := range []string{"one", "two", "three", "x"} { // the first two differ by nothing but text
+	for _, text := range []string{"one", "two", "three", "x"} { // the first two have the same size
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -55,13 +55,13 @@ func TestChangedFilesCount(t *testing.T) {
 	await(func(_ string, err error) bool { return os.IsNotExist(err) })
 }
 
-func TestFewFilesAreKept(t *testing.T) {
+func TestCacheSizeIsBounded(t *testing.T) {
 	t.Parallel()
-	files := NewFiles(func(string, []byte) (int, error) { return 0, nil })
-	for i := range 2 * most {
+	files := NewCache(func(string, []byte) (int, error) { return 0, nil })
+	for i := range 2 * maxFiles {
 		files.Get(fmt.Append(nil, i))
 	}
-	if len(files.byName) > most {
+	if len(files.byName) > maxFiles {
 		t.Errorf("%d files are kept", len(files.byName))
 	}
 }

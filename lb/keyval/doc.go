@@ -1,9 +1,10 @@
-// Package keyval keeps pairs of keys and values that are changed while weir runs. A variable of keyval looks them up.
+// Package keyval implements key-value zones that can be changed at run time. The keyval directive looks up entries
+// through a variable.
 //
-//	store.go     the pairs, and how a key finds one
-//	zone.go      a keyval_zone of a configuration, with its changes
-//	set.go       the stores of all zones, which outlive configurations
-//	file.go      the file of state=
-//	replica.go   changes for the other process during an upgrade
+//	store.go     the entries and key matching
+//	zone.go      one keyval_zone of a configuration, and changes to it
+//	set.go       the stores of all zones, which survive reloads
+//	file.go      the state= file
+//	replica.go   replication to the other process during an upgrade
 //	variable.go  the variable
 package keyval

@@ -34,7 +34,7 @@ const (
 	jsonSpace     = " \t\r\n"
 )
 
-// stateFile is what a store knows about its state file.
+// stateFile tracks a store's state file.
 type stateFile struct {
 	// info describes the file when it last matched the store. If it is nil, or another process has changed the file
 	// since, the next change rewrites the file.
@@ -43,7 +43,7 @@ type stateFile struct {
 	compacted int64 // size after the last rewrite
 }
 
-// record is the value of a member.
+// record is the JSON value of one entry.
 type record struct {
 	Value string `json:"value"`
 	Until int64  `json:"until,omitempty"` // Unix milliseconds
@@ -64,14 +64,14 @@ func (s *store) persist(name string, c *Change) error {
 		}
 		return s.file.append(name, p)
 	}
-	var pairs []Pair
-	if c.Op != Clear { // a change of several entries finds the zone empty
-		pairs = slices.DeleteFunc(s.list(), func(p Pair) bool { return p.Key == c.Pairs[0].Key })
+	var list []Pair
+	if c.Op != Clear { // a multi-entry change is allowed only on an empty zone
+		list = slices.DeleteFunc(s.list(), func(p Pair) bool { return p.Key == c.Pairs[0].Key })
 	}
 	if c.Op != Drop {
-		pairs = append(pairs, c.Pairs...)
+		list = append(list, c.Pairs...)
 	}
-	return s.file.rewrite(name, pairs)
+	return s.file.rewrite(name, list)
 }
 
 // canAppend reports whether the file is unchanged, large, and not yet due for compaction. Compacting only after the
@@ -113,12 +113,12 @@ func (f *stateFile) append(name string, p Pair) error {
 	return nil
 }
 
-// rewrite atomically replaces the file. It sorts pairs.
-func (f *stateFile) rewrite(name string, pairs []Pair) error {
+// rewrite atomically replaces the file. It sorts list in place.
+func (f *stateFile) rewrite(name string, list []Pair) error {
 	f.info = nil
-	sortPairs(pairs)
+	sortEntries(list)
 	text := []byte("{")
-	for i, p := range pairs {
+	for i, p := range list {
 		if i > 0 {
 			text = append(text, ',')
 		}
@@ -140,13 +140,13 @@ func (s *store) load(name string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("open() %q failed (%s)", name, errno.Text(err))
 	}
-	pairs, intact, err := parseState(raw)
+	list, intact, err := parseState(raw)
 	if err != nil {
 		return fmt.Errorf("state file %q: %w", name, err)
 	}
 	s.file = stateFile{}
 	// Two spellings of one network are different members, and neither would reliably override the other.
-	if canonical := s.swap(pairs); canonical && intact && len(pairs) > 0 {
+	if canonical := s.swap(list); canonical && intact && len(list) > 0 {
 		members := bytes.TrimSuffix(bytes.TrimRight(raw, jsonSpace), []byte("}"))
 		s.file = stateFile{info: info, end: int64(len(bytes.TrimRight(members, jsonSpace)))}
 	}
@@ -154,7 +154,7 @@ func (s *store) load(name string) error {
 }
 
 // parseState decodes a state file. intact is false if the text is not valid JSON as it stands.
-func parseState(raw []byte) (pairs []Pair, intact bool, err error) {
+func parseState(raw []byte) (list []Pair, intact bool, err error) {
 	text := raw
 	if intact = json.Valid(raw); !intact {
 		if text, err = config.PlainText(raw); err == nil && len(bytes.Trim(text, jsonSpace)) == 0 {
@@ -170,7 +170,7 @@ func parseState(raw []byte) (pairs []Pair, intact bool, err error) {
 	if json.Unmarshal(text, &members) != nil {
 		return nil, false, errors.New("not a JSON object")
 	}
-	pairs = make([]Pair, 0, len(members))
+	list = make([]Pair, 0, len(members))
 	for key, value := range members {
 		var r record
 		into := any(&r.Value)
@@ -180,9 +180,9 @@ func parseState(raw []byte) (pairs []Pair, intact bool, err error) {
 		if json.Unmarshal(value, into) != nil {
 			return nil, false, fmt.Errorf(`the value of %q is neither a string nor an object with "value" and "until"`, key)
 		}
-		pairs = append(pairs, Pair{key, r.Value, r.Until})
+		list = append(list, Pair{key, r.Value, r.Until})
 	}
-	return pairs, intact, nil
+	return list, intact, nil
 }
 
 // dropTornAppend returns text without an append that a power failure interrupted, or nil if text does not end in

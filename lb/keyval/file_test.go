@@ -112,7 +112,7 @@ func TestStateFileChangedByOthers(t *testing.T) {
 	z := openLarge(t)
 	other := open(t, &Set{}, z.Conf)
 	z.Suspend()
-	if err := z.Apply(Change{Op: Clear}); !errors.Is(err, Suspended) {
+	if err := z.Apply(Change{Op: Clear}); !errors.Is(err, ErrSuspended) {
 		t.Errorf("a change of a suspended zone: %v", err)
 	}
 	apply(t, other, Add, "other", "1")
@@ -167,8 +167,8 @@ func TestTornAppend(t *testing.T) {
 				after[:cut], after[:cut] + strings.Repeat(fill, len(after)-cut),
 				before + strings.Repeat(fill, cut-len(before)), before + strings.Repeat(fill, cut-len(before)) + after[cut:],
 			} {
-				if pairs, _, err := parseState([]byte(text)); err != nil || len(pairs) != 2 {
-					t.Errorf("%q: %v, %v", text, pairs, err)
+				if list, _, err := parseState([]byte(text)); err != nil || len(list) != 2 {
+					t.Errorf("%q: %v, %v", text, list, err)
 				}
 			}
 		}
@@ -186,8 +186,8 @@ func TestStateFileVariants(t *testing.T) {
 		"{\n \"a\": 1x\n,\"b\": \"\"\n}": "line 2, column 8: invalid character 'x'",
 		"{\"a\":\"1\"\n}\n{\"b\":\"2\"}": "line 3, column 1",
 	} {
-		if pairs, _, err := parseState([]byte(text)); !strings.Contains(fmt.Sprint(pairs, err), want) {
-			t.Errorf("%q: %v, %v; want %s", text, pairs, err, want)
+		if list, _, err := parseState([]byte(text)); !strings.Contains(fmt.Sprint(list, err), want) {
+			t.Errorf("%q: %v, %v; want %s", text, list, err, want)
 		}
 	}
 }
@@ -262,9 +262,9 @@ func TestTouchAndIfMatch(t *testing.T) {
 	z := open(t, &Set{}, &config.KeyvalZone{Name: "one", Timeout: time.Minute, State: filepath.Join(t.TempDir(), "one.json")})
 	add(t, z, "a", "1")
 	old, _ := z.Get("a")
-	want := Pair{"a", "1", z.Lasting(time.Hour)}
+	want := Pair{"a", "1", z.ExpiryAfter(time.Hour)}
 	touch := Change{Op: Touch, Pairs: []Pair{{Key: "a", Until: want.Until}}, IfMatch: []string{old.ETag()}}
-	if first, second := z.Apply(touch), z.Apply(touch); first != nil || !errors.Is(second, Outdated) || z.All()[0] != want {
+	if first, second := z.Apply(touch), z.Apply(touch); first != nil || !errors.Is(second, ErrETagMismatch) || z.All()[0] != want {
 		t.Errorf("%v, %v: %v", first, second, z.All())
 	}
 	checkPersisted(t, z)

@@ -30,7 +30,7 @@ func open(t *testing.T, s *Set, conf *config.KeyvalZone) *Zone {
 func add(t *testing.T, z *Zone, words ...string) {
 	t.Helper()
 	for i := 0; i < len(words); i += 2 {
-		if err := z.Apply(Change{Pairs: []Pair{{Key: words[i], Value: words[i+1], Until: z.Lasting(0)}}}); err != nil {
+		if err := z.Apply(Change{Pairs: []Pair{{Key: words[i], Value: words[i+1], Until: z.ExpiryAfter(0)}}}); err != nil {
 			t.Fatalf("%s: %v", words[i], err)
 		}
 	}
@@ -43,13 +43,13 @@ func (z *Zone) value(key string) string {
 	return "-"
 }
 
-// TestTypes: which pair a key of a request finds.
+// TestTypes checks which entry a key matches for each zone type.
 func TestTypes(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		kind  config.KeyvalType
 		pairs string
-		finds string // key=value, "-": none
+		finds string // key=value, or "-" for no match
 	}{
 		{config.KeyvalString, "a 1 ab 2", "a=1 ab=2 abc=- A=- =-"},
 		{config.KeyvalPrefix, "a 1 abc 2 /img/ 3", "a=1 ab=1 abcd=2 b=- =- /img/x=3 /img=-"},
@@ -68,8 +68,8 @@ func TestTypes(t *testing.T) {
 	}
 }
 
-// TestRefusals: what the zone does not take leaves it as it was.
-func TestRefusals(t *testing.T) {
+// TestRejectedChanges checks that a rejected change leaves the zone unchanged.
+func TestRejectedChanges(t *testing.T) {
 	t.Parallel()
 	z := open(t, &Set{}, &config.KeyvalZone{Name: "one", Size: 1000})
 	a, b := Pair{Key: "a", Value: "1"}, Pair{Key: "b", Value: "2"}
@@ -77,14 +77,14 @@ func TestRefusals(t *testing.T) {
 		change Change
 		want   error
 	}{
-		{Change{Op: Edit, Pairs: []Pair{a}}, Missing},
-		{Change{Op: Drop, Pairs: []Pair{a}}, Missing},
+		{Change{Op: Edit, Pairs: []Pair{a}}, ErrNotFound},
+		{Change{Op: Drop, Pairs: []Pair{a}}, ErrNotFound},
 		{Change{Op: Add, Pairs: []Pair{a, b}}, nil},
-		{Change{Op: Add, Pairs: []Pair{a}}, Exists},
-		{Change{Op: Add, Pairs: []Pair{{Key: "c"}, {Key: "d"}}}, Several},
-		{Change{Op: Add, Pairs: []Pair{{Key: "c", Value: strings.Repeat("x", 700)}}}, Full},
-		{Change{Op: Edit, Pairs: []Pair{{Key: "a", Value: strings.Repeat("x", 800)}}}, Full},
-		{Change{Op: Add, Pairs: []Pair{{}}}, BadKey},
+		{Change{Op: Add, Pairs: []Pair{a}}, ErrExists},
+		{Change{Op: Add, Pairs: []Pair{{Key: "c"}, {Key: "d"}}}, ErrMultipleKeys},
+		{Change{Op: Add, Pairs: []Pair{{Key: "c", Value: strings.Repeat("x", 700)}}}, ErrFull},
+		{Change{Op: Edit, Pairs: []Pair{{Key: "a", Value: strings.Repeat("x", 800)}}}, ErrFull},
+		{Change{Op: Add, Pairs: []Pair{{}}}, ErrInvalidKey},
 		{Change{Op: Clear}, nil},
 		{Change{Op: Add, Pairs: []Pair{{Key: "c", Value: strings.Repeat("x", 700)}}}, nil},
 	} {
@@ -97,21 +97,21 @@ func TestRefusals(t *testing.T) {
 	}
 	z = open(t, &Set{}, &config.KeyvalZone{Name: "one", Type: config.KeyvalIP})
 	add(t, z, "10.0.0.1/8", "net")
-	if err := z.Apply(Change{Pairs: []Pair{{Key: "10.0.0.0/8"}}}); !errors.Is(err, Exists) {
+	if err := z.Apply(Change{Pairs: []Pair{{Key: "10.0.0.0/8"}}}); !errors.Is(err, ErrExists) {
 		t.Errorf("the same network twice: %v", err)
 	}
-	if err := z.Apply(Change{Pairs: []Pair{{Key: "here"}}}); !errors.Is(err, BadKey) {
+	if err := z.Apply(Change{Pairs: []Pair{{Key: "here"}}}); !errors.Is(err, ErrInvalidKey) {
 		t.Errorf("no address: %v", err)
 	}
 }
 
-// TestTimeout: a pair is gone after its time, and its place is free.
+// TestTimeout checks that an expired entry disappears and frees its space.
 func TestTimeout(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		z := open(t, &Set{}, &config.KeyvalZone{Name: "one", Size: 2 * (overhead + 2), Timeout: time.Minute})
+		z := open(t, &Set{}, &config.KeyvalZone{Name: "one", Size: 2 * (entryOverhead + 2), Timeout: time.Minute})
 		add(t, z, "a", "1")
-		if err := z.Apply(Change{Pairs: []Pair{{Key: "b", Value: "2", Until: z.Lasting(time.Hour)}}}); err != nil {
+		if err := z.Apply(Change{Pairs: []Pair{{Key: "b", Value: "2", Until: z.ExpiryAfter(time.Hour)}}}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
@@ -125,7 +125,7 @@ func TestTimeout(t *testing.T) {
 	})
 }
 
-// TestStateFile: pairs outlive a restart by their file, also those that many have written at a time.
+// TestStateFile checks that entries survive a restart, including those written concurrently.
 func TestStateFile(t *testing.T) {
 	t.Parallel()
 	conf := &config.KeyvalZone{Name: "one", State: filepath.Join(t.TempDir(), "one.json"), Timeout: time.Hour}
@@ -155,13 +155,14 @@ func TestStateFile(t *testing.T) {
 	}
 }
 
-// TestReload: pairs go on with the next configuration, by its type, and what nodes share is apart.
+// TestReload checks that entries survive a reload and follow the new zone type, and that replicated entries are
+// separate.
 func TestReload(t *testing.T) {
 	t.Parallel()
 	var s Set
 	z := open(t, &s, &config.KeyvalZone{Name: "one"})
 	add(t, z, "10.0.0.0/8", "net", "x", "y")
-	s.Adopt("one", "10.1.0.0/16", &Pair{Key: "10.1.0.0/16", Value: "shared"})
+	s.ApplyCommitted("one", "10.1.0.0/16", &Pair{Key: "10.1.0.0/16", Value: "shared"})
 	if got := open(t, &s, &config.KeyvalZone{Name: "one", Type: config.KeyvalIP}); got.value("10.1.2.3") != "net" || len(got.All()) != 1 {
 		t.Errorf("by another type: %v", got.All())
 	}
@@ -173,15 +174,15 @@ func TestReload(t *testing.T) {
 	if got := zones["one"].value("10.1.2.3"); got != "shared" || !zones["one"].Shared {
 		t.Errorf("of all nodes: %s", got)
 	}
-	s.Adopt("one", "10.1.0.0/16", nil)
+	s.ApplyCommitted("one", "10.1.0.0/16", nil)
 	if got := zones["one"].value("10.1.2.3"); got != "-" {
 		t.Errorf("taken out: %s", got)
 	}
 }
 
-// TestAdoptMeanwhile: what nodes agree on while a configuration is made ready, as a node that starts is told, comes into force
-// with it.
-func TestAdoptMeanwhile(t *testing.T) {
+// TestCommitDuringPrepare checks that entries committed between Open and Use, as during startup, become active with the
+// configuration.
+func TestCommitDuringPrepare(t *testing.T) {
 	t.Parallel()
 	var s Set
 	for i, kind := range []config.KeyvalType{config.KeyvalString, config.KeyvalPrefix, config.KeyvalPrefix} {
@@ -190,8 +191,8 @@ func TestAdoptMeanwhile(t *testing.T) {
 			t.Fatal(err)
 		}
 		key := fmt.Sprint(i)
-		s.Adopt("one", fmt.Sprint(i-1), nil)
-		s.Adopt("one", key, &Pair{Key: key, Value: "new"})
+		s.ApplyCommitted("one", fmt.Sprint(i-1), nil)
+		s.ApplyCommitted("one", key, &Pair{Key: key, Value: "new"})
 		s.Use(zones)
 		if got := zones["one"].All(); len(got) != 1 || got[0].Key != key {
 			t.Errorf("configuration %d: %v", i, got)
@@ -199,7 +200,7 @@ func TestAdoptMeanwhile(t *testing.T) {
 	}
 }
 
-// TestNoAllocation: a request pays no memory for a look-up.
+// TestNoAllocation checks that a lookup does not allocate.
 func TestNoAllocation(t *testing.T) {
 	for kind, key := range map[config.KeyvalType]string{config.KeyvalString: "10.0.0.0/8", config.KeyvalPrefix: "10.0.0.0/8/x", config.KeyvalIP: "10.1.2.3"} {
 		z := open(t, &Set{}, &config.KeyvalZone{Name: "one", Type: kind})

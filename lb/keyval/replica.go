@@ -1,12 +1,13 @@
 package keyval
 
-// Cursor marks how much of a zone a replica has received. The zero value is a replica that has nothing.
+// Cursor marks how much of a zone a replica has received. The zero value means nothing yet.
 type Cursor struct {
 	store   *store
 	version uint64
 }
 
-// Delta is what a replica lacks of a zone. The field names are part of the replication format (docs/formats.md).
+// Delta holds the changes to a zone that a replica lacks. The field names are part of the replication format
+// (docs/formats.md).
 type Delta struct {
 	Reset   bool // remove all entries first
 	Set     []Pair
@@ -52,7 +53,7 @@ func (s *store) recentChanges(c *Cursor) (d *Delta, ok bool) {
 	}
 	for d = (&Delta{}); c.version < s.log.version; c.version++ {
 		key := s.log.keys[c.version%size]
-		if p := s.pairs[key]; p != nil {
+		if p := s.byKey[key]; p != nil {
 			d.Set = append(d.Set, p.Pair)
 		} else {
 			d.Removed = append(d.Removed, key)
@@ -74,7 +75,7 @@ func (z *Zone) Patch(d *Delta) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, key := range d.Removed {
-		if key, err := s.canonical(key); err == nil { // the zone may have another type there
+		if key, err := s.canonical(key); err == nil { // the zone may have a different type in the other process
 			s.drop(key)
 		}
 	}

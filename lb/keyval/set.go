@@ -6,30 +6,30 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Set has the pairs of all zones, over all configurations.
+// Set holds the stores of all zones across reloads.
 type Set struct {
 	mu     sync.Mutex
-	stores map[place]*store
+	stores map[storeKey]*store
 }
 
-// place names a store: the pairs that nodes share are others than a node's own.
-type place struct {
+// storeKey identifies a store. A zone's cluster-wide entries are separate from its node-local ones.
+type storeKey struct {
 	zone   string
 	shared bool
 }
 
-// Zones are the zones of a configuration, by name.
+// Zones maps names to the zones of a configuration.
 type Zones map[string]*Zone
 
-// Open returns the zones of a configuration with the pairs that they had before; Use must follow when it comes into force. A
-// zone that is new reads its file. With shared those with sync are agreed on by all nodes.
+// Open returns a configuration's zones with their existing entries; a new zone loads its state file. Call Use when the
+// configuration becomes active. If shared is true, zones with sync are replicated across the cluster.
 func (s *Set) Open(list []*config.KeyvalZone, shared bool) (Zones, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	zones := Zones{}
 	for _, conf := range list {
 		z := &Zone{Conf: conf, Shared: shared && conf.Sync}
-		old := s.stores[place{conf.Name, z.Shared}]
+		old := s.stores[storeKey{conf.Name, z.Shared}]
 		switch {
 		case old != nil && old.kind == conf.Type:
 			z.store = old
@@ -49,20 +49,20 @@ func (s *Set) Open(list []*config.KeyvalZone, shared bool) (Zones, error) {
 	return zones, nil
 }
 
-// Use keeps the pairs of the zones that are in force from now on, and those that nodes share: a later configuration may have
-// their zone.
+// Use makes zones the active ones and drops the other stores, except replicated ones, which a later configuration may
+// need.
 func (s *Set) Use(zones Zones) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next := map[place]*store{}
+	next := map[storeKey]*store{}
 	for at, store := range s.stores {
 		if at.shared {
 			next[at] = store
 		}
 	}
 	for name, z := range zones {
-		at := place{name, z.Shared}
-		if old := s.stores[at]; old != nil && old != z.store { // which has what was changed since Open
+		at := storeKey{name, z.Shared}
+		if old := s.stores[at]; old != nil && old != z.store { // old has the changes made since Open
 			z.store.set(old.all())
 		}
 		next[at] = z.store
@@ -70,14 +70,14 @@ func (s *Set) Use(zones Zones) {
 	s.stores = next
 }
 
-// Adopt puts a pair in force that all nodes have agreed on, or with nil takes the one of a key out.
-func (s *Set) Adopt(zone, key string, p *Pair) {
+// ApplyCommitted stores an entry that the cluster has committed, or deletes the key if p is nil.
+func (s *Set) ApplyCommitted(zone, key string, p *Pair) {
 	s.mu.Lock()
-	defer s.mu.Unlock() // until it is done: Use may copy the pairs
+	defer s.mu.Unlock() // held throughout, since Use may copy the entries
 	if s.stores == nil {
-		s.stores = map[place]*store{}
+		s.stores = map[storeKey]*store{}
 	}
-	at := place{zone, true}
+	at := storeKey{zone, true}
 	to := s.stores[at]
 	if to == nil {
 		to = newStore(config.KeyvalString)

@@ -15,10 +15,10 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Pair is a key with its value.
+// Pair is a key-value entry.
 type Pair struct {
 	Key, Value string
-	Until      int64 // Unix milliseconds; 0: it stays
+	Until      int64 // expiry in Unix milliseconds; 0 means never
 }
 
 func (p *Pair) alive(now int64) bool { return p.Until == 0 || now < p.Until }
@@ -29,15 +29,15 @@ func (p *Pair) ETag() string {
 	return fmt.Sprintf("%x-%x", sum[:8], p.Until)
 }
 
-// overhead is what a pair takes beside its texts, in bytes, about.
-const overhead = 128
+// entryOverhead is the approximate size of an entry without its key and value, in bytes.
+const entryOverhead = 128
 
-func (p *Pair) size() int64 { return int64(len(p.Key) + len(p.Value) + overhead) }
+func (p *Pair) size() int64 { return int64(len(p.Key) + len(p.Value) + entryOverhead) }
 
-// stored is a pair as requests read it.
-type stored struct {
+// storedEntry is an entry in the form that requests read.
+type storedEntry struct {
 	Pair
-	value     []byte // never changed: who has read it may keep it
+	value     []byte // immutable, so readers may retain it
 	heapIndex int    // position in entries.expiring, if Until is set
 }
 
@@ -57,10 +57,10 @@ type store struct {
 
 // entries is the content of a store.
 type entries struct {
-	pairs    map[string]*stored
+	byKey    map[string]*storedEntry
 	size     int64
-	counts   map[int]int // of pairs, by the length of their keys, or of their networks
-	lengths  []int       // those that there are, the longest first
+	counts   map[int]int // number of entries per matchLength
+	lengths  []int       // keys of counts, longest first
 	expiring expiryHeap
 }
 
@@ -70,7 +70,7 @@ func newStore(kind config.KeyvalType) *store {
 	return s
 }
 
-// canonical returns the one text that stands for a key: networks can be written in several ways.
+// canonical returns the canonical form of a key. A network can be written in several ways.
 func (s *store) canonical(key string) (string, error) {
 	if s.kind != config.KeyvalIP {
 		if key == "" {
@@ -78,14 +78,14 @@ func (s *store) canonical(key string) (string, error) {
 		}
 		return key, nil
 	}
-	n, err := network(key)
+	n, err := parseNetwork(key)
 	if err != nil {
 		return "", errors.New("a key is an address or a network")
 	}
 	return string(appendNetwork(nil, n)), nil
 }
 
-func network(key string) (netip.Prefix, error) {
+func parseNetwork(key string) (netip.Prefix, error) {
 	if a, err := netip.ParseAddr(key); err == nil && a.Zone() == "" {
 		a = a.Unmap()
 		return netip.PrefixFrom(a, a.BitLen()), nil
@@ -94,7 +94,7 @@ func network(key string) (netip.Prefix, error) {
 	return n.Masked(), err
 }
 
-// appendNetwork writes a network, and one of a single address as that.
+// appendNetwork formats a network; a single address is written without a prefix length.
 func appendNetwork(b []byte, n netip.Prefix) []byte {
 	if n.IsSingleIP() {
 		return n.Addr().AppendTo(b)
@@ -102,34 +102,34 @@ func appendNetwork(b []byte, n netip.Prefix) []byte {
 	return n.AppendTo(b)
 }
 
-// lengthOf is by how much a key says more than others; those of IPv6 lie behind all of IPv4.
-func (s *store) lengthOf(key string) int {
+// matchLength returns a key's specificity for longest-prefix matching. IPv6 values are greater than all IPv4 values.
+func (s *store) matchLength(key string) int {
 	switch s.kind {
 	case config.KeyvalPrefix:
 		return len(key)
 	case config.KeyvalIP:
-		if n, err := network(key); err == nil {
+		if n, err := parseNetwork(key); err == nil {
 			return n.Bits() + n.Addr().BitLen()
 		}
 	}
 	return 0
 }
 
-// find returns the value for a key that a request has; nil: there is none.
-func (s *store) find(key []byte) *stored {
+// find returns the entry that best matches a request's key, or nil.
+func (s *store) find(key []byte) *storedEntry {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	switch {
-	case len(s.pairs) == 0:
+	case len(s.byKey) == 0:
 		return nil
 	case s.kind == config.KeyvalIP:
 		return s.findAddr(key)
 	case s.kind == config.KeyvalString:
-		return living(s.pairs[string(key)])
+		return unexpired(s.byKey[string(key)])
 	}
 	for _, n := range s.lengths {
 		if n <= len(key) {
-			if p := living(s.pairs[string(key[:n])]); p != nil {
+			if p := unexpired(s.byKey[string(key[:n])]); p != nil {
 				return p
 			}
 		}
@@ -137,14 +137,14 @@ func (s *store) find(key []byte) *stored {
 	return nil
 }
 
-func living(p *stored) *stored {
+func unexpired(p *storedEntry) *storedEntry {
 	if p == nil || p.Until != 0 && !p.alive(time.Now().UnixMilli()) {
 		return nil
 	}
 	return p
 }
 
-func (s *store) findAddr(key []byte) *stored {
+func (s *store) findAddr(key []byte) *storedEntry {
 	addr, ok := variable.ParseAddr(key)
 	if !ok {
 		return nil
@@ -155,19 +155,19 @@ func (s *store) findAddr(key []byte) *stored {
 		if addr.Is4() != (n <= 2*32) {
 			continue
 		}
-		near := netip.PrefixFrom(addr, n-addr.BitLen()).Masked()
-		if p := living(s.pairs[string(appendNetwork(text[:0], near))]); p != nil {
+		prefix := netip.PrefixFrom(addr, n-addr.BitLen()).Masked()
+		if p := unexpired(s.byKey[string(appendNetwork(text[:0], prefix))]); p != nil {
 			return p
 		}
 	}
 	return nil
 }
 
-// get returns the pair of a key as it is written.
+// get returns the entry with exactly this key.
 func (s *store) get(key string) (Pair, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if p := living(s.pairs[key]); p != nil {
+	if p := unexpired(s.byKey[key]); p != nil {
 		return p.Pair, true
 	}
 	return Pair{}, false
@@ -178,15 +178,15 @@ func (s *store) all() []Pair {
 	s.writeMu.Lock()
 	list := s.list()
 	s.writeMu.Unlock()
-	sortPairs(list)
+	sortEntries(list)
 	return list
 }
 
 // list returns the entries that have not expired, in no order. The caller holds writeMu.
 func (s *store) list() []Pair {
 	now := time.Now().UnixMilli()
-	list := make([]Pair, 0, len(s.pairs)+1)
-	for _, p := range s.pairs {
+	list := make([]Pair, 0, len(s.byKey)+1)
+	for _, p := range s.byKey {
 		if p.alive(now) {
 			list = append(list, p.Pair)
 		}
@@ -194,24 +194,24 @@ func (s *store) list() []Pair {
 	return list
 }
 
-func sortPairs(list []Pair) {
+func sortEntries(list []Pair) {
 	slices.SortFunc(list, func(a, b Pair) int { return strings.Compare(a.Key, b.Key) })
 }
 
 // set replaces all entries in memory. The next change rewrites the state file.
-func (s *store) set(pairs []Pair) {
+func (s *store) set(list []Pair) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	s.file = stateFile{}
-	s.swap(pairs)
+	s.swap(list)
 }
 
 // swap atomically replaces all entries, skipping expired ones and keys that are invalid for the zone's type. It
 // reports whether every key was canonical. The caller holds writeMu.
-func (s *store) swap(pairs []Pair) (canonical bool) {
+func (s *store) swap(list []Pair) (canonical bool) {
 	next, now := newStore(s.kind), time.Now().UnixMilli()
 	canonical = true
-	for _, p := range pairs {
+	for _, p := range list {
 		key, err := s.canonical(p.Key)
 		canonical = canonical && key == p.Key
 		if p.Key = key; err == nil && p.alive(now) {
@@ -228,39 +228,39 @@ func (s *store) swap(pairs []Pair) (canonical bool) {
 // put adds or replaces an entry. The caller holds both locks.
 func (s *store) put(p Pair) {
 	s.drop(p.Key)
-	entry := &stored{Pair: p, value: []byte(p.Value)}
-	s.pairs[p.Key] = entry
+	entry := &storedEntry{Pair: p, value: []byte(p.Value)}
+	s.byKey[p.Key] = entry
 	s.size += p.size()
 	s.log.record(p.Key)
 	if p.Until != 0 {
 		heap.Push(&s.expiring, entry)
 	}
-	n := s.lengthOf(p.Key)
+	n := s.matchLength(p.Key)
 	if s.counts[n]++; s.counts[n] == 1 {
-		s.arrange()
+		s.rebuildLengths()
 	}
 }
 
 // drop removes the entry of a key, if there is one. The caller holds both locks.
 func (s *store) drop(key string) {
-	p := s.pairs[key]
+	p := s.byKey[key]
 	if p == nil {
 		return
 	}
-	delete(s.pairs, key)
+	delete(s.byKey, key)
 	s.size -= p.size()
 	s.log.record(key)
 	if p.Until != 0 {
 		heap.Remove(&s.expiring, p.heapIndex)
 	}
-	n := s.lengthOf(key)
+	n := s.matchLength(key)
 	if s.counts[n]--; s.counts[n] == 0 {
 		delete(s.counts, n)
-		s.arrange()
+		s.rebuildLengths()
 	}
 }
 
-func (s *store) arrange() {
+func (s *store) rebuildLengths() {
 	s.lengths = s.lengths[:0]
 	for n := range s.counts {
 		s.lengths = append(s.lengths, n)
@@ -270,13 +270,13 @@ func (s *store) arrange() {
 
 // clear removes all entries. The caller holds both locks.
 func (s *store) clear() {
-	s.entries = entries{pairs: map[string]*stored{}, counts: map[int]int{}}
+	s.entries = entries{byKey: map[string]*storedEntry{}, counts: map[int]int{}}
 	s.log.invalidate()
 }
 
 // expireOldest removes the entry that expired first, and reports whether there was one. The caller holds writeMu.
 func (s *store) expireOldest() bool {
-	if len(s.expiring) == 0 || living(s.expiring[0]) != nil {
+	if len(s.expiring) == 0 || unexpired(s.expiring[0]) != nil {
 		return false
 	}
 	s.mu.Lock()
@@ -286,7 +286,7 @@ func (s *store) expireOldest() bool {
 }
 
 // expiryHeap orders entries by expiry time.
-type expiryHeap []*stored
+type expiryHeap []*storedEntry
 
 func (h expiryHeap) Len() int           { return len(h) }
 func (h expiryHeap) Less(i, j int) bool { return h[i].Until < h[j].Until }
@@ -297,7 +297,7 @@ func (h expiryHeap) Swap(i, j int) {
 }
 
 func (h *expiryHeap) Push(x any) {
-	p := x.(*stored)
+	p := x.(*storedEntry)
 	p.heapIndex = len(*h)
 	*h = append(*h, p)
 }

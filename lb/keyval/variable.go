@@ -5,15 +5,15 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Variable is that of a keyval.
+// Variable is the variable defined by a keyval directive.
 type Variable struct {
 	conf     *config.Keyval
-	conflict error // over its name; told by Compile
-	key      *variable.Text
+	conflict error // name conflict, reported by Compile
+	key      *variable.Template
 	store    *store
 }
 
-// NewVariable declares the variable of a keyval; Compile must follow before it is read. Where no pair is found it is empty.
+// NewVariable declares a keyval variable. Call Compile before it is read. Its value is empty if no entry matches.
 func NewVariable(t *variable.Table, conf *config.Keyval, zones Zones) *Variable {
 	v := &Variable{conf: conf, store: zones[conf.Zone].store}
 	v.conflict = t.AddBlock(conf.Name, func(s variable.Source) ([]byte, bool) {
@@ -25,7 +25,7 @@ func NewVariable(t *variable.Table, conf *config.Keyval, zones Zones) *Variable 
 	return v
 }
 
-// Compile resolves the text of the key.
+// Compile compiles the key expression.
 func (v *Variable) Compile(t *variable.Table) (err error) {
 	if v.conflict != nil {
 		return v.conf.Pos.Errorf("%v", v.conflict)

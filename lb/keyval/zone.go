@@ -15,70 +15,70 @@ import (
 // Zone is a keyval_zone of a configuration.
 type Zone struct {
 	Conf   *config.KeyvalZone
-	Shared bool // all nodes have the same pairs: a change is to be agreed on, and comes by Set.Adopt
+	Shared bool // replicated: changes are committed by the cluster and arrive through Set.ApplyCommitted
 	store  *store
 }
 
-// Change is one of the pairs of a zone.
+// Change is a modification of a zone's entries.
 type Change struct {
 	Op    Op
-	Pairs []Pair // of Clear: none; of Edit, Touch and Drop: one
+	Pairs []Pair // none for Clear; one for Edit, Touch and Drop
 	// IfMatch makes an Edit, Touch or Drop conditional: the entry's ETag must be one of these.
 	IfMatch []string
 }
 
-// Op is what a change does.
+// Op is the operation of a Change.
 type Op uint8
 
-// The changes that there are.
+// The operations.
 const (
-	Add   Op = iota // new pairs; several only to an empty zone
-	Edit            // another value for a key that is there
-	Drop            // removes a pair that is there
-	Clear           // removes all
+	Add   Op = iota // adds entries; several only to an empty zone
+	Edit            // sets the value of an existing key
+	Drop            // removes an existing entry
+	Clear           // removes all entries
 	Touch           // sets the expiry time of an existing entry and keeps its value
 )
 
-// Refusal says why a change is not made.
-type Refusal uint8
+// ChangeError is the reason why a change was rejected.
+type ChangeError uint8
 
-// The reasons.
+// The reasons for rejecting a change.
 const (
-	Exists Refusal = iota
-	Missing
-	Several
-	Full
-	BadKey
-	Outdated
-	Suspended
+	ErrExists ChangeError = iota
+	ErrNotFound
+	ErrMultipleKeys
+	ErrFull
+	ErrInvalidKey
+	ErrETagMismatch
+	ErrSuspended
 )
 
-// Error tells the reason in the words of the API.
-func (r Refusal) Error() string {
+// Error returns the message that the API reports.
+func (r ChangeError) Error() string {
 	return [...]string{
 		"key already exists", "key not found", "only one key can be added", "the zone is full", "invalid key",
 		"the entry does not match If-Match", "an upgrade is in progress; retry the request",
 	}[r]
 }
 
-// All returns the pairs, sorted by key.
+// All returns the entries, sorted by key.
 func (z *Zone) All() []Pair { return z.store.all() }
 
 // Usage returns the number of entries and the bytes of the zone that they occupy.
 func (z *Zone) Usage() (entries int, bytes int64) {
 	z.store.mu.RLock()
 	defer z.store.mu.RUnlock()
-	return len(z.store.pairs), z.store.size
+	return len(z.store.byKey), z.store.size
 }
 
-// Load puts pairs, those of the process before this one, in the place of all that there are. What nodes share is left alone.
-func (z *Zone) Load(pairs []Pair) {
+// Load replaces all entries with those of the old process. It does nothing for a replicated zone.
+func (z *Zone) Load(list []Pair) {
 	if !z.Shared {
-		z.store.set(pairs)
+		z.store.set(list)
 	}
 }
 
-// Get returns the pair of a key, which must be written as in the zone but for networks.
+// Get returns the entry with exactly this key. A network may be written in any form.
 func (z *Zone) Get(key string) (Pair, bool) {
 	key, err := z.store.canonical(key)
 	if err != nil {
@@ -87,18 +87,18 @@ func (z *Zone) Get(key string) (Pair, bool) {
 	return z.store.get(key)
 }
 
-// Lasting returns until when a pair stays that is set now, for a time or, if that is 0, for that of the zone.
-func (z *Zone) Lasting(life time.Duration) int64 {
-	if life == 0 {
-		life = z.Conf.Timeout
+// ExpiryAfter returns Pair.Until for an entry set now. A ttl of 0 selects the zone's timeout.
+func (z *Zone) ExpiryAfter(ttl time.Duration) int64 {
+	if ttl == 0 {
+		ttl = z.Conf.Timeout
 	}
-	if life == 0 {
+	if ttl == 0 {
 		return 0
 	}
-	return time.Now().Add(life).UnixMilli()
+	return time.Now().Add(ttl).UnixMilli()
 }
 
-// Check canonicalizes the keys of a change, and returns a Refusal if the local entries do not allow it.
+// Check canonicalizes the keys of a change, and returns a ChangeError if the local entries do not allow it.
 func (z *Zone) Check(c *Change) error {
 	z.store.writeMu.Lock()
 	defer z.store.writeMu.Unlock()
@@ -111,7 +111,7 @@ func (z *Zone) Apply(c Change) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	if s.suspended {
-		return Suspended
+		return ErrSuspended
 	}
 	if err := s.check(&c, z.Conf.Size); err != nil {
 		return err
@@ -123,7 +123,7 @@ func (z *Zone) Apply(c Change) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.change(&c)
+	s.apply(&c)
 	return nil
 }
 
@@ -131,33 +131,34 @@ func (z *Zone) writeError(err error) error {
 	return fmt.Errorf("cannot write state file %q (%s); the change was not applied", z.Conf.State, errno.Text(err))
 }
 
-// Fits canonicalizes the keys of pairs in place, and returns BadKey or Full if the zone could not hold them.
-func (z *Zone) Fits(pairs []Pair) error {
-	size, err := z.store.canonicalize(pairs)
+// Fits canonicalizes the keys of list in place, and returns ErrInvalidKey or ErrFull if the zone could not hold the
+// entries.
+func (z *Zone) Fits(list []Pair) error {
+	size, err := z.store.canonicalize(list)
 	if err == nil && size > z.Conf.Size {
-		return Full
+		return ErrFull
 	}
 	return err
 }
 
 // Replace atomically replaces all entries of a zone that is not shared. Like Apply, it writes the state file first.
-func (z *Zone) Replace(pairs []Pair) error {
-	pairs = slices.Clone(pairs)
-	if err := z.Fits(pairs); err != nil {
+func (z *Zone) Replace(list []Pair) error {
+	list = slices.Clone(list)
+	if err := z.Fits(list); err != nil {
 		return err
 	}
 	s := z.store
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	if s.suspended {
-		return Suspended
+		return ErrSuspended
 	}
 	if z.Conf.State != "" {
-		if err := s.file.rewrite(z.Conf.State, pairs); err != nil {
+		if err := s.file.rewrite(z.Conf.State, list); err != nil {
 			return z.writeError(err)
 		}
 	}
-	s.swap(pairs)
+	s.swap(list)
 	return nil
 }
 
@@ -187,14 +188,14 @@ func (z *Zone) Resume() error {
 // expireBatch is how many expired entries a change removes if it does not need their space.
 const expireBatch = 16
 
-// canonicalize rewrites the keys of pairs and returns their size. Invalid and duplicate keys are refused.
-func (s *store) canonicalize(pairs []Pair) (size int64, err error) {
+// canonicalize rewrites the keys of list and returns the entries' size. It rejects invalid and duplicate keys.
+func (s *store) canonicalize(list []Pair) (size int64, err error) {
 	seen := map[string]bool{}
-	for i := range pairs {
-		p := &pairs[i]
+	for i := range list {
+		p := &list[i]
 		key, err := s.canonical(p.Key)
 		if err != nil || seen[key] {
-			return 0, BadKey
+			return 0, ErrInvalidKey
 		}
 		p.Key, seen[key] = key, true
 		size += p.size()
@@ -202,7 +203,7 @@ func (s *store) canonicalize(pairs []Pair) (size int64, err error) {
 	return size, nil
 }
 
-// check completes a change, and returns why it cannot be made. The caller holds writeMu.
+// check normalizes and validates a change. The caller holds writeMu.
 func (s *store) check(c *Change, capacity int64) error {
 	added, err := s.canonicalize(c.Pairs)
 	if err != nil {
@@ -216,14 +217,14 @@ func (s *store) check(c *Change, capacity int64) error {
 	need := s.size
 	for i := range c.Pairs {
 		p := &c.Pairs[i]
-		switch old := living(s.pairs[p.Key]); {
+		switch old := unexpired(s.byKey[p.Key]); {
 		case c.Op == Add && old != nil:
-			return Exists
+			return ErrExists
 		case c.Op == Add:
 		case old == nil:
-			return Missing
+			return ErrNotFound
 		case len(c.IfMatch) > 0 && !slices.Contains(c.IfMatch, old.ETag()):
-			return Outdated
+			return ErrETagMismatch
 		case c.Op == Touch:
 			p.Value = old.Value
 		default:
@@ -232,16 +233,16 @@ func (s *store) check(c *Change, capacity int64) error {
 		need += p.size()
 	}
 	switch {
-	case c.Op == Add && len(c.Pairs) > 1 && len(s.pairs) > 0:
-		return Several
+	case c.Op == Add && len(c.Pairs) > 1 && len(s.byKey) > 0:
+		return ErrMultipleKeys
 	case (c.Op == Add || c.Op == Edit) && need > capacity:
-		return Full
+		return ErrFull
 	}
 	return nil
 }
 
-// change applies a checked change in memory. The caller holds both locks.
-func (s *store) change(c *Change) {
+// apply applies a checked change in memory. The caller holds both locks.
+func (s *store) apply(c *Change) {
 	if c.Op == Clear {
 		s.clear()
 	}

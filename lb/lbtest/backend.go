@@ -13,43 +13,42 @@ import (
 	"time"
 )
 
-// Backend is an upstream server that answers as a test says. It is safe for
-// concurrent use.
+// Backend is an upstream server whose responses a test scripts. It is safe for concurrent use.
 type Backend struct {
-	ln     net.Listener
-	answer func(*Call)
+	ln      net.Listener
+	handler func(*Call)
 
-	mu    sync.Mutex
-	calls []string
-	conns map[net.Conn]struct{}
-	total int // connections so far
-	done  bool
+	mu      sync.Mutex
+	calls   []string
+	conns   map[net.Conn]struct{}
+	total   int // connections accepted so far
+	stopped bool
 }
 
-// Call is one request that reached a backend.
+// Call is one request received by a backend.
 type Call struct {
-	Conn    net.Conn
-	Number  int    // of the request on its connection, from 1
-	Method  string // of the request line
-	Target  string
-	Head    string // request line and fields, each with a line feed
-	Body    string
-	hang    bool
-	backend *Backend
-	r       *bufio.Reader
+	Conn      net.Conn
+	Number    int    // position on its connection, from 1
+	Method    string // from the request line
+	Target    string
+	RawHeader string // request line and headers, each ending in LF
+	Body      string
+	hang      bool
+	backend   *Backend
+	r         *bufio.Reader
 }
 
-// Field returns the values of a field of the request, joined by "|".
-func (c *Call) Field(name string) string {
-	r := Reply{Fields: strings.Split(c.Head, "\n")[1:]}
-	return r.Field(name)
+// Header returns the values of a request header, joined by "|".
+func (c *Call) Header(name string) string {
+	r := Response{Headers: strings.Split(c.RawHeader, "\n")[1:]}
+	return r.Header(name)
 }
 
-// Send writes bytes as they are; a balancer that has gone is no error.
+// Send writes raw bytes and ignores errors, since the balancer may have disconnected.
 func (c *Call) Send(text string) { _, _ = io.WriteString(c.Conn, text) }
 
-// Answer sends a whole reply with fields, "Name: value" each.
-func (c *Call) Answer(status int, body string, fields ...string) {
+// Respond sends a complete response. Each of fields is a header, "Name: value".
+func (c *Call) Respond(status int, body string, fields ...string) {
 	var s strings.Builder
 	fmt.Fprintf(&s, "HTTP/1.1 %d Told\r\nContent-Length: %d\r\n", status, len(body))
 	for _, f := range fields {
@@ -62,58 +61,57 @@ func (c *Call) Answer(status int, body string, fields ...string) {
 	c.Send(s.String())
 }
 
-// Reset breaks the connection off.
+// Reset aborts the connection with a TCP RST.
 func (c *Call) Reset() {
 	if tcp, ok := c.Conn.(*net.TCPConn); ok {
-		_ = tcp.SetLinger(0) // else it only ends in order
+		_ = tcp.SetLinger(0) // on error it closes with a FIN instead
 	}
-	_ = c.Conn.Close() // what was sent is all that there is
+	_ = c.Conn.Close() // nothing more to send
 }
 
-// Close ends the connection.
+// Close closes the connection.
 func (c *Call) Close() { _ = c.Conn.Close() }
 
-// Hang waits until the balancer ends the connection, at most for Patience.
+// Hang blocks until the balancer closes the connection, for at most Timeout.
 func (c *Call) Hang() {
 	c.hang = true
-	_ = c.Conn.SetReadDeadline(time.Now().Add(Patience)) // fails on a closed connection, which is the end
+	_ = c.Conn.SetReadDeadline(time.Now().Add(Timeout)) // fails only if already closed
 	_, _ = io.Copy(io.Discard, c.r)
 	c.Close()
 }
 
-// Echo sends back whatever comes, until the end.
+// Echo sends back everything it receives until EOF.
 func (c *Call) Echo() {
 	_, _ = io.Copy(c.Conn, c.r)
 	c.Close()
 }
 
-// StartBackend listens on a free port. answer is called for every request,
-// whose body has been read; a connection goes on with the next request after
-// it, unless it was closed.
-func StartBackend(tb testing.TB, answer func(*Call)) *Backend {
+// StartBackend listens on a free port and calls handler for each request after reading its body. The connection is then
+// reused unless handler closed it.
+func StartBackend(tb testing.TB, handler func(*Call)) *Backend {
 	tb.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return serveBackend(tb, ln, answer)
+	return serveBackend(tb, ln, handler)
 }
 
-// StartUnixBackend listens on a unix socket.
-func StartUnixBackend(tb testing.TB, path string, answer func(*Call)) *Backend {
+// StartUnixBackend is like StartBackend but listens on a Unix socket.
+func StartUnixBackend(tb testing.TB, path string, handler func(*Call)) *Backend {
 	tb.Helper()
 	ln, err := net.Listen("unix", path)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return serveBackend(tb, ln, answer)
+	return serveBackend(tb, ln, handler)
 }
 
-// Mirror answers every request with its own head and body.
-func Mirror(c *Call) { c.Answer(200, c.Head+"\n"+c.Body) }
+// EchoRequest is a handler that responds with the request's headers and body.
+func EchoRequest(c *Call) { c.Respond(200, c.RawHeader+"\n"+c.Body) }
 
-func serveBackend(tb testing.TB, ln net.Listener, answer func(*Call)) *Backend {
-	b := &Backend{ln: ln, answer: answer, conns: map[net.Conn]struct{}{}}
+func serveBackend(tb testing.TB, ln net.Listener, handler func(*Call)) *Backend {
+	b := &Backend{ln: ln, handler: handler, conns: map[net.Conn]struct{}{}}
 	var all sync.WaitGroup
 	all.Go(func() {
 		for {
@@ -121,7 +119,7 @@ func serveBackend(tb testing.TB, ln net.Listener, answer func(*Call)) *Backend {
 			if err != nil {
 				return
 			}
-			if b.enter(conn) {
+			if b.trackConn(conn) {
 				all.Go(func() { b.serve(conn) })
 			}
 		}
@@ -133,10 +131,10 @@ func serveBackend(tb testing.TB, ln net.Listener, answer func(*Call)) *Backend {
 	return b
 }
 
-func (b *Backend) enter(conn net.Conn) bool {
+func (b *Backend) trackConn(conn net.Conn) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.done {
+	if b.stopped {
 		conn.Close()
 		return false
 	}
@@ -145,28 +143,28 @@ func (b *Backend) enter(conn net.Conn) bool {
 	return true
 }
 
-// Stop ends all connections and takes no new ones.
+// Stop closes the listener and all connections.
 func (b *Backend) Stop() {
 	b.ln.Close()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.done = true
+	b.stopped = true
 	for conn := range b.conns {
 		conn.Close()
 	}
 }
 
-// Addr returns the address as proxy_pass and server take it.
+// Addr returns the address for use in proxy_pass or server.
 func (b *Backend) Addr() string { return b.ln.Addr().String() }
 
-// Calls returns the request lines that have arrived, in order.
+// Calls returns the request lines received so far, in order.
 func (b *Backend) Calls() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return append([]string(nil), b.calls...)
 }
 
-// Conns returns how many connections were made so far.
+// Conns returns the number of connections accepted so far.
 func (b *Backend) Conns() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -192,11 +190,11 @@ func (b *Backend) serve(conn net.Conn) {
 		if !c.read() || c.hang {
 			return
 		}
-		b.answer(c)
+		b.handler(c)
 	}
 }
 
-// read reads one request; false at the end of the connection.
+// read reads one request. It returns false when the connection has closed.
 func (c *Call) read() bool {
 	for {
 		line, err := c.r.ReadString('\n')
@@ -207,9 +205,9 @@ func (c *Call) read() bool {
 		if line == "" {
 			break
 		}
-		c.Head += line + "\n"
+		c.RawHeader += line + "\n"
 	}
-	line, _, _ := strings.Cut(c.Head, "\n")
+	line, _, _ := strings.Cut(c.RawHeader, "\n")
 	c.backend.mu.Lock()
 	c.backend.calls = append(c.backend.calls, line)
 	c.backend.mu.Unlock()
@@ -221,12 +219,12 @@ func (c *Call) read() bool {
 func (c *Call) readBody() bool {
 	var body []byte
 	var err error
-	if length := c.Field("Content-Length"); length != "" {
+	if length := c.Header("Content-Length"); length != "" {
 		var n int64
 		if n, err = strconv.ParseInt(length, 10, 64); err == nil {
 			body, err = io.ReadAll(io.LimitReader(c.r, n))
 		}
-	} else if strings.EqualFold(c.Field("Transfer-Encoding"), "chunked") {
+	} else if strings.EqualFold(c.Header("Transfer-Encoding"), "chunked") {
 		if body, err = io.ReadAll(httputil.NewChunkedReader(c.r)); err == nil {
 			_, err = c.r.ReadString('\n') // trailers are not expected
 		}

@@ -16,24 +16,23 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// Patience is how long the package waits for what a test expects to happen.
-const Patience = 30 * time.Second
+// Timeout is how long the package waits for an expected event.
+const Timeout = 30 * time.Second
 
-// Balancer is a running balancer. Its methods are for one goroutine at a
-// time, but for Addr and Dial.
+// Balancer is a running balancer. Only Addr and Dial are safe for concurrent use.
 type Balancer struct {
 	*lb.Balancer
-	Dir    string // prefix of relative names in the configuration
-	Errors *Log   // the error log, from level info on
-	Access *Log   // logs/access.log, where access_log is not written otherwise
+	Dir    string // prefix for relative paths in the configuration
+	Errors *Log   // the error log, at level info
+	Access *Log   // the default access log
 
 	tb    testing.TB
 	logs  *errorlog.Set
-	ports map[netip.AddrPort]netip.AddrPort // as written → as bound
+	ports map[netip.AddrPort]netip.AddrPort // configured → bound
 }
 
-// Start serves a configuration until the test ends. The text is that of a
-// whole file; relative names in it lie in Dir, a new one or that of New.
+// Start serves a configuration until the test ends. conf is the text of a whole file; relative paths in it refer to
+// Dir.
 func Start(tb testing.TB, conf string) *Balancer {
 	tb.Helper()
 	b := New(tb)
@@ -43,8 +42,8 @@ func Start(tb testing.TB, conf string) *Balancer {
 	return b
 }
 
-// New returns a balancer that serves nothing until Reload, for tests that
-// first put files into Dir or need other options.
+// New returns a balancer that serves nothing until Reload, for tests that first write files to Dir or need other
+// options.
 func New(tb testing.TB, options ...func(*lb.Options)) *Balancer {
 	tb.Helper()
 	b := &Balancer{tb: tb, Dir: tb.TempDir(), Errors: &Log{}, ports: map[netip.AddrPort]netip.AddrPort{}}
@@ -62,8 +61,8 @@ func New(tb testing.TB, options ...func(*lb.Options)) *Balancer {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	if _, ok := tb.(*testing.T); ok { // a benchmark would measure it
-		b.OverwriteUnkept()
+	if _, ok := tb.(*testing.T); ok { // it would distort a benchmark
+		b.EnableArenaPoisoning()
 	}
 	tb.Cleanup(func() {
 		if err := b.Close(); err != nil {
@@ -76,7 +75,7 @@ func New(tb testing.TB, options ...func(*lb.Options)) *Balancer {
 	return b
 }
 
-// Write puts a file into Dir and returns its path.
+// Write creates a file in Dir and returns its path.
 func (b *Balancer) Write(name, text string) string {
 	b.tb.Helper()
 	path := filepath.Join(b.Dir, name)
@@ -87,7 +86,7 @@ func (b *Balancer) Write(name, text string) string {
 	return path
 }
 
-// Load reads a configuration and puts the ports of this run into it.
+// Load parses a configuration and replaces its listen ports with free ones.
 func (b *Balancer) Load(conf string) (*config.Config, error) {
 	b.tb.Helper()
 	cfg, err := config.Load(config.Options{
@@ -109,15 +108,15 @@ func (b *Balancer) Load(conf string) (*config.Config, error) {
 			if !l.Addr.IsValid() {
 				continue
 			}
-			l.Addr = b.port(l.Addr)
+			l.Addr = b.mapAddr(l.Addr)
 			l.Port = l.Addr.Port()
 		}
 	}
 	return cfg, nil
 }
 
-// Reload makes a configuration the one that serves. The channel is closed when
-// the last request of the one before has ended.
+// Reload activates a configuration. The returned channel is closed when the last request of the previous one has
+// finished.
 func (b *Balancer) Reload(conf string) (retired <-chan struct{}, err error) {
 	b.tb.Helper()
 	cfg, err := b.Load(conf)
@@ -131,72 +130,71 @@ func (b *Balancer) Reload(conf string) (retired <-chan struct{}, err error) {
 	return p.Start(), nil
 }
 
-// port returns the port that stands for a written one.
-func (b *Balancer) port(written netip.AddrPort) netip.AddrPort {
+// mapAddr returns the real address for a configured one.
+func (b *Balancer) mapAddr(configured netip.AddrPort) netip.AddrPort {
 	b.tb.Helper()
-	if real, ok := b.ports[written]; ok {
+	if real, ok := b.ports[configured]; ok {
 		return real
 	}
 	port := uint16(0)
-	for other, real := range b.ports { // 8080 is the same port on every address
-		if other.Port() == written.Port() {
+	for other, real := range b.ports { // a port maps to the same port on every IP address
+		if other.Port() == configured.Port() {
 			port = real.Port()
 		}
 	}
 	if port == 0 {
 		port = loopback.Free(b.tb).Port()
 	}
-	real := netip.AddrPortFrom(written.Addr(), port)
-	b.ports[written] = real
+	real := netip.AddrPortFrom(configured.Addr(), port)
+	b.ports[configured] = real
 	return real
 }
 
-// Addr returns the address that stands for one written in the configuration.
-func (b *Balancer) Addr(written string) string {
+// Addr returns the real address for one in the configuration.
+func (b *Balancer) Addr(configured string) string {
 	b.tb.Helper()
-	real, ok := b.ports[netip.MustParseAddrPort(written)]
+	real, ok := b.ports[netip.MustParseAddrPort(configured)]
 	if !ok {
-		b.tb.Fatalf("nothing listens on %s", written)
+		b.tb.Fatalf("nothing listens on %s", configured)
 	}
 	return real.String()
 }
 
-// Dial connects to an address of the configuration, "127.0.0.1:8080", or to a
-// unix socket, "unix:PATH".
-func (b *Balancer) Dial(written string) *Client {
+// Dial connects to a configured address, "127.0.0.1:8080" or "unix:PATH".
+func (b *Balancer) Dial(configured string) *Client {
 	b.tb.Helper()
-	network, addr := "unix", written
-	if len(written) < 5 || written[:5] != "unix:" {
-		network, addr = "tcp", b.Addr(written)
+	network, addr := "unix", configured
+	if len(configured) < 5 || configured[:5] != "unix:" {
+		network, addr = "tcp", b.Addr(configured)
 	} else {
-		addr = written[5:]
+		addr = configured[5:]
 	}
-	conn, err := net.DialTimeout(network, addr, Patience)
+	conn, err := net.DialTimeout(network, addr, Timeout)
 	if err != nil {
 		b.tb.Fatal(err)
 	}
 	return NewClient(b.tb, conn)
 }
 
-// Get asks for a path on a connection of its own and returns the reply.
-func (b *Balancer) Get(written, path string) *Reply {
+// Get requests a path on a new connection and returns the response.
+func (b *Balancer) Get(configured, path string) *Response {
 	b.tb.Helper()
-	c := b.Dial(written)
+	c := b.Dial(configured)
 	c.Send("GET " + path + " HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
-	return c.Reply()
+	return c.ReadResponse()
 }
 
-// Drained drains the balancer and fails the test where that takes too long.
-func (b *Balancer) Drained() {
+// MustDrain drains the balancer and fails the test on timeout.
+func (b *Balancer) MustDrain() {
 	b.tb.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	defer cancel()
 	if err := b.Drain(ctx); err != nil {
 		b.tb.Fatal("drain:", err)
 	}
 }
 
-// AddrPort reads an address, as Backend.Addr gives it.
+// AddrPort parses an address returned by Backend.Addr.
 func (b *Balancer) AddrPort(addr string) netip.AddrPort {
 	b.tb.Helper()
 	ap, err := netip.ParseAddrPort(addr)

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// Client is a connection to a balancer on which a test writes raw bytes and
-// reads replies. Whatever takes longer than Patience fails the test.
+// Client is a connection to a balancer on which a test writes raw bytes and reads responses. An operation that exceeds
+// Timeout fails the test.
 type Client struct {
 	net.Conn
 	tb testing.TB
@@ -28,50 +28,49 @@ func NewClient(tb testing.TB, conn net.Conn) *Client {
 	return &Client{Conn: conn, tb: tb, r: bufio.NewReader(conn)}
 }
 
-// TLS shakes hands and returns the client inside of TLS.
+// TLS performs a handshake and returns a client for the encrypted connection.
 func (c *Client) TLS(cfg *tls.Config) (*Client, error) {
 	conn := tls.Client(c.Conn, cfg)
-	conn.SetDeadline(time.Now().Add(Patience))
+	conn.SetDeadline(time.Now().Add(Timeout))
 	if err := conn.Handshake(); err != nil {
 		return nil, err
 	}
 	return NewClient(c.tb, conn), nil
 }
 
-// Send writes bytes as they are.
+// Send writes raw bytes.
 func (c *Client) Send(text string) {
 	c.tb.Helper()
-	c.SetWriteDeadline(time.Now().Add(Patience))
+	c.SetWriteDeadline(time.Now().Add(Timeout))
 	if _, err := io.WriteString(c, text); err != nil {
 		c.tb.Fatal("send:", err)
 	}
 }
 
-// Ask sends a request line and fields, separated by line feeds, and returns
-// the reply.
-func (c *Client) Ask(lines string) *Reply {
+// Do sends a request line and headers, separated by LF, and returns the response.
+func (c *Client) Do(lines string) *Response {
 	c.tb.Helper()
 	c.Send(strings.ReplaceAll(strings.TrimSpace(lines), "\n", "\r\n") + "\r\n\r\n")
 	if strings.HasPrefix(lines, "HEAD ") {
-		return c.HeadReply()
+		return c.ReadHEADResponse()
 	}
-	return c.Reply()
+	return c.ReadResponse()
 }
 
-// Reply is one reply as it came.
-type Reply struct {
-	Line   string   // the status line
-	Status int      // from it; 0: the connection ended before it was there
-	Fields []string // "Name: value", in order, trailers behind the others
-	Body   string   // without chunk framing
-	Broken bool     // the connection ended before the body was complete
-	Closed bool     // the body's end was the connection's
+// Response is one response as received.
+type Response struct {
+	Line           string   // the status line
+	Status         int      // 0 if the connection closed before the status line
+	Headers        []string // "Name: value" in order, followed by trailers
+	Body           string   // without chunk framing
+	Truncated      bool     // the connection closed before the body was complete
+	CloseDelimited bool     // the body ended with the connection
 }
 
-// Field returns the values of a field, joined by "|".
-func (r *Reply) Field(name string) string {
+// Header returns the values of a header, joined by "|".
+func (r *Response) Header(name string) string {
 	var values []string
-	for _, f := range r.Fields {
+	for _, f := range r.Headers {
 		if n, v, _ := strings.Cut(f, ":"); strings.EqualFold(n, name) {
 			values = append(values, strings.TrimSpace(v))
 		}
@@ -79,90 +78,90 @@ func (r *Reply) Field(name string) string {
 	return strings.Join(values, "|")
 }
 
-// String returns the reply in one line for messages.
-func (r *Reply) String() string {
-	return strings.Join(append([]string{r.Line}, r.Fields...), "\n") + "\n\n" + r.Body
+// String formats the response for test messages.
+func (r *Response) String() string {
+	return strings.Join(append([]string{r.Line}, r.Headers...), "\n") + "\n\n" + r.Body
 }
 
-// Reply reads one reply to a request other than HEAD.
-func (c *Client) Reply() *Reply {
+// ReadResponse reads the response to a request other than HEAD.
+func (c *Client) ReadResponse() *Response {
 	c.tb.Helper()
 	return c.read(false)
 }
 
-// HeadReply reads one reply to HEAD.
-func (c *Client) HeadReply() *Reply {
+// ReadHEADResponse reads the response to a HEAD request.
+func (c *Client) ReadHEADResponse() *Response {
 	c.tb.Helper()
 	return c.read(true)
 }
 
-func (c *Client) read(head bool) *Reply {
+func (c *Client) read(head bool) *Response {
 	c.tb.Helper()
-	c.SetReadDeadline(time.Now().Add(Patience))
-	r := &Reply{}
+	c.SetReadDeadline(time.Now().Add(Timeout))
+	r := &Response{}
 	var ok bool
-	if r.Line, ok = c.line(); !ok {
+	if r.Line, ok = c.readLine(); !ok {
 		return r
 	}
 	if _, code, found := strings.Cut(r.Line, " "); found {
 		r.Status, _ = strconv.Atoi(code[:min(3, len(code))]) // a status line without one has status 0
 	}
-	if !c.fields(r) {
-		r.Broken = true
+	if !c.readHeaders(r) {
+		r.Truncated = true
 		return r
 	}
 	if head || r.Status == 204 || r.Status == 304 || r.Status < 200 {
 		return r
 	}
-	c.body(r)
+	c.readBody(r)
 	return r
 }
 
-// fields reads field lines up to an empty one.
-func (c *Client) fields(r *Reply) bool {
+// readHeaders reads header lines up to an empty line.
+func (c *Client) readHeaders(r *Response) bool {
 	c.tb.Helper()
 	for {
-		line, ok := c.line()
+		line, ok := c.readLine()
 		if !ok {
 			return false
 		}
 		if line == "" {
 			return true
 		}
-		r.Fields = append(r.Fields, line)
+		r.Headers = append(r.Headers, line)
 	}
 }
 
-func (c *Client) body(r *Reply) {
+func (c *Client) readBody(r *Response) {
 	c.tb.Helper()
-	switch length := r.Field("Content-Length"); {
-	case strings.EqualFold(r.Field("Transfer-Encoding"), "chunked"):
+	switch length := r.Header("Content-Length"); {
+	case strings.EqualFold(r.Header("Transfer-Encoding"), "chunked"):
 		body, err := io.ReadAll(httputil.NewChunkedReader(c.r))
-		r.Body, r.Broken = string(body), c.failed(err) || !c.fields(r)
+		r.Body, r.Truncated = string(body), c.connEnded(err) || !c.readHeaders(r)
 	case length != "":
 		n, err := strconv.ParseInt(length, 10, 64)
 		if err != nil {
 			c.tb.Fatalf("Content-Length: %v", err)
 		}
 		body, err := io.ReadAll(io.LimitReader(c.r, n))
-		r.Body, r.Broken = string(body), c.failed(err) || int64(len(body)) < n
+		r.Body, r.Truncated = string(body), c.connEnded(err) || int64(len(body)) < n
 	default:
-		r.Body, r.Closed = c.Rest(), true
+		r.Body, r.CloseDelimited = c.ReadAll(), true
 	}
 }
 
-// line reads a line without its end; false at the end of the connection.
-func (c *Client) line() (string, bool) {
+// readLine reads a line and strips its ending. It returns false when the connection has closed.
+func (c *Client) readLine() (string, bool) {
 	c.tb.Helper()
 	line, err := c.r.ReadString('\n')
-	if c.failed(err) {
+	if c.connEnded(err) {
 		return line, false
 	}
 	return strings.TrimRight(line, "\r\n"), true
 }
 
-// failed tells whether the connection has ended; a timeout ends the test.
-func (c *Client) failed(err error) bool {
+// connEnded reports whether err means that the connection has closed. A timeout fails the test.
+func (c *Client) connEnded(err error) bool {
 	c.tb.Helper()
 	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
 		c.tb.Fatal("no bytes came in time")
@@ -170,22 +169,22 @@ func (c *Client) failed(err error) bool {
 	return err != nil
 }
 
-// Rest reads everything up to the end of the connection.
-func (c *Client) Rest() string {
+// ReadAll reads until the connection closes.
+func (c *Client) ReadAll() string {
 	c.tb.Helper()
-	c.SetReadDeadline(time.Now().Add(Patience))
+	c.SetReadDeadline(time.Now().Add(Timeout))
 	p, err := io.ReadAll(c.r)
-	c.failed(err)
+	c.connEnded(err)
 	return string(p)
 }
 
-// Read reads what was not consumed by Reply yet.
+// Read reads bytes that ReadResponse has not consumed.
 func (c *Client) Read(p []byte) (int, error) { return c.r.Read(p) }
 
-// Expect reads exactly these bytes.
+// Expect fails the test unless the next bytes equal want.
 func (c *Client) Expect(want string) {
 	c.tb.Helper()
-	c.SetReadDeadline(time.Now().Add(Patience))
+	c.SetReadDeadline(time.Now().Add(Timeout))
 	got := make([]byte, len(want))
 	n, err := io.ReadFull(c.r, got)
 	if err != nil || string(got) != want {
@@ -193,13 +192,13 @@ func (c *Client) Expect(want string) {
 	}
 }
 
-// Ended waits for the balancer to end the connection and tells whether it did
-// so in order, without a reset. Bytes that come before fail the test.
-func (c *Client) Ended() (orderly bool) {
+// AwaitClose waits for the balancer to close the connection and reports whether it did so without a reset. Any data
+// received fails the test.
+func (c *Client) AwaitClose() (orderly bool) {
 	c.tb.Helper()
-	c.SetReadDeadline(time.Now().Add(Patience))
+	c.SetReadDeadline(time.Now().Add(Timeout))
 	p, err := io.ReadAll(c.r)
-	c.failed(err)
+	c.connEnded(err)
 	if len(p) > 0 {
 		c.tb.Fatalf("bytes before the end: %q", p)
 	}

@@ -1,8 +1,6 @@
-// Package lbtest runs one balancer inside a test: Start takes the text of a
-// configuration, Backend is an upstream server that the test scripts, and
-// Client speaks to the balancer byte by byte.
+// Package lbtest runs a balancer inside a test. Start takes the text of a configuration, Backend is a scripted upstream
+// server, and Client sends raw bytes to the balancer.
 //
-// Addresses in `listen` are written as usual, 127.0.0.1:8080 say; each stands
-// for a free port of this machine, which Addr tells. Nothing in the package
-// sleeps: what has to be waited for is waited for with a deadline.
+// Write `listen` addresses as usual, such as 127.0.0.1:8080; each is mapped to a free local port, which Addr returns.
+// The package uses no fixed sleeps: every wait is for a condition, with a deadline.
 package lbtest

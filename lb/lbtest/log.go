@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// Log is what a balancer has logged. It is safe for concurrent use.
+// Log gives access to a balancer's log output. It is safe for concurrent use.
 type Log struct {
-	path string // of the file; empty: it is in text
+	path string // if empty, the log is in text
 
 	mu   sync.Mutex
 	text strings.Builder
@@ -44,7 +44,7 @@ func (l *Log) Lines() []string {
 	return strings.FieldsFunc(l.String(), func(r rune) bool { return r == '\n' })
 }
 
-// Await waits until something was logged.
+// Await waits until the log contains part.
 func (l *Log) Await(tb testing.TB, part string) {
 	tb.Helper()
 	Await(tb, func() bool { return strings.Contains(l.String(), part) }, func() string {
@@ -59,18 +59,17 @@ func (l *Log) AwaitLines(tb testing.TB, n int) []string {
 	return l.Lines()
 }
 
-// Await waits until done, and fails the test with what state tells when
-// Patience is over.
+// Await polls until done returns true. After Timeout it fails the test with the result of state.
 func Await(tb testing.TB, done func() bool, state func() string) {
 	tb.Helper()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(Patience); !done(); <-tick.C {
+	for end := time.Now().Add(Timeout); !done(); <-tick.C {
 		if time.Now().After(end) {
 			tb.Fatal("waited in vain: " + state())
 		}
 	}
 }
 
-// FileLog returns the log that is written into a file.
+// FileLog returns a Log that reads the file at path.
 func FileLog(path string) *Log { return &Log{path: path} }

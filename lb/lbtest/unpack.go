@@ -9,26 +9,26 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Unpack returns the text of a reply as it was before Content-Encoding.
-func (r *Reply) Unpack() (string, error) {
-	var unpacked io.Reader = strings.NewReader(r.Body)
+// Decompress returns the body with its Content-Encoding removed.
+func (r *Response) Decompress() (string, error) {
+	var decoded io.Reader = strings.NewReader(r.Body)
 	var err error
-	switch r.Field("Content-Encoding") {
+	switch r.Header("Content-Encoding") {
 	case "gzip":
-		unpacked, err = gzip.NewReader(unpacked)
+		decoded, err = gzip.NewReader(decoded)
 	case "br":
-		unpacked = brotli.NewReader(unpacked)
+		decoded = brotli.NewReader(decoded)
 	case "zstd":
 		var z *zstd.Decoder
-		z, err = zstd.NewReader(unpacked, zstd.WithDecoderMaxWindow(8<<20)) // as much as browsers take
+		z, err = zstd.NewReader(decoded, zstd.WithDecoderMaxWindow(8<<20)) // the limit in browsers
 		if err == nil {
 			defer z.Close()
-			unpacked = z
+			decoded = z
 		}
 	}
 	if err != nil {
 		return "", err
 	}
-	text, err := io.ReadAll(unpacked)
+	text, err := io.ReadAll(decoded)
 	return string(text), err
 }

@@ -1,6 +1,5 @@
-// Package limit keeps clients from asking too often (`limit_req`) and from having
-// too many requests in work at a time (`limit_conn`). What is counted lies in the
-// zones of package zone; this one knows requests.
+// Package limit implements rate limiting (`limit_req`) and concurrency limiting (`limit_conn`). The counters live in
+// package zone; this package applies them to requests.
 package limit
 
 import (
@@ -14,20 +13,20 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// refusal is what becomes of requests beyond a limit.
-type refusal struct {
+// rejectPolicy says how requests over a limit are handled.
+type rejectPolicy struct {
 	status int
 	dryRun bool
 	level  errorlog.Level
 }
 
-func newRefusal(conf *config.LimitRefusal) refusal {
-	level, _ := errorlog.ParseLevel(cmp.Or(conf.LogLevel, "error")) // config has checked it
-	return refusal{cmp.Or(conf.Status, http.StatusServiceUnavailable), conf.DryRun, level}
+func newRejectPolicy(conf *config.LimitRejection) rejectPolicy {
+	level, _ := errorlog.ParseLevel(cmp.Or(conf.LogLevel, "error")) // validated by config
+	return rejectPolicy{cmp.Or(conf.Status, http.StatusServiceUnavailable), conf.DryRun, level}
 }
 
-// outcome is o, or what it is called where limits are only tried out.
-func (f *refusal) outcome(o zone.Outcome) zone.Outcome {
+// outcome returns o, or its dry-run equivalent in dry-run mode.
+func (f *rejectPolicy) outcome(o zone.Outcome) zone.Outcome {
 	switch {
 	case !f.dryRun:
 		return o
@@ -37,33 +36,33 @@ func (f *refusal) outcome(o zone.Outcome) zone.Outcome {
 	return zone.RejectedDryRun
 }
 
-// trial is what the log says then.
-func (f *refusal) trial() string {
+// dryRunSuffix returns the text that marks a dry run in log messages.
+func (f *rejectPolicy) dryRunSuffix() string {
 	if f.dryRun {
 		return ", dry run"
 	}
 	return ""
 }
 
-// key is what a zone counts by.
-type key struct {
-	text *variable.Text
-	most int // bytes that it may have
+// keyExpr is a zone's compiled key expression.
+type keyExpr struct {
+	text   *variable.Template
+	maxLen int // in bytes
 }
 
-func newKey(zone *config.LimitZone, table *variable.Table, most int) (key, error) {
+func newKeyExpr(zone *config.LimitZone, table *variable.Table, maxLen int) (keyExpr, error) {
 	text, err := variable.CompileConfig(table, zone.Key)
-	return key{text, most}, err
+	return keyExpr{text, maxLen}, err
 }
 
-// of returns the key of a request; ok is false for one that is not counted.
-func (k *key) of(r *request.Request) (z zone.Key, ok bool) {
+// eval returns a request's key. ok is false if the request is not counted.
+func (k *keyExpr) eval(r *request.Request) (z zone.Key, ok bool) {
 	value := k.text.Value(r)
 	switch {
 	case len(value) == 0:
 		return z, false
-	case len(value) > k.most:
-		r.Logf(errorlog.Error, "the value of the \"%s\" key is more than %d bytes: \"%s\"", k.text, k.most, value)
+	case len(value) > k.maxLen:
+		r.Logf(errorlog.Error, "the value of the \"%s\" key is more than %d bytes: \"%s\"", k.text, k.maxLen, value)
 		return z, false
 	}
 	return zone.KeyOf(value), true

@@ -12,76 +12,76 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Requests is the handler of the limit_req lines of a location.
+// Requests is the handler for a location's limit_req directives.
 type Requests struct {
-	limits []rate
-	refusal
+	limits []rateLimit
+	rejectPolicy
 	delayLevel errorlog.Level
 }
 
-// rate is one limit_req. Requests are counted in thousandths.
-type rate struct {
+// rateLimit is one limit_req directive. Amounts are in thousandths of a request.
+type rateLimit struct {
 	*zone.Requests
-	zone                     *Zone
-	name                     string
-	key                      key
-	perSecond, burst, prompt int64 // prompt: of the burst, what does not wait
+	zone                      *Zone
+	name                      string
+	key                       keyExpr
+	perSecond, burst, noDelay int64 // noDelay is the part of burst that is not delayed
 }
 
-// NewRequests compiles the limit_req lines of a location.
+// NewRequests compiles a location's limit_req directives.
 func NewRequests(conf *config.LimitSettings, table *variable.Table, zones Zones) (*Requests, error) {
-	h := &Requests{refusal: newRefusal(&conf.LimitReqs)}
+	h := &Requests{rejectPolicy: newRejectPolicy(&conf.LimitReqs)}
 	h.delayLevel = min(h.level+1, errorlog.Info)
 	for _, l := range conf.LimitReq {
 		z := zones[l.Zone]
-		k, err := newKey(z.Conf, table, math.MaxUint16)
+		k, err := newKeyExpr(z.Conf, table, math.MaxUint16)
 		if err != nil {
 			return nil, err
 		}
-		h.limits = append(h.limits, rate{z.Requests, z, l.Zone, k, int64(z.Conf.Rate), int64(l.Burst) * 1000, int64(l.Delay) * 1000})
+		h.limits = append(h.limits, rateLimit{z.Requests, z, l.Zone, k, int64(z.Conf.Rate), int64(l.Burst) * 1000, int64(l.Delay) * 1000})
 	}
 	return h, nil
 }
 
-// demand is what a request asks of one limit.
-type demand struct {
-	*rate
+// keyedLimit is a limit together with a request's key for it.
+type keyedLimit struct {
+	*rateLimit
 	key zone.Key
 }
 
-// Serve implements request.Handler. A request is counted once, by the first
-// location on its way, or on that of its subrequests, that has limits.
-func (h *Requests) Serve(r *request.Request) request.Verdict {
-	status := &r.Main().LimitReqs
-	if *status != zone.Unasked || r.Explanation != nil {
+// Serve implements request.Handler. A request is counted once, by the first location with limits that it or a
+// subrequest reaches.
+func (h *Requests) Serve(r *request.Request) request.Action {
+	status := &r.Main().LimitReqStatus
+	if *status != zone.NotChecked || r.Explanation != nil {
 		return request.Next
 	}
-	var room [4]demand
-	demands := room[:0]
+	var buf [4]keyedLimit
+	limits := buf[:0]
 	for i := range h.limits {
-		if k, ok := h.limits[i].key.of(r); ok {
-			demands = append(demands, demand{&h.limits[i], k})
+		if k, ok := h.limits[i].key.eval(r); ok {
+			limits = append(limits, keyedLimit{&h.limits[i], k})
 		}
 	}
-	if len(demands) == 0 {
+	if len(limits) == 0 {
 		return request.Next
 	}
-	worst, excess, wait := admit(demands, wire.Now()/int64(time.Millisecond))
+	worst, excess, wait := admit(limits, wire.Now()/int64(time.Millisecond))
 	switch {
 	case wait < 0:
 		*status = h.outcome(zone.Rejected)
-		r.Logf(h.level, "limiting requests%s, excess: %d.%03d by zone \"%s\"", h.trial(), excess/1000, excess%1000, worst.name)
+		r.Logf(h.level, "limiting requests%s, excess: %d.%03d by zone \"%s\"", h.dryRunSuffix(), excess/1000, excess%1000, worst.name)
 	case wait > 0:
 		*status = h.outcome(zone.Delayed)
-		r.Logf(h.delayLevel, "delaying request%s, excess: %d.%03d, by zone \"%s\"", h.trial(), excess/1000, excess%1000, worst.name)
+		r.Logf(h.delayLevel, "delaying request%s, excess: %d.%03d, by zone \"%s\"", h.dryRunSuffix(), excess/1000, excess%1000, worst.name)
 	default:
 		*status = zone.Passed
 	}
-	for i := range demands {
-		if d := &demands[i]; d == worst {
-			d.Note(&d.key, *status)
+	for i := range limits {
+		if d := &limits[i]; d == worst {
+			d.Record(&d.key, *status)
 		} else if wait >= 0 {
-			d.Note(&d.key, zone.Passed)
+			d.Record(&d.key, zone.Passed)
 		}
 	}
 	switch *status {
@@ -93,42 +93,41 @@ func (h *Requests) Serve(r *request.Request) request.Verdict {
 	return request.Next
 }
 
-// admit counts a request where none of its limits refuses it. It returns the
-// limit that has the last word, what was found there, and how long the request is
-// to wait; less than 0: it is refused.
-func admit(demands []demand, now int64) (worst *demand, excess int64, wait time.Duration) {
-	last := len(demands) - 1
+// admit counts a request unless one of its limits rejects it. It returns the deciding limit, that limit's excess, and
+// how long to delay the request; a negative wait means rejection.
+func admit(limits []keyedLimit, now int64) (worst *keyedLimit, excess int64, wait time.Duration) {
+	last := len(limits) - 1
 	for i := range last {
-		worst = &demands[i]
+		worst = &limits[i]
 		if excess = worst.zone.excess(worst.key, worst.perSecond, now); excess > worst.burst {
 			return worst, excess, -1
 		}
 	}
-	worst = &demands[last]
+	worst = &limits[last]
 	excess, ok := worst.zone.count(worst.key, worst.perSecond, worst.burst, now)
 	if !ok {
 		return worst, excess, -1
 	}
-	wait = worst.wait(excess)
+	wait = worst.delayFor(excess)
 	for i := range last {
-		d := &demands[i]
+		d := &limits[i]
 		found, _ := d.zone.count(d.key, d.perSecond, math.MaxInt64, now)
-		if w := d.wait(found); w > wait {
+		if w := d.delayFor(found); w > wait {
 			worst, excess, wait = d, found, w
 		}
 	}
 	return worst, excess, wait
 }
 
-// wait is for how long a request waits that found so much.
-func (l *rate) wait(excess int64) time.Duration {
-	return time.Duration(max(excess-l.prompt, 0)*1000/l.perSecond) * time.Millisecond
+// delayFor returns how long to delay a request at the given excess.
+func (l *rateLimit) delayFor(excess int64) time.Duration {
+	return time.Duration(max(excess-l.noDelay, 0)*1000/l.perSecond) * time.Millisecond
 }
 
-// delay holds a request up.
-func delay(r *request.Request, d time.Duration) request.Verdict {
+// delay pauses a request for d.
+func delay(r *request.Request, d time.Duration) request.Action {
 	if err := r.Out.Pause(d); err != nil {
-		r.Reply.Status, r.Reply.Broken = 499, true
+		r.Response.Status, r.Response.Aborted = 499, true
 		return request.Done
 	}
 	return request.Next

@@ -8,11 +8,11 @@ import (
 	"github.com/weir-lb/weir/lb/limit/zone"
 )
 
-// Zone is a zone of a configuration, and what is counted in it.
+// Zone is a configured limit zone with its counters.
 type Zone struct {
 	Conf        *config.LimitZone
-	Requests    *zone.Requests    // of limit_req_zone
-	Connections *zone.Connections // of limit_conn_zone
+	Requests    *zone.Requests    // set for limit_req_zone
+	Connections *zone.Connections // set for limit_conn_zone
 
 	primary atomic.Pointer[PrimaryCounter] // see SetPrimary
 }
@@ -42,14 +42,14 @@ func (z *Zone) count(key zone.Key, rate, burst, now int64) (excess int64, admitt
 // excess is zone.Requests.Excess in the process that owns the buckets.
 func (z *Zone) excess(key zone.Key, rate, now int64) int64 {
 	if count := z.primary.Load(); count != nil {
-		if excess, _, reached := (*count)(key, rate, -1); reached { // which admits nothing
+		if excess, _, reached := (*count)(key, rate, -1); reached { // a burst of -1 admits nothing
 			return excess
 		}
 	}
 	return z.Requests.Excess(key, rate, now)
 }
 
-// Tally counts what became of requests there.
+// Tally returns the zone's outcome counters.
 func (z *Zone) Tally() *zone.Tally {
 	if z.Requests != nil {
 		return &z.Requests.Tally
@@ -57,11 +57,11 @@ func (z *Zone) Tally() *zone.Tally {
 	return &z.Connections.Tally
 }
 
-// Zones are those of a configuration, by name.
+// Zones maps names to the zones of a configuration.
 type Zones map[string]*Zone
 
-// NewZones opens the zones of a configuration. Those of the one before are taken
-// over with what they have counted, where key and size are the same.
+// NewZones creates a configuration's zones. A zone in before is reused with its counters if its key and size are
+// unchanged.
 func NewZones(list []*config.LimitZone, before Zones) Zones {
 	zones := Zones{}
 	for _, conf := range list {
@@ -80,17 +80,18 @@ func NewZones(list []*config.LimitZone, before Zones) Zones {
 	return zones
 }
 
-// Save tells what a zone of requests holds, see there. Connections stay with the process that has them, and are counted by it.
-func (z *Zone) Save(zero int64) iter.Seq[[]byte] {
+// Save serializes a limit_req zone; see zone.Requests.Save. A limit_conn zone saves nothing, since connections stay
+// with the process that counts them.
+func (z *Zone) Save(clockBase int64) iter.Seq[[]byte] {
 	if z.Requests == nil {
 		return func(func([]byte) bool) {}
 	}
-	return z.Requests.Save(zero)
+	return z.Requests.Save(clockBase)
 }
 
-// Load takes a piece of Save over.
-func (z *Zone) Load(saved []byte, zero int64) {
+// Load restores one chunk from Save.
+func (z *Zone) Load(saved []byte, clockBase int64) {
 	if z.Requests != nil {
-		z.Requests.Load(saved, int64(z.Conf.Rate), zero)
+		z.Requests.Load(saved, int64(z.Conf.Rate), clockBase)
 	}
 }

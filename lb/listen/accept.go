@@ -10,36 +10,37 @@ import (
 )
 
 const (
-	// maxArrivals is how many connections are accepted before they are handed over.
-	maxArrivals = 64
-	// acceptPause is how long accepting rests after a failure such as running out of file descriptors. It is nginx's
+	// maxAcceptBatch is how many connections are accepted before they are dispatched.
+	maxAcceptBatch = 64
+	// acceptBackoff is the pause after an accept error such as running out of file descriptors. It equals nginx's
 	// accept_mutex_delay.
-	acceptPause = 500 * time.Millisecond
+	acceptBackoff = 500 * time.Millisecond
 )
 
-// acceptor is the goroutine of a listening descriptor.
+// acceptor runs the accept loop of one listening descriptor.
 type acceptor struct {
 	socket   *Socket
-	accept   func(most int) ([]*Conn, error) // see listener.accept
+	accept   func(limit int) ([]*Conn, error) // see listener.accept
 	handle   func(*Conn, *Socket)
 	report   func(error)
 	headroom headroom
 }
 
-// run hands over connections until the descriptor is closed, or stop is and its deadline has passed. A failing accept(2) never
-// ends it: it reports the condition once, rests, and tries again, since descriptors come back when connections end.
+// run accepts connections until the descriptor is closed, or stop is closed and the descriptor's deadline expires. An
+// accept(2) error never ends the loop: run reports it once, backs off and retries, since descriptors are freed as
+// connections close.
 func (a *acceptor) run(stop <-chan struct{}) {
-	var reported string // the failure that lasts
+	var reported string // the ongoing error, already reported
 	for {
-		pause := acceptPause
-		switch err := a.acceptSome(); {
+		pause := acceptBackoff
+		switch err := a.acceptBatch(); {
 		case err == nil:
 			reported = ""
 			continue
 		case errors.Is(err, net.ErrClosed), errors.Is(err, os.ErrDeadlineExceeded):
 			return
-		case errors.Is(err, syscall.EMFILE) && a.headroom.relieve():
-			pause = relievePause
+		case errors.Is(err, syscall.EMFILE) && a.headroom.shedIdle():
+			pause = shedPause
 		default:
 			if failure := (&AcceptError{Name: a.socket.Name(), Err: err}); failure.Error() != reported {
 				reported = failure.Error()
@@ -54,15 +55,15 @@ func (a *acceptor) run(stop <-chan struct{}) {
 	}
 }
 
-// acceptSome waits for connections, and hands them over.
-func (a *acceptor) acceptSome() error {
-	most := min(a.headroom.allowance(), maxArrivals)
-	if most == 0 {
+// acceptBatch waits for connections and dispatches them.
+func (a *acceptor) acceptBatch() error {
+	limit := min(a.headroom.allowance(), maxAcceptBatch)
+	if limit == 0 {
 		return syscall.EMFILE
 	}
-	conns, err := a.accept(most)
-	a.headroom.took(conns, err)
-	runtime.Gosched() // the first bytes of a connection are moments behind it, and one that has them need not wait for them
+	conns, err := a.accept(limit)
+	a.headroom.recordAccept(conns, err)
+	runtime.Gosched() // the first bytes usually follow within moments, which saves waiting for them
 	for _, c := range conns {
 		a.handle(c, a.socket)
 	}

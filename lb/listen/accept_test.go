@@ -10,15 +10,15 @@ import (
 	"time"
 )
 
-// scripted is a descriptor whose accept gives the results of a script, one after another, and then waits to be closed.
-type scripted struct {
+// fakeListener is a descriptor whose accept returns scripted results and then blocks until closed.
+type fakeListener struct {
 	descriptor
 	script chan error
 	closed chan struct{}
 	calls  int
 }
 
-func (l *scripted) accept(int) ([]*Conn, error) {
+func (l *fakeListener) accept(int) ([]*Conn, error) {
 	l.calls++
 	select {
 	case err := <-l.script:
@@ -31,23 +31,23 @@ func (l *scripted) accept(int) ([]*Conn, error) {
 	}
 }
 
-func (l *scripted) Close() error { close(l.closed); return nil }
+func (l *fakeListener) Close() error { close(l.closed); return nil }
 
-// run has an acceptor follow the script; nobody makes room for it unless it says so.
-func (l *scripted) run(a *acceptor) *lane {
+// run starts an acceptor on the script. By default no idle connections can be shed.
+func (l *fakeListener) run(a *acceptor) *listenFD {
 	a.socket, a.accept, a.headroom.reaper = &Socket{name: "0.0.0.0:80"}, l.accept, &reaper{}
-	if a.headroom.relieve == nil {
-		a.headroom.relieve = func() bool { return false }
+	if a.headroom.shedIdle == nil {
+		a.headroom.shedIdle = func() bool { return false }
 	}
-	lane := &lane{ln: l}
+	lane := &listenFD{ln: l}
 	lane.run(a)
 	return lane
 }
 
-func TestAcceptOutlivesExhaustion(t *testing.T) {
+func TestAcceptSurvivesDescriptorExhaustion(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := &scripted{script: make(chan error, 10), closed: make(chan struct{})}
+		l := &fakeListener{script: make(chan error, 10), closed: make(chan struct{})}
 		for _, err := range []error{nil, syscall.EMFILE, syscall.EMFILE, syscall.EMFILE, nil, syscall.EMFILE, syscall.ENFILE, nil} {
 			l.script <- err
 		}
@@ -55,7 +55,7 @@ func TestAcceptOutlivesExhaustion(t *testing.T) {
 		var reports []string
 		start := time.Now()
 		lane := l.run(&acceptor{handle: func(*Conn, *Socket) { conns++ }, report: func(err error) { reports = append(reports, err.Error()) }})
-		<-time.After(10 * time.Second) // of the bubble's time
+		<-time.After(10 * time.Second) // synctest's fake time
 		synctest.Wait()
 		if conns != 3 {
 			t.Errorf("%d connections, want 3", conns)
@@ -72,10 +72,10 @@ accept4() on 0.0.0.0:80 failed (23: Too many open files in system)`
 	})
 }
 
-func TestCloseEndsPause(t *testing.T) {
+func TestCloseEndsBackoff(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := &scripted{script: make(chan error, 1), closed: make(chan struct{})}
+		l := &fakeListener{script: make(chan error, 1), closed: make(chan struct{})}
 		l.script <- syscall.EMFILE
 		lane := l.run(&acceptor{report: func(error) {}})
 		synctest.Wait()

@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// Bind makes a socket with the address and the options of a spec. It is bound, but does not listen yet: the kernel refuses who connects.
-// One for connections is non-blocking. The file of a unix socket that a killed process left is taken over.
+// Bind creates a socket with the address and options of s. The socket is bound but not listening, so the kernel refuses
+// connections. Stream sockets are non-blocking. A stale Unix socket file left by a killed process is replaced.
 func Bind(s *Spec) (*os.File, error) {
 	fd, err := socket(s)
 	if err != nil {
@@ -28,13 +28,13 @@ func socket(s *Spec) (int, error) {
 	family := map[string]int{
 		"unix": syscall.AF_UNIX, "tcp4": syscall.AF_INET, "tcp6": syscall.AF_INET6, "udp4": syscall.AF_INET, "udp6": syscall.AF_INET6,
 	}[s.network()]
-	if s.UDP { // a blocking one, of which Go's poller does not hear
+	if s.UDP { // blocking, so that Go's netpoller ignores it
 		return syscall.Socket(family, syscall.SOCK_DGRAM|syscall.SOCK_CLOEXEC, 0)
 	}
 	if s.Options.Multipath && s.Path == "" {
 		if fd, err := syscall.Socket(family, kind, ipprotoMPTCP); err == nil {
 			return fd, nil
-		} // a kernel without it has plain TCP
+		} // fall back to TCP on kernels without MPTCP
 	}
 	return syscall.Socket(family, kind, 0)
 }
@@ -46,7 +46,7 @@ func bind(fd int, s *Spec) error {
 		}
 	}
 	err := syscall.Bind(fd, s.sockaddr())
-	if err == syscall.EADDRINUSE && abandoned(s.Path) && os.Remove(s.Path) == nil {
+	if err == syscall.EADDRINUSE && isStaleSocket(s.Path) && os.Remove(s.Path) == nil {
 		err = syscall.Bind(fd, s.sockaddr())
 	}
 	if err == nil {
@@ -64,9 +64,10 @@ func bind(fd int, s *Spec) error {
 	return nil
 }
 
-// abandoned tells whether a path is that of a unix socket which no process has, as a killed one leaves it. A socket of another kind
-// can tell without being noticed: it is refused for its kind where somebody has the path, be it that nobody accepts there yet.
-func abandoned(path string) bool {
+// isStaleSocket reports whether path is a Unix socket that no process has open, as left by a killed process. It probes
+// with a datagram socket, which the owner does not notice: connect fails with a type mismatch if the path is bound,
+// even if the owner is not accepting yet.
+func isStaleSocket(path string) bool {
 	if path == "" {
 		return false
 	}
@@ -78,19 +79,20 @@ func abandoned(path string) bool {
 	if syscall.Connect(fd, &syscall.SockaddrUnix{Name: path}) != syscall.ECONNREFUSED {
 		return false
 	}
-	info, err := os.Lstat(path) // a file of another kind refuses, too
+	info, err := os.Lstat(path) // other file types also give ECONNREFUSED
 	return err == nil && info.Mode().Type() == os.ModeSocket
 }
 
-// reserve keeps others from binding the address of a socket that does not listen. With SO_REUSEADDR on both sides, which servers set
-// because of connections that are left over from an earlier process, Linux lets any number of sockets have one address until one of
-// them listens (socket(7)). Without the option on ours it lets nobody, once a socket there has listened: before that it goes by the
-// options of the first bind(2). So this one listens for a moment. [tune] sets the option again, for the connections to come.
+// reserve keeps other processes from binding the address of a socket that is not listening yet. Servers set
+// SO_REUSEADDR because of connections left from an earlier process, and with it on both sides Linux lets any number of
+// sockets bind one address until one listens (socket(7)). Clearing the option on ours blocks them, but only once a
+// socket there has listened; until then Linux uses the options of the first bind(2). So the socket listens briefly.
+// [configureAndListen] sets the option again for future connections.
 func reserve(fd int, s *Spec) error {
 	switch {
-	case s.Path != "", s.UDP: // a second bind(2) fails anyhow
-	case s.Addr.Port() == 0: // nobody else can ask for the port found
-	case s.Options.ReusePort: // it is to be shared, perhaps with one that listens
+	case s.Path != "", s.UDP: // a second bind(2) fails anyway
+	case s.Addr.Port() == 0: // an ephemeral port is not contested
+	case s.Options.ReusePort: // meant to be shared, possibly with a listening socket
 	default:
 		return reservePort(fd)
 	}
@@ -107,7 +109,7 @@ func reservePort(fd int) error {
 	return syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 0)
 }
 
-// sockaddr is the address as system calls want it.
+// sockaddr returns the address in the form that system calls take.
 func (s *Spec) sockaddr() syscall.Sockaddr {
 	addr, port := s.Addr.Addr(), int(s.Addr.Port())
 	switch {
@@ -119,8 +121,8 @@ func (s *Spec) sockaddr() syscall.Sockaddr {
 	return &syscall.SockaddrInet6{Port: port, Addr: addr.As16(), ZoneId: ZoneIndex(addr.Zone())}
 }
 
-// boundTo is the address of a socket.
-func boundTo(fd int) (net.Addr, error) {
+// localAddr returns the address that a socket is bound to.
+func localAddr(fd int) (net.Addr, error) {
 	addr, err := syscall.Getsockname(fd)
 	if err != nil {
 		return nil, os.NewSyscallError("getsockname", err)
@@ -140,7 +142,7 @@ func boundTo(fd int) (net.Addr, error) {
 	return nil, syscall.EAFNOSUPPORT
 }
 
-// ZoneIndex is the number of an interface, by its name or in digits; 0 where there is none.
+// ZoneIndex returns the interface index for an IPv6 zone given by name or number, or 0 if there is none.
 func ZoneIndex(zone string) uint32 {
 	if zone == "" {
 		return 0
@@ -148,6 +150,6 @@ func ZoneIndex(zone string) uint32 {
 	if i, err := net.InterfaceByName(zone); err == nil {
 		return uint32(i.Index)
 	}
-	n, _ := strconv.ParseUint(zone, 10, 32) // 0 lets bind(2) say that the address is not there
+	n, _ := strconv.ParseUint(zone, 10, 32) // with 0, bind(2) reports the error
 	return uint32(n)
 }

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 )
 
-// Binding tells which of the configured addresses one socket serves. It belongs to one generation, unlike the socket, and is
-// safe for use by many goroutines.
+// Binding lists the configured addresses that one socket serves. Unlike the socket, it belongs to one generation. It is
+// safe for concurrent use.
 type Binding struct {
 	// Socket is where connections for these addresses arrive. It is the same pointer for as long as the address is configured.
 	Socket *Socket
@@ -15,7 +15,7 @@ type Binding struct {
 	// those before it, if any, are more specific addresses served through a wildcard socket.
 	Specs []int
 
-	addrs []netip.Addr // of Specs, without the last
+	addrs []netip.Addr // addresses of all Specs but the last
 }
 
 // Spec returns the index of the spec that a connection with this local address belongs to.
@@ -37,11 +37,11 @@ func (b *Binding) Spec(local net.Addr) int {
 	return b.Specs[last]
 }
 
-// own returns the spec that the socket is bound for.
-func (b *Binding) own(specs []Spec) *Spec { return &specs[b.Specs[len(b.Specs)-1]] }
+// boundSpec returns the spec that the socket is bound to.
+func (b *Binding) boundSpec(specs []Spec) *Spec { return &specs[b.Specs[len(b.Specs)-1]] }
 
-// plan groups the specs by the sockets they need, in the order of the specs. Sockets are left unset.
-func plan(specs []Spec) ([]Binding, error) {
+// planBindings groups the specs by the sockets they need, in order. It leaves Binding.Socket unset.
+func planBindings(specs []Spec) ([]Binding, error) {
 	type family struct {
 		port    uint16
 		v4, udp bool

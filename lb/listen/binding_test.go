@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// parseSpecs reads "addr:port", "addr:port!" (with bind) and "unix:path".
+// parseSpecs parses "addr:port", "addr:port!" (with bind) and "unix:path".
 func parseSpecs(t *testing.T, text string) []Spec {
 	t.Helper()
 	var specs []Spec
@@ -41,7 +41,7 @@ func TestPlan(t *testing.T) {
 		{"0.0.0.0:0 127.0.0.1:0", "[0] [1]"},
 	}
 	for _, tt := range tests {
-		bindings, err := plan(parseSpecs(t, tt.specs))
+		bindings, err := planBindings(parseSpecs(t, tt.specs))
 		if err != nil {
 			t.Errorf("%s: %v", tt.specs, err)
 			continue
@@ -66,7 +66,7 @@ func TestPlan(t *testing.T) {
 func TestPlanRefuses(t *testing.T) {
 	t.Parallel()
 	for _, specs := range [][]Spec{parseSpecs(t, "1.1.1.1:80 1.1.1.1:80"), parseSpecs(t, "unix:/a unix:/a"), {{}}} {
-		if _, err := plan(specs); err == nil {
+		if _, err := planBindings(specs); err == nil {
 			t.Errorf("%v was accepted", specs)
 		}
 	}
@@ -92,7 +92,7 @@ func TestBindingSpec(t *testing.T) {
 		{wild4, &net.UnixAddr{Name: "/a", Net: "unix"}, 1},
 	}
 	for _, tt := range tests {
-		bindings, err := plan(parseSpecs(t, tt.specs))
+		bindings, err := planBindings(parseSpecs(t, tt.specs))
 		if err != nil || len(bindings) != 1 {
 			t.Fatal(bindings, err)
 		}

@@ -7,22 +7,22 @@ import (
 	"time"
 )
 
-// Change is a step from the sockets in force to those of a new configuration. What was new is already open and bound, but nothing
-// is accepted on it before Commit. A Change is for one goroutine.
+// Change is a pending transition from the active sockets to those of a new configuration. New sockets are already bound
+// but do not accept before Commit. A Change is not safe for concurrent use.
 type Change struct {
-	set      *Set
-	bindings []Binding
-	specs    map[*Socket]Spec    // wanted options of each socket
-	lanes    map[*Socket][]*lane // descriptors opened by this change, not accepting yet
-	sharing  map[string]bool     // keys of the specs that overlap an old socket, see overlap.go
-	retiring []*Socket           // old wildcards that specific addresses replace
-	done     bool
+	set         *Set
+	bindings    []Binding
+	specs       map[*Socket]Spec        // new options of each socket
+	fds         map[*Socket][]*listenFD // descriptors opened by this change, not accepting yet
+	overlapping map[string]bool         // keys of the specs that overlap an old socket, see overlap.go
+	retiring    []*Socket               // old wildcards that specific addresses replace
+	done        bool
 }
 
-// Bindings tells, for each socket, which of the specs it serves. The result is to be kept by the generation and not altered.
+// Bindings returns the specs that each socket serves. The generation keeps the result and must not modify it.
 func (c *Change) Bindings() []Binding { return c.bindings }
 
-// openAll opens what is missing and returns the failures of all addresses; it may be called again after a failure.
+// openAll opens the missing sockets and returns the errors of all addresses. It may be retried.
 func (c *Change) openAll(specs []Spec) error {
 	c.set.mu.Lock()
 	defer c.set.mu.Unlock()
@@ -33,9 +33,9 @@ func (c *Change) openAll(specs []Spec) error {
 	for i := range c.bindings {
 		b := &c.bindings[i]
 		if b.Socket != nil {
-			continue // had at an earlier try
+			continue // opened by an earlier try
 		}
-		if err := c.open(b, b.own(specs)); err != nil {
+		if err := c.open(b, b.boundSpec(specs)); err != nil {
 			errs = append(errs, err)
 		}
 	}
@@ -43,36 +43,37 @@ func (c *Change) openAll(specs []Spec) error {
 }
 
 func (c *Change) open(b *Binding, spec *Spec) error {
-	socket, kept := c.set.sockets[spec.Key()]
-	if !kept {
+	socket, exists := c.set.sockets[spec.Key()]
+	if !exists {
 		socket = &Socket{name: spec.Name(), key: spec.Key(), path: spec.Path}
 		c.set.claim(socket)
 	}
 	bind := *spec
-	bind.Options.ReusePort = spec.Options.ReusePort || c.sharing[spec.Key()]
-	lanes, err := socket.openLanes(&bind, c.set.lanesFor(spec), c.set.open)
+	bind.Options.ReusePort = spec.Options.ReusePort || c.overlapping[spec.Key()]
+	fds, err := socket.openFDs(&bind, c.set.fdCount(spec), c.set.open)
 	if err != nil {
-		c.set.unclaim(socket, socket.lanes)
+		c.set.unclaim(socket, socket.fds)
 		return err
 	}
 	if bind.Options.ReusePort && !spec.Options.ReusePort {
-		for _, l := range lanes {
-			c.set.shared = append(c.set.shared, l.ln)
+		for _, l := range fds {
+			c.set.tempReusePort = append(c.set.tempReusePort, l.ln)
 		}
 	}
-	if !kept {
-		lanes = append(socket.lanes, lanes...) // inherited ones first
-		socket.lanes = nil                     // until Commit
-		socket.addr, socket.bound = lanes[0].ln.Addr(), specOf(lanes[0].ln)
+	if !exists {
+		fds = append(socket.fds, fds...) // inherited ones first
+		socket.fds = nil                 // until Commit
+		socket.addr, socket.bound = fds[0].ln.Addr(), specOf(fds[0].ln)
 	}
 	b.Socket = socket
 	c.specs[socket] = *spec
-	c.lanes[socket] = lanes
+	c.fds[socket] = fds
 	return nil
 }
 
-// Commit puts the change in force: new sockets listen and accept (but see [Set.Hold]), options that changed are set, and sockets that
-// are no longer wanted are closed. Call it when the new generation is in place, as connections may arrive at once. An error tells a socket that cannot listen, or that could not be closed; the change is in force all the same.
+// Commit applies the change: new sockets listen and accept (but see [Set.DelayListen]), changed options are set, and
+// removed sockets are closed. Call it after the new generation is active, since connections may arrive at once. It
+// returns an error if a socket cannot listen or be closed; the change is applied regardless.
 func (c *Change) Commit() error {
 	s := c.set
 	s.mu.Lock()
@@ -88,9 +89,9 @@ func (c *Change) Commit() error {
 	for _, b := range c.bindings {
 		socket := b.Socket
 		s.sockets[socket.key] = socket
-		socket.lanes = append(socket.lanes, c.lanes[socket]...)
+		socket.fds = append(socket.fds, c.fds[socket]...)
 		spec := c.specs[socket]
-		if s.held && (s.succeeds || !spec.Early) {
+		if s.delayed && (s.takingOver || !spec.Early) {
 			s.waiting[socket] = spec
 		} else {
 			errs = append(errs, s.serve(socket, &spec))
@@ -99,7 +100,7 @@ func (c *Change) Commit() error {
 	s.retiring = make(map[*Socket]time.Time)
 	for _, socket := range c.retiring {
 		s.sockets[socket.key], s.retiring[socket] = socket, time.Time{}
-		socket.lanes = append(socket.lanes, c.lanes[socket]...)
+		socket.fds = append(socket.fds, c.fds[socket]...)
 		delete(s.waiting, socket)
 	}
 	errs = append(errs, s.dropInherited())
@@ -107,16 +108,16 @@ func (c *Change) Commit() error {
 		_, retiring := s.retiring[socket]
 		if _, wanted := c.specs[socket]; !wanted && !retiring {
 			delete(s.sockets, key)
-			errs = append(errs, s.end(socket))
+			errs = append(errs, s.closeSocket(socket))
 		}
 	}
 	errs = append(errs, s.endOverlaps())
-	s.flush() // what came by a socket that is closed now must be told so
+	s.flush() // dispatch deferred connections, whose socket may now be closed
 	return errors.Join(errs...)
 }
 
-// Abort drops the change: what it opened is closed and the sockets in force stay as they were. After Commit it does nothing,
-// so it can be deferred.
+// Abort closes what the change opened and leaves the active sockets as they were. It does nothing after Commit, so it
+// can be deferred.
 func (c *Change) Abort() error {
 	c.set.mu.Lock()
 	defer c.set.mu.Unlock()
@@ -126,15 +127,15 @@ func (c *Change) Abort() error {
 	return c.discard()
 }
 
-// discard closes what the change opened. Inherited descriptors go back to where they were claimed.
+// discard closes what the change opened and returns inherited descriptors to the unclaimed set.
 func (c *Change) discard() error {
 	c.done, c.set.pending = true, false
 	var errs []error
-	for socket, lanes := range c.lanes {
-		c.set.unclaim(socket, lanes)
-		fresh := slices.DeleteFunc(lanes, func(l *lane) bool { return l.inherited })
+	for socket, fds := range c.fds {
+		c.set.unclaim(socket, fds)
+		fresh := slices.DeleteFunc(fds, func(l *listenFD) bool { return l.inherited })
 		if len(fresh) > 0 {
-			errs = append(errs, closeLanes(fresh), removeFile(socket.path, c.set.config.Remove))
+			errs = append(errs, closeFDs(fresh), removeFile(socket.path, c.set.config.Remove))
 		}
 	}
 	return errors.Join(append(errs, c.set.endOverlaps())...)

@@ -11,46 +11,48 @@ import (
 	"time"
 )
 
-// Conn is an accepted connection, of TCP or a unix socket. It costs the process less than those of package net, see listener.
+// Conn is an accepted TCP or Unix socket connection. It is cheaper than those of package net; see listener.
 //
-// The runtime's poller hears of it when something on it may have to wait, which is all but Try, Retire and Close: a connection
-// whose only request is there when it is looked at ends without the poller's having known it.
+// It registers with the runtime's netpoller at the first operation that may block, which is any but TryUnpolled,
+// CloseBatched and Close. A connection whose only request has already arrived is thus served and closed without the
+// netpoller.
 type Conn struct {
-	of     *listener // nil: of NewConn
-	remote endpoint  // invalid for unix sockets, as is local
-	local  *endpoint // the listener's, unless that is a wildcard's; nil: of NewConn
-	fd     int32
-	closed atomic.Bool
+	listener *listener // nil if created by NewConn
+	remote   endpoint  // invalid for Unix sockets, like local
+	local    *endpoint // shared with the listener unless it is a wildcard; nil if from NewConn
+	fd       int32
+	closed   atomic.Bool
 
-	mu   sync.Mutex              // of the two that must not meet: the poller hears of it, it is closed
-	file atomic.Pointer[os.File] // nil until the poller knows of it
-	raw  syscall.RawConn         // of the file
+	mu   sync.Mutex              // serializes netpoller registration and closing
+	file atomic.Pointer[os.File] // nil until registered with the netpoller
+	raw  syscall.RawConn         // from file
 
-	Handed *Handing // nil: it does not come from Set.Hand
+	Handoff *Handoff // nil unless created by Set.HandOff
 
-	deferral *deferral     // that held it back; nil: none did
-	since    time.Duration // when that began, by the listener's age
+	deferral   *deferral     // nil if the connection was not deferred
+	deferredAt time.Duration // relative to listener.opened
 }
 
 var _ net.Conn = (*Conn)(nil)
 
-// NewConn makes a Conn of a non-blocking socket that this side connects, to an address or a unix socket.
+// NewConn wraps a non-blocking outgoing TCP or Unix socket.
 func NewConn(fd int, to netip.AddrPort) *Conn { return &Conn{fd: int32(fd), remote: endpoint(to)} }
 
-// Try calls f with the descriptor and returns what f returns, if the poller has not heard of the connection; else it returns
-// false, and f is not called. f may serve a whole request; nobody may close the connection meanwhile.
-func (c *Conn) Try(f func(fd uintptr) bool) bool {
+// TryUnpolled calls f with the descriptor and returns its result, provided the connection is not registered with the
+// netpoller. Otherwise it returns false without calling f. f may serve a whole request; the connection must not be
+// closed meanwhile.
+func (c *Conn) TryUnpolled(f func(fd uintptr) bool) bool {
 	if c.file.Load() != nil || c.closed.Load() {
 		return false
 	}
 	return f(uintptr(c.fd))
 }
 
-// Descriptor returns the socket's, which stays the same until it is closed.
+// Descriptor returns the socket's file descriptor, which is valid until Close.
 func (c *Conn) Descriptor() int32 { return c.fd }
 
-// poll makes the poller know of the connection, if it does not yet, and returns its file.
-func (c *Conn) poll() (*os.File, error) {
+// register adds the connection to the netpoller, if necessary, and returns its file.
+func (c *Conn) register() (*os.File, error) {
 	if file := c.file.Load(); file != nil {
 		return file, nil
 	}
@@ -64,7 +66,7 @@ func (c *Conn) poll() (*os.File, error) {
 		return nil, net.ErrClosed
 	}
 	if c.deferral != nil {
-		c.deferral.forget(c.fd)
+		c.deferral.unwatch(c.fd)
 	}
 	file = os.NewFile(uintptr(c.fd), "connection")
 	raw, err := file.SyscallConn()
@@ -76,21 +78,21 @@ func (c *Conn) poll() (*os.File, error) {
 	return file, nil
 }
 
-// Remote returns the client's address, invalid for a unix socket. IPv4 addresses are in their own form also on a socket of IPv6.
+// Remote returns the client's address, which is invalid for a Unix socket. IPv4-mapped addresses are unmapped.
 func (c *Conn) Remote() netip.AddrPort { return netip.AddrPort(c.remote) }
 
-// Local returns the address that the client reached, in the form of Remote.
+// Local returns the address that the client connected to, in the same form as Remote.
 func (c *Conn) Local() netip.AddrPort { return netip.AddrPort(*c.local) }
 
-// Waited tells how long ago the connection was accepted, if it was held back since; else 0.
-func (c *Conn) Waited() time.Duration {
+// DeferredFor returns the time since a deferred connection was accepted, or 0 if it was not deferred.
+func (c *Conn) DeferredFor() time.Duration {
 	if c.deferral == nil {
 		return 0
 	}
-	return time.Since(c.of.opened) - c.since
+	return time.Since(c.listener.opened) - c.deferredAt
 }
 
-// RemoteAddr implements net.Conn. It allocates nothing, nor does LocalAddr.
+// RemoteAddr implements net.Conn. Like LocalAddr, it does not allocate.
 func (c *Conn) RemoteAddr() net.Addr {
 	if !c.Remote().IsValid() {
 		return &net.UnixAddr{Net: "unix"}
@@ -98,28 +100,28 @@ func (c *Conn) RemoteAddr() net.Addr {
 	return &c.remote
 }
 
-// LocalAddr implements net.Conn; for a unix socket it tells its path.
+// LocalAddr implements net.Conn. For a Unix socket it returns the path.
 func (c *Conn) LocalAddr() net.Addr {
 	if c.local == nil {
 		var at net.Addr
-		_ = c.control("getsockname", func(fd uintptr) (err error) { at, err = boundTo(int(fd)); return err }) // fails only on a closed one
+		_ = c.control("getsockname", func(fd uintptr) (err error) { at, err = localAddr(int(fd)); return err }) // fails only if closed
 		return at
 	}
 	if !c.Local().IsValid() {
-		return c.of.addr
+		return c.listener.addr
 	}
 	return c.local
 }
 
-// SyscallConn implements syscall.Conn. It allocates nothing.
+// SyscallConn implements syscall.Conn. It does not allocate.
 func (c *Conn) SyscallConn() (syscall.RawConn, error) { return (*rawConn)(c), nil }
 
-// rawConn is a Conn as a syscall.RawConn.
+// rawConn adapts Conn to syscall.RawConn.
 type rawConn Conn
 
 // Control implements syscall.RawConn.
 func (c *rawConn) Control(f func(fd uintptr)) error {
-	if _, err := (*Conn)(c).poll(); err != nil {
+	if _, err := (*Conn)(c).register(); err != nil {
 		return err
 	}
 	return c.raw.Control(f)
@@ -127,7 +129,7 @@ func (c *rawConn) Control(f func(fd uintptr)) error {
 
 // Read implements syscall.RawConn.
 func (c *rawConn) Read(f func(fd uintptr) bool) error {
-	if _, err := (*Conn)(c).poll(); err != nil {
+	if _, err := (*Conn)(c).register(); err != nil {
 		return err
 	}
 	return c.raw.Read(f)
@@ -135,7 +137,7 @@ func (c *rawConn) Read(f func(fd uintptr) bool) error {
 
 // Write implements syscall.RawConn.
 func (c *rawConn) Write(f func(fd uintptr) bool) error {
-	if _, err := (*Conn)(c).poll(); err != nil {
+	if _, err := (*Conn)(c).register(); err != nil {
 		return err
 	}
 	return c.raw.Write(f)
@@ -143,82 +145,83 @@ func (c *rawConn) Write(f func(fd uintptr) bool) error {
 
 // Read implements net.Conn.
 func (c *Conn) Read(p []byte) (int, error) {
-	file, err := c.poll()
+	file, err := c.register()
 	if err != nil {
 		return 0, err
 	}
 	n, err := file.Read(p)
-	return n, c.failed(err)
+	return n, c.mapClosedError(err)
 }
 
 // Write implements net.Conn.
 func (c *Conn) Write(p []byte) (int, error) {
-	file, err := c.poll()
+	file, err := c.register()
 	if err != nil {
 		return 0, err
 	}
 	n, err := file.Write(p)
-	return n, c.failed(err)
+	return n, c.mapClosedError(err)
 }
 
-// failed gives the errors of closed connections the identity that callers of package net look for.
-func (c *Conn) failed(err error) error {
+// mapClosedError converts errors on a closed connection to net.ErrClosed, which callers test for.
+func (c *Conn) mapClosedError(err error) error {
 	if err != nil && (c.closed.Load() || errors.Is(err, os.ErrClosed)) {
 		return net.ErrClosed
 	}
 	return err
 }
 
-// Close implements net.Conn. It may be called from any goroutine and ends waits of others.
+// Close implements net.Conn. It may be called from any goroutine and unblocks pending operations.
 func (c *Conn) Close() error {
-	file, err := c.end()
+	file, err := c.markClosed()
 	if file == nil {
 		return err
 	}
 	return file.Close()
 }
 
-// Retire closes a connection that no goroutine waits for, at less cost than Close: the runtime's part of it is put off and done
-// for many connections at once. To the client there is no difference. Nothing may be called but Close afterwards.
-func (c *Conn) Retire() error {
-	file, err := c.end()
+// CloseBatched is a cheaper Close for a connection on which no goroutine is blocked: the runtime's cleanup is deferred
+// and batched. The client sees no difference. Only Close may be called afterwards.
+func (c *Conn) CloseBatched() error {
+	file, err := c.markClosed()
 	if file == nil {
 		return err
 	}
-	if c.of == nil {
+	if c.listener == nil {
 		return file.Close()
 	}
-	return c.of.reaper.take(int(c.fd), file)
+	return c.listener.reaper.closeSocket(int(c.fd), file)
 }
 
-// end makes c closed. It closes a descriptor of which the poller does not know; else it returns the file, to be closed.
-func (c *Conn) end() (*os.File, error) {
+// markClosed marks c as closed. It closes an unregistered descriptor directly; otherwise it returns the file for the
+// caller to close.
+func (c *Conn) markClosed() (*os.File, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed.Swap(true) {
 		return nil, net.ErrClosed
 	}
-	if c.Handed != nil {
-		defer c.Handed.Closed()
+	if c.Handoff != nil {
+		defer c.Handoff.OnClose()
 	}
 	if file := c.file.Load(); file != nil {
 		return file, nil
 	}
 	_, _, errno := syscall.RawSyscall(syscall.SYS_CLOSE, uintptr(c.fd), 0, 0)
-	if errno != 0 && errno != syscall.EINTR { // after which it is closed as well
+	if errno != 0 && errno != syscall.EINTR { // the descriptor is closed even after EINTR
 		return nil, os.NewSyscallError("close", errno)
 	}
 	return nil, nil
 }
 
-// CloseWrite ends the sending side.
+// CloseWrite shuts down the writing side.
 func (c *Conn) CloseWrite() error {
 	return c.control("shutdown", func(fd uintptr) error {
 		return syscall.Shutdown(int(fd), syscall.SHUT_WR)
 	})
 }
 
-// ResetOnClose makes closing the connection reset it, so that the kernel forgets it at once.
+// ResetOnClose makes Close send a RST, so that the kernel frees the connection at once.
 func (c *Conn) ResetOnClose() error {
 	l := syscall.Linger{Onoff: 1}
 	return c.control("setsockopt", func(fd uintptr) error {
@@ -226,33 +229,37 @@ func (c *Conn) ResetOnClose() error {
 	})
 }
 
-// control makes a system call on the descriptor while it cannot be closed.
+// control runs a system call on the descriptor, which cannot be closed meanwhile.
 func (c *Conn) control(name string, call func(fd uintptr) error) error {
-	var failed error
-	if err := (*rawConn)(c).Control(func(fd uintptr) { failed = call(fd) }); err != nil {
-		return c.failed(err)
+	var callErr error
+	if err := (*rawConn)(c).Control(func(fd uintptr) { callErr = call(fd) }); err != nil {
+		return c.mapClosedError(err)
 	}
-	return os.NewSyscallError(name, failed)
+	return os.NewSyscallError(name, callErr)
 }
 
 // SetDeadline implements net.Conn.
-func (c *Conn) SetDeadline(t time.Time) error { return c.limit((*os.File).SetDeadline, t) }
+func (c *Conn) SetDeadline(t time.Time) error { return c.setDeadline((*os.File).SetDeadline, t) }
 
 // SetReadDeadline implements net.Conn.
-func (c *Conn) SetReadDeadline(t time.Time) error { return c.limit((*os.File).SetReadDeadline, t) }
+func (c *Conn) SetReadDeadline(t time.Time) error {
+	return c.setDeadline((*os.File).SetReadDeadline, t)
+}
 
 // SetWriteDeadline implements net.Conn.
-func (c *Conn) SetWriteDeadline(t time.Time) error { return c.limit((*os.File).SetWriteDeadline, t) }
+func (c *Conn) SetWriteDeadline(t time.Time) error {
+	return c.setDeadline((*os.File).SetWriteDeadline, t)
+}
 
-func (c *Conn) limit(set func(*os.File, time.Time) error, t time.Time) error {
-	file, err := c.poll()
+func (c *Conn) setDeadline(set func(*os.File, time.Time) error, t time.Time) error {
+	file, err := c.register()
 	if err != nil {
 		return err
 	}
-	return c.failed(set(file, t))
+	return c.mapClosedError(set(file, t))
 }
 
-// endpoint is one side's address as a net.Addr.
+// endpoint adapts netip.AddrPort to net.Addr.
 type endpoint netip.AddrPort
 
 // Network implements net.Addr.
@@ -261,5 +268,5 @@ func (*endpoint) Network() string { return "tcp" }
 // String implements net.Addr.
 func (e *endpoint) String() string { return netip.AddrPort(*e).String() }
 
-// AddrPort gives the address as net.TCPAddr does.
+// AddrPort returns the address, like net.TCPAddr.AddrPort.
 func (e *endpoint) AddrPort() netip.AddrPort { return netip.AddrPort(*e) }

@@ -22,7 +22,7 @@ func acceptOne(t *testing.T, r *reaper, spec Spec) (client net.Conn, c *Conn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { ln.Close() })
-	if err := tune(ln, &spec, func(err error) { t.Error(err) }); err != nil {
+	if err := configureAndListen(ln, &spec, func(err error) { t.Error(err) }); err != nil {
 		t.Fatal(err)
 	}
 	client, err = net.Dial(ln.Addr().Network(), ln.Addr().String())
@@ -64,17 +64,17 @@ func TestUnixConnAddresses(t *testing.T) {
 	}
 }
 
-func TestConnEnds(t *testing.T) {
+func TestConnClose(t *testing.T) {
 	t.Parallel()
-	reset := func(c *Conn) error { return errors.Join(c.ResetOnClose(), c.Retire()) }
+	reset := func(c *Conn) error { return errors.Join(c.ResetOnClose(), c.CloseBatched()) }
 	tests := []struct {
 		name string
 		end  func(*Conn) error
-		eof  bool // what the client sees, else a reset
+		eof  bool // the client sees EOF rather than a reset
 	}{
 		{"close", (*Conn).Close, true},
 		{"half", (*Conn).CloseWrite, true},
-		{"retire", (*Conn).Retire, true},
+		{"retire", (*Conn).CloseBatched, true},
 		{"reset", reset, false},
 	}
 	for _, tt := range tests {
@@ -97,21 +97,21 @@ func TestConnEnds(t *testing.T) {
 		if _, err := c.Write([]byte("x")); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("%s: writing gives %v", tt.name, err)
 		}
-		if err := errors.Join(c.Close(), c.Retire()); !errors.Is(err, net.ErrClosed) {
+		if err := errors.Join(c.Close(), c.CloseBatched()); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("%s: closing again gives %v", tt.name, err)
 		}
 	}
 }
 
-// TestUnpolledConn: what does not wait keeps the poller from hearing of a connection, and so does its end.
+// TestUnpolledConn checks that non-blocking operations and closing do not register a connection with the netpoller.
 func TestUnpolledConn(t *testing.T) {
 	t.Parallel()
-	for name, end := range map[string]func(*Conn) error{"close": (*Conn).Close, "retire": (*Conn).Retire} {
+	for name, end := range map[string]func(*Conn) error{"close": (*Conn).Close, "retire": (*Conn).CloseBatched} {
 		r := newReaper()
 		client, c := acceptOne(t, r, Spec{Addr: netip.MustParseAddrPort("127.0.0.1:0")})
 		var fd uintptr
 		content := func(got uintptr) bool { fd = got; return true }
-		if !c.Try(content) || fd != uintptr(c.fd) || c.Try(func(uintptr) bool { return false }) {
+		if !c.TryUnpolled(content) || fd != uintptr(c.fd) || c.TryUnpolled(func(uintptr) bool { return false }) {
 			t.Errorf("%s: Try does not call with the descriptor, or does not tell what comes of it", name)
 		}
 		if c.file.Load() != nil {
@@ -126,7 +126,7 @@ func TestUnpolledConn(t *testing.T) {
 		if len(r.dead) > 0 {
 			t.Errorf("%s: its descriptor is not free", name)
 		}
-		if fd = 0; c.Try(content) || fd != 0 {
+		if fd = 0; c.TryUnpolled(content) || fd != 0 {
 			t.Errorf("%s: Try calls for what is closed", name)
 		}
 		_, err := c.Read(make([]byte, 1))
@@ -138,7 +138,8 @@ func TestUnpolledConn(t *testing.T) {
 	}
 }
 
-// TestPolledConn: all that may have to wait, or comes from other goroutines, makes the poller hear of a connection.
+// TestPolledConn checks that operations that may block, or come from other goroutines, register a connection with the
+// netpoller.
 func TestPolledConn(t *testing.T) {
 	t.Parallel()
 	for name, use := range map[string]func(*Conn) error{
@@ -150,13 +151,13 @@ func TestPolledConn(t *testing.T) {
 	} {
 		_, c := acceptOne(t, newReaper(), Spec{Addr: netip.MustParseAddrPort("127.0.0.1:0")})
 		done := make(chan error, 1)
-		if !c.Try(func(uintptr) bool { // meanwhile
+		if !c.TryUnpolled(func(uintptr) bool { // concurrently
 			go func() { done <- use(c) }()
 			return <-done == nil && c.file.Load() != nil
 		}) {
 			t.Errorf("%s: it failed, or the poller does not know of it", name)
 		}
-		if c.Try(func(uintptr) bool { t.Errorf("%s: Try calls still", name); return true }) {
+		if c.TryUnpolled(func(uintptr) bool { t.Errorf("%s: Try calls still", name); return true }) {
 			t.Errorf("%s: Try says yes still", name)
 		}
 	}
@@ -168,24 +169,24 @@ func TestReaper(t *testing.T) {
 	waiting := func() int { return len(r.dead) }
 	retire := func() {
 		_, c := acceptOne(t, r, Spec{Addr: netip.MustParseAddrPort("127.0.0.1:0")})
-		if _, err := c.poll(); err != nil {
+		if _, err := c.register(); err != nil {
 			t.Error(err)
 		}
-		if err := c.Retire(); err != nil {
+		if err := c.CloseBatched(); err != nil {
 			t.Error(err)
 		}
 	}
-	for range reapAt - 1 {
+	for range reapBatchSize - 1 {
 		retire()
 	}
-	if n := waiting(); n != reapAt-1 {
-		t.Errorf("%d wait, want %d", n, reapAt-1)
+	if n := waiting(); n != reapBatchSize-1 {
+		t.Errorf("%d wait, want %d", n, reapBatchSize-1)
 	}
 	if retire(); waiting() != 0 {
 		t.Errorf("%d wait after a full batch", waiting())
 	}
 	retire()
-	if err := r.end(); err != nil || waiting() != 0 {
+	if err := r.stop(); err != nil || waiting() != 0 {
 		t.Errorf("%d wait after the end, %v", waiting(), err)
 	}
 	if retire(); waiting() != 0 {

@@ -14,178 +14,179 @@ import (
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
-// deferFor is how long a connection waits for its first bytes before it is handed over without; it may be twice as long.
-const deferFor = 100 * time.Millisecond
+// deferTimeout is how long a connection waits for its first bytes before it is dispatched anyway. The actual wait may
+// be twice as long.
+const deferTimeout = 100 * time.Millisecond
 
-// deferral holds accepted connections back until their first bytes are here. The first request comes moments after its
-// connection: who gets the connection then can serve it at once. Waiting here costs one epoll_ctl for each connection; in Go's
-// poller it costs more than twice that, and memory.
+// deferral holds accepted connections until their first bytes arrive. The first request usually follows within moments,
+// so the handler can then serve it without blocking. Waiting here costs one epoll_ctl per connection; in Go's netpoller
+// it costs more than twice that, plus memory.
 type deferral struct {
-	handle func(net.Conn, *Socket)
-	epoll  *epoll.Instance
-	held   *atomic.Int64 // how many connections are
+	handle      func(net.Conn, *Socket)
+	epoll       *epoll.Instance
+	numDeferred *atomic.Int64 // number of deferred connections
 
-	handing sync.Mutex // held while connections are handed over, so that flush can promise that none is later
+	dispatchMu sync.Mutex // held while dispatching, so that no dispatch outlasts flush
 
-	mu    sync.Mutex         // never held while a connection is handed over
-	young map[int32]deferred // by descriptor: those that came since the last look
-	old   map[int32]deferred // those that came before it
-	timed bool               // a look is due
-	ended bool
+	mu             sync.Mutex             // never held while dispatching
+	young          map[int32]deferredConn // by descriptor: added since the last sweep
+	old            map[int32]deferredConn // added before the last sweep
+	sweepScheduled bool
+	closed         bool
 }
 
-// deferred is a connection that is held back.
-type deferred struct {
+// deferredConn is a connection waiting for its first bytes.
+type deferredConn struct {
 	conn   *Conn
 	socket *Socket
 }
 
-func newDeferral(handle func(net.Conn, *Socket), held *atomic.Int64) (*deferral, error) {
+func newDeferral(handle func(net.Conn, *Socket), numDeferred *atomic.Int64) (*deferral, error) {
 	instance, err := epoll.Open()
 	if err != nil {
 		return nil, err
 	}
-	d := &deferral{handle: handle, epoll: instance, held: held, young: map[int32]deferred{}, old: map[int32]deferred{}}
+	d := &deferral{handle: handle, epoll: instance, numDeferred: numDeferred, young: map[int32]deferredConn{}, old: map[int32]deferredConn{}}
 	go d.run()
 	return d, nil
 }
 
-// take hands a connection over, at once if its first bytes are here or cannot be waited for.
-func (d *deferral) take(c *Conn, s *Socket) {
-	if c.silent() && d.add(c, s) {
+// dispatchOrDefer dispatches a connection at once if it has data or cannot be deferred, and defers it otherwise.
+func (d *deferral) dispatchOrDefer(c *Conn, s *Socket) {
+	if c.hasNoData() && d.add(c, s) {
 		return
 	}
-	c.of.countForRush(s)
+	c.listener.countForBurst(s)
 	d.handle(c, s)
 }
 
-// add holds a connection back; false: it cannot.
+// add defers a connection and reports whether it succeeded.
 func (d *deferral) add(c *Conn, s *Socket) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.ended || !d.setLook() || d.epoll.Add(int(c.fd), epoll.Readable|epoll.HungUp|epoll.Once) != nil { // for want of memory
+	if d.closed || !d.scheduleSweep() || d.epoll.Add(int(c.fd), epoll.Readable|epoll.PeerClosed|epoll.OneShot) != nil { // out of memory
 		return false
 	}
-	c.deferral, c.since = d, time.Since(c.of.opened)
-	d.young[c.fd] = deferred{c, s}
-	d.held.Add(1)
+	c.deferral, c.deferredAt = d, time.Since(c.listener.opened)
+	d.young[c.fd] = deferredConn{c, s}
+	d.numDeferred.Add(1)
 	return true
 }
 
-// setLook sets the time of the next look, if none is set.
-func (d *deferral) setLook() bool {
-	if !d.timed {
-		d.timed = d.epoll.SetDeadline(time.Now().Add(deferFor)) == nil
+// scheduleSweep sets the deadline for the next sweep, unless one is set.
+func (d *deferral) scheduleSweep() bool {
+	if !d.sweepScheduled {
+		d.sweepScheduled = d.epoll.SetDeadline(time.Now().Add(deferTimeout)) == nil
 	}
-	return d.timed
+	return d.sweepScheduled
 }
 
 func (d *deferral) run() {
 	for {
-		if err := d.epoll.Wait(d.arrived); !errors.Is(err, os.ErrDeadlineExceeded) {
-			return // it was closed
+		if err := d.epoll.Wait(d.handleReadable); !errors.Is(err, os.ErrDeadlineExceeded) {
+			return // closed
 		}
-		d.look()
+		d.sweep()
 	}
 }
 
-// arrived hands connections over that have bytes.
-func (d *deferral) arrived(list []epoll.Event) {
-	d.handing.Lock()
-	defer d.handing.Unlock()
+// handleReadable dispatches the connections that have received data.
+func (d *deferral) handleReadable(list []epoll.Event) {
+	d.dispatchMu.Lock()
+	defer d.dispatchMu.Unlock()
 	for _, e := range list {
-		if one, ok := d.remove(e.Fd); ok { // else it was handed over meanwhile
-			one.conn.of.countForRush(one.socket)
-			d.handle(one.conn, one.socket)
+		if entry, ok := d.remove(e.Fd); ok { // otherwise already dispatched
+			entry.conn.listener.countForBurst(entry.socket)
+			d.handle(entry.conn, entry.socket)
 		}
 	}
 }
 
-// remove takes a connection out of those that are held back; false if it is none of them.
-func (d *deferral) remove(fd int32) (deferred, bool) {
+// remove takes a connection out of the deferred set and reports whether it was there.
+func (d *deferral) remove(fd int32) (deferredConn, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	from := d.young
-	one, ok := from[fd]
+	entry, ok := from[fd]
 	if !ok {
 		from = d.old
-		one, ok = from[fd]
+		entry, ok = from[fd]
 	}
 	if ok {
 		delete(from, fd)
-		d.held.Add(-1)
+		d.numDeferred.Add(-1)
 	}
-	return one, ok
+	return entry, ok
 }
 
-// look hands over those that were there at the last look already.
-func (d *deferral) look() {
-	d.handing.Lock()
-	defer d.handing.Unlock()
-	d.handOver(d.age())
+// sweep dispatches the connections that were already deferred at the previous sweep.
+func (d *deferral) sweep() {
+	d.dispatchMu.Lock()
+	defer d.dispatchMu.Unlock()
+	d.dispatchAll(d.rotate())
 }
 
-// handOver hands many over in parts, so that the goroutines of one can serve the next.
-func (d *deferral) handOver(all map[int32]deferred) {
+// dispatchAll dispatches connections in batches and yields in between, so that worker goroutines are reused.
+func (d *deferral) dispatchAll(all map[int32]deferredConn) {
 	n := 0
-	for _, one := range all {
-		d.handle(one.conn, one.socket)
-		if n++; n%maxArrivals == 0 {
+	for _, entry := range all {
+		d.handle(entry.conn, entry.socket)
+		if n++; n%maxAcceptBatch == 0 {
 			runtime.Gosched()
 		}
 	}
 }
 
-// age returns what is old and makes old what is young.
-func (d *deferral) age() map[int32]deferred {
+// rotate returns the old set and replaces it with the young one.
+func (d *deferral) rotate() map[int32]deferredConn {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	late := d.old
-	d.held.Add(-int64(len(late)))
-	d.old, d.young, d.timed = d.young, map[int32]deferred{}, false
+	d.numDeferred.Add(-int64(len(late)))
+	d.old, d.young, d.sweepScheduled = d.young, map[int32]deferredConn{}, false
 	if len(d.old) > 0 {
-		d.setLook()
+		d.scheduleSweep()
 	} else {
-		_ = d.epoll.SetDeadline(time.Time{}) // fails only when it is closed
+		_ = d.epoll.SetDeadline(time.Time{}) // fails only if closed
 	}
 	return late
 }
 
-// flush hands over all that are held back. If nothing is accepted meanwhile, nothing is handed over later.
+// flush dispatches all deferred connections. Unless more are accepted meanwhile, none is dispatched after it returns.
 func (d *deferral) flush() {
-	d.handing.Lock()
-	defer d.handing.Unlock()
+	d.dispatchMu.Lock()
+	defer d.dispatchMu.Unlock()
 	for range 2 {
-		d.handOver(d.age())
+		d.dispatchAll(d.rotate())
 	}
 }
 
-// end is flush for good.
-func (d *deferral) end() error {
+// close flushes the deferral and stops it permanently.
+func (d *deferral) close() error {
 	d.flush()
 	d.mu.Lock()
-	before := d.ended
-	d.ended = true
+	wasClosed := d.closed
+	d.closed = true
 	d.mu.Unlock()
-	if before {
+	if wasClosed {
 		return nil
 	}
-	return d.epoll.Close() // waits for arrived, which needs the lock
+	return d.epoll.Close() // waits for handleReadable, which needs the lock
 }
 
-// forget ends the watching of a connection that was held back, because Go's poller watches it from now on.
-func (d *deferral) forget(fd int32) {
+// unwatch removes a formerly deferred connection from epoll, because Go's netpoller watches it from now on.
+func (d *deferral) unwatch(fd int32) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.ended {
+	if !d.closed {
 		_ = d.epoll.Remove(int(fd)) // cannot fail: it was added
 	}
 }
 
-// silent tells that a connection is open and nothing has been received on it.
-func (c *Conn) silent() bool {
-	var one byte
-	_, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, uintptr(c.fd), uintptr(unsafe.Pointer(&one)), 1,
+// hasNoData reports whether the connection is open and has received nothing.
+func (c *Conn) hasNoData() bool {
+	var entry byte
+	_, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, uintptr(c.fd), uintptr(unsafe.Pointer(&entry)), 1,
 		syscall.MSG_PEEK|syscall.MSG_DONTWAIT, 0, 0)
 	return errno == syscall.EAGAIN
 }

@@ -13,17 +13,17 @@ import (
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
-// patience is more than a busy machine needs for anything here.
-const patience = 20 * time.Second
+// testTimeout is generous even for a busy machine.
+const testTimeout = 20 * time.Second
 
-// held is a deferral with where it hands connections over.
-type held struct {
+// testDeferral is a deferral with a channel of its dispatched connections.
+type testDeferral struct {
 	*deferral
-	handed chan net.Conn
+	dispatched chan net.Conn
 }
 
-// hold returns a deferral; one that does not look never hands silent connections over by itself.
-func hold(t *testing.T, looks bool) held {
+// newTestDeferral returns a deferral. Unless sweeps is set, it never dispatches silent connections by itself.
+func newTestDeferral(t *testing.T, sweeps bool) testDeferral {
 	t.Helper()
 	handed := make(chan net.Conn, 10)
 	d, err := newDeferral(func(c net.Conn, _ *Socket) { handed <- c }, new(atomic.Int64))
@@ -31,20 +31,20 @@ func hold(t *testing.T, looks bool) held {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := d.end(); err != nil {
+		if err := d.close(); err != nil {
 			t.Error(err)
 		}
 	})
-	d.timed = !looks
-	return held{d, handed}
+	d.sweepScheduled = !sweeps
+	return testDeferral{d, handed}
 }
 
-func (h held) next(t *testing.T) net.Conn {
+func (h testDeferral) next(t *testing.T) net.Conn {
 	t.Helper()
 	select {
-	case c := <-h.handed:
+	case c := <-h.dispatched:
 		return c
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("nothing is handed over")
 		return nil
 	}
@@ -54,13 +54,13 @@ func anyPort() Spec { return Spec{Addr: netip.MustParseAddrPort("127.0.0.1:0")} 
 
 func TestDeferralWaitsForBytes(t *testing.T) {
 	t.Parallel()
-	h := hold(t, false)
+	h := newTestDeferral(t, false)
 	quiet, first := acceptOne(t, newReaper(), anyPort())
 	leaving, second := acceptOne(t, newReaper(), anyPort())
-	h.take(first, nil)
-	h.take(second, nil)
-	if len(h.handed) > 0 || h.count() != 2 {
-		t.Fatalf("%d are held, %d were handed over", h.count(), len(h.handed))
+	h.dispatchOrDefer(first, nil)
+	h.dispatchOrDefer(second, nil)
+	if len(h.dispatched) > 0 || h.count() != 2 {
+		t.Fatalf("%d are held, %d were handed over", h.count(), len(h.dispatched))
 	}
 	leaving.Close()
 	if got := h.next(t); got != second {
@@ -72,7 +72,7 @@ func TestDeferralWaitsForBytes(t *testing.T) {
 	if got := h.next(t); got != first {
 		t.Error("not the one that has bytes was handed over")
 	}
-	if first.Waited() <= 0 {
+	if first.DeferredFor() <= 0 {
 		t.Error("it says that it was not held back")
 	}
 	p := make([]byte, 5)
@@ -84,13 +84,13 @@ func TestDeferralWaitsForBytes(t *testing.T) {
 	}
 }
 
-func TestDeferralHandsOver(t *testing.T) {
+func TestDeferralDispatches(t *testing.T) {
 	t.Parallel()
-	end := func(d *deferral) { _ = d.end() } // its error is looked at when the test ends
+	end := func(d *deferral) { _ = d.close() } // the error is checked during cleanup
 	for _, tt := range []struct {
 		name  string
 		looks bool
-		ready bool // bytes are there before
+		ready bool // data has already arrived
 		then  func(*deferral)
 	}{
 		{name: "bytes are there", ready: true},
@@ -98,7 +98,7 @@ func TestDeferralHandsOver(t *testing.T) {
 		{name: "flush", then: (*deferral).flush},
 		{name: "end", then: end},
 	} {
-		h := hold(t, tt.looks)
+		h := newTestDeferral(t, tt.looks)
 		client, c := acceptOne(t, newReaper(), anyPort())
 		if tt.ready {
 			if _, err := client.Write([]byte("x")); err != nil {
@@ -108,22 +108,22 @@ func TestDeferralHandsOver(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		h.take(c, nil)
+		h.dispatchOrDefer(c, nil)
 		if tt.then != nil {
 			tt.then(h.deferral)
 		}
 		if got := h.next(t); got != c {
 			t.Errorf("%s: another was handed over", tt.name)
 		}
-		if held := c.Waited() > 0; held == tt.ready {
+		if held := c.DeferredFor() > 0; held == tt.ready {
 			t.Errorf("%s: held back %v", tt.name, held)
 		}
 	}
 }
 
-// firstByte waits until a connection has bytes, and leaves them there.
+// firstByte waits until a connection has data, without consuming it.
 func firstByte(c *Conn) error {
-	for until := time.Now().Add(patience); c.silent(); {
+	for until := time.Now().Add(testTimeout); c.hasNoData(); {
 		if time.Now().After(until) {
 			return errors.New("no bytes")
 		}
@@ -132,20 +132,20 @@ func firstByte(c *Conn) error {
 	return nil
 }
 
-func TestEndedDeferralHandsOverAtOnce(t *testing.T) {
+func TestClosedDeferralDispatchesAtOnce(t *testing.T) {
 	t.Parallel()
-	h := hold(t, true)
-	if err := errors.Join(h.end(), h.end()); err != nil {
+	h := newTestDeferral(t, true)
+	if err := errors.Join(h.close(), h.close()); err != nil {
 		t.Error(err)
 	}
 	_, c := acceptOne(t, newReaper(), anyPort())
-	if h.take(c, nil); len(h.handed) != 1 {
+	if h.dispatchOrDefer(c, nil); len(h.dispatched) != 1 {
 		t.Error("it is held back")
 	}
 }
 
-// TestStopHandsOver: nobody is forgotten who has connected and said nothing.
-func TestStopHandsOver(t *testing.T) {
+// TestStopDispatchesDeferred checks that Stop does not lose clients that have connected but sent nothing.
+func TestStopDispatchesDeferred(t *testing.T) {
 	t.Parallel()
 	handed := make(chan net.Conn, 10)
 	s := New(Config{Accept: func(c net.Conn, _ *Socket) { handed <- c }, Report: func(err error) { t.Error(err) }})
@@ -161,7 +161,7 @@ func TestStopHandsOver(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	for until := time.Now().Add(patience); s.deferral.Load().count() == 0 && len(handed) == 0; {
+	for until := time.Now().Add(testTimeout); s.deferral.Load().count() == 0 && len(handed) == 0; {
 		if time.Now().After(until) {
 			t.Fatal("the connection is not accepted")
 		}
@@ -185,30 +185,30 @@ func (d *deferral) count() int {
 	return len(d.young) + len(d.old)
 }
 
-// Bytes may come at the very moment when a deferral ends.
-func TestDeferralEndsWhileBytesCome(t *testing.T) {
+// Data may arrive just as a deferral is closed.
+func TestDeferralCloseRacesWithData(t *testing.T) {
 	t.Parallel()
-	h := hold(t, false)
+	h := newTestDeferral(t, false)
 	client, c := acceptOne(t, newReaper(), anyPort())
 	instance, err := epoll.Open()
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &deferral{handle: h.handle, held: new(atomic.Int64), epoll: instance, young: map[int32]deferred{}, old: map[int32]deferred{}, timed: true}
-	d.take(c, nil)
+	d := &deferral{handle: h.handle, numDeferred: new(atomic.Int64), epoll: instance, young: map[int32]deferredConn{}, old: map[int32]deferredConn{}, sweepScheduled: true}
+	d.dispatchOrDefer(c, nil)
 	noticed, ending, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	go instance.Wait(func(list []epoll.Event) {
 		close(noticed)
 		<-ending
-		d.arrived(list)
+		d.handleReadable(list)
 	})
 	if _, err := client.Write([]byte("hello")); err != nil {
 		t.Fatal(err)
 	}
 	<-noticed
-	go func() { ended <- d.end() }()
+	go func() { ended <- d.close() }()
 	h.next(t)
-	for range 1000 { // until it waits for the other
+	for range 1000 { // until one blocks on the other
 		runtime.Gosched()
 	}
 	close(ending)
@@ -217,7 +217,7 @@ func TestDeferralEndsWhileBytesCome(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("it does not end")
 	}
 }

@@ -12,110 +12,114 @@ import (
 )
 
 const (
-	// settle is how long a client that has been answered may take to complete its connection once no new ones begin.
-	settle = 100 * time.Millisecond
-	// Where the kernel has had no room for some, their next try comes after 200 ms at the earliest, and a later one within settleMost.
-	settleBusy = 300 * time.Millisecond
-	settleMost = 4 * time.Second
+	// settleDelay is how long a client that has received a SYN-ACK gets to complete its handshake once new SYNs are
+	// blocked.
+	settleDelay = 100 * time.Millisecond
+	// If the accept queue overflowed, a retransmission comes after 200 ms at the earliest, and a later one within
+	// maxSettleTime.
+	settleDelayBusy = 300 * time.Millisecond
+	maxSettleTime   = 4 * time.Second
 )
 
-// Drain is Close for a process that goes while clients come: those whom the kernel has answered are accepted and handed over, where
-// Close would reset them. Who comes later is not answered; TCP asks again a second later, when the port is closed or another process
-// has it. Sockets that a successor has are only closed, since it accepts on them, and so are those of a supervisor, which passes them on.
+// Drain is a graceful Close for a process that exits while clients are connecting. Connections whose handshake has
+// begun are accepted and dispatched, where Close would reset them. Later SYNs are dropped; TCP retransmits them after a
+// second, when the port is closed or owned by another process. Sockets shared with a new process or a supervisor are
+// just closed, since another process will accept on them.
 func (s *Set) Drain() error {
 	s.mu.Lock()
-	fenced := !s.handedOn && !s.closed && s.fence()
-	s.fenced = fenced
+	blocked := !s.exported && !s.closed && s.blockAll()
+	s.blocked = blocked
 	s.mu.Unlock()
-	if !fenced {
+	if !blocked {
 		return s.Close()
 	}
-	s.settle()
+	s.awaitHandshakes()
 	s.mu.Lock()
 	var errs []error
 	for _, socket := range s.sockets {
-		for _, l := range socket.lanes {
-			errs = append(errs, l.empty(socket, s.handle, s.report))
+		for _, l := range socket.fds {
+			errs = append(errs, l.drainQueue(socket, s.handle, s.report))
 		}
 	}
 	s.mu.Unlock()
 	return errors.Join(append(errs, s.Close())...)
 }
 
-// settle waits until all who have been answered can be accepted: none is known to be missing, and none came of late. Where the kernel
-// answers with cookies it does not know of them itself.
-func (s *Set) settle() {
+// awaitHandshakes waits until no half-open connection is known and none has been accepted recently. The second
+// condition covers SYN cookies, for which the kernel keeps no state.
+func (s *Set) awaitHandshakes() {
 	ports := map[uint16]bool{}
 	for _, socket := range s.Sockets() {
-		if tcp, ok := socket.Addr().(*net.TCPAddr); ok && !socket.lent {
+		if tcp, ok := socket.Addr().(*net.TCPAddr); ok && !socket.activated {
 			ports[uint16(tcp.Port)] = true
 		}
 	}
-	came, quiet := s.taken.Load(), settle
-	for end := time.Now().Add(settleMost); time.Now().Before(end); quiet = settleBusy {
+	accepted, quiet := s.accepted.Load(), settleDelay
+	for end := time.Now().Add(maxSettleTime); time.Now().Before(end); quiet = settleDelayBusy {
 		time.Sleep(quiet)
-		before := came
-		if came = s.taken.Load(); came == before && !answering(ports) {
+		before := accepted
+		if accepted = s.accepted.Load(); accepted == before && !hasHalfOpen(ports) {
 			return
 		}
 	}
 }
 
-// fence keeps new connections off all sockets that listen, but for lent ones: who comes there is left to the next process that gets
-// them. false: there are no others.
-func (s *Set) fence() bool {
-	fenced := false
+// blockAll blocks new connections on all listening sockets except those from socket activation, whose clients are left
+// to the next process. It reports whether it blocked any.
+func (s *Set) blockAll() bool {
+	blocked := false
 	for _, socket := range s.sockets {
-		if _, waits := s.waiting[socket]; waits {
+		if _, pending := s.waiting[socket]; pending {
 			continue
 		}
 		if socket.path != "" {
-			if socket.lent {
-				s.leave(socket.lanes...)
+			if socket.activated {
+				s.stopAccepting(socket.fds...)
 				continue
 			}
-			fenced = true
+			blocked = true
 			if err := removeFile(socket.path, s.config.Remove); err != nil {
 				s.report(err)
 			}
-			socket.path = "" // another process may take it from now on
+			socket.path = "" // another process may bind the path from now on
 			continue
 		}
-		for _, l := range socket.lanes {
-			if l.lent {
-				s.leave(l)
+		for _, l := range socket.fds {
+			if l.activated {
+				s.stopAccepting(l)
 				continue
 			}
-			fenced = true
+			blocked = true
 			ln, ok := l.ln.(*listener)
 			if !ok {
-				continue // one of UDP
+				continue // UDP
 			}
-			// Multipath TCP has no filters, and newer kernels leave them to root: then the queue is only emptied.
-			err := s.config.Fence(ln.file, netip.Addr{})
+			// Multipath TCP has no socket filters, and newer kernels restrict them to root. In those cases the accept
+			// queue is only emptied.
+			err := s.config.BlockNewConns(ln.file, netip.Addr{})
 			if err != nil && !errors.Is(err, syscall.EOPNOTSUPP) && !errors.Is(err, syscall.EPERM) {
 				s.report(&OptionError{Option: "SO_ATTACH_FILTER", Name: socket.Name(), Err: err})
 			}
 		}
 	}
-	return fenced
+	return blocked
 }
 
-// leave accepts nothing more on lanes.
-func (s *Set) leave(lanes ...*lane) {
-	for _, l := range lanes {
-		if err := l.halt(); err != nil {
+// stopAccepting stops the accept loops of the given descriptors.
+func (s *Set) stopAccepting(fds ...*listenFD) {
+	for _, l := range fds {
+		if err := l.stopAccepting(); err != nil {
 			s.report(err)
 		}
 	}
 }
 
-// Fence makes the kernel keep new connections off a listening socket, and go on with those that it has answered. If to is valid, it does
-// so for connections to that address only.
-func Fence(socket *os.File, to netip.Addr) error {
-	filter := noNewConnections()
+// BlockNewConns makes the kernel drop new connections to a listening socket while completing handshakes in progress. If
+// to is valid, only connections to that address are dropped.
+func BlockNewConns(socket *os.File, to netip.Addr) error {
+	filter := dropSYNFilter()
 	if to.IsValid() {
-		filter = noNewConnectionsTo(to)
+		filter = dropSYNFilterFor(to)
 	}
 	return control(socket, func(fd int) error {
 		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]})
@@ -127,14 +131,14 @@ func control(socket *os.File, call func(fd int) error) error {
 	if err != nil {
 		return err
 	}
-	var failed error
-	err = raw.Control(func(fd uintptr) { failed = call(int(fd)) })
-	return errors.Join(err, failed)
+	var callErr error
+	err = raw.Control(func(fd uintptr) { callErr = call(int(fd)) })
+	return errors.Join(err, callErr)
 }
 
-// noNewConnections is a packet filter that drops the first segment of a connection, SYN without ACK, and lets all others pass, such as
-// the answer that completes one. It sees segments from the head of TCP on, whose byte 13 holds the flags.
-func noNewConnections() []unix.SockFilter {
+// dropSYNFilter returns a BPF filter that drops SYN without ACK and passes all other segments, such as the ACK that
+// completes a handshake. The filter sees data from the TCP header on; byte 13 holds the flags.
+func dropSYNFilter() []unix.SockFilter {
 	const flags, syn, ack, all = 13, 0x02, 0x10, 1<<32 - 1
 	return []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: flags},
@@ -145,23 +149,23 @@ func noNewConnections() []unix.SockFilter {
 	}
 }
 
-// empty hands over what has not been accepted yet, unless the socket is lent. The filter of an inherited socket ends with it, as its first
-// owner may still have it.
-func (l *lane) empty(s *Socket, handle func(*Conn, *Socket), report func(error)) error {
-	err := l.halt()
+// drainQueue accepts and dispatches all queued connections, unless the socket came from socket activation. It removes
+// the filter from an inherited socket, which its original owner may still use.
+func (l *listenFD) drainQueue(s *Socket, handle func(*Conn, *Socket), report func(error)) error {
+	err := l.stopAccepting()
 	ln, ok := l.ln.(*listener)
-	if !ok || l.lent {
+	if !ok || l.activated {
 		return err
 	}
-	conns, failed := ln.acceptNow()
-	if failed != nil {
-		report(&AcceptError{Name: s.Name(), Err: failed})
+	conns, callErr := ln.acceptNow()
+	if callErr != nil {
+		report(&AcceptError{Name: s.Name(), Err: callErr})
 	}
 	for _, c := range conns {
 		handle(c, s)
 	}
 	if l.inherited && s.path == "" {
-		_ = unfence(ln.file) // fails where there is none
+		_ = detachFilter(ln.file) // fails if there is no filter
 	}
 	return err
 }

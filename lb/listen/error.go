@@ -7,10 +7,10 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// OpenError says that one address could not be opened. Its text is nginx's.
+// OpenError reports that an address could not be opened. Its text matches nginx's.
 type OpenError struct {
 	Call string // the failing system call, such as "bind" or "setsockopt(SO_REUSEPORT)"
-	Name string // the address, as Spec.Name gives it
+	Name string // the address, as returned by Spec.Name
 	Err  error  // usually a syscall.Errno
 }
 
@@ -29,7 +29,7 @@ func (e *OpenError) Error() string {
 // Unwrap returns the cause.
 func (e *OpenError) Unwrap() error { return e.Err }
 
-// OptionError says that an option could not be set on a socket that is open; the socket works without it.
+// OptionError reports that an option could not be set on an open socket. The socket works without it.
 type OptionError struct {
 	Option string // such as "SO_RCVBUF"
 	Name   string // the address of the socket
@@ -44,8 +44,8 @@ func (e *OptionError) Error() string {
 // Unwrap returns the cause.
 func (e *OptionError) Unwrap() error { return e.Err }
 
-// AcceptError says that accepting on a socket is interrupted; it goes on after a pause. It is reported once per condition,
-// not once per attempt.
+// AcceptError reports that accepting on a socket failed and will be retried after a pause. It is reported once per
+// condition, not once per attempt.
 type AcceptError struct {
 	Name string // the address of the socket
 	Err  error

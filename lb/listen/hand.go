@@ -7,21 +7,21 @@ import (
 	"syscall"
 )
 
-// Handing is what goes with a connection that is handed on.
-type Handing struct {
-	Remote netip.AddrPort // its client; invalid for unix sockets
-	About  any            // what else is known, for who serves it
-	Closed func()         // is called when he closes it
+// Handoff is the metadata of a connection passed to another listener in this process.
+type Handoff struct {
+	Remote  netip.AddrPort // the original client; invalid for Unix sockets
+	Info    any            // further data for the receiving server
+	OnClose func()         // called when the receiver closes the connection
 }
 
-// Hand gives one end of a new pair of sockets to whoever accepts on an address, "192.0.2.1:80" or "unix:/path", and returns the
-// other end. It is for connections that were accepted elsewhere and belong there.
-func (s *Set) Hand(to string, h *Handing) (*Conn, error) {
+// HandOff creates a socket pair, dispatches one end as if it had been accepted on the address to ("192.0.2.1:80" or
+// "unix:/path"), and returns the other end. It is for connections that were accepted on another address.
+func (s *Set) HandOff(to string, h *Handoff) (*Conn, error) {
 	s.mu.Lock()
 	socket, local := s.find(to)
 	var l *listener
-	if socket != nil && len(socket.lanes) > 0 {
-		l, _ = socket.lanes[0].ln.(*listener)
+	if socket != nil && len(socket.fds) > 0 {
+		l, _ = socket.fds[0].ln.(*listener)
 	}
 	s.mu.Unlock()
 	if l == nil {
@@ -32,11 +32,11 @@ func (s *Set) Hand(to string, h *Handing) (*Conn, error) {
 		return nil, os.NewSyscallError("socketpair", err)
 	}
 	at := endpoint(local)
-	s.config.Accept(&Conn{fd: int32(ends[1]), of: l, remote: endpoint(h.Remote), local: &at, Handed: h}, socket)
+	s.config.Accept(&Conn{fd: int32(ends[1]), listener: l, remote: endpoint(h.Remote), local: &at, Handoff: h}, socket)
 	return NewConn(ends[0], netip.AddrPort{}), nil
 }
 
-// find returns the socket that takes connections to an address, perhaps one for all addresses; nil: there is none. The lock is held.
+// find returns the socket that serves an address, possibly a wildcard socket, or nil. The caller holds s.mu.
 func (s *Set) find(to string) (*Socket, netip.AddrPort) {
 	at, err := netip.ParseAddrPort(to)
 	if socket := s.sockets[to]; socket != nil || err != nil {

@@ -5,57 +5,58 @@ import (
 	"time"
 )
 
-// headroom keeps descriptors free while they run out. At first idle connections end ahead of need, so that no new client waits for
-// it; at last nobody is accepted, so that those who are connected still get their servers and files.
+// headroom keeps a reserve of file descriptors. As they run low it first closes idle connections ahead of need, so that
+// new clients do not wait. As a last resort it stops accepting, so that connected clients can still open upstream
+// connections and files.
 type headroom struct {
-	relieve func() bool // ends connections that can be done without; false: there are none
-	reaper  *reaper
+	shedIdle func() bool // closes idle connections; reports whether there were any
+	reaper   *reaper
 
-	allowed int // connections that may come before descriptors are counted again
-	newest  int // the descriptor that was accepted last
+	allowed int // connections to accept before recounting descriptors
+	lastFD  int // most recently accepted descriptor
 }
 
 const (
-	// Idle connections end when no more than a 16th of the descriptors is free, and accepting does at a 32nd.
-	relievePart, lastPart = 16, 32
-	// relievePause is how long connections have to end.
-	relievePause = time.Millisecond
+	// Idle connections are shed when at most 1/16 of the descriptors are free; accepting stops at 1/32.
+	shedDivisor, reserveDivisor = 16, 32
+	// shedPause is the time that shed connections get to close.
+	shedPause = time.Millisecond
 )
 
-// allowance is how many connections may be accepted now.
+// allowance returns how many connections may be accepted now.
 func (h *headroom) allowance() int {
 	if h.allowed > 0 {
 		return h.allowed
 	}
-	_ = h.reaper.reap() // what is closed and counts still; its errors tell nothing more
-	all, free := descriptors(h.newest)
-	h.newest = 0
-	if free <= all/lastPart {
+	_ = h.reaper.reap() // free descriptors of closed connections; errors do not matter here
+	all, free := countDescriptors(h.lastFD)
+	h.lastFD = 0
+	if free <= all/reserveDivisor {
 		return 0
 	}
-	if free <= all/relievePart {
-		h.relieve()
+	if free <= all/shedDivisor {
+		h.shedIdle()
 	}
 	h.allowed = max(free/4, 1)
 	return h.allowed
 }
 
-// took is told how accepting went.
-func (h *headroom) took(conns []*Conn, err error) {
+// recordAccept updates the allowance with the result of an accept call.
+func (h *headroom) recordAccept(conns []*Conn, err error) {
 	for _, c := range conns {
-		h.allowed, h.newest = h.allowed-1, int(c.fd)
+		h.allowed, h.lastFD = h.allowed-1, int(c.fd)
 	}
 	if err != nil {
 		h.allowed = 0
 	}
 }
 
-// descriptors returns how many this process may have, and how many of these are free. Linux tells so since 6.2; before, it is only
-// known that all below a new one are taken, since the kernel gives the lowest number that is free.
-func descriptors(newest int) (all, free int) {
-	var files syscall.Rlimit // which a reload may have changed
+// countDescriptors returns the process's descriptor limit and how many are free. Linux reports the number in use since
+// 6.2. On older kernels lastFD is a lower bound, since the kernel always assigns the lowest free number.
+func countDescriptors(lastFD int) (all, free int) {
+	var files syscall.Rlimit // a reload may have changed it
 	var list syscall.Stat_t
 	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) // cannot fail
-	_ = syscall.Stat("/proc/self/fd", &list)             // else its size is 0, as before 6.2
-	return int(files.Cur), int(files.Cur) - max(int(list.Size), newest)
+	_ = syscall.Stat("/proc/self/fd", &list)             // on error Size stays 0, as before Linux 6.2
+	return int(files.Cur), int(files.Cur) - max(int(list.Size), lastFD)
 }

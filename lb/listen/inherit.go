@@ -9,47 +9,48 @@ import (
 	"syscall"
 )
 
-// Export returns duplicates of all listening descriptors for a successor process, those apart that were lent to this one. The caller
-// closes them. From here on this set leaves the files of unix sockets alone; see [Set.Reclaim].
-func (s *Set) Export() (own, lent []*os.File, err error) {
+// Export returns duplicates of all listening descriptors for a new process, with those from socket activation listed
+// separately. The caller closes them. From now on the set does not remove Unix socket files; see [Set.Reclaim].
+func (s *Set) Export() (own, activated []*os.File, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, socket := range s.sockets {
-		for _, l := range socket.lanes {
+		for _, l := range socket.fds {
 			f, err := l.ln.File()
 			if err != nil {
-				for _, f := range append(own, lent...) {
-					_ = f.Close() // duplicates nobody uses: a failure changes nothing
+				for _, f := range append(own, activated...) {
+					_ = f.Close() // unused duplicates; errors do not matter
 				}
 				return nil, nil, fmt.Errorf("handing on %s: %w", socket.Name(), err)
 			}
-			if l.lent {
-				lent = append(lent, f)
+			if l.activated {
+				activated = append(activated, f)
 			} else {
 				own = append(own, f)
 			}
 		}
 	}
-	s.handedOn = true
-	return own, lent, nil
+	s.exported = true
+	return own, activated, nil
 }
 
-// Reclaim tells the set that it owns the files of its unix sockets, again or from now on: the other process that has the same sockets
-// is gone, or about to go.
+// Reclaim makes the set the owner of its Unix socket files, once the other process that shares the sockets has exited
+// or is about to.
 func (s *Set) Reclaim() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.handedOn = false
+	s.exported = false
 }
 
-// Import takes over listening sockets, by their descriptors. They are claimed by the first Open for the same addresses; those left over are
-// closed at its Commit. It comes before the first Open. Lent ones are those of a supervisor such as systemd, which goes on to have them: the
-// files of its unix sockets stay. The error names what is no listening socket; the others are taken over.
-func (s *Set) Import(fds []int, lent bool) error {
+// Import adopts listening sockets by file descriptor and must precede the first Open. That Open claims those with
+// matching addresses, and its Commit closes the rest. If activated is set, they belong to a supervisor such as systemd,
+// and their Unix socket files are never removed. The error lists descriptors that are not listening sockets; the others
+// are still imported.
+func (s *Set) Import(fds []int, activated bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.inherited == nil {
-		s.inherited = make(map[string][]*lane)
+		s.inherited = make(map[string][]*listenFD)
 	}
 	var errs []error
 	for _, fd := range fds {
@@ -60,23 +61,23 @@ func (s *Set) Import(fds []int, lent bool) error {
 		}
 		spec := specOf(ln)
 		key := spec.Key()
-		s.inherited[key] = append(s.inherited[key], &lane{ln: ln, inherited: true, lent: lent})
+		s.inherited[key] = append(s.inherited[key], &listenFD{ln: ln, inherited: true, activated: activated})
 	}
 	return errors.Join(errs...)
 }
 
-// Succeed says that the imported sockets are those of a process that goes on to accept: this one leaves them alone, and their files, until
-// [Set.Release] and [Set.Reclaim].
-func (s *Set) Succeed() {
+// BeginTakeover declares that the old process still accepts on the imported sockets. The set does not accept on them
+// until [Set.StartListening], or remove their files until [Set.Reclaim].
+func (s *Set) BeginTakeover() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.held, s.succeeds, s.handedOn = true, true, true
+	s.delayed, s.takingOver, s.exported = true, true, true
 }
 
 func importListener(fd uintptr, r *reaper) (descriptor, error) {
 	syscall.CloseOnExec(int(fd))
 	if kind, err := syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_TYPE); err == nil && kind == syscall.SOCK_DGRAM {
-		return newPackets(os.NewFile(fd, "listener"))
+		return newUDPSocket(os.NewFile(fd, "listener"))
 	}
 	if err := syscall.SetNonblock(int(fd), true); err != nil {
 		return nil, os.NewSyscallError("fcntl", err)
@@ -84,7 +85,7 @@ func importListener(fd uintptr, r *reaper) (descriptor, error) {
 	return newListener(os.NewFile(fd, "listener"), r)
 }
 
-// specOf returns the address that a descriptor is bound to. Of the options only DualStack is set.
+// specOf returns the address that a descriptor is bound to. DualStack is the only option it sets.
 func specOf(ln descriptor) Spec {
 	spec := Spec{}
 	switch addr := ln.Addr().(type) {
@@ -105,17 +106,17 @@ func specOf(ln descriptor) Spec {
 
 // claim gives a new socket the descriptors inherited for its address, if there are any.
 func (s *Set) claim(socket *Socket) {
-	socket.lanes = s.inherited[socket.key]
-	socket.lent = len(socket.lanes) > 0 && socket.lanes[0].lent
+	socket.fds = s.inherited[socket.key]
+	socket.activated = len(socket.fds) > 0 && socket.fds[0].activated
 	delete(s.inherited, socket.key)
 }
 
-// unclaim undoes claim for those of the descriptors that were inherited and never accepted on.
-func (s *Set) unclaim(socket *Socket, lanes []*lane) {
-	if _, inForce := s.sockets[socket.key]; inForce {
+// unclaim undoes claim for inherited descriptors that were never accepted on.
+func (s *Set) unclaim(socket *Socket, fds []*listenFD) {
+	if _, active := s.sockets[socket.key]; active {
 		return
 	}
-	for _, l := range lanes {
+	for _, l := range fds {
 		if l.inherited {
 			s.inherited[socket.key] = append(s.inherited[socket.key], l)
 		}
@@ -125,8 +126,8 @@ func (s *Set) unclaim(socket *Socket, lanes []*lane) {
 // dropInherited closes the descriptors that no address claimed.
 func (s *Set) dropInherited() error {
 	var errs []error
-	for _, lanes := range s.inherited {
-		errs = append(errs, closeLanes(lanes))
+	for _, fds := range s.inherited {
+		errs = append(errs, closeFDs(fds))
 	}
 	clear(s.inherited)
 	return errors.Join(errs...)

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// handOn passes the sockets of one set to another as the line between processes does.
-func handOn(t *testing.T, from, to *Set) {
+// transferSockets passes one set's sockets to another, as an upgrade does.
+func transferSockets(t *testing.T, from, to *Set) {
 	t.Helper()
 	own, lent, err := from.Export()
 	if err != nil {
@@ -27,7 +27,7 @@ func handOn(t *testing.T, from, to *Set) {
 	}
 }
 
-// duplicates gives descriptors that belong to nobody yet, and closes the files.
+// duplicates returns unowned duplicates of the files' descriptors and closes the files.
 func duplicates(t *testing.T, files []*os.File) (fds []int) {
 	t.Helper()
 	for _, f := range files {
@@ -43,7 +43,7 @@ func duplicates(t *testing.T, files []*os.File) (fds []int) {
 	return fds
 }
 
-func TestHandOn(t *testing.T) {
+func TestExportImport(t *testing.T) {
 	t.Parallel()
 	old, successor := echoName(t), echoName(t)
 	kept, dropped := Spec{Addr: freePort(t)}, Spec{Addr: freePort(t)}
@@ -52,18 +52,18 @@ func TestHandOn(t *testing.T) {
 	if err := old.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	queued, err := net.Dial("tcp", kept.Name()) // before anybody accepts
+	queued, err := net.Dial("tcp", kept.Name()) // before any process accepts
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer queued.Close()
-	handOn(t, old, successor)
+	transferSockets(t, old, successor)
 
 	c, err := successor.Open([]Spec{kept, path})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Abort(); err != nil { // gives them back
+	if err := c.Abort(); err != nil { // unclaims them
 		t.Fatal(err)
 	}
 	apply(t, successor, kept, path)
@@ -107,7 +107,7 @@ func TestInheritedKeepAlive(t *testing.T) {
 	accepted := make(chan net.Conn, 1)
 	successor := New(Config{Accept: func(c net.Conn, _ *Socket) { accepted <- c }, Report: func(err error) { t.Error(err) }})
 	defer successor.Close()
-	handOn(t, old, successor)
+	transferSockets(t, old, successor)
 	apply(t, successor, spec)
 	client, err := net.Dial("tcp", spec.Name())
 	if err != nil {
@@ -137,9 +137,9 @@ func TestImportRefuses(t *testing.T) {
 	}
 }
 
-// TestSuccession: a successor leaves the sockets to the set that has them until it is released, early ones too, and their files until it
-// is told that they are its own.
-func TestSuccession(t *testing.T) {
+// TestTakeover checks that the new set does not accept, even on Early sockets, until StartListening, and does not
+// remove socket files until Reclaim.
+func TestTakeover(t *testing.T) {
 	t.Parallel()
 	old, successor := echoName(t), New(Config{
 		Accept: func(c net.Conn, _ *Socket) { io.WriteString(c, "new"); c.Close() }, Report: func(err error) { t.Error(err) },
@@ -147,8 +147,8 @@ func TestSuccession(t *testing.T) {
 	defer successor.Close()
 	path := Spec{Path: filepath.Join(t.TempDir(), "s"), Early: true}
 	apply(t, old, path)
-	handOn(t, old, successor)
-	successor.Succeed()
+	transferSockets(t, old, successor)
+	successor.BeginTakeover()
 	apply(t, successor, path)
 	for range 10 {
 		wantAnswer(t, "unix", path.Path, path.Name())
@@ -156,12 +156,12 @@ func TestSuccession(t *testing.T) {
 	if err := old.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	if err := successor.Release(); err != nil {
+	if err := successor.StartListening(); err != nil {
 		t.Fatal(err)
 	}
 	wantAnswer(t, "unix", path.Path, "new")
 
-	if err := successor.Stop(); err != nil { // it fails, and the old one goes on
+	if err := successor.Stop(); err != nil { // the new process fails and the old one continues
 		t.Fatal(err)
 	}
 	old.Resume()
@@ -181,8 +181,9 @@ func TestSuccession(t *testing.T) {
 	}
 }
 
-// TestLent: the file of a unix socket that a supervisor has lent stays, for it goes on to have the socket.
-func TestLent(t *testing.T) {
+// TestActivatedSocketFileIsKept checks that the file of a Unix socket from socket activation is not removed, since the
+// supervisor still owns it.
+func TestActivatedSocketFileIsKept(t *testing.T) {
 	t.Parallel()
 	path := Spec{Path: filepath.Join(t.TempDir(), "s")}
 	supervisor, err := Bind(&path)
@@ -215,8 +216,8 @@ func TestLent(t *testing.T) {
 	}
 }
 
-// lend gives a set the socket of a supervisor, which goes on to have it.
-func lend(t *testing.T, s *Set) (*net.TCPListener, Spec) {
+// importActivated gives s a socket that a supervisor keeps open.
+func importActivated(t *testing.T, s *Set) (*net.TCPListener, Spec) {
 	t.Helper()
 	supervisor, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
@@ -238,11 +239,12 @@ func lend(t *testing.T, s *Set) (*net.TCPListener, Spec) {
 	return supervisor, Spec{Addr: netip.MustParseAddrPort(supervisor.Addr().String())}
 }
 
-// TestLentQueue: who waits at the socket of a supervisor is left to the next process that gets it, and holds up nobody's end.
-func TestLentQueue(t *testing.T) {
+// TestActivatedQueueIsKept checks that clients queued on a supervisor's socket are left for the next process and do not
+// delay shutdown.
+func TestActivatedQueueIsKept(t *testing.T) {
 	t.Parallel()
 	s := echoName(t)
-	supervisor, spec := lend(t, s)
+	supervisor, spec := importActivated(t, s)
 	apply(t, s, spec)
 	wantAnswer(t, "tcp", spec.Name(), spec.Name())
 	if err := s.Stop(); err != nil {
@@ -266,11 +268,12 @@ func TestLentQueue(t *testing.T) {
 	next.Close()
 }
 
-// TestDrainBesideLent: clients who go on to come at the socket of a supervisor do not hold up the end at the others.
-func TestDrainBesideLent(t *testing.T) {
+// TestDrainIgnoresActivatedSocket checks that continued traffic on a supervisor's socket does not delay draining the
+// others.
+func TestDrainIgnoresActivatedSocket(t *testing.T) {
 	t.Parallel()
 	s := echoName(t)
-	_, lent := lend(t, s)
+	_, lent := importActivated(t, s)
 	apply(t, s, lent, Spec{Addr: freePort(t)})
 	wantAnswer(t, "tcp", lent.Name(), lent.Name())
 	coming, end := context.WithCancel(t.Context())
@@ -287,7 +290,7 @@ func TestDrainBesideLent(t *testing.T) {
 	took := time.Since(begin)
 	end()
 	clients.Wait()
-	if err != nil || took > settleMost*3/4 {
+	if err != nil || took > maxSettleTime*3/4 {
 		t.Errorf("it took %v: %v", took, err)
 	}
 }

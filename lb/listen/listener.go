@@ -15,34 +15,34 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// listener is a listening descriptor. It does what those of package net do at less cost: the calls that cannot block are not
-// announced to the scheduler, the client's address is taken from accept4 itself, and the local one is asked for only where the
-// socket is bound to a wildcard. One goroutine at a time may accept.
+// listener is a listening stream socket. It is cheaper than those of package net: non-blocking calls bypass the
+// scheduler, the client's address comes from accept4, and getsockname is called only on wildcard sockets. Only one
+// goroutine may accept at a time.
 type listener struct {
 	addr     net.Addr
-	local    endpoint // bound to; invalid where each connection has its own, and for unix sockets
+	local    endpoint // bound address; not used for wildcards, invalid for Unix sockets
 	wildcard bool
 	file     *os.File
 	raw      syscall.RawConn
 	reaper   *reaper
 	opened   time.Time
 	closed   atomic.Bool
-	rush     rush
+	burst    burstDetector
 
-	// What accept shares with its callback.
-	take  func(fd uintptr) bool // l.takeQueued, bound once
-	most  int
-	conns []*Conn
-	err   error
+	// State shared between accept and its callback.
+	acceptFunc func(fd uintptr) bool // l.acceptQueued, allocated once
+	limit      int
+	conns      []*Conn
+	err        error
 }
 
-// newListener makes a listener of a bound socket, which is non-blocking. It closes the file if it fails.
+// newListener wraps a bound, non-blocking socket. It closes file on error.
 func newListener(file *os.File, r *reaper) (*listener, error) {
 	l := &listener{file: file, reaper: r, opened: time.Now()}
-	l.take = l.takeQueued
+	l.acceptFunc = l.acceptQueued
 	var err error
 	if l.raw, err = file.SyscallConn(); err == nil {
-		err = l.raw.Control(func(fd uintptr) { l.addr, l.err = boundTo(int(fd)) })
+		err = l.raw.Control(func(fd uintptr) { l.addr, l.err = localAddr(int(fd)) })
 	}
 	if err = errors.Join(err, l.err); err != nil {
 		return nil, errors.Join(err, file.Close())
@@ -63,14 +63,14 @@ func (l *listener) Close() error {
 	return l.file.Close()
 }
 
-// SetDeadline ends a wait for connections at t.
+// SetDeadline sets the deadline for accept.
 func (l *listener) SetDeadline(t time.Time) error { return l.file.SetDeadline(t) }
 
 // SyscallConn implements syscall.Conn.
 func (l *listener) SyscallConn() (syscall.RawConn, error) { return l.raw, nil }
 
-// File returns a duplicate. Unlike those of package net it can be handed to a process without becoming blocking, which would
-// hold for this process, too.
+// File returns a duplicate descriptor. Unlike one from package net, it stays non-blocking when passed to a child
+// process; a mode change would affect this process too.
 func (l *listener) File() (*os.File, error) {
 	fd, errno := uintptr(0), syscall.Errno(0)
 	err := l.raw.Control(func(own uintptr) {
@@ -85,11 +85,11 @@ func (l *listener) File() (*os.File, error) {
 	return os.NewFile(fd, "listener"), nil
 }
 
-// accept waits for a connection, and returns it and those queued behind it, most in all. The list is void at the next call. There
-// may be some with an error.
-func (l *listener) accept(most int) ([]*Conn, error) {
-	l.most = most
-	if err := l.raw.Read(l.take); err != nil {
+// accept waits for a connection and returns up to limit queued ones. The slice is valid until the next call, and may be
+// non-empty even with an error.
+func (l *listener) accept(limit int) ([]*Conn, error) {
+	l.limit = limit
+	if err := l.raw.Read(l.acceptFunc); err != nil {
 		if l.closed.Load() {
 			err = net.ErrClosed
 		}
@@ -98,23 +98,23 @@ func (l *listener) accept(most int) ([]*Conn, error) {
 	return l.conns, l.err
 }
 
-// acceptNow is accept without waiting, for all that are queued.
+// acceptNow accepts all queued connections without blocking.
 func (l *listener) acceptNow() ([]*Conn, error) {
-	l.most = math.MaxInt
-	if err := l.raw.Control(func(fd uintptr) { l.takeQueued(fd) }); err != nil {
+	l.limit = math.MaxInt
+	if err := l.raw.Control(func(fd uintptr) { l.acceptQueued(fd) }); err != nil {
 		return nil, err
 	}
 	return l.conns, l.err
 }
 
-// takeQueued is the callback of accept; false: nobody is queued.
-func (l *listener) takeQueued(fd uintptr) bool {
+// acceptQueued is accept's callback. It returns false if the queue is empty.
+func (l *listener) acceptQueued(fd uintptr) bool {
 	l.conns, l.err = l.conns[:0], nil
-	for len(l.conns) < l.most && l.err == nil && queued(fd) {
+	for len(l.conns) < l.limit && l.err == nil && hasPendingConn(fd) {
 		var c *Conn
 		if c, l.err = l.accept4(fd); c != nil {
 			l.conns = append(l.conns, c)
-		} else if l.err == syscall.EAGAIN { // another process has taken it
+		} else if l.err == syscall.EAGAIN { // another process accepted it
 			l.err = nil
 			break
 		}
@@ -122,15 +122,15 @@ func (l *listener) takeQueued(fd uintptr) bool {
 	return len(l.conns) > 0 || l.err != nil
 }
 
-// queued tells whether a client may be. To hear from accept4 that nobody is costs several times as much: the kernel makes a socket
-// before it looks.
-func queued(fd uintptr) bool {
-	ask, now := unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}, syscall.Timespec{}
-	n, _, errno := syscall.RawSyscall6(syscall.SYS_PPOLL, uintptr(unsafe.Pointer(&ask)), 1, uintptr(unsafe.Pointer(&now)), 0, 0, 0)
+// hasPendingConn reports whether the accept queue may be non-empty. Getting EAGAIN from accept4 costs several times as
+// much, because the kernel allocates a socket before it checks the queue.
+func hasPendingConn(fd uintptr) bool {
+	pfd, now := unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}, syscall.Timespec{}
+	n, _, errno := syscall.RawSyscall6(syscall.SYS_PPOLL, uintptr(unsafe.Pointer(&pfd)), 1, uintptr(unsafe.Pointer(&now)), 0, 0, 0)
 	return n != 0 || errno != 0
 }
 
-// accept4 returns nothing where the client has left while it was queued.
+// accept4 returns nil, nil if the client disconnected while queued.
 func (l *listener) accept4(listening uintptr) (*Conn, error) {
 	var sa syscall.RawSockaddrAny
 	size := uint32(unsafe.Sizeof(sa))
@@ -145,7 +145,7 @@ func (l *listener) accept4(listening uintptr) (*Conn, error) {
 	default:
 		return nil, os.NewSyscallError("accept4", errno)
 	}
-	c := &Conn{fd: int32(fd), of: l, local: &l.local, remote: endpoint(addrPortOf(&sa))}
+	c := &Conn{fd: int32(fd), listener: l, local: &l.local, remote: endpoint(addrPortOf(&sa))}
 	if l.wildcard {
 		size = uint32(unsafe.Sizeof(sa))
 		if _, _, errno := syscall.RawSyscall(syscall.SYS_GETSOCKNAME, fd, uintptr(unsafe.Pointer(&sa)), uintptr(unsafe.Pointer(&size))); errno != 0 {
@@ -157,12 +157,13 @@ func (l *listener) accept4(listening uintptr) (*Conn, error) {
 	return c, nil
 }
 
-// setNonblock makes sure of what accept4 relies on, which another owner of the same socket could have changed.
+// setNonblock restores non-blocking mode, which accept4 relies on and another process sharing the socket may have
+// cleared.
 func (l *listener) setNonblock() error {
 	return control(l.file, func(fd int) error { return syscall.SetNonblock(fd, true) })
 }
 
-// addrPortOf reads an internet address as the kernel writes it; IPv4 in the form of IPv6 is read as IPv4.
+// addrPortOf converts a raw IP socket address. IPv4-mapped addresses are unmapped.
 func addrPortOf(sa *syscall.RawSockaddrAny) netip.AddrPort {
 	switch sa.Addr.Family {
 	case syscall.AF_INET:
@@ -179,13 +180,13 @@ func addrPortOf(sa *syscall.RawSockaddrAny) netip.AddrPort {
 	return netip.AddrPort{}
 }
 
-// portOf reads a port, which lies in network order.
+// portOf reads a port in network byte order.
 func portOf(port *uint16) uint16 {
 	b := (*[2]byte)(unsafe.Pointer(port))
 	return uint16(b[0])<<8 | uint16(b[1])
 }
 
-// ZoneName is the name of an interface, or its number where it is gone.
+// ZoneName returns the name of an interface, or its index if it no longer exists.
 func ZoneName(index int) string {
 	if i, err := net.InterfaceByIndex(index); err == nil {
 		return i.Name

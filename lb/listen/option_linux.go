@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Option numbers of Linux that package syscall does not name.
+// Linux socket options that package syscall does not define.
 const (
 	soReusePort = 15 // SO_REUSEPORT
 	tcpFastOpen = 23 // TCP_FASTOPEN
@@ -19,29 +19,29 @@ type sockopt struct {
 	value         int
 }
 
-// reuseAddr lets an address be bound that connections of an earlier process still have.
+// reuseAddr allows binding an address that connections of an earlier process still use.
 var reuseAddr = sockopt{"SO_REUSEADDR", syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1}
 
 // beforeBind lists the options that decide whether and how an address can be bound.
 func (o *Options) beforeBind(network string) []sockopt {
 	var list []sockopt
-	if network != "udp4" && network != "udp6" { // where it would let two processes have the address
+	if network != "udp4" && network != "udp6" { // with UDP it would let two processes bind the address
 		list = append(list, reuseAddr)
 	}
 	if network == "tcp6" || network == "udp6" {
-		list = append(list, sockopt{"IPV6_V6ONLY", syscall.IPPROTO_IPV6, syscall.IPV6_V6ONLY, flag(!o.DualStack)})
+		list = append(list, sockopt{"IPV6_V6ONLY", syscall.IPPROTO_IPV6, syscall.IPV6_V6ONLY, boolToInt(!o.DualStack)})
 	}
 	if o.ReusePort && network != "unix" {
 		list = append(list, sockopt{"SO_REUSEPORT", syscall.SOL_SOCKET, soReusePort, 1})
 	}
-	if o.FreeBind && network != "unix" { // that of IPv4 holds for both
+	if o.FreeBind && network != "unix" { // the IPv4 option also applies to IPv6
 		list = append(list, sockopt{"IP_FREEBIND", syscall.IPPROTO_IP, syscall.IP_FREEBIND, 1})
 	}
 	return list
 }
 
-// tunable lists the options that may change while a socket is open and whose failure does not matter much.
-// Accepted connections inherit all of them.
+// tunable lists the options that may change while a socket is open and whose failure is not fatal. Accepted connections
+// inherit all of them.
 func (o *Options) tunable(network string) []sockopt {
 	var list []sockopt
 	if o.RcvBuf > 0 {
@@ -69,7 +69,7 @@ func (k *KeepAlive) sockopts() []sockopt {
 	if k.Mode == KeepAliveDefault {
 		return nil
 	}
-	list := []sockopt{{"SO_KEEPALIVE", syscall.SOL_SOCKET, syscall.SO_KEEPALIVE, flag(k.Mode == KeepAliveOn)}}
+	list := []sockopt{{"SO_KEEPALIVE", syscall.SOL_SOCKET, syscall.SO_KEEPALIVE, boolToInt(k.Mode == KeepAliveOn)}}
 	if k.Mode == KeepAliveOff {
 		return list
 	}
@@ -89,14 +89,14 @@ func (s *sockopt) set(fd uintptr) error {
 	return syscall.SetsockoptInt(int(fd), s.level, s.option, s.value)
 }
 
-// tune sets the changeable options of a bound socket, reports those it could not set, and lets the socket listen. One that listens
-// already only gets another length of its queue.
-func tune(ln descriptor, spec *Spec, report func(error)) error {
+// configureAndListen sets the tunable options of a bound socket, reports those that fail, and calls listen(2). On a
+// socket that already listens, that call only updates the backlog.
+func configureAndListen(ln descriptor, spec *Spec, report func(error)) error {
 	raw, err := ln.SyscallConn()
 	if err != nil {
 		return err
 	}
-	var failed error
+	var callErr error
 	err = raw.Control(func(fd uintptr) {
 		for _, opt := range spec.Options.tunable(spec.network()) {
 			if err := opt.set(fd); err != nil {
@@ -107,20 +107,20 @@ func tune(ln descriptor, spec *Spec, report func(error)) error {
 			return
 		}
 		if err := syscall.Listen(int(fd), spec.Options.backlog()); err != nil {
-			failed = &OpenError{Call: "listen", Name: spec.Name(), Err: err}
+			callErr = &OpenError{Call: "listen", Name: spec.Name(), Err: err}
 		}
 	})
-	return errors.Join(err, failed)
+	return errors.Join(err, callErr)
 }
 
-// setReusePort lets further sockets be bound to the address of a socket that is already open, or ends that.
+// setReusePort sets or clears SO_REUSEPORT on an open socket.
 func setReusePort(ln descriptor, on bool) error {
 	raw, err := ln.SyscallConn()
 	if err != nil {
 		return err
 	}
 	var set error
-	opt := sockopt{"SO_REUSEPORT", syscall.SOL_SOCKET, soReusePort, flag(on)}
+	opt := sockopt{"SO_REUSEPORT", syscall.SOL_SOCKET, soReusePort, boolToInt(on)}
 	if err := raw.Control(func(fd uintptr) { set = opt.set(fd) }); err != nil {
 		return err
 	}
@@ -137,11 +137,11 @@ func getOption(ln descriptor, level, option int) (value int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	failed := raw.Control(func(fd uintptr) { value, err = syscall.GetsockoptInt(int(fd), level, option) })
-	return value, errors.Join(failed, err)
+	callErr := raw.Control(func(fd uintptr) { value, err = syscall.GetsockoptInt(int(fd), level, option) })
+	return value, errors.Join(callErr, err)
 }
 
-func flag(on bool) int {
+func boolToInt(on bool) int {
 	if on {
 		return 1
 	}

@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// connect opens the specs and returns one accepted connection with its socket.
+// connect opens spec and returns one accepted connection with the set.
 func connect(t *testing.T, spec Spec) (net.Conn, *Set) {
 	t.Helper()
 	accepted := make(chan net.Conn, 1)
-	s := New(Config{Accept: func(c net.Conn, _ *Socket) { accepted <- c }, Report: func(err error) { t.Error(err) }, Lanes: 3})
+	s := New(Config{Accept: func(c net.Conn, _ *Socket) { accepted <- c }, Report: func(err error) { t.Error(err) }, ReusePortSockets: 3})
 	t.Cleanup(func() { s.Close() })
 	apply(t, s, spec)
 	client, err := net.Dial("tcp", s.Sockets()[0].Addr().String())
@@ -79,13 +79,13 @@ func TestReusePort(t *testing.T) {
 	spec := Spec{Addr: netip.MustParseAddrPort("127.0.0.1:0")}
 	spec.Options.ReusePort = true
 	_, s := connect(t, spec)
-	lanes := s.Sockets()[0].lanes
-	if len(lanes) != 3 {
-		t.Fatalf("%d lanes, want 3", len(lanes))
+	fds := s.Sockets()[0].fds
+	if len(fds) != 3 {
+		t.Fatalf("%d lanes, want 3", len(fds))
 	}
-	for _, l := range lanes {
-		if l.ln.Addr().String() != lanes[0].ln.Addr().String() {
-			t.Errorf("lanes on %v and %v", l.ln.Addr(), lanes[0].ln.Addr())
+	for _, l := range fds {
+		if l.ln.Addr().String() != fds[0].ln.Addr().String() {
+			t.Errorf("lanes on %v and %v", l.ln.Addr(), fds[0].ln.Addr())
 		}
 	}
 }
@@ -97,8 +97,8 @@ func TestReusePortOnReload(t *testing.T) {
 	before := s.Sockets()[0]
 	spec.Options.ReusePort = true
 	after := apply(t, s, spec)[0].Socket
-	if before != after || len(after.lanes) != 3 {
-		t.Errorf("same socket: %v, %d lanes, want true and 3", before == after, len(after.lanes))
+	if before != after || len(after.fds) != 3 {
+		t.Errorf("same socket: %v, %d lanes, want true and 3", before == after, len(after.fds))
 	}
 }
 
@@ -109,7 +109,7 @@ func TestDualStack(t *testing.T) {
 		s := echoName(t)
 		apply(t, s, Spec{Addr: any6, Options: Options{DualStack: dual}})
 		socket := s.Sockets()[0]
-		if got := sockoptOf(t, socket.lanes[0].ln, syscall.IPPROTO_IPV6, syscall.IPV6_V6ONLY); got != flag(!dual) {
+		if got := sockoptOf(t, socket.fds[0].ln, syscall.IPPROTO_IPV6, syscall.IPV6_V6ONLY); got != boolToInt(!dual) {
 			t.Errorf("DualStack %v: IPV6_V6ONLY is %d", dual, got)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 //   - An old specific socket stays open for as long as a wildcard covers it. Closing it would reset handshakes in progress.
 //   - An old wildcard socket gets no new clients for the addresses that remain. It is closed once those it has are accepted.
 
-// covers reports whether s is a wildcard that also receives what is sent to o.
+// covers reports whether s is a wildcard that also receives traffic sent to o.
 func (s *Spec) covers(o *Spec) bool {
 	own, other := s.Addr.Addr(), o.Addr.Addr()
 	return s.wildcard() && s.UDP == o.UDP && s.Addr.Port() == o.Addr.Port() && own != other && other.IsValid() &&
@@ -23,8 +23,8 @@ func (s *Spec) covers(o *Spec) bool {
 // overlaps reports whether one of two addresses covers the other.
 func (s *Spec) overlaps(o *Spec) bool { return s.covers(o) || o.covers(s) }
 
-// Replaces reports whether the binding's socket serves the local address of a connection that came by another socket, one that a
-// reload has removed.
+// Replaces reports whether the binding's socket serves the local address of a connection accepted on old, a socket that
+// a reload has removed.
 func (b *Binding) Replaces(old *Socket, local net.Addr) bool {
 	addr, ok := local.(interface{ AddrPort() netip.AddrPort })
 	if !ok || old == nil || !old.bound.Addr.IsValid() {
@@ -41,63 +41,64 @@ func (c *Change) resolveOverlaps(specs []Spec) error {
 	defer s.mu.Unlock()
 	planned, wanted := len(c.bindings), map[string]bool{}
 	for i := range planned {
-		wanted[c.bindings[i].own(specs).Key()] = true
+		wanted[c.bindings[i].boundSpec(specs).Key()] = true
 	}
 	for _, old := range s.unwanted(wanted) {
 		overlaps, cover := false, -1
 		for i := range planned {
-			spec := c.bindings[i].own(specs)
+			spec := c.bindings[i].boundSpec(specs)
 			if !spec.overlaps(&old.bound) {
 				continue
 			}
-			if overlaps, c.sharing[spec.Key()] = true, true; spec.covers(&old.bound) {
+			if overlaps, c.overlapping[spec.Key()] = true, true; spec.covers(&old.bound) {
 				cover = i
 			}
 		}
 		if !overlaps {
 			continue
 		}
-		lanes := old.lanes
+		fds := old.fds
 		if s.sockets[old.key] != old {
 			s.claim(old)
-			lanes, c.lanes[old], old.lanes = old.lanes, old.lanes, nil // until Commit
+			fds, c.fds[old], old.fds = old.fds, old.fds, nil // until Commit
 		}
 		if cover < 0 {
 			c.retiring = append(c.retiring, old)
 		} else {
-			alias, spec := c.bindings[cover], *c.bindings[cover].own(specs)
+			alias, spec := c.bindings[cover], *c.bindings[cover].boundSpec(specs)
 			alias.Socket, spec.Addr = old, old.bound.Addr
 			c.bindings, c.specs[old] = append(c.bindings, alias), spec
 		}
-		if err := s.share(lanes); err != nil {
+		if err := s.enableReusePort(fds); err != nil {
 			return &OpenError{Call: "setsockopt(SO_REUSEPORT)", Name: old.name, Err: err}
 		}
 	}
 	return nil
 }
 
-// unwanted returns the sockets whose keys are not wanted. Inherited ones are returned unclaimed, without lanes.
+// unwanted returns the sockets whose keys are not in wanted. Inherited ones are returned unclaimed, without
+// descriptors.
 func (s *Set) unwanted(wanted map[string]bool) (list []*Socket) {
 	for key, socket := range s.sockets {
 		if !wanted[key] {
 			list = append(list, socket)
 		}
 	}
-	for key, lanes := range s.inherited {
-		if !wanted[key] && len(lanes) > 0 {
-			bound := specOf(lanes[0].ln)
-			list = append(list, &Socket{name: bound.Name(), key: key, addr: lanes[0].ln.Addr(), bound: bound})
+	for key, fds := range s.inherited {
+		if !wanted[key] && len(fds) > 0 {
+			bound := specOf(fds[0].ln)
+			list = append(list, &Socket{name: bound.Name(), key: key, addr: fds[0].ln.Addr(), bound: bound})
 		}
 	}
 	return list
 }
 
-// share sets SO_REUSEPORT on the lanes that lack it, until endOverlaps.
-func (s *Set) share(lanes []*lane) error {
-	for _, l := range lanes {
+// enableReusePort sets SO_REUSEPORT on the descriptors that lack it, until endOverlaps.
+func (s *Set) enableReusePort(fds []*listenFD) error {
+	for _, l := range fds {
 		on, err := reusesPort(l.ln)
 		if err == nil && !on {
-			s.shared = append(s.shared, l.ln)
+			s.tempReusePort = append(s.tempReusePort, l.ln)
 			err = setReusePort(l.ln, true)
 		}
 		if err != nil {
@@ -107,16 +108,16 @@ func (s *Set) share(lanes []*lane) error {
 	return nil
 }
 
-// endOverlaps closes the wildcard sockets that have been replaced and takes SO_REUSEPORT back. It does nothing before the new
-// sockets listen, since listen(2) checks for conflicts once more. s.mu is held.
+// endOverlaps closes the replaced wildcard sockets and clears the temporary SO_REUSEPORT. It does nothing before the
+// new sockets listen, since listen(2) checks for conflicts again. The caller holds s.mu.
 func (s *Set) endOverlaps() error {
-	if s.held || s.pending || s.closed {
+	if s.delayed || s.pending || s.closed {
 		return nil
 	}
-	for _, ln := range s.shared {
+	for _, ln := range s.tempReusePort {
 		_ = setReusePort(ln, false) // fails only if it has been closed
 	}
-	s.shared = nil
+	s.tempReusePort = nil
 	var errs []error
 	ports := map[uint16]bool{}
 	for socket := range s.retiring {
@@ -124,28 +125,28 @@ func (s *Set) endOverlaps() error {
 			ports[socket.bound.Addr.Port()] = true
 		}
 	}
-	handshakes, again := len(ports) > 0 && answering(ports), false
+	handshakes, again := len(ports) > 0 && hasHalfOpen(ports), false
 	for socket, since := range s.retiring {
 		if since.IsZero() {
 			since = time.Now()
 			s.retiring[socket] = since
 		}
-		// UDP responses that are still due leave by the old socket.
-		if time.Since(since) < settleMost && (socket.bound.UDP || handshakes) {
+		// Outstanding UDP responses are sent through the old socket.
+		if time.Since(since) < maxSettleTime && (socket.bound.UDP || handshakes) {
 			if again = true; !s.stopped {
-				s.run(socket)
+				s.startAccepting(socket)
 			}
 			continue
 		}
-		for _, l := range socket.lanes {
-			errs = append(errs, l.empty(socket, s.handle, s.report))
+		for _, l := range socket.fds {
+			errs = append(errs, l.drainQueue(socket, s.handle, s.report))
 		}
 		delete(s.retiring, socket)
 		delete(s.sockets, socket.key)
-		errs = append(errs, s.end(socket))
+		errs = append(errs, s.closeSocket(socket))
 	}
 	if again {
-		time.AfterFunc(settleBusy, func() {
+		time.AfterFunc(settleDelayBusy, func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if err := s.endOverlaps(); err != nil {

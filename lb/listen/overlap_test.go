@@ -22,8 +22,8 @@ func TestOverlapAcrossUpgrade(t *testing.T) {
 	apply(t, old, wildcard)
 	for _, next := range []Spec{specific, wildcard, wildcard, specific} {
 		successor := echoName(t)
-		handOn(t, old, successor)
-		successor.Succeed()
+		transferSockets(t, old, successor)
+		successor.BeginTakeover()
 		apply(t, successor, next)
 		if err := old.Stop(); err != nil {
 			t.Fatal(err)
@@ -33,7 +33,7 @@ func TestOverlapAcrossUpgrade(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer queued.Close()
-		if err := successor.Release(); err != nil {
+		if err := successor.StartListening(); err != nil {
 			t.Fatal(err)
 		}
 		if err := old.Close(); err != nil {
@@ -47,7 +47,7 @@ func TestOverlapAcrossUpgrade(t *testing.T) {
 	}
 }
 
-// The port is shared only for the moment of the change, and not at all after an aborted one.
+// SO_REUSEPORT is set only during the change, and is cleared after an abort.
 func TestOverlapEndsSharing(t *testing.T) {
 	t.Parallel()
 	wildcard, specific := overlapping(t)
@@ -64,14 +64,14 @@ func TestOverlapEndsSharing(t *testing.T) {
 		apply(t, s, spec)
 		wantAnswer(t, "tcp", specific.Name(), spec.Name())
 		for _, socket := range s.Sockets() {
-			if on, err := reusesPort(socket.lanes[0].ln); on || err != nil {
+			if on, err := reusesPort(socket.fds[0].ln); on || err != nil {
 				t.Errorf("%s: SO_REUSEPORT is %v, %v", socket.Name(), on, err)
 			}
 		}
 	}
 }
 
-// A handshake that the old wildcard socket has begun is completed there and served.
+// A handshake begun on the old wildcard socket is completed there and served.
 func TestOverlapWaitsForHandshakes(t *testing.T) {
 	t.Parallel()
 	wildcard, specific := overlapping(t)

@@ -7,19 +7,19 @@ import (
 	"syscall"
 )
 
-// packets is a socket of UDP among the listeners: whoever serves it has all of it, and accepts nothing.
-type packets struct {
+// udpSocket is a listening UDP socket. Nothing is accepted on it; one DatagramServer handles all its traffic.
+type udpSocket struct {
 	file   *os.File
 	addr   net.Addr
-	server Datagrams // nil while nobody serves it
+	server DatagramServer // nil until served
 	paused bool
 }
 
-// newPackets closes the file if it fails.
-func newPackets(file *os.File) (*packets, error) {
-	p := &packets{file: file}
+// newUDPSocket wraps a bound UDP socket. It closes file on error.
+func newUDPSocket(file *os.File) (*udpSocket, error) {
+	p := &udpSocket{file: file}
 	err := control(file, func(fd int) error {
-		addr, err := boundTo(fd)
+		addr, err := localAddr(fd)
 		if tcp, ok := addr.(*net.TCPAddr); ok {
 			p.addr = net.UDPAddrFromAddrPort(tcp.AddrPort())
 		}
@@ -31,7 +31,7 @@ func newPackets(file *os.File) (*packets, error) {
 	return p, nil
 }
 
-func (p *packets) run(s *Socket, serve func(*os.File, *Socket) (Datagrams, error), report func(error)) {
+func (p *udpSocket) run(s *Socket, serve func(*os.File, *Socket) (DatagramServer, error), report func(error)) {
 	var err error
 	switch {
 	case p.paused:
@@ -47,8 +47,8 @@ func (p *packets) run(s *Socket, serve func(*os.File, *Socket) (Datagrams, error
 	}
 }
 
-// pause is halt for datagrams.
-func (p *packets) pause() error {
+// pause is the UDP equivalent of listenFD.stopAccepting.
+func (p *udpSocket) pause() error {
 	if p.server == nil || p.paused {
 		return nil
 	}
@@ -57,10 +57,10 @@ func (p *packets) pause() error {
 }
 
 // Addr implements descriptor.
-func (p *packets) Addr() net.Addr { return p.addr }
+func (p *udpSocket) Addr() net.Addr { return p.addr }
 
 // Close implements descriptor.
-func (p *packets) Close() error {
+func (p *udpSocket) Close() error {
 	var err error
 	if p.server != nil {
 		err = p.server.Close()
@@ -69,10 +69,10 @@ func (p *packets) Close() error {
 }
 
 // SyscallConn implements syscall.Conn.
-func (p *packets) SyscallConn() (syscall.RawConn, error) { return p.file.SyscallConn() }
+func (p *udpSocket) SyscallConn() (syscall.RawConn, error) { return p.file.SyscallConn() }
 
-// File returns a duplicate.
-func (p *packets) File() (*os.File, error) {
+// File returns a duplicate descriptor.
+func (p *udpSocket) File() (*os.File, error) {
 	var fd int
 	err := control(p.file, func(own int) (err error) {
 		fd, err = syscall.Dup(own)

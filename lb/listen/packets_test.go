@@ -12,13 +12,13 @@ import (
 	"github.com/weir-lb/weir/cluster-test/loopback"
 )
 
-// udpEcho sends datagrams of a socket back, until it is closed.
+// udpEcho echoes a socket's datagrams until it is closed.
 type udpEcho struct {
 	fd      int
 	stopped chan struct{}
 }
 
-func newUDPEcho(f *os.File, _ *Socket) (Datagrams, error) {
+func newUDPEcho(f *os.File, _ *Socket) (DatagramServer, error) {
 	e := &udpEcho{stopped: make(chan struct{})}
 	err := control(f, func(fd int) error {
 		e.fd = fd
@@ -32,14 +32,14 @@ func newUDPEcho(f *os.File, _ *Socket) (Datagrams, error) {
 			if err != nil || from == nil || n == 0 { // shut down
 				return
 			}
-			_ = syscall.Sendto(e.fd, buf[:n], 0, from) // who waits for it fails
+			_ = syscall.Sendto(e.fd, buf[:n], 0, from) // the client detects a loss
 		}
 	}()
 	return e, err
 }
 
 func (e *udpEcho) Close() error {
-	_ = syscall.Shutdown(e.fd, syscall.SHUT_RDWR) // ENOTCONN, but it ends the wait
+	_ = syscall.Shutdown(e.fd, syscall.SHUT_RDWR) // returns ENOTCONN, but unblocks the reader
 	<-e.stopped
 	return nil
 }
@@ -69,8 +69,8 @@ func wantEcho(t *testing.T, address string) {
 func TestDatagrams(t *testing.T) {
 	t.Parallel()
 	s := New(Config{
-		Accept:    func(c net.Conn, _ *Socket) { c.Close() },
-		Datagrams: newUDPEcho, Report: func(err error) { t.Error(err) }, Lanes: 2, BindTries: 1,
+		Accept:   func(c net.Conn, _ *Socket) { c.Close() },
+		ServeUDP: newUDPEcho, Report: func(err error) { t.Error(err) }, ReusePortSockets: 2, BindTries: 1,
 	})
 	defer s.Close()
 	tcp := Spec{Addr: loopback.Free(t)}
@@ -87,7 +87,7 @@ func TestDatagrams(t *testing.T) {
 	wantEcho(t, other.Name())
 	wantRefused(t, tcp.Name())
 
-	another := New(Config{Datagrams: newUDPEcho, BindTries: 1})
+	another := New(Config{ServeUDP: newUDPEcho, BindTries: 1})
 	defer another.Close()
 	if _, err := another.Open([]Spec{udp}); err == nil || !strings.Contains(err.Error(), "98: Address already in use") {
 		t.Errorf("an address in use: %v", err)

@@ -10,23 +10,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// answering tells whether the kernel has answered clients on one of the ports whose connections are not complete yet. A connection
-// stays so for as long as there is no room for it among those to be accepted, though its client takes it for open.
-func answering(ports map[uint16]bool) bool {
+// hasHalfOpen reports whether any of the ports has a connection in state SYN_RECV. A connection stays in that state
+// while the accept queue is full, although the client considers it established.
+func hasHalfOpen(ports map[uint16]bool) bool {
 	if found, err := queryHalfOpen(ports); err == nil {
 		return found
 	}
 	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		text, err := os.ReadFile(table)
-		if err == nil && halfOpen(text, ports) { // without the table nothing is known
+		if err == nil && tableHasHalfOpen(text, ports) { // an unreadable table counts as empty
 			return true
 		}
 	}
 	return false
 }
 
-// queryHalfOpen asks sock_diag(7) for connections in the state SYN_RECV. That takes milliseconds, where /proc/net/tcp takes seconds
-// on a busy machine, but not every kernel has it.
+// queryHalfOpen queries sock_diag(7) for connections in state SYN_RECV. This takes milliseconds, while /proc/net/tcp
+// takes seconds on a busy host, but not every kernel supports it.
 func queryHalfOpen(ports map[uint16]bool) (found bool, err error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
@@ -75,8 +75,8 @@ func halfOpenRequest(family byte) []byte {
 	return request
 }
 
-// halfOpen looks for a connection in the state SYN_RECV in a table of proc_net_tcp(5).
-func halfOpen(table []byte, ports map[uint16]bool) bool {
+// tableHasHalfOpen reports whether a proc_net_tcp(5) table has a connection in state SYN_RECV on one of the ports.
+func tableHasHalfOpen(table []byte, ports map[uint16]bool) bool {
 	const local, state = 1, 3
 	for line := range bytes.Lines(table) {
 		fields := bytes.Fields(line)

@@ -18,13 +18,13 @@ import (
 
 // Lengths of a PROXY protocol header, in bytes.
 const (
-	maxProxyV1 = 107  // the longest line of version 1
-	fixedV2    = 16   // what precedes the addresses in version 2
-	maxProxyV2 = 4096 // the longest header of version 2 that nginx takes
+	maxProxyV1       = 107  // maximum for version 1
+	proxyV2PrefixLen = 16   // fixed part before the addresses in version 2
+	maxProxyV2       = 4096 // maximum for version 2, as in nginx
 )
 
-// ProxyHeader is what a PROXY protocol header says of the connection behind it. The addresses are invalid when the header gives
-// none (UNKNOWN, LOCAL, or unix sockets): the connection's own addresses hold then.
+// ProxyHeader is a parsed PROXY protocol header. The addresses are invalid if the header has none (UNKNOWN, LOCAL or
+// Unix sockets); the connection's own addresses apply then.
 type ProxyHeader struct {
 	Version     int
 	Source      netip.AddrPort
@@ -32,7 +32,7 @@ type ProxyHeader struct {
 	TLVs        []proxyproto.TLV // the type-length-value fields of version 2
 }
 
-// Values gives the type-length-value fields by type, the first of each; nil where there are none.
+// Values returns the first TLV value of each type, or nil if there are none.
 func (h *ProxyHeader) Values() map[byte][]byte {
 	if len(h.TLVs) == 0 {
 		return nil
@@ -44,13 +44,13 @@ func (h *ProxyHeader) Values() map[byte][]byte {
 	return values
 }
 
-// ErrBrokenHeader is wrapped by the errors of ReadProxy that are the client's fault, as opposed to a failing connection.
+// ErrBrokenHeader is wrapped by ReadProxy errors that are due to a malformed header rather than a connection failure.
 var ErrBrokenHeader = errors.New("broken header")
 
-// ReadProxy reads the header that a PROXY protocol speaker sends first, version 1 or 2, and not one byte more. The connection must
-// have a descriptor, as those passed to Accept do. It takes at most limit, and clears the read deadline when done. An error of the
-// connection that runs out of time satisfies errors.Is(err, os.ErrDeadlineExceeded).
-func ReadProxy(conn net.Conn, limit time.Duration) (*ProxyHeader, error) {
+// ReadProxy reads a version 1 or 2 PROXY protocol header without consuming any data after it. conn must implement
+// syscall.Conn, as those passed to Config.Accept do. ReadProxy clears the read deadline when done. After timeout it
+// returns an error that matches os.ErrDeadlineExceeded.
+func ReadProxy(conn net.Conn, timeout time.Duration) (*ProxyHeader, error) {
 	sys, ok := conn.(syscall.Conn)
 	if !ok {
 		return nil, fmt.Errorf("PROXY protocol on a %T: connection without a descriptor", conn)
@@ -59,17 +59,17 @@ func ReadProxy(conn net.Conn, limit time.Duration) (*ProxyHeader, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := conn.SetReadDeadline(time.Now().Add(limit)); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		return nil, err
 	}
 	var scan proxyScanner
-	var failed error
+	var scanErr error
 	err = raw.Read(func(fd uintptr) bool {
 		var done bool
-		done, failed = scan.fill(int(fd))
+		done, scanErr = scan.fill(int(fd))
 		return done
 	})
-	if err := errors.Join(err, failed); err != nil {
+	if err := errors.Join(err, scanErr); err != nil {
 		return nil, err
 	}
 	if err := conn.SetReadDeadline(time.Time{}); err != nil {
@@ -78,12 +78,12 @@ func ReadProxy(conn net.Conn, limit time.Duration) (*ProxyHeader, error) {
 	return ParseProxy(scan.header)
 }
 
-// ParseProxy interprets a complete header.
+// ParseProxy parses a complete header.
 func ParseProxy(header []byte) (*ProxyHeader, error) {
 	r := bufio.NewReader(bytes.NewReader(header))
 	h, err := proxyproto.Read(r)
 	if err != nil {
-		if p := lenient(header); p != nil {
+		if p := parseLenient(header); p != nil {
 			return p, nil
 		}
 		return nil, brokenHeader(header, err)
@@ -104,13 +104,13 @@ func ParseProxy(header []byte) (*ProxyHeader, error) {
 	return p, nil
 }
 
-// lenient accepts the headers without usable addresses that the library refuses and nginx takes: "PROXY UNKNOWN" with anything
-// behind it, and version 2 with an unspecified family.
-func lenient(header []byte) *ProxyHeader {
+// parseLenient accepts address-less headers that the library rejects but nginx allows: "PROXY UNKNOWN" followed by
+// anything, and version 2 with an unspecified family.
+func parseLenient(header []byte) *ProxyHeader {
 	switch {
 	case bytes.HasPrefix(header, []byte("PROXY UNKNOWN")) && bytes.HasSuffix(header, []byte("\r\n")):
 		return &ProxyHeader{Version: 1}
-	case len(header) >= fixedV2 && bytes.HasPrefix(header, proxyproto.SIGV2) && header[12] == 0x21 && header[13] == 0:
+	case len(header) >= proxyV2PrefixLen && bytes.HasPrefix(header, proxyproto.SIGV2) && header[12] == 0x21 && header[13] == 0:
 		return &ProxyHeader{Version: 2}
 	}
 	return nil
@@ -130,7 +130,7 @@ func unmapped(ap netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())
 }
 
-// brokenHeader words the error as nginx does, with the bytes received.
+// brokenHeader formats the error like nginx, with the bytes received.
 func brokenHeader(header []byte, cause error) error {
 	return fmt.Errorf("%w: %q: %v", ErrBrokenHeader, header, cause)
 }
@@ -153,17 +153,18 @@ func AppendProxy(dst []byte, version int, source, destination netip.AddrPort) ([
 	return append(dst, b...), nil
 }
 
-// proxyScanner collects the bytes of one header. It looks at what has arrived before it takes it from the socket, so that what
-// follows the header stays there for the next reader.
+// proxyScanner collects the bytes of one header. It peeks before it reads, so that data after the header stays in the
+// socket.
 type proxyScanner struct {
 	header []byte
 }
 
-// fill takes what belongs to the header and reports whether it is complete. It is false without an error when more must arrive.
+// fill reads the available header bytes and reports whether the header is complete. It returns false, nil if more must
+// arrive.
 func (s *proxyScanner) fill(fd int) (done bool, err error) {
 	var buf [512]byte
 	for {
-		want := s.missing()
+		want := s.maxRemaining()
 		n, err := recv(fd, buf[:min(want, len(buf))], syscall.MSG_PEEK)
 		if err == syscall.EAGAIN {
 			return false, nil
@@ -174,7 +175,7 @@ func (s *proxyScanner) fill(fd int) (done bool, err error) {
 		if n == 0 {
 			return true, brokenHeader(s.header, io.ErrUnexpectedEOF)
 		}
-		take, complete, err := s.accept(buf[:n])
+		take, complete, err := s.consume(buf[:n])
 		if err != nil {
 			return true, err
 		}
@@ -196,30 +197,30 @@ func recv(fd int, p []byte, flags int) (int, error) {
 	}
 }
 
-// missing returns how many bytes may at most be looked at.
-func (s *proxyScanner) missing() int {
+// maxRemaining returns the maximum number of bytes to peek at next.
+func (s *proxyScanner) maxRemaining() int {
 	switch {
 	case !bytes.HasPrefix(s.header, proxyproto.SIGV2[:1]):
 		return maxProxyV1 - len(s.header)
-	case len(s.header) < fixedV2:
-		return fixedV2 - len(s.header)
+	case len(s.header) < proxyV2PrefixLen:
+		return proxyV2PrefixLen - len(s.header)
 	default:
 		return s.lengthV2() - len(s.header)
 	}
 }
 
 func (s *proxyScanner) lengthV2() int {
-	return fixedV2 + int(s.header[14])<<8 + int(s.header[15])
+	return proxyV2PrefixLen + int(s.header[14])<<8 + int(s.header[15])
 }
 
-// accept appends to the header what belongs to it and returns how many bytes that was and whether it is now complete.
-func (s *proxyScanner) accept(p []byte) (take int, complete bool, err error) {
+// consume appends the header bytes in p, and returns their number and whether the header is complete.
+func (s *proxyScanner) consume(p []byte) (take int, complete bool, err error) {
 	first := append(s.header, p...)
 	switch {
-	case differs(first, proxyproto.SIGV2) && differs(first, []byte("PROXY ")):
+	case prefixDiffers(first, proxyproto.SIGV2) && prefixDiffers(first, []byte("PROXY ")):
 		return 0, false, brokenHeader(first, proxyproto.ErrNoProxyProtocol)
 	case first[0] == proxyproto.SIGV2[0]:
-		return s.acceptV2(p)
+		return s.consumeV2(p)
 	}
 	end := bytes.IndexByte(p, '\n')
 	if end >= 0 {
@@ -232,12 +233,12 @@ func (s *proxyScanner) accept(p []byte) (take int, complete bool, err error) {
 	return len(p), end >= 0, nil
 }
 
-func (s *proxyScanner) acceptV2(p []byte) (take int, complete bool, err error) {
-	if len(s.header) < fixedV2 {
-		p = p[:min(len(p), fixedV2-len(s.header))]
+func (s *proxyScanner) consumeV2(p []byte) (take int, complete bool, err error) {
+	if len(s.header) < proxyV2PrefixLen {
+		p = p[:min(len(p), proxyV2PrefixLen-len(s.header))]
 	}
 	s.header = append(s.header, p...)
-	if len(s.header) < fixedV2 {
+	if len(s.header) < proxyV2PrefixLen {
 		return len(p), false, nil
 	}
 	length := s.lengthV2()
@@ -247,8 +248,8 @@ func (s *proxyScanner) acceptV2(p []byte) (take int, complete bool, err error) {
 	return len(p), len(s.header) == length, nil
 }
 
-// differs says whether p and the signature differ where both have bytes.
-func differs(p, signature []byte) bool {
+// prefixDiffers reports whether p and signature differ within their common length.
+func prefixDiffers(p, signature []byte) bool {
 	n := min(len(p), len(signature))
 	return !bytes.Equal(p[:n], signature[:n])
 }

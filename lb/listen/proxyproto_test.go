@@ -111,14 +111,15 @@ func TestAppendProxy(t *testing.T) {
 	}
 }
 
-// FuzzProxy checks that the scanner takes exactly the header, whatever the pieces, and that what is accepted can be written again.
+// FuzzProxy checks that the scanner consumes exactly the header, however it is split, and that an accepted header can
+// be encoded again.
 func FuzzProxy(f *testing.F) {
 	for _, tt := range proxyCases() {
 		f.Add([]byte(tt.header+"after"), 3)
 	}
-	f.Fuzz(func(t *testing.T, data []byte, piece int) {
+	f.Fuzz(func(t *testing.T, data []byte, chunk int) {
 		whole, wholeErr := scanAll(data, len(data))
-		parts, partsErr := scanAll(data, 1+piece&15)
+		parts, partsErr := scanAll(data, 1+chunk&15)
 		if (wholeErr == nil) != (partsErr == nil) || wholeErr == nil && !bytes.Equal(whole, parts) {
 			t.Fatalf("in one piece %q, %v, in pieces %q, %v", whole, wholeErr, parts, partsErr)
 		}
@@ -139,12 +140,12 @@ func FuzzProxy(f *testing.F) {
 	})
 }
 
-// scanAll feeds data to a scanner as a socket would give it.
-func scanAll(data []byte, piece int) ([]byte, error) {
+// scanAll feeds data to a scanner in chunks, as a socket would.
+func scanAll(data []byte, chunk int) ([]byte, error) {
 	var s proxyScanner
 	for len(data) > 0 {
-		n := min(s.missing(), piece, len(data))
-		take, complete, err := s.accept(data[:n])
+		n := min(s.maxRemaining(), chunk, len(data))
+		take, complete, err := s.consume(data[:n])
 		if err != nil || complete {
 			return s.header, err
 		}

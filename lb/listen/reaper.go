@@ -7,38 +7,38 @@ import (
 	"syscall"
 )
 
-// reapAt is how many closed connections wait for their descriptors to be freed.
-const reapAt = 64
+// reapBatchSize is how many closed connections accumulate before their descriptors are freed.
+const reapBatchSize = 64
 
-// reaper closes connections in two steps. The first is a raw system call that puts the null device in the place of the socket:
-// the socket is closed by it, at once. The second frees the descriptor and the runtime's record of it, and is done for many at
-// a time. Closing through package os tells the scheduler each time, which wakes the runtime's monitor thread; on a machine that
-// serves short connections and is not fully loaded that thread then costs a tenth of the process's time.
+// reaper closes connections in two steps. First a raw dup3 replaces the socket with /dev/null, which closes the socket
+// immediately. Later the descriptor and the runtime's state are freed in batches. Each close through package os
+// notifies the scheduler and wakes the runtime's sysmon thread, which on a partly loaded host with short connections
+// costs a tenth of the process's CPU time.
 type reaper struct {
-	null *os.File // nil: there is none, and closing is done in one step
+	null *os.File // if nil, connections are closed in one step
 
-	mu    sync.Mutex
-	dead  []*os.File
-	spare []*os.File // the room of dead while it is emptied
-	ended bool       // nothing is put off any more
+	mu      sync.Mutex
+	dead    []*os.File
+	spare   []*os.File // replaces dead while a batch is freed
+	stopped bool       // no more batching
 }
 
 func newReaper() *reaper {
 	null, err := os.Open(os.DevNull)
 	if err != nil {
-		null = nil // a process without devices closes at the usual cost
+		null = nil // without /dev/null, close normally
 	}
 	return &reaper{null: null}
 }
 
-// take closes the socket of a file whose descriptor is fd.
-func (r *reaper) take(fd int, file *os.File) error {
-	if r == nil || r.null == nil || !silence(int(r.null.Fd()), fd) {
+// closeSocket closes the socket of file, whose descriptor is fd, and queues the file for reaping.
+func (r *reaper) closeSocket(fd int, file *os.File) error {
+	if r == nil || r.null == nil || !replaceWithNull(int(r.null.Fd()), fd) {
 		return file.Close()
 	}
 	r.mu.Lock()
 	r.dead = append(r.dead, file)
-	full := len(r.dead) >= reapAt || r.ended
+	full := len(r.dead) >= reapBatchSize || r.stopped
 	r.mu.Unlock()
 	if full {
 		return r.reap()
@@ -46,8 +46,8 @@ func (r *reaper) take(fd int, file *os.File) error {
 	return nil
 }
 
-// silence puts the null device in the place of a socket.
-func silence(null, fd int) bool {
+// replaceWithNull duplicates /dev/null over a socket's descriptor.
+func replaceWithNull(null, fd int) bool {
 	for {
 		_, _, errno := syscall.RawSyscall(syscall.SYS_DUP3, uintptr(null), uintptr(fd), syscall.O_CLOEXEC)
 		if errno != syscall.EINTR && errno != syscall.EBUSY {
@@ -56,7 +56,7 @@ func silence(null, fd int) bool {
 	}
 }
 
-// reap frees the descriptors of connections that are closed.
+// reap frees the descriptors of closed connections.
 func (r *reaper) reap() error {
 	r.mu.Lock()
 	batch := r.dead
@@ -75,10 +75,10 @@ func (r *reaper) reap() error {
 	return errors.Join(errs...)
 }
 
-// end reaps what there is; connections that are closed later are freed at once.
-func (r *reaper) end() error {
+// stop reaps the pending descriptors. Those closed later are freed immediately.
+func (r *reaper) stop() error {
 	r.mu.Lock()
-	r.ended = true
+	r.stopped = true
 	r.mu.Unlock()
 	return r.reap()
 }

@@ -7,48 +7,50 @@ import (
 	"time"
 )
 
-// While many connections come the kernel does a deferral's work (TCP_DEFER_ACCEPT), which saves a tenth of a request on a new
-// connection (new-conn of the bench). Nothing else changes: they are accepted with their first bytes. It is not left on, since a
-// client that says nothing is accepted a second late then, and only then hears that a port has closed.
+// During a burst of connections the kernel does the deferral's work (TCP_DEFER_ACCEPT), which saves a tenth of the cost
+// of a request on a new connection (benchmark new-conn). Behavior is otherwise the same: connections are accepted with
+// their first bytes. The option is not left on because it delays a silent client by a second, including the notice that
+// a port has closed.
 const (
-	// A rush is rushSize connections within rushTime. The kernel helps for rushLasts, and again if it goes on.
-	rushSize  = 100
-	rushTime  = 100 * time.Millisecond
-	rushLasts = time.Second
+	// A burst is burstSize connections within burstWindow. It enables TCP_DEFER_ACCEPT for burstDuration, repeatedly if
+	// it continues.
+	burstSize     = 100
+	burstWindow   = 100 * time.Millisecond
+	burstDuration = time.Second
 )
 
-// rush counts the connections of a listener.
-type rush struct {
+// burstDetector tracks a listener's connection rate.
+type burstDetector struct {
 	mu    sync.Mutex
-	came  int
+	count int
 	since time.Time
 	on    atomic.Bool
 }
 
-// countForRush counts a connection whose first bytes are here. Those of clients who say nothing are no rush: held back in the
-// kernel they would come a second later, all at once.
-func (l *listener) countForRush(s *Socket) {
-	r := &l.rush
+// countForBurst counts a connection that has sent data. Silent clients do not count: deferred in the kernel, they would
+// all arrive at once a second later.
+func (l *listener) countForBurst(s *Socket) {
+	r := &l.burst
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.came++; r.came < rushSize {
+	if r.count++; r.count < burstSize {
 		return
 	}
-	if time.Since(r.since) < rushTime && !r.on.Swap(true) {
+	if time.Since(r.since) < burstWindow && !r.on.Swap(true) {
 		l.deferInKernel(s, true)
-		time.AfterFunc(rushLasts, func() {
+		time.AfterFunc(burstDuration, func() {
 			l.deferInKernel(s, false)
 			r.on.Store(false)
 		})
 	}
-	r.came, r.since = 0, time.Now()
+	r.count, r.since = 0, time.Now()
 }
 
-// deferInKernel sets the option, unless a reload has made the socket a prompt one and set what is right for it. It fails for unix
-// sockets, which have no such thing, and closed ones.
+// deferInKernel sets TCP_DEFER_ACCEPT, unless a reload has disabled deferral for the socket and set the option itself.
+// It ignores errors, which occur for Unix and closed sockets.
 func (l *listener) deferInKernel(s *Socket, on bool) {
-	if !s.prompt.Load() {
-		option := sockopt{"TCP_DEFER_ACCEPT", syscall.IPPROTO_TCP, syscall.TCP_DEFER_ACCEPT, flag(on)}
+	if !s.noDefer.Load() {
+		option := sockopt{"TCP_DEFER_ACCEPT", syscall.IPPROTO_TCP, syscall.TCP_DEFER_ACCEPT, boolToInt(on)}
 		_ = l.raw.Control(func(fd uintptr) { _ = option.set(fd) })
 	}
 }

@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// TestRush: the kernel holds connections back while many come, and no longer.
-func TestRush(t *testing.T) {
+// TestBurstDefersInKernel checks that TCP_DEFER_ACCEPT is on during a burst and off afterwards.
+func TestBurstDefersInKernel(t *testing.T) {
 	t.Parallel()
 	s := New(Config{Accept: func(c net.Conn, _ *Socket) { c.Close() }, Report: func(err error) { t.Error(err) }})
 	t.Cleanup(func() { s.Close() })
 	apply(t, s, anyPort())
 	socket := s.Sockets()[0]
 	holds := func() bool {
-		return sockoptOf(t, socket.lanes[0].ln, syscall.IPPROTO_TCP, syscall.TCP_DEFER_ACCEPT) > 0
+		return sockoptOf(t, socket.fds[0].ln, syscall.IPPROTO_TCP, syscall.TCP_DEFER_ACCEPT) > 0
 	}
 	dial := func() net.Conn {
 		c, err := net.Dial("tcp", socket.Addr().String())
@@ -24,19 +24,19 @@ func TestRush(t *testing.T) {
 		}
 		return c
 	}
-	for range 3 * rushSize {
+	for range 3 * burstSize {
 		defer dial().Close()
 	}
 	if holds() {
 		t.Error("clients that say nothing are a rush")
 	}
 	come := func() { dial().Close() }
-	for until := time.Now().Add(patience); !holds(); come() {
+	for until := time.Now().Add(testTimeout); !holds(); come() {
 		if time.Now().After(until) {
 			t.Fatal("there is no rush")
 		}
 	}
-	over := time.After(patience)
+	over := time.After(testTimeout)
 	for tick := time.Tick(10 * time.Millisecond); holds(); <-tick {
 		select {
 		case <-over:

@@ -13,69 +13,71 @@ import (
 	"time"
 )
 
-// Config holds what a [Set] needs besides addresses.
+// Config holds the callbacks and settings of a [Set].
 type Config struct {
-	// Accept takes a new connection, a *Conn: when its first bytes are here, or about 100 ms after it came, whichever is first.
-	// It must return at once, and it must not call methods of the Set. Several goroutines call it, but only one for each connection.
+	// Accept receives each new connection, a *Conn, when its first bytes arrive or after about 100 ms. It must not
+	// block or call methods of the Set. It is called concurrently, once per connection.
 	Accept func(net.Conn, *Socket)
-	// Relieve ends connections that can be done without, since few descriptors are left; false: there are none. Nil: none ever is.
-	Relieve func() bool
-	// Datagrams takes a socket of UDP, and serves it until what it returns is closed. The file stays the Set's.
-	Datagrams func(*os.File, *Socket) (Datagrams, error)
-	// Bind makes a bound socket that does not listen, perhaps with more rights than this process has; the function Bind if nil.
-	// Remove removes the file of a unix socket; os.Remove if nil.
+	// ShedIdle, if set, closes idle connections when few descriptors are left, and reports whether there were any.
+	ShedIdle func() bool
+	// ServeUDP serves a UDP socket until the returned server is closed. The Set still owns the file.
+	ServeUDP func(*os.File, *Socket) (DatagramServer, error)
+	// Bind creates a bound socket that is not listening, possibly through a privileged process; the default is the
+	// function Bind. Remove removes a Unix socket file; the default is os.Remove.
 	Bind   func(*Spec) (*os.File, error)
 	Remove func(path string) error
-	// Fence keeps new connections off a listening socket, perhaps with more rights than this process has; the function Fence if nil.
-	Fence func(socket *os.File, to netip.Addr) error
-	// Report takes troubles that do not end anything: *OptionError, *AcceptError, *OpenError of a repeated listen(2).
-	// It may be called by several goroutines at once.
+	// BlockNewConns blocks new connections to a listening socket, possibly through a privileged process; the default is
+	// the function BlockNewConns.
+	BlockNewConns func(socket *os.File, to netip.Addr) error
+	// Report receives non-fatal errors: *OptionError, *AcceptError, and *OpenError from a repeated listen(2). It may be
+	// called concurrently.
 	Report func(error)
-	// Lanes is the number of sockets opened for an address with reuseport; 0 means one per usable processor.
-	Lanes int
+	// ReusePortSockets is the number of sockets opened for an address with reuseport; 0 means GOMAXPROCS.
+	ReusePortSockets int
 	// BindTries is how often an address that is in use is tried before Open fails; 0 means nginx's 5. BindPause is the time between
 	// two tries; 0 means nginx's 500 ms.
 	BindTries int
 	BindPause time.Duration
 }
 
-// Datagrams is who serves a socket of UDP.
-type Datagrams interface {
+// DatagramServer serves a UDP socket.
+type DatagramServer interface {
 	io.Closer
-	// Pause leaves what clients send to others who have the socket, or to Resume. What they are answered goes on to be passed.
+	// Pause stops reading client datagrams, leaving them for another process or for Resume. Responses are still
+	// forwarded.
 	Pause() error
 	Resume() error
 }
 
-// Set is the listening sockets of one balancer. Its methods are safe for use by many goroutines.
+// Set holds the listening sockets of one balancer. It is safe for concurrent use.
 type Set struct {
 	config   Config
 	reaper   *reaper
-	deferral atomic.Pointer[deferral] // nil until something is accepted, or where there cannot be one
+	deferral atomic.Pointer[deferral] // nil until accepting starts, or if it could not be created
 	deferred atomic.Int64
-	taken    atomic.Int64 // connections, so far
+	accepted atomic.Int64 // total connections
 
 	mu        sync.Mutex
-	sockets   map[string]*Socket // by key; those in force
-	inherited map[string][]*lane // handed on by a predecessor, not claimed yet
-	pending   bool               // a Change is neither committed nor aborted
-	stopped   bool               // accepting is suspended
-	handedOn  bool               // another process uses the unix socket files
+	sockets   map[string]*Socket     // active sockets by key
+	inherited map[string][]*listenFD // from the old process, not claimed yet
+	pending   bool                   // a Change is neither committed nor aborted
+	stopped   bool                   // accepting is suspended
+	exported  bool                   // another process uses the Unix socket files
 	closed    bool
 
-	fenced   bool             // Drain keeps new connections off
-	held     bool             // sockets in force do not listen yet
-	succeeds bool             // nor do those of early specs, see [Set.Succeed]
-	waiting  map[*Socket]Spec // those that shall
+	blocked    bool             // Drain is blocking new connections
+	delayed    bool             // active sockets do not listen yet
+	takingOver bool             // not even Early ones; see [Set.BeginTakeover]
+	waiting    map[*Socket]Spec // sockets that listen once the delay ends
 
-	shared   []descriptor          // have SO_REUSEPORT only until the change is complete, see overlap.go
-	retiring map[*Socket]time.Time // replaced wildcards, and since when their replacements listen
+	tempReusePort []descriptor          // have SO_REUSEPORT until the change is complete; see overlap.go
+	retiring      map[*Socket]time.Time // replaced wildcards, and when their replacements began to listen
 }
 
-// New returns a set without sockets.
+// New returns an empty set.
 func New(config Config) *Set {
-	if config.Lanes == 0 {
-		config.Lanes = runtime.GOMAXPROCS(0)
+	if config.ReusePortSockets == 0 {
+		config.ReusePortSockets = runtime.GOMAXPROCS(0)
 	}
 	if config.BindTries == 0 {
 		config.BindTries = 5
@@ -86,8 +88,8 @@ func New(config Config) *Set {
 	if config.Bind == nil {
 		config.Bind = Bind
 	}
-	if config.Fence == nil {
-		config.Fence = Fence
+	if config.BlockNewConns == nil {
+		config.BlockNewConns = BlockNewConns
 	}
 	if config.Remove == nil {
 		config.Remove = os.Remove
@@ -95,14 +97,14 @@ func New(config Config) *Set {
 	return &Set{config: config, sockets: make(map[string]*Socket), waiting: make(map[*Socket]Spec), reaper: newReaper()}
 }
 
-// open makes one descriptor for a spec.
+// open creates one descriptor for a spec.
 func (s *Set) open(spec *Spec) (descriptor, error) {
 	file, err := s.config.Bind(spec)
 	if err != nil {
 		return nil, err
 	}
 	if spec.UDP {
-		return newPackets(file)
+		return newUDPSocket(file)
 	}
 	l, err := newListener(file, s.reaper)
 	if err != nil {
@@ -111,19 +113,20 @@ func (s *Set) open(spec *Spec) (descriptor, error) {
 	return l, nil
 }
 
-// Hold keeps the sockets of the changes to come from listening, but for those of early specs, until [Set.Release]: clients are
-// refused, though everything else is in force. Inherited sockets listen already; nothing is accepted on them.
-func (s *Set) Hold() {
+// DelayListen keeps the sockets of later changes from listening until [Set.StartListening], except for specs with
+// Early. Connections are refused although the configuration is active. Inherited sockets already listen, but nothing is
+// accepted on them.
+func (s *Set) DelayListen() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.held = !s.closed
+	s.delayed = !s.closed
 }
 
-// Release ends Hold. The error tells the sockets that cannot listen.
-func (s *Set) Release() error {
+// StartListening ends DelayListen. The error lists the sockets that cannot listen.
+func (s *Set) StartListening() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.held, s.succeeds = false, false
+	s.delayed, s.takingOver = false, false
 	var errs []error
 	for socket, spec := range s.waiting {
 		errs = append(errs, s.serve(socket, &spec))
@@ -132,33 +135,33 @@ func (s *Set) Release() error {
 	return errors.Join(append(errs, s.endOverlaps())...)
 }
 
-// serve sets the options of a socket, which may have changed, lets it listen and accepts.
+// serve applies a socket's current options, listens and starts accepting.
 func (s *Set) serve(socket *Socket, spec *Spec) error {
 	delete(s.waiting, socket)
-	socket.prompt.Store(spec.Prompt || spec.Options.Deferred > 0) // for which the kernel has waited
-	for _, l := range socket.lanes {
-		if err := tune(l.ln, spec, s.report); err != nil {
+	socket.noDefer.Store(spec.NoDefer || spec.Options.Deferred > 0) // the kernel has already waited for data
+	for _, l := range socket.fds {
+		if err := configureAndListen(l.ln, spec, s.report); err != nil {
 			return err
 		}
 	}
 	if !s.stopped {
-		s.run(socket)
+		s.startAccepting(socket)
 	}
 	return nil
 }
 
-// errStillBound is the last line of a failed opening, as nginx words it.
+// errStillBound is the last line of a failed Open, in nginx's wording.
 var errStillBound = errors.New("still could not bind()")
 
-// Open opens the addresses that are not open yet and returns the change, which is to be committed or aborted. When an address
-// cannot be had, everything opened by this call is closed again and the error has one line for each such address, in nginx's
-// words. An address in use is tried again for about two seconds, since its holder may be about to leave.
+// Open binds the addresses that are not open yet and returns a change to commit or abort. If an address cannot be
+// bound, Open closes everything it opened and returns an error with one line per failed address, in nginx's wording. An
+// address in use is retried for about two seconds, since its owner may be exiting.
 func (s *Set) Open(specs []Spec) (*Change, error) {
-	bindings, err := plan(specs)
+	bindings, err := planBindings(specs)
 	if err != nil {
 		return nil, err
 	}
-	c := &Change{set: s, bindings: bindings, specs: make(map[*Socket]Spec), lanes: make(map[*Socket][]*lane), sharing: map[string]bool{}}
+	c := &Change{set: s, bindings: bindings, specs: make(map[*Socket]Spec), fds: make(map[*Socket][]*listenFD), overlapping: map[string]bool{}}
 	if err := s.begin(); err != nil {
 		return nil, err
 	}
@@ -182,7 +185,7 @@ func (s *Set) Open(specs []Spec) (*Change, error) {
 	return nil, errors.Join(err, c.Abort())
 }
 
-// begin marks a change as pending, as there can be only one.
+// begin marks a change as pending. Only one may be pending at a time.
 func (s *Set) begin() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -196,16 +199,16 @@ func (s *Set) begin() error {
 	return nil
 }
 
-// Test finds out whether the addresses could be opened, and leaves nothing open. Addresses in use are accepted, since the
-// test is usually run beside a running process.
+// Test checks that the addresses can be bound, and leaves nothing open. An address in use is not an error, since the
+// test usually runs alongside a running process.
 func (s *Set) Test(specs []Spec) error {
-	bindings, err := plan(specs)
+	bindings, err := planBindings(specs)
 	if err != nil {
 		return err
 	}
 	var errs []error
 	for _, b := range bindings {
-		spec := b.own(specs)
+		spec := b.boundSpec(specs)
 		file, err := Bind(spec)
 		switch {
 		case err == nil:
@@ -217,7 +220,7 @@ func (s *Set) Test(specs []Spec) error {
 	return errors.Join(errs...)
 }
 
-// Sockets returns the sockets in force, in no particular order.
+// Sockets returns the active sockets in no particular order.
 func (s *Set) Sockets() []*Socket {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -228,19 +231,19 @@ func (s *Set) Sockets() []*Socket {
 	return list
 }
 
-// Stop suspends accepting and waits until no Accept callback is running any more. The sockets stay open: the kernel goes on
-// queueing connections and datagrams for whoever shares them, or for [Set.Resume]. What servers answer to datagrams goes on to be passed.
+// Stop suspends accepting and waits for running Accept callbacks. The sockets stay open, so the kernel keeps queueing
+// connections and datagrams for another process or for [Set.Resume]. UDP responses are still forwarded.
 func (s *Set) Stop() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stopped = true
 	var errs []error
 	for _, socket := range s.sockets {
-		for _, l := range socket.lanes {
-			if p, ok := l.ln.(*packets); ok {
+		for _, l := range socket.fds {
+			if p, ok := l.ln.(*udpSocket); ok {
 				errs = append(errs, p.pause())
 			} else {
-				errs = append(errs, l.halt())
+				errs = append(errs, l.stopAccepting())
 			}
 		}
 	}
@@ -248,100 +251,100 @@ func (s *Set) Stop() error {
 	return errors.Join(errs...)
 }
 
-// flush hands over the connections that are held back.
+// flush dispatches the deferred connections.
 func (s *Set) flush() {
 	if d := s.deferral.Load(); d != nil {
 		d.flush()
 	}
 }
 
-// Resume takes up accepting after [Set.Stop].
+// Resume restarts accepting after [Set.Stop].
 func (s *Set) Resume() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stopped = false
 	for _, socket := range s.sockets {
-		if _, waits := s.waiting[socket]; !waits {
-			s.run(socket)
+		if _, pending := s.waiting[socket]; !pending {
+			s.startAccepting(socket)
 		}
 	}
 }
 
-// Close closes every socket for good and removes the files of unix sockets, unless they were handed on to a successor.
-// Accepted connections live on.
+// Close closes all sockets and removes their Unix socket files, unless they were exported to a new process. Accepted
+// connections stay open.
 func (s *Set) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closed = true
-	errs := []error{s.dropInherited(), s.reaper.end()}
+	errs := []error{s.dropInherited(), s.reaper.stop()}
 	for key, socket := range s.sockets {
-		errs = append(errs, s.end(socket))
+		errs = append(errs, s.closeSocket(socket))
 		delete(s.sockets, key)
 	}
 	if d := s.deferral.Load(); d != nil {
-		errs = append(errs, d.end())
+		errs = append(errs, d.close())
 	}
 	return errors.Join(errs...)
 }
 
-// end closes a socket, and removes its file unless a successor uses it.
-func (s *Set) end(socket *Socket) error {
+// closeSocket closes a socket and removes its file, unless another process uses it.
+func (s *Set) closeSocket(socket *Socket) error {
 	delete(s.waiting, socket)
-	err := closeLanes(socket.lanes)
-	if s.handedOn || socket.lent {
+	err := closeFDs(socket.fds)
+	if s.exported || socket.activated {
 		return err
 	}
 	return errors.Join(err, removeFile(socket.path, s.config.Remove))
 }
 
-func (s *Set) run(socket *Socket) {
+func (s *Set) startAccepting(socket *Socket) {
 	if s.deferral.Load() == nil {
 		d, err := newDeferral(s.config.Accept, &s.deferred)
 		if err != nil {
-			s.report(err) // connections are handed over at once, then
+			s.report(err) // connections are then dispatched immediately
 		}
 		s.deferral.Store(d)
 	}
-	for _, l := range socket.lanes {
+	for _, l := range socket.fds {
 		switch ln := l.ln.(type) {
-		case *packets:
-			ln.run(socket, s.config.Datagrams, s.report)
+		case *udpSocket:
+			ln.run(socket, s.config.ServeUDP, s.report)
 		case *listener:
 			if l.stopped != nil {
-				continue // it runs
+				continue // already running
 			}
-			if err := ln.setNonblock(); err != nil { // it could block the whole process
+			if err := ln.setNonblock(); err != nil { // a blocking accept could stall the whole process
 				s.report(&OptionError{Option: "O_NONBLOCK", Name: socket.Name(), Err: err})
 				continue
 			}
 			l.run(&acceptor{
 				socket: socket, accept: ln.accept, handle: s.handle, report: s.report,
-				headroom: headroom{relieve: s.relieve, reaper: s.reaper},
+				headroom: headroom{shedIdle: s.shedIdle, reaper: s.reaper},
 			})
 		}
 	}
 }
 
-// handle takes a new connection to [Config].Accept, by way of the deferral unless its socket is prompt.
+// handle passes a new connection to [Config].Accept, through the deferral unless the socket disables it.
 func (s *Set) handle(c *Conn, socket *Socket) {
-	s.taken.Add(1)
-	if d := s.deferral.Load(); d != nil && !socket.prompt.Load() {
-		d.take(c, socket)
+	s.accepted.Add(1)
+	if d := s.deferral.Load(); d != nil && !socket.noDefer.Load() {
+		d.dispatchOrDefer(c, socket)
 	} else {
 		s.config.Accept(c, socket)
 	}
 }
 
-// relieve makes room where descriptors run out. Connections that are held back are handed over first: they can be done without, too.
-func (s *Set) relieve() bool {
-	held := s.deferred.Load() > 0
-	if held {
+// shedIdle frees descriptors. It first dispatches the deferred connections, so that they can be shed too.
+func (s *Set) shedIdle() bool {
+	anyDeferred := s.deferred.Load() > 0
+	if anyDeferred {
 		s.deferral.Load().flush()
 	}
-	return s.config.Relieve != nil && s.config.Relieve() || held
+	return s.config.ShedIdle != nil && s.config.ShedIdle() || anyDeferred
 }
 
-// Deferred is how many accepted connections are held back until their first bytes are here.
+// Deferred returns the number of accepted connections waiting for their first bytes.
 func (s *Set) Deferred() int64 { return s.deferred.Load() }
 
 func (s *Set) report(err error) {
@@ -350,10 +353,10 @@ func (s *Set) report(err error) {
 	}
 }
 
-// lanesFor returns how many descriptors an address shall have.
-func (s *Set) lanesFor(spec *Spec) int {
+// fdCount returns how many descriptors an address needs.
+func (s *Set) fdCount(spec *Spec) int {
 	if spec.Options.ReusePort && spec.Path == "" {
-		return s.config.Lanes
+		return s.config.ReusePortSockets
 	}
 	return 1
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// echoName returns a set whose sockets answer each connection with their name.
+// echoName returns a set whose sockets send their name on each connection.
 func echoName(t *testing.T) *Set {
 	t.Helper()
 	s := New(Config{
@@ -26,9 +26,9 @@ func echoName(t *testing.T) *Set {
 			io.WriteString(c, s.Name())
 			c.Close()
 		},
-		Report:    func(err error) { t.Error(err) },
-		Lanes:     3,
-		BindTries: 1,
+		Report:           func(err error) { t.Error(err) },
+		ReusePortSockets: 3,
+		BindTries:        1,
 	})
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
@@ -38,8 +38,8 @@ func echoName(t *testing.T) *Set {
 	return s
 }
 
-// ask connects and returns what the other side sends.
-func ask(network, address string) (string, error) {
+// dialAndRead connects and returns what the other side sends.
+func dialAndRead(network, address string) (string, error) {
 	c, err := net.DialTimeout(network, address, 5*time.Second)
 	if err != nil {
 		return "", err
@@ -62,7 +62,7 @@ func apply(t *testing.T, s *Set, specs ...Spec) []Binding {
 	return c.Bindings()
 }
 
-// freePort returns a loopback address nobody listens on.
+// freePort returns an unused loopback address.
 func freePort(t *testing.T) netip.AddrPort {
 	t.Helper()
 	return loopback.Free(t)
@@ -70,14 +70,14 @@ func freePort(t *testing.T) netip.AddrPort {
 
 func wantAnswer(t *testing.T, network, address, want string) {
 	t.Helper()
-	if got, err := ask(network, address); err != nil || got != want {
+	if got, err := dialAndRead(network, address); err != nil || got != want {
 		t.Errorf("%s answered %q, %v, want %q", address, got, err, want)
 	}
 }
 
 func wantRefused(t *testing.T, address string) {
 	t.Helper()
-	if got, err := ask("tcp", address); !errors.Is(err, syscall.ECONNREFUSED) {
+	if got, err := dialAndRead("tcp", address); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("%s answered %q, %v, want a refusal", address, got, err)
 	}
 }
@@ -158,8 +158,8 @@ func TestAbort(t *testing.T) {
 	}
 }
 
-// Whoever has bound an address has it, though nobody is served before the change is in force.
-func TestBoundIsNotOpen(t *testing.T) {
+// A bound address is reserved, but not served before the change is committed.
+func TestBoundPortIsReservedButNotServed(t *testing.T) {
 	t.Parallel()
 	first, second := echoName(t), echoName(t)
 	specs := []Spec{{Addr: freePort(t)}, {Addr: freePort(t), Options: Options{Multipath: true}}, {Path: filepath.Join(t.TempDir(), "s")}}
@@ -172,7 +172,7 @@ func TestBoundIsNotOpen(t *testing.T) {
 		if spec.Path != "" {
 			network, address = "unix", spec.Path
 		}
-		if got, err := ask(network, address); !errors.Is(err, syscall.ECONNREFUSED) {
+		if got, err := dialAndRead(network, address); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("%s answered %q, %v before the change was in force", address, got, err)
 		}
 		want := "bind() to " + spec.Name() + " failed (98: Address already in use)\nstill could not bind()"
@@ -187,7 +187,7 @@ func TestBoundIsNotOpen(t *testing.T) {
 	wantAnswer(t, "tcp", specs[1].Name(), specs[1].Name())
 	wantAnswer(t, "unix", specs[2].Path, specs[2].Name())
 
-	// Connections that its sockets have left behind do not keep the next process out.
+	// Leftover connections do not block the next process from binding.
 	for _, spec := range specs[:2] {
 		apply(t, first)
 		apply(t, second, spec)
@@ -198,7 +198,7 @@ func TestBoundIsNotOpen(t *testing.T) {
 	}
 }
 
-func TestBindTriesAgain(t *testing.T) {
+func TestBindRetries(t *testing.T) {
 	t.Parallel()
 	taken, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
@@ -243,12 +243,12 @@ func TestUnixSocket(t *testing.T) {
 	}
 }
 
-// While a set is held back its addresses belong to it, and clients are refused but at early ones.
-func TestHold(t *testing.T) {
+// During DelayListen the addresses are reserved, and connections are refused except on Early ones.
+func TestDelayListen(t *testing.T) {
 	t.Parallel()
 	s := echoName(t)
 	plain, early, dropped, later := Spec{Addr: freePort(t)}, Spec{Addr: freePort(t), Early: true}, Spec{Addr: freePort(t)}, Spec{Addr: freePort(t)}
-	s.Hold()
+	s.DelayListen()
 	apply(t, s, plain, early, dropped)
 	apply(t, s, plain, early)
 	if err := s.Stop(); err != nil {
@@ -258,8 +258,8 @@ func TestHold(t *testing.T) {
 	wantRefused(t, plain.Name())
 	wantRefused(t, dropped.Name())
 	wantAnswer(t, "tcp", early.Name(), early.Name())
-	for range 2 { // the second has nothing to do
-		if err := s.Release(); err != nil {
+	for range 2 { // the second call does nothing
+		if err := s.StartListening(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -269,23 +269,23 @@ func TestHold(t *testing.T) {
 	wantAnswer(t, "tcp", later.Name(), later.Name())
 }
 
-func TestReleaseTellsWhatCannotListen(t *testing.T) {
+func TestStartListeningReportsErrors(t *testing.T) {
 	t.Parallel()
 	s := New(Config{Accept: func(net.Conn, *Socket) {}, Bind: func(spec *Spec) (*os.File, error) {
-		fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_DGRAM|syscall.SOCK_NONBLOCK, 0) // which cannot
+		fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_DGRAM|syscall.SOCK_NONBLOCK, 0) // cannot listen
 		return os.NewFile(uintptr(fd), "socket"), err
 	}})
 	defer s.Close()
-	s.Hold()
+	s.DelayListen()
 	spec := Spec{Addr: freePort(t)}
 	apply(t, s, spec)
-	if err := s.Release(); err == nil || err.Error() != "listen() to "+spec.Name()+" failed (95: Operation not supported)" {
+	if err := s.StartListening(); err == nil || err.Error() != "listen() to "+spec.Name()+" failed (95: Operation not supported)" {
 		t.Error(err)
 	}
 }
 
-// Whoever binds sockets for a set may be told to remove their files, too.
-func TestForeignBind(t *testing.T) {
+// Config.Remove is used for the files of sockets created by Config.Bind.
+func TestCustomBindAndRemove(t *testing.T) {
 	t.Parallel()
 	var bound, removed string
 	s := New(Config{
@@ -302,8 +302,8 @@ func TestForeignBind(t *testing.T) {
 	}
 }
 
-// A killed process leaves the files of its sockets, which keep nobody out; those of living ones, and other files, do.
-func TestAbandonedUnixSocket(t *testing.T) {
+// A socket file left by a killed process does not block binding. A live socket or another kind of file does.
+func TestStaleUnixSocket(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	bound := func(name string, kind int) int {
@@ -400,7 +400,7 @@ func TestClosedSet(t *testing.T) {
 	}
 }
 
-// Whom the kernel has answered before Drain is served by it, and nobody is answered later.
+// Drain serves connections whose handshake began before it, and blocks later ones.
 func TestDrain(t *testing.T) {
 	t.Parallel()
 	s := echoName(t)
@@ -436,15 +436,15 @@ func TestDrain(t *testing.T) {
 	wantRefused(t, specs[0].Name())
 }
 
-// Who takes the connection for open while the kernel has had no room for it is served by Drain, too.
-func TestDrainOfAnswered(t *testing.T) {
+// Drain also serves a client that considers its connection established while the accept queue was full.
+func TestDrainServesHalfOpen(t *testing.T) {
 	t.Parallel()
 	s := echoName(t)
 	spec := Spec{Addr: freePort(t)}
 	apply(t, s, spec)
-	deaf := noNewConnections() // turned around: the kernel answers, and does not hear that the client has heard
+	deaf := dropSYNFilter() // inverted: the kernel sends SYN-ACK but drops the client's ACK
 	deaf[3], deaf[4] = deaf[4], deaf[3]
-	program.Permitted(t, "filter packets", control(s.Sockets()[0].lanes[0].ln.(*listener).file, func(fd int) error {
+	program.SkipIfDenied(t, "filter packets", control(s.Sockets()[0].fds[0].ln.(*listener).file, func(fd int) error {
 		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(deaf)), Filter: &deaf[0]})
 	}))
 	c, err := net.Dial("tcp", spec.Name())
@@ -461,13 +461,13 @@ func TestDrainOfAnswered(t *testing.T) {
 	}
 }
 
-// A filter must not stay on a socket that another process may still have.
+// A filter must not stay on a socket that another process may still use.
 func TestDrainOfInherited(t *testing.T) {
 	t.Parallel()
 	old, successor := echoName(t), echoName(t)
 	spec := Spec{Addr: freePort(t)}
 	apply(t, old, spec)
-	handOn(t, old, successor)
+	transferSockets(t, old, successor)
 	apply(t, successor, spec)
 	if err := successor.Drain(); err != nil {
 		t.Fatal(err)

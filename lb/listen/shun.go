@@ -8,35 +8,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Shun has the kernel drop the first segments of connections to an address that is about to leave this machine: TCP asks again a second
-// later, when another machine has it. If several leave, it does so for all addresses. Where that cannot be had, clients may come until
-// the end.
-func (s *Set) Shun(addrs []netip.Addr) {
+// BlockIPs makes the kernel drop SYNs to an address that is about to move to another host; TCP retransmits them a
+// second later, after the move. With several addresses it blocks all addresses. Where filters are unavailable, clients
+// can connect until the address is removed.
+func (s *Set) BlockIPs(addrs []netip.Addr) {
 	var to netip.Addr
 	if len(addrs) == 1 {
 		to = addrs[0]
 	}
-	s.eachListener(func(socket *os.File) error { return s.config.Fence(socket, to) })
+	s.eachListener(func(socket *os.File) error { return s.config.BlockNewConns(socket, to) })
 }
 
-// Unshun takes back what Shun did.
-func (s *Set) Unshun() {
-	s.eachListener(unfence)
+// UnblockIPs undoes BlockIPs.
+func (s *Set) UnblockIPs() {
+	s.eachListener(detachFilter)
 }
 
-func unfence(socket *os.File) error {
+func detachFilter(socket *os.File) error {
 	return control(socket, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0) })
 }
 
-// eachListener does something to all listening sockets of TCP; that it fails does not matter.
+// eachListener calls do for every listening TCP socket and ignores its errors.
 func (s *Set) eachListener(do func(*os.File) error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.fenced {
-		return // by Drain, for good
+	if s.blocked {
+		return // Drain has blocked them permanently
 	}
 	for _, socket := range s.sockets {
-		for _, l := range socket.lanes {
+		for _, l := range socket.fds {
 			if ln, ok := l.ln.(*listener); ok && socket.path == "" {
 				_ = do(ln.file)
 			}
@@ -44,10 +44,10 @@ func (s *Set) eachListener(do func(*os.File) error) {
 	}
 }
 
-// noNewConnectionsTo is noNewConnections for one destination only.
-func noNewConnectionsTo(a netip.Addr) (filter []unix.SockFilter) {
+// dropSYNFilterFor is like dropSYNFilter for a single destination address.
+func dropSYNFilterFor(a netip.Addr) (filter []unix.SockFilter) {
 	const (
-		ip       = 0xfff00000 // SKF_NET_OFF: the head of IP, whose first half byte is the version
+		ip       = 0xfff00000 // SKF_NET_OFF: the IP header, whose first nibble is the version
 		version  = 0xf0
 		load     = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS
 		equal    = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
@@ -62,8 +62,8 @@ func noNewConnectionsTo(a netip.Addr) (filter []unix.SockFilter) {
 		filter = append(filter, unix.SockFilter{Code: load, K: destination}, unix.SockFilter{Code: equal, K: binary.BigEndian.Uint32(b)})
 		destination += 4
 	}
-	filter = append(filter, noNewConnections()...)
-	for i := range filter { // what differs passes, as the last one says
+	filter = append(filter, dropSYNFilter()...)
+	for i := range filter { // a mismatch jumps to the last instruction, which accepts
 		if filter[i].Code == equal && filter[i].Jf == 0 {
 			filter[i].Jf = uint8(len(filter) - 2 - i)
 		}

@@ -9,15 +9,15 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// TestShun: nobody new comes to an address that is about to leave, others do, and so does whoever has connected. The port is open on
-// all addresses of either kind.
-func TestShun(t *testing.T) {
+// TestBlockIPs checks that new connections to a blocked address are dropped, while other addresses and existing
+// connections work. The port is a dual-stack wildcard.
+func TestBlockIPs(t *testing.T) {
 	t.Parallel()
 	port := freePort(t).Port()
 	s := echoName(t)
 	apply(t, s, Spec{Addr: netip.AddrPortFrom(netip.IPv6Unspecified(), port), Options: Options{DualStack: true}})
-	program.Permitted(t, "filter packets", Fence(s.Sockets()[0].lanes[0].ln.(*listener).file, netip.Addr{}))
-	s.Unshun()
+	program.SkipIfDenied(t, "filter packets", BlockNewConns(s.Sockets()[0].fds[0].ln.(*listener).file, netip.Addr{}))
+	s.UnblockIPs()
 	dial := func(addr string) (net.Conn, bool) {
 		t.Helper()
 		conn, err := net.DialTimeout("tcp", netip.AddrPortFrom(netip.MustParseAddr(addr), port).String(), 300*time.Millisecond)
@@ -31,7 +31,7 @@ func TestShun(t *testing.T) {
 		if !ok {
 			t.Fatalf("%s is not served", c.leaves)
 		}
-		s.Shun([]netip.Addr{netip.MustParseAddr(c.leaves)})
+		s.BlockIPs([]netip.Addr{netip.MustParseAddr(c.leaves)})
 		if _, ok := dial(c.leaves); ok {
 			t.Errorf("somebody has come to %s", c.leaves)
 		}
@@ -41,12 +41,12 @@ func TestShun(t *testing.T) {
 		if _, err := before.Write([]byte("x")); err != nil {
 			t.Error(err)
 		}
-		s.Unshun()
+		s.UnblockIPs()
 		if _, ok := dial(c.leaves); !ok {
 			t.Errorf("%s is not served again", c.leaves)
 		}
 	}
-	s.Shun([]netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("127.0.0.2")})
+	s.BlockIPs([]netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("127.0.0.2")})
 	if _, ok := dial("127.0.0.2"); ok {
 		t.Error("somebody has come to one of two addresses")
 	}

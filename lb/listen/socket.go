@@ -11,20 +11,20 @@ import (
 	"time"
 )
 
-// Socket is one address being listened on. With reuseport it stands for several descriptors. It lives as long as its address
-// stays configured, over any number of reloads; its methods are safe for use by many goroutines.
+// Socket is one listen address; with reuseport it has several descriptors. It survives reloads as long as its address
+// stays configured. It is safe for concurrent use.
 type Socket struct {
-	name   string
-	key    string   // see Spec
-	path   string   // of a unix socket
-	addr   net.Addr // really bound
-	bound  Spec     // the same as a Spec, see specOf
-	lanes  []*lane  // guarded by the set's mutex
-	prompt atomic.Bool
-	lent   bool // its file is another's
+	name      string
+	key       string      // see Spec.Key
+	path      string      // Unix sockets only
+	addr      net.Addr    // actual bound address
+	bound     Spec        // addr as a Spec; see specOf
+	fds       []*listenFD // guarded by the set's mutex
+	noDefer   atomic.Bool
+	activated bool // from socket activation: the supervisor owns its file
 }
 
-// descriptor is a bound socket: a *listener, or *packets.
+// descriptor is a bound socket: a *listener or a *udpSocket.
 type descriptor interface {
 	syscall.Conn
 	Addr() net.Addr
@@ -32,48 +32,48 @@ type descriptor interface {
 	Close() error
 }
 
-// lane is one listening descriptor with its accepting goroutine.
-type lane struct {
+// listenFD is one listening descriptor with its accept goroutine.
+type listenFD struct {
 	ln        descriptor
-	inherited bool          // made by another process, not by this one
-	lent      bool          // by one that keeps it; see [Set.Import]
-	stop      chan struct{} // closed when accepting shall end
-	stopped   chan struct{} // closed when the accepting goroutine is gone; nil while there is none
+	inherited bool          // created by another process
+	activated bool          // from socket activation; see [Set.Import]
+	stop      chan struct{} // closed to stop accepting
+	stopped   chan struct{} // closed when the accept goroutine exits; nil if none runs
 }
 
 // Name returns the address as nginx prints it, for example "0.0.0.0:80".
 func (s *Socket) Name() string { return s.name }
 
-// Key returns that of its [Spec].
+// Key returns the socket's [Spec.Key].
 func (s *Socket) Key() string { return s.key }
 
-// Addr returns the address really bound, which tells the port when port 0 was asked for.
+// Addr returns the actual bound address, including the port chosen for port 0.
 func (s *Socket) Addr() net.Addr { return s.addr }
 
-// openLanes brings a socket to n descriptors and returns those it opened. On failure it leaves the socket as it was.
-func (s *Socket) openLanes(spec *Spec, n int, open func(*Spec) (descriptor, error)) ([]*lane, error) {
-	var opened []*lane
-	if len(s.lanes) > 0 && len(s.lanes) < n {
-		if err := setReusePort(s.lanes[0].ln, true); err != nil {
+// openFDs opens descriptors until the socket has n, and returns the new ones. On error the socket is unchanged.
+func (s *Socket) openFDs(spec *Spec, n int, open func(*Spec) (descriptor, error)) ([]*listenFD, error) {
+	var opened []*listenFD
+	if len(s.fds) > 0 && len(s.fds) < n {
+		if err := setReusePort(s.fds[0].ln, true); err != nil {
 			return nil, &OpenError{Call: "setsockopt(SO_REUSEPORT)", Name: spec.Name(), Err: err}
 		}
 	}
 	bound := *spec
-	for len(s.lanes)+len(opened) < n {
+	for len(s.fds)+len(opened) < n {
 		ln, err := open(&bound)
 		if err != nil {
-			return nil, errors.Join(err, closeLanes(opened))
+			return nil, errors.Join(err, closeFDs(opened))
 		}
-		opened = append(opened, &lane{ln: ln})
+		opened = append(opened, &listenFD{ln: ln})
 		if found, ok := ln.Addr().(interface{ AddrPort() netip.AddrPort }); ok && bound.Addr.Port() == 0 {
-			bound.Addr = found.AddrPort() // further descriptors of a socket on "any port" must share the port found
+			bound.Addr = found.AddrPort() // further descriptors must share the port chosen for port 0
 		}
 	}
 	return opened, nil
 }
 
-// run starts the accepting goroutine of a lane.
-func (l *lane) run(a *acceptor) {
+// run starts the accept goroutine.
+func (l *listenFD) run(a *acceptor) {
 	l.stop, l.stopped = make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(l.stopped)
@@ -81,8 +81,9 @@ func (l *lane) run(a *acceptor) {
 	}()
 }
 
-// halt ends accepting and waits for the goroutine to be gone. The descriptor stays open and the kernel goes on queueing.
-func (l *lane) halt() error {
+// stopAccepting stops the accept goroutine and waits for it. The descriptor stays open and the kernel keeps queueing
+// connections.
+func (l *listenFD) stopAccepting() error {
 	if l.stopped == nil {
 		return nil
 	}
@@ -97,8 +98,8 @@ func (l *lane) halt() error {
 	return err
 }
 
-// close ends accepting and closes the descriptor. Connections still in the kernel's queue are reset.
-func (l *lane) close() error {
+// close stops accepting and closes the descriptor. Connections still in the kernel's queue are reset.
+func (l *listenFD) close() error {
 	if l.stopped != nil {
 		close(l.stop)
 	}
@@ -110,15 +111,15 @@ func (l *lane) close() error {
 	return err
 }
 
-func closeLanes(lanes []*lane) error {
+func closeFDs(fds []*listenFD) error {
 	var errs []error
-	for _, l := range lanes {
+	for _, l := range fds {
 		errs = append(errs, l.close())
 	}
 	return errors.Join(errs...)
 }
 
-// removeFile removes the file of a unix socket; an empty path, that of any other socket, is nothing to remove.
+// removeFile removes a Unix socket file. It does nothing if path is empty.
 func removeFile(path string, remove func(string) error) error {
 	if path == "" {
 		return nil

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// DefaultBacklog is the length of the accept queue of a socket whose [Options] give none, as in nginx on Linux.
+// DefaultBacklog is the default length of the accept queue, as in nginx on Linux.
 const DefaultBacklog = 511
 
 // Spec describes one address on which virtual servers listen.
@@ -14,15 +14,15 @@ type Spec struct {
 	Addr netip.AddrPort
 	// Path is the file name of a unix socket, or empty.
 	Path string
-	// UDP asks for datagrams; see [Config.Datagrams].
+	// UDP selects a datagram socket; see [Config.ServeUDP].
 	UDP bool
-	// Bind asks for a socket of its own even though a wildcard address is listed for the same port. Linux refuses the pair,
-	// so the opening then fails just as in nginx. It is to be set for every address that has socket options in the configuration.
+	// Bind requests a separate socket even if a wildcard address has the same port. Linux rejects that combination, so
+	// Open then fails, as nginx does. Set it for every address that has socket options in the configuration.
 	Bind bool
-	// Early lets the address listen as soon as it is in force, though the set is held back; see [Set.Hold].
+	// Early exempts the address from [Set.DelayListen].
 	Early bool
-	// Prompt hands connections over at once, though nothing has come: the client may wait for the server's first word.
-	Prompt bool
+	// NoDefer dispatches connections without waiting for data, for protocols in which the server speaks first.
+	NoDefer bool
 	// Options are the socket options of the address.
 	Options Options
 }
@@ -30,29 +30,29 @@ type Spec struct {
 // Options are the options of a listening socket. The zero value holds nginx's defaults.
 type Options struct {
 	Backlog   int           // length of the accept queue; 0 is DefaultBacklog
-	ReusePort bool          // one socket per processor, the kernel spreading connections over them
-	DualStack bool          // an IPv6 wildcard takes IPv4 connections too (ipv6only=off)
+	ReusePort bool          // one socket per CPU, balanced by the kernel
+	DualStack bool          // an IPv6 wildcard also accepts IPv4 (ipv6only=off)
 	KeepAlive KeepAlive     // TCP keepalive of accepted connections
-	Deferred  time.Duration // accept only once data has arrived, giving up after this time; 0 accepts at once
+	Deferred  time.Duration // TCP_DEFER_ACCEPT timeout; 0 is off
 	FastOpen  int           // length of the TCP Fast Open queue; 0 is off
-	RcvBuf    int           // SO_RCVBUF in bytes; 0 leaves the system's size
-	SndBuf    int           // SO_SNDBUF in bytes; 0 leaves the system's size
+	RcvBuf    int           // SO_RCVBUF in bytes; 0 is the system default
+	SndBuf    int           // SO_SNDBUF in bytes; 0 is the system default
 	Multipath bool          // Multipath TCP
-	FreeBind  bool          // the address need not be one of this machine's, yet
+	FreeBind  bool          // IP_FREEBIND: the address need not be local yet
 }
 
 // KeepAlive is the so_keepalive parameter of a listening socket.
 type KeepAlive struct {
 	Mode     KeepAliveMode
-	Idle     time.Duration // silence before the first probe; 0 is the system's value
-	Interval time.Duration // time between probes; 0 is the system's value
-	Count    int           // unanswered probes before the connection is dropped; 0 is the system's value
+	Idle     time.Duration // idle time before the first probe; 0 is the system default
+	Interval time.Duration // time between probes; 0 is the system default
+	Count    int           // unanswered probes before the connection is dropped; 0 is the system default
 }
 
-// KeepAliveMode says whether accepted connections are probed.
+// KeepAliveMode selects whether accepted connections use TCP keepalive.
 type KeepAliveMode uint8
 
-// The modes of TCP keepalive. The default leaves the socket as the system makes it, which on Linux means off.
+// TCP keepalive modes. The default keeps the system's setting, which is off on Linux.
 const (
 	KeepAliveDefault KeepAliveMode = iota
 	KeepAliveOn
@@ -67,7 +67,7 @@ func (s *Spec) Name() string {
 	return s.Addr.String()
 }
 
-// Key tells sockets apart: two specs with the same key mean the same one. It is the name, and for UDP says so.
+// Key identifies a socket: specs with equal keys share one. It is Name, with " udp" appended for UDP.
 func (s *Spec) Key() string {
 	if s.UDP {
 		return s.Name() + " udp"
@@ -75,7 +75,7 @@ func (s *Spec) Key() string {
 	return s.Name()
 }
 
-// network returns the name package net has for the address family.
+// network returns the network name used by package net, such as "tcp4".
 func (s *Spec) network() string {
 	switch {
 	case s.Path != "":

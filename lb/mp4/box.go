@@ -6,47 +6,46 @@ import (
 	"fmt"
 )
 
-// box is a part of a film's file: its length, a name of four letters, and contents that may be boxes again.
+// box is an MP4 box (atom): a four-character type and a body, which may contain more boxes.
 type box struct {
 	name string
 	body []byte
 }
 
-// boxHead is the beginning of a box.
-type boxHead struct {
-	name       string
-	head, size int64 // bytes of the beginning, and of all
+type boxHeader struct {
+	name             string
+	headerSize, size int64 // size includes the header
 }
 
-// readHead reads the beginning of a box for which there are room bytes.
-func readHead(b []byte, room int64) (h boxHead, err error) {
+// parseBoxHeader parses the header of a box that must fit into available bytes.
+func parseBoxHeader(b []byte, available int64) (h boxHeader, err error) {
 	if len(b) < 8 {
 		return h, errors.New("mp4 file truncated")
 	}
-	h = boxHead{name: string(b[4:8]), head: 8, size: int64(binary.BigEndian.Uint32(b))}
+	h = boxHeader{name: string(b[4:8]), headerSize: 8, size: int64(binary.BigEndian.Uint32(b))}
 	switch {
-	case h.size == 0: // up to the end
-		h.size = room
+	case h.size == 0: // the box extends to the end
+		h.size = available
 	case h.size == 1 && len(b) >= 16:
-		h.head, h.size = 16, int64(binary.BigEndian.Uint64(b[8:]))
+		h.headerSize, h.size = 16, int64(binary.BigEndian.Uint64(b[8:]))
 	}
-	if h.size < h.head {
+	if h.size < h.headerSize {
 		return h, fmt.Errorf("mp4 atom is too small:%d", h.size)
 	}
-	if h.size > room {
+	if h.size > available {
 		return h, fmt.Errorf("mp4 atom too large:%d", h.size)
 	}
 	return h, nil
 }
 
-// each goes through contents that are boxes. A length of 0 ends them, as QuickTime writes it.
-func each(data []byte, use func(box) error) error {
+// forEachBox calls fn for each box in data. A size of 0 ends the list, as QuickTime writes it.
+func forEachBox(data []byte, fn func(box) error) error {
 	for len(data) >= 4 && binary.BigEndian.Uint32(data) != 0 {
-		h, err := readHead(data, int64(len(data)))
+		h, err := parseBoxHeader(data, int64(len(data)))
 		if err != nil {
 			return err
 		}
-		if err := use(box{h.name, data[h.head:h.size]}); err != nil {
+		if err := fn(box{h.name, data[h.headerSize:h.size]}); err != nil {
 			return err
 		}
 		data = data[h.size:]
@@ -54,7 +53,7 @@ func each(data []byte, use func(box) error) error {
 	return nil
 }
 
-// appendBox writes a box whose contents body appends.
+// appendBox appends a box whose contents are appended by body.
 func appendBox(dst []byte, name string, body func([]byte) []byte) []byte {
 	at := len(dst)
 	dst = body(append(append(dst, 0, 0, 0, 0), name...))
@@ -62,17 +61,19 @@ func appendBox(dst []byte, name string, body func([]byte) []byte) []byte {
 	return dst
 }
 
-// length is the field of a box that tells how long something takes, with the four bytes before it.
-type length []byte
+// durationField is the duration field of a box together with the four bytes before it, which hold the timescale in mvhd
+// and mdhd.
+type durationField []byte
 
-// What stands between the dates of a box and its length.
+// Number of bytes between a box's timestamps and its duration.
 const (
-	afterScale = 4 // the ticks in a second
-	afterTrack = 8 // a track's number, and nothing
+	skipTimescale = 4 // mvhd, mdhd: ticks per second
+	skipTrackID   = 8 // tkhd: track ID and a reserved field
 )
 
-// lengthIn finds the length in a box with dates. Boxes of version 1 have 64 bits for each of the three.
-func lengthIn(body []byte, skip int) (length, error) {
+// findDuration locates the duration in an mvhd, tkhd or mdhd box. In version 1 boxes, both timestamps and the duration
+// have 64 bits.
+func findDuration(body []byte, skip int) (durationField, error) {
 	at, size := 4+2*4+skip, 4
 	if len(body) > 0 && body[0] != 0 {
 		at, size = 4+2*8+skip, 8
@@ -83,16 +84,16 @@ func lengthIn(body []byte, skip int) (length, error) {
 	return body[at-4 : at+size], nil
 }
 
-func (l length) scale() uint64 { return uint64(binary.BigEndian.Uint32(l)) }
+func (l durationField) timescale() uint64 { return uint64(binary.BigEndian.Uint32(l)) }
 
-func (l length) value() uint64 {
+func (l durationField) value() uint64 {
 	if len(l) == 8 {
 		return uint64(binary.BigEndian.Uint32(l[4:]))
 	}
 	return binary.BigEndian.Uint64(l[4:])
 }
 
-func (l length) set(v uint64) {
+func (l durationField) set(v uint64) {
 	if len(l) == 8 {
 		binary.BigEndian.PutUint32(l[4:], uint32(v))
 	} else {
@@ -100,8 +101,8 @@ func (l length) set(v uint64) {
 	}
 }
 
-// table returns the entries of a table: behind skip bytes stands how many there are.
-func table(body []byte, skip, width int) ([]byte, error) {
+// parseTable returns the entries of a table whose entry count is at offset skip.
+func parseTable(body []byte, skip, width int) ([]byte, error) {
 	if len(body) >= skip+4 {
 		if n := int64(binary.BigEndian.Uint32(body[skip:])) * int64(width); n <= int64(len(body)-skip-4) {
 			return body[skip+4:][:n], nil
@@ -110,12 +111,12 @@ func table(body []byte, skip, width int) ([]byte, error) {
 	return nil, errors.New("mp4 atom too small")
 }
 
-// entries are those of a table that has been read once.
-func entries(body []byte, width int) []byte {
+// tableEntries returns the entries of a table that parseTable has already validated.
+func tableEntries(body []byte, width int) []byte {
 	return body[8:][:int(binary.BigEndian.Uint32(body[4:]))*width]
 }
 
-// appendTable writes a table: version and flags are like those of old.
+// appendTable appends a table box with the version and flags of old.
 func appendTable(dst []byte, name string, old []byte, width int, entries func([]byte) []byte) []byte {
 	return appendBox(dst, name, func(b []byte) []byte {
 		at := len(b) + 4

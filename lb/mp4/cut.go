@@ -1,5 +1,5 @@
-// Package mp4 cuts films (ISO/IEC 14496-12): of a file it makes one that begins and ends at other times. Only the index
-// is written anew; sound and pictures are sent as they lie in the file.
+// Package mp4 trims MP4 files (ISO/IEC 14496-12) to a time range, for pseudo-streaming. It rewrites only the metadata
+// (the moov box); audio and video data are sent unchanged.
 package mp4
 
 import (
@@ -11,79 +11,79 @@ import (
 	"time"
 )
 
-// Cut says which part of a film is wanted.
+// Cut selects a time range of an MP4 file.
 type Cut struct {
-	Start, Length uint64 // milliseconds; Length 0: up to the end
-	KeyFrame      bool   // pictures begin with the last whole one up to Start
-	MaxIndex      int64  // a longer index is refused
+	Start, Length uint64 // in milliseconds; Length 0 means to the end
+	KeyFrame      bool   // start the video at the last key frame at or before Start
+	MaxMoovSize   int64  // a larger moov box is an error
 }
 
-// Film is a film to be sent: Head, then the bytes of the file from From up to To.
-type Film struct {
-	Head     []byte
+// Clip is a trimmed MP4 file: Header, followed by the bytes [From, To) of the original.
+type Clip struct {
+	Header   []byte
 	From, To int64
 }
 
-// place is where something lies in a file.
-type place struct{ from, to int64 }
+// extent is a byte range of a file.
+type extent struct{ from, to int64 }
 
-// layout is what a film's file consists of.
+// layout holds the top-level boxes of an MP4 file.
 type layout struct {
-	kind, index []byte // contents of ftyp and moov
-	media       place  // those of mdat
-	ready       bool   // the file as it is will do
+	ftyp, moov []byte // box bodies
+	mdat       extent // position of the box body
+	unchanged  bool   // the file can be sent as is
 }
 
-// Apply cuts the film in a file of size bytes. Where the file as it is will do, it is the film.
-func (c Cut) Apply(file io.ReaderAt, size int64) (Film, error) {
-	all := Film{To: size}
-	l, err := c.read(file, size)
-	if err != nil || l.ready {
+// Apply trims an MP4 file of size bytes. If no change is needed, the Clip is the whole file.
+func (c Cut) Apply(file io.ReaderAt, size int64) (Clip, error) {
+	all := Clip{To: size}
+	l, err := c.readLayout(file, size)
+	if err != nil || l.unchanged {
 		return all, err
 	}
-	if l.media.to == 0 {
+	if l.mdat.to == 0 {
 		return all, errors.New("no mp4 mdat atom was found")
 	}
-	m := movie{cut: c, media: l.media}
-	if err := m.read(l.index); err != nil {
+	m := movie{cut: c, mdat: l.mdat}
+	if err := m.parse(l.moov); err != nil {
 		return all, err
 	}
-	return m.write(l.kind)
+	return m.buildClip(l.ftyp)
 }
 
-// mostParts is how many parts a file may have before those that count, each of which costs a read.
-const mostParts = 10_000
+// maxTopLevelBoxes limits the boxes scanned for moov and mdat, because each costs a read.
+const maxTopLevelBoxes = 10_000
 
-// read finds the parts of a film. An index that stands first need not be read where all is wanted: players know at once
-// what follows.
-func (c Cut) read(file io.ReaderAt, size int64) (l layout, err error) {
-	for at, parts := int64(0), 0; at < size && (l.index == nil || l.media.to == 0); parts++ {
-		if parts == mostParts {
+// readLayout locates the top-level boxes. If the whole file is requested and moov precedes mdat, it does not read moov:
+// players can start on such a file as is.
+func (c Cut) readLayout(file io.ReaderAt, size int64) (l layout, err error) {
+	for at, boxes := int64(0), 0; at < size && (l.moov == nil || l.mdat.to == 0); boxes++ {
+		if boxes == maxTopLevelBoxes {
 			return l, errors.New("mp4 file has too many atoms before its mdat and moov")
 		}
-		var head [16]byte
-		n, err := file.ReadAt(head[:], at)
+		var header [16]byte
+		n, err := file.ReadAt(header[:], at)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return l, err
 		}
-		b, err := readHead(head[:n], size-at)
+		b, err := parseBoxHeader(header[:n], size-at)
 		if err != nil {
 			return l, err
 		}
-		content := place{at + b.head, at + b.size}
+		content := extent{at + b.headerSize, at + b.size}
 		switch b.name {
 		case "ftyp":
-			l.kind, err = readPart(file, content, 1024, "ftyp")
+			l.ftyp, err = readBoxBody(file, content, 1024, "ftyp")
 		case "moov":
-			if l.media.to == 0 && c.Start == 0 && c.Length == 0 {
-				l.ready = true
+			if l.mdat.to == 0 && c.Start == 0 && c.Length == 0 {
+				l.unchanged = true
 				return l, nil
 			}
-			if l.index, err = readPart(file, content, c.MaxIndex, "moov"); errors.Is(err, errLarge) {
+			if l.moov, err = readBoxBody(file, content, c.MaxMoovSize, "moov"); errors.Is(err, errTooLarge) {
 				err = fmt.Errorf("%w, you may want to increase mp4_max_buffer_size", err)
 			}
 		case "mdat":
-			l.media = content
+			l.mdat = content
 		}
 		if err != nil {
 			return l, err
@@ -94,13 +94,13 @@ func (c Cut) read(file io.ReaderAt, size int64) (l layout, err error) {
 }
 
 var (
-	errLarge  = errors.New("too large")
-	errNoHead = errors.New("no mp4 mvhd atom was found")
+	errTooLarge = errors.New("too large")
+	errNoMvhd   = errors.New("no mp4 mvhd atom was found")
 )
 
-func readPart(file io.ReaderAt, p place, most int64, name string) ([]byte, error) {
-	if p.to-p.from > most {
-		return nil, fmt.Errorf("mp4 %s atom is %w:%d", name, errLarge, p.to-p.from)
+func readBoxBody(file io.ReaderAt, p extent, maxSize int64, name string) ([]byte, error) {
+	if p.to-p.from > maxSize {
+		return nil, fmt.Errorf("mp4 %s atom is %w:%d", name, errTooLarge, p.to-p.from)
 	}
 	b := make([]byte, p.to-p.from)
 	_, err := file.ReadAt(b, p.from)
@@ -110,58 +110,58 @@ func readPart(file io.ReaderAt, p place, most int64, name string) ([]byte, error
 	return b, err
 }
 
-// Duration tells how long the film in a file is.
-func Duration(file io.ReaderAt, size, maxIndex int64) (time.Duration, error) {
-	l, err := Cut{Length: 1, MaxIndex: maxIndex}.read(file, size)
+// Duration returns the playing time of an MP4 file.
+func Duration(file io.ReaderAt, size, maxMoovSize int64) (time.Duration, error) {
+	l, err := Cut{Length: 1, MaxMoovSize: maxMoovSize}.readLayout(file, size)
 	if err != nil {
 		return 0, err
 	}
-	var long length
-	err = each(l.index, func(b box) (err error) {
+	var duration durationField
+	err = forEachBox(l.moov, func(b box) (err error) {
 		if b.name == "mvhd" {
-			long, err = lengthIn(b.body, afterScale)
+			duration, err = findDuration(b.body, skipTimescale)
 		}
 		return err
 	})
-	if long == nil {
-		return 0, errors.Join(err, errNoHead)
+	if duration == nil {
+		return 0, errors.Join(err, errNoMvhd)
 	}
-	seconds := float64(long.value()) / float64(max(long.scale(), 1))
+	seconds := float64(duration.value()) / float64(max(duration.timescale(), 1))
 	return time.Duration(min(seconds*float64(time.Second), math.MaxInt64/2)), err
 }
 
-// movie is the index of a film in the making.
+// movie is the moov box being rewritten.
 type movie struct {
-	cut    Cut
-	media  place
-	head   []byte // contents of mvhd
-	scale  uint64 // its ticks in a second
-	tracks []*track
+	cut       Cut
+	mdat      extent
+	mvhd      []byte // box body
+	timescale uint64 // ticks per second
+	tracks    []*track
 }
 
-// read takes an index apart and cuts all of its tracks.
-func (m *movie) read(index []byte) error {
-	err := each(index, func(b box) error {
+// parse parses the moov box and trims all its tracks.
+func (m *movie) parse(moov []byte) error {
+	err := forEachBox(moov, func(b box) error {
 		switch b.name {
 		case "cmov":
 			return errors.New("mp4 compressed moov atom (cmov) is not supported")
 		case "mvhd":
-			length, err := lengthIn(b.body, afterScale)
+			length, err := findDuration(b.body, skipTimescale)
 			if err != nil {
 				return err
 			}
-			m.head, m.scale = b.body, length.scale()
-			if m.cut.shorten(length, m.scale) < 0 {
+			m.mvhd, m.timescale = b.body, length.timescale()
+			if m.cut.trimDuration(length, m.timescale) < 0 {
 				return errors.New("mp4 start time exceeds file duration")
 			}
 		}
 		return nil
 	})
-	if err == nil && m.head == nil {
-		err = errNoHead
+	if err == nil && m.mvhd == nil {
+		err = errNoMvhd
 	}
 	if err == nil {
-		err = each(index, m.track)
+		err = forEachBox(moov, m.addTrack)
 	}
 	if err == nil && len(m.tracks) == 0 {
 		err = errors.New("no mp4 trak atoms were found")
@@ -169,61 +169,61 @@ func (m *movie) read(index []byte) error {
 	return err
 }
 
-// track cuts one, and keeps it if there is something left.
-func (m *movie) track(b box) error {
+// addTrack trims a trak box and adds it unless the result is empty.
+func (m *movie) addTrack(b box) error {
 	if b.name != "trak" {
 		return nil
 	}
 	t := &track{boxes: map[string][]byte{}}
-	if err := t.collect(b.body, []string{"mdia", "minf", "stbl"}); err != nil {
+	if err := t.collectBoxes(b.body, []string{"mdia", "minf", "stbl"}); err != nil {
 		return err
 	}
-	wanted, err := t.cut(m)
+	wanted, err := t.trim(m)
 	if wanted {
 		m.tracks = append(m.tracks, t)
 	}
 	return err
 }
 
-// shorten makes a length, of so many ticks in a second, that of the part, and tells how much there is behind its
-// beginning.
-func (c Cut) shorten(l length, scale uint64) (left int64) {
-	left = int64(min(l.value(), math.MaxInt64)) - int64(ticks(c.Start, scale))
-	if left >= 0 {
-		part := uint64(left)
+// trimDuration sets l, which has scale ticks per second, to the duration of the cut. It returns the original duration
+// minus the start time.
+func (c Cut) trimDuration(l durationField, scale uint64) (remaining int64) {
+	remaining = int64(min(l.value(), math.MaxInt64)) - int64(msToTicks(c.Start, scale))
+	if remaining >= 0 {
+		part := uint64(remaining)
 		if c.Length > 0 {
-			part = min(part, ticks(c.Length, scale))
+			part = min(part, msToTicks(c.Length, scale))
 		}
 		l.set(part)
 	}
-	return left
+	return remaining
 }
 
-// ticks is how many a time in milliseconds has; times that no film reaches stand for the longest.
-func ticks(ms, scale uint64) uint64 { return min(ms, math.MaxUint32) * scale / 1000 }
+// msToTicks converts milliseconds to ticks, clamping unrealistically large times.
+func msToTicks(ms, scale uint64) uint64 { return min(ms, math.MaxUint32) * scale / 1000 }
 
-// write makes the file's new beginning.
-func (m *movie) write(kind []byte) (Film, error) {
-	f := Film{From: math.MaxInt64}
+// buildClip generates the new ftyp and moov boxes and the mdat header.
+func (m *movie) buildClip(ftyp []byte) (Clip, error) {
+	f := Clip{From: math.MaxInt64}
 	for _, t := range m.tracks {
 		if len(t.chunks) > 0 {
 			f.From, f.To = min(f.From, t.from), max(f.To, t.to)
 		}
 	}
-	if f.To == 0 { // nothing is left
-		f.From, f.To = m.media.to, m.media.to
+	if f.To == 0 { // no samples remain
+		f.From, f.To = m.mdat.to, m.mdat.to
 	}
 	if m.cut.Length == 0 {
-		f.To = m.media.to
+		f.To = m.mdat.to
 	}
 	var out []byte
-	if kind != nil {
-		out = appendBox(out, "ftyp", func(b []byte) []byte { return append(b, kind...) })
+	if ftyp != nil {
+		out = appendBox(out, "ftyp", func(b []byte) []byte { return append(b, ftyp...) })
 	}
 	out = appendBox(out, "moov", func(b []byte) []byte {
-		b = appendBox(b, "mvhd", func(b []byte) []byte { return append(b, m.head...) })
+		b = appendBox(b, "mvhd", func(b []byte) []byte { return append(b, m.mvhd...) })
 		for _, t := range m.tracks {
-			b = t.append(b)
+			b = t.appendTrak(b)
 		}
 		return b
 	})
@@ -234,10 +234,10 @@ func (m *movie) write(kind []byte) (Film, error) {
 		out = binary.BigEndian.AppendUint64(out, uint64(size+8))
 	}
 	for _, t := range m.tracks {
-		if err := t.place(out, int64(len(out))-f.From); err != nil {
+		if err := t.patchChunkOffsets(out, int64(len(out))-f.From); err != nil {
 			return f, err
 		}
 	}
-	f.Head = out
+	f.Header = out
 	return f, nil
 }

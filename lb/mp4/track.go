@@ -6,25 +6,25 @@ import (
 	"math"
 )
 
-// track is the sound, the pictures or the like of a film. Its samples, such as pictures, are numbered from 0 and lie in
-// chunks, one behind the other.
+// track is an audio, video or other track. Its samples (such as video frames) are numbered from 0 and stored
+// consecutively in chunks.
 type track struct {
-	boxes       map[string][]byte // their contents
-	first, last uint64            // samples of the part: from, and up to
-	before      uint64            // how long those take, in ticks, that are only there for the ones behind them
-	shown       uint64            // how long the others are shown, in ticks of the film
+	boxes         map[string][]byte // box bodies by type
+	first, last   uint64            // selected samples: [first, last)
+	preroll       uint64            // duration of the leading samples that are decoded but not shown, in track ticks
+	shownDuration uint64            // duration of the remaining samples, in movie ticks
 
-	chunks   []uint64 // where those of the part begin
-	runs     []byte   // entries of stsc for them
-	from, to int64    // where all of them lie
-	placesAt int      // where their places stand in what is written
+	chunks      []uint64 // file offsets of the selected chunks
+	stscEntries []byte   // stsc entries for them
+	from, to    int64    // byte range that covers them
+	offsetsPos  int      // position of the chunk offset table in the output
 }
 
-// collect notes the boxes of a track that are of use. Those of the names in are boxes of boxes, one within the other.
-func (t *track) collect(data []byte, in []string) error {
-	return each(data, func(b box) error {
-		if len(in) > 0 && b.name == in[0] {
-			return t.collect(b.body, in[1:])
+// collectBoxes stores the boxes that trimming needs. containers is the path of nested boxes to descend into.
+func (t *track) collectBoxes(data []byte, containers []string) error {
+	return forEachBox(data, func(b box) error {
+		if len(containers) > 0 && b.name == containers[0] {
+			return t.collectBoxes(b.body, containers[1:])
 		}
 		switch b.name {
 		case "tkhd", "mdhd", "hdlr", "vmhd", "smhd", "dinf", "stsd", "stts", "stss", "ctts", "stsc", "stsz", "stco", "co64":
@@ -34,168 +34,168 @@ func (t *track) collect(data []byte, in []string) error {
 	})
 }
 
-// cut leaves the wanted part; false: there is nothing in it.
-func (t *track) cut(m *movie) (wanted bool, err error) {
-	inFilm, err := lengthIn(t.boxes["tkhd"], afterTrack)
+// trim reduces the track to the requested time range and reports whether anything remains.
+func (t *track) trim(m *movie) (nonEmpty bool, err error) {
+	movieDuration, err := findDuration(t.boxes["tkhd"], skipTrackID)
 	if err != nil {
 		return false, err
 	}
-	own, err := lengthIn(t.boxes["mdhd"], afterScale)
+	mediaDuration, err := findDuration(t.boxes["mdhd"], skipTimescale)
 	if err != nil {
 		return false, err
 	}
-	if m.cut.shorten(inFilm, m.scale) <= 0 || m.cut.shorten(own, own.scale()) <= 0 {
+	if m.cut.trimDuration(movieDuration, m.timescale) <= 0 || m.cut.trimDuration(mediaDuration, mediaDuration.timescale()) <= 0 {
 		return false, nil
 	}
-	t.shown = inFilm.value()
-	if err := t.choose(m.cut, own.scale()); err != nil {
+	t.shownDuration = movieDuration.value()
+	if err := t.selectSamples(m.cut, mediaDuration.timescale()); err != nil {
 		return false, err
 	}
-	own.set(own.value() + t.before)
-	return true, t.find(m.media)
+	mediaDuration.set(mediaDuration.value() + t.preroll)
+	return true, t.selectChunks(m.mdat)
 }
 
-// choose finds the samples of the part.
-func (t *track) choose(c Cut, scale uint64) error {
-	times, err := table(t.boxes["stts"], 4, 8)
+// selectSamples finds the samples in the time range.
+func (t *track) selectSamples(c Cut, scale uint64) error {
+	times, err := parseTable(t.boxes["stts"], 4, 8)
 	if err != nil {
 		return err
 	}
 	for name, width := range map[string]int{"stss": 4, "ctts": 8} {
 		if body := t.boxes[name]; body != nil {
-			if _, err := table(body, 4, width); err != nil {
+			if _, err := parseTable(body, 4, width); err != nil {
 				return err
 			}
 		}
 	}
-	first, begins, ok := sampleAt(times, ticks(c.Start, scale))
+	first, begins, ok := sampleAt(times, msToTicks(c.Start, scale))
 	if !ok {
 		return errors.New("start time is out mp4 stts samples")
 	}
 	t.first, t.last = first, math.MaxUint64
 	if c.Length > 0 {
-		t.last, _, _ = sampleAt(times, begins+ticks(c.Length, scale))
+		t.last, _, _ = sampleAt(times, begins+msToTicks(c.Length, scale))
 	}
 	if keys := t.boxes["stss"]; c.KeyFrame && keys != nil {
-		for list := entries(keys, 4); len(list) > 0; list = list[4:] {
-			if key := number(list); key > 0 && key <= first+1 {
+		for list := tableEntries(keys, 4); len(list) > 0; list = list[4:] {
+			if key := readUint32(list); key > 0 && key <= first+1 {
 				t.first = key - 1
 			}
 		}
-		t.before = begins - begin(times, t.first)
+		t.preroll = begins - sampleStartTime(times, t.first)
 	}
 	return nil
 }
 
-func number(b []byte) uint64 { return uint64(binary.BigEndian.Uint32(b)) }
+func readUint32(b []byte) uint64 { return uint64(binary.BigEndian.Uint32(b)) }
 
-// sampleAt finds the sample that is shown at a time, and when it begins; false: the last one is over by then. An entry of
-// stts is a number of samples, and how long each of them takes.
+// sampleAt returns the sample that plays at the given time and its start time, or false if the track has ended by then.
+// Each stts entry is a sample count and a duration per sample.
 func sampleAt(times []byte, at uint64) (sample, begins uint64, ok bool) {
 	for ; len(times) > 0; times = times[8:] {
-		count, each := number(times), number(times[4:])
-		if at-begins < count*each {
-			n := (at - begins) / each
-			return sample + n, begins + n*each, true
+		count, delta := readUint32(times), readUint32(times[4:])
+		if at-begins < count*delta {
+			n := (at - begins) / delta
+			return sample + n, begins + n*delta, true
 		}
-		sample, begins = sample+count, begins+count*each
+		sample, begins = sample+count, begins+count*delta
 	}
 	return sample, begins, false
 }
 
-// begin tells when a sample begins.
-func begin(times []byte, sample uint64) (at uint64) {
+// sampleStartTime returns the time at which a sample starts, in ticks.
+func sampleStartTime(times []byte, sample uint64) (at uint64) {
 	for ; len(times) > 0 && sample > 0; times = times[8:] {
-		n := min(sample, number(times))
-		sample, at = sample-n, at+n*number(times[4:])
+		n := min(sample, readUint32(times))
+		sample, at = sample-n, at+n*readUint32(times[4:])
 	}
 	return at
 }
 
-// find finds the chunks of the part. An entry of stsc is the number of a chunk, how many samples that and those behind it
-// have, and what describes them.
-func (t *track) find(media place) error {
-	size, count, err := t.sizes()
+// selectChunks finds the chunks that hold the selected samples. Each stsc entry is a first chunk number, the samples
+// per chunk from there on, and a sample description index.
+func (t *track) selectChunks(mdat extent) error {
+	size, count, err := t.sampleSizes()
 	if err != nil {
 		return err
 	}
 	t.last = min(t.last, count)
-	runs, err := table(t.boxes["stsc"], 4, 12)
+	runs, err := parseTable(t.boxes["stsc"], 4, 12)
 	if err != nil {
 		return err
 	}
-	places, width, err := t.places()
+	offsets, width, err := t.chunkOffsets()
 	if err != nil {
 		return err
 	}
 	var run []byte
-	for at, chunk := uint64(0), uint64(1); len(places) > 0 && at < t.last; chunk, places = chunk+1, places[width:] {
-		for len(runs) > 0 && number(runs) <= chunk {
+	for at, chunk := uint64(0), uint64(1); len(offsets) > 0 && at < t.last; chunk, offsets = chunk+1, offsets[width:] {
+		for len(runs) > 0 && readUint32(runs) <= chunk {
 			run, runs = runs[:12], runs[12:]
 		}
 		if run == nil {
 			return errors.New("no mp4 stsc atoms were found")
 		}
-		has := number(run[4:])
-		from, to := max(at, t.first), min(at+has, t.last)
+		samplesPerChunk := readUint32(run[4:])
+		from, to := max(at, t.first), min(at+samplesPerChunk, t.last)
 		if from < to {
-			begins := readPlace(places, width) + size(at, from)
+			begins := readOffset(offsets, width) + size(at, from)
 			ends := begins + size(from, to)
-			if begins > ends || ends > uint64(media.to) {
+			if begins > ends || ends > uint64(mdat.to) {
 				return errors.New("too large chunk offset")
 			}
-			t.keep(place{int64(begins), int64(ends)}, to-from, run[8:])
+			t.addChunk(extent{int64(begins), int64(ends)}, to-from, run[8:])
 		}
-		at += has
+		at += samplesPerChunk
 	}
 	return nil
 }
 
-// keep adds a chunk, or the part of one, to those that remain.
-func (t *track) keep(p place, samples uint64, kind []byte) {
+// addChunk adds a whole or partial chunk to the selection.
+func (t *track) addChunk(p extent, samples uint64, descIndex []byte) {
 	if len(t.chunks) == 0 {
 		t.from = p.from
 	}
 	t.from, t.to = min(t.from, p.from), max(t.to, p.to)
 	t.chunks = append(t.chunks, uint64(p.from))
-	if n := len(t.runs); n > 0 && number(t.runs[n-8:]) == samples && string(t.runs[n-4:]) == string(kind) {
+	if n := len(t.stscEntries); n > 0 && readUint32(t.stscEntries[n-8:]) == samples && string(t.stscEntries[n-4:]) == string(descIndex) {
 		return
 	}
-	t.runs = binary.BigEndian.AppendUint32(t.runs, uint32(len(t.chunks)))
-	t.runs = append(binary.BigEndian.AppendUint32(t.runs, uint32(samples)), kind...)
+	t.stscEntries = binary.BigEndian.AppendUint32(t.stscEntries, uint32(len(t.chunks)))
+	t.stscEntries = append(binary.BigEndian.AppendUint32(t.stscEntries, uint32(samples)), descIndex...)
 }
 
-// sizes returns what tells how many bytes samples take, and the number of samples.
-func (t *track) sizes() (size func(from, to uint64) uint64, count uint64, err error) {
+// sampleSizes returns a function that computes the byte size of a sample range, and the number of samples.
+func (t *track) sampleSizes() (size func(from, to uint64) uint64, count uint64, err error) {
 	b := t.boxes["stsz"]
 	if len(b) < 12 {
 		return nil, 0, errors.New("mp4 stsz atom too small")
 	}
-	if all := number(b[4:]); all != 0 {
-		return func(from, to uint64) uint64 { return (to - from) * all }, number(b[8:]), nil
+	if all := readUint32(b[4:]); all != 0 {
+		return func(from, to uint64) uint64 { return (to - from) * all }, readUint32(b[8:]), nil
 	}
-	list, err := table(b, 8, 4)
+	list, err := parseTable(b, 8, 4)
 	return func(from, to uint64) (sum uint64) {
 		for ; from < to; from++ {
-			sum += number(list[4*from:])
+			sum += readUint32(list[4*from:])
 		}
 		return sum
 	}, uint64(len(list) / 4), err
 }
 
-// places returns where the chunks of the whole film begin, in numbers of width bytes.
-func (t *track) places() (list []byte, width int, err error) {
+// chunkOffsets returns the track's original chunk offset table, whose entries are width bytes each.
+func (t *track) chunkOffsets() (list []byte, width int, err error) {
 	if b := t.boxes["co64"]; b != nil {
-		list, err = table(b, 4, 8)
+		list, err = parseTable(b, 4, 8)
 		return list, 8, err
 	}
-	list, err = table(t.boxes["stco"], 4, 4)
+	list, err = parseTable(t.boxes["stco"], 4, 4)
 	return list, 4, err
 }
 
-func readPlace(b []byte, width int) uint64 {
+func readOffset(b []byte, width int) uint64 {
 	if width == 8 {
 		return binary.BigEndian.Uint64(b)
 	}
-	return number(b)
+	return readUint32(b)
 }

@@ -6,23 +6,23 @@ import (
 	"math"
 )
 
-// append writes the track, with room for the places of its chunks.
-func (t *track) append(dst []byte) []byte {
+// appendTrak appends the trak box, leaving the chunk offsets for patchChunkOffsets to fill in.
+func (t *track) appendTrak(dst []byte) []byte {
 	return appendBox(dst, "trak", func(b []byte) []byte {
-		b = t.copy(b, "tkhd")
-		if t.before > 0 {
-			b = t.appendEdit(b)
+		b = t.copyBoxes(b, "tkhd")
+		if t.preroll > 0 {
+			b = t.appendEditList(b)
 		}
 		return appendBox(b, "mdia", func(b []byte) []byte {
-			return appendBox(t.copy(b, "mdhd", "hdlr"), "minf", func(b []byte) []byte {
-				return appendBox(t.copy(b, "vmhd", "smhd", "dinf"), "stbl", t.appendTables)
+			return appendBox(t.copyBoxes(b, "mdhd", "hdlr"), "minf", func(b []byte) []byte {
+				return appendBox(t.copyBoxes(b, "vmhd", "smhd", "dinf"), "stbl", t.appendTables)
 			})
 		})
 	})
 }
 
-// copy writes boxes as they are.
-func (t *track) copy(dst []byte, names ...string) []byte {
+// copyBoxes appends the named boxes unchanged.
+func (t *track) copyBoxes(dst []byte, names ...string) []byte {
 	for _, name := range names {
 		if body := t.boxes[name]; body != nil {
 			dst = appendBox(dst, name, func(b []byte) []byte { return append(b, body...) })
@@ -31,45 +31,45 @@ func (t *track) copy(dst []byte, names ...string) []byte {
 	return dst
 }
 
-// appendEdit has players begin behind the samples that are only there for others.
-func (t *track) appendEdit(dst []byte) []byte {
+// appendEditList appends an edit list that makes players skip the preroll samples.
+func (t *track) appendEditList(dst []byte) []byte {
 	return appendBox(dst, "edts", func(b []byte) []byte {
 		return appendBox(b, "elst", func(b []byte) []byte {
 			b = append(b, 1, 0, 0, 0, 0, 0, 0, 1)
-			b = binary.BigEndian.AppendUint64(b, t.shown)
-			b = binary.BigEndian.AppendUint64(b, t.before)
-			return append(b, 0, 1, 0, 0) // at the usual speed
+			b = binary.BigEndian.AppendUint64(b, t.shownDuration)
+			b = binary.BigEndian.AppendUint64(b, t.preroll)
+			return append(b, 0, 1, 0, 0) // media rate 1.0
 		})
 	})
 }
 
-// appendTables writes what the part has of each table.
+// appendTables appends the sample tables, trimmed to the selected samples.
 func (t *track) appendTables(b []byte) []byte {
-	b = t.copy(b, "stsd")
+	b = t.copyBoxes(b, "stsd")
 	b = appendTable(b, "stts", t.boxes["stts"], 8, func(b []byte) []byte { return t.appendRuns(b, "stts") })
 	if keys := t.boxes["stss"]; keys != nil {
-		b = appendTable(b, "stss", keys, 4, t.appendKeys)
+		b = appendTable(b, "stss", keys, 4, t.appendSyncSamples)
 	}
 	if offsets := t.boxes["ctts"]; offsets != nil {
 		b = appendTable(b, "ctts", offsets, 8, func(b []byte) []byte { return t.appendRuns(b, "ctts") })
 	}
-	b = appendTable(b, "stsc", t.boxes["stsc"], 12, func(b []byte) []byte { return append(b, t.runs...) })
+	b = appendTable(b, "stsc", t.boxes["stsc"], 12, func(b []byte) []byte { return append(b, t.stscEntries...) })
 	b = appendBox(b, "stsz", t.appendSizes)
 	list, width, name := t.boxes["stco"], 4, "stco"
 	if wide := t.boxes["co64"]; wide != nil {
 		list, width, name = wide, 8, "co64"
 	}
 	return appendTable(b, name, list, width, func(b []byte) []byte {
-		t.placesAt = len(b)
+		t.offsetsPos = len(b)
 		return append(b, make([]byte, width*len(t.chunks))...)
 	})
 }
 
-// appendRuns writes what the part has of a table whose entries are a number of samples and what is true of each.
+// appendRuns appends the selected part of a run-length encoded table (stts or ctts).
 func (t *track) appendRuns(b []byte, name string) []byte {
-	list := entries(t.boxes[name], 8)
+	list := tableEntries(t.boxes[name], 8)
 	for at := uint64(0); len(list) > 0 && at < t.last; list = list[8:] {
-		next := at + number(list)
+		next := at + readUint32(list)
 		if from, to := max(at, t.first), min(next, t.last); from < to {
 			b = append(binary.BigEndian.AppendUint32(b, uint32(to-from)), list[4:8]...)
 		}
@@ -78,10 +78,10 @@ func (t *track) appendRuns(b []byte, name string) []byte {
 	return b
 }
 
-// appendKeys writes the numbers, from 1, of the samples that need no others.
-func (t *track) appendKeys(b []byte) []byte {
-	for list := entries(t.boxes["stss"], 4); len(list) > 0; list = list[4:] {
-		if key := number(list); key > t.first && key <= t.last {
+// appendSyncSamples appends the 1-based numbers of the selected key frames.
+func (t *track) appendSyncSamples(b []byte) []byte {
+	for list := tableEntries(t.boxes["stss"], 4); len(list) > 0; list = list[4:] {
+		if key := readUint32(list); key > t.first && key <= t.last {
 			b = binary.BigEndian.AppendUint32(b, uint32(key-t.first))
 		}
 	}
@@ -92,24 +92,24 @@ func (t *track) appendSizes(b []byte) []byte {
 	old := t.boxes["stsz"]
 	count := max(t.last, t.first) - t.first
 	b = binary.BigEndian.AppendUint32(append(b, old[:8]...), uint32(count))
-	if number(old[4:]) != 0 || count == 0 {
+	if readUint32(old[4:]) != 0 || count == 0 {
 		return b
 	}
 	return append(b, old[12+4*t.first:12+4*t.last]...)
 }
 
-// place writes where the chunks lie when they are moved by so many bytes.
-func (t *track) place(out []byte, by int64) error {
+// patchChunkOffsets writes the chunk offsets, shifted by delta, into out.
+func (t *track) patchChunkOffsets(out []byte, delta int64) error {
 	for i, at := range t.chunks {
-		at += uint64(by)
+		at += uint64(delta)
 		if t.boxes["co64"] != nil {
-			binary.BigEndian.PutUint64(out[t.placesAt+8*i:], at)
+			binary.BigEndian.PutUint64(out[t.offsetsPos+8*i:], at)
 			continue
 		}
 		if at > math.MaxUint32 {
 			return errors.New("too large chunk offset")
 		}
-		binary.BigEndian.PutUint32(out[t.placesAt+4*i:], uint32(at))
+		binary.BigEndian.PutUint32(out[t.offsetsPos+4*i:], uint32(at))
 	}
 	return nil
 }

@@ -1,13 +1,13 @@
 package password
 
-// The tables of DES (FIPS 46-3), which count bits from 1.
+// The DES tables (FIPS 46-3). Bit positions are 1-based.
 var (
 	desPC1 = [56]uint8{57, 49, 41, 33, 25, 17, 9, 1, 58, 50, 42, 34, 26, 18, 10, 2, 59, 51, 43, 35, 27, 19, 11, 3, 60, 52, 44, 36,
 		63, 55, 47, 39, 31, 23, 15, 7, 62, 54, 46, 38, 30, 22, 14, 6, 61, 53, 45, 37, 29, 21, 13, 5, 28, 20, 12, 4}
 	desPC2 = [48]uint8{14, 17, 11, 24, 1, 5, 3, 28, 15, 6, 21, 10, 23, 19, 12, 4, 26, 8, 16, 7, 27, 20, 13, 2,
 		41, 52, 31, 37, 47, 55, 30, 40, 51, 45, 33, 48, 44, 49, 39, 56, 34, 53, 46, 42, 50, 36, 29, 32}
 	desP = [32]uint8{16, 7, 20, 21, 29, 12, 28, 17, 1, 15, 23, 26, 5, 18, 31, 10, 2, 8, 24, 14, 32, 27, 3, 9, 19, 13, 30, 6, 22, 11, 4, 25}
-	// desS has each box row by row, a value as one hexadecimal digit.
+	// desS holds the S-boxes row by row, one hexadecimal digit per value.
 	desS = [8]string{
 		"e4d12fb83a6c59070f74e2d1a6cb953841e8d62bfc973a50fc8249175b3ea06d",
 		"f18e6b34972dc05a3d47f28ec01a69b50e7ba4d158c6932fd8a13f42b67c05e9",
@@ -20,12 +20,12 @@ var (
 	}
 )
 
-// cryptDigits are the digits of crypt(3), six bits each.
+// cryptDigits is the base-64 alphabet of crypt(3).
 const cryptDigits = "./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 
-// desCrypt is the first hash of crypt(3): a block of zeros, encrypted 25 times
-// by a DES whose expansion the salt of 12 bits changes. Eight characters of the
-// password count. A bit is a byte here: nobody is in a hurry.
+// desCrypt computes the traditional crypt(3) hash: a zero block encrypted 25 times by DES, with the expansion modified
+// by a 12-bit salt. Only the first eight characters of the password are used. Each bit is stored in a byte, since speed
+// does not matter here.
 func desCrypt(password []byte, salt int) string {
 	keys := desKeys(password)
 	var expansion [48]uint8
@@ -38,7 +38,7 @@ func desCrypt(password []byte, salt int) string {
 		}
 	}
 	var left, right [32]uint8
-	for range 25 { // the permutations before and after each cancel each other
+	for range 25 { // the final and initial permutations cancel out between iterations
 		for round := range keys {
 			f := desRound(&right, &keys[round], &expansion)
 			for i := range f {
@@ -48,10 +48,10 @@ func desCrypt(password []byte, salt int) string {
 		}
 		left, right = right, left
 	}
-	return desText(&left, &right)
+	return desEncode(&left, &right)
 }
 
-// desKeys are the keys of the 16 rounds.
+// desKeys returns the 16 round keys.
 func desKeys(password []byte) (keys [16][48]uint8) {
 	var key [64]uint8
 	for i := range min(len(password), 8) {
@@ -95,8 +95,8 @@ func desRound(right *[32]uint8, key, expansion *[48]uint8) (out [32]uint8) {
 	return out
 }
 
-// desText is the block after the last permutation, as crypt(3) writes it.
-func desText(left, right *[32]uint8) string {
+// desEncode applies the final permutation and encodes the block as crypt(3) does.
+func desEncode(left, right *[32]uint8) string {
 	var text [11]byte
 	for i := range 66 {
 		bit := uint8(0)

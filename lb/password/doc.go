@@ -1,3 +1,3 @@
-// Package password judges passwords by files of users and hashes, as htpasswd
-// writes them. It knows every hash that nginx knows on Linux.
+// Package password verifies passwords against htpasswd files. It supports every hash format that nginx supports on
+// Linux.
 package password

@@ -16,19 +16,18 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// hash is what one user's password must match.
+// hash is a parsed password hash.
 type hash struct {
 	matches func(password []byte) bool
-	slow    bool // made to take its time
+	slow    bool // deliberately expensive to compute
 }
 
-// longest is how long a password may be where the hash is slow, as with the C
-// library: the time grows with it.
-const longest = 511
+// maxPasswordLen limits passwords for slow hashes, whose cost grows with the length. The C library has the same limit.
+const maxPasswordLen = 511
 
-var errUnknown = errors.New("no hash that weir knows")
+var errUnknownHash = errors.New("no hash that weir knows")
 
-// parseHash reads the hash of a user as it stands in the file.
+// parseHash parses the hash field of an htpasswd line.
 func parseHash(text string) (h hash, err error) {
 	if plain, ok := strings.CutPrefix(text, "{PLAIN}"); ok {
 		return hash{matches: func(p []byte) bool { return subtle.ConstantTimeCompare(p, []byte(plain)) == 1 }}, nil
@@ -40,15 +39,15 @@ func parseHash(text string) (h hash, err error) {
 	if sum, ok := strings.CutPrefix(text, "{SSHA}"); ok {
 		return parseSHA(sum, true)
 	}
-	matches, err := cryptOf(text)
-	return hash{slow: true, matches: func(p []byte) bool { return len(p) <= longest && matches(p) }}, err
+	matches, err := parseCrypt(text)
+	return hash{slow: true, matches: func(p []byte) bool { return len(p) <= maxPasswordLen && matches(p) }}, err
 }
 
-// parseSHA reads a SHA-1 in base64, behind which a salt may stand.
+// parseSHA parses a base64-encoded SHA-1 digest, followed by a salt if salted.
 func parseSHA(text string, salted bool) (hash, error) {
 	sum, err := base64.StdEncoding.DecodeString(text)
 	if err != nil || len(sum) < sha1.Size || len(sum) > sha1.Size && !salted {
-		return hash{}, errUnknown
+		return hash{}, errUnknownHash
 	}
 	sum, salt := sum[:sha1.Size], sum[sha1.Size:]
 	return hash{matches: func(p []byte) bool {
@@ -59,35 +58,35 @@ func parseSHA(text string, salted bool) (hash, error) {
 	}}, nil
 }
 
-// cryptOf finds the function of crypt(3) that made a hash.
-func cryptOf(text string) (matches func(password []byte) bool, err error) {
-	same := func(made string, err error) bool {
-		return err == nil && subtle.ConstantTimeCompare([]byte(made), []byte(text)) == 1
+// parseCrypt returns the verification function for a crypt(3) hash.
+func parseCrypt(text string) (matches func(password []byte) bool, err error) {
+	same := func(computed string, err error) bool {
+		return err == nil && subtle.ConstantTimeCompare([]byte(computed), []byte(text)) == 1
 	}
 	setting := text[:max(strings.LastIndexByte(text, '$'), 0)]
-	if c := crypterOf(setting); c != nil {
+	if c := crypterFor(setting); c != nil {
 		return func(p []byte) bool { return same(c.Generate(p, []byte(setting))) }, nil
 	}
 	switch {
 	case strings.HasPrefix(text, "$y$"):
 		return func(p []byte) bool {
-			made, err := yescrypt.Hash(p, []byte(text))
-			return same(string(made), err)
+			computed, err := yescrypt.Hash(p, []byte(text))
+			return same(string(computed), err)
 		}, nil
 	case strings.HasPrefix(text, "$2"):
 		if _, err := bcrypt.Cost([]byte(text)); err != nil {
-			return nil, errUnknown
+			return nil, errUnknownHash
 		}
 		return func(p []byte) bool { return bcrypt.CompareHashAndPassword([]byte(text), p) == nil }, nil
 	case len(text) == 13 && strings.Trim(text, cryptDigits) == "":
 		salt := strings.IndexByte(cryptDigits, text[0]) | strings.IndexByte(cryptDigits, text[1])<<6
 		return func(p []byte) bool { return same(text[:2]+desCrypt(p, salt), nil) }, nil
 	}
-	return nil, errUnknown
+	return nil, errUnknownHash
 }
 
-// crypterOf returns what makes the hashes that are MD5 or SHA-2, many times.
-func crypterOf(setting string) crypt.Crypter {
+// crypterFor returns the implementation of an MD5-crypt or SHA-crypt setting, or nil for other formats.
+func crypterFor(setting string) crypt.Crypter {
 	switch {
 	case strings.HasPrefix(setting, apr1_crypt.MagicPrefix):
 		return apr1_crypt.New()

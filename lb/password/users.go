@@ -14,54 +14,52 @@ import (
 	"github.com/weir-lb/weir/lb/kept"
 )
 
-// Files are the files of users that were read.
-type Files = kept.Files[*Users]
+// Files is a cache of parsed htpasswd files.
+type Files = kept.Cache[*Users]
 
-// NewFiles returns Files that have read nothing yet; report is told of lines by
-// which nobody can log in.
+// NewFiles returns an empty cache. report is called for each invalid line.
 func NewFiles(report func(error)) *Files {
-	j := newJudge(max(runtime.GOMAXPROCS(0)/2, 1))
-	return kept.NewFiles(func(name string, text []byte) (*Users, error) {
-		return j.parse(text, func(line int, err error) { report(fmt.Errorf("%s:%d: %w", name, line, err)) })
+	v := newVerifier(max(runtime.GOMAXPROCS(0)/2, 1))
+	return kept.NewCache(func(name string, text []byte) (*Users, error) {
+		return v.parse(text, func(line int, err error) { report(fmt.Errorf("%s:%d: %w", name, line, err)) })
 	})
 }
 
-// Users are those of one file.
+// Users is a parsed htpasswd file.
 type Users struct {
-	judge  *judge
-	byName map[string]*user
+	verifier *verifier
+	byName   map[string]*user
 }
 
 type user struct {
 	hash
-	// right is the digest of the password that was found right last, so that
-	// a slow hash is made once for each client and not for each request.
-	right atomic.Pointer[digest]
+	// lastVerified is the digest of the last correct password, so that a slow hash is computed once per client instead
+	// of once per request.
+	lastVerified atomic.Pointer[digest]
 }
 
 type digest = [sha256.Size]byte
 
-// judge is what all files share.
-type judge struct {
+// verifier holds the state shared by all files.
+type verifier struct {
 	salt  digest
-	slots chan struct{} // one for each slow hash that is made at this moment
+	slots chan struct{} // semaphore that limits concurrent slow hashes
 }
 
-func newJudge(slots int) *judge {
-	j := &judge{slots: make(chan struct{}, slots)}
-	rand.Read(j.salt[:]) // never fails
-	return j
+func newVerifier(slots int) *verifier {
+	v := &verifier{slots: make(chan struct{}, slots)}
+	rand.Read(v.salt[:]) // never fails
+	return v
 }
 
-// parse reads a file of lines "name:hash" or "name:hash:comment". Empty lines
-// and those that begin with # count for nothing, and of several lines for a
-// name the first one holds. report is told of each line that lets nobody in.
-func (j *judge) parse(text []byte, report func(line int, err error)) (*Users, error) {
+// parse parses lines of the form "name:hash" or "name:hash:comment". It ignores empty lines and lines that start with
+// #. The first line for a name wins. report is called for each invalid line.
+func (v *verifier) parse(text []byte, report func(line int, err error)) (*Users, error) {
 	plain, err := config.PlainText(text)
 	if err != nil {
 		return nil, err
 	}
-	u := &Users{judge: j, byName: map[string]*user{}}
+	u := &Users{verifier: v, byName: map[string]*user{}}
 	n := 0
 	for line := range strings.Lines(string(plain)) {
 		n++
@@ -88,11 +86,11 @@ func (j *judge) parse(text []byte, report func(line int, err error)) (*Users, er
 	return u, nil
 }
 
-// Has tells whether there is a user of that name.
+// Has reports whether the user exists.
 func (u *Users) Has(name []byte) bool { return u.byName[string(name)] != nil }
 
-// Match tells whether a password is the user's. Where many come at a time that
-// need a slow hash, they wait for each other, and for nobody else.
+// Match reports whether password is correct for the user. Slow hashes have a concurrency limit; calls that need none
+// never wait.
 func (u *Users) Match(name, password []byte) bool {
 	x := u.byName[string(name)]
 	switch {
@@ -101,29 +99,29 @@ func (u *Users) Match(name, password []byte) bool {
 	case !x.slow:
 		return x.matches(password)
 	}
-	sum := u.judge.digest(password)
-	if x.knows(&sum) {
+	sum := u.verifier.digest(password)
+	if x.isCached(&sum) {
 		return true
 	}
-	u.judge.slots <- struct{}{}
-	defer func() { <-u.judge.slots }()
-	if x.knows(&sum) { // by another request, since
+	u.verifier.slots <- struct{}{}
+	defer func() { <-u.verifier.slots }()
+	if x.isCached(&sum) { // another request verified it while we waited
 		return true
 	}
 	ok := x.matches(password)
 	if ok {
-		right := sum // on the heap only here
-		x.right.Store(&right)
+		verified := sum // copy, so that only this path allocates
+		x.lastVerified.Store(&verified)
 	}
 	return ok
 }
 
-func (x *user) knows(sum *digest) bool {
-	right := x.right.Load()
-	return right != nil && subtle.ConstantTimeCompare(right[:], sum[:]) == 1
+func (x *user) isCached(sum *digest) bool {
+	verified := x.lastVerified.Load()
+	return verified != nil && subtle.ConstantTimeCompare(verified[:], sum[:]) == 1
 }
 
-func (j *judge) digest(password []byte) digest {
-	var room [256]byte
-	return sha256.Sum256(append(append(room[:0], j.salt[:]...), password...))
+func (v *verifier) digest(password []byte) digest {
+	var buf [256]byte
+	return sha256.Sum256(append(append(buf[:0], v.salt[:]...), password...))
 }

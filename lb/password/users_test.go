@@ -9,15 +9,15 @@ import (
 	"testing"
 )
 
-// users parses a text, and returns the lines that were reported.
-func users(t testing.TB, text string) (*Users, string) {
+// parseUsers parses text and also returns the reported errors.
+func parseUsers(t testing.TB, text string) (*Users, string) {
 	t.Helper()
-	var told strings.Builder
-	u, err := newJudge(1).parse([]byte(text), func(line int, err error) { fmt.Fprintf(&told, "%d: %v\n", line, err) })
+	var reported strings.Builder
+	u, err := newVerifier(1).parse([]byte(text), func(line int, err error) { fmt.Fprintf(&reported, "%d: %v\n", line, err) })
 	if err != nil {
 		t.Fatal(err)
 	}
-	return u, told.String()
+	return u, reported.String()
 }
 
 func TestHashes(t *testing.T) {
@@ -26,9 +26,9 @@ func TestHashes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	u, told := users(t, string(text))
-	if told != "" {
-		t.Error(told)
+	u, reported := parseUsers(t, string(text))
+	if reported != "" {
+		t.Error(reported)
 	}
 	if len(u.byName) < 50 {
 		t.Errorf("only %d users", len(u.byName))
@@ -48,46 +48,45 @@ func TestHashes(t *testing.T) {
 	}
 }
 
-func TestUnknownHashesLetNobodyIn(t *testing.T) {
+func TestUnknownHashesNeverMatch(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
 		"", "secret", "$secret", "$7$secret", "{CRYPT}secret", "{SHA}secret", "{SHA}", "{SSHA}c2VjcmV0", "$1$secret", "$2y$secret",
 		"$argon2id$v=19$m=16,t=2,p=1$c2FsdHNhbHQ$x", "{sha}5en6G6MezRroT3XKqkdPOmY/BfQ=", "abNANd1rDfiN", "abNANd1rDfiNc.",
 	} {
-		u, told := users(t, "\n# a\nbob:"+text+"\n")
+		u, reported := parseUsers(t, "\n# a\nbob:"+text+"\n")
 		if u.Match([]byte("bob"), []byte(text)) || u.Match([]byte("bob"), []byte("secret")) || !u.Has([]byte("bob")) {
 			t.Errorf("%q lets somebody in", text)
 		}
-		if !strings.HasPrefix(told, `3: the password of user "bob" is `) {
-			t.Errorf("%q: %s", text, told)
+		if !strings.HasPrefix(reported, `3: the password of user "bob" is `) {
+			t.Errorf("%q: %s", text, reported)
 		}
 	}
 }
 
-func TestFilesAsPeopleSaveThem(t *testing.T) {
+func TestFileFormatVariants(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
 		"bob:{PLAIN}secret", "\ufeffbob:{PLAIN}secret\n", "# users\r\n\r\nbob:{PLAIN}secret\r\neve:{PLAIN}x\r\n", "bob:{PLAIN}secret:Bob of sales\n",
 		"\n \n\t# x\n  bob:{PLAIN}secret\n", "eve:x:y\rbob:{PLAIN}secret\r", "bob:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ= \n", "bob:{PLAIN}secret\nbob:{PLAIN}other\n",
 	} {
-		u, _ := users(t, text)
+		u, _ := parseUsers(t, text)
 		if !u.Match([]byte("bob"), []byte("secret")) || u.Match([]byte("bob"), []byte("other")) || u.Match([]byte("eve"), []byte("secret")) {
 			t.Errorf("%q is read otherwise", text)
 		}
 	}
-	if _, told := users(t, "bob\n"); !strings.HasPrefix(told, "1: the line has no colon") {
-		t.Error(told)
+	if _, reported := parseUsers(t, "bob\n"); !strings.HasPrefix(reported, "1: the line has no colon") {
+		t.Error(reported)
 	}
-	if _, err := newJudge(1).parse([]byte("\xff\xfeb\x00:\x00"), nil); err == nil || !strings.Contains(err.Error(), "UTF-16") {
+	if _, err := newVerifier(1).parse([]byte("\xff\xfeb\x00:\x00"), nil); err == nil || !strings.Contains(err.Error(), "UTF-16") {
 		t.Error(err)
 	}
 }
 
-// A password that was right once is known again without its slow hash; a wrong
-// one never is.
-func TestSlowHashesAreMadeOnce(t *testing.T) { // alone, since it counts allocations
+// A correct password is verified again without the slow hash; a wrong one is never cached.
+func TestSlowHashesAreCached(t *testing.T) { // not parallel, because it counts allocations
 	var made atomic.Int32
-	u := &Users{judge: newJudge(1), byName: map[string]*user{"bob": {hash: hash{slow: true, matches: func(p []byte) bool {
+	u := &Users{verifier: newVerifier(1), byName: map[string]*user{"bob": {hash: hash{slow: true, matches: func(p []byte) bool {
 		made.Add(1)
 		return string(p) == "secret"
 	}}}}}
@@ -105,12 +104,11 @@ func TestSlowHashesAreMadeOnce(t *testing.T) { // alone, since it counts allocat
 	}
 }
 
-// While as many slow hashes are made as may be, known clients and fast hashes
-// do not wait.
-func TestSlowHashesHoldUpNobodyElse(t *testing.T) {
+// Cached passwords and fast hashes do not wait while the slow hash limit is reached.
+func TestSlowHashesDoNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	begun, end := make(chan struct{}), make(chan struct{})
-	u, _ := users(t, "eve:{PLAIN}secret\nann:$1$s$g6MVG540q1A9FJTwmPkOH0\n")
+	u, _ := parseUsers(t, "eve:{PLAIN}secret\nann:$1$s$g6MVG540q1A9FJTwmPkOH0\n")
 	u.byName["bob"] = &user{hash: hash{slow: true, matches: func([]byte) bool {
 		close(begun)
 		<-end
@@ -131,18 +129,18 @@ func TestSlowHashesHoldUpNobodyElse(t *testing.T) {
 	}
 }
 
-func TestFilesNameTheirLines(t *testing.T) {
+func TestErrorsIncludeLineNumber(t *testing.T) {
 	t.Parallel()
-	var told []string
+	var reported []string
 	name := filepath.Join(t.TempDir(), "users")
 	if err := os.WriteFile(name, []byte("\nbob\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := NewFiles(func(err error) { told = append(told, err.Error()) }).Get([]byte(name)).Read(); err != nil {
+	if _, err := NewFiles(func(err error) { reported = append(reported, err.Error()) }).Get([]byte(name)).Read(); err != nil {
 		t.Error(err)
 	}
-	if len(told) != 1 || !strings.HasPrefix(told[0], name+":2: ") {
-		t.Errorf("%q", told)
+	if len(reported) != 1 || !strings.HasPrefix(reported[0], name+":2: ") {
+		t.Errorf("%q", reported)
 	}
 }
 
@@ -154,7 +152,7 @@ func FuzzUsers(f *testing.F) {
 		f.Add([]byte(text), []byte("secret"))
 	}
 	f.Fuzz(func(t *testing.T, text, password []byte) {
-		u, err := newJudge(1).parse(text, func(line int, err error) {
+		u, err := newVerifier(1).parse(text, func(line int, err error) {
 			if line < 1 || err == nil {
 				t.Errorf("line %d: %v", line, err)
 			}
@@ -167,7 +165,7 @@ func FuzzUsers(f *testing.F) {
 				t.Errorf("user %q", name)
 			}
 			if s := string(text); strings.Contains(s, "rounds=") || strings.Contains(s, "$2") || strings.Contains(s, "$y$") {
-				continue // as slow as the file says
+				continue // the input controls the cost
 			}
 			if once := u.Match([]byte(name), password); once != u.Match([]byte(name), password) {
 				t.Errorf("%q is judged in two ways", name)

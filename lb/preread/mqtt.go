@@ -4,47 +4,48 @@ import (
 	"golang.org/x/crypto/cryptobyte"
 )
 
-// MQTT is who a client of MQTT says it is.
+// MQTT holds the client identity from an MQTT CONNECT packet.
 type MQTT struct {
 	ClientID string
 	Username string
 }
 
-// The flags of a CONNECT packet that matter here.
+// CONNECT flags used by this package.
 const (
 	connectReserved = 0x01
 	connectWill     = 0x04
 	connectUsername = 0x80
 )
 
-// Connect reads the CONNECT packet of MQTT 3.1.1 or 5, up to the user's name. More of it may have to come.
-func Connect(first []byte) (c MQTT, more bool, err error) {
+// ParseConnect parses an MQTT 3.1.1 or 5 CONNECT packet up to the user name. more reports that the input is incomplete.
+func ParseConnect(first []byte) (c MQTT, more bool, err error) {
 	const connect = 0x10
 	if len(first) == 0 {
 		return c, true, nil
 	}
 	s := cryptobyte.String(first[1:])
-	size, err := variableLength(&s)
+	size, err := readVarint(&s)
 	if first[0] != connect {
 		err = ErrNotMQTT
 	}
 	if err != nil {
-		return c, err == errMore, notMore(err)
+		return c, err == errIncomplete, ignoreIncomplete(err)
 	}
-	whole := len(s) >= size
+	complete := len(s) >= size
 	err = c.read(s[:min(len(s), size)])
-	if err == errMore && whole { // what follows is the next packet
+	if err == errIncomplete && complete { // the remaining bytes belong to the next packet
 		err = ErrNotMQTT
 	}
-	return c, err == errMore, notMore(err)
+	return c, err == errIncomplete, ignoreIncomplete(err)
 }
 
-// variableLength reads a number of up to four bytes, the lowest first, each with the highest bit set but the last.
-func variableLength(s *cryptobyte.String) (n int, err error) {
+// readVarint reads an MQTT variable byte integer: up to four bytes, least significant first, with the high bit as
+// continuation flag.
+func readVarint(s *cryptobyte.String) (n int, err error) {
 	for shift := 0; shift < 28; shift += 7 {
 		var b uint8
 		if !s.ReadUint8(&b) {
-			return 0, errMore
+			return 0, errIncomplete
 		}
 		n |= int(b&0x7f) << shift
 		if b < 0x80 {
@@ -62,48 +63,48 @@ func (c *MQTT) read(s cryptobyte.String) error {
 	var level, flags uint8
 	switch {
 	case !s.Skip(len(name)) || !s.ReadUint8(&level):
-		return errMore
+		return errIncomplete
 	case level != 4 && level != 5:
 		return ErrNotMQTT
 	case !s.ReadUint8(&flags):
-		return errMore
+		return errIncomplete
 	case flags&connectReserved != 0:
 		return ErrNotMQTT
 	case !s.Skip(2): // keep alive
-		return errMore
+		return errIncomplete
 	}
 	if err := skipProperties(&s, level); err != nil {
 		return err
 	}
 	var id, topic, message, user cryptobyte.String
 	if !s.ReadUint16LengthPrefixed(&id) {
-		return errMore
+		return errIncomplete
 	}
 	if flags&connectUsername != 0 {
-		if flags&connectWill != 0 { // which stands in front of the name
+		if flags&connectWill != 0 { // the will precedes the user name
 			if err := skipProperties(&s, level); err != nil {
 				return err
 			}
 			if !s.ReadUint16LengthPrefixed(&topic) || !s.ReadUint16LengthPrefixed(&message) {
-				return errMore
+				return errIncomplete
 			}
 		}
 		if !s.ReadUint16LengthPrefixed(&user) {
-			return errMore
+			return errIncomplete
 		}
 	}
 	c.ClientID, c.Username = string(id), string(user)
 	return nil
 }
 
-// skipProperties leaves out the properties that version 5 has before a part.
+// skipProperties skips an MQTT 5 properties section. Earlier versions have none.
 func skipProperties(s *cryptobyte.String, level uint8) error {
 	if level < 5 {
 		return nil
 	}
-	size, err := variableLength(s)
+	size, err := readVarint(s)
 	if err == nil && !s.Skip(size) {
-		return errMore
+		return errIncomplete
 	}
 	return err
 }

@@ -4,44 +4,44 @@ import (
 	"golang.org/x/crypto/cryptobyte"
 )
 
-// Fields take the place of those of a CONNECT packet; nil: that of the client stays.
-type Fields struct{ ClientID, Username, Password []byte }
+// ConnectFields holds replacement values for a CONNECT packet. A nil field keeps the client's value.
+type ConnectFields struct{ ClientID, Username, Password []byte }
 
 const connectPassword = 0x40
 
-// Rewrite returns what a client of MQTT has sent, which begins with a CONNECT packet, with other fields in that. The packet must have
-// come whole, else there is more to wait for.
-func Rewrite(first []byte, f Fields) (out []byte, more bool, err error) {
-	if _, more, err := Connect(first); more || err != nil {
+// RewriteConnect returns first with the fields of its leading CONNECT packet replaced. more reports that the packet is
+// incomplete.
+func RewriteConnect(first []byte, f ConnectFields) (out []byte, more bool, err error) {
+	if _, more, err := ParseConnect(first); more || err != nil {
 		return nil, more, err
 	}
 	s := cryptobyte.String(first[1:])
-	size, err := variableLength(&s)
+	size, err := readVarint(&s)
 	switch {
 	case err != nil:
-		return nil, err == errMore, notMore(err)
+		return nil, err == errIncomplete, ignoreIncomplete(err)
 	case len(s) < size:
 		return nil, true, nil
 	}
 	packet, rest := s[:size], s[size:]
-	if packet, err = f.into(packet); err != nil {
+	if packet, err = f.apply(packet); err != nil {
 		return nil, false, ErrNotMQTT
 	}
-	out = append(appendLength([]byte{first[0]}, len(packet)), packet...)
+	out = append(appendVarint([]byte{first[0]}, len(packet)), packet...)
 	return append(out, rest...), false, nil
 }
 
-// appendLength is the inverse of variableLength.
-func appendLength(to []byte, n int) []byte {
+// appendVarint is the inverse of readVarint.
+func appendVarint(to []byte, n int) []byte {
 	for ; n > 0x7f; n >>= 7 {
 		to = append(to, byte(n)|0x80)
 	}
 	return append(to, byte(n))
 }
 
-// into writes a packet anew, of which Connect has found that it is right up to the user's name.
-func (f *Fields) into(packet cryptobyte.String) ([]byte, error) {
-	const level, flags, fixed = 6, 7, 10 // after the name of the protocol
+// apply returns packet with f's fields substituted. ParseConnect must have validated it up to the user name.
+func (f *ConnectFields) apply(packet cryptobyte.String) ([]byte, error) {
+	const level, flags, fixed = 6, 7, 10 // offsets of what follows the protocol name
 	has := packet[flags]
 	s := packet[fixed:]
 	if err := skipProperties(&s, packet[level]); err != nil {

@@ -1,20 +1,20 @@
 package preread
 
-// SessionHead is how many of a connection's first bytes hold the session id of a hello in TLS.
-const SessionHead = sessionAt + 1 + longestSession
+// SessionIDPrefixLen is how many leading bytes of a TLS connection are enough to contain the ParseClientHello's session ID.
+const SessionIDPrefixLen = sessionIDOffset + 1 + maxSessionIDLen
 
 const (
-	sessionAt      = recordHead + messageHead + 2 + randomBytes // where the session id's length stands, behind the version
-	longestSession = 32
+	sessionIDOffset = recordHeaderLen + messageHeaderLen + 2 + randomLen // offset of the session ID's length byte
+	maxSessionIDLen = 32
 )
 
-// SessionID finds the session id in the first record of a connection, a client's hello; nil where there is none.
+// SessionID returns the session ID from a ParseClientHello in the connection's first record, or nil.
 func SessionID(first []byte) []byte {
-	if len(first) <= sessionAt || first[0] != handshake || first[recordHead] != clientHello {
+	if len(first) <= sessionIDOffset || first[0] != recordTypeHandshake || first[recordHeaderLen] != typeClientHello {
 		return nil
 	}
-	n, id := int(first[sessionAt]), first[sessionAt+1:]
-	if record := int(first[3])<<8 | int(first[4]); n == 0 || n > longestSession || n > len(id) || recordHead+record < sessionAt+1+n {
+	n, id := int(first[sessionIDOffset]), first[sessionIDOffset+1:]
+	if record := int(first[3])<<8 | int(first[4]); n == 0 || n > maxSessionIDLen || n > len(id) || recordHeaderLen+record < sessionIDOffset+1+n {
 		return nil
 	}
 	return id[:n]

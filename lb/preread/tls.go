@@ -4,28 +4,28 @@ import (
 	"golang.org/x/crypto/cryptobyte"
 )
 
-// Hello is what a client's hello says to everybody on the way.
+// Hello holds the cleartext fields of a TLS ParseClientHello.
 type Hello struct {
-	ServerName string   // as it was sent; empty where none was
-	ALPN       []string // the protocols it would speak
-	Protocol   string   // the newest version of TLS that it speaks, see ProtocolName
+	ServerName string   // SNI as sent, or empty
+	ALPN       []string // offered protocols
+	Protocol   string   // highest supported TLS version; see ProtocolName
 }
 
-// What is read of TLS (RFC 8446, sections 4 and 5.1).
+// TLS constants (RFC 8446, sections 4 and 5.1).
 const (
-	recordHead    = 5
-	handshake     = 22
-	messageHead   = 4
-	clientHello   = 1
-	randomBytes   = 32
-	serverNames   = 0 // an extension, as the next ones are
-	protocolNames = 16
-	versions      = 43
+	recordHeaderLen      = 5
+	recordTypeHandshake  = 22
+	messageHeaderLen     = 4
+	typeClientHello      = 1
+	randomLen            = 32
+	extServerName        = 0
+	extALPN              = 16
+	extSupportedVersions = 43
 )
 
-// ClientHello reads a client's hello, which may lie in several records. More of it may have to come.
-func ClientHello(first []byte) (h Hello, more bool, err error) {
-	version, err := oldHello(first)
+// ParseClientHello parses a ParseClientHello, which may span several records. more reports that the input is incomplete.
+func ParseClientHello(first []byte) (h Hello, more bool, err error) {
+	version, err := parseSSLv2Hello(first)
 	if err == ErrNotTLS {
 		var message cryptobyte.String
 		if message, err = helloMessage(first); err == nil {
@@ -33,61 +33,62 @@ func ClientHello(first []byte) (h Hello, more bool, err error) {
 		}
 	}
 	if err != nil {
-		return Hello{}, err == errMore, notMore(err)
+		return Hello{}, err == errIncomplete, ignoreIncomplete(err)
 	}
 	h.Protocol = ProtocolName(version)
 	return h, false, nil
 }
 
-// oldHello knows a hello in the form of SSL 2, by which old clients offer newer versions, too.
-func oldHello(first []byte) (version uint16, err error) {
+// parseSSLv2Hello parses an SSL 2 format hello, in which old clients may also offer newer versions.
+func parseSSLv2Hello(first []byte) (version uint16, err error) {
 	switch {
 	case len(first) == 0:
-		return 0, errMore
-	case first[0]&0x80 == 0, len(first) > 2 && first[2] != clientHello, len(first) > 3 && first[3] != 0 && first[3] != 3:
+		return 0, errIncomplete
+	case first[0]&0x80 == 0, len(first) > 2 && first[2] != typeClientHello, len(first) > 3 && first[3] != 0 && first[3] != 3:
 		return 0, ErrNotTLS
-	case len(first) < recordHead:
-		return 0, errMore
+	case len(first) < recordHeaderLen:
+		return 0, errIncomplete
 	}
 	return uint16(first[3])<<8 | uint16(first[4]), nil
 }
 
-// helloMessage puts the message together of its records, without its head. It copies only where there are several.
+// helloMessage reassembles the handshake message from its records and strips its header. It copies only if there are
+// several records.
 func helloMessage(first []byte) (message []byte, err error) {
 	for rest := first; ; {
-		if len(rest) > 0 && rest[0] != handshake || len(rest) > 1 && rest[1] != 3 {
+		if len(rest) > 0 && rest[0] != recordTypeHandshake || len(rest) > 1 && rest[1] != 3 {
 			return nil, ErrNotTLS
 		}
-		if len(rest) < recordHead {
-			return nil, errMore
+		if len(rest) < recordHeaderLen {
+			return nil, errIncomplete
 		}
 		size := int(rest[3])<<8 | int(rest[4])
-		part := rest[recordHead:min(len(rest), recordHead+size)]
+		part := rest[recordHeaderLen:min(len(rest), recordHeaderLen+size)]
 		if message == nil {
 			message = part[:len(part):len(part)]
 		} else {
 			message = append(message, part...)
 		}
-		if len(message) > 0 && message[0] != clientHello {
+		if len(message) > 0 && message[0] != typeClientHello {
 			return nil, ErrNotTLS
 		}
-		if len(message) >= messageHead {
-			end := messageHead + int(message[1])<<16 + int(message[2])<<8 + int(message[3])
+		if len(message) >= messageHeaderLen {
+			end := messageHeaderLen + int(message[1])<<16 + int(message[2])<<8 + int(message[3])
 			if len(message) >= end {
-				return message[messageHead:end], nil
+				return message[messageHeaderLen:end], nil
 			}
 		}
 		if len(part) < size {
-			return nil, errMore
+			return nil, errIncomplete
 		}
-		rest = rest[recordHead+size:]
+		rest = rest[recordHeaderLen+size:]
 	}
 }
 
-// read takes out of the message what matters, and returns the newest version.
+// read fills h from the message and returns the highest offered version.
 func (h *Hello) read(message cryptobyte.String) (version uint16, err error) {
 	var session, ciphers, compressions, extensions cryptobyte.String
-	if !message.ReadUint16(&version) || !message.Skip(randomBytes) || !message.ReadUint8LengthPrefixed(&session) ||
+	if !message.ReadUint16(&version) || !message.Skip(randomLen) || !message.ReadUint8LengthPrefixed(&session) ||
 		!message.ReadUint16LengthPrefixed(&ciphers) || !message.ReadUint8LengthPrefixed(&compressions) {
 		return 0, ErrNotTLS
 	}
@@ -97,7 +98,7 @@ func (h *Hello) read(message cryptobyte.String) (version uint16, err error) {
 	if !message.ReadUint16LengthPrefixed(&extensions) || !message.Empty() {
 		return 0, ErrNotTLS
 	}
-	var seen [versions + 1]bool
+	var seen [extSupportedVersions + 1]bool
 	for !extensions.Empty() {
 		var kind uint16
 		var data cryptobyte.String
@@ -109,12 +110,12 @@ func (h *Hello) read(message cryptobyte.String) (version uint16, err error) {
 		}
 		ok := true
 		switch kind {
-		case serverNames:
-			h.ServerName, ok = serverName(data)
-		case protocolNames:
-			h.ALPN, ok = protocols(data)
-		case versions:
-			version, ok = newest(version, data)
+		case extServerName:
+			h.ServerName, ok = parseServerName(data)
+		case extALPN:
+			h.ALPN, ok = parseALPN(data)
+		case extSupportedVersions:
+			version, ok = highestVersion(version, data)
 		}
 		if !ok {
 			return 0, ErrNotTLS
@@ -123,14 +124,14 @@ func (h *Hello) read(message cryptobyte.String) (version uint16, err error) {
 	return version, nil
 }
 
-func serverName(data cryptobyte.String) (string, bool) {
+func parseServerName(data cryptobyte.String) (string, bool) {
 	var list, name cryptobyte.String
 	var form uint8
 	ok := data.ReadUint16LengthPrefixed(&list) && data.Empty() && list.ReadUint8(&form) && form == 0 && list.ReadUint16LengthPrefixed(&name)
 	return string(name), ok
 }
 
-func protocols(data cryptobyte.String) (names []string, ok bool) {
+func parseALPN(data cryptobyte.String) (names []string, ok bool) {
 	var list, name cryptobyte.String
 	if !data.ReadUint16LengthPrefixed(&list) || !data.Empty() || list.Empty() {
 		return nil, false
@@ -144,7 +145,7 @@ func protocols(data cryptobyte.String) (names []string, ok bool) {
 	return names, true
 }
 
-func newest(version uint16, data cryptobyte.String) (uint16, bool) {
+func highestVersion(version uint16, data cryptobyte.String) (uint16, bool) {
 	var list cryptobyte.String
 	if !data.ReadUint8LengthPrefixed(&list) || !data.Empty() || list.Empty() {
 		return 0, false
@@ -154,14 +155,14 @@ func newest(version uint16, data cryptobyte.String) (uint16, bool) {
 		if !list.ReadUint16(&next) {
 			return 0, false
 		}
-		if next>>8 == 3 { // others are there to keep servers from minding them
+		if next>>8 == 3 { // skip GREASE values
 			version = max(version, next)
 		}
 	}
 	return version, true
 }
 
-// ProtocolName is OpenSSL's name of a version of TLS, such as "TLSv1.3"; empty for others.
+// ProtocolName returns OpenSSL's name for a TLS version, such as "TLSv1.3", or "" if it is unknown.
 func ProtocolName(version uint16) string {
 	switch version {
 	case 0x0002:

@@ -17,29 +17,29 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// wire is a connection that gives what is in it, and takes down what is written.
-type wire struct {
+// fakeConn is a connection that reads from in and records what is written.
+type fakeConn struct {
 	net.Conn
 	in  io.Reader
 	out bytes.Buffer
 }
 
-func (w *wire) Read(p []byte) (int, error)       { return w.in.Read(p) }
-func (w *wire) Write(p []byte) (int, error)      { return w.out.Write(p) }
-func (w *wire) Close() error                     { return nil }
-func (w *wire) SetWriteDeadline(time.Time) error { return nil }
+func (w *fakeConn) Read(p []byte) (int, error)       { return w.in.Read(p) }
+func (w *fakeConn) Write(p []byte) (int, error)      { return w.out.Write(p) }
+func (w *fakeConn) Close() error                     { return nil }
+func (w *fakeConn) SetWriteDeadline(time.Time) error { return nil }
 
-// helloOf returns what crypto/tls says first.
+// helloOf returns the ParseClientHello that crypto/tls sends.
 func helloOf(config *tls.Config) []byte {
 	config.InsecureSkipVerify = config.ServerName == ""
-	w := &wire{in: strings.NewReader("")}
-	_ = tls.Client(w, config).Handshake() // which nobody answers
+	w := &fakeConn{in: strings.NewReader("")}
+	_ = tls.Client(w, config).Handshake() // fails, since there is no server
 	return w.out.Bytes()
 }
 
-// asServer tells what a server of crypto/tls reads out of a hello; nil where it takes none.
+// asServer returns a hello as parsed by a crypto/tls server, or nil if that rejects it.
 func asServer(first []byte) (seen *tls.ClientHelloInfo) {
-	server := tls.Server(&wire{in: bytes.NewReader(first)}, &tls.Config{GetConfigForClient: func(h *tls.ClientHelloInfo) (*tls.Config, error) {
+	server := tls.Server(&fakeConn{in: bytes.NewReader(first)}, &tls.Config{GetConfigForClient: func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 		seen = h
 		return nil, errors.New("that is all")
 	}})
@@ -47,7 +47,7 @@ func asServer(first []byte) (seen *tls.ClientHelloInfo) {
 	return seen
 }
 
-// inRecords cuts the payload of records anew.
+// inRecords splits the records' payload into records of the given size.
 func inRecords(first []byte, size int) []byte {
 	var payload, out []byte
 	for len(first) > 0 {
@@ -89,13 +89,13 @@ func TestTLS(t *testing.T) {
 		{"form of SSL 2", []byte{0x80, 46, 1, 3, 1, 0, 21}, Hello{Protocol: "TLSv1"}},
 		{"SSL 2", []byte{0x80, 46, 1, 0, 2, 0, 21}, Hello{Protocol: "SSLv2"}},
 	} {
-		if got, more, err := ClientHello(tt.first); !reflect.DeepEqual(got, tt.want) || more || err != nil {
+		if got, more, err := ParseClientHello(tt.first); !reflect.DeepEqual(got, tt.want) || more || err != nil {
 			t.Errorf("%s: %.200q, more %t, %v", tt.name, got, more, err)
 		}
 	}
 	for _, first := range [][]byte{postQuantum, inRecords(postQuantum, 7)} {
 		for n := range first {
-			if got, more, err := ClientHello(first[:n]); !more || err != nil {
+			if got, more, err := ParseClientHello(first[:n]); !more || err != nil {
 				t.Fatalf("the first %d bytes of %d: %q, more %t, %v", n, len(first), got, more, err)
 			}
 		}
@@ -124,13 +124,13 @@ func TestTLSOther(t *testing.T) {
 		"a second message in front": append([]byte{22, 3, 1, 0, 1, 14}, good...),
 		"high bytes":                bytes.Repeat([]byte{0xff}, 5),
 	} {
-		if got, more, err := ClientHello(first); more || err != ErrNotTLS || !reflect.DeepEqual(got, Hello{}) {
+		if got, more, err := ParseClientHello(first); more || err != ErrNotTLS || !reflect.DeepEqual(got, Hello{}) {
 			t.Errorf("%s: %q, more %t, %v", what, got, more, err)
 		}
 	}
 }
 
-// What OpenSSL's client says, which orders and fills its hello in another way.
+// OpenSSL's client orders and fills its hello differently.
 func TestTLSOfOpenSSL(t *testing.T) {
 	t.Parallel()
 	openssl := program.Need(t, "openssl")
@@ -166,12 +166,12 @@ func TestTLSOfOpenSSL(t *testing.T) {
 			}
 			var got Hello
 			first = append(first, buf[:n]...)
-			if got, more, err = ClientHello(first); !more && (err != nil || !reflect.DeepEqual(got, tt.want)) {
+			if got, more, err = ParseClientHello(first); !more && (err != nil || !reflect.DeepEqual(got, tt.want)) {
 				t.Errorf("%s: %q, %v", tt.args, got, err)
 			}
 		}
 		conn.Close()
-		_ = client.Wait() // it fails for want of an answer
+		_ = client.Wait() // fails, since there is no response
 	}
 }
 
@@ -181,9 +181,9 @@ func FuzzTLS(f *testing.F) {
 	f.Add(inRecords(hello, 50), 70)
 	f.Add([]byte{0x80, 46, 1, 3, 1}, 3)
 	f.Fuzz(func(t *testing.T, first []byte, n int) {
-		got, more, err := ClientHello(first)
+		got, more, err := ParseClientHello(first)
 		if n >= 0 && n < len(first) {
-			if early, undecided, before := ClientHello(first[:n]); !undecided && (before != err || !reflect.DeepEqual(early, got)) {
+			if early, undecided, before := ParseClientHello(first[:n]); !undecided && (before != err || !reflect.DeepEqual(early, got)) {
 				t.Errorf("%q, %v of %x, but %q, %v of its first %d bytes", got, err, first, early, before, n)
 			}
 		}

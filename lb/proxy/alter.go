@@ -12,17 +12,17 @@ import (
 
 // redirectRule is one proxy_redirect.
 type redirectRule struct {
-	from  *variable.Text
-	regex *variable.Regex // nil: from is compared as a prefix
-	to    *variable.Text
+	from  *variable.Template
+	regex *variable.Regex // if nil, from is matched as a prefix
+	to    *variable.Template
 }
 
-// redirect rewrites a Location or Refresh field by the first rule that fits.
-func (d *delivery) redirect(f *request.Field) {
-	head := &d.r.Upstream
-	value := head.Value(f)
+// rewriteRedirect rewrites a Location or Refresh header with the first matching rule.
+func (d *delivery) rewriteRedirect(f *request.HeaderField) {
+	header := &d.r.Upstream
+	value := header.Value(f)
 	at := 0
-	if f.ID == request.FieldRefresh {
+	if f.ID == request.HeaderRefresh {
 		i := bytes.Index(ascii.ToLower(value), []byte("url="))
 		if i < 0 {
 			return
@@ -34,36 +34,36 @@ func (d *delivery) redirect(f *request.Field) {
 		if !ok {
 			continue
 		}
-		if f.ID == request.FieldLocation {
+		if f.ID == request.HeaderLocation {
 			f.Skip = true
-			d.r.Reply.Location = target
+			d.r.Response.Location = target
 			return
 		}
-		whole := append(d.r.Arena().Take(), value[:at]...)
-		d.replace(f, d.r.Arena().Keep(append(whole, target...)))
+		whole := append(d.r.Arena().Scratch(), value[:at]...)
+		d.replaceHeader(f, d.r.Arena().Commit(append(whole, target...)))
 		return
 	}
 }
 
-// replace gives a field of the reply another value and leaves it in its place:
-// of cookies of one name the last one counts.
-func (d *delivery) replace(f *request.Field, value []byte) {
+// replaceHeader changes a response header's value in place. Order matters: among cookies with the same name, the last
+// one wins.
+func (d *delivery) replaceHeader(f *request.HeaderField, value []byte) {
 	h := &d.r.Upstream
 	name := h.Name(f)
 	buf := h.Buf
-	if !d.ownsHead { // a stored head is not ours to write behind
+	if !d.ownsHead { // a cached header's buffer must not be appended to
 		buf, d.ownsHead = slices.Clip(buf), true
 	}
 	at := uint32(len(buf))
 	buf = append(append(buf, name...), ": "...)
 	f.Name = request.Span{Off: at, End: uint32(len(buf)) - 2}
-	buf = http1.AppendClean(buf, value)
+	buf = http1.AppendSanitized(buf, value)
 	f.Value = request.Span{Off: f.Name.End + 2, End: uint32(len(buf))}
 	h.Buf = append(buf, "\r\n"...)
 	f.LineEnd = uint32(len(h.Buf))
 }
 
-// apply returns what a rule makes of a URL.
+// apply returns the rewritten URL and reports whether the rule matched.
 func (d *redirectRule) apply(r *request.Request, url []byte) ([]byte, bool) {
 	if d.regex != nil {
 		if !d.regex.Match(r, url) {
@@ -76,6 +76,6 @@ func (d *redirectRule) apply(r *request.Request, url []byte) ([]byte, bool) {
 		return nil, false
 	}
 	to := d.to.Value(r)
-	dst := append(r.Arena().Take(), to...)
-	return r.Arena().Keep(append(dst, url[len(from):]...)), true
+	dst := append(r.Arena().Scratch(), to...)
+	return r.Arena().Commit(append(dst, url[len(from):]...)), true
 }

@@ -14,36 +14,36 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// freeRetries is how often a request is sent again over another connection to
-// the same peer, because that peer tells that it has not looked at it.
-const freeRetries = 2
+// maxUnprocessedRetries limits how often a request is resent to the same peer after the peer reports that it did not
+// process it.
+const maxUnprocessedRetries = 2
 
 // Attempt implements connect.Attempter.
-func (x *fetch) Attempt(peer *upstream.Peer) (upstream.Outcome, connect.Then) {
-	if x.r.Explanation != nil { // it only asks where it would go
+func (x *fetch) Attempt(peer *upstream.Peer) (upstream.Outcome, connect.Decision) {
+	if x.r.Explanation != nil { // dry run for weir explain
 		return upstream.Outcome{Now: x.Now, HeaderTime: -1}, connect.GiveUp
 	}
 	x.failure = x.attempt(peer)
 	if x.failure == nil {
-		x.failure = x.judge()
+		x.failure = x.checkStatus()
 	}
 	if x.failure == nil {
-		return upstream.Outcome{}, connect.Answered
+		return upstream.Outcome{}, connect.Succeeded
 	}
-	return x.fail(x.failure)
+	return x.failAttempt(x.failure)
 }
 
-// mostInterims is how many replies may come before the final one.
-const mostInterims = 64
+// maxInterimResponses limits the 1xx responses before the final one.
+const maxInterimResponses = 64
 
-// attempt sends the request to a peer and waits for the head of its reply.
+// attempt sends the request to a peer and waits for the response header.
 func (x *fetch) attempt(peer *upstream.Peer) *failure {
 	x.r.Attempts = append(x.r.Attempts, request.Attempt{
 		Addr: peer.Text, ServerName: peer.Server, Queue: x.queued, Connect: -1, Header: -1, Response: -1,
-		Redirected: x.base > 0 && len(x.r.Attempts) == x.base,
+		Redirected: x.priorAttempts > 0 && len(x.r.Attempts) == x.priorAttempts,
 	})
-	x.line = http1.ReplyLine{}
-	x.doing = connecting
+	x.line = http1.StatusLine{}
+	x.phase = connecting
 	if f := x.admit(peer); f != nil {
 		return f
 	}
@@ -53,103 +53,102 @@ func (x *fetch) attempt(peer *upstream.Peer) *failure {
 	}
 	fresh := false
 	for round := 0; ; round++ {
-		if x.writeHead(hops); x.r.Failed() {
-			return &failure{status: 500, own: true, cause: request.ErrEvaluation}
+		if x.writeHeader(hops); x.r.Failed() {
+			return &failure{status: 500, local: true, cause: request.ErrEvaluation}
 		}
-		if f := x.via.reach(x, peer, fresh); f != nil {
+		if f := x.proto.acquire(x, peer, fresh); f != nil {
 			return f
 		}
-		if x.attemptNow().Connect = 0; !x.reused {
-			x.attemptNow().Connect = x.since()
+		if x.currentAttempt().Connect = 0; !x.reused {
+			x.currentAttempt().Connect = x.elapsed()
 		}
-		f := x.via.send(x)
+		f := x.proto.send(x)
 		if f == nil {
-			f = x.awaitHead()
+			f = x.awaitHeader()
 		}
 		switch {
 		case f == nil:
 			return nil
-		case f.unprocessed && x.body.intact():
+		case f.unprocessed && x.body.canResend():
 			x.sent = false
-			if round == freeRetries {
+			if round == maxUnprocessedRetries {
 				return f
 			}
-		case x.diedIdle(f):
+		case x.canRetryStaleConn(f):
 			fresh = true
 		default:
 			return f
 		}
-		x.drop()
+		x.discardConn()
 		x.Now = wire.Now()
-		x.doing = connecting
+		x.phase = connecting
 	}
 }
 
-// dialing runs a dial under proxy_connect_timeout, while the client is watched.
-func (x *fetch) dialing(dial func(ctx context.Context) error) error {
+// runDial calls dial with proxy_connect_timeout and cancels it if the client disconnects.
+func (x *fetch) runDial(dial func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), x.h.ConnectTimeout)
 	defer cancel()
 	x.cancel = cancel
-	x.watch()
+	x.watchClient()
 	err := dial(ctx)
-	x.unwatch()
+	x.unwatchClient()
 	x.cancel = nil
 	return err
 }
 
-// awaitHead reads until the head of the final reply is complete.
-func (x *fetch) awaitHead() *failure {
+// awaitHeader reads until the final response header is complete.
+func (x *fetch) awaitHeader() *failure {
 	for interims := 0; ; interims++ {
-		if f := x.via.readHead(x); f != nil {
+		if f := x.proto.readHeader(x); f != nil {
 			return f
 		}
 		if x.line.Status >= 200 || x.line.Status == 101 {
 			break
 		}
-		if interims == mostInterims {
-			return x.invalid(&request.Error{Reason: "upstream sent too many interim responses"})
+		if interims == maxInterimResponses {
+			return x.invalidResponse(&request.Error{Reason: "upstream sent too many interim responses"})
 		}
-		if f := x.interim(); f != nil {
+		if f := x.handleInterim(); f != nil {
 			return f
 		}
 	}
 	if x.body.upload != nil {
-		x.body.upload.answered.Store(true)
+		x.body.upload.responseStarted.Store(true)
 	}
-	took := x.since()
-	a := x.attemptNow()
-	a.Status, a.Header = x.line.Status, took
-	x.Pool.HeaderReceived(&x.Args, took, x.Now)
-	return x.via.frame(x)
+	elapsed := x.elapsed()
+	a := x.currentAttempt()
+	a.Status, a.Header = x.line.Status, elapsed
+	x.Pool.HeaderReceived(&x.Args, elapsed, x.Now)
+	return x.proto.initFraming(x)
 }
 
-// interim takes note of a 1xx reply. 103 goes to the client where the location
-// allows it.
-func (x *fetch) interim() *failure {
-	if x.line.Status == 103 && x.passHints() {
+// handleInterim handles a 1xx response. It forwards 103 Early Hints if the location allows it.
+func (x *fetch) handleInterim() *failure {
+	if x.line.Status == 103 && x.earlyHintsEnabled() {
 		http1.SkipHopByHop(&x.r.Upstream)
-		if err := x.r.Out.Interim(103, &x.r.Upstream); err != nil {
+		if err := x.r.Out.WriteInterim(103, &x.r.Upstream); err != nil {
 			return x.clientGone()
 		}
 	}
 	return nil
 }
 
-// waitFailed turns the error of a wait for the reply into a failure.
-func (x *fetch) waitFailed(err error) *failure {
-	if x.gone.Load() {
+// waitFailure converts an error from waiting for the response into a failure.
+func (x *fetch) waitFailure(err error) *failure {
+	if x.aborted.Load() {
 		return x.clientGone()
 	}
 	if errors.Is(err, wire.ErrInterrupted) {
-		if fault := x.body.fault(); fault != nil {
-			err = fault
+		if uploadErr := x.body.awaitUploadError(); uploadErr != nil {
+			err = uploadErr
 		}
 	}
-	if e := x.body.spoilt(); e != nil {
-		return &failure{status: e.Status, client: true, message: e.Error()}
+	if e := x.body.clientError(); e != nil {
+		return &failure{status: e.Status, byClient: true, message: e.Error()}
 	}
-	f := x.failed(err)
-	if x.line.Status == 0 && (x.conn == nil || len(x.conn.Buffered()) == 0) { // nothing of a reply has come
+	f := x.classifyError(err)
+	if x.line.Status == 0 && (x.conn == nil || len(x.conn.Buffered()) == 0) { // no response bytes have arrived
 		f.stale = errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 	}
 	if e, ok := errors.AsType[*http2.Failure](err); ok {
@@ -158,37 +157,37 @@ func (x *fetch) waitFailed(err error) *failure {
 	return f
 }
 
-// drop ends the use of the attempt's connection, which serves no other.
-func (x *fetch) drop() {
+// discardConn ends the attempt's use of its connection or stream without allowing reuse.
+func (x *fetch) discardConn() {
 	if x.peer == nil {
 		return
 	}
-	x.unwatch()
+	x.unwatchClient()
 	upload := x.body.upload
-	x.body.stop()
+	x.body.stopUpload()
 	x.countUpload(upload)
-	x.via.release(x, false)
+	x.proto.release(x, false)
 	x.peer = nil
 }
 
-// keep gives the attempt's connection back for further exchanges.
-func (x *fetch) keep() {
-	if !x.reusing || !x.body.settled() {
-		x.drop()
+// releaseConn returns the attempt's connection to the pool, or discards it if it is not reusable.
+func (x *fetch) releaseConn() {
+	if !x.reusable || !x.body.fullySent() {
+		x.discardConn()
 		return
 	}
-	x.unwatch()
-	x.via.release(x, true)
+	x.unwatchClient()
+	x.proto.release(x, true)
 	x.peer = nil
 }
 
-// verb is the method of the request as the peer gets it.
-func (x *fetch) verb() request.Verb {
+// method returns the request method to send to the peer.
+func (x *fetch) method() request.MethodID {
 	if x.h.Method != nil {
-		return request.VerbOf(x.h.Method.Value(x.r))
+		return request.LookupMethodID(x.h.Method.Value(x.r))
 	}
-	if x.r.Wish.Get {
-		return request.VerbGet
+	if x.r.FetchOptions.ConvertHead {
+		return request.MethodGet
 	}
-	return x.r.Verb
+	return x.r.MethodID
 }

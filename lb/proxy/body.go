@@ -11,77 +11,76 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// body is the request's body on its way to the peer.
-type body struct {
-	r      *request.Request
-	own    []byte // proxy_set_body, or of a health check
-	isOwn  bool
-	omit   bool // proxy_pass_request_body off
-	kept   bool // it can be sent again
-	length int64
+// requestBody is the request body being sent to the peer.
+type requestBody struct {
+	r           *request.Request
+	override    []byte // from proxy_set_body or a health check
+	hasOverride bool
+	omit        bool // proxy_pass_request_body off
+	replayable  bool // buffered, so it can be sent again
+	length      int64
 
 	copyLimit int64  // up to this size an unbuffered body is copied for $request_body; 0: never
 	copied    []byte // set by the upload once the body is complete
 
-	upload *upload // in work beside the wait for the reply; nil: none was begun
+	upload *upload // runs while the response is awaited; nil if not started
 }
 
-// upload is a body that a goroutine of its own writes to the peer.
+// upload is the state of the goroutine that writes a request body to the peer.
 type upload struct {
-	to       bodyWriter
-	sent     atomic.Int64                  // bytes of the body
-	answered atomic.Bool                   // the reply has begun: an error must not cut it short
-	client   atomic.Pointer[request.Error] // why the client's body is not whole; set before the peer is told
-	done     chan struct{}
-	err      error // once done is closed
+	to              bodyWriter
+	sent            atomic.Int64                  // body bytes
+	responseStarted atomic.Bool                   // once set, an upload error must not interrupt the response
+	clientErr       atomic.Pointer[request.Error] // why the client's body is incomplete; set before the peer is notified
+	done            chan struct{}
+	err             error // valid once done is closed
 }
 
-// bodyWriter takes a request's body in the framing of the peer's protocol.
+// bodyWriter writes a request body in the framing of the peer's protocol.
 type bodyWriter interface {
 	send(p []byte, last bool) error
-	// trail ends the body, with trailers where there are any.
-	trail(trailers *request.Head) error
-	// breakOff ends the body in such a way that the peer does not take it for
-	// the whole.
-	breakOff()
-	// Interrupt wakes the fetch that waits for the reply.
+	// finish ends the body, with trailers if there are any.
+	finish(trailers *request.Header) error
+	// truncate ends the body so that the peer can tell it is incomplete.
+	truncate()
+	// Interrupt wakes the fetch that is waiting for the response.
 	Interrupt()
-	// abort makes a send end with an error, from another goroutine.
+	// abort makes a send on another goroutine fail.
 	abort()
 }
 
-// open takes the body in, or prepares to pass it on as it comes.
-func (b *body) open(x *fetch) *request.Error {
+// prepare buffers the body or prepares to stream it.
+func (b *requestBody) prepare(x *fetch) *request.Error {
 	r, h := x.r, x.h
-	*b = body{r: r, kept: true}
-	if h.SetBody != nil || !h.PassBody { // it may go elsewhere, as $request_body
-		if err := r.Body.Keep(h.keeping); err != nil {
+	*b = requestBody{r: r, replayable: true}
+	if h.SetBody != nil || !h.PassBody { // it may still be used as $request_body
+		if err := r.Body.Buffer(h.bodyBuffering); err != nil {
 			return err
 		}
 	}
 	switch {
 	case h.SetBody != nil:
-		*b = bodyOf(r, h.SetBody.Value(r))
+		*b = overrideBody(r, h.SetBody.Value(r))
 		return nil
 	case !h.PassBody:
 		b.omit = true
 		return nil
-	case h.RequestBuffering || r.Body.Kept || r.Body.Framing == request.FramingNone || h.plainOld:
-		if err := r.Body.Keep(h.keeping); err != nil {
+	case h.RequestBuffering || r.Body.Buffered || r.Body.Framing == request.FramingNone || h.isHTTP10:
+		if err := r.Body.Buffer(h.bodyBuffering); err != nil {
 			return err
 		}
 		b.length = r.Body.Size
 		return nil
 	}
-	if r.Body.KeepArrived() { // it costs nothing, and the body can be sent again
+	if r.Body.BufferIfComplete() { // already received, so making it replayable is free
 		b.length = r.Body.Size
 		return nil
 	}
-	b.kept, b.copyLimit = false, h.copyLimit
+	b.replayable, b.copyLimit = false, h.copyLimit
 	b.length = r.Body.Length
-	if r.Body.Expect { // said now, since later the reply is written beside the reading
-		r.Body.Expect = false
-		if err := r.Out.Interim(100, nil); err != nil {
+	if r.Body.ExpectContinue { // send 100 Continue now: later, writing the response runs concurrently with reading
+		r.Body.ExpectContinue = false
+		if err := r.Out.WriteInterim(100, nil); err != nil {
 			return &request.Error{Source: request.Downstream, Status: statusClientGone, Reason: "client closed connection", Cause: err}
 		}
 	}
@@ -91,60 +90,59 @@ func (b *body) open(x *fetch) *request.Error {
 	return nil
 }
 
-// bodyOf is a body that is not the client's.
-func bodyOf(r *request.Request, own []byte) body {
-	return body{r: r, own: own, isOwn: true, kept: true, length: int64(len(own))}
+// overrideBody returns a body that replaces the client's.
+func overrideBody(r *request.Request, data []byte) requestBody {
+	return requestBody{r: r, override: data, hasOverride: true, replayable: true, length: int64(len(data))}
 }
 
-// none tells that no body follows the head.
-func (b *body) none() bool { return b.omit || b.kept && b.length == 0 }
+// isEmpty reports whether no body follows the header.
+func (b *requestBody) isEmpty() bool { return b.omit || b.replayable && b.length == 0 }
 
-// whole returns the body where all of it lies in memory.
-func (b *body) whole() []byte {
+// inMemory returns the body if all of it is in memory, and nil otherwise.
+func (b *requestBody) inMemory() []byte {
 	switch {
-	case b.isOwn:
-		return b.own
-	case b.kept && !b.omit && b.r.Body.File == nil:
+	case b.hasOverride:
+		return b.override
+	case b.replayable && !b.omit && b.r.Body.File == nil:
 		return b.r.Body.Memory
 	}
 	return nil
 }
 
-// chunked tells that the length is not known when the head is sent.
-func (b *body) chunked() bool { return b.length < 0 }
+// isChunked reports whether the length is unknown when the header is sent.
+func (b *requestBody) isChunked() bool { return b.length < 0 }
 
-// intact tells that the body can be sent from its begin.
-func (b *body) intact() bool { return b.kept || b.upload == nil }
+// canResend reports whether the body can be sent from its start.
+func (b *requestBody) canResend() bool { return b.replayable || b.upload == nil }
 
-// start writes the body, but for its first bytes that have gone already, on a
-// goroutine of its own, beside the wait for the reply, which may come before
-// the body's end.
-func (b *body) start(to bodyWriter, gone int) {
+// startUpload writes the body, except for the first alreadySent bytes, on a new goroutine, because the response may
+// arrive before the body ends.
+func (b *requestBody) startUpload(to bodyWriter, alreadySent int) {
 	u := &upload{to: to, done: make(chan struct{})}
 	b.upload = u
-	if !b.kept {
-		b.r.Body.Kept = true // nothing is left of it for an error_page or X-Accel-Redirect that leads to another upstream
+	if !b.replayable {
+		b.r.Body.Buffered = true // nothing remains for another upstream after error_page or X-Accel-Redirect
 	}
 	go func() {
-		defer close(u.done) // afterwards the peer's connection or stream may be another's
-		u.err = b.r.Survive(func() error { return b.write(u, gone) })
+		defer close(u.done) // after this, the connection or stream may be reused
+		u.err = b.r.RunWithRecover(func() error { return b.write(u, alreadySent) })
 		if e, ok := errors.AsType[*request.Error](u.err); ok {
-			u.giveUp(e)
+			u.failFromClient(e)
 		}
-		if u.err != nil && !u.answered.Load() && !leftUnread(u.err) {
+		if u.err != nil && !u.responseStarted.Load() && !peerStoppedReading(u.err) {
 			to.Interrupt()
 		}
 	}()
 }
 
-// leftUnread tells of a peer that takes no more of the body: its reply, or the
-// end of its side, is there to be read.
-func leftUnread(err error) bool {
-	return errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, http2.ErrUnwanted)
+// peerStoppedReading reports whether err means that the peer accepts no more of the body. Its response or EOF is then
+// ready to be read.
+func peerStoppedReading(err error) bool {
+	return errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, http2.ErrRequestAborted)
 }
 
-// running tells whether the body is still being written.
-func (u *upload) running() bool {
+// isRunning reports whether the body is still being written.
+func (u *upload) isRunning() bool {
 	select {
 	case <-u.done:
 		return false
@@ -153,7 +151,7 @@ func (u *upload) running() bool {
 	}
 }
 
-// send passes a piece on.
+// send writes and counts one chunk.
 func (u *upload) send(p []byte, last bool) error {
 	err := u.to.send(p, last)
 	if err == nil {
@@ -162,26 +160,26 @@ func (u *upload) send(p []byte, last bool) error {
 	return err
 }
 
-// giveUp ends the sending of a body that does not come whole. The peer may end
-// its side at once, so the reason is noted first.
-func (u *upload) giveUp(reason *request.Error) {
-	u.client.Store(reason)
-	u.to.breakOff()
+// failFromClient aborts the upload of an incomplete client body. It stores the reason first, because the peer may close
+// immediately.
+func (u *upload) failFromClient(reason *request.Error) {
+	u.clientErr.Store(reason)
+	u.to.truncate()
 }
 
-func (b *body) write(u *upload, gone int) error {
-	if b.kept {
-		return b.writeKept(u, gone)
+func (b *requestBody) write(u *upload, alreadySent int) error {
+	if b.replayable {
+		return b.writeBuffered(u, alreadySent)
 	}
 	var copied []byte
 	for sent := int64(0); ; {
 		p, err := b.r.Body.Next()
 		if errors.Is(err, io.EOF) {
 			b.copied = copied
-			if sent == b.length { // the last piece said so
+			if sent == b.length { // the last chunk already ended the body
 				return nil
 			}
-			return u.to.trail(&b.r.Body.Trailers)
+			return u.to.finish(&b.r.Body.Trailers)
 		}
 		if err != nil {
 			return err
@@ -200,44 +198,43 @@ func (b *body) write(u *upload, gone int) error {
 	}
 }
 
-func (b *body) writeKept(u *upload, gone int) error {
-	if p := b.whole(); p != nil {
-		return u.send(p[gone:], true)
+func (b *requestBody) writeBuffered(u *upload, alreadySent int) error {
+	if p := b.inMemory(); p != nil {
+		return u.send(p[alreadySent:], true)
 	}
 	body := &b.r.Body
 	rest := body.Size
-	piece := make([]byte, 32<<10)
+	chunk := make([]byte, 32<<10)
 	for at := int64(0); at < rest; {
-		n, err := body.File.ReadAt(piece[:min(int64(len(piece)), rest-at)], at)
+		n, err := body.File.ReadAt(chunk[:min(int64(len(chunk)), rest-at)], at)
 		if n == 0 {
 			return fmt.Errorf("read of the kept request body: %w", err)
 		}
 		at += int64(n)
-		if err := u.send(piece[:n], at == rest); err != nil {
+		if err := u.send(chunk[:n], at == rest); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// settled tells, once the reply was read, whether the whole body went out, so
-// that the connection may serve again.
-func (b *body) settled() bool {
-	return b.upload == nil || !b.upload.running() && b.upload.err == nil
+// fullySent reports, after the response was read, whether the whole body was sent, so that the connection can be
+// reused.
+func (b *requestBody) fullySent() bool {
+	return b.upload == nil || !b.upload.isRunning() && b.upload.err == nil
 }
 
-// spoilt returns why the client's body did not come whole, nil where it did so
-// far. What the peer does then is no fault of its own.
-func (b *body) spoilt() *request.Error {
+// clientError returns why the client's body is incomplete, or nil. After such an error, failures do not count against
+// the peer.
+func (b *requestBody) clientError() *request.Error {
 	if b.upload == nil {
 		return nil
 	}
-	return b.upload.client.Load()
+	return b.upload.clientErr.Load()
 }
 
-// fault returns the error of the upload that has interrupted the wait for the
-// reply, and waits until nothing of it runs any more.
-func (b *body) fault() error {
+// awaitUploadError waits for the upload that interrupted the wait for the response to exit, and returns its error.
+func (b *requestBody) awaitUploadError() error {
 	if b.upload == nil {
 		return nil
 	}
@@ -245,29 +242,29 @@ func (b *body) fault() error {
 	return b.upload.err
 }
 
-// stop ends an upload that nobody waits for any more.
-func (b *body) stop() {
+// stopUpload aborts an upload that is no longer needed and waits for it to exit.
+func (b *requestBody) stopUpload() {
 	if b.upload == nil {
 		return
 	}
-	if b.upload.running() {
+	if b.upload.isRunning() {
 		b.upload.to.abort()
-		reading := !b.kept && b.r.Body.Source != nil
+		reading := !b.replayable && b.r.Body.Source != nil
 		if reading {
 			b.r.Body.Source.Cancel()
 		}
 		<-b.upload.done
-		if reading && b.upload.err != nil { // else the whole body had gone in this moment
-			b.r.Reply.Close = true
+		if reading && b.upload.err != nil { // otherwise the upload had just completed
+			b.r.Response.Close = true
 		}
 	}
 	b.upload = nil
 }
 
-// close ends the body's use by this fetch.
-func (b *body) close() {
+// close releases the body at the end of the fetch.
+func (b *requestBody) close() {
 	if b.copied != nil {
 		b.r.Body.Streamed = b.copied
 	}
-	*b = body{}
+	*b = requestBody{}
 }

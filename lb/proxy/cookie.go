@@ -11,7 +11,7 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// cookieRules are proxy_cookie_domain, _path and _flags.
+// cookieRules holds proxy_cookie_domain, proxy_cookie_path and proxy_cookie_flags.
 type cookieRules struct {
 	domains, paths []redirectRule
 	flags          []flagRule
@@ -19,9 +19,9 @@ type cookieRules struct {
 
 // flagRule is one proxy_cookie_flags.
 type flagRule struct {
-	name  *variable.Text
-	regex *variable.Regex // nil: name is compared
-	flags []*variable.Text
+	name  *variable.Template
+	regex *variable.Regex // if nil, name is compared
+	flags []*variable.Template
 }
 
 func (c *compiler) cookieRules(ps *config.ProxySettings) (rules cookieRules) {
@@ -31,7 +31,7 @@ func (c *compiler) cookieRules(ps *config.ProxySettings) (rules cookieRules) {
 		rule := flagRule{}
 		if f.Regex != nil {
 			regex := *f.Regex
-			regex.NoCase = true // names of cookies are compared without case
+			regex.NoCase = true // cookie names are matched case-insensitively
 			rule.regex = c.regex(&regex)
 		} else {
 			rule.name = c.text(f.Name)
@@ -57,8 +57,8 @@ func (c *compiler) cookieRewrites(list []config.CookieRewrite) (rules []redirect
 	return rules
 }
 
-// cookie rewrites one Set-Cookie field.
-func (d *delivery) cookie(f *request.Field) {
+// rewriteCookie rewrites one Set-Cookie header.
+func (d *delivery) rewriteCookie(f *request.HeaderField) {
 	rules := &d.h.cookies
 	if rules.domains == nil && rules.paths == nil && rules.flags == nil {
 		return
@@ -72,28 +72,28 @@ func (d *delivery) cookie(f *request.Field) {
 		parts[i] = ascii.TrimSpace(part)
 		if i == 0 {
 			name = key
-		} else if rewritten, ok := d.attribute(key, ascii.TrimSpace(val)); ok {
+		} else if rewritten, ok := d.rewriteAttribute(key, ascii.TrimSpace(val)); ok {
 			parts[i] = append(append(bytes.Clone(key), '='), rewritten...)
 			changed = true
 		}
 	}
 	for i := range rules.flags {
-		if rules.flags[i].fits(d.r, name) {
+		if rules.flags[i].matches(d.r, name) {
 			parts, changed = rules.flags[i].apply(d.r, parts), true
 			break
 		}
 	}
 	if changed {
-		d.replace(f, bytes.Join(parts, []byte("; ")))
+		d.replaceHeader(f, bytes.Join(parts, []byte("; ")))
 	}
 }
 
-// attribute rewrites Domain or Path by the first rule that fits.
-func (d *delivery) attribute(key, val []byte) ([]byte, bool) {
+// rewriteAttribute rewrites a Domain or Path attribute with the first matching rule.
+func (d *delivery) rewriteAttribute(key, val []byte) ([]byte, bool) {
 	switch {
 	case ascii.EqualFold(key, []byte("domain")):
 		for i := range d.h.cookies.domains {
-			if out, ok := d.h.cookies.domains[i].domain(d.r, val); ok {
+			if out, ok := d.h.cookies.domains[i].applyDomain(d.r, val); ok {
 				return out, true
 			}
 		}
@@ -107,9 +107,9 @@ func (d *delivery) attribute(key, val []byte) ([]byte, bool) {
 	return nil, false
 }
 
-// domain compares whole domains without regard to case; a leading dot does
-// not count, but regular expressions see it.
-func (d *redirectRule) domain(r *request.Request, val []byte) ([]byte, bool) {
+// applyDomain is like apply but matches whole domains case-insensitively. A leading dot is ignored, except by regular
+// expressions.
+func (d *redirectRule) applyDomain(r *request.Request, val []byte) ([]byte, bool) {
 	if d.regex != nil {
 		if !d.regex.Match(r, val) {
 			return nil, false
@@ -120,19 +120,18 @@ func (d *redirectRule) domain(r *request.Request, val []byte) ([]byte, bool) {
 	if !ascii.EqualFold(bytes.TrimPrefix(d.from.Value(r), []byte(".")), bare) {
 		return nil, false
 	}
-	dot := val[:len(val)-len(bare)] // it stays, as in nginx
+	dot := val[:len(val)-len(bare)] // preserved, as in nginx
 	return append(bytes.Clone(dot), d.to.Value(r)...), true
 }
 
-func (f *flagRule) fits(r *request.Request, name []byte) bool {
+func (f *flagRule) matches(r *request.Request, name []byte) bool {
 	if f.regex != nil {
 		return f.regex.Match(r, name)
 	}
 	return ascii.EqualFold(f.name.Value(r), name)
 }
 
-// apply sets and removes attributes. New ones come in nginx's order, whatever
-// that of the flags.
+// apply sets and removes attributes. New ones are added in nginx's order, regardless of the order of the flags.
 func (f *flagRule) apply(r *request.Request, parts [][]byte) [][]byte {
 	for _, name := range [...]string{"secure", "httponly", "samesite"} {
 		for _, t := range f.flags {
@@ -159,7 +158,7 @@ func applyFlag(parts [][]byte, flag string) [][]byte {
 	return parts
 }
 
-// setAttribute writes an attribute where it stands, or at the end.
+// setAttribute replaces an attribute in place or appends it.
 func setAttribute(parts [][]byte, name, text string) [][]byte {
 	if i := slices.IndexFunc(parts[1:], isAttribute(name)); i >= 0 {
 		if !ascii.EqualFold(string(parts[1+i]), text) {

@@ -7,95 +7,91 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// delivery is the state of one reply on its way to the client.
+// delivery is the state of sending one response to the client.
 type delivery struct {
-	h      *Handler
-	r      *request.Request
-	body   request.Incoming
-	spool  *spool // between a slow client and the body; nil: none is needed
-	copies bool   // nothing more is spliced: the client does not keep up, or its bytes must be seen
+	h        *Handler
+	r        *request.Request
+	body     request.ResponseBody
+	spool    *spool // buffer for a slow client; nil until needed
+	noSplice bool   // the client is too slow, or the bytes must pass through user space
 
 	ownsHead bool // r.Upstream.Buf is a private copy, to which rewritten headers can be appended
 }
 
-// splicing is a body of which the kernel can move a long rest to the client;
-// see fetch.splice.
-type splicing interface {
-	splice(out request.Out) (rest []byte, whole bool, err error)
+// splicer is a body whose remainder the kernel can move to the client; see fetch.splice.
+type splicer interface {
+	splice(out request.ResponseWriter) (rest []byte, keptUp bool, err error)
 }
 
-// pass moves the body. Its source is free for others before the client's last
-// bytes are written.
-func (d *delivery) pass() request.Verdict {
-	in, _ := d.body.(splicing)
+// copyBody sends the body to the client. The source is released before the last bytes are written.
+func (d *delivery) copyBody() request.Action {
+	in, _ := d.body.(splicer)
 	for {
 		p, err := d.body.Next()
-		if err == io.EOF { // as it is: a body that broke off may tell of one within
-			return d.end()
+		if err == io.EOF { // not errors.Is: the error of a truncated body may wrap io.EOF
+			return d.finish()
 		}
 		if err == nil {
 			err = d.forward(p)
 		}
-		if err == nil && in != nil && !d.copies {
+		if err == nil && in != nil && !d.noSplice {
 			err = d.splice(in)
 		}
 		if err != nil {
-			return d.stopped(err)
+			return d.abort(err)
 		}
 	}
 }
 
-// splice lets the kernel move what is left of a long body, up to where the
-// client does not keep up.
-func (d *delivery) splice(in splicing) error {
-	rest, whole, err := in.splice(d.r.Out)
+// splice moves the rest of a long body in the kernel until the client falls behind.
+func (d *delivery) splice(in splicer) error {
+	rest, keptUp, err := in.splice(d.r.Out)
 	if err != nil {
 		return err
 	}
-	d.copies = !whole
+	d.noSplice = !keptUp
 	if len(rest) > 0 {
-		return d.forward(request.Piece{Bytes: rest})
+		return d.forward(request.Chunk{Bytes: rest})
 	}
 	return nil
 }
 
-// end completes a reply whose body was handed on whole.
-func (d *delivery) end() request.Verdict {
+// finish completes a response whose whole body was forwarded.
+func (d *delivery) finish() request.Action {
 	r := d.r
-	if err := d.endSpool(false); err != nil {
-		return d.lost()
+	if err := d.closeSpool(false); err != nil {
+		return d.clientGone()
 	}
-	var trailers *request.Head
+	var trailers *request.Header
 	if d.h.PassTrailers && len(r.Trailers.Fields) > 0 {
 		trailers = &r.Trailers
 	}
 	if err := r.Out.End(trailers); err != nil {
-		return d.lost()
+		return d.clientGone()
 	}
 	return request.Done
 }
 
-// stopped ends a reply that could not be passed on whole: the client has
-// gone, or must see that the body broke off.
-func (d *delivery) stopped(err error) request.Verdict {
+// abort ends an incomplete response. Either the client is gone, or it must be able to tell that the body was truncated.
+func (d *delivery) abort(err error) request.Action {
 	if e, ok := errors.AsType[*request.Error](err); !ok || e.Source != request.Upstream {
-		return d.lost()
+		return d.clientGone()
 	}
-	_ = d.endSpool(false)
-	_ = d.r.Out.Flush() // what there is of it; the end follows anyway
-	d.r.Reply.Broken = true
+	_ = d.closeSpool(false)
+	_ = d.r.Out.Flush() // best effort; the response is aborted anyway
+	d.r.Response.Aborted = true
 	return request.Done
 }
 
-// lost ends a reply whose client has gone away.
-func (d *delivery) lost() request.Verdict {
-	_ = d.endSpool(true) // nobody is there to take it
-	d.r.Reply.Broken = true
+// clientGone ends a response whose client has disconnected.
+func (d *delivery) clientGone() request.Action {
+	_ = d.closeSpool(true) // no client is left to receive the data
+	d.r.Response.Aborted = true
 	return request.Done
 }
 
-// close lets go of the body.
+// close releases the body.
 func (d *delivery) close() {
-	_ = d.endSpool(true) // only after a fault that did not end it
+	_ = d.closeSpool(true) // the spool is still open only after a panic
 	d.body.Close()
 }

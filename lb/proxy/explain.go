@@ -2,21 +2,21 @@ package proxy
 
 import "github.com/weir-lb/weir/lb/upstream"
 
-// explainedPeers is how many peers of a pool are told of at most.
-const explainedPeers = 100
+// maxExplainedPeers limits the peers listed in a trace.
+const maxExplainedPeers = 100
 
-// pickExplained is the pick of a request whose steps are told.
+// pickExplained picks a peer and traces the decision.
 func (x *fetch) pickExplained() (*upstream.Peer, error) {
 	peer, list, err := x.Pool.PickExplained(&x.Args)
 	x.r.Explainf("upstream: %s, %s", x.Target.Name, x.Pool.Describe())
-	if x.Pool.Sticks() && len(x.r.Attempts) == x.base {
-		x.explainTie(list)
+	if x.Pool.IsSticky() && len(x.r.Attempts) == x.priorAttempts {
+		x.explainSticky(list)
 	}
 	if len(list) == 0 {
 		x.r.Explainf("peer: none; servers with resolve have none before name servers have answered")
 	}
 	for i, c := range list {
-		if i == explainedPeers {
+		if i == maxExplainedPeers {
 			x.r.Explainf("peer: and %d more", len(list)-i)
 			break
 		}
@@ -25,21 +25,21 @@ func (x *fetch) pickExplained() (*upstream.Peer, error) {
 	return peer, err
 }
 
-// explainTie tells whose client the request says it is.
-func (x *fetch) explainTie(list []upstream.Candidate) {
+// explainSticky traces which server the request's sticky ID binds it to.
+func (x *fetch) explainSticky(list []upstream.Candidate) {
 	switch {
-	case len(x.presented) == 0:
+	case len(x.stickyID) == 0:
 		x.r.Explainf("sticky: the request names no server")
 	case x.Args.Bound == 0 && len(x.Args.Hint) == 0:
-		x.r.Explainf("sticky: %q is not followed: %s", x.presented, x.tie.Refused())
+		x.r.Explainf("sticky: %q is not followed: %s", x.stickyID, x.stickyState.RejectionText())
 	default:
-		home := "a server that is not in the upstream"
+		server := "a server that is not in the upstream"
 		for _, c := range list {
 			if x.Args.BoundTo(c.Peer) {
-				home = c.Peer.Text
+				server = c.Peer.Text
 				break
 			}
 		}
-		x.r.Explainf("sticky: %q binds the request to %s", x.presented, home)
+		x.r.Explainf("sticky: %q binds the request to %s", x.stickyID, server)
 	}
 }

@@ -19,185 +19,183 @@ import (
 // Target is an upstream as requests see it.
 type Target struct {
 	connect.Target
-	Sticky *Sticky // nil: clients are tied to no peer
+	Sticky *Sticky // nil without sticky sessions
 }
 
-// Fetcher gets the replies to the requests of one location from its upstream.
+// Fetcher fetches responses from the upstream of one location.
 type Fetcher struct {
-	settings
-	via      protocol
-	target   *Target // nil: found per request
-	resolve  Resolve // for targets with variables
-	reaching *connect.Settings
-	secure   bool   // by TLS, for a fixed target
-	host     []byte // $proxy_host and $proxy_port of a fixed target
-	port     []byte
+	fetchSettings
+	proto        protocol
+	target       *Target // nil if resolved per request
+	resolve      Resolve // for targets with variables
+	connSettings *connect.Settings
+	secure       bool   // a fixed target uses TLS
+	host         []byte // $proxy_host and $proxy_port of a fixed target
+	port         []byte
 }
 
-// fetch is the state of one request on its way to an upstream and back.
+// fetch is the upstream state of one request across all its attempts.
 type fetch struct {
 	connect.Attempts
-	h          *Fetcher
-	r          *request.Request
-	sticky     *Sticky // of the target; nil: clients are tied to no peer
-	tie        upstream.Tie
-	presented  []byte // what the request is known by to its sticky upstream
-	epoch      int64  // ns since 1970 at 0 of wire.Now, for a sticky upstream
-	uri        []byte // as rendered for the peer
-	asked      []byte // the head of the request, where it stands ready
-	dynamicURI []byte // what the variables of proxy_pass gave, nil: no URI
-	out        []byte // head, and small body, of the request sent
-	body       body
-	via        protocol
-	peer       waiting       // the attempt's connection or stream; nil: there is none
-	reused     bool          // the attempt's connection served another exchange before
-	queued     time.Duration // in the upstream's queue, before the current attempt; -1: it was not
-	base       int           // attempts made before this handler, ahead of an internal redirect
-	failure    *failure      // of the last attempt; nil: it has not failed
-	sent       bool          // part of the request may have reached a peer
-	profile    *connect.Profile
-	secure     bool   // by TLS
-	doing      string // what an attempt is at, in the words of the error log
+	h              *Fetcher
+	r              *request.Request
+	sticky         *Sticky // the target's; nil without sticky sessions
+	stickyState    upstream.StickyState
+	stickyID       []byte // the sticky ID that the request presented
+	epoch          int64  // Unix time in ns at which wire.Now was 0; set only for sticky upstreams
+	uri            []byte // request URI for the peer
+	prebuiltHeader []byte // the complete request header of a health check
+	dynamicURI     []byte // URI from the variables in proxy_pass, or nil
+	out            []byte // the outgoing request header, plus the body if it is small
+	body           requestBody
+	proto          protocol
+	peer           peerStream    // the attempt's connection or stream, or nil
+	reused         bool          // the attempt's connection served an earlier exchange
+	queued         time.Duration // time in the upstream queue before this attempt, or -1
+	priorAttempts  int           // attempts made before an internal redirect to this handler
+	failure        *failure      // failure of the last attempt, or nil
+	sent           bool          // part of the request may have reached a peer
+	profile        *connect.Profile
+	secure         bool   // use TLS
+	phase          string // the attempt's current step, as worded in the error log
 
-	conn    *connect.Conn // what HTTP/1 needs
+	conn    *connect.Conn // HTTP/1 only
 	decoder http1.Decoder
 
-	client  *http2.Client       // what HTTP/2 needs: with room for one exchange, or nil
-	stream  *http2.ClientStream // over it
-	opening http2.Opening
-	whole   bool // the end of the reply has come
+	client        *http2.Client       // HTTP/2 only: a connection with a reserved stream, or nil
+	stream        *http2.ClientStream // the stream opened on client
+	streamRequest http2.ClientRequest
+	streamEnded   bool // the response is complete
 
-	line      http1.ReplyLine
-	reusing   bool  // the connection may serve another exchange
-	limit     int64 // proxy_limit_rate in bytes per second, 0: none
-	bodyBegan int64 // wire.Now; 0: the body has not been asked for
-	answered  bool  // the reply's body is the caller's to take
-	ended     bool  // the last attempt is over, and its peer given back
+	line        http1.StatusLine
+	reusable    bool  // the connection can serve another exchange
+	rateLimit   int64 // proxy_limit_rate in bytes per second, or 0
+	bodyStart   int64 // wire.Now at the first body read, or 0
+	hasResponse bool  // the caller now owns the response body
+	ended       bool  // the last attempt is over and its peer released
 
 	watching bool
-	gone     atomic.Bool
-	absent   atomic.Bool // the client has gone, and the reply is fetched all the same
+	aborted  atomic.Bool
+	detached atomic.Bool // the client is gone, but the fetch continues
 	onWait   func()
 	onPause  func()
-	onGone   func()
-	onAbsent func()
-	cancel   func() // of a dial; nil otherwise
+	onAbort  func()
+	onDetach func()
+	cancel   func() // cancels a dial or queue wait; otherwise nil
 }
 
-var fetches = sync.Pool{New: func() any {
+var fetchPool = sync.Pool{New: func() any {
 	x := &fetch{}
-	x.onWait, x.onPause, x.onGone, x.onAbsent = x.waits, x.paused, x.clientLeft, func() { x.absent.Store(true) }
+	x.onWait, x.onPause, x.onAbort, x.onDetach = x.beforeBodyWait, x.handleSlowUpstream, x.handleClientAbort, func() { x.detached.Store(true) }
 	return x
 }}
 
-// Fetch implements request.Fetcher: the story of one request on its way to an
-// upstream.
-func (h *Fetcher) Fetch(r *request.Request) (request.Incoming, request.Verdict) {
-	x := fetches.Get().(*fetch)
-	defer x.freeUnanswered()
-	x.h, x.r, x.via = h, r, h.via
-	r.Fault = request.FaultNone
+// Fetch implements request.Fetcher. It sends r to the upstream, with retries, and returns once the response header has
+// arrived.
+func (h *Fetcher) Fetch(r *request.Request) (request.ResponseBody, request.Action) {
+	x := fetchPool.Get().(*fetch)
+	defer x.freeIfNoResponse()
+	x.h, x.r, x.proto = h, r, h.proto
+	r.FetchFailure = request.FailureNone
 
-	// Where to: the group of the location, or the one its variables name.
+	// Find the upstream: the location's own, or the one its variables name.
 	if status := x.findTarget(); status != 0 {
 		return nil, r.Reject(status)
 	}
-	if h.Method != nil && !isMethod(h.Method.Value(r)) {
+	if h.Method != nil && !isValidMethod(h.Method.Value(r)) {
 		r.LogError(errorlog.Error, "invalid method for upstream")
 		return nil, r.Reject(http.StatusInternalServerError)
 	}
-	// The body is taken in first, so that a slow client holds no peer, unless
-	// it is to be passed on as it comes.
-	if err := x.body.open(x); err != nil {
-		return nil, x.r.RefuseBody(err)
+	// Unless the body is streamed, buffer it first, so that a slow client does not tie up a peer.
+	if err := x.body.prepare(x); err != nil {
+		return nil, x.r.RejectBody(err)
 	}
 	x.renderURI()
 
-	// One attempt after the other, until a peer has answered.
+	// Try peers until one responds.
 	x.Begin(connect.Limits{Tries: h.NextTries, Timeout: h.NextTimeout}, r)
 	if r.Explanation != nil {
 		x.Pool = x.Pool.DryRun()
 	}
 	x.Args.Client = r.Client
-	x.base = len(r.Attempts)
+	x.priorAttempts = len(r.Attempts)
 	x.readSticky()
-	if err := x.Run(x); err == connect.ErrSpent {
-		return nil, x.giveUp()
+	if err := x.Run(x); err == connect.ErrAttemptsExhausted {
+		return nil, x.respondWithFailure()
 	} else if err != nil {
-		return nil, x.noPeer(err)
+		return nil, x.rejectNoPeer(err)
 	}
-	// The body is read as it is asked for, see incoming.go.
+	// The body is read on demand; see incoming.go.
 	x.bindSticky()
-	x.answer()
+	x.acceptResponse()
 	return x, request.Next
 }
 
-// Pick implements connect.Attempter: sticky hint first, then the method.
+// Pick implements connect.Attempter. It prefers the sticky peer and queues the request if no peer is available.
 func (x *fetch) Pick() (*upstream.Peer, error) {
 	x.queued = -1
-	peer, err := x.take()
+	peer, err := x.tryPick()
 	if err != nil {
-		return x.wait(err)
+		return x.waitInQueue(err)
 	}
 	return peer, nil
 }
 
-// take takes a peer, or tells that none can take the request now.
-func (x *fetch) take() (*upstream.Peer, error) {
-	if x.r.Explains() {
+// tryPick picks a peer without waiting.
+func (x *fetch) tryPick() (*upstream.Peer, error) {
+	if x.r.ExplainEnabled() {
 		return x.pickExplained()
 	}
 	return x.Pool.Pick(&x.Args)
 }
 
-// noPeer answers when no peer can take the request.
-func (x *fetch) noPeer(err error) request.Verdict {
+// rejectNoPeer fails a request for which no peer is available.
+func (x *fetch) rejectNoPeer(err error) request.Action {
 	x.r.Attempts = append(x.r.Attempts, request.Attempt{
 		Addr: x.Target.Name, Status: 502, Queue: x.queued, Connect: -1, Header: -1, Response: 0,
 	})
-	x.describe(x.Target.Name)
-	if errors.Is(err, upstream.ErrLeft) {
-		x.attemptNow().Status = statusClientGone
-		x.failure = &failure{status: statusClientGone, client: true, message: "client prematurely closed connection while waiting in the upstream queue"}
-		return x.giveUp()
+	x.setLogURL(x.Target.Name)
+	if errors.Is(err, upstream.ErrClientGone) {
+		x.currentAttempt().Status = statusClientGone
+		x.failure = &failure{status: statusClientGone, byClient: true, message: "client prematurely closed connection while waiting in the upstream queue"}
+		return x.respondWithFailure()
 	}
 	x.r.Logf(errorlog.Error, "%v "+connecting, err)
-	x.r.Fault = request.FaultError
+	x.r.FetchFailure = request.FailureError
 	return x.r.Reject(502)
 }
 
-// attemptNow is the attempt that runs.
-func (x *fetch) attemptNow() *request.Attempt { return &x.r.Attempts[len(x.r.Attempts)-1] }
+func (x *fetch) currentAttempt() *request.Attempt { return &x.r.Attempts[len(x.r.Attempts)-1] }
 
-// since reads the clock and returns the time from the attempt's begin.
-func (x *fetch) since() time.Duration {
+// elapsed updates x.Now and returns the time since the attempt started.
+func (x *fetch) elapsed() time.Duration {
 	x.Now = wire.Now()
-	return time.Duration(x.Now - x.Begun)
+	return time.Duration(x.Now - x.AttemptStart)
 }
 
-// freeUnanswered ends a fetch that brought no reply, or met a fault.
-func (x *fetch) freeUnanswered() {
-	if !x.answered {
+// freeIfNoResponse frees a fetch that failed or panicked.
+func (x *fetch) freeIfNoResponse() {
+	if !x.hasResponse {
 		x.free()
 	}
 }
 
-// free gives everything back.
+// free releases all resources and returns x to the pool.
 func (x *fetch) free() {
-	x.unwatch()
-	if x.peer != nil { // a way out that did not end the attempt: nothing of it is trusted
-		x.drop()
+	x.unwatchClient()
+	if x.peer != nil { // the attempt did not end normally, so do not reuse its connection
+		x.discardConn()
 	}
 	x.body.close()
 	x.Clear()
 	x.h, x.r, x.sticky, x.profile, x.failure, x.cancel = nil, nil, nil, nil, nil, nil
-	x.opening = http2.Opening{}
-	x.presented, x.uri, x.asked, x.dynamicURI, x.sent, x.reusing = nil, nil, nil, nil, false, false
-	x.answered, x.ended, x.bodyBegan = false, false, 0
-	x.gone.Store(false)
-	x.absent.Store(false)
+	x.streamRequest = http2.ClientRequest{}
+	x.stickyID, x.uri, x.prebuiltHeader, x.dynamicURI, x.sent, x.reusable = nil, nil, nil, nil, false, false
+	x.hasResponse, x.ended, x.bodyStart = false, false, 0
+	x.aborted.Store(false)
+	x.detached.Store(false)
 	if cap(x.out) > 64<<10 {
 		x.out = nil
 	}
-	fetches.Put(x)
+	fetchPool.Put(x)
 }

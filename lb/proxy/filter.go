@@ -10,135 +10,133 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// filter marks the fields of the reply that stay behind, and rewrites those
-// that name the upstream.
-func (d *delivery) filter() {
-	h, r := &d.h.rules, d.r
-	head := &r.Upstream
-	before := r.Reply.Head
-	r.Reply.Head = head
-	r.Reply.Hurry = !h.Buffering
-	if head.Seen()&minded != 0 {
-		d.mind(head)
+// filterHeaders marks the response headers to hide and rewrites those that refer to the upstream.
+func (d *delivery) filterHeaders() {
+	h, r := &d.h.responseRules, d.r
+	header := &r.Upstream
+	before := r.Response.Header
+	r.Response.Header = header
+	r.Response.Unbuffered = !h.Buffering
+	if header.Present()&specialHeaders != 0 {
+		d.processSpecialHeaders(header)
 	}
-	h.hide.skip(head)
-	head.SkipAll(request.FieldContentLength) // written from Reply.Length
-	if r.Reply.Status == http.StatusUpgradeRequired && r.Version < request.HTTP20 {
-		if v, ok := head.Get(request.FieldUpgrade); ok && !h.hide.known.Has(request.FieldUpgrade) { // which says to what (RFC 9110, 15.5.22)
-			r.Reply.Add("Upgrade", v)
+	h.hide.skip(header)
+	header.SkipID(request.HeaderContentLength) // written from the response's Length field
+	if r.Response.Status == http.StatusUpgradeRequired && r.Version < request.HTTP20 {
+		if v, ok := header.Get(request.HeaderUpgrade); ok && !h.hide.known.Has(request.HeaderUpgrade) { // a 426 must name the protocol (RFC 9110, 15.5.22)
+			r.Response.Add("Upgrade", v)
 		}
 	}
-	if r.Reply.NoBody && r.Verb != request.VerbHead && r.ErrStatus > 200 && r.ErrStatus != http.StatusNoContent && r.ErrStatus != http.StatusNotModified {
-		r.Reply.NoBody, r.Reply.Length = false, 0 // the status that the client gets is one with a body
+	if r.Response.NoBody && r.MethodID != request.MethodHead && r.StatusOverride > 200 && r.StatusOverride != http.StatusNoContent && r.StatusOverride != http.StatusNotModified {
+		r.Response.NoBody, r.Response.Length = false, 0 // the status sent to the client has a body
 	}
-	if before != nil { // another location's reply has led here
-		r.Reply.ContentType, _ = before.Get(request.FieldContentType)
-		d.setApart()
+	if before != nil { // redirected here by another location's response
+		r.Response.ContentType, _ = before.Get(request.HeaderContentType)
+		d.moveCumulativeHeaders()
 	}
 }
 
-// minded are the fields of replies that are rewritten or acted upon.
-var minded = request.Set(
-	request.FieldLocation, request.FieldRefresh, request.FieldSetCookie,
-	request.FieldXAccelBuffering, request.FieldXAccelLimitRate, request.FieldXAccelCharset,
+// specialHeaders are the response headers that are rewritten or interpreted.
+var specialHeaders = request.NewHeaderSet(
+	request.HeaderLocation, request.HeaderRefresh, request.HeaderSetCookie,
+	request.HeaderXAccelBuffering, request.HeaderXAccelLimitRate, request.HeaderXAccelCharset,
 )
 
-// mind rewrites the fields that name the upstream, and does what others ask for.
-func (d *delivery) mind(head *request.Head) {
-	h, r := &d.h.rules, d.r
-	for i := range head.Fields {
-		f := &head.Fields[i]
-		if head.Skips(f) {
+// processSpecialHeaders rewrites headers that refer to the upstream and applies X-Accel-* headers.
+func (d *delivery) processSpecialHeaders(header *request.Header) {
+	h, r := &d.h.responseRules, d.r
+	for i := range header.Fields {
+		f := &header.Fields[i]
+		if header.IsSkipped(f) {
 			continue
 		}
 		switch f.ID {
-		case request.FieldLocation, request.FieldRefresh:
-			d.redirect(f)
-		case request.FieldSetCookie:
-			d.cookie(f)
-		case request.FieldXAccelBuffering:
-			if h.heeds(request.FieldXAccelBuffering) {
-				r.Reply.Hurry = !request.EqualFold(head.Value(f), []byte("yes")) && (r.Reply.Hurry || request.EqualFold(head.Value(f), []byte("no")))
+		case request.HeaderLocation, request.HeaderRefresh:
+			d.rewriteRedirect(f)
+		case request.HeaderSetCookie:
+			d.rewriteCookie(f)
+		case request.HeaderXAccelBuffering:
+			if h.honors(request.HeaderXAccelBuffering) {
+				r.Response.Unbuffered = !request.EqualFold(header.Value(f), []byte("yes")) && (r.Response.Unbuffered || request.EqualFold(header.Value(f), []byte("no")))
 			}
-		case request.FieldXAccelLimitRate:
+		case request.HeaderXAccelLimitRate:
 			d.limitRate(f)
-		case request.FieldXAccelCharset:
-			if h.heeds(request.FieldXAccelCharset) {
-				r.Charset = r.Arena().Copy(head.Value(f))
+		case request.HeaderXAccelCharset:
+			if h.honors(request.HeaderXAccelCharset) {
+				r.Charset = r.Arena().Copy(header.Value(f))
 			}
 		}
 	}
 }
 
-// limitRate obeys X-Accel-Limit-Rate.
-func (d *delivery) limitRate(f *request.Field) {
+// limitRate applies X-Accel-Limit-Rate.
+func (d *delivery) limitRate(f *request.HeaderField) {
 	n, err := strconv.ParseInt(string(d.r.Upstream.Value(f)), 10, 64)
-	if err == nil && n >= 0 && d.h.heeds(request.FieldXAccelLimitRate) {
-		d.r.RateLimit, d.r.RateSet = n, true
+	if err == nil && n >= 0 && d.h.honors(request.HeaderXAccelLimitRate) {
+		d.r.RateLimit, d.r.RateOverridden = n, true
 	}
 }
 
-// intercept leaves the answer to an error_page.
-func (d *delivery) intercept() request.Verdict {
+// interceptError hands the response over to error_page.
+func (d *delivery) interceptError() request.Action {
 	r := d.r
-	r.Reply.Renew() // the page is made now, even if the error was stored
+	r.Response.ResetAge() // the error page is new even if the error came from the cache
 	for i := range r.Upstream.Fields {
-		if f := &r.Upstream.Fields[i]; f.ID == request.FieldWWWAuthenticate && r.Reply.Status == http.StatusUnauthorized {
-			r.Reply.Add("WWW-Authenticate", r.Arena().Copy(r.Upstream.Value(f)))
+		if f := &r.Upstream.Fields[i]; f.ID == request.HeaderWWWAuthenticate && r.Response.Status == http.StatusUnauthorized {
+			r.Response.Add("WWW-Authenticate", r.Arena().Copy(r.Upstream.Value(f)))
 		}
 	}
-	return r.Reject(r.Reply.Status)
+	return r.Reject(r.Response.Status)
 }
 
-// accelerate follows X-Accel-Redirect: the reply is made by another location.
-func (d *delivery) accelerate() (request.Verdict, bool) {
-	to, ok := d.r.Upstream.Get(request.FieldXAccelRedirect)
-	if !ok || !d.h.heeds(request.FieldXAccelRedirect) {
+// accelRedirect performs the internal redirect requested by X-Accel-Redirect and reports whether there was one.
+func (d *delivery) accelRedirect() (request.Action, bool) {
+	to, ok := d.r.Upstream.Get(request.HeaderXAccelRedirect)
+	if !ok || !d.h.honors(request.HeaderXAccelRedirect) {
 		return request.Next, false
 	}
 	r := d.r
-	d.filter()
-	r.Reply.Status, r.Reply.Reason, r.Reply.Length, r.Reply.NoBody, r.Reply.Location = 0, nil, -1, false, nil
-	d.carry()
+	d.filterHeaders()
+	r.Response.Status, r.Response.Reason, r.Response.Length, r.Response.NoBody, r.Response.Location = 0, nil, -1, false, nil
+	d.carryOverHeaders()
 	if len(to) > 0 && to[0] == '@' {
-		return r.RedirectTo(to, nil), true
+		return r.InternalRedirect(to, nil), true
 	}
-	if r.Verb != request.VerbHead {
-		r.Verb = request.VerbGet
+	if r.MethodID != request.MethodHead {
+		r.MethodID = request.MethodGet
 	}
 	path, args, _ := bytes.Cut(to, []byte("?"))
-	dst, safe := http1.DecodeRedirect(r.Arena().Take(), path)
+	dst, safe := http1.DecodeRedirectPath(r.Arena().Scratch(), path)
 	if !safe {
 		r.LogError(errorlog.Error, "unsafe URI \""+string(to)+"\" was detected in X-Accel-Redirect")
 		return r.Reject(404), true
 	}
-	return r.RedirectTo(r.Arena().Keep(dst), args), true
+	return r.InternalRedirect(r.Arena().Commit(dst), args), true
 }
 
-// carry keeps the fields that go along to the other location. Its head has the
-// type alone, which stands unless that location has one from an upstream or
-// makes a page of its own.
-func (d *delivery) carry() {
-	head, reply := &d.r.Upstream, &d.r.Reply
-	reply.Head = &request.Head{CRLF: true}
-	if kind, ok := head.Get(request.FieldContentType); ok && len(kind) > 0 && head.Kept(request.FieldContentType) {
-		reply.Head.Add([]byte("Content-Type"), kind)
+// carryOverHeaders preserves the headers that survive X-Accel-Redirect. The new response header holds only
+// Content-Type, which applies unless the target location gets one from an upstream or generates its own page.
+func (d *delivery) carryOverHeaders() {
+	header, response := &d.r.Upstream, &d.r.Response
+	response.Header = &request.Header{CRLF: true}
+	if kind, ok := header.Get(request.HeaderContentType); ok && len(kind) > 0 && header.HasUnskipped(request.HeaderContentType) {
+		response.Header.Add([]byte("Content-Type"), kind)
 	}
-	d.setApart()
+	d.moveCumulativeHeaders()
 }
 
-// setApart makes the fields that add up from location to location follow each
-// other in the order of their coming.
-func (d *delivery) setApart() {
-	head := &d.r.Upstream
-	for i := range head.Fields {
-		f := &head.Fields[i]
-		if head.Skips(f) || !addsUp.Has(f.ID) && !request.EqualFold(head.Name(f), []byte("Content-Disposition")) {
+// moveCumulativeHeaders moves the headers that accumulate across internal redirects to the response's added headers, so
+// that they stay in arrival order.
+func (d *delivery) moveCumulativeHeaders() {
+	header := &d.r.Upstream
+	for i := range header.Fields {
+		f := &header.Fields[i]
+		if header.IsSkipped(f) || !cumulativeHeaders.Has(f.ID) && !request.EqualFold(header.Name(f), []byte("Content-Disposition")) {
 			continue
 		}
 		f.Skip = true
-		d.r.Reply.Add(string(head.Name(f)), d.r.Arena().Copy(head.Value(f)))
+		d.r.Response.Add(string(header.Name(f)), d.r.Arena().Copy(header.Value(f)))
 	}
 }
 
-var addsUp = request.Set(request.FieldSetCookie, request.FieldCacheControl, request.FieldExpires)
+var cumulativeHeaders = request.NewHeaderSet(request.HeaderSetCookie, request.HeaderCacheControl, request.HeaderExpires)

@@ -6,78 +6,76 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// forward sends a piece of the body to the client. If it does not keep up, and
-// the reply is not to be passed on as it comes, a spool goes between.
-func (d *delivery) forward(piece request.Piece) error {
-	r, p := d.r, piece.Bytes
+// forward sends a body chunk to the client. If the client falls behind and buffering is enabled, it starts a spool.
+func (d *delivery) forward(chunk request.Chunk) error {
+	r, p := d.r, chunk.Bytes
 	switch {
-	case piece.File != nil || piece.Held:
-		if err := d.endSpool(false); err != nil {
+	case chunk.File != nil || chunk.Stable:
+		if err := d.closeSpool(false); err != nil {
 			return err
 		}
-		if piece.Held {
+		if chunk.Stable {
 			return r.Out.Write(p)
 		}
-		return r.Out.SendFile(piece.File, piece.Offset, piece.Length)
+		return r.Out.SendFile(chunk.File, chunk.Offset, chunk.Length)
 	case d.spool != nil:
-		return d.spool.put(p)
-	case r.Reply.Hurry || r.Reply.NoBody || r.Reply.Serial:
+		return d.spool.write(p)
+	case r.Response.Unbuffered || r.Response.NoBody || r.Response.SyncWrites:
 		return r.Out.Write(p)
-	case r.RateLimit > 0 && r.Parent == nil && r.Reply.BodySent+int64(len(p)) > r.RateAfter:
+	case r.RateLimit > 0 && r.Parent == nil && r.Response.BodySent+int64(len(p)) > r.RateAfter:
 		d.startSpool()
-		return d.spool.put(p)
+		return d.spool.write(p)
 	}
 	return d.offer(p)
 }
 
-// framed is how much of a reply goes into a frame of HTTP/2, or a few.
-const framed = 16 << 10
+// http2OfferSize is the amount of data for one HTTP/2 frame, or a few.
+const http2OfferSize = 16 << 10
 
-// offer is forward to a client that has kept up so far. A stream of HTTP/2 must keep what it is offered, and there are many: it
-// gets as much as fits into a frame at a time, and the spool the rest.
+// offer forwards p without blocking to a client that has kept up so far. Each of the many HTTP/2 streams must buffer
+// what it is offered, so it gets one frame's worth at a time and the spool takes the rest.
 func (d *delivery) offer(p []byte) error {
 	for {
 		n := len(p)
 		if d.r.Version == request.HTTP20 {
-			n = min(n, framed)
+			n = min(n, http2OfferSize)
 		}
-		behind, err := d.r.Out.Offer(p[:n])
+		behind, err := d.r.Out.TryWrite(p[:n])
 		p = p[n:]
 		switch {
 		case err != nil:
 			return err
-		case len(p) == 0 && (!behind || d.body.Left() == 0): // nothing is left that a spool would have to take
+		case len(p) == 0 && (!behind || d.body.Remaining() == 0): // nothing is left to spool
 			return nil
 		case behind:
 			d.startSpool()
-			return d.spool.put(p)
+			return d.spool.write(p)
 		}
 	}
 }
 
-// startSpool puts a spool between body and client.
+// startSpool starts buffering the body for the client.
 func (d *delivery) startSpool() {
 	h, r, body := d.h, d.r, d.body
-	s := &spool{out: r.Out, dir: h.tempDir, memory: h.bufferMemory, disk: h.maxTempFile}
-	s.opened = func() {
-		body.Describe()
+	s := &spool{out: r.Out, dir: h.tempDir, maxMemory: h.bufferMemory, maxDisk: h.maxTempFile}
+	s.onFileOpen = func() {
+		body.SetLogContext()
 		r.LogError(errorlog.Warn, "an upstream response is buffered to a temporary file in "+h.tempDir+" while reading upstream")
 	}
-	s.failure = func(call string, err error) {
-		body.Describe()
+	s.onFileError = func(call string, err error) {
+		body.SetLogContext()
 		r.LogError(errorlog.Crit, call+" \""+h.tempDir+"\" failed ("+errno.Text(err)+") while reading upstream")
 	}
-	d.spool, d.copies, r.Reply.Spooled = s, true, true
-	s.run(r)
+	d.spool, d.noSplice, r.Response.Spooled = s, true, true
+	s.start(r)
 }
 
-// endSpool waits until the client has all that the spool holds, or gives it
-// up.
-func (d *delivery) endSpool(giveUp bool) error {
+// closeSpool waits until the spool is drained or, with discard, drops its contents.
+func (d *delivery) closeSpool(discard bool) error {
 	if d.spool == nil {
 		return nil
 	}
-	err := d.spool.close(giveUp)
-	d.spool, d.r.Reply.Spooled = nil, false
+	err := d.spool.close(discard)
+	d.spool, d.r.Response.Spooled = nil, false
 	return err
 }

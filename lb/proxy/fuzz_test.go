@@ -9,8 +9,7 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// FuzzParseURL: whatever variables give, a URL that is accepted has a host,
-// and its parts are what was written.
+// FuzzParseURL checks that an accepted URL has a host and that its parts match the input.
 func FuzzParseURL(f *testing.F) {
 	for _, s := range []string{
 		"http://a", "https://a:1/x?y#z", "http://[::1]:80/", "http://unix:/a:/b", "http://a?q", "http://:80", "ftp://a",
@@ -35,8 +34,7 @@ func FuzzParseURL(f *testing.F) {
 	})
 }
 
-// FuzzEscape: a target that goes to a peer has nothing in it that could end
-// its line, and no more than one question mark from the path.
+// FuzzEscape checks that an upstream URI cannot break the request line and that the path adds no question mark.
 func FuzzEscape(f *testing.F) {
 	for _, s := range []string{"/a b", "/a\r\nX: y", "/%41", "/\xff?", "/\x7f\x00"} {
 		f.Add([]byte(s))
@@ -51,14 +49,14 @@ func FuzzEscape(f *testing.F) {
 		if bytes.IndexByte(escapePath(nil, path), '?') >= 0 {
 			t.Errorf("%q: a question mark went through", path)
 		}
-		line := http1.AppendClean(nil, path)
+		line := http1.AppendSanitized(nil, path)
 		if bytes.ContainsAny(line, "\r\n\x00") {
 			t.Errorf("%q: cleaned to %q", path, line)
 		}
 	})
 }
 
-// FuzzSetAttribute: an attribute is set once, and the cookie's own name and value stay as they are.
+// FuzzSetAttribute checks that an attribute is set once and the cookie's name and value are unchanged.
 func FuzzSetAttribute(f *testing.F) {
 	f.Add([]byte("a=b; Secure; Path=/"))
 	f.Add([]byte("secure; SECURE=1; x"))

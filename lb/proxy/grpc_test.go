@@ -12,7 +12,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/loopback"
 )
 
-// grpcPeer answers as the path says, and tells in X-Saw what it was asked.
+// grpcPeer responds according to the path and echoes the request in X-Saw.
 func grpcPeer(t *testing.T) *h2Peer {
 	t.Helper()
 	return newH2Peer(t, false, func(w http.ResponseWriter, r *http.Request) {
@@ -38,7 +38,7 @@ func grpcPeer(t *testing.T) *h2Peer {
 		case "/slow":
 			select {
 			case <-r.Context().Done():
-			case <-time.After(patience):
+			case <-time.After(testTimeout):
 			}
 			return
 		case "/big":
@@ -54,37 +54,36 @@ func grpcPeer(t *testing.T) *h2Peer {
 	})
 }
 
-// TestGRPCDirectives: each grpc_* directive in http, replaced in a server and
-// in a location.
+// TestGRPCDirectives sets each grpc_* directive in http and overrides it in a server and a location.
 func TestGRPCDirectives(t *testing.T) {
 	t.Parallel()
 	p := grpcPeer(t)
-	tell := func(reply string) string {
-		_, body, _ := strings.Cut(reply, "\r\n\r\n")
-		code, _, _ := strings.Cut(status(reply), " ")
+	tell := func(response string) string {
+		_, body, _ := strings.Cut(response, "\r\n\r\n")
+		code, _, _ := strings.Cut(status(response), " ")
 		return code + " " + body
 	}
 	fields := func(names ...string) func(string) string {
-		return func(reply string) (all string) {
+		return func(response string) (all string) {
 			for _, name := range names {
-				all += field(reply, name) + ","
+				all += headerValues(response, name) + ","
 			}
 			return all
 		}
 	}
-	dead := refusing(t)
+	dead := refusingAddr(t)
 	for _, c := range []struct {
 		name, more, request string
 		values              [3]string // in http, in the server, in the location
-		tell                func(reply string) string
+		extract             func(response string) string
 		want                [3]string
 	}{
-		{"grpc_set_header", "", "GET /", [3]string{"X-A 1", "X-A 2", "X-A $arg_x"}, func(reply string) string {
-			_, saw, _ := strings.Cut(field(reply, "X-Saw"), "x=")
+		{"grpc_set_header", "", "GET /", [3]string{"X-A 1", "X-A 2", "X-A $arg_x"}, func(response string) string {
+			_, saw, _ := strings.Cut(headerValues(response, "X-Saw"), "x=")
 			return saw[:1]
 		}, [3]string{"1", "2", " "}},
-		{"grpc_set_header", "", "GET /", [3]string{"Host one", "Host $server_name", "X-B y"}, func(reply string) string {
-			host, _, _ := strings.Cut(field(reply, "X-Saw"), " ")
+		{"grpc_set_header", "", "GET /", [3]string{"Host one", "Host $server_name", "X-B y"}, func(response string) string {
+			host, _, _ := strings.Cut(headerValues(response, "X-Saw"), " ")
 			return host
 		}, [3]string{"one", "b", p.String()}},
 		{"grpc_hide_header", "", "GET /", [3]string{"X-One", "X-Two", "X-Three"}, fields("X-One", "X-Two", "X-Three"), [3]string{",2,3,", "1,,3,", "1,2,,"}},
@@ -93,8 +92,8 @@ func TestGRPCDirectives(t *testing.T) {
 		{"grpc_intercept_errors", "error_page 404 = /elsewhere;", "GET /missing", [3]string{"on", "off", "on"}, tell, [3]string{"200 elsewhere", "404 peer", "200 elsewhere"}},
 		{"grpc_read_timeout", "", "GET /slow", [3]string{"60ms", "70ms", "80ms"}, status, [3]string{"504 Gateway Time-out", "504 Gateway Time-out", "504 Gateway Time-out"}},
 		{"grpc_buffer_size", "", "GET /big", [3]string{"4k", "256k", "64k"}, status, [3]string{"502 Bad Gateway", "200 OK", "502 Bad Gateway"}},
-		{"grpc_bind", "", "GET /", [3]string{"127.0.0.9", "off", "$arg_from"}, func(reply string) string {
-			_, from, _ := strings.Cut(field(reply, "X-Saw"), "from=")
+		{"grpc_bind", "", "GET /", [3]string{"127.0.0.9", "off", "$arg_from"}, func(response string) string {
+			_, from, _ := strings.Cut(headerValues(response, "X-Saw"), "from=")
 			return from
 		}, [3]string{"127.0.0.9", "127.0.0.1", "127.0.0.1"}},
 		{"grpc_next_upstream", "upstream u { server " + p.String() + " max_fails=0; server " + p.String() + " max_fails=0; }", "GET /unavailable", [3]string{"http_503", "error", "http_503 non_idempotent"},
@@ -116,16 +115,16 @@ func TestGRPCDirectives(t *testing.T) {
 				"server { listen LISTEN; server_name b; "+c.name+" "+c.values[1]+"; location / { "+pass+"} } "+
 				"server { listen LISTEN; server_name c; "+c.name+" "+c.values[1]+"; location / { "+c.name+" "+c.values[2]+"; "+pass+"} }")
 			for i, host := range []string{"a", "b", "c"} {
-				reply := f.ask(c.request + " HTTP/1.1\r\nHost: " + host + "\r\nConnection: close\r\n\r\n")
-				if got := c.tell(reply); got != c.want[i] {
-					t.Errorf("%s: %q, want %q\n%s%s", host, got, c.want[i], clip(reply), f.log)
+				response := f.roundTrip(c.request + " HTTP/1.1\r\nHost: " + host + "\r\nConnection: close\r\n\r\n")
+				if got := c.extract(response); got != c.want[i] {
+					t.Errorf("%s: %q, want %q\n%s%s", host, got, c.want[i], clip(response), f.log)
 				}
 			}
 		})
 	}
 }
 
-// TestGRPCPass: how the peer may be named.
+// TestGRPCPass covers the address forms of grpc_pass.
 func TestGRPCPass(t *testing.T) {
 	t.Parallel()
 	p := grpcPeer(t)
@@ -146,10 +145,10 @@ func TestGRPCPass(t *testing.T) {
 		{"/bare?h=127.0.0.1:99999", "500", "invalid port in upstream"},
 		{"/if?h=1", p.String(), ""},
 	} {
-		reply := f.get(c.path)
-		got, _, _ := strings.Cut(field(reply, "X-Saw"), " ")
+		response := f.get(c.path)
+		got, _, _ := strings.Cut(headerValues(response, "X-Saw"), " ")
 		if got == "" {
-			got, _, _ = strings.Cut(status(reply), " ")
+			got, _, _ = strings.Cut(status(response), " ")
 		}
 		if got != c.want {
 			t.Errorf("%s: %s, want %s\n%s", c.path, got, c.want, f.log)
@@ -160,33 +159,32 @@ func TestGRPCPass(t *testing.T) {
 	}
 }
 
-// TestGRPCTrailers: they pass without being asked for, and so does the client's
-// word that it takes them.
+// Trailers and the client's "TE: trailers" are forwarded by default.
 func TestGRPCTrailers(t *testing.T) {
 	t.Parallel()
 	p := grpcPeer(t)
 	f := start(t, "server { listen LISTEN; location / { grpc_pass "+p.String()+"; } location /no { grpc_set_header TE ''; grpc_pass "+p.String()+"; } }")
-	reply := f.ask(request("POST /trailers", "TE: trailers", "Content-Length: 2") + "ab")
-	if !strings.HasSuffix(reply, "message\r\n0\r\ngrpc-status: 0\r\n\r\n") {
-		t.Errorf("reply %s", reply)
+	response := f.roundTrip(rawRequest("POST /trailers", "TE: trailers", "Content-Length: 2") + "ab")
+	if !strings.HasSuffix(response, "message\r\n0\r\ngrpc-status: 0\r\n\r\n") {
+		t.Errorf("reply %s", response)
 	}
 	for path, want := range map[string]string{"/": "te=trailers", "/no": "te= "} {
-		if saw := field(f.ask(request("GET "+path, "TE: trailers")), "X-Saw"); !strings.Contains(saw, want) {
+		if saw := headerValues(f.roundTrip(rawRequest("GET "+path, "TE: trailers")), "X-Saw"); !strings.Contains(saw, want) {
 			t.Errorf("%s: the peer saw %s", path, saw)
 		}
 	}
-	if saw := field(f.get("/"), "X-Saw"); !strings.Contains(saw, "te= ") {
+	if saw := headerValues(f.get("/"), "X-Saw"); !strings.Contains(saw, "te= ") {
 		t.Errorf("the peer saw %s", saw)
 	}
 }
 
-// TestGRPCConnectTimeout and what it is called in the log.
+// TestGRPCConnectTimeout checks the timeout and its log message.
 func TestGRPCConnectTimeout(t *testing.T) {
 	t.Parallel()
 	addr := loopback.Hanging(t).String()
 	f := start(t, "grpc_connect_timeout 1h; server { listen LISTEN; location / { grpc_connect_timeout 60ms; grpc_pass "+addr+"; } }")
-	if reply := f.get("/"); status(reply) != "504 Gateway Time-out" {
-		t.Error(reply)
+	if response := f.get("/"); status(response) != "504 Gateway Time-out" {
+		t.Error(response)
 	}
 	f.log.await(t, `upstream timed out (110: Connection timed out) while connecting to upstream, client: 127.0.0.1, server: , request: "GET / HTTP/1.1", upstream: "grpc://`+addr+`/"`)
 }

@@ -6,42 +6,41 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// Handler proxies the requests of one location: it delivers to clients what a
-// Fetcher gets from the upstream, or from a cache before it.
+// Handler proxies the requests of one location. It delivers to clients what a Fetcher gets from the upstream or from a
+// cache in front of it.
 type Handler struct {
-	rules
-	// Source is where replies come from; at first the upstream. What is put
-	// before it must hand on to it.
+	responseRules
+	// Source supplies the responses and is initially the upstream Fetcher. A replacement, such as a cache, must
+	// delegate to it.
 	Source request.Fetcher
 }
 
-// Serve implements request.Handler: the story of one reply.
-func (h *Handler) Serve(r *request.Request) request.Verdict {
-	if h.Tunnel != (r.Verb == request.VerbConnect) {
+// Serve implements request.Handler. It fetches the response and sends it to the client.
+func (h *Handler) Serve(r *request.Request) request.Action {
+	if h.Tunnel != (r.MethodID == request.MethodConnect) {
 		return r.Reject(http.StatusMethodNotAllowed)
 	}
-	body, verdict := h.Source.Fetch(r)
+	body, action := h.Source.Fetch(r)
 	if body == nil {
-		return verdict
+		return action
 	}
 	d := delivery{h: h, r: r, body: body}
 	defer d.close()
 
-	// Some replies are not for the client: an error that a page stands ready
-	// for, and one that only names another location.
-	if r.Reply.Status == 101 || h.Tunnel {
+	// Handle the special cases first: tunnels, errors intercepted by error_page, and X-Accel-Redirect.
+	if r.Response.Status == 101 || h.Tunnel {
 		return d.tunnel()
 	}
-	if h.InterceptErrors && r.Reply.Status >= 300 && r.Site.Catches(r.Reply.Status) {
-		return d.intercept()
+	if h.InterceptErrors && r.Response.Status >= 300 && r.Location.HasErrorPage(r.Response.Status) {
+		return d.interceptError()
 	}
-	if verdict, taken := d.accelerate(); taken {
-		return verdict
+	if action, redirected := d.accelRedirect(); redirected {
+		return action
 	}
-	// The head, less what concerns weir only, then the body as it comes.
-	d.filter()
-	if err := r.Out.Begin(); err != nil {
-		return d.lost()
+	// Send the header, without weir's internal fields, and then stream the body.
+	d.filterHeaders()
+	if err := r.Out.WriteHeader(); err != nil {
+		return d.clientGone()
 	}
-	return d.pass()
+	return d.copyBody()
 }

@@ -22,11 +22,11 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// patience bounds every wait of these tests.
-const patience = 30 * time.Second
+// testTimeout limits every wait in these tests.
+const testTimeout = 30 * time.Second
 
-// front is a balancer of one configuration, in front of scripted peers.
-type front struct {
+// testProxy is a running balancer in front of scripted peers.
+type testProxy struct {
 	t    *testing.T
 	addr string
 	dir  string
@@ -34,7 +34,7 @@ type front struct {
 	b    *lb.Balancer
 }
 
-// logBuffer holds the error log's lines and lets a test wait for one.
+// logBuffer collects the error log and lets a test wait for a line.
 type logBuffer struct {
 	mu   sync.Mutex
 	more *sync.Cond
@@ -60,12 +60,12 @@ func (l *logBuffer) String() string {
 	return l.text.String()
 }
 
-// await waits for a text in the log.
+// await waits until the log contains text.
 func (l *logBuffer) await(t *testing.T, text string) {
 	t.Helper()
-	timer := time.AfterFunc(patience, l.more.Broadcast)
+	timer := time.AfterFunc(testTimeout, l.more.Broadcast)
 	defer timer.Stop()
-	end := time.Now().Add(patience)
+	end := time.Now().Add(testTimeout)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for !strings.Contains(l.text.String(), text) {
@@ -77,11 +77,11 @@ func (l *logBuffer) await(t *testing.T, text string) {
 	}
 }
 
-// start runs a balancer. In conf, which goes into http, LISTEN stands for the
-// listening address and DIR for a folder of the test.
-func start(t *testing.T, conf string) *front {
+// start runs a balancer with conf inside an http block. LISTEN is replaced with the listen address and DIR with a
+// temporary directory.
+func start(t *testing.T, conf string) *testProxy {
 	t.Helper()
-	f := &front{t: t, dir: t.TempDir(), log: newLogBuffer(), addr: loopback.Network(t) + "1:8080"}
+	f := &testProxy{t: t, dir: t.TempDir(), log: newLogBuffer(), addr: loopback.Subnet(t) + "1:8080"}
 	logs := errorlog.NewSet(errorlog.Options{Stderr: f.log})
 	b, err := lb.New(lb.Options{
 		Logs: logs, Version: "1.0", Hostname: "front",
@@ -90,7 +90,7 @@ func start(t *testing.T, conf string) *front {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.OverwriteUnkept()
+	b.EnableArenaPoisoning()
 	f.b = b
 	t.Cleanup(func() {
 		if err := b.Close(); err != nil {
@@ -102,7 +102,7 @@ func start(t *testing.T, conf string) *front {
 }
 
 // load reads a configuration.
-func (f *front) load(conf string) (*config.Config, error) {
+func (f *testProxy) load(conf string) (*config.Config, error) {
 	conf = strings.NewReplacer("LISTEN", f.addr, "DIR", f.dir).Replace(conf)
 	file := filepath.Join(f.dir, "weir.conf")
 	text := "error_log stderr info;\nhttp {\naccess_log off;\n" + conf + "\n}\n"
@@ -112,7 +112,7 @@ func (f *front) load(conf string) (*config.Config, error) {
 	return config.Load(config.Options{File: file, Prefix: f.dir, StateDir: f.dir})
 }
 
-func (f *front) reload(conf string) {
+func (f *testProxy) reload(conf string) {
 	f.t.Helper()
 	c, err := f.load(conf)
 	if err != nil {
@@ -125,54 +125,54 @@ func (f *front) reload(conf string) {
 	p.Start()
 }
 
-// proxied is a front with one location for everything.
-func proxied(t *testing.T, to fmt.Stringer, directives string) *front {
+// startProxyTo starts a testProxy with one location that proxies everything.
+func startProxyTo(t *testing.T, to fmt.Stringer, directives string) *testProxy {
 	t.Helper()
 	return start(t, "server { listen LISTEN; location / { proxy_pass http://"+to.String()+"; "+directives+" } }")
 }
 
 // dial connects a client.
-func (f *front) dial() *wireClient {
+func (f *testProxy) dial() *rawConn {
 	f.t.Helper()
 	c, err := net.Dial("tcp", f.addr)
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	f.t.Cleanup(func() { _ = c.Close() })
-	_ = c.SetDeadline(time.Now().Add(patience))
-	return &wireClient{t: f.t, Conn: c, r: bufio.NewReader(c)}
+	_ = c.SetDeadline(time.Now().Add(testTimeout))
+	return &rawConn{t: f.t, Conn: c, r: bufio.NewReader(c)}
 }
 
-// ask sends a request and returns all that comes until the connection closes.
-func (f *front) ask(raw string) string {
+// roundTrip sends a raw request and returns everything received until the connection closes.
+func (f *testProxy) roundTrip(raw string) string {
 	f.t.Helper()
 	c := f.dial()
 	c.send(raw)
-	return c.rest()
+	return c.readAll()
 }
 
-// get is ask for a plain GET.
-func (f *front) get(path string) string {
+// get is roundTrip for a plain GET.
+func (f *testProxy) get(path string) string {
 	f.t.Helper()
-	return f.ask("GET " + path + " HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
+	return f.roundTrip("GET " + path + " HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
 }
 
-// wireClient is one end of a connection in a test, client's or peer's.
-type wireClient struct {
+// rawConn is the client's or the peer's end of a test connection.
+type rawConn struct {
 	t *testing.T
 	net.Conn
 	r *bufio.Reader
 }
 
-func (c *wireClient) send(s string) {
+func (c *rawConn) send(s string) {
 	c.t.Helper()
 	if _, err := io.WriteString(c.Conn, s); err != nil {
 		c.t.Errorf("send: %v", err)
 	}
 }
 
-// rest reads until the other side closes.
-func (c *wireClient) rest() string {
+// readAll reads until the other side closes.
+func (c *rawConn) readAll() string {
 	c.t.Helper()
 	b, err := io.ReadAll(c.r)
 	if err != nil {
@@ -181,8 +181,8 @@ func (c *wireClient) rest() string {
 	return string(b)
 }
 
-// head reads up to the empty line.
-func (c *wireClient) head() string {
+// readHeader reads up to the empty line.
+func (c *rawConn) readHeader() string {
 	var b strings.Builder
 	for {
 		line, err := c.r.ReadString('\n')
@@ -193,10 +193,10 @@ func (c *wireClient) head() string {
 	}
 }
 
-// message reads one message with Content-Length or chunks, or without a body.
-func (c *wireClient) message() (head, body string) {
-	head = c.head()
-	lower := strings.ToLower(head)
+// readMessage reads one message with Content-Length, chunked encoding or no body.
+func (c *rawConn) readMessage() (header, body string) {
+	header = c.readHeader()
+	lower := strings.ToLower(header)
 	if _, after, ok := strings.Cut(lower, "\r\ncontent-length: "); ok {
 		digits, _, _ := strings.Cut(after, "\r\n")
 		n, err := strconv.Atoi(digits)
@@ -205,15 +205,15 @@ func (c *wireClient) message() (head, body string) {
 		}
 		b := make([]byte, n)
 		m, _ := io.ReadFull(c.r, b)
-		return head, string(b[:m])
+		return header, string(b[:m])
 	}
 	if strings.Contains(lower, "\r\ntransfer-encoding: chunked") {
-		return head, c.chunks()
+		return header, c.readChunks()
 	}
-	return head, ""
+	return header, ""
 }
 
-func (c *wireClient) chunks() string {
+func (c *rawConn) readChunks() string {
 	var body strings.Builder
 	for {
 		line, err := c.r.ReadString('\n')
@@ -237,8 +237,8 @@ func (c *wireClient) chunks() string {
 	}
 }
 
-// gone waits for the other side to close or reset.
-func (c *wireClient) gone() bool {
+// waitClosed waits for the other side to close or reset the connection.
+func (c *rawConn) waitClosed() bool {
 	_, err := c.r.ReadByte()
 	ne, timeout := err.(net.Error)
 	return err != nil && !(timeout && ne.Timeout())
@@ -254,16 +254,16 @@ func clip(s string) string {
 // peer is a scripted upstream.
 type peer struct {
 	net.Listener
-	name   string
-	dialed atomic.Int32
-	heads  chan string // of the requests received, where the script puts them
+	name     string
+	dialed   atomic.Int32
+	requests chan string // received requests, if the script records them
 }
 
 func (p *peer) String() string { return p.name }
 
 // listenPeer accepts connections and runs script on each.
-func listenPeer(t *testing.T, l net.Listener, name string, script func(c *wireClient)) *peer {
-	p := &peer{Listener: l, name: name, heads: make(chan string, 100)}
+func listenPeer(t *testing.T, l net.Listener, name string, script func(c *rawConn)) *peer {
+	p := &peer{Listener: l, name: name, requests: make(chan string, 100)}
 	var running sync.WaitGroup
 	var mu sync.Mutex
 	open := map[net.Conn]bool{}
@@ -277,9 +277,9 @@ func listenPeer(t *testing.T, l net.Listener, name string, script func(c *wireCl
 			mu.Lock()
 			open[c] = true
 			mu.Unlock()
-			_ = c.SetDeadline(time.Now().Add(patience))
+			_ = c.SetDeadline(time.Now().Add(testTimeout))
 			running.Go(func() {
-				script(&wireClient{t: t, Conn: c, r: bufio.NewReader(c)})
+				script(&rawConn{t: t, Conn: c, r: bufio.NewReader(c)})
 				_ = c.Close()
 			})
 		}
@@ -296,7 +296,7 @@ func listenPeer(t *testing.T, l net.Listener, name string, script func(c *wireCl
 	return p
 }
 
-func newPeer(t *testing.T, script func(c *wireClient)) *peer {
+func newPeer(t *testing.T, script func(c *rawConn)) *peer {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -305,7 +305,7 @@ func newPeer(t *testing.T, script func(c *wireClient)) *peer {
 	return listenPeer(t, l, l.Addr().String(), script)
 }
 
-func newTLSPeer(t *testing.T, conf *tls.Config, script func(c *wireClient)) *peer {
+func newTLSPeer(t *testing.T, conf *tls.Config, script func(c *rawConn)) *peer {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -314,28 +314,27 @@ func newTLSPeer(t *testing.T, conf *tls.Config, script func(c *wireClient)) *pee
 	return listenPeer(t, tls.NewListener(l, conf), l.Addr().String(), script)
 }
 
-// answering is a peer that answers each request of a connection with the
-// next of replies, the last of them again and again; an empty one closes the
-// connection without an answer. What it received is in heads.
-func answering(t *testing.T, replies ...string) *peer {
+// peerWithResponses returns a peer that sends the given responses in order and repeats the last one. An empty response
+// closes the connection. Requests are recorded in requests.
+func peerWithResponses(t *testing.T, responses ...string) *peer {
 	t.Helper()
 	var p *peer
 	var n atomic.Int32
 	ready := make(chan struct{})
-	p = newPeer(t, func(c *wireClient) {
+	p = newPeer(t, func(c *rawConn) {
 		<-ready
 		for {
-			head, body := c.message()
-			if head == "" {
+			header, body := c.readMessage()
+			if header == "" {
 				return
 			}
-			p.heads <- head + body
-			i := min(int(n.Add(1)), len(replies)) - 1
-			if replies[i] == "" {
+			p.requests <- header + body
+			i := min(int(n.Add(1)), len(responses)) - 1
+			if responses[i] == "" {
 				return
 			}
-			c.send(replies[i])
-			if closes(replies[i]) {
+			c.send(responses[i])
+			if endsWithClose(responses[i]) {
 				return
 			}
 		}
@@ -344,9 +343,9 @@ func answering(t *testing.T, replies ...string) *peer {
 	return p
 }
 
-// closes tells whether a scripted reply ends with its connection.
-func closes(reply string) bool {
-	lower := strings.ToLower(reply)
+// endsWithClose reports whether the connection closes after a scripted response.
+func endsWithClose(response string) bool {
+	lower := strings.ToLower(response)
 	return strings.Contains(lower, "connection: close") ||
 		!strings.Contains(lower, "content-length:") && !strings.Contains(lower, "chunked") &&
 			!strings.Contains(lower, " 204 ") && !strings.Contains(lower, " 304 ")
@@ -354,29 +353,29 @@ func closes(reply string) bool {
 
 const ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
-// received takes the next request from a channel of them.
-func (p *peer) received(t *testing.T) string {
+// nextRequest returns the next request that the peer received.
+func (p *peer) nextRequest(t *testing.T) string {
 	t.Helper()
 	select {
-	case h := <-p.heads:
+	case h := <-p.requests:
 		return h
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("nothing reached the peer")
 		return ""
 	}
 }
 
-// status is the first line of a reply without its version.
-func status(reply string) string {
-	line, _, _ := strings.Cut(reply, "\r\n")
+// status returns a response's status line without the version.
+func status(response string) string {
+	line, _, _ := strings.Cut(response, "\r\n")
 	return strings.TrimPrefix(line, "HTTP/1.1 ")
 }
 
-// field returns the values of a reply's fields of a name, joined by " | ".
-func field(reply, name string) string {
-	head, _, _ := strings.Cut(reply, "\r\n\r\n")
+// headerValues returns the values of the named response header, joined by " | ".
+func headerValues(response, name string) string {
+	header, _, _ := strings.Cut(response, "\r\n\r\n")
 	var all []string
-	for _, line := range strings.Split(head, "\r\n") {
+	for _, line := range strings.Split(header, "\r\n") {
 		if k, v, ok := strings.Cut(line, ":"); ok && strings.EqualFold(k, name) {
 			all = append(all, strings.TrimSpace(v))
 		}

@@ -10,32 +10,32 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// setField is one proxy_set_header, or a default of it.
-type setField struct {
-	name  string
-	id    request.FieldID
-	lead  []byte // "Name: "
-	line  []byte // the whole line, where the value is without variables; else nil
-	value *variable.Text
+// setHeader is one proxy_set_header directive or default.
+type setHeader struct {
+	name   string
+	id     request.HeaderID
+	prefix []byte // "Name: "
+	line   []byte // the complete line if the value has no variables, or nil
+	value  *variable.Template
 }
 
-// fieldSet is a set of field names: the known ones as bits, others by name.
-type fieldSet struct {
-	known request.FieldSet
+// headerSet is a set of header names: well-known ones as bits, others by name.
+type headerSet struct {
+	known request.HeaderSet
 	other [][]byte
 }
 
-func (s *fieldSet) add(name string) {
-	if id := request.Known([]byte(name)); id != request.FieldOther {
-		s.known |= request.Set(id)
+func (s *headerSet) add(name string) {
+	if id := request.LookupHeaderID([]byte(name)); id != request.HeaderOther {
+		s.known |= request.NewHeaderSet(id)
 		return
 	}
 	s.other = append(s.other, []byte(name))
 }
 
-func (s *fieldSet) remove(name string) {
-	if id := request.Known([]byte(name)); id != request.FieldOther {
-		s.known &^= request.Set(id)
+func (s *headerSet) remove(name string) {
+	if id := request.LookupHeaderID([]byte(name)); id != request.HeaderOther {
+		s.known &^= request.NewHeaderSet(id)
 		return
 	}
 	kept := s.other[:0:0]
@@ -47,31 +47,30 @@ func (s *fieldSet) remove(name string) {
 	s.other = kept
 }
 
-// skip marks the fields of the set as not to be written on.
-func (s *fieldSet) skip(h *request.Head) {
-	h.SkipEach(s.known)
+// skip marks the headers in s so that they are not forwarded.
+func (s *headerSet) skip(h *request.Header) {
+	h.SkipSet(s.known)
 	for _, name := range s.other {
 		h.SkipName(name)
 	}
 }
 
-// ownFields of a request are made anew for the peer, whatever the client sent.
-var ownFields = request.Set(
-	request.FieldHost, request.FieldContentLength, request.FieldExpect, request.FieldHTTP2Settings,
+// regeneratedHeaders are request headers that are never copied from the client.
+var regeneratedHeaders = request.NewHeaderSet(
+	request.HeaderHost, request.HeaderContentLength, request.HeaderExpect, request.HeaderHTTP2Settings,
 )
 
-// writeHead writes request line and fields into x.out, in the form of HTTP/1
-// whatever the peer speaks.
-func (x *fetch) writeHead(hops int) {
+// writeHeader writes the request line and headers to x.out, in HTTP/1 format regardless of the peer's protocol.
+func (x *fetch) writeHeader(hops int) {
 	r, h := x.r, x.h
 	dst := x.out[:0]
-	if x.asked != nil {
-		x.out = append(dst, x.asked...)
+	if x.prebuiltHeader != nil {
+		x.out = append(dst, x.prebuiltHeader...)
 		return
 	}
 	if h.Method != nil {
 		dst = h.Method.Append(dst, r)
-	} else if x.verb() == request.VerbGet { // a cache wants one, or an internal redirect may have made it one
+	} else if x.method() == request.MethodGet { // a cache or an internal redirect may have changed the method to GET
 		dst = append(dst, "GET"...)
 	} else {
 		dst = append(dst, r.MethodName()...)
@@ -79,42 +78,42 @@ func (x *fetch) writeHead(hops int) {
 	dst = append(dst, ' ')
 	dst = append(dst, x.uri...)
 	dst = append(dst, h.versionLine...)
-	if h.plainOld {
-		dst = x.appendSet(dst, nil)
+	if h.isHTTP10 {
+		dst = x.appendSetHeaders(dst, nil)
 	} else {
-		dst = x.appendSet(dst, r.ProxyHost) // Host is mandatory (RFC 9112, 3.2)
+		dst = x.appendSetHeaders(dst, r.ProxyHost) // Host is mandatory (RFC 9112, 3.2)
 	}
 	dst = appendHops(dst, hops)
-	dst = x.writeWish(dst)
-	dst = x.writeFraming(dst)
-	if te, ok := r.Head.Get(request.FieldTE); ok && h.passTE && bytes.Contains(ascii.ToLower(te), []byte("trailers")) {
+	dst = x.appendCacheHeaders(dst)
+	dst = x.appendFraming(dst)
+	if te, ok := r.Header.Get(request.HeaderTE); ok && h.passTE && bytes.Contains(ascii.ToLower(te), []byte("trailers")) {
 		dst = append(dst, "TE: trailers\r\n"...)
 	}
 	if h.PassHeaders {
-		x.choose()
-		dst = r.Head.AppendFields(dst)
+		x.filterClientHeaders()
+		dst = r.Header.AppendFields(dst)
 	}
 	x.out = append(dst, "\r\n"...)
 }
 
-// appendSet writes the fields that the location sets. defaultHost replaces an empty Host.
-func (x *fetch) appendSet(dst, defaultHost []byte) []byte {
+// appendSetHeaders appends the proxy_set_header headers. defaultHost replaces an empty Host.
+func (x *fetch) appendSetHeaders(dst, defaultHost []byte) []byte {
 	r, h := x.r, x.h
-	for i := range h.set {
-		f := &h.set[i]
+	for i := range h.setHeaders {
+		f := &h.setHeaders[i]
 		if f.line != nil {
 			dst = append(dst, f.line...)
 			continue
 		}
 		value := f.value.Value(r)
-		if len(value) == 0 && f.id == request.FieldHost {
+		if len(value) == 0 && f.id == request.HeaderHost {
 			value = defaultHost
 		}
-		if len(value) == 0 || r.Withheld != 0 && x.forwardsWithheld(f.id, value) {
+		if len(value) == 0 || r.HiddenHeaders != 0 && x.forwardsWithheld(f.id, value) {
 			continue
 		}
-		dst = append(dst, f.lead...)
-		dst = http1.AppendClean(dst, value) // it may hold decoded bytes of the client's target
+		dst = append(dst, f.prefix...)
+		dst = http1.AppendSanitized(dst, value) // may contain decoded bytes from the client's URI
 		dst = append(dst, "\r\n"...)
 	}
 	return dst
@@ -122,16 +121,16 @@ func (x *fetch) appendSet(dst, defaultHost []byte) []byte {
 
 // forwardsWithheld reports whether a proxy_set_header such as "Range $http_range", often inherited,
 // would send a header that makes the response useless to a subrequest.
-func (x *fetch) forwardsWithheld(id request.FieldID, value []byte) bool {
-	if !(x.r.Withheld & request.RepresentationFields).Has(id) || id == request.FieldRange && x.r.Cached.Slice != nil {
+func (x *fetch) forwardsWithheld(id request.HeaderID, value []byte) bool {
+	if !(x.r.HiddenHeaders & request.RepresentationHeaders).Has(id) || id == request.HeaderRange && x.r.Cache.Slice != nil {
 		return false
 	}
-	sent, _ := x.r.Head.Get(id)
+	sent, _ := x.r.Header.Get(id)
 	return bytes.Equal(sent, value)
 }
 
-// isMethod tells whether a value can stand as a method without ending it.
-func isMethod(value []byte) bool {
+// isValidMethod reports whether value is safe to use as the method in a request line.
+func isValidMethod(value []byte) bool {
 	for _, c := range value {
 		if c <= ' ' || c >= 0x7f {
 			return false
@@ -140,12 +139,12 @@ func isMethod(value []byte) bool {
 	return len(value) > 0
 }
 
-// writeFraming tells the peer how long the body is.
-func (x *fetch) writeFraming(dst []byte) []byte {
+// appendFraming appends Content-Length or Transfer-Encoding, if needed.
+func (x *fetch) appendFraming(dst []byte) []byte {
 	switch {
-	case x.body.chunked():
+	case x.body.isChunked():
 		return append(dst, "Transfer-Encoding: chunked\r\n"...)
-	case x.body.length > 0 || x.r.Head.Has(request.FieldContentLength) || x.r.Body.Framing != request.FramingNone:
+	case x.body.length > 0 || x.r.Header.Has(request.HeaderContentLength) || x.r.Body.Framing != request.FramingNone:
 		dst = append(dst, "Content-Length: "...)
 		dst = strconv.AppendInt(dst, max(x.body.length, 0), 10)
 		return append(dst, "\r\n"...)
@@ -153,16 +152,17 @@ func (x *fetch) writeFraming(dst []byte) []byte {
 	return dst
 }
 
-// writeWish writes what a cache asks for, unless proxy_set_header decides.
-func (x *fetch) writeWish(dst []byte) []byte {
-	w := &x.r.Wish
+// appendCacheHeaders appends the conditional and range headers that a cache requests, unless proxy_set_header overrides
+// them.
+func (x *fetch) appendCacheHeaders(dst []byte) []byte {
+	w := &x.r.FetchOptions
 	if w.ETag == nil && w.LastModified == nil && w.Range == nil {
 		return dst
 	}
 	for _, f := range [...]struct {
-		id    request.FieldID
+		id    request.HeaderID
 		value []byte
-	}{{request.FieldIfNoneMatch, w.ETag}, {request.FieldIfModifiedSince, w.LastModified}, {request.FieldRange, w.Range}, {request.FieldIfRange, w.IfRange}} {
+	}{{request.HeaderIfNoneMatch, w.ETag}, {request.HeaderIfModifiedSince, w.LastModified}, {request.HeaderRange, w.Range}, {request.HeaderIfRange, w.IfRange}} {
 		if f.value == nil || w.IfRange == nil && x.h.strip.known.Has(f.id) {
 			continue
 		}
@@ -174,30 +174,30 @@ func (x *fetch) writeWish(dst []byte) []byte {
 	return dst
 }
 
-// choose marks which of the client's fields stay behind.
-func (x *fetch) choose() {
-	head := &x.r.Head
-	head.SkipNone()
-	http1.SkipHopByHop(head)
-	x.h.strip.skip(head)
+// filterClientHeaders marks the client's headers that are not forwarded.
+func (x *fetch) filterClientHeaders() {
+	header := &x.r.Header
+	header.ClearSkips()
+	http1.SkipHopByHop(header)
+	x.h.strip.skip(header)
 	if fromThisHost(x.r) {
-		head.SkipName(hopsHeader)
+		header.SkipName(hopsHeader)
 	}
-	head.SkipEach(x.r.Withheld)
-	if x.r.Wish.Whole { // the cache evaluates them itself
-		head.SkipEach(request.ConditionalFields)
-	} else if x.r.Wish.Range != nil {
-		head.SkipAll(request.FieldRange)
+	header.SkipSet(x.r.HiddenHeaders)
+	if x.r.FetchOptions.FullResponse { // the cache evaluates them itself
+		header.SkipSet(request.ConditionalHeaders)
+	} else if x.r.FetchOptions.Range != nil {
+		header.SkipID(request.HeaderRange)
 	}
 }
 
-// passHints tells whether 103 replies go to the client (early_hints).
-func (x *fetch) passHints() bool {
+// earlyHintsEnabled reports whether 103 responses are forwarded to the client (early_hints).
+func (x *fetch) earlyHintsEnabled() bool {
 	if len(x.h.earlyHints) == 0 || x.r.Version < request.HTTP11 {
 		return false
 	}
 	for _, t := range x.h.earlyHints {
-		if !variable.True(t.Value(x.r)) {
+		if !variable.IsTrue(t.Value(x.r)) {
 			return false
 		}
 	}

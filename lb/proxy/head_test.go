@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// request is a client's, with more fields.
-func request(line string, fields ...string) string {
+// rawRequest builds a client request with extra headers.
+func rawRequest(line string, fields ...string) string {
 	return line + " HTTP/1.1\r\nHost: h\r\nConnection: close\r\n" + lines(fields) + "\r\n"
 }
 
@@ -18,13 +18,13 @@ func lines(fields []string) string {
 	return b.String()
 }
 
-// TestRequestHead: what of a request reaches the peer. PEER is its address.
-func TestRequestHead(t *testing.T) {
+// TestUpstreamRequestHeader checks which headers reach the peer. PEER stands for its address.
+func TestUpstreamRequestHeader(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name, conf string
-		in         []string // fields beside Host and Connection
-		want       string   // the peer's head without the request line; | ends a line
+		in         []string // headers besides Host and Connection
+		want       string   // headers at the peer, without the request line; | ends a line
 	}{
 		{"defaults", "", nil, "Host: PEER|"},
 		{"passed as they are", "", []string{"X-a: 1", "Cookie:  c=1 ", "x-A: 2"}, "Host: PEER|X-a: 1|Cookie: c=1|x-A: 2|"},
@@ -50,12 +50,12 @@ func TestRequestHead(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p := answering(t, ok)
-			f := proxied(t, p, c.conf)
-			if s := status(f.ask(request("GET /a%0D%0AX-Evil:%201", c.in...))); s != "200 OK" {
+			p := peerWithResponses(t, ok)
+			f := startProxyTo(t, p, c.conf)
+			if s := status(f.roundTrip(rawRequest("GET /a%0D%0AX-Evil:%201", c.in...))); s != "200 OK" {
 				t.Fatalf("%s\n%s", s, f.log)
 			}
-			got, _, _ := strings.Cut(p.received(t), "\r\n\r\n")
+			got, _, _ := strings.Cut(p.nextRequest(t), "\r\n\r\n")
 			_, got, _ = strings.Cut(got+"\r\n", "\r\n")
 			got = strings.ReplaceAll(got, "\r\n", "|")
 			_, port, _ := strings.Cut(p.String(), ":")
@@ -67,11 +67,10 @@ func TestRequestHead(t *testing.T) {
 	}
 }
 
-// TestSetHeaderInheritance: the fields of a level hold below it until one is
-// set there.
+// proxy_set_header is inherited only by levels that set none themselves.
 func TestSetHeaderInheritance(t *testing.T) {
 	t.Parallel()
-	p := answering(t, ok)
+	p := peerWithResponses(t, ok)
 	f := start(t, strings.ReplaceAll(`proxy_set_header X-A http;
 		server { listen LISTEN; proxy_set_header X-B server;
 			location /in { proxy_pass http://PEER; }
@@ -79,36 +78,36 @@ func TestSetHeaderInheritance(t *testing.T) {
 		}`, "PEER", p.String()))
 	for _, c := range []struct{ path, want string }{{"/in", "|server|"}, {"/own", "||location"}} {
 		f.get(c.path)
-		got := p.received(t)
-		if s := field(got, "X-A") + "|" + field(got, "X-B") + "|" + field(got, "X-C"); s != c.want {
+		got := p.nextRequest(t)
+		if s := headerValues(got, "X-A") + "|" + headerValues(got, "X-B") + "|" + headerValues(got, "X-C"); s != c.want {
 			t.Errorf("%s: %q, want %q", c.path, s, c.want)
 		}
 	}
 }
 
-// TestRequestLine: proxy_method and what becomes of it.
+// TestRequestLine checks proxy_method.
 func TestRequestLine(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, conf, in, want string }{
-		{"fixed", "proxy_method POST;", request("GET /a"), "POST /a HTTP/1.1"},
-		{"variable", "proxy_method $arg_m;", request("GET /a?m=PUT"), "PUT /a?m=PUT HTTP/1.1"},
-		{"version", "proxy_http_version 1.0;", request("GET /"), "GET / HTTP/1.0"},
-		{"other method", "", request("PROPFIND /"), "PROPFIND / HTTP/1.1"},
-		{"absolute form", "", request("GET http://other/x"), "GET /x HTTP/1.1"},
+		{"fixed", "proxy_method POST;", rawRequest("GET /a"), "POST /a HTTP/1.1"},
+		{"variable", "proxy_method $arg_m;", rawRequest("GET /a?m=PUT"), "PUT /a?m=PUT HTTP/1.1"},
+		{"version", "proxy_http_version 1.0;", rawRequest("GET /"), "GET / HTTP/1.0"},
+		{"other method", "", rawRequest("PROPFIND /"), "PROPFIND / HTTP/1.1"},
+		{"absolute form", "", rawRequest("GET http://other/x"), "GET /x HTTP/1.1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p := answering(t, ok)
-			f := proxied(t, p, c.conf)
-			f.ask(c.in)
-			if line, _, _ := strings.Cut(p.received(t), "\r\n"); line != c.want {
+			p := peerWithResponses(t, ok)
+			f := startProxyTo(t, p, c.conf)
+			f.roundTrip(c.in)
+			if line, _, _ := strings.Cut(p.nextRequest(t), "\r\n"); line != c.want {
 				t.Errorf("peer got %q, want %q", line, c.want)
 			}
 		})
 	}
 	t.Run("no method", func(t *testing.T) {
 		t.Parallel()
-		f := proxied(t, answering(t, ok), `set $m "GET /evil HTTP/1.0"; proxy_method $m;`)
+		f := startProxyTo(t, peerWithResponses(t, ok), `set $m "GET /evil HTTP/1.0"; proxy_method $m;`)
 		if s := status(f.get("/")); s != "500 Internal Server Error" {
 			t.Error(s)
 		}

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// TestHTTP2BothWays: bytes pass in both directions before either has ended.
-func TestHTTP2BothWays(t *testing.T) {
+// Data flows in both directions before either has ended.
+func TestHTTP2FullDuplex(t *testing.T) {
 	t.Parallel()
 	p := newH2Peer(t, false, func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(200)
@@ -31,8 +31,8 @@ func TestHTTP2BothWays(t *testing.T) {
 		f := start(t, "server { listen LISTEN; location / { "+pass+"; } }")
 		c := f.dial()
 		c.send("POST / HTTP/1.1\r\nHost: h\r\nConnection: close\r\nTransfer-Encoding: chunked\r\nTE: trailers\r\n\r\n")
-		if head := c.head(); status(head) != "200 OK" {
-			t.Fatalf("head %q\n%s", head, f.log)
+		if header := c.readHeader(); status(header) != "200 OK" {
+			t.Fatalf("head %q\n%s", header, f.log)
 		}
 		for _, line := range []string{"one", "two", "three"} {
 			c.send(fmt.Sprintf("%x\r\n%s\n\r\n", len(line)+1, line))
@@ -43,13 +43,13 @@ func TestHTTP2BothWays(t *testing.T) {
 			}
 		}
 		c.send("0\r\n\r\n")
-		if rest := c.rest(); rest != "0\r\nx-end: yes\r\n\r\n" {
+		if rest := c.readAll(); rest != "0\r\nx-end: yes\r\n\r\n" {
 			t.Errorf("end %q", rest)
 		}
 	}
 }
 
-// TestHTTP2Uploads: bodies that no window holds arrive as they are.
+// Bodies larger than the flow-control window arrive intact.
 func TestHTTP2Uploads(t *testing.T) {
 	t.Parallel()
 	p := newH2Peer(t, false, func(w http.ResponseWriter, r *http.Request) {
@@ -68,22 +68,21 @@ func TestHTTP2Uploads(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			f := h2Front(t, p, "http", "client_max_body_size 0; add_header X-Sent $upstream_bytes_sent; "+c.conf)
-			raw := request("POST /", fmt.Sprintf("Content-Length: %d", len(body))) + body
+			f := startH2Proxy(t, p, "http", "client_max_body_size 0; add_header X-Sent $upstream_bytes_sent; "+c.conf)
+			raw := rawRequest("POST /", fmt.Sprintf("Content-Length: %d", len(body))) + body
 			if c.framing == "chunked" {
-				raw = request("POST /", "Transfer-Encoding: chunked") + fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", len(body), body)
+				raw = rawRequest("POST /", "Transfer-Encoding: chunked") + fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", len(body), body)
 			}
-			reply := f.ask(raw)
-			if _, got, _ := strings.Cut(reply, "\r\n\r\n"); !strings.Contains(got, want+c.length) {
+			response := f.roundTrip(raw)
+			if _, got, _ := strings.Cut(response, "\r\n\r\n"); !strings.Contains(got, want+c.length) {
 				t.Errorf("the peer got %s, want %s%s\n%s", clip(got), want, c.length, f.log)
 			}
 		})
 	}
 }
 
-// TestHTTP2LeavesPeerAlone: a client that leaves, or whose body breaks off,
-// ends its exchange at the peer, and no other one.
-func TestHTTP2LeavesPeerAlone(t *testing.T) {
+// A client disconnect or truncated body cancels only that client's upstream stream.
+func TestHTTP2ClientAbortCancelsOnlyItsStream(t *testing.T) {
 	t.Parallel()
 	begun, ended := make(chan bool, 4), make(chan string, 4)
 	p := newH2Peer(t, false, func(w http.ResponseWriter, r *http.Request) {
@@ -104,32 +103,32 @@ func TestHTTP2LeavesPeerAlone(t *testing.T) {
 				select {
 				case s := <-ended:
 					_, _ = io.WriteString(w, s+" ")
-				case <-time.After(patience):
+				case <-time.After(testTimeout):
 				}
 			}
 		}
 	})
-	f := h2Front(t, p, "http", "proxy_request_buffering off;")
+	f := startH2Proxy(t, p, "http", "proxy_request_buffering off;")
 	slow := f.dial()
-	slow.send(request("GET /slow"))
+	slow.send(rawRequest("GET /slow"))
 	gone := f.dial()
-	gone.send(request("GET /wait"))
+	gone.send(rawRequest("GET /wait"))
 	half := f.dial()
-	half.send(request("POST /body", "Content-Length: 100") + "half")
+	half.send(rawRequest("POST /body", "Content-Length: 100") + "half")
 	<-begun
 	<-begun
 	_ = gone.Close()
 	_ = half.Close()
-	reply := slow.rest()
-	if !strings.Contains(reply, "wait ") || !strings.Contains(reply, "body ") {
-		t.Errorf("reply %s\n%s", reply, f.log)
+	response := slow.readAll()
+	if !strings.Contains(response, "wait ") || !strings.Contains(response, "body ") {
+		t.Errorf("reply %s\n%s", response, f.log)
 	}
 	if n := p.dialed.Load(); n != 1 {
 		t.Errorf("%d connections", n)
 	}
 }
 
-// TestHTTP2Timeouts of one exchange leave the others alone.
+// A timeout on one stream does not affect the others.
 func TestHTTP2Timeouts(t *testing.T) {
 	t.Parallel()
 	p := newH2Peer(t, false, func(w http.ResponseWriter, r *http.Request) {
@@ -148,17 +147,17 @@ func TestHTTP2Timeouts(t *testing.T) {
 		"location /unread { client_max_body_size 0; proxy_send_timeout 60ms; "+conf+" } "+
 		"location /grpc/ { rewrite ^/grpc(/.*) $1 break; client_max_body_size 0; grpc_send_timeout 60ms; grpc_pass "+p.String()+"; } }")
 	for _, c := range []struct{ request, want, log string }{
-		{request("GET /silent"), "504", "upstream timed out (110: Connection timed out) while reading response header from upstream"},
-		{request("GET /stops"), "200", "upstream timed out (110: Connection timed out) while reading upstream"},
-		{request("POST /unread", "Content-Length: 8000000") + strings.Repeat("x", 8000000), "504", "upstream timed out (110: Connection timed out) while sending request to upstream"},
-		{request("POST /grpc/unread", "Content-Length: 8000000") + strings.Repeat("x", 8000000), "504", "upstream timed out (110: Connection timed out) while sending request to upstream"},
-		{request("GET /"), "200", ""},
+		{rawRequest("GET /silent"), "504", "upstream timed out (110: Connection timed out) while reading response header from upstream"},
+		{rawRequest("GET /stops"), "200", "upstream timed out (110: Connection timed out) while reading upstream"},
+		{rawRequest("POST /unread", "Content-Length: 8000000") + strings.Repeat("x", 8000000), "504", "upstream timed out (110: Connection timed out) while sending request to upstream"},
+		{rawRequest("POST /grpc/unread", "Content-Length: 8000000") + strings.Repeat("x", 8000000), "504", "upstream timed out (110: Connection timed out) while sending request to upstream"},
+		{rawRequest("GET /"), "200", ""},
 	} {
 		c1 := f.dial()
 		go func() { _, _ = io.WriteString(c1.Conn, c.request) }()
-		head := c1.head()
-		if !strings.HasPrefix(status(head), c.want) {
-			t.Errorf("%.30q: %s, want %s\n%s", c.request, head, c.want, f.log)
+		header := c1.readHeader()
+		if !strings.HasPrefix(status(header), c.want) {
+			t.Errorf("%.30q: %s, want %s\n%s", c.request, header, c.want, f.log)
 		}
 		if c.log != "" {
 			f.log.await(t, c.log)

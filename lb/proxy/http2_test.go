@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// h2Peer is an upstream that speaks HTTP/2 and nothing else: Go's server.
+// h2Peer is an HTTP/2-only upstream based on net/http.
 type h2Peer struct {
 	*httptest.Server
 	name   string
@@ -59,13 +59,13 @@ func startH2Peer(t *testing.T, secure bool, conf *tls.Config, serve http.Handler
 	return p
 }
 
-// h2Front is a front before such a peer.
-func h2Front(t *testing.T, p *h2Peer, scheme, directives string) *front {
+// startH2Proxy starts a testProxy in front of p.
+func startH2Proxy(t *testing.T, p *h2Peer, scheme, directives string) *testProxy {
 	t.Helper()
 	return start(t, "server { listen LISTEN; location / { proxy_pass "+scheme+"://"+p.String()+"; proxy_http_version 2; "+directives+" } }")
 }
 
-// TestHTTP2Requests: what a peer gets, and what the client gets back.
+// TestHTTP2Requests checks what the peer and the client receive.
 func TestHTTP2Requests(t *testing.T) {
 	t.Parallel()
 	echo := func(w http.ResponseWriter, r *http.Request) {
@@ -83,19 +83,19 @@ func TestHTTP2Requests(t *testing.T) {
 		if secure {
 			scheme = "https"
 		}
-		f := h2Front(t, p, scheme, "proxy_set_header X-A $arg_x; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;")
+		f := startH2Proxy(t, p, scheme, "proxy_set_header X-A $arg_x; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;")
 		for _, c := range []struct{ request, saw, body string }{
-			{request("GET /a?x=1"), "GET %s /a?x=1 len=0 te= up= conn= x=1", ""},
-			{request("GET /", "Upgrade: websocket", "TE: trailers"), "GET %s / len=0 te= up= conn= x=", ""},
-			{request("POST /p", "Content-Length: 4") + "body", "POST %s /p len=4 te= up= conn= x=", "body"},
-			{request("POST /p", "Transfer-Encoding: chunked") + "3\r\nabc\r\n2\r\nde\r\n0\r\n\r\n", "POST %s /p len=5 te= up= conn= x=", "abcde"},
-			{request("DELETE /d"), "DELETE %s /d len=0 te= up= conn= x=", ""},
-			{request("OPTIONS /"), "OPTIONS %s / len=0 te= up= conn= x=", ""},
+			{rawRequest("GET /a?x=1"), "GET %s /a?x=1 len=0 te= up= conn= x=1", ""},
+			{rawRequest("GET /", "Upgrade: websocket", "TE: trailers"), "GET %s / len=0 te= up= conn= x=", ""},
+			{rawRequest("POST /p", "Content-Length: 4") + "body", "POST %s /p len=4 te= up= conn= x=", "body"},
+			{rawRequest("POST /p", "Transfer-Encoding: chunked") + "3\r\nabc\r\n2\r\nde\r\n0\r\n\r\n", "POST %s /p len=5 te= up= conn= x=", "abcde"},
+			{rawRequest("DELETE /d"), "DELETE %s /d len=0 te= up= conn= x=", ""},
+			{rawRequest("OPTIONS /"), "OPTIONS %s / len=0 te= up= conn= x=", ""},
 		} {
-			reply := f.ask(c.request)
+			response := f.roundTrip(c.request)
 			want := "HTTP/2.0 " + fmt.Sprintf(c.saw, p)
-			if _, body, _ := strings.Cut(reply, "\r\n\r\n"); status(reply) != "200 OK" || field(reply, "X-Saw") != want || body != c.body {
-				t.Errorf("%s\ngot  %s\nwant %s\n%s", c.request, reply, want, f.log)
+			if _, body, _ := strings.Cut(response, "\r\n\r\n"); status(response) != "200 OK" || headerValues(response, "X-Saw") != want || body != c.body {
+				t.Errorf("%s\ngot  %s\nwant %s\n%s", c.request, response, want, f.log)
 			}
 		}
 		if n := p.dialed.Load(); n != 1 {
@@ -104,30 +104,30 @@ func TestHTTP2Requests(t *testing.T) {
 	}
 }
 
-// TestHTTP2NeverFallsBack: a peer that does not choose HTTP/2 is an error.
+// A peer that does not negotiate HTTP/2 causes an error.
 func TestHTTP2NeverFallsBack(t *testing.T) {
 	t.Parallel()
 	keys := httptest.NewTLSServer(http.NotFoundHandler())
 	t.Cleanup(keys.Close)
-	old := newTLSPeer(t, &tls.Config{Certificates: keys.TLS.Certificates}, func(c *wireClient) { c.message() })
+	old := newTLSPeer(t, &tls.Config{Certificates: keys.TLS.Certificates}, func(c *rawConn) { c.readMessage() })
 	f := start(t, "server { listen LISTEN; location / { proxy_pass https://"+old.String()+"; proxy_http_version 2; } }")
-	if reply := f.get("/"); status(reply) != "502 Bad Gateway" {
-		t.Error(reply)
+	if response := f.get("/"); status(response) != "502 Bad Gateway" {
+		t.Error(response)
 	}
 	f.log.await(t, "upstream did not choose HTTP/2 by ALPN while SSL handshaking to upstream")
-	plain := newPeer(t, func(c *wireClient) {
+	plain := newPeer(t, func(c *rawConn) {
 		_, _ = io.WriteString(c.Conn, ok)
-		c.gone()
+		c.waitClosed()
 	})
-	f = h2Front(t, &h2Peer{name: plain.String()}, "http", "")
-	if reply := f.get("/"); status(reply) != "502 Bad Gateway" {
-		t.Error(reply)
+	f = startH2Proxy(t, &h2Peer{name: plain.String()}, "http", "")
+	if response := f.get("/"); status(response) != "502 Bad Gateway" {
+		t.Error(response)
 	}
 	f.log.await(t, "upstream sent invalid HTTP/2: frame larger than SETTINGS_MAX_FRAME_SIZE (FRAME_SIZE_ERROR) while reading response header from upstream")
 }
 
-// TestHTTP2Replies: heads and bodies on their way to a client of HTTP/1.
-func TestHTTP2Replies(t *testing.T) {
+// TestHTTP2Responses checks headers and bodies forwarded to an HTTP/1 client.
+func TestHTTP2Responses(t *testing.T) {
 	t.Parallel()
 	large := strings.Repeat("0123456789abcdef", 1<<16) // 1 MiB
 	p := newH2Peer(t, false, func(w http.ResponseWriter, r *http.Request) {
@@ -157,7 +157,7 @@ func TestHTTP2Replies(t *testing.T) {
 			_, _ = io.WriteString(w, "sum")
 			w.(http.Flusher).Flush()
 			w.Header().Set("X-Sum", "6")
-			w.Header().Set(http.TrailerPrefix+"Set-Cookie", "a=b") // which no trailer may be
+			w.Header().Set(http.TrailerPrefix+"Set-Cookie", "a=b") // not allowed as a trailer
 		case "/abort":
 			_, _ = io.WriteString(w, "half")
 			w.(http.Flusher).Flush()
@@ -167,7 +167,7 @@ func TestHTTP2Replies(t *testing.T) {
 			w.WriteHeader(302)
 		}
 	})
-	f := h2Front(t, p, "http", "proxy_pass_trailers on; early_hints 1;")
+	f := startH2Proxy(t, p, "http", "proxy_pass_trailers on; early_hints 1;")
 	for _, c := range []struct{ method, path, status, want string }{
 		{"GET", "/empty", "200 OK", "Content-Length: 0\r\nConnection: close\r\n\r\n"},
 		{"GET", "/none", "204 No Content", "\r\n\r\n"},
@@ -180,22 +180,22 @@ func TestHTTP2Replies(t *testing.T) {
 		{"GET", "/trailers", "200 OK", "0\r\nx-sum: 6\r\n\r\n"},
 		{"GET", "/location", "302 Moved Temporarily", "\r\n\r\n"},
 	} {
-		reply := f.ask(request(c.method + " " + c.path))
-		if status(reply) != c.status || !strings.HasSuffix(reply, c.want) {
-			t.Errorf("%s %s: %s", c.method, c.path, clip(reply))
+		response := f.roundTrip(rawRequest(c.method + " " + c.path))
+		if status(response) != c.status || !strings.HasSuffix(response, c.want) {
+			t.Errorf("%s %s: %s", c.method, c.path, clip(response))
 		}
-		if c.path == "/large" && strings.Count(reply, "abcdef") < 1<<16-200 {
-			t.Errorf("%d bytes", len(reply))
+		if c.path == "/large" && strings.Count(response, "abcdef") < 1<<16-200 {
+			t.Errorf("%d bytes", len(response))
 		}
-		if c.path == "/location" && field(reply, "Location") != "http://h:8080/there" {
-			t.Errorf("Location is %s", field(reply, "Location"))
+		if c.path == "/location" && headerValues(response, "Location") != "http://h:8080/there" {
+			t.Errorf("Location is %s", headerValues(response, "Location"))
 		}
-		if c.path == "/hints" && !strings.Contains(reply, "link: </a.css>\r\n\r\nHTTP/1.1 200 OK\r\n") {
-			t.Errorf("hints: %s", reply)
+		if c.path == "/hints" && !strings.Contains(response, "link: </a.css>\r\n\r\nHTTP/1.1 200 OK\r\n") {
+			t.Errorf("hints: %s", response)
 		}
 	}
-	if reply := f.get("/abort"); !strings.HasSuffix(reply, "half\r\n") {
-		t.Errorf("broken off: %q", reply)
+	if response := f.get("/abort"); !strings.HasSuffix(response, "half\r\n") {
+		t.Errorf("broken off: %q", response)
 	}
 	f.log.await(t, "upstream rejected request with error 2 (INTERNAL_ERROR) while reading upstream")
 }

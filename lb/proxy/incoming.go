@@ -12,182 +12,179 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// answer makes the fetch the reply's body: it is request.Incoming from now
-// on. What is meant for the connection only ends here.
-func (x *fetch) answer() {
+// acceptResponse removes hop-by-hop headers and prepares x to serve as the response's request.ResponseBody.
+func (x *fetch) acceptResponse() {
 	http1.SkipHopByHop(&x.r.Upstream)
-	x.doing = readingBody
-	x.answered = true
-	if x.r.Wish.Stay {
-		x.unwatch()
+	x.phase = readingBody
+	x.hasResponse = true
+	if x.r.FetchOptions.IgnoreClientAbort {
+		x.unwatchClient()
 	}
-	p := &x.r.Reply
+	p := &x.r.Response
 	p.Status = x.line.Status
-	if x.line.Reason != (request.Span{}) { // HTTP/2 has none
+	if x.line.Reason != (request.Span{}) { // HTTP/2 has no reason phrase
 		p.Reason = x.r.Upstream.Bytes(x.line.Reason)
 	}
 }
 
-// Next implements request.Incoming.
-func (x *fetch) Next() (request.Piece, error) {
-	if x.bodyBegan == 0 {
-		x.limit, x.bodyBegan = x.limitedRate(), x.Now
+// Next implements request.ResponseBody.
+func (x *fetch) Next() (request.Chunk, error) {
+	if x.bodyStart == 0 {
+		x.rateLimit, x.bodyStart = x.evalLimitRate(), x.Now
 	}
 	for !x.ended {
-		piece, err := x.via.piece(x)
+		chunk, err := x.proto.nextChunk(x)
 		switch {
 		case err != nil:
-			return request.Piece{}, x.brokenOff(err)
-		case len(piece) > 0:
-			return request.Piece{Bytes: piece}, nil
-		case x.via.done(x):
+			return request.Chunk{}, x.abortResponse(err)
+		case len(chunk) > 0:
+			return request.Chunk{Bytes: chunk}, nil
+		case x.proto.done(x):
 			x.finish()
 		default:
 			if err := x.receive(); err != nil {
-				return request.Piece{}, err
+				return request.Chunk{}, err
 			}
 		}
 	}
-	return request.Piece{}, io.EOF
+	return request.Chunk{}, io.EOF
 }
 
-// framingError is a reply's body that is not well-formed.
+// framingError reports a malformed response body.
 type framingError struct{ cause error }
 
-// Error tells what is wrong with it.
+// Error implements error.
 func (e *framingError) Error() string {
 	return "upstream sent invalid chunked response: " + e.cause.Error()
 }
 
 // receive waits for more of the body.
 func (x *fetch) receive() error {
-	if x.limit > 0 {
+	if x.rateLimit > 0 {
 		if err := x.throttle(); err != nil {
 			return err
 		}
 	}
 	now := wire.Now()
-	x.peer.ReadWithin(now, x.h.ReadTimeout)
-	x.peer.OnPause(now, 0, x.onWait)
-	if err := x.via.fill(x); err != nil {
-		return x.brokenOff(err)
+	x.peer.SetReadTimeout(now, x.h.ReadTimeout)
+	x.peer.OnSlowRead(now, 0, x.onWait)
+	if err := x.proto.fill(x); err != nil {
+		return x.abortResponse(err)
 	}
 	x.Now = wire.Now()
 	return nil
 }
 
-// Left implements request.Incoming.
-func (x *fetch) Left() int64 {
-	if x.ended || x.via.done(x) {
+// Remaining implements request.ResponseBody.
+func (x *fetch) Remaining() int64 {
+	if x.ended || x.proto.done(x) {
 		return 0
 	}
-	return x.via.left(x)
+	return x.proto.remaining(x)
 }
 
-// spliceFrom is the length of a rest from which on the kernel moves a body.
-const spliceFrom = 32 << 10
+// minSpliceSize is the smallest remaining body length that is spliced.
+const minSpliceSize = 32 << 10
 
-// splice lets the kernel move the rest of a long body whose length is known.
-// What it took from the upstream and the client did not take is the rest;
-// whole tells that the client kept up.
-func (x *fetch) splice(out request.Out) (rest []byte, whole bool, err error) {
+// splice moves the rest of a long body of known length in the kernel. rest holds bytes read from the upstream that the
+// client has not accepted. keptUp reports whether the client kept up.
+func (x *fetch) splice(out request.ResponseWriter) (rest []byte, keptUp bool, err error) {
 	if x.conn == nil {
 		return nil, true, nil
 	}
-	left := x.decoder.Left()
-	if left < spliceFrom || len(x.conn.Buffered()) > 0 || !x.conn.Plain() || x.limit > 0 {
+	left := x.decoder.Remaining()
+	if left < minSpliceSize || len(x.conn.Buffered()) > 0 || !x.conn.IsPlaintext() || x.rateLimit > 0 {
 		return nil, true, nil
 	}
-	x.conn.OnPause(wire.Now(), x.watchAfter(), x.onPause)
+	x.conn.OnSlowRead(wire.Now(), x.watchDelay(), x.onPause)
 	done := out.Splice(&x.conn.Socket, left, x.h.ReadTimeout)
-	a := x.attemptNow()
-	got := done.Moved + int64(len(done.Rest))
+	a := x.currentAttempt()
+	got := done.Moved + int64(len(done.Unsent))
 	a.Received += got
 	a.Length += got
 	x.decoder.Advance(got)
 	x.Now = wire.Now()
 	switch {
-	case done.Source != nil:
-		return nil, false, x.brokenOff(done.Source)
-	case done.Peer != nil:
-		return nil, false, request.ErrLeft
+	case done.ReadErr != nil:
+		return nil, false, x.abortResponse(done.ReadErr)
+	case done.WriteErr != nil:
+		return nil, false, request.ErrClientClosed
 	}
-	return done.Rest, got == left && len(done.Rest) == 0, nil
+	return done.Unsent, got == left && len(done.Unsent) == 0, nil
 }
 
-// finish ends an attempt whose reply was read whole: the connection is free
-// for others before the client's last bytes are written.
+// finish ends an attempt whose response was read completely. The connection is released before the last bytes are
+// written to the client.
 func (x *fetch) finish() {
 	if x.ended {
 		return
 	}
 	x.ended = true
-	x.reusing = x.reusing && x.via.done(x)
-	x.succeed()
-	x.keep()
+	x.reusable = x.reusable && x.proto.done(x)
+	x.recordSuccess()
+	x.releaseConn()
 }
 
-// brokenOff ends a reply that the peer did not complete. Where the client broke
-// off its own body before, the peer had reason to.
-func (x *fetch) brokenOff(err error) error {
-	if x.gone.Load() || errors.Is(err, wire.ErrInterrupted) {
-		return request.ErrLeft
+// abortResponse ends a response that the peer did not complete. If the client aborted its request body first, that
+// error is reported instead.
+func (x *fetch) abortResponse(err error) error {
+	if x.aborted.Load() || errors.Is(err, wire.ErrInterrupted) {
+		return request.ErrClientClosed
 	}
-	f := x.failed(err)
-	a := x.attemptNow()
-	a.Response = x.since()
-	x.describe(a.Addr)
-	broken, level := &request.Error{Source: request.Upstream, Status: f.status, Reason: f.message}, errorlog.Error
-	if e := x.body.spoilt(); e != nil {
-		broken, level = e, errorlog.Info
+	f := x.classifyError(err)
+	a := x.currentAttempt()
+	a.Response = x.elapsed()
+	x.setLogURL(a.Addr)
+	reqErr, level := &request.Error{Source: request.Upstream, Status: f.status, Reason: f.message}, errorlog.Error
+	if e := x.body.clientError(); e != nil {
+		reqErr, level = e, errorlog.Info
 	}
-	x.r.LogError(level, broken.Error())
+	x.r.LogError(level, reqErr.Error())
 	x.ended = true
-	x.drop()
-	x.succeed() // its head came, so that the peer is not shut out for this, as in nginx
-	return broken
+	x.discardConn()
+	x.recordSuccess() // as in nginx, errors after the header do not count toward max_fails
+	return reqErr
 }
 
-// Describe implements request.Incoming.
-func (x *fetch) Describe() { x.describe(x.attemptNow().Addr) }
+// SetLogContext implements request.ResponseBody.
+func (x *fetch) SetLogContext() { x.setLogURL(x.currentAttempt().Addr) }
 
-// Close implements request.Incoming. A reply whose rest is not wanted costs
-// the connection.
+// Close implements request.ResponseBody. The connection is not reused if the response was not read completely.
 func (x *fetch) Close() {
 	switch {
 	case x.ended:
-	case x.reusing && x.via.done(x):
+	case x.reusable && x.proto.done(x):
 		x.finish()
 	default:
 		x.ended = true
 		x.Now = wire.Now()
-		x.succeed()
-		x.drop()
+		x.recordSuccess()
+		x.discardConn()
 	}
 	x.free()
 }
 
-// throttle keeps the reading from the upstream below proxy_limit_rate.
+// throttle sleeps as needed to keep the upstream read rate below proxy_limit_rate.
 func (x *fetch) throttle() error {
-	due := x.bodyBegan + int64(float64(x.attemptNow().Length)/float64(x.limit)*float64(time.Second))
+	due := x.bodyStart + int64(float64(x.currentAttempt().Length)/float64(x.rateLimit)*float64(time.Second))
 	for first := true; ; first = false {
 		left := time.Duration(due - wire.Now())
 		switch {
 		case left <= 0:
 			return nil
-		case x.gone.Load():
-			return request.ErrLeft
-		case first && !x.r.Reply.Spooled:
-			x.paused()
+		case x.aborted.Load():
+			return request.ErrClientClosed
+		case first && !x.r.Response.Spooled:
+			x.handleSlowUpstream()
 		}
-		time.Sleep(min(left, pauseAfter))
+		time.Sleep(min(left, slowUpstreamDelay))
 	}
 }
 
-// limitedRate is proxy_limit_rate for this reply in bytes per second, 0 for
-// none. As in nginx it holds for buffered replies only.
-func (x *fetch) limitedRate() int64 {
-	if x.h.limitRate == nil || x.r.Reply.Hurry {
+// evalLimitRate returns proxy_limit_rate in bytes per second, or 0 for no limit. As in nginx, it applies only to
+// buffered responses.
+func (x *fetch) evalLimitRate() int64 {
+	if x.h.limitRate == nil || x.r.Response.Unbuffered {
 		return 0
 	}
 	n, ok := config.ParseSize(string(x.h.limitRate.Value(x.r)))

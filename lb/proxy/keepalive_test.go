@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// TestKeepalive: how many connections six requests in a row take.
+// TestKeepalive counts the connections used by six sequential requests.
 func TestKeepalive(t *testing.T) {
 	t.Parallel()
 	const closing = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok"
 	for _, c := range []struct {
-		name, upstream, location, reply string
-		dialed                          int32
+		name, upstream, location, response string
+		dialed                             int32
 	}{
 		{"by default", "", "", ok, 1},
 		{"chunked", "", "", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n", 1},
@@ -32,12 +32,12 @@ func TestKeepalive(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p := newPeer(t, func(cl *wireClient) {
-				for head, _ := cl.message(); head != ""; head, _ = cl.message() {
+			p := newPeer(t, func(cl *rawConn) {
+				for header, _ := cl.readMessage(); header != ""; header, _ = cl.readMessage() {
 					if c.name == "time" {
 						<-time.After(2 * time.Millisecond)
 					}
-					cl.send(c.reply)
+					cl.send(c.response)
 				}
 			})
 			f := start(t, "upstream u { server "+p.String()+"; "+c.upstream+" } server { listen LISTEN; location / { proxy_pass http://u; "+c.location+" } }")
@@ -53,14 +53,14 @@ func TestKeepalive(t *testing.T) {
 	}
 }
 
-// TestKeepaliveTimeout: a connection that was idle for too long is closed.
+// A connection that has been idle too long is closed.
 func TestKeepaliveTimeout(t *testing.T) {
 	t.Parallel()
 	ended := make(chan bool, 1)
-	p := newPeer(t, func(c *wireClient) {
-		c.message()
+	p := newPeer(t, func(c *rawConn) {
+		c.readMessage()
 		c.send(ok)
-		ended <- c.gone()
+		ended <- c.waitClosed()
 	})
 	f := start(t, "upstream u { server "+p.String()+"; keepalive 2; keepalive_timeout 10ms; } server { listen LISTEN; location / { proxy_pass http://u; } }")
 	f.get("/")
@@ -69,53 +69,53 @@ func TestKeepaliveTimeout(t *testing.T) {
 	}
 }
 
-// TestKeepaliveCutOff: a POST whose body does not go with its head gets a connection that the peer has not closed, even
-// if it was in use a moment ago.
-func TestKeepaliveCutOff(t *testing.T) {
+// A POST whose body is sent after its header never gets a connection that the peer has closed, even one used a moment
+// ago.
+func TestKeepaliveSkipsClosedConn(t *testing.T) {
 	t.Parallel()
 	closed := make(chan struct{})
-	p := newPeer(t, func(c *wireClient) {
-		head, _ := c.message()
+	p := newPeer(t, func(c *rawConn) {
+		header, _ := c.readMessage()
 		c.send(ok)
-		if strings.HasPrefix(head, "GET") {
+		if strings.HasPrefix(header, "GET") {
 			_ = c.Close()
 			closed <- struct{}{}
 		}
 	})
-	f := proxied(t, p, "")
+	f := startProxyTo(t, p, "")
 	for range 5 {
 		f.get("/")
 		<-closed
-		if s := f.ask("POST / HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 30000\r\n\r\n" + strings.Repeat("x", 30000)); !strings.HasPrefix(s, "HTTP/1.1 200") {
+		if s := f.roundTrip("POST / HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 30000\r\n\r\n" + strings.Repeat("x", 30000)); !strings.HasPrefix(s, "HTTP/1.1 200") {
 			t.Fatalf("%s\n%s", clip(s), f.log)
 		}
 	}
 }
 
-// TestKeepaliveUnasked: what a peer says on an idle connection is nobody's reply.
-func TestKeepaliveUnasked(t *testing.T) {
+// Data that a peer sends on an idle connection never becomes a response.
+func TestKeepaliveIgnoresUnsolicitedData(t *testing.T) {
 	t.Parallel()
 	const long = "HTTP/1.1 200 OK\r\nContent-Length: 60000\r\n\r\n"
-	for _, c := range []struct{ name, method, reply string }{
+	for _, c := range []struct{ name, method, response string }{
 		{"behind a short body", "GET", ok},
 		{"as the body of HEAD", "HEAD", long},
 		{"behind a spliced body", "GET", long + strings.Repeat("x", 60000)},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			first := make(chan *wireClient, 1)
-			p := newPeer(t, func(cl *wireClient) {
-				for head, _ := cl.message(); head != ""; head, _ = cl.message() {
-					if strings.Contains(head, "/first") {
-						cl.send(c.reply)
+			first := make(chan *rawConn, 1)
+			p := newPeer(t, func(cl *rawConn) {
+				for header, _ := cl.readMessage(); header != ""; header, _ = cl.readMessage() {
+					if strings.Contains(header, "/first") {
+						cl.send(c.response)
 						first <- cl
 					} else {
 						cl.send(ok)
 					}
 				}
 			})
-			f := proxied(t, p, "")
-			f.ask(c.method + " /first HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
+			f := startProxyTo(t, p, "")
+			f.roundTrip(c.method + " /first HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
 			(<-first).send("HTTP/1.1 408 Request Timeout\r\nContent-Length: 0\r\n\r\n")
 			if s := status(f.get("/")); s != "200 OK" {
 				t.Error(s)
@@ -124,11 +124,10 @@ func TestKeepaliveUnasked(t *testing.T) {
 	}
 }
 
-// TestKeepaliveReload: idle connections outlive a reload, those of servers
-// that are gone are closed.
+// Idle connections survive a reload, except those to removed servers.
 func TestKeepaliveReload(t *testing.T) {
 	t.Parallel()
-	p, other := answering(t, ok), answering(t, ok)
+	p, other := peerWithResponses(t, ok), peerWithResponses(t, ok)
 	conf := func(to *peer) string {
 		return "upstream u { server " + to.String() + "; } server { listen LISTEN; location / { proxy_pass http://u; } }"
 	}
@@ -141,13 +140,12 @@ func TestKeepaliveReload(t *testing.T) {
 	}
 	f.reload(conf(other))
 	f.get("/")
-	if n := len(other.heads); n != 1 {
+	if n := len(other.requests); n != 1 {
 		t.Errorf("%d requests to the new server", n)
 	}
 }
 
-// TestUnixPeer: upstreams on unix sockets, named directly, in a group and by
-// variables.
+// TestUnixPeer covers Unix socket upstreams named directly, in an upstream block and by variables.
 func TestUnixPeer(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "peer.sock")
@@ -156,9 +154,9 @@ func TestUnixPeer(t *testing.T) {
 		t.Fatal(err)
 	}
 	heads := make(chan string, 8)
-	listenPeer(t, l, path, func(c *wireClient) {
-		for head, _ := c.message(); head != ""; head, _ = c.message() {
-			heads <- head
+	listenPeer(t, l, path, func(c *rawConn) {
+		for header, _ := c.readMessage(); header != ""; header, _ = c.readMessage() {
+			heads <- header
 			c.send(ok)
 		}
 	})
@@ -176,14 +174,14 @@ func TestUnixPeer(t *testing.T) {
 		{"/group/a", "GET /group/a HTTP/1.1", "u"},
 		{"/var/a", "GET /v/var/a HTTP/1.1", "localhost"},
 	} {
-		reply := f.get(c.in)
-		if status(reply) != "200 OK" || field(reply, "X-U") != "unix:"+path {
-			t.Errorf("%s: %s %s\n%s", c.in, status(reply), field(reply, "X-U"), f.log)
+		response := f.get(c.in)
+		if status(response) != "200 OK" || headerValues(response, "X-U") != "unix:"+path {
+			t.Errorf("%s: %s %s\n%s", c.in, status(response), headerValues(response, "X-U"), f.log)
 			continue
 		}
-		head := <-heads
-		if line, _, _ := strings.Cut(head, "\r\n"); line != c.line || field(head, "Host") != c.host {
-			t.Errorf("%s: %q, Host %q", c.in, line, field(head, "Host"))
+		header := <-heads
+		if line, _, _ := strings.Cut(header, "\r\n"); line != c.line || headerValues(header, "Host") != c.host {
+			t.Errorf("%s: %q, Host %q", c.in, line, headerValues(header, "Host"))
 		}
 	}
 }

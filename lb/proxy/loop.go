@@ -16,7 +16,7 @@ const maxHops = 10
 
 var hopsHeader = []byte("Weir-Hops")
 
-// ListeningSite is a request.Site that knows the HTTP listeners of its configuration.
+// ListeningSite is a request.Location that knows the HTTP listeners of its configuration.
 type ListeningSite interface {
 	// Listens reports whether addr is one of them. local is an address of this host.
 	Listens(addr upstream.Addr, local netip.Addr) bool
@@ -34,13 +34,13 @@ func (x *fetch) countHop(peer *upstream.Peer) (hops int, f *failure) {
 	if !fromThisHost(r) {
 		return 0, nil
 	}
-	if site, ok := r.Site.(ListeningSite); !ok || !site.Listens(peer.Addr, r.Conn.Local.Addr()) {
+	if site, ok := r.Location.(ListeningSite); !ok || !site.Listens(peer.Addr, r.Conn.Local.Addr()) {
 		return 0, nil
 	}
-	value, _ := r.Head.Find(hopsHeader)
+	value, _ := r.Header.Find(hopsHeader)
 	before, _ := strconv.ParseUint(string(value), 10, 8) // 0 if there is none
 	if hops = int(before) + 1; hops > maxHops {
-		return 0, &failure{status: 500, own: true, message: "proxy loop: the request was passed to weir's own address too often " + connecting}
+		return 0, &failure{status: 500, local: true, message: "proxy loop: the request was passed to weir's own address too often " + connecting}
 	}
 	return hops, nil
 }

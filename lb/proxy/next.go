@@ -17,20 +17,20 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// failure is why an attempt brought no reply to pass on.
+// failure describes why an attempt produced no usable response.
 type failure struct {
-	kind    config.NextUpstream // what proxy_next_upstream calls it
-	status  int                 // to answer with if no other attempt follows
-	message string              // for the error log; empty: nothing to tell
-	cause   error               // what has failed; nil for a reply whose status is a failure
-	stale   bool                // the connection may have died while it was idle
-	// unprocessed tells that the peer says it has not looked at the request.
+	kind    config.NextUpstream // the matching proxy_next_upstream condition
+	status  int                 // sent to the client if there is no retry
+	message string              // for the error log; may be empty
+	cause   error               // underlying error; nil if the failure is a response status
+	stale   bool                // the connection may have been closed while idle
+	// unprocessed means that the peer reported that it did not process the request.
 	unprocessed bool
-	own         bool // weir has too little of something; no peer is to blame
-	client      bool // the client has left, or its body is at fault; no peer is to blame
+	local       bool // local error, such as resource exhaustion; not the peer's fault
+	byClient    bool // client disconnect or bad request body; not the peer's fault
 }
 
-// What an attempt is at, in the words of the error log.
+// Phases of an attempt, as worded in the error log.
 const (
 	connecting    = "while connecting to upstream"
 	handshaking   = "while SSL handshaking to upstream"
@@ -39,65 +39,64 @@ const (
 	readingBody   = "while reading upstream"
 )
 
-// failed makes a failure of a system error or of time that ran out.
-func (x *fetch) failed(err error) *failure {
-	if x.gone.Load() {
+// classifyError converts an I/O error or timeout into a failure.
+func (x *fetch) classifyError(err error) *failure {
+	if x.aborted.Load() {
 		return x.clientGone()
 	}
-	doing := x.doing
+	phase := x.phase
 	e, _ := errors.AsType[*http2.Failure](err)
 	// nginx counts a stream reset as invalid_header. Here "error" covers it as well.
-	retryReset := e != nil && e.Reset && !x.answered && x.mayRepeat(config.NextInvalidHeader) && x.More()
+	retryReset := e != nil && e.Reset && !x.hasResponse && x.mayRetry(config.NextInvalidHeader) && x.CanRetry()
 	if e != nil && e.Cancelled && !retryReset && x.h.grpc && x.r.Version == request.HTTP20 {
-		// The deadline of the call is over, or the server has no use for it any
-		// more: the client's gRPC tells which, if it is cancelled there, too.
-		x.r.Reply.Cancelled = true
-		return &failure{status: statusClientGone, client: true, cause: err, message: err.Error() + " " + doing}
+		// The call's deadline expired or the server canceled it. Cancel the client's stream too, so that its gRPC
+		// library can tell which.
+		x.r.Response.Cancelled = true
+		return &failure{status: statusClientGone, byClient: true, cause: err, message: err.Error() + " " + phase}
 	}
 	f := &failure{kind: config.NextError, status: http.StatusBadGateway, cause: err}
-	var system syscall.Errno
-	var worded errno.Error
+	var sysErr syscall.Errno
+	var callErr errno.Error
 	switch {
 	case errors.Is(err, wire.ErrTimeout):
 		f.kind, f.status = config.NextTimeout, http.StatusGatewayTimeout
-		f.message = "upstream timed out (110: Connection timed out) " + doing
+		f.message = "upstream timed out (110: Connection timed out) " + phase
 	case e != nil && e.Malformed, retryReset:
-		f.kind, f.message = config.NextInvalidHeader, err.Error()+" "+doing
+		f.kind, f.message = config.NextInvalidHeader, err.Error()+" "+phase
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		f.message = "upstream prematurely closed connection " + doing
-	case connect.Blameless(err):
-		f.own, f.status, f.message = true, http.StatusInternalServerError, err.Error()+" "+doing
-	case errors.As(err, &worded): // it says itself which call failed
-		f.message = err.Error() + " " + doing
+		f.message = "upstream prematurely closed connection " + phase
+	case connect.IsResourceError(err):
+		f.local, f.status, f.message = true, http.StatusInternalServerError, err.Error()+" "+phase
+	case errors.As(err, &callErr): // the error already names the failed system call
+		f.message = err.Error() + " " + phase
 	case errors.Is(err, syscall.EPIPE):
 		f.message = "writev() failed (" + errno.Text(syscall.EPIPE) + ") " + sending
-	case errors.As(err, &system):
-		f.message = "recv() failed (" + errno.Text(system) + ") " + doing
+	case errors.As(err, &sysErr):
+		f.message = "recv() failed (" + errno.Text(sysErr) + ") " + phase
 	default:
-		f.message = err.Error() + " " + doing
+		f.message = err.Error() + " " + phase
 	}
 	return f
 }
 
-// invalid is the failure of a peer whose reply is not well-formed.
-func (x *fetch) invalid(err *request.Error) *failure {
+// invalidResponse returns the failure for a malformed response.
+func (x *fetch) invalidResponse(err *request.Error) *failure {
 	return &failure{
 		kind: config.NextInvalidHeader, status: http.StatusBadGateway,
 		message: err.Error() + " " + readingHeader, cause: err,
 	}
 }
 
-// statusClientGone is what the log shows for a client that left before its
-// reply; nobody receives it.
+// statusClientGone is logged when the client disconnects before the response. It is never sent.
 const statusClientGone = 499
 
 func (x *fetch) clientGone() *failure {
-	return &failure{status: statusClientGone, client: true, cause: request.ErrLeft,
-		message: "client prematurely closed connection, so upstream connection is closed too " + x.doing}
+	return &failure{status: statusClientGone, byClient: true, cause: request.ErrClientClosed,
+		message: "client prematurely closed connection, so upstream connection is closed too " + x.phase}
 }
 
-// nextStatus maps replies to the conditions of proxy_next_upstream.
-func nextStatus(status int) config.NextUpstream {
+// retryConditionOf returns the proxy_next_upstream condition for a status code, or 0.
+func retryConditionOf(status int) config.NextUpstream {
 	switch status {
 	case 500:
 		return config.NextHTTP500
@@ -117,74 +116,72 @@ func nextStatus(status int) config.NextUpstream {
 	return 0
 }
 
-// judge decides whether a reply is passed on: nil, or the failure that it
-// means where its status is listed and another attempt is possible.
-func (x *fetch) judge() *failure {
-	kind := nextStatus(x.line.Status)
-	if kind == 0 || !x.mayRepeat(kind) || !x.More() {
+// checkStatus returns a failure if proxy_next_upstream lists the response status and a retry is possible. Otherwise it
+// returns nil and the response is used.
+func (x *fetch) checkStatus() *failure {
+	kind := retryConditionOf(x.line.Status)
+	if kind == 0 || !x.mayRetry(kind) || !x.CanRetry() {
 		return nil
 	}
 	return &failure{kind: kind, status: x.line.Status}
 }
 
-// fail ends an attempt that failed and tells whether another may follow.
-func (x *fetch) fail(f *failure) (upstream.Outcome, connect.Then) {
-	a := x.attemptNow()
+// failAttempt ends a failed attempt and decides whether to retry.
+func (x *fetch) failAttempt(f *failure) (upstream.Outcome, connect.Decision) {
+	a := x.currentAttempt()
 	if a.Status == 0 {
 		a.Status = f.status
 	}
-	a.Response = x.since()
-	if f.message != "" && !f.client {
-		x.describe(a.Addr)
+	a.Response = x.elapsed()
+	if f.message != "" && !f.byClient {
+		x.setLogURL(a.Addr)
 		x.r.LogError(errorlog.Error, f.message)
 	}
-	x.drop()
-	const notTheirFault = config.NextHTTP403 | config.NextHTTP404 | config.NextDenied
-	next := f.kind&notTheirFault != 0
-	then := connect.GiveUp
-	if !f.client && !f.own && x.mayRepeat(f.kind) {
-		then = connect.Next
+	x.discardConn()
+	const notPeerFailure = config.NextHTTP403 | config.NextHTTP404 | config.NextDenied
+	next := f.kind&notPeerFailure != 0
+	decision := connect.GiveUp
+	if !f.byClient && !f.local && x.mayRetry(f.kind) {
+		decision = connect.Retry
 	}
 	return upstream.Outcome{
 		Now: x.Now, Status: a.Status, HeaderTime: -1, ResponseTime: a.Response,
-		Sent: a.Sent, Received: a.Received, Next: next, Failed: !next && !f.client && !f.own,
-	}, then
+		Sent: a.Sent, Received: a.Received, Next: next, Failed: !next && !f.byClient && !f.local,
+	}, decision
 }
 
-// Disabled implements connect.Attempter.
-func (x *fetch) Disabled() {
-	x.describe(x.attemptNow().Addr)
-	x.r.LogError(errorlog.Warn, "upstream server temporarily disabled "+x.doing)
+// PeerDisabled implements connect.Attempter.
+func (x *fetch) PeerDisabled() {
+	x.setLogURL(x.currentAttempt().Addr)
+	x.r.LogError(errorlog.Warn, "upstream server temporarily disabled "+x.phase)
 }
 
-// mayRepeat tells whether the request may be sent once more after such a
-// failure: listed, and harmless to repeat.
-func (x *fetch) mayRepeat(kind config.NextUpstream) bool {
-	return x.h.NextUpstream&kind == kind && (!x.sent || x.repeatable())
+// mayRetry reports whether proxy_next_upstream lists this kind of failure and the request is safe to resend.
+func (x *fetch) mayRetry(kind config.NextUpstream) bool {
+	return x.h.NextUpstream&kind == kind && (!x.sent || x.isReplayable())
 }
 
-// repeatable tells whether a request that was sent may be sent again.
-func (x *fetch) repeatable() bool {
-	if !x.body.kept {
+// isReplayable reports whether a request that was already sent may be sent again.
+func (x *fetch) isReplayable() bool {
+	if !x.body.replayable {
 		return false
 	}
-	return x.r.Verb.Repeatable() || x.h.NextUpstream&config.NextNonIdempotent != 0
+	return x.r.MethodID.IsIdempotent() || x.h.NextUpstream&config.NextNonIdempotent != 0
 }
 
-// countUpload adds what went out of a body that is written beside the wait for
-// the reply.
+// countUpload adds the bytes sent by the upload goroutine to the current attempt.
 func (x *fetch) countUpload(u *upload) {
 	if u != nil {
-		x.attemptNow().Sent += u.sent.Swap(0)
+		x.currentAttempt().Sent += u.sent.Swap(0)
 	}
 }
 
-// succeed gives the peer of an attempt back whose reply was passed on; x.Now
-// is when its last byte came.
-func (x *fetch) succeed() {
-	x.bindLate()
-	a := x.attemptNow()
-	a.Response = time.Duration(x.Now - x.Begun)
+// recordSuccess releases the peer of an attempt whose response was used. x.Now must be the arrival time of its last
+// byte.
+func (x *fetch) recordSuccess() {
+	x.bindStickyAtEnd()
+	a := x.currentAttempt()
+	a.Response = time.Duration(x.Now - x.AttemptStart)
 	x.countUpload(x.body.upload)
 	x.End(upstream.Outcome{
 		Now: x.Now, Status: a.Status, HeaderTime: max(a.Header, 0), ResponseTime: a.Response,
@@ -192,54 +189,54 @@ func (x *fetch) succeed() {
 	})
 }
 
-// giveUp answers after the last attempt.
-func (x *fetch) giveUp() request.Verdict {
+// respondWithFailure rejects the request after its last attempt failed.
+func (x *fetch) respondWithFailure() request.Action {
 	f := x.failure
-	if f == nil { // it only asked where it would go
+	if f == nil { // dry run for weir explain
 		return request.Done
 	}
-	if f.client {
+	if f.byClient {
 		if f.message != "" {
-			x.describe(x.attemptNow().Addr)
+			x.setLogURL(x.currentAttempt().Addr)
 			x.r.LogError(errorlog.Info, f.message)
 		}
-		x.r.Reply.Close = true
-		x.r.Reply.Broken = f.status == statusClientGone
+		x.r.Response.Close = true
+		x.r.Response.Aborted = f.status == statusClientGone
 	}
-	x.r.Fault = f.fault()
-	if x.absent.Load() {
-		x.r.Reply.Broken = true
+	x.r.FetchFailure = f.cacheError()
+	if x.detached.Load() {
+		x.r.Response.Aborted = true
 		return x.r.Reject(statusClientGone)
 	}
 	return x.r.Reject(f.status)
 }
 
-// fault is the failure as a cache sees it, which may have something older.
-func (f *failure) fault() request.Fault {
+// cacheError classifies the failure for a cache, which may serve a stale response.
+func (f *failure) cacheError() request.FetchFailure {
 	switch f.kind {
 	case config.NextError:
-		return request.FaultError
+		return request.FailureError
 	case config.NextTimeout:
-		return request.FaultTimeout
+		return request.FailureTimeout
 	case config.NextInvalidHeader:
-		return request.FaultInvalid
+		return request.FailureInvalid
 	}
-	return request.FaultNone
+	return request.FailureNone
 }
 
-// describe notes for the error log which URL an attempt is for.
-func (x *fetch) describe(addr string) {
+// setLogURL records the attempt's upstream URL for the error log.
+func (x *fetch) setLogURL(addr string) {
 	scheme := "http"
 	if x.h.grpc {
 		scheme = "grpc"
 	} else if x.h.tunnel {
 		scheme = "tunnel"
 	}
-	url := append(x.r.Proxying[:0], scheme...)
+	url := append(x.r.UpstreamURL[:0], scheme...)
 	if x.profile.TLS != nil {
 		url = append(url, 's')
 	}
 	url = append(url, "://"...)
 	url = append(url, addr...)
-	x.r.Proxying = append(url, x.uri...)
+	x.r.UpstreamURL = append(url, x.uri...)
 }

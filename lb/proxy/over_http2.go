@@ -8,128 +8,127 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// overHTTP2 is the protocol of HTTP/2: an exchange is a stream of a connection
-// that many share.
-type overHTTP2 struct{}
+// http2Protocol implements protocol for HTTP/2. Each exchange is a stream on a shared connection.
+type http2Protocol struct{}
 
-func (overHTTP2) reach(x *fetch, peer *upstream.Peer, _ bool) *failure {
+func (http2Protocol) acquire(x *fetch, peer *upstream.Peer, _ bool) *failure {
 	if x.client = x.Target.Idle.Reserve(peer, x.profile, x.Now); x.client != nil {
 		x.reused = true
 		return nil
 	}
 	var fresh bool
-	err := x.dialing(func(ctx context.Context) (err error) {
-		x.client, fresh, err = x.Target.Idle.Join(ctx, peer, x.profile, x.h.ReadTimeout)
+	err := x.runDial(func(ctx context.Context) (err error) {
+		x.client, fresh, err = x.Target.Idle.ReserveOrDial(ctx, peer, x.profile, x.h.ReadTimeout)
 		return err
 	})
 	x.reused = !fresh
 	if err != nil {
-		return x.unreached(err)
+		return x.dialFailure(err)
 	}
 	return nil
 }
 
-func (overHTTP2) send(x *fetch) *failure {
-	whole := x.body.whole()
-	x.opening = http2.Opening{
-		Head: x.out, Secure: x.profile.TLS != nil, HeadLimit: x.h.limits.TotalSize, Bodyless: x.verb() == request.VerbHead,
-		Body: whole, End: x.body.none() || whole != nil,
+func (http2Protocol) send(x *fetch) *failure {
+	data := x.body.inMemory()
+	x.streamRequest = http2.ClientRequest{
+		Header: x.out, Secure: x.profile.TLS != nil, MaxResponseHeaderSize: x.h.limits.TotalSize, NoResponseBody: x.method() == request.MethodHead,
+		Body: data, End: x.body.isEmpty() || data != nil,
 	}
-	s, taken, err := x.client.Open(&x.opening)
+	s, taken, err := x.client.Open(&x.streamRequest)
 	x.client = nil
 	if err != nil {
-		return x.waitFailed(err)
+		return x.waitFailure(err)
 	}
-	x.stream, x.peer, x.sent, x.whole = s, s, true, false
-	x.attemptNow().Sent = s.Sent()
-	s.WriteWithin(x.h.SendTimeout)
-	s.OnPause(x.Now, x.watchAfter(), x.onPause)
-	if x.opening.End && taken == len(whole) {
-		x.doing = readingHeader
-		s.ReadWithin(x.Now, x.h.ReadTimeout)
+	x.stream, x.peer, x.sent, x.streamEnded = s, s, true, false
+	x.currentAttempt().Sent = s.Sent()
+	s.SetWriteTimeout(x.h.SendTimeout)
+	s.OnSlowRead(x.Now, x.watchDelay(), x.onPause)
+	if x.streamRequest.End && taken == len(data) {
+		x.phase = readingHeader
+		s.SetReadTimeout(x.Now, x.h.ReadTimeout)
 		return nil
 	}
-	x.doing = sending
-	s.ReadWithin(x.Now, 0) // the time to answer begins when the body has gone, see uploading
-	x.body.start(&bodyOverHTTP2{ClientStream: s, trailers: x.h.requestTrailers}, taken)
+	x.phase = sending
+	s.SetReadTimeout(x.Now, 0) // the read timeout starts after the body is sent; see pollUpload
+	x.body.startUpload(&http2BodyWriter{ClientStream: s, trailers: x.h.requestTrailers}, taken)
 	return nil
 }
 
-func (overHTTP2) readHead(x *fetch) *failure {
+func (http2Protocol) readHeader(x *fetch) *failure {
 	for {
 		h := &x.r.Upstream
-		status, err := x.stream.Head(h, x.r.Arena().Take())
+		status, err := x.stream.ResponseHeader(h, x.r.Arena().Scratch())
 		if err != nil {
-			return x.waitFailed(err)
+			return x.waitFailure(err)
 		}
 		if status != 0 {
-			h.Buf = x.r.Arena().Keep(h.Buf)
+			h.Buf = x.r.Arena().Commit(h.Buf)
 			x.line.Status = status
-			x.attemptNow().Received += int64(len(h.Buf))
+			x.currentAttempt().Received += int64(len(h.Buf))
 			return nil
 		}
 		if err := x.stream.Wait(); err != nil {
-			return x.waitFailed(err)
+			return x.waitFailure(err)
 		}
 	}
 }
 
-func (overHTTP2) frame(x *fetch) *failure {
-	p := &x.r.Reply
-	p.Length = x.stream.Length()
-	p.NoBody = x.r.Verb == request.VerbHead || x.line.Status == 204 || x.line.Status == 304
+func (http2Protocol) initFraming(x *fetch) *failure {
+	p := &x.r.Response
+	p.Length = x.stream.ContentLength()
+	p.NoBody = x.r.MethodID == request.MethodHead || x.line.Status == 204 || x.line.Status == 304
 	x.r.Trailers.Reset(nil)
-	x.reusing = true
+	x.reusable = true
 	return nil
 }
 
-func (overHTTP2) piece(x *fetch) ([]byte, error) {
-	if x.whole {
+func (http2Protocol) nextChunk(x *fetch) ([]byte, error) {
+	if x.streamEnded {
 		return nil, nil
 	}
 	p, done, err := x.stream.Next()
-	a := x.attemptNow()
+	a := x.currentAttempt()
 	a.Received += int64(len(p))
 	a.Length += int64(len(p))
-	if x.whole = done; done {
+	if x.streamEnded = done; done {
 		t := &x.r.Trailers
-		x.stream.Trailers(t, x.r.Arena().Take())
-		t.Buf = x.r.Arena().Keep(t.Buf)
+		x.stream.Trailers(t, x.r.Arena().Scratch())
+		t.Buf = x.r.Arena().Commit(t.Buf)
 	}
 	return p, err
 }
 
-func (overHTTP2) fill(x *fetch) error { return x.stream.Wait() }
+func (http2Protocol) fill(x *fetch) error { return x.stream.Wait() }
 
-func (overHTTP2) done(x *fetch) bool { return x.whole }
+func (http2Protocol) done(x *fetch) bool { return x.streamEnded }
 
-func (overHTTP2) left(x *fetch) int64 {
-	if length := x.r.Reply.Length; length >= 0 && !x.r.Reply.NoBody {
-		return length - x.attemptNow().Length
+func (http2Protocol) remaining(x *fetch) int64 {
+	if length := x.r.Response.Length; length >= 0 && !x.r.Response.NoBody {
+		return length - x.currentAttempt().Length
 	}
 	return -1
 }
 
-func (overHTTP2) release(x *fetch, _ bool) {
+func (http2Protocol) release(x *fetch, _ bool) {
 	x.stream.Close()
 	x.stream = nil
 }
 
-// bodyOverHTTP2 sends a request's body on a stream of HTTP/2.
-type bodyOverHTTP2 struct {
+// http2BodyWriter writes a request body to an HTTP/2 stream.
+type http2BodyWriter struct {
 	*http2.ClientStream
-	trailers bool // they go on to the peer
+	trailers bool // forward trailers to the peer
 }
 
-func (b *bodyOverHTTP2) send(p []byte, last bool) error { return b.Write(p, last) }
+func (b *http2BodyWriter) send(p []byte, last bool) error { return b.Write(p, last) }
 
-func (b *bodyOverHTTP2) trail(trailers *request.Head) error {
+func (b *http2BodyWriter) finish(trailers *request.Header) error {
 	if b.trailers && len(trailers.Fields) > 0 {
 		return b.WriteTrailers(trailers)
 	}
 	return b.Write(nil, true)
 }
 
-func (b *bodyOverHTTP2) breakOff() { b.Cancel() }
+func (b *http2BodyWriter) truncate() { b.Cancel() }
 
-func (b *bodyOverHTTP2) abort() { b.Cancel() }
+func (b *http2BodyWriter) abort() { b.Cancel() }

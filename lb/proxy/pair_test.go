@@ -15,14 +15,14 @@ import (
 	"time"
 )
 
-// pair is a self-signed certificate for a name, with the files it is in.
-type pair struct {
+// keyPair is a self-signed certificate and the paths of its files.
+type keyPair struct {
 	cert, key string
 	tls       tls.Certificate
 	pool      *x509.CertPool
 }
 
-func newPair(t *testing.T, name string) pair {
+func newKeyPair(t *testing.T, name string) keyPair {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -44,7 +44,7 @@ func newPair(t *testing.T, name string) pair {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	p := pair{cert: filepath.Join(dir, "cert.pem"), key: filepath.Join(dir, "key.pem"), pool: x509.NewCertPool()}
+	p := keyPair{cert: filepath.Join(dir, "cert.pem"), key: filepath.Join(dir, "key.pem"), pool: x509.NewCertPool()}
 	certPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: pkcs8})
 	for file, text := range map[string][]byte{p.cert: certPEM, p.key: keyPEM} {

@@ -5,14 +5,13 @@ import (
 	"testing"
 )
 
-// TestBodyPassedOn: what was passed on to one upstream as it came is not
-// promised to another that an error page or X-Accel-Redirect leads to.
-func TestBodyPassedOn(t *testing.T) {
+// A body that was streamed to one upstream is not announced to another one after error_page or X-Accel-Redirect.
+func TestStreamedBodyAfterInternalRedirect(t *testing.T) {
 	t.Parallel()
 	const whole = "Content-Length: 5\r\n\r\nhello"
 	for _, c := range []struct {
-		name, reply, sent string
-		want              string // the end of the second request
+		name, response, sent string
+		want                 string // the end of the second request
 	}{
 		{"error page", "HTTP/1.1 502 Bad\r\nContent-Length: 0\r\n\r\n", "Content-Length: 5\r\n\r\nhe", "\r\nContent-Length: 0\r\n\r\n"},
 		{"error page, chunked", "HTTP/1.1 502 Bad\r\nContent-Length: 0\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n", "\r\nContent-Length: 0\r\n\r\n"},
@@ -23,20 +22,20 @@ func TestBodyPassedOn(t *testing.T) {
 		for _, buffering := range []string{"", "proxy_request_buffering off;"} {
 			t.Run(c.name+" "+buffering, func(t *testing.T) {
 				t.Parallel()
-				first := newPeer(t, func(cl *wireClient) {
-					cl.head()
-					cl.send(c.reply)
-					cl.gone()
+				first := newPeer(t, func(cl *rawConn) {
+					cl.readHeader()
+					cl.send(c.response)
+					cl.waitClosed()
 				})
-				second := answering(t, ok)
+				second := peerWithResponses(t, ok)
 				f := start(t, "server { listen LISTEN; error_page 502 = /b; location / { proxy_request_buffering off; proxy_intercept_errors on; proxy_pass http://"+
 					first.String()+"; } location /b { "+buffering+" proxy_pass http://"+second.String()+"; } }")
 				cl := f.dial()
 				cl.send("POST / HTTP/1.1\r\nHost: h\r\n" + c.sent)
-				if head, body := cl.message(); status(head) != "200 OK" || body != "ok" {
-					t.Errorf("%q %q\n%s", head, body, f.log)
+				if header, body := cl.readMessage(); status(header) != "200 OK" || body != "ok" {
+					t.Errorf("%q %q\n%s", header, body, f.log)
 				}
-				if got := second.received(t); !strings.HasSuffix(got, c.want) {
+				if got := second.nextRequest(t); !strings.HasSuffix(got, c.want) {
 					t.Errorf("the second upstream got %q", got)
 				}
 			})
@@ -44,17 +43,16 @@ func TestBodyPassedOn(t *testing.T) {
 	}
 }
 
-// TestRequestBodyVariable: $request_body is there for whatever a location makes
-// of it, however the body came.
+// $request_body is available to a location however the body arrived.
 func TestRequestBodyVariable(t *testing.T) {
 	t.Parallel()
-	p := answering(t, ok)
+	p := peerWithResponses(t, ok)
 	f := start(t, "server { listen LISTEN; proxy_request_buffering off; location /body { proxy_set_body <$request_body>; proxy_pass http://"+p.String()+
 		"; } location /field { proxy_pass_request_body off; proxy_set_header X-Body $request_body; proxy_pass http://"+p.String()+"; } }")
 	large := strings.Repeat("x", 100<<10) // more than client_body_buffer_size
 	cl := f.dial()
 	cl.send("POST /body HTTP/1.1\r\nHost: h\r\nContent-Length: " + itoa(len(large)) + "\r\n\r\n" + large)
-	if _, _ = cl.message(); !strings.HasSuffix(p.received(t), "\r\n\r\n<>") {
+	if _, _ = cl.readMessage(); !strings.HasSuffix(p.nextRequest(t), "\r\n\r\n<>") {
 		t.Error("a part of a body goes for the whole")
 	}
 	for path, want := range map[string]string{"/body": "\r\n\r\n<hello>", "/field": "\r\nX-Body: hello\r\n"} {
@@ -62,10 +60,10 @@ func TestRequestBodyVariable(t *testing.T) {
 			cl := f.dial()
 			cl.send("POST " + path + " HTTP/1.1\r\nHost: h\r\n" + parts[0])
 			cl.send(parts[1])
-			if head, _ := cl.message(); status(head) != "200 OK" {
-				t.Errorf("%q\n%s", head, f.log)
+			if header, _ := cl.readMessage(); status(header) != "200 OK" {
+				t.Errorf("%q\n%s", header, f.log)
 			}
-			if got := p.received(t); !strings.Contains(got, want) {
+			if got := p.nextRequest(t); !strings.Contains(got, want) {
 				t.Errorf("%s, %q: the upstream got %q", path, parts, got)
 			}
 		}

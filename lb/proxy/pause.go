@@ -7,84 +7,81 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Most replies come at once, and nothing is done for the client meanwhile. Here is what is done when a peer lets us wait.
+// Most responses arrive quickly and need no work on the client side in the meantime. This file handles slow peers.
 
-// pauseAfter is how long a reply is awaited before the client is watched, and
-// sent a head whose body has not begun.
-const pauseAfter = 200 * time.Millisecond
+// slowUpstreamDelay is how long to wait for a peer before watching for a client disconnect and flushing a header whose
+// body has not started.
+const slowUpstreamDelay = 200 * time.Millisecond
 
-// watchAfter returns how long the upstream may be silent before the client is watched. It is short
-// for a request with a limit_conn slot, which must be free when a client that left retries.
-func (x *fetch) watchAfter() time.Duration {
-	if !x.watching && x.r.Main().LimitConns == zone.Passed {
+// watchDelay returns how long the upstream may be silent before the client is watched for a disconnect. It is short for
+// a request with a limit_conn slot, which must be free when a disconnected client retries.
+func (x *fetch) watchDelay() time.Duration {
+	if !x.watching && x.r.Main().LimitConnStatus == zone.Passed {
 		return 2 * time.Millisecond
 	}
-	return pauseAfter
+	return slowUpstreamDelay
 }
 
-// paused runs when an upstream lets us wait for long: what the client has not
-// got yet is sent, and from now on the client is watched, lest an upstream work for
-// someone who has left.
-func (x *fetch) paused() {
-	if rest := x.flush(); rest {
-		x.peer.OnPause(wire.Now(), pauseAfter, x.onPause) // to try again
+// handleSlowUpstream flushes pending output and starts watching the client, so that the upstream does not keep working
+// for a client that has disconnected.
+func (x *fetch) handleSlowUpstream() {
+	if pending := x.flush(); pending {
+		x.peer.OnSlowRead(wire.Now(), slowUpstreamDelay, x.onPause) // retry the flush later
 	}
-	x.watch()
+	x.watchClient()
 	if x.body.upload != nil {
-		x.uploading()
+		x.pollUpload()
 	}
 }
 
-// waits runs when what comes next of the body is not here yet: the client gets
-// what is. A head alone is held back for its first bytes, until a pause, so that
-// they leave in one write.
-func (x *fetch) waits() {
-	if x.attemptNow().Length > 0 || x.r.Reply.Hurry {
+// beforeBodyWait flushes pending output before a body read blocks. A header without body bytes is held back for up to
+// slowUpstreamDelay, so that both go out in one write.
+func (x *fetch) beforeBodyWait() {
+	if x.currentAttempt().Length > 0 || x.r.Response.Unbuffered {
 		x.flush()
 	}
 	now := wire.Now()
-	if now-x.bodyBegan >= int64(pauseAfter) { // it is no longer a matter of moments
-		x.watch()
+	if now-x.bodyStart >= int64(slowUpstreamDelay) { // the response is taking a while
+		x.watchClient()
 	}
-	x.peer.OnPause(now, x.watchAfter(), x.onPause)
+	x.peer.OnSlowRead(now, x.watchDelay(), x.onPause)
 }
 
-// uploading is called every now and then while a body is being written: the
-// time that the peer has for its answer begins when the body has gone.
-func (x *fetch) uploading() {
+// pollUpload runs periodically during an upload and starts the read timeout once the body has been sent.
+func (x *fetch) pollUpload() {
 	now := wire.Now()
 	switch {
-	case x.doing != sending:
-	case x.body.upload.running():
-		x.peer.OnPause(now, pauseAfter, x.onPause)
+	case x.phase != sending:
+	case x.body.upload.isRunning():
+		x.peer.OnSlowRead(now, slowUpstreamDelay, x.onPause)
 	default:
-		x.doing = readingHeader
-		x.peer.ReadWithin(now, x.h.ReadTimeout)
+		x.phase = readingHeader
+		x.peer.SetReadTimeout(now, x.h.ReadTimeout)
 	}
 }
 
-func (x *fetch) watch() {
-	if x.watching || x.h.IgnoreClientAbort || x.r.Wish.Stay && x.answered {
+func (x *fetch) watchClient() {
+	if x.watching || x.h.IgnoreClientAbort || x.r.FetchOptions.IgnoreClientAbort && x.hasResponse {
 		return
 	}
 	x.watching = true
-	if x.r.Wish.Stay { // then it only matters for how a failure is logged
-		x.r.Out.Watch(x.onAbsent)
+	if x.r.FetchOptions.IgnoreClientAbort { // a disconnect only affects how a failure is logged
+		x.r.Out.Watch(x.onDetach)
 	} else {
-		x.r.Out.Watch(x.onGone)
+		x.r.Out.Watch(x.onAbort)
 	}
 }
 
-func (x *fetch) unwatch() {
+func (x *fetch) unwatchClient() {
 	if x.watching {
 		x.r.Out.Unwatch()
 		x.watching = false
 	}
 }
 
-// clientLeft ends the wait for the peer. For a client that is watched it runs on another goroutine.
-func (x *fetch) clientLeft() {
-	x.gone.Store(true)
+// handleClientAbort interrupts the wait for the peer. For a watched client it runs on another goroutine.
+func (x *fetch) handleClientAbort() {
+	x.aborted.Store(true)
 	if x.cancel != nil {
 		x.cancel()
 	}
@@ -93,21 +90,21 @@ func (x *fetch) clientLeft() {
 	}
 }
 
-// flush sends the client what is held back for it. Only an unbuffered reply
-// waits for a client that does not take all of it; else rest tells of such a one.
-func (x *fetch) flush() (rest bool) {
-	p := &x.r.Reply
-	if !p.HeadSent || p.Spooled {
+// flush sends pending output to the client. It blocks on a slow client only for an unbuffered response; otherwise
+// pending reports whether data remains.
+func (x *fetch) flush() (pending bool) {
+	p := &x.r.Response
+	if !p.HeadersSent || p.Spooled {
 		return false
 	}
 	var err error
-	if p.Hurry {
+	if p.Unbuffered {
 		err = x.r.Out.Flush()
 	} else {
-		rest, err = x.r.Out.Push()
+		pending, err = x.r.Out.TryFlush()
 	}
-	if err != nil && !x.r.Wish.Stay {
-		x.clientLeft()
+	if err != nil && !x.r.FetchOptions.IgnoreClientAbort {
+		x.handleClientAbort()
 	}
-	return rest && err == nil
+	return pending && err == nil
 }

@@ -13,125 +13,122 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Probe is the question of a health check: it is asked as a request of the
-// location would be, with the same fields, over the same kind of connections.
+// Probe is a health check request. It is sent with the same headers and connection settings as the location's proxied
+// requests.
 type Probe struct {
-	// Head is the question in the form of HTTP/1.1.
-	Head []byte
+	// Header is the request line and headers in HTTP/1 format.
+	Header []byte
 
-	way     Fetcher // of the location, less what concerns clients
+	fetcher Fetcher // the location's, without client-related settings
 	profile *connect.Profile
 	o       ProbeOptions
 }
 
-// ProbeOptions tell what is asked.
+// ProbeOptions describes a health check request.
 type ProbeOptions struct {
-	Request *request.Request // as a client of the location would send it, with a Host
-	Fields  [][2]string      // unless the location sets fields of these names
-	Body    []byte           // of the question
-	Looks   bool             // at the reply's body
-	Keep    bool             // the connection is to serve the next probe, too
+	Request   *request.Request // a synthetic client request for the location; must have a Host
+	Headers   [][2]string      // added unless the location sets the same header
+	Body      []byte           // request body
+	ReadBody  bool             // the check needs the response body
+	KeepAlive bool             // reuse the connection for the next probe
 }
 
-// mostBody is how much of a reply's body is read at most, and looked at.
-const mostBody = 256 << 10
+// maxProbeBody limits how much of a probe's response body is read.
+const maxProbeBody = 256 << 10
 
-// Probe makes the question of a health check. Fields are made of Request's
-// variables, and left out where these are empty, as they are about a client;
-// but for Host, which is always sent. The error is about the certificate that
-// variables name.
+// Probe builds a health check request. Headers are evaluated from the variables of o.Request and omitted if empty, as
+// client-related ones are; Host is always sent. It fails if a certificate named by variables cannot be loaded.
 func (h *Fetcher) Probe(o ProbeOptions) (*Probe, error) {
 	x := &fetch{h: h, r: o.Request}
 	if status := x.findTarget(); status != 0 {
 		return nil, fmt.Errorf("no certificate for health checks of upstream %q", h.target.Name)
 	}
-	head := append([]byte(nil), o.Request.Head.Bytes(o.Request.Method)...)
-	head = append(append(append(head, ' '), o.Request.URI()...), h.versionLine...)
-	head = x.appendSet(head, o.Request.Host)
-	for _, f := range o.Fields {
-		if !slices.ContainsFunc(h.set, func(s setField) bool { return ascii.EqualFold(s.name, f[0]) }) {
-			head = append(head, f[0]+": "+f[1]+"\r\n"...)
+	header := append([]byte(nil), o.Request.Header.Bytes(o.Request.Method)...)
+	header = append(append(append(header, ' '), o.Request.URI()...), h.versionLine...)
+	header = x.appendSetHeaders(header, o.Request.Host)
+	for _, f := range o.Headers {
+		if !slices.ContainsFunc(h.setHeaders, func(s setHeader) bool { return ascii.EqualFold(s.name, f[0]) }) {
+			header = append(header, f[0]+": "+f[1]+"\r\n"...)
 		}
 	}
-	p := &Probe{Head: append(head, "\r\n"...), way: *h, profile: x.profile, o: o}
-	p.way.Method, p.way.IgnoreClientAbort, p.way.earlyHints, p.way.plainOld = nil, false, nil, false
+	p := &Probe{Header: append(header, "\r\n"...), fetcher: *h, profile: x.profile, o: o}
+	p.fetcher.Method, p.fetcher.IgnoreClientAbort, p.fetcher.earlyHints, p.fetcher.isHTTP10 = nil, false, nil, false
 	return p, nil
 }
 
-// Key tells how it is asked, apart from the head, in which variables may have
-// had a part.
+// Key identifies the probe's protocol and connection settings. It excludes the header, which may depend on variables.
 func (p *Probe) Key() string {
-	h := &p.way
-	return fmt.Sprintf("%T %q %v %v %v %+v", h.via, p.profile.Key, h.ConnectTimeout, h.SendTimeout, h.ReadTimeout, h.limits)
+	h := &p.fetcher
+	return fmt.Sprintf("%T %q %v %v %v %+v", h.proto, p.profile.Key, h.ConnectTimeout, h.SendTimeout, h.ReadTimeout, h.limits)
 }
 
-// Ask asks a peer. The reply's head goes into r and its body behind body; all of
-// it has to come within the time of one read.
-func (p *Probe) Ask(ctx context.Context, at *connect.Target, peer *upstream.Peer, r *request.Request, body []byte) ([]byte, error) {
-	x := fetches.Get().(*fetch)
+// RoundTrip sends the probe to a peer, stores the response header in r and appends the response body to body. The whole
+// response must arrive within one read timeout.
+func (p *Probe) RoundTrip(ctx context.Context, at *connect.Target, peer *upstream.Peer, r *request.Request, body []byte) ([]byte, error) {
+	x := fetchPool.Get().(*fetch)
 	defer x.free()
-	x.h, x.r, x.via, x.profile, x.asked = &p.way, r, p.way.via, p.profile, p.Head
-	x.Target, x.queued, x.base = at, -1, 0
-	x.body = bodyOf(r, p.o.Body)
-	r.Verb, r.Out = p.o.Request.Verb, &checker{ctx: ctx}
+	x.h, x.r, x.proto, x.profile, x.prebuiltHeader = &p.fetcher, r, p.fetcher.proto, p.profile, p.Header
+	x.Target, x.queued, x.priorAttempts = at, -1, 0
+	x.body = overrideBody(r, p.o.Body)
+	r.MethodID, r.Out = p.o.Request.MethodID, &probeClient{ctx: ctx}
 	x.Begin(connect.Limits{}, r)
-	x.Begun = x.Now
+	x.AttemptStart = x.Now
 	f := x.attempt(peer)
-	if x.line.Status == 101 { // nobody has asked for it: a reply like others
+	if x.line.Status == 101 { // no upgrade was requested, so treat it like any other status
 		return body, nil
 	}
 	if f != nil {
 		return body, f.cause
 	}
-	if !p.o.Looks && !p.o.Keep {
+	if !p.o.ReadBody && !p.o.KeepAlive {
 		return body, nil
 	}
-	return x.readProbe(body)
+	return x.readProbeBody(body)
 }
 
-// readProbe reads the body and, if it has come to its end, keeps the connection.
-func (x *fetch) readProbe(body []byte) ([]byte, error) {
+// readProbeBody reads the response body and, if it is complete, releases the connection for reuse.
+func (x *fetch) readProbeBody(body []byte) ([]byte, error) {
 	for {
-		piece, err := x.via.piece(x)
-		if bad, ok := errors.AsType[*framingError](err); ok {
-			return body, &request.Error{Source: request.Upstream, Reason: bad.Error()}
+		chunk, err := x.proto.nextChunk(x)
+		if framingErr, ok := errors.AsType[*framingError](err); ok {
+			return body, &request.Error{Source: request.Upstream, Reason: framingErr.Error()}
 		}
 		if err != nil {
 			return body, err
 		}
-		body = append(body, piece[:min(len(piece), mostBody-len(body))]...)
+		body = append(body, chunk[:min(len(chunk), maxProbeBody-len(body))]...)
 		switch {
-		case x.via.done(x):
+		case x.proto.done(x):
 			x.Now = wire.Now()
-			x.keep()
+			x.releaseConn()
 			return body, nil
-		case len(body) == mostBody:
+		case len(body) == maxProbeBody:
 			return body, nil
-		case len(piece) == 0:
-			if err := x.via.fill(x); err != nil {
+		case len(chunk) == 0:
+			if err := x.proto.fill(x); err != nil {
 				return body, err
 			}
 		}
 	}
 }
 
-// checker is the client of a health check, which leaves when its context ends.
-type checker struct {
-	request.Out // nothing is ever sent to it
-	ctx         context.Context
-	stop        func() bool
-	gone        chan struct{}
+// probeClient stands in for the client of a health check. It disconnects when its context is done.
+type probeClient struct {
+	request.ResponseWriter // nothing is ever sent to it
+	ctx                    context.Context
+	stop                   func() bool
+	gone                   chan struct{}
 }
 
-// Watch implements request.Out.
-func (p *checker) Watch(gone func()) {
+// Watch implements request.ResponseWriter.
+func (p *probeClient) Watch(gone func()) {
 	done := make(chan struct{})
 	p.gone = done
 	p.stop = context.AfterFunc(p.ctx, func() { gone(); close(done) })
 }
 
-// Unwatch implements request.Out.
-func (p *checker) Unwatch() {
+// Unwatch implements request.ResponseWriter.
+func (p *probeClient) Unwatch() {
 	if !p.stop() {
 		<-p.gone
 	}

@@ -10,87 +10,81 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// protocols are what may be spoken with peers.
+// protocols returns the upstream protocols by HTTP version.
 func protocols() map[config.HTTPVersion]protocol {
-	return map[config.HTTPVersion]protocol{config.HTTP10: overHTTP1{}, config.HTTP11: overHTTP1{}, config.HTTP20: overHTTP2{}}
+	return map[config.HTTPVersion]protocol{config.HTTP10: http1Protocol{}, config.HTTP11: http1Protocol{}, config.HTTP20: http2Protocol{}}
 }
 
-// protocol is how a fetch speaks with its peer, for requests and health
-// checks alike. What it needs to know lies in the fetch.
+// protocol is the wire protocol used with a peer, for both requests and health checks. Its state lives in the fetch.
 type protocol interface {
 	connector
-	// send writes the request in the words of the protocol and sends it: a larger
-	// body beside the wait for the reply.
+	// send encodes and sends the request. A large body is sent concurrently with waiting for the response.
 	send(x *fetch) *failure
-	// readHead waits for the next head of a reply and puts it into r.Upstream
-	// and x.line.
-	readHead(x *fetch) *failure
-	// frame decides where the final reply ends.
-	frame(x *fetch) *failure
-	// piece takes the next piece of the body out of what has come; an empty one
-	// means that more must come, by fill, unless the reply is done.
-	piece(x *fetch) ([]byte, error)
+	// readHeader waits for the next response header and stores it in r.Upstream and x.line.
+	readHeader(x *fetch) *failure
+	// initFraming determines how the final response's body is delimited.
+	initFraming(x *fetch) *failure
+	// nextChunk returns the next buffered body chunk. If it is empty and the response is not done, call fill.
+	nextChunk(x *fetch) ([]byte, error)
 	fill(x *fetch) error
-	// done tells that the end of the reply has come, and left how much of a
-	// known length is still to come; -1: it is not known.
+	// done reports whether the response is complete. remaining returns the number of body bytes still expected, or -1
+	// if unknown.
 	done(x *fetch) bool
-	left(x *fetch) int64
+	remaining(x *fetch) int64
 }
 
-// connector is how a protocol uses connections: ownConnection for most.
+// connector acquires and releases a protocol's connections. Most protocols use exclusiveConnector.
 type connector interface {
-	// reach gets a connection to the peer into x.peer or, with fresh, one that
-	// has not died while it was idle; x.reused tells whether it was used before.
-	reach(x *fetch, peer *upstream.Peer, fresh bool) *failure
-	// release ends the use of x.peer; clean tells that both messages are whole.
+	// acquire sets x.peer to a connection to the peer and x.reused to whether it was used before. With fresh, it avoids
+	// connections that may have been closed while idle.
+	acquire(x *fetch, peer *upstream.Peer, fresh bool) *failure
+	// release ends the use of x.peer. clean means that request and response are both complete.
 	release(x *fetch, clean bool)
 }
 
-// waiting is the peer's side of an exchange as far as waiting for it goes: a
-// connection, or a stream of HTTP/2.
-type waiting interface {
-	ReadWithin(now int64, d time.Duration)
-	OnPause(now int64, after time.Duration, f func())
+// peerStream is the part of a connection or HTTP/2 stream needed to wait for the peer.
+type peerStream interface {
+	SetReadTimeout(now int64, d time.Duration)
+	OnSlowRead(now int64, after time.Duration, f func())
 	Interrupt()
 }
 
-// ownConnection is the connector of protocols in which a connection, x.conn, is
-// one exchange's own while that lasts.
-type ownConnection struct{}
+// exclusiveConnector is the connector for protocols in which an exchange has x.conn to itself.
+type exclusiveConnector struct{}
 
-func (ownConnection) reach(x *fetch, peer *upstream.Peer, fresh bool) *failure {
+func (exclusiveConnector) acquire(x *fetch, peer *upstream.Peer, fresh bool) *failure {
 	if fresh {
-		x.Target.Idle.Enter()
-	} else if c := x.takeIdle(peer); c != nil {
+		x.Target.Idle.MarkBusy()
+	} else if c := x.acquireIdle(peer); c != nil {
 		x.conn, x.peer, x.reused = c, c, true
 		return nil
 	}
 	var c *connect.Conn
-	err := x.dialing(func(ctx context.Context) (err error) {
+	err := x.runDial(func(ctx context.Context) (err error) {
 		c, err = connect.Dial(ctx, peer, x.profile, x.h.ReadTimeout)
 		return err
 	})
 	if err != nil {
-		x.Target.Idle.Drop(nil)
-		return x.unreached(err)
+		x.Target.Idle.Discard(nil)
+		return x.dialFailure(err)
 	}
 	x.conn, x.peer, x.reused = c, c, false
 	return nil
 }
 
-// unreached is the failure of a dial.
-func (x *fetch) unreached(err error) *failure {
-	if _, ok := errors.AsType[*connect.HandshakeError](err); ok || errors.Is(err, connect.ErrSlowHandshake) {
-		x.doing = handshaking
+// dialFailure converts a dial error into a failure.
+func (x *fetch) dialFailure(err error) *failure {
+	if _, ok := errors.AsType[*connect.HandshakeError](err); ok || errors.Is(err, connect.ErrHandshakeTimeout) {
+		x.phase = handshaking
 	}
-	return x.failed(err)
+	return x.classifyError(err)
 }
 
-func (ownConnection) release(x *fetch, clean bool) {
+func (exclusiveConnector) release(x *fetch, clean bool) {
 	if clean {
-		x.Target.Idle.Put(x.conn, x.Now)
+		x.Target.Idle.Release(x.conn, x.Now)
 	} else {
-		x.Target.Idle.Drop(x.conn)
+		x.Target.Idle.Discard(x.conn)
 	}
 	x.conn = nil
 }

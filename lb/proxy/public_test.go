@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Nobody is asked at these addresses: they are only told apart.
+// These addresses are only classified, never contacted.
 func TestPublicAddresses(t *testing.T) {
 	t.Parallel()
 	for addr, want := range map[string]bool{

@@ -5,12 +5,12 @@ import (
 	"testing"
 )
 
-// TestReply: what the client gets of a reply. In want, | ends a line; the
-// fields Server, Date and Connection are left out.
-func TestReply(t *testing.T) {
+// TestResponse checks what the client receives. In want, | ends a line, and the Server, Date and Connection headers are
+// omitted.
+func TestResponse(t *testing.T) {
 	t.Parallel()
 	const chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n"
-	for _, c := range []struct{ name, conf, request, reply, want string }{
+	for _, c := range []struct{ name, conf, request, response, want string }{
 		{"length", "", "", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", "200 OK|Content-Length: 2||ok"},
 		{"reason", "", "", "HTTP/1.1 404 Nowhere\r\nContent-Length: 0\r\n\r\n", "404 Nowhere|Content-Length: 0||"},
 		{"strange status", "", "", "HTTP/1.1 799\r\nContent-Length: 0\r\n\r\n", "799 |Content-Length: 0||"},
@@ -18,8 +18,8 @@ func TestReply(t *testing.T) {
 		{"until close", "", "", "HTTP/1.1 200 OK\r\n\r\nok", "200 OK|Transfer-Encoding: chunked||2|ok|0||"},
 		{"HTTP/1.0 reply", "", "", "HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok", "200 OK|Content-Length: 2||ok"},
 		{"chunked for HTTP/1.0", "", "GET / HTTP/1.0\r\n\r\n", chunked + "\r\n2\r\nok\r\n0\r\n\r\n", "200 OK||ok"},
-		{"HEAD", "", request("HEAD /"), "HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\n", "200 OK|Content-Length: 7||"},
-		{"HEAD, chunked", "", request("HEAD /"), chunked + "\r\n", "200 OK||"},
+		{"HEAD", "", rawRequest("HEAD /"), "HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\n", "200 OK|Content-Length: 7||"},
+		{"HEAD, chunked", "", rawRequest("HEAD /"), chunked + "\r\n", "200 OK||"},
 		{"204", "", "", "HTTP/1.1 204 No Content\r\n\r\n", "204 No Content||"},
 		{"304", "", "", "HTTP/1.1 304 Not Modified\r\nETag: \"x\"\r\nContent-Length: 9\r\n\r\n", "304 Not Modified|Content-Length: 9|ETag: \"x\"||"},
 		{"trailers stay behind", "", "", chunked + "\r\n2\r\nok\r\n0\r\nX-T: 1\r\n\r\n", "200 OK|Transfer-Encoding: chunked||2|ok|0||"},
@@ -49,18 +49,18 @@ func TestReply(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			var reply string
-			p := newPeer(t, func(cl *wireClient) {
-				cl.message()
-				cl.send(reply)
+			var response string
+			p := newPeer(t, func(cl *rawConn) {
+				cl.readMessage()
+				cl.send(response)
 			})
-			reply = strings.ReplaceAll(c.reply, "PEER", p.String())
-			f := proxied(t, p, c.conf)
+			response = strings.ReplaceAll(c.response, "PEER", p.String())
+			f := startProxyTo(t, p, c.conf)
 			raw := c.request
 			if raw == "" {
-				raw = request("GET /")
+				raw = rawRequest("GET /")
 			}
-			got := visible(f.ask(raw))
+			got := formatResponse(f.roundTrip(raw))
 			if want := strings.ReplaceAll(c.want, "PEER", p.String()); got != want {
 				t.Errorf("client got %q\n      want %q\n%s", got, want, f.log)
 			}
@@ -68,25 +68,25 @@ func TestReply(t *testing.T) {
 	}
 }
 
-// visible shows a reply on one line, without fields that are always there.
-func visible(reply string) string {
-	head, body, _ := strings.Cut(strings.TrimPrefix(reply, "HTTP/1.1 "), "\r\n\r\n")
+// formatResponse renders a response on one line, without the headers that are always present.
+func formatResponse(response string) string {
+	header, body, _ := strings.Cut(strings.TrimPrefix(response, "HTTP/1.1 "), "\r\n\r\n")
 	var out strings.Builder
-	for _, line := range strings.Split(head, "\r\n") {
+	for _, line := range strings.Split(header, "\r\n") {
 		if name, _, _ := strings.Cut(line, ":"); name != "Server" && name != "Date" && name != "Connection" {
 			out.WriteString(line + "|")
 		}
 	}
 	if strings.HasPrefix(body, "HTTP/1.1 ") {
-		return out.String() + "|HTTP/1.1 " + visible(body)
+		return out.String() + "|HTTP/1.1 " + formatResponse(body)
 	}
 	return out.String() + "|" + strings.ReplaceAll(body, "\r\n", "|")
 }
 
-// TestBadReply: replies that cannot be passed on are 502, with nginx's words.
-func TestBadReply(t *testing.T) {
+// Malformed responses become 502, logged with nginx's messages.
+func TestBadResponse(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ name, conf, reply, status, log string }{
+	for _, c := range []struct{ name, conf, response, status, log string }{
 		{"nothing", "", "", "502 Bad Gateway", "upstream prematurely closed connection while reading response header from upstream"},
 		{"half a head", "", "HTTP/1.1 200 OK\r\nX:", "502 Bad Gateway", "upstream prematurely closed connection while reading response header from upstream"},
 		{"no HTTP", "", "SSH-2.0\r\n\r\n", "502 Bad Gateway", "upstream sent no valid HTTP/1.0 header"},
@@ -101,11 +101,11 @@ func TestBadReply(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p := newPeer(t, func(cl *wireClient) {
-				cl.message()
-				cl.send(c.reply)
+			p := newPeer(t, func(cl *rawConn) {
+				cl.readMessage()
+				cl.send(c.response)
 			})
-			f := proxied(t, p, c.conf)
+			f := startProxyTo(t, p, c.conf)
 			if s := status(f.get("/")); s != c.status {
 				t.Errorf("status %q, want %q", s, c.status)
 			}
@@ -114,10 +114,10 @@ func TestBadReply(t *testing.T) {
 	}
 }
 
-// TestBrokenOff: a reply that ends early never looks complete.
-func TestBrokenOff(t *testing.T) {
+// A truncated response never looks complete to the client.
+func TestTruncatedResponse(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ name, conf, reply, want, log string }{
+	for _, c := range []struct{ name, conf, response, want, log string }{
 		{"length", "", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok", "200 OK|Content-Length: 9||ok", "upstream prematurely closed connection while reading upstream"},
 		{"chunked", "", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n", "200 OK|Transfer-Encoding: chunked||2|ok|", "upstream prematurely closed connection while reading upstream"},
 		{"in a chunk", "", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n9\r\nok", "200 OK|Transfer-Encoding: chunked||2|ok|", "upstream prematurely closed connection while reading upstream"},
@@ -126,15 +126,15 @@ func TestBrokenOff(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p := newPeer(t, func(cl *wireClient) {
-				cl.message()
-				cl.send(c.reply)
+			p := newPeer(t, func(cl *rawConn) {
+				cl.readMessage()
+				cl.send(c.response)
 				if c.name == "timeout" {
-					cl.gone()
+					cl.waitClosed()
 				}
 			})
-			f := proxied(t, p, c.conf)
-			if got := visible(f.get("/")); got != c.want {
+			f := startProxyTo(t, p, c.conf)
+			if got := formatResponse(f.get("/")); got != c.want {
 				t.Errorf("client got %q, want %q", got, c.want)
 			}
 			f.log.await(t, c.log)
@@ -142,7 +142,7 @@ func TestBrokenOff(t *testing.T) {
 	}
 }
 
-// TestAccelRedirect: X-Accel-Redirect hands the request to another location.
+// X-Accel-Redirect hands the request to another location.
 func TestAccelRedirect(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, conf, fields, want string }{
@@ -155,19 +155,19 @@ func TestAccelRedirect(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p := answering(t, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n"+c.fields+"\r\n")
-			seen := answering(t, ok)
+			p := peerWithResponses(t, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n"+c.fields+"\r\n")
+			seen := peerWithResponses(t, ok)
 			f := start(t, "server { listen LISTEN; location / { proxy_pass http://"+p.String()+"; "+c.conf+" }"+
 				"location /inner/ { internal; proxy_set_header X-Seen $uri|$args; proxy_pass http://"+seen.String()+"; }"+
 				"location @named { proxy_set_header X-Seen named|$args; proxy_pass http://"+seen.String()+"; } }")
-			reply := f.ask(request("POST /", "Content-Length: 0"))
-			got := status(reply) + "|"
-			if len(seen.heads) > 0 {
-				head := seen.received(t)
-				method, _, _ := strings.Cut(head, " ")
-				got += field(head, "X-Seen") + "|" + method
-				if ct := field(reply, "Content-Type"); ct != "" {
-					got += " " + ct + " " + field(reply, "Set-Cookie") + " " + field(reply, "Content-Disposition")
+			response := f.roundTrip(rawRequest("POST /", "Content-Length: 0"))
+			got := status(response) + "|"
+			if len(seen.requests) > 0 {
+				header := seen.nextRequest(t)
+				method, _, _ := strings.Cut(header, " ")
+				got += headerValues(header, "X-Seen") + "|" + method
+				if ct := headerValues(response, "Content-Type"); ct != "" {
+					got += " " + ct + " " + headerValues(response, "Set-Cookie") + " " + headerValues(response, "Content-Disposition")
 				}
 			}
 			if got != c.want {
@@ -177,24 +177,23 @@ func TestAccelRedirect(t *testing.T) {
 	}
 }
 
-// TestPageWithoutBody: where the status that is sent is another than the one
-// that came, the end of the body is told for the one that is sent.
+// If the status sent differs from the upstream's, the body framing follows the status sent.
 func TestPageWithoutBody(t *testing.T) {
 	t.Parallel()
-	for _, reply := range []string{"HTTP/1.1 204 No Content\r\n\r\n", "HTTP/1.1 304 Not Modified\r\nContent-Length: 9\r\n\r\n"} {
-		p := answering(t, reply)
+	for _, response := range []string{"HTTP/1.1 204 No Content\r\n\r\n", "HTTP/1.1 304 Not Modified\r\nContent-Length: 9\r\n\r\n"} {
+		p := peerWithResponses(t, response)
 		f := start(t, "server { listen LISTEN; error_page 404 /page; location / { return 404; } location /page { proxy_pass http://"+p.String()+"; } }")
-		if got := f.get("/"); status(got) != "404 Not Found" || field(got, "Content-Length") != "0" {
-			t.Errorf("%q became %q", reply, got)
+		if got := f.get("/"); status(got) != "404 Not Found" || headerValues(got, "Content-Length") != "0" {
+			t.Errorf("%q became %q", response, got)
 		}
 	}
 }
 
-// TestManyInterims: replies ahead of the final one are taken up to a limit.
-func TestManyInterims(t *testing.T) {
+// Interim responses are accepted up to a limit.
+func TestInterimResponseLimit(t *testing.T) {
 	t.Parallel()
 	for n, want := range map[int]string{64: "200 OK", 65: "502 Bad Gateway"} {
-		f := proxied(t, answering(t, strings.Repeat("HTTP/1.1 102 Processing\r\n\r\n", n)+ok), "")
+		f := startProxyTo(t, peerWithResponses(t, strings.Repeat("HTTP/1.1 102 Processing\r\n\r\n", n)+ok), "")
 		if got := status(f.get("/")); got != want {
 			t.Errorf("%d: %s, want %s", n, got, want)
 		}

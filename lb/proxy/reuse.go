@@ -8,30 +8,29 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// A peer may close a connection that is idle, or send on it what nobody has asked
-// for. Such a connection is not used; where that is found too late, the request is
-// sent again over a new one, which counts as no failure of the peer.
+// A peer may close an idle connection or send unsolicited data on it. Such a connection is not reused. If this is
+// detected too late, the request is resent on a new connection without counting a peer failure.
 
-// takeIdle returns a kept connection to the peer; nil: there is none. Each is looked
-// at, however short its rest was: what it holds would be this client's reply.
-func (x *fetch) takeIdle(peer *upstream.Peer) *connect.Conn {
+// acquireIdle returns a keepalive connection to the peer, or nil. It always checks for data or EOF, however briefly the
+// connection was idle, because stray data would become this client's response.
+func (x *fetch) acquireIdle(peer *upstream.Peer) *connect.Conn {
 	for {
-		c := x.Target.Idle.TakeAt(peer, x.profile, x.Now)
+		c := x.Target.Idle.AcquireAt(peer, x.profile, x.Now)
 		if c == nil || c.CheckIdle() == nil {
 			return c
 		}
-		x.Target.Idle.Drop(c)
+		x.Target.Idle.Discard(c)
 	}
 }
 
-// diedIdle tells whether a request has failed only since its kept connection had
-// ended, and may be sent again.
-func (x *fetch) diedIdle(f *failure) bool {
-	return f.stale && x.reused && (!x.sent || x.repeatable() || x.cameTooLate(f))
+// canRetryStaleConn reports whether the request failed only because its keepalive connection was closed, and is safe to
+// resend.
+func (x *fetch) canRetryStaleConn(f *failure) bool {
+	return f.stale && x.reused && (!x.sent || x.isReplayable() || x.racedWithClose(f))
 }
 
-// cameTooLate tells whether the request has crossed the peer's end on its way, so
-// that the peer has seen nothing of it: with its end it has confirmed all it had got.
-func (x *fetch) cameTooLate(f *failure) bool {
-	return errors.Is(f.cause, io.EOF) && x.conn != nil && x.body.kept && x.body.upload == nil && x.conn.Unconfirmed() >= len(x.out)
+// racedWithClose reports whether the request crossed the peer's FIN in transit. The FIN acknowledges all that the peer
+// received, so a fully unacknowledged request was never seen.
+func (x *fetch) racedWithClose(f *failure) bool {
+	return errors.Is(f.cause, io.EOF) && x.conn != nil && x.body.replayable && x.body.upload == nil && x.conn.UnackedBytes() >= len(x.out)
 }

@@ -5,16 +5,15 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// rules are the proxy_* directives of a location that say how replies are
-// delivered, made ready.
-type rules struct {
+// responseRules holds a location's compiled proxy_* directives for delivering responses.
+type responseRules struct {
 	PassTrailers    bool
 	Tunnel          bool // tunnel_pass
 	InterceptErrors bool
 	Buffering       bool
 
-	hide      fieldSet // fields of the reply that are not passed on
-	ignore    uint64   // fields of the reply that are not acted upon
+	hide      headerSet // response headers that are not forwarded
+	ignore    uint64    // response headers that are not interpreted (proxy_ignore_headers)
 	redirects []redirectRule
 	cookies   cookieRules
 
@@ -23,31 +22,31 @@ type rules struct {
 	tempDir      string
 }
 
-// heeds tells whether a field of the reply is acted upon.
-func (u *rules) heeds(id request.FieldID) bool { return u.ignore&(1<<id) == 0 }
+// honors reports whether a response header is interpreted rather than ignored.
+func (u *responseRules) honors(id request.HeaderID) bool { return u.ignore&(1<<id) == 0 }
 
-// rules compiles how replies are delivered.
-func (c *compiler) rules(conf *config.Location) rules {
-	ps := conf.Exchanges()
-	return rules{
+// rules compiles the directives for delivering responses.
+func (c *compiler) rules(conf *config.Location) responseRules {
+	ps := conf.UpstreamSettings()
+	return responseRules{
 		PassTrailers: ps.PassTrailers, Tunnel: conf.Proxy.Tunnel, InterceptErrors: ps.InterceptErrors, Buffering: ps.Buffering,
-		hide: hidden(ps, conf.Proxy.GRPC), ignore: ignored(conf),
+		hide: hiddenHeaders(ps, conf.Proxy.GRPC), ignore: ignoredHeaders(conf),
 		redirects: c.redirects(conf.Proxy, ps), cookies: c.cookieRules(ps),
 		bufferMemory: int(ps.Buffers.Size) * int(ps.Buffers.Number),
 		maxTempFile:  ps.MaxTempFileSize, tempDir: ps.TempPath.Path,
 	}
 }
 
-// hidden are the fields of a reply that concern weir and the upstream only.
-func hidden(ps *config.ProxySettings, grpc bool) (hide fieldSet) {
+// hiddenHeaders returns the response headers that are not forwarded to the client.
+func hiddenHeaders(ps *config.ProxySettings, grpc bool) (hide headerSet) {
 	if !grpc {
-		hide.known |= request.Set(request.FieldXPad)
+		hide.known |= request.NewHeaderSet(request.HeaderXPad)
 	}
-	for _, id := range []request.FieldID{
-		request.FieldDate, request.FieldServer, request.FieldXAccelExpires,
-		request.FieldXAccelRedirect, request.FieldXAccelLimitRate, request.FieldXAccelBuffering, request.FieldXAccelCharset,
+	for _, id := range []request.HeaderID{
+		request.HeaderDate, request.HeaderServer, request.HeaderXAccelExpires,
+		request.HeaderXAccelRedirect, request.HeaderXAccelLimitRate, request.HeaderXAccelBuffering, request.HeaderXAccelCharset,
 	} {
-		hide.known |= request.Set(id)
+		hide.known |= request.NewHeaderSet(id)
 	}
 	for _, name := range ps.HideHeaders {
 		hide.add(name)
@@ -58,18 +57,17 @@ func hidden(ps *config.ProxySettings, grpc bool) (hide fieldSet) {
 	return hide
 }
 
-func ignored(conf *config.Location) (mask uint64) {
-	for _, name := range conf.Exchanges().IgnoreHeaders {
-		mask |= 1 << request.Known([]byte(name))
+func ignoredHeaders(conf *config.Location) (mask uint64) {
+	for _, name := range conf.UpstreamSettings().IgnoreHeaders {
+		mask |= 1 << request.LookupHeaderID([]byte(name))
 	}
-	if conf.Proxy.GRPC { // whose replies always pass as they come
-		mask |= 1 << request.FieldXAccelBuffering
+	if conf.Proxy.GRPC { // gRPC responses are never buffered
+		mask |= 1 << request.HeaderXAccelBuffering
 	}
-	return mask &^ (1 << request.FieldOther)
+	return mask &^ (1 << request.HeaderOther)
 }
 
-// redirects compiles proxy_redirect; its default makes what names the
-// upstream's own URL name the location.
+// redirects compiles proxy_redirect. The default rule maps the upstream's URL to the location.
 func (c *compiler) redirects(pass *config.ProxyPass, ps *config.ProxySettings) (rules []redirectRule) {
 	if ps.RedirectOff || pass.Tunnel {
 		return nil

@@ -12,10 +12,9 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// settings are the proxy_* or grpc_* directives of a location that say how
-// replies are fetched, made ready.
-type settings struct {
-	Method, SetBody       *variable.Text // nil: the client's own
+// fetchSettings holds a location's compiled proxy_* or grpc_* directives for fetching responses.
+type fetchSettings struct {
+	Method, SetBody       *variable.Template // nil to use the client's
 	PassHeaders, PassBody bool
 	RequestBuffering      bool
 	IgnoreClientAbort     bool
@@ -26,47 +25,47 @@ type settings struct {
 	NextTries    int
 	NextTimeout  time.Duration
 
-	grpc            bool // grpc_pass
-	tunnel          bool // tunnel_pass
-	asked           bool // clients name the upstream themselves
-	rebind          bool // the own address is chosen for each attempt
-	allow           []*variable.Text
-	passTE          bool // a client that takes trailers is announced as such
-	requestTrailers bool // HTTP/2: trailers of the request go on to the peer
+	grpc               bool // grpc_pass
+	tunnel             bool // tunnel_pass
+	clientChosenTarget bool // tunnel_pass with variables
+	bindPerAttempt     bool // the bind address is evaluated for each attempt
+	allow              []*variable.Template
+	passTE             bool // forward the client's "TE: trailers"
+	requestTrailers    bool // forward request trailers over HTTP/2
 
-	set         []setField
-	strip       fieldSet // fields of the request that are not passed on
-	versionLine []byte   // " HTTP/1.1" and the line's end
-	plainOld    bool     // HTTP/1.0: a body's length must be known
-	keeping     request.Keeping
-	copyLimit   int64 // see body.copyLimit
-	earlyHints  []*variable.Text
-	limits      http1.Limits // of reply heads
+	setHeaders    []setHeader
+	strip         headerSet // request headers that are not forwarded
+	versionLine   []byte    // " HTTP/1.1" and CRLF
+	isHTTP10      bool      // the body length must be known in advance
+	bodyBuffering request.BufferOptions
+	copyLimit     int64 // see requestBody.copyLimit
+	earlyHints    []*variable.Template
+	limits        http1.Limits // for response headers
 
-	limitRate *variable.Text // proxy_limit_rate; nil: none
+	limitRate *variable.Template // proxy_limit_rate, or nil
 
-	url         *variable.Text // of proxy_pass with variables
-	uri, prefix []byte         // what replaces the location's part of the path
+	url         *variable.Template // set if proxy_pass has variables
+	uri, prefix []byte             // uri replaces the location's prefix in the path
 }
 
-// Env is what the settings of a location need from outside.
+// Env holds the dependencies for compiling a location's proxy settings.
 type Env struct {
 	Table *variable.Table
 	// Target finds the upstream of a proxy_pass without variables.
 	Target func(p *config.ProxyPass) (*Target, error)
-	// Resolve finds that of one with variables, per request.
+	// Resolve finds the upstream of a proxy_pass with variables, per request.
 	Resolve Resolve
-	Files   *cert.Files // what was read so far; nil: nothing is shared
-	// ConfPrefix is the directory of relative names that variables give.
+	Files   *cert.Files // cache of loaded files; may be nil
+	// ConfPrefix is the base directory for relative paths from variables.
 	ConfPrefix string
-	Relieve    func() bool // of connect.Profile
+	ShedIdle   func() bool // see connect.Profile
 }
 
-// New compiles the proxy settings of a location. Errors name the directive's
-// place, as configuration errors do.
+// New compiles the proxy settings of a location. Errors include the directive's position, like other configuration
+// errors.
 func New(conf *config.Location, env *Env) (*Handler, error) {
 	c := compiler{table: env.Table}
-	h := &Handler{rules: c.rules(conf)}
+	h := &Handler{responseRules: c.rules(conf)}
 	if c.err != nil {
 		return nil, c.err
 	}
@@ -78,14 +77,14 @@ func New(conf *config.Location, env *Env) (*Handler, error) {
 	return h, nil
 }
 
-// newFetcher compiles the way to the upstream.
+// newFetcher compiles the directives for fetching responses.
 func newFetcher(conf *config.Location, env *Env) (*Fetcher, error) {
-	pass, ps := conf.Proxy, conf.Exchanges()
-	h := &Fetcher{resolve: env.Resolve, via: protocols()[ps.HTTPVersion]}
-	h.take(conf)
+	pass, ps := conf.Proxy, conf.UpstreamSettings()
+	h := &Fetcher{resolve: env.Resolve, proto: protocols()[ps.HTTPVersion]}
+	h.copyFrom(conf)
 	c := compiler{table: env.Table}
 	if pass.Tunnel {
-		h.via = untouched{}
+		h.proto = rawTunnelProtocol{}
 	}
 	for _, t := range ps.Allow {
 		h.allow = append(h.allow, c.text(t))
@@ -95,7 +94,7 @@ func newFetcher(conf *config.Location, env *Env) (*Fetcher, error) {
 	for _, t := range conf.EarlyHints {
 		h.earlyHints = append(h.earlyHints, c.text(t))
 	}
-	h.set, h.strip = c.setFields(ps)
+	h.setHeaders, h.strip = c.setHeaders(ps)
 	h.passTE = pass.GRPC && !slices.ContainsFunc(ps.SetHeaders, func(s config.SetHeader) bool { return ascii.EqualFold(s.Name, "TE") })
 	if env.Table.Used("request_body") {
 		h.copyLimit = conf.ClientBodyBufferSize
@@ -107,7 +106,7 @@ func newFetcher(conf *config.Location, env *Env) (*Fetcher, error) {
 		return nil, c.err
 	}
 	var err error
-	if h.reaching, err = wayTo(pass, ps, env); err != nil {
+	if h.connSettings, err = newConnSettings(pass, ps, env); err != nil {
 		return nil, err
 	}
 	if h.secure = pass.TLS; pass.Vars {
@@ -123,31 +122,31 @@ func newFetcher(conf *config.Location, env *Env) (*Fetcher, error) {
 	return h, nil
 }
 
-// take copies what needs no compiling.
-func (s *settings) take(conf *config.Location) {
-	ps := conf.Exchanges()
+// copyFrom copies the settings that need no compilation.
+func (s *fetchSettings) copyFrom(conf *config.Location) {
+	ps := conf.UpstreamSettings()
 	s.PassHeaders, s.PassBody = ps.PassHeaders, ps.PassBody
 	s.IgnoreClientAbort, s.RequestBuffering = ps.IgnoreClientAbort, ps.RequestBuffering
 	s.ConnectTimeout, s.SendTimeout, s.ReadTimeout = ps.ConnectTimeout, ps.SendTimeout, ps.ReadTimeout
 	s.NextUpstream, s.NextTries, s.NextTimeout = ps.NextUpstream, ps.NextUpstreamTries, ps.NextUpstreamTimeout
 	s.grpc, s.requestTrailers = conf.Proxy.GRPC, ps.PassTrailers
-	s.tunnel, s.asked, s.rebind = conf.Proxy.Tunnel, conf.Proxy.Tunnel && conf.Proxy.Vars, ps.BindDynamic
+	s.tunnel, s.clientChosenTarget, s.bindPerAttempt = conf.Proxy.Tunnel, conf.Proxy.Tunnel && conf.Proxy.Vars, ps.BindDynamic
 	s.versionLine = []byte(" HTTP/1.1\r\n")
 	if ps.HTTPVersion == config.HTTP10 {
-		s.versionLine, s.plainOld = []byte(" HTTP/1.0\r\n"), true
+		s.versionLine, s.isHTTP10 = []byte(" HTTP/1.0\r\n"), true
 	}
-	s.keeping = request.NewKeeping(conf.Settings)
+	s.bodyBuffering = request.NewBufferOptions(conf.Settings)
 	size := int(ps.BufferSize)
-	s.limits = http1.Limits{LineSize: size, FieldSize: size, TotalSize: size, Underscores: true, IgnoreInvalid: true}
+	s.limits = http1.Limits{LineSize: size, FieldSize: size, TotalSize: size, AllowUnderscores: true, IgnoreInvalid: true}
 }
 
-// compiler compiles texts and keeps the first error.
+// compiler compiles directive values and records the first error.
 type compiler struct {
 	table *variable.Table
 	err   error
 }
 
-func (c *compiler) text(t config.Text) *variable.Text {
+func (c *compiler) text(t config.Text) *variable.Template {
 	x, err := variable.Compile(c.table, t.Value)
 	if err != nil && c.err == nil {
 		c.err = t.Pos.Errorf("%v", err)
@@ -155,8 +154,8 @@ func (c *compiler) text(t config.Text) *variable.Text {
 	return x
 }
 
-// optional returns nil for a text that was not written.
-func (c *compiler) optional(t config.Text) *variable.Text {
+// optional is like text but returns nil for an unset value.
+func (c *compiler) optional(t config.Text) *variable.Template {
 	if t.IsZero() {
 		return nil
 	}
@@ -171,14 +170,14 @@ func (c *compiler) regex(x *config.Regex) *variable.Regex {
 	return re
 }
 
-// setFields merges proxy_set_header with its defaults and tells which of the
-// client's fields must stay behind for them.
-func (c *compiler) setFields(ps *config.ProxySettings) (set []setField, strip fieldSet) {
+// setHeaders merges proxy_set_header with its defaults. It also returns the client headers that must be removed as a
+// result.
+func (c *compiler) setHeaders(ps *config.ProxySettings) (set []setHeader, strip headerSet) {
 	list := []config.SetHeader{{Name: "Host", Value: config.Text{Value: "$proxy_host"}}}
 	if ps.HTTPVersion == config.HTTP10 {
 		list = append(list, config.SetHeader{Name: "Connection", Value: config.Text{Value: "close"}})
 	}
-	strip.known = ownFields
+	strip.known = regeneratedHeaders
 	for i := range list {
 		for _, s := range ps.SetHeaders {
 			if request.EqualFold([]byte(s.Name), []byte(list[i].Name)) {
@@ -191,24 +190,24 @@ func (c *compiler) setFields(ps *config.ProxySettings) (set []setField, strip fi
 			continue
 		}
 		strip.add(s.Name)
-		id := request.Known([]byte(s.Name))
+		id := request.LookupHeaderID([]byte(s.Name))
 		switch {
-		case id == request.FieldHost: // the last one wins
-			set = slices.DeleteFunc(set, func(f setField) bool { return f.id == id })
+		case id == request.HeaderHost: // the last one wins
+			set = slices.DeleteFunc(set, func(f setHeader) bool { return f.id == id })
 			s.Name = id.String()
-		case s.Value.Value == "", id == request.FieldContentLength, id == request.FieldTransferEncoding:
-			continue // framing is never the operator's to set
+		case s.Value.Value == "", id == request.HeaderContentLength, id == request.HeaderTransferEncoding:
+			continue // the configuration cannot set framing headers
 		}
-		f := setField{name: s.Name, id: id, lead: []byte(s.Name + ": "), value: c.text(s.Value)}
-		if value, static := f.value.Static(); static && len(value) > 0 { // the operator's own text
-			f.line = append(append(slices.Clone(f.lead), value...), "\r\n"...)
+		f := setHeader{name: s.Name, id: id, prefix: []byte(s.Name + ": "), value: c.text(s.Value)}
+		if value, static := f.value.Static(); static && len(value) > 0 { // trusted text from the configuration
+			f.line = append(append(slices.Clone(f.prefix), value...), "\r\n"...)
 		}
 		set = append(set, f)
 	}
 	return set, strip
 }
 
-// AddVariables puts the variables of this package into a table.
+// AddVariables registers $proxy_host and $proxy_port.
 func AddVariables(t *variable.Table) {
 	t.Add(variable.Variable{Name: "proxy_host", Get: func(s variable.Source) ([]byte, bool) {
 		r := s.(*request.Request)

@@ -8,41 +8,39 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// spoolPiece is how much is read back from a temporary file at a time, at least.
-const spoolPiece = 16 << 10
+// minSpoolRead is the minimum buffer size for reading from the temporary file.
+const minSpoolRead = 16 << 10
 
-// spool holds what an upstream has sent and a slow client has not taken yet,
-// so that the upstream is free as soon as its reply was read. It begins when a
-// client falls behind, and lasts until the reply's end; a goroutine of its own
-// writes to the client. What comes is kept in memory, beyond that in a
-// temporary file, and beyond that the upstream has to wait.
+// spool buffers response data for a slow client, so that the upstream is released as soon as its response has been
+// read. It starts when the client falls behind and lasts until the response ends; its own goroutine writes to the
+// client. Data goes to memory first, then to a temporary file. When both are full, backpressure reaches the upstream.
 type spool struct {
-	out     request.Out
-	failure func(call string, err error) // of the temporary file, to the log
-	opened  func()                       // a temporary file is in use
-	dir     string
-	memory  int   // bytes that may wait in memory
-	disk    int64 // and in the file; 0: no file
+	out         request.ResponseWriter
+	onFileError func(call string, err error) // logs a temporary file error
+	onFileOpen  func()                       // called when the temporary file is created
+	dir         string
+	maxMemory   int   // in bytes
+	maxDisk     int64 // in bytes; 0 disables the file
 
 	mu      sync.Mutex
 	changed sync.Cond
-	waiting []byte   // in memory; it comes before what is in the file
-	file    *os.File // nil while none is needed
-	r, w    int64    // what of the file waits lies between
-	closed  bool     // nothing more comes
-	err     error    // the client has gone, or errGivenUp
+	buf     []byte   // unsent data that precedes the file's
+	file    *os.File // nil until needed
+	r, w    int64    // read and write offsets in the file
+	closed  bool     // no more writes will come
+	err     error    // client error or errDiscarded
 	done    chan struct{}
 }
 
-var errGivenUp = errors.New("reply given up")
+var errDiscarded = errors.New("reply given up")
 
-// run starts the goroutine that writes the reply to a request.
-func (s *spool) run(r *request.Request) {
+// start starts the goroutine that writes to r's client.
+func (s *spool) start(r *request.Request) {
 	s.changed.L = &s.mu
 	s.done = make(chan struct{})
 	go func() {
 		defer close(s.done)
-		err := r.Survive(s.drain)
+		err := r.RunWithRecover(s.drain)
 		s.mu.Lock()
 		if s.err == nil {
 			s.err = err
@@ -52,9 +50,8 @@ func (s *spool) run(r *request.Request) {
 	}()
 }
 
-// put takes bytes in; it waits while there is no room. An error means that
-// the client has gone.
-func (s *spool) put(p []byte) error {
+// write buffers p, blocking while the spool is full. An error means that the client is gone.
+func (s *spool) write(p []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for len(p) > 0 && s.err == nil {
@@ -69,64 +66,63 @@ func (s *spool) put(p []byte) error {
 	return s.err
 }
 
-// store keeps what there is room for. In front of bytes in the file memory
-// must stay as it is, to keep the order.
+// store buffers as much of p as fits and returns the count. To preserve order, it does not use memory while the file
+// has unsent data.
 func (s *spool) store(p []byte) int {
 	if s.r == s.w {
 		s.r, s.w = 0, 0
-		if n := min(len(p), s.memory-len(s.waiting)); n > 0 {
-			s.waiting = append(s.waiting, p[:n]...)
+		if n := min(len(p), s.maxMemory-len(s.buf)); n > 0 {
+			s.buf = append(s.buf, p[:n]...)
 			return n
 		}
 	}
-	n := int(min(int64(len(p)), s.disk-s.w))
+	n := int(min(int64(len(p)), s.maxDisk-s.w))
 	if n <= 0 {
 		return 0
 	}
 	if s.file == nil {
-		file, err := request.OpenTemporary(s.dir)
+		file, err := request.OpenTempFile(s.dir)
 		if err != nil {
-			s.disk = 0 // memory has to do
-			s.failure("open()", err)
+			s.maxDisk = 0 // continue with memory only
+			s.onFileError("open()", err)
 			return 0
 		}
 		s.file = file
-		s.opened()
+		s.onFileOpen()
 	}
 	n, err := s.file.WriteAt(p[:n], s.w)
 	s.w += int64(n)
 	if err != nil {
-		s.disk = 0
-		s.failure("pwrite()", err)
+		s.maxDisk = 0
+		s.onFileError("pwrite()", err)
 	}
 	return n
 }
 
-// drain writes to the client what comes, until the end.
+// drain writes buffered data to the client until the spool is closed and empty.
 func (s *spool) drain() error {
-	var free []byte // the memory written last
+	var free []byte // the last buffer written, for reuse
 	for {
-		if err := s.await(); err != nil {
+		if err := s.awaitData(); err != nil {
 			return err
 		}
 		s.mu.Lock()
-		piece, err := s.take(&free)
+		chunk, err := s.nextChunk(&free)
 		s.mu.Unlock()
-		if err != nil || len(piece) == 0 {
+		if err != nil || len(chunk) == 0 {
 			return err
 		}
 		s.changed.Broadcast()
-		if err := s.out.Write(piece); err != nil {
+		if err := s.out.Write(chunk); err != nil {
 			return err
 		}
 	}
 }
 
-// await returns when something waits or the end has come. Before it waits,
-// all that is held back for the client is sent.
-func (s *spool) await() error {
+// awaitData blocks until there is data or the spool is closed. It flushes the client's output before blocking.
+func (s *spool) awaitData() error {
 	s.mu.Lock()
-	idle := s.idle()
+	idle := s.isIdle()
 	s.mu.Unlock()
 	if idle {
 		if err := s.out.Flush(); err != nil {
@@ -135,30 +131,29 @@ func (s *spool) await() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.idle() {
+	for s.isIdle() {
 		s.changed.Wait()
 	}
 	return s.err
 }
 
-func (s *spool) idle() bool {
-	return len(s.waiting) == 0 && s.r == s.w && !s.closed && s.err == nil
+func (s *spool) isIdle() bool {
+	return len(s.buf) == 0 && s.r == s.w && !s.closed && s.err == nil
 }
 
-// take returns what is to be written next, nothing at the end. Two pieces of
-// memory take turns: while one is written the other fills. The file is read into
-// the one that is free.
-func (s *spool) take(free *[]byte) (piece []byte, err error) {
-	if len(s.waiting) > 0 {
-		piece, s.waiting = s.waiting, (*free)[:0]
-		*free = piece
-		return piece, nil
+// nextChunk returns the next data to write, or nothing at the end. It double-buffers: one buffer fills while the other
+// is written. File data is read into the free one.
+func (s *spool) nextChunk(free *[]byte) (chunk []byte, err error) {
+	if len(s.buf) > 0 {
+		chunk, s.buf = s.buf, (*free)[:0]
+		*free = chunk
+		return chunk, nil
 	}
 	if s.r == s.w {
 		return nil, nil
 	}
-	if cap(*free) < spoolPiece {
-		*free = make([]byte, spoolPiece)
+	if cap(*free) < minSpoolRead {
+		*free = make([]byte, minSpoolRead)
 	}
 	back := (*free)[:cap(*free)]
 	n, err := s.file.ReadAt(back[:min(int64(len(back)), s.w-s.r)], s.r)
@@ -168,19 +163,18 @@ func (s *spool) take(free *[]byte) (piece []byte, err error) {
 	return back[:n], err
 }
 
-// close tells that nothing more comes and waits until all is written; with
-// giveUp what has not been written is lost.
-func (s *spool) close(giveUp bool) error {
+// close ends the input and waits until everything is written. With discard, unwritten data is dropped.
+func (s *spool) close(discard bool) error {
 	s.mu.Lock()
 	s.closed = true
-	if giveUp && s.err == nil {
-		s.err = errGivenUp
+	if discard && s.err == nil {
+		s.err = errDiscarded
 	}
 	s.mu.Unlock()
 	s.changed.Broadcast()
 	<-s.done
 	if s.file != nil {
-		_ = s.file.Close() // an unnamed file that nobody will read
+		_ = s.file.Close() // the file is unnamed and will not be read again
 	}
 	return s.err
 }

@@ -12,18 +12,18 @@ import (
 	"time"
 )
 
-// TestSlowClient: with proxy_buffering on, a client that does not read holds
-// no upstream, and gets everything in the end.
+// With proxy_buffering on, a client that does not read does not tie up the upstream, and eventually receives
+// everything.
 func TestSlowClient(t *testing.T) {
 	t.Parallel()
-	const size = 32 << 20 // more than the sockets between us take
+	const size = 32 << 20 // larger than the socket buffers
 	data := bytes.Repeat([]byte("0123456789abcde\n"), size/16)
 	length := "HTTP/1.1 200 OK\r\nContent-Length: " + strconv.Itoa(size) + "\r\n\r\n"
 	chunked := "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 	untilClose := "HTTP/1.1 200 OK\r\n\r\n"
 	for _, c := range []struct {
 		name, conf, listen, head string
-		free                     bool // the upstream, before the client reads
+		free                     bool // the upstream is released before the client reads
 		log                      string
 	}{
 		{"length", "", "", length, true, "an upstream response is buffered to a temporary file"},
@@ -40,9 +40,9 @@ func TestSlowClient(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			written := make(chan struct{})
-			p := newPeer(t, func(cl *wireClient) {
-				cl.head()
-				_ = cl.SetDeadline(time.Now().Add(3 * patience))
+			p := newPeer(t, func(cl *rawConn) {
+				cl.readHeader()
+				_ = cl.SetDeadline(time.Now().Add(3 * testTimeout))
 				cl.send(c.head)
 				if c.head == chunked {
 					cl.send(strconv.FormatInt(size, 16) + "\r\n")
@@ -56,8 +56,8 @@ func TestSlowClient(t *testing.T) {
 				close(written)
 			})
 			f, cl := slowClient(t, p.String(), c.conf, c.listen)
-			cl.send(request("GET /"))
-			wait := patience
+			cl.send(rawRequest("GET /"))
+			wait := testTimeout
 			if !c.free {
 				wait = 300 * time.Millisecond
 			}
@@ -71,8 +71,8 @@ func TestSlowClient(t *testing.T) {
 					t.Error("the upstream waits for the client")
 				}
 			}
-			_ = cl.SetDeadline(time.Now().Add(3 * patience))
-			if h := cl.head(); status(h) != "200 OK" {
+			_ = cl.SetDeadline(time.Now().Add(3 * testTimeout))
+			if h := cl.readHeader(); status(h) != "200 OK" {
 				t.Fatalf("%q\n%s", h, f.log)
 			}
 			body, err := io.ReadAll(cl.r)
@@ -92,19 +92,19 @@ func TestSlowClient(t *testing.T) {
 	}
 }
 
-// slowClient starts a front and a client that may read late.
-func slowClient(t *testing.T, to, conf, listen string) (*front, *wireClient) {
+// slowClient starts a testProxy and a client that can delay reading.
+func slowClient(t *testing.T, to, conf, listen string) (*testProxy, *rawConn) {
 	t.Helper()
 	conf = "location / { proxy_pass http://" + to + "; " + conf + " }"
 	if listen == "" {
 		f := start(t, "server { listen LISTEN; "+conf+" }")
 		c := f.dial()
-		if err := c.Conn.(*net.TCPConn).SetReadBuffer(256 << 10); err != nil { // else the kernel may take all of a reply
+		if err := c.Conn.(*net.TCPConn).SetReadBuffer(256 << 10); err != nil { // otherwise the kernel may buffer the whole response
 			t.Fatal(err)
 		}
 		return f, c
 	}
-	pair := newPair(t, "front")
+	pair := newKeyPair(t, "front")
 	f := start(t, "server { listen LISTEN ssl; ssl_certificate "+pair.cert+"; ssl_certificate_key "+pair.key+"; "+conf+" }")
 	c := f.dial()
 	secure := tls.Client(c.Conn, &tls.Config{InsecureSkipVerify: true})
@@ -131,17 +131,16 @@ func unchunk(t *testing.T, body []byte) string {
 	}
 }
 
-// TestSlowClientLeaves: a client that leaves while a spool holds its reply
-// leaves nothing behind.
-func TestSlowClientLeaves(t *testing.T) {
+// Nothing leaks if a client disconnects while its response is spooled.
+func TestSlowClientDisconnects(t *testing.T) {
 	t.Parallel()
 	spooling := make(chan struct{})
-	p := newPeer(t, func(c *wireClient) {
-		c.head()
+	p := newPeer(t, func(c *rawConn) {
+		c.readHeader()
 		c.send("HTTP/1.1 200 OK\r\n\r\n")
 		_, _ = c.Conn.Write(make([]byte, 8<<20))
 		close(spooling)
-		c.gone()
+		c.waitClosed()
 	})
 	f, c := slowClient(t, p.String(), "", "")
 	c.send("GET / HTTP/1.1\r\nHost: h\r\n\r\n")
@@ -165,33 +164,32 @@ func TestSlowClientLeaves(t *testing.T) {
 	}
 }
 
-// TestBrokenOffSpool: what an upstream sent before it broke off reaches a slow
-// client, and looks unfinished.
-func TestBrokenOffSpool(t *testing.T) {
+// A slow client receives all data sent before the upstream failed, and sees the response as incomplete.
+func TestTruncatedResponseIsSpooled(t *testing.T) {
 	t.Parallel()
 	const size = 8 << 20
 	sent := make(chan struct{})
-	p := newPeer(t, func(c *wireClient) {
-		c.head()
+	p := newPeer(t, func(c *rawConn) {
+		c.readHeader()
 		c.send("HTTP/1.1 200 OK\r\nContent-Length: " + strconv.Itoa(2*size) + "\r\n\r\n")
 		_, _ = c.Conn.Write(make([]byte, size))
 		close(sent)
 	})
 	f, c := slowClient(t, p.String(), "", "")
-	c.send(request("GET /"))
+	c.send(rawRequest("GET /"))
 	<-sent
 	f.log.await(t, "upstream prematurely closed connection while reading upstream")
-	c.head()
+	c.readHeader()
 	if n, _ := io.Copy(io.Discard, c.r); n != size {
 		t.Errorf("%d bytes of %d", n, size)
 	}
 }
 
-// TestLimitRate: proxy_limit_rate slows the reading from the upstream.
+// proxy_limit_rate throttles reads from the upstream.
 func TestLimitRate(t *testing.T) {
 	t.Parallel()
-	p := answering(t, "HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\n"+strings.Repeat("x", 100000))
-	f := proxied(t, p, "proxy_limit_rate 200k;")
+	p := peerWithResponses(t, "HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\n"+strings.Repeat("x", 100000))
+	f := startProxyTo(t, p, "proxy_limit_rate 200k;")
 	begun := time.Now()
 	_, body, _ := strings.Cut(f.get("/"), "\r\n\r\n")
 	if took := time.Since(begun); len(body) != 100000 || took < 200*time.Millisecond {

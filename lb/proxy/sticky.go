@@ -11,28 +11,27 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Sticky is what the clients of a target are known by. The target's pool
-// decides what it means.
+// Sticky says how to read and set a target's sticky IDs. The target's pool interprets them.
 type Sticky struct {
-	lookup, create []*variable.Text // of each the first that is not empty counts
+	lookup, create []*variable.Template // in each list the first non-empty value is used
 	afterHeader    bool
-	cookie         *stickyCookie // nil: weir sets none
+	cookie         *stickyCookie // nil unless weir sets the cookie
 }
 
-// stickyCookie is the cookie that tells a client's server.
+// stickyCookie is the cookie that identifies a client's server.
 type stickyCookie struct {
-	presented variable.Getter // of the request
-	name      []byte          // with its equals sign
-	lasts     bool
-	expires   time.Duration // if lasts; 0 with forever
-	forever   bool
-	domain    *variable.Text
-	sameSite  *variable.Text
-	flags     []byte
-	path      []byte
+	requestValue variable.Getter // reads the cookie from the request
+	name         []byte          // including "="
+	hasExpiry    bool
+	expires      time.Duration // valid if hasExpiry; 0 if forever
+	forever      bool
+	domain       *variable.Template
+	sameSite     *variable.Template
+	flags        []byte
+	path         []byte
 }
 
-// NewSticky compiles a sticky directive; nil if there is none.
+// NewSticky compiles a sticky directive. It returns nil if there is none.
 func NewSticky(t *variable.Table, conf *config.Sticky) (*Sticky, error) {
 	c := compiler{table: t}
 	s := &Sticky{afterHeader: conf.Learn.AfterHeader}
@@ -45,7 +44,7 @@ func NewSticky(t *variable.Table, conf *config.Sticky) (*Sticky, error) {
 			return nil, conf.Pos.Errorf("%v", err)
 		}
 		s.cookie = c.stickyCookie(&conf.Cookie)
-		s.cookie.presented = presented.Get
+		s.cookie.requestValue = presented.Get
 	}
 	for _, x := range conf.Lookup {
 		s.lookup = append(s.lookup, c.text(x))
@@ -58,7 +57,7 @@ func NewSticky(t *variable.Table, conf *config.Sticky) (*Sticky, error) {
 
 func (c *compiler) stickyCookie(conf *config.StickyCookie) *stickyCookie {
 	k := &stickyCookie{
-		name: []byte(conf.Name + "="), lasts: conf.Lasts, expires: conf.Expires, forever: conf.Forever,
+		name: []byte(conf.Name + "="), hasExpiry: conf.Lasts, expires: conf.Expires, forever: conf.Forever,
 		domain: c.text(conf.Domain), sameSite: c.text(conf.SameSite),
 	}
 	if conf.HTTPOnly {
@@ -73,8 +72,7 @@ func (c *compiler) stickyCookie(conf *config.StickyCookie) *stickyCookie {
 	return k
 }
 
-// first returns the first of the texts that is not empty.
-func first(texts []*variable.Text, r *request.Request) []byte {
+func firstNonEmpty(texts []*variable.Template, r *request.Request) []byte {
 	for _, t := range texts {
 		if v := t.Value(r); len(v) > 0 {
 			return v
@@ -83,66 +81,64 @@ func first(texts []*variable.Text, r *request.Request) []byte {
 	return nil
 }
 
-// readSticky binds the request to the peer that it names, if it names one.
+// readSticky binds the request to the peer that its sticky ID names, if any.
 func (x *fetch) readSticky() {
 	s := x.sticky
 	if s == nil {
 		return
 	}
 	if s.cookie != nil {
-		x.presented, _ = s.cookie.presented(x.r)
+		x.stickyID, _ = s.cookie.requestValue(x.r)
 	} else {
-		x.presented = first(s.lookup, x.r)
+		x.stickyID = firstNonEmpty(s.lookup, x.r)
 	}
 	x.epoch = time.Now().UnixNano() - x.Now
-	x.Pool.Follow(&x.Args, &x.tie, x.presented, x.wall().Unix())
+	x.Pool.BindSticky(&x.Args, &x.stickyState, x.stickyID, x.wallTime().Unix())
 }
 
-// wall is the time of x.Now, of a request to a sticky upstream.
-func (x *fetch) wall() time.Time { return time.Unix(0, x.epoch+x.Now) }
+// wallTime returns x.Now as wall-clock time. It is valid only for sticky upstreams.
+func (x *fetch) wallTime() time.Time { return time.Unix(0, x.epoch+x.Now) }
 
-// bindSticky tells the client, or the table of sessions, which peer has given the
-// reply that it is about to get. Attempts that failed bind nobody.
+// bindSticky records the responding peer in the cookie or the session table. Failed attempts create no binding.
 func (x *fetch) bindSticky() {
 	switch s := x.sticky; {
 	case s == nil:
 	case s.cookie != nil:
 		x.setCookie(s.cookie)
 	case s.afterHeader || x.Pool.IsReplica(): // the client may reach the other process before the response has ended
-		x.learn()
+		x.learnSession()
 	}
 }
 
-// bindLate is bindSticky for sessions that are learned when the reply has ended.
-func (x *fetch) bindLate() {
+// bindStickyAtEnd is bindSticky for sessions that are learned after the response has ended.
+func (x *fetch) bindStickyAtEnd() {
 	if s := x.sticky; s != nil && s.cookie == nil && !s.afterHeader {
-		x.learn()
+		x.learnSession()
 	}
 }
 
-// learn ties the session that the reply made, or that the request belongs to,
-// to the peer.
-func (x *fetch) learn() {
-	id, create := first(x.sticky.create, x.r), true
+// learnSession binds the session that the response created, or else the request's session, to the peer.
+func (x *fetch) learnSession() {
+	id, create := firstNonEmpty(x.sticky.create, x.r), true
 	if len(id) == 0 {
-		id, create = x.presented, false
+		id, create = x.stickyID, false
 	}
-	x.Pool.Learn(&x.Args, id, create, x.wall().UnixNano())
+	x.Pool.Learn(&x.Args, id, create, x.wallTime().UnixNano())
 }
 
-// setCookie adds the cookie to the reply, its attributes in nginx's order.
+// setCookie adds the sticky cookie to the response, with attributes in nginx's order.
 func (x *fetch) setCookie(k *stickyCookie) {
 	r := x.r
 	domain, sameSite := k.domain.Value(r), k.sameSiteOf(r)
-	now := x.wall()
-	out := append(r.Arena().Take(), k.name...)
-	if out = x.Pool.AppendID(out, &x.Args, &x.tie, now.Unix()); len(out) == len(k.name) {
-		return // the keys of the cluster are yet to come
+	now := x.wallTime()
+	out := append(r.Arena().Scratch(), k.name...)
+	if out = x.Pool.AppendID(out, &x.Args, &x.stickyState, now.Unix()); len(out) == len(k.name) {
+		return // the cluster's keys have not arrived yet
 	}
 	switch {
 	case k.forever:
 		out = append(out, "; expires=Thu, 31-Dec-37 23:55:55 GMT; max-age=315360000"...)
-	case k.lasts:
+	case k.hasExpiry:
 		out = append(out, "; expires="...)
 		out = http1.AppendCookieDate(out, now.Add(k.expires))
 		out = append(out, "; max-age="...)
@@ -156,11 +152,10 @@ func (x *fetch) setCookie(k *stickyCookie) {
 		out = append(append(out, "; samesite="...), sameSite...)
 	}
 	out = append(out, k.path...)
-	r.Reply.Add("Set-Cookie", r.Arena().Keep(out))
+	r.Response.Add("Set-Cookie", r.Arena().Commit(out))
 }
 
-// sameSiteOf returns the value of samesite, the strictest for one that a
-// variable gave and no browser knows.
+// sameSiteOf returns the SameSite value. An invalid value from a variable becomes "strict".
 func (k *stickyCookie) sameSiteOf(r *request.Request) []byte {
 	v := k.sameSite.Value(r)
 	if _, static := k.sameSite.Static(); static || len(v) == 0 {

@@ -13,9 +13,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// piecewise is a handler that sends a piece of a body every few milliseconds
-// until the client confirms that it has got one, and then the last one.
-func piecewise(t *testing.T, confirmed <-chan struct{}) http.HandlerFunc {
+// trickleHandler sends a body chunk every few milliseconds until the client confirms one, and then sends the last.
+func trickleHandler(t *testing.T, confirmed <-chan struct{}) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/known" {
 			w.Header().Set("Content-Length", "400000")
@@ -33,7 +32,7 @@ func piecewise(t *testing.T, confirmed <-chan struct{}) http.HandlerFunc {
 		}
 		every := time.NewTicker(20 * time.Millisecond)
 		defer every.Stop()
-		end := time.After(patience)
+		end := time.After(testTimeout)
 		for {
 			_, _ = io.WriteString(w, "piece\n")
 			w.(http.Flusher).Flush()
@@ -50,15 +49,14 @@ func piecewise(t *testing.T, confirmed <-chan struct{}) http.HandlerFunc {
 	}
 }
 
-// TestPiecesGoOn: what has come of a reply is sent before more of it is waited
-// for, however soon that comes.
-func TestPiecesGoOn(t *testing.T) {
+// Received data is flushed to the client before waiting for more, however short the wait.
+func TestChunksAreFlushedPromptly(t *testing.T) {
 	t.Parallel()
-	own := newPair(t, "front")
+	own := newKeyPair(t, "front")
 	for _, c := range []struct {
 		name, peer, conf string
 		path             string
-		skip             int64 // what comes ahead of the pieces
+		skip             int64 // bytes that precede the chunks
 	}{
 		{"HTTP/1.1", "http", "proxy_pass http://PEER;", "/", 0},
 		{"known length", "http", "proxy_pass http://PEER;", "/known", 0},
@@ -75,17 +73,17 @@ func TestPiecesGoOn(t *testing.T) {
 			t.Run(c.name+" to "+client, func(t *testing.T) {
 				t.Parallel()
 				confirmed := make(chan struct{})
-				peer := streamPeer(t, c.peer, piecewise(t, confirmed))
+				peer := streamPeer(t, c.peer, trickleHandler(t, confirmed))
 				f := start(t, streamSite(own, client, "proxy_cache_path DIR/cache keys_zone=c:1m;", strings.ReplaceAll(c.conf, "PEER", peer)))
-				reply := f.stream(client, c.path)
-				defer reply.Body.Close()
-				_, _ = io.CopyN(io.Discard, reply.Body, c.skip)
+				response := f.stream(client, c.path)
+				defer response.Body.Close()
+				_, _ = io.CopyN(io.Discard, response.Body, c.skip)
 				first := make([]byte, 6)
-				if _, err := io.ReadFull(reply.Body, first); err != nil || string(first) != "piece\n" {
+				if _, err := io.ReadFull(response.Body, first); err != nil || string(first) != "piece\n" {
 					t.Errorf("%q %v\n%s", first, err, f.log)
 				}
 				close(confirmed)
-				if rest, err := io.ReadAll(reply.Body); reply.ContentLength < 0 && (err != nil || !strings.HasSuffix(string(rest), "end\n")) {
+				if rest, err := io.ReadAll(response.Body); response.ContentLength < 0 && (err != nil || !strings.HasSuffix(string(rest), "end\n")) {
 					t.Errorf("the rest: %q %v", clip(string(rest)), err)
 				}
 			})
@@ -93,10 +91,10 @@ func TestPiecesGoOn(t *testing.T) {
 	}
 }
 
-// streamPeer starts an upstream that speaks what is asked for.
-func streamPeer(t *testing.T, speaks string, serve http.HandlerFunc) string {
+// streamPeer starts an upstream with the given protocol.
+func streamPeer(t *testing.T, protocol string, serve http.HandlerFunc) string {
 	t.Helper()
-	switch speaks {
+	switch protocol {
 	case "http":
 		s := httptest.NewServer(serve)
 		t.Cleanup(s.Close)
@@ -106,12 +104,11 @@ func streamPeer(t *testing.T, speaks string, serve http.HandlerFunc) string {
 		t.Cleanup(s.Close)
 		return s.Listener.Addr().String()
 	}
-	return newH2Peer(t, speaks == "h2", serve).String()
+	return newH2Peer(t, protocol == "h2", serve).String()
 }
 
-// streamSite is a server for a client that speaks HTTP/1.1, or TLS, or HTTP/2
-// over it.
-func streamSite(own pair, client, http, location string) string {
+// streamSite returns a server block for a client that uses HTTP/1.1, TLS, or HTTP/2 over TLS.
+func streamSite(own keyPair, client, http, location string) string {
 	listen := "LISTEN ssl"
 	if client == "HTTP/1.1" {
 		listen = "LISTEN"
@@ -119,8 +116,8 @@ func streamSite(own pair, client, http, location string) string {
 	return http + " server { listen " + listen + "; http2 on; ssl_certificate " + own.cert + "; ssl_certificate_key " + own.key + "; location / { " + location + " } }"
 }
 
-// stream begins to get a reply.
-func (f *front) stream(client, path string) *http.Response {
+// stream starts a request and returns the response with its body unread.
+func (f *testProxy) stream(client, path string) *http.Response {
 	f.t.Helper()
 	scheme, major := "https", 1
 	switch client {
@@ -131,21 +128,21 @@ func (f *front) stream(client, path string) *http.Response {
 	}
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, ForceAttemptHTTP2: major == 2}
 	f.t.Cleanup(transport.CloseIdleConnections)
-	reply, err := (&http.Client{Transport: transport, Timeout: 2 * patience}).Get(scheme + "://" + f.addr + path)
+	response, err := (&http.Client{Transport: transport, Timeout: 2 * testTimeout}).Get(scheme + "://" + f.addr + path)
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	if reply.ProtoMajor != major {
-		f.t.Errorf("the reply came over %s", reply.Proto)
+	if response.ProtoMajor != major {
+		f.t.Errorf("the reply came over %s", response.Proto)
 	}
-	return reply
+	return response
 }
 
-// TestClientLeavesStream: the upstream of a client that has left is closed
-// while it sends piece after piece, and the log tells what the client got.
-func TestClientLeavesStream(t *testing.T) {
+// If the client disconnects while the upstream is streaming, the upstream connection is closed and the log shows what
+// the client received.
+func TestClientDisconnectsDuringStreaming(t *testing.T) {
 	t.Parallel()
-	own := newPair(t, "front")
+	own := newKeyPair(t, "front")
 	for _, c := range []struct{ name, peer, conf, fields string }{
 		{"buffered", "http", "proxy_pass http://PEER;", ""},
 		{"unbuffered", "http", "proxy_pass http://PEER; proxy_buffering off;", ""},
@@ -166,7 +163,7 @@ func TestClientLeavesStream(t *testing.T) {
 					}
 					every := time.NewTicker(20 * time.Millisecond)
 					defer every.Stop()
-					for end := time.After(patience); ; {
+					for end := time.After(testTimeout); ; {
 						_, _ = io.WriteString(w, "piece\n")
 						w.(http.Flusher).Flush()
 						select {
@@ -181,14 +178,14 @@ func TestClientLeavesStream(t *testing.T) {
 				})
 				f := start(t, streamSite(own, client, "proxy_cache_path DIR/cache keys_zone=c:1m; log_format s '$status';",
 					"access_log DIR/access.log s; "+strings.ReplaceAll(c.conf, "PEER", peer)))
-				reply := f.stream(client, "/")
-				if _, err := io.ReadFull(reply.Body, make([]byte, 6)); err != nil {
+				response := f.stream(client, "/")
+				if _, err := io.ReadFull(response.Body, make([]byte, 6)); err != nil {
 					t.Error(err)
 				}
-				_ = reply.Body.Close()
+				_ = response.Body.Close()
 				select {
 				case <-closed:
-				case <-time.After(patience / 2):
+				case <-time.After(testTimeout / 2):
 					t.Errorf("the upstream goes on\n%s", f.log)
 				}
 				if lines := lbtest.FileLog(f.dir+"/access.log").AwaitLines(t, 1); lines[0] != "200" {
@@ -199,21 +196,20 @@ func TestClientLeavesStream(t *testing.T) {
 	}
 }
 
-// TestPiecesGoOnToAll: who waits for a reply that another request has stored
-// gets its pieces as they come, too.
-func TestPiecesGoOnToAll(t *testing.T) {
+// A request that waits for another request's cache fill also gets chunks as they arrive.
+func TestChunksReachCacheWaiters(t *testing.T) {
 	t.Parallel()
-	own := newPair(t, "front")
+	own := newKeyPair(t, "front")
 	for _, client := range []string{"HTTP/1.1", "TLS", "HTTP/2"} {
 		t.Run(client, func(t *testing.T) {
 			t.Parallel()
 			confirmed := make(chan struct{})
-			peer := streamPeer(t, "http", piecewise(t, confirmed))
+			peer := streamPeer(t, "http", trickleHandler(t, confirmed))
 			f := start(t, streamSite(own, client, "proxy_cache_path DIR/cache keys_zone=c:1m;", "proxy_pass http://"+peer+"; proxy_cache c; proxy_cache_lock on;"))
 			for range 3 {
-				reply := f.stream(client, "/")
-				defer reply.Body.Close()
-				if _, err := io.ReadFull(reply.Body, make([]byte, 6)); err != nil {
+				response := f.stream(client, "/")
+				defer response.Body.Close()
+				if _, err := io.ReadFull(response.Body, make([]byte, 6)); err != nil {
 					t.Errorf("%v\n%s", err, f.log)
 				}
 			}
@@ -222,32 +218,32 @@ func TestPiecesGoOnToAll(t *testing.T) {
 	}
 }
 
-// TestPieceByPiece: the upstream sends each piece after the client has got the
-// one before. Was any held back for a moment, time would run out.
-func TestPieceByPiece(t *testing.T) {
+// The upstream sends each chunk only after the client received the previous one, so any buffering delay makes the test
+// time out.
+func TestLockstepStreaming(t *testing.T) {
 	t.Parallel()
-	const pieces, size = 200, 1000
-	own := newPair(t, "front")
+	const chunks, size = 200, 1000
+	own := newKeyPair(t, "front")
 	for _, conf := range []string{"", "proxy_buffering off;"} {
 		for _, client := range []string{"HTTP/1.1", "TLS", "HTTP/2"} {
 			t.Run(client+" "+conf, func(t *testing.T) {
 				t.Parallel()
 				got := make(chan struct{}, 1)
-				peer := newPeer(t, func(c *wireClient) {
-					c.head()
-					c.send("HTTP/1.1 200 OK\r\nContent-Length: " + strconv.Itoa(pieces*size) + "\r\n\r\n")
-					for range pieces {
+				peer := newPeer(t, func(c *rawConn) {
+					c.readHeader()
+					c.send("HTTP/1.1 200 OK\r\nContent-Length: " + strconv.Itoa(chunks*size) + "\r\n\r\n")
+					for range chunks {
 						c.send(strings.Repeat("x", size))
 						<-got
 					}
 				})
 				f := start(t, streamSite(own, client, "", "proxy_pass http://"+peer.String()+"; "+conf))
-				reply := f.stream(client, "/")
-				defer reply.Body.Close()
+				response := f.stream(client, "/")
+				defer response.Body.Close()
 				defer close(got)
-				end := time.Now().Add(patience)
-				for i := range pieces {
-					if _, err := io.ReadFull(reply.Body, make([]byte, size)); err != nil || time.Now().After(end) {
+				end := time.Now().Add(testTimeout)
+				for i := range chunks {
+					if _, err := io.ReadFull(response.Body, make([]byte, size)); err != nil || time.Now().After(end) {
 						t.Fatalf("%d pieces came, %v", i, err)
 					}
 					got <- struct{}{}

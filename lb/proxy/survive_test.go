@@ -12,32 +12,32 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// faulty is a client on whose side weir meets a fault, whatever is done there.
-type faulty struct {
-	request.Nowhere
+// panickingClient panics on reads, writes and flushes.
+type panickingClient struct {
+	request.DiscardWriter
 	badBody
 }
 
-func (faulty) Write([]byte) error    { panic("fault") }
-func (faulty) Flush() error          { panic("fault") }
-func (faulty) Next() ([]byte, error) { panic("fault") }
+func (panickingClient) Write([]byte) error    { panic("fault") }
+func (panickingClient) Flush() error          { panic("fault") }
+func (panickingClient) Next() ([]byte, error) { panic("fault") }
 
-type faultyTunnel struct{}
+type panickingTunnel struct{}
 
-func (faultyTunnel) Each(func([]byte) error, func() int64) error { panic("fault") }
-func (faultyTunnel) Write(p []byte) (int, error)                 { return len(p), nil }
-func (faultyTunnel) Interrupt()                                  {}
+func (panickingTunnel) ReadLoop(func([]byte) error, func() int64) error { panic("fault") }
+func (panickingTunnel) Write(p []byte) (int, error)                     { return len(p), nil }
+func (panickingTunnel) Interrupt()                                      {}
 
-// A fault in weir on a goroutine that works beside a request's own ends that request, and is in the log once.
-func TestFaultsBesideARequest(t *testing.T) {
+// A panic on a request's helper goroutine ends that request and is logged once.
+func TestPanicInHelperGoroutine(t *testing.T) {
 	t.Parallel()
-	spooled := func(piece string) func(*testing.T, *request.Request) {
+	spooled := func(chunk string) func(*testing.T, *request.Request) {
 		return func(t *testing.T, r *request.Request) {
-			d := delivery{h: &Handler{rules: rules{bufferMemory: 100}}, r: r}
+			d := delivery{h: &Handler{responseRules: responseRules{bufferMemory: 100}}, r: r}
 			d.startSpool()
-			_ = d.spool.put([]byte(piece)) // the fault may have come first
+			_ = d.spool.write([]byte(chunk)) // the panic may have happened already
 			<-d.spool.done
-			if d.end(); !r.Reply.Broken {
+			if d.finish(); !r.Response.Aborted {
 				t.Error("the reply counts as whole")
 			}
 		}
@@ -46,17 +46,17 @@ func TestFaultsBesideARequest(t *testing.T) {
 		"spool that writes":  spooled("body"),
 		"spool that flushes": spooled(""),
 		"upload": func(t *testing.T, r *request.Request) {
-			x := &fetch{r: r, via: overHTTP2{}, body: body{r: r, length: -1}}
-			p := &endingPeer{x: x}
-			x.body.start(p, 0)
-			if f := x.waitFailed(wire.ErrInterrupted); !f.client || f.status != 500 || p.seen == nil || !p.interrupted {
+			x := &fetch{r: r, proto: http2Protocol{}, body: requestBody{r: r, length: -1}}
+			p := &closingPeer{x: x}
+			x.body.startUpload(p, 0)
+			if f := x.waitFailure(wire.ErrInterrupted); !f.byClient || f.status != 500 || p.seen == nil || !p.interrupted {
 				t.Errorf("the wait ended with %+v, the peer is %+v", f, p)
 			}
 		},
 		"tunnel": func(t *testing.T, r *request.Request) {
 			r.Attempts = make([]request.Attempt, 1)
 			x := &fetch{r: r, h: &Fetcher{}, conn: silentPeer(t)}
-			x.relay(faultyTunnel{})
+			x.relay(panickingTunnel{})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -64,7 +64,7 @@ func TestFaultsBesideARequest(t *testing.T) {
 			r := &request.Request{}
 			r.Reset(&client.Info{}, 0)
 			r.Log = errorlog.NewFunc(errorlog.Alert, func(_ errorlog.Level, _ uint64, line string) { lines = append(lines, line) })
-			r.Out, r.Body.Source, r.Body.Framing = faulty{}, faulty{}, request.FramingChunked
+			r.Out, r.Body.Source, r.Body.Framing = panickingClient{}, panickingClient{}, request.FramingChunked
 			serve(t, r)
 			if len(lines) != 1 || !strings.Contains(lines[0], "fault in weir: fault") || !strings.Contains(lines[0], "survive_test.go") {
 				t.Errorf("the log has %q", lines)
@@ -73,7 +73,7 @@ func TestFaultsBesideARequest(t *testing.T) {
 	}
 }
 
-// silentPeer is a connection on which nothing comes.
+// silentPeer returns a connection that never receives data.
 func silentPeer(t *testing.T) *connect.Conn {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -11,13 +11,11 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// Resolve finds the upstream that a request's variables name: a group of that
-// name, or the addresses of a host. A status that is not 0 is the answer where
-// there is none; the reason has been logged.
+// Resolve finds the upstream that a request's variables name: an upstream block, or else the addresses of a host. On
+// failure it logs the reason and returns a non-zero HTTP status.
 type Resolve func(r *request.Request, host string, port uint16) (target *Target, status int)
 
-// findTarget finds the request's upstream, and how its peers are reached; a status that
-// is not 0 is the answer.
+// findTarget sets the request's upstream and connection profile. On failure it returns a non-zero HTTP status.
 func (x *fetch) findTarget() int {
 	h, target, secure := x.h, x.h.target, x.h.secure
 	if h.url == nil {
@@ -37,17 +35,16 @@ func (x *fetch) findTarget() int {
 	}
 	x.Target, x.sticky, x.secure = &target.Target, target.Sticky, secure
 	var err error
-	if x.profile, err = h.reaching.Profile(x.r, secure); err != nil {
+	if x.profile, err = h.connSettings.Profile(x.r, secure); err != nil {
 		x.r.Logf(errorlog.Error, "%v", err)
 		return 500
 	}
 	return 0
 }
 
-// NameTarget sets what proxy_pass names ($proxy_host, $proxy_port) ahead of
-// Fetch, for a cache whose key tells upstreams apart by it. Where the variables
-// give no URL there is no name, and Fetch tells why.
-func (h *Fetcher) NameTarget(r *request.Request) {
+// SetProxyHost sets $proxy_host and $proxy_port before Fetch, for cache keys that use them. If the variables yield no
+// valid URL, they stay unset and Fetch reports the error.
+func (h *Fetcher) SetProxyHost(r *request.Request) {
 	r.ProxyHost, r.ProxyPort = h.host, h.port
 	if h.url == nil {
 		return
@@ -57,19 +54,19 @@ func (h *Fetcher) NameTarget(r *request.Request) {
 	}
 }
 
-// dynamicURL is what the variables of a proxy_pass gave.
+// dynamicURL is the parsed value of a proxy_pass with variables.
 type dynamicURL struct {
 	tls  bool
-	host []byte // with the port where one was written
-	name []byte // without; "unix:/path" for a socket
+	host []byte // including the port, if given
+	name []byte // without the port; "unix:/path" for a socket
 	port uint16
-	uri  []byte // nil: none was written
+	uri  []byte // nil if absent
 }
 
-// parseURL reads the URL in the manner of proxy_pass, or of grpc_pass and tunnel_pass.
+// parseURL parses a URL by the rules of proxy_pass, grpc_pass or tunnel_pass.
 func (h *Fetcher) parseURL(raw []byte) (dynamicURL, error) {
 	if h.grpc || h.tunnel {
-		return parseGRPC(raw)
+		return parseGRPCURL(raw)
 	}
 	return parseURL(raw)
 }
@@ -83,17 +80,16 @@ func parseURL(raw []byte) (u dynamicURL, err error) {
 		}
 		u.tls, u.port = true, 443
 	}
-	return u, u.address(raw, rest)
+	return u, u.parseAfterScheme(raw, rest)
 }
 
-// parseGRPC is parseURL for grpc_pass: the scheme may be left out, and there
-// is no URI and no port by default.
-func parseGRPC(raw []byte) (u dynamicURL, err error) {
+// parseGRPCURL is parseURL for grpc_pass: the scheme is optional, no URI is allowed and there is no default port.
+func parseGRPCURL(raw []byte) (u dynamicURL, err error) {
 	rest, ok := bytes.CutPrefix(raw, []byte("grpc://"))
 	if !ok {
 		rest, u.tls = bytes.CutPrefix(raw, []byte("grpcs://"))
 	}
-	if err := u.address(raw, rest); err != nil {
+	if err := u.parseAfterScheme(raw, rest); err != nil {
 		return u, err
 	}
 	if u.uri != nil {
@@ -102,8 +98,8 @@ func parseGRPC(raw []byte) (u dynamicURL, err error) {
 	return u, nil
 }
 
-// address takes apart what follows the scheme.
-func (u *dynamicURL) address(raw, rest []byte) error {
+// parseAfterScheme parses the host, port and URI in rest.
+func (u *dynamicURL) parseAfterScheme(raw, rest []byte) error {
 	if bytes.HasPrefix(rest, []byte("unix:")) {
 		path, uri, _ := bytes.Cut(rest[len("unix:"):], []byte(":"))
 		u.name, u.host = rest[:len("unix:")+len(path)], []byte("localhost")
@@ -126,8 +122,8 @@ func (u *dynamicURL) address(raw, rest []byte) error {
 	u.host = rest[:end]
 	u.name = u.host
 	if i := bytes.LastIndexByte(u.host, ':'); i >= 0 && !bytes.HasSuffix(u.host, []byte("]")) {
-		n, bad := strconv.ParseUint(string(u.host[i+1:]), 10, 16)
-		if bad != nil || n == 0 {
+		n, err := strconv.ParseUint(string(u.host[i+1:]), 10, 16)
+		if err != nil || n == 0 {
 			return fmt.Errorf("invalid port in upstream %q", u.host)
 		}
 		u.name, u.port = u.host[:i], uint16(n)
@@ -138,7 +134,7 @@ func (u *dynamicURL) address(raw, rest []byte) error {
 	return nil
 }
 
-// hostPort are $proxy_host and $proxy_port of a fixed target.
+// hostPort returns $proxy_host and $proxy_port for a fixed target.
 func hostPort(p *config.ProxyPass) (host, port []byte) {
 	if p.Port != 0 {
 		port = strconv.AppendUint(nil, uint64(p.Port), 10)
@@ -146,11 +142,11 @@ func hostPort(p *config.ProxyPass) (host, port []byte) {
 	return []byte(p.HostHeader), port
 }
 
-// wayTo makes ready how the peers of a location are reached.
-func wayTo(pass *config.ProxyPass, ps *config.ProxySettings, env *Env) (*connect.Settings, error) {
+// newConnSettings compiles a location's upstream connection settings.
+func newConnSettings(pass *config.ProxyPass, ps *config.ProxySettings, env *Env) (*connect.Settings, error) {
 	o := connect.Options{
 		Table: env.Table, Files: env.Files, ConfPrefix: env.ConfPrefix, Bind: ps.Bind, Keepalive: ps.SocketKeepalive, Pos: pass.Pos,
-		Relieve: env.Relieve,
+		ShedIdle: env.ShedIdle,
 	}
 	if ps.HTTPVersion == config.HTTP20 {
 		o.ALPN = []string{"h2"}
@@ -160,7 +156,7 @@ func wayTo(pass *config.ProxyPass, ps *config.ProxySettings, env *Env) (*connect
 		if t.Name.IsZero() {
 			t.Name = config.Text{Value: "$proxy_host", Pos: pass.Pos}
 		}
-		if t.Name.Value == "$proxy_host" && !pass.Vars { // it is the same for all requests
+		if t.Name.Value == "$proxy_host" && !pass.Vars { // the same for all requests
 			t.Name.Value = pass.HostHeader
 		}
 		o.TLS = &t

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// renegotiating is a server of TLS 1.2 that asks for a certificate when it has
-// read a request, as servers do that want one for a part of their pages only.
+// renegotiating is a TLS 1.2 server that requests a client certificate after reading the request, like servers that
+// require one only for some paths.
 const renegotiating = `
 const tls = require('tls'), fs = require('fs');
 const server = tls.createServer({ key: fs.readFileSync(process.argv[1]), cert: fs.readFileSync(process.argv[2]), maxVersion: 'TLSv1.2' }, s => {
@@ -26,11 +26,11 @@ const server = tls.createServer({ key: fs.readFileSync(process.argv[1]), cert: f
 server.listen(0, '127.0.0.1', () => console.log(server.address().port));
 `
 
-// TestUpstreamRenegotiates: a certificate may be asked for late, again and again.
+// The peer may request a certificate by renegotiation, repeatedly.
 func TestUpstreamRenegotiates(t *testing.T) {
 	t.Parallel()
 	node := program.Need(t, "node")
-	own, client := newPair(t, "peer.example"), newPair(t, "client.example")
+	own, client := newKeyPair(t, "peer.example"), newKeyPair(t, "client.example")
 	cmd := exec.CommandContext(t.Context(), node, "-e", renegotiating, own.key, own.cert)
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -52,8 +52,7 @@ func TestUpstreamRenegotiates(t *testing.T) {
 	}
 }
 
-// TestSlowHandshake: a peer that takes the connection and says nothing has
-// timed out.
+// A peer that accepts the connection but never completes the handshake times out.
 func TestSlowHandshake(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -76,24 +75,24 @@ func TestSlowHandshake(t *testing.T) {
 	}
 }
 
-// TestUpstreamTLSEnd: a peer is told the end of a session, whoever ends it.
-func TestUpstreamTLSEnd(t *testing.T) {
+// The peer receives close_notify regardless of which side ends the session.
+func TestUpstreamTLSCloseNotify(t *testing.T) {
 	t.Parallel()
-	told := make(chan bool, 1)
-	p := newTLSPeer(t, &tls.Config{Certificates: []tls.Certificate{newPair(t, "p").tls}}, func(c *wireClient) {
-		c.message()
+	notified := make(chan bool, 1)
+	p := newTLSPeer(t, &tls.Config{Certificates: []tls.Certificate{newKeyPair(t, "p").tls}}, func(c *rawConn) {
+		c.readMessage()
 		c.send(ok)
-		n, _ := c.Conn.(*tls.Conn).NetConn().Read(make([]byte, 1)) // a record, which is close_notify, or only the connection's end
-		told <- n > 0
+		n, _ := c.Conn.(*tls.Conn).NetConn().Read(make([]byte, 1)) // either a close_notify record or a bare EOF
+		notified <- n > 0
 	})
 	f := start(t, "upstream u { server "+p.String()+"; keepalive 0; } server { listen LISTEN; location / { proxy_pass https://u; } }")
 	f.get("/")
 	select {
-	case yes := <-told:
+	case yes := <-notified:
 		if !yes {
 			t.Error("the connection ends without close_notify")
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Error("the connection stays open")
 	}
 }

@@ -9,17 +9,16 @@ import (
 	"testing"
 )
 
-// TestUpstreamTLS: the proxy_ssl_* and grpc_ssl_* directives towards a peer
-// that shows a certificate for peer.example.
+// TestUpstreamTLS tests the proxy_ssl_* and grpc_ssl_* directives against a peer with a certificate for peer.example.
 func TestUpstreamTLS(t *testing.T) {
 	t.Parallel()
-	own, other := newPair(t, "peer.example"), newPair(t, "client.example")
+	own, other := newKeyPair(t, "peer.example"), newKeyPair(t, "client.example")
 	for _, c := range []struct {
 		name, conf string
 		status     string
-		seen       string // SNI and client's certificate at the peer
+		seen       string // SNI and client certificate seen by the peer
 		log        string
-		client     bool // the peer insists on a certificate
+		client     bool // the peer requires a client certificate
 	}{
 		{name: "nothing is verified or sent", status: "200 OK", seen: "|"},
 		{name: "server name", conf: "proxy_ssl_server_name on; proxy_ssl_name peer.example;", status: "200 OK", seen: "peer.example|"},
@@ -47,14 +46,14 @@ func TestUpstreamTLS(t *testing.T) {
 				conf.ClientAuth, conf.ClientCAs = tls.RequireAndVerifyClientCert, other.pool
 			}
 			directives := strings.NewReplacer("OTHERKEY", other.key, "OTHER", other.cert, "OWN", own.cert).Replace(c.conf)
-			p := newTLSPeer(t, conf, func(cl *wireClient) {
-				if state, whole := handshaken(cl.Conn); whole {
-					seen <- seenOf(&state)
-					cl.message()
+			p := newTLSPeer(t, conf, func(cl *rawConn) {
+				if state, whole := completeHandshake(cl.Conn); whole {
+					seen <- sniAndClientName(&state)
+					cl.readMessage()
 					cl.send(ok)
 				}
 			})
-			multiplexed := newTLSH2Peer(t, conf, func(w http.ResponseWriter, r *http.Request) { seen <- seenOf(r.TLS) })
+			multiplexed := newTLSH2Peer(t, conf, func(w http.ResponseWriter, r *http.Request) { seen <- sniAndClientName(r.TLS) })
 			for _, pass := range []string{
 				"proxy_pass https://" + p.String() + "; " + directives,
 				"grpc_pass grpcs://" + multiplexed.String() + "; " + strings.ReplaceAll(directives, "proxy_ssl_", "grpc_ssl_"),
@@ -73,8 +72,8 @@ func TestUpstreamTLS(t *testing.T) {
 	}
 }
 
-// seenOf tells the name that a peer was asked for, and the client's.
-func seenOf(state *tls.ConnectionState) string {
+// sniAndClientName returns the SNI name and the client certificate's common name.
+func sniAndClientName(state *tls.ConnectionState) string {
 	name := ""
 	if len(state.PeerCertificates) > 0 {
 		name = state.PeerCertificates[0].Subject.CommonName
@@ -82,20 +81,19 @@ func seenOf(state *tls.ConnectionState) string {
 	return state.ServerName + "|" + name
 }
 
-func handshaken(c net.Conn) (tls.ConnectionState, bool) {
+func completeHandshake(c net.Conn) (tls.ConnectionState, bool) {
 	secure := c.(*tls.Conn)
 	err := secure.Handshake()
 	return secure.ConnectionState(), err == nil
 }
 
-// TestUpstreamTLSReuse: connections stay open, and sessions are resumed
-// unless proxy_ssl_session_reuse is off.
+// Connections are kept alive, and sessions are resumed unless proxy_ssl_session_reuse is off.
 func TestUpstreamTLSReuse(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		name, conf, reply string
-		dialed            int32
-		resumed           bool
+		name, conf, response string
+		dialed               int32
+		resumed              bool
 	}{
 		{"kept open", "", ok, 1, false},
 		{"resumed", "", "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok", 2, true},
@@ -104,12 +102,12 @@ func TestUpstreamTLSReuse(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			resumed := make(chan bool, 2)
-			p := newTLSPeer(t, &tls.Config{Certificates: []tls.Certificate{newPair(t, "p").tls}}, func(cl *wireClient) {
-				state, _ := handshaken(cl.Conn)
+			p := newTLSPeer(t, &tls.Config{Certificates: []tls.Certificate{newKeyPair(t, "p").tls}}, func(cl *rawConn) {
+				state, _ := completeHandshake(cl.Conn)
 				resumed <- state.DidResume
-				for head, _ := cl.message(); head != ""; head, _ = cl.message() {
-					cl.send(c.reply)
-					if closes(c.reply) {
+				for header, _ := cl.readMessage(); header != ""; header, _ = cl.readMessage() {
+					cl.send(c.response)
+					if endsWithClose(c.response) {
 						return
 					}
 				}
@@ -132,21 +130,20 @@ func TestUpstreamTLSReuse(t *testing.T) {
 	}
 }
 
-// TestUpstreamTLSFilesChange: a reload reads the files anew, and a connection
-// that was opened under others is not used any more.
+// A reload rereads the files, and connections opened with the old contents are not reused.
 func TestUpstreamTLSFilesChange(t *testing.T) {
 	t.Parallel()
-	own, one, two := newPair(t, "peer.example"), newPair(t, "one"), newPair(t, "two")
+	own, one, two := newKeyPair(t, "peer.example"), newKeyPair(t, "one"), newKeyPair(t, "two")
 	seen := make(chan string, 10)
 	conf := &tls.Config{Certificates: []tls.Certificate{own.tls}, ClientAuth: tls.RequireAnyClientCert}
-	p := newTLSPeer(t, conf, func(cl *wireClient) {
-		state, _ := handshaken(cl.Conn)
-		for head, _ := cl.message(); head != ""; head, _ = cl.message() {
-			seen <- seenOf(&state)
+	p := newTLSPeer(t, conf, func(cl *rawConn) {
+		state, _ := completeHandshake(cl.Conn)
+		for header, _ := cl.readMessage(); header != ""; header, _ = cl.readMessage() {
+			seen <- sniAndClientName(&state)
 			cl.send(ok)
 		}
 	})
-	multiplexed := newTLSH2Peer(t, conf, func(w http.ResponseWriter, r *http.Request) { seen <- seenOf(r.TLS) })
+	multiplexed := newTLSH2Peer(t, conf, func(w http.ResponseWriter, r *http.Request) { seen <- sniAndClientName(r.TLS) })
 	for _, c := range []struct{ pass, prefix string }{
 		{"proxy_pass https://" + p.String(), "proxy_ssl_"},
 		{"grpc_pass grpcs://" + multiplexed.String(), "grpc_ssl_"},
@@ -184,11 +181,10 @@ func TestUpstreamTLSFilesChange(t *testing.T) {
 	}
 }
 
-// TestUpstreamTLSFileFaults: the line of the directive that names the file is
-// told, not that of proxy_pass.
-func TestUpstreamTLSFileFaults(t *testing.T) {
+// Errors point to the directive that names the file, not to proxy_pass.
+func TestUpstreamTLSFileErrors(t *testing.T) {
 	t.Parallel()
-	own := newPair(t, "a")
+	own := newKeyPair(t, "a")
 	f := start(t, "server { listen LISTEN; }")
 	for _, directive := range []string{
 		"proxy_ssl_verify on; proxy_ssl_trusted_certificate DIR/none.pem;", "proxy_ssl_verify on; proxy_ssl_crl DIR/none.pem; proxy_ssl_trusted_certificate " + own.cert + ";",

@@ -15,14 +15,14 @@ const upgradeRequest = "GET /ws HTTP/1.1\r\nHost: h\r\nUpgrade: websocket\r\nCon
 
 const switching = "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nX-Accel-Buffering: no\r\nX-A: 1\r\n\r\n"
 
-// tunnelled returns a client behind whose request the peer runs script.
-func tunnelled(t *testing.T, conf, early string, script func(c *wireClient)) (*front, *wireClient) {
+// openTunnel returns a client whose upgrade request has reached a peer that then runs script.
+func openTunnel(t *testing.T, conf, early string, script func(c *rawConn)) (*testProxy, *rawConn) {
 	t.Helper()
-	p := newPeer(t, func(c *wireClient) {
-		c.head()
+	p := newPeer(t, func(c *rawConn) {
+		c.readHeader()
 		script(c)
 	})
-	f := proxied(t, p, upgradeConf+conf)
+	f := startProxyTo(t, p, upgradeConf+conf)
 	c := f.dial()
 	c.send(upgradeRequest + early)
 	return f, c
@@ -32,7 +32,7 @@ func TestTunnel(t *testing.T) {
 	t.Parallel()
 	t.Run("both ways, with what came along", func(t *testing.T) {
 		t.Parallel()
-		_, c := tunnelled(t, "", "early", func(p *wireClient) {
+		_, c := openTunnel(t, "", "early", func(p *rawConn) {
 			p.send(switching + "hello")
 			b := make([]byte, 5)
 			_, _ = io.ReadFull(p.r, b)
@@ -40,7 +40,7 @@ func TestTunnel(t *testing.T) {
 			line, _ := p.r.ReadString('\n')
 			p.send(line)
 		})
-		if got := visible(c.head()); got != "101 Switching Protocols|Upgrade: websocket|X-A: 1||" {
+		if got := formatResponse(c.readHeader()); got != "101 Switching Protocols|Upgrade: websocket|X-A: 1||" {
 			t.Errorf("%q", got)
 		}
 		b := make([]byte, len("hello<early>"))
@@ -48,18 +48,18 @@ func TestTunnel(t *testing.T) {
 			t.Errorf("%q %v", b, err)
 		}
 		c.send("line\n")
-		if rest := c.rest(); rest != "line\n" {
+		if rest := c.readAll(); rest != "line\n" {
 			t.Errorf("%q", rest)
 		}
 	})
 	t.Run("the client closes", func(t *testing.T) {
 		t.Parallel()
 		ended := make(chan bool, 1)
-		_, c := tunnelled(t, "", "", func(p *wireClient) {
+		_, c := openTunnel(t, "", "", func(p *rawConn) {
 			p.send(switching)
-			ended <- p.gone()
+			ended <- p.waitClosed()
 		})
-		c.head()
+		c.readHeader()
 		_ = c.Close()
 		if !<-ended {
 			t.Error("the peer was not told")
@@ -67,30 +67,30 @@ func TestTunnel(t *testing.T) {
 	})
 	t.Run("idle", func(t *testing.T) {
 		t.Parallel()
-		f, c := tunnelled(t, "proxy_read_timeout 1s;", "", func(p *wireClient) {
+		f, c := openTunnel(t, "proxy_read_timeout 1s;", "", func(p *rawConn) {
 			p.send(switching)
-			p.gone()
+			p.waitClosed()
 		})
-		c.head()
-		if rest := c.rest(); rest != "" {
+		c.readHeader()
+		if rest := c.readAll(); rest != "" {
 			t.Errorf("%q", rest)
 		}
 		_ = f
 	})
 	t.Run("kept up by either side", func(t *testing.T) {
 		t.Parallel()
-		_, c := tunnelled(t, "proxy_read_timeout 3s;", "", func(p *wireClient) {
+		_, c := openTunnel(t, "proxy_read_timeout 3s;", "", func(p *rawConn) {
 			p.send(switching)
 			line, _ := p.r.ReadString('.')
 			p.send(line)
 		})
-		c.head()
+		c.readHeader()
 		for range 8 {
 			<-time.After(450 * time.Millisecond)
 			c.send("x")
 		}
 		c.send(".")
-		if rest := c.rest(); rest != "xxxxxxxx." {
+		if rest := c.readAll(); rest != "xxxxxxxx." {
 			t.Errorf("%q", rest)
 		}
 	})
@@ -99,14 +99,14 @@ func TestTunnel(t *testing.T) {
 		const size = 8 << 20
 		data := bytes.Repeat([]byte("0123456789abcdef"), size/16)
 		sum := make(chan int64, 1)
-		_, c := tunnelled(t, "", "", func(p *wireClient) {
+		_, c := openTunnel(t, "", "", func(p *rawConn) {
 			p.send(switching)
 			go func() { _, _ = p.Conn.Write(data) }()
 			n, _ := io.CopyN(io.Discard, p.r, size)
 			sum <- n
-			p.gone()
+			p.waitClosed()
 		})
-		c.head()
+		c.readHeader()
 		go func() { _, _ = c.Conn.Write(data) }()
 		got := make([]byte, size)
 		if _, err := io.ReadFull(c.r, got); err != nil || !bytes.Equal(got, data) {
@@ -119,12 +119,12 @@ func TestTunnel(t *testing.T) {
 	t.Run("a peer that does not read holds the client back", func(t *testing.T) {
 		t.Parallel()
 		seen := make(chan struct{})
-		_, c := tunnelled(t, "", "", func(p *wireClient) {
+		_, c := openTunnel(t, "", "", func(p *rawConn) {
 			p.send(switching)
 			<-seen
 		})
 		defer close(seen)
-		c.head()
+		c.readHeader()
 		_ = c.SetWriteDeadline(time.Now().Add(200 * time.Millisecond))
 		n, err := c.Conn.Write(make([]byte, 64<<20))
 		if ne, isNet := err.(net.Error); !isNet || !ne.Timeout() {
@@ -133,8 +133,8 @@ func TestTunnel(t *testing.T) {
 	})
 	t.Run("an ordinary answer", func(t *testing.T) {
 		t.Parallel()
-		_, c := tunnelled(t, "", "", func(p *wireClient) { p.send("HTTP/1.1 426 No\r\nContent-Length: 0\r\n\r\n") })
-		if h, _ := c.message(); !strings.HasPrefix(h, "HTTP/1.1 426 No") {
+		_, c := openTunnel(t, "", "", func(p *rawConn) { p.send("HTTP/1.1 426 No\r\nContent-Length: 0\r\n\r\n") })
+		if h, _ := c.readMessage(); !strings.HasPrefix(h, "HTTP/1.1 426 No") {
 			t.Errorf("%q", h)
 		}
 	})

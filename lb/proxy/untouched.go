@@ -2,28 +2,27 @@ package proxy
 
 import "github.com/weir-lb/weir/lb/upstream"
 
-// untouched is the protocol of tunnel_pass: once there is a connection, client
-// and peer speak with each other.
-type untouched struct{ ownConnection }
+// rawTunnelProtocol implements protocol for tunnel_pass: once connected, client and peer exchange raw bytes.
+type rawTunnelProtocol struct{ exclusiveConnector }
 
-// reach makes a new connection: one that was idle has spoken HTTP.
-func (u untouched) reach(x *fetch, peer *upstream.Peer, _ bool) *failure {
-	return u.ownConnection.reach(x, peer, true)
+// acquire always dials, because idle connections have been used for HTTP.
+func (u rawTunnelProtocol) acquire(x *fetch, peer *upstream.Peer, _ bool) *failure {
+	return u.exclusiveConnector.acquire(x, peer, true)
 }
 
-func (untouched) send(x *fetch) *failure {
-	x.conn.WriteWithin(x.h.SendTimeout)
+func (rawTunnelProtocol) send(x *fetch) *failure {
+	x.conn.SetWriteTimeout(x.h.SendTimeout)
 	return nil
 }
 
-func (untouched) readHead(x *fetch) *failure {
+func (rawTunnelProtocol) readHeader(x *fetch) *failure {
 	x.r.Upstream.Reset(nil)
 	x.line.Status = 200
 	return nil
 }
 
-func (untouched) frame(*fetch) *failure        { return nil }
-func (untouched) piece(*fetch) ([]byte, error) { return nil, nil }
-func (untouched) fill(*fetch) error            { return nil }
-func (untouched) done(*fetch) bool             { return true }
-func (untouched) left(*fetch) int64            { return 0 }
+func (rawTunnelProtocol) initFraming(*fetch) *failure      { return nil }
+func (rawTunnelProtocol) nextChunk(*fetch) ([]byte, error) { return nil, nil }
+func (rawTunnelProtocol) fill(*fetch) error                { return nil }
+func (rawTunnelProtocol) done(*fetch) bool                 { return true }
+func (rawTunnelProtocol) remaining(*fetch) int64           { return 0 }

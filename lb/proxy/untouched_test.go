@@ -8,10 +8,10 @@ import (
 	"github.com/weir-lb/weir/cluster-test/loopback"
 )
 
-// echo is a peer that says whom it serves and returns what it gets, line by line.
+// echo returns a peer that reports the client's address and then echoes each line.
 func echo(t *testing.T) *peer {
 	t.Helper()
-	return newPeer(t, func(c *wireClient) {
+	return newPeer(t, func(c *rawConn) {
 		from, _, _ := net.SplitHostPort(c.RemoteAddr().String())
 		c.send(from + "\n")
 		for {
@@ -24,44 +24,46 @@ func echo(t *testing.T) *peer {
 	})
 }
 
-func connect(to string) string { return "CONNECT " + to + " HTTP/1.1\r\nHost: " + to + "\r\n\r\n" }
+func connectRequest(to string) string {
+	return "CONNECT " + to + " HTTP/1.1\r\nHost: " + to + "\r\n\r\n"
+}
 
-// TestConnect: CONNECT leads to the server that is asked for, as far as that is allowed.
+// CONNECT reaches the requested server if that is allowed.
 func TestConnect(t *testing.T) {
 	t.Parallel()
 	p := echo(t)
 	_, port, _ := net.SplitHostPort(p.String())
-	dead := refusing(t)
+	dead := refusingAddr(t)
 	const allowed = "tunnel_allow_upstream 1; tunnel_pass;"
 	for _, c := range []struct{ name, conf, ask, want, log string }{
-		{"connected", "location / { " + allowed + " }", connect(p.String()) + "early\n", "200 OK 127.0.0.1\n<early\n", ""},
-		{"for a server", allowed, connect(p.String()), "200 OK 127.0.0.1\n", ""},
-		{"inside if", "tunnel_allow_upstream 1; location / { if ($request_method = CONNECT) { tunnel_pass; } }", connect(p.String()), "200 OK 127.0.0.1\n", ""},
-		{"by name", "location / { tunnel_pass group; }", connect("a.example:443"), "200 OK 127.0.0.1\n", ""},
-		{"fixed", "location / { tunnel_pass " + p.String() + "; }", connect("a.example:443"), "200 OK 127.0.0.1\n", ""},
-		{"variable", "location / { tunnel_allow_upstream yes; tunnel_pass $host:" + port + "; }", connect("127.0.0.1:443"), "200 OK 127.0.0.1\n", ""},
-		{"no public address", "location / { tunnel_pass; }", connect(p.String()), "403 Forbidden",
+		{"connected", "location / { " + allowed + " }", connectRequest(p.String()) + "early\n", "200 OK 127.0.0.1\n<early\n", ""},
+		{"for a server", allowed, connectRequest(p.String()), "200 OK 127.0.0.1\n", ""},
+		{"inside if", "tunnel_allow_upstream 1; location / { if ($request_method = CONNECT) { tunnel_pass; } }", connectRequest(p.String()), "200 OK 127.0.0.1\n", ""},
+		{"by name", "location / { tunnel_pass group; }", connectRequest("a.example:443"), "200 OK 127.0.0.1\n", ""},
+		{"fixed", "location / { tunnel_pass " + p.String() + "; }", connectRequest("a.example:443"), "200 OK 127.0.0.1\n", ""},
+		{"variable", "location / { tunnel_allow_upstream yes; tunnel_pass $host:" + port + "; }", connectRequest("127.0.0.1:443"), "200 OK 127.0.0.1\n", ""},
+		{"no public address", "location / { tunnel_pass; }", connectRequest(p.String()), "403 Forbidden",
 			"clients may not be connected with " + p.String() + ", which is no public address, unless tunnel_allow_upstream allows it, while connecting to upstream"},
-		{"not allowed", "location / { tunnel_allow_upstream 1 $arg_none; tunnel_pass; }", connect(p.String()), "403 Forbidden",
+		{"not allowed", "location / { tunnel_allow_upstream 1 $arg_none; tunnel_pass; }", connectRequest(p.String()), "403 Forbidden",
 			"access to the upstream server is denied while connecting to upstream"},
-		{"allowed by address", "location / { tunnel_allow_upstream $inside; tunnel_pass; }", connect(p.String()), "200 OK 127.0.0.1\n", ""},
-		{"refused", "location / { " + allowed + " }", connect(dead), "502 Bad Gateway", "connect() failed (111: Connection refused) while connecting to upstream"},
+		{"allowed by address", "location / { tunnel_allow_upstream $inside; tunnel_pass; }", connectRequest(p.String()), "200 OK 127.0.0.1\n", ""},
+		{"refused", "location / { " + allowed + " }", connectRequest(dead), "502 Bad Gateway", "connect() failed (111: Connection refused) while connecting to upstream"},
 		{"another method", "location / { " + allowed + " }", "GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", "405 Not Allowed", ""},
-		{"no tunnel there", "location / { return 200 x; } location /t { " + allowed + " }", connect(p.String()), "502 Bad Gateway", ""},
-		{"a proxy there", "location / { proxy_pass http://" + p.String() + "; } location /t { " + allowed + " }", connect(p.String()), "405 Not Allowed", ""},
-		{"no tunnel at all", "location / { return 200 x; }", connect(p.String()), "400 Bad Request", "client sent invalid request"},
-		{"no port", allowed, connect("127.0.0.1"), "400 Bad Request", "client sent invalid request"},
-		{"a path", allowed, connect("/"), "400 Bad Request", "client sent invalid request"},
+		{"no tunnel there", "location / { return 200 x; } location /t { " + allowed + " }", connectRequest(p.String()), "502 Bad Gateway", ""},
+		{"a proxy there", "location / { proxy_pass http://" + p.String() + "; } location /t { " + allowed + " }", connectRequest(p.String()), "405 Not Allowed", ""},
+		{"no tunnel at all", "location / { return 200 x; }", connectRequest(p.String()), "400 Bad Request", "client sent invalid request"},
+		{"no port", allowed, connectRequest("127.0.0.1"), "400 Bad Request", "client sent invalid request"},
+		{"a path", allowed, connectRequest("/"), "400 Bad Request", "client sent invalid request"},
 		{"HTTP/1.0", allowed, "CONNECT " + p.String() + " HTTP/1.0\r\n\r\n", "405 Not Allowed", "client sent CONNECT method"},
-		{"a body", allowed, strings.Replace(connect(p.String()), "Host", "Content-Length: 1\r\nHost", 1) + "x", "400 Bad Request", "client sent CONNECT request with body"},
+		{"a body", allowed, strings.Replace(connectRequest(p.String()), "Host", "Content-Length: 1\r\nHost", 1) + "x", "400 Bad Request", "client sent CONNECT request with body"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			f := start(t, "upstream group { server "+p.String()+"; } geo $upstream_last_addr $inside { volatile; 127.0.0.0/8 1; } server { listen LISTEN; "+c.conf+" }")
 			client := f.dial()
 			client.send(c.ask)
-			head := client.head()
-			got, sep := status(head), " "
+			header := client.readHeader()
+			got, sep := status(header), " "
 			for range strings.Count(c.want, "\n") {
 				line, err := client.r.ReadString('\n')
 				if err != nil {
@@ -72,8 +74,8 @@ func TestConnect(t *testing.T) {
 			if got != c.want {
 				t.Errorf("got %q, want %q\n%s", got, c.want, f.log)
 			}
-			if strings.Contains(head, "Content-Length") && strings.HasPrefix(got, "200") || !strings.Contains(head, "Connection: close") {
-				t.Error(head)
+			if strings.Contains(header, "Content-Length") && strings.HasPrefix(got, "200") || !strings.Contains(header, "Connection: close") {
+				t.Error(header)
 			}
 			if c.log != "" {
 				f.log.await(t, c.log)
@@ -82,19 +84,19 @@ func TestConnect(t *testing.T) {
 	}
 }
 
-// TestTunnelDirectives holds the settings of tunnels in their three kinds of blocks.
+// TestTunnelDirectives sets the tunnel_* directives at the http, server and location levels.
 func TestTunnelDirectives(t *testing.T) {
 	t.Parallel()
 	p := echo(t)
-	full, dead := loopback.Hanging(t).String(), refusing(t)
+	full, dead := loopback.Hanging(t).String(), refusingAddr(t)
 	group := func(addr string) string {
 		return "upstream u { server " + addr + " max_fails=0; server " + addr + " max_fails=0; server " + addr + " max_fails=0; } "
 	}
-	tries := func(reply string) string { return field(reply, "X-Status") }
+	tries := func(response string) string { return headerValues(response, "X-Status") }
 	for _, c := range []struct {
 		name, more string
 		values     [3]string // in http, in the server, in the location
-		tell       func(reply string) string
+		extract    func(response string) string
 		want       [3]string
 	}{
 		{"tunnel_connect_timeout", group(full) + "tunnel_next_upstream off;", [3]string{"50ms", "60ms", "70ms"}, status, [3]string{"504 Gateway Time-out", "504 Gateway Time-out", "504 Gateway Time-out"}},
@@ -114,15 +116,15 @@ func TestTunnelDirectives(t *testing.T) {
 				"server { listen LISTEN; server_name c; "+c.name+" "+c.values[1]+"; location / { "+c.name+" "+c.values[2]+"; tunnel_pass u; } }")
 			for i, host := range []string{"a", "b", "c"} {
 				client := f.dial()
-				client.send(connect(host + ":1"))
-				reply := client.head()
-				if line, err := client.r.ReadString('\n'); err == nil && strings.HasPrefix(status(reply), "200") {
-					reply += line
+				client.send(connectRequest(host + ":1"))
+				response := client.readHeader()
+				if line, err := client.r.ReadString('\n'); err == nil && strings.HasPrefix(status(response), "200") {
+					response += line
 				}
-				if c.name == "tunnel_read_timeout" && !client.gone() {
+				if c.name == "tunnel_read_timeout" && !client.waitClosed() {
 					t.Error("an idle tunnel stays")
 				}
-				if got := c.tell(reply); got != c.want[i] {
+				if got := c.extract(response); got != c.want[i] {
 					t.Errorf("%s: got %q, want %q\n%s", host, got, c.want[i], f.log)
 				}
 			}
@@ -130,35 +132,35 @@ func TestTunnelDirectives(t *testing.T) {
 	}
 }
 
-// TestTunnelSendTimeout: a server that takes nothing ends its tunnel.
+// A tunnel is closed if the server stops reading.
 func TestTunnelSendTimeout(t *testing.T) {
 	t.Parallel()
-	p := newPeer(t, func(c *wireClient) {
+	p := newPeer(t, func(c *rawConn) {
 		c.send("ready\n")
 		<-t.Context().Done()
 	})
 	f := start(t, "tunnel_send_timeout 1h; server { listen LISTEN; location / { tunnel_send_timeout 50ms; tunnel_pass "+p.String()+"; } }")
 	c := f.dial()
-	c.send(connect("a:1"))
-	c.head()
-	piece := make([]byte, 1<<20)
+	c.send(connectRequest("a:1"))
+	c.readHeader()
+	chunk := make([]byte, 1<<20)
 	for range 1000 {
-		if _, err := c.Write(piece); err != nil {
+		if _, err := c.Write(chunk); err != nil {
 			return
 		}
 	}
 	t.Error("a gigabyte was taken")
 }
 
-// TestUpstreamOfEachAttempt: whether a server may be asked, and from which address, is decided when it is known.
-func TestUpstreamOfEachAttempt(t *testing.T) {
+// Access to a server and the bind address are evaluated after the server is picked.
+func TestAllowAndBindArePerAttempt(t *testing.T) {
 	t.Parallel()
-	dead := refusing(t)
+	dead := refusingAddr(t)
 	for _, family := range []string{"proxy_", "grpc_"} {
 		t.Run(family, func(t *testing.T) {
 			t.Parallel()
-			pass, from := "proxy_pass http://", newPeer(t, func(c *wireClient) {
-				c.message()
+			pass, from := "proxy_pass http://", newPeer(t, func(c *rawConn) {
+				c.readMessage()
 				host, _, _ := net.SplitHostPort(c.RemoteAddr().String())
 				c.send("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n" + host)
 			}).String()
@@ -171,7 +173,7 @@ func TestUpstreamOfEachAttempt(t *testing.T) {
 				"location / { "+pass+"u; } location /next { FAMILY_next_upstream denied error; "+pass+"u; } location /both { FAMILY_allow_upstream 1 $arg_x; "+pass+"u; } "+
 				"location /bind { FAMILY_allow_upstream 1; FAMILY_bind $own; "+pass+from+"; } location /dynamic { FAMILY_allow_upstream 1; FAMILY_bind $own; FAMILY_bind_dynamic on; "+pass+from+"; } }"))
 			for path, want := range map[string]string{"/": "403", "/next": "403, 403", "/both?x=0": "403", "/both?x=1": "502, 502"} {
-				if got := field(f.get(path), "X-Status"); got != want {
+				if got := headerValues(f.get(path), "X-Status"); got != want {
 					t.Errorf("%s: %s, want %s", path, got, want)
 				}
 			}
@@ -184,11 +186,11 @@ func TestUpstreamOfEachAttempt(t *testing.T) {
 	}
 }
 
-// TestDeniedServersStayInUse: who may not be connected with a server does not take it from others.
-func TestDeniedServersStayInUse(t *testing.T) {
+// Denying one client access to a server does not disable it for others.
+func TestDeniedAttemptIsNotPeerFailure(t *testing.T) {
 	t.Parallel()
-	p := newPeer(t, func(c *wireClient) {
-		c.message()
+	p := newPeer(t, func(c *rawConn) {
+		c.readMessage()
 		c.send("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nyes")
 	}).String()
 	f := start(t, "upstream u { server "+p+"; server "+p+"; } server { listen LISTEN; proxy_allow_upstream $arg_may; location / { proxy_pass http://u; } }")
@@ -199,7 +201,7 @@ func TestDeniedServersStayInUse(t *testing.T) {
 	}
 }
 
-func lastLine(reply string) string {
-	lines := strings.Split(strings.TrimSpace(reply), "\n")
+func lastLine(response string) string {
+	lines := strings.Split(strings.TrimSpace(response), "\n")
 	return lines[len(lines)-1]
 }

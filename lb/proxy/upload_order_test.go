@@ -8,40 +8,40 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// badBody is a client whose body is not well-formed.
+// badBody is a malformed client body.
 type badBody struct{}
 
 func (badBody) Next() ([]byte, error) {
 	return nil, &request.Error{Status: 400, Reason: "client sent an invalid body"}
 }
-func (badBody) Whole() ([]byte, bool) { return nil, false }
-func (badBody) Cancel()               {}
+func (badBody) ReadIfComplete() ([]byte, bool) { return nil, false }
+func (badBody) Cancel()                        {}
 
-// endingPeer ends its side as soon as it learns that the body is cut short.
-type endingPeer struct {
+// closingPeer closes its side as soon as the body is truncated.
+type closingPeer struct {
 	bodyWriter
 	x           *fetch
 	seen        *failure
-	interrupted bool // in time
+	interrupted bool // while the upload was still running
 }
 
-func (p *endingPeer) breakOff()  { p.seen = p.x.waitFailed(errors.New("the peer ended its side")) }
-func (p *endingPeer) Interrupt() { p.interrupted = p.x.body.upload.running() }
+func (p *closingPeer) truncate()  { p.seen = p.x.waitFailure(errors.New("the peer ended its side")) }
+func (p *closingPeer) Interrupt() { p.interrupted = p.x.body.upload.isRunning() }
 
-// A client's bad body is the client's fault however quick the peer is, and
-// nothing touches the peer's connection once the upload is over.
-func TestBadBodyIsTheClientsFault(t *testing.T) {
+// A malformed body is a client error however quickly the peer closes, and the peer's connection is not touched after
+// the upload ends.
+func TestBadBodyIsClientError(t *testing.T) {
 	t.Parallel()
 	r := &request.Request{}
 	r.Body.Source, r.Body.Framing = badBody{}, request.FramingChunked
-	x := &fetch{r: r, via: overHTTP2{}, body: body{r: r, length: -1}}
-	p := &endingPeer{x: x}
-	x.body.start(p, 0)
-	if f := x.waitFailed(wire.ErrInterrupted); !f.client || f.status != 400 {
+	x := &fetch{r: r, proto: http2Protocol{}, body: requestBody{r: r, length: -1}}
+	p := &closingPeer{x: x}
+	x.body.startUpload(p, 0)
+	if f := x.waitFailure(wire.ErrInterrupted); !f.byClient || f.status != 400 {
 		t.Errorf("the wait ended with %+v", f)
 	}
 	<-x.body.upload.done
-	if p.seen == nil || !p.seen.client || p.seen.status != 400 {
+	if p.seen == nil || !p.seen.byClient || p.seen.status != 400 {
 		t.Errorf("the peer's end was taken for %+v", p.seen)
 	}
 	if !p.interrupted {

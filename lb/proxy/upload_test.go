@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// TestRequestBody: bodies reach the peer whole, however they come and wherever
-// they are kept meanwhile.
+// Bodies reach the peer intact, regardless of framing and buffering.
 func TestRequestBody(t *testing.T) {
 	t.Parallel()
 	large := strings.Repeat("0123456789abcdef", 20<<10) // 320 KB
@@ -30,24 +29,24 @@ func TestRequestBody(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p := answering(t, ok)
-			f := proxied(t, p, "client_max_body_size 10m; "+c.conf)
+			p := peerWithResponses(t, ok)
+			f := startProxyTo(t, p, "client_max_body_size 10m; "+c.conf)
 			cl := f.dial()
 			cl.send("POST / HTTP/1.1\r\nHost: h\r\n" + c.head + "\r\n")
 			if strings.Contains(c.head, "Expect") {
-				if h := cl.head(); status(h) != "100 Continue" {
+				if h := cl.readHeader(); status(h) != "100 Continue" {
 					t.Fatalf("%q instead of 100", h)
 				}
 			}
 			body := c.body
 			if strings.Contains(c.head, "chunked") {
-				body = chunk(c.body)
+				body = encodeChunked(c.body)
 			}
 			cl.send(body)
-			if head, body := cl.message(); status(head) != "200 OK" || body != "ok" {
-				t.Fatalf("%q %q\n%s", head, body, f.log)
+			if header, body := cl.readMessage(); status(header) != "200 OK" || body != "ok" {
+				t.Fatalf("%q %q\n%s", header, body, f.log)
 			}
-			got, gotBody, _ := strings.Cut(p.received(t), "\r\n\r\n")
+			got, gotBody, _ := strings.Cut(p.nextRequest(t), "\r\n\r\n")
 			if !strings.Contains(got, c.framing) {
 				t.Errorf("peer got %q, want %s", got, c.framing)
 			}
@@ -61,17 +60,17 @@ func TestRequestBody(t *testing.T) {
 			if gotBody != want {
 				t.Errorf("peer got %d bytes: %s", len(gotBody), clip(gotBody))
 			}
-			// Both connections serve on.
+			// Both connections remain usable.
 			cl.send("GET /again HTTP/1.1\r\nHost: h\r\n\r\n")
-			if head, _ := cl.message(); status(head) != "200 OK" {
-				t.Errorf("afterwards: %q", head)
+			if header, _ := cl.readMessage(); status(header) != "200 OK" {
+				t.Errorf("afterwards: %q", header)
 			}
 		})
 	}
 }
 
-// chunk frames a body in chunks of odd sizes.
-func chunk(body string) string {
+// encodeChunked encodes a body in chunks of irregular sizes.
+func encodeChunked(body string) string {
 	var b strings.Builder
 	for n := 1; len(body) > 0; n = n*3 + 1 {
 		n = min(n, len(body), 60000)
@@ -89,15 +88,14 @@ func hexOf(n int) string {
 	return hexOf(n/16) + digits[n%16:n%16+1]
 }
 
-// TestEarlyReply: a reply that comes before the body's end arrives whole, and
-// nothing hangs.
-func TestEarlyReply(t *testing.T) {
+// A response sent before the end of the request body arrives intact, and nothing hangs.
+func TestEarlyResponse(t *testing.T) {
 	t.Parallel()
-	reply := "HTTP/1.1 413 Too much\r\nContent-Length: 8\r\nConnection: close\r\n\r\ntoo much"
+	response := "HTTP/1.1 413 Too much\r\nContent-Length: 8\r\nConnection: close\r\n\r\ntoo much"
 	for _, c := range []struct {
 		name, conf string
 		length     int
-		sent       int // of the client's body
+		sent       int // bytes of the client's body
 		close      bool
 	}{
 		{"unbuffered, the rest never comes", "proxy_request_buffering off;", 1 << 20, 100, false},
@@ -108,23 +106,23 @@ func TestEarlyReply(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p := newPeer(t, func(cl *wireClient) {
-				cl.head()
-				cl.send(reply)
+			p := newPeer(t, func(cl *rawConn) {
+				cl.readHeader()
+				cl.send(response)
 				if !c.close {
-					cl.gone()
+					cl.waitClosed()
 					_, _ = io.Copy(io.Discard, cl.r)
 				}
 			})
-			f := proxied(t, p, "client_max_body_size 10m; lingering_timeout 1s; "+c.conf)
+			f := startProxyTo(t, p, "client_max_body_size 10m; lingering_timeout 1s; "+c.conf)
 			cl := f.dial()
 			go func() {
-				head := "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: " + itoa(c.length) + "\r\n\r\n"
-				_, _ = io.WriteString(cl.Conn, head+strings.Repeat("x", c.sent))
+				header := "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: " + itoa(c.length) + "\r\n\r\n"
+				_, _ = io.WriteString(cl.Conn, header+strings.Repeat("x", c.sent))
 			}()
-			head, body := cl.message()
-			if status(head) != "413 Too much" || body != "too much" {
-				t.Errorf("%q %q\n%s", head, body, f.log)
+			header, body := cl.readMessage()
+			if status(header) != "413 Too much" || body != "too much" {
+				t.Errorf("%q %q\n%s", header, body, f.log)
 			}
 		})
 	}
@@ -137,34 +135,34 @@ func itoa(n int) string {
 	return itoa(n/10) + string(rune('0'+n%10))
 }
 
-// TestUploadFailures: what ends an upload.
+// TestUploadFailures covers the ways an upload can fail.
 func TestUploadFailures(t *testing.T) {
 	t.Parallel()
 	t.Run("client leaves, unbuffered", func(t *testing.T) {
 		t.Parallel()
 		came, gone := make(chan struct{}), make(chan struct{})
-		p := newPeer(t, func(c *wireClient) {
-			c.head()
+		p := newPeer(t, func(c *rawConn) {
+			c.readHeader()
 			_, _ = c.r.ReadString('!')
 			close(came)
-			c.gone()
+			c.waitClosed()
 			close(gone)
 		})
-		f := proxied(t, p, "proxy_request_buffering off;")
+		f := startProxyTo(t, p, "proxy_request_buffering off;")
 		c := f.dial()
 		c.send("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 100\r\n\r\npart!")
 		<-came
 		_ = c.Close()
 		select {
 		case <-gone:
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Error("the peer still waits")
 		}
 	})
 	t.Run("client leaves, buffered", func(t *testing.T) {
 		t.Parallel()
-		p := answering(t, ok)
-		f := proxied(t, p, "")
+		p := peerWithResponses(t, ok)
+		f := startProxyTo(t, p, "")
 		c := f.dial()
 		c.send("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 100\r\n\r\npart")
 		_ = c.Close()
@@ -175,28 +173,28 @@ func TestUploadFailures(t *testing.T) {
 	})
 	t.Run("bad chunk, unbuffered", func(t *testing.T) {
 		t.Parallel()
-		p := newPeer(t, func(c *wireClient) { c.head(); c.chunks(); c.gone() })
-		f := proxied(t, p, "proxy_request_buffering off;")
+		p := newPeer(t, func(c *rawConn) { c.readHeader(); c.readChunks(); c.waitClosed() })
+		f := startProxyTo(t, p, "proxy_request_buffering off;")
 		c := f.dial()
 		c.send("POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nbody\r\nx\r\n")
-		_ = c.rest()
+		_ = c.readAll()
 		f.log.await(t, "client sent an invalid body")
 	})
 	t.Run("the client breaks the rules amid the reply", func(t *testing.T) {
 		t.Parallel()
-		p := newPeer(t, func(c *wireClient) {
-			c.head()
+		p := newPeer(t, func(c *rawConn) {
+			c.readHeader()
 			c.send("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nbegin")
-			_, _ = io.Copy(io.Discard, c.r) // and then it closes its side, too
+			_, _ = io.Copy(io.Discard, c.r) // then close this side too
 		})
-		f := proxied(t, p, "proxy_request_buffering off; proxy_buffering off;")
+		f := startProxyTo(t, p, "proxy_request_buffering off; proxy_buffering off;")
 		c := f.dial()
 		c.send("POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nbody\r\n")
-		if head := c.head(); status(head) != "200 OK" {
-			t.Error(head)
+		if header := c.readHeader(); status(header) != "200 OK" {
+			t.Error(header)
 		}
 		c.send("x\r\n")
-		_ = c.rest()
+		_ = c.readAll()
 		f.log.await(t, "client sent an invalid body")
 		if log := f.log.String(); strings.Contains(log, "upstream prematurely") {
 			t.Error(log)
@@ -204,40 +202,39 @@ func TestUploadFailures(t *testing.T) {
 	})
 	t.Run("send timeout", func(t *testing.T) {
 		t.Parallel()
-		p := newPeer(t, func(c *wireClient) {
+		p := newPeer(t, func(c *rawConn) {
 			_ = c.Conn.(*net.TCPConn).SetReadBuffer(4 << 10)
-			c.head()
-			<-t.Context().Done() // it reads nothing until the test ends
+			c.readHeader()
+			<-t.Context().Done() // never read
 		})
-		f := proxied(t, p, "proxy_send_timeout 80ms; client_max_body_size 64m; client_body_buffer_size 64m;")
+		f := startProxyTo(t, p, "proxy_send_timeout 80ms; client_max_body_size 64m; client_body_buffer_size 64m;")
 		c := f.dial()
 		size := 32 << 20
 		go func() {
 			_, _ = io.WriteString(c.Conn, "PUT / HTTP/1.1\r\nHost: h\r\nContent-Length: "+itoa(size)+"\r\nConnection: close\r\n\r\n"+strings.Repeat("x", size))
 		}()
-		if head, _ := c.message(); status(head) != "504 Gateway Time-out" {
-			t.Errorf("%q", head)
+		if header, _ := c.readMessage(); status(header) != "504 Gateway Time-out" {
+			t.Errorf("%q", header)
 		}
 		f.log.await(t, "upstream timed out (110: Connection timed out) while sending request to upstream")
 	})
 	t.Run("the wait for the reply begins with the body's end", func(t *testing.T) {
 		t.Parallel()
-		p := answering(t, ok)
-		f := proxied(t, p, "proxy_request_buffering off; proxy_read_timeout 2s;")
+		p := peerWithResponses(t, ok)
+		f := startProxyTo(t, p, "proxy_request_buffering off; proxy_read_timeout 2s;")
 		c := f.dial()
 		c.send("POST / HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 5\r\n\r\n")
 		for _, b := range "body!" {
 			<-time.After(500 * time.Millisecond)
 			c.send(string(b))
 		}
-		if head, _ := c.message(); status(head) != "200 OK" {
-			t.Errorf("%q\n%s", head, f.log)
+		if header, _ := c.readMessage(); status(header) != "200 OK" {
+			t.Errorf("%q\n%s", header, f.log)
 		}
 	})
 }
 
-// TestClientAbort: a client that leaves ends its upstream request, unless
-// proxy_ignore_client_abort says otherwise.
+// A client disconnect aborts the upstream request unless proxy_ignore_client_abort is on.
 func TestClientAbort(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -250,17 +247,17 @@ func TestClientAbort(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			arrived, ended := make(chan struct{}), make(chan bool, 1)
-			p := newPeer(t, func(cl *wireClient) {
-				cl.head()
+			p := newPeer(t, func(cl *rawConn) {
+				cl.readHeader()
 				close(arrived)
-				wait := patience
+				wait := testTimeout
 				if !c.ends {
 					wait = 300 * time.Millisecond
 				}
 				_ = cl.SetReadDeadline(time.Now().Add(wait))
-				ended <- cl.gone()
+				ended <- cl.waitClosed()
 			})
-			f := proxied(t, p, c.conf)
+			f := startProxyTo(t, p, c.conf)
 			cl := f.dial()
 			cl.send("GET / HTTP/1.1\r\nHost: h\r\n\r\n")
 			<-arrived

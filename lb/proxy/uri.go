@@ -2,14 +2,12 @@ package proxy
 
 import "github.com/weir-lb/weir/lb/request"
 
-// renderURI makes the target that the peer gets, by the rules of proxy_pass:
+// renderURI builds the upstream request URI by the rules of proxy_pass:
 //
-//   - without a URI, the client's own target byte for byte, or the path as
-//     rewriting left it;
-//   - with a URI, the location's part of the path replaced by it, unless
-//     "rewrite … break" has set the path: that goes on whole;
-//   - with variables, what they say, and the client's own target when that
-//     names no URI.
+//   - Without a URI, it is the client's URI byte for byte, or the rewritten path.
+//   - With a URI, that URI replaces the location's prefix. A path set by
+//     "rewrite … break" is sent unchanged.
+//   - With variables, it is their value, or the client's URI if they give none.
 func (x *fetch) renderURI() {
 	r, h := x.r, x.h
 	replace, whole := h.uri, false
@@ -17,16 +15,16 @@ func (x *fetch) renderURI() {
 		replace, whole = x.dynamicURI, true
 	}
 	switch {
-	case replace == nil && !r.Changed:
+	case replace == nil && !r.URIChanged:
 		x.uri = originTarget(r)
 		return
 	case whole && replace != nil:
 		x.uri = escapeUnsafe(r, replace)
 		return
 	}
-	dst := r.Arena().Take()
+	dst := r.Arena().Scratch()
 	path := r.Path
-	if replace != nil && !r.Moved {
+	if replace != nil && !r.RewriteBreak {
 		dst = append(dst, replace...)
 		path = path[min(len(h.prefix), len(path)):]
 	}
@@ -35,17 +33,17 @@ func (x *fetch) renderURI() {
 		dst = append(dst, '?')
 		dst = append(dst, r.Args...)
 	}
-	x.uri = r.Arena().Keep(dst)
+	x.uri = r.Arena().Commit(dst)
 }
 
-// escapeUnsafe percent-encodes what would end a target that variables gave:
-// they may hold decoded bytes of the client's.
+// escapeUnsafe percent-encodes spaces and control characters in a URI from variables, which may contain decoded client
+// input.
 func escapeUnsafe(r *request.Request, target []byte) []byte {
 	for i, c := range target {
 		if c > ' ' && c != 0x7f {
 			continue
 		}
-		dst := append(r.Arena().Take(), target[:i]...)
+		dst := append(r.Arena().Scratch(), target[:i]...)
 		for _, c := range target[i:] {
 			if c > ' ' && c != 0x7f {
 				dst = append(dst, c)
@@ -53,24 +51,24 @@ func escapeUnsafe(r *request.Request, target []byte) []byte {
 				dst = append(dst, '%', hex[c>>4], hex[c&15])
 			}
 		}
-		return r.Arena().Keep(dst)
+		return r.Arena().Commit(dst)
 	}
 	return target
 }
 
-// originTarget is the request's target as received; that of "GET http://host?x"
-// has no path, which origin servers need.
+// originTarget returns the request target as received. It adds the "/" that origin servers need if the path is missing,
+// as in "GET http://host?x".
 func originTarget(r *request.Request) []byte {
 	t := r.URI()
 	if len(t) > 0 && (t[0] == '/' || t[0] == '*') {
 		return t
 	}
-	dst := append(r.Arena().Take(), '/')
-	return r.Arena().Keep(append(dst, t...))
+	dst := append(r.Arena().Scratch(), '/')
+	return r.Arena().Commit(append(dst, t...))
 }
 
-// pathEscapes marks the bytes that must not stand in the path of a target as
-// they are: controls, space, delimiters, and everything beyond ASCII.
+// pathEscapes marks the bytes that must be escaped in a path: control characters, space, delimiters and non-ASCII
+// bytes.
 var pathEscapes = escapeSet(" \"#%<>?\\^`{|}")
 
 func escapeSet(chars string) (t [256]bool) {

@@ -5,10 +5,10 @@ import (
 	"testing"
 )
 
-// TestTarget: the request target that the peer gets, by the form of proxy_pass.
-func TestTarget(t *testing.T) {
+// TestUpstreamURI checks the URI that the peer receives for each form of proxy_pass.
+func TestUpstreamURI(t *testing.T) {
 	t.Parallel()
-	p := answering(t, ok)
+	p := peerWithResponses(t, ok)
 	f := start(t, strings.ReplaceAll(`
 		map $http_x_to $to { default ""; ~. $http_x_to; }
 		upstream group { server PEER; }
@@ -61,12 +61,12 @@ func TestTarget(t *testing.T) {
 		if c.in == "http://other" {
 			continue
 		}
-		reply := f.get(c.in)
-		if status(reply) != "200 OK" {
-			t.Errorf("%s: %s\n%s", c.in, status(reply), f.log)
+		response := f.get(c.in)
+		if status(response) != "200 OK" {
+			t.Errorf("%s: %s\n%s", c.in, status(response), f.log)
 			continue
 		}
-		line, _, _ := strings.Cut(p.received(t), "\r\n")
+		line, _, _ := strings.Cut(p.nextRequest(t), "\r\n")
 		if want := "GET " + c.out + " HTTP/1.1"; line != want {
 			t.Errorf("%s: peer got %q, want %q", c.in, line, want)
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// ErrEvaluation is returned by Out.Begin instead of sending a response for which Failed is true.
+// ErrEvaluation is returned by ResponseWriter.WriteHeader instead of sending a response for which Failed is true.
 var ErrEvaluation = errors.New("a variable or regular expression could not be evaluated")
 
 // Budget implements variable.Source. Subrequests share the budget of the main request.
@@ -21,25 +21,26 @@ func (r *Request) Failed() bool { return r.Budget().Failed() }
 func (r *Request) BodyInMemory() int { return max(len(r.Body.Memory), len(r.Main().Body.Memory)) }
 
 // SubrequestMark is the state of a request before a subrequest.
-type SubrequestMark struct{ lent, size int }
+type SubrequestMark struct{ resources, size int }
 
 // MarkSubrequest returns the state to pass to ReleaseSubrequest.
 func (r *Request) MarkSubrequest() SubrequestMark {
-	return SubrequestMark{len(r.lent), r.Budget().Size}
+	return SubrequestMark{len(r.resources), r.Budget().Size}
 }
 
-// ReleaseSubrequest frees the subrequest s, made since m, before r ends: a page may include thousands of them.
+// ReleaseSubrequest frees subrequest s, created after mark m, without waiting for r to end. An SSI page may include
+// thousands of subrequests.
 func (r *Request) ReleaseSubrequest(s *Request, m SubrequestMark) {
 	size := m.size
 	for i := range r.memos { // shared with s, so they may point into its memory
-		size += r.memos[i].Own()
+		size += r.memos[i].CloneValue()
 	}
 	b := r.Budget()
 	b.Size = min(b.Size, size)
-	for i := m.lent; i < len(r.lent); i++ {
-		if l, ok := r.lent[i].(interface{ Request() *Request }); ok && l.Request() == s {
-			r.lent[i].GiveBack()
-			r.lent = slices.Delete(r.lent, i, i+1)
+	for i := m.resources; i < len(r.resources); i++ {
+		if l, ok := r.resources[i].(interface{ Request() *Request }); ok && l.Request() == s {
+			r.resources[i].Release()
+			r.resources = slices.Delete(r.resources, i, i+1)
 			return
 		}
 	}

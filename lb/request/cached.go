@@ -2,86 +2,83 @@ package request
 
 import "github.com/weir-lb/weir/lb/variable"
 
-// CacheStatus tells how a cache answered a request ($upstream_cache_status).
+// CacheStatus is the result of a cache lookup ($upstream_cache_status).
 type CacheStatus uint8
 
-// The statuses, in nginx's words.
+// Cache statuses, named as in nginx.
 const (
-	CacheNone        CacheStatus = iota // no cache was asked
-	CacheMiss                           // nothing was stored
-	CacheBypass                         // proxy_cache_bypass said not to look
-	CacheExpired                        // what was stored was too old, and fetched anew
-	CacheStale                          // what was stored was too old, and served
-	CacheUpdating                       // likewise, while another request fetches it
-	CacheRevalidated                    // what was stored was too old, and the upstream said that it still holds
+	CacheNone        CacheStatus = iota // no cache lookup
+	CacheMiss                           // no entry
+	CacheBypass                         // skipped because of proxy_cache_bypass
+	CacheExpired                        // the entry had expired and was fetched again
+	CacheStale                          // an expired entry was served
+	CacheUpdating                       // an expired entry was served while another request updates it
+	CacheRevalidated                    // the entry had expired and the upstream revalidated it
 	CacheHit
-	CacheStatuses // how many there are; a process hands counts to the next one by these numbers: what is new comes last
+	NumCacheStatuses // add new statuses last: binary upgrades transfer counters by these numbers
 )
 
-var cacheStatusNames = [CacheStatuses]string{
+var cacheStatusNames = [NumCacheStatuses]string{
 	CacheNone: "", CacheMiss: "MISS", CacheBypass: "BYPASS", CacheExpired: "EXPIRED", CacheStale: "STALE",
 	CacheUpdating: "UPDATING", CacheRevalidated: "REVALIDATED", CacheHit: "HIT",
 }
 
-// String returns the word that logs show.
+// String returns the status as it appears in logs.
 func (s CacheStatus) String() string { return cacheStatusNames[s] }
 
-// Cached is what a cache on the request's way notes on it.
-type Cached struct {
+// CacheInfo is what the cache records about a request for use in variables.
+type CacheInfo struct {
 	Status CacheStatus
-	Key    []byte // text of the key
-	Age    int64  // of the stored reply that answers, in seconds
-	// ETag and LastModified are those of the stored reply, while it is asked
-	// whether it still holds.
+	Key    []byte // the evaluated cache key
+	Age    int64  // age of the cached response, in seconds
+	// ETag and LastModified are the validators of the cached response during revalidation.
 	ETag, LastModified []byte
-	// Slice is the value of Range for the slice that is fetched; nil: none.
+	// Slice is the Range value of the slice being fetched, or nil.
 	Slice []byte
 }
 
-// Wish is what a cache wants of the fetch behind it, other than the client's
-// request says.
-type Wish struct {
-	// Whole leaves the client's conditions and ranges out of the request, and
-	// turns HEAD into GET where Get says so.
-	Whole, Get bool
-	// ETag and LastModified ask whether a stored reply still holds; nil: no.
+// FetchOptions lets a cache change the upstream request.
+type FetchOptions struct {
+	// FullResponse removes the client's conditional and Range headers. ConvertHead also changes HEAD to GET.
+	FullResponse, ConvertHead bool
+	// ETag and LastModified, if not nil, revalidate a cached response.
 	ETag, LastModified []byte
-	Range              []byte // value of Range; nil: none
-	IfRange            []byte // the state of which the range must be, whatever proxy_set_header says of Range; nil: any
-	// Stay lets the fetch go on when the client leaves.
-	Stay bool
+	Range              []byte // Range header to send, or nil
+	IfRange            []byte // validator that the range must match, even if proxy_set_header overrides Range, or nil
+	// IgnoreClientAbort continues the fetch if the client disconnects.
+	IgnoreClientAbort bool
 }
 
-// Fault is why a Fetcher brought no reply.
-type Fault uint8
+// FetchFailure is the reason why a Fetcher returned no response.
+type FetchFailure uint8
 
-// The faults.
+// FetchFailure values.
 const (
-	FaultNone    Fault = iota // there is a reply, or the request itself is at fault
-	FaultError                // no connection, or it broke
-	FaultTimeout              // no answer in time
-	FaultInvalid              // an answer that is not well-formed
+	FailureNone    FetchFailure = iota // success, or an error in the request itself
+	FailureError                       // the connection failed or broke
+	FailureTimeout                     // the upstream timed out
+	FailureInvalid                     // malformed response
 )
 
-// addCacheFacts adds what a cache tells.
-func addCacheFacts(t *variable.Table) {
-	add(t, "upstream_cache_status", func(r *Request) ([]byte, bool) {
-		if r.Cached.Status == CacheNone {
+// addCacheVars registers the $upstream_cache_… variables and $slice_range.
+func addCacheVars(t *variable.Table) {
+	addVar(t, "upstream_cache_status", func(r *Request) ([]byte, bool) {
+		if r.Cache.Status == CacheNone {
 			return nil, false
 		}
-		return r.arena.Keep(append(r.arena.Take(), r.Cached.Status.String()...)), true
+		return r.arena.Commit(append(r.arena.Scratch(), r.Cache.Status.String()...)), true
 	})
-	add(t, "upstream_cache_key", func(r *Request) ([]byte, bool) { return r.Cached.Key, r.Cached.Key != nil })
-	add(t, "upstream_cache_age", func(r *Request) ([]byte, bool) {
-		switch r.Cached.Status {
+	addVar(t, "upstream_cache_key", func(r *Request) ([]byte, bool) { return r.Cache.Key, r.Cache.Key != nil })
+	addVar(t, "upstream_cache_age", func(r *Request) ([]byte, bool) {
+		switch r.Cache.Status {
 		case CacheHit, CacheStale, CacheUpdating:
-			return r.number(r.Cached.Age)
+			return r.formatInt(r.Cache.Age)
 		}
-		return r.Upstream.Get(FieldAge)
+		return r.Upstream.Get(HeaderAge)
 	})
-	add(t, "upstream_cache_etag", func(r *Request) ([]byte, bool) { return r.Cached.ETag, r.Cached.ETag != nil })
-	add(t, "upstream_cache_last_modified", func(r *Request) ([]byte, bool) {
-		return r.Cached.LastModified, r.Cached.LastModified != nil
+	addVar(t, "upstream_cache_etag", func(r *Request) ([]byte, bool) { return r.Cache.ETag, r.Cache.ETag != nil })
+	addVar(t, "upstream_cache_last_modified", func(r *Request) ([]byte, bool) {
+		return r.Cache.LastModified, r.Cache.LastModified != nil
 	})
-	add(t, "slice_range", func(r *Request) ([]byte, bool) { return r.Cached.Slice, r.Cached.Slice != nil })
+	addVar(t, "slice_range", func(r *Request) ([]byte, bool) { return r.Cache.Slice, r.Cache.Slice != nil })
 }

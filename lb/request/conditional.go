@@ -8,29 +8,27 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Validators are what tells one state of a resource from another (RFC 9110,
-// 8.8).
+// Validators identify a version of a resource (RFC 9110, 8.8).
 type Validators struct {
-	ETag         []byte    // nil: none
-	LastModified time.Time // zero: unknown; whole seconds otherwise
+	ETag         []byte    // nil if there is none
+	LastModified time.Time // in whole seconds; zero if unknown
 }
 
-// Condition judges the conditional fields of a request for a resource that
-// would be answered 200. It returns 0 where the request goes on, 304 where the
-// client has it already, or 412.
+// CheckPreconditions evaluates the conditional headers of a request that would otherwise get a 200. It returns 304,
+// 412, or 0 if the request should proceed.
 //
-// Unlike RFC 9110, 13.2.2, but like nginx, If-None-Match does not overrule
-// If-Modified-Since: both must say that nothing changed.
-func Condition(h *Head, v Validators, mode config.ModifiedSince) int {
-	if since, ok := h.Get(FieldIfUnmodifiedSince); ok && !unmodifiedSince(since, v) {
+// As in nginx, and unlike RFC 9110, 13.2.2, If-None-Match does not override If-Modified-Since: a 304 requires both to
+// agree.
+func CheckPreconditions(h *Header, v Validators, mode config.ModifiedSince) int {
+	if since, ok := h.Get(HeaderIfUnmodifiedSince); ok && !unmodifiedSince(since, v) {
 		return http.StatusPreconditionFailed
 	}
-	if list, ok := h.Get(FieldIfMatch); ok && !Matches(list, v.ETag, false) {
+	if list, ok := h.Get(HeaderIfMatch); ok && !MatchETag(list, v.ETag, false) {
 		return http.StatusPreconditionFailed
 	}
-	since, bySince := h.Get(FieldIfModifiedSince)
-	list, byMatch := h.Get(FieldIfNoneMatch)
-	if !bySince && !byMatch || bySince && modifiedSince(since, v, mode) || byMatch && !Matches(list, v.ETag, true) {
+	since, hasSince := h.Get(HeaderIfModifiedSince)
+	list, hasNoneMatch := h.Get(HeaderIfNoneMatch)
+	if !hasSince && !hasNoneMatch || hasSince && modifiedSince(since, v, mode) || hasNoneMatch && !MatchETag(list, v.ETag, true) {
 		return 0
 	}
 	return http.StatusNotModified
@@ -55,10 +53,9 @@ func modifiedSince(since []byte, v Validators, mode config.ModifiedSince) bool {
 	return !t.Equal(v.LastModified)
 }
 
-// Matches tells whether an entity tag is in the list of If-Match or
-// If-None-Match; weak compares without regard to weakness (RFC 9110, 8.8.3.2).
-// A list of "*" matches whatever exists, even without a tag.
-func Matches(list, etag []byte, weak bool) bool {
+// MatchETag reports whether etag is in an If-Match or If-None-Match list. weak selects weak comparison (RFC 9110,
+// 8.8.3.2). "*" matches any resource, even one without an ETag.
+func MatchETag(list, etag []byte, weak bool) bool {
 	if string(list) == "*" {
 		return true
 	}
@@ -88,10 +85,9 @@ func Matches(list, etag []byte, weak bool) bool {
 	return false
 }
 
-// RangeHolds tells whether If-Range, where it is there, lets Range apply
-// (RFC 9110, 13.1.5): its tag or date must be that of the resource.
-func RangeHolds(h *Head, v Validators) bool {
-	condition, ok := h.Get(FieldIfRange)
+// CheckIfRange reports whether If-Range is absent or matches the resource's ETag or date (RFC 9110, 13.1.5).
+func CheckIfRange(h *Header, v Validators) bool {
+	condition, ok := h.Get(HeaderIfRange)
 	if !ok {
 		return true
 	}
@@ -102,48 +98,48 @@ func RangeHolds(h *Head, v Validators) bool {
 	return ok && !v.LastModified.IsZero() && t.Equal(v.LastModified)
 }
 
-// SendsParts tells whether Range applies to the reply that r is about to get, whose
-// fields of the upstream are in head; nil: it has none.
-func (r *Request) SendsParts(head *Head, v Validators) bool {
-	if !r.Head.Has(FieldRange) {
+// RangeApplies reports whether the Range header applies to the pending response. header holds the upstream's response
+// headers, or is nil if there are none.
+func (r *Request) RangeApplies(header *Header, v Validators) bool {
+	if !r.Header.Has(HeaderRange) {
 		return false
 	}
-	if before := r.Reply.Head; head != nil {
-		r.Reply.Head = head
-		defer func() { r.Reply.Head = before }()
+	if before := r.Response.Header; header != nil {
+		r.Response.Header = header
+		defer func() { r.Response.Header = before }()
 	}
-	if site, ok := r.Site.(ValidatorSite); ok && r.Head.Has(FieldIfRange) {
-		v = site.Validators(r, v)
+	if loc, ok := r.Location.(ValidatorOverrider); ok && r.Header.Has(HeaderIfRange) {
+		v = loc.Validators(r, v)
 	}
-	return RangeHolds(&r.Head, v) && !r.Site.Rewrites(r)
+	return CheckIfRange(&r.Header, v) && !r.Location.TransformsBody(r)
 }
 
-// ValidatorSite is a Site that may replace the validators of a response (add_header).
-type ValidatorSite interface {
-	// Validators returns those that the client sees in place of v.
+// ValidatorOverrider is implemented by a Location that can replace the validators of a response (add_header).
+type ValidatorOverrider interface {
+	// Validators returns the validators that the client sees in place of v.
 	Validators(r *Request, v Validators) Validators
 }
 
-// Precondition judges like Condition, in the order of RFC 9110, 13.2.2:
-// If-Match overrules If-Unmodified-Since, and If-None-Match overrules
-// If-Modified-Since, which holds for the same date and later ones.
-func Precondition(h *Head, v Validators) int {
-	if list, ok := h.Get(FieldIfMatch); ok {
-		if !Matches(list, v.ETag, false) {
+// CheckPreconditionsRFC is like CheckPreconditions but follows RFC 9110, 13.2.2: If-Match overrides
+// If-Unmodified-Since, and If-None-Match overrides If-Modified-Since, which yields 304 for the modification date or any
+// later date.
+func CheckPreconditionsRFC(h *Header, v Validators) int {
+	if list, ok := h.Get(HeaderIfMatch); ok {
+		if !MatchETag(list, v.ETag, false) {
 			return http.StatusPreconditionFailed
 		}
-	} else if since, ok := h.Get(FieldIfUnmodifiedSince); ok && !v.LastModified.IsZero() && !unmodifiedSince(since, v) {
+	} else if since, ok := h.Get(HeaderIfUnmodifiedSince); ok && !v.LastModified.IsZero() && !unmodifiedSince(since, v) {
 		if _, isDate := ParseDate(since); isDate {
 			return http.StatusPreconditionFailed
 		}
 	}
-	if list, ok := h.Get(FieldIfNoneMatch); ok {
-		if Matches(list, v.ETag, true) {
+	if list, ok := h.Get(HeaderIfNoneMatch); ok {
+		if MatchETag(list, v.ETag, true) {
 			return http.StatusNotModified
 		}
 		return 0
 	}
-	if since, ok := h.Get(FieldIfModifiedSince); ok && !modifiedSince(since, v, config.ModifiedSinceBefore) {
+	if since, ok := h.Get(HeaderIfModifiedSince); ok && !modifiedSince(since, v, config.ModifiedSinceBefore) {
 		return http.StatusNotModified
 	}
 	return 0

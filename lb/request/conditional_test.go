@@ -46,17 +46,17 @@ func FuzzParseDate(f *testing.F) {
 		if !ok {
 			return
 		}
-		// Go's parser looks at the weekday's name as well, ours does not.
+		// Unlike parseFixdate, time.Parse also checks the weekday name.
 		if want := at.Format("02 Jan 2006 15:04:05 GMT"); text[5:] != want {
 			t.Fatalf("%q was read as %s", text, want)
 		}
 	})
 }
 
-func TestMatches(t *testing.T) {
+func TestMatchETag(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
-		list, etag string // an empty etag: the resource has none
+		list, etag string // etag is empty if the resource has none
 		weak, want bool
 	}{
 		{`*`, ``, false, true},
@@ -81,41 +81,40 @@ func TestMatches(t *testing.T) {
 		if test.etag != "" {
 			etag = []byte(test.etag)
 		}
-		if got := Matches([]byte(test.list), etag, test.weak); got != test.want {
+		if got := MatchETag([]byte(test.list), etag, test.weak); got != test.want {
 			t.Errorf("Matches(%s, %s, weak %v) = %v", test.list, test.etag, test.weak, got)
 		}
 	}
 }
 
-// TestConditionWithoutDate is for resources of which nobody knows when they
-// were last modified, as files always do.
-func TestConditionWithoutDate(t *testing.T) {
+// Files always have a modification time, but other resources may not.
+func TestPreconditionsWithoutLastModified(t *testing.T) {
 	t.Parallel()
 	const date = "Sun, 06 Nov 1994 08:49:37 GMT"
 	tests := []struct {
-		field FieldID
+		field HeaderID
 		value string
 		want  int
 	}{
-		{FieldIfModifiedSince, date, 0},
-		{FieldIfUnmodifiedSince, date, 412},
-		{FieldIfNoneMatch, `"a"`, 304},
+		{HeaderIfModifiedSince, date, 0},
+		{HeaderIfUnmodifiedSince, date, 412},
+		{HeaderIfNoneMatch, `"a"`, 304},
 	}
 	for _, test := range tests {
-		var h Head
+		var h Header
 		h.Reset(nil)
 		h.Add([]byte(test.field.String()), []byte(test.value))
-		if got := Condition(&h, Validators{ETag: []byte(`"a"`)}, config.ModifiedSinceExact); got != test.want {
+		if got := CheckPreconditions(&h, Validators{ETag: []byte(`"a"`)}, config.ModifiedSinceExact); got != test.want {
 			t.Errorf("%v: %s: got %d, want %d", test.field, test.value, got, test.want)
 		}
 	}
-	var h Head
+	var h Header
 	h.Reset(nil)
-	if !RangeHolds(&h, Validators{}) {
+	if !CheckIfRange(&h, Validators{}) {
 		t.Error("a range without If-Range does not hold")
 	}
 	h.Add([]byte("If-Range"), []byte(date))
-	if RangeHolds(&h, Validators{}) {
+	if CheckIfRange(&h, Validators{}) {
 		t.Error("a range holds for a date that is not known")
 	}
 }

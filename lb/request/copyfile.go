@@ -5,8 +5,8 @@ import (
 	"os"
 )
 
-// CopyFile writes n bytes of a file from an offset to out, through buf.
-func CopyFile(out Out, f *os.File, offset, n int64, buf []byte) error {
+// CopyFile writes n bytes of f, starting at offset, to out, using buf as the buffer.
+func CopyFile(out ResponseWriter, f *os.File, offset, n int64, buf []byte) error {
 	for n > 0 {
 		m, err := f.ReadAt(buf[:min(n, int64(len(buf)))], offset)
 		if m == 0 {

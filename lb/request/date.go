@@ -5,9 +5,8 @@ import (
 	"time"
 )
 
-// ParseDate reads a date of HTTP in any of its three forms (RFC 9110, 5.6.7).
-// What follows a complete date behind a semicolon is left alone: old browsers
-// add "; length=" to If-Modified-Since.
+// ParseDate parses an HTTP date in any of its three formats (RFC 9110, 5.6.7). It ignores everything after a semicolon,
+// because old browsers add "; length=" to If-Modified-Since.
 func ParseDate(b []byte) (t time.Time, ok bool) {
 	if i := bytes.IndexByte(b, ';'); i >= 0 {
 		b = b[:i]
@@ -23,7 +22,7 @@ func ParseDate(b []byte) (t time.Time, ok bool) {
 	return t, false
 }
 
-// parseFixdate reads "Sun, 06 Nov 1994 08:49:37 GMT" without allocating.
+// parseFixdate parses "Sun, 06 Nov 1994 08:49:37 GMT" without allocating.
 func parseFixdate(b []byte) (t time.Time, ok bool) {
 	if len(b) != 29 || string(b[3:5]) != ", " || string(b[25:]) != " GMT" ||
 		b[7] != ' ' || b[11] != ' ' || b[16] != ' ' || b[19] != ':' || b[22] != ':' {
@@ -44,7 +43,7 @@ func parseFixdate(b []byte) (t time.Time, ok bool) {
 		return t, false
 	}
 	t = time.Date(year, month, day, hour, minute, second, 0, time.UTC)
-	return t, t.Day() == day // else the month is shorter
+	return t, t.Day() == day // reject days that the month does not have
 }
 
 func parseDigits(b []byte) (n int, ok bool) {

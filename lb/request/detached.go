@@ -9,78 +9,77 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Detached makes a request of its own out of r: the same head, place and variables,
-// with a reply that goes nowhere. It shares no memory with r and may outlast
-// it; its body is empty. Changes to it are not seen by r.
-func (r *Request) Detached() *Request {
-	s := &Request{Facts: r.Facts}
+// CloneDetached returns an independent copy of r with the same headers, location and variables, an empty body, and a
+// response that is discarded. The copy shares no memory with r and may outlive it.
+func (r *Request) CloneDetached() *Request {
+	s := &Request{Metadata: r.Metadata}
 	conn := *r.Conn
 	s.Conn = &conn
-	s.Head.share(&r.Head)
-	s.Head.Buf = bytes.Clone(r.Head.Buf)
+	s.Header.shareFrom(&r.Header)
+	s.Header.Buf = bytes.Clone(r.Header.Buf)
 	s.Captures.Subject = bytes.Clone(r.Captures.Subject)
 	s.Captures.pairs = append(s.Captures.pairs, r.Captures.pairs...)
 	s.memos = make([]variable.Memo, len(r.memos))
 	for i, m := range r.memos {
-		s.memos[i] = variable.Memo{Value: bytes.Clone(m.Value), Known: m.Known, Found: m.Found}
+		s.memos[i] = variable.Memo{Value: bytes.Clone(m.Value), Valid: m.Valid, Found: m.Found}
 	}
 	for _, p := range []*[]byte{
-		&s.Host, &s.Path, &s.Args, &s.Named, &s.ServerName, &s.ClientText, &s.ProxyHost, &s.ProxyPort, &s.Charset,
+		&s.Host, &s.Path, &s.Args, &s.NamedLocation, &s.ServerName, &s.ClientText, &s.ProxyHost, &s.ProxyPort, &s.Charset,
 	} {
 		*p = bytes.Clone(*p)
 	}
-	s.Proxying = nil
-	s.Cached, s.Wish, s.Fault = Cached{}, Wish{}, FaultNone
-	s.Out, s.Chain, s.Parent, s.Page = Nowhere{}, nil, nil, nil
-	s.Reply.reset()
+	s.UpstreamURL = nil
+	s.Cache, s.FetchOptions, s.FetchFailure = CacheInfo{}, FetchOptions{}, FailureNone
+	s.Out, s.Chain, s.Parent, s.SSI = DiscardWriter{}, nil, nil, nil
+	s.Response.reset()
 	return s
 }
 
-// share makes h a copy of another head that reads the same bytes.
-func (h *Head) share(o *Head) {
+// shareFrom makes h a shallow copy of o that shares o's buffer.
+func (h *Header) shareFrom(o *Header) {
 	fields := append(h.Fields[:0], o.Fields...)
 	*h = *o
 	h.Buf, h.Fields = o.Buf[:len(o.Buf):len(o.Buf)], fields
 }
 
-// Nowhere is the Out of a request whose reply nobody awaits.
-type Nowhere struct{}
+// DiscardWriter is a ResponseWriter that discards the response.
+type DiscardWriter struct{}
 
-// Begin implements Out.
-func (Nowhere) Begin() error { return nil }
+// WriteHeader implements ResponseWriter.
+func (DiscardWriter) WriteHeader() error { return nil }
 
-// Write implements Out.
-func (Nowhere) Write([]byte) error { return nil }
+// Write implements ResponseWriter.
+func (DiscardWriter) Write([]byte) error { return nil }
 
-// SendFile implements Out.
-func (Nowhere) SendFile(*os.File, int64, int64) error { return nil }
+// SendFile implements ResponseWriter.
+func (DiscardWriter) SendFile(*os.File, int64, int64) error { return nil }
 
-// Offer implements Out.
-func (Nowhere) Offer([]byte) (behind bool, err error) { return false, nil }
+// TryWrite implements ResponseWriter.
+func (DiscardWriter) TryWrite([]byte) (pending bool, err error) { return false, nil }
 
-// Push implements Out.
-func (Nowhere) Push() (rest bool, err error) { return false, nil }
+// TryFlush implements ResponseWriter.
+func (DiscardWriter) TryFlush() (pending bool, err error) { return false, nil }
 
-// Splice implements Out.
-func (Nowhere) Splice(*wire.Socket, int64, time.Duration) (done wire.Splicing) { return done }
+// Splice implements ResponseWriter.
+func (DiscardWriter) Splice(*wire.Socket, int64, time.Duration) (done wire.SpliceResult) { return done }
 
-// Pause implements Out.
-func (Nowhere) Pause(time.Duration) error { return nil }
+// Pause implements ResponseWriter.
+func (DiscardWriter) Pause(time.Duration) error { return nil }
 
-// Flush implements Out.
-func (Nowhere) Flush() error { return nil }
+// Flush implements ResponseWriter.
+func (DiscardWriter) Flush() error { return nil }
 
-// End implements Out.
-func (Nowhere) End(*Head) error { return nil }
+// End implements ResponseWriter.
+func (DiscardWriter) End(*Header) error { return nil }
 
-// Interim implements Out.
-func (Nowhere) Interim(int, *Head) error { return nil }
+// WriteInterim implements ResponseWriter.
+func (DiscardWriter) WriteInterim(int, *Header) error { return nil }
 
-// Watch implements Out: there is no client that could leave.
-func (Nowhere) Watch(func()) {}
+// Watch implements ResponseWriter. There is no client that could disconnect.
+func (DiscardWriter) Watch(func()) {}
 
-// Unwatch implements Out.
-func (Nowhere) Unwatch() {}
+// Unwatch implements ResponseWriter.
+func (DiscardWriter) Unwatch() {}
 
-// Tunnel implements Out.
-func (Nowhere) Tunnel() (Tunnel, bool) { return nil, false }
+// Tunnel implements ResponseWriter.
+func (DiscardWriter) Tunnel() (Tunnel, bool) { return nil, false }

@@ -1,17 +1,17 @@
-// Package request holds the noun that walks through weir: one request, its
-// reply, and the small interfaces by which the steps of the chain meet.
+// Package request defines Request, which holds the state of one request and its response, and the interfaces that
+// connect handlers, upstreams and client connections. It also implements nginx's request variables, conditional
+// requests and byte ranges.
 //
-// A Request belongs to one connection (HTTP/1) or one stream (HTTP/2) and is
-// used again for the next request, so that nothing is allocated in steady
-// state. Who may change what:
+// A Request belongs to one connection (HTTP/1) or stream (HTTP/2) and is reused for the next request, so the steady
+// state does not allocate. Each stage writes its own fields:
 //
-//   - the codec fills Head, Line, Method, Target, Version and the framing of
-//     the body, and nobody else does;
-//   - routing and rewriting set Path, Args and the virtual server's name;
+//   - only the protocol parser sets Header, Line, Method, Target, Version and the
+//     body framing;
+//   - routing and rewriting set Path, Args and ServerName;
 //   - realip replaces Client;
-//   - the handler that produces the content fills Reply and drives Out;
-//   - the log reads everything and changes nothing.
+//   - the content handler fills Response and writes to Out;
+//   - logging only reads.
 //
-// Bytes are views into the connection's buffer or the request's arena; they
-// are void when the request ends. A handler that keeps one copies it.
+// Byte slices point into the connection's buffer or the request's arena and become invalid when the request ends. A
+// handler must copy any that it retains.
 package request

@@ -7,23 +7,22 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// Source tells which side an error came from.
-type Source uint8
+// ErrorSource identifies the side that caused an error.
+type ErrorSource uint8
 
-// The sources.
+// ErrorSource values.
 const (
-	Internal Source = iota
+	Internal ErrorSource = iota
 	Downstream
 	Upstream
 )
 
-// Error is a failure of one request: where it came from, what to answer and
-// whether the request may be tried once more.
+// Error describes a failed request: the source of the error, the status to send, and whether a retry is allowed.
 type Error struct {
-	Source Source
-	Status int    // what the client is told; 499: it is gone
+	Source ErrorSource
+	Status int    // response status; 499 if the client disconnected
 	Retry  bool   // another peer may be tried
-	Reason string // in the words of the error log
+	Reason string // message for the error log
 	Cause  error
 }
 
@@ -38,14 +37,14 @@ func (e *Error) Error() string {
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Cause }
 
-// Survive does work for a request on another goroutine than its own. A fault in weir itself, which would end the process there, is
-// logged and returned as an *Error.
-func (r *Request) Survive(work func() error) (err error) {
+// RunWithRecover calls fn, which works for r outside the request's own goroutine. A panic, which would crash the
+// process there, is logged and returned as an *Error.
+func (r *Request) RunWithRecover(fn func() error) (err error) {
 	defer func() {
-		if fault := recover(); fault != nil {
-			r.Log.Logf(errorlog.Alert, r.Conn.Number, "request given up after a fault in weir: %v\n%s", fault, debug.Stack())
+		if panicValue := recover(); panicValue != nil {
+			r.Log.Logf(errorlog.Alert, r.Conn.Number, "request given up after a fault in weir: %v\n%s", panicValue, debug.Stack())
 			err = &Error{Source: Internal, Status: 500, Reason: "fault in weir"}
 		}
 	}()
-	return work()
+	return fn()
 }

@@ -5,42 +5,36 @@ import (
 	"os"
 )
 
-// Fetcher gets the reply to a request: from an upstream, or from a cache that
-// stands before another Fetcher. What it gives is the upstream's own reply,
-// untouched by what a location does to replies for one client.
+// Fetcher gets the response to a request from an upstream, or from a cache in front of another Fetcher. It returns the
+// upstream's response as is, without the changes that a location applies per client.
 type Fetcher interface {
-	// Fetch returns when the head of the reply is here: its fields lie in
-	// r.Upstream; Status, Reason, Length and NoBody of r.Reply are set. The
-	// caller must Close the body. A nil body means that there is no reply, and
-	// the verdict says what answers in its place.
-	Fetch(r *Request) (Incoming, Verdict)
+	// Fetch returns once the response header has arrived. It stores the headers in r.Upstream and sets Status, Reason,
+	// Length and NoBody in r.Response. The caller must Close the body. A nil body means that there is no response; the
+	// Action then says how to proceed.
+	Fetch(r *Request) (ResponseBody, Action)
 }
 
-// Incoming is the body of a reply on its way in. It is used by one goroutine.
-type Incoming interface {
-	// Next returns the next piece, void at the next call; it may be empty.
-	// After the last piece it returns io.EOF, and the trailers lie in
-	// r.Trailers. Before it waits, what is held back of the body is sent to the
-	// client. An error is ErrLeft, or tells that the reply broke off, which has
-	// been logged.
-	Next() (Piece, error)
-	// Left is how many bytes are still to come: 0 after the last piece, -1
-	// while that is not known.
-	Left() int64
-	// Describe notes in r.Proxying where the reply comes from, for the error
-	// log.
-	Describe()
-	// Close ends the use of the body; what was not taken is not wanted.
+// ResponseBody reads the body of a fetched response. It is used by one goroutine.
+type ResponseBody interface {
+	// Next returns the next chunk, which may be empty and is valid until the next call. After the last chunk it returns
+	// io.EOF, with the trailers in r.Trailers. Before blocking, it flushes buffered body data to the client. Any other
+	// error is ErrClientClosed or means a truncated response, which has been logged.
+	Next() (Chunk, error)
+	// Remaining returns the number of unread bytes, or -1 if that is unknown. It is 0 after the last chunk.
+	Remaining() int64
+	// SetLogContext records the response's origin in r.UpstreamURL for the error log.
+	SetLogContext()
+	// Close releases the body and discards any unread data.
 	Close()
 }
 
-// Piece is a part of a body: bytes, or a part of a file.
-type Piece struct {
+// Chunk is a part of a body: either bytes or a section of a file.
+type Chunk struct {
 	Bytes          []byte
-	Held           bool     // Bytes last until Close: nobody waits for them to be taken
-	File           *os.File // nil: Bytes
-	Offset, Length int64    // of the file's part
+	Stable         bool     // Bytes stays valid until Close, so the producer does not wait for it to be consumed
+	File           *os.File // if nil, the data is in Bytes
+	Offset, Length int64    // the section of File
 }
 
-// ErrLeft is the end of a body whose client has gone away.
-var ErrLeft = errors.New("client left")
+// ErrClientClosed is returned by ResponseBody.Next when the client has disconnected.
+var ErrClientClosed = errors.New("client left")

@@ -1,96 +1,95 @@
 package request
 
-// FieldID names the header fields that weir itself reads or writes, so that
-// looking one up costs no comparison of names.
-type FieldID uint8
+// HeaderID identifies a header that weir itself reads or writes, so that lookups need no string comparison.
+type HeaderID uint8
 
-// The known names.
+// The known headers.
 const (
-	FieldOther FieldID = iota
-	FieldAcceptRanges
-	FieldAcceptEncoding
-	FieldAge
-	FieldAuthorization
-	FieldCacheControl
-	FieldCDNCacheControl
-	FieldConnection
-	FieldContentEncoding
-	FieldContentLength
-	FieldContentRange
-	FieldContentType
-	FieldCookie
-	FieldDate
-	FieldETag
-	FieldExpect
-	FieldExpires
-	FieldHost
-	FieldHTTP2Settings
-	FieldIfMatch
-	FieldIfModifiedSince
-	FieldIfNoneMatch
-	FieldIfRange
-	FieldIfUnmodifiedSince
-	FieldKeepAlive
-	FieldLastModified
-	FieldLocation
-	FieldPragma
-	FieldProxyAuthenticate
-	FieldProxyAuthorization
-	FieldProxyConnection
-	FieldRange
-	FieldReferer
-	FieldRefresh
-	FieldServer
-	FieldSetCookie
-	FieldStatus
-	FieldTE
-	FieldTrailer
-	FieldTransferEncoding
-	FieldUpgrade
-	FieldUserAgent
-	FieldVary
-	FieldVia
-	FieldWWWAuthenticate
-	FieldXAccelBuffering
-	FieldXAccelCharset
-	FieldXAccelExpires
-	FieldXAccelLimitRate
-	FieldXAccelRedirect
-	FieldXForwardedFor
-	FieldXPad
-	FieldXRealIP
-	fieldCount
+	HeaderOther HeaderID = iota
+	HeaderAcceptRanges
+	HeaderAcceptEncoding
+	HeaderAge
+	HeaderAuthorization
+	HeaderCacheControl
+	HeaderCDNCacheControl
+	HeaderConnection
+	HeaderContentEncoding
+	HeaderContentLength
+	HeaderContentRange
+	HeaderContentType
+	HeaderCookie
+	HeaderDate
+	HeaderETag
+	HeaderExpect
+	HeaderExpires
+	HeaderHost
+	HeaderHTTP2Settings
+	HeaderIfMatch
+	HeaderIfModifiedSince
+	HeaderIfNoneMatch
+	HeaderIfRange
+	HeaderIfUnmodifiedSince
+	HeaderKeepAlive
+	HeaderLastModified
+	HeaderLocation
+	HeaderPragma
+	HeaderProxyAuthenticate
+	HeaderProxyAuthorization
+	HeaderProxyConnection
+	HeaderRange
+	HeaderReferer
+	HeaderRefresh
+	HeaderServer
+	HeaderSetCookie
+	HeaderStatus
+	HeaderTE
+	HeaderTrailer
+	HeaderTransferEncoding
+	HeaderUpgrade
+	HeaderUserAgent
+	HeaderVary
+	HeaderVia
+	HeaderWWWAuthenticate
+	HeaderXAccelBuffering
+	HeaderXAccelCharset
+	HeaderXAccelExpires
+	HeaderXAccelLimitRate
+	HeaderXAccelRedirect
+	HeaderXForwardedFor
+	HeaderXPad
+	HeaderXRealIP
+	numHeaderIDs
 )
 
-var fieldNames = [fieldCount]string{
-	FieldAcceptRanges: "Accept-Ranges", FieldAcceptEncoding: "Accept-Encoding", FieldAge: "Age",
-	FieldAuthorization: "Authorization", FieldCacheControl: "Cache-Control", FieldCDNCacheControl: "CDN-Cache-Control", FieldConnection: "Connection",
-	FieldContentEncoding: "Content-Encoding", FieldContentLength: "Content-Length",
-	FieldContentRange: "Content-Range", FieldContentType: "Content-Type", FieldCookie: "Cookie",
-	FieldDate: "Date", FieldETag: "ETag", FieldExpect: "Expect", FieldExpires: "Expires", FieldHost: "Host",
-	FieldHTTP2Settings: "HTTP2-Settings", FieldIfMatch: "If-Match", FieldIfModifiedSince: "If-Modified-Since",
-	FieldIfNoneMatch: "If-None-Match", FieldIfRange: "If-Range", FieldIfUnmodifiedSince: "If-Unmodified-Since",
-	FieldKeepAlive: "Keep-Alive", FieldLastModified: "Last-Modified", FieldLocation: "Location",
-	FieldPragma: "Pragma", FieldProxyAuthenticate: "Proxy-Authenticate",
-	FieldProxyAuthorization: "Proxy-Authorization", FieldProxyConnection: "Proxy-Connection",
-	FieldRange: "Range", FieldReferer: "Referer", FieldRefresh: "Refresh", FieldServer: "Server",
-	FieldSetCookie: "Set-Cookie", FieldStatus: "Status", FieldTE: "TE", FieldTrailer: "Trailer",
-	FieldTransferEncoding: "Transfer-Encoding", FieldUpgrade: "Upgrade", FieldUserAgent: "User-Agent",
-	FieldVary: "Vary", FieldVia: "Via", FieldWWWAuthenticate: "WWW-Authenticate",
-	FieldXAccelBuffering: "X-Accel-Buffering", FieldXAccelCharset: "X-Accel-Charset",
-	FieldXAccelExpires: "X-Accel-Expires", FieldXAccelLimitRate: "X-Accel-Limit-Rate",
-	FieldXAccelRedirect: "X-Accel-Redirect", FieldXForwardedFor: "X-Forwarded-For", FieldXPad: "X-Pad",
-	FieldXRealIP: "X-Real-IP",
+var headerNames = [numHeaderIDs]string{
+	HeaderAcceptRanges: "Accept-Ranges", HeaderAcceptEncoding: "Accept-Encoding", HeaderAge: "Age",
+	HeaderAuthorization: "Authorization", HeaderCacheControl: "Cache-Control", HeaderCDNCacheControl: "CDN-Cache-Control", HeaderConnection: "Connection",
+	HeaderContentEncoding: "Content-Encoding", HeaderContentLength: "Content-Length",
+	HeaderContentRange: "Content-Range", HeaderContentType: "Content-Type", HeaderCookie: "Cookie",
+	HeaderDate: "Date", HeaderETag: "ETag", HeaderExpect: "Expect", HeaderExpires: "Expires", HeaderHost: "Host",
+	HeaderHTTP2Settings: "HTTP2-Settings", HeaderIfMatch: "If-Match", HeaderIfModifiedSince: "If-Modified-Since",
+	HeaderIfNoneMatch: "If-None-Match", HeaderIfRange: "If-Range", HeaderIfUnmodifiedSince: "If-Unmodified-Since",
+	HeaderKeepAlive: "Keep-Alive", HeaderLastModified: "Last-Modified", HeaderLocation: "Location",
+	HeaderPragma: "Pragma", HeaderProxyAuthenticate: "Proxy-Authenticate",
+	HeaderProxyAuthorization: "Proxy-Authorization", HeaderProxyConnection: "Proxy-Connection",
+	HeaderRange: "Range", HeaderReferer: "Referer", HeaderRefresh: "Refresh", HeaderServer: "Server",
+	HeaderSetCookie: "Set-Cookie", HeaderStatus: "Status", HeaderTE: "TE", HeaderTrailer: "Trailer",
+	HeaderTransferEncoding: "Transfer-Encoding", HeaderUpgrade: "Upgrade", HeaderUserAgent: "User-Agent",
+	HeaderVary: "Vary", HeaderVia: "Via", HeaderWWWAuthenticate: "WWW-Authenticate",
+	HeaderXAccelBuffering: "X-Accel-Buffering", HeaderXAccelCharset: "X-Accel-Charset",
+	HeaderXAccelExpires: "X-Accel-Expires", HeaderXAccelLimitRate: "X-Accel-Limit-Rate",
+	HeaderXAccelRedirect: "X-Accel-Redirect", HeaderXForwardedFor: "X-Forwarded-For", HeaderXPad: "X-Pad",
+	HeaderXRealIP: "X-Real-IP",
 }
 
-// String returns the name as weir writes it.
-func (id FieldID) String() string { return fieldNames[id] }
+// String returns the canonical header name.
+func (id HeaderID) String() string { return headerNames[id] }
 
-// MayTrail tells whether a field may be passed on as a trailer. Those that
-// frame, route, authenticate or control a message may not (RFC 9110, 6.5.1).
-func (id FieldID) MayTrail() bool {
+// AllowedInTrailer reports whether the header may be forwarded as a trailer. Framing, routing, authentication and
+// control headers may not (RFC 9110, 6.5.1).
+func (id HeaderID) AllowedInTrailer() bool {
 	switch id {
-	case FieldOther, FieldETag, FieldDate, FieldServer, FieldAge, FieldVia, FieldLastModified:
+	case HeaderOther, HeaderETag, HeaderDate, HeaderServer, HeaderAge, HeaderVia, HeaderLastModified:
 		return true
 	}
 	return false

@@ -2,66 +2,64 @@ package request
 
 import "github.com/weir-lb/weir/lb/errorlog"
 
-// Verdict is what a handler tells the chain to do next.
-type Verdict uint8
+// Action is a handler's result. It selects the next step of the handler chain.
+type Action uint8
 
-// The verdicts.
+// Action values.
 const (
-	// Next: go on with the next handler.
-	Next Verdict = iota
-	// Done: the reply was made; only the log is left.
+	// Next continues with the next handler.
+	Next Action = iota
+	// Done means that the response has been sent and only logging remains.
 	Done
-	// Respond: answer with r.Reply.Status, by `error_page` or weir's own page.
+	// Respond sends the `error_page` or the built-in page for r.Response.Status.
 	Respond
-	// Reroute: Path was changed; find the location anew.
+	// Reroute repeats the location lookup after Path has changed.
 	Reroute
 )
 
-// Handler is one step of a request's chain. One handler serves many requests
-// at a time and keeps nothing of any of them.
+// Handler is one step of the request handler chain. It serves many requests concurrently and holds no per-request
+// state.
 type Handler interface {
-	Serve(r *Request) Verdict
+	Serve(r *Request) Action
 }
 
-// Reject is the verdict of a handler that answers with a status.
-func (r *Request) Reject(status int) Verdict {
-	r.Reply.Status = status
+// Reject sets the response status and returns Respond.
+func (r *Request) Reject(status int) Action {
+	r.Response.Status = status
 	return Respond
 }
 
-// RefuseBody is the verdict for a body that could not be taken in.
-func (r *Request) RefuseBody(err *Error) Verdict {
+// RejectBody logs an error from reading the request body, rejects the request and marks the connection for closing.
+func (r *Request) RejectBody(err *Error) Action {
 	if err.Source == Internal {
 		r.LogError(errorlog.Crit, err.Error())
 	} else if err.Reason != "" {
 		r.LogError(errorlog.Info, err.Error())
 	}
-	r.Reply.Close = true
+	r.Response.Close = true
 	return r.Reject(err.Status)
 }
 
-// Site is what a request may ask of the location it is in.
-type Site interface {
-	// Catches tells whether an error_page stands ready for a status.
-	Catches(status int) bool
-	// Rewrites tells by the head of r's reply whether its body will become another
-	// one on its way, of which no parts can be sent.
-	Rewrites(r *Request) bool
-	// Hold keeps the configuration that the request belongs to in being for work
-	// that outlasts the request, until release is called.
-	Hold() (release func())
+// Location is a request's view of its current location block.
+type Location interface {
+	// HasErrorPage reports whether an error_page is configured for status.
+	HasErrorPage(status int) bool
+	// TransformsBody reports, based on the response header, whether a filter will change the body, which rules out
+	// range responses.
+	TransformsBody(r *Request) bool
+	// Retain keeps the request's configuration alive until release is called, for work that outlives the request.
+	Retain() (release func())
 }
 
-// RedirectTo is the verdict of a handler that hands the request on to another
-// location: to a named one where path begins with "@", else to where path,
-// decoded, leads. The method stays as it is.
-func (r *Request) RedirectTo(path, args []byte) Verdict {
-	r.Internal, r.Named = true, nil
+// InternalRedirect redirects the request to the named location if path starts with "@", and otherwise to the decoded
+// path. It keeps the method and returns Reroute.
+func (r *Request) InternalRedirect(path, args []byte) Action {
+	r.Internal, r.NamedLocation = true, nil
 	if len(path) > 0 && path[0] == '@' {
-		r.Named = path
+		r.NamedLocation = path
 		return Reroute
 	}
 	r.Path, r.Args, r.HasArgs = path, args, len(args) > 0
-	r.Changed, r.Plain = true, false
+	r.URIChanged, r.PathVerbatim = true, false
 	return Reroute
 }

@@ -1,104 +1,101 @@
 package request
 
-// Span is a part of a Head's buffer, by offsets, so that it survives the
-// buffer's growth.
+// Span is a range of offsets into a Header's buffer. Unlike a slice, it stays valid when the buffer grows.
 type Span struct{ Off, End uint32 }
 
-// Len is the number of bytes.
+// Len returns the length in bytes.
 func (s Span) Len() int { return int(s.End - s.Off) }
 
-// Field is one header field as received.
-type Field struct {
+// HeaderField is one header line as received.
+type HeaderField struct {
 	Name, Value Span
-	LineEnd     uint32  // where the field's line ends, its line end included
-	ID          FieldID // which of the known names it bears, or FieldOther
-	Skip        bool    // not to be written on; see Head.Skips
+	LineEnd     uint32   // offset just past the line terminator
+	ID          HeaderID // HeaderOther if the name is not a known one
+	Skip        bool     // do not forward; see Header.IsSkipped
 }
 
-// Head is the ordered list of header fields of a message, as spans of the
-// bytes in which they arrived. Unchanged neighbours can be written on as one
-// run of bytes.
-type Head struct {
+// Header is the ordered list of a message's header fields, stored as spans of the received bytes. Adjacent unchanged
+// fields can be forwarded with a single copy.
+type Header struct {
 	Buf    []byte
-	Fields []Field
-	// CRLF tells that every line ends in CR LF with the value directly before
-	// it, so that lines may be copied as they are.
+	Fields []HeaderField
+	// CRLF is true if every value is directly followed by CR LF, so that lines can be copied verbatim.
 	CRLF bool
-	// The known names that are there, and those that are there more than once.
-	seen, double FieldSet
-	skip         FieldSet           // known names of which no field is written on
-	first        [fieldCount]uint16 // index of the first field of each name in seen
+	// The known headers that occur at least once, and more than once.
+	present, repeated HeaderSet
+	skip              HeaderSet            // known headers that are not forwarded
+	first             [numHeaderIDs]uint16 // index of the first field for each ID in present
 }
 
-// FieldSet is a set of known names; bit n stands for FieldID n.
-type FieldSet uint64
+// HeaderSet is a bit set of HeaderIDs.
+type HeaderSet uint64
 
-// Set returns the set of the names given.
-func Set(ids ...FieldID) (s FieldSet) {
+// NewHeaderSet returns a set of the given IDs.
+func NewHeaderSet(ids ...HeaderID) (s HeaderSet) {
 	for _, id := range ids {
 		s |= id.bit()
 	}
 	return s
 }
 
-// Has tells whether a name is in the set.
-func (s FieldSet) Has(id FieldID) bool { return s&id.bit() != 0 }
+// Has reports whether id is in the set.
+func (s HeaderSet) Has(id HeaderID) bool { return s&id.bit() != 0 }
 
-func (id FieldID) bit() FieldSet { return 1 << (id & 63) }
+func (id HeaderID) bit() HeaderSet { return 1 << (id & 63) }
 
-// Reset empties the head and gives it the buffer that spans refer to.
-func (h *Head) Reset(buf []byte) {
+// Reset removes all fields and sets the buffer that spans refer to.
+func (h *Header) Reset(buf []byte) {
 	h.Buf = buf
 	h.CRLF = true
 	h.Fields = h.Fields[:0]
-	h.seen, h.double, h.skip = 0, 0, 0
+	h.present, h.repeated, h.skip = 0, 0, 0
 }
 
 // Bytes returns the bytes of a span.
-func (h *Head) Bytes(s Span) []byte { return h.Buf[s.Off:s.End:s.End] }
+func (h *Header) Bytes(s Span) []byte { return h.Buf[s.Off:s.End:s.End] }
 
 // Name returns a field's name as received.
-func (h *Head) Name(f *Field) []byte { return h.Bytes(f.Name) }
+func (h *Header) Name(f *HeaderField) []byte { return h.Bytes(f.Name) }
 
-// Value returns a field's value without surrounding white space.
-func (h *Head) Value(f *Field) []byte { return h.Bytes(f.Value) }
+// Value returns a field's value without surrounding whitespace.
+func (h *Header) Value(f *HeaderField) []byte { return h.Bytes(f.Value) }
 
-// Append adds a field whose bytes already stand in the buffer.
-func (h *Head) Append(f Field) { *h.Next(f.ID) = f }
+// Append adds a field whose bytes are already in the buffer.
+func (h *Header) Append(f HeaderField) { *h.AppendEmpty(f.ID) = f }
 
-// Next adds a field of that name, or FieldOther, for the caller to fill in the
-// rest: its bytes already stand in the buffer.
-func (h *Head) Next(id FieldID) *Field {
+// AppendEmpty adds a field with the given ID, which may be HeaderOther, and returns it for the caller to fill in. Its
+// bytes must already be in the buffer.
+func (h *Header) AppendEmpty(id HeaderID) *HeaderField {
 	n := len(h.Fields)
 	if n == cap(h.Fields) {
-		h.Fields = append(h.Fields, Field{})
+		h.Fields = append(h.Fields, HeaderField{})
 	}
 	h.Fields = h.Fields[:n+1]
-	if id != FieldOther {
-		h.note(id, n)
+	if id != HeaderOther {
+		h.indexField(id, n)
 	}
 	f := &h.Fields[n]
 	f.ID, f.Skip = id, false
 	return f
 }
 
-// note remembers where the first field of a name is.
-func (h *Head) note(id FieldID, at int) {
-	if h.seen.Has(id) {
-		h.double |= id.bit()
+// indexField records the first position of a known header, or marks it as repeated.
+func (h *Header) indexField(id HeaderID, at int) {
+	if h.present.Has(id) {
+		h.repeated |= id.bit()
 		return
 	}
-	h.seen |= id.bit()
+	h.present |= id.bit()
 	h.first[id] = uint16(at)
 }
 
-// Add appends a field with new bytes, written behind the buffer's contents.
-func (h *Head) Add(name, value []byte) { addField(h, name, value) }
+// Add copies name and value to the end of the buffer and adds them as a field.
+func (h *Header) Add(name, value []byte) { addField(h, name, value) }
 
-// AddText is Add for strings.
-func (h *Head) AddText(name, value string) { addField(h, name, value) }
+// AddString is like Add but takes strings.
+func (h *Header) AddString(name, value string) { addField(h, name, value) }
 
-func addField[T string | []byte](h *Head, name, value T) {
+func addField[T string | []byte](h *Header, name, value T) {
 	at := uint32(len(h.Buf))
 	h.Buf = append(h.Buf, name...)
 	span := Span{at, uint32(len(h.Buf))}
@@ -106,33 +103,32 @@ func addField[T string | []byte](h *Head, name, value T) {
 	h.Buf = append(h.Buf, value...)
 	h.Buf = append(h.Buf, "\r\n"...)
 	end := uint32(len(h.Buf))
-	h.Append(Field{Name: span, Value: Span{span.End + 2, end - 2}, LineEnd: end, ID: Known(h.Bytes(span))})
+	h.Append(HeaderField{Name: span, Value: Span{span.End + 2, end - 2}, LineEnd: end, ID: LookupHeaderID(h.Bytes(span))})
 }
 
-// Has tells whether a field of a known name is there.
-func (h *Head) Has(id FieldID) bool { return h.seen.Has(id) }
+// Has reports whether a known header is present.
+func (h *Header) Has(id HeaderID) bool { return h.present.Has(id) }
 
-// Seen returns the known names that are there.
-func (h *Head) Seen() FieldSet { return h.seen }
+// Present returns the set of known headers that are present.
+func (h *Header) Present() HeaderSet { return h.present }
 
-// Double returns the known names that are there more than once.
-func (h *Head) Double() FieldSet { return h.double }
+// Repeated returns the set of known headers that occur more than once.
+func (h *Header) Repeated() HeaderSet { return h.repeated }
 
-// Get returns the value of the first field of a known name.
-func (h *Head) Get(id FieldID) ([]byte, bool) {
-	if !h.seen.Has(id) {
+// Get returns the first value of a known header.
+func (h *Header) Get(id HeaderID) ([]byte, bool) {
+	if !h.present.Has(id) {
 		return nil, false
 	}
 	return h.Value(&h.Fields[h.first[id]]), true
 }
 
-// Kept tells whether a field of a known name is there that will be written on.
-// A nil head has none.
-func (h *Head) Kept(id FieldID) bool {
-	if h == nil || !h.seen.Has(id) || h.skip.Has(id) {
+// HasUnskipped reports whether a known header is present and will be forwarded. h may be nil.
+func (h *Header) HasUnskipped(id HeaderID) bool {
+	if h == nil || !h.present.Has(id) || h.skip.Has(id) {
 		return false
 	}
-	if !h.double.Has(id) {
+	if !h.repeated.Has(id) {
 		return !h.Fields[h.first[id]].Skip
 	}
 	for i := int(h.first[id]); i < len(h.Fields); i++ {
@@ -143,73 +139,70 @@ func (h *Head) Kept(id FieldID) bool {
 	return false
 }
 
-// Skips tells whether a field is not to be written on: hop by hop, hidden or
-// replaced.
-func (h *Head) Skips(f *Field) bool { return f.Skip || h.skip.Has(f.ID) }
+// IsSkipped reports whether f is excluded from forwarding because it is hop-by-hop, hidden or replaced.
+func (h *Header) IsSkipped(f *HeaderField) bool { return f.Skip || h.skip.Has(f.ID) }
 
-// First returns the index of the first field of a known name, or -1.
-func (h *Head) First(id FieldID) int {
-	if !h.seen.Has(id) {
+// Index returns the index of the first field with the given ID, or -1.
+func (h *Header) Index(id HeaderID) int {
+	if !h.present.Has(id) {
 		return -1
 	}
 	return int(h.first[id])
 }
 
-// Find returns the value of the first field of that name, in any case.
-func (h *Head) Find(name []byte) ([]byte, bool) {
-	if id := Known(name); id != FieldOther {
+// Find returns the first value of the header with the given case-insensitive name.
+func (h *Header) Find(name []byte) ([]byte, bool) {
+	if id := LookupHeaderID(name); id != HeaderOther {
 		return h.Get(id)
 	}
 	for i := range h.Fields {
-		if f := &h.Fields[i]; f.ID == FieldOther && EqualFold(h.Name(f), name) {
+		if f := &h.Fields[i]; f.ID == HeaderOther && EqualFold(h.Name(f), name) {
 			return h.Value(f), true
 		}
 	}
 	return nil, false
 }
 
-// SkipAll marks every field of a known name as not to be written on.
-func (h *Head) SkipAll(id FieldID) { h.skip |= id.bit() }
+// SkipID excludes all fields with the given ID from forwarding.
+func (h *Header) SkipID(id HeaderID) { h.skip |= id.bit() }
 
-// SkipEach is SkipAll for several names.
-func (h *Head) SkipEach(ids FieldSet) { h.skip |= ids }
+// SkipSet is like SkipID for a set of IDs.
+func (h *Header) SkipSet(ids HeaderSet) { h.skip |= ids }
 
-// SkipNone takes all marks back.
-func (h *Head) SkipNone() {
+// ClearSkips makes all fields eligible for forwarding again.
+func (h *Header) ClearSkips() {
 	h.skip = 0
 	for i := range h.Fields {
 		h.Fields[i].Skip = false
 	}
 }
 
-// SkipName marks every field of that name, in any case, as not to be written
-// on.
-func (h *Head) SkipName(name []byte) {
-	if id := Known(name); id != FieldOther {
-		h.SkipAll(id)
+// SkipName excludes all fields with the given case-insensitive name from forwarding.
+func (h *Header) SkipName(name []byte) {
+	if id := LookupHeaderID(name); id != HeaderOther {
+		h.SkipID(id)
 		return
 	}
 	for i := range h.Fields {
-		if f := &h.Fields[i]; f.ID == FieldOther && EqualFold(h.Name(f), name) {
+		if f := &h.Fields[i]; f.ID == HeaderOther && EqualFold(h.Name(f), name) {
 			f.Skip = true
 		}
 	}
 }
 
-// AppendFields writes every field that is not skipped behind dst, unchanged
-// neighbours as one run.
-func (h *Head) AppendFields(dst []byte) []byte {
+// AppendFields appends all unskipped fields to dst, copying adjacent unchanged lines at once.
+func (h *Header) AppendFields(dst []byte) []byte {
 	if !h.CRLF {
-		return h.appendEach(dst)
+		return h.appendNormalized(dst)
 	}
 	for i := 0; i < len(h.Fields); {
-		if h.Skips(&h.Fields[i]) {
+		if h.IsSkipped(&h.Fields[i]) {
 			i++
 			continue
 		}
 		from := h.Fields[i].Name.Off
 		end := h.Fields[i].LineEnd
-		for i++; i < len(h.Fields) && !h.Skips(&h.Fields[i]) && h.Fields[i].Name.Off == end; i++ {
+		for i++; i < len(h.Fields) && !h.IsSkipped(&h.Fields[i]) && h.Fields[i].Name.Off == end; i++ {
 			end = h.Fields[i].LineEnd
 		}
 		dst = append(dst, h.Buf[from:end]...)
@@ -217,11 +210,11 @@ func (h *Head) AppendFields(dst []byte) []byte {
 	return dst
 }
 
-// appendEach writes field by field, for heads whose lines cannot be copied.
-func (h *Head) appendEach(dst []byte) []byte {
+// appendNormalized serializes each field separately, for headers whose lines cannot be copied verbatim.
+func (h *Header) appendNormalized(dst []byte) []byte {
 	for i := range h.Fields {
 		f := &h.Fields[i]
-		if h.Skips(f) {
+		if h.IsSkipped(f) {
 			continue
 		}
 		dst = append(dst, h.Name(f)...)
@@ -232,7 +225,7 @@ func (h *Head) appendEach(dst []byte) []byte {
 	return dst
 }
 
-// EqualFold compares ASCII bytes without regard to case.
+// EqualFold reports whether a and b are equal, ignoring ASCII case.
 func EqualFold(a, b []byte) bool {
 	if len(a) != len(b) {
 		return false

@@ -1,7 +1,7 @@
 package request
 
-// AppendHTML writes text as it may stand in HTML and XML.
-func AppendHTML(dst, text []byte) []byte {
+// AppendHTMLEscaped appends text, escaped for HTML and XML.
+func AppendHTMLEscaped(dst, text []byte) []byte {
 	for _, c := range text {
 		switch c {
 		case '<':

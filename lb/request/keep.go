@@ -15,69 +15,68 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// Keeping says where a body that is taken in goes.
-type Keeping struct {
-	Memory int64  // bytes kept in memory; a larger body goes into a file
-	Dir    string // of the file
-	Named  config.BodyFile
-	Levels [3]int // of the folders in Dir, for files with names
+// BufferOptions specifies where a request body is buffered.
+type BufferOptions struct {
+	MaxMemory int64  // in bytes; a larger body is written to a file
+	Dir       string // directory for temporary files
+	FileMode  config.BodyFile
+	Levels    [3]int // name lengths of the subdirectories of Dir, for named files
 }
 
-// NewKeeping returns what the settings of a location say.
-func NewKeeping(s *config.Settings) Keeping {
-	k := Keeping{Memory: s.ClientBodyBufferSize, Dir: s.ClientBodyTempPath.Path, Named: s.BodyFile, Levels: s.ClientBodyTempPath.Levels}
-	if k.Named != config.BodyFileOff {
-		k.Memory = -1
+// NewBufferOptions returns the body buffering options of a location.
+func NewBufferOptions(s *config.Settings) BufferOptions {
+	opts := BufferOptions{MaxMemory: s.ClientBodyBufferSize, Dir: s.ClientBodyTempPath.Path, FileMode: s.BodyFile, Levels: s.ClientBodyTempPath.Levels}
+	if opts.FileMode != config.BodyFileOff {
+		opts.MaxMemory = -1
 	}
-	return k
+	return opts
 }
 
-// Keep takes the whole body in, so that it can be sent more than once. What
-// has arrived with the head stays where it is. An error is one of Next, or
-// tells that the file could not be written (500).
-func (b *Body) Keep(k Keeping) *Error {
+// Buffer reads the whole body so that it can be sent more than once. A body that arrived with the header is not copied.
+// The error comes from Next, or has status 500 if the file could not be written.
+func (b *Body) Buffer(opts BufferOptions) *Error {
 	switch {
-	case b.Kept:
+	case b.Buffered:
 		return nil
 	case b.Framing == FramingNone || b.Source == nil:
-		b.Kept = true
+		b.Buffered = true
 		return nil
-	case k.Named == config.BodyFileOff && b.KeepArrived():
+	case opts.FileMode == config.BodyFileOff && b.BufferIfComplete():
 	default:
-		if err := b.collect(k); err != nil {
-			b.passing = k.Named != config.BodyFileOff // nobody wants a part
-			b.GiveUp()
+		if err := b.readAll(opts); err != nil {
+			b.removeFile = opts.FileMode != config.BodyFileOff // do not leave a partial file behind
+			b.Discard()
 			return err
 		}
 	}
-	if k.Named == config.BodyFileOff && b.Size > k.Memory {
-		b.large = new(k)
+	if opts.FileMode == config.BodyFileOff && b.Size > opts.MaxMemory {
+		b.spillOpts = new(opts)
 	}
 	return nil
 }
 
-// KeepArrived is Keep for a body that has arrived whole; false where more of
-// it is to come, and nothing was taken in.
-func (b *Body) KeepArrived() bool {
-	if b.Kept || b.Source == nil {
-		return b.Kept
+// BufferIfComplete is like Buffer for a body that has already been received in full. Otherwise it consumes nothing and
+// returns false.
+func (b *Body) BufferIfComplete() bool {
+	if b.Buffered || b.Source == nil {
+		return b.Buffered
 	}
-	p, ok := b.Source.Whole()
+	p, ok := b.Source.ReadIfComplete()
 	if ok {
-		b.Memory, b.Size, b.Kept = p, int64(len(p)), true
+		b.Memory, b.Size, b.Buffered = p, int64(len(p)), true
 		b.Received = b.Size
 	}
 	return ok
 }
 
-func (b *Body) collect(k Keeping) *Error {
-	if b.Length > 0 && k.Memory > 0 {
-		b.Memory = make([]byte, 0, min(b.Length, k.Memory))
+func (b *Body) readAll(opts BufferOptions) *Error {
+	if b.Length > 0 && opts.MaxMemory > 0 {
+		b.Memory = make([]byte, 0, min(b.Length, opts.MaxMemory))
 	}
 	for {
 		p, err := b.Next()
 		if errors.Is(err, io.EOF) {
-			b.Kept = true
+			b.Buffered = true
 			return nil
 		}
 		if err != nil {
@@ -86,38 +85,37 @@ func (b *Body) collect(k Keeping) *Error {
 			}
 			return &Error{Source: Downstream, Status: 400, Reason: "client sent a broken body", Cause: err}
 		}
-		if err := b.store(p, k); err != nil {
+		if err := b.store(p, opts); err != nil {
 			return &Error{Source: Internal, Status: 500, Reason: "a client request body could not be kept", Cause: err}
 		}
 	}
 }
 
-func (b *Body) store(p []byte, k Keeping) error {
+func (b *Body) store(p []byte, opts BufferOptions) error {
 	b.Size += int64(len(p))
 	if b.File == nil {
-		if b.Size <= k.Memory {
+		if b.Size <= opts.MaxMemory {
 			b.Memory = append(b.Memory, p...)
 			return nil
 		}
-		file, err := k.open()
+		file, err := opts.createFile()
 		if err != nil {
-			return fmt.Errorf("open() %q failed (%w)", k.Dir, errno.Of(err))
+			return fmt.Errorf("open() %q failed (%w)", opts.Dir, errno.Of(err))
 		}
-		b.File, b.passing = file, k.Named == config.BodyFileClean
+		b.File, b.removeFile = file, opts.FileMode == config.BodyFileClean
 		p, b.Memory = append(b.Memory, p...), nil
 	}
 	if _, err := b.File.Write(p); err != nil {
-		return fmt.Errorf("write() %q failed (%w)", k.Dir, errno.Of(err))
+		return fmt.Errorf("write() %q failed (%w)", opts.Dir, errno.Of(err))
 	}
 	return nil
 }
 
-// unnamed asks open(2) for a file that never gets a name (O_TMPFILE).
-const unnamed = 0x400000 | syscall.O_DIRECTORY
+// oTmpfile is the O_TMPFILE flag of open(2), which creates an unnamed file.
+const oTmpfile = 0x400000 | syscall.O_DIRECTORY
 
-// OpenTemporary makes a file without a name in a folder, which it makes if it
-// is not there: the file is gone with the process.
-func OpenTemporary(dir string) (*os.File, error) {
+// OpenTempFile creates an unnamed file in dir, creating dir if necessary. The file disappears when the process exits.
+func OpenTempFile(dir string) (*os.File, error) {
 	f, err := openUnnamed(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -129,11 +127,11 @@ func OpenTemporary(dir string) (*os.File, error) {
 }
 
 func openUnnamed(dir string) (*os.File, error) {
-	f, err := os.OpenFile(dir, os.O_RDWR|unnamed, 0o600)
+	f, err := os.OpenFile(dir, os.O_RDWR|oTmpfile, 0o600)
 	if !errors.Is(err, syscall.EOPNOTSUPP) && !errors.Is(err, syscall.EISDIR) {
 		return f, err
 	}
-	// A file system that does not know of it: named for a moment.
+	// The file system does not support O_TMPFILE: create a file and unlink it.
 	if f, err = os.CreateTemp(dir, ""); err != nil {
 		return nil, err
 	}
@@ -143,12 +141,12 @@ func openUnnamed(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// Copy returns what Keep holds once more, with memory and a file of its own.
-func (b *Body) Copy() (c Body, err error) {
-	if !b.Kept {
+// Clone returns a copy of a buffered body with its own memory and file descriptor.
+func (b *Body) Clone() (c Body, err error) {
+	if !b.Buffered {
 		return c, nil
 	}
-	c = Body{Framing: b.Framing, Length: b.Length, Received: b.Received, Kept: true, Memory: bytes.Clone(b.Memory), Size: b.Size, large: b.large}
+	c = Body{Framing: b.Framing, Length: b.Length, Received: b.Received, Buffered: true, Memory: bytes.Clone(b.Memory), Size: b.Size, spillOpts: b.spillOpts}
 	if b.File != nil {
 		fd, _, e := syscall.Syscall(syscall.SYS_FCNTL, b.File.Fd(), syscall.F_DUPFD_CLOEXEC, 0)
 		if e != 0 {
@@ -159,25 +157,25 @@ func (b *Body) Copy() (c Body, err error) {
 	return c, nil
 }
 
-// open makes the file of a body, which has a name only where an application is to
-// read it (`client_body_in_file_only`).
-func (k *Keeping) open() (file *os.File, err error) {
-	if k.Named == config.BodyFileOff {
-		return OpenTemporary(k.Dir)
+// createFile creates the body's file. It is named only if an application is meant to read it
+// (`client_body_in_file_only`).
+func (opts *BufferOptions) createFile() (file *os.File, err error) {
+	if opts.FileMode == config.BodyFileOff {
+		return OpenTempFile(opts.Dir)
 	}
-	_, err = k.create(func(path string) (err error) {
+	_, err = opts.createUnique(func(path string) (err error) {
 		file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 		return err
 	})
 	return file, err
 }
 
-// create calls try with random paths below Dir until one does not exist yet, and returns that path.
-func (k *Keeping) create(try func(path string) error) (string, error) {
+// createUnique calls try with random paths under Dir until one does not exist yet, and returns that path.
+func (opts *BufferOptions) createUnique(try func(path string) error) (string, error) {
 	for {
-		name, dir := fmt.Sprintf("%010d", rand.Int64N(1e10)), k.Dir
+		name, dir := fmt.Sprintf("%010d", rand.Int64N(1e10)), opts.Dir
 		end := len(name)
-		for _, n := range k.Levels {
+		for _, n := range opts.Levels {
 			if n = min(n, end); n > 0 {
 				dir, end = filepath.Join(dir, name[end-n:end]), end-n
 			}
@@ -198,12 +196,12 @@ func (k *Keeping) create(try func(path string) error) (string, error) {
 // A temporary file is named only on demand, so that a crash normally leaves nothing behind.
 func (b *Body) fileName() (name string, err error) {
 	switch {
-	case b.large == nil && b.File != nil:
+	case b.spillOpts == nil && b.File != nil:
 		return b.File.Name(), nil
-	case b.large != nil && b.link == "":
-		b.link, err = b.large.create(b.saveAs)
+	case b.spillOpts != nil && b.linkPath == "":
+		b.linkPath, err = b.spillOpts.createUnique(b.saveAs)
 	}
-	return b.link, err
+	return b.linkPath, err
 }
 
 // saveAs creates a file with the body: a hard link if possible, otherwise a copy.
@@ -237,16 +235,16 @@ func linkUnnamed(f *os.File, path string) bool {
 	return e == 0
 }
 
-// Release gives back what Keep holds.
+// Release frees the buffered body and its files.
 func (b *Body) Release() {
 	if b.File != nil {
-		if b.passing {
-			_ = os.Remove(b.File.Name()) // the application may have taken it away
+		if b.removeFile {
+			_ = os.Remove(b.File.Name()) // the application may have moved it
 		}
-		_ = b.File.Close() // an unnamed file that nobody will read
+		_ = b.File.Close() // the contents are no longer needed
 	}
-	if b.link != "" {
-		_ = os.Remove(b.link) // the application may have moved it
+	if b.linkPath != "" {
+		_ = os.Remove(b.linkPath) // the application may have moved it
 	}
-	b.clearKept()
+	b.clearBuffered()
 }

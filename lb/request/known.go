@@ -1,22 +1,21 @@
 package request
 
-// knownTable finds a FieldID by a small hash of the name; it is made once and
-// never changed.
-var knownTable = makeKnownTable()
+// headerTable is an immutable hash table from header name to HeaderID.
+var headerTable = makeHeaderTable()
 
-const knownSize = 256 // a power of two
+const headerTableSize = 256 // a power of two
 
-// knownHash gives no two of the known names the same place.
-func knownHash(name []byte) uint8 {
+// headerHash is a perfect hash for the known header names.
+func headerHash(name []byte) uint8 {
 	n := len(name)
 	return uint8(n)*100 + (name[0]|0x20)*87 + (name[n-1]|0x20)*95 + (name[n>>1]|0x20)*48
 }
 
-// makeKnownTable places every name in the first free place behind its hash.
-func makeKnownTable() (t [knownSize]FieldID) {
-	for id := FieldOther + 1; id < fieldCount; id++ {
-		at := knownHash([]byte(fieldNames[id]))
-		for t[at] != FieldOther {
+// makeHeaderTable builds the table with linear probing.
+func makeHeaderTable() (t [headerTableSize]HeaderID) {
+	for id := HeaderOther + 1; id < numHeaderIDs; id++ {
+		at := headerHash([]byte(headerNames[id]))
+		for t[at] != HeaderOther {
 			at++
 		}
 		t[at] = id
@@ -24,19 +23,18 @@ func makeKnownTable() (t [knownSize]FieldID) {
 	return t
 }
 
-// Known returns the ID of a field name in any case, FieldOther for a name
-// that is not known.
-func Known(name []byte) FieldID {
+// LookupHeaderID returns the ID of a case-insensitive header name, or HeaderOther if the name is unknown.
+func LookupHeaderID(name []byte) HeaderID {
 	if len(name) < 2 {
-		return FieldOther
+		return HeaderOther
 	}
-	for at := knownHash(name); ; at++ {
-		id := knownTable[at]
-		if id == FieldOther {
-			return FieldOther
+	for at := headerHash(name); ; at++ {
+		id := headerTable[at]
+		if id == HeaderOther {
+			return HeaderOther
 		}
-		// Most names come as they are written here, and equality is found faster.
-		if known := fieldNames[id]; string(name) == known || len(known) == len(name) && equalFoldString(name, known) {
+		// Most names arrive in canonical case, and an exact comparison is faster.
+		if known := headerNames[id]; string(name) == known || len(known) == len(name) && equalFoldString(name, known) {
 			return id
 		}
 	}

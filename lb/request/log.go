@@ -6,23 +6,21 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// LogEnabled tells whether the error log takes lines of this level; callers
-// on the hot path ask before they put a message together.
+// LogEnabled reports whether the error log accepts this level. Hot paths call it before building a message.
 func (r *Request) LogEnabled(level errorlog.Level) bool { return r.Log.Enabled(level) }
 
-// Logf writes a line into the error log with the request's context behind it.
-// Nothing is formatted where the level is not written.
+// Logf is like LogError with formatting, which it skips if the level is disabled.
 func (r *Request) Logf(level errorlog.Level, format string, args ...any) {
 	if r.Log.Enabled(level) || r.Explanation != nil {
 		r.LogError(level, fmt.Sprintf(format, args...))
 	}
 }
 
-// LogError writes a line into the error log with the request's context behind
-// it, in nginx's form: client, server, request, upstream, host, referrer.
+// LogError writes message to the error log, followed by the request context in nginx's format: client, server, request,
+// upstream, host, referrer.
 func (r *Request) LogError(level errorlog.Level, message string) {
 	if r.Explanation != nil {
-		r.Explanation.explain(level, message)
+		r.Explanation.addLine(level, message)
 		return
 	}
 	if !r.Log.Enabled(level) {
@@ -34,8 +32,7 @@ func (r *Request) LogError(level errorlog.Level, message string) {
 	r.Log.Log(level, r.Conn.Number, string(line))
 }
 
-// appendContext leaves out what is not known yet, as when the request line
-// itself is at fault.
+// appendContext omits fields that are not known yet, for example after an invalid request line.
 func (r *Request) appendContext(dst []byte) []byte {
 	if r.UDP {
 		dst = append(dst, ", udp client: "...)
@@ -45,19 +42,19 @@ func (r *Request) appendContext(dst []byte) []byte {
 	dst = append(dst, r.ClientText...)
 	dst = append(dst, ", server: "...)
 	dst = append(dst, r.ServerName...)
-	if line := r.Head.Bytes(r.Line); len(line) > 0 {
+	if line := r.Header.Bytes(r.Line); len(line) > 0 {
 		dst = appendQuoted(dst, ", request: ", line)
 	}
 	if r.Parent != nil {
 		dst = appendQuoted(dst, ", subrequest: ", r.Path)
 	}
-	if len(r.Proxying) > 0 {
-		dst = appendQuoted(dst, ", upstream: ", r.Proxying)
+	if len(r.UpstreamURL) > 0 {
+		dst = appendQuoted(dst, ", upstream: ", r.UpstreamURL)
 	}
-	if host, ok := r.Head.Get(FieldHost); ok {
+	if host, ok := r.Header.Get(HeaderHost); ok {
 		dst = appendQuoted(dst, ", host: ", host)
 	}
-	if referrer, ok := r.Head.Get(FieldReferer); ok {
+	if referrer, ok := r.Header.Get(HeaderReferer); ok {
 		dst = appendQuoted(dst, ", referrer: ", referrer)
 	}
 	return dst

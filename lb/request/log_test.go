@@ -8,8 +8,8 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// logged returns a request whose error log lands in the string.
-func logged(level errorlog.Level) (*Request, *string) {
+// newLoggedRequest returns a request and the string that receives its error log.
+func newLoggedRequest(level errorlog.Level) (*Request, *string) {
 	out := new(string)
 	r := &Request{}
 	r.Reset(&client.Info{Number: 7, Remote: netip.MustParseAddrPort("192.0.2.1:5000"), RemoteText: []byte("192.0.2.1")}, 0)
@@ -20,7 +20,7 @@ func logged(level errorlog.Level) (*Request, *string) {
 }
 
 func setLine(r *Request, line string) {
-	r.Head.Buf = append(r.Head.Buf, line...)
+	r.Header.Buf = append(r.Header.Buf, line...)
 	r.Line = Span{0, uint32(len(line))}
 }
 
@@ -34,18 +34,18 @@ func TestLogErrorContext(t *testing.T) {
 		{"before the request line", func(*Request) {}, ``},
 		{"whole", func(r *Request) {
 			setLine(r, "GET /a HTTP/1.1")
-			r.Head.Add([]byte("host"), []byte("Example.com:80"))
+			r.Header.Add([]byte("host"), []byte("Example.com:80"))
 		}, `, request: "GET /a HTTP/1.1", host: "Example.com:80"`},
 		{"proxied", func(r *Request) {
 			setLine(r, "GET /a HTTP/1.1")
-			r.Head.Add([]byte("Referer"), []byte("http://x/"))
-			r.Head.Add([]byte("Host"), []byte("a"))
-			r.Proxying = []byte("http://127.0.0.1:8080/a")
+			r.Header.Add([]byte("Referer"), []byte("http://x/"))
+			r.Header.Add([]byte("Host"), []byte("a"))
+			r.UpstreamURL = []byte("http://127.0.0.1:8080/a")
 		}, `, request: "GET /a HTTP/1.1", upstream: "http://127.0.0.1:8080/a", host: "a", referrer: "http://x/"`},
 		{"no host", func(r *Request) { setLine(r, "GET / HTTP/1.0") }, `, request: "GET / HTTP/1.0"`},
 	}
 	for _, test := range tests {
-		r, out := logged(errorlog.Error)
+		r, out := newLoggedRequest(errorlog.Error)
 		r.ServerName = []byte("www.example.com")
 		test.fill(r)
 		r.LogError(errorlog.Error, "it failed")
@@ -57,7 +57,7 @@ func TestLogErrorContext(t *testing.T) {
 }
 
 func TestLogLevel(t *testing.T) {
-	r, out := logged(errorlog.Warn)
+	r, out := newLoggedRequest(errorlog.Warn)
 	r.LogError(errorlog.Notice, "quiet")
 	r.Logf(errorlog.Notice, "quiet %d", 1)
 	if *out != "" || r.LogEnabled(errorlog.Notice) {

@@ -2,9 +2,8 @@ package request
 
 import "bytes"
 
-// IsMSIE6 tells by User-Agent whether a browser is an Internet Explorer of the
-// versions 4 to 6, before the service pack that mended it, for keepalive_disable and
-// gzip_disable.
+// IsMSIE6 reports whether a User-Agent is Internet Explorer 4 to 6 without the SV1 service pack, for keepalive_disable
+// and gzip_disable.
 func IsMSIE6(agent []byte) bool {
 	i := bytes.Index(agent, []byte("MSIE "))
 	if i < 0 || i+7 >= len(agent) || agent[i+6] != '.' || bytes.Contains(agent, []byte("Opera")) {

@@ -1,20 +1,20 @@
 package request
 
-// Page is what the commands of a page (`ssi`) tell each other, and those of the parts that it includes.
-type Page struct {
-	Variables map[string][]byte // by names in lower case
+// SSIState is the state shared by the SSI commands of a page and of the documents that it includes.
+type SSIState struct {
+	Variables map[string][]byte // keyed by lower-case name
 	Blocks    map[string][]byte
 	Captures  Captures // of the last regular expression that matched
-	Parts     int      // included so far
+	Includes  int      // number of includes so far
 	Size      int      // bytes in Variables and Blocks
-	Failed    bool     // a value or a match is missing, so no condition can be decided any more
+	Failed    bool     // an evaluation has failed, so conditions are no longer reliable
 }
 
-// SharedPage returns the page that r's reply is a part of.
-func (r *Request) SharedPage() *Page {
+// SharedSSIState returns the SSI state of the main request, creating it if necessary.
+func (r *Request) SharedSSIState() *SSIState {
 	m := r.Main()
-	if m.Page == nil {
-		m.Page = &Page{Variables: map[string][]byte{}, Blocks: map[string][]byte{}}
+	if m.SSI == nil {
+		m.SSI = &SSIState{Variables: map[string][]byte{}, Blocks: map[string][]byte{}}
 	}
-	return m.Page
+	return m.SSI
 }

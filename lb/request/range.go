@@ -5,27 +5,25 @@ import (
 	"strconv"
 )
 
-// Range is a part of a resource: the bytes from Start up to, but without, End.
+// Range is the byte range [Start, End) of a resource.
 type Range struct{ Start, End int64 }
 
-// Len is the number of bytes.
+// Len returns the length in bytes.
 func (r Range) Len() int64 { return r.End - r.Start }
 
-// RangeOutcome says what to answer to a Range field.
+// RangeOutcome selects the response to a Range header.
 type RangeOutcome uint8
 
-// The outcomes.
+// RangeOutcome values.
 const (
-	RangeIgnored       RangeOutcome = iota // the whole resource: 200
-	RangePartial                           // the ranges: 206
-	RangeUnsatisfiable                     // none of them exists: 416
+	RangeIgnored       RangeOutcome = iota // 200 with the whole resource
+	RangePartial                           // 206 with the ranges
+	RangeUnsatisfiable                     // 416
 )
 
-// ParseRanges reads a Range field (RFC 9110, 14.2) for a resource of length
-// bytes and appends its ranges, in the order asked for, to dst. Ranges that
-// lie behind the end are dropped. More than limit ranges (below 0: no limit),
-// or ranges that together are longer than the resource, are ignored: they
-// would cost more than they save.
+// ParseRanges parses a Range header (RFC 9110, 14.2) for a resource of length bytes and appends the ranges to dst in
+// request order. Ranges past the end are dropped. The header is ignored if it has more than limit ranges (negative
+// means unlimited) or if they add up to more than the resource, because serving them would cost more than it saves.
 func ParseRanges(dst []Range, value []byte, length int64, limit int) ([]Range, RangeOutcome) {
 	const unit = "bytes="
 	if limit == 0 || len(value) <= len(unit) || !equalLower(value[:len(unit)], unit) {
@@ -47,7 +45,7 @@ func ParseRanges(dst []Range, value []byte, length int64, limit int) ([]Range, R
 				return dst, RangeUnsatisfiable
 			}
 			dst, total = append(dst, r), total+r.Len()
-		case r.Start == 0: // all of an empty resource
+		case r.Start == 0: // the resource is empty
 			return dst, RangeIgnored
 		}
 		if len(p.rest) == 0 {
@@ -64,38 +62,38 @@ func ParseRanges(dst []Range, value []byte, length int64, limit int) ([]Range, R
 	return dst, RangePartial
 }
 
-// rangeParser walks a list of ranges, with spaces wherever nginx allows them.
+// rangeParser parses a list of ranges, accepting spaces wherever nginx does.
 type rangeParser struct {
 	rest   []byte
 	length int64
 }
 
-// next reads one range up to the comma behind it or the end of the list.
+// next parses one range, up to the next comma or the end of the list.
 func (p *rangeParser) next() (r Range, ok bool) {
-	p.spaces()
+	p.skipSpaces()
 	if len(p.rest) > 0 && p.rest[0] == '-' {
 		p.rest = p.rest[1:]
-		n, ok := p.number()
+		n, ok := p.parseNumber()
 		if !ok {
 			return r, false
 		}
-		// nginx counts a suffix back from the end, and one of nothing as behind it.
+		// Suffix range. As in nginx, a suffix of length 0 counts as past the end.
 		return Range{max(p.length-n, 0), p.length}, p.atEnd()
 	}
-	if r.Start, ok = p.number(); !ok {
+	if r.Start, ok = p.parseNumber(); !ok {
 		return r, false
 	}
-	p.spaces()
+	p.skipSpaces()
 	if len(p.rest) == 0 || p.rest[0] != '-' {
 		return r, false
 	}
 	p.rest = p.rest[1:]
-	p.spaces()
+	p.skipSpaces()
 	if len(p.rest) == 0 || p.rest[0] == ',' {
 		r.End = p.length
 		return r, true
 	}
-	last, ok := p.number()
+	last, ok := p.parseNumber()
 	if !ok {
 		return r, false
 	}
@@ -106,19 +104,19 @@ func (p *rangeParser) next() (r Range, ok bool) {
 	return r, p.atEnd()
 }
 
-func (p *rangeParser) spaces() {
+func (p *rangeParser) skipSpaces() {
 	for len(p.rest) > 0 && p.rest[0] == ' ' {
 		p.rest = p.rest[1:]
 	}
 }
 
-// atEnd skips spaces and tells whether a range may end here.
+// atEnd skips spaces and reports whether a range may end here.
 func (p *rangeParser) atEnd() bool {
-	p.spaces()
+	p.skipSpaces()
 	return len(p.rest) == 0 || p.rest[0] == ','
 }
 
-func (p *rangeParser) number() (n int64, ok bool) {
+func (p *rangeParser) parseNumber() (n int64, ok bool) {
 	i := 0
 	for ; i < len(p.rest) && '0' <= p.rest[i] && p.rest[i] <= '9'; i++ {
 		d := int64(p.rest[i] - '0')
@@ -131,8 +129,7 @@ func (p *rangeParser) number() (n int64, ok bool) {
 	return n, i > 0
 }
 
-// AppendContentRange writes the value of Content-Range for a range of a
-// resource of length bytes.
+// AppendContentRange appends the Content-Range value for range r of a resource of length bytes.
 func AppendContentRange(dst []byte, r Range, length int64) []byte {
 	dst = append(dst, "bytes "...)
 	dst = strconv.AppendInt(dst, r.Start, 10)
@@ -142,8 +139,8 @@ func AppendContentRange(dst []byte, r Range, length int64) []byte {
 	return strconv.AppendInt(dst, length, 10)
 }
 
-// AppendUnsatisfied writes the value of Content-Range for a reply of 416.
-func AppendUnsatisfied(dst []byte, length int64) []byte {
+// AppendUnsatisfiedRange appends the Content-Range value of a 416 response.
+func AppendUnsatisfiedRange(dst []byte, length int64) []byte {
 	return strconv.AppendInt(append(dst, "bytes */"...), length, 10)
 }
 

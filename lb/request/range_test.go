@@ -68,11 +68,11 @@ func TestMultipartLength(t *testing.T) {
 	ranges := []Range{{0, 1}, {9, 10}, {10, 11}, {99, 1000}, {12345, 123456}}
 	for _, contentType := range []string{"", "text/plain"} {
 		m := NewMultipart(ranges, 999999)
-		p := Reply{ContentType: []byte(contentType), Parts: m}
-		p.AnnounceParts()
+		p := Response{ContentType: []byte(contentType), Multipart: m}
+		p.SetMultipartHeader()
 		want := int64(len(m.AppendEnd(nil)))
 		for _, r := range ranges {
-			want += int64(len(m.AppendPart(nil, r))) + r.Len()
+			want += int64(len(m.AppendPartHeader(nil, r))) + r.Len()
 		}
 		if p.Length != want {
 			t.Errorf("type %q: got %d, want %d", contentType, p.Length, want)

@@ -12,10 +12,10 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Version is the protocol version of a message, ten times major plus minor.
+// Version is an HTTP version, encoded as 10*major + minor.
 type Version uint8
 
-// The versions weir speaks.
+// Supported HTTP versions.
 const (
 	HTTP09 Version = 9
 	HTTP10 Version = 10
@@ -23,131 +23,126 @@ const (
 	HTTP20 Version = 20
 )
 
-// Request is one request and its reply. It is used by one goroutine at a
-// time.
+// Request holds the state of one request and its response. It is used by one goroutine at a time.
 type Request struct {
-	Facts
-	Head     Head // as received; set by the codec
-	Body     Body
-	Attempts []Attempt
-	Captures Captures
-	Reply    Reply
-	Places   []zone.Place // where the request is counted as a connection (limit_conn)
-	// Upstream is the head of the last upstream reply, Trailers what followed
-	// its body ($upstream_http_NAME, $upstream_trailer_NAME).
-	Upstream, Trailers Head
+	Metadata
+	Header    Header // as received; set by the parser
+	Body      Body
+	Attempts  []Attempt
+	Captures  Captures
+	Response  Response
+	ConnSlots []zone.Slot // limit_conn slots held by the request
+	// Upstream and Trailers are the headers and trailers of the last upstream response ($upstream_http_NAME,
+	// $upstream_trailer_NAME).
+	Upstream, Trailers Header
 
-	arena  variable.Arena
-	budget variable.Budget // used in the main request only
-	memos  []variable.Memo
-	lent   []Lent
+	arena     variable.Arena
+	budget    variable.Budget // used in the main request only
+	memos     []variable.Memo
+	resources []Resource
 }
 
-// Lent is what a request uses until its end.
-type Lent interface {
-	// GiveBack is called once, when nobody uses the request's Out any more.
-	GiveBack()
+// Resource is something that a request holds until it ends.
+type Resource interface {
+	// Release is called once, after the last use of the request's ResponseWriter.
+	Release()
 }
 
-// Lend has a thing given back at the request's end, however that comes.
-func (r *Request) Lend(l Lent) { r.lent = append(r.lent, l) }
+// Attach registers res to be released when the request ends, for whatever reason.
+func (r *Request) Attach(res Resource) { r.resources = append(r.resources, res) }
 
-// GiveBack ends the use of all that was lent.
-func (r *Request) GiveBack() {
-	for i, l := range r.lent {
-		r.lent[i] = nil
-		l.GiveBack()
+// Release releases all attached resources.
+func (r *Request) Release() {
+	for i, res := range r.resources {
+		r.resources[i] = nil
+		res.Release()
 	}
-	r.lent = r.lent[:0]
+	r.resources = r.resources[:0]
 }
 
-// Facts are the parts of a Request that hold no memory of their own, so that
-// all of them can be cleared at once.
-type Facts struct {
+// Metadata groups the fields of a Request that own no reusable memory, so that they can be zeroed in one assignment.
+type Metadata struct {
 	Conn *client.Info
-	// Requests counts those of the connection so far, this one included.
+	// Requests is the number of requests on the connection so far, including this one.
 	Requests uint64
-	UDP      bool             // of a session: it has no connection, but is what one client sends to one address
-	Log      *errorlog.Logger // the error log of the location
+	UDP      bool             // a UDP stream session: the datagrams from one client to one address
+	Log      *errorlog.Logger // the location's error log
 
-	// As received; set by the codec.
-	Line    Span // the request line without its line end
+	// As received; set by the parser.
+	Line    Span // the request line without its terminator
 	Method  Span
 	Target  Span // the request target's path and query ($request_uri)
-	Scheme  Span // of an absolute-form target, else empty
-	HostRaw Span // host (and port) of an absolute-form target, or of Host
-	// HostName is the name in HostRaw, without port and final dot; HostUpper
-	// tells that it has capitals.
-	HostName  Span
-	HostUpper bool
-	Version   Version
-	Length    int64 // bytes of line and head
-	Verb      Verb  // the method, where it is one that weir treats in a special way
+	Scheme  Span // set only for an absolute-form target
+	HostRaw Span // host[:port] from an absolute-form target or the Host header
+	// HostName is HostRaw without the port and trailing dot. HostHasUpper is true if it contains upper-case letters.
+	HostName     Span
+	HostHasUpper bool
+	Version      Version
+	Length       int64    // size of the request line and headers, in bytes
+	MethodID     MethodID // MethodOther unless the method needs special handling
 
-	// Where it goes; set by routing.
-	Host       []byte // lower case, no port ($host)
-	Path       []byte // decoded and normalised ($uri)
-	Args       []byte // the query without "?" ($args)
-	HasArgs    bool   // there was a "?"
-	Plain      bool   // Path is the target's path byte for byte, and no rewrite changed it
-	Changed    bool   // a rewrite or an internal redirect set Path, so that Target no longer tells it
-	Moved      bool   // `rewrite … break` changed Path, which need not have the prefix of its location any more
-	Pipelined  bool   // it came together with the request before it ($pipe)
-	Internal   bool   // after an internal redirect
-	Named      []byte // the named location an internal redirect leads to
-	ErrStatus  int    // what an error page answers with instead of its own status; 0: nothing
-	Redirects  int    // internal redirects and rewrites so far
-	ServerName []byte // the virtual server's first name ($server_name)
-	Root       *variable.Text
-	Alias      bool
-	// AliasCut is how many bytes of Path an alias replaces; -1 where it names
-	// the whole file (regex locations).
-	AliasCut int
+	// Set by routing.
+	Host           []byte // lower case, no port ($host)
+	Path           []byte // decoded and normalized ($uri)
+	Args           []byte // the query without "?" ($args)
+	HasArgs        bool   // there was a "?"
+	PathVerbatim   bool   // Path is identical to the received path and was not rewritten
+	URIChanged     bool   // a rewrite or internal redirect has made Target outdated
+	RewriteBreak   bool   // `rewrite … break` changed Path, so it may lack the location's prefix
+	Pipelined      bool   // arrived together with the previous request ($pipe)
+	Internal       bool   // after an internal redirect
+	NamedLocation  []byte // target of an internal redirect to a named location
+	StatusOverride int    // if not 0, replaces the status of an error page
+	Redirects      int    // internal redirects and rewrites so far
+	ServerName     []byte // the virtual server's first name ($server_name)
+	Root           *variable.Template
+	Alias          bool
+	// AliasPrefixLen is the number of bytes of Path that an alias replaces, or -1 if the alias names the whole file
+	// (regex locations).
+	AliasPrefixLen int
 
-	// The client after realip; at first the same as Conn's.
+	// The client address after realip. Initially it is Conn's.
 	Client     netip.Addr
 	ClientPort uint16
 	ClientText []byte
 
-	Start time.Time
-	Out   Out
-	Site  Site
-	Chain Chain
-	// Parent is the request that a subrequest serves; nil: the client sent r.
+	Start    time.Time
+	Out      ResponseWriter
+	Location Location
+	Chain    Chain
+	// Parent is the request that issued this subrequest, or nil for a client request.
 	Parent *Request
-	Depth  int // how many parents there are, one above the other
-	// Withheld are the client's headers that a subrequest neither sends upstream nor
-	// selects a cached response by. Variables, shared with the parent, still see them.
-	Withheld FieldSet
-	// ProxyHost and ProxyPort are what proxy_pass names ($proxy_host, $proxy_port).
+	Depth  int // subrequest nesting depth
+	// HiddenHeaders are the client headers that a subrequest neither sends upstream nor uses to select a cached
+	// response. Variables, which are shared with the parent, still see them.
+	HiddenHeaders HeaderSet
+	// ProxyHost and ProxyPort come from proxy_pass ($proxy_host, $proxy_port).
 	ProxyHost, ProxyPort []byte
-	Explanation          *Explanation // nil: the request is in earnest
-	Proxying             []byte       // URL of the attempt that runs, for the error log; set by the proxy
+	Explanation          *Explanation // set only for `weir explain` (dry run)
+	UpstreamURL          []byte       // URL of the current attempt, for the error log; set by the proxy
 
-	LimitReqs, LimitConns zone.Outcome // at limit_req and limit_conn, of a Main
+	LimitReqStatus, LimitConnStatus zone.Outcome // results of limit_req and limit_conn; main request only
 
-	Cached Cached
-	Wish   Wish
-	Fault  Fault // of the last fetch
+	Cache        CacheInfo
+	FetchOptions FetchOptions
+	FetchFailure FetchFailure // of the last fetch
 
-	// RateLimit and RateAfter hold `limit_rate` in bytes per second (0: none)
-	// and `limit_rate_after` in bytes. RateSet tells that `set $limit_rate` or
-	// X-Accel-Limit-Rate has the last word over the directive.
+	// RateLimit is `limit_rate` in bytes per second (0 means unlimited), and RateAfter is `limit_rate_after` in bytes.
+	// RateOverridden is true if `set $limit_rate` or X-Accel-Limit-Rate overrides the directive.
 	RateLimit, RateAfter int64
-	RateSet              bool
-	Charset              []byte             // by X-Accel-Charset; it has the last word over `charset`
-	DateFormat           *strftime.Strftime // of $date_gmt and $date_local; nil: the usual one
-	Page                 *Page              // what the commands of `ssi` share; nil: there were none
-	Recoding             int                // which way of which charset_map the body takes
+	RateOverridden       bool
+	Charset              []byte             // from X-Accel-Charset; overrides `charset`
+	DateFormat           *strftime.Strftime // format of $date_gmt and $date_local, or nil for the default
+	SSI                  *SSIState          // nil until an SSI command runs
+	CharsetConversion    int                // which charset_map applies to the body, and in which direction
 }
 
-// Reset makes the request ready for the next one of a connection; slots is
-// the number of memos the configuration's variables need. Everything is cleared
-// where it stands: a copy of the whole would make every connection's stack
-// that much larger.
+// Reset prepares r for the next request on a connection. slots is the number of memos that the configuration's
+// variables need. Fields are cleared in place, because a temporary copy of the struct would enlarge every connection's
+// stack.
 func (r *Request) Reset(conn *client.Info, slots int) {
-	r.Facts = Facts{}
-	r.clear()
+	r.Metadata = Metadata{}
+	r.resetBuffers()
 	if cap(r.memos) < slots {
 		r.memos = make([]variable.Memo, slots)
 	}
@@ -157,13 +152,13 @@ func (r *Request) Reset(conn *client.Info, slots int) {
 	r.Client, r.ClientPort, r.ClientText = conn.Remote.Addr(), conn.Remote.Port(), conn.RemoteText
 }
 
-// clear empties what holds memory, which is kept for the next request.
-func (r *Request) clear() {
-	r.Head.Reset(nil)
+// resetBuffers empties the fields that own memory and keeps that memory for the next request.
+func (r *Request) resetBuffers() {
+	r.Header.Reset(nil)
 	r.Body.reset()
 	r.Attempts = r.Attempts[:0]
 	r.Captures.reset()
-	r.Reply.reset()
+	r.Response.reset()
 	r.Upstream.Reset(nil)
 	r.Trailers.Reset(nil)
 	r.arena.Reset()
@@ -176,51 +171,50 @@ func (r *Request) Arena() *variable.Arena { return &r.arena }
 // Memo implements variable.Source.
 func (r *Request) Memo(slot int) *variable.Memo { return &r.memos[slot] }
 
-// MethodName returns the method's bytes.
+// MethodName returns the request method.
 func (r *Request) MethodName() []byte {
-	if r.Internal && r.Verb == VerbGet { // an error page is asked for with GET
+	if r.Internal && r.MethodID == MethodGet { // error pages are requested with GET
 		return []byte("GET")
 	}
-	return r.Head.Bytes(r.Method)
+	return r.Header.Bytes(r.Method)
 }
 
-// URI returns path and query as the client sent them.
-func (r *Request) URI() []byte { return r.Head.Bytes(r.Target) }
+// URI returns the path and query as the client sent them.
+func (r *Request) URI() []byte { return r.Header.Bytes(r.Target) }
 
-// Attempt is one exchange with one peer, as `$upstream_…` and the log show it.
+// Attempt records one exchange with one peer, for the `$upstream_…` variables and the log.
 type Attempt struct {
-	Addr       string        // the peer's address; the group's name when no peer could be picked
+	Addr       string        // the peer's address, or the upstream's name if no peer was available
 	ServerName string        // as written in the `server` line
-	Status     int           // 0: none was received
-	Queue      time.Duration // in the queue of the upstream before it; -1: it was not there
-	Connect    time.Duration // -1: not reached, for each of the three
+	Status     int           // 0 if none was received
+	Queue      time.Duration // time spent in the upstream's queue, or -1 if not queued
+	Connect    time.Duration // Connect, Header and Response are -1 if that stage was not reached
 	Header     time.Duration
 	Response   time.Duration
-	Sent       int64 // bytes to the peer and back
+	Sent       int64 // bytes sent to and received from the peer
 	Received   int64
-	Length     int64 // of the body received
-	Redirected bool  // an internal redirect lies between the attempt before and this one
+	Length     int64 // body bytes received
+	Redirected bool  // an internal redirect occurred since the previous attempt
 }
 
-// Captures are the groups of the last regular expression that matched, $1 to
-// $9 and on.
+// Captures holds the groups ($1, $2, ...) of the last regular expression that matched.
 type Captures struct {
 	Subject []byte
 	pairs   []int
 }
 
-// reset forgets the groups but keeps the memory.
+// reset clears the groups but keeps the memory.
 func (c *Captures) reset() {
 	c.Subject, c.pairs = nil, c.pairs[:0]
 }
 
-// Set remembers the groups of a match as pairs of offsets into subject.
+// Set stores the groups of a match, given as pairs of offsets into subject.
 func (c *Captures) Set(subject []byte, pairs []int) {
 	c.Subject = subject
 	c.pairs = append(c.pairs[:0], pairs...)
 }
 
-// Group returns the n-th group, empty where it took no part in the match.
+// Group returns the n-th group, or false if it did not participate in the match.
 func (c *Captures) Group(n int) ([]byte, bool) {
 	if 2*n+1 >= len(c.pairs) || c.pairs[2*n] < 0 {
 		return nil, false

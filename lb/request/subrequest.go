@@ -2,78 +2,74 @@ package request
 
 import "time"
 
-// A subrequest asks for another path of the same virtual server in the name of a
-// request: whether its client may have what it wants (auth_request), or for a part
-// of the reply (ssi, addition). It goes through the same phases, but for the access
-// checks, on the goroutine of its parent, and sees the parent's variables. What
-// outlives its request is made by Detached instead.
+// A subrequest fetches another path of the same virtual server on behalf of a request, either to authorize it
+// (auth_request) or to produce part of the response (ssi, addition). It runs through all phases except the access
+// checks, in its parent's goroutine, and shares the parent's variables. Work that outlives the request uses
+// CloneDetached instead.
 
-// Chain leads requests through the phases of the configuration.
+// Chain runs requests through the configured phases.
 type Chain interface {
-	// Subrequest is that of Request.
-	Subrequest(path, args []byte, out Out) *Request
-	// Mirror sends a copy of the request to another path, with the body that was
-	// kept where body says so. Nobody waits for it or hears of its reply; it is left
-	// out where too much of the kind is under way.
+	// Subrequest implements Request.Subrequest.
+	Subrequest(path, args []byte, out ResponseWriter) *Request
+	// Mirror sends a copy of the request to path in the background, with the buffered body if body is true. The
+	// response is ignored. The copy is dropped if too many mirror requests are in flight.
 	Mirror(path []byte, body bool)
 }
 
-// Subrequest asks for another path of r's virtual server in r's name, with GET and
-// without a body, and writes the body of the reply to out, of which it uses neither
-// Begin nor End. Where out is nil only the head counts: no more of the body is
-// awaited than has come with it. On return the reply is complete; where the client
-// has left meanwhile, it is Broken. What is returned is valid until r ends. It is nil
-// where subrequests have led to subrequests too often, which has been logged.
-func (r *Request) Subrequest(path, args []byte, out Out) *Request {
+// Subrequest issues a GET subrequest without a body for path on r's virtual server, and writes the response body to out
+// without calling WriteHeader or End. If out is nil, only the header matters and Subrequest does not wait for more of
+// the body.
+//
+// On return the response is complete, or Aborted if the client has disconnected. The result is valid until r ends. It
+// is nil if subrequests are nested too deeply, which has been logged.
+func (r *Request) Subrequest(path, args []byte, out ResponseWriter) *Request {
 	return r.Chain.Subrequest(path, args, out)
 }
 
 // AnonymousSubrequest is Subrequest without the client's credentials, for a response that all clients share.
-func (r *Request) AnonymousSubrequest(path, args []byte, out Out) *Request {
-	defer func(own FieldSet) { r.Withheld = own }(r.Withheld)
-	r.Withheld |= Set(FieldAuthorization, FieldCookie) // inherited by the subrequest
+func (r *Request) AnonymousSubrequest(path, args []byte, out ResponseWriter) *Request {
+	defer func(own HeaderSet) { r.HiddenHeaders = own }(r.HiddenHeaders)
+	r.HiddenHeaders |= NewHeaderSet(HeaderAuthorization, HeaderCookie) // inherited by the subrequest
 	return r.Subrequest(path, args, out)
 }
 
-// ConditionalFields are the headers by which a client requests less than the whole response.
-var ConditionalFields = Set(FieldIfMatch, FieldIfModifiedSince, FieldIfNoneMatch, FieldIfRange, FieldIfUnmodifiedSince, FieldRange)
+// ConditionalHeaders are the headers with which a client requests less than the whole response.
+var ConditionalHeaders = NewHeaderSet(HeaderIfMatch, HeaderIfModifiedSince, HeaderIfNoneMatch, HeaderIfRange, HeaderIfUnmodifiedSince, HeaderRange)
 
-// RepresentationFields describe the response that the client wants for itself. They are withheld from
-// subrequests whose body weir reads or embeds, which must be complete and uncompressed.
-var RepresentationFields = ConditionalFields | Set(FieldAcceptEncoding)
+// RepresentationHeaders select the representation that the client receives. They are hidden from subrequests whose body
+// weir reads or embeds, which must be complete and uncompressed.
+var RepresentationHeaders = ConditionalHeaders | NewHeaderSet(HeaderAcceptEncoding)
 
-// Begin makes s ready as a subrequest of r. It reads r's head, and shares its
-// variables.
-func (r *Request) Begin(s *Request, path, args []byte) {
-	s.Facts = Facts{
-		Parent: r, Depth: r.Depth + 1, Withheld: r.Withheld,
+// InitSubrequest initializes s as a subrequest of r that shares r's headers and variables.
+func (r *Request) InitSubrequest(s *Request, path, args []byte) {
+	s.Metadata = Metadata{
+		Parent: r, Depth: r.Depth + 1, HiddenHeaders: r.HiddenHeaders,
 		Conn: r.Conn, Requests: r.Requests, Log: r.Log, Explanation: r.Explanation,
 		Line: r.Line, Method: r.Method, Target: r.Target, Scheme: r.Scheme, HostRaw: r.HostRaw,
-		HostName: r.HostName, HostUpper: r.HostUpper, Version: r.Version, Verb: VerbGet, Pipelined: r.Pipelined,
+		HostName: r.HostName, HostHasUpper: r.HostHasUpper, Version: r.Version, MethodID: MethodGet, Pipelined: r.Pipelined,
 		Host: r.Host, ServerName: r.ServerName,
 		Client: r.Client, ClientPort: r.ClientPort, ClientText: r.ClientText,
-		Path: path, Args: args, HasArgs: len(args) > 0, Changed: true, Internal: true,
+		Path: path, Args: args, HasArgs: len(args) > 0, URIChanged: true, Internal: true,
 		Start: time.Now(),
 	}
-	s.Head.share(&r.Head)
+	s.Header.shareFrom(&r.Header)
 	s.memos = r.memos
 }
 
-// Repeat makes s, which has begun, ask with r's method, and with its body, which is
-// r's no longer.
-func (r *Request) Repeat(s *Request) {
-	s.Verb = r.Verb
+// MoveBodyTo gives the initialized subrequest s the method of r and transfers r's body to it.
+func (r *Request) MoveBodyTo(s *Request) {
+	s.MethodID = r.MethodID
 	s.Body, r.Body = r.Body, Body{}
 }
 
-// End lets go of what s had of its parent.
-func (s *Request) End() {
+// EndSubrequest releases the subrequest's body and its references to the parent.
+func (s *Request) EndSubrequest() {
 	s.Body.Release()
-	s.clear()
-	s.Facts, s.memos = Facts{}, nil
+	s.resetBuffers()
+	s.Metadata, s.memos = Metadata{}, nil
 }
 
-// Main is the client's request on whose behalf r, which may be itself, is served.
+// Main returns the top-level client request, which may be r itself.
 func (r *Request) Main() *Request {
 	for r.Parent != nil {
 		r = r.Parent

@@ -7,20 +7,20 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// BrowserSite is a Site that knows which browsers are modern.
-type BrowserSite interface{ Browsers() *config.Browsers }
+// BrowserConfigProvider is implemented by a Location that has modern_browser and ancient_browser settings.
+type BrowserConfigProvider interface{ Browsers() *config.Browsers }
 
-// addBrowser adds what is made of User-Agent.
-func addBrowser(t *variable.Table) {
+// addBrowserVars registers the variables derived from User-Agent.
+func addBrowserVars(t *variable.Table) {
 	for name, wanted := range map[string]bool{"modern_browser": true, "ancient_browser": false} {
-		add(t, name, func(r *Request) ([]byte, bool) {
-			site, ok := r.Site.(BrowserSite)
-			if !ok || isModern(r, site.Browsers()) != wanted {
+		addVar(t, name, func(r *Request) ([]byte, bool) {
+			loc, ok := r.Location.(BrowserConfigProvider)
+			if !ok || isModern(r, loc.Browsers()) != wanted {
 				return nil, true
 			}
-			value := site.Browsers().AncientValue
+			value := loc.Browsers().AncientValue
 			if wanted {
-				value = site.Browsers().ModernValue
+				value = loc.Browsers().ModernValue
 			}
 			if value == "" {
 				value = "1"
@@ -28,8 +28,8 @@ func addBrowser(t *variable.Table) {
 			return []byte(value), true
 		})
 	}
-	add(t, "msie", func(r *Request) ([]byte, bool) {
-		agent, _ := r.Head.Get(FieldUserAgent)
+	addVar(t, "msie", func(r *Request) ([]byte, bool) {
+		agent, _ := r.Header.Get(HeaderUserAgent)
 		if at := bytes.Index(agent, []byte("MSIE ")); at < 0 || at+7 >= len(agent) || bytes.Contains(agent, []byte("Opera")) {
 			return nil, true
 		}
@@ -37,13 +37,12 @@ func addBrowser(t *variable.Table) {
 	})
 }
 
-// browserMarks tell where in User-Agent a browser's version is: behind a mark that
-// does not stand before an offset.
-var browserMarks = map[string]struct {
-	from int
-	mark string
+// browserMarkers locate a browser's version in User-Agent: it follows the first marker at or after minOffset.
+var browserMarkers = map[string]struct {
+	minOffset int
+	marker    string
 }{
-	"opera":     {0, "Opera"}, // and a slash or a space
+	"opera":     {0, "Opera"}, // followed by a slash or a space
 	"msie":      {len("Mozilla/4.0 (compatible; "), "MSIE "},
 	"gecko":     {len("Mozilla/5.0 ("), "rv:"},
 	"safari":    {len("Mozilla/5.0 ("), "Safari/"},
@@ -51,17 +50,17 @@ var browserMarks = map[string]struct {
 }
 
 func isModern(r *Request, b *config.Browsers) bool {
-	agent, ok := r.Head.Get(FieldUserAgent)
+	agent, ok := r.Header.Get(HeaderUserAgent)
 	if !ok {
 		return b.Unlisted
 	}
 	for _, modern := range b.Modern {
-		x := browserMarks[modern.Name]
-		at := bytes.Index(agent[min(x.from, len(agent)):], []byte(x.mark))
+		x := browserMarkers[modern.Name]
+		at := bytes.Index(agent[min(x.minOffset, len(agent)):], []byte(x.marker))
 		if at < 0 {
 			continue
 		}
-		version := agent[min(x.from, len(agent))+at+len(x.mark):]
+		version := agent[min(x.minOffset, len(agent))+at+len(x.marker):]
 		if modern.Name == "opera" {
 			version = version[min(1, len(version)):]
 		}

@@ -8,66 +8,65 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// addEnds adds what is known of the two ends of a connection, whatever is spoken on it.
-func addEnds(t *variable.Table) {
-	add(t, "remote_addr", func(r *Request) ([]byte, bool) { return r.ClientText, true })
-	add(t, "remote_port", func(r *Request) ([]byte, bool) { return r.port(r.ClientPort) })
-	add(t, "binary_remote_addr", binaryRemoteAddr)
-	add(t, "realip_remote_addr", func(r *Request) ([]byte, bool) { return r.Conn.RemoteText, true })
-	add(t, "realip_remote_port", func(r *Request) ([]byte, bool) { return r.port(r.Conn.Remote.Port()) })
-	add(t, "server_addr", serverAddr)
-	add(t, "server_port", func(r *Request) ([]byte, bool) { return r.port(r.Conn.Local.Port()) })
-	add(t, "connection", func(r *Request) ([]byte, bool) { return r.number(int64(r.Conn.Number)) })
-	add(t, "proxy_protocol_addr", func(r *Request) ([]byte, bool) { return r.proxyAddr(proxied(r).Source) })
-	add(t, "proxy_protocol_port", func(r *Request) ([]byte, bool) { return r.proxyPort(proxied(r).Source) })
-	add(t, "proxy_protocol_server_addr", func(r *Request) ([]byte, bool) { return r.proxyAddr(proxied(r).Destination) })
-	add(t, "proxy_protocol_server_port", func(r *Request) ([]byte, bool) { return r.proxyPort(proxied(r).Destination) })
+// addEndpointVars registers the connection variables that http and stream share.
+func addEndpointVars(t *variable.Table) {
+	addVar(t, "remote_addr", func(r *Request) ([]byte, bool) { return r.ClientText, true })
+	addVar(t, "remote_port", func(r *Request) ([]byte, bool) { return r.formatPort(r.ClientPort) })
+	addVar(t, "binary_remote_addr", binaryRemoteAddr)
+	addVar(t, "realip_remote_addr", func(r *Request) ([]byte, bool) { return r.Conn.RemoteText, true })
+	addVar(t, "realip_remote_port", func(r *Request) ([]byte, bool) { return r.formatPort(r.Conn.Remote.Port()) })
+	addVar(t, "server_addr", serverAddr)
+	addVar(t, "server_port", func(r *Request) ([]byte, bool) { return r.formatPort(r.Conn.Local.Port()) })
+	addVar(t, "connection", func(r *Request) ([]byte, bool) { return r.formatInt(int64(r.Conn.Number)) })
+	addVar(t, "proxy_protocol_addr", func(r *Request) ([]byte, bool) { return r.proxyAddr(proxyProtocolInfo(r).Source) })
+	addVar(t, "proxy_protocol_port", func(r *Request) ([]byte, bool) { return r.proxyPort(proxyProtocolInfo(r).Source) })
+	addVar(t, "proxy_protocol_server_addr", func(r *Request) ([]byte, bool) { return r.proxyAddr(proxyProtocolInfo(r).Destination) })
+	addVar(t, "proxy_protocol_server_port", func(r *Request) ([]byte, bool) { return r.proxyPort(proxyProtocolInfo(r).Destination) })
 }
 
-// addConnection adds what is known of the connection.
-func addConnection(t *variable.Table) {
-	addEnds(t)
-	add(t, "connection_requests", func(r *Request) ([]byte, bool) { return r.number(int64(r.Requests)) })
-	add(t, "connection_time", func(r *Request) ([]byte, bool) { return r.since(r.Conn.Start), true })
-	add(t, "scheme", scheme)
-	add(t, "https", https)
-	add(t, "http2", http2)
-	add(t, "http3", func(*Request) ([]byte, bool) { return nil, true })
+// addConnectionVars registers the variables of an HTTP connection.
+func addConnectionVars(t *variable.Table) {
+	addEndpointVars(t)
+	addVar(t, "connection_requests", func(r *Request) ([]byte, bool) { return r.formatInt(int64(r.Requests)) })
+	addVar(t, "connection_time", func(r *Request) ([]byte, bool) { return r.formatElapsed(r.Conn.Start), true })
+	addVar(t, "scheme", scheme)
+	addVar(t, "https", https)
+	addVar(t, "http2", http2)
+	addVar(t, "http3", func(*Request) ([]byte, bool) { return nil, true })
 }
 
-// port is empty for unix sockets, which have none.
-func (r *Request) port(port uint16) ([]byte, bool) {
+// formatPort returns an empty value for port 0, which unix sockets have.
+func (r *Request) formatPort(port uint16) ([]byte, bool) {
 	if port == 0 {
 		return nil, true
 	}
-	return r.number(int64(port))
+	return r.formatInt(int64(port))
 }
 
-// since is the time passed, in seconds with milliseconds.
-func (r *Request) since(start time.Time) []byte {
-	return r.arena.Keep(variable.AppendSeconds(r.arena.Take(), time.Since(start)))
+// formatElapsed returns the time since start, in seconds with three decimals.
+func (r *Request) formatElapsed(start time.Time) []byte {
+	return r.arena.Commit(variable.AppendSeconds(r.arena.Scratch(), time.Since(start)))
 }
 
-func (r *Request) address(a netip.Addr) []byte {
-	return r.arena.Keep(a.AppendTo(r.arena.Take()))
+func (r *Request) formatAddr(a netip.Addr) []byte {
+	return r.arena.Commit(a.AppendTo(r.arena.Scratch()))
 }
 
 func (r *Request) proxyAddr(a netip.AddrPort) ([]byte, bool) {
 	if !a.IsValid() {
 		return nil, false
 	}
-	return r.address(a.Addr()), true
+	return r.formatAddr(a.Addr()), true
 }
 
 func (r *Request) proxyPort(a netip.AddrPort) ([]byte, bool) {
 	if !a.IsValid() {
 		return nil, false
 	}
-	return r.number(int64(a.Port()))
+	return r.formatInt(int64(a.Port()))
 }
 
-// binaryRemoteAddr is the client's address as 4 or 16 bytes, the text of the
-// address for unix sockets.
+// binaryRemoteAddr returns the client's address as 4 or 16 bytes, or as text for a unix socket.
 func binaryRemoteAddr(r *Request) ([]byte, bool) {
 	switch {
 	case r.Client.Is4():
@@ -82,9 +81,9 @@ func binaryRemoteAddr(r *Request) ([]byte, bool) {
 
 func serverAddr(r *Request) ([]byte, bool) {
 	if r.Conn.UnixPath != "" {
-		return r.arena.Keep(append(append(r.arena.Take(), "unix:"...), r.Conn.UnixPath...)), true
+		return r.arena.Commit(append(append(r.arena.Scratch(), "unix:"...), r.Conn.UnixPath...)), true
 	}
-	return r.address(r.Conn.Local.Addr()), true
+	return r.formatAddr(r.Conn.Local.Addr()), true
 }
 
 var (
@@ -117,8 +116,8 @@ func http2(r *Request) ([]byte, bool) {
 	return textH2C, true
 }
 
-// tlsNames are the `$ssl_…` variables that Conn.TLS knows by these names.
-var tlsNames = [...]string{
+// sslVarNames are the `$ssl_…` variables that Conn.TLS provides under these names.
+var sslVarNames = [...]string{
 	"protocol", "cipher", "ciphers", "curve", "curves", "sigalg", "server_name", "session_id", "session_reused",
 	"early_data", "alpn_protocol", "ech_status", "ech_outer_server_name",
 	"client_cert", "client_raw_cert", "client_escaped_cert", "client_s_dn", "client_i_dn",
@@ -126,30 +125,30 @@ var tlsNames = [...]string{
 	"client_v_start", "client_v_end", "client_v_remain",
 }
 
-// addTLS adds the `$ssl_…` variables; on a plain connection they have no value.
-func addTLS(t *variable.Table) {
-	for _, name := range tlsNames {
-		add(t, "ssl_"+name, func(r *Request) ([]byte, bool) {
+// addTLSVars registers the `$ssl_…` variables, which have no value on a plaintext connection.
+func addTLSVars(t *variable.Table) {
+	for _, name := range sslVarNames {
+		addVar(t, "ssl_"+name, func(r *Request) ([]byte, bool) {
 			if r.Conn.TLS == nil {
 				return nil, false
 			}
 			v, ok := r.Conn.TLS.Value(name)
-			return r.arena.Keep(append(r.arena.Take(), v...)), ok
+			return r.arena.Commit(append(r.arena.Scratch(), v...)), ok
 		})
 	}
-	add(t, "ssl_client_verify", func(r *Request) ([]byte, bool) {
+	addVar(t, "ssl_client_verify", func(r *Request) ([]byte, bool) {
 		if r.Conn.TLS == nil {
 			return nil, false
 		}
-		return r.arena.Keep(append(r.arena.Take(), r.Conn.TLS.Verified()...)), true
+		return r.arena.Commit(append(r.arena.Scratch(), r.Conn.TLS.ClientVerify()...)), true
 	})
 }
 
 // ClientAddr implements variable.Client.
 func (r *Request) ClientAddr() netip.Addr { return r.Client }
 
-// proxied is what the PROXY header told, without addresses where none came.
-func proxied(r *Request) (p client.Proxied) {
+// proxyProtocolInfo returns the contents of the PROXY protocol header, or the zero value if there was none.
+func proxyProtocolInfo(r *Request) (p client.ProxyHeader) {
 	if r.Conn.Proxied != nil {
 		p = *r.Conn.Proxied
 	}

@@ -8,10 +8,10 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// dateFormat is that of `$date_gmt` and `$date_local` where a page sets none.
-const dateFormat = "%A, %d-%b-%Y %H:%M:%S %Z"
+// defaultDateFormat is the format of `$date_gmt` and `$date_local` unless an SSI page sets one.
+const defaultDateFormat = "%A, %d-%b-%Y %H:%M:%S %Z"
 
-// SetDateFormat says how both variables tell the time, in the form of strftime.
+// SetDateFormat sets the strftime format of `$date_gmt` and `$date_local`.
 func (r *Request) SetDateFormat(format string) (err error) {
 	r.DateFormat, err = newDateFormat(format)
 	return err
@@ -21,19 +21,19 @@ func newDateFormat(format string) (*strftime.Strftime, error) {
 	return strftime.New(format, strftime.WithUnixSeconds('s'))
 }
 
-// addDates adds the variables that `ssi` brings along.
-func addDates(t *variable.Table) {
-	usual, err := newDateFormat(dateFormat)
+// addDateVars registers the date variables of the ssi module.
+func addDateVars(t *variable.Table) {
+	defaultFormat, err := newDateFormat(defaultDateFormat)
 	if err != nil {
-		panic(err) // it is a constant
+		panic(err) // the format is a constant
 	}
-	for name, in := range map[string]*time.Location{"date_gmt": time.FixedZone("GMT", 0), "date_local": time.Local} {
-		add(t, name, func(r *Request) ([]byte, bool) {
+	for name, tz := range map[string]*time.Location{"date_gmt": time.FixedZone("GMT", 0), "date_local": time.Local} {
+		addVar(t, name, func(r *Request) ([]byte, bool) {
 			format := r.DateFormat
 			if format == nil {
-				format = usual
+				format = defaultFormat
 			}
-			return r.arena.Keep(format.FormatBuffer(r.arena.Take(), time.Now().In(in))), true
+			return r.arena.Commit(format.FormatBuffer(r.arena.Scratch(), time.Now().In(tz))), true
 		})
 	}
 }

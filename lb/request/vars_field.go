@@ -7,8 +7,8 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// joiner collects the values of fields that share a name. The first is taken
-// as it is; further ones make it a list in the arena.
+// joiner joins the values of a repeated header. A single value is returned as is; several are concatenated in the
+// arena.
 type joiner struct {
 	arena     *variable.Arena
 	separator string
@@ -21,7 +21,7 @@ func (j *joiner) add(v []byte) {
 	case 0:
 		j.value = v
 	case 1:
-		j.value = append(j.arena.Take(), j.value...)
+		j.value = append(j.arena.Scratch(), j.value...)
 		fallthrough
 	default:
 		j.value = append(append(j.value, j.separator...), v...)
@@ -31,115 +31,115 @@ func (j *joiner) add(v []byte) {
 
 func (j *joiner) result() ([]byte, bool) {
 	if j.n > 1 {
-		j.value = j.arena.Keep(j.value)
+		j.value = j.arena.Commit(j.value)
 	}
 	return j.value, j.n > 0
 }
 
-// fieldName is a name as `$http_…` writes it, ready to be looked up.
-type fieldName struct {
-	variable string // lower case, underscores for hyphens
-	id       FieldID
+// headerVar is the header that a variable such as `$http_…` refers to.
+type headerVar struct {
+	name string // lower case, with underscores for hyphens
+	id   HeaderID
 }
 
-func newFieldName(rest string) fieldName {
-	return fieldName{rest, Known([]byte(strings.ReplaceAll(rest, "_", "-")))}
+func newHeaderVar(rest string) headerVar {
+	return headerVar{rest, LookupHeaderID([]byte(strings.ReplaceAll(rest, "_", "-")))}
 }
 
-// matches compares a name as received.
-func (n *fieldName) matches(name []byte) bool {
-	if len(name) != len(n.variable) {
+// matches reports whether a received header name corresponds to the variable.
+func (n *headerVar) matches(name []byte) bool {
+	if len(name) != len(n.name) {
 		return false
 	}
 	for i, c := range name {
 		if c = lower(c); c == '-' {
 			c = '_'
 		}
-		if c != n.variable[i] {
+		if c != n.name[i] {
 			return false
 		}
 	}
 	return true
 }
 
-// collect adds the values of all fields of that name. Those that are not
-// passed on count only where skipped says so.
-func (n *fieldName) collect(h *Head, j *joiner, skipped bool) {
+// collect adds the values of all matching headers to j. Headers that are not forwarded are added only if includeSkipped
+// is set.
+func (n *headerVar) collect(h *Header, j *joiner, includeSkipped bool) {
 	from := 0
-	if n.id != FieldOther {
-		if from = h.First(n.id); from < 0 {
+	if n.id != HeaderOther {
+		if from = h.Index(n.id); from < 0 {
 			return
 		}
 	}
 	for i := from; i < len(h.Fields); i++ {
 		f := &h.Fields[i]
-		if f.ID == n.id && (skipped || !h.Skips(f)) && (n.id != FieldOther || n.matches(h.Name(f))) {
+		if f.ID == n.id && (includeSkipped || !h.IsSkipped(f)) && (n.id != HeaderOther || n.matches(h.Name(f))) {
 			j.add(h.Value(f))
 		}
 	}
 }
 
-// lookup is the value of all fields of that name in one head.
-func (n *fieldName) lookup(r *Request, h *Head) ([]byte, bool) {
+// lookup returns the joined values of all matching headers in h.
+func (n *headerVar) lookup(r *Request, h *Header) ([]byte, bool) {
 	if h == nil {
 		return nil, false
 	}
 	j := joiner{arena: &r.arena, separator: ", "}
-	if n.id == FieldCookie {
+	if n.id == HeaderCookie {
 		j.separator = "; "
 	}
 	n.collect(h, &j, true)
 	return j.result()
 }
 
-// addFields adds the families of variables that look into heads.
-func addFields(t *variable.Table) {
-	addFamily(t, "http_", func(rest string) getter {
-		name := newFieldName(rest)
-		return func(r *Request) ([]byte, bool) { return name.lookup(r, &r.Head) }
+// addHeaderVars registers the header, trailer and cookie variables.
+func addHeaderVars(t *variable.Table) {
+	addPrefixVars(t, "http_", func(rest string) getter {
+		name := newHeaderVar(rest)
+		return func(r *Request) ([]byte, bool) { return name.lookup(r, &r.Header) }
 	})
-	addFamily(t, "upstream_http_", func(rest string) getter {
-		name := newFieldName(rest)
+	addPrefixVars(t, "upstream_http_", func(rest string) getter {
+		name := newHeaderVar(rest)
 		return func(r *Request) ([]byte, bool) { return name.lookup(r, &r.Upstream) }
 	})
-	addFamily(t, "upstream_trailer_", func(rest string) getter {
-		name := newFieldName(rest)
+	addPrefixVars(t, "upstream_trailer_", func(rest string) getter {
+		name := newHeaderVar(rest)
 		return func(r *Request) ([]byte, bool) { return name.lookup(r, &r.Trailers) }
 	})
-	addFamily(t, "sent_trailer_", func(rest string) getter {
-		name := newFieldName(rest)
-		return func(r *Request) ([]byte, bool) { return name.lookup(r, r.Reply.Trailers) }
+	addPrefixVars(t, "sent_trailer_", func(rest string) getter {
+		name := newHeaderVar(rest)
+		return func(r *Request) ([]byte, bool) { return name.lookup(r, r.Response.Trailers) }
 	})
-	addFamily(t, "cookie_", func(name string) getter {
+	addPrefixVars(t, "cookie_", func(name string) getter {
 		return func(r *Request) ([]byte, bool) { return r.Cookie(name) }
 	})
-	addFamily(t, "upstream_cookie_", func(name string) getter {
+	addPrefixVars(t, "upstream_cookie_", func(name string) getter {
 		return func(r *Request) ([]byte, bool) { return r.upstreamCookie(name) }
 	})
-	add(t, "proxy_add_x_forwarded_for", forwardedFor)
+	addVar(t, "proxy_add_x_forwarded_for", forwardedFor)
 }
 
-// forwardedFor is the client's X-Forwarded-For with the client behind it.
+// forwardedFor returns X-Forwarded-For with the client's address appended.
 func forwardedFor(r *Request) ([]byte, bool) {
-	name := fieldName{id: FieldXForwardedFor}
+	name := headerVar{id: HeaderXForwardedFor}
 	j := joiner{arena: &r.arena, separator: ", "}
-	name.collect(&r.Head, &j, true)
+	name.collect(&r.Header, &j, true)
 	j.add(r.ClientText)
 	return j.result()
 }
 
-// Cookie finds a cookie of the request by its name in any case.
+// Cookie returns the request cookie with the given case-insensitive name.
 func (r *Request) Cookie(name string) ([]byte, bool) {
-	i := r.Head.First(FieldCookie)
+	i := r.Header.Index(HeaderCookie)
 	if i < 0 {
 		return nil, false
 	}
-	for ; i < len(r.Head.Fields); i++ {
-		f := &r.Head.Fields[i]
-		if f.ID != FieldCookie {
+	for ; i < len(r.Header.Fields); i++ {
+		f := &r.Header.Fields[i]
+		if f.ID != HeaderCookie {
 			continue
 		}
-		for rest := r.Head.Value(f); len(rest) > 0; rest = afterCookie(rest) {
+		for rest := r.Header.Value(f); len(rest) > 0; rest = nextCookie(rest) {
 			if v, ok := cookieValue(rest, name); ok {
 				return v, true
 			}
@@ -148,8 +148,7 @@ func (r *Request) Cookie(name string) ([]byte, bool) {
 	return nil, false
 }
 
-// cookieValue tells the value of the cookie at the head of b, if it bears the
-// name.
+// cookieValue returns the value of the cookie at the start of b if it has the given name.
 func cookieValue(b []byte, name string) ([]byte, bool) {
 	if len(b) < len(name) || !equalFoldString(b[:len(name)], name) {
 		return nil, false
@@ -165,21 +164,21 @@ func cookieValue(b []byte, name string) ([]byte, bool) {
 	return b, true
 }
 
-// afterCookie returns what follows the first cookie in b. A comma is part of a value, not a separator.
-func afterCookie(b []byte) []byte {
+// nextCookie returns the part of b after the first cookie. A comma is part of a value, not a separator.
+func nextCookie(b []byte) []byte {
 	_, rest, _ := bytes.Cut(b, []byte(";"))
 	return bytes.TrimLeft(rest, " ")
 }
 
-// upstreamCookie finds a cookie that the upstream sets.
+// upstreamCookie returns a cookie from the upstream's Set-Cookie headers.
 func (r *Request) upstreamCookie(name string) ([]byte, bool) {
 	h := &r.Upstream
-	i := h.First(FieldSetCookie)
+	i := h.Index(HeaderSetCookie)
 	if i < 0 {
 		return nil, false
 	}
 	for ; i < len(h.Fields); i++ {
-		if f := &h.Fields[i]; f.ID == FieldSetCookie {
+		if f := &h.Fields[i]; f.ID == HeaderSetCookie {
 			if v, ok := cookieValue(h.Value(f), name); ok {
 				return v, true
 			}
@@ -190,9 +189,9 @@ func (r *Request) upstreamCookie(name string) ([]byte, bool) {
 
 // ForwardedFor implements variable.Client.
 func (r *Request) ForwardedFor() []byte {
-	name := fieldName{id: FieldXForwardedFor}
+	name := headerVar{id: HeaderXForwardedFor}
 	j := joiner{arena: &r.arena, separator: ", "}
-	name.collect(&r.Head, &j, true)
+	name.collect(&r.Header, &j, true)
 	value, _ := j.result()
 	return value
 }

@@ -6,72 +6,72 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// addReply adds what went back to the client.
-func addReply(t *variable.Table) {
-	add(t, "status", status)
-	add(t, "body_bytes_sent", func(r *Request) ([]byte, bool) { return r.number(r.bodyBytesSent()) })
-	add(t, "bytes_sent", func(r *Request) ([]byte, bool) { return r.number(r.Reply.Sent) })
-	add(t, "request_completion", func(r *Request) ([]byte, bool) {
-		if r.Reply.Completed {
+// addResponseVars registers the variables that describe the response.
+func addResponseVars(t *variable.Table) {
+	addVar(t, "status", status)
+	addVar(t, "body_bytes_sent", func(r *Request) ([]byte, bool) { return r.formatInt(r.bodyBytesSent()) })
+	addVar(t, "bytes_sent", func(r *Request) ([]byte, bool) { return r.formatInt(r.Response.Sent) })
+	addVar(t, "request_completion", func(r *Request) ([]byte, bool) {
+		if r.Response.Completed {
 			return textOK, true
 		}
 		return nil, true
 	})
 	for name, coding := range map[string]string{"gzip_ratio": "gzip", "brotli_ratio": "br", "zstd_ratio": "zstd"} {
-		add(t, name, func(r *Request) ([]byte, bool) { return r.ratio(coding) })
+		addVar(t, name, func(r *Request) ([]byte, bool) { return r.compressionRatio(coding) })
 	}
-	addFamily(t, "sent_http_", func(rest string) getter {
-		name := newFieldName(rest)
-		own := sentFields[rest]
+	addPrefixVars(t, "sent_http_", func(rest string) getter {
+		name := newHeaderVar(rest)
+		special := sentHeaderGetters[rest]
 		return func(r *Request) ([]byte, bool) {
-			if own != nil {
-				if v, ok := own(r); ok {
+			if special != nil {
+				if v, ok := special(r); ok {
 					return v, true
 				}
 			}
-			return r.sentField(&name)
+			return r.sentHeader(&name)
 		}
 	})
 }
 
 var textOK, textBytes = []byte("OK"), []byte("bytes")
 
-// ratio is how many times shorter a reply became by a coding, with two digits.
-func (r *Request) ratio(coding string) ([]byte, bool) {
-	p := &r.Reply
-	if p.Coding != coding || !p.Completed || p.BodySent == 0 {
+// compressionRatio returns the ratio of original to compressed size, with two decimals.
+func (r *Request) compressionRatio(coding string) ([]byte, bool) {
+	p := &r.Response
+	if p.Encoding != coding || !p.Completed || p.BodySent == 0 {
 		return nil, false
 	}
-	hundredths := (p.Unpacked*1000/p.BodySent + 5) / 10
-	dst := strconv.AppendInt(r.arena.Take(), hundredths/100, 10)
-	return r.arena.Keep(append(dst, '.', byte('0'+hundredths/10%10), byte('0'+hundredths%10))), true
+	hundredths := (p.UncompressedBytes*1000/p.BodySent + 5) / 10
+	dst := strconv.AppendInt(r.arena.Scratch(), hundredths/100, 10)
+	return r.arena.Commit(append(dst, '.', byte('0'+hundredths/10%10), byte('0'+hundredths%10))), true
 }
 
-// status is always three digits.
+// status returns $status, which always has three digits.
 func status(r *Request) ([]byte, bool) {
-	n := r.Reply.Status
-	if r.ErrStatus != 0 { // an error page is being made for it
-		n = r.ErrStatus
+	n := r.Response.Status
+	if r.StatusOverride != 0 { // an error page is being served
+		n = r.StatusOverride
 	}
-	return r.arena.Keep(append(r.arena.Take(), byte('0'+n/100%10), byte('0'+n/10%10), byte('0'+n%10))), true
+	return r.arena.Commit(append(r.arena.Scratch(), byte('0'+n/100%10), byte('0'+n/10%10), byte('0'+n%10))), true
 }
 
-// sentField collects the values of a field of the reply, of weir's own first.
-func (r *Request) sentField(name *fieldName) ([]byte, bool) {
+// sentHeader returns the joined values of a response header, starting with those that weir added.
+func (r *Request) sentHeader(name *headerVar) ([]byte, bool) {
 	j := joiner{arena: &r.arena, separator: ", "}
-	for i := range r.Reply.Added {
-		if f := &r.Reply.Added[i]; name.matchesString(f.Name) {
+	for i := range r.Response.AddedHeaders {
+		if f := &r.Response.AddedHeaders[i]; name.matchesString(f.Name) {
 			j.add(f.Value)
 		}
 	}
-	if r.Reply.Head != nil {
-		name.collect(r.Reply.Head, &j, false)
+	if r.Response.Header != nil {
+		name.collect(r.Response.Header, &j, false)
 	}
 	return j.result()
 }
 
-func (n *fieldName) matchesString(name string) bool {
-	if len(name) != len(n.variable) {
+func (n *headerVar) matchesString(name string) bool {
+	if len(name) != len(n.name) {
 		return false
 	}
 	for i := range len(name) {
@@ -79,50 +79,50 @@ func (n *fieldName) matchesString(name string) bool {
 		if c == '-' {
 			c = '_'
 		}
-		if c != n.variable[i] {
+		if c != n.name[i] {
 			return false
 		}
 	}
 	return true
 }
 
-// sentFields are the fields that a Reply holds apart from its lists.
-var sentFields = map[string]getter{
-	"content_type":      sentType,
-	"location":          func(r *Request) ([]byte, bool) { return r.Reply.Location, r.Reply.Location != nil },
-	"etag":              func(r *Request) ([]byte, bool) { return r.Reply.ETag, r.Reply.ETag != nil },
-	"accept_ranges":     sentRanges,
-	"content_length":    sentLength,
-	"last_modified":     sentModified,
+// sentHeaderGetters covers the headers that a Response stores outside its header lists.
+var sentHeaderGetters = map[string]getter{
+	"content_type":      sentContentType,
+	"location":          func(r *Request) ([]byte, bool) { return r.Response.Location, r.Response.Location != nil },
+	"etag":              func(r *Request) ([]byte, bool) { return r.Response.ETag, r.Response.ETag != nil },
+	"accept_ranges":     sentAcceptRanges,
+	"content_length":    sentContentLength,
+	"last_modified":     sentLastModified,
 	"connection":        sentConnection,
-	"transfer_encoding": sentEncoding,
+	"transfer_encoding": sentTransferEncoding,
 }
 
-// httpDate is the layout of IMF-fixdate (RFC 9110, 5.6.7), of times in UTC.
+// httpDate is the IMF-fixdate layout (RFC 9110, 5.6.7) for UTC times.
 const httpDate = "Mon, 02 Jan 2006 15:04:05 GMT"
 
-// sentType is weir's own type, which only stands in for one of the upstream's.
-func sentType(r *Request) ([]byte, bool) {
-	return r.Reply.ContentType, r.Reply.ContentType != nil && !r.Reply.Head.Kept(FieldContentType)
+// sentContentType returns weir's own Content-Type, which applies only if the upstream's is not forwarded.
+func sentContentType(r *Request) ([]byte, bool) {
+	return r.Response.ContentType, r.Response.ContentType != nil && !r.Response.Header.HasUnskipped(HeaderContentType)
 }
 
-// sentRanges is known only once all filters have run: any of them may withdraw the offer.
-func sentRanges(r *Request) ([]byte, bool) {
-	return textBytes, r.Reply.HeadSent && r.Reply.Ranges && !r.Reply.Head.Kept(FieldAcceptRanges)
+// sentAcceptRanges has a value only after the header is sent, because any filter may disable ranges.
+func sentAcceptRanges(r *Request) ([]byte, bool) {
+	return textBytes, r.Response.HeadersSent && r.Response.AcceptRanges && !r.Response.Header.HasUnskipped(HeaderAcceptRanges)
 }
 
-func sentLength(r *Request) ([]byte, bool) {
-	if r.Reply.Length < 0 {
+func sentContentLength(r *Request) ([]byte, bool) {
+	if r.Response.Length < 0 {
 		return nil, false
 	}
-	return r.number(r.Reply.Length)
+	return r.formatInt(r.Response.Length)
 }
 
-func sentModified(r *Request) ([]byte, bool) {
-	if r.Reply.LastModified.IsZero() {
+func sentLastModified(r *Request) ([]byte, bool) {
+	if r.Response.LastModified.IsZero() {
 		return nil, false
 	}
-	return r.arena.Keep(r.Reply.LastModified.UTC().AppendFormat(r.arena.Take(), httpDate)), true
+	return r.arena.Commit(r.Response.LastModified.UTC().AppendFormat(r.arena.Scratch(), httpDate)), true
 }
 
 var (
@@ -130,27 +130,26 @@ var (
 	textChunked                           = []byte("chunked")
 )
 
-// bodyBytesSent is what the client got behind the head, the framing of chunks
-// included; that of HTTP/2 is not the request's.
+// bodyBytesSent returns the number of bytes sent after the header. It includes chunk framing but not HTTP/2 framing.
 func (r *Request) bodyBytesSent() int64 {
 	if r.Version == HTTP20 {
-		return r.Reply.BodySent
+		return r.Response.BodySent
 	}
-	return max(r.Reply.Sent-r.Reply.HeadSize, 0)
+	return max(r.Response.Sent-r.Response.HeaderBytes, 0)
 }
 
 func sentConnection(r *Request) ([]byte, bool) {
 	switch {
-	case r.Reply.Status == 101:
+	case r.Response.Status == 101:
 		return textUpgrade, true
-	case r.Reply.Close:
+	case r.Response.Close:
 		return textClose, true
 	}
 	return textKeepAlive, true
 }
 
-func sentEncoding(r *Request) ([]byte, bool) {
-	if r.Reply.Length >= 0 || r.Reply.NoBody || r.Version != HTTP11 || !r.Reply.HeadSent {
+func sentTransferEncoding(r *Request) ([]byte, bool) {
+	if r.Response.Length >= 0 || r.Response.NoBody || r.Version != HTTP11 || !r.Response.HeadersSent {
 		return nil, false
 	}
 	return textChunked, true

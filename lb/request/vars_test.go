@@ -19,7 +19,7 @@ var env = request.Env{
 	Counts: func() (int64, int64, int64, int64) { return 100, 1, 20, 79 },
 }
 
-// newTable is a table of every request variable.
+// newTable returns a table with all request variables.
 func newTable() *variable.Table {
 	t := variable.NewTable()
 	request.AddVariables(t, env)
@@ -35,14 +35,14 @@ func newConn() *client.Info {
 	}
 }
 
-// parse makes a request of a head in HTTP/1's form, as the codec leaves it.
-func parse(t testing.TB, conn *client.Info, head string) *request.Request {
+// parseRequest builds a Request from an HTTP/1 header, as the parser would.
+func parseRequest(t testing.TB, conn *client.Info, header string) *request.Request {
 	t.Helper()
 	r := &request.Request{}
 	r.Reset(conn, 64)
 	r.Requests = 3
-	line, fields, _ := strings.Cut(head, "\n")
-	r.Head.Reset([]byte(line + "\r\n"))
+	line, fields, _ := strings.Cut(header, "\n")
+	r.Header.Reset([]byte(line + "\r\n"))
 	words := strings.Fields(line)
 	at := uint32(len(words[0]) + 1)
 	r.Line = request.Span{End: uint32(len(line))}
@@ -53,22 +53,22 @@ func parse(t testing.TB, conn *client.Info, head string) *request.Request {
 	r.Path, r.Args, r.HasArgs = []byte(path), []byte(args), found
 	for f := range strings.SplitSeq(fields, "\n") {
 		if name, value, ok := strings.Cut(f, ": "); ok {
-			r.Head.Add([]byte(name), []byte(value))
+			r.Header.Add([]byte(name), []byte(value))
 		}
 	}
-	if i := r.Head.First(request.FieldHost); i >= 0 {
-		r.HostRaw = r.Head.Fields[i].Value
-		host, _, _ := strings.Cut(strings.ToLower(string(r.Head.Bytes(r.HostRaw))), ":")
+	if i := r.Header.Index(request.HeaderHost); i >= 0 {
+		r.HostRaw = r.Header.Fields[i].Value
+		host, _, _ := strings.Cut(strings.ToLower(string(r.Header.Bytes(r.HostRaw))), ":")
 		r.Host = []byte(host)
 	}
 	r.ServerName = []byte("server.example")
-	r.Length = int64(len(r.Head.Buf)) + 2
+	r.Length = int64(len(r.Header.Buf)) + 2
 	r.Start = conn.Start
 	return r
 }
 
-// value evaluates a variable as a log does: "-" where it has no value.
-func value(t testing.TB, table *variable.Table, r *request.Request, name string) string {
+// evalVar evaluates a variable as a log does, returning "-" if it has no value.
+func evalVar(t testing.TB, table *variable.Table, r *request.Request, name string) string {
 	t.Helper()
 	v, err := table.Lookup(name)
 	if err != nil {
@@ -81,19 +81,19 @@ func value(t testing.TB, table *variable.Table, r *request.Request, name string)
 	return string(b)
 }
 
-// check compares variables with what is wanted, "name value" a line.
-func check(t *testing.T, r *request.Request, want string) {
+// checkVars compares variables with want, which has one "name value" pair per line.
+func checkVars(t *testing.T, r *request.Request, want string) {
 	t.Helper()
 	table := newTable()
 	for line := range strings.SplitSeq(strings.TrimSpace(want), "\n") {
 		name, want, _ := strings.Cut(strings.TrimSpace(line), " ")
-		if got := value(t, table, r, name); got != strings.Trim(want, " '") {
+		if got := evalVar(t, table, r, name); got != strings.Trim(want, " '") {
 			t.Errorf("$%s = %q, want %q", name, got, want)
 		}
 	}
 }
 
-const someHead = `GET /ret?a=1&b=&empty&A=2&c=3 HTTP/1.1
+const sampleHeader = `GET /ret?a=1&b=&empty&A=2&c=3 HTTP/1.1
 Host: Example.COM:8098
 X-Foo: 1
 X-Foo: 2
@@ -108,7 +108,7 @@ Content-Length: 3`
 
 func TestRequestVariables(t *testing.T) {
 	t.Parallel()
-	check(t, parse(t, newConn(), someHead), `
+	checkVars(t, parseRequest(t, newConn(), sampleHeader), `
 		request GET /ret?a=1&b=&empty&A=2&c=3 HTTP/1.1
 		request_method GET
 		request_uri /ret?a=1&b=&empty&A=2&c=3
@@ -140,7 +140,7 @@ func TestRequestVariables(t *testing.T) {
 		content_length 3
 		server_protocol HTTP/1.1
 		server_name server.example
-		request_length `+strconv.Itoa(len(strings.ReplaceAll(someHead, "\n", "\r\n"))+4)+`
+		request_length `+strconv.Itoa(len(strings.ReplaceAll(sampleHeader, "\n", "\r\n"))+4)+`
 		pipe .
 		scheme http
 		https
@@ -149,12 +149,12 @@ func TestRequestVariables(t *testing.T) {
 	`)
 }
 
-func TestVariablesOfLittle(t *testing.T) {
+func TestMinimalRequestVariables(t *testing.T) {
 	t.Parallel()
-	r := parse(t, newConn(), "GET / HTTP/1.0\n")
+	r := parseRequest(t, newConn(), "GET / HTTP/1.0\n")
 	r.Version = request.HTTP10
 	r.Pipelined = true
-	check(t, r, `
+	checkVars(t, r, `
 		args -
 		is_args
 		arg_a -
@@ -191,7 +191,7 @@ func TestVariablesOfLittle(t *testing.T) {
 	`)
 	unread := &request.Request{}
 	unread.Reset(newConn(), 64)
-	check(t, unread, `
+	checkVars(t, unread, `
 		request -
 		request_method -
 		request_uri -
@@ -204,10 +204,10 @@ func TestVariablesOfLittle(t *testing.T) {
 func TestConnectionVariables(t *testing.T) {
 	t.Parallel()
 	c := newConn()
-	c.Proxied = &client.Proxied{Source: netip.MustParseAddrPort("[2001:db8::1]:55"), Destination: netip.MustParseAddrPort("[2001:db8::2]:443")}
-	r := parse(t, c, "GET / HTTP/1.1")
+	c.Proxied = &client.ProxyHeader{Source: netip.MustParseAddrPort("[2001:db8::1]:55"), Destination: netip.MustParseAddrPort("[2001:db8::2]:443")}
+	r := parseRequest(t, c, "GET / HTTP/1.1")
 	r.Client, r.ClientPort, r.ClientText = netip.MustParseAddr("2001:db8::9"), 9, []byte("2001:db8::9")
-	check(t, r, `
+	checkVars(t, r, `
 		remote_addr 2001:db8::9
 		remote_port 9
 		realip_remote_addr 192.0.2.7
@@ -230,15 +230,15 @@ func TestConnectionVariables(t *testing.T) {
 		connections_waiting 79
 	`)
 	table := newTable()
-	if got := value(t, table, r, "binary_remote_addr"); got != "\x20\x01\x0d\xb8\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x09" {
+	if got := evalVar(t, table, r, "binary_remote_addr"); got != "\x20\x01\x0d\xb8\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x09" {
 		t.Errorf("binary IPv6 address %q", got)
 	}
 	r.Client = netip.MustParseAddr("1.2.3.4")
-	if got := value(t, table, r, "binary_remote_addr"); got != "\x01\x02\x03\x04" {
+	if got := evalVar(t, table, r, "binary_remote_addr"); got != "\x01\x02\x03\x04" {
 		t.Errorf("binary IPv4 address %q", got)
 	}
-	unix := parse(t, &client.Info{UnixPath: "/run/s", RemoteText: []byte("unix:")}, "GET / HTTP/1.1")
-	check(t, unix, `
+	unix := parseRequest(t, &client.Info{UnixPath: "/run/s", RemoteText: []byte("unix:")}, "GET / HTTP/1.1")
+	checkVars(t, unix, `
 		remote_addr unix:
 		remote_port
 		binary_remote_addr unix:
@@ -248,19 +248,19 @@ func TestConnectionVariables(t *testing.T) {
 	`)
 }
 
-// tlsState gives the names of what it is asked.
-type tlsState struct{}
+// fakeTLS echoes the name of each requested value.
+type fakeTLS struct{}
 
-func (tlsState) Value(name string) (string, bool) { return "<" + name + ">", name != "server_name" }
-func (tlsState) Verified() string                 { return "NONE" }
+func (fakeTLS) Value(name string) (string, bool) { return "<" + name + ">", name != "server_name" }
+func (fakeTLS) ClientVerify() string             { return "NONE" }
 
 func TestTLSVariables(t *testing.T) {
 	t.Parallel()
 	c := newConn()
-	c.TLS = tlsState{}
-	r := parse(t, c, "GET / HTTP/2.0")
+	c.TLS = fakeTLS{}
+	r := parseRequest(t, c, "GET / HTTP/2.0")
 	r.Version = request.HTTP20
-	check(t, r, `
+	checkVars(t, r, `
 		scheme https
 		https on
 		http2 h2
@@ -273,25 +273,25 @@ func TestTLSVariables(t *testing.T) {
 	`)
 }
 
-func TestReplyVariables(t *testing.T) {
+func TestResponseVariables(t *testing.T) {
 	t.Parallel()
-	r := parse(t, newConn(), "GET / HTTP/1.1")
-	p := &r.Reply
-	p.Status, p.HeadSize, p.Sent, p.Completed = 404, 54, 12399, true
+	r := parseRequest(t, newConn(), "GET / HTTP/1.1")
+	p := &r.Response
+	p.Status, p.HeaderBytes, p.Sent, p.Completed = 404, 54, 12399, true
 	p.ContentType, p.Location, p.ETag = []byte("text/html"), []byte("/x"), []byte(`"e"`)
 	p.LastModified = time.Date(2026, 11, 3, 1, 2, 3, 0, time.FixedZone("", 3600))
 	p.Length = 99
 	p.Add("X-Add", []byte("one"))
 	p.Add("x-add", []byte("two"))
-	var up request.Head
+	var up request.Header
 	up.Add([]byte("X-Add"), []byte("three"))
 	up.Add([]byte("X-Hidden"), []byte("no"))
 	up.Fields[1].Skip = true
-	p.Head = &up
-	var trailers request.Head
+	p.Header = &up
+	var trailers request.Header
 	trailers.Add([]byte("X-Sum"), []byte("42"))
 	p.Trailers = &trailers
-	check(t, r, `
+	checkVars(t, r, `
 		status 404
 		body_bytes_sent 12345
 		bytes_sent 12399
@@ -307,19 +307,19 @@ func TestReplyVariables(t *testing.T) {
 		sent_http_transfer_encoding -
 		sent_trailer_x_sum 42
 	`)
-	p.Length, p.HeadSent, p.Close = -1, true, true
-	check(t, r, `
+	p.Length, p.HeadersSent, p.Close = -1, true, true
+	checkVars(t, r, `
 		sent_http_content_length -
 		sent_http_connection close
 		sent_http_transfer_encoding chunked
 	`)
 	p.Status = 101
-	check(t, r, "sent_http_connection upgrade")
+	checkVars(t, r, "sent_http_connection upgrade")
 }
 
 func TestUpstreamVariables(t *testing.T) {
 	t.Parallel()
-	r := parse(t, newConn(), "GET / HTTP/1.1")
+	r := parseRequest(t, newConn(), "GET / HTTP/1.1")
 	r.Upstream.Add([]byte("X-Up"), []byte("a"))
 	r.Upstream.Add([]byte("Set-Cookie"), []byte("sid=1; path=/"))
 	r.Upstream.Add([]byte("X-Up"), []byte("b"))
@@ -332,7 +332,7 @@ func TestUpstreamVariables(t *testing.T) {
 		{Addr: "unix:/s", Status: 200, Queue: none, Connect: 0, Header: 45 * time.Millisecond, Response: 61001 * time.Millisecond,
 			Sent: 162, Received: 189, Length: 4, Redirected: true, ServerName: "app"},
 	}
-	check(t, r, `
+	checkVars(t, r, `
 		upstream_addr 127.0.0.1:1, 127.0.0.1:2 : unix:/s
 		upstream_status 502, - : 200
 		upstream_queue_time 1.500, - : -
@@ -356,7 +356,7 @@ func TestTimes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		table := newTable()
-		r := parse(t, newConn(), "GET / HTTP/1.1")
+		r := parseRequest(t, newConn(), "GET / HTTP/1.1")
 		time.Sleep(1*time.Hour + 2345*time.Millisecond)
 		now := time.Now()
 		for name, want := range map[string]string{
@@ -366,13 +366,13 @@ func TestTimes(t *testing.T) {
 			"time_local":      now.Format("02/Jan/2006:15:04:05 -0700"),
 			"time_iso8601":    now.Format("2006-01-02T15:04:05-07:00"),
 		} {
-			if got := value(t, table, r, name); got != want {
+			if got := evalVar(t, table, r, name); got != want {
 				t.Errorf("$%s = %q, want %q", name, got, want)
 			}
 		}
-		before := value(t, table, r, "time_local")
+		before := evalVar(t, table, r, "time_local")
 		time.Sleep(time.Second)
-		if value(t, table, r, "time_local") == before {
+		if evalVar(t, table, r, "time_local") == before {
 			t.Error("the second does not pass")
 		}
 	})
@@ -381,15 +381,15 @@ func TestTimes(t *testing.T) {
 func TestRequestID(t *testing.T) {
 	t.Parallel()
 	table := newTable()
-	r := parse(t, newConn(), "GET / HTTP/1.1")
-	first := value(t, table, r, "request_id")
+	r := parseRequest(t, newConn(), "GET / HTTP/1.1")
+	first := evalVar(t, table, r, "request_id")
 	if !regexp.MustCompile(`^[0-9a-f]{32}$`).MatchString(first) {
 		t.Errorf("%q", first)
 	}
-	if again := value(t, table, r, "request_id"); again != first {
+	if again := evalVar(t, table, r, "request_id"); again != first {
 		t.Errorf("%q changed to %q", first, again)
 	}
-	if other := value(t, table, parse(t, newConn(), "GET / HTTP/1.1"), "request_id"); other == first {
+	if other := evalVar(t, table, parseRequest(t, newConn(), "GET / HTTP/1.1"), "request_id"); other == first {
 		t.Errorf("two requests have %q", other)
 	}
 }
@@ -397,18 +397,18 @@ func TestRequestID(t *testing.T) {
 func TestAssignments(t *testing.T) {
 	t.Parallel()
 	table := newTable()
-	r := parse(t, newConn(), "GET /x?a=1 HTTP/1.1")
-	r.Plain = true
+	r := parseRequest(t, newConn(), "GET /x?a=1 HTTP/1.1")
+	r.PathVerbatim = true
 	set := func(name, value string) {
-		v, err := table.AddAssigned(name)
+		v, err := table.AddAssignable(name)
 		if err != nil {
 			t.Fatal(err)
 		}
 		v.Set(r, []byte(value))
 	}
 	set("args", "b=2")
-	check(t, r, "args b=2\narg_b 2\nis_args ?\nrequest_uri /x?a=1")
-	if r.Plain || !r.Changed {
+	checkVars(t, r, "args b=2\narg_b 2\nis_args ?\nrequest_uri /x?a=1")
+	if r.PathVerbatim || !r.URIChanged {
 		t.Error("the target still stands for the query")
 	}
 	for _, tt := range []struct {
@@ -419,14 +419,14 @@ func TestAssignments(t *testing.T) {
 		{"", 0, false}, {"100", 100, true}, {"4k", 4096, true}, {"2M", 2 << 20, true}, {"0", 0, true},
 		{"-1", 0, false}, {"x", 0, false}, {"k", 0, false}, {"9223372036854775807k", 0, false},
 	} {
-		r.RateLimit, r.RateSet = 0, false
+		r.RateLimit, r.RateOverridden = 0, false
 		set("limit_rate", tt.value)
-		if r.RateLimit != tt.want || r.RateSet != tt.set {
-			t.Errorf("set $limit_rate %q: %d %t", tt.value, r.RateLimit, r.RateSet)
+		if r.RateLimit != tt.want || r.RateOverridden != tt.set {
+			t.Errorf("set $limit_rate %q: %d %t", tt.value, r.RateLimit, r.RateOverridden)
 		}
 	}
 	for _, name := range []string{"host", "uri", "status", "request_uri"} {
-		if _, err := table.AddAssigned(name); err == nil {
+		if _, err := table.AddAssignable(name); err == nil {
 			t.Errorf("$%s can be set", name)
 		}
 	}
@@ -439,34 +439,34 @@ func TestFileVariables(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := parse(t, newConn(), "GET /img/a.png HTTP/1.1\nHost: h")
+	r := parseRequest(t, newConn(), "GET /img/a.png HTTP/1.1\nHost: h")
 	r.Root = root
-	check(t, r, "document_root /srv/h\nrequest_filename /srv/h/img/a.png\nrealpath_root -")
-	r.Alias, r.AliasCut = true, len("/img/")
-	check(t, r, "request_filename /srv/ha.png")
-	r.AliasCut = -1
-	check(t, r, "request_filename /srv/h")
+	checkVars(t, r, "document_root /srv/h\nrequest_filename /srv/h/img/a.png\nrealpath_root -")
+	r.Alias, r.AliasPrefixLen = true, len("/img/")
+	checkVars(t, r, "request_filename /srv/ha.png")
+	r.AliasPrefixLen = -1
+	checkVars(t, r, "request_filename /srv/h")
 	r.Root, r.Alias = nil, false
-	check(t, r, "document_root \nrequest_filename /img/a.png")
+	checkVars(t, r, "document_root \nrequest_filename /img/a.png")
 }
 
-// wholeBody is a body that is here already.
-type wholeBody struct{ request.BodySource }
+// completeBody is a body that has already been received in full.
+type completeBody struct{ request.BodySource }
 
-func (wholeBody) Whole() ([]byte, bool) { return []byte("abc"), true }
+func (completeBody) ReadIfComplete() ([]byte, bool) { return []byte("abc"), true }
 
 func TestBodyVariables(t *testing.T) {
 	t.Parallel()
-	r := parse(t, newConn(), "POST / HTTP/1.1")
-	r.Body.Framing, r.Body.Source, r.Body.Received = request.FramingChunked, wholeBody{}, 3
-	check(t, r, "request_body -\ncontent_length -\nrequest_length "+strconv.Itoa(len("POST / HTTP/1.1\r\n\r\n")+3))
-	r.Body.KeepArrived()
-	check(t, r, "request_body abc\ncontent_length 3")
+	r := parseRequest(t, newConn(), "POST / HTTP/1.1")
+	r.Body.Framing, r.Body.Source, r.Body.Received = request.FramingChunked, completeBody{}, 3
+	checkVars(t, r, "request_body -\ncontent_length -\nrequest_length "+strconv.Itoa(len("POST / HTTP/1.1\r\n\r\n")+3))
+	r.Body.BufferIfComplete()
+	checkVars(t, r, "request_body abc\ncontent_length 3")
 }
 
 func TestVariablesAllocateNothing(t *testing.T) {
 	table := newTable()
-	r := parse(t, newConn(), someHead)
+	r := parseRequest(t, newConn(), sampleHeader)
 	r.Attempts = []request.Attempt{{Addr: "127.0.0.1:1", Status: 200, Response: time.Second}}
 	text, err := variable.Compile(table, `$remote_addr - $remote_user [$time_local] "$request" $status $body_bytes_sent `+
 		`"$http_referer" "$http_user_agent" $http_x_foo $request_time $upstream_addr $upstream_response_time $server_port `+

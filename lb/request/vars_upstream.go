@@ -9,29 +9,29 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// addUpstream adds what the attempts tell. Several are joined by ", ", and by
-// " : " where an internal redirect lies between them.
-func addUpstream(t *variable.Table) {
-	addAttempts(t, "upstream_addr", func(dst []byte, a *Attempt) []byte { return append(dst, a.Addr...) })
-	addAttempts(t, "upstream_status", func(dst []byte, a *Attempt) []byte {
+// addUpstreamVars registers the `$upstream_…` variables. The values of several attempts are joined by ", ", or by " : "
+// across an internal redirect.
+func addUpstreamVars(t *variable.Table) {
+	addAttemptVar(t, "upstream_addr", func(dst []byte, a *Attempt) []byte { return append(dst, a.Addr...) })
+	addAttemptVar(t, "upstream_status", func(dst []byte, a *Attempt) []byte {
 		if a.Status == 0 {
 			return append(dst, '-')
 		}
 		return strconv.AppendInt(dst, int64(a.Status), 10)
 	})
-	addAttempts(t, "upstream_queue_time", func(dst []byte, a *Attempt) []byte { return appendReached(dst, a.Queue) })
-	addAttempts(t, "upstream_connect_time", func(dst []byte, a *Attempt) []byte { return appendReached(dst, a.Connect) })
-	addAttempts(t, "upstream_header_time", func(dst []byte, a *Attempt) []byte { return appendReached(dst, a.Header) })
-	addAttempts(t, "upstream_response_time", func(dst []byte, a *Attempt) []byte { return appendReached(dst, a.Response) })
-	addAttempts(t, "upstream_response_length", func(dst []byte, a *Attempt) []byte { return strconv.AppendInt(dst, a.Length, 10) })
-	addAttempts(t, "upstream_bytes_sent", func(dst []byte, a *Attempt) []byte { return strconv.AppendInt(dst, a.Sent, 10) })
-	addAttempts(t, "upstream_bytes_received", func(dst []byte, a *Attempt) []byte { return strconv.AppendInt(dst, a.Received, 10) })
-	add(t, "upstream_last_addr", upstreamLastAddr)
-	add(t, "upstream_last_server_name", func(r *Request) ([]byte, bool) {
+	addAttemptVar(t, "upstream_queue_time", func(dst []byte, a *Attempt) []byte { return appendSecondsOrDash(dst, a.Queue) })
+	addAttemptVar(t, "upstream_connect_time", func(dst []byte, a *Attempt) []byte { return appendSecondsOrDash(dst, a.Connect) })
+	addAttemptVar(t, "upstream_header_time", func(dst []byte, a *Attempt) []byte { return appendSecondsOrDash(dst, a.Header) })
+	addAttemptVar(t, "upstream_response_time", func(dst []byte, a *Attempt) []byte { return appendSecondsOrDash(dst, a.Response) })
+	addAttemptVar(t, "upstream_response_length", func(dst []byte, a *Attempt) []byte { return strconv.AppendInt(dst, a.Length, 10) })
+	addAttemptVar(t, "upstream_bytes_sent", func(dst []byte, a *Attempt) []byte { return strconv.AppendInt(dst, a.Sent, 10) })
+	addAttemptVar(t, "upstream_bytes_received", func(dst []byte, a *Attempt) []byte { return strconv.AppendInt(dst, a.Received, 10) })
+	addVar(t, "upstream_last_addr", upstreamLastAddr)
+	addVar(t, "upstream_last_server_name", func(r *Request) ([]byte, bool) {
 		if len(r.Attempts) == 0 {
 			return nil, false
 		}
-		return r.arena.Keep(append(r.arena.Take(), r.Attempts[len(r.Attempts)-1].ServerName...)), true
+		return r.arena.Commit(append(r.arena.Scratch(), r.Attempts[len(r.Attempts)-1].ServerName...)), true
 	})
 }
 
@@ -43,16 +43,16 @@ func upstreamLastAddr(r *Request) ([]byte, bool) {
 	if host, _, err := net.SplitHostPort(addr); err == nil && !strings.HasPrefix(addr, "unix:") {
 		addr = host
 	}
-	return r.arena.Keep(append(r.arena.Take(), addr...)), true
+	return r.arena.Commit(append(r.arena.Scratch(), addr...)), true
 }
 
-// addAttempts adds a variable that lists something of each attempt.
-func addAttempts(t *variable.Table, name string, one func(dst []byte, a *Attempt) []byte) {
-	add(t, name, func(r *Request) ([]byte, bool) {
+// addAttemptVar registers a variable that lists one value per attempt.
+func addAttemptVar(t *variable.Table, name string, appendOne func(dst []byte, a *Attempt) []byte) {
+	addVar(t, name, func(r *Request) ([]byte, bool) {
 		if len(r.Attempts) == 0 {
 			return nil, false
 		}
-		dst := r.arena.Take()
+		dst := r.arena.Scratch()
 		for i := range r.Attempts {
 			a := &r.Attempts[i]
 			switch {
@@ -62,14 +62,14 @@ func addAttempts(t *variable.Table, name string, one func(dst []byte, a *Attempt
 			default:
 				dst = append(dst, ", "...)
 			}
-			dst = one(dst, a)
+			dst = appendOne(dst, a)
 		}
-		return r.arena.Keep(dst), true
+		return r.arena.Commit(dst), true
 	})
 }
 
-// appendReached writes a time, "-" for a point that was not reached.
-func appendReached(dst []byte, d time.Duration) []byte {
+// appendSecondsOrDash appends d, or "-" if the stage was not reached.
+func appendSecondsOrDash(dst []byte, d time.Duration) []byte {
 	if d < 0 {
 		return append(dst, '-')
 	}

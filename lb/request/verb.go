@@ -1,51 +1,50 @@
 package request
 
-// Verb is a request method that weir treats in a way of its own.
-type Verb uint8
+// MethodID identifies a request method that needs special handling.
+type MethodID uint8
 
-// The methods; all others are VerbOther and passed on by name.
+// The known methods. All others are MethodOther and are forwarded by name.
 const (
-	VerbOther Verb = iota
-	VerbGet
-	VerbHead
-	VerbPost
-	VerbPut
-	VerbDelete
-	VerbOptions
-	VerbPatch
-	VerbLock
-	VerbTrace
-	VerbConnect
+	MethodOther MethodID = iota
+	MethodGet
+	MethodHead
+	MethodPost
+	MethodPut
+	MethodDelete
+	MethodOptions
+	MethodPatch
+	MethodLock
+	MethodTrace
+	MethodConnect
 )
 
-// VerbOf returns the verb of a method's name; names are case-sensitive
-// (RFC 9110, 9.1).
-func VerbOf(name []byte) Verb {
+// LookupMethodID returns the ID of a method name, which is case-sensitive (RFC 9110, 9.1).
+func LookupMethodID(name []byte) MethodID {
 	switch string(name) {
 	case "GET":
-		return VerbGet
+		return MethodGet
 	case "HEAD":
-		return VerbHead
+		return MethodHead
 	case "POST":
-		return VerbPost
+		return MethodPost
 	case "PUT":
-		return VerbPut
+		return MethodPut
 	case "DELETE":
-		return VerbDelete
+		return MethodDelete
 	case "OPTIONS":
-		return VerbOptions
+		return MethodOptions
 	case "PATCH":
-		return VerbPatch
+		return MethodPatch
 	case "LOCK":
-		return VerbLock
+		return MethodLock
 	case "TRACE":
-		return VerbTrace
+		return MethodTrace
 	case "CONNECT":
-		return VerbConnect
+		return MethodConnect
 	}
-	return VerbOther
+	return MethodOther
 }
 
-// Repeatable tells whether a request with this method may be sent to a second
-// peer after it was sent to a first one without `non_idempotent`.
-func (v Verb) Repeatable() bool { return v != VerbPost && v != VerbLock && v != VerbPatch }
+// IsIdempotent reports whether a request that has already been sent may be retried on another peer without
+// `non_idempotent`.
+func (v MethodID) IsIdempotent() bool { return v != MethodPost && v != MethodLock && v != MethodPatch }

@@ -1,7 +1,6 @@
 //go:build !race
 
-// The race detector makes pools forget, those of package regexp too, and so
-// everything allocate.
+// The race detector makes sync.Pool drop items, in package regexp too, so allocation tests cannot pass with it.
 
 package route_test
 
@@ -12,7 +11,7 @@ import (
 )
 
 func TestLocationsAllocateNothing(t *testing.T) {
-	l := fifty(t)
+	l := fiftyLocations(t)
 	for _, path := range []string{"/", "/static/a.png", "/api/v7/users/12", "/service-3", "/api/v7", "/x.png", "/none"} {
 		p := []byte(path)
 		if n := testing.AllocsPerRun(50, func() { l.Find(p, nil) }); n > 0 {
@@ -23,7 +22,7 @@ func TestLocationsAllocateNothing(t *testing.T) {
 
 func TestHostsAllocateNothing(t *testing.T) {
 	table := variable.NewTable()
-	h := hosts(t, table, "a.example.com", "*.example.com", "www.*", `~\.net$`)
+	h := buildHosts(t, table, "a.example.com", "*.example.com", "www.*", `~\.net$`)
 	r := newRequest(t, table.Slots(), "/")
 	for _, host := range []string{"a.example.com", "b.c.example.com", "www.x.y", "x.net", "none"} {
 		name := []byte(host)

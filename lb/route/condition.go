@@ -13,12 +13,12 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// condition is what stands in the parentheses of an `if`.
+// condition is the compiled condition of an `if`.
 type condition struct {
 	test    config.Test
 	negate  bool
-	subject *variable.Text
-	value   *variable.Text
+	subject *variable.Template
+	value   *variable.Template
 	regex   *variable.Regex
 }
 
@@ -37,23 +37,23 @@ func compileCondition(t *variable.Table, conf *config.Condition) (condition, err
 	return c, err
 }
 
-func (c *condition) holds(r *request.Request) bool { return c.judge(r) != c.negate }
+func (c *condition) eval(r *request.Request) bool { return c.evalTest(r) != c.negate }
 
-func (c *condition) judge(r *request.Request) bool {
+func (c *condition) evalTest(r *request.Request) bool {
 	switch c.test {
 	case config.TestTrue:
-		return variable.True(c.subject.Value(r))
+		return variable.IsTrue(c.subject.Value(r))
 	case config.TestEqual:
 		return bytes.Equal(c.subject.Value(r), c.value.Value(r))
 	case config.TestRegex:
-		return matchOrForget(c.regex, r, c.subject.Value(r))
+		return matchOrClearCaptures(c.regex, r, c.subject.Value(r))
 	}
-	return c.judgeFile(r)
+	return c.evalFileTest(r)
 }
 
-// matchOrForget is a match of the rewrite phase: one that fails takes the
-// captures of those before it away, unlike one of a location or a map.
-func matchOrForget(x *variable.Regex, r *request.Request, subject []byte) bool {
+// matchOrClearCaptures matches in the rewrite phase, where a failed match clears earlier captures. A failed location or
+// map match does not.
+func matchOrClearCaptures(x *variable.Regex, r *request.Request, subject []byte) bool {
 	if x.Match(r, subject) {
 		return true
 	}
@@ -61,8 +61,8 @@ func matchOrForget(x *variable.Regex, r *request.Request, subject []byte) bool {
 	return false
 }
 
-// judgeFile looks a file up. What cannot be looked up does not exist.
-func (c *condition) judgeFile(r *request.Request) bool {
+// evalFileTest evaluates -f, -d, -e or -x. A file that cannot be statted counts as missing.
+func (c *condition) evalFileTest(r *request.Request) bool {
 	name, err := c.value.Path(r)
 	if err != nil {
 		r.Logf(errorlog.Error, "%v", err)
@@ -86,14 +86,14 @@ func (c *condition) judgeFile(r *request.Request) bool {
 	return true
 }
 
-// FileSite is a request.Site that applies `disable_symlinks`.
-type FileSite interface {
+// FileStatter is implemented by a request.Location that applies `disable_symlinks`.
+type FileStatter interface {
 	Stat(r *request.Request, name []byte) (fs.FileInfo, error)
 }
 
 func stat(r *request.Request, name []byte) (fs.FileInfo, error) {
-	if site, ok := r.Site.(FileSite); ok {
-		return site.Stat(r, name)
+	if loc, ok := r.Location.(FileStatter); ok {
+		return loc.Stat(r, name)
 	}
 	return os.Stat(string(name))
 }

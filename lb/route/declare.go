@@ -5,9 +5,8 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// DeclareVariables adds every variable that `set` or a named group of a
-// server's or location's expressions assigns, so that texts may name it
-// whatever the order of the file. It comes before any text is compiled.
+// DeclareVariables registers every variable that `set` or a named capture assigns, so that templates can refer to it
+// regardless of their order in the file. It must be called before any template is compiled.
 func DeclareVariables(t *variable.Table, http *config.HTTP) error {
 	for _, m := range http.Maps {
 		for _, e := range m.Entries {
@@ -63,7 +62,7 @@ func declareScript(t *variable.Table, list []config.Instruction) (err error) {
 	for _, in := range list {
 		switch in := in.(type) {
 		case *config.Set:
-			if _, e := t.AddAssigned(in.Name); e != nil {
+			if _, e := t.AddAssignable(in.Name); e != nil {
 				err = in.Pos.Errorf("%v", e)
 			}
 		case *config.Rewrite:
@@ -82,7 +81,7 @@ func declareScript(t *variable.Table, list []config.Instruction) (err error) {
 
 func declareSets(t *variable.Table, list []config.Set) error {
 	for _, set := range list {
-		if _, err := t.AddAssigned(set.Name); err != nil {
+		if _, err := t.AddAssignable(set.Name); err != nil {
 			return set.Pos.Errorf("%v", err)
 		}
 	}
@@ -91,7 +90,7 @@ func declareSets(t *variable.Table, list []config.Set) error {
 
 func declareGroups(t *variable.Table, pattern string, pos config.Pos) error {
 	for _, name := range variable.GroupNames(pattern) {
-		if _, err := t.AddAssigned(name); err != nil {
+		if _, err := t.AddAssignable(name); err != nil {
 			return pos.Errorf("%v", err)
 		}
 	}

@@ -1,9 +1,7 @@
-// Package route finds what answers a request: the virtual server by its host
-// name, the location by its path, and what rewrite rules make of both.
+// Package route selects the virtual server by host name and the location by path, and runs the directives of nginx's
+// rewrite module (rewrite, return, set, if, break). It also resolves error_page.
 //
-// The tables are generic over their payload, the compiled server or location,
-// which this package never looks into. They are filled while a configuration
-// is compiled and only read afterwards, by any number of goroutines. Nothing
-// here touches a socket; the only look at the file system is that of the file
-// tests of `if`.
+// The lookup tables are generic over their payload, the compiled server or location, which this package never inspects.
+// They are built when the configuration is compiled and are then safe for concurrent reads. The package does no I/O,
+// except for the file tests of `if`.
 package route

@@ -15,32 +15,32 @@ type ErrorPages struct {
 
 type errorPage struct {
 	response int
-	page     *variable.Text
+	page     *variable.Template
 }
 
-// PageKind tells where an error page is found.
+// PageKind is the type of an error page's target.
 type PageKind uint8
 
-// The kinds of page.
+// PageKind values.
 const (
 	PagePath     PageKind = iota // an internal redirect to a path
 	PageNamed                    // a named location
-	PageRedirect                 // the client is sent to a URL
+	PageRedirect                 // an external redirect to a URL
 )
 
-// Page is the page for a status.
-type Page struct {
+// ResolvedPage is an error_page directive evaluated for one request.
+type ResolvedPage struct {
 	Kind PageKind
-	// Target is a path, a name with its @, or a URL.
+	// Target is a path, a location name including the @, or a URL.
 	Target []byte
-	Args   []byte // the query of a path
-	// Status is what the client is told; 0: the status that the page yields.
+	Args   []byte // query string, for PagePath
+	// Status is the status to send, or 0 to use the page's own.
 	Status int
 }
 
-// CompileErrorPages compiles a location's error_page directives; nil without
-// any. Of several for the same status the first one counts.
-func CompileErrorPages(t variable.Names, list []config.ErrorPage) (*ErrorPages, error) {
+// CompileErrorPages compiles a location's error_page directives, or returns nil if there are none. The first directive
+// for a status wins.
+func CompileErrorPages(t variable.Namespace, list []config.ErrorPage) (*ErrorPages, error) {
 	if len(list) == 0 {
 		return nil, nil
 	}
@@ -51,12 +51,12 @@ func CompileErrorPages(t variable.Names, list []config.ErrorPage) (*ErrorPages, 
 			return nil, err
 		}
 
-		addOnce(e.pages, conf.Code, errorPage{conf.Response, page})
+		addIfAbsent(e.pages, conf.Code, errorPage{conf.Response, page})
 	}
 	return e, nil
 }
 
-// Has tells whether there is a page for a status.
+// Has reports whether there is a page for status.
 func (e *ErrorPages) Has(status int) bool {
 	if e == nil {
 		return false
@@ -65,18 +65,18 @@ func (e *ErrorPages) Has(status int) bool {
 	return ok
 }
 
-// Find returns the page for a status. In its target, $status is what the directive has the client told. The statuses from 494 to 497 are told
-// the client as 400, unless the directive says otherwise.
-func (e *ErrorPages) Find(status int, r *request.Request) (Page, bool) {
+// Find returns the page for status. In the target, $status evaluates to the status that the directive sets. Statuses
+// 494 to 497 are sent as 400 unless the directive overrides them.
+func (e *ErrorPages) Find(status int, r *request.Request) (ResolvedPage, bool) {
 	if e == nil {
-		return Page{}, false
+		return ResolvedPage{}, false
 	}
 	p, ok := e.pages[status]
 	if !ok {
-		return Page{}, false
+		return ResolvedPage{}, false
 	}
-	r.ErrStatus = max(p.response, 0)
-	page := Page{Kind: PageRedirect, Target: p.page.Value(r), Status: status}
+	r.StatusOverride = max(p.response, 0)
+	page := ResolvedPage{Kind: PageRedirect, Target: p.page.Value(r), Status: status}
 	switch {
 	case p.response > 0:
 		page.Status = p.response
@@ -89,7 +89,7 @@ func (e *ErrorPages) Find(status int, r *request.Request) (Page, bool) {
 		switch page.Target[0] {
 		case '/':
 			page.Kind = PagePath
-			page.Target, page.Args, _ = bytes.Cut(page.Target, question)
+			page.Target, page.Args, _ = bytes.Cut(page.Target, questionMark)
 		case '@':
 			page.Kind = PageNamed
 		}

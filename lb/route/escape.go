@@ -1,13 +1,12 @@
 package route
 
-// AppendEscapedPath writes a decoded path the way nginx does where it makes a
-// URL of it: what may not stand in a path, and ? # %, as %XX.
+// AppendEscapedPath percent-encodes a decoded path as nginx does: ?, #, % and all bytes that are not allowed in a URL
+// path.
 func AppendEscapedPath(dst, path []byte) []byte {
 	return appendEscaped(dst, path, " \"#%<>?\\^`{|}")
 }
 
-// AppendEscapedArgs writes a part of a query, with what would end it or be
-// taken for a space as %XX.
+// AppendEscapedArgs percent-encodes a query component, including delimiters and "+".
 func AppendEscapedArgs(dst, args []byte) []byte {
 	return appendEscaped(dst, args, " \"#%&+;<>?\\^`{|}")
 }
@@ -15,7 +14,7 @@ func AppendEscapedArgs(dst, args []byte) []byte {
 func appendEscaped(dst, src []byte, special string) []byte {
 	const hex = "0123456789ABCDEF"
 	for _, c := range src {
-		if c <= ' ' || c >= 0x7f || isIn(c, special) {
+		if c <= ' ' || c >= 0x7f || containsByte(c, special) {
 			dst = append(dst, '%', hex[c>>4], hex[c&15])
 		} else {
 			dst = append(dst, c)
@@ -24,7 +23,7 @@ func appendEscaped(dst, src []byte, special string) []byte {
 	return dst
 }
 
-func isIn(c byte, set string) bool {
+func containsByte(c byte, set string) bool {
 	for i := 0; i < len(set); i++ {
 		if set[i] == c {
 			return true

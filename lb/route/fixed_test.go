@@ -13,20 +13,20 @@ import (
 
 func TestAppendLocation(t *testing.T) {
 	t.Parallel()
-	base := route.Base{
-		Absolute: true, PortIncluded: true, Local: netip.MustParseAddrPort("192.0.2.1:8080"),
+	base := route.RedirectBase{
+		Absolute: true, IncludePort: true, Local: netip.MustParseAddrPort("192.0.2.1:8080"),
 		Host: []byte("asked.example"), Name: []byte("server.example"),
 	}
-	with := func(change func(b *route.Base)) route.Base {
+	with := func(change func(b *route.RedirectBase)) route.RedirectBase {
 		b := base
 		change(&b)
 		return b
 	}
-	port := func(addr string) route.Base {
-		return with(func(b *route.Base) { b.Local = netip.MustParseAddrPort(addr) })
+	port := func(addr string) route.RedirectBase {
+		return with(func(b *route.RedirectBase) { b.Local = netip.MustParseAddrPort(addr) })
 	}
 	for _, tt := range []struct {
-		base     route.Base
+		base     route.RedirectBase
 		location string
 		want     string
 	}{
@@ -36,15 +36,15 @@ func TestAppendLocation(t *testing.T) {
 		{base, "", ""},
 		{port("192.0.2.1:80"), "/x", "http://asked.example/x"},
 		{port("192.0.2.1:443"), "/x", "http://asked.example:443/x"},
-		{with(func(b *route.Base) { b.TLS = true }), "/x", "https://asked.example:8080/x"},
-		{with(func(b *route.Base) { b.TLS, b.Local = true, netip.MustParseAddrPort("[::1]:443") }), "/x", "https://asked.example/x"},
-		{with(func(b *route.Base) { b.TLS, b.Local = true, netip.MustParseAddrPort("[::1]:80") }), "/x", "https://asked.example:80/x"},
-		{with(func(b *route.Base) { b.PortIncluded = false }), "/x", "http://asked.example/x"},
-		{with(func(b *route.Base) { b.ServerName = true }), "/x", "http://server.example:8080/x"},
-		{with(func(b *route.Base) { b.Host = nil }), "/x", "http://192.0.2.1:8080/x"},
-		{with(func(b *route.Base) { b.Host, b.Local = nil, netip.MustParseAddrPort("[::1]:81") }), "/x", "http://[::1]:81/x"},
-		{with(func(b *route.Base) { b.Absolute = false }), "/x", "/x"},
-		{with(func(b *route.Base) { b.Local = netip.AddrPort{} }), "/x", "http://asked.example/x"},
+		{with(func(b *route.RedirectBase) { b.TLS = true }), "/x", "https://asked.example:8080/x"},
+		{with(func(b *route.RedirectBase) { b.TLS, b.Local = true, netip.MustParseAddrPort("[::1]:443") }), "/x", "https://asked.example/x"},
+		{with(func(b *route.RedirectBase) { b.TLS, b.Local = true, netip.MustParseAddrPort("[::1]:80") }), "/x", "https://asked.example:80/x"},
+		{with(func(b *route.RedirectBase) { b.IncludePort = false }), "/x", "http://asked.example/x"},
+		{with(func(b *route.RedirectBase) { b.UseServerName = true }), "/x", "http://server.example:8080/x"},
+		{with(func(b *route.RedirectBase) { b.Host = nil }), "/x", "http://192.0.2.1:8080/x"},
+		{with(func(b *route.RedirectBase) { b.Host, b.Local = nil, netip.MustParseAddrPort("[::1]:81") }), "/x", "http://[::1]:81/x"},
+		{with(func(b *route.RedirectBase) { b.Absolute = false }), "/x", "/x"},
+		{with(func(b *route.RedirectBase) { b.Local = netip.AddrPort{} }), "/x", "http://asked.example/x"},
 	} {
 		if got := string(route.AppendLocation(nil, &tt.base, []byte(tt.location))); got != tt.want {
 			t.Errorf("%s with %+v: %s, want %s", tt.location, tt.base, got, tt.want)
@@ -52,7 +52,7 @@ func TestAppendLocation(t *testing.T) {
 	}
 }
 
-func TestAnswer(t *testing.T) {
+func TestReturnEval(t *testing.T) {
 	t.Parallel()
 	table := variable.NewTable()
 	request.AddVariables(table, request.Env{})
@@ -60,7 +60,7 @@ func TestAnswer(t *testing.T) {
 	for _, tt := range []struct {
 		code     int
 		text     string
-		location string // "-": none
+		location string // "-" for none
 		body     string
 	}{
 		{200, "-", "-", ""},
@@ -83,7 +83,7 @@ func TestAnswer(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		status, location, body := fixed.Answer(r)
+		status, location, body := fixed.Eval(r)
 		show := func(b []byte) string {
 			if b == nil {
 				return "-"
@@ -104,7 +104,7 @@ func TestErrorPages(t *testing.T) {
 	t.Parallel()
 	table := variable.NewTable()
 	request.AddVariables(table, request.Env{})
-	conf := load(t, "", `
+	conf := loadConfig(t, "", `
 		error_page 404 /404.html;
 		error_page 404 /second.html;
 		error_page 500 502 503 504 /50x.html?why=$status;
@@ -187,7 +187,7 @@ func TestScriptErrors(t *testing.T) {
 }
 
 func TestScriptAllocatesNothing(t *testing.T) {
-	s := compileSite(t, "", `
+	s := compileServer(t, "", `
 		set $backend "b-$arg_x";
 		if ($request_method = POST) { return 405; }
 		if ($http_upgrade) { set $up 1; }
@@ -195,7 +195,7 @@ func TestScriptAllocatesNothing(t *testing.T) {
 		location / { }`)
 	r := newRequest(t, s.table.Slots(), "/old/page?x=1")
 	path, args := r.Path, r.Args
-	var branch entered
+	var branch branchRecorder
 	if n := testing.AllocsPerRun(50, func() {
 		r.Arena().Reset()
 		r.Path, r.Args = path, args

@@ -12,15 +12,15 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// TestMeasureRoutesAreFlat: among 10,000 virtual servers or locations the right one is found hardly later than among ten. They
-// are timed in turns, since the machine is not equally fast all the time; a request costs 30 µs, of which 3 % are allowed.
-func TestMeasureRoutesAreFlat(t *testing.T) {
-	program.Measure(t)
+// A lookup among 10,000 virtual servers or locations must be about as fast as among ten. The runs are interleaved
+// because the machine's speed varies. The tolerance is 3% of the 30 µs that a request costs.
+func TestMeasureLookupScaling(t *testing.T) {
+	program.SkipUnlessMeasuring(t)
 	const rounds, steps, allowed = 41, 20_000, 900 * time.Nanosecond
 	var result []string
 	for _, kind := range []string{"location", "exact location", "host", "wildcard host"} {
 		var times [2][]time.Duration
-		find := [2]func(n int) bool{finder(t, kind, 10), finder(t, kind, 10_000)}
+		find := [2]func(n int) bool{newLookupFunc(t, kind, 10), newLookupFunc(t, kind, 10_000)}
 		for range rounds {
 			for i := range find {
 				began := time.Now()
@@ -32,21 +32,21 @@ func TestMeasureRoutesAreFlat(t *testing.T) {
 				times[i] = append(times[i], time.Since(began)/steps)
 			}
 		}
-		few, many := slices.Sorted(slices.Values(times[0]))[rounds/2], slices.Sorted(slices.Values(times[1]))[rounds/2]
-		if many-few > allowed {
-			t.Errorf("%s: %v among ten, %v among 10,000", kind, few, many)
+		few, count := slices.Sorted(slices.Values(times[0]))[rounds/2], slices.Sorted(slices.Values(times[1]))[rounds/2]
+		if count-few > allowed {
+			t.Errorf("%s: %v among ten, %v among 10,000", kind, few, count)
 		}
-		result = append(result, fmt.Sprintf("%s %d and %d ns", kind, few.Nanoseconds(), many.Nanoseconds()))
+		result = append(result, fmt.Sprintf("%s %d and %d ns", kind, few.Nanoseconds(), count.Nanoseconds()))
 	}
 	measured.Record(t, "a location or virtual server is found among ten, and among 10,000", rounds*steps, strings.Join(result, ", "))
 }
 
-// finder returns what looks for one after the other of so many, and tells whether it is found.
-func finder(t *testing.T, kind string, many int) func(n int) bool {
-	texts := make([][]byte, many)
+// newLookupFunc builds a table of count entries and returns a function that looks them up in turn and reports success.
+func newLookupFunc(t *testing.T, kind string, count int) func(n int) bool {
+	texts := make([][]byte, count)
 	if strings.HasSuffix(kind, "host") {
 		hosts := NewHosts(-1)
-		for i := range many {
+		for i := range count {
 			name := fmt.Sprintf("shop%d.example.org", i)
 			texts[i] = []byte(name)
 			if kind == "wildcard host" {
@@ -56,10 +56,10 @@ func finder(t *testing.T, kind string, many int) func(n int) bool {
 				t.Fatal(err)
 			}
 		}
-		return func(n int) bool { return hosts.Find(texts[n%many], nil) == n%many }
+		return func(n int) bool { return hosts.Find(texts[n%count], nil) == n%count }
 	}
 	var list []*config.Location
-	for i := range many {
+	for i := range count {
 		l := &config.Location{Kind: config.MatchPrefix, Pattern: fmt.Sprintf("/area%d/", i)}
 		texts[i] = []byte(l.Pattern + "page.html")
 		if kind == "exact location" {
@@ -71,5 +71,5 @@ func finder(t *testing.T, kind string, many int) func(n int) bool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return func(n int) bool { return locations.Find(texts[n%many], nil).Value == list[n%many] }
+	return func(n int) bool { return locations.Find(texts[n%count], nil).Value == list[n%count] }
 }

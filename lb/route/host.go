@@ -6,14 +6,13 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Hosts finds the virtual server of one listening address by the host that a
-// request names: exact name, longest wildcard at the head, longest wildcard
-// at the tail, first matching expression, default.
+// Hosts selects the virtual server of one listen address by host name. The order of precedence is: exact name, longest
+// leading wildcard, longest trailing wildcard, first matching regular expression, default server.
 type Hosts[T comparable] struct {
-	names   variable.Hostnames[T]
-	regexes []hostRegex[T]
-	def     T
-	others  bool // there are names that do not simply lead to def
+	names         variable.HostMap[T]
+	regexes       []hostRegex[T]
+	defaultServer T
+	needsLookup   bool // false if every host simply selects the default server
 }
 
 type hostRegex[T comparable] struct {
@@ -21,18 +20,19 @@ type hostRegex[T comparable] struct {
 	server T
 }
 
-// NewHosts returns a table that knows nothing but the default server.
-func NewHosts[T comparable](def T) *Hosts[T] { return &Hosts[T]{def: def} }
+// NewHosts returns a table that contains only the default server.
+func NewHosts[T comparable](defaultServer T) *Hosts[T] {
+	return &Hosts[T]{defaultServer: defaultServer}
+}
 
-// Add puts one argument of `server_name` into the table. A name that an
-// earlier server has already stays with it, and added is false: nginx warns
-// that the name is ignored.
+// Add registers one `server_name` argument. If an earlier server already has the name, it keeps it and added is false;
+// nginx warns about this case.
 func (h *Hosts[T]) Add(t *variable.Table, name config.ServerName, server T) (added bool, err error) {
-	h.others = h.others || server != h.def || name.Kind == config.NameRegex
+	h.needsLookup = h.needsLookup || server != h.defaultServer || name.Kind == config.NameRegex
 	if name.Kind != config.NameRegex {
 		return h.names.Add(name.Name, server), nil
 	}
-	// The host is in lower case, so a pattern with capitals must not mind it.
+	// Hosts are lower-cased, so a pattern with upper-case letters must ignore case.
 	noCase := name.Name != ascii.ToLower(name.Name)
 	re, err := variable.CompileRegex(t, config.Regex{Pattern: name.Name, NoCase: noCase, Pos: name.Pos})
 	if err != nil {
@@ -43,33 +43,33 @@ func (h *Hosts[T]) Add(t *variable.Table, name config.ServerName, server T) (add
 }
 
 // Default returns the default server.
-func (h *Hosts[T]) Default() T { return h.def }
+func (h *Hosts[T]) Default() T { return h.defaultServer }
 
-// Find returns the server for a host in lower case, without port and final
-// dot. A matching expression sets the captures of s, which may be nil.
+// Find returns the server for a lower-case host without a port or trailing dot. A matching regular expression sets the
+// captures of s, which may be nil.
 func (h *Hosts[T]) Find(host []byte, s variable.Source) T {
-	if !h.others {
-		return h.def
+	if !h.needsLookup {
+		return h.defaultServer
 	}
 	server, _ := h.find(host, func(x *variable.Regex) bool { return x.Match(s, host) })
 	return server
 }
 
-// Named is Find before there is a request. It reports whether a name matches, as opposed to the default
-// server being chosen. The error reports a regular expression that timed out.
-func (h *Hosts[T]) Named(host []byte) (server T, named bool, err error) {
-	server, named = h.find(host, func(x *variable.Regex) bool {
+// Match is like Find, for use before a request exists. matched is false if it falls back to the default server. The
+// error reports a regular expression timeout.
+func (h *Hosts[T]) Match(host []byte) (server T, matched bool, err error) {
+	server, matched = h.find(host, func(x *variable.Regex) bool {
 		var pairs []int
 		pairs, err = x.Find(host)
 		return pairs != nil || err != nil
 	})
 	if err != nil {
-		return h.def, false, err
+		return h.defaultServer, false, err
 	}
-	return server, named, nil
+	return server, matched, nil
 }
 
-func (h *Hosts[T]) find(host []byte, match func(*variable.Regex) bool) (server T, named bool) {
+func (h *Hosts[T]) find(host []byte, match func(*variable.Regex) bool) (server T, matched bool) {
 	if server, ok := h.names.Find(host); ok {
 		return server, true
 	}
@@ -80,5 +80,5 @@ func (h *Hosts[T]) find(host []byte, match func(*variable.Regex) bool) (server T
 			}
 		}
 	}
-	return h.def, false
+	return h.defaultServer, false
 }

@@ -10,15 +10,14 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// hosts fills a table as an address with these `server_name` lines has it; the
-// payload is the line.
-func hosts(t *testing.T, table *variable.Table, lines ...string) *route.Hosts[string] {
+// buildHosts returns the table for the given `server_name` lines. The payload is the line.
+func buildHosts(t *testing.T, table *variable.Table, lines ...string) *route.Hosts[string] {
 	t.Helper()
 	var servers strings.Builder
 	for _, l := range lines {
 		servers.WriteString("server { server_name " + l + "; }\n")
 	}
-	conf := load(t, servers.String(), "")
+	conf := loadConfig(t, servers.String(), "")
 	h := route.NewHosts("default")
 	for i, s := range conf.Servers[:len(lines)] {
 		for _, name := range s.Names {
@@ -34,7 +33,7 @@ func TestHosts(t *testing.T) {
 	t.Parallel()
 	table := variable.NewTable()
 	request.AddVariables(table, request.Env{})
-	h := hosts(t, table,
+	h := buildHosts(t, table,
 		`example.com www.example.com`,
 		`*.example.com`,
 		`*.deep.example.com`,
@@ -88,7 +87,7 @@ func TestHosts(t *testing.T) {
 	}
 }
 
-func TestHostsKeepTheFirstOfAName(t *testing.T) {
+func TestHostsFirstDuplicateWins(t *testing.T) {
 	t.Parallel()
 	h := route.NewHosts(0)
 	for i, name := range []config.ServerName{

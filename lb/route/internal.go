@@ -8,21 +8,21 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Internal is the handler of `internal_redirect`, which sends a request on once it
-// was let in.
-type Internal struct{ to *variable.Text }
+// InternalRedirect is the handler for `internal_redirect`, which redirects a request after it has passed the access
+// checks.
+type InternalRedirect struct{ target *variable.Template }
 
-// NewInternal compiles a location's directive.
-func NewInternal(names variable.Names, to config.Text) (*Internal, error) {
+// NewInternalRedirect compiles an internal_redirect directive.
+func NewInternalRedirect(names variable.Namespace, to config.Text) (*InternalRedirect, error) {
 	text, err := variable.CompileConfig(names, to)
-	return &Internal{text}, err
+	return &InternalRedirect{text}, err
 }
 
 // Serve implements request.Handler.
-func (i *Internal) Serve(r *request.Request) request.Verdict {
-	path, args, _ := bytes.Cut(i.to.Value(r), question)
+func (i *InternalRedirect) Serve(r *request.Request) request.Action {
+	path, args, _ := bytes.Cut(i.target.Value(r), questionMark)
 	if len(path) == 0 {
 		return request.Next
 	}
-	return r.RedirectTo(path, args)
+	return r.InternalRedirect(path, args)
 }

@@ -9,23 +9,22 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Locations finds the location of a path among those of one server, or among
-// those nested in one location.
+// Locations selects the location for a path among those of one server, or those nested in one location.
 type Locations[T any] struct {
-	names    []string    // of the prefixes, close together for the search
-	prefixes []prefix[T] // sorted by name
-	slashed  slashed
-	regexes  []regexLocation[T]
-	named    map[string]T
+	names     []string         // names of prefixes, contiguous for a fast binary search
+	prefixes  []prefixEntry[T] // sorted by name
+	redirects slashRedirects
+	regexes   []regexLocation[T]
+	named     map[string]T
 }
 
-// slashed finds the prefixes with a redirect by their names without the slash.
-type slashed struct {
+// slashRedirects indexes the prefixes that have a trailing-slash redirect, by name without the slash.
+type slashRedirects struct {
 	index   map[string]int
-	lengths uint64 // bit n: there is a name of n bytes (modulo 64)
+	lengths uint64 // bit n is set if a name has length n (modulo 64)
 }
 
-func (s *slashed) add(name string, i int) {
+func (s *slashRedirects) add(name string, i int) {
 	if s.index == nil {
 		s.index = map[string]int{}
 	}
@@ -33,7 +32,7 @@ func (s *slashed) add(name string, i int) {
 	s.lengths |= 1 << (len(name) % 64)
 }
 
-func (s *slashed) find(path []byte) (int, bool) {
+func (s *slashRedirects) find(path []byte) (int, bool) {
 	if s.lengths&(1<<(len(path)%64)) == 0 {
 		return 0, false
 	}
@@ -41,19 +40,19 @@ func (s *slashed) find(path []byte) (int, bool) {
 	return i, ok
 }
 
-// prefix is a name with the locations that bear it: `= name`, `name`, or both.
-type prefix[T any] struct {
+// prefixEntry holds the locations with one name: `= name`, `name`, or both.
+type prefixEntry[T any] struct {
 	name      string
 	exact     *location[T]
 	inclusive *location[T]
-	parent    int    // the longest other inclusive name that begins this one; -1: none
-	redirect  []byte // escaped name; nil: no redirect to the name with its slash
+	parent    int    // index of the longest prefix location that is a proper prefix of name, or -1
+	redirect  []byte // escaped name if there is a trailing-slash redirect, else nil
 }
 
 type location[T any] struct {
 	value   T
 	noRegex bool          // ^~
-	inner   *Locations[T] // nil: nothing is nested
+	nested  *Locations[T] // nil if there are no nested locations
 }
 
 type regexLocation[T any] struct {
@@ -61,20 +60,20 @@ type regexLocation[T any] struct {
 	regex *variable.Regex
 }
 
-// Hit is what a path led to.
-type Hit[T any] struct {
+// LocationMatch is the result of a location lookup.
+type LocationMatch[T any] struct {
 	Value T
-	Found bool // false: no location matches, the server itself answers
-	// Redirect is the path with a slash at its end, escaped, to which the
-	// client is sent by 301 (with the query, if any); nil: no redirect.
+	Found bool // if false, no location matches and the server's settings apply
+	// Redirect, if not nil, is the escaped path with a trailing slash. The client gets a 301 to it, with the query
+	// preserved.
 	Redirect []byte
 }
 
-// CompileLocations compiles a server's locations with all that is nested in
-// them; value gives the payload of each. Expressions are compiled in order.
+// CompileLocations compiles a server's locations, including nested ones. value returns the payload of each. Regular
+// expressions are compiled in order.
 func CompileLocations[T any](t *variable.Table, list []*config.Location, value func(*config.Location) T) (*Locations[T], error) {
 	l := &Locations[T]{}
-	byName := map[string]*prefix[T]{}
+	byName := map[string]*prefixEntry[T]{}
 	for _, conf := range list {
 		if err := l.add(t, byName, conf, value); err != nil {
 			return nil, err
@@ -83,26 +82,26 @@ func CompileLocations[T any](t *variable.Table, list []*config.Location, value f
 	for _, p := range byName {
 		l.prefixes = append(l.prefixes, *p)
 	}
-	l.arrange()
+	l.buildIndex()
 	return l, nil
 }
 
-// add compiles one location into its table.
-func (l *Locations[T]) add(t *variable.Table, byName map[string]*prefix[T], conf *config.Location, value func(*config.Location) T) error {
+// add compiles one location and adds it to the table for its kind.
+func (l *Locations[T]) add(t *variable.Table, byName map[string]*prefixEntry[T], conf *config.Location, value func(*config.Location) T) error {
 	loc := location[T]{value: value(conf), noRegex: conf.Kind == config.MatchNoRegex}
 	if len(conf.Locations) > 0 {
-		inner, err := CompileLocations(t, conf.Locations, value)
+		nested, err := CompileLocations(t, conf.Locations, value)
 		if err != nil {
 			return err
 		}
-		loc.inner = inner
+		loc.nested = nested
 	}
 	switch conf.Kind {
 	case config.MatchNamed:
 		if l.named == nil {
 			l.named = map[string]T{}
 		}
-		if !addOnce(l.named, conf.Pattern, loc.value) {
+		if !addIfAbsent(l.named, conf.Pattern, loc.value) {
 			return conf.Pos.Errorf("duplicate location %q", conf.Pattern)
 		}
 	case config.MatchRegex, config.MatchRegexNoCase:
@@ -118,7 +117,7 @@ func (l *Locations[T]) add(t *variable.Table, byName map[string]*prefix[T], conf
 	return nil
 }
 
-func addOnce[K comparable, T any](m map[K]T, key K, value T) bool {
+func addIfAbsent[K comparable, T any](m map[K]T, key K, value T) bool {
 	if _, ok := m[key]; ok {
 		return false
 	}
@@ -126,39 +125,39 @@ func addOnce[K comparable, T any](m map[K]T, key K, value T) bool {
 	return true
 }
 
-// addPrefix files a location under its name.
-func addPrefix[T any](byName map[string]*prefix[T], conf *config.Location, loc *location[T]) error {
+// addPrefix adds an exact or prefix location to byName.
+func addPrefix[T any](byName map[string]*prefixEntry[T], conf *config.Location, loc *location[T]) error {
 	p := byName[conf.Pattern]
 	if p == nil {
-		p = &prefix[T]{name: conf.Pattern, parent: -1}
+		p = &prefixEntry[T]{name: conf.Pattern, parent: -1}
 		byName[conf.Pattern] = p
 	}
-	place := &p.inclusive
+	slot := &p.inclusive
 	if conf.Kind == config.MatchExact {
-		place = &p.exact
+		slot = &p.exact
 	}
-	if *place != nil {
+	if *slot != nil {
 		return conf.Pos.Errorf("duplicate location %q", conf.Pattern)
 	}
-	*place = loc
+	*slot = loc
 	if conf.Proxy != nil && strings.HasSuffix(p.name, "/") {
 		p.redirect = AppendEscapedPath(nil, []byte(p.name))
 	}
 	return nil
 }
 
-// arrange sorts the names and links each to the longest that begins it.
-func (l *Locations[T]) arrange() {
-	slices.SortFunc(l.prefixes, func(a, b prefix[T]) int { return cmp.Compare(a.name, b.name) })
-	var together strings.Builder // neighbours in the order are neighbours in memory
+// buildIndex sorts the names and links each to its longest prefix.
+func (l *Locations[T]) buildIndex() {
+	slices.SortFunc(l.prefixes, func(a, b prefixEntry[T]) int { return cmp.Compare(a.name, b.name) })
+	var packed strings.Builder // store the sorted names contiguously, for locality
 	for i := range l.prefixes {
-		together.WriteString(l.prefixes[i].name)
+		packed.WriteString(l.prefixes[i].name)
 	}
-	rest := together.String()
+	rest := packed.String()
 	for i := range l.prefixes {
 		p := &l.prefixes[i]
 		p.name, rest = rest[:len(p.name)], rest[len(p.name):]
-		// The names that begin this one are the one before it and its parents.
+		// Any prefix of this name is the previous name or one of its ancestors.
 		for p.parent = i - 1; p.parent >= 0; p.parent = l.prefixes[p.parent].parent {
 			if q := &l.prefixes[p.parent]; q.inclusive != nil && strings.HasPrefix(p.name, q.name) {
 				break
@@ -166,47 +165,46 @@ func (l *Locations[T]) arrange() {
 		}
 		l.names = append(l.names, p.name)
 		if p.redirect != nil {
-			l.slashed.add(strings.TrimSuffix(p.name, "/"), i)
+			l.redirects.add(strings.TrimSuffix(p.name, "/"), i)
 		}
 	}
 }
 
-// Named returns a named location; name begins with its @.
+// Named returns a named location; name includes the @.
 func (l *Locations[T]) Named(name []byte) (value T, found bool) {
 	value, found = l.named[string(name)]
 	return value, found
 }
 
-// outcome is how a search ended, in the order of nginx's algorithm.
-type outcome uint8
+// matchResult is the result of one level of nginx's location search.
+type matchResult uint8
 
 const (
-	declined  outcome = iota // nothing matches
-	inclusive                // a prefix matches, an expression may still win
-	final
+	noMatch     matchResult = iota
+	prefixMatch             // a regular expression may still override it
+	finalMatch
 )
 
-// Find returns the location of a decoded and normalised path. A matching
-// expression sets the captures of s. Nothing is allocated but captures.
-func (l *Locations[T]) Find(path []byte, s variable.Source) Hit[T] {
-	var hit Hit[T]
-	l.find(path, s, &hit)
-	return hit
+// Find returns the location for a decoded and normalized path. A matching regular expression sets the captures of s.
+// Only captures allocate.
+func (l *Locations[T]) Find(path []byte, s variable.Source) LocationMatch[T] {
+	var match LocationMatch[T]
+	l.find(path, s, &match)
+	return match
 }
 
-// find follows nginx: an exact name ends the search; else the longest prefix
-// is remembered, then what is nested in it is searched, then the expressions
-// of this level are tried unless the prefix forbids it.
-func (l *Locations[T]) find(path []byte, s variable.Source, hit *Hit[T]) outcome {
-	result, loc := l.findPrefix(path, hit)
-	if result == final {
-		return final
+// find implements nginx's algorithm. An exact match ends the search. Otherwise it records the longest prefix, searches
+// that location's nested locations, and then tries this level's regular expressions unless the prefix has ^~.
+func (l *Locations[T]) find(path []byte, s variable.Source, match *LocationMatch[T]) matchResult {
+	result, loc := l.findPrefix(path, match)
+	if result == finalMatch {
+		return finalMatch
 	}
 	noRegex := false
 	if loc != nil {
 		noRegex = loc.noRegex
-		if loc.inner != nil && loc.inner.find(path, s, hit) == final {
-			return final
+		if loc.nested != nil && loc.nested.find(path, s, match) == finalMatch {
+			return finalMatch
 		}
 	}
 	if noRegex {
@@ -214,58 +212,57 @@ func (l *Locations[T]) find(path []byte, s variable.Source, hit *Hit[T]) outcome
 	}
 	for i := range l.regexes {
 		if re := &l.regexes[i]; re.regex.Match(s, path) {
-			hit.Value, hit.Found = re.value, true
-			if re.inner != nil {
-				re.inner.find(path, s, hit)
+			match.Value, match.Found = re.value, true
+			if re.nested != nil {
+				re.nested.find(path, s, match)
 			}
-			return final
+			return finalMatch
 		}
 	}
 	return result
 }
 
-// findPrefix finds the exact name, the redirect to a slash, or the longest
-// prefix, which it returns.
-func (l *Locations[T]) findPrefix(path []byte, hit *Hit[T]) (outcome, *location[T]) {
+// findPrefix looks for an exact match, a trailing-slash redirect or the longest prefix. It returns the location only
+// for a prefix match.
+func (l *Locations[T]) findPrefix(path []byte, match *LocationMatch[T]) (matchResult, *location[T]) {
 	i := l.search(path)
 	if i >= 0 && l.names[i] == string(path) {
 		p := &l.prefixes[i]
 		if p.exact != nil {
-			hit.Value, hit.Found = p.exact.value, true
-			return final, nil
+			match.Value, match.Found = p.exact.value, true
+			return finalMatch, nil
 		}
-		hit.Value, hit.Found = p.inclusive.value, true
-		return inclusive, p.inclusive
+		match.Value, match.Found = p.inclusive.value, true
+		return prefixMatch, p.inclusive
 	}
-	if j, ok := l.slashed.find(path); ok {
-		hit.slash(&l.prefixes[j])
-		return final, nil
+	if j, ok := l.redirects.find(path); ok {
+		match.setSlashRedirect(&l.prefixes[j])
+		return finalMatch, nil
 	}
 	for ; i >= 0; i = l.prefixes[i].parent {
 		if p := &l.prefixes[i]; p.inclusive != nil && hasPrefix(path, p.name) {
-			hit.Value, hit.Found = p.inclusive.value, true
-			return inclusive, p.inclusive
+			match.Value, match.Found = p.inclusive.value, true
+			return prefixMatch, p.inclusive
 		}
 	}
-	return declined, nil
+	return noMatch, nil
 }
 
 func hasPrefix(path []byte, name string) bool {
 	return len(path) >= len(name) && string(path[:len(name)]) == name
 }
 
-// slash makes the hit a redirect to a name with its final slash.
-func (hit *Hit[T]) slash(p *prefix[T]) {
+// setSlashRedirect makes the match a redirect to p's name, which ends in a slash.
+func (match *LocationMatch[T]) setSlashRedirect(p *prefixEntry[T]) {
 	loc := p.exact
 	if loc == nil {
 		loc = p.inclusive
 	}
-	hit.Value, hit.Found, hit.Redirect = loc.value, true, p.redirect
+	match.Value, match.Found, match.Redirect = loc.value, true, p.redirect
 }
 
-// search returns the index of the greatest name that is not greater than the
-// path, -1 if there is none. Every name that begins the path is that one or
-// one of its parents.
+// search returns the index of the greatest name <= path, or -1. Any prefix of path is that name or one of its
+// ancestors.
 func (l *Locations[T]) search(path []byte) int {
 	low, high := 0, len(l.names)
 	for low < high {

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// locations compiles a list whose payload is each location's pattern.
-func locations(t testing.TB, list []*config.Location) *route.Locations[string] {
+// mustCompileLocations compiles list with each location's pattern as its payload.
+func mustCompileLocations(t testing.TB, list []*config.Location) *route.Locations[string] {
 	t.Helper()
 	l, err := route.CompileLocations(variable.NewTable(), list, func(c *config.Location) string { return c.Pattern })
 	if err != nil {
@@ -45,7 +45,7 @@ func TestLongestPrefix(t *testing.T) {
 				list = append(list, l)
 			}
 		}
-		l := locations(t, list)
+		l := mustCompileLocations(t, list)
 		for range 50 {
 			path := word(9)
 			want := ""
@@ -67,7 +67,7 @@ func TestLongestPrefix(t *testing.T) {
 
 func TestNamedLocations(t *testing.T) {
 	t.Parallel()
-	l := locations(t, []*config.Location{
+	l := mustCompileLocations(t, []*config.Location{
 		{Kind: config.MatchNamed, Pattern: "@a"}, {Pattern: "/"}, {Kind: config.MatchNamed, Pattern: "@b"},
 	})
 	for _, name := range []string{"@a", "@b"} {
@@ -115,7 +115,7 @@ func TestEscapes(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		escape func(dst, src []byte) []byte
-		want   string // what stays as it is, of the printable bytes
+		want   string // the printable bytes that are not escaped
 	}{
 		{"path", route.AppendEscapedPath, "!$&'()*+,-./0123456789:;=@ABCDEFGHIJKLMNOPQRSTUVWXYZ[]_abcdefghijklmnopqrstuvwxyz~"},
 		{"args", route.AppendEscapedArgs, "!$'()*,-./0123456789:=@ABCDEFGHIJKLMNOPQRSTUVWXYZ[]_abcdefghijklmnopqrstuvwxyz~"},
@@ -138,8 +138,8 @@ func TestEscapes(t *testing.T) {
 	}
 }
 
-// fifty is a server of fifty locations as they come in practice.
-func fifty(tb testing.TB) *route.Locations[string] {
+// fiftyLocations returns a realistic table of fifty locations.
+func fiftyLocations(tb testing.TB) *route.Locations[string] {
 	list := []*config.Location{
 		{Pattern: "/"}, {Kind: config.MatchExact, Pattern: "/"}, {Kind: config.MatchNoRegex, Pattern: "/static/"},
 	}
@@ -148,11 +148,11 @@ func fifty(tb testing.TB) *route.Locations[string] {
 			&config.Location{Pattern: fmt.Sprintf("/api/v%d/", i), Proxy: &config.ProxyPass{}},
 			&config.Location{Pattern: fmt.Sprintf("/service-%d", i)})
 	}
-	return locations(tb, append(list, &config.Location{Kind: config.MatchRegexNoCase, Pattern: `\.(?:gif|jpg|png)$`}))
+	return mustCompileLocations(tb, append(list, &config.Location{Kind: config.MatchRegexNoCase, Pattern: `\.(?:gif|jpg|png)$`}))
 }
 
 func BenchmarkLocations(b *testing.B) {
-	l := fifty(b)
+	l := fiftyLocations(b)
 	for _, path := range []string{"/", "/static/app.js", "/api/v7/users/12", "/static/deep/below/x.css"} {
 		b.Run(path, func(b *testing.B) {
 			p := []byte(path)

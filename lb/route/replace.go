@@ -10,16 +10,16 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// rewriteStep is `rewrite`.
+// rewriteStep implements the `rewrite` directive.
 type rewriteStep struct {
 	regex *variable.Regex
-	path  *variable.Text // of an external redirect the whole URL
-	args  *variable.Text // nil: the replacement has no query
+	path  *variable.Template // the whole URL for an external redirect
+	args  *variable.Template // nil if the replacement has no query
 	flag  config.RewriteFlag
 
-	external bool // answers with a redirect
+	external bool // responds with a redirect
 	keepArgs bool
-	query    bool // an external replacement has a query already
+	hasQuery bool // the external replacement already has a query
 }
 
 func compileRewrite(t *variable.Table, in *config.Rewrite) (step, error) {
@@ -31,7 +31,7 @@ func compileRewrite(t *variable.Table, in *config.Rewrite) (step, error) {
 	s.external = in.External || in.Flag == config.RewriteRedirect || in.Flag == config.RewritePermanent
 	text := in.Replacement
 	if s.external {
-		s.query = strings.Contains(text.Value, "?")
+		s.hasQuery = strings.Contains(text.Value, "?")
 		s.path, err = variable.CompileConfig(escapedCaptures{t}, text)
 		return s, err
 	}
@@ -45,12 +45,11 @@ func compileRewrite(t *variable.Table, in *config.Rewrite) (step, error) {
 	return s, err
 }
 
-// escapedCaptures finds $1 to $9 in the form in which they stand in a query, a
-// URL, and the values of set and if: escaped anew, where the request's path had
-// escapes itself.
+// escapedCaptures is a namespace in which $1 to $9 are percent-encoded again if the request path contained escapes. It
+// is used for queries, redirect URLs and the values of set and if.
 type escapedCaptures struct{ table *variable.Table }
 
-// Lookup implements variable.Names.
+// Lookup implements variable.Namespace.
 func (e escapedCaptures) Lookup(name string) (*variable.Variable, error) {
 	v, err := e.table.Lookup(name)
 	if err != nil || len(name) != 1 || name[0] < '1' || name[0] > '9' {
@@ -59,64 +58,64 @@ func (e escapedCaptures) Lookup(name string) (*variable.Variable, error) {
 	plain := v.Get
 	return &variable.Variable{Name: name, Get: func(s variable.Source) ([]byte, bool) {
 		value, found := plain(s)
-		if !found || !wasEscaped(s.(*request.Request)) {
+		if !found || !pathHasEscapes(s.(*request.Request)) {
 			return value, found
 		}
 		a := s.Arena()
-		escaped := AppendEscapedArgs(a.Take(), value)
+		escaped := AppendEscapedArgs(a.Scratch(), value)
 		if !variable.Reserve(s, len(escaped)) {
 			return nil, false
 		}
-		return a.Keep(escaped), true
+		return a.Commit(escaped), true
 	}}, nil
 }
 
-// wasEscaped tells whether the path as received had escapes or plus signs.
-func wasEscaped(r *request.Request) bool {
-	path, _, _ := bytes.Cut(r.URI(), question)
+// pathHasEscapes reports whether the received path contains percent escapes or plus signs.
+func pathHasEscapes(r *request.Request) bool {
+	path, _, _ := bytes.Cut(r.URI(), questionMark)
 	return bytes.IndexByte(path, '%') >= 0 || bytes.IndexByte(path, '+') >= 0
 }
 
-var question = []byte("?")
+var questionMark = []byte("?")
 
-func (s *rewriteStep) run(r *request.Request, o *Outcome, self int) int {
-	if !matchOrForget(s.regex, r, r.Path) {
+func (s *rewriteStep) run(r *request.Request, o *Result, self int) int {
+	if !matchOrClearCaptures(s.regex, r, r.Path) {
 		return self + 1
 	}
-	if r.Explains() {
+	if r.ExplainEnabled() {
 		r.Explainf("rewrite: %q matches %s in %s", s.regex, r.Path, s.regex.Pos())
 	}
-	r.Internal, r.Changed, r.Plain = true, true, false
+	r.Internal, r.URIChanged, r.PathVerbatim = true, true, false
 	if s.external {
 		s.redirect(r, o)
-		return end
+		return endOfScript
 	}
 	path := s.path.Value(r)
 	s.replaceArgs(r)
 	if r.Failed() {
-		return end
+		return endOfScript
 	}
 	if len(path) == 0 {
 		r.LogError(errorlog.Error, "the rewritten URI has a zero length")
 		o.Action, o.Status = Respond, 500
-		return end
+		return endOfScript
 	}
 	r.Path = path
-	if r.Explains() {
+	if r.ExplainEnabled() {
 		r.Explainf("rewrite: the path is now %s", path)
 	}
 	o.Action = Relocate
 	switch s.flag {
 	case config.RewriteBreak:
-		o.Action, r.Moved = Continue, true
-		return end
+		o.Action, r.RewriteBreak = Continue, true
+		return endOfScript
 	case config.RewriteLast:
-		return end
+		return endOfScript
 	}
 	return self + 1
 }
 
-// replaceArgs puts the replacement's query before that of the request.
+// replaceArgs sets the replacement's query, followed by the original one if keepArgs is set.
 func (s *rewriteStep) replaceArgs(r *request.Request) {
 	if s.args == nil {
 		return
@@ -128,28 +127,28 @@ func (s *rewriteStep) replaceArgs(r *request.Request) {
 	r.Args, r.HasArgs = args, len(args) > 0
 }
 
-// join puts two values together with a byte between them.
-func join(r *request.Request, a []byte, between byte, b []byte) []byte {
+// join concatenates a, sep and b in the arena.
+func join(r *request.Request, a []byte, sep byte, b []byte) []byte {
 	if !variable.Reserve(r, len(a)+1+len(b)) {
 		return nil
 	}
-	out := r.Arena().Bytes(len(a) + 1 + len(b))
+	out := r.Arena().Alloc(len(a) + 1 + len(b))
 	n := copy(out, a)
-	out[n] = between
+	out[n] = sep
 	copy(out[n+1:], b)
 	return out
 }
 
-// redirect answers with the replacement as Location.
-func (s *rewriteStep) redirect(r *request.Request, o *Outcome) {
+// redirect responds with the replacement as the Location.
+func (s *rewriteStep) redirect(r *request.Request, o *Result) {
 	text := s.path.Value(r)
-	url := unescapeURL(r.Arena().Bytes(len(text))[:0], text)
+	url := unescapeURL(r.Arena().Alloc(len(text))[:0], text)
 	if s.keepArgs && len(r.Args) > 0 {
-		between := byte('?')
-		if s.query {
-			between = '&'
+		sep := byte('?')
+		if s.hasQuery {
+			sep = '&'
 		}
-		url = join(r, url, between, r.Args)
+		url = join(r, url, sep, r.Args)
 	}
 	o.Action, o.Status, o.Location = Respond, 302, url
 	if s.flag == config.RewritePermanent {
@@ -157,8 +156,8 @@ func (s *rewriteStep) redirect(r *request.Request, o *Outcome) {
 	}
 }
 
-// unescapeURL decodes the escapes before the query that need none, and drops
-// what is not whole of others, as nginx does with the target of a redirect.
+// unescapeURL decodes unnecessary escapes before the query and drops the start of incomplete ones, as nginx does for a
+// redirect target.
 func unescapeURL(dst, src []byte) []byte {
 	for i := 0; i < len(src); i++ {
 		c := src[i]
@@ -169,7 +168,7 @@ func unescapeURL(dst, src []byte) []byte {
 			dst = append(dst, c)
 			continue
 		}
-		high, low, n := escapeAt(src[i:])
+		high, low, n := parseEscape(src[i:])
 		if n < 3 {
 			if i += n; i < len(src) {
 				dst = append(dst, src[i])
@@ -189,8 +188,8 @@ func unescapeURL(dst, src []byte) []byte {
 	return dst
 }
 
-// escapeAt reads the escape at the head of b; n is how much of it is right.
-func escapeAt(b []byte) (high, low byte, n int) {
+// parseEscape parses the percent escape at the start of b; n is the number of valid bytes.
+func parseEscape(b []byte) (high, low byte, n int) {
 	var ok bool
 	if len(b) < 2 {
 		return 0, 0, 1

@@ -8,56 +8,54 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// MaxRedirects is how often rewriting and internal redirects together may send
-// a request to another location; the next one is answered 500.
+// MaxRedirects limits the total number of location changes by rewrites and internal redirects. A request that exceeds
+// it gets a 500.
 const MaxRedirects = 10
 
-// Action is what a script leaves to be done.
+// Action is what the caller must do after running a script.
 type Action uint8
 
-// The actions.
+// Action values.
 const (
 	Continue Action = iota // the request stays in its location
-	Relocate               // the path was changed: find the location anew
-	Respond                // answer with the outcome's status
+	Relocate               // the path changed; repeat the location lookup
+	Respond                // respond with the result's status
 )
 
-// Outcome is the result of a script.
-type Outcome struct {
-	Action Action
-	site   Site
-	// Status is what Respond answers with; 444 closes the connection.
+// Result is the result of running a script.
+type Result struct {
+	Action   Action
+	switcher BranchSwitcher
+	// Status is the status for Respond. 444 closes the connection.
 	Status int
-	// Location is where a redirect leads, nil unless it is one. One that
-	// begins with a slash is still to be made absolute.
+	// Location is the redirect target, or nil. If it starts with a slash, the caller must still make it absolute.
 	Location []byte
-	// Body is the text of `return CODE TEXT`; nil: none was written, so that a
-	// status of 400 and above is answered by `error_page` or weir's own page.
+	// Body is the text of `return CODE TEXT`. If it is nil, a status of 400 or above gets its `error_page` or the
+	// built-in page.
 	Body []byte
 }
 
-// Site enters an `if` whose condition holds, an index into Branches: from then on
-// its settings and content replace those of the location, for what follows in the
-// script, too.
-type Site interface{ EnterIf(branch int) }
+// BranchSwitcher is notified when the condition of an `if` is true; branch is an index into Branches. The block's
+// settings and content handler then replace the location's, for the rest of the script as well.
+type BranchSwitcher interface{ EnterIf(branch int) }
 
-// Script is the compiled rewrite phase of a server or location: set, if,
-// rewrite, return and break in the order of the file.
+// Script is the compiled rewrite phase of a server or location: its set, if, rewrite, return and break directives in
+// configuration order.
 type Script struct {
 	steps    []step
 	branches []*config.If
 }
 
-// step is one instruction. It returns the number of the next one.
+// step is one instruction. run returns the index of the next one.
 type step interface {
-	run(r *request.Request, o *Outcome, self int) (next int)
+	run(r *request.Request, o *Result, self int) (next int)
 }
 
-// end is the number of the step that is none.
-const end = int(^uint(0) >> 1)
+// endOfScript is the step index that stops the script.
+const endOfScript = int(^uint(0) >> 1)
 
-// CompileScript compiles a list of instructions. Variables that `set` assigns
-// are added to the table; those that are used must be in it.
+// CompileScript compiles a list of instructions. It adds the variables that `set` assigns to the table; all others must
+// already be there.
 func CompileScript(t *variable.Table, list []config.Instruction) (*Script, error) {
 	s := &Script{}
 	if err := s.compile(t, list); err != nil {
@@ -66,7 +64,7 @@ func CompileScript(t *variable.Table, list []config.Instruction) (*Script, error
 	return s, nil
 }
 
-// Branches are the `if` blocks in the order in which EnterIf counts them.
+// Branches returns the `if` blocks, indexed as for EnterIf.
 func (s *Script) Branches() []*config.If { return s.branches }
 
 func (s *Script) compile(t *variable.Table, list []config.Instruction) error {
@@ -98,7 +96,7 @@ func compileStep(t *variable.Table, in config.Instruction) (step, error) {
 	return breakStep{}, nil
 }
 
-// compileIf puts the block's own instructions behind its test.
+// compileIf emits the condition, followed by the block's instructions.
 func (s *Script) compileIf(t *variable.Table, block *config.If) error {
 	test, err := compileCondition(t, &block.Condition)
 	if err != nil {
@@ -112,48 +110,46 @@ func (s *Script) compileIf(t *variable.Table, block *config.If) error {
 			return err
 		}
 	}
-	st.otherwise = len(s.steps)
+	st.skipTo = len(s.steps)
 	return nil
 }
 
-// Run executes the script. Path, Args and assigned variables of the request
-// change; nothing is answered yet. A nil Script changes nothing. The script stops
-// when an evaluation fails, so the caller must check r.Failed.
-func (s *Script) Run(r *request.Request, site Site) Outcome {
+// Run executes the script. It may change the request's Path, Args and variables, but sends no response. A nil Script
+// does nothing. The script stops when an evaluation fails, so the caller must check r.Failed.
+func (s *Script) Run(r *request.Request, switcher BranchSwitcher) Result {
 	if s == nil {
-		return Outcome{}
+		return Result{}
 	}
-	o := outcomes.Get().(*Outcome)
-	*o = Outcome{site: site}
+	o := resultPool.Get().(*Result)
+	*o = Result{switcher: switcher}
 	for at := 0; at < len(s.steps) && !r.Failed(); {
 		at = s.steps[at].run(r, o, at)
 	}
 	result := *o
-	outcomes.Put(o)
+	resultPool.Put(o)
 	return result
 }
 
-// outcomes are lent to the steps, which are called through an interface, so
-// that a run allocates nothing.
-var outcomes = sync.Pool{New: func() any { return new(Outcome) }}
+// resultPool avoids an allocation per run: the Result escapes because steps are called through an interface.
+var resultPool = sync.Pool{New: func() any { return new(Result) }}
 
-// breakStep is `break`: what was rewritten stays in this location.
+// breakStep implements `break`: the rewritten request stays in this location.
 type breakStep struct{}
 
-func (breakStep) run(r *request.Request, o *Outcome, _ int) int {
-	r.Moved = r.Moved || o.Action == Relocate
+func (breakStep) run(r *request.Request, o *Result, _ int) int {
+	r.RewriteBreak = r.RewriteBreak || o.Action == Relocate
 	o.Action = Continue
-	return end
+	return endOfScript
 }
 
-// setStep is `set`.
+// setStep implements `set`.
 type setStep struct {
 	set   variable.Setter
-	value *variable.Text
+	value *variable.Template
 }
 
 func compileSet(t *variable.Table, in *config.Set) (step, error) {
-	v, err := t.AddAssigned(in.Name)
+	v, err := t.AddAssignable(in.Name)
 	if err != nil {
 		return nil, in.Pos.Errorf("%v", err)
 	}
@@ -164,42 +160,42 @@ func compileSet(t *variable.Table, in *config.Set) (step, error) {
 	return &setStep{v.Set, value}, nil
 }
 
-func (s *setStep) run(r *request.Request, _ *Outcome, self int) int {
+func (s *setStep) run(r *request.Request, _ *Result, self int) int {
 	if value := s.value.Value(r); !r.Failed() {
 		s.set(r, value)
 	}
 	return self + 1
 }
 
-// ifStep is the head of an `if` block.
+// ifStep evaluates the condition of an `if` block.
 type ifStep struct {
 	condition condition
 	branch    int
-	otherwise int // the step behind the block
+	skipTo    int // index of the first step after the block
 }
 
-func (s *ifStep) run(r *request.Request, o *Outcome, self int) int {
-	if !s.condition.holds(r) || r.Failed() {
-		return s.otherwise
+func (s *ifStep) run(r *request.Request, o *Result, self int) int {
+	if !s.condition.eval(r) || r.Failed() {
+		return s.skipTo
 	}
-	o.site.EnterIf(s.branch)
+	o.switcher.EnterIf(s.branch)
 	return self + 1
 }
 
-// returnStep is `return`.
-type returnStep struct{ fixed *Fixed }
+// returnStep implements `return`.
+type returnStep struct{ ret *Return }
 
 func compileReturn(t *variable.Table, in *config.Return) (step, error) {
-	fixed, err := CompileReturn(t, in)
+	ret, err := CompileReturn(t, in)
 	if err != nil {
 		return nil, err
 	}
-	return &returnStep{fixed}, nil
+	return &returnStep{ret}, nil
 }
 
-func (s *returnStep) run(r *request.Request, o *Outcome, _ int) int {
+func (s *returnStep) run(r *request.Request, o *Result, _ int) int {
 	o.Action = Respond
-	r.Reply.Status = s.fixed.status // which the text may name
-	o.Status, o.Location, o.Body = s.fixed.Answer(r)
-	return end
+	r.Response.Status = s.ret.status // the text may use $status
+	o.Status, o.Location, o.Body = s.ret.Eval(r)
+	return endOfScript
 }

@@ -16,28 +16,27 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// script is one case of a file in testdata: a configuration, and requests with
-// what nginx answered to them.
-type script struct {
+// scriptCase is one case from testdata: a configuration, and requests with nginx's responses.
+type scriptCase struct {
 	title, http, server string
 	requests            [][2]string
 }
 
 // readScripts reads a file of cases: "== title", then the sections "http:",
 // "server:" and "requests:"; lines that begin with # are comments.
-func readScripts(t *testing.T, name string) (cases []*script) {
+func readScripts(t *testing.T, name string) (cases []*scriptCase) {
 	text, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var now *script
+	var now *scriptCase
 	section := ""
 	for line := range strings.Lines(string(text)) {
 		word := strings.TrimSpace(line)
 		title, isTitle := strings.CutPrefix(word, "== ")
 		switch {
 		case isTitle:
-			now = &script{title: title}
+			now = &scriptCase{title: title}
 			cases = append(cases, now)
 		case now == nil || strings.HasPrefix(line, "#"):
 		case word == "http:" || word == "server:" || word == "requests:":
@@ -64,9 +63,9 @@ func TestScripts(t *testing.T) {
 		for _, c := range readScripts(t, file) {
 			t.Run(filepath.Base(file)+"/"+c.title, func(t *testing.T) {
 				t.Parallel()
-				s := compileSite(t, c.http, c.server)
+				s := compileServer(t, c.http, c.server)
 				for _, r := range c.requests {
-					if got := s.answer(t, r[0]); got != r[1] {
+					if got := s.handle(t, r[0]); got != r[1] {
 						t.Errorf("%s\n got %q\nwant %q", r[0], got, r[1])
 					}
 				}
@@ -75,21 +74,20 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-// site is a compiled server, put together as lb does it.
-type site struct {
+// testServer is a compiled server, assembled as in package lb.
+type testServer struct {
 	table     *variable.Table
 	script    *route.Script
-	locations *route.Locations[*place]
+	locations *route.Locations[*testLocation]
 }
 
-// place is a compiled location.
-type place struct {
+type testLocation struct {
 	conf   *config.Location
 	script *route.Script
 }
 
-// load parses the parts of a configuration.
-func load(t *testing.T, http, server string) *config.HTTP {
+// loadConfig parses a configuration with the given http and server directives.
+func loadConfig(t *testing.T, http, server string) *config.HTTP {
 	t.Helper()
 	text := "events {}\nhttp {\nupstream echo { server 127.0.0.1:1; } upstream echo2 { server 127.0.0.1:1; }\n" +
 		http + "\nserver { listen 127.0.0.1:1; server_name example.com; port_in_redirect off;\n" + server + "}}\n"
@@ -103,10 +101,10 @@ func load(t *testing.T, http, server string) *config.HTTP {
 	return cfg.HTTP
 }
 
-func compileSite(t *testing.T, http, server string) *site {
+func compileServer(t *testing.T, http, server string) *testServer {
 	t.Helper()
-	conf := load(t, http, server)
-	s := &site{table: variable.NewTable()}
+	conf := loadConfig(t, http, server)
+	s := &testServer{table: variable.NewTable()}
 	request.AddVariables(s.table, request.Env{})
 	check := func(err error) {
 		t.Helper()
@@ -131,16 +129,16 @@ func compileSite(t *testing.T, http, server string) *site {
 	var err error
 	s.script, err = route.CompileScript(s.table, conf.Servers[0].Rewrite)
 	check(err)
-	s.locations, err = route.CompileLocations(s.table, conf.Servers[0].Locations, func(l *config.Location) *place {
+	s.locations, err = route.CompileLocations(s.table, conf.Servers[0].Locations, func(l *config.Location) *testLocation {
 		sc, err := route.CompileScript(s.table, l.Rewrite)
 		check(err)
-		return &place{l, sc}
+		return &testLocation{l, sc}
 	})
 	check(err)
 	return s
 }
 
-// newRequest makes a request of a target and fields "Name:value".
+// newRequest builds a request from a target and "Name:value" headers.
 func newRequest(t *testing.T, slots int, target string, fields ...string) *request.Request {
 	t.Helper()
 	conn := &client.Info{
@@ -151,14 +149,14 @@ func newRequest(t *testing.T, slots int, target string, fields ...string) *reque
 	r := &request.Request{}
 	r.Reset(conn, slots)
 	line := "GET " + target + " HTTP/1.1"
-	r.Head.Reset([]byte(line + "\r\n"))
+	r.Header.Reset([]byte(line + "\r\n"))
 	r.Line = request.Span{End: uint32(len(line))}
 	r.Method = request.Span{End: 3}
 	r.Target = request.Span{Off: 4, End: uint32(4 + len(target))}
 	r.Version = request.HTTP11
 	for _, f := range fields {
 		name, value, _ := strings.Cut(f, ":")
-		r.Head.Add([]byte(name), []byte(value))
+		r.Header.Add([]byte(name), []byte(value))
 	}
 	path, args, found := strings.Cut(target, "?")
 	decoded, err := url.PathUnescape(path)
@@ -170,20 +168,20 @@ func newRequest(t *testing.T, slots int, target string, fields ...string) *reque
 	return r
 }
 
-// entered is the last `if` whose condition held; -1: none did.
-type entered int
+// branchRecorder holds the index of the last `if` that was entered, or -1.
+type branchRecorder int
 
-// EnterIf implements route.Site.
-func (e *entered) EnterIf(branch int) { *e = entered(branch) }
+// EnterIf implements route.BranchSwitcher.
+func (e *branchRecorder) EnterIf(branch int) { *e = branchRecorder(branch) }
 
-// answer walks one request through server and locations.
-func (s *site) answer(t *testing.T, line string) string {
+// handle routes one request through the server and its locations.
+func (s *testServer) handle(t *testing.T, line string) string {
 	words := strings.Fields(line)
 	r := newRequest(t, s.table.Slots(), words[0], words[1:]...)
-	branch := entered(-1)
+	branch := branchRecorder(-1)
 	o := s.script.Run(r, &branch)
 	if o.Action == route.Respond {
-		return respond(r, o)
+		return formatResult(r, o)
 	}
 	for changes := 0; ; changes++ {
 		if changes > route.MaxRedirects {
@@ -195,7 +193,7 @@ func (s *site) answer(t *testing.T, line string) string {
 			if len(r.Args) > 0 {
 				target += "?" + string(r.Args)
 			}
-			return respond(r, route.Outcome{Status: 301, Location: []byte(target)})
+			return formatResult(r, route.Result{Status: 301, Location: []byte(target)})
 		}
 		if !hit.Found {
 			return "404"
@@ -203,15 +201,15 @@ func (s *site) answer(t *testing.T, line string) string {
 		branch = -1
 		switch o := hit.Value.script.Run(r, &branch); o.Action {
 		case route.Respond:
-			return respond(r, o)
+			return formatResult(r, o)
 		case route.Continue:
-			return serve(r, hit.Value, int(branch))
+			return describeContent(r, hit.Value, int(branch))
 		}
 	}
 }
 
-func respond(r *request.Request, o route.Outcome) string {
-	base := route.Base{Absolute: true, Local: r.Conn.Local, Host: r.Host, Name: r.ServerName}
+func formatResult(r *request.Request, o route.Result) string {
+	base := route.RedirectBase{Absolute: true, Local: r.Conn.Local, Host: r.Host, Name: r.ServerName}
 	switch {
 	case o.Location != nil:
 		return fmt.Sprintf("%d %s", o.Status, route.AppendLocation(nil, &base, o.Location))
@@ -221,8 +219,8 @@ func respond(r *request.Request, o route.Outcome) string {
 	return fmt.Sprint(o.Status)
 }
 
-// serve tells where the content comes from, under whose settings.
-func serve(r *request.Request, p *place, branch int) string {
+// describeContent returns which content handler and which settings apply.
+func describeContent(r *request.Request, p *testLocation, branch int) string {
 	conf := p.conf
 	if branch >= 0 {
 		conf = p.script.Branches()[branch].Body
@@ -237,7 +235,7 @@ func serve(r *request.Request, p *place, branch int) string {
 		}
 	}
 	uri := string(r.URI())
-	if r.Changed {
+	if r.URIChanged {
 		uri = string(route.AppendEscapedPath(nil, r.Path))
 		if len(r.Args) > 0 {
 			uri += "?" + string(r.Args)

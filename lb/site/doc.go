@@ -1,4 +1,3 @@
-// Package site holds what one generation of the configuration serves requests
-// with: its listening addresses, their virtual servers, and the locations of
-// these. Package lb compiles them; from then on nothing changes them.
+// Package site holds the compiled form of one configuration generation: its listen addresses, their virtual servers and
+// the servers' locations. Package lb builds these structures, which are then immutable.
 package site

@@ -9,47 +9,45 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// Generation is what of one configuration serves requests. It ends when another
-// has taken its place and its last request is done.
+// Generation is one compiled configuration. It is retired once it has been replaced and its last request has finished.
 type Generation struct {
 	Number    uint64
-	Slots     int // memos of a request
+	Slots     int // variable memos per request
 	Addresses []*Address
 	Listeners Listeners
-	Bindings  map[*listen.Socket]*listen.Binding // to the addresses
-	Retired   chan struct{}                      // closed at the end of the last request
-	Tracer    Tracer                             // hears of each request that has ended; nil: nobody does
+	Bindings  map[*listen.Socket]*listen.Binding // map each socket to its addresses
+	Retired   chan struct{}                      // closed when the last request finishes
+	Tracer    Tracer                             // notified of each finished request; may be nil
 
-	users   atomic.Int64 // requests in work, and one for being current
-	tunnels atomic.Int64 // upgraded connections, and one while there are users
-	end     sync.Once
-	close   func()
+	refs       atomic.Int64 // requests in flight, plus one while this is the current generation
+	logRefs    atomic.Int64 // upgraded connections, plus one while refs > 0
+	retireOnce sync.Once
+	close      func()
 }
 
-// Tracer keeps the ways of some requests.
+// Tracer records traces of selected requests.
 type Tracer interface{ Ended(*request.Request) }
 
-// New returns a generation that is in use; close is called at its end.
+// New returns a generation with one reference. close is called after its last request and tunnel have ended.
 func New(number uint64, close func()) *Generation {
 	g := &Generation{Number: number, Listeners: Listeners{}, Retired: make(chan struct{}), close: close}
-	g.users.Store(1)
-	g.tunnels.Store(1)
+	g.refs.Store(1)
+	g.logRefs.Store(1)
 	return g
 }
 
-// Find returns the address that a connection reached; nil where the generation
-// does not listen there.
-func (g *Generation) Find(socket *listen.Socket, local net.Addr) *Address {
-	i := g.Spec(socket, local)
-	if i < 0 || i >= len(g.Addresses) { // it is for sessions of stream
+// FindAddress returns the HTTP listen address of a connection, or nil if the generation does not listen there.
+func (g *Generation) FindAddress(socket *listen.Socket, local net.Addr) *Address {
+	i := g.SpecIndex(socket, local)
+	if i < 0 || i >= len(g.Addresses) { // indexes past the end are stream addresses
 		return nil
 	}
 	return g.Addresses[i]
 }
 
-// Spec returns the place of the address that a connection reached among all that
-// are listened on; -1: the generation does not listen there.
-func (g *Generation) Spec(socket *listen.Socket, local net.Addr) int {
+// SpecIndex returns the index of a connection's address among all listen addresses, or -1 if the generation does not
+// listen there.
+func (g *Generation) SpecIndex(socket *listen.Socket, local net.Addr) int {
 	if b := g.Bindings[socket]; b != nil {
 		return b.Spec(local)
 	}
@@ -61,29 +59,29 @@ func (g *Generation) Spec(socket *listen.Socket, local net.Addr) int {
 	return -1
 }
 
-// Hold keeps the generation from ending until Release.
-func (g *Generation) Hold() { g.users.Add(1) }
+// Retain adds a reference, which keeps the generation alive until Release.
+func (g *Generation) Retain() { g.refs.Add(1) }
 
-// Release lets a generation go; the last one to do so ends it.
+// Release drops a reference. The last one retires the generation.
 func (g *Generation) Release() {
-	if g.users.Add(-1) == 0 {
-		g.end.Do(func() {
+	if g.refs.Add(-1) == 0 {
+		g.retireOnce.Do(func() {
 			g.LeaveTunnel()
 			close(g.Retired)
 		})
 	}
 }
 
-// EnterTunnel is Release for a request that leaves HTTP: it holds the
-// generation no longer, only the logs in which its end is written.
+// EnterTunnel replaces Release for a request that becomes a tunnel. The tunnel keeps only the generation's logs open,
+// for its final log entry.
 func (g *Generation) EnterTunnel() {
-	g.tunnels.Add(1)
+	g.logRefs.Add(1)
 	g.Release()
 }
 
-// LeaveTunnel lets the logs go.
+// LeaveTunnel drops a reference to the logs. The last one closes them.
 func (g *Generation) LeaveTunnel() {
-	if g.tunnels.Add(-1) == 0 {
+	if g.logRefs.Add(-1) == 0 {
 		g.close()
 	}
 }

@@ -11,43 +11,44 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// CountHandshake has counted how a handshake ended, and what is wrong with the client's certificate, if anything is.
-func CountHandshake(err error, done client.TLS, count func(statuszone.Outcome)) {
-	count(outcomeOf(err, done))
-	if info, ok := done.(*cert.Info); ok && err == nil {
-		if o, wrong := refusalOf(&info.Verification); wrong {
+// CountHandshake calls count with the outcome of a TLS handshake, and again if client certificate verification failed.
+func CountHandshake(err error, state client.TLS, count func(statuszone.Outcome)) {
+	count(handshakeOutcome(err, state))
+	if info, ok := state.(*cert.Info); ok && err == nil {
+		if o, failed := clientCertFailure(&info.Verification); failed {
 			count(o)
 		}
 	}
 }
 
-// outcomeOf tells how a handshake ended. Errors of package tls have no kinds, only words.
-func outcomeOf(err error, done client.TLS) statuszone.Outcome {
-	if info, ok := done.(*cert.Info); err == nil {
+// handshakeOutcome classifies a handshake result. crypto/tls has no typed errors for this, so it matches on the
+// message.
+func handshakeOutcome(err error, state client.TLS) statuszone.Outcome {
+	if info, ok := state.(*cert.Info); err == nil {
 		if ok && info.Resumed() {
 			return statuszone.Resumed
 		}
-		return statuszone.Shaken
+		return statuszone.FullHandshake
 	}
 	text := err.Error()
-	says := func(words ...string) bool {
+	containsAny := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(text, w) })
 	}
 	switch {
 	case errors.Is(err, wire.ErrTimeout):
 		return statuszone.TimedOut
-	case strings.HasPrefix(text, "remote error") && says("certificate"):
+	case strings.HasPrefix(text, "remote error") && containsAny("certificate"):
 		return statuszone.PeerRejected
-	case says("unsupported versions", "older than TLS", "protocol version"):
+	case containsAny("unsupported versions", "older than TLS", "protocol version"):
 		return statuszone.NoCommonProtocol
-	case says("no cipher suite"):
+	case containsAny("no cipher suite"):
 		return statuszone.NoCommonCipher
 	}
 	return statuszone.Failed
 }
 
-// refusalOf tells what is wrong with a client's certificate, if anything is.
-func refusalOf(v *cert.Verification) (o statuszone.Outcome, wrong bool) {
+// clientCertFailure returns the reason why client certificate verification failed, if it did.
+func clientCertFailure(v *cert.Verification) (o statuszone.Outcome, failed bool) {
 	switch {
 	case v.Status == cert.StatusNoCert:
 		return statuszone.NoCert, true

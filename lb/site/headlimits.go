@@ -6,60 +6,59 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// headLimits are those by which the heads of requests are read that reach an
-// address. Each server may have its own, but who is meant is only known when the
-// host has been read.
-type headLimits struct {
-	most   http1.Limits // what one of the servers allows
-	varied bool         // not all of them allow the same
+// headerLimits holds the request header limits of a listen address. Each server may have its own, but the server is
+// known only after the host has been parsed.
+type headerLimits struct {
+	widest    http1.Limits // the maximum over all servers
+	perServer bool         // the servers' limits differ
 }
 
-// Admit takes in what the heads of a server's requests may be like.
-func (a *Address) Admit(s *Server) {
-	h, l := &a.heads, &s.Limits
-	if h.most == (http1.Limits{}) {
-		h.most = *l
+// AddServerLimits merges the request header limits of s into the address's.
+func (a *Address) AddServerLimits(s *Server) {
+	h, l := &a.headerLimits, &s.Limits
+	if h.widest == (http1.Limits{}) {
+		h.widest = *l
 	}
-	if h.most == *l {
+	if h.widest == *l {
 		return
 	}
-	h.varied = true
-	h.most.LineSize, h.most.FieldSize = max(h.most.LineSize, l.LineSize), max(h.most.FieldSize, l.FieldSize)
-	h.most.TotalSize, h.most.MaxFields = max(h.most.TotalSize, l.TotalSize), max(h.most.MaxFields, l.MaxFields)
-	h.most.Connect = h.most.Connect || l.Connect
+	h.perServer = true
+	h.widest.LineSize, h.widest.FieldSize = max(h.widest.LineSize, l.LineSize), max(h.widest.FieldSize, l.FieldSize)
+	h.widest.TotalSize, h.widest.MaxFields = max(h.widest.TotalSize, l.TotalSize), max(h.widest.MaxFields, l.MaxFields)
+	h.widest.AllowConnect = h.widest.AllowConnect || l.AllowConnect
 }
 
-// ParseRequest is http1.ParseRequest by the limits of the server that is meant.
-func (a *Address) ParseRequest(r *request.Request, buf []byte) (n int, bad *request.Error) {
-	if !a.heads.varied {
+// ParseRequest calls http1.ParseRequest with the limits of the server that the request selects.
+func (a *Address) ParseRequest(r *request.Request, buf []byte) (n int, err *request.Error) {
+	if !a.headerLimits.perServer {
 		return http1.ParseRequest(r, buf, &a.Default.Limits)
 	}
-	if n, bad = http1.ParseRequest(r, buf, &a.heads.most); n == 0 || bad != nil {
-		return n, bad
+	if n, err = http1.ParseRequest(r, buf, &a.headerLimits.widest); n == 0 || err != nil {
+		return n, err
 	}
-	host := r.Head.Bytes(r.HostName)
-	if r.HostUpper {
+	host := r.Header.Bytes(r.HostName)
+	if r.HostHasUpper {
 		host = http1.AppendLower(nil, host)
 	}
 	return http1.ParseRequest(r, buf, &a.Hosts.Find(host, nil).Limits)
 }
 
-// HTTP2Limits are those of a connection of HTTP/2 that begins with server s.
+// HTTP2Limits returns the limits for an HTTP/2 connection whose initial server is s.
 func (a *Address) HTTP2Limits(s *Server) http2.Limits {
-	l, most := s.HTTP2, &a.heads.most
-	l.HeadSize, l.FieldSize, l.MaxFields = most.TotalSize, most.FieldSize, most.MaxFields
+	l, widest := s.HTTP2, &a.headerLimits.widest
+	l.HeaderSize, l.FieldSize, l.MaxFields = widest.TotalSize, widest.FieldSize, widest.MaxFields
 	return l
 }
 
-// MaxHead is how large the head of a request may be.
-func (a *Address) MaxHead() int { return a.heads.most.TotalSize }
+// MaxHeaderSize returns the largest request header size that any server allows.
+func (a *Address) MaxHeaderSize() int { return a.headerLimits.widest.TotalSize }
 
-// HTTP2LimitsOf are those of a request for an authority; nil: those of the
-// connection.
-func (a *Address) HTTP2LimitsOf(authority string) *http2.Limits {
-	if !a.heads.varied {
+// HTTP2LimitsForHost returns the limits for a request with the given authority, or nil if the connection's limits
+// apply.
+func (a *Address) HTTP2LimitsForHost(authority string) *http2.Limits {
+	if !a.headerLimits.perServer {
 		return nil
 	}
-	host, _, _ := http1.NormalizeHost(nil, []byte(authority)) // an invalid one leads to the default server, and is refused
+	host, _, _ := http1.NormalizeHost(nil, []byte(authority)) // an invalid host selects the default server and is rejected later
 	return &a.Hosts.Find(host, nil).HTTP2
 }

@@ -19,33 +19,33 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Location is one compiled location, or the settings of a server, an `if` or
-// a `limit_except` block, which are nameless locations.
+// Location is a compiled location. The settings of a server, an `if` or a `limit_except` block are represented as
+// unnamed locations.
 type Location struct {
-	Conf       *config.Location
-	Generation *Generation
-	Script     *route.Script
-	Branches   []*Location // bodies of the script's `if` blocks; each of them has the same
-	Except     *LimitExcept
-	RealIP     *access.RealIP
-	Handlers   []request.Handler // realip, limits, access and content, in this order
+	Conf        *config.Location
+	Generation  *Generation
+	Script      *route.Script
+	Branches    []*Location // bodies of the script's `if` blocks, which all share this list
+	LimitExcept *LimitExcept
+	RealIP      *access.RealIP
+	Handlers    []request.Handler // realip, limits, access and content, in this order
 
-	Zone     *statuszone.Zone // counts its requests; nil: none does
-	Log      *errorlog.Logger
-	Access   *accesslog.Log
-	Pages    *route.ErrorPages
-	Filters  filter.Chain
-	Trailers filter.Trailers
+	Zone       *statuszone.Zone // status zone, or nil
+	Log        *errorlog.Logger
+	AccessLog  *accesslog.Log
+	ErrorPages *route.ErrorPages
+	Filters    filter.Chain
+	Trailers   filter.Trailers
 
 	Types           static.Types
-	ServerTokens    *variable.Text
-	UsualToken      bool // it names weir and its version
+	ServerTokens    *variable.Template
+	ShowVersion     bool // the Server header has weir's name and version
 	KeepaliveHeader []byte
-	Root            *variable.Text
-	AliasCut        int // bytes of the path that an alias replaces, -1: all
-	shuns           shuns
+	Root            *variable.Template
+	AliasPrefixLen  int // bytes of the path that an alias replaces, or -1 for all
+	noKeepalive     keepaliveDisable
 	opener          static.Opener
-	Resolver        *config.Resolver // with the addresses of its name servers; nil: none
+	Resolver        *config.Resolver // with name server addresses resolved; nil if there is none
 }
 
 // LimitExcept is a limit_except block.
@@ -54,7 +54,7 @@ type LimitExcept struct {
 	Body    *Location
 }
 
-// Allows tells whether the block lets a method be.
+// Allows reports whether method is exempt from the block's restrictions.
 func (e *LimitExcept) Allows(method []byte) bool {
 	for _, m := range e.Methods {
 		if m == string(method) {
@@ -64,40 +64,40 @@ func (e *LimitExcept) Allows(method []byte) bool {
 	return false
 }
 
-// shuns are the browsers whose connections are not kept open.
-type shuns struct{ msie6, safari bool }
+// keepaliveDisable holds the browsers listed in keepalive_disable.
+type keepaliveDisable struct{ msie6, safari bool }
 
-// NewLocation compiles what of a location concerns replies and the client's
-// connection; fault is told of each mistake.
-func NewLocation(conf *config.Location, g *Generation, table *variable.Table, fault func(error)) *Location {
+// NewLocation compiles a location's response and client connection settings. It passes the error of each step, which
+// may be nil, to report.
+func NewLocation(conf *config.Location, g *Generation, table *variable.Table, report func(error)) *Location {
 	l := &Location{Conf: conf, Generation: g, Types: static.NewTypes(conf.Settings)}
-	if l.AliasCut = len(conf.Root.Prefix); conf.Root.Alias && l.AliasCut == 0 {
-		l.AliasCut = -1
+	if l.AliasPrefixLen = len(conf.Root.Prefix); conf.Root.Alias && l.AliasPrefixLen == 0 {
+		l.AliasPrefixLen = -1
 	}
 	if s := conf.KeepaliveHeader; s > 0 {
 		l.KeepaliveHeader = []byte("timeout=" + strconv.Itoa(int(s/time.Second)))
 	}
 	for _, word := range conf.KeepaliveDisable {
-		l.shuns.msie6 = l.shuns.msie6 || word == "msie6"
-		l.shuns.safari = l.shuns.safari || word == "safari"
+		l.noKeepalive.msie6 = l.noKeepalive.msie6 || word == "msie6"
+		l.noKeepalive.safari = l.noKeepalive.safari || word == "safari"
 	}
-	fault(l.texts(table))
-	l.Filters = filter.Compile(conf, table, fault)
+	report(l.compileTemplates(table))
+	l.Filters = filter.Compile(conf, table, report)
 	var err error
 	l.opener, err = static.NewOpener(conf.Symlinks, table)
-	fault(err)
+	report(err)
 	l.Trailers, err = filter.NewTrailers(conf, table)
-	fault(err)
-	l.Pages, err = route.CompileErrorPages(table, conf.ErrorPages)
-	fault(err)
+	report(err)
+	l.ErrorPages, err = route.CompileErrorPages(table, conf.ErrorPages)
+	report(err)
 	return l
 }
 
-// texts compiles settings that may hold variables.
-func (l *Location) texts(table *variable.Table) error {
+// compileTemplates compiles the settings that may contain variables.
+func (l *Location) compileTemplates(table *variable.Table) error {
 	for _, t := range []struct {
 		conf config.Text
-		to   **variable.Text
+		to   **variable.Template
 	}{
 		{l.Conf.ServerTokens, &l.ServerTokens}, {l.Conf.Root.Path, &l.Root},
 	} {
@@ -114,53 +114,52 @@ func (l *Location) texts(table *variable.Table) error {
 		*t.to = x
 	}
 	token, static := l.ServerTokens.Static()
-	l.UsualToken = static && (string(token) == tokenOn || string(token) == tokenBuild)
+	l.ShowVersion = static && (string(token) == tokenOn || string(token) == tokenBuild)
 	return nil
 }
 
-// Catches implements request.Site.
-func (l *Location) Catches(status int) bool {
-	return l.Pages.Has(status)
+// HasErrorPage implements request.Location.
+func (l *Location) HasErrorPage(status int) bool {
+	return l.ErrorPages.Has(status)
 }
 
-// Rewrites implements request.Site.
-func (l *Location) Rewrites(r *request.Request) bool { return l.Filters.Rewrites(r) }
+// TransformsBody implements request.Location.
+func (l *Location) TransformsBody(r *request.Request) bool { return l.Filters.Rewrites(r) }
 
-// Validators implements request.ValidatorSite.
+// Validators implements request.ValidatorOverrider.
 func (l *Location) Validators(r *request.Request, v request.Validators) request.Validators {
 	return l.Filters.Validators(r, v)
 }
 
-// Hold implements request.Site; it is called while a request holds the
-// generation, so that this has not ended.
-func (l *Location) Hold() (release func()) {
-	l.Generation.Hold()
+// Retain implements request.Location. The calling request holds a reference, so the generation has not been retired.
+func (l *Location) Retain() (release func()) {
+	l.Generation.Retain()
 	return l.Generation.Release
 }
 
-// RefusesKeepalive tells whether keepalive_disable names the client.
-func (l *Location) RefusesKeepalive(r *request.Request) bool {
-	if !l.shuns.msie6 && !l.shuns.safari {
+// KeepaliveDisabled reports whether keepalive_disable applies to the client.
+func (l *Location) KeepaliveDisabled(r *request.Request) bool {
+	if !l.noKeepalive.msie6 && !l.noKeepalive.safari {
 		return false
 	}
-	agent, ok := r.Head.Get(request.FieldUserAgent)
+	agent, ok := r.Header.Get(request.HeaderUserAgent)
 	if !ok {
 		return false
 	}
-	if l.shuns.msie6 && r.Verb == request.VerbPost && request.IsMSIE6(agent) {
+	if l.noKeepalive.msie6 && r.MethodID == request.MethodPost && request.IsMSIE6(agent) {
 		return true
 	}
-	return l.shuns.safari && bytes.Contains(agent, []byte("Safari/")) && bytes.Contains(agent, []byte("Mac OS X")) &&
+	return l.noKeepalive.safari && bytes.Contains(agent, []byte("Safari/")) && bytes.Contains(agent, []byte("Mac OS X")) &&
 		!bytes.Contains(agent, []byte("Chrome"))
 }
 
-// ServerToken is the value of the Server field; full tells weir's version.
+// ServerToken returns the value of the Server header. full is the value that includes weir's version.
 func (l *Location) ServerToken(r *request.Request, full []byte) []byte {
-	if l.UsualToken {
+	if l.ShowVersion {
 		return full
 	}
 	switch token := l.ServerTokens.Value(r); string(token) {
-	case tokenOn, tokenBuild: // by a variable
+	case tokenOn, tokenBuild: // set by a variable
 		return full
 	case "off":
 		return tokenOff
@@ -169,12 +168,12 @@ func (l *Location) ServerToken(r *request.Request, full []byte) []byte {
 	}
 }
 
-// The values of server_tokens that let weir tell its version.
+// The server_tokens values that reveal weir's version.
 const tokenOn, tokenBuild = "on", "build"
 
 var tokenOff = []byte("weir")
 
-// Stat implements route.FileSite.
+// Stat implements route.FileStatter.
 func (l *Location) Stat(r *request.Request, name []byte) (fs.FileInfo, error) {
 	return l.opener.Stat(r, name)
 }
@@ -182,5 +181,5 @@ func (l *Location) Stat(r *request.Request, name []byte) (fs.FileInfo, error) {
 // UserID implements filter.UserIDSite.
 func (l *Location) UserID() *config.UserID { return &l.Conf.UserID }
 
-// Browsers implements request.BrowserSite.
+// Browsers implements request.BrowserConfigProvider.
 func (l *Location) Browsers() *config.Browsers { return &l.Conf.Browsers }

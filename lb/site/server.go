@@ -13,21 +13,21 @@ import (
 
 // Server is one compiled virtual server.
 type Server struct {
-	Conf      *config.Server
-	Name      []byte
-	Limits    http1.Limits
-	Own       *Location // its settings where no location's hold
-	Script    *route.Script
-	Locations *route.Locations[*Location]
-	TLS       *cert.Server // nil: no ssl address is its own
-	ALPN      *cert.Server // the same, with HTTP/2 on offer
-	HTTP2     http2.Limits
-	Input     *sync.Pool // of the buffers that connections of HTTP/2 are read into
+	Conf             *config.Server
+	Name             []byte
+	Limits           http1.Limits
+	DefaultLocation  *Location // settings that apply if no location matches
+	Script           *route.Script
+	Locations        *route.Locations[*Location]
+	TLS              *cert.Server // nil if the server has no ssl listen address
+	TLSWithHTTP2     *cert.Server // like TLS, but offers HTTP/2 through ALPN
+	HTTP2            http2.Limits
+	HTTP2ReadBuffers *sync.Pool
 
-	Zone *statuszone.Zone // counts its requests; nil: none does
+	Zone *statuszone.Zone // status zone, or nil
 
-	Certificates *Certificates // found at the handshake; nil: TLS has them
+	Certificates *DynamicCertificates // selected per handshake; nil if TLS holds the certificates
 }
 
-// Verifies tells whether the server asks for client certificates.
-func (s *Server) Verifies() bool { return s.Conf.TLS.VerifyClient != config.VerifyOff }
+// VerifiesClients reports whether the server requests client certificates (mTLS).
+func (s *Server) VerifiesClients() bool { return s.Conf.TLS.VerifyClient != config.VerifyOff }

@@ -16,45 +16,44 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// listedAtOnce is how much of a list is made before it leaves.
-const listedAtOnce = 16 << 10
+// listingFlushSize is the number of bytes of a listing that are buffered before each write.
+const listingFlushSize = 16 << 10
 
-// list answers with what a directory holds (`autoindex`).
-func (f *Files) list(r *request.Request, name []byte) request.Verdict {
-	form := newForm(r, f.listing)
-	if form.Format == config.ListJSONP && !form.takeCallback(r) {
+// serveListing responds with a directory listing (`autoindex`).
+func (f *Files) serveListing(r *request.Request, name []byte) request.Action {
+	format := newListingFormat(r, f.listing)
+	if format.Format == config.ListJSONP && !format.parseCallback(r) {
 		return r.Reject(http.StatusBadRequest)
 	}
 	file, v := f.openDir(r, name)
 	if file == nil {
 		return v
 	}
-	defer func() { _ = file.Close() }() // it was only read
-	r.Reply.Status, r.Reply.Local, r.Reply.ContentType = http.StatusOK, true, []byte(form.contentType())
-	err := r.Out.Begin()
-	if err == nil && !r.Reply.NoBody {
-		form.utf8 = strings.HasSuffix(ascii.ToLower(string(r.Reply.ContentType)), "charset=utf-8")
-		err = writeList(r, form, &directory{file: file, held: held})
+	defer func() { _ = file.Close() }() // read-only
+	r.Response.Status, r.Response.Local, r.Response.ContentType = http.StatusOK, true, []byte(format.contentType())
+	err := r.Out.WriteHeader()
+	if err == nil && !r.Response.NoBody {
+		format.utf8 = strings.HasSuffix(ascii.ToLower(string(r.Response.ContentType)), "charset=utf-8")
+		err = writeListing(r, format, &sortedDir{file: file, batchSize: dirBatchSize})
 	}
-	return finish(r, file, err)
+	return finishResponse(r, file, err)
 }
 
-// openDir opens a directory to read its names; without one the verdict says
-// what is answered.
-func (f *Files) openDir(r *request.Request, name []byte) (*os.File, request.Verdict) {
+// openDir opens a directory for reading. On failure it returns nil and the Action for the error response.
+func (f *Files) openDir(r *request.Request, name []byte) (*os.File, request.Action) {
 	if n := len(name); n > 1 && name[n-1] == '/' {
 		name = name[:n-1]
 	}
 	file, err := os.OpenFile(string(name), os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if err != nil {
-		return nil, f.failed(r, "opendir()", name, err)
+		return nil, f.rejectFileError(r, "opendir()", name, err)
 	}
 	return file, request.Next
 }
 
-// writeList writes the body, a part at a time.
-func writeList(r *request.Request, form *form, d *directory) error {
-	out := form.appendHead(make([]byte, 0, listedAtOnce+1<<10))
+// writeListing writes the response body in chunks.
+func writeListing(r *request.Request, format *listingFormat, d *sortedDir) error {
+	out := format.appendHeader(make([]byte, 0, listingFlushSize+1<<10))
 	for {
 		list, err := d.next()
 		if err != nil {
@@ -62,14 +61,14 @@ func writeList(r *request.Request, form *form, d *directory) error {
 			return err
 		}
 		if len(list) == 0 {
-			return r.Out.Write(form.appendTail(out))
+			return r.Out.Write(format.appendFooter(out))
 		}
 		for _, e := range list {
-			item, ok := describe(r, d, e)
+			item, ok := statEntry(r, d, e)
 			if !ok {
 				continue
 			}
-			if out = form.appendItem(out, item); len(out) >= listedAtOnce {
+			if out = format.appendItem(out, item); len(out) >= listingFlushSize {
 				if err := r.Out.Write(out); err != nil {
 					return err
 				}
@@ -79,27 +78,27 @@ func writeList(r *request.Request, form *form, d *directory) error {
 	}
 }
 
-// item is one line of a list.
-type item struct {
-	entry
+// listingItem is one line of a directory listing.
+type listingItem struct {
+	dirEntry
 	regular  bool
 	size     int64
 	modified time.Time
 }
 
-// describe finds out what is told of a name; false where it is gone by now, or
-// nobody may know. Of a link that leads nowhere the link itself is told.
-func describe(r *request.Request, d *directory, e entry) (item, bool) {
+// statEntry returns the listing data for e, or false if the file has disappeared or stat fails. For a dangling symlink
+// it describes the link itself.
+func statEntry(r *request.Request, d *sortedDir, e dirEntry) (listingItem, bool) {
 	path := d.path(e.name)
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ELOOP) {
 		if info, err = os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
-			return item{}, false
+			return listingItem{}, false
 		}
 	}
 	if err != nil {
 		r.LogError(errorlog.Crit, "stat() "+quoted([]byte(path))+" failed ("+errno.Text(err)+")")
-		return item{}, false
+		return listingItem{}, false
 	}
-	return item{e, info.Mode().IsRegular(), info.Size(), info.ModTime()}, true
+	return listingItem{e, info.Mode().IsRegular(), info.Size(), info.ModTime()}, true
 }

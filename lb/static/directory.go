@@ -9,26 +9,25 @@ import (
 	"strings"
 )
 
-// held is how many names of a directory are in memory at a time. A larger one
-// is read again for each further part, so that no directory is too large.
-const held = 1 << 16
+// dirBatchSize is the number of directory entries returned at a time. A larger directory is reread for each batch, so
+// memory use is bounded for any size.
+const dirBatchSize = 1 << 16
 
-// directory gives the names in a directory in their order: directories first,
-// then by their bytes. Names that begin with a dot are left out.
-type directory struct {
-	file *os.File
-	held int
-	last entry // given so far
-	end  bool  // nothing follows it
+// sortedDir iterates over a directory in sorted order: subdirectories first, then bytewise by name. It skips names that
+// start with a dot.
+type sortedDir struct {
+	file      *os.File
+	batchSize int
+	last      dirEntry // last entry returned
+	done      bool     // no entries remain
 }
 
-// entry is one name of a directory.
-type entry struct {
+type dirEntry struct {
 	name string
 	dir  bool
 }
 
-func (e entry) compare(o entry) int {
+func (e dirEntry) compare(o dirEntry) int {
 	if e.dir != o.dir {
 		if e.dir {
 			return -1
@@ -38,41 +37,41 @@ func (e entry) compare(o entry) int {
 	return strings.Compare(e.name, o.name)
 }
 
-// next returns the names that follow, none at the end.
-func (d *directory) next() ([]entry, error) {
-	if d.end {
+// next returns the next batch of entries, which is empty at the end.
+func (d *sortedDir) next() ([]dirEntry, error) {
+	if d.done {
 		return nil, nil
 	}
 	if _, err := d.file.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
-	var list []entry
-	full := false // the list had more names than are held: its last one bounds what is to come
-	err := d.each(func(e entry) {
-		if d.last.name != "" && e.compare(d.last) <= 0 || full && e.compare(list[d.held-1]) > 0 {
+	var list []dirEntry
+	truncated := false // once set, list[d.batchSize-1] is an upper bound for this batch
+	err := d.forEach(func(e dirEntry) {
+		if d.last.name != "" && e.compare(d.last) <= 0 || truncated && e.compare(list[d.batchSize-1]) > 0 {
 			return
 		}
-		if list = append(list, e); len(list) == 2*d.held {
-			slices.SortFunc(list, entry.compare)
-			list, full = list[:d.held], true
+		if list = append(list, e); len(list) == 2*d.batchSize {
+			slices.SortFunc(list, dirEntry.compare)
+			list, truncated = list[:d.batchSize], true
 		}
 	})
-	slices.SortFunc(list, entry.compare)
-	d.end = !full && len(list) <= d.held
-	list = list[:min(len(list), d.held)]
+	slices.SortFunc(list, dirEntry.compare)
+	d.done = !truncated && len(list) <= d.batchSize
+	list = list[:min(len(list), d.batchSize)]
 	if len(list) > 0 {
 		d.last = list[len(list)-1]
 	}
 	return list, err
 }
 
-// each tells of every name, in no order.
-func (d *directory) each(tell func(entry)) error {
+// forEach calls fn for each entry, in no particular order.
+func (d *sortedDir) forEach(fn func(dirEntry)) error {
 	for {
 		list, err := d.file.ReadDir(1 << 10)
 		for _, e := range list {
 			if e.Name()[0] != '.' {
-				tell(entry{e.Name(), d.isDir(e)})
+				fn(dirEntry{e.Name(), d.isDir(e)})
 			}
 		}
 		if errors.Is(err, io.EOF) {
@@ -85,7 +84,7 @@ func (d *directory) each(tell func(entry)) error {
 }
 
 // isDir follows symbolic links.
-func (d *directory) isDir(e fs.DirEntry) bool {
+func (d *sortedDir) isDir(e fs.DirEntry) bool {
 	if e.Type()&fs.ModeSymlink == 0 {
 		return e.IsDir()
 	}
@@ -93,4 +92,4 @@ func (d *directory) isDir(e fs.DirEntry) bool {
 	return err == nil && info.IsDir()
 }
 
-func (d *directory) path(name string) string { return d.file.Name() + "/" + name }
+func (d *sortedDir) path(name string) string { return d.file.Name() + "/" + name }

@@ -16,8 +16,8 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// However few names are held at a time, all come once and in their order.
-func TestDirectoryInParts(t *testing.T) {
+// For any batch size, every entry is returned once and in order.
+func TestSortedDirBatches(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	var want []string
@@ -33,20 +33,20 @@ func TestDirectoryInParts(t *testing.T) {
 		}
 		want = append(want, name)
 	}
-	slices.Sort(want) // names of directories come first by their letter
-	for _, held := range []int{1, 2, 3, 7, 25, 49, 50, 51, 100} {
+	slices.Sort(want) // the directories' names happen to sort first
+	for _, batchSize := range []int{1, 2, 3, 7, 25, 49, 50, 51, 100} {
 		file, err := os.Open(dir)
 		if err != nil {
 			t.Fatal(err)
 		}
 		var got []string
-		for d := (&directory{file: file, held: held}); ; {
+		for d := (&sortedDir{file: file, batchSize: batchSize}); ; {
 			list, err := d.next()
 			if err != nil {
 				t.Fatal(err)
 			}
-			if len(list) > held {
-				t.Fatalf("%d names at a time, not %d", len(list), held)
+			if len(list) > batchSize {
+				t.Fatalf("%d names at a time, not %d", len(list), batchSize)
 			}
 			if len(list) == 0 {
 				break
@@ -57,34 +57,33 @@ func TestDirectoryInParts(t *testing.T) {
 		}
 		file.Close()
 		if !slices.Equal(got, want) {
-			t.Errorf("%d held: got %v", held, got)
+			t.Errorf("%d held: got %v", batchSize, got)
 		}
 	}
 }
 
-// What the conversations with nginx do not show: long names in UTF-8, sizes, and
-// times of another zone.
-func TestListLines(t *testing.T) {
+// Covers what the recorded nginx responses do not: long UTF-8 names, sizes and other time zones.
+func TestListingLines(t *testing.T) {
 	t.Parallel()
 	const wide = "日本語の名前"
 	for _, c := range []struct {
-		form form
-		item item
+		form listingFormat
+		item listingItem
 		want string
 	}{
-		{form{utf8: true}, item{entry: entry{name: strings.Repeat(wide, 9)}},
+		{listingFormat{utf8: true}, listingItem{dirEntry: dirEntry{name: strings.Repeat(wide, 9)}},
 			">" + strings.Repeat(wide, 7) + wide[:15] + "..&gt;</a> 06-May-2024 07:08                   0"},
-		{form{utf8: true}, item{entry: entry{name: wide, dir: true}}, ">" + wide + "/</a>" + strings.Repeat(" ", 44) + "06-May-2024 07:08                   -"},
-		{form{utf8: true}, item{entry: entry{name: "\xff\xfe"}}, ">\xff\xfe</a>" + strings.Repeat(" ", 49) + "06-May-2024 07:08                   0"},
-		{form{Listing: config.Listing{RoundedSizes: true}}, item{size: 9999}, "07:08    9999"},
-		{form{Listing: config.Listing{RoundedSizes: true}}, item{size: 10000}, "07:08     10K"},
-		{form{Listing: config.Listing{RoundedSizes: true}}, item{size: 1<<20 - 1}, "07:08   1024K"},
-		{form{Listing: config.Listing{RoundedSizes: true}}, item{size: 3 << 19}, "07:08      2M"},
-		{form{Listing: config.Listing{RoundedSizes: true}}, item{size: 5997854720}, "07:08      6G"},
-		{form{offset: 2 * time.Hour}, item{}, "06-May-2024 09:08 "},
+		{listingFormat{utf8: true}, listingItem{dirEntry: dirEntry{name: wide, dir: true}}, ">" + wide + "/</a>" + strings.Repeat(" ", 44) + "06-May-2024 07:08                   -"},
+		{listingFormat{utf8: true}, listingItem{dirEntry: dirEntry{name: "\xff\xfe"}}, ">\xff\xfe</a>" + strings.Repeat(" ", 49) + "06-May-2024 07:08                   0"},
+		{listingFormat{Listing: config.Listing{RoundedSizes: true}}, listingItem{size: 9999}, "07:08    9999"},
+		{listingFormat{Listing: config.Listing{RoundedSizes: true}}, listingItem{size: 10000}, "07:08     10K"},
+		{listingFormat{Listing: config.Listing{RoundedSizes: true}}, listingItem{size: 1<<20 - 1}, "07:08   1024K"},
+		{listingFormat{Listing: config.Listing{RoundedSizes: true}}, listingItem{size: 3 << 19}, "07:08      2M"},
+		{listingFormat{Listing: config.Listing{RoundedSizes: true}}, listingItem{size: 5997854720}, "07:08      6G"},
+		{listingFormat{tzOffset: 2 * time.Hour}, listingItem{}, "06-May-2024 09:08 "},
 	} {
 		c.item.modified = time.Date(2024, 5, 6, 7, 8, 9, 0, time.UTC)
-		if got := string(c.form.appendLine(nil, c.item)); !strings.Contains(got, c.want) {
+		if got := string(c.form.appendHTMLItem(nil, c.item)); !strings.Contains(got, c.want) {
 			t.Errorf("%q: %q is missing in %q", c.item.name, c.want, got)
 		}
 	}
@@ -116,13 +115,13 @@ func BenchmarkList(b *testing.B) {
 	f := &Files{listing: config.Listing{AutoIndex: true}}
 	for b.Loop() {
 		r, out, _ := newRequest(b, "GET /")
-		if f.list(r, []byte(dir+"/")); !out.ended {
+		if f.serveListing(r, []byte(dir+"/")); !out.ended {
 			b.Fatal("the list is not complete")
 		}
 	}
 }
 
-// A film from a byte on has a head before it.
+// A video that starts at an offset is preceded by the FLV header.
 func TestFLV(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "f.flv")
@@ -138,7 +137,7 @@ func TestFLV(t *testing.T) {
 	} {
 		r, out, _ := newRequest(t, "GET /f.flv?"+args)
 		r.Root = root
-		if (&Files{film: FLV, maxRanges: -1}).Serve(r); out.body.String() != want {
+		if (&Files{seek: FLV, maxRanges: -1}).Serve(r); out.body.String() != want {
 			t.Errorf("%s: %q", args, out.body.String())
 		}
 	}

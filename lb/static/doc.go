@@ -1,11 +1,9 @@
-// Package static answers requests with files: where a path leads in the file
-// system (`root`, `alias`, `index`, `try_files`), what kind of content a file
-// is, and which part of it the client wants.
+// Package static serves files. It maps request paths to the file system (`root`, `alias`, `index`, `try_files`),
+// determines content types, and sends whole files, byte ranges and directory listings.
 //
-// What a request's conditions and ranges mean for a file is decided by package
-// request; where the RFC leaves a choice, or nginx decides otherwise, files are
-// served as nginx does.
+// Package request evaluates conditional and Range headers. Where the RFC leaves a choice or nginx deviates from it,
+// files are served as in nginx.
 //
-// No path leads out of its directory: segments ".." are refused even where a
-// variable or the cut of an alias brings them in.
+// To prevent path traversal, ".." segments are rejected even if they come from a variable or from stripping an alias
+// prefix.
 package static

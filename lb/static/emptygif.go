@@ -8,28 +8,28 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// EmptyGIF is the handler of `empty_gif`: a transparent picture of one pixel.
+// EmptyGIF is the handler for `empty_gif`, which serves a transparent 1x1 image.
 type EmptyGIF struct{ Modified config.ModifiedSince }
 
-// The picture is nginx's to the byte, and as old.
+// The image and its modification time are identical to nginx's.
 const (
 	pixel         = "GIF89a\x01\x00\x01\x00\x80\x01\x00\x00\x00\x00\xff\xff\xff!\xf9\x04\x01\x00\x00\x01\x00,\x00\x00\x00\x00\x01\x00\x01\x00\x00\x02\x02L\x01\x00;"
 	pixelModified = 23349600
 )
 
 // Serve implements request.Handler.
-func (g *EmptyGIF) Serve(r *request.Request) request.Verdict {
-	if r.Verb != request.VerbGet && r.Verb != request.VerbHead {
+func (g *EmptyGIF) Serve(r *request.Request) request.Action {
+	if r.MethodID != request.MethodGet && r.MethodID != request.MethodHead {
 		return r.Reject(http.StatusMethodNotAllowed)
 	}
 	v := request.Validators{LastModified: time.Unix(pixelModified, 0).UTC()}
-	p := &r.Reply
-	p.Set(request.FieldContentType, nil) // of a reply that has led here
+	p := &r.Response
+	p.Set(request.HeaderContentType, nil) // may be left over from a response that redirected here
 	p.Status, p.Local, p.ContentType, p.Length = http.StatusOK, true, []byte("image/gif"), int64(len(pixel))
-	if r.ErrStatus == 0 || r.ErrStatus == http.StatusOK { // else it is an error's page, which has no date
-		r.ErrStatus = 0
+	if r.StatusOverride == 0 || r.StatusOverride == http.StatusOK { // otherwise this is an error page, which has no Last-Modified
+		r.StatusOverride = 0
 		p.LastModified = v.LastModified
-		switch request.Condition(&r.Head, v, g.Modified) {
+		switch request.CheckPreconditions(&r.Header, v, g.Modified) {
 		case http.StatusPreconditionFailed:
 			p.Clear()
 			return r.Reject(http.StatusPreconditionFailed)
@@ -37,13 +37,13 @@ func (g *EmptyGIF) Serve(r *request.Request) request.Verdict {
 			p.Status, p.ContentType, p.Length, p.NoBody = http.StatusNotModified, nil, -1, true
 		}
 	}
-	err := r.Out.Begin()
+	err := r.Out.WriteHeader()
 	if err == nil && !p.NoBody {
 		err = r.Out.Write([]byte(pixel))
 	}
 	if err == nil {
 		err = r.Out.End(nil)
 	}
-	p.Broken = p.Broken || err != nil
+	p.Aborted = p.Aborted || err != nil
 	return request.Done
 }

@@ -16,7 +16,7 @@ import (
 
 const letters = "0123456789abcdefghijklmnopqrstuvwxyz"
 
-// makeFiles fills a directory with what testdata/files.txt asks for.
+// makeFiles creates the files that testdata/files.txt needs.
 func makeFiles(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -47,18 +47,17 @@ func makeFiles(t testing.TB) string {
 	return dir
 }
 
-// place is a location of the test's configuration.
-type place struct {
+type testLocation struct {
 	prefix string
 	regex  bool
-	alias  string // what of the directory; empty: root
+	alias  string // relative to the test directory; if empty, root is used
 	try    []string
 	change func(s *config.Settings)
 }
 
-// places stand in the order in which they are looked through.
-func places() []place {
-	return []place{
+// testLocations returns the locations in matching order.
+func testLocations() []testLocation {
+	return []testLocation{
 		{prefix: "/off/", alias: "/", change: func(s *config.Settings) { s.IfModifiedSince = config.ModifiedSinceOff }},
 		{prefix: "/before/", alias: "/", change: func(s *config.Settings) { s.IfModifiedSince = config.ModifiedSinceBefore }},
 		{prefix: "/noetag/", alias: "/", change: func(s *config.Settings) { s.ETag = false }},
@@ -102,17 +101,17 @@ func variables() *variable.Table {
 	return t
 }
 
-// site is places, compiled.
-type site struct {
-	places []place
-	roots  []*variable.Text
-	chains [][]request.Handler
+// testServer holds the compiled test locations.
+type testServer struct {
+	locations []testLocation
+	roots     []*variable.Template
+	chains    [][]request.Handler
 }
 
-func newSite(t testing.TB, dir string) *site {
+func newTestServer(t testing.TB, dir string) *testServer {
 	t.Helper()
-	s := &site{places: places()}
-	for _, p := range s.places {
+	s := &testServer{locations: testLocations()}
+	for _, p := range s.locations {
 		settings := config.Settings{
 			Index: texts("index.html"), DefaultType: "application/octet-stream", ETag: true, MaxRanges: -1, LogNotFound: true,
 			Types:           map[string]string{"html": "text/html", "htm": "text/html", "txt": "text/plain"},
@@ -127,7 +126,7 @@ func newSite(t testing.TB, dir string) *site {
 		}
 		var chain []request.Handler
 		if p.try != nil {
-			chain = append(chain, newTry(t, p.try))
+			chain = append(chain, mustTryFiles(t, p.try))
 		}
 		files, err := NewFiles(&settings, Options{Variables: variables(), EscapePath: escape})
 		if err != nil {
@@ -138,12 +137,12 @@ func newSite(t testing.TB, dir string) *site {
 	return s
 }
 
-// escape knows the one character that the test's directories need.
+// escape encodes spaces, the only special character in the test directories.
 func escape(dst, path []byte) []byte {
 	return append(dst, bytes.ReplaceAll(path, []byte(" "), []byte("%20"))...)
 }
 
-func newTry(t testing.TB, words []string) *TryFiles {
+func mustTryFiles(t testing.TB, words []string) *TryFiles {
 	t.Helper()
 	c := &config.TryFiles{Files: texts(words[:len(words)-1]...)}
 	last := words[len(words)-1]
@@ -157,40 +156,39 @@ func newTry(t testing.TB, words []string) *TryFiles {
 	return try
 }
 
-// serve walks a request through its location, and through internal redirects
-// to others.
-func (s *site) serve(r *request.Request) (v request.Verdict) {
+// serve runs a request through its location and follows internal redirects.
+func (s *testServer) serve(r *request.Request) (v request.Action) {
 	for range 10 {
-		s.enter(r)
+		s.applyLocation(r)
 		for _, h := range s.chain(r) {
 			if v = h.Serve(r); v != request.Next {
 				break
 			}
 		}
-		if v != request.Reroute || r.Named != nil {
+		if v != request.Reroute || r.NamedLocation != nil {
 			return v
 		}
 	}
 	return r.Reject(500)
 }
 
-func (s *site) find(r *request.Request) int {
-	for i, p := range s.places {
+func (s *testServer) find(r *request.Request) int {
+	for i, p := range s.locations {
 		if bytes.HasPrefix(r.Path, []byte(p.prefix)) {
 			return i
 		}
 	}
-	return len(s.places) - 1
+	return len(s.locations) - 1
 }
 
-func (s *site) chain(r *request.Request) []request.Handler { return s.chains[s.find(r)] }
+func (s *testServer) chain(r *request.Request) []request.Handler { return s.chains[s.find(r)] }
 
-// enter sets what routing sets.
-func (s *site) enter(r *request.Request) {
-	p := s.places[s.find(r)]
-	r.Root, r.Alias, r.AliasCut = s.roots[s.find(r)], p.alias != "", len(p.prefix)
+// applyLocation sets the request fields that routing would set.
+func (s *testServer) applyLocation(r *request.Request) {
+	p := s.locations[s.find(r)]
+	r.Root, r.Alias, r.AliasPrefixLen = s.roots[s.find(r)], p.alias != "", len(p.prefix)
 	if p.regex {
-		r.AliasCut = -1
+		r.AliasPrefixLen = -1
 		r.Captures.Set(r.Path, []int{0, len(r.Path), len(p.prefix), len(r.Path)})
 	}
 }
@@ -201,22 +199,22 @@ func TestFilesScript(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := newSite(t, makeFiles(t))
+	s := newTestServer(t, makeFiles(t))
 	cases := 0
 	var line string
 	for text := range strings.Lines(string(script)) {
 		text = strings.TrimRight(text, "\n")
-		want, isReply := strings.CutPrefix(text, "\t")
-		if !isReply {
+		want, isResponse := strings.CutPrefix(text, "\t")
+		if !isResponse {
 			line = text
 			continue
 		}
 		cases++
 		r, out, _ := newRequest(t, line)
 		if strings.HasPrefix(line, "GET /err/") {
-			r.ErrStatus, r.Path = 404, []byte("/f.txt")
+			r.StatusOverride, r.Path = 404, []byte("/f.txt")
 		}
-		if got := show(r, out, s.serve(r)); got != want {
+		if got := formatResponse(r, out, s.serve(r)); got != want {
 			t.Errorf("%s\n got %s\nwant %s", line, got, want)
 		}
 	}
@@ -228,8 +226,8 @@ func TestFilesScript(t *testing.T) {
 func TestFilesLog(t *testing.T) {
 	t.Parallel()
 	dir := makeFiles(t)
-	s := newSite(t, dir)
-	tests := []struct{ line, reply, log string }{
+	s := newTestServer(t, dir)
+	tests := []struct{ line, response, log string }{
 		{"GET /nofile", "404", `error open() "DIR/nofile" failed (2: No such file or directory)`},
 		{"GET /f.txt/x", "404", `error open() "DIR/f.txt/x" failed (20: Not a directory)`},
 		{"GET /loop", "403", `error open() "DIR/loop" failed (40: Too many levels of symbolic links)`},
@@ -240,15 +238,15 @@ func TestFilesLog(t *testing.T) {
 		{"GET /nolog/x", "404", ""},
 		{"GET /nolog/x/", "404", ""},
 		{"GET /f.txt", "200 type=text/plain length=36 modified etag ranges body=all", ""},
-		// What leads out of a directory.
+		// Path traversal.
 		{"GET /up../f.txt", "404", `error "DIR/d/../f.txt" leads out of its directory`},
 		{"GET /up../", "404", `error "DIR/d/../" leads out of its directory`},
-		{"GET /re/../f.txt", "200 type=text/plain length=36 modified etag ranges body=all", ""}, // the alias is the operator's
+		{"GET /re/../f.txt", "200 type=text/plain length=36 modified etag ranges body=all", ""}, // the alias comes from the configuration
 		{"GET /x%00y", "404", "error \"DIR/x\x00y\" leads out of its directory"},
 		{"GET /try0/x?../f.txt", "404", ""},
 		{"GET /try0/x?/../" + filepath.Base(dir) + "/f.txt", "404", ""},
 		{"GET /try0/x?/f.txt", "200 type=text/plain length=36 modified etag ranges body=all", ""},
-		// try_files beyond the script.
+		// try_files cases that the script does not cover.
 		{"GET /try7/none", "200 type=application/octet-stream length=36 modified etag ranges body=all", ""},
 		{"GET /try7/f", "200 type=text/plain length=36 modified etag ranges body=all", ""},
 		{"GET /try7/no", "404", ""},
@@ -257,13 +255,13 @@ func TestFilesLog(t *testing.T) {
 	}
 	for _, test := range tests {
 		r, out, lines := newRequest(t, test.line)
-		reply := show(r, out, s.serve(r))
+		response := formatResponse(r, out, s.serve(r))
 		log := strings.ReplaceAll(strings.Join(*lines, "; "), dir, "DIR")
 		if test.line == "GET /re/../f.txt" {
-			reply, log = test.reply, test.log // routing never lets such a path in
+			response, log = test.response, test.log // routing would reject such a path
 		}
-		if reply != test.reply || log != test.log {
-			t.Errorf("%s\n got %s, %q\nwant %s, %q", test.line, reply, log, test.reply, test.log)
+		if response != test.response || log != test.log {
+			t.Errorf("%s\n got %s, %q\nwant %s, %q", test.line, response, log, test.response, test.log)
 		}
 	}
 }
@@ -282,9 +280,9 @@ func TestOpenErrors(t *testing.T) {
 	}
 	for _, test := range tests {
 		r, _, lines := newRequest(t, "GET /x")
-		v := (&Files{logNotFound: true}).failed(r, "open()", []byte("x"), test.err)
-		if v != request.Respond || r.Reply.Status != test.status || strings.Join(*lines, ";") != test.log {
-			t.Errorf("%v: verdict %v, status %d, log %q", test.err, v, r.Reply.Status, *lines)
+		v := (&Files{logNotFound: true}).rejectFileError(r, "open()", []byte("x"), test.err)
+		if v != request.Respond || r.Response.Status != test.status || strings.Join(*lines, ";") != test.log {
+			t.Errorf("%v: verdict %v, status %d, log %q", test.err, v, r.Response.Status, *lines)
 		}
 	}
 }
@@ -301,33 +299,32 @@ func TestIndexErrors(t *testing.T) {
 	}
 	for _, test := range tests {
 		r, _, lines := newRequest(t, "GET /x")
-		if v := (&Files{}).indexFailed(r, []byte("x"), test.err); v != request.Respond || r.Reply.Status != test.status || strings.Join(*lines, ";") != test.log {
-			t.Errorf("%v: verdict %v, status %d, log %q", test.err, v, r.Reply.Status, *lines)
+		if v := (&Files{}).rejectIndexError(r, []byte("x"), test.err); v != request.Respond || r.Response.Status != test.status || strings.Join(*lines, ";") != test.log {
+			t.Errorf("%v: verdict %v, status %d, log %q", test.err, v, r.Response.Status, *lines)
 		}
 	}
 }
 
-// TestErrorPageOfOK is `error_page 404 =200 /f.txt`: what is answered is a
-// file like any other.
-func TestErrorPageOfOK(t *testing.T) {
+// With `error_page 404 =200 /f.txt`, the page is served like any other file.
+func TestErrorPageWithStatus200(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, makeFiles(t))
+	s := newTestServer(t, makeFiles(t))
 	r, out, _ := newRequest(t, "GET /f.txt ; Range: bytes=0-1")
-	r.ErrStatus = 200
-	if got, want := show(r, out, s.serve(r)), `206 range="bytes 0-1/36" type=text/plain length=2 modified etag body="01"`; got != want {
+	r.StatusOverride = 200
+	if got, want := formatResponse(r, out, s.serve(r)), `206 range="bytes 0-1/36" type=text/plain length=2 modified etag body="01"`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
-func TestClientLeaves(t *testing.T) {
+func TestClientDisconnects(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, makeFiles(t))
+	s := newTestServer(t, makeFiles(t))
 	for _, line := range []string{"GET /f.txt", "GET /f.txt ; Range: bytes=0-8,20-22"} {
 		for after := range 36 {
 			r, out, _ := newRequest(t, line)
 			out.failAfter = after
-			if v := s.serve(r); v != request.Done || !r.Reply.Broken || out.ended {
-				t.Errorf("%s, gone after %d bytes: verdict %v, broken %v, ended %v", line, after, v, r.Reply.Broken, out.ended)
+			if v := s.serve(r); v != request.Done || !r.Response.Aborted || out.ended {
+				t.Errorf("%s, gone after %d bytes: verdict %v, broken %v, ended %v", line, after, v, r.Response.Aborted, out.ended)
 			}
 		}
 	}
@@ -341,8 +338,8 @@ func TestFileTruncatedWhileSent(t *testing.T) {
 	}
 	defer file.Close()
 	r, out, lines := newRequest(t, "GET /f.txt")
-	send(r, opened{File: file}, request.Range{End: 37})
-	if !r.Reply.Broken || out.ended || len(*lines) != 1 || !strings.HasSuffix((*lines)[0], `f.txt" was truncated while it was sent`) {
-		t.Errorf("broken %v, ended %v, log %q", r.Reply.Broken, out.ended, *lines)
+	sendRange(r, fileContent{File: file}, request.Range{End: 37})
+	if !r.Response.Aborted || out.ended || len(*lines) != 1 || !strings.HasSuffix((*lines)[0], `f.txt" was truncated while it was sent`) {
+		t.Errorf("broken %v, ended %v, log %q", r.Response.Aborted, out.ended, *lines)
 	}
 }

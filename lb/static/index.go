@@ -10,15 +10,15 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// index leads a request for a directory to the first index file that exists,
-// through a redirect inside weir, so that the file's own location serves it.
-func (f *Files) index(r *request.Request, root, path []byte) request.Verdict {
-	dir, ok := fileName(r, root, path)
+// serveIndex redirects a directory request internally to the first index file that exists, so that the file's own
+// location serves it.
+func (f *Files) serveIndex(r *request.Request, root, path []byte) request.Action {
+	dir, ok := joinPath(r, root, path)
 	if !ok {
-		return f.refuse(r, append(root[:len(root):len(root)], path...))
+		return f.rejectTraversal(r, append(root[:len(root):len(root)], path...))
 	}
 	if f.listing.RandomIndex {
-		if v := f.pick(r, dir); v != request.Next {
+		if v := f.serveRandomIndex(r, dir); v != request.Next {
 			return v
 		}
 	}
@@ -29,37 +29,36 @@ func (f *Files) index(r *request.Request, root, path []byte) request.Verdict {
 			continue
 		}
 		if index[0] == '/' {
-			return r.RedirectTo(index, r.Args)
+			return r.InternalRedirect(index, r.Args)
 		}
-		name, ok := fileName(r, dir, index)
+		name, ok := joinPath(r, dir, index)
 		if !ok {
-			return f.refuse(r, append(dir[:len(dir):len(dir)], index...))
+			return f.rejectTraversal(r, append(dir[:len(dir):len(dir)], index...))
 		}
 		_, err := f.opener.Stat(r, name)
 		if err == nil {
 			arena := r.Arena()
-			return r.RedirectTo(arena.Keep(append(append(arena.Take(), r.Path...), index...)), r.Args)
+			return r.InternalRedirect(arena.Commit(append(append(arena.Scratch(), r.Path...), index...)), r.Args)
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
-			return f.indexFailed(r, name, err)
+			return f.rejectIndexError(r, name, err)
 		}
 		if !dirTested {
-			if v, ok := f.testDir(r, dir, name); !ok {
+			if v, ok := f.checkDir(r, dir, name); !ok {
 				return v
 			}
 			dirTested = true
 		}
 	}
-	if f.listing.AutoIndex && r.Verb != request.VerbPost {
-		return f.list(r, dir)
+	if f.listing.AutoIndex && r.MethodID != request.MethodPost {
+		return f.serveListing(r, dir)
 	}
 	r.LogError(errorlog.Error, "directory index of "+quoted(dir)+" is forbidden")
 	return r.Reject(http.StatusForbidden)
 }
 
-// testDir tells a directory without the index from one that is not there;
-// name is the index that was looked for.
-func (f *Files) testDir(r *request.Request, dir, name []byte) (request.Verdict, bool) {
+// checkDir distinguishes a missing index file from a missing directory. name is the index file that was not found.
+func (f *Files) checkDir(r *request.Request, dir, name []byte) (request.Action, bool) {
 	info, err := f.opener.Stat(r, dir)
 	switch {
 	case err == nil && info.IsDir():
@@ -68,24 +67,24 @@ func (f *Files) testDir(r *request.Request, dir, name []byte) (request.Verdict, 
 		r.LogError(errorlog.Alert, quoted(dir)+" is not a directory")
 		return r.Reject(http.StatusInternalServerError), false
 	case errors.Is(err, fs.ErrPermission):
-		// Only the directory above keeps us out; looking into this one worked.
+		// Only the parent directory denies access; the lookup in this one worked.
 		return request.Next, true
 	}
-	return f.indexFailed(r, name, err), false
+	return f.rejectIndexError(r, name, err), false
 }
 
-func (f *Files) indexFailed(r *request.Request, name []byte, err error) request.Verdict {
+func (f *Files) rejectIndexError(r *request.Request, name []byte, err error) request.Action {
 	cause := " (" + errno.Text(err) + ")"
 	switch {
 	case isForbidden(err):
 		r.LogError(errorlog.Error, quoted(name)+" is forbidden"+cause)
 		return r.Reject(http.StatusForbidden)
-	case isMissing(err):
+	case isNotFound(err):
 		if f.logNotFound {
 			r.LogError(errorlog.Error, quoted(name)+" is not found"+cause)
 		}
 		return r.Reject(http.StatusNotFound)
 	}
-	r.LogError(errorlog.Crit, f.opener.call("stat()")+" "+quoted(name)+" failed"+cause)
+	r.LogError(errorlog.Crit, f.opener.syscallName("stat()")+" "+quoted(name)+" failed"+cause)
 	return r.Reject(http.StatusInternalServerError)
 }

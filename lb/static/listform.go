@@ -14,34 +14,33 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// form writes the list of a directory as `autoindex_format` says.
-type form struct {
+// listingFormat formats a directory listing according to `autoindex_format`.
+type listingFormat struct {
 	config.Listing
-	path     []byte        // of the request
-	callback []byte        // of JSONP
-	utf8     bool          // the reply's charset
-	offset   time.Duration // of local times; nginx takes that of this moment for all
-	items    int           // written so far
+	path     []byte        // request path
+	callback []byte        // JSONP callback name
+	utf8     bool          // the response charset is UTF-8
+	tzOffset time.Duration // as in nginx, the current UTC offset applies to all times
+	items    int           // number written so far
 }
 
-func newForm(r *request.Request, c config.Listing) *form {
-	f := &form{Listing: c, path: r.Path}
+func newListingFormat(r *request.Request, c config.Listing) *listingFormat {
+	f := &listingFormat{Listing: c, path: r.Path}
 	if c.LocalTimes {
 		_, seconds := time.Now().Zone()
-		f.offset = time.Duration(seconds) * time.Second
+		f.tzOffset = time.Duration(seconds) * time.Second
 	}
 	return f
 }
 
-// takeCallback reads the name of the function that JSONP calls; without one the
-// list is plain JSON.
-func (f *form) takeCallback(r *request.Request) bool {
-	const longest = 128
-	f.callback, _ = r.Argument("callback")
+// parseCallback reads and validates the JSONP callback name. Without one, the listing is plain JSON.
+func (f *listingFormat) parseCallback(r *request.Request) bool {
+	const maxLen = 128
+	f.callback, _ = r.QueryArg("callback")
 	switch {
 	case len(f.callback) == 0:
 		f.Format = config.ListJSON
-	case len(f.callback) > longest:
+	case len(f.callback) > maxLen:
 		r.LogError(errorlog.Info, `client sent too long callback name: `+quoted(f.callback))
 		return false
 	case bytes.ContainsFunc(f.callback, func(c rune) bool { return c != '_' && c != '.' && !isLetterOrDigit(byte(min(c, 255))) }):
@@ -53,7 +52,7 @@ func (f *form) takeCallback(r *request.Request) bool {
 
 func isLetterOrDigit(c byte) bool { return '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z' }
 
-func (f *form) contentType() string {
+func (f *listingFormat) contentType() string {
 	switch f.Format {
 	case config.ListXML:
 		return "text/xml; charset=utf-8"
@@ -65,7 +64,7 @@ func (f *form) contentType() string {
 	return "text/html"
 }
 
-func (f *form) appendHead(dst []byte) []byte {
+func (f *listingFormat) appendHeader(dst []byte) []byte {
 	switch f.Format {
 	case config.ListXML:
 		return append(dst, "<?xml version=\"1.0\"?>\r\n<list>\r\n"...)
@@ -75,12 +74,12 @@ func (f *form) appendHead(dst []byte) []byte {
 	case config.ListJSON:
 		return append(dst, "[\r\n"...)
 	}
-	dst = request.AppendHTML(append(dst, "<html>\r\n<head><title>Index of "...), f.path)
-	dst = request.AppendHTML(append(dst, "</title></head>\r\n<body>\r\n<h1>Index of "...), f.path)
+	dst = request.AppendHTMLEscaped(append(dst, "<html>\r\n<head><title>Index of "...), f.path)
+	dst = request.AppendHTMLEscaped(append(dst, "</title></head>\r\n<body>\r\n<h1>Index of "...), f.path)
 	return append(dst, "</h1><hr><pre><a href=\"../\">../</a>\r\n"...)
 }
 
-func (f *form) appendTail(dst []byte) []byte {
+func (f *listingFormat) appendFooter(dst []byte) []byte {
 	if f.items > 0 && (f.Format == config.ListJSON || f.Format == config.ListJSONP) {
 		dst = append(dst, "\r\n"...)
 	}
@@ -89,7 +88,7 @@ func (f *form) appendTail(dst []byte) []byte {
 	}[f.Format]...)
 }
 
-func (f *form) appendItem(dst []byte, i item) []byte {
+func (f *listingFormat) appendItem(dst []byte, i listingItem) []byte {
 	f.items++
 	switch f.Format {
 	case config.ListXML:
@@ -100,11 +99,11 @@ func (f *form) appendItem(dst []byte, i item) []byte {
 		}
 		return i.appendJSON(dst)
 	}
-	return f.appendLine(dst, i)
+	return f.appendHTMLItem(dst, i)
 }
 
-// kind is the item's word in XML and JSON.
-func (i *item) kind() string {
+// kind returns the item's type name in XML and JSON.
+func (i *listingItem) kind() string {
 	switch {
 	case i.dir:
 		return "directory"
@@ -114,21 +113,21 @@ func (i *item) kind() string {
 	return "other"
 }
 
-func (i *item) appendXML(dst []byte) []byte {
+func (i *listingItem) appendXML(dst []byte) []byte {
 	dst = append(append(append(dst, '<'), i.kind()...), ` mtime="`...)
 	dst = append(i.modified.UTC().AppendFormat(dst, "2006-01-02T15:04:05Z"), '"')
 	if i.regular {
 		dst = append(strconv.AppendInt(append(dst, ` size="`...), i.size, 10), '"')
 	}
-	dst = request.AppendHTML(append(dst, '>'), []byte(i.name))
+	dst = request.AppendHTMLEscaped(append(dst, '>'), []byte(i.name))
 	return append(append(append(dst, "</"...), i.kind()...), ">\r\n"...)
 }
 
-func (i *item) appendJSON(dst []byte) []byte {
+func (i *listingItem) appendJSON(dst []byte) []byte {
 	dst = append(dst, `{ "name":"`...)
 	for _, c := range []byte(i.name) {
 		if c < ' ' || c == '"' || c == '\\' {
-			dst = accesslog.AppendJSONByte(dst, c)
+			dst = accesslog.AppendJSONEscape(dst, c)
 		} else {
 			dst = append(dst, c)
 		}
@@ -141,11 +140,11 @@ func (i *item) appendJSON(dst []byte) []byte {
 	return append(dst, " }"...)
 }
 
-// nameWidth is how many characters of a name a line of HTML shows.
+// nameWidth is the width of the name column in HTML, in characters.
 const nameWidth = 50
 
-func (f *form) appendLine(dst []byte, i item) []byte {
-	dst = appendComponent(append(dst, `<a href="`...), i.name)
+func (f *listingFormat) appendHTMLItem(dst []byte, i listingItem) []byte {
+	dst = appendURLComponent(append(dst, `<a href="`...), i.name)
 	if i.dir {
 		dst = append(dst, '/')
 	}
@@ -166,13 +165,13 @@ func (f *form) appendLine(dst []byte, i item) []byte {
 	case i.dir && width < nameWidth:
 		rest, width = "/", width+1
 	}
-	dst = append(append(request.AppendHTML(dst, []byte(shown)), rest...), "</a>"...)
+	dst = append(append(request.AppendHTMLEscaped(dst, []byte(shown)), rest...), "</a>"...)
 	dst = append(dst, strings.Repeat(" ", nameWidth-width+1)...)
-	dst = i.modified.UTC().Add(f.offset).AppendFormat(dst, "02-Jan-2006 15:04 ")
+	dst = i.modified.UTC().Add(f.tzOffset).AppendFormat(dst, "02-Jan-2006 15:04 ")
 	return append(f.appendSize(dst, i), "\r\n"...)
 }
 
-func (f *form) appendSize(dst []byte, i item) []byte {
+func (f *listingFormat) appendSize(dst []byte, i listingItem) []byte {
 	switch {
 	case !f.RoundedSizes && i.dir:
 		return fmt.Appendf(dst, "%19s", "-")
@@ -192,9 +191,8 @@ func (f *form) appendSize(dst []byte, i item) []byte {
 	return fmt.Appendf(dst, "%6d%c", (i.size+1<<(shift-1))>>shift, unit)
 }
 
-// appendComponent writes a name as a part of a URL, with all that could mean
-// something there as %XX.
-func appendComponent(dst []byte, name string) []byte {
+// appendURLComponent appends name with all but the unreserved characters percent-encoded.
+func appendURLComponent(dst []byte, name string) []byte {
 	const hex = "0123456789ABCDEF"
 	for _, c := range []byte(name) {
 		if isLetterOrDigit(c) || strings.IndexByte("-._~", c) >= 0 {

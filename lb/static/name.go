@@ -6,33 +6,30 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// fileName puts a root, or an alias, and what follows it together. It is
-// false where the name would lead out of the directory or could not be a
-// file's: a segment "..", or a NUL.
-func fileName(r *request.Request, root, rest []byte) (name []byte, ok bool) {
-	if leadsUp(rest) || bytes.IndexByte(rest, 0) >= 0 {
+// joinPath concatenates a root or alias and rest. It returns false if rest contains a ".." segment or a NUL byte.
+func joinPath(r *request.Request, root, rest []byte) (name []byte, ok bool) {
+	if hasDotDot(rest) || bytes.IndexByte(rest, 0) >= 0 {
 		return nil, false
 	}
 	arena := r.Arena()
-	return arena.Keep(append(append(arena.Take(), root...), rest...)), true
+	return arena.Commit(append(append(arena.Scratch(), root...), rest...)), true
 }
 
-// rest returns what of the path follows the root or the alias: with an alias
-// the part behind the location's prefix.
-func rest(r *request.Request) []byte {
+// pathUnderRoot returns the part of the request path to append to the root or alias. For an alias, that is the part
+// after the location prefix.
+func pathUnderRoot(r *request.Request) []byte {
 	switch {
 	case !r.Alias:
 		return r.Path
-	case r.AliasCut < 0 || r.AliasCut > len(r.Path):
+	case r.AliasPrefixLen < 0 || r.AliasPrefixLen > len(r.Path):
 		return nil
 	}
-	return r.Path[r.AliasCut:]
+	return r.Path[r.AliasPrefixLen:]
 }
 
-// leadsUp tells whether a segment of a path is "..". Paths of clients have
-// none, but what an alias cuts ("/files" off "/files../x") or a variable
-// brings may.
-func leadsUp(path []byte) bool {
+// hasDotDot reports whether path has a ".." segment. Normalized client paths have none, but a variable or stripping an
+// alias prefix ("/files" from "/files../x") can produce one.
+func hasDotDot(path []byte) bool {
 	for at := 0; ; {
 		i := bytes.Index(path[at:], []byte(".."))
 		if i < 0 {

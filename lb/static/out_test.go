@@ -17,38 +17,38 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// output is a client in memory: the head as it stood at Begin, and the body.
-type output struct {
-	request.Out // what handlers of files never call
-	r           *request.Request
-	head        request.Reply
-	body        bytes.Buffer
-	ended       bool
-	failAfter   int // body bytes; below 0: never
+// responseRecorder records the body, and the header as of WriteHeader.
+type responseRecorder struct {
+	request.ResponseWriter // methods that file handlers never call
+	r                      *request.Request
+	header                 request.Response
+	body                   bytes.Buffer
+	ended                  bool
+	failAfter              int // body bytes before writes fail; negative means never
 }
 
-var errGone = errors.New("client gone")
+var errClientClosed = errors.New("client gone")
 
-func (o *output) Begin() error {
-	p := &o.r.Reply
-	if o.r.ErrStatus != 0 {
-		p.Status = o.r.ErrStatus
+func (o *responseRecorder) WriteHeader() error {
+	p := &o.r.Response
+	if o.r.StatusOverride != 0 {
+		p.Status = o.r.StatusOverride
 	}
-	p.NoBody = p.NoBody || o.r.Verb == request.VerbHead
-	p.AnnounceParts()
-	o.head = *p
+	p.NoBody = p.NoBody || o.r.MethodID == request.MethodHead
+	p.SetMultipartHeader()
+	o.header = *p
 	return nil
 }
 
-func (o *output) Write(p []byte) error {
+func (o *responseRecorder) Write(p []byte) error {
 	if o.failAfter >= 0 && o.body.Len()+len(p) > o.failAfter {
-		return errGone
+		return errClientClosed
 	}
 	o.body.Write(p)
 	return nil
 }
 
-func (o *output) SendFile(f *os.File, offset, n int64) error {
+func (o *responseRecorder) SendFile(f *os.File, offset, n int64) error {
 	buf := make([]byte, n)
 	if m, err := f.ReadAt(buf, offset); int64(m) < n {
 		if errors.Is(err, io.EOF) {
@@ -59,14 +59,14 @@ func (o *output) SendFile(f *os.File, offset, n int64) error {
 	return o.Write(buf)
 }
 
-func (o *output) End(*request.Head) error {
+func (o *responseRecorder) End(*request.Header) error {
 	o.ended = true
 	return nil
 }
 
-// newRequest makes the request of a line such as
-// "GET /a%20b?x=1 ; Range: bytes=0-1", and an error log in a list.
-func newRequest(t testing.TB, line string) (*request.Request, *output, *[]string) {
+// newRequest builds a request from a line such as "GET /a%20b?x=1 ; Range: bytes=0-1". It also returns the recorder and
+// the error log lines.
+func newRequest(t testing.TB, line string) (*request.Request, *responseRecorder, *[]string) {
 	t.Helper()
 	parts := strings.Split(line, " ; ")
 	method, target, _ := strings.Cut(parts[0], " ")
@@ -74,52 +74,51 @@ func newRequest(t testing.TB, line string) (*request.Request, *output, *[]string
 	r.Reset(&client.Info{}, 0)
 	for _, field := range parts[1:] {
 		name, value, _ := strings.Cut(field, ":")
-		r.Head.Add([]byte(name), []byte(strings.TrimSpace(value)))
+		r.Header.Add([]byte(name), []byte(strings.TrimSpace(value)))
 	}
-	r.Verb = request.VerbOf([]byte(method))
+	r.MethodID = request.LookupMethodID([]byte(method))
 	raw, args, hasArgs := strings.Cut(target, "?")
 	path, err := url.PathUnescape(raw)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Path, r.Args, r.HasArgs, r.Plain = []byte(path), []byte(args), hasArgs, path == raw
+	r.Path, r.Args, r.HasArgs, r.PathVerbatim = []byte(path), []byte(args), hasArgs, path == raw
 	r.Log = errorlog.NewFunc(errorlog.Debug, func(l errorlog.Level, _ uint64, m string) {
 		m, _, _ = strings.Cut(m, ", client: ")
 		*lines = append(*lines, l.String()+" "+m)
 	})
-	out := &output{r: r, failAfter: -1}
-	r.Out, r.Site = out, unfiltered{}
+	out := &responseRecorder{r: r, failAfter: -1}
+	r.Out, r.Location = out, unfilteredLocation{}
 	return r, out, lines
 }
 
-// unfiltered is a location without filters.
-type unfiltered struct{ request.Site }
+type unfilteredLocation struct{ request.Location }
 
-func (unfiltered) Rewrites(*request.Request) bool { return false }
+func (unfilteredLocation) TransformsBody(*request.Request) bool { return false }
 
-// modifiedAt is when the test's files were modified.
+// modifiedAt returns the modification time of the test files.
 func modifiedAt() time.Time { return time.Date(2026, time.January, 2, 3, 4, 5, 0, time.UTC) }
 
 var boundary = regexp.MustCompile(`[0-9]{20}`)
 
-// show writes a reply in the form of testdata/files.txt.
-func show(r *request.Request, o *output, verdict request.Verdict) string {
+// formatResponse formats a response as in testdata/files.txt.
+func formatResponse(r *request.Request, o *responseRecorder, action request.Action) string {
 	var b strings.Builder
-	p := &o.head
-	switch verdict {
+	p := &o.header
+	switch action {
 	case request.Reroute:
-		return "location " + string(r.Named)
+		return "location " + string(r.NamedLocation)
 	case request.Respond:
-		p = &r.Reply
+		p = &r.Response
 	}
 	fmt.Fprint(&b, p.Status)
 	if p.Location != nil {
 		fmt.Fprintf(&b, " location=%s", p.Location)
 	}
-	for _, a := range p.Added {
+	for _, a := range p.AddedHeaders {
 		fmt.Fprintf(&b, " %s=%q", strings.ToLower(strings.TrimPrefix(a.Name, "Content-")), a.Value)
 	}
-	if verdict != request.Done {
+	if action != request.Done {
 		return b.String()
 	}
 	if p.ContentType != nil {
@@ -131,7 +130,7 @@ func show(r *request.Request, o *output, verdict request.Verdict) string {
 	for _, flag := range []struct {
 		name string
 		set  bool
-	}{{"modified", p.LastModified.Equal(modifiedAt())}, {"etag", p.ETag != nil}, {"ranges", p.Ranges}} {
+	}{{"modified", p.LastModified.Equal(modifiedAt())}, {"etag", p.ETag != nil}, {"ranges", p.AcceptRanges}} {
 		if flag.set {
 			b.WriteString(" " + flag.name)
 		}

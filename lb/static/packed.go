@@ -7,80 +7,80 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// packed finds files that lie compressed beside the ones asked for (`gzip_static`,
-// `brotli_static`, `zstd_static`).
-type packed struct {
-	opener Opener
-	kinds  []packedKind // of equal ones the client gets the first
-	wants  func(r *request.Request, coding string) int
-	vary   bool
+// precompressed finds compressed variants stored next to the requested file (`gzip_static`, `brotli_static`,
+// `zstd_static`).
+type precompressed struct {
+	opener  Opener
+	kinds   []precompressedKind // the first wins if q-values are equal
+	quality func(r *request.Request, coding string) int
+	vary    bool
 }
 
-type packedKind struct {
+type precompressedKind struct {
 	coding, suffix string
-	always         bool // whether the client accepts the coding or not
+	always         bool // serve even if the client does not accept the coding
 }
 
-func newPacked(s *config.Settings, wants func(*request.Request, string) int) packed {
-	p := packed{wants: wants, vary: s.Coding.GzipVary}
+func newPrecompressed(s *config.Settings, quality func(*request.Request, string) int) precompressed {
+	p := precompressed{quality: quality, vary: s.Coding.GzipVary}
 	for _, k := range []struct {
-		static         config.PackedFiles
+		static         config.Precompressed
 		coding, suffix string
 	}{{s.Coding.Brotli.Static, "br", ".br"}, {s.Coding.Zstd.Static, "zstd", ".zst"}, {s.Coding.Gzip.Static, "gzip", ".gz"}} {
-		if k.static != config.PackedOff {
-			p.kinds = append(p.kinds, packedKind{k.coding, k.suffix, k.static == config.PackedAlways})
+		if k.static != config.PrecompressedOff {
+			p.kinds = append(p.kinds, precompressedKind{k.coding, k.suffix, k.static == config.PrecompressedAlways})
 		}
 	}
 	return p
 }
 
-// open opens the file that the client wants most; false where there is none.
-func (p *packed) open(r *request.Request, name []byte) (best opened, ok bool) {
-	if len(p.kinds) == 0 || r.Verb == request.VerbPost {
+// openBest opens the variant with the highest q-value, or returns false if there is none.
+func (p *precompressed) openBest(r *request.Request, name []byte) (best fileContent, ok bool) {
+	if len(p.kinds) == 0 || r.MethodID == request.MethodPost {
 		return best, false
 	}
-	most := 0
+	bestQ := 0
 	for _, k := range p.kinds {
-		wanted := 1
+		q := 1
 		if !k.always {
-			wanted = p.wants(r, k.coding)
+			q = p.quality(r, k.coding)
 		}
-		if wanted <= most && (k.always || !p.vary) {
+		if q <= bestQ && (k.always || !p.vary) {
 			continue
 		}
-		file, found := p.find(r, append(name[:len(name):len(name)], k.suffix...))
+		file, found := p.openFile(r, append(name[:len(name):len(name)], k.suffix...))
 		if !found {
 			continue
 		}
 		if !k.always {
-			r.Reply.Varies = p.vary
+			r.Response.VaryEncoding = p.vary
 		}
-		if wanted <= most {
-			_ = file.Close() // it was not read
+		if q <= bestQ {
+			_ = file.Close() // never read
 			continue
 		}
 		if ok {
-			_ = best.Close() // it was not read
+			_ = best.Close() // never read
 		}
 		file.coding = k.coding
-		best, most, ok = file, wanted, true
+		best, bestQ, ok = file, q, true
 	}
 	return best, ok
 }
 
-// find opens a compressed file, if there is one.
-func (p *packed) find(r *request.Request, name []byte) (opened, bool) {
+// openFile opens a precompressed file if it exists.
+func (p *precompressed) openFile(r *request.Request, name []byte) (fileContent, bool) {
 	file, err := p.opener.open(r, name)
 	if err != nil {
-		if !isMissing(err) {
-			r.LogError(errorlog.Crit, p.opener.call("open()")+" "+quoted(name)+" failed ("+errno.Text(err)+")")
+		if !isNotFound(err) {
+			r.LogError(errorlog.Crit, p.opener.syscallName("open()")+" "+quoted(name)+" failed ("+errno.Text(err)+")")
 		}
-		return opened{}, false
+		return fileContent{}, false
 	}
 	info, err := file.Stat()
 	if err != nil || !info.Mode().IsRegular() {
-		_ = file.Close() // it was not read
-		return opened{}, false
+		_ = file.Close() // never read
+		return fileContent{}, false
 	}
-	return opened{File: file, info: info}, true
+	return fileContent{File: file, info: info}, true
 }

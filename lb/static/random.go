@@ -7,32 +7,32 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// pick leads a request for a directory to one of its files (`random_index`);
-// Next where it has none.
-func (f *Files) pick(r *request.Request, name []byte) request.Verdict {
+// serveRandomIndex redirects a directory request internally to a random file in it (`random_index`). It returns Next if
+// there are no files.
+func (f *Files) serveRandomIndex(r *request.Request, name []byte) request.Action {
 	file, v := f.openDir(r, name)
 	if file == nil {
 		return v
 	}
-	defer func() { _ = file.Close() }() // it was only read
-	d, found, chosen := &directory{file: file}, 0, ""
-	err := d.each(func(e entry) {
+	defer func() { _ = file.Close() }() // read-only
+	d, found, chosen := &sortedDir{file: file}, 0, ""
+	err := d.forEach(func(e dirEntry) {
 		if e.dir {
 			return
 		}
 		if info, err := os.Stat(d.path(e.name)); err != nil || !info.Mode().IsRegular() {
 			return
 		}
-		if found++; rand.IntN(found) == 0 { // each has the same chance in the end
+		if found++; rand.IntN(found) == 0 { // reservoir sampling
 			chosen = e.name
 		}
 	})
 	if err != nil {
-		return f.failed(r, "readdir()", name, err)
+		return f.rejectFileError(r, "readdir()", name, err)
 	}
 	if found == 0 {
 		return request.Next
 	}
 	arena := r.Arena()
-	return r.RedirectTo(arena.Keep(append(append(arena.Take(), r.Path...), chosen...)), r.Args)
+	return r.InternalRedirect(arena.Commit(append(append(arena.Scratch(), r.Path...), chosen...)), r.Args)
 }

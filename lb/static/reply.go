@@ -13,26 +13,28 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// opened is a file that is about to be sent.
-type opened struct {
+// fileContent is an open file and the part of it to send.
+type fileContent struct {
 	*os.File
-	info   fs.FileInfo
-	coding string // its content coding; empty: none
-	lead   []byte // sent before what the file has from an offset on
-	from   int64
-	behind int64 // how much of the end is not sent
-	single bool  // of several ranges none is honoured
+	info        fs.FileInfo
+	coding      string // content coding, or empty
+	prefix      []byte // sent before the file data, which starts at offset
+	offset      int64
+	trimEnd     int64 // bytes omitted from the end
+	singleRange bool  // ignore multi-range requests
 }
 
-// size is the length of all that is sent.
-func (o *opened) size() int64 { return int64(len(o.lead)) + o.info.Size() - o.from - o.behind }
+// size returns the length of the content, including the prefix.
+func (o *fileContent) size() int64 {
+	return int64(len(o.prefix)) + o.info.Size() - o.offset - o.trimEnd
+}
 
-// write sends a part of it.
-func (o *opened) write(r *request.Request, part request.Range) error {
-	lead := int64(len(o.lead))
-	if part.Start < lead && part.Len() > 0 {
-		end := min(part.End, lead)
-		if err := r.Out.Write(o.lead[part.Start:end]); err != nil {
+// writeRange sends a range of the content.
+func (o *fileContent) writeRange(r *request.Request, part request.Range) error {
+	prefixLen := int64(len(o.prefix))
+	if part.Start < prefixLen && part.Len() > 0 {
+		end := min(part.End, prefixLen)
+		if err := r.Out.Write(o.prefix[part.Start:end]); err != nil {
 			return err
 		}
 		part.Start = end
@@ -40,77 +42,77 @@ func (o *opened) write(r *request.Request, part request.Range) error {
 	if part.Len() <= 0 {
 		return nil
 	}
-	return r.Out.SendFile(o.File, o.from+part.Start-lead, part.Len())
+	return r.Out.SendFile(o.File, o.offset+part.Start-prefixLen, part.Len())
 }
 
-// reply sends a file, or what of it the client asked for.
-func (f *Files) reply(r *request.Request, file opened) request.Verdict {
+// serveContent sends a file, handling conditional and Range headers.
+func (f *Files) serveContent(r *request.Request, file fileContent) request.Action {
 	size, v := file.size(), request.Validators{LastModified: file.info.ModTime().Truncate(time.Second)}
 	if f.etag {
 		arena := r.Arena()
-		v.ETag = arena.Keep(AppendETag(arena.Take(), v.LastModified, size))
+		v.ETag = arena.Commit(AppendETag(arena.Scratch(), v.LastModified, size))
 	}
-	p := &r.Reply
-	if r.Parent != nil || r.ErrStatus != 0 && r.ErrStatus != http.StatusOK {
-		// The page of an error is always sent whole, and without a date, as is what
-		// a subrequest brings: neither is what was asked for.
-		f.fill(r, file, v)
+	p := &r.Response
+	if r.Parent != nil || r.StatusOverride != 0 && r.StatusOverride != http.StatusOK {
+		// Error pages and subrequest responses are always sent in full and without Last-Modified, because they are not
+		// the resource that the client requested.
+		f.setHeaders(r, file, v)
 		p.LastModified, p.Length = time.Time{}, size
-		return send(r, file, request.Range{End: size})
+		return sendRange(r, file, request.Range{End: size})
 	}
-	r.ErrStatus = 0
-	switch request.Condition(&r.Head, v, f.modified) {
+	r.StatusOverride = 0
+	switch request.CheckPreconditions(&r.Header, v, f.ifModifiedSince) {
 	case http.StatusPreconditionFailed:
 		return r.Reject(http.StatusPreconditionFailed)
 	case http.StatusNotModified:
-		f.fill(r, opened{}, v)
+		f.setHeaders(r, fileContent{}, v)
 		p.Status, p.ContentType, p.Length, p.NoBody = http.StatusNotModified, nil, -1, true
-		return send(r, file, request.Range{})
+		return sendRange(r, file, request.Range{})
 	}
-	f.fill(r, file, v)
+	f.setHeaders(r, file, v)
 	p.Length = size
-	var few [8]request.Range
-	ranges, outcome := few[:0], request.RangeIgnored
-	if value, ok := r.Head.Get(request.FieldRange); ok && r.SendsParts(nil, v) {
-		most := f.maxRanges
-		if file.single && most != 0 {
-			most = 1
+	var stackBuf [8]request.Range
+	ranges, outcome := stackBuf[:0], request.RangeIgnored
+	if value, ok := r.Header.Get(request.HeaderRange); ok && r.RangeApplies(nil, v) {
+		maxRanges := f.maxRanges
+		if file.singleRange && maxRanges != 0 {
+			maxRanges = 1
 		}
-		ranges, outcome = request.ParseRanges(ranges, value, size, most)
+		ranges, outcome = request.ParseRanges(ranges, value, size, maxRanges)
 	}
 	arena := r.Arena()
 	switch outcome {
 	case request.RangeUnsatisfiable:
 		p.ETag, p.LastModified = nil, time.Time{}
-		p.Set(request.FieldContentEncoding, nil) // the page is not compressed
-		p.Add("Content-Range", arena.Keep(request.AppendUnsatisfied(arena.Take(), size)))
+		p.Set(request.HeaderContentEncoding, nil) // the error page is not compressed
+		p.Add("Content-Range", arena.Commit(request.AppendUnsatisfiedRange(arena.Scratch(), size)))
 		return r.Reject(http.StatusRequestedRangeNotSatisfiable)
 	case request.RangePartial:
 		p.Status = http.StatusPartialContent
 		if len(ranges) > 1 {
-			return sendParts(r, file, size, ranges)
+			return sendMultipart(r, file, size, ranges)
 		}
-		p.Add("Content-Range", arena.Keep(request.AppendContentRange(arena.Take(), ranges[0], size)))
+		p.Add("Content-Range", arena.Commit(request.AppendContentRange(arena.Scratch(), ranges[0], size)))
 		p.Length = ranges[0].Len()
-		return send(r, file, ranges[0])
+		return sendRange(r, file, ranges[0])
 	}
-	p.Ranges = f.maxRanges != 0
-	return send(r, file, request.Range{End: size})
+	p.AcceptRanges = f.maxRanges != 0
+	return sendRange(r, file, request.Range{End: size})
 }
 
-// fill sets what all replies with a file have in common.
-func (f *Files) fill(r *request.Request, file opened, v request.Validators) {
-	p := &r.Reply
+// setHeaders sets the status and headers common to all file responses.
+func (f *Files) setHeaders(r *request.Request, file fileContent, v request.Validators) {
+	p := &r.Response
 	p.Status, p.Local, p.Cacheable = http.StatusOK, true, true
-	f.types.Set(r)
+	f.types.SetContentType(r)
 	p.ETag, p.LastModified = v.ETag, v.LastModified
 	if file.coding != "" {
 		p.Add("Content-Encoding", []byte(file.coding))
 	}
 }
 
-// AppendETag writes the entity tag of a file as nginx does: its time and its
-// size in hexadecimal digits, so that equal files on several servers agree.
+// AppendETag appends a file's ETag in nginx's format: modification time and size in hexadecimal. Identical files on
+// different servers get the same ETag.
 func AppendETag(dst []byte, modified time.Time, size int64) []byte {
 	dst = append(dst, '"')
 	dst = strconv.AppendInt(dst, modified.Unix(), 16)
@@ -119,46 +121,46 @@ func AppendETag(dst []byte, modified time.Time, size int64) []byte {
 	return append(dst, '"')
 }
 
-// send writes the head and one part of the file.
-func send(r *request.Request, file opened, part request.Range) request.Verdict {
-	err := r.Out.Begin()
-	if err == nil && !r.Reply.NoBody {
-		err = file.write(r, part)
+// sendRange sends the header and one range of the file.
+func sendRange(r *request.Request, file fileContent, part request.Range) request.Action {
+	err := r.Out.WriteHeader()
+	if err == nil && !r.Response.NoBody {
+		err = file.writeRange(r, part)
 	}
-	return finish(r, file.File, err)
+	return finishResponse(r, file.File, err)
 }
 
-// sendParts writes the head and several parts as multipart/byteranges.
-func sendParts(r *request.Request, file opened, size int64, ranges []request.Range) request.Verdict {
+// sendMultipart sends the header and several ranges as multipart/byteranges.
+func sendMultipart(r *request.Request, file fileContent, size int64, ranges []request.Range) request.Action {
 	m := request.NewMultipart(ranges, size)
-	r.Reply.Parts = m
-	err := r.Out.Begin()
-	if r.Reply.NoBody {
-		return finish(r, file.File, err)
+	r.Response.Multipart = m
+	err := r.Out.WriteHeader()
+	if r.Response.NoBody {
+		return finishResponse(r, file.File, err)
 	}
-	var head []byte
+	var partHeader []byte
 	for _, part := range ranges {
 		if err == nil {
-			head = m.AppendPart(head[:0], part)
-			err = r.Out.Write(head)
+			partHeader = m.AppendPartHeader(partHeader[:0], part)
+			err = r.Out.Write(partHeader)
 		}
 		if err == nil {
-			err = file.write(r, part)
+			err = file.writeRange(r, part)
 		}
 	}
 	if err == nil {
-		err = r.Out.Write(m.AppendEnd(head[:0]))
+		err = r.Out.Write(m.AppendEnd(partHeader[:0]))
 	}
-	return finish(r, file.File, err)
+	return finishResponse(r, file.File, err)
 }
 
-// finish ends the reply; one that broke off must not look complete.
-func finish(r *request.Request, file *os.File, err error) request.Verdict {
+// finishResponse ends the response, or aborts it after an error so that it does not look complete.
+func finishResponse(r *request.Request, file *os.File, err error) request.Action {
 	if err == nil {
 		err = r.Out.End(nil)
 	}
 	if err != nil {
-		r.Reply.Broken = true
+		r.Response.Aborted = true
 		if errors.Is(err, io.ErrUnexpectedEOF) {
 			r.LogError(errorlog.Alert, quoted([]byte(file.Name()))+" was truncated while it was sent")
 		}

@@ -14,15 +14,14 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// Opener opens files, over those symbolic links only that `disable_symlinks`
-// allows.
+// Opener opens files, following only the symbolic links that `disable_symlinks` allows.
 type Opener struct {
 	rule config.SymlinkRule
-	from *variable.Text // what is not checked of a name
+	from *variable.Template // path prefix that is not checked (from=)
 }
 
 // NewOpener compiles `disable_symlinks`.
-func NewOpener(conf config.Symlinks, names variable.Names) (o Opener, err error) {
+func NewOpener(conf config.Symlinks, names variable.Namespace) (o Opener, err error) {
 	if conf.Rule == config.SymlinksFollowed {
 		return o, nil
 	}
@@ -31,33 +30,32 @@ func NewOpener(conf config.Symlinks, names variable.Names) (o Opener, err error)
 	return o, err
 }
 
-// call names what failed, for the error log; plain is the name where links are
-// followed.
-func (o *Opener) call(plain string) string {
+// syscallName returns the system call to name in the error log: plain, unless symbolic links are checked.
+func (o *Opener) syscallName(plain string) string {
 	if o.rule == config.SymlinksFollowed {
 		return plain
 	}
 	return "openat()"
 }
 
-// open opens a file to read it; a pipe does not block the request that asks for it.
+// open opens a file for reading. O_NONBLOCK keeps a FIFO from blocking the request.
 func (o *Opener) open(r *request.Request, name []byte) (*os.File, error) {
 	const flags = syscall.O_RDONLY | syscall.O_NONBLOCK
 	if o.rule == config.SymlinksFollowed {
 		return os.OpenFile(string(name), flags, 0)
 	}
-	from := o.unchecked(r, name)
+	from := o.uncheckedPrefixLen(r, name)
 	if from == len(name) {
 		return os.OpenFile(string(name), flags, 0)
 	}
-	fd, err := o.walk(string(name), from, flags)
+	fd, err := o.openChecked(string(name), from, flags)
 	if err != nil {
 		return nil, &fs.PathError{Op: "openat", Path: string(name), Err: err}
 	}
 	return os.NewFile(uintptr(fd), string(name)), nil
 }
 
-// Stat is os.Stat under the rule for symbolic links.
+// Stat is like os.Stat but applies `disable_symlinks`.
 func (o *Opener) Stat(r *request.Request, name []byte) (fs.FileInfo, error) {
 	if o.rule == config.SymlinksFollowed {
 		return os.Stat(string(name))
@@ -70,9 +68,9 @@ func (o *Opener) Stat(r *request.Request, name []byte) (fs.FileInfo, error) {
 	return info, errors.Join(err, file.Close())
 }
 
-// unchecked is the length of what `from=` spares, up to a slash; the whole where
-// it is the file itself.
-func (o *Opener) unchecked(r *request.Request, name []byte) int {
+// uncheckedPrefixLen returns the length of the prefix of name that `from=` exempts. The prefix ends before a slash or
+// is the whole name.
+func (o *Opener) uncheckedPrefixLen(r *request.Request, name []byte) int {
 	from := o.from.Value(r)
 	n := len(from)
 	switch {
@@ -86,14 +84,14 @@ func (o *Opener) unchecked(r *request.Request, name []byte) int {
 	return 0
 }
 
-// searched opens a directory only to go on from it; O_PATH needs no right to read it.
+// dirOpenFlags opens a directory only for traversal. O_PATH needs no read permission.
 const (
-	oPath    = 0x200000
-	searched = oPath | syscall.O_DIRECTORY | syscall.O_CLOEXEC
+	oPath        = 0x200000
+	dirOpenFlags = oPath | syscall.O_DIRECTORY | syscall.O_CLOEXEC
 )
 
-// walk opens a name part by part, from the place in it where checking begins.
-func (o *Opener) walk(name string, from, flags int) (fd int, err error) {
+// openChecked opens name one component at a time, checking those after offset from.
+func (o *Opener) openChecked(name string, from, flags int) (fd int, err error) {
 	parts := strings.FieldsFunc(name[from:], func(c rune) bool { return c == '/' })
 	if strings.HasSuffix(name, "/") {
 		parts = append(parts, ".")
@@ -107,16 +105,16 @@ func (o *Opener) walk(name string, from, flags int) (fd int, err error) {
 	case from == 0:
 		start = "."
 	}
-	if fd, err = syscall.Open(start, searched, 0); err != nil {
+	if fd, err = syscall.Open(start, dirOpenFlags, 0); err != nil {
 		return -1, err
 	}
 	for i, part := range parts {
-		how := searched
+		how := dirOpenFlags
 		if i == len(parts)-1 {
 			how = flags | syscall.O_CLOEXEC
 		}
-		next, err := o.step(fd, part, how)
-		_ = syscall.Close(fd) // nothing was written
+		next, err := o.openComponent(fd, part, how)
+		_ = syscall.Close(fd) // never written
 		if err != nil {
 			return -1, err
 		}
@@ -125,8 +123,8 @@ func (o *Opener) walk(name string, from, flags int) (fd int, err error) {
 	return fd, nil
 }
 
-// step opens one part of a name in the directory at.
-func (o *Opener) step(at int, part string, flags int) (int, error) {
+// openComponent opens one path component relative to the directory descriptor at.
+func (o *Opener) openComponent(at int, part string, flags int) (int, error) {
 	fd, err := syscall.Openat(at, part, flags|syscall.O_NOFOLLOW, 0)
 	if o.rule == config.SymlinksRefused || err != syscall.ELOOP && err != syscall.ENOTDIR {
 		return fd, err

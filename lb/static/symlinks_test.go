@@ -10,8 +10,8 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// if_not_owner lets no link through whose owner does not have what it leads to.
-func TestSymlinkOfAnother(t *testing.T) {
+// if_not_owner rejects a link whose target has a different owner.
+func TestSymlinkOwnerMismatch(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	own, other := filepath.Join(dir, "own"), filepath.Join(dir, "other")
@@ -20,7 +20,7 @@ func TestSymlinkOfAnother(t *testing.T) {
 	}
 	target := own
 	if os.Getuid() != 0 {
-		target = "/etc/passwd" // which is root's
+		target = "/etc/passwd" // owned by root
 	}
 	if err := os.Symlink(target, other); err != nil {
 		t.Fatal(err)

@@ -11,23 +11,22 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// TryFiles is the handler that goes through the files of `try_files`: the
-// first that exists becomes the request's path, for the location's own content
-// handler. It is immutable and safe for concurrent use.
+// TryFiles is the handler for `try_files`. The first file that exists becomes the request path for the location's
+// content handler. It is immutable and safe for concurrent use.
 type TryFiles struct {
-	opener Opener
-	files  []candidate
-	code   int            // where no file exists; 0: last
-	last   *variable.Text // a path or a named location
+	opener   Opener
+	files    []candidate
+	code     int                // status if no file exists, or 0 to use fallback
+	fallback *variable.Template // a path or a named location
 }
 
 type candidate struct {
-	name *variable.Text
-	dir  bool // it was written with a slash at its end: a directory is meant
+	name *variable.Template
+	dir  bool // written with a trailing slash, so it must be a directory
 }
 
-// NewTryFiles compiles a directive.
-func NewTryFiles(c *config.TryFiles, links config.Symlinks, names variable.Names) (*TryFiles, error) {
+// NewTryFiles compiles a try_files directive.
+func NewTryFiles(c *config.TryFiles, links config.Symlinks, names variable.Namespace) (*TryFiles, error) {
 	t := &TryFiles{code: c.Code}
 	var err error
 	if t.opener, err = NewOpener(links, names); err != nil {
@@ -44,13 +43,13 @@ func NewTryFiles(c *config.TryFiles, links config.Symlinks, names variable.Names
 	if c.Code != 0 {
 		return t, nil
 	}
-	t.last, err = variable.CompileConfig(names, c.Last)
+	t.fallback, err = variable.CompileConfig(names, c.Last)
 	return t, err
 }
 
 // Serve implements request.Handler.
-func (t *TryFiles) Serve(r *request.Request) request.Verdict {
-	if r.Alias && r.Moved { // which Files refuses
+func (t *TryFiles) Serve(r *request.Request) request.Action {
+	if r.Alias && r.RewriteBreak { // Files rejects this case
 		return request.Next
 	}
 	root := r.Root.Value(r)
@@ -58,57 +57,56 @@ func (t *TryFiles) Serve(r *request.Request) request.Verdict {
 		c := &t.files[i]
 		path := c.name.Value(r)
 		found := path
-		if r.Alias && r.AliasCut >= 0 && r.AliasCut <= len(r.Path) {
-			found = bytes.TrimPrefix(path, r.Path[:r.AliasCut])
+		if r.Alias && r.AliasPrefixLen >= 0 && r.AliasPrefixLen <= len(r.Path) {
+			found = bytes.TrimPrefix(path, r.Path[:r.AliasPrefixLen])
 		}
-		name, ok := fileName(r, root, found)
+		name, ok := joinPath(r, root, found)
 		if !ok || !t.exists(r, name, c.dir) {
 			continue
 		}
-		take(r, found, c.dir)
+		setFoundPath(r, found, c.dir)
 		return request.Next
 	}
 	if t.code != 0 {
 		return r.Reject(t.code)
 	}
-	path := t.last.Value(r)
+	path := t.fallback.Value(r)
 	if len(path) > 0 && path[0] == '@' {
-		return r.RedirectTo(path, nil)
+		return r.InternalRedirect(path, nil)
 	}
 	path, args, _ := bytes.Cut(path, []byte("?"))
-	return r.RedirectTo(path, args)
+	return r.InternalRedirect(path, args)
 }
 
-// exists tells whether there is a file, or a directory, of that name.
+// exists reports whether name exists and is a directory exactly if dir is set.
 func (t *TryFiles) exists(r *request.Request, name []byte, dir bool) bool {
 	info, err := t.opener.Stat(r, name)
 	if err == nil {
 		return info.IsDir() == dir
 	}
-	if !isMissing(err) {
-		r.LogError(errorlog.Crit, t.opener.call("stat()")+" "+quoted(name)+" failed ("+errno.Text(err)+")")
+	if !isNotFound(err) {
+		r.LogError(errorlog.Crit, t.opener.syscallName("stat()")+" "+quoted(name)+" failed ("+errno.Text(err)+")")
 	}
 	return false
 }
 
-// take makes what was found the request's path; found is what follows the
-// root or the alias.
-func take(r *request.Request, found []byte, dir bool) {
+// setFoundPath sets the request path to the matched file. found is relative to the root or alias.
+func setFoundPath(r *request.Request, found []byte, dir bool) {
 	path := found
 	switch {
-	case r.Alias && r.AliasCut < 0:
+	case r.Alias && r.AliasPrefixLen < 0:
 		if dir || len(found) == 0 { // the alias itself
 			return
 		}
-		r.AliasCut = 0 // from here on the path is added to what the alias names
-	case r.Alias && r.AliasCut <= len(r.Path):
+		r.AliasPrefixLen = 0 // from now on the whole path is appended to the alias
+	case r.Alias && r.AliasPrefixLen <= len(r.Path):
 		arena := r.Arena()
-		path = arena.Keep(append(append(arena.Take(), r.Path[:r.AliasCut]...), found...))
+		path = arena.Commit(append(append(arena.Scratch(), r.Path[:r.AliasPrefixLen]...), found...))
 	}
-	if len(path) == 0 { // "/" without its slash: the root itself
+	if len(path) == 0 { // "/" with its trailing slash removed: the root itself
 		path = []byte{'/'}
 	}
 	if !bytes.Equal(path, r.Path) {
-		r.Path, r.Plain = path, false
+		r.Path, r.PathVerbatim = path, false
 	}
 }

@@ -5,33 +5,31 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// Types finds the media type of a path by its extension (`types`,
-// `default_type`). It is immutable.
+// Types maps file extensions to MIME types (`types`, `default_type`). It is immutable.
 type Types struct {
 	byExtension map[string]string
-	other       string
+	defaultType string
 }
 
 // NewTypes returns the types of a location.
 func NewTypes(s *config.Settings) Types { return Types{s.Types, s.DefaultType} }
 
-// Set gives the reply the type of the request's path; none where it has none.
-func (t Types) Set(r *request.Request) {
-	p := &r.Reply
-	if p.Head != nil && p.Head.Kept(request.FieldContentType) { // X-Accel-Redirect came with one, which stands
-		p.ContentType, _ = p.Head.Get(request.FieldContentType)
-		p.Head.SkipAll(request.FieldContentType)
+// SetContentType sets the response's Content-Type from the request path, or clears it if the path has no type.
+func (t Types) SetContentType(r *request.Request) {
+	p := &r.Response
+	if p.Header != nil && p.Header.HasUnskipped(request.HeaderContentType) { // keep the type of the X-Accel-Redirect response
+		p.ContentType, _ = p.Header.Get(request.HeaderContentType)
+		p.Header.SkipID(request.HeaderContentType)
 		return
 	}
-	r.Reply.ContentType = nil
-	if found := t.Of(r.Path); found != "" {
-		r.Reply.ContentType = r.Arena().Keep(append(r.Arena().Take(), found...))
+	r.Response.ContentType = nil
+	if found := t.Lookup(r.Path); found != "" {
+		r.Response.ContentType = r.Arena().Commit(append(r.Arena().Scratch(), found...))
 	}
 }
 
-// Of returns the type of a path, empty where it has none. A file such as
-// "/.html" has a name, but no extension.
-func (t Types) Of(path []byte) string {
+// Lookup returns the MIME type for path, which may be empty. A dotfile such as "/.html" has no extension.
+func (t Types) Lookup(path []byte) string {
 	for i := len(path) - 1; i >= 0 && path[i] != '/'; i-- {
 		if path[i] != '.' {
 			continue
@@ -42,25 +40,25 @@ func (t Types) Of(path []byte) string {
 		if found, ok := t.byExtension[string(path[i+1:])]; ok {
 			return found
 		}
-		if found := t.lower(path[i+1:]); found != "" {
+		if found := t.lookupLower(path[i+1:]); found != "" {
 			return found
 		}
 		break
 	}
-	return t.other
+	return t.defaultType
 }
 
-// lower looks up an extension that is written in capitals.
-func (t Types) lower(extension []byte) string {
-	var few [32]byte
-	if len(extension) > len(few) {
-		return "" // no type is that long
+// lookupLower looks up an extension after converting it to lower case.
+func (t Types) lookupLower(extension []byte) string {
+	var buf [32]byte
+	if len(extension) > len(buf) {
+		return "" // no known extension is this long
 	}
 	for i, c := range extension {
 		if 'A' <= c && c <= 'Z' {
 			c |= 0x20
 		}
-		few[i] = c
+		buf[i] = c
 	}
-	return t.byExtension[string(few[:len(extension)])]
+	return t.byExtension[string(buf[:len(extension)])]
 }

@@ -22,15 +22,15 @@ func TestTypes(t *testing.T) {
 		{"/a.html0123456789012345678901234567890123456789", "x/y"},
 	}
 	for _, test := range tests {
-		if got := types.Of([]byte(test.path)); got != test.want {
+		if got := types.Lookup([]byte(test.path)); got != test.want {
 			t.Errorf("%s: got %s, want %s", test.path, got, test.want)
 		}
 	}
-	if got := NewTypes(&config.Settings{}).Of([]byte("/a")); got != "" {
+	if got := NewTypes(&config.Settings{}).Lookup([]byte("/a")); got != "" {
 		t.Errorf("without a default: %q", got)
 	}
 	path := []byte("/a.HtmL")
-	if n := testing.AllocsPerRun(100, func() { types.Of(path) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { types.Lookup(path) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }

@@ -2,73 +2,73 @@ package statuszone
 
 import "sync/atomic"
 
-// TLS counts handshakes with clients. Nothing may be called on a nil one but Count.
+// TLS counts client TLS handshakes. Only Count may be called on a nil *TLS.
 type TLS struct {
-	outcomes [outcomes]atomic.Uint64
+	outcomes [numOutcomes]atomic.Uint64
 }
 
-// Outcome is what came of a handshake.
+// Outcome is the result of a handshake.
 type Outcome uint8
 
-// The outcomes. From Failed to PeerRejected they are failures.
+// Handshake outcomes. Failed through PeerRejected are failures.
 const (
-	Shaken  Outcome = iota // done anew
-	Resumed                // done with what was agreed on before
-	Failed                 // for another reason than those below
+	FullHandshake Outcome = iota // succeeded without resumption
+	Resumed                      // succeeded by session resumption
+	Failed                       // failed for a reason not listed below
 	NoCommonProtocol
 	NoCommonCipher
 	TimedOut
-	PeerRejected // the client did not take the certificate
+	PeerRejected // the client rejected the server certificate
 
-	// What was wrong with a client's certificate, beside the outcome of the handshake.
+	// Client certificate errors, counted in addition to the handshake's outcome.
 	NoCert
 	ExpiredCert
 	RevokedCert
 	OtherCert
-	outcomes // a process hands the counts to the next one by their numbers: what is new comes last
+	numOutcomes // counts are passed by index during an upgrade, so add new outcomes last
 )
 
-// Count notes the end of a handshake.
+// Count records a handshake outcome.
 func (t *TLS) Count(o Outcome) {
 	if t != nil {
 		t.outcomes[o].Add(1)
 	}
 }
 
-// Of returns how often an outcome was counted.
-func (t *TLS) Of(o Outcome) uint64 { return t.outcomes[o].Load() }
+// Get returns the count for an outcome.
+func (t *TLS) Get(o Outcome) uint64 { return t.outcomes[o].Load() }
 
-// Handshakes is how many succeeded, and how many did not.
+// Handshakes returns the number of successful and failed handshakes.
 func (t *TLS) Handshakes() (done, failed uint64) {
 	for o := Failed; o <= PeerRejected; o++ {
-		failed += t.Of(o)
+		failed += t.Get(o)
 	}
-	return t.Of(Shaken) + t.Of(Resumed), failed
+	return t.Get(FullHandshake) + t.Get(Resumed), failed
 }
 
-// Used tells whether there were any handshakes.
+// Used reports whether there were any handshakes.
 func (t *TLS) Used() bool {
 	done, failed := t.Handshakes()
 	return done+failed > 0
 }
 
-// Reset sets the counters back.
+// Reset zeroes the counters.
 func (t *TLS) Reset() {
 	for i := range t.outcomes {
 		t.outcomes[i].Store(0)
 	}
 }
 
-// Save returns the counts for the process that takes this one's place.
+// Save returns the counts for the new process during an upgrade.
 func (t *TLS) Save() []uint64 {
-	counts := make([]uint64, outcomes)
+	counts := make([]uint64, numOutcomes)
 	for o := range counts {
 		counts[o] = t.outcomes[o].Load()
 	}
 	return counts
 }
 
-// Load adds what the process before this one has counted.
+// Load adds the counts of the old process.
 func (t *TLS) Load(counts []uint64) {
 	for o := range min(len(counts), len(t.outcomes)) {
 		t.outcomes[o].Add(counts[o])

@@ -1,39 +1,38 @@
-// Package statuszone counts the requests of the zones that `status_zone` names, for whoever watches weir.
+// Package statuszone collects request and TLS handshake statistics for the zones named by the status_zone directive.
 package statuszone
 
 import "sync/atomic"
 
-// shards is how many counters stand for one, so that processors do not wait for each other's.
-const shards = 8
+// numShards is the number of copies of each counter, which reduces contention between CPUs.
+const numShards = 8
 
-// Zone counts requests. Its methods may be called by many goroutines, and on a nil Zone, which counts nothing.
+// Zone counts requests. It is safe for concurrent use. Begin, End and Count do nothing on a nil Zone.
 type Zone struct {
-	shards [shards]shard
+	shards [numShards]shard
 	TLS    TLS
 }
 
-// shard is the part of the counters that some connections have. It ends in a line of the processor's cache that is nobody
-// else's.
+// shard holds the counters for a subset of connections. It is padded by a cache line to avoid false sharing.
 type shard struct {
 	processing atomic.Int64
 	received   atomic.Int64
 	sent       atomic.Int64
 	discarded  atomic.Uint64
-	classes    [(lastStatus + 1 - firstStatus) / 100]atomic.Pointer[class] // allocated at first use: all of them take 32 KB per zone
+	classes    [(lastStatus + 1 - firstStatus) / 100]atomic.Pointer[statusClass] // allocated at first use: all of them take 32 KB per zone
 	_          [64]byte
 }
 
-// Statuses from firstStatus to lastStatus are counted one by one.
+// Statuses from firstStatus to lastStatus are counted individually.
 const firstStatus, lastStatus = 100, 599
 
-// class counts the statuses of one class, such as 2xx.
-type class [100]atomic.Uint64
+// statusClass counts the statuses of one class, such as 2xx.
+type statusClass [100]atomic.Uint64
 
 // counter returns the counter of a status.
 func (s *shard) counter(status int) *atomic.Uint64 {
 	c := &s.classes[(status-firstStatus)/100]
 	if c.Load() == nil {
-		c.CompareAndSwap(nil, new(class))
+		c.CompareAndSwap(nil, new(statusClass))
 	}
 	return &c.Load()[status%100]
 }
@@ -50,54 +49,54 @@ func (s *shard) counters(yield func(int, *atomic.Uint64) bool) {
 	}
 }
 
-// Begin notes a request of a connection, by its number.
+// Begin records the start of a request on the connection with the given number.
 func (z *Zone) Begin(conn uint64) {
 	if z != nil {
-		z.shards[conn%shards].processing.Add(1)
+		z.shards[conn%numShards].processing.Add(1)
 	}
 }
 
-// Done is what came of a request.
-type Done struct {
+// Result describes a finished request.
+type Result struct {
 	Status         int
-	Answered       bool // it got a reply, or a part of one
+	Responded      bool // at least part of a response was sent
 	Received, Sent int64
 }
 
-// End notes the end of a request that began.
-func (z *Zone) End(conn uint64, d Done) {
+// End records the end of a request for which Begin was called.
+func (z *Zone) End(conn uint64, d Result) {
 	if z == nil {
 		return
 	}
-	z.shards[conn%shards].processing.Add(-1)
+	z.shards[conn%numShards].processing.Add(-1)
 	z.Count(conn, d)
 }
 
-// Count notes a request that has ended, and did not begin.
-func (z *Zone) Count(conn uint64, d Done) {
+// Count records a finished request for which Begin was not called.
+func (z *Zone) Count(conn uint64, d Result) {
 	if z == nil {
 		return
 	}
-	s := &z.shards[conn%shards]
+	s := &z.shards[conn%numShards]
 	s.received.Add(d.Received)
 	s.sent.Add(d.Sent)
-	if d.Answered && firstStatus <= d.Status && d.Status <= lastStatus {
+	if d.Responded && firstStatus <= d.Status && d.Status <= lastStatus {
 		s.counter(d.Status).Add(1)
 	} else {
 		s.discarded.Add(1)
 	}
 }
 
-// Counts are those of a zone at one moment.
+// Counts is a snapshot of a zone's counters.
 type Counts struct {
 	Processing int64
 	Received   int64 // bytes
 	Sent       int64 // bytes
 	Discarded  uint64
-	Statuses   map[int]uint64 // replies by their status
+	Statuses   map[int]uint64 // responses by status code
 }
 
-// Requests is how many there were.
+// Requests returns the total number of requests, including active ones.
 func (c *Counts) Requests() uint64 {
 	n := c.Discarded + uint64(max(c.Processing, 0))
 	for _, m := range c.Statuses {
@@ -106,7 +105,7 @@ func (c *Counts) Requests() uint64 {
 	return n
 }
 
-// Counts returns what was counted since the last Reset.
+// Counts returns the counters since the last Reset.
 func (z *Zone) Counts() Counts {
 	c := Counts{Statuses: map[int]uint64{}}
 	for i := range z.shards {
@@ -124,7 +123,7 @@ func (z *Zone) Counts() Counts {
 	return c
 }
 
-// Reset sets the counters back. Requests in work stay counted as such.
+// Reset zeroes the counters, except for the number of active requests.
 func (z *Zone) Reset() {
 	for i := range z.shards {
 		s := &z.shards[i]
@@ -138,16 +137,16 @@ func (z *Zone) Reset() {
 	z.TLS.Reset()
 }
 
-// Saved is what a zone has counted, for the process that takes this one's place.
+// Saved holds a zone's counters for the new process during an upgrade.
 type Saved struct {
 	Counts
 	TLS []uint64
 }
 
-// Save returns what the zone has counted.
+// Save returns the zone's counters.
 func (z *Zone) Save() Saved { return Saved{z.Counts(), z.TLS.Save()} }
 
-// Load adds what the process before this one has counted. Its requests in work stay its own.
+// Load adds the old process's counters, except for its active requests.
 func (z *Zone) Load(saved Saved) {
 	s := &z.shards[0]
 	s.received.Add(saved.Received)

@@ -9,16 +9,16 @@ func TestZone(t *testing.T) {
 	t.Parallel()
 	var none *Zone
 	none.Begin(1)
-	none.End(1, Done{})
-	none.Count(1, Done{})
+	none.End(1, Result{})
+	none.Count(1, Result{})
 	z := &Zone{}
 	for conn := range uint64(20) {
 		z.Begin(conn)
 		if conn > 0 {
-			z.End(conn, Done{Status: 200 + int(conn%2), Answered: conn != 5, Received: 10, Sent: 100})
+			z.End(conn, Result{Status: 200 + int(conn%2), Responded: conn != 5, Received: 10, Sent: 100})
 		}
 	}
-	z.Count(3, Done{Status: 999, Answered: true})
+	z.Count(3, Result{Status: 999, Responded: true})
 	c := z.Counts()
 	if c.Processing != 1 || c.Received != 190 || c.Sent != 1900 || c.Discarded != 2 || c.Requests() != 21 || !maps.Equal(c.Statuses, map[int]uint64{200: 9, 201: 9}) {
 		t.Errorf("%+v", c)
@@ -29,14 +29,14 @@ func TestZone(t *testing.T) {
 	}
 }
 
-// BenchmarkZone is what a zone adds to each request.
+// BenchmarkZone measures a zone's overhead per request.
 func BenchmarkZone(b *testing.B) {
 	z := &Zone{}
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for n := uint64(0); pb.Next(); n++ {
 			z.Begin(n)
-			z.End(n, Done{Status: 200, Answered: true, Received: 100, Sent: 1000})
+			z.End(n, Result{Status: 200, Responded: true, Received: 100, Sent: 1000})
 		}
 	})
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// admit runs realip, set, limit_conn and the access rules of the current server, in nginx's order. A status other than 0 ends
-// the session.
+// admit runs realip, set, limit_conn and the access rules of the current server, in nginx's order. A nonzero status
+// ends the session.
 func (x *session) admit() (status int) {
 	s, r := x.server, &x.r
 	if s.RealIP != nil {
@@ -17,13 +17,14 @@ func (x *session) admit() (status int) {
 	}
 	s.Script.Run(r, nil)
 	if s.Limit != nil && s.Limit.Count(r) != request.Next || s.Access != nil && s.Access.Serve(r) != request.Next {
-		status = r.Reply.Status
+		status = r.Response.Status
 	}
-	return x.unlessFailed(status)
+	return x.statusOrEvalError(status)
 }
 
-// unlessFailed returns status, or 500 if a variable or regular expression could not be evaluated. The session must end then.
-func (x *session) unlessFailed(status int) int {
+// statusOrEvalError returns status, or 500 if a variable or regular expression could not be evaluated. The session must
+// then end.
+func (x *session) statusOrEvalError(status int) int {
 	if x.r.Failed() {
 		x.r.Budget().ClearFailure() // for the access log
 		return 500
@@ -44,13 +45,13 @@ func (x *session) readmit() (status int) {
 	return x.admit()
 }
 
-// selectServer enters the server for the client's SNI name. It drops the values of variables, which may have been computed
-// from an empty name.
+// selectServer switches to the server for the client's SNI name. It clears cached variable values, which may have been
+// computed from an empty name.
 func (x *session) selectServer() {
 	for slot := range x.site.Slots {
 		*x.r.Memo(slot) = variable.Memo{}
 	}
 	if x.sni != "" {
-		x.enter(x.address.Hosts.Find([]byte(strings.TrimSuffix(ascii.ToLower(x.sni), ".")), &x.r))
+		x.setServer(x.address.Hosts.Find([]byte(strings.TrimSuffix(ascii.ToLower(x.sni), ".")), &x.r))
 	}
 }

@@ -19,55 +19,55 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// conn is a session of TCP: a client's connection, and one to a server.
+// conn is a TCP session: a client connection and an upstream connection.
 type conn struct {
 	client.Conn
 	*session
-	peer  *connect.Conn // nil until a server has answered
-	relay wire.Relay
-	first []byte // what was read of the client ahead of its server
+	upstream *connect.Conn // nil until connected
+	relay    wire.Relay
+	buffered []byte // client data read before connecting upstream
 }
 
-// run is the story of one connection, up to where it is relayed.
+// run serves a connection up to the start of the relay.
 func (c *conn) run() {
 	if c.address.ProxyProtocol {
-		if err := c.ReadProxy(c.server.Conf.Stream.ProxyProtocolTimeout, c.stays); err != nil {
-			c.begin(&c.Info)
-			c.proxyHeaderFailed(err)
+		if err := c.ReadProxyHeader(c.server.Conf.Stream.ProxyProtocolTimeout, c.survivesReload); err != nil {
+			c.initRequest(&c.Info)
+			c.logProxyHeaderError(err)
 			c.finish(400)
 			return
 		}
 	}
-	c.begin(&c.Info)
+	c.initRequest(&c.Info)
 	if c.r.LogEnabled(errorlog.Info) {
-		who := string(c.RemoteText)
+		clientAddr := string(c.RemoteText)
 		if c.Remote.IsValid() {
-			who = c.Remote.String()
+			clientAddr = c.Remote.String()
 		}
-		c.r.Logf(errorlog.Info, "client %s connected to %s", who, c.address.Name)
+		c.r.Logf(errorlog.Info, "client %s connected to %s", clientAddr, c.address.Name)
 	}
 	if status := c.admit(); status != 0 {
 		c.finish(status)
 		return
 	}
 	if !c.address.TLS {
-		c.answer()
+		c.serveContent()
 		return
 	}
 	if status := c.handshake(); status != 0 {
 		c.finish(status)
 		return
 	}
-	go c.answerAfterHandshake() // a handshake takes a stack several times as large as what follows
+	go c.serveAfterHandshake() // a new goroutine drops the handshake's much larger stack
 }
 
-func (c *conn) answerAfterHandshake() {
-	defer c.survive()
-	c.answer()
+func (c *conn) serveAfterHandshake() {
+	defer c.recoverPanic()
+	c.serveContent()
 }
 
-// answer gives the client what its server has for it.
-func (c *conn) answer() {
+// serveContent runs the preread and content phases.
+func (c *conn) serveContent() {
 	if status := c.readPreread(); status != 0 {
 		c.finish(status)
 		return
@@ -78,64 +78,64 @@ func (c *conn) answer() {
 	}
 	if text := c.server.Return; text != nil {
 		if value := text.Value(&c.r); !c.r.Failed() {
-			c.WriteWithin(c.server.Conf.Stream.Timeout)
-			n, _ := c.Write(value) // a client that has gone missed it
-			c.r.Reply.Sent = int64(n)
+			c.SetWriteTimeout(c.server.Conf.Stream.Timeout)
+			n, _ := c.Write(value) // the client may have disconnected
+			c.r.Response.Sent = int64(n)
 		}
-		c.finish(c.unlessFailed(200))
+		c.finish(c.statusOrEvalError(200))
 		return
 	}
 	if to := c.server.Pass; to != nil {
 		c.pass(string(to.Value(&c.r)))
 		return
 	}
-	if status := c.introduce(); status != 0 {
+	if status := c.rewriteMQTTConnect(); status != 0 {
 		c.finish(status)
 		return
 	}
-	if status := c.reach(c.connect); status != 0 {
+	if status := c.connectUpstream(c.connect); status != 0 {
 		c.finish(status)
 		return
 	}
-	c.join()
+	c.startRelay()
 }
 
-// connect gets a connection to a server.
+// connect dials an upstream peer.
 func (c *conn) connect(p *upstream.Peer, f *connect.Profile) (err error) {
-	var relay *wire.Relay // nil: the bytes will be copied
-	if c.streams.relays != nil && c.Plain() && f.TLS == nil {
+	var relay *wire.Relay // nil if the bytes will be copied
+	if c.streams.relays != nil && c.IsPlaintext() && f.TLS == nil {
 		relay = &c.relay
-		if len(c.first)+len(f.First) == 0 {
-			relay.Opener = &c.server.opener
+		if len(c.buffered)+len(f.Preamble) == 0 {
+			relay.FirstSender = &c.server.firstSender
 		}
 	}
-	if c.peer, err = connect.DialFor(context.Background(), relay, p, f, f.Within); err != nil {
-		c.relay.Abandon()
+	if c.upstream, err = connect.DialRelay(context.Background(), relay, p, f, f.ConnectTimeout); err != nil {
+		c.relay.AbortConnect()
 		return err
 	}
-	c.r.Attempts[len(c.r.Attempts)-1].Sent = int64(len(f.First)) // the PROXY header
+	c.r.Attempts[len(c.r.Attempts)-1].Sent = int64(len(f.Preamble)) // the PROXY header
 	return nil
 }
 
-// finish ends the session.
+// finish closes the connections and ends the session.
 func (c *conn) finish(status int) {
-	c.relay.Abandon()
-	if c.peer != nil {
+	c.relay.AbortConnect()
+	if c.upstream != nil {
 		if c.server.Conf.Stream.SessionDrop {
 			c.streams.unwatch(c)
 		}
-		_ = c.peer.Close() // whatever was to be sent has been sent
+		_ = c.upstream.Close() // all data has been sent
 	}
 	c.session.end(status)
-	c.End(client.Ending{Shared: c.peer != nil})
-	c.streams.clients.Leave(&c.Conn)
-	c.way.Clear()
+	c.CloseWith(client.CloseOptions{Shared: c.upstream != nil})
+	c.streams.clients.Remove(&c.Conn)
+	c.attempts.Clear()
 	c.streams.sessions.Put(c.session)
 }
 
-// stays tells whether the client, of which nothing has come yet, may go on waiting when the configuration changes: it may,
-// in the one that it has, while that is not over.
-func (c *conn) stays() bool {
+// survivesReload reports whether a client that has sent nothing yet may keep waiting after a reload. It may if its
+// address is still configured; the session keeps its old configuration.
+func (c *conn) survivesReload() bool {
 	next := c.streams.current.Load()
 	if next == nil || next.Find(c.Listener, c.Stream.Conn().LocalAddr()) == nil {
 		return false
@@ -144,10 +144,10 @@ func (c *conn) stays() bool {
 	return true
 }
 
-// proxyHeaderFailed logs why it is not known for whom a connection stands.
-func (c *conn) proxyHeaderFailed(err error) {
+// logProxyHeaderError logs a failure to read the PROXY protocol header.
+func (c *conn) logProxyHeaderError(err error) {
 	switch {
-	case errors.Is(err, wire.ErrInterrupted): // the connection was not needed any more
+	case errors.Is(err, wire.ErrInterrupted): // closed on purpose
 	case errors.Is(err, wire.ErrTimeout), errors.Is(err, os.ErrDeadlineExceeded):
 		c.r.LogError(errorlog.Info, "client timed out (110: Connection timed out) while reading PROXY protocol")
 	default:
@@ -155,12 +155,12 @@ func (c *conn) proxyHeaderFailed(err error) {
 	}
 }
 
-// handshake speaks TLS with the server that the client names. A status that is not 0 is the session's end.
+// handshake performs the TLS handshake with the server selected by SNI. A nonzero status ends the session.
 func (c *conn) handshake() (status int) {
-	plain, err := c.StartTLS(&client.Handshake{
-		Within: c.server.Conf.Stream.HandshakeTimeout, Place: c.stays, Choose: c.choose,
-		Notes:  func() bool { return c.address.NotesHello },
-		Verify: func(state *tls.ConnectionState) cert.Verification { return c.server.TLS.Verify(state) },
+	plain, err := c.StartTLS(&client.HandshakeOptions{
+		Timeout: c.server.Conf.Stream.HandshakeTimeout, Bind: c.survivesReload, SelectServer: c.selectTLSServer,
+		NeedsClientHello: func() bool { return c.address.RecordClientHello },
+		Verify:           func(state *tls.ConnectionState) cert.Verification { return c.server.TLS.Verify(state) },
 	})
 	if err != nil || !plain {
 		site.CountHandshake(err, c.Info.TLS, c.countTLS)
@@ -182,7 +182,7 @@ func (c *conn) handshake() (status int) {
 		return 500
 	}
 	info, ok := c.Info.TLS.(*cert.Info)
-	if ok && c.server.Verifies() && info.Verification.Status != 0 {
+	if ok && c.server.VerifiesClients() && info.Verification.Status != 0 {
 		c.r.LogError(errorlog.Info, info.Verification.LogText()+" while SSL handshaking")
 		return 500
 	}
@@ -196,18 +196,20 @@ func (c *conn) countTLS(o statuszone.Outcome) {
 	}
 }
 
-// choose finds the server by the name that the client asks for.
-func (c *conn) choose(hello *tls.ClientHelloInfo, offer *cert.Hello) *cert.Server {
+// selectTLSServer returns the TLS settings for the client's SNI name.
+func (c *conn) selectTLSServer(hello *tls.ClientHelloInfo, offer *cert.Hello) *cert.Server {
 	c.sni = hello.ServerName
 	c.selectServer()
-	c.Info.TLS = client.Greeting{Name: hello.ServerName, Offer: offer} // also for the log of a failed handshake
+	c.Info.TLS = client.HelloInfo{ServerName: hello.ServerName, Hello: offer} // also needed to log a failed handshake
 	s := c.server
 	if s.Certificates == nil {
 		return s.TLS
 	}
-	s.Script.Run(&c.r, nil) // the certificate's name may come from set
+	s.Script.Run(&c.r, nil) // the certificate name may use variables from set
 	return s.TLS.WithCertificate(func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) { return s.Certificates.Find(&c.r, hello) })
 }
 
-// addrPort is the client's address after realip.
-func addrPort(r *request.Request) netip.AddrPort { return netip.AddrPortFrom(r.Client, r.ClientPort) }
+// clientAddrPort returns the client's address after realip.
+func clientAddrPort(r *request.Request) netip.AddrPort {
+	return netip.AddrPortFrom(r.Client, r.ClientPort)
+}

@@ -13,56 +13,57 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// reach finds a server that dial gets an answer from; a status that is not 0 is the session's end.
-func (x *session) reach(dial func(*upstream.Peer, *connect.Profile) error) (status int) {
+// connectUpstream resolves proxy_pass and calls dial for its peers until one succeeds. A nonzero status ends the
+// session.
+func (x *session) connectUpstream(dial func(*upstream.Peer, *connect.Profile) error) (status int) {
 	conf, r := x.server.Conf.ProxySettings, &x.r
-	x.last()
+	x.markActive()
 	if x.server.Destination == nil {
 		r.LogError(errorlog.Info, "no handler for server")
 		return 500
 	}
 	x.route.destination = x.server.Destination.Value(r)
-	if x.way.Target, status = x.server.Find(r); status != 0 {
-		return x.unlessFailed(status)
+	if x.attempts.Target, status = x.server.ResolveTarget(r); status != 0 {
+		return x.statusOrEvalError(status)
 	}
 	x.dial = dial
-	x.way.Begin(connect.Limits{Tries: conf.NextUpstreamTries, Timeout: conf.NextUpstreamTimeout}, r)
+	x.attempts.Begin(connect.Limits{Tries: conf.NextUpstreamTries, Timeout: conf.NextUpstreamTimeout}, r)
 	if r.Explanation != nil {
-		x.way.Pool = x.way.Pool.DryRun()
+		x.attempts.Pool = x.attempts.Pool.DryRun()
 	}
-	x.way.Args.Client = r.Client
-	return x.try()
+	x.attempts.Args.Client = r.Client
+	return x.runAttempts()
 }
 
-// try asks servers until one answers, or no other is to be asked.
-func (x *session) try() (status int) {
+// runAttempts tries peers until one succeeds or no retry is allowed.
+func (x *session) runAttempts() (status int) {
 	r := &x.r
-	err := x.way.Run(x)
+	err := x.attempts.Run(x)
 	if err == nil {
-		x.on = true
+		x.connected = true
 		return 0
 	}
-	if err != connect.ErrSpent {
-		r.Attempts = append(r.Attempts, request.Attempt{Addr: x.way.Target.Name, Connect: -1, Header: -1})
-		r.Proxying = []byte(x.way.Target.Name)
+	if err != connect.ErrAttemptsExhausted {
+		r.Attempts = append(r.Attempts, request.Attempt{Addr: x.attempts.Target.Name, Connect: -1, Header: -1})
+		r.UpstreamURL = []byte(x.attempts.Target.Name)
 		r.Logf(errorlog.Error, "%v while connecting to upstream", err)
 	}
-	return x.unlessFailed(502)
+	return x.statusOrEvalError(502)
 }
 
 // Pick implements connect.Attempter.
 func (x *session) Pick() (*upstream.Peer, error) {
-	if x.r.Explains() {
+	if x.r.ExplainEnabled() {
 		return x.pickExplained()
 	}
-	return x.way.Pool.Pick(&x.way.Args)
+	return x.attempts.Pool.Pick(&x.attempts.Args)
 }
 
 // Attempt implements connect.Attempter.
-func (x *session) Attempt(p *upstream.Peer) (upstream.Outcome, connect.Then) {
+func (x *session) Attempt(p *upstream.Peer) (upstream.Outcome, connect.Decision) {
 	r := &x.r
-	if r.Explanation != nil { // it only asks where it would go
-		return upstream.Outcome{Now: x.way.Now, HeaderTime: -1}, connect.GiveUp
+	if r.Explanation != nil { // a dry run only picks
+		return upstream.Outcome{Now: x.attempts.Now, HeaderTime: -1}, connect.GiveUp
 	}
 	r.Attempts = append(r.Attempts, request.Attempt{Addr: p.Text, ServerName: p.Server, Connect: -1, Header: -1, Response: -1})
 	a := &r.Attempts[len(r.Attempts)-1]
@@ -70,79 +71,79 @@ func (x *session) Attempt(p *upstream.Peer) (upstream.Outcome, connect.Then) {
 	if err == nil && !r.Failed() {
 		err = x.dial(p, profile)
 	}
-	x.way.Now = wire.Now()
-	if r.Failed() { // which is not the server's fault
-		return upstream.Outcome{Now: x.way.Now, HeaderTime: -1}, connect.GiveUp
+	x.attempts.Now = wire.Now()
+	if r.Failed() { // not the server's fault
+		return upstream.Outcome{Now: x.attempts.Now, HeaderTime: -1}, connect.GiveUp
 	}
-	took := time.Duration(x.way.Now - x.way.Begun)
+	elapsed := time.Duration(x.attempts.Now - x.attempts.AttemptStart)
 	if err == nil {
-		a.Connect, x.route.peer, x.route.pool = took, p, x.way.Pool
-		if x.way.Pool.Measures() == config.TimeConnect {
-			x.way.Pool.HeaderReceived(&x.way.Args, took, x.way.Now)
+		a.Connect, x.route.peer, x.route.pool = elapsed, p, x.attempts.Pool
+		if x.attempts.Pool.TimeMetric() == config.TimeConnect {
+			x.attempts.Pool.HeaderReceived(&x.attempts.Args, elapsed, x.attempts.Now)
 		}
 		if r.UDP {
 			return upstream.Outcome{}, connect.Pending
 		}
-		return upstream.Outcome{}, connect.Answered
+		return upstream.Outcome{}, connect.Succeeded
 	}
-	a.Response = took
-	r.Proxying = []byte(p.Text)
-	r.LogError(errorlog.Error, failure(err))
+	a.Response = elapsed
+	r.UpstreamURL = []byte(p.Text)
+	r.LogError(errorlog.Error, connectErrorText(err))
 	then := connect.GiveUp
 	if x.server.Conf.Stream.Next {
-		then = connect.Next
+		then = connect.Retry
 	}
-	return upstream.Outcome{Now: x.way.Now, Failed: !connect.Blameless(err), HeaderTime: -1, ResponseTime: took}, then
+	return upstream.Outcome{Now: x.attempts.Now, Failed: !connect.IsResourceError(err), HeaderTime: -1, ResponseTime: elapsed}, then
 }
 
-// Disabled implements connect.Attempter.
-func (x *session) Disabled() {
+// PeerDisabled implements connect.Attempter.
+func (x *session) PeerDisabled() {
 	x.r.LogError(errorlog.Warn, "upstream server temporarily disabled while connecting to upstream")
 }
 
-// profile is how servers are reached for this client, with the header that tells who it is.
+// profile returns the dial settings for this client, including the PROXY protocol header.
 func (x *session) profile() (*connect.Profile, error) {
 	conf := &x.server.Conf.Stream
-	p, err := x.server.Way.Profile(&x.r, conf.SSL)
+	p, err := x.server.Dialer.Profile(&x.r, conf.SSL)
 	if err != nil {
 		return nil, err
 	}
 	if len(x.r.Attempts) == 1 || x.server.Conf.ProxySettings.BindDynamic {
-		x.from = p.Bind
+		x.bindAddr = p.Bind
 	}
-	if conf.ProxyProtocol == 0 && p.Bind == x.from {
+	if conf.ProxyProtocol == 0 && p.Bind == x.bindAddr {
 		return p, nil
 	}
 	own := *p
-	own.Bind = x.from
+	own.Bind = x.bindAddr
 	if conf.ProxyProtocol == 0 {
 		return &own, nil
 	}
 	r := &x.r
 	source := r.Conn.Remote
-	if r.Client.IsValid() { // else it is a client of a unix socket
-		source = addrPort(r)
+	if r.Client.IsValid() { // otherwise a Unix socket client
+		source = clientAddrPort(r)
 	}
-	own.First, err = listen.AppendProxy(nil, conf.ProxyProtocol, source, r.Conn.Local)
+	own.Preamble, err = listen.AppendProxy(nil, conf.ProxyProtocol, source, r.Conn.Local)
 	return &own, err
 }
 
-// measured is the time by which least_time judges a server: until it was connected, or until its first bytes.
-func (x *session) measured(a *request.Attempt) time.Duration {
-	if x.way.Pool.Measures() == config.TimeConnect {
+// latency returns the time that least_time uses: until connected, or until the first byte.
+func (x *session) latency(a *request.Attempt) time.Duration {
+	if x.attempts.Pool.TimeMetric() == config.TimeConnect {
 		return a.Connect
 	}
 	return max(a.Header, 0)
 }
 
-// failure words why a server was not reached.
-func failure(err error) string {
-	doing := " while connecting to upstream"
-	if _, ok := errors.AsType[*connect.HandshakeError](err); ok || errors.Is(err, connect.ErrSlowHandshake) {
-		doing = " while SSL handshaking to upstream"
+// connectErrorText formats a connect error for the log.
+func connectErrorText(err error) string {
+	phase := " while connecting to upstream"
+	if _, ok := errors.AsType[*connect.HandshakeError](err); ok || errors.Is(err, connect.ErrHandshakeTimeout) {
+		phase = " while SSL handshaking to upstream"
 	}
 	if errors.Is(err, wire.ErrTimeout) {
-		return "upstream timed out (110: Connection timed out)" + doing
+		return "upstream timed out (110: Connection timed out)" + phase
 	}
-	return err.Error() + doing
+	return err.Error() + phase
 }

@@ -9,26 +9,26 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// MadeUp is a session that nobody has begun.
-type MadeUp struct {
+// DryRunSession describes a hypothetical session for Explain.
+type DryRunSession struct {
 	Address *Address
 	Local   netip.AddrPort
 	Client  netip.Addr
-	Host    string // that a handshake names; else a server by SNI is not found
+	Host    string // the SNI name, if any
 }
 
-// Explain tells which way a session takes through a Site, step by step, up to the server that it would be passed to.
-func (s *Streams) Explain(site *Site, m *MadeUp) []string {
+// Explain describes, step by step, how a Site would route a session, up to the peer that would be picked.
+func (s *Streams) Explain(site *Site, m *DryRunSession) []string {
 	info := &client.Info{Remote: netip.AddrPortFrom(m.Client, 50000), Local: m.Local, RemoteText: m.Client.AppendTo(nil)}
 	x := &session{streams: s, site: site, address: m.Address}
-	x.begin(info)
+	x.initRequest(info)
 	r := &x.r
 	r.Explanation = &request.Explanation{}
 	r.Explainf("address: %s", m.Address.Name)
 	status := x.admit()
 	if status == 0 {
 		if m.Address.TLS {
-			info.TLS, x.sni = client.Greeting{Name: m.Host}, m.Host
+			info.TLS, x.sni = client.HelloInfo{ServerName: m.Host}, m.Host
 		} else if x.server.Conf.Stream.SSLPreread {
 			x.preread, x.sni = &prereadValues{hello: &preread.Hello{ServerName: m.Host}}, m.Host
 		}
@@ -51,14 +51,14 @@ func (s *Streams) Explain(site *Site, m *MadeUp) []string {
 		return r.Explanation.Lines
 	}
 	r.Explainf("content: proxy_pass %s in %s", x.server.Conf.Stream.Proxy.URL.Value, x.server.Conf.Stream.Proxy.Pos)
-	x.reach(nil) // which only picks
+	x.connectUpstream(nil) // only picks in a dry run
 	return r.Explanation.Lines
 }
 
-// pickExplained is the pick of a session whose steps are told.
+// pickExplained picks a peer and adds the candidates to the explanation.
 func (x *session) pickExplained() (*upstream.Peer, error) {
-	peer, list, err := x.way.Pool.PickExplained(&x.way.Args)
-	x.r.Explainf("upstream: %s, %s", x.way.Target.Name, x.way.Pool.Describe())
+	peer, list, err := x.attempts.Pool.PickExplained(&x.attempts.Args)
+	x.r.Explainf("upstream: %s, %s", x.attempts.Target.Name, x.attempts.Pool.Describe())
 	for _, c := range list[:min(len(list), 100)] {
 		x.r.Explainf("peer: %s", c)
 	}

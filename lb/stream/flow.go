@@ -20,32 +20,32 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// flow is a session of UDP: what one client sends to one address, and the answers. Package datagram passes both on.
+// flow is a UDP session: one client's datagrams to one address, and the responses. Package datagram relays them.
 type flow struct {
 	session
 	info client.Info
-	to   datagram.Flow
+	spec datagram.Flow
 }
 
-// port opens flows for the clients of one socket.
-type port struct {
+// flowOpener opens flows for the clients of one socket.
+type flowOpener struct {
 	streams *Streams
 	socket  *listen.Socket
 }
 
-// Datagrams serves a socket of UDP until it is closed.
-func (s *Streams) Datagrams(socket *os.File, of *listen.Socket) (listen.Datagrams, error) {
-	if s.budget == nil { // they are begun one by one
+// ServeUDP serves a UDP socket until the returned server is closed.
+func (s *Streams) ServeUDP(socket *os.File, listener *listen.Socket) (listen.DatagramServer, error) {
+	if s.budget == nil { // calls are never concurrent
 		s.budget = datagram.NewBudget()
 	}
 	return datagram.Serve(socket, datagram.Options{
-		Opener: &port{streams: s, socket: of}, Budget: s.budget,
-		Report: func(err error) { s.log.Logf(errorlog.Alert, 0, "%v on %s", failureOf(err), of.Name()) },
+		Opener: &flowOpener{streams: s, socket: listener}, Budget: s.budget,
+		Report: func(err error) { s.log.Logf(errorlog.Alert, 0, "%v on %s", formatSyscallError(err), listener.Name()) },
 	})
 }
 
 // Open implements datagram.Opener.
-func (p *port) Open(n *datagram.Newcomer) (to datagram.Flow, answer []byte, ok bool) {
+func (p *flowOpener) Open(n *datagram.NewClient) (to datagram.Flow, response []byte, ok bool) {
 	s := p.streams
 	site := s.acquire()
 	if site == nil {
@@ -60,12 +60,12 @@ func (p *port) Open(n *datagram.Newcomer) (to datagram.Flow, answer []byte, ok b
 	if x == nil {
 		x = &flow{}
 	}
-	defer x.survive()
-	x.start(s, site, address, p.socket)
+	defer x.recoverPanic()
+	x.reset(s, site, address, p.socket)
 	x.info = client.Info{
-		Number: s.clients.Number(), Start: time.Now(), Remote: n.Client, RemoteText: n.Client.Addr().AppendTo(x.info.RemoteText[:0]), Local: n.Local,
+		Number: s.clients.NextNumber(), Start: time.Now(), Remote: n.Client, RemoteText: n.Client.Addr().AppendTo(x.info.RemoteText[:0]), Local: n.Local,
 	}
-	x.begin(&x.info)
+	x.initRequest(&x.info)
 	x.r.UDP, x.r.Length = true, int64(len(n.First))
 	if x.r.LogEnabled(errorlog.Info) {
 		x.r.Logf(errorlog.Info, "udp client %s connected to %s", n.Client, address.Name)
@@ -76,133 +76,133 @@ func (p *port) Open(n *datagram.Newcomer) (to datagram.Flow, answer []byte, ok b
 	}
 	if text := x.server.Return; text != nil {
 		if value := text.Value(&x.r); !x.r.Failed() {
-			answer = append([]byte{}, value...)
+			response = append([]byte{}, value...)
 		}
-		x.r.Reply.Sent = int64(len(answer))
-		x.finish(x.unlessFailed(200))
-		return to, answer, false
+		x.r.Response.Sent = int64(len(response))
+		x.finish(x.statusOrEvalError(200))
+		return to, response, false
 	}
 	if x.server.Pass != nil {
 		x.r.LogError(errorlog.Error, "cannot pass UDP connection")
 		x.finish(500)
 		return to, nil, false
 	}
-	if !x.server.Waits {
+	if !x.server.MayBlock {
 		return x.open()
 	}
-	if !n.Aside(x.open) {
+	if !n.OpenAsync(x.open) {
 		x.r.LogError(errorlog.Error, "too many clients wait for names to be looked up")
 		x.finish(503)
 	}
 	return to, nil, false
 }
 
-// finish ends the session and leaves its memory to another: those of a flood would be much garbage.
+// finish ends the session and returns it to the pool, which avoids garbage during a flood.
 func (x *flow) finish(status int) {
 	x.end(status)
-	x.way.Clear()
+	x.attempts.Clear()
 	x.streams.flows.Put(x)
 }
 
-// open finds the flow's server.
-func (x *flow) open() (to datagram.Flow, answer []byte, ok bool) {
-	defer x.survive()
-	if status := x.reach(x.choose); status != 0 {
+// open selects the flow's upstream server.
+func (x *flow) open() (to datagram.Flow, response []byte, ok bool) {
+	defer x.recoverPanic()
+	if status := x.connectUpstream(x.setPeer); status != 0 {
 		x.finish(status)
 		return to, nil, false
 	}
-	return x.to, nil, true
+	return x.spec, nil, true
 }
 
-// choose notes a server. UDP knows no connections: whether it is there is seen by its answers.
-func (x *flow) choose(p *upstream.Peer, f *connect.Profile) error {
+// setPeer records the peer for the flow. UDP has no handshake, so only responses show whether the peer is up.
+func (x *flow) setPeer(p *upstream.Peer, f *connect.Profile) error {
 	conf, rates := &x.server.Conf.Stream, x.rates()
 	if x.r.Failed() {
 		return request.ErrEvaluation
 	}
-	x.r.Attempts[len(x.r.Attempts)-1].Sent = int64(len(f.First)) // the PROXY header
-	x.to = datagram.Flow{
-		Server: p.Addr.AddrPort, Path: p.Addr.Path, From: f.Bind, Transparent: f.Transparent, Head: f.First,
+	x.r.Attempts[len(x.r.Attempts)-1].Sent = int64(len(f.Preamble)) // the PROXY header
+	x.spec = datagram.Flow{
+		Server: p.Addr.AddrPort, Path: p.Addr.Path, From: f.Bind, Transparent: f.Transparent, Header: f.Preamble,
 		Timeout: conf.Timeout, Requests: conf.Requests, Responses: conf.Responses, UploadRate: rates[0], DownloadRate: rates[1], Owner: x,
 	}
 	return nil
 }
 
-// errSilent is a server that sends fewer answers than it should, in nginx's words.
-var errSilent = errors.New("upstream timed out (110: Connection timed out)")
+// errUpstreamTimeout reports, in nginx's wording, that a server sent fewer responses than expected.
+var errUpstreamTimeout = errors.New("upstream timed out (110: Connection timed out)")
 
-// Over implements datagram.Owner.
-func (x *flow) Over() (over bool) {
+// ShouldClose implements datagram.Owner.
+func (x *flow) ShouldClose() (shouldClose bool) {
 	defer func() {
-		if fault := recover(); fault != nil {
-			x.tell(fault)
-			over = true // and Ended gives back what it holds; likewise in Next
+		if p := recover(); p != nil {
+			x.logPanic(p)
+			shouldClose = true // OnClose then releases its resources; likewise in NextServer
 		}
 	}()
-	return x.outdated()
+	return x.routeOutdated()
 }
 
-// Reached implements datagram.Owner.
-func (x *flow) Reached() { x.way.Confirm(wire.Now()) }
+// OnReachable implements datagram.Owner.
+func (x *flow) OnReachable() { x.attempts.Confirm(wire.Now()) }
 
-// Next implements datagram.Owner.
-func (x *flow) Next(why error) (to datagram.Flow, ok bool) {
+// NextServer implements datagram.Owner.
+func (x *flow) NextServer(cause error) (to datagram.Flow, ok bool) {
 	defer func() {
-		if fault := recover(); fault != nil {
-			x.tell(fault)
+		if p := recover(); p != nil {
+			x.logPanic(p)
 		}
 	}()
-	x.fail(why)
-	if !x.server.Conf.Stream.Next || !x.way.More() {
+	x.recordFailure(cause)
+	if !x.server.Conf.Stream.Next || !x.attempts.CanRetry() {
 		return to, false
 	}
-	ok = x.try() == 0
-	return x.to, ok
+	ok = x.runAttempts() == 0
+	return x.spec, ok
 }
 
-// fail gives a server back that has failed.
-func (x *flow) fail(why error) {
-	doing := "and reading from upstream"
-	if why == errSilent {
-		doing = "connection"
+// recordFailure logs a peer's failure and releases the peer.
+func (x *flow) recordFailure(cause error) {
+	phase := "and reading from upstream"
+	if cause == errUpstreamTimeout {
+		phase = "connection"
 	}
-	if !x.on {
+	if !x.connected {
 		return
 	}
 	r := &x.r
 	a := &r.Attempts[len(r.Attempts)-1]
-	a.Response = time.Duration(wire.Now() - x.way.Begun)
-	r.Proxying = []byte(a.Addr)
-	r.Logf(errorlog.Error, "%v while proxying %s", failureOf(why), doing)
-	x.on = false
-	own := connect.Blameless(why) || errors.Is(why, syscall.EAGAIN) || errors.Is(why, syscall.EADDRINUSE) // these are for want of a port
-	if x.way.End(upstream.Outcome{Now: wire.Now(), Failed: !own, HeaderTime: -1, ResponseTime: a.Response}) {
-		x.Disabled()
+	a.Response = time.Duration(wire.Now() - x.attempts.AttemptStart)
+	r.UpstreamURL = []byte(a.Addr)
+	r.Logf(errorlog.Error, "%v while proxying %s", formatSyscallError(cause), phase)
+	x.connected = false
+	localErr := connect.IsResourceError(cause) || errors.Is(cause, syscall.EAGAIN) || errors.Is(cause, syscall.EADDRINUSE) // out of local ports
+	if x.attempts.End(upstream.Outcome{Now: wire.Now(), Failed: !localErr, HeaderTime: -1, ResponseTime: a.Response}) {
+		x.PeerDisabled()
 	}
 }
 
-// Ended implements datagram.Owner.
-func (x *flow) Ended(c *datagram.Counts, why error) {
-	defer x.survive()
+// OnClose implements datagram.Owner.
+func (x *flow) OnClose(c *datagram.Counts, cause error) {
+	defer x.recoverPanic()
 	r := &x.r
-	r.Length, r.Reply.Sent = c.Requests.Bytes, c.Responses.Bytes
+	r.Length, r.Response.Sent = c.Requests.Bytes, c.Responses.Bytes
 	if len(r.Attempts) > 0 {
 		a := &r.Attempts[len(r.Attempts)-1]
-		a.Sent, a.Received, a.Response = a.Sent+r.Length, r.Reply.Sent, time.Duration(wire.Now()-x.way.Begun)
+		a.Sent, a.Received, a.Response = a.Sent+r.Length, r.Response.Sent, time.Duration(wire.Now()-x.attempts.AttemptStart)
 		if c.First != 0 {
-			a.Header = time.Duration(c.First - x.way.Begun)
+			a.Header = time.Duration(c.First - x.attempts.AttemptStart)
 		}
 	}
 	status := 200
-	switch why {
-	case nil, datagram.ErrClosed, datagram.ErrOver:
-	case datagram.ErrFull:
-		r.Logf(errorlog.Info, "udp session ended, since %v", why) // a flood would fill the log
-	case datagram.ErrSilent:
-		x.fail(errSilent)
+	switch cause {
+	case nil, datagram.ErrClosed, datagram.ErrClosedByOwner:
+	case datagram.ErrEvicted:
+		r.Logf(errorlog.Info, "udp session ended, since %v", cause) // only at info: a flood would fill the log
+	case datagram.ErrTimeout:
+		x.recordFailure(errUpstreamTimeout)
 		status = 502
 	default:
-		x.fail(why)
+		x.recordFailure(cause)
 		status = 502
 	}
 	if r.LogEnabled(errorlog.Info) {
@@ -212,21 +212,21 @@ func (x *flow) Ended(c *datagram.Counts, why error) {
 	x.finish(status)
 }
 
-// survive keeps a fault in weir itself from ending more than the session of UDP that met it.
-func (x *flow) survive() {
-	if fault := recover(); fault != nil {
-		x.tell(fault)
-		x.leave()
+// recoverPanic logs a panic and ends only this UDP session.
+func (x *flow) recoverPanic() {
+	if p := recover(); p != nil {
+		x.logPanic(p)
+		x.release()
 	}
 }
 
-// tell logs a fault in weir itself, whose stack is still there.
-func (x *flow) tell(fault any) {
-	x.streams.log.Logf(errorlog.Alert, x.info.Number, "session of UDP given up after a fault in weir: %v\n%s", fault, debug.Stack())
+// logPanic logs a recovered panic with its stack. Call it from the deferred function.
+func (x *flow) logPanic(p any) {
+	x.streams.log.Logf(errorlog.Alert, x.info.Number, "session of UDP given up after a fault in weir: %v\n%s", p, debug.Stack())
 }
 
-// failureOf words the error of a system call as nginx does.
-func failureOf(err error) error {
+// formatSyscallError formats a system call error like nginx.
+func formatSyscallError(err error) error {
 	if call, ok := errors.AsType[*os.SyscallError](err); ok {
 		return fmt.Errorf("%s() failed (%s)", call.Syscall, errno.Text(call.Err))
 	}

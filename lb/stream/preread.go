@@ -12,26 +12,26 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Preread are the variables of what clients say first; they are assigned by sessions.
+// Preread holds the variables that sessions set from a client's first bytes.
 type Preread struct {
-	ServerName, ALPN, Protocol *variable.Variable // of ssl_preread
-	ClientID, Username         *variable.Variable // of mqtt_preread
+	ServerName, ALPN, Protocol *variable.Variable // ssl_preread
+	ClientID, Username         *variable.Variable // mqtt_preread
 }
 
-// NewPreread puts the variables into a table.
+// NewPreread adds the preread variables to t.
 func NewPreread(t *variable.Table) (p Preread, err error) {
 	for name, to := range map[string]**variable.Variable{
 		"ssl_preread_server_name": &p.ServerName, "ssl_preread_alpn_protocols": &p.ALPN, "ssl_preread_protocol": &p.Protocol,
 		"mqtt_preread_clientid": &p.ClientID, "mqtt_preread_username": &p.Username,
 	} {
-		if *to, err = t.AddAssigned(name); err != nil {
+		if *to, err = t.AddAssignable(name); err != nil {
 			return p, err
 		}
 	}
 	return p, nil
 }
 
-// prereadValues are what preread has found.
+// prereadValues holds the results of the preread phase.
 type prereadValues struct {
 	hello   *preread.Hello
 	connect *preread.MQTT
@@ -50,8 +50,8 @@ func (p *Preread) assign(r *request.Request, v *prereadValues) {
 	}
 }
 
-// readPreread waits for what the client says first, as far as its server wants to know. The bytes are kept for whom they are meant.
-// A status that is not 0 is the session's end.
+// readPreread reads and parses the client's first bytes, if the server has ssl_preread or mqtt_preread. The bytes stay
+// buffered for the upstream. A nonzero status ends the session.
 func (c *conn) readPreread() (status int) {
 	conf := &c.server.Conf.Stream
 	if !conf.SSLPreread && !conf.MQTTPreread {
@@ -59,64 +59,64 @@ func (c *conn) readPreread() (status int) {
 	}
 	c.preread = &prereadValues{}
 	return c.readAhead(conf.PrereadBufferSize, conf.PrereadTimeout, func() (more bool) {
-		return conf.SSLPreread && c.lookForHello() || conf.MQTTPreread && c.lookForConnect()
+		return conf.SSLPreread && c.parseClientHello() || conf.MQTTPreread && c.parseMQTTConnect()
 	})
 }
 
-// readAhead reads what the client says first until look has seen enough of it.
-func (c *conn) readAhead(most int64, within time.Duration, look func() (more bool)) (status int) {
-	c.ReadWithin(wire.Now(), within)
-	piece := make([]byte, min(most, 2<<10))
-	for look() {
-		room := int(most) - len(c.first)
-		if room <= 0 {
+// readAhead buffers up to limit bytes from the client until parse needs no more.
+func (c *conn) readAhead(limit int64, timeout time.Duration, parse func() (more bool)) (status int) {
+	c.SetReadTimeout(wire.Now(), timeout)
+	chunk := make([]byte, min(limit, 2<<10))
+	for parse() {
+		remaining := int(limit) - len(c.buffered)
+		if remaining <= 0 {
 			c.r.LogError(errorlog.Error, "preread buffer full")
 			return 400
 		}
-		n, err := c.Read(piece[:min(room, len(piece))])
-		if err != nil { // it has gone, or was silent for too long
+		n, err := c.Read(chunk[:min(remaining, len(chunk))])
+		if err != nil { // disconnected or timed out
 			return 200
 		}
-		c.first = append(c.first, piece[:n]...)
-		c.r.Length = int64(len(c.first))
+		c.buffered = append(c.buffered, chunk[:n]...)
+		c.r.Length = int64(len(c.buffered))
 	}
 	return 0
 }
 
-// mostConnect is what nginx keeps of a CONNECT packet.
-const mostConnect = 100 << 10
+// maxConnectPacket is nginx's buffer size for an MQTT CONNECT packet.
+const maxConnectPacket = 100 << 10
 
-// introduce has a client of MQTT say to its server who it is in the words of mqtt_set_connect.
-func (c *conn) introduce() (status int) {
+// rewriteMQTTConnect applies mqtt_set_connect to the client's CONNECT packet.
+func (c *conn) rewriteMQTTConnect() (status int) {
 	conf := &c.server.Conf.Stream
 	if !conf.MQTT {
 		return 0
 	}
-	own := func(t *variable.Text) []byte {
+	eval := func(t *variable.Template) []byte {
 		if t == nil {
 			return nil
 		}
 		return append([]byte{}, t.Value(&c.r)...)
 	}
-	fields := preread.Fields{ClientID: own(c.server.ClientID), Username: own(c.server.Username), Password: own(c.server.Password)}
-	var said []byte
-	var bad error
-	status = c.readAhead(cmp.Or(conf.MQTTRoom, mostConnect), conf.Timeout, func() (more bool) {
-		said, more, bad = preread.Rewrite(c.first, fields)
+	fields := preread.ConnectFields{ClientID: eval(c.server.ClientID), Username: eval(c.server.Username), Password: eval(c.server.Password)}
+	var rewritten []byte
+	var parseErr error
+	status = c.readAhead(cmp.Or(conf.MQTTRoom, maxConnectPacket), conf.Timeout, func() (more bool) {
+		rewritten, more, parseErr = preread.RewriteConnect(c.buffered, fields)
 		return more
 	})
-	if bad != nil {
-		c.r.Logf(errorlog.Error, "%v while reading the client's CONNECT packet", bad)
+	if parseErr != nil {
+		c.r.Logf(errorlog.Error, "%v while reading the client's CONNECT packet", parseErr)
 		return 400
 	}
-	c.first = said
+	c.buffered = rewritten
 	return status
 }
 
-// lookForHello takes note of the hello of TLS, whose name leads to a server as that of a handshake does. What is something else
-// leaves the variables empty. more: it has not come whole.
-func (c *conn) lookForHello() (more bool) {
-	hello, more, err := preread.ClientHello(c.first)
+// parseClientHello parses the buffered TLS ParseClientHello and reports whether it is incomplete. Its SNI name selects a
+// server, as in a handshake. Other protocols leave the variables empty.
+func (c *conn) parseClientHello() (more bool) {
+	hello, more, err := preread.ParseClientHello(c.buffered)
 	if more && err == nil {
 		return true
 	}
@@ -127,9 +127,9 @@ func (c *conn) lookForHello() (more bool) {
 	return false
 }
 
-// lookForConnect does so with the CONNECT packet of MQTT.
-func (c *conn) lookForConnect() (more bool) {
-	packet, more, err := preread.Connect(c.first)
+// parseMQTTConnect is like parseClientHello for the MQTT CONNECT packet.
+func (c *conn) parseMQTTConnect() (more bool) {
+	packet, more, err := preread.ParseConnect(c.buffered)
 	if more && err == nil {
 		return true
 	}

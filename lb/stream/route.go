@@ -9,7 +9,7 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// routing is where a session was sent, and the state in which that was last found valid.
+// routing records where a session was sent, and the site and pool in which that was last found valid.
 type routing struct {
 	socket      *listen.Socket
 	destination []byte // the value of proxy_pass
@@ -18,31 +18,32 @@ type routing struct {
 	pool        *upstream.Pool
 }
 
-// outdated reports whether the session should leave its server: a reload has denied the client or changed proxy_pass, or the
-// server was removed or set down. With proxy_session_drop an unhealthy server counts, too. It is cheap while nothing has changed.
-func (x *session) outdated() bool {
+// routeOutdated reports whether the session should leave its server: a reload has denied the client or changed
+// proxy_pass, or the server was removed or set down. With proxy_session_drop an unhealthy server counts, too. It is
+// cheap while nothing has changed.
+func (x *session) routeOutdated() bool {
 	to := &x.route
-	if x.streams.current.Load() != to.site && !x.followsReload() {
+	if x.streams.current.Load() != to.site && !x.validAfterReload() {
 		return true
 	}
 	drop := x.server.Conf.Stream.SessionDrop
-	if x.way.Target.Transient && !drop { // its addresses are those of another session's DNS lookup
+	if x.attempts.Target.Transient && !drop { // its addresses come from another session's DNS lookup
 		return false
 	}
-	pool := x.way.Target.Pool.Load()
+	pool := x.attempts.Target.Pool.Load()
 	if pool == to.pool {
-		return !x.way.Target.Transient && to.peer.Retired() // with its whole upstream
+		return !x.attempts.Target.Transient && to.peer.Retired() // its whole upstream was removed
 	}
 	to.pool = pool
 	if drop {
-		return !pool.Serves(to.peer)
+		return !pool.IsUsable(to.peer)
 	}
-	return !pool.Lists(to.peer)
+	return !pool.IsEnabled(to.peer)
 }
 
-// followsReload reports whether the current configuration admits the client and has the same destination for it. It finds out by
-// a dry run, which neither counts against limits nor logs.
-func (x *session) followsReload() bool {
+// validAfterReload reports whether the current configuration admits the client and has the same destination for it. It
+// uses a dry run, which neither counts against limits nor logs.
+func (x *session) validAfterReload() bool {
 	site := x.streams.acquire()
 	if site == nil {
 		return false
@@ -55,7 +56,7 @@ func (x *session) followsReload() bool {
 		return false
 	}
 	dry := &session{streams: x.streams, site: site, address: address, sni: x.sni, preread: x.preread}
-	dry.begin(info)
+	dry.initRequest(info)
 	dry.r.UDP, dry.r.Explanation = x.r.UDP, &request.Explanation{}
 	if dry.admit() != 0 || dry.readmit() != 0 || dry.server.Destination == nil {
 		return false

@@ -14,18 +14,18 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Site is what one generation has for sessions.
+// Site is the compiled stream block of one generation.
 type Site struct {
 	*site.Generation
-	Slots     int        // memos of a session
-	First     int        // the place of the first of Addresses among all that are listened on
-	Addresses []*Address // in the order of those places
+	Slots     int        // number of memo slots per session
+	FirstSpec int        // index of Addresses[0] among all listen specs
+	Addresses []*Address // in spec order
 	Preread   Preread
 }
 
-// Find returns the address that a connection reached; nil where it is none for sessions.
+// Find returns the address that a connection arrived on, or nil if it is not a stream address.
 func (s *Site) Find(socket *listen.Socket, local net.Addr) *Address {
-	i := s.Spec(socket, local) - s.First
+	i := s.SpecIndex(socket, local) - s.FirstSpec
 	if i < 0 || i >= len(s.Addresses) {
 		return nil
 	}
@@ -34,36 +34,36 @@ func (s *Site) Find(socket *listen.Socket, local net.Addr) *Address {
 
 // Address is a listening address with its servers.
 type Address struct {
-	Name          []byte
-	TLS           bool
-	ProxyProtocol bool
-	Default       *Server
-	Hosts         *route.Hosts[*Server]
-	NotesHello    bool // variables need what a client's hello offers
+	Name              []byte
+	TLS               bool
+	ProxyProtocol     bool
+	Default           *Server
+	Hosts             *route.Hosts[*Server]
+	RecordClientHello bool // variables need data from the ParseClientHello
 }
 
 // Server is one compiled server block.
 type Server struct {
 	site.Server // without locations
 
-	// The steps of admit; nil where the server has none.
+	// The steps of admit; each is nil if not configured.
 	RealIP *access.RealIP
 	Script *route.Script
 	Limit  *limit.Connections
 	Access request.Handler
 
-	Return *variable.Text // nil: sessions are passed on
-	Pass   *variable.Text // to an address of this process; nil: to servers
+	Return *variable.Template // the return directive, or nil
+	Pass   *variable.Template // the pass directive, or nil
 
-	Destination *variable.Text // proxy_pass; nil: there is none
+	Destination *variable.Template // the proxy_pass directive, or nil
 
-	// Find returns where a session goes to; a status that is not 0 is its end, and the reason has been logged.
-	Find  func(r *request.Request) (target *connect.Target, status int)
-	Waits bool              // Find may have to look a name up
-	Way   *connect.Settings // how servers are reached
-	Rates [2]*variable.Text // of what goes to the server, and of what comes back, in bytes a second
+	// ResolveTarget returns a session's upstream. A nonzero status ends the session; the reason has been logged.
+	ResolveTarget func(r *request.Request) (target *connect.Target, status int)
+	MayBlock      bool                  // ResolveTarget may need a DNS lookup
+	Dialer        *connect.Settings     // upstream connection settings
+	Rates         [2]*variable.Template // upload and download rate, in bytes per second
 
-	ClientID, Username, Password *variable.Text // what clients of MQTT say to the server; nil: their own
+	ClientID, Username, Password *variable.Template // from mqtt_set_connect; nil keeps the client's value
 
-	opener wire.Opener
+	firstSender wire.FirstSender
 }

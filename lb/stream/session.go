@@ -13,94 +13,94 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// session is one client on its way to a server, whatever carries its bytes.
+// session holds the state common to TCP and UDP sessions.
 type session struct {
 	streams *Streams
-	site    *Site // held; nil: no longer
+	site    *Site // holds a reference; nil once released
 	address *Address
-	server  *Server // the default one until the client has named another
+	server  *Server // the default server until SNI selects another
 	r       request.Request
 
 	sni     string         // the server name from the TLS handshake or ssl_preread
 	preread *prereadValues // nil without preread
 	route   routing
 
-	dial  func(*upstream.Peer, *connect.Profile) error
-	way   connect.Attempts
-	from  netip.AddrPort // proxy_bind of the first attempt
-	on    bool           // a server has answered, and is to be given back
-	lasts bool           // see last
+	dial      func(*upstream.Peer, *connect.Profile) error
+	attempts  connect.Attempts
+	bindAddr  netip.AddrPort // proxy_bind of the first attempt
+	connected bool           // a peer is in use and must be released
+	active    bool           // see markActive
 }
 
-// start begins a session, perhaps in the memory of one that has ended.
-func (x *session) start(s *Streams, site *Site, address *Address, socket *listen.Socket) {
-	x.streams, x.site, x.address, x.server, x.on, x.lasts = s, site, address, address.Default, false, false
+// reset initializes a new or pooled session.
+func (x *session) reset(s *Streams, site *Site, address *Address, socket *listen.Socket) {
+	x.streams, x.site, x.address, x.server, x.connected, x.active = s, site, address, address.Default, false, false
 	x.sni, x.preread, x.route = "", nil, routing{socket: socket, site: site}
 }
 
-// begin makes the session ready to be asked for variables.
-func (x *session) begin(info *client.Info) {
+// initRequest prepares x.r so that variables can be evaluated.
+func (x *session) initRequest(info *client.Info) {
 	r := &x.r
 	r.Reset(info, x.site.Slots)
 	r.Start, r.ServerName = info.Start, x.address.Name
-	x.enter(x.address.Default)
+	x.setServer(x.address.Default)
 }
 
-// enter makes the settings of a server hold.
-func (x *session) enter(s *Server) {
+// setServer applies a server's settings to the session.
+func (x *session) setServer(s *Server) {
 	x.server = s
-	x.r.Site, x.r.Log, x.r.Host = s.Own, s.Own.Log, s.Name
+	x.r.Location, x.r.Log, x.r.Host = s.DefaultLocation, s.DefaultLocation.Log, s.Name
 }
 
-// last notes that the session has its server, in whose zone it counts as one in work, and may take a while.
-func (x *session) last() {
+// markActive counts the session as active in the status zone of its final server.
+func (x *session) markActive() {
 	if x.r.Explanation == nil {
-		x.lasts = true
+		x.active = true
 		x.server.Zone.Begin(x.r.Conn.Number)
 	}
 }
 
-// rates are proxy_upload_rate and proxy_download_rate; 0: any.
+// rates returns proxy_upload_rate and proxy_download_rate; 0 means unlimited.
 func (x *session) rates() (rates [2]int64) {
 	for i, text := range x.server.Rates {
 		value := text.Value(&x.r)
 		if len(value) > 0 && value[0] != '0' {
-			rates[i], _ = config.ParseSize(string(value)) // what is none is no limit, as in nginx
+			rates[i], _ = config.ParseSize(string(value)) // an invalid value means unlimited, as in nginx
 		}
 	}
 	return rates
 }
 
-// end counts the session and writes it down. Its connections have ended.
+// end records the session's statistics and writes the access log. Its connections are already closed.
 func (x *session) end(status int) {
 	r := &x.r
-	r.Reply.Status = status
-	if x.on {
+	r.Response.Status = status
+	if x.connected {
 		a := &r.Attempts[len(r.Attempts)-1]
-		x.way.End(upstream.Outcome{
-			Now: wire.Now(), HeaderTime: x.measured(a), ResponseTime: a.Response, Sent: a.Sent, Received: a.Received,
+		x.attempts.End(upstream.Outcome{
+			Now: wire.Now(), HeaderTime: x.latency(a), ResponseTime: a.Response, Sent: a.Sent, Received: a.Received,
 			Connect: a.Connect, FirstByte: a.Header,
 		})
 	}
-	done := statuszone.Done{Status: status, Answered: true, Received: r.Length, Sent: r.Reply.Sent}
-	if x.lasts {
-		x.lasts = false
+	done := statuszone.Result{Status: status, Responded: true, Received: r.Length, Sent: r.Response.Sent}
+	if x.active {
+		x.active = false
 		x.server.Zone.End(r.Conn.Number, done)
 	} else {
 		x.server.Zone.Count(r.Conn.Number, done)
 	}
-	r.LeavePlaces() // before the log line, which says that the session has ended
-	x.server.Own.Access.Write(r)
-	x.leave()
+	r.ReleaseConnSlots() // before the log line announces the end of the session
+	x.server.DefaultLocation.AccessLog.Write(r)
+	x.release()
 }
 
-// leave gives back what the session still holds: all of it after a fault.
-func (x *session) leave() {
-	x.way.End(upstream.Outcome{Now: wire.Now(), HeaderTime: -1})
-	x.r.LeavePlaces()
-	if x.lasts {
-		x.lasts = false
-		x.server.Zone.End(x.r.Conn.Number, statuszone.Done{})
+// release frees whatever the session still holds, which after a panic may be everything.
+func (x *session) release() {
+	x.attempts.End(upstream.Outcome{Now: wire.Now(), HeaderTime: -1})
+	x.r.ReleaseConnSlots()
+	if x.active {
+		x.active = false
+		x.server.Zone.End(x.r.Conn.Number, statuszone.Result{})
 	}
 	if held := x.site; held != nil {
 		x.site = nil

@@ -14,77 +14,77 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// Streams serves the sessions of clients by the Site that is current. Its methods are safe for concurrent use, but Use, of which
-// one runs at a time.
+// Streams serves sessions with the current Site. Its methods are safe for concurrent use, except that calls to Use must
+// not overlap.
 type Streams struct {
 	log      *errorlog.Logger
 	clients  *client.Set
-	relays   *wire.Relays // nil until there was a Site, or where there can be none
+	relays   *wire.RelayPool // nil before the first Site, or if unavailable
 	current  atomic.Pointer[Site]
 	tls      *statuszone.TLS
-	hand     func(string, *listen.Handing) (*listen.Conn, error)
-	flows    sync.Pool // *flow that have ended
-	sessions sync.Pool // *session, likewise, of TCP
+	handOff  func(string, *listen.Handoff) (*listen.Conn, error)
+	flows    sync.Pool // pool of *flow
+	sessions sync.Pool // pool of *session, for TCP
 	budget   *datagram.Budget
 
 	mu      sync.Mutex
-	dropped map[*conn]struct{} // sessions with proxy_session_drop
+	watched map[*conn]struct{} // sessions with proxy_session_drop
 }
 
-// Options are what Streams need of their process.
+// Options configures Streams.
 type Options struct {
 	Log     *errorlog.Logger // the main error log
-	Clients *client.Set      // in which connections of HTTP are, too
+	Clients *client.Set      // shared with HTTP connections
 	TLS     *statuszone.TLS  // counts all handshakes
-	// Hand gives a connection to whoever listens on an address, see listen.Set.
-	Hand func(to string, h *listen.Handing) (*listen.Conn, error)
+	// HandOff passes a connection to another listener of this process; see listen.Set.
+	HandOff func(to string, h *listen.Handoff) (*listen.Conn, error)
 }
 
-// New returns streams that have no Site.
+// New returns a Streams without a Site.
 func New(o Options) *Streams {
-	return &Streams{log: o.Log, clients: o.Clients, tls: o.TLS, hand: o.Hand}
+	return &Streams{log: o.Log, clients: o.Clients, tls: o.TLS, handOff: o.HandOff}
 }
 
-// Use makes a Site the one that new sessions get; nil: there are none any more.
+// Use sets the Site for new sessions, or nil if there is no stream block.
 func (s *Streams) Use(next *Site) {
 	if next != nil && s.relays == nil {
 		var err error
-		if s.relays, err = wire.NewRelays(); err != nil {
+		if s.relays, err = wire.NewRelayPool(); err != nil {
 			s.log.Logf(errorlog.Alert, 0, "sessions of stream take more memory and processor time: %v", err)
 		}
 	}
 	s.current.Store(next)
 }
 
-// watch has a session end when its route is outdated.
+// watch registers a session to be closed when its route becomes outdated.
 func (s *Streams) watch(c *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.dropped == nil {
-		s.dropped = map[*conn]struct{}{}
+	if s.watched == nil {
+		s.watched = map[*conn]struct{}{}
 	}
-	s.dropped[c] = struct{}{}
+	s.watched[c] = struct{}{}
 }
 
 func (s *Streams) unwatch(c *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.dropped, c)
+	delete(s.watched, c)
 }
 
-// Tick ends sessions whose servers are not to have any more; it is called once a second.
+// Tick closes the watched sessions whose route is outdated. It is called once a second.
 func (s *Streams) Tick() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for c := range s.dropped {
+	for c := range s.watched {
 		if c.shouldDrop() {
-			delete(s.dropped, c)
-			c.peer.Shutdown() // which ends its relay
+			delete(s.watched, c)
+			c.upstream.Shutdown() // ends the relay
 		}
 	}
 }
 
-// shouldDrop is outdated for Tick, whose goroutine must survive a panic in the dry run.
+// shouldDrop wraps routeOutdated for Tick, whose goroutine must survive a panic in the dry run.
 func (c *conn) shouldDrop() (drop bool) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -92,10 +92,10 @@ func (c *conn) shouldDrop() (drop bool) {
 			drop = true
 		}
 	}()
-	return c.outdated()
+	return c.routeOutdated()
 }
 
-// Close ends what relays; it comes after the last session.
+// Close stops the relay loops. Call it after the last session has ended.
 func (s *Streams) Close() error {
 	if s.relays == nil {
 		return nil
@@ -103,24 +103,25 @@ func (s *Streams) Close() error {
 	return s.relays.Close()
 }
 
-// acquire returns the current Site, which the caller holds as a tunnel does: a configuration that is replaced does not wait for
-// sessions, only its logs stay open for them.
+// acquire returns the current Site and holds it like a tunnel does: a replaced configuration does not wait for
+// sessions, but its logs stay open for them.
 func (s *Streams) acquire() *Site {
 	for {
 		site := s.current.Load()
 		if site == nil {
 			return nil
 		}
-		site.Hold()
+		site.Retain()
 		if s.current.Load() == site {
 			site.EnterTunnel()
 			return site
 		}
-		site.Release() // it was replaced in this moment and may have ended
+		site.Release() // it was just replaced and may be closed
 	}
 }
 
-// Serve serves a connection, if it is one for sessions; else it returns false. It may return before the session ends.
+// Serve serves a connection to a stream address, and returns false for any other. It may return before the session
+// ends.
 func (s *Streams) Serve(nc net.Conn, socket *listen.Socket) bool {
 	site := s.acquire()
 	if site == nil {
@@ -135,21 +136,21 @@ func (s *Streams) Serve(nc net.Conn, socket *listen.Socket) bool {
 	if x == nil {
 		x = &session{}
 	}
-	x.start(s, site, address, socket)
+	x.reset(s, site, address, socket)
 	c := &conn{session: x}
 	if err := c.Init(s.clients, nc, socket); err != nil {
 		s.log.Logf(errorlog.Alert, 0, "%v", err)
 		_ = nc.Close() // it was never used
 		site.LeaveTunnel()
-		s.clients.Enter(nil)
+		s.clients.Add(nil)
 		return true
 	}
-	if !s.clients.Enter(&c.Conn) {
+	if !s.clients.Add(&c.Conn) {
 		_ = c.Close() // it was never used
 		site.LeaveTunnel()
 		return true
 	}
-	defer c.survive()
+	defer c.recoverPanic()
 	c.Generation = uint32(site.Number)
 	if s.relays != nil {
 		s.relays.Add(&c.relay)
@@ -158,16 +159,16 @@ func (s *Streams) Serve(nc net.Conn, socket *listen.Socket) bool {
 	return true
 }
 
-// survive keeps a fault in weir itself from ending more than the session that met it.
-func (c *conn) survive() {
-	if fault := recover(); fault != nil {
-		c.streams.log.Logf(errorlog.Alert, c.Number, "session given up after a fault in weir: %v\n%s", fault, debug.Stack())
-		if c.peer != nil {
+// recoverPanic logs a panic and closes only this session.
+func (c *conn) recoverPanic() {
+	if p := recover(); p != nil {
+		c.streams.log.Logf(errorlog.Alert, c.Number, "session given up after a fault in weir: %v\n%s", p, debug.Stack())
+		if c.upstream != nil {
 			c.streams.unwatch(c)
-			_ = c.peer.Close() // whatever state it is in
+			_ = c.upstream.Close() // best effort
 		}
-		c.leave()
+		c.release()
 		_ = c.Close() // likewise
-		c.streams.clients.Leave(&c.Conn)
+		c.streams.clients.Remove(&c.Conn)
 	}
 }

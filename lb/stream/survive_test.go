@@ -17,9 +17,9 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// A session that meets a fault in weir gives everything back. Here it has a server, and no attempt by which it got there, which
-// no code expects; where bytes are copied it speaks TLS and has never shaken hands, which the goroutine of one direction meets.
-func TestFaultsLeaveNothingHeld(t *testing.T) {
+// A session that panics releases everything. The test provokes panics with a session that has a server but no attempt,
+// and, for the copying relay, with TLS but no handshake, which one direction's goroutine hits.
+func TestPanicReleasesResources(t *testing.T) {
 	t.Parallel()
 	for _, way := range []string{"UDP", "TCP", "copied TCP"} {
 		pool, err := upstream.NewPool(upstream.Config{Servers: []upstream.Server{{
@@ -32,29 +32,29 @@ func TestFaultsLeaveNothingHeld(t *testing.T) {
 		log := errorlog.NewFunc(errorlog.Alert, func(errorlog.Level, uint64, string) { faults++ })
 		s := New(Options{Log: log, Clients: client.NewSet(func(net.Conn, *listen.Socket) {}, func() {})})
 		held := &Site{Generation: site.New(1, func() { closed = true })}
-		held.Hold()
+		held.Retain()
 		held.EnterTunnel()
-		held.Release() // it was replaced
-		x := session{streams: s, site: held, server: &Server{Server: site.Server{Conf: &config.Server{}, Own: &site.Location{}}}, on: true}
-		x.way.Target = &connect.Target{Pool: &atomic.Pointer[upstream.Pool]{}}
-		x.way.Target.Pool.Store(pool)
-		x.way.Begin(connect.Limits{}, nil)
-		if _, err := pool.Pick(&x.way.Args); err != nil {
+		held.Release() // as if replaced by a reload
+		x := session{streams: s, site: held, server: &Server{Server: site.Server{Conf: &config.Server{}, DefaultLocation: &site.Location{}}}, connected: true}
+		x.attempts.Target = &connect.Target{Pool: &atomic.Pointer[upstream.Pool]{}}
+		x.attempts.Target.Pool.Store(pool)
+		x.attempts.Begin(connect.Limits{}, nil)
+		if _, err := pool.Pick(&x.attempts.Args); err != nil {
 			t.Fatal(err)
 		}
 		if way == "UDP" {
 			f := &flow{session: x}
 			f.r.Conn = &f.info
 			f.r.Attempts = nil
-			if _, ok := f.Next(io.EOF); ok || faults != 1 {
+			if _, ok := f.NextServer(io.EOF); ok || faults != 1 {
 				t.Errorf("another server after %d faults: %t", faults, ok)
 			}
-			f.server.Conf.Stream.SessionDrop, f.way.Target = true, nil
-			if !f.Over() || faults != 2 {
+			f.server.Conf.Stream.SessionDrop, f.attempts.Target = true, nil
+			if !f.ShouldClose() || faults != 2 {
 				t.Errorf("the session goes on after %d faults", faults)
 			}
 			faults = 0
-			f.Ended(&datagram.Counts{}, nil)
+			f.OnClose(&datagram.Counts{}, nil)
 		} else {
 			near, far := pair(t)
 			behind, server := pair(t)
@@ -63,17 +63,17 @@ func TestFaultsLeaveNothingHeld(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.r.Conn = &c.Info
-			if c.peer, err = connect.Adopt(behind); err != nil {
+			if c.upstream, err = connect.Adopt(behind); err != nil {
 				t.Fatal(err)
 			}
-			s.clients.Enter(&c.Conn)
+			s.clients.Add(&c.Conn)
 			if way == "TCP" {
-				c.relayed()
+				c.onRelayDone()
 			} else {
-				c.NoteFirst(1)
+				c.CapturePrefix(1)
 				func() {
-					defer c.survive()
-					c.join()
+					defer c.recoverPanic()
+					c.startRelay()
 				}()
 			}
 			for _, end := range []net.Conn{far, server} {

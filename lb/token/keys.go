@@ -1,4 +1,4 @@
-// Package token opens JSON Web Tokens (RFC 7519) by sets of keys (RFC 7517).
+// Package token verifies and decrypts JSON Web Tokens (RFC 7519) with JSON Web Key Sets (RFC 7517).
 package token
 
 import (
@@ -16,12 +16,12 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Keys are those of one set. They remember the tokens that they opened last.
-type Keys struct {
-	Skipped []error // why keys of the set are unusable, for the log
+// KeySet is a JSON Web Key Set with a cache of recently verified tokens.
+type KeySet struct {
+	Skipped []error // errors of unusable keys, for logging
 
-	list   []key
-	opened [1024]atomic.Pointer[opened] // by the head of the digest
+	keys  []key
+	cache [1024]atomic.Pointer[cacheEntry] // indexed by bytes 1 and 2 of the digest
 }
 
 // key is a JSON Web Key with its "key_ops", which package jose drops.
@@ -30,14 +30,14 @@ type key struct {
 	operations []string
 }
 
-type opened struct {
+type cacheEntry struct {
 	digest [sha256.Size]byte // of the token and its type
 	token  *Token
 }
 
-// ParseKeys reads a set of keys, or a single key. Keys of an unknown type and
-// invalid keys are skipped (RFC 7517, 5), unless no valid key is left.
-func ParseKeys(text []byte) (*Keys, error) {
+// ParseKeySet parses a key set or a single key. It skips keys of unknown type and invalid keys (RFC 7517, 5), but fails
+// if there are invalid keys and no valid one.
+func ParseKeySet(text []byte) (*KeySet, error) {
 	plain, err := config.PlainText(text)
 	if err != nil {
 		return nil, err
@@ -51,16 +51,16 @@ func ParseKeys(text []byte) (*Keys, error) {
 	if set.Keys == nil {
 		set.Keys = []json.RawMessage{plain}
 	}
-	k := &Keys{}
+	k := &KeySet{}
 	for i, raw := range set.Keys {
 		switch key, err := parseKey(raw); {
 		case err == nil:
-			k.list = append(k.list, key)
+			k.keys = append(k.keys, key)
 		case !errors.Is(err, jose.ErrUnsupportedKeyType):
 			k.Skipped = append(k.Skipped, fmt.Errorf("key %d of the set cannot be used: %w", i+1, err))
 		}
 	}
-	if len(k.list) == 0 && len(k.Skipped) > 0 {
+	if len(k.keys) == 0 && len(k.Skipped) > 0 {
 		return nil, k.Skipped[0]
 	}
 	return k, nil
@@ -81,45 +81,45 @@ func parseKey(raw []byte) (k key, err error) {
 	return k, err
 }
 
-// errNoKey is told of a token that none of the keys fits.
+// errNoKey is returned if no key verifies or decrypts a token.
 var errNoKey = errors.New("no key of the set fits it")
 
-// Open returns a token if one of the keys has signed it, or opens it.
-func (k *Keys) Open(text []byte, kind config.JWTType) (*Token, error) {
+// Verify returns the token in text after decrypting it, checking its signature, or both, depending on kind.
+func (k *KeySet) Verify(text []byte, kind config.JWTType) (*Token, error) {
 	sum := sha256.Sum256(text)
 	sum[0] ^= byte(kind)
-	place := &k.opened[(int(sum[1])<<8|int(sum[2]))%len(k.opened)]
-	if o := place.Load(); o != nil && o.digest == sum {
+	slot := &k.cache[(int(sum[1])<<8|int(sum[2]))%len(k.cache)]
+	if o := slot.Load(); o != nil && o.digest == sum {
 		return o.token, nil
 	}
-	t, err := k.open(string(text), kind)
+	t, err := k.verifyUncached(string(text), kind)
 	if err == nil {
-		place.Store(&opened{sum, t})
+		slot.Store(&cacheEntry{sum, t})
 	}
 	return t, err
 }
 
-func (k *Keys) open(text string, kind config.JWTType) (*Token, error) {
+func (k *KeySet) verifyUncached(text string, kind config.JWTType) (*Token, error) {
 	t := &Token{}
 	if kind != config.JWTSigned {
 		inner, err := k.decrypt(text)
 		if err != nil {
 			return nil, err
 		}
-		t.Inner, t.Claims, text = inner, inner, string(inner)
+		t.Decrypted, t.Claims, text = inner, inner, string(inner)
 	}
 	if kind != config.JWTEncrypted {
 		var err error
-		if t.Claims, err = k.verify(text); err != nil {
+		if t.Claims, err = k.verifySignature(text); err != nil {
 			return nil, err
 		}
 	}
-	return t, t.readTimes()
+	return t, t.parseTimeClaims()
 }
 
-// verify returns the payload of a signed token. "none" is no algorithm here, and
-// an algorithm that the type of a key does not fit never counts.
-func (k *Keys) verify(text string) ([]byte, error) {
+// verifySignature returns the payload of a signed token. It rejects the algorithm "none" and any algorithm that does
+// not match the key type.
+func (k *KeySet) verifySignature(text string) ([]byte, error) {
 	signed, err := jose.ParseSignedCompact(text, []jose.SignatureAlgorithm{
 		jose.HS256, jose.HS384, jose.HS512, jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512,
 		jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
@@ -127,30 +127,30 @@ func (k *Keys) verify(text string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	for i := range k.list {
-		key := &k.list[i]
-		if !key.fits(&signed.Signatures[0].Header, "sig", "verify") {
+	for i := range k.keys {
+		key := &k.keys[i]
+		if !key.matches(&signed.Signatures[0].Header, "sig", "verify") {
 			continue
 		}
-		if payload, err := signed.Verify(verifying(key)); err == nil {
+		if payload, err := signed.Verify(verificationKey(key)); err == nil {
 			return payload, nil
 		}
 	}
 	return nil, errNoKey
 }
 
-// verifying returns what a signature is verified by. A secret that is shorter than
-// the standard asks is filled up with zeros, which HMAC does anyway.
-func verifying(key *key) any {
+// verificationKey returns the public key or HMAC secret. A secret shorter than the standard requires is padded with
+// zeros, as HMAC does anyway.
+func verificationKey(key *key) any {
 	if secret, ok := key.Key.([]byte); ok {
 		return append(bytes.Clone(secret), make([]byte, max(sha512.Size-len(secret), 0))...)
 	}
 	return key.Public()
 }
 
-// decrypt returns what an encrypted token holds.
-func (k *Keys) decrypt(text string) ([]byte, error) {
-	sealed, err := jose.ParseEncryptedCompact(text, []jose.KeyAlgorithm{
+// decrypt returns the plaintext of an encrypted token.
+func (k *KeySet) decrypt(text string) ([]byte, error) {
+	encrypted, err := jose.ParseEncryptedCompact(text, []jose.KeyAlgorithm{
 		jose.A128KW, jose.A192KW, jose.A256KW, jose.A128GCMKW, jose.A192GCMKW, jose.A256GCMKW, jose.DIRECT, jose.RSA_OAEP, jose.RSA_OAEP_256,
 	}, []jose.ContentEncryption{
 		jose.A128CBC_HS256, jose.A192CBC_HS384, jose.A256CBC_HS512, jose.A128GCM, jose.A192GCM, jose.A256GCM,
@@ -158,9 +158,9 @@ func (k *Keys) decrypt(text string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	for i := range k.list {
-		if key := &k.list[i]; key.fits(&sealed.Header, "enc", "decrypt", "unwrapKey") {
-			if inner, err := sealed.Decrypt(key.Key); err == nil {
+	for i := range k.keys {
+		if key := &k.keys[i]; key.matches(&encrypted.Header, "enc", "decrypt", "unwrapKey") {
+			if inner, err := encrypted.Decrypt(key.Key); err == nil {
 				return inner, nil
 			}
 		}
@@ -168,8 +168,8 @@ func (k *Keys) decrypt(text string) ([]byte, error) {
 	return nil, errNoKey
 }
 
-// fits reports whether k may be the key that a header names, for this use and one of these operations.
-func (k *key) fits(h *jose.Header, use string, operations ...string) bool {
+// matches reports whether k is compatible with header h, the given use and one of the operations.
+func (k *key) matches(h *jose.Header, use string, operations ...string) bool {
 	// A key for direct encryption is usually marked with the content encryption algorithm (RFC 7520, 5.6).
 	direct := h.Algorithm == string(jose.DIRECT) && h.ExtraHeaders["enc"] == k.Algorithm
 	return (k.KeyID == "" || h.KeyID == "" || k.KeyID == h.KeyID) &&

@@ -13,34 +13,34 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// Token is what a key has opened. It never changes.
+// Token is a verified or decrypted JWT. It is immutable.
 type Token struct {
-	Claims []byte // as JSON
-	Inner  []byte // what was encrypted; nil: nothing was
-	from   float64
-	until  float64 // seconds since 1970; infinite without the claim
+	Claims    []byte // as JSON
+	Decrypted []byte // the plaintext, or nil if the token was not encrypted
+	notBefore float64
+	expires   float64 // Unix seconds; infinite if the claim is absent
 }
 
-// Timely tells why a token does not hold at a time, or nothing.
-func (t *Token) Timely(at time.Time, leeway time.Duration) error {
+// ValidateTime returns an error if the token has expired or is not yet valid at the given time.
+func (t *Token) ValidateTime(at time.Time, leeway time.Duration) error {
 	now := float64(at.UnixMilli()) / 1000
 	switch {
-	case now >= t.until+leeway.Seconds():
+	case now >= t.expires+leeway.Seconds():
 		return errors.New("it has expired")
-	case now < t.from-leeway.Seconds():
+	case now < t.notBefore-leeway.Seconds():
 		return errors.New("it does not hold yet")
 	}
 	return nil
 }
 
-// readTimes reads the claims that bound when the token holds.
-func (t *Token) readTimes() error {
+// parseTimeClaims parses the "exp" and "nbf" claims.
+func (t *Token) parseTimeClaims() error {
 	var all map[string]json.RawMessage
 	if err := json.Unmarshal(t.Claims, &all); err != nil || all == nil {
 		return errors.New("its claims are no JSON object")
 	}
-	t.from, t.until = math.Inf(-1), math.Inf(1)
-	for name, to := range map[string]*float64{"exp": &t.until, "nbf": &t.from} {
+	t.notBefore, t.expires = math.Inf(-1), math.Inf(1)
+	for name, to := range map[string]*float64{"exp": &t.expires, "nbf": &t.notBefore} {
 		if raw, ok := all[name]; ok {
 			seconds, err := strconv.ParseFloat(string(raw), 64)
 			if err != nil {
@@ -52,9 +52,8 @@ func (t *Token) readTimes() error {
 	return nil
 }
 
-// Part returns the part of a token with that number, the header being 0, as
-// JSON. Nobody has verified it.
-func Part(text []byte, number int) []byte {
+// DecodePart returns the decoded part of a token with the given index (0 is the header), without verifying it.
+func DecodePart(text []byte, number int) []byte {
 	for range number {
 		_, text, _ = bytes.Cut(text, []byte("."))
 	}
@@ -66,9 +65,9 @@ func Part(text []byte, number int) []byte {
 	return part
 }
 
-// Find returns the text of the value to which names lead in an object: that of
-// an array is a list with commas, and objects have none.
-func Find(object []byte, names ...string) ([]byte, bool) {
+// LookupJSON returns the text of the value at the path names in a JSON object. Arrays are joined with commas; objects
+// have no value.
+func LookupJSON(object []byte, names ...string) ([]byte, bool) {
 	value := json.RawMessage(object)
 	for _, name := range names {
 		var all map[string]json.RawMessage
@@ -77,12 +76,11 @@ func Find(object []byte, names ...string) ([]byte, bool) {
 		}
 		value = all[name]
 	}
-	return text(value)
+	return formatJSONValue(value)
 }
 
-// FindFolded is Find for one name, whose case does not matter where nothing has
-// it as it is.
-func FindFolded(object []byte, name string) ([]byte, bool) {
+// LookupJSONFold is like LookupJSON for one name, but falls back to a case-insensitive match.
+func LookupJSONFold(object []byte, name string) ([]byte, bool) {
 	var all map[string]json.RawMessage
 	if json.Unmarshal(object, &all) != nil {
 		return nil, false
@@ -95,10 +93,10 @@ func FindFolded(object []byte, name string) ([]byte, bool) {
 			}
 		}
 	}
-	return text(all[found])
+	return formatJSONValue(all[found])
 }
 
-func text(value json.RawMessage) ([]byte, bool) {
+func formatJSONValue(value json.RawMessage) ([]byte, bool) {
 	if len(value) == 0 {
 		return nil, false
 	}
@@ -116,7 +114,7 @@ func text(value json.RawMessage) ([]byte, bool) {
 		}
 		var joined [][]byte
 		for _, item := range list {
-			if one, ok := text(item); ok {
+			if one, ok := formatJSONValue(item); ok {
 				joined = append(joined, one)
 			}
 		}

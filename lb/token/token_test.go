@@ -24,8 +24,8 @@ import (
 
 const claims = `{"sub":"bob"}`
 
-// secrets are a private key for each type.
-func secrets(t testing.TB) map[string]any {
+// generateKeys returns a private key of each type.
+func generateKeys(t testing.TB) map[string]any {
 	t.Helper()
 	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
@@ -43,21 +43,21 @@ func secrets(t testing.TB) map[string]any {
 	return all
 }
 
-// public is what belongs into a key set.
-func public(secret any) any {
+// publicKey returns the part of a key that belongs in a key set.
+func publicKey(secret any) any {
 	if s, ok := secret.(crypto.Signer); ok {
 		return s.Public()
 	}
 	return secret
 }
 
-func keySet(t testing.TB, keys ...jose.JSONWebKey) *Keys {
+func keySet(t testing.TB, keys ...jose.JSONWebKey) *KeySet {
 	t.Helper()
 	text, err := json.Marshal(jose.JSONWebKeySet{Keys: keys})
 	if err != nil {
 		t.Fatal(err)
 	}
-	k, err := ParseKeys(text)
+	k, err := ParseKeySet(text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,15 +88,15 @@ func algorithms() map[string][]jose.SignatureAlgorithm {
 	}
 }
 
-// Every algorithm holds with its own key, and with no other.
+// Each algorithm verifies with its own key and with no other.
 func TestSigned(t *testing.T) {
 	t.Parallel()
-	all := secrets(t)
+	all := generateKeys(t)
 	for kind, list := range algorithms() {
 		for _, algorithm := range list {
 			text := sign(t, algorithm, all[kind], claims)
 			for other := range all {
-				opened, err := keySet(t, jose.JSONWebKey{Key: public(all[other])}).Open([]byte(text), config.JWTSigned)
+				opened, err := keySet(t, jose.JSONWebKey{Key: publicKey(all[other])}).Verify([]byte(text), config.JWTSigned)
 				if (err == nil) != (other == kind) {
 					t.Errorf("%s with a key of type %s: %v", algorithm, other, err)
 				}
@@ -104,7 +104,7 @@ func TestSigned(t *testing.T) {
 					t.Errorf("%s: %s", algorithm, opened.Claims)
 				}
 			}
-			if _, err := keySet(t, jose.JSONWebKey{Key: public(all[kind])}).Open([]byte(text[:len(text)-4]+"AAAA"), config.JWTSigned); err == nil {
+			if _, err := keySet(t, jose.JSONWebKey{Key: publicKey(all[kind])}).Verify([]byte(text[:len(text)-4]+"AAAA"), config.JWTSigned); err == nil {
 				t.Errorf("%s: a forged signature holds", algorithm)
 			}
 		}
@@ -113,11 +113,11 @@ func TestSigned(t *testing.T) {
 
 func TestForgeries(t *testing.T) {
 	t.Parallel()
-	all := secrets(t)
-	set := keySet(t, jose.JSONWebKey{Key: public(all["RSA"])})
+	all := generateKeys(t)
+	set := keySet(t, jose.JSONWebKey{Key: publicKey(all["RSA"])})
 	part := base64.RawURLEncoding.EncodeToString
 	none := part([]byte(`{"alg":"none"}`)) + "." + part([]byte(claims)) + "."
-	der, err := x509.MarshalPKIXPublicKey(public(all["RSA"]))
+	der, err := x509.MarshalPKIXPublicKey(publicKey(all["RSA"]))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,15 +127,15 @@ func TestForgeries(t *testing.T) {
 		"nothing":                "", "two parts": "a.b", "no claims": sign(t, jose.RS256, all["RSA"], `"x"`), "null": sign(t, jose.RS256, all["RSA"], `null`),
 		"a time that is none": sign(t, jose.RS256, all["RSA"], `{"exp":"tomorrow"}`), "a time in quotes": sign(t, jose.RS256, all["RSA"], `{"exp":"99999999999"}`),
 	} {
-		if _, err := set.Open([]byte(text), config.JWTSigned); err == nil {
+		if _, err := set.Verify([]byte(text), config.JWTSigned); err == nil {
 			t.Errorf("%s holds", name)
 		}
 	}
 }
 
-func TestKeysSayWhatTheyAreFor(t *testing.T) {
+func TestKeyUsageRestrictions(t *testing.T) {
 	t.Parallel()
-	secret := []byte("fantasticjwt") // shorter than the standard asks
+	secret := []byte("fantasticjwt") // shorter than the standard requires
 	h := func(header string) []byte {
 		text := base64.RawURLEncoding.EncodeToString([]byte(header)) + "." + base64.RawURLEncoding.EncodeToString([]byte(claims))
 		return []byte(text + "." + base64.RawURLEncoding.EncodeToString(mac(secret, text)))
@@ -159,17 +159,17 @@ func TestKeysSayWhatTheyAreFor(t *testing.T) {
 	} {
 		one := `{"kty":"oct","k":"ZmFudGFzdGljand0",` + c.key + `}`
 		for _, text := range []string{one, "\ufeff" + `{"keys":[{"kty":"secret of tomorrow"},{"kty":"OKP","crv":"X25519","x":"AA"},` + one + "]}\r\n"} {
-			k, err := ParseKeys([]byte(text))
+			k, err := ParseKeySet([]byte(text))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := k.Open(h(c.header), config.JWTSigned); (err == nil) != c.holds {
+			if _, err := k.Verify(h(c.header), config.JWTSigned); (err == nil) != c.holds {
 				t.Errorf("%s, %s: %v", text, c.header, err)
 			}
 		}
 	}
 	for _, bad := range []string{"", "x", "[]", `{"kty":"oct","k":""}`, `{"keys":[{"kty":"RSA"}]}`, `{"keys":[{"kty":"oct"}]}`, `{"keys":[{}]}`, "\xff\xfe{\x00}\x00"} {
-		if _, err := ParseKeys([]byte(bad)); err == nil {
+		if _, err := ParseKeySet([]byte(bad)); err == nil {
 			t.Errorf("%q is taken for keys", bad)
 		}
 	}
@@ -183,11 +183,11 @@ func mac(secret []byte, text string) []byte {
 
 func TestEncrypted(t *testing.T) {
 	t.Parallel()
-	all := secrets(t)
+	all := generateKeys(t)
 	shared := []byte(strings.Repeat("s", 32))
 	set := keySet(t, jose.JSONWebKey{Key: all["RSA"]}, jose.JSONWebKey{Key: shared})
 	for algorithm, key := range map[jose.KeyAlgorithm]any{
-		jose.RSA_OAEP: public(all["RSA"]), jose.RSA_OAEP_256: public(all["RSA"]), jose.A256KW: shared, jose.A256GCMKW: shared, jose.DIRECT: shared,
+		jose.RSA_OAEP: publicKey(all["RSA"]), jose.RSA_OAEP_256: publicKey(all["RSA"]), jose.A256KW: shared, jose.A256GCMKW: shared, jose.DIRECT: shared,
 	} {
 		inner := sign(t, jose.RS256, all["RSA"], claims)
 		for kind, text := range map[config.JWTType]string{config.JWTEncrypted: claims, config.JWTNested: inner} {
@@ -204,12 +204,12 @@ func TestEncrypted(t *testing.T) {
 				t.Fatal(err)
 			}
 			for as := range config.JWTNested + 1 {
-				opened, err := set.Open([]byte(compact), as)
+				opened, err := set.Verify([]byte(compact), as)
 				if (err == nil) != (as == kind) {
 					t.Errorf("%s as %d, which is %d: %v", algorithm, as, kind, err)
 				}
-				if err == nil && (string(opened.Claims) != claims || string(opened.Inner) != text) {
-					t.Errorf("%s as %d: %s in %s", algorithm, as, opened.Claims, opened.Inner)
+				if err == nil && (string(opened.Claims) != claims || string(opened.Decrypted) != text) {
+					t.Errorf("%s as %d: %s in %s", algorithm, as, opened.Claims, opened.Decrypted)
 				}
 			}
 		}
@@ -235,11 +235,11 @@ func TestDirectEncryptionKeys(t *testing.T) {
 		`"alg":"dir"`: true, `"alg":"A128GCM"`: true, `"alg":"A256GCM"`: false, `"alg":"A128KW"`: false,
 		`"key_ops":["encrypt","decrypt"]`: true, `"key_ops":["verify"]`: false,
 	} {
-		keys, err := ParseKeys([]byte(`{"kty":"oct","k":"` + base64.RawURLEncoding.EncodeToString(secret) + `",` + member + `}`))
+		keys, err := ParseKeySet([]byte(`{"kty":"oct","k":"` + base64.RawURLEncoding.EncodeToString(secret) + `",` + member + `}`))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := keys.Open([]byte(text), config.JWTEncrypted); (err == nil) != want {
+		if _, err := keys.Verify([]byte(text), config.JWTEncrypted); (err == nil) != want {
 			t.Errorf("%s: %v", member, err)
 		}
 	}
@@ -253,18 +253,18 @@ func TestInvalidKeyIsSkipped(t *testing.T) {
 		`{"kty":"RSA","n":"AQAB","e":"AQAB","x5t":"AAAAAAAAAAAAAAAAAAAAAAAAAAA="}`, `{"kty":"RSA","n":"AQA=","e":"AQAB"}`,
 		`{"kty":"EC","crv":"P-521","x":"AA","y":"AA"}`, `{"kty":"oct","k":"YQ","key_ops":"verify"}`, `{}`, `null`, `7`,
 	} {
-		keys, err := ParseKeys([]byte(`{"keys":[` + invalid + "," + valid + "]}"))
+		keys, err := ParseKeySet([]byte(`{"keys":[` + invalid + "," + valid + "]}"))
 		if err != nil {
 			t.Errorf("%s: %v", invalid, err)
 			continue
 		}
-		if _, err := keys.Open([]byte(sign(t, jose.HS256, secret, claims)), config.JWTSigned); err != nil || len(keys.Skipped) != 1 {
+		if _, err := keys.Verify([]byte(sign(t, jose.HS256, secret, claims)), config.JWTSigned); err != nil || len(keys.Skipped) != 1 {
 			t.Errorf("%s: %v, skipped: %v", invalid, err, keys.Skipped)
 		}
 	}
 }
 
-func TestTimes(t *testing.T) {
+func TestValidateTime(t *testing.T) {
 	t.Parallel()
 	secret := []byte(strings.Repeat("k", 32))
 	set := keySet(t, jose.JSONWebKey{Key: secret})
@@ -279,26 +279,26 @@ func TestTimes(t *testing.T) {
 		{`{"exp":100}`, 99, 0, true}, {`{"exp":100}`, 100, 0, false}, {`{"exp":100}`, 104, 5 * time.Second, true}, {`{"exp":100}`, 105, 5 * time.Second, false},
 		{`{"nbf":100.5}`, 100, 0, false}, {`{"nbf":100.5}`, 101, 0, true}, {`{"nbf":100}`, 95, 5 * time.Second, true}, {`{"nbf":1e2,"exp":2e2}`, 150, 0, true},
 	} {
-		for range 2 { // the second time it is remembered
-			opened, err := set.Open([]byte(sign(t, jose.HS256, secret, c.claims)), config.JWTSigned)
+		for range 2 { // the second run hits the cache
+			opened, err := set.Verify([]byte(sign(t, jose.HS256, secret, c.claims)), config.JWTSigned)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := opened.Timely(time.Unix(c.at, 0), c.leeway); (err == nil) != c.holds {
+			if err := opened.ValidateTime(time.Unix(c.at, 0), c.leeway); (err == nil) != c.holds {
 				t.Errorf("%s at %d: %v", c.claims, c.at, err)
 			}
 		}
 	}
 }
 
-func TestFind(t *testing.T) {
+func TestLookupJSON(t *testing.T) {
 	t.Parallel()
 	const object = `{"sub":"b\u00f6b","n":12.50,"yes":true,"no":null,"list":["a",1,{"x":2},["b","c"]],"info":{"e-mail":"a@b","job title":"x"},"givenName":"B"}`
 	for path, want := range map[string]string{
 		"sub": "böb", "n": "12.50", "yes": "true", "no": "-", "list": "a,1,b,c", "info": "-", "info/e-mail": "a@b", "info/job title": "x",
 		"info/none": "-", "sub/x": "-", "none": "-", "givenName": "B", "givenname": "-",
 	} {
-		got, ok := Find([]byte(object), strings.Split(path, "/")...)
+		got, ok := LookupJSON([]byte(object), strings.Split(path, "/")...)
 		if !ok {
 			got = []byte("-")
 		}
@@ -306,10 +306,10 @@ func TestFind(t *testing.T) {
 			t.Errorf("%s: %q, want %q", path, got, want)
 		}
 	}
-	if got, _ := FindFolded([]byte(object), "givenname"); string(got) != "B" {
+	if got, _ := LookupJSONFold([]byte(object), "givenname"); string(got) != "B" {
 		t.Errorf("%q", got)
 	}
-	if got := Part([]byte("eyJhIjoxfQ.eyJiIjoyfQ.x"), 1); string(got) != `{"b":2}` {
+	if got := DecodePart([]byte("eyJhIjoxfQ.eyJiIjoyfQ.x"), 1); string(got) != `{"b":2}` {
 		t.Errorf("%q", got)
 	}
 }
@@ -321,17 +321,17 @@ func FuzzOpen(f *testing.F) {
 	for _, text := range []string{right, right + ".", "a.b.c", "..", "....", "eyJhbGciOiJkaXIiLCJlbmMiOiJBMjU2R0NNIn0..a.b.c", "eyJhbGciOiJub25lIn0.e30."} {
 		f.Add([]byte(text), uint8(0))
 	}
-	// The last letter of a part may have bits that say nothing.
-	meaning := func(text string) (all string) {
+	// The last base64 character of a part may have unused bits.
+	decodeParts := func(text string) (all string) {
 		for part := range strings.SplitSeq(text, ".") {
-			b, _ := base64.RawURLEncoding.DecodeString(part) // what Open takes can be decoded
+			b, _ := base64.RawURLEncoding.DecodeString(part) // anything that Verify accepts can be decoded
 			all += string(b) + "."
 		}
 		return all
 	}
 	f.Fuzz(func(t *testing.T, text []byte, kind uint8) {
-		Find(Part(text, 1), "a")
-		if _, err := set.Open(text, config.JWTType(kind%3)); err == nil && meaning(string(text)) != meaning(right) {
+		LookupJSON(DecodePart(text, 1), "a")
+		if _, err := set.Verify(text, config.JWTType(kind%3)); err == nil && decodeParts(string(text)) != decodeParts(right) {
 			t.Errorf("%q holds", text)
 		}
 	})
@@ -342,26 +342,26 @@ func FuzzParseKeys(f *testing.F) {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
-		k, err := ParseKeys(text)
+		k, err := ParseKeySet(text)
 		if err != nil {
 			return
 		}
-		if _, err := k.Open([]byte("eyJhbGciOiJub25lIn0.e30."), config.JWTSigned); err == nil {
+		if _, err := k.Verify([]byte("eyJhbGciOiJub25lIn0.e30."), config.JWTSigned); err == nil {
 			t.Error("a token without a signature holds")
 		}
 	})
 }
 
-func BenchmarkOpen(b *testing.B) {
-	all := secrets(b)
+func BenchmarkVerify(b *testing.B) {
+	all := generateKeys(b)
 	for _, kind := range []string{"RSA", "P-256", "oct"} {
 		algorithm := algorithms()[kind][0]
 		text := []byte(sign(b, algorithm, all[kind], claims))
-		set := keySet(b, jose.JSONWebKey{Key: public(all[kind])})
+		set := keySet(b, jose.JSONWebKey{Key: publicKey(all[kind])})
 		b.Run(fmt.Sprintf("%s again", algorithm), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := set.Open(text, config.JWTSigned); err != nil {
+				if _, err := set.Verify(text, config.JWTSigned); err != nil {
 					b.Fatal(err)
 				}
 			}

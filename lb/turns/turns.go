@@ -1,8 +1,9 @@
-// Package turns lets work that comes in large pieces alternate with what the network brings.
+// Package turns interleaves CPU-heavy work with network I/O.
 //
-// Go looks at the network only when nothing else can run. Under load it would do all such pieces that are ready before it notices a
-// single reply. So the end of a turn is told through the kernel: it arrives as one of the network's events, behind those that have
-// come meanwhile, and only then is the turn free for the next.
+// The Go scheduler rarely polls the network while goroutines are runnable, so under load it would run all ready
+// CPU-heavy tasks before noticing a single response. Each task therefore takes a slot, and releases it through an
+// eventfd. The release arrives as a network poller event, after those already pending, and only then is the slot free
+// for the next task.
 package turns
 
 import (
@@ -15,66 +16,67 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Turns are as many as there are processors. Its methods are safe for concurrent use.
-type Turns struct {
-	free  chan struct{}
-	ended *os.File // an eventfd(2), which counts the turns that have ended
-	raw   syscall.RawConn
+// Slots is a semaphore with GOMAXPROCS slots. It is safe for concurrent use.
+type Slots struct {
+	free    chan struct{}
+	eventFD *os.File // an eventfd(2) that counts released slots
+	raw     syscall.RawConn
 }
 
-// New returns turns, which Close ends.
-func New() (*Turns, error) {
+// New returns a Slots with all slots free. The caller must close it.
+func New() (*Slots, error) {
 	fd, err := unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC)
 	if err != nil {
 		return nil, os.NewSyscallError("eventfd", err)
 	}
-	t := &Turns{free: make(chan struct{}, runtime.GOMAXPROCS(0)), ended: os.NewFile(uintptr(fd), "turns")}
-	t.raw, _ = t.ended.SyscallConn() // fails only without a file
-	t.release(uint64(cap(t.free)))
+	s := &Slots{free: make(chan struct{}, runtime.GOMAXPROCS(0)), eventFD: os.NewFile(uintptr(fd), "turns")}
+	s.raw, _ = s.eventFD.SyscallConn() // fails only for a nil file
+	s.refill(uint64(cap(s.free)))
 	go func() {
-		defer close(t.free)
-		_ = t.raw.Read(func(fd uintptr) bool { // until Close
-			t.release(count(syscall.SYS_READ, fd, 0))
+		defer close(s.free)
+		_ = s.raw.Read(func(fd uintptr) bool { // until Close
+			s.refill(eventFDCall(syscall.SYS_READ, fd, 0))
 			return false
 		})
 	}()
-	return t, nil
+	return s, nil
 }
 
-// Close ends the turns; nobody waits for one any more.
-func (t *Turns) Close() error { return t.ended.Close() }
+// Close unblocks all waiters. Later calls to Acquire and Yield return immediately.
+func (s *Slots) Close() error { return s.eventFD.Close() }
 
-// Take waits for a turn. End must follow.
-func (t *Turns) Take() { <-t.free }
+// Acquire waits for a free slot. The caller must call Release.
+func (s *Slots) Acquire() { <-s.free }
 
-// Yield waits for a turn, for so long at most, and ends it at once. So no more goroutines go on between two looks at the network than
-// there are processors.
-func (t *Turns) Yield(within time.Duration) {
+// Yield waits up to timeout for a slot and releases it immediately. This limits the goroutines that proceed between two
+// network polls to GOMAXPROCS.
+func (s *Slots) Yield(timeout time.Duration) {
 	select {
-	case <-t.free: // without a timer
+	case <-s.free: // fast path without a timer
 	default:
 		select {
-		case <-t.free:
-		case <-time.After(within):
+		case <-s.free:
+		case <-time.After(timeout):
 			return
 		}
 	}
-	t.End()
+	s.Release()
 }
 
-// End ends a turn.
-func (t *Turns) End() {
-	_ = t.raw.Control(func(fd uintptr) { count(syscall.SYS_WRITE, fd, 1) }) // fails only after Close
+// Release frees a slot at the next network poll.
+func (s *Slots) Release() {
+	_ = s.raw.Control(func(fd uintptr) { eventFDCall(syscall.SYS_WRITE, fd, 1) }) // fails only after Close
 }
 
-func (t *Turns) release(n uint64) {
+func (s *Slots) refill(n uint64) {
 	for range n {
-		t.free <- struct{}{}
+		s.free <- struct{}{}
 	}
 }
 
-// count adds n to the counter (write), or takes what that holds (read). Neither blocks, so that the scheduler need not hear of it.
-func count(call, fd uintptr, n uint64) uint64 {
-	_, _, _ = syscall.RawSyscall(call, fd, uintptr(unsafe.Pointer(&n)), unsafe.Sizeof(n)) // a read of nothing leaves n as it is
+// eventFDCall adds n to the eventfd counter (write), or returns and resets the counter (read). Neither blocks, so a raw
+// system call that bypasses the scheduler is safe.
+func eventFDCall(call, fd uintptr, n uint64) uint64 {
+	_, _, _ = syscall.RawSyscall(call, fd, uintptr(unsafe.Pointer(&n)), unsafe.Sizeof(n)) // reading a zero counter leaves n unchanged
 	return n
 }

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-const patience = 30 * time.Second
+const timeout = 30 * time.Second
 
-// There are as many turns as processors; one that has ended is free again, and after Close all are.
-func TestTurns(t *testing.T) {
+// There are GOMAXPROCS slots. A released slot can be acquired again, and nothing blocks after Close.
+func TestSlots(t *testing.T) {
 	t.Parallel()
 	turns, err := New()
 	if err != nil {
@@ -22,25 +22,25 @@ func TestTurns(t *testing.T) {
 	}
 	for range 3 {
 		for range 2 * runtime.GOMAXPROCS(0) {
-			if waits(patience) {
+			if waits(timeout) {
 				t.Fatal("a turn is missing")
 			}
 		}
 		for range runtime.GOMAXPROCS(0) {
-			turns.Take()
+			turns.Acquire()
 		}
 		if !waits(10 * time.Millisecond) {
 			t.Fatal("there is a turn too many")
 		}
 		for range runtime.GOMAXPROCS(0) {
-			turns.End()
+			turns.Release()
 		}
 	}
 	if err := turns.Close(); err != nil {
 		t.Error(err)
 	}
 	for range 2 * runtime.GOMAXPROCS(0) {
-		if waits(patience) {
+		if waits(timeout) {
 			t.Fatal("no turn after the end")
 		}
 	}

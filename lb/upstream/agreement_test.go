@@ -9,8 +9,8 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// hashed is which peer each of many keys, or client networks, goes to.
-func hashed(t *testing.T, p *Pool) (peers []string) {
+// hashAssignments returns the peer chosen for each of many keys or client networks.
+func hashAssignments(t *testing.T, p *Pool) (peers []string) {
 	t.Helper()
 	for n := range 300 {
 		var a PickArgs
@@ -25,26 +25,25 @@ func hashed(t *testing.T, p *Pool) (peers []string) {
 	return peers
 }
 
-// TestNodesHashAlike: nodes that were told the same in different order choose
-// the same server for a key; where they differ about the health of a server,
-// the keys of all others stay where they are.
-func TestNodesHashAlike(t *testing.T) {
+// Nodes that receive the same changes in a different order choose the same server for a key. If they disagree on one
+// server's health, the keys of the other servers do not move.
+func TestHashIsDeterministicAcrossNodes(t *testing.T) {
 	t.Parallel()
 	const file = "10.0.0.1:80"
-	added := []Addition{{Index: 7, Server: line("10.0.0.7:80 weight=3")}, {Index: 4, Server: line("10.0.0.2:80")}, {Index: 5, Server: line("10.0.0.9:80 weight=2")}, {Index: 6, Server: line("10.0.0.3:80")}}
+	added := []Addition{{Index: 7, Server: parseServerLine("10.0.0.7:80 weight=3")}, {Index: 4, Server: parseServerLine("10.0.0.2:80")}, {Index: 5, Server: parseServerLine("10.0.0.9:80 weight=2")}, {Index: 6, Server: parseServerLine("10.0.0.3:80")}}
 	for _, kind := range []string{"hash", "consistent", "ip_hash"} {
 		t.Run(fmt.Sprint(kind), func(t *testing.T) {
 			t.Parallel()
-			node := func(turn int) *Upstream {
+			node := func(round int) *Upstream {
 				var table Table
-				cfg := Config{Key: "u", Method: everyMethod[kind], AllowEmpty: true, Servers: []Server{line(file)}}
+				cfg := Config{Key: "u", Method: everyMethod[kind], AllowEmpty: true, Servers: []Server{parseServerLine(file)}}
 				r := commit(t, &table, cfg)
-				for n := range added { // one after the other here, all together there
-					if turn > 0 {
+				for n := range added { // one at a time on this node, all at once on the other
+					if round > 0 {
 						n = len(added) - 1
 					}
 					some := slices.Clone(added[:n+1])
-					if turn > 0 {
+					if round > 0 {
 						slices.Reverse(some)
 					}
 					if err := table.SetOverlay(Overlay{uint64(n + 1), map[config.UpstreamKey]Edits{"u": {Added: some}}}); err != nil {
@@ -54,14 +53,14 @@ func TestNodesHashAlike(t *testing.T) {
 				return r
 			}
 			a, b := node(0), node(1)
-			want := hashed(t, a.Pool())
-			if got := hashed(t, b.Pool()); !slices.Equal(got, want) {
+			want := hashAssignments(t, a.Pool())
+			if got := hashAssignments(t, b.Pool()); !slices.Equal(got, want) {
 				t.Fatal("two nodes differ")
 			}
 			ill := b.Pool().Peers()[2]
-			b.SetVerdicts(Judgement{ill.PeerID(), VerdictUnhealthy})
+			b.SetHealth(HealthUpdate{ill.PeerID(), HealthUnhealthy})
 			moved := 0
-			for i, got := range hashed(t, b.Pool()) {
+			for i, got := range hashAssignments(t, b.Pool()) {
 				switch {
 				case want[i] == ill.Text:
 					moved++
@@ -72,8 +71,8 @@ func TestNodesHashAlike(t *testing.T) {
 			if moved == 0 {
 				t.Error("the server that is ill had no keys")
 			}
-			b.SetVerdicts(Judgement{ill.PeerID(), VerdictUsable})
-			if got := hashed(t, b.Pool()); !slices.Equal(got, want) {
+			b.SetHealth(HealthUpdate{ill.PeerID(), HealthUsable})
+			if got := hashAssignments(t, b.Pool()); !slices.Equal(got, want) {
 				t.Error("keys do not come back to a server that is well again")
 			}
 		})

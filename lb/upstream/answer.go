@@ -8,20 +8,18 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// maxShares bounds the sum of the weights that the SRV records of one priority
-// bring along: a table of hash points grows with it, and name servers are not
-// to say how large it gets.
-const maxShares = 10_000
+// maxSRVWeightSum caps the total weight of the SRV records of one priority. The hash ring grows with the weights, and
+// DNS servers must not control its size.
+const maxSRVWeightSum = 10_000
 
-// resolved returns the servers that a line stands for by the answer of name servers. Of SRV
-// records those of the lowest priority are as the line says, the others are
-// backup servers. They are left out where there is no place for these: behind
-// a line that is a backup itself, and with methods that know none.
-func (s *Server) resolved(upstream config.UpstreamKey, records []config.Record, backups bool) []Server {
-	if s.Question.Service == "" {
+// expandRecords returns the servers that a server line resolves to. SRV records of the lowest priority inherit the
+// line's role; the others become backup servers. Those are dropped if the line is itself a backup or the method does
+// not support backups.
+func (s *Server) expandRecords(upstream config.UpstreamKey, records []config.Record, backups bool) []Server {
+	if s.Query.Service == "" {
 		out := *s
 		for _, r := range records {
-			out.Addrs = append(out.Addrs, located(r.Addrs, s.Port)...)
+			out.Addrs = append(out.Addrs, addrsWithPort(r.Addrs, s.Port)...)
 		}
 		if len(out.Addrs) == 0 {
 			return nil
@@ -38,7 +36,7 @@ func (s *Server) resolved(upstream config.UpstreamKey, records []config.Record, 
 		if rest = rest[n:]; !first && (s.Backup || !backups) {
 			break
 		}
-		out = append(out, s.tier(tier, s.Backup || !first)...)
+		out = append(out, s.expandPriority(tier, s.Backup || !first)...)
 	}
 	for i := range out {
 		out[i].Line = s.LineID(upstream)
@@ -46,18 +44,18 @@ func (s *Server) resolved(upstream config.UpstreamKey, records []config.Record, 
 	return out
 }
 
-// tier returns the servers of records of one priority.
-func (s *Server) tier(records []config.Record, backup bool) []Server {
-	weights := recordWeights(records)
+// expandPriority returns the servers for SRV records of equal priority.
+func (s *Server) expandPriority(records []config.Record, backup bool) []Server {
+	weights := normalizeSRVWeights(records)
 	var out []Server
 	for i, r := range records {
 		if len(r.Addrs) == 0 {
-			continue // a target that could not be resolved
+			continue // the target did not resolve
 		}
 		sv := *s
 		sv.Name = r.Target + ":" + strconv.Itoa(int(r.Port))
-		sv.ID = s.identity() + " " + s.Question.Service + " " + sv.Name
-		sv.Addrs, sv.Backup = located(r.Addrs, r.Port), backup
+		sv.ID = s.identity() + " " + s.Query.Service + " " + sv.Name
+		sv.Addrs, sv.Backup = addrsWithPort(r.Addrs, r.Port), backup
 		if s.Weight == 1 {
 			sv.Weight = weights[i]
 		}
@@ -66,10 +64,9 @@ func (s *Server) tier(records []config.Record, backup bool) []Server {
 	return out
 }
 
-// recordWeights reads the weights of records that stand beside each other. 0 counts
-// as 1. What they have in common is divided out, and a sum that is too large
-// is scaled down; nobody falls below 1.
-func recordWeights(records []config.Record) []int {
+// normalizeSRVWeights returns the weights of records of equal priority, divided by their GCD and scaled down if the sum
+// is too large. The minimum weight is 1, and 0 counts as 1.
+func normalizeSRVWeights(records []config.Record) []int {
 	out := make([]int, len(records))
 	divisor, sum := 0, 0
 	for i, r := range records {
@@ -80,11 +77,11 @@ func recordWeights(records []config.Record) []int {
 		out[i] /= divisor
 		sum += out[i]
 	}
-	if sum <= maxShares {
+	if sum <= maxSRVWeightSum {
 		return out
 	}
 	for i := range out {
-		out[i] = max(1, int(math.Round(float64(out[i])*maxShares/float64(sum))))
+		out[i] = max(1, int(math.Round(float64(out[i])*maxSRVWeightSum/float64(sum))))
 	}
 	return out
 }
@@ -96,7 +93,7 @@ func gcd(a, b int) int {
 	return a
 }
 
-func located(addrs []netip.Addr, port uint16) []Addr {
+func addrsWithPort(addrs []netip.Addr, port uint16) []Addr {
 	out := make([]Addr, len(addrs))
 	for i, a := range addrs {
 		out[i] = Addr{AddrPort: netip.AddrPortFrom(a, port)}

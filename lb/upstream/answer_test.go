@@ -10,10 +10,10 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// line reads "NAME[:PORT] [resolve] [service=S] [weight=N] [backup] [route=R]".
-func line(text string) Server {
+// parseServerLine parses "NAME[:PORT] [resolve] [service=S] [weight=N] [backup] [route=R]".
+func parseServerLine(text string) Server {
 	words := strings.Fields(text)
-	s := Server{Name: words[0], ServerParams: config.UnwrittenParams(), Port: 80}
+	s := Server{Name: words[0], ServerParams: config.DefaultServerParams(), Port: 80}
 	host, port, _ := strings.Cut(s.Name, ":")
 	if n, err := strconv.ParseUint(port, 10, 16); err == nil {
 		s.Port = uint16(n)
@@ -22,9 +22,9 @@ func line(text string) Server {
 		key, value, _ := strings.Cut(w, "=")
 		switch key {
 		case "resolve":
-			s.Question.Host = host
+			s.Query.Host = host
 		case "service":
-			s.Question.Service = value
+			s.Query.Service = value
 		case "weight":
 			s.Weight, _ = strconv.Atoi(value)
 		case "backup":
@@ -35,15 +35,14 @@ func line(text string) Server {
 			panic(w)
 		}
 	}
-	if s.Question.Host == "" {
-		s.Addrs = located([]netip.Addr{netip.MustParseAddr(host)}, s.Port)
+	if s.Query.Host == "" {
+		s.Addrs = addrsWithPort([]netip.Addr{netip.MustParseAddr(host)}, s.Port)
 	}
 	return s
 }
 
-// reply reads an answer: "10.0.0.1 10.0.0.2", or SRV records as
-// "PRIORITY WEIGHT PORT TARGET ADDR ADDR; …".
-func reply(text string) (list []config.Record) {
+// parseRecords parses a DNS answer: "10.0.0.1 10.0.0.2", or SRV records as "PRIORITY WEIGHT PORT TARGET ADDR ADDR; …".
+func parseRecords(text string) (list []config.Record) {
 	for part := range strings.SplitSeq(text, ";") {
 		var r config.Record
 		words := strings.Fields(part)
@@ -65,9 +64,9 @@ func reply(text string) (list []config.Record) {
 	return list
 }
 
-// show writes the peers of a pool: "b:" for a backup, the address, its server
-// where that is another name, and a weight that is not 1.
-func show(p *Pool) string {
+// formatPeers lists a pool's peers: "b:" for a backup, the address, the server name if it differs, and the weight
+// unless it is 1.
+func formatPeers(p *Pool) string {
 	var out []string
 	for _, peer := range p.Peers() {
 		text := peer.Text
@@ -85,7 +84,7 @@ func show(p *Pool) string {
 	return strings.Join(out, " ")
 }
 
-func TestServersOfAnswers(t *testing.T) {
+func TestServersFromDNSAnswers(t *testing.T) {
 	t.Parallel()
 	const srv = "1 0 81 b. 10.0.0.2; 1 3 80 a. 10.0.0.1 10.0.0.9; 2 1 80 c. 10.0.0.3; 5 1 80 d. 10.0.0.4"
 	for _, c := range []struct {
@@ -111,40 +110,40 @@ func TestServersOfAnswers(t *testing.T) {
 	} {
 		cfg := Config{Key: "u", Method: everyMethod[c.method], AllowEmpty: true}
 		for text := range strings.SplitSeq(c.lines, ", ") {
-			cfg.Servers = append(cfg.Servers, line(text))
+			cfg.Servers = append(cfg.Servers, parseServerLine(text))
 		}
 		service := ""
 		for _, s := range cfg.Servers {
-			service += s.Question.Service
+			service += s.Query.Service
 		}
-		from := sources{file: cfg, answers: map[config.Question][]config.Record{{Host: "app", Service: service}: reply(c.answer)}}
+		from := sources{file: cfg, answers: map[config.Question][]config.Record{{Host: "app", Service: service}: parseRecords(c.answer)}}
 		p, err := from.build(nil)
 		if err != nil {
 			t.Errorf("%s: %v", c.lines, err)
-		} else if got := show(p); got != c.want {
+		} else if got := formatPeers(p); got != c.want {
 			t.Errorf("%s answered %q\ngot  %s\nwant %s", c.lines, c.answer, got, c.want)
 		}
 	}
 }
 
-// The sum of what records weigh is bounded however many there are.
-func TestRecordWeights(t *testing.T) {
+// The total SRV weight is bounded regardless of the number of records.
+func TestSRVWeightsAreBounded(t *testing.T) {
 	t.Parallel()
 	records := make([]config.Record, 1000)
 	for i := range records {
 		records[i].Weight = uint16(65535 - i)
 	}
 	sum := 0
-	for _, w := range recordWeights(records) {
+	for _, w := range normalizeSRVWeights(records) {
 		sum += w
 	}
-	if sum > maxShares+len(records) {
+	if sum > maxSRVWeightSum+len(records) {
 		t.Errorf("sum %d", sum)
 	}
 }
 
-// Servers keep their ids over changes of order, addresses and membership.
-func TestServerIDs(t *testing.T) {
+// Server IDs survive changes of order, addresses and membership.
+func TestServerIDsAreStable(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ lines, answer, want string }{
 		{"10.0.0.1:80", "", "10.0.0.1:80"},
@@ -158,8 +157,8 @@ func TestServerIDs(t *testing.T) {
 		{"app resolve service=http", "1 1 81 a. 10.0.0.7", "a.:81"},
 		{"app resolve service=http", "1 1 81 a. 10.0.0.7 10.0.0.8", "a.:81/10.0.0.7:81 a.:81/10.0.0.8:81"},
 	} {
-		l := line(c.lines)
-		from := sources{file: Config{Key: "u", Servers: []Server{l}, AllowEmpty: true}, answers: map[config.Question][]config.Record{l.Question: reply(c.answer)}}
+		l := parseServerLine(c.lines)
+		from := sources{file: Config{Key: "u", Servers: []Server{l}, AllowEmpty: true}, answers: map[config.Question][]config.Record{l.Query: parseRecords(c.answer)}}
 		p, err := from.build(nil)
 		if err != nil {
 			t.Fatal(err)

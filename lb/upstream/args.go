@@ -6,39 +6,36 @@ import (
 	"time"
 )
 
-// PickArgs is one request's side of picking: what it says about itself and
-// what it remembers from attempt to attempt. The exported fields are set by
-// the caller before Pick and may change between attempts (Now must be set
-// anew). Reset makes it ready for the next request; it then allocates nothing
-// in steady state. It belongs to one goroutine at a time.
+// PickArgs holds a request's inputs to Pick and its state across attempts. The caller sets the exported fields before
+// Pick and may change them between attempts; Now must be updated each time. When reused through Reset, it does not
+// allocate in steady state. It is not safe for concurrent use.
 type PickArgs struct {
-	// Now is the time in nanoseconds of the clock used for all calls.
+	// Now is the current time in nanoseconds. All calls must use the same clock.
 	Now int64
-	// Key is the rendered key of the hash methods.
+	// Key is the evaluated key for the hash methods.
 	Key []byte
-	// Client is the client's address for ip_hash. The zero value stands for
-	// a client on a unix socket.
+	// Client is the client address for ip_hash. The zero value means a Unix socket client.
 	Client netip.Addr
-	// Hint is the plain sticky id the request is bound to, Bound the stable
-	// id of its server; empty and 0: none. See Pool.Follow.
+	// Hint is the request's plaintext sticky ID and Bound the stable ID of its sticky server. Both are zero for an
+	// unbound request. See Pool.BindSticky.
 	Hint  []byte
 	Bound ServerID
 
-	pool     *Pool // whose positions tried holds
-	peer     *Peer // picked and not yet released
-	last     *Peer // picked last
-	tried    tried // in the current group
-	strayed  int32 // 1 + position of a backup peer tried while the group is the primary; 0: none
-	backup   bool  // the primary servers are exhausted
-	seeded   bool  // hash holds the start of this request
-	counted  bool  // this attempt counts as in flight for least_time
-	failing  bool  // the peer had failures when it was picked, see Pool.Confirm
-	rounds   uint8 // rounds of a hash or random method that found no peer
-	rehashes uint32
-	hash     uint32
+	pool            *Pool    // the pool that the indexes in tried refer to
+	peer            *Peer    // picked and not yet released
+	last            *Peer    // most recently picked
+	tried           triedSet // peers tried in the current group
+	triedBackup     int32    // 1 + index of a backup peer tried before the primaries were exhausted, or 0
+	backup          bool     // the primary servers are exhausted
+	seeded          bool     // hash has been initialized for this request
+	inflightCounted bool     // this attempt counts as in flight for least_time
+	hadFailures     bool     // the peer had failures when it was picked, see Pool.Confirm
+	rounds          uint8    // unsuccessful rounds of a hash or random method
+	rehashes        uint32
+	hash            uint32
 }
 
-// Reset forgets everything about the request but keeps the memory.
+// Reset clears a for the next request but retains its memory.
 func (a *PickArgs) Reset() {
 	more := a.tried.more
 	*a = PickArgs{}
@@ -49,24 +46,24 @@ func (a *PickArgs) Reset() {
 // Peer returns the peer picked and not yet released, or nil.
 func (a *PickArgs) Peer() *Peer { return a.peer }
 
-// tried is a set of positions in a group. Up to 256 need no memory of their
-// own; memory for more stays with the set.
-type tried struct {
+// triedSet is a bit set of peer indexes in a group. The first 256 need no allocation; memory for more is retained for
+// reuse.
+type triedSet struct {
 	bits [4]uint64
 	more []uint64
-	n    int // members; most requests ask an empty set
+	n    int // number of members; usually 0
 }
 
-func (t *tried) has(i int) bool {
+func (t *triedSet) has(i int) bool {
 	return t.n != 0 && t.test(i)
 }
 
-func (t *tried) test(i int) bool {
+func (t *triedSet) test(i int) bool {
 	return t.word(i>>6)&(1<<(i&63)) != 0
 }
 
-// word returns the members from 64w on as bits.
-func (t *tried) word(w int) uint64 {
+// word returns the bits for indexes 64w to 64w+63.
+func (t *triedSet) word(w int) uint64 {
 	if w < len(t.bits) {
 		return t.bits[w]
 	}
@@ -76,7 +73,7 @@ func (t *tried) word(w int) uint64 {
 	return 0
 }
 
-func (t *tried) add(i int) {
+func (t *triedSet) add(i int) {
 	if t.test(i) {
 		return
 	}
@@ -93,23 +90,22 @@ func (t *tried) add(i int) {
 	t.more[w] |= bit
 }
 
-// clone returns a set of the same members that shares no memory.
-func (t *tried) clone() tried {
+// clone returns a deep copy of t.
+func (t *triedSet) clone() triedSet {
 	c := *t
 	c.more = slices.Clone(t.more)
 	return c
 }
 
-func (t *tried) clear() {
+func (t *triedSet) clear() {
 	t.bits = [4]uint64{}
 	clear(t.more)
 	t.n = 0
 }
 
-// bind makes a speak of the peers of p. When the pool was swapped between two
-// attempts of the request, the peers it tried keep being left out under their
-// new positions; one that is gone is forgotten.
-func (a *PickArgs) bind(p *Pool) {
+// switchPool points a at p. If the pool was swapped between two attempts, it maps the tried peers to their new indexes
+// and drops those that were removed.
+func (a *PickArgs) switchPool(p *Pool) {
 	old := a.pool
 	a.pool = p
 	if old == nil {
@@ -120,8 +116,8 @@ func (a *PickArgs) bind(p *Pool) {
 	a.tried.clear()
 	a.backup = a.backup && p.backup != nil
 	a.seeded = false
-	if a.strayed > 0 {
-		a.strayed = 1 + p.backup.position(old.backup.peers[a.strayed-1].record)
+	if a.triedBackup > 0 {
+		a.triedBackup = 1 + p.backup.indexOf(old.backup.peers[a.triedBackup-1].record)
 	}
 	after := p.group(a.backup)
 	for i := range before.peers {
@@ -136,21 +132,20 @@ func (a *PickArgs) bind(p *Pool) {
 	}
 }
 
-// HasNew reports whether p is another pool than that of the last pick of the
-// request of a, and has a peer that could take the request and has not been
-// tried by it.
-func (p *Pool) HasNew(a *PickArgs) bool {
+// HasNewPeer reports whether p differs from the pool of the request's last pick and has an available peer that the
+// request has not tried.
+func (p *Pool) HasNewPeer(a *PickArgs) bool {
 	if a.pool == p {
 		return false
 	}
-	a.bind(p)
+	a.switchPool(p)
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
 	now := a.Now / int64(time.Second)
 	for _, g := range p.groups() {
 		current := g == p.group(a.backup)
 		for i := range g.slots {
-			if s := &g.slots[i]; s.open(s.hot, now) && !(current && a.tried.has(i)) && !(a.backup && !current) {
+			if s := &g.slots[i]; s.isAvailable(s.hot, now) && !(current && a.tried.has(i)) && !(a.backup && !current) {
 				return true
 			}
 		}
@@ -158,9 +153,8 @@ func (p *Pool) HasNew(a *PickArgs) bool {
 	return false
 }
 
-// position returns where the peer of a record is in g, -1 if it is not; g may be
-// nil.
-func (g *group) position(r *peerRecord) int32 {
+// indexOf returns the index in g of the peer with record r, or -1. g may be nil.
+func (g *group) indexOf(r *peerRecord) int32 {
 	if g == nil {
 		return -1
 	}

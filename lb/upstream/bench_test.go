@@ -10,14 +10,13 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// TestNoAllocations: picking and releasing must not burden the collector.
-func TestNoAllocations(t *testing.T) {
+func TestPickDoesNotAllocate(t *testing.T) {
 	for name, m := range everyMethod {
 		for _, n := range []int{1, 8, 1000} {
 			p := mustPool(t, Config{Method: m, Servers: servers(n)}, nil)
 			var a PickArgs
 			run := func() { pickRelease(p, &a, 0) }
-			a.tried.add(n) // the set grows once in its life
+			a.tried.add(n) // the set allocates only once
 			if got := testing.AllocsPerRun(50, run); got != 0 {
 				t.Errorf("%s with %d peers: %v allocations per pick", name, n, got)
 			}
@@ -57,16 +56,15 @@ func BenchmarkPick(b *testing.B) {
 	}
 }
 
-// busy is a pool with requests in work at all its peers, which end in any
-// order, so that loads differ and estimates move.
-type busy struct {
+// busyPool is a pool with active requests on all peers. They end in random order, so loads differ and averages change.
+type busyPool struct {
 	pool *Pool
 	args []PickArgs
 	rng  *rand.Rand
 	now  int64
 }
 
-func newBusy(b testing.TB, m config.Method, peers int, weighted bool) *busy {
+func newBusyPool(b testing.TB, m config.Method, peers int, weighted bool) *busyPool {
 	const each = 4
 	list := servers(peers)
 	for i := range list {
@@ -75,11 +73,11 @@ func newBusy(b testing.TB, m config.Method, peers int, weighted bool) *busy {
 		}
 	}
 	p := mustPool(b, Config{Method: m, Servers: list}, nil)
-	return &busy{pool: p, args: make([]PickArgs, peers*each), rng: rand.New(rand.NewPCG(1, 2))}
+	return &busyPool{pool: p, args: make([]PickArgs, peers*each), rng: rand.New(rand.NewPCG(1, 2))}
 }
 
 // step ends one request and begins another.
-func (y *busy) step() {
+func (y *busyPool) step() {
 	a := &y.args[y.rng.IntN(len(y.args))]
 	y.now += int64(20 * time.Microsecond)
 	if a.peer != nil {
@@ -93,14 +91,13 @@ func (y *busy) step() {
 	}
 }
 
-// BenchmarkPickBusy measures one Pick and one Release while all peers have
-// four requests in work each.
+// BenchmarkPickBusy measures one Pick and Release with four active requests per peer.
 func BenchmarkPickBusy(b *testing.B) {
 	for _, name := range []string{"round_robin", "least_conn", "least_time", "inflight"} {
 		for _, weighted := range []bool{false, true} {
 			for _, peers := range []int{10, 1000, 10_000} {
 				b.Run(fmt.Sprintf("%s/weighted=%t/%d", name, weighted, peers), func(b *testing.B) {
-					y := newBusy(b, everyMethod[name], peers, weighted)
+					y := newBusyPool(b, everyMethod[name], peers, weighted)
 					for range 5 * len(y.args) {
 						y.step()
 					}

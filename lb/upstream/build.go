@@ -9,53 +9,50 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// noLimit in a slot's limits stands for nginx's 0.
+// noLimit represents nginx's 0 (unlimited) in a slot's limits.
 const noLimit = math.MaxInt32
 
-// NewPool builds the pool of cfg. Peers that old, the pool so far, has too (by
-// line, address and route) share their record with it: requests in work,
-// failures, weights, counters and idle connections go on. NewPool leaves old as
-// it is, so a pool that is not put into use after all needs no undoing. One
-// that is put into use is told so by TakeOver. old may be nil.
+// NewPool builds a pool from cfg. Peers that also exist in old (same line, address and route) share their record with
+// it, so active requests, failures, weights, counters and idle connections carry over. NewPool does not modify old, so
+// the result can be discarded without cleanup. Call TakeOver to activate it. old may be nil.
 func NewPool(cfg Config, old *Pool) (*Pool, error) { return newPool(cfg, old, nil) }
 
-// newPool is NewPool for peers about which something is said.
-func newPool(cfg Config, old *Pool, of ordersAndVerdicts) (*Pool, error) {
-	same := old.madeOf(cfg.Servers)
-	if err := check(&cfg, same); err != nil {
+// newPool is like NewPool but also applies admin states and health statuses.
+func newPool(cfg Config, old *Pool, of peerStateFunc) (*Pool, error) {
+	same := old.sharedPrefixLen(cfg.Servers)
+	if err := validateServers(&cfg, same); err != nil {
 		return nil, err
 	}
 	if cfg.Rand == nil {
 		cfg.Rand = rand.NewPCG(rand.Uint64(), rand.Uint64())
 	}
-	p := &Pool{name: cfg.Key, how: cfg.Method, queue: cfg.Queue, method: newMethod(&cfg.Method, cfg.Rand), sticky: newStickyPolicy(cfg.Sticky, cfg.Key)}
+	p := &Pool{name: cfg.Key, methodConfig: cfg.Method, queue: cfg.Queue, method: newMethod(&cfg.Method, cfg.Rand), sticky: newStickyPolicy(cfg.Sticky, cfg.Key)}
 	if old == nil {
-		p.shared = &shared{grows: never}
+		p.shared = &sharedState{nextRampUp: never}
 	} else {
 		p.shared, p.base = old.shared, old
 	}
 	p.lines = cfg.Servers
 	if same == 0 || !p.extend(&cfg, same) {
-		p.settle(&cfg)
+		p.buildGroups(&cfg)
 	}
 	for _, g := range p.groups() {
-		g.loads.told = old == nil // else TakeOver says so
+		g.loads.active = old == nil // otherwise set by TakeOver
 		for i := range g.peers {
 			g.peers[i].shared = p.shared
 		}
 	}
 	p.prepare()
 	if old == nil {
-		p.enrol()
+		p.updateKnown()
 	}
 	p.single = len(p.primary.peers) == 1 && p.backup == nil
-	p.slow = cfg.Method.StartsSlowly() && !p.single && anySlow(cfg.Servers)
-	p.judge(of)
+	p.hasSlowStart = cfg.Method.AllowsSlowStart() && !p.single && anySlowStart(cfg.Servers)
+	p.applyStates(of)
 	return p, nil
 }
 
-// anySlow reports whether one of the servers has slow_start.
-func anySlow(servers []Server) bool {
+func anySlowStart(servers []Server) bool {
 	for i := range servers {
 		if servers[i].SlowStart > 0 {
 			return true
@@ -64,7 +61,7 @@ func anySlow(servers []Server) bool {
 	return false
 }
 
-// prepare computes what picking needs of the peers.
+// prepare builds the lookup tables and method state that picking needs.
 func (p *Pool) prepare() {
 	var before []*group
 	if p.base != nil {
@@ -76,15 +73,14 @@ func (p *Pool) prepare() {
 			was = before[i]
 		}
 		if was != nil {
-			g.expect(was)
+			g.prebuildIndexes(was)
 		}
 		p.method.prepare(g, was)
 	}
 }
 
-// check looks for what is wrong with servers, but for the first ones, which have
-// been looked at before.
-func check(cfg *Config, checked int) error {
+// validateServers checks the servers in cfg, skipping the first checked ones, which were validated earlier.
+func validateServers(cfg *Config, checked int) error {
 	primaries := 0
 	for i := checked; i < len(cfg.Servers); i++ {
 		s := &cfg.Servers[i]
@@ -104,20 +100,19 @@ func check(cfg *Config, checked int) error {
 	return nil
 }
 
-// settle makes the peers. Of the pool so far those that stay are taken over as
-// they are, as long as they stand in the same order: that is so where servers
-// come and go one by one, and costs a copy. Else all of them are looked up.
-func (p *Pool) settle(cfg *Config) {
+// buildGroups creates the peers. If the remaining peers of the previous pool keep their order, as when servers are
+// added or removed one at a time, they are simply copied. Otherwise each one is looked up.
+func (p *Pool) buildGroups(cfg *Config) {
 	known, total := p.knownRecords(), 0
 	for i := range cfg.Servers {
 		total += len(cfg.Servers[i].Addrs)
 	}
-	for _, inOrder := range []bool{p.base != nil && !p.shared.twins, false} {
-		b := &builder{cfg: cfg, known: known, fresh: newRecords(total, len(known) == 0), seen: map[identity]int{}, inOrder: inOrder}
-		p.primary = b.group(false, p.base)
-		p.backup = b.group(true, p.base)
-		p.twins, p.came = b.twins, b.came
-		if !b.tangled {
+	for _, inOrder := range []bool{p.base != nil && !p.shared.hasDuplicates, false} {
+		b := &groupBuilder{cfg: cfg, known: known, newRecord: newRecordAllocator(total, len(known) == 0), seen: map[peerIdentity]int{}, inOrder: inOrder}
+		p.primary = b.buildGroup(false, p.base)
+		p.backup = b.buildGroup(true, p.base)
+		p.hasDuplicates, p.added = b.hasDuplicates, b.added
+		if !b.outOfOrder {
 			break
 		}
 	}
@@ -126,21 +121,21 @@ func (p *Pool) settle(cfg *Config) {
 	}
 }
 
-// builder makes the groups of a pool.
-type builder struct {
-	cfg     *Config
-	known   map[identity]*peerRecord // of the pool so far
-	fresh   func() *peerRecord
-	seen    map[identity]int // how often peers that were looked up have been
-	came    []*peerRecord    // records that are new
-	twins   bool             // two lines are equal
-	inOrder bool             // peers that stay are expected in the order they had
-	tangled bool             // they are not
+// groupBuilder builds the groups of a pool.
+type groupBuilder struct {
+	cfg           *Config
+	known         map[peerIdentity]*peerRecord // records of the previous pool
+	newRecord     func() *peerRecord
+	seen          map[peerIdentity]int // number of lookups per identity
+	added         []*peerRecord        // new records
+	hasDuplicates bool                 // two server lines are identical
+	inOrder       bool                 // assume that remaining peers keep their order
+	outOfOrder    bool                 // that assumption failed
 }
 
-// group makes the peers of the primary or of the backup servers.
-func (b *builder) group(backup bool, base *Pool) *group {
-	g := &group{even: true, scale: 1, lookup: &lookup{}}
+// buildGroup builds the primary or the backup group.
+func (b *groupBuilder) buildGroup(backup bool, base *Pool) *group {
+	g := &group{equalWeights: true, scale: 1, lookup: &peerIndex{}}
 	servers, n := b.cfg.Servers, 0
 	for i := range servers {
 		if servers[i].Backup == backup {
@@ -148,8 +143,8 @@ func (b *builder) group(backup bool, base *Pool) *group {
 		}
 	}
 	g.slots, g.peers = make([]slot, n), make([]Peer, n)
-	g.records, g.ages, g.turns = make([]*peerRecord, n), make([]*inflight, n), make([]*turn, n)
-	g.loads = newLoads(roundRobin{}, g.turns)
+	g.records, g.inflight, g.rr = make([]*peerRecord, n), make([]*inflightStats, n), make([]*rrState, n)
+	g.loads = newLoadCache(roundRobin{}, g.rr)
 	rest := base.peersOf(backup)
 	n = 0
 	for i := range servers {
@@ -159,10 +154,10 @@ func (b *builder) group(backup bool, base *Pool) *group {
 		for _, addr := range servers[i].Addrs {
 			var before *Peer
 			if b.inOrder {
-				before = b.next(&rest, &servers[i], addr)
+				before = b.findExisting(&rest, &servers[i], addr)
 			}
-			g.place(n, b.cfg.Key, &servers[i], placed{addr, before})
-			b.settle(g, n, &servers[i], before)
+			g.initPeer(n, b.cfg.Key, &servers[i], peerSource{addr, before})
+			b.attachRecord(g, n, &servers[i], before)
 			n++
 		}
 	}
@@ -177,24 +172,24 @@ func (p *Pool) peersOf(backup bool) []Peer {
 	return p.group(backup).peers
 }
 
-// next finds an address of a server among the rest of the peers so far: nil, if
-// it is new. What it passes over is gone.
-func (b *builder) next(rest *[]Peer, s *Server, addr Addr) *Peer {
+// findExisting looks for a server's address in the rest of the previous pool's peers and returns nil if it is new.
+// Skipped peers count as removed.
+func (b *groupBuilder) findExisting(rest *[]Peer, s *Server, addr Addr) *Peer {
 	is := func(p *Peer) bool {
 		id := &p.record.identity
 		return p.Addr == addr && id.line == s.identity() && id.route == s.Route
 	}
 	at := 0
 	if len(*rest) == 0 || !is(&(*rest)[0]) {
-		if b.known[identity{line: s.identity(), addr: addr.String(), route: s.Route}] == nil {
+		if b.known[peerIdentity{line: s.identity(), addr: addr.String(), route: s.Route}] == nil {
 			return nil
 		}
 		for at < len(*rest) && !is(&(*rest)[at]) {
 			at++
 		}
 	}
-	if at == len(*rest) { // it was before one of those that have been passed, or in the other group
-		b.tangled = true
+	if at == len(*rest) { // already skipped, or in the other group
+		b.outOfOrder = true
 		return nil
 	}
 	p := &(*rest)[at]
@@ -202,61 +197,59 @@ func (b *builder) next(rest *[]Peer, s *Server, addr Addr) *Peer {
 	return p
 }
 
-// newRecords makes the records of peers that are new. All those of a new
-// upstream lie in one piece, so that a walk over them is a walk through memory;
-// those that come to others later lie alone, lest each hold the memory of all
-// it came with.
-func newRecords(n int, together bool) func() *peerRecord {
+// newRecordAllocator returns a function that allocates peer records. Records of a new upstream are contiguous, for
+// cache locality. Records added later are allocated separately, so that one of them does not keep its whole batch
+// alive.
+func newRecordAllocator(n int, together bool) func() *peerRecord {
 	if !together {
 		return func() *peerRecord {
-			return &peerRecord{hot: &hot{}, turn: &turn{}, inflight: &inflight{}, accessed: longAgo, usable: longAgo, doubted: longAgo}
+			return &peerRecord{hot: &hotState{}, rr: &rrState{}, inflight: &inflightStats{}, accessed: longAgo, slowStartAt: longAgo, suspectedAt: longAgo}
 		}
 	}
-	hots, turns, ages := make([]hot, n), make([]turn, n), make([]inflight, n)
+	hots, turns, ages := make([]hotState, n), make([]rrState, n), make([]inflightStats, n)
 	return func() *peerRecord {
-		r := &peerRecord{hot: &hots[0], turn: &turns[0], inflight: &ages[0], accessed: longAgo, usable: longAgo, doubted: longAgo}
+		r := &peerRecord{hot: &hots[0], rr: &turns[0], inflight: &ages[0], accessed: longAgo, slowStartAt: longAgo, suspectedAt: longAgo}
 		hots, turns, ages = hots[1:], turns[1:], ages[1:]
 		return r
 	}
 }
 
-// placed is an address of a server, and the peer it was in the pool so far; nil:
-// it was not, or that is to be looked up.
-type placed struct {
-	addr   Addr
-	before *Peer
+// peerSource is a server address and its peer in the previous pool. previous is nil if the peer is new or must be
+// looked up.
+type peerSource struct {
+	addr     Addr
+	previous *Peer
 }
 
-// place writes what does not change of the peer at position n.
-func (g *group) place(n int, upstream config.UpstreamKey, s *Server, at placed) {
+// initPeer sets the immutable fields of the peer at index n.
+func (g *group) initPeer(n int, upstream config.UpstreamKey, s *Server, at peerSource) {
 	p := &g.peers[n]
 	p.upstream = upstream
-	p.Server, p.Addr, p.Backup, p.plain = s.Name, at.addr, s.Backup, s.plain()
-	if o := at.before; o != nil && p.plain && o.plain && o.Server == s.Name {
+	p.Server, p.Addr, p.Backup, p.hasSimpleID = s.Name, at.addr, s.Backup, s.hasSimpleID()
+	if o := at.previous; o != nil && p.hasSimpleID && o.hasSimpleID && o.Server == s.Name {
 		p.Text, p.SID, p.ID, p.Line, p.AdminID = o.Text, o.SID, o.ID, o.Line, o.AdminID
 	} else {
-		p.name(s)
+		p.computeIDs(s)
 	}
-	p.facts = Facts{Down: s.Down, Drain: s.Drain}
-	p.maxConns, p.weight, p.slowStart = limit(s.MaxConns), int32(s.Weight), int64(s.SlowStart)
+	p.inputs = StateInputs{Down: s.Down, Drain: s.Drain}
+	p.maxConns, p.weight, p.slowStart = normalizeLimit(s.MaxConns), int32(s.Weight), int64(s.SlowStart)
 	p.slot = &g.slots[n]
 	*p.slot = slot{
 		weight:      int32(s.Weight),
-		failLimit:   limit(s.MaxFails),
+		failLimit:   normalizeLimit(s.MaxFails),
 		failTimeout: int32(min(s.FailTimeout/time.Second, math.MaxInt32)),
 	}
-	g.total += int64(s.Weight)
-	g.even = g.even && s.Weight == int(g.slots[0].weight)
+	g.totalWeight += int64(s.Weight)
+	g.equalWeights = g.equalWeights && s.Weight == int(g.slots[0].weight)
 }
 
-// plain reports whether the ids of the server's peer depend on nothing but its
-// name, address and route.
-func (s *Server) plain() bool {
-	return len(s.Addrs) == 1 && s.Question == config.Question{} && s.Line == 0
+// hasSimpleID reports whether the IDs of the server's peer depend only on its name, address and route.
+func (s *Server) hasSimpleID() bool {
+	return len(s.Addrs) == 1 && s.Query == config.Question{} && s.Line == 0
 }
 
-// name works out what the peer is called.
-func (p *Peer) name(s *Server) {
+// computeIDs sets the peer's address text and IDs.
+func (p *Peer) computeIDs(s *Server) {
 	p.Text = p.Addr.String()
 	p.SID, p.ID = routeID(s.Route, p.Text), NewServerID(p.upstream, s.idName(p.Text))
 	if p.Line = s.Line; p.Line == 0 {
@@ -267,41 +260,41 @@ func (p *Peer) name(s *Server) {
 	}
 }
 
-// settle connects the peer at position n to its record, a known or a new one.
-func (b *builder) settle(g *group, n int, s *Server, before *Peer) {
+// attachRecord links the peer at index n to its existing record or a new one.
+func (b *groupBuilder) attachRecord(g *group, n int, s *Server, before *Peer) {
 	p := &g.peers[n]
 	r := (*peerRecord)(nil)
 	if before != nil {
 		r = before.record
 	} else {
-		r = b.record(identity{line: s.identity(), addr: p.Text, route: s.Route}, g, n)
+		r = b.findOrCreateRecord(peerIdentity{line: s.identity(), addr: p.Text, route: s.Route}, g, n)
 	}
-	p.record, g.records[n], g.turns[n], g.ages[n] = r, r, r.turn, r.inflight
+	p.record, g.records[n], g.rr[n], g.inflight[n] = r, r, r.rr, r.inflight
 	p.slot.hot = r.hot
 }
 
-// record looks a record up, or makes it for the peer at position n.
-func (b *builder) record(id identity, g *group, n int) *peerRecord {
+// findOrCreateRecord returns the record for id, creating one for the peer at index n if needed.
+func (b *groupBuilder) findOrCreateRecord(id peerIdentity, g *group, n int) *peerRecord {
 	nth := b.seen[id]
 	b.seen[id]++
 	if nth > 0 {
-		b.twins, b.tangled = true, b.inOrder
+		b.hasDuplicates, b.outOfOrder = true, b.inOrder
 	}
 	id.nth = nth
 	if r := b.known[id]; r != nil {
 		return r
 	}
-	r := b.fresh()
-	r.identity, r.loads, r.at = id, g.loads, int32(n)
-	*r.hot = hot{checked: longAgo, steps: [2]int16{grain, grain}}
+	r := b.newRecord()
+	r.identity, r.loads, r.index = id, g.loads, int32(n)
+	*r.hot = hotState{checked: longAgo, buckets: [2]int16{bucketMillis, bucketMillis}}
 	weight := g.slots[n].weight
-	*r.turn = turn{effective: weight, weight: weight}
-	b.came = append(b.came, r)
+	*r.rr = rrState{effective: weight, weight: weight}
+	b.added = append(b.added, r)
 	return r
 }
 
-// limit turns a configured limit, 0 for none, into one that is compared only.
-func limit(n int) int32 {
+// normalizeLimit maps a configured limit of 0 to noLimit, so that one comparison suffices.
+func normalizeLimit(n int) int32 {
 	if n == 0 {
 		return noLimit
 	}

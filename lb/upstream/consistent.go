@@ -11,48 +11,46 @@ import (
 	"github.com/weir-lb/weir/config/ascii"
 )
 
-// consistent binds a key to a peer by a ring of points (ketama), compatible
-// with Cache::Memcached::Fast: when a server comes or goes, few keys move.
-type consistent struct{}
+// consistentHash maps keys to peers with a ketama ring, compatible with Cache::Memcached::Fast. Adding or removing a
+// server remaps few keys.
+type consistentHash struct{}
 
-// pointsPerWeight is how many points a server has on the ring for each unit
-// of its weight.
+// pointsPerWeight is the number of ring points per unit of server weight.
 const pointsPerWeight = 160
 
-// ring is the prepared table of a group. All peers of one server name, such as
-// the addresses of one host, share the points of the name.
-type ring struct {
-	points  []point   // sorted by hash, which is of one only
-	members [][]int32 // positions in the group, by name
-	hidden  []point   // that have the hash of an earlier server's
-	servers []string  // by name
-	drawn   []int     // points, by name
+// hashRing is the ring of a group. All peers with the same server name, such as the addresses of one host, share that
+// name's points.
+type hashRing struct {
+	points      []ringPoint // sorted by hash, without duplicates
+	members     [][]int32   // peer indexes, by name
+	collisions  []ringPoint // points whose hash equals an earlier server's
+	servers     []string    // by name
+	pointCounts []int       // number of points, by name
 }
 
-type point struct {
+type ringPoint struct {
 	hash uint32
 	name uint32 // index into members
 }
 
-// order is that of points on the ring. Where two servers meet in one, it belongs
-// to the earlier line.
-func (p point) order() uint64 { return uint64(p.hash)<<32 | uint64(p.name) }
+// sortKey orders points on the ring. On a hash collision the earlier server line wins.
+func (p ringPoint) sortKey() uint64 { return uint64(p.hash)<<32 | uint64(p.name) }
 
-func (consistent) prepare(g, before *group) {
-	r, known := newRing(g), &ring{}
+func (consistentHash) prepare(g, before *group) {
+	r, known := newRing(g), &hashRing{}
 	if before != nil {
-		known = before.table.(*ring)
+		known = before.table.(*hashRing)
 	}
-	r.place(known)
+	r.placePoints(known)
 	g.table = r
 }
 
-func (consistent) pick(g *group, a *PickArgs, now int64) int {
-	r := g.table.(*ring)
+func (consistentHash) pick(g *group, a *PickArgs, now int64) int {
+	r := g.table.(*hashRing)
 	if a.rounds > maxRounds || len(a.Key) == 0 || len(r.points) == 0 {
 		return roundRobin{}.pick(g, a, now)
 	}
-	if i := g.hinted(a, now); i >= 0 {
+	if i := g.pickBound(a, now); i >= 0 {
 		return i
 	}
 	if !a.seeded {
@@ -60,7 +58,7 @@ func (consistent) pick(g *group, a *PickArgs, now int64) int {
 	}
 	for {
 		name := r.points[a.hash%uint32(len(r.points))].name
-		if i := g.turnAmong(r.members[name], a, now); i >= 0 {
+		if i := g.roundRobinAmong(r.members[name], a, now); i >= 0 {
 			return i
 		}
 		a.hash++
@@ -70,26 +68,26 @@ func (consistent) pick(g *group, a *PickArgs, now int64) int {
 	}
 }
 
-// turnAmong is smooth round robin among some positions of the group.
-func (g *group) turnAmong(members []int32, a *PickArgs, now int64) int {
+// roundRobinAmong runs smooth round robin over the given peer indexes.
+func (g *group) roundRobinAmong(members []int32, a *PickArgs, now int64) int {
 	open := g.loads.equal[:0]
 	for _, i := range members {
-		if s := &g.slots[i]; s.open(s.hot, now) && !a.tried.has(int(i)) {
+		if s := &g.slots[i]; s.isAvailable(s.hot, now) && !a.tried.has(int(i)) {
 			open = append(open, i)
-			g.loads.note(i)
-			g.loads.ranks.leave(i)
+			g.loads.invalidate(i)
+			g.loads.ranks.unrank(i)
 		}
 	}
-	best, total := g.turnOf(open)
+	best, total := g.advanceAmong(open)
 	if best >= 0 {
-		g.turns[best].current -= total
+		g.rr[best].current -= total
 	}
 	return best
 }
 
-// newRing returns a ring of the names of a group, without their points.
-func newRing(g *group) *ring {
-	r := &ring{}
+// newRing returns a ring with the server names of g and no points yet.
+func newRing(g *group) *hashRing {
+	r := &hashRing{}
 	index := make(map[string]uint32, len(g.peers))
 	names, sizes := make([]uint32, len(g.peers)), []int{}
 	for i := range g.peers {
@@ -98,11 +96,11 @@ func newRing(g *group) *ring {
 		if !ok {
 			name = uint32(len(r.servers))
 			index[server] = name
-			r.servers, r.drawn, sizes = append(r.servers, server), append(r.drawn, 0), append(sizes, 0)
+			r.servers, r.pointCounts, sizes = append(r.servers, server), append(r.pointCounts, 0), append(sizes, 0)
 		}
 		names[i] = name
 		sizes[name]++
-		r.drawn[name] = max(r.drawn[name], int(g.slots[i].weight)*pointsPerWeight)
+		r.pointCounts[name] = max(r.pointCounts[name], int(g.slots[i].weight)*pointsPerWeight)
 	}
 	r.members = make([][]int32, len(sizes))
 	rest := make([]int32, len(names))
@@ -115,59 +113,58 @@ func newRing(g *group) *ring {
 	return r
 }
 
-// place puts the points of all names on the ring. Those of names that the ring
-// so far has as well are taken from there: with ten thousand servers, to draw
-// and sort the points of all takes a thousand times as long as those of one.
-func (r *ring) place(known *ring) {
-	var lone []point
-	now := r.renamed(known)
-	stay := make([]bool, len(r.servers))
+// placePoints fills the ring, reusing the points of names that the previous ring also has. With 10,000 servers,
+// computing and sorting all points takes a thousand times as long as for one server.
+func (r *hashRing) placePoints(known *hashRing) {
+	var extra []ringPoint
+	now := r.mapNames(known)
+	unchanged := make([]bool, len(r.servers))
 	for _, name := range now {
 		if name >= 0 {
-			stay[name] = true
+			unchanged[name] = true
 		}
 	}
 	for name := range r.servers {
-		if !stay[name] {
-			lone = r.draw(lone, uint32(name))
+		if !unchanged[name] {
+			extra = r.appendPoints(extra, uint32(name))
 		}
 	}
-	for _, p := range known.hidden {
+	for _, p := range known.collisions {
 		if name := now[p.name]; name >= 0 {
-			lone = append(lone, point{p.hash, uint32(name)})
+			extra = append(extra, ringPoint{p.hash, uint32(name)})
 		}
 	}
-	slices.SortFunc(lone, func(p, q point) int { return cmp.Compare(p.order(), q.order()) })
-	r.points = make([]point, 0, len(known.points)+len(lone))
+	slices.SortFunc(extra, func(p, q ringPoint) int { return cmp.Compare(p.sortKey(), q.sortKey()) })
+	r.points = make([]ringPoint, 0, len(known.points)+len(extra))
 	for _, p := range known.points {
 		name := now[p.name]
 		if name < 0 {
 			continue
 		}
 		p.name = uint32(name)
-		for len(lone) > 0 && lone[0].order() < p.order() {
-			r.add(lone[0])
-			lone = lone[1:]
+		for len(extra) > 0 && extra[0].sortKey() < p.sortKey() {
+			r.add(extra[0])
+			extra = extra[1:]
 		}
 		r.add(p)
 	}
-	for _, p := range lone {
+	for _, p := range extra {
 		r.add(p)
 	}
 }
 
-// add puts the next point on the ring, or under the one that is there.
-func (r *ring) add(p point) {
+// add appends p to the ring, or to collisions if its hash is taken.
+func (r *hashRing) add(p ringPoint) {
 	if n := len(r.points); n > 0 && r.points[n-1].hash == p.hash {
-		r.hidden = append(r.hidden, p)
+		r.collisions = append(r.collisions, p)
 		return
 	}
 	r.points = append(r.points, p)
 }
 
-// renamed returns what the names of another ring are in r, -1 for those that are
-// not there, or with another number of points.
-func (r *ring) renamed(known *ring) []int {
+// mapNames maps the name indexes of known to those of r. It gives -1 for names that are missing or have a different
+// number of points.
+func (r *hashRing) mapNames(known *hashRing) []int {
 	now := make([]int, len(known.servers))
 	if len(now) == 0 {
 		return now
@@ -178,7 +175,7 @@ func (r *ring) renamed(known *ring) []int {
 	}
 	for i, server := range known.servers {
 		name, ok := index[server]
-		if !ok || r.drawn[name] != known.drawn[i] {
+		if !ok || r.pointCounts[name] != known.pointCounts[i] {
 			name = -1
 		}
 		now[i] = name
@@ -186,22 +183,21 @@ func (r *ring) renamed(known *ring) []int {
 	return now
 }
 
-// draw appends the points of a name. Each is computed from the one before, so
-// the first ones of a name are the same however many there are.
-func (r *ring) draw(points []point, name uint32) []point {
+// appendPoints appends the points of a name. Each derives from the previous one, so the first points do not depend on
+// the total number.
+func (r *hashRing) appendPoints(points []ringPoint, name uint32) []ringPoint {
 	host, port := splitServer(r.servers[name])
 	base := crc32.ChecksumIEEE([]byte(host + "\x00" + port))
 	var prev [4]byte
-	for range r.drawn[name] {
+	for range r.pointCounts[name] {
 		hash := crc32.Update(base, crc32.IEEETable, prev[:])
-		points = append(points, point{hash, name})
+		points = append(points, ringPoint{hash, name})
 		binary.LittleEndian.PutUint32(prev[:], hash)
 	}
 	return points
 }
 
-// splitServer splits a server as written into host and port. The port is empty
-// when none is written: the default is not filled in.
+// splitServer splits a configured server address into host and port. A missing port stays empty and is not defaulted.
 func splitServer(server string) (host, port string) {
 	if len(server) >= 5 && ascii.EqualFold(server[:5], "unix:") {
 		return server[5:], ""
@@ -213,8 +209,7 @@ func splitServer(server string) (host, port string) {
 	return server, ""
 }
 
-// find returns the index of the first point not before hash; it may be one
-// past the last point, which means the first.
-func (r *ring) find(hash uint32) uint32 {
+// find returns the index of the first point at or after hash. An index past the last point wraps around to the first.
+func (r *hashRing) find(hash uint32) uint32 {
 	return uint32(sort.Search(len(r.points), func(i int) bool { return r.points[i].hash >= hash }))
 }

@@ -1,76 +1,59 @@
-// Package upstream decides who: which peer of an upstream gets the next
-// attempt of a request. It holds pools, peers and balancing methods, and it
-// counts what the attempts came to. It opens no socket, knows no HTTP and
-// reads no clock: the time enters with every call, in nanoseconds of one
-// clock of the caller's choice.
+// Package upstream implements load balancing: it picks the peer for each attempt of a request and records the outcome.
+// It opens no sockets, knows nothing about HTTP and never reads a clock: callers pass the time, in nanoseconds on a
+// clock of their choice.
 //
-// # What is swapped and what stays
+// # Pools and peer records
 //
-// A [Pool] is one immutable set of peers: their addresses, weights and limits
-// together with everything that says whether they may be used. A change of any
-// of these is a new Pool, built beside the old one and swapped by one pointer,
-// so no request ever sees a new peer with an old verdict. What a peer has
-// experienced (requests in work, failures, current weight, counters, idle
-// connections) belongs to the peer and not to the set: the new Pool finds the
-// peer of the same identity in the old one and shares its record, see
-// [NewPool] and [Pool.TakeOver].
+// A [Pool] is an immutable set of peers with their addresses, weights, limits, admin states and health. Any change
+// builds a new Pool and swaps one pointer, so a request never sees a new peer with a stale health status. Runtime state
+// (active requests, failures, current weight, counters, idle connections) lives in a per-peer record that the new Pool
+// shares with the old one; see [NewPool] and [Pool.TakeOver].
 //
-// # The writers
+// # Inputs
 //
-// An [Upstream] is one upstream over all its Pools. It holds what each writer said
-// last: the server lines of the configuration; what was changed of them at run
-// time, with the operator's orders ([Table.SetOverlay]); the answers of the name
-// servers to lines that ask them ([Upstream.SetAnswer]); and the verdicts of the
-// health checks ([Upstream.SetVerdicts]). Each writer replaces its own words only;
-// of all of them together the next Pool is built. A [Table] holds the upstreams by name,
-// and takes a new configuration in two steps: [Table.Prepare] builds beside
-// what serves, [Table.Commit] puts in force.
+// An [Upstream] outlives its Pools. It stores the latest value of four independent inputs and builds each Pool from all
+// of them: the configured server lines, runtime edits and admin states ([Table.SetOverlay]), DNS answers
+// ([Upstream.SetDNSAnswer]) and health check results ([Upstream.SetHealth]). A [Table] holds the upstreams by name and
+// applies a new configuration in two phases: [Table.Prepare] builds the new Pools without affecting traffic, and
+// [Table.Commit] activates them.
 //
-// # The three facts about a peer
+// # Peer state
 //
-// Who is in (the server lines), what an operator ordered ([Order]) and how the
-// peer fares (its [Verdict]) are three facts with three writers. [Combine]
-// alone puts them together with the passive failures into one [State].
+// The server line, the operator's [AdminState] and the [HealthStatus] are set independently. Only [Combine] merges
+// them, together with passive failures, into one [State].
 //
-// # The life of a pick
+// # Picking a peer
 //
-// A request keeps one [PickArgs] for all its attempts at one upstream. Each
-// attempt is one [Pool.Pick] followed by one [Pool.Release] with the
-// [Outcome]; a peer already tried is not picked again for the same request.
-// Pick asks the method, first for the primary servers and then, when none of
-// these can take the request, for the backup servers.
+// A request uses one [PickArgs] for all its attempts at an upstream. Each attempt calls [Pool.Pick] and then
+// [Pool.Release] with the [Outcome]. A peer is not picked twice for the same request. Pick applies the balancing method
+// to the primary servers and, if none is available, to the backup servers.
 //
-// Of many peers a pick looks at few: loads.go keeps what each has to do, ranks.go
-// whose turn it is. least_time looks at all where weights differ, or by inflight.
+// In a large upstream a pick examines only a few peers: loads.go caches their loads and ranks.go indexes the
+// round-robin order. least_time still scans all peers if their weights differ or inflight is set.
 //
-// # Sticky clients
+// # Sticky sessions
 //
-// A request may be bound to a peer by what it presents: [Pool.Follow] reads it
-// and [Pool.AppendID] writes what the client is to present next time, or
-// [Pool.Learn] notes the application's own session in a table. Every method
-// takes the bound peer first; it leaves it, and the client is bound anew, only
-// when that peer cannot take the request. A draining peer keeps its clients.
+// [Pool.BindSticky] binds a request to the peer named by its cookie, route or session ID. [Pool.AppendID] writes the
+// cookie value for the response, and [Pool.Learn] records an application session in a table. Every method prefers the
+// bound peer and rebinds the client only if that peer is unavailable. A draining peer keeps its bound clients.
 //
-//	sticky.go       what a request presents, followed and given back
-//	stickykey.go    keys and their ring
-//	stickyseal.go   ids that clients can neither read nor make
-//	stickylearn.go  sessions of the application
+//	sticky.go        reading and writing sticky IDs
+//	stickykey.go     keys and the key ring
+//	stickyseal.go   encrypted, authenticated sticky IDs
+//	stickylearn.go   learned application sessions
 //
-// # Waiting, and growing
+// # Queueing and slow start
 //
-// Where no peer can take a request, it may stand in the upstream's [Queue]:
-// [Wait] is the one place here where a goroutine waits, that of the request
-// itself. Whatever may have made room calls the first in the queue. A peer that
-// turns usable starts slowly where its server line says so, see slowstart.go.
+// If no peer is available, a request may wait in the upstream's [Queue]. [Wait] is the only function here that blocks,
+// and it does so on the request's own goroutine. Any event that may free capacity wakes the first waiter. A peer with
+// slow_start ramps up its weight when it becomes usable; see slowstart.go.
 //
-// # Failures
+// # Passive health checks
 //
-// The accounting of failures is nginx's. Times are compared in whole seconds.
-// A failure moves the peer's count of fails and both its marks in time,
-// accessed and checked, to now. At max_fails the peer is left out until more
-// than fail_timeout has passed since checked; then one pick moves checked to
-// now, so that exactly one live request per fail_timeout tries the peer. Its
-// success (accessed is older than checked) forgets all fails, its failure
-// starts the next period. [Pool.Confirm] reports that success before the attempt
-// ends, and [Upstream.Reinstate] lets a health check end the period early.
+// Failure accounting follows nginx and compares times in whole seconds. A failure increments the peer's fails and sets
+// both its timestamps, accessed and checked, to now. At max_fails the peer is skipped until more than fail_timeout has
+// passed since checked. The next pick then sets checked to now, so exactly one trial request per fail_timeout reaches
+// the peer. If it succeeds (accessed is older than checked), the failures are cleared; otherwise a new period starts.
+// [Pool.Confirm] reports success before the attempt ends, and [Upstream.Reinstate] lets an active health check end the
+// period early.
 package upstream

@@ -8,15 +8,15 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// TestDryRun: a dry run predicts the next pick and changes nothing, in small and in ranked groups.
+// A dry run predicts the next pick and changes nothing, in both small and ranked groups.
 func TestDryRun(t *testing.T) {
 	t.Parallel()
 	for _, method := range []config.Method{{}, {Kind: config.LeastConn}, {Kind: config.LeastTime, Time: config.TimeHeader, Inflight: true}} {
-		for _, n := range []int{3, 2 * mostUnranked} {
+		for _, n := range []int{3, 2 * maxUnranked} {
 			cfg := Config{Key: "u", Method: method}
 			for i := range n {
 				at := netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}), 80)
-				s := Server{Name: at.String(), Addrs: []Addr{{AddrPort: at}}, ServerParams: config.UnwrittenParams()}
+				s := Server{Name: at.String(), Addrs: []Addr{{AddrPort: at}}, ServerParams: config.DefaultServerParams()}
 				s.Weight = 1 + i%3
 				cfg.Servers = append(cfg.Servers, s)
 			}
@@ -30,10 +30,10 @@ func TestDryRun(t *testing.T) {
 				predicted, _ := copied.Pick(&dry)
 				copied.Release(&dry, Outcome{Failed: true})
 				if !reflect.DeepEqual(pool.Status(0), before) {
-					t.Fatalf("%s, %d peers: the dry run was counted", method.Words(), n)
+					t.Fatalf("%s, %d peers: the dry run was counted", method.Description(), n)
 				}
 				if picked, _ := pool.Pick(&live); picked.Text != predicted.Text {
-					t.Fatalf("%s, %d peers, pick %d: predicted %s, picked %s", method.Words(), n, i, predicted.Text, picked.Text)
+					t.Fatalf("%s, %d peers, pick %d: predicted %s, picked %s", method.Description(), n, i, predicted.Text, picked.Text)
 				}
 				if i%3 > 0 {
 					pool.Release(&live, Outcome{Status: 200, Failed: i == 1})

@@ -5,26 +5,26 @@ import (
 	"time"
 )
 
-// Reason is why a peer was picked for a request or not.
+// Reason explains why a peer was or was not picked for a request.
 type Reason uint8
 
-// The reasons, of which the first that holds is told.
+// Pick reasons. The first one that applies is reported.
 const (
-	ReasonPicked    Reason = iota // by the method
-	ReasonBound                   // picked, since the request is bound to it
-	ReasonTried                   // this request has been there
-	ReasonDown                    // by configuration or order
-	ReasonUnhealthy               // its checks fail
-	ReasonChecking                // it waits for its first check
-	ReasonUnavail                 // shut out by failures in traffic
-	ReasonFull                    // max_conns requests are in work
-	ReasonDraining                // only requests bound to it are sent
-	ReasonElsewhere               // the request is bound to another peer
-	ReasonBackup                  // a primary server takes the request
-	ReasonOutdone                 // the method preferred another
+	ReasonPicked         Reason = iota // chosen by the balancing method
+	ReasonBound                        // picked because the request is bound to it
+	ReasonTried                        // already tried by this request
+	ReasonDown                         // by configuration or admin state
+	ReasonUnhealthy                    // failing its health checks
+	ReasonChecking                     // waiting for its first health check
+	ReasonUnavail                      // disabled by max_fails
+	ReasonFull                         // at max_conns
+	ReasonDraining                     // accepts only requests bound to it
+	ReasonBoundElsewhere               // the request is bound to another peer
+	ReasonBackup                       // a primary server was available
+	ReasonNotPreferred                 // the method preferred another peer
 )
 
-// String tells the reason in words for the operator.
+// String returns a description for operators.
 func (r Reason) String() string {
 	names := [...]string{
 		"picked", "picked: the request is bound to it", "tried already", "down", "unhealthy", "checking: it was not checked yet",
@@ -37,15 +37,15 @@ func (r Reason) String() string {
 	return fmt.Sprintf("reason %d", r)
 }
 
-// Candidate is a peer as a pick saw it.
+// Candidate describes a peer at the time of a pick.
 type Candidate struct {
 	Peer   *Peer
 	Reason Reason
-	Active int // requests in work before the pick
+	Active int // active requests before the pick
 	Weight int
 }
 
-// String tells of the candidate in one line.
+// String returns a one-line description.
 func (c Candidate) String() string {
 	role := ""
 	if c.Peer.Backup {
@@ -54,17 +54,17 @@ func (c Candidate) String() string {
 	return fmt.Sprintf("%s%s (weight %d, %d in work): %s", c.Peer.Text, role, c.Weight, c.Active, c.Reason)
 }
 
-// PickExplained is Pick, and tells of each peer why it was picked or not. It
-// is for those who want to know: it allocates, and holds the lock longer.
+// PickExplained is like Pick but also returns why each peer was or was not picked. It is meant for diagnostics: it
+// allocates and holds the lock longer.
 func (p *Pool) PickExplained(a *PickArgs) (*Peer, []Candidate, error) {
 	if a.pool != p {
-		a.bind(p)
+		a.switchPool(p)
 	}
 	list := p.candidates(a)
 	picked, err := p.Pick(a)
 	for i := range list {
 		c := &list[i]
-		if c.Reason != ReasonOutdone {
+		if c.Reason != ReasonNotPreferred {
 			continue
 		}
 		switch {
@@ -73,7 +73,7 @@ func (p *Pool) PickExplained(a *PickArgs) (*Peer, []Candidate, error) {
 		case c.Peer == picked:
 			c.Reason = ReasonPicked
 		case picked != nil && a.BoundTo(picked):
-			c.Reason = ReasonElsewhere
+			c.Reason = ReasonBoundElsewhere
 		case c.Peer.Backup && (picked == nil || !picked.Backup):
 			c.Reason = ReasonBackup
 		}
@@ -81,33 +81,32 @@ func (p *Pool) PickExplained(a *PickArgs) (*Peer, []Candidate, error) {
 	return picked, list, err
 }
 
-// BoundTo reports whether the request is bound to a peer.
+// BoundTo reports whether the request is bound to p.
 func (a *PickArgs) BoundTo(p *Peer) bool {
 	return a.Bound != 0 && a.Bound == p.ID || a.Bound == 0 && len(a.Hint) > 0 && string(a.Hint) == p.SID
 }
 
-// candidates tells of each peer what keeps it from being picked now;
-// ReasonOutdone of those that nothing does.
+// candidates lists all peers with the reason each cannot be picked now. Eligible peers get ReasonNotPreferred.
 func (p *Pool) candidates(a *PickArgs) (list []Candidate) {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
 	now := a.Now / int64(time.Second)
 	for _, g := range p.groups() {
 		for i := range g.peers {
-			c := Candidate{Peer: &g.peers[i], Active: int(g.slots[i].hot.conns), Weight: int(g.peers[i].weight), Reason: p.obstacle(g, i, a, now)}
+			c := Candidate{Peer: &g.peers[i], Active: int(g.slots[i].hot.conns), Weight: int(g.peers[i].weight), Reason: p.skipReason(g, i, a, now)}
 			list = append(list, c)
 		}
 	}
 	return list
 }
 
-// obstacle is what keeps the peer at position i of g from being picked.
-func (p *Pool) obstacle(g *group, i int, a *PickArgs, now int64) Reason {
+// skipReason returns why the peer at index i of g cannot be picked.
+func (p *Pool) skipReason(g *group, i int, a *PickArgs, now int64) Reason {
 	peer, s := &g.peers[i], &g.slots[i]
-	if g == p.group(a.backup) && a.tried.has(i) || peer.Backup && a.strayed == int32(i)+1 {
+	if g == p.group(a.backup) && a.tried.has(i) || peer.Backup && a.triedBackup == int32(i)+1 {
 		return ReasonTried
 	}
-	switch Combine(peer.facts) {
+	switch Combine(peer.inputs) {
 	case StateDown:
 		return ReasonDown
 	case StateUnhealthy:
@@ -120,17 +119,17 @@ func (p *Pool) obstacle(g *group, i int, a *PickArgs, now int64) Reason {
 		}
 	}
 	switch {
-	case !p.single && !s.live(s.hot, now):
+	case !p.single && !s.isLive(s.hot, now):
 		return ReasonUnavail
 	case s.hot.conns >= peer.maxConns:
 		return ReasonFull
 	}
-	return ReasonOutdone
+	return ReasonNotPreferred
 }
 
-// Describe tells in words how the pool chooses.
+// Describe returns a readable description of the balancing method and sticky mode.
 func (p *Pool) Describe() string {
-	name := p.how.Words()
+	name := p.methodConfig.Description()
 	switch p.sticky.Kind {
 	case StickyCookie:
 		name += ", sticky cookie " + p.sticky.Cookie

@@ -9,32 +9,32 @@ import (
 
 func newHash(m *config.Method) method {
 	if m.Consistent {
-		return consistent{}
+		return consistentHash{}
 	}
 	return keyHash{}
 }
 
-// keyHash binds a key to a peer as Cache::Memcached does: further rounds put
-// their number before the key and add to the hash.
+// keyHash maps a key to a peer as Cache::Memcached does: each rehash prefixes the key with the round number and adds
+// the result to the hash.
 type keyHash struct{}
 
-func (keyHash) prepare(g, _ *group) { g.table = newShares(g) }
+func (keyHash) prepare(g, _ *group) { g.table = newWeightRanges(g) }
 
 func (keyHash) pick(g *group, a *PickArgs, now int64) int {
 	if a.rounds > maxRounds || len(g.slots) < 2 || len(a.Key) == 0 {
 		return roundRobin{}.pick(g, a, now)
 	}
-	if i := g.hinted(a, now); i >= 0 {
+	if i := g.pickBound(a, now); i >= 0 {
 		return i
 	}
 	if !a.seeded {
 		a.seeded, a.hash, a.rehashes = true, 0, 0
 	}
-	for table := g.table.(shares); ; {
+	for table := g.table.(weightRanges); ; {
 		a.hash += memcachedHash(a.rehashes, a.Key)
 		a.rehashes++
-		i := table.find(int64(a.hash) % g.total)
-		if s := &g.slots[i]; !a.tried.has(i) && s.open(s.hot, now) {
+		i := table.find(int64(a.hash) % g.totalWeight)
+		if s := &g.slots[i]; !a.tried.has(i) && s.isAvailable(s.hot, now) {
 			return i
 		}
 		if a.rounds++; a.rounds > maxRounds {
@@ -43,7 +43,7 @@ func (keyHash) pick(g *group, a *PickArgs, now int64) int {
 	}
 }
 
-// memcachedHash returns the 15 bits round n takes from the key.
+// memcachedHash returns the 15-bit hash of key for round n.
 func memcachedHash(n uint32, key []byte) uint32 {
 	var crc uint32
 	if n > 0 {

@@ -2,63 +2,61 @@ package upstream
 
 import "time"
 
-// inflight follows the age of the requests a peer has in work. The records of
-// neighbours are neighbours, like those of hot.
-type inflight struct {
-	begins   int64 // ms: the sum of the times at which they began
-	base     int64 // ms: the mean age is so much more than the time
-	average  int64 // ms: moving average of the mean age, as seen by picks
+// inflightStats tracks the age of a peer's in-flight requests. Like hotState, it is allocated contiguously for adjacent
+// peers.
+type inflightStats struct {
+	startSum int64 // sum of the start times, in ms
+	base     int64 // mean age minus the current time, in ms
+	average  int64 // moving average of the mean age as sampled by picks, in ms
 	requests int32
-	// steps are the larger ones of average and each of peerRecord.times, rounded
-	// by cluster; 0: to be computed.
-	steps [2]int16
+	// buckets caches timeBucket of the larger of average and each of peerRecord.times. 0 means not computed.
+	buckets [2]int16
 }
 
-func (f *inflight) begin(now int64) {
-	f.begins += now / int64(time.Millisecond)
+func (f *inflightStats) begin(now int64) {
+	f.startSum += now / int64(time.Millisecond)
 	f.requests++
 	f.rebase()
 }
 
-// end takes out a request that was in work for took.
-func (f *inflight) end(took time.Duration, now int64) {
-	f.begins -= now/int64(time.Millisecond) - took.Milliseconds()
+// end removes a request that was in flight for elapsed.
+func (f *inflightStats) end(elapsed time.Duration, now int64) {
+	f.startSum -= now/int64(time.Millisecond) - elapsed.Milliseconds()
 	if f.requests--; f.requests == 0 {
-		f.begins = 0 // what was lost by rounding is forgotten
+		f.startSum = 0 // discard accumulated rounding errors
 		return
 	}
 	f.rebase()
 }
 
-// rebase computes base, lest the mean age cost a division each time.
-func (f *inflight) rebase() {
+// rebase recomputes base, so that reading the mean age needs no division.
+func (f *inflightStats) rebase() {
 	n := int64(f.requests)
-	f.base = -f.begins / n
-	if f.base*n > -f.begins {
-		f.base-- // rounded down
+	f.base = -f.startSum / n
+	if f.base*n > -f.startSum {
+		f.base-- // round down
 	}
 }
 
-// near is how many ms from the average a mean age may be that leaves it as it
-// is: so many are lost when a twentieth of them is rounded.
-const near = 9
+// stableRange is the largest difference in ms between mean age and average that leaves the average unchanged, because a
+// twentieth of it rounds to zero.
+const stableRange = 9
 
-// rests reports that observe would leave the average as it is.
-func (f *inflight) rests(ms int64) bool {
-	return uint64(f.base+ms-f.average+near) < near+1+near && f.average > 0
+// isStable reports whether observe would leave the average unchanged.
+func (f *inflightStats) isStable(ms int64) bool {
+	return uint64(f.base+ms-f.average+stableRange) < stableRange+1+stableRange && f.average > 0
 }
 
-// restsUntil returns the ms from which on an average that rests does so no more:
-// the first in which the mean age is one ms too far ahead of it.
-func (f *inflight) restsUntil() int64 { return f.average + near + 1 - f.base }
+// stableUntil returns the first time, in ms, at which the mean age is more than stableRange above a currently stable
+// average.
+func (f *inflightStats) stableUntil() int64 { return f.average + stableRange + 1 - f.base }
 
-// observe lets the mean age of the requests in work, of which there must be
-// some, flow into the average. Steps that this may change are forgotten; most
-// often it stays within one step, and the peer's times need not be fetched.
-func (f *inflight) observe(ms int64) {
+// observe adds the mean age of the in-flight requests, of which there must be at least one, to the average. It
+// invalidates buckets only if they may change, so the peer's times rarely need to be loaded.
+func (f *inflightStats) observe(ms int64) {
 	before := f.average
-	f.average = average(before, f.base+ms)
-	if max(before, f.average) >= slowest || cluster(before) != cluster(f.average) {
-		f.steps = [2]int16{}
+	f.average = movingAverage(before, f.base+ms)
+	if max(before, f.average) >= maxBucketMillis || timeBucket(before) != timeBucket(f.average) {
+		f.buckets = [2]int16{}
 	}
 }

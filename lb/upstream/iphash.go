@@ -5,8 +5,7 @@ import (
 	"sort"
 )
 
-// ipHash binds a client's network to a peer: the first three bytes of an IPv4
-// address, all of an IPv6 address.
+// ipHash picks a peer by client address: the first three bytes for IPv4, the whole address for IPv6.
 type ipHash struct{}
 
 const (
@@ -14,23 +13,23 @@ const (
 	ipHashMod  = 6271
 )
 
-func (ipHash) prepare(g, _ *group) { g.table = newShares(g) }
+func (ipHash) prepare(g, _ *group) { g.table = newWeightRanges(g) }
 
 func (ipHash) pick(g *group, a *PickArgs, now int64) int {
 	if a.rounds > maxRounds || len(g.slots) < 2 {
 		return roundRobin{}.pick(g, a, now)
 	}
-	if i := g.hinted(a, now); i >= 0 {
+	if i := g.pickBound(a, now); i >= 0 {
 		return i
 	}
 	if !a.seeded {
 		a.seeded, a.hash = true, ipHashSeed
 	}
 	h := a.hash
-	for table := g.table.(shares); ; {
+	for table := g.table.(weightRanges); ; {
 		h = mixAddr(h, a.Client)
-		i := table.find(int64(h) % g.total)
-		if s := &g.slots[i]; !a.tried.has(i) && s.open(s.hot, now) {
+		i := table.find(int64(h) % g.totalWeight)
+		if s := &g.slots[i]; !a.tried.has(i) && s.isAvailable(s.hot, now) {
 			a.hash = h
 			return i
 		}
@@ -40,8 +39,7 @@ func (ipHash) pick(g *group, a *PickArgs, now int64) int {
 	}
 }
 
-// mixAddr feeds the bytes of addr that count into h. Clients without an
-// address, on unix sockets, all count as 0.0.0.
+// mixAddr mixes the significant bytes of addr into h. Unix socket clients have no address and count as 0.0.0.
 func mixAddr(h uint32, addr netip.Addr) uint32 {
 	var b [16]byte
 	n := 3
@@ -58,12 +56,11 @@ func mixAddr(h uint32, addr netip.Addr) uint32 {
 	return h
 }
 
-// shares cuts the range from 0 to a group's total weight into one piece for
-// each peer, as long as its weight: element i is where the piece of i ends.
-type shares []int64
+// weightRanges holds the cumulative weights of a group's peers: element i is the end of peer i's range.
+type weightRanges []int64
 
-func newShares(g *group) shares {
-	s := make(shares, len(g.slots))
+func newWeightRanges(g *group) weightRanges {
+	s := make(weightRanges, len(g.slots))
 	var end int64
 	for i := range g.slots {
 		end += int64(g.slots[i].weight)
@@ -72,10 +69,10 @@ func newShares(g *group) shares {
 	return s
 }
 
-// find returns the peer whose piece w falls into.
-func (s shares) find(w int64) int {
+// find returns the index of the peer whose range contains w.
+func (s weightRanges) find(w int64) int {
 	if i := int(w * int64(len(s)) / s[len(s)-1]); w < s[i] && (i == 0 || w >= s[i-1]) {
-		return i // as always where the weights are equal
+		return i // always taken if the weights are equal
 	}
 	return sort.Search(len(s), func(i int) bool { return s[i] > w })
 }

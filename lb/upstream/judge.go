@@ -1,22 +1,22 @@
 package upstream
 
-// ordersAndVerdicts tells what the operator and the health checks say about a peer.
-type ordersAndVerdicts func(*Peer) (Order, Verdict)
+// peerStateFunc returns a peer's admin state and health status.
+type peerStateFunc func(*Peer) (AdminState, HealthStatus)
 
-// judge lets p admit requests by what is said about its peers; nil: nothing is.
-// It is called before p is in use.
-func (p *Pool) judge(of ordersAndVerdicts) {
+// applyStates sets which requests each peer admits, using stateOf unless it is nil. It must be called before p is in
+// use.
+func (p *Pool) applyStates(stateOf peerStateFunc) {
 	p.tries = 0
 	for _, g := range p.groups() {
 		for i := range g.peers {
 			peer := &g.peers[i]
-			if of != nil {
-				peer.facts.Order, peer.facts.Verdict = of(peer)
+			if stateOf != nil {
+				peer.inputs.Admin, peer.inputs.Health = stateOf(peer)
 			}
-			peer.admit = admissionOf(Combine(peer.facts))
-			peer.slot.room = 0
+			peer.admit = admissionOf(Combine(peer.inputs))
+			peer.slot.capacity = 0
 			if peer.admit == admitAll {
-				peer.slot.room = peer.maxConns
+				peer.slot.capacity = peer.maxConns
 			}
 			if peer.admit != admitNone {
 				p.tries++
@@ -25,30 +25,28 @@ func (p *Pool) judge(of ordersAndVerdicts) {
 	}
 }
 
-// judged returns a pool of the same peers about which something else is said,
-// and lets it take the place of p. It shares all that does not change with p,
-// so that a verdict costs little more than a copy of what picking reads.
-func (p *Pool) judged(of ordersAndVerdicts) *Pool {
+// replaceWithStates returns a pool with the same peers but new states, which takes over from p. It shares all immutable
+// data with p, so a health change costs little more than copying what picking reads.
+func (p *Pool) replaceWithStates(stateOf peerStateFunc) *Pool {
 	next := *p
 	p.shared.mu.Lock()
-	p.putAside()
-	next.primary = p.primary.copied()
+	p.deactivate()
+	next.primary = p.primary.clone()
 	if p.backup != nil {
-		next.backup = p.backup.copied()
+		next.backup = p.backup.clone()
 	}
-	next.putInUse()
+	next.activate()
 	p.shared.mu.Unlock()
-	next.judge(of)
+	next.applyStates(stateOf)
 	return &next
 }
 
-// copied returns a group with slots, peers and loads of its own, which is not
-// in use yet.
-func (g *group) copied() *group {
+// clone returns an inactive copy of g with its own slots, peers and load cache.
+func (g *group) clone() *group {
 	next := *g
 	next.slots = append([]slot(nil), g.slots...)
 	next.peers = append([]Peer(nil), g.peers...)
-	next.loads = newLoads(g.loads.of, g.turns)
+	next.loads = newLoadCache(g.loads.loader, g.rr)
 	for i := range next.peers {
 		next.peers[i].slot = &next.slots[i]
 	}

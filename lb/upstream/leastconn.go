@@ -1,23 +1,22 @@
 package upstream
 
-// leastConn picks the peer with the fewest requests in work in proportion to
-// its weight, and takes turns among equals.
+// leastConn picks the peer with the fewest active requests relative to its weight. Ties are broken by round robin.
 type leastConn struct{}
 
-func (leastConn) prepare(g, _ *group) { g.loads.of = leastConn{} }
+func (leastConn) prepare(g, _ *group) { g.loads.loader = leastConn{} }
 
 func (leastConn) pick(g *group, a *PickArgs, now int64) int {
-	if i := g.hinted(a, now); i >= 0 {
+	if i := g.pickBound(a, now); i >= 0 {
 		return i
 	}
-	return g.lightest(a, false)
+	return g.leastLoaded(a, false)
 }
 
 // load implements loader.
 func (leastConn) load(g *group, i int, at int64) (load, until int64) {
 	s := &g.slots[i]
-	if load, until = s.access(at); load == closed {
+	if load, until = s.availability(at); load == unavailable {
 		return load, until
 	}
-	return g.proportion(s, int64(s.hot.conns)), never
+	return g.weightedLoad(s, int64(s.hot.conns)), never
 }

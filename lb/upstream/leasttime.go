@@ -6,130 +6,126 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// leastTime picks the peer that is expected to be done with all its requests
-// first, in proportion to its weight, and takes turns among equals.
+// leastTime picks the peer that is expected to finish all its requests first, relative to its weight. Ties are broken
+// by round robin.
 type leastTime struct {
 	measure  config.TimeKind
 	inflight bool
 }
 
-// measured returns where the moving average of a time is kept.
-func measured(m config.TimeKind) uint8 { return uint8(m-config.TimeHeader) & 1 }
+// timeIndex returns the index of m's moving average in peerRecord.times.
+func timeIndex(m config.TimeKind) uint8 { return uint8(m-config.TimeHeader) & 1 }
 
 const (
-	slowest = 5000 // ms: all slower peers are equally bad
-	grain   = 20   // ms: times closer than this are equal
+	maxBucketMillis = 5000 // all slower peers rank equally
+	bucketMillis    = 20   // times in the same bucket rank equally
 )
 
-func (m leastTime) prepare(g, _ *group) { g.loads.of = m }
+func (m leastTime) prepare(g, _ *group) { g.loads.loader = m }
 
 func (m leastTime) pick(g *group, a *PickArgs, now int64) int {
-	if i := g.hinted(a, now); i >= 0 {
+	if i := g.pickBound(a, now); i >= 0 {
 		return i
 	}
 	if m.inflight {
-		m.follow(g, a)
+		m.updateAging(g, a)
 	}
-	return g.lightest(a, true)
+	return g.leastLoaded(a, true)
 }
 
-// load implements loader. With inflight it lets the ages of a peer's requests
-// in work flow into their average, which each pick does for every peer that can
-// take the request; but most averages are at rest, and stay so until some ms.
+// load implements loader. With inflight, every pick adds the age of each available peer's in-flight requests to its
+// average. Most averages are stable until a known time, so that work can be skipped.
 func (m leastTime) load(g *group, i int, at int64) (load, until int64) {
 	s, ms := &g.slots[i], at/int64(time.Millisecond)
-	if load, until = s.access(at); load == closed {
+	if load, until = s.availability(at); load == unavailable {
 		return load, until
 	}
-	if until = m.turn(s); ms >= until {
-		load, until = m.faded(s, g.records[i], at)
-		return g.proportion(s, load*(1+int64(s.hot.conns))), until
+	if until = m.decayStart(s); ms >= until {
+		load, until = m.decayedBucket(s, g.records[i], at)
+		return g.weightedLoad(s, load*(1+int64(s.hot.conns))), until
 	}
-	f := g.ages[i]
+	f := g.inflight[i]
 	if !m.inflight || f.requests == 0 {
-		return g.proportion(s, int64(s.hot.steps[measured(m.measure)])*(1+int64(s.hot.conns))), until
+		return g.weightedLoad(s, int64(s.hot.buckets[timeIndex(m.measure)])*(1+int64(s.hot.conns))), until
 	}
-	if !f.rests(ms) {
+	if !f.isStable(ms) {
 		f.observe(ms)
-		if !g.loads.told {
-			g.records[i].moved() // the newest group has not seen it
+		if !g.loads.active {
+			g.records[i].invalidateLoad() // invalidate the active group's cached load
 		}
 	}
-	if f.rests(ms) {
-		until = min(until, f.restsUntil())
+	if f.isStable(ms) {
+		until = min(until, f.stableUntil())
 	} else {
-		g.loads.turn = min(g.loads.turn, until)
+		g.loads.nextExpiry = min(g.loads.nextExpiry, until)
 		until = aging
 	}
-	return m.aged(g, i), until
+	return m.inflightLoad(g, i), until
 }
 
-// turn returns the ms from which on the times of s fade, never if they do not.
-func (m leastTime) turn(s *slot) int64 {
-	if s.hot.steps[measured(m.measure)] <= grain {
+// decayStart returns the time in ms at which the averages of s start to decay, or never.
+func (m leastTime) decayStart(s *slot) int64 {
+	if s.hot.buckets[timeIndex(m.measure)] <= bucketMillis {
 		return never
 	}
-	return s.turn()
+	return s.failTimeoutEnd()
 }
 
-// aged returns the load of a peer with requests in work.
-func (m leastTime) aged(g *group, i int) int64 {
-	s, f, which := &g.slots[i], g.ages[i], measured(m.measure)
-	if f.steps[which] == 0 {
-		f.steps[which] = int16(cluster(max(g.records[i].times[which], f.average)))
+// inflightLoad returns the load of a peer that has in-flight requests.
+func (m leastTime) inflightLoad(g *group, i int) int64 {
+	s, f, which := &g.slots[i], g.inflight[i], timeIndex(m.measure)
+	if f.buckets[which] == 0 {
+		f.buckets[which] = int16(timeBucket(max(g.records[i].times[which], f.average)))
 	}
-	return g.proportion(s, int64(f.steps[which])*(1+int64(s.hot.conns)))
+	return g.weightedLoad(s, int64(f.buckets[which])*(1+int64(s.hot.conns)))
 }
 
-// follow lets the ages that are not at rest flow into their averages. Few of
-// these steps lead to another load.
-func (m leastTime) follow(g *group, a *PickArgs) {
-	l, ms, which := g.loads, a.Now/int64(time.Millisecond), measured(m.measure)
-	if !l.told || ms >= l.turn {
-		return // all are looked at
+// updateAging updates the in-flight averages that are not stable. This rarely changes a load.
+func (m leastTime) updateAging(g *group, a *PickArgs) {
+	l, ms, which := g.loads, a.Now/int64(time.Millisecond), timeIndex(m.measure)
+	if !l.active || ms >= l.nextExpiry {
+		return // all loads will be recomputed anyway
 	}
 	list := l.aging
 	l.aging = list[:0]
 	for _, i := range list {
-		if l.until[i] != aging || a.tried.has(int(i)) {
+		if l.validUntil[i] != aging || a.tried.has(int(i)) {
 			continue
 		}
-		f := g.ages[i]
-		if f.observe(ms); f.steps[which] == 0 {
-			l.set(i, m.aged(g, int(i)))
+		f := g.inflight[i]
+		if f.observe(ms); f.buckets[which] == 0 {
+			l.set(i, m.inflightLoad(g, int(i)))
 		}
-		if f.rests(ms) {
-			l.until[i] = min(m.turn(&g.slots[i]), f.restsUntil())
-			l.turn = min(l.turn, l.until[i])
+		if f.isStable(ms) {
+			l.validUntil[i] = min(m.decayStart(&g.slots[i]), f.stableUntil())
+			l.nextExpiry = min(l.nextExpiry, l.validUntil[i])
 		} else {
 			l.aging = append(l.aging, i)
 		}
 	}
 }
 
-// faded returns the step of a peer that was not picked for long, the age of its
-// requests in work included, and the ms until which that is true. Such peers are
-// few when there is much to pick.
-func (m leastTime) faded(s *slot, r *peerRecord, at int64) (step, until int64) {
+// decayedBucket returns the time bucket of a peer that has not been picked for a long time, including the age of its
+// in-flight requests, and the time in ms until which it is valid. Such peers are rare under load.
+func (m leastTime) decayedBucket(s *slot, r *peerRecord, at int64) (step, until int64) {
 	now := at / int64(time.Second)
-	t := m.recent(s, r, now)
+	t := m.decayedAverage(s, r, now)
 	if !m.inflight || r.inflight.requests == 0 {
-		return cluster(t), (now + 1) * 1000
+		return timeBucket(t), (now + 1) * 1000
 	}
 	r.inflight.observe(at / int64(time.Millisecond))
-	return cluster(max(t, r.inflight.average)), 0
+	return timeBucket(max(t, r.inflight.average)), 0
 }
 
-// step returns the rounded average of a peer at second now.
-func (m leastTime) step(s *slot, r *peerRecord, now int64) int64 {
-	return cluster(m.recent(s, r, now))
+// bucket returns a peer's rounded average at second now.
+func (m leastTime) bucket(s *slot, r *peerRecord, now int64) int64 {
+	return timeBucket(m.decayedAverage(s, r, now))
 }
 
-// recent returns the average of a peer at second now. It is halved for every
-// fail_timeout in which the peer was not picked, so that one that was slow once
-// gets another chance.
-func (m leastTime) recent(s *slot, r *peerRecord, now int64) int64 {
-	t := r.times[measured(m.measure)]
+// decayedAverage returns a peer's average at second now. It halves for every fail_timeout in which the peer was not
+// picked, so that a once-slow peer gets traffic again.
+func (m leastTime) decayedAverage(s *slot, r *peerRecord, now int64) int64 {
+	t := r.times[timeIndex(m.measure)]
 	idle, timeout := now-s.hot.checked, int64(s.failTimeout)
 	if idle > timeout && t > 0 {
 		t >>= min(uint64(idle/(timeout+1)), 63)
@@ -137,11 +133,11 @@ func (m leastTime) recent(s *slot, r *peerRecord, now int64) int64 {
 	return t
 }
 
-// cluster rounds a time in ms so that nearly equal ones are equal.
-func cluster(t int64) int64 {
-	if t > slowest {
-		return slowest
+// timeBucket rounds a time in ms so that similar times compare equal.
+func timeBucket(t int64) int64 {
+	if t > maxBucketMillis {
+		return maxBucketMillis
 	}
 	ms := uint32(t)
-	return int64(ms + grain - ms%grain)
+	return int64(ms + bucketMillis - ms%bucketMillis)
 }

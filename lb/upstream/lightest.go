@@ -5,62 +5,59 @@ import (
 	"slices"
 )
 
-// proportion puts a load into proportion to the weight of s: smaller is
-// lighter, and equal is as heavy to the last bit. With weights that are all the
-// same it is the load; else the quotient, of which no two are taken for equal
-// that are not as long as load times weight stays below 2^52.
-func (g *group) proportion(s *slot, load int64) int64 {
-	if g.even {
+// weightedLoad returns load relative to the weight of s, as an exactly comparable integer. If all weights are equal, it
+// is load itself. Otherwise it encodes the quotient; distinct quotients stay distinct while load times weight is below
+// 2^52.
+func (g *group) weightedLoad(s *slot, load int64) int64 {
+	if g.equalWeights {
 		return load
 	}
-	return quotient(load, s.weight)
+	return orderedQuotient(load, s.weight)
 }
 
-// quotient is a fraction as an integer that compares like it: the bits of a
-// float that is not negative do.
-func quotient(load int64, weight int32) int64 {
+// orderedQuotient returns load/weight as an integer with the same ordering, using the bits of the non-negative float.
+func orderedQuotient(load int64, weight int32) int64 {
 	return int64(math.Float64bits(float64(load) / float64(weight)))
 }
 
-// lightest returns the position of the peer whose load is least in proportion
-// to its weight, -1 if all are closed. Equal ones take turns.
+// leastLoaded returns the index of the peer with the lowest weighted load, or -1 if none is available. Ties are broken
+// by round robin.
 //
-// drift is how nginx's least_time finds the equal ones: it compares the load
-// of the first with the weight of the peer that is ahead at that point, which
-// with different weights makes other picks.
-func (g *group) lightest(a *PickArgs, drift bool) int {
+// drift reproduces how nginx's least_time finds ties: it compares the first peer's load with the weight of the current
+// leader, which changes the picks if weights differ.
+func (g *group) leastLoaded(a *PickArgs, drift bool) int {
 	l := g.loads
 	l.update(g, a)
 	if l.ranked {
-		return l.ranks.lightest(l.known)
+		return l.ranks.leastLoaded(l.values)
 	}
 	least := l.least()
-	if least == closed {
+	if least == unavailable {
 		return -1
 	}
-	if drift && !g.even {
-		best := slices.Index(l.known, least)
-		if !slices.Contains(l.known[best+1:], least) {
+	if drift && !g.equalWeights {
+		best := slices.Index(l.values, least)
+		if !slices.Contains(l.values[best+1:], least) {
 			return best
 		}
-		return g.drifting(best)
+		return g.breakTieWithDrift(best)
 	}
-	equal := l.equals(least)
+	equal := l.indexesOf(least)
 	if len(equal) == 1 {
 		return int(equal[0])
 	}
-	best, total := g.turnOf(equal)
-	g.turns[best].current -= total
+	best, total := g.advanceAmong(equal)
+	g.rr[best].current -= total
 	return best
 }
 
-// drifting moves the weights of the peers from position first on that are equal
-// to it as round robin does, and returns the one ahead.
-func (g *group) drifting(first int) int {
-	turns := g.turns[first:]
-	loads := g.loads.known[first:][:len(turns)]
+// breakTieWithDrift runs one round-robin step over the peers from index first on that tie with it, and returns the
+// winner.
+func (g *group) breakTieWithDrift(first int) int {
+	turns := g.rr[first:]
+	loads := g.loads.values[first:][:len(turns)]
 	equal := loads[0]
-	load := int64(math.Round(math.Float64frombits(uint64(equal)) * float64(turns[0].weight))) // without its weight
+	load := int64(math.Round(math.Float64frombits(uint64(equal)) * float64(turns[0].weight))) // unweighted
 	best, lead, total := 0, int64(math.MinInt64), int64(0)
 	for i, t := range turns {
 		if loads[i] != equal {
@@ -70,7 +67,7 @@ func (g *group) drifting(first int) int {
 		total += weight
 		if current > lead {
 			best, lead = i, current
-			equal = quotient(load, g.slots[first+i].weight)
+			equal = orderedQuotient(load, g.slots[first+i].weight)
 		}
 	}
 	turns[best].current -= total

@@ -9,9 +9,8 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// TestQuotient: quotients compare as the fractions do, and are equal only where
-// those are.
-func TestQuotient(t *testing.T) {
+// Encoded quotients have the same order and equality as the fractions.
+func TestOrderedQuotient(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 2))
 	equal := 0
@@ -22,7 +21,7 @@ func TestQuotient(t *testing.T) {
 		if want == 0 {
 			equal++
 		}
-		if got := cmp.Compare(quotient(a, v), quotient(b, w)); got != want {
+		if got := cmp.Compare(orderedQuotient(a, v), orderedQuotient(b, w)); got != want {
 			t.Fatalf("%d/%d against %d/%d: %d, not %d", a, v, b, w, got, want)
 		}
 	}
@@ -31,21 +30,20 @@ func TestQuotient(t *testing.T) {
 	}
 }
 
-// twin is a pool with its requests in work.
-type twin struct {
+// poolFixture is a pool with its active requests.
+type poolFixture struct {
 	pool, before *Pool
 	args         []PickArgs
 }
 
-// succeed puts a pool in the place of the one in use.
-func (w *twin) succeed(next *Pool) {
+// swapPool replaces the active pool with next.
+func (w *poolFixture) swapPool(next *Pool) {
 	next.TakeOver(w.pool)
 	w.pool, w.before = next, w.pool
 }
 
-// TestLoadsAreKept: a pool that keeps loads which cannot have changed picks as
-// one that computes all of them each time.
-func TestLoadsAreKept(t *testing.T) {
+// A pool that caches loads picks the same peers as one that recomputes them every time.
+func TestLoadCacheMatchesRecomputation(t *testing.T) {
 	t.Parallel()
 	for nth, m := range []config.Method{
 		{}, {Kind: config.LeastConn}, {Kind: config.LeastTime, Time: config.TimeHeader}, {Kind: config.LeastTime, Time: config.TimeLastByte},
@@ -53,57 +51,57 @@ func TestLoadsAreKept(t *testing.T) {
 	} {
 		for seed := range uint64(8) {
 			rng := rand.New(rand.NewPCG(seed, uint64(nth)))
-			list := servers(3 + rng.IntN(30) + int(seed/4)*mostUnranked) // from the fifth on they are ranked
+			list := servers(3 + rng.IntN(30) + int(seed/4)*maxUnranked) // ranked from the fifth seed on
 			for i := range list {
 				list[i].Weight += rng.IntN(1 + int(seed%4))
 				list[i].MaxConns, list[i].MaxFails, list[i].FailTimeout = rng.IntN(2)*8, rng.IntN(3), time.Duration(1+rng.IntN(3))*time.Second
 			}
-			twins := make([]twin, 2)
-			for i := range twins {
-				twins[i] = twin{pool: mustPool(t, Config{Method: m, Servers: list}, nil), args: make([]PickArgs, 60)}
+			fixtures := make([]poolFixture, 2)
+			for i := range fixtures {
+				fixtures[i] = poolFixture{pool: mustPool(t, Config{Method: m, Servers: list}, nil), args: make([]PickArgs, 60)}
 			}
-			for range 2 { // the second time over a reload
-				twins[1].pool.putAside() // it is told nothing, and computes all
-				compareTwins(t, rng, twins)
-				for i := range twins {
-					twins[i].succeed(mustPool(t, Config{Method: m, Servers: list[1:]}, twins[i].pool))
+			for range 2 { // the second pass follows a reload
+				fixtures[1].pool.deactivate() // an inactive pool recomputes all loads
+				comparePicks(t, rng, fixtures)
+				for i := range fixtures {
+					fixtures[i].swapPool(mustPool(t, Config{Method: m, Servers: list[1:]}, fixtures[i].pool))
 				}
 			}
 		}
 	}
 }
 
-// compareTwins lets the same happen to both pools and compares what they pick.
-func compareTwins(t *testing.T, rng *rand.Rand, twins []twin) {
+// comparePicks applies the same events to both pools and compares their picks.
+func comparePicks(t *testing.T, rng *rand.Rand, fixtures []poolFixture) {
 	t.Helper()
-	now := twins[0].args[0].Now + int64(time.Second)
-	for turn := range 3000 {
-		if turn%100 == 0 { // a verdict on one peer; attempts on the pool before it go on
+	now := fixtures[0].args[0].Now + int64(time.Second)
+	for round := range 3000 {
+		if round%100 == 0 { // change one peer's health; attempts on the old pool continue
 			out := rng.IntN(3)
-			for i := range twins {
-				down := twins[i].pool.primary.peers[out].Text
-				twins[i].succeed(twins[i].pool.judged(func(p *Peer) (Order, Verdict) {
+			for i := range fixtures {
+				down := fixtures[i].pool.primary.peers[out].Text
+				fixtures[i].swapPool(fixtures[i].pool.replaceWithStates(func(p *Peer) (AdminState, HealthStatus) {
 					if p.Text == down {
-						return OrderDown, VerdictUsable
+						return AdminDown, HealthUsable
 					}
-					return OrderNone, VerdictUsable
+					return AdminNone, HealthUsable
 				}))
 			}
-			twins[1].pool.putAside()
+			fixtures[1].pool.deactivate()
 		}
 		now += rng.Int64N(int64(3*time.Millisecond)) + rng.Int64N(2)*rng.Int64N(2)*rng.Int64N(int64(100*time.Millisecond))
-		k, fails, again := rng.IntN(len(twins[0].args)), rng.IntN(20) == 0, rng.IntN(4) == 0
+		k, fails, again := rng.IntN(len(fixtures[0].args)), rng.IntN(20) == 0, rng.IntN(4) == 0
 		var picked [2]string
-		for i := range twins {
-			p, a := twins[i].pool, &twins[i].args[k]
+		for i := range fixtures {
+			p, a := fixtures[i].pool, &fixtures[i].args[k]
 			took := time.Duration(now - a.Now)
 			p.HeaderReceived(a, took/2, now)
 			p.Release(a, Outcome{Now: now, Failed: fails, Status: 200, HeaderTime: took / 2, ResponseTime: took})
-			if !fails && !again { // else it is the same request's next attempt
+			if !fails && !again { // otherwise retry the same request
 				a.Reset()
 			}
 			a.Now = now
-			if old := twins[i].before; old != nil && again { // a request of the time before
+			if old := fixtures[i].before; old != nil && again { // a request that still uses the old pool
 				var late PickArgs
 				late.Now = now
 				if _, err := old.Pick(&late); err == nil {
@@ -115,7 +113,7 @@ func compareTwins(t *testing.T, rng *rand.Rand, twins []twin) {
 			}
 		}
 		if picked[0] != picked[1] {
-			t.Fatalf("turn %d: %q with loads kept, %q with all computed", turn, picked[0], picked[1])
+			t.Fatalf("turn %d: %q with loads kept, %q with all computed", round, picked[0], picked[1])
 		}
 	}
 }

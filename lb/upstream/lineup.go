@@ -6,46 +6,45 @@ import (
 	"slices"
 )
 
-// lineup is the servers of a configuration under the edits, in their order. It
-// does not change, but lines of the next one may lie behind its own.
-type lineup struct {
-	lines   []Server
-	asks    bool              // one of them is a name to be asked for
-	last    uint64            // the largest index of an addition
-	written map[ServerID]bool // ids of the configuration's; nil: not worked out yet
+// serverList is the ordered list of configured servers with the edits applied. It is immutable, but the next list may
+// append to the same backing array.
+type serverList struct {
+	lines         []Server
+	needsDNS      bool              // some line must be resolved through DNS
+	lastIndex     uint64            // highest Addition.Index
+	configuredIDs map[ServerID]bool // IDs of the configured lines; computed lazily
 }
 
-// lined returns the lineup of file and edits.
-func (s *sources) lined() *lineup {
-	if s.lineup == nil {
-		l := &lineup{lines: s.edits.over(&s.file)}
+// effectiveList returns the server list for file and edits, building it if needed.
+func (s *sources) effectiveList() *serverList {
+	if s.list == nil {
+		l := &serverList{lines: s.edits.applyTo(&s.file)}
 		for i := range l.lines {
-			l.asks = l.asks || l.lines[i].asks()
+			l.needsDNS = l.needsDNS || l.lines[i].needsDNS()
 		}
 		for i := range s.edits.Added {
-			l.last = max(l.last, s.edits.Added[i].Index)
+			l.lastIndex = max(l.lastIndex, s.edits.Added[i].Index)
 		}
-		s.lineup = l
+		s.list = l
 	}
-	return s.lineup
+	return s.list
 }
 
-// lines are the servers of the configuration under the edits. Who appends to
-// them gets a copy.
-func (s *sources) lines() []Server { return slices.Clip(s.lined().lines) }
+// lines returns the configured servers with the edits applied. The slice is clipped, so appending to it copies.
+func (s *sources) lines() []Server { return slices.Clip(s.effectiveList().lines) }
 
-// write puts another configuration under other edits.
-func (s *sources) write(file Config, e Edits) {
-	e.Orders = e.ordersWithRoutes(&file)
-	s.file, s.edits, s.lineup = file, e, nil
+// setConfig replaces both the configuration and the edits.
+func (s *sources) setConfig(file Config, e Edits) {
+	e.AdminStates = e.ordersWithRoutes(&file)
+	s.file, s.edits, s.list = file, e, nil
 }
 
 // ordersWithRoutes returns the admin states, each also under the ID that a line of the file has since its route was edited.
 // They are stored under the ID of the line as written.
-func (e *Edits) ordersWithRoutes(file *Config) map[ServerID]Order {
-	orders := e.Orders
+func (e *Edits) ordersWithRoutes(file *Config) map[ServerID]AdminState {
+	orders := e.AdminStates
 	for id, edit := range e.Changed {
-		order, set := e.Orders[id]
+		order, set := e.AdminStates[id]
 		if !set || edit.Route == nil {
 			continue
 		}
@@ -59,34 +58,33 @@ func (e *Edits) ordersWithRoutes(file *Config) map[ServerID]Order {
 	return orders
 }
 
-// edit lays other edits over the configuration. Those that only add to what was
-// added before cost no more than what they add.
-func (s *sources) edit(e Edits) {
-	before, l := s.edits, s.lineup
-	s.write(s.file, e)
-	if l == nil || !s.file.AllowEmpty || !before.extendedBy(&e) {
+// setEdits replaces the edits. If e only appends additions, the cost is proportional to the number of new ones.
+func (s *sources) setEdits(e Edits) {
+	before, l := s.edits, s.list
+	s.setConfig(s.file, e)
+	if l == nil || !s.file.AllowEmpty || !before.isPrefixOf(&e) {
 		return
 	}
 	next := *l
-	if next.written == nil {
-		next.written = lineIDs(s.file.Servers, s.file.Key)
+	if next.configuredIDs == nil {
+		next.configuredIDs = lineIDs(s.file.Servers, s.file.Key)
 	}
 	for i := len(before.Added); i < len(e.Added); i++ {
 		a := &e.Added[i]
-		if a.Index < next.last || next.written[a.lineID(s.file.Key)] {
-			return // it has a place before others
+		if a.Index < next.lastIndex || next.configuredIDs[a.lineID(s.file.Key)] {
+			return // it does not belong at the end
 		}
-		next.last = a.Index
-		if a.Server.fits(&s.file.Method) {
-			next.lines, next.asks = append(next.lines, a.Server), next.asks || a.Server.asks()
+		next.lastIndex = a.Index
+		if a.Server.isValidFor(&s.file.Method) {
+			next.lines, next.needsDNS = append(next.lines, a.Server), next.needsDNS || a.Server.needsDNS()
 		}
 	}
-	s.lineup = &next
+	s.list = &next
 }
 
-// extendedBy reports whether o is e with more added behind what e adds, of which
-// some must be and in order. Lists that lie in the same memory begin alike.
-func (e *Edits) extendedBy(o *Edits) bool {
+// isPrefixOf reports whether o equals e except for appended additions. e must have at least one addition. Slices with
+// the same backing array are assumed to share their prefix.
+func (e *Edits) isPrefixOf(o *Edits) bool {
 	n := len(e.Added)
 	return n > 0 && len(o.Added) >= n && &e.Added[0] == &o.Added[0] && e.Seeded == o.Seeded &&
 		reflect.DeepEqual(e.Changed, o.Changed) && maps.Equal(e.Removed, o.Removed)

@@ -2,27 +2,25 @@ package upstream
 
 import "sync/atomic"
 
-// lookup finds the peers of a group by their ids. It is made when a request is
-// bound to a peer for the first time: many upstreams have no such requests, and
-// those of thousands of servers that change one by one would make it as often.
-type lookup struct {
-	sids atomic.Pointer[map[string]int32]   // first peer of each sticky id
-	ids  atomic.Pointer[map[ServerID]int32] // first peer of each stable id
+// peerIndex finds a group's peers by ID. It is built on the first sticky request: many upstreams have none, and a large
+// upstream whose servers change one at a time would otherwise rebuild it on every change.
+type peerIndex struct {
+	sids atomic.Pointer[map[string]int32]   // first peer with each sticky ID
+	ids  atomic.Pointer[map[ServerID]int32] // first peer with each stable ID
 }
 
-// bySID returns the positions of peers by sticky id.
+// bySID returns the peer indexes by sticky ID.
 func (g *group) bySID() map[string]int32 {
-	return found(g, &g.lookup.sids, func(p *Peer) string { return p.SID })
+	return lazyIndex(g, &g.lookup.sids, func(p *Peer) string { return p.SID })
 }
 
-// byID returns the positions of peers by stable id.
+// byID returns the peer indexes by stable ID.
 func (g *group) byID() map[ServerID]int32 {
-	return found(g, &g.lookup.ids, func(p *Peer) ServerID { return p.ID })
+	return lazyIndex(g, &g.lookup.ids, func(p *Peer) ServerID { return p.ID })
 }
 
-// found returns what is at a place, or makes it. To do so twice at once is no
-// mistake.
-func found[K comparable](g *group, at *atomic.Pointer[map[K]int32], key func(*Peer) K) map[K]int32 {
+// lazyIndex returns the map stored in at, building it if needed. Concurrent builds are harmless.
+func lazyIndex[K comparable](g *group, at *atomic.Pointer[map[K]int32], key func(*Peer) K) map[K]int32 {
 	if m := at.Load(); m != nil {
 		return *m
 	}
@@ -36,8 +34,8 @@ func found[K comparable](g *group, at *atomic.Pointer[map[K]int32], key func(*Pe
 	return m
 }
 
-// expect makes at once what requests have used of the group before.
-func (g *group) expect(before *group) {
+// prebuildIndexes builds the indexes that requests used in the previous group.
+func (g *group) prebuildIndexes(before *group) {
 	if before.lookup.sids.Load() != nil {
 		g.bySID()
 	}

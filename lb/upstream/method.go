@@ -6,20 +6,17 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// method chooses among the peers of one group. Both functions are called with
-// the upstream's lock held or before the pool is in use.
+// method is a load balancing algorithm over one group. Its functions are called with the upstream's lock held or before
+// the pool is in use.
 type method interface {
-	// prepare computes what the method needs of g besides its slots. before is
-	// what g takes the place of, nil: nothing.
+	// prepare precomputes the method's state for g. before is the group that g replaces, or nil.
 	prepare(g, before *group)
-	// pick returns the position of a peer that can take the request of a
-	// at second now, -1 when there is none. It changes weights but counts
-	// no request.
+	// pick returns the index of a peer that can take the request at second now, or -1. It updates weights but does not
+	// count the request.
 	pick(g *group, a *PickArgs, now int64) int
 }
 
-// newMethod makes a method by its directive, of which config/method.go tells the
-// rest.
+// newMethod returns the method for a directive; see config/method.go.
 func newMethod(m *config.Method, src rand.Source) method {
 	switch m.Kind {
 	case config.LeastConn:
@@ -36,6 +33,6 @@ func newMethod(m *config.Method, src rand.Source) method {
 	return roundRobin{}
 }
 
-// maxRounds is how often a hash or random method looks again, over all
-// attempts of a request, before it leaves the choice to round robin.
+// maxRounds limits the retries of a hash or random method, across all attempts of a request, before it falls back to
+// round robin.
 const maxRounds = 20

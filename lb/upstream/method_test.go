@@ -29,10 +29,10 @@ func TestSplitServer(t *testing.T) {
 	}
 }
 
-func TestSharesFind(t *testing.T) {
+func TestWeightRangesFind(t *testing.T) {
 	t.Parallel()
 	g := &group{slots: []slot{{weight: 5}, {weight: 1}, {weight: 2}}}
-	s := newShares(g)
+	s := newWeightRanges(g)
 	for w, want := range []int{0, 0, 0, 0, 0, 1, 2, 2} {
 		if got := s.find(int64(w)); got != want {
 			t.Errorf("find(%d) = %d, want %d", w, got, want)
@@ -50,9 +50,9 @@ func TestMemcachedHash(t *testing.T) {
 	}
 }
 
-func TestTried(t *testing.T) {
+func TestTriedSet(t *testing.T) {
 	t.Parallel()
-	var set tried
+	var set triedSet
 	for _, i := range []int{0, 63, 64, 255, 256, 999} {
 		if set.has(i) {
 			t.Errorf("%d is in before", i)
@@ -72,12 +72,12 @@ func TestTried(t *testing.T) {
 	}
 }
 
-func TestAverage(t *testing.T) {
+func TestMovingAverage(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ avg, v, want int64 }{
 		{0, 70, 70}, {100, 100, 100}, {100, 200, 105}, {100, 0, 95}, {10, 20, 11}, {1, 0, 1},
 	} {
-		if got := average(c.avg, c.v); got != c.want {
+		if got := movingAverage(c.avg, c.v); got != c.want {
 			t.Errorf("average(%d, %d) = %d, want %d", c.avg, c.v, got, c.want)
 		}
 	}
@@ -86,26 +86,26 @@ func TestAverage(t *testing.T) {
 func TestCombine(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		facts Facts
+		facts StateInputs
 		want  State
 		text  string
 		admit admission
 	}{
-		{Facts{}, StateUp, "up", admitAll},
-		{Facts{Down: true}, StateDown, "down", admitNone},
-		{Facts{Drain: true}, StateDraining, "draining", admitBound},
-		{Facts{Unavail: true}, StateUnavail, "unavail", admitAll},
-		{Facts{Drain: true, Unavail: true}, StateUnavail, "unavail", admitAll},
-		{Facts{Verdict: VerdictChecking}, StateChecking, "checking", admitNone},
-		{Facts{Verdict: VerdictUnhealthy}, StateUnhealthy, "unhealthy", admitNone},
-		{Facts{Verdict: VerdictUnhealthy, Unavail: true}, StateUnhealthy, "unhealthy", admitNone},
-		{Facts{Verdict: VerdictUnhealthy, Down: true}, StateDown, "down", admitNone},
-		{Facts{Down: true, Order: OrderUp}, StateUp, "up", admitAll},
-		{Facts{Drain: true, Order: OrderUp}, StateUp, "up", admitAll},
-		{Facts{Down: true, Order: OrderDrain}, StateDraining, "draining", admitBound},
-		{Facts{Order: OrderDrain}, StateDraining, "draining", admitBound},
-		{Facts{Order: OrderDown}, StateDown, "down", admitNone},
-		{Facts{Order: OrderUp, Verdict: VerdictUnhealthy}, StateUnhealthy, "unhealthy", admitNone},
+		{StateInputs{}, StateUp, "up", admitAll},
+		{StateInputs{Down: true}, StateDown, "down", admitNone},
+		{StateInputs{Drain: true}, StateDraining, "draining", admitBound},
+		{StateInputs{Unavail: true}, StateUnavail, "unavail", admitAll},
+		{StateInputs{Drain: true, Unavail: true}, StateUnavail, "unavail", admitAll},
+		{StateInputs{Health: HealthChecking}, StateChecking, "checking", admitNone},
+		{StateInputs{Health: HealthUnhealthy}, StateUnhealthy, "unhealthy", admitNone},
+		{StateInputs{Health: HealthUnhealthy, Unavail: true}, StateUnhealthy, "unhealthy", admitNone},
+		{StateInputs{Health: HealthUnhealthy, Down: true}, StateDown, "down", admitNone},
+		{StateInputs{Down: true, Admin: AdminUp}, StateUp, "up", admitAll},
+		{StateInputs{Drain: true, Admin: AdminUp}, StateUp, "up", admitAll},
+		{StateInputs{Down: true, Admin: AdminDrain}, StateDraining, "draining", admitBound},
+		{StateInputs{Admin: AdminDrain}, StateDraining, "draining", admitBound},
+		{StateInputs{Admin: AdminDown}, StateDown, "down", admitNone},
+		{StateInputs{Admin: AdminUp, Health: HealthUnhealthy}, StateUnhealthy, "unhealthy", admitNone},
 	} {
 		got := Combine(c.facts)
 		if got != c.want || got.String() != c.text || admissionOf(got) != c.admit {
@@ -114,8 +114,8 @@ func TestCombine(t *testing.T) {
 	}
 }
 
-// FuzzPick feeds what comes from clients to the methods that look at it: any
-// key and any address must lead to a peer, and to the same one each time.
+// FuzzPick feeds client input to the methods that use it. Every key and address must map to a peer, and always to the
+// same one.
 func FuzzPick(f *testing.F) {
 	f.Add([]byte("key"), []byte{10, 0, 0, 1}, []byte("hint"))
 	f.Add([]byte{}, []byte{}, []byte{})
@@ -144,16 +144,15 @@ func FuzzPick(f *testing.F) {
 	})
 }
 
-// TestWords: what is told by name has one, and what a later version may add does
-// no harm.
-func TestWords(t *testing.T) {
+// Every enum value has a name, and unknown values from a later version are handled.
+func TestEnumStrings(t *testing.T) {
 	t.Parallel()
 	for name, m := range everyMethod {
 		if got := mustPool(t, Config{Method: m, Servers: servers(1)}, nil).Describe(); got == "" || strings.Contains(got, "method ") {
 			t.Errorf("%s is described as %q", name, got)
 		}
 	}
-	for _, s := range []fmt.Stringer{Reason(200), Refusal(200), State(200)} {
+	for _, s := range []fmt.Stringer{Reason(200), RejectReason(200), State(200)} {
 		if s.String() == "" {
 			t.Errorf("%T has no word", s)
 		}

@@ -12,10 +12,9 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// TestPoolsFollowEachOther changes the lines of an upstream at random, one or a
-// few at a time. Whatever way a pool takes over from the one before, it is what
-// one made of nothing would be, with the records of those that stay.
-func TestPoolsFollowEachOther(t *testing.T) {
+// After random changes to one or a few lines, an incrementally built pool equals one built from scratch, and remaining
+// peers keep their records.
+func TestIncrementalBuildMatchesFreshBuild(t *testing.T) {
 	t.Parallel()
 	for name, kind := range map[string]string{"round robin": "round_robin", "ring": "consistent"} {
 		t.Run(name, func(t *testing.T) {
@@ -26,14 +25,14 @@ func TestPoolsFollowEachOther(t *testing.T) {
 				now := mustPool(t, cfg, nil)
 				for range 40 {
 					for range 1 + rng.IntN(3) {
-						cfg.Servers = anotherLine(rng, cfg.Servers, cfg.Method)
+						cfg.Servers = mutateServers(rng, cfg.Servers, cfg.Method)
 					}
 					before, known := now, now.index()
 					now = mustPool(t, cfg, before)
 					compareToFresh(t, now, mustPool(t, cfg, nil), known)
 					retired := now.TakeOver(before)
 					if rng.IntN(4) == 0 {
-						now = now.judged(nil)
+						now = now.replaceWithStates(nil)
 					}
 					compareRetired(t, known, now.index(), retired)
 				}
@@ -42,10 +41,10 @@ func TestPoolsFollowEachOther(t *testing.T) {
 	}
 }
 
-// anotherLine adds, removes, changes or moves a line.
-func anotherLine(rng *rand.Rand, list []Server, m config.Method) []Server {
+// mutateServers adds, removes, changes or moves a line.
+func mutateServers(rng *rand.Rand, list []Server, m config.Method) []Server {
 	if rng.IntN(2) == 0 {
-		return append(list, anyServer(rng, m)) // often in the same memory
+		return append(list, randomServer(rng, m)) // often in the same backing array
 	}
 	list = slices.Clone(list)
 	at := rng.IntN(len(list) + 1)
@@ -54,7 +53,7 @@ func anotherLine(rng *rand.Rand, list []Server, m config.Method) []Server {
 		if rng.IntN(2) == 0 {
 			at = len(list)
 		}
-		return slices.Insert(list, at, anyServer(rng, m))
+		return slices.Insert(list, at, randomServer(rng, m))
 	case what < 8:
 		return slices.Delete(list, at, at+1)
 	case what < 9:
@@ -66,9 +65,9 @@ func anotherLine(rng *rand.Rand, list []Server, m config.Method) []Server {
 	return slices.Insert(slices.Delete(list, at, at+1), rng.IntN(len(list)), moved)
 }
 
-// anyServer makes one that mostly differs from others.
-func anyServer(rng *rand.Rand, m config.Method) Server {
-	names := []int{6, 10_000}[rng.IntN(2)] // few: lines are equal
+// randomServer returns a server that is usually unique.
+func randomServer(rng *rand.Rand, m config.Method) Server {
+	names := []int{6, 10_000}[rng.IntN(2)] // few names produce duplicate lines
 	n := rng.IntN(names)
 	s := Server{Name: fmt.Sprintf("10.1.%d.%d:80", n>>8, n&255), ServerParams: config.ServerParams{Weight: 1 + rng.IntN(2), MaxFails: 1, FailTimeout: time.Second}}
 	s.Backup = m.AllowsBackup() && rng.IntN(5) == 0
@@ -77,28 +76,27 @@ func anyServer(rng *rand.Rand, m config.Method) Server {
 	case 0:
 		s.Route = fmt.Sprint("r", n)
 	case 1:
-		s.Name, s.Question = "app", config.Question{Host: "app"}
+		s.Name, s.Query = "app", config.Question{Host: "app"}
 		s.Addrs = append(s.Addrs, Addr{Path: fmt.Sprint("/run/", n)})
 	}
 	return s
 }
 
-// compareToFresh compares a pool to one that was made of nothing, and its
-// records to those that were there.
-func compareToFresh(t *testing.T, p, fresh *Pool, known map[identity]*peerRecord) {
+// compareToFresh compares p with a pool built from scratch, and its records with the previous ones.
+func compareToFresh(t *testing.T, p, fresh *Pool, known map[peerIdentity]*peerRecord) {
 	t.Helper()
 	if len(p.groups()) != len(fresh.groups()) {
 		t.Fatalf("%d groups, want %d", len(p.groups()), len(fresh.groups()))
 	}
 	for n, g := range p.groups() {
 		want := fresh.groups()[n]
-		if len(g.peers) != len(want.peers) || g.total != want.total || g.even != want.even {
-			t.Fatalf("%d peers of weight %d, want %d of %d", len(g.peers), g.total, len(want.peers), want.total)
+		if len(g.peers) != len(want.peers) || g.totalWeight != want.totalWeight || g.equalWeights != want.equalWeights {
+			t.Fatalf("%d peers of weight %d, want %d of %d", len(g.peers), g.totalWeight, len(want.peers), want.totalWeight)
 		}
 		for i := range g.peers {
 			a, b := g.peers[i], want.peers[i]
 			id := b.record.identity
-			if r := g.records[i]; r.identity != id || known[id] != nil && r != known[id] || a.record != r || g.turns[i] != r.turn || a.slot.hot != r.hot {
+			if r := g.records[i]; r.identity != id || known[id] != nil && r != known[id] || a.record != r || g.rr[i] != r.rr || a.slot.hot != r.hot {
 				t.Fatalf("the record of %v is not the one that was there", id)
 			}
 			a.slot, a.record, a.shared, b.slot, b.record, b.shared = nil, nil, nil, nil, nil, nil
@@ -112,18 +110,18 @@ func compareToFresh(t *testing.T, p, fresh *Pool, known map[identity]*peerRecord
 
 func compareRings(t *testing.T, a, b any) {
 	t.Helper()
-	r, ok := a.(*ring)
+	r, ok := a.(*hashRing)
 	if !ok {
 		return
 	}
-	want := b.(*ring)
+	want := b.(*hashRing)
 	if !slices.Equal(r.points, want.points) || !slices.EqualFunc(r.members, want.members, slices.Equal) {
 		t.Fatalf("a ring of %d points, want one of %d", len(r.points), len(want.points))
 	}
 }
 
-// compareRetired wants those to be retired that are gone, and no others.
-func compareRetired(t *testing.T, before, now map[identity]*peerRecord, retired []*Peer) {
+// compareRetired checks that exactly the removed peers are retired.
+func compareRetired(t *testing.T, before, now map[peerIdentity]*peerRecord, retired []*Peer) {
 	t.Helper()
 	gone := 0
 	for id, r := range before {
@@ -139,11 +137,11 @@ func compareRetired(t *testing.T, before, now map[identity]*peerRecord, retired 
 	}
 }
 
-// TestOneServerCostsLittle: to add, change or remove a server of thousands
-// neither works out what the others are called nor allocates for each of them.
-func TestOneServerCostsLittle(t *testing.T) {
+// Adding, changing or removing one server of thousands neither recomputes the IDs of the others nor allocates for each
+// of them.
+func TestSingleServerChangeIsCheap(t *testing.T) {
 	for _, name := range []string{"round_robin", "least_time", "hash", "consistent"} {
-		const many, most, few = 500, 200, 60 // and there were five for each server
+		const many, most, few = 500, 200, 60 // it used to be five per server
 		var table Table
 		cfg := Config{Key: "u", AllowEmpty: true, Method: everyMethod[name]}
 		r := commit(t, &table, cfg)
@@ -176,7 +174,7 @@ func TestOneServerCostsLittle(t *testing.T) {
 	}
 }
 
-// BenchmarkAddServer adds one server to ten thousand beside one that is written.
+// BenchmarkAddServer adds one server to an upstream with one configured and 10,000 added servers.
 func BenchmarkAddServer(b *testing.B) {
 	for _, name := range []string{"round_robin", "consistent"} {
 		b.Run(name, func(b *testing.B) {

@@ -9,44 +9,38 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Overlay is what has been agreed on at run time about the servers of all
-// upstreams, over the lines of the configuration. What it says of upstreams and
-// lines that are not there has no effect until they are.
+// Overlay holds the committed runtime changes to the servers of all upstreams. It is applied on top of the
+// configuration. Entries for unknown upstreams or lines have no effect until those exist.
 type Overlay struct {
-	// Index grows with every change of the overlay.
+	// Index increases with every change to the overlay.
 	Index     uint64
 	Upstreams map[config.UpstreamKey]Edits
 }
 
-// Edits are the part of an Overlay that concerns one upstream. They are laid
-// over a configuration that may differ from node to node, so each of them is
-// about a server line by its id, never by its position. They do not change once
-// they were laid over an upstream, but for what is appended to Added.
+// Edits is the part of an Overlay for one upstream. The configuration may differ between nodes, so edits refer to
+// server lines by ID, never by position. Once applied, Edits must not be modified except by appending to Added.
 type Edits struct {
-	// Seeded says that Added are all servers of an upstream whose lines are in
-	// a state file: what the file says besides is out of date.
+	// Seeded means that Added holds all servers of an upstream with a state file, and the file's contents are obsolete.
 	Seeded bool
-	// Added are servers that no configuration names. Whatever their order
-	// here, that of their indexes counts, behind the lines of the file; to have
-	// them in it is quicker. One with the id of a line takes the place of that line.
+	// Added lists servers added at run time. They follow the configured lines in Index order; keeping them sorted is
+	// faster. An addition with the ID of a configured line replaces that line.
 	Added []Addition
-	// Changed are parameters of lines, by Server.LineID.
+	// Changed holds parameter changes by Server.LineID.
 	Changed map[ServerID]config.ServerEdit
-	// Removed are lines that are left out.
+	// Removed holds the IDs of removed lines.
 	Removed map[ServerID]bool
-	// Orders are the operator's, by Peer.AdminID or by the id of a whole line.
-	Orders map[ServerID]Order
+	// AdminStates holds the operator's overrides, by Peer.AdminID or line ID.
+	AdminStates map[ServerID]AdminState
 }
 
 // Addition is a server that was added at run time.
 type Addition struct {
-	Index  uint64 // when, in the order of all changes
-	Server Server // with addresses or a Question
-	// ID is the Server's LineID; zero: it is worked out where it is needed.
+	Index  uint64 // position in the order of all changes
+	Server Server // has either Addrs or a DNS query
+	// ID is the Server's LineID, or zero to compute it on demand.
 	ID ServerID
 }
 
-// lineID returns the id of the line in an upstream.
 func (a *Addition) lineID(upstream config.UpstreamKey) ServerID {
 	if a.ID != 0 {
 		return a.ID
@@ -54,13 +48,12 @@ func (a *Addition) lineID(upstream config.UpstreamKey) ServerID {
 	return a.Server.LineID(upstream)
 }
 
-// sameServers reports whether e and o differ in nothing but orders.
+// sameServers reports whether e and o are equal apart from admin states.
 func (e *Edits) sameServers(o *Edits) bool {
 	return e.Seeded == o.Seeded && sameAdditions(e.Added, o.Added) && reflect.DeepEqual(e.Changed, o.Changed) && maps.Equal(e.Removed, o.Removed)
 }
 
-// sameAdditions reports whether two lists are equal. Mostly they are one, or of
-// different length.
+// sameAdditions reports whether two lists are equal. Usually they are the same slice or differ in length.
 func sameAdditions(a, b []Addition) bool {
 	if len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) {
 		return true
@@ -68,57 +61,55 @@ func sameAdditions(a, b []Addition) bool {
 	return slices.EqualFunc(a, b, func(x, y Addition) bool { return x.Index == y.Index && x.Server.equal(&y.Server) })
 }
 
-// over lays the edits over the lines of a configuration. It has no side
-// effects. An edit that the method, or sense, does not allow is left out: the
-// configuration in which it was made may have been another one. An upstream
-// that may not be empty is not edited at all.
-func (e *Edits) over(cfg *Config) []Server {
-	written := cfg.Servers
+// applyTo returns the servers of cfg with the edits applied, without side effects. Edits that are invalid or
+// unsupported by the method are skipped, because they may have been made against another configuration. Upstreams
+// without AllowEmpty are never edited.
+func (e *Edits) applyTo(cfg *Config) []Server {
+	configured := cfg.Servers
 	switch {
 	case !cfg.AllowEmpty:
-		return written
+		return configured
 	case cfg.FromState && e.Seeded:
-		written = nil
+		configured = nil
 	case len(e.Added) == 0 && len(e.Changed) == 0 && len(e.Removed) == 0:
-		return written
+		return configured
 	}
 	added := e.Added
 	if byIndex := func(a, b Addition) int { return cmp.Compare(a.Index, b.Index) }; !slices.IsSortedFunc(added, byIndex) {
 		added = slices.SortedStableFunc(slices.Values(added), byIndex)
 	}
-	ids := lineIDs(written, cfg.Key)
-	instead, placed := map[ServerID]int{}, map[int]bool{} // positions in added: for a line, and those that have its place
+	ids := lineIDs(configured, cfg.Key)
+	replacements, placed := map[ServerID]int{}, map[int]bool{} // indexes into added: by replaced line, and those already used
 	for i := range added {
 		if len(ids) > 0 && ids[added[i].lineID(cfg.Key)] {
-			instead[added[i].lineID(cfg.Key)] = i
+			replacements[added[i].lineID(cfg.Key)] = i
 		}
 	}
-	lines := make([]Server, 0, len(written)+len(added))
-	for _, line := range written {
+	lines := make([]Server, 0, len(configured)+len(added))
+	for _, line := range configured {
 		id := line.LineID(cfg.Key)
 		if e.Removed[id] {
 			continue
 		}
-		if i, ok := instead[id]; ok && !placed[i] {
-			line = added[i].Server.orElse(line, &cfg.Method)
+		if i, ok := replacements[id]; ok && !placed[i] {
+			line = added[i].Server.validOr(line, &cfg.Method)
 			placed[i] = true
 		}
 		if edit, ok := e.Changed[id]; ok {
 			changed := line
 			changed.Edit(&edit)
-			line = changed.orElse(line, &cfg.Method)
+			line = changed.validOr(line, &cfg.Method)
 		}
 		lines = append(lines, line)
 	}
 	for i := range added {
-		if !placed[i] && added[i].Server.fits(&cfg.Method) {
+		if !placed[i] && added[i].Server.isValidFor(&cfg.Method) {
 			lines = append(lines, added[i].Server)
 		}
 	}
 	return lines
 }
 
-// lineIDs returns the ids of lines.
 func lineIDs(lines []Server, upstream config.UpstreamKey) map[ServerID]bool {
 	ids := make(map[ServerID]bool, len(lines))
 	for i := range lines {
@@ -127,10 +118,10 @@ func lineIDs(lines []Server, upstream config.UpstreamKey) map[ServerID]bool {
 	return ids
 }
 
-// orElse returns s where it fits a method, else what it was to replace.
-func (s Server) orElse(former Server, m *config.Method) Server {
-	if s.fits(m) {
+// validOr returns s if it is valid for method m, and fallback otherwise.
+func (s Server) validOr(fallback Server, m *config.Method) Server {
+	if s.isValidFor(m) {
 		return s
 	}
-	return former
+	return fallback
 }

@@ -8,29 +8,29 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// edits reads "add INDEX LINE", "remove NAME", "change NAME weight=N backup
-// down drain", "order NAME up|drain|down", with ; between them. A NAME is what
-// an id is made of, "app http" for a line with a service.
-func edits(text string) Edits {
-	e := Edits{Changed: map[ServerID]config.ServerEdit{}, Removed: map[ServerID]bool{}, Orders: map[ServerID]Order{}}
+// parseEdits parses a ";"-separated list of "add INDEX LINE", "remove NAME", "change NAME weight=N backup down drain"
+// and "order NAME up|drain|down". NAME is the string an ID is derived from, such as "app http" for a line with a
+// service.
+func parseEdits(text string) Edits {
+	e := Edits{Changed: map[ServerID]config.ServerEdit{}, Removed: map[ServerID]bool{}, AdminStates: map[ServerID]AdminState{}}
 	for part := range strings.SplitSeq(text, "; ") {
 		what, rest, _ := strings.Cut(part, " ")
 		name, more, _ := strings.Cut(rest, " ")
 		id := NewServerID("u", strings.ReplaceAll(name, "+", " "))
 		switch what {
 		case "add":
-			e.Added = append(e.Added, Addition{Index: uint64(name[0] - '0'), Server: line(more)})
+			e.Added = append(e.Added, Addition{Index: uint64(name[0] - '0'), Server: parseServerLine(more)})
 		case "remove":
 			e.Removed[id] = true
 		case "change":
-			to := line("10.0.0.0 " + more)
+			to := parseServerLine("10.0.0.0 " + more)
 			edit := config.ServerEdit{Weight: &to.Weight}
 			if to.Backup {
 				edit.Backup = &to.Backup
 			}
 			e.Changed[id] = edit
 		case "order":
-			e.Orders[id] = map[string]Order{"up": OrderUp, "drain": OrderDrain, "down": OrderDown}[more]
+			e.AdminStates[id] = map[string]AdminState{"up": AdminUp, "drain": AdminDrain, "down": AdminDown}[more]
 		}
 	}
 	return e
@@ -67,26 +67,25 @@ func TestOverlay(t *testing.T) {
 		{"by route", "round_robin", a + " route=r, " + b, "change r weight=2; order r drain", a + "*2 " + b + " | draining up"},
 	} {
 		var table Table
-		if err := table.SetOverlay(Overlay{1, map[config.UpstreamKey]Edits{"u": edits(tt.edits), "other": edits("add 1 " + a)}}); err != nil {
+		if err := table.SetOverlay(Overlay{1, map[config.UpstreamKey]Edits{"u": parseEdits(tt.edits), "other": parseEdits("add 1 " + a)}}); err != nil {
 			t.Fatal(err)
 		}
 		cfg := Config{Key: "u", Method: everyMethod[tt.method], AllowEmpty: true}
 		for text := range strings.SplitSeq(tt.lines, ", ") {
-			cfg.Servers = append(cfg.Servers, line(text))
+			cfg.Servers = append(cfg.Servers, parseServerLine(text))
 		}
 		r := commit(t, &table, cfg)
-		answer(t, r, "10.1.0.1 10.1.0.2")
+		setDNSAnswer(t, r, "10.1.0.1 10.1.0.2")
 		peers, states, _ := strings.Cut(tt.want, " | ")
 		t.Run(tt.name, func(t *testing.T) { expect(t, r, peers, states) })
 	}
 }
 
-// The lines of a state file count until they have been taken over. Another file
-// than a state file always counts.
+// A state file's lines apply until they have been seeded into the overlay. Lines from any other file always apply.
 func TestOverlayOfStateFile(t *testing.T) {
 	t.Parallel()
 	var table Table
-	lines := []Server{line("10.0.0.1:80"), line("10.0.0.2:80 route=r")}
+	lines := []Server{parseServerLine("10.0.0.1:80"), parseServerLine("10.0.0.2:80 route=r")}
 	state := commit(t, &table, Config{Key: "u", AllowEmpty: true, FromState: true, Servers: lines})
 	expect(t, state, "10.0.0.1:80 10.0.0.2:80", "up up")
 	for i, step := range []struct {
@@ -100,7 +99,7 @@ func TestOverlayOfStateFile(t *testing.T) {
 		{"add 1 10.0.0.2:80 route=r", true, "10.0.0.2:80"},
 		{"", true, ""},
 	} {
-		e := edits(step.edits)
+		e := parseEdits(step.edits)
 		e.Seeded = step.seeded
 		if err := table.SetOverlay(Overlay{uint64(i + 1), map[config.UpstreamKey]Edits{"u": e}}); err != nil {
 			t.Fatal(err)
@@ -110,63 +109,63 @@ func TestOverlayOfStateFile(t *testing.T) {
 	expect(t, commit(t, &table, Config{Key: "u", AllowEmpty: true, Servers: lines}), "10.0.0.1:80 10.0.0.2:80", "up up")
 }
 
-// An upstream that is not in a zone is what its file says.
+// Edits do not apply to an upstream without a zone.
 func TestOverlayNeedsZone(t *testing.T) {
 	t.Parallel()
 	var table Table
-	r := commit(t, &table, Config{Key: "u", Servers: []Server{line("10.0.0.1:80")}})
-	if err := table.SetOverlay(Overlay{1, map[config.UpstreamKey]Edits{"u": edits("remove 10.0.0.1:80; add 1 10.0.0.2:80")}}); err != nil {
+	r := commit(t, &table, Config{Key: "u", Servers: []Server{parseServerLine("10.0.0.1:80")}})
+	if err := table.SetOverlay(Overlay{1, map[config.UpstreamKey]Edits{"u": parseEdits("remove 10.0.0.1:80; add 1 10.0.0.2:80")}}); err != nil {
 		t.Fatal(err)
 	}
 	expect(t, r, "10.0.0.1:80", "up")
 }
 
-// Edits sleep while their line is absent, and outlive reloads; an overlay that
-// is older than the one in force is ignored.
-func TestOverlayOverTime(t *testing.T) {
+// Edits have no effect while their line is absent, and survive reloads. An overlay older than the active one is
+// ignored.
+func TestOverlayAcrossReloads(t *testing.T) {
 	t.Parallel()
 	var table Table
-	r := stage(t, &table, "10.0.0.1:80", "10.0.0.2:80")
-	lay := func(index uint64, text string) {
+	r := commitLines(t, &table, "10.0.0.1:80", "10.0.0.2:80")
+	applyOverlay := func(index uint64, text string) {
 		t.Helper()
-		if err := table.SetOverlay(Overlay{index, map[config.UpstreamKey]Edits{"u": edits(text)}}); err != nil {
+		if err := table.SetOverlay(Overlay{index, map[config.UpstreamKey]Edits{"u": parseEdits(text)}}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	lay(5, "change 10.0.0.1:80 weight=3; remove 10.0.0.2:80; add 4 10.0.0.4:80")
+	applyOverlay(5, "change 10.0.0.1:80 weight=3; remove 10.0.0.2:80; add 4 10.0.0.4:80")
 	expect(t, r, "10.0.0.1:80*3 10.0.0.4:80", "up up")
 	peer := r.Pool().Peers()[1]
 	peer.SetConns("idle")
-	stage(t, &table, "10.0.0.3:80")
+	commitLines(t, &table, "10.0.0.3:80")
 	expect(t, r, "10.0.0.3:80 10.0.0.4:80", "up up")
-	lay(4, "")
+	applyOverlay(4, "")
 	expect(t, r, "10.0.0.3:80 10.0.0.4:80", "up up")
-	stage(t, &table, "10.0.0.2:80", "10.0.0.1:80", "10.0.0.4:80 weight=2")
+	commitLines(t, &table, "10.0.0.2:80", "10.0.0.1:80", "10.0.0.4:80 weight=2")
 	expect(t, r, "10.0.0.1:80*3 10.0.0.4:80", "up up")
 	if r.Pool().Peers()[1].Conns() != "idle" {
 		t.Error("a server that came into the file became another one")
 	}
-	lay(6, "order 10.0.0.4:80 down")
+	applyOverlay(6, "order 10.0.0.4:80 down")
 	expect(t, r, "10.0.0.2:80 10.0.0.1:80 10.0.0.4:80*2", "up up down")
-	// Said between Prepare and Commit.
-	change, err := table.Prepare(Config{Key: "u", AllowEmpty: true, Servers: []Server{line("10.0.0.1:80")}})
+	// The overlay changes between Prepare and Commit.
+	change, err := table.Prepare(Config{Key: "u", AllowEmpty: true, Servers: []Server{parseServerLine("10.0.0.1:80")}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	lay(7, "add 7 app resolve; order 10.0.0.1:80 drain")
+	applyOverlay(7, "add 7 app resolve; order 10.0.0.1:80 drain")
 	if err := table.Commit([]*Change{change}); err != nil {
 		t.Fatal(err)
 	}
 	expect(t, r, "10.0.0.1:80", "draining")
-	if q := r.Questions(); len(q) != 1 || q[0] != appQuestion {
+	if q := r.DNSQueries(); len(q) != 1 || q[0] != appQuery {
 		t.Errorf("asks %v", q)
 	}
-	answer(t, r, "10.1.0.1")
+	setDNSAnswer(t, r, "10.1.0.1")
 	expect(t, r, "10.0.0.1:80 app=10.1.0.1:80", "draining up")
-	if lines := r.Lines(); len(lines) != 2 || !lines[0].Drain || lines[1].Question != appQuestion || lines[1].FailTimeout != 10*time.Second {
+	if lines := r.Lines(); len(lines) != 2 || !lines[0].Drain || lines[1].Query != appQuery || lines[1].FailTimeout != 10*time.Second {
 		t.Errorf("lines %+v", lines)
 	}
-	// All other edits are taken back: the answer goes with its line.
-	lay(8, "")
+	// Undo all other edits: the DNS answer is dropped with its line.
+	applyOverlay(8, "")
 	expect(t, r, "10.0.0.1:80", "up")
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// ErrNoLive is returned by Pick when no peer can take the request. nginx's
-// words for it are "no live upstreams while connecting to upstream".
+// ErrNoLive is returned by Pick when no peer can take the request. nginx logs this as "no live upstreams while
+// connecting to upstream".
 var ErrNoLive = errors.New("no live upstreams")
 
 // Config describes one upstream for NewPool.
@@ -18,94 +18,90 @@ type Config struct {
 	Key     config.UpstreamKey
 	Method  config.Method
 	Servers []Server
-	// Sticky is how clients are tied to peers.
+	// Sticky configures session affinity.
 	Sticky Sticky
-	// AllowEmpty lets an upstream have no primary server, as one whose
-	// members are found or edited at run time may.
+	// AllowEmpty permits an upstream without primary servers, as needed when servers are resolved or edited at run
+	// time.
 	AllowEmpty bool
-	// FromState says that the lines of Servers are those of a state file.
+	// FromState means that Servers was read from a state file.
 	FromState bool
-	// Unjudged is what holds for peers on which no health check has
-	// concluded anything yet.
-	Unjudged Verdict
-	// Queue is where requests wait that find no peer.
+	// InitialHealth applies to peers that have no health check result yet.
+	InitialHealth HealthStatus
+	// Queue configures waiting when no peer is available.
 	Queue Queue
-	// Rand feeds the random methods; nil: seeded by the system. It is used
-	// under the upstream's lock.
+	// Rand is the source for the random methods, or nil for a randomly seeded one. It is used under the upstream's
+	// lock.
 	Rand rand.Source
 }
 
-// Pool is the set of peers of one upstream, as one generation sees it. It does
-// not change; all its methods may be called by many goroutines.
+// Pool is an immutable snapshot of an upstream's peers. It is safe for concurrent use.
 type Pool struct {
-	name    config.UpstreamKey
-	how     config.Method
-	method  method // how, ready to pick
-	primary *group
-	backup  *group // nil: no backup servers
-	single  bool
-	slow    bool // a server has slow_start, and the method minds it
-	sticky  stickyPolicy
-	tries   int
-	queue   Queue
-	shared  *shared
-	lines   []Server // what it was made of
+	name         config.UpstreamKey
+	methodConfig config.Method
+	method       method // compiled from methodConfig
+	primary      *group
+	backup       *group // nil if there are no backup servers
+	single       bool
+	hasSlowStart bool // a server has slow_start and the method supports it
+	sticky       stickyPolicy
+	tries        int
+	queue        Queue
+	shared       *sharedState
+	lines        []Server // the servers it was built from
 
-	base  *Pool         // what it was built on, until it is in use
-	came  []*peerRecord // records that base does not have
-	grew  bool          // all of base stay as they are
-	twins bool          // two server lines are equal
+	base          *Pool         // the previous pool; cleared on activation
+	added         []*peerRecord // records that base does not have
+	appendOnly    bool          // all peers of base are unchanged
+	hasDuplicates bool          // two server lines are identical
 }
 
-// shared is what all Pools of one upstream have in common.
-type shared struct {
-	mu      sync.Mutex // guards the hot and cold records of all its peers
-	zombies int        // retired peers with requests still in work
-	grows   int64      // ns: when weights grow next; never: all are whole
-	queue   queue
-	sticky  stickyCounts
+// sharedState is the state common to all Pools of an upstream.
+type sharedState struct {
+	mu         sync.Mutex // the upstream's lock; guards all peer records
+	zombies    int        // retired peers that still have active requests
+	nextRampUp int64      // time of the next slow-start step in ns, or never
+	queue      waitQueue
+	sticky     stickyCounts
 
-	suspects chan<- PeerID // where failures are told; nil: nowhere
+	suspects chan<- PeerID // receives peers with failed requests; may be nil
 
-	// Of the pool in use, for who builds the next one: they change by TakeOver
-	// only, and whoever calls that lets nobody build meanwhile.
-	known map[identity]*peerRecord
-	twins bool
+	// known and hasDuplicates describe the active pool and are used to build the next one. Only TakeOver changes them,
+	// and its caller must prevent concurrent builds.
+	known         map[peerIdentity]*peerRecord
+	hasDuplicates bool
 }
 
-// group is the primary or the backup peers of a pool, in the order of the
-// server lines. slots, peers, records, turns, ages, loads and the positions in PickArgs run in
-// parallel.
+// group holds the primary or the backup peers of a pool, in server line order. slots, peers, records, rr, inflight,
+// loads and PickArgs all use the same indexes.
 type group struct {
-	slots   []slot
-	peers   []Peer
-	records []*peerRecord
-	turns   []*turn // of records, likewise ages
-	ages    []*inflight
-	loads   *loads
-	total   int64   // weights of all, those that are down included
-	lookup  *lookup // of groups with the same peers
-	table   any     // what the method prepared for this group
-	even    bool    // all weights are the same
-	scale   int32   // what a weight of 1 counts in slots, see reweigh
+	slots        []slot
+	peers        []Peer
+	records      []*peerRecord
+	rr           []*rrState // rr and inflight point into records
+	inflight     []*inflightStats
+	loads        *loadCache
+	totalWeight  int64      // includes peers that are down
+	lookup       *peerIndex // shared by groups with the same peers
+	table        any        // the method's precomputed state
+	equalWeights bool
+	scale        int32 // multiplier of the weights in slots; see updateWeights
 }
 
-// Outcome is what an attempt came to.
+// Outcome is the result of an attempt.
 type Outcome struct {
 	// Now is the time on the clock of PickArgs.Now.
 	Now int64
-	// Failed says that the attempt counts against the peer (max_fails).
+	// Failed means that the attempt counts toward max_fails.
 	Failed bool
-	// Next says that the request goes on to another peer although this one
-	// did not fail, as proxy_next_upstream does for http_403 and http_404.
+	// Next means that the request is retried on another peer although this one did not fail, as with
+	// proxy_next_upstream http_403 and http_404.
 	Next bool
-	// Status is the peer's status code, 0 when there was none.
+	// Status is the response status code, or 0 if there was none.
 	Status int
-	// HeaderTime and ResponseTime run from the begin of the attempt to the
-	// header and to the end of the reply. A negative HeaderTime says that
-	// there was no header; then neither counts.
+	// HeaderTime and ResponseTime are measured from the start of the attempt to the response header and to the end of
+	// the response. A negative HeaderTime means that no header arrived, and neither time is recorded.
 	HeaderTime, ResponseTime time.Duration
-	// Connect and FirstByte are told of sessions, whatever least_time goes by; 0: there was none.
+	// Connect and FirstByte are set for stream sessions, regardless of the least_time metric. 0 means not measured.
 	Connect, FirstByte time.Duration
 	// Sent and Received are bytes to and from the peer.
 	Sent, Received int64
@@ -114,19 +110,19 @@ type Outcome struct {
 // Key returns the key of the upstream.
 func (p *Pool) Key() config.UpstreamKey { return p.name }
 
-// Measures returns by what time least_time judges peers; TimeNone: another method does.
-func (p *Pool) Measures() config.TimeKind { return p.how.Time }
+// TimeMetric returns the time that least_time compares, or TimeNone for other methods.
+func (p *Pool) TimeMetric() config.TimeKind { return p.methodConfig.Time }
 
-// Serves reports whether a peer, perhaps of an earlier pool, is still there and neither down nor unhealthy.
-func (p *Pool) Serves(peer *Peer) bool {
+// IsUsable reports whether peer, which may be from an earlier pool, is still in p and neither down nor unhealthy.
+func (p *Pool) IsUsable(peer *Peer) bool {
 	q := p.find(peer)
 	return q != nil && q.admit != admitNone
 }
 
-// Lists is like Serves, but ignores the peer's health.
-func (p *Pool) Lists(peer *Peer) bool {
+// IsEnabled is like IsUsable but ignores the peer's health.
+func (p *Pool) IsEnabled(peer *Peer) bool {
 	q := p.find(peer)
-	return q != nil && Combine(q.facts) != StateDown
+	return q != nil && Combine(q.inputs) != StateDown
 }
 
 // find returns this pool's version of a peer, or nil.
@@ -141,17 +137,15 @@ func (p *Pool) find(peer *Peer) *Peer {
 	return nil
 }
 
-// Single reports that the pool has one server and no backup. Such a peer is
-// never shut out: its failures are ignored, and no other attempt makes sense.
+// Single reports whether the pool has exactly one server and no backup. Such a peer is never disabled: its failures are
+// ignored and requests are not retried.
 func (p *Pool) Single() bool { return p.single }
 
-// Tries returns how many attempts a request has when
-// proxy_next_upstream_tries sets no limit: the servers, backup servers
-// included, that are not taken out by configuration, order or verdict.
+// Tries returns the number of attempts a request gets if proxy_next_upstream_tries sets no limit: the number of
+// servers, including backups, not excluded by configuration, admin state or health.
 func (p *Pool) Tries() int { return p.tries }
 
-// Peers returns the peers of the pool, primary before backup, each in the
-// order of the server lines. The caller owns the slice.
+// Peers returns the primary peers and then the backup peers, each in server line order. The caller owns the slice.
 func (p *Pool) Peers() []*Peer {
 	all := make([]*Peer, 0, len(p.primary.peers))
 	for _, g := range p.groups() {
@@ -170,15 +164,14 @@ func (p *Pool) records() (all []*peerRecord) {
 	return all
 }
 
-// Pick chooses the peer of the next attempt of the request of a, or returns
-// ErrNoLive. Each peer picked must be released with the same a before the next
-// Pick.
+// Pick chooses the peer for a request's next attempt or returns ErrNoLive. The peer must be released with the same a
+// before the next Pick.
 func (p *Pool) Pick(a *PickArgs) (*Peer, error) {
 	if a.pool != p {
-		a.bind(p)
+		a.switchPool(p)
 	}
 	p.shared.mu.Lock()
-	if p.shared.queue.first != nil && p.Queues() { // others were here before
+	if p.shared.queue.first != nil && p.HasQueue() { // do not overtake queued requests
 		p.shared.mu.Unlock()
 		return nil, ErrNoLive
 	}
@@ -190,39 +183,38 @@ func (p *Pool) Pick(a *PickArgs) (*Peer, error) {
 	return peer, nil
 }
 
-// pick chooses a peer for the request of a and takes it, nil if there is none.
-// The lock is held.
+// pick chooses a peer and records the pick, or returns nil. The lock must be held.
 func (p *Pool) pick(a *PickArgs) *Peer {
-	if a.Now >= p.shared.grows {
-		p.grow(a.Now)
+	if a.Now >= p.shared.nextRampUp {
+		p.rampUp(a.Now)
 	}
 	g, i := p.choose(a)
 	if i < 0 {
 		return nil
 	}
-	peer := g.take(a, i)
+	peer := g.recordPick(a, i)
 	if a.isBound() {
-		p.shared.sticky.bound(a, peer)
+		p.shared.sticky.countAttempt(a, peer)
 	}
-	if p.how.Inflight {
-		a.counted = true
+	if p.methodConfig.Inflight {
+		a.inflightCounted = true
 		peer.record.inflight.begin(a.Now)
 	}
 	a.peer, a.last = peer, peer
 	return peer
 }
 
-// choose finds a position for the request of a; -1: there is none.
+// choose returns the group and index of a peer for the request. The index is -1 if there is none.
 func (p *Pool) choose(a *PickArgs) (*group, int) {
 	now := a.Now / int64(time.Second)
 	if p.single {
-		if s := &p.primary.slots[0]; s.hot.conns < s.room {
+		if s := &p.primary.slots[0]; s.hot.conns < s.capacity {
 			return p.primary, 0
 		}
-		return p.primary, p.primary.hinted(a, now) // it may be draining
+		return p.primary, p.primary.pickBound(a, now) // it may be draining
 	}
 	g := p.group(a.backup)
-	if i := p.stray(a, now); i >= 0 {
+	if i := p.boundBackup(a, now); i >= 0 {
 		return p.backup, i
 	}
 	i := p.method.pick(g, a, now)
@@ -232,49 +224,48 @@ func (p *Pool) choose(a *PickArgs) (*group, int) {
 	return g, i
 }
 
-// chooseBackup goes on to the backup servers. Where none can take the request
-// either and it may wait, it comes back to the primary ones.
+// chooseBackup switches the request to the backup servers. If none is available and the request may queue, it switches
+// back to the primary servers.
 func (p *Pool) chooseBackup(a *PickArgs, now int64) int {
-	var before tried
-	if p.Queues() {
+	var before triedSet
+	if p.HasQueue() {
 		before = a.tried.clone()
 	}
 	a.backup = true
 	a.tried.clear()
-	if a.strayed > 0 {
-		a.tried.add(int(a.strayed - 1))
+	if a.triedBackup > 0 {
+		a.tried.add(int(a.triedBackup - 1))
 	}
 	i := p.method.pick(p.backup, a, now)
-	if i < 0 && p.Queues() {
+	if i < 0 && p.HasQueue() {
 		a.backup, a.tried = false, before
 	}
 	return i
 }
 
-// stray returns the position of the backup peer the request is bound to, if it
-// can take it although primary servers could too; else -1. A client that was
-// bound while these were out keeps its server.
-func (p *Pool) stray(a *PickArgs, now int64) int {
-	if a.backup || p.backup == nil || a.strayed > 0 || !a.isBound() || p.primary.boundAt(a) >= 0 {
+// boundBackup returns the index of the available backup peer that the request is bound to, or -1. A client that was
+// bound while the primary servers were down keeps its server after they recover.
+func (p *Pool) boundBackup(a *PickArgs, now int64) int {
+	if a.backup || p.backup == nil || a.triedBackup > 0 || !a.isBound() || p.primary.boundIndex(a) >= 0 {
 		return -1
 	}
-	i := p.backup.boundAt(a)
-	if i < 0 || !p.backup.takesBound(i, now) {
+	i := p.backup.boundIndex(a)
+	if i < 0 || !p.backup.acceptsBound(i, now) {
 		return -1
 	}
 	return i
 }
 
-// take enters the pick of position i in all the books.
-func (g *group) take(a *PickArgs, i int) *Peer {
+// recordPick updates peer i's counters and marks it as tried.
+func (g *group) recordPick(a *PickArgs, i int) *Peer {
 	s, peer := &g.slots[i], &g.peers[i]
 	h := s.hot
 	if now := a.Now / int64(time.Second); now-h.checked > int64(s.failTimeout) {
 		h.checked = now
 	}
 	h.conns++
-	a.failing = h.fails > 0
-	peer.record.moved()
+	a.hadFailures = h.fails > 0
+	peer.record.invalidateLoad()
 	c := &peer.record.counters
 	c.Requests++
 	c.Selected = a.Now
@@ -282,32 +273,30 @@ func (g *group) take(a *PickArgs, i int) *Peer {
 		peer.shared.zombies++
 	}
 	if peer.Backup && !a.backup {
-		a.strayed = int32(i) + 1
+		a.triedBackup = int32(i) + 1
 	} else {
 		a.tried.add(i)
 	}
 	return peer
 }
 
-// hinted returns the position of the peer the request is bound to, if that
-// peer can take it; else -1. A draining peer can.
-func (g *group) hinted(a *PickArgs, now int64) int {
+// pickBound returns the index of the request's sticky peer if it can take the request, or -1. A draining peer can.
+func (g *group) pickBound(a *PickArgs, now int64) int {
 	if !a.isBound() {
 		return -1
 	}
-	i := g.boundAt(a)
-	if i < 0 || a.tried.has(i) || !g.takesBound(i, now) {
+	i := g.boundIndex(a)
+	if i < 0 || a.tried.has(i) || !g.acceptsBound(i, now) {
 		return -1
 	}
 	return i
 }
 
-// isBound reports whether the request is bound to a server at all.
+// isBound reports whether the request has a sticky server.
 func (a *PickArgs) isBound() bool { return a.Bound != 0 || len(a.Hint) > 0 }
 
-// boundAt returns the position of the peer that the request is bound to, -1 if
-// it is not in g.
-func (g *group) boundAt(a *PickArgs) int {
+// boundIndex returns the index of the request's sticky peer, or -1 if it is not in g.
+func (g *group) boundIndex(a *PickArgs) int {
 	i, ok := int32(0), false
 	if a.Bound != 0 {
 		i, ok = g.byID()[a.Bound]
@@ -320,11 +309,10 @@ func (g *group) boundAt(a *PickArgs) int {
 	return int(i)
 }
 
-// takesBound reports whether the peer at position i can take requests that are
-// bound to it.
-func (g *group) takesBound(i int, now int64) bool {
+// acceptsBound reports whether the peer at index i can take requests that are bound to it.
+func (g *group) acceptsBound(i int, now int64) bool {
 	s, peer := &g.slots[i], &g.peers[i]
-	return peer.admit != admitNone && s.hot.conns < peer.maxConns && s.live(s.hot, now)
+	return peer.admit != admitNone && s.hot.conns < peer.maxConns && s.isLive(s.hot, now)
 }
 
 func (p *Pool) group(backup bool) *group {

@@ -15,15 +15,14 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// servers makes n servers 10.0.x.y:80 named like their addresses, in the
-// manner of nginx's defaults.
+// servers returns n servers 10.0.x.y:80, named after their addresses, with nginx's default parameters.
 func servers(n int) []Server {
 	list := make([]Server, n)
 	for i := range list {
 		addr := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}), 80)
 		list[i] = Server{
 			Name: addr.String(), Addrs: []Addr{{AddrPort: addr}},
-			ServerParams: config.UnwrittenParams(),
+			ServerParams: config.DefaultServerParams(),
 		}
 	}
 	return list
@@ -41,7 +40,7 @@ func mustPool(t testing.TB, cfg Config, old *Pool) *Pool {
 	return p
 }
 
-// everyMethod is each method with all its variants.
+// everyMethod lists all methods and their variants.
 var everyMethod = map[string]config.Method{
 	"round_robin": {},
 	"least_conn":  {Kind: config.LeastConn},
@@ -56,7 +55,7 @@ var everyMethod = map[string]config.Method{
 	"random_time": {Kind: config.Random, Two: true, Time: config.TimeLastByte},
 }
 
-func TestNewPoolRefuses(t *testing.T) {
+func TestNewPoolRejectsInvalidConfig(t *testing.T) {
 	t.Parallel()
 	edit := func(f func(*Server)) []Server {
 		list := servers(2)
@@ -68,7 +67,7 @@ func TestNewPoolRefuses(t *testing.T) {
 		want string
 	}{
 		{Config{}, `no servers in upstream "u"`},
-		{Config{Servers: []Server{{Name: "x", ServerParams: config.UnwrittenParams()}}}, `no servers in upstream "u"`},
+		{Config{Servers: []Server{{Name: "x", ServerParams: config.DefaultServerParams()}}}, `no servers in upstream "u"`},
 		{Config{Servers: edit(func(s *Server) { s.Weight = 0 })}, `server "10.0.0.1:80": invalid weight 0`},
 		{Config{Servers: edit(func(s *Server) { s.MaxConns = -1 })}, `server "10.0.0.1:80": negative limit`},
 		{Config{Method: everyMethod["hash"], Servers: edit(func(s *Server) { s.Backup = true })}, `balancing method does not support parameter "backup"`},
@@ -119,9 +118,9 @@ func TestSingleHonoursDownAndMaxConns(t *testing.T) {
 	}
 }
 
-// TestShares is the law that picks follow the weights, to the accuracy that
-// the method promises. (least_time and random two promise something else.)
-func TestShares(t *testing.T) {
+// Picks are proportional to the weights, within each method's accuracy. This does not apply to least_time and random
+// two.
+func TestPicksFollowWeights(t *testing.T) {
 	t.Parallel()
 	const picks = 20000
 	for name, slack := range map[string]float64{
@@ -155,8 +154,7 @@ func TestShares(t *testing.T) {
 	}
 }
 
-// TestConsistentMovesFewKeys is the law of consistent hashing: a server that
-// goes gives its keys away, all other keys stay.
+// With consistent hashing, removing a server remaps only that server's keys.
 func TestConsistentMovesFewKeys(t *testing.T) {
 	t.Parallel()
 	list := servers(10)
@@ -173,8 +171,8 @@ func TestConsistentMovesFewKeys(t *testing.T) {
 	}
 }
 
-// TestConcurrentUse runs picks, failures, reloads and status reads at once;
-// in the end no request may be left in the books.
+// TestConcurrentUse runs picks, failures, reloads and status reads concurrently. No request may be counted as active at
+// the end.
 func TestConcurrentUse(t *testing.T) {
 	t.Parallel()
 	for name, m := range everyMethod {
@@ -208,7 +206,7 @@ func TestConcurrentUse(t *testing.T) {
 	}
 }
 
-// churn is one goroutine's share of TestConcurrentUse.
+// churn is one worker of TestConcurrentUse.
 func churn(t *testing.T, pools []*Pool, worker int) {
 	rng := rand.New(rand.NewPCG(uint64(worker), 1))
 	var a PickArgs
@@ -231,8 +229,7 @@ func churn(t *testing.T, pools []*Pool, worker int) {
 	}
 }
 
-// TestSwapBetweenAttempts checks that a request whose pool was swapped between
-// two attempts neither repeats a peer nor finds none where there is one.
+// If the pool is swapped between two attempts, the request neither repeats a peer nor misses an available one.
 func TestSwapBetweenAttempts(t *testing.T) {
 	t.Parallel()
 	list := servers(300)
@@ -334,7 +331,7 @@ func TestCounters(t *testing.T) {
 	}
 }
 
-// TestSessionTimes: both times of sessions are told, whichever one least_time goes by.
+// Both session times are reported, whichever one least_time uses.
 func TestSessionTimes(t *testing.T) {
 	t.Parallel()
 	for _, by := range []config.TimeKind{config.TimeNone, config.TimeHeader, config.TimeConnect} {
@@ -369,10 +366,10 @@ func TestDowntime(t *testing.T) {
 	if v.State != StateUnavail || v.Downstart != 6*sec || v.Downtime != 4*time.Second || v.Unavail != 1 {
 		t.Errorf("while out: %+v", v)
 	}
-	if v.OutFor != 4*time.Second {
-		t.Errorf("out for %v", v.OutFor)
+	if v.DisabledFor != 4*time.Second {
+		t.Errorf("out for %v", v.DisabledFor)
 	}
-	if v = p.Status(80 * sec).Peers[0]; v.State != StateUp || v.OutFor != 0 {
+	if v = p.Status(80 * sec).Peers[0]; v.State != StateUp || v.DisabledFor != 0 {
 		t.Errorf("after fail_timeout, though nobody has asked it: %+v", v)
 	}
 	for range 3 { // the lowered weight puts the peer last

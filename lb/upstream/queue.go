@@ -6,42 +6,39 @@ import (
 	"time"
 )
 
-// Queue lets requests wait while no peer can take them. The zero value lets
-// none wait.
+// Queue configures how requests wait when no peer is available. The zero value disables queueing.
 type Queue struct {
-	Length  int           // requests that wait at a time at most
-	Timeout time.Duration // of one request
+	Length  int           // maximum number of waiting requests
+	Timeout time.Duration // per request
 }
 
-// Why a request has waited in vain. Both are errors of the moment: another
-// request may be luckier.
+// Errors returned by Wait. They are transient: a later request may succeed.
 var (
 	ErrQueueFull    = errors.New("upstream queue is full")
 	ErrQueueTimeout = errors.New("upstream queue timed out")
-	// ErrLeft: the one for whom the request waited has gone.
-	ErrLeft = errors.New("left the upstream queue")
+	// ErrClientGone means that the client disconnected while the request was queued.
+	ErrClientGone = errors.New("left the upstream queue")
 )
 
-// queue is the line of requests that wait, first come first. The upstream's
-// lock guards it.
-type queue struct {
-	first, last *place
+// waitQueue is a FIFO list of waiting requests, guarded by the upstream's lock.
+type waitQueue struct {
+	first, last *waiter
 	length      int
-	overflows   uint64 // requests for which there was no room
+	overflows   uint64 // requests rejected because the queue was full
 }
 
-// place is where a request stands in a queue.
-type place struct {
-	ahead, behind *place
-	wake          chan struct{} // holds one call to try
-	called        bool
-	choosy        bool // it has tried some of the peers already, and takes no more of these
+// waiter is a request's entry in a waitQueue.
+type waiter struct {
+	prev, next *waiter
+	wake       chan struct{} // buffers one wakeup
+	notified   bool
+	isRetry    bool // has already tried some peers and will not use them again
 }
 
-func (q *queue) join(p *place) {
-	p.ahead, p.behind = q.last, nil
+func (q *waitQueue) push(p *waiter) {
+	p.prev, p.next = q.last, nil
 	if q.last != nil {
-		q.last.behind = p
+		q.last.next = p
 	} else {
 		q.first = p
 	}
@@ -49,37 +46,36 @@ func (q *queue) join(p *place) {
 	q.length++
 }
 
-func (q *queue) leave(p *place) {
-	if p.ahead != nil {
-		p.ahead.behind = p.behind
+func (q *waitQueue) remove(p *waiter) {
+	if p.prev != nil {
+		p.prev.next = p.next
 	} else {
-		q.first = p.behind
+		q.first = p.next
 	}
-	if p.behind != nil {
-		p.behind.ahead = p.ahead
+	if p.next != nil {
+		p.next.prev = p.prev
 	} else {
-		q.last = p.ahead
+		q.last = p.prev
 	}
-	p.ahead, p.behind = nil, nil
+	p.prev, p.next = nil, nil
 	q.length--
 }
 
-// call lets the request at p try; p may be nil.
-func (q *queue) call(p *place) {
+// notify wakes p so that it tries to pick a peer. p may be nil.
+func (q *waitQueue) notify(p *waiter) {
 	if p == nil {
 		return
 	}
-	p.called = true
+	p.notified = true
 	select {
 	case p.wake <- struct{}{}:
-	default: // it was called already and has not looked yet
+	default: // a wakeup is already pending
 	}
 }
 
-// mayWait reports whether a request for which no peer was found may stand in
-// the queue: there is one, and a peer that the request has not tried.
+// mayWait reports whether the upstream has a queue and a peer that the request has not tried yet.
 func (p *Pool) mayWait(a *PickArgs) bool {
-	if !p.Queues() {
+	if !p.HasQueue() {
 		return false
 	}
 	left := len(p.group(a.backup).peers) - a.tried.n
@@ -89,29 +85,26 @@ func (p *Pool) mayWait(a *PickArgs) bool {
 	return left > 0
 }
 
-// Waiting is what a request brings along that waits for a peer.
-type Waiting struct {
-	// Pool is where the pool in use is found.
+// WaitOptions holds the parameters of Wait.
+type WaitOptions struct {
+	// Pool points to the active pool.
 	Pool *atomic.Pointer[Pool]
 	// Now is the clock of PickArgs.Now.
 	Now func() int64
-	// Left is closed when nobody is interested in the request any more; nil:
-	// that does not happen.
-	Left <-chan struct{}
+	// Done is closed when the request is canceled. It may be nil.
+	Done <-chan struct{}
 }
 
-// recheck is how often the first of a queue tries although nothing is known to
-// have happened: that a fail_timeout is over is told by nobody.
-const recheck = time.Second
+// queuePollInterval is how often the first waiter retries without a wakeup, because nothing signals the end of a
+// fail_timeout.
+const queuePollInterval = time.Second
 
-// Wait is Pick for a request that Pick has found no peer for: it stands in the
-// upstream's queue, in the order of arrival, until a peer can take it. The
-// error is ErrNoLive where there is no queue or nothing to wait for,
-// ErrQueueFull, ErrQueueTimeout, or ErrLeft. The pool that was picked from is
-// returned in any case; a.Now moves on.
-func Wait(a *PickArgs, w Waiting) (*Peer, *Pool, error) {
+// Wait queues a request for which Pick found no peer and blocks, in FIFO order, until a peer can take it. It returns
+// ErrNoLive if there is no queue or no peer to wait for; the other errors are ErrQueueFull, ErrQueueTimeout and
+// ErrClientGone. It always returns the pool it last used, and it advances a.Now.
+func Wait(a *PickArgs, w WaitOptions) (*Peer, *Pool, error) {
 	p := w.Pool.Load()
-	here, err := p.enqueue(a)
+	entry, err := p.enqueue(a)
 	if err != nil {
 		return nil, p, err
 	}
@@ -120,30 +113,30 @@ func Wait(a *PickArgs, w Waiting) (*Peer, *Pool, error) {
 	defer timer.Stop()
 	for {
 		select {
-		case <-here.wake:
+		case <-entry.wake:
 		case <-timer.C:
-		case <-w.Left:
-			p.abandon(here)
-			return nil, p, ErrLeft
+		case <-w.Done:
+			p.cancelWait(entry)
+			return nil, p, ErrClientGone
 		}
 		a.Now = w.Now()
 		p = w.Pool.Load()
-		if peer, picked := p.pickQueued(a, here); picked {
+		if peer, picked := p.pickQueued(a, entry); picked {
 			return peer, p, nil
 		}
 		left := time.Duration(deadline - a.Now)
 		if left <= 0 {
-			p.abandon(here)
+			p.cancelWait(entry)
 			return nil, p, ErrQueueTimeout
 		}
-		timer.Reset(min(left, recheck))
+		timer.Reset(min(left, queuePollInterval))
 	}
 }
 
-// enqueue puts the request of a behind those that wait.
-func (p *Pool) enqueue(a *PickArgs) (*place, error) {
+// enqueue appends the request to the queue.
+func (p *Pool) enqueue(a *PickArgs) (*waiter, error) {
 	if a.pool != p {
-		a.bind(p)
+		a.switchPool(p)
 	}
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
@@ -155,72 +148,71 @@ func (p *Pool) enqueue(a *PickArgs) (*place, error) {
 		q.overflows++
 		return nil, ErrQueueFull
 	}
-	here := &place{wake: make(chan struct{}, 1), choosy: a.tried.n > 0 || a.strayed > 0 || a.backup}
-	if q.first != nil && q.first.choosy { // it may have left a peer to others
-		q.call(q.first)
+	entry := &waiter{wake: make(chan struct{}, 1), isRetry: a.tried.n > 0 || a.triedBackup > 0 || a.backup}
+	if q.first != nil && q.first.isRetry { // it may have skipped a peer that others can use
+		q.notify(q.first)
 	}
-	q.join(here)
-	return here, nil
+	q.push(entry)
+	return entry, nil
 }
 
-// pickQueued lets a request try that stands in the queue, if it is its turn;
-// picked tells that it has left the queue with a peer.
-func (p *Pool) pickQueued(a *PickArgs, here *place) (peer *Peer, picked bool) {
+// pickQueued tries to pick a peer for a queued request that is first or was notified. On success it removes the request
+// from the queue.
+func (p *Pool) pickQueued(a *PickArgs, entry *waiter) (peer *Peer, picked bool) {
 	if a.pool != p {
-		a.bind(p)
+		a.switchPool(p)
 	}
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
 	q := &p.shared.queue
-	if q.first != here && !here.called {
+	if q.first != entry && !entry.notified {
 		return nil, false
 	}
-	here.called = false
-	a.forgetRounds()
-	next := here.behind
+	entry.notified = false
+	a.resetRounds()
+	next := entry.next
 	if peer = p.pick(a); peer == nil {
-		if here.choosy { // the next one may take what it does not
-			q.call(next)
+		if entry.isRetry { // the next waiter may accept a peer that this one has tried
+			q.notify(next)
 		}
 		return nil, false
 	}
-	q.leave(here)
-	q.call(next) // there may be room for more
+	q.remove(entry)
+	q.notify(next) // there may be more capacity
 	return peer, true
 }
 
-// abandon takes a request out of the queue.
-func (p *Pool) abandon(here *place) {
+// cancelWait removes a request from the queue.
+func (p *Pool) cancelWait(entry *waiter) {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
 	q := &p.shared.queue
-	next := here.behind
-	q.leave(here)
-	if here.called {
-		q.call(next) // what it was called for is for the next one
+	next := entry.next
+	q.remove(entry)
+	if entry.notified {
+		q.notify(next) // pass the wakeup on
 	}
 }
 
-// wakeQueue lets the first of those that wait try, since peers may have changed.
+// wakeQueue notifies the first waiter after the peers may have changed.
 func (p *Pool) wakeQueue() {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
-	p.shared.queue.call(p.shared.queue.first)
+	p.shared.queue.notify(p.shared.queue.first)
 }
 
-// Queues reports whether requests may wait for a peer.
-func (p *Pool) Queues() bool { return p.queue.Length > 0 }
+// HasQueue reports whether requests may wait for a peer.
+func (p *Pool) HasQueue() bool { return p.queue.Length > 0 }
 
-// Queued is how many requests wait for a peer.
-func (p *Pool) Queued() int {
+// QueueLen returns the number of requests waiting for a peer.
+func (p *Pool) QueueLen() int {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
 	return p.shared.queue.length
 }
 
-// forgetRounds lets a method that follows a hash begin anew, since the request
-// has got no peer from it so far.
-func (a *PickArgs) forgetRounds() {
+// resetRounds restarts a hash method for a request that has not been given a peer yet.
+func (a *PickArgs) resetRounds() {
 	if a.tried.n == 0 && !a.backup {
 		a.rounds, a.seeded = 0, false
 	}

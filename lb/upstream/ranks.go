@@ -2,81 +2,77 @@ package upstream
 
 import "math"
 
-// This file makes a pick among 10,000 peers cost about as much as one among ten. Its
-// choices are those of the loops in roundrobin.go and lightest.go, which groups of up
-// to mostUnranked peers run instead.
+// This file makes a pick among 10,000 peers about as cheap as one among ten. It makes the same choices as the loops in
+// roundrobin.go and lightest.go, which are used for groups of up to maxUnranked peers.
 
-// ranks finds whose turn it is among the peers with the least load, without
-// looking at each of them. Peers of equal load and weight gain the same with
-// every turn. They are a class, which notes that once, and of which the one that
-// is ahead stands at the top. Peers whose effective weight was lowered by
-// failures gain something else each time and stand alone; they are few. The
-// upstream's lock guards it.
-type ranks struct {
-	turns   []*turn
-	places  []standing // by position; nil before the first use
-	classes []class    // those without members are used again
-	alone   []int32    // positions
+// rankIndex finds the round-robin winner among the least loaded peers without scanning them. Peers with equal load and
+// weight gain the same amount in every round, so they form a class that stores the gain once and keeps its leader at
+// the root of a heap. The few peers whose effective weight was lowered by failures gain a varying amount and belong to
+// no class. It is guarded by the upstream's lock.
+type rankIndex struct {
+	rr        []*rrState
+	nodes     []heapNode  // by peer index; nil until first use
+	classes   []rankClass // empty classes are reused
+	classless []int32     // peer indexes
 }
 
-// class is the peers of one load and weight.
-type class struct {
+// rankClass holds the peers with the same load and weight.
+type rankClass struct {
 	load   int64
-	gained int64 // to be added to what each member has
+	offset int64 // added to each member's current weight
 	weight int32
 	size   int32
-	top    int32
+	root   int32
 }
 
-// standing is where a peer stands in its class, which is a pairing heap: no member
-// is ahead of the one it stands under.
-type standing struct {
-	current int64 // weight of the turn, but for what the class has gained
-	class   int32 // unranked, alone, or an index
-	under   int32 // the first of those under it
-	next    int32 // of those that stand under the same one
-	before  int32 // of those, or the one that they stand under
+// heapNode is a peer's node in its class's pairing heap, a max-heap by current weight.
+type heapNode struct {
+	current int64 // current weight minus the class's offset
+	class   int32 // unranked, classless, or an index into classes
+	child   int32 // first child
+	next    int32 // next sibling
+	prev    int32 // previous sibling, or the parent
 }
 
 const (
-	nobody   int32 = -1
-	unranked int32 = -1
-	alone    int32 = -2
+	noPeer    int32 = -1
+	unranked  int32 = -1
+	classless int32 = -2
 )
 
-// begin makes room for all peers.
-func (r *ranks) begin() {
-	r.places = make([]standing, len(r.turns))
-	for i := range r.places {
-		r.places[i].class = unranked
+// init allocates a node for every peer.
+func (r *rankIndex) init() {
+	r.nodes = make([]heapNode, len(r.rr))
+	for i := range r.nodes {
+		r.nodes[i].class = unranked
 	}
 }
 
-// rank puts the peer at position i where its load belongs, closed: nowhere.
-func (r *ranks) rank(i int32, load int64) {
-	t := r.turns[i]
-	whole := t.effective == t.weight
-	if at := r.places[i].class; at >= 0 && whole && r.classes[at].load == load && r.classes[at].weight == t.weight {
+// rank moves peer i to the class for load, or removes it if it is unavailable.
+func (r *rankIndex) rank(i int32, load int64) {
+	t := r.rr[i]
+	fullWeight := t.effective == t.weight
+	if at := r.nodes[i].class; at >= 0 && fullWeight && r.classes[at].load == load && r.classes[at].weight == t.weight {
 		return
 	}
-	r.leave(i)
+	r.unrank(i)
 	switch {
-	case load == closed:
-	case whole:
-		at := r.find(load, t.weight)
+	case load == unavailable:
+	case fullWeight:
+		at := r.findClass(load, t.weight)
 		c := &r.classes[at]
-		r.places[i] = standing{current: t.current - c.gained, class: at, under: nobody, next: nobody, before: nobody}
+		r.nodes[i] = heapNode{current: t.current - c.offset, class: at, child: noPeer, next: noPeer, prev: noPeer}
 		c.size++
-		c.top = r.meld(c.top, i)
+		c.root = r.meld(c.root, i)
 	default:
-		r.places[i].class = alone
-		r.alone = append(r.alone, i)
+		r.nodes[i].class = classless
+		r.classless = append(r.classless, i)
 	}
 }
 
-// find returns the class of a load and weight, perhaps a new one.
-func (r *ranks) find(load int64, weight int32) int32 {
-	at := nobody
+// findClass returns the class for load and weight, creating it if needed.
+func (r *rankIndex) findClass(load int64, weight int32) int32 {
+	at := noPeer
 	for i := range r.classes {
 		c := &r.classes[i]
 		if c.size == 0 {
@@ -85,104 +81,102 @@ func (r *ranks) find(load int64, weight int32) int32 {
 			return int32(i)
 		}
 	}
-	if at == nobody {
+	if at == noPeer {
 		at = int32(len(r.classes))
-		r.classes = append(r.classes, class{})
+		r.classes = append(r.classes, rankClass{})
 	}
-	r.classes[at] = class{load: load, weight: weight, top: nobody}
+	r.classes[at] = rankClass{load: load, weight: weight, root: noPeer}
 	return at
 }
 
-// leave takes the peer at position i out. Its turn then says again what its
-// current weight is.
-func (r *ranks) leave(i int32) {
-	if r.places == nil {
+// unrank removes peer i and writes its current weight back to its rrState.
+func (r *rankIndex) unrank(i int32) {
+	if r.nodes == nil {
 		return
 	}
-	switch at := r.places[i].class; at {
+	switch at := r.nodes[i].class; at {
 	case unranked:
 		return
-	case alone:
-		for n, other := range r.alone {
+	case classless:
+		for n, other := range r.classless {
 			if other == i {
-				r.alone[n] = r.alone[len(r.alone)-1]
-				r.alone = r.alone[:len(r.alone)-1]
+				r.classless[n] = r.classless[len(r.classless)-1]
+				r.classless = r.classless[:len(r.classless)-1]
 				break
 			}
 		}
 	default:
 		c := &r.classes[at]
-		r.turns[i].current = r.places[i].current + c.gained
+		r.rr[i].current = r.nodes[i].current + c.offset
 		r.remove(c, i)
 		c.size--
 	}
-	r.places[i].class = unranked
+	r.nodes[i].class = unranked
 }
 
-// leaveAll does so with all peers.
-func (r *ranks) leaveAll() {
-	if len(r.classes)+len(r.alone) == 0 {
+// unrankAll unranks every peer.
+func (r *rankIndex) unrankAll() {
+	if len(r.classes)+len(r.classless) == 0 {
 		return
 	}
-	for i := range r.places {
-		p := &r.places[i]
+	for i := range r.nodes {
+		p := &r.nodes[i]
 		if p.class >= 0 {
-			r.turns[i].current = p.current + r.classes[p.class].gained
+			r.rr[i].current = p.current + r.classes[p.class].offset
 		}
 		p.class = unranked
 	}
-	r.classes, r.alone = r.classes[:0], r.alone[:0]
+	r.classes, r.classless = r.classes[:0], r.classless[:0]
 }
 
-// current returns the current weight of the peer at position i.
-func (r *ranks) current(i int) int64 {
-	if r.places != nil && r.places[i].class >= 0 {
-		return r.places[i].current + r.classes[r.places[i].class].gained
+// current returns the current weight of peer i.
+func (r *rankIndex) current(i int) int64 {
+	if r.nodes != nil && r.nodes[i].class >= 0 {
+		return r.nodes[i].current + r.classes[r.nodes[i].class].offset
 	}
-	return r.turns[i].current
+	return r.rr[i].current
 }
 
-// least returns the least load, and the peer that has it if it is the only one.
-func (r *ranks) least(loads []int64) (load int64, only int32) {
-	load, only = closed, nobody
+// least returns the lowest load and, if only one peer has it, that peer.
+func (r *rankIndex) least(loads []int64) (load int64, only int32) {
+	load, only = unavailable, noPeer
 	for i := range r.classes {
 		c := &r.classes[i]
 		if c.size == 0 || c.load > load {
 			continue
 		}
 		if c.load < load && c.size == 1 {
-			only = c.top
+			only = c.root
 		} else {
-			only = nobody
+			only = noPeer
 		}
 		load = c.load
 	}
-	for _, i := range r.alone {
+	for _, i := range r.classless {
 		if loads[i] < load {
 			load, only = loads[i], i
 		} else if loads[i] == load {
-			only = nobody
+			only = noPeer
 		}
 	}
 	return load, only
 }
 
-// lightest picks among the peers with the least load, -1: there are none. One
-// that is alone with it pays nothing.
-func (r *ranks) lightest(loads []int64) int {
+// leastLoaded picks among the peers with the lowest load, or returns -1. Without a tie, no weights change.
+func (r *rankIndex) leastLoaded(loads []int64) int {
 	load, only := r.least(loads)
-	if load == closed || only != nobody {
+	if load == unavailable || only != noPeer {
 		return int(only)
 	}
-	best, total := r.turn(load, loads)
-	r.pay(best, total)
+	best, total := r.advance(load, loads)
+	r.subtractWeight(best, total)
 	return best
 }
 
-// turn moves the weights of all peers of a load on by one and returns the one
-// ahead, -1 for none, with the sum it has to pay.
-func (r *ranks) turn(load int64, loads []int64) (best int, total int64) {
-	first, lead := nobody, int64(math.MinInt64)
+// advance runs one round-robin step over the peers with the given load. It returns the winner, or -1, and the total
+// weight to subtract from it.
+func (r *rankIndex) advance(load int64, loads []int64) (best int, total int64) {
+	first, lead := noPeer, int64(math.MinInt64)
 	ahead := func(i int32, current int64) {
 		if current > lead || current == lead && i < first {
 			first, lead = i, current
@@ -190,17 +184,17 @@ func (r *ranks) turn(load int64, loads []int64) (best int, total int64) {
 	}
 	for i := range r.classes {
 		if c := &r.classes[i]; c.load == load && c.size > 0 {
-			c.gained += int64(c.weight)
+			c.offset += int64(c.weight)
 			total += int64(c.weight) * int64(c.size)
-			ahead(c.top, r.places[c.top].current+c.gained)
+			ahead(c.root, r.nodes[c.root].current+c.offset)
 		}
 	}
-	for n := len(r.alone) - 1; n >= 0; n-- { // those that have recovered leave
-		i := r.alone[n]
+	for n := len(r.classless) - 1; n >= 0; n-- { // backwards, because recovered peers are removed
+		i := r.classless[n]
 		if loads[i] != load {
 			continue
 		}
-		t := r.turns[i]
+		t := r.rr[i]
 		weight, current := t.advance()
 		total += weight
 		ahead(i, current)
@@ -211,76 +205,75 @@ func (r *ranks) turn(load int64, loads []int64) (best int, total int64) {
 	return int(first), total
 }
 
-// pay takes from the current weight of the peer at position i.
-func (r *ranks) pay(i int, total int64) {
-	if r.places == nil || r.places[i].class < 0 {
-		r.turns[i].current -= total
+// subtractWeight lowers the current weight of peer i by total.
+func (r *rankIndex) subtractWeight(i int, total int64) {
+	if r.nodes == nil || r.nodes[i].class < 0 {
+		r.rr[i].current -= total
 		return
 	}
-	p := &r.places[i]
+	p := &r.nodes[i]
 	c := &r.classes[p.class]
 	r.remove(c, int32(i))
 	p.current -= total
-	p.under, p.next, p.before = nobody, nobody, nobody
-	c.top = r.meld(c.top, int32(i))
+	p.child, p.next, p.prev = noPeer, noPeer, noPeer
+	c.root = r.meld(c.root, int32(i))
 }
 
-// remove takes a member out of the heap of its class.
-func (r *ranks) remove(c *class, i int32) {
-	p := &r.places[i]
-	rest := r.gather(p.under)
-	if c.top == i {
-		c.top = rest
+// remove deletes peer i from the heap of class c.
+func (r *rankIndex) remove(c *rankClass, i int32) {
+	p := &r.nodes[i]
+	rest := r.mergePairs(p.child)
+	if c.root == i {
+		c.root = rest
 		return
 	}
-	if before := &r.places[p.before]; before.under == i {
-		before.under = p.next
+	if before := &r.nodes[p.prev]; before.child == i {
+		before.child = p.next
 	} else {
 		before.next = p.next
 	}
-	if p.next != nobody {
-		r.places[p.next].before = p.before
+	if p.next != noPeer {
+		r.nodes[p.next].prev = p.prev
 	}
-	c.top = r.meld(c.top, rest)
+	c.root = r.meld(c.root, rest)
 }
 
-// gather makes one heap of a list of them: first of each two neighbours, then of
-// all from the last to the first, which keeps heaps flat.
-func (r *ranks) gather(list int32) (top int32) {
-	pairs := nobody
-	for list != nobody {
-		one, other := list, r.places[list].next
-		if list = nobody; other != nobody {
-			list = r.places[other].next
+// mergePairs merges a list of heaps into one: first pairwise, then from last to first, which keeps the heap shallow.
+func (r *rankIndex) mergePairs(list int32) (top int32) {
+	pairs := noPeer
+	for list != noPeer {
+		one, other := list, r.nodes[list].next
+		if list = noPeer; other != noPeer {
+			list = r.nodes[other].next
 		}
 		pair := r.meld(one, other)
-		r.places[pair].next = pairs
+		r.nodes[pair].next = pairs
 		pairs = pair
 	}
-	top = nobody
-	for pairs != nobody {
-		next := r.places[pairs].next
+	top = noPeer
+	for pairs != noPeer {
+		next := r.nodes[pairs].next
 		top = r.meld(top, pairs)
 		pairs = next
 	}
 	return top
 }
 
-// meld makes one heap of two and returns its top.
-func (r *ranks) meld(a, b int32) int32 {
+// meld merges two heaps and returns the root.
+func (r *rankIndex) meld(a, b int32) int32 {
 	switch {
-	case a == nobody:
+	case a == noPeer:
 		return b
-	case b == nobody:
+	case b == noPeer:
 		return a
 	}
-	p, q := &r.places[a], &r.places[b]
+	p, q := &r.nodes[a], &r.nodes[b]
 	if q.current > p.current || q.current == p.current && b < a {
 		a, b, p, q = b, a, q, p
 	}
-	if p.under != nobody {
-		r.places[p.under].before = b
+	if p.child != noPeer {
+		r.nodes[p.child].prev = b
 	}
-	q.next, q.before, p.under = p.under, a, b
+	q.next, q.prev, p.child = p.child, a, b
 	return a
 }

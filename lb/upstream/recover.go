@@ -3,13 +3,13 @@ package upstream
 // Confirm records that the peer picked with a has accepted the attempt. If that was the trial after fail_timeout, the peer's
 // failures are cleared now rather than at Release, which for a long session may be hours away.
 func (p *Pool) Confirm(a *PickArgs, now int64) {
-	if a.failing {
+	if a.hadFailures {
 		p.confirm(a, now)
 	}
 }
 
 func (p *Pool) confirm(a *PickArgs, now int64) {
-	a.failing = false
+	a.hadFailures = false
 	if a.peer == nil {
 		return
 	}
@@ -40,17 +40,17 @@ func (u *Upstream) Reinstate(peer *Peer) bool {
 
 // enable clears the failures of a peer outside of Release. The upstream's lock is held.
 func (p *Pool) enable(peer *Peer, now int64) {
-	peer.record.moved()
+	peer.record.invalidateLoad()
 	p.clearFails(peer, now)
-	peer.shared.queue.call(peer.shared.queue.first)
+	peer.shared.queue.notify(peer.shared.queue.first)
 }
 
-// clearFails forgets the failures of a peer. The upstream's lock is held.
+// clearFails resets a peer's failure count. The upstream's lock is held.
 func (p *Pool) clearFails(peer *Peer, now int64) {
 	r := peer.record
 	if r.hot.fails >= peer.slot.failLimit {
-		p.startSlowly(peer, now)
+		p.beginSlowStart(peer, now)
 	}
 	r.hot.fails = 0
-	r.counters.returned(now)
+	r.counters.endDowntime(now)
 }

@@ -5,28 +5,29 @@ import (
 	"time"
 )
 
-// Saved is what a process knows of an upstream when another takes its place. All its times are nanoseconds since 1970, 0 for
-// never.
+// Saved is the state of an upstream that is handed to the new process during an upgrade. Times are Unix nanoseconds,
+// with 0 for never.
 type Saved struct {
 	Overflows         uint64
-	Followed, Rebound uint64 // as in StickyStatus, likewise Refused
+	Followed, Rebound uint64 // these and Refused are as in StickyStatus
 	Refused           []uint64
 	Peers             []SavedPeer
 }
 
-// SavedPeer is the part of one peer.
+// SavedPeer is the saved state of one peer.
 type SavedPeer struct {
-	Line, Addr, Route string // with Nth the peer's identity
+	Line, Addr, Route string // together with Nth, the peer's identity
 	Nth               int
 	Fails             int32 // failures in the current period, which began at Checked
 	Checked, Accessed int64
-	Usable            int64 // since when it starts slowly
+	Usable            int64 // start of slow start
 	Times             [2]int64
 	Counters          counters
 }
 
-// Save returns what is to be known after this process. zero is the Unix time, in nanoseconds, at which its clock stood at 0.
-func (u *Upstream) Save(zero int64) Saved {
+// Save returns the state for the new process. epoch is the Unix time, in nanoseconds, at which this process's clock
+// read 0.
+func (u *Upstream) Save(epoch int64) Saved {
 	p := u.Pool()
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
@@ -35,17 +36,17 @@ func (u *Upstream) Save(zero int64) Saved {
 	for _, r := range p.records() {
 		known := SavedPeer{
 			Line: r.identity.line, Addr: r.identity.addr, Route: r.identity.route, Nth: r.identity.nth,
-			Fails: r.hot.fails, Checked: r.hot.checked, Accessed: r.accessed, Usable: r.usable, Times: r.times, Counters: r.counters,
+			Fails: r.hot.fails, Checked: r.hot.checked, Accessed: r.accessed, Usable: r.slowStartAt, Times: r.times, Counters: r.counters,
 		}
-		known.Counters.Responses.More = slices.Clone(known.Counters.Responses.More) // requests in work go on to count
-		known.shift(longAgo, 0, zero)
+		known.Counters.Responses.More = slices.Clone(known.Counters.Responses.More) // active requests keep updating the original
+		known.shiftTimes(longAgo, 0, epoch)
 		saved.Peers = append(saved.Peers, known)
 	}
 	return saved
 }
 
-// shift moves all times, but for those that stand for never.
-func (k *SavedPeer) shift(never, instead, by int64) {
+// shiftTimes adds by to all times, except that never is replaced with instead.
+func (k *SavedPeer) shiftTimes(never, instead, by int64) {
 	move := func(t *int64, by int64) {
 		if *t == never {
 			*t = instead
@@ -60,9 +61,8 @@ func (k *SavedPeer) shift(never, instead, by int64) {
 	move(&k.Accessed, by/int64(time.Second))
 }
 
-// Load lets the peers go on where those of the process before this one were. Peers that it did not have stay as they are. zero
-// is as for Save.
-func (u *Upstream) Load(saved Saved, zero int64) {
+// Load restores the peers' state from the old process. Peers not in saved are unchanged. epoch is as for Save.
+func (u *Upstream) Load(saved Saved, epoch int64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	p := u.Pool()
@@ -77,16 +77,16 @@ func (u *Upstream) Load(saved Saved, zero int64) {
 	now := p.index()
 	for i := range saved.Peers {
 		k := &saved.Peers[i]
-		r := now[identity{line: k.Line, addr: k.Addr, route: k.Route, nth: k.Nth}]
+		r := now[peerIdentity{line: k.Line, addr: k.Addr, route: k.Route, nth: k.Nth}]
 		if r == nil {
 			continue
 		}
-		k.shift(0, longAgo, -zero)
-		r.hot.fails, r.hot.checked, r.accessed, r.usable, r.counters = k.Fails, k.Checked, k.Accessed, k.Usable, k.Counters
+		k.shiftTimes(0, longAgo, -epoch)
+		r.hot.fails, r.hot.checked, r.accessed, r.slowStartAt, r.counters = k.Fails, k.Checked, k.Accessed, k.Usable, k.Counters
 		for i, ms := range k.Times {
-			r.times[i], r.hot.steps[i] = ms, int16(cluster(ms))
+			r.times[i], r.hot.buckets[i] = ms, int16(timeBucket(ms))
 		}
-		r.moved()
+		r.invalidateLoad()
 	}
-	p.shared.grows = 0 // some may be starting slowly
+	p.shared.nextRampUp = 0 // some peers may be in slow start
 }

@@ -2,8 +2,8 @@ package upstream
 
 import "testing"
 
-// TestSavedStands: the process that hands over serves the clients that it has, and counts on, while what it saved is written.
-func TestSavedStands(t *testing.T) {
+// The old process keeps serving and counting while its saved state is being written.
+func TestSavedIsIndependentSnapshot(t *testing.T) {
 	t.Parallel()
 	u := &Upstream{}
 	u.current.Store(mustPool(t, Config{Servers: servers(1)}, nil))

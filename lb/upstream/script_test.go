@@ -15,24 +15,24 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// TestScripts runs testdata/*.txt. A line is a command, a comment (#), or,
-// beginning with "=", what the command above it must answer:
+// TestScripts runs testdata/*.txt. Each line is a command, a comment (#), or "=" followed by the expected output of the
+// previous command:
 //
 //	method DIRECTIVE WORD…       method of the next pool
 //	server A[=NAME] PARAMETER…   a server of the next pool, called A here; its
-//	                             addresses are made up, addrs=N gives it N
-//	pool [from nothing]          build it in place of the pool so far
-//	pick [N] [FACT…]             N requests one after another, all good
-//	count [N] [FACT…]            as pick, but tell only how many each has got
-//	hold [N] [FACT…]             N requests that stay in work
-//	walk [FACT…]                 one request that all peers pass on (http_404)
+//	                             addresses are generated, N of them with addrs=N
+//	pool [from nothing]          build the pool, replacing the current one
+//	pick [N] [ATTR…]             N successful requests in sequence
+//	count [N] [ATTR…]            like pick, but print only the count per peer
+//	hold [N] [ATTR…]             N requests that stay active
+//	walk [ATTR…]                 one request that is retried on all peers (http_404)
 //	ok|fail|next A [header=T] [total=T]   end the oldest held request of A
-//	advance T                    let time pass
-//	status [A]                   the status
+//	advance T                    advance the clock
+//	status [A]                   print the status
 //
-// FACTs of a request are key=K, ip=A and hint=H.
+// A request's ATTRs are key=K, ip=A and hint=H.
 func TestScripts(t *testing.T) {
-	golden.Scripts(t, "testdata/*.txt", runScript)
+	golden.RunScripts(t, "testdata/*.txt", runScript)
 }
 
 // script is the state of one run.
@@ -44,13 +44,13 @@ type script struct {
 	letters map[string]string // by server name
 	held    map[string][]*PickArgs
 
-	orders   map[string]Order // by server name, of the next pool
-	verdicts map[string]Verdict
+	adminStates map[string]AdminState // by server name, for the next pool
+	health      map[string]HealthStatus
 }
 
 func runScript(t *testing.T, text string) string {
 	s := &script{t: t, now: 1000 * int64(time.Second), letters: map[string]string{}, held: map[string][]*PickArgs{}}
-	s.said()
+	s.resetStates()
 	var out strings.Builder
 	for line := range strings.Lines(text) {
 		line = strings.TrimSuffix(line, "\n")
@@ -69,9 +69,9 @@ func runScript(t *testing.T, text string) string {
 	return out.String()
 }
 
-// said forgets what was said about the servers of the pool before.
-func (s *script) said() {
-	s.orders, s.verdicts = map[string]Order{}, map[string]Verdict{}
+// resetStates clears the admin states and health statuses.
+func (s *script) resetStates() {
+	s.adminStates, s.health = map[string]AdminState{}, map[string]HealthStatus{}
 }
 
 func (s *script) command(name string, args []string) string {
@@ -96,7 +96,7 @@ func (s *script) command(name string, args []string) string {
 	return ""
 }
 
-// parseMethod reads the directive of a method.
+// parseMethod parses a balancing method directive.
 func parseMethod(t *testing.T, directive string) config.Method {
 	t.Helper()
 	if directive == "round_robin" {
@@ -125,7 +125,7 @@ func (s *script) server(args []string) {
 		name = letter
 	}
 	s.letters[name] = letter
-	sv := Server{Name: name, ServerParams: config.UnwrittenParams()}
+	sv := Server{Name: name, ServerParams: config.DefaultServerParams()}
 	addrs := 1
 	for _, arg := range args[1:] {
 		key, value, _ := strings.Cut(arg, "=")
@@ -152,9 +152,9 @@ func (s *script) server(args []string) {
 		case "addrs":
 			addrs = n
 		case "order":
-			s.orders[name] = map[string]Order{"up": OrderUp, "drain": OrderDrain, "down": OrderDown}[value]
+			s.adminStates[name] = map[string]AdminState{"up": AdminUp, "drain": AdminDrain, "down": AdminDown}[value]
 		case "verdict":
-			s.verdicts[name] = map[string]Verdict{"checking": VerdictChecking, "unhealthy": VerdictUnhealthy}[value]
+			s.health[name] = map[string]HealthStatus{"checking": HealthChecking, "unhealthy": HealthUnhealthy}[value]
 		default:
 			s.t.Fatalf("unknown parameter %q", arg)
 		}
@@ -166,9 +166,9 @@ func (s *script) server(args []string) {
 	s.cfg.Servers = append(s.cfg.Servers, sv)
 }
 
-func (s *script) build(afresh bool) string {
+func (s *script) build(fromScratch bool) string {
 	old := s.pool
-	if afresh {
+	if fromScratch {
 		old = nil
 		clear(s.held)
 	}
@@ -178,19 +178,18 @@ func (s *script) build(afresh bool) string {
 	if err != nil {
 		return err.Error()
 	}
-	p.judge(func(p *Peer) (Order, Verdict) { return s.orders[p.Server], s.verdicts[p.Server] })
-	s.said()
+	p.applyStates(func(p *Peer) (AdminState, HealthStatus) { return s.adminStates[p.Server], s.health[p.Server] })
+	s.resetStates()
 	s.pool = p
 	var gone []string
 	for _, peer := range p.TakeOver(old) {
 		gone = append(gone, "retired "+s.letter(peer))
 	}
-	p.welcome(old, s.now)
+	p.slowStartNewPeers(old, s.now)
 	return strings.Join(gone, "\n")
 }
 
-// letter names a peer: its server's letter, with a number when the server has
-// several addresses.
+// letter returns a peer's short name: its server's letter, plus a number if the server has several addresses.
 func (s *script) letter(p *Peer) string {
 	l := s.letters[p.Server]
 	same := 0
@@ -205,7 +204,7 @@ func (s *script) letter(p *Peer) string {
 	return l
 }
 
-func (s *script) facts(args []string) PickArgs {
+func (s *script) parsePickArgs(args []string) PickArgs {
 	a := PickArgs{Now: s.now}
 	for _, arg := range args {
 		key, value, _ := strings.Cut(arg, "=")
@@ -234,7 +233,7 @@ func (s *script) picks(name string, args []string) string {
 	a := new(PickArgs)
 	for i := 0; i < n; i++ {
 		if name != "walk" || i == 0 {
-			*a = s.facts(args)
+			*a = s.parsePickArgs(args)
 		}
 		peer, err := s.pool.Pick(a)
 		if err != nil {
@@ -255,13 +254,13 @@ func (s *script) picks(name string, args []string) string {
 		}
 	}
 	if name == "count" {
-		return counted(got)
+		return countWords(got)
 	}
 	return strings.Join(got, " ")
 }
 
-// counted tells how often each word is there.
-func counted(words []string) string {
+// countWords returns the number of occurrences of each word.
+func countWords(words []string) string {
 	slices.Sort(words)
 	var out []string
 	for len(words) > 0 {

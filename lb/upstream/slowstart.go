@@ -5,26 +5,24 @@ import (
 	"time"
 )
 
-// A server that turns usable (it has recovered, was let in by its first check,
-// or was added while others served) does not get its share of the requests at
-// once: its weight grows from nothing to what is configured, in a straight
-// line over slow_start. Weights are whole numbers, so while one of a group
-// grows all of that group are counted in hundredths. That is done where picks
-// happen: between them nobody sees the weights.
+// Slow start: when a server becomes usable (it recovers, passes its first check, or is added to a running upstream),
+// its weight grows linearly from zero to the configured value over slow_start. Weights are integers, so while any peer
+// ramps up, its whole group counts in hundredths. Weights are updated lazily during picks, because nothing else reads
+// them.
 
 const (
-	// hundredths is what a weight of 1 counts while one of its group grows.
-	hundredths = 100
-	// growEvery is how often weights grow, if there are picks.
-	growEvery = int64(10 * time.Millisecond)
-	// never is when weights grow next where none has to.
+	// slowStartScale multiplies a group's weights during slow start.
+	slowStartScale = 100
+	// rampUpInterval is the minimum time between weight updates.
+	rampUpInterval = int64(10 * time.Millisecond)
+	// never is a time that is never reached.
 	never = math.MaxInt64
 )
 
-// welcome lets peers start slowly that may be picked now and could not be when
-// old was in use, or were not there. It is called when p has taken old's place.
-func (p *Pool) welcome(old *Pool, now int64) {
-	if old == nil || !p.slow {
+// slowStartNewPeers begins slow start for peers that are usable in p but were unusable or absent in old. It is called
+// after p has replaced old.
+func (p *Pool) slowStartNewPeers(old *Pool, now int64) {
+	if old == nil || !p.hasSlowStart {
 		return
 	}
 	p.shared.mu.Lock()
@@ -35,97 +33,95 @@ func (p *Pool) welcome(old *Pool, now int64) {
 	}
 	for _, peer := range p.Peers() {
 		if was, known := before[peer.record]; peer.admit != admitNone && (!known || was == admitNone) {
-			p.startSlowly(peer, now)
+			p.beginSlowStart(peer, now)
 		}
 	}
 }
 
-// startSlowly begins the growth of a peer's weight. The lock is held.
-func (p *Pool) startSlowly(peer *Peer, now int64) {
-	if peer.slowStart > 0 && p.slow {
-		peer.record.usable = now
-		p.shared.grows = 0
+// beginSlowStart starts ramping up a peer's weight. The lock must be held.
+func (p *Pool) beginSlowStart(peer *Peer, now int64) {
+	if peer.slowStart > 0 && p.hasSlowStart {
+		peer.record.slowStartAt = now
+		p.shared.nextRampUp = 0
 	}
 }
 
-// share is how much of its weight the peer has at time now: grown of whole.
-func (p *Peer) share(now int64) (grown, whole int64) {
-	age := now - p.record.usable
-	if p.record.usable == longAgo || age >= p.slowStart {
+// weightFraction returns the fraction of its weight that the peer has at time now.
+func (p *Peer) weightFraction(now int64) (num, denom int64) {
+	age := now - p.record.slowStartAt
+	if p.record.slowStartAt == longAgo || age >= p.slowStart {
 		return 1, 1
 	}
 	ms := int64(time.Millisecond)
 	return max(age, 0) / ms, max(p.slowStart/ms, 1)
 }
 
-// grow brings the weights of all peers to what they are at time now. The lock
-// is held. A pool that is no longer in use leaves them alone.
-func (p *Pool) grow(now int64) {
-	if !p.primary.loads.told {
+// rampUp updates all slow-start weights for time now. It does nothing on an inactive pool. The lock must be held.
+func (p *Pool) rampUp(now int64) {
+	if !p.primary.loads.active {
 		return
 	}
-	p.shared.grows = never
+	p.shared.nextRampUp = never
 	for _, g := range p.groups() {
-		if p.slow && g.growing(now) {
-			g.reweigh(g.finest(), now)
-			p.shared.grows = now + growEvery
+		if p.hasSlowStart && g.inSlowStart(now) {
+			g.updateWeights(g.maxScale(), now)
+			p.shared.nextRampUp = now + rampUpInterval
 		} else {
-			g.rest()
+			g.restoreWeights()
 		}
 	}
 }
 
-// growing reports whether a peer of the group has not got its whole weight yet.
-func (g *group) growing(now int64) bool {
+// inSlowStart reports whether any peer in g is below its full weight.
+func (g *group) inSlowStart(now int64) bool {
 	for i := range g.peers {
-		if grown, whole := g.peers[i].share(now); grown < whole {
+		if num, denom := g.peers[i].weightFraction(now); num < denom {
 			return true
 		}
 	}
 	return false
 }
 
-// finest is what a weight of 1 counts at most, with the weights there are.
-func (g *group) finest() int32 {
-	heaviest := int32(1)
+// maxScale returns the largest scale, up to slowStartScale, at which no weight overflows.
+func (g *group) maxScale() int32 {
+	maxWeight := int32(1)
 	for i := range g.peers {
-		heaviest = max(heaviest, g.peers[i].weight)
+		maxWeight = max(maxWeight, g.peers[i].weight)
 	}
-	return max(1, min(hundredths, math.MaxInt32/heaviest))
+	return max(1, min(slowStartScale, math.MaxInt32/maxWeight))
 }
 
-// rest gives all peers their whole weights, as they are written. The lock is
-// held.
-func (g *group) rest() {
+// restoreWeights resets all peers to their configured weights. The lock must be held.
+func (g *group) restoreWeights() {
 	if g.scale != 1 {
-		g.reweigh(1, never)
+		g.updateWeights(1, never)
 	}
 }
 
-// reweigh sets the weights to what they are at time now, where 1 counts scale.
-func (g *group) reweigh(scale int32, now int64) {
-	g.loads.forget()
-	g.total, g.even = 0, true
+// updateWeights sets the weights for time now, multiplied by scale.
+func (g *group) updateWeights(scale int32, now int64) {
+	g.loads.invalidateAll()
+	g.totalWeight, g.equalWeights = 0, true
 	for i := range g.slots {
 		p, s := &g.peers[i], &g.slots[i]
 		weight := int64(p.weight) * int64(scale)
 		if now != never {
-			grown, whole := p.share(now)
-			weight = max(1, weight*grown/whole)
+			num, denom := p.weightFraction(now)
+			weight = max(1, weight*num/denom)
 		}
-		t := g.turns[i]
+		t := g.rr[i]
 		t.rescale(int64(scale), int64(g.scale))
 		t.effective += int32(weight - int64(s.weight)*int64(scale)/int64(g.scale))
 		s.weight, t.weight = int32(weight), int32(weight)
 		t.effective = min(max(t.effective, 0), t.weight)
-		g.total += weight
-		g.even = g.even && s.weight == g.slots[0].weight
+		g.totalWeight += weight
+		g.equalWeights = g.equalWeights && s.weight == g.slots[0].weight
 	}
 	g.scale = scale
 }
 
-// rescale counts what round robin has noted in another unit.
-func (t *turn) rescale(to, from int64) {
+// rescale converts the round-robin state to another weight scale.
+func (t *rrState) rescale(to, from int64) {
 	if to != from {
 		t.current = t.current * to / from
 		t.effective = int32(int64(t.effective) * to / from)

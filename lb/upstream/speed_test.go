@@ -14,22 +14,22 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// TestBusyPickStaysFast bounds a pick among 1,000 peers with requests in work, and its release, by several times of what it
-// takes: machines differ and are busy.
+// TestBusyPickStaysFast limits the time of a pick and release among 1,000 busy peers. The limit is several times the
+// usual cost, to allow for slow or loaded machines.
 func TestBusyPickStaysFast(t *testing.T) {
 	const bound = 7500 * time.Nanosecond
 	for _, name := range []string{"round_robin", "least_conn", "least_time", "inflight"} {
 		for _, weighted := range []bool{false, true} {
-			if least := busyPick(t, everyMethod[name], weighted, bound); least > bound {
+			if least := fastestBusyPick(t, everyMethod[name], weighted, bound); least > bound {
 				t.Errorf("%s, weighted %t: one pick and release take %v", name, weighted, least)
 			}
 		}
 	}
 }
 
-// TestNoPickLooksAtAll: a pick among 10,000 peers takes less than ten times as long as one among a hundred. To look at all of
-// them would take thirty times as long.
-func TestNoPickLooksAtAll(t *testing.T) {
+// A pick among 10,000 peers takes less than ten times as long as one among 100. A full scan would take thirty times as
+// long.
+func TestPickDoesNotScanAllPeers(t *testing.T) {
 	const steps, factor = 200, 10
 	for _, name := range []string{"round_robin", "least_conn", "least_time"} {
 		few, many := mustPool(t, Config{Method: everyMethod[name], Servers: servers(100)}, nil), mustPool(t, Config{Method: everyMethod[name], Servers: servers(10_000)}, nil)
@@ -50,11 +50,11 @@ func TestNoPickLooksAtAll(t *testing.T) {
 	}
 }
 
-// busyPick makes picks until some in a row take no more than the bound, and returns the least that one took. What others do
-// on the machine can only make a run longer, so that the shortest of many runs tells.
-func busyPick(t *testing.T, m config.Method, weighted bool, bound time.Duration) time.Duration {
+// fastestBusyPick times batches of picks until one is within bound, and returns the lowest time per pick. Other load on
+// the machine can only slow a batch, so the minimum is the best estimate.
+func fastestBusyPick(t *testing.T, m config.Method, weighted bool, bound time.Duration) time.Duration {
 	const steps = 50
-	y := newBusy(t, m, 1000, weighted)
+	y := newBusyPool(t, m, 1000, weighted)
 	for range 5 * len(y.args) {
 		y.step()
 	}
@@ -69,10 +69,10 @@ func busyPick(t *testing.T, m config.Method, weighted bool, bound time.Duration)
 	return least
 }
 
-// TestMeasurePickIsFlat: to choose one of 10,000 servers takes hardly longer than one of ten. They are timed in turns, since
-// the machine is not equally fast all the time; a request costs 30 µs, of which 3 % are allowed.
+// A pick among 10,000 servers takes barely longer than one among ten: at most 3% of the 30 µs that a request costs. The
+// measurements alternate because the machine's speed varies.
 func TestMeasurePickIsFlat(t *testing.T) {
-	program.Measure(t)
+	program.SkipUnlessMeasuring(t)
 	const rounds, steps, allowed = 41, 20_000, 900 * time.Nanosecond
 	var result []string
 	for _, name := range []string{"round_robin", "least_conn", "least_time", "ip_hash", "hash", "consistent", "random", "random_two"} {

@@ -1,19 +1,19 @@
 package upstream
 
-// State is the state of a peer as the API names it.
+// State is a peer's state as reported by the API.
 type State uint8
 
-// The states a peer can be in, from usable to least usable.
+// Peer states, from most to least usable.
 const (
 	StateUp        State = iota
-	StateDraining        // only requests bound to the peer are sent
-	StateUnavail         // shut out by failures in traffic
+	StateDraining        // accepts only requests bound to it
+	StateUnavail         // disabled by max_fails
 	StateChecking        // new, waiting for its first mandatory check
-	StateUnhealthy       // its checks fail
-	StateDown            // taken out by configuration or order
+	StateUnhealthy       // failing its health checks
+	StateDown            // disabled by configuration or admin state
 )
 
-// String returns the API's word for s.
+// String returns the name of s in the API.
 func (s State) String() string {
 	switch s {
 	case StateUp:
@@ -30,60 +30,58 @@ func (s State) String() string {
 	return "down"
 }
 
-// Order is what an operator ordered for a peer at run time. It is written by
-// nobody else, and it outranks the server line.
-type Order uint8
+// AdminState is a peer's administrative state. Only an operator sets it, at run time, and it overrides the server line.
+type AdminState uint8
 
-// The orders. OrderNone leaves the decision to the server line.
+// Admin states. With AdminNone the server line applies.
 const (
-	OrderNone Order = iota
-	OrderUp
-	OrderDrain
-	OrderDown
+	AdminNone AdminState = iota
+	AdminUp
+	AdminDrain
+	AdminDown
 )
 
 // Apply returns the down and drain flags of a server line as o overrides them.
-func (o Order) Apply(down, drain bool) (bool, bool) {
+func (o AdminState) Apply(down, drain bool) (bool, bool) {
 	switch o {
-	case OrderUp:
+	case AdminUp:
 		return false, false
-	case OrderDrain:
+	case AdminDrain:
 		return false, true
-	case OrderDown:
+	case AdminDown:
 		return true, drain
 	}
 	return down, drain
 }
 
-// Verdict is what this node concluded from all health checks of a peer. The
-// zero value means usable: a peer is assumed healthy until proven otherwise.
-type Verdict uint8
+// HealthStatus is this node's conclusion from all health checks of a peer. The zero value means usable: a peer is
+// assumed healthy until proven otherwise.
+type HealthStatus uint8
 
-// The verdicts.
+// Health statuses.
 const (
-	VerdictUsable Verdict = iota
-	VerdictChecking
-	VerdictUnhealthy
+	HealthUsable HealthStatus = iota
+	HealthChecking
+	HealthUnhealthy
 )
 
-// Facts are what different writers say about one peer.
-type Facts struct {
-	Down, Drain bool    // the server line
-	Order       Order   // the operator
-	Verdict     Verdict // the health checks
-	Unavail     bool    // the failures in traffic
+// StateInputs holds the independent inputs that determine a peer's State.
+type StateInputs struct {
+	Down, Drain bool         // from the server line
+	Admin       AdminState   // from the operator
+	Health      HealthStatus // from active health checks
+	Unavail     bool         // from failed requests (max_fails)
 }
 
-// Combine puts the facts about a peer together. Where several hold, the state
-// that lets less traffic through wins. It has no side effects.
-func Combine(f Facts) State {
-	down, drain := f.Order.Apply(f.Down, f.Drain)
+// Combine computes a peer's state. If several states apply, the most restrictive wins. It has no side effects.
+func Combine(f StateInputs) State {
+	down, drain := f.Admin.Apply(f.Down, f.Drain)
 	switch {
 	case down:
 		return StateDown
-	case f.Verdict == VerdictUnhealthy:
+	case f.Health == HealthUnhealthy:
 		return StateUnhealthy
-	case f.Verdict == VerdictChecking:
+	case f.Health == HealthChecking:
 		return StateChecking
 	case f.Unavail:
 		return StateUnavail
@@ -93,25 +91,24 @@ func Combine(f Facts) State {
 	return StateUp
 }
 
-// Wanted reports whether the server line and the operator let the peer have
-// requests of everyone, however it fares.
-func (p *Peer) Wanted() bool {
-	f := p.facts
-	f.Verdict, f.Unavail = VerdictUsable, false
+// IsAdminUp reports whether the server line and admin state allow all requests to the peer, regardless of its health.
+func (p *Peer) IsAdminUp() bool {
+	f := p.inputs
+	f.Health, f.Unavail = HealthUsable, false
 	return Combine(f) == StateUp
 }
 
-// admission is what a state means for picking.
+// admission says which requests a peer accepts.
 type admission uint8
 
 const (
 	admitAll   admission = iota
-	admitBound           // only requests with this peer's hint
+	admitBound           // only sticky requests bound to this peer
 	admitNone
 )
 
-// admissionOf returns the admission of a peer in state s. Being unavail is no
-// matter of admission: it changes with the time and is checked at each pick.
+// admissionOf returns the admission of a peer in state s. StateUnavail does not affect it, because that state depends
+// on the time and is checked at each pick.
 func admissionOf(s State) admission {
 	switch s {
 	case StateUp, StateUnavail:

@@ -6,57 +6,53 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// PoolStatus is a pool at one moment.
+// PoolStatus is a snapshot of a pool.
 type PoolStatus struct {
 	Key config.UpstreamKey
-	// Zombies counts peers that are no longer in the pool but still have
-	// requests in work.
+	// Zombies counts removed peers that still have active requests.
 	Zombies   int
-	Overflows uint64 // requests for which the queue had no room
+	Overflows uint64 // requests rejected because the queue was full
 	Sticky    StickyStatus
 	Peers     []PeerStatus
 }
 
-// PeerStatus is one peer at one moment. Times are nanoseconds of the clock of
-// PickArgs.Now.
+// PeerStatus is a snapshot of a peer. Times are in nanoseconds on the clock of PickArgs.Now.
 type PeerStatus struct {
-	Server    string // as written
-	Addr      string // as connected
+	Server    string // configured name
+	Addr      string // resolved address
 	SID       string
 	ID        ServerID
-	Line      ServerID // id of the line it belongs to
+	Line      ServerID // ID of its server line
 	AdminID   ServerID // see Peer
 	Backup    bool
 	Weight    int
-	MaxConns  int // 0: no limit
+	MaxConns  int // 0 if unlimited
 	State     State
-	Active    int            // requests in work
+	Active    int            // active requests
 	Requests  uint64         // picks
-	Responses map[int]uint64 // by status; 0: attempts without one
+	Responses map[int]uint64 // by status code; 0 counts attempts without a response
 	Sent      uint64         // bytes to the peer
 	Received  uint64         // bytes from the peer
 	Fails     uint64         // failed attempts
-	Unavail   uint64         // how often failures have shut the peer out
+	Unavail   uint64         // times the peer was disabled by max_fails
 	Selected  int64          // last pick; valid if Requests is not 0
-	// OutFor is for how long failures have shut the peer out; 0: they do not.
-	OutFor time.Duration
-	// Downtime is how long no request has succeeded in all after failures had
-	// shut the peer out, the present period included; Downstart is the begin of
-	// that, else 0.
+	// DisabledFor is how long the peer has been disabled by max_fails, or 0 if it is not.
+	DisabledFor time.Duration
+	// Downtime is the total time from being disabled by max_fails until a request succeeded again, including the
+	// current period. Downstart is the start of the current period, or 0.
 	Downtime     time.Duration
 	Downstart    int64
 	HeaderTime   time.Duration // moving averages
 	ResponseTime time.Duration
-	ConnectTime  time.Duration // of sessions, as is the next
+	ConnectTime  time.Duration // this and FirstByte are for stream sessions
 	FirstByte    time.Duration
 	Latencies    Latencies
 }
 
-// latencyBounds are the upper bounds, in milliseconds, of the classes of response times that are counted; the last class has
-// none.
+// latencyBounds are the upper bounds of the latency histogram buckets, in milliseconds. A final bucket is unbounded.
 var latencyBounds = [...]int64{5, 10, 25, 50, 75, 100, 250, 500, 750, 1000, 2500, 5000, 7500, 10000}
 
-func latencyClass(d time.Duration) int {
+func latencyBucket(d time.Duration) int {
 	for i, bound := range latencyBounds {
 		if d <= time.Duration(bound)*time.Millisecond {
 			return i
@@ -65,14 +61,15 @@ func latencyClass(d time.Duration) int {
 	return len(latencyBounds)
 }
 
-// Latencies counts replies by how long they took.
+// Latencies is a histogram of response times.
 type Latencies struct {
 	Sum    time.Duration
 	counts [len(latencyBounds) + 1]uint64
 }
 
-// Classes are the counts of all replies up to a bound; the last one, whose bound is 0, has all.
-func (l *Latencies) Classes(f func(bound time.Duration, upTo uint64)) {
+// EachBucket calls f with each bucket's upper bound and cumulative count. The last bucket has bound 0 and counts all
+// responses.
+func (l *Latencies) EachBucket(f func(bound time.Duration, upTo uint64)) {
 	n := uint64(0)
 	for i, c := range l.counts {
 		n += c
@@ -84,7 +81,7 @@ func (l *Latencies) Classes(f func(bound time.Duration, upTo uint64)) {
 	}
 }
 
-// Status returns what the pool and its peers look like at time now.
+// Status returns a snapshot of the pool and its peers at time now.
 func (p *Pool) Status(now int64) PoolStatus {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
@@ -98,8 +95,8 @@ func (p *Pool) Status(now int64) PoolStatus {
 	return st
 }
 
-// ResetStatistics sets the counters of all peers back to zero. Requests in
-// work, weights and failures in the current period are no statistics and stay.
+// ResetStatistics zeroes the counters of all peers. Active requests, weights and failures in the current period are not
+// affected.
 func (p *Pool) ResetStatistics() {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
@@ -110,10 +107,10 @@ func (p *Pool) ResetStatistics() {
 	}
 }
 
-// state is how the peer is at time now. The lock is held.
+// state returns the peer's state at time now. The lock must be held.
 func (p *Peer) state(now int64, single bool) State {
-	facts := p.facts
-	facts.Unavail = !single && !p.slot.live(p.slot.hot, now/int64(time.Second))
+	facts := p.inputs
+	facts.Unavail = !single && !p.slot.isLive(p.slot.hot, now/int64(time.Second))
 	return Combine(facts)
 }
 
@@ -125,8 +122,8 @@ func (p *Peer) status(now int64, single bool) PeerStatus {
 		Requests: c.Requests, Responses: c.Responses.byStatus(), Sent: c.Sent, Received: c.Received,
 		Fails: c.Failures, Unavail: c.Unavail, Latencies: Latencies{c.Latency, c.Latencies}, Selected: c.Selected,
 		Downtime:     time.Duration(c.Downtime),
-		HeaderTime:   time.Duration(p.record.times[measured(config.TimeHeader)]) * time.Millisecond,
-		ResponseTime: time.Duration(p.record.times[measured(config.TimeLastByte)]) * time.Millisecond,
+		HeaderTime:   time.Duration(p.record.times[timeIndex(config.TimeHeader)]) * time.Millisecond,
+		ResponseTime: time.Duration(p.record.times[timeIndex(config.TimeLastByte)]) * time.Millisecond,
 		ConnectTime:  time.Duration(c.Connect) * time.Millisecond,
 		FirstByte:    time.Duration(c.FirstByte) * time.Millisecond,
 	}
@@ -138,7 +135,7 @@ func (p *Peer) status(now int64, single bool) PeerStatus {
 		st.Downtime += time.Duration(now - c.Downstart)
 	}
 	if st.State = p.state(now, single); st.State == StateUnavail {
-		st.OutFor = time.Duration(now - c.Downstart)
+		st.DisabledFor = time.Duration(now - c.Downstart)
 	}
 	return st
 }

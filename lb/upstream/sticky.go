@@ -8,48 +8,45 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// StickyKind is how a client's server is remembered.
+// StickyKind is a session affinity mode.
 type StickyKind uint8
 
-// The kinds, by directive.
+// Sticky modes, by directive.
 const (
 	NotSticky    StickyKind = iota
-	StickyCookie            // sticky cookie: in a cookie of weir's own
-	StickyRoute             // sticky route: in something the application sends along
-	StickyLearn             // sticky learn: in a table, by the application's session
+	StickyCookie            // sticky cookie: weir sets its own cookie
+	StickyRoute             // sticky route: the application supplies the route
+	StickyLearn             // sticky learn: a table maps application sessions to servers
 )
 
-// Sticky is how the clients of an upstream are tied to its peers.
+// Sticky configures session affinity for an upstream.
 type Sticky struct {
 	Kind   StickyKind
-	Cookie string // its name, to which sealed ids are bound
-	// Lifetime is how long the browser keeps the cookie after each reply; 0:
-	// until it is closed. Older sealed ids are expired, at the latest after 30
-	// days.
+	Cookie string // cookie name; encrypted IDs are valid only for it
+	// Lifetime is how long the browser keeps the cookie after each response, or 0 for a session cookie. Encrypted IDs
+	// expire after this time, or after 30 days at most.
 	Lifetime time.Duration
-	// Keys is the ring that seals the ids of a cookie; it may be swapped at
-	// any time. nil: the ids are nginx's, plain.
-	Keys *atomic.Pointer[Keys]
-	// Missing is told the id of a key that Keys lacks, by which a presented
-	// value says it is sealed. It may wait a moment for the key, and reports
-	// whether there may be such a key all the same: other nodes then know who
-	// the value stands for. nil: there are no other nodes.
-	Missing func(key uint16) bool
-	// AcceptPlain also honours nginx's ids where ids are sealed.
+	// Keys is the key ring that encrypts cookie IDs. It may be swapped at any time. If it is nil, nginx's plaintext IDs
+	// are used.
+	Keys *atomic.Pointer[KeyRing]
+	// AwaitKey is called when a cookie names a key that Keys lacks. It may wait briefly for the key, and reports
+	// whether the key may exist on other nodes, which can then decrypt the cookie. It is nil outside a cluster.
+	AwaitKey func(key uint16) bool
+	// AcceptPlain accepts nginx's plaintext IDs in addition to encrypted ones.
 	AcceptPlain bool
-	// Sessions is the table of StickyLearn.
+	// Sessions is the session table for StickyLearn.
 	Sessions *Sessions
-	// Ask asks other nodes, for a moment, about a session that Sessions does
-	// not have; nil: there are none.
-	Ask func(SessionKey) (LearnedSession, bool)
+	// QueryCluster asks other nodes, with a short timeout, for a session that is not in Sessions. It is nil outside a
+	// cluster.
+	QueryCluster func(SessionKey) (LearnedSession, bool)
 }
 
-// stickyPolicy is a Sticky made ready.
+// stickyPolicy is a compiled Sticky.
 type stickyPolicy struct {
 	Sticky
-	bound    []byte // what sealed ids are bound to
-	lifetime int64  // of sealed ids, in seconds
-	reseal   int64
+	aad        []byte // additional authenticated data for encrypted IDs
+	lifetime   int64  // of encrypted IDs, in seconds
+	reissueAge int64
 }
 
 func newStickyPolicy(s Sticky, upstream config.UpstreamKey) stickyPolicy {
@@ -58,19 +55,19 @@ func newStickyPolicy(s Sticky, upstream config.UpstreamKey) stickyPolicy {
 		life = min(life, s.Lifetime)
 	}
 	return stickyPolicy{
-		Sticky: s, bound: sealedFor(upstream, s.Cookie),
-		lifetime: int64(life / time.Second), reseal: int64(life / (maxLifetime / resealAfter) / time.Second),
+		Sticky: s, aad: additionalData(upstream, s.Cookie),
+		lifetime: int64(life / time.Second), reissueAge: int64(life / (maxLifetime / reissueAfter) / time.Second),
 	}
 }
 
-// stickyCounts are counted over all Pools of an upstream.
+// stickyCounts holds the sticky statistics across all Pools of an upstream.
 type stickyCounts struct {
 	followed, rebound atomic.Uint64
-	refused           [refusals]atomic.Uint64
+	refused           [numRejectReasons]atomic.Uint64
 }
 
-// bound counts an attempt of a bound request.
-func (c *stickyCounts) bound(a *PickArgs, p *Peer) {
+// countAttempt counts an attempt of a bound request.
+func (c *stickyCounts) countAttempt(a *PickArgs, p *Peer) {
 	if a.BoundTo(p) {
 		c.followed.Add(1)
 	} else {
@@ -78,12 +75,12 @@ func (c *stickyCounts) bound(a *PickArgs, p *Peer) {
 	}
 }
 
-// StickyStatus counts what became of the ids that requests presented.
+// StickyStatus holds statistics about the sticky IDs that requests presented.
 type StickyStatus struct {
-	Followed uint64           // attempts of bound requests at their peer
-	Rebound  uint64           // and at others, since their peer could not take them or is gone
-	Refused  [refusals]uint64 // ids treated as absent, by Refusal
-	Sessions SessionsStatus   // of StickyLearn
+	Followed uint64                   // attempts sent to the bound peer
+	Rebound  uint64                   // attempts sent elsewhere because that peer was unavailable or removed
+	Refused  [numRejectReasons]uint64 // ignored IDs, by RejectReason
+	Sessions SessionsStatus           // for StickyLearn
 }
 
 func (c *stickyCounts) status() (s StickyStatus) {
@@ -94,136 +91,133 @@ func (c *stickyCounts) status() (s StickyStatus) {
 	return s
 }
 
-// Tie is what a request remembers of the id it presented. The zero value is
-// ready; a Tie used for one request after the other allocates nothing.
-type Tie struct {
-	presented []byte
-	server    ServerID // that presented stands for, if it is a sealed id
-	keep      bool     // presented may be given back as it is, for its server
-	blind     bool     // presented stands for a server that others know: it is given back in any case
-	refused   Refusal  // why it binds to nothing; refusals: no reason of its own
-	buf       [sealedSize]byte
+// StickyState is a request's state for the sticky ID it presented. The zero value is ready to use, and reusing it
+// across requests does not allocate.
+type StickyState struct {
+	presented  []byte
+	server     ServerID     // decrypted from presented, if that is an encrypted ID
+	reusable   bool         // presented can be sent back unchanged if server is picked
+	keyPending bool         // only other nodes can decrypt presented; always send it back
+	refused    RejectReason // why presented was ignored; numRejectReasons if unspecified
+	buf        [tokenSize]byte
 }
 
-// Refused tells why the presented value binds the request to no server.
-func (t *Tie) Refused() string {
-	if t.refused == refusals {
+// RejectionText describes why the presented value binds the request to no server.
+func (t *StickyState) RejectionText() string {
+	if t.refused == numRejectReasons {
 		return "it names no server that is known"
 	}
 	return t.refused.String()
 }
 
-// Sticks reports whether clients are tied to peers.
-func (p *Pool) Sticks() bool { return p.sticky.Kind != NotSticky }
+// IsSticky reports whether session affinity is enabled.
+func (p *Pool) IsSticky() bool { return p.sticky.Kind != NotSticky }
 
-// Follow binds the request of a to the peer that value, which it presented,
-// stands for; now is in seconds since 1970. A value that is empty, forged,
-// truncated, foreign or expired binds it to none, and is counted if it is not
-// empty. value must stay as it is until the last call with t. It is called once
-// for a request, before the first Pick.
-func (p *Pool) Follow(a *PickArgs, t *Tie, value []byte, now int64) {
-	t.presented, t.server, t.keep, t.blind, t.refused = nil, 0, false, false, refusals
+// BindSticky binds a request to the peer identified by value, its sticky ID. now is in Unix seconds. An empty, forged,
+// truncated, foreign or expired value leaves the request unbound and, unless empty, is counted. value must not change
+// until the last call that uses t. Call BindSticky once per request, before the first Pick.
+func (p *Pool) BindSticky(a *PickArgs, t *StickyState, value []byte, now int64) {
+	t.presented, t.server, t.reusable, t.keyPending, t.refused = nil, 0, false, false, numRejectReasons
 	if len(value) == 0 {
 		return
 	}
 	s := &p.sticky
 	switch ring := s.ring(); {
 	case s.Kind == StickyLearn:
-		a.Bound = s.session(SessionKeyOf(value), now*int64(time.Second))
+		a.Bound = s.findSession(SessionKeyOf(value), now*int64(time.Second))
 	case ring == nil:
 		a.Hint = value
 	default:
-		p.followSealed(ring, a, t, value, now)
+		p.bindEncrypted(ring, a, t, value, now)
 	}
 }
 
-// ring returns the keys that seal ids, nil where they are plain.
-func (s *stickyPolicy) ring() *Keys {
+// ring returns the key ring, or nil if IDs are plaintext.
+func (s *stickyPolicy) ring() *KeyRing {
 	if s.Keys == nil {
 		return nil
 	}
 	return s.Keys.Load()
 }
 
-// session finds the server of a session, here or elsewhere.
-func (s *stickyPolicy) session(key SessionKey, now int64) ServerID {
+// findSession returns a session's server from the local table, the primary process or other nodes.
+func (s *stickyPolicy) findSession(key SessionKey, now int64) ServerID {
 	server := s.Sessions.Find(key, now)
 	if p := s.Sessions.primary.Load(); p != nil {
 		if l, ok := (*p).Find(key, server != 0); ok {
-			s.Sessions.Tie(key, l.Server, true, now)
+			s.Sessions.Bind(key, l.Server, true, now)
 			return l.Server
 		}
 		return server
 	}
-	if server != 0 || s.Ask == nil {
+	if server != 0 || s.QueryCluster == nil {
 		return server
 	}
-	told, ok := s.Ask(key)
-	if !ok || told.Key != key {
+	remote, ok := s.QueryCluster(key)
+	if !ok || remote.Key != key {
 		return 0
 	}
-	s.Sessions.Merge([]LearnedSession{told}, now)
+	s.Sessions.Merge([]LearnedSession{remote}, now)
 	return s.Sessions.Find(key, now)
 }
 
-func (p *Pool) followSealed(ring *Keys, a *PickArgs, t *Tie, value []byte, now int64) {
+func (p *Pool) bindEncrypted(ring *KeyRing, a *PickArgs, t *StickyState, value []byte, now int64) {
 	s := &p.sticky
-	o, why, ok := ring.open(&t.buf, s.bound, value)
-	if why == RefusedForeign && !ok && s.Missing != nil {
-		lags := s.Missing(sealedBy(&t.buf))
+	o, reason, ok := ring.decrypt(&t.buf, s.aad, value)
+	if reason == RejectUnknownKey && !ok && s.AwaitKey != nil {
+		mayExist := s.AwaitKey(tokenKeyID(&t.buf))
 		if newer := s.ring(); newer != nil {
-			o, why, ok = newer.open(&t.buf, s.bound, value)
+			o, reason, ok = newer.decrypt(&t.buf, s.aad, value)
 		}
-		if why == RefusedForeign && !ok && lags {
-			p.followBlind(a, t, value)
+		if reason == RejectUnknownKey && !ok && mayExist {
+			p.bindByHash(a, t, value)
 			return
 		}
 	}
 	age := now - o.issued
 	if ok && age > s.lifetime {
-		why, ok = RefusedExpired, false
+		reason, ok = RejectExpired, false
 	}
 	if ok {
 		a.Bound = o.server
 		t.presented, t.server = value, o.server
-		t.keep = o.state != KeyRetiring && age < s.reseal && age > -int64(clockSkew/time.Second)
+		t.reusable = o.state != KeyRetiring && age < s.reissueAge && age > -int64(clockSkew/time.Second)
 		return
 	}
-	if why == RefusedMalformed && s.AcceptPlain && p.knows(value) {
+	if reason == RejectMalformed && s.AcceptPlain && p.hasPlainID(value) {
 		a.Hint = value
 		return
 	}
-	t.refused = why
-	p.shared.sticky.refused[why].Add(1)
+	t.refused = reason
+	p.shared.sticky.refused[reason].Add(1)
 }
 
-// followBlind binds the request to a peer by nothing but its value, which this
-// node cannot open yet: all nodes that cannot agree on it, and the client keeps
-// the value for those that can.
-func (p *Pool) followBlind(a *PickArgs, t *Tie, value []byte) {
-	t.presented, t.blind, t.refused = value, true, RefusedForeign
-	p.shared.sticky.refused[RefusedForeign].Add(1)
+// bindByHash binds the request by hashing a value that this node cannot decrypt yet. All such nodes choose the same
+// peer, and the client keeps the value for nodes that have the key.
+func (p *Pool) bindByHash(a *PickArgs, t *StickyState, value []byte) {
+	t.presented, t.keyPending, t.refused = value, true, RejectUnknownKey
+	p.shared.sticky.refused[RejectUnknownKey].Add(1)
 	best := uint64(0)
 	for i := range p.primary.peers {
 		peer := &p.primary.peers[i]
-		if score := rendezvous(value, peer.ID); peer.admit == admitAll && (a.Bound == 0 || score > best) {
+		if score := rendezvousScore(value, peer.ID); peer.admit == admitAll && (a.Bound == 0 || score > best) {
 			a.Bound, best = peer.ID, score
 		}
 	}
 }
 
-// rendezvous is the score of a server for a value; the highest wins (rendezvous
-// hashing), so that a server which goes takes along its own values only.
-func rendezvous(value []byte, server ServerID) uint64 {
+// rendezvousScore returns a server's rendezvous hashing score for value. The highest score wins, so removing a server
+// remaps only its own values.
+func rendezvousScore(value []byte, server ServerID) uint64 {
 	h := crc64.Update(0, crc64.MakeTable(crc64.ECMA), value) ^ uint64(server)
-	// The end of SplitMix64 spreads what differs in few bits.
+	// The SplitMix64 finalizer spreads inputs that differ in few bits.
 	h = (h ^ h>>30) * 0xbf58476d1ce4e5b9
 	h = (h ^ h>>27) * 0x94d049bb133111eb
 	return h ^ h>>31
 }
 
-// knows reports whether one of the peers has a plain id.
-func (p *Pool) knows(id []byte) bool {
+// hasPlainID reports whether any peer has the given plaintext sticky ID.
+func (p *Pool) hasPlainID(id []byte) bool {
 	for _, g := range p.groups() {
 		if _, ok := g.bySID()[string(id)]; ok {
 			return true
@@ -232,34 +226,32 @@ func (p *Pool) knows(id []byte) bool {
 	return false
 }
 
-// AppendID appends the id of the peer picked last for the request of a, as its
-// cookie is to hold it: the one presented if it still serves, else a new one.
-// Where none can be made yet it appends nothing.
-func (p *Pool) AppendID(dst []byte, a *PickArgs, t *Tie, now int64) []byte {
+// AppendID appends the cookie value for the request's last picked peer: the presented value if it is still valid,
+// otherwise a new one. It appends nothing if no key is available yet.
+func (p *Pool) AppendID(dst []byte, a *PickArgs, t *StickyState, now int64) []byte {
 	peer := a.last
 	ring := p.sticky.ring()
 	switch {
 	case peer == nil:
 		return dst
-	case t.blind, t.keep && t.server == peer.ID:
+	case t.keyPending, t.reusable && t.server == peer.ID:
 		return append(dst, t.presented...)
 	case ring == nil:
 		return append(dst, peer.SID...)
-	case !ring.Seals():
+	case !ring.CanEncrypt():
 		return dst
 	}
-	return ring.seal(dst, &t.buf, p.sticky.bound, peer.ID, now)
+	return ring.encrypt(dst, &t.buf, p.sticky.aad, peer.ID, now)
 }
 
-// Learn ties the session of an id that a request presented, or with create one
-// that its reply made, to the peer picked last; now is in nanoseconds since
-// 1970.
+// Learn binds the session id to the last picked peer. create means that the response created the session; otherwise the
+// request presented it. now is in Unix nanoseconds.
 func (p *Pool) Learn(a *PickArgs, id []byte, create bool, now int64) {
 	if a.last == nil || len(id) == 0 || p.sticky.Sessions == nil {
 		return
 	}
 	key := SessionKeyOf(id)
-	if changed := p.sticky.Sessions.Tie(key, a.last.ID, create, now); changed || create {
+	if changed := p.sticky.Sessions.Bind(key, a.last.ID, create, now); changed || create {
 		p.sticky.Sessions.writeThrough(key, changed, now)
 	}
 }

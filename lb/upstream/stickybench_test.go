@@ -7,57 +7,57 @@ import (
 	"time"
 )
 
-// stickyVisit is a request of a client that has a cookie, as a benchmark.
-type stickyVisit struct {
+// stickyRequest is a benchmark request with a sticky cookie.
+type stickyRequest struct {
 	pool   *Pool
 	args   PickArgs
-	tie    Tie
+	state  StickyState
 	cookie []byte
 	out    []byte
 }
 
-func newStickyVisit(t testing.TB, sealed bool) *stickyVisit {
+func newStickyRequest(t testing.TB, encrypted bool) *stickyRequest {
 	s := Sticky{Kind: StickyCookie, Cookie: "srv_id"}
-	if sealed {
-		s.Keys = new(atomic.Pointer[Keys])
+	if encrypted {
+		s.Keys = new(atomic.Pointer[KeyRing])
 		s.Keys.Store(mustKeys(t, testKey(1, KeyActive), testKey(2, KeyRetiring)))
 	}
-	v := &stickyVisit{pool: mustPool(t, Config{Servers: servers(8), Sticky: s}, nil), out: make([]byte, 0, 128)}
+	v := &stickyRequest{pool: mustPool(t, Config{Servers: servers(8), Sticky: s}, nil), out: make([]byte, 0, 128)}
 	v.run()
 	v.cookie = slices.Clone(v.out)
 	return v
 }
 
-// run follows the cookie, picks, releases, and writes the cookie anew.
-func (v *stickyVisit) run() {
+// run reads the cookie, picks and releases a peer, and writes the cookie.
+func (v *stickyRequest) run() {
 	v.args.Reset()
 	v.args.Now = today * sec
-	v.pool.Follow(&v.args, &v.tie, v.cookie, today)
+	v.pool.BindSticky(&v.args, &v.state, v.cookie, today)
 	if _, err := v.pool.Pick(&v.args); err != nil {
 		panic(err)
 	}
 	v.pool.Release(&v.args, Outcome{Now: v.args.Now, Status: 200, HeaderTime: time.Millisecond})
-	v.out = v.pool.AppendID(v.out[:0], &v.args, &v.tie, today)
+	v.out = v.pool.AppendID(v.out[:0], &v.args, &v.state, today)
 }
 
 func TestStickyDoesNotAllocate(t *testing.T) {
-	for _, sealed := range []bool{false, true} {
-		v := newStickyVisit(t, sealed)
+	for _, encrypted := range []bool{false, true} {
+		v := newStickyRequest(t, encrypted)
 		if n := testing.AllocsPerRun(100, v.run); n != 0 {
-			t.Errorf("sealed %t: %v allocations for a client that has a cookie", sealed, n)
+			t.Errorf("sealed %t: %v allocations for a client that has a cookie", encrypted, n)
 		}
 		v.cookie = nil
 		if n := testing.AllocsPerRun(100, v.run); n != 0 {
-			t.Errorf("sealed %t: %v allocations for a client that has none", sealed, n)
+			t.Errorf("sealed %t: %v allocations for a client that has none", encrypted, n)
 		}
 	}
 }
 
-// TestStickyIsFast bounds opening and picking several times over what they
-// take, since machines differ and are busy; the best of many counts.
+// TestStickyIsFast limits the best time for decrypting and picking. The limit is several times the usual cost, to allow
+// for slow or loaded machines.
 func TestStickyIsFast(t *testing.T) {
 	if testing.CoverMode() != "" {
-		return // the counters would be measured
+		return // instrumentation would dominate the time
 	}
 	best := func(bound time.Duration, f func()) time.Duration {
 		least := time.Hour
@@ -71,19 +71,19 @@ func TestStickyIsFast(t *testing.T) {
 		return least
 	}
 	const openBound, pickBound = 30 * time.Microsecond, 5 * time.Microsecond
-	v := newStickyVisit(t, true)
+	v := newStickyRequest(t, true)
 	keys := v.pool.sticky.ring()
 	open := best(openBound, func() {
-		if _, _, ok := keys.open(&v.tie.buf, v.pool.sticky.bound, v.cookie); !ok {
+		if _, _, ok := keys.decrypt(&v.state.buf, v.pool.sticky.aad, v.cookie); !ok {
 			t.Fatal("not opened")
 		}
 	})
-	v.pool.Follow(&v.args, &v.tie, v.cookie, today)
+	v.pool.BindSticky(&v.args, &v.state, v.cookie, today)
 	id := v.args.Bound
 	pick := best(pickBound, func() {
 		v.args.Reset()
 		v.args.Bound = id
-		_, _ = v.pool.Pick(&v.args) // a server of eight is always there
+		_, _ = v.pool.Pick(&v.args) // one of the eight servers is always available
 		v.pool.Release(&v.args, Outcome{HeaderTime: -1})
 	})
 	t.Logf("open %v, pick and release %v", open, pick)
@@ -92,11 +92,11 @@ func TestStickyIsFast(t *testing.T) {
 	}
 }
 
-// BenchmarkSticky measures what a client's cookie costs beside the pick.
+// BenchmarkSticky measures the overhead of a sticky cookie.
 func BenchmarkSticky(b *testing.B) {
-	for name, sealed := range map[string]bool{"plain": false, "sealed": true} {
+	for name, encrypted := range map[string]bool{"plain": false, "sealed": true} {
 		b.Run(name, func(b *testing.B) {
-			v := newStickyVisit(b, sealed)
+			v := newStickyRequest(b, encrypted)
 			b.ReportAllocs()
 			for b.Loop() {
 				v.run()
@@ -104,30 +104,30 @@ func BenchmarkSticky(b *testing.B) {
 		})
 	}
 	b.Run("open", func(b *testing.B) {
-		v := newStickyVisit(b, true)
+		v := newStickyRequest(b, true)
 		keys := v.pool.sticky.ring()
 		b.ReportAllocs()
 		for b.Loop() {
-			keys.open(&v.tie.buf, v.pool.sticky.bound, v.cookie)
+			keys.decrypt(&v.state.buf, v.pool.sticky.aad, v.cookie)
 		}
 	})
 	b.Run("seal", func(b *testing.B) {
-		v := newStickyVisit(b, true)
+		v := newStickyRequest(b, true)
 		keys := v.pool.sticky.ring()
 		b.ReportAllocs()
 		for b.Loop() {
-			v.out = keys.seal(v.out[:0], &v.tie.buf, v.pool.sticky.bound, 42, today)
+			v.out = keys.encrypt(v.out[:0], &v.state.buf, v.pool.sticky.aad, 42, today)
 		}
 	})
 	b.Run("pick", func(b *testing.B) {
-		v := newStickyVisit(b, true)
+		v := newStickyRequest(b, true)
 		v.run()
 		id := v.args.Bound
 		b.ReportAllocs()
 		for b.Loop() {
 			v.args.Reset()
 			v.args.Bound = id
-			_, _ = v.pool.Pick(&v.args) // a server of eight is always there
+			_, _ = v.pool.Pick(&v.args) // one of the eight servers is always available
 			v.pool.Release(&v.args, Outcome{HeaderTime: -1})
 		}
 	})

@@ -17,41 +17,39 @@ import (
 // KeySize is the length of a sticky key in bytes.
 const KeySize = chacha20poly1305.KeySize
 
-// KeyState is what a sticky key of a ring is used for.
+// KeyState is the rotation state of a sticky key.
 type KeyState uint8
 
-// The life of a key. Every key of a ring opens; one alone seals.
+// Key states. Every key in a ring decrypts; only the active one encrypts.
 const (
 	KeyNext     KeyState = iota // not yet known to every node
-	KeyActive                   // seals
-	KeyRetiring                 // ids it sealed are sealed anew when they are seen
+	KeyActive                   // used for encryption
+	KeyRetiring                 // IDs that use it are reissued when seen
 )
 
-// Key is one sticky key: the secret that seals sticky cookies.
+// Key is a secret that encrypts sticky cookies.
 type Key struct {
-	ID     uint16 // tells in a cookie which key sealed it; see KeyID
+	ID     uint16 // identifies the key in a cookie; see KeyID
 	State  KeyState
 	Secret [KeySize]byte
 }
 
-// Keys is a ring of sticky keys. It does not change and may be used by many
-// goroutines.
-type Keys struct {
+// KeyRing is an immutable set of sticky keys. It is safe for concurrent use.
+type KeyRing struct {
 	list   []ringKey
-	active int // position in list; -1: none
+	active int // index into list, or -1
 }
 
-// ringKey is a key ready for use.
+// ringKey is a key with its cipher initialized.
 type ringKey struct {
 	id    uint16
 	state KeyState
 	aead  cipher.AEAD
 }
 
-// NewKeys makes a ring of keys, of which exactly one must be active and no two
-// may have the same id.
-func NewKeys(list []Key) (*Keys, error) {
-	k := &Keys{active: -1}
+// NewKeyRing returns a ring of the given keys. Exactly one must be active, and their IDs must be unique.
+func NewKeyRing(list []Key) (*KeyRing, error) {
+	k := &KeyRing{active: -1}
 	for i := range list {
 		if k.find(list[i].ID) != nil {
 			return nil, fmt.Errorf("two sticky keys have the id %d", list[i].ID)
@@ -74,17 +72,16 @@ func NewKeys(list []Key) (*Keys, error) {
 	return k, nil
 }
 
-// NoKeys returns a ring of keys that are yet to come: it opens nothing and seals
-// nothing, so that requests go without new ids until then.
-func NoKeys() *Keys { return &Keys{active: -1} }
+// EmptyKeyRing returns a ring for use until the keys arrive. It can neither decrypt nor encrypt, so no new IDs are
+// issued.
+func EmptyKeyRing() *KeyRing { return &KeyRing{active: -1} }
 
-// Seals reports whether one of the keys is active.
-func (k *Keys) Seals() bool { return k.active >= 0 }
+// CanEncrypt reports whether the ring has an active key.
+func (k *KeyRing) CanEncrypt() bool { return k.active >= 0 }
 
-// With returns the ring with the keys of another one behind its own, of use
-// only to open what they have sealed.
-func (k *Keys) With(other *Keys) *Keys {
-	both := &Keys{list: slices.Clone(k.list), active: k.active}
+// WithRetiring returns a copy of k with the keys of other appended for decryption only.
+func (k *KeyRing) WithRetiring(other *KeyRing) *KeyRing {
+	both := &KeyRing{list: slices.Clone(k.list), active: k.active}
 	for _, key := range other.list {
 		key.state = KeyRetiring
 		both.list = append(both.list, key)
@@ -92,8 +89,8 @@ func (k *Keys) With(other *Keys) *Keys {
 	return both
 }
 
-// find returns the key of an id, nil if the ring has none. Rings are short.
-func (k *Keys) find(id uint16) *ringKey {
+// find returns the key with the given ID, or nil. Rings are short, so the search is linear.
+func (k *KeyRing) find(id uint16) *ringKey {
 	for i := range k.list {
 		if k.list[i].id == id {
 			return &k.list[i]
@@ -102,16 +99,14 @@ func (k *Keys) find(id uint16) *ringKey {
 	return nil
 }
 
-// KeyID returns the id of a key that is known by its secret alone, the same on
-// every machine that has it.
+// KeyID derives a key's ID from its secret, so that it is the same on every machine.
 func KeyID(secret *[KeySize]byte) uint16 {
 	sum := sha256.Sum256(append([]byte("weir sticky key id\x00"), secret[:]...))
 	return binary.BigEndian.Uint16(sum[:])
 }
 
-// ParseKey reads the content of a sticky key file: 64 hexadecimal digits, with
-// comments from # to the end of a line and white space around them, or the 32
-// bytes themselves.
+// ParseKey parses a sticky key file: either 32 raw bytes, or 64 hexadecimal digits with optional white space and #
+// comments.
 func ParseKey(text []byte) (secret [KeySize]byte, err error) {
 	if len(text) == KeySize {
 		copy(secret[:], text)
@@ -126,12 +121,12 @@ func ParseKey(text []byte) (secret [KeySize]byte, err error) {
 		return secret, fmt.Errorf("a sticky key has %d hexadecimal digits or %d bytes, not %d", hex.EncodedLen(KeySize), KeySize, len(digits))
 	}
 	if _, err := hex.Decode(secret[:], digits); err != nil {
-		return secret, errors.New("a sticky key has hexadecimal digits only") // the offender is part of a secret
+		return secret, errors.New("a sticky key has hexadecimal digits only") // do not leak the invalid character, which is part of a secret
 	}
 	return secret, nil
 }
 
-// FormatKey writes a sticky key as ParseKey reads it.
+// FormatKey encodes a sticky key in the format that ParseKey reads.
 func FormatKey(secret *[KeySize]byte) []byte {
 	return []byte("# sticky key of weir: whoever has it can choose a client's server\n" + hex.EncodeToString(secret[:]) + "\n")
 }

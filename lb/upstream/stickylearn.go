@@ -7,55 +7,50 @@ import (
 	"time"
 )
 
-// SessionKey stands for a session of the application, whose id is not kept.
+// SessionKey is the hash of an application session ID. The ID itself is not stored.
 type SessionKey [16]byte
 
-// SessionKeyOf returns the key of a session's id.
+// SessionKeyOf returns the key for a session ID.
 func SessionKeyOf(id []byte) SessionKey {
 	sum := sha256.Sum256(id)
 	return SessionKey(sum[:len(SessionKey{})])
 }
 
-// LearnedSession ties a session of the application to a server. It is what
-// tables of different nodes tell each other.
+// LearnedSession maps an application session to a server. Nodes exchange these to synchronize their tables.
 type LearnedSession struct {
 	Key    SessionKey
-	Server ServerID // stable id of the server, never 0
-	Seen   int64    // ns since 1970: the last use
+	Server ServerID // stable server ID, never 0
+	Seen   int64    // last use, in Unix nanoseconds
 }
 
-// maxAhead is how far the clock of another node may be ahead, in nanoseconds.
-const maxAhead = int64(5 * time.Second)
+// maxClockAhead is how far another node's clock may be ahead, in nanoseconds.
+const maxClockAhead = int64(5 * time.Second)
 
-// sessionSize is what one session costs in a zone: its entry and its place in
-// the index.
+// sessionSize is the zone memory used by one session, including its index entry.
 const sessionSize = 96
 
-// Sessions is a table of learned sessions, bounded in time and in number: it
-// forgets those that were not used for a while, and when it is full the one
-// that was used longest ago. It may be used by many goroutines. Times are
-// nanoseconds since 1970.
+// Sessions is a table of learned sessions with an idle timeout and LRU eviction. It is safe for concurrent use. Times
+// are Unix nanoseconds.
 type Sessions struct {
 	mu      sync.Mutex
 	timeout int64
 	limit   int
 	index   map[SessionKey]int32
-	order   sessionOrder
-	evicted uint64 // sessions dropped for want of room
-	news    sessionNews
+	lru     sessionLRU
+	evicted uint64 // sessions evicted because the table was full
+	updates sessionUpdates
 	primary atomic.Pointer[PrimarySessions] // see SetPrimary
 }
 
-// NewSessions returns an empty table that takes about size bytes at most and
-// keeps sessions for timeout after their last use.
+// NewSessions returns an empty table that uses at most about size bytes and keeps sessions for timeout after their last
+// use.
 func NewSessions(size int64, timeout time.Duration) *Sessions {
-	s := &Sessions{index: map[SessionKey]int32{}, order: newSessionOrder()}
+	s := &Sessions{index: map[SessionKey]int32{}, lru: newSessionLRU()}
 	s.Configure(size, timeout)
 	return s
 }
 
-// Configure changes the bounds; sessions beyond them go when another one needs
-// their place.
+// Configure changes the limits. Excess sessions are evicted on the next insert.
 func (s *Sessions) Configure(size int64, timeout time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,131 +58,124 @@ func (s *Sessions) Configure(size int64, timeout time.Duration) {
 	s.timeout = int64(timeout)
 }
 
-// Find returns the stable id of the server that a session is tied to, 0 if
-// there is none. It does not count as a use.
+// Find returns the ID of the session's server, or 0 if there is none. It does not count as a use.
 func (s *Sessions) Find(key SessionKey, now int64) ServerID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := s.index[key]
-	if i == 0 || s.past(i, now) {
+	if i == 0 || s.isExpired(i, now) {
 		return 0
 	}
-	return s.order.at(i).Server
+	return s.lru.at(i).Server
 }
 
-// past reports whether the time of an entry is over.
-func (s *Sessions) past(i int32, now int64) bool { return now-s.order.at(i).Seen > s.timeout }
+func (s *Sessions) isExpired(i int32, now int64) bool { return now-s.lru.at(i).Seen > s.timeout }
 
-// Tie notes the use of a session at a server. Without create it does so only
-// for a session that the table has. It reports whether the session is new or has moved.
-func (s *Sessions) Tie(key SessionKey, server ServerID, create bool, now int64) (changed bool) {
+// Bind records the use of a session on a server. An unknown session is added only if create is set. It reports whether
+// the session is new or has moved.
+func (s *Sessions) Bind(key SessionKey, server ServerID, create bool, now int64) (changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := s.index[key]
-	if !create && (i == 0 || s.past(i, now)) {
+	if !create && (i == 0 || s.isExpired(i, now)) {
 		return false
 	}
-	known := i != 0 && s.order.at(i).Server == server
-	i = s.put(i, LearnedSession{Key: key, Server: server, Seen: s.notBefore(now)}, 0)
-	if e := s.order.at(i); !known || e.told == 0 || e.Seen-e.told > s.timeout/2 {
-		s.news.add(e)
+	known := i != 0 && s.lru.at(i).Server == server
+	i = s.put(i, LearnedSession{Key: key, Server: server, Seen: s.monotonicNow(now)}, 0)
+	if e := s.lru.at(i); !known || e.syncedSeen == 0 || e.Seen-e.syncedSeen > s.timeout/2 {
+		s.updates.add(e)
 	}
 	return !known
 }
 
-// notBefore returns now, or the last use of any session if that is later: after
-// a clock that was set back what is used now still comes first, where it is
-// found at once.
-func (s *Sessions) notBefore(now int64) int64 {
-	if newest := s.order.newest(); newest != 0 {
-		return max(now, s.order.at(newest).Seen)
+// monotonicNow returns now, or the latest use of any session if that is later. Even after the clock is set back, a
+// session in use thus goes to the front of the list, which needs no search.
+func (s *Sessions) monotonicNow(now int64) int64 {
+	if newest := s.lru.newest(); newest != 0 {
+		return max(now, s.lru.at(newest).Seen)
 	}
 	return now
 }
 
-// Merge takes over what another table knows, quickest in the order of Next.
-// Of two words about one session the newer counts, of equally old ones the one
-// with the larger server, so that tables that hear the same in any order agree.
-// A word from the future is one of a clock that is ahead, and counts as little
-// ahead as clocks may be. One that names no server says nothing.
+// Merge adds entries from another table; it is fastest if they are in the order of Next. The newer entry for a session
+// wins, and on a tie the larger server ID, so tables converge regardless of delivery order. Future timestamps are
+// capped at maxClockAhead. Entries without a server are ignored.
 func (s *Sessions) Merge(list []LearnedSession, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	near := int32(0)
 	for _, l := range list {
-		l.Seen = min(l.Seen, now+maxAhead)
+		l.Seen = min(l.Seen, now+maxClockAhead)
 		i := s.index[l.Key]
 		if l.Server == 0 || now-l.Seen > s.timeout || i == 0 && s.tooOld(l.Seen) {
 			continue
 		}
 		if i != 0 {
-			if mine := s.order.at(i); mine.Seen > l.Seen || mine.Seen == l.Seen && mine.Server >= l.Server {
+			if mine := s.lru.at(i); mine.Seen > l.Seen || mine.Seen == l.Seen && mine.Server >= l.Server {
 				continue
 			}
 		}
 		near = s.put(i, l, near)
-		s.order.at(near).told = l.Seen
+		s.lru.at(near).syncedSeen = l.Seen
 	}
 }
 
-// tooOld reports whether every session of a full table was used later.
+// tooOld reports whether the table is full and none of its sessions is older than seen.
 func (s *Sessions) tooOld(seen int64) bool {
-	oldest := s.order.oldest()
-	return len(s.index) >= s.limit && oldest != 0 && seen <= s.order.at(oldest).Seen
+	oldest := s.lru.oldest()
+	return len(s.index) >= s.limit && oldest != 0 && seen <= s.lru.at(oldest).Seen
 }
 
-// SessionsStatus is a table at one moment.
+// SessionsStatus is a snapshot of a session table.
 type SessionsStatus struct {
-	Used, Limit int    // sessions
-	Evicted     uint64 // sessions dropped for want of room
-	Untold      uint64 // changes that other nodes do not hear of, for want of room for news
-	Pending     int    // changes that the other nodes have not been sent yet
+	Used, Limit    int    // sessions
+	Evicted        uint64 // sessions evicted because the table was full
+	DroppedUpdates uint64 // changes not sent to other nodes because the update queue was full
+	Pending        int    // changes not yet sent to other nodes
 }
 
-// Status returns what the table looks like.
+// Status returns a snapshot of the table.
 func (s *Sessions) Status() SessionsStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return SessionsStatus{Used: len(s.index), Limit: s.limit, Evicted: s.evicted, Untold: s.news.untold, Pending: len(s.news.list)}
+	return SessionsStatus{Used: len(s.index), Limit: s.limit, Evicted: s.evicted, DroppedUpdates: s.updates.dropped, Pending: len(s.updates.list)}
 }
 
-// Expire drops what is past its time. It is to be called every now and then;
-// the sessions are past their time without it, too.
+// Expire removes expired sessions and should be called periodically. Lookups ignore expired sessions either way.
 func (s *Sessions) Expire(now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i := s.order.oldest(); i != 0 && s.past(i, now); i = s.order.oldest() {
+	for i := s.lru.oldest(); i != 0 && s.isExpired(i, now); i = s.lru.oldest() {
 		s.drop(i)
 	}
 }
 
-// put writes an entry, at i if the table has the session already, and returns
-// where it is. near is an entry at least as new to look for its place from; 0:
-// none.
+// put stores l and returns its index. i is the session's existing index, or 0. near is an entry at least as new from
+// which to search for the list position, or 0.
 func (s *Sessions) put(i int32, l LearnedSession, near int32) int32 {
 	if i == near {
 		near = 0
 	}
 	if i != 0 {
-		s.order.unlink(i)
+		s.lru.unlink(i)
 	} else {
 		for len(s.index) >= s.limit {
-			oldest := s.order.oldest()
+			oldest := s.lru.oldest()
 			if oldest == near {
 				near = 0
 			}
 			s.drop(oldest)
 			s.evicted++
 		}
-		i = s.order.place()
+		i = s.lru.alloc()
 		s.index[l.Key] = i
 	}
-	s.order.at(i).LearnedSession = l
-	s.order.link(i, near)
+	s.lru.at(i).LearnedSession = l
+	s.lru.link(i, near)
 	return i
 }
 
 func (s *Sessions) drop(i int32) {
-	delete(s.index, s.order.at(i).Key)
-	s.order.remove(i)
+	delete(s.index, s.lru.at(i).Key)
+	s.lru.remove(i)
 }

@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// sec is a second of the tables' clock.
+// sec is one second on the session table's clock.
 const sec = int64(time.Second)
 
 func key(n int) SessionKey {
 	return SessionKeyOf(binary.BigEndian.AppendUint32(nil, uint32(n)))
 }
 
-// TestLearnedSessions tells the life of a session's entry.
+// TestLearnedSessions covers the life cycle of a session entry.
 func TestLearnedSessions(t *testing.T) {
 	t.Parallel()
 	s := NewSessions(sessionSize*3, time.Minute)
@@ -28,27 +28,27 @@ func TestLearnedSessions(t *testing.T) {
 			t.Errorf("session %d at %d s is tied to %d, not %d", n, at, got, want)
 		}
 	}
-	s.Tie(key(1), 7, false, 0)
-	find(1, 0, 0) // only a reply that makes the session ties it
-	s.Tie(key(1), 7, true, 0)
+	s.Bind(key(1), 7, false, 0)
+	find(1, 0, 0) // only a response that creates the session adds it
+	s.Bind(key(1), 7, true, 0)
 	find(1, 60, 7)
 	find(1, 61, 0)
-	s.Tie(key(1), 7, false, 50*sec)
+	s.Bind(key(1), 7, false, 50*sec)
 	find(1, 110, 7)
-	s.Tie(key(1), 8, false, 60*sec)
-	find(1, 61, 8) // its server could not take it, and another has it now
+	s.Bind(key(1), 8, false, 60*sec)
+	find(1, 61, 8) // rebound because its server was unavailable
 	s.Merge([]LearnedSession{{Key: key(1), Seen: 61 * sec}}, 61*sec)
-	find(1, 61, 8) // a word without a server says nothing
-	s.Tie(key(1), 9, true, 63*sec)
+	find(1, 61, 8) // an entry without a server is ignored
+	s.Bind(key(1), 9, true, 63*sec)
 	find(1, 63, 9)
 
 	for n := 2; n <= 4; n++ {
-		s.Tie(key(n), ServerID(n), true, int64(62+n)*sec)
+		s.Bind(key(n), ServerID(n), true, int64(62+n)*sec)
 	}
-	find(1, 66, 0) // it was used longest ago
+	find(1, 66, 0) // evicted as least recently used
 	find(2, 66, 2)
-	s.Tie(key(2), 2, false, 67*sec)
-	s.Tie(key(5), 5, true, 68*sec)
+	s.Bind(key(2), 2, false, 67*sec)
+	s.Bind(key(5), 5, true, 68*sec)
 	find(3, 68, 0)
 	find(2, 68, 2)
 	if st := s.Status(); st != (SessionsStatus{Used: 3, Limit: 3, Evicted: 2}) {
@@ -59,32 +59,30 @@ func TestLearnedSessions(t *testing.T) {
 		t.Errorf("%d sessions after those not used since 66 s have expired", st.Used)
 	}
 	s.Configure(sessionSize, time.Hour)
-	s.Tie(key(6), 6, true, 128*sec)
+	s.Bind(key(6), 6, true, 128*sec)
 	if st := s.Status(); st.Used != 1 || st.Limit != 1 {
 		t.Errorf("%+v after the table shrank", st)
 	}
 	find(6, 128+3600, 6)
 }
 
-// TestSessionsOverClockChanges: a clock that is set back confuses no order and
-// ends no session early.
-func TestSessionsOverClockChanges(t *testing.T) {
+// Setting the clock back neither breaks the LRU order nor expires sessions early.
+func TestSessionsSurviveClockChanges(t *testing.T) {
 	t.Parallel()
 	s := NewSessions(sessionSize*2, time.Minute)
-	s.Tie(key(1), 1, true, 3600*sec)
-	s.Tie(key(2), 2, true, 10*sec)
-	s.Tie(key(3), 3, true, 11*sec)
+	s.Bind(key(1), 1, true, 3600*sec)
+	s.Bind(key(2), 2, true, 10*sec)
+	s.Bind(key(3), 3, true, 11*sec)
 	if one, two, three := s.Find(key(1), 12*sec), s.Find(key(2), 12*sec), s.Find(key(3), 12*sec); one != 0 || two != 2 || three != 3 {
 		t.Errorf("found %d, %d, %d", one, two, three)
 	}
 }
 
-// table is what a table holds, in its order.
-func table(s *Sessions) []LearnedSession { return s.Next(&Page{}, 1<<30) }
+// allSessions returns a table's entries, newest first.
+func allSessions(s *Sessions) []LearnedSession { return s.Next(&Cursor{}, 1<<30) }
 
-// TestSessionsAgree: tables that hear the same words in any order and in any
-// pieces hold the same, and so does one that hears them twice.
-func TestSessionsAgree(t *testing.T) {
+// Tables converge on the same updates regardless of order, batching or duplicates.
+func TestSessionTablesConverge(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 2))
 	var words []LearnedSession
@@ -96,10 +94,10 @@ func TestSessionsAgree(t *testing.T) {
 	hear := func(s *Sessions) []LearnedSession {
 		all := slices.Clone(words)
 		rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-		for piece := range slices.Chunk(all, 1+rng.IntN(100)) {
-			s.Merge(piece, now)
+		for chunk := range slices.Chunk(all, 1+rng.IntN(100)) {
+			s.Merge(chunk, now)
 		}
-		held := table(s)
+		held := allSessions(s)
 		if !slices.IsSortedFunc(held, func(a, b LearnedSession) int { return int(b.Seen - a.Seen) }) {
 			t.Error("the table is out of order")
 		}
@@ -120,58 +118,57 @@ func TestSessionsAgree(t *testing.T) {
 		t.Error("a table that hears the same again changes")
 	}
 	copied := NewSessions(1<<20, time.Minute)
-	copied.Merge(table(first), now)
-	if !slices.Equal(table(copied), table(first)) {
+	copied.Merge(allSessions(first), now)
+	if !slices.Equal(allSessions(copied), allSessions(first)) {
 		t.Error("a table that is read and merged is another")
 	}
 }
 
-// TestSessionsStayBounded: whatever comes, a table holds no more than its limit,
-// and exactly the newest.
+// A table never exceeds its limit and keeps exactly the newest sessions.
 func TestSessionsStayBounded(t *testing.T) {
 	t.Parallel()
 	const limit = 1000
 	s := NewSessions(limit*sessionSize, time.Hour)
 	rng := rand.New(rand.NewPCG(3, 4))
 	for n := range 5 * limit {
-		s.Tie(key(n), 1, true, int64(n)*sec)
+		s.Bind(key(n), 1, true, int64(n)*sec)
 		if rng.IntN(3) == 0 {
-			s.Tie(key(rng.IntN(n+1)), 2, false, int64(n)*sec)
+			s.Bind(key(rng.IntN(n+1)), 2, false, int64(n)*sec)
 		}
 		if n%500 == 0 {
 			s.Merge([]LearnedSession{{Key: key(-1 - n), Server: 1, Seen: 0}}, int64(n)*sec)
 		}
 	}
-	held := table(s)
+	held := allSessions(s)
 	if st := s.Status(); len(held) != limit || st.Used != limit {
 		t.Errorf("%d sessions listed, %+v", len(held), st)
 	}
 	back := 0
-	for i := s.order.oldest(); i != 0; i = s.order.at(i).prev {
+	for i := s.lru.oldest(); i != 0; i = s.lru.at(i).prev {
 		back++
 	}
-	if back != limit || len(s.order.pieces) > 3 {
-		t.Errorf("%d sessions from the other end, %d pieces", back, len(s.order.pieces))
+	if back != limit || len(s.lru.chunks) > 3 {
+		t.Errorf("%d sessions from the other end, %d pieces", back, len(s.lru.chunks))
 	}
 }
 
-// TestSessionsDoNotAllocate: finding and refreshing cost no memory.
+// Finding and refreshing a session do not allocate.
 func TestSessionsDoNotAllocate(t *testing.T) {
 	s := NewSessions(1<<20, time.Hour)
 	id := []byte("0123456789abcdef0123456789abcdef")
-	s.Share(func(int) {})
-	s.Tie(SessionKeyOf(id), 1, true, 0)
+	s.TrackUpdates(func(int) {})
+	s.Bind(SessionKeyOf(id), 1, true, 0)
 	now := int64(0)
 	if n := testing.AllocsPerRun(100, func() {
 		now++
 		s.Find(SessionKeyOf(id), now)
-		s.Tie(SessionKeyOf(id), 1, false, now)
+		s.Bind(SessionKeyOf(id), 1, false, now)
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }
 
-// BenchmarkSessions measures one Find and one Tie in tables of different size.
+// BenchmarkSessions measures one Find and one Bind at several table sizes.
 func BenchmarkSessions(b *testing.B) {
 	for _, n := range []int{100, 100_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
@@ -179,7 +176,7 @@ func BenchmarkSessions(b *testing.B) {
 			keys := make([]SessionKey, n)
 			for i := range keys {
 				keys[i] = key(i)
-				s.Tie(keys[i], 1, true, int64(i))
+				s.Bind(keys[i], 1, true, int64(i))
 			}
 			b.ReportAllocs()
 			i := 0
@@ -187,14 +184,14 @@ func BenchmarkSessions(b *testing.B) {
 				i++
 				k := keys[i*7919%n]
 				s.Find(k, int64(n+i))
-				s.Tie(k, 1, false, int64(n+i))
+				s.Bind(k, 1, false, int64(n+i))
 			}
 		})
 	}
 }
 
-// TestSessionsTakeWhatTheZoneSays: a full table is about as large as its zone.
-func TestSessionsTakeWhatTheZoneSays(t *testing.T) {
+// A full table uses about as much memory as its zone size.
+func TestSessionMemoryMatchesZoneSize(t *testing.T) {
 	const size = 8 << 20
 	heap := func() int64 {
 		var m runtime.MemStats
@@ -205,7 +202,7 @@ func TestSessionsTakeWhatTheZoneSays(t *testing.T) {
 	before := heap()
 	s := NewSessions(size, time.Hour)
 	for n := range 2 * size / sessionSize {
-		s.Tie(key(n), 1, true, int64(n))
+		s.Bind(key(n), 1, true, int64(n))
 	}
 	took := heap() - before
 	if st := s.Status(); st.Used != st.Limit || took > size*5/4 || took < size/4 {

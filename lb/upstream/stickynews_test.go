@@ -8,18 +8,17 @@ import (
 	"time"
 )
 
-// TestNews: others hear what changes, of what is only used a word in half its
-// time, and nothing of what they have told.
-func TestNews(t *testing.T) {
+// Changes are queued for other nodes, mere use only once per half timeout, and merged entries never.
+func TestSessionUpdates(t *testing.T) {
 	t.Parallel()
 	s := NewSessions(1<<20, time.Minute)
-	s.Tie(key(9), 9, true, 0) // nobody is to hear yet
+	s.Bind(key(9), 9, true, 0) // tracking is not enabled yet
 	var woken []int
-	s.Share(func(n int) { woken = append(woken, n) })
+	s.TrackUpdates(func(n int) { woken = append(woken, n) })
 	expect := func(want string) {
 		t.Helper()
 		var got []string
-		for _, l := range s.News(nil) {
+		for _, l := range s.TakeUpdates(nil) {
 			n := slices.IndexFunc([]SessionKey{key(1), key(2), key(9)}, func(k SessionKey) bool { return k == l.Key })
 			got = append(got, fmt.Sprintf("%d=%d@%d", []int{1, 2, 9}[n], l.Server, l.Seen/sec))
 		}
@@ -28,65 +27,64 @@ func TestNews(t *testing.T) {
 		}
 	}
 	expect("")
-	s.Tie(key(1), 7, true, 1*sec)
-	s.Tie(key(2), 7, true, 2*sec)
-	s.Tie(key(1), 7, false, 3*sec)
+	s.Bind(key(1), 7, true, 1*sec)
+	s.Bind(key(2), 7, true, 2*sec)
+	s.Bind(key(1), 7, false, 3*sec)
 	expect("1=7@1 2=7@2")
-	s.Tie(key(1), 7, true, 31*sec)
+	s.Bind(key(1), 7, true, 31*sec)
 	expect("")
-	s.Tie(key(1), 7, false, 32*sec)
-	s.Tie(key(1), 7, false, 40*sec)
+	s.Bind(key(1), 7, false, 32*sec)
+	s.Bind(key(1), 7, false, 40*sec)
 	expect("1=7@32")
-	s.Tie(key(2), 8, false, 40*sec) // its server could not take it
-	s.Tie(key(9), 9, false, 41*sec)
+	s.Bind(key(2), 8, false, 40*sec) // its server was unavailable
+	s.Bind(key(9), 9, false, 41*sec)
 	expect("2=8@40 9=9@41")
 	s.Merge([]LearnedSession{{key(1), 3, 50 * sec}}, 50*sec)
-	s.Tie(key(1), 3, false, 60*sec)
+	s.Bind(key(1), 3, false, 60*sec)
 	expect("")
-	s.Share(nil)
-	s.Tie(key(1), 7, true, 63*sec)
+	s.TrackUpdates(nil)
+	s.Bind(key(1), 7, true, 63*sec)
 	expect("")
 	if want := []int{1, 1, 1}; !slices.Equal(woken, want) {
 		t.Errorf("woken %v, not %v", woken, want)
 	}
 }
 
-// TestNewsAreBounded: where nobody fetches them, news are dropped and counted,
-// and said again with the next use.
-func TestNewsAreBounded(t *testing.T) {
+// If updates are not collected, the excess is dropped and counted, and queued again on the session's next use.
+func TestSessionUpdatesAreBounded(t *testing.T) {
 	t.Parallel()
 	s := NewSessions(1<<30, time.Hour)
 	many := 0
-	s.Share(func(n int) {
-		if n == NewsBatch {
+	s.TrackUpdates(func(n int) {
+		if n == UpdateBatchSize {
 			many++
 		}
 	})
-	for n := range maxNews + 5 {
-		s.Tie(key(n), 1, true, int64(n))
+	for n := range maxPendingUpdates + 5 {
+		s.Bind(key(n), 1, true, int64(n))
 	}
-	if st := s.Status(); st.Untold != 5 || many != 1 {
-		t.Errorf("%d untold, woken for a batch %d times", st.Untold, many)
+	if st := s.Status(); st.DroppedUpdates != 5 || many != 1 {
+		t.Errorf("%d untold, woken for a batch %d times", st.DroppedUpdates, many)
 	}
-	if n := len(s.News(nil)); n != maxNews {
+	if n := len(s.TakeUpdates(nil)); n != maxPendingUpdates {
 		t.Errorf("%d news", n)
 	}
-	s.Tie(key(maxNews), 1, false, maxNews+10)
-	s.Tie(key(1), 1, false, maxNews+10)
-	if news := s.News(nil); len(news) != 1 || news[0].Key != key(maxNews) {
+	s.Bind(key(maxPendingUpdates), 1, false, maxPendingUpdates+10)
+	s.Bind(key(1), 1, false, maxPendingUpdates+10)
+	if news := s.TakeUpdates(nil); len(news) != 1 || news[0].Key != key(maxPendingUpdates) {
 		t.Errorf("said again: %v", news)
 	}
 }
 
-// TestClocksAhead: a word from the future does not live longer than others may.
-func TestClocksAhead(t *testing.T) {
+// An entry with a future timestamp does not live longer than allowed.
+func TestFutureTimestampsAreCapped(t *testing.T) {
 	t.Parallel()
 	s := NewSessions(1<<20, time.Minute)
 	s.Merge([]LearnedSession{{key(1), 1, 1000 * sec}}, 100*sec)
 	if l, ok := s.Get(key(1), 100*sec); !ok || l.Seen != 105*sec {
 		t.Errorf("%v, %v", l, ok)
 	}
-	s.Tie(key(1), 2, false, 106*sec)
+	s.Bind(key(1), 2, false, 106*sec)
 	if got := s.Find(key(1), 106*sec); got != 2 {
 		t.Errorf("a later use ties to %d", got)
 	}
@@ -95,23 +93,22 @@ func TestClocksAhead(t *testing.T) {
 	}
 }
 
-// TestPages: a table is read in pieces, whatever is used meanwhile, and a large
-// one is taken over quickly piece by piece.
-func TestPages(t *testing.T) {
+// A table can be read in pages while it is in use, and a large one imports quickly page by page.
+func TestSessionPagination(t *testing.T) {
 	t.Parallel()
 	const n = 50_000
 	s := NewSessions(1<<30, time.Hour)
 	for i := range n {
-		s.Tie(key(i), ServerID(i+1), true, int64(i))
+		s.Bind(key(i), ServerID(i+1), true, int64(i))
 	}
 	copied, held := NewSessions(1<<30, time.Hour), 0
-	var at Page
-	for piece := s.Next(&at, NewsBatch); len(piece) > 0; piece = s.Next(&at, NewsBatch) {
-		held += len(piece)
-		copied.Merge(piece, n)
-		if held == 2*NewsBatch {
-			s.Tie(piece[NewsBatch-1].Key, 1, false, n) // where the next piece goes on
-			s.Tie(key(0), 1, false, n+1)               // what the end of the table was
+	var at Cursor
+	for chunk := s.Next(&at, UpdateBatchSize); len(chunk) > 0; chunk = s.Next(&at, UpdateBatchSize) {
+		held += len(chunk)
+		copied.Merge(chunk, n)
+		if held == 2*UpdateBatchSize {
+			s.Bind(chunk[UpdateBatchSize-1].Key, 1, false, n) // the entry at the cursor
+			s.Bind(key(0), 1, false, n+1)                     // formerly the last entry
 		}
 	}
 	if held != n-1 || copied.Status().Used != n-1 {
@@ -122,21 +119,20 @@ func TestPages(t *testing.T) {
 	}
 }
 
-// TestAskedSessions: a session is asked for only where it is not known, and
-// what is told is remembered.
-func TestAskedSessions(t *testing.T) {
+// Other nodes are queried only for unknown sessions, and their answer is cached.
+func TestUnknownSessionQueriesCluster(t *testing.T) {
 	t.Parallel()
 	id := []byte("a session")
 	asked := 0
 	var told LearnedSession
 	s := NewSessions(1<<20, time.Hour)
-	p := mustPool(t, Config{Key: "u", Servers: servers(3), Sticky: Sticky{Kind: StickyLearn, Sessions: s, Ask: func(SessionKey) (LearnedSession, bool) {
+	p := mustPool(t, Config{Key: "u", Servers: servers(3), Sticky: Sticky{Kind: StickyLearn, Sessions: s, QueryCluster: func(SessionKey) (LearnedSession, bool) {
 		asked++
 		return told, told.Server != 0
 	}}}, nil)
 	follow := func() ServerID {
 		var a PickArgs
-		p.Follow(&a, &Tie{}, id, 100)
+		p.BindSticky(&a, &StickyState{}, id, 100)
 		return a.Bound
 	}
 	if got := follow(); got != 0 || asked != 1 {

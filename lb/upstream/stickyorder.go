@@ -1,59 +1,57 @@
 package upstream
 
-// sessionOrder holds learned sessions in the order of their last use. They lie
-// in pieces of memory that never move, so that a growing table stops nobody
-// for long, and that hold no pointers, so that the collector passes them by.
-type sessionOrder struct {
-	pieces [][]session // position 0 is the ring's head: its next is the newest
-	used   int32       // positions taken at least once
-	free   int32       // head of the positions given back, linked by next; 0: none
+// sessionLRU lists learned sessions in order of last use. Entries live in chunks that never move, so growth causes no
+// long pauses, and contain no pointers, so the garbage collector does not scan them.
+type sessionLRU struct {
+	chunks [][]sessionEntry // index 0 is the list's sentinel; its next is the newest entry
+	used   int32            // number of indexes ever allocated
+	free   int32            // head of the free list, linked by next; 0 if empty
 }
 
-// session is an entry, linked with the next newer and the next older one.
-type session struct {
+// sessionEntry is a list element, linked to the next newer and the next older one.
+type sessionEntry struct {
 	LearnedSession
-	told       int64 // Seen as other tables have heard it; 0: never
+	syncedSeen int64 // the Seen value last shared with other nodes, or 0
 	prev, next int32
 }
 
-// pieceBits is the size of a piece as a power of two.
-const pieceBits = 9
+// chunkBits is log2 of the number of entries in a chunk.
+const chunkBits = 9
 
-func newSessionOrder() sessionOrder {
-	return sessionOrder{pieces: [][]session{make([]session, 1<<pieceBits)}, used: 1}
+func newSessionLRU() sessionLRU {
+	return sessionLRU{chunks: [][]sessionEntry{make([]sessionEntry, 1<<chunkBits)}, used: 1}
 }
 
-func (o *sessionOrder) at(i int32) *session { return &o.pieces[i>>pieceBits][i&(1<<pieceBits-1)] }
+func (o *sessionLRU) at(i int32) *sessionEntry { return &o.chunks[i>>chunkBits][i&(1<<chunkBits-1)] }
 
 // newest and oldest return 0 if there is no session.
-func (o *sessionOrder) newest() int32 { return o.at(0).next }
-func (o *sessionOrder) oldest() int32 { return o.at(0).prev }
+func (o *sessionLRU) newest() int32 { return o.at(0).next }
+func (o *sessionLRU) oldest() int32 { return o.at(0).prev }
 
-// place returns a position that is not in use.
-func (o *sessionOrder) place() int32 {
+// alloc returns an unused index.
+func (o *sessionLRU) alloc() int32 {
 	if i := o.free; i != 0 {
 		o.free = o.at(i).next
 		return i
 	}
 	i := o.used
-	if int(i>>pieceBits) == len(o.pieces) {
-		o.pieces = append(o.pieces, make([]session, 1<<pieceBits))
+	if int(i>>chunkBits) == len(o.chunks) {
+		o.chunks = append(o.chunks, make([]sessionEntry, 1<<chunkBits))
 	}
 	o.used++
 	return i
 }
 
-// remove gives the position of an entry back.
-func (o *sessionOrder) remove(i int32) {
+// remove unlinks entry i and frees its index.
+func (o *sessionLRU) remove(i int32) {
 	o.unlink(i)
-	*o.at(i) = session{next: o.free}
+	*o.at(i) = sessionEntry{next: o.free}
 	o.free = i
 }
 
-// link puts i where its last use belongs, which is nearly always in front, and at
-// the end where a whole table is taken over. near is an entry at least as new,
-// behind which it is looked for; 0: none.
-func (o *sessionOrder) link(i, near int32) {
+// link inserts entry i by its last use. That is nearly always at the front, or at the back when a whole table is
+// imported. near is an entry at least as new from which to search, or 0.
+func (o *sessionLRU) link(i, near int32) {
 	e := o.at(i)
 	if near != 0 && o.at(near).Seen < e.Seen {
 		near = 0
@@ -71,7 +69,7 @@ func (o *sessionOrder) link(i, near int32) {
 	o.at(after).next, o.at(before).prev = i, i
 }
 
-func (o *sessionOrder) unlink(i int32) {
+func (o *sessionLRU) unlink(i int32) {
 	e := o.at(i)
 	o.at(e.prev).next, o.at(e.next).prev = e.next, e.prev
 }

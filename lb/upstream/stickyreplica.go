@@ -21,13 +21,13 @@ func (s *Sessions) SetPrimary(p PrimarySessions) {
 
 // Since returns the sessions that were used at or after a time, newest first.
 func (s *Sessions) Since(t int64) (list []LearnedSession) {
-	var at Page
+	var at Cursor
 	for {
-		page := s.Next(&at, NewsBatch)
+		page := s.Next(&at, UpdateBatchSize)
 		if i := slices.IndexFunc(page, func(l LearnedSession) bool { return l.Seen < t }); i >= 0 {
 			page = page[:i]
 		}
-		if list = append(list, page...); len(page) < NewsBatch {
+		if list = append(list, page...); len(page) < UpdateBatchSize {
 			return list
 		}
 	}

@@ -5,14 +5,14 @@ import (
 	"iter"
 )
 
-// savedSession is the length of a session as Save writes it: its key, server and last use.
-const savedSession = len(SessionKey{}) + 2*8
+// savedSessionSize is the encoded size of a session: key, server and last use.
+const savedSessionSize = len(SessionKey{}) + 2*8
 
-// Save tells in pieces all that the table knows, the newest first, for the process that takes this one's place.
+// Save encodes the whole table in chunks, newest first, for the new process during an upgrade.
 func (s *Sessions) Save() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		var at Page
-		for list := s.Next(&at, 16*NewsBatch); len(list) > 0; list = s.Next(&at, 16*NewsBatch) {
+		var at Cursor
+		for list := s.Next(&at, 16*UpdateBatchSize); len(list) > 0; list = s.Next(&at, 16*UpdateBatchSize) {
 			if !yield(saveSessions(list)) {
 				return
 			}
@@ -20,11 +20,11 @@ func (s *Sessions) Save() iter.Seq[[]byte] {
 	}
 }
 
-// SaveNews is Save for what the table has as News.
-func (s *Sessions) SaveNews() []byte { return saveSessions(s.News(nil)) }
+// SaveUpdates takes the pending updates and encodes them as Save does.
+func (s *Sessions) SaveUpdates() []byte { return saveSessions(s.TakeUpdates(nil)) }
 
 func saveSessions(list []LearnedSession) []byte {
-	b := make([]byte, 0, len(list)*savedSession)
+	b := make([]byte, 0, len(list)*savedSessionSize)
 	for i := range list {
 		b = append(b, list[i].Key[:]...)
 		b = binary.LittleEndian.AppendUint64(b, uint64(list[i].Server))
@@ -33,21 +33,21 @@ func saveSessions(list []LearnedSession) []byte {
 	return b
 }
 
-// Load takes a piece of Save over. Other nodes hear of the sessions that were used since a time: the process before this one may
-// not have told them.
+// Load merges a chunk from Save. Sessions used at or after since are queued for other nodes, because the old process
+// may not have sent them.
 func (s *Sessions) Load(b []byte, since, now int64) {
-	list := make([]LearnedSession, len(b)/savedSession)
+	list := make([]LearnedSession, len(b)/savedSessionSize)
 	for i := range list {
-		rest := b[i*savedSession:]
+		rest := b[i*savedSessionSize:]
 		list[i].Server = ServerID(binary.LittleEndian.Uint64(rest[copy(list[i].Key[:], rest):]))
-		list[i].Seen = int64(binary.LittleEndian.Uint64(rest[savedSession-8:]))
+		list[i].Seen = int64(binary.LittleEndian.Uint64(rest[savedSessionSize-8:]))
 	}
 	s.Merge(list, now)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := 0; i < len(list) && list[i].Seen >= since; i++ {
 		if at := s.index[list[i].Key]; at != 0 {
-			s.news.add(s.order.at(at))
+			s.updates.add(s.lru.at(at))
 		}
 	}
 }

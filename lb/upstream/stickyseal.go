@@ -12,48 +12,46 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// A sealed id is base64url text of
+// An encrypted sticky ID (token) is the base64url encoding of
 //
 //	version 1 | key id 2 | nonce 24 | XChaCha20-Poly1305( server 8 | key id 2 | issued 4 )
 //
-// with the upstream's and the cookie's name as additional data, so that it is
-// good for these alone. Nonces are random: 192 bits leave no budget to watch.
+// The upstream and cookie names are the additional data, so an ID is valid only for those. Nonces are random: at 192
+// bits, key usage needs no limit.
 const (
-	sealVersion = 1
-	sealHead    = 3
-	plainSize   = 14
-	boxAt       = sealHead + chacha20poly1305.NonceSizeX
-	sealedSize  = boxAt + plainSize + chacha20poly1305.Overhead
-	sealedText  = sealedSize / 3 * 4 // it needs no padding
+	tokenVersion     = 1
+	tokenHeaderSize  = 3
+	plaintextSize    = 14
+	ciphertextOffset = tokenHeaderSize + chacha20poly1305.NonceSizeX
+	tokenSize        = ciphertextOffset + plaintextSize + chacha20poly1305.Overhead
+	encodedTokenSize = tokenSize / 3 * 4 // needs no padding
 )
 
-// The life of a sealed id.
+// Lifetime of encrypted IDs.
 const (
-	// maxLifetime bounds the age of ids whatever the cookie says.
+	// maxLifetime caps the age of an ID regardless of the cookie's expiry.
 	maxLifetime = 30 * 24 * time.Hour
-	// resealAfter is the age at which an id is sealed anew. Where ids live
-	// shorter than maxLifetime it shrinks in proportion, so that a cookie that
-	// ends an hour after its last use loses a minute of it at most.
-	resealAfter = 12 * time.Hour
-	// clockSkew is how far the clocks of nodes may differ before an id from
-	// the future is sealed anew.
+	// reissueAfter is the age at which an ID is reissued. It shrinks in proportion for lifetimes below maxLifetime, so
+	// a cookie that expires an hour after its last use loses at most a minute.
+	reissueAfter = 12 * time.Hour
+	// clockSkew is how far in the future an ID's timestamp may be before the ID is reissued.
 	clockSkew = 5 * time.Minute
 )
 
-// Refusal is why a presented id binds its request to no server.
-type Refusal uint8
+// RejectReason says why a presented sticky ID was ignored.
+type RejectReason uint8
 
-// The refusals. All of them make the request one without an id.
+// Reject reasons. In each case the request is treated as having no ID.
 const (
-	RefusedMalformed Refusal = iota // no sealed id at all: truncated, or of another kind
-	RefusedForeign                  // sealed by a key that the ring does not have
-	RefusedForged                   // changed, or sealed for another upstream or cookie
-	RefusedExpired                  // too old
-	refusals
+	RejectMalformed  RejectReason = iota // truncated, or not an encrypted ID
+	RejectUnknownKey                     // encrypted with a key that is not in the ring
+	RejectForged                         // modified, or issued for another upstream or cookie
+	RejectExpired                        // too old
+	numRejectReasons
 )
 
-// String names r as the status does.
-func (r Refusal) String() string {
+// String returns the name of r in status output.
+func (r RejectReason) String() string {
 	names := [...]string{"malformed", "foreign", "forged", "expired"}
 	if int(r) < len(names) {
 		return names[r]
@@ -61,52 +59,52 @@ func (r Refusal) String() string {
 	return fmt.Sprintf("refusal %d", r)
 }
 
-// opened is what a sealed id says.
-type opened struct {
+// decryptedID is the content of an encrypted ID.
+type decryptedID struct {
 	server ServerID
-	issued int64 // seconds since 1970
+	issued int64 // Unix seconds
 	state  KeyState
 }
 
-// open reads a sealed id. buf is a scratch of its own.
-func (k *Keys) open(buf *[sealedSize]byte, bound, text []byte) (o opened, why Refusal, ok bool) {
-	if len(text) != sealedText {
-		return o, RefusedMalformed, false
+// decrypt decodes and authenticates an encrypted ID, using buf as scratch space.
+func (k *KeyRing) decrypt(buf *[tokenSize]byte, aad, text []byte) (o decryptedID, reason RejectReason, ok bool) {
+	if len(text) != encodedTokenSize {
+		return o, RejectMalformed, false
 	}
-	if n, err := base64.RawURLEncoding.Decode(buf[:], text); err != nil || n != sealedSize || buf[0] != sealVersion {
-		return o, RefusedMalformed, false
+	if n, err := base64.RawURLEncoding.Decode(buf[:], text); err != nil || n != tokenSize || buf[0] != tokenVersion {
+		return o, RejectMalformed, false
 	}
-	key := k.find(sealedBy(buf))
+	key := k.find(tokenKeyID(buf))
 	if key == nil {
-		return o, RefusedForeign, false
+		return o, RejectUnknownKey, false
 	}
-	plain, err := key.aead.Open(buf[boxAt:boxAt], buf[sealHead:boxAt], buf[boxAt:], bound)
+	plain, err := key.aead.Open(buf[ciphertextOffset:ciphertextOffset], buf[tokenHeaderSize:ciphertextOffset], buf[ciphertextOffset:], aad)
 	if err != nil || binary.BigEndian.Uint16(plain[8:]) != key.id {
-		return o, RefusedForged, false
+		return o, RejectForged, false
 	}
-	return opened{
+	return decryptedID{
 		server: ServerID(binary.BigEndian.Uint64(plain)), issued: int64(binary.BigEndian.Uint32(plain[10:])), state: key.state,
 	}, 0, true
 }
 
-// sealedBy returns the id of the key that a decoded id says it is sealed by.
-func sealedBy(buf *[sealedSize]byte) uint16 { return binary.BigEndian.Uint16(buf[1:]) }
+// tokenKeyID returns the key ID in a decoded token's header.
+func tokenKeyID(buf *[tokenSize]byte) uint16 { return binary.BigEndian.Uint16(buf[1:]) }
 
-// seal appends the sealed id of a server. buf is a scratch of its own.
-func (k *Keys) seal(dst []byte, buf *[sealedSize]byte, bound []byte, server ServerID, now int64) []byte {
+// encrypt appends the encrypted ID of server to dst, using buf as scratch space.
+func (k *KeyRing) encrypt(dst []byte, buf *[tokenSize]byte, aad []byte, server ServerID, now int64) []byte {
 	key := &k.list[k.active]
-	buf[0] = sealVersion
+	buf[0] = tokenVersion
 	binary.BigEndian.PutUint16(buf[1:], key.id)
-	_, _ = rand.Read(buf[sealHead:boxAt]) // it ends the process rather than fail
-	plain := buf[boxAt : boxAt+plainSize]
+	_, _ = rand.Read(buf[tokenHeaderSize:ciphertextOffset]) // crashes the process rather than return an error
+	plain := buf[ciphertextOffset : ciphertextOffset+plaintextSize]
 	binary.BigEndian.PutUint64(plain, uint64(server))
 	binary.BigEndian.PutUint16(plain[8:], key.id)
 	binary.BigEndian.PutUint32(plain[10:], uint32(now))
-	key.aead.Seal(plain[:0], buf[sealHead:boxAt], plain, bound)
+	key.aead.Seal(plain[:0], buf[tokenHeaderSize:ciphertextOffset], plain, aad)
 	return base64.RawURLEncoding.AppendEncode(dst, buf[:])
 }
 
-// sealedFor is what sealed ids of an upstream and a cookie are bound to.
-func sealedFor(upstream config.UpstreamKey, cookie string) []byte {
+// additionalData returns the AEAD additional data for an upstream and cookie name.
+func additionalData(upstream config.UpstreamKey, cookie string) []byte {
 	return []byte("weir sticky\x00" + string(upstream) + "\x00" + cookie)
 }

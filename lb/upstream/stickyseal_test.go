@@ -12,7 +12,7 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// testKey is a sticky key of a made-up secret.
+// testKey returns a sticky key with a fixed test secret.
 func testKey(n byte, state KeyState) Key {
 	k := Key{State: state}
 	for i := range k.Secret {
@@ -22,31 +22,30 @@ func testKey(n byte, state KeyState) Key {
 	return k
 }
 
-func mustKeys(t testing.TB, list ...Key) *Keys {
+func mustKeys(t testing.TB, list ...Key) *KeyRing {
 	t.Helper()
-	k, err := NewKeys(list)
+	k, err := NewKeyRing(list)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return k
 }
 
-// sealing is a pool of two servers with sealed ids.
-func sealing(t testing.TB, name, cookie string, keys ...Key) (*Pool, *atomic.Pointer[Keys]) {
+// encryptedPool returns a pool of two servers with encrypted sticky IDs.
+func encryptedPool(t testing.TB, name, cookie string, keys ...Key) (*Pool, *atomic.Pointer[KeyRing]) {
 	t.Helper()
-	ring := new(atomic.Pointer[Keys])
+	ring := new(atomic.Pointer[KeyRing])
 	ring.Store(mustKeys(t, keys...))
 	return mustPool(t, Config{Key: config.UpstreamKey(name), Servers: servers(2), Sticky: Sticky{Kind: StickyCookie, Cookie: cookie, Keys: ring}}, nil), ring
 }
 
-// visit is one request that presents a value; it returns where it went and the
-// cookie's value.
-func visit(t testing.TB, p *Pool, value string, now int64) (peer, cookie string) {
+// requestWithCookie makes one request with the cookie value and returns the chosen peer and the new value.
+func requestWithCookie(t testing.TB, p *Pool, value string, now int64) (peer, cookie string) {
 	t.Helper()
 	var a PickArgs
-	var tie Tie
+	var tie StickyState
 	a.Now = now * int64(time.Second)
-	p.Follow(&a, &tie, []byte(value), now)
+	p.BindSticky(&a, &tie, []byte(value), now)
 	picked, err := p.Pick(&a)
 	if err != nil {
 		t.Fatal(err)
@@ -57,14 +56,13 @@ func visit(t testing.TB, p *Pool, value string, now int64) (peer, cookie string)
 
 const today = 1_800_000_000
 
-// follows tells whether several requests with a value all go to one peer and
-// are given the same value back.
-func follows(t testing.TB, p *Pool, value string, now int64) bool {
+// isSticky reports whether several requests with value all reach the same peer and get the same value back.
+func isSticky(t testing.TB, p *Pool, value string, now int64) bool {
 	t.Helper()
-	_, first := visit(t, p, value, now)
+	_, first := requestWithCookie(t, p, value, now)
 	peers := map[string]bool{}
 	for range 4 {
-		peer, cookie := visit(t, p, value, now)
+		peer, cookie := requestWithCookie(t, p, value, now)
 		peers[peer] = true
 		if (cookie == value) != (first == value) {
 			t.Errorf("one reply has the cookie %q, another %q", first, cookie)
@@ -73,14 +71,14 @@ func follows(t testing.TB, p *Pool, value string, now int64) bool {
 	return len(peers) == 1
 }
 
-// TestSealedIDs tells what becomes of values that clients present.
-func TestSealedIDs(t *testing.T) {
+// TestEncryptedIDs checks how valid and invalid cookie values are handled.
+func TestEncryptedIDs(t *testing.T) {
 	t.Parallel()
-	p, _ := sealing(t, "app", "srv", testKey(1, KeyActive), testKey(2, KeyRetiring), testKey(3, KeyNext))
+	p, _ := encryptedPool(t, "app", "srv", testKey(1, KeyActive), testKey(2, KeyRetiring), testKey(3, KeyNext))
 	from := func(name, cookie string, key Key, age int64) string {
 		key.State = KeyActive
-		other, _ := sealing(t, name, cookie, key)
-		_, value := visit(t, other, "", today-age)
+		other, _ := encryptedPool(t, name, cookie, key)
+		_, value := requestWithCookie(t, other, "", today-age)
 		return value
 	}
 	good := from("app", "srv", testKey(1, KeyActive), 0)
@@ -96,40 +94,40 @@ func TestSealedIDs(t *testing.T) {
 	for _, c := range []struct {
 		name, value    string
 		follows, echos bool
-		refused        Refusal // counted if it does not follow
+		refused        RejectReason // counted if the value is ignored
 	}{
 		{"its own", good, true, true, 0},
 		{"eleven hours old", from("app", "srv", testKey(1, KeyActive), 11*3600), true, true, 0},
 		{"twelve hours old", from("app", "srv", testKey(1, KeyActive), 12*3600), true, false, 0},
 		{"thirty days old", from("app", "srv", testKey(1, KeyActive), 30*day), true, false, 0},
-		{"older", from("app", "srv", testKey(1, KeyActive), 30*day+1), false, false, RefusedExpired},
+		{"older", from("app", "srv", testKey(1, KeyActive), 30*day+1), false, false, RejectExpired},
 		{"of a retiring key", from("app", "srv", testKey(2, KeyActive), 0), true, false, 0},
 		{"of the next key", from("app", "srv", testKey(3, KeyActive), 0), true, true, 0},
-		{"of an unknown key", from("app", "srv", testKey(4, KeyActive), 0), false, false, RefusedForeign},
+		{"of an unknown key", from("app", "srv", testKey(4, KeyActive), 0), false, false, RejectUnknownKey},
 		{"from a clock somewhat ahead", from("app", "srv", testKey(1, KeyActive), -60), true, true, 0},
 		{"from a clock far ahead", from("app", "srv", testKey(1, KeyActive), -3600), true, false, 0},
-		{"of another upstream", from("api", "srv", testKey(1, KeyActive), 0), false, false, RefusedForged},
-		{"of another cookie", from("app", "srv2", testKey(1, KeyActive), 0), false, false, RefusedForged},
-		{"names run together otherwise", from("ap", "psrv", testKey(1, KeyActive), 0), false, false, RefusedForged},
-		{"with another version", edit(0, 2), false, false, RefusedMalformed},
-		{"with another key id", edit(1, 1), false, false, RefusedForeign},
-		{"with another nonce", edit(3, 1), false, false, RefusedForged},
-		{"with another box", edit(30, 1), false, false, RefusedForged},
-		{"with another tag", edit(56, 1), false, false, RefusedForged},
-		{"truncated", good[:75], false, false, RefusedMalformed},
-		{"too long", good + "A", false, false, RefusedMalformed},
-		{"no base64url", strings.Repeat("+", 76), false, false, RefusedMalformed},
-		{"nginx's", p.Peers()[0].SID, false, false, RefusedMalformed},
+		{"of another upstream", from("api", "srv", testKey(1, KeyActive), 0), false, false, RejectForged},
+		{"of another cookie", from("app", "srv2", testKey(1, KeyActive), 0), false, false, RejectForged},
+		{"names run together otherwise", from("ap", "psrv", testKey(1, KeyActive), 0), false, false, RejectForged},
+		{"with another version", edit(0, 2), false, false, RejectMalformed},
+		{"with another key id", edit(1, 1), false, false, RejectUnknownKey},
+		{"with another nonce", edit(3, 1), false, false, RejectForged},
+		{"with another box", edit(30, 1), false, false, RejectForged},
+		{"with another tag", edit(56, 1), false, false, RejectForged},
+		{"truncated", good[:75], false, false, RejectMalformed},
+		{"too long", good + "A", false, false, RejectMalformed},
+		{"no base64url", strings.Repeat("+", 76), false, false, RejectMalformed},
+		{"nginx's", p.Peers()[0].SID, false, false, RejectMalformed},
 	} {
 		before := p.Status(0).Sticky
-		if got := follows(t, p, c.value, today); got != c.follows {
+		if got := isSticky(t, p, c.value, today); got != c.follows {
 			t.Errorf("%s: follows %t", c.name, got)
 		}
-		if _, cookie := visit(t, p, c.value, today); (cookie == c.value) != c.echos {
+		if _, cookie := requestWithCookie(t, p, c.value, today); (cookie == c.value) != c.echos {
 			t.Errorf("%s: is given back %q", c.name, cookie)
 		}
 		after := p.Status(0).Sticky
-		for r := range refusals {
+		for r := range numRejectReasons {
 			want := uint64(0)
 			if !c.follows && r == c.refused {
 				want = 6
@@ -141,65 +139,64 @@ func TestSealedIDs(t *testing.T) {
 	}
 }
 
-// TestSealedIDLivesAsLongAsTheCookie: expires bounds it, and the value is
-// renewed often enough for a client that keeps coming.
-func TestSealedIDLivesAsLongAsTheCookie(t *testing.T) {
+// The cookie's expires parameter limits the ID's lifetime, and the ID is reissued often enough for a returning client.
+func TestEncryptedIDLivesAsLongAsCookie(t *testing.T) {
 	t.Parallel()
-	ring := new(atomic.Pointer[Keys])
+	ring := new(atomic.Pointer[KeyRing])
 	ring.Store(mustKeys(t, testKey(1, KeyActive)))
 	p := mustPool(t, Config{Servers: servers(2), Sticky: Sticky{Kind: StickyCookie, Cookie: "srv", Keys: ring, Lifetime: time.Hour}}, nil)
-	peer, first := visit(t, p, "", today)
-	if _, value := visit(t, p, first, today+59); value != first {
+	peer, first := requestWithCookie(t, p, "", today)
+	if _, value := requestWithCookie(t, p, first, today+59); value != first {
 		t.Error("renewed within the first minute")
 	}
-	if _, value := visit(t, p, first, today+60); value == first {
+	if _, value := requestWithCookie(t, p, first, today+60); value == first {
 		t.Error("not renewed after a minute")
 	}
 	for at, value := int64(today), first; at < today+24*3600; at += 59 * 60 {
 		var went string
-		if went, value = visit(t, p, value, at); went != peer {
+		if went, value = requestWithCookie(t, p, value, at); went != peer {
 			t.Fatalf("a client that comes every 59 minutes was moved after %d s", at-today)
 		}
 	}
-	if follows(t, p, first, today+3601) {
+	if isSticky(t, p, first, today+3601) {
 		t.Error("an id is followed after the cookie's time")
 	}
 }
 
-// TestRingIsSwapped: ids of the old active key stay good when it retires.
-func TestRingIsSwapped(t *testing.T) {
+// IDs encrypted with the old key stay valid while it is retiring.
+func TestKeyRotation(t *testing.T) {
 	t.Parallel()
-	p, ring := sealing(t, "app", "srv", testKey(1, KeyActive), testKey(2, KeyNext))
-	peer, old := visit(t, p, "", today)
+	p, ring := encryptedPool(t, "app", "srv", testKey(1, KeyActive), testKey(2, KeyNext))
+	peer, old := requestWithCookie(t, p, "", today)
 	ring.Store(mustKeys(t, testKey(1, KeyRetiring), testKey(2, KeyActive)))
-	went, renewed := visit(t, p, old, today+1)
+	went, renewed := requestWithCookie(t, p, old, today+1)
 	if went != peer || renewed == old {
 		t.Errorf("went to %s with %q, not to %s with a new id", went, renewed, peer)
 	}
 	ring.Store(mustKeys(t, testKey(2, KeyActive)))
-	if went, same := visit(t, p, renewed, today+2); went != peer || same != renewed {
+	if went, same := requestWithCookie(t, p, renewed, today+2); went != peer || same != renewed {
 		t.Error("the new id is not followed without the old key")
 	}
-	if follows(t, p, old, today+3) {
+	if isSticky(t, p, old, today+3) {
 		t.Error("the old id is followed without its key")
 	}
 }
 
-// TestRebinding: the client moves when its server cannot take it, and not back.
+// A client is rebound when its server is unavailable, and does not move back.
 func TestRebinding(t *testing.T) {
 	t.Parallel()
-	p, _ := sealing(t, "app", "srv", testKey(1, KeyActive))
-	home, value := visit(t, p, "", today)
+	p, _ := encryptedPool(t, "app", "srv", testKey(1, KeyActive))
+	home, value := requestWithCookie(t, p, "", today)
 	cfg := Config{Key: "app", Servers: servers(2), Sticky: p.sticky.Sticky}
 	cfg.Servers[0].Down = cfg.Servers[0].Name == home
 	cfg.Servers[1].Down = cfg.Servers[1].Name == home
 	p2 := mustPool(t, cfg, p)
-	away, moved := visit(t, p2, value, today+1)
+	away, moved := requestWithCookie(t, p2, value, today+1)
 	if away == home || moved == value {
 		t.Errorf("went to %s with the cookie %q", away, moved)
 	}
 	p3 := mustPool(t, Config{Key: "app", Servers: servers(2), Sticky: p.sticky.Sticky}, p2)
-	if went, kept := visit(t, p3, moved, today+2); went != away || kept != moved {
+	if went, kept := requestWithCookie(t, p3, moved, today+2); went != away || kept != moved {
 		t.Errorf("went back to %s with %q", went, kept)
 	}
 	if st := p3.Status(0).Sticky; st.Rebound != 1 || st.Followed != 1 {
@@ -207,25 +204,25 @@ func TestRebinding(t *testing.T) {
 	}
 }
 
-// TestPlainIDsAreAccepted while clients come over from nginx.
+// Plaintext IDs can be accepted during a migration from nginx.
 func TestPlainIDsAreAccepted(t *testing.T) {
 	t.Parallel()
-	p, _ := sealing(t, "app", "srv", testKey(1, KeyActive))
+	p, _ := encryptedPool(t, "app", "srv", testKey(1, KeyActive))
 	p.sticky.AcceptPlain = true
 	sid := p.Peers()[1].SID
-	went, value := visit(t, p, sid, today)
-	if went != p.Peers()[1].Text || len(value) != sealedText {
+	went, value := requestWithCookie(t, p, sid, today)
+	if went != p.Peers()[1].Text || len(value) != encodedTokenSize {
 		t.Errorf("went to %s, and the cookie became %q", went, value)
 	}
-	if !follows(t, p, sid, today) {
+	if !isSticky(t, p, sid, today) {
 		t.Error("not followed")
 	}
-	if visit(t, p, "0123456789abcdef0123456789abcdef", today); p.Status(0).Sticky.Refused[RefusedMalformed] != 1 {
+	if requestWithCookie(t, p, "0123456789abcdef0123456789abcdef", today); p.Status(0).Sticky.Refused[RejectMalformed] != 1 {
 		t.Error("an unknown id is not counted")
 	}
 }
 
-func TestKeys(t *testing.T) {
+func TestKeyRing(t *testing.T) {
 	t.Parallel()
 	one, two := testKey(1, KeyActive), testKey(2, KeyNext)
 	twin := two
@@ -235,7 +232,7 @@ func TestKeys(t *testing.T) {
 		"more than one sticky key is active":                       {one, testKey(2, KeyActive)},
 		"two sticky keys have the id " + strconv.Itoa(int(one.ID)): {one, twin},
 	} {
-		if _, err := NewKeys(list); err == nil || err.Error() != name {
+		if _, err := NewKeyRing(list); err == nil || err.Error() != name {
 			t.Errorf("%v, not %q", err, name)
 		}
 	}
@@ -266,28 +263,27 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// FuzzSealed: whatever a client sends, only what the ring has sealed is
-// followed, and what is sealed says what was put in.
+// FuzzSealed checks that only IDs encrypted by the ring are accepted, and that they decrypt to the original values.
 func FuzzSealed(f *testing.F) {
 	keys := mustKeys(f, testKey(1, KeyActive), testKey(2, KeyRetiring))
-	// Sealed once and for all: the processes of a fuzzer would each seal another.
+	// A constant, because each fuzzing process would produce a different ciphertext.
 	good := []byte("AUi1AovETr2MSdgYSouJEumClY0i09BQYo_QcLZuvCW9uevyf1Ht05zRvneboR7d0zGeYay8woHV")
-	var buf [sealedSize]byte
-	if _, _, ok := keys.open(&buf, []byte("u"), good); !ok {
+	var buf [tokenSize]byte
+	if _, _, ok := keys.decrypt(&buf, []byte("u"), good); !ok {
 		f.Fatal("a good id is refused")
 	}
 	f.Add(good, []byte("u"), uint64(42), uint32(today))
 	f.Add(good[:20], []byte("v"), uint64(0), uint32(0))
 	f.Fuzz(func(t *testing.T, value, bound []byte, number uint64, issued uint32) {
-		var buf [sealedSize]byte
-		if o, why, ok := keys.open(&buf, bound, value); ok && !bytes.Equal(value, good) {
+		var buf [tokenSize]byte
+		if o, why, ok := keys.decrypt(&buf, bound, value); ok && !bytes.Equal(value, good) {
 			t.Fatalf("opened %q as %+v", value, o)
-		} else if !ok && why >= refusals {
+		} else if !ok && why >= numRejectReasons {
 			t.Fatalf("refused as %d", why)
 		}
 		server := ServerID(number)
-		text := keys.seal(nil, &buf, bound, server, int64(issued))
-		o, _, ok := keys.open(&buf, bound, text)
+		text := keys.encrypt(nil, &buf, bound, server, int64(issued))
+		o, _, ok := keys.decrypt(&buf, bound, text)
 		if !ok || o.server != server || o.issued != int64(issued) || o.state != KeyActive {
 			t.Fatalf("%d at %d became %+v, %t", server, issued, o, ok)
 		}

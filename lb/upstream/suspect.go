@@ -2,13 +2,12 @@ package upstream
 
 import "time"
 
-// suspectGap is how often at most failures of one peer are told.
-const suspectGap = int64(time.Second)
+// minSuspectInterval is the minimum time between failure reports for one peer.
+const minSuspectInterval = int64(time.Second)
 
-// Suspects lets who checks the peers know where requests fail, each peer once a
-// second at most. What finds no room in the channel is told with the next
-// failure.
-func (r *Upstream) Suspects(to chan<- PeerID) {
+// NotifyFailures sets the channel on which the health checker receives peers with failed requests, at most once per
+// second per peer. If the channel is full, the peer is reported on its next failure.
+func (r *Upstream) NotifyFailures(to chan<- PeerID) {
 	pool := r.Pool()
 	if pool == nil {
 		return
@@ -19,16 +18,16 @@ func (r *Upstream) Suspects(to chan<- PeerID) {
 	shared.suspects = to
 }
 
-// suspect reports that a request has failed at p; the failure that disables it is
-// always reported. The upstream's lock is held.
-func (p *Peer) suspect(now int64, disabled bool) {
+// reportFailure notifies the health checker of a failed request. The failure that disables the peer bypasses the rate
+// limit. The upstream's lock must be held.
+func (p *Peer) reportFailure(now int64, disabled bool) {
 	r := p.record
-	if p.shared.suspects == nil || now-r.doubted < suspectGap && !disabled {
+	if p.shared.suspects == nil || now-r.suspectedAt < minSuspectInterval && !disabled {
 		return
 	}
 	select {
 	case p.shared.suspects <- p.PeerID():
-		r.doubted = now
+		r.suspectedAt = now
 	default:
 	}
 }

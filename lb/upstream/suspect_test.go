@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// upstreamOf puts a configuration in force.
+// upstreamOf commits cfg and returns its upstream.
 func upstreamOf(t testing.TB, cfg Config) *Upstream {
 	t.Helper()
 	var table Table
@@ -19,7 +19,7 @@ func upstreamOf(t testing.TB, cfg Config) *Upstream {
 	return table.Find(cfg.Key)
 }
 
-// failRelease lets a request fail.
+// failRelease picks a peer and releases it as failed.
 func failRelease(p *Pool, a *PickArgs, now int64) {
 	a.Reset()
 	a.Now = now
@@ -29,50 +29,48 @@ func failRelease(p *Pool, a *PickArgs, now int64) {
 	p.Release(a, Outcome{Now: now, Failed: true, HeaderTime: -1})
 }
 
-// Failures are told once a second for each peer, also of a pool that came
-// later, and nobody waits where they find no room.
-func TestSuspects(t *testing.T) {
+// Failures are reported once per second per peer, also after a pool swap, and a full channel does not block.
+func TestNotifyFailures(t *testing.T) {
 	t.Parallel()
 	cfg := Config{Key: "u", Servers: servers(2)}
 	for i := range cfg.Servers {
 		cfg.Servers[i].MaxFails = 0
 	}
 	r := upstreamOf(t, cfg)
-	told := make(chan PeerID, 3)
+	notified := make(chan PeerID, 3)
 	var a PickArgs
-	failRelease(r.Pool(), &a, 0) // nobody listens
-	r.Suspects(told)
+	failRelease(r.Pool(), &a, 0) // no channel is set yet
+	r.NotifyFailures(notified)
 	for i := range 20 {
 		failRelease(r.Pool(), &a, int64(i)*int64(time.Millisecond))
 	}
-	if len(told) != 2 {
-		t.Fatalf("%d suspicions of 2 peers", len(told))
+	if len(notified) != 2 {
+		t.Fatalf("%d suspicions of 2 peers", len(notified))
 	}
-	if one, other := <-told, <-told; one == other {
+	if one, other := <-notified, <-notified; one == other {
 		t.Errorf("twice %v", one)
 	}
-	r.SetVerdicts(Judgement{Peer: PeerID{Upstream: "u", Server: "10.0.0.1:80", Addr: "10.0.0.1:80"}, Verdict: VerdictUnhealthy})
+	r.SetHealth(HealthUpdate{Peer: PeerID{Upstream: "u", Server: "10.0.0.1:80", Addr: "10.0.0.1:80"}, Health: HealthUnhealthy})
 	for i := range 20 {
 		failRelease(r.Pool(), &a, int64(i+1)*int64(time.Second))
 	}
-	if len(told) != 3 {
-		t.Errorf("%d suspicions, there is room for 3", len(told))
+	if len(notified) != 3 {
+		t.Errorf("%d suspicions, there is room for 3", len(notified))
 	}
-	if s := <-told; s != (PeerID{"u", "10.0.0.0:80", "10.0.0.0:80"}) {
+	if s := <-notified; s != (PeerID{"u", "10.0.0.0:80", "10.0.0.0:80"}) {
 		t.Errorf("suspicion of %v", s)
 	}
 }
 
-// BenchmarkFailedRelease measures what telling of failures costs a request that
-// fails; others are not concerned.
+// BenchmarkFailedRelease measures the cost of failure notification, which only failed requests pay.
 func BenchmarkFailedRelease(b *testing.B) {
 	for name, gap := range map[string]time.Duration{"unheard": -1, "heard": time.Microsecond, "told": time.Second} {
 		b.Run(name, func(b *testing.B) {
 			cfg := Config{Key: "u", Servers: servers(1)}
 			r := upstreamOf(b, cfg)
-			told := make(chan PeerID, 1)
+			notified := make(chan PeerID, 1)
 			if gap >= 0 {
-				r.Suspects(told)
+				r.NotifyFailures(notified)
 			}
 			var a PickArgs
 			var now int64
@@ -81,7 +79,7 @@ func BenchmarkFailedRelease(b *testing.B) {
 				now += int64(gap)
 				failRelease(r.Pool(), &a, now)
 				select {
-				case <-told:
+				case <-notified:
 				default:
 				}
 			}

@@ -8,53 +8,50 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Table holds the upstreams that serve, by name. What is said about one is
-// kept from one configuration to the next as long as both name it. Its methods
-// may be called by many goroutines.
+// Table holds the active upstreams by name. An upstream keeps its runtime state across reloads as long as it stays in
+// the configuration. A Table is safe for concurrent use.
 type Table struct {
-	// Now is the clock of PickArgs.Now, by which servers start slowly; nil: time
-	// stands still. It is set before the first use.
+	// Now is the clock of PickArgs.Now, used for slow start. If it is nil, the time is always 0. It must be set before
+	// first use.
 	Now func() int64
 
-	writing sync.Mutex // held by who changes several upstreams together
+	writeMu sync.Mutex // serializes changes to multiple upstreams
 
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	upstreams map[config.UpstreamKey]*Upstream
 	overlay   Overlay
 }
 
-// Change is what a configuration wants an upstream to become.
+// Change is a prepared configuration change to one upstream.
 type Change struct {
 	upstream *Upstream
 	file     Config
 	edits    Edits
 	next     *Pool
-	edition  uint64 // of the sources next was made of
-	overlay  uint64 // index of the overlay, likewise
+	revision uint64 // revision of the sources that next was built from
+	overlay  uint64 // index of the overlay that next was built from
 
-	answers map[config.Question][]config.Record // known before the change is made
+	answers map[config.Question][]config.Record // DNS answers obtained before Commit
 }
 
-// Find returns an upstream, nil if there is none of that key.
+// Find returns the upstream with the given key, or nil.
 func (t *Table) Find(key config.UpstreamKey) *Upstream {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.upstreams[key]
 }
 
-// edits returns the overlay in force.
-func (t *Table) edits() Overlay {
+func (t *Table) currentOverlay() Overlay {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.overlay
 }
 
-// SetOverlay lays what has been agreed on at run time over all upstreams. It is
-// kept for those that a later configuration brings. One that is older than what
-// is in force changes nothing.
+// SetOverlay applies the committed runtime changes to all upstreams and stores them for upstreams added by a later
+// reload. An overlay older than the active one is ignored.
 func (t *Table) SetOverlay(o Overlay) error {
-	t.writing.Lock()
-	defer t.writing.Unlock()
+	t.writeMu.Lock()
+	defer t.writeMu.Unlock()
 	t.mu.Lock()
 	if o.Index < t.overlay.Index {
 		t.mu.Unlock()
@@ -63,15 +60,15 @@ func (t *Table) SetOverlay(o Overlay) error {
 	t.overlay = o
 	upstreams := t.upstreams
 	t.mu.Unlock()
-	var failed error
+	var errs error
 	for name, r := range upstreams {
-		failed = errors.Join(failed, r.setEdits(o.Upstreams[name]))
+		errs = errors.Join(errs, r.setEdits(o.Upstreams[name]))
 	}
-	return failed
+	return errs
 }
 
-// Prepare builds what an upstream becomes by a configuration, on what the other
-// writers have said, and changes nothing.
+// Prepare builds an upstream's next pool from cfg and the current edits, DNS answers and health statuses. It changes
+// nothing.
 func (t *Table) Prepare(cfg Config) (*Change, error) {
 	r := t.Find(cfg.Key)
 	if r == nil {
@@ -79,83 +76,80 @@ func (t *Table) Prepare(cfg Config) (*Change, error) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	overlay := t.edits()
+	overlay := t.currentOverlay()
 	from := r.sources
-	from.write(cfg, overlay.Upstreams[cfg.Key])
+	from.setConfig(cfg, overlay.Upstreams[cfg.Key])
 	next, err := from.build(r.current.Load())
 	if err != nil {
 		return nil, err
 	}
-	return &Change{upstream: r, file: cfg, edits: from.edits, next: next, edition: r.edition, overlay: overlay.Index}, nil
+	return &Change{upstream: r, file: cfg, edits: from.edits, next: next, revision: r.revision, overlay: overlay.Index}, nil
 }
 
-// Upstream returns the upstream that is to be changed.
+// Upstream returns the upstream that c applies to.
 func (c *Change) Upstream() *Upstream { return c.upstream }
 
-// Questions returns what name servers are to be asked once the change is made.
-func (c *Change) Questions() []config.Question {
+// DNSQueries returns the DNS queries that the upstream needs after the change.
+func (c *Change) DNSQueries() []config.Question {
 	from := sources{file: c.file, edits: c.edits}
-	return from.questions()
+	return from.dnsQueries()
 }
 
-// Answered reports whether the upstream knows an answer to a question, though
-// it may be that there is nothing.
-func (c *Change) Answered(q config.Question) bool {
+// HasDNSAnswer reports whether the upstream has an answer for q, even an empty one.
+func (c *Change) HasDNSAnswer(q config.Question) bool {
 	c.upstream.mu.Lock()
 	defer c.upstream.mu.Unlock()
 	_, known := c.upstream.sources.answers[q]
 	return known
 }
 
-// SetAnswer lets the upstream begin with an answer. It is called before Commit,
-// by one goroutine at a time.
-func (c *Change) SetAnswer(q config.Question, a []config.Record) {
+// SetDNSAnswer supplies an initial answer for q. It must be called before Commit and not concurrently.
+func (c *Change) SetDNSAnswer(q config.Question, a []config.Record) {
 	if c.answers == nil {
 		c.answers = map[config.Question][]config.Record{}
 	}
 	c.answers[q] = a
 }
 
-// Commit makes the changes, and retires the upstreams that are not among them.
-// All changes are made even where one reports an error: its upstream is then
-// what Prepare found. Commit is not called by two goroutines at a time.
+// Commit applies the changes and retires all other upstreams. Every change is applied even if it reports an error; its
+// upstream then uses the pool that Prepare built. Commit must not be called concurrently.
 func (t *Table) Commit(changes []*Change) error {
-	t.writing.Lock()
-	defer t.writing.Unlock()
-	overlay := t.edits()
-	var failed error
-	stay := map[config.UpstreamKey]*Upstream{}
+	t.writeMu.Lock()
+	defer t.writeMu.Unlock()
+	overlay := t.currentOverlay()
+	var errs error
+	remaining := map[config.UpstreamKey]*Upstream{}
 	for _, c := range changes {
-		failed = errors.Join(failed, c.make(overlay))
-		stay[c.upstream.name] = c.upstream
+		errs = errors.Join(errs, c.apply(overlay))
+		remaining[c.upstream.name] = c.upstream
 	}
 	t.mu.Lock()
 	before := t.upstreams
-	t.upstreams = stay
+	t.upstreams = remaining
 	t.mu.Unlock()
 	for name, r := range before {
-		if stay[name] == nil {
+		if remaining[name] == nil {
 			r.Pool().Retire()
 		}
 	}
-	return failed
+	return errs
 }
 
-// make puts the change in force. What was said since it was prepared counts.
-func (c *Change) make(overlay Overlay) error {
+// apply activates the change, including any inputs that changed since Prepare.
+func (c *Change) apply(overlay Overlay) error {
 	r := c.upstream
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.sources.write(c.file, overlay.Upstreams[c.file.Key])
+	r.sources.setConfig(c.file, overlay.Upstreams[c.file.Key])
 	maps.Copy(r.sources.answers, c.answers)
-	r.sources.forget()
+	r.sources.pruneAnswers()
 	next, err := c.next, error(nil)
-	if r.edition != c.edition || overlay.Index != c.overlay || len(c.answers) > 0 {
+	if r.revision != c.revision || overlay.Index != c.overlay || len(c.answers) > 0 {
 		if next, err = r.sources.build(r.current.Load()); err != nil {
 			next = c.next
 		}
 	}
-	next.judge(r.sources.orderAndVerdict)
+	next.applyStates(r.sources.peerState)
 	r.swap(next)
 	return err
 }

@@ -8,14 +8,14 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-var appQuestion = config.Question{Host: "app"}
+var appQuery = config.Question{Host: "app"}
 
-// stage puts an upstream of the given lines in force.
-func stage(t testing.TB, table *Table, lines ...string) *Upstream {
+// commitLines commits an upstream with the given server lines.
+func commitLines(t testing.TB, table *Table, lines ...string) *Upstream {
 	t.Helper()
 	cfg := Config{Key: "u", AllowEmpty: true}
 	for _, text := range lines {
-		cfg.Servers = append(cfg.Servers, line(text))
+		cfg.Servers = append(cfg.Servers, parseServerLine(text))
 	}
 	return commit(t, table, cfg)
 }
@@ -32,25 +32,25 @@ func commit(t testing.TB, table *Table, cfg Config) *Upstream {
 	return table.Find(cfg.Key)
 }
 
-func answer(t testing.TB, r *Upstream, text string) {
+func setDNSAnswer(t testing.TB, r *Upstream, text string) {
 	t.Helper()
-	if err := r.SetAnswer(appQuestion, reply(text)); err != nil {
+	if err := r.SetDNSAnswer(appQuery, parseRecords(text)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// order lays nothing but orders over the upstream.
-func order(t *testing.T, table *Table, index uint64, orders map[ServerID]Order) {
+// setAdminStates applies an overlay that has only admin states.
+func setAdminStates(t *testing.T, table *Table, index uint64, states map[ServerID]AdminState) {
 	t.Helper()
-	if err := table.SetOverlay(Overlay{index, map[config.UpstreamKey]Edits{"u": {Orders: orders}}}); err != nil {
+	if err := table.SetOverlay(Overlay{index, map[config.UpstreamKey]Edits{"u": {AdminStates: states}}}); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// expect compares the peers and their states.
+// expect checks the peers and their states.
 func expect(t *testing.T, r *Upstream, peers, states string) {
 	t.Helper()
-	if got := show(r.Pool()); got != peers {
+	if got := formatPeers(r.Pool()); got != peers {
 		t.Errorf("peers %q, want %q", got, peers)
 	}
 	var got string
@@ -65,8 +65,7 @@ func expect(t *testing.T, r *Upstream, peers, states string) {
 	}
 }
 
-// ids gives the peers by their addresses.
-func ids(r *Upstream) map[string]PeerID {
+func peerIDsByAddr(r *Upstream) map[string]PeerID {
 	m := map[string]PeerID{}
 	for _, p := range r.Pool().Peers() {
 		m[p.Text] = p.PeerID()
@@ -74,37 +73,36 @@ func ids(r *Upstream) map[string]PeerID {
 	return m
 }
 
-// What different writers say of one upstream holds together, and over reloads.
-func TestWriters(t *testing.T) {
+// The inputs of an upstream combine correctly and survive reloads.
+func TestInputsCombineAcrossReloads(t *testing.T) {
 	t.Parallel()
 	var table Table
-	r := stage(t, &table, "app resolve", "10.9.9.9:80")
+	r := commitLines(t, &table, "app resolve", "10.9.9.9:80")
 	expect(t, r, "10.9.9.9:80", "up")
-	answer(t, r, "10.0.0.1 10.0.0.2")
-	r.SetVerdicts(Judgement{ids(r)["10.0.0.1:80"], VerdictUnhealthy}, Judgement{ids(r)["10.9.9.9:80"], VerdictChecking})
-	order(t, &table, 1, map[ServerID]Order{NewServerID("u", "10.0.0.2:80"): OrderDrain})
+	setDNSAnswer(t, r, "10.0.0.1 10.0.0.2")
+	r.SetHealth(HealthUpdate{peerIDsByAddr(r)["10.0.0.1:80"], HealthUnhealthy}, HealthUpdate{peerIDsByAddr(r)["10.9.9.9:80"], HealthChecking})
+	setAdminStates(t, &table, 1, map[ServerID]AdminState{NewServerID("u", "10.0.0.2:80"): AdminDrain})
 	expect(t, r, "app=10.0.0.1:80 app=10.0.0.2:80 10.9.9.9:80", "unhealthy draining checking")
 
-	// A reload that names all of it changes nothing, but for what it says.
-	if again := stage(t, &table, "10.9.9.9:80 backup", "app resolve weight=2"); again != r {
+	// A reload of the same lines changes only the parameters it sets.
+	if again := commitLines(t, &table, "10.9.9.9:80 backup", "app resolve weight=2"); again != r {
 		t.Error("another upstream")
 	}
 	expect(t, r, "app=10.0.0.1:80*2 app=10.0.0.2:80*2 b:10.9.9.9:80", "unhealthy draining checking")
 
-	// A peer that has been away comes back unjudged; an order holds until it
-	// is withdrawn.
-	answer(t, r, "10.0.0.3")
+	// A peer that was removed returns without a health status. An admin state lasts until it is cleared.
+	setDNSAnswer(t, r, "10.0.0.3")
 	expect(t, r, "app=10.0.0.3:80*2 b:10.9.9.9:80", "up checking")
-	answer(t, r, "10.0.0.1 10.0.0.2")
+	setDNSAnswer(t, r, "10.0.0.1 10.0.0.2")
 	expect(t, r, "app=10.0.0.1:80*2 app=10.0.0.2:80*2 b:10.9.9.9:80", "up draining checking")
-	order(t, &table, 2, nil)
+	setAdminStates(t, &table, 2, nil)
 	expect(t, r, "app=10.0.0.1:80*2 app=10.0.0.2:80*2 b:10.9.9.9:80", "up up checking")
 
-	// An answer is forgotten with the last line that asks.
-	stage(t, &table, "10.9.9.9:80")
-	stage(t, &table, "app resolve", "10.9.9.9:80")
+	// A DNS answer is dropped with the last line that needs it.
+	commitLines(t, &table, "10.9.9.9:80")
+	commitLines(t, &table, "app resolve", "10.9.9.9:80")
 	expect(t, r, "10.9.9.9:80", "checking")
-	if err := r.SetAnswer(config.Question{Host: "nobody"}, reply("10.0.0.1")); err != nil {
+	if err := r.SetDNSAnswer(config.Question{Host: "nobody"}, parseRecords("10.0.0.1")); err != nil {
 		t.Error(err)
 	}
 	expect(t, r, "10.9.9.9:80", "checking")
@@ -117,16 +115,16 @@ func TestWriters(t *testing.T) {
 	}
 }
 
-// What is said between Prepare and Commit counts, whichever writer says it.
-func TestSaidMeanwhile(t *testing.T) {
+// A change to any input between Prepare and Commit takes effect.
+func TestUpdatesBetweenPrepareAndCommit(t *testing.T) {
 	t.Parallel()
 	var table Table
-	r := stage(t, &table, "app resolve", "10.9.9.9:80")
-	answer(t, r, "10.0.0.1")
-	cfg := Config{Key: "u", AllowEmpty: true, Servers: []Server{line("app resolve weight=5"), line("10.9.9.9:80")}}
+	r := commitLines(t, &table, "app resolve", "10.9.9.9:80")
+	setDNSAnswer(t, r, "10.0.0.1")
+	cfg := Config{Key: "u", AllowEmpty: true, Servers: []Server{parseServerLine("app resolve weight=5"), parseServerLine("10.9.9.9:80")}}
 	for _, say := range []func(){
-		func() { answer(t, r, "10.0.0.2") },
-		func() { r.SetVerdicts(Judgement{ids(r)["10.9.9.9:80"], VerdictUnhealthy}) },
+		func() { setDNSAnswer(t, r, "10.0.0.2") },
+		func() { r.SetHealth(HealthUpdate{peerIDsByAddr(r)["10.9.9.9:80"], HealthUnhealthy}) },
 	} {
 		c, err := table.Prepare(cfg)
 		if err != nil {
@@ -140,31 +138,30 @@ func TestSaidMeanwhile(t *testing.T) {
 	expect(t, r, "app=10.0.0.2:80*5 10.9.9.9:80", "up unhealthy")
 }
 
-// Peers that stay keep what they have experienced; new ones begin as the
-// configuration says.
-func TestPeersStay(t *testing.T) {
+// Remaining peers keep their runtime state. New ones start as configured.
+func TestPeersKeepStateAcrossChanges(t *testing.T) {
 	t.Parallel()
 	var table Table
-	r := commit(t, &table, Config{Key: "u", AllowEmpty: true, Unjudged: VerdictChecking, Servers: []Server{line("app resolve")}})
-	answer(t, r, "10.0.0.1 10.0.0.2")
+	r := commit(t, &table, Config{Key: "u", AllowEmpty: true, InitialHealth: HealthChecking, Servers: []Server{parseServerLine("app resolve")}})
+	setDNSAnswer(t, r, "10.0.0.1 10.0.0.2")
 	expect(t, r, "app=10.0.0.1:80 app=10.0.0.2:80", "checking checking")
-	r.SetVerdicts(Judgement{Peer: ids(r)["10.0.0.2:80"]}, Judgement{Peer: PeerID{Addr: "nobody"}})
+	r.SetHealth(HealthUpdate{Peer: peerIDsByAddr(r)["10.0.0.2:80"]}, HealthUpdate{Peer: PeerID{Addr: "nobody"}})
 	var a PickArgs
 	p, err := r.Pool().Pick(&a)
 	if err != nil || p.Text != "10.0.0.2:80" {
 		t.Fatal(p, err)
 	}
 	p.SetConns("idle")
-	answer(t, r, "10.0.0.2 10.0.0.3")
+	setDNSAnswer(t, r, "10.0.0.2 10.0.0.3")
 	expect(t, r, "app=10.0.0.2:80 app=10.0.0.3:80", "up checking")
 	if st := r.Pool().Status(0).Peers[0]; st.Active != 1 || st.Requests != 1 || r.Pool().Peers()[0].Conns() != "idle" {
 		t.Errorf("the peer that stays lost something: %+v", st)
 	}
-	r.SetVerdicts(Judgement{ids(r)["10.0.0.2:80"], VerdictUnhealthy})
+	r.SetHealth(HealthUpdate{peerIDsByAddr(r)["10.0.0.2:80"], HealthUnhealthy})
 	if st := r.Pool().Status(0).Peers[0]; st.Active != 1 || st.State != StateUnhealthy {
 		t.Errorf("after a verdict: %+v", st)
 	}
-	answer(t, r, "10.0.0.3")
+	setDNSAnswer(t, r, "10.0.0.3")
 	if !p.Retired() || r.Pool().Status(0).Zombies != 1 {
 		t.Error("a peer with a request in work went without a trace")
 	}
@@ -174,23 +171,23 @@ func TestPeersStay(t *testing.T) {
 	}
 }
 
-// Changed tells of peers that come and go, and of nothing else.
-func TestChanged(t *testing.T) {
+// Changed fires only when peers are added or removed.
+func TestChangedSignalsOnlyMembership(t *testing.T) {
 	t.Parallel()
 	var table Table
-	r := stage(t, &table, "app resolve", "10.9.9.9:80")
+	r := commitLines(t, &table, "app resolve", "10.9.9.9:80")
 	for _, c := range []struct {
 		what string
 		do   func()
 		want bool
 	}{
-		{"an answer", func() { answer(t, r, "10.0.0.1 10.0.0.2") }, true},
-		{"the same answer", func() { answer(t, r, "10.0.0.1 10.0.0.2") }, false},
-		{"a verdict", func() { r.SetVerdicts(Judgement{ids(r)["10.0.0.1:80"], VerdictUnhealthy}) }, false},
-		{"an order", func() { order(t, &table, 1, map[ServerID]Order{1: OrderDown}) }, false},
-		{"a reload with another weight", func() { stage(t, &table, "app resolve weight=2", "10.9.9.9:80") }, false},
-		{"a shorter answer", func() { answer(t, r, "10.0.0.2") }, true},
-		{"a reload without a line", func() { stage(t, &table, "app resolve") }, true},
+		{"an answer", func() { setDNSAnswer(t, r, "10.0.0.1 10.0.0.2") }, true},
+		{"the same answer", func() { setDNSAnswer(t, r, "10.0.0.1 10.0.0.2") }, false},
+		{"a verdict", func() { r.SetHealth(HealthUpdate{peerIDsByAddr(r)["10.0.0.1:80"], HealthUnhealthy}) }, false},
+		{"an order", func() { setAdminStates(t, &table, 1, map[ServerID]AdminState{1: AdminDown}) }, false},
+		{"a reload with another weight", func() { commitLines(t, &table, "app resolve weight=2", "10.9.9.9:80") }, false},
+		{"a shorter answer", func() { setDNSAnswer(t, r, "10.0.0.2") }, true},
+		{"a reload without a line", func() { commitLines(t, &table, "app resolve") }, true},
 	} {
 		before := r.Changed()
 		c.do()
@@ -206,13 +203,12 @@ func TestChanged(t *testing.T) {
 	}
 }
 
-// A request that chooses while answers, verdicts and reloads change the
-// upstream always finds a peer, if only one of before.
-func TestNeverEmptyBetween(t *testing.T) {
+// A pick concurrent with DNS, health and configuration changes always finds a peer, possibly from the previous pool.
+func TestPickSucceedsDuringUpdates(t *testing.T) {
 	t.Parallel()
 	var table Table
-	r := stage(t, &table, "app resolve")
-	answer(t, r, "10.0.0.1")
+	r := commitLines(t, &table, "app resolve")
+	setDNSAnswer(t, r, "10.0.0.1")
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	for range 4 {
@@ -234,45 +230,45 @@ func TestNeverEmptyBetween(t *testing.T) {
 		})
 	}
 	for i := range 500 {
-		answer(t, r, []string{"10.0.0.1", "10.0.0.2 10.0.0.3"}[i%2])
-		r.SetVerdicts(Judgement{ids(r)["10.0.0.2:80"], VerdictUnhealthy})
+		setDNSAnswer(t, r, []string{"10.0.0.1", "10.0.0.2 10.0.0.3"}[i%2])
+		r.SetHealth(HealthUpdate{peerIDsByAddr(r)["10.0.0.2:80"], HealthUnhealthy})
 		if i%50 == 0 {
-			stage(t, &table, "app resolve", "10.9.9.9:80")
+			commitLines(t, &table, "app resolve", "10.9.9.9:80")
 		}
 	}
 	close(done)
 	wg.Wait()
 	for i := range 2 {
-		answer(t, r, []string{"10.0.0.1", "10.0.0.2"}[i])
+		setDNSAnswer(t, r, []string{"10.0.0.1", "10.0.0.2"}[i])
 	}
 	if z := r.Pool().Status(0).Zombies; z != 0 {
 		t.Errorf("%d zombies without requests in work", z)
 	}
 }
 
-// BenchmarkVerdicts measures a thousand verdicts at once.
-func BenchmarkVerdicts(b *testing.B) {
+// BenchmarkSetHealth measures a batch of a thousand health updates.
+func BenchmarkSetHealth(b *testing.B) {
 	var table Table
 	r := commit(b, &table, Config{Key: "u", Method: everyMethod["consistent"], Servers: servers(1000)})
-	var list []Judgement
+	var list []HealthUpdate
 	for _, p := range r.Pool().Peers() {
-		list = append(list, Judgement{Peer: p.PeerID()})
+		list = append(list, HealthUpdate{Peer: p.PeerID()})
 	}
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
 		for j := range list {
-			list[j].Verdict = Verdict(1 + i%2)
+			list[j].Health = HealthStatus(1 + i%2)
 		}
-		r.SetVerdicts(list...)
+		r.SetHealth(list...)
 	}
 	if st := r.Pool().Status(int64(time.Second)).Peers[0].State; st == StateUp {
 		b.Error(st)
 	}
 }
 
-// TestUpstreamsOfOneName: an upstream of http and one of stream that bear the same name are two in every respect, and the
-// one of http is what it was before there were others.
-func TestUpstreamsOfOneName(t *testing.T) {
+// An http and a stream upstream with the same name are fully independent, and the http one keeps the IDs it had before
+// stream upstreams existed.
+func TestHTTPAndStreamUpstreamsWithSameName(t *testing.T) {
 	t.Parallel()
 	http, stream := config.KeyOf(config.InHTTP, "db"), config.KeyOf(config.InStream, "db")
 	var table Table
@@ -282,7 +278,7 @@ func TestUpstreamsOfOneName(t *testing.T) {
 	}
 	var changes []*Change
 	for _, key := range []config.UpstreamKey{http, stream} {
-		c, err := table.Prepare(Config{Key: key, AllowEmpty: true, Servers: []Server{line("10.0.0.1:80"), line("10.0.0.2:80")}})
+		c, err := table.Prepare(Config{Key: key, AllowEmpty: true, Servers: []Server{parseServerLine("10.0.0.1:80"), parseServerLine("10.0.0.2:80")}})
 		if err != nil {
 			t.Fatal(err)
 		}

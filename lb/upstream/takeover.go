@@ -1,11 +1,11 @@
 package upstream
 
-// knownRecords returns the records of the pool that p is built on, by identity.
-func (p *Pool) knownRecords() map[identity]*peerRecord {
+// knownRecords returns the records of p's base pool, by identity.
+func (p *Pool) knownRecords() map[peerIdentity]*peerRecord {
 	switch {
 	case p.base == nil:
 		return nil
-	case p.base.base != nil: // it was never in use
+	case p.base.base != nil: // the base pool was never activated
 		return p.base.index()
 	case p.shared.known == nil:
 		p.shared.known = p.base.index()
@@ -13,9 +13,9 @@ func (p *Pool) knownRecords() map[identity]*peerRecord {
 	return p.shared.known
 }
 
-// index finds the records of p by identity.
-func (p *Pool) index() map[identity]*peerRecord {
-	m := make(map[identity]*peerRecord, len(p.primary.records))
+// index returns the records of p by identity.
+func (p *Pool) index() map[peerIdentity]*peerRecord {
+	m := make(map[peerIdentity]*peerRecord, len(p.primary.records))
 	for _, g := range p.groups() {
 		for _, r := range g.records {
 			m[r.identity] = r
@@ -24,39 +24,37 @@ func (p *Pool) index() map[identity]*peerRecord {
 	return m
 }
 
-// enrol notes whom p has; the lock is held, or p is not in use yet. retired are
-// those that the pool before has and p has not, if that is what p was built on.
-func (p *Pool) enrol(retired ...*Peer) {
+// updateKnown updates the shared record index to match p. If p was built on the previous pool, retired lists the
+// removed peers. The lock must be held unless p is not in use yet.
+func (p *Pool) updateKnown(retired ...*Peer) {
 	if p.base == nil {
 		p.shared.known = nil // most upstreams never need it
 	} else {
 		for _, peer := range retired {
 			delete(p.shared.known, peer.record.identity)
 		}
-		for _, r := range p.came {
+		for _, r := range p.added {
 			p.shared.known[r.identity] = r
 		}
 	}
-	p.shared.twins = p.twins
-	p.base, p.came, p.grew = nil, nil, false
+	p.shared.hasDuplicates = p.hasDuplicates
+	p.base, p.added, p.appendOnly = nil, nil, false
 }
 
-// TakeOver tells p that it is now in use in place of old. Peers that old has
-// and p has not are marked as retired and returned, so that the caller can
-// close their idle connections; those whose weight has changed start with it
-// in full. With a nil old it does nothing. Nobody builds a pool on old or p
-// meanwhile.
+// TakeOver activates p in place of old. Peers missing from p are marked as retired and returned, so that the caller can
+// close their idle connections. Peers whose weight changed start at the full new weight. TakeOver does nothing if old
+// is nil. No pool may be built on old or p concurrently.
 func (p *Pool) TakeOver(old *Pool) (retired []*Peer) {
 	if old == nil || old == p {
 		return nil
 	}
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
-	old.putAside()
-	p.putInUse()
+	old.deactivate()
+	p.activate()
 	for _, g := range old.groups() {
-		if p.grew && p.base == old {
-			break // all are there, with their weights
+		if p.appendOnly && p.base == old {
+			break // no peer was removed or reweighted
 		}
 		for i, r := range g.records {
 			s := p.slotOf(r)
@@ -64,53 +62,51 @@ func (p *Pool) TakeOver(old *Pool) (retired []*Peer) {
 				g.peers[i].retire()
 				retired = append(retired, &g.peers[i])
 			} else if s.weight != g.slots[i].weight {
-				*r.turn = turn{effective: s.weight, weight: s.weight}
+				*r.rr = rrState{effective: s.weight, weight: s.weight}
 			}
 		}
 	}
 	if p.base != old {
 		p.base = nil
 	}
-	p.enrol(retired...)
+	p.updateKnown(retired...)
 	return retired
 }
 
-// slotOf returns the slot of a record in p, which is in use; nil: p does not
-// have it.
+// slotOf returns the slot of record r in the active pool p, or nil.
 func (p *Pool) slotOf(r *peerRecord) *slot {
 	for _, g := range p.groups() {
 		if r.loads == g.loads {
-			return &g.slots[r.at]
+			return &g.slots[r.index]
 		}
 	}
 	return nil
 }
 
-// putInUse lets the peers' events be told to p.
-func (p *Pool) putInUse() {
+// activate directs the peers' load invalidations to p.
+func (p *Pool) activate() {
 	for _, g := range p.groups() {
-		g.loads.told = true
-		g.loads.forget()
+		g.loads.active = true
+		g.loads.invalidateAll()
 		for i, r := range g.records {
-			r.loads, r.at = g.loads, int32(i)
+			r.loads, r.index = g.loads, int32(i)
 		}
 	}
 }
 
-// putAside says that the events of p's peers are told elsewhere.
-func (p *Pool) putAside() {
+// deactivate marks p as no longer receiving load invalidations.
+func (p *Pool) deactivate() {
 	for _, g := range p.groups() {
-		g.rest()
-		g.loads.forget()
-		g.loads.told = false
+		g.restoreWeights()
+		g.loads.invalidateAll()
+		g.loads.active = false
 	}
-	if p.shared.grows != never {
-		p.shared.grows = 0 // the next to be used goes on
+	if p.shared.nextRampUp != never {
+		p.shared.nextRampUp = 0 // the next active pool continues the slow start
 	}
 }
 
-// Retire is TakeOver for an upstream that is gone: it marks all peers as
-// retired and returns them.
+// Retire marks all peers of a removed upstream as retired and returns them.
 func (p *Pool) Retire() []*Peer {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
@@ -121,7 +117,7 @@ func (p *Pool) Retire() []*Peer {
 	return all
 }
 
-// retire marks p. Its requests in work make it a zombie.
+// retire marks p as retired. It counts as a zombie while it has active requests.
 func (p *Peer) retire() {
 	if !p.record.retired.Swap(true) && p.slot.hot.conns > 0 {
 		p.shared.zombies++

@@ -2,15 +2,15 @@ package upstream
 
 import "time"
 
-// Totals are what all peers of a pool have done together, for those who look often.
+// Totals holds counters summed over all peers of a pool, for frequent polling.
 type Totals struct {
 	Requests uint64
-	Classes  [6]uint64 // replies by the first digit of their status
-	Timed    uint64    // replies whose time was measured
+	Classes  [6]uint64 // responses by the first digit of their status
+	Timed    uint64    // responses whose time was measured
 	Time     time.Duration
 }
 
-// Totals sums the counters of the peers up.
+// Totals returns the sum of the peers' counters.
 func (p *Pool) Totals() (t Totals) {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
@@ -32,19 +32,19 @@ func (p *Pool) Totals() (t Totals) {
 	return t
 }
 
-// ShutPeer is a peer that takes no requests of everyone.
-type ShutPeer struct {
+// UnavailablePeer is a peer whose state is not StateUp.
+type UnavailablePeer struct {
 	*Peer
 	State State
-	For   time.Duration // how long failures have shut it out already; 0: they have not
+	For   time.Duration // how long it has been disabled by max_fails, or 0
 }
 
-// Shut returns the peers that take no requests of everyone at time now, up to a number of them.
-func (p *Pool) Shut(now int64, limit int) (list []ShutPeer) {
+// UnavailablePeers returns up to limit peers whose state at time now is not StateUp.
+func (p *Pool) UnavailablePeers(now int64, limit int) (list []UnavailablePeer) {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
 	for _, peer := range p.Peers() {
-		s := ShutPeer{Peer: peer, State: peer.state(now, p.single)}
+		s := UnavailablePeer{Peer: peer, State: peer.state(now, p.single)}
 		if s.State == StateUp {
 			continue
 		}

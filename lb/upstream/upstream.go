@@ -9,38 +9,36 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Upstream is one upstream over all generations and changes of membership: what
-// each writer has said about its servers, and the Pool made of that. Every
-// change builds a whole new Pool and swaps it by one pointer, so a request that
-// is choosing meanwhile sees the peers of before or those of after. Its methods
-// may be called by many goroutines.
+// Upstream is the long-lived state of an upstream across reloads and membership changes: its inputs and the Pool built
+// from them. Every change builds a new Pool and swaps one pointer, so a concurrent pick sees either the old peers or
+// the new ones. It is safe for concurrent use.
 type Upstream struct {
 	name    config.UpstreamKey
 	now     func() int64 // the clock of PickArgs.Now
 	current atomic.Pointer[Pool]
 
-	mu      sync.Mutex // of the writers; nobody who picks needs it
-	sources sources
-	edition uint64         // of sources, but for orders and verdicts
-	peers   map[PeerID]int // of the pool in use: how many have the name
-	changed chan struct{}  // closed when the peers are others
-	changes atomic.Uint64  // how often they were others
+	mu       sync.Mutex // serializes writers; picking does not take it
+	sources  sources
+	revision uint64         // counts changes to sources, except admin states and health
+	peers    map[PeerID]int // number of peers with each ID in the active pool
+	changed  chan struct{}  // closed when the set of peers changes
+	changes  atomic.Uint64  // number of such changes
 }
 
-// sources are what the writers have said last, each in a field of its own.
+// sources holds the latest value of each input to an upstream.
 type sources struct {
-	file     Config                              // the configuration
-	answers  map[config.Question][]config.Record // the name servers
-	edits    Edits                               // the operator, or a program of his, and his orders
-	verdicts map[PeerID]Verdict                  // the health checks
+	file    Config                              // from the configuration
+	answers map[config.Question][]config.Record // from DNS
+	edits   Edits                               // runtime edits and admin states
+	health  map[PeerID]HealthStatus             // from health checks
 
-	lineup *lineup // of file and edits; nil: it is to be made
+	list *serverList // built from file and edits; nil if stale
 }
 
-// Judgement is what the health checks conclude about one peer.
-type Judgement struct {
-	Peer    PeerID
-	Verdict Verdict
+// HealthUpdate is the new health status of one peer.
+type HealthUpdate struct {
+	Peer   PeerID
+	Health HealthStatus
 }
 
 func newUpstream(name config.UpstreamKey, now func() int64) *Upstream {
@@ -48,37 +46,35 @@ func newUpstream(name config.UpstreamKey, now func() int64) *Upstream {
 		now = func() int64 { return 0 }
 	}
 	return &Upstream{name: name, now: now, changed: make(chan struct{}), sources: sources{
-		answers: map[config.Question][]config.Record{}, verdicts: map[PeerID]Verdict{},
+		answers: map[config.Question][]config.Record{}, health: map[PeerID]HealthStatus{},
 	}}
 }
 
 // Key returns the key of the upstream.
 func (u *Upstream) Key() config.UpstreamKey { return u.name }
 
-// Current returns where the pool in use is found. It holds nil before the first
-// Change of the upstream has been made.
+// Current returns the pointer to the active pool. It holds nil until the upstream's first Change is committed.
 func (u *Upstream) Current() *atomic.Pointer[Pool] { return &u.current }
 
-// Pool returns the pool in use.
+// Pool returns the active pool.
 func (u *Upstream) Pool() *Pool { return u.current.Load() }
 
-// Changed returns a channel that is closed when peers come or go the next time.
-// Who asks for it before looking at the peers of Pool misses nothing.
+// Changed returns a channel that is closed the next time peers are added or removed. Call it before reading the Pool's
+// peers to avoid missing a change.
 func (u *Upstream) Changed() <-chan struct{} {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.changed
 }
 
-// PeersEdition is a number that grows whenever peers come or go.
-func (u *Upstream) PeersEdition() uint64 { return u.changes.Load() }
+// PeersRevision returns a number that increases whenever peers are added or removed.
+func (u *Upstream) PeersRevision() uint64 { return u.changes.Load() }
 
-// SetAnswer replaces what the name servers say. An answer to what no server of
-// the upstream asks is not kept. On an error nothing has changed.
-func (u *Upstream) SetAnswer(q config.Question, a []config.Record) error {
+// SetDNSAnswer replaces the answer to q. It is ignored if no server line needs q. On error nothing changes.
+func (u *Upstream) SetDNSAnswer(q config.Question, a []config.Record) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if !slices.Contains(u.sources.questions(), q) {
+	if !slices.Contains(u.sources.dnsQueries(), q) {
 		return nil
 	}
 	before, known := u.sources.answers[q]
@@ -97,205 +93,199 @@ func (u *Upstream) SetAnswer(q config.Question, a []config.Record) error {
 	return nil
 }
 
-// setEdits replaces all that has been agreed on at run time.
+// setEdits replaces the runtime edits and admin states.
 func (u *Upstream) setEdits(e Edits) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	before, lineup := u.sources.edits, u.sources.lineup
-	u.sources.edit(e)
+	before, oldList := u.sources.edits, u.sources.list
+	u.sources.setEdits(e)
 	if before.sameServers(&e) {
-		if !maps.Equal(before.Orders, u.sources.edits.Orders) {
-			u.judge()
+		if !maps.Equal(before.AdminStates, u.sources.edits.AdminStates) {
+			u.applyStates()
 		}
 		return nil
 	}
 	next, err := u.sources.build(u.current.Load())
 	if err != nil {
-		u.sources.edits, u.sources.lineup = before, lineup
+		u.sources.edits, u.sources.list = before, oldList
 		return err
 	}
-	u.sources.forget()
+	u.sources.pruneAnswers()
 	u.swap(next)
 	return nil
 }
 
-// Servers returns the servers as they are now: the lines of the configuration
-// under the edits made at run time, before names are resolved and without orders.
-// They are to be read only.
+// Servers returns the configured server lines with runtime edits applied, but without DNS answers or admin states. The
+// result is read-only.
 func (u *Upstream) Servers() []Server {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.sources.lines()
 }
 
-// Lines returns the Servers with what is ordered about whole lines. They are to
-// be read only.
+// Lines is like Servers but applies the admin states of whole lines. The result is read-only.
 func (u *Upstream) Lines() []Server {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if len(u.sources.edits.Orders) == 0 {
+	if len(u.sources.edits.AdminStates) == 0 {
 		return u.sources.lines()
 	}
 	lines := slices.Clone(u.sources.lines())
 	for i := range lines {
-		lines[i].Down, lines[i].Drain = u.sources.edits.Orders[lines[i].LineID(u.name)].Apply(lines[i].Down, lines[i].Drain)
+		lines[i].Down, lines[i].Drain = u.sources.edits.AdminStates[lines[i].LineID(u.name)].Apply(lines[i].Down, lines[i].Drain)
 	}
 	return lines
 }
 
 // Orders returns the admin states, by Peer.AdminID or Server.LineID. The map is read-only.
-func (u *Upstream) Orders() map[ServerID]Order {
+func (u *Upstream) Orders() map[ServerID]AdminState {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.sources.edits.Orders
+	return u.sources.edits.AdminStates
 }
 
-// Questions returns what name servers are to be asked for the upstream, each
-// question once.
-func (u *Upstream) Questions() []config.Question {
+// DNSQueries returns the distinct DNS queries that the upstream needs.
+func (u *Upstream) DNSQueries() []config.Question {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.sources.questions()
+	return u.sources.dnsQueries()
 }
 
-// SetVerdicts tells what the health checks conclude about some peers. Those
-// that are not in the upstream, or no longer, are left out. However many there
-// are, they take effect together.
-func (u *Upstream) SetVerdicts(list ...Judgement) {
+// SetHealth atomically updates the health status of the listed peers. Peers that are not in the upstream are ignored.
+func (u *Upstream) SetHealth(list ...HealthUpdate) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	changed := false
 	for _, j := range list {
-		if before, judged := u.sources.verdicts[j.Peer]; u.peers[j.Peer] > 0 && (!judged || before != j.Verdict) {
-			u.sources.verdicts[j.Peer] = j.Verdict
+		if before, hasHealth := u.sources.health[j.Peer]; u.peers[j.Peer] > 0 && (!hasHealth || before != j.Health) {
+			u.sources.health[j.Peer] = j.Health
 			changed = true
 		}
 	}
 	if changed {
-		u.judge()
+		u.applyStates()
 	}
 }
 
-// judge puts what is said about the peers in force; the lock is held.
-func (u *Upstream) judge() {
+// applyStates activates the current admin states and health statuses. u.mu must be held.
+func (u *Upstream) applyStates() {
 	if pool := u.current.Load(); pool != nil {
-		next := pool.judged(u.sources.orderAndVerdict)
+		next := pool.replaceWithStates(u.sources.peerState)
 		u.current.Store(next)
-		next.welcome(pool, u.now())
+		next.slowStartNewPeers(pool, u.now())
 		next.wakeQueue()
 	}
 }
 
-// build makes the pool of all that has been said, on the pool so far.
+// build builds a pool from all inputs, based on old.
 func (s *sources) build(old *Pool) (*Pool, error) {
 	cfg := s.file
 	cfg.Servers = s.servers()
-	return newPool(cfg, old, s.orderAndVerdict)
+	return newPool(cfg, old, s.peerState)
 }
 
-// swap puts a pool in use; the lock is held.
+// swap activates next. u.mu must be held.
 func (u *Upstream) swap(next *Pool) {
 	before := u.current.Swap(next)
-	onto, came := next.base, next.came
+	base, added := next.base, next.added
 	retired := next.TakeOver(before)
-	next.welcome(before, u.now())
+	next.slowStartNewPeers(before, u.now())
 	next.wakeQueue()
-	u.edition++
-	if before != nil && before.hasSame(next) {
+	u.revision++
+	if before != nil && before.hasSamePeers(next) {
 		return
 	}
-	if before != nil && onto == before {
-		u.count(came, retired)
+	if before != nil && base == before {
+		u.updatePeerCounts(added, retired)
 	} else {
-		u.countAll(next)
+		u.recountPeers(next)
 	}
 	u.changes.Add(1)
 	close(u.changed)
 	u.changed = make(chan struct{})
 }
 
-// count counts the peers that have come and gone, of which those of equal lines
-// have one name. What was concluded about those that are gone is forgotten.
-func (u *Upstream) count(came []*peerRecord, retired []*Peer) {
-	for _, record := range came {
+// updatePeerCounts accounts for added and removed peers; those of identical lines share a PeerID. It drops the health
+// status of IDs that are gone.
+func (u *Upstream) updatePeerCounts(added []*peerRecord, retired []*Peer) {
+	for _, record := range added {
 		u.peers[record.peerID(u.name)]++
 	}
 	for _, p := range retired {
 		id := p.PeerID()
 		if u.peers[id]--; u.peers[id] == 0 {
 			delete(u.peers, id)
-			delete(u.sources.verdicts, id)
+			delete(u.sources.health, id)
 		}
 	}
 }
 
-// countAll does so with those of a pool that was not built on the one before.
-func (u *Upstream) countAll(next *Pool) {
+// recountPeers rebuilds the counts for a pool that was not built on its predecessor.
+func (u *Upstream) recountPeers(next *Pool) {
 	u.peers = map[PeerID]int{}
-	u.count(next.records(), nil)
-	maps.DeleteFunc(u.sources.verdicts, func(id PeerID, _ Verdict) bool { return u.peers[id] == 0 })
+	u.updatePeerCounts(next.records(), nil)
+	maps.DeleteFunc(u.sources.health, func(id PeerID, _ HealthStatus) bool { return u.peers[id] == 0 })
 }
 
-// hasSame reports whether p and q have the same peers, in the same order.
-func (p *Pool) hasSame(q *Pool) bool {
+// hasSamePeers reports whether p and q have the same peers in the same order.
+func (p *Pool) hasSamePeers(q *Pool) bool {
 	return slices.EqualFunc(p.groups(), q.groups(), func(g, h *group) bool { return slices.Equal(g.records, h.records) })
 }
 
-// questions are those of all lines, each once.
-func (s *sources) questions() []config.Question {
-	l := s.lined()
-	if !l.asks {
+// dnsQueries returns the distinct DNS queries of all lines.
+func (s *sources) dnsQueries() []config.Question {
+	l := s.effectiveList()
+	if !l.needsDNS {
 		return nil
 	}
 	var list []config.Question
 	for _, line := range l.lines {
-		if q := line.Question; q != (config.Question{}) && !slices.Contains(list, q) {
+		if q := line.Query; q != (config.Question{}) && !slices.Contains(list, q) {
 			list = append(list, q)
 		}
 	}
 	return list
 }
 
-// forget drops the answers to what is not asked any more.
-func (s *sources) forget() {
+// pruneAnswers drops DNS answers that no line needs anymore.
+func (s *sources) pruneAnswers() {
 	if len(s.answers) == 0 {
 		return
 	}
-	asked := s.questions()
-	maps.DeleteFunc(s.answers, func(q config.Question, _ []config.Record) bool { return !slices.Contains(asked, q) })
+	queries := s.dnsQueries()
+	maps.DeleteFunc(s.answers, func(q config.Question, _ []config.Record) bool { return !slices.Contains(queries, q) })
 }
 
-// servers puts together who is in: the lines in their order, those that name
-// servers are asked about as they are answered. It has no side effects.
+// servers returns the server lines in order, with DNS-based lines expanded from their answers. It has no side effects.
 func (s *sources) servers() []Server {
-	l := s.lined()
+	l := s.effectiveList()
 	lines := l.lines
-	if !l.asks {
+	if !l.needsDNS {
 		return lines
 	}
 	out := make([]Server, 0, len(lines))
 	for _, line := range lines {
-		if line.Question == (config.Question{}) {
+		if line.Query == (config.Question{}) {
 			out = append(out, line)
 			continue
 		}
-		out = append(out, line.resolved(s.file.Key, s.answers[line.Question], s.file.Method.AllowsBackup())...)
+		out = append(out, line.expandRecords(s.file.Key, s.answers[line.Query], s.file.Method.AllowsBackup())...)
 	}
 	return out
 }
 
-// orderAndVerdict is what operator and checks say about a peer.
-func (s *sources) orderAndVerdict(p *Peer) (Order, Verdict) {
-	if len(s.verdicts) == 0 && len(s.edits.Orders) == 0 {
-		return OrderNone, s.file.Unjudged
+// peerState returns a peer's admin state and health status.
+func (s *sources) peerState(p *Peer) (AdminState, HealthStatus) {
+	if len(s.health) == 0 && len(s.edits.AdminStates) == 0 {
+		return AdminNone, s.file.InitialHealth
 	}
-	verdict, judged := s.verdicts[p.PeerID()]
-	if !judged {
-		verdict = s.file.Unjudged
+	health, hasHealth := s.health[p.PeerID()]
+	if !hasHealth {
+		health = s.file.InitialHealth
 	}
-	order, ordered := s.edits.Orders[p.AdminID]
-	if !ordered {
-		order = s.edits.Orders[p.Line]
+	admin, hasAdmin := s.edits.AdminStates[p.AdminID]
+	if !hasAdmin {
+		admin = s.edits.AdminStates[p.Line]
 	}
-	return order, verdict
+	return admin, health
 }

@@ -1,7 +1,6 @@
 //go:build !race
 
-// The race detector makes pools forget, those of package regexp too, and so
-// everything allocate.
+// The race detector makes sync.Pool drop items, in package regexp too, so allocation tests cannot pass with it.
 
 package variable
 
@@ -14,8 +13,8 @@ import (
 )
 
 func TestRegexAllocatesNothingWithoutGroups(t *testing.T) {
-	x := regex(t, nil, `\.(?:gif|jpg|jpeg)$`, true)
-	s := &source{}
+	x := mustCompileRegex(t, nil, `\.(?:gif|jpg|jpeg)$`, true)
+	s := &fakeSource{}
 	subject := []byte("/images/deep/below/picture.JPEG")
 	if n := testing.AllocsPerRun(100, func() { x.Match(s, subject) }); n > 0 {
 		t.Errorf("%v allocations", n)
@@ -35,8 +34,8 @@ func TestLookupsAllocateNothing(t *testing.T) {
 		Entries: []config.GeoEntry{{Prefix: netip.MustParsePrefix("10.0.0.0/8"), Value: "ten"}}}))
 	compile(t, table, NewSplit(table, &config.SplitClients{Name: "split", Source: config.Text{Value: "$key"},
 		Parts: []config.SplitPart{{Percent: 5000, Value: config.Text{Value: "half"}}, {Value: config.Text{Value: "rest"}}}}))
-	x := text(t, table, "$v $host $geo $split")
-	s := &source{}
+	x := mustCompile(t, table, "$v $host $geo $split")
+	s := &fakeSource{}
 	for _, key = range []string{"", "UPGRADE", "WWW.Example", "10.1.2.3", strings.Repeat("Long", 50)} {
 		value = []byte(key)
 		if n := testing.AllocsPerRun(50, func() {

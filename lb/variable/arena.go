@@ -1,46 +1,43 @@
 package variable
 
-// Arena is the memory in which one source's computed values are written. It
-// grows to what a request needs and is used again by the next one; values
-// handed out stay valid until Reset, even when the arena has moved on to a
-// larger block.
+// Arena is a bump allocator for the computed values of one Source. It grows as needed and is reused by the next
+// request. Returned slices stay valid until Reset, even after the arena has switched to a larger block.
 type Arena struct {
 	buf []byte
-	// Overwriting is for tests: what was taken and not kept is overwritten when
-	// something else is taken, and everything at Reset, so that a value that is
-	// read too late shows itself.
-	Overwriting bool
+	// Poison makes use-after-free visible in tests: uncommitted scratch space is overwritten at the next allocation,
+	// and all memory at Reset.
+	Poison bool
 }
 
-// Reset makes all memory free again; values handed out before are void.
+// Reset frees all memory for reuse and invalidates the slices returned so far.
 func (a *Arena) Reset() {
-	a.overwrite(0)
-	const keep = 16 << 10 // one odd request must not pin a large block for ever
-	if cap(a.buf) > keep {
+	a.poisonFrom(0)
+	const maxRetained = 16 << 10 // one unusual request must not pin a large block forever
+	if cap(a.buf) > maxRetained {
 		a.buf = nil
 	}
 	a.buf = a.buf[:0]
 }
 
-// Take returns an empty slice to append to; Keep must follow before anything
-// else takes from the arena (no getter may be called in between).
-func (a *Arena) Take() []byte {
-	a.overwrite(len(a.buf))
-	return a.free()
+// Scratch returns an empty slice to append to. The caller must Commit it before the next allocation from the arena, so
+// it must not call a Getter in between.
+func (a *Arena) Scratch() []byte {
+	a.poisonFrom(len(a.buf))
+	return a.tail()
 }
 
-// free returns the empty slice behind what is in use.
-func (a *Arena) free() []byte {
-	const room = 128
-	if cap(a.buf)-len(a.buf) < room {
-		a.grow(room)
+// tail returns an empty slice at the start of the unused space.
+func (a *Arena) tail() []byte {
+	const minFree = 128
+	if cap(a.buf)-len(a.buf) < minFree {
+		a.grow(minFree)
 	}
 	return a.buf[len(a.buf):]
 }
 
-// overwrite makes what lies behind an offset unreadable, for Overwriting.
-func (a *Arena) overwrite(from int) {
-	if !a.Overwriting {
+// poisonFrom overwrites the block from the given offset if Poison is set.
+func (a *Arena) poisonFrom(from int) {
+	if !a.Poison {
 		return
 	}
 	free := a.buf[from:cap(a.buf)]
@@ -49,15 +46,13 @@ func (a *Arena) overwrite(from int) {
 	}
 }
 
-// grow starts a larger block; sizes only rise, so that a steady load soon
-// allocates no more.
+// grow switches to a larger block. Blocks never shrink, so a steady load soon stops allocating.
 func (a *Arena) grow(n int) {
 	a.buf = make([]byte, 0, max(2*cap(a.buf), n, 1024))
 }
 
-// Keep makes what was appended to the slice of Take the source's own and
-// returns it.
-func (a *Arena) Keep(b []byte) []byte {
+// Commit reserves b, which was built by appending to Scratch, and returns it as a slice that is valid until Reset.
+func (a *Arena) Commit(b []byte) []byte {
 	n := len(b)
 	if n == 0 {
 		return b
@@ -71,17 +66,17 @@ func (a *Arena) Keep(b []byte) []byte {
 	return a.buf[:n:n]
 }
 
-// Copy keeps a copy of b, which may be what was taken last.
+// Copy returns a copy of b in the arena. b may be the uncommitted scratch slice.
 func (a *Arena) Copy(b []byte) []byte {
-	return a.Keep(append(a.free(), b...))
+	return a.Commit(append(a.tail(), b...))
 }
 
-// Bytes returns n bytes of the arena for the caller to fill.
-func (a *Arena) Bytes(n int) []byte {
+// Alloc returns n bytes of the arena for the caller to fill.
+func (a *Arena) Alloc(n int) []byte {
 	if n == 0 {
 		return nil
 	}
-	a.overwrite(len(a.buf))
+	a.poisonFrom(len(a.buf))
 	if cap(a.buf)-len(a.buf) < n {
 		a.grow(n)
 	}

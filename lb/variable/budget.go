@@ -23,16 +23,16 @@ const (
 
 var errTooLarge = fmt.Errorf("the values of variables exceed the limit of %d MB per request", MaxSize>>20)
 
-// Budget bounds the evaluation of variables for one request, including its subrequests, and records whether
-// an evaluation has failed. After a failure values and match results are meaningless, so whoever acts on them
-// must check Failed first.
+// Budget bounds the evaluation of variables for one request, including its subrequests, and records whether an
+// evaluation has failed. After a failure, values and match results are unreliable, so callers must check Failed before
+// acting on them.
 type Budget struct {
 	// Size is the number of bytes reserved so far.
 	Size int
 
 	active      []string // the variables being evaluated, outermost first
 	steps       int      // evaluations since the outermost one began
-	volatile    int      // calls of MarkVolatile
+	volatile    int      // number of MarkVolatile calls
 	failed      bool
 	cycleLogged bool
 }

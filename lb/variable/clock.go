@@ -6,14 +6,12 @@ import (
 	"time"
 )
 
-// AppendSeconds writes a duration as nginx's logs do: seconds and three
-// digits of milliseconds. A negative one is written as zero.
+// AppendSeconds appends d in nginx's log format: seconds with three decimals. A negative duration is written as zero.
 func AppendSeconds(dst []byte, d time.Duration) []byte {
 	return appendMilliseconds(dst, d.Milliseconds())
 }
 
-// AppendUnix writes a time as seconds since 1970 with three digits of
-// milliseconds (`$msec`).
+// AppendUnix appends t as Unix seconds with three decimals (`$msec`).
 func AppendUnix(dst []byte, t time.Time) []byte {
 	return appendMilliseconds(dst, t.UnixMilli())
 }
@@ -31,33 +29,32 @@ const (
 	TimeISO8601 = "2006-01-02T15:04:05-07:00"
 )
 
-// clock keeps the current second's texts, so that a second is written out
-// once and not for each log line.
+// clock caches the formatted time, so that it is formatted once per second instead of once per log line.
 type clock struct {
-	now atomic.Pointer[second]
+	now atomic.Pointer[formattedTime]
 }
 
-type second struct {
+type formattedTime struct {
 	unix       int64
 	local, iso []byte
 }
 
-func (c *clock) second() *second {
+func (c *clock) current() *formattedTime {
 	t := time.Now()
 	if s := c.now.Load(); s != nil && s.unix == t.Unix() {
 		return s
 	}
-	s := &second{t.Unix(), t.AppendFormat(nil, TimeLocal), t.AppendFormat(nil, TimeISO8601)}
+	s := &formattedTime{t.Unix(), t.AppendFormat(nil, TimeLocal), t.AppendFormat(nil, TimeISO8601)}
 	c.now.Store(s)
 	return s
 }
 
-// AddClock adds the variables that tell the time.
-func AddClock(t *Table) {
+// AddTimeVariables registers $time_local, $time_iso8601 and $msec.
+func AddTimeVariables(t *Table) {
 	c := &clock{}
-	t.Add(Variable{Name: "time_local", Get: func(Source) ([]byte, bool) { return c.second().local, true }})
-	t.Add(Variable{Name: "time_iso8601", Get: func(Source) ([]byte, bool) { return c.second().iso, true }})
+	t.Add(Variable{Name: "time_local", Get: func(Source) ([]byte, bool) { return c.current().local, true }})
+	t.Add(Variable{Name: "time_iso8601", Get: func(Source) ([]byte, bool) { return c.current().iso, true }})
 	t.Add(Variable{Name: "msec", Get: func(s Source) ([]byte, bool) {
-		return s.Arena().Keep(AppendUnix(s.Arena().Take(), time.Now())), true
+		return s.Arena().Commit(AppendUnix(s.Arena().Scratch(), time.Now())), true
 	}})
 }

@@ -1,15 +1,13 @@
-// Package variable turns texts such as `$host$request_uri` of a configuration
-// into values.
+// Package variable evaluates configuration strings that contain nginx variables, such as `$host$request_uri`. It also
+// implements map, geo, geoip2, split_clients and PCRE-style regular expressions.
 //
-// Names are resolved once, when a configuration is compiled: a Table knows
-// every variable, Compile turns a text into a Text, and at run time a Text
-// asks each variable's Getter for a view of its bytes. The Source (one HTTP
-// request, one stream session) is what the getters read from; it also lends
-// the Arena in which computed values are written, so that evaluating a text
-// allocates nothing once the arena has grown to the size a request needs.
+// Names are resolved once, when the configuration is compiled: a Table holds all variables, and Compile turns a string
+// into a Template. At run time the Template calls each variable's Getter, which reads from a Source (an HTTP request or
+// a stream session). Computed values are written to the source's Arena, so evaluation does not allocate once the arena
+// has grown to the size that a request needs.
 //
-// Evaluation is bounded by the source's Budget. A cycle yields no value. A value that grows too large and a
-// regular expression that times out mark the source as failed, which ends its request or session with 500.
+// The source's Budget limits evaluation. A cyclic reference has no value. An oversized value or a regular expression
+// timeout marks the source as failed, which ends the request or session with status 500.
 //
-// HTTP and stream share this package; it knows nothing of either.
+// The http and stream modules share this package, which depends on neither.
 package variable

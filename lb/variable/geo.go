@@ -7,77 +7,72 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Client is a Source that knows its client.
+// Client is implemented by a Source that has a client address.
 type Client interface {
-	// ClientAddr is invalid for clients of unix sockets.
+	// ClientAddr returns the client's address, which is invalid for unix sockets.
 	ClientAddr() netip.Addr
-	// ForwardedFor is the client's X-Forwarded-For, all of its fields joined
-	// by commas; nil: there is none.
+	// ForwardedFor returns all X-Forwarded-For headers joined by commas, or nil if there are none.
 	ForwardedFor() []byte
 }
 
-// Geo is a compiled geo block: a variable whose value is found by an address.
+// Geo is a compiled geo block: a variable whose value depends on an IP address.
 type Geo struct {
-	conf      *config.Geo
-	conflict  error // over the variable's name; told by Compile
-	source    *Text // nil: the client's address
-	segments  []segment
-	otherwise []byte
+	conf         *config.Geo
+	declareErr   error     // name conflict, reported by Compile
+	source       *Template // nil means the client's address
+	ranges       []addrRange
+	defaultValue []byte
 }
 
-// segment is a range of addresses with one value. Segments are sorted and do
-// not overlap.
-type segment struct {
+// addrRange maps a range of addresses to a value. The ranges of a Geo are sorted and disjoint.
+type addrRange struct {
 	low, high netip.Addr
 	value     []byte
 }
 
-// NewGeo declares the variable of a geo block; Compile must follow before it
-// is read.
+// NewGeo declares the variable of a geo block. Compile must be called before the variable is read.
 func NewGeo(t *Table, conf *config.Geo) *Geo {
-	g := &Geo{conf: conf, otherwise: []byte(conf.Default)}
-	g.conflict = t.addBlock(conf.Name, g.get, conf.Volatile)
+	g := &Geo{conf: conf, defaultValue: []byte(conf.Default)}
+	g.declareErr = t.addBlock(conf.Name, g.get, conf.Volatile)
 	return g
 }
 
-// Compile resolves the block's variable and arranges its addresses.
+// Compile resolves the source variable and builds the lookup table.
 func (g *Geo) Compile(t *Table) (err error) {
-	if g.conflict != nil {
-		return g.conf.Pos.Errorf("%v", g.conflict)
+	if g.declareErr != nil {
+		return g.conf.Pos.Errorf("%v", g.declareErr)
 	}
 	if !g.conf.Source.IsZero() {
 		if g.source, err = CompileConfig(t, g.conf.Source); err != nil {
 			return err
 		}
 	}
-	g.segments = flatten(g.conf.Entries)
+	g.ranges = flattenRanges(g.conf.Entries)
 	return nil
 }
 
 func (g *Geo) get(s Source) ([]byte, bool) {
-	addr, ok := g.address(s)
+	addr, ok := g.lookupAddr(s)
 	if !ok {
-		addr = netip.AddrFrom4([4]byte{255, 255, 255, 255}) // where nginx looks
+		addr = netip.AddrFrom4([4]byte{255, 255, 255, 255}) // as in nginx
 	}
-	i, found := slices.BinarySearchFunc(g.segments, addr, func(e segment, a netip.Addr) int { return e.low.Compare(a) })
+	i, found := slices.BinarySearchFunc(g.ranges, addr, func(e addrRange, a netip.Addr) int { return e.low.Compare(a) })
 	if !found {
 		i--
 	}
-	if i >= 0 && g.segments[i].high.Compare(addr) >= 0 {
-		return g.segments[i].value, true
+	if i >= 0 && g.ranges[i].high.Compare(addr) >= 0 {
+		return g.ranges[i].value, true
 	}
-	return g.otherwise, true
+	return g.defaultValue, true
 }
 
-// address is the one to look up: the client's or the variable's, or what a
-// trusted proxy forwarded.
-func (g *Geo) address(s Source) (netip.Addr, bool) {
-	return addressOf(s, g.source, g.conf.Proxies, g.conf.Recursive)
+func (g *Geo) lookupAddr(s Source) (netip.Addr, bool) {
+	return lookupAddr(s, g.source, g.conf.Proxies, g.conf.Recursive)
 }
 
-// addressOf is what the source text, or the client's address, says; where a
-// trusted proxy speaks for others, theirs.
-func addressOf(s Source, source *Text, proxies []netip.Prefix, recursive bool) (netip.Addr, bool) {
+// lookupAddr returns the address to look up: the value of source, or the client's address if source is nil. If that is
+// a trusted proxy, it returns the forwarded address instead.
+func lookupAddr(s Source, source *Template, proxies []netip.Prefix, recursive bool) (netip.Addr, bool) {
 	client, _ := s.(Client)
 	var addr netip.Addr
 	switch {
@@ -91,7 +86,7 @@ func addressOf(s Source, source *Text, proxies []netip.Prefix, recursive bool) (
 	}
 	if len(proxies) > 0 && client != nil && addr.IsValid() {
 		if list := client.ForwardedFor(); list != nil {
-			addr = Forwarded(addr, list, proxies, recursive)
+			addr = ForwardedAddr(addr, list, proxies, recursive)
 		}
 	}
 	return addr.Unmap().WithZone(""), addr.IsValid()

@@ -7,11 +7,10 @@ import (
 	"unsafe"
 )
 
-// Forwarded tells whom a trusted proxy speaks for: the last address of the
-// comma-separated list, or, if recursive, the last one that is not trusted
-// itself. Where client is not trusted, or what the list names is no address,
-// the search ends with what was found so far.
-func Forwarded(client netip.Addr, list []byte, trusted []netip.Prefix, recursive bool) netip.Addr {
+// ForwardedAddr returns the client address reported by a trusted proxy: the last address in the comma-separated list
+// or, if recursive, the last untrusted one. If client is not trusted or an entry is invalid, it returns the address
+// found so far.
+func ForwardedAddr(client netip.Addr, list []byte, trusted []netip.Prefix, recursive bool) netip.Addr {
 	for isTrusted(client, trusted) {
 		list = bytes.TrimRight(list, " ,")
 		at := bytes.LastIndexAny(list, " ,") + 1
@@ -37,8 +36,7 @@ func isTrusted(a netip.Addr, trusted []netip.Prefix) bool {
 	return false
 }
 
-// ParseAddrPort reads "192.0.2.1", "192.0.2.1:80", "2001:db8::1" and
-// "[2001:db8::1]:80".
+// ParseAddrPort parses "192.0.2.1", "192.0.2.1:80", "2001:db8::1" and "[2001:db8::1]:80".
 func ParseAddrPort(b []byte) (a netip.AddrPort, ok bool) {
 	colon := bytes.LastIndexByte(b, ':')
 	bracketed := len(b) > 0 && b[0] == '['
@@ -69,8 +67,7 @@ func parsePort(b []byte) (uint16, bool) {
 	return uint16(n), err == nil && n > 0
 }
 
-// ParseAddr reads an address without a zone: those have no meaning on this
-// host. Nothing is allocated.
+// ParseAddr parses an IP address without allocating. It rejects IPv6 zones, which have no meaning on this host.
 func ParseAddr(b []byte) (netip.Addr, bool) {
 	if v4, ok := parseIPv4(b); ok {
 		return v4, true
@@ -78,14 +75,13 @@ func ParseAddr(b []byte) (netip.Addr, bool) {
 	if bytes.IndexByte(b, ':') < 0 || bytes.IndexByte(b, '%') >= 0 {
 		return netip.Addr{}, false
 	}
-	// The string lives only as long as the call, apart from an error that is
-	// dropped; converting would allocate for every request.
+	// A string conversion would allocate on every request. The unsafe string escapes only in the error, which is
+	// discarded.
 	a, err := netip.ParseAddr(unsafe.String(&b[0], len(b)))
 	return a, err == nil
 }
 
-// parseIPv4 takes leading zeros as nginx does: some proxies write them, and all
-// digits are decimal.
+// parseIPv4 accepts leading zeros, as nginx does, because some proxies send them. Octets are always decimal.
 func parseIPv4(b []byte) (addr netip.Addr, ok bool) {
 	var quad [4]byte
 	n, value, digits := 0, 0, 0

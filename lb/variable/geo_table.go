@@ -8,33 +8,32 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// layer is a network or range as written, with its rank among those that lie
-// over it.
-type layer struct {
-	segment
+// rankedRange is a configured network or range with its priority among overlapping ones.
+type rankedRange struct {
+	addrRange
 	bits, order int
 }
 
-// flatten turns networks or ranges that lie over each other into segments. The
-// longer prefix wins; among equals and among ranges it is the later one.
-func flatten(entries []config.GeoEntry) []segment {
-	layers := make([]layer, 0, len(entries))
+// flattenRanges converts overlapping networks or ranges into disjoint ranges. The longest prefix wins. Among equal
+// prefixes, and among ranges, the later entry wins.
+func flattenRanges(entries []config.GeoEntry) []addrRange {
+	ranges := make([]rankedRange, 0, len(entries))
 	for i, e := range entries {
-		l := layer{segment{e.Low.Unmap(), e.High.Unmap(), []byte(e.Value)}, 0, i}
+		l := rankedRange{addrRange{e.Low.Unmap(), e.High.Unmap(), []byte(e.Value)}, 0, i}
 		if e.Prefix.IsValid() {
 			p := e.Prefix.Masked()
 			l.low, l.high, l.bits = p.Addr(), lastAddr(p), p.Bits()
 		}
-		layers = append(layers, l)
+		ranges = append(ranges, l)
 	}
-	slices.SortStableFunc(layers, func(a, b layer) int { return a.low.Compare(b.low) })
-	return sweep(layers, borders(layers))
+	slices.SortStableFunc(ranges, func(a, b rankedRange) int { return a.low.Compare(b.low) })
+	return sweep(ranges, boundaries(ranges))
 }
 
-// borders are the addresses at which the winner may change, sorted.
-func borders(layers []layer) []netip.Addr {
+// boundaries returns the sorted addresses at which the matching entry can change.
+func boundaries(ranges []rankedRange) []netip.Addr {
 	var at []netip.Addr
-	for _, l := range layers {
+	for _, l := range ranges {
 		at = append(at, l.low)
 		if next := l.high.Next(); next.IsValid() {
 			at = append(at, next)
@@ -44,37 +43,37 @@ func borders(layers []layer) []netip.Addr {
 	return slices.Compact(at)
 }
 
-// sweep walks from border to border. The heap holds the layers that began, the
-// winning one on top; those that ended are taken off when they come up.
-func sweep(layers []layer, at []netip.Addr) []segment {
-	var out []segment
-	var begun layerHeap
+// sweep is a sweep-line pass over the boundaries. The heap holds the ranges that have started, highest priority first.
+// Ranges that have ended are removed lazily.
+func sweep(ranges []rankedRange, at []netip.Addr) []addrRange {
+	var out []addrRange
+	var active rangeHeap
 	for i, from := range at {
-		for len(layers) > 0 && layers[0].low == from {
-			heap.Push(&begun, layers[0])
-			layers = layers[1:]
+		for len(ranges) > 0 && ranges[0].low == from {
+			heap.Push(&active, ranges[0])
+			ranges = ranges[1:]
 		}
-		for len(begun) > 0 && begun[0].high.Less(from) {
-			heap.Pop(&begun)
+		for len(active) > 0 && active[0].high.Less(from) {
+			heap.Pop(&active)
 		}
-		if len(begun) == 0 {
+		if len(active) == 0 {
 			continue
 		}
-		to := begun[0].high
+		to := active[0].high
 		if i+1 < len(at) && at[i+1].Is4() == from.Is4() && at[i+1].Compare(to) <= 0 {
 			to = at[i+1].Prev()
 		}
-		out = append(out, segment{from, to, begun[0].value})
+		out = append(out, addrRange{from, to, active[0].value})
 	}
 	return out
 }
 
-// layerHeap keeps the winning layer first.
-type layerHeap []layer
+// rangeHeap orders ranges by descending priority.
+type rangeHeap []rankedRange
 
-func (h layerHeap) Len() int      { return len(h) }
-func (h layerHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h layerHeap) Less(i, j int) bool {
+func (h rangeHeap) Len() int      { return len(h) }
+func (h rangeHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h rangeHeap) Less(i, j int) bool {
 	if h[i].bits != h[j].bits {
 		return h[i].bits > h[j].bits
 	}
@@ -82,16 +81,16 @@ func (h layerHeap) Less(i, j int) bool {
 }
 
 // Push implements heap.Interface.
-func (h *layerHeap) Push(x any) { *h = append(*h, x.(layer)) }
+func (h *rangeHeap) Push(x any) { *h = append(*h, x.(rankedRange)) }
 
 // Pop implements heap.Interface.
-func (h *layerHeap) Pop() any {
+func (h *rangeHeap) Pop() any {
 	last := (*h)[len(*h)-1]
 	*h = (*h)[:len(*h)-1]
 	return last
 }
 
-// lastAddr is the highest address of a network.
+// lastAddr returns the highest address of a network.
 func lastAddr(p netip.Prefix) netip.Addr {
 	b := p.Addr().AsSlice()
 	for i := p.Bits(); i < 8*len(b); i++ {

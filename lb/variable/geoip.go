@@ -16,54 +16,52 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// GeoIP is a database of what is known of addresses, with its variables.
+// GeoIP is a MaxMind database and the variables defined on it.
 type GeoIP struct {
-	conf    *config.GeoIP
-	files   Files
-	values  []*geoIPValue
-	current atomic.Pointer[edition]
-	looked  atomic.Int64 // when the file was last looked at, as Unix time
+	conf      *config.GeoIP
+	opts      GeoIPOptions
+	vars      []*geoIPVar
+	current   atomic.Pointer[loadedDB]
+	lastCheck atomic.Int64 // Unix time of the last check for a changed file
 }
 
-// Files is how databases are read, and who is told where that fails later.
-type Files struct {
+// GeoIPOptions provides the function that reads a database and the logger for reload errors.
+type GeoIPOptions struct {
 	Read func(name string) ([]byte, error)
 	Log  *errorlog.Logger
 }
 
-// edition is a database as it was read. All of it lies in memory: a mapped file
-// that somebody writes over would end the process.
-type edition struct {
+// loadedDB is one revision of the database. It is read into memory because overwriting a memory-mapped file would crash
+// the process.
+type loadedDB struct {
 	db      *maxminddb.Reader
-	changed time.Time
+	modTime time.Time
 }
 
-// geoIPValue is one variable.
-type geoIPValue struct {
-	of       *GeoIP
-	conf     *config.GeoIPVar
-	conflict error // over its name; told by Compile
-	source   *Text // nil: the client's address
-	paths    [][]any
+type geoIPVar struct {
+	geoIP      *GeoIP
+	conf       *config.GeoIPVar
+	declareErr error     // name conflict, reported by Compile
+	source     *Template // nil means the client's address
+	paths      [][]any
 }
 
-// NewGeoIP declares the variables of a database; Compile must follow before they
-// are read.
-func NewGeoIP(t *Table, conf *config.GeoIP, files Files) *GeoIP {
-	g := &GeoIP{conf: conf, files: files}
+// NewGeoIP declares the variables of a database. Compile must be called before they are read.
+func NewGeoIP(t *Table, conf *config.GeoIP, opts GeoIPOptions) *GeoIP {
+	g := &GeoIP{conf: conf, opts: opts}
 	for i := range conf.Vars {
-		v := &geoIPValue{of: g, conf: &conf.Vars[i]}
+		v := &geoIPVar{geoIP: g, conf: &conf.Vars[i]}
 		for _, path := range v.conf.Paths {
-			v.paths = append(v.paths, steps(path))
+			v.paths = append(v.paths, parseDataPath(path))
 		}
-		v.conflict = t.AddBlock(v.conf.Name, v.get)
-		g.values = append(g.values, v)
+		v.declareErr = t.AddBlock(v.conf.Name, v.get)
+		g.vars = append(g.vars, v)
 	}
 	return g
 }
 
-// steps is a path in which numbers are places in lists.
-func steps(path []string) (list []any) {
+// parseDataPath converts the numeric elements of a lookup path to array indexes.
+func parseDataPath(path []string) (list []any) {
 	for _, word := range path {
 		if n, err := strconv.Atoi(word); err == nil {
 			list = append(list, n)
@@ -76,9 +74,9 @@ func steps(path []string) (list []any) {
 
 // Compile resolves the variables' sources and reads the database.
 func (g *GeoIP) Compile(t *Table) (err error) {
-	for _, v := range g.values {
-		if v.conflict != nil {
-			return v.conf.Pos.Errorf("%v", v.conflict)
+	for _, v := range g.vars {
+		if v.declareErr != nil {
+			return v.conf.Pos.Errorf("%v", v.declareErr)
 		}
 		if !v.conf.Source.IsZero() {
 			if v.source, err = CompileConfig(t, v.conf.Source); err != nil {
@@ -86,19 +84,19 @@ func (g *GeoIP) Compile(t *Table) (err error) {
 			}
 		}
 	}
-	if err := g.read(); err != nil {
+	if err := g.load(); err != nil {
 		return g.conf.Pos.Errorf("%v", err)
 	}
 	return nil
 }
 
-func (g *GeoIP) read() error {
-	g.looked.Store(time.Now().Unix())
-	e := &edition{}
-	if info, err := os.Stat(g.conf.File); err == nil { // else reading tells why
-		e.changed = info.ModTime()
+func (g *GeoIP) load() error {
+	g.lastCheck.Store(time.Now().Unix())
+	e := &loadedDB{}
+	if info, err := os.Stat(g.conf.File); err == nil { // otherwise Read reports the error
+		e.modTime = info.ModTime()
 	}
-	text, err := g.files.Read(g.conf.File)
+	text, err := g.opts.Read(g.conf.File)
 	if err != nil {
 		return fmt.Errorf("open() %q failed (%w)", g.conf.File, errno.Of(err))
 	}
@@ -109,66 +107,65 @@ func (g *GeoIP) read() error {
 	return nil
 }
 
-// refresh reads a file anew that has changed (auto_reload). One that cannot be
-// read leaves the database as it is.
-func (g *GeoIP) refresh() {
+// reloadIfChanged reloads the file if it has changed (auto_reload). On error the current database stays in use.
+func (g *GeoIP) reloadIfChanged() {
 	info, err := os.Stat(g.conf.File)
-	if err == nil && info.ModTime().Equal(g.current.Load().changed) {
+	if err == nil && info.ModTime().Equal(g.current.Load().modTime) {
 		return
 	}
 	if err == nil {
-		err = g.read()
+		err = g.load()
 	}
 	if err != nil {
-		g.files.Log.Logf(errorlog.Error, 0, "geoip2: the database stays as it was: %v", err)
+		g.opts.Log.Logf(errorlog.Error, 0, "geoip2: the database stays as it was: %v", err)
 	}
 }
 
-// edition is the database of this moment.
-func (g *GeoIP) edition() *edition {
+// database returns the current database and starts a reload check if one is due.
+func (g *GeoIP) database() *loadedDB {
 	if g.conf.Reload > 0 {
-		looked, now := g.looked.Load(), time.Now().Unix()
-		if now-looked >= int64(g.conf.Reload/time.Second) && g.looked.CompareAndSwap(looked, now) {
-			go g.refresh() // which no request waits for
+		lastCheck, now := g.lastCheck.Load(), time.Now().Unix()
+		if now-lastCheck >= int64(g.conf.Reload/time.Second) && g.lastCheck.CompareAndSwap(lastCheck, now) {
+			go g.reloadIfChanged() // requests do not wait for the reload
 		}
 	}
 	return g.current.Load()
 }
 
-func (v *geoIPValue) get(s Source) ([]byte, bool) {
-	e := v.of.edition()
+func (v *geoIPVar) get(s Source) ([]byte, bool) {
+	e := v.geoIP.database()
 	var value any
 	if v.conf.About {
-		value = v.about(e)
+		value = v.metadata(e)
 	} else {
 		value = v.lookup(e, s)
 	}
-	out, ok := v.append(s.Arena().Take(), value)
+	out, ok := v.appendValue(s.Arena().Scratch(), value)
 	if !ok {
 		return []byte(v.conf.Default), v.conf.Default != ""
 	}
-	return s.Arena().Keep(out), true
+	return s.Arena().Commit(out), true
 }
 
-// about is a value of the database itself.
-func (v *geoIPValue) about(e *edition) any {
+// metadata returns a property of the database itself.
+func (v *geoIPVar) metadata(e *loadedDB) any {
 	switch v.conf.Paths[0][0] {
 	case "build_epoch":
 		return uint64(e.db.Metadata.BuildEpoch)
 	case "last_check":
-		return v.of.looked.Load()
+		return v.geoIP.lastCheck.Load()
 	}
-	return e.changed.Unix()
+	return e.modTime.Unix()
 }
 
-// lookup finds what the database tells of the address; nil: nothing.
-func (v *geoIPValue) lookup(e *edition, s Source) (value any) {
-	proxies := v.of.conf.Proxies
+// lookup returns the database's value for the address, or nil if there is none.
+func (v *geoIPVar) lookup(e *loadedDB, s Source) (value any) {
+	proxies := v.geoIP.conf.Proxies
 	from := proxies.From
 	if v.source != nil {
 		from = nil
 	}
-	addr, ok := addressOf(s, v.source, from, proxies.Recursive)
+	addr, ok := lookupAddr(s, v.source, from, proxies.Recursive)
 	if !ok {
 		return nil
 	}
@@ -181,8 +178,8 @@ func (v *geoIPValue) lookup(e *edition, s Source) (value any) {
 	return nil
 }
 
-// append writes a value; false where it is none that a variable can have.
-func (v *geoIPValue) append(dst []byte, value any) ([]byte, bool) {
+// appendValue formats a database value. It returns false if the value is not a scalar.
+func (v *geoIPVar) appendValue(dst []byte, value any) ([]byte, bool) {
 	switch x := value.(type) {
 	case string:
 		if v.conf.Form == config.GeoIPAlpha3 {
@@ -210,5 +207,5 @@ func (v *geoIPValue) append(dst []byte, value any) ([]byte, bool) {
 	case int, int32, int64, uint, uint16, uint32, uint64:
 		return fmt.Append(dst, x), true
 	}
-	return dst, false // nothing, or a map or list, to which the path ends too soon
+	return dst, false // no value, or the path ends at a map or array
 }

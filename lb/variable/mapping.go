@@ -7,60 +7,58 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Mapping is a compiled map block: a variable whose value is found by the
-// value of a text.
+// Mapping is a compiled map block: a variable whose value is looked up by the value of a template.
 type Mapping struct {
-	conf      *config.Map
-	conflict  error // over the variable's name; told by Compile
-	source    *Text
-	literals  Hostnames[*Text] // without `hostnames` it holds plain keys only
-	plain     map[string]*Text
-	longest   int // length of the longest plain key
-	regexes   []mappedRegex
-	numbers   []mappedNumbers // of num_map; single ones stand before ranges
-	otherwise *Text
+	conf         *config.Map
+	declareErr   error // name conflict, reported by Compile
+	source       *Template
+	hosts        HostMap[*Template] // literal keys, if `hostnames` is set
+	exact        map[string]*Template
+	maxKeyLen    int // length of the longest key in exact
+	regexes      []regexEntry
+	ranges       []rangeEntry // for num_map; single numbers come before ranges
+	defaultValue *Template
 }
 
-type mappedNumbers struct {
+type rangeEntry struct {
 	low, high uint64
-	value     *Text
+	value     *Template
 }
 
-type mappedRegex struct {
+type regexEntry struct {
 	regex *Regex
-	value *Text
+	value *Template
 }
 
-// NewMapping declares a map's variable, so that other texts may refer to it
-// whatever the order of the file; Compile must follow before it is read.
+// NewMapping declares a map's variable, so that templates can refer to it regardless of their order in the file.
+// Compile must be called before the variable is read.
 func NewMapping(t *Table, conf *config.Map) *Mapping {
-	m := &Mapping{conf: conf, plain: map[string]*Text{}}
-	m.conflict = t.addBlock(conf.Name, m.get, conf.Volatile)
+	m := &Mapping{conf: conf, exact: map[string]*Template{}}
+	m.declareErr = t.addBlock(conf.Name, m.get, conf.Volatile)
 	return m
 }
 
-// Compile resolves the texts and expressions of the map; every variable that
-// they name must be in the table.
+// Compile compiles the map's templates and regular expressions. All variables that they use must already be in the
+// table.
 func (m *Mapping) Compile(t *Table) (err error) {
-	if m.conflict != nil {
-		return m.conf.Pos.Errorf("%v", m.conflict)
+	if m.declareErr != nil {
+		return m.conf.Pos.Errorf("%v", m.declareErr)
 	}
 	if m.source, err = CompileConfig(t, m.conf.Source); err != nil {
 		return err
 	}
 	for i := range m.conf.Entries {
-		if err := m.add(t, &m.conf.Entries[i]); err != nil {
+		if err := m.addEntry(t, &m.conf.Entries[i]); err != nil {
 			return err
 		}
 	}
-	slices.SortStableFunc(m.numbers, func(a, b mappedNumbers) int { return min(int(a.high-a.low), 1) - min(int(b.high-b.low), 1) })
-	m.otherwise, err = CompileConfig(t, m.conf.Default)
+	slices.SortStableFunc(m.ranges, func(a, b rangeEntry) int { return min(int(a.high-a.low), 1) - min(int(b.high-b.low), 1) })
+	m.defaultValue, err = CompileConfig(t, m.conf.Default)
 	return err
 }
 
-// add compiles one line; its expression first, for the sake of its named
-// groups, to which the value may refer.
-func (m *Mapping) add(t *Table, e *config.MapEntry) error {
+// addEntry compiles one entry. The regular expression comes first because the value may refer to its named groups.
+func (m *Mapping) addEntry(t *Table, e *config.MapEntry) error {
 	var regex *Regex
 	if e.Regex != nil {
 		var err error
@@ -74,79 +72,78 @@ func (m *Mapping) add(t *Table, e *config.MapEntry) error {
 	}
 	switch {
 	case m.conf.Numeric:
-		m.numbers = append(m.numbers, mappedNumbers{e.Low, e.High, value})
+		m.ranges = append(m.ranges, rangeEntry{e.Low, e.High, value})
 		return nil
 	case regex != nil:
-		m.regexes = append(m.regexes, mappedRegex{regex, value})
+		m.regexes = append(m.regexes, regexEntry{regex, value})
 		return nil
 	case m.conf.Hostnames:
-		if m.literals.Add(e.Key, value) {
+		if m.hosts.Add(e.Key, value) {
 			return nil
 		}
 	default:
-		m.longest = max(m.longest, len(e.Key))
-		if addOnce(m.plain, e.Key, value) {
+		m.maxKeyLen = max(m.maxKeyLen, len(e.Key))
+		if addIfAbsent(m.exact, e.Key, value) {
 			return nil
 		}
 	}
 	return e.Pos.Errorf("conflicting parameter %q", e.Key)
 }
 
-// get computes the variable's value.
 func (m *Mapping) get(s Source) ([]byte, bool) {
 	key := m.source.Value(s)
 	if m.conf.Numeric {
-		return m.number(key).Value(s), true
+		return m.lookupNumber(key).Value(s), true
 	}
-	value, found := m.literal(s, key)
+	value, found := m.lookupLiteral(s, key)
 	if !found {
-		value = m.match(s, key)
+		value = m.lookupRegex(s, key)
 	}
 	return value.Value(s), true
 }
 
-// number finds what a number is mapped to. What is no number has the default.
-func (m *Mapping) number(key []byte) *Text {
+// lookupNumber returns the value for a numeric key, or the default if key is not a number or has no entry.
+func (m *Mapping) lookupNumber(key []byte) *Template {
 	if n, err := strconv.ParseUint(string(key), 10, 64); err == nil {
-		for i := range m.numbers {
-			if e := &m.numbers[i]; e.low <= n && n <= e.high {
+		for i := range m.ranges {
+			if e := &m.ranges[i]; e.low <= n && n <= e.high {
 				return e.value
 			}
 		}
 	}
-	return m.otherwise
+	return m.defaultValue
 }
 
-// literal finds a key that is no expression, without regard to case.
-func (m *Mapping) literal(s Source, key []byte) (*Text, bool) {
+// lookupLiteral looks up key among the non-regex entries, ignoring case.
+func (m *Mapping) lookupLiteral(s Source, key []byte) (*Template, bool) {
 	if m.conf.Hostnames {
 		if n := len(key); n > 0 && key[n-1] == '.' {
 			key = key[:n-1]
 		}
-		return m.literals.Find(lowered(s, key))
+		return m.hosts.Find(toLower(s, key))
 	}
-	if len(key) > m.longest {
+	if len(key) > m.maxKeyLen {
 		return nil, false
 	}
-	if value, ok := m.plain[string(key)]; ok {
+	if value, ok := m.exact[string(key)]; ok {
 		return value, true
 	}
-	value, ok := m.plain[string(lowered(s, key))]
+	value, ok := m.exact[string(toLower(s, key))]
 	return value, ok
 }
 
-// match tries the expressions in their order.
-func (m *Mapping) match(s Source, key []byte) *Text {
+// lookupRegex returns the value of the first matching regular expression, or the default.
+func (m *Mapping) lookupRegex(s Source, key []byte) *Template {
 	for i := range m.regexes {
 		if m.regexes[i].regex.Match(s, key) {
 			return m.regexes[i].value
 		}
 	}
-	return m.otherwise
+	return m.defaultValue
 }
 
-// lowered returns b in lower case, b itself where it is so already.
-func lowered(s Source, b []byte) []byte {
+// toLower returns b in lower case. It copies b only if necessary.
+func toLower(s Source, b []byte) []byte {
 	for i, c := range b {
 		if 'A' > c || c > 'Z' {
 			continue

@@ -11,9 +11,9 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// clientSource is a source that knows its client.
+// clientSource is a Source that implements Client.
 type clientSource struct {
-	source
+	fakeSource
 	addr      netip.Addr
 	forwarded []byte
 }
@@ -21,8 +21,8 @@ type clientSource struct {
 func (c *clientSource) ClientAddr() netip.Addr { return c.addr }
 func (c *clientSource) ForwardedFor() []byte   { return c.forwarded }
 
-// keyed is a table with a variable whose value the test changes.
-func keyed(key *string) *Table {
+// tableWithKey returns a table in which $key has the current value of *key.
+func tableWithKey(key *string) *Table {
 	table := NewTable()
 	table.Add(Variable{Name: "key", Get: func(s Source) ([]byte, bool) { return []byte(*key), true }})
 	return table
@@ -35,7 +35,7 @@ func compile(t testing.TB, table *Table, block interface{ Compile(*Table) error 
 	}
 }
 
-// mapOf is a map block of "key value" lines; "~" begins an expression.
+// mapOf builds a map block from "key value" lines; "~" starts a regular expression.
 func mapOf(hostnames bool, lines ...string) *config.Map {
 	m := &config.Map{Name: "v", Source: config.Text{Value: "$key"}, Default: config.Text{Value: "none"}, Hostnames: hostnames}
 	for _, l := range lines {
@@ -52,15 +52,15 @@ func mapOf(hostnames bool, lines ...string) *config.Map {
 func TestMapping(t *testing.T) {
 	t.Parallel()
 	key := ""
-	table := keyed(&key)
+	table := tableWithKey(&key)
 	compile(t, table, NewMapping(table, mapOf(false, " empty", "a one", "*.x star", "~^(?<n>b+)c [$n]", "~b second")))
-	x := text(t, table, "$v")
+	x := mustCompile(t, table, "$v")
 	for _, tt := range []struct{ key, want string }{
 		{"", "empty"}, {"a", "one"}, {"A", "one"}, {"aa", "none"}, {"*.X", "star"}, {"q.x", "none"},
 		{"bbc", "[bb]"}, {"xb", "second"}, {strings.Repeat("A", 300), "none"},
 	} {
 		key = tt.key
-		if got := string(x.Value(&source{})); got != tt.want {
+		if got := string(x.Value(&fakeSource{})); got != tt.want {
 			t.Errorf("%q: %q, want %q", tt.key, got, tt.want)
 		}
 	}
@@ -79,16 +79,16 @@ func TestMappingErrors(t *testing.T) {
 		`unknown "x" variable`:             {Name: "v", Source: config.Text{Value: "$x"}},
 		`invalid variable name in "$+ abc`: {Name: "v", Default: config.Text{Value: "$+ abc"}},
 	} {
-		table := keyed(&key)
+		table := tableWithKey(&key)
 		if err := NewMapping(table, m).Compile(table); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
 }
 
-func TestHostnames(t *testing.T) {
+func TestHostMap(t *testing.T) {
 	t.Parallel()
-	var h Hostnames[int]
+	var h HostMap[int]
 	if _, found := h.Find([]byte("x")); found {
 		t.Error("found in the empty table")
 	}
@@ -119,7 +119,7 @@ func TestHostnames(t *testing.T) {
 	}
 }
 
-func TestGeoTellsTheNarrowestNetwork(t *testing.T) {
+func TestGeoLongestPrefixWins(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
@@ -129,11 +129,11 @@ func TestGeoTellsTheNarrowestNetwork(t *testing.T) {
 			p, _ := a.Prefix(24 + random.IntN(9))
 			entries = append(entries, config.GeoEntry{Prefix: p, Value: fmt.Sprint(i)})
 		}
-		checkFlat(t, entries, func(e config.GeoEntry, a netip.Addr) (bool, int) { return e.Prefix.Contains(a), e.Prefix.Bits() })
+		checkFlattened(t, entries, func(e config.GeoEntry, a netip.Addr) (bool, int) { return e.Prefix.Contains(a), e.Prefix.Bits() })
 	}
 }
 
-func TestGeoTellsTheLastRange(t *testing.T) {
+func TestGeoLastRangeWins(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(3, 4))
 	at := func(n int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}) }
@@ -143,20 +143,20 @@ func TestGeoTellsTheLastRange(t *testing.T) {
 			low, high := random.IntN(256), random.IntN(256)
 			entries = append(entries, config.GeoEntry{Low: at(min(low, high)), High: at(max(low, high)), Value: fmt.Sprint(i)})
 		}
-		checkFlat(t, entries, func(e config.GeoEntry, a netip.Addr) (bool, int) {
+		checkFlattened(t, entries, func(e config.GeoEntry, a netip.Addr) (bool, int) {
 			return e.Low.Compare(a) <= 0 && a.Compare(e.High) <= 0, 0
 		})
 	}
 }
 
-// checkFlat compares the flattened table with a search through all entries.
-func checkFlat(t *testing.T, entries []config.GeoEntry, covers func(config.GeoEntry, netip.Addr) (bool, int)) {
+// checkFlattened compares the flattened table with a linear search of all entries.
+func checkFlattened(t *testing.T, entries []config.GeoEntry, covers func(config.GeoEntry, netip.Addr) (bool, int)) {
 	t.Helper()
 	key := ""
-	table := keyed(&key)
+	table := tableWithKey(&key)
 	g := NewGeo(table, &config.Geo{Name: "v", Source: config.Text{Value: "$key"}, Default: "none", Entries: entries})
 	compile(t, table, g)
-	x := text(t, table, "$v")
+	x := mustCompile(t, table, "$v")
 	for i := range 256 {
 		a := netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})
 		want, best := "none", -1
@@ -166,7 +166,7 @@ func checkFlat(t *testing.T, entries []config.GeoEntry, covers func(config.GeoEn
 			}
 		}
 		key = a.String()
-		if got := string(x.Value(&source{})); got != want {
+		if got := string(x.Value(&fakeSource{})); got != want {
 			t.Fatalf("%v of %v: %s, want %s", a, entries, got, want)
 		}
 	}
@@ -198,10 +198,10 @@ func TestForwarded(t *testing.T) {
 		{"10.0.0.1", "1..2.3", "10.0.0.1", "10.0.0.1"},
 	} {
 		client := netip.MustParseAddr(tt.client)
-		if got := Forwarded(client, []byte(tt.list), trusted, false); got.String() != tt.once {
+		if got := ForwardedAddr(client, []byte(tt.list), trusted, false); got.String() != tt.once {
 			t.Errorf("%s for %q: %s, want %s", tt.client, tt.list, got, tt.once)
 		}
-		if got := Forwarded(client, []byte(tt.list), trusted, true); got.String() != tt.recursive {
+		if got := ForwardedAddr(client, []byte(tt.list), trusted, true); got.String() != tt.recursive {
 			t.Errorf("%s for %q, recursive: %s, want %s", tt.client, tt.list, got, tt.recursive)
 		}
 	}
@@ -213,14 +213,14 @@ func FuzzForwarded(f *testing.F) {
 	f.Fuzz(func(t *testing.T, list string) {
 		all := []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}
 		for _, recursive := range []bool{false, true} {
-			if got := Forwarded(netip.MustParseAddr("10.0.0.1"), []byte(list), all, recursive); !got.IsValid() {
+			if got := ForwardedAddr(netip.MustParseAddr("10.0.0.1"), []byte(list), all, recursive); !got.IsValid() {
 				t.Errorf("%q: no address", list)
 			}
 		}
 	})
 }
 
-func TestGeoOfAClient(t *testing.T) {
+func TestGeoUsesClientAddr(t *testing.T) {
 	t.Parallel()
 	table := NewTable()
 	compile(t, table, NewGeo(table, &config.Geo{
@@ -232,7 +232,7 @@ func TestGeoOfAClient(t *testing.T) {
 			{Prefix: netip.MustParsePrefix("1.0.0.0/8"), Value: "one"},
 		},
 	}))
-	x := text(t, table, "$v")
+	x := mustCompile(t, table, "$v")
 	for _, tt := range []struct{ addr, forwarded, want string }{
 		{"10.0.0.1", "", "proxy"}, {"10.0.0.1", "1.1.1.1", "one"}, {"2.2.2.2", "1.1.1.1", "none"},
 		{"fe80::1%eth0", "", "link"}, {"::ffff:1.2.3.4", "", "one"}, {"", "", "all ones"},
@@ -250,9 +250,8 @@ func TestGeoOfAClient(t *testing.T) {
 	}
 }
 
-// TestSplitLeavesNothingOut: parts of 100 % are all there is, whatever rounding
-// left.
-func TestSplitLeavesNothingOut(t *testing.T) {
+// Percentages that add up to 100 cover every hash, despite rounding.
+func TestSplitCoversAllHashes(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		percents []int
@@ -265,7 +264,7 @@ func TestSplitLeavesNothingOut(t *testing.T) {
 		table := NewTable()
 		s := NewSplit(table, conf)
 		compile(t, table, s)
-		if got := s.parts[len(s.parts)-1].below > math.MaxUint32; got != tt.whole {
+		if got := s.buckets[len(s.buckets)-1].limit > math.MaxUint32; got != tt.whole {
 			t.Errorf("%v: %v", tt.percents, got)
 		}
 	}
@@ -273,7 +272,7 @@ func TestSplitLeavesNothingOut(t *testing.T) {
 
 func TestMurmur2(t *testing.T) {
 	t.Parallel()
-	// Values of the reference implementation with the seed 0.
+	// Values from the reference implementation with seed 0.
 	for s, want := range map[string]uint32{
 		"": 0, "a": 0x92685f5e, "abc": 0x13577c9b, "abcd": 0x26873021,
 	} {

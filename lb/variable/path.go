@@ -7,30 +7,31 @@ import (
 	"strings"
 )
 
-// Path returns the value of a text that names a file or a URI path. It fails where a client could choose any file: if a variable adds
-// a ".." segment, or if the client's own text makes the path absolute. Segments in the text itself or in the location's root are allowed.
-func (x *Text) Path(s Source) ([]byte, error) {
+// Path evaluates a template that names a file or a URI path. To prevent path traversal, it fails if a variable adds a
+// ".." segment or if client input makes the path absolute. ".." is allowed in the template itself and in the location's
+// root.
+func (x *Template) Path(s Source) ([]byte, error) {
 	path := x.Value(s)
 	first := x.leadingVariable()
-	added := parentSegments(path)
+	added := countDotDot(path)
 	if added > 0 {
-		added -= parentSegments([]byte(x.raw))
+		added -= countDotDot([]byte(x.raw))
 		if first == "document_root" || first == "request_filename" {
 			root, _ := x.parts[0].get(s)
-			added -= parentSegments(root)
+			added -= countDotDot(root)
 		}
 	}
 	switch {
 	case added > 0:
 		return nil, fmt.Errorf(`unsafe path %q: a variable contains ".."`, path)
-	case bytes.HasPrefix(path, []byte("/")) && sentByClient(first):
+	case bytes.HasPrefix(path, []byte("/")) && isClientControlled(first):
 		return nil, fmt.Errorf(`unsafe path %q: $%s makes it absolute`, path, first)
 	}
 	return path, nil
 }
 
-// leadingVariable returns the name of the variable with which the text starts, or "".
-func (x *Text) leadingVariable() string {
+// leadingVariable returns the name of the variable that starts the template, or "".
+func (x *Template) leadingVariable() string {
 	rest, ok := strings.CutPrefix(x.String(), "$")
 	if !ok {
 		return ""
@@ -39,13 +40,13 @@ func (x *Text) leadingVariable() string {
 	return name
 }
 
-// sentByClient reports whether a client may put any text into the variable.
-func sentByClient(name string) bool {
+// isClientControlled reports whether a client can set the variable to arbitrary text.
+func isClientControlled(name string) bool {
 	return slices.ContainsFunc([]string{"arg_", "cookie_", "http_", "jwt_", "remote_user", "ssl_server_name", "ssl_preread_server_name"},
 		func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-func parentSegments(path []byte) (n int) {
+func countDotDot(path []byte) (n int) {
 	for segment := range bytes.SplitSeq(path, []byte("/")) {
 		if string(segment) == ".." {
 			n++

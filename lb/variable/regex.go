@@ -11,29 +11,27 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// matchLimit bounds one match on the backtracking engine, whose time may grow
-// exponentially with its subject.
-const matchLimit = 100 * time.Millisecond
+// matchTimeout limits one match on the backtracking engine, which can take time exponential in the subject's length.
+const matchTimeout = 100 * time.Millisecond
 
-// Capturer is a Source that remembers what the groups of its last match held.
+// Capturer is implemented by a Source that stores the capture groups of its last match.
 type Capturer interface {
-	// SetCaptures takes the groups of a match as pairs of offsets into
-	// subject, the whole match first; pairs is void after the call. An
-	// expression without groups passes none.
+	// SetCaptures stores the groups of a match, given as pairs of offsets into subject with the whole match first. It
+	// must not retain pairs, which is empty for an expression without groups.
 	SetCaptures(subject []byte, pairs []int)
 }
 
 // Regex is a compiled regular expression in PCRE's syntax. It is immutable and
 // safe for concurrent use.
 type Regex struct {
-	conf   config.Regex
-	utf    bool // characters count, not bytes
-	linear *regexp.Regexp
-	slow   *backtracker // nil where the linear engine can do it
-	reason string
-	groups int
-	names  []groupName
-	named  []namedGroup
+	conf            config.Regex
+	utf             bool // match UTF-8 characters instead of bytes
+	linear          *regexp.Regexp
+	backtracking    *backtracker // nil if the linear engine supports the pattern
+	backtrackReason string
+	groups          int
+	names           []groupName
+	named           []namedGroup
 }
 
 type namedGroup struct {
@@ -41,26 +39,25 @@ type namedGroup struct {
 	set   Setter
 }
 
-// CompileRegex compiles an expression of the configuration. Its named groups
-// become variables of the table, assigned at each match; t may be nil where
-// names are of no interest.
+// CompileRegex compiles a regular expression from the configuration. Its named groups become variables in t and are
+// assigned on each match. t may be nil if the names are not needed.
 func CompileRegex(t *Table, conf config.Regex) (*Regex, error) {
 	tr, err := translate(conf.Pattern, false)
 	if err != nil {
 		return nil, conf.Pos.Errorf("invalid regular expression %q: %v", conf.Pattern, err)
 	}
-	x := &Regex{conf: conf, utf: tr.utf, reason: tr.reason, groups: tr.groups, names: tr.names}
+	x := &Regex{conf: conf, utf: tr.utf, backtrackReason: tr.backtrackReason, groups: tr.groups, names: tr.names}
 	if err := x.compile(tr); err != nil {
 		return nil, conf.Pos.Errorf("invalid regular expression %q: %v", conf.Pattern, err)
 	}
 	if t == nil {
 		return x, nil
 	}
-	if x.slow != nil {
-		t.slow = append(t.slow, x)
+	if x.backtracking != nil {
+		t.slowRegexes = append(t.slowRegexes, x)
 	}
 	for _, g := range tr.names {
-		v, err := t.AddAssigned(g.name)
+		v, err := t.AddAssignable(g.name)
 		if err != nil {
 			return nil, conf.Pos.Errorf("%v", err)
 		}
@@ -69,11 +66,10 @@ func CompileRegex(t *Table, conf config.Regex) (*Regex, error) {
 	return x, nil
 }
 
-// compile takes the linear engine where it can express the pattern, else the
-// backtracking one.
+// compile uses the linear-time engine if it supports the pattern, and the backtracking engine otherwise.
 func (x *Regex) compile(tr *translation) error {
 	var linearErr error
-	if tr.reason == "" {
+	if tr.backtrackReason == "" {
 		src := tr.text
 		if x.conf.NoCase {
 			src = "(?i)" + src
@@ -81,13 +77,13 @@ func (x *Regex) compile(tr *translation) error {
 		if x.linear, linearErr = regexp.Compile(src); linearErr == nil {
 			return nil
 		}
-		x.reason = strings.TrimPrefix(linearErr.Error(), "error parsing regexp: ")
+		x.backtrackReason = strings.TrimPrefix(linearErr.Error(), "error parsing regexp: ")
 	}
 	slow, err := translate(x.conf.Pattern, true)
 	if err != nil {
 		return err
 	}
-	x.slow, err = newBacktracker(slow, x.conf.NoCase)
+	x.backtracking, err = newBacktracker(slow, x.conf.NoCase)
 	switch {
 	case err == nil:
 		return nil
@@ -97,8 +93,8 @@ func (x *Regex) compile(tr *translation) error {
 	return err
 }
 
-// GroupNames lists the named groups of a pattern, for those who must declare
-// variables before they compile. A pattern that is not well-formed has none.
+// GroupNames returns the named groups of a pattern, so that their variables can be declared before compilation. It
+// returns nil for an invalid pattern.
 func GroupNames(pattern string) []string {
 	tr, err := translate(pattern, false)
 	if err != nil {
@@ -114,7 +110,7 @@ func GroupNames(pattern string) []string {
 // String returns the pattern as it was written.
 func (x *Regex) String() string { return x.conf.Pattern }
 
-// Names goes through the named groups with their numbers.
+// Names iterates over the named groups and their numbers.
 func (x *Regex) Names() iter.Seq2[string, int] {
 	return func(yield func(string, int) bool) {
 		for _, g := range x.names {
@@ -125,25 +121,22 @@ func (x *Regex) Names() iter.Seq2[string, int] {
 	}
 }
 
-// Groups is the number of capturing groups.
+// Groups returns the number of capturing groups.
 func (x *Regex) Groups() int { return x.groups }
 
-// Slow tells whether the pattern runs on the backtracking engine, under a time
-// limit, and what in it the linear engine cannot do.
-func (x *Regex) Slow() (reason string, slow bool) { return x.reason, x.slow != nil }
+// Slow reports whether the pattern runs on the backtracking engine, with a timeout, and which construct requires that.
+func (x *Regex) Slow() (reason string, slow bool) { return x.backtrackReason, x.backtracking != nil }
 
-// Pos is the place of the expression's directive.
+// Pos returns the position of the expression's directive.
 func (x *Regex) Pos() config.Pos { return x.conf.Pos }
 
-// Match tells whether the expression matches somewhere in the subject, which
-// must live and stay unchanged as long as the source. A match sets the
-// source's captures and the variables of named groups; s may be nil. Without
-// groups nothing is allocated. A match that times out returns false and fails
-// the source's evaluation.
+// Match reports whether the expression matches anywhere in subject, which must stay valid and unchanged for the
+// lifetime of s. A match sets the captures and named-group variables of s, which may be nil. Match does not allocate if
+// there are no groups. On timeout it returns false and fails the source's evaluation.
 func (x *Regex) Match(s Source, subject []byte) bool {
 	c, _ := s.(Capturer)
-	if x.slow == nil && x.groups == 0 {
-		if !x.matches(subject) {
+	if x.backtracking == nil && x.groups == 0 {
+		if !x.matchLinear(subject) {
 			return false
 		}
 		if c != nil {
@@ -151,7 +144,7 @@ func (x *Regex) Match(s Source, subject []byte) bool {
 		}
 		return true
 	}
-	pairs := x.findFor(s, subject)
+	pairs := x.findOrFail(s, subject)
 	if pairs == nil {
 		return false
 	}
@@ -159,22 +152,22 @@ func (x *Regex) Match(s Source, subject []byte) bool {
 		c.SetCaptures(subject, pairs)
 	}
 	if s != nil {
-		x.assign(s, subject, pairs)
+		x.setNamedGroups(s, subject, pairs)
 	}
 	return true
 }
 
 // Test is Match without setting captures or variables.
 func (x *Regex) Test(s Source, subject []byte) bool {
-	if x.slow == nil {
-		return x.matches(subject)
+	if x.backtracking == nil {
+		return x.matchLinear(subject)
 	}
-	return x.findFor(s, subject) != nil
+	return x.findOrFail(s, subject) != nil
 }
 
-// findFor is Find that reports a timeout to s, which may be nil.
-func (x *Regex) findFor(s Source, subject []byte) []int {
-	if x.slow != nil && s != nil && s.Budget().Failed() {
+// findOrFail is like Find but reports a timeout to s, which may be nil.
+func (x *Regex) findOrFail(s Source, subject []byte) []int {
+	if x.backtracking != nil && s != nil && s.Budget().Failed() {
 		return nil // one timeout per request is enough
 	}
 	pairs, err := x.Find(subject)
@@ -184,13 +177,12 @@ func (x *Regex) findFor(s Source, subject []byte) []int {
 	return pairs
 }
 
-// Find returns the first match and its groups as pairs of offsets, -1 where a
-// group took no part; nil without a match. Unlike PCRE's, the match as a whole
-// takes in the newline that `$` allows at the end, and what stands before \K.
-// The error reports a timeout.
+// Find returns the first match and its groups as pairs of offsets (-1 for an unmatched group), or nil if there is no
+// match. Unlike in PCRE, the whole match includes the final newline that `$` allows and the text before \K. The error
+// reports a timeout.
 func (x *Regex) Find(subject []byte) ([]int, error) {
-	if x.slow != nil {
-		pairs, finished := x.slow.find(subject)
+	if x.backtracking != nil {
+		pairs, finished := x.backtracking.find(subject)
 		if !finished {
 			return nil, fmt.Errorf("regular expression %q timed out", x.conf.Pattern)
 		}
@@ -199,8 +191,8 @@ func (x *Regex) Find(subject []byte) ([]int, error) {
 	if x.utf || isASCII(subject) {
 		return x.linear.FindSubmatchIndex(subject), nil
 	}
-	wide := widen(subject)
-	defer widened.Put(wide)
+	wide := encodeByteRunes(subject)
+	defer byteRunePool.Put(wide)
 	pairs := x.linear.FindSubmatchIndex(*wide)
 	for i, at := range pairs {
 		if at > 0 {
@@ -210,18 +202,18 @@ func (x *Regex) Find(subject []byte) ([]int, error) {
 	return pairs, nil
 }
 
-// matches is Find on the linear engine where nobody asks for groups.
-func (x *Regex) matches(subject []byte) bool {
+// matchLinear matches on the linear engine without capturing groups.
+func (x *Regex) matchLinear(subject []byte) bool {
 	if x.utf || isASCII(subject) {
 		return x.linear.Match(subject)
 	}
-	wide := widen(subject)
-	defer widened.Put(wide)
+	wide := encodeByteRunes(subject)
+	defer byteRunePool.Put(wide)
 	return x.linear.Match(*wide)
 }
 
-// assign gives the named groups their values; one that took no part is empty.
-func (x *Regex) assign(s Source, subject []byte, pairs []int) {
+// setNamedGroups assigns the variables of the named groups. Unmatched groups are empty.
+func (x *Regex) setNamedGroups(s Source, subject []byte, pairs []int) {
 	for _, g := range x.named {
 		from, to := pairs[2*g.index], pairs[2*g.index+1]
 		if from < 0 {

@@ -6,8 +6,8 @@ import (
 	"unicode/utf8"
 )
 
-// class translates a character class.
-func (t *translator) class() error {
+// charClass translates a character class.
+func (t *translator) charClass() error {
 	start := len(t.out)
 	t.out = append(t.out, '[')
 	t.pos++
@@ -33,8 +33,7 @@ func (t *translator) class() error {
 
 func (t *translator) peek(c byte) bool { return t.pos < len(t.src) && t.src[t.pos] == c }
 
-// classRange translates one member of a class, or a range of them. A hyphen
-// beside a set such as \d stands for itself.
+// classRange translates one class member or range. A hyphen next to a set such as \d is literal.
 func (t *translator) classRange() error {
 	low, single, err := t.classItem()
 	if err != nil {
@@ -62,12 +61,12 @@ func (t *translator) classRange() error {
 	return nil
 }
 
-// classSets are the sets of characters inside of a class.
+// classSets maps set escapes such as \d to their form inside a character class.
 var classSets = map[byte]string{
-	'd': `\d`, 'D': `\D`, 'w': `\w`, 'W': `\W`, 's': spaces, 'S': `\S`, 'h': blanks, 'v': vertical,
+	'd': `\d`, 'D': `\D`, 'w': `\w`, 'W': `\W`, 's': spaces, 'S': `\S`, 'h': horizontalSpaces, 'v': verticalSpaces,
 }
 
-// classItem reads one member of a class; single tells a character from a set.
+// classItem parses one class member. single is true for a character and false for a set.
 func (t *translator) classItem() (text string, single bool, err error) {
 	s := t.src[t.pos:]
 	switch c := s[0]; {
@@ -78,8 +77,8 @@ func (t *translator) classItem() (text string, single bool, err error) {
 		}
 	case c == '\\':
 		return t.classEscape(s)
-	case c >= utf8.RuneSelf || isWord(c):
-		text, n := t.plain(s)
+	case c >= utf8.RuneSelf || isWordChar(c):
+		text, n := t.literal(s)
 		t.pos += n
 		return text, true, nil
 	}
@@ -87,7 +86,7 @@ func (t *translator) classItem() (text string, single bool, err error) {
 	return `\` + s[:1], true, nil
 }
 
-// classEscape reads a backslash inside of a class.
+// classEscape parses an escape sequence inside a class.
 func (t *translator) classEscape(s string) (text string, single bool, err error) {
 	if len(s) < 2 {
 		return "", false, errors.New(`\ at end of pattern`)

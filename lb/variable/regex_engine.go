@@ -7,14 +7,14 @@ import (
 	"github.com/dlclark/regexp2"
 )
 
-// Both engines know characters, while PCRE counts bytes unless an expression
-// begins with (*UTF8). Each byte above 0x7f therefore stands before them, in
-// patterns and in subjects, as a character of its own that has no case.
+// byteRune maps a byte to a rune. Both engines match characters, whereas PCRE matches bytes unless the pattern starts
+// with (*UTF8). Each byte above 0x7f, in patterns and subjects alike, is therefore mapped to a distinct caseless
+// character.
 func byteRune(c byte) rune {
 	if c < utf8.RuneSelf {
 		return rune(c)
 	}
-	return 0xe000 + rune(c) // for private use
+	return 0xe000 + rune(c) // Unicode private use area
 }
 
 func isASCII(b []byte) bool {
@@ -26,9 +26,9 @@ func isASCII(b []byte) bool {
 	return true
 }
 
-// widen writes a subject in the characters of byteRune; it goes back to widened.
-func widen(subject []byte) *[]byte {
-	buf := widened.Get().(*[]byte)
+// encodeByteRunes returns subject with byteRune applied to each byte. The caller returns the buffer to byteRunePool.
+func encodeByteRunes(subject []byte) *[]byte {
+	buf := byteRunePool.Get().(*[]byte)
 	wide := (*buf)[:0]
 	for _, c := range subject {
 		wide = utf8.AppendRune(wide, byteRune(c))
@@ -37,10 +37,9 @@ func widen(subject []byte) *[]byte {
 	return buf
 }
 
-var widened = sync.Pool{New: func() any { return new([]byte) }}
+var byteRunePool = sync.Pool{New: func() any { return new([]byte) }}
 
-// backtracker is the engine for what a linear one cannot express. It works on
-// runes.
+// backtracker runs the patterns that the linear engine does not support. It operates on runes.
 type backtracker struct {
 	engine *regexp2.Regexp
 	utf    bool
@@ -56,11 +55,11 @@ func newBacktracker(tr *translation, noCase bool) (*backtracker, error) {
 	if err != nil {
 		return nil, err
 	}
-	engine.MatchTimeout = matchLimit
+	engine.MatchTimeout = matchTimeout
 	return &backtracker{engine: engine, utf: tr.utf}, nil
 }
 
-// appendRunes writes a subject as the engine reads it.
+// appendRunes converts subject to the engine's input form.
 func (b *backtracker) appendRunes(dst []rune, subject []byte) []rune {
 	if b.utf {
 		return append(dst, []rune(string(subject))...)
@@ -80,7 +79,7 @@ func (b *backtracker) find(subject []byte) (pairs []int, finished bool) {
 	*buf = b.appendRunes((*buf)[:0], subject)
 	m, err := b.engine.FindRunesMatch(*buf)
 	if err != nil {
-		// The limit is wall-clock time, which a trivial match also exceeds if the process is paused in it.
+		// Retry once: the timeout is wall-clock time, so even a trivial match exceeds it if the process is paused.
 		m, err = b.engine.FindRunesMatch(*buf)
 	}
 	if err != nil || m == nil {
@@ -92,13 +91,13 @@ func (b *backtracker) find(subject []byte) (pairs []int, finished bool) {
 			pairs = append(pairs, -1, -1)
 			continue
 		}
-		pairs = append(pairs, b.offset(subject, g.Index), b.offset(subject, g.Index+g.Length))
+		pairs = append(pairs, b.byteOffset(subject, g.Index), b.byteOffset(subject, g.Index+g.Length))
 	}
 	return pairs, true
 }
 
-// offset tells where in the subject the n-th rune begins.
-func (b *backtracker) offset(subject []byte, n int) int {
+// byteOffset returns the offset of the n-th rune in subject.
+func (b *backtracker) byteOffset(subject []byte, n int) int {
 	if !b.utf {
 		return n
 	}

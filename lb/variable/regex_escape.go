@@ -9,24 +9,24 @@ import (
 )
 
 const (
-	spaces   = `\t\n\v\f\r ` // PCRE counts the vertical tab among them, Go does not
-	vertical = `\n\v\f\r`
-	blanks   = `\t `
+	spaces           = `\t\n\v\f\r ` // PCRE's \s includes the vertical tab, Go's does not
+	verticalSpaces   = `\n\v\f\r`
+	horizontalSpaces = `\t `
 )
 
-// escapes are the escapes outside of classes that are written in other words;
-// the empty ones match nothing and change nothing that weir looks at.
+// escapes maps escape sequences outside classes to their translation. The empty ones match nothing and have no effect
+// that matters to weir.
 var escapes = map[byte]string{
 	's': `[` + spaces + `]`, 'S': `[^` + spaces + `]`,
-	'h': `[` + blanks + `]`, 'H': `[^` + blanks + `]`,
-	'v': `[` + vertical + `]`, 'V': `[^` + vertical + `]`,
-	'R': `(?:\r\n|[` + vertical + `])`, 'N': `[^\n]`,
+	'h': `[` + horizontalSpaces + `]`, 'H': `[^` + horizontalSpaces + `]`,
+	'v': `[` + verticalSpaces + `]`, 'V': `[^` + verticalSpaces + `]`,
+	'R': `(?:\r\n|[` + verticalSpaces + `])`, 'N': `[^\n]`,
 	'd': `\d`, 'D': `\D`, 'w': `\w`, 'W': `\W`,
 	'b': `\b`, 'B': `\B`, 'A': `\A`, 'z': `\z`,
 	'K': ``, 'E': ``,
 }
 
-// escape translates a backslash outside of a class.
+// escape translates an escape sequence outside a class.
 func (t *translator) escape() error {
 	s := t.src[t.pos:]
 	if len(s) < 2 {
@@ -46,7 +46,7 @@ func (t *translator) escape() error {
 		t.pos += 2
 		return nil
 	case 'G':
-		t.cannot(`\G`)
+		t.requireBacktracking(`\G`)
 		t.emit(`\G`)
 		t.pos += 2
 		return nil
@@ -59,8 +59,8 @@ func (t *translator) escape() error {
 		t.pos += n
 		return nil
 	}
-	if to, n := referenceAt(s, t.groups); n > 0 {
-		return t.reference(to, n)
+	if to, n := parseBackreference(s, t.groups); n > 0 {
+		return t.backreference(to, n)
 	}
 	text, n, err := t.charEscape(s)
 	if err != nil {
@@ -79,8 +79,8 @@ func (t *translator) quoted(s string) {
 		t.pos += 2
 	}
 	for text != "" {
-		char, n := t.plain(text)
-		if n == 1 && char == text[:1] && !isWord(char[0]) {
+		char, n := t.literal(text)
+		if n == 1 && char == text[:1] && !isWordChar(char[0]) {
 			char = `\` + char
 		}
 		t.emit(char)
@@ -88,11 +88,11 @@ func (t *translator) quoted(s string) {
 	}
 }
 
-func isWord(c byte) bool {
+func isWordChar(c byte) bool {
 	return c == '_' || '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z'
 }
 
-// propertyLength is the length of \pL or \p{Greek} at the head of s.
+// propertyLength returns the length of the \pL or \p{Greek} at the start of s.
 func propertyLength(s string) int {
 	if len(s) > 2 && s[2] == '{' {
 		if end := strings.IndexByte(s, '}'); end > 0 {
@@ -102,9 +102,9 @@ func propertyLength(s string) int {
 	return min(3, len(s))
 }
 
-// referenceAt finds a back-reference at the head of s; n is 0 if there is
-// none. From 10 on a number is a reference only if there are that many groups.
-func referenceAt(s string, groups int) (to string, n int) {
+// parseBackreference parses a backreference at the start of s; n is 0 if there is none. A number of 10 or more is a
+// backreference only if there are that many groups.
+func parseBackreference(s string, groups int) (to string, n int) {
 	if s[1] == 'k' || s[1] == 'g' {
 		if len(s) < 3 {
 			return "", 0
@@ -138,8 +138,7 @@ func countDigits(s string) int {
 	return len(s) - len(strings.TrimLeft(s, "0123456789"))
 }
 
-// charEscape translates an escape that stands for one character; n is its
-// length in the source.
+// charEscape translates a single-character escape; n is its length in the source.
 func (t *translator) charEscape(s string) (text string, n int, err error) {
 	c := s[1]
 	switch {
@@ -159,9 +158,9 @@ func (t *translator) charEscape(s string) (text string, n int, err error) {
 		v, _ := strconv.ParseUint(s[1:n], 8, 16)
 		return t.charCode(v, n)
 	case c == '_' || c >= utf8.RuneSelf:
-		text, n = t.plain(s[1:])
+		text, n = t.literal(s[1:])
 		return text, 1 + n, nil
-	case isWord(c):
+	case isWordChar(c):
 		return "", 0, fmt.Errorf(`unrecognized character follows \ in %q`, s)
 	}
 	return s[:2], 2, nil
@@ -199,10 +198,10 @@ func (t *translator) hexEscape(s string) (text string, n int, err error) {
 	return t.charCode(v, n)
 }
 
-// charCode writes a character, or a byte, by its code.
+// charCode returns the escape for code point v, or for byte v outside UTF-8 mode.
 func (t *translator) charCode(v uint64, n int) (string, int, error) {
 	if t.utf {
-		return t.code(rune(v)), n, nil
+		return t.escapeRune(rune(v)), n, nil
 	}
-	return t.code(byteRune(byte(v))), n, nil
+	return t.escapeRune(byteRune(byte(v))), n, nil
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// group translates what begins with an opening parenthesis.
+// group translates a construct that starts with an opening parenthesis.
 func (t *translator) group() error {
 	s := t.src[t.pos:]
 	switch {
@@ -26,7 +26,7 @@ func (t *translator) group() error {
 	}
 	for _, g := range lookarounds {
 		if strings.HasPrefix(s, g.opening) {
-			t.cannot(g.reason)
+			t.requireBacktracking(g.reason)
 			t.openGroup(g.opening, len(g.opening))
 			return nil
 		}
@@ -49,7 +49,7 @@ var namedOpenings = [...]struct{ opening, end string }{
 	{"(?P<", ">"}, {"(?<", ">"}, {"(?'", "'"},
 }
 
-// namedGroup opens a capturing group whose name begins behind skip bytes.
+// namedGroup opens a capturing group whose name starts after skip bytes.
 func (t *translator) namedGroup(skip int, end string) error {
 	name, _, ok := strings.Cut(t.src[t.pos+skip:], end)
 	if !ok || name == "" || nameLength(name) != len(name) {
@@ -66,7 +66,7 @@ func (t *translator) namedGroup(skip int, end string) error {
 	return nil
 }
 
-// specialGroup translates conditions, references and flags.
+// specialGroup translates non-capturing groups, conditionals, backreferences and flags.
 func (t *translator) specialGroup(s string) error {
 	switch {
 	case strings.HasPrefix(s, "(?:"):
@@ -77,7 +77,7 @@ func (t *translator) specialGroup(s string) error {
 		if end < 0 || strings.Trim(s[3:end], "0123456789") != "" {
 			return unsupported("this kind of conditional group")
 		}
-		t.cannot("conditional group")
+		t.requireBacktracking("conditional group")
 		t.openGroup(s[:end+1], end+1)
 		return nil
 	case strings.HasPrefix(s, "(?P="):
@@ -85,37 +85,37 @@ func (t *translator) specialGroup(s string) error {
 		if end < 0 {
 			return errors.New("missing closing parenthesis")
 		}
-		return t.reference(s[4:end], end+1)
+		return t.backreference(s[4:end], end+1)
 	case strings.HasPrefix(s, "(?|"):
 		return unsupported("a branch reset group")
 	}
 	return t.flags(s)
 }
 
-// flags translates (?imsx-imsx) and (?imsx-imsx:…). Flags that we handle
-// ourselves, or that change nothing, are left out.
+// flags translates (?imsx-imsx) and (?imsx-imsx:…). It drops flags that the translator handles itself or that have no
+// effect.
 func (t *translator) flags(s string) error {
-	on, keep, next := true, []byte("(?"), t.now
+	on, retained, next := true, []byte("(?"), t.current
 	for i := 2; i < len(s); i++ {
 		switch c := s[i]; c {
 		case '-':
 			on = false
-			keep = append(keep, c)
+			retained = append(retained, c)
 		case 'i', 's':
-			keep = append(keep, c)
+			retained = append(retained, c)
 		case 'm':
 			next.multiline = on
-			keep = append(keep, c)
+			retained = append(retained, c)
 		case 'U':
-			if t.slow {
+			if t.backtracking {
 				return unsupported("the flag U together with what needs backtracking")
 			}
-			keep = append(keep, c)
+			retained = append(retained, c)
 		case 'x':
 			next.extended = on
 		case 'J':
 		case ')', ':':
-			t.applyFlags(strings.TrimSuffix(string(keep), "-"), next, i+1, c == ':')
+			t.applyFlags(strings.TrimSuffix(string(retained), "-"), next, i+1, c == ':')
 			return nil
 		default:
 			return unsupported("a recursive or unknown group (?" + string(c))
@@ -124,25 +124,24 @@ func (t *translator) flags(s string) error {
 	return errors.New("missing closing parenthesis")
 }
 
-// applyFlags writes a group of flags of which skip bytes stand in the source.
-func (t *translator) applyFlags(written string, next scope, skip int, group bool) {
+// applyFlags emits a flag group that takes up skip bytes in the source.
+func (t *translator) applyFlags(written string, next groupScope, skip int, group bool) {
 	if group {
 		t.openGroup(written+":", skip)
-		next.start = t.now.start
-		t.now = next
+		next.start = t.current.start
+		t.current = next
 		return
 	}
 	t.pos += skip
 	if written != "(?" {
 		t.out = append(append(t.out, written...), ')')
 	}
-	t.now = next
+	t.current = next
 	t.atom = -1
 }
 
-// reference translates a back-reference by number, relative number or name,
-// for which skip bytes stand in the source.
-func (t *translator) reference(to string, skip int) error {
+// backreference translates a backreference by number, relative number or name that takes up skip bytes in the source.
+func (t *translator) backreference(to string, skip int) error {
 	n, err := strconv.Atoi(to)
 	switch {
 	case err == nil && n < 0:
@@ -158,7 +157,7 @@ func (t *translator) reference(to string, skip int) error {
 	if n <= 0 {
 		return errors.New("reference to a group that does not exist")
 	}
-	t.cannot("back-reference")
+	t.requireBacktracking("back-reference")
 	t.emit(`\k<` + strconv.Itoa(n) + `>`)
 	t.pos += skip
 	return nil

@@ -7,14 +7,14 @@ import (
 	"unicode/utf8"
 )
 
-// translation is a PCRE pattern in the words of one of our engines. Names are
-// taken out of its groups, since the engines number named groups differently.
+// translation is a PCRE pattern rewritten for one of the two engines. Group names are removed because the engines
+// number named groups differently.
 type translation struct {
-	text   string
-	utf    bool // (*UTF8): characters count, not bytes
-	groups int
-	names  []groupName
-	reason string // what the linear engine cannot do; empty: it can
+	text            string
+	utf             bool // (*UTF8): match characters instead of bytes
+	groups          int
+	names           []groupName
+	backtrackReason string // first construct that the linear engine lacks, or empty
 }
 
 type groupName struct {
@@ -24,27 +24,27 @@ type groupName struct {
 
 // translator rewrites a pattern from left to right.
 type translator struct {
-	src  string
-	pos  int
-	slow bool // write for the backtracking engine
-	out  []byte
+	src          string
+	pos          int
+	backtracking bool // translate for the backtracking engine
+	out          []byte
 	translation
 
-	open       []scope // groups not closed yet
-	now        scope
-	atom       int // where in out the last repeatable item begins; -1: none
+	open       []groupScope // unclosed groups
+	current    groupScope
+	atom       int // offset in out of the last repeatable item, or -1
 	quantified bool
 }
 
-// scope is what a group keeps to itself: its flags, and where it begins.
-type scope struct {
+// groupScope holds a group's start offset and flags.
+type groupScope struct {
 	start               int
 	extended, multiline bool
 }
 
 // translate rewrites a PCRE pattern for the linear or the backtracking engine.
 func translate(pattern string, slow bool) (*translation, error) {
-	t := &translator{src: pattern, slow: slow, atom: -1}
+	t := &translator{src: pattern, backtracking: slow, atom: -1}
 	for verb := range strings.SplitSeq("(*UTF8) (*UTF) (*UCP)", " ") {
 		if rest, ok := strings.CutPrefix(t.src, verb); ok {
 			t.src, t.utf = rest, true
@@ -69,7 +69,7 @@ func (t *translator) step() error {
 	case '\\':
 		return t.escape()
 	case '[':
-		return t.class()
+		return t.charClass()
 	case '(':
 		return t.group()
 	case ')':
@@ -86,18 +86,17 @@ func (t *translator) step() error {
 		t.dollar()
 		return nil
 	}
-	if t.now.extended && t.skipExtended() {
+	if t.current.extended && t.skipExtended() {
 		return nil
 	}
-	text, n := t.plain(t.src[t.pos:])
+	text, n := t.literal(t.src[t.pos:])
 	t.emit(text)
 	t.pos += n
 	return nil
 }
 
-// plain writes the character at the head of s, which means nothing else; n is its
-// length in the source.
-func (t *translator) plain(s string) (text string, n int) {
+// literal translates the literal character at the start of s; n is its length in the source.
+func (t *translator) literal(s string) (text string, n int) {
 	switch {
 	case s[0] < utf8.RuneSelf:
 		return s[:1], 1
@@ -105,33 +104,33 @@ func (t *translator) plain(s string) (text string, n int) {
 		_, n = utf8.DecodeRuneInString(s)
 		return s[:n], n
 	}
-	return t.code(byteRune(s[0])), 1
+	return t.escapeRune(byteRune(s[0])), 1
 }
 
-// code writes a character by its number.
-func (t *translator) code(r rune) string {
-	if t.slow {
+// escapeRune returns r as a numeric escape in the target engine's syntax.
+func (t *translator) escapeRune(r rune) string {
+	if t.backtracking {
 		return fmt.Sprintf(`\u%04x`, r)
 	}
 	return fmt.Sprintf(`\x{%x}`, r)
 }
 
-// emit writes a repeatable item.
+// emit appends a repeatable item.
 func (t *translator) emit(s string) {
 	t.atom, t.quantified = len(t.out), false
 	t.out = append(t.out, s...)
 }
 
-// cannot notes what keeps the pattern from the linear engine.
-func (t *translator) cannot(reason string) {
-	if t.reason == "" {
-		t.reason = reason
+// requireBacktracking records a construct that the linear engine does not support.
+func (t *translator) requireBacktracking(reason string) {
+	if t.backtrackReason == "" {
+		t.backtrackReason = reason
 	}
 }
 
-// dollar writes the end of the subject, before which PCRE allows a newline.
+// dollar translates $, which in PCRE also matches before a final newline.
 func (t *translator) dollar() {
-	if t.now.multiline {
+	if t.current.multiline {
 		t.emit("$")
 		return
 	}
@@ -139,14 +138,14 @@ func (t *translator) dollar() {
 }
 
 func (t *translator) endOrNewline() {
-	if t.slow {
+	if t.backtracking {
 		t.emit(`(?=\n?\z)`)
 		return
 	}
 	t.emit(`(?:\n?\z)`)
 }
 
-// skipExtended passes over white space and comments of (?x).
+// skipExtended skips whitespace and comments in (?x) mode.
 func (t *translator) skipExtended() bool {
 	switch t.src[t.pos] {
 	case ' ', '\t', '\n', '\r', '\f', '\v':
@@ -164,10 +163,10 @@ func (t *translator) skipExtended() bool {
 	return false
 }
 
-// quantifier translates *, +, ?, {n,m} with what may follow them.
+// quantifier translates *, +, ? or {n,m}, including a lazy or possessive suffix.
 func (t *translator) quantifier() error {
 	n := quantifierLength(t.src[t.pos:])
-	if n == 0 { // a brace that counts nothing is itself
+	if n == 0 { // not a quantifier, so a literal brace
 		t.emit(`\{`)
 		t.pos++
 		return nil
@@ -176,7 +175,7 @@ func (t *translator) quantifier() error {
 		return errors.New("quantifier does not follow a repeatable item")
 	}
 	if t.quantified {
-		t.wrap("(?:")
+		t.wrapAtom("(?:")
 	}
 	t.out = append(t.out, t.src[t.pos:t.pos+n]...)
 	t.pos += n
@@ -187,22 +186,22 @@ func (t *translator) quantifier() error {
 		t.out = append(t.out, '?')
 	case strings.HasPrefix(t.src[t.pos:], "+"):
 		t.pos++
-		t.cannot("possessive quantifier")
-		t.wrap("(?>")
+		t.requireBacktracking("possessive quantifier")
+		t.wrapAtom("(?>")
 		t.quantified = false
 	}
 	return nil
 }
 
-// wrap puts the last item into a group.
-func (t *translator) wrap(opening string) {
+// wrapAtom encloses the last item in a group.
+func (t *translator) wrapAtom(opening string) {
 	item := string(t.out[t.atom:])
 	t.out = append(t.out[:t.atom], opening...)
 	t.out = append(t.out, item...)
 	t.out = append(t.out, ')')
 }
 
-// quantifierLength tells how long the quantifier at the head of s is.
+// quantifierLength returns the length of the quantifier at the start of s, or 0 if there is none.
 func quantifierLength(s string) int {
 	if s[0] != '{' {
 		return 1
@@ -225,17 +224,17 @@ func (t *translator) closeGroup() error {
 	}
 	t.pos++
 	t.out = append(t.out, ')')
-	start := t.now.start
-	t.now = t.open[len(t.open)-1]
+	start := t.current.start
+	t.current = t.open[len(t.open)-1]
 	t.open = t.open[:len(t.open)-1]
 	t.atom, t.quantified = start, false
 	return nil
 }
 
-// openGroup begins a group written as opening; skip is its length in the source.
+// openGroup starts a group and emits opening; skip is the opener's length in the source.
 func (t *translator) openGroup(opening string, skip int) {
-	t.open = append(t.open, t.now)
-	t.now.start = len(t.out)
+	t.open = append(t.open, t.current)
+	t.current.start = len(t.out)
 	t.out = append(t.out, opening...)
 	t.pos += skip
 	t.atom = -1

@@ -12,27 +12,26 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// source is a Source of tests.
-type source struct {
+type fakeSource struct {
 	arena    Arena
 	memos    [64]Memo
 	subject  []byte
 	pairs    []int
 	budget   Budget
-	failures int // lines in the error log
+	failures int // number of errors logged
 }
 
-func (s *source) Arena() *Arena       { return &s.arena }
-func (s *source) Memo(slot int) *Memo { return &s.memos[slot] }
+func (s *fakeSource) Arena() *Arena       { return &s.arena }
+func (s *fakeSource) Memo(slot int) *Memo { return &s.memos[slot] }
 
-func (s *source) SetCaptures(subject []byte, pairs []int) {
+func (s *fakeSource) SetCaptures(subject []byte, pairs []int) {
 	s.subject, s.pairs = subject, append(s.pairs[:0], pairs...)
 }
 
-func (s *source) Budget() *Budget                 { return &s.budget }
-func (s *source) LogError(errorlog.Level, string) { s.failures++ }
+func (s *fakeSource) Budget() *Budget                 { return &s.budget }
+func (s *fakeSource) LogError(errorlog.Level, string) { s.failures++ }
 
-func regex(t testing.TB, table *Table, pattern string, noCase bool) *Regex {
+func mustCompileRegex(t testing.TB, table *Table, pattern string, noCase bool) *Regex {
 	t.Helper()
 	x, err := CompileRegex(table, config.Regex{Pattern: pattern, NoCase: noCase})
 	if err != nil {
@@ -41,8 +40,8 @@ func regex(t testing.TB, table *Table, pattern string, noCase bool) *Regex {
 	return x
 }
 
-// describe writes a match in the manner of testdata/regex.txt.
-func describe(subject []byte, pairs []int) string {
+// formatMatch formats a match as in testdata/regex.txt.
+func formatMatch(subject []byte, pairs []int) string {
 	if pairs == nil {
 		return "-"
 	}
@@ -69,7 +68,7 @@ func describe(subject []byte, pairs []int) string {
 	return b.String()
 }
 
-func TestRegexFindsWhatPCREFinds(t *testing.T) {
+func TestRegexMatchesLikePCRE(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("testdata/regex.txt")
 	if err != nil {
@@ -88,7 +87,7 @@ func TestRegexFindsWhatPCREFinds(t *testing.T) {
 		}
 		quoted, isSubject := strings.CutPrefix(line, "    ")
 		if !isSubject {
-			x = regex(t, nil, line, false)
+			x = mustCompileRegex(t, nil, line, false)
 			if reason, slow := x.Slow(); slow != (section == "backtracking") {
 				t.Errorf("%s: backtracking %t (%s)", line, slow, reason)
 			}
@@ -104,7 +103,7 @@ func TestRegexFindsWhatPCREFinds(t *testing.T) {
 		}
 		want := quoted[len(literal)+1:]
 		pairs, err := x.Find([]byte(subject))
-		if got := describe([]byte(subject), pairs); got != want || err != nil {
+		if got := formatMatch([]byte(subject), pairs); got != want || err != nil {
 			t.Errorf("%s with %s: got %s (%v), want %s", x, literal, got, err, want)
 		}
 		cases++
@@ -158,11 +157,11 @@ func TestRegexErrors(t *testing.T) {
 func TestRegexIgnoresCase(t *testing.T) {
 	t.Parallel()
 	for _, pattern := range []string{`^/img/(.*)\.PNG$`, `^/img/(?!x)(.*)\.PNG$`} {
-		s := &source{}
-		if !regex(t, nil, pattern, true).Match(s, []byte("/IMG/a.png")) {
+		s := &fakeSource{}
+		if !mustCompileRegex(t, nil, pattern, true).Match(s, []byte("/IMG/a.png")) {
 			t.Errorf("%s: no match", pattern)
 		}
-		if got := describe(s.subject, s.pairs); got != "+ [a]" {
+		if got := formatMatch(s.subject, s.pairs); got != "+ [a]" {
 			t.Errorf("%s: %s", pattern, got)
 		}
 	}
@@ -172,12 +171,12 @@ func TestRegexAssignsNamedGroups(t *testing.T) {
 	t.Parallel()
 	for _, pattern := range []string{`^(?<a>\w)(\d)(?:(?<b>x)|y)`, `^(?<a>\w)(\d)(?:(?<b>x)|y)(?!z)`} {
 		table := NewTable()
-		x := regex(t, table, pattern, false)
+		x := mustCompileRegex(t, table, pattern, false)
 		text, err := Compile(table, "$a|$b")
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := &source{}
+		s := &fakeSource{}
 		for _, tt := range []struct {
 			subject, want string
 			match         bool
@@ -201,31 +200,31 @@ func TestRegexAssignsNamedGroups(t *testing.T) {
 	}
 }
 
-func TestRegexWithoutGroupsTakesCapturesAway(t *testing.T) {
+func TestRegexWithoutGroupsClearsCaptures(t *testing.T) {
 	t.Parallel()
-	s := &source{}
-	regex(t, nil, "(a)", false).Match(s, []byte("a"))
-	regex(t, nil, "x", false).Match(s, []byte("a"))
+	s := &fakeSource{}
+	mustCompileRegex(t, nil, "(a)", false).Match(s, []byte("a"))
+	mustCompileRegex(t, nil, "x", false).Match(s, []byte("a"))
 	if len(s.pairs) != 4 {
 		t.Errorf("no match left %v", s.pairs)
 	}
-	regex(t, nil, "a", false).Match(s, []byte("a"))
+	mustCompileRegex(t, nil, "a", false).Match(s, []byte("a"))
 	if len(s.pairs) != 0 {
 		t.Errorf("a match left %v", s.pairs)
 	}
-	if !regex(t, nil, "(a)", false).Match(nil, []byte("a")) {
+	if !mustCompileRegex(t, nil, "(a)", false).Match(nil, []byte("a")) {
 		t.Error("no match without a source")
 	}
 }
 
-func TestRegexGivesUpInTime(t *testing.T) {
+func TestRegexTimeout(t *testing.T) {
 	t.Parallel()
 	table := NewTable()
-	x := regex(t, table, `^(\w+\s?)*(?!x)$`, false)
+	x := mustCompileRegex(t, table, `^(\w+\s?)*(?!x)$`, false)
 	if slow := table.SlowRegexes(); len(slow) != 1 || slow[0] != x {
 		t.Errorf("listed as slow: %v", slow)
 	}
-	s := &source{}
+	s := &fakeSource{}
 	start := time.Now()
 	if x.Match(s, []byte(strings.Repeat("ab ", 2000)+"!")) {
 		t.Error("matched")

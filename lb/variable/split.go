@@ -7,34 +7,32 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Split is a compiled split_clients block: the hash of a text decides which
-// value its variable has.
+// Split is a compiled split_clients block: the hash of a template selects the variable's value.
 type Split struct {
-	conf     *config.SplitClients
-	conflict error // over the variable's name; told by Compile
-	source   *Text
-	parts    []share
+	conf       *config.SplitClients
+	declareErr error // name conflict, reported by Compile
+	source     *Template
+	buckets    []bucket
 }
 
-// share is one value and the hash below which it is taken; the rest ends at
-// the greatest hash.
-type share struct {
-	below uint64
-	value *Text
+// bucket is a value with the exclusive upper bound of the hashes that select it. The catch-all bucket extends to the
+// largest hash.
+type bucket struct {
+	limit uint64
+	value *Template
 }
 
-// NewSplit declares the variable of a split_clients block; Compile must follow
-// before it is read.
+// NewSplit declares the variable of a split_clients block. Compile must be called before the variable is read.
 func NewSplit(t *Table, conf *config.SplitClients) *Split {
 	s := &Split{conf: conf}
-	s.conflict = t.AddBlock(conf.Name, s.get)
+	s.declareErr = t.AddBlock(conf.Name, s.get)
 	return s
 }
 
-// Compile resolves the texts of the block.
+// Compile compiles the block's templates.
 func (s *Split) Compile(t *Table) (err error) {
-	if s.conflict != nil {
-		return s.conf.Pos.Errorf("%v", s.conflict)
+	if s.declareErr != nil {
+		return s.conf.Pos.Errorf("%v", s.declareErr)
 	}
 	if s.source, err = CompileConfig(t, s.conf.Source); err != nil {
 		return err
@@ -45,31 +43,30 @@ func (s *Split) Compile(t *Table) (err error) {
 		if err != nil {
 			return err
 		}
-		part := share{math.MaxUint32 + 1, value}
+		part := bucket{math.MaxUint32 + 1, value}
 		if p.Percent != 0 {
-			// Each part is rounded by itself, as nginx does, so that the same
-			// client falls into the same part.
+			// Round each percentage separately, as nginx does, so that a client falls into the same bucket.
 			last += uint64(p.Percent) * math.MaxUint32 / 10000
-			if sum += p.Percent; sum < 10000 { // else what rounding left is its own, too
-				part.below = last
+			if sum += p.Percent; sum < 10000 { // at 100%, the bucket also gets the rounding remainder
+				part.limit = last
 			}
 		}
-		s.parts = append(s.parts, part)
+		s.buckets = append(s.buckets, part)
 	}
 	return nil
 }
 
 func (s *Split) get(src Source) ([]byte, bool) {
 	hash := uint64(murmur2(s.source.Value(src)))
-	for i := range s.parts {
-		if hash < s.parts[i].below {
-			return s.parts[i].value.Value(src), true
+	for i := range s.buckets {
+		if hash < s.buckets[i].limit {
+			return s.buckets[i].value.Value(src), true
 		}
 	}
 	return nil, true
 }
 
-// murmur2 is Austin Appleby's MurmurHash2 of 32 bits with the seed 0.
+// murmur2 is Austin Appleby's 32-bit MurmurHash2 with seed 0.
 func murmur2(b []byte) uint32 {
 	const m = 0x5bd1e995
 	h := uint32(len(b))

@@ -7,42 +7,40 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Text is a compiled text: literal parts and variables in their order. The
-// zero Text and a nil *Text are the empty text. A Text is immutable and safe
-// for concurrent use with different sources.
-type Text struct {
+// Template is a compiled configuration string: a sequence of literals and variables (nginx's "complex value"). The zero
+// Template and a nil *Template are empty. A Template is immutable and safe for concurrent use with different sources.
+type Template struct {
 	raw     string
-	literal []byte // all of it, where there is no variable
-	parts   []part
+	literal []byte // the whole value, if there are no variables
+	parts   []templatePart
 }
 
-type part struct {
+type templatePart struct {
 	literal []byte
-	get     Getter // nil: literal
+	get     Getter // nil for a literal
 }
 
-// Names is where a text's variables are looked up: a Table, or what stands
-// before one.
-type Names interface {
+// Namespace resolves variable names. It is a Table or a wrapper around one.
+type Namespace interface {
 	Lookup(name string) (*Variable, error)
 }
 
-// Compile resolves the variables of a text, written `$name` or `${name}`. The
-// error is nginx's: `unknown "x" variable`, `invalid variable name in "…"`.
-func Compile(t Names, raw string) (*Text, error) {
+// Compile parses raw and resolves its variables, written `$name` or `${name}`. Errors use nginx's wording: `unknown "x"
+// variable`, `invalid variable name in "…"`.
+func Compile(t Namespace, raw string) (*Template, error) {
 	if raw != "" && !strings.Contains(raw, "$") {
-		return &Text{raw: raw, literal: []byte(raw)}, nil
+		return &Template{raw: raw, literal: []byte(raw)}, nil
 	}
-	x := &Text{raw: raw}
+	x := &Template{raw: raw}
 	rest := raw
 	for rest != "" {
 		i := strings.IndexByte(rest, '$')
 		if i < 0 {
-			x.parts = append(x.parts, part{literal: []byte(rest)})
+			x.parts = append(x.parts, templatePart{literal: []byte(rest)})
 			break
 		}
 		if i > 0 {
-			x.parts = append(x.parts, part{literal: []byte(rest[:i])})
+			x.parts = append(x.parts, templatePart{literal: []byte(rest[:i])})
 		}
 		name, after, err := cutName(rest[i+1:])
 		if err != nil {
@@ -52,15 +50,14 @@ func Compile(t Names, raw string) (*Text, error) {
 		if err != nil {
 			return nil, err
 		}
-		x.parts = append(x.parts, part{get: v.Get})
+		x.parts = append(x.parts, templatePart{get: v.Get})
 		rest = after
 	}
 	return x, nil
 }
 
-// CompileConfig is Compile for a text of the configuration; its error tells
-// the place.
-func CompileConfig(t Names, x config.Text) (*Text, error) {
+// CompileConfig is like Compile, but its error includes the position in the configuration.
+func CompileConfig(t Namespace, x config.Text) (*Template, error) {
 	text, err := Compile(t, x.Value)
 	if err != nil {
 		return nil, x.Pos.Errorf("%v", err)
@@ -68,7 +65,7 @@ func CompileConfig(t Names, x config.Text) (*Text, error) {
 	return text, nil
 }
 
-// cutName splits the variable's name off a text that followed a dollar sign.
+// cutName splits s, the text after a dollar sign, into the variable name and the rest.
 func cutName(s string) (name, rest string, err error) {
 	if strings.HasPrefix(s, "{") {
 		end := strings.IndexByte(s, '}')
@@ -86,8 +83,8 @@ func cutName(s string) (name, rest string, err error) {
 	return name, rest, nil
 }
 
-// nameLength tells how much of s is a variable's name. A digit at its head
-// stands alone: $1, $2 are captures, so that "$10" is $1 and a zero.
+// nameLength returns the length of the variable name at the start of s. A leading digit is a capture on its own, so
+// "$10" is $1 followed by a zero.
 func nameLength(s string) int {
 	if s != "" && s[0] >= '1' && s[0] <= '9' {
 		return 1
@@ -99,25 +96,24 @@ func nameLength(s string) int {
 	return n
 }
 
-// String returns the text as it was written.
-func (x *Text) String() string {
+// String returns the template's source text.
+func (x *Template) String() string {
 	if x == nil {
 		return ""
 	}
 	return x.raw
 }
 
-// Static tells whether the text has no variable, and what it is then.
-func (x *Text) Static() ([]byte, bool) {
+// Static returns the template's value and true if it contains no variables.
+func (x *Template) Static() ([]byte, bool) {
 	if x == nil {
 		return nil, true
 	}
 	return x.literal, len(x.parts) == 0
 }
 
-// Append writes the text's value behind dst, which must not be memory taken
-// from the source's arena.
-func (x *Text) Append(dst []byte, s Source) []byte {
+// Append appends the template's value to dst, which must not be scratch space of the source's arena.
+func (x *Template) Append(dst []byte, s Source) []byte {
 	if x == nil {
 		return dst
 	}
@@ -137,13 +133,11 @@ func (x *Text) Append(dst []byte, s Source) []byte {
 	return dst
 }
 
-// Escape writes a variable's value behind dst in another spelling; found is
-// false where the variable has no value.
-type Escape func(dst, value []byte, found bool) []byte
+// EscapeFunc appends the escaped value of a variable to dst. found is false if the variable has no value.
+type EscapeFunc func(dst, value []byte, found bool) []byte
 
-// AppendEscaped is Append with every variable's value written by escape;
-// literal parts stay as they are.
-func (x *Text) AppendEscaped(dst []byte, s Source, escape Escape) []byte {
+// AppendEscaped is like Append but passes each variable's value through escape. Literals are not escaped.
+func (x *Template) AppendEscaped(dst []byte, s Source, escape EscapeFunc) []byte {
 	if x == nil {
 		return dst
 	}
@@ -165,9 +159,9 @@ func (x *Text) AppendEscaped(dst []byte, s Source, escape Escape) []byte {
 	return dst
 }
 
-// Value returns the text's value as a view that lives as long as the source. If the value exceeds the
-// source's Budget, the evaluation fails and the result is empty.
-func (x *Text) Value(s Source) []byte {
+// Value evaluates the template. The result is valid for the lifetime of s. If it exceeds the source's Budget, the
+// evaluation fails and the result is empty.
+func (x *Template) Value(s Source) []byte {
 	if x == nil {
 		return nil
 	}
@@ -178,9 +172,9 @@ func (x *Text) Value(s Source) []byte {
 		v, _ := x.parts[0].get(s)
 		return v
 	}
-	// Two passes: all values first, since getters write into the same arena.
-	var few [16][]byte
-	values, total := few[:0], 0
+	// Collect all values before concatenating, because getters allocate from the same arena.
+	var stackBuf [16][]byte
+	values, total := stackBuf[:0], 0
 	for i := range x.parts {
 		v := x.parts[i].literal
 		if get := x.parts[i].get; get != nil {
@@ -192,7 +186,7 @@ func (x *Text) Value(s Source) []byte {
 	if !Reserve(s, total) {
 		return nil
 	}
-	out := s.Arena().Bytes(total)
+	out := s.Arena().Alloc(total)
 	at := 0
 	for _, v := range values {
 		at += copy(out[at:], v)
@@ -200,8 +194,7 @@ func (x *Text) Value(s Source) []byte {
 	return out
 }
 
-// True applies the rule by which conditions are judged everywhere: empty and
-// exactly "0" are false.
-func True(value []byte) bool {
+// IsTrue reports whether a value is true as a condition: anything but "" and "0".
+func IsTrue(value []byte) bool {
 	return len(value) > 1 || len(value) == 1 && value[0] != '0'
 }

@@ -8,9 +8,8 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// constants adds variables with fixed values, "name=value"; one without a
-// value has none at run time either.
-func constants(t *Table, pairs ...string) {
+// addConstants registers variables given as "name=value". A name without "=" has no value.
+func addConstants(t *Table, pairs ...string) {
 	for _, p := range pairs {
 		name, value, found := strings.Cut(p, "=")
 		t.Add(Variable{Name: name, Get: func(s Source) ([]byte, bool) {
@@ -19,7 +18,7 @@ func constants(t *Table, pairs ...string) {
 	}
 }
 
-func text(t testing.TB, table Names, raw string) *Text {
+func mustCompile(t testing.TB, table Namespace, raw string) *Template {
 	t.Helper()
 	x, err := Compile(table, raw)
 	if err != nil {
@@ -28,10 +27,10 @@ func text(t testing.TB, table Names, raw string) *Text {
 	return x
 }
 
-func TestText(t *testing.T) {
+func TestTemplate(t *testing.T) {
 	t.Parallel()
 	table := NewTable()
-	constants(table, "a=1", "ab_2=two", "none", "1=first", "long="+strings.Repeat("x", 5000))
+	addConstants(table, "a=1", "ab_2=two", "none", "1=first", "long="+strings.Repeat("x", 5000))
 	table.AddPrefix("arg_", func(rest string) Variable {
 		return Variable{Get: func(Source) ([]byte, bool) { return []byte("<" + rest + ">"), true }}
 	})
@@ -53,11 +52,11 @@ func TestText(t *testing.T) {
 		{"[$long]", "[" + strings.Repeat("x", 5000) + "]"},
 		{strings.Repeat("$a", 20), strings.Repeat("1", 20)},
 	} {
-		x := text(t, table, tt.raw)
-		if got := string(x.Value(&source{})); got != tt.want {
+		x := mustCompile(t, table, tt.raw)
+		if got := string(x.Value(&fakeSource{})); got != tt.want {
 			t.Errorf("%s: Value %q, want %q", tt.raw, got, tt.want)
 		}
-		if got := string(x.Append([]byte("> "), &source{})); got != "> "+tt.want {
+		if got := string(x.Append([]byte("> "), &fakeSource{})); got != "> "+tt.want {
 			t.Errorf("%s: Append %q, want %q", tt.raw, got, tt.want)
 		}
 		if static, ok := x.Static(); ok != !strings.Contains(tt.raw, "$") || ok && string(static) != tt.want {
@@ -69,16 +68,16 @@ func TestText(t *testing.T) {
 	}
 }
 
-func TestNilText(t *testing.T) {
+func TestNilTemplate(t *testing.T) {
 	t.Parallel()
-	var x *Text
+	var x *Template
 	static, ok := x.Static()
 	if x.String() != "" || x.Value(nil) != nil || x.Append(nil, nil) != nil || static != nil || !ok {
 		t.Error("a nil text is not the empty text")
 	}
 }
 
-func TestTextErrors(t *testing.T) {
+func TestTemplateErrors(t *testing.T) {
 	t.Parallel()
 	table := NewTable()
 	table.AddPrefix("arg_", func(string) Variable { return Variable{} })
@@ -104,38 +103,38 @@ func FuzzText(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, raw string) {
 		table := NewTable()
-		constants(table, "a=1", "1=2")
+		addConstants(table, "a=1", "1=2")
 		x, err := Compile(table, raw)
 		if err != nil {
 			return
 		}
-		if v, a := x.Value(&source{}), x.Append(nil, &source{}); !bytes.Equal(v, a) {
+		if v, a := x.Value(&fakeSource{}), x.Append(nil, &fakeSource{}); !bytes.Equal(v, a) {
 			t.Errorf("%q: %q and %q", raw, v, a)
 		}
 	})
 }
 
-func TestTrue(t *testing.T) {
+func TestIsTrue(t *testing.T) {
 	t.Parallel()
 	for value, want := range map[string]bool{"": false, "0": false, "1": true, "00": true, "no": true, " ": true} {
-		if True([]byte(value)) != want {
+		if IsTrue([]byte(value)) != want {
 			t.Errorf("%q: not %t", value, want)
 		}
 	}
 }
 
-func TestAssigned(t *testing.T) {
+func TestAddAssignable(t *testing.T) {
 	t.Parallel()
 	table := NewTable()
-	v, err := table.AddAssigned("Mine")
+	v, err := table.AddAssignable("Mine")
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := table.AddAssigned("mine")
+	again, err := table.AddAssignable("mine")
 	if err != nil || again != v {
 		t.Errorf("%v %v", again, err)
 	}
-	s := &source{}
+	s := &fakeSource{}
 	if value, found := v.Get(s); found || len(value) != 0 {
 		t.Errorf("before: %q %t", value, found)
 	}
@@ -143,13 +142,13 @@ func TestAssigned(t *testing.T) {
 	if value, found := v.Get(s); !found || string(value) != "x" {
 		t.Errorf("after: %q %t", value, found)
 	}
-	constants(table, "host=h")
-	if _, err := table.AddAssigned("host"); err == nil || err.Error() != `the duplicate "host" variable` {
+	addConstants(table, "host=h")
+	if _, err := table.AddAssignable("host"); err == nil || err.Error() != `the duplicate "host" variable` {
 		t.Error(err)
 	}
 }
 
-func TestCached(t *testing.T) {
+func TestAddCached(t *testing.T) {
 	t.Parallel()
 	table := NewTable()
 	calls := 0
@@ -157,11 +156,11 @@ func TestCached(t *testing.T) {
 		calls++
 		return []byte("v"), true
 	})
-	x, s := text(t, table, "$once$once"), &source{}
+	x, s := mustCompile(t, table, "$once$once"), &fakeSource{}
 	if got := string(x.Value(s)) + string(x.Value(s)); got != "vvvv" || calls != 1 {
 		t.Errorf("%q after %d calls", got, calls)
 	}
-	x.Value(&source{})
+	x.Value(&fakeSource{})
 	if calls != 2 {
 		t.Errorf("%d calls for two sources", calls)
 	}
@@ -179,8 +178,8 @@ func TestArena(t *testing.T) {
 			t.Fatalf("value %d was overwritten", i)
 		}
 	}
-	one := a.Bytes(4)
-	two := a.Keep(append(a.Take(), "abc"...))
+	one := a.Alloc(4)
+	two := a.Commit(append(a.Scratch(), "abc"...))
 	_ = append(one, "overflow"...)
 	if string(two) != "abc" {
 		t.Errorf("a value ran into its neighbour: %q", two)
@@ -195,7 +194,7 @@ func TestArenaAllocatesNothingWhenGrown(t *testing.T) {
 		for range 10 {
 			a.Copy(value)
 		}
-		a.Bytes(100)
+		a.Alloc(100)
 	}
 	for range 5 {
 		use()

@@ -12,14 +12,12 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// Source is what values are read from: one request or one stream session.
-// A Source is used by one goroutine at a time.
+// Source is the request or stream session from which variables are read. It is used by one goroutine at a time.
 type Source interface {
-	// Arena lends the memory for computed values; it lives as long as the
-	// source itself.
+	// Arena returns the allocator for computed values, which has the same lifetime as the source.
 	Arena() *Arena
-	// Memo is the memory of the variable that holds this slot: its value once
-	// it was computed (map) or set (set, named captures).
+	// Memo returns the stored value of the variable with this slot, whether computed (map) or assigned (set, named
+	// captures).
 	Memo(slot int) *Memo
 	// Budget bounds the evaluation of the source's variables.
 	Budget() *Budget
@@ -27,16 +25,16 @@ type Source interface {
 	LogError(level errorlog.Level, message string)
 }
 
-// Memo remembers one variable's value for the life of its source.
+// Memo caches one variable's value for the lifetime of its source.
 type Memo struct {
 	Value []byte
-	Known bool // the value was computed or set
-	Found bool // false: the variable has no value (logs print "-")
+	Valid bool // the value was computed or set
+	Found bool // false if the variable has no value (logged as "-")
 	owned bool // Value is a private copy
 }
 
-// Own replaces the value with a private copy, unless it is one already, and returns the number of bytes copied.
-func (m *Memo) Own() int {
+// CloneValue replaces the value with a private copy, unless it is one already, and returns the number of bytes copied.
+func (m *Memo) CloneValue() int {
 	if m.owned || len(m.Value) == 0 {
 		return 0
 	}
@@ -44,61 +42,57 @@ func (m *Memo) Own() int {
 	return len(m.Value)
 }
 
-// Getter returns a view of a variable's value, valid as long as the source;
-// found is false where the variable has no value. It must not keep or change
-// the bytes it returns.
+// Getter returns a variable's value, which is valid for the lifetime of the source. found is false if the variable has
+// no value. A Getter must not retain or modify the bytes that it returns.
 type Getter func(s Source) (value []byte, found bool)
 
-// Setter changes a variable that may be assigned (`set $args …`).
+// Setter assigns a variable (`set $args …`).
 type Setter func(s Source, value []byte)
 
-// Variable is one named value of a Table.
+// Variable is a named entry of a Table.
 type Variable struct {
 	Name string
 	Get  Getter
-	Set  Setter // nil: read only
+	Set  Setter // nil if read-only
 }
 
-// Prefix makes the getter of a variable of a family such as `$http_…`; rest is
-// the name behind the prefix.
-type Prefix func(rest string) Variable
+// PrefixFunc creates a prefix variable such as `$http_…`; rest is the part of the name after the prefix.
+type PrefixFunc func(rest string) Variable
 
 // Table holds the variables of one configuration. It is filled and read while
 // a configuration is compiled, by one goroutine.
 type Table struct {
-	names    map[string]*Variable
-	prefixes map[string]Prefix
-	slots    int
-	slow     []*Regex
-	used     map[string]bool      // names that were looked up
-	members  map[string]*Variable // of families, as far as they were looked up
+	names       map[string]*Variable
+	prefixes    map[string]PrefixFunc
+	slots       int
+	slowRegexes []*Regex
+	used        map[string]bool      // names passed to Lookup
+	prefixed    map[string]*Variable // prefix variables created by Lookup
 }
 
 // NewTable returns an empty table.
 func NewTable() *Table {
-	return &Table{names: map[string]*Variable{}, prefixes: map[string]Prefix{}, used: map[string]bool{}, members: map[string]*Variable{}}
+	return &Table{names: map[string]*Variable{}, prefixes: map[string]PrefixFunc{}, used: map[string]bool{}, prefixed: map[string]*Variable{}}
 }
 
-// Add puts a variable into the table; a later one of the same name replaces it.
+// Add registers a variable, replacing any with the same name.
 func (t *Table) Add(v Variable) {
 	t.names[ascii.ToLower(v.Name)] = &v
 }
 
-// AddPrefix puts a family of variables into the table, named by what its
-// names begin with, such as "http_".
-func (t *Table) AddPrefix(prefix string, p Prefix) {
+// AddPrefix registers all variables whose names start with prefix, such as "http_".
+func (t *Table) AddPrefix(prefix string, p PrefixFunc) {
 	t.prefixes[prefix] = p
 }
 
-// AddCached puts in a variable whose getter runs at most once per source; its
-// value is remembered in a slot of its own. It returns the variable's getter.
+// AddCached registers a variable whose getter runs at most once per source, and returns the caching getter.
 func (t *Table) AddCached(name string, get Getter) Getter {
 	slot := t.NewSlot()
 	cached := func(s Source) ([]byte, bool) {
 		m := s.Memo(slot)
-		if !m.Known {
+		if !m.Valid {
 			m.Value, m.Found = get(s)
-			m.Known = true
+			m.Valid = true
 		}
 		return m.Value, m.Found
 	}
@@ -108,16 +102,16 @@ func (t *Table) AddCached(name string, get Getter) Getter {
 
 // AddDerived is AddCached for a variable that evaluates other variables or regular expressions; see Guard.
 func (t *Table) AddDerived(name string, get Getter) {
-	t.Add(Variable{Name: name, Get: derived(name, get, t.NewSlot(), false)})
+	t.Add(Variable{Name: name, Get: derivedGetter(name, get, t.NewSlot(), false)})
 }
 
-// derived returns a guarded getter that prefers the value in a slot. It stores its result there, unless the
-// variable is volatile or the evaluation has failed.
-func derived(name string, get Getter, slot int, volatile bool) Getter {
+// derivedGetter wraps get with Guard and caches its result in slot, unless the variable is volatile or the evaluation
+// has failed.
+func derivedGetter(name string, get Getter, slot int, volatile bool) Getter {
 	get = Guard(name, get)
 	return func(s Source) ([]byte, bool) {
 		m := s.Memo(slot)
-		if m.Known {
+		if m.Valid {
 			return m.Value, m.Found
 		}
 		b := s.Budget()
@@ -125,58 +119,55 @@ func derived(name string, get Getter, slot int, volatile bool) Getter {
 		value, found := get(s)
 		*m = Memo{} // a named capture may have assigned it meanwhile
 		if !volatile && b.volatile == marks && !b.failed && !slices.Contains(b.active, name) {
-			*m = Memo{Value: value, Known: true, Found: found}
+			*m = Memo{Value: value, Valid: true, Found: found}
 		}
 		return value, found
 	}
 }
 
-// AddBlock puts in the variable of a map, geo or split_clients block: computed
-// once per source, unless `set` gave it a value before. It takes the place of
-// an earlier one that can be assigned; a name that is read only is an error in
-// nginx's words.
+// AddBlock registers the variable of a map, geo or split_clients block. It is computed once per source, unless `set`
+// has already assigned it. It replaces an assignable variable of the same name; for a read-only one, AddBlock returns
+// nginx's error.
 func (t *Table) AddBlock(name string, get Getter) error { return t.addBlock(name, get, false) }
 
-// addBlock is AddBlock; a volatile variable is computed at every use.
+// addBlock implements AddBlock. A volatile variable is recomputed on every use.
 func (t *Table) addBlock(name string, get Getter, volatile bool) error {
 	if v, ok := t.names[ascii.ToLower(name)]; ok && v.Set == nil {
-		return duplicate(name)
+		return duplicateError(name)
 	}
 	slot := t.NewSlot()
-	t.Add(Variable{Name: name, Get: derived(name, get, slot, volatile), Set: assign(slot)})
+	t.Add(Variable{Name: name, Get: derivedGetter(name, get, slot, volatile), Set: slotSetter(slot)})
 	return nil
 }
 
-func duplicate(name string) error { return fmt.Errorf("the duplicate %q variable", name) }
+func duplicateError(name string) error { return fmt.Errorf("the duplicate %q variable", name) }
 
-// assign is the setter of the variable that holds a slot.
-func assign(slot int) Setter {
-	return func(s Source, value []byte) { *s.Memo(slot) = Memo{Value: value, Known: true, Found: true} }
+// slotSetter returns a Setter that stores the value in slot.
+func slotSetter(slot int) Setter {
+	return func(s Source, value []byte) { *s.Memo(slot) = Memo{Value: value, Valid: true, Found: true} }
 }
 
-// AddAssigned returns the variable that `set`, a named capture or a module
-// assigns at run time. Before the first assignment it is empty, or has the
-// request's own value if it belongs to a family such as `$arg_…`. A name that
-// can be assigned already is returned as it is; one that is read only is an
-// error in nginx's words.
-func (t *Table) AddAssigned(name string) (*Variable, error) {
+// AddAssignable registers and returns a variable that `set`, a named capture or a module assigns at run time. Until
+// then it is empty or, for a prefix variable such as `$arg_…`, has the request's value. An existing assignable variable
+// is returned unchanged; for a read-only one, AddAssignable returns nginx's error.
+func (t *Table) AddAssignable(name string) (*Variable, error) {
 	if v, ok := t.names[ascii.ToLower(name)]; ok {
 		if v.Set == nil {
-			return nil, duplicate(name)
+			return nil, duplicateError(name)
 		}
 		return v, nil
 	}
-	slot, member := t.NewSlot(), t.member(ascii.ToLower(name))
+	slot, prefixed := t.NewSlot(), t.newPrefixVariable(ascii.ToLower(name))
 	t.Add(Variable{
 		Name: name,
 		Get: func(s Source) ([]byte, bool) {
 			m := s.Memo(slot)
-			if !m.Known && member != nil {
-				return member.Get(s)
+			if !m.Valid && prefixed != nil {
+				return prefixed.Get(s)
 			}
 			return m.Value, m.Found
 		},
-		Set: assign(slot),
+		Set: slotSetter(slot),
 	})
 	return t.names[ascii.ToLower(name)], nil
 }
@@ -187,37 +178,35 @@ func (t *Table) NewSlot() int {
 	return t.slots - 1
 }
 
-// Names returns the sorted names of all variables, and the prefixes of all families.
+// Names returns the sorted variable names and the sorted prefixes.
 func (t *Table) Names() (variables, prefixes []string) {
 	return slices.Sorted(maps.Keys(t.names)), slices.Sorted(maps.Keys(t.prefixes))
 }
 
-// Slots is how many memos a source needs.
+// Slots returns the number of memos that a source needs.
 func (t *Table) Slots() int { return t.slots }
 
-// SlowRegexes lists the expressions compiled with this table that run on the
-// backtracking engine.
-func (t *Table) SlowRegexes() []*Regex { return t.slow }
+// SlowRegexes returns the expressions compiled with this table that need the backtracking engine.
+func (t *Table) SlowRegexes() []*Regex { return t.slowRegexes }
 
-// Used tells whether one of the names was looked up, so that what only these
-// variables need can be spared.
+// Used reports whether any of the names has been looked up, so that callers can skip work that only these variables
+// need.
 func (t *Table) Used(names ...string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return t.used[name] })
 }
 
-// Find is Lookup for requests, whose pages may name what the configuration does not. It does not change the
-// table, and is safe for concurrent use once the configuration is compiled.
+// Find is like Lookup, but for use at request time: SSI pages can use variables that the configuration does not. It
+// does not modify the table and is safe for concurrent use once the configuration is compiled.
 func (t *Table) Find(name string) (*Variable, bool) {
 	lower := ascii.ToLower(name)
-	v := cmp.Or(t.names[lower], t.members[lower])
+	v := cmp.Or(t.names[lower], t.prefixed[lower])
 	if v == nil {
-		v = t.member(lower)
+		v = t.newPrefixVariable(lower)
 	}
 	return v, v != nil
 }
 
-// Lookup finds a variable by its name without the dollar sign; names are not
-// case-sensitive.
+// Lookup returns the variable with the given case-insensitive name, written without the dollar sign.
 func (t *Table) Lookup(name string) (*Variable, error) {
 	lower := ascii.ToLower(name)
 	t.used[lower] = true
@@ -226,13 +215,13 @@ func (t *Table) Lookup(name string) (*Variable, error) {
 		return nil, fmt.Errorf("unknown %q variable", name)
 	}
 	if t.names[lower] == nil {
-		t.members[lower] = v
+		t.prefixed[lower] = v
 	}
 	return v, nil
 }
 
-// member returns a new variable of the family with the longest matching prefix, or nil if there is none.
-func (t *Table) member(lower string) *Variable {
+// newPrefixVariable creates a variable for the longest matching prefix, or returns nil if none matches.
+func (t *Table) newPrefixVariable(lower string) *Variable {
 	best := ""
 	for p := range t.prefixes {
 		if strings.HasPrefix(lower, p) && len(lower) > len(p) && len(p) > len(best) {
@@ -242,7 +231,7 @@ func (t *Table) member(lower string) *Variable {
 	if best == "" && t.prefixes[lower] == nil {
 		return nil
 	}
-	v := Variable{Get: func(Source) ([]byte, bool) { return nil, false }} // as $arg_ is
+	v := Variable{Get: func(Source) ([]byte, bool) { return nil, false }} // a bare prefix such as $arg_ has no value
 	if best != "" {
 		v = t.prefixes[best](lower[len(best):])
 	}

@@ -1,6 +1,6 @@
 //go:build !race
 
-// The race detector makes pools forget, and so everything allocate.
+// Under the race detector sync.Pool drops items, so everything allocates.
 
 package wire_test
 
@@ -9,10 +9,10 @@ import (
 	"testing"
 )
 
-// A message over TLS allocates nothing, whether it is one record or more.
+// A TLS message does not allocate, whether it takes one record or several.
 func TestRecordsAllocateNothing(t *testing.T) {
-	s, far := pair(t)
-	secure(t, s, far)
+	s, far := streamPair(t)
+	startTLS(t, s, far)
 	go func() { _, _ = io.Copy(io.Discard, far) }()
 	for _, size := range []int{1000, 20 << 10} {
 		message := make([]byte, size)

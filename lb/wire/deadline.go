@@ -5,122 +5,125 @@ import (
 	"time"
 )
 
-// deadlines is what ends a wait for bytes, or breaks into it. All of it works by one timer, the read deadline of the connection,
-// which is lazy: it is moved when it would fire too late, and set anew when it has fired too early. So most requests leave it alone.
+// deadlines holds the read timeout, slow-read callback and interrupt flag of a Socket. They share one timer, the
+// connection's read deadline. The timer is lazy: it is moved only if it would fire too late and is set again if it
+// fired too early, so most requests never touch it.
 type deadlines struct {
-	limit int64 // when the wait is to end, by Now; 0: never
-	timer int64 // what the timer is set to; 0: nothing
+	deadline int64 // read deadline on the Now clock, or 0 for none
+	timerAt  int64 // when the timer fires, or 0 if unset
 
-	onPause func() // see OnPause
-	pause   int64  // when it is due, 0: it is not
-	atOnce  bool   // it is due when a wait begins
-	paused  bool   // it has been
+	onSlowRead    func() // see OnSlowRead
+	slowReadAt    int64  // when onSlowRead is due, or 0
+	fireOnBlock   bool   // call onSlowRead as soon as a read blocks
+	slowReadFired bool   // slowReadAt has passed
 
 	interrupted atomic.Bool
 }
 
-// ReadWithin sets the time in which each following wait for bytes has to end, counted from now; 0 is no limit.
-func (s *Socket) ReadWithin(now int64, d time.Duration) { s.limit = dueAt(now, d) }
+// SetReadTimeout sets the deadline for all subsequent reads to d after now. A d of 0 means no timeout.
+func (s *Socket) SetReadTimeout(now int64, d time.Duration) { s.deadline = deadlineAfter(now, d) }
 
-// ReadUntil tells when the time ends that ReadWithin allows; 0: never.
-func (s *Socket) ReadUntil() int64 { return s.limit }
+// ReadDeadline returns the deadline set by SetReadTimeout, or 0 if there is none.
+func (s *Socket) ReadDeadline() int64 { return s.deadline }
 
-func dueAt(now int64, d time.Duration) int64 {
+func deadlineAfter(now int64, d time.Duration) int64 {
 	if d <= 0 {
 		return 0
 	}
 	return now + int64(d)
 }
 
-// OnPause asks for one call of f when the wait for bytes that comes next lasts longer than after. f runs on the waiting goroutine,
-// which then calls what it gave Serve once more; nil asks for that alone. With an after of 0 it is called as soon as a Read has to
-// wait, and never if the bytes are there.
-func (s *Socket) OnPause(now int64, after time.Duration, f func()) {
-	s.onPause, s.pause, s.atOnce, s.paused = f, dueAt(now, after), after == 0, false
+// OnSlowRead arranges for f to be called once if the next read blocks for longer than after. f runs on the blocked
+// goroutine, which then calls the Serve callback again; a nil f requests only that extra call. If after is 0, f is
+// called as soon as a Read blocks, and never if data is already available.
+func (s *Socket) OnSlowRead(now int64, after time.Duration, f func()) {
+	s.onSlowRead, s.slowReadAt, s.fireOnBlock, s.slowReadFired = f, deadlineAfter(now, after), after == 0, false
 }
 
-// Paused tells whether the wait for which OnPause was called last has lasted long enough.
-func (s *Socket) Paused() bool { return s.paused }
+// SlowReadFired reports whether the delay passed to the last OnSlowRead elapsed during a read.
+func (s *Socket) SlowReadFired() bool { return s.slowReadFired }
 
-// beginWait is called when a read has found nothing.
+// beginWait is called when a read is about to block.
 func (s *Socket) beginWait() {
-	if s.atOnce {
-		s.atOnce = false
-		s.onPause()
-		_ = s.Rearm() // fails only on a closed connection, whose waits end anyway
+	if s.fireOnBlock {
+		s.fireOnBlock = false
+		s.onSlowRead()
+		_ = s.Rearm() // fails only on a closed connection, where reads fail anyway
 	}
 }
 
-// Interrupt ends a wait for bytes, now or the next one, with ErrInterrupted. It may be called from any goroutine.
+// Interrupt makes the current or next blocking read fail with ErrInterrupted. It may be called from any goroutine.
 func (s *Socket) Interrupt() {
 	s.interrupted.Store(true)
-	_ = s.conn.SetReadDeadline(longAgo()) // fails only on a closed connection, whose waits end anyway
+	_ = s.conn.SetReadDeadline(expiredDeadline()) // fails only on a closed connection, where reads fail anyway
 }
 
-// longAgo is a deadline that ends a wait at once.
-func longAgo() time.Time { return time.Unix(1, 0) }
+// expiredDeadline returns a time in the past, which unblocks a read immediately.
+func expiredDeadline() time.Time { return time.Unix(1, 0) }
 
-// past is the earliest time of Now that is not "never".
-const past = 1
+// earliestTime is the smallest Now value that does not mean "no deadline".
+const earliestTime = 1
 
-// ClearInterrupt forgets an Interrupt that came too late to end anything. The timer fires too early for the next wait.
+// ClearInterrupt discards an Interrupt that arrived too late to take effect. The timer then fires early for the next
+// read.
 func (s *Socket) ClearInterrupt() {
 	if s.interrupted.Swap(false) {
-		s.timer = past
+		s.timerAt = earliestTime
 	}
 }
 
-// DeadlineLost says that others have set the read deadline of the connection, or taken it away, so that the next wait must set it.
-func (s *Socket) DeadlineLost() { s.timer = 0 }
+// InvalidateDeadline records that other code changed or cleared the connection's read deadline, so the next read must
+// set it again.
+func (s *Socket) InvalidateDeadline() { s.timerAt = 0 }
 
-// Rearm moves the timer if it would fire too late. Each wait begins with it; a Serve callback, whose wait goes on, calls it after
-// it has made a limit shorter.
+// Rearm resets the timer if it would fire too late. Every read calls it first. A Serve callback must call it after
+// shortening a timeout, because its wait is still in progress.
 func (s *Socket) Rearm() error {
-	due := s.due()
-	if due == 0 || s.timer != 0 && s.timer <= due {
+	due := s.nextDeadline()
+	if due == 0 || s.timerAt != 0 && s.timerAt <= due {
 		return nil
 	}
 	return s.setTimer(due)
 }
 
-// due is the earlier of limit and pause; 0: there is neither.
-func (s *Socket) due() int64 {
-	if s.pause != 0 && (s.limit == 0 || s.pause < s.limit) {
-		return s.pause
+// nextDeadline returns the earlier of deadline and slowReadAt, or 0 if neither is set.
+func (s *Socket) nextDeadline() int64 {
+	if s.slowReadAt != 0 && (s.deadline == 0 || s.slowReadAt < s.deadline) {
+		return s.slowReadAt
 	}
-	return s.limit
+	return s.deadline
 }
 
 func (s *Socket) setTimer(due int64) error {
-	s.timer = due
+	s.timerAt = due
 	var at time.Time
 	if due != 0 {
 		at = started.Add(time.Duration(due))
 	}
 	err := s.conn.SetReadDeadline(at)
-	if s.interrupted.Load() { // its deadline may just have been overwritten
-		err = s.conn.SetReadDeadline(longAgo())
+	if s.interrupted.Load() { // Interrupt's deadline may just have been overwritten
+		err = s.conn.SetReadDeadline(expiredDeadline())
 	}
 	return err
 }
 
-// timerFired decides what that means: the error with which the wait ends, or nil to wait on.
-func (s *Socket) timerFired() error {
+// handleTimer handles an expired timer. It returns the error that ends the read, or nil to keep waiting.
+func (s *Socket) handleTimer() error {
 	if s.interrupted.Load() {
 		return ErrInterrupted
 	}
 	now := Now()
-	if s.limit != 0 && now >= s.limit {
+	if s.deadline != 0 && now >= s.deadline {
 		return ErrTimeout
 	}
-	if s.pause != 0 && now >= s.pause {
-		s.pause, s.paused = 0, true
-		if s.onPause != nil {
-			s.onPause()
+	if s.slowReadAt != 0 && now >= s.slowReadAt {
+		s.slowReadAt, s.slowReadFired = 0, true
+		if s.onSlowRead != nil {
+			s.onSlowRead()
 		}
 		if s.interrupted.Load() {
 			return ErrInterrupted
 		}
 	}
-	return s.setTimer(s.due())
+	return s.setTimer(s.nextDeadline())
 }

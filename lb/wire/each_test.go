@@ -11,13 +11,13 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// A FIN that arrives together with the last TLS record, or a part of one, causes no event of its own.
+// A FIN that arrives with the last TLS record, or with part of one, triggers no event of its own.
 func TestEachSeesFINWithoutCloseNotify(t *testing.T) {
 	t.Parallel()
 	for cut, want := range map[int]error{0: io.EOF, 3: io.ErrUnexpectedEOF} {
-		s, raw := pair(t)
-		g := &gathering{Conn: raw}
-		far := secureUpTo(t, tls.VersionTLS13, s, g)
+		s, raw := streamPair(t)
+		g := &corkedConn{Conn: raw}
+		far := startTLSVersion(t, tls.VersionTLS13, s, g)
 		g.on = true
 		if _, err := io.WriteString(far, "the last"); err != nil {
 			t.Fatal(err)
@@ -40,7 +40,7 @@ func TestEachSeesFINWithoutCloseNotify(t *testing.T) {
 		}
 		<-arrived
 		deadline := wire.Now() + int64(5*time.Second)
-		if err := s.Each(func([]byte) error { return nil }, func() int64 { return deadline }); !errors.Is(err, want) {
+		if err := s.ReadLoop(func([]byte) error { return nil }, func() int64 { return deadline }); !errors.Is(err, want) {
 			t.Errorf("%d bytes missing: %v, want %v", cut, err, want)
 		}
 	}

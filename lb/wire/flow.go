@@ -6,38 +6,39 @@ import (
 	"syscall"
 )
 
-// flow is one direction of a Relay. Small messages are copied through the process, and long ones spliced.
+// flow is one direction of a Relay. Small messages are copied through user space and large ones are spliced.
 type flow struct {
-	from, to   int32
-	pipe       *pipe  // while it holds bytes that to did not take
-	rest       []byte // likewise, of those that were copied
-	moved      int64
-	bulk       bool // much came at once
-	ending     bool // an event has told the end of from, or its failure: it is read up to there
-	ended      bool // all that from has sent until its end has been passed on
-	shuts      bool // the end is, too
-	refused    bool // to has failed, not from
-	urgent     bool // from has had an urgent byte, at which reads stop short, and splicing for good
-	awaitsRoom bool // events tell when to has some
+	from, to         int32
+	pipe             *pipe  // set while it holds data that the destination has not accepted
+	unsent           []byte // copied data that the destination has not accepted
+	transferred      int64
+	bulk             bool // the last read was large
+	sawHangup        bool // epoll reported EOF or an error on the source; read until it shows
+	done             bool // all data up to the source's EOF has been forwarded
+	forwardEOF       bool // propagate EOF with shutdown(2)
+	writeFailed      bool // the destination failed, not the source
+	urgent           bool // the source sent TCP urgent data, which cuts reads short and stops splicing for good
+	watchingWritable bool // the destination is registered for EPOLLOUT
 }
 
 const (
-	// relayPiece is how much is copied through the process at once. A message below that takes two system calls, through a pipe
-	// it would take three, each of which costs more; what fills it is the begin of something larger, which goes through one.
-	relayPiece = 16 << 10
-	// relayTurns is how often a flow reads before other pairs have their turn.
-	relayTurns = 16
+	// relayChunkSize is the size of one user-space copy. A smaller message takes two system calls; splicing it would
+	// take three, each more expensive. A read that fills the buffer indicates a bulk transfer, which is then spliced.
+	relayChunkSize = 16 << 10
+	// relayMaxReads is how many reads a flow makes before yielding to other relays.
+	relayMaxReads = 16
 )
 
-// stalled tells whether bytes wait for to to take them.
-func (f *flow) stalled() bool { return f.pipe != nil || f.rest != nil }
+// blocked reports whether data is waiting for the destination to become writable.
+func (f *flow) blocked() bool { return f.pipe != nil || f.unsent != nil }
 
-// move moves what is there until one side has nothing, or the flow is stalled; more tells that both could go on.
-func (f *flow) move(buf []byte) (more bool, err error) {
-	for range relayTurns {
+// transfer forwards data until the source is drained or the destination is full. more reports that it yielded although
+// both could continue.
+func (f *flow) transfer(buf []byte) (more bool, err error) {
+	for range relayMaxReads {
 		switch {
-		case f.rest != nil:
-			f.rest, err = f.write(f.rest, 0)
+		case f.unsent != nil:
+			f.unsent, err = f.write(f.unsent, 0)
 		case f.pipe != nil:
 			err = f.drain()
 		case f.bulk && !f.urgent:
@@ -45,64 +46,64 @@ func (f *flow) move(buf []byte) (more bool, err error) {
 		default:
 			err = f.copy(buf)
 		}
-		if err != nil || f.stalled() {
-			return false, f.stop(err)
+		if err != nil || f.blocked() {
+			return false, f.handleError(err)
 		}
 	}
 	return true, nil
 }
 
-// copy moves what is there, up to a piece. syscall.EAGAIN: that was all.
-func (f *flow) copy(piece []byte) error {
-	n, err := ReadNow(uintptr(f.from), piece)
+// copy forwards up to one buffer of data. It returns syscall.EAGAIN when the source is drained.
+func (f *flow) copy(chunk []byte) error {
+	n, err := ReadNow(uintptr(f.from), chunk)
 	if err != nil {
-		f.ending = false // if it has not ended, the event was of who had the descriptor before
+		f.sawHangup = false // if this is not EOF, the event was for a previous user of the descriptor
 		return err
 	}
 	var flags uintptr
-	if f.bulk = n == len(piece); f.ending && !f.bulk {
-		// The end leaves with these bytes. Closing would not do: with others unread it drops what has not left.
-		flags, f.shuts = syscall.MSG_MORE, true
+	if f.bulk = n == len(chunk); f.sawHangup && !f.bulk {
+		// Send the FIN together with this data. Close is not enough: with unread input it discards unsent output.
+		flags, f.forwardEOF = syscall.MSG_MORE, true
 	}
-	rest, err := f.write(piece[:n], flags)
-	f.rest = bytes.Clone(rest)
-	if err == nil && !f.bulk && !f.ending && !f.urgent {
-		return syscall.EAGAIN // what comes from now on will be told
+	rest, err := f.write(chunk[:n], flags)
+	f.unsent = bytes.Clone(rest)
+	if err == nil && !f.bulk && !f.sawHangup && !f.urgent {
+		return syscall.EAGAIN // further data triggers a new event
 	}
 	return err
 }
 
-// write returns what to does not take at once.
+// write writes p without blocking and returns the unwritten part.
 func (f *flow) write(p []byte, flags uintptr) (rest []byte, err error) {
 	n, err := writeNow(uintptr(f.to), p, flags)
-	f.moved += int64(n)
-	if f.refused = err != nil && err != syscall.EAGAIN; f.refused || n == len(p) {
+	f.transferred += int64(n)
+	if f.writeFailed = err != nil && err != syscall.EAGAIN; f.writeFailed || n == len(p) {
 		return nil, err
 	}
 	return p[n:], nil
 }
 
-// splice is copy through a pipe. Where the process has no descriptors for one, the next piece is copied.
+// splice is like copy but uses a pipe. If no descriptors are left for a pipe, the next chunk is copied instead.
 func (f *flow) splice() (err error) {
 	p, _ := pipes.Get().(*pipe)
 	if p == nil {
 		f.bulk = false
 		return nil
 	}
-	if p.held, err = splice(uintptr(f.from), uintptr(p.w), pipeSize); p.held > 0 {
-		f.pipe, f.bulk = p, p.held >= relayPiece
+	if p.buffered, err = splice(uintptr(f.from), uintptr(p.w), pipeSize); p.buffered > 0 {
+		f.pipe, f.bulk = p, p.buffered >= relayChunkSize
 		return f.drain()
 	}
 	p.free()
-	f.bulk = err != nil // whether it is the end, or an urgent byte before it, only a read tells
+	f.bulk = err != nil // only a read can distinguish EOF from urgent data
 	return err
 }
 
-// drain empties the pipe and gives it back, unless to takes no more.
+// drain writes out the pipe and releases it, unless the destination fills up first.
 func (f *flow) drain() error {
 	n, err := f.pipe.spliceTo(uintptr(f.to))
-	f.moved += int64(n)
-	if f.refused = err != nil && err != syscall.EAGAIN; err != nil {
+	f.transferred += int64(n)
+	if f.writeFailed = err != nil && err != syscall.EAGAIN; err != nil {
 		return err
 	}
 	f.pipe.free()
@@ -110,15 +111,16 @@ func (f *flow) drain() error {
 	return nil
 }
 
-// stop tells whether what has stopped the flow is a failure. The end of from is passed on.
-func (f *flow) stop(err error) error {
+// handleError returns err if it is a real failure, and nil for EAGAIN and EOF. It propagates the end of the source if
+// forwardEOF is set.
+func (f *flow) handleError(err error) error {
 	if err == nil || err == syscall.EAGAIN {
 		return nil
 	}
-	if f.shuts { // fails only where to has gone, which its own flow finds
+	if f.forwardEOF { // fails only if the destination is gone, which the reverse flow detects
 		_, _, _ = syscall.RawSyscall(syscall.SYS_SHUTDOWN, uintptr(f.to), syscall.SHUT_WR, 0)
 	}
-	if f.ended = err == io.EOF; f.ended {
+	if f.done = err == io.EOF; f.done {
 		return nil
 	}
 	return err

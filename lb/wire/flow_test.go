@@ -13,20 +13,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// usePipes has all pipes made by open until the end of a test, which no other may run beside.
+// usePipes makes the pool create pipes with open until the test ends. The test must not run in parallel.
 func usePipes(t *testing.T, open func() any) {
 	use := func(open func() any) {
 		pipes.New = open
 		runtime.GC()
-		runtime.GC() // which has emptied the pool
+		runtime.GC() // two collections empty the pool
 	}
 	before := pipes.New
 	t.Cleanup(func() { use(before) })
 	use(open)
 }
 
-// A slow reader gets every byte, whatever pipes there are: a user who has many gets small ones (pipe(7)), and none without
-// descriptors.
+// A slow reader gets every byte even with small pipes (over the per-user quota, see pipe(7)) or none (out of
+// descriptors).
 func TestFlowWithoutLargePipes(t *testing.T) {
 	for name, open := range map[string]func() any{
 		"none": func() any { return (*pipe)(nil) },
@@ -40,8 +40,8 @@ func TestFlowWithoutLargePipes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			usePipes(t, open)
-			from, sender := pair(t)
-			to, reader := pair(t)
+			from, sender := socketPair(t)
+			to, reader := socketPair(t)
 			if err := syscall.SetsockoptInt(to, syscall.SOL_SOCKET, syscall.SO_SNDBUF, 1); err != nil {
 				t.Fatal(err)
 			}
@@ -51,13 +51,13 @@ func TestFlowWithoutLargePipes(t *testing.T) {
 				t.Fatal(err)
 			}
 			sender.Close()
-			f, buf := flow{from: int32(from), to: int32(to), ending: true}, make([]byte, relayPiece)
+			f, buf := flow{from: int32(from), to: int32(to), sawHangup: true}, make([]byte, relayChunkSize)
 			var got []byte
-			for !f.ended {
-				if _, err := f.move(buf); err != nil {
+			for !f.done {
+				if _, err := f.transfer(buf); err != nil {
 					t.Fatal(err)
 				}
-				for int64(len(got)) < f.moved {
+				for int64(len(got)) < f.transferred {
 					n, err := reader.Read(buf)
 					if err != nil {
 						t.Fatal(err)
@@ -72,7 +72,7 @@ func TestFlowWithoutLargePipes(t *testing.T) {
 	}
 }
 
-// A server's last words reach a client that has not ceased to send, whose connection is reset when it is closed.
+// The server's last data reaches a client that is still sending, although closing its connection causes a RST.
 func TestLastBytesBeforeReset(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
@@ -96,11 +96,11 @@ func TestLastBytesBeforeReset(t *testing.T) {
 	_, err = s.PeekByte()
 	must(err)
 
-	from, server := pair(t)
+	from, server := socketPair(t)
 	_, err = io.WriteString(server, "last")
 	must(err)
 	must(server.Close())
-	_, err = (&flow{from: int32(from), to: to, ending: true}).move(make([]byte, relayPiece))
+	_, err = (&flow{from: int32(from), to: to, sawHangup: true}).transfer(make([]byte, relayChunkSize))
 	must(err)
 	must(s.Close())
 	if got, err := io.ReadAll(client); string(got) != "last" {
@@ -108,8 +108,8 @@ func TestLastBytesBeforeReset(t *testing.T) {
 	}
 }
 
-// pair returns two connected sockets: the descriptor of a non-blocking one, and its peer.
-func pair(t *testing.T) (int, net.Conn) {
+// socketPair returns two connected sockets: a non-blocking descriptor and its peer.
+func socketPair(t *testing.T) (int, net.Conn) {
 	t.Helper()
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -120,7 +120,7 @@ func pair(t *testing.T) (int, net.Conn) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = file.Close() // peer has a descriptor of its own
+	_ = file.Close() // peer has its own descriptor
 	t.Cleanup(func() { _, _ = syscall.Close(fds[0]), peer.Close() })
 	return fds[0], peer
 }

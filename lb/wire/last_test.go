@@ -10,14 +10,14 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// gathering is a connection whose writes wait until they leave together.
-type gathering struct {
+// corkedConn is a connection that can batch its writes.
+type corkedConn struct {
 	net.Conn
 	on  bool
 	out []byte
 }
 
-func (g *gathering) Write(p []byte) (int, error) {
+func (g *corkedConn) Write(p []byte) (int, error) {
 	if !g.on {
 		return g.Conn.Write(p)
 	}
@@ -25,15 +25,15 @@ func (g *gathering) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// SetWriteDeadline keeps crypto/tls from ending all writes after its last.
-func (g *gathering) SetWriteDeadline(time.Time) error { return nil }
+// SetWriteDeadline does nothing, so crypto/tls cannot block writes after its last one.
+func (g *corkedConn) SetWriteDeadline(time.Time) error { return nil }
 
-// The peer's last bytes are not lost where its end came together with them.
-func TestLastBytesWithTheEnd(t *testing.T) {
+// The peer's last data is not lost when it arrives together with EOF.
+func TestLastBytesArriveWithEOF(t *testing.T) {
 	t.Parallel()
 	for name, read := range map[string]func(s *wire.Stream, p []byte) (int, error){
 		"read":     (*wire.Stream).Read,
-		"exchange": func(s *wire.Stream, p []byte) (int, error) { return s.RoundTrip(nil, &lender{buf: p}) },
+		"exchange": func(s *wire.Stream, p []byte) (int, error) { return s.RoundTrip(nil, &countingProvider{buf: p}) },
 		"serve": func(s *wire.Stream, p []byte) (n int, err error) {
 			if waited := s.Serve(func(fd uintptr) bool { n, err = s.ReadNow(fd, p); return n > 0 || err == io.EOF }); waited != nil {
 				return 0, waited
@@ -44,9 +44,9 @@ func TestLastBytesWithTheEnd(t *testing.T) {
 		for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 			t.Run(name+" "+tls.VersionName(version), func(t *testing.T) {
 				t.Parallel()
-				s, raw := pair(t)
-				g := &gathering{Conn: raw}
-				far := secureUpTo(t, version, s, g).(*tls.Conn)
+				s, raw := streamPair(t)
+				g := &corkedConn{Conn: raw}
+				far := startTLSVersion(t, version, s, g).(*tls.Conn)
 				g.on = true
 				if _, err := io.WriteString(far, "the last"); err != nil {
 					t.Fatal(err)

@@ -9,36 +9,36 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// lender has one buffer, and counts how often it was lent and came back unused.
-type lender struct {
-	buf       []byte
-	lent, got int
-	idle      chan struct{} // closed when it came back first; nil: nobody asks
+// countingProvider has one buffer and counts how often it is acquired and released unused.
+type countingProvider struct {
+	buf                []byte
+	acquired, released int
+	idle               chan struct{} // closed at the first release; may be nil
 }
 
-// Lend implements wire.Lender.
-func (l *lender) Lend() []byte {
-	l.lent++
+// AcquireBuffer implements wire.BufferProvider.
+func (l *countingProvider) AcquireBuffer() []byte {
+	l.acquired++
 	return l.buf
 }
 
-// Reclaim implements wire.Lender.
-func (l *lender) Reclaim() {
-	if l.got++; l.got == 1 && l.idle != nil {
+// ReleaseBuffer implements wire.BufferProvider.
+func (l *countingProvider) ReleaseBuffer() {
+	if l.released++; l.released == 1 && l.idle != nil {
 		close(l.idle)
 	}
 }
 
-// A read that has to wait holds no buffer meanwhile.
-func TestReadLent(t *testing.T) {
+// A blocked read holds no buffer.
+func TestReadPooled(t *testing.T) {
 	t.Parallel()
-	both(t, func(t *testing.T, s *wire.Stream, far net.Conn) {
-		l := &lender{buf: make([]byte, 100), idle: make(chan struct{})}
-		if !s.Plain() { // TLS waits with buffers of its own
+	runPlainAndTLS(t, func(t *testing.T, s *wire.Stream, far net.Conn) {
+		l := &countingProvider{buf: make([]byte, 100), idle: make(chan struct{})}
+		if !s.IsPlaintext() { // TLS waits with its own buffers
 			close(l.idle)
 			l.idle = nil
 		}
-		s.ReadWithin(wire.Now(), time.Minute)
+		s.SetReadTimeout(wire.Now(), time.Minute)
 		go func(idle chan struct{}) {
 			if idle != nil {
 				<-idle
@@ -49,12 +49,12 @@ func TestReadLent(t *testing.T) {
 		if err != nil || string(l.buf[:n]) != "late" {
 			t.Fatalf("%q %v", l.buf[:n], err)
 		}
-		if l.lent != l.got+1 || s.Plain() && l.got == 0 {
-			t.Errorf("lent %d times, of which %d in vain", l.lent, l.got)
+		if l.acquired != l.released+1 || s.IsPlaintext() && l.released == 0 {
+			t.Errorf("lent %d times, of which %d in vain", l.acquired, l.released)
 		}
-		l.lent, l.got = 0, 0
-		if _, err := s.Read(l.buf[:0]); l.lent != 0 || err != nil {
-			t.Errorf("a read with a buffer of its own: lent %d times, %v", l.lent, err)
+		l.acquired, l.released = 0, 0
+		if _, err := s.Read(l.buf[:0]); l.acquired != 0 || err != nil {
+			t.Errorf("a read with a buffer of its own: lent %d times, %v", l.acquired, err)
 		}
 	})
 }

@@ -6,31 +6,31 @@ import (
 	"unsafe"
 )
 
-// Opener is who speaks first in relays of one kind, as earlier ones have shown.
+// FirstSender learns from earlier relays of the same kind whether the client or the server sends first.
 //
-// The last packet of TCP's handshake only says that the one before it has come. A client's first bytes say so, too, and a relay
-// that needs no packet for it costs a 20th less. The system leaves it out, for up to 200 ms, for a socket that puts its
-// acknowledgements off. That ends with the server's first bytes: one that answers in small pieces would wait 40 ms for each.
-type Opener struct{ known atomic.Int32 }
+// The final ACK of the TCP handshake can be piggybacked on the client's first data, which makes a relay 5% cheaper.
+// With delayed ACKs on, the kernel holds that ACK back for up to 200 ms. Delayed ACKs are turned off at the server's
+// first data, because a server that responds in small writes would otherwise wait 40 ms for each.
+type FirstSender struct{ side atomic.Int32 }
 
 const (
-	unknown int32 = iota
-	byClient
-	byServer
+	senderUnknown int32 = iota
+	senderClient
+	senderServer
 )
 
-// learn takes note of the first bytes of a relay. Servers that spoke first once are never again taken for such as wait for their
-// clients: they would hear 200 ms late that they have one.
-func (o *Opener) learn(ofClient bool) {
-	switch known := o.known.Load(); {
-	case !ofClient && known != byServer:
-		o.known.Store(byServer)
-	case known == unknown:
-		o.known.CompareAndSwap(unknown, byClient)
+// record notes which side of a relay sent first. Once a server has sent first, that result is permanent: a delayed ACK
+// would make such a server accept the connection 200 ms late.
+func (o *FirstSender) record(fromClient bool) {
+	switch known := o.side.Load(); {
+	case !fromClient && known != senderServer:
+		o.side.Store(senderServer)
+	case known == senderUnknown:
+		o.side.CompareAndSwap(senderUnknown, senderClient)
 	}
 }
 
-// setQuickAck has a socket put its acknowledgements off (0), or not (1). Where it fails nothing is gained, and nothing lost.
+// setQuickAck sets TCP_QUICKACK: 0 delays ACKs and 1 sends them immediately. Failure is harmless.
 func setQuickAck(fd, on int32) {
 	_, _, _ = syscall.RawSyscall6(syscall.SYS_SETSOCKOPT, uintptr(fd), syscall.IPPROTO_TCP, syscall.TCP_QUICKACK,
 		uintptr(unsafe.Pointer(&on)), unsafe.Sizeof(on), 0)

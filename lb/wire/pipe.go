@@ -7,26 +7,24 @@ import (
 	"syscall"
 )
 
-// pipe is a kernel buffer between two sockets: bytes pass through it without
-// entering the process.
+// pipe is a kernel buffer that moves data between two sockets without copying it to user space.
 type pipe struct {
-	r, w    int
-	held    int             // bytes inside
-	cleanup runtime.Cleanup // closes one that the pool has dropped
+	r, w     int
+	buffered int             // bytes in the pipe
+	cleanup  runtime.Cleanup // closes a pipe that the pool has dropped
 
-	// What fill shares with its callback.
+	// State shared between fill and its callback.
 	ready func(fd uintptr) bool // p.spliceFrom, bound once
-	most  int
+	limit int
 	err   error
 }
 
-// pipeSize is what a pipe can hold: large enough that a body of usual size
-// takes few turns.
+// pipeSize is the pipe capacity, large enough to move a typical body in a few splices.
 const pipeSize = 256 << 10
 
 var pipes = sync.Pool{New: func() any { return openPipe() }}
 
-// openPipe returns nil where the process has no descriptors left.
+// openPipe returns a new pipe, or nil if the process is out of file descriptors.
 func openPipe() *pipe {
 	var fds [2]int
 	if err := syscall.Pipe2(fds[:], syscall.O_CLOEXEC|syscall.O_NONBLOCK); err != nil {
@@ -41,15 +39,15 @@ func openPipe() *pipe {
 }
 
 func closePipe(fds [2]int) {
-	_ = syscall.Close(fds[0]) // nobody waits for what is in it
+	_ = syscall.Close(fds[0]) // the contents are no longer needed
 	_ = syscall.Close(fds[1])
 }
 
-// free gives an empty pipe back, and closes another; p may be nil.
+// free returns an empty pipe to the pool and closes a non-empty one. p may be nil.
 func (p *pipe) free() {
 	switch {
 	case p == nil:
-	case p.held == 0:
+	case p.buffered == 0:
 		pipes.Put(p)
 	default:
 		p.cleanup.Stop()
@@ -57,11 +55,10 @@ func (p *pipe) free() {
 	}
 }
 
-// spliceFlags are those of splice(2): move, do not block. That more follows
-// (SPLICE_F_MORE) is not said: the end of what came would wait for it.
+// spliceFlags is SPLICE_F_MOVE|SPLICE_F_NONBLOCK. SPLICE_F_MORE is omitted because it would delay the last bytes.
 const spliceFlags = 1 | 2
 
-// splice moves up to n bytes between two descriptors, one of them a pipe's.
+// splice moves up to n bytes between two descriptors, one of which must be a pipe.
 func splice(from, to uintptr, n int) (int, error) {
 	for {
 		m, _, errno := syscall.RawSyscall6(syscall.SYS_SPLICE, from, 0, to, 0, uintptr(n), spliceFlags)
@@ -75,9 +72,9 @@ func splice(from, to uintptr, n int) (int, error) {
 	}
 }
 
-// fill waits for bytes, and takes what src has of n into an empty pipe.
+// fill waits for data on src and splices up to n bytes into the empty pipe.
 func (p *pipe) fill(src *Socket, n int64) error {
-	p.most = int(min(n, pipeSize))
+	p.limit = int(min(n, pipeSize))
 	if err := src.Serve(p.ready); err != nil {
 		return err
 	}
@@ -86,30 +83,30 @@ func (p *pipe) fill(src *Socket, n int64) error {
 
 // spliceFrom is the callback of fill.
 func (p *pipe) spliceFrom(fd uintptr) bool {
-	if p.held, p.err = splice(fd, uintptr(p.w), p.most); p.held == 0 && p.err == nil {
+	if p.buffered, p.err = splice(fd, uintptr(p.w), p.limit); p.buffered == 0 && p.err == nil {
 		p.err = io.ErrUnexpectedEOF
 	}
 	return p.err != syscall.EAGAIN
 }
 
-// spliceTo moves into a socket what that takes at once.
+// spliceTo moves as much as the socket accepts without blocking.
 func (p *pipe) spliceTo(to uintptr) (moved int, err error) {
-	for p.held > 0 && err == nil {
+	for p.buffered > 0 && err == nil {
 		var n int
-		n, err = splice(uintptr(p.r), to, p.held)
-		p.held, moved = p.held-n, moved+n
+		n, err = splice(uintptr(p.r), to, p.buffered)
+		p.buffered, moved = p.buffered-n, moved+n
 	}
 	return moved, err
 }
 
-// take reads what the pipe holds.
-func (p *pipe) take() ([]byte, error) {
-	buf := make([]byte, p.held)
+// readAll reads the pipe's contents into a new buffer.
+func (p *pipe) readAll() ([]byte, error) {
+	buf := make([]byte, p.buffered)
 	n, err := syscall.Read(p.r, buf)
 	if err != nil {
 		return nil, err
 	}
-	if p.held -= n; p.held > 0 {
+	if p.buffered -= n; p.buffered > 0 {
 		return nil, io.ErrUnexpectedEOF
 	}
 	return buf, nil

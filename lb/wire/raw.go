@@ -9,20 +9,19 @@ import (
 
 var started = time.Now()
 
-// Now is a monotonic clock in nanoseconds; only differences mean anything.
+// Now returns a monotonic time in nanoseconds. Only differences are meaningful.
 func Now() int64 { return int64(time.Since(started)) }
 
-// At is what Now returned at a time.
-func At(t time.Time) int64 { return int64(t.Sub(started)) }
+// MonoTime converts t to the clock of Now.
+func MonoTime(t time.Time) int64 { return int64(t.Sub(started)) }
 
-// recvfrom and sendto take a shorter way through the kernel than read and
-// write, which serve all kinds of files.
+// recvfrom and sendto have a shorter kernel path than the generic read and write.
 
-// ReadNow reads what is there without waiting. The error is syscall.EAGAIN
-// when there is nothing and io.EOF when the peer has ended its side.
+// ReadNow reads without blocking. It returns syscall.EAGAIN if no data is available and io.EOF if the peer has closed
+// its side.
 func ReadNow(fd uintptr, p []byte) (int, error) { return readNow(fd, p, 0) }
 
-// peekNow is ReadNow for one byte, which stays where it is.
+// peekNow is like ReadNow for one byte, but does not consume it.
 func peekNow(fd uintptr) (byte, error) {
 	var one [1]byte
 	_, err := readNow(fd, one[:], syscall.MSG_PEEK)
@@ -47,8 +46,7 @@ func readNow(fd uintptr, p []byte, flags uintptr) (int, error) {
 	}
 }
 
-// writeNow writes what the socket takes without waiting. The error is
-// syscall.EAGAIN when it takes nothing.
+// writeNow writes without blocking. It returns syscall.EAGAIN if the send buffer is full.
 func writeNow(fd uintptr, p []byte, flags uintptr) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
@@ -66,9 +64,8 @@ func writeNow(fd uintptr, p []byte, flags uintptr) (int, error) {
 	}
 }
 
-// unconfirmed is how many bytes a socket holds that it has not sent, or that the
-// peer has not acknowledged.
-func unconfirmed(fd uintptr) (int, error) {
+// unackedBytes returns the number of bytes in the send queue that are unsent or unacknowledged.
+func unackedBytes(fd uintptr) (int, error) {
 	var n int32
 	if _, _, errno := syscall.RawSyscall(syscall.SYS_IOCTL, fd, syscall.TIOCOUTQ, uintptr(unsafe.Pointer(&n))); errno != 0 {
 		return 0, errno

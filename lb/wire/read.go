@@ -6,16 +6,16 @@ import (
 	"syscall"
 )
 
-// Serve calls ready whenever bytes may be there, first at once, until it returns true or a deadline ends the wait. In between the
-// goroutine waits at no cost. ready must read (ReadNow) until a read comes back short or with EAGAIN before it returns false.
-// A FIN that came together with the bytes causes no further call: a caller that stops at a short read must set a pause (OnPause).
-// While Serve runs no other method may read from s; writing is as ever.
+// Serve calls ready immediately and then whenever the socket may be readable, until ready returns true or a deadline
+// expires. Before returning false, ready must call ReadNow until it gets a short read or EAGAIN. A FIN that arrived
+// with the data triggers no further call, so a caller that stops at a short read must use OnSlowRead. No other method
+// may read from s while Serve runs; writes are allowed.
 //
-// All other reads of a Socket are made of it.
+// All other Socket reads are built on Serve.
 func (s *Socket) Serve(ready func(fd uintptr) bool) error {
-	if s.untried { // a new connection whose bytes are there is spared Go's poller
-		s.untried = false
-		if s.conn.(unpolled).Try(ready) {
+	if s.tryBeforePoll { // skip the Go poller if a new connection already has data
+		s.tryBeforePoll = false
+		if s.conn.(unpolledConn).TryUnpolled(ready) {
 			return nil
 		}
 	}
@@ -28,95 +28,98 @@ func (s *Socket) Serve(ready func(fd uintptr) bool) error {
 			return nil
 		}
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
-			return s.failed(err)
+			return s.mapClosedError(err)
 		}
-		if err := s.timerFired(); err != nil {
+		if err := s.handleTimer(); err != nil {
 			return err
 		}
 	}
 }
 
-// Lender has the buffers of reads, so that none lies about while the peer works: the next one to be lent is the one given back
-// last, which is still in the processor's cache.
-type Lender interface {
-	// Lend returns a buffer when something may be there to be read.
-	Lend() []byte
-	// Reclaim takes it back: nothing was.
-	Reclaim()
+// A BufferProvider supplies read buffers on demand, so that a blocked read holds none. The most recently released
+// buffer is reused first because it is still in the CPU cache.
+type BufferProvider interface {
+	// AcquireBuffer returns a buffer. It is called when data may be available.
+	AcquireBuffer() []byte
+	// ReleaseBuffer takes the buffer back after a read found no data.
+	ReleaseBuffer()
 }
 
-// Read waits for bytes and reads them; io.EOF is the end of the peer's side.
+// Read blocks until data is available and reads it. It returns io.EOF once the peer has closed its side.
 func (s *Socket) Read(in []byte) (int, error) { return s.read(nil, in, nil) }
 
-// ReadLent is Read into what the lender has when the bytes are there.
-func (s *Socket) ReadLent(from Lender) (int, error) { return s.read(nil, nil, from) }
+// ReadPooled is like Read, but acquires the buffer only when data is available.
+func (s *Socket) ReadPooled(buffers BufferProvider) (int, error) { return s.read(nil, nil, buffers) }
 
-// RoundTrip is Write and then ReadLent, without the read between them that would find nothing: the write is made inside the callback
-// that then waits for the answer.
-func (s *Socket) RoundTrip(out []byte, from Lender) (int, error) { return s.read(out, nil, from) }
+// RoundTrip is Write followed by ReadPooled. It writes inside the callback that waits for the response, which saves a
+// read that would fail with EAGAIN.
+func (s *Socket) RoundTrip(out []byte, buffers BufferProvider) (int, error) {
+	return s.read(out, nil, buffers)
+}
 
-// reading is what read shares with its callback, which as a closure would be allocated each time.
-type reading struct {
+// readOp is the state that read shares with its callback. A closure would allocate on every call.
+type readOp struct {
 	s       *Socket
 	ready   func(fd uintptr) bool // r.try, bound once
 	out, in []byte
-	lender  Lender
+	buffers BufferProvider
 	n       int
 	err     error
 }
 
-// read writes out, if there is any, and reads into what the lender has, or else into in.
-func (s *Socket) read(out, in []byte, from Lender) (int, error) {
-	if s.reading == nil {
-		s.reading = &reading{s: s}
-		s.reading.ready = s.reading.try
+// read writes out, if not empty, and then reads into a buffer from buffers, or into in if buffers is nil.
+func (s *Socket) read(out, in []byte, buffers BufferProvider) (int, error) {
+	if s.readOp == nil {
+		s.readOp = &readOp{s: s}
+		s.readOp.ready = s.readOp.try
 	}
-	r := s.reading
-	r.out, r.in, r.lender, r.n, r.err = out, in, from, 0, nil
+	r := s.readOp
+	r.out, r.in, r.buffers, r.n, r.err = out, in, buffers, 0, nil
 	err := s.Serve(r.ready)
-	r.out, r.in, r.lender = nil, nil, nil
+	r.out, r.in, r.buffers = nil, nil, nil
 	if err != nil {
 		return 0, err
 	}
 	return r.n, r.err
 }
 
-// try is the callback of read; false waits for bytes.
-func (r *reading) try(fd uintptr) bool {
+// try is the Serve callback of read. It returns false to keep waiting.
+func (r *readOp) try(fd uintptr) bool {
 	if len(r.out) > 0 { // the first call of a RoundTrip
 		_, r.err = r.s.writeRequest(r.out)
 		r.out = nil
 		return r.err != nil
 	}
-	if r.lender != nil {
-		r.in = r.lender.Lend()
+	if r.buffers != nil {
+		r.in = r.buffers.AcquireBuffer()
 	}
 	if r.n, r.err = ReadNow(fd, r.in); r.err != syscall.EAGAIN {
 		return true
 	}
-	if r.lender != nil {
-		r.lender.Reclaim()
+	if r.buffers != nil {
+		r.buffers.ReleaseBuffer()
 	}
 	r.s.beginWait()
 	return false
 }
 
-// PeekByte waits for the first byte and leaves it where it is.
+// PeekByte waits for the next byte and returns it without consuming it.
 func (s *Socket) PeekByte() (first byte, err error) {
-	var peeked error
+	var peekErr error
 	err = s.Serve(func(fd uintptr) bool {
-		first, peeked = peekNow(fd)
-		return peeked != syscall.EAGAIN
+		first, peekErr = peekNow(fd)
+		return peekErr != syscall.EAGAIN
 	})
 	if err != nil {
 		return 0, err
 	}
-	return first, peeked
+	return first, peekErr
 }
 
-var errUnexpected = errors.New("unexpected bytes")
+var errUnexpectedData = errors.New("unexpected bytes")
 
-// CheckIdle tells whether an unused connection is silent and open: nil if it is, else why it must not be used. It costs one system call.
+// CheckIdle returns nil if an idle connection is still open and has no unread data, and otherwise the reason it cannot
+// be reused. It makes one system call.
 func (s *Socket) CheckIdle() error {
 	_, err := s.withFD(func(fd uintptr) (int, error) {
 		_, err := peekNow(fd)
@@ -126,7 +129,7 @@ func (s *Socket) CheckIdle() error {
 	case syscall.EAGAIN:
 		return nil
 	case nil:
-		return errUnexpected
+		return errUnexpectedData
 	}
 	return err
 }

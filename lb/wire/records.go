@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// errAgain is what crypto/tls is told when no more record bytes are there: a
-// temporary error, after which it can be called again.
+// errAgain is returned to crypto/tls when no more data is available. It is a temporary error, so the read can be
+// retried.
 var errAgain net.Error = againError{}
 
 type againError struct{}
@@ -20,10 +20,10 @@ func (againError) Timeout() bool   { return true }
 func (againError) Temporary() bool { return true }
 
 const (
-	// recordSize holds one whole record, so that a small message is one read.
+	// recordSize fits one full TLS record, so a small message takes one read.
 	recordSize = 17 << 10
-	// maxPooled is the size up to which a buffer of output is used again.
-	maxPooled = 256 << 10
+	// maxPooledSize is the largest output buffer that is returned to the pool.
+	maxPooledSize = 256 << 10
 )
 
 var (
@@ -31,65 +31,62 @@ var (
 	outBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 )
 
-// records is the net.Conn that crypto/tls reads records from and writes them to.
-// Its reads wait like any connection's, but not inside a Serve callback. While
-// it is corked it gathers records, to be written at once. It has a buffer only
-// while that holds bytes.
-type records struct {
-	net.Conn // of the socket, for its addresses
+// recordConn is the net.Conn underneath crypto/tls. Its reads block, except inside a Serve callback. While corked, it
+// batches records into a single write. It holds a buffer only while the buffer contains data.
+type recordConn struct {
+	net.Conn // the socket's, used for its addresses
 	s        *Socket
 	tls      *tls.Conn
 
-	inside     bool              // a Serve callback runs
-	drained    bool              // the socket is not asked: the last read of this callback emptied it
-	untilEmpty bool              // a short read does not set drained, see Each
-	first      []byte            // the first bytes read, up to its capacity
-	in         *[recordSize]byte // read from the socket, and from r to w not by crypto/tls; nil: nothing is
-	r, w       int
+	inCallback      bool              // a Serve callback is running
+	drained         bool              // the last read in this callback emptied the socket; skip further reads
+	readUntilEAGAIN bool              // a short read does not set drained; see Each
+	prefix          []byte            // records the first bytes read, up to its capacity
+	in              *[recordSize]byte // in[r:w] is not yet consumed by crypto/tls; nil if empty
+	r, w            int
 
-	mu     sync.Mutex // a reader may have to answer a key update while another goroutine writes
+	mu     sync.Mutex // a reader may respond to a key update while another goroutine writes
 	corked bool
-	out    *bytes.Buffer // records that wait; nil: none do
+	out    *bytes.Buffer // unsent records, or nil
 }
 
-func newRecords(s *Socket) *records { return &records{Conn: s.conn, s: s} }
+func newRecordConn(s *Socket) *recordConn { return &recordConn{Conn: s.conn, s: s} }
 
-// enter begins the work of one Serve callback.
-func (c *records) enter() { c.inside, c.drained = true, false }
+// enterCallback marks the start of a Serve callback.
+func (c *recordConn) enterCallback() { c.inCallback, c.drained = true, false }
 
-// leave ends it.
-func (c *records) leave() { c.inside, c.drained = false, false }
+func (c *recordConn) leaveCallback() { c.inCallback, c.drained = false, false }
 
 // Read implements net.Conn.
-func (c *records) Read(p []byte) (int, error) {
+func (c *recordConn) Read(p []byte) (int, error) {
 	if c.in == nil {
 		if err := c.fill(); err != nil {
 			return 0, err
 		}
 	}
 	n := copy(p, c.in[c.r:c.w])
-	if more := min(n, cap(c.first)-len(c.first)); more > 0 {
-		c.first = append(c.first, p[:more]...)
+	if more := min(n, cap(c.prefix)-len(c.prefix)); more > 0 {
+		c.prefix = append(c.prefix, p[:more]...)
 	}
 	if c.r += n; c.r == c.w {
-		c.freeIn()
+		c.releaseInput()
 	}
 	return n, nil
 }
 
-func (c *records) fill() (err error) {
+func (c *recordConn) fill() (err error) {
 	if c.drained {
 		return errAgain
 	}
 	c.in, c.r = inBuffers.Get().(*[recordSize]byte), 0
-	if c.inside {
+	if c.inCallback {
 		c.w, err = ReadNow(uintptr(c.s.fd), c.in[:])
-		c.drained = c.w < recordSize && !c.untilEmpty
+		c.drained = c.w < recordSize && !c.readUntilEAGAIN
 	} else {
 		c.w, err = c.s.Read(c.in[:])
 	}
 	if err != nil {
-		c.freeIn()
+		c.releaseInput()
 	}
 	if err == syscall.EAGAIN {
 		return errAgain
@@ -97,20 +94,20 @@ func (c *records) fill() (err error) {
 	return err
 }
 
-func (c *records) freeIn() {
+func (c *recordConn) releaseInput() {
 	inBuffers.Put(c.in)
 	c.in = nil
 }
 
-// cork gathers the records that are written from now on, until uncork.
-func (c *records) cork() {
+// cork buffers all records written until uncork.
+func (c *recordConn) cork() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.corked = true
 }
 
-// Write implements net.Conn; p is one record, which overtakes none that waits.
-func (c *records) Write(p []byte) (int, error) {
+// Write implements net.Conn. p is one record; it is queued behind any unsent records.
+func (c *recordConn) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.out == nil {
@@ -122,8 +119,8 @@ func (c *records) Write(p []byte) (int, error) {
 	return c.out.Write(p)
 }
 
-// uncork gives what was gathered to the socket's Write or Offer. What an Offer leaves is pending.
-func (c *records) uncork(write func([]byte) (int, error)) error {
+// uncork passes the buffered records to write, the socket's Write or TryWrite. Unwritten data stays pending.
+func (c *recordConn) uncork(write func([]byte) (int, error)) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.corked = false; c.out == nil {
@@ -131,7 +128,7 @@ func (c *records) uncork(write func([]byte) (int, error)) error {
 	}
 	n, err := write(c.out.Bytes())
 	if c.out.Next(n); c.out.Len() == 0 || err != nil {
-		if c.out.Reset(); c.out.Cap() <= maxPooled {
+		if c.out.Reset(); c.out.Cap() <= maxPooledSize {
 			outBuffers.Put(c.out)
 		}
 		c.out = nil
@@ -139,20 +136,20 @@ func (c *records) uncork(write func([]byte) (int, error)) error {
 	return err
 }
 
-func (c *records) pending() bool {
+func (c *recordConn) pending() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.out != nil
 }
 
 // Close implements net.Conn.
-func (c *records) Close() error { return c.s.Close() }
+func (c *recordConn) Close() error { return c.s.Close() }
 
-// SetDeadline implements net.Conn; the Socket's own limits hold instead.
-func (c *records) SetDeadline(time.Time) error { return nil }
+// SetDeadline implements net.Conn. It does nothing, because the Socket's timeouts apply.
+func (c *recordConn) SetDeadline(time.Time) error { return nil }
 
 // SetReadDeadline implements net.Conn, see SetDeadline.
-func (c *records) SetReadDeadline(time.Time) error { return nil }
+func (c *recordConn) SetReadDeadline(time.Time) error { return nil }
 
 // SetWriteDeadline implements net.Conn, see SetDeadline.
-func (c *records) SetWriteDeadline(time.Time) error { return nil }
+func (c *recordConn) SetWriteDeadline(time.Time) error { return nil }

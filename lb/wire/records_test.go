@@ -5,11 +5,11 @@ import (
 	"testing"
 )
 
-// The records of a message leave by one write, and so in one segment, whether there is one of them or more.
-func TestRecordsLeaveTogether(t *testing.T) {
+// All records of a message are sent in one write, and so in one segment.
+func TestRecordsSentInOneWrite(t *testing.T) {
 	t.Parallel()
-	s, far := pair(t)
-	reader := secure(t, s, far)
+	s, far := streamPair(t)
+	reader := startTLS(t, s, far)
 	for _, size := range []int{1, 1000, 17 << 10} {
 		before := tcpInfo(t, far).Data_segs_in
 		message := make([]byte, size)

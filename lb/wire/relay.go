@@ -10,26 +10,26 @@ import (
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
-// Relays moves bytes between pairs of plain sockets, both ways, without a goroutine for any pair: an idle pair is a Relay, two
-// descriptors, and nothing else.
-type Relays struct {
+// A RelayPool copies data in both directions between pairs of plain sockets without a goroutine per pair. An idle pair
+// costs only its Relay and two descriptors.
+type RelayPool struct {
 	loops []*relayLoop
 	next  atomic.Uint32
 }
 
-// relayLoop is one goroutine with the pairs that it serves.
+// relayLoop is one event loop goroutine and its relays.
 type relayLoop struct {
-	epoll *epoll.Instance
-	buf   [relayPiece]byte // for what is in no pipe
-	over  []*Relay         // that have ended since it was last told what is new
+	epoll    *epoll.Instance
+	buf      [relayChunkSize]byte // buffer for user-space copies
+	finished []*Relay             // relays that ended during the current batch of events
 
-	mu    sync.Mutex
-	pairs []*Relay // by both descriptors
+	mu     sync.Mutex
+	relays []*Relay // indexed by both descriptors
 }
 
-// NewRelays starts as many goroutines as there are processors to use; Close ends them.
-func NewRelays() (*Relays, error) {
-	r := &Relays{}
+// NewRelayPool starts GOMAXPROCS event loops. Close stops them.
+func NewRelayPool() (*RelayPool, error) {
+	r := &RelayPool{}
 	for range runtime.GOMAXPROCS(0) {
 		instance, err := epoll.Open()
 		if err != nil {
@@ -37,13 +37,13 @@ func NewRelays() (*Relays, error) {
 		}
 		l := &relayLoop{epoll: instance}
 		r.loops = append(r.loops, l)
-		go func() { _ = instance.Wait(l.serve) }() // until Close
+		go func() { _ = instance.Wait(l.handleEvents) }() // until Close
 	}
 	return r, nil
 }
 
-// Close ends the goroutines. What is still relayed rests from then on.
-func (r *Relays) Close() error {
+// Close stops the event loops. Active relays make no further progress.
+func (r *RelayPool) Close() error {
 	var errs []error
 	for _, l := range r.loops {
 		errs = append(errs, l.epoll.Close())
@@ -51,67 +51,67 @@ func (r *Relays) Close() error {
 	return errors.Join(errs...)
 }
 
-// Relay is a pair of sockets, Client and Server, between which bytes move until one of them ends or fails, or nothing has moved
-// for Patience (0: for ever). What is exported below is set before Start, and the rest read after the end.
+// A Relay copies data between the Client and Server sockets until one closes or fails, or both are idle for IdleTimeout
+// (0 means no timeout). Set the first group of fields before Start and read the second after the relay has ended.
 type Relay struct {
 	Client, Server *Socket
-	Patience       time.Duration
-	HalfClose      bool    // the end of one side is passed on, and the other goes on
-	Opener         *Opener // set before Connect; nil: bytes go ahead of those that are relayed
-	Ended          func()  // is called once, on whatever goroutine, when both sockets are the caller's again
+	IdleTimeout    time.Duration
+	HalfClose      bool         // propagate EOF from one side and keep the other direction open
+	FirstSender    *FirstSender // set before Connect; nil if other data precedes the relayed data
+	OnDone         func()       // called once, on any goroutine, when the caller owns both sockets again
 
-	Sent, Received int64 // bytes to the server and back
-	FirstByte      int64 // Now when the server's first bytes came; 0: none did
-	ByServer       bool  // its side ended or failed first
-	Err            error // nil: a side has ended; ErrTimeout, or what failed
+	Sent, Received int64 // bytes sent to and received from the server
+	FirstByte      int64 // time (Now) of the server's first byte, or 0
+	EndedByServer  bool  // the server closed or failed first
+	Err            error // nil after EOF; otherwise ErrTimeout or the I/O error
 
-	loop  *relayLoop
-	mu    sync.Mutex
-	up    flow // to the server
-	down  flow
-	last  int64 // Now when something moved last
-	timer *time.Timer
-	runs  bool // from Start to the end
+	loop       *relayLoop
+	mu         sync.Mutex
+	up         flow // to the server
+	down       flow
+	lastActive int64 // time (Now) of the last transfer
+	timer      *time.Timer
+	running    bool // started and not yet ended
 
-	connects bool      // the loop knows the server's socket by Connect
-	news     sync.Cond // of that socket, before Start
-	early    bool      // they told of bytes or an end
-	held     bool      // it puts its acknowledgements off, see Opener
+	connecting   bool      // Connect has registered the server socket with the loop
+	connectEvent sync.Cond // signals events on that socket before Start
+	earlyEvent   bool      // one of those events reported data or EOF
+	delayedAck   bool      // delayed ACKs are on for that socket; see FirstSender
 }
 
-// Add gives a relay the goroutine that is to serve it. It comes before all else.
-func (r *Relays) Add(x *Relay) {
-	x.loop, x.news.L = r.loops[r.next.Add(1)%uint32(len(r.loops))], &x.mu
+// Add assigns a relay to an event loop. It must be called before any method of the relay.
+func (r *RelayPool) Add(x *Relay) {
+	x.loop, x.connectEvent.L = r.loops[r.next.Add(1)%uint32(len(r.loops))], &x.mu
 }
 
-// Start begins to relay. On an error nothing has begun.
+// Start starts relaying. If it returns an error, nothing was started.
 func (x *Relay) Start() (err error) {
 	client, server := x.Client.fd, x.Server.fd
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.up, x.down = flow{from: client, to: server, shuts: x.HalfClose}, flow{from: server, to: client, shuts: x.HalfClose}
-	if !x.connects {
+	x.up, x.down = flow{from: client, to: server, forwardEOF: x.HalfClose}, flow{from: server, to: client, forwardEOF: x.HalfClose}
+	if !x.connecting {
 		err = x.loop.add(x, server, relayEvents)
-	} else if x.early {
-		err = x.loop.epoll.Again(int(server), relayEvents)
+	} else if x.earlyEvent {
+		err = x.loop.epoll.Modify(int(server), relayEvents)
 	}
 	if err == nil {
 		err = x.loop.add(x, client, relayEvents)
 	}
 	if err != nil {
-		x.loop.forget(x)
+		x.loop.remove(x)
 		return err
 	}
-	x.runs, x.connects, x.last = true, false, Now()
-	x.alarm(x.Patience)
+	x.running, x.connecting, x.lastActive = true, false, Now()
+	x.setTimer(x.IdleTimeout)
 	return nil
 }
 
-// alarm has expire called after a time; 0: never.
-func (x *Relay) alarm(after time.Duration) {
+// setTimer schedules checkTimeout, or cancels it if after is 0.
+func (x *Relay) setTimer(after time.Duration) {
 	switch {
 	case after > 0 && x.timer == nil:
-		x.timer = time.AfterFunc(after, x.expire)
+		x.timer = time.AfterFunc(after, x.checkTimeout)
 	case after > 0:
 		x.timer.Reset(after)
 	case x.timer != nil:
@@ -120,136 +120,137 @@ func (x *Relay) alarm(after time.Duration) {
 }
 
 const (
-	relayEvents = epoll.Readable | epoll.Urgent | epoll.HungUp | epoll.Edge
-	roomEvents  = relayEvents | epoll.Writable // of a side that did not take all
+	relayEvents    = epoll.Readable | epoll.Urgent | epoll.PeerClosed | epoll.EdgeTriggered
+	writableEvents = relayEvents | epoll.Writable // for a socket whose send buffer filled up
 )
 
-// add has a relay told of the events of one of its sockets.
+// add registers one of x's sockets with the loop.
 func (l *relayLoop) add(x *Relay, fd int32, events uint32) error {
 	l.mu.Lock()
-	if int(fd) >= len(l.pairs) {
-		l.pairs = append(l.pairs, make([]*Relay, fd+64)...)
+	if int(fd) >= len(l.relays) {
+		l.relays = append(l.relays, make([]*Relay, fd+64)...)
 	}
-	l.pairs[fd] = x
+	l.relays[fd] = x
 	l.mu.Unlock()
 	return l.epoll.Add(int(fd), events)
 }
 
-// forget ends that for both sockets, whose descriptors may be those of others by now. Closing them ends their events.
-func (l *relayLoop) forget(x *Relay) {
+// remove unregisters both of x's sockets, unless their descriptors have been reused. Closing the sockets removes them
+// from epoll.
+func (l *relayLoop) remove(x *Relay) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, fd := range [...]int32{x.up.from, x.down.from} {
-		if int(fd) < len(l.pairs) && l.pairs[fd] == x {
-			l.pairs[fd] = nil
+		if int(fd) < len(l.relays) && l.relays[fd] == x {
+			l.relays[fd] = nil
 		}
 	}
 }
 
-// serve moves what can be moved for descriptors of which something is new.
-func (l *relayLoop) serve(list []epoll.Event) {
+// handleEvents processes one batch of epoll events.
+func (l *relayLoop) handleEvents(list []epoll.Event) {
 	for _, e := range list {
 		l.mu.Lock()
-		x := l.pairs[e.Fd]
+		x := l.relays[e.Fd]
 		l.mu.Unlock()
-		if x != nil && x.move(e) {
-			l.over = append(l.over, x)
+		if x != nil && x.handleEvent(e) {
+			l.finished = append(l.finished, x)
 		}
 	}
-	for i, x := range l.over { // closed one after the other they find the kernel's code for it in the cache
-		x.Ended()
-		l.over[i] = nil
+	for i, x := range l.finished { // closing them back to back keeps the kernel's close path in the CPU cache
+		x.OnDone()
+		l.finished[i] = nil
 	}
-	l.over = l.over[:0]
+	l.finished = l.finished[:0]
 }
 
-// move moves what can be moved since something is new of one side.
-func (x *Relay) move(e epoll.Event) (ended bool) {
+// handleEvent transfers whatever it can after an event on either socket.
+func (x *Relay) handleEvent(e epoll.Event) (ended bool) {
 	x.mu.Lock()
-	if !x.runs {
-		x.early = x.early || e.Events != epoll.Writable
+	if !x.running {
+		x.earlyEvent = x.earlyEvent || e.Events != epoll.Writable
 		x.mu.Unlock()
-		x.news.Signal()
+		x.connectEvent.Signal()
 		return false
 	}
-	sent, received := x.up.moved, x.down.moved
-	err := x.turn(&x.up, &x.down, e)
-	x.ByServer = x.ByServer || x.up.refused
+	sent, received := x.up.transferred, x.down.transferred
+	err := x.advanceFlow(&x.up, &x.down, e)
+	x.EndedByServer = x.EndedByServer || x.up.writeFailed
 	if err == nil {
-		err = x.turn(&x.down, &x.up, e)
-		x.ByServer = x.ByServer || !x.up.ended && (x.down.ended || err != nil && !x.down.refused)
+		err = x.advanceFlow(&x.down, &x.up, e)
+		x.EndedByServer = x.EndedByServer || !x.up.done && (x.down.done || err != nil && !x.down.writeFailed)
 	}
-	if x.up.moved != sent || x.down.moved != received {
-		x.last = Now()
-		if sent+received == 0 && x.Opener != nil {
-			x.Opener.learn(x.up.moved > 0)
+	if x.up.transferred != sent || x.down.transferred != received {
+		x.lastActive = Now()
+		if sent+received == 0 && x.FirstSender != nil {
+			x.FirstSender.record(x.up.transferred > 0)
 		}
-		if x.held && x.down.moved > 0 && !x.down.ended {
-			x.held = false
+		if x.delayedAck && x.down.transferred > 0 && !x.down.done {
+			x.delayedAck = false
 			setQuickAck(x.down.from, 1)
 		}
-		if received == 0 && x.down.moved > 0 {
-			x.FirstByte = x.last
+		if received == 0 && x.down.transferred > 0 {
+			x.FirstByte = x.lastActive
 		}
 	}
-	over := err != nil || x.up.ended && x.down.ended || (x.up.ended || x.down.ended) && !x.HalfClose
-	return x.finish(over, err)
+	done := err != nil || x.up.done && x.down.done || (x.up.done || x.down.done) && !x.HalfClose
+	return x.finishAndUnlock(done, err)
 }
 
-// turn lets a flow go on if what is new concerns it, and has the rest of what it can do told once more.
-func (x *Relay) turn(f, back *flow, e epoll.Event) error {
-	if f.from != e.Fd && !f.stalled() || f.ended {
+// advanceFlow runs f if the event affects it, and rearms epoll if work remains.
+func (x *Relay) advanceFlow(f, back *flow, e epoll.Event) error {
+	if f.from != e.Fd && !f.blocked() || f.done {
 		return nil
 	}
 	if f.from == e.Fd {
-		f.ending = f.ending || e.Events&^(epoll.Readable|epoll.Writable|epoll.Urgent) != 0
+		f.sawHangup = f.sawHangup || e.Events&^(epoll.Readable|epoll.Writable|epoll.Urgent) != 0
 		f.urgent = f.urgent || e.Events&epoll.Urgent != 0
 	}
-	more, err := f.move(x.loop.buf[:])
+	more, err := f.transfer(x.loop.buf[:])
 	switch {
-	case f.refused && !back.ended:
-		_, _ = back.move(x.loop.buf[:]) // who takes no more may have said why
+	case f.writeFailed && !back.done:
+		_, _ = back.transfer(x.loop.buf[:]) // a peer that rejects writes may have sent an error message
 		return err
 	case err != nil:
 		return err
 	case more:
-		return x.loop.epoll.Again(int(f.from), roomEvents)
-	case f.stalled() && !f.awaitsRoom: // once: each time tells anew of the bytes that wait in to
-		f.awaitsRoom = true
-		return x.loop.epoll.Again(int(f.to), roomEvents)
+		return x.loop.epoll.Modify(int(f.from), writableEvents)
+	case f.blocked() && !f.watchingWritable: // only once: each rearm reports the destination's unread input again
+		f.watchingWritable = true
+		return x.loop.epoll.Modify(int(f.to), writableEvents)
 	}
 	return nil
 }
 
-// finish ends the relay if it is over, and unlocks it.
-func (x *Relay) finish(over bool, err error) (ended bool) {
-	if !over {
+// finishAndUnlock ends the relay if done is set, and unlocks x.mu in either case.
+func (x *Relay) finishAndUnlock(done bool, err error) (ended bool) {
+	if !done {
 		x.mu.Unlock()
 		return false
 	}
-	x.runs, x.Err = false, err
-	x.Sent, x.Received = x.up.moved, x.down.moved
-	x.alarm(0)
-	x.loop.forget(x)
+	x.running, x.Err = false, err
+	x.Sent, x.Received = x.up.transferred, x.down.transferred
+	x.setTimer(0)
+	x.loop.remove(x)
 	x.up.pipe.free()
 	x.down.pipe.free()
 	x.mu.Unlock()
 	return true
 }
 
-// expire runs when nothing may have moved for too long.
-func (x *Relay) expire() {
+// checkTimeout is the timer callback for the connect and idle timeouts.
+func (x *Relay) checkTimeout() {
 	x.mu.Lock()
-	if !x.runs || x.Patience <= 0 { // it is the time of Connect that has passed
+	if !x.running || x.IdleTimeout <= 0 { // the connect timeout has expired
 		x.mu.Unlock()
-		x.news.Signal()
+		x.connectEvent.Signal()
 		return
 	}
-	left := x.Patience - time.Duration(Now()-x.last)
+	left := x.IdleTimeout - time.Duration(Now()-x.lastActive)
 	if left > 0 {
 		x.timer.Reset(left)
 	}
-	if x.finish(left <= 0, ErrTimeout) {
-		x.Ended()
+	if x.finishAndUnlock(left <= 0, ErrTimeout) {
+		x.OnDone()
 	}
 }

@@ -14,27 +14,27 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// relayed returns a relay that is yet to start, and the far ends of its sockets.
-func relayed(t *testing.T) (x *wire.Relay, client, server *net.TCPConn) {
+// newTestRelay returns an unstarted relay and the remote ends of its sockets.
+func newTestRelay(t *testing.T) (x *wire.Relay, client, server *net.TCPConn) {
 	t.Helper()
-	relays, err := wire.NewRelays()
+	relays, err := wire.NewRelayPool()
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = relays.Close() })
-	near, client := pair(t)
-	behind, server := pair(t)
-	x = &wire.Relay{Client: &near.Socket, Server: &behind.Socket, Ended: func() { _, _ = near.Close(), behind.Close() }}
+	near, client := streamPair(t)
+	behind, server := streamPair(t)
+	x = &wire.Relay{Client: &near.Socket, Server: &behind.Socket, OnDone: func() { _, _ = near.Close(), behind.Close() }}
 	relays.Add(x)
 	return x, client, server
 }
 
-// stuff writes until nothing has been taken for a tenth of a second.
-func stuff(t *testing.T, c net.Conn) {
+// writeUntilBlocked writes until a write makes no progress for 100 ms.
+func writeUntilBlocked(t *testing.T, c net.Conn) {
 	t.Helper()
-	for piece := make([]byte, 64<<10); ; {
+	for chunk := make([]byte, 64<<10); ; {
 		_ = c.SetWriteDeadline(time.Now().Add(100 * time.Millisecond))
-		if n, err := c.Write(piece); err != nil && !os.IsTimeout(err) {
+		if n, err := c.Write(chunk); err != nil && !os.IsTimeout(err) {
 			t.Fatal(err)
 		} else if n == 0 {
 			return
@@ -42,16 +42,17 @@ func stuff(t *testing.T, c net.Conn) {
 	}
 }
 
-// A relay whose sides read nothing takes no processor time, and ends in its time. It runs alone, since the time is the process's.
-func TestStalledRelayRests(t *testing.T) {
-	x, client, server := relayed(t)
+// A relay whose peers do not read uses no CPU and times out on schedule. The test is not parallel because it measures
+// the process's CPU time.
+func TestStalledRelayUsesNoCPU(t *testing.T) {
+	x, client, server := newTestRelay(t)
 	ended := make(chan struct{})
-	x.Patience, x.Ended = time.Second, func() { close(ended) }
+	x.IdleTimeout, x.OnDone = time.Second, func() { close(ended) }
 	if err := x.Start(); err != nil {
 		t.Fatal(err)
 	}
-	stuff(t, client)
-	stuff(t, server)
+	writeUntilBlocked(t, client)
+	writeUntilBlocked(t, server)
 	used := func() time.Duration {
 		var u syscall.Rusage
 		_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // cannot fail
@@ -60,7 +61,7 @@ func TestStalledRelayRests(t *testing.T) {
 	before := used()
 	select {
 	case <-ended:
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		t.Fatal("it does not end")
 	}
 	if took := used() - before; took > 100*time.Millisecond || x.Err != wire.ErrTimeout {
@@ -68,18 +69,18 @@ func TestStalledRelayRests(t *testing.T) {
 	}
 }
 
-// A server that ends a session amid an upload is heard.
-func TestLastWordsAmidUpload(t *testing.T) {
-	x, client, server := relayed(t)
+// The last message of a server that closes during an upload reaches the client.
+func TestServerCloseDuringUpload(t *testing.T) {
+	x, client, server := newTestRelay(t)
 	if err := x.Start(); err != nil {
 		t.Fatal(err)
 	}
-	stuff(t, client)
+	writeUntilBlocked(t, client)
 	raw, err := server.SyscallConn()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // so that the relay hears of words and reset at once
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // so that the relay sees the message and the RST together
 	_ = raw.Control(func(fd uintptr) { _, err = syscall.Write(int(fd), []byte("too long")) })
 	if err := errors.Join(err, server.Close()); err != nil {
 		t.Fatal(err)
@@ -89,11 +90,11 @@ func TestLastWordsAmidUpload(t *testing.T) {
 	}
 }
 
-// What follows an urgent byte, as telnet and FTP send them, is passed on. The byte is not, as under nginx.
+// Data after a TCP urgent byte, as sent by telnet and FTP, is forwarded. As in nginx, the urgent byte is not.
 func TestUrgentByte(t *testing.T) {
 	t.Parallel()
 	for _, before := range []string{"a", strings.Repeat("a", 40<<10)} {
-		x, client, server := relayed(t)
+		x, client, server := newTestRelay(t)
 		raw, err := client.SyscallConn()
 		if err != nil {
 			t.Fatal(err)

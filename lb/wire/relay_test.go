@@ -14,19 +14,19 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// What a server says last reaches the client in one segment with the end, whether that is passed on or both sides are closed.
-func TestEndLeavesWithLastBytes(t *testing.T) {
+// The server's last data and the FIN reach the client in one segment, with or without half-close.
+func TestFINSentWithLastBytes(t *testing.T) {
 	t.Parallel()
 	for name, half := range map[string]bool{"half closed": true, "closed": false} {
 		t.Run(name, func(t *testing.T) {
-			x, farClient, farServer := relayed(t)
+			x, farClient, farServer := newTestRelay(t)
 			if _, err := farServer.Write([]byte("last")); err != nil {
 				t.Fatal(err)
 			}
 			if err := farServer.CloseWrite(); err != nil {
 				t.Fatal(err)
 			}
-			before := segments(t, farClient)
+			before := segmentsReceived(t, farClient)
 			x.HalfClose = half
 			if err := x.Start(); err != nil {
 				t.Fatal(err)
@@ -35,15 +35,14 @@ func TestEndLeavesWithLastBytes(t *testing.T) {
 			if err != nil || string(got) != "last" {
 				t.Fatalf("%q, %v", got, err)
 			}
-			if n := segments(t, farClient) - before; n != 1 {
+			if n := segmentsReceived(t, farClient) - before; n != 1 {
 				t.Errorf("%d segments came", n)
 			}
 		})
 	}
 }
 
-// segments is how many a connection has received.
-func segments(t *testing.T, c *net.TCPConn) uint32 {
+func segmentsReceived(t *testing.T, c *net.TCPConn) uint32 {
 	t.Helper()
 	return tcpInfo(t, c).Segs_in
 }
@@ -62,10 +61,10 @@ func tcpInfo(t *testing.T, c *net.TCPConn) (info *unix.TCPInfo) {
 	return info
 }
 
-// Connect gives up in time, another may follow, and what that server does before Start is not missed.
+// Connect times out and can be retried, and events from the server before Start are not lost.
 func TestConnect(t *testing.T) {
 	t.Parallel()
-	x, farClient, farServer := relayed(t)
+	x, farClient, farServer := newTestRelay(t)
 	connect := func(s *wire.Socket, within time.Duration, calls int) (err error) {
 		_ = s.Serve(func(fd uintptr) bool {
 			err = x.Connect(int(fd), within, func(int) error {
@@ -78,15 +77,15 @@ func TestConnect(t *testing.T) {
 		})
 		return err
 	}
-	hanging, _ := pair(t)
+	hanging, _ := streamPair(t)
 	if err := connect(&hanging.Socket, time.Millisecond, math.MaxInt); err != wire.ErrTimeout {
 		t.Fatal(err)
 	}
-	x.Abandon()
+	x.AbortConnect()
 	if _, err := io.WriteString(farServer, "hello"); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(farServer.Close(), connect(x.Server, patience, 2), x.Start()); err != nil {
+	if err := errors.Join(farServer.Close(), connect(x.Server, timeout, 2), x.Start()); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := io.ReadAll(farClient); string(got) != "hello" || err != nil {

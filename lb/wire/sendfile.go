@@ -7,46 +7,44 @@ import (
 	"syscall"
 )
 
-// SendFile sends a head and n bytes of a file behind it, which the kernel moves
-// without copying them through the process; sent and moved tell how much of
-// each went.
-func (s *Socket) SendFile(head []byte, f *os.File, offset, n int64) (sent int, moved int64, err error) {
-	// MSG_MORE: the head leaves in one segment with the beginning of the file.
-	if sent, err = s.offer(func(fd uintptr) (int, error) { return writeNow(fd, head, syscall.MSG_MORE) }); err == nil {
-		sent, err = s.writeSlowly(head, sent)
+// SendFile sends header followed by n bytes of f, using sendfile(2) for the file. It returns the number of header bytes
+// sent and file bytes moved.
+func (s *Socket) SendFile(header []byte, f *os.File, offset, n int64) (sent int, moved int64, err error) {
+	// MSG_MORE puts the header in the same segment as the start of the file.
+	if sent, err = s.tryWriteFunc(func(fd uintptr) (int, error) { return writeNow(fd, header, syscall.MSG_MORE) }); err == nil {
+		sent, err = s.writeBlocking(header, sent)
 	}
 	for err == nil && moved < n {
-		at, piece := offset+moved, int(min(n-moved, sendPiece))
+		at, chunk := offset+moved, int(min(n-moved, sendfileChunkSize))
 		var m int
-		if m, err = s.withFD(func(fd uintptr) (int, error) { return sendFile(fd, f, at, piece) }); err == syscall.EAGAIN {
-			m, err = s.sendFileSlowly(f, at, piece)
+		if m, err = s.withFD(func(fd uintptr) (int, error) { return sendFile(fd, f, at, chunk) }); err == syscall.EAGAIN {
+			m, err = s.sendFileBlocking(f, at, chunk)
 		}
 		moved += int64(m)
 	}
 	return sent, moved, err
 }
 
-// sendPiece is sent between two looks at the clock.
-const sendPiece = 1 << 20
+// sendfileChunkSize is the most that is sent between two deadline updates.
+const sendfileChunkSize = 1 << 20
 
-// sendFileSlowly waits for the peer to take some of n bytes.
-func (s *Socket) sendFileSlowly(f *os.File, offset int64, n int) (moved int, err error) {
-	if err := s.armWrite(); err != nil {
+// sendFileBlocking waits until the socket is writable and sends up to n bytes.
+func (s *Socket) sendFileBlocking(f *os.File, offset int64, n int) (moved int, err error) {
+	if err := s.armWriteDeadline(); err != nil {
 		return 0, err
 	}
-	waited := s.raw.Write(func(fd uintptr) bool {
+	waitErr := s.raw.Write(func(fd uintptr) bool {
 		moved, err = sendFile(fd, f, offset, n)
 		return err != syscall.EAGAIN
 	})
-	if waited != nil {
-		return 0, timedOut(s.failed(waited))
+	if waitErr != nil {
+		return 0, mapTimeoutError(s.mapClosedError(waitErr))
 	}
 	return moved, err
 }
 
-// sendFile makes one system call, which may wait for the disk and therefore
-// is announced to the scheduler. The error is syscall.EAGAIN when the socket
-// takes nothing.
+// sendFile makes one sendfile call. It may block on the disk, so it is not a raw system call. It returns syscall.EAGAIN
+// if the send buffer is full.
 func sendFile(socket uintptr, f *os.File, offset int64, n int) (int, error) {
 	defer runtime.KeepAlive(f)
 	for {

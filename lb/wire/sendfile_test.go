@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// TestSendFile sends a head and a file that is larger than the sockets hold,
-// inside and outside of a callback.
+// TestSendFile sends a header and a file larger than the socket buffers, inside and outside a Serve callback.
 func TestSendFile(t *testing.T) {
 	t.Parallel()
 	const size = 8 << 20
@@ -26,7 +25,7 @@ func TestSendFile(t *testing.T) {
 	t.Cleanup(func() { _ = f.Close() })
 	for name, inside := range map[string]bool{"inside": true, "outside": false} {
 		t.Run(name, func(t *testing.T) {
-			s, far := pair(t)
+			s, far := streamPair(t)
 			if _, err := far.Write([]byte("go")); err != nil {
 				t.Fatal(err)
 			}
@@ -40,7 +39,7 @@ func TestSendFile(t *testing.T) {
 				var o outcome
 				o.sent, o.moved, o.err = s.SendFile([]byte("head "), f, 3, size-3)
 				ended <- o
-				o.sent, o.moved, o.err = s.SendFile(nil, f, size-10, 11) // more than there is
+				o.sent, o.moved, o.err = s.SendFile(nil, f, size-10, 11) // past the end of the file
 				ended <- o
 			}
 			go func() {
@@ -48,7 +47,7 @@ func TestSendFile(t *testing.T) {
 					send()
 					return
 				}
-				_ = s.Serve(func(uintptr) bool { // send has told what failed
+				_ = s.Serve(func(uintptr) bool { // send reports its own errors
 					send()
 					return true
 				})

@@ -10,40 +10,41 @@ import (
 	"time"
 )
 
-// The ways in which waiting ends without bytes.
+// Errors returned by blocking reads and writes.
 var (
-	// ErrTimeout: the time that ReadWithin or WriteWithin allows has passed.
+	// ErrTimeout means that the timeout set by SetReadTimeout or SetWriteTimeout has expired.
 	ErrTimeout = errors.New("timed out")
-	// ErrInterrupted: another goroutine called Interrupt.
+	// ErrInterrupted means that another goroutine called Interrupt.
 	ErrInterrupted = errors.New("interrupted")
 )
 
 // Socket is one connected stream socket.
 type Socket struct {
 	conn net.Conn
-	raw  syscall.RawConn // of conn, for waits
+	raw  syscall.RawConn // for blocking operations
 
-	fd     int32 // of conn, for system calls that do not wait; see withFD
+	fd     int32 // for non-blocking system calls; see withFD
 	closed atomic.Bool
-	using  sync.Mutex // held by who uses fd, and to set closed
+	fdMu   sync.Mutex // held while using fd and while setting closed
 
 	deadlines
-	patience time.Duration // of a write that waits for room, 0: endless
+	writeTimeout time.Duration // 0 means no timeout
 
-	reading *reading // made when it is needed first: connections that wait in Serve for all their lives do without
-	untried bool     // no wait has begun, and conn is unpolled
+	readOp        *readOp // allocated lazily: connections that only use Serve never need it
+	tryBeforePoll bool    // conn is an unpolledConn and has not been read yet
 }
 
 var _ io.ReadWriteCloser = (*Socket)(nil)
 
-// unpolled is a connection of which Go's poller hears only when it is waited for: a listen.Conn.
-type unpolled interface {
+// unpolledConn is a connection that registers with the Go poller only when it first blocks, such as a listen.Conn.
+type unpolledConn interface {
 	Descriptor() int32
-	// Try calls f once and returns what that returns; false without a call where the poller knows of the connection.
-	Try(f func(fd uintptr) bool) bool
+	// TryUnpolled calls f once and returns its result. If the connection is already registered with the poller, it returns
+	// false without calling f.
+	TryUnpolled(f func(fd uintptr) bool) bool
 }
 
-// Init makes s wrap a connection that has a socket of its own. From now on only s may close it.
+// Init makes s wrap conn, which must be backed by a socket. From then on conn must be closed only through s.
 func (s *Socket) Init(conn net.Conn) error {
 	sc, ok := conn.(syscall.Conn)
 	if !ok {
@@ -54,8 +55,8 @@ func (s *Socket) Init(conn net.Conn) error {
 		return err
 	}
 	*s = Socket{conn: conn, raw: raw}
-	if c, ok := conn.(unpolled); ok {
-		s.fd, s.untried = c.Descriptor(), true
+	if c, ok := conn.(unpolledConn); ok {
+		s.fd, s.tryBeforePoll = c.Descriptor(), true
 		return nil
 	}
 	return raw.Control(func(fd uintptr) { s.fd = int32(fd) })
@@ -64,54 +65,57 @@ func (s *Socket) Init(conn net.Conn) error {
 // Conn returns the connection s wraps.
 func (s *Socket) Conn() net.Conn { return s.conn }
 
-// withFD makes a system call that does not wait for the peer, though perhaps for the disk. The socket is not closed
-// meanwhile, so that the descriptor is no other connection's.
+// withFD runs a system call that does not block on the peer, though it may block on the disk. It holds off Close, so
+// the descriptor cannot be reused during the call.
 func (s *Socket) withFD(call func(fd uintptr) (int, error)) (int, error) {
-	s.using.Lock()
-	defer s.using.Unlock()
+	s.fdMu.Lock()
+	defer s.fdMu.Unlock()
 	if s.closed.Load() {
 		return 0, net.ErrClosed
 	}
 	return call(uintptr(s.fd))
 }
 
-// Close closes the connection, behind a withFD that is underway, and ends waits. It may be called from any goroutine.
+// Close waits for any withFD call in progress, closes the connection and unblocks reads and writes. It may be called
+// from any goroutine.
 func (s *Socket) Close() error {
 	s.setClosed()
 	return s.conn.Close()
 }
 
-// Retire is Close for a connection on which nobody waits, at less cost where the connection knows how.
-func (s *Socket) Retire() error {
-	if r, ok := s.conn.(interface{ Retire() error }); ok {
+// CloseBatched closes a connection on which no goroutine is blocked. It is cheaper than Close if the underlying connection
+// supports it.
+func (s *Socket) CloseBatched() error {
+	if r, ok := s.conn.(interface{ CloseBatched() error }); ok {
 		s.setClosed()
-		return r.Retire()
+		return r.CloseBatched()
 	}
 	return s.Close()
 }
 
 func (s *Socket) setClosed() {
-	s.using.Lock()
-	defer s.using.Unlock()
+	s.fdMu.Lock()
+	defer s.fdMu.Unlock()
 	s.closed.Store(true)
 }
 
-// failed tells what an error of the raw connection is: on a closed one always net.ErrClosed, which not all kinds of connections say
-// by themselves.
-func (s *Socket) failed(err error) error {
+// mapClosedError returns net.ErrClosed if s is closed, and err otherwise. Not every connection type reports
+// net.ErrClosed itself.
+func (s *Socket) mapClosedError(err error) error {
 	if s.closed.Load() {
 		return net.ErrClosed
 	}
 	return err
 }
 
-// Shutdown ends both sides of the connection: reads end and writes fail. The descriptor stays. It may be called from any goroutine.
+// Shutdown shuts down both directions, so reads return EOF and writes fail. The descriptor stays open. It may be called
+// from any goroutine.
 func (s *Socket) Shutdown() { s.shutdown(syscall.SHUT_RDWR) }
 
-// CloseRead makes reads end as if the peer had ended its side. It may be called from any goroutine.
+// CloseRead shuts down the read side, so reads return EOF. It may be called from any goroutine.
 func (s *Socket) CloseRead() { s.shutdown(syscall.SHUT_RD) }
 
-// shutdown fails only where the connection has ended already.
+// shutdown ignores errors: it fails only if the connection has already ended.
 func (s *Socket) shutdown(how int) {
 	_, _ = s.withFD(func(fd uintptr) (int, error) { return 0, syscall.Shutdown(int(fd), how) })
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
-// A descriptor that somebody is about to write to is not closed, so that it is no other connection's by then.
+// Close waits for a write in progress, so the write cannot hit a reused descriptor.
 func TestCloseAwaitsWrites(t *testing.T) {
 	t.Parallel()
-	for name, end := range map[string]func(*Socket) error{"Close": (*Socket).Close, "Retire": (*Socket).Retire} {
-		_, conn := pair(t)
+	for name, end := range map[string]func(*Socket) error{"Close": (*Socket).Close, "Retire": (*Socket).CloseBatched} {
+		_, conn := socketPair(t)
 		var s Socket
-		if err := s.Init(retiring{conn.(*net.UnixConn)}); err != nil {
+		if err := s.Init(retirableConn{conn.(*net.UnixConn)}); err != nil {
 			t.Fatal(err)
 		}
 		closed := make(chan error, 1)
@@ -36,11 +36,11 @@ func TestCloseAwaitsWrites(t *testing.T) {
 	}
 }
 
-type retiring struct{ *net.UnixConn }
+type retirableConn struct{ *net.UnixConn }
 
-func (c retiring) Retire() error { return c.Close() }
+func (c retirableConn) CloseBatched() error { return c.Close() }
 
-// An event of an earlier watch on the same descriptor, which the watcher had taken from the kernel already, calls nobody.
+// An already fetched event from an earlier watch on the same descriptor triggers no callback.
 func TestStaleEvent(t *testing.T) {
 	t.Parallel()
 	w, err := NewWatcher()
@@ -48,7 +48,7 @@ func TestStaleEvent(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Close()
-	_, conn := pair(t)
+	_, conn := socketPair(t)
 	var s Socket
 	if err := s.Init(conn); err != nil {
 		t.Fatal(err)
@@ -57,5 +57,5 @@ func TestStaleEvent(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Unwatch(&s)
-	w.call([]epoll.Event{{Fd: s.fd, Events: epoll.Readable}, {Fd: s.fd, Events: epoll.HungUp}})
+	w.dispatch([]epoll.Event{{Fd: s.fd, Events: epoll.Readable}, {Fd: s.fd, Events: epoll.PeerClosed}})
 }

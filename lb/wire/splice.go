@@ -2,41 +2,38 @@ package wire
 
 import "time"
 
-// This file saves an eighth of what a reply of 100 KB costs over plain HTTP/1
-// (get-100k of the bench). It stands behind SpliceFrom, which may as well move
-// nothing: then bodies are read and written like others.
+// Splicing saves an eighth of the cost of a 100 KB response over plaintext HTTP/1 (the get-100k benchmark). It is
+// optional: if SpliceFrom moves nothing, the body is copied with ordinary reads and writes.
 
-// Splicing is how SpliceFrom ended.
-type Splicing struct {
-	Moved int64 // bytes that reached the peer
-	// Rest are bytes that src has delivered and the peer did not take at once;
-	// the splicing stopped there. Void at the next use of the socket.
-	Rest []byte
-	// Source and Peer tell which side failed, if one did.
-	Source, Peer error
+// SpliceResult is the outcome of SpliceFrom.
+type SpliceResult struct {
+	Moved int64 // bytes written to the peer
+	// Unsent is data read from src that could not be written without blocking, which stopped the splice. It is valid
+	// until the socket is next used.
+	Unsent []byte
+	// ReadErr and WriteErr are the errors of the source and the destination, if any.
+	ReadErr, WriteErr error
 }
 
-// SpliceFrom moves n bytes that src receives to the peer of s, without copying them
-// through the process, as long as that takes what comes. Between two arrivals as
-// much time may pass as patience allows (0: any). Where the kernel gives no pipe,
-// nothing is moved and nothing has failed.
-func (s *Socket) SpliceFrom(src *Socket, n int64, patience time.Duration) (done Splicing) {
+// SpliceFrom moves up to n bytes from src to s with splice(2), and stops early if s would block. timeout limits each
+// wait for data from src; 0 means no limit. If no pipe is available, it moves nothing and reports no error.
+func (s *Socket) SpliceFrom(src *Socket, n int64, timeout time.Duration) (res SpliceResult) {
 	p, _ := pipes.Get().(*pipe)
 	if p == nil {
-		return done
+		return res
 	}
 	defer p.free()
-	for done.Moved < n && done.Peer == nil && done.Rest == nil {
-		src.ReadWithin(Now(), patience)
-		if done.Source = p.fill(src, n-done.Moved); done.Source != nil {
+	for res.Moved < n && res.WriteErr == nil && res.Unsent == nil {
+		src.SetReadTimeout(Now(), timeout)
+		if res.ReadErr = p.fill(src, n-res.Moved); res.ReadErr != nil {
 			break
 		}
 		var moved int
-		moved, done.Peer = s.offer(p.spliceTo)
-		done.Moved += int64(moved)
-		if done.Peer == nil && p.held > 0 {
-			done.Rest, done.Peer = p.take()
+		moved, res.WriteErr = s.tryWriteFunc(p.spliceTo)
+		res.Moved += int64(moved)
+		if res.WriteErr == nil && p.buffered > 0 {
+			res.Unsent, res.WriteErr = p.readAll()
 		}
 	}
-	return done
+	return res
 }

@@ -10,33 +10,32 @@ import (
 	"time"
 )
 
-// Stream is a Socket with or without TLS on it.
+// Stream is a Socket with optional TLS.
 type Stream struct {
 	Socket
-	records *records // with the TLS connection; nil: plain
+	records *recordConn // holds the TLS connection; nil for plaintext
 }
 
-// NoteFirst makes StartTLS keep the first n bytes that the peer sends, for
-// First.
-func (s *Stream) NoteFirst(n int) {
-	s.records = newRecords(&s.Socket)
-	s.records.first = make([]byte, 0, n)
+// CapturePrefix makes StartTLS record the first n bytes from the peer, for TakePrefix.
+func (s *Stream) CapturePrefix(n int) {
+	s.records = newRecordConn(&s.Socket)
+	s.records.prefix = make([]byte, 0, n)
 }
 
-// First returns the bytes that NoteFirst asked for, fewer if fewer came, and
-// lets go of them.
-func (s *Stream) First() []byte {
-	first := s.records.first
-	s.records.first = nil
+// TakePrefix returns the bytes recorded by CapturePrefix, possibly fewer than requested, and drops its reference to
+// them.
+func (s *Stream) TakePrefix() []byte {
+	first := s.records.prefix
+	s.records.prefix = nil
 	return first
 }
 
-// StartTLS shakes hands as server or client, in the time limit allows.
-func (s *Stream) StartTLS(cfg *tls.Config, server bool, limit time.Duration) error {
-	s.ReadWithin(Now(), limit)
-	s.WriteWithin(limit)
+// StartTLS performs the TLS handshake as server or client, within timeout.
+func (s *Stream) StartTLS(cfg *tls.Config, server bool, timeout time.Duration) error {
+	s.SetReadTimeout(Now(), timeout)
+	s.SetWriteTimeout(timeout)
 	if s.records == nil {
-		s.records = newRecords(&s.Socket)
+		s.records = newRecordConn(&s.Socket)
 	}
 	if server {
 		s.records.tls = tls.Server(s.records, cfg)
@@ -44,11 +43,11 @@ func (s *Stream) StartTLS(cfg *tls.Config, server bool, limit time.Duration) err
 		s.records.tls = tls.Client(s.records, cfg)
 	}
 	err := s.records.tls.HandshakeContext(context.Background())
-	s.reading = nil // a connection that waits in Serve needs it no more
+	s.readOp = nil // not needed by a connection that waits in Serve
 	return err
 }
 
-// TLS returns the TLS connection, nil for a plain stream.
+// TLS returns the TLS connection, or nil for a plaintext stream.
 func (s *Stream) TLS() *tls.Conn {
 	if s.records == nil {
 		return nil
@@ -56,13 +55,11 @@ func (s *Stream) TLS() *tls.Conn {
 	return s.records.tls
 }
 
-// Plain tells that the bytes on the wire are the messages' own, so that the
-// kernel may move them.
-func (s *Stream) Plain() bool { return s.records == nil }
+// IsPlaintext reports whether the stream has no TLS, so that splice and sendfile can be used.
+func (s *Stream) IsPlaintext() bool { return s.records == nil }
 
-// ReadNow reads without waiting, inside a Serve callback. As with the
-// function of that name, a short read means that nothing is left; on TLS only
-// syscall.EAGAIN does, see Drained.
+// ReadNow reads without blocking, inside a Serve callback. On a plaintext stream a short read means that the socket is
+// drained; with TLS only syscall.EAGAIN does. See Drained.
 func (s *Stream) ReadNow(fd uintptr, p []byte) (int, error) {
 	if s.records == nil {
 		return ReadNow(fd, p)
@@ -74,8 +71,8 @@ func (s *Stream) ReadNow(fd uintptr, p []byte) (int, error) {
 	return n, err
 }
 
-// readTLS reads bytes or an error. crypto/tls returns both where the peer's
-// end came together with its last bytes; the next read returns that end again.
+// readTLS returns either data or an error. crypto/tls returns both if EOF arrived with the last data, and returns the
+// EOF again on the next read.
 func (s *Stream) readTLS(p []byte) (int, error) {
 	n, err := s.records.tls.Read(p)
 	if n > 0 {
@@ -84,39 +81,37 @@ func (s *Stream) readTLS(p []byte) (int, error) {
 	return 0, err
 }
 
-// Drained tells whether a ReadNow that returned n of size bytes has left
-// nothing behind.
+// Drained reports whether a ReadNow that returned n bytes into a buffer of the given size consumed all available data.
 func (s *Stream) Drained(n, size int) bool {
-	return s.Plain() && n < size
+	return s.IsPlaintext() && n < size
 }
 
-// HasUnread tells whether TLS has taken more from the socket than was read, or the
-// peer's end. It finds out by a read that does not ask the socket: after true a
-// byte is lost, and the stream can only be closed.
+// HasUnread reports whether the TLS layer has buffered unread data or EOF. It checks by reading one byte without
+// touching the socket. If it returns true, that byte is lost and the stream must be closed.
 func (s *Stream) HasUnread() bool {
 	if s.records == nil {
 		return false
 	}
 	s.records.drained = true
-	defer s.records.leave()
+	defer s.records.leaveCallback()
 	var one [1]byte
 	_, err := s.readTLS(one[:])
 	return err != errAgain
 }
 
-// Serve is Socket.Serve for both kinds of stream.
+// Serve is like Socket.Serve, with TLS support.
 func (s *Stream) Serve(ready func(fd uintptr) bool) error {
 	if s.records == nil {
 		return s.Socket.Serve(ready)
 	}
-	defer s.records.leave()
+	defer s.records.leaveCallback()
 	return s.Socket.Serve(func(fd uintptr) bool {
-		s.records.enter()
+		s.records.enterCallback()
 		return ready(fd)
 	})
 }
 
-// Write writes all of p; on TLS all of its records leave at once.
+// Write writes all of p. With TLS, all records go out in one write.
 func (s *Stream) Write(p []byte) (int, error) {
 	if s.records == nil {
 		return s.Socket.Write(p)
@@ -124,27 +119,26 @@ func (s *Stream) Write(p []byte) (int, error) {
 	return s.writeTLS(p, s.Socket.Write)
 }
 
-// writeTLS makes records of p, and gives them to one call of write.
+// writeTLS encrypts p and passes all records to one call of write.
 func (s *Stream) writeTLS(p []byte, write func([]byte) (int, error)) (int, error) {
 	s.records.cork()
 	n, err := s.records.tls.Write(p)
 	return n, cmp.Or(err, s.records.uncork(write))
 }
 
-// Offer is Socket.Offer for both kinds of stream. Over TLS all of p is taken,
-// and what the socket did not take of its records is kept: see Pending.
-func (s *Stream) Offer(p []byte) (int, error) {
+// TryWrite is like Socket.TryWrite, with TLS support. With TLS it always consumes all of p and buffers the unsent
+// records; see Pending.
+func (s *Stream) TryWrite(p []byte) (int, error) {
 	if s.records == nil {
-		return s.Socket.Offer(p)
+		return s.Socket.TryWrite(p)
 	}
-	return s.writeTLS(p, s.Socket.Offer)
+	return s.writeTLS(p, s.Socket.TryWrite)
 }
 
-// Pending tells whether records of an Offer still wait for room; the next
-// Write, even of nothing, sends them first.
+// Pending reports whether TryWrite left unsent TLS records. The next Write, even an empty one, sends them first.
 func (s *Stream) Pending() bool { return s.records != nil && s.records.pending() }
 
-// Read waits for bytes and reads them.
+// Read blocks until data is available and reads it.
 func (s *Stream) Read(p []byte) (int, error) {
 	if s.records == nil {
 		return s.Socket.Read(p)
@@ -152,39 +146,36 @@ func (s *Stream) Read(p []byte) (int, error) {
 	return s.readTLS(p)
 }
 
-// ReadLent waits for bytes and reads them into what the lender has; over TLS,
-// which has buffers of its own, it is lent at once.
-func (s *Stream) ReadLent(from Lender) (int, error) {
+// ReadPooled is like Socket.ReadPooled. With TLS, which has its own buffers, it acquires the buffer immediately.
+func (s *Stream) ReadLent(buffers BufferProvider) (int, error) {
 	if s.records == nil {
-		return s.Socket.ReadLent(from)
+		return s.Socket.ReadPooled(buffers)
 	}
-	return s.readTLS(from.Lend())
+	return s.readTLS(buffers.AcquireBuffer())
 }
 
-// RoundTrip writes out and waits for the first bytes of the answer, which go
-// into what the lender has; see Socket.RoundTrip.
-func (s *Stream) RoundTrip(out []byte, from Lender) (int, error) {
+// RoundTrip writes out and reads the first bytes of the response into a buffer from buffers; see Socket.RoundTrip.
+func (s *Stream) RoundTrip(out []byte, buffers BufferProvider) (int, error) {
 	if s.records == nil {
-		return s.Socket.RoundTrip(out, from)
+		return s.Socket.RoundTrip(out, buffers)
 	}
 	if _, err := s.writeTLS(out, s.writeRequest); err != nil {
 		return 0, err
 	}
-	return s.readTLS(from.Lend())
+	return s.readTLS(buffers.AcquireBuffer())
 }
 
-// CloseNotify tells the peer the end of a TLS session (RFC 8446, 6.1), without
-// waiting for it; nobody else may be writing.
+// CloseNotify sends the TLS close_notify alert (RFC 8446, 6.1) without blocking. No other write may be in progress.
 func (s *Stream) CloseNotify() {
 	if s.TLS() == nil {
 		return
 	}
 	s.records.cork()
-	_ = s.records.tls.CloseWrite()       // fails where the handshake did not end, and there is no session
-	_ = s.records.uncork(s.Socket.Offer) // or the peer has gone
+	_ = s.records.tls.CloseWrite()          // fails if the handshake did not complete
+	_ = s.records.uncork(s.Socket.TryWrite) // fails if the peer is gone
 }
 
-// CloseWrite ends the sending side, so that the peer sees the end.
+// CloseWrite shuts down the write side, so the peer sees EOF.
 func (s *Stream) CloseWrite() error {
 	if s.records != nil {
 		return s.records.tls.CloseWrite()
@@ -195,44 +186,43 @@ func (s *Stream) CloseWrite() error {
 	return nil
 }
 
-var pieces = sync.Pool{New: func() any { return new([16 << 10]byte) }}
+var readBuffers = sync.Pool{New: func() any { return new([16 << 10]byte) }}
 
-// Each hands every piece that arrives to take until the peer ends its side
-// (nil), take fails, or alive, asked when the read limit has passed, returns
-// no later time to wait until (ErrTimeout). While nothing arrives no buffer
-// is held.
-func (s *Stream) Each(take func(p []byte) error, alive func() (until int64)) error {
-	// A short read is not trusted here: a FIN that came together with the last bytes causes no event of its own.
+// ReadLoop calls handle for every chunk received, until the peer closes its side (io.EOF), handle fails, or the read times
+// out. At each timeout it calls deadline, and returns ErrTimeout unless that extends the wait. It holds no buffer while
+// blocked.
+func (s *Stream) ReadLoop(handle func(p []byte) error, deadline func() (until int64)) error {
+	// Do not stop at a short read: a FIN that arrived with the last data triggers no event of its own.
 	if s.records != nil {
-		s.records.untilEmpty = true
+		s.records.readUntilEAGAIN = true
 	}
-	var failed error
+	var readErr error
 	ready := func(fd uintptr) bool {
-		buf := pieces.Get().(*[16 << 10]byte)
-		defer pieces.Put(buf)
+		buf := readBuffers.Get().(*[16 << 10]byte)
+		defer readBuffers.Put(buf)
 		for {
 			n, err := s.ReadNow(fd, buf[:])
 			if err == syscall.EAGAIN {
 				return false
 			}
 			if err != nil {
-				failed = err
+				readErr = err
 				return true
 			}
-			if failed = take(buf[:n]); failed != nil {
+			if readErr = handle(buf[:n]); readErr != nil {
 				return true
 			}
 		}
 	}
 	for {
-		s.limit = alive()
+		s.deadline = deadline()
 		err := s.Serve(ready)
-		if errors.Is(err, ErrTimeout) && alive() > Now() {
+		if errors.Is(err, ErrTimeout) && deadline() > Now() {
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		return failed
+		return readErr
 	}
 }

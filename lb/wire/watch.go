@@ -10,9 +10,8 @@ import (
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
-// Watcher notices what peers do while nobody reads from them. One serves a
-// whole process part; it costs one descriptor, one goroutine, and nothing for
-// connections that are not watched.
+// A Watcher detects disconnects and incoming data on sockets that are not being read. One Watcher serves a whole
+// subsystem. It costs one descriptor and one goroutine, and nothing for unwatched connections.
 type Watcher struct {
 	epoll *epoll.Instance
 
@@ -20,24 +19,24 @@ type Watcher struct {
 	watched map[int32]watch // by descriptor
 }
 
-// watch is what is to be called when one of some events happens.
+// watch holds the callbacks registered for a descriptor.
 type watch struct {
-	events uint32
-	calls  []func() // one within another
+	events    uint32
+	callbacks []func() // nested watches, outermost first
 }
 
-// NewWatcher starts a watcher; Close ends it.
+// NewWatcher starts a watcher. Close stops it.
 func NewWatcher() (*Watcher, error) {
 	instance, err := epoll.Open()
 	if err != nil {
 		return nil, err
 	}
 	w := &Watcher{epoll: instance, watched: map[int32]watch{}}
-	go func() { _ = instance.Wait(w.call) }() // until Close
+	go func() { _ = instance.Wait(w.dispatch) }() // until Close
 	return w, nil
 }
 
-// Close ends the watcher; nothing is called after it has returned.
+// Close stops the watcher. No callback runs after it returns.
 func (w *Watcher) Close() error {
 	w.mu.Lock()
 	clear(w.watched)
@@ -45,68 +44,65 @@ func (w *Watcher) Close() error {
 	return w.epoll.Close()
 }
 
-// Watch calls gone, once, when the peer of s ends its side or resets the
-// connection, at once if it has done so already. gone must not block; it never
-// runs after Unwatch has returned. A connection that is watched may be watched
-// within, as for a part of a page that is itself awaited: all are called then.
-func (w *Watcher) Watch(s *Socket, gone func()) error {
-	return w.add(s, epoll.HungUp|epoll.Once, gone)
+// Watch calls onClose once when the peer of s closes its side or resets the connection, or immediately if it already
+// has. onClose must not block and never runs after Unwatch returns. Watches can be nested, as for a subrequest; all
+// callbacks are then called.
+func (w *Watcher) Watch(s *Socket, onClose func()) error {
+	return w.add(s, epoll.PeerClosed|epoll.OneShot, onClose)
 }
 
-// Await is Watch for a connection on which anything is to be noticed: it calls
-// come, once, when there are bytes to read, too.
-func (w *Watcher) Await(s *Socket, come func()) error {
-	return w.add(s, epoll.Readable|epoll.HungUp|epoll.Once, come)
+// WatchReadable is like Watch, but also calls onReadable when data arrives.
+func (w *Watcher) WatchReadable(s *Socket, onReadable func()) error {
+	return w.add(s, epoll.Readable|epoll.PeerClosed|epoll.OneShot, onReadable)
 }
 
 func (w *Watcher) add(s *Socket, events uint32, call func()) error {
-	var failed error
+	var ctlErr error
 	err := s.raw.Control(func(fd uintptr) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if failed = w.epoll.Add(int(fd), events); failed == nil {
-			w.watched[int32(fd)] = watch{events, []func(){call}} // there may be one of a connection that was closed
-		} else if errors.Is(failed, syscall.EEXIST) {
-			failed = w.epoll.Again(int(fd), events)
-			w.watched[int32(fd)] = watch{events, append(w.watched[int32(fd)].calls, call)}
+		if ctlErr = w.epoll.Add(int(fd), events); ctlErr == nil {
+			w.watched[int32(fd)] = watch{events, []func(){call}} // may replace the entry of a closed connection
+		} else if errors.Is(ctlErr, syscall.EEXIST) {
+			ctlErr = w.epoll.Modify(int(fd), events)
+			w.watched[int32(fd)] = watch{events, append(w.watched[int32(fd)].callbacks, call)}
 		}
 	})
-	return errors.Join(err, failed)
+	return errors.Join(err, ctlErr)
 }
 
-// Unwatch ends the last Watch or Await.
+// Unwatch cancels the most recent Watch or WatchReadable.
 func (w *Watcher) Unwatch(s *Socket) {
 	_ = s.raw.Control(func(fd uintptr) { // fails only when s is closed, which ended the watch
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if all := w.watched[int32(fd)]; len(all.calls) > 1 {
-			w.watched[int32(fd)] = watch{all.events, all.calls[:len(all.calls)-1]}
+		if all := w.watched[int32(fd)]; len(all.callbacks) > 1 {
+			w.watched[int32(fd)] = watch{all.events, all.callbacks[:len(all.callbacks)-1]}
 			return
 		}
 		delete(w.watched, int32(fd))
-		_ = w.epoll.Remove(int(fd)) // fails only where Watch has failed, or an inner one has ended after the calls
+		_ = w.epoll.Remove(int(fd)) // fails only if Watch failed, or a nested Unwatch already ran after the callbacks
 	})
 }
 
-// call runs the callbacks under the lock, so that Unwatch can promise that
-// none runs later.
-func (w *Watcher) call(list []epoll.Event) {
+// dispatch runs the callbacks with the lock held, so that none can run after Unwatch returns.
+func (w *Watcher) dispatch(list []epoll.Event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, e := range list {
 		due, ok := w.watched[e.Fd]
-		if !ok || !happened(e.Fd, due.events) { // the event is one of an earlier watch
+		if !ok || !isReady(e.Fd, due.events) { // stale event from an earlier watch
 			continue
 		}
 		delete(w.watched, e.Fd)
-		for _, call := range due.calls {
+		for _, call := range due.callbacks {
 			call()
 		}
 	}
 }
 
-// happened tells whether one of the events is so with a descriptor, or might be. poll(2) gives them the numbers that epoll does.
-func happened(fd int32, events uint32) bool {
-	n, err := unix.Poll([]unix.PollFd{{Fd: fd, Events: int16(events &^ epoll.Once)}}, 0)
+// isReady reports whether any of the events is, or may be, pending on fd. poll(2) uses the same event bits as epoll.
+func isReady(fd int32, events uint32) bool {
+	n, err := unix.Poll([]unix.PollFd{{Fd: fd, Events: int16(events &^ epoll.OneShot)}}, 0)
 	return n > 0 || err != nil
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// TestWatchWithin: all who watch a connection are told, and the end of one watch leaves the one around it.
-func TestWatchWithin(t *testing.T) {
+// All nested watches are notified, and canceling an inner one keeps the outer one.
+func TestNestedWatches(t *testing.T) {
 	t.Parallel()
 	w, err := wire.NewWatcher()
 	if err != nil {
@@ -16,7 +16,7 @@ func TestWatchWithin(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = w.Close() })
 	for _, within := range []bool{true, false} {
-		s, far := pair(t)
+		s, far := streamPair(t)
 		told := make(chan string, 3)
 		for _, name := range []string{"outer", "inner"} {
 			if err := w.Watch(&s.Socket, func() { told <- name }); err != nil {
@@ -37,7 +37,7 @@ func TestWatchWithin(t *testing.T) {
 				if got != name {
 					t.Errorf("within %v: %s was told instead of %s", within, got, name)
 				}
-			case <-time.After(patience):
+			case <-time.After(timeout):
 				t.Fatalf("within %v: %s was not told", within, name)
 			}
 		}

@@ -10,30 +10,28 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// After OpenWindow there is room for more, and single bytes still wake the
-// reader.
-func TestOpenWindow(t *testing.T) {
+// GrowReceiveWindow enlarges the receive buffer, and single bytes still wake the reader.
+func TestGrowReceiveWindow(t *testing.T) {
 	t.Parallel()
-	both(t, func(t *testing.T, s *wire.Stream, far net.Conn) {
+	runPlainAndTLS(t, func(t *testing.T, s *wire.Stream, far net.Conn) {
 		const window = 1 << 20
-		before := option(t, s, syscall.SO_RCVBUF)
-		s.OpenWindow(window)
-		if after := option(t, s, syscall.SO_RCVBUF); after < window && after <= before {
+		before := getsockopt(t, s, syscall.SO_RCVBUF)
+		s.GrowReceiveWindow(window)
+		if after := getsockopt(t, s, syscall.SO_RCVBUF); after < window && after <= before {
 			t.Errorf("room for %d bytes, before %d", after, before)
 		}
-		if mark := option(t, s, syscall.SO_RCVLOWAT); mark != 1 {
+		if mark := getsockopt(t, s, syscall.SO_RCVLOWAT); mark != 1 {
 			t.Errorf("the reader wakes from %d bytes on", mark)
 		}
 		go func() { _, _ = io.WriteString(far, "x") }()
-		s.ReadWithin(wire.Now(), time.Minute)
+		s.SetReadTimeout(wire.Now(), time.Minute)
 		if n, err := s.Read(make([]byte, 10)); n != 1 || err != nil {
 			t.Errorf("%d bytes, %v", n, err)
 		}
 	})
 }
 
-// option asks for an option of a socket.
-func option(t *testing.T, s *wire.Stream, name int) (value int) {
+func getsockopt(t *testing.T, s *wire.Stream, name int) (value int) {
 	t.Helper()
 	raw, err := s.Conn().(syscall.Conn).SyscallConn()
 	if err != nil {

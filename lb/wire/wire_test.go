@@ -18,10 +18,10 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-const patience = 30 * time.Second
+const timeout = 30 * time.Second
 
-// pair returns a stream and the ordinary connection at its other end.
-func pair(t *testing.T) (*wire.Stream, *net.TCPConn) {
+// streamPair returns a Stream and the ordinary connection at its other end.
+func streamPair(t *testing.T) (*wire.Stream, *net.TCPConn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -41,19 +41,19 @@ func pair(t *testing.T) (*wire.Stream, *net.TCPConn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _, _ = s.Close(), b.Close() })
-	_ = b.SetDeadline(time.Now().Add(patience))
-	s.ReadWithin(wire.Now(), patience)
-	s.WriteWithin(patience)
+	_ = b.SetDeadline(time.Now().Add(timeout))
+	s.SetReadTimeout(wire.Now(), timeout)
+	s.SetWriteTimeout(timeout)
 	return s, b.(*net.TCPConn)
 }
 
-// secure puts TLS on both ends.
-func secure(t *testing.T, s *wire.Stream, far net.Conn) net.Conn {
+// startTLS performs a TLS handshake on both ends.
+func startTLS(t *testing.T, s *wire.Stream, remote net.Conn) net.Conn {
 	t.Helper()
-	return secureUpTo(t, tls.VersionTLS13, s, far)
+	return startTLSVersion(t, tls.VersionTLS13, s, remote)
 }
 
-func secureUpTo(t *testing.T, version uint16, s *wire.Stream, far net.Conn) net.Conn {
+func startTLSVersion(t *testing.T, version uint16, s *wire.Stream, remote net.Conn) net.Conn {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -64,10 +64,10 @@ func secureUpTo(t *testing.T, version uint16, s *wire.Stream, far net.Conn) net.
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := tls.Server(far, &tls.Config{MaxVersion: version, Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}})
+	server := tls.Server(remote, &tls.Config{MaxVersion: version, Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}})
 	shaken := make(chan error, 1)
 	go func() { shaken <- server.Handshake() }()
-	if err := s.StartTLS(&tls.Config{InsecureSkipVerify: true}, false, patience); err != nil {
+	if err := s.StartTLS(&tls.Config{InsecureSkipVerify: true}, false, timeout); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-shaken; err != nil {
@@ -76,47 +76,47 @@ func secureUpTo(t *testing.T, version uint16, s *wire.Stream, far net.Conn) net.
 	return server
 }
 
-// both runs a test on a plain stream and on one with TLS.
-func both(t *testing.T, test func(t *testing.T, s *wire.Stream, far net.Conn)) {
+// runPlainAndTLS runs test on a plaintext stream and on a TLS stream.
+func runPlainAndTLS(t *testing.T, test func(t *testing.T, s *wire.Stream, remote net.Conn)) {
 	t.Run("plain", func(t *testing.T) {
 		t.Parallel()
-		s, far := pair(t)
-		test(t, s, far)
+		s, remote := streamPair(t)
+		test(t, s, remote)
 	})
 	t.Run("TLS", func(t *testing.T) {
 		t.Parallel()
-		s, far := pair(t)
-		test(t, s, secure(t, s, far))
+		s, remote := streamPair(t)
+		test(t, s, startTLS(t, s, remote))
 	})
 }
 
 func TestRoundTrip(t *testing.T) {
 	t.Parallel()
-	both(t, func(t *testing.T, s *wire.Stream, far net.Conn) {
-		// Larger than what a socket takes at once.
+	runPlainAndTLS(t, func(t *testing.T, s *wire.Stream, remote net.Conn) {
+		// Larger than the socket buffer.
 		out := bytes.Repeat([]byte("request "), 1<<20)
 		go func() {
 			got := make([]byte, len(out))
-			if _, err := io.ReadFull(far, got); err == nil && bytes.Equal(got, out) {
-				_, _ = far.Write([]byte("whole"))
+			if _, err := io.ReadFull(remote, got); err == nil && bytes.Equal(got, out) {
+				_, _ = remote.Write([]byte("whole"))
 			}
 		}()
 		in := make([]byte, 100)
-		n, err := s.RoundTrip(out, &lender{buf: in})
+		n, err := s.RoundTrip(out, &countingProvider{buf: in})
 		if err != nil || string(in[:n]) != "whole" {
 			t.Fatalf("%q %v", in[:n], err)
 		}
-		_ = far.Close()
+		_ = remote.Close()
 		if n, err := s.Read(in); n != 0 || !errors.Is(err, io.EOF) {
 			t.Errorf("at the end: %d %v", n, err)
 		}
 	})
 }
 
-// The time for an answer begins when the peer has taken what it is asked.
-func TestSlowWriteLeavesTheTimeToAnswer(t *testing.T) {
+// The response timeout starts once the request has been written.
+func TestSlowWriteExtendsReadDeadline(t *testing.T) {
 	t.Parallel()
-	both(t, func(t *testing.T, s *wire.Stream, far net.Conn) {
+	runPlainAndTLS(t, func(t *testing.T, s *wire.Stream, remote net.Conn) {
 		const within = time.Second
 		if err := s.Conn().(*net.TCPConn).SetWriteBuffer(64 << 10); err != nil {
 			t.Fatal(err)
@@ -125,11 +125,11 @@ func TestSlowWriteLeavesTheTimeToAnswer(t *testing.T) {
 		taken := make(chan int64, 1)
 		time.AfterFunc(within, func() {
 			taken <- wire.Now()
-			_, _ = io.Copy(io.Discard, far)
+			_, _ = io.Copy(io.Discard, remote)
 		})
-		s.ReadWithin(wire.Now(), within)
-		_, err := s.RoundTrip(out, &lender{buf: make([]byte, 1)})
-		if left := time.Duration(s.ReadUntil() - <-taken); !errors.Is(err, wire.ErrTimeout) || left < within/10 {
+		s.SetReadTimeout(wire.Now(), within)
+		_, err := s.RoundTrip(out, &countingProvider{buf: make([]byte, 1)})
+		if left := time.Duration(s.ReadDeadline() - <-taken); !errors.Is(err, wire.ErrTimeout) || left < within/10 {
 			t.Errorf("%v, with %v to answer", err, left)
 		}
 	})
@@ -137,11 +137,11 @@ func TestSlowWriteLeavesTheTimeToAnswer(t *testing.T) {
 
 func TestTimeout(t *testing.T) {
 	t.Parallel()
-	both(t, func(t *testing.T, s *wire.Stream, _ net.Conn) {
+	runPlainAndTLS(t, func(t *testing.T, s *wire.Stream, _ net.Conn) {
 		paused := 0
 		now := wire.Now()
-		s.ReadWithin(now, 2*time.Second)
-		s.OnPause(now, 20*time.Millisecond, func() { paused++ })
+		s.SetReadTimeout(now, 2*time.Second)
+		s.OnSlowRead(now, 20*time.Millisecond, func() { paused++ })
 		_, err := s.Read(make([]byte, 10))
 		if took := time.Duration(wire.Now() - now); !errors.Is(err, wire.ErrTimeout) || took < 2*time.Second {
 			t.Errorf("%v after %v", err, took)
@@ -152,22 +152,22 @@ func TestTimeout(t *testing.T) {
 	})
 }
 
-// TestPauseMayAskForMore: what a pause sets holds for the wait it interrupts.
-func TestPauseMayAskForMore(t *testing.T) {
+// Settings made in the slow-read callback apply to the wait in progress.
+func TestSlowReadCallbackAffectsCurrentWait(t *testing.T) {
 	t.Parallel()
-	s, far := pair(t)
-	s.ReadWithin(wire.Now(), 0)
+	s, remote := streamPair(t)
+	s.SetReadTimeout(wire.Now(), 0)
 	pauses := 0
 	var again func()
 	again = func() {
 		if pauses++; pauses == 3 {
-			_, _ = far.Write([]byte("x"))
-			s.ReadWithin(wire.Now(), patience)
+			_, _ = remote.Write([]byte("x"))
+			s.SetReadTimeout(wire.Now(), timeout)
 			return
 		}
-		s.OnPause(wire.Now(), 10*time.Millisecond, again)
+		s.OnSlowRead(wire.Now(), 10*time.Millisecond, again)
 	}
-	s.OnPause(wire.Now(), 10*time.Millisecond, again)
+	s.OnSlowRead(wire.Now(), 10*time.Millisecond, again)
 	if n, err := s.Read(make([]byte, 10)); n != 1 || err != nil {
 		t.Errorf("%d %v", n, err)
 	}
@@ -176,35 +176,35 @@ func TestPauseMayAskForMore(t *testing.T) {
 func TestInterrupt(t *testing.T) {
 	t.Parallel()
 	for _, before := range []bool{true, false} {
-		s, far := pair(t)
+		s, remote := streamPair(t)
 		if before {
 			s.Interrupt()
 		} else {
-			s.OnPause(wire.Now(), time.Millisecond, func() { go s.Interrupt() })
+			s.OnSlowRead(wire.Now(), time.Millisecond, func() { go s.Interrupt() })
 		}
 		if _, err := s.Read(make([]byte, 1)); !errors.Is(err, wire.ErrInterrupted) {
 			t.Errorf("%v", err)
 		}
-		// Forgotten, the connection serves on.
+		// The connection is usable again after ClearInterrupt.
 		s.ClearInterrupt()
-		s.ReadWithin(wire.Now(), patience)
-		_, _ = far.Write([]byte("x"))
+		s.SetReadTimeout(wire.Now(), timeout)
+		_, _ = remote.Write([]byte("x"))
 		if n, err := s.Read(make([]byte, 1)); n != 1 || err != nil {
 			t.Errorf("afterwards: %d %v", n, err)
 		}
 	}
 }
 
-// TestServe: every byte that arrives reaches the callback, however it is cut.
+// Every byte reaches the callback, however the input is split.
 func TestServe(t *testing.T) {
 	t.Parallel()
-	both(t, func(t *testing.T, s *wire.Stream, far net.Conn) {
+	runPlainAndTLS(t, func(t *testing.T, s *wire.Stream, remote net.Conn) {
 		const size = 1 << 20
 		sent := bytes.Repeat([]byte("0123456789abcdef"), size/16)
 		go func() {
 			for rest, n := sent, 1; len(rest) > 0; n = n*2 + 1 {
 				n = min(n, len(rest), 100000)
-				_, _ = far.Write(rest[:n])
+				_, _ = remote.Write(rest[:n])
 				rest = rest[n:]
 			}
 		}()
@@ -235,38 +235,36 @@ func TestServe(t *testing.T) {
 			t.Fatalf("%d bytes, %v", len(got), err)
 		}
 		answer := make([]byte, 4)
-		if _, err := io.ReadFull(far, answer); err != nil || string(answer) != "done" {
+		if _, err := io.ReadFull(remote, answer); err != nil || string(answer) != "done" {
 			t.Errorf("%q %v", answer, err)
 		}
 	})
 }
 
-// TestWriteTimeout: a peer that takes nothing ends a write, one that takes
-// little does not.
+// A write times out if the peer reads nothing, but not if it reads slowly.
 func TestWriteTimeout(t *testing.T) {
 	t.Parallel()
-	both(t, func(t *testing.T, s *wire.Stream, far net.Conn) {
-		s.WriteWithin(50 * time.Millisecond)
+	runPlainAndTLS(t, func(t *testing.T, s *wire.Stream, remote net.Conn) {
+		s.SetWriteTimeout(50 * time.Millisecond)
 		if n, err := s.Write(make([]byte, 64<<20)); !errors.Is(err, wire.ErrTimeout) {
 			t.Errorf("%d %v", n, err)
 		}
 	})
 }
 
-// TestOffer: what a peer does not take at once is told, and nothing is lost
-// or changes its place.
-func TestOffer(t *testing.T) {
+// TryWrite reports partial writes, and no data is lost or reordered.
+func TestTryWrite(t *testing.T) {
 	t.Parallel()
-	both(t, func(t *testing.T, s *wire.Stream, far net.Conn) {
-		piece := bytes.Repeat([]byte("0123456789abcdef"), 4<<10)
+	runPlainAndTLS(t, func(t *testing.T, s *wire.Stream, remote net.Conn) {
+		chunk := bytes.Repeat([]byte("0123456789abcdef"), 4<<10)
 		total := 0
 		for {
-			n, err := s.Offer(piece)
+			n, err := s.TryWrite(chunk)
 			if err != nil {
 				t.Fatal(err)
 			}
 			total += n
-			if n < len(piece) || s.Pending() {
+			if n < len(chunk) || s.Pending() {
 				break
 			}
 			if total > 1<<30 {
@@ -275,11 +273,11 @@ func TestOffer(t *testing.T) {
 		}
 		read := make(chan []byte)
 		go func() {
-			got, _ := io.ReadAll(far)
+			got, _ := io.ReadAll(remote)
 			read <- got
 		}()
-		at := total % len(piece)
-		if _, err := s.Write(piece[at:]); err != nil {
+		at := total % len(chunk)
+		if _, err := s.Write(chunk[at:]); err != nil {
 			t.Fatal(err)
 		}
 		if s.Pending() {
@@ -289,24 +287,24 @@ func TestOffer(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := <-read
-		if len(got) != total+len(piece)-at {
-			t.Fatalf("%d bytes, want %d", len(got), total+len(piece)-at)
+		if len(got) != total+len(chunk)-at {
+			t.Fatalf("%d bytes, want %d", len(got), total+len(chunk)-at)
 		}
 		for i := range got {
-			if got[i] != piece[i%len(piece)] {
+			if got[i] != chunk[i%len(chunk)] {
 				t.Fatalf("byte %d differs", i)
 			}
 		}
 	})
 }
 
-func TestIdle(t *testing.T) {
+func TestCheckIdle(t *testing.T) {
 	t.Parallel()
-	s, far := pair(t)
+	s, remote := streamPair(t)
 	if err := s.Socket.CheckIdle(); err != nil {
 		t.Errorf("open: %v", err)
 	}
-	_, _ = far.Write([]byte("x"))
+	_, _ = remote.Write([]byte("x"))
 	if b, err := s.PeekByte(); b != 'x' || err != nil {
 		t.Errorf("%q %v", b, err)
 	}
@@ -314,32 +312,32 @@ func TestIdle(t *testing.T) {
 		t.Error("bytes are not noticed")
 	}
 	_, _ = s.Read(make([]byte, 1))
-	_ = far.Close()
+	_ = remote.Close()
 	_, _ = s.PeekByte()
 	if err := s.Socket.CheckIdle(); !errors.Is(err, io.EOF) {
 		t.Errorf("closed: %v", err)
 	}
 }
 
-// trier is a connection that can be read from before it is waited for.
-type trier struct {
+// fakeUnpolledConn is a connection that can be read before it is polled.
+type fakeUnpolledConn struct {
 	*net.TCPConn
 	tries, fd int
 }
 
-func (c *trier) Descriptor() int32 { return int32(c.fd) }
+func (c *fakeUnpolledConn) Descriptor() int32 { return int32(c.fd) }
 
-func (c *trier) Try(f func(fd uintptr) bool) bool {
+func (c *fakeUnpolledConn) TryUnpolled(f func(fd uintptr) bool) bool {
 	c.tries++
 	return f(uintptr(c.fd))
 }
 
-// TestFirstWaitTries: a new connection whose bytes are there is not waited for; one without is, as ever.
-func TestFirstWaitTries(t *testing.T) {
+// A new connection that already has data skips the poller; one without data waits as usual.
+func TestFirstReadSkipsPoller(t *testing.T) {
 	t.Parallel()
 	for _, before := range []bool{true, false} {
-		plain, far := pair(t)
-		c := &trier{TCPConn: plain.Conn().(*net.TCPConn)}
+		plain, remote := streamPair(t)
+		c := &fakeUnpolledConn{TCPConn: plain.Conn().(*net.TCPConn)}
 		raw, err := c.SyscallConn()
 		if err == nil {
 			err = raw.Control(func(fd uintptr) { c.fd = int(fd) })
@@ -349,7 +347,7 @@ func TestFirstWaitTries(t *testing.T) {
 			t.Fatal(err)
 		}
 		send := func() {
-			if _, err := far.Write([]byte("x")); err != nil {
+			if _, err := remote.Write([]byte("x")); err != nil {
 				t.Error(err)
 			}
 		}
@@ -361,7 +359,7 @@ func TestFirstWaitTries(t *testing.T) {
 		}
 		calls := 0
 		err = s.Serve(func(fd uintptr) bool {
-			if calls++; calls == 2 && !before { // Try has found nothing
+			if calls++; calls == 2 && !before { // Try found no data
 				send()
 			}
 			n, err := s.ReadNow(fd, make([]byte, 10))
@@ -393,9 +391,9 @@ func TestWatcher(t *testing.T) {
 		{"reset", false, func(c *net.TCPConn) { _ = c.SetLinger(0); _ = c.Close() }},
 		{"ended before", true, func(c *net.TCPConn) { _ = c.Close() }},
 	} {
-		s, far := pair(t)
+		s, remote := streamPair(t)
 		if c.before {
-			c.end(far)
+			c.end(remote)
 			_, _ = s.PeekByte()
 		}
 		gone := make(chan struct{})
@@ -403,23 +401,23 @@ func TestWatcher(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !c.before {
-			c.end(far)
+			c.end(remote)
 		}
 		select {
 		case <-gone:
-		case <-time.After(patience):
+		case <-time.After(timeout):
 			t.Errorf("%s: not noticed", c.name)
 		}
 		w.Unwatch(&s.Socket)
 	}
-	// Bytes are no hang-up, and nothing is called after Unwatch.
-	s, far := pair(t)
+	// Data is not a disconnect, and no callback runs after Unwatch.
+	s, remote := streamPair(t)
 	if err := w.Watch(&s.Socket, func() { t.Error("called") }); err != nil {
 		t.Fatal(err)
 	}
-	_, _ = far.Write([]byte("x"))
+	_, _ = remote.Write([]byte("x"))
 	w.Unwatch(&s.Socket)
-	_ = far.Close()
+	_ = remote.Close()
 	_, _ = s.Read(make([]byte, 1))
 	_, _ = s.PeekByte()
 	if err := w.Watch(&s.Socket, func() {}); err != nil {
@@ -430,25 +428,24 @@ func TestWatcher(t *testing.T) {
 	}
 }
 
-// TestEach: pieces go to the callback until the end; silence ends it when
-// nothing says otherwise.
+// Each delivers chunks until EOF, and times out unless the deadline is extended.
 func TestEach(t *testing.T) {
 	t.Parallel()
-	both(t, func(t *testing.T, s *wire.Stream, far net.Conn) {
+	runPlainAndTLS(t, func(t *testing.T, s *wire.Stream, remote net.Conn) {
 		go func() {
-			_, _ = far.Write([]byte("one"))
-			_, _ = far.Write([]byte("two"))
-			_ = far.Close()
+			_, _ = remote.Write([]byte("one"))
+			_, _ = remote.Write([]byte("two"))
+			_ = remote.Close()
 		}()
 		var got []byte
-		err := s.Each(func(p []byte) error { got = append(got, p...); return nil }, func() int64 { return wire.Now() + int64(patience) })
+		err := s.ReadLoop(func(p []byte) error { got = append(got, p...); return nil }, func() int64 { return wire.Now() + int64(timeout) })
 		if string(got) != "onetwo" || err != nil && !errors.Is(err, io.EOF) {
 			t.Errorf("%q %v", got, err)
 		}
 	})
-	s, _ := pair(t)
+	s, _ := streamPair(t)
 	asked := 0
-	err := s.Each(func([]byte) error { return nil }, func() int64 {
+	err := s.ReadLoop(func([]byte) error { return nil }, func() int64 {
 		asked++
 		return wire.Now() + int64(20*time.Millisecond)*int64(3-min(asked, 3))
 	})
@@ -457,15 +454,14 @@ func TestEach(t *testing.T) {
 	}
 }
 
-// TestSplice: the kernel moves what fits; a peer that lags gets the rest back
-// in order.
+// SpliceFrom moves what fits, and returns the rest in order if the peer is slow.
 func TestSplice(t *testing.T) {
 	t.Parallel()
 	const size = 32 << 20
 	data := bytes.Repeat([]byte("0123456789abcdef"), size/16)
 	for _, reading := range []bool{true, false} {
-		src, feeder := pair(t)
-		dst, reader := pair(t)
+		src, feeder := streamPair(t)
+		dst, reader := streamPair(t)
 		go func() { _, _ = feeder.Write(data) }()
 		read := make(chan []byte, 1)
 		begin := make(chan struct{})
@@ -478,9 +474,9 @@ func TestSplice(t *testing.T) {
 		if reading {
 			close(begin)
 		}
-		done := dst.SpliceFrom(&src.Socket, size, patience)
-		if done.Source != nil || done.Peer != nil {
-			t.Fatalf("%v %v", done.Source, done.Peer)
+		done := dst.SpliceFrom(&src.Socket, size, timeout)
+		if done.ReadErr != nil || done.WriteErr != nil {
+			t.Fatalf("%v %v", done.ReadErr, done.WriteErr)
 		}
 		if !reading {
 			if done.Moved >= size {
@@ -488,11 +484,11 @@ func TestSplice(t *testing.T) {
 			}
 			close(begin)
 		}
-		if _, err := dst.Write(done.Rest); err != nil {
+		if _, err := dst.Write(done.Unsent); err != nil {
 			t.Fatal(err)
 		}
 		buf := make([]byte, 64<<10)
-		for at := done.Moved + int64(len(done.Rest)); at < size; {
+		for at := done.Moved + int64(len(done.Unsent)); at < size; {
 			n, err := src.Read(buf)
 			if err != nil {
 				t.Fatal(err)

@@ -7,39 +7,39 @@ import (
 	"time"
 )
 
-// WriteWithin sets how long a write may wait for the peer to take bytes, between two bytes taken; 0 is no limit.
-func (s *Socket) WriteWithin(d time.Duration) { s.patience = d }
+// SetWriteTimeout sets how long a write may block without making progress. A d of 0 means no timeout.
+func (s *Socket) SetWriteTimeout(d time.Duration) { s.writeTimeout = d }
 
-// Write writes all of p, and waits for the peer where the socket does not take it at once.
+// Write writes all of p, blocking if the send buffer is full.
 func (s *Socket) Write(p []byte) (int, error) {
-	n, err := s.Offer(p)
+	n, err := s.TryWrite(p)
 	if err != nil {
 		return n, err
 	}
-	return s.writeSlowly(p, n)
+	return s.writeBlocking(p, n)
 }
 
-// writeRequest is Write, and the time that it waits for room is not counted against the limit of the read that follows.
+// writeRequest is like Write, but extends the read deadline by the time spent blocked.
 func (s *Socket) writeRequest(p []byte) (int, error) {
-	n, err := s.Offer(p)
+	n, err := s.TryWrite(p)
 	if err != nil || n == len(p) {
 		return n, err
 	}
 	began := Now()
-	n, err = s.writeSlowly(p, n)
-	if s.limit != 0 {
-		s.limit += Now() - began
+	n, err = s.writeBlocking(p, n)
+	if s.deadline != 0 {
+		s.deadline += Now() - began
 	}
 	return n, err
 }
 
-// Offer writes what the socket takes of p without waiting, and returns how much that was.
-func (s *Socket) Offer(p []byte) (int, error) {
-	return s.offer(func(fd uintptr) (int, error) { return writeNow(fd, p, 0) })
+// TryWrite writes as much of p as it can without blocking and returns the number of bytes written.
+func (s *Socket) TryWrite(p []byte) (int, error) {
+	return s.tryWriteFunc(func(fd uintptr) (int, error) { return writeNow(fd, p, 0) })
 }
 
-// offer makes a write that does not wait, for which a full socket is no error.
-func (s *Socket) offer(write func(fd uintptr) (int, error)) (int, error) {
+// tryWriteFunc runs a non-blocking write and does not treat EAGAIN as an error.
+func (s *Socket) tryWriteFunc(write func(fd uintptr) (int, error)) (int, error) {
 	n, err := s.withFD(write)
 	if err == syscall.EAGAIN {
 		err = nil
@@ -47,16 +47,16 @@ func (s *Socket) offer(write func(fd uintptr) (int, error)) (int, error) {
 	return n, err
 }
 
-// writeSlowly writes p behind its first n bytes by the net.Conn, which waits for room. It returns how much of p has gone in all.
-func (s *Socket) writeSlowly(p []byte, n int) (int, error) {
-	const piece = 256 << 10
+// writeBlocking writes p[n:] through the net.Conn. It returns the total written, including the first n bytes.
+func (s *Socket) writeBlocking(p []byte, n int) (int, error) {
+	const chunk = 256 << 10
 	for n < len(p) {
-		if err := s.armWrite(); err != nil {
+		if err := s.armWriteDeadline(); err != nil {
 			return n, err
 		}
-		m, err := s.conn.Write(p[n:min(len(p), n+piece)])
+		m, err := s.conn.Write(p[n:min(len(p), n+chunk)])
 		n += m
-		err = timedOut(err)
+		err = mapTimeoutError(err)
 		if slow := err == ErrTimeout && m > 0; err != nil && !slow {
 			return n, err
 		}
@@ -64,26 +64,26 @@ func (s *Socket) writeSlowly(p []byte, n int) (int, error) {
 	return n, nil
 }
 
-// armWrite gives the next write that waits its time.
-func (s *Socket) armWrite() error {
-	var by time.Time
-	if s.patience > 0 {
-		by = time.Now().Add(s.patience)
+// armWriteDeadline sets the deadline for the next blocking write.
+func (s *Socket) armWriteDeadline() error {
+	var deadline time.Time
+	if s.writeTimeout > 0 {
+		deadline = time.Now().Add(s.writeTimeout)
 	}
-	return s.conn.SetWriteDeadline(by)
+	return s.conn.SetWriteDeadline(deadline)
 }
 
-// timedOut turns an expired deadline of the net package into ErrTimeout.
-func timedOut(err error) error {
+// mapTimeoutError converts os.ErrDeadlineExceeded to ErrTimeout.
+func mapTimeoutError(err error) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return ErrTimeout
 	}
 	return err
 }
 
-// Unconfirmed is how many of the bytes written the peer's kernel has not confirmed. A peer that ends its side confirms all that it
-// has got, so that these came too late for it.
-func (s *Socket) Unconfirmed() int {
-	n, _ := s.withFD(unconfirmed) // fails only on a closed connection
+// UnackedBytes returns the number of written bytes that the peer has not acknowledged. A peer's FIN acknowledges
+// everything it has received, so after a FIN these bytes arrived too late.
+func (s *Socket) UnackedBytes() int {
+	n, _ := s.withFD(unackedBytes) // fails only on a closed connection
 	return n
 }

@@ -12,167 +12,168 @@ import (
 )
 
 const (
-	renewing = lease / 4              // how often addresses are renewed
-	retrying = 100 * time.Millisecond // how often one that somebody else still has is tried
-	patient  = 3 * time.Second        // how long that is no trouble
+	renewInterval    = lease / 4              // between lease renewals
+	retryInterval    = 100 * time.Millisecond // between attempts while another host has the address
+	acquireWarnDelay = 3 * time.Second        // how long attempts may fail before a warning
 
-	entrustInterval = 50 * time.Millisecond // how often entrusted addresses are checked
+	handoverInterval = 50 * time.Millisecond // between checks of addresses being handed over
 
-	// HoldTimeout is how long a Holder in another process may take to answer. It ends shortly before the lease, while
-	// the clients' connections can still be reset.
-	HoldTimeout = lease - renewing - 250*time.Millisecond
+	// HoldTimeout is how long a Holder in another process may take to respond. It expires shortly before the lease,
+	// while client connections can still be reset.
+	HoldTimeout = lease - renewInterval - 250*time.Millisecond
 )
 
-// Holder is what an Agent needs of a Machine, which may be in another process.
+// Holder is the part of Machine that an Agent uses. It may be implemented by another process.
 type Holder interface {
-	Hold(want Set, standing Standing) ([]State, error)
-	Entrust() (pending bool, err error)
+	Hold(want Set, connectivity Connectivity) ([]State, error)
+	HandOver() (pending bool, err error)
 	Close() error
 }
 
 // View is the cluster as this node sees it.
 type View struct {
-	Nodes    []Node // all that are known, alive or not, this one among them
-	Standing Standing
+	Nodes        []Node // all known nodes, alive or not, including this one
+	Connectivity Connectivity
 }
 
-// Options tell an Agent for whom it works.
+// Options configures an Agent.
 type Options struct {
-	Addresses []config.VirtualAddress
-	Clients   []netip.Addr // the node's own addresses, of which its claims tell, too
-	Self      string       // id of this node
-	Name      string       // its name
-	Machine   Holder
-	View      func() View
-	Tell      func(claims string)                    // has all members hear of them; it may take its time
-	Log       func(level, format string, arg ...any) // a line of the error log
-	// Depart has clients go who came to addresses that this node is about to give up, and gone is called when it has. Those of
-	// lost ones go at once, without a moment for what is in work.
-	Depart func(addrs []netip.Addr, lost bool) (gone func())
+	Addresses   []config.VirtualIP
+	ClientAddrs []netip.Addr // the node's own client-facing addresses, also published in its claims
+	Self        string       // this node's ID
+	Name        string       // this node's name
+	Machine     Holder
+	View        func() View
+	Publish     func(claims string)                    // sends the claims to all members; may block
+	Log         func(level, format string, arg ...any) // writes to the error log
+	// DrainIPs closes the client connections of addresses that this node is about to release. The agent calls released
+	// afterwards. If lost is set, connections close immediately, with no grace period for requests in flight.
+	DrainIPs func(addrs []netip.Addr, lost bool) (released func())
 }
 
-// Agent holds on this node what Assign says. Its methods may be called by many goroutines.
+// Agent holds the addresses that Assign gives to this node. It is safe for concurrent use.
 type Agent struct {
-	o       Options
-	news    chan struct{}
-	claims  chan string // on their way to the others, the newest only
-	stop    chan struct{}
-	stopped sync.WaitGroup
-	end     sync.Once
+	o        Options
+	wake     chan struct{}
+	claims   chan string // the latest claims that are not yet published
+	stop     chan struct{}
+	stopped  sync.WaitGroup
+	stopOnce sync.Once
 
-	entrusted atomic.Bool              // Entrust closes the machine, not Close
-	problems  atomic.Pointer[[]string] // see Problem
+	handedOver atomic.Bool              // HandOver closes the machine, not Close
+	problems   atomic.Pointer[[]string] // see Problem
 
-	// What follows belongs to the goroutine that runs.
-	states   []State
-	want     Set
-	standing Standing
-	asked    time.Time           // when the machine was asked last
-	due      time.Time           // when it is to be asked again
-	missing  []time.Time         // since when an address is wanted in vain
-	told     []string            // the last trouble of each that was logged
-	former   map[netip.Addr]Node // who had an address last
-	// withdrawn is set from the loss of an address while this node may be cut off until it takes one or is connected.
+	// The remaining fields are owned by the run goroutine.
+	states         []State
+	want           Set
+	connectivity   Connectivity
+	lastSync       time.Time           // time of the last syncMachine
+	nextSync       time.Time           // when the next one is due
+	missingSince   []time.Time         // per address: since when it is wanted but not held
+	loggedProblems []string            // per address: the last problem logged
+	lastHolder     map[netip.Addr]Node // last known holder of each address
+	// withdrawn is set when this node loses an address while it may be partitioned, until it acquires one or
+	// reconnects.
 	withdrawn bool
-	said      string
+	published string
 }
 
-// New returns an agent that has asked its machine what is there, and changes nothing before Start.
+// New returns an agent that has read the machine's current state. It changes nothing until Start is called.
 func New(o Options) *Agent {
 	a := &Agent{
-		o: o, news: make(chan struct{}, 1), claims: make(chan string, 1), stop: make(chan struct{}),
-		missing: make([]time.Time, len(o.Addresses)), told: make([]string, len(o.Addresses)), former: map[netip.Addr]Node{},
+		o: o, wake: make(chan struct{}, 1), claims: make(chan string, 1), stop: make(chan struct{}),
+		missingSince: make([]time.Time, len(o.Addresses)), loggedProblems: make([]string, len(o.Addresses)), lastHolder: map[netip.Addr]Node{},
 	}
-	a.ask(0, InMajority)
+	a.syncMachine(0, InMajority)
 	a.problems.Store(new(make([]string, len(o.Addresses))))
-	a.said = EncodeClaims(a.own())
+	a.published = EncodeClaims(a.ownClaims())
 	return a
 }
 
-// Start begins to work. The others have been told what Claims says.
+// Start starts the agent. The caller must already have published the result of Claims.
 func (a *Agent) Start() {
 	if a == nil {
 		return
 	}
 	a.stopped.Go(a.run)
-	a.stopped.Go(a.tell)
+	a.stopped.Go(a.publishLoop)
 }
 
-// Claims is what the node says of itself at the beginning.
-func (a *Agent) Claims() string { return a.said }
+// Claims returns the node's initial claims, encoded.
+func (a *Agent) Claims() string { return a.published }
 
-// Problem returns why this node cannot hold the address at index i, or fails to take it, and otherwise "".
+// Problem returns why this node cannot hold or acquire the address at index i, or "" if there is no problem.
 func (a *Agent) Problem(i int) string { return (*a.problems.Load())[i] }
 
-// Wake has the agent look at the cluster at once.
+// Wake makes the agent reevaluate the cluster immediately.
 func (a *Agent) Wake() {
 	if a == nil {
 		return
 	}
 	select {
-	case a.news <- struct{}{}:
+	case a.wake <- struct{}{}:
 	default:
 	}
 }
 
-// Close gives up all addresses, at once.
+// Close releases all addresses immediately.
 func (a *Agent) Close() error {
-	if a == nil || a.entrusted.Load() {
+	if a == nil || a.handedOver.Load() {
 		return nil
 	}
-	a.finish()
-	defer a.depart(true, func(int) bool { return true })()
+	a.stopAndWait()
+	defer a.drainIPs(true, func(int) bool { return true })()
 	return a.o.Machine.Close()
 }
 
-// Entrust stops the agent and keeps renewing its addresses in the background until the next process adopts them, limit
-// has passed, or this process ends. The addresses then stay for the rest of their lease.
-func (a *Agent) Entrust(limit time.Duration) error {
-	if a == nil || a.entrusted.Swap(true) {
+// HandOver stops the agent and keeps renewing its addresses in the background until the next process adopts them, limit
+// has passed, or this process exits. The addresses then stay for the rest of their lease.
+func (a *Agent) HandOver(limit time.Duration) error {
+	if a == nil || a.handedOver.Swap(true) {
 		return nil
 	}
-	a.finish()
-	pending, err := a.o.Machine.Entrust()
+	a.stopAndWait()
+	pending, err := a.o.Machine.HandOver()
 	go func() {
 		// After an error the lease expires and another node takes over.
 		for end := time.Now().Add(limit); pending && time.Now().Before(end); {
-			time.Sleep(entrustInterval)
-			pending, _ = a.o.Machine.Entrust()
+			time.Sleep(handoverInterval)
+			pending, _ = a.o.Machine.HandOver()
 		}
 		_ = a.o.Machine.Close()
 	}()
 	return err
 }
 
-func (a *Agent) finish() {
-	a.end.Do(func() { close(a.stop) })
+func (a *Agent) stopAndWait() {
+	a.stopOnce.Do(func() { close(a.stop) })
 	a.stopped.Wait()
 }
 
 func (a *Agent) run() {
 	for {
-		timer := time.NewTimer(time.Until(a.turn()))
+		timer := time.NewTimer(time.Until(a.reconcile()))
 		select {
 		case <-a.stop:
 			timer.Stop()
 			return
-		case <-a.news:
+		case <-a.wake:
 		case <-timer.C:
 		}
 		timer.Stop()
 	}
 }
 
-// turn brings about what falls to this node now, and tells when to come again.
-func (a *Agent) turn() time.Time {
+// reconcile acquires and releases addresses to match the current assignment, and returns when to run next.
+func (a *Agent) reconcile() time.Time {
 	view, contested := a.o.View(), false
 	for i := range view.Nodes {
 		if n := &view.Nodes[i]; n.ID == a.o.Self {
-			n.Claims = a.own()
-		} else if view.Standing == Isolated && n.Ready {
+			n.Claims = a.ownClaims()
+		} else if view.Connectivity == Isolated && n.Ready {
 			// Without a third node to confirm it, gossip takes 7 s to declare a node dead. Probes protect what it holds.
-			n.Ready, n.Fate = false, "is unreachable"
-		} else if claims := a.doubt(n.Claims); !slices.Equal(claims, n.Claims) {
+			n.Ready, n.NotReadyReason = false, "is unreachable"
+		} else if claims := a.clearConflictingClaims(n.Claims); !slices.Equal(claims, n.Claims) {
 			n.Claims, contested = claims, contested || n.Ready
 		}
 	}
@@ -180,36 +181,36 @@ func (a *Agent) turn() time.Time {
 	var want Set
 	for i := range a.o.Addresses {
 		if owners[a.o.Addresses[i].Addr()] == a.o.Self {
-			want |= Of(i)
+			want |= SetOf(i)
 		}
 	}
-	// A node that may be cut off must notice quickly that another one takes over.
-	contested = contested || view.Standing.suspect() && want != 0
+	// A node that may be partitioned must notice quickly that another one takes over.
+	contested = contested || view.Connectivity.maybePartitioned() && want != 0
 	if contested {
-		a.due = earliest(a.due, a.asked.Add(retrying))
+		a.nextSync = earliest(a.nextSync, a.lastSync.Add(retryInterval))
 	}
-	if now := time.Now(); want != a.want || view.Standing != a.standing || !now.Before(a.due) {
-		before, gone := a.states, a.depart(false, func(i int) bool { return !want.Has(i) })
-		a.ask(want, view.Standing)
-		gone()
-		a.asked, a.due = now, now.Add(renewing)
+	if now := time.Now(); want != a.want || view.Connectivity != a.connectivity || !now.Before(a.nextSync) {
+		before, released := a.states, a.drainIPs(false, func(i int) bool { return !want.Has(i) })
+		a.syncMachine(want, view.Connectivity)
+		released()
+		a.lastSync, a.nextSync = now, now.Add(renewInterval)
 		for i := range a.states {
-			if a.note(i, before[i].Held, &view, owners) {
-				a.due = now.Add(retrying)
+			if a.logTransition(i, before[i].Held, &view, owners) {
+				a.nextSync = now.Add(retryInterval)
 			}
 			if before[i].Held != a.states[i].Held {
 				a.withdrawn = before[i].Held && want.Has(i)
 			}
 		}
-		a.withdrawn = a.withdrawn && view.Standing.suspect()
-		a.problems.Store(new(slices.Clone(a.told)))
+		a.withdrawn = a.withdrawn && view.Connectivity.maybePartitioned()
+		a.problems.Store(new(slices.Clone(a.loggedProblems)))
 		a.publish()
 	}
-	a.remember(&view)
+	a.recordHolders(&view)
 	if contested {
-		return earliest(a.due, a.asked.Add(retrying))
+		return earliest(a.nextSync, a.lastSync.Add(retryInterval))
 	}
-	return a.due
+	return a.nextSync
 }
 
 func earliest(a, b time.Time) time.Time {
@@ -219,35 +220,36 @@ func earliest(a, b time.Time) time.Time {
 	return b
 }
 
-// depart has clients go who came to those addresses on this node that leave it.
-func (a *Agent) depart(lost bool, leaves func(i int) bool) (gone func()) {
+// drainIPs drains the client connections of the held addresses that isReleased selects.
+func (a *Agent) drainIPs(lost bool, isReleased func(i int) bool) (released func()) {
 	var addrs []netip.Addr
 	for i := range a.states {
-		if a.states[i].Held && leaves(i) {
+		if a.states[i].Held && isReleased(i) {
 			addrs = append(addrs, a.o.Addresses[i].Addr())
 		}
 	}
 	if addrs == nil {
 		return func() {}
 	}
-	return a.o.Depart(addrs, lost)
+	return a.o.DrainIPs(addrs, lost)
 }
 
-// ask has the machine do what is wanted. Clients of an address that is lost hear of it while the machine can still tell them.
-func (a *Agent) ask(want Set, standing Standing) {
-	a.want, a.standing = want, standing
+// syncMachine makes the machine hold the wanted addresses. It resets the clients of a lost address while the machine
+// can still send from it.
+func (a *Agent) syncMachine(want Set, connectivity Connectivity) {
+	a.want, a.connectivity = want, connectivity
 	a.hold()
 	for slices.ContainsFunc(a.states, State.lost) {
-		gone := a.depart(true, func(i int) bool { return a.states[i].lost() })
+		released := a.drainIPs(true, func(i int) bool { return a.states[i].lost() })
 		a.hold()
-		gone()
+		released()
 	}
 }
 
 func (a *Agent) hold() {
-	states, err := a.o.Machine.Hold(a.want, a.standing)
+	states, err := a.o.Machine.Hold(a.want, a.connectivity)
 	if err != nil || len(states) != len(a.o.Addresses) {
-		a.depart(true, func(int) bool { return true })() // the leases are about to expire
+		a.drainIPs(true, func(int) bool { return true })() // the leases are about to expire
 		states = make([]State, len(a.o.Addresses))
 		for i := range states {
 			states[i].Why = fmt.Sprintf("cannot manage addresses: %v", err)
@@ -256,97 +258,98 @@ func (a *Agent) hold() {
 	a.states = states
 }
 
-// own is what this node says of itself.
-func (a *Agent) own() (list []Claim) {
+// ownClaims returns this node's claims.
+func (a *Agent) ownClaims() (list []Claim) {
 	for i := range a.o.Addresses {
 		if s, v := &a.states[i], &a.o.Addresses[i]; s.Able {
 			list = append(list, Claim{Addr: v.Addr(), Holds: s.Held || s.Left, Preferred: v.Prefer == a.o.Name})
 		}
 	}
-	for _, c := range a.o.Clients {
+	for _, c := range a.o.ClientAddrs {
 		list = append(list, Claim{Addr: c, Client: true})
 	}
 	return list
 }
 
-// doubt takes the word from others that they have what this node has: they have been held up, and say so from before. If it
-// is true, the machines hear of it from each other, and one gives it up.
-func (a *Agent) doubt(claims []Claim) []Claim {
+// clearConflictingClaims ignores another node's claim to hold an address that this node holds: such a claim is usually
+// stale, from a node that stalled. If it is true, the machines detect the conflict by probing and one releases the
+// address.
+func (a *Agent) clearConflictingClaims(claims []Claim) []Claim {
 	claims = slices.Clone(claims)
 	for i := range claims {
 		c := &claims[i]
-		c.Holds = c.Holds && !slices.ContainsFunc(a.own(), func(own Claim) bool { return own.Addr == c.Addr && own.Holds })
+		c.Holds = c.Holds && !slices.ContainsFunc(a.ownClaims(), func(own Claim) bool { return own.Addr == c.Addr && own.Holds })
 	}
 	return claims
 }
 
-// publish has the others hear what is new.
+// publish queues this node's claims for publishing if they have changed.
 func (a *Agent) publish() {
-	claims := a.own()
+	claims := a.ownClaims()
 	if a.withdrawn {
-		// A node that receives nothing may still be heard, and each update makes gossip consider it alive again. If it
-		// offered to hold addresses then, the others would leave them to it.
+		// A node that cannot receive may still be able to send, and each update makes gossip consider it alive again.
+		// If it offered to hold addresses then, the other nodes would leave them to it.
 		claims = slices.DeleteFunc(claims, func(c Claim) bool { return !c.Client })
 	}
-	said := EncodeClaims(claims)
-	if said == a.said {
+	encoded := EncodeClaims(claims)
+	if encoded == a.published {
 		return
 	}
-	a.said = said
+	a.published = encoded
 	select {
 	case <-a.claims:
 	default:
 	}
-	a.claims <- said
+	a.claims <- encoded
 }
 
-func (a *Agent) tell() {
+func (a *Agent) publishLoop() {
 	for {
 		select {
-		case said := <-a.claims:
-			a.o.Tell(said)
+		case encoded := <-a.claims:
+			a.o.Publish(encoded)
 		case <-a.stop:
 			return
 		}
 	}
 }
 
-// note logs what has become of an address, and reports whether it is wanted in vain.
-func (a *Agent) note(i int, held bool, view *View, owners map[netip.Addr]string) (inVain bool) {
+// logTransition logs state changes of address i, and reports whether it is wanted but not yet acquired.
+func (a *Agent) logTransition(i int, held bool, view *View, owners map[netip.Addr]string) (pending bool) {
 	s, addr := &a.states[i], a.o.Addresses[i].Addr()
 	switch {
 	case s.Held && !held:
-		a.o.Log("notice", "virtual address %s is on this node now: %s", addr, a.taking(addr, view))
+		a.o.Log("notice", "virtual address %s is on this node now: %s", addr, a.acquireReason(addr, view))
 		if s.Mute != "" {
 			a.o.Log("warn", "nobody is told of virtual address %s: %s", addr, s.Mute)
 		}
 	case !s.Held && held:
-		a.o.Log("notice", "virtual address %s is given up: %s", addr, a.giving(i, view, owners))
+		a.o.Log("notice", "virtual address %s is given up: %s", addr, a.releaseReason(i, view, owners))
 	}
 	if !s.Able {
-		if s.Why != a.told[i] && !held {
+		if s.Why != a.loggedProblems[i] && !held {
 			a.o.Log("warn", "virtual address %s cannot be on this node: %s", addr, s.Why)
 		}
-		a.missing[i], a.told[i] = time.Time{}, s.Why
+		a.missingSince[i], a.loggedProblems[i] = time.Time{}, s.Why
 		return false
 	}
 	if s.Held || !a.want.Has(i) {
-		a.missing[i], a.told[i] = time.Time{}, ""
+		a.missingSince[i], a.loggedProblems[i] = time.Time{}, ""
 		return false
 	}
-	if a.missing[i].IsZero() {
-		a.missing[i], a.told[i] = time.Now(), ""
+	if a.missingSince[i].IsZero() {
+		a.missingSince[i], a.loggedProblems[i] = time.Now(), ""
 	}
-	if time.Since(a.missing[i]) > patient && s.Why != a.told[i] {
-		a.told[i] = s.Why
+	if time.Since(a.missingSince[i]) > acquireWarnDelay && s.Why != a.loggedProblems[i] {
+		a.loggedProblems[i] = s.Why
 		a.o.Log("warn", "virtual address %s is not on this node, though it is its turn: %s", addr, s.Why)
 	}
 	return true
 }
 
-// taking tells why this node has got an address.
-func (a *Agent) taking(addr netip.Addr, view *View) string {
-	former, known := a.former[addr]
+// acquireReason explains, for the log, why this node acquired an address.
+func (a *Agent) acquireReason(addr netip.Addr, view *View) string {
+	former, known := a.lastHolder[addr]
 	if !known || former.ID == a.o.Self {
 		return "no other node has it"
 	}
@@ -355,17 +358,17 @@ func (a *Agent) taking(addr netip.Addr, view *View) string {
 	case i < 0:
 		return fmt.Sprintf("node %q, which had it, is gone", former.Name)
 	case !view.Nodes[i].Ready:
-		return fmt.Sprintf("node %q, which had it, %s", former.Name, view.Nodes[i].Fate)
+		return fmt.Sprintf("node %q, which had it, %s", former.Name, view.Nodes[i].NotReadyReason)
 	}
 	return fmt.Sprintf("node %q has handed it over", former.Name)
 }
 
-// giving tells why this node has an address no more.
-func (a *Agent) giving(i int, view *View, owners map[netip.Addr]string) string {
-	if why := a.states[i].Why; why != "" {
-		return why
+// releaseReason explains, for the log, why this node released an address.
+func (a *Agent) releaseReason(i int, view *View, owners map[netip.Addr]string) string {
+	if reason := a.states[i].Why; reason != "" {
+		return reason
 	}
-	self, next := Node{Fate: "is not there"}, Node{}
+	self, next := Node{NotReadyReason: "is not there"}, Node{}
 	for _, n := range view.Nodes {
 		switch n.ID {
 		case a.o.Self:
@@ -375,17 +378,17 @@ func (a *Agent) giving(i int, view *View, owners map[netip.Addr]string) string {
 		}
 	}
 	if !self.Ready {
-		return "this node " + self.Fate
+		return "this node " + self.NotReadyReason
 	}
 	return fmt.Sprintf("node %q is to have it", next.Name)
 }
 
-// remember notes who has which address.
-func (a *Agent) remember(view *View) {
+// recordHolders records which node holds each address.
+func (a *Agent) recordHolders(view *View) {
 	for _, n := range view.Nodes {
 		for _, c := range n.Claims {
 			if c.Holds && n.Ready {
-				a.former[c.Addr] = n
+				a.lastHolder[c.Addr] = n
 			}
 		}
 	}

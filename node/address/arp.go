@@ -9,22 +9,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// arp is a wire for IPv4 (RFC 826, RFC 5227): a packet socket that gets nothing but ARP.
-type arp struct {
+// arpConn is the probeConn for IPv4 (RFC 826, RFC 5227): a packet socket that receives only ARP.
+type arpConn struct {
 	file *os.File
 	mac  net.HardwareAddr
 }
 
-// An ARP packet of Ethernet: the frame's head, then eight bytes that say what it is about, then sender and target, each as
-// hardware address and IPv4 address.
+// An ARP frame consists of the Ethernet header, eight bytes of types and operation, then the sender and the target,
+// each as a MAC address and an IPv4 address.
 const (
-	arpHead    = 14
-	arpSize    = arpHead + 28
-	arpRequest = 1
-	arpReply   = 2
+	ethernetHeaderLen = 14
+	arpSize           = ethernetHeaderLen + 28
+	arpRequest        = 1
+	arpReply          = 2
 )
 
-func openARP(l link) (wire, error) {
+func openARP(l link) (probeConn, error) {
 	mac, err := net.ParseMAC(l.mac)
 	if err != nil {
 		return nil, err
@@ -34,7 +34,7 @@ func openARP(l link) (wire, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("socket", err)
 	}
-	a := &arp{os.NewFile(uintptr(fd), "arp"), mac}
+	a := &arpConn{os.NewFile(uintptr(fd), "arp"), mac}
 	if err := unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: protocol, Ifindex: l.index}); err != nil {
 		a.close()
 		return nil, os.NewSyscallError("bind", err)
@@ -42,40 +42,41 @@ func openARP(l link) (wire, error) {
 	return a, nil
 }
 
-func (a *arp) next() (word, error) {
+func (a *arpConn) receive() (probeMessage, error) {
 	b := make([]byte, 2*arpSize)
 	for {
 		n, err := a.file.Read(b)
 		if err != nil {
-			return word{}, err
+			return probeMessage{}, err
 		}
-		if said, ok := parseARP(b[:n]); ok {
-			return said, nil
+		if msg, ok := parseARP(b[:n]); ok {
+			return msg, nil
 		}
 	}
 }
 
-// parseARP tells what a packet says. A question from 0.0.0.0 is that of somebody who is about to take the address.
-func parseARP(b []byte) (word, bool) {
+// parseARP parses an ARP frame. A request from 0.0.0.0 is a probe from a host that holds or is about to acquire the
+// address.
+func parseARP(b []byte) (probeMessage, bool) {
 	if len(b) < arpSize {
-		return word{}, false
+		return probeMessage{}, false
 	}
-	operation, sender, target := binary.BigEndian.Uint16(b[arpHead+6:]), b[arpHead+8:], b[arpHead+18:]
-	said := word{addr: netip.AddrFrom4([4]byte(sender[6:10]))}
-	said.mac = net.HardwareAddr(sender[:6]).String()
-	if said.addr.IsUnspecified() && operation == arpRequest {
-		said.addr, said.probes, said.rank = netip.AddrFrom4([4]byte(target[6:10])), true, decodeRank(b[arpSize:])
+	operation, sender, target := binary.BigEndian.Uint16(b[ethernetHeaderLen+6:]), b[ethernetHeaderLen+8:], b[ethernetHeaderLen+18:]
+	msg := probeMessage{addr: netip.AddrFrom4([4]byte(sender[6:10]))}
+	msg.mac = net.HardwareAddr(sender[:6]).String()
+	if msg.addr.IsUnspecified() && operation == arpRequest {
+		msg.addr, msg.isProbe, msg.rank = netip.AddrFrom4([4]byte(target[6:10])), true, decodeRank(b[arpSize:])
 	}
-	return said, true
+	return msg, true
 }
 
-// packet makes a frame for everybody.
-func (a *arp) packet(operation uint16, mac net.HardwareAddr, sender, target netip.Addr) []byte {
+// packet builds a broadcast ARP frame.
+func (a *arpConn) packet(operation uint16, mac net.HardwareAddr, sender, target netip.Addr) []byte {
 	b := make([]byte, 0, arpSize)
 	b = append(b, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff)
 	b = append(b, a.mac...)
 	b = binary.BigEndian.AppendUint16(b, unix.ETH_P_ARP)
-	b = append(b, 0, 1, 8, 0, 6, 4) // Ethernet and IPv4, with the lengths of their addresses
+	b = append(b, 0, 1, 8, 0, 6, 4) // Ethernet, IPv4, and their address lengths
 	b = binary.BigEndian.AppendUint16(b, operation)
 	b = append(append(b, mac...), sender.AsSlice()...)
 	if operation == arpReply {
@@ -84,14 +85,15 @@ func (a *arp) packet(operation uint16, mac net.HardwareAddr, sender, target neti
 	return append(append(b, 0, 0, 0, 0, 0, 0), target.AsSlice()...)
 }
 
-// ask sends a probe, which changes nobody's memory. The rank goes into the frame's padding, which others ignore.
-func (a *arp) ask(addr netip.Addr, r rank) error {
+// probe sends an ARP probe, which updates no ARP cache. The rank goes into the frame's padding, which other hosts
+// ignore.
+func (a *arpConn) probe(addr netip.Addr, r rank) error {
 	_, err := a.file.Write(append(a.packet(arpRequest, a.mac, netip.IPv4Unspecified(), addr), r.encode()...))
 	return err
 }
 
-// tell announces in both forms, since some machines heed only one.
-func (a *arp) tell(addr netip.Addr, mac net.HardwareAddr) error {
+// announce sends a gratuitous ARP as both a request and a reply, because some hosts accept only one form.
+func (a *arpConn) announce(addr netip.Addr, mac net.HardwareAddr) error {
 	if mac == nil {
 		mac = a.mac
 	}
@@ -102,4 +104,4 @@ func (a *arp) tell(addr netip.Addr, mac net.HardwareAddr) error {
 	return err
 }
 
-func (a *arp) close() { _ = a.file.Close() }
+func (a *arpConn) close() { _ = a.file.Close() }

@@ -9,25 +9,25 @@ import (
 	"slices"
 )
 
-// Node is a member of the cluster with what it says of virtual addresses.
+// Node is a cluster member with its claims on virtual IPs.
 type Node struct {
-	ID     string
-	Name   string
-	Fate   string // in words, why it is not ready
-	Alive  bool
-	Ready  bool // gets clients
-	Claims []Claim
+	ID             string
+	Name           string
+	NotReadyReason string // for log messages
+	Alive          bool
+	Ready          bool // accepts clients
+	Claims         []Claim
 }
 
-// Assign decides which node is to hold each address that one that is ready can hold. It goes by nothing but what the nodes
-// say, so that all that have heard the same conclude the same:
+// Assign chooses a node for each address that some ready node can hold. It depends only on the nodes' claims, so all
+// nodes with the same view compute the same result:
 //
 //   - a preferred node holds its address;
-//   - else an address stays where it is;
-//   - one that nobody holds goes to the node that has the fewest;
-//   - as long as a node has two more than another, the other gets one of them.
+//   - otherwise an address stays with its holder;
+//   - an address without a holder goes to the node that has the fewest;
+//   - while a node has at least two more than another, one of them moves.
 func Assign(nodes []Node) map[netip.Addr]string {
-	p := plan{able: map[netip.Addr][]string{}, owner: map[netip.Addr]string{}, load: map[string]int{}, fixed: map[netip.Addr]bool{}}
+	p := plan{candidates: map[netip.Addr][]string{}, owner: map[netip.Addr]string{}, load: map[string]int{}, pinned: map[netip.Addr]bool{}}
 	holders, preferred := map[netip.Addr][]string{}, map[netip.Addr][]string{}
 	for i := range nodes {
 		n := &nodes[i]
@@ -38,7 +38,7 @@ func Assign(nodes []Node) map[netip.Addr]string {
 			if c.Client {
 				continue
 			}
-			p.able[c.Addr] = append(p.able[c.Addr], n.ID)
+			p.candidates[c.Addr] = append(p.candidates[c.Addr], n.ID)
 			if c.Holds {
 				holders[c.Addr] = append(holders[c.Addr], n.ID)
 			}
@@ -47,64 +47,64 @@ func Assign(nodes []Node) map[netip.Addr]string {
 			}
 		}
 	}
-	addrs := slices.SortedFunc(maps.Keys(p.able), netip.Addr.Compare)
+	addrs := slices.SortedFunc(maps.Keys(p.candidates), netip.Addr.Compare)
 	for _, a := range addrs {
 		if list := preferred[a]; list != nil {
-			p.give(a, list)
-			p.fixed[a] = true
+			p.assignLeastLoaded(a, list)
+			p.pinned[a] = true
 		} else if list := holders[a]; list != nil {
-			p.give(a, list)
+			p.assignLeastLoaded(a, list)
 		}
 	}
 	for _, a := range addrs {
 		if p.owner[a] == "" {
-			p.give(a, p.able[a])
+			p.assignLeastLoaded(a, p.candidates[a])
 		}
 	}
-	for p.level(addrs) {
+	for p.rebalanceOne(addrs) {
 	}
 	return p.owner
 }
 
-// plan is a decision in the making.
+// plan is the working state of Assign.
 type plan struct {
-	able  map[netip.Addr][]string // who can hold an address
-	owner map[netip.Addr]string
-	load  map[string]int // how many addresses a node gets
-	fixed map[netip.Addr]bool
+	candidates map[netip.Addr][]string // nodes that can hold each address
+	owner      map[netip.Addr]string
+	load       map[string]int // number of addresses assigned to each node
+	pinned     map[netip.Addr]bool
 }
 
-// give assigns an address to the one of some nodes that has the fewest.
-func (p *plan) give(a netip.Addr, nodes []string) {
+// assignLeastLoaded assigns a to whichever of nodes has the fewest addresses.
+func (p *plan) assignLeastLoaded(a netip.Addr, nodes []string) {
 	id := slices.MinFunc(nodes, func(x, y string) int {
 		return cmp.Or(cmp.Compare(p.load[x], p.load[y]), compareRanks(a, x, y))
 	})
-	if former := p.owner[a]; former != "" {
-		p.load[former]--
+	if previous := p.owner[a]; previous != "" {
+		p.load[previous]--
 	}
 	p.owner[a] = id
 	p.load[id]++
 }
 
-// level moves one address from a node to one that has at least two less, and reports whether there was such a pair.
-func (p *plan) level(addrs []netip.Addr) bool {
+// rebalanceOne moves one address to a node that has at least two fewer than its owner, and reports whether it did.
+func (p *plan) rebalanceOne(addrs []netip.Addr) bool {
 	best, gap := netip.Addr{}, 1
 	for _, a := range addrs {
-		if p.fixed[a] {
+		if p.pinned[a] {
 			continue
 		}
-		least := p.load[slices.MinFunc(p.able[a], func(x, y string) int { return cmp.Compare(p.load[x], p.load[y]) })]
+		least := p.load[slices.MinFunc(p.candidates[a], func(x, y string) int { return cmp.Compare(p.load[x], p.load[y]) })]
 		if d := p.load[p.owner[a]] - least; d > gap {
 			best, gap = a, d
 		}
 	}
 	if gap > 1 {
-		p.give(best, p.able[best])
+		p.assignLeastLoaded(best, p.candidates[best])
 	}
 	return gap > 1
 }
 
-// compareRanks orders nodes for an address, differently for each, so that what several nodes could have alike is spread.
+// compareRanks orders nodes by a hash of the address and the node ID, so that ties spread addresses across nodes.
 func compareRanks(a netip.Addr, x, y string) int {
 	if x == y {
 		return 0

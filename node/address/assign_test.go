@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// parseNodes reads "a:1*,2 b:1,2! c-:3": node a can hold 10.0.0.1, which it has, and 10.0.0.2; b is preferred for 2, and c
-// is not ready.
+// parseNodes parses "a:1*,2 b:1,2! c-:3": node a holds 10.0.0.1 and can also hold 10.0.0.2, b is preferred for
+// 10.0.0.2, and c is not ready.
 func parseNodes(text string) (nodes []Node) {
 	for _, word := range strings.Fields(text) {
 		id, list, _ := strings.Cut(word, ":")
@@ -55,9 +55,9 @@ func TestAssign(t *testing.T) {
 	}
 }
 
-// TestAssignLaws: whatever comes and goes, every address has one holder that can hold it, no node has two more than
-// another, the decision stays when it has been carried out, and only as many addresses move as have to.
-func TestAssignLaws(t *testing.T) {
+// TestAssignInvariants checks, as nodes join and leave, that every address has one eligible holder, no node has two
+// more than another, an applied assignment is stable, and no more addresses move than necessary.
+func TestAssignInvariants(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -69,7 +69,7 @@ func TestAssignLaws(t *testing.T) {
 				nodes[i].Claims = append(nodes[i].Claims, Claim{Addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(a)})})
 			}
 		}
-		carryOut(nodes, Assign(nodes))
+		applyAssignment(nodes, Assign(nodes))
 		for step := range 20 {
 			before := Assign(nodes)
 			changed := &nodes[r.IntN(len(nodes))]
@@ -112,7 +112,7 @@ func TestAssignLaws(t *testing.T) {
 			}
 			shuffled := slices.Clone(nodes)
 			r.Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
-			carryOut(nodes, after)
+			applyAssignment(nodes, after)
 			for a, id := range Assign(nodes) {
 				if after[a] != id {
 					t.Fatalf("seed %d, step %d: %v moves on by itself", seed, step, a)
@@ -127,8 +127,8 @@ func TestAssignLaws(t *testing.T) {
 	}
 }
 
-// carryOut has the nodes hold what was decided.
-func carryOut(nodes []Node, owners map[netip.Addr]string) {
+// applyAssignment updates the nodes' claims to match owners.
+func applyAssignment(nodes []Node, owners map[netip.Addr]string) {
 	for i := range nodes {
 		for j := range nodes[i].Claims {
 			c := &nodes[i].Claims[j]

@@ -2,29 +2,29 @@ package address
 
 import "net/netip"
 
-// Claim is what a node says of one address. That it says anything means that it can hold it: its file names it, and the
-// interface is up.
+// Claim is what a node advertises about one address. A claim implies that the node can hold the address: its
+// configuration lists it and the interface is up.
 type Claim struct {
 	Addr      netip.Addr
 	Holds     bool
-	Preferred bool // its file names this node in "prefer"
-	Client    bool // it is the node's own, at which clients reach it, and no virtual one
+	Preferred bool // the node's configuration names it in "prefer"
+	Client    bool // the node's own client-facing address, not a virtual IP
 }
 
-// Bits of the first byte of a claim. Those that are not known are passed over.
+// Flags in the first byte of a claim. Unknown bits are ignored.
 const (
-	claimSix = 1 << iota // 16 bytes follow, not 4
+	claimIPv6 = 1 << iota // 16 bytes follow, not 4
 	claimHolds
 	claimPreferred
 	claimClient
 )
 
-// EncodeClaims packs claims into what gossip carries of a node.
+// EncodeClaims serializes claims for the node's gossip metadata.
 func EncodeClaims(list []Claim) string {
 	var b []byte
 	for _, c := range list {
 		var flags byte
-		for bit, on := range map[byte]bool{claimSix: c.Addr.Is6(), claimHolds: c.Holds, claimPreferred: c.Preferred, claimClient: c.Client} {
+		for bit, on := range map[byte]bool{claimIPv6: c.Addr.Is6(), claimHolds: c.Holds, claimPreferred: c.Preferred, claimClient: c.Client} {
 			if on {
 				flags |= bit
 			}
@@ -34,11 +34,11 @@ func EncodeClaims(list []Claim) string {
 	return string(b)
 }
 
-// DecodeClaims is the counterpart of EncodeClaims. It stops at what is cut off.
+// DecodeClaims is the inverse of EncodeClaims. It stops at a truncated claim.
 func DecodeClaims(text string) (list []Claim) {
 	for len(text) > 0 {
 		flags, size := text[0], 4
-		if flags&claimSix != 0 {
+		if flags&claimIPv6 != 0 {
 			size = 16
 		}
 		if len(text) < 1+size {

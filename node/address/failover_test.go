@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// moveTo moves the only address to a host by draining the others for a while.
-func (s *site) moveTo(h *host) {
+// moveTo moves the only address to a host by temporarily draining the others.
+func (s *simNetwork) moveTo(h *host) {
 	s.t.Helper()
 	for _, all := range []bool{false, true} {
-		s.change(func() {
+		s.withLock(func() {
 			for _, o := range s.hosts {
 				o.ready = all || o == h
 			}
@@ -21,8 +21,8 @@ func (s *site) moveTo(h *host) {
 	}
 }
 
-// checkOnly fails the test unless h alone has the first address, and clients send to it.
-func (s *site) checkOnly(h *host) {
+// checkOnly fails the test unless only h has the first address, and clients send to it.
+func (s *simNetwork) checkOnly(h *host) {
 	s.t.Helper()
 	a := s.addresses[0].Addr()
 	s.mu.Lock()
@@ -32,16 +32,16 @@ func (s *site) checkOnly(h *host) {
 			s.t.Errorf("node %d has the address: %t; want it on node %d", o.id, o.has(a), h.id)
 		}
 	}
-	if s.cached[a] != h.mac() {
-		s.t.Errorf("clients send to %s, want %s", s.cached[a], h.mac())
+	if s.arpCache[a] != h.mac() {
+		s.t.Errorf("clients send to %s, want %s", s.arpCache[a], h.mac())
 	}
 }
 
-// eachHolder runs f once for each host of a site, with the only address on that host.
-func eachHolder(t *testing.T, nodes int, f func(s *site, h *host), prepare ...func(*site)) {
+// eachHolder runs f once for each host of a simulated network, with the only address on that host.
+func eachHolder(t *testing.T, nodes int, f func(s *simNetwork, h *host), prepare ...func(*simNetwork)) {
 	for i := range nodes {
 		t.Run(fmt.Sprintf("node %d of %d", i, nodes), func(t *testing.T) {
-			begin(t, nodes, 1, func(s *site) {
+			runSimulation(t, nodes, 1, func(s *simNetwork) {
 				s.moveTo(s.hosts[i])
 				f(s, s.hosts[i])
 			}, prepare...)
@@ -52,21 +52,21 @@ func eachHolder(t *testing.T, nodes int, f func(s *site, h *host), prepare ...fu
 // TestFirewall checks that a holder that answers ARP but receives no IP loses the address, and never gets it back.
 func TestFirewall(t *testing.T) {
 	t.Parallel()
-	run := func(s *site, h *host) {
-		s.change(func() { h.firewall = true })
+	run := func(s *simNetwork, h *host) {
+		s.withLock(func() { h.firewall = true })
 		s.expect("firewall on the holder", 40*time.Second, gapDead, 0)
 		next := s.holder()
 		s.checkOnly(next)
-		s.change(func() { h.firewall = false })
+		s.withLock(func() { h.firewall = false })
 		s.expect("firewall removed", 5*time.Second, 0, 0)
-		s.change(func() { h.firewall = true })
+		s.withLock(func() { h.firewall = true })
 		s.expect("firewall on another node", 40*time.Second, 0, 0)
 		s.checkOnly(next)
 	}
 	eachHolder(t, 2, run)
 	eachHolder(t, 3, run)
-	eachHolder(t, 3, run, func(s *site) { s.noPing = true })
-	eachHolder(t, 3, run, func(s *site) { s.noGateway = true })
+	eachHolder(t, 3, run, func(s *simNetwork) { s.noPing = true })
+	eachHolder(t, 3, run, func(s *simNetwork) { s.noGateway = true })
 }
 
 // TestPartitionHeals checks that two holders become one within 2 s, whether or not gossip has recovered.
@@ -74,14 +74,14 @@ func TestPartitionHeals(t *testing.T) {
 	t.Parallel()
 	for _, rejoin := range []time.Duration{0, time.Minute} {
 		for _, nodes := range []int{2, 3} {
-			eachHolder(t, nodes, func(s *site, h *host) {
-				s.change(func() { h.part = 1 })
+			eachHolder(t, nodes, func(s *simNetwork, h *host) {
+				s.withLock(func() { h.partition = 1 })
 				s.expect("split", 12*time.Second, gapDead, 0)
-				s.change(func() { h.part, s.rejoin = 0, time.Now().Add(rejoin) })
+				s.withLock(func() { h.partition, s.rejoin = 0, time.Now().Add(rejoin) })
 				s.expect("healing", 2*time.Second, 0, 1500*time.Millisecond)
 				s.checkOnly(s.holder())
 				s.expect("healed", 20*time.Second, 0, 0)
-			}, func(s *site) { s.bridged = true })
+			}, func(s *simNetwork) { s.bridged = true })
 		}
 	}
 }
@@ -89,8 +89,8 @@ func TestPartitionHeals(t *testing.T) {
 // TestOneWayPartition checks that a node whose packets get lost yields once, and does not take the address back.
 func TestOneWayPartition(t *testing.T) {
 	t.Parallel()
-	eachHolder(t, 3, func(s *site, h *host) {
-		s.change(func() { h.mute = true })
+	eachHolder(t, 3, func(s *simNetwork, h *host) {
+		s.withLock(func() { h.mute = true })
 		s.expect("failing over", 5*time.Second, gapDead, time.Second)
 		s.expect("failed over", 30*time.Second, 0, 0)
 	})
@@ -99,57 +99,57 @@ func TestOneWayPartition(t *testing.T) {
 // TestLastNodeWithoutGateway checks that the last node holds the address only if the other one left cleanly.
 func TestLastNodeWithoutGateway(t *testing.T) {
 	t.Parallel()
-	noGateway := func(s *site) { s.noGateway = true }
-	eachHolder(t, 2, func(s *site, h *host) {
+	noGateway := func(s *simNetwork) { s.noGateway = true }
+	eachHolder(t, 2, func(s *simNetwork, h *host) {
 		last := s.hosts[1-h.id]
 		h.agent.Close()
-		s.change(func() { h.left, h.up, h.agent = true, false, nil })
+		s.withLock(func() { h.left, h.up, h.agent = true, false, nil })
 		s.expect("left", 20*time.Second, gapMoved, 0)
 
-		// The next process does not know how the other node went.
-		if err := last.agent.Entrust(15 * time.Second); err != nil {
+		// The new process does not know whether the other node left cleanly.
+		if err := last.agent.HandOver(15 * time.Second); err != nil {
 			s.t.Fatal(err)
 		}
-		s.change(func() { h.left = false })
+		s.withLock(func() { h.left = false })
 		s.start(last)
 		s.expect("upgraded", 20*time.Second, 0, 0)
 	}, noGateway)
-	eachHolder(t, 2, func(s *site, h *host) {
+	eachHolder(t, 2, func(s *simNetwork, h *host) {
 		s.freeze(s.hosts[1-h.id], false)
-		if gap, _ := s.watch(10 * time.Second); gap == 0 || h.agent.Problem(0) == "" {
+		if gap, _ := s.measureOutage(10 * time.Second); gap == 0 || h.agent.Problem(0) == "" {
 			s.t.Errorf("after the other node failed: %v without a holder, problem %q", gap, h.agent.Problem(0))
 		}
 	}, noGateway)
 }
 
-// TestUnableNode checks that addresses go to the other nodes when one cannot take them.
-func TestUnableNode(t *testing.T) {
+// TestIneligibleNodeIsSkipped checks that addresses go to the other nodes when one cannot acquire them.
+func TestIneligibleNodeIsSkipped(t *testing.T) {
 	t.Parallel()
-	for _, prepare := range []func(*site){
-		func(s *site) { s.hosts[0].noWire = true },
-		func(s *site) { s.hosts[0].refuses = true },
+	for _, prepare := range []func(*simNetwork){
+		func(s *simNetwork) { s.hosts[0].cannotOpenConn = true },
+		func(s *simNetwork) { s.hosts[0].rejectsAddrs = true },
 	} {
-		begin(t, 3, 1, func(s *site) {
+		runSimulation(t, 3, 1, func(s *simNetwork) {
 			s.expect("beginning", 3*time.Minute, gapDead, 0)
-			if s.hosts[0].agent.Problem(0) == "" && s.hosts[0].noWire {
+			if s.hosts[0].agent.Problem(0) == "" && s.hosts[0].cannotOpenConn {
 				t.Error("no problem is reported")
 			}
-		}, prepare, func(s *site) { s.addresses[0].Prefer = "node0" })
+		}, prepare, func(s *simNetwork) { s.addresses[0].Prefer = "node0" })
 	}
 }
 
-// TestDeathDuringUpgrade checks that an entrusted address fails over as fast as a held one.
+// TestDeathDuringUpgrade checks that an address being handed over fails over as fast as a held one.
 func TestDeathDuringUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, after := range []time.Duration{0, 700 * time.Millisecond, 5 * time.Second} {
-		eachHolder(t, 3, func(s *site, h *host) {
-			if err := h.agent.Entrust(15 * time.Second); err != nil {
+		eachHolder(t, 3, func(s *simNetwork, h *host) {
+			if err := h.agent.HandOver(15 * time.Second); err != nil {
 				s.t.Fatal(err)
 			}
-			s.change(func() { h.ready = false })
+			s.withLock(func() { h.ready = false })
 			s.expect("entrusted", after, 0, 0)
 			s.freeze(h, true)
-			s.watch(gapDead)
+			s.measureOutage(gapDead)
 			if s.holder() == h {
 				s.t.Error("the address is still on the dead node")
 			}
@@ -160,13 +160,13 @@ func TestDeathDuringUpgrade(t *testing.T) {
 // TestDrainAfterUpgrade checks that the old process does not renew an address that the new one has released.
 func TestDrainAfterUpgrade(t *testing.T) {
 	t.Parallel()
-	eachHolder(t, 2, func(s *site, h *host) {
-		if err := h.agent.Entrust(15 * time.Second); err != nil {
+	eachHolder(t, 2, func(s *simNetwork, h *host) {
+		if err := h.agent.HandOver(15 * time.Second); err != nil {
 			s.t.Fatal(err)
 		}
 		s.start(h)
 		s.expect("adopted", 300*time.Millisecond, 0, 0)
-		s.change(func() { h.ready = false })
+		s.withLock(func() { h.ready = false })
 		s.expect("drained", 20*time.Second, gapMoved, 0)
 		s.checkOnly(s.hosts[1-h.id])
 	})
@@ -174,14 +174,14 @@ func TestDrainAfterUpgrade(t *testing.T) {
 
 // FuzzParseARP checks that no frame crashes the parser, and that probes carry their rank.
 func FuzzParseARP(f *testing.F) {
-	a := &arp{mac: net.HardwareAddr{2, 0, 0, 0, 0, 1}}
+	a := &arpConn{mac: net.HardwareAddr{2, 0, 0, 0, 0, 1}}
 	probe := a.packet(arpRequest, a.mac, netip.IPv4Unspecified(), simGateway)
 	f.Add(probe, uint8(rankMajority))
 	f.Add(append(probe, make([]byte, 18)...), uint8(rankNone))
 	f.Fuzz(func(t *testing.T, frame []byte, r uint8) {
 		parseARP(frame)
 		said, _ := parseARP(append(probe[:arpSize:arpSize], rank(r).encode()...))
-		if want := (word{simGateway, contender{a.mac.String(), rank(r)}, true}); said != want {
+		if want := (probeMessage{simGateway, contender{a.mac.String(), rank(r)}, true}); said != want {
 			t.Errorf("got %v, want %v", said, want)
 		}
 	})

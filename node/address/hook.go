@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	hookTime    = 30 * time.Second // after which a program is killed
-	hookWaiting = 64               // programs that may wait for the one that runs
-	hookEnd     = 2 * time.Second  // how long the end of the process waits for them
+	hookTimeout         = 30 * time.Second // a hook is killed after this time
+	hookQueueLen        = 64               // hooks that may wait for the running one
+	hookShutdownTimeout = 2 * time.Second  // how long shutdown waits for hooks
 )
 
-// hooks runs the programs that are told of addresses, one after the other.
+// hooks runs the "run=" programs of virtual IPs, one at a time.
 type hooks struct {
 	calls chan *exec.Cmd
 	done  chan struct{}
@@ -27,20 +27,20 @@ type hooks struct {
 }
 
 func newHooks() *hooks {
-	return &hooks{calls: make(chan *exec.Cmd, hookWaiting), done: make(chan struct{})}
+	return &hooks{calls: make(chan *exec.Cmd, hookQueueLen), done: make(chan struct{})}
 }
 
-// run tells the program of an address what has become of it: "take" or "release", the address, the interface.
-func (h *hooks) run(v *config.VirtualAddress, what, at string) {
+// run queues the hook of an address. Its arguments are "take" or "release", the address and the interface.
+func (h *hooks) run(v *config.VirtualIP, event, at string) {
 	if v.Run == "" {
 		return
 	}
 	h.once.Do(func() { go h.work() })
-	cmd := exec.Command(v.Run, what, v.Addr().String(), at)
+	cmd := exec.Command(v.Run, event, v.Addr().String(), at)
 	cmd.Dir, cmd.Env = "/", []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 	select {
 	case h.calls <- cmd:
-	default: // it hangs
+	default: // the queue is full: a hook hangs
 	}
 }
 
@@ -50,27 +50,28 @@ func (h *hooks) work() {
 		if checkHook(cmd.Path) != "" {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), hookTime)
+		ctx, cancel := context.WithTimeout(context.Background(), hookTimeout)
 		if err := cmd.Start(); err == nil {
 			stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })
-			_ = cmd.Wait() // what it says is its own business
+			_ = cmd.Wait() // the exit status is ignored
 			stop()
 		}
 		cancel()
 	}
 }
 
-// close waits a moment for the programs that are still to run.
+// close waits briefly for the queued hooks.
 func (h *hooks) close() {
 	h.once.Do(func() { close(h.done) })
 	close(h.calls)
 	select {
 	case <-h.done:
-	case <-time.After(hookEnd):
+	case <-time.After(hookShutdownTimeout):
 	}
 }
 
-// checkHook tells why a program is not run. As root only one of root's is that nobody else may write or exchange.
+// checkHook returns why a hook must not run, or "". As root, it runs only a file that root owns and no other user can
+// modify or replace.
 func checkHook(path string) string {
 	if path == "" {
 		return ""
@@ -85,7 +86,7 @@ func checkHook(path string) string {
 		return fmt.Sprintf("%q of \"run=\" is no program", path)
 	case os.Geteuid() != 0:
 		return ""
-	case real != path: // whose links could lead elsewhere tomorrow
+	case real != path: // a symlink could be retargeted later
 		return fmt.Sprintf("%q of \"run=\" is not run as root, since it leads over a symbolic link: name %q", path, real)
 	}
 	for at := path; ; at = filepath.Dir(at) {

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-func writeProgram(t *testing.T, path, script string, mode os.FileMode) {
+func writeScript(t *testing.T, path, script string, mode os.FileMode) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte("#!/bin/sh\n"+script), 0o700); err != nil {
 		t.Fatal(err)
@@ -22,13 +22,13 @@ func writeProgram(t *testing.T, path, script string, mode os.FileMode) {
 	}
 }
 
-// TestHook: the program hears in order what becomes of an address, also of the last thing.
+// TestHook checks that the hook receives all events of an address in order, including the last one.
 func TestHook(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	file, said := filepath.Join(dir, "hook"), filepath.Join(dir, "said")
-	writeProgram(t, file, `echo "$@" >>`+said, 0o755)
-	v := config.VirtualAddress{Prefix: netip.MustParsePrefix("10.0.0.9/24"), Run: file}
+	writeScript(t, file, `echo "$@" >>`+said, 0o755)
+	v := config.VirtualIP{Prefix: netip.MustParsePrefix("10.0.0.9/24"), Run: file}
 	h := newHooks()
 	h.run(&v, "take", "eth0")
 	h.run(&v, "release", "eth0")
@@ -46,16 +46,16 @@ func TestHook(t *testing.T) {
 	}
 }
 
-// TestHookInUpgrade: the program hears nothing of a new process that takes up an address, only of the end.
+// TestHookInUpgrade checks that the hook does not run when a new process adopts an address, only at the final release.
 func TestHookInUpgrade(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	file, said := filepath.Join(dir, "hook"), filepath.Join(dir, "said")
-	writeProgram(t, file, `echo "$@" >>`+said, 0o755)
-	begin(t, 1, 1, func(s *site) {
+	writeScript(t, file, `echo "$@" >>`+said, 0o755)
+	runSimulation(t, 1, 1, func(s *simNetwork) {
 		s.expect("beginning", 10*time.Second, gapDead, 0)
 		h := s.holder()
-		if err := h.agent.Entrust(15 * time.Second); err != nil {
+		if err := h.agent.HandOver(15 * time.Second); err != nil {
 			t.Fatal(err)
 		}
 		s.addresses[0].Run = file
@@ -67,15 +67,15 @@ func TestHookInUpgrade(t *testing.T) {
 	}
 }
 
-// TestCheckHook: as root no program is run that others could exchange.
+// TestCheckHook checks that root never runs a hook that another user could replace.
 func TestCheckHook(t *testing.T) {
 	t.Parallel()
-	program.Root(t)
+	program.NeedRoot(t)
 	dir := t.TempDir()
 	good, loose, link, plain := filepath.Join(dir, "good"), filepath.Join(dir, "loose"), filepath.Join(dir, "link"), filepath.Join(dir, "plain")
-	writeProgram(t, good, "", 0o755)
-	writeProgram(t, loose, "", 0o757)
-	writeProgram(t, plain, "", 0o644)
+	writeScript(t, good, "", 0o755)
+	writeScript(t, loose, "", 0o757)
+	writeScript(t, plain, "", 0o644)
 	if err := os.Symlink(good, link); err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func TestCheckHook(t *testing.T) {
 		t.Fatal(err)
 	}
 	inner := filepath.Join(foreign, "hook")
-	writeProgram(t, inner, "", 0o755)
+	writeScript(t, inner, "", 0o755)
 	if err := os.Chown(foreign, 65534, 65534); err != nil {
 		t.Fatal(err)
 	}

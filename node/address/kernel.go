@@ -14,43 +14,43 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// system is what a Machine needs of the kernel.
+// system abstracts the kernel operations that a Machine needs.
 type system interface {
-	link(v *config.VirtualAddress) (link, error)        // at which an address is to be
-	put(l link, a netip.Addr, keep time.Duration) error // adds it, or prolongs it
+	link(v *config.VirtualIP) (link, error)                        // returns the interface for an address
+	addOrRenew(l link, a netip.Addr, lifetime time.Duration) error // adds an address or extends its lease
 	remove(l link, a netip.Addr) error
-	present() (map[netip.Addr]presence, error)
-	gateway(l link, six bool) netip.Addr // not valid: there is none
+	addresses() (map[netip.Addr]presence, error)
+	gateway(l link, ipv6 bool) netip.Addr // returns the zero Addr if there is none
 	ping(l link, host netip.Addr) bool
-	open(l link, six bool) (wire, error)
-	networks(l link) []netip.Prefix // those of its addresses
-	permitted() bool
+	open(l link, ipv6 bool) (probeConn, error)
+	networks(l link) []netip.Prefix // returns the prefixes of its addresses
+	hasCapabilities() bool
 }
 
-// link is an interface.
+// link is a network interface.
 type link struct {
 	name  string
 	index int
 	mac   string
-	up    bool // with a carrier
+	up    bool // up and has a carrier
 }
 
-// presence tells how the machine has an address; the zero value: it does not.
+// presence describes how an address is configured on this machine. The zero value means that it is absent.
 type presence uint8
 
 const (
-	lent     presence = iota + 1 // by weir, for a short while
-	expiring                     // likewise, and half of the lease is over
-	own                          // by others
+	presenceLeased   presence = iota + 1 // added by weir, with a short lease
+	presenceExpiring                     // added by weir, and half of the lease has passed
+	presenceForeign                      // added by something other than weir
 )
 
-// longestLoan bounds the lifetime that any version of weir gives an address.
-const longestLoan = time.Minute
+// maxLease is an upper bound on the lifetime that any version of weir gives an address.
+const maxLease = time.Minute
 
-// kernel is Linux, spoken to by rtnetlink(7).
+// kernel implements system for Linux, using rtnetlink(7).
 type kernel struct{}
 
-func (kernel) link(v *config.VirtualAddress) (link, error) {
+func (kernel) link(v *config.VirtualIP) (link, error) {
 	var found netlink.Link
 	var err error
 	if v.Interface != "" {
@@ -63,7 +63,7 @@ func (kernel) link(v *config.VirtualAddress) (link, error) {
 	const up = unix.IFF_UP | unix.IFF_RUNNING
 	at := found.Attrs()
 	if v.Addr().Is6() {
-		// Without this file, opening the neighbor discovery socket decides.
+		// If this file is missing, opening the neighbor discovery socket detects the problem.
 		if off, _ := os.ReadFile("/proc/sys/net/ipv6/conf/" + at.Name + "/disable_ipv6"); string(off) == "1\n" {
 			return link{}, fmt.Errorf("IPv6 is disabled on interface %q", at.Name)
 		}
@@ -71,7 +71,7 @@ func (kernel) link(v *config.VirtualAddress) (link, error) {
 	return link{at.Name, at.Index, at.HardwareAddr.String(), at.RawFlags&up == up}, nil
 }
 
-// linkOf finds the interface with an address of its own in a network.
+// linkOf returns the interface that has an address in the given network.
 func linkOf(network netip.Prefix) (netlink.Link, error) {
 	addrs, err := netlink.AddrList(nil, family(network.Addr().Is6()))
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
@@ -86,7 +86,7 @@ func linkOf(network netip.Prefix) (netlink.Link, error) {
 }
 
 func (kernel) networks(l link) (list []netip.Prefix) {
-	addrs, err := netlink.AddrList(at(l), netlink.FAMILY_ALL)
+	addrs, err := netlink.AddrList(netlinkDevice(l), netlink.FAMILY_ALL)
 	if err != nil {
 		return nil
 	}
@@ -107,37 +107,38 @@ func prefix(n *net.IPNet) (netip.Prefix, bool) {
 	return netip.PrefixFrom(a.Unmap(), length), ok
 }
 
-// put adds an address with no network to it: one in the network of the machine's own address would take that along when
-// it goes, or go with it. As it is deprecated, no connection from here begins at it (RFC 4862, 5.5.4).
-func (kernel) put(l link, a netip.Addr, keep time.Duration) error {
-	addr := &netlink.Addr{IPNet: single(a), ValidLft: int((keep + time.Second - 1) / time.Second)}
+// addOrRenew adds an address with a host prefix (/32 or /128). In the subnet of the machine's own address, removing
+// either address could remove both. The address is deprecated, so outgoing connections do not use it as their source
+// (RFC 4862, 5.5.4).
+func (kernel) addOrRenew(l link, a netip.Addr, lifetime time.Duration) error {
+	addr := &netlink.Addr{IPNet: hostNet(a), ValidLft: int((lifetime + time.Second - 1) / time.Second)}
 	if a.Is6() {
-		addr.Flags = unix.IFA_F_NODAD // that has been done
+		addr.Flags = unix.IFA_F_NODAD // probing has already checked for duplicates
 	}
-	return os.NewSyscallError("adding the address", netlink.AddrReplace(at(l), addr))
+	return os.NewSyscallError("adding the address", netlink.AddrReplace(netlinkDevice(l), addr))
 }
 
 func (kernel) remove(l link, a netip.Addr) error {
-	return netlink.AddrDel(at(l), &netlink.Addr{IPNet: single(a)})
+	return netlink.AddrDel(netlinkDevice(l), &netlink.Addr{IPNet: hostNet(a)})
 }
 
-// at names an interface by its index.
-func at(l link) netlink.Link {
+// netlinkDevice returns a netlink reference to an interface.
+func netlinkDevice(l link) netlink.Link {
 	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: l.index, Name: l.name}}
 }
 
-func single(a netip.Addr) *net.IPNet {
+func hostNet(a netip.Addr) *net.IPNet {
 	return &net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(a.BitLen(), a.BitLen())}
 }
 
-func family(six bool) int {
-	if six {
+func family(ipv6 bool) int {
+	if ipv6 {
 		return netlink.FAMILY_V6
 	}
 	return netlink.FAMILY_V4
 }
 
-func (kernel) present() (map[netip.Addr]presence, error) {
+func (kernel) addresses() (map[netip.Addr]presence, error) {
 	list, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return nil, err
@@ -146,21 +147,21 @@ func (kernel) present() (map[netip.Addr]presence, error) {
 	for _, a := range list {
 		if p, ok := prefix(a.IPNet); ok {
 			switch left := time.Duration(a.ValidLft) * time.Second; {
-			case !p.IsSingleIP() || a.Flags&unix.IFA_F_PERMANENT != 0 || left > longestLoan:
-				found[p.Addr()] = own
+			case !p.IsSingleIP() || a.Flags&unix.IFA_F_PERMANENT != 0 || left > maxLease:
+				found[p.Addr()] = presenceForeign
 			case left <= lease/2:
-				found[p.Addr()] = expiring
+				found[p.Addr()] = presenceExpiring
 			default:
-				found[p.Addr()] = lent
+				found[p.Addr()] = presenceLeased
 			}
 		}
 	}
 	return found, nil
 }
 
-// gateway is that of the default route over an interface, or else of any.
-func (kernel) gateway(l link, six bool) (found netip.Addr) {
-	routes, err := netlink.RouteListFiltered(family(six), &netlink.Route{LinkIndex: l.index}, netlink.RT_FILTER_OIF)
+// gateway returns the gateway of the interface's default route, or else of any of its routes.
+func (kernel) gateway(l link, ipv6 bool) (found netip.Addr) {
+	routes, err := netlink.RouteListFiltered(family(ipv6), &netlink.Route{LinkIndex: l.index}, netlink.RT_FILTER_OIF)
 	if err != nil {
 		return found
 	}
@@ -180,19 +181,19 @@ func (kernel) gateway(l link, six bool) (found netip.Addr) {
 	return found
 }
 
-func (kernel) open(l link, six bool) (wire, error) {
-	if six {
-		return openNeighbors(l)
+func (kernel) open(l link, ipv6 bool) (probeConn, error) {
+	if ipv6 {
+		return openNDP(l)
 	}
 	return openARP(l)
 }
 
-// permitted tells whether this process may change addresses and speak ARP.
-func (kernel) permitted() bool {
+// hasCapabilities reports whether this process may change addresses and send ARP packets.
+func (kernel) hasCapabilities() bool {
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var data [2]unix.CapUserData
 	if err := unix.Capget(&header, &data[0]); err != nil {
-		return true // then trying tells
+		return true // the operation itself will report an error
 	}
 	const needed = 1<<unix.CAP_NET_ADMIN | 1<<unix.CAP_NET_RAW
 	return data[0].Effective&needed == needed

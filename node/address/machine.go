@@ -16,222 +16,224 @@ import (
 const (
 	// lease is how long the kernel keeps an address that is not renewed.
 	lease = 2 * time.Second
-	// probing is how long nobody may answer for an address before this machine takes it, in so many questions.
-	probing   = 150 * time.Millisecond
-	questions = 3
-	// silence is for how long a gateway may say nothing to a node that may be cut off.
-	silence = time.Second
-	// An address is announced every announceSoon for announceFirst after it was taken, and every announceLater from then on.
-	announceSoon  = 250 * time.Millisecond
-	announceFirst = 5 * time.Second
-	announceLater = 30 * time.Second
-	// probeInterval is the shortest time between two probes for an address that this machine holds.
+	// Before acquiring an address, the machine sends probeCount probes over probeDuration. None may be answered.
+	probeDuration = 150 * time.Millisecond
+	probeCount    = 3
+	// silenceTimeout is how long the gateway may be silent while this node may be partitioned.
+	silenceTimeout = time.Second
+	// A newly acquired address is announced every announceFastInterval for announceFastPeriod, then every
+	// announceSlowInterval.
+	announceFastInterval = 250 * time.Millisecond
+	announceFastPeriod   = 5 * time.Second
+	announceSlowInterval = 30 * time.Second
+	// probeInterval is the minimum time between two probes for an address that this machine holds.
 	probeInterval = 200 * time.Millisecond
-	// failurePause is how long an address that the kernel refused is left to the other nodes.
-	failurePause = time.Minute
+	// failureBackoff is how long an address that the kernel rejected is left to the other nodes.
+	failureBackoff = time.Minute
 )
 
-// Set is some of the addresses of a configuration, by their places.
+// Set is a bit set of indexes into the configured addresses.
 type Set uint64
 
-// Of makes a set of places.
-func Of(places ...int) (s Set) {
-	for _, i := range places {
+// SetOf returns the set of the given indexes.
+func SetOf(indexes ...int) (s Set) {
+	for _, i := range indexes {
 		s |= 1 << i
 	}
 	return s
 }
 
-// Has reports whether a place is in the set.
+// Has reports whether index i is in the set.
 func (s Set) Has(i int) bool { return s>>i&1 != 0 }
 
-// Len is how many there are.
+// Len returns the number of indexes in the set.
 func (s Set) Len() int { return bits.OnesCount64(uint64(s)) }
 
-// State is what a machine says of one address.
+// State is the state of one address on a machine.
 type State struct {
-	Able bool   // its interface is up
-	Held bool   // this machine has it, by weir
-	Left bool   // it is there, from an earlier process, for a moment longer
-	Why  string // what keeps it from being held, if it was to be
-	Mute string // why the program of "run=" is not told
+	Able bool   // this machine can hold it: its interface is up
+	Held bool   // weir holds it on this machine
+	Left bool   // left by an earlier process; its lease has not expired yet
+	Why  string // why a wanted address cannot be held
+	Mute string // why the "run=" hook is not run
 }
 
-// lost tells whether the machine gives up an address by itself, when it is asked again.
+// lost reports whether the machine will release the address on the next call to Hold.
 func (s State) lost() bool { return s.Held && s.Why != "" }
 
-// Machine gives addresses to the kernel and takes them back. It takes the rights of root. Its methods may be called by
-// many goroutines.
+// Machine adds addresses to the kernel and removes them. It needs root privileges. It is safe for concurrent use.
 type Machine struct {
-	list  []config.VirtualAddress
+	list  []config.VirtualIP
 	sys   system
 	hooks *hooks
 
-	mu       sync.Mutex
-	held     []holding // as list
-	wires    map[wireKey]*openWire
-	uplinks  map[uplinkKey]uplink
-	standing Standing
-	suspect  time.Time // since when this node may be cut off; zero: it is not
-	yielded  Set       // addresses that were lost to another machine and are still wanted
+	mu           sync.Mutex
+	held         []heldAddr // parallel to list
+	conns        map[connKey]*monitoredConn
+	uplinks      map[uplinkKey]uplink
+	connectivity Connectivity
+	suspectSince time.Time // since when this node may be partitioned, or zero
+	yielded      Set       // addresses that were lost to another machine and are still wanted
 }
 
-// holding is an address as this machine has it; the zero value: it does not.
-type holding struct {
-	link      link
-	taken     time.Time
-	renewed   time.Time
-	announced time.Time
-	probed    time.Time
-	conflict  time.Time // of the last sighting of another holder that was handled
-	lost      string    // why it is given up with the next call
-	winner    string    // the hardware address of the other holder that keeps it
-	adopted   bool      // from the previous process, and this one has not been in a majority since
-	entrusted bool      // not held, but renewed until the next process adopts it
-	failure   string    // why the kernel refused it
-	failed    time.Time
+// heldAddr is the state of an address on this machine. The zero value means that it is not held.
+type heldAddr struct {
+	link        link
+	acquired    time.Time
+	renewed     time.Time
+	announced   time.Time
+	probed      time.Time
+	conflict    time.Time // time of the last handled sighting of another holder
+	lostReason  string    // why the next Hold releases it
+	winner      string    // MAC address of the other holder, which keeps it
+	adopted     bool      // inherited from the old process, with no majority seen since
+	handingOver bool      // not held, but renewed until the next process adopts it
+	failure     string    // why the kernel rejected it
+	failed      time.Time
 }
 
-func (h *holding) held() bool { return !h.taken.IsZero() }
+func (h *heldAddr) held() bool { return !h.acquired.IsZero() }
 
-// NewMachine returns the side of the machine for the addresses of a configuration. It changes nothing yet.
-func NewMachine(list []config.VirtualAddress) *Machine { return newMachine(list, kernel{}) }
+// NewMachine returns a Machine for the configured addresses. It changes nothing yet.
+func NewMachine(list []config.VirtualIP) *Machine { return newMachine(list, kernel{}) }
 
-func newMachine(list []config.VirtualAddress, sys system) *Machine {
+func newMachine(list []config.VirtualIP, sys system) *Machine {
 	return &Machine{
-		list: list, sys: sys, hooks: newHooks(), held: make([]holding, len(list)),
-		wires: map[wireKey]*openWire{}, uplinks: map[uplinkKey]uplink{},
+		list: list, sys: sys, hooks: newHooks(), held: make([]heldAddr, len(list)),
+		conns: map[connKey]*monitoredConn{}, uplinks: map[uplinkKey]uplink{},
 	}
 }
 
-// Hold has the machine hold those addresses that are wanted and no others, and tells what came of it. It is to be called
-// about twice a second: what is not renewed vanishes. One that is lost is Held with a Why, and given up by the next call, which
-// is to follow at once. The error is that of another process that does it.
-func (m *Machine) Hold(want Set, standing Standing) ([]State, error) {
+// Hold makes the machine hold exactly the wanted addresses, and returns the state of each. Call it about twice a
+// second: an address that is not renewed expires. A lost address is reported as Held with Why set, and is released by
+// the next call, which must follow immediately. A Holder in another process also reports its own failures in the error.
+func (m *Machine) Hold(want Set, connectivity Connectivity) ([]State, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.standing, m.yielded = standing, m.yielded&want
+	m.connectivity, m.yielded = connectivity, m.yielded&want
 	switch {
-	case !standing.suspect():
-		m.suspect = time.Time{}
-	case m.suspect.IsZero():
-		m.suspect = time.Now()
+	case !connectivity.maybePartitioned():
+		m.suspectSince = time.Time{}
+	case m.suspectSince.IsZero():
+		m.suspectSince = time.Now()
 	}
-	present, err := m.sys.present()
+	present, err := m.sys.addresses()
 	if err != nil {
 		return nil, err
 	}
 	states := make([]State, len(m.list))
 	var missing []int
 	for i := range m.list {
-		states[i] = m.keep(i, want.Has(i), present[m.list[i].Addr()])
+		states[i] = m.renewOrRelease(i, want.Has(i), present[m.list[i].Addr()])
 		if want.Has(i) && states[i].Able && !states[i].Held && states[i].Why == "" {
 			missing = append(missing, i)
 		}
 	}
-	m.take(missing, states)
+	m.acquire(missing, states)
 	return states, nil
 }
 
-// keep renews an address that this machine has, or gives it up.
-func (m *Machine) keep(i int, wanted bool, found presence) State {
+// renewOrRelease renews or releases address i if this machine holds it, and returns its state.
+func (m *Machine) renewOrRelease(i int, wanted bool, found presence) State {
 	v, h := &m.list[i], &m.held[i]
-	l, why := m.able(v, found)
-	if why == "" && !h.held() {
-		why = m.obstacle(i, l)
+	l, reason := m.checkEligible(v, found)
+	if reason == "" && !h.held() {
+		reason = m.acquireProblem(i, l)
 	}
-	s := State{Able: why == "", Why: why}
+	s := State{Able: reason == "", Why: reason}
 	switch {
 	case !h.held():
-		h.link, s.Left = l, s.Able && (found == lent || found == expiring)
+		h.link, s.Left = l, s.Able && (found == presenceLeased || found == presenceExpiring)
 		if s.Left && wanted {
 			return m.adopt(i)
 		}
 		return s
-	case h.lost != "":
-		s.Why = h.lost
+	case h.lostReason != "":
+		s.Why = h.lostReason
 	case !s.Able:
 	case !wanted:
-		m.drop(i)
+		m.release(i)
 		return s
 	case l.index != h.link.index:
 		s.Why = "its interface is another one"
 	default:
-		if s.Why = m.trouble(i); s.Why == "" {
+		if s.Why = m.releaseReason(i); s.Why == "" {
 			s.Why = m.renew(i)
 		}
 	}
 	switch {
 	case s.Why == "":
 		m.announce(i)
-	case h.lost != "":
-		m.drop(i)
+	case h.lostReason != "":
+		m.release(i)
 		return s
 	}
-	s.Held, h.lost = true, s.Why
+	s.Held, h.lostReason = true, s.Why
 	return s
 }
 
-// able tells why this machine can never hold an address as things are, or gives its interface.
-func (m *Machine) able(v *config.VirtualAddress, found presence) (l link, why string) {
+// checkEligible returns the interface for an address, or the reason why this machine cannot hold the address at
+// present.
+func (m *Machine) checkEligible(v *config.VirtualIP, found presence) (l link, reason string) {
 	l, err := m.sys.link(v)
 	switch {
 	case err != nil:
 		return l, err.Error()
-	case found == own:
+	case found == presenceForeign:
 		return l, "this machine has it for good: remove it there, weir adds it itself"
-	case !m.sys.permitted():
-		return l, noRights
+	case !m.sys.hasCapabilities():
+		return l, reasonNoPrivileges
 	case !l.up:
 		return l, fmt.Sprintf("interface %q is down", l.name)
 	}
 	return l, ""
 }
 
-// obstacle returns why this machine cannot take an address although its interface is up. A node that cannot must not
-// offer to, or the address would be assigned to it and exist nowhere.
-func (m *Machine) obstacle(i int, l link) string {
-	if h := &m.held[i]; time.Since(h.failed) < failurePause {
+// acquireProblem returns why this machine cannot acquire an address although its interface is up. Such a node must not
+// offer to hold it, or the address would be assigned to it and exist nowhere.
+func (m *Machine) acquireProblem(i int, l link) string {
+	if h := &m.held[i]; time.Since(h.failed) < failureBackoff {
 		return h.failure
 	}
-	if _, err := m.wire(l, m.list[i].Addr().Is6()); err != nil {
+	if _, err := m.connFor(l, m.list[i].Addr().Is6()); err != nil {
 		return err.Error()
 	}
 	return ""
 }
 
-// trouble tells why an address that this machine has is to be given up.
-func (m *Machine) trouble(i int) string {
+// releaseReason returns why a held address must be released, or "".
+func (m *Machine) releaseReason(i int) string {
 	v, h := &m.list[i], &m.held[i]
-	w, err := m.wire(h.link, v.Addr().Is6())
+	w, err := m.connFor(h.link, v.Addr().Is6())
 	if err != nil {
-		return "" // it is there nevertheless
+		return "" // the address is configured regardless
 	}
 	self := m.self(v, h.link)
-	if why := h.contest(self, w.heard(v.Addr()), w.rival(v.Addr())); why != "" {
-		m.yielded |= Of(i)
-		return why
+	if reason := h.resolveConflict(self, w.lastHolder(v.Addr()), w.lastProber(v.Addr())); reason != "" {
+		m.yielded |= SetOf(i)
+		return reason
 	}
 	if time.Since(h.probed) >= probeInterval { // a second holder answers, as after a network partition
 		h.probed = time.Now()
 		m.probe(w, v, h.link)
 	}
-	h.adopted = h.adopted && m.standing != InMajority
-	if !m.standing.suspect() {
+	h.adopted = h.adopted && m.connectivity != InMajority
+	if !m.connectivity.maybePartitioned() {
 		return ""
 	}
 	switch gateway := m.uplink(v, h.link).gateway; {
-	case !gateway.IsValid() && m.standing == InMinority && !h.adopted:
-		return noGateway
-	case gateway.IsValid() && time.Since(w.heard(gateway).at) > silence && time.Since(m.suspect) > silence:
-		return cutOff(gateway)
+	case !gateway.IsValid() && m.connectivity == InMinority && !h.adopted:
+		return reasonNoGateway
+	case gateway.IsValid() && time.Since(w.lastHolder(gateway).at) > silenceTimeout && time.Since(m.suspectSince) > silenceTimeout:
+		return reasonPartitioned(gateway)
 	}
 	return ""
 }
 
-// contest returns why an address must go to another machine, given the last other holder and the last prober.
-func (h *holding) contest(self contender, holder, rival sighting) string {
-	if time.Since(rival.at) > silence {
+// resolveConflict returns why an address must go to another machine, given the last other holder and the last prober,
+// or "".
+func (h *heldAddr) resolveConflict(self contender, holder, rival sighting) string {
+	if time.Since(rival.at) > silenceTimeout {
 		rival = sighting{}
 	}
 	if holder.at.After(h.conflict) {
@@ -246,27 +248,27 @@ func (h *holding) contest(self contender, holder, rival sighting) string {
 		h.announced = time.Time{} // the other holder and its clients must learn of this one
 	}
 	// A process that has just adopted the address may not have found the other nodes yet.
-	if rival.rank > self.rank && time.Since(h.taken) > lease {
+	if rival.rank > self.rank && time.Since(h.acquired) > lease {
 		return "this node cannot reach the cluster, and " + rival.mac + ", which is better connected, takes it over"
 	}
 	return ""
 }
 
-const noRights = "weir has no right to change addresses: start it as root, or give it CAP_NET_ADMIN and CAP_NET_RAW"
+const reasonNoPrivileges = "weir has no right to change addresses: start it as root, or give it CAP_NET_ADMIN and CAP_NET_RAW"
 
-const noGateway = `this node sees half of its cluster or less, and knows no gateway that could tell whether it is cut off: name one by "gateway="`
+const reasonNoGateway = `this node sees half of its cluster or less, and knows no gateway that could tell whether it is cut off: name one by "gateway="`
 
-func cutOff(gateway netip.Addr) string {
+func reasonPartitioned(gateway netip.Addr) string {
 	return fmt.Sprintf("this node seems to be cut off: it reaches half of its cluster or less, and the gateway %s does not answer", gateway)
 }
 
-// renew has the kernel keep an address for another while. After a time in which this process was held up another node may
-// have it: then it is not renewed, and the reason is returned.
+// renew extends the lease of an address. If this process stalled for longer than the lease, another node may hold the
+// address, so renew returns a reason to release it instead.
 func (m *Machine) renew(i int) string {
 	h := &m.held[i]
 	before, now := h.renewed, time.Now()
 	if now.Sub(before) < lease {
-		if err := m.sys.put(h.link, m.list[i].Addr(), lease); err != nil {
+		if err := m.sys.addOrRenew(h.link, m.list[i].Addr(), lease); err != nil {
 			return err.Error()
 		}
 		if time.Since(before) < lease {
@@ -277,36 +279,36 @@ func (m *Machine) renew(i int) string {
 	return fmt.Sprintf("this process was held up for %v", time.Since(before).Round(10*time.Millisecond))
 }
 
-// drop takes an address from the kernel.
-func (m *Machine) drop(i int) {
+// release removes an address from the kernel.
+func (m *Machine) release(i int) {
 	h := &m.held[i]
 	a := m.list[i].Addr()
-	_ = m.sys.remove(h.link, a) // it is gone, or will be when its time is over
+	_ = m.sys.remove(h.link, a) // on error it is already gone, or its lease will expire
 	// Clients may have cached this machine's hardware address, and the winner may not have noticed the conflict.
 	if mac, err := net.ParseMAC(h.winner); err == nil {
-		if w, err := m.wire(h.link, a.Is6()); err == nil {
-			_ = w.tell(a, mac) // otherwise the winner's next announcement corrects them
+		if w, err := m.connFor(h.link, a.Is6()); err == nil {
+			_ = w.announce(a, mac) // otherwise the winner's next announcement corrects them
 		}
 	}
 	m.hooks.run(&m.list[i], "release", h.link.name)
-	*h = holding{}
+	*h = heldAddr{}
 }
 
-// take gives the kernel all missing addresses for which nobody answers.
-func (m *Machine) take(missing []int, states []State) {
+// acquire probes for the missing addresses and adds those for which no host answers.
+func (m *Machine) acquire(missing []int, states []State) {
 	if len(missing) == 0 {
 		return
 	}
-	asked := time.Now()
-	for range questions {
+	probeStart := time.Now()
+	for range probeCount {
 		for _, i := range missing {
-			m.question(i)
+			m.probeCandidate(i)
 		}
-		time.Sleep(probing / questions)
+		time.Sleep(probeDuration / probeCount)
 	}
 	for _, i := range missing {
 		v := &m.list[i]
-		if states[i].Why = m.taken(i, asked); states[i].Why != "" {
+		if states[i].Why = m.finishAcquire(i, probeStart); states[i].Why != "" {
 			continue
 		}
 		m.hooks.run(v, "take", m.held[i].link.name)
@@ -317,168 +319,170 @@ func (m *Machine) take(missing []int, states []State) {
 // adopt holds an address that the previous process left on this machine. No probe is needed, because the kernel has
 // answered for it all along, and the previous process has run the hook.
 func (m *Machine) adopt(i int) State {
-	if why := m.add(i); why != "" {
-		return State{Why: why}
+	if reason := m.add(i); reason != "" {
+		return State{Why: reason}
 	}
 	m.held[i].adopted = true
 	return State{Able: true, Held: true, Mute: checkHook(m.list[i].Run)}
 }
 
-// question probes for an address that this machine is about to take.
-func (m *Machine) question(i int) {
+// probeCandidate probes for an address that this machine is about to acquire.
+func (m *Machine) probeCandidate(i int) {
 	v, l := &m.list[i], m.held[i].link
-	if m.standing.suspect() && !m.uplink(v, l).gateway.IsValid() {
-		return // this node will not take it, and its probes would keep others from doing so
+	if m.connectivity.maybePartitioned() && !m.uplink(v, l).gateway.IsValid() {
+		return // this node will not acquire it, and its probes would block other nodes
 	}
-	if w, err := m.wire(l, v.Addr().Is6()); err == nil { // taken reports the error
+	if w, err := m.connFor(l, v.Addr().Is6()); err == nil { // finishAcquire reports the error
 		m.probe(w, v, l)
 	}
 }
 
-// probe asks who has an address, and asks for the gateway if this node may be cut off. A lost probe counts as unanswered.
-func (m *Machine) probe(w *openWire, v *config.VirtualAddress, l link) {
+// probe sends a probe for an address, and one for the gateway if this node may be partitioned. A lost probe counts as
+// unanswered.
+func (m *Machine) probe(w *monitoredConn, v *config.VirtualIP, l link) {
 	r := m.self(v, l).rank
-	_ = w.ask(v.Addr(), r)
-	if !m.standing.suspect() {
+	_ = w.probe(v.Addr(), r)
+	if !m.connectivity.maybePartitioned() {
 		return
 	}
 	if gateway := m.uplink(v, l).gateway; gateway.IsValid() {
-		_ = w.ask(gateway, r)
+		_ = w.probe(gateway, r)
 	}
 }
 
-// taken gives the kernel an address for which nobody has answered, or tells what forbids it.
-func (m *Machine) taken(i int, asked time.Time) string {
+// finishAcquire adds an address if no host answered the probes. Otherwise it returns why the address cannot be
+// acquired.
+func (m *Machine) finishAcquire(i int, probeStart time.Time) string {
 	v, l := &m.list[i], m.held[i].link
-	w, err := m.wire(l, v.Addr().Is6())
+	w, err := m.connFor(l, v.Addr().Is6())
 	if err != nil {
 		return err.Error()
 	}
-	if w.opened.After(asked) {
+	if w.opened.After(probeStart) {
 		return "its interface has just changed"
 	}
-	if holder := w.heard(v.Addr()); holder.at.After(asked) {
+	if holder := w.lastHolder(v.Addr()); holder.at.After(probeStart) {
 		return holder.mac + " answers for it"
 	}
-	// The machine to which the address was lost may not receive our probes. Its own show that it still holds it.
-	rival := w.rival(v.Addr())
-	if (rival.at.After(asked) || m.yielded.Has(i) && time.Since(rival.at) < silence) && rival.beats(m.self(v, l)) {
+	// The machine that won the address may not receive our probes. Its own probes show that it still holds the address.
+	rival := w.lastProber(v.Addr())
+	if (rival.at.After(probeStart) || m.yielded.Has(i) && time.Since(rival.at) < silenceTimeout) && rival.beats(m.self(v, l)) {
 		return rival.mac + " is about to take it"
 	}
-	if m.standing.suspect() {
+	if m.connectivity.maybePartitioned() {
 		gateway := m.uplink(v, l).gateway
 		if !gateway.IsValid() {
-			return noGateway
+			return reasonNoGateway
 		}
-		if !w.heard(gateway).at.After(asked) {
-			return cutOff(gateway)
+		if !w.lastHolder(gateway).at.After(probeStart) {
+			return reasonPartitioned(gateway)
 		}
 	}
 	return m.add(i)
 }
 
-// add gives the kernel an address and announces it, or returns why the kernel refuses.
+// add adds an address to the kernel and announces it, or returns why the kernel rejected it.
 func (m *Machine) add(i int) string {
 	h := &m.held[i]
-	if err := m.sys.put(h.link, m.list[i].Addr(), lease); err != nil {
+	if err := m.sys.addOrRenew(h.link, m.list[i].Addr(), lease); err != nil {
 		h.failure, h.failed = err.Error(), time.Now()
 		return h.failure
 	}
 	now := time.Now()
-	*h = holding{link: h.link, taken: now, renewed: now, conflict: now}
-	m.yielded &^= Of(i)
+	*h = heldAddr{link: h.link, acquired: now, renewed: now, conflict: now}
+	m.yielded &^= SetOf(i)
 	m.announce(i)
 	return ""
 }
 
-// announce tells the network where an address is, when it is time for that.
+// announce sends a gratuitous ARP or neighbor advertisement for an address if one is due.
 func (m *Machine) announce(i int) {
-	h, pause := &m.held[i], announceLater
-	if time.Since(h.taken) < announceFirst {
-		pause = announceSoon
+	h, pause := &m.held[i], announceSlowInterval
+	if time.Since(h.acquired) < announceFastPeriod {
+		pause = announceFastInterval
 	}
-	if time.Since(h.announced) < pause-announceSoon/10 {
+	if time.Since(h.announced) < pause-announceFastInterval/10 {
 		return
 	}
 	a := m.list[i].Addr()
-	if w, err := m.wire(h.link, a.Is6()); err == nil && w.tell(a, nil) == nil {
+	if w, err := m.connFor(h.link, a.Is6()); err == nil && w.announce(a, nil) == nil {
 		h.announced = time.Now()
 	}
 }
 
-// Entrust stops holding addresses and keeps them on the interface for the next process. Call it every entrustInterval
-// until it returns false. The lease stays as short as ever, so the addresses fail over if both processes die.
-func (m *Machine) Entrust() (pending bool, err error) {
+// HandOver stops holding addresses but keeps them on the interface for the next process. Call it every handoverInterval
+// until it returns false. The lease is not lengthened, so the addresses fail over if both processes die.
+func (m *Machine) HandOver() (pending bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
-	present, err := m.sys.present()
+	present, err := m.sys.addresses()
 	if err != nil {
 		return true, err
 	}
 	for i := range m.held {
 		h, a := &m.held[i], m.list[i].Addr()
 		switch found, age := present[a], now.Sub(h.renewed); {
-		case age >= lease || found != lent && found != expiring: // not held, or the next process has released it
-			*h = holding{}
-		case h.held() || found == expiring:
-			err = errors.Join(err, m.sys.put(h.link, a, lease))
-			*h = holding{link: h.link, renewed: time.Now(), entrusted: true}
-		case age > lease/2+entrustInterval: // it would be expiring, had the next process not renewed it
-			*h = holding{}
+		case age >= lease || found != presenceLeased && found != presenceExpiring: // not held, or the next process has released it
+			*h = heldAddr{}
+		case h.held() || found == presenceExpiring:
+			err = errors.Join(err, m.sys.addOrRenew(h.link, a, lease))
+			*h = heldAddr{link: h.link, renewed: time.Now(), handingOver: true}
+		case age > lease/2+handoverInterval: // it would be expiring, had the next process not renewed it
+			*h = heldAddr{}
 		}
-		pending = pending || h.entrusted
+		pending = pending || h.handingOver
 	}
-	m.closeWires()
+	m.closeConns()
 	return pending, err
 }
 
-// Close gives up everything.
+// Close releases all addresses.
 func (m *Machine) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i := range m.held {
 		if m.held[i].held() {
-			m.drop(i)
+			m.release(i)
 		}
 	}
-	m.closeWires()
+	m.closeConns()
 	m.hooks.close()
 	return nil
 }
 
-func (m *Machine) closeWires() {
-	for _, w := range m.wires {
+func (m *Machine) closeConns() {
+	for _, w := range m.conns {
 		w.close()
 	}
-	clear(m.wires)
+	clear(m.conns)
 }
 
-// Check tells what will keep this machine from holding addresses, one line for each trouble, as far as can be said now.
-func Check(list []config.VirtualAddress) []string { return check(list, kernel{}) }
+// Check returns one line for each currently detectable problem that would keep this machine from holding an address.
+func Check(list []config.VirtualIP) []string { return check(list, kernel{}) }
 
-func check(list []config.VirtualAddress, sys system) (troubles []string) {
-	present, err := sys.present()
+func check(list []config.VirtualIP, sys system) (problems []string) {
+	present, err := sys.addresses()
 	m := newMachine(list, sys)
-	defer m.closeWires()
+	defer m.closeConns()
 	for i := range list {
 		v := &list[i]
-		l, why := m.able(v, present[v.Addr()])
-		if why == "" {
-			why = m.obstacle(i, l)
+		l, reason := m.checkEligible(v, present[v.Addr()])
+		if reason == "" {
+			reason = m.acquireProblem(i, l)
 		}
 		switch network := v.Prefix.Masked(); {
-		case why != "":
+		case reason != "":
 		case err != nil:
-			why = err.Error()
+			reason = err.Error()
 		case !v.Prefix.IsSingleIP() && !slices.ContainsFunc(sys.networks(l), func(p netip.Prefix) bool { return p.Masked() == network }):
-			why = fmt.Sprintf("interface %q has no address of its own in %s", l.name, network)
+			reason = fmt.Sprintf("interface %q has no address of its own in %s", l.name, network)
 		default:
-			why = checkHook(v.Run)
+			reason = checkHook(v.Run)
 		}
-		if why != "" {
-			troubles = append(troubles, fmt.Sprintf("virtual address %s: %s in %s", v.Addr(), why, v.Pos))
+		if reason != "" {
+			problems = append(problems, fmt.Sprintf("virtual address %s: %s in %s", v.Addr(), reason, v.Pos))
 		}
 	}
-	return troubles
+	return problems
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/mdlayher/ndp"
 )
 
-// neighbors is a wire for IPv6 (RFC 4861).
-type neighbors struct {
+// ndpConn is the probeConn for IPv6 (neighbor discovery, RFC 4861).
+type ndpConn struct {
 	conn   *ndp.Conn
 	mac    net.HardwareAddr
 	joined map[netip.Addr]bool
 }
 
-func openNeighbors(l link) (wire, error) {
+func openNDP(l link) (probeConn, error) {
 	mac, err := net.ParseMAC(l.mac)
 	if err != nil {
 		return nil, err
@@ -29,66 +29,66 @@ func openNeighbors(l link) (wire, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &neighbors{conn, mac, map[netip.Addr]bool{}}, nil
+	return &ndpConn{conn, mac, map[netip.Addr]bool{}}, nil
 }
 
-func (n *neighbors) next() (word, error) {
+func (n *ndpConn) receive() (probeMessage, error) {
 	for {
 		message, _, _, err := n.conn.ReadFrom()
 		if err != nil {
-			return word{}, err
+			return probeMessage{}, err
 		}
-		if said, ok := parseNeighbor(message); ok {
-			return said, nil
+		if msg, ok := parseNeighbor(message); ok {
+			return msg, nil
 		}
 	}
 }
 
-// parseNeighbor tells what a message says. A question with a nonce is that of somebody who is about to take the address
-// (RFC 7527); clients ask without.
-func parseNeighbor(message ndp.Message) (said word, ok bool) {
+// parseNeighbor parses a neighbor discovery message. A solicitation with a nonce is a probe from a host that holds or
+// is about to acquire the address (RFC 7527). Clients send no nonce.
+func parseNeighbor(message ndp.Message) (msg probeMessage, ok bool) {
 	var options []ndp.Option
 	switch m := message.(type) {
 	case *ndp.NeighborAdvertisement:
-		said.addr, options = m.TargetAddress, m.Options
+		msg.addr, options = m.TargetAddress, m.Options
 	case *ndp.NeighborSolicitation:
-		said.addr, options = m.TargetAddress, m.Options
-		said.probes = slices.ContainsFunc(options, func(o ndp.Option) bool { return o.Code() == nonce })
-		if !said.probes {
-			return said, false
+		msg.addr, options = m.TargetAddress, m.Options
+		msg.isProbe = slices.ContainsFunc(options, func(o ndp.Option) bool { return o.Code() == nonceOption })
+		if !msg.isProbe {
+			return msg, false
 		}
 	}
 	for _, o := range options {
 		switch o := o.(type) {
 		case *ndp.LinkLayerAddress:
-			said.mac = o.Addr.String()
+			msg.mac = o.Addr.String()
 		case *ndp.Nonce:
 			value, _ := hex.DecodeString(o.String()) // the library gives access to the bytes only as hex
-			said.rank = decodeRank(value)
+			msg.rank = decodeRank(value)
 		}
 	}
-	return said, said.mac != ""
+	return msg, msg.mac != ""
 }
 
-const nonce = 14 // the code of that option
+const nonceOption = 14 // NDP option type
 
-func (n *neighbors) ask(a netip.Addr, r rank) error {
+func (n *ndpConn) probe(a netip.Addr, r rank) error {
 	group, err := ndp.SolicitedNodeMulticast(a)
 	if err != nil {
 		return err
 	}
-	if !n.joined[group] { // to hear of others who ask the same
+	if !n.joined[group] { // to receive other hosts' probes for this address
 		n.joined[group] = n.conn.JoinGroup(group) == nil
 	}
 	return n.conn.WriteTo(&ndp.NeighborSolicitation{
 		TargetAddress: a,
 		Options: []ndp.Option{
-			&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: n.mac}, &ndp.RawOption{Type: nonce, Length: 1, Value: r.encode()},
+			&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: n.mac}, &ndp.RawOption{Type: nonceOption, Length: 1, Value: r.encode()},
 		},
 	}, nil, group)
 }
 
-func (n *neighbors) tell(a netip.Addr, mac net.HardwareAddr) error {
+func (n *ndpConn) announce(a netip.Addr, mac net.HardwareAddr) error {
 	if mac == nil {
 		mac = n.mac
 	}
@@ -97,4 +97,4 @@ func (n *neighbors) tell(a netip.Addr, mac net.HardwareAddr) error {
 	}, nil, netip.IPv6LinkLocalAllNodes())
 }
 
-func (n *neighbors) close() { _ = n.conn.Close() }
+func (n *ndpConn) close() { _ = n.conn.Close() }

@@ -17,9 +17,9 @@ const (
 // firewall of this machine.
 func (kernel) ping(l link, host netip.Addr) bool {
 	// Type, code, checksum, identifier, sequence number. The kernel computes the checksum for IPv6.
-	network, request, reply := "ip4:1", []byte{echoRequest4, 0, 0x17, 0x27, 'w', 'e', 'i', 's'}, byte(echoReply4)
+	network, request, response := "ip4:1", []byte{echoRequest4, 0, 0x17, 0x27, 'w', 'e', 'i', 's'}, byte(echoReply4)
 	if host.Is6() {
-		network, request[0], reply = "ip6:58", echoRequest6, echoReply6
+		network, request[0], response = "ip6:58", echoRequest6, echoReply6
 	}
 	to := &net.IPAddr{IP: host.AsSlice()}
 	if host.Is6() && host.IsLinkLocalUnicast() {
@@ -38,7 +38,7 @@ func (kernel) ping(l link, host netip.Addr) bool {
 		if err != nil {
 			return false
 		}
-		if n == len(request) && b[0] == reply && bytes.Equal(b[4:n], request[4:]) {
+		if n == len(request) && b[0] == response && bytes.Equal(b[4:n], request[4:]) {
 			return true
 		}
 	}

@@ -8,33 +8,33 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Standing describes how well a node is connected to the rest of its cluster.
-type Standing uint32
+// Connectivity describes how well a node is connected to the rest of its cluster.
+type Connectivity uint32
 
-// The values of Standing.
+// The values of Connectivity.
 const (
-	InMajority Standing = iota // it exchanges packets with more than half of the cluster
-	InMinority                 // gossip sees half of the cluster or less
-	Isolated                   // no node answers, but gossip has not declared them dead yet
-	Last                       // all other nodes have left cleanly
+	InMajority Connectivity = iota // it exchanges packets with more than half of the cluster
+	InMinority                     // gossip sees half of the cluster or less
+	Isolated                       // no node answers, but gossip has not declared them dead yet
+	LastNode                       // all other nodes have left cleanly
 )
 
-// StandingOf returns the standing of a node in a cluster of known nodes. alive includes the node itself, left counts
-// the nodes that announced their stop, and isolated reports that no node has answered recently.
-func StandingOf(known, alive, left int, isolated bool) Standing {
+// ConnectivityOf returns the connectivity of a node in a cluster of known nodes. alive includes the node itself, left
+// counts the nodes that announced their shutdown, and isolated reports that no node has responded recently.
+func ConnectivityOf(known, alive, left int, isolated bool) Connectivity {
 	switch {
 	case 2*alive <= known-left:
 		return InMinority
 	case isolated:
 		return Isolated
 	case alive == 1 && known > 1:
-		return Last
+		return LastNode
 	}
 	return InMajority
 }
 
-// suspect reports whether the node may be the one that is cut off.
-func (s Standing) suspect() bool { return s == InMinority || s == Isolated }
+// maybePartitioned reports whether this node may be the one that is cut off from the cluster.
+func (s Connectivity) maybePartitioned() bool { return s == InMinority || s == Isolated }
 
 // rank is a node's evidence that it receives IP traffic. It travels in ARP and neighbor probes, which still arrive
 // when a firewall drops all IP packets. Of two nodes that want an address, the higher rank gets it.
@@ -65,7 +65,7 @@ type contender struct {
 	rank rank
 }
 
-// beats reports whether c gets an address that o wants too. Older nodes compare only hardware addresses.
+// beats reports whether c wins an address that o also wants. Older versions compare only MAC addresses.
 func (c contender) beats(o contender) bool {
 	if c.rank != o.rank && c.rank != rankUnknown && o.rank != rankUnknown {
 		return c.rank > o.rank
@@ -73,24 +73,24 @@ func (c contender) beats(o contender) bool {
 	return c.mac < o.mac
 }
 
-// pingTimeout is short because the renewal of addresses waits for it.
+// pingTimeout is short because lease renewal waits for the ping.
 const pingTimeout = 50 * time.Millisecond
 
 // uplink is the gateway of an interface, shared by all addresses that use it.
 type uplink struct {
-	gateway netip.Addr // not valid: there is none
+	gateway netip.Addr // the zero Addr if there is none
 	checked time.Time
 	pinged  time.Time // when it last answered a ping
 }
 
 type uplinkKey struct {
-	wireKey
+	connKey
 	configured netip.Addr
 }
 
 // uplink returns the gateway of an address, and pings it at most once per probeInterval.
-func (m *Machine) uplink(v *config.VirtualAddress, l link) uplink {
-	key := uplinkKey{wireKey{l.index, v.Addr().Is6()}, v.Gateway}
+func (m *Machine) uplink(v *config.VirtualIP, l link) uplink {
+	key := uplinkKey{connKey{l.index, v.Addr().Is6()}, v.Gateway}
 	u := m.uplinks[key]
 	if time.Since(u.checked) < probeInterval {
 		return u
@@ -103,7 +103,7 @@ func (m *Machine) uplink(v *config.VirtualAddress, l link) uplink {
 	return u
 }
 
-func gatewayOf(sys system, v *config.VirtualAddress, l link) netip.Addr {
+func gatewayOf(sys system, v *config.VirtualIP, l link) netip.Addr {
 	if v.Gateway.IsValid() {
 		return v.Gateway
 	}
@@ -111,18 +111,18 @@ func gatewayOf(sys system, v *config.VirtualAddress, l link) netip.Addr {
 }
 
 // self returns this machine as a contender for an address.
-func (m *Machine) self(v *config.VirtualAddress, l link) contender {
+func (m *Machine) self(v *config.VirtualIP, l link) contender {
 	switch {
-	case m.standing == InMajority:
+	case m.connectivity == InMajority:
 		return contender{l.mac, rankMajority}
-	case time.Since(m.uplink(v, l).pinged) < silence:
+	case time.Since(m.uplink(v, l).pinged) < silenceTimeout:
 		return contender{l.mac, rankGateway}
 	}
 	return contender{l.mac, rankNone}
 }
 
 // GatewayWarning returns a warning if no gateway is known for an address, and otherwise "". It needs no privileges.
-func GatewayWarning(v *config.VirtualAddress) string {
+func GatewayWarning(v *config.VirtualIP) string {
 	l, err := kernel{}.link(v)
 	if err != nil || gatewayOf(kernel{}, v, l).IsValid() {
 		return ""

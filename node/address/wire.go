@@ -8,122 +8,122 @@ import (
 	"time"
 )
 
-// wire speaks on one interface about who has which address: ARP for IPv4, neighbour discovery for IPv6.
-type wire interface {
-	ask(a netip.Addr, r rank) error                // who has it?
-	tell(a netip.Addr, mac net.HardwareAddr) error // the machine with this hardware address has it; nil: this one
-	// next waits until another machine says something of an address. It fails when the wire is closed, or deaf.
-	next() (word, error)
+// probeConn probes for and announces addresses on one interface, using ARP for IPv4 and neighbor discovery for IPv6.
+type probeConn interface {
+	probe(a netip.Addr, r rank) error                  // asks which host has a
+	announce(a netip.Addr, mac net.HardwareAddr) error // announces that a is at mac, or on this machine if mac is nil
+	// receive waits for a message about an address from another machine. It fails if the socket is closed or broken.
+	receive() (probeMessage, error)
 	close()
 }
 
-// word is what a machine says of an address.
-type word struct {
+// probeMessage is a received ARP or neighbor discovery message about an address.
+type probeMessage struct {
 	addr netip.Addr
 	contender
-	probes bool // it holds it, or is about to take it unless somebody has it
+	isProbe bool // the sender holds it, or will acquire it unless a host answers
 }
 
-// wireKey names a wire: the interface may be another one of the same name later.
-type wireKey struct {
+// connKey identifies a probeConn by interface index, because a name can later refer to a different interface.
+type connKey struct {
 	index int
-	six   bool
+	ipv6  bool
 }
 
-// openWire is a wire with what other machines have said on it.
-type openWire struct {
-	wire
+// monitoredConn is a probeConn that records the messages of other machines.
+type monitoredConn struct {
+	probeConn
 	opened time.Time
 
-	mu     sync.Mutex
-	deaf   bool
-	others map[netip.Addr]sighting // who has those that matter
-	rivals map[netip.Addr]sighting // who is about to take them
+	mu      sync.Mutex
+	failed  bool
+	holders map[netip.Addr]sighting // last holder of each tracked address
+	probers map[netip.Addr]sighting // last host that probed for each
 }
 
-// sighting is the last time that another machine said that it has an address; the zero value: none has.
+// sighting records the last message from another machine about an address. The zero value means that there was none.
 type sighting struct {
 	contender
 	at time.Time
 }
 
-// listen notes what others say until the wire is closed.
-func (w *openWire) listen(own string) {
+// readLoop records the messages of other machines until the connection is closed.
+func (w *monitoredConn) readLoop(ownMAC string) {
 	for {
-		said, err := w.next()
+		msg, err := w.receive()
 		w.mu.Lock()
 		if err != nil {
-			w.deaf = true
+			w.failed = true
 			w.mu.Unlock()
 			return
 		}
-		if _, matters := w.others[said.addr]; matters && said.mac != own {
-			list, now := w.others, time.Now()
-			if said.probes {
-				list = w.rivals
+		if _, tracked := w.holders[msg.addr]; tracked && msg.mac != ownMAC {
+			list, now := w.holders, time.Now()
+			if msg.isProbe {
+				list = w.probers
 			}
-			// Of several rivals the strongest counts.
-			if known := list[said.addr]; !said.probes || said.mac == known.mac || said.beats(known.contender) || now.Sub(known.at) > probing {
-				list[said.addr] = sighting{said.contender, now}
+			// Among concurrent probers, keep the one that wins.
+			if known := list[msg.addr]; !msg.isProbe || msg.mac == known.mac || msg.beats(known.contender) || now.Sub(known.at) > probeDuration {
+				list[msg.addr] = sighting{msg.contender, now}
 			}
 		}
 		w.mu.Unlock()
 	}
 }
 
-// ask does what that of wire does, and has the answer noted.
-func (w *openWire) ask(a netip.Addr, r rank) error {
+// probe sends a probe and starts tracking responses for the address.
+func (w *monitoredConn) probe(a netip.Addr, r rank) error {
 	w.mu.Lock()
-	if _, known := w.others[a]; !known {
-		w.others[a] = sighting{}
+	if _, known := w.holders[a]; !known {
+		w.holders[a] = sighting{}
 	}
 	w.mu.Unlock()
-	return w.wire.ask(a, r)
+	return w.probeConn.probe(a, r)
 }
 
-// heard tells who has last said that it has an address, and when.
-func (w *openWire) heard(a netip.Addr) sighting {
+// lastHolder returns the last machine that claimed to have an address.
+func (w *monitoredConn) lastHolder(a netip.Addr) sighting {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.others[a]
+	return w.holders[a]
 }
 
-// rival tells who has last been about to take an address, and when.
-func (w *openWire) rival(a netip.Addr) sighting {
+// lastProber returns the last machine that probed for an address.
+func (w *monitoredConn) lastProber(a netip.Addr) sighting {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.rivals[a]
+	return w.probers[a]
 }
 
-func (w *openWire) hears() bool {
+func (w *monitoredConn) isReceiving() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return !w.deaf
+	return !w.failed
 }
 
-// wire gives the one for an interface, and opens it where there is none.
-func (m *Machine) wire(l link, six bool) (*openWire, error) {
-	key := wireKey{l.index, six}
-	if w := m.wires[key]; w != nil {
-		if w.hears() {
+// connFor returns the connection for an interface, and opens it if needed.
+func (m *Machine) connFor(l link, ipv6 bool) (*monitoredConn, error) {
+	key := connKey{l.index, ipv6}
+	if w := m.conns[key]; w != nil {
+		if w.isReceiving() {
 			return w, nil
 		}
 		w.close()
-		delete(m.wires, key)
+		delete(m.conns, key)
 	}
-	opened, err := m.sys.open(l, six)
+	opened, err := m.sys.open(l, ipv6)
 	if err != nil {
 		protocol := "ARP"
-		if six {
+		if ipv6 {
 			protocol = "IPv6 neighbor discovery"
 		}
 		return nil, fmt.Errorf("%s is not available on interface %q: %w", protocol, l.name, err)
 	}
-	w := &openWire{wire: opened, opened: time.Now(), others: map[netip.Addr]sighting{}, rivals: map[netip.Addr]sighting{}}
+	w := &monitoredConn{probeConn: opened, opened: time.Now(), holders: map[netip.Addr]sighting{}, probers: map[netip.Addr]sighting{}}
 	for i := range m.list {
-		w.others[m.list[i].Addr()] = sighting{}
+		w.holders[m.list[i].Addr()] = sighting{}
 	}
-	m.wires[key] = w
-	go w.listen(l.mac)
+	m.conns[key] = w
+	go w.readLoop(l.mac)
 	return w, nil
 }

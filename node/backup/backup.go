@@ -30,11 +30,11 @@ type Backup struct {
 	// Stale means that the backup was taken without a quorum and may lack acknowledged changes.
 	Stale bool `json:"stale,omitempty"`
 
-	Upstreams  []consensus.SavedUpstream            `json:"upstreams"`
-	Zones      map[string]map[string]consensus.Pair `json:"keyval_zones"` // with and without sync
-	StickyKeys consensus.Ring                       `json:"sticky_keys"`
-	TicketKeys consensus.Ring                       `json:"ticket_keys"`
-	History    []consensus.Past                     `json:"history"` // oldest first
+	Upstreams  []consensus.SavedUpstream                   `json:"upstreams"`
+	Zones      map[string]map[string]consensus.KeyvalEntry `json:"keyval_zones"` // both replicated (sync) and local zones
+	StickyKeys consensus.Ring                              `json:"sticky_keys"`
+	TicketKeys consensus.Ring                              `json:"ticket_keys"`
+	History    []consensus.HistoryEntry                    `json:"history"` // oldest first
 }
 
 // Encode returns the content of the file.
@@ -116,7 +116,7 @@ func validateServer(s *consensus.SavedServer) error {
 	switch {
 	case s.ID == 0 || s.Added != nil && s.Added.Address == "":
 		return errors.New("a server has no ID or no address")
-	case s.Order != nil && !slices.Contains([]consensus.OrderKind{consensus.OrderUp, consensus.OrderDrain, consensus.OrderDown}, s.Order.Kind):
+	case s.Order != nil && !slices.Contains([]consensus.AdminState{consensus.AdminStateUp, consensus.AdminStateDrain, consensus.AdminStateDown}, s.Order.Kind):
 		return fmt.Errorf("unknown admin state %q", s.Order.Kind)
 	case s.Added != nil:
 		return s.Added.Check()

@@ -82,7 +82,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add([]byte("weir backup 1\nnull\n"))
 	f.Fuzz(func(t *testing.T, content []byte) {
 		_, _ = Decode(content)
-		b, err := Decode(appendChecksum(content)) // no mutation finds the checksum
+		b, err := Decode(appendChecksum(content)) // the fuzzer would never find a valid checksum
 		if err != nil {
 			return
 		}

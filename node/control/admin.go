@@ -15,26 +15,26 @@ type Admin interface {
 	// Configuration identifies the active configuration.
 	Configuration() Configuration
 	// Explain returns the steps that a request would take, without sending or counting it.
-	Explain(q Question) ([]string, error)
+	Explain(q ExplainRequest) ([]string, error)
 	// Overrides returns the runtime changes of servers, compared with the active configuration.
 	Overrides() []Override
 	// Reset removes the overrides of an upstream, or of one server or address if server is not empty.
-	Reset(ctx context.Context, w Write, upstream, server string) (ResetOutcome, error)
+	Reset(ctx context.Context, w WriteOptions, upstream, server string) (ResetOutcome, error)
 	// Backup returns a backup file with every change acknowledged before the call. Without a quorum it fails, unless allowStale.
 	Backup(ctx context.Context, allowStale bool) ([]byte, error)
-	// Restore replaces the runtime state by a backup file. One from a cluster with another name needs force.
-	Restore(ctx context.Context, w Write, file []byte, force bool) (RestoreOutcome, error)
+	// Restore replaces the runtime state with a backup file. A backup from a cluster with another name requires force.
+	Restore(ctx context.Context, w WriteOptions, file []byte, force bool) (RestoreOutcome, error)
 }
 
 // Configuration identifies the configuration that a node runs.
 type Configuration struct {
 	File    string `json:"file"`
-	Digest  string `json:"digest"` // of the text of all its files
+	Digest  string `json:"digest"` // hash of the text of all configuration files
 	PIDFile string `json:"pid_file,omitempty"`
 }
 
-// Question is the request that Admin.Explain follows.
-type Question struct {
+// ExplainRequest describes the HTTP request that Admin.Explain traces.
+type ExplainRequest struct {
 	Method string     `json:"method"`
 	URL    string     `json:"url"`
 	Header []string   `json:"headers,omitempty"` // "Name: value"
@@ -48,7 +48,7 @@ type RestoreOutcome struct {
 	Previous string   `json:"previous_state,omitempty"` // path of a backup of the state that was replaced
 }
 
-// MaxBackup is the size of the largest backup file, in bytes.
+// MaxBackup is the maximum size of a backup file, in bytes.
 const MaxBackup = 1 << 30
 
 const restorePath = "/v1/restore"
@@ -56,7 +56,7 @@ const restorePath = "/v1/restore"
 // rawBody is a request or response body that is sent as it is, not as JSON.
 type rawBody []byte
 
-// IsUnsupported reports whether err means that the running weir is too old to know the request.
+// IsUnsupported reports whether err means that the running weir is too old to support the request.
 func IsUnsupported(err error) bool {
 	f, ok := errors.AsType[*Failure](err)
 	return ok && f.Code == NotFound
@@ -82,7 +82,7 @@ func (s *Socket) configuration(http.ResponseWriter, *http.Request) (int, any, er
 }
 
 func (s *Socket) explain(_ http.ResponseWriter, r *http.Request) (int, any, error) {
-	q := Question{Method: http.MethodGet}
+	q := ExplainRequest{Method: http.MethodGet}
 	if err := decode(r.Body, &q); err != nil {
 		return 0, nil, err
 	}
@@ -94,27 +94,27 @@ func (s *Socket) explain(_ http.ResponseWriter, r *http.Request) (int, any, erro
 }
 
 func (s *Socket) overrides(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	if err := s.read(w, r); err != nil {
+	if err := s.prepareRead(w, r); err != nil {
 		return 0, nil, err
 	}
 	return http.StatusOK, s.o.Admin.Overrides(), nil
 }
 
 func (s *Socket) reset(_ http.ResponseWriter, r *http.Request) (int, any, error) {
-	by, err := write(r)
+	opts, err := parseWriteOptions(r)
 	if err != nil {
 		return 0, nil, err
 	}
-	done, err := s.o.Admin.Reset(r.Context(), by, r.PathValue("upstream"), r.PathValue("server"))
-	done.Request = by.Request
-	return http.StatusOK, done, err
+	result, err := s.o.Admin.Reset(r.Context(), opts, r.PathValue("upstream"), r.PathValue("server"))
+	result.Request = opts.RequestID
+	return http.StatusOK, result, err
 }
 
-// cutForce removes the argument force from a request and reports whether it was true.
+// cutForce removes the query parameter force from a request and reports whether it was true.
 func cutForce(r *http.Request) bool {
 	values := r.URL.Query()
 	force, err := strconv.ParseBool(values.Get("force"))
-	if err == nil { // any other value is left to be refused as an unknown argument
+	if err == nil { // any other value is later rejected as an unknown parameter
 		values.Del("force")
 		r.URL.RawQuery = values.Encode()
 	}
@@ -123,7 +123,7 @@ func cutForce(r *http.Request) bool {
 
 func (s *Socket) backup(_ http.ResponseWriter, r *http.Request) (int, any, error) {
 	force := cutForce(r)
-	if _, err := arguments(r); err != nil {
+	if _, err := parseQuery(r); err != nil {
 		return 0, nil, err
 	}
 	file, err := s.o.Admin.Backup(r.Context(), force)
@@ -132,7 +132,7 @@ func (s *Socket) backup(_ http.ResponseWriter, r *http.Request) (int, any, error
 
 func (s *Socket) restore(_ http.ResponseWriter, r *http.Request) (int, any, error) {
 	force := cutForce(r)
-	by, err := write(r)
+	opts, err := parseWriteOptions(r)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -140,20 +140,20 @@ func (s *Socket) restore(_ http.ResponseWriter, r *http.Request) (int, any, erro
 	if err != nil {
 		return 0, nil, err
 	}
-	done, err := s.o.Admin.Restore(r.Context(), by, file, force)
-	done.Request = by.Request
-	return http.StatusOK, done, err
+	result, err := s.o.Admin.Restore(r.Context(), opts, file, force)
+	result.Request = opts.RequestID
+	return http.StatusOK, result, err
 }
 
 // Configuration identifies the configuration that the node runs.
 func (c *Client) Configuration(ctx context.Context) (conf Configuration, err error) {
-	_, err = c.ask(ctx, http.MethodGet, "/v1/configuration", nil, &conf)
+	_, err = c.do(ctx, http.MethodGet, "/v1/configuration", nil, &conf)
 	return conf, err
 }
 
 // Explain returns the steps that a request would take.
-func (c *Client) Explain(ctx context.Context, q Question) (lines []string, err error) {
-	_, err = c.ask(ctx, http.MethodPost, "/v1/explain", q, &lines)
+func (c *Client) Explain(ctx context.Context, q ExplainRequest) (lines []string, err error) {
+	_, err = c.do(ctx, http.MethodPost, "/v1/explain", q, &lines)
 	return lines, err
 }
 
@@ -164,24 +164,25 @@ func (c *Client) Overrides(ctx context.Context) (list []Override, err error) {
 }
 
 // Reset removes the overrides of an upstream, or of one server or address if server is not empty.
-func (c *Client) Reset(ctx context.Context, upstream, server string) (done ResetOutcome, err error) {
+func (c *Client) Reset(ctx context.Context, upstream, server string) (result ResetOutcome, err error) {
 	path := "/v1/upstreams/" + url.PathEscape(upstream)
 	if server != "" {
 		path += "/servers/" + url.PathEscape(server)
 	}
-	err = c.writeInto(ctx, http.MethodPost, path+"/reset", nil, &done)
-	return done, err
+	err = c.writeInto(ctx, http.MethodPost, path+"/reset", nil, &result)
+	return result, err
 }
 
-// Backup returns a backup file. With force it does so without a quorum too.
+// Backup returns a backup file. With force it succeeds even without a quorum.
 func (c *Client) Backup(ctx context.Context, force bool) ([]byte, error) {
 	var file rawBody
-	_, err := c.ask(ctx, http.MethodGet, "/v1/backup?force="+strconv.FormatBool(force), nil, &file)
+	_, err := c.do(ctx, http.MethodGet, "/v1/backup?force="+strconv.FormatBool(force), nil, &file)
 	return file, err
 }
 
-// Restore replaces the runtime state by a backup file. With force it accepts one from a cluster with another name.
-func (c *Client) Restore(ctx context.Context, file []byte, force bool) (done RestoreOutcome, err error) {
-	err = c.writeInto(ctx, http.MethodPost, restorePath+"?force="+strconv.FormatBool(force), rawBody(file), &done)
-	return done, err
+// Restore replaces the runtime state with a backup file. With force it accepts a backup from a cluster with another
+// name.
+func (c *Client) Restore(ctx context.Context, file []byte, force bool) (result RestoreOutcome, err error) {
+	err = c.writeInto(ctx, http.MethodPost, restorePath+"?force="+strconv.FormatBool(force), rawBody(file), &result)
+	return result, err
 }

@@ -17,30 +17,29 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// Client asks a node by its control socket. Its errors are *Failure for what
-// the node refuses, and *UnreachableError where there is no node. The fields are
-// set before the first use.
+// Client sends requests to a node's control socket. Its methods return a *Failure if the node rejects a request, and an
+// *UnreachableError if they cannot connect. Set the fields before the first use.
 type Client struct {
-	Path string // of the socket
-	// Request names the writes, so that repeating one does it at most once;
-	// empty: each call has a name of its own.
-	Request string
-	// Linearizable has reads see all that was acknowledged before, on whichever
-	// node; else they see what this node has applied.
+	Path string // socket path
+	// RequestID is the idempotency key of writes: a retried write is applied at most once. If empty, each call gets a
+	// new ID.
+	RequestID string
+	// Linearizable makes reads see every write that any node has acknowledged. Otherwise they see what this node has
+	// applied.
 	Linearizable bool
-	// Why is the reason for the writes, which is kept with them.
-	Why string
-	// Wait is how long writes wait for a leader, nil as long as is usual.
+	// Reason is recorded with each write.
+	Reason string
+	// Wait is how long writes wait for a leader, or nil for the default.
 	Wait *time.Duration
 }
 
-// UnreachableError says that nobody answers at a control socket.
+// UnreachableError reports a failure to connect to a control socket.
 type UnreachableError struct {
 	Path string
 	Err  error
 }
 
-// Error says what may be the matter.
+// Error describes the failure and its likely cause.
 func (e *UnreachableError) Error() string {
 	hint := ""
 	switch {
@@ -55,7 +54,7 @@ func (e *UnreachableError) Error() string {
 // Unwrap returns the cause.
 func (e *UnreachableError) Unwrap() error { return e.Err }
 
-// Status returns how the node and its cluster fare.
+// Status returns the status of the node and its cluster.
 func (c *Client) Status(ctx context.Context) (s Status, err error) {
 	return s, c.get(ctx, "/v1/status", &s)
 }
@@ -75,7 +74,7 @@ func (c *Client) Upstream(ctx context.Context, name string) (u Upstream, err err
 	return u, c.get(ctx, "/v1/upstreams/"+url.PathEscape(name), &u)
 }
 
-// Outcome returns what came of an earlier write.
+// Outcome returns the result of an earlier write.
 func (c *Client) Outcome(ctx context.Context, request string) (o Outcome, err error) {
 	return o, c.get(ctx, "/v1/requests/"+url.PathEscape(request), &o)
 }
@@ -85,12 +84,12 @@ func (c *Client) AddServer(ctx context.Context, upstream string, s NewServer) (O
 	return c.write(ctx, http.MethodPost, serversPath(upstream), s)
 }
 
-// EditServer changes a server, named as in its line or by its route.
+// EditServer changes a server, identified by the address in its server line or by its route.
 func (c *Client) EditServer(ctx context.Context, upstream, server string, e ServerEdit) (Outcome, error) {
 	return c.write(ctx, http.MethodPatch, serversPath(upstream)+"/"+url.PathEscape(server), e)
 }
 
-// RemoveServer takes a server out.
+// RemoveServer removes a server from an upstream.
 func (c *Client) RemoveServer(ctx context.Context, upstream, server string) (Outcome, error) {
 	return c.write(ctx, http.MethodDelete, serversPath(upstream)+"/"+url.PathEscape(server), nil)
 }
@@ -99,38 +98,38 @@ func serversPath(upstream string) string {
 	return "/v1/upstreams/" + url.PathEscape(upstream) + "/servers"
 }
 
-// Changes returns the last changes of servers, the newest first.
+// Changes returns the most recent server changes, newest first.
 func (c *Client) Changes(ctx context.Context) (list []Change, err error) {
 	return list, c.get(ctx, "/v1/changes", &list)
 }
 
-// Undo takes a change of a server back.
+// Undo reverts a server change.
 func (c *Client) Undo(ctx context.Context, index string) (Outcome, error) {
 	return c.write(ctx, http.MethodPost, "/v1/changes/"+url.PathEscape(index)+"/undo", nil)
 }
 
-// Transfer has another node lead.
-func (c *Client) Transfer(ctx context.Context) (Outcome, error) {
+// TransferLeadership makes another node the leader.
+func (c *Client) TransferLeadership(ctx context.Context) (Outcome, error) {
 	return c.write(ctx, http.MethodPost, "/v1/cluster/transfer", nil)
 }
 
-// Leave takes the node out of its cluster for good.
+// Leave permanently removes the node from its cluster.
 func (c *Client) Leave(ctx context.Context) (Outcome, error) {
 	return c.write(ctx, http.MethodPost, "/v1/cluster/leave", nil)
 }
 
-// RemoveNode shuts a node out for good, named by name or id.
+// RemoveNode permanently removes the node with the given name or ID.
 func (c *Client) RemoveNode(ctx context.Context, node string) (Outcome, error) {
 	return c.write(ctx, http.MethodDelete, "/v1/members/"+url.PathEscape(node), nil)
 }
 
-// Recover makes a quorum anew of the node alone.
-func (c *Client) Recover(ctx context.Context, r Recovery) (Outcome, error) {
+// Recover makes the node the only voter, to recover from a lost quorum.
+func (c *Client) Recover(ctx context.Context, r RecoverRequest) (Outcome, error) {
 	return c.write(ctx, http.MethodPost, "/v1/cluster/recover", r)
 }
 
-// Rotate makes new keys.
-func (c *Client) Rotate(ctx context.Context, r Rotation) (Outcome, error) {
+// RotateKeys generates new keys.
+func (c *Client) RotateKeys(ctx context.Context, r RotateRequest) (Outcome, error) {
 	return c.write(ctx, http.MethodPost, "/v1/cluster/keys/rotate", r)
 }
 
@@ -138,17 +137,16 @@ func (c *Client) get(ctx context.Context, path string, into any) error {
 	if c.Linearizable {
 		path += "?consistency=linearizable"
 	}
-	_, err := c.ask(ctx, http.MethodGet, path, nil, into)
+	_, err := c.do(ctx, http.MethodGet, path, nil, into)
 	return err
 }
 
-// write asks for a change. Where it was asked for and no answer came, it may
-// have been done.
+// write sends a write request. If the request was sent but no response arrived, the outcome is unknown.
 func (c *Client) write(ctx context.Context, method, path string, body any) (o Outcome, err error) {
 	return o, c.writeInto(ctx, method, path, body, &o)
 }
 
-// writeInto is write for any type of response. The target may have a query.
+// writeInto is like write, for any response type. The target may include a query string.
 func (c *Client) writeInto(ctx context.Context, method, target string, body, into any) error {
 	path, query, _ := strings.Cut(target, "?")
 	values, err := url.ParseQuery(query)
@@ -158,28 +156,26 @@ func (c *Client) writeInto(ctx context.Context, method, target string, body, int
 	if c.Wait != nil {
 		values.Set("wait", c.Wait.String())
 	}
-	if c.Why != "" {
-		values.Set("why", c.Why)
+	if c.Reason != "" {
+		values.Set("why", c.Reason)
 	}
 	if len(values) > 0 {
 		path += "?" + values.Encode()
 	}
-	request, err := c.ask(ctx, method, path, body, into)
-	var told *Failure
-	var nobody *UnreachableError
-	if err != nil && !errors.As(err, &told) && !errors.As(err, &nobody) {
+	request, err := c.do(ctx, method, path, body, into)
+	var failure *Failure
+	var unreachable *UnreachableError
+	if err != nil && !errors.As(err, &failure) && !errors.As(err, &unreachable) {
 		return &Failure{Code: OutcomeUnknown, Text: fmt.Sprintf("no answer to request %s: %v", request, err), Request: request}
 	}
 	return err
 }
 
-// maxAnswer bounds what a node may answer, in bytes: an upstream can have ten
-// thousand servers.
-const maxAnswer = 64 << 20
+// maxResponseSize limits a response body, in bytes. An upstream can have ten thousand servers.
+const maxResponseSize = 64 << 20
 
-// ask sends a request, and reads the answer into into. It returns the name under
-// which it asked.
-func (c *Client) ask(ctx context.Context, method, path string, body, into any) (request string, err error) {
+// do sends a request and decodes the response into into. It returns the request ID that it used.
+func (c *Client) do(ctx context.Context, method, path string, body, into any) (request string, err error) {
 	text, raw := body.(rawBody)
 	if body != nil && !raw {
 		if text, err = json.Marshal(body); err != nil {
@@ -191,37 +187,37 @@ func (c *Client) ask(ctx context.Context, method, path string, body, into any) (
 		return "", err
 	}
 	if method != http.MethodGet {
-		if request = c.Request; request == "" {
-			request = NewRequest()
+		if request = c.RequestID; request == "" {
+			request = NewRequestID()
 		}
-		r.Header.Set(headerRequest, request)
+		r.Header.Set(headerRequestID, request)
 	}
 	client := &http.Client{Transport: &http.Transport{DialContext: c.dial, DisableKeepAlives: true}}
-	reply, err := client.Do(r)
+	response, err := client.Do(r)
 	if err != nil {
-		var nobody *UnreachableError
-		if errors.As(err, &nobody) {
-			return request, nobody
+		var unreachable *UnreachableError
+		if errors.As(err, &unreachable) {
+			return request, unreachable
 		}
 		return request, err
 	}
-	defer reply.Body.Close()
-	if file, ok := into.(*rawBody); ok && reply.StatusCode == http.StatusOK {
-		*file, err = io.ReadAll(io.LimitReader(reply.Body, MaxBackup))
+	defer response.Body.Close()
+	if file, ok := into.(*rawBody); ok && response.StatusCode == http.StatusOK {
+		*file, err = io.ReadAll(io.LimitReader(response.Body, MaxBackup))
 		return request, err
 	}
-	text, err = io.ReadAll(io.LimitReader(reply.Body, maxAnswer))
+	text, err = io.ReadAll(io.LimitReader(response.Body, maxResponseSize))
 	switch {
 	case err != nil:
 		return request, err
-	case reply.StatusCode/100 == 2:
+	case response.StatusCode/100 == 2:
 		return request, json.Unmarshal(text, into)
 	}
-	var told failureBody
-	if err := json.Unmarshal(text, &told); err != nil || told.Error == nil {
-		return request, fmt.Errorf("answer %s: %q", reply.Status, text)
+	var failure failureBody
+	if err := json.Unmarshal(text, &failure); err != nil || failure.Error == nil {
+		return request, fmt.Errorf("answer %s: %q", response.Status, text)
 	}
-	return request, told.Error
+	return request, failure.Error
 }
 
 func (c *Client) dial(ctx context.Context, _, _ string) (net.Conn, error) {

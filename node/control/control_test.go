@@ -15,9 +15,9 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// TestSocket: the socket is its owner's alone, one that a dead process left is
-// replaced, and one that is in use, or is no socket, stays.
-func TestSocket(t *testing.T) {
+// TestSocketPermissionsAndStaleFile checks that only the owner can open the socket, that a stale socket is replaced,
+// and that a live socket or another file is left alone.
+func TestSocketPermissionsAndStaleFile(t *testing.T) {
 	t.Parallel()
 	path, _, _ := serveFake(t)
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
@@ -58,21 +58,21 @@ func TestSocket(t *testing.T) {
 	}
 }
 
-// TestStrangers: the listener knows who comes; who may not is turned away and told
-// of.
-func TestStrangers(t *testing.T) {
+// TestUnauthorizedUserIsRejected checks that the listener identifies the connecting user, and rejects and logs one that
+// is not allowed.
+func TestUnauthorizedUserIsRejected(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "s")
 	l, err := listen(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	told := make(chan string, 1)
+	failure := make(chan string, 1)
 	first := true
 	d := &userListener{l, func(uid int) bool {
 		defer func() { first = false }()
 		return uid == os.Geteuid() && !first
-	}, func(user string) { told <- user }}
+	}, func(user string) { failure <- user }}
 	var conns [2]net.Conn
 	for i := range conns {
 		if conns[i], err = net.Dial("unix", path); err != nil {
@@ -83,7 +83,7 @@ func TestStrangers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if user := <-told; user != c.(*userConn).user || user != userName(os.Geteuid()) {
+	if user := <-failure; user != c.(*userConn).user || user != userName(os.Geteuid()) {
 		t.Errorf("%q was refused, %q came in", user, c.(*userConn).user)
 	}
 	if _, err := conns[0].Read(make([]byte, 1)); err == nil {
@@ -94,8 +94,7 @@ func TestStrangers(t *testing.T) {
 	}
 }
 
-// TestClient: the other end says what the routes say, and what it means that
-// nobody answers.
+// TestClient checks the client against the routes, and its error when no server is listening.
 func TestClient(t *testing.T) {
 	t.Parallel()
 	path, node, _ := serveFake(t)
@@ -122,26 +121,25 @@ func TestClient(t *testing.T) {
 	if err != nil || o.Index != 8 || len(o.Request) != 32 {
 		t.Errorf("%+v, %v", o, err)
 	}
-	c.Linearizable, c.Request = true, strings.Repeat("0", 32)
-	if o, err := c.Outcome(ctx, c.Request); err != nil || o.Index != 5 {
+	c.Linearizable, c.RequestID = true, strings.Repeat("0", 32)
+	if o, err := c.Outcome(ctx, c.RequestID); err != nil || o.Index != 5 {
 		t.Errorf("%+v, %v", o, err)
 	}
 	want := []string{`add to "a/b": unix:/a b?c [], patience -1ns`, "catch up"}
-	if heard := node.take(); !slices.Equal(heard, want) {
+	if heard := node.takeCalls(); !slices.Equal(heard, want) {
 		t.Errorf("%q", heard)
 	}
-	if _, err := c.RemoveServer(ctx, "misty", "x"); !errors.As(err, &f) || f.Code != OutcomeUnknown || f.Request != c.Request {
+	if _, err := c.RemoveServer(ctx, "misty", "x"); !errors.As(err, &f) || f.Code != OutcomeUnknown || f.Request != c.RequestID {
 		t.Errorf("%v", err)
 	}
-	var nobody *UnreachableError
+	var unreachable *UnreachableError
 	c.Path += "none"
-	if _, err := c.Leave(ctx); !errors.As(err, &nobody) || !strings.HasSuffix(err.Error(), "failed (2: No such file or directory): is weir running?") {
+	if _, err := c.Leave(ctx); !errors.As(err, &unreachable) || !strings.HasSuffix(err.Error(), "failed (2: No such file or directory): is weir running?") {
 		t.Errorf("%v", err)
 	}
 }
 
-// TestNoAnswer: a write that was sent, and not answered, may have been done.
-func TestNoAnswer(t *testing.T) {
+func TestWriteWithoutResponseHasUnknownOutcome(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", path)
@@ -160,7 +158,7 @@ func TestNoAnswer(t *testing.T) {
 	}()
 	_, err = (&Client{Path: path}).RemoveServer(context.Background(), "u", "s")
 	var f *Failure
-	if !errors.As(err, &f) || f.Code != OutcomeUnknown || !isRequest(f.Request) {
+	if !errors.As(err, &f) || f.Code != OutcomeUnknown || !isRequestID(f.Request) {
 		t.Errorf("%v", err)
 	}
 	if err := l.Close(); err != nil {
@@ -168,8 +166,8 @@ func TestNoAnswer(t *testing.T) {
 	}
 }
 
-// TestManyKnown: of thousands of names that there are, a few are told in words.
-func TestManyKnown(t *testing.T) {
+// TestErrorTruncatesKnownNames checks that an error message lists only a few of thousands of names.
+func TestErrorTruncatesKnownNames(t *testing.T) {
 	t.Parallel()
 	f := &Failure{Text: "no"}
 	for i := range 25 {
@@ -180,8 +178,8 @@ func TestManyKnown(t *testing.T) {
 	}
 }
 
-// FuzzDecode: whatever is in a body, it is read strictly or refused, and what is
-// read is written as words that are read again as the same.
+// FuzzDecode checks that any body is either rejected or decoded strictly, and that decoded parameters round-trip
+// through their text form.
 func FuzzDecode(f *testing.F) {
 	for _, seed := range []string{`{"server":"a:80","weight":2,"backup":true}`, `{"order":"up","why":"x","route":"a b"}`, `[]`, `{"a":1}`, "", `{}{}`} {
 		f.Add([]byte(seed))
@@ -189,8 +187,8 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte) {
 		var s NewServer
 		var e ServerEdit
-		var r Rotation
-		var c Recovery
+		var r RotateRequest
+		var c RecoverRequest
 		for _, into := range []any{&r, &c, &e} {
 			if err := decode(bytes.NewReader(body), into); err != nil && errors.Unwrap(err) != nil {
 				t.Errorf("%T: %v", into, err)
@@ -199,10 +197,10 @@ func FuzzDecode(f *testing.F) {
 		if decode(bytes.NewReader(body), &s) != nil {
 			return
 		}
-		words := s.Words()
+		words := s.Args()
 		again, err := config.ParseParams(words)
-		if err != nil || !slices.Equal(again.Words(), words) {
-			t.Errorf("%q: %q, %v", words, again.Words(), err)
+		if err != nil || !slices.Equal(again.Args(), words) {
+			t.Errorf("%q: %q, %v", words, again.Args(), err)
 		}
 	})
 }

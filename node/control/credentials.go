@@ -28,8 +28,8 @@ func AsUser(uid, gid int, f func() error) error {
 	return f()
 }
 
-// RetryAsOwner calls f, which uses a path. If root is denied, it calls f again as the owner of the path, or of the
-// directory that hides it.
+// RetryAsOwner calls f, which accesses path. If root is denied permission, it calls f again as the owner of path, or of
+// the parent directory that blocks access to it.
 func RetryAsOwner(path string, f func() error) error {
 	err := f()
 	if !errors.Is(err, fs.ErrPermission) || os.Geteuid() != 0 {

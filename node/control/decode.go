@@ -16,17 +16,17 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Header fields of the protocol.
+// HTTP headers of the protocol.
 const (
-	headerIndex   = "X-Weir-Index"         // where in the log a write was decided
-	headerApplied = "X-Weir-Applied-Index" // how far the node that answers has come
-	headerRequest = "X-Request-Id"         // of a write; see Write.Request
+	headerIndex     = "X-Weir-Index"         // log index at which a write committed
+	headerApplied   = "X-Weir-Applied-Index" // applied index of the responding node
+	headerRequestID = "X-Request-Id"         // idempotency key; see WriteOptions.RequestID
 )
 
 // HeaderStale marks a response that comes from local state because the node could not catch up with the leader.
 const HeaderStale = "X-Weir-Stale"
 
-// StaleETag matches no state. It tags a response that later changes have already overtaken.
+// StaleETag matches no state. It tags a response that later changes have already superseded.
 const StaleETag = "stale"
 
 // SetETag sets the ETag header, unless tag is empty.
@@ -48,7 +48,7 @@ func IfMatch(h http.Header) (list []string) {
 	return list
 }
 
-// decode reads one JSON value in which every field is known.
+// decode reads one JSON value and rejects unknown fields.
 func decode(from io.Reader, into any) error {
 	text, err := io.ReadAll(from)
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
@@ -70,12 +70,12 @@ func decode(from io.Reader, into any) error {
 	return &Failure{Code: BadRequest, Text: fmt.Sprintf("JSON in the body: %v", err)}
 }
 
-// writeJSON sends an answer. A client that is gone needs none.
-func writeJSON(w http.ResponseWriter, status int, answer any) {
+// writeJSON sends a JSON response. It ignores write errors, which mean that the client has disconnected.
+func writeJSON(w http.ResponseWriter, status int, resp any) {
 	var body bytes.Buffer
 	encoder := json.NewEncoder(&body)
 	encoder.SetEscapeHTML(false)
-	if err := encoder.Encode(answer); err != nil {
+	if err := encoder.Encode(resp); err != nil {
 		status = http.StatusInternalServerError
 		body.Reset()
 	}
@@ -84,8 +84,8 @@ func writeJSON(w http.ResponseWriter, status int, answer any) {
 	_, _ = w.Write(body.Bytes())
 }
 
-// arguments reads the query, in which only the given names may stand.
-func arguments(r *http.Request, names ...string) (url.Values, error) {
+// parseQuery parses the query string. It rejects repeated parameters and those that are not in names.
+func parseQuery(r *http.Request, names ...string) (url.Values, error) {
 	values, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		return nil, &Failure{Code: BadRequest, Text: fmt.Sprintf("arguments: %v", err)}
@@ -104,46 +104,46 @@ func arguments(r *http.Request, names ...string) (url.Values, error) {
 	return values, nil
 }
 
-// maxPatience bounds wait=.
-const maxPatience = time.Minute
+// maxWait limits the query parameter wait.
+const maxWait = time.Minute
 
-// write reads how a change is asked for: the argument wait, as a time, 0 for not
-// at all; why, the reason; the field X-Request-Id; and who asks.
-func write(r *http.Request) (Write, error) {
-	w := Write{Request: r.Header.Get(headerRequest), If: IfMatch(r.Header), Patience: -1}
+// parseWriteOptions reads the options of a write: the query parameters wait (a duration; 0 means do not wait) and why
+// (the reason), the X-Request-Id and If-Match headers, and the calling user.
+func parseWriteOptions(r *http.Request) (WriteOptions, error) {
+	w := WriteOptions{RequestID: r.Header.Get(headerRequestID), IfMatch: IfMatch(r.Header), LeaderTimeout: -1}
 	w.Actor, _ = r.Context().Value(userKey{}).(string)
-	values, err := arguments(r, "wait", "why")
+	values, err := parseQuery(r, "wait", "why")
 	if err == nil {
-		w.Why = values.Get("why")
-		err = checkText("why", w.Why, maxWhy)
+		w.Reason = values.Get("why")
+		err = checkText("why", w.Reason, maxReasonLen)
 	}
 	if err != nil {
 		return w, err
 	}
 	if values.Has("wait") {
-		w.Patience, err = time.ParseDuration(values.Get("wait"))
-		if err != nil || w.Patience < 0 || w.Patience > maxPatience {
-			return w, &Failure{Code: BadRequest, Text: fmt.Sprintf("wait=%q is no time from 0 to %s", values.Get("wait"), maxPatience)}
+		w.LeaderTimeout, err = time.ParseDuration(values.Get("wait"))
+		if err != nil || w.LeaderTimeout < 0 || w.LeaderTimeout > maxWait {
+			return w, &Failure{Code: BadRequest, Text: fmt.Sprintf("wait=%q is no time from 0 to %s", values.Get("wait"), maxWait)}
 		}
 	}
 	switch {
-	case w.Request == "":
-		w.Request = NewRequest()
-	case !isRequest(w.Request):
-		return w, &Failure{Code: BadRequest, Text: headerRequest + " is not 32 hexadecimal digits"}
+	case w.RequestID == "":
+		w.RequestID = NewRequestID()
+	case !isRequestID(w.RequestID):
+		return w, &Failure{Code: BadRequest, Text: headerRequestID + " is not 32 hexadecimal digits"}
 	}
 	return w, nil
 }
 
-// NewRequest returns a name for a write that nobody has used.
-func NewRequest() string {
+// NewRequestID returns a random request ID for a write.
+func NewRequestID() string {
 	var id [16]byte
-	_, _ = rand.Read(id[:]) // it ends the process rather than fail
+	_, _ = rand.Read(id[:]) // crashes the process rather than return an error
 	return hex.EncodeToString(id[:])
 }
 
-// isRequest tells whether text can name a write.
-func isRequest(text string) bool {
+// isRequestID reports whether text is a valid request ID.
+func isRequestID(text string) bool {
 	id, err := hex.DecodeString(text)
 	return err == nil && len(id) == 16 && hex.EncodeToString(id) == text
 }

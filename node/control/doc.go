@@ -1,14 +1,13 @@
-// Package control is what operators speak to: HTTP with JSON over a unix socket
-// in the data folder of a node, which its owner and root may open.
+// Package control implements the control socket that the CLI uses: HTTP with JSON over a unix socket in the node's data
+// directory. Only root and the user that weir runs as may connect.
 //
-//	socket.go     who may come in
-//	server.go     the routes; each is an endpoint in endpoint.go
-//	node.go       what the server wants of its node
-//	admin.go      what only this socket offers: backup, restore, reset, explain
-//	message.go    what goes over the socket, with failure.go
-//	client.go     the other end
+//	socket.go     the listener and its access control
+//	server.go     the routes; their handlers are in endpoint.go
+//	node.go       the interface that the server needs from its node
+//	admin.go      operations that only this socket offers: backup, restore, reset, explain
+//	message.go    request and response bodies; errors are in failure.go
+//	client.go     the client
 //
-// The server knows nothing of agreement: it reads what is asked strictly, has
-// its [Node] do it, and tells what came of it in a way that never calls failed
-// what may have happened.
+// The server knows nothing about consensus. It parses requests strictly, passes them to its [Node] and reports the
+// result. It never reports a write as failed if the write may have committed.
 package control

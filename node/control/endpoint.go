@@ -10,28 +10,28 @@ import (
 )
 
 func (s *Socket) status(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	if err := s.read(w, r); err != nil {
+	if err := s.prepareRead(w, r); err != nil {
 		return 0, nil, err
 	}
 	return http.StatusOK, s.o.Node.Status(), nil
 }
 
 func (s *Socket) members(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	if err := s.read(w, r); err != nil {
+	if err := s.prepareRead(w, r); err != nil {
 		return 0, nil, err
 	}
 	return http.StatusOK, s.o.Node.Members(), nil
 }
 
 func (s *Socket) upstreams(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	if err := s.readReplicated(w, r); err != nil {
+	if err := s.prepareReplicatedRead(w, r); err != nil {
 		return 0, nil, err
 	}
 	return http.StatusOK, s.o.Node.Upstreams(""), nil
 }
 
 func (s *Socket) upstream(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	if err := s.readReplicated(w, r); err != nil {
+	if err := s.prepareReplicatedRead(w, r); err != nil {
 		return 0, nil, err
 	}
 	name := r.PathValue("upstream")
@@ -48,24 +48,24 @@ func (s *Socket) upstream(w http.ResponseWriter, r *http.Request) (int, any, err
 	return 0, nil, MissingUpstream(name, known)
 }
 
-// MissingUpstream tells that an upstream is none of those that there are.
+// MissingUpstream returns the error for an unknown upstream, with the list of existing ones.
 func MissingUpstream(name string, known []string) *Failure {
 	return &Failure{Code: UpstreamNotFound, Text: fmt.Sprintf("there is no upstream %q", name), Known: slices.Sorted(slices.Values(known))}
 }
 
-// readReplicated is read for replicated state. By default it catches up if there is a quorum, and otherwise marks
-// the response as possibly stale.
-func (s *Socket) readReplicated(w http.ResponseWriter, r *http.Request) error {
+// prepareReplicatedRead is prepareRead for replicated state. By default it catches up if there is a quorum, and
+// otherwise marks the response as possibly stale.
+func (s *Socket) prepareReplicatedRead(w http.ResponseWriter, r *http.Request) error {
 	if !r.URL.Query().Has("consistency") && !s.o.Node.TryCatchUp(r.Context()) {
 		w.Header().Set(HeaderStale, "true")
 	}
-	return s.read(w, r)
+	return s.prepareRead(w, r)
 }
 
-// read prepares an endpoint that reads: with consistency=linearizable it sees all that
-// was acknowledged before, on whichever node.
-func (s *Socket) read(w http.ResponseWriter, r *http.Request) error {
-	values, err := arguments(r, "consistency")
+// prepareRead applies the consistency parameter of a read. With consistency=linearizable it waits until this node has
+// applied every write that any node has acknowledged.
+func (s *Socket) prepareRead(w http.ResponseWriter, r *http.Request) error {
+	values, err := parseQuery(r, "consistency")
 	if err != nil {
 		return err
 	}
@@ -82,13 +82,13 @@ func (s *Socket) read(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// request tells what came of an earlier write.
-func (s *Socket) request(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	if err := s.readReplicated(w, r); err != nil {
+// requestOutcome returns the result of an earlier write.
+func (s *Socket) requestOutcome(w http.ResponseWriter, r *http.Request) (int, any, error) {
+	if err := s.prepareReplicatedRead(w, r); err != nil {
 		return 0, nil, err
 	}
 	id := r.PathValue("request")
-	if !isRequest(id) {
+	if !isRequestID(id) {
 		return 0, nil, &Failure{Code: BadRequest, Text: fmt.Sprintf("%q is not 32 hexadecimal digits", id)}
 	}
 	o, known := s.o.Node.Outcome(id)
@@ -100,24 +100,24 @@ func (s *Socket) request(w http.ResponseWriter, r *http.Request) (int, any, erro
 
 func (s *Socket) addServer(w http.ResponseWriter, r *http.Request) (int, any, error) {
 	var body NewServer
-	return s.change(w, r, &body, func(by Write) (Outcome, error) {
+	return s.handleWrite(w, r, &body, func(opts WriteOptions) (Outcome, error) {
 		if body.Server == "" {
 			return Outcome{}, &Failure{Code: BadRequest, Text: `the field "server" is missing`}
 		}
-		if err := cmp.Or(checkText("server", body.Server, maxText), checkParameters(&body.Parameters)); err != nil {
+		if err := cmp.Or(checkText("server", body.Server, maxTextLen), checkParameters(&body.Parameters)); err != nil {
 			return Outcome{}, err
 		}
-		return s.o.Node.AddServer(r.Context(), by, r.PathValue("upstream"), body)
+		return s.o.Node.AddServer(r.Context(), opts, r.PathValue("upstream"), body)
 	})
 }
 
 func (s *Socket) editServer(w http.ResponseWriter, r *http.Request) (int, any, error) {
 	var body ServerEdit
-	return s.change(w, r, &body, func(by Write) (Outcome, error) {
+	return s.handleWrite(w, r, &body, func(opts WriteOptions) (Outcome, error) {
 		switch {
 		case body.Order != nil && !slices.Contains([]string{"up", "drain", "down", "none"}, *body.Order):
 			return Outcome{}, &Failure{Code: BadParameter, Text: fmt.Sprintf("the order %q is none of up, drain, down, none", *body.Order)}
-		case body.Order == nil && body.Server == nil && len(body.Words()) == 0:
+		case body.Order == nil && body.Server == nil && len(body.Args()) == 0:
 			return Outcome{}, &Failure{Code: BadRequest, Text: "nothing is to be changed"}
 		case body.Server != nil && *body.Server == "":
 			return Outcome{}, &Failure{Code: BadRequest, Text: `the field "server" is empty`}
@@ -126,57 +126,59 @@ func (s *Socket) editServer(w http.ResponseWriter, r *http.Request) (int, any, e
 		case body.Order == nil && body.Why != "":
 			return Outcome{}, &Failure{Code: BadRequest, Text: `"why" is said of an order`}
 		}
-		if err := cmp.Or(checkText("why", body.Why, maxWhy), checkParameters(&body.Parameters)); err != nil {
+		if err := cmp.Or(checkText("why", body.Why, maxReasonLen), checkParameters(&body.Parameters)); err != nil {
 			return Outcome{}, err
 		}
 		if body.Server != nil {
-			if err := checkText("server", *body.Server, maxText); err != nil {
+			if err := checkText("server", *body.Server, maxTextLen); err != nil {
 				return Outcome{}, err
 			}
 		}
-		return s.o.Node.EditServer(r.Context(), by, r.PathValue("upstream"), r.PathValue("server"), body)
+		return s.o.Node.EditServer(r.Context(), opts, r.PathValue("upstream"), r.PathValue("server"), body)
 	})
 }
 
 func (s *Socket) removeServer(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	return s.change(w, r, nil, func(by Write) (Outcome, error) {
-		return s.o.Node.RemoveServer(r.Context(), by, r.PathValue("upstream"), r.PathValue("server"))
+	return s.handleWrite(w, r, nil, func(opts WriteOptions) (Outcome, error) {
+		return s.o.Node.RemoveServer(r.Context(), opts, r.PathValue("upstream"), r.PathValue("server"))
 	})
 }
 
-// changes tells of the last changes of servers, the newest first.
+// changes returns the most recent server changes, newest first.
 func (s *Socket) changes(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	if err := s.readReplicated(w, r); err != nil {
+	if err := s.prepareReplicatedRead(w, r); err != nil {
 		return 0, nil, err
 	}
 	return http.StatusOK, s.o.Node.Changes(math.MaxInt), nil
 }
 
 func (s *Socket) undo(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	return s.change(w, r, nil, func(by Write) (Outcome, error) {
+	return s.handleWrite(w, r, nil, func(opts WriteOptions) (Outcome, error) {
 		index, err := strconv.ParseUint(r.PathValue("index"), 10, 64)
 		if err != nil {
 			return Outcome{}, &Failure{Code: BadRequest, Text: fmt.Sprintf("%q is not the number of a change", r.PathValue("index"))}
 		}
-		return s.o.Node.Undo(r.Context(), by, index)
+		return s.o.Node.Undo(r.Context(), opts, index)
 	})
 }
 
 func (s *Socket) transfer(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	return s.change(w, r, nil, func(Write) (Outcome, error) { return s.o.Node.Transfer(r.Context()) })
+	return s.handleWrite(w, r, nil, func(WriteOptions) (Outcome, error) { return s.o.Node.Transfer(r.Context()) })
 }
 
 func (s *Socket) leave(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	return s.change(w, r, nil, func(by Write) (Outcome, error) { return s.o.Node.Leave(r.Context(), by) })
+	return s.handleWrite(w, r, nil, func(opts WriteOptions) (Outcome, error) { return s.o.Node.Leave(r.Context(), opts) })
 }
 
 func (s *Socket) removeNode(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	return s.change(w, r, nil, func(by Write) (Outcome, error) { return s.o.Node.RemoveNode(r.Context(), by, r.PathValue("node")) })
+	return s.handleWrite(w, r, nil, func(opts WriteOptions) (Outcome, error) {
+		return s.o.Node.RemoveNode(r.Context(), opts, r.PathValue("node"))
+	})
 }
 
 func (s *Socket) recover(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	var body Recovery
-	return s.change(w, r, &body, func(Write) (Outcome, error) {
+	var body RecoverRequest
+	return s.handleWrite(w, r, &body, func(WriteOptions) (Outcome, error) {
 		if body.Cluster == "" {
 			return Outcome{}, &Failure{Code: BadRequest, Text: `the field "cluster" is missing: the cluster's id`}
 		}
@@ -185,35 +187,35 @@ func (s *Socket) recover(w http.ResponseWriter, r *http.Request) (int, any, erro
 }
 
 func (s *Socket) rotate(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	var body Rotation
-	return s.change(w, r, &body, func(by Write) (Outcome, error) {
+	var body RotateRequest
+	return s.handleWrite(w, r, &body, func(opts WriteOptions) (Outcome, error) {
 		rings := slices.Compact(slices.Sorted(slices.Values(body.Rings)))
 		for _, ring := range rings {
 			if !slices.Contains(Rings(), ring) {
 				return Outcome{}, &Failure{Code: BadRequest, Text: fmt.Sprintf("there is no key ring %q", ring), Known: Rings()}
 			}
 		}
-		return s.o.Node.Rotate(r.Context(), by, rings)
+		return s.o.Node.Rotate(r.Context(), opts, rings)
 	})
 }
 
-// change does what an endpoint that writes is asked, whose body, if it has one, is read into body.
-func (s *Socket) change(w http.ResponseWriter, r *http.Request, body any, do func(Write) (Outcome, error)) (int, any, error) {
-	by, err := write(r)
+// handleWrite parses a write request, decodes its JSON into body unless body is nil, and calls do.
+func (s *Socket) handleWrite(w http.ResponseWriter, r *http.Request, body any, do func(WriteOptions) (Outcome, error)) (int, any, error) {
+	opts, err := parseWriteOptions(r)
 	if err != nil {
 		return 0, nil, err
 	}
-	w.Header().Set(headerRequest, by.Request)
+	w.Header().Set(headerRequestID, opts.RequestID)
 	if body != nil {
 		if err := decode(r.Body, body); err != nil {
 			return 0, nil, err
 		}
 	}
-	o, err := do(by)
+	o, err := do(opts)
 	if err != nil {
 		return 0, nil, err
 	}
-	o.Request = by.Request
+	o.Request = opts.RequestID
 	if o.Index > 0 {
 		w.Header().Set(headerIndex, strconv.FormatUint(o.Index, 10))
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestIfMatch checks that a client may send a tag back as it got it, which compression makes weak.
+// TestIfMatch checks that a client may send a tag back as it received it, even if compression made it weak.
 func TestIfMatch(t *testing.T) {
 	t.Parallel()
 	for value, want := range map[string][]string{`"1-2"`: {"1-2"}, `W/"1-2", "1-3"`: {"1-2", "1-3"}, `"1-2", *`: nil, ``: nil} {

@@ -8,24 +8,24 @@ import (
 	"sync"
 )
 
-// fakeNode has one upstream, and answers some names with failures.
+// fakeNode is a Node with one upstream. It returns failures for certain names.
 type fakeNode struct {
 	mu    sync.Mutex
-	heard []string // what it was asked to do
+	calls []string
 }
 
-func (f *fakeNode) hear(format string, args ...any) {
+func (f *fakeNode) record(format string, args ...any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.heard = append(f.heard, fmt.Sprintf(format, args...))
+	f.calls = append(f.calls, fmt.Sprintf(format, args...))
 }
 
-// take returns what was heard since the last time.
-func (f *fakeNode) take() []string {
+// takeCalls returns and clears the recorded calls.
+func (f *fakeNode) takeCalls() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	defer func() { f.heard = nil }()
-	return slices.Clone(f.heard)
+	defer func() { f.calls = nil }()
+	return slices.Clone(f.calls)
 }
 
 func (f *fakeNode) Applied() uint64 { return 7 }
@@ -47,16 +47,18 @@ func (f *fakeNode) Upstreams(name string) []Upstream {
 		Peers: []Peer{{Addr: "10.0.0.1:80", State: "up"}}}}}}
 }
 
-func (f *fakeNode) Nodes(context.Context) []NodeState                       { return nil }
-func (f *fakeNode) Ask(context.Context, string, string) (t Told, err error) { return t, nil }
-func (f *fakeNode) Views(context.Context) []View                            { return nil }
-func (f *fakeNode) Changes(int) []Change                                    { return nil }
+func (f *fakeNode) Nodes(context.Context) []NodeState { return nil }
+func (f *fakeNode) QueryNode(context.Context, string, string) (t NodeResponse, err error) {
+	return t, nil
+}
+func (f *fakeNode) Views(context.Context) []View { return nil }
+func (f *fakeNode) Changes(int) []Change         { return nil }
 
-func (f *fakeNode) Undo(_ context.Context, w Write, index uint64) (Outcome, error) {
+func (f *fakeNode) Undo(_ context.Context, w WriteOptions, index uint64) (Outcome, error) {
 	return f.do(w, fmt.Sprintf("undo %d", index))
 }
 
-func (f *fakeNode) CatchUp(context.Context) error { f.hear("catch up"); return nil }
+func (f *fakeNode) CatchUp(context.Context) error { f.record("catch up"); return nil }
 
 func (f *fakeNode) TryCatchUp(context.Context) bool { return true }
 
@@ -69,15 +71,15 @@ func (f *fakeNode) Outcome(request string) (Outcome, bool) {
 	return Outcome{Index: 5, Request: request}, strings.HasPrefix(request, "0")
 }
 
-func (f *fakeNode) do(w Write, what string) (Outcome, error) {
-	f.hear("%s, patience %s", what, w.Patience)
+func (f *fakeNode) do(w WriteOptions, what string) (Outcome, error) {
+	f.record("%s, patience %s", what, w.LeaderTimeout)
 	switch {
 	case w.Actor == "":
 		return Outcome{}, &Failure{Code: InternalError, Text: "nobody asked"}
 	case strings.Contains(what, "lonely"):
 		return Outcome{}, &Failure{Code: NoQuorum, Text: "no quorum", Missing: []NodeName{{ID: "2", Name: "lb2"}}}
 	case strings.Contains(what, "misty"):
-		return Outcome{}, &Failure{Code: OutcomeUnknown, Text: "unknown", Request: w.Request}
+		return Outcome{}, &Failure{Code: OutcomeUnknown, Text: "unknown", Request: w.RequestID}
 	case strings.Contains(what, "broken"):
 		return Outcome{}, fmt.Errorf("the disk is gone")
 	case strings.Contains(what, "taken"):
@@ -86,45 +88,45 @@ func (f *fakeNode) do(w Write, what string) (Outcome, error) {
 	return Outcome{Index: 8}, nil
 }
 
-func (f *fakeNode) AddServer(_ context.Context, w Write, upstream string, s NewServer) (Outcome, error) {
-	return f.do(w, fmt.Sprintf("add to %q: %s %s", upstream, s.Server, s.Words()))
+func (f *fakeNode) AddServer(_ context.Context, w WriteOptions, upstream string, s NewServer) (Outcome, error) {
+	return f.do(w, fmt.Sprintf("add to %q: %s %s", upstream, s.Server, s.Args()))
 }
 
-func (f *fakeNode) EditServer(_ context.Context, w Write, upstream, server string, e ServerEdit) (Outcome, error) {
+func (f *fakeNode) EditServer(_ context.Context, w WriteOptions, upstream, server string, e ServerEdit) (Outcome, error) {
 	order := "-"
 	if e.Order != nil {
 		order = *e.Order
 	}
-	return f.do(w, fmt.Sprintf("edit in %q: %s %s, order %s %q", upstream, server, e.Words(), order, e.Why))
+	return f.do(w, fmt.Sprintf("edit in %q: %s %s, order %s %q", upstream, server, e.Args(), order, e.Why))
 }
 
-func (f *fakeNode) RemoveServer(_ context.Context, w Write, upstream, server string) (Outcome, error) {
+func (f *fakeNode) RemoveServer(_ context.Context, w WriteOptions, upstream, server string) (Outcome, error) {
 	return f.do(w, fmt.Sprintf("remove from %q: %s", upstream, server))
 }
 
 func (f *fakeNode) Transfer(context.Context) (Outcome, error) {
-	f.hear("transfer")
+	f.record("transfer")
 	return Outcome{Leader: "lb2"}, nil
 }
 
-func (f *fakeNode) Running(_ context.Context, node string, order *UpgradeOrder) (Running, error) {
-	now := Running{Program: Program{Version: "1", PID: 2}}
+func (f *fakeNode) ProcessStatus(_ context.Context, node string, order *UpgradeRequest) (ProcessStatus, error) {
+	now := ProcessStatus{Program: Program{Version: "1", PID: 2}}
 	if order != nil {
-		f.hear("upgrade of %s to %q, check %v, asked by somebody: %v", node, order.Binary, order.Check, order.Actor != "")
+		f.record("upgrade of %s to %q, check %v, asked by somebody: %v", node, order.Binary, order.Check, order.Actor != "")
 		now.Upgrading = !order.Check
 	}
 	return now, nil
 }
 
-func (f *fakeNode) Leave(_ context.Context, w Write) (Outcome, error) { return f.do(w, "leave") }
+func (f *fakeNode) Leave(_ context.Context, w WriteOptions) (Outcome, error) { return f.do(w, "leave") }
 
-func (f *fakeNode) RemoveNode(_ context.Context, w Write, node string) (Outcome, error) {
+func (f *fakeNode) RemoveNode(_ context.Context, w WriteOptions, node string) (Outcome, error) {
 	return f.do(w, "remove node "+node)
 }
 
-func (f *fakeNode) Recover(cluster string) error { f.hear("recover %s", cluster); return nil }
+func (f *fakeNode) Recover(cluster string) error { f.record("recover %s", cluster); return nil }
 
-func (f *fakeNode) Rotate(_ context.Context, w Write, rings []string) (Outcome, error) {
+func (f *fakeNode) Rotate(_ context.Context, w WriteOptions, rings []string) (Outcome, error) {
 	o, err := f.do(w, fmt.Sprintf("rotate %s", rings))
 	o.Rings = rings
 	return o, err

@@ -13,10 +13,10 @@ import (
 	"time"
 )
 
-// During an upgrade there is a moment without a control socket. Clients tell that from a stopped weir by a marker, a socket in the
-// abstract namespace: it needs no writable directory, disappears with its process, and carries no data.
+// The control socket is briefly missing during an upgrade. Clients distinguish this from a stopped weir by a marker, a
+// socket in the abstract namespace: it needs no writable directory, disappears with its process, and carries no data.
 
-// handoverRetry is how often a client retries during an upgrade.
+// handoverRetry is the interval at which a client retries during an upgrade.
 const handoverRetry = 20 * time.Millisecond
 
 // markerAddr returns the address of the marker for a control socket, however its path is spelled.
@@ -33,9 +33,10 @@ func MarkHandover(path string) (io.Closer, error) {
 	return net.ListenUnixgram("unixgram", markerAddr(path))
 }
 
-// dialAcrossHandover calls dial, and retries for up to UpgradeWithin while the socket is missing because of an upgrade.
+// dialAcrossHandover calls dial, and retries for up to DefaultUpgradeTimeout while the socket is missing because of an
+// upgrade.
 func dialAcrossHandover(ctx context.Context, path string, dial func() (net.Conn, error)) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, UpgradeWithin)
+	ctx, cancel := context.WithTimeout(ctx, DefaultUpgradeTimeout)
 	defer cancel()
 	for {
 		conn, err := dial()

@@ -7,83 +7,81 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Status is how a node and its cluster fare, as the node sees it.
+// Status describes a node and its cluster, as the node sees them.
 type Status struct {
-	Node    string `json:"node,omitempty"` // its name; empty without a cluster
+	Node    string `json:"node,omitempty"` // node name; empty without a cluster
 	ID      string `json:"id"`
 	Version string `json:"version"`
-	Data    string `json:"data"` // the data folder
-	// Cluster is nil where the configuration has no cluster block.
+	Data    string `json:"data"` // data directory
+	// Cluster is nil if the configuration has no cluster block.
 	Cluster *ClusterStatus `json:"cluster"`
-	// Applied is the index of the last change that is in force on the node.
+	// Applied is the log index of the last change that the node has applied.
 	Applied uint64 `json:"applied"`
-	// Stopped says why the node takes no part in Raft, if it does not.
+	// Stopped is the reason why the node does not participate in Raft, or empty.
 	Stopped string `json:"stopped,omitempty"`
-	// Closed says why the ports for clients are closed, if they are.
+	// Closed is the reason why the client ports are closed, or empty.
 	Closed string `json:"closed,omitempty"`
-	// Draining says that clients are sent elsewhere.
+	// Draining is set while the node directs clients to other nodes.
 	Draining bool `json:"draining,omitempty"`
-	// Checks is nil where no server is checked.
+	// Checks is nil if no server has health checks.
 	Checks *CheckStatus `json:"checks,omitempty"`
 	Rings  []RingStatus `json:"rings,omitempty"`
-	// Traffic is what clients have asked of the node since its start.
+	// Traffic counts client traffic since the node started.
 	Traffic TrafficStatus `json:"traffic"`
-	// Certificates are those that clients are shown.
+	// Certificates lists the TLS certificates presented to clients.
 	Certificates []CertificateStatus `json:"certificates,omitempty"`
-	// DNS lists problems with the names of upstream servers, on any node.
+	// DNS lists problems resolving upstream server names, on any node.
 	DNS []string `json:"dns,omitempty"`
 }
 
-// TrafficStatus counts what comes from clients.
+// TrafficStatus counts client connections and requests.
 type TrafficStatus struct {
-	Accepted int64 `json:"accepted"` // connections
-	Active   int64 `json:"active"`   // of these, open now
-	Idle     int64 `json:"idle"`     // of these, without a request
+	Accepted int64 `json:"accepted"` // total connections
+	Active   int64 `json:"active"`   // open connections
+	Idle     int64 `json:"idle"`     // open connections without a request
 	Requests int64 `json:"requests"`
-	Busy     int64 `json:"busy"` // requests that have no whole reply yet
+	Busy     int64 `json:"busy"` // requests in flight
 }
 
-// CertificateStatus is a certificate that servers show.
+// CertificateStatus describes a TLS server certificate.
 type CertificateStatus struct {
-	File   string    `json:"file"` // as the configuration names it
+	File   string    `json:"file"` // path as written in the configuration
 	Names  []string  `json:"names"`
 	Issuer string    `json:"issuer"`
 	From   time.Time `json:"from"`
 	Until  time.Time `json:"until"`
 }
 
-// ClusterStatus is how agreement between nodes fares.
+// ClusterStatus describes the health of the cluster.
 type ClusterStatus struct {
 	Name      string    `json:"name"`
-	ID        string    `json:"id,omitempty"` // empty: not formed yet
+	ID        string    `json:"id,omitempty"` // empty until the cluster is formed
 	Epoch     uint32    `json:"epoch,omitempty"`
 	Part      string    `json:"part"`   // leader, follower, non-voter, none
-	Leader    *NodeName `json:"leader"` // nil: nobody is known to lead
+	Leader    *NodeName `json:"leader"` // nil if no leader is known
 	Quorum    bool      `json:"quorum"`
 	Voters    int       `json:"voters"`
 	NonVoters int       `json:"non_voters"`
-	// Awaits says what is missing for a cluster to be formed, as long as there is
-	// none.
+	// Awaits describes what the cluster is waiting for, until it is formed.
 	Awaits string `json:"awaits,omitempty"`
-	// Missing are the voters that nobody hears of.
+	// Missing lists the unreachable voters.
 	Missing []NodeName `json:"missing,omitempty"`
-	// Straying says which nodes are there and do not follow what is agreed on, and
-	// why.
+	// Straying lists the nodes that are reachable but out of sync, with the reasons.
 	Straying []string `json:"straying,omitempty"`
-	// Differing says which nodes have another configuration, and in what.
+	// Differing lists the nodes whose configuration differs, and where it differs.
 	Differing []string `json:"differing,omitempty"`
-	// Older are the nodes whose program understands fewer kinds of changes than
-	// that of others: what they cannot read is refused while they are there.
+	// Older lists the nodes whose binary supports fewer kinds of changes than the others. Changes that they cannot read
+	// are rejected while they are members.
 	Older []NodeName `json:"older,omitempty"`
-	// Addresses are the virtual addresses that this node's file names.
-	Addresses []VirtualAddress `json:"addresses,omitempty"`
-	// Sessions is nil where nodes share no learned sessions.
+	// Addresses lists the virtual IPs in this node's configuration.
+	Addresses []VirtualIP `json:"addresses,omitempty"`
+	// Sessions is nil if the nodes do not share learned sessions.
 	Sessions *SessionStatus `json:"sessions,omitempty"`
 	Gossip   GossipStatus   `json:"gossip"`
 }
 
-// VirtualAddress is an address that moves, with the nodes that have it: one, unless it is about to move.
-type VirtualAddress struct {
+// VirtualIP is a virtual IP and the nodes that hold it: exactly one, except while it moves.
+type VirtualIP struct {
 	Address string     `json:"address"`
 	Nodes   []NodeName `json:"nodes"`
 	// Problem is why this node cannot hold the address, and Warning a risk in this node's setup for it.
@@ -93,56 +91,55 @@ type VirtualAddress struct {
 	NoStandby bool `json:"no_standby,omitempty"`
 }
 
-// CheckStatus is how the checks of servers fare on a node.
+// CheckStatus summarizes the health checks on a node.
 type CheckStatus struct {
-	Peers     int    `json:"peers"`     // under check
-	Here      int    `json:"here"`      // of these, asked by this node
-	Unhealthy int    `json:"unhealthy"` // of these peers, as this node judges
-	Probes    uint64 `json:"probes"`    // that this node has made of them
-	Fails     uint64 `json:"fails"`     // of these, failed
+	Peers     int    `json:"peers"`     // peers with health checks
+	Here      int    `json:"here"`      // peers that this node probes
+	Unhealthy int    `json:"unhealthy"` // peers that this node considers unhealthy
+	Probes    uint64 `json:"probes"`    // probes sent by this node
+	Fails     uint64 `json:"fails"`     // probes that failed
 }
 
-// SessionStatus is how learned sessions fare that nodes share. All counts are of
-// this node since its start, and of what was told, for each node that was to hear
-// it.
+// SessionStatus counts the learned sessions that nodes share. All counts are for this node since it started. An update
+// counts once per destination node.
 type SessionStatus struct {
-	Kept    int    `json:"kept"`    // known now
-	Room    int    `json:"room"`    // how many there may be
-	Evicted uint64 `json:"evicted"` // dropped for want of room
-	Sent    uint64 `json:"sent"`    // told, and acknowledged
-	Waiting int    `json:"waiting"` // to be told, or acknowledged
-	Lost    uint64 `json:"lost"`    // not told: a queue was full, or its node was gone for long
-	Asked   uint64 `json:"asked"`   // asked of others, since a request named them and they were unknown here
-	Found   uint64 `json:"found"`   // of these, known elsewhere
-	Unasked uint64 `json:"unasked"` // not asked of others, since too many were
+	Kept    int    `json:"kept"`    // current number of sessions
+	Room    int    `json:"room"`    // capacity
+	Evicted uint64 `json:"evicted"` // evicted because the table was full
+	Sent    uint64 `json:"sent"`    // updates sent and acknowledged
+	Waiting int    `json:"waiting"` // updates queued or not yet acknowledged
+	Lost    uint64 `json:"lost"`    // updates dropped: the queue was full, or its node was down too long
+	Asked   uint64 `json:"asked"`   // lookups on other nodes, for sessions unknown here
+	Found   uint64 `json:"found"`   // lookups that found the session
+	Unasked uint64 `json:"unasked"` // lookups skipped because there were too many
 }
 
-// GossipStatus counts what went wrong in gossip on a node since its start.
+// GossipStatus counts gossip errors on a node since it started.
 type GossipStatus struct {
-	Strangers uint64 `json:"strangers"`      // came without our key, or from another cluster
-	Early     uint64 `json:"early,omitzero"` // came with a key that the node does not know yet, as when the first is agreed on
-	Outside   uint64 `json:"outside"`        // came from an address that is not allowed, by either port
-	Malformed uint64 `json:"malformed"`      // no node of ours would send it
-	Oversized uint64 `json:"oversized"`      // longer than anything of ours
-	Unknown   uint64 `json:"unknown"`        // of nodes that are not members, or are not admitted
-	Replayed  uint64 `json:"replayed"`       // records that came again much later
-	Dropped   uint64 `json:"dropped"`        // packets for which a queue had no room
-	Full      uint64 `json:"full"`           // records for which there was no room
-	TCPOnly   uint64 `json:"tcp_only"`       // pings that UDP lost, and TCP did not
+	Strangers uint64 `json:"strangers"`      // without the cluster's key, or from another cluster
+	Early     uint64 `json:"early,omitzero"` // with a key this node does not have yet, as when the first key commits
+	Outside   uint64 `json:"outside"`        // from an address that is not allowed, on either port
+	Malformed uint64 `json:"malformed"`      // could not be parsed
+	Oversized uint64 `json:"oversized"`      // longer than any valid message
+	Unknown   uint64 `json:"unknown"`        // from nodes that are not members or not admitted
+	Replayed  uint64 `json:"replayed"`       // records received again much later
+	Dropped   uint64 `json:"dropped"`        // packets dropped because a queue was full
+	Full      uint64 `json:"full"`           // records dropped for lack of capacity
+	TCPOnly   uint64 `json:"tcp_only"`       // pings that failed over UDP but succeeded over TCP
 }
 
-// Refused is how much was not let in.
+// Refused returns the total number of rejected messages.
 func (g *GossipStatus) Refused() uint64 {
 	return g.Strangers + g.Outside + g.Malformed + g.Oversized + g.Unknown + g.Replayed
 }
 
-// NodeName names a node.
+// NodeName identifies a node.
 type NodeName struct {
 	ID   string `json:"id"`
 	Name string `json:"name,omitempty"`
 }
 
-// String returns the name that people use.
+// String returns the node's name, or its ID if it has no name.
 func (n NodeName) String() string {
 	if n.Name == "" {
 		return n.ID
@@ -150,7 +147,7 @@ func (n NodeName) String() string {
 	return n.Name
 }
 
-// JoinNames writes names of nodes one after the other.
+// JoinNames returns a comma-separated list of node names.
 func JoinNames(list []NodeName) string {
 	var names []string
 	for _, n := range list {
@@ -159,13 +156,13 @@ func JoinNames(list []NodeName) string {
 	return strings.Join(names, ", ")
 }
 
-// RingStatus is a key ring, without its secrets.
+// RingStatus describes a key ring, without its secrets.
 type RingStatus struct {
 	Ring string      `json:"ring"`
-	Keys []KeyStatus `json:"keys"` // the oldest first
+	Keys []KeyStatus `json:"keys"` // oldest first
 }
 
-// KeyStatus is a key of a ring.
+// KeyStatus describes one key of a ring.
 type KeyStatus struct {
 	ID    uint16    `json:"id"`
 	State string    `json:"state"` // next, active, retiring
@@ -175,107 +172,107 @@ type KeyStatus struct {
 // Member is a node of the cluster.
 type Member struct {
 	NodeName
-	Addr     string    `json:"addr,omitempty"` // of its gossip
+	Addr     string    `json:"addr,omitempty"` // gossip address
 	Part     string    `json:"part"`           // leader, voter, non-voter, none
 	Alive    bool      `json:"alive"`
-	Since    time.Time `json:"since,omitzero"` // of alive, as seen from the node that tells
+	Since    time.Time `json:"since,omitzero"` // when Alive last changed, as the reporting node saw it
 	Ready    bool      `json:"ready"`
 	Draining bool      `json:"draining,omitempty"`
-	Stopped  bool      `json:"stopped,omitempty"` // it is not alive, and said before that it goes
-	Applied  uint64    `json:"applied"`           // as it has told last
+	Stopped  bool      `json:"stopped,omitempty"` // not alive, after announcing its shutdown
+	Applied  uint64    `json:"applied"`           // last reported applied index
 	Boot     uint64    `json:"boot,omitempty"`
-	Self     bool      `json:"self,omitempty"` // the node that tells
-	// Addresses are the virtual addresses that it holds.
+	Self     bool      `json:"self,omitempty"` // this is the reporting node
+	// Addresses lists the virtual IPs that the node holds.
 	Addresses []string `json:"addresses,omitempty"`
-	// Trouble says why a node that is alive does not follow what is agreed on.
+	// Trouble is the reason why a live node is out of sync.
 	Trouble string `json:"trouble,omitempty"`
 }
 
 // Upstream is a group of servers.
 type Upstream struct {
 	Name string `json:"name"`
-	// Changeable says that servers may be added and changed: it has a zone.
+	// Changeable is set if the upstream has a zone, so its servers can be changed at runtime.
 	Changeable bool     `json:"changeable"`
-	Queued     int      `json:"queued,omitempty"` // requests that wait for a server
-	Servers    []Server `json:"servers"`          // in the order that methods see
+	Queued     int      `json:"queued,omitempty"` // requests waiting for a server
+	Servers    []Server `json:"servers"`          // in the order that balancing methods use
 }
 
-// Server is a server line, or one that was added.
+// Server is an upstream server from the configuration or added at runtime.
 type Server struct {
 	Server string `json:"server"`
 	ID     string `json:"id"` // 16 hexadecimal digits; the same on every node
-	// Source is "file" for a line of the configuration, "added" for a server
-	// that was added while weir runs.
+	// Source is "file" for a server from the configuration and "added" for one added at runtime.
 	Source string `json:"source"`
 	Parameters
-	Order *Order `json:"order,omitempty"`
-	// Modified is the index of the last change of the server; 0: never.
+	Order *AdminState `json:"order,omitempty"`
+	// Modified is the log index of the server's last change, or 0 if there was none.
 	Modified uint64 `json:"modified,omitempty"`
-	Peers    []Peer `json:"peers"` // the addresses it stands for
+	Peers    []Peer `json:"peers"` // the addresses it resolves to
 }
 
-// Order is what an operator ordered a server to be.
-type Order struct {
+// AdminState is the state that an operator has set for a server.
+type AdminState struct {
 	Kind  string    `json:"kind"` // up, drain, down
 	Who   string    `json:"who,omitempty"`
 	Why   string    `json:"why,omitempty"`
 	Since time.Time `json:"since,omitzero"`
 }
 
-// Peer is one address of a server, as the node that tells sees it.
+// Peer is one address of a server, as the reporting node sees it.
 type Peer struct {
 	Addr  string `json:"addr"`
-	ID    string `json:"id,omitempty"` // 16 hexadecimal digits; that of the server, if it has one address
+	ID    string `json:"id,omitempty"` // 16 hexadecimal digits; the server's ID if it has one address
 	State string `json:"state"`        // up, draining, down, unavail, checking, unhealthy
-	// Why and Since tell of a peer that is unavail or unhealthy what is wrong, and
-	// from when on.
+	// Why and Since give the cause and start time of the states unavail and unhealthy.
 	Why   string    `json:"why,omitempty"`
 	Since time.Time `json:"since,omitzero"`
-	// HeldSeconds is for how long it is held: it stays unhealthy, though checks
-	// may pass, since it failed again soon after it was healthy.
+	// HeldSeconds is the flap damping time: the peer stays unhealthy even if checks pass, because it failed again soon
+	// after recovering.
 	HeldSeconds int    `json:"held_seconds,omitempty"`
 	Active      int    `json:"active"`
 	Requests    uint64 `json:"requests"`
 	Fails       uint64 `json:"fails"`
-	// Replies counts those whose time ResponseMS sums up. Errors are statuses from 500 on, and attempts without a reply.
+	// Replies counts the responses whose latency is summed in ResponseMS. Errors counts 5xx responses and attempts
+	// without a response.
 	Replies    uint64 `json:"replies"`
 	ResponseMS int64  `json:"response_ms"`
 	Errors     uint64 `json:"errors"`
-	// Order is one about this address alone.
-	Order *Order `json:"order,omitempty"`
+	// Order is the admin state set for this address alone.
+	Order *AdminState `json:"order,omitempty"`
 }
 
-// Parameters are some of a server line.
-type Parameters = config.GivenParams[string]
+// Parameters is a subset of the parameters of a server line.
+type Parameters = config.OptionalParams[string]
 
-// NewServer is a server to be added.
+// NewServer is a request to add a server.
 type NewServer struct {
 	Server string `json:"server"` // address, as in a server line
 	Parameters
 }
 
-// ServerEdit changes a server: the parameters that are given, and the order.
+// ServerEdit is a request to change a server's parameters, address or admin state.
 type ServerEdit struct {
 	Parameters
-	// Server is another address, for which the server gets another id unless it has a route. Nil: it stays.
+	// Server is the new address, or nil to keep it. A new address changes the server's ID unless the server has a
+	// route.
 	Server *string `json:"server,omitempty"`
-	// Order is up, drain or down, and "none" takes one back. Nil: it stays.
+	// Order is the new admin state (up, drain or down), "none" to clear it, or nil to keep it.
 	Order *string `json:"order,omitempty"`
-	Why   string  `json:"why,omitempty"` // of the order
+	Why   string  `json:"why,omitempty"` // reason for the admin state
 }
 
-// Rotation names the key rings that get a new key.
-type Rotation struct {
-	// Rings are of sticky, ticket, gossip and secret. None stands for those that
-	// are changed from time to time anyway: all but secret.
+// RotateRequest selects the key rings that get a new key.
+type RotateRequest struct {
+	// Rings may contain sticky, ticket, gossip and secret. If empty, it means the rings that rotate periodically: all
+	// but secret.
 	Rings []string `json:"rings"`
 }
 
-// Recovery makes a quorum anew, when the nodes of one will not come back.
-type Recovery struct {
-	// Cluster is the cluster's id, so that it is no accident.
+// RecoverRequest asks a node to form a new quorum after too many nodes are permanently lost.
+type RecoverRequest struct {
+	// Cluster is the cluster ID, required as a guard against accidents.
 	Cluster string `json:"cluster"`
 }
 
-// Rings returns the names of the key rings, in the order of tables.
+// Rings returns the names of the key rings, in display order.
 func Rings() []string { return []string{"sticky", "ticket", "gossip", "secret"} }

@@ -6,92 +6,91 @@ import (
 	"time"
 )
 
-// Node is what stands behind a control socket. Its methods may be called by
-// many goroutines. Their errors are *Failure, or tell of a fault of the node.
+// Node is the backend of a control socket. Its methods are safe for concurrent use. Any error other than a *Failure is
+// an internal error.
 type Node interface {
-	// Status returns how the node and its cluster fare, as seen from here.
+	// Status returns the status of the node and its cluster, as this node sees it.
 	Status() Status
-	// Applied returns the index of the last change that is in force on the node.
+	// Applied returns the log index of the last change that the node has applied.
 	Applied() uint64
-	// Members returns the nodes of the cluster, sorted by name. A node without
-	// a cluster is the only one.
+	// Members returns the nodes of the cluster, sorted by name. A standalone node returns only itself.
 	Members() []Member
-	// Upstreams returns those of the configuration in force, sorted by name; with
-	// a name only that one, if there is one.
+	// Upstreams returns the upstreams of the active configuration, sorted by name. If name is not empty, it returns
+	// only that upstream, if it exists.
 	Upstreams(name string) []Upstream
-	// Running returns the process of a node, named by name or id. With an order it first begins that, or sees whether it could.
-	Running(ctx context.Context, node string, order *UpgradeOrder) (Running, error)
-	// CatchUp waits until the node has applied all that was acknowledged
-	// anywhere before the call.
+	// ProcessStatus describes the process of the node with the given name or ID. If order is not nil, it first starts
+	// or checks that upgrade.
+	ProcessStatus(ctx context.Context, node string, order *UpgradeRequest) (ProcessStatus, error)
+	// CatchUp waits until the node has applied every write that any node acknowledged before the call.
 	CatchUp(ctx context.Context) error
-	// TryCatchUp is CatchUp for reads that must answer without a quorum too. It gives up early, and reports whether
-	// the node has caught up.
+	// TryCatchUp is CatchUp for reads that must also work without a quorum. It gives up early, and reports whether the
+	// node has caught up.
 	TryCatchUp(ctx context.Context) bool
-	// Nodes returns the nodes with what each says of itself.
+	// Nodes returns all nodes, each with the details that it reports about itself.
 	Nodes(ctx context.Context) []NodeState
-	// Ask has a node, named by name or id, answer a request to read something of its API, at a path behind that of the location.
-	Ask(ctx context.Context, node, path string) (Told, error)
-	// Views returns what each node that answers sees of servers that are not up.
+	// QueryNode sends a read request to the API of the node with the given name or ID. The path is relative to the API
+	// location.
+	QueryNode(ctx context.Context, node, path string) (NodeResponse, error)
+	// Views returns, for each node that responds, the peers that it does not consider up.
 	Views(ctx context.Context) []View
 	// ReadUpstream calls read, possibly several times, and returns the entity tag of the upstream's servers as the last
 	// call saw them, with the log index of their last change. The tag is the same on all nodes, and empty without a zone.
 	ReadUpstream(ctx context.Context, upstream string, read func()) (etag string, index uint64)
-	// Changes returns the last changes of servers, the newest first, at most limit.
+	// Changes returns up to limit of the most recent server changes, newest first.
 	Changes(limit int) []Change
-	// Outcome returns what came of an earlier write, if the node knows.
+	// Outcome returns the result of an earlier write, if the node knows it.
 	Outcome(request string) (o Outcome, known bool)
 
 	// AddServer adds a server to an upstream.
-	AddServer(ctx context.Context, w Write, upstream string, s NewServer) (Outcome, error)
-	// EditServer changes a server, which is named as in its line, by its route, or by its id behind ByID.
-	EditServer(ctx context.Context, w Write, upstream, server string, e ServerEdit) (Outcome, error)
-	// RemoveServer takes a server out.
-	RemoveServer(ctx context.Context, w Write, upstream, server string) (Outcome, error)
+	AddServer(ctx context.Context, w WriteOptions, upstream string, s NewServer) (Outcome, error)
+	// EditServer changes a server, identified by the address in its server line, by its route, or by IDPrefix and its
+	// ID.
+	EditServer(ctx context.Context, w WriteOptions, upstream, server string, e ServerEdit) (Outcome, error)
+	// RemoveServer removes a server from an upstream.
+	RemoveServer(ctx context.Context, w WriteOptions, upstream, server string) (Outcome, error)
 
-	// Undo takes back a change of servers, unless something has changed them since.
-	Undo(ctx context.Context, w Write, index uint64) (Outcome, error)
+	// Undo reverts a server change, unless the servers have changed again since.
+	Undo(ctx context.Context, w WriteOptions, index uint64) (Outcome, error)
 
-	// Transfer has another node lead. The Outcome names it.
+	// Transfer makes another node the leader, and returns its name in the Outcome.
 	Transfer(ctx context.Context) (Outcome, error)
-	// Leave takes this node out of its cluster for good.
-	Leave(ctx context.Context, w Write) (Outcome, error)
-	// RemoveNode shuts a node out for good, named by name or id.
-	RemoveNode(ctx context.Context, w Write, node string) (Outcome, error)
-	// Recover makes a quorum anew of this node alone, in the cluster of an id;
-	// the others that are left join it again.
+	// Leave permanently removes this node from its cluster.
+	Leave(ctx context.Context, w WriteOptions) (Outcome, error)
+	// RemoveNode permanently removes the node with the given name or ID.
+	RemoveNode(ctx context.Context, w WriteOptions, node string) (Outcome, error)
+	// Recover makes this node the only voter of the cluster with the given ID. The surviving nodes then rejoin it.
 	Recover(cluster string) error
-	// Rotate makes a new key for each of the rings; none stands for those that
-	// are changed from time to time anyway. The Outcome names them.
-	Rotate(ctx context.Context, w Write, rings []string) (Outcome, error)
+	// Rotate generates a new key for each ring, and lists the rings in the Outcome. An empty list means the rings that
+	// rotate periodically.
+	Rotate(ctx context.Context, w WriteOptions, rings []string) (Outcome, error)
 }
 
-// ByID stands before an id where a server is named by it: no address begins like this.
-const ByID = "#"
+// IDPrefix marks a server reference as an ID. No address starts with it.
+const IDPrefix = "#"
 
-// HexID is how a server's id is written.
+// HexID formats a server ID as 16 hexadecimal digits.
 func HexID[ID ~uint64](id ID) string { return fmt.Sprintf("%016x", uint64(id)) }
 
-// Write says how a change is asked for.
-type Write struct {
-	Request string // 32 hexadecimal digits: what has it is done at most once
-	Actor   string // who asks, for the record
-	Why     string // the reason, likewise
-	// If are entity tags of the upstream, as ReadUpstream returns them: with another one nothing is changed. None: whatever it is.
-	If []string
-	// Patience is how long to wait for a leader where there is none; negative:
-	// as long as is usual.
-	Patience time.Duration
+// WriteOptions holds the metadata and preconditions of a write.
+type WriteOptions struct {
+	RequestID string // idempotency key, 32 hexadecimal digits
+	Actor     string // the caller, for the history
+	Reason    string // for the history
+	// IfMatch lists entity tags from ReadUpstream. If it is not empty, the write applies only if the upstream's tag is
+	// one of them.
+	IfMatch []string
+	// LeaderTimeout is how long to wait for a leader if there is none. A negative value selects the default.
+	LeaderTimeout time.Duration
 }
 
-// Outcome is what came of a change.
+// Outcome is the result of a write.
 type Outcome struct {
-	Index   uint64 `json:"index"`             // where in the log it was decided
-	Request string `json:"request,omitempty"` // under which it was asked for
-	// Rings are the key rings that get a new key.
+	Index   uint64 `json:"index"`             // log index at which it committed
+	Request string `json:"request,omitempty"` // request ID
+	// Rings lists the key rings that get a new key.
 	Rings []string `json:"rings,omitempty"`
-	// Leader is the name of the node that leads after a transfer; empty: it is
-	// not known yet.
+	// Leader is the name of the leader after a transfer, or empty if it is not known yet.
 	Leader string `json:"leader,omitempty"`
-	// Note says, in words, what is not as usual though it is done.
+	// Note is a human-readable caveat about a successful write.
 	Note string `json:"note,omitempty"`
 }

@@ -9,7 +9,7 @@ import (
 // Override is what runtime changes have set for one server or address. It takes precedence over the configuration file.
 type Override struct {
 	Upstream   string   `json:"upstream"`
-	Server     string   `json:"server"` // or its ID behind ByID, if the name is no longer known
+	Server     string   `json:"server"` // or IDPrefix and the ID, if the name is no longer known
 	ID         string   `json:"id"`
 	Added      bool     `json:"added,omitempty"`
 	Removed    bool     `json:"removed,omitempty"`
@@ -28,7 +28,7 @@ type ResetOutcome struct {
 	Reset []Override `json:"reset"` // the overrides that were removed
 }
 
-// ResetHint follows a list of overrides.
+// ResetHint is printed after a list of overrides.
 const ResetHint = `"weir upstream reset UPSTREAM [SERVER]" removes runtime changes`
 
 // Changes returns what is overridden, such as "weight=3 order=drain".
@@ -64,7 +64,7 @@ func (o *Override) String() string {
 	}, text)
 }
 
-// maxAddedListed bounds the added servers that DescribeOverrides names: a program may have added thousands.
+// maxAddedListed limits the added servers that DescribeOverrides lists: automation may have added thousands.
 const maxAddedListed = 20
 
 // DescribeOverrides returns a line for each active override.

@@ -5,74 +5,74 @@ import (
 	"time"
 )
 
-// Alone is what a node is called that has no cluster to name it.
-const Alone = "weir"
+// StandaloneName is the name of a node without a cluster.
+const StandaloneName = "weir"
 
-// NodeState is a node as it is now.
+// NodeState is the current state of a node.
 type NodeState struct {
 	Name    string `json:"name"`
 	ID      string `json:"id"`
-	Address string `json:"address,omitempty"` // of its gossip
+	Address string `json:"address,omitempty"` // gossip address
 	State   string `json:"state"`             // up, starting, draining, unreachable, left
-	// Since is from when on it has been alive, or has not.
+	// Since is when the node last became reachable or unreachable.
 	Since time.Time `json:"since,omitzero"`
 	Role  string    `json:"role"` // leader, voter, learner, none, alone
-	Self  bool      `json:"self"` // the node that is asked
-	// Differs says in what its configuration is another one than that of the node that is asked.
+	Self  bool      `json:"self"` // this is the queried node
+	// Differs describes how the node's configuration differs from that of the queried node.
 	Differs string `json:"differs,omitempty"`
 	NodeFacts
 }
 
-// NodeFacts are what only a node itself knows; zero of one that does not say it.
+// NodeFacts holds the details that only the node itself knows. It is zero if the node does not report them.
 type NodeFacts struct {
 	Version string `json:"version"`
 	Term    uint64 `json:"term"`
-	Index   uint64 `json:"index"`   // of the last entry in its Raft log
-	Applied uint64 `json:"applied"` // of the last change that is in force there
+	Index   uint64 `json:"index"`   // index of the last entry in its Raft log
+	Applied uint64 `json:"applied"` // index of the last change it has applied
 	Uptime  int64  `json:"uptime_ms"`
-	// Configuration is a hash: nodes with the same one balance alike.
+	// Configuration is a hash of the configuration. Nodes with the same hash balance identically.
 	Configuration string    `json:"configuration"`
 	Loaded        time.Time `json:"configuration_since,omitzero"`
 }
 
-// Told is what a node says for another one to pass it on.
-type Told struct {
+// NodeResponse is a node's API response, for another node to forward.
+type NodeResponse struct {
 	Status int             `json:"status"`
 	Body   json.RawMessage `json:"body"`
 }
 
-// View is what a node sees of servers.
+// View is one node's view of peer health.
 type View struct {
 	Node string
-	// Down are the addresses that are not up, by their ids.
+	// Down holds the peers that are not up, by ID.
 	Down map[string]PeerView
 }
 
-// PeerView is an address as one node sees it.
+// PeerView is the state of a peer as one node sees it.
 type PeerView struct {
 	State  string    `json:"state"`
 	Reason string    `json:"reason,omitempty"`
 	Since  time.Time `json:"since,omitzero"`
 }
 
-// Change is a change of a server that was agreed on.
+// Change is a committed server change in the history.
 type Change struct {
 	Index    uint64         `json:"index"`
 	Time     time.Time      `json:"time"`
 	Actor    string         `json:"actor"`
-	Node     string         `json:"node,omitempty"` // through which it was made
+	Node     string         `json:"node,omitempty"` // node that received the request
 	Action   string         `json:"action"`         // add, edit, remove, reset, restore, undo
 	Protocol string         `json:"protocol"`       // http, stream
 	Upstream string         `json:"upstream"`
 	Server   string         `json:"server"`
-	Before   *ChangedServer `json:"before"` // nil: it was not there
-	After    *ChangedServer `json:"after"`  // nil: it is gone
+	Before   *ChangedServer `json:"before"` // nil if the server did not exist
+	After    *ChangedServer `json:"after"`  // nil if the server was removed
 	Reason   string         `json:"reason,omitempty"`
-	Undoes   uint64         `json:"undoes,omitempty"` // index of the change that it took back
+	Undoes   uint64         `json:"undoes,omitempty"` // index of the change that it reverted
 	CanUndo  bool           `json:"can_undo"`
 }
 
-// ChangedServer is a server before or after a change: what is not said of it is as in a line with nothing but the address.
+// ChangedServer is a server before or after a change. Omitted parameters have their default values.
 type ChangedServer struct {
 	Server string `json:"server"`
 	Parameters

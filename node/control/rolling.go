@@ -6,52 +6,52 @@ import (
 	"net/url"
 )
 
-// Running is the process of a node.
-type Running struct {
+// ProcessStatus describes the process of a node.
+type ProcessStatus struct {
 	Program
-	// Upgrading says that another program is about to take its place, and Failed why the last one did not.
+	// Upgrading is set while an upgrade is in progress. Failed is the reason why the last upgrade failed.
 	Upgrading bool   `json:"upgrading,omitempty"`
 	Failed    string `json:"failed,omitempty"`
 }
 
-// UpgradeOrder has a node begin an Upgrade.
-type UpgradeOrder struct {
+// UpgradeRequest asks a node to start an upgrade.
+type UpgradeRequest struct {
 	Upgrade
-	Check bool   `json:"check,omitempty"` // only see whether it could
-	Actor string `json:"actor,omitempty"` // who asks, for the log
+	Check bool   `json:"check,omitempty"` // dry run: only check that it is possible
+	Actor string `json:"actor,omitempty"` // the caller, for the log
 }
 
-func (s *Socket) running(w http.ResponseWriter, r *http.Request) (int, any, error) {
-	if err := s.read(w, r); err != nil {
+func (s *Socket) processStatus(w http.ResponseWriter, r *http.Request) (int, any, error) {
+	if err := s.prepareRead(w, r); err != nil {
 		return 0, nil, err
 	}
-	now, err := s.o.Node.Running(r.Context(), r.PathValue("node"), nil)
-	return http.StatusOK, now, err
+	status, err := s.o.Node.ProcessStatus(r.Context(), r.PathValue("node"), nil)
+	return http.StatusOK, status, err
 }
 
 func (s *Socket) upgradeNode(_ http.ResponseWriter, r *http.Request) (int, any, error) {
-	var order UpgradeOrder
-	if _, err := arguments(r); err != nil {
+	var req UpgradeRequest
+	if _, err := parseQuery(r); err != nil {
 		return 0, nil, err
 	}
-	if err := decode(r.Body, &order); err != nil {
+	if err := decode(r.Body, &req); err != nil {
 		return 0, nil, err
 	}
-	if _, _, err := order.Times(); err != nil {
+	if _, _, err := req.Durations(); err != nil {
 		return 0, nil, err
 	}
-	order.Actor, _ = r.Context().Value(userKey{}).(string)
-	now, err := s.o.Node.Running(r.Context(), r.PathValue("node"), &order)
-	return http.StatusOK, now, err
+	req.Actor, _ = r.Context().Value(userKey{}).(string)
+	status, err := s.o.Node.ProcessStatus(r.Context(), r.PathValue("node"), &req)
+	return http.StatusOK, status, err
 }
 
-// Running returns the process of a node, named by name or id.
-func (c *Client) Running(ctx context.Context, node string) (now Running, err error) {
-	return now, c.get(ctx, "/v1/members/"+url.PathEscape(node)+"/process", &now)
+// ProcessStatus describes the process of the node with the given name or ID.
+func (c *Client) ProcessStatus(ctx context.Context, node string) (status ProcessStatus, err error) {
+	return status, c.get(ctx, "/v1/members/"+url.PathEscape(node)+"/process", &status)
 }
 
-// UpgradeNode has a node begin an upgrade, and returns its process as it is before that.
-func (c *Client) UpgradeNode(ctx context.Context, node string, order UpgradeOrder) (now Running, err error) {
-	_, err = c.ask(ctx, http.MethodPost, "/v1/members/"+url.PathEscape(node)+"/upgrade", order, &now)
-	return now, err
+// UpgradeNode starts an upgrade on a node, and returns the status of its process before the upgrade.
+func (c *Client) UpgradeNode(ctx context.Context, node string, req UpgradeRequest) (status ProcessStatus, err error) {
+	_, err = c.do(ctx, http.MethodPost, "/v1/members/"+url.PathEscape(node)+"/upgrade", req, &status)
+	return status, err
 }

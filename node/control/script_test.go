@@ -17,13 +17,13 @@ import (
 	"github.com/weir-lb/weir/cluster-test/golden"
 )
 
-// serveFake serves a fake node in a folder of the test.
+// serveFake serves a fake node on a socket in a temporary directory.
 func serveFake(t *testing.T) (path string, node *fakeNode, logged func() []string) {
 	t.Helper()
 	node = &fakeNode{}
 	var mu sync.Mutex
 	var lines []string
-	dir, err := os.MkdirTemp("", "weir") // short: a socket's path may not be long
+	dir, err := os.MkdirTemp("", "weir") // socket paths have a length limit
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,8 +53,7 @@ func serveFake(t *testing.T) (path string, node *fakeNode, logged func() []strin
 	}
 }
 
-// TestRoutes follows testdata/routes.txt: what is sent, what the node hears of
-// it, and what comes back.
+// TestRoutes runs testdata/routes.txt, which lists requests, the resulting calls to the node, and the responses.
 func TestRoutes(t *testing.T) {
 	t.Parallel()
 	path, node, logged := serveFake(t)
@@ -70,9 +69,9 @@ func TestRoutes(t *testing.T) {
 	var out bytes.Buffer
 	for line := range strings.Lines(string(script)) {
 		line = strings.TrimSpace(line)
-		if ask, ok := strings.CutPrefix(line, "> "); ok {
-			fmt.Fprintf(&out, "> %s\n", ask)
-			exchange(t, client, ask, node, &out)
+		if requestLine, ok := strings.CutPrefix(line, "> "); ok {
+			fmt.Fprintf(&out, "> %s\n", requestLine)
+			sendScriptRequest(t, client, requestLine, node, &out)
 		} else if line == "" || line[0] == '#' {
 			fmt.Fprintln(&out, line)
 		}
@@ -83,10 +82,10 @@ func TestRoutes(t *testing.T) {
 	golden.Compare(t, file, out.String())
 }
 
-// exchange sends "METHOD PATH [BODY]" and writes what came of it.
-func exchange(t *testing.T, client *http.Client, ask string, node *fakeNode, out io.Writer) {
+// sendScriptRequest sends "METHOD PATH [BODY]" and writes the result to out.
+func sendScriptRequest(t *testing.T, client *http.Client, requestLine string, node *fakeNode, out io.Writer) {
 	t.Helper()
-	method, rest, _ := strings.Cut(ask, " ")
+	method, rest, _ := strings.Cut(requestLine, " ")
 	path, body, _ := strings.Cut(rest, " ")
 	if body == "(long)" {
 		body = `{"server":"` + strings.Repeat("a", MaxBody) + `"}`
@@ -95,27 +94,27 @@ func exchange(t *testing.T, client *http.Client, ask string, node *fakeNode, out
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Header.Set(headerRequest, strings.Repeat("ab", 16))
+	r.Header.Set(headerRequestID, strings.Repeat("ab", 16))
 	if strings.Contains(path, "badname") {
-		r.Header.Set(headerRequest, "AB")
+		r.Header.Set(headerRequestID, "AB")
 	}
-	reply, err := client.Do(r)
+	response, err := client.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := io.ReadAll(reply.Body)
-	if err := reply.Body.Close(); err != nil {
+	text, err := io.ReadAll(response.Body)
+	if err := response.Body.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, heard := range node.take() {
+	for _, heard := range node.takeCalls() {
 		fmt.Fprintf(out, "  %s\n", heard)
 	}
-	fmt.Fprintf(out, "%d", reply.StatusCode)
+	fmt.Fprintf(out, "%d", response.StatusCode)
 	for _, name := range []string{headerIndex, headerApplied, "Retry-After", "Allow"} {
-		if value := reply.Header.Get(name); value != "" {
+		if value := response.Header.Get(name); value != "" {
 			fmt.Fprintf(out, " %s:%s", name, value)
 		}
 	}

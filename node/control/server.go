@@ -14,21 +14,21 @@ import (
 	"time"
 )
 
-// MaxBody is the size of the largest request body, in bytes.
+// MaxBody is the maximum size of a request body, in bytes.
 const MaxBody = 64 << 10
 
-// Options say how to serve.
+// Options configures a Socket.
 type Options struct {
-	Path     string            // of the socket
-	Listener *net.UnixListener // of one that another has made; nil: Open makes it
+	Path     string            // socket path
+	Listener *net.UnixListener // existing listener, or nil for Open to create one
 	Node     Node
 	Process  Process
-	Admin    Admin // nil: its routes do not exist
-	// Log hears of refused users and of faults, one line each.
+	Admin    Admin // if nil, the admin routes are disabled
+	// Log receives one line for each rejected user and each internal error.
 	Log func(text string)
 }
 
-// Socket is a control socket that is served.
+// Socket is the server side of a control socket.
 type Socket struct {
 	o        Options
 	listener *userListener
@@ -36,8 +36,7 @@ type Socket struct {
 	done     sync.WaitGroup
 }
 
-// Open makes the socket. Only root and the user of this process may connect;
-// they wait until Serve.
+// Open creates the socket. Only root and the user of this process may connect. Connections wait until Serve is called.
 func Open(o Options) (*Socket, error) {
 	l := o.Listener
 	if l == nil {
@@ -52,7 +51,7 @@ func Open(o Options) (*Socket, error) {
 	}}}
 	s.http = &http.Server{
 		Handler: s.routes(), ReadTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
-		ErrorLog: log.New(io.Discard, "", 0), // of broken connections; the handlers tell of faults themselves
+		ErrorLog: log.New(io.Discard, "", 0), // ignore broken connections; the handlers log their own errors
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			if v, ok := c.(*userConn); ok {
 				ctx = context.WithValue(ctx, userKey{}, v.user)
@@ -63,7 +62,7 @@ func Open(o Options) (*Socket, error) {
 	return s, nil
 }
 
-// Serve begins to answer, until Close. It returns at once.
+// Serve starts serving in the background, until Close is called.
 func (s *Socket) Serve() {
 	s.done.Go(func() {
 		if err := s.http.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
@@ -72,37 +71,37 @@ func (s *Socket) Serve() {
 	})
 }
 
-// Leave removes the socket, so that another process can have one there. What was asked for before goes on to be answered, until Close.
-func (s *Socket) Leave() error { return s.listener.close() }
+// StopListening removes the socket so that another process can bind its path. Accepted connections are served until
+// Close is called.
+func (s *Socket) StopListening() error { return s.listener.close() }
 
-// closePatience is how long Close waits for what is being done.
-const closePatience = time.Second
+// closeTimeout is how long Close waits for requests in flight.
+const closeTimeout = time.Second
 
-// Close removes the socket, and waits a moment for what is being done.
+// Close removes the socket and waits briefly for requests in flight.
 func (s *Socket) Close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), closePatience)
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	err := s.http.Shutdown(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = s.http.Close()
 	}
 	s.done.Wait()
-	return errors.Join(err, s.listener.close()) // it may never have been served
+	return errors.Join(err, s.listener.close()) // Serve may never have been called
 }
 
-// userKey is where the context of a request has the user's name.
+// userKey is the context key for the name of the calling user.
 type userKey struct{}
 
-// endpoint does what a request asks for: it returns the HTTP status of success
-// and what is to be told, or an error.
-type endpoint func(w http.ResponseWriter, r *http.Request) (status int, answer any, err error)
+// endpoint handles a request. It returns the HTTP status and response body, or an error.
+type endpoint func(w http.ResponseWriter, r *http.Request) (status int, resp any, err error)
 
 type route struct {
 	method, path string
 	do           endpoint
 }
 
-// routes returns all that can be asked.
+// routes returns the handler for all routes.
 func (s *Socket) routes() http.Handler {
 	mux := http.NewServeMux()
 	known := map[string][]string{} // methods by path
@@ -110,7 +109,7 @@ func (s *Socket) routes() http.Handler {
 		{"GET", "/v1/status", s.status},
 		{"GET", "/v1/members", s.members},
 		{"DELETE", "/v1/members/{node}", s.removeNode},
-		{"GET", "/v1/members/{node}/process", s.running},
+		{"GET", "/v1/members/{node}/process", s.processStatus},
 		{"POST", "/v1/members/{node}/upgrade", s.upgradeNode},
 		{"GET", "/v1/upstreams", s.upstreams},
 		{"GET", "/v1/upstreams/{upstream}", s.upstream},
@@ -119,7 +118,7 @@ func (s *Socket) routes() http.Handler {
 		{"DELETE", "/v1/upstreams/{upstream}/servers/{server}", s.removeServer},
 		{"GET", "/v1/changes", s.changes},
 		{"POST", "/v1/changes/{index}/undo", s.undo},
-		{"GET", "/v1/requests/{request}", s.request},
+		{"GET", "/v1/requests/{request}", s.requestOutcome},
 		{"POST", "/v1/cluster/transfer", s.transfer},
 		{"POST", "/v1/cluster/leave", s.leave},
 		{"POST", "/v1/cluster/recover", s.recover},
@@ -129,7 +128,7 @@ func (s *Socket) routes() http.Handler {
 		{"POST", "/v1/process/drain", s.drain},
 		{"POST", "/v1/process/up", s.up},
 		{"POST", "/v1/process/upgrade", s.upgrade},
-		{"POST", "/v1/process/dismiss", s.dismiss},
+		{"POST", "/v1/process/dismiss", s.stopOld},
 	}...) {
 		mux.HandleFunc(route.method+" "+route.path, s.handler(route.do))
 		known[route.path] = append(known[route.path], route.method)
@@ -149,7 +148,7 @@ func (s *Socket) routes() http.Handler {
 	return mux
 }
 
-// handler serves an endpoint and tells what came of it.
+// handler adapts an endpoint to an http.HandlerFunc that writes its result or error.
 func (s *Socket) handler(do endpoint) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		limit := int64(MaxBody)
@@ -157,31 +156,30 @@ func (s *Socket) handler(do endpoint) http.HandlerFunc {
 			limit = MaxBackup
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, limit)
-		status, answer, err := do(w, r)
+		status, resp, err := do(w, r)
 		if err != nil {
-			f := s.failure(r, err)
+			f := s.toFailure(r, err)
 			if f.Code == NoQuorum {
 				w.Header().Set("Retry-After", "2")
 			}
-			status, answer = f.Code.status(), failureBody{f}
+			status, resp = f.Code.status(), failureBody{f}
 		}
-		if file, ok := answer.(rawBody); ok {
+		if file, ok := resp.(rawBody); ok {
 			w.Header().Set("Content-Type", "application/octet-stream")
 			_, _ = w.Write(file) // the client verifies the checksum
 			return
 		}
-		writeJSON(w, status, answer)
+		writeJSON(w, status, resp)
 	}
 }
 
-// failureBody is how a failure stands in a reply.
+// failureBody is the JSON body of an error response.
 type failureBody struct {
 	Error *Failure `json:"error"`
 }
 
-// failure makes one of any error. What is not meant for the caller is a fault of
-// the node, and logged.
-func (s *Socket) failure(r *http.Request, err error) *Failure {
+// toFailure converts any error to a Failure. It logs unexpected errors and reports them as InternalError.
+func (s *Socket) toFailure(r *http.Request, err error) *Failure {
 	var f *Failure
 	var large *http.MaxBytesError
 	switch {

@@ -13,17 +13,17 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// SocketName is the name of the socket in a data folder.
+// SocketName is the name of the socket in the data directory.
 const SocketName = "control.sock"
 
-// maxPath is the longest path that the system takes for a unix socket.
+// maxPath is the kernel's limit on the length of a unix socket path.
 const maxPath = 107
 
-// SocketPath returns where the socket of a data folder is.
+// SocketPath returns the path of the socket in a data directory.
 func SocketPath(data string) string { return filepath.Join(data, SocketName) }
 
-// listen makes the socket, for its owner alone. One that a dead process has
-// left is replaced; one at which somebody answers is not.
+// listen creates the socket with mode 0600. It replaces a stale socket left by a dead process, but not one that is in
+// use.
 func listen(path string) (*net.UnixListener, error) {
 	if len(path) > maxPath {
 		return nil, fmt.Errorf("the path of the control socket is %d bytes long, the system takes %d: %q", len(path), maxPath, path)
@@ -39,14 +39,14 @@ func listen(path string) (*net.UnixListener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("bind() to unix:%s failed (%w)", path, errno.Of(err))
 	}
-	// Whoever comes before this is turned away by userOf.
+	// Accept rejects other users that connect before the chmod; see peerUID.
 	if err := os.Chmod(path, 0o600); err != nil {
 		return nil, errors.Join(fmt.Errorf("chmod() %q failed (%w)", path, errno.Of(err)), l.Close())
 	}
 	return l, nil
 }
 
-// unlinkStale removes a socket at which nobody answers.
+// unlinkStale removes a socket that no process listens on.
 func unlinkStale(addr *net.UnixAddr) error {
 	if info, err := os.Lstat(addr.Name); err == nil && info.Mode().Type() != os.ModeSocket {
 		return fmt.Errorf("control socket %q: there is another file of this name", addr.Name)
@@ -64,32 +64,32 @@ func unlinkStale(addr *net.UnixAddr) error {
 	return nil
 }
 
-// userListener accepts connections of those users only who may use the socket.
+// userListener accepts connections only from allowed users.
 type userListener struct {
 	*net.UnixListener
-	admits func(uid int) bool
-	refuse func(user string) // hears of those who are turned away
+	isAllowed func(uid int) bool
+	onReject  func(user string) // called for each rejected user
 }
 
-// Accept returns the next connection, which knows its user.
+// Accept returns the next connection from an allowed user, as a *userConn.
 func (l *userListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.AcceptUnix()
 		if err != nil {
 			return nil, err
 		}
-		uid, err := userOf(c)
-		if err == nil && l.admits(uid) {
+		uid, err := peerUID(c)
+		if err == nil && l.isAllowed(uid) {
 			return &userConn{c, userName(uid)}, nil
 		}
 		if err == nil {
-			l.refuse(userName(uid))
+			l.onReject(userName(uid))
 		}
-		_ = c.Close() // nothing was said on it
+		_ = c.Close() // nothing was written
 	}
 }
 
-// close removes the socket, if that was not done yet.
+// close closes the listener and removes the socket. It is idempotent.
 func (l *userListener) close() error {
 	if err := l.Close(); !errors.Is(err, net.ErrClosed) {
 		return err
@@ -97,31 +97,31 @@ func (l *userListener) close() error {
 	return nil
 }
 
-// userConn is a connection of a user.
+// userConn is a connection with the name of the user that opened it.
 type userConn struct {
 	*net.UnixConn
 	user string
 }
 
-// userOf returns the user at the other end, as the system knows it.
-func userOf(c *net.UnixConn) (uid int, err error) {
+// peerUID returns the user ID of the connecting process (SO_PEERCRED).
+func peerUID(c *net.UnixConn) (uid int, err error) {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return 0, err
 	}
-	var who *syscall.Ucred
+	var cred *syscall.Ucred
 	if failed := raw.Control(func(fd uintptr) {
-		who, err = syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED)
+		cred, err = syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED)
 	}); failed != nil {
 		return 0, failed
 	}
 	if err != nil {
 		return 0, err
 	}
-	return int(who.Uid), nil
+	return int(cred.Uid), nil
 }
 
-// userName returns what a user is called.
+// userName returns the name of a user, or "uid N" if it has none.
 func userName(uid int) string {
 	id := strconv.Itoa(uid)
 	if u, err := user.LookupId(id); err == nil {

@@ -7,33 +7,32 @@ import (
 	"unicode/utf8"
 )
 
-// Bounds of texts, in bytes: every node remembers them.
+// Length limits in bytes. Every node stores these strings.
 const (
-	maxWhy  = 500 // the reason for an order
-	maxText = 300 // an address with the longest name of a host, or a parameter
+	maxReasonLen = 500 // the reason for a change
+	maxTextLen   = 300 // a parameter, or an address with the longest host name
 )
 
-// checkText refuses a text that is too long, or not fit to be shown: it is agreed
-// on as it is, and then stands in logs, and on terminals, of all nodes. What was
-// not UTF-8 has come as U+FFFD.
-func checkText(name, text string, most int) error {
+// checkText rejects a string that is too long or not printable. It is replicated unchanged and appears in the logs and
+// terminals of all nodes. Invalid UTF-8 arrives as U+FFFD.
+func checkText(name, text string, maxLen int) error {
 	switch {
-	case len(text) > most:
-		return &Failure{Code: BadRequest, Text: fmt.Sprintf("%q has more than %d bytes", name, most)}
+	case len(text) > maxLen:
+		return &Failure{Code: BadRequest, Text: fmt.Sprintf("%q has more than %d bytes", name, maxLen)}
 	case strings.ContainsFunc(text, func(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }):
 		return &Failure{Code: BadRequest, Text: fmt.Sprintf("%q has a character that cannot be shown: %q", name, text)}
 	}
 	return nil
 }
 
-// CheckServerText is checkText for the address or a parameter of a server.
-func CheckServerText(name, text string) error { return checkText(name, text, maxText) }
+// CheckServerText validates the address or a parameter value of a server with checkText.
+func CheckServerText(name, text string) error { return checkText(name, text, maxTextLen) }
 
-// checkParameters does it for the values of parameters.
+// checkParameters validates each parameter value with checkText.
 func checkParameters(p *Parameters) error {
-	for _, word := range p.Words() {
+	for _, word := range p.Args() {
 		name, value, _ := strings.Cut(word, "=")
-		if err := checkText(name, value, maxText); err != nil {
+		if err := checkText(name, value, maxTextLen); err != nil {
 			return err
 		}
 	}

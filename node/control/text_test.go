@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestTextFields: every text that may come into what is agreed on is looked at,
-// and what is refused never reaches the node.
-func TestTextFields(t *testing.T) {
+// TestStringFieldsAreValidated checks that every string that would be replicated is validated, and that a rejected
+// request never reaches the node.
+func TestStringFieldsAreValidated(t *testing.T) {
 	t.Parallel()
 	path, node, _ := serveFake(t)
 	client := &Client{Path: path}
@@ -24,7 +24,7 @@ func TestTextFields(t *testing.T) {
 		drain := "drain"
 		body := ServerEdit{Order: &drain}
 		set(reflect.ValueOf(&body).Elem())
-		if body.Server != nil { // a change of its own
+		if body.Server != nil { // must be a separate change
 			body.Order = nil
 		}
 		_, err := client.EditServer(t.Context(), "a/b", "10.0.0.1:80", body)
@@ -36,7 +36,7 @@ func TestTextFields(t *testing.T) {
 	}{{reflect.TypeFor[NewServer](), add}, {reflect.TypeFor[ServerEdit](), edit}} {
 		fields := 0
 		for _, field := range reflect.VisibleFields(ask.of) {
-			if kind := field.Type; kind != reflect.TypeFor[string]() && kind != reflect.TypeFor[*string]() || field.Name == "Order" { // one of four words
+			if kind := field.Type; kind != reflect.TypeFor[string]() && kind != reflect.TypeFor[*string]() || field.Name == "Order" { // Order has four fixed values
 				continue
 			}
 			fields++
@@ -45,8 +45,8 @@ func TestTextFields(t *testing.T) {
 				refuse bool
 			}{
 				{"new disk, größer: “ü”", false},
-				{strings.Repeat("x", maxText), false},
-				{strings.Repeat("x", maxWhy+1), true},
+				{strings.Repeat("x", maxTextLen), false},
+				{strings.Repeat("x", maxReasonLen+1), true},
 				{"a\nb", true}, {"a\r", true}, {"\t", true}, {"a\x00", true}, {"\x1b[31mred", true}, {"\x7f", true},
 				{"\u009b31m", true}, {"\u202eback", true}, {"\u2028", true}, {"\ufeff", true}, {"no UTF-8: \xff", true},
 			} {
@@ -59,7 +59,7 @@ func TestTextFields(t *testing.T) {
 					}
 				})
 				var f *Failure
-				heard := node.take()
+				heard := node.takeCalls()
 				switch {
 				case !c.refuse && (err != nil || len(heard) != 1):
 					t.Errorf("%s.%s %q: %v", ask.of.Name(), field.Name, c.text, err)
@@ -76,8 +76,8 @@ func TestTextFields(t *testing.T) {
 	}
 }
 
-// TestNamesInPaths: names that are looked up are quoted where they are told.
-func TestNamesInPaths(t *testing.T) {
+// TestNamesInPathsAreQuoted checks that error messages quote names taken from the path.
+func TestNamesInPathsAreQuoted(t *testing.T) {
 	t.Parallel()
 	path, _, _ := serveFake(t)
 	bad := "x\x1b[31m\n\u009b"

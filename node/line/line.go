@@ -1,5 +1,5 @@
-// Package line carries messages and open files between a process and its successor, the program that takes its place in an
-// upgrade. docs/formats.md tells what passes over it.
+// Package line carries messages and file descriptors between the old and the new process during a binary upgrade.
+// docs/formats.md describes the protocol.
 package line
 
 import (
@@ -15,65 +15,66 @@ import (
 	"time"
 )
 
-// Version is that of the messages. A program takes over from one that says another version, too: what it does not know it passes over.
+// Version is the protocol version. Processes with different versions interoperate by ignoring what they do not know.
 const Version = 2
 
-// Replicating is the first version whose processes replicate state over a [Queue].
-const Replicating = 2
+// MinReplicationVersion is the first version whose processes replicate state over a [Queue].
+const MinReplicationVersion = 2
 
-// Kind tells what a message says. Those that a program does not know it passes over.
+// Kind is the type of a message. Receivers ignore unknown kinds.
 type Kind uint32
 
-// The kinds of messages, in the order in which they come. The old process is the one that serves when the upgrade begins.
+// Message kinds, in protocol order. Each comment starts with the sender: the old process, which is serving when the
+// upgrade begins, or the new one.
 const (
-	Hello    Kind = iota + 1 // both: who speaks, a [Greeting]
-	GiveWay                  // new: the configuration can be read; leave the cluster and the data folder to me
-	Sockets                  // old: some listening sockets, as files
-	Given                    // old: that is done, and there are no more sockets
-	Ready                    // new: all that can fail is done; take no more clients
-	State                    // old: a part of what is known of servers and clients
-	Go                       // old: no more clients are taken here, and there is no more state
-	Serving                  // new: clients are taken
-	Yours                    // old: your time of trial is over, I go
-	Reopen                   // new: open the logs anew, they were moved away
-	Return                   // new: I was told to end; take everything back, I serve those who have come
-	Failed                   // new: why I end, in words
-	Lent                     // old: as Sockets, those that a supervisor has lent
-	Drained                  // old: before Go, clients are sent to other nodes; see "weir node drain"
-	Agreed                   // old: before Given, a part of the changes made at run time, if no data folder has them
-	Replicas                 // old: before Given, the [Queue] by which replicas reach the primary
-	Reloaded                 // new: the configuration was reloaded; reload too after a rollback
-	Draining                 // new: "weir node drain" (body 1) or "weir node up" (body 0), likewise for a rollback
+	Hello            Kind = iota + 1 // both: identifies the sender with a [Greeting]
+	RequestHandover                  // new: the configuration is valid; release the cluster and the data directory
+	Sockets                          // old: a batch of listening sockets
+	HandoverDone                     // old: both are released, and all sockets are sent
+	Ready                            // new: initialization succeeded; stop accepting clients
+	State                            // old: a chunk of server and client state
+	Proceed                          // old: stopped accepting clients, and all state is sent
+	Serving                          // new: accepting clients
+	Commit                           // old: the watch period is over; the old process exits
+	Reopen                           // new: reopen the logs, which were rotated
+	Rollback                         // new: shutting down after serving its current clients; take over again
+	Failed                           // new: exiting, with an error message
+	ActivatedSockets                 // old: like Sockets, for sockets from socket activation
+	Drained                          // old: before Proceed, the node is draining; see "weir node drain"
+	RuntimeState                     // old: before HandoverDone, a chunk of the runtime changes, if there is no data directory
+	Replicas                         // old: before HandoverDone, the [Queue] by which replicas reach the primary
+	Reloaded                         // new: the configuration was reloaded; reload too after a rollback
+	Draining                         // new: "weir node drain" (body 1) or "weir node up" (body 0), likewise for a rollback
 )
 
 // Greeting is the body of Hello.
 type Greeting struct {
-	Line    int    `json:"line"` // the Version of the messages
+	Line    int    `json:"line"` // protocol Version
 	Version string `json:"version"`
 	PID     int    `json:"pid"`
 }
 
 const (
-	// maxBody bounds a message, in bytes.
+	// maxBody is the maximum size of a message body, in bytes.
 	maxBody = 1 << 20
-	// maxFiles is how many files go with one message; Linux takes 253.
+	// maxFiles is the maximum number of files per message. Linux allows 253.
 	maxFiles = 128
 )
 
-// Message is one that has come.
+// Message is a received message.
 type Message struct {
 	Kind  Kind
 	Body  []byte
-	Files []int // descriptors, which are the receiver's
+	Files []int // file descriptors, owned by the receiver
 }
 
-// Line is one end of the line. One goroutine may receive while others send.
+// Line is one end of the connection between the two processes. One goroutine may receive while others send.
 type Line struct {
-	conn    *net.UnixConn
-	sending sync.Mutex
+	conn   *net.UnixConn
+	sendMu sync.Mutex
 }
 
-// Open takes over an end that came as an open file.
+// Open returns a Line for an inherited unix socket. It takes ownership of f.
 func Open(f *os.File) (*Line, error) {
 	conn, err := unixConn(f)
 	if err != nil {
@@ -85,7 +86,7 @@ func Open(f *os.File) (*Line, error) {
 // unixConn converts f to a connection and closes f.
 func unixConn(f *os.File) (*net.UnixConn, error) {
 	defer f.Close()
-	c, err := net.FileConn(f) // on a duplicate
+	c, err := net.FileConn(f) // duplicates the descriptor
 	if err != nil {
 		return nil, err
 	}
@@ -96,43 +97,43 @@ func unixConn(f *os.File) (*net.UnixConn, error) {
 	return conn, nil
 }
 
-// Close ends the line, which the other end sees.
+// Close closes the connection. The other end receives io.EOF.
 func (l *Line) Close() error { return l.conn.Close() }
 
-// Limit bounds for how long from now on something may be said to an end that does not listen; 0: for ever. What is said after that fails, also
-// if it was begun before.
-func (l *Line) Limit(d time.Duration) error {
+// SetWriteTimeout sets the write deadline to d from now, or clears it if d is 0. Sends fail after the deadline,
+// including those already blocked.
+func (l *Line) SetWriteTimeout(d time.Duration) error {
 	if d == 0 {
 		return l.conn.SetWriteDeadline(time.Time{})
 	}
 	return l.conn.SetWriteDeadline(time.Now().Add(d))
 }
 
-// head is how a message begins.
-type head struct {
+// messageHeader precedes each message body.
+type messageHeader struct {
 	Kind Kind
-	Size uint32 // of the body
+	Size uint32 // body length
 }
 
-// Send says something.
+// Send sends one message, with optional files.
 func (l *Line) Send(k Kind, body []byte, files ...*os.File) error {
 	if len(body) > maxBody || len(files) > maxFiles {
 		return fmt.Errorf("a message of %d bytes and %d files is too large", len(body), len(files))
 	}
-	b, err := binary.Append(nil, binary.LittleEndian, head{k, uint32(len(body))})
+	b, err := binary.Append(nil, binary.LittleEndian, messageHeader{k, uint32(len(body))})
 	if err != nil {
 		return err
 	}
 	var rights []byte
 	if len(files) > 0 {
-		fds, err := numbers(files)
+		fds, err := rawFDs(files)
 		if err != nil {
 			return err
 		}
 		rights = syscall.UnixRights(fds...)
 	}
-	l.sending.Lock()
-	defer l.sending.Unlock()
+	l.sendMu.Lock()
+	defer l.sendMu.Unlock()
 	if _, _, err := l.conn.WriteMsgUnix(b, rights, nil); err != nil {
 		return err
 	}
@@ -142,8 +143,8 @@ func (l *Line) Send(k Kind, body []byte, files ...*os.File) error {
 	return err
 }
 
-// numbers are the descriptors of files. [os.File.Fd] would make them blocking, in all processes that have them.
-func numbers(files []*os.File) ([]int, error) {
+// rawFDs returns the descriptors of files. [os.File.Fd] would make them blocking in every process that shares them.
+func rawFDs(files []*os.File) ([]int, error) {
 	fds := make([]int, len(files))
 	for i, f := range files {
 		raw, err := f.SyscallConn()
@@ -157,7 +158,7 @@ func numbers(files []*os.File) ([]int, error) {
 	return fds, nil
 }
 
-// SendJSON says something that has fields.
+// SendJSON sends a message with a JSON body.
 func (l *Line) SendJSON(k Kind, body any) error {
 	text, err := json.Marshal(body)
 	if err != nil {
@@ -178,7 +179,7 @@ func (l *Line) SendFiles(k Kind, files []*os.File) error {
 	return nil
 }
 
-// Writer returns what says all that is written as messages of one kind.
+// Writer returns a writer that sends its data as messages of kind k.
 func (l *Line) Writer(k Kind) io.Writer { return &writer{l, k} }
 
 type writer struct {
@@ -198,10 +199,10 @@ func (w *writer) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// Receive waits for the next message. The error is io.EOF when the other end has gone, be it in the middle of a message or without having read
-// all that was said to it.
+// Receive waits for the next message. It returns io.EOF when the other end has closed, even in the middle of a message
+// or with unread data.
 func (l *Line) Receive() (m Message, err error) {
-	var h head
+	var h messageHeader
 	b, rights := make([]byte, binary.Size(h)), make([]byte, syscall.CmsgSpace(4*maxFiles))
 	n, r, _, _, err := l.conn.ReadMsgUnix(b, rights)
 	if err == nil && n < len(b) {
@@ -210,7 +211,7 @@ func (l *Line) Receive() (m Message, err error) {
 	if err != nil {
 		return m, io.EOF
 	}
-	if m.Files, err = descriptors(rights[:r]); err != nil {
+	if m.Files, err = parseRights(rights[:r]); err != nil {
 		return m, err
 	}
 	if _, err = binary.Decode(b, binary.LittleEndian, &h); err == nil && h.Size > maxBody {
@@ -228,16 +229,16 @@ func (l *Line) Receive() (m Message, err error) {
 	return m, err
 }
 
-// Discard closes the files of a message that is not heeded.
+// Discard closes the files of an ignored message.
 func (m *Message) Discard() {
 	for _, fd := range m.Files {
-		_ = syscall.Close(fd) // nobody uses it
+		_ = syscall.Close(fd)
 	}
 	m.Files = nil
 }
 
-// descriptors takes over what came with a message.
-func descriptors(rights []byte) (fds []int, err error) {
+// parseRights returns the descriptors in an SCM_RIGHTS control message and marks them close-on-exec.
+func parseRights(rights []byte) (fds []int, err error) {
 	if len(rights) == 0 {
 		return nil, nil
 	}

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// pair makes a line within this process.
-func pair(t *testing.T) (a, b *Line) {
+// newLinePair returns both ends of a Line in this process.
+func newLinePair(t *testing.T) (a, b *Line) {
 	t.Helper()
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -28,10 +28,10 @@ func pair(t *testing.T) (a, b *Line) {
 	return a, b
 }
 
-// TestMessages: what is said arrives whole and in order, with its files, and the end is seen.
+// TestMessages checks that messages arrive complete, in order and with their files, followed by EOF.
 func TestMessages(t *testing.T) {
 	t.Parallel()
-	a, b := pair(t)
+	a, b := newLinePair(t)
 	long := bytes.Repeat([]byte("state"), maxBody/2)
 	const count = maxFiles + 3
 	var files []*os.File
@@ -47,7 +47,7 @@ func TestMessages(t *testing.T) {
 	sent := make(chan error, 1)
 	go func() {
 		_, err := a.Writer(State).Write(long)
-		sent <- errors.Join(a.SendJSON(Hello, Greeting{Line: Version, PID: 7}), a.SendFiles(Sockets, files), err, a.Send(Go, nil), a.Close())
+		sent <- errors.Join(a.SendJSON(Hello, Greeting{Line: Version, PID: 7}), a.SendFiles(Sockets, files), err, a.Send(Proceed, nil), a.Close())
 	}()
 	got := map[Kind][]byte{}
 	descriptors := 0
@@ -72,15 +72,15 @@ func TestMessages(t *testing.T) {
 	if err := <-sent; err != nil {
 		t.Error(err)
 	}
-	if _, ended := got[Go]; !bytes.Equal(got[State], long) || !strings.Contains(string(got[Hello]), `"pid":7`) || descriptors != count || !ended {
+	if _, ended := got[Proceed]; !bytes.Equal(got[State], long) || !strings.Contains(string(got[Hello]), `"pid":7`) || descriptors != count || !ended {
 		t.Errorf("%d bytes of state, %s, %d files, %v", len(got[State]), got[Hello], descriptors, ended)
 	}
 }
 
-// TestTooLarge: a message that the other end would refuse is not sent, and one that is said to be so long ends the line.
+// TestTooLarge checks that an oversized message is not sent, and that receiving an oversized length is an error.
 func TestTooLarge(t *testing.T) {
 	t.Parallel()
-	a, b := pair(t)
+	a, b := newLinePair(t)
 	if err := a.Send(State, make([]byte, maxBody+1)); err == nil {
 		t.Error("it was sent")
 	}
@@ -92,19 +92,19 @@ func TestTooLarge(t *testing.T) {
 	}
 }
 
-// TestGone: an end that is killed has gone, whatever it was about to say or to hear.
-func TestGone(t *testing.T) {
+// TestKilledPeerIsEOF checks that a killed peer yields io.EOF, even with partial or unread messages.
+func TestKilledPeerIsEOF(t *testing.T) {
 	t.Parallel()
 	for name, last := range map[string]func(killed, other *Line) error{
 		"silent":        func(_, _ *Line) error { return nil },
-		"within a head": func(killed, _ *Line) error { _, err := killed.conn.Write([]byte{byte(Go)}); return err },
+		"within a head": func(killed, _ *Line) error { _, err := killed.conn.Write([]byte{byte(Proceed)}); return err },
 		"within a body": func(killed, _ *Line) error {
 			_, err := killed.conn.Write([]byte{byte(State), 0, 0, 0, 9, 0, 0, 0, 1})
 			return err
 		},
 		"with unheard words": func(_, other *Line) error { return other.Send(Ready, nil) },
 	} {
-		killed, other := pair(t)
+		killed, other := newLinePair(t)
 		if err := errors.Join(last(killed, other), killed.Close()); err != nil {
 			t.Fatal(err)
 		}
@@ -114,22 +114,22 @@ func TestGone(t *testing.T) {
 	}
 }
 
-// TestLimit: who speaks to an end that hangs gives up in time.
-func TestLimit(t *testing.T) {
+// TestWriteTimeout checks that sending to a peer that does not read times out.
+func TestWriteTimeout(t *testing.T) {
 	t.Parallel()
-	a, _ := pair(t)
+	a, _ := newLinePair(t)
 	said := make(chan error, 1)
 	go func() {
-		_, err := a.Writer(State).Write(make([]byte, 16*maxBody)) // more than the kernel keeps
+		_, err := a.Writer(State).Write(make([]byte, 16*maxBody)) // more than the socket buffer holds
 		said <- err
 	}()
-	if err := a.Limit(time.Millisecond); err != nil {
+	if err := a.SetWriteTimeout(time.Millisecond); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-said; !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the end of a long speech: %v", err)
 	}
-	if err := a.Send(Yours, nil); !errors.Is(err, os.ErrDeadlineExceeded) {
+	if err := a.Send(Commit, nil); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the next word: %v", err)
 	}
 }

@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// Queue is a listening socket without an address, shared by the processes that succeed one another. Any of them can dial, and
-// a connection waits until one of them accepts. Dialing fails, and waiting connections end, once no process holds the accepting side.
+// Queue is a listening socket without an address, shared by the old and new processes of successive upgrades. Any of
+// them can dial, and a connection waits until one of them accepts. Dialing fails, and waiting connections close, once
+// no process holds the accepting side.
 //
 // It is a socket pair. A dialer creates a second pair and sends one end of it through the first.
 type Queue struct {
@@ -112,7 +113,7 @@ func (q *Queue) Listen() net.Listener {
 	return &listener{conn: q.accept}
 }
 
-// CloseAccept gives up the accepting side for good.
+// CloseAccept permanently closes this process's accepting side.
 func (q *Queue) CloseAccept() { _ = q.accept.Close() } // fails only if it is closed already
 
 // Close releases both sides.
@@ -138,7 +139,7 @@ func (l *listener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		// Without a free descriptor the connection is dropped, which its dialer sees.
-		if fds, _ := descriptors(rights[:n]); len(fds) == 1 {
+		if fds, _ := parseRights(rights[:n]); len(fds) == 1 {
 			if conn, err := unixConn(os.NewFile(uintptr(fds[0]), "replica")); err == nil {
 				return conn, nil
 			}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestQueue checks that a connection waits for the next listener, and ends when nobody can accept it any more.
+// TestQueue checks that a connection waits for the next listener, and is closed once no process can accept it.
 func TestQueue(t *testing.T) {
 	t.Parallel()
 	q, err := NewQueue()

@@ -1,17 +1,15 @@
-// Package link is how the nodes of a cluster reach each other by TCP: one port,
-// mutual TLS 1.3, and on it three protocols that ALPN tells apart.
+// Package link is the TCP transport between cluster nodes: one port, mutual TLS 1.3, and three protocols selected by
+// ALPN.
 //
-//	weir-call/1   a call and its answer, framed and bounded: Call, Options.Handlers
-//	weir-raft/1   the streams of the agreed log: Raft
-//	weir-sync/1   the streams of gossip, for what is too much for packets: Sync
+//	weir-call/1   size-limited RPC requests and responses: Call, Options.Handlers
+//	weir-raft/1   Raft streams: Raft
+//	weir-sync/1   gossip streams, for data too large for packets: Sync
 //
-// Who has the cluster's [Secret] belongs to the cluster: a key that is derived
-// from it signs the certificates, and each node issues its own. A certificate
-// names cluster and node; that nobody takes the name of another node is what
-// Options.Admit looks after, since every holder of the secret could. Certificates
-// do not expire: the table of nodes shuts out a node, a new secret all others
-// who know the old one. So no clock decides whether nodes find each other.
+// Any holder of the cluster [Secret] can join. The CA key is derived from the secret, and each node issues its own
+// certificate, which names the cluster and the node. Since every holder of the secret could impersonate another node,
+// Options.Admit must check that the key belongs to that node. Certificates do not expire, so connectivity never depends
+// on clocks. The node table revokes a single node, and a new secret revokes every other holder of the old one.
 //
-// Whoever is refused is told why, if a certificate of the cluster was shown, and
-// the log has one line about it, however often it tries; see refusals.
+// A rejected node that presented a valid certificate receives the reason. The rejection is logged once, however often
+// the node retries; see refusals.
 package link

@@ -7,16 +7,16 @@ import (
 	"io"
 )
 
-// MaxBody is the size of the largest body of a call or of its answer, in bytes.
+// MaxBody is the maximum size of an RPC request or response body, in bytes.
 const MaxBody = 1 << 20
 
-// maxFrame is the largest frame: a body, and what stands before it.
+// maxFrame is the maximum size of a frame: a body and its header.
 const maxFrame = MaxBody + 1<<10
 
-// errFrame says that bytes are no frame. The connection is of no use any more.
+// errFrame reports a malformed frame. The connection is unusable afterwards.
 var errFrame = errors.New("malformed frame")
 
-// writeFrame writes a length of four bytes, big-endian, and the payload.
+// writeFrame writes a four-byte big-endian length followed by the payload.
 func writeFrame(w io.Writer, payload []byte) error {
 	if len(payload) > maxFrame {
 		return fmt.Errorf("frame of %d bytes, more than %d", len(payload), maxFrame)
@@ -27,14 +27,13 @@ func writeFrame(w io.Writer, payload []byte) error {
 	return err
 }
 
-// readFrame reads what writeFrame wrote. Memory grows with what has come, not
-// with the length that is announced.
+// readFrame reads one frame. It allocates memory as data arrives, not for the announced length.
 func readFrame(r io.Reader) ([]byte, error) {
-	var head [4]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
+	var header [4]byte
+	if _, err := io.ReadFull(r, header[:]); err != nil {
 		return nil, err
 	}
-	n := int64(binary.BigEndian.Uint32(head[:]))
+	n := int64(binary.BigEndian.Uint32(header[:]))
 	if n > maxFrame {
 		return nil, fmt.Errorf("%w: %d bytes are announced, more than %d", errFrame, n, maxFrame)
 	}
@@ -45,19 +44,19 @@ func readFrame(r io.Reader) ([]byte, error) {
 	return payload, err
 }
 
-// request is a call on its way: verb(1+n), time left in milliseconds(4), body.
+// request is an RPC request. Its encoding is method(1+n), timeout in milliseconds(4), body.
 type request struct {
-	verb string
-	left uint32 // milliseconds that the caller goes on to wait
-	body []byte
+	method    string
+	timeoutMS uint32 // how much longer the caller will wait
+	body      []byte
 }
 
 func (q *request) encode() ([]byte, error) {
-	if q.verb == "" || len(q.verb) > 255 || len(q.body) > MaxBody {
-		return nil, fmt.Errorf("call %q with %d bytes cannot be sent: a verb has 1 to 255 bytes, a body at most %d", q.verb, len(q.body), MaxBody)
+	if q.method == "" || len(q.method) > 255 || len(q.body) > MaxBody {
+		return nil, fmt.Errorf("call %q with %d bytes cannot be sent: a verb has 1 to 255 bytes, a body at most %d", q.method, len(q.body), MaxBody)
 	}
-	b := append([]byte{byte(len(q.verb))}, q.verb...)
-	b = binary.BigEndian.AppendUint32(b, q.left)
+	b := append([]byte{byte(len(q.method))}, q.method...)
+	b = binary.BigEndian.AppendUint32(b, q.timeoutMS)
 	return append(b, q.body...), nil
 }
 
@@ -66,22 +65,21 @@ func decodeRequest(b []byte) (q request, err error) {
 		return q, fmt.Errorf("%w: a call is cut off", errFrame)
 	}
 	n := 1 + int(b[0])
-	q.verb, q.left, q.body = string(b[1:n]), binary.BigEndian.Uint32(b[n:]), b[n+4:]
+	q.method, q.timeoutMS, q.body = string(b[1:n]), binary.BigEndian.Uint32(b[n:]), b[n+4:]
 	if len(q.body) > MaxBody {
 		return q, fmt.Errorf("%w: a body of %d bytes", errFrame, len(q.body))
 	}
 	return q, nil
 }
 
-// The first byte of an answer, and of the greeting with which the side that
-// accepted a connection begins.
+// The first byte of a response, and of the greeting that the accepting side sends after the handshake.
 const (
-	statusDone    = 0 // the rest is the answer
-	statusFailed  = 1 // the rest is a text
-	statusRefused = 2 // likewise; nothing was done
+	statusOK      = 0 // followed by the response body
+	statusFailed  = 1 // followed by an error message
+	statusRefused = 2 // followed by an error message; no handler ran
 )
 
-// encodeResponse writes a status and what goes with it.
+// encodeResponse returns the status byte followed by rest.
 func encodeResponse(status byte, rest []byte) []byte { return append([]byte{status}, rest...) }
 
 func decodeResponse(b []byte) (status byte, rest []byte, err error) {

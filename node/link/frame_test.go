@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// FuzzFrame: whatever comes, a frame is read as it was written or not at all,
-// and the same of calls.
+// FuzzFrame checks that frames and requests either round-trip or are rejected.
 func FuzzFrame(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 6, 1, 'a', 0, 0, 0, 9})
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff})
@@ -33,7 +32,7 @@ func FuzzFrame(f *testing.F) {
 	})
 }
 
-// TestFrameErrors names what is no frame.
+// TestFrameErrors checks the errors for malformed frames.
 func TestFrameErrors(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

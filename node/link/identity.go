@@ -17,41 +17,41 @@ import (
 	"github.com/weir-lb/weir/config/errno"
 )
 
-// Names in a data folder.
+// File names in the data directory.
 const (
 	identityFile = "node.json"
 	lockFile     = "node.lock"
 )
 
-// NodeID names a node for as long as it keeps its data folder: 32 hexadecimal
-// digits. A folder that was lost makes another node, whatever its host is called.
+// NodeID identifies a node for the lifetime of its data directory: 32 hexadecimal digits. A host that loses the
+// directory becomes a new node, whatever its name.
 type NodeID = string
 
-// Identity is who a node is.
+// Identity holds a node's ID and private key.
 type Identity struct {
 	ID  NodeID
 	Key ed25519.PrivateKey
-	// Boot counts the starts of the node; Run tells apart two starts with one
-	// number, which come of data that was copied or rolled back.
+	// Boot counts the node's starts. Run is random, and distinguishes two starts with the same Boot after the data
+	// directory was copied or rolled back.
 	Boot uint64
 	Run  uint64
 
-	lock  *os.File
-	count func(*Identity, Owner) error // writes it to its folder; nil: that is done, or there is none
+	lock        *os.File
+	pendingSave func(*Identity, Owner) error // writes the identity file; nil if no write is pending
 }
 
-// identityJSON is the identity file. Each start writes it anew, so that what another
-// version has added is lost: what must not be needs a higher "version".
+// identityJSON is the format of the identity file. Every start rewrites the file and drops unknown fields, so a field
+// that must survive needs a higher "version".
 type identityJSON struct {
 	ID   NodeID `json:"id"`
-	Seed []byte `json:"key"` // of the Ed25519 key
+	Seed []byte `json:"key"` // Ed25519 seed
 	Boot uint64 `json:"boot"`
 }
 
-// NewIdentity makes a node that never was before, without a data folder.
+// NewIdentity returns a new random identity without a data directory.
 func NewIdentity() *Identity {
 	id, seed := make([]byte, 16), make([]byte, ed25519.SeedSize)
-	_, _ = rand.Read(id) // it ends the process rather than fail
+	_, _ = rand.Read(id) // crashes the process rather than return an error
 	_, _ = rand.Read(seed)
 	return &Identity{ID: hex.EncodeToString(id), Key: ed25519.NewKeyFromSeed(seed), Boot: 1, Run: newRun()}
 }
@@ -62,23 +62,20 @@ func newRun() uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// Owner is a user and a group by number, to whom a file is to belong; -1 for
-// those of the process.
+// Owner is the user and group ID to give a file. -1 keeps that of the process.
 type Owner struct{ UID, GID int }
 
-// OpenIdentity reads who the node of a data folder is, and counts its start on
-// disk before it returns, unless there is no room: see Counted. In an empty folder it makes a new node. The folder is
-// locked until Close: two processes must not be one node. A file that cannot be
-// read is an error, never a new identity.
+// OpenIdentity reads the identity in a data directory, or creates one if there is none. It increments the boot counter
+// on disk before it returns, unless the disk is full or failing: see PersistBoot. The directory is locked until Close,
+// so that two processes cannot run as one node. An unreadable file is an error and never yields a new identity.
 //
-// What it writes belongs to owner, who may use the folder after a start that
-// fails later on, too.
+// The files belong to owner, so that user can still use the directory if startup fails later.
 func OpenIdentity(dir string, owner Owner) (*Identity, error) {
 	return openIdentity(dir, owner, func(i *Identity, owner Owner) error { return i.write(dir, owner) })
 }
 
-func openIdentity(dir string, owner Owner, count func(*Identity, Owner) error) (*Identity, error) {
-	lock, err := lockFolder(filepath.Join(dir, lockFile), owner)
+func openIdentity(dir string, owner Owner, save func(*Identity, Owner) error) (*Identity, error) {
+	lock, err := lockDir(filepath.Join(dir, lockFile), owner)
 	if err != nil {
 		return nil, err
 	}
@@ -90,10 +87,10 @@ func openIdentity(dir string, owner Owner, count func(*Identity, Owner) error) (
 	}
 	if err == nil {
 		i.Boot++
-		err = count(i, owner)
+		err = save(i, owner)
 	}
-	if known && diskFails(err) {
-		i.count, err = count, nil
+	if known && isDiskError(err) {
+		i.pendingSave, err = save, nil
 	}
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
@@ -102,7 +99,8 @@ func openIdentity(dir string, owner Owner, count func(*Identity, Owner) error) (
 	return i, nil
 }
 
-// Reopen locks the folder again after Close, and counts that as a start: another process may have been the node meanwhile.
+// Reopen locks the directory again after Close. This counts as a start, because another process may have run as the
+// node in between.
 func (i *Identity) Reopen(dir string) error {
 	next, err := OpenIdentity(dir, Owner{-1, -1})
 	if err != nil {
@@ -111,31 +109,29 @@ func (i *Identity) Reopen(dir string) error {
 	if next.ID != i.ID {
 		return errors.Join(fmt.Errorf("the data folder %q is that of another node now", dir), next.Close())
 	}
-	i.Boot, i.Run, i.lock, i.count = next.Boot, next.Run, next.lock, next.count
+	i.Boot, i.Run, i.lock, i.pendingSave = next.Boot, next.Run, next.lock, next.pendingSave
 	return nil
 }
 
-// diskFails reports whether a disk has no room, or does not work.
-func diskFails(err error) bool {
+// isDiskError reports whether err means that the disk is full or failing.
+func isDiskError(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EIO)
 }
 
-// Counted sees to it that the start of the node is on disk, and fails as long as
-// the disk does. Until then the node may serve with what it has, but must not
-// agree on anything: its next start would pass for this one. It is called by one
-// goroutine at a time.
-func (i *Identity) Counted() error {
-	if i.count == nil {
+// PersistBoot ensures that the boot counter is on disk. Until it succeeds, the node may serve clients but must not take
+// part in consensus, because its next start would reuse this boot number. It is not safe for concurrent use.
+func (i *Identity) PersistBoot() error {
+	if i.pendingSave == nil {
 		return nil
 	}
-	if err := i.count(i, Owner{-1, -1}); err != nil {
+	if err := i.pendingSave(i, Owner{-1, -1}); err != nil {
 		return fmt.Errorf("its start cannot be counted: %w", err)
 	}
-	i.count = nil
+	i.pendingSave = nil
 	return nil
 }
 
-// Close unlocks the data folder.
+// Close unlocks the data directory.
 func (i *Identity) Close() error {
 	lock := i.lock
 	if i.lock = nil; lock == nil {
@@ -144,10 +140,10 @@ func (i *Identity) Close() error {
 	return lock.Close()
 }
 
-// PublicKey is what other nodes know the node by.
+// PublicKey returns the key by which other nodes authenticate this node.
 func (i *Identity) PublicKey() ed25519.PublicKey { return i.Key.Public().(ed25519.PublicKey) }
 
-func lockFolder(name string, owner Owner) (*os.File, error) {
+func lockDir(name string, owner Owner) (*os.File, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|syscall.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open() %q failed (%w)", name, errno.Of(err))
@@ -172,26 +168,26 @@ func readIdentity(name string) (*Identity, error) {
 	case errors.Is(err, durable.ErrNewer):
 		return nil, fmt.Errorf("%q: %w; start that one", name, err)
 	case err != nil:
-		return nil, damaged(name, err)
+		return nil, corruptIdentityError(name, err)
 	}
 	if !isNodeID(j.ID) || len(j.Seed) != ed25519.SeedSize || j.Boot == 0 {
-		return nil, damaged(name, errors.New("it names no node"))
+		return nil, corruptIdentityError(name, errors.New("it names no node"))
 	}
 	return &Identity{ID: j.ID, Key: ed25519.NewKeyFromSeed(j.Seed), Boot: j.Boot, Run: newRun()}, nil
 }
 
-// damaged tells what to do without the file that says who the node is.
-func damaged(name string, why error) error {
-	return fmt.Errorf("%q, which says who this node is, is damaged: %w; move the folder away, remove the node from its cluster by \"weir cluster remove\" on another, and start it: it joins as a new one", name, why)
+// corruptIdentityError returns the error for a corrupt identity file, with recovery instructions.
+func corruptIdentityError(name string, cause error) error {
+	return fmt.Errorf("%q, which says who this node is, is damaged: %w; move the folder away, remove the node from its cluster by \"weir cluster remove\" on another, and start it: it joins as a new one", name, cause)
 }
 
-// isNodeID tells whether s is 32 lower-case hexadecimal digits.
+// isNodeID reports whether s is 32 lower-case hexadecimal digits.
 func isNodeID(s string) bool {
 	b, err := hex.DecodeString(s)
 	return err == nil && len(b) == 16 && hex.EncodeToString(b) == s
 }
 
-// write replaces the identity file; after it the new one is on the disk.
+// write durably replaces the identity file.
 func (i *Identity) write(dir string, owner Owner) error {
 	text, err := json.Marshal(identityJSON{ID: i.ID, Seed: i.Key.Seed(), Boot: i.Boot})
 	if err != nil {

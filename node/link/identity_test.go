@@ -13,16 +13,16 @@ import (
 	"github.com/weir-lb/weir/config/durable"
 )
 
-// ofProcess leaves files to whom they belong.
-var ofProcess = Owner{UID: -1, GID: -1}
+// currentOwner leaves file ownership unchanged.
+var currentOwner = Owner{UID: -1, GID: -1}
 
-// TestIdentity: a node is the same after each start, and counts them.
+// TestIdentity checks that a node keeps its identity across starts and counts them.
 func TestIdentity(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	var first *Identity
 	for boot := uint64(1); boot <= 3; boot++ {
-		i, err := OpenIdentity(dir, ofProcess)
+		i, err := OpenIdentity(dir, currentOwner)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,7 +32,7 @@ func TestIdentity(t *testing.T) {
 		if i.ID != first.ID || !i.Key.Equal(first.Key) || i.Boot != boot || (i.Run == first.Run) != (boot == 1) {
 			t.Errorf("%+v", i)
 		}
-		if _, err := OpenIdentity(dir, ofProcess); err == nil || !strings.Contains(err.Error(), "in use by another process") {
+		if _, err := OpenIdentity(dir, currentOwner); err == nil || !strings.Contains(err.Error(), "in use by another process") {
 			t.Error(err)
 		}
 		if err := i.Close(); err != nil {
@@ -44,8 +44,8 @@ func TestIdentity(t *testing.T) {
 	}
 }
 
-// TestIdentityOnFullDisk: a node that is known starts though its start cannot be
-// counted, and counts it when there is room; a new one does not.
+// TestIdentityOnFullDisk checks that an existing node starts on a full disk and persists its boot counter later, while
+// a new node fails to start.
 func TestIdentityOnFullDisk(t *testing.T) {
 	t.Parallel()
 	dir, full := t.TempDir(), true
@@ -55,15 +55,15 @@ func TestIdentityOnFullDisk(t *testing.T) {
 		}
 		return i.write(dir, owner)
 	}
-	if _, err := openIdentity(dir, ofProcess, count); !errors.Is(err, syscall.ENOSPC) {
+	if _, err := openIdentity(dir, currentOwner, count); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("a new node: %v", err)
 	}
 	for _, full = range []bool{false, true, true} {
-		i, err := openIdentity(dir, ofProcess, count)
+		i, err := openIdentity(dir, currentOwner, count)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := i.Counted(); errors.Is(err, syscall.ENOSPC) != full {
+		if err := i.PersistBoot(); errors.Is(err, syscall.ENOSPC) != full {
 			t.Error(err)
 		}
 		if err := i.Close(); err != nil {
@@ -71,12 +71,12 @@ func TestIdentityOnFullDisk(t *testing.T) {
 		}
 	}
 	full = true
-	i, err := openIdentity(dir, ofProcess, count)
+	i, err := openIdentity(dir, currentOwner, count)
 	if err != nil {
 		t.Fatal(err)
 	}
 	full = false
-	if err := errors.Join(i.Counted(), i.Counted(), i.Close()); err != nil {
+	if err := errors.Join(i.PersistBoot(), i.PersistBoot(), i.Close()); err != nil {
 		t.Error(err)
 	}
 	if j, err := readIdentity(filepath.Join(dir, identityFile)); err != nil || i.Boot != 2 || j.Boot != 2 {
@@ -84,9 +84,9 @@ func TestIdentityOnFullDisk(t *testing.T) {
 	}
 }
 
-// TestIdentityLinks: what a folder's user puts into it does not lead a start with
-// more rights to other files.
-func TestIdentityLinks(t *testing.T) {
+// TestIdentityIgnoresPlantedLinks checks that links created by the directory's owner cannot redirect a privileged start
+// to other files.
+func TestIdentityIgnoresPlantedLinks(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	other := filepath.Join(dir, "other")
@@ -97,30 +97,30 @@ func TestIdentityLinks(t *testing.T) {
 	if err := os.Symlink(other, lock); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := OpenIdentity(dir, ofProcess); !errors.Is(err, syscall.ELOOP) {
+	if _, err := OpenIdentity(dir, currentOwner); !errors.Is(err, syscall.ELOOP) {
 		t.Errorf("a lock that is a link: %v", err)
 	}
 }
 
-// TestDamagedIdentity: a node whose file cannot be read is not silently another.
-func TestDamagedIdentity(t *testing.T) {
+// TestCorruptIdentity checks that an unreadable identity file never silently yields a new identity.
+func TestCorruptIdentity(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"", "{", "{}", `{"id":"00112233445566778899AABBCCDDEEFF","key":"AAAA","boot":1}`} {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, identityFile), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := OpenIdentity(dir, ofProcess); err == nil || !strings.Contains(err.Error(), "is damaged") {
+		if _, err := OpenIdentity(dir, currentOwner); err == nil || !strings.Contains(err.Error(), "is damaged") {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
-	if _, err := OpenIdentity(filepath.Join(t.TempDir(), "none"), ofProcess); err == nil {
+	if _, err := OpenIdentity(filepath.Join(t.TempDir(), "none"), currentOwner); err == nil {
 		t.Error("no folder, and no error")
 	}
 }
 
-// TestIdentityOfOtherVersions: what a newer version has added is passed over, unless it
-// says that it must not be; then the file stays as it is.
+// TestIdentityOfOtherVersions checks that fields added by a newer version are ignored, and that a file with a higher
+// format version is left unchanged.
 func TestIdentityOfOtherVersions(t *testing.T) {
 	t.Parallel()
 	const fields = `"id":"00112233445566778899aabbccddeeff","key":"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=","boot":3`
@@ -130,7 +130,7 @@ func TestIdentityOfOtherVersions(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		i, err := OpenIdentity(dir, ofProcess)
+		i, err := OpenIdentity(dir, currentOwner)
 		if newer != errors.Is(err, durable.ErrNewer) || !newer && (err != nil || i.Boot != 4) {
 			t.Errorf("%s: %+v, %v", text, i, err)
 		}
@@ -143,7 +143,7 @@ func TestIdentityOfOtherVersions(t *testing.T) {
 	}
 }
 
-// TestSecret: what keygen writes is read, and other things are not.
+// TestSecret checks that the output of keygen parses and that other input is rejected.
 func TestSecret(t *testing.T) {
 	t.Parallel()
 	s := NewSecret()
@@ -151,7 +151,7 @@ func TestSecret(t *testing.T) {
 	if err != nil || *again != *s {
 		t.Errorf("%v", err)
 	}
-	if bytes.Equal(s.GossipKey(), s.signer().Seed()) || bytes.Equal(s.GossipKey(), NewSecret().GossipKey()) || len(s.GossipKey()) != 32 {
+	if bytes.Equal(s.GossipKey(), s.caKey().Seed()) || bytes.Equal(s.GossipKey(), NewSecret().GossipKey()) || len(s.GossipKey()) != 32 {
 		t.Error("keys are the same")
 	}
 	for _, c := range []struct{ text, said string }{

@@ -12,65 +12,62 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// Protocols of the port, as ALPN names them.
+// ALPN protocol names.
 const (
 	protocolCall = "weir-call/1"
 	protocolRaft = "weir-raft/1"
 	protocolSync = "weir-sync/1"
 )
 
-// Options say what a link is.
+// Options configures a Link.
 type Options struct {
-	Listener net.Listener // the port; the link closes it
+	Listener net.Listener // closed by Link.Close
 	Identity *Identity
-	Cluster  string    // its name
+	Cluster  string    // cluster name
 	Secrets  []*Secret // the first signs this node's certificate, all are accepted
 
-	// Allow tells whether a connection that comes from an address may be looked
-	// at. It may be called by many goroutines; nil: everybody may.
+	// Allow reports whether connections from an address are allowed. It must be safe for concurrent use. If nil, all
+	// addresses are allowed.
 	Allow func(netip.Addr) bool
-	// Admit decides whether a node may connect, and be connected to: an error
-	// says why not. The certificate has been checked; what nobody else checks is
-	// whether this key is that node's. It may be called at any time, by many
-	// goroutines. Nil admits all.
+	// Admit authorizes inbound and outbound connections with a node, and returns an error to reject it. The certificate
+	// is already verified, but only Admit checks that the key belongs to that node. It may be called at any time and
+	// concurrently. If nil, all nodes are admitted.
 	Admit func(Node) error
-	// AdmitCaller decides instead of Admit whether a node may call this one; the
-	// handlers see which node it is. Nil: Admit does.
+	// AdmitCaller replaces Admit for inbound RPCs, whose handlers see the calling node. If nil, Admit is used.
 	AdmitCaller func(Node) error
 
-	// Handlers answer the calls of other nodes, by verb. An answer of a call
-	// may get lost and the call be made again: handlers are idempotent.
+	// Handlers serve RPCs from other nodes, by method. They must be idempotent, because a call is retried if its
+	// response is lost.
 	Handlers map[string]Handler
 
-	// Log hears one line for each kind of refusal, without a level: a warning.
+	// Log receives one warning line, without a level prefix, for each kind of rejection.
 	Log func(text string)
 }
 
-// Handler answers one call. The context ends when the caller no longer waits.
+// Handler serves one RPC. The context ends at the caller's deadline.
 type Handler func(ctx context.Context, from Node, body []byte) ([]byte, error)
 
-// Link is one node's end of all connections to the others. Its methods may be
-// called by many goroutines.
+// Link manages one node's connections to the other nodes. It is safe for concurrent use.
 type Link struct {
 	o        Options
-	refusals errorlog.Refusals
-	repeats  errorlog.Repeats
+	refusals errorlog.RejectionThrottle
+	repeats  errorlog.Throttle
 	raft     *StreamLayer
 	sync     *StreamLayer
 	pool     pool
 
-	ctx    context.Context // ends with Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 	served sync.WaitGroup
 
-	outside atomic.Uint64
-	in, out trafficCounter
+	blockedConns atomic.Uint64
+	in, out      trafficCounter
 
 	mu          sync.Mutex
-	authorities []*authority
+	cas         []*certAuthority
 	certificate tls.Certificate
-	handshakes  []net.Conn         // in progress, the oldest first
-	conns       map[*Conn]struct{} // whose handshakes are done, of either direction
+	handshakes  []net.Conn         // in progress, oldest first
+	conns       map[*Conn]struct{} // established, inbound and outbound
 	closed      bool
 }
 
@@ -93,16 +90,16 @@ func Open(o Options) (*Link, error) {
 		l.cancel()
 		return nil, err
 	}
-	l.served.Go(l.accept)
+	l.served.Go(l.acceptLoop)
 	return l, nil
 }
 
-// SetSecrets changes the cluster secrets: the first signs this node's
-// certificate from now on, all are accepted. Connections of nodes go on.
+// SetSecrets replaces the cluster secrets. The first signs this node's certificate, and all are accepted. Existing
+// connections stay open.
 func (l *Link) SetSecrets(secrets []*Secret) error {
-	var list []*authority
+	var list []*certAuthority
 	for _, s := range secrets {
-		a, err := newAuthority(s)
+		a, err := newCA(s)
 		if err != nil {
 			return err
 		}
@@ -114,24 +111,23 @@ func (l *Link) SetSecrets(secrets []*Secret) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.authorities, l.certificate = list, certificate
+	l.cas, l.certificate = list, certificate
 	return nil
 }
 
-// Self is this node, as others see it.
+// Self returns this node as other nodes see it.
 func (l *Link) Self() Node { return Node{ID: l.o.Identity.ID, Key: l.o.Identity.PublicKey()} }
 
-// Outside is how many connections have been refused because of the addresses that
-// they came from.
-func (l *Link) Outside() uint64 { return l.outside.Load() }
+// BlockedConns returns the number of connections rejected because of their source address.
+func (l *Link) BlockedConns() uint64 { return l.blockedConns.Load() }
 
-// Raft carries the connections of the agreed log.
+// Raft returns the stream layer for Raft.
 func (l *Link) Raft() *StreamLayer { return l.raft }
 
-// Sync carries the connections of gossip.
+// Sync returns the stream layer for gossip.
 func (l *Link) Sync() *StreamLayer { return l.sync }
 
-// Close closes the port and every connection, and waits for the handlers.
+// Close closes the listener and all connections, and waits for the handlers.
 func (l *Link) Close() error {
 	l.cancel()
 	err := l.o.Listener.Close()
@@ -141,7 +137,7 @@ func (l *Link) Close() error {
 	l.handshakes, l.conns = nil, map[*Conn]struct{}{}
 	l.mu.Unlock()
 	for _, c := range handshakes {
-		_ = c.Close() // what it says of a connection that is given up matters to nobody
+		_ = c.Close()
 	}
 	for c := range conns {
 		_ = c.Conn.Close()
@@ -150,7 +146,7 @@ func (l *Link) Close() error {
 	return err
 }
 
-// Recheck closes the connections of nodes that are admitted no longer.
+// Recheck closes the connections of nodes that are no longer admitted.
 func (l *Link) Recheck() {
 	l.mu.Lock()
 	var list []*Conn
@@ -160,36 +156,35 @@ func (l *Link) Recheck() {
 	l.mu.Unlock()
 	for _, c := range list {
 		if err := c.admit(c.node); err != nil {
-			l.refused(c, err)
+			l.logRejection(c, err)
 			_ = c.Close()
 		}
 	}
 }
 
-// tlsConfig is that of one handshake, with the secrets as they are now. Who the
-// other end is stands in node when the handshake has succeeded.
+// tlsConfig returns the configuration for one handshake, with the current secrets. A successful handshake stores the
+// remote node in node.
 func (l *Link) tlsConfig(node *Node, protocols ...string) *tls.Config {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	authorities, cluster := l.authorities, l.o.Cluster
+	cas, cluster := l.cas, l.o.Cluster
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		Certificates:           []tls.Certificate{l.certificate},
 		NextProtos:             protocols,
-		SessionTicketsDisabled: true, // each connection proves anew who it is
+		SessionTicketsDisabled: true, // every connection authenticates again
 		ClientAuth:             tls.RequireAnyClientCert,
-		// Names of hosts say nothing here: nodeOf checks who signed the
-		// certificate, and which node of which cluster it names.
+		// Host names are irrelevant here: verifyNode checks the certificate's signer, cluster and node ID.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) (err error) {
-			*node, err = nodeOf(s.PeerCertificates, authorities, cluster)
+			*node, err = verifyNode(s.PeerCertificates, cas, cluster)
 			return err
 		},
 	}
 }
 
-// keep registers a connection whose handshake is done, so that Close ends it.
-func (l *Link) keep(c *Conn) error {
+// trackConn registers an established connection so that Close closes it.
+func (l *Link) trackConn(c *Conn) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -199,7 +194,7 @@ func (l *Link) keep(c *Conn) error {
 	return nil
 }
 
-func (l *Link) drop(c *Conn) {
+func (l *Link) untrackConn(c *Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.conns, c)

@@ -17,29 +17,29 @@ import (
 	"github.com/weir-lb/weir/cluster-test/loopback"
 )
 
-// patience bounds every wait of these tests.
-const patience = time.Minute
+// timeout limits every wait in these tests.
+const timeout = time.Minute
 
-// diary is a log that tests can wait for.
-type diary struct {
-	mu    sync.Mutex
-	lines []string
-	news  chan struct{}
+// testLog collects log lines that tests can wait for.
+type testLog struct {
+	mu      sync.Mutex
+	lines   []string
+	updated chan struct{}
 }
 
-func newDiary() *diary { return &diary{news: make(chan struct{}, 1000)} }
+func newTestLog() *testLog { return &testLog{updated: make(chan struct{}, 1000)} }
 
-func (d *diary) log(text string) {
+func (d *testLog) log(text string) {
 	d.mu.Lock()
 	d.lines = append(d.lines, text)
 	d.mu.Unlock()
-	d.news <- struct{}{}
+	d.updated <- struct{}{}
 }
 
-// has waits for a line with part in it.
-func (d *diary) has(t *testing.T, part string) {
+// waitFor waits for a line that contains part.
+func (d *testLog) waitFor(t *testing.T, part string) {
 	t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(timeout)
 	for {
 		d.mu.Lock()
 		all := strings.Join(d.lines, "\n")
@@ -48,27 +48,27 @@ func (d *diary) has(t *testing.T, part string) {
 			return
 		}
 		select {
-		case <-d.news:
+		case <-d.updated:
 		case <-deadline:
 			t.Fatalf("no line with %q in:\n%s", part, all)
 		}
 	}
 }
 
-func (d *diary) count() int {
+func (d *testLog) count() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.lines)
 }
 
-// node is a link for tests.
-type node struct {
+// testNode is a Link with its address and log.
+type testNode struct {
 	*Link
-	addr  string
-	diary *diary
+	addr string
+	logs *testLog
 }
 
-func start(t *testing.T, o Options) node {
+func start(t *testing.T, o Options) testNode {
 	t.Helper()
 	var err error
 	if o.Listener == nil {
@@ -76,8 +76,8 @@ func start(t *testing.T, o Options) node {
 			t.Fatal(err)
 		}
 	}
-	n := node{addr: o.Listener.Addr().String(), diary: newDiary()}
-	o.Log = n.diary.log
+	n := testNode{addr: o.Listener.Addr().String(), logs: newTestLog()}
+	o.Log = n.logs.log
 	if o.Identity == nil {
 		o.Identity = NewIdentity()
 	}
@@ -95,8 +95,8 @@ func start(t *testing.T, o Options) node {
 	return n
 }
 
-func within(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+func timeoutContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -105,7 +105,7 @@ func echo(_ context.Context, from Node, body []byte) ([]byte, error) {
 	return fmt.Appendf(nil, "%s says %s", from.ID, body), nil
 }
 
-// TestCall: a call comes to its handler, which learns who calls, and back.
+// TestCall checks that a call reaches its handler with the caller's identity, and that the response returns.
 func TestCall(t *testing.T) {
 	t.Parallel()
 	secrets := []*Secret{NewSecret()}
@@ -116,8 +116,8 @@ func TestCall(t *testing.T) {
 		"long": func(context.Context, Node, []byte) ([]byte, error) { return make([]byte, MaxBody+1), nil },
 		"trip": func(context.Context, Node, []byte) ([]byte, error) { panic("tripped") },
 	}})
-	for range 3 { // the second over the connection of the first
-		if got, err := a.Call(within(t), b.addr, "echo", []byte("hello")); err != nil || string(got) != a.Self().ID+" says hello" {
+	for range 3 { // later calls reuse the first connection
+		if got, err := a.Call(timeoutContext(t), b.addr, "echo", []byte("hello")); err != nil || string(got) != a.Self().ID+" says hello" {
 			t.Fatalf("%q, %v", got, err)
 		}
 	}
@@ -134,35 +134,35 @@ func TestCall(t *testing.T) {
 		{"echo", MaxBody + 1, "cannot be sent", true},
 		{"", 0, "cannot be sent", true},
 	} {
-		_, err := a.Call(within(t), b.addr, c.verb, make([]byte, c.body))
+		_, err := a.Call(timeoutContext(t), b.addr, c.verb, make([]byte, c.body))
 		var failed *CallError
-		if !errors.As(err, &failed) || failed.Undone != c.undone || !strings.Contains(err.Error(), c.said) {
+		if !errors.As(err, &failed) || failed.NotExecuted != c.undone || !strings.Contains(err.Error(), c.said) {
 			t.Errorf("%s: %v", c.verb, err)
 		}
 	}
-	if got, err := a.Call(within(t), b.addr, "echo", make([]byte, MaxBody-100)); err != nil || len(got) < MaxBody-100 {
+	if got, err := a.Call(timeoutContext(t), b.addr, "echo", make([]byte, MaxBody-100)); err != nil || len(got) < MaxBody-100 {
 		t.Errorf("%d bytes, %v", len(got), err)
 	}
-	b.diary.has(t, "panic: tripped")
+	b.logs.waitFor(t, "panic: tripped")
 }
 
-// TestCallAfterRestart: connections that died while they waited cost nothing.
+// TestCallAfterRestart checks that a call succeeds although the idle connections are dead.
 func TestCallAfterRestart(t *testing.T) {
 	t.Parallel()
 	secrets := []*Secret{NewSecret()}
 	a := start(t, Options{Secrets: secrets})
-	listener, err := net.Listen("tcp", loopback.Free(t).String()) // a port that nobody takes between two starts
+	listener, err := net.Listen("tcp", loopback.Free(t).String()) // a port that stays free between the two starts
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := Options{Secrets: secrets, Cluster: "shop", Identity: NewIdentity(), Handlers: map[string]Handler{"echo": echo}, Log: newDiary().log}
+	o := Options{Secrets: secrets, Cluster: "shop", Identity: NewIdentity(), Handlers: map[string]Handler{"echo": echo}, Log: newTestLog().log}
 	for range 3 {
 		o.Listener = listener
 		b, err := Open(o)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := a.Call(within(t), listener.Addr().String(), "echo", nil); err != nil {
+		if _, err := a.Call(timeoutContext(t), listener.Addr().String(), "echo", nil); err != nil {
 			t.Fatal(err)
 		}
 		if err := b.Close(); err != nil {
@@ -172,18 +172,17 @@ func TestCallAfterRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	_ = listener.Close() // nobody listens any more
+	_ = listener.Close() // nothing listens from here on
 	var failed *CallError
-	if _, err := a.Call(within(t), listener.Addr().String(), "echo", nil); !errors.As(err, &failed) {
+	if _, err := a.Call(timeoutContext(t), listener.Addr().String(), "echo", nil); !errors.As(err, &failed) {
 		t.Fatal(err)
 	}
 }
 
-// TestCallDeadline: who calls waits no longer than it wants to, and the handler
-// knows for how long that is.
+// TestCallDeadline checks that a call honors the caller's deadline and passes it to the handler.
 func TestCallDeadline(t *testing.T) {
 	t.Parallel()
-	const asked = 40 * time.Second // less than any call may take
+	const asked = 40 * time.Second // less than maxCallTimeout
 	secrets := []*Secret{NewSecret()}
 	until, gone := make(chan time.Time, 1), make(chan struct{})
 	a := start(t, Options{Secrets: secrets})
@@ -199,7 +198,7 @@ func TestCallDeadline(t *testing.T) {
 	failed := make(chan error, 1)
 	go func() { _, err := a.Call(ctx, b.addr, "wait", nil); failed <- err }()
 	select {
-	case deadline := <-until: // later than asked for by as long as the call was under way
+	case deadline := <-until: // later than requested by the transit time of the call
 		if deadline.Before(from.Add(asked-time.Second)) || deadline.After(time.Now().Add(asked)) {
 			t.Errorf("the handler may go on until %v, %v after it was called", deadline, deadline.Sub(from))
 		}
@@ -208,19 +207,19 @@ func TestCallDeadline(t *testing.T) {
 	}
 	cancel()
 	var err *CallError
-	if !errors.As(<-failed, &err) || err.Undone || !errors.Is(err, context.Canceled) {
+	if !errors.As(<-failed, &err) || err.NotExecuted || !errors.Is(err, context.Canceled) {
 		t.Errorf("%v", err)
 	}
 	close(gone)
 }
 
-// TestStreams: connections come out where they belong, and say who they are of.
+// TestStreams checks that connections reach the stream layer of their protocol and identify the remote node.
 func TestStreams(t *testing.T) {
 	t.Parallel()
 	secrets := []*Secret{NewSecret()}
 	a, b := start(t, Options{Secrets: secrets}), start(t, Options{Secrets: secrets})
 	for _, s := range []struct{ from, to *StreamLayer }{{a.Raft(), b.Raft()}, {a.Sync(), b.Sync()}} {
-		out, err := s.from.Dial(within(t), b.addr)
+		out, err := s.from.Dial(timeoutContext(t), b.addr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -251,7 +250,7 @@ func TestStreams(t *testing.T) {
 	}
 }
 
-// TestRefused: who does not belong here is refused, and both sides say why.
+// TestRefused checks that a foreign node is rejected and that both sides report the reason.
 func TestRefused(t *testing.T) {
 	t.Parallel()
 	secrets := []*Secret{NewSecret()}
@@ -267,7 +266,7 @@ func TestRefused(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		o     Options
-		here  string // what the node that dials says
+		here  string // the error on the dialing node
 		there string
 	}{
 		{"secret", Options{Secrets: []*Secret{NewSecret()}}, "it has another cluster secret", "has another cluster secret or another cluster's name"},
@@ -279,35 +278,34 @@ func TestRefused(t *testing.T) {
 			b := start(t, Options{Secrets: secrets, Admit: admit})
 			a := start(t, c.o)
 			for range 3 {
-				_, err := a.Call(within(t), b.addr, "echo", nil)
+				_, err := a.Call(timeoutContext(t), b.addr, "echo", nil)
 				var failed *CallError
-				if !errors.As(err, &failed) || !failed.Undone || !strings.Contains(err.Error(), c.here) {
+				if !errors.As(err, &failed) || !failed.NotExecuted || !strings.Contains(err.Error(), c.here) {
 					t.Errorf("%v", err)
 				}
 			}
-			b.diary.has(t, c.there)
-			if n := b.diary.count(); n != 1 {
+			b.logs.waitFor(t, c.there)
+			if n := b.logs.count(); n != 1 {
 				t.Errorf("%d lines", n)
 			}
 		})
 	}
 }
 
-// TestStolenName: a node does not talk to one that has taken another's name.
-func TestStolenName(t *testing.T) {
+// TestImpersonationIsRejected checks that a node does not talk to one that uses another node's ID.
+func TestImpersonationIsRejected(t *testing.T) {
 	t.Parallel()
 	secrets := []*Secret{NewSecret()}
 	b := start(t, Options{Secrets: secrets})
 	a := start(t, Options{Secrets: secrets, Admit: func(Node) error { return errors.New("it was removed") }})
-	if _, err := a.Raft().Dial(within(t), b.addr); err == nil || !strings.Contains(err.Error(), "it was removed") {
+	if _, err := a.Raft().Dial(timeoutContext(t), b.addr); err == nil || !strings.Contains(err.Error(), "it was removed") {
 		t.Error(err)
 	}
 }
 
-// TestOutside: what comes from an address that is not allowed is closed before
-// anything is read of it, is counted, and told once. A node comes from the
-// address at which it listens.
-func TestOutside(t *testing.T) {
+// TestDisallowedSourceAddress checks that a connection from a disallowed address is closed unread, counted, and logged
+// once. A node dials from its listening address.
+func TestDisallowedSourceAddress(t *testing.T) {
 	t.Parallel()
 	secrets := []*Secret{NewSecret()}
 	b := start(t, Options{Secrets: secrets, Handlers: map[string]Handler{"echo": echo}, Allow: func(from netip.Addr) bool {
@@ -315,21 +313,21 @@ func TestOutside(t *testing.T) {
 	}})
 	for i := range 3 {
 		d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
-		c, err := d.DialContext(within(t), "tcp", b.addr)
+		c, err := d.DialContext(timeoutContext(t), "tcp", b.addr)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		if err := c.SetReadDeadline(time.Now().Add(patience)); err != nil {
+		if err := c.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 			t.Fatal(err)
 		}
 		if n, err := c.Read(make([]byte, 1)); n > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("connection %d: %d bytes, %v", i, n, err)
 		}
 	}
-	b.diary.has(t, "refused what came from 127.0.0.2: its address is not allowed")
-	if b.Outside() != 3 || b.diary.count() != 1 {
-		t.Errorf("%d are counted, %d lines", b.Outside(), b.diary.count())
+	b.logs.waitFor(t, "refused what came from 127.0.0.2: its address is not allowed")
+	if b.BlockedConns() != 3 || b.logs.count() != 1 {
+		t.Errorf("%d are counted, %d lines", b.BlockedConns(), b.logs.count())
 	}
 
 	elsewhere, err := net.Listen("tcp", "127.0.0.3:0")
@@ -337,18 +335,18 @@ func TestOutside(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
-		from net.Listener // nil: at 127.0.0.1
+		from net.Listener // nil for 127.0.0.1
 		ok   bool
 	}{{nil, true}, {elsewhere, false}} {
 		a := start(t, Options{Secrets: secrets, Listener: c.from})
-		if _, err := a.Call(within(t), b.addr, "echo", []byte("hello")); (err == nil) != c.ok {
+		if _, err := a.Call(timeoutContext(t), b.addr, "echo", []byte("hello")); (err == nil) != c.ok {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
-	b.diary.has(t, "refused what came from 127.0.0.3: its address is not allowed")
+	b.logs.waitFor(t, "refused what came from 127.0.0.3: its address is not allowed")
 }
 
-// TestRecheck: a node that is removed loses its connections, and its calls.
+// TestRecheck checks that a removed node loses its connections and cannot make calls.
 func TestRecheck(t *testing.T) {
 	t.Parallel()
 	secrets := []*Secret{NewSecret()}
@@ -360,11 +358,11 @@ func TestRecheck(t *testing.T) {
 		return nil
 	}})
 	a := start(t, Options{Secrets: secrets})
-	stream, err := a.Raft().Dial(within(t), b.addr)
+	stream, err := a.Raft().Dial(timeoutContext(t), b.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := a.Call(within(t), b.addr, "echo", nil); err != nil {
+	if _, err := a.Call(timeoutContext(t), b.addr, "echo", nil); err != nil {
 		t.Fatal(err)
 	}
 	removed.Store(a.Self().ID, true)
@@ -372,13 +370,12 @@ func TestRecheck(t *testing.T) {
 	if _, err := stream.Read(make([]byte, 1)); err == nil {
 		t.Error("the stream goes on")
 	}
-	if _, err := a.Call(within(t), b.addr, "echo", nil); err == nil || !strings.Contains(err.Error(), "it was removed") {
+	if _, err := a.Call(timeoutContext(t), b.addr, "echo", nil); err == nil || !strings.Contains(err.Error(), "it was removed") {
 		t.Error(err)
 	}
 }
 
-// TestAdmitCaller: a node that is not admitted may call all the same, and has no
-// streams.
+// TestAdmitCaller checks that a node that only AdmitCaller accepts can make calls but cannot open streams.
 func TestAdmitCaller(t *testing.T) {
 	t.Parallel()
 	secrets := []*Secret{NewSecret()}
@@ -386,28 +383,28 @@ func TestAdmitCaller(t *testing.T) {
 		Admit: func(Node) error { return errors.New("it was removed") }, AdmitCaller: func(Node) error { return nil }})
 	a := start(t, Options{Secrets: secrets})
 	for range 2 {
-		if _, err := a.Call(within(t), b.addr, "echo", nil); err != nil {
+		if _, err := a.Call(timeoutContext(t), b.addr, "echo", nil); err != nil {
 			t.Error(err)
 		}
 		b.Recheck()
 	}
-	if _, err := a.Raft().Dial(within(t), b.addr); err == nil || !strings.Contains(err.Error(), "it was removed") {
+	if _, err := a.Raft().Dial(timeoutContext(t), b.addr); err == nil || !strings.Contains(err.Error(), "it was removed") {
 		t.Error(err)
 	}
 }
 
-// TestNewSecret: with a new secret, those who know only the old one are shut out.
+// TestNewSecret checks that a new secret locks out nodes that have only the old one.
 func TestNewSecret(t *testing.T) {
 	t.Parallel()
 	old, next := NewSecret(), NewSecret()
 	a := start(t, Options{Secrets: []*Secret{old}, Handlers: map[string]Handler{"echo": echo}})
 	b := start(t, Options{Secrets: []*Secret{old}, Handlers: map[string]Handler{"echo": echo}})
-	call := func(from, to node) error {
-		_, err := from.Call(within(t), to.addr, "echo", nil)
+	call := func(from, to testNode) error {
+		_, err := from.Call(timeoutContext(t), to.addr, "echo", nil)
 		return err
 	}
 	for _, step := range []struct {
-		of      node
+		of      testNode
 		secrets []*Secret
 	}{{a, []*Secret{old, next}}, {b, []*Secret{next, old}}, {a, []*Secret{next}}} {
 		if err := step.of.SetSecrets(step.secrets); err != nil {
@@ -423,8 +420,8 @@ func TestNewSecret(t *testing.T) {
 	}
 }
 
-// TestGarbage: what is no node gets nowhere, holds nothing, and is told once.
-func TestGarbage(t *testing.T) {
+// TestGarbageIsRejected checks that connections with invalid data are rejected, hold no resources, and are logged once.
+func TestGarbageIsRejected(t *testing.T) {
 	t.Parallel()
 	b := start(t, Options{Secrets: []*Secret{NewSecret()}, Handlers: map[string]Handler{"echo": echo}})
 	for range 20 {
@@ -438,13 +435,13 @@ func TestGarbage(t *testing.T) {
 		_, _ = io.Copy(io.Discard, c) // until it is closed
 		_ = c.Close()
 	}
-	b.diary.has(t, "refused what came from 127.0.0.1: it speaks no TLS")
-	if n := b.diary.count(); n != 1 {
+	b.logs.waitFor(t, "refused what came from 127.0.0.1: it speaks no TLS")
+	if n := b.logs.count(); n != 1 {
 		t.Errorf("%d lines", n)
 	}
 }
 
-// TestNoCertificate: TLS alone opens nothing.
+// TestNoCertificate checks that a TLS client without a certificate is rejected.
 func TestNoCertificate(t *testing.T) {
 	t.Parallel()
 	b := start(t, Options{Secrets: []*Secret{NewSecret()}})
@@ -456,11 +453,11 @@ func TestNoCertificate(t *testing.T) {
 	if err == nil {
 		t.Error("let in")
 	}
-	b.diary.has(t, "certificate")
+	b.logs.waitFor(t, "certificate")
 }
 
-// TestSilence: who connects and says nothing gives way to those who do.
-func TestSilence(t *testing.T) {
+// TestStalledHandshakesAreEvicted checks that silent connections cannot block real handshakes.
+func TestStalledHandshakesAreEvicted(t *testing.T) {
 	t.Parallel()
 	secrets := []*Secret{NewSecret()}
 	a, b := start(t, Options{Secrets: secrets}), start(t, Options{Secrets: secrets, Handlers: map[string]Handler{"echo": echo}})
@@ -471,10 +468,10 @@ func TestSilence(t *testing.T) {
 		}
 		defer c.Close()
 	}
-	if _, err := a.Call(within(t), b.addr, "echo", nil); err != nil {
+	if _, err := a.Call(timeoutContext(t), b.addr, "echo", nil); err != nil {
 		t.Fatal(err)
 	}
-	b.diary.has(t, "gave way")
+	b.logs.waitFor(t, "gave way")
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.handshakes) > maxHandshakes {
@@ -482,12 +479,12 @@ func TestSilence(t *testing.T) {
 	}
 }
 
-// TestOversized: a node that announces too much is cut off.
-func TestOversized(t *testing.T) {
+// TestOversizedFrame checks that a node that announces an oversized frame is disconnected.
+func TestOversizedFrame(t *testing.T) {
 	t.Parallel()
 	secrets := []*Secret{NewSecret()}
 	a, b := start(t, Options{Secrets: secrets}), start(t, Options{Secrets: secrets})
-	c, err := a.dial(within(t), b.addr, protocolCall)
+	c, err := a.dial(timeoutContext(t), b.addr, protocolCall)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -497,5 +494,5 @@ func TestOversized(t *testing.T) {
 	if _, err := c.Read(make([]byte, 1)); err == nil {
 		t.Error("answered")
 	}
-	b.diary.has(t, "malformed frame: 4294967295 bytes are announced")
+	b.logs.waitFor(t, "malformed frame: 4294967295 bytes are announced")
 }

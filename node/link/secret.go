@@ -19,21 +19,21 @@ import (
 // SecretSize is the length of a cluster secret, in bytes.
 const SecretSize = 32
 
-// Secret is what all nodes of a cluster know and nobody else. Everything else
-// that is secret follows from it or is agreed on later under its protection.
+// Secret is the secret that all nodes of a cluster share. Every other key is derived from it or replicated over
+// connections that it protects.
 type Secret struct{ bytes [SecretSize]byte }
 
 // String hides the secret from logs.
 func (*Secret) String() string { return "(cluster secret)" }
 
-// NewSecret returns a secret that nobody knows yet.
+// NewSecret returns a random secret.
 func NewSecret() *Secret {
 	s := new(Secret)
-	_, _ = rand.Read(s.bytes[:]) // it ends the process rather than fail
+	_, _ = rand.Read(s.bytes[:]) // crashes the process rather than return an error
 	return s
 }
 
-// SecretOf returns the secret of SecretSize bytes.
+// SecretOf converts SecretSize bytes to a Secret.
 func SecretOf(b []byte) (*Secret, error) {
 	if len(b) != SecretSize {
 		return nil, fmt.Errorf("a cluster secret has %d bytes, not %d", SecretSize, len(b))
@@ -41,7 +41,7 @@ func SecretOf(b []byte) (*Secret, error) {
 	return &Secret{[SecretSize]byte(b)}, nil
 }
 
-// Bytes returns the secret, to be kept as safe as the Secret is.
+// Bytes returns a copy of the secret, which the caller must protect.
 func (s *Secret) Bytes() []byte { return bytes.Clone(s.bytes[:]) }
 
 // Equal reports whether two secrets are the same.
@@ -49,8 +49,8 @@ func (s *Secret) Equal(o *Secret) bool {
 	return subtle.ConstantTimeCompare(s.bytes[:], o.bytes[:]) == 1
 }
 
-// ParseSecret reads the content of a secret file: 64 hexadecimal digits, with
-// comments from # to the end of a line and white space around them.
+// ParseSecret parses a secret file: 64 hexadecimal digits. It ignores surrounding white space and comments from # to
+// the end of the line.
 func ParseSecret(text []byte) (*Secret, error) {
 	var digits []byte
 	for line := range bytes.Lines(text) {
@@ -62,7 +62,7 @@ func ParseSecret(text []byte) (*Secret, error) {
 	}
 	s := new(Secret)
 	if _, err := hex.Decode(s.bytes[:], digits); err != nil {
-		return nil, errors.New("a cluster secret has hexadecimal digits only") // the offender is part of a secret
+		return nil, errors.New("a cluster secret has hexadecimal digits only") // err would reveal part of the secret
 	}
 	return s, nil
 }
@@ -84,30 +84,27 @@ func ReadSecret(file string) (*Secret, error) {
 	return s, nil
 }
 
-// Format writes a secret as ParseSecret reads it.
+// Format returns the contents of a secret file, as ParseSecret reads it.
 func (s *Secret) Format() []byte {
 	return []byte("# cluster secret of weir: whoever has it can join the cluster; the same on every node\n" + hex.EncodeToString(s.bytes[:]) + "\n")
 }
 
-// derive gives 32 bytes that follow from the secret and tell nothing of it, for
-// one use.
-func (s *Secret) derive(use string) []byte {
-	key, err := hkdf.Key(sha256.New, s.bytes[:], nil, "weir cluster "+use, 32)
+// derive returns a 32-byte key for one purpose, using HKDF.
+func (s *Secret) derive(purpose string) []byte {
+	key, err := hkdf.Key(sha256.New, s.bytes[:], nil, "weir cluster "+purpose, 32)
 	if err != nil {
-		panic("link: hkdf: " + err.Error()) // only for lengths that are constants here
+		panic("link: hkdf: " + err.Error()) // fails only for invalid lengths, and the length is constant
 	}
 	return key
 }
 
-// GossipKey is the AES-256 key with which nodes begin to gossip, until they
-// agree on others.
+// GossipKey returns the initial AES-256 gossip key, used until the cluster commits its own keys.
 func (s *Secret) GossipKey() []byte { return s.derive("gossip key 1") }
 
-// StickyKey is the key with which nodes seal sticky cookies until they know those
-// that were agreed on.
+// StickyKey returns the key that encrypts sticky cookies until the node has the replicated keys.
 func (s *Secret) StickyKey() []byte { return s.derive("sticky key 1") }
 
-// signer is the key of the cluster's certificate authority.
-func (s *Secret) signer() ed25519.PrivateKey {
+// caKey returns the private key of the cluster's CA.
+func (s *Secret) caKey() ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(s.derive("certificate authority 1"))
 }

@@ -29,26 +29,25 @@ func setUserTimeout(_, _ string, c syscall.RawConn) error {
 	})
 }
 
-// Conn is a connection to another node, whose handshake is done.
+// Conn is an authenticated connection to another node.
 type Conn struct {
 	*tls.Conn
-	link  *Link
-	node  Node
-	admit func(Node) error // whether the node at the other end may go on
-	waits time.Time        // since when it waits for the next call
+	link      *Link
+	node      Node
+	admit     func(Node) error // checks that the remote node is still admitted
+	idleSince time.Time        // when it was returned to the pool
 }
 
-// Node is the node at the other end.
+// Node returns the remote node.
 func (c *Conn) Node() Node { return c.node }
 
-// Close ends the connection.
+// Close closes the connection.
 func (c *Conn) Close() error {
-	c.link.drop(c)
+	c.link.untrackConn(c)
 	return c.Conn.Close()
 }
 
-// StreamLayer is one protocol of the port: a net.Listener of the connections that
-// other nodes open for it, and a way to open them. Connections are [*Conn].
+// StreamLayer is the net.Listener and dialer for one ALPN protocol. Its connections are [*Conn].
 type StreamLayer struct {
 	link     *Link
 	protocol string
@@ -75,18 +74,17 @@ func (s *StreamLayer) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-// Close ends Accept, and takes no further connections. Those that were accepted
-// go on.
+// Close unblocks Accept and rejects further connections. Accepted connections stay open.
 func (s *StreamLayer) Close() error {
 	s.once.Do(func() { close(s.closed) })
 	return nil
 }
 
-// Addr is the address of the port.
+// Addr returns the link's listening address.
 func (s *StreamLayer) Addr() net.Addr { return s.link.o.Listener.Addr() }
 
-// offer hands a connection to Accept, or closes it if nobody accepts.
-func (s *StreamLayer) offer(c *Conn) {
+// enqueue passes a connection to Accept, or closes it if the layer is closed or its backlog is full.
+func (s *StreamLayer) enqueue(c *Conn) {
 	select {
 	case <-s.closed:
 	case <-s.link.ctx.Done():
@@ -97,56 +95,54 @@ func (s *StreamLayer) offer(c *Conn) {
 		default:
 		}
 	}
-	_ = c.Close() // the other side dials again
+	_ = c.Close() // the remote side dials again
 }
 
-// Dial opens a connection to the node whose port has the address addr. If that
-// node refuses, the error is a [*RefusedError].
+// Dial connects to the node at addr. If that node rejects the connection, the error is a [*RefusedError].
 func (s *StreamLayer) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	c, err := s.link.dial(ctx, addr, s.protocol)
 	if err != nil {
-		return nil, err // not c: a nil *Conn would be no nil net.Conn
+		return nil, err // not c: a nil *Conn would be a non-nil net.Conn
 	}
 	return c, nil
 }
 
-// RefusedError says that a node does not want to be connected.
+// RefusedError reports that the remote node rejected the connection.
 type RefusedError struct {
 	Addr   string
-	Reason string // in the words of that node
+	Reason string // as sent by that node
 }
 
-// Error names the address and the reason.
+// Error returns the address and the reason.
 func (e *RefusedError) Error() string { return fmt.Sprintf("%s refuses: %s", e.Addr, e.Reason) }
 
-// dial opens a connection for a protocol and waits to be greeted.
+// dial opens a connection for a protocol and waits for the greeting.
 func (l *Link) dial(ctx context.Context, addr, protocol string) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	defer context.AfterFunc(l.ctx, cancel)()
-	d := net.Dialer{LocalAddr: l.source(addr), Control: setUserTimeout}
-	if protocol == protocolRaft { // probes let userTimeout end a wait for a lost response, too
+	d := net.Dialer{LocalAddr: l.localAddr(addr), Control: setUserTimeout}
+	if protocol == protocolRaft { // with keepalive probes, userTimeout also ends a wait for a lost response
 		d.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second}
 	}
 	raw, err := d.DialContext(ctx, "tcp", addr)
 	if failed, ok := errors.AsType[*net.OpError](err); ok {
-		failed.Source = nil // it says nothing: the port has not been chosen
+		failed.Source = nil // uninformative: no source port was chosen yet
 	}
 	if err != nil {
 		return nil, fmt.Errorf("node at %s: %w", addr, err)
 	}
 	c := &Conn{link: l, admit: l.o.Admit}
 	c.Conn = tls.Client(raw, l.tlsConfig(&c.node, protocol))
-	if err := l.meet(ctx, c, addr); err != nil {
+	if err := l.clientHandshake(ctx, c, addr); err != nil {
 		return nil, errors.Join(fmt.Errorf("node at %s: %w", addr, err), closeQuietly(raw))
 	}
 	return c, nil
 }
 
-// source is where connections to another node come from: the address at which
-// the link listens, by which others know the node, also where its machine has
-// more of them. Nil: the system chooses.
-func (l *Link) source(to string) net.Addr {
+// localAddr returns the source address for outbound connections, or nil to let the kernel choose. It is the listening
+// address, by which other nodes know this one even on a multihomed machine.
+func (l *Link) localAddr(to string) net.Addr {
 	own, ok := l.o.Listener.Addr().(*net.TCPAddr)
 	at, err := netip.ParseAddrPort(to)
 	if !ok || own.IP.IsUnspecified() || err != nil || at.Addr().Unmap().Is4() != (own.IP.To4() != nil) {
@@ -155,14 +151,14 @@ func (l *Link) source(to string) net.Addr {
 	return &net.TCPAddr{IP: own.IP, Zone: own.Zone}
 }
 
-// closeQuietly closes a connection that has failed already.
+// closeQuietly closes a failed connection and always returns nil.
 func closeQuietly(c net.Conn) error {
-	_ = c.Close() // the failure before says more
+	_ = c.Close() // the earlier error is more useful
 	return nil
 }
 
-// meet does the handshake of a connection that was dialled.
-func (l *Link) meet(ctx context.Context, c *Conn, addr string) error {
+// clientHandshake authenticates an outbound connection and reads the greeting.
+func (l *Link) clientHandshake(ctx context.Context, c *Conn, addr string) error {
 	if err := c.HandshakeContext(ctx); err != nil {
 		return err
 	}
@@ -178,8 +174,8 @@ func (l *Link) meet(ctx context.Context, c *Conn, addr string) error {
 		return err
 	}
 	status, reason, err := decodeResponse(greeting)
-	if err == nil && status != statusDone {
+	if err == nil && status != statusOK {
 		err = &RefusedError{addr, string(reason)}
 	}
-	return errors.Join(err, c.SetDeadline(time.Time{}), l.keep(c))
+	return errors.Join(err, c.SetDeadline(time.Time{}), l.trackConn(c))
 }

@@ -20,7 +20,7 @@ import (
 // endpoint identifies a handler of lb.Admin.
 type endpoint struct {
 	Metrics bool
-	Base    string // of the API
+	Base    string // base path of the API
 	Write   bool
 }
 
@@ -61,7 +61,8 @@ func (p *Process) adminHandler(e endpoint) http.Handler {
 	})
 }
 
-// serveWrite never lets a replica change its own state: that change would be acknowledged and then lost.
+// serveWrite serves an API write in the primary. A replica must never change its own state: that change would be
+// acknowledged and then lost.
 func (p *Process) serveWrite(w http.ResponseWriter, r *http.Request, e endpoint, local http.Handler) {
 	// Read the body first, so that a slow client cannot delay Demote. One byte beyond the limit lets the API refuse it.
 	body, err := io.ReadAll(io.LimitReader(r.Body, control.MaxBody+1))
@@ -108,7 +109,7 @@ func (w syncedWriter) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
-// forward has the primary serve r. On an error nothing has been written to w.
+// forward proxies r to the primary. On an error nothing has been written to w.
 func (p *Process) forward(w http.ResponseWriter, r *http.Request, e endpoint, body []byte) error {
 	f := forwardedRequest{
 		Endpoint: e, Method: r.Method, Host: r.Host, Path: r.URL.Path, Query: r.URL.RawQuery,
@@ -191,5 +192,5 @@ func (p *Process) serveForwarded(w http.ResponseWriter, r *http.Request) {
 func writeError(w http.ResponseWriter, status int, code, text string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(map[string]any{"error": map[string]any{"status": status, "code": code, "text": text}}) // the client has gone
+	_ = json.NewEncoder(w).Encode(map[string]any{"error": map[string]any{"status": status, "code": code, "text": text}}) // fails only if the client has disconnected
 }

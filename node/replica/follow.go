@@ -16,8 +16,8 @@ import (
 // redialInterval is the pause between two connections to a primary.
 const redialInterval = 10 * time.Millisecond
 
-// Follow starts applying the updates of whichever process is the primary. It comes after Demote, once nothing else in this process
-// applies cluster state.
+// Follow starts applying the updates of whichever process is the primary. Call it after Demote, once nothing else in
+// this process applies cluster state.
 func (p *Process) Follow() {
 	if p.currentRole(context.Background(), false) == orphaned {
 		return
@@ -53,7 +53,7 @@ func (p *Process) setReplicaRole(r role) {
 
 // followPrimary applies the updates of one primary.
 func (p *Process) followPrimary(ctx context.Context) error {
-	// Logins wait for a primary only so long; those that gave up are only in this process.
+	// A new session waits only a limited time for a primary. Those that timed out exist only in this process.
 	unsent := p.roleSince().Add(-primaryTimeout)
 	conn, err := p.queue.Dial(ctx)
 	if err != nil {
@@ -84,15 +84,15 @@ func (p *Process) followPrimary(ctx context.Context) error {
 		p.Balancer.ApplyUpdate(&u.Balancer)
 		if p.currentRole(ctx, false) == detached {
 			p.sessions.CloseIdleConnections()                                                           // they may lead to the previous primary
-			_ = p.call(ctx, "/sessions/put", putRequest{p.Balancer.SessionsSince(unsent)}, &struct{}{}) // if it has gone, the next one gets them
+			_ = p.call(ctx, "/sessions/put", putRequest{p.Balancer.SessionsSince(unsent)}, &struct{}{}) // on error, the next primary gets them
 			p.setReplicaRole(attached)
 		}
 		unsent = time.Now().Add(-primaryTimeout)
 		silence.Reset(primaryTimeout)
 		p.mu.Lock()
-		reply := ack{Standby: p.standby}
+		response := ack{Standby: p.standby}
 		p.mu.Unlock()
-		if err := out.Encode(reply); err != nil {
+		if err := out.Encode(response); err != nil {
 			return err
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // update and ack alternate on the stream between the primary and a replica, encoded by gob. The field names are part of the format.
 type (
 	update struct {
-		State    *consensus.Delta // nil: unchanged
+		State    *consensus.Delta // nil if unchanged
 		Balancer lb.Update
 	}
 	ack struct {
@@ -26,7 +26,7 @@ type (
 
 // follower is a replica as the primary sees it. Process.mu guards it.
 type follower struct {
-	conn    net.Conn // nil: expected, but not connected yet
+	conn    net.Conn // nil if expected but not connected yet
 	wake    chan struct{}
 	acked   uint64 // the Process.sequence that it has applied
 	lagging bool
@@ -137,7 +137,7 @@ func (p *Process) stream(f *follower) error {
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
 	var cursor lb.Cursor
-	var reply ack
+	var response ack
 	sent, sessionsSent := &consensus.State{}, time.Now().Add(-handoverTimeout)
 	for {
 		var u update
@@ -153,8 +153,8 @@ func (p *Process) stream(f *follower) error {
 			sent = state
 		}
 		u.Balancer.Keyvals = p.Balancer.KeyvalChanges(&cursor)
-		u.Balancer.Verdicts = p.Balancer.VerdictChanges(&cursor)
-		if reply.Standby {
+		u.Balancer.Verdicts = p.Balancer.HealthChanges(&cursor)
+		if response.Standby {
 			now := time.Now()
 			u.Balancer.Sessions = p.Balancer.SessionsSince(sessionsSent)
 			sessionsSent = now.Add(-heartbeat) // a request takes its time stamp before it writes the table
@@ -162,8 +162,8 @@ func (p *Process) stream(f *follower) error {
 		if err := out.Encode(&u); err != nil {
 			return err
 		}
-		reply = ack{} // gob leaves out false
-		if err := in.Decode(&reply); err != nil {
+		response = ack{} // gob leaves out false
+		if err := in.Decode(&response); err != nil {
 			return err
 		}
 		p.mu.Lock()

@@ -23,7 +23,7 @@ const (
 	primaryTimeout = 3 * time.Second
 	// ackTimeout is how long a write waits for a replica. One that misses it is not waited for until it has caught up.
 	ackTimeout = time.Second
-	// handoverTimeout is how long after losing the primary reads and logins wait for the next one.
+	// handoverTimeout is how long reads and new sessions wait for the next primary after losing one.
 	handoverTimeout = 5 * time.Second
 	// writeTimeout is how long an API write waits for a primary, and then again for its response.
 	writeTimeout = 30 * time.Second
@@ -57,16 +57,16 @@ type Process struct {
 	queue    *line.Queue
 	server   *http.Server
 	sessions *http.Transport // with keepalive
-	requests *http.Transport // without: a write on a connection that closes could not be retried
-	stop     func()          // ends serving or following, and waits for that
+	requests *http.Transport // without keepalive: a write on a closing connection could not be retried
+	stop     func()          // stops Serve or Follow and waits for it
 	writes   sync.WaitGroup  // API writes in progress as the primary
 
 	mu        sync.Mutex
 	role      role
-	since     time.Time     // of the role
+	since     time.Time     // when the role last changed
 	changed   chan struct{} // closed when the role changes or a replica acknowledges
 	standby   bool          // this replica may become the primary again
-	sequence  uint64        // of the last call of Sync
+	sequence  uint64        // incremented by each call to Sync
 	followers map[int]*follower
 }
 
@@ -107,7 +107,7 @@ func (p *Process) SetQueue(q *line.Queue) {
 	p.Balancer.SharePurges(p.sharePurge)
 }
 
-// setRole requires p.mu.
+// setRole changes the role and wakes waiters. p.mu must be held.
 func (p *Process) setRole(r role) {
 	if p.role != r {
 		p.role, p.since = r, time.Now()
@@ -115,7 +115,7 @@ func (p *Process) setRole(r role) {
 	}
 }
 
-// notify requires p.mu.
+// notify wakes all callers of wait. p.mu must be held.
 func (p *Process) notify() {
 	close(p.changed)
 	p.changed = make(chan struct{})

@@ -20,7 +20,8 @@ func (p *Process) applyPurge(purge lb.Purge) (found bool) {
 	return found
 }
 
-// broadcastPurge waits for the replicas only after a purge request. An invalidation goes with the next heartbeat.
+// broadcastPurge queues a purge for all replicas. It waits for them only after an explicit purge request; an
+// invalidation goes with the next heartbeat.
 func (p *Process) broadcastPurge(purge lb.Purge) {
 	p.mu.Lock()
 	for _, f := range p.followers {

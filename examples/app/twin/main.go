@@ -1,4 +1,4 @@
-// Command twin runs the example application (package app) where there is no node. It takes the same environment and
+// Command twin runs the example backend (package app) where Node.js is not installed. It takes the same environment and
 // arguments as server.js: PORT, HOST and NAME, or twin [PORT [NAME]].
 package main
 
@@ -45,7 +45,7 @@ func run(args []string) error {
 	return serve(listener, name)
 }
 
-// serve answers until a signal to stop, then lets running requests finish for a moment.
+// serve serves until SIGTERM or SIGINT, then shuts down gracefully.
 func serve(listener net.Listener, name string) error {
 	stop, cancel := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer cancel()

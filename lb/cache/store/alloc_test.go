@@ -11,9 +11,9 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// TestGetAllocates: what is open or in memory is found without an allocation.
-func TestGetAllocates(t *testing.T) {
-	for _, size := range []int{1000, memoryBody + 1} {
+// TestGetDoesNotAllocate checks that looking up a live entry does not allocate.
+func TestGetDoesNotAllocate(t *testing.T) {
+	for _, size := range []int{1000, maxMemoryBody + 1} {
 		z, key, text := hotZone(t, size)
 		now := time.Now().Unix()
 		n := testing.AllocsPerRun(1000, func() {
@@ -29,13 +29,13 @@ func hotZone(t testing.TB, size int) (*Zone, Key, []byte) {
 	z := newTestZone(t, Options{})
 	text := []byte("http://example.com/a/path/to/it")
 	put(t, z, string(text), bodyFor("a", size))
-	for range promoteAt {
+	for range promoteHitsSmall {
 		get(z, string(text)).Release()
 	}
 	return z, KeyOf(text), text
 }
 
-// BenchmarkGet measures a hit of 1 KB from memory, with its copy into a reply.
+// BenchmarkGet measures a 1 KB in-memory hit, including the copy into a response.
 func BenchmarkGet(b *testing.B) {
 	z, key, text := hotZone(b, 1000)
 	b.ReportAllocs()
@@ -45,14 +45,14 @@ func BenchmarkGet(b *testing.B) {
 		for pb.Next() {
 			e := z.Get(key, text, now)
 			mem, _ := e.Bytes()
-			out = append(append(out[:0], e.Meta().Head...), mem...)
+			out = append(append(out[:0], e.Meta().Header...), mem...)
 			e.Release()
 		}
 	})
 }
 
 func TestMeasureGet(t *testing.T) {
-	program.Measure(t)
+	program.SkipUnlessMeasuring(t)
 	r := testing.Benchmark(BenchmarkGet)
 	ns := r.NsPerOp()
 	if ns > 1000 {
@@ -61,7 +61,7 @@ func TestMeasureGet(t *testing.T) {
 	measured.Record(t, "the store's part of a hit of 1 KB in memory", r.N, fmt.Sprintf("%d ns, no allocation", ns))
 }
 
-// BenchmarkStore measures a miss of 1 KB: its fill and commit.
+// BenchmarkStore measures the fill and commit of a 1 KB miss.
 func BenchmarkStore(b *testing.B) {
 	z := newTestZone(b, Options{Path: memoryDir(b) + "/cache", Levels: []int{1}, KeysSize: 10 << 20})
 	body := bodyFor("a", 1000)

@@ -18,18 +18,17 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// writeInto in the environment makes the test program a process that stores
-// into a directory until it is killed.
-const writeInto = "WEIR_STORE_WRITE_INTO"
+// writerDirEnv is the environment variable that makes the test binary write to a cache directory until it is killed.
+const writerDirEnv = "WEIR_STORE_WRITE_INTO"
 
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(writeInto); dir != "" {
+	if dir := os.Getenv(writerDirEnv); dir != "" {
 		writeForever(dir)
 	}
 	os.Exit(m.Run())
 }
 
-// crashKeys are few, so that entries are replaced all the time.
+// crashKeys is small, so that entries are replaced constantly.
 const crashKeys = 40
 
 func crashOptions(dir string, temp bool) Options {
@@ -50,7 +49,7 @@ func writeForever(dir string) {
 	z.Start(o)
 	for i := range 3 {
 		go func() {
-			p := newPlayer(z, crashKeys, uint64(time.Now().UnixNano())+uint64(i))
+			p := newWorkload(z, crashKeys, uint64(time.Now().UnixNano())+uint64(i))
 			for {
 				if err := p.step(); err != nil {
 					fmt.Println("wrong:", err)
@@ -62,22 +61,22 @@ func writeForever(dir string) {
 	select {}
 }
 
-func TestCrash(t *testing.T) {
+func TestCrashRecovery(t *testing.T) {
 	t.Parallel()
-	crash(t, 10)
+	runCrashTest(t, 10)
 }
 
 func TestMeasureCrash(t *testing.T) {
-	program.Measure(t)
+	program.SkipUnlessMeasuring(t)
 	const times = 50
-	hits := crash(t, times)
+	hits := runCrashTest(t, times)
 	measured.Record(t, "a cache is killed while it stores", times,
 		fmt.Sprintf("%d replies were served afterwards, all of them right", hits))
 }
 
-// crash kills a process that stores, again and again at random moments in the
-// same directory, and checks all that is served afterwards.
-func crash(t *testing.T, times int) (hits int) {
+// runCrashTest repeatedly kills a writer process at a random time, reusing one directory, and verifies everything
+// served afterwards.
+func runCrashTest(t *testing.T, times int) (hits int) {
 	dir := t.TempDir()
 	for range times {
 		killWriter(t, dir)
@@ -96,13 +95,13 @@ func killWriter(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 	log := filepath.Join(dir, "log")
-	p, err := process.Start(process.Options{Name: "writer", Program: self, Env: []string{writeInto + "=" + dir}, Log: log})
+	p, err := process.Start(process.Options{Name: "writer", Program: self, Env: []string{writerDirEnv + "=" + dir}, Log: log})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer p.Stop(syscall.SIGKILL, 0)
 	said := func() string {
-		text, _ := os.ReadFile(log) // there is none yet
+		text, _ := os.ReadFile(log) // the file may not exist yet
 		return string(text)
 	}
 	err = p.Await(context.Background(), 30*time.Second, func() error {
@@ -114,14 +113,14 @@ func killWriter(t *testing.T, dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	<-time.After(time.Duration(rand.IntN(int(60 * time.Millisecond)))) // the moment of the crash is left to chance
+	<-time.After(time.Duration(rand.IntN(int(60 * time.Millisecond)))) // crash at a random time
 	p.Stop(syscall.SIGKILL, time.Second)
 	if text := said(); text != "ready\n" {
 		t.Errorf("before the crash:\n%s", text)
 	}
 }
 
-// checkAfterCrash looks at all keys and returns how many are there.
+// checkAfterCrash verifies all keys and returns the number of hits.
 func checkAfterCrash(t *testing.T, dir string) (hits int) {
 	t.Helper()
 	var lines atomic.Int32
@@ -150,7 +149,7 @@ func checkAfterCrash(t *testing.T, dir string) (hits int) {
 			e.Release()
 		}
 	}
-	await(t, "the files to be found", func() bool { return !z.Stats().Cold })
+	waitUntil(t, "the files to be found", func() bool { return !z.Stats().Cold })
 	if n := lines.Load(); n > 0 {
 		t.Errorf("%d lines in the log, as for damaged files", n)
 	}
@@ -161,8 +160,8 @@ func checkAfterCrash(t *testing.T, dir string) (hits int) {
 	return hits
 }
 
-// await waits for something that goroutines of the zone do.
-func await(t testing.TB, what string, done func() bool) {
+// waitUntil polls for a condition that the zone's background goroutines bring about.
+func waitUntil(t testing.TB, what string, done func() bool) {
 	t.Helper()
 	deadline := time.After(30 * time.Second)
 	tick := time.NewTicker(time.Millisecond)
@@ -176,9 +175,8 @@ func await(t testing.TB, what string, done func() bool) {
 	}
 }
 
-// TestTorn damages files as a loss of power does: pages that were never
-// written, and ends that are missing.
-func TestTorn(t *testing.T) {
+// TestTornWrites corrupts files as a power loss would, with unwritten pages and truncation.
+func TestTornWrites(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(7, 7))
 	o := crashOptions(memoryDir(t), false)
@@ -186,9 +184,9 @@ func TestTorn(t *testing.T) {
 	torn, served := 0, 0
 	for range 10 {
 		z := newTestZone(t, o)
-		p := newPlayer(z, 20, rng.Uint64())
+		p := newWorkload(z, 20, rng.Uint64())
 		for range 20 {
-			if err := p.store(p.text()); err != nil {
+			if err := p.store(p.randomKey()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -198,7 +196,7 @@ func TestTorn(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, path := range files {
-			torn += tear(t, path, rng)
+			torn += corruptFile(t, path, rng)
 		}
 		z = newTestZone(t, o)
 		for i := range 20 {
@@ -218,8 +216,8 @@ func TestTorn(t *testing.T) {
 	}
 }
 
-// tear damages a file, or leaves it as it is.
-func tear(t *testing.T, path string, rng *rand.Rand) int {
+// corruptFile randomly corrupts a file or leaves it intact.
+func corruptFile(t *testing.T, path string, rng *rand.Rand) int {
 	t.Helper()
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -240,8 +238,8 @@ func tear(t *testing.T, path string, rng *rand.Rand) int {
 	return 1
 }
 
-// TestRace lets many play with one zone that is too small for them.
-func TestRace(t *testing.T) {
+// TestConcurrentUse runs many random workloads on one undersized zone.
+func TestConcurrentUse(t *testing.T) {
 	t.Parallel()
 	o := crashOptions(memoryDir(t), true)
 	o.KeysSize, o.MaxSize = 70*keySize, 2<<20
@@ -250,7 +248,7 @@ func TestRace(t *testing.T) {
 	ended := make(chan error)
 	for i := range 8 {
 		go func() {
-			p := newPlayer(z, 100, uint64(i))
+			p := newWorkload(z, 100, uint64(i))
 			for range 120 {
 				if err := p.step(); err != nil {
 					ended <- err
@@ -269,7 +267,7 @@ func TestRace(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	await(t, "the manager to keep max_size", func() bool { return z.Stats().Size <= o.MaxSize })
+	waitUntil(t, "the manager to keep max_size", func() bool { return z.Stats().Size <= o.MaxSize })
 	if s := z.Stats(); s.Keys > s.MaxKeys+8 || s.Files < 0 || s.Memory < 0 {
 		t.Errorf("%+v", s)
 	}

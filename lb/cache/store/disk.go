@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// appendDir writes the directory of a key's file: levels are taken from the
-// end of its name, the first level last.
+// appendDir appends the directory of a key's file. Level names are taken from the end of the file name, working
+// backwards.
 func (z *Zone) appendDir(dst []byte, name string) []byte {
 	dst = append(dst, z.path...)
 	end := len(name)
@@ -21,14 +21,14 @@ func (z *Zone) appendDir(dst []byte, name string) []byte {
 	return dst
 }
 
-// file is the path of a key's file.
-func (z *Zone) file(key Key) string {
+// filePath returns the path of a key's file.
+func (z *Zone) filePath(key Key) string {
 	name := key.String()
 	return string(append(append(z.appendDir(make([]byte, 0, len(z.path)+48), name), '/'), name...))
 }
 
-// makeDirs makes the directories for a key's file, below the zone's own:
-// where that is missing, its disk is.
+// makeDirs creates the level directories for a key. It does not create the zone's own directory: if that is missing, so
+// is its disk.
 func (z *Zone) makeDirs(key Key) error {
 	name := key.String()
 	for i := range z.levels {
@@ -41,41 +41,38 @@ func (z *Zone) makeDirs(key Key) error {
 	return nil
 }
 
-// inDirs does what may need the directories of a key, and makes them when it
-// does.
-func (z *Zone) inDirs(key Key, do func() error) error {
-	err := do()
+// withDirs runs op. If the key's directories are missing, it creates them and retries.
+func (z *Zone) withDirs(key Key, op func() error) error {
+	err := op()
 	if !errors.Is(err, fs.ErrNotExist) || len(z.levels) == 0 {
 		return err
 	}
 	if err := z.makeDirs(key); err != nil {
 		return err
 	}
-	return do()
+	return op()
 }
 
-// proofOf tells one state of a file from others: which file, how long, and
-// when it was written last. It is never 0.
-func proofOf(info fs.FileInfo) uint64 {
+// fileFingerprint hashes a file's identity, size and modification time to detect changes. It never returns 0.
+func fileFingerprint(info fs.FileInfo) uint64 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
-		return proofOfStat(st)
+		return statFingerprint(st)
 	}
-	return spread(uint64(info.Size()), uint64(info.ModTime().UnixNano())) | 1
+	return mixHash(uint64(info.Size()), uint64(info.ModTime().UnixNano())) | 1
 }
 
-// proofOfStat is proofOf without allocating.
-func proofOfStat(st *syscall.Stat_t) uint64 {
-	x := spread(uint64(st.Size), st.Ino^st.Dev<<48)
-	return spread(x, uint64(st.Mtim.Nano())) | 1
+// statFingerprint is like fileFingerprint but does not allocate.
+func statFingerprint(st *syscall.Stat_t) uint64 {
+	x := mixHash(uint64(st.Size), st.Ino^st.Dev<<48)
+	return mixHash(x, uint64(st.Mtim.Nano())) | 1
 }
 
-// firstRead is as much as is read at once of a file: mostly all of the header.
-const firstRead = 4096
+// headerReadSize is the size of the first read from a file. It usually covers the whole header.
+const headerReadSize = 4096
 
-// readHeader reads and checks what stands before the body. What it returns is
-// the caller's.
+// readHeader reads and verifies a file's header. The caller owns the result.
 func readHeader(f *os.File, size int64) (header, error) {
-	buf := make([]byte, min(firstRead, size))
+	buf := make([]byte, min(headerReadSize, size))
 	if _, err := f.ReadAt(buf, 0); err != nil && err != io.EOF {
 		return header{}, err
 	}
@@ -84,7 +81,7 @@ func readHeader(f *os.File, size int64) (header, error) {
 		return header{}, err
 	}
 	if int64(p.bodyOffset) > size {
-		return header{}, errShort
+		return header{}, errSizeMismatch
 	}
 	if have := len(buf); p.bodyOffset > have {
 		buf = append(make([]byte, 0, p.bodyOffset), buf...)[:p.bodyOffset]
@@ -97,21 +94,21 @@ func readHeader(f *os.File, size int64) (header, error) {
 		return h, err
 	}
 	if h.bodyOffset+h.bodyLen != size {
-		return h, errShort
+		return h, errSizeMismatch
 	}
-	h.text = append([]byte(nil), h.text...)
-	h.meta.own() // without the slot that does not count, and the slack
+	h.keyText = append([]byte(nil), h.keyText...)
+	h.meta.cloneSlices() // do not retain the unused slot and the padding
 	return h, nil
 }
 
-// checkBody compares the body with its checksum, with a buffer to read into.
-func checkBody(f *os.File, h *header, buf []byte) error {
+// verifyBody checks the body against its checksum, using buf as scratch space.
+func verifyBody(f *os.File, h *header, buf []byte) error {
 	sum := uint32(0)
 	for at, left := h.bodyOffset, h.bodyLen; left > 0; {
 		n, err := f.ReadAt(buf[:min(left, int64(len(buf)))], at)
 		if n == 0 {
 			if err == io.EOF {
-				return errShort
+				return errSizeMismatch
 			}
 			return err
 		}
@@ -119,19 +116,18 @@ func checkBody(f *os.File, h *header, buf []byte) error {
 		at, left = at+int64(n), left-int64(n)
 	}
 	if sum != h.bodySum {
-		return errBody
+		return errBodyChecksum
 	}
 	return nil
 }
 
-// isDamage tells errors that mean that a file of ours is of no use from those
-// of the disk, which may pass.
-func isDamage(err error) bool {
-	return errors.Is(err, errBroken) || errors.Is(err, errShort) || errors.Is(err, errBody)
+// isCorruption reports whether err means a corrupt cache file rather than a possibly transient disk error.
+func isCorruption(err error) bool {
+	return errors.Is(err, errCorruptHeader) || errors.Is(err, errSizeMismatch) || errors.Is(err, errBodyChecksum)
 }
 
-// isOurs tells whether a file is there and begins as ours do.
-func (z *Zone) isOurs(path string) (bool, error) {
+// isCacheFile reports whether path exists and starts like a weir cache file.
+func (z *Zone) isCacheFile(path string) (bool, error) {
 	f, err := z.sys.Open(path)
 	if err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
@@ -139,7 +135,7 @@ func (z *Zone) isOurs(path string) (bool, error) {
 		}
 		return false, err
 	}
-	defer func() { _ = f.Close() }() // it was only read
+	defer func() { _ = f.Close() }() // read-only
 	var first [len(magic)]byte
 	n, err := f.ReadAt(first[:], 0)
 	switch {
@@ -148,5 +144,5 @@ func (z *Zone) isOurs(path string) (bool, error) {
 	case err != nil && err != io.EOF:
 		return false, err
 	}
-	return looksOurs(first[:n]), nil
+	return hasCacheMagic(first[:n]), nil
 }

@@ -6,37 +6,35 @@ import (
 	"syscall"
 )
 
-// Entry is a stored reply that is in use. It never changes; what replaces it
-// is another Entry. It stays readable until Release, whatever happens to its
-// file. Its methods may be called from several goroutines.
+// Entry is an immutable, reference-counted stored response; an update creates a new Entry. It stays readable until
+// Release, whatever happens to its file. It is safe for concurrent use.
 type Entry struct {
-	key   Key
-	text  []byte
-	meta  Meta
-	slot  slotPlace
-	body  *body
-	proof uint64 // of the file as this entry knows it
-	refs  atomic.Int32
+	key         Key
+	keyText     []byte
+	meta        Meta
+	slot        slotInfo
+	body        *body
+	fingerprint uint64 // of the file when this entry last checked or wrote it
+	refs        atomic.Int32
 
-	// Guarded by the lock of the shard while the entry is live.
-	place        uint32 // in liveSet.entries
+	// Guarded by the shard's lock while the entry is live.
+	liveIndex    uint32 // index into liveSet.entries
 	hits         uint8
 	newer, older *Entry
 }
 
-// slotPlace is where an entry's header stands in its file.
-type slotPlace struct {
+// slotInfo describes the header slot that an entry uses in its file.
+type slotInfo struct {
 	size     int
 	sequence uint64
-	written  int64 // nanoseconds of Unix time
+	written  int64 // Unix nanoseconds
 	bodySum  uint32
 }
 
-// body is the body of one file, shared by the entries that a revalidation
-// makes of each other.
+// body is the body of one cache file. An entry shares it with the entries that revalidation derives from it.
 type body struct {
-	mem    []byte   // all of it; or
-	file   *os.File // the file, where the body begins at offset
+	mem    []byte   // the whole body, if file is nil
+	file   *os.File // the body starts at offset
 	offset int64
 	length int64
 	refs   atomic.Int32
@@ -50,59 +48,57 @@ func newBody(mem []byte, file *os.File) *body {
 
 func (b *body) release() {
 	if b.refs.Add(-1) == 0 && b.file != nil {
-		_ = b.file.Close() // it was only read
+		_ = b.file.Close() // read-only
 	}
 }
 
 // Key returns the entry's key.
 func (e *Entry) Key() Key { return e.key }
 
-// Text returns the text of the entry's key, not to be changed.
-func (e *Entry) Text() []byte { return e.text }
+// KeyText returns the unhashed key. The caller must not modify it.
+func (e *Entry) KeyText() []byte { return e.keyText }
 
-// Meta returns what is known of the reply, not to be changed.
+// Meta returns the response's metadata. The caller must not modify it.
 func (e *Entry) Meta() *Meta { return &e.meta }
 
-// Len is the length of the body.
+// Len returns the length of the body.
 func (e *Entry) Len() int64 { return e.body.length }
 
-// Bytes returns the whole body of an entry that is held in memory, not to be
-// changed and only until Release; in false, the body is to be had from File.
+// Bytes returns the body of an in-memory entry. The slice is read-only and valid until Release. If ok is false, use
+// File.
 func (e *Entry) Bytes() (p []byte, ok bool) {
 	return e.body.mem, e.body.file == nil
 }
 
-// File returns the open file of an entry that is not in memory and where in it
-// the body begins. Others read the same file: only reads at an offset, and
-// sendfile with one, are allowed.
+// File returns the open file of an entry that is not in memory, and the offset of the body. The file is shared, so only
+// positional reads and sendfile with an offset are allowed.
 func (e *Entry) File() (f *os.File, offset int64) {
 	return e.body.file, e.body.offset
 }
 
-// altered tells whether somebody has written to the file since it was checked.
-// An entry in memory does not mind.
-func (e *Entry) altered() bool {
+// fileChanged reports whether the file was modified since it was verified. It is always false for an in-memory entry.
+func (e *Entry) fileChanged() bool {
 	if e.body.file == nil {
 		return false
 	}
 	var st syscall.Stat_t
-	return syscall.Fstat(int(e.body.file.Fd()), &st) != nil || proofOfStat(&st) != e.proof
+	return syscall.Fstat(int(e.body.file.Fd()), &st) != nil || statFingerprint(&st) != e.fingerprint
 }
 
-// Release ends the use of the entry that a method of Zone returned.
+// Release drops the reference returned by a Zone method.
 func (e *Entry) Release() {
 	if e.refs.Add(-1) == 0 {
 		e.body.release()
 	}
 }
 
-// retain adds a user; the caller knows that there is one already.
+// retain adds a reference. At least one must already exist.
 func (e *Entry) retain() *Entry {
 	e.refs.Add(1)
 	return e
 }
 
-// cost is what a live entry takes of the zone's memory.
-func (e *Entry) cost() int64 {
-	return int64(len(e.body.mem)+len(e.text)+len(e.meta.Head)+len(e.meta.Vary)+len(e.meta.ETag)) + 512
+// memorySize returns the bytes that a live entry counts against the zone's memory limit.
+func (e *Entry) memorySize() int64 {
+	return int64(len(e.body.mem)+len(e.keyText)+len(e.meta.Header)+len(e.meta.Vary)+len(e.meta.ETag)) + 512
 }

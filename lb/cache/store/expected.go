@@ -5,38 +5,37 @@ import (
 	"sync/atomic"
 )
 
-// Expected is a reply that an upstream has been asked for, or that arrives: a
-// purge of its key, from then on until its End, keeps it from being stored.
-type Expected struct {
-	zone   *Zone
-	text   []byte
-	purged atomic.Bool
+// Pending is a response that has been requested from an upstream or is still arriving. Purging its key before End
+// prevents it from being stored.
+type Pending struct {
+	zone    *Zone
+	keyText []byte
+	purged  atomic.Bool
 
-	// Guarded by zone.expected.mu.
-	key        Key // where it will be stored, as far as that is known
-	prev, next *Expected
+	// Guarded by zone.pending.mu.
+	key        Key // where it will be stored, as far as is known
+	prev, next *Pending
 }
 
-// expectations are the replies on their way, for purges to find.
-type expectations struct {
-	mu    sync.Mutex
-	ring  Expected  // its end
-	ended sync.Pool // of *Expected
+// pendingList tracks in-flight responses so that purges can find them.
+type pendingList struct {
+	mu   sync.Mutex
+	ring Pending   // list sentinel
+	pool sync.Pool // of *Pending
 }
 
-func (s *expectations) init() { s.ring.prev, s.ring.next = &s.ring, &s.ring }
+func (s *pendingList) init() { s.ring.prev, s.ring.next = &s.ring, &s.ring }
 
-// Expect says that a reply for a key will be asked for; the text is copied. It
-// is called before the upstream is asked, and followed by one End, when the
-// reply has been stored or will not be.
-func (z *Zone) Expect(key Key, text []byte) *Expected {
-	s := &z.expected
-	x, ok := s.ended.Get().(*Expected)
+// AddPending registers an in-flight response for key, copying keyText. Call it before sending the upstream request, and
+// call End exactly once when the response has been stored or abandoned.
+func (z *Zone) AddPending(key Key, keyText []byte) *Pending {
+	s := &z.pending
+	x, ok := s.pool.Get().(*Pending)
 	if !ok {
-		x = &Expected{zone: z}
+		x = &Pending{zone: z}
 	}
 	x.purged.Store(false)
-	x.key, x.text = key, append(x.text[:0], text...)
+	x.key, x.keyText = key, append(x.keyText[:0], keyText...)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x.prev, x.next = s.ring.prev, &s.ring
@@ -44,34 +43,33 @@ func (z *Zone) Expect(key Key, text []byte) *Expected {
 	return x
 }
 
-// Purged tells whether the key was purged since. It may be called by any
-// goroutine, until End is.
-func (x *Expected) Purged() bool { return x.purged.Load() }
+// Purged reports whether the key was purged after AddPending. Any goroutine may call it until End.
+func (x *Pending) Purged() bool { return x.purged.Load() }
 
-// End says that nothing is expected any more.
-func (x *Expected) End() {
-	s := &x.zone.expected
+// End unregisters the response.
+func (x *Pending) End() {
+	s := &x.zone.pending
 	s.mu.Lock()
 	x.prev.next, x.next.prev = x.next, x.prev
 	s.mu.Unlock()
-	s.ended.Put(x)
+	s.pool.Put(x)
 }
 
-// goesTo notes under which key the reply will be stored.
-func (x *Expected) goesTo(key Key) {
-	x.zone.expected.mu.Lock()
-	defer x.zone.expected.mu.Unlock()
+// setKey records the key under which the response will be stored.
+func (x *Pending) setKey(key Key) {
+	x.zone.pending.mu.Lock()
+	defer x.zone.pending.mu.Unlock()
 	x.key = key
 }
 
-// doom keeps replies on their way from being stored, and returns their keys:
-// those that were being put in their places have files.
-func (z *Zone) doom(hit func(*Expected) bool) (keys []Key) {
-	s := &z.expected
+// purgePending marks the matching in-flight responses as purged. It returns their keys, because those being committed
+// may already have files.
+func (z *Zone) purgePending(match func(*Pending) bool) (keys []Key) {
+	s := &z.pending
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for x := s.ring.next; x != &s.ring; x = x.next {
-		if hit(x) {
+		if match(x) {
 			x.purged.Store(true)
 			keys = append(keys, x.key)
 		}

@@ -13,109 +13,108 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// fault is a kind of failure of the disk. While one lasts, requests go without
-// the cache, and the log has one line of it.
-type fault uint8
+// diskOp is a kind of disk operation that can fail. While it fails, requests bypass the cache and the error is logged
+// once.
+type diskOp uint8
 
 const (
-	faultOpen fault = iota
-	faultRead
-	faultWrite
-	faultRemove
-	faultList
-	faultKinds
+	opOpen diskOp = iota
+	opRead
+	opWrite
+	opRemove
+	opList
+	numDiskOps
 )
 
-// String returns what fails.
-func (kind fault) String() string {
-	switch kind {
-	case faultOpen:
+// String describes the operation for log messages.
+func (op diskOp) String() string {
+	switch op {
+	case opOpen:
 		return "opening files"
-	case faultRead:
+	case opRead:
 		return "reading files"
-	case faultWrite:
+	case opWrite:
 		return "writing files"
-	case faultRemove:
+	case opRemove:
 		return "removing files"
 	default:
 		return "listing files"
 	}
 }
 
-// faultQuiet is how long the same failure, when it comes and goes, is not
-// logged again.
-const faultQuiet = time.Minute
+// errorLogInterval is the minimum time between log lines for the same intermittent error.
+const errorLogInterval = time.Minute
 
-// The levels of what the store logs: nginx's for files that fail.
+// Log levels used by the store. File errors use nginx's level.
 const (
-	levelFault  = errorlog.Crit
-	levelDamage = errorlog.Error
-	levelPassed = errorlog.Notice
+	levelDiskError  = errorlog.Crit
+	levelCorruption = errorlog.Error
+	levelRecovered  = errorlog.Notice
 )
 
-// faults are the failures that last.
-type faults struct {
-	lasting atomic.Uint32 // a bit for each kind
-	full    atomic.Bool   // the index
-	mu      sync.Mutex
-	kinds   [faultKinds]faultState
+// diskErrors tracks ongoing disk errors, to avoid logging them repeatedly.
+type diskErrors struct {
+	failingOps atomic.Uint32 // one bit per diskOp
+	indexFull  atomic.Bool   // the warning has been logged
+	mu         sync.Mutex
+	ops        [numDiskOps]diskErrorState
 }
 
-type faultState struct {
-	errno  syscall.Errno
-	lasts  bool
-	told   bool // in the log, this time
-	logged time.Time
+type diskErrorState struct {
+	errno      syscall.Errno
+	failing    bool
+	reported   bool // the current failure was logged
+	lastLogged time.Time
 }
 
-// report notes a failure, and logs it when it is new.
-func (f *faults) report(z *Zone, kind fault, err error) {
+// report records an error and logs it if it is new.
+func (f *diskErrors) report(z *Zone, op diskOp, err error) {
 	number, _ := errors.AsType[syscall.Errno](err)
 	f.mu.Lock()
-	s := &f.kinds[kind]
+	s := &f.ops[op]
 	same := s.errno == number
-	if s.lasts && same {
+	if s.failing && same {
 		f.mu.Unlock()
 		return
 	}
 	now := time.Now()
-	tell := !same || s.logged.IsZero() || now.Sub(s.logged) >= faultQuiet
-	*s = faultState{errno: number, lasts: true, told: tell, logged: s.logged}
-	if tell {
-		s.logged = now
+	shouldLog := !same || s.lastLogged.IsZero() || now.Sub(s.lastLogged) >= errorLogInterval
+	*s = diskErrorState{errno: number, failing: true, reported: shouldLog, lastLogged: s.lastLogged}
+	if shouldLog {
+		s.lastLogged = now
 	}
-	f.lasting.Or(1 << kind)
+	f.failingOps.Or(1 << op)
 	f.mu.Unlock()
-	if tell {
-		z.logf(levelFault, "%s; the cache %q does without until it passes", describe(err), z.Name())
+	if shouldLog {
+		z.logf(levelDiskError, "%s; the cache %q does without until it passes", formatFSError(err), z.Name())
 	}
 }
 
-// passed notes that what may have failed before works.
-func (f *faults) passed(z *Zone, kind fault) {
-	if f.lasting.Load()&(1<<kind) == 0 {
+// markRecovered records that op succeeded, and logs the recovery if its failure was logged.
+func (f *diskErrors) markRecovered(z *Zone, op diskOp) {
+	if f.failingOps.Load()&(1<<op) == 0 {
 		return
 	}
 	f.mu.Lock()
-	s := &f.kinds[kind]
-	tell := s.lasts && s.told
-	s.lasts, s.told = false, false
-	f.lasting.And(^uint32(1 << kind))
+	s := &f.ops[op]
+	shouldLog := s.failing && s.reported
+	s.failing, s.reported = false, false
+	f.failingOps.And(^uint32(1 << op))
 	f.mu.Unlock()
-	if tell {
-		z.logf(levelPassed, "%s works again in cache %q", kind, z.Name())
+	if shouldLog {
+		z.logf(levelRecovered, "%s works again in cache %q", op, z.Name())
 	}
 }
 
-// indexFull tells once that keys_zone bounds the cache.
-func (f *faults) indexFull(z *Zone) {
-	if f.full.CompareAndSwap(false, true) {
+// warnIndexFull logs once that keys_zone limits the cache size.
+func (f *diskErrors) warnIndexFull(z *Zone) {
+	if f.indexFull.CompareAndSwap(false, true) {
 		z.logf(errorlog.Warn, "keys_zone %q is full with %d keys: the least recently used give way", z.Name(), z.conf.Load().maxKeys())
 	}
 }
 
-// describe words an error of the file system as nginx does.
-func describe(err error) string {
+// formatFSError formats a file system error as nginx does.
+func formatFSError(err error) string {
 	text := errno.Text(err)
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		return e.Op + `() "` + e.Path + `" failed (` + text + ")"

@@ -8,15 +8,15 @@ import (
 	"syscall"
 )
 
-// faultySystem is the real one but for operations that fail on demand.
-type faultySystem struct {
-	realSystem
+// faultyFS wraps the real file system and injects errors on demand.
+type faultyFS struct {
+	osFileSystem
 	mu    sync.Mutex
 	fails map[string]syscall.Errno // by operation
-	free  int64                    // what Free answers, unless 0
+	free  int64                    // if nonzero, the result of FreeSpace
 }
 
-func (s *faultySystem) fail(op string, errno syscall.Errno) {
+func (s *faultyFS) fail(op string, errno syscall.Errno) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.fails == nil {
@@ -25,20 +25,19 @@ func (s *faultySystem) fail(op string, errno syscall.Errno) {
 	s.fails[op] = errno
 }
 
-// left is what Free answers from now on.
-func (s *faultySystem) left(free int64) {
+func (s *faultyFS) setFreeSpace(free int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.free = free
 }
 
-func (s *faultySystem) pass() {
+func (s *faultyFS) clearFailures() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.fails = nil
 }
 
-func (s *faultySystem) check(op, path string) error {
+func (s *faultyFS) check(op, path string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if errno := s.fails[op]; errno != 0 {
@@ -47,67 +46,67 @@ func (s *faultySystem) check(op, path string) error {
 	return nil
 }
 
-func (s *faultySystem) Open(path string) (*os.File, error) {
+func (s *faultyFS) Open(path string) (*os.File, error) {
 	if err := s.check("open", path); err != nil {
 		return nil, err
 	}
-	return s.realSystem.Open(path)
+	return s.osFileSystem.Open(path)
 }
 
-func (s *faultySystem) Change(path string) (*os.File, error) {
+func (s *faultyFS) OpenReadWrite(path string) (*os.File, error) {
 	if err := s.check("change", path); err != nil {
 		return nil, err
 	}
-	return s.realSystem.Change(path)
+	return s.osFileSystem.OpenReadWrite(path)
 }
 
-func (s *faultySystem) Create(path string) (*os.File, error) {
+func (s *faultyFS) Create(path string) (*os.File, error) {
 	if err := s.check("create", path); err != nil {
 		return nil, err
 	}
-	return s.realSystem.Create(path)
+	return s.osFileSystem.Create(path)
 }
 
-func (s *faultySystem) WriteAt(f *os.File, p []byte, offset int64) error {
+func (s *faultyFS) WriteAt(f *os.File, p []byte, offset int64) error {
 	if err := s.check("write", f.Name()); err != nil {
 		return err
 	}
-	return s.realSystem.WriteAt(f, p, offset)
+	return s.osFileSystem.WriteAt(f, p, offset)
 }
 
-func (s *faultySystem) Reserve(f *os.File, size int64) error {
+func (s *faultyFS) Preallocate(f *os.File, size int64) error {
 	if err := s.check("fallocate", f.Name()); err != nil {
 		return err
 	}
-	return s.realSystem.Reserve(f, size)
+	return s.osFileSystem.Preallocate(f, size)
 }
 
-func (s *faultySystem) Rename(from, to string) error {
+func (s *faultyFS) Rename(from, to string) error {
 	if err := s.check("rename", from); err != nil && !strings.HasPrefix(from, to) {
 		return err
 	}
-	return s.realSystem.Rename(from, to)
+	return s.osFileSystem.Rename(from, to)
 }
 
-func (s *faultySystem) Remove(path string) error {
+func (s *faultyFS) Remove(path string) error {
 	if err := s.check("unlink", path); err != nil {
 		return err
 	}
-	return s.realSystem.Remove(path)
+	return s.osFileSystem.Remove(path)
 }
 
-func (s *faultySystem) Mkdir(path string) error {
+func (s *faultyFS) Mkdir(path string) error {
 	if err := s.check("mkdir", path); err != nil {
 		return err
 	}
-	return s.realSystem.Mkdir(path)
+	return s.osFileSystem.Mkdir(path)
 }
 
-func (s *faultySystem) Free(path string) (int64, error) {
+func (s *faultyFS) FreeSpace(path string) (int64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.free != 0 {
 		return s.free, nil
 	}
-	return s.realSystem.Free(path)
+	return s.osFileSystem.FreeSpace(path)
 }

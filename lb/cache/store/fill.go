@@ -8,131 +8,127 @@ import (
 	"sync"
 )
 
-// The errors of a Fill. None of them is worth another try with the same reply.
+// Errors of a Fill. Retrying with the same response does not help.
 var (
-	// ErrTooLarge: the key or the head is longer than can be stored, or the
-	// body than max_size.
+	// ErrTooLarge means that the key or headers exceed the format's limits, or the body exceeds max_size.
 	ErrTooLarge = errors.New("too large to be cached")
-	// ErrLength: the body is not as long as was announced.
+	// ErrLength means that the body length differs from the declared length.
 	ErrLength = errors.New("the body broke off")
-	// ErrAborted is what readers of an aborted fill get.
+	// ErrAborted is returned to the readers of an aborted fill.
 	ErrAborted = errors.New("the reply was not completed")
-	// ErrPurged: the key was purged while the reply arrived.
+	// ErrPurged means that the key was purged while the response was in flight.
 	ErrPurged = errors.New("purged while it arrived")
 )
 
-// FillOptions are what is known of a reply when its body begins.
+// FillOptions describe a response before its body arrives.
 type FillOptions struct {
-	Key    Key
-	Text   []byte // of the key; copied
-	Meta   Meta   // its slices are copied
-	Length int64  // of the body; -1: unknown until its end
-	// Expected is what was told of it when the upstream was asked; the caller
-	// ends it after the fill. nil: purges know of the fill from Begin on.
-	Expected *Expected
+	Key     Key
+	KeyText []byte // copied
+	Meta    Meta   // its slices are copied
+	Length  int64  // body length, or -1 if unknown
+	// Pending is the registration made before the upstream request. The caller ends it after the fill. If it is nil,
+	// purges see the fill only from Begin on.
+	Pending *Pending
 }
 
-// Fill is an entry in the making. Write, Commit and Abort are for one
-// goroutine, and either Commit or Abort ends it; Reader is for any.
+// Fill is an entry being written. One goroutine calls Write and then either Commit or Abort. Any goroutine may call
+// Reader.
 type Fill struct {
-	zone   *Zone
-	key    Key
-	head   header
-	asked  *Expected
-	own    bool // asked is the fill's to end
-	length int64
-	temp   string // path of the file, while it is a temporary one
-	file   *body  // with the file, once there is one
-	sum    uint32
-	err    error // of the disk: the body is not stored any more
-	// replaces is the proof of the file that alone may be replaced; 0: any.
+	zone        *Zone
+	key         Key
+	header      header
+	pending     *Pending
+	ownsPending bool // the fill must end pending
+	length      int64
+	tempPath    string // empty once the file is renamed or removed
+	file        *body  // nil until the file is created
+	checksum    uint32
+	err         error // write error; the body is no longer stored
+	// replaces is the fingerprint of the only file that this fill may replace, or 0 for any.
 	replaces uint64
 
-	mu      sync.Mutex // guards what follows, and is not held over system calls
-	mem     []byte     // the body from memAt on, until it goes to a file
-	memAt   int64
-	shown   *body // the file, when it has all that readers may read
-	carried bool  // the disk has failed: mem goes on for the readers
-	size    int64
-	state   fillState
-	readers []*FillReader
+	mu           sync.Mutex // guards the fields below; never held across system calls
+	mem          []byte     // the body from memOffset on, until it spills to a file
+	memOffset    int64
+	readableFile *body // set once the file holds the data that readers need
+	memFallback  bool  // the disk failed; readers are served from mem
+	size         int64
+	state        fillState
+	readers      []*FillReader
 }
 
 type fillState uint8
 
 const (
-	filling fillState = iota
-	complete
-	aborted
+	fillActive fillState = iota
+	fillComplete
+	fillAborted
 )
 
-// Begin makes an entry that takes the place of the key's when it is committed.
-// It fails with one of the errors above, or as the disk does; the zone has
-// logged that then.
+// Begin starts an entry that replaces the key's current one on Commit. It returns one of the errors above, or a disk
+// error that the zone has logged.
 func (z *Zone) Begin(o FillOptions) (*Fill, error) {
 	limit := z.conf.Load().MaxSize
-	if !o.Meta.fits(o.Text) || limit > 0 && o.Length > limit {
+	if !o.Meta.withinLimits(o.KeyText) || limit > 0 && o.Length > limit {
 		return nil, ErrTooLarge
 	}
-	f := &Fill{zone: z, key: o.Key, asked: o.Expected, length: o.Length}
-	f.head = header{text: append([]byte(nil), o.Text...), meta: o.Meta}
-	f.head.meta.own()
-	f.head.layout()
-	if f.asked != nil {
-		f.asked.goesTo(o.Key)
-		if f.asked.Purged() {
+	f := &Fill{zone: z, key: o.Key, pending: o.Pending, length: o.Length}
+	f.header = header{keyText: append([]byte(nil), o.KeyText...), meta: o.Meta}
+	f.header.meta.cloneSlices()
+	f.header.computeLayout()
+	if f.pending != nil {
+		f.pending.setKey(o.Key)
+		if f.pending.Purged() {
 			return nil, ErrPurged
 		}
 	}
-	if o.Length > smallBody {
-		if err := f.create(); err != nil {
+	if o.Length > maxSmallBody {
+		if err := f.createTempFile(); err != nil {
 			return nil, err
 		}
-		if err := z.sys.Reserve(f.file.file, f.head.bodyOffset+o.Length); err != nil {
-			f.unmake()
-			z.faults.report(z, faultWrite, err)
+		if err := z.sys.Preallocate(f.file.file, f.header.bodyOffset+o.Length); err != nil {
+			f.removeTempFile()
+			z.diskErrors.report(z, opWrite, err)
 			return nil, err
 		}
 	} else {
 		f.mem = make([]byte, 0, max(o.Length, 0))
 	}
-	if f.asked == nil {
-		f.asked, f.own = z.Expect(o.Key, o.Text), true
+	if f.pending == nil {
+		f.pending, f.ownsPending = z.AddPending(o.Key, o.KeyText), true
 	}
 	return f, nil
 }
 
-// Meta returns what was given to Begin, not to be changed.
-func (f *Fill) Meta() *Meta { return &f.head.meta }
+// Meta returns the metadata passed to Begin. The caller must not modify it.
+func (f *Fill) Meta() *Meta { return &f.header.meta }
 
-// Key returns where the entry will stand.
+// Key returns the key under which the entry will be stored.
 func (f *Fill) Key() Key { return f.key }
 
-// Length is the announced length of the body, or -1.
+// Length returns the declared length of the body, or -1.
 func (f *Fill) Length() int64 { return f.length }
 
-// create makes the temporary file.
-func (f *Fill) create() error {
+func (f *Fill) createTempFile() error {
 	z := f.zone
 	var file *os.File
 	var temp string
-	err := z.inDirs(f.key, func() (err error) {
+	err := z.withDirs(f.key, func() (err error) {
 		file, temp, err = z.createTemp(func() string { return z.tempName(f.key) })
 		return err
 	})
 	if err != nil {
-		z.faults.report(z, faultWrite, err)
+		z.diskErrors.report(z, opWrite, err)
 		return err
 	}
 	b := newBody(nil, file)
-	b.offset = f.head.bodyOffset
-	f.file, f.temp = b, temp
+	b.offset = f.header.bodyOffset
+	f.file, f.tempPath = b, temp
 	return nil
 }
 
-// Write adds to the body. An error tells that it will not be stored, and that
-// nobody reads it: when the disk fails, those who have begun to read are served
-// from memory to the end, as long as that is no more than maxCarried.
+// Write appends to the body. An error means that the body will be neither stored nor read. If the disk fails, existing
+// readers are served the rest from memory, up to maxMemFallback bytes.
 func (f *Fill) Write(p []byte) (int, error) {
 	if f.err == nil {
 		f.err = f.write(p)
@@ -140,29 +136,29 @@ func (f *Fill) Write(p []byte) (int, error) {
 			return len(p), nil
 		}
 	}
-	if f.carry(p) {
+	if f.bufferForReaders(p) {
 		return len(p), nil
 	}
-	f.finish(aborted)
+	f.finish(fillAborted)
 	return 0, f.err
 }
 
-// maxCarried bounds the memory that one body takes when its disk fails.
-const maxCarried = 16 << 20
+// maxMemFallback limits the memory that one body uses after a disk error.
+const maxMemFallback = 16 << 20
 
-// carry keeps a piece that could not be written, for the readers.
-func (f *Fill) carry(p []byte) bool {
+// bufferForReaders keeps a chunk that could not be written in memory, and reports whether it did.
+func (f *Fill) bufferForReaders(p []byte) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.err == ErrLength || f.state != filling || len(f.readers) == 0 || len(f.mem)+len(p) > maxCarried {
+	if f.err == ErrLength || f.state != fillActive || len(f.readers) == 0 || len(f.mem)+len(p) > maxMemFallback {
 		return false
 	}
-	if !f.carried && f.shown != nil {
-		f.memAt = f.size
+	if !f.memFallback && f.readableFile != nil {
+		f.memOffset = f.size
 	}
-	f.carried = true
+	f.memFallback = true
 	f.mem = append(f.mem, p...)
-	f.grown(len(p))
+	f.advance(len(p))
 	return true
 }
 
@@ -170,36 +166,36 @@ func (f *Fill) write(p []byte) error {
 	if f.length >= 0 && f.size+int64(len(p)) > f.length {
 		return ErrLength
 	}
-	f.sum = crc32.Update(f.sum, castagnoli(), p)
-	if f.file == nil && len(f.mem)+len(p) <= smallBody {
+	f.checksum = crc32.Update(f.checksum, castagnoli(), p)
+	if f.file == nil && len(f.mem)+len(p) <= maxSmallBody {
 		f.mu.Lock()
 		f.mem = append(f.mem, p...)
-		f.grown(len(p))
+		f.advance(len(p))
 		f.mu.Unlock()
 		return nil
 	}
 	if err := f.spill(); err != nil {
 		return err
 	}
-	if err := f.writeAt(p, f.head.bodyOffset+f.size); err != nil {
+	if err := f.writeAt(p, f.header.bodyOffset+f.size); err != nil {
 		return err
 	}
 	f.mu.Lock()
-	f.shown, f.mem = f.file, nil
-	f.grown(len(p))
+	f.readableFile, f.mem = f.file, nil
+	f.advance(len(p))
 	f.mu.Unlock()
 	return nil
 }
 
-// spill takes a body that became long to a file.
+// spill moves the buffered body to a temporary file.
 func (f *Fill) spill() error {
 	if f.file != nil {
 		return nil
 	}
-	if err := f.create(); err != nil {
+	if err := f.createTempFile(); err != nil {
 		return err
 	}
-	return f.writeAt(f.mem, f.head.bodyOffset)
+	return f.writeAt(f.mem, f.header.bodyOffset)
 }
 
 func (f *Fill) writeAt(p []byte, offset int64) error {
@@ -208,53 +204,52 @@ func (f *Fill) writeAt(p []byte, offset int64) error {
 	}
 	err := f.zone.sys.WriteAt(f.file.file, p, offset)
 	if err != nil {
-		f.zone.faults.report(f.zone, faultWrite, err)
+		f.zone.diskErrors.report(f.zone, opWrite, err)
 	}
 	return err
 }
 
-// Commit ends the body and puts the entry in its place. The readers have all
-// of the body then, whether it could be stored or not; an error tells that it
-// could not.
+// Commit completes the body and installs the entry. An error means that it was not stored; after a disk error, readers
+// still get the whole body.
 func (f *Fill) Commit() error {
 	if f.length >= 0 && f.size != f.length {
 		f.err = ErrLength
 	}
-	if f.err == nil || f.carried && f.err != ErrLength {
-		f.finish(complete)
+	if f.err == nil || f.memFallback && f.err != ErrLength {
+		f.finish(fillComplete)
 	}
 	if f.err == nil {
-		f.err = f.store()
+		f.err = f.writeFile()
 	}
-	f.finish(aborted) // unless it is complete
-	f.end()
+	f.finish(fillAborted) // no-op if already complete
+	f.cleanup()
 	if f.err == nil {
-		f.zone.manageSoon()
+		f.zone.wakeManager()
 	}
 	return f.err
 }
 
-// Abort ends a reply that will not be completed.
+// Abort discards an incomplete response.
 func (f *Fill) Abort() {
-	f.finish(aborted)
-	f.end()
+	f.finish(fillAborted)
+	f.cleanup()
 }
 
-// end takes the temporary file away; purges need not know of it any more.
-func (f *Fill) end() {
-	if f.own {
-		f.asked.End()
+// cleanup removes the temporary file and ends the fill's own pending registration.
+func (f *Fill) cleanup() {
+	if f.ownsPending {
+		f.pending.End()
 	}
-	f.unmake()
+	f.removeTempFile()
 }
 
-// unmake removes the temporary file, and gives the fill's hold on it back.
-func (f *Fill) unmake() {
-	if f.temp != "" {
-		if err := f.zone.sys.Remove(f.temp); err != nil {
-			f.zone.faults.report(f.zone, faultRemove, err)
+// removeTempFile removes the temporary file and drops the fill's reference to it.
+func (f *Fill) removeTempFile() {
+	if f.tempPath != "" {
+		if err := f.zone.sys.Remove(f.tempPath); err != nil {
+			f.zone.diskErrors.report(f.zone, opRemove, err)
 		}
-		f.temp = ""
+		f.tempPath = ""
 	}
 	if f.file != nil {
 		f.file.release()
@@ -262,22 +257,22 @@ func (f *Fill) unmake() {
 	}
 }
 
-// oneWrite is the longest body that is written together with its header: above
-// that, copying it costs as much as another call.
-const oneWrite = 16 << 10
+// maxSingleWrite is the largest body that is written in one call with its header. Above this size the copy costs as
+// much as a second system call.
+const maxSingleWrite = 16 << 10
 
-// store writes the file and moves it to its place.
-func (f *Fill) store() error {
-	z, h := f.zone, &f.head
+// writeFile finishes writing the file and installs it.
+func (f *Fill) writeFile() error {
+	z, h := f.zone, &f.header
 	if limit := z.conf.Load().MaxSize; limit > 0 && h.bodyOffset+f.size > limit {
 		return ErrTooLarge
 	}
-	h.bodyLen, h.bodySum, h.sequence, h.written = f.size, f.sum, 1, z.stamp()
-	small := f.file == nil && len(f.mem) <= oneWrite
+	h.bodyLen, h.bodySum, h.sequence, h.written = f.size, f.checksum, 1, z.nextTimestamp()
+	small := f.file == nil && len(f.mem) <= maxSingleWrite
 	var first []byte
 	var err error
 	if small {
-		first, err = make([]byte, 0, int(h.bodyOffset)+len(f.mem)), f.create()
+		first, err = make([]byte, 0, int(h.bodyOffset)+len(f.mem)), f.createTempFile()
 	} else {
 		first, err = make([]byte, 0, h.bodyOffset), f.spill()
 	}
@@ -285,7 +280,7 @@ func (f *Fill) store() error {
 		return err
 	}
 	first = h.appendPrologue(first)
-	first = h.appendSlot(first, prologueSum(first, h.text))[:h.bodyOffset]
+	first = h.appendSlot(first, prologueSum(first, h.keyText))[:h.bodyOffset]
 	if small {
 		first = append(first, f.mem...)
 	}
@@ -294,47 +289,47 @@ func (f *Fill) store() error {
 	}
 	info, err := f.file.file.Stat()
 	if err != nil {
-		z.faults.report(z, faultWrite, err)
-		return fmt.Errorf("stating %q: %w", f.temp, err)
+		z.diskErrors.report(z, opWrite, err)
+		return fmt.Errorf("stating %q: %w", f.tempPath, err)
 	}
-	return f.place(info.Size(), proofOf(info))
+	return f.install(info.Size(), fileFingerprint(info))
 }
 
-// place renames the file and puts it into the index.
-func (f *Fill) place(size int64, proof uint64) error {
+// install renames the file into place and adds it to the index.
+func (f *Fill) install(size int64, fingerprint uint64) error {
 	z := f.zone
-	z.makeRoom(&f.key)
+	z.evictIfIndexFull(&f.key)
 	mu := z.lockPath(&f.key)
 	defer mu.Unlock()
-	if f.asked.Purged() {
+	if f.pending.Purged() {
 		return ErrPurged
 	}
 	if f.replaces != 0 {
-		if still, err := z.isStill(z.file(f.key), f.replaces); !still || err != nil {
+		if unchanged, err := z.hasFingerprint(z.filePath(f.key), f.replaces); !unchanged || err != nil {
 			return errors.Join(ErrPurged, err)
 		}
 	}
-	if err := z.move(f.temp, f.key); err != nil {
-		z.faults.report(z, faultWrite, err)
+	if err := z.moveIntoPlace(f.tempPath, f.key); err != nil {
+		z.diskErrors.report(z, opWrite, err)
 		return err
 	}
-	f.temp = ""
-	z.faults.passed(z, faultWrite)
-	z.placed(f.key, size, proof)
+	f.tempPath = ""
+	z.diskErrors.markRecovered(z, opWrite)
+	z.indexFile(f.key, size, fingerprint)
 	return nil
 }
 
-// placed notes that a key has a new file; its path is locked.
-func (z *Zone) placed(key Key, size int64, proof uint64) {
+// indexFile records a key's new file in the index. The path lock must be held.
+func (z *Zone) indexFile(key Key, size int64, fingerprint uint64) {
 	s, hash := z.locate(&key)
 	s.mu.Lock()
-	i := z.record(s, &key, hash, uint32(unixNano()/1e9))
+	i := z.findOrInsert(s, &key, hash, uint32(unixNano()/1e9))
 	rec := &s.records[i]
-	rec.proof, rec.seen = proof, true
-	z.settle(rec, size)
-	before := z.quiet(s, rec)
+	rec.fingerprint, rec.owned = fingerprint, true
+	z.setFileSize(rec, size)
+	old := z.clearLive(s, rec)
 	s.mu.Unlock()
-	if before != nil {
-		before.Release()
+	if old != nil {
+		old.Release()
 	}
 }

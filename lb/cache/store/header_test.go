@@ -12,19 +12,19 @@ import (
 )
 
 func exampleHeader() header {
-	h := header{text: []byte("http://example.com/"), bodyLen: 5, bodySum: bodySum([]byte("hello")), sequence: 3, written: 12345}
+	h := header{keyText: []byte("http://example.com/"), bodyLen: 5, bodySum: bodySum([]byte("hello")), sequence: 3, written: 12345}
 	h.meta = Meta{
-		Status: 206, Flags: 1 << 31, Stored: 1, Valid: 2, LastModified: -1, Age: 4, StaleWhile: 5, StaleError: 6,
-		Variant: [16]byte{7}, Vary: []byte("accept"), ETag: []byte(`"x"`), Head: []byte("Content-Type: text/plain\r\n"),
+		Status: 206, Flags: 1 << 31, StoredAt: 1, FreshUntil: 2, LastModified: -1, Age: 4, StaleWhileRevalidate: 5, StaleIfError: 6,
+		Variant: [16]byte{7}, Vary: []byte("accept"), ETag: []byte(`"x"`), Header: []byte("Content-Type: text/plain\r\n"),
 	}
-	h.layout()
+	h.computeLayout()
 	return h
 }
 
-// fileOf is the whole file of a header with the body "hello".
-func fileOf(h *header) []byte {
+// encodeFile returns a cache file with header h and the body "hello".
+func encodeFile(h *header) []byte {
 	b := h.appendPrologue(nil)
-	b = h.appendSlot(b, prologueSum(b, h.text))
+	b = h.appendSlot(b, prologueSum(b, h.keyText))
 	b = append(b, make([]byte, int(h.bodyOffset)-len(b))...)
 	return append(b, "hello"...)
 }
@@ -32,28 +32,28 @@ func fileOf(h *header) []byte {
 func TestHeader(t *testing.T) {
 	t.Parallel()
 	h := exampleHeader()
-	got, err := parseHeader(fileOf(&h))
+	got, err := parseHeader(encodeFile(&h))
 	if err != nil || !reflect.DeepEqual(got, h) {
 		t.Errorf("%v\n%+v\n%+v", err, got, h)
 	}
-	if _, err := parseHeader(bytes.Repeat([]byte("nginx "), 100)); !errors.Is(err, errForeign) {
+	if _, err := parseHeader(bytes.Repeat([]byte("nginx "), 100)); !errors.Is(err, errNotCacheFile) {
 		t.Errorf("another program's: %v", err)
 	}
 }
 
-// TestEveryDamageIsSeen turns each bit of a file and cuts it everywhere.
-func TestEveryDamageIsSeen(t *testing.T) {
+// TestAllCorruptionIsDetected flips each bit of a file and truncates it at every offset.
+func TestAllCorruptionIsDetected(t *testing.T) {
 	t.Parallel()
 	h := exampleHeader()
-	whole := fileOf(&h)
+	whole := encodeFile(&h)
 	path := filepath.Join(memoryDir(t), "file")
-	slack := prologueSize + len(h.text) + h.meta.size() // behind it only slack and the unused slot
+	slack := prologueSize + len(h.keyText) + h.meta.size() // only padding and the unused slot follow
 	for i := range whole {
 		for bit := range 8 {
 			b := bytes.Clone(whole)
 			b[i] ^= 1 << bit
 			read, err := readAll(t, path, b)
-			// The last four bytes of the prologue mean nothing.
+			// The last four bytes of the prologue are unused.
 			harmless := i >= slack && i < int(h.bodyOffset) || i >= prologueSize-4 && i < prologueSize
 			if (err == nil) != harmless {
 				t.Errorf("bit %d of byte %d: %v", bit, i, err)
@@ -71,7 +71,7 @@ func TestEveryDamageIsSeen(t *testing.T) {
 	}
 }
 
-// readAll reads and checks a file of the given content.
+// readAll writes content to a file, then reads and verifies it.
 func readAll(t *testing.T, path string, content []byte) (header, error) {
 	t.Helper()
 	if err := os.WriteFile(path, content, 0o600); err != nil {
@@ -86,31 +86,31 @@ func readAll(t *testing.T, path string, content []byte) (header, error) {
 	if err != nil {
 		return h, err
 	}
-	return h, checkBody(f, &h, make([]byte, 3))
+	return h, verifyBody(f, &h, make([]byte, 3))
 }
 
 func FuzzParseHeader(f *testing.F) {
 	h := exampleHeader()
-	f.Add(fileOf(&h))
+	f.Add(encodeFile(&h))
 	f.Add([]byte(magic))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		sumUp(b) // else hardly anything would come past the checksums
+		fixChecksums(b) // otherwise almost no input would pass the checksums
 		h, err := parseHeader(b)
 		if err != nil {
 			return
 		}
-		if int(h.bodyOffset) > len(b) || h.bodyLen < 0 || h.meta.size() > h.slotSize || len(h.text) > MaxText {
+		if int(h.bodyOffset) > len(b) || h.bodyLen < 0 || h.meta.size() > h.slotSize || len(h.keyText) > MaxKeyLen {
 			t.Errorf("%+v of %d bytes", h, len(b))
 		}
-		again, err := parseHeader(fileOf(&h))
+		again, err := parseHeader(encodeFile(&h))
 		if err != nil || !reflect.DeepEqual(again, h) {
 			t.Errorf("written again: %v\n%+v\n%+v", err, again, h)
 		}
 	})
 }
 
-// sumUp puts right the checksums of what looks like a header.
-func sumUp(b []byte) {
+// fixChecksums recomputes the checksums in b if it looks like a header.
+func fixChecksums(b []byte) {
 	p, err := parsePrologue(b)
 	if err != nil || p.bodyOffset > len(b) {
 		return
@@ -119,7 +119,7 @@ func sumUp(b []byte) {
 	sum := prologueSum(b, b[prologueSize:first])
 	binary.LittleEndian.PutUint32(b[24:], sum)
 	for _, slot := range [][]byte{b[first : first+p.slotSize], b[first+p.slotSize : p.bodyOffset]} {
-		if used := int(binary.LittleEndian.Uint32(slot[4:])); used >= slotFixed && used <= len(slot) {
+		if used := int(binary.LittleEndian.Uint32(slot[4:])); used >= slotFixedSize && used <= len(slot) {
 			binary.LittleEndian.PutUint32(slot, crc32.Update(sum, castagnoli(), slot[4:used]))
 		}
 	}
@@ -129,7 +129,7 @@ func FuzzParseJournal(f *testing.F) {
 	f.Add("12 2f696d67.\n13 .\n")
 	f.Add("12 2f.\n13 2f69")
 	f.Fuzz(func(t *testing.T, text string) {
-		for _, r := range parseJournal(text, 1) {
+		for _, r := range parsePurgeLog(text, 1) {
 			if len(r.prefix) > len(text) {
 				t.Errorf("%+v", r)
 			}

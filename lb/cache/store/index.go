@@ -2,36 +2,34 @@ package store
 
 import "sync"
 
-// record is what the index holds of a key. It has no pointers, so that the
-// garbage collector need not look at a hundred thousand of them.
+// record is the index entry for a key. It has no pointers, so the garbage collector does not scan the records.
 type record struct {
 	key          Key
-	proof        uint64 // of the file whose body was checked; 0: of none
-	next         uint32 // in the bucket
-	newer, older uint32 // in order of use
-	used         uint32 // seconds of Unix time
-	blocks       uint32 // of the file, of blockSize; 0: nothing is stored
-	live         uint32 // place in shard.live; 0: not open
+	fingerprint  uint64 // of the file whose body was verified, or 0
+	next         uint32 // next record in the bucket
+	newer, older uint32 // LRU list links
+	lastUsed     uint32 // Unix seconds
+	blocks       uint32 // file size in blockSize units; 0 if nothing is stored
+	liveIndex    uint32 // index into shard.live, or 0 if not open
 	uses         uint16
-	seen         bool // the file is known to be ours
+	owned        bool // the file is known to be a weir cache file
 }
 
-// blockSize is what sizes on disk are counted in.
+// blockSize is the unit in which disk usage is counted.
 const blockSize = 4096
 
 func blocksOf(size int64) uint32 { return uint32((size + blockSize - 1) / blockSize) }
 
-// shard is a part of the index with a lock of its own, which is never held
-// while a file is touched.
+// shard is a partition of the index. Its lock is never held during file I/O.
 type shard struct {
-	mu      sync.Mutex
-	records []record // the first is the end of the ring of use
-	buckets []uint32 // first record of each; a power of two
-	free    uint32   // first of the unused records, linked by next
-	count   int
-	removed uint64 // counts what was removed; see Zone.admit
-	live    liveSet
-	_       [64]byte // keeps neighbours off the same cache line
+	mu       sync.Mutex
+	records  []record // records[0] is the LRU list's sentinel
+	buckets  []uint32 // first record of each bucket; length is a power of two
+	free     uint32   // head of the free list, linked by next
+	count    int
+	removals uint64 // number of removals so far; see Zone.admit
+	live     liveSet
+	_        [64]byte // prevents false sharing
 }
 
 func (s *shard) init() {
@@ -40,9 +38,8 @@ func (s *shard) init() {
 	s.live.init()
 }
 
-// spread mixes a group with the zone's seed, so that nobody who chooses keys
-// can choose where they fall.
-func spread(group, seed uint64) uint64 {
+// mixHash mixes a key group with the zone's seed, so that clients cannot choose keys that collide.
+func mixHash(group, seed uint64) uint64 {
 	x := (group ^ seed) * 0x9e3779b97f4a7c15
 	x ^= x >> 32
 	return x * 0xd6e8feb86659fd93
@@ -52,7 +49,7 @@ func (s *shard) bucket(hash uint64) *uint32 {
 	return &s.buckets[(hash>>16)&uint64(len(s.buckets)-1)]
 }
 
-// find returns the record of a key, or 0.
+// find returns the index of a key's record, or 0.
 func (s *shard) find(key *Key, hash uint64) uint32 {
 	for i := *s.bucket(hash); i != 0; i = s.records[i].next {
 		if s.records[i].key == *key {
@@ -62,21 +59,21 @@ func (s *shard) find(key *Key, hash uint64) uint32 {
 	return 0
 }
 
-// insert adds a record for a key that has none, as the most recently used.
-func (s *shard) insert(key *Key, hash uint64, used uint32) uint32 {
-	i := s.add(key, hash, used)
+// insert adds a record for a new key as the most recently used.
+func (s *shard) insert(key *Key, hash uint64, lastUsed uint32) uint32 {
+	i := s.add(key, hash, lastUsed)
 	s.link(i, 0, s.records[0].older)
 	return i
 }
 
 // insertOldest adds a record as the least recently used.
-func (s *shard) insertOldest(key *Key, hash uint64, used uint32) uint32 {
-	i := s.add(key, hash, used)
+func (s *shard) insertOldest(key *Key, hash uint64, lastUsed uint32) uint32 {
+	i := s.add(key, hash, lastUsed)
 	s.link(i, s.records[0].newer, 0)
 	return i
 }
 
-func (s *shard) add(key *Key, hash uint64, used uint32) uint32 {
+func (s *shard) add(key *Key, hash uint64, lastUsed uint32) uint32 {
 	i := s.free
 	if i != 0 {
 		s.free = s.records[i].next
@@ -85,14 +82,13 @@ func (s *shard) add(key *Key, hash uint64, used uint32) uint32 {
 		s.records = append(s.records, record{})
 	}
 	b := s.bucket(hash)
-	s.records[i] = record{key: *key, used: used, next: *b}
+	s.records[i] = record{key: *key, lastUsed: lastUsed, next: *b}
 	*b = i
 	s.count++
 	return i
 }
 
-// grow doubles the buckets when there are more records than them; hash gives
-// each its place.
+// grow doubles the buckets and rehashes when there are more records than buckets.
 func (s *shard) grow(hash func(*Key) uint64) {
 	if s.count <= len(s.buckets) {
 		return
@@ -105,8 +101,7 @@ func (s *shard) grow(hash func(*Key) uint64) {
 	}
 }
 
-// remove takes a record out; its blocks and its live entry are the caller's to
-// settle before.
+// remove deletes a record. The caller must first account for its blocks and its live entry.
 func (s *shard) remove(i uint32, hash uint64) {
 	at := s.bucket(hash)
 	for *at != i {
@@ -120,7 +115,8 @@ func (s *shard) remove(i uint32, hash uint64) {
 	s.count--
 }
 
-// The ring of use: records[0].older is the newest, records[0].newer the oldest.
+// link inserts record i into the circular LRU list, in which records[0].older is the newest and records[0].newer the
+// oldest.
 
 func (s *shard) link(i, newer, older uint32) {
 	r := s.records
@@ -133,14 +129,14 @@ func (s *shard) unlink(i uint32) {
 	r[r[i].newer].older, r[r[i].older].newer = r[i].older, r[i].newer
 }
 
-// touch notes a use. Uses within one second count as one, which spares a busy
-// record most of the writing.
+// touch marks a record as most recently used. It does so at most once a second, which avoids most writes to a hot
+// record.
 func (s *shard) touch(i uint32, now uint32) {
 	r := &s.records[i]
-	if r.used == now {
+	if r.lastUsed == now {
 		return
 	}
-	r.used = now
+	r.lastUsed = now
 	s.unlink(i)
 	s.link(i, 0, s.records[0].older)
 }

@@ -6,35 +6,34 @@ import (
 	"encoding/hex"
 )
 
-// MaxText is the longest text of a key, in bytes; longer ones are not stored.
-const MaxText = 32 << 10
+// MaxKeyLen is the maximum length of a key text in bytes. Responses with longer keys are not stored.
+const MaxKeyLen = 32 << 10
 
-// Key names an entry: the MD5 of the key's text, whose hexadecimal digits name
-// the file as in nginx, or a variant of it.
+// Key identifies an entry. It is the MD5 of the key text, or a variant key derived from that. As in nginx, its hex form
+// is the file name.
 type Key [md5.Size]byte
 
-// KeyOf returns the key of a text.
+// KeyOf hashes a key text.
 func KeyOf(text []byte) Key { return md5.Sum(text) }
 
-// Variant returns the key of one variant of the reply (RFC 9111 section 4.1),
-// chosen by a digest of the request fields that Vary names. Variants share the
-// last half of the main key, so that they lie in one directory and can be
-// purged together; entries hold the text and the whole digest as well.
+// Variant returns the key of one variant of the response (RFC 9111, 4.1), given a digest of the request headers that
+// Vary names. Variants share the second half of the main key, so they are in one directory and can be purged together.
+// Entries also hold the key text and the full digest.
 func (k Key) Variant(digest [md5.Size]byte) Key {
-	copy(k[:groupAt], digest[:])
+	copy(k[:groupOffset], digest[:])
 	return k
 }
 
-// groupAt is where the half of a key begins that its variants share.
-const groupAt = md5.Size / 2
+// groupOffset is the start of the half of a key that its variants share.
+const groupOffset = md5.Size / 2
 
-// group is the half of the key that its variants share.
-func (k *Key) group() uint64 { return binary.LittleEndian.Uint64(k[groupAt:]) }
+// group returns the half of the key that its variants share.
+func (k *Key) group() uint64 { return binary.LittleEndian.Uint64(k[groupOffset:]) }
 
 // String returns the name of the entry's file.
 func (k Key) String() string { return hex.EncodeToString(k[:]) }
 
-// parseKey reads the name of a file.
+// parseKey parses a cache file name.
 func parseKey(name string) (k Key, ok bool) {
 	if len(name) != 2*len(k) {
 		return k, false

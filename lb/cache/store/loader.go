@@ -10,40 +10,40 @@ import (
 	"time"
 )
 
-// listAtOnce is how many names of a directory are read at a time.
-const listAtOnce = 256
+// readDirBatch is the number of directory entries read at a time.
+const readDirBatch = 256
 
-// loadAgain is when a directory that could not be read is tried again.
-const loadAgain = 10 * time.Second
+// loadRetryInterval is the delay before retrying a failed scan.
+const loadRetryInterval = 10 * time.Second
 
-// lookAgain is how often the directory is walked once all is known: another
-// process, such as the one before an upgrade, may have added to it.
-const lookAgain = time.Hour
+// rescanInterval is the time between scans once the index is complete. Another process, such as the old one during an
+// upgrade, may have added files.
+const rescanInterval = time.Hour
 
-// load finds the files that an earlier process has left. Until it is through,
-// a key that the index does not know is looked for on disk.
-func (z *Zone) load() {
-	l := loader{z: z, used: uint32(time.Now().Unix())}
+// runLoader indexes the files left by an earlier process. Until the first scan completes, keys missing from the index
+// are looked up on disk.
+func (z *Zone) runLoader() {
+	l := loader{z: z, scanStart: uint32(time.Now().Unix())}
 	for {
-		l.turn.begin(z.conf.Load().Loader)
-		err := l.dir(z.path, 0)
+		l.throttle.startBatch(z.conf.Load().Loader)
+		err := l.scanDir(z.path, 0)
 		if temp := z.conf.Load().TempPath; err == nil && temp != "" {
-			err = l.dir(temp, len(z.levels))
+			err = l.scanDir(temp, len(z.levels))
 		}
 		switch {
 		case err == nil:
-			z.faults.passed(z, faultList)
+			z.diskErrors.markRecovered(z, opList)
 			z.loading.Store(false)
-			if !z.sleep(lookAgain) {
+			if !z.sleep(rescanInterval) {
 				return
 			}
-			l.used, l.late = uint32(time.Now().Unix()), true
+			l.scanStart, l.isRescan = uint32(time.Now().Unix()), true
 			continue
 		case errors.Is(err, errStopped):
 			return
 		}
-		z.faults.report(z, faultList, err)
-		if !z.sleep(loadAgain) {
+		z.diskErrors.report(z, opList, err)
+		if !z.sleep(loadRetryInterval) {
 			return
 		}
 	}
@@ -51,17 +51,16 @@ func (z *Zone) load() {
 
 var errStopped = errors.New("stopped")
 
-// loader walks over the directory of a zone.
+// loader scans a zone's directory.
 type loader struct {
-	z    *Zone
-	used uint32 // what is found counts as used at the start of the walk
-	late bool   // the index was complete before
-	turn turns
+	z         *Zone
+	scanStart uint32 // last use time given to the files found
+	isRescan  bool   // the index was already complete
+	throttle  throttle
 }
 
-// dir reads one directory, depth levels below the zone's. One that is not
-// there holds nothing.
-func (l *loader) dir(path string, depth int) error {
+// scanDir scans a directory that is depth levels below the zone's. A missing directory counts as empty.
+func (l *loader) scanDir(path string, depth int) error {
 	d, err := l.z.sys.Open(path)
 	if err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
@@ -69,11 +68,11 @@ func (l *loader) dir(path string, depth int) error {
 		}
 		return err
 	}
-	defer func() { _ = d.Close() }() // it was only read
+	defer func() { _ = d.Close() }() // read-only
 	for {
-		entries, err := d.ReadDir(listAtOnce)
+		entries, err := d.ReadDir(readDirBatch)
 		for _, e := range entries {
-			if err := l.entry(path, e, depth); err != nil {
+			if err := l.scanEntry(path, e, depth); err != nil {
 				return err
 			}
 		}
@@ -86,12 +85,12 @@ func (l *loader) dir(path string, depth int) error {
 	}
 }
 
-// entry looks at one name. What does not look like ours is left alone.
-func (l *loader) entry(dir string, e os.DirEntry, depth int) error {
+// scanEntry handles one directory entry. It ignores names that do not fit the cache layout.
+func (l *loader) scanEntry(dir string, e os.DirEntry, depth int) error {
 	z, name := l.z, e.Name()
 	if depth < len(z.levels) {
 		if e.IsDir() && len(name) == z.levels[depth] && isHex(name) {
-			return l.dir(filepath.Join(dir, name), depth+1)
+			return l.scanDir(filepath.Join(dir, name), depth+1)
 		}
 		return nil
 	}
@@ -99,18 +98,18 @@ func (l *loader) entry(dir string, e os.DirEntry, depth int) error {
 		return nil
 	}
 	if key, ok := parseKey(name); ok {
-		if z.file(key) == filepath.Join(dir, name) {
-			l.file(key, e)
+		if z.filePath(key) == filepath.Join(dir, name) {
+			l.addFile(key, e)
 		}
-	} else if _, ok := isTemp(name); ok {
+	} else if _, ok := parseTempName(name); ok {
 		z.removeOrphan(filepath.Join(dir, name))
 	}
-	if l.turn.over() {
-		pace := z.conf.Load().Loader
-		if !z.sleep(pace.Sleep) {
+	if l.throttle.batchFull() {
+		limits := z.conf.Load().Loader
+		if !z.sleep(limits.Sleep) {
 			return errStopped
 		}
-		l.turn.begin(pace)
+		l.throttle.startBatch(limits)
 	}
 	return nil
 }
@@ -119,15 +118,15 @@ func isHex(s string) bool {
 	return !slices.ContainsFunc([]byte(s), func(c byte) bool { return !('0' <= c && c <= '9' || 'a' <= c && c <= 'f') })
 }
 
-// file adds one file to the index. When that is full, the file goes: nothing
-// tells which one is the oldest.
-func (l *loader) file(key Key, e os.DirEntry) {
+// addFile adds a file to the index. If the index is full it deletes the file, since there is no way to tell which file
+// is the oldest.
+func (l *loader) addFile(key Key, e os.DirEntry) {
 	z := l.z
 	mu := z.lockPath(&key)
 	defer mu.Unlock()
 	info, err := e.Info()
 	if err != nil {
-		return // it has gone meanwhile
+		return // removed concurrently
 	}
 	s, hash := z.locate(&key)
 	s.mu.Lock()
@@ -139,31 +138,31 @@ func (l *loader) file(key Key, e os.DirEntry) {
 			s.grow(z.hash)
 			z.keys.Add(1)
 		}
-		z.settle(&s.records[known], info.Size())
+		z.setFileSize(&s.records[known], info.Size())
 	}
 	s.mu.Unlock()
 	if full {
-		z.faults.indexFull(z)
-		_, _ = z.unlink(z.file(key), false) // a failure is logged
+		z.diskErrors.warnIndexFull(z)
+		_, _ = z.unlink(z.filePath(key), false) // errors are logged
 	}
 }
 
-// insert adds a record: first behind all that was used since the start.
+// insert adds a record. In the first scan it ranks as older than everything used since startup.
 func (l *loader) insert(s *shard, key *Key, hash uint64) uint32 {
-	if l.late {
-		return s.insert(key, hash, l.used)
+	if l.isRescan {
+		return s.insert(key, hash, l.scanStart)
 	}
-	return s.insertOldest(key, hash, l.used)
+	return s.insertOldest(key, hash, l.scanStart)
 }
 
-// removeOrphan removes a temporary file that no process writes any more.
+// removeOrphan removes a temporary file that no process is writing.
 func (z *Zone) removeOrphan(path string) {
 	f, err := z.sys.Open(path)
 	if err != nil {
-		return // it has gone meanwhile
+		return // removed concurrently
 	}
-	defer func() { _ = f.Close() }() // it was only looked at
-	if z.sys.Lock(f) {
-		_, _ = z.unlink(path, true) // a failure is logged
+	defer func() { _ = f.Close() }() // read-only
+	if z.sys.TryLock(f) {
+		_, _ = z.unlink(path, true) // errors are logged
 	}
 }

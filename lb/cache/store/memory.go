@@ -2,38 +2,37 @@ package store
 
 import "io"
 
-// memoryBody is the longest body that is held in memory: up to there and
-// beyond, writing costs the kernel less than sending pages of a file.
-const memoryBody = 256 << 10
+// maxMemoryBody is the largest body held in memory. Up to this size, and somewhat beyond, a write from memory is
+// cheaper than sendfile.
+const maxMemoryBody = 256 << 10
 
-// smallBody is a body that is soon worth its memory.
-const smallBody = 64 << 10
+// maxSmallBody is the largest body that counts as small and is promoted to memory early.
+const maxSmallBody = 64 << 10
 
-// promoteAt is the hit that takes a small body into memory; a larger one has
-// to be asked for more often, since reading it costs more.
+// The number of hits after which a body is loaded into memory. A large body needs more, because reading it costs more.
 const (
-	promoteAt      = 2
-	promoteLargeAt = 8
+	promoteHitsSmall = 2
+	promoteHitsLarge = 8
 )
 
-// promoteAt is the hit that takes the body into memory.
-func (b *body) promoteAt() uint8 {
-	if b.length > smallBody {
-		return promoteLargeAt
+// hitsToPromote returns the hit count at which b is loaded into memory.
+func (b *body) hitsToPromote() uint8 {
+	if b.length > maxSmallBody {
+		return promoteHitsLarge
 	}
-	return promoteAt
+	return promoteHitsSmall
 }
 
-// memoryBody is the longest body that this zone takes into memory: no single
-// one may push out all others.
-func (z *Zone) memoryBody() int64 { return min(memoryBody, z.conf.Load().KeysSize/8) }
+// memoryBodyLimit returns the largest body that this zone loads into memory, so that one body cannot displace all
+// others.
+func (z *Zone) memoryBodyLimit() int64 { return min(maxMemoryBody, z.conf.Load().KeysSize/8) }
 
-// liveSet are the entries of a shard that are open, in order of use. It is
-// guarded by the shard's lock.
+// liveSet holds a shard's live entries (those with an open file or an in-memory body) in LRU order. It is guarded by
+// the shard's lock.
 type liveSet struct {
-	entries []*Entry // the first place stays empty
+	entries []*Entry // index 0 is unused
 	free    []uint32
-	ring    Entry // its end
+	ring    Entry // LRU list sentinel
 }
 
 func (l *liveSet) init() {
@@ -41,23 +40,23 @@ func (l *liveSet) init() {
 	l.ring.newer, l.ring.older = &l.ring, &l.ring
 }
 
-// add gives an entry a place, as the most recently used.
+// add inserts e as the most recently used entry.
 func (l *liveSet) add(e *Entry) {
 	if n := len(l.free); n > 0 {
-		e.place, l.free = l.free[n-1], l.free[:n-1]
-		l.entries[e.place] = e
+		e.liveIndex, l.free = l.free[n-1], l.free[:n-1]
+		l.entries[e.liveIndex] = e
 	} else {
-		e.place = uint32(len(l.entries))
+		e.liveIndex = uint32(len(l.entries))
 		l.entries = append(l.entries, e)
 	}
 	l.link(e)
 }
 
 func (l *liveSet) remove(e *Entry) {
-	l.entries[e.place] = nil
-	l.free = append(l.free, e.place)
+	l.entries[e.liveIndex] = nil
+	l.free = append(l.free, e.liveIndex)
 	e.newer.older, e.older.newer = e.older, e.newer
-	e.place, e.newer, e.older = 0, nil, nil
+	e.liveIndex, e.newer, e.older = 0, nil, nil
 }
 
 func (l *liveSet) link(e *Entry) {
@@ -66,7 +65,7 @@ func (l *liveSet) link(e *Entry) {
 	first.newer, l.ring.older = e, e
 }
 
-// touch notes a use.
+// touch marks e as the most recently used entry.
 func (l *liveSet) touch(e *Entry) {
 	if l.ring.older == e {
 		return
@@ -83,60 +82,59 @@ func (l *liveSet) oldest() *Entry {
 	return nil
 }
 
-// enliven makes an entry the one that Get finds; the entry before it is
-// returned to be released, without the lock.
-func (z *Zone) enliven(s *shard, rec *record, e *Entry) (before *Entry) {
-	before = z.quiet(s, rec)
+// setLive makes e the entry that Get returns. The caller must release the returned old entry, if any, after unlocking
+// the shard.
+func (z *Zone) setLive(s *shard, rec *record, e *Entry) (old *Entry) {
+	old = z.clearLive(s, rec)
 	e.retain()
 	s.live.add(e)
-	rec.live = e.place
-	z.memory.Add(e.cost())
+	rec.liveIndex = e.liveIndex
+	z.memory.Add(e.memorySize())
 	if e.body.file != nil {
 		z.files.Add(1)
 	}
-	return before
+	return old
 }
 
-// quiet takes a record's live entry from it, to be released without the lock.
-func (z *Zone) quiet(s *shard, rec *record) *Entry {
-	if rec.live == 0 {
+// clearLive removes and returns a record's live entry, if any. The caller must release it after unlocking the shard.
+func (z *Zone) clearLive(s *shard, rec *record) *Entry {
+	if rec.liveIndex == 0 {
 		return nil
 	}
-	e := s.live.entries[rec.live]
-	rec.live = 0
+	e := s.live.entries[rec.liveIndex]
+	rec.liveIndex = 0
 	s.live.remove(e)
-	z.memory.Add(-e.cost())
+	z.memory.Add(-e.memorySize())
 	if e.body.file != nil {
 		z.files.Add(-1)
 	}
 	return e
 }
 
-// crowded tells whether more is open or in memory than may be.
-func (z *Zone) crowded() bool {
+// overLiveLimits reports whether live entries exceed the open file or memory limit.
+func (z *Zone) overLiveLimits() bool {
 	return z.files.Load() > z.maxFiles.Load() || z.memory.Load() > z.conf.Load().KeysSize
 }
 
-// trimLive ends entries, least recently used first within a shard, beginning
-// with the one of key, until the zone is within its bounds. The entry of key
-// itself stays.
+// trimLive closes live entries, in LRU order within each shard, until the zone is within its limits. It starts with
+// key's shard and never closes key's own entry.
 func (z *Zone) trimLive(key *Key) {
-	own, _ := z.locate(key)
-	for i := range len(z.shards) + 1 { // all of them, wherever the turn is, after that of key
-		if !z.crowded() {
+	keyShard, _ := z.locate(key)
+	for i := range len(z.shards) + 1 { // key's shard, then all shards round-robin
+		if !z.overLiveLimits() {
 			return
 		}
-		s := own
+		s := keyShard
 		if i > 0 {
-			s = &z.shards[(int(z.turn.Add(1)))&(len(z.shards)-1)]
+			s = &z.shards[(int(z.trimCursor.Add(1)))&(len(z.shards)-1)]
 		}
 		z.trimShard(s, key)
 	}
 }
 
-// trimShard ends entries of one shard while the zone is crowded.
+// trimShard closes live entries of one shard while the zone is over its limits.
 func (z *Zone) trimShard(s *shard, keep *Key) {
-	for z.crowded() {
+	for z.overLiveLimits() {
 		s.mu.Lock()
 		e := s.live.oldest()
 		if e != nil && e.key == *keep {
@@ -147,7 +145,7 @@ func (z *Zone) trimShard(s *shard, keep *Key) {
 		}
 		if e != nil {
 			_, hash := z.locate(&e.key)
-			z.quiet(s, &s.records[s.find(&e.key, hash)])
+			z.clearLive(s, &s.records[s.find(&e.key, hash)])
 		}
 		s.mu.Unlock()
 		if e == nil {
@@ -157,57 +155,56 @@ func (z *Zone) trimShard(s *shard, keep *Key) {
 	}
 }
 
-// unproven closes an entry whose file somebody has changed; the next Get looks
-// at it anew.
-func (z *Zone) unproven(e *Entry) {
+// markUnverified closes an entry whose file has changed, so that the next Get verifies it again.
+func (z *Zone) markUnverified(e *Entry) {
 	s, hash := z.locate(&e.key)
-	var before *Entry
+	var old *Entry
 	s.mu.Lock()
-	if i := s.find(&e.key, hash); i != 0 && e.place != 0 {
-		s.records[i].proof = 0
-		before = z.quiet(s, &s.records[i])
+	if i := s.find(&e.key, hash); i != 0 && e.liveIndex != 0 {
+		s.records[i].fingerprint = 0
+		old = z.clearLive(s, &s.records[i])
 	}
 	s.mu.Unlock()
-	if before != nil {
-		before.Release()
+	if old != nil {
+		old.Release()
 	}
 }
 
-// promote takes the body of an entry into memory, and returns the entry to be
-// used in its place, with the caller's use of it.
+// promote loads e's body into memory and returns the entry to use instead, to which it transfers the caller's
+// reference. It returns nil if the body is corrupt.
 func (z *Zone) promote(e *Entry) *Entry {
 	mem := make([]byte, e.body.length)
 	_, err := e.body.file.ReadAt(mem, e.body.offset)
 	if err != nil && err != io.EOF {
-		z.faults.report(z, faultRead, err)
+		z.diskErrors.report(z, opRead, err)
 		return e
 	}
 	if err != nil || bodySum(mem) != e.slot.bodySum {
-		z.unproven(e)
-		z.discard(e.key, e.proof, errBody)
+		z.markUnverified(e)
+		z.removeCorrupt(e.key, e.fingerprint, errBodyChecksum)
 		e.Release()
 		return nil
 	}
 	b := newBody(mem, nil)
 	b.length = e.body.length
-	next := &Entry{key: e.key, text: e.text, meta: e.meta, slot: e.slot, body: b, proof: e.proof, hits: promoteLargeAt}
+	next := &Entry{key: e.key, keyText: e.keyText, meta: e.meta, slot: e.slot, body: b, fingerprint: e.fingerprint, hits: promoteHitsLarge}
 	next.refs.Store(1)
-	z.succeed(e, next)
+	z.replaceLive(e, next)
 	e.Release()
 	z.trimLive(&next.key)
 	return next
 }
 
-// succeed puts an entry in the place of another, if that is still live.
-func (z *Zone) succeed(e, next *Entry) {
+// replaceLive replaces e with next if e is still live.
+func (z *Zone) replaceLive(e, next *Entry) {
 	s, hash := z.locate(&e.key)
-	var before *Entry
+	var old *Entry
 	s.mu.Lock()
-	if i := s.find(&e.key, hash); i != 0 && e.place != 0 {
-		before = z.enliven(s, &s.records[i], next)
+	if i := s.find(&e.key, hash); i != 0 && e.liveIndex != 0 {
+		old = z.setLive(s, &s.records[i], next)
 	}
 	s.mu.Unlock()
-	if before != nil {
-		before.Release()
+	if old != nil {
+		old.Release()
 	}
 }

@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-// TestFilesOfANewerVersion: after a step back to this program files that it
-// cannot read are no damage, and purges that it cannot read are heeded.
-func TestFilesOfANewerVersion(t *testing.T) {
+// TestFilesFromNewerVersion checks that after a downgrade, files in a newer format are not treated as corrupt and
+// unparsable purge rules still apply.
+func TestFilesFromNewerVersion(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	start := func() *Zone {
-		z, _ := newWatchedZone(t, dir)
+		z, _ := newHookedZone(t, dir)
 		return z
 	}
 	served := func(z *Zone, text string) bool {
@@ -24,7 +24,7 @@ func TestFilesOfANewerVersion(t *testing.T) {
 	z := start()
 	put(t, z, "/a", []byte("a"))
 	put(t, z, "/b", []byte("b"))
-	file := z.file(KeyOf([]byte("/a")))
+	file := z.filePath(KeyOf([]byte("/a")))
 	z.Close()
 
 	content, err := os.ReadFile(file)
@@ -45,10 +45,10 @@ func TestFilesOfANewerVersion(t *testing.T) {
 	if put(t, z, "/a", []byte("new")); !served(z, "/a") {
 		t.Error("it stands in the way of a reply")
 	}
-	journal := z.journal()
+	logger := z.purgeLogPath()
 	z.Close()
 
-	if err := os.WriteFile(journal, []byte("v2 tag=news.\n"), 0o600); err != nil {
+	if err := os.WriteFile(logger, []byte("v2 tag=news.\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	z = start()

@@ -8,98 +8,97 @@ import (
 	"syscall"
 )
 
-// sought is what a file is opened for.
-type sought struct {
-	key     Key
-	text    []byte
-	now     int64
-	removed uint64 // of the shard, before the file was opened
-	proof   uint64 // of the file whose body needs no check any more
+// openRequest describes the entry that Zone.open should load.
+type openRequest struct {
+	key         Key
+	keyText     []byte
+	now         int64
+	removals    uint64 // the shard's count before the file was opened
+	fingerprint uint64 // a file with this fingerprint needs no body check
 }
 
 func bodySum(p []byte) uint32 { return crc32.Checksum(p, castagnoli()) }
 
-// open looks at the file of a key, checks it, and keeps it open for others.
-func (z *Zone) open(want sought) *Entry {
-	path := z.file(want.key)
-	purged := z.rules.inForce()
+// open opens and verifies a key's file, and keeps it open for later requests.
+func (z *Zone) open(req openRequest) *Entry {
+	path := z.filePath(req.key)
+	purged := z.purges.active()
 	f, err := z.sys.Open(path)
-	if isExhausted(err) {
-		z.closeIdle()
+	if isOutOfFDs(err) {
+		z.closeIdleFiles()
 		f, err = z.sys.Open(path)
 	}
 	if err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
-			z.forget(want.key)
+			z.dropMissing(req.key)
 		} else {
-			z.faults.report(z, faultOpen, err)
+			z.diskErrors.report(z, opOpen, err)
 		}
 		return nil
 	}
-	z.faults.passed(z, faultOpen)
-	e, size, err := z.read(f, &want)
+	z.diskErrors.markRecovered(z, opOpen)
+	e, size, err := z.readEntry(f, &req)
 	if err == nil {
-		z.admit(e, &want, size)
-		// A rule that was in force before the file was opened may have ended
-		// since. One that came before the entry was admitted is seen here; one
-		// that comes later finds the entry where it was admitted.
-		if !purged.hit(e) && !z.rules.inForce().hit(e) {
+		z.admit(e, &req, size)
+		// Check two snapshots of the purge rules: a rule that was active before the open may have ended since, and one
+		// added before admit shows up in the second. A later rule finds the entry in the live set.
+		if !purged.matches(e) && !z.purges.active().matches(e) {
 			return e
 		}
-		_, _ = z.removeFile(want.key, e.proof) // a failure is logged, and the rule stays
+		_, _ = z.removeFile(req.key, e.fingerprint) // errors are logged, and the rule stays active
 		e.Release()
 		return nil
 	}
-	z.refuse(f, want.key, err)
+	z.rejectFile(f, req.key, err)
 	return nil
 }
 
-// refuse closes a file that makes no entry, and draws the consequences.
-func (z *Zone) refuse(f *os.File, key Key, why error) {
-	proof := uint64(0)
+// rejectFile closes a file that could not be loaded and handles the cause.
+func (z *Zone) rejectFile(f *os.File, key Key, cause error) {
+	fingerprint := uint64(0)
 	if info, err := f.Stat(); err == nil {
-		proof = proofOf(info)
+		fingerprint = fileFingerprint(info)
 	}
-	_ = f.Close() // it was only read
+	_ = f.Close() // read-only
 	switch {
-	case errors.Is(why, errOtherText):
-	case errors.Is(why, errForeign), errors.Is(why, errNewer): // it stays until a reply for its key comes
-		z.forget(key)
-	case isDamage(why):
-		z.discard(key, proof, why)
+	case errors.Is(cause, errKeyCollision):
+	case errors.Is(cause, errNotCacheFile), errors.Is(cause, errNewerFormat): // the file stays until a response for its key replaces it
+		z.dropMissing(key)
+	case isCorruption(cause):
+		z.removeCorrupt(key, fingerprint, cause)
 	default:
-		z.faults.report(z, faultRead, why)
+		z.diskErrors.report(z, opRead, cause)
 	}
 }
 
-// errOtherText is no fault: two texts have the same key.
-var errOtherText = errors.New("the file of another key")
+// errKeyCollision means that two key texts have the same hash. It is not a disk error.
+var errKeyCollision = errors.New("the file of another key")
 
-// isExhausted tells the errors that closing files may cure.
-func isExhausted(err error) bool {
+// isOutOfFDs reports whether err means that file descriptors are exhausted.
+func isOutOfFDs(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// read checks a file and makes an entry of it, which has the file then.
-func (z *Zone) read(f *os.File, want *sought) (e *Entry, size int64, err error) {
+// readEntry verifies a file and returns an entry that owns it.
+func (z *Zone) readEntry(f *os.File, req *openRequest) (e *Entry, size int64, err error) {
 	info, err := f.Stat()
 	if err != nil {
 		return nil, 0, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, 0, errForeign
+		return nil, 0, errNotCacheFile
 	}
 	h, err := readHeader(f, info.Size())
 	if err != nil {
 		return nil, 0, err
 	}
-	if !h.sameText(want.text) {
-		return nil, 0, errOtherText
+	if !h.matchesKeyText(req.keyText) {
+		return nil, 0, errKeyCollision
 	}
-	proof := proofOf(info)
-	if proof != want.proof {
-		buf := z.buffer()
-		err = checkBody(f, &h, buf[:])
+	fingerprint := fileFingerprint(info)
+	if fingerprint != req.fingerprint {
+		buf := z.getBuffer()
+		err = verifyBody(f, &h, buf[:])
 		z.buffers.Put(buf)
 		if err != nil {
 			return nil, 0, err
@@ -107,72 +106,70 @@ func (z *Zone) read(f *os.File, want *sought) (e *Entry, size int64, err error) 
 	}
 	b := newBody(nil, f)
 	b.offset, b.length = h.bodyOffset, h.bodyLen
-	e = &Entry{key: want.key, text: h.text, meta: h.meta, body: b, proof: proof, slot: slotPlace{
+	e = &Entry{key: req.key, keyText: h.keyText, meta: h.meta, body: b, fingerprint: fingerprint, slot: slotInfo{
 		size: h.slotSize, sequence: h.sequence, written: h.written, bodySum: h.bodySum,
 	}, hits: 1}
 	e.refs.Store(1)
 	return e, info.Size(), nil
 }
 
-// reopen looks anew at the file of a live entry that somebody else has written
-// to since it was opened. It takes the caller's use of the entry.
+// reopen reloads a live entry whose file was modified externally. It consumes the caller's reference to e.
 func (z *Zone) reopen(e *Entry, now int64) *Entry {
-	z.unproven(e)
+	z.markUnverified(e)
 	s, _ := z.locate(&e.key)
 	s.mu.Lock()
-	removed := s.removed
+	removed := s.removals
 	s.mu.Unlock()
-	again := z.open(sought{key: e.key, text: e.text, now: now, removed: removed})
+	reopened := z.open(openRequest{key: e.key, keyText: e.keyText, now: now, removals: removed})
 	e.Release()
-	return again
+	return reopened
 }
 
-func (z *Zone) buffer() *[copyBuffer]byte {
-	if buf, ok := z.buffers.Get().(*[copyBuffer]byte); ok {
+func (z *Zone) getBuffer() *[copyBufferSize]byte {
+	if buf, ok := z.buffers.Get().(*[copyBufferSize]byte); ok {
 		return buf
 	}
-	return new([copyBuffer]byte)
+	return new([copyBufferSize]byte)
 }
 
-// admit keeps an entry that was opened for those who come after, unless the
-// file may have been removed or replaced meanwhile: then it serves this one
-// use only.
-func (z *Zone) admit(e *Entry, want *sought, size int64) {
-	z.makeRoom(&want.key)
-	s, hash := z.locate(&want.key)
+// admit makes a newly opened entry live for later requests. If the file may have been removed or replaced in the
+// meantime, the entry serves only the current request.
+func (z *Zone) admit(e *Entry, req *openRequest, size int64) {
+	z.evictIfIndexFull(&req.key)
+	s, hash := z.locate(&req.key)
 	s.mu.Lock()
-	known := s.find(&want.key, hash)
-	same := s.removed == want.removed
-	if known != 0 && s.records[known].proof != 0 {
-		same = s.records[known].proof == e.proof
+	known := s.find(&req.key, hash)
+	same := s.removals == req.removals
+	if known != 0 && s.records[known].fingerprint != 0 {
+		same = s.records[known].fingerprint == e.fingerprint
 	}
 	if !same {
 		s.mu.Unlock()
 		return
 	}
-	rec := &s.records[z.record(s, &want.key, hash, uint32(want.now))]
-	rec.proof, rec.seen = e.proof, true
-	z.settle(rec, size)
-	before := z.enliven(s, rec, e)
+	rec := &s.records[z.findOrInsert(s, &req.key, hash, uint32(req.now))]
+	rec.fingerprint, rec.owned = e.fingerprint, true
+	z.setFileSize(rec, size)
+	old := z.setLive(s, rec, e)
 	s.mu.Unlock()
-	if before != nil {
-		before.Release()
+	if old != nil {
+		old.Release()
 	}
-	z.trimLive(&want.key)
+	z.trimLive(&req.key)
 }
 
-// forget takes the record of a file away that is gone, or not ours.
-func (z *Zone) forget(key Key) {
+// dropMissing removes the record of a file that is missing or is not a cache file.
+func (z *Zone) dropMissing(key Key) {
 	mu := z.lockPath(&key)
 	defer mu.Unlock()
-	if ours, err := z.isOurs(z.file(key)); ours || err != nil {
+	if ours, err := z.isCacheFile(z.filePath(key)); ours || err != nil {
 		return
 	}
 	s, hash := z.locate(&key)
 	var e *Entry
 	s.mu.Lock()
 	if i := s.find(&key, hash); i != 0 && s.records[i].blocks != 0 {
-		e = z.drop(s, i, hash)
+		e = z.dropRecord(s, i, hash)
 	}
 	s.mu.Unlock()
 	if e != nil {
@@ -180,9 +177,9 @@ func (z *Zone) forget(key Key) {
 	}
 }
 
-// discard removes a file that is damaged, and says so.
-func (z *Zone) discard(key Key, proof uint64, why error) {
-	if removed, err := z.removeFile(key, proof); removed || err != nil {
-		z.logf(levelDamage, "cache file %q is of no use: %v", z.file(key), why)
+// removeCorrupt removes a corrupt file and logs it.
+func (z *Zone) removeCorrupt(key Key, fingerprint uint64, cause error) {
+	if removed, err := z.removeFile(key, fingerprint); removed || err != nil {
+		z.logf(levelCorruption, "cache file %q is of no use: %v", z.filePath(key), cause)
 	}
 }

@@ -9,50 +9,49 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// Options are the settings of a zone: one `proxy_cache_path` line.
+// Options are the settings of a zone, from one proxy_cache_path directive.
 type Options struct {
-	Name   string // of the zone, for messages
-	Path   string // the directory
-	Levels []int  // lengths of the names of directories below it: up to three, each 1 or 2
-	// KeysSize is the size of keys_zone in bytes. It bounds how many keys the
-	// index knows, and as many bytes may be taken by entries held in memory.
+	Name   string // zone name, for messages
+	Path   string // cache directory
+	Levels []int  // subdirectory name lengths: up to three, each 1 or 2
+	// KeysSize is the size of keys_zone in bytes. It limits the number of keys in the index, and separately the bytes
+	// used by in-memory entries.
 	KeysSize int64
-	Inactive time.Duration // after which an unused entry is removed
-	MaxSize  int64         // of all files, in bytes; 0: unbounded
-	MinFree  int64         // bytes to be left on the disk; 0: all may be used
-	// TempPath is the directory for files in the making; empty: they stand
-	// beside where they will go (use_temp_path=off).
+	Inactive time.Duration // an entry unused for this long is removed
+	MaxSize  int64         // total file size in bytes; 0 means no limit
+	MinFree  int64         // bytes to keep free on the disk; 0 means no limit
+	// TempPath is the directory for temporary files. If empty, they are created next to their final path
+	// (use_temp_path=off).
 	TempPath string
-	Manager  Pace // of the removal of old entries
-	Loader   Pace // of finding the files of an earlier process
-	Purger   Pace // of looking for what a purge by prefix has hit
+	Manager  BatchLimits // throttles eviction
+	Loader   BatchLimits // throttles indexing of existing files
+	Purger   BatchLimits // throttles the scan after a prefix purge
 	Log      *errorlog.Logger
 }
 
-// Pace bounds work in the background: a turn ends after Files files or
-// Threshold, and Sleep passes before the next.
-type Pace struct {
+// BatchLimits throttles background work. A batch ends after Files files or when Threshold has elapsed, and the next
+// starts after Sleep.
+type BatchLimits struct {
 	Files     int
 	Sleep     time.Duration
 	Threshold time.Duration
 }
 
-// What nginx takes where proxy_cache_path says nothing.
+// nginx's defaults for proxy_cache_path.
 const (
-	DefaultInactive = 10 * time.Minute
-	defaultFiles    = 100
-	defaultSleep    = 50 * time.Millisecond
-	defaultTurn     = 200 * time.Millisecond
+	DefaultInactive  = 10 * time.Minute
+	defaultFiles     = 100
+	defaultSleep     = 50 * time.Millisecond
+	defaultThreshold = 200 * time.Millisecond
 )
 
-// keySize is what one key takes of keys_zone: nginx's manual promises 8,000
-// for a megabyte.
+// keySize is the number of keys_zone bytes per key. nginx documents 8,000 keys per megabyte.
 const keySize = 128
 
-// minKeys keep the smallest zone useful.
+// minKeys is the minimum capacity, which keeps a tiny zone useful.
 const minKeys = 64
 
-// validate fills in what was left out.
+// validate checks the options and fills in defaults.
 func (o *Options) validate() error {
 	if o.Path == "" || o.KeysSize <= 0 {
 		return errors.New("a cache needs a directory and a size for its keys")
@@ -68,13 +67,13 @@ func (o *Options) validate() error {
 	if o.Inactive <= 0 {
 		o.Inactive = DefaultInactive
 	}
-	for _, p := range []*Pace{&o.Manager, &o.Loader, &o.Purger} {
-		p.complete()
+	for _, p := range []*BatchLimits{&o.Manager, &o.Loader, &o.Purger} {
+		p.setDefaults()
 	}
 	return nil
 }
 
-func (p *Pace) complete() {
+func (p *BatchLimits) setDefaults() {
 	if p.Files <= 0 {
 		p.Files = defaultFiles
 	}
@@ -82,15 +81,15 @@ func (p *Pace) complete() {
 		p.Sleep = defaultSleep
 	}
 	if p.Threshold <= 0 {
-		p.Threshold = defaultTurn
+		p.Threshold = defaultThreshold
 	}
 }
 
-// maxKeys is how many keys the index may know.
+// maxKeys returns the capacity of the index.
 func (o *Options) maxKeys() int64 { return max(o.KeysSize/keySize, minKeys) }
 
-// levels writes the levels as the configuration does.
-func levels(l []int) string {
+// formatLevels formats levels as in the configuration, such as "1:2".
+func formatLevels(l []int) string {
 	var words []string
 	for _, n := range l {
 		words = append(words, fmt.Sprint(n))

@@ -5,80 +5,78 @@ import (
 	"crypto/md5"
 )
 
-// partMark stands in the keys of parts, so that the index tells them from other
-// variants and no file is opened for that. A variant that has it by chance is
-// opened, and seen to be none.
-const partMark = "pt"
+// partKeyPrefix starts the keys of partial responses, so that the index can tell them from other variants without
+// opening a file. A variant that has the prefix by chance is opened and then skipped.
+const partKeyPrefix = "pt"
 
-// Part returns the key of a part of the reply, chosen by a digest of which one
-// it is. Parts are a kind of variant: they lie with those, and are purged with them.
+// Part returns the key of a partial response, given a digest that identifies it. Parts are stored and purged like
+// variants.
 func (k Key) Part(digest [md5.Size]byte) Key {
 	k = k.Variant(digest)
-	copy(k[:], partMark)
+	copy(k[:], partKeyPrefix)
 	return k
 }
 
-// Parts returns the keys of all parts of a reply that the index knows.
-func (z *Zone) Parts(main Key) (keys []Key) {
-	s, hash := z.locate(&main)
+// Parts returns the keys of all indexed parts of a response.
+func (z *Zone) Parts(mainKey Key) (keys []Key) {
+	s, hash := z.locate(&mainKey)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := *s.bucket(hash); i != 0; i = s.records[i].next {
-		if r := &s.records[i]; r.blocks != 0 && r.key.group() == main.group() && bytes.HasPrefix(r.key[:], []byte(partMark)) {
+		if r := &s.records[i]; r.blocks != 0 && r.key.group() == mainKey.group() && bytes.HasPrefix(r.key[:], []byte(partKeyPrefix)) {
 			keys = append(keys, r.key)
 		}
 	}
 	return keys
 }
 
-// Peek returns what is known of an entry, and the length of its body, without a
-// look at the body itself; nil: there is none of that key and text.
-func (z *Zone) Peek(key Key, text []byte) (m *Meta, length int64) {
+// Peek returns an entry's metadata and body length without reading the body. m is nil if there is no such entry.
+func (z *Zone) Peek(key Key, keyText []byte) (m *Meta, length int64) {
 	s, hash := z.locate(&key)
 	s.mu.Lock()
-	if i := s.find(&key, hash); i != 0 && s.records[i].live != 0 {
-		e := s.live.entries[s.records[i].live]
+	if i := s.find(&key, hash); i != 0 && s.records[i].liveIndex != 0 {
+		e := s.live.entries[s.records[i].liveIndex]
 		s.mu.Unlock()
 		return &e.meta, e.body.length
 	}
 	s.mu.Unlock()
-	f, err := z.sys.Open(z.file(key))
+	f, err := z.sys.Open(z.filePath(key))
 	if err != nil {
 		return nil, 0
 	}
-	defer func() { _ = f.Close() }() // it was only read
+	defer func() { _ = f.Close() }() // read-only
 	info, err := f.Stat()
 	if err != nil {
 		return nil, 0
 	}
 	h, err := readHeader(f, info.Size())
-	if err != nil || !h.sameText(text) {
+	if err != nil || !h.matchesKeyText(keyText) {
 		return nil, 0
 	}
 	return &h.meta, h.bodyLen
 }
 
-// RemovePart removes what is stored under one key alone.
-func (z *Zone) RemovePart(key Key) { _, _ = z.removeFile(key, 0) } // a failure is logged
+// RemovePart removes the entry with exactly this key.
+func (z *Zone) RemovePart(key Key) { _, _ = z.removeFile(key, 0) } // errors are logged
 
-// CommitPart ends a body that broke off: what has come of it is put in the place
-// of another key, with meta of its own. To readers the body breaks off all the same.
+// CommitPart stores the received prefix of a truncated body under a different key and metadata. Readers still see the
+// fill as aborted.
 func (f *Fill) CommitPart(key Key, m Meta) error {
-	f.finish(aborted)
-	if m.own(); f.err == nil && m.size() > f.head.slotSize {
+	f.finish(fillAborted)
+	if m.cloneSlices(); f.err == nil && m.size() > f.header.slotSize {
 		f.err = ErrTooLarge
 	}
 	if f.err == nil {
-		f.key, f.head.meta = key, m
-		f.asked.goesTo(key)
-		if f.file != nil { // what was reserved for the rest is given back; where that fails, eviction does it
-			_ = f.file.file.Truncate(f.head.bodyOffset + f.size)
+		f.key, f.header.meta = key, m
+		f.pending.setKey(key)
+		if f.file != nil { // free the preallocated space; if this fails, eviction frees it later
+			_ = f.file.file.Truncate(f.header.bodyOffset + f.size)
 		}
-		f.err = f.store()
+		f.err = f.writeFile()
 	}
-	f.end()
+	f.cleanup()
 	if f.err == nil {
-		f.zone.manageSoon()
+		f.zone.wakeManager()
 	}
 	return f.err
 }

@@ -8,26 +8,24 @@ import (
 	"time"
 )
 
-// player does what a proxy does, at random, and checks all it is served. Each
-// body is made of its key and version, which the head names, so that a wrong
-// one cannot pass.
-type player struct {
+// workload performs random cache operations and verifies everything it reads. Each body is derived from its key and a
+// version stored in the headers, so a wrong body is detected.
+type workload struct {
 	z    *Zone
 	rng  *rand.Rand
 	keys int
 	hits int
 }
 
-func newPlayer(z *Zone, keys int, seed uint64) *player {
-	return &player{z: z, rng: rand.New(rand.NewPCG(seed, 1)), keys: keys}
+func newWorkload(z *Zone, keys int, seed uint64) *workload {
+	return &workload{z: z, rng: rand.New(rand.NewPCG(seed, 1)), keys: keys}
 }
 
-// text is one of the keys.
-func (p *player) text() []byte { return fmt.Appendf(nil, "/%d/key", p.rng.IntN(p.keys)) }
+func (p *workload) randomKey() []byte { return fmt.Appendf(nil, "/%d/key", p.rng.IntN(p.keys)) }
 
-// step does one thing; the error tells what was wrong.
-func (p *player) step() error {
-	text := p.text()
+// step performs one random operation and returns an error if a check fails.
+func (p *workload) step() error {
+	text := p.randomKey()
 	switch p.rng.IntN(20) {
 	case 0:
 		_, err := p.z.Purge(text)
@@ -54,7 +52,7 @@ func (p *player) step() error {
 		m := *e.Meta()
 		m.Flags++
 		m.ETag = bytes.Repeat([]byte{'x'}, p.rng.IntN(300))
-		x := p.z.Expect(e.Key(), e.Text())
+		x := p.z.AddPending(e.Key(), e.KeyText())
 		defer x.End()
 		next := p.z.Update(e, m, x)
 		defer next.Release()
@@ -63,14 +61,14 @@ func (p *player) step() error {
 	return nil
 }
 
-// store fills an entry piece by piece, while another reads it.
-func (p *player) store(text []byte) error {
+// store writes an entry in chunks while a reader reads it concurrently.
+func (p *workload) store(text []byte) error {
 	size := p.rng.IntN(3000)
 	if p.rng.IntN(5) == 0 {
 		size = p.rng.IntN(300 << 10)
 	}
 	head := fmt.Sprintf("%s of %d", text, p.rng.Uint32())
-	f, err := p.z.Begin(FillOptions{Key: KeyOf(text), Text: text, Meta: Meta{Status: 200, Head: []byte(head)}, Length: -1})
+	f, err := p.z.Begin(FillOptions{Key: KeyOf(text), KeyText: text, Meta: Meta{Status: 200, Header: []byte(head)}, Length: -1})
 	if err != nil {
 		return err
 	}
@@ -112,11 +110,11 @@ func checkReader(r *FillReader, body []byte) error {
 	}
 }
 
-// checkEntry compares all of an entry with what was stored under a text.
+// checkEntry verifies an entry against what was stored for the key text.
 func checkEntry(e *Entry, text []byte) error {
-	head := string(e.Meta().Head)
-	if !bytes.Equal(e.Text(), text) || !bytes.HasPrefix(e.Meta().Head, append(bytes.Clone(text), " of "...)) {
-		return fmt.Errorf("%s: got %q, %q", text, e.Text(), head)
+	head := string(e.Meta().Header)
+	if !bytes.Equal(e.KeyText(), text) || !bytes.HasPrefix(e.Meta().Header, append(bytes.Clone(text), " of "...)) {
+		return fmt.Errorf("%s: got %q, %q", text, e.KeyText(), head)
 	}
 	body, ok := e.Bytes()
 	if !ok {

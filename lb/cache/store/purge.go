@@ -15,50 +15,51 @@ import (
 	"time"
 )
 
-// rules are the purges by prefix whose files may still be on disk. Whatever
-// file is opened is held against them, until the purger has seen all files.
-type rules struct {
-	list atomic.Pointer[ruleList]
-	mu   sync.Mutex // of changes
-	busy bool       // the purger is at work; guarded by mu
+// purgeRules holds the prefix purges whose files may still be on disk. Every file that is opened is checked against
+// them until the purger has scanned all files.
+type purgeRules struct {
+	list          atomic.Pointer[purgeRuleList]
+	mu            sync.Mutex // serializes updates
+	purgerRunning bool       // guarded by mu
 }
 
-type rule struct {
+type purgeRule struct {
 	prefix []byte
-	until  int64 // what was written later is not hit; as Zone.stamp tells it
+	until  int64 // entries written after this Zone.nextTimestamp value do not match
 }
 
-// inForce returns the rules of this moment, not to be changed.
-func (r *rules) inForce() ruleList {
+// active returns a read-only snapshot of the rules.
+func (r *purgeRules) active() purgeRuleList {
 	if list := r.list.Load(); list != nil {
 		return *list
 	}
 	return nil
 }
 
-// ruleList are the rules of one moment.
-type ruleList []rule
+// purgeRuleList is a snapshot of the rules.
+type purgeRuleList []purgeRule
 
-// hit tells whether an entry was purged.
-func (l ruleList) hit(e *Entry) bool {
+// matches reports whether any rule purges e.
+func (l purgeRuleList) matches(e *Entry) bool {
 	for i := range l {
-		if l[i].hit(e.text, e.slot.written) {
+		if l[i].matches(e.keyText, e.slot.written) {
 			return true
 		}
 	}
 	return false
 }
 
-func (r *rule) hit(text []byte, written int64) bool {
+func (r *purgeRule) matches(text []byte, written int64) bool {
 	return written <= r.until && bytes.HasPrefix(text, r.prefix)
 }
 
-// Purge removes the entries of a key's text, all variants of them, and tells
-// whether there were any. A text that ends in "*" is a prefix: all entries
-// whose texts begin with it are gone for every later Get, while their files
-// are removed in the background; the result is true then. What is Expected is
-// not stored either, and counts as there. An error, which has been logged, says
-// that something may be left and come back; one may try again.
+// Purge removes the entry for a key text, with all its variants, and reports whether any existed. In-flight responses
+// count as existing and will not be stored.
+//
+// A text that ends in "*" is a prefix: matching entries are hidden from Get at once, their files are removed in the
+// background, and found is always true.
+//
+// An error, which has been logged, means that entries may remain and reappear. The caller may retry.
 func (z *Zone) Purge(text []byte) (found bool, err error) {
 	if n := len(text); n > 0 && text[n-1] == '*' {
 		return true, z.purgePrefix(text[:n-1])
@@ -66,21 +67,21 @@ func (z *Zone) Purge(text []byte) (found bool, err error) {
 	return z.Remove(text)
 }
 
-// Remove is Purge for a text that is no prefix, whatever it ends in.
+// Remove is like Purge but treats a trailing "*" literally.
 func (z *Zone) Remove(text []byte) (found bool, err error) {
 	key := KeyOf(text)
-	keys := z.doom(func(x *Expected) bool { return x.key.group() == key.group() })
+	keys := z.purgePending(func(x *Pending) bool { return x.key.group() == key.group() })
 	found = len(keys) > 0
 	variants, err := z.variants(key)
 	for _, k := range append(keys, variants...) {
-		removed, failed := z.removeFile(k, 0)
-		found, err = found || removed, errors.Join(err, failed)
+		removed, removeErr := z.removeFile(k, 0)
+		found, err = found || removed, errors.Join(err, removeErr)
 	}
 	return found, err
 }
 
-// variants returns the keys in the index, or while that is incomplete on disk,
-// that are variants of a main key, itself among them.
+// variants returns the existing keys of all variants of a main key, including itself. While the index is incomplete it
+// also searches the disk.
 func (z *Zone) variants(key Key) (keys []Key, err error) {
 	s, hash := z.locate(&key)
 	s.mu.Lock()
@@ -98,13 +99,13 @@ func (z *Zone) variants(key Key) (keys []Key, err error) {
 		return keys, nil
 	}
 	if err != nil {
-		z.faults.report(z, faultList, err)
+		z.diskErrors.report(z, opList, err)
 		return keys, err
 	}
-	defer func() { _ = d.Close() }() // it was only read
+	defer func() { _ = d.Close() }() // read-only
 	names, err := d.Readdirnames(-1)
 	if err != nil {
-		z.faults.report(z, faultList, err)
+		z.diskErrors.report(z, opList, err)
 	}
 	for _, n := range names {
 		if k, ok := parseKey(n); ok && k.group() == key.group() {
@@ -114,71 +115,68 @@ func (z *Zone) variants(key Key) (keys []Key, err error) {
 	return keys, err
 }
 
-// purgePrefix adds a rule, applies it to what is open, and lets the purger
-// look at the rest.
+// purgePrefix adds a rule, applies it to in-flight and live entries, and leaves the rest to the purger.
 func (z *Zone) purgePrefix(prefix []byte) error {
-	r, doomed, err := z.addRule(bytes.Clone(prefix))
-	for _, key := range doomed {
-		_, failed := z.removeFile(key, 0) // it may have come to its place
-		err = errors.Join(err, failed)
+	r, pendingKeys, err := z.addRule(bytes.Clone(prefix))
+	for _, key := range pendingKeys {
+		_, removeErr := z.removeFile(key, 0) // it may already be committed
+		err = errors.Join(err, removeErr)
 	}
-	for _, e := range z.closeLive(func(e *Entry) bool { return r.hit(e.text, e.slot.written) }) {
-		_, failed := z.removeFile(e.key, e.proof)
-		err = errors.Join(err, failed)
+	for _, e := range z.closeLive(func(e *Entry) bool { return r.matches(e.keyText, e.slot.written) }) {
+		_, removeErr := z.removeFile(e.key, e.fingerprint)
+		err = errors.Join(err, removeErr)
 	}
 	return err
 }
 
-// addRule puts a rule for a prefix in force, and returns the keys of the
-// replies on their way that it dooms.
-func (z *Zone) addRule(prefix []byte) (r rule, doomed []Key, err error) {
-	z.rules.mu.Lock()
-	defer z.rules.mu.Unlock()
-	list := slices.DeleteFunc(slices.Clone(z.rules.inForce()), func(o rule) bool { return bytes.HasPrefix(o.prefix, prefix) })
-	// It hits whatever is written until the replies on their way are doomed: one
-	// that has come by then was written before the time that is taken after.
-	r = rule{prefix: prefix, until: math.MaxInt64}
-	passing := append(slices.Clone(list), r)
-	z.rules.list.Store(&passing)
-	doomed = z.doom(func(x *Expected) bool { return bytes.HasPrefix(x.text, prefix) })
-	r.until = z.stamp()
+// addRule activates a purge rule for prefix and returns the keys of the in-flight responses that it cancels.
+func (z *Zone) addRule(prefix []byte) (r purgeRule, pendingKeys []Key, err error) {
+	z.purges.mu.Lock()
+	defer z.purges.mu.Unlock()
+	list := slices.DeleteFunc(slices.Clone(z.purges.active()), func(o purgeRule) bool { return bytes.HasPrefix(o.prefix, prefix) })
+	// The rule matches any write time until the in-flight responses are canceled. A response committed by then is older
+	// than the timestamp taken afterwards.
+	r = purgeRule{prefix: prefix, until: math.MaxInt64}
+	interim := append(slices.Clone(list), r)
+	z.purges.list.Store(&interim)
+	pendingKeys = z.purgePending(func(x *Pending) bool { return bytes.HasPrefix(x.keyText, prefix) })
+	r.until = z.nextTimestamp()
 	err = z.setRules(append(list, r))
 	z.startPurger()
-	return r, doomed, err
+	return r, pendingKeys, err
 }
 
-// setRules puts the rules in force and writes them down, so that a process
-// that comes after this one knows them; rules.mu is locked.
-func (z *Zone) setRules(list ruleList) error {
-	path := z.journal()
+// setRules activates the rules and persists them for the next process. purgeRules.mu must be held.
+func (z *Zone) setRules(list purgeRuleList) error {
+	path := z.purgeLogPath()
 	if len(list) == 0 {
-		z.rules.list.Store(nil)
+		z.purges.list.Store(nil)
 		err := z.sys.Remove(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
 		if err != nil {
-			z.faults.report(z, faultRemove, err)
+			z.diskErrors.report(z, opRemove, err)
 		}
 		return err
 	}
-	z.rules.list.Store(&list)
+	z.purges.list.Store(&list)
 	var text []byte
 	for _, r := range list {
 		text = strconv.AppendInt(text, r.until, 10)
 		text = append(text, ' ')
 		text = append(hex.AppendEncode(text, r.prefix), ".\n"...)
 	}
-	err := z.writeJournal(path, text)
+	err := z.writePurgeLog(path, text)
 	if err != nil {
-		z.faults.report(z, faultWrite, err)
+		z.diskErrors.report(z, opWrite, err)
 	}
 	return err
 }
 
-func (z *Zone) journal() string { return filepath.Join(z.path, "purges") }
+func (z *Zone) purgeLogPath() string { return filepath.Join(z.path, "purges") }
 
-func (z *Zone) writeJournal(path string, text []byte) error {
+func (z *Zone) writePurgeLog(path string, text []byte) error {
 	temp := path + ".new"
 	if err := z.sys.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -194,30 +192,29 @@ func (z *Zone) writeJournal(path string, text []byte) error {
 	return z.sys.Rename(temp, path)
 }
 
-// recallPurges reads the purges that an earlier process did not finish.
-func (z *Zone) recallPurges() {
-	text, err := z.sys.ReadFile(z.journal())
+// loadPurgeLog loads the purges that an earlier process did not finish.
+func (z *Zone) loadPurgeLog() {
+	text, err := z.sys.ReadFile(z.purgeLogPath())
 	if err != nil {
-		return // there is none, as nearly always
+		return // usually there is no such file
 	}
-	list := parseJournal(string(text), z.stamp())
-	z.rules.mu.Lock()
-	defer z.rules.mu.Unlock()
-	known := z.rules.inForce()
-	list = slices.DeleteFunc(list, func(r rule) bool {
-		return slices.ContainsFunc(known, func(k rule) bool { return k.until >= r.until && bytes.Equal(k.prefix, r.prefix) })
+	list := parsePurgeLog(string(text), z.nextTimestamp())
+	z.purges.mu.Lock()
+	defer z.purges.mu.Unlock()
+	known := z.purges.active()
+	list = slices.DeleteFunc(list, func(r purgeRule) bool {
+		return slices.ContainsFunc(known, func(k purgeRule) bool { return k.until >= r.until && bytes.Equal(k.prefix, r.prefix) })
 	})
 	if len(list) > 0 {
 		list = append(list, known...)
-		z.rules.list.Store(&list)
+		z.purges.list.Store(&list)
 		z.startPurger()
 	}
 }
 
-// parseJournal reads what setRules wrote; lines that are not whole say nothing.
-// A whole one that is not understood comes from a newer version of weir: all that
-// was written until now may be what it means.
-func parseJournal(text string, now int64) (list ruleList) {
+// parsePurgeLog parses the file that setRules writes, skipping incomplete lines. A complete line that does not parse
+// comes from a newer version of weir and could match anything, so it purges everything written until now.
+func parsePurgeLog(text string, now int64) (list purgeRuleList) {
 	for line := range strings.Lines(text) {
 		line, whole := strings.CutSuffix(line, ".\n")
 		if !whole {
@@ -229,30 +226,30 @@ func parseJournal(text string, now int64) (list ruleList) {
 		if !found || err != nil || hexErr != nil {
 			p, until = nil, now
 		}
-		list = append(list, rule{prefix: p, until: until})
+		list = append(list, purgeRule{prefix: p, until: until})
 	}
 	return list
 }
 
-// startPurger starts the purger unless it is at work; rules.mu is locked.
+// startPurger starts the purger unless it is running. purgeRules.mu must be held.
 func (z *Zone) startPurger() {
-	if z.rules.busy {
+	if z.purges.purgerRunning {
 		return
 	}
 	select {
-	case <-z.work.stop:
+	case <-z.background.stop:
 		return
 	default:
 	}
-	z.rules.busy = true
-	z.work.done.Go(z.purger)
+	z.purges.purgerRunning = true
+	z.background.wg.Go(z.runPurger)
 }
 
-// purgeAgain is when files that could not be looked at are tried again.
-const purgeAgain = 10 * time.Second
+// purgeRetryInterval is the delay before repeating an incomplete sweep.
+const purgeRetryInterval = 10 * time.Second
 
-// purger looks at all files until no rule is left that has not seen them all.
-func (z *Zone) purger() {
+// runPurger sweeps the zone until every rule has been applied to all files.
+func (z *Zone) runPurger() {
 	for wait := time.Duration(0); ; {
 		for wait > 0 || z.loading.Load() {
 			if !z.sleep(max(wait, z.conf.Load().Purger.Sleep)) {
@@ -260,42 +257,41 @@ func (z *Zone) purger() {
 			}
 			wait = 0
 		}
-		z.rules.mu.Lock()
-		began := z.stamp() // all rules of an earlier time are in force
-		z.rules.mu.Unlock()
-		switch seen, ended := z.sweep(); {
-		case ended:
+		z.purges.mu.Lock()
+		sweepStart := z.nextTimestamp() // all earlier rules are active by now
+		z.purges.mu.Unlock()
+		switch complete, stopped := z.sweep(); {
+		case stopped:
 			return
-		case !seen:
-			wait = purgeAgain
-		case z.endRules(began):
+		case !complete:
+			wait = purgeRetryInterval
+		case z.retireRules(sweepStart):
 			return
 		}
 	}
 }
 
-// endRules takes the rules away that are older than a sweep that has seen all
-// files, and tells whether that were all.
-func (z *Zone) endRules(began int64) bool {
-	z.rules.mu.Lock()
-	defer z.rules.mu.Unlock()
-	var left ruleList
-	for _, r := range z.rules.inForce() {
-		if r.until > began {
-			left = append(left, r)
+// retireRules removes the rules that are older than a complete sweep, and reports whether none remain.
+func (z *Zone) retireRules(sweepStart int64) bool {
+	z.purges.mu.Lock()
+	defer z.purges.mu.Unlock()
+	var remaining purgeRuleList
+	for _, r := range z.purges.active() {
+		if r.until > sweepStart {
+			remaining = append(remaining, r)
 		}
 	}
-	_ = z.setRules(left) // logged; what stays written is done once more by the next process
-	z.rules.busy = len(left) > 0
-	return len(left) == 0
+	_ = z.setRules(remaining) // errors are logged; the next process repeats rules left on disk
+	z.purges.purgerRunning = len(remaining) > 0
+	return len(remaining) == 0
 }
 
-// sweep holds every file of the index against the rules. It tells whether it
-// has seen all, and whether the zone has ended before.
-func (z *Zone) sweep() (seen, ended bool) {
-	var t turns
-	t.begin(z.conf.Load().Purger)
-	seen = true
+// sweep checks every indexed file against the rules. It reports whether all files were handled, and whether the zone
+// stopped first.
+func (z *Zone) sweep() (complete, stopped bool) {
+	var t throttle
+	t.startBatch(z.conf.Load().Purger)
+	complete = true
 	for i := range z.shards {
 		s := &z.shards[i]
 		for at := 1; ; at++ {
@@ -309,42 +305,41 @@ func (z *Zone) sweep() (seen, ended bool) {
 			if !stored {
 				continue
 			}
-			seen = z.sweepFile(key) && seen
-			if t.over() {
-				pace := z.conf.Load().Purger
-				if !z.sleep(pace.Sleep) {
+			complete = z.sweepFile(key) && complete
+			if t.batchFull() {
+				limits := z.conf.Load().Purger
+				if !z.sleep(limits.Sleep) {
 					return false, true
 				}
-				t.begin(pace)
+				t.startBatch(limits)
 			}
 		}
 	}
-	return seen, false
+	return complete, false
 }
 
-// sweepFile removes one file if a rule hits it, and tells whether that was to
-// be seen, and could be done.
+// sweepFile removes a file if a rule matches it. It returns false if the file could not be checked or removed.
 func (z *Zone) sweepFile(key Key) bool {
-	f, err := z.sys.Open(z.file(key))
+	f, err := z.sys.Open(z.filePath(key))
 	if err != nil {
 		return errors.Is(err, fs.ErrNotExist)
 	}
-	defer func() { _ = f.Close() }() // it was only read
+	defer func() { _ = f.Close() }() // read-only
 	info, err := f.Stat()
 	if err != nil {
 		return false
 	}
 	h, err := readHeader(f, info.Size())
-	if errors.Is(err, errNewer) { // it may be hit, and will be served again one day
-		_, err = z.removeFile(key, proofOf(info))
+	if errors.Is(err, errNewerFormat) { // it may match, and a newer version would serve it
+		_, err = z.removeFile(key, fileFingerprint(info))
 		return err == nil
 	}
 	if err != nil {
-		return isDamage(err) || errors.Is(err, errForeign) // Get will not serve it
+		return isCorruption(err) || errors.Is(err, errNotCacheFile) // Get will not serve it
 	}
-	if !z.rules.inForce().hit(&Entry{text: h.text, slot: slotPlace{written: h.written}}) {
+	if !z.purges.active().matches(&Entry{keyText: h.keyText, slot: slotInfo{written: h.written}}) {
 		return true
 	}
-	_, err = z.removeFile(key, proofOf(info))
+	_, err = z.removeFile(key, fileFingerprint(info))
 	return err == nil
 }

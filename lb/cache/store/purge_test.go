@@ -10,72 +10,71 @@ import (
 	"time"
 )
 
-// watchedSystem is the real one, and tells of what it has done with which
-// file, so that tests can do something in the middle of it.
-type watchedSystem struct {
-	realSystem
-	did atomic.Pointer[func(op, path string)]
+// hookedFS wraps the real file system and calls a hook after opening a file, so that tests can interleave other
+// operations.
+type hookedFS struct {
+	osFileSystem
+	hook atomic.Pointer[func(op, path string)]
 }
 
-func (s *watchedSystem) watch(did func(op, path string)) { s.did.Store(&did) }
+func (s *hookedFS) setHook(hook func(op, path string)) { s.hook.Store(&hook) }
 
-func (s *watchedSystem) tell(op, path string) {
-	if did := s.did.Load(); did != nil {
-		(*did)(op, path)
+func (s *hookedFS) callHook(op, path string) {
+	if hook := s.hook.Load(); hook != nil {
+		(*hook)(op, path)
 	}
 }
 
-func (s *watchedSystem) Open(path string) (*os.File, error) {
-	f, err := s.realSystem.Open(path)
-	s.tell("open", path)
+func (s *hookedFS) Open(path string) (*os.File, error) {
+	f, err := s.osFileSystem.Open(path)
+	s.callHook("open", path)
 	return f, err
 }
 
-func (s *watchedSystem) Create(path string) (*os.File, error) {
-	f, err := s.realSystem.Create(path)
-	s.tell("create", path)
+func (s *hookedFS) Create(path string) (*os.File, error) {
+	f, err := s.osFileSystem.Create(path)
+	s.callHook("create", path)
 	return f, err
 }
 
-func (s *watchedSystem) Change(path string) (*os.File, error) {
-	f, err := s.realSystem.Change(path)
-	s.tell("change", path)
+func (s *hookedFS) OpenReadWrite(path string) (*os.File, error) {
+	f, err := s.osFileSystem.OpenReadWrite(path)
+	s.callHook("change", path)
 	return f, err
 }
 
-// newWatchedZone starts a zone on a directory.
-func newWatchedZone(t *testing.T, dir string) (*Zone, *watchedSystem) {
+// newHookedZone starts a zone on dir that uses a hookedFS.
+func newHookedZone(t *testing.T, dir string) (*Zone, *hookedFS) {
 	t.Helper()
 	o := Options{Name: "watched", Path: dir, KeysSize: 1 << 20}
 	z, err := new(Set).Open(o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	sys := &watchedSystem{}
+	sys := &hookedFS{}
 	z.sys = sys
 	z.Start(o)
 	return z, sys
 }
 
-// TestPurgerEndsWhileAFileIsOpened: a Get that opened a purged file just
-// before the purger removed it, and looks at the rules when the purger has
-// ended, does not serve it.
-func TestPurgerEndsWhileAFileIsOpened(t *testing.T) {
+// TestPurgerFinishesDuringOpen checks that Get does not serve a purged file that it opened just before the purger
+// removed it, even if the rule has ended by then.
+func TestPurgerFinishesDuringOpen(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		z, sys := newWatchedZone(t, dir)
+		z, sys := newHookedZone(t, dir)
 		defer z.Close()
 		synctest.Wait() // the loader is done
 		put(t, z, "/a/1", []byte("old"))
-		z.loading.Store(true) // which the purger waits for
+		z.loading.Store(true) // blocks the purger
 		if _, err := z.Purge([]byte("/a/*")); err != nil {
 			t.Fatal(err)
 		}
-		sys.watch(func(string, string) { // of the Get; the purger comes after
-			sys.did.Store(nil)
+		sys.setHook(func(string, string) { // fires on Get's open; the purger runs afterwards
+			sys.hook.Store(nil)
 			z.loading.Store(false)
-			for z.rules.list.Load() != nil {
+			for z.purges.list.Load() != nil {
 				time.Sleep(time.Millisecond)
 			}
 		})
@@ -86,21 +85,20 @@ func TestPurgerEndsWhileAFileIsOpened(t *testing.T) {
 	})
 }
 
-// TestFillEndsWhileItIsPurged: a reply that began to arrive before a purge by
-// prefix is not stored by it, at whatever moment it is complete.
-func TestFillEndsWhileItIsPurged(t *testing.T) {
+// TestCommitDuringPurge checks that a response that started before a prefix purge is not stored, whenever it completes.
+func TestCommitDuringPurge(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		z, sys := newWatchedZone(t, dir)
+		z, sys := newHookedZone(t, dir)
 		defer z.Close()
 		text := []byte("/a/1")
-		f, err := z.Begin(FillOptions{Key: KeyOf(text), Text: text, Meta: Meta{Status: 200}, Length: 0})
+		f, err := z.Begin(FillOptions{Key: KeyOf(text), KeyText: text, Meta: Meta{Status: 200}, Length: 0})
 		if err != nil {
 			t.Fatal(err)
 		}
-		sys.watch(func(op, path string) {
-			if op == "create" && strings.HasPrefix(path, z.journal()) {
+		sys.setHook(func(op, path string) {
+			if op == "create" && strings.HasPrefix(path, z.purgeLogPath()) {
 				time.Sleep(time.Second)
 				if err := f.Commit(); err != nil && err != ErrPurged {
 					t.Error(err)
@@ -118,12 +116,11 @@ func TestFillEndsWhileItIsPurged(t *testing.T) {
 	})
 }
 
-// TestPurgeAfterTheClockWasSetBack: what was stored before a purge is hit by
-// it, whatever the clock says.
-func TestPurgeAfterTheClockWasSetBack(t *testing.T) {
+// TestPurgeAfterClockSetBack checks that a purge matches entries stored before it, regardless of the clock.
+func TestPurgeAfterClockSetBack(t *testing.T) {
 	t.Parallel()
 	z := newTestZone(t, Options{})
-	z.stamped.Store(time.Now().Add(time.Hour).UnixNano()) // the clock said so
+	z.lastTimestamp.Store(time.Now().Add(time.Hour).UnixNano()) // as if the clock had been an hour ahead
 	put(t, z, "/a/1", []byte("old"))
 	if _, err := z.Purge([]byte("/a/*")); err != nil {
 		t.Fatal(err)
@@ -140,22 +137,21 @@ func TestPurgeAfterTheClockWasSetBack(t *testing.T) {
 	e.Release()
 }
 
-// TestUpdateWhileItIsPurged: a header that is being written when its entry is
-// purged does not bring the entry back.
-func TestUpdateWhileItIsPurged(t *testing.T) {
+// TestUpdateDuringPurge checks that a header update that races with a purge does not restore the entry.
+func TestUpdateDuringPurge(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"/a/1", "/a/*"} {
 		t.Run(text, func(t *testing.T) {
 			t.Parallel()
-			z, sys := newWatchedZone(t, t.TempDir())
+			z, sys := newHookedZone(t, t.TempDir())
 			defer z.Close()
 			put(t, z, "/a/1", []byte("old"))
 			e := get(z, "/a/1")
 			defer e.Release()
-			asked := z.Expect(e.Key(), e.Text())
+			asked := z.AddPending(e.Key(), e.KeyText())
 			defer asked.End()
 			purged := make(chan error, 1)
-			sys.watch(func(op, _ string) {
+			sys.setHook(func(op, _ string) {
 				if op != "change" {
 					return
 				}

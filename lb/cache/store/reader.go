@@ -5,26 +5,25 @@ import (
 	"io"
 )
 
-// ErrInterrupted is what an interrupted FillReader gets.
+// ErrInterrupted is returned by Next after Interrupt.
 var ErrInterrupted = errors.New("interrupted")
 
-// FillReader reads the body of a Fill while it arrives. One goroutine reads;
-// Interrupt may be called by another.
+// FillReader reads the body of a Fill as it arrives. One goroutine reads; another may call Interrupt.
 type FillReader struct {
 	fill        *Fill
-	body        *body // held until Close, once there is a file
+	body        *body // the fill's file, once it exists; held until Close
 	offset      int64
-	signal      chan struct{} // has room for one
-	waiting     bool          // guarded by fill.mu, as is
+	signal      chan struct{} // capacity 1
+	waiting     bool          // waiting and interrupted are guarded by fill.mu
 	interrupted bool
 }
 
-// Reader returns a reader of the body from an offset on, to be closed, or nil
-// where the fill has ended: then the entry is found by Get, or was not stored.
+// Reader returns a reader that starts at offset; the caller must close it. It returns nil if the fill has ended, in
+// which case Get finds the entry if it was stored.
 func (f *Fill) Reader(offset int64) *FillReader {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.state != filling {
+	if f.state != fillActive {
 		return nil
 	}
 	r := &FillReader{fill: f, offset: offset, signal: make(chan struct{}, 1)}
@@ -32,52 +31,51 @@ func (f *Fill) Reader(offset int64) *FillReader {
 	return r
 }
 
-// grown notes more of the body and wakes those who wait; f.mu is locked.
-func (f *Fill) grown(n int) {
+// advance records n more body bytes and wakes the readers. f.mu must be held.
+func (f *Fill) advance(n int) {
 	f.size += int64(n)
-	f.wake()
+	f.wakeReaders()
 }
 
-func (f *Fill) wake() {
+func (f *Fill) wakeReaders() {
 	for _, r := range f.readers {
-		r.rouse()
+		r.wake()
 	}
 }
 
-// rouse wakes a reader that waits; fill.mu is locked.
-func (r *FillReader) rouse() {
+// wake unblocks the reader if it is waiting. fill.mu must be held.
+func (r *FillReader) wake() {
 	if r.waiting {
 		r.waiting = false
 		r.signal <- struct{}{}
 	}
 }
 
-// finish tells the readers that the body has ended, if it has not before. They
-// keep what they need to read the rest.
+// finish sets the final state and notifies the readers, unless the fill has already ended. Readers retain the file so
+// that they can read the rest.
 func (f *Fill) finish(state fillState) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.state != filling {
+	if f.state != fillActive {
 		return
 	}
 	f.state = state
 	for _, r := range f.readers {
-		r.hold(f)
+		r.retainFile(f)
 	}
-	f.wake()
+	f.wakeReaders()
 }
 
-// hold keeps the fill's file for the reader; fill.mu is locked.
-func (r *FillReader) hold(f *Fill) {
-	if r.body == nil && f.shown != nil {
-		f.shown.refs.Add(1)
-		r.body = f.shown
+// retainFile takes a reference to the fill's file. fill.mu must be held.
+func (r *FillReader) retainFile(f *Fill) {
+	if r.body == nil && f.readableFile != nil {
+		f.readableFile.refs.Add(1)
+		r.body = f.readableFile
 	}
 }
 
-// Next returns the next piece of the body, and waits where none has arrived.
-// The piece may lie in buf, and is valid until the next call. The end is
-// io.EOF, or ErrAborted where the rest will not come.
+// Next returns the next chunk of the body, blocking until one arrives. The chunk may alias buf and is valid until the
+// next call. At the end it returns io.EOF, or ErrAborted if the body is incomplete.
 func (r *FillReader) Next(buf []byte) ([]byte, error) {
 	f := r.fill
 	f.mu.Lock()
@@ -87,11 +85,11 @@ func (r *FillReader) Next(buf []byte) ([]byte, error) {
 			f.mu.Unlock()
 			return nil, ErrInterrupted
 		case f.size > r.offset:
-			return r.take(buf)
-		case f.state == complete:
+			return r.readAvailable(buf)
+		case f.state == fillComplete:
 			f.mu.Unlock()
 			return nil, io.EOF
-		case f.state == aborted:
+		case f.state == fillAborted:
 			f.mu.Unlock()
 			return nil, ErrAborted
 		}
@@ -102,19 +100,19 @@ func (r *FillReader) Next(buf []byte) ([]byte, error) {
 	}
 }
 
-// take returns what there is; fill.mu is locked, and unlocked on return.
-func (r *FillReader) take(buf []byte) ([]byte, error) {
+// readAvailable returns data that has already arrived. It is called with fill.mu held and unlocks it.
+func (r *FillReader) readAvailable(buf []byte) ([]byte, error) {
 	f := r.fill
-	r.hold(f)
+	r.retainFile(f)
 	n := f.size - r.offset
-	if in := r.offset - f.memAt; in >= 0 && in+n == int64(len(f.mem)) {
+	if in := r.offset - f.memOffset; in >= 0 && in+n == int64(len(f.mem)) {
 		p := f.mem[in:len(f.mem):len(f.mem)]
 		r.offset = f.size
 		f.mu.Unlock()
 		return p, nil
 	}
-	if f.carried {
-		n = f.memAt - r.offset
+	if f.memFallback {
+		n = f.memOffset - r.offset
 	}
 	f.mu.Unlock()
 	got, err := r.body.file.ReadAt(buf[:min(n, int64(len(buf)))], r.body.offset+r.offset)
@@ -128,15 +126,15 @@ func (r *FillReader) take(buf []byte) ([]byte, error) {
 	return nil, err
 }
 
-// Interrupt ends a wait in Next, and all later calls of it.
+// Interrupt makes the current and all later calls to Next return ErrInterrupted.
 func (r *FillReader) Interrupt() {
 	r.fill.mu.Lock()
 	defer r.fill.mu.Unlock()
 	r.interrupted = true
-	r.rouse()
+	r.wake()
 }
 
-// Close gives up what the reader holds.
+// Close detaches the reader from the fill and releases the file.
 func (r *FillReader) Close() {
 	f := r.fill
 	f.mu.Lock()

@@ -19,40 +19,40 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// TestScripts runs testdata/*.txt in fake time. A line is a command, a comment
-// (#), or, beginning with "=", what the command above it must answer:
+// TestScripts runs testdata/*.txt in fake time. Each line is a command, a comment (#), or the expected output of the
+// previous command ("="):
 //
-//	zone [PARAMETER…]       a zone on an empty directory: keys=N levels=1:2
+//	zone [PARAMETER…]       start a zone on an empty directory: keys=N levels=1:2
 //	                        inactive=T max=BYTES free=BYTES temp
-//	restart [PARAMETER…]    end it and begin anew on the same directory
-//	reload [PARAMETER…]     other settings for the zone
-//	put KEY [BYTES]         store a body made of the key
-//	get KEY…                where each is found
-//	hold KEY                get it and keep it in use
-//	held KEY | drop KEY     read what is held; let go of it
-//	limit N                 so many files may be open
-//	update KEY HEAD         new meta for an entry
+//	restart [PARAMETER…]    close the zone and reopen the same directory
+//	reload [PARAMETER…]     apply new settings
+//	put KEY [BYTES]         store a body derived from the key
+//	get KEY…                print where each entry is found
+//	hold KEY                get an entry and keep the reference
+//	held KEY | drop KEY     read the held entry; release it
+//	limit N                 set the open file limit
+//	update KEY HEAD         replace an entry's metadata
 //	delete KEY              remove the entry that get finds
-//	count KEY               one more use of a key that may not be stored
-//	purge TEXT              by key or prefix*
-//	begin F KEY [BYTES]     a fill, called F, of an announced length
-//	reader R F [OFFSET]     somebody who reads it while it arrives
+//	count KEY               count a use of a key that may not be stored
+//	purge TEXT              purge by key or prefix*
+//	begin F KEY [BYTES]     start fill F with a declared length
+//	reader R F [OFFSET]     open reader R on fill F
 //	write F TEXT | commit F | abort F
-//	read R                  the next piece
+//	read R                  read the next chunk
 //	interrupt R | close R
 //	damage KEY HOW [N]      cut N bytes off, flip byte N, zeros N, foreign, remove, touch
-//	fault OP ERRNO | free N | mend    what the disk does from now on
-//	advance T               let time pass
-//	state                   sizes
-//	files                   what is in the directory
-//	wipe                    somebody removes the directory
-//	yield on|off            leave to others what is to go
-//	another KEY [BYTES]     another process stores into the directory
-//	litter PATH             a file that somebody left
+//	fault OP ERRNO | free N | mend    inject a disk error; set free space; clear errors
+//	advance T               advance the clock
+//	state                   print the zone's sizes
+//	files                   list the directory
+//	wipe                    remove the directory externally
+//	yield on|off            pause or resume eviction
+//	another KEY [BYTES]     store an entry as another process would
+//	litter PATH             create an unrelated file
 //	many KEY N              put N keys
-//	log                     what was logged since the last time
+//	log                     print the new log lines
 func TestScripts(t *testing.T) {
-	golden.Scripts(t, "testdata/*.txt", func(t *testing.T, text string) (got string) {
+	golden.RunScripts(t, "testdata/*.txt", func(t *testing.T, text string) (got string) {
 		dir := t.TempDir()
 		synctest.Test(t, func(t *testing.T) { got = runScript(t, dir, text) })
 		return got
@@ -62,11 +62,11 @@ func TestScripts(t *testing.T) {
 // script is the state of one run.
 type script struct {
 	t       *testing.T
-	top     string
+	rootDir string
 	zones   int
 	o       Options
 	z       *Zone
-	sys     *faultySystem
+	sys     *faultyFS
 	fills   map[string]*Fill
 	readers map[string]*scriptReader
 	held    map[string]*Entry
@@ -76,7 +76,7 @@ type script struct {
 }
 
 func runScript(t *testing.T, dir, text string) string {
-	s := &script{t: t, top: dir, fills: map[string]*Fill{}, readers: map[string]*scriptReader{}, held: map[string]*Entry{}}
+	s := &script{t: t, rootDir: dir, fills: map[string]*Fill{}, readers: map[string]*scriptReader{}, held: map[string]*Entry{}}
 	var out strings.Builder
 	for line := range strings.Lines(text) {
 		line = strings.TrimSuffix(line, "\n")
@@ -89,7 +89,7 @@ func runScript(t *testing.T, dir, text string) string {
 			continue
 		}
 		answer := s.command(words[0], words[1:])
-		synctest.Wait() // the background has done what is due now
+		synctest.Wait() // let due background work finish
 		if answer != "" {
 			out.WriteString("= " + strings.ReplaceAll(answer, "\n", "\n= ") + "\n")
 		}
@@ -121,9 +121,9 @@ func (s *script) command(name string, args []string) string {
 	case "fault":
 		s.sys.fail(args[0], errnos()[args[1]])
 	case "free":
-		s.sys.left(s.number(args[0]))
+		s.sys.setFreeSpace(s.number(args[0]))
 	case "mend":
-		s.sys.pass()
+		s.sys.clearFailures()
 	case "advance":
 		d, err := time.ParseDuration(args[0])
 		if err != nil {
@@ -143,9 +143,9 @@ func (s *script) command(name string, args []string) string {
 	case "files":
 		return s.files()
 	case "yield":
-		s.z.set.Yield(args[0] == "on")
+		s.z.set.PauseEviction(args[0] == "on")
 	case "wipe", "another", "litter":
-		s.outside(name, args)
+		s.externalChange(name, args)
 	case "many":
 		for i := range s.number(args[1]) {
 			s.put([]string{args[0] + fmt.Sprint(i)})
@@ -162,8 +162,8 @@ func (s *script) command(name string, args []string) string {
 	return ""
 }
 
-// outside does what others do to the directory.
-func (s *script) outside(name string, args []string) {
+// externalChange simulates changes to the directory by other processes.
+func (s *script) externalChange(name string, args []string) {
 	switch name {
 	case "wipe":
 		if err := os.RemoveAll(s.o.Path); err != nil {
@@ -182,7 +182,7 @@ func (s *script) outside(name string, args []string) {
 		s.z = own
 		z.Close()
 	case "litter":
-		path := filepath.Join(s.top, args[0])
+		path := filepath.Join(s.rootDir, args[0])
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			s.t.Fatal(err)
 		}
@@ -210,11 +210,11 @@ func (s *script) number(word string) int64 {
 func (s *script) zone(name string, args []string) {
 	if name == "zone" {
 		s.zones++
-		s.o = Options{Name: "one", Path: filepath.Join(s.top, fmt.Sprint("cache", s.zones)), KeysSize: 1 << 20}
+		s.o = Options{Name: "one", Path: filepath.Join(s.rootDir, fmt.Sprint("cache", s.zones)), KeysSize: 1 << 20}
 		s.o.Log = errorlog.NewFunc(errorlog.Notice, func(level errorlog.Level, _ uint64, message string) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.log = append(s.log, level.String()+": "+s.tidy(message))
+			s.log = append(s.log, level.String()+": "+s.normalize(message))
 		})
 	}
 	for _, arg := range args {
@@ -233,7 +233,7 @@ func (s *script) zone(name string, args []string) {
 	}
 	s.z = z
 	if name == "zone" {
-		s.sys = &faultySystem{}
+		s.sys = &faultyFS{}
 	}
 	z.sys = s.sys
 	z.Start(s.o)
@@ -259,7 +259,7 @@ func (s *script) parameter(arg string) {
 	case "free":
 		s.o.MinFree = s.number(value)
 	case "temp":
-		s.o.TempPath = filepath.Join(s.top, "temp", "deep")
+		s.o.TempPath = filepath.Join(s.rootDir, "temp", "deep")
 	case "loader":
 		s.o.Loader.Files = int(s.number(value))
 	default:
@@ -267,7 +267,7 @@ func (s *script) parameter(arg string) {
 	}
 }
 
-// bodyFor is the body that put makes of a key.
+// bodyFor returns the body that put stores for a key.
 func bodyFor(key string, size int) []byte {
 	return slices.Repeat([]byte(key+" "), size/(len(key)+1)+1)[:size]
 }
@@ -277,28 +277,28 @@ func (s *script) put(args []string) string {
 	if len(args) > 1 {
 		size = int(s.number(args[1]))
 	}
-	f, err := s.z.Begin(FillOptions{Key: keyOf(args[0]), Text: textOf(args[0]), Meta: Meta{Status: 200, Head: []byte("first")}, Length: -1})
+	f, err := s.z.Begin(FillOptions{Key: keyOf(args[0]), KeyText: textOf(args[0]), Meta: Meta{Status: 200, Header: []byte("first")}, Length: -1})
 	if err != nil {
 		return err.Error()
 	}
 	if _, err := f.Write(bodyFor(args[0], size)); err != nil {
 		f.Abort()
-		return s.relative(err)
+		return s.formatError(err)
 	}
 	if err := f.Commit(); err != nil {
-		return s.relative(err)
+		return s.formatError(err)
 	}
 	return ""
 }
 
-func (s *script) relative(err error) string { return s.tidy(describe(err)) }
+func (s *script) formatError(err error) string { return s.normalize(formatFSError(err)) }
 
-// tidy leaves out what differs from run to run.
-func (s *script) tidy(text string) string {
-	return regexp.MustCompile(`\.\d{10}\b`).ReplaceAllString(strings.ReplaceAll(text, s.top, ""), ".N")
+// normalize removes the parts of text that vary between runs.
+func (s *script) normalize(text string) string {
+	return regexp.MustCompile(`\.\d{10}\b`).ReplaceAllString(strings.ReplaceAll(text, s.rootDir, ""), ".N")
 }
 
-// A key in a script is a text, perhaps with "+variant" behind it.
+// textOf returns the key text of a script key, which may have a "+variant" suffix.
 
 func textOf(key string) []byte {
 	text, _, _ := strings.Cut(key, "+")
@@ -329,13 +329,13 @@ func (s *script) get(args []string) string {
 		if _, ok := e.Bytes(); ok {
 			place = "memory"
 		}
-		out = append(out, key+" "+place+" "+string(e.Meta().Head))
+		out = append(out, key+" "+place+" "+string(e.Meta().Header))
 		e.Release()
 	}
 	return strings.Join(out, ", ")
 }
 
-// hold keeps an entry in use, as a slow client does.
+// hold keeps a reference to an entry, as a slow client does.
 func (s *script) hold(name, key string) string {
 	e := s.held[key]
 	switch name {
@@ -372,11 +372,11 @@ func (s *script) inMemory() (n int64) {
 func (s *script) change(name string, args []string) string {
 	switch name {
 	case "count":
-		return fmt.Sprint(s.z.Count(keyOf(args[0]), time.Now().Unix()))
+		return fmt.Sprint(s.z.CountUse(keyOf(args[0]), time.Now().Unix()))
 	case "purge":
 		found, err := s.z.Purge([]byte(args[0]))
 		if err != nil {
-			return s.relative(err)
+			return s.formatError(err)
 		}
 		if !found {
 			return "not found"
@@ -393,11 +393,11 @@ func (s *script) change(name string, args []string) string {
 		return ""
 	}
 	m := *e.Meta()
-	m.Head = []byte(args[1])
+	m.Header = []byte(args[1])
 	if len(args) > 2 {
-		m.Head = slices.Repeat(m.Head, int(s.number(args[2])))
+		m.Header = slices.Repeat(m.Header, int(s.number(args[2])))
 	}
-	x := s.z.Expect(e.Key(), e.Text())
+	x := s.z.AddPending(e.Key(), e.KeyText())
 	defer x.End()
 	s.z.Update(e, m, x).Release()
 	return ""
@@ -405,10 +405,10 @@ func (s *script) change(name string, args []string) string {
 
 func (s *script) files() string {
 	var names []string
-	err := filepath.WalkDir(s.top, func(path string, d fs.DirEntry, err error) error {
-		name := strings.TrimPrefix(path, s.top+"/")
+	err := filepath.WalkDir(s.rootDir, func(path string, d fs.DirEntry, err error) error {
+		name := strings.TrimPrefix(path, s.rootDir+"/")
 		if err == nil && !d.IsDir() && (strings.HasPrefix(path, s.o.Path+"/") || strings.HasPrefix(name, "temp/")) {
-			names = append(names, s.tidy(name))
+			names = append(names, s.normalize(name))
 		}
 		return err
 	})
@@ -420,7 +420,7 @@ func (s *script) files() string {
 }
 
 func (s *script) damage(args []string) {
-	path := s.z.file(keyOf(args[0]))
+	path := s.z.filePath(keyOf(args[0]))
 	content, err := os.ReadFile(path)
 	if err == nil {
 		switch args[1] {
@@ -450,11 +450,11 @@ func (s *script) damage(args []string) {
 	}
 }
 
-// scriptReader reads a fill on a goroutine of its own, since a read may wait.
+// scriptReader reads a fill on its own goroutine, since reads may block.
 type scriptReader struct {
-	r      *FillReader
-	answer chan string
-	asked  bool
+	r       *FillReader
+	result  chan string
+	reading bool
 }
 
 func (s *script) fill(name string, args []string) string {
@@ -466,7 +466,7 @@ func (s *script) fill(name string, args []string) string {
 		if len(args) > 2 {
 			length = s.number(args[2])
 		}
-		s.fills[args[0]], err = s.z.Begin(FillOptions{Key: keyOf(args[1]), Text: textOf(args[1]), Length: length})
+		s.fills[args[0]], err = s.z.Begin(FillOptions{Key: keyOf(args[1]), KeyText: textOf(args[1]), Length: length})
 	case "reader":
 		offset := int64(0)
 		if len(args) > 2 {
@@ -476,7 +476,7 @@ func (s *script) fill(name string, args []string) string {
 		if r == nil {
 			return "it has ended"
 		}
-		s.readers[args[0]] = &scriptReader{r: r, answer: make(chan string, 1)}
+		s.readers[args[0]] = &scriptReader{r: r, result: make(chan string, 1)}
 	case "write":
 		text := args[1]
 		if len(args) > 2 {
@@ -495,31 +495,31 @@ func (s *script) fill(name string, args []string) string {
 		r.r.Close()
 	}
 	if err != nil {
-		return s.relative(err)
+		return s.formatError(err)
 	}
 	return ""
 }
 
-// read asks for the next piece, or goes on waiting for the one asked for.
+// read starts reading the next chunk, or keeps waiting for the previous read.
 func (s *script) read(r *scriptReader) string {
-	if !r.asked {
-		r.asked = true
+	if !r.reading {
+		r.reading = true
 		go func() {
 			p, err := r.r.Next(make([]byte, 1<<20))
 			switch {
 			case err != nil:
-				r.answer <- err.Error()
+				r.result <- err.Error()
 			case len(p) > 40:
-				r.answer <- fmt.Sprintf("%q… %d bytes", p[:4], len(p))
+				r.result <- fmt.Sprintf("%q… %d bytes", p[:4], len(p))
 			default:
-				r.answer <- fmt.Sprintf("%q", p)
+				r.result <- fmt.Sprintf("%q", p)
 			}
 		}()
 	}
 	synctest.Wait()
 	select {
-	case a := <-r.answer:
-		r.asked = false
+	case a := <-r.result:
+		r.reading = false
 		return a
 	default:
 		return "waits"

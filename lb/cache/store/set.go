@@ -8,26 +8,24 @@ import (
 	"sync/atomic"
 )
 
-// Set holds the zones of one balancer by their directories, so that a zone
-// outlives the configurations that name it. The zero Set is ready; it is safe
-// for concurrent use.
+// Set holds the zones of one balancer, keyed by directory, so that they survive reloads. The zero value is ready to
+// use, and a Set is safe for concurrent use.
 type Set struct {
-	mu     sync.Mutex
-	zones  map[string]*Zone
-	yields atomic.Bool // see Yield
+	mu             sync.Mutex
+	zones          map[string]*Zone
+	evictionPaused atomic.Bool
 }
 
-// Open returns the zone of a directory, and makes it where there is none yet.
-// It touches no file and changes nothing of a zone that is in use: Start does,
-// when the configuration comes into force. Each Open is followed by a Close in
-// the end. One configuration that gets the same zone for two names has a
-// mistake. It is an error if the directory is in use with other levels, since
-// no file would be found again.
+// Open returns the zone for a directory, creating it if needed. It touches no files and does not change a zone in use;
+// Start does that when the configuration is applied. Each Open must be matched by a Close.
+//
+// A configuration that gets the same zone for two names is invalid. Open fails if the directory is in use with
+// different levels, because existing files could not be found.
 func (s *Set) Open(o Options) (*Zone, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	id := identity(o.Path)
+	id := canonicalPath(o.Path)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	z := s.zones[id]
@@ -39,28 +37,28 @@ func (s *Set) Open(o Options) (*Zone, error) {
 		}
 		s.zones[id] = z
 	} else if was := z.levels; !slices.Equal(was, o.Levels) {
-		return nil, fmt.Errorf("cache %q had previously different levels: %q", o.Name, levels(was))
+		return nil, fmt.Errorf("cache %q had previously different levels: %q", o.Name, formatLevels(was))
 	}
-	z.users++
+	z.refs++
 	return z, nil
 }
 
-// Yield leaves to another process that uses the same directories what is to go of
-// them: this one does not see what that one uses. on false ends it.
-func (s *Set) Yield(on bool) {
-	s.yields.Store(on)
+// PauseEviction leaves eviction to another process that shares the directories, since this one cannot see which entries
+// that process uses. Pass false to resume.
+func (s *Set) PauseEviction(on bool) {
+	s.evictionPaused.Store(on)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, z := range s.zones {
 		select {
-		case z.work.wake <- struct{}{}:
-		default: // it will look in any case
+		case z.background.wake <- struct{}{}:
+		default: // a wakeup is already pending
 		}
 	}
 }
 
-// identity is the directory without links, as far as it exists.
-func identity(path string) string {
+// canonicalPath resolves the symbolic links in path, as far as it exists.
+func canonicalPath(path string) string {
 	path = filepath.Clean(path)
 	if real, err := filepath.EvalSymlinks(path); err == nil {
 		return real
@@ -71,18 +69,18 @@ func identity(path string) string {
 	return path
 }
 
-// Close gives up one Open. With the last one the zone's work in the background
-// ends, and its files in use are closed when their users release them.
+// Close releases the reference obtained by Open. The last Close stops the zone's background work. Files still in use
+// are closed when their entries are released.
 func (z *Zone) Close() {
 	s := z.set
 	s.mu.Lock()
-	z.users--
-	last := z.users == 0
+	z.refs--
+	last := z.refs == 0
 	if last {
 		delete(s.zones, z.id)
 	}
 	s.mu.Unlock()
 	if last {
-		z.end()
+		z.shutdown()
 	}
 }

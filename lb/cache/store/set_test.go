@@ -69,9 +69,9 @@ func TestOptions(t *testing.T) {
 	}
 }
 
-// TestAcrossDisks makes files in a directory in memory and keeps them on disk,
-// where the system has both.
-func TestAcrossDisks(t *testing.T) {
+// TestTempPathOnOtherFileSystem puts temporary files in a memory-backed directory and the cache on disk, if the system
+// has both.
+func TestTempPathOnOtherFileSystem(t *testing.T) {
 	t.Parallel()
 	temp := memoryDir(t)
 	o := Options{Levels: []int{1, 2}, Path: filepath.Join(t.TempDir(), "cache"), TempPath: temp}

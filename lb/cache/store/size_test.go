@@ -14,22 +14,22 @@ import (
 	"github.com/weir-lb/weir/cluster-test/program"
 )
 
-// TestIndexMemory runs by itself, since it measures the memory of the process.
+// TestIndexMemory does not run in parallel, since it measures the process's memory.
 func TestIndexMemory(t *testing.T) {
 	const keys, most = 100_000, 20 << 20
 	z := newTestZone(t, Options{KeysSize: 2 * keys * keySize})
-	before := heap()
+	before := heapSize()
 	for i := range keys {
-		z.placed(KeyOf(strconv.AppendInt(nil, int64(i), 10)), 1024, uint64(i)|1)
+		z.indexFile(KeyOf(strconv.AppendInt(nil, int64(i), 10)), 1024, uint64(i)|1)
 	}
-	grown := heap() - before
+	grown := heapSize() - before
 	t.Logf("%d bytes a key", grown/keys)
 	if s := z.Stats(); s.Keys != keys || grown > most {
 		t.Errorf("%d keys take %d bytes, more than %d", s.Keys, grown, most)
 	}
 }
 
-func heap() int64 {
+func heapSize() int64 {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
@@ -41,12 +41,12 @@ func TestColdStart(t *testing.T) {
 }
 
 func TestMeasureColdStart(t *testing.T) {
-	program.Measure(t)
+	program.SkipUnlessMeasuring(t)
 	debug.FreeOSMemory()
-	before := resident(t)
+	before := residentMemory(t)
 	slowest := coldStart(t, 100_000)
 	debug.FreeOSMemory()
-	grown := resident(t) - before
+	grown := residentMemory(t) - before
 	if grown > 40<<20 {
 		t.Errorf("100,000 entries take %d bytes, more than 40 MB", grown)
 	}
@@ -55,8 +55,8 @@ func TestMeasureColdStart(t *testing.T) {
 		slowest.Round(time.Microsecond), grown>>20))
 }
 
-// resident is how much memory the process has.
-func resident(t *testing.T) int64 {
+// residentMemory returns the process's resident set size.
+func residentMemory(t *testing.T) int64 {
 	t.Helper()
 	text, err := os.ReadFile("/proc/self/statm")
 	if err != nil {
@@ -69,8 +69,8 @@ func resident(t *testing.T) int64 {
 	return pages * int64(os.Getpagesize())
 }
 
-// memoryDir is a directory in memory where the system has one, for tests that
-// make many files: some disks take a millisecond for each.
+// memoryDir returns a memory-backed directory, if available, for tests that create many files: some disks take a
+// millisecond per file.
 func memoryDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/dev/shm", "weir")
@@ -85,25 +85,25 @@ func memoryDir(t testing.TB) string {
 	return dir
 }
 
-// coldStart begins on a directory with many files: keys are found at once,
-// while the index is still being filled.
+// coldStart starts a zone on a directory with many files and checks that keys are found while the index is still
+// loading.
 func coldStart(t *testing.T, n int) (slowest time.Duration) {
 	o := Options{Name: "cold", Path: memoryDir(t) + "/cache", Levels: []int{1}, KeysSize: int64(n) * keySize * 3 / 2}
 	z := newTestZone(t, o)
 	for i := range n {
-		text := coldText(i)
+		text := coldKeyText(i)
 		put(t, z, text, []byte(text))
 	}
 	z.Close()
 
-	o.Loader = Pace{Files: 10, Sleep: time.Minute} // it has hardly begun when we ask
+	o.Loader = BatchLimits{Files: 10, Sleep: time.Minute} // the loader has barely started when Get is called
 	z = newTestZone(t, o)
 	for i := 0; i < n; i += n / 500 {
 		began := time.Now()
-		e := get(z, coldText(i))
+		e := get(z, coldKeyText(i))
 		slowest = max(slowest, time.Since(began))
-		if e == nil || string(bodyOf(t, e)) != coldText(i) {
-			t.Fatalf("%s is not found while the files are", coldText(i))
+		if e == nil || string(bodyOf(t, e)) != coldKeyText(i) {
+			t.Fatalf("%s is not found while the files are", coldKeyText(i))
 		}
 		e.Release()
 	}
@@ -112,22 +112,22 @@ func coldStart(t *testing.T, n int) (slowest time.Duration) {
 	}
 	z.Close()
 
-	o.Loader = Pace{Files: n, Threshold: time.Minute}
+	o.Loader = BatchLimits{Files: n, Threshold: time.Minute}
 	z = newTestZone(t, o)
 	began := time.Now()
-	await(t, "the files to be found", func() bool { return !z.Stats().Cold })
+	waitUntil(t, "the files to be found", func() bool { return !z.Stats().Cold })
 	t.Logf("%d files found in %v; the slowest key before took %v", n, time.Since(began), slowest)
 	if s := z.Stats(); s.Keys != int64(n) {
 		t.Errorf("%d of %d files found", s.Keys, n)
 	}
 	for i := 0; i < n; i += n / 500 {
-		e := get(z, coldText(i))
+		e := get(z, coldKeyText(i))
 		if e == nil {
-			t.Fatalf("%s is lost", coldText(i))
+			t.Fatalf("%s is lost", coldKeyText(i))
 		}
 		e.Release()
 	}
 	return slowest
 }
 
-func coldText(i int) string { return fmt.Sprintf("http://example.com/a/path/to/number/%d", i) }
+func coldKeyText(i int) string { return fmt.Sprintf("http://example.com/a/path/to/number/%d", i) }

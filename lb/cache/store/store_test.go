@@ -10,7 +10,7 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// newTestZone starts a zone on a directory of its own, which logs to the test.
+// newTestZone starts a zone that logs to the test, in a temporary directory by default.
 func newTestZone(t testing.TB, o Options) *Zone {
 	t.Helper()
 	if o.Path == "" {
@@ -31,7 +31,7 @@ func newTestZone(t testing.TB, o Options) *Zone {
 	}
 	z.Start(o)
 	t.Cleanup(func() {
-		if z.users > 0 {
+		if z.refs > 0 {
 			z.Close()
 		}
 	})
@@ -40,7 +40,7 @@ func newTestZone(t testing.TB, o Options) *Zone {
 
 func put(t testing.TB, z *Zone, text string, body []byte) {
 	t.Helper()
-	f, err := z.Begin(FillOptions{Key: KeyOf([]byte(text)), Text: []byte(text), Meta: Meta{Status: 200, Head: []byte("head of " + text)}, Length: -1})
+	f, err := z.Begin(FillOptions{Key: KeyOf([]byte(text)), KeyText: []byte(text), Meta: Meta{Status: 200, Header: []byte("head of " + text)}, Length: -1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func put(t testing.TB, z *Zone, text string, body []byte) {
 	}
 }
 
-// bodyOf reads the body of an entry in the way its place asks for.
+// bodyOf reads an entry's body from memory or from its file.
 func bodyOf(t testing.TB, e *Entry) []byte {
 	t.Helper()
 	if mem, ok := e.Bytes(); ok {
@@ -73,19 +73,19 @@ func get(z *Zone, text string) *Entry {
 func TestRoundTrip(t *testing.T) {
 	t.Parallel()
 	z := newTestZone(t, Options{Levels: []int{1, 2}, KeysSize: 8 << 20})
-	for _, size := range []int{0, 1, 1000, smallBody, smallBody + 1, memoryBody, memoryBody + 1, 1 << 20} {
+	for _, size := range []int{0, 1, 1000, maxSmallBody, maxSmallBody + 1, maxMemoryBody, maxMemoryBody + 1, 1 << 20} {
 		body := bytes.Repeat([]byte("weir "), size/5+1)[:size]
 		put(t, z, "key", body)
-		for hit := range promoteLargeAt {
+		for hit := range promoteHitsLarge {
 			e := get(z, "key")
 			if e == nil {
 				t.Fatalf("%d bytes, hit %d: a miss", size, hit)
 			}
-			if !bytes.Equal(bodyOf(t, e), body) || string(e.Meta().Head) != "head of key" {
+			if !bytes.Equal(bodyOf(t, e), body) || string(e.Meta().Header) != "head of key" {
 				t.Errorf("%d bytes, hit %d: another entry", size, hit)
 			}
 			_, inMemory := e.Bytes()
-			if want := size <= smallBody && hit+1 >= promoteAt || size <= memoryBody && hit+1 >= promoteLargeAt; inMemory != want {
+			if want := size <= maxSmallBody && hit+1 >= promoteHitsSmall || size <= maxMemoryBody && hit+1 >= promoteHitsLarge; inMemory != want {
 				t.Errorf("%d bytes, hit %d: in memory: %v", size, hit, inMemory)
 			}
 			e.Release()
@@ -93,17 +93,17 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// Only so many files stay open, wherever the entry is that must go.
-func TestFilesStayWithinTheirBound(t *testing.T) {
+// The open file limit holds whichever shard has the entry that must be closed.
+func TestOpenFileLimit(t *testing.T) {
 	t.Parallel()
 	z := newTestZone(t, Options{})
 	z.maxFiles.Store(1)
 	for i := range 16 {
-		put(t, z, fmt.Sprint(i), make([]byte, 3*smallBody))
+		put(t, z, fmt.Sprint(i), make([]byte, 3*maxSmallBody))
 	}
 	for turn := range len(z.shards) {
 		for i := range 16 {
-			z.turn.Store(uint32(turn))
+			z.trimCursor.Store(uint32(turn))
 			if e := get(z, fmt.Sprint(i)); e != nil {
 				e.Release()
 			}

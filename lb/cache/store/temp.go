@@ -12,21 +12,20 @@ import (
 	"syscall"
 )
 
-// tempDigits follow the name and a dot in the names of temporary files, as in
-// nginx.
+// tempDigits is the length of the numeric suffix of temporary file names, as in nginx.
 const tempDigits = 10
 
-// tempName makes a name for a file in the making.
+// tempName returns a random temporary file name for key.
 func (z *Zone) tempName(key Key) string {
 	digits := fmt.Sprintf(".%0*d", tempDigits, rand.Uint32())
 	if dir := z.conf.Load().TempPath; dir != "" {
 		return filepath.Join(dir, key.String()+digits)
 	}
-	return z.file(key) + digits
+	return z.filePath(key) + digits
 }
 
-// isTemp tells the names of temporary files, and gives their keys.
-func isTemp(name string) (key Key, ok bool) {
+// parseTempName reports whether name is a temporary file name and returns its key.
+func parseTempName(name string) (key Key, ok bool) {
 	base, digits, found := strings.Cut(name, ".")
 	if !found || len(digits) != tempDigits || strings.Trim(digits, "0123456789") != "" {
 		return key, false
@@ -34,15 +33,14 @@ func isTemp(name string) (key Key, ok bool) {
 	return parseKey(base)
 }
 
-// createTemp creates a file in the making and locks it, which tells loaders,
-// of other processes too, that it is in work. One that was quicker than the
-// lock has the file; another is made then.
+// createTemp creates and locks a temporary file. The lock tells loaders, including those of other processes, that the
+// file is in use. If a loader gets to the file first, createTemp retries with a new one.
 func (z *Zone) createTemp(name func() string) (f *os.File, path string, err error) {
 	for try := 0; ; try++ {
 		path = name()
 		f, err = z.sys.Create(path)
-		// On a disk without locks no loader removes anything.
-		if err != nil || z.sys.Lock(f) || try == 3 {
+		// Give up on locking eventually: on a file system without locks, loaders remove nothing.
+		if err != nil || z.sys.TryLock(f) || try == 3 {
 			return f, path, err
 		}
 		_ = f.Close() // it is empty
@@ -52,44 +50,43 @@ func (z *Zone) createTemp(name func() string) (f *os.File, path string, err erro
 	}
 }
 
-// move brings a finished file to its place, by a copy where it comes from
-// another disk.
-func (z *Zone) move(temp string, key Key) error {
-	to := z.file(key)
-	err := z.inDirs(key, func() error { return z.sys.Rename(temp, to) })
+// moveIntoPlace renames a finished file to its final path, or copies it if it is on another file system.
+func (z *Zone) moveIntoPlace(temp string, key Key) error {
+	to := z.filePath(key)
+	err := z.withDirs(key, func() error { return z.sys.Rename(temp, to) })
 	if !errors.Is(err, syscall.EXDEV) {
 		return err
 	}
-	if err := z.inDirs(key, func() error { return z.copyFile(temp, to) }); err != nil {
+	if err := z.withDirs(key, func() error { return z.copyFile(temp, to) }); err != nil {
 		return err
 	}
 	return z.sys.Remove(temp)
 }
 
-// copyFile copies a file to another disk, where it takes its place at once.
+// copyFile copies a file to another file system and atomically replaces the target.
 func (z *Zone) copyFile(from, to string) error {
 	in, err := z.sys.Open(from)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = in.Close() }() // it was only read
-	out, beside, err := z.createTemp(func() string { return fmt.Sprintf("%s.%0*d", to, tempDigits, rand.Uint32()) })
+	defer func() { _ = in.Close() }() // read-only
+	out, tempPath, err := z.createTemp(func() string { return fmt.Sprintf("%s.%0*d", to, tempDigits, rand.Uint32()) })
 	if err != nil {
 		return err
 	}
 	err = z.copyTo(out, in)
 	if err == nil {
-		err = z.sys.Rename(beside, to) // before the lock ends
+		err = z.sys.Rename(tempPath, to) // while the lock is still held
 	}
 	err = errors.Join(err, out.Close())
 	if err != nil {
-		return errors.Join(err, z.sys.Remove(beside))
+		return errors.Join(err, z.sys.Remove(tempPath))
 	}
 	return nil
 }
 
 func (z *Zone) copyTo(out, in *os.File) error {
-	buf := z.buffer()
+	buf := z.getBuffer()
 	defer z.buffers.Put(buf)
 	for at := int64(0); ; {
 		n, err := in.ReadAt(buf[:], at)

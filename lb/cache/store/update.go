@@ -5,124 +5,121 @@ import (
 	"io/fs"
 )
 
-// Update gives an entry new meta, as after a revalidation, and returns the
-// entry that stands for it from now on, to be released; the caller's use of e
-// goes on. The body is not written again, unless the header has outgrown its
-// room. Where the file cannot be changed, the new meta holds as long as the
-// entry stays in memory; where another entry has taken the place of e, or it
-// was purged since the upstream was asked, only for the caller.
-func (z *Zone) Update(e *Entry, m Meta, asked *Expected) *Entry {
-	m.own()
-	next := &Entry{key: e.key, text: e.text, meta: m, slot: e.slot, body: e.body, proof: e.proof, hits: e.hitsNow(z)}
+// Update replaces an entry's metadata, as after a revalidation, and returns the new entry. The caller must release both
+// it and e. The body is rewritten only if the header outgrows its slot.
+//
+// If the file cannot be written, the new metadata lasts only while the entry stays live. If e was replaced, or purged
+// after the upstream request began, only the caller sees the new metadata.
+func (z *Zone) Update(e *Entry, m Meta, pending *Pending) *Entry {
+	m.cloneSlices()
+	next := &Entry{key: e.key, keyText: e.keyText, meta: m, slot: e.slot, body: e.body, fingerprint: e.fingerprint, hits: e.hitCount(z)}
 	next.body.refs.Add(1)
 	next.refs.Store(1)
 	next.slot.sequence++
-	next.slot.written = z.stamp()
-	asked.goesTo(e.key)
+	next.slot.written = z.nextTimestamp()
+	pending.setKey(e.key)
 	switch {
-	case z.rules.inForce().hit(e): // and the file will be removed; a later rule finds what was asked for
-		z.unproven(e)
+	case z.purges.active().matches(e): // the purger removes the file; a later rule finds pending
+		z.markUnverified(e)
 	case m.size() > e.slot.size:
-		z.rewrite(e, next, asked)
+		z.rewriteFile(e, next, pending)
 	default:
-		z.renew(e, next, asked)
+		z.updateInPlace(e, next, pending)
 	}
 	return next
 }
 
-// outcome is what became of a header that was to be written into a file.
-type outcome uint8
+// writeResult is the outcome of writing a header slot.
+type writeResult uint8
 
 const (
-	written  outcome = iota
-	failed           // by the disk's fault
-	replaced         // the file is another entry's, or gone, or purged
+	slotWritten     writeResult = iota
+	slotWriteFailed             // disk error
+	slotObsolete                // the file was replaced, removed or purged
 )
 
-// renew writes the header of next into the file of e, and lets others find it.
-func (z *Zone) renew(e, next *Entry, asked *Expected) {
+// updateInPlace writes next's header into e's file and publishes next.
+func (z *Zone) updateInPlace(e, next *Entry, pending *Pending) {
 	mu := z.lockPath(&e.key)
-	result := replaced
-	if !asked.Purged() {
+	result := slotObsolete
+	if !pending.Purged() {
 		result = z.writeSlot(next)
 	}
 	switch result {
-	case written:
-		z.settled(next)
-	case failed:
-		next.slot = e.slot // the next header goes where this one was torn
-		z.succeed(e, next)
-	case replaced:
-		z.unproven(e)
+	case slotWritten:
+		z.publishUpdated(next)
+	case slotWriteFailed:
+		next.slot = e.slot // the next write reuses the torn slot
+		z.replaceLive(e, next)
+	case slotObsolete:
+		z.markUnverified(e)
 	}
 	mu.Unlock()
 	z.trimLive(&e.key)
 }
 
-// settled lets others find an entry whose header has been written; its path is
-// locked.
-func (z *Zone) settled(next *Entry) {
+// publishUpdated makes an entry live after its header was written. The path lock must be held.
+func (z *Zone) publishUpdated(next *Entry) {
 	s, hash := z.locate(&next.key)
-	var before *Entry
+	var old *Entry
 	s.mu.Lock()
 	if i := s.find(&next.key, hash); i != 0 {
-		s.records[i].proof = next.proof
-		before = z.enliven(s, &s.records[i], next)
+		s.records[i].fingerprint = next.fingerprint
+		old = z.setLive(s, &s.records[i], next)
 	}
 	s.mu.Unlock()
-	if before != nil {
-		before.Release()
+	if old != nil {
+		old.Release()
 	}
 }
 
-// hitsNow keeps the count of hits over an update.
-func (e *Entry) hitsNow(z *Zone) uint8 {
+// hitCount returns e.hits, read under the shard's lock.
+func (e *Entry) hitCount(z *Zone) uint8 {
 	s, _ := z.locate(&e.key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return e.hits
 }
 
-// writeSlot writes the header of an entry over the older one of its file; the
-// path is locked.
-func (z *Zone) writeSlot(e *Entry) outcome {
-	f, err := z.sys.Change(z.file(e.key))
+// writeSlot writes e's header over the older slot of its file. The path lock must be held.
+func (z *Zone) writeSlot(e *Entry) writeResult {
+	f, err := z.sys.OpenReadWrite(z.filePath(e.key))
 	if errors.Is(err, fs.ErrNotExist) {
-		return replaced
+		return slotObsolete
 	}
 	if err != nil {
-		z.faults.report(z, faultWrite, err)
-		return failed
+		z.diskErrors.report(z, opWrite, err)
+		return slotWriteFailed
 	}
-	defer func() { _ = f.Close() }() // WriteAt has told what failed
+	defer func() { _ = f.Close() }() // WriteAt has reported any error
 	info, err := f.Stat()
-	if err != nil || proofOf(info) != e.proof {
-		return replaced
+	if err != nil || fileFingerprint(info) != e.fingerprint {
+		return slotObsolete
 	}
-	h := header{text: e.text, slotSize: e.slot.size, meta: e.meta, bodyLen: e.body.length, bodySum: e.slot.bodySum,
+	h := header{keyText: e.keyText, slotSize: e.slot.size, meta: e.meta, bodyLen: e.body.length, bodySum: e.slot.bodySum,
 		sequence: e.slot.sequence, written: e.slot.written}
-	h.bodyOffset = int64(prologueSize + len(h.text) + 2*h.slotSize)
+	h.bodyOffset = int64(prologueSize + len(h.keyText) + 2*h.slotSize)
 	prologue := h.appendPrologue(nil)
-	slot := h.appendSlot(nil, prologueSum(prologue, h.text))
-	// The first header, number one, stands in the first slot.
+	slot := h.appendSlot(nil, prologueSum(prologue, h.keyText))
+	// Sequence number 1 uses the first slot.
 	at := len(prologue) + int((h.sequence+1)&1)*h.slotSize
 	err = z.sys.WriteAt(f, slot, int64(at))
 	if info, statErr := f.Stat(); statErr == nil {
-		e.proof = proofOf(info)
+		e.fingerprint = fileFingerprint(info)
 	}
 	if err != nil {
-		z.faults.report(z, faultWrite, err)
-		return failed
+		z.diskErrors.report(z, opWrite, err)
+		return slotWriteFailed
 	}
-	z.faults.passed(z, faultWrite)
-	return written
+	z.diskErrors.markRecovered(z, opWrite)
+	return slotWritten
 }
 
-// rewrite makes a new file with the header of next and the body of e.
-func (z *Zone) rewrite(e, next *Entry, asked *Expected) {
-	f, err := z.Begin(FillOptions{Key: e.key, Text: e.text, Meta: next.meta, Length: e.body.length, Expected: asked})
+// rewriteFile writes a new file with next's header and e's body.
+func (z *Zone) rewriteFile(e, next *Entry, pending *Pending) {
+	f, err := z.Begin(FillOptions{Key: e.key, KeyText: e.keyText, Meta: next.meta, Length: e.body.length, Pending: pending})
 	if err == nil {
-		f.replaces = e.proof
+		f.replaces = e.fingerprint
 		if err = z.copyBody(f, e); err == nil {
 			err = f.Commit()
 		} else {
@@ -131,25 +128,25 @@ func (z *Zone) rewrite(e, next *Entry, asked *Expected) {
 	}
 	switch {
 	case errors.Is(err, ErrPurged): // or replaced
-		z.unproven(e)
-	case err != nil: // logged where it is the disk's fault
+		z.markUnverified(e)
+	case err != nil: // disk errors are already logged
 		next.slot = e.slot
-		z.succeed(e, next)
+		z.replaceLive(e, next)
 	}
 }
 
-// copyBody writes the body of an entry to a fill.
+// copyBody writes e's body to f.
 func (z *Zone) copyBody(f *Fill, e *Entry) error {
 	if mem, ok := e.Bytes(); ok {
 		_, err := f.Write(mem)
 		return err
 	}
-	buf := z.buffer()
+	buf := z.getBuffer()
 	defer z.buffers.Put(buf)
 	for at := int64(0); at < e.body.length; {
-		n, err := e.body.file.ReadAt(buf[:min(copyBuffer, e.body.length-at)], e.body.offset+at)
+		n, err := e.body.file.ReadAt(buf[:min(copyBufferSize, e.body.length-at)], e.body.offset+at)
 		if n == 0 {
-			z.faults.report(z, faultRead, err)
+			z.diskErrors.report(z, opRead, err)
 			return err
 		}
 		if _, err := f.Write(buf[:n]); err != nil {

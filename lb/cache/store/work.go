@@ -5,150 +5,150 @@ import (
 	"time"
 )
 
-// work is what a zone does in the background.
-type work struct {
+// background coordinates a zone's background goroutines.
+type background struct {
 	once sync.Once
 	stop chan struct{}
-	wake chan struct{} // has room for one
-	done sync.WaitGroup
+	wake chan struct{} // capacity 1
+	wg   sync.WaitGroup
 }
 
-func (w *work) init() {
+func (w *background) init() {
 	w.stop, w.wake = make(chan struct{}), make(chan struct{}, 1)
 }
 
-// start begins with the first configuration; a later one finds it at work.
-func (w *work) start(z *Zone) {
+// start launches the loader and the cache manager on the first call. Later calls only wake the manager.
+func (w *background) start(z *Zone) {
 	w.once.Do(func() {
-		z.recallPurges()
-		w.done.Go(z.load)
-		w.done.Go(z.manage)
+		z.loadPurgeLog()
+		w.wg.Go(z.runLoader)
+		w.wg.Go(z.runManager)
 	})
-	z.manageSoon()
+	z.wakeManager()
 }
 
-// end stops the work, and gives up what is open.
-func (z *Zone) end() {
-	z.work.once.Do(func() {}) // nothing starts any more
-	z.rules.mu.Lock()         // no purger starts from here on
-	close(z.work.stop)
-	z.rules.mu.Unlock()
-	z.work.done.Wait()
+// shutdown stops the background goroutines and closes all live entries.
+func (z *Zone) shutdown() {
+	z.background.once.Do(func() {}) // prevent a later start
+	z.purges.mu.Lock()              // synchronize with startPurger
+	close(z.background.stop)
+	z.purges.mu.Unlock()
+	z.background.wg.Wait()
 	z.closeLive(func(*Entry) bool { return true })
 }
 
-// sleep waits, or returns false when the zone ends.
+// sleep waits for d. It returns false if the zone shuts down first.
 func (z *Zone) sleep(d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
-	case <-z.work.stop:
+	case <-z.background.stop:
 		return false
 	case <-t.C:
 		return true
 	}
 }
 
-// turns bounds work in the background by its pace.
-type turns struct {
-	pace  Pace
-	n     int
-	began time.Time
+// throttle splits background work into batches.
+type throttle struct {
+	limits  BatchLimits
+	n       int
+	started time.Time
 }
 
-func (t *turns) begin(p Pace) { *t = turns{pace: p, began: time.Now()} }
+func (t *throttle) startBatch(p BatchLimits) { *t = throttle{limits: p, started: time.Now()} }
 
-// over counts one file, and tells whether it is time for a rest.
-func (t *turns) over() bool {
+// batchFull counts one file and reports whether it is time to sleep.
+func (t *throttle) batchFull() bool {
 	t.n++
-	return t.n >= t.pace.Files || time.Since(t.began) >= t.pace.Threshold
+	return t.n >= t.limits.Files || time.Since(t.started) >= t.limits.Threshold
 }
 
-// manageSoon lets the manager look at the bounds now.
-func (z *Zone) manageSoon() {
+// wakeManager wakes the cache manager if a limit may be exceeded.
+func (z *Zone) wakeManager() {
 	o := z.conf.Load()
-	if o.MinFree == 0 && !z.overBounds(o) {
+	if o.MinFree == 0 && !z.overLimits(o) {
 		return
 	}
 	select {
-	case z.work.wake <- struct{}{}:
-	default: // it will look in any case
+	case z.background.wake <- struct{}{}:
+	default: // a wakeup is already pending
 	}
 }
 
-// The longest waits of the manager: min_free is used up by others as well.
+// Upper limits on the manager's sleep. min_free needs polling because other programs also use the disk.
 const (
-	longWait = time.Minute
-	freeWait = 10 * time.Second
+	maxManagerSleep     = time.Minute
+	minFreePollInterval = 10 * time.Second
 )
 
-// manage removes what is unused for too long, and the least recently used
-// while the zone is too large or its disk too full.
-func (z *Zone) manage() {
+// runManager is the cache manager. It evicts inactive entries, and evicts in LRU order while the zone is too large or
+// its disk too full.
+func (z *Zone) runManager() {
 	for {
-		t := time.NewTimer(z.manageTurn())
+		t := time.NewTimer(z.evictBatch())
 		select {
-		case <-z.work.stop:
+		case <-z.background.stop:
 			t.Stop()
 			return
-		case <-z.work.wake:
+		case <-z.background.wake:
 			t.Stop()
 		case <-t.C:
 		}
 	}
 }
 
-// manageTurn works for one turn and returns when the next one is due.
-func (z *Zone) manageTurn() time.Duration {
-	if z.set.yields.Load() {
-		return longWait
+// evictBatch evicts one batch of entries and returns the delay until the next.
+func (z *Zone) evictBatch() time.Duration {
+	if z.set.evictionPaused.Load() {
+		return maxManagerSleep
 	}
 	o := z.conf.Load()
-	var t turns
-	t.begin(o.Manager)
+	var t throttle
+	t.startBatch(o.Manager)
 	for {
-		over := z.tooLarge(o)
+		over := z.needsEviction(o)
 		now := time.Now()
-		before := now.Add(-o.Inactive).Unix()
-		if !z.evictIf(func(used uint32) bool { return over || int64(used) <= before }) {
+		cutoff := now.Add(-o.Inactive).Unix()
+		if !z.evictOldestIf(func(used uint32) bool { return over || int64(used) <= cutoff }) {
 			break
 		}
-		if t.over() {
+		if t.batchFull() {
 			return o.Manager.Sleep
 		}
 	}
-	if z.faults.full.Load() && z.keys.Load() < o.maxKeys()/8*7 {
-		z.faults.full.Store(false)
+	if z.diskErrors.indexFull.Load() && z.keys.Load() < o.maxKeys()/8*7 {
+		z.diskErrors.indexFull.Store(false)
 	}
-	return z.nextTurn(o)
+	return z.nextEvictionDelay(o)
 }
 
-// overBounds tells whether there are more files or keys than may be.
-func (z *Zone) overBounds(o *Options) bool {
+// overLimits reports whether the zone exceeds max_size or the capacity of keys_zone.
+func (z *Zone) overLimits(o *Options) bool {
 	return o.MaxSize > 0 && z.blocks.Load()*blockSize > o.MaxSize || z.keys.Load() > o.maxKeys()
 }
 
-// tooLarge tells whether something must go before its time.
-func (z *Zone) tooLarge(o *Options) bool {
-	if z.overBounds(o) {
+// needsEviction reports whether the zone is over its limits or free space is below min_free.
+func (z *Zone) needsEviction(o *Options) bool {
+	if z.overLimits(o) {
 		return true
 	}
 	if o.MinFree == 0 {
 		return false
 	}
-	free, err := z.sys.Free(z.path)
+	free, err := z.sys.FreeSpace(z.path)
 	if err != nil {
-		z.faults.report(z, faultList, err)
+		z.diskErrors.report(z, opList, err)
 		return false
 	}
 	return free < o.MinFree
 }
 
-// nextTurn is when the next entry will have been unused for too long.
-func (z *Zone) nextTurn(o *Options) time.Duration {
-	wait := min(longWait, o.Inactive) // what is stored meanwhile is due later
+// nextEvictionDelay returns how long the manager may sleep before the oldest entry becomes inactive.
+func (z *Zone) nextEvictionDelay(o *Options) time.Duration {
+	wait := min(maxManagerSleep, o.Inactive) // entries stored in the meantime expire later than this
 	if o.MinFree > 0 {
-		wait = freeWait
+		wait = minFreePollInterval
 	}
 	if _, used, found := z.oldest(); found {
 		due := time.Unix(int64(used), 0).Add(o.Inactive)

@@ -12,49 +12,49 @@ import (
 	"time"
 )
 
-// Zone is the cache of one directory. Its methods are safe for concurrent use.
+// Zone is the cache stored in one directory. It is safe for concurrent use.
 type Zone struct {
-	set   *Set
-	id    string // in the set
-	users int    // guarded by set.mu
+	set  *Set
+	id   string // key in Set.zones
+	refs int    // guarded by set.mu
 
 	path   string
 	levels []int
-	sys    system
+	sys    fileSystem
 	seed   uint64
 	conf   atomic.Pointer[Options]
 
-	shards   []shard // a power of two
-	keys     atomic.Int64
-	blocks   atomic.Int64
-	memory   atomic.Int64 // bytes of live entries
-	files    atomic.Int64 // open files of live entries
-	maxFiles atomic.Int64
-	turn     atomic.Uint32 // of the shards when live entries must go
-	loading  atomic.Bool   // files may exist that the index does not know
-	stamped  atomic.Int64  // what stamp told last
+	shards        []shard // length is a power of two
+	keys          atomic.Int64
+	blocks        atomic.Int64
+	memory        atomic.Int64 // bytes used by live entries
+	files         atomic.Int64 // open files of live entries
+	maxFiles      atomic.Int64
+	trimCursor    atomic.Uint32 // next shard for trimLive
+	loading       atomic.Bool   // files may exist that are not indexed yet
+	lastTimestamp atomic.Int64  // last result of nextTimestamp
 
-	// paths keep renaming and removing of one file, and the record of it, in
-	// one order. They are locked before a shard, and held over system calls.
-	paths   [64]sync.Mutex
-	buffers sync.Pool // of *[copyBuffer]byte
+	// pathLocks serialize renaming or removing a file together with the update of its record. They are acquired before
+	// a shard lock and are held across system calls.
+	pathLocks [64]sync.Mutex
+	buffers   sync.Pool // of *[copyBufferSize]byte
 
-	expected expectations
-	rules    rules
-	faults   faults
-	work     work
+	pending    pendingList
+	purges     purgeRules
+	diskErrors diskErrors
+	background background
 }
 
-const copyBuffer = 64 << 10
+const copyBufferSize = 64 << 10
 
-// maxShards are enough for the processors of a large machine.
+// maxShards is enough for the CPUs of a large machine.
 const maxShards = 64
 
-// keysPerShard is below how many keys a shard is not worth its lock.
+// keysPerShard is the minimum number of keys that justifies a separate shard.
 const keysPerShard = 512
 
 func newZone(o Options) *Zone {
-	z := &Zone{path: o.Path, levels: slices.Clone(o.Levels), sys: realSystem{}, seed: rand.Uint64()}
+	z := &Zone{path: o.Path, levels: slices.Clone(o.Levels), sys: osFileSystem{}, seed: rand.Uint64()}
 	n := 1
 	for n < maxShards && int64(n)*keysPerShard*2 <= o.maxKeys() {
 		n *= 2
@@ -65,82 +65,81 @@ func newZone(o Options) *Zone {
 	}
 	z.conf.Store(&o)
 	z.loading.Store(true)
-	z.expected.init()
-	z.work.init()
+	z.pending.init()
+	z.background.init()
 	return z
 }
 
-// fileBound is how many files a zone keeps open: an eighth of what the process
-// may, so that connections do not want for them.
-func fileBound() int64 {
-	const most = 1024
+// openFileLimit returns how many files a zone may keep open: an eighth of the process's limit, to leave descriptors for
+// connections.
+func openFileLimit() int64 {
+	const maxOpen = 1024
 	var limit syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil || limit.Cur > 8*most {
-		return most
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil || limit.Cur > 8*maxOpen {
+		return maxOpen
 	}
 	return max(int64(limit.Cur/8), 8)
 }
 
-// locate finds the shard of a key and its hash there.
+// locate returns a key's shard and hash.
 func (z *Zone) locate(key *Key) (*shard, uint64) {
-	h := spread(key.group(), z.seed)
+	h := mixHash(key.group(), z.seed)
 	return &z.shards[h&uint64(len(z.shards)-1)], h
 }
 
-// lockPath keeps others from moving the file of a key.
+// lockPath acquires and returns the lock that guards a key's file against renames and removal.
 func (z *Zone) lockPath(key *Key) *sync.Mutex {
-	mu := &z.paths[key[0]%byte(len(z.paths))]
+	mu := &z.pathLocks[key[0]%byte(len(z.pathLocks))]
 	mu.Lock()
 	return mu
 }
 
-// Name returns the zone's name in the configuration that started last.
+// Name returns the zone's name in the most recently applied configuration.
 func (z *Zone) Name() string { return z.conf.Load().Name }
 
 // Path returns the zone's directory.
 func (z *Zone) Path() string { return z.path }
 
-// Get returns the entry of a key, to be released, or nil. The text guards
-// against two texts with one key; now, in seconds of Unix time, is when the
-// entry counts as used. An entry in memory or with its file open is found
-// without a system call or allocation.
-func (z *Zone) Get(key Key, text []byte, now int64) *Entry {
+// Get returns the entry for key, or nil. The caller must release it. keyText guards against hash collisions, and now
+// (Unix seconds) becomes the entry's last use time. Looking up a live entry does not allocate, and needs no system call
+// if its body is in memory.
+func (z *Zone) Get(key Key, keyText []byte, now int64) *Entry {
 	s, hash := z.locate(&key)
 	s.mu.Lock()
 	i := s.find(&key, hash)
 	if i == 0 {
-		removed := s.removed
+		removals := s.removals
 		s.mu.Unlock()
 		if !z.loading.Load() {
 			return nil
 		}
-		return z.open(sought{key: key, text: text, now: now, removed: removed})
+		return z.open(openRequest{key: key, keyText: keyText, now: now, removals: removals})
 	}
 	rec := &s.records[i]
 	s.touch(i, uint32(now))
-	if rec.live == 0 {
-		want := sought{key: key, text: text, now: now, removed: s.removed, proof: rec.proof}
+	if rec.liveIndex == 0 {
+		req := openRequest{key: key, keyText: keyText, now: now, removals: s.removals, fingerprint: rec.fingerprint}
 		stored := rec.blocks != 0
 		s.mu.Unlock()
 		if !stored && !z.loading.Load() {
 			return nil
 		}
-		return z.open(want)
+		return z.open(req)
 	}
-	e := s.live.entries[rec.live]
-	if !bytes.Equal(e.text, text) {
+	e := s.live.entries[rec.liveIndex]
+	if !bytes.Equal(e.keyText, keyText) {
 		s.mu.Unlock()
 		return nil
 	}
 	s.live.touch(e)
 	e.retain()
 	promote := false
-	if at := e.body.promoteAt(); e.hits < at {
+	if at := e.body.hitsToPromote(); e.hits < at {
 		e.hits++
-		promote = e.hits == at && e.body.file != nil && e.body.length <= z.memoryBody()
+		promote = e.hits == at && e.body.file != nil && e.body.length <= z.memoryBodyLimit()
 	}
 	s.mu.Unlock()
-	if e.altered() {
+	if e.fileChanged() {
 		return z.reopen(e, now)
 	}
 	if promote {
@@ -149,14 +148,14 @@ func (z *Zone) Get(key Key, text []byte, now int64) *Entry {
 	return e
 }
 
-// Count notes one more use of a key that is perhaps not stored, for min_uses,
-// and returns how many there were since it was last forgotten.
-func (z *Zone) Count(key Key, now int64) int {
-	z.makeRoom(&key)
+// CountUse counts a use of a key that may not be stored yet, for proxy_cache_min_uses. It returns the number of uses
+// since the key entered the index.
+func (z *Zone) CountUse(key Key, now int64) int {
+	z.evictIfIndexFull(&key)
 	s, hash := z.locate(&key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i := z.record(s, &key, hash, uint32(now))
+	i := z.findOrInsert(s, &key, hash, uint32(now))
 	s.touch(i, uint32(now))
 	if r := &s.records[i]; r.uses < 1<<16-1 {
 		r.uses++
@@ -164,8 +163,8 @@ func (z *Zone) Count(key Key, now int64) int {
 	return int(s.records[i].uses)
 }
 
-// record returns the record of a key, a new one where there is none.
-func (z *Zone) record(s *shard, key *Key, hash uint64, now uint32) uint32 {
+// findOrInsert returns the index of a key's record, creating the record if needed.
+func (z *Zone) findOrInsert(s *shard, key *Key, hash uint64, now uint32) uint32 {
 	i := s.find(key, hash)
 	if i == 0 {
 		i = s.insert(key, hash, now)
@@ -180,39 +179,38 @@ func (z *Zone) hash(key *Key) uint64 {
 	return h
 }
 
-// drop takes a record out of the index; its live entry is returned to be
-// released without the lock.
-func (z *Zone) drop(s *shard, i uint32, hash uint64) *Entry {
+// dropRecord removes a record from the index. The caller must release the returned live entry, if any, after unlocking
+// the shard.
+func (z *Zone) dropRecord(s *shard, i uint32, hash uint64) *Entry {
 	rec := &s.records[i]
-	e := z.quiet(s, rec)
+	e := z.clearLive(s, rec)
 	z.blocks.Add(-int64(rec.blocks))
 	z.keys.Add(-1)
-	s.removed++
+	s.removals++
 	s.remove(i, hash)
 	return e
 }
 
-// settle sets the size of a record's file.
-func (z *Zone) settle(rec *record, size int64) {
+// setFileSize updates the disk usage of a record and of the zone.
+func (z *Zone) setFileSize(rec *record, size int64) {
 	blocks := max(blocksOf(size), 1)
 	z.blocks.Add(int64(blocks) - int64(rec.blocks))
 	rec.blocks = blocks
 }
 
-// Delete removes an entry, unless another has taken its place. The caller
-// still releases it.
+// Delete removes an entry unless it has been replaced. The caller must still release it.
 func (z *Zone) Delete(e *Entry) {
-	_, _ = z.removeFile(e.key, e.proof) // a failure is logged
+	_, _ = z.removeFile(e.key, e.fingerprint) // errors are logged
 }
 
-// Stats are the sizes of a zone at one moment.
+// Stats is a snapshot of a zone's sizes.
 type Stats struct {
-	Size    int64 // of the files, in bytes
-	MaxSize int64 // 0: unbounded
-	Cold    bool  // files of an earlier process are still being found
+	Size    int64 // total file size in bytes
+	MaxSize int64 // 0 means no limit
+	Cold    bool  // the loader has not finished its first scan
 	Keys    int64
 	MaxKeys int64
-	Memory  int64 // bytes of entries that are open or held in memory
+	Memory  int64 // bytes used by live entries
 	Files   int64 // open files
 }
 
@@ -225,35 +223,34 @@ func (z *Zone) Stats() Stats {
 	}
 }
 
-// Start gives the zone the settings of a configuration that comes into force,
-// and begins its work in the background with the first. What it cannot do, it
-// logs: requests go without the cache then.
+// Start applies a new configuration's settings to the zone. The first call also starts the background work. Errors are
+// logged, and requests then bypass the cache.
 func (z *Zone) Start(o Options) {
 	if err := o.validate(); err != nil {
-		return // Open has refused these
+		return // Open has already rejected invalid options
 	}
 	z.conf.Store(&o)
-	z.maxFiles.Store(fileBound())
+	z.maxFiles.Store(openFileLimit())
 	if err := z.sys.Mkdir(z.path); err != nil && !errors.Is(err, fs.ErrExist) {
-		z.faults.report(z, faultWrite, err)
+		z.diskErrors.report(z, opWrite, err)
 	}
 	if o.TempPath != "" {
 		if err := z.sys.MkdirAll(o.TempPath); err != nil {
-			z.faults.report(z, faultWrite, err)
+			z.diskErrors.report(z, opWrite, err)
 		}
 	}
-	z.work.start(z)
+	z.background.start(z)
 }
 
 func unixNano() int64 { return time.Now().UnixNano() }
 
-// stamp is the time, in nanoseconds of Unix time, but later than what it told
-// before, though the clock be set back: what a purge hits is told by it.
-func (z *Zone) stamp() int64 {
+// nextTimestamp returns the time in Unix nanoseconds, strictly increasing even if the clock is set back. Purge rules
+// rely on this order.
+func (z *Zone) nextTimestamp() int64 {
 	for {
-		last := z.stamped.Load()
+		last := z.lastTimestamp.Load()
 		now := max(unixNano(), last+1)
-		if z.stamped.CompareAndSwap(last, now) {
+		if z.lastTimestamp.CompareAndSwap(last, now) {
 			return now
 		}
 	}

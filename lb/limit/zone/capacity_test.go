@@ -26,7 +26,7 @@ func TestCapacityForAnyKeys(t *testing.T) {
 				}
 			}
 			for n := range int(size / connectionSize) {
-				if _, entry := connections.Enter(KeyOf(value(n)), 1); entry != Entered {
+				if _, entry := connections.Acquire(KeyOf(value(n)), 1); entry != Acquired {
 					refused++
 				}
 			}
@@ -43,7 +43,7 @@ func TestShardedZoneIsBounded(t *testing.T) {
 	const size, capacity = 1 << 20, 1 << 20 / connectionSize
 	z, entered := NewConnections(size), 0
 	for n := range 3 * capacity {
-		if _, entry := z.Enter(key(n), 1); entry == Entered {
+		if _, entry := z.Acquire(key(n), 1); entry == Acquired {
 			entered++
 		}
 	}

@@ -2,12 +2,10 @@ package zone
 
 import "sync"
 
-// connectionSize is what nginx takes for a key that is an address. It is about
-// what one takes here.
+// connectionSize is the size in bytes that nginx uses per address key. The actual size here is about the same.
 const connectionSize = 64
 
-// Connections counts how many connections each key has at a time, or whatever
-// else comes and goes.
+// Connections counts the concurrent connections, or requests, of each key.
 type Connections struct {
 	Tally
 	shards []connectionShard
@@ -29,41 +27,40 @@ func NewConnections(size int64) *Connections {
 	return z
 }
 
-// Entry is what Enter says.
-type Entry uint8
+// AcquireResult is the result of Acquire.
+type AcquireResult uint8
 
-// What Enter says.
+// Results of Acquire.
 const (
-	Entered Entry = iota
-	TooMany       // the key has all that it may have
-	NoRoom        // the zone has no room for another key
+	Acquired     AcquireResult = iota
+	LimitReached               // the key is at its limit
+	ZoneFull                   // no capacity for another key
 )
 
-// Place is one connection that is counted.
-type Place struct {
+// Slot is one counted connection.
+type Slot struct {
 	zone *Connections
 	key  Key
 }
 
-// Enter counts a connection, unless its key has most already. The place is to be
-// left, once.
-func (z *Connections) Enter(key Key, most int) (Place, Entry) {
+// Acquire counts a connection unless its key has reached limit. The slot must be released exactly once.
+func (z *Connections) Acquire(key Key, limit int) (Slot, AcquireResult) {
 	s := z.shard(&key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := s.counts[key]
 	switch {
 	case n == 0 && len(s.counts) >= s.limit:
-		return Place{}, NoRoom
-	case int(n) >= most:
-		return Place{}, TooMany
+		return Slot{}, ZoneFull
+	case int(n) >= limit:
+		return Slot{}, LimitReached
 	}
 	s.counts[key] = n + 1
-	return Place{z, key}, Entered
+	return Slot{z, key}, Acquired
 }
 
-// Leave counts the connection no more.
-func (p *Place) Leave() {
+// Release stops counting the connection.
+func (p *Slot) Release() {
 	s := p.zone.shard(&p.key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,8 +71,8 @@ func (p *Place) Leave() {
 	}
 }
 
-// In reports whether the place is in zone z.
-func (p *Place) In(z *Connections) bool { return p.zone == z }
+// In reports whether the slot belongs to z.
+func (p *Slot) In(z *Connections) bool { return p.zone == z }
 
 func (z *Connections) shard(key *Key) *connectionShard {
 	return &z.shards[shardOf(key, len(z.shards))]

@@ -1,9 +1,7 @@
-// Package zone counts requests and connections by key, in memory that a size
-// bounds. It knows neither who is counted nor what follows from it, so that it
-// serves HTTP and plain connections alike.
+// Package zone counts requests and connections by key in bounded memory. It knows nothing about clients or how limits
+// are enforced, so it serves both HTTP and stream.
 //
-// A zone is spread over shards by key, each with a lock of its own. In steady
-// state nothing is allocated.
+// A zone is sharded by key, with one lock per shard. It does not allocate in steady state.
 package zone
 
 import (
@@ -12,17 +10,15 @@ import (
 	"math"
 )
 
-// Key stands for the value that is counted. All nodes of a cluster make the same
-// key of a value, and nobody finds two values with one.
+// Key is the fixed-size form of a counted value. It is the same on all nodes of a cluster, and collision-resistant.
 type Key = [keySize]byte
 
 const (
-	keySize = 16
-	hashed  = 0xff // at the end of a key that is a hash
+	keySize    = 16
+	hashMarker = 0xff // last byte of a hashed key
 )
 
-// KeyOf returns the key of a value: a short one itself, as addresses are, and its
-// length, else a hash.
+// KeyOf returns the key for a value: the value and its length if it is short, as addresses are, or else its hash.
 func KeyOf(value []byte) (k Key) {
 	if len(value) < keySize {
 		copy(k[:], value)
@@ -31,20 +27,19 @@ func KeyOf(value []byte) (k Key) {
 	}
 	sum := sha256.Sum256(value)
 	copy(k[:], sum[:keySize-1])
-	k[keySize-1] = hashed
+	k[keySize-1] = hashMarker
 	return k
 }
 
 const (
-	mostShards = 64
-	shardKeys  = 512 // the fewest keys that are worth a shard
+	maxShards       = 64
+	minKeysPerShard = 512
 )
 
-// shardsFor returns over how many shards a number of keys is spread: a power of
-// two.
+// shardsFor returns the number of shards for a number of keys, a power of two.
 func shardsFor(keys int) int {
 	n := 1
-	for n < mostShards && keys/n >= 2*shardKeys {
+	for n < maxShards && keys/n >= 2*minKeysPerShard {
 		n *= 2
 	}
 	return n
@@ -64,7 +59,7 @@ func shardLimit(keys, n int) int {
 // sent to other nodes.
 var shardSeed = maphash.MakeSeed()
 
-// shardOf returns which of n shards has a key.
+// shardOf returns the index of a key's shard among n.
 func shardOf(key *Key, n int) int {
 	return int(maphash.Bytes(shardSeed, key[:]) & uint64(n-1))
 }

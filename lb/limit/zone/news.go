@@ -1,46 +1,45 @@
 package zone
 
-// Count is how many requests of a key were let in.
+// Count is the number of accepted requests for a key.
 type Count struct {
 	Key Key
 	N   uint32
 }
 
-// Share has the zone note what other zones that count together with it are to
-// hear. wake is told when there is something to be fetched by News; it must not
-// wait nor call the zone. nil: nobody is to hear.
-func (z *Requests) Share(wake func()) {
+// EnableSync makes the zone record accepted requests for other nodes. wake is called when TakePending has something to
+// return; it must not block or call the zone. A nil wake disables recording.
+func (z *Requests) EnableSync(wake func()) {
 	for i := range z.shards {
 		s := &z.shards[i]
 		s.mu.Lock()
 		if s.wake = wake; wake == nil {
-			s.news = nil
-		} else if s.news == nil {
-			s.news = map[Key]uint32{}
+			s.pending = nil
+		} else if s.pending == nil {
+			s.pending = map[Key]uint32{}
 		}
 		s.mu.Unlock()
 	}
 }
 
-// note keeps a request for News. Beyond a number of keys others do not hear.
-func (s *requestShard) note(key Key) {
-	if len(s.news) == 0 {
+// addPending records a request for TakePending. Beyond the shard's key limit, requests are not recorded.
+func (s *requestShard) addPending(key Key) {
+	if len(s.pending) == 0 {
 		s.wake()
 	}
-	if len(s.news) < s.limit {
-		s.news[key]++
+	if len(s.pending) < s.limit {
+		s.pending[key]++
 	}
 }
 
-// News appends to list what was let in since it was asked last.
-func (z *Requests) News(list []Count) []Count {
+// TakePending appends the counts recorded since the last call to list.
+func (z *Requests) TakePending(list []Count) []Count {
 	for i := range z.shards {
 		s := &z.shards[i]
 		s.mu.Lock()
-		for key, n := range s.news {
+		for key, n := range s.pending {
 			list = append(list, Count{key, n})
 		}
-		clear(s.news)
+		clear(s.pending)
 		s.mu.Unlock()
 	}
 	return list
@@ -52,7 +51,7 @@ func (z *Requests) Add(list []Count, rate, at int64) {
 	for _, c := range list {
 		s := z.lock(&c.Key)
 		if b := s.find(&c.Key, rate, at); at >= b.last {
-			b.excess, b.last = b.with(int64(c.N), rate, at), at
+			b.excess, b.last = b.excessAfter(int64(c.N), rate, at), at
 		} else {
 			b.excess += max(int64(c.N)*1000-rate*(b.last-at)/1000, 0)
 		}

@@ -2,18 +2,15 @@ package zone
 
 import "sync"
 
-// requestSize is what nginx takes for a bucket whose key is an IPv4 address. It
-// is more than one takes here.
+// requestSize is the size in bytes that nginx uses per bucket with an IPv4 key. The actual size here is smaller.
 const requestSize = 128
 
-// idleTime is after how long without a request an empty bucket is given up, in
-// milliseconds.
-const idleTime = 60_000
+// bucketIdleTimeout is how long an empty, unused bucket is kept, in milliseconds.
+const bucketIdleTimeout = 60_000
 
-// Requests has a leaky bucket for each key. What is in a bucket, the excess, is
-// counted in thousandths of a request, and rates in thousandths of a request in
-// a second; times are milliseconds of a clock that never goes back. When there
-// are too many buckets, the one used longest ago goes.
+// Requests holds a leaky bucket per key. A bucket's level, the excess, is in thousandths of a request, rates are in
+// thousandths of a request per second, and times are monotonic milliseconds. A full zone evicts the least recently used
+// bucket.
 type Requests struct {
 	Tally
 	shards []requestShard
@@ -23,10 +20,10 @@ type requestShard struct {
 	mu      sync.Mutex
 	limit   int
 	index   map[Key]int32
-	buckets []bucket       // the first is none: behind it is the newest, before it the oldest
-	free    []int32        // places in buckets
-	news    map[Key]uint32 // what other zones are to hear
-	wake    func()         // of whom nobody may call back; nil: nobody hears
+	buckets []bucket       // LRU list; in the sentinel buckets[0], older is the newest and newer the oldest
+	free    []int32        // unused indexes in buckets
+	pending map[Key]uint32 // counts not yet sent to other nodes
+	wake    func()         // must not call the zone; nil if sync is off
 }
 
 type bucket struct {
@@ -46,8 +43,7 @@ func NewRequests(size int64) *Requests {
 	return z
 }
 
-// Excess returns what one more request would find in the bucket of a key, without
-// counting it.
+// Excess returns the excess that one more request for key would have, without counting it.
 func (z *Requests) Excess(key Key, rate, now int64) int64 {
 	s := z.lock(&key)
 	defer s.mu.Unlock()
@@ -56,20 +52,20 @@ func (z *Requests) Excess(key Key, rate, now int64) int64 {
 		return 0
 	}
 	s.touch(i)
-	return s.buckets[i].with(1, rate, now)
+	return s.buckets[i].excessAfter(1, rate, now)
 }
 
-// Count counts a request, unless it would find more than most in its bucket.
-func (z *Requests) Count(key Key, rate, most, now int64) (excess int64, ok bool) {
+// Count counts a request unless its excess would exceed burst.
+func (z *Requests) Count(key Key, rate, burst, now int64) (excess int64, ok bool) {
 	s := z.lock(&key)
 	defer s.mu.Unlock()
 	b := s.find(&key, rate, now)
-	if excess = b.with(1, rate, now); excess > most {
+	if excess = b.excessAfter(1, rate, now); excess > burst {
 		return excess, false
 	}
 	b.excess, b.last = excess, max(b.last, now)
 	if s.wake != nil {
-		s.note(key)
+		s.addPending(key)
 	}
 	return excess, true
 }
@@ -80,20 +76,19 @@ func (z *Requests) lock(key *Key) *requestShard {
 	return s
 }
 
-// with returns what is in the bucket once n requests have come at once. The first
-// one finds an empty bucket empty.
-func (b *bucket) with(n, rate, now int64) int64 {
+// excessAfter returns the excess after n simultaneous requests. The first request into an empty bucket has an excess of 0.
+func (b *bucket) excessAfter(n, rate, now int64) int64 {
 	return max(b.excess-rate*max(now-b.last, 0)/1000+1000, 0) + (n-1)*1000
 }
 
-// find returns the bucket of a key, a new one if there is none.
+// find returns a key's bucket, creating it if necessary.
 func (s *requestShard) find(key *Key, rate, now int64) *bucket {
 	if i := s.index[*key]; i != 0 {
 		s.touch(i)
 		return &s.buckets[i]
 	}
-	for range 2 { // so that a zone takes no more than it needs for long
-		if i := s.buckets[0].newer; i != 0 && now-s.buckets[i].last >= idleTime && s.buckets[i].with(1, rate, now) <= 1000 {
+	for range 2 { // free idle buckets gradually, so that the zone shrinks
+		if i := s.buckets[0].newer; i != 0 && now-s.buckets[i].last >= bucketIdleTimeout && s.buckets[i].excessAfter(1, rate, now) <= 1000 {
 			s.drop(i)
 		}
 	}
@@ -107,12 +102,12 @@ func (s *requestShard) find(key *Key, rate, now int64) *bucket {
 		s.buckets = append(s.buckets, bucket{})
 	}
 	s.index[*key] = i
-	s.buckets[i] = bucket{key: *key, excess: -1000, last: now} // the first request finds it empty
+	s.buckets[i] = bucket{key: *key, excess: -1000, last: now} // the first request gets an excess of 0
 	s.link(i)
 	return &s.buckets[i]
 }
 
-// touch makes a bucket the newest.
+// touch marks a bucket as most recently used.
 func (s *requestShard) touch(i int32) {
 	if s.buckets[0].older != i {
 		s.unlink(i)

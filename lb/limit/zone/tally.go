@@ -2,57 +2,56 @@ package zone
 
 import "sync/atomic"
 
-// Outcome is what became of a request or connection at a limit.
+// Outcome is the result of applying a limit to a request or connection.
 type Outcome uint8
 
 // The outcomes.
 const (
-	Unasked Outcome = iota // no limit was asked
+	NotChecked Outcome = iota // no limit was applied
 	Passed
 	Delayed
 	Rejected
 	DelayedDryRun // would have been delayed
 	RejectedDryRun
-	Outcomes // how many there are; a process hands counts to the next one by these numbers: what is new comes last
+	NumOutcomes // upgrades transfer counts by these values, so add new outcomes last
 )
 
-// tallyParts is over how many places a tally is spread, so that processors do not
-// wait for each other: a power of two.
-const tallyParts = 16
+// tallyShards is the number of counter shards, a power of two. Sharding avoids contention between CPUs.
+const tallyShards = 16
 
-// Tally counts the outcomes at a zone.
+// Tally counts a zone's outcomes.
 type Tally struct {
-	parts [tallyParts]struct {
-		counts [Outcomes]atomic.Uint64
-		_      [64 - 8*Outcomes]byte
+	shards [tallyShards]struct {
+		counts [NumOutcomes]atomic.Uint64
+		_      [64 - 8*NumOutcomes]byte
 	}
 }
 
-// Note counts one outcome.
-func (t *Tally) Note(key *Key, o Outcome) { t.parts[shardOf(key, tallyParts)].counts[o].Add(1) }
+// Record counts one outcome.
+func (t *Tally) Record(key *Key, o Outcome) { t.shards[shardOf(key, tallyShards)].counts[o].Add(1) }
 
-// Counts returns how often each outcome was noted.
-func (t *Tally) Counts() (sum [Outcomes]uint64) {
-	for i := range t.parts {
+// Counts returns the total for each outcome.
+func (t *Tally) Counts() (sum [NumOutcomes]uint64) {
+	for i := range t.shards {
 		for o := range sum {
-			sum[o] += t.parts[i].counts[o].Load()
+			sum[o] += t.shards[i].counts[o].Load()
 		}
 	}
 	return sum
 }
 
-// Reset begins anew.
+// Reset zeroes the counters.
 func (t *Tally) Reset() {
-	for i := range t.parts {
-		for o := range Outcomes {
-			t.parts[i].counts[o].Store(0)
+	for i := range t.shards {
+		for o := range NumOutcomes {
+			t.shards[i].counts[o].Store(0)
 		}
 	}
 }
 
-// Add counts what another tally has counted.
+// Add adds the result of Counts from another Tally.
 func (t *Tally) Add(counts []uint64) {
-	for o := range min(len(counts), int(Outcomes)) {
-		t.parts[0].counts[o].Add(counts[o])
+	for o := range min(len(counts), int(NumOutcomes)) {
+		t.shards[0].counts[o].Add(counts[o])
 	}
 }

@@ -3,8 +3,8 @@ package zone
 // Usage describes how full a zone is.
 type Usage struct {
 	Keys    int
-	KeySize int // bytes of the configured size that one key takes
-	Pending int // keys with counts that the other nodes have not been sent yet
+	KeySize int // bytes of the configured size per key
+	Pending int // keys with counts not yet sent to other nodes
 }
 
 // Usage returns how full the zone is.
@@ -14,7 +14,7 @@ func (z *Requests) Usage() Usage {
 		s := &z.shards[i]
 		s.mu.Lock()
 		u.Keys += len(s.index)
-		u.Pending += len(s.news)
+		u.Pending += len(s.pending)
 		s.mu.Unlock()
 	}
 	return u

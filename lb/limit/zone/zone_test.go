@@ -18,7 +18,7 @@ func TestKeyOf(t *testing.T) {
 		seen[k] = value
 	}
 	const addresses = 64 << 8
-	for n := range addresses { // of one network
+	for n := range addresses { // in one network
 		k := KeyOf([]byte{10, 0, byte(n >> 8), byte(n)})
 		shards[shardOf(&k, 64)]++
 	}
@@ -29,7 +29,7 @@ func TestKeyOf(t *testing.T) {
 	}
 }
 
-// TestBucket follows one key: 2 requests in a second, 3 at once.
+// TestBucket traces one key at 2 requests per second, allowing 3 at once.
 func TestBucket(t *testing.T) {
 	t.Parallel()
 	z := NewRequests(32 << 10)
@@ -38,7 +38,7 @@ func TestBucket(t *testing.T) {
 		excess int64
 		ok     bool
 	}{
-		{0, 0, true}, {0, 1000, true}, {0, 2000, true}, {0, 3000, false}, // which is not counted
+		{0, 0, true}, {0, 1000, true}, {0, 2000, true}, {0, 3000, false}, // the rejected one is not counted
 		{100, 2800, false}, {500, 2000, true}, {499, 3000, false}, {60_000, 0, true}, {60_250, 500, true},
 	} {
 		if got := z.Excess(key(1), 2000, step.at); got != step.excess {
@@ -53,7 +53,7 @@ func TestBucket(t *testing.T) {
 	}
 }
 
-// TestRequestsAreBounded: the bucket that was used longest ago goes for a new one.
+// TestRequestsAreBounded checks that a full zone evicts the least recently used bucket.
 func TestRequestsAreBounded(t *testing.T) {
 	t.Parallel()
 	z := NewRequests(32 << 10)
@@ -61,7 +61,7 @@ func TestRequestsAreBounded(t *testing.T) {
 	for n := range room {
 		z.Count(key(n), 1000, 5000, 0)
 	}
-	z.Excess(key(0), 1000, 0) // a look is a use
+	z.Excess(key(0), 1000, 0) // Excess counts as a use
 	z.Count(key(room), 1000, 5000, 0)
 	for n, want := range map[int]int64{0: 1000, 1: 0, 2: 1000, room: 1000} {
 		if got := z.Excess(key(n), 1000, 0); got != want {
@@ -71,7 +71,7 @@ func TestRequestsAreBounded(t *testing.T) {
 	if n := len(z.shards[0].buckets); n != room+1 {
 		t.Errorf("%d buckets", n-1)
 	}
-	for n := range room { // an hour later a zone shrinks to what is used
+	for n := range room { // an hour later the zone shrinks to the keys in use
 		z.Count(key(1000+n), 1000, 5000, 3_600_000)
 	}
 	z.Count(key(0), 1000, 5000, 3_700_000)
@@ -81,20 +81,19 @@ func TestRequestsAreBounded(t *testing.T) {
 	}
 }
 
-// TestShared: of two zones that tell each other what they let in, each counts for
-// both.
+// TestShared checks that two synchronized zones each count the requests of both.
 func TestShared(t *testing.T) {
 	t.Parallel()
 	a, b, told := NewRequests(32<<10), NewRequests(32<<10), 0
-	a.Share(func() { told++ })
+	a.EnableSync(func() { told++ })
 	for range 3 {
 		a.Count(key(1), 1000, 2000, 0)
 	}
-	a.Count(key(1), 1000, 2000, 0) // which is refused, and not told
+	a.Count(key(1), 1000, 2000, 0) // rejected, so not synchronized
 	a.Count(key(2), 1000, 2000, 0)
 	b.Count(key(1), 1000, 2000, 0)
-	news := a.News(nil)
-	if b.Add(news, 1000, 0); told != 1 || len(news) != 2 || len(a.News(nil)) != 0 {
+	news := a.TakePending(nil)
+	if b.Add(news, 1000, 0); told != 1 || len(news) != 2 || len(a.TakePending(nil)) != 0 {
 		t.Errorf("told %d times: %v", told, news)
 	}
 	for n, want := range map[int]int64{1: 4000, 2: 1000, 3: 0} {
@@ -102,8 +101,8 @@ func TestShared(t *testing.T) {
 			t.Errorf("key %d finds %d, not %d", n, got, want)
 		}
 	}
-	a.Share(nil)
-	if a.Count(key(1), 1000, 9000, 0); told != 1 || len(a.News(nil)) != 0 {
+	a.EnableSync(nil)
+	if a.Count(key(1), 1000, 9000, 0); told != 1 || len(a.TakePending(nil)) != 0 {
 		t.Error("a zone that is not shared has news")
 	}
 }
@@ -136,27 +135,27 @@ func TestLateCounts(t *testing.T) {
 func TestConnections(t *testing.T) {
 	t.Parallel()
 	z := NewConnections(32 << 10)
-	enter := func(n int, want Entry) Place {
+	enter := func(n int, want AcquireResult) Slot {
 		t.Helper()
-		p, got := z.Enter(key(n), 2)
+		p, got := z.Acquire(key(n), 2)
 		if got != want {
 			t.Errorf("key %d: %d, want %d", n, got, want)
 		}
 		return p
 	}
-	enter(0, Entered)
-	p := enter(0, Entered)
-	enter(0, TooMany)
-	p.Leave()
-	p = enter(0, Entered)
+	enter(0, Acquired)
+	p := enter(0, Acquired)
+	enter(0, LimitReached)
+	p.Release()
+	p = enter(0, Acquired)
 	const room = 32 << 10 / connectionSize
 	for n := 1; n < room; n++ {
-		enter(n, Entered)
+		enter(n, Acquired)
 	}
-	enter(room, NoRoom)
-	p.Leave()
-	enter(room, NoRoom)
-	enter(0, Entered)
+	enter(room, ZoneFull)
+	p.Release()
+	enter(room, ZoneFull)
+	enter(0, Acquired)
 	if n := len(z.shards[0].counts); n != room {
 		t.Errorf("%d keys, not %d", n, room)
 	}
@@ -192,7 +191,7 @@ func BenchmarkConnections(b *testing.B) {
 	b.ReportAllocs()
 	for n := range b.N {
 		address[3], address[2] = byte(n), byte(n>>8)
-		p, _ := z.Enter(KeyOf(address), 10)
-		p.Leave()
+		p, _ := z.Acquire(KeyOf(address), 10)
+		p.Release()
 	}
 }
