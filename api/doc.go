@@ -3,5 +3,5 @@
 //
 // The routes are listed in endpoint.go. They return the types in object.go, whose JSON names follow NGINX Plus.
 // Counters are local to the queried node, while changes are replicated to all nodes (edit.go). weir's own cluster-wide
-// endpoints are in own.go.
+// endpoints are in cluster.go.
 package api

@@ -15,7 +15,7 @@
 // in repeated rounds, until one answers or no caller is waiting. Packets that do not match the query (wrong ID, wrong
 // name, garbage) are ignored, so that stray or spoofed packets cannot abort a lookup.
 //
-// resolver.go caches and shares lookups for requests. follow.go watches names for upstreams, using cache.go. lookup.go
-// handles retries and timeouts, server.go orders the name servers, and count.go keeps statistics. answer.go and srv.go
+// resolver.go caches and shares lookups for requests. watch.go watches names for upstreams, using cache.go. lookup.go
+// handles retries and timeouts, server.go orders the name servers, and stats.go keeps statistics. answer.go and srv.go
 // parse responses. Only exchange.go uses the network.
 package discovery

@@ -10,7 +10,7 @@
 //   - Broadcast: a new record is sent immediately by UDP to some members, and then piggybacked a few times on the
 //     failure detector's packets (broadcast.go, broadcastqueue.go). This is fast, but unreliable and costly in bulk.
 //   - Anti-entropy: two members compare version vectors over a stream, and each sends what the other lacks
-//     (antientropy.go). Neighbors (graph.go) do so when there are too many records for packets, and any two members
+//     (antientropy.go). Neighbors (neighbors.go) do so when there are too many records for packets, and any two members
 //     when the vector hash in a ping ack differs (ack.go). This ensures that every record reaches every node.
 //
 // They replace memberlist's own broadcasts and push/pull. With those, among 50 nodes, one record took up to 24.6 s to

@@ -19,31 +19,31 @@
 //	 2  handshake  the PROXY header (listen/proxyproto.go), then TLS in client/conn.go, with
 //	               the server that front/tls.go selects by SNI
 //	 3  parse      readInput and serveInput in front/serve.go. http1/read_request.go parses
-//	               the headers within the limits of site/headlimits.go, and http1/framing.go
+//	               the headers within the limits of site/headerlimits.go, and http1/framing.go
 //	               determines the body framing. 400, 414, 501 and 505 end here
-//	 4  host       handle in front/chain.go; route/host.go selects the virtual server
+//	 4  host       handle in front/phases.go; route/host.go selects the virtual server
 //	 5  route      route/rewrite.go, then route/location.go, repeated for each changed
 //	               path, at most ten times. 413 ends here
 //	 6  access     access/realip.go, limit/requests.go, limit/connections.go, then
 //	               access/satisfy.go
 //	 7  content    static/tryfiles.go, then one of proxy/handler.go, static/files.go and
 //	               stub.go. lb/location.go builds a location's handler list for steps
-//	               6 and 7, and runHandlers in front/chain.go calls them
+//	               6 and 7, and runHandlers in front/phases.go calls them
 //	 8  pick       Fetch in proxy/fetch.go buffers the request body (proxy/body.go,
-//	               request/keep.go). Run in connect/attempts.go, the retry loop of steps
+//	               request/bodybuffer.go). Run in connect/attempts.go, the retry loop of steps
 //	               8 to 10, calls Pick, which gets a peer from upstream/pool.go
 //	 9  connect    attempt in proxy/attempt.go calls acquire in proxy/protocol.go, which
 //	               reuses a keepalive connection (proxy/reuse.go), dials a new one
-//	               (connect/dial.go), or shares an HTTP/2 connection (connect/share.go)
-//	10  send       send and readHeader in proxy/over_http1.go, over connect/conn.go;
-//	               proxy/next.go decides whether to retry
+//	               (connect/dial.go), or shares an HTTP/2 connection (connect/http2.go)
+//	10  send       send and readHeader in proxy/http1.go, over connect/conn.go;
+//	               proxy/retry.go decides whether to retry
 //	11  respond    copyBody in proxy/deliver.go reads body chunks from proxy/incoming.go, and
-//	               proxy/forward.go passes them to front/http1_out.go, which formats the
-//	               headers with http1/write_head.go. static/reply.go writes there too. Both
+//	               proxy/forward.go passes them to front/http1_response.go, which formats the
+//	               headers with http1/write_header.go. static/response.go writes there too. Both
 //	               go through the filters listed in filter/filter.go. front/errorpage.go
 //	               turns a bare status into a response, which may lead back to step 5
 //	12  log        finish in front/serve.go handles any unread request body, logRequest in
-//	               front/chain.go writes to accesslog/log.go, and the generation is
+//	               front/phases.go writes to accesslog/log.go, and the generation is
 //	               released. Every request that was read gets here
 //
 // front/http1_wait.go then sets up the wait for the next request. Along the way, subrequests may fetch other paths, for
@@ -65,7 +65,7 @@
 //
 //	client request           Serve in wire/read.go calls back when data has arrived
 //	upstream round trip      RoundTrip in wire/read.go
-//	response                 front/http1_out.go buffers up to 16 KB
+//	response                 front/http1_response.go buffers up to 16 KB
 //	end of the response      Write in wire/write.go, which blocks on a slow client
 //	over 16 KB, or a slow    TryWrite in wire/write.go, which does not block; what the client
 //	upstream                 does not take goes to proxy/spool.go
@@ -74,7 +74,7 @@
 //
 // A read has a deadline and, before that, a slow-read callback, after which it keeps waiting (wire/deadline.go). In
 // that callback an idle connection is parked, and a request with a slow upstream flushes its output and starts watching
-// for a client disconnect (proxy/pause.go).
+// for a client disconnect (proxy/slowupstream.go).
 //
 // # The read callback and the blocking path
 //
@@ -87,7 +87,7 @@
 //
 // A connection that negotiates HTTP/2, or starts with its preface, continues in front/http2_conn.go. Its goroutine
 // reads frames (see package http2), and each stream becomes a request on a goroutine from http2/worker.go.
-// front/http2_exchange.go is the counterpart of front/http1_exchange.go and front/http1_out.go; steps 4 to 10 are the
+// front/http2_exchange.go is the counterpart of front/http1_exchange.go and front/http1_response.go; steps 4 to 10 are the
 // same. Nothing is spliced, and responses are not written individually: http2/server_write.go appends their frames to
 // the connection's output buffer, http2/output.go. A single TryWrite flushes it for all streams when one of them has to
 // wait or has ended, which is after its access log line is written.
@@ -97,12 +97,12 @@
 // These optimizations change timing, never what a client receives. Each sits behind a single call and documents its
 // gain; skip them on a first reading.
 //
-//	listen/rush.go      the kernel defers new connections instead of listen/deferral.go
+//	listen/burst.go      the kernel defers new connections instead of listen/deferral.go
 //	accesslog/batch.go  concurrent log lines share one write
 //	turns/turns.go      pending network I/O runs before an HTTP/2 connection's next 32
 //	                    requests, and before the next RSA signature
 //
-// When file descriptors run low, listen/headroom.go has client/relieve.go close idle connections. client/trim.go
+// When file descriptors run low, listen/headroom.go has client/shed.go close idle connections. client/trim.go
 // releases the memory left by a burst of handshakes.
 //
 // # TCP and UDP sessions
@@ -122,7 +122,7 @@
 //
 // State that survives a reload belongs to the named upstream (upstream.go): peer counters, runtime knowledge about the
 // peers, and idle connections. Destinations that are known only at request time, from variables in proxy_pass, keep
-// theirs in transient.go.
+// theirs in adhoc.go.
 //
 // State that survives a binary upgrade is passed to the new process by handover.go; each zone has a Save and a Load
 // method.

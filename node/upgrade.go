@@ -20,7 +20,7 @@ import (
 // Binary upgrade, old process's side. While it keeps serving, this process starts a new binary, which takes over the
 // listening sockets, the data directory and the cluster membership. Both hold the sockets, so clients wait only for the
 // few milliseconds in which neither accepts. This process then stands by: if the new one exits during the watch period,
-// it resumes accepting and reacquires the resources. succeed.go is the new process's side, and package line is the
+// it resumes accepting and reacquires the resources. upgrade_newprocess.go is the new process's side, and package line is the
 // protocol.
 
 // newProcess is the old process's handle to the process that replaces it.

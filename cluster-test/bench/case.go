@@ -61,7 +61,7 @@ type benchCase struct {
 	allProxies bool // include HAProxy and Caddy by default
 }
 
-// usesLargeConf reports whether the case uses the configuration in conf_many.go.
+// usesLargeConf reports whether the case uses the configuration in conf_large.go.
 func (c benchCase) usesLargeConf() bool { return c.load == starts || c.load == reloads }
 
 // browserHeaders returns the headers that a browser sends for a navigation, except Host.

@@ -7,6 +7,6 @@
 // nginx in the same round. The output shows the median and interquartile range of these ratios.
 //
 // Files: main.go reads the options; run.go runs a benchmark; case.go lists the cases; proxy.go and conf*.go configure
-// and start the proxies; load*.go generate load; account.go reads the kernel's statistics; table.go prints results;
+// and start the proxies; load*.go generate load; procstat.go reads the kernel's statistics; table.go prints results;
 // profile.go profiles weir; floor.go is a minimal relay that gives a lower bound.
 package main

@@ -36,7 +36,7 @@ type setup struct {
 	udp        bool
 	echoPorts  [2]int // ports of the UDP backends
 
-	largeConf    bool // see conf_many.go, also for the next fields
+	largeConf    bool // see conf_large.go, also for the next fields
 	revision     int  // configuration revision, sent in every response
 	healthChecks bool // enable health_check, which nginx does not have
 	full         bool // see benchCase

@@ -8,7 +8,7 @@
 //	log.go     formats a line (see format.go) for each directive of the location
 //	batch.go   group commit for files without buffer=
 //	buffer.go  buffers lines, for buffer= and batch.go, and writes them to an errorlog.File
-//	named.go   files with variables in their path
+//	dynamicfiles.go   files with variables in their path
 //	sink.go    syslog output and rate-limited reporting of write errors
 //	set.go     opens all of the above
 package accesslog

@@ -152,7 +152,7 @@ func (c *Conn) StartTLS(h *HandshakeOptions) (plain bool, err error) {
 
 // Connection states, visible to other goroutines. The connection's own goroutine makes these transitions:
 //
-//	busy → idle        MarkIdle, before waiting for a request; SetIdleSince records the time for relieve.go
+//	busy → idle        MarkIdle, before waiting for a request; SetIdleSince records the time for shed.go
 //	busy → partial     MarkPartial, before waiting for the rest of a header
 //	idle → parked      Park, after waiting for a second
 //	any → busy         MarkBusy, when data arrives

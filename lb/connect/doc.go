@@ -10,5 +10,5 @@
 // matching Profile. A Group and its connections survive reloads along with their upstream.
 //
 // An HTTP/1 connection serves one exchange at a time (conn.go) and takes its read buffer from a pool (buffer.go).
-// HTTP/2 connections are shared (share.go), and only as many are opened as the concurrent exchanges need.
+// HTTP/2 connections are shared (http2.go), and only as many are opened as the concurrent exchanges need.
 package connect

@@ -36,7 +36,7 @@ type Group struct {
 	peak, prevPeak int // highest busy count in this minute and the previous one
 	windowStart    int64
 
-	shared []*sharedConn // see share.go
+	shared []*sharedConn // see http2.go
 
 	largeCount atomic.Int32 // large buffers in use; see maxLargeBuffers
 }

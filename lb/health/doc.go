@@ -13,15 +13,15 @@
 //	checker.go       tracking the peers under check
 //	schedule.go      probe scheduling
 //	nodes.go         assigning peers to nodes
-//	conclude.go        handling probe results
+//	result.go        handling probe results
 //	tally.go         counting consecutive results
 //	report.go        reports and failure reasons
 //	received.go      reports from other nodes
-//	share.go       sharing the work as nodes join and leave
+//	cluster.go       sharing the work as nodes join and leave
 //	suspect.go       immediate probes after a failure
 //	reinstate.go     re-enabling peers disabled by max_fails
-//	judge.go      computing the health status
-//	hold.go       flap damping
+//	evidence.go      computing the health status
+//	damping.go       flap damping
 //	probe.go         HTTP probes, sent with the same client as proxied requests
 //	match.go         matching probe responses
 //	grpc.go          the gRPC health checking protocol

@@ -24,7 +24,7 @@ type receiver struct {
 	sawSettings   bool
 	uselessFrames int // consecutive frames that made no progress
 
-	// The header block being read; see client_head.go.
+	// The header block being read; see client_header.go.
 	blockStreamID uint32        // 0 if no block is open
 	stream        *ClientStream // nil if the block is discarded
 	endsStream    bool

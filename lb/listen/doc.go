@@ -15,7 +15,7 @@
 // files:
 //
 //	accept.go    the accept loop: takes what is queued (listener.go), within the descriptor limit (headroom.go)
-//	deferral.go  holds it until its first bytes arrive; under load the kernel does that instead (rush.go)
+//	deferral.go  holds it until its first bytes arrive; under load the kernel does that instead (burst.go)
 //	conn.go      Conn, which registers with Go's netpoller only when it has to block
 //	reaper.go    closes registered connections in batches
 //

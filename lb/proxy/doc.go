@@ -2,7 +2,7 @@
 //
 // It has two halves, and a cache may sit between them. The Fetcher (fetch.go) reads the request body and runs
 // connect.Attempts, the retry loop shared with package stream, until a peer responds, the tries or time run out, or
-// next.go forbids a retry. The Handler (handler.go) streams the response to the client. The halves meet at
+// retry.go forbids a retry. The Handler (handler.go) streams the response to the client. The halves meet at
 // request.Fetcher and request.ResponseBody: the first knows nothing about a location's response rules, and the second
 // nothing about peers. A fetch holds the state of one request; it is pooled to avoid allocations.
 //
@@ -10,13 +10,13 @@
 //
 //	fetch.go         main flow of a request to its upstream
 //	attempt.go       one exchange with one peer
-//	pause.go  flushing and watching the client while a peer is slow
-//	protocol.go      upstream protocols: over_http1.go, over_http2.go, untouched.go
+//	slowupstream.go  flushing and watching the client while a peer is slow
+//	protocol.go      upstream protocols: http1.go, http2.go, rawtunnel.go
 //	reuse.go         keepalive connections that the peer may have closed
 //	admit.go         access control for upstream addresses
 //	queue.go         waiting for an available peer
-//	next.go         retry decisions and failure logging
-//	head.go        the upstream request header
+//	retry.go         retry decisions and failure logging
+//	header.go        the upstream request header
 //	uri.go           the upstream request URI
 //	body.go          buffering or streaming the request body
 //	incoming.go      reading the response body
@@ -34,7 +34,7 @@
 //	deliver.go       copying the response body
 //	forward.go       writing body chunks at the client's pace
 //	spool.go         buffering for slow clients
-//	alter.go      rewriting Location and Refresh
+//	redirect.go      rewriting Location and Refresh
 //	cookie.go        rewriting Set-Cookie
 //	tunnel.go        WebSocket and other upgraded connections
 package proxy

@@ -28,7 +28,7 @@
 // [Pool.Release] with the [Outcome]. A peer is not picked twice for the same request. Pick applies the balancing method
 // to the primary servers and, if none is available, to the backup servers.
 //
-// In a large upstream a pick examines only a few peers: loads.go caches their loads and ranks.go indexes the
+// In a large upstream a pick examines only a few peers: loadcache.go caches their loads and ranks.go indexes the
 // round-robin order. least_time still scans all peers if their weights differ or inflight is set.
 //
 // # Sticky sessions
@@ -39,7 +39,7 @@
 //
 //	sticky.go        reading and writing sticky IDs
 //	stickykey.go     keys and the key ring
-//	stickyseal.go   encrypted, authenticated sticky IDs
+//	stickycrypt.go   encrypted, authenticated sticky IDs
 //	stickylearn.go   learned application sessions
 //
 // # Queueing and slow start

@@ -3,7 +3,7 @@ package upstream
 import "math"
 
 // This file makes a pick among 10,000 peers about as cheap as one among ten. It makes the same choices as the loops in
-// roundrobin.go and lightest.go, which are used for groups of up to maxUnranked peers.
+// roundrobin.go and leastloaded.go, which are used for groups of up to maxUnranked peers.
 
 // rankIndex finds the round-robin winner among the least loaded peers without scanning them. Peers with equal load and
 // weight gain the same amount in every round, so they form a class that stores the gain once and keeps its leader at

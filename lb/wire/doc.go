@@ -19,11 +19,11 @@
 //	deadline.go  read deadlines and interrupts
 //	write.go     Write (blocking) and TryWrite (non-blocking)
 //	raw.go       the raw system calls
-//	stream.go    Stream: a Socket with optional TLS, whose records are buffered in records.go
+//	stream.go    Stream: a Socket with optional TLS, whose records are buffered in recordconn.go
 //	splice.go    socket-to-socket copies through pipe.go; sendfile.go copies from a file
 //	window.go    the TCP receive window
 //	watch.go     detecting peer disconnects while no read is in progress
 //
-// relay.go, relay_connect.go, flow.go and opener.go relay TCP sessions for the stream module without a goroutine per
+// relay.go, relay_connect.go, flow.go and firstsender.go relay TCP sessions for the stream module without a goroutine per
 // session. HTTP does not use them.
 package wire

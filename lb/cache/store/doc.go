@@ -7,7 +7,7 @@
 //
 // # Entry lifecycle
 //
-//	register  expected.go: Zone.AddPending runs before the upstream request, so
+//	register  pending.go: Zone.AddPending runs before the upstream request, so
 //	          that a purge also finds in-flight responses
 //	begin     fill.go: Zone.Begin creates a Fill, which buffers the body in memory
 //	          and spills to a temporary file. Fill.Reader lets other requests read

@@ -21,7 +21,7 @@ const preResolveTimeout = 2 * time.Second
 
 // clusterSync connects the balancer to DNS discovery and to the cluster; no other type knows both sides. It watches the
 // names in the active configuration and passes the results to the balancer. In a cluster it watches only this node's
-// share and applies the committed answers; see dnscoordinator.go.
+// share and applies the committed answers; see statesync_dnscoordinator.go.
 type clusterSync struct {
 	balancer *lb.Balancer
 	resolver *discovery.Resolver

@@ -100,7 +100,7 @@ func newProcessCommand(command func(binaryPath string) (*exec.Cmd, error), path 
 }
 
 // startNewProcess starts the binary at path for an upgrade. With orphan it does not remain a child of this process; see
-// launcher.go.
+// upgrade_launcher.go.
 func startNewProcess(command func(binaryPath string) (*exec.Cmd, error), path string, orphan bool) (*childProcess, error) {
 	cmd, err := newProcessCommand(command, path)
 	if err != nil {

@@ -42,7 +42,7 @@ type Options struct {
 	Profile string
 
 	// PrivilegedCommand returns the command for a process that calls RunPrivileged with the same options and
-	// PrivilegedConn; see keeper.go. The user directive requires it.
+	// PrivilegedConn; see privsep_client.go. The user directive requires it.
 	PrivilegedCommand func() (*exec.Cmd, error)
 
 	// StoreCheck returns the command for a process that runs CheckStore on a data directory, since a corrupt store can

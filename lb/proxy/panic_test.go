@@ -66,7 +66,7 @@ func TestPanicInHelperGoroutine(t *testing.T) {
 			r.Log = errorlog.NewFunc(errorlog.Alert, func(_ errorlog.Level, _ uint64, line string) { lines = append(lines, line) })
 			r.Out, r.Body.Source, r.Body.Framing = panickingClient{}, panickingClient{}, request.FramingChunked
 			serve(t, r)
-			if len(lines) != 1 || !strings.Contains(lines[0], "fault in weir: fault") || !strings.Contains(lines[0], "survive_test.go") {
+			if len(lines) != 1 || !strings.Contains(lines[0], "fault in weir: fault") || !strings.Contains(lines[0], "panic_test.go") {
 				t.Errorf("the log has %q", lines)
 			}
 		})

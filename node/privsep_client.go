@@ -19,7 +19,7 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 )
 
-// privsepClient is the serving process's handle to the privileged process (keep.go). Each operation is tried locally
+// privsepClient is the serving process's handle to the privileged process (privsep_server.go). Each operation is tried locally
 // first and delegated only if permission is denied. A nil privsepClient returns the local error, so callers need only
 // one code path.
 type privsepClient struct {

@@ -38,7 +38,7 @@ const (
 	opRaiseFileLimit             // raise the descriptor limit to worker_rlimit_nofile
 	opCommitConfig               // mark the configuration active; remove the pid file and sockets that it does not name
 	opExit                       // the serving process is exiting normally
-	opVIPConn                    // open a connection for virtual IP requests; see keeperaddress.go
+	opVIPConn                    // open a connection for virtual IP requests; see privsep_vip.go
 	opStartNewProcess            // start a new binary, whose path of Item bytes follows the request
 	opKillNewProcess             // kill the new process
 	opHandOverFiles              // the sockets and pid file now belong to the new process

@@ -72,7 +72,7 @@ type clusterOptions struct {
 	syncReplicas func() // waits until old processes have the active state; may be nil
 }
 
-// Node-to-node RPC methods; sharing.go has more.
+// Node-to-node RPC methods; statesync_sessions.go has more.
 const (
 	rpcConsensus = "agree"  // a message of package consensus
 	rpcDNSResult = "name"   // the callee's DNS result for a name

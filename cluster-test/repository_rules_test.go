@@ -1,5 +1,5 @@
 // Package clustertest holds the integration tests, which run complete nodes, many of them in one process, and put them
-// through failure scenarios. house_test.go enforces the repository rules: allowed imports, which packages may use each
+// through failure scenarios. repository_rules_test.go enforces the repository rules: allowed imports, which packages may use each
 // library, and maximum file length.
 package clustertest
 
@@ -177,7 +177,7 @@ func checkImportLayers(t *testing.T, h repository) {
 		}
 		from, known := levels[s.dir]
 		if !known && !isSupportPackage(s.dir) {
-			t.Errorf("%s: package %s has no level in house_test.go", s.path, s.dir)
+			t.Errorf("%s: package %s has no level in repository_rules_test.go", s.path, s.dir)
 			continue
 		}
 		for _, path := range s.imports() {
@@ -265,7 +265,7 @@ func checkLibraryUsers(t *testing.T, h repository) {
 			if strings.Contains(first, ".") && !strings.HasPrefix(path, module) && !slices.ContainsFunc(keys(homes), func(library string) bool {
 				return path == library || strings.HasPrefix(path, library+"/")
 			}) {
-				t.Errorf("%s imports %s, which has no home in house_test.go", s.path, path)
+				t.Errorf("%s imports %s, which has no home in repository_rules_test.go", s.path, path)
 			}
 		}
 	}

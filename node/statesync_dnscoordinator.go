@@ -42,7 +42,7 @@ const (
 
 // dnsCoordinator shares DNS resolution among the nodes. A primary resolver, chosen by rendezvous hashing of the name,
 // queries DNS and proposes the answer. A secondary also queries, to confirm answers that remove many servers. All nodes
-// apply the committed answer. Nodes whose lookups fail are chosen last; see dnsfailure.go. A nil dnsCoordinator means a
+// apply the committed answer. Nodes whose lookups fail are chosen last; see statesync_dnsfailure.go. A nil dnsCoordinator means a
 // standalone node.
 type dnsCoordinator struct {
 	self      string

@@ -218,7 +218,7 @@ func (c *cluster) discoverNodes(ctx context.Context, names joinResolver) {
 		c.joinAddrs.Store(&at)
 		found()
 		if c.closedReason.Load() != nil && c.state().Cluster().ID == "" {
-			return nil // a rejected node has no gossip keys; see arrive.go
+			return nil // a rejected node has no gossip keys; see statesync_startup.go
 		}
 		var list []string
 		for _, at := range at {

@@ -83,7 +83,7 @@ func TestReadmeScenarioMatchesSource(t *testing.T) {
 	}
 	_, shown, _ := strings.Cut(words("README.md"), "```go ")
 	shown, _, _ = strings.Cut(shown, " ```")
-	if shown == "" || !strings.Contains(words("story_link_test.go"), shown) {
+	if shown == "" || !strings.Contains(words("scenario_network_test.go"), shown) {
 		t.Errorf("no story is told as %q", shown)
 	}
 }
