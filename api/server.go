@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-lb/weir/api/dashboard"
-	"github.com/weir-lb/weir/config/ascii"
 	"github.com/weir-lb/weir/discovery"
+	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/control"
 )

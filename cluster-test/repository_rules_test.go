@@ -121,10 +121,10 @@ func TestRepositoryRules(t *testing.T) {
 // assigned one here.
 func packageLayers() map[string]int {
 	return map[string]int{
-		"config/ascii": -2, "config/errno": -1, "config/durable": -1, "lb/epoll": -1, "lb/turns": -1, "lb/statuszone": -1, "lb/preread": -1,
+		"internal/ascii": -2, "internal/errno": -1, "internal/durable": -1, "lb/epoll": -1, "lb/yield": -1, "lb/statuszone": -1, "lb/preread": -1,
 		"config": 0, "discovery/dnstest": 0, "lb/listen": 0, "lb/errorlog": 0, "lb/wire": 0,
 		"node/line": 0, "node/link": 1, "gossip": 1, "node/control": 1, "lb/variable": 1, "lb/cache/store": 1, "lb/cert": 1, "lb/upstream": 1, "lb/limit/zone": 1, "consensus": 1, "discovery": 1, "discovery/zone": 1, "node/address": 1,
-		"lb/kept": 0, "lb/mp4": 0, "lb/token": 1, "lb/password": 1, "lb/datagram": 1,
+		"lb/filecache": 0, "lb/mp4": 0, "lb/jwt": 1, "lb/htpasswd": 1, "lb/datagram": 1,
 		"lb/client": 2, "lb/accesslog": 2,
 		"lb/keyval": 2, "node/backup": 2,
 		"lb/request": 3,
@@ -147,7 +147,7 @@ func importAllowlists() map[string][]string {
 		"lb/client":   {"lb/cert", "lb/listen", "lb/wire"}, // and therefore no HTTP
 		"lb/http1":    {"lb/request", "lb/variable"},
 		"lb/http2":    {"lb/request", "lb/variable", "lb/wire"},
-		"consensus":   {"config", "config/durable"},
+		"consensus":   {"config", "internal/durable"},
 		"discovery":   {"config"},
 	}
 }
@@ -203,7 +203,7 @@ func importViolation(dir, to string, from int, levels map[string]int) string {
 		return "it serves examples and tests only"
 	case levels[to] >= from:
 		return "imports go to a lower level only"
-	case limited && !slices.Contains(allowed, to) && to != "config/ascii":
+	case limited && !slices.Contains(allowed, to) && to != "internal/ascii":
 		return "it may import only " + strings.Join(allowed, ", ")
 	case (dir == "lb" || strings.HasPrefix(dir, "lb/")) && slices.Contains(cluster, to):
 		return "the balancer knows nothing of the cluster"
@@ -229,14 +229,14 @@ func checkLibraryUsers(t *testing.T, h repository) {
 		"github.com/pires/go-proxyproto":           {"lb/listen"},
 		"github.com/dlclark/regexp2":               {"lb/variable"},
 		"github.com/lestrrat-go/strftime":          {"lb/request"},
-		"golang.org/x/crypto":                      {"lb/cert", "lb/upstream", "lb/password", "lb/preread", "cluster-test"},
-		"golang.org/x/sys":                         {"lb/listen", "lb/datagram", "lb/turns", "lb/wire", "node", "node/address", "cluster-test/network"},
+		"golang.org/x/crypto":                      {"lb/cert", "lb/upstream", "lb/htpasswd", "lb/preread", "cluster-test"},
+		"golang.org/x/sys":                         {"lb/listen", "lb/datagram", "lb/yield", "lb/wire", "node", "node/address", "cluster-test/network"},
 		"github.com/klauspost/compress":            {"lb/filter", "lb/lbtest"},
 		"github.com/andybalholm/brotli":            {"lb/filter", "lb/lbtest"},
 		"github.com/youmark/pkcs8":                 {"lb/cert"},
-		"github.com/GehirnInc/crypt":               {"lb/password"},
-		"github.com/go-crypt/x":                    {"lb/password"},
-		"github.com/go-jose/go-jose/v4":            {"lb/token"},
+		"github.com/GehirnInc/crypt":               {"lb/htpasswd"},
+		"github.com/go-crypt/x":                    {"lb/htpasswd"},
+		"github.com/go-jose/go-jose/v4":            {"lb/jwt"},
 		"github.com/hashicorp/go-sockaddr":         {"gossip"},
 		"github.com/hashicorp/go-msgpack/v2":       {"consensus"},
 		"github.com/prometheus/client_golang":      {"api", "cluster-test"},
@@ -435,11 +435,11 @@ func checkNoDirectSkips(t *testing.T, h repository) {
 func checkASCIICaseFolding(t *testing.T, h repository) {
 	for _, s := range h.files {
 		top, _, _ := strings.Cut(s.dir, "/")
-		if s.test || !slices.Contains([]string{"config", "lb", "discovery"}, top) || slices.Contains([]string{"config/errno", "lb/lbtest", "discovery/dnstest"}, s.dir) {
+		if s.test || !slices.Contains([]string{"config", "lb", "discovery"}, top) || slices.Contains([]string{"internal/errno", "lb/lbtest", "discovery/dnstest"}, s.dir) {
 			continue
 		}
 		for _, line := range slices.Concat(h.calls(s, "strings", "ToLower", "ToUpper", "EqualFold", "TrimSpace", "Fields"), h.calls(s, "bytes", "ToLower", "ToUpper", "EqualFold", "TrimSpace")) {
-			t.Errorf("%s:%d: use package config/ascii; strings and bytes decode UTF-8, and nginx compares bytes", s.path, line)
+			t.Errorf("%s:%d: use package internal/ascii; strings and bytes decode UTF-8, and nginx compares bytes", s.path, line)
 		}
 	}
 }
@@ -480,7 +480,7 @@ func checkNoModuleReplacements(t *testing.T, _ repository) {
 
 func checkTopLevelEntries(t *testing.T, _ repository) {
 	known := []string{
-		"node", "gossip", "consensus", "lb", "discovery", "cmd", "cluster-test", "vagrant", "config", "api", "docs", "examples",
+		"node", "gossip", "consensus", "lb", "discovery", "cmd", "cluster-test", "vagrant", "config", "api", "docs", "examples", "internal",
 		"go.mod", "go.sum", "Makefile", "README.md", "CHANGELOG.md", "GLOSSARY.md", "SECURITY.md", "LICENSE", ".ci", ".git", ".gitignore",
 		"bin", "run", // created by make, not in git
 	}

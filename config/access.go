@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // parseCIDR parses an address or a network. It clears any bits beyond the mask; hostBitsSet reports whether there were

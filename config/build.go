@@ -3,7 +3,7 @@ package config
 import (
 	"errors"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // builder walks the directive tree and fills the model.

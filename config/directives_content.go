@@ -3,7 +3,7 @@ package config
 import (
 	"strings"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // contentDirectives returns the directives that control request handling: files, redirects, access and headers.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // httpDirectives returns the block directives, and the http and server directives that locations do not inherit.

@@ -1,6 +1,6 @@
 package config
 
-import "github.com/weir-lb/weir/config/ascii"
+import "github.com/weir-lb/weir/internal/ascii"
 
 // specsForNames returns a copy of r for each name in a space-separated list.
 func specsForNames(r directiveSpec, names string) []directiveSpec {

@@ -1,6 +1,6 @@
 package config
 
-import "github.com/weir-lb/weir/config/ascii"
+import "github.com/weir-lb/weir/internal/ascii"
 
 // setGRPCPass parses the address of grpc_pass. The scheme is optional. The port is required unless the address names an
 // upstream block.

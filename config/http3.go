@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // http3Directives returns the HTTP/3 settings. weir does not support HTTP/3, and they would take effect only with

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // Default paths, used unless the configuration or Options overrides them.

@@ -3,7 +3,7 @@ package config
 import (
 	"slices"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // MediaTypes lists the lower-case media types that a filter applies to. "*" matches all.

@@ -3,7 +3,7 @@ package config
 import (
 	"time"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // PseudoStreaming selects MP4 or FLV seeking (`?start=`) for a location.

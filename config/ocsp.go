@@ -3,7 +3,7 @@ package config
 import (
 	"strings"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // OCSP holds the certificate revocation settings (RFC 6960): stapling for the server's certificate and validation of

@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 )
 
 // maxDepth limits the nesting of includes and blocks. nginx has no such limit: a file that includes itself exhausts its

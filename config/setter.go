@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // directiveError formats a setter's error about d as nginx does.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // SSLCommand is an OpenSSL setting from ssl_conf_command or its proxy_ and grpc_ variants. It is applied after the

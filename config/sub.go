@@ -3,7 +3,7 @@ package config
 import (
 	"reflect"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // SubSettings holds the sub_filter settings, which replace text in responses.

@@ -3,7 +3,7 @@ package config
 import (
 	"slices"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // listenAddress merges the listen directives of all servers for one address.

@@ -10,7 +10,7 @@ import (
 	"io"
 	"unicode/utf8"
 
-	"github.com/weir-lb/weir/config/durable"
+	"github.com/weir-lb/weir/internal/durable"
 )
 
 // Command is one entry of the Raft log.

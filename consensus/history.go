@@ -13,7 +13,7 @@ import (
 	"sync"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/durable"
+	"github.com/weir-lb/weir/internal/durable"
 )
 
 // Note is a human-readable annotation of a command. It is stored in the log entry's extensions, which older binaries

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/weir-lb/weir/config/durable"
+	"github.com/weir-lb/weir/internal/durable"
 )
 
 // The last known good state is saved after lastGoodInterval without changes, or after lastGoodMaxTicks intervals if

@@ -16,7 +16,7 @@ import (
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
-	"github.com/weir-lb/weir/config/durable"
+	"github.com/weir-lb/weir/internal/durable"
 )
 
 // File and directory names in the data directory.

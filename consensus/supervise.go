@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/weir-lb/weir/config/durable"
+	"github.com/weir-lb/weir/internal/durable"
 )
 
 // Reasons why an instance stopped.

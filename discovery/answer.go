@@ -9,7 +9,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // Limits on the work and memory that one response can cause.

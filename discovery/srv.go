@@ -8,7 +8,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // maxTargets limits the SRV records of one name, each of which may need two lookups.

@@ -99,7 +99,7 @@
 //
 //	listen/burst.go      the kernel defers new connections instead of listen/deferral.go
 //	accesslog/batch.go  concurrent log lines share one write
-//	turns/turns.go      pending network I/O runs before an HTTP/2 connection's next 32
+//	yield/turns.go      pending network I/O runs before an HTTP/2 connection's next 32
 //	                    requests, and before the next RSA signature
 //
 // When file descriptors run low, listen/headroom.go has client/shed.go close idle connections. client/trim.go

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/lb/front"
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/stream"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/health"

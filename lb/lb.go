@@ -15,17 +15,17 @@ import (
 	"github.com/weir-lb/weir/lb/cache"
 	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/lb/filecache"
 	"github.com/weir-lb/weir/lb/front"
 	"github.com/weir-lb/weir/lb/health"
-	"github.com/weir-lb/weir/lb/kept"
+	"github.com/weir-lb/weir/lb/htpasswd"
+	"github.com/weir-lb/weir/lb/jwt"
 	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/lb/listen"
-	"github.com/weir-lb/weir/lb/password"
 	"github.com/weir-lb/weir/lb/stream"
-	"github.com/weir-lb/weir/lb/token"
-	"github.com/weir-lb/weir/lb/turns"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // Options configures a Balancer.
@@ -65,7 +65,7 @@ type Balancer struct {
 	front     *front.Front
 	streams   *stream.Streams
 	tickets   *cert.TicketKeys
-	signing   *turns.Slots
+	signing   *yield.Slots
 	ocsp      *cert.OCSPClient
 	keys      *stickyKeys
 	publisher *publisher
@@ -73,8 +73,8 @@ type Balancer struct {
 	caches    cache.Set
 	checker   *health.Checker
 	adHoc     adHocUpstreams
-	passwords *password.Files
-	tokenKeys *kept.Cache[*token.KeySet]
+	passwords *htpasswd.Files
+	tokenKeys *filecache.Cache[*jwt.KeySet]
 	keyvals   keyval.Set
 	replica   replicaState
 
@@ -99,7 +99,7 @@ func New(o Options) (*Balancer, error) {
 	warn := func(err error) { o.Log.Logf(errorlog.Warn, 0, "%v", err) }
 	b := &Balancer{
 		options: o, tickets: cert.NewTicketKeys(), keys: newStickyKeys(o.ClusterSync), publisher: newPublisher(o.ClusterSync),
-		passwords: password.NewFiles(warn), tokenKeys: access.NewKeyFiles(warn), stop: make(chan struct{}),
+		passwords: htpasswd.NewFiles(warn), tokenKeys: access.NewKeyFiles(warn), stop: make(chan struct{}),
 	}
 	var share cert.ShareFunc
 	if o.ClusterSync != nil {
@@ -114,7 +114,7 @@ func New(o Options) (*Balancer, error) {
 		Report:   func(err error) { o.Log.Logf(errorlog.Alert, 0, "%v", err) },
 	})
 	var err error
-	if b.signing, err = turns.New(); err != nil {
+	if b.signing, err = yield.New(); err != nil {
 		return nil, err
 	}
 	if b.front, err = front.New(front.Options{

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/request"

@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/durable"
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/durable"
 	"github.com/weir-lb/weir/consensus"
+	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/node/backup"

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 )
 
 // checkStateFile refuses a change of an upstream whose state file is its only durable copy and cannot be replaced.

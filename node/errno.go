@@ -3,7 +3,7 @@ package node
 import (
 	"fmt"
 
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 )
 
 // openError formats a failure to open a file as nginx does.

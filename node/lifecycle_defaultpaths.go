@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 )
 
 // defaultPaths holds the paths used when the configuration sets none.

@@ -6,7 +6,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 )
 
 // ownedFile is a socket or pid file that this process created and must remove, unless another process has replaced it.

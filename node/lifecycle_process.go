@@ -12,7 +12,7 @@ import (
 	"unsafe"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 )
 
 // setProcessors applies worker_processes. With auto, the default, the GOMAXPROCS variable decides, or else the runtime,

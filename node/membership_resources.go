@@ -9,8 +9,8 @@ import (
 	"os"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/durable"
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/node/link"
 )
 

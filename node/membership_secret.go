@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/config/durable"
-	"github.com/weir-lb/weir/config/errno"
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/link"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 )
 
 // logMode is the mode of a log file, before the umask.

@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/lb/listen"
 )
 

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-lb/weir/config/durable"
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/link"
 )

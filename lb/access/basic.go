@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/errorlog"
-	"github.com/weir-lb/weir/lb/password"
+	"github.com/weir-lb/weir/lb/htpasswd"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
 )
@@ -15,12 +15,12 @@ import (
 // BasicAuth checks HTTP Basic authentication (`auth_basic`).
 type BasicAuth struct {
 	realm *variable.Template
-	file  fileRef[*password.Users]
+	file  fileRef[*htpasswd.Users]
 }
 
 // NewBasicAuth compiles a location's settings, or returns nil if basic auth is off. Relative file names are resolved
 // against prefix.
-func NewBasicAuth(conf *config.AuthSettings, table *variable.Table, files *password.Files, prefix string) (*BasicAuth, error) {
+func NewBasicAuth(conf *config.AuthSettings, table *variable.Table, files *htpasswd.Files, prefix string) (*BasicAuth, error) {
 	if conf.AuthBasic.IsZero() || conf.AuthBasic.Value == "off" || conf.AuthBasicUserFile.IsZero() {
 		return nil, nil
 	}

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/lb/errorlog"
-	"github.com/weir-lb/weir/lb/kept"
+	"github.com/weir-lb/weir/lb/filecache"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
 )
@@ -16,12 +16,12 @@ import (
 // fileRef refers to a cached file whose name may differ per request.
 type fileRef[T any] struct {
 	name   *variable.Template
-	files  *kept.Cache[T]
-	file   *kept.File[T] // nil if the name contains variables
-	prefix string        // for relative names
+	files  *filecache.Cache[T]
+	file   *filecache.File[T] // nil if the name contains variables
+	prefix string             // for relative names
 }
 
-func newFileRef[T any](name config.Text, t *variable.Table, files *kept.Cache[T], prefix string) (f fileRef[T], err error) {
+func newFileRef[T any](name config.Text, t *variable.Table, files *filecache.Cache[T], prefix string) (f fileRef[T], err error) {
 	f.files, f.prefix = files, prefix
 	if f.name, err = variable.CompileConfig(t, name); err != nil {
 		return f, err
@@ -33,7 +33,7 @@ func newFileRef[T any](name config.Text, t *variable.Table, files *kept.Cache[T]
 }
 
 // resolve returns the file for a request, or an error if its variables produce an unsafe path.
-func (f *fileRef[T]) resolve(r *request.Request) (*kept.File[T], error) {
+func (f *fileRef[T]) resolve(r *request.Request) (*filecache.File[T], error) {
 	if f.file != nil {
 		return f.file, nil
 	}

@@ -7,9 +7,9 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/errorlog"
-	"github.com/weir-lb/weir/lb/kept"
+	"github.com/weir-lb/weir/lb/filecache"
+	"github.com/weir-lb/weir/lb/jwt"
 	"github.com/weir-lb/weir/lb/request"
-	"github.com/weir-lb/weir/lb/token"
 	"github.com/weir-lb/weir/lb/variable"
 )
 
@@ -19,7 +19,7 @@ type JWT struct {
 	token       variable.Getter // nil if the token comes from the Authorization header
 	kind        config.JWTType
 	leeway      time.Duration
-	keyFiles    []fileRef[*token.KeySet]
+	keyFiles    []fileRef[*jwt.KeySet]
 	keyRequests []*keyRequest
 	require     []requirement
 	vars        *JWTVariables
@@ -27,7 +27,7 @@ type JWT struct {
 
 // NewJWT compiles a location's settings, or returns nil if auth_jwt is off. Relative file names are resolved against
 // prefix.
-func (t *JWTVariables) NewJWT(loc request.Location, conf *config.JWT, files *kept.Cache[*token.KeySet], prefix string) (*JWT, error) {
+func (t *JWTVariables) NewJWT(loc request.Location, conf *config.JWT, files *filecache.Cache[*jwt.KeySet], prefix string) (*JWT, error) {
 	if conf.Realm.IsZero() || conf.Realm.Value == "off" {
 		return nil, nil
 	}
@@ -129,8 +129,8 @@ func (j *JWT) rawToken(r *request.Request) []byte {
 
 // verify tries all key sets and returns nil if none accepts the token. A non-zero status means that keys could not be
 // loaded.
-func (j *JWT) verify(r *request.Request, text []byte) (verified *token.Token, status int) {
-	var sets []*token.KeySet
+func (j *JWT) verify(r *request.Request, text []byte) (verified *jwt.Token, status int) {
+	var sets []*jwt.KeySet
 	for i := range j.keyFiles {
 		file, err := j.keyFiles[i].resolve(r)
 		if err != nil {

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/lb/errorlog"
-	"github.com/weir-lb/weir/lb/kept"
+	"github.com/weir-lb/weir/lb/filecache"
+	"github.com/weir-lb/weir/lb/jwt"
 	"github.com/weir-lb/weir/lb/request"
-	"github.com/weir-lb/weir/lb/token"
 	"github.com/weir-lb/weir/lb/variable"
 )
 
@@ -27,7 +27,7 @@ type keyRequest struct {
 
 type cachedKeySet struct {
 	body    []byte
-	keys    *token.KeySet
+	keys    *jwt.KeySet
 	expires time.Time
 }
 
@@ -35,7 +35,7 @@ type cachedKeySet struct {
 const maxKeySets = 100
 
 // fetchKeys returns the cached key set for path, fetching it again if it has expired.
-func (q *keyRequest) fetchKeys(r *request.Request, path []byte) (*token.KeySet, error) {
+func (q *keyRequest) fetchKeys(r *request.Request, path []byte) (*jwt.KeySet, error) {
 	q.mu.Lock()
 	last := q.byPath[string(path)]
 	q.mu.Unlock()
@@ -56,7 +56,7 @@ func (q *keyRequest) fetchKeys(r *request.Request, path []byte) (*token.KeySet, 
 		next.keys = last.keys
 	} else {
 		var err error
-		if next.keys, err = token.ParseKeySet(body.data); err != nil {
+		if next.keys, err = jwt.ParseKeySet(body.data); err != nil {
 			return nil, fmt.Errorf("%q: %w", path, err)
 		}
 		for _, err := range next.keys.Skipped {
@@ -73,9 +73,9 @@ func (q *keyRequest) fetchKeys(r *request.Request, path []byte) (*token.KeySet, 
 }
 
 // NewKeyFiles returns the file cache for auth_jwt_key_file. Skipped keys are reported to warn.
-func NewKeyFiles(warn func(error)) *kept.Cache[*token.KeySet] {
-	return kept.NewCache(func(name string, text []byte) (*token.KeySet, error) {
-		keys, err := token.ParseKeySet(text)
+func NewKeyFiles(warn func(error)) *filecache.Cache[*jwt.KeySet] {
+	return filecache.NewCache(func(name string, text []byte) (*jwt.KeySet, error) {
+		keys, err := jwt.ParseKeySet(text)
 		if err != nil {
 			return nil, err
 		}

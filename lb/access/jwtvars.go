@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb/jwt"
 	"github.com/weir-lb/weir/lb/request"
-	"github.com/weir-lb/weir/lb/token"
 	"github.com/weir-lb/weir/lb/variable"
 )
 
@@ -31,7 +31,7 @@ func NewJWTVariables(t *variable.Table) *JWTVariables {
 	for prefix, object := range map[string]func(*request.Request) []byte{"jwt_claim_": k.claimsOf, "jwt_header_": k.headerOf} {
 		t.AddPrefix(prefix, func(name string) variable.Variable {
 			return variable.Variable{Get: func(s variable.Source) ([]byte, bool) {
-				return token.LookupJSONFold(object(s.(*request.Request)), name)
+				return jwt.LookupJSONFold(object(s.(*request.Request)), name)
 			}}
 		})
 	}
@@ -59,7 +59,7 @@ func (t *JWTVariables) Declare(list []config.JWTVariable) error {
 }
 
 func jsonPathGetter(object func(*request.Request) []byte, path ...string) variable.Getter {
-	return func(s variable.Source) ([]byte, bool) { return token.LookupJSON(object(s.(*request.Request)), path...) }
+	return func(s variable.Source) ([]byte, bool) { return jwt.LookupJSON(object(s.(*request.Request)), path...) }
 }
 
 // claimsOf returns the claims as JSON. Those of an encrypted token are available only after decryption.
@@ -77,7 +77,7 @@ func (t *JWTVariables) claimsOf(r *request.Request) []byte {
 func (t *JWTVariables) headerOf(r *request.Request) []byte {
 	r.Budget().MarkVolatile()
 	if m := r.Memo(t.tokenSlot); m.Valid {
-		return token.DecodePart(m.Value, 0)
+		return jwt.DecodePart(m.Value, 0)
 	}
 	if j := t.byLocation[r.Location]; j != nil {
 		return t.unverifiedPart(r, j, 0)
@@ -88,7 +88,7 @@ func (t *JWTVariables) headerOf(r *request.Request) []byte {
 // unverifiedPart decodes a part of j's token, and records the token if the part is JSON.
 func (t *JWTVariables) unverifiedPart(r *request.Request, j *JWT, number int) []byte {
 	text := j.rawToken(r)
-	part := token.DecodePart(text, number)
+	part := jwt.DecodePart(text, number)
 	if !json.Valid(part) {
 		return nil
 	}
@@ -108,7 +108,7 @@ func (t *JWTVariables) clearVerified(r *request.Request) {
 	}
 }
 
-func (t *JWTVariables) setVerified(r *request.Request, text []byte, verified *token.Token) {
+func (t *JWTVariables) setVerified(r *request.Request, text []byte, verified *jwt.Token) {
 	*r.Memo(t.tokenSlot) = variable.Memo{Value: text, Valid: true, Found: true}
 	*r.Memo(t.claimsSlot) = variable.Memo{Value: verified.Claims, Valid: true, Found: true}
 	*r.Memo(t.payloadSlot) = variable.Memo{Value: verified.Decrypted, Valid: true, Found: verified.Decrypted != nil}

@@ -3,7 +3,7 @@ package cache
 import (
 	"bytes"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/lb/request"
 )
 

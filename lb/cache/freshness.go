@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/lb/cache/store"
 	"github.com/weir-lb/weir/lb/request"
 )

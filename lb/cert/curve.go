@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // ParseCurves parses the colon-separated value of ssl_ecdh_curve and returns unsupported names in ignored. "auto" and

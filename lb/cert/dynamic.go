@@ -8,14 +8,14 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-lb/weir/lb/turns"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // DynamicLoader loads certificates whose file names are known only at handshake time. It caches a limited number until
 // their files change, so a renewed certificate is used without a reload. It is safe for concurrent use.
 type DynamicLoader struct {
 	passwords [][]byte
-	slots     *turns.Slots
+	slots     *yield.Slots
 
 	mu    sync.Mutex
 	cache map[KeyPair]*cachedCert

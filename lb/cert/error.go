@@ -3,7 +3,7 @@ package cert
 import (
 	"fmt"
 
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 )
 
 // OpenSSL error strings that nginx users search for.

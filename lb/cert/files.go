@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/weir-lb/weir/lb/turns"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // Files loads the files that a configuration names and caches them while one generation is built. Virtual servers with
@@ -19,7 +19,7 @@ type Files struct {
 	// Warn receives non-fatal warnings. It may be nil.
 	Warn func(text string)
 	// SigningSlots throttles RSA operations. If nil, they are not throttled.
-	SigningSlots *turns.Slots
+	SigningSlots *yield.Slots
 
 	passwords map[string][][]byte
 	keyPairs  map[keyPairID]*tls.Certificate

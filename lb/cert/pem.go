@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // decodePEMBlocks returns the PEM blocks in text, ignoring anything between them. As in OpenSSL, a truncated or corrupt

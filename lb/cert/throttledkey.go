@@ -5,12 +5,12 @@ import (
 	"crypto/rsa"
 	"io"
 
-	"github.com/weir-lb/weir/lb/turns"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // throttleIfRSA wraps an RSA key so that each operation takes a slot from t. It returns other keys, or any key if t is
 // nil, unchanged.
-func throttleIfRSA(key crypto.Signer, t *turns.Slots) crypto.Signer {
+func throttleIfRSA(key crypto.Signer, t *yield.Slots) crypto.Signer {
 	if rsaKey, ok := key.(*rsa.PrivateKey); ok && t != nil {
 		return throttledKey{rsaKey, t}
 	}
@@ -21,7 +21,7 @@ func throttleIfRSA(key crypto.Signer, t *turns.Slots) crypto.Signer {
 // handshakes may run at once.
 type throttledKey struct {
 	*rsa.PrivateKey
-	slots *turns.Slots
+	slots *yield.Slots
 }
 
 // Sign implements crypto.Signer.

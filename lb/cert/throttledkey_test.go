@@ -8,13 +8,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-lb/weir/lb/turns"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // At most GOMAXPROCS RSA signatures run at once; the next waits for a free slot.
 func TestRSASigningIsThrottled(t *testing.T) {
 	t.Parallel()
-	all, err := turns.New()
+	all, err := yield.New()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 )

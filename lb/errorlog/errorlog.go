@@ -9,7 +9,7 @@ package errorlog
 import (
 	"fmt"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // Level is a log severity. As in nginx, lower values are more severe.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 )
 
 // filePerm is the mode of new log files, before the umask.

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 )
 
 // maxSyslogHeader is the maximum size of priority, time, host name and tag. A full-length error line fits after it.

@@ -14,8 +14,8 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/statuszone"
-	"github.com/weir-lb/weir/lb/turns"
 	"github.com/weir-lb/weir/lb/wire"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // Front serves HTTP client connections using the current generation. Its methods are safe for concurrent use.
@@ -34,7 +34,7 @@ type Front struct {
 	http2Exchanges  sync.Pool // of *http2Exchange
 	subrequests     sync.Pool // of *subExchange
 	workers         http2.WorkerPool
-	turns           *turns.Slots // for HTTP/2 connections; see http2Conn.maybeYield
+	turns           *yield.Slots // for HTTP/2 connections; see http2Conn.maybeYield
 
 	current        atomic.Pointer[site.Generation]
 	activeRequests atomic.Int64
@@ -67,7 +67,7 @@ func New(o Options) (*Front, error) {
 	f := &Front{
 		log: o.Log, serverToken: []byte("weir/" + o.Version), deferred: o.Deferred, serveOther: o.ServeOther, watcher: watcher, throttleWatcher: throttleWatcher,
 	}
-	if f.turns, err = turns.New(); err != nil {
+	if f.turns, err = yield.New(); err != nil {
 		return nil, errors.Join(err, watcher.Close(), throttleWatcher.Close())
 	}
 	f.clients = client.NewSet(f.serve, f.closeWatchers)

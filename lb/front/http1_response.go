@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/request"

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/http2"

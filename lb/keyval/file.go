@@ -10,8 +10,8 @@ import (
 	"slices"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/durable"
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/errno"
 )
 
 // A state file is one JSON object. A small one is replaced atomically on every change. A large one gets the change

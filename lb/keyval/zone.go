@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 )
 
 // Zone is a keyval_zone of a configuration.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/request"

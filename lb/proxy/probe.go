@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/upstream"

@@ -12,7 +12,7 @@ import (
 	"unsafe"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 )
 
 // BufferOptions specifies where a request body is buffered.

@@ -2,7 +2,7 @@ package route
 
 import (
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/lb/variable"
 )
 

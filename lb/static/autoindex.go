@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/ascii"
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/request"
 )

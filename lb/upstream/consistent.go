@@ -8,7 +8,7 @@ import (
 	"sort"
 	"strings"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // consistentHash maps keys to peers with a ketama ring, compatible with Cache::Memcached::Fast. Adding or removing a

@@ -13,8 +13,8 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/weir-lb/weir/config/durable"
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/errno"
 )
 
 // File names in the data directory.

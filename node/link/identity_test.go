@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/weir-lb/weir/config/durable"
+	"github.com/weir-lb/weir/internal/durable"
 )
 
 // currentOwner leaves file ownership unchanged.

@@ -13,7 +13,7 @@ import (
 	"os"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 )
 
 // SecretSize is the length of a cluster secret, in bytes.

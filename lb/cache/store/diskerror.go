@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-lb/weir/config/errno"
+	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 

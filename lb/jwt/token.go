@@ -1,4 +1,4 @@
-package token
+package jwt
 
 import (
 	"bytes"
@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/weir-lb/weir/config/ascii"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // Token is a verified or decrypted JWT. It is immutable.

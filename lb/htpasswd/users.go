@@ -1,4 +1,4 @@
-package password
+package htpasswd
 
 import (
 	"crypto/rand"
@@ -11,16 +11,16 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/kept"
+	"github.com/weir-lb/weir/lb/filecache"
 )
 
 // Files is a cache of parsed htpasswd files.
-type Files = kept.Cache[*Users]
+type Files = filecache.Cache[*Users]
 
 // NewFiles returns an empty cache. report is called for each invalid line.
 func NewFiles(report func(error)) *Files {
 	v := newVerifier(max(runtime.GOMAXPROCS(0)/2, 1))
-	return kept.NewCache(func(name string, text []byte) (*Users, error) {
+	return filecache.NewCache(func(name string, text []byte) (*Users, error) {
 		return v.parse(text, func(line int, err error) { report(fmt.Errorf("%s:%d: %w", name, line, err)) })
 	})
 }

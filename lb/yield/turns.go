@@ -1,10 +1,10 @@
-// Package turns interleaves CPU-heavy work with network I/O.
+// Package yield interleaves CPU-heavy work with network I/O.
 //
 // The Go scheduler rarely polls the network while goroutines are runnable, so under load it would run all ready
 // CPU-heavy tasks before noticing a single response. Each task therefore takes a slot, and releases it through an
 // eventfd. The release arrives as a network poller event, after those already pending, and only then is the slot free
 // for the next task.
-package turns
+package yield
 
 import (
 	"os"

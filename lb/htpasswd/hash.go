@@ -1,4 +1,4 @@
-package password
+package htpasswd
 
 import (
 	"crypto/sha1"

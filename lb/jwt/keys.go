@@ -1,5 +1,5 @@
-// Package token verifies and decrypts JSON Web Tokens (RFC 7519) with JSON Web Key Sets (RFC 7517).
-package token
+// Package jwt verifies and decrypts JSON Web Tokens (RFC 7519) with JSON Web Key Sets (RFC 7517).
+package jwt
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-package password
+package htpasswd
 
 // The DES tables (FIPS 46-3). Bit positions are 1-based.
 var (

@@ -1,6 +1,6 @@
-// Package kept caches the parsed contents of files. A changed file takes effect almost immediately, and reading an
+// Package filecache caches the parsed contents of files. A changed file takes effect almost immediately, and reading an
 // unchanged one costs next to nothing.
-package kept
+package filecache
 
 import (
 	"fmt"

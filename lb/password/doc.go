@@ -1,3 +1,0 @@
-// Package password verifies passwords against htpasswd files. It supports every hash format that nginx supports on
-// Linux.
-package password
