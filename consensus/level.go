@@ -1,7 +1,9 @@
 package consensus
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -86,6 +88,24 @@ func (i *instance) checkLevel(level uint16) error {
 		return errNoLeader
 	}
 	return i.fsm.state().checkLevel(level, i.servers())
+}
+
+// awaitRegistrations waits until every server is in the node table, which says what level it supports. In a new cluster
+// that takes a moment.
+func (c *Consensus) awaitRegistrations(ctx context.Context, i *instance) {
+	ctx, cancel := context.WithTimeout(ctx, 2*c.o.Timeouts.Heartbeat)
+	defer cancel()
+	for {
+		changed, state := c.applied.changed.wait(), i.fsm.state()
+		if !slices.ContainsFunc(i.servers(), func(s server) bool { _, registered := state.Node(s.id); return !registered }) {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // allSupport reports whether all nodes support a change that the leader initiates. If not, the change is postponed.

@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -192,5 +193,29 @@ func (n *network) makeLeader(node *testNode) {
 		}
 		_, _ = leader.up().TransferLeadership(n.t.Context()) // retried on failure
 		return false
+	})
+}
+
+// In a new cluster the first leader may get a command before every voter has registered its level.
+func TestNewClusterAcceptsCurrentLevel(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := newNetwork(t)
+		for range 3 {
+			w.add("", 3)
+		}
+		var proposing sync.WaitGroup
+		for _, node := range w.all() {
+			c := node.start().up()
+			proposing.Go(func() {
+				_, err := c.Propose(t.Context(), Command{Actor: "test", Change: &ClearKeyvals{Zone: "z"}})
+				for errors.As(err, new(*NoQuorumError)) {
+					_, err = c.Propose(t.Context(), Command{Actor: "test", Change: &ClearKeyvals{Zone: "z"}})
+				}
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		proposing.Wait()
 	})
 }

@@ -322,7 +322,10 @@ func (c *Consensus) handleAsLeader(ctx context.Context, e engine, m rpcRequest) 
 	case rpcPropose:
 		i, ok := e.(*instance)
 		if ok {
-			err = i.checkEntry(m.Entry)
+			if err = i.checkEntry(m.Entry); errors.As(err, new(*LevelError)) {
+				c.awaitRegistrations(ctx, i)
+				err = i.checkEntry(m.Entry)
+			}
 		}
 		if err != nil {
 			return r, err
