@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"syscall"
 	"time"
 )
@@ -53,4 +54,23 @@ func (i *instance) resumeReplication(ctx context.Context) {
 			_ = i.futures.wait(ctx, func() error { return i.raft.Barrier(i.o.Timeouts.Write).Error() })
 		}
 	}
+}
+
+// maxReplay is the number of entries since the last snapshot from which a node takes one when it stops.
+const maxReplay = 256
+
+// snapshotBeforeStop saves the next process the replay of the log. That can take seconds on a busy cluster, during
+// which the old process of an upgrade receives no changes.
+func (i *instance) snapshotBeforeStop() {
+	if i.o.Dir == "" || i.store.failed.Load() || i.entriesSinceSnapshot() < maxReplay {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), i.o.Timeouts.Heartbeat)
+	defer cancel()
+	_ = i.futures.wait(ctx, func() error { return i.raft.Snapshot().Error() }) // without it the log is replayed
+}
+
+func (i *instance) entriesSinceSnapshot() uint64 {
+	snapshot, _ := strconv.ParseUint(i.raft.Stats()["last_snapshot_index"], 10, 64) // 0 without one
+	return max(i.raft.AppliedIndex(), snapshot) - snapshot
 }

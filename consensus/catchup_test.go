@@ -41,3 +41,27 @@ func TestFollowerCatchesUpPromptly(t *testing.T) {
 		}
 	}
 }
+
+// A node that was stopped cleanly has a snapshot of nearly its whole log, and so little to replay before it serves again.
+func TestStopTakesSnapshot(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := startCluster(t, 3, t.TempDir)
+		leader, others := w.leader()
+		var last Result
+		for id := range ServerID(maxReplay) {
+			var err error
+			if last, err = others[0].up().Propose(t.Context(), addServer(id+1)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, node := range []*testNode{others[0], leader} {
+			node.stop()
+			node.start()
+			w.waitStable()
+			e, _ := node.up().engine()
+			if n := e.(*instance).entriesSinceSnapshot(); n >= maxReplay || node.up().State().Index() < last.Index {
+				t.Errorf("%d entries to replay, state at %d of %d", n, node.up().State().Index(), last.Index)
+			}
+		}
+	})
+}

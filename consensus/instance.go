@@ -301,6 +301,7 @@ func (i *instance) close() {
 	if i.isLeader() && !i.store.failed.Load() {
 		_ = i.transferLeadership() // on failure the others hold an election
 	}
+	i.snapshotBeforeStop()
 	i.kill()
 }
 
