@@ -20,7 +20,8 @@ func (l *lookup) serveRevalidated(body request.ResponseBody) (request.ResponseBo
 		r.FetchOptions, r.Cache.ETag, r.Cache.LastModified = request.FetchOptions{}, nil, nil
 		return l.fetchAndStore(request.CacheExpired)
 	}
-	header, reason := &r.Upstream, []byte(nil)
+	var header *request.Header
+	var reason []byte
 	if l.c.rfc {
 		header, reason = mergeNotModified(old.Header, &r.Upstream)
 	} else {
