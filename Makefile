@@ -43,16 +43,17 @@ packages: need-go ## Make packages for Debian and RPM systems and a container im
 package-tools: need-go # fetch and build them
 	@$(GO) run $(NFPM) --version >/dev/null && $(GO) run $(CYCLONEDX) version >/dev/null && $(GO) run $(MD2MAN) </dev/null >/dev/null
 
+# With a cold build cache some packages spend minutes building weir and its earlier versions, hence the timeout.
 test: need-go ## Run every test. PKG=./lb/... narrows it, here and below.
 	@[ '$(PKG)' != ./... ] || echo 'running all tests, which takes some minutes'
-	@$(GO) test $(NOPGO) $(PKG)
+	@$(GO) test $(NOPGO) -timeout 20m $(PKG)
 
 # A failed check of the race detector's own, in tests in simulated time, is no finding: golang.org/issue/78156. Those packages
 # run again.
 race: need-go ## Run the tests with the race detector, stopping at the first race.
 	@mkdir -p bin; log=bin/race.log; pkgs='$(PKG)'; \
 	for try in 1 2 3; do \
-	  { GORACE=halt_on_error=1 $(GO) test $(NOPGO) -race $$pkgs 2>&1; echo "exit $$?"; } | tee $$log | grep -v '^exit '; \
+	  { GORACE=halt_on_error=1 $(GO) test $(NOPGO) -timeout 20m -race $$pkgs 2>&1; echo "exit $$?"; } | tee $$log | grep -v '^exit '; \
 	  grep -qx 'exit 0' $$log && exit 0; \
 	  grep -q '^ThreadSanitizer: CHECK failed' $$log && ! grep -q 'DATA RACE\|^ *--- FAIL' $$log || exit 1; \
 	  pkgs=$$(awk '$$1 == "FAIL" && $$2 { print $$2 }' $$log); \
@@ -77,17 +78,17 @@ fuzz: need-go ## Fuzz every target for FUZZTIME (10s) each.
 	  done; \
 	done; [ -z "$$failed" ] || { echo "failed:$$failed"; exit 1; }; }
 
-cluster: need-go ## Tell stories of bad days to clusters that are used, in network namespaces if root does it. STORY=T05 tells one; STORY=T21 ROUNDS=20 repeats upgrades and restarts.
-	@cd cluster-test && WEIR_STORIES=1 $(GO) test -count=1 -parallel 2 -timeout 15m -run 'TestStories/$(STORY)'
+cluster: need-go ## Run the failure scenarios, in network namespaces when run as root. STORY=T05 selects one; STORY=T21 ROUNDS=20 repeats upgrades and restarts.
+	@cd cluster-test && WEIR_STORIES=1 $(GO) test -count=1 -parallel 2 -timeout 15m -run 'TestScenarios/$(STORY)'
 	@[ -n "$(STORY)" ] || { cd cluster-test && WEIR_STORIES=1 $(GO) test -count=1 -parallel 2 -timeout 15m -run TestVirtualIP; }
 
-pages: need-go ## Do what the pages for operators say, on machines in network namespaces, as root.
+pages: need-go ## Follow the operator guides on machines in network namespaces, as root.
 	@cd cluster-test && WEIR_STORIES=1 $(GO) test -count=1 -timeout 15m -run 'TestProduction|TestVagrant'
 
-soak: need-go ## Have a cluster live through one trouble after the other, drawn at random. SEED=n draws the same again, TIME=10m.
+soak: need-go ## Inject random failures into a cluster. SEED=n repeats a run, TIME=10m sets its length.
 	@cd cluster-test && WEIR_STORIES=1 SEED=$(SEED) TIME=$(TIME) $(GO) test -count=1 -timeout 0 -run TestSoak
 
-h2spec: h2spec-fetch ## Hold HTTP/2 against all cases of h2spec.
+h2spec: h2spec-fetch ## Run the h2spec conformance suite.
 	PATH="$(CURDIR)/bin:$$PATH" WEIR_NEED_PROGRAMS=1 $(GO) test -count=1 -run TestH2spec ./cluster-test
 
 h2spec-fetch: need-go # fetch and build it
@@ -97,7 +98,7 @@ bench: build ## Measure CPU per request beside nginx and others. QUICK=1, CASE=n
 	@$(GO) build -o bin/bench ./cluster-test/bench
 	@exec bin/bench $(BENCH)
 
-compare: build ## Hold weir against nginx on made-up configurations and requests. SEED=1, COUNT=100.
+compare: build ## Compare weir with nginx on generated configurations and requests. SEED=1, COUNT=100.
 	@$(GO) build -o bin/compare ./cluster-test/compare
 	@exec bin/compare
 

@@ -74,7 +74,7 @@ func TestClusterFullDisk(t *testing.T) {
 		err = syscall.Mount("none", data, "tmpfs", 0, "size=80m,mode=700")
 	}
 	program.SkipIfDenied(t, "to mount a disk", err)
-	t.Cleanup(func() { syscall.Unmount(data, 0) }) //nolint:errcheck // the folder cannot be removed then, which fails the test
+	t.Cleanup(func() { syscall.Unmount(data, 0) }) //nolint:errcheck // the directory cannot be removed then, which fails the test
 	d.startWithApps("upstream many { zone many 1m; server 127.0.0.1:1; }")
 	d.checkExhaustion("room on the disk", func() func() {
 		all, err := os.Create(filepath.Join(data, "all"))

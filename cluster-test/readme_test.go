@@ -180,7 +180,7 @@ func TestTroubleshootingDoc(t *testing.T) {
 	page := read("docs/trouble.md")
 	_, status, _ := strings.Cut(page, "## What `weir status` says")
 	status, alerts, _ := strings.Cut(status, "## An alert")
-	source := read("cmd/weir/status.go", "node/control/client.go", "consensus/member.go", "consensus/join.go", "node/admin.go", "node/statesync_startup.go")
+	source := read("cmd/weir/status.go", "node/control/client.go", "consensus/member.go", "consensus/supervise.go", "consensus/join.go", "node/admin.go", "node/statesync_startup.go")
 	said := 0
 	for _, m := range regexp.MustCompile(`(?m)^\| ([^|]*)\|`).FindAllStringSubmatch(status, -1) {
 		for _, phrase := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(m[1], -1) {

@@ -97,21 +97,22 @@ func TestRepositoryRules(t *testing.T) {
 	t.Parallel()
 	h := loadRepository(t)
 	for name, rule := range map[string]func(*testing.T, repository){
-		"imports go down":             checkImportLayers,
-		"libraries have one home":     checkLibraryUsers,
-		"packages tell their job":     checkPackageComments,
-		"exported names are told":     checkExportedDocComments,
-		"files are short":             checkFileLength,
-		"functions are short":         checkFunctionLength,
-		"tests do not sleep":          checkNoSleepInTests,
-		"tests skip by one door":      checkNoDirectSkips,
-		"no state in packages":        checkNoGlobalState,
-		"case is folded as ASCII":     checkASCIICaseFolding,
-		"no init functions":           checkNoInitFunctions,
-		"no marks left over":          checkNoUnfinishedMarkers,
-		"nothing replaced in modules": checkNoModuleReplacements,
-		"top names are known":         checkTopLevelEntries,
-		"lives are true":              checkDocFileReferences,
+		"import layers":           checkImportLayers,
+		"library users":           checkLibraryUsers,
+		"package comments":        checkPackageComments,
+		"doc comments":            checkExportedDocComments,
+		"file length":             checkFileLength,
+		"function length":         checkFunctionLength,
+		"no sleep in tests":       checkNoSleepInTests,
+		"no direct skips":         checkNoDirectSkips,
+		"no global state":         checkNoGlobalState,
+		"case is folded as ASCII": checkASCIICaseFolding,
+		"no retired words":        checkNoRetiredWords,
+		"no init functions":       checkNoInitFunctions,
+		"no unfinished markers":   checkNoUnfinishedMarkers,
+		"no module replacements":  checkNoModuleReplacements,
+		"top-level entries":       checkTopLevelEntries,
+		"file names in doc.go":    checkDocFileReferences,
 	} {
 		t.Run(name, func(t *testing.T) { rule(t, h) })
 	}
@@ -369,10 +370,10 @@ func checkFileLength(t *testing.T, h repository) {
 }
 
 func checkFunctionLength(t *testing.T, h repository) {
-	stories := []string{"lb/front/serve.go", "lb/proxy/fetch.go"}
+	mainFlows := []string{"lb/front/serve.go", "lb/proxy/fetch.go"}
 	for _, s := range h.files {
 		limit := 80
-		if slices.Contains(stories, s.path) {
+		if slices.Contains(mainFlows, s.path) {
 			limit = 150
 		}
 		for _, d := range s.ast.Decls {

@@ -249,8 +249,8 @@ func (d *scenarioEnv) note(format string, took time.Duration) {
 	d.notes = append(d.notes, fmt.Sprintf(format, took.Seconds()))
 }
 
-// TestStories runs all failure scenarios and prints a table.
-func TestStories(t *testing.T) {
+// TestScenarios runs all failure scenarios and prints a table.
+func TestScenarios(t *testing.T) {
 	program.SkipUnlessScenarios(t)
 	buildWeir(t) // keep the build out of the scenarios' timings
 	t.Cleanup(printCoveredScenarios)

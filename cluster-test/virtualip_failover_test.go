@@ -124,12 +124,12 @@ func TestVirtualIPProcessFailures(t *testing.T) {
 	t.Parallel()
 	f := startVIPCluster(t, 3, "10.77.0.200", "user nobody;", "")
 	f.awaitCluster()
-	keeper := descendants(f.holder().cmd.Process.Pid)[0]
-	t.Cleanup(func() { syscall.Kill(keeper, syscall.SIGCONT) })
-	n := f.checkOutage("keeper stopped", maxFailoverOutage, func(*vipNode) { syscall.Kill(keeper, syscall.SIGSTOP) }, true)
+	privileged := descendants(f.holder().cmd.Process.Pid)[0]
+	t.Cleanup(func() { syscall.Kill(privileged, syscall.SIGCONT) })
+	n := f.checkOutage("privileged process stopped", maxFailoverOutage, func(*vipNode) { syscall.Kill(privileged, syscall.SIGSTOP) }, true)
 	f.awaitStatus(n, "does not respond")
 	f.awaitStatus(f.otherNode(n), "does not respond")
-	syscall.Kill(keeper, syscall.SIGCONT)
+	syscall.Kill(privileged, syscall.SIGCONT)
 	f.await("the recovery", func() error {
 		if out, _ := f.cli(n, "status"); strings.Contains(out, "does not respond") {
 			return errors.New(out)

@@ -37,8 +37,8 @@ func TestPseudoStreamingMatchesNginx(t *testing.T) {
 func TestMP4Settings(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
-	film := lbtest.SampleMP4(false)
-	b.Write("html/a.mp4", film)
+	video := lbtest.SampleMP4(false)
+	b.Write("html/a.mp4", video)
 	load(t, b, `events {} http { log_format rate "$uri $limit_rate"; access_log access.log rate; mp4_max_buffer_size 100; mp4_limit_rate 2; mp4_limit_rate_after 11s;
 		server { listen 127.0.0.1:8080; root html; location / { mp4; }
 			location /large/ { alias html/; mp4; mp4_max_buffer_size 1m; mp4_limit_rate off; }
@@ -48,7 +48,7 @@ func TestMP4Settings(t *testing.T) {
 		status    int
 	}{
 		{"/a.mp4?start=1", "/a.mp4 0", 500}, {"/large/a.mp4?start=1", "/large/a.mp4 0", 200},
-		{"/fast/a.mp4", fmt.Sprint("/fast/a.mp4 ", len(film)*1005/100), 200},
+		{"/fast/a.mp4", fmt.Sprint("/fast/a.mp4 ", len(video)*1005/100), 200},
 	} {
 		if r := b.Get(frontAddr, tt.path); r.Status != tt.status {
 			t.Error(tt.path, r.Line)

@@ -427,10 +427,10 @@ func TestUntrustedDir(t *testing.T) {
 		"sticky/new":            "sticky new",
 		"sticky/sub/key":        "", // only root can remove root's directory
 	} {
-		folder, rest, err := a.untrustedDir(path(name))
+		untrusted, rest, err := a.untrustedDir(path(name))
 		got := ""
-		if folder != "" {
-			got = strings.TrimPrefix(folder, dir+"/") + " " + rest
+		if untrusted != "" {
+			got = strings.TrimPrefix(untrusted, dir+"/") + " " + rest
 		}
 		if got != want || err != nil {
 			t.Errorf("%s: %q, want %q, %v", name, got, want, err)

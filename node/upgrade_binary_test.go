@@ -37,7 +37,7 @@ func TestBinaryInUserDirectoryRejected(t *testing.T) {
 			t.Errorf("%s: %v, want %q", path, err, want)
 		}
 	}
-	if folder, rest, err := (&account{uid: nobody}).untrustedDir("weir"); folder != dir || rest != "weir" || err != nil {
-		t.Errorf("a relative path is confined to %q, %q, %v", folder, rest, err)
+	if untrusted, rest, err := (&account{uid: nobody}).untrustedDir("weir"); untrusted != dir || rest != "weir" || err != nil {
+		t.Errorf("a relative path is confined to %q, %q, %v", untrusted, rest, err)
 	}
 }

@@ -120,10 +120,10 @@ func TestPrivilegedProcessAndNodeExitTogether(t *testing.T) {
 		s := newInstance(t)
 		s.write("one", "user nobody;", "")
 		s.start()
-		keeper := s.child()
+		privileged := s.child()
 		pid := s.cmd.Process.Pid
-		if victim == "keeper" {
-			pid = keeper
+		if victim == "privileged" {
+			pid = privileged
 		}
 		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 			t.Fatal(err)

@@ -45,7 +45,7 @@ func duplicates(t *testing.T, files []*os.File) (fds []int) {
 
 func TestExportImport(t *testing.T) {
 	t.Parallel()
-	old, successor := echoName(t), echoName(t)
+	old, newSet := echoName(t), echoName(t)
 	kept, dropped := Spec{Addr: freePort(t)}, Spec{Addr: freePort(t)}
 	path := Spec{Path: filepath.Join(t.TempDir(), "s")}
 	apply(t, old, kept, dropped, path)
@@ -57,16 +57,16 @@ func TestExportImport(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer queued.Close()
-	transferSockets(t, old, successor)
+	transferSockets(t, old, newSet)
 
-	c, err := successor.Open([]Spec{kept, path})
+	c, err := newSet.Open([]Spec{kept, path})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Abort(); err != nil { // unclaims them
 		t.Fatal(err)
 	}
-	apply(t, successor, kept, path)
+	apply(t, newSet, kept, path)
 	if err := old.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -105,10 +105,10 @@ func TestInheritedKeepAlive(t *testing.T) {
 		t.Fatal(err)
 	}
 	accepted := make(chan net.Conn, 1)
-	successor := New(Config{Accept: func(c net.Conn, _ *Socket) { accepted <- c }, Report: func(err error) { t.Error(err) }})
-	defer successor.Close()
-	transferSockets(t, old, successor)
-	apply(t, successor, spec)
+	newSet := New(Config{Accept: func(c net.Conn, _ *Socket) { accepted <- c }, Report: func(err error) { t.Error(err) }})
+	defer newSet.Close()
+	transferSockets(t, old, newSet)
+	apply(t, newSet, spec)
 	client, err := net.Dial("tcp", spec.Name())
 	if err != nil {
 		t.Fatal(err)
@@ -141,27 +141,27 @@ func TestImportRefuses(t *testing.T) {
 // remove socket files until Reclaim.
 func TestTakeover(t *testing.T) {
 	t.Parallel()
-	old, successor := echoName(t), New(Config{
+	old, newSet := echoName(t), New(Config{
 		Accept: func(c net.Conn, _ *Socket) { io.WriteString(c, "new"); c.Close() }, Report: func(err error) { t.Error(err) },
 	})
-	defer successor.Close()
+	defer newSet.Close()
 	path := Spec{Path: filepath.Join(t.TempDir(), "s"), Early: true}
 	apply(t, old, path)
-	transferSockets(t, old, successor)
-	successor.BeginTakeover()
-	apply(t, successor, path)
+	transferSockets(t, old, newSet)
+	newSet.BeginTakeover()
+	apply(t, newSet, path)
 	for range 10 {
 		wantAnswer(t, "unix", path.Path, path.Name())
 	}
 	if err := old.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	if err := successor.StartListening(); err != nil {
+	if err := newSet.StartListening(); err != nil {
 		t.Fatal(err)
 	}
 	wantAnswer(t, "unix", path.Path, "new")
 
-	if err := successor.Stop(); err != nil { // the new process fails and the old one continues
+	if err := newSet.Stop(); err != nil { // the new process fails and the old one continues
 		t.Fatal(err)
 	}
 	old.Resume()
@@ -169,13 +169,13 @@ func TestTakeover(t *testing.T) {
 	if err := old.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	successor.Resume()
+	newSet.Resume()
 	if err := old.Close(); err != nil {
 		t.Fatal(err)
 	}
 	wantAnswer(t, "unix", path.Path, "new")
-	successor.Reclaim()
-	apply(t, successor)
+	newSet.Reclaim()
+	apply(t, newSet)
 	if _, err := os.Stat(path.Path); !os.IsNotExist(err) {
 		t.Errorf("the file is left: %v", err)
 	}

@@ -21,10 +21,10 @@ func TestOverlapAcrossUpgrade(t *testing.T) {
 	old := echoName(t)
 	apply(t, old, wildcard)
 	for _, next := range []Spec{specific, wildcard, wildcard, specific} {
-		successor := echoName(t)
-		transferSockets(t, old, successor)
-		successor.BeginTakeover()
-		apply(t, successor, next)
+		newSet := echoName(t)
+		transferSockets(t, old, newSet)
+		newSet.BeginTakeover()
+		apply(t, newSet, next)
 		if err := old.Stop(); err != nil {
 			t.Fatal(err)
 		}
@@ -33,7 +33,7 @@ func TestOverlapAcrossUpgrade(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer queued.Close()
-		if err := successor.StartListening(); err != nil {
+		if err := newSet.StartListening(); err != nil {
 			t.Fatal(err)
 		}
 		if err := old.Close(); err != nil {
@@ -43,7 +43,7 @@ func TestOverlapAcrossUpgrade(t *testing.T) {
 		if got, err := io.ReadAll(queued); err != nil || len(got) == 0 {
 			t.Fatalf("to %s: the queued connection got %q, %v", next.Name(), got, err)
 		}
-		old = successor
+		old = newSet
 	}
 }
 

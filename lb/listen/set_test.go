@@ -464,12 +464,12 @@ func TestDrainServesHalfOpen(t *testing.T) {
 // A filter must not stay on a socket that another process may still use.
 func TestDrainOfInherited(t *testing.T) {
 	t.Parallel()
-	old, successor := echoName(t), echoName(t)
+	old, newSet := echoName(t), echoName(t)
 	spec := Spec{Addr: freePort(t)}
 	apply(t, old, spec)
-	transferSockets(t, old, successor)
-	apply(t, successor, spec)
-	if err := successor.Drain(); err != nil {
+	transferSockets(t, old, newSet)
+	apply(t, newSet, spec)
+	if err := newSet.Drain(); err != nil {
 		t.Fatal(err)
 	}
 	wantAnswer(t, "tcp", spec.Name(), spec.Name())

@@ -104,7 +104,7 @@ func TestCutWithMvhdLast(t *testing.T) {
 	}
 	moved := file[:head] + file[tracks:end] + file[head:tracks] + file[end:]
 	if got, err := cut.Apply(strings.NewReader(moved), int64(len(file))); err != nil || string(got.Header) != string(want.Header) {
-		t.Errorf("it is another film: %v", err)
+		t.Errorf("it is another video: %v", err)
 	}
 }
 
@@ -123,7 +123,7 @@ func abbreviate(s string) string {
 func TestCutRejectsInvalidFiles(t *testing.T) {
 	t.Parallel()
 	file := lbtest.SampleMP4(false)
-	for _, tt := range []struct{ film, want string }{
+	for _, tt := range []struct{ video, want string }{
 		{"", "no mp4 mdat atom was found"},
 		{"just some text", "too large"},
 		{strings.Repeat("\x00\x00\x00\x08free", 10_001), "too many atoms"},
@@ -133,9 +133,9 @@ func TestCutRejectsInvalidFiles(t *testing.T) {
 		{strings.Replace(file, "mvhd", "cmov", 1), "(cmov) is not supported"},
 		{strings.Replace(file, "mvhd", "free", 1), "no mp4 mvhd atom was found"},
 	} {
-		got, err := mp4.Cut{Start: 1000, MaxMoovSize: 1 << 20}.Apply(strings.NewReader(tt.film), int64(len(tt.film)))
+		got, err := mp4.Cut{Start: 1000, MaxMoovSize: 1 << 20}.Apply(strings.NewReader(tt.video), int64(len(tt.video)))
 		if err == nil || !strings.Contains(err.Error(), tt.want) {
-			t.Errorf("%.20q: %v, %v, want %q", tt.film, got, err, tt.want)
+			t.Errorf("%.20q: %v, %v, want %q", tt.video, got, err, tt.want)
 		}
 	}
 	if _, err := (mp4.Cut{Start: 1000, MaxMoovSize: 100}).Apply(strings.NewReader(file), int64(len(file))); fmt.Sprint(err) !=

@@ -171,7 +171,7 @@ func TestQueueRemovesCanceledRequests(t *testing.T) {
 func TestQueueWakesWhenServerBecomesUsable(t *testing.T) {
 	t.Parallel()
 	first := PeerID{Upstream: "u", Server: "10.0.0.1:80", Addr: "10.0.0.1:80"}
-	for name, story := range map[string]func(*queueFixture){
+	for name, scenario := range map[string]func(*queueFixture){
 		"verdict": func(w *queueFixture) {
 			w.upstream.SetHealth(HealthUpdate{first, HealthUnhealthy})
 			w.startRequest("a", nil)
@@ -207,7 +207,7 @@ func TestQueueWakesWhenServerBecomesUsable(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) { story(newQueueFixture(t, queueOfFive, serverWithMaxConns("10.0.0.1:80", 1))) })
+			synctest.Test(t, func(t *testing.T) { scenario(newQueueFixture(t, queueOfFive, serverWithMaxConns("10.0.0.1:80", 1))) })
 		})
 	}
 	t.Run("fail_timeout", func(t *testing.T) {
