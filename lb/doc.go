@@ -97,7 +97,7 @@
 // These optimizations change timing, never what a client receives. Each sits behind a single call and documents its
 // gain; skip them on a first reading.
 //
-//	listen/burst.go      the kernel defers new connections instead of listen/deferral.go
+//	listen/burst.go     the kernel defers new connections instead of listen/deferral.go
 //	accesslog/batch.go  concurrent log lines share one write
 //	yield/turns.go      pending network I/O runs before an HTTP/2 connection's next 32
 //	                    requests, and before the next RSA signature

@@ -12,26 +12,26 @@
 //
 // # Lifecycle
 //
-//	load     lifecycle_load.go     parse the files into a config.Config; log warnings
-//	start    lifecycle_start.go    log → data directory → user → balancer → sockets → serve → pid file
-//	run      lifecycle_loop.go   handle one command at a time: reload, reopen, quit, stop
-//	reload   lifecycle_reload.go   build the new configuration beside the old one, then swap
-//	upgrade  upgrade.go  hand over to a new process; upgrade_newprocess.go is that process's side
-//	stop     node.go     stop the components in reverse order
+//	load     lifecycle_load.go    parse the files into a config.Config; log warnings
+//	start    lifecycle_start.go   log → data directory → user → balancer → sockets → serve → pid file
+//	run      lifecycle_loop.go    handle one command at a time: reload, reopen, quit, stop
+//	reload   lifecycle_reload.go  build the new configuration beside the old one, then swap
+//	upgrade  upgrade.go           hand over to a new process; upgrade_newprocess.go is that process's side
+//	stop     node.go              stop the components in reverse order
 //
-// membership_resources.go opens the cluster resources that need the initial privileges. membership.go starts and stops the
-// node-to-node link, Raft and gossip. statesync.go connects them to the balancer, together with statesync_apply.go (committed
-// state), statesync_health.go (health reports), statesync_drift.go (configuration drift), statesync_sessions.go (sticky sessions) and
-// statesync_dnscoordinator.go (DNS discovery). In a cluster the configuration is applied before the client ports open; see
-// statesync_startup.go.
+// membership_resources.go opens the cluster resources that need the initial privileges. membership.go starts and stops
+// the node-to-node link, Raft and gossip. statesync.go connects them to the balancer, together with statesync_apply.go
+// (committed state), statesync_health.go (health reports), statesync_drift.go (configuration drift),
+// statesync_sessions.go (sticky sessions) and statesync_dnscoordinator.go (DNS discovery). In a cluster the
+// configuration is applied before the client ports open; see statesync_startup.go.
 //
 // # Primary and replica processes
 //
 // During an upgrade, and for as long as an old process has clients, several processes serve one node. The one that
 // holds the data directory is the primary and owns all state. The others are replicas: they receive each change before
 // it is acknowledged, and use the primary's session tables, rate limits and API. Package replica implements this and
-// upgrade_replication.go connects it. The role moves with the data directory; see upgrade_exclusive.go. upgrade_standby.go watches the new process
-// until a rollback is no longer possible.
+// upgrade_replication.go connects it. The role moves with the data directory; see upgrade_exclusive.go.
+// upgrade_standby.go watches the new process until a rollback is no longer possible.
 //
 // # The path of a runtime change
 //
@@ -61,8 +61,8 @@
 // # Privilege separation
 //
 // When weir serves as a non-root user, a second, privileged process stays root. It opens only what the configuration
-// names. privsep_client.go is the client, privsep_server.go the server and privsep_protocol.go the protocol. privsep_paths.go guards against paths
-// that the worker user could redirect.
+// names. privsep_client.go is the client, privsep_server.go the server and privsep_protocol.go the protocol.
+// privsep_paths.go guards against paths that the worker user could redirect.
 //
 // # Conventions
 //

@@ -10,19 +10,19 @@
 // In a cluster (SetNodes), three nodes check each peer and send their reports to the others. The first sign of a
 // problem, whether a failed probe or a failed request, makes all three probe immediately.
 //
-//	checker.go       tracking the peers under check
-//	schedule.go      probe scheduling
-//	nodes.go         assigning peers to nodes
-//	result.go        handling probe results
-//	tally.go         counting consecutive results
-//	report.go        reports and failure reasons
-//	received.go      reports from other nodes
-//	cluster.go       sharing the work as nodes join and leave
-//	suspect.go       immediate probes after a failure
-//	reinstate.go     re-enabling peers disabled by max_fails
-//	evidence.go      computing the health status
-//	damping.go       flap damping
-//	probe.go         HTTP probes, sent with the same client as proxied requests
-//	match.go         matching probe responses
-//	grpc.go          the gRPC health checking protocol
+//	checker.go    tracking the peers under check
+//	schedule.go   probe scheduling
+//	nodes.go      assigning peers to nodes
+//	result.go     handling probe results
+//	tally.go      counting consecutive results
+//	report.go     reports and failure reasons
+//	received.go   reports from other nodes
+//	cluster.go    sharing the work as nodes join and leave
+//	suspect.go    immediate probes after a failure
+//	reinstate.go  re-enabling peers disabled by max_fails
+//	evidence.go   computing the health status
+//	damping.go    flap damping
+//	probe.go      HTTP probes, sent with the same client as proxied requests
+//	match.go      matching probe responses
+//	grpc.go       the gRPC health checking protocol
 package health

@@ -6,7 +6,7 @@
 //
 //	frame.go        frame headers and control frames
 //	framereader.go  splits the input into frames
-//	errors.go         error codes, connection errors and stream errors
+//	errors.go       error codes, connection errors and stream errors
 //	setting.go      SETTINGS
 //	flow.go         flow-control windows
 //	field.go        validation of header names and values
@@ -19,24 +19,24 @@
 //	client_stream.go   the stream API used by the proxy
 //	client_send.go     sending requests
 //	client_receive.go  handling received frames
-//	client_header.go     parsing and validating response headers
+//	client_header.go   parsing and validating response headers
 //	client_body.go     response body buffers
 //	client_out.go      the write queue
 //	wait.go            cheap waits with a lazy timer
 //
 // The server side:
 //
-//	server.go         a connection and its streams
-//	server_frame.go   handling received frames
+//	server.go           a connection and its streams
+//	server_frame.go     handling received frames
 //	server_header.go    parsing and validating request headers
-//	server_stream.go  one stream: request body, timeouts, cleanup
-//	server_write.go   response bodies, under flow control and backpressure
-//	server_response.go   response headers and trailers
-//	server_shutdown.go     GOAWAY and connection shutdown
-//	output.go         the output buffer: one write for many streams
-//	queue.go          blocked streams, in priority order
-//	flood.go        flood limits
-//	worker.go         the goroutine pool that runs streams
+//	server_stream.go    one stream: request body, timeouts, cleanup
+//	server_write.go     response bodies, under flow control and backpressure
+//	server_response.go  response headers and trailers
+//	server_shutdown.go  GOAWAY and connection shutdown
+//	output.go           the output buffer: one write for many streams
+//	queue.go            blocked streams, in priority order
+//	flood.go            flood limits
+//	worker.go           the goroutine pool that runs streams
 //
 // One goroutine, the reader, calls Receive. Streams run on workers. A single mutex guards a connection and all its
 // streams.

@@ -28,13 +28,13 @@
 //
 // Delivery:
 //
-//	handler.go       main flow of a response to its client
-//	rules.go         compiled directives for delivery
-//	filter.go        response header filtering
-//	deliver.go       copying the response body
-//	forward.go       writing body chunks at the client's pace
-//	spool.go         buffering for slow clients
-//	redirect.go      rewriting Location and Refresh
-//	cookie.go        rewriting Set-Cookie
-//	tunnel.go        WebSocket and other upgraded connections
+//	handler.go   main flow of a response to its client
+//	rules.go     compiled directives for delivery
+//	filter.go    response header filtering
+//	deliver.go   copying the response body
+//	forward.go   writing body chunks at the client's pace
+//	spool.go     buffering for slow clients
+//	redirect.go  rewriting Location and Refresh
+//	cookie.go    rewriting Set-Cookie
+//	tunnel.go    WebSocket and other upgraded connections
 package proxy

@@ -37,10 +37,10 @@
 // cookie value for the response, and [Pool.Learn] records an application session in a table. Every method prefers the
 // bound peer and rebinds the client only if that peer is unavailable. A draining peer keeps its bound clients.
 //
-//	sticky.go        reading and writing sticky IDs
-//	stickykey.go     keys and the key ring
-//	stickycrypt.go   encrypted, authenticated sticky IDs
-//	stickylearn.go   learned application sessions
+//	sticky.go       reading and writing sticky IDs
+//	stickykey.go    keys and the key ring
+//	stickycrypt.go  encrypted, authenticated sticky IDs
+//	stickylearn.go  learned application sessions
 //
 // # Queueing and slow start
 //
