@@ -122,7 +122,7 @@ func TestPrivilegedProcessAndNodeExitTogether(t *testing.T) {
 		s.start()
 		privileged := s.child()
 		pid := s.cmd.Process.Pid
-		if victim == "privileged" {
+		if victim == "keeper" {
 			pid = privileged
 		}
 		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
@@ -132,7 +132,7 @@ func TestPrivilegedProcessAndNodeExitTogether(t *testing.T) {
 			t.Errorf("%s: exit code 0", victim)
 		}
 		s.waitForLog(says)
-		s.eventually("end of the keeper", func() bool { return !processRunning(keeper) })
+		s.eventually("end of the keeper", func() bool { return !processRunning(privileged) })
 	}
 }
 
