@@ -11,7 +11,7 @@ import (
 // limit_req and auth_basic. The cases alternate so that other load affects both alike, and the best of many rounds
 // counts.
 func BenchmarkAccessControl(b *testing.B) {
-	users, err := filepath.Abs("password/testdata/hashes.users")
+	users, err := filepath.Abs("htpasswd/testdata/hashes.users")
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -113,7 +113,7 @@ type steadyCase struct {
 
 func steadyCases() []steadyCase {
 	post := "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 200\r\n\r\n" + strings.Repeat("x", 200)
-	users, _ := filepath.Abs("password/testdata/hashes.users")
+	users, _ := filepath.Abs("htpasswd/testdata/hashes.users")
 	return []steadyCase{
 		{name: "proxy"},
 		{name: "post", request: post},
