@@ -3,6 +3,7 @@ package accesslog
 import (
 	"bytes"
 	"compress/gzip"
+	"math"
 	"sync"
 	"time"
 
@@ -47,7 +48,7 @@ func newBufferedSink(f *errorlog.File, o bufferOptions, report *errorReporter) (
 		}
 	}
 	if o.flush > 0 {
-		b.timer = time.AfterFunc(o.flush, b.Flush)
+		b.timer = time.AfterFunc(math.MaxInt64, b.Flush) // must not fire before b.timer is set
 		b.timer.Stop()
 	}
 	f.Attach(b)
