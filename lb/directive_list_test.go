@@ -67,7 +67,7 @@ func testedElsewhere() map[string]string {
 		"mqtt_buffers": ". TestStreamMQTT", "mqtt_rewrite_buffer_size": ". TestStreamMQTT", "mqtt_set_connect": ". TestStreamMQTT",
 		"cluster": node + "TestClusterReplicatesChanges", "listen in cluster": node + "TestClusterReplicatesChanges", "join": node + "TestClusterReplicatesChanges", "expect": node + "TestClusterReplicatesChanges", "allow in cluster": node + "TestClusterAllowList",
 		"address": "../cluster-test TestFailoverOfVirtualIP", "dns": "../cluster-test TestClusterDNSZone",
-		"data": node + "TestStandaloneNode", "node": node + "TestConfigDriftIsLogged", "name": node + "TestUnauthenticatedNodesRejected", "secret": node + "TestUnauthorizedUserIsRejected",
+		"data": node + "TestStandaloneNode", "node": node + "TestConfigDriftIsLogged", "name": node + "TestUnauthenticatedNodesRejected", "secret": node + "TestUnauthenticatedNodesRejected",
 	}
 }
 
