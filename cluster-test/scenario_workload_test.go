@@ -117,6 +117,16 @@ func (w *workload) prepare() {
 	c.model = w.model
 	client := w.newClient(0)
 	defer client.http.CloseIdleConnections()
+	// A node shares sessions only once it has registered, a moment after the cluster forms. A synced write is accepted
+	// when all have.
+	for _, n := range c.nodes {
+		c.await("a synced write on "+n.name, func() error {
+			if status, body := client.do(n, http.MethodDelete, "/api/9/http/keyvals/synced", "", ""); status != http.StatusNoContent {
+				return fmt.Errorf("status %d: %s", status, body)
+			}
+			return nil
+		})
+	}
 	c.await("hash keys of two servers", func() error {
 		w.loginSlot, w.otherSlot = rand.Text(), rand.Text()
 		first, _ := client.get(c.nodes[0], "/session/?slot="+w.loginSlot, "")
