@@ -28,7 +28,7 @@ type instance struct {
 	log    string
 	cmd    *exec.Cmd
 	files  []*os.File // inherited from descriptor 3 on
-	stderr bytes.Buffer
+	stderr *bytes.Buffer
 	done   chan error
 	client *http.Client
 }
@@ -114,7 +114,8 @@ func (s *instance) startWithWrapper(words ...string) *instance {
 	s.t.Helper()
 	command := append(words, weirPath(s.t), "-c", s.conf)
 	s.cmd = exec.Command(command[0], command[1:]...)
-	s.cmd.Stderr = &s.stderr
+	s.stderr = &bytes.Buffer{}
+	s.cmd.Stderr = s.stderr
 	s.cmd.ExtraFiles = s.files
 	if err := s.cmd.Start(); err != nil {
 		s.t.Fatal(err)
