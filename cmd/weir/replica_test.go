@@ -2,10 +2,8 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -89,17 +87,15 @@ type pinnedClient struct {
 // connect opens a connection to the process that is currently accepting.
 func (s *statefulInstance) connect(http2 bool) *pinnedClient {
 	s.t.Helper()
-	var dialed atomic.Bool
-	transport := &http.Transport{Protocols: &http.Protocols{}, DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-		if dialed.Swap(true) {
-			return nil, errors.New("the connection was closed")
-		}
-		return (&net.Dialer{}).DialContext(ctx, network, address)
-	}}
+	transport := &http.Transport{Protocols: &http.Protocols{}}
 	transport.Protocols.SetHTTP1(!http2)
 	transport.Protocols.SetUnencryptedHTTP2(http2)
-	s.t.Cleanup(transport.CloseIdleConnections)
-	c := &pinnedClient{s: s, client: &http.Client{Transport: transport, Timeout: timeout}}
+	conn, err := transport.NewClientConn(s.t.Context(), "http", s.address)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() { conn.Close() })
+	c := &pinnedClient{s: s, client: &http.Client{Transport: conn, Timeout: timeout}}
 	c.do("GET", "/", "")
 	return c
 }
