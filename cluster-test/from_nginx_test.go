@@ -24,7 +24,7 @@ func TestPackageOnOtherHosts(t *testing.T) {
 	m, install := packageMachine(t, "old", "10.88.4.1")
 	// For a denied family socket() fails with EAFNOSUPPORT, as it does on a kernel without IPv6.
 	m.Run(`mkdir /etc/systemd/system/weir.service.d && printf '[Service]\nRestrictAddressFamilies=~AF_INET6\n' >/etc/systemd/system/weir.service.d/ipv4.conf`)
-	m.Run("install -d -m 755 /var/log/weir; " + install)
+	m.Run("rm -rf /var/log/weir; install -d -m 755 /var/log/weir; " + install)
 	m.Run(`curl -fsS http://127.0.0.1/ && ! curl -gs 'http://[::1]/' && journalctl -u weir | cat - /var/log/weir/error.log | grep 'has no IPv6'`)
 	if readable := m.Run(`find /var/log/weir -perm -o=r`); readable != "" {
 		t.Errorf("readable by all: %s", readable)
