@@ -78,8 +78,11 @@ func TestNoIgnoredSignals(t *testing.T) {
 	s.write("one", "user nobody;", "")
 	s.startWithWrapper("env", "--default-signal")
 	for _, pid := range append(s.childrenOf(s.cmd.Process.Pid), s.cmd.Process.Pid) {
-		if status := s.read(fmt.Sprintf("/proc/%d/status", pid)); !strings.Contains(status, "SigIgn:\t0000000000000000") {
-			t.Errorf("process %d ignores signals:\n%s", pid, status)
+		// Only signals 1 to 31 count: glibc's posix_spawn, which make uses, leaves its reserved ones ignored.
+		_, mask, _ := strings.Cut(s.read(fmt.Sprintf("/proc/%d/status", pid)), "SigIgn:")
+		var ignored uint64
+		if _, err := fmt.Sscanf(mask, "%x", &ignored); err != nil || ignored&(1<<31-1) != 0 {
+			t.Errorf("process %d ignores the signals %#x (%v)", pid, ignored, err)
 		}
 	}
 }
