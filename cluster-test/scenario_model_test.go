@@ -44,7 +44,9 @@ type model struct {
 	lastFault    map[[2]*clusterNode]time.Duration // when each pair was last disconnected
 	lastAck      time.Time                         // of a replicated write
 	lastNoLeader time.Duration
-	waits        []time.Duration // CPU wait in each recent tick
+	crashed      map[*clusterNode]bool          // its last run did not end gracefully
+	rejoinedAt   map[*clusterNode]time.Duration // by when gossip must have announced a node that restarted after a crash
+	waits        []time.Duration                // CPU wait in each recent tick
 	totalWait    time.Duration
 }
 
@@ -63,6 +65,7 @@ type stamp struct {
 // newModel returns the model of a cluster whose nodes all run.
 func newModel(c *cluster) *model {
 	m := &model{cluster: c, nodes: map[*clusterNode]*nodeModel{}, lastFault: map[[2]*clusterNode]time.Duration{}}
+	m.crashed, m.rejoinedAt = map[*clusterNode]bool{}, map[*clusterNode]time.Duration{}
 	m.reaches = func(a, b *clusterNode) bool {
 		return a.reach.Load().Err() == nil && b.reach.Load().Err() == nil && (a == b || c.net.Reaches(a.host, b.host))
 	}
@@ -76,6 +79,9 @@ func newModel(c *cluster) *model {
 }
 
 func (m *model) addRun(n *clusterNode, logins map[int]time.Duration) {
+	if m.crashed[n] {
+		m.rejoinedAt[n] = m.now + propagationTime
+	}
 	m.runs++
 	logins[m.runs] = math.MaxInt64
 	m.nodes[n] = &nodeModel{m.runs, logins}
@@ -196,9 +202,11 @@ func (m *model) stopping(n *clusterNode) (stopped func()) {
 	ending := m.nodes[n]
 	delete(m.nodes, n)
 	survivors := maps.Clone(m.nodes)
+	m.crashed[n] = true
 	return func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
+		m.crashed[n] = false
 		m.observeFaults()
 		for other, node := range survivors {
 			if ending != nil && m.connectedFor(n, other, propagationTime) && !m.starved() {
@@ -235,7 +243,8 @@ func (m *model) hasLogin(n *clusterNode, login stamp) (itself, nearby bool) {
 	for other, node := range m.nodes {
 		if until, known := node.logins[login.run]; known && login.at < until {
 			itself = itself || other == n
-			nearby = nearby || m.connectedFor(n, other, 0) && !m.starved()
+			announced := other == n || m.now >= max(m.rejoinedAt[n], m.rejoinedAt[other])
+			nearby = nearby || announced && m.connectedFor(n, other, 0) && !m.starved()
 		}
 	}
 	return itself, nearby
