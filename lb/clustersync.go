@@ -133,8 +133,8 @@ func (b *Balancer) ReceiveHealthReports(list []health.PeerReport) {
 // seconds without a refresh, or three check intervals if that is longer.
 func (b *Balancer) RenewHealthReports(nodes []string) { b.healthChecker.ExtendReportValidity(nodes) }
 
-// SetStickyKeys sets the cluster-wide keys that encrypt sticky cookies; keys from sticky_key files then only decrypt.
-// nil means there is no cluster.
+// SetStickyKeys sets the generated keys that encrypt sticky cookies. In a cluster, keys from sticky_key files then only
+// decrypt. nil means there are no generated keys.
 func (b *Balancer) SetStickyKeys(shared *upstream.KeyRing) {
 	k := b.stickyKeys
 	k.mu.Lock()

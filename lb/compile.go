@@ -174,7 +174,7 @@ func (c *compiler) commitPoolsAndZones() {
 	c.g.configureLimitSync(c.b.clusterPublisher)
 	c.b.traces.add(maxTraces(c.g.conf), false) // trims the stored request traces to the new configuration's limit
 	c.b.keyvals.Activate(c.g.keyvals)
-	c.b.stickyKeys.setFileKeys(c.g.stickyKeys)
+	c.b.stickyKeys.setFileKeys(c.g.stickyKeys, c.g.conf.Cluster == nil)
 	if err := c.b.upstreamTable.Commit(changes); err != nil {
 		c.b.options.Log.Logf(errorlog.Alert, 0, "%v", err)
 	}

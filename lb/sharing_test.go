@@ -279,7 +279,7 @@ func TestCookiesOnPartitionedNodes(t *testing.T) {
 func TestKeysOfFilesInCluster(t *testing.T) {
 	t.Parallel()
 	f := &fakeCluster{reachable: map[*fakeNode]bool{}}
-	site := strings.Replace(cookieSite, "KEYS", "sticky_key a.key;", 1)
+	site := "cluster { name c; node n; secret a.key; data data; } " + strings.Replace(cookieSite, "KEYS", "sticky_key a.key;", 1)
 	a := f.join(t, site, threeBackends(t))
 	a.SetStickyKeys(nil) // not in a cluster yet
 	all := newClients(t, a, 10)

@@ -20,15 +20,17 @@ const (
 	maxStickyKeyQueries = 8
 )
 
-// stickyKeys holds the keys that encrypt sticky cookies, across reloads: the cluster's keys, followed by those from
-// sticky_key files.
+// stickyKeys holds the keys that encrypt sticky cookies, across reloads: the generated keys and those from sticky_key
+// files. If there are both, a cluster encrypts with its generated key. A standalone node encrypts with the file's,
+// because it may share the file with other instances, which do not have its generated keys.
 type stickyKeys struct {
 	activeKeys atomic.Pointer[upstream.KeyRing] // used by all upstreams; if nil, server IDs in sticky cookies are not encrypted
 	cluster    ClusterSync
 
 	mu                sync.Mutex
-	clusterKeys       *upstream.KeyRing          // nil without a cluster
+	clusterKeys       *upstream.KeyRing          // the generated keys; nil without a Raft log
 	fileKeys          *upstream.KeyRing          // from sticky_key files, or nil
+	standalone        bool                       // the configuration has no cluster block
 	recentKeyQueries  map[uint16]context.Context // by key ID; each context is done when its query to other nodes ends
 	nonexistentKeyIDs map[uint16]bool            // IDs of sticky cookie keys that other nodes have confirmed not to exist
 }
@@ -37,10 +39,10 @@ func newStickyKeys(o ClusterSync) *stickyKeys {
 	return &stickyKeys{cluster: o, recentKeyQueries: map[uint16]context.Context{}, nonexistentKeyIDs: map[uint16]bool{}}
 }
 
-func (k *stickyKeys) setFileKeys(files *upstream.KeyRing) {
+func (k *stickyKeys) setFileKeys(files *upstream.KeyRing, standalone bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.fileKeys = files
+	k.fileKeys, k.standalone = files, standalone
 	k.updateActive()
 }
 
@@ -51,6 +53,8 @@ func (k *stickyKeys) updateActive() {
 		k.activeKeys.Store(k.fileKeys)
 	case k.fileKeys == nil:
 		k.activeKeys.Store(k.clusterKeys)
+	case k.standalone:
+		k.activeKeys.Store(k.fileKeys.WithDecryptOnlyKeys(k.clusterKeys))
 	default:
 		k.activeKeys.Store(k.clusterKeys.WithDecryptOnlyKeys(k.fileKeys))
 	}
