@@ -8,6 +8,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"sort"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -46,11 +47,11 @@ type opHistory struct {
 	failed  []error       // errors that an operator should never see
 }
 
-// record adds a finished operation to the history.
-func (b *opHistory) record(operator int, what serverOp, from int64, result int) {
+// record adds a finished operation to the history, with the last error that it got, if any.
+func (b *opHistory) record(operator int, what serverOp, from int64, result int, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	o := porcupine.Operation{ClientId: operator, Input: what, Call: from, Output: result, Return: b.clock.Add(1)}
+	o := porcupine.Operation{ClientId: operator, Input: what, Call: from, Output: result, Return: b.clock.Add(1), Metadata: err}
 	if result == opUnknown {
 		o.Return = math.MaxInt64 // it may still commit at any time
 	}
@@ -104,7 +105,7 @@ func (b *opHistory) read(ctx context.Context, operator, servers int) {
 	}
 	for i := range servers {
 		server := b.server(i)
-		b.record(operator, serverOp{server: server, kind: "read"}, from, weights[server])
+		b.record(operator, serverOp{server: server, kind: "read"}, from, weights[server], nil)
 	}
 }
 
@@ -121,14 +122,14 @@ func (b *opHistory) change(ctx context.Context, operator int, what serverOp) {
 		switch {
 		case err == nil:
 			b.recordLatency(time.Since(startedAt), nil)
-			b.record(operator, what, from, opSucceeded)
+			b.record(operator, what, from, opSucceeded, nil)
 			return
 		case apiErr != nil && (apiErr.Code == admin.Conflict || apiErr.Code == admin.ServerNotFound):
 			result := opRejected
 			if open { // an earlier attempt may still commit
 				result = opUnknown
 			}
-			b.record(operator, what, from, result)
+			b.record(operator, what, from, result, err)
 			return
 		case apiErr != nil && apiErr.Code == admin.OutcomeUnknown:
 			open = true
@@ -138,7 +139,7 @@ func (b *opHistory) change(ctx context.Context, operator int, what serverOp) {
 		select {
 		case <-ctx.Done():
 			if open {
-				b.record(operator, what, from, opUnknown)
+				b.record(operator, what, from, opUnknown, err)
 			}
 			return
 		case <-time.After(20 * time.Millisecond):
@@ -225,18 +226,54 @@ func (b *opHistory) check(t *testing.T) {
 	}
 }
 
-// describeViolation formats the shortest prefix of a history that is not linearizable.
-func describeViolation(ops []porcupine.Operation) string {
-	slices.SortFunc(ops, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
-	end := 1
-	for end < len(ops) && porcupine.CheckOperationsTimeout(serverModel(), ops[:end], testTimeout) == porcupine.Ok {
-		end++
+// historyAt returns what was known of a history at a given time. Changes still in progress have an unknown outcome.
+func historyAt(ops []porcupine.Operation, now int64) (known []porcupine.Operation) {
+	for _, o := range ops {
+		if o.Return > now {
+			if o.Call > now || o.Input.(serverOp).kind == "read" {
+				continue
+			}
+			o.Output, o.Return = opUnknown, math.MaxInt64
+		}
+		known = append(known, o)
 	}
+	return known
+}
+
+// describeViolation formats the first result that makes a history not linearizable, after the operations that led up to it.
+func describeViolation(ops []porcupine.Operation) string {
+	slices.SortFunc(ops, func(a, b porcupine.Operation) int { return cmp.Compare(a.Return, b.Return) })
+	first := sort.Search(len(ops)-1, func(i int) bool {
+		return porcupine.CheckOperationsTimeout(serverModel(), historyAt(ops, ops[i].Return), testTimeout) != porcupine.Ok
+	})
 	var text strings.Builder
-	for _, o := range ops[max(0, end-15):end] {
-		fmt.Fprintf(&text, "%d from %d to %d: %+v: %d\n", o.ClientId, o.Call, o.Return, o.Input, o.Output)
+	for i, o := range ops {
+		if i >= first-15 && o.Call < ops[first].Return {
+			fmt.Fprintf(&text, "%d from %d to %d: %+v: %d", o.ClientId, o.Call, o.Return, o.Input, o.Output)
+			if o.Metadata != nil {
+				fmt.Fprintf(&text, " (%v)", o.Metadata)
+			}
+			if i == first {
+				text.WriteString(" <- violation")
+			}
+			text.WriteByte('\n')
+		}
 	}
 	return text.String()
+}
+
+// TestDescribeViolation checks that a read of a concurrent change's value is not reported in place of the real violation.
+func TestDescribeViolation(t *testing.T) {
+	t.Parallel()
+	got := describeViolation([]porcupine.Operation{
+		{Call: 1, Return: 3, Input: serverOp{"a", "read", 0}, Output: 3},
+		{Call: 2, Return: 4, Input: serverOp{"a", "add", 3}, Output: opSucceeded},
+		{Call: 5, Return: 6, Input: serverOp{"a", "edit", 5}, Output: opRejected, Metadata: "no such server"},
+		{Call: 7, Return: 8, Input: serverOp{"a", "read", 0}, Output: 3},
+	})
+	if want := "kind:edit weight:5}: -2 (no such server) <- violation\n"; !strings.HasSuffix(got, want) {
+		t.Errorf("got\n%swant the suffix %q", got, want)
+	}
 }
 
 // TestLinearizabilityModel checks that the model detects a lost change and a change to a removed server.
@@ -245,7 +282,7 @@ func TestLinearizabilityModel(t *testing.T) {
 	checkOps := func(ops ...any) porcupine.CheckResult {
 		b := opHistory{}
 		for i := 0; i < len(ops); i += 2 {
-			b.record(i, ops[i].(serverOp), b.clock.Add(1), ops[i+1].(int))
+			b.record(i, ops[i].(serverOp), b.clock.Add(1), ops[i+1].(int), nil)
 		}
 		return porcupine.CheckOperationsTimeout(serverModel(), b.ops, testTimeout)
 	}
