@@ -65,7 +65,7 @@ func (b *opHistory) runOperator(ctx context.Context, operator, servers int) {
 		server := b.server(rng.IntN(servers))
 		switch kind := []string{"add", "edit", "remove", "edit", "read"}[rng.IntN(5)]; kind {
 		case "read":
-			b.read(ctx, operator, servers)
+			b.read(ctx, b.node(operator), operator, servers)
 		default:
 			b.change(ctx, operator, serverOp{server, kind, 1 + weight%100})
 		}
@@ -87,10 +87,10 @@ func (b *opHistory) node(operator int) *clusterNode {
 	return nodes[operator%len(nodes)]
 }
 
-// read lists all servers with a linearizable read.
-func (b *opHistory) read(ctx context.Context, operator, servers int) {
+// read lists all servers with a linearizable read on n.
+func (b *opHistory) read(ctx context.Context, n *clusterNode, operator, servers int) {
 	from := b.clock.Add(1)
-	client := b.node(operator).client()
+	client := n.client()
 	client.LinearizableReads = true
 	u, err := client.Upstream(ctx, "many")
 	if err != nil {

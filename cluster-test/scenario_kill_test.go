@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"math/rand/v2"
+	"sync"
 	"time"
 )
 
@@ -42,7 +43,11 @@ func crashScenarios() []scenario {
 				leader := d.leader()
 				leader.freeze()
 				d.sleep(lasting)
+				var read sync.WaitGroup // the leader finds this request waiting when it resumes, and must not answer from its old state
+				read.Go(func() { d.history.read(d.t.Context(), leader, scenarioOperators, scenarioServers) })
+				d.sleep(50 * time.Millisecond)
 				leader.thaw()
+				read.Wait()
 				d.awaitFormed()
 				if checkLogged("disk operation timed out", leader) == nil {
 					d.t.Errorf("%s reports its own pause as a hung disk", leader.name)

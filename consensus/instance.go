@@ -30,7 +30,8 @@ type raftInstance struct {
 	fatalErr               chan error    // receives the first fatal error
 	futures                futureTracker
 	verifyLeaderSem        chan struct{} // semaphore that limits concurrent raft.VerifyLeader calls
-	transferStuckSince     time.Time     // when a leadership transfer started blocking writes; accessed only by maintenanceLoop
+	heartbeats             heartbeatTracker
+	transferStuckSince     time.Time // when a leadership transfer started blocking writes; accessed only by maintenanceLoop
 	engineOrLeaderChanged  *eventNotifier
 	stepDownsInProgress    atomic.Int32
 	commitNotifier         *commitNotifier
@@ -205,33 +206,6 @@ func classifyApplyError(err error) error {
 		return fmt.Errorf("%w: %w", errNoLeader, err)
 	}
 	return fmt.Errorf("%w: %w", errOutcomeUnknown, err)
-}
-
-// maxPendingVerifyLeader limits concurrent VerifyLeader calls. hashicorp/raft can buffer 64 results that nothing reads,
-// which happens at shutdown; with more it would block forever.
-const maxPendingVerifyLeader = 32
-
-// readIndex implements commitEngine. The leader's applied index covers every acknowledged write, because it has applied
-// its own writes and all entries of earlier terms. VerifyLeader then confirms that no newer leader exists.
-func (i *raftInstance) readIndex(ctx context.Context) (uint64, error) {
-	term := i.raft.CurrentTerm()
-	if i.lastCaughtUpLeaderTerm.Load() != term {
-		return 0, errNoLeader
-	}
-	index := i.fsm.state().Index()
-	select {
-	case i.verifyLeaderSem <- struct{}{}:
-	case <-ctx.Done():
-		return 0, fmt.Errorf("%w: %w", errNoLeader, ctx.Err())
-	}
-	err := i.futures.wait(ctx, func() error {
-		defer func() { <-i.verifyLeaderSem }()
-		return i.raft.VerifyLeader().Error()
-	})
-	if err != nil {
-		return 0, fmt.Errorf("%w: %w", errNoLeader, err)
-	}
-	return index, nil
 }
 
 // applyPriorTermEntries makes a new leader apply everything committed in earlier terms. It then sends followers the commit

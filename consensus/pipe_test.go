@@ -22,6 +22,7 @@ type pipeBuffer struct {
 	mu      sync.Mutex
 	bytes   []byte
 	closed  bool
+	held    bool // the bytes are not delivered yet
 	changed eventNotifier
 }
 
@@ -57,12 +58,23 @@ func (p *pipe) Read(b []byte) (int, error) {
 func (f *pipeBuffer) read(b []byte) (n int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.held && !f.closed {
+		return 0, nil
+	}
 	n = copy(b, f.bytes)
 	f.bytes = f.bytes[n:]
 	if n == 0 && f.closed {
 		err = io.EOF
 	}
 	return n, err
+}
+
+// hold suspends or resumes delivery.
+func (f *pipeBuffer) hold(held bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.held = held
+	f.changed.notify()
 }
 
 func (p *pipe) Write(b []byte) (int, error) {

@@ -92,7 +92,12 @@ func (t *transport) sendHeartbeat(id state.NodeID, resp *raft.AppendEntriesRespo
 	for left := 4; ; left-- {
 		voters, delay := i.voters(), 7*i.opts.Timeouts.Heartbeat/10
 		if slices.Contains(voters, id) {
-			return t.retryOnStaleConn(send)
+			seq := i.heartbeats.lastSent.Add(1)
+			err := t.retryOnStaleConn(send)
+			if err == nil && resp.Success {
+				i.heartbeats.recordAccepted(id, seq)
+			}
+			return err
 		}
 		if len(voters) < maxVoters { // with too few voters, this non-voter may soon be promoted and count toward the leader lease, so send heartbeats more often than the lease timeout
 			delay, left = 4*i.opts.Timeouts.Heartbeat/10, 0
