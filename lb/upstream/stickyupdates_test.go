@@ -149,3 +149,30 @@ func TestUnknownSessionQueriesCluster(t *testing.T) {
 		}
 	}
 }
+
+// A session that arrives from another node during a request that did not find it stays on its server. Only a request that
+// found the session and failed over moves it.
+func TestMissedSessionDoesNotMove(t *testing.T) {
+	t.Parallel()
+	id := []byte("a session")
+	s := NewSessionTable(1<<20, time.Hour)
+	p := mustPool(t, Config{Key: "u", Servers: servers(3), Sticky: StickyConfig{Kind: StickyLearn, Sessions: s}}, nil)
+	const goneServer ServerID = 5
+
+	var missed PickArgs
+	p.BindSticky(&missed, &StickyState{}, id, 100)
+	p.Pick(&missed)
+	s.Merge([]LearnedSession{{Key: SessionKeyOf(id), Server: goneServer, Seen: 90 * sec}}, 100*sec)
+	p.LearnSession(&missed, id, false, 100*sec)
+	if got := s.Find(SessionKeyOf(id), 100*sec); got != goneServer {
+		t.Fatalf("a request that missed the session moved it to %d", got)
+	}
+
+	var found PickArgs
+	p.BindSticky(&found, &StickyState{}, id, 101)
+	peer, _ := p.Pick(&found)
+	p.LearnSession(&found, id, false, 101*sec)
+	if got := s.Find(SessionKeyOf(id), 101*sec); got != peer.ID {
+		t.Errorf("after a failover the session is bound to %d, want %d", got, peer.ID)
+	}
+}
