@@ -33,10 +33,7 @@ func (c *Consensus) shouldResetLogTime(ctx context.Context, i *raftInstance) boo
 	}
 	c.logTimeInFutureSince = time.Now() // reset the timer, so that if the voters' clocks disagree, they are not queried again at once
 	voters, inSync := i.voters(), 0
-	var hellos []helloMessage
-	if c.opts.RaftStreams != nil {
-		hellos = c.collectHellos(ctx)
-	}
+	hellos := c.collectHellos(ctx)
 	for _, id := range voters {
 		if id == c.opts.ID || slices.ContainsFunc(hellos, func(h helloMessage) bool {
 			return h.ID == id && c.opts.now().Sub(time.UnixMilli(h.Clock)).Abs() < state.MaxClockSkew

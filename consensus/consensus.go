@@ -181,6 +181,9 @@ func Open(o Options) (*Consensus, error) {
 	}
 	o.Timeouts = o.Timeouts.withDefaults(standalone)
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	if standalone {
+		o.setStandaloneCallbacks()
+	}
 	if o.ValidateStore == nil {
 		o.ValidateStore = CheckStore
 	}
@@ -207,6 +210,17 @@ func Open(o Options) (*Consensus, error) {
 		return nil, err
 	}
 	return c, nil
+}
+
+// setStandaloneCallbacks describes a standalone node as one that finds and reaches no other, so that code written for a
+// cluster needs no special case.
+func (o *Options) setStandaloneCallbacks() {
+	self := o.ID
+	o.DiscoveryAddrs = func() []string { return nil }
+	o.AliveNodeAppliedIndexes = func() map[state.NodeID]uint64 { return map[state.NodeID]uint64{self: 0} }
+	o.SendRPC = func(context.Context, string, []byte) ([]byte, error) {
+		return nil, &NotDeliveredError{Err: errors.New("this node is standalone")}
+	}
 }
 
 // start loads the initial state and starts the background goroutines.

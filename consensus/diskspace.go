@@ -76,10 +76,16 @@ func (c *Consensus) transferLeadershipOnLowDisk(ctx context.Context, i *raftInst
 		_ = i.transferTo(voters) // a failed transfer is retried at the next poll
 		return
 	}
-	if !c.lowDiskSpace.warningLogged && c.opts.RaftStreams != nil {
-		c.lowDiskSpace.warningLogged = true
-		c.opts.Log.Warn(fmt.Sprintf("cluster: low disk space on the leader: %d MiB free in %s, and no other voter has the %d MiB needed to take over; free up disk space, or changes will be rejected below %d MiB", free>>20, c.opts.Dir, minFreeDiskToLead>>20, minFreeDiskToWrite>>20))
+	if c.lowDiskSpace.warningLogged {
+		return
 	}
+	c.lowDiskSpace.warningLogged = true
+	problem := fmt.Sprintf("low disk space: %d MiB free in %s", free>>20, c.opts.Dir)
+	if c.opts.RaftStreams != nil {
+		problem = fmt.Sprintf("cluster: low disk space on the leader: %d MiB free in %s, and no other voter has the %d MiB needed to take over",
+			free>>20, c.opts.Dir, minFreeDiskToLead>>20)
+	}
+	c.opts.Log.Warn(fmt.Sprintf("%s; free up disk space, or changes will be rejected below %d MiB", problem, minFreeDiskToWrite>>20))
 }
 
 // hasDiskSpaceToLead reports whether this node has enough disk space to be the leader.

@@ -138,9 +138,6 @@ func randomBytes(n int) []byte {
 // minAppliedIndex returns the lowest applied index among the live nodes.
 func (c *Consensus) minAppliedIndex() uint64 {
 	index := c.appliedState.lastPublishedIndex()
-	if c.opts.AliveNodeAppliedIndexes == nil {
-		return index
-	}
 	for id, at := range c.opts.AliveNodeAppliedIndexes() {
 		if id != c.opts.ID {
 			index = min(index, at)
@@ -160,9 +157,6 @@ type livenessTracker struct{ nodes map[state.NodeID]nodeLiveness }
 
 // update records which nodes are alive now.
 func (t *livenessTracker) update(c *Consensus, i *raftInstance) {
-	if c.opts.AliveNodeAppliedIndexes == nil {
-		return
-	}
 	now, present, index := c.opts.now(), c.opts.AliveNodeAppliedIndexes(), i.fsm.state().Index()
 	track := func(id state.NodeID) {
 		applied, ok := present[id]

@@ -53,10 +53,7 @@ func (c *Consensus) Status() Status {
 	s.WaitingFor = c.currentBootstrapWaitReason()
 	s.Leader, _ = e.leader()
 	servers := e.servers()
-	var alive map[state.NodeID]uint64
-	if c.opts.AliveNodeAppliedIndexes != nil {
-		alive = c.opts.AliveNodeAppliedIndexes()
-	}
+	alive := c.opts.AliveNodeAppliedIndexes()
 	for _, n := range servers {
 		if !n.voter {
 			s.NonVoters = append(s.NonVoters, n.id)
