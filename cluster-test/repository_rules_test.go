@@ -126,6 +126,7 @@ func packageLayers() map[string]int {
 		"config": 0, "discovery/dnstest": 0, "lb/listen": 0, "lb/errorlog": 0, "lb/wire": 0,
 		"config/reference": 1, "config/reference/generate": 2,
 		"node/bundle": 1, "node/fdpass": 0, "node/pidfile": 0, "node/link": 1, "gossip": 1, "lb/variable": 1, "lb/cache/store": 1, "lb/cert": 1, "lb/upstream": 1, "lb/limit/zone": 1, "discovery": 1, "discovery/zone": 1, "node/address": 1,
+		"internal/task":       -2,
 		"internal/proportion": -1, "lb/canary": 0, "node/release": 9, "node/outlier": 9,
 		"lb/filecache": 0, "lb/mp4": 0, "lb/jwt": 1, "lb/htpasswd": 1, "lb/datagram": 1, "lb/quicserver": 1,
 		"lb/client": 2, "lb/accesslog": 2,
@@ -214,7 +215,7 @@ func importViolation(dir, to string, from int, levels map[string]int) string {
 		return "it is only for examples and tests"
 	case levels[to] > from, levels[to] == from && !slices.Contains(allowed, to):
 		return "only lower layers may be imported"
-	case limited && !slices.Contains(allowed, to) && to != "internal/ascii":
+	case limited && !slices.Contains(allowed, to) && to != "internal/ascii" && to != "internal/task":
 		return "it may import only " + strings.Join(allowed, ", ")
 	case (dir == "lb" || strings.HasPrefix(dir, "lb/")) && slices.Contains(cluster, to):
 		return "lb must not depend on cluster packages"

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/health"
@@ -20,6 +21,7 @@ import (
 type Options struct {
 	Logs        *errorlog.OutputSet // opens log files; if nil, none are opened
 	Log         *errorlog.Logger    // the main error log
+	Tasks       *task.Supervisor    // recovers panics of background tasks; may be nil
 	Version     string
 	Hostname    string              // $hostname; defaults to the system's
 	Resolver    Resolver            // if nil, host names from variables are not resolved

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
@@ -24,6 +25,7 @@ type Node struct {
 	opts                   Options
 	logSet                 *errorlog.OutputSet
 	logger                 *nodeLogger
+	tasks                  *task.Supervisor
 	balancer               Balancer
 	clusterResources       *cluster.StartupResources
 	controlSocket          *control.Socket  // nil without a control socket
@@ -66,6 +68,7 @@ func New(o Options) (*Node, error) {
 	n := &Node{opts: o, controlCommands: make(chan Command), rolloutJobs: make(chan rolloutJob), shutdownStarted: make(chan struct{}), shutdownDone: make(chan struct{})}
 	n.logSet = errorlog.NewOutputSet(errorlog.Options{Stderr: o.Stderr, Open: func(path string) (*os.File, error) { return n.privsep.OpenLog(path) }})
 	n.logger = openNodeLogger(&o, n.logSet)
+	n.tasks = task.NewSupervisor(func(message string) { n.logger.write(errorlog.Alert, 0, message) })
 	return n, nil
 }
 

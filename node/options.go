@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/upgrade"
@@ -102,6 +103,7 @@ type Options struct {
 type BalancerOptions struct {
 	Logs    *errorlog.OutputSet // log files; the node reopens and closes them
 	Log     *errorlog.Logger    // main error log; stays valid across reloads
+	Tasks   *task.Supervisor
 	Version string
 	// Clustered enables sharing state with other nodes.
 	Clustered bool

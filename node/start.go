@@ -26,7 +26,7 @@ func (n *Node) start() error {
 	cfg := n.cfg
 	var err error
 	n.balancer, err = n.opts.NewBalancer(BalancerOptions{
-		Logs: n.logSet, Log: n.logger.errorLogger(), Version: n.opts.Version, Clustered: cfg.Cluster != nil,
+		Logs: n.logSet, Log: n.logger.errorLogger(), Tasks: n.tasks, Version: n.opts.Version, Clustered: cfg.Cluster != nil,
 		ReadFile: n.privsep.ReadFile, FileVersion: n.privsep.FileVersion, Bind: n.privsep.Bind, RemoveSocket: n.privsep.RemoveSocket, BlockNewConns: n.privsep.BlockNewConns,
 	})
 	if err != nil {
@@ -164,6 +164,7 @@ func (n *Node) startCluster() error {
 	n.syncer = plane.syncer
 	n.cluster = cluster.New(cluster.Options{
 		StartupResources: n.clusterResources, Observer: n.syncer, Log: log, InitialState: n.oldProcessRaftState, WaitForOldProcessesToApply: plane.replication.WaitForReplicas,
+		Tasks:                 n.tasks,
 		RaftStoreCheckCommand: n.opts.RaftStoreCheckCommand, BindDNSSocket: n.privsep.Bind, VIPHolder: n.privsep.VIPHolder, DrainIPs: plane.DrainIPs,
 	})
 	n.syncer.Attach(n.cluster)
@@ -173,7 +174,7 @@ func (n *Node) startCluster() error {
 	n.cluster.AddBeforeServingHook(installer.Sync)
 	n.admin = admin.New(admin.Options{
 		CertInstaller: installer,
-		Cluster:       n.cluster, Syncer: n.syncer, Balancer: plane.Balancer, Process: n, Log: log,
+		Cluster:       n.cluster, Syncer: n.syncer, Balancer: plane.Balancer, Process: n, Log: log, Tasks: n.tasks,
 		Version: n.opts.Version, Started: plane.startTime, ServeLocalAPIGet: plane.api.Get,
 		PurgeCache: plane.replication.ApplyPurge, PurgeService: n.cachePurgeService,
 	})

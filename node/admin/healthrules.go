@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/history"
 )
@@ -20,6 +21,7 @@ type nodeHealthSnapshot struct {
 	errorCounts      []history.ErrorCount
 	recentPacketLoss bool
 	diskSpaceWarning string
+	taskFailures     []task.Failure
 
 	findings []nodeProblem
 }
@@ -58,6 +60,7 @@ func (o *nodeHealthSnapshot) addFinding(kind, object, text, cause string, parts 
 func (o *nodeHealthSnapshot) evaluate() []nodeProblem {
 	o.checkErrorRates()
 	o.checkNode()
+	o.checkTasks()
 	if o.status.Cluster != nil {
 		o.checkCluster(o.status.Cluster)
 		o.checkVirtualIPs(o.status.Cluster.VirtualIPs)
@@ -152,6 +155,18 @@ func (o *nodeHealthSnapshot) checkNode() {
 	}
 	if o.recentPacketLoss {
 		o.addFinding(KindPacketLoss, "", "UDP packets between nodes are lost", "gossip pings succeed only over TCP")
+	}
+}
+
+func (o *nodeHealthSnapshot) checkTasks() {
+	name, subject := o.selfName()
+	for _, failure := range o.taskFailures {
+		text := fmt.Sprintf("background task %q has crashed on %s", failure.Task, subject)
+		cause := "it panicked at " + formatUTC(failure.Last)
+		if failure.Panics > 1 {
+			cause = fmt.Sprintf("it panicked %d times, last at %s", failure.Panics, formatUTC(failure.Last))
+		}
+		o.addFinding(KindTaskPanic, name, text, cause, failure.Task).Since = failure.First
 	}
 }
 

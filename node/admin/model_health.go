@@ -63,6 +63,7 @@ const (
 	KindNodeDraining           = "node_draining"
 	KindRaftStopped            = "raft_stopped"
 	KindLowDiskSpace           = "low_disk_space"
+	KindTaskPanic              = "task_panic"
 	KindClockSkew              = "clock_skew"
 	KindClusterNotFormed       = "not_formed"
 	KindNoQuorum               = "no_quorum"
@@ -103,6 +104,7 @@ var problemKinds = map[string]problemKind{
 	KindNodeDraining:           {Warning, "node", `"weir node up" on the draining node returns it to service`},
 	KindRaftStopped:            {Warning, "node", "check the node's disk and error log"},
 	KindLowDiskSpace:           {Warning, "node", "free up disk space on the node"},
+	KindTaskPanic:              {Warning, "node", "report this bug with the stack from the node's error log; restart the node if the task keeps crashing"},
 	KindClockSkew:              {Warning, "cluster", `enable time synchronization on all nodes; "timedatectl" shows its state`},
 	KindClusterNotFormed:       {Critical, "cluster", "start the remaining nodes, and check the cluster ports and the secret"},
 	KindNoQuorum:               {Critical, "cluster", `start or reconnect the unreachable nodes; if they are lost, see "weir cluster recover --help"`},

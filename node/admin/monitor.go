@@ -97,6 +97,7 @@ func (m *monitor) checkLocalHealth(probe bool) (findings []nodeProblem, quorum b
 	defer m.mu.Unlock()
 	o := nodeHealthSnapshot{now: time.Now(), status: svc.localStatus(), members: svc.members(), upstreams: svc.upstreamHealth()}
 	o.diskSpaceWarning = svc.raft().DiskSpaceWarning()
+	o.taskFailures = svc.opts.Tasks.Failures()
 	o.errorCounts = m.history.RecentErrors(o.now, svc.balancer.Stats())
 	for i := range o.members {
 		o.members[i].Problem = outOfSync[o.members[i].ID]

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/certs"
@@ -30,6 +31,7 @@ type Options struct {
 	Process       Process
 	CertInstaller *certs.Installer
 	Log           *errorlog.Logger
+	Tasks         *task.Supervisor
 	Version       string
 	Started       time.Time
 	// ServeLocalAPIGet serves a GET request to this node's HTTP API, for QueryAPI.

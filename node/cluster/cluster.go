@@ -20,6 +20,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/discovery/zone"
 	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -90,6 +91,7 @@ type Options struct {
 	StartupResources           *StartupResources
 	Observer                   Observer
 	Log                        *errorlog.Logger
+	Tasks                      *task.Supervisor
 	InitialState               *state.State // committed state inherited from the old process of an upgrade, or nil
 	WaitForOldProcessesToApply func()       // waits until old processes still serving after a binary upgrade have applied the current state; may be nil
 
@@ -131,6 +133,9 @@ func (c *Cluster) Context() context.Context { return *c.ctx.Load() }
 
 // Go runs f in a goroutine. Close cancels Context and waits for f to return.
 func (c *Cluster) Go(f func()) { c.backgroundTasks.Go(f) }
+
+// Tasks returns the supervisor of this node's background tasks.
+func (c *Cluster) Tasks() *task.Supervisor { return c.opts.Tasks }
 
 // RunWhileOpen registers a background task that Open and Reopen start and Close cancels. Raft keeps running until the
 // task returns. RunWhileOpen must be called before Open.
