@@ -39,28 +39,29 @@ func ParseResponse(h *request.Header, line *http1.StatusLine, buf []byte, lim *h
 	if n, err = http1.ParseCGIHeader(h, buf, lim); n == 0 {
 		return 0, err
 	}
+	*line = http1.StatusLine{}
 	i := h.Index(request.HeaderStatus)
 	if i < 0 {
-		if *line = (http1.StatusLine{Status: 200}); h.Has(request.HeaderLocation) {
+		line.Status = 200
+		if h.Has(request.HeaderLocation) {
 			line.Status = 302
 		}
 		return n, nil
 	}
 	span := h.Fields[i].Value
-	code, reason, _ := bytes.Cut(h.Bytes(span), []byte(" "))
-	status, _ := strconv.ParseUint(string(code), 10, 16)
-	if len(code) != 3 || status < 100 {
-		return 0, &request.Error{Source: request.Upstream, Status: 502, Reason: "upstream sent invalid status " + strconv.QuoteToASCII(string(h.Bytes(span)))}
+	if !line.ParseStatus(buf, span) {
+		reason := "upstream sent invalid status " + strconv.QuoteToASCII(string(h.Bytes(span)))
+		return 0, &request.Error{Source: request.Upstream, Status: 502, Reason: reason}
 	}
-	if *line = (http1.StatusLine{Status: int(status)}); len(reason) > 0 {
-		line.Reason = request.Span{Off: span.End - uint32(len(reason)), End: span.End}
+	if line.Reason.Len() == 0 {
+		line.Reason = request.Span{}
 	}
 	return n, nil
 }
 
 // ParseResponseOrHTTP is like ParseResponse, but also accepts an HTTP status line, as uwsgi and SCGI servers may send.
 func ParseResponseOrHTTP(h *request.Header, line *http1.StatusLine, buf []byte, lim *http1.Limits) (n int, err *request.Error) {
-	if bytes.HasPrefix(buf, []byte("HTTP/")) {
+	if http1.MayStartWithStatusLine(buf) {
 		return http1.ParseResponse(h, line, buf, lim)
 	}
 	return ParseResponse(h, line, buf, lim)
@@ -69,6 +70,7 @@ func ParseResponseOrHTTP(h *request.Header, line *http1.StatusLine, buf []byte, 
 // ResponseFraming determines how a response body ends. A CGI response has no transfer coding, so without Content-Length
 // the body lasts until the application's output ends. See http1.ResponseFraming for the results.
 func ResponseFraming(method request.MethodID, status int, h *request.Header) (f request.Framing, length int64, err *request.Error) {
+	removeRedundantLengths(h)
 	switch length, err = http1.ResponseContentLength(h); {
 	case err != nil, length == 0, method == request.MethodHead, status == 204, status == 304:
 		return request.FramingNone, length, err
@@ -76,4 +78,25 @@ func ResponseFraming(method request.MethodID, status int, h *request.Header) (f 
 		return request.FramingLength, length, nil
 	}
 	return request.FramingUntilClose, -1, nil
+}
+
+// removeRedundantLengths removes the Content-Length headers that are empty or repeat another. A script and its
+// framework may both set the length, and PHP turns the size of a missing file into "".
+func removeRedundantLengths(h *request.Header) {
+	first, ok := h.Get(request.HeaderContentLength)
+	if !ok || (len(first) > 0 && !h.RepeatedIDs().Has(request.HeaderContentLength)) {
+		return
+	}
+	var previous []byte
+	h.DeleteFunc(func(f *request.HeaderField) bool {
+		if f.ID != request.HeaderContentLength {
+			return false
+		}
+		value := h.Value(f)
+		if len(value) == 0 || bytes.Equal(value, previous) {
+			return true
+		}
+		previous = value
+		return false
+	})
 }

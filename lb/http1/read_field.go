@@ -1,6 +1,10 @@
 package http1
 
-import "github.com/weir-lb/weir/lb/request"
+import (
+	"bytes"
+
+	"github.com/weir-lb/weir/lb/request"
+)
 
 // parseStatus is the result of parsing a line or a header block.
 type parseStatus uint8
@@ -146,6 +150,18 @@ func (f *headerFieldReader) readLineEnd(buf []byte, i int) (next int, status par
 	return i + 2, parseOK
 }
 
+// skipRepeatedCRs returns the offset of the last of the CRs at i. They are tolerated only in a response, where a
+// program that writes CRLF to a text stream on Windows causes them.
+func (f *headerFieldReader) skipRepeatedCRs(buf []byte, i int) int {
+	if f.section != responseSection && f.section != cgiSection {
+		return i
+	}
+	for i+1 < len(buf) && buf[i] == '\r' && buf[i+1] == '\r' {
+		i++
+	}
+	return i
+}
+
 // readField parses one header line. A line that starts with white space (obs-fold) has no name and is rejected (RFC
 // 9112, 5.2).
 func (f *headerFieldReader) readField(buf []byte) (next int, status parseStatus) {
@@ -167,6 +183,8 @@ func (f *headerFieldReader) readField(buf []byte) (next int, status parseStatus)
 	value := colon + 1
 	if value < len(buf) && buf[value] == ' ' {
 		value++
+	} else {
+		canonical = false
 	}
 	for value < len(buf) && isBlank(buf[value]) {
 		value++
@@ -176,9 +194,12 @@ func (f *headerFieldReader) readField(buf []byte) (next int, status parseStatus)
 	if status != parseOK {
 		return 0, status
 	}
-	if next, status = f.readLineEnd(buf, end); status != parseOK {
+	lineEnd := f.skipRepeatedCRs(buf, end)
+	next, status = f.readLineEnd(buf, lineEnd)
+	if status != parseOK {
 		return 0, status
 	}
+	canonical = canonical && lineEnd == end
 	if byteClasses != 0 {
 		if keep, ok := f.checkNameByteClasses(byteClasses); !ok {
 			return 0, parseBadLine
@@ -204,9 +225,9 @@ func (f *headerFieldReader) readField(buf []byte) (next int, status parseStatus)
 
 // canSkipInvalidLine reports whether the invalid line at f.pos is dropped rather than an error.
 func (f *headerFieldReader) canSkipInvalidLine(buf []byte) bool {
-	if f.section == cgiSection { // in a CGI response, skip a line that has only a name and no colon, as nginx accepts it
-		end := indexNonNameByte(buf, f.pos)
-		return buf[end] == '\r' || buf[end] == '\n'
+	if f.section == cgiSection { // nginx accepts a single word, such as "charset=utf-8", and a stray status line
+		end := indexSpaceOrControl(buf, f.pos)
+		return buf[end] == '\r' || buf[end] == '\n' || bytes.HasPrefix(buf[f.pos:], []byte("HTTP/"))
 	}
 	return f.section == responseSection && !isBlank(buf[f.pos])
 }
@@ -218,7 +239,7 @@ func (f *headerFieldReader) skipLine(buf []byte) (next int, status parseStatus) 
 	if status != parseOK {
 		return 0, status
 	}
-	return f.readLineEnd(buf, end)
+	return f.readLineEnd(buf, f.skipRepeatedCRs(buf, end))
 }
 
 // scanNameWithSpecialChars finds the end of a name that contains more than letters, digits and hyphens, and returns the byte

@@ -49,40 +49,40 @@ func (f *headerFieldReader) responseHeaderLenOrError(status parseStatus) (n int,
 	return 0, upstreamError("upstream sent invalid header: " + quoteExcerpt(f.header.Buf[f.pos:]))
 }
 
-// statusCodeEndOffset is the offset just past the status code in "HTTP/1.1 200".
-const statusCodeEndOffset = 12
+// MayStartWithStatusLine reports whether buf starts with a valid status line, or with a part of one.
+func MayStartWithStatusLine(buf []byte) bool {
+	var line StatusLine
+	_, status := line.parse(buf)
+	return status != parseBadLine
+}
 
 // parse parses the status line and its line ending. The reason phrase, and the space before it, may be missing; that is
 // common and harmless.
-func (l *StatusLine) parse(buf []byte) (at int, status parseStatus) {
-	prefix := buf[:min(len(buf), statusCodeEndOffset)]
-	if len(prefix) < statusCodeEndOffset || string(prefix[:9]) != "HTTP/1.1 " || !isDigit(prefix[11]) || !isDigit(prefix[10]) || !isStatusLineByte(9, prefix[9]) {
-		for i, c := range prefix {
-			if !isStatusLineByte(i, c) {
-				return 0, parseBadLine
-			}
-		}
-		if len(prefix) < statusCodeEndOffset {
-			return 0, parseIncomplete
-		}
-	}
-	l.Version = request.HTTP11
-	if prefix[7] == '0' {
-		l.Version = request.HTTP10
-	}
-	l.Status = int(prefix[9]-'0')*100 + int(prefix[10]-'0')*10 + int(prefix[11]-'0')
-	i := statusCodeEndOffset
-	if i < len(buf) && buf[i] == ' ' {
-		i++
-	}
-	end, status := valueEnd(buf, i)
+func (l *StatusLine) parse(buf []byte) (next int, status parseStatus) {
+	start, status := l.parseVersion(buf)
 	if status != parseOK {
 		return 0, status
 	}
-	if i == statusCodeEndOffset && end > i {
+	for start < len(buf) && buf[start] == ' ' {
+		start++
+	}
+	codeEnd := start + statusCodeLength
+	if codeEnd >= len(buf) {
+		if lineLength(buf[start:]) < len(buf)-start {
+			return 0, parseBadLine
+		}
+		return 0, parseIncomplete
+	}
+	if c := buf[codeEnd]; c != ' ' && !isOneOf(c, "\r\n\t.") { // IIS sends codes such as 403.1
 		return 0, parseBadLine
 	}
-	l.Reason = request.Span{Off: uint32(i), End: uint32(end)}
+	end, status := valueEnd(buf, codeEnd)
+	if status != parseOK {
+		return 0, status
+	}
+	if !l.ParseStatus(buf, request.Span{Off: uint32(start), End: uint32(end)}) {
+		return 0, parseBadLine
+	}
 	if buf[end] == '\n' {
 		return end + 1, parseOK
 	}
@@ -95,14 +95,60 @@ func (l *StatusLine) parse(buf []byte) (at int, status parseStatus) {
 	return end + 2, parseOK
 }
 
-// isStatusLineByte reports whether c is valid at offset i of "HTTP/1.d ddd".
-func isStatusLineByte(i int, c byte) bool {
-	const statusLinePattern = "HTTP/1.d sdd"
-	switch statusLinePattern[i] {
-	case 'd':
-		return isDigit(c)
-	case 's':
-		return '1' <= c && c <= '9'
+// parseVersion parses the protocol version and the space after it. Like nginx it accepts any version from 1.0, because
+// uWSGI responds with that of the client, such as HTTP/2.0.
+func (l *StatusLine) parseVersion(buf []byte) (next int, status parseStatus) {
+	const pattern = "HTTP/1.1 "
+	const major, minor = 5, 7
+	l.Version = request.HTTP11
+	if len(buf) >= len(pattern) && string(buf[:len(pattern)]) == pattern {
+		return len(pattern), parseOK
 	}
-	return c == statusLinePattern[i]
+	for i, c := range buf[:min(len(buf), len(pattern))] {
+		valid := c == pattern[i]
+		switch i {
+		case major:
+			valid = isDigit(c) && c != '0'
+		case minor:
+			valid = isDigit(c)
+		}
+		if !valid {
+			return 0, parseBadLine
+		}
+	}
+	if len(buf) < len(pattern) {
+		return 0, parseIncomplete
+	}
+	if buf[major] == '1' && buf[minor] == '0' {
+		l.Version = request.HTTP10
+	}
+	return len(pattern), parseOK
+}
+
+const statusCodeLength = 3
+
+// ParseStatus sets l.Status and l.Reason from a span of buf such as "404 Not Found", and reports whether that starts with
+// a status code. If no white space follows the code, as in "200OK", l.Reason is zero, which stands for the standard phrase.
+func (l *StatusLine) ParseStatus(buf []byte, span request.Span) bool {
+	text := buf[span.Off:span.End]
+	if len(text) < statusCodeLength || text[0] == '0' {
+		return false
+	}
+	code := 0
+	for _, c := range text[:statusCodeLength] {
+		if !isDigit(c) {
+			return false
+		}
+		code = code*10 + int(c-'0')
+	}
+	l.Status = code
+	switch {
+	case len(text) == statusCodeLength:
+		l.Reason = request.Span{Off: span.End, End: span.End}
+	case isBlank(text[statusCodeLength]):
+		l.Reason = request.Span{Off: span.Off + statusCodeLength + 1, End: span.End}
+	default:
+		l.Reason = request.Span{}
+	}
+	return true
 }

@@ -18,6 +18,10 @@ func TestParseResponseAccepts(t *testing.T) {
 	}{
 		{"HTTP/1.1 200 OK|A: b||", request.HTTP11, 200, "OK", "A: b|"},
 		{"HTTP/1.0 404 Not Found||", request.HTTP10, 404, "Not Found", ""},
+		{"HTTP/2.0 200 OK||", request.HTTP11, 200, "OK", ""},
+		{"HTTP/3.0  200\tOK||", request.HTTP11, 200, "OK", ""},
+		{"HTTP/1.1 403.1 Denied||", request.HTTP11, 403, "", ""},
+		{"HTTP/1.1 200 OK|A:b|C: d\r|E\r||", request.HTTP11, 200, "OK", "A: b|C: d|"},
 		{"HTTP/1.1 200||", request.HTTP11, 200, "", ""},
 		{"HTTP/1.1 200 ||", request.HTTP11, 200, "", ""},
 		{"HTTP/1.1 999 \xfcber  alles||", request.HTTP11, 999, "\xfcber  alles", ""},
@@ -53,8 +57,9 @@ func TestParseResponseRefuses(t *testing.T) {
 	tests := []struct{ in, reason string }{
 		{"<html>", "no valid HTTP/1.0 header"},
 		{"ICY 200 OK||", "no valid HTTP/1.0 header"},
-		{"HTTP/2.0 200 OK||", "no valid HTTP/1.0 header"},
-		{"HTTP/1.1  200 OK||", "no valid HTTP/1.0 header"},
+		{"HTTP/0.9 200 OK||", "no valid HTTP/1.0 header"},
+		{"HTTP/2 200 OK||", "no valid HTTP/1.0 header"},
+		{"HTTP/1.1 2|", "no valid HTTP/1.0 header"},
 		{"HTTP/1.1 20 OK||", "no valid HTTP/1.0 header"},
 		{"HTTP/1.1 2000 OK||", "no valid HTTP/1.0 header"},
 		{"HTTP/1.1 099 OK||", "no valid HTTP/1.0 header"},

@@ -32,6 +32,9 @@ func (d *responseDelivery) filterHeaders() {
 	}
 	if before != nil { // restore the headers kept from the earlier upstream response whose X-Accel-Redirect led here
 		r.Response.ContentType, _ = before.Get(request.HeaderContentType)
+		if ranges, ok := before.Get(request.HeaderAcceptRanges); ok && !header.Has(request.HeaderAcceptRanges) {
+			d.addHeader("Accept-Ranges", ranges)
+		}
 		d.moveHeadersKeptOnRedirect()
 	}
 }
@@ -115,12 +118,14 @@ func (d *responseDelivery) accelRedirect() (request.Action, bool) {
 }
 
 // keepHeadersForAccelRedirect preserves the headers that survive X-Accel-Redirect. The new response header holds only
-// Content-Type, which applies unless the target location gets one from an upstream or generates its own page.
+// Content-Type and Accept-Ranges, which apply unless the target location gets them from an upstream or generates its own page.
 func (d *responseDelivery) keepHeadersForAccelRedirect() {
 	header, response := &d.r.UpstreamHeader, &d.r.Response
 	response.Header = &request.Header{AllLinesEndInCRLF: true}
-	if kind, ok := header.Get(request.HeaderContentType); ok && len(kind) > 0 && header.WillForward(request.HeaderContentType) {
-		response.Header.Add([]byte("Content-Type"), kind)
+	for _, id := range [...]request.HeaderID{request.HeaderContentType, request.HeaderAcceptRanges} {
+		if value, _ := header.Get(id); len(value) > 0 && header.WillForward(id) {
+			response.Header.Add([]byte(id.String()), value)
+		}
 	}
 	d.moveHeadersKeptOnRedirect()
 }

@@ -14,6 +14,7 @@ import (
 
 // acceptResponse removes hop-by-hop headers and prepares x to serve as the response's request.ResponseBody.
 func (x *upstreamFetch) acceptResponse() {
+	removeUnusableHeaders(&x.r.UpstreamHeader)
 	http1.SkipHopByHop(&x.r.UpstreamHeader)
 	x.errorLogPhase = phaseReadingBody
 	x.hasResponse = true
@@ -24,6 +25,23 @@ func (x *upstreamFetch) acceptResponse() {
 	p.Status = x.statusLine.Status
 	if x.statusLine.Reason != (request.Span{}) { // HTTP/2 has no reason phrase
 		p.ReasonPhrase = x.r.UpstreamHeader.Bytes(x.statusLine.Reason)
+	}
+}
+
+// singletonResponseHeaders are the response headers of which nginx uses only the first.
+var singletonResponseHeaders = request.NewHeaderSet(
+	request.HeaderContentType, request.HeaderDate, request.HeaderETag, request.HeaderExpires, request.HeaderLastModified,
+	request.HeaderLocation, request.HeaderServer, request.HeaderStatus,
+) | accelHeaders
+
+// removeUnusableHeaders removes the repetitions of singletonResponseHeaders, and an empty Content-Type, which is how a PHP
+// script turns off its default type.
+func removeUnusableHeaders(h *request.Header) {
+	if repeated := h.RepeatedIDs() & singletonResponseHeaders; repeated != 0 {
+		h.DeleteFunc(func(f *request.HeaderField) bool { return repeated.Has(f.ID) && f != &h.Fields[h.Index(f.ID)] })
+	}
+	if value, ok := h.Get(request.HeaderContentType); ok && len(value) == 0 {
+		h.DeleteFunc(func(f *request.HeaderField) bool { return f.ID == request.HeaderContentType })
 	}
 }
 

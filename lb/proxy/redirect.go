@@ -50,10 +50,8 @@ func (d *responseDelivery) rewriteRedirect(f *request.HeaderField) {
 func (d *responseDelivery) replaceHeader(f *request.HeaderField, value []byte) {
 	h := &d.r.UpstreamHeader
 	name := h.Name(f)
+	d.copyHeaderBufOnAppend()
 	buf := h.Buf
-	if !d.ownsHeaderBuf { // the buffer may belong to a cache entry, so make the append below copy it
-		buf, d.ownsHeaderBuf = slices.Clip(buf), true
-	}
 	at := uint32(len(buf))
 	buf = append(append(buf, name...), ": "...)
 	f.Name = request.Span{Off: at, End: uint32(len(buf)) - 2}
@@ -61,6 +59,20 @@ func (d *responseDelivery) replaceHeader(f *request.HeaderField, value []byte) {
 	f.Value = request.Span{Off: f.Name.End + 2, End: uint32(len(buf))}
 	h.Buf = append(buf, "\r\n"...)
 	f.LineEnd = uint32(len(h.Buf))
+}
+
+// addHeader adds a response header as if the upstream had sent it.
+func (d *responseDelivery) addHeader(name string, value []byte) {
+	d.copyHeaderBufOnAppend()
+	d.r.UpstreamHeader.Add([]byte(name), value)
+}
+
+// copyHeaderBufOnAppend makes the first append to the header's buffer copy it, because it may belong to a cache entry.
+func (d *responseDelivery) copyHeaderBufOnAppend() {
+	if !d.ownsHeaderBuf {
+		d.r.UpstreamHeader.Buf = slices.Clip(d.r.UpstreamHeader.Buf)
+		d.ownsHeaderBuf = true
+	}
 }
 
 // apply returns the rewritten URL and reports whether the rule matched.
