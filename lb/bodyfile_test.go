@@ -44,7 +44,7 @@ func TestBodyInFileOnly(t *testing.T) {
 	}
 	long := strings.Repeat("x", 100000)
 	for _, c := range []struct{ path, body, want string }{
-		{"/clean", "small", "small; "}, {"/clean", long, long + "; "}, {"/on", "", "no file; "}, {"/off", "small", "no file; small"},
+		{"/clean", "small", "small; "}, {"/clean", long, long + "; "}, {"/clean", "", "; "}, {"/off", "small", "no file; small"},
 	} {
 		client := b.Dial(frontAddr)
 		client.Send("POST " + c.path + " HTTP/1.1\r\nHost: a\r\nContent-Length: " + strconv.Itoa(len(c.body)) + "\r\n\r\n" + c.body)

@@ -80,3 +80,57 @@ func TestRequestsAroundInitialBufferSize(t *testing.T) {
 		}
 	}
 }
+
+func TestRequestBodyIsEmptyBeyondBufferSize(t *testing.T) {
+	t.Parallel()
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, c.Body) })
+	for _, buffering := range []string{"on", "off"} {
+		b := lbtest.Start(t, site(`client_body_buffer_size 16; add_header X-Body <$request_body>;
+			location / { proxy_request_buffering `+buffering+`; proxy_pass http://`+be.Addr()+`; }`))
+		for body, want := range map[string]string{"0123456789abcdef": "<0123456789abcdef>", "0123456789abcdefg": "<>"} {
+			for _, framed := range []string{
+				fmt.Sprintf("Content-Length: %d\r\n\r\n%s", len(body), body),
+				fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", len(body), body),
+			} {
+				c := b.Dial(frontAddr)
+				c.Send("POST / HTTP/1.1\r\nHost: a\r\n" + framed)
+				if r := c.ReadResponse(); r.Header("X-Body") != want || r.Body != body {
+					t.Errorf("buffering %s, %q: got %s", buffering, framed, r)
+				}
+			}
+		}
+	}
+}
+
+func TestEmptyBodyGetsFile(t *testing.T) {
+	forEachProtocol(t, func(t *testing.T, start func(string, string) *siteClient) {
+		be := lbtest.StartBackend(t, func(c *lbtest.Call) {
+			text, err := os.ReadFile(c.Header("X-File"))
+			c.Respond(200, fmt.Sprintf("%t %q", err == nil, text))
+		})
+		c := start("", `client_body_in_file_only clean; client_body_temp_path bodies;
+			location / { proxy_set_header X-File $request_body_file; proxy_pass http://`+be.Addr()+`; }`)
+		for _, body := range []io.Reader{nil, io.MultiReader()} { // with and without a length
+			if _, got, err := c.send("POST", "/", body); err != nil || got != `true ""` {
+				t.Errorf("%T: got %q, %v", body, got, err)
+			}
+		}
+		c.expect(`200 false ""`, "/")
+	})
+}
+
+// Without 100 Continue, boto3 stalls at its next upload on the connection.
+func TestExpectWithEmptyBody(t *testing.T) {
+	t.Parallel()
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "ok") })
+	b := lbtest.Start(t, site(`location / { proxy_pass http://`+be.Addr()+`; } location /text { return 200 ok; }`))
+	c := b.Dial(frontAddr)
+	for _, path := range []string{"/", "/text"} {
+		for _, length := range []string{"Content-Length: 0\r\n", ""} {
+			c.Send("PUT " + path + " HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\n" + length + "\r\n")
+			c.Expect("HTTP/1.1 100 Continue\r\n\r\n")
+			checkResponse(t, c.ReadResponse(), "200 ok")
+		}
+	}
+	checkResponse(t, c.Do("PUT / HTTP/1.0\nExpect: 100-continue\nContent-Length: 0"), "200 ok")
+}

@@ -273,6 +273,11 @@ func (c *conn) serveBufferedRequests() connStep {
 func (c *conn) serveRequest() bool {
 	x := c.exchange
 	x.markActive()
+	if body := &x.r.Body; body.ExpectContinue && body.Framing == request.FramingNone {
+		// No handler will read this body, but clients such as boto3 misread their next response without a 100 Continue.
+		body.ExpectContinue = false
+		_ = x.WriteInterim(100, nil) // if the client is gone, writing the response fails too
+	}
 	x.handle()
 	x.markInactive()
 	return x.finish()

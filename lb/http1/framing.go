@@ -20,6 +20,7 @@ import (
 func SetRequestFraming(r *request.Request) *request.Error {
 	b := &r.Body
 	b.Framing, b.DeclaredLength, b.ExpectContinue = request.FramingNone, 0, false
+	b.DeclaredEmpty = false
 	if r.Header.PresentIDs()&framingHeaders == 0 {
 		return nil
 	}
@@ -43,13 +44,14 @@ func SetRequestFraming(r *request.Request) *request.Error {
 		if n > 0 {
 			b.Framing, b.DeclaredLength = request.FramingLength, n
 		}
+		b.DeclaredEmpty = n == 0
 	}
-	b.ExpectContinue = b.Framing != request.FramingNone && expectsContinue(r)
+	b.ExpectContinue = expectsContinue(r)
 	return nil
 }
 
 // framingHeaders are the headers that announce a body.
-var framingHeaders = request.NewHeaderSet(request.HeaderContentLength, request.HeaderTransferEncoding)
+var framingHeaders = request.NewHeaderSet(request.HeaderContentLength, request.HeaderTransferEncoding, request.HeaderExpect)
 
 // ResponseFraming determines the length of a response body (RFC 9112, 6.3). method is the request's method. length is
 // -1 if unknown; with FramingNone it is the declared length or -1. keepalive reports whether the connection can be

@@ -103,7 +103,7 @@ func TestExpect(t *testing.T) {
 	t.Parallel()
 	for in, want := range map[string]bool{
 		"1.1|Host: h|Expect: 100-Continue|Content-Length: 1||": true,
-		"1.1|Host: h|Expect: 100-continue||":                   false, // there is no body to wait for
+		"1.1|Host: h|Expect: 100-continue||":                   true,
 		"1.1|Host: h|Expect: else|Content-Length: 1||":         false,
 		"1.0|Expect: 100-continue|Content-Length: 1||":         false,
 	} {

@@ -388,6 +388,7 @@ func (b *RequestBuilder) populateRequest(size int, endStream bool) {
 		r.HostRaw = b.header.Fields[i].Value
 	}
 	body := &r.Body
+	body.DeclaredEmpty = b.contentLength == 0
 	switch {
 	case b.protocol != "" && s.MalformedReason == "":
 		s.ExtendedConnect = true

@@ -72,7 +72,7 @@ func (b *requestBody) prepare(x *upstreamFetch) *request.Error {
 		b.length = r.Body.BufferedSize
 		return nil
 	}
-	if r.Body.BufferIfFullyReceived() { // the body has already arrived, so making it replayable costs nothing
+	if r.Body.BufferIfFullyReceived(h.bodyBuffering.MaxMemory) { // the body has already arrived, so making it replayable costs nothing
 		b.length = r.Body.BufferedSize
 		return nil
 	}

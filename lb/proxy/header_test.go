@@ -45,7 +45,7 @@ func TestUpstreamRequestHeader(t *testing.T) {
 		{"framing is not to be set", "proxy_set_header Content-Length 7; proxy_set_header Transfer-Encoding chunked;", nil, "Host: PEER|"},
 		{"body of length 0", "", []string{"Content-Length: 0"}, "Host: PEER|Content-Length: 0|"},
 		{"set body", "proxy_set_body <$arg_x>;", nil, "Host: PEER|Content-Length: 2|"},
-		{"Expect ends here", "", []string{"Expect: 100-continue", "Content-Length: 0"}, "Host: PEER|Content-Length: 0|"},
+		{"Expect ends here", "", []string{"Expect: something", "Content-Length: 0"}, "Host: PEER|Content-Length: 0|"},
 		{"proxy_host and port", "proxy_set_header X-H $proxy_host; proxy_set_header X-P $proxy_port;", nil, "Host: PEER|X-H: PEER|X-P: PORT|"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -20,6 +20,7 @@ const (
 type Body struct {
 	Framing           Framing
 	DeclaredLength    int64 // declared length, or -1 if unknown
+	DeclaredEmpty     bool  // the request has "Content-Length: 0", rather than no body
 	BytesReceived     int64 // bytes read so far, excluding chunk framing
 	ChunkFramingBytes int64 // bytes of chunk framing and trailers read so far
 	ExpectContinue    bool  // the client waits for 100 Continue
@@ -31,6 +32,7 @@ type Body struct {
 	InMemory            []byte
 	File                *os.File
 	BufferedSize        int64
+	exceedsMaxMemory    bool // the body is in memory only because it arrived with the header
 	removeFileOnRelease bool // Body.File has a name on disk and must be deleted when the request ends
 
 	// UnbufferedBodyCopy is a copy of a small body that was sent upstream unbuffered, for $request_body.
@@ -55,12 +57,14 @@ type BodySource interface {
 func (b *Body) reset() {
 	b.Trailers.Reset(nil)
 	b.Framing, b.DeclaredLength, b.BytesReceived, b.ChunkFramingBytes, b.ExpectContinue, b.Source = FramingNone, 0, 0, 0, false, nil
+	b.DeclaredEmpty = false
 	b.clearBuffered()
 }
 
 func (b *Body) clearBuffered() {
 	b.Buffered, b.InMemory, b.File, b.BufferedSize, b.removeFileOnRelease = false, nil, nil, 0, false
 	b.UnbufferedBodyCopy, b.requestBodyFileVarOptions, b.requestBodyFileVarPath = nil, nil, ""
+	b.exceedsMaxMemory = false
 }
 
 // Discard drops a body that is incomplete or has already been forwarded. Later readers, such as the upstream of an
@@ -68,6 +72,7 @@ func (b *Body) clearBuffered() {
 func (b *Body) Discard() {
 	b.Release()
 	b.Framing = FramingNone
+	b.DeclaredEmpty = false
 }
 
 // Next returns the next chunk of the body, or io.EOF at the end.

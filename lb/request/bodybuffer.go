@@ -35,13 +35,14 @@ func NewBufferOptions(s *config.Settings) BodyBufferOptions {
 // Buffer reads the whole body so that it can be sent more than once. A body that arrived with the header is not copied.
 // The error comes from Next, or has status 500 if the file could not be written.
 func (b *Body) Buffer(opts BodyBufferOptions) *Error {
+	needsEmptyFile := b.DeclaredEmpty && opts.FileMode != config.BodyFileOff
 	switch {
 	case b.Buffered:
 		return nil
-	case b.Framing == FramingNone || b.Source == nil:
+	case (b.Framing == FramingNone || b.Source == nil) && !needsEmptyFile:
 		b.Buffered = true
 		return nil
-	case opts.FileMode == config.BodyFileOff && b.BufferIfFullyReceived():
+	case opts.FileMode == config.BodyFileOff && b.BufferIfFullyReceived(opts.MaxMemory):
 	default:
 		if err := b.readAll(opts); err != nil {
 			b.removeFileOnRelease = opts.FileMode != config.BodyFileOff // do not leave a partial file behind
@@ -56,8 +57,8 @@ func (b *Body) Buffer(opts BodyBufferOptions) *Error {
 }
 
 // BufferIfFullyReceived is like Buffer for a body that has already been received in full. Otherwise it consumes nothing and
-// returns false.
-func (b *Body) BufferIfFullyReceived() bool {
+// returns false. maxMemory is as in BodyBufferOptions.
+func (b *Body) BufferIfFullyReceived(maxMemory int64) bool {
 	if b.Buffered || b.Source == nil {
 		return b.Buffered
 	}
@@ -65,6 +66,7 @@ func (b *Body) BufferIfFullyReceived() bool {
 	if ok {
 		b.InMemory, b.BufferedSize, b.Buffered = p, int64(len(p)), true
 		b.BytesReceived = b.BufferedSize
+		b.exceedsMaxMemory = b.BufferedSize > maxMemory
 	}
 	return ok
 }
@@ -75,18 +77,21 @@ func (b *Body) readAll(opts BodyBufferOptions) *Error {
 	}
 	for {
 		p, err := b.Next()
-		if errors.Is(err, io.EOF) {
-			b.Buffered = true
-			return nil
-		}
-		if err != nil {
+		atEnd := errors.Is(err, io.EOF)
+		if err != nil && !atEnd {
 			if e, ok := errors.AsType[*Error](err); ok {
 				return e
 			}
 			return &Error{Source: Downstream, Status: 400, Reason: "client sent an invalid request body", Cause: err}
 		}
-		if err := b.appendChunk(p, opts); err != nil {
-			return &Error{Source: Internal, Status: 500, Reason: "cannot buffer client request body", Cause: err}
+		if !atEnd || b.BufferedSize == 0 { // an empty body may need a file too
+			if err := b.appendChunk(p, opts); err != nil {
+				return &Error{Source: Internal, Status: 500, Reason: "cannot buffer client request body", Cause: err}
+			}
+		}
+		if atEnd {
+			b.Buffered = true
+			return nil
 		}
 	}
 }
@@ -147,6 +152,7 @@ func (b *Body) Clone() (c Body, err error) {
 		return c, nil
 	}
 	c = Body{Framing: b.Framing, DeclaredLength: b.DeclaredLength, BytesReceived: b.BytesReceived, Buffered: true, InMemory: bytes.Clone(b.InMemory), BufferedSize: b.BufferedSize, requestBodyFileVarOptions: b.requestBodyFileVarOptions}
+	c.exceedsMaxMemory = b.exceedsMaxMemory
 	if b.File != nil {
 		fd, _, e := syscall.Syscall(syscall.SYS_FCNTL, b.File.Fd(), syscall.F_DUPFD_CLOEXEC, 0)
 		if e != 0 {

@@ -244,9 +244,9 @@ func addBodyVars(t *variable.Table) {
 }
 
 // requestBody returns $request_body. As in nginx, it has a value once the body has been read for an upstream, unless it
-// was written to a file.
+// exceeds client_body_buffer_size or was written to a file.
 func requestBody(r *Request) ([]byte, bool) {
-	if r.Body.Buffered && len(r.Body.InMemory) > 0 {
+	if r.Body.Buffered && len(r.Body.InMemory) > 0 && !r.Body.exceedsMaxMemory {
 		return r.Body.InMemory, true
 	}
 	return nonEmpty(r.Body.UnbufferedBodyCopy)
