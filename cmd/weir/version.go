@@ -9,14 +9,12 @@ import (
 	"runtime/debug"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/node"
 )
 
 // version is the version of the next release.
 const version = "0.1.0"
-
-// nginxVersion is the version of nginx whose directives weir recognizes.
-const nginxVersion = "1.31.1"
 
 // printVersion handles -v, -h and -V. When weir is run under the name nginx, -V also prints what tools such as certbot
 // look for.
@@ -58,7 +56,7 @@ func commitSuffix(module string) string {
 func printBuildInfo(w io.Writer, asNginx bool) {
 	modules := ""
 	if asNginx {
-		fmt.Fprintf(w, "compatible with nginx version: nginx/%s\n", nginxVersion)
+		fmt.Fprintf(w, "compatible with nginx version: nginx/%s\n", request.NginxVersion)
 		modules = " --with-http_ssl_module"
 	}
 	fmt.Fprintf(w, "built with %s for %s/%s", runtime.Version(), runtime.GOOS, runtime.GOARCH)

@@ -6,6 +6,9 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
+// NginxVersion is the version of nginx that weir is compatible with.
+const NginxVersion = "1.31.1"
+
 // ProcessInfo provides the values of process-wide variables.
 type ProcessInfo struct {
 	Hostname string
@@ -81,7 +84,7 @@ func addProcessVars(t *variable.Table, env ProcessInfo) {
 	for name, text := range map[string]string{
 		"hostname":      env.Hostname,
 		"pid":           strconv.Itoa(env.PID),
-		"nginx_version": env.Version, // $nginx_version reports weir's version, so that log formats that use it still work
+		"nginx_version": NginxVersion,
 		"weir_version":  env.Version,
 	} {
 		value := []byte(text)

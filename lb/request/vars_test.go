@@ -222,7 +222,7 @@ func TestConnectionVariables(t *testing.T) {
 		proxy_protocol_server_port 443
 		hostname box
 		pid 4711
-		nginx_version 1.2.3
+		nginx_version 1.31.1
 		weir_version 1.2.3
 		connections_active 100
 		connections_reading 1
@@ -461,7 +461,7 @@ func TestBodyVariables(t *testing.T) {
 	r := parseRequest(t, newConn(), "POST / HTTP/1.1")
 	r.Body.Framing, r.Body.Source, r.Body.BytesReceived = request.FramingChunked, completeBody{}, 3
 	checkVars(t, r, "request_body -\ncontent_length -\nrequest_length "+strconv.Itoa(len("POST / HTTP/1.1\r\n\r\n")+3))
-	r.Body.BufferIfFullyReceived()
+	r.Body.BufferIfFullyReceived(3)
 	checkVars(t, r, "request_body abc\ncontent_length 3")
 }
 
