@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/weir-lb/weir/lb/lbtest"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -75,6 +77,15 @@ func TestCGIParameters(t *testing.T) {
 			if r := b.Dial(frontAddr).Do(request); r.Body != first+want {
 				t.Errorf("%s\ngot:\n%s\nwant:\n%s", request, r.Body, first+want)
 			}
+		}
+	})
+}
+
+func TestCGIParametersOmitHopCount(t *testing.T) {
+	forEachCGI(t, func(t cgiTest) {
+		b := t.serve("location = /again { proxy_pass http://127.0.0.1:$server_port/; }", echoParams)
+		if r := b.Get(frontAddr, "/again"); r.Status != 200 || strings.Contains(r.Body, "HOPS") {
+			t.Error(r)
 		}
 	})
 }
@@ -151,7 +162,7 @@ func TestCGIResponse(t *testing.T) {
 		t.expect(get("/accel"), 200, "internal")
 		t.expect(get("/error"), 503, "internal")
 		if t.protocol == "fastcgi" {
-			t.expect(get("/line"), 502, "")
+			t.expect(get("/line"), 200, "made")
 		} else {
 			t.expect(get("/line"), 201, "made")
 		}
@@ -447,5 +458,32 @@ func TestFastCGIResetsEndedConnection(t *testing.T) {
 		if err := <-ended; !errors.Is(err, want) {
 			t.Errorf("after %q: got %v, want %v", last, err, want)
 		}
+	}
+}
+
+// PHP-FPM replaces a worker that has reached pm.max_requests only after weir has closed its side of the connection.
+func TestIdleConnectionIsClosedAfterPeer(t *testing.T) {
+	t.Parallel()
+	for name, check := range map[string]string{"request": "", "health check": "health_check interval=1h keepalive_time=1h;"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cgi := cgiTest{t, "fastcgi"}
+			closed := make(chan error, 1)
+			app := cgi.backend(func(c *lbtest.Call) {
+				c.Send(lbtest.FastCGIRecord(6, "\nok") + lbtest.FastCGIRecord(6, "") + lbtest.FastCGIEnd)
+				conn := c.Conn.(*net.TCPConn)
+				err := errors.Join(conn.CloseWrite(), conn.SetReadDeadline(time.Now().Add(lbtest.Timeout)))
+				_, readErr := io.Copy(io.Discard, conn)
+				closed <- errors.Join(err, readErr)
+			})
+			b := cgi.start("upstream u { zone u 64k; server "+app.Addr()+"; keepalive 2; }",
+				"location / { fastcgi_pass u; fastcgi_keep_conn on; "+check+" }")
+			if check == "" {
+				cgi.expect(b.Get(frontAddr, "/"), 200, "ok")
+			}
+			if err := <-closed; err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }

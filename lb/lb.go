@@ -247,6 +247,7 @@ func (b *Balancer) maintenanceLoop() {
 				}
 			}
 			b.onDemandUpstreams.sweep()
+			b.healthChecker.SweepIdleConns()
 		}
 	}
 }

@@ -188,13 +188,48 @@ func (g *ConnPool) unlinkIdle(s *peerConns, c *Conn) {
 	g.numIdle--
 }
 
-// Sweep closes connections that have been idle too long or whose peer was removed. It is called about once a second.
+// Sweep closes connections that have been idle too long, that the peer has closed, or whose peer was removed. It is called
+// about once a second.
 func (g *ConnPool) Sweep() {
 	now := wire.Now()
 	g.mu.Lock()
 	g.sweepHTTP2Conns(now)
 	g.mu.Unlock()
-	g.closeIdleFunc(func(c *Conn) bool { return c.idleExpired(g.limits.IdleTimeout, now) || c.Peer.Retired() })
+	broken := g.findBrokenIdleConns(now)
+	g.closeIdleFunc(func(c *Conn) bool {
+		if broken[c] && c.CheckIdle() != nil { // check again, because c may have been in use at the first check
+			return true
+		}
+		return c.idleExpired(g.limits.IdleTimeout, now) || c.Peer.Retired()
+	})
+}
+
+// minIdleTimeBeforeCheck is how long a connection must be idle before Sweep checks its socket. Busier ones are checked by
+// their next request.
+const minIdleTimeBeforeCheck = 500 * time.Millisecond
+
+// findBrokenIdleConns returns the idle connections that the peer has closed or written to. It makes its system calls
+// without the lock, so that requests do not wait for them.
+func (g *ConnPool) findBrokenIdleConns(now int64) map[*Conn]bool {
+	var idle []*Conn
+	g.mu.Lock()
+	for c := g.oldestIdle; c != nil; c = c.newerIdleInPool {
+		if c.idleExpired(minIdleTimeBeforeCheck, now) {
+			idle = append(idle, c)
+		}
+	}
+	g.mu.Unlock()
+	var broken map[*Conn]bool
+	for _, c := range idle {
+		if c.CheckIdle() == nil {
+			continue
+		}
+		if broken == nil {
+			broken = map[*Conn]bool{}
+		}
+		broken[c] = true
+	}
+	return broken
 }
 
 // minIdleTimeBeforeShed is how long a connection must be idle before ShedIdle closes it.

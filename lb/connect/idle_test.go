@@ -260,6 +260,25 @@ func TestSweep(t *testing.T) {
 	}
 }
 
+func TestSweepClosesWhatPeerClosed(t *testing.T) {
+	t.Parallel()
+	f := listen(t)
+	_, peer := poolOf(t, upstream.Addr{AddrPort: f.addr})
+	g := connect.NewConnPool(connect.KeepaliveLimits{MaxIdleConns: 8, MaxRequests: 100, IdleTimeout: time.Hour})
+	profile := &connect.DialProfile{}
+	closed := dial(t, g, peer, profile)
+	_ = (<-f.accepted).Close()
+	_, _ = closed.PeekByte() // wait until the FIN arrives
+	open := dial(t, g, peer, profile)
+	aSecondAgo := wire.Now() - int64(time.Second)
+	g.Release(open, aSecondAgo)
+	g.Release(closed, aSecondAgo)
+	g.Sweep()
+	if g.NumIdle() != 1 || g.Acquire(peer, profile, wire.Now()) != open {
+		t.Error("the open connection is not the only one left")
+	}
+}
+
 // TestIdleState checks the result of probing an idle connection.
 func TestIdleState(t *testing.T) {
 	t.Parallel()

@@ -45,3 +45,18 @@ func (p *ProbeEndpoint) close() {
 	p.pool.Load().Retire()
 	p.target.IdleConns.Close()
 }
+
+// SweepIdleConns closes the keepalive connections of probes that their peers have closed. It is called about once a second.
+func (c *Checker) SweepIdleConns() {
+	var pools []*connect.ConnPool
+	c.mu.Lock()
+	for _, t := range c.probeQueue {
+		if t.endpoint != nil && t.check.KeepaliveTime > 0 {
+			pools = append(pools, t.endpoint.target.IdleConns)
+		}
+	}
+	c.mu.Unlock()
+	for _, pool := range pools {
+		pool.Sweep()
+	}
+}
