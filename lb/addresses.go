@@ -12,7 +12,6 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/route"
 	"github.com/weir-lb/weir/lb/site"
-	"github.com/weir-lb/weir/lb/upstream"
 )
 
 func (c *compiler) groupByAddress(servers []*site.Server) error {
@@ -33,9 +32,6 @@ func (c *compiler) groupByAddress(servers []*site.Server) error {
 				a = &site.Address{ListenIndex: len(c.g.listenSpecs), DefaultServer: s}
 				byKey[spec.Key()] = a
 				c.g.Addresses = append(c.g.Addresses, a)
-				if !l.QUIC {
-					c.g.HTTPListenAddrs.Add(upstream.Addr{AddrPort: spec.Addr, Path: spec.UnixPath})
-				}
 				c.g.listenSpecs = append(c.g.listenSpecs, spec)
 			} else if l.OptionsSet {
 				c.g.listenSpecs[a.ListenIndex] = spec
@@ -49,6 +45,9 @@ func (c *compiler) groupByAddress(servers []*site.Server) error {
 			a.AddServerLimits(s)
 			addresses[s] = append(addresses[s], a)
 		}
+	}
+	for _, a := range c.g.Addresses {
+		a.OwnListener = c.g.OwnListeners.Add(&c.g.listenSpecs[a.ListenIndex], true)
 	}
 	for _, s := range servers {
 		if err := c.registerServer(s, addresses[s]); err != nil {

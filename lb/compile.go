@@ -41,7 +41,8 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 		c.oldUpstreams, c.oldSessionZones, c.oldLimitZones = g.upstreams, g.sessionZones, g.limitZones
 	}
 	c.proxyEnv = proxy.CompileEnv{
-		VarTable: c.g.varTable, FindFixedTarget: c.compileProxyTarget, ResolveTarget: c.targetResolver(), CertFiles: &c.certFiles, ConfPrefix: conf.ConfPrefix,
+		OwnListeners: c.g.OwnListeners,
+		VarTable:     c.g.varTable, FindFixedTarget: c.compileProxyTarget, ResolveTarget: c.targetResolver(), CertFiles: &c.certFiles, ConfPrefix: conf.ConfPrefix,
 		ShedIdle: c.b.shedIdleConns, Listeners: c.b.sockets, AllowedUnixSockets: conf.AllowedSockets(),
 	}
 	if err := errors.Join(c.compileHTTP(conf.HTTP), c.compileStream(conf.Stream)); err != nil {
@@ -120,6 +121,7 @@ func (c *compiler) compileHTTPServers(h *config.HTTP) error {
 	if err := errors.Join(c.errs...); err != nil {
 		return err
 	}
+	c.openOverriddenLogs(h)
 	c.answerACMEChallenges(servers)
 	if err := c.compileOTel(h); err != nil {
 		return err

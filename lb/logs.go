@@ -1,8 +1,10 @@
 package lb
 
 import (
+	"cmp"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/accesslog"
@@ -22,6 +24,20 @@ func (c *compiler) openLogs(h *config.HTTP) *accesslog.LogSet {
 	logs := accesslog.NewLogSet(o)
 	c.g.accessLogs = append(c.g.accessLogs, logs)
 	return logs
+}
+
+// openOverriddenLogs opens the logs of an http or stream block, so that their files exist even if every server has its own.
+// Nothing is written to them then, so a failure is only a warning. Call it after compiling the servers.
+func (c *compiler) openOverriddenLogs(h *config.HTTP) {
+	if c.b.options.Logs == nil {
+		return
+	}
+	configured := slices.DeleteFunc(slices.Clone(h.AccessLogs), func(l config.AccessLog) bool { return l.Pos.IsZero() })
+	_, accessErr := c.accessLogs.Open(configured)
+	_, err := c.errorLog(h.ErrorLogs)
+	if err := cmp.Or(accessErr, err); err != nil {
+		c.b.options.Log.Logf(errorlog.Warn, 0, "cannot open a log that no server uses: %v", err)
+	}
 }
 
 func (c *compiler) compileLogging(l *site.Location) (err error) {

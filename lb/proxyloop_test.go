@@ -64,6 +64,67 @@ func TestStreamProxyLoopEnds(t *testing.T) {
 	}
 }
 
+// The connection limit ends the test even if loops are not detected.
+func TestLoopThroughSeveralListenersEnds(t *testing.T) {
+	t.Parallel()
+	const there = "server { listen 127.0.0.1:9000; proxy_pass $there; } "
+	for name, servers := range map[string]string{
+		"TCP":          there + "server { listen 127.0.0.1:9001; proxy_pass $back; }",
+		"unix sockets": there + "server { listen 127.0.0.1:9001; proxy_pass unix:DIR/a; } server { listen unix:DIR/a; proxy_pass $back; }",
+		"pass":         there + "server { listen 127.0.0.1:9001; pass $back; }",
+		"UDP":          "server { listen 127.0.0.1:9000 udp; proxy_pass $there; } server { listen 127.0.0.1:9001 udp; proxy_pass $back; }",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := lbtest.New(t)
+			load := func(there, back string) {
+				reload(t, b, streamConf(`limit_conn_zone all zone=z:64k; limit_conn z 50;
+					map "" $there { default %s; } map "" $back { default %s; } %s`, there, back, strings.ReplaceAll(servers, "DIR", b.Dir)))
+			}
+			load("unknown", "unknown") // the real ports are chosen now
+			load(b.Addr("127.0.0.1:9001"), b.Addr("127.0.0.1:9000"))
+			if name != "UDP" {
+				b.Dial("127.0.0.1:9000").AwaitClose()
+			} else if _, err := dialPackets(t, b, "127.0.0.1:9000").Write([]byte("x")); err != nil {
+				t.Fatal(err)
+			}
+			b.Errors.Await(t, "proxy loop")
+		})
+	}
+}
+
+// The connection limit ends the test even if loops are not detected.
+func TestLoopThroughHTTPAndStreamEnds(t *testing.T) {
+	t.Parallel()
+	b := lbtest.New(t)
+	reload(t, b, streamConf(`server { listen unix:%[1]s/stream; proxy_pass unix:%[1]s/http; }`, b.Dir)+`
+		http {
+			limit_conn_zone all zone=z:64k; limit_conn z 50;
+			server { listen 127.0.0.1:8080; listen unix:`+b.Dir+`/http; location / { proxy_pass http://unix:`+b.Dir+`/stream; } }
+		}`)
+	b.Get(frontAddr, "/")
+	b.Errors.Await(t, "proxy loop")
+}
+
+// A session may return to a listener if it is routed elsewhere the second time.
+func TestStreamRevisitsListener(t *testing.T) {
+	t.Parallel()
+	b := lbtest.New(t)
+	load := func(back string) {
+		reload(t, b, streamConf(`map $remote_addr $to { 127.0.0.2 unix:%[1]s/end; default unix:%[1]s/back; }
+			server { listen 127.0.0.1:9000; proxy_pass $to; }
+			server { listen unix:%[1]s/back; proxy_bind 127.0.0.2; proxy_pass %[2]s; }
+			server { listen unix:%[1]s/end; return done; }`, b.Dir, back))
+	}
+	load("127.0.0.1:1") // the real port is chosen now
+	load(b.Addr("127.0.0.1:9000"))
+	for i := range 20 {
+		if got := b.Dial("127.0.0.1:9000").ReadAll(); got != "done" {
+			t.Fatalf("session %d: got %q, want done", i, got)
+		}
+	}
+}
+
 func TestStreamProxiesToAnotherOwnPort(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)

@@ -50,6 +50,7 @@ func (c *compiler) compileStream(h *config.HTTP) error {
 	if err := errors.Join(c.errs...); err != nil {
 		return err
 	}
+	c.openOverriddenLogs(h)
 	s := &stream.Site{Generation: c.g.Generation, FirstListenIndex: len(c.g.listenSpecs), PrereadVars: first}
 	if err := c.groupStreamByAddress(s, servers); err != nil {
 		return err
@@ -237,6 +238,9 @@ func (c *compiler) groupStreamByAddress(site *stream.Site, servers []*stream.Ser
 			a.TLS, a.ProxyProtocol = a.TLS || l.SSL, a.ProxyProtocol || l.ProxyProtocol
 			all = append(all, serverAtAddress{a, s})
 		}
+	}
+	for i, a := range site.Addresses {
+		a.OwnListener = c.g.OwnListeners.Add(&c.g.listenSpecs[site.FirstListenIndex+i], false)
 	}
 	for _, l := range all { // a second pass, because registering needs each address's default server
 		if err := c.registerStreamServer(l.Address, l.Server); err != nil {

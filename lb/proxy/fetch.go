@@ -33,6 +33,7 @@ type Fetcher struct {
 	fixedTarget   *Target     // nil if resolved per request
 	resolveTarget ResolveFunc // used if the target contains variables
 	connSettings  *connect.DialSettings
+	ownListeners  *connect.OwnListenerSet
 	useTLS        bool   // whether fixedTarget uses TLS
 	proxyHost     []byte // $proxy_host and $proxy_port of a fixed target
 	proxyPort     []byte
@@ -62,7 +63,8 @@ type upstreamFetch struct {
 	requestSent            bool            // part of the request may have reached a peer
 	connProfile            *connect.DialProfile
 	useTLS                 bool
-	errorLogPhase          string // the attempt's current step, as worded in the error log
+	streamHop              connect.Hop // set if the attempt's peer is one of weir's own stream listeners
+	errorLogPhase          string      // the attempt's current step, as worded in the error log
 
 	conn        *connect.Conn // the upstream connection; unused for HTTP/2
 	bodyDecoder http1.BodyDecoder

@@ -184,9 +184,7 @@ func (x *upstreamFetch) filterClientHeaders() {
 	header.ClearForwardingSkips()
 	http1.SkipHopByHop(header)
 	x.fetcher.strippedHeaders.markSkipped(header)
-	if fromThisHost(x.r) {
-		header.SkipForwardingUnknownName(hopsHeader)
-	}
+	header.SkipForwardingUnknownName(hopsHeader)
 	header.SkipForwardingSet(x.clientHeadersToOmit())
 }
 

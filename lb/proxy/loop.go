@@ -1,50 +1,35 @@
 package proxy
 
 import (
-	"net/netip"
 	"strconv"
 
-	"github.com/weir-lb/weir/lb/request"
+	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// A configuration that proxies to its own port would open connections until descriptors, ports or memory run out.
-// So requests from this host to one of weir's own HTTP listeners carry a hop count. No other server sees it.
-
-// maxSelfProxyHops is how often weir may pass a request from this host to itself.
-const maxSelfProxyHops = 10
-
+// hopsHeader carries the hop count from weir to its own HTTP listeners; see connect.Hop. No other server sees it.
 var hopsHeader = []byte("Weir-Hops")
 
-// OwnListenerChecker is a request.Location that knows the HTTP listeners of its configuration.
-type OwnListenerChecker interface {
-	// Listens reports whether addr is one of weir's own HTTP listeners. local is an IP address of this host, which
-	// wildcard listeners also serve.
-	Listens(addr *upstream.Addr, local netip.Addr) bool
-}
-
-// fromThisHost reports whether the client may be weir itself.
-func fromThisHost(r *request.Request) bool {
-	client := r.Conn.Remote.Addr()
-	return !client.IsValid() || client.IsLoopback() || client == r.Conn.Local.Addr()
-}
-
-// nextHopCount returns the value of the loop detection header (Weir-Hops) for a request to peer, or 0 if none is
-// needed. It fails if weir keeps proxying the request to itself.
+// nextHopCount returns the value of hopsHeader for a request to peer, or 0 if none is needed. If peer is one of weir's
+// stream listeners, it sets x.streamHop instead. It fails if weir keeps proxying the request to itself.
 func (x *upstreamFetch) nextHopCount(peer *upstream.Peer) (hops int, f *attemptFailure) {
 	r := x.r
-	if !fromThisHost(r) {
-		return 0, nil
-	}
-	if site, ok := r.Location.(OwnListenerChecker); !ok || !site.Listens(&peer.Addr, r.Conn.Local.Addr()) {
+	x.streamHop = connect.Hop{}
+	own := x.fetcher.ownListeners
+	if !own.MayContain(&peer.Addr) || x.healthCheckHeader != nil {
 		return 0, nil
 	}
 	value, _ := r.Header.Find(hopsHeader)
-	before, _ := strconv.ParseUint(string(value), 10, 8) // 0 if the request has no hop count header
-	if hops = int(before) + 1; hops > maxSelfProxyHops {
-		return 0, &attemptFailure{status: 500, isLocalError: true, message: "proxy loop: the request was proxied to weir's own listen address too many times " + phaseConnecting}
+	inHeader, _ := strconv.ParseUint(string(value), 10, 8) // 0 if the request has no hop count header
+	hop, err := own.NextHop(r.Conn, max(int(inHeader), int(r.Main().ProxyHops)), &peer.Addr, false)
+	switch {
+	case err != nil:
+		return 0, &attemptFailure{status: 500, isLocalError: true, message: err.Error() + " " + phaseConnecting}
+	case hop.LeadsToHTTP():
+		return hop.Count, nil
 	}
-	return hops, nil
+	x.streamHop = hop
+	return 0, nil
 }
 
 // appendHops appends the Weir-Hops header, which detects proxy loops, unless hops is 0.

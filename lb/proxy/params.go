@@ -39,7 +39,8 @@ func (c *compiler) compileParams(ps *config.ProxySettings) (s cgiParamSettings, 
 		host := config.SetHeader{Name: "HTTP_HOST", Value: config.Text{Value: "$host$is_request_port$request_port"}, IfNotEmpty: true}
 		list = append(slices.Clip(list), host)
 	}
-	s.paramsBlockedFromClient = []string{"HTTP_PROXY"} // applications would take HTTP_PROXY for their outgoing proxy (the httpoxy vulnerability)
+	// Applications would take HTTP_PROXY for their outgoing proxy (the httpoxy vulnerability).
+	s.paramsBlockedFromClient = []string{"HTTP_PROXY", string(cgi.AppendParamName(nil, hopsHeader))}
 	for _, p := range list {
 		compiled := cgiParam{name: []byte(p.Name), value: c.compileTemplate(p.Value), ifNotEmpty: p.IfNotEmpty}
 		if header, ok := cgi.HeaderName(p.Name); ok {

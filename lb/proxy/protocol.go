@@ -56,9 +56,11 @@ func (nonMultiplexedConnector) acquire(x *upstreamFetch, peer *upstream.Peer, fr
 		return nil
 	}
 	ctx := &lazyDialCtx{x: x}
+	x.streamHop.Announce()
 	c, err := connect.Dial(ctx, peer, x.connProfile, x.fetcher.ReadTimeout)
 	ctx.stop() // before x.peerConn is set, because handleClientAbort reads it on another goroutine
 	if err != nil {
+		x.streamHop.Cancel()
 		x.Target.IdleConns.Discard(nil)
 		return x.dialFailure(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/internal/confine"
 	"github.com/weir-lb/weir/lb/cert"
+	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/request"
@@ -64,6 +65,8 @@ type CompileEnv struct {
 	ConfPrefix string
 	ShedIdle   func() bool       // closes idle connections when file descriptors run low; see connect.DialProfile
 	Listeners  *listen.SocketSet // used to close upstream connections in batches; may be nil
+	// OwnListeners holds the configuration's listen addresses, for detecting proxy loops. It may be nil.
+	OwnListeners *connect.OwnListenerSet
 
 	AllowedUnixSockets *confine.Dirs // the Unix sockets that may be dialed; nil allows all
 }
@@ -87,7 +90,7 @@ func New(conf *config.Location, env *CompileEnv) (*Handler, error) {
 // newFetcher compiles the directives for fetching responses.
 func newFetcher(conf *config.Location, env *CompileEnv) (*Fetcher, error) {
 	pass, ps := conf.Proxy, conf.UpstreamSettings()
-	h := &Fetcher{resolveTarget: env.ResolveTarget, proto: traitsByKind[pass.Kind].newProtocol(ps)}
+	h := &Fetcher{resolveTarget: env.ResolveTarget, ownListeners: env.OwnListeners, proto: traitsByKind[pass.Kind].newProtocol(ps)}
 	h.copyFrom(conf)
 	c := compiler{varTable: env.VarTable}
 	h.allowUpstreamConditions, h.earlyHintsConditions = c.compileTemplates(ps.Allow), c.compileTemplates(conf.EarlyHints)

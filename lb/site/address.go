@@ -1,6 +1,9 @@
 package site
 
-import "github.com/weir-lb/weir/lb/route"
+import (
+	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/route"
+)
 
 // Address is a listen address with its virtual servers.
 type Address struct {
@@ -9,6 +12,7 @@ type Address struct {
 	HTTP2             bool // the listen directive has the http2 parameter; a server block can also enable HTTP/2
 	QUIC              bool // a UDP address for HTTP/3; TLS is set too
 	ProxyProtocol     bool
+	OwnListener       *connect.OwnListener
 	DefaultServer     *Server
 	Hosts             *route.HostTable[*Server]
 	headerLimits      headerLimits

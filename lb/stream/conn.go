@@ -39,6 +39,7 @@ func (c *conn) run() {
 		}
 	}
 	c.initRequest(&c.ConnInfo)
+	c.takeHopCount()
 	if c.r.LogEnabled(errorlog.Info) {
 		clientAddr := string(c.RemoteText)
 		if c.Remote.IsValid() {

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
@@ -69,11 +68,8 @@ func (x *session) Attempt(p *upstream.Peer) (upstream.AttemptOutcome, connect.Re
 	r.Attempts = append(r.Attempts, request.Attempt{Addr: p.AddrText, ServerName: p.ServerName, UpstreamStats: x.attempts.Target.Stats, ConnectTime: -1, HeaderTime: -1, ResponseTime: -1})
 	a := &r.Attempts[len(r.Attempts)-1]
 	profile, err := x.dialProfile()
-	if err == nil && isProxyLoop(r.Conn, &p.Addr) {
-		err = errProxyLoop
-	}
 	if err == nil && !r.EvalFailed() {
-		err = x.dial(p, profile)
+		err = x.dialUnlessLoop(p, profile)
 	}
 	x.attempts.Now = wire.Now()
 	if r.EvalFailed() { // a failed variable evaluation does not count against the upstream server
@@ -100,18 +96,27 @@ func (x *session) Attempt(p *upstream.Peer) (upstream.AttemptOutcome, connect.Re
 	return upstream.AttemptOutcome{Now: x.attempts.Now, Failed: !connect.IsResourceError(err), HeaderTime: -1, ResponseTime: elapsed}, decision
 }
 
-var errProxyLoop = errors.New("proxy loop: the upstream server is the address that accepted this session")
-
-// isProxyLoop reports whether a session from this host would be proxied back to the address on which it arrived. The
-// check is needed because TCP and UDP cannot carry a hop count. A session from another host is allowed: when it
-// re-enters, its source is this host, so it may be routed differently.
-func isProxyLoop(c *client.ConnInfo, peer *upstream.Addr) bool {
-	if peer.Path != "" {
-		return peer.Path == c.UnixPath
+// dialUnlessLoop connects to peer p, unless weir keeps proxying the session to itself.
+func (x *session) dialUnlessLoop(p *upstream.Peer, profile *connect.DialProfile) error {
+	hop, err := x.nextHop(&p.Addr)
+	if err != nil {
+		return err
 	}
-	from, local, to := c.Remote.Addr(), c.Local.Addr(), peer.AddrPort.Addr()
-	return peer.AddrPort.Port() == c.Local.Port() && (from.IsLoopback() || from == local) &&
-		(to == local || to.IsUnspecified() && local.IsLoopback())
+	hop.Announce()
+	err = x.dial(p, profile)
+	if err != nil {
+		hop.Cancel()
+	}
+	return err
+}
+
+// takeHopCount finds out how often weir has proxied a new session to itself.
+func (x *session) takeHopCount() {
+	x.r.ProxyHops = uint8(x.listenAddress.OwnListener.TakeHopCount(x.r.Conn))
+}
+
+func (x *session) nextHop(to *upstream.Addr) (connect.Hop, error) {
+	return x.site.OwnListeners.NextHop(x.r.Conn, int(x.r.ProxyHops), to, x.r.IsUDPSession)
 }
 
 // PeerDisabled logs that max_fails has temporarily disabled the peer. It implements connect.Attempter.

@@ -68,6 +68,7 @@ func (p *flowOpener) Open(n *datagram.FlowOpenRequest) (to datagram.Flow, respon
 		Number: s.clients.NextConnNumber(), Start: time.Now(), Remote: n.ClientAddr, RemoteText: n.ClientAddr.Addr().AppendTo(x.clientInfo.RemoteText[:0]), Local: n.LocalAddr,
 	}
 	x.initRequest(&x.clientInfo)
+	x.takeHopCount()
 	x.r.IsUDPSession, x.r.HeaderLength = true, int64(len(n.FirstDatagram))
 	if x.r.LogEnabled(errorlog.Info) {
 		x.r.Logf(errorlog.Info, "udp client %s connected to %s", n.ClientAddr, address.Name)

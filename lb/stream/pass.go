@@ -1,9 +1,13 @@
 package stream
 
 import (
+	"net/netip"
+	"strings"
+
 	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/lb/upstream"
 )
 
 // passToListener implements the pass directive: it relays the session to an http or stream listener of this process. TLS may have
@@ -19,9 +23,7 @@ func (c *conn) passToListener(to string) {
 		c.finish(500)
 		return
 	}
-	// Stop reading from the client when the receiving listener closes the passed connection, since the client may keep
-	// its side open indefinitely.
-	end, err := c.streams.handOffToListener(to, &listen.HandoffInfo{ClientAddr: clientAddrPort(&c.r), ClientInfo: &c.ConnInfo, OnClose: c.CloseRead})
+	end, err := c.handOff(to)
 	if err == nil {
 		c.upstreamConn, err = connect.WrapConn(end)
 	}
@@ -31,4 +33,27 @@ func (c *conn) passToListener(to string) {
 		return
 	}
 	c.startRelay()
+}
+
+// handOff returns a connection to the listener at the address to.
+func (c *conn) handOff(to string) (*listen.Conn, error) {
+	var addr upstream.Addr
+	if path, ok := strings.CutPrefix(to, "unix:"); ok {
+		addr.Path = path
+	} else {
+		addr.AddrPort, _ = netip.ParseAddrPort(to) // handOffToListener reports an invalid address
+	}
+	hop, err := c.nextHop(&addr)
+	if err != nil {
+		return nil, err
+	}
+	hop.Announce()
+	// Stop reading from the client when the receiving listener closes the passed connection, since the client may keep
+	// its side open indefinitely.
+	info := &listen.HandoffInfo{ClientAddr: clientAddrPort(&c.r), ClientInfo: &c.ConnInfo, OnClose: c.CloseRead}
+	end, err := c.streams.handOffToListener(to, info)
+	if err != nil {
+		hop.Cancel()
+	}
+	return end, err
 }

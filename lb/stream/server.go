@@ -36,6 +36,7 @@ type Address struct {
 	Name              []byte
 	TLS               bool
 	ProxyProtocol     bool
+	OwnListener       *connect.OwnListener
 	DefaultServer     *Server
 	Hosts             *route.HostTable[*Server]
 	RecordClientHello bool // keep the TLS ClientHello's data, because the configuration's variables use it
