@@ -61,6 +61,7 @@ http { access_log logs/access.log; ssl_certificate c.pem; ssl_certificate_key k.
 	client_body_temp_path t1; proxy_temp_path t2; fastcgi_temp_path t3; uwsgi_temp_path t4; scgi_temp_path t5; proxy_bind %[12]s1;
 	upstream servers { %[4]s %[5]s }
 	server { listen %[7]s backlog=4096; listen %[8]s ssl http2 backlog=4096; listen %[9]s http2 backlog=4096; %[11]s
+		location /files/ { alias ./; }
 		location / { proxy_pass http://servers; } location /rude { proxy_pass http://%[6]s; proxy_read_timeout 60s; } } }`
 
 // conf returns the site's configuration with the backends that the overload needs.

@@ -155,7 +155,7 @@ func importAllowlists() map[string][]string {
 		"lb/upstream": {"config"},
 		"lb/client":   {"lb/cert", "lb/listen", "lb/wire"}, // and therefore no HTTP
 		"lb/http1":    {"lb/request", "lb/variable"},
-		"lb/http3":    {"lb/multiplex", "lb/request"},
+		"lb/http3":    {"lb/multiplex", "lb/request", "lb/wire"},
 		"lb/http2":    {"lb/multiplex", "lb/request", "lb/variable", "lb/wire"},
 		"consensus":   {"config", "consensus/state", "internal/durable"},
 		"discovery":   {"config"},

@@ -56,7 +56,8 @@ type Balancer struct {
 	traces           traceBuffer
 	adminRequests    atomic.Int64 // requests to api, metrics and dashboard locations
 
-	lastIdleShedWarningAt atomic.Int64 // when shedIdleConns last warned about closing idle connections, from wire.Now
+	quicBudget                                         atomic.Int64 // in bytes; see updateQUICBudget
+	lowFDsWarning, lowMemoryWarning, quicBudgetWarning shedWarning
 
 	acceptPaused atomic.Bool // set by PauseAccept during a binary upgrade, so that only the new process accepts connections
 	closed       atomic.Bool

@@ -110,7 +110,9 @@
 //	yield/slots.go      pending network I/O runs before an HTTP/2 connection's next 32
 //	                    requests, and before the next RSA signature
 //
-// When file descriptors run low, listen/headroom.go has client/shed.go close idle connections. client/trim.go
+// When file descriptors run low, listen/headroom.go has client/shed.go close idle connections, or client/slow.go those
+// whose clients keep requests waiting (wire/waitmeter.go). The same happens when QUIC connections use up their budget
+// (client/quicbudget.go), and to slow clients when memory runs low (memory.go). client/trim.go
 // releases the memory left by a burst of handshakes.
 //
 // # TCP and UDP sessions

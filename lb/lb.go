@@ -53,18 +53,20 @@ func New(o Options) (*Balancer, error) {
 	}
 	b.managedCerts = cert.NewManagedStore(b.rsaSigningCPUSlots)
 	if b.httpServer, err = front.New(front.Options{
-		Log: o.Log, Version: o.Version, CountConnsAwaitingData: b.sockets.NumConnsAwaitingData,
+		Log: o.Log, Version: o.Version, CountConnsAwaitingData: b.sockets.NumConnsAwaitingData, ShedConns: b.shedIdleConns,
 		ServeNonHTTP: func(nc net.Conn, s *listen.Socket) bool { return b.streamServer.Serve(nc, s) },
 	}); err != nil {
 		return nil, err
 	}
 	b.streamServer = stream.New(stream.Options{Log: o.Log, Clients: b.httpServer.Clients(), TLSStats: &b.httpServer.TLS, HandOffToListener: b.sockets.HandOff})
 	b.quicServer = quicserver.New(quicserver.Options{
-		Log: o.Log, Settings: b.quicSettings,
+		Log: o.Log, Settings: b.quicSettings, HasCapacity: b.httpServer.Clients().HasQUICCapacity,
 		TLSConfig: b.httpServer.QUICTLSConfig(), ConnContext: b.httpServer.QUICConnContext, Accept: b.httpServer.AcceptQUIC,
 	})
 	b.upstreamTable.Now = wire.Now
 	b.healthChecker = health.NewChecker(checks)
+	b.updateQUICBudget()
+	go b.watchMemory()
 	go b.maintenanceLoop()
 	if o.ClusterSync != nil {
 		go b.publishSessionsLoop()
@@ -118,6 +120,7 @@ func (b *Balancer) Prepare(conf *config.Config) (*PreparedConfig, error) {
 func (p *PreparedConfig) Start() (retired <-chan struct{}) {
 	b := p.b
 	p.c.commitPoolsAndZones()
+	b.updateQUICBudget()
 	p.c.g.activatedAt = time.Now()
 	p.c.g.caches.start()
 	p.c.g.spanExporter.Start()
@@ -236,6 +239,7 @@ func (b *Balancer) maintenanceLoop() {
 		case now := <-t.C:
 			b.httpServer.Tick(now)
 			b.quicServer.Tick(now)
+			b.checkOverload()
 			b.streamServer.DropOutdatedSessions()
 			if g := b.currentGen.Load(); g != nil {
 				for _, z := range g.upstreams {

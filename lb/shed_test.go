@@ -1,6 +1,7 @@
 package lb
 
 import (
+	"math"
 	"net"
 	"net/netip"
 	"testing"
@@ -59,5 +60,18 @@ func TestShedIdleConns(t *testing.T) {
 	}
 	if b.shedIdleConns() {
 		t.Error("a recently used connection was shed")
+	}
+}
+
+func TestQUICBudgetFollowsProcessLimits(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ files, memory, want int64 }{
+		{256, math.MaxInt64, 32 << 20},
+		{1 << 20, 256 << 20, 128 << 20},
+		{1 << 20, 1, 128 << 10},
+	} {
+		if got := quicBudgetFor(c.files, c.memory); got != c.want {
+			t.Errorf("%d files and %d bytes: got %d, want %d", c.files, c.memory, got, c.want)
+		}
 	}
 }

@@ -46,7 +46,7 @@ func (c *Conn) DiscardInput(linger, idleTimeout time.Duration) {
 	buf := make([]byte, 8<<10)
 	for until := wire.Now() + int64(linger); wire.Now() < until; {
 		c.SetReadTimeout(wire.Now(), idleTimeout)
-		if _, err := c.Read(buf); err != nil {
+		if _, err := c.ReadMetered(buf); err != nil {
 			return
 		}
 	}

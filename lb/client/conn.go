@@ -97,7 +97,9 @@ func (c *Conn) ReadProxyHeader(timeout time.Duration, bind AttachConfigFunc) err
 	if _, err := c.peekFirstByte(timeout, bind); err == wire.ErrInterrupted || err == wire.ErrTimeout {
 		return err
 	}
+	c.WaitMeter().BeginWait()
 	h, err := listen.ReadProxyHeader(c.Stream.Conn(), timeout)
+	c.WaitMeter().EndWait(0)
 	c.InvalidateCachedDeadline()
 	if err != nil {
 		return err
@@ -144,7 +146,10 @@ func (c *Conn) StartTLS(h *HandshakeOptions) (plain bool, err error) {
 		}
 		return s
 	})
-	if err := c.Stream.StartTLS(config, true, h.Timeout); err != nil {
+	c.WaitMeter().BeginWait()
+	err = c.Stream.StartTLS(config, true, h.Timeout)
+	c.WaitMeter().EndWait(0)
+	if err != nil {
 		return false, err
 	}
 	if challenge != nil {

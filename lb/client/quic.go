@@ -8,16 +8,26 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 )
 
-// QUICController is how a ConnSet reaches a QUIC connection, which has no socket of its own. Both methods are called
-// with the set's lock held.
+// QUICController is how a ConnSet reaches a QUIC connection, which has no socket of its own. Its methods may be
+// called with the set's lock held.
 type QUICController interface {
 	// Wake makes the connection check whether it may stay open. It must not block.
 	Wake()
 	// Shutdown closes the connection immediately.
 	Shutdown()
+	// IdleTime reports whether the connection has no request, for how long, and whether it has had any.
+	IdleTime() (d time.Duration, hadRequest, idle bool)
+	// CloseIdle closes the connection gracefully, but without a grace period for new requests. It must not block.
+	CloseIdle()
 }
 
-// InitQUIC initializes c for a QUIC connection on a shared UDP socket. c.Stream must not be used.
+// quicConn is a ConnSet's record of a QUIC connection.
+type quicConn struct {
+	controller QUICController
+	inBudget   bool // the connection counts toward the quicBudget
+}
+
+// InitQUIC initializes c for a QUIC connection on a shared UDP socket. Of c.Stream, only the WaitMeter may be used.
 func (c *Conn) InitQUIC(set *ConnSet, socket *listen.Socket) {
 	c.set, c.Listener = set, socket
 	c.Number, c.Start = set.numAccepted.Add(1), time.Now()
@@ -48,14 +58,15 @@ func (s *ConnSet) AddQUIC(c *Conn, controller QUICController) bool {
 	if !s.mayServeNewConn(c) {
 		return false
 	}
-	s.conns[c], s.quicControllers[c] = struct{}{}, controller
+	s.conns[c] = struct{}{}
+	s.quicConns[c] = &quicConn{controller: controller}
 	return true
 }
 
 // shutdown closes a registered connection immediately. s.mu must be held.
 func (s *ConnSet) shutdown(c *Conn) {
 	if c.IsQUIC() {
-		s.quicControllers[c].Shutdown()
+		s.quicConns[c].controller.Shutdown()
 	} else {
 		c.Shutdown()
 	}

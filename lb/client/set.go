@@ -23,25 +23,24 @@ type ConnSet struct {
 	numConnsAwaitingAdd atomic.Int64 // connections accepted but not yet added to conns
 	workers             workerPool
 	memTrimmer          memoryTrimmer
+	quicBudget          quicBudget
 	onAllClosed         func()
 
-	mu                        sync.Mutex
-	listenersClosed           bool // Drain has closed the listeners, so no more connections are accepted
-	conns                     map[*Conn]struct{}
-	quicControllers           map[*Conn]QUICController // for the QUIC connections in conns
-	relayPool                 *wire.RelayPool          // nil until RelayPool is called
-	closed                    bool
-	allConnsClosed            chan struct{} // closed when the last connection ends after Drain or Close
-	lastScanWithNoConnToClose struct {      // caches for 1 ms that ShedIdle found no connection to close, since hundreds of calls may come in that time
-		at        int32
-		idleCount int
-	}
+	mu                sync.Mutex
+	listenersClosed   bool // Drain has closed the listeners, so no more connections are accepted
+	conns             map[*Conn]struct{}
+	quicConns         map[*Conn]*quicConn // for the QUIC connections in conns
+	relayPool         *wire.RelayPool     // nil until RelayPool is called
+	closed            bool
+	allConnsClosed    chan struct{} // closed when the last connection ends after Drain or Close
+	nextShed          int64         // Shed does not scan the connections before this time, from wire.Now
+	numShedCandidates int           // the result of its last scan
 }
 
 // NewSet returns an empty ConnSet. serve handles one connection and must call Add and Remove. onClosed is called when
 // the last connection is gone after Close.
 func NewSet(serve func(net.Conn, *listen.Socket), onClosed func()) *ConnSet {
-	s := &ConnSet{onAllClosed: onClosed, conns: map[*Conn]struct{}{}, quicControllers: map[*Conn]QUICController{}, allConnsClosed: make(chan struct{})}
+	s := &ConnSet{onAllClosed: onClosed, conns: map[*Conn]struct{}{}, quicConns: map[*Conn]*quicConn{}, allConnsClosed: make(chan struct{})}
 	s.workers.serveConn, s.workers.onNewGoroutine = serve, s.memTrimmer.recordConnSetup
 	return s
 }
@@ -87,7 +86,10 @@ func (s *ConnSet) Remove(c *Conn) {
 	defer s.mu.Unlock()
 	delete(s.conns, c)
 	s.parkImmediately.Store(len(s.conns) >= minConnsToParkImmediately)
-	delete(s.quicControllers, c)
+	if q := s.quicConns[c]; q != nil {
+		s.releaseQUICConnMemory(q)
+		delete(s.quicConns, c)
+	}
 	s.signalIfAllConnsClosed()
 	if s.closed && len(s.conns) == 0 {
 		s.onAllClosed()
@@ -117,8 +119,8 @@ func (s *ConnSet) WakeIdle() {
 	for c := range s.conns {
 		c.wake()
 	}
-	for _, controller := range s.quicControllers {
-		controller.Wake()
+	for _, q := range s.quicConns {
+		q.controller.Wake()
 	}
 }
 

@@ -21,7 +21,7 @@ func TestShedIdle(t *testing.T) {
 	all[0].MarkBusy() // a request has arrived
 	all[1].MarkBusy()
 	all[1].MarkPartialRequest(wire.Now() - int64(time.Hour)) // a partial request
-	if n := s.ShedIdle(); n != closeOneInNIdleConns+1 {
+	if n := s.Shed(); n != closeOneInNIdleConns+1 {
 		t.Errorf("%d were idle", n)
 	}
 	stays := func() bool { return true }
@@ -36,7 +36,7 @@ func TestShedIdle(t *testing.T) {
 			}
 		}
 	}
-	if n := NewSet(nil, nil).ShedIdle(); n != 0 {
+	if n := NewSet(nil, nil).Shed(); n != 0 {
 		t.Errorf("%d of none were idle", n)
 	}
 }
@@ -51,10 +51,10 @@ func TestShedIdleSparesUnansweredClients(t *testing.T) {
 	awaited.SetIdleSince(now-int64(time.Minute), false)
 	answered.SetIdleSince(now-int64(time.Minute-100*time.Millisecond), true)
 	s.conns[awaited], s.conns[answered] = struct{}{}, struct{}{}
-	if s.ShedIdle(); awaited.ShouldShed() || !answered.ShouldShed() {
+	if s.Shed(); awaited.ShouldShed() || !answered.ShouldShed() {
 		t.Error("it ends before one that has rested for nearly as long after a response")
 	}
-	if s.ShedIdle(); !awaited.ShouldShed() {
+	if s.Shed(); !awaited.ShouldShed() {
 		t.Error("it does not end when there is no other")
 	}
 }

@@ -84,11 +84,11 @@ func dial(ctx context.Context, to *upstream.Addr, f *DialProfile, relay *wire.Re
 	if err := f.CheckUnixSocketAllowed(to); err != nil {
 		return nil, err
 	}
-	nc, err := dialSocket(ctx, to, f, relay)
-	for tries := 0; tries < maxDialRetriesOutOfFDs && errors.Is(err, syscall.EMFILE) && f.ShedIdleConns != nil && f.ShedIdleConns(); tries++ {
-		time.Sleep(dialRetryDelayOutOfFDs)
+	var nc net.Conn
+	err := wire.RetryOutOfFDs(f.ShedIdleConns, func() (err error) {
 		nc, err = dialSocket(ctx, to, f, relay)
-	}
+		return err
+	})
 	if err != nil {
 		return nil, dialError(err)
 	}
@@ -112,13 +112,6 @@ func initStream(ctx context.Context, s *wire.Stream, nc net.Conn, f *DialProfile
 	}
 	return nil
 }
-
-// A dial that fails with EMFILE is retried, because the idle connections closed to make room take a moment to release
-// their file descriptors.
-const (
-	maxDialRetriesOutOfFDs = 200 // 200 ms in total, which is how long a new client connection is protected from being closed to free its descriptor
-	dialRetryDelayOutOfFDs = time.Millisecond
-)
 
 // IsResourceError reports whether err is a local shortage of descriptors or memory, which is not the peer's fault.
 func IsResourceError(err error) bool {

@@ -41,6 +41,7 @@ func (x *exchange) begin(c *conn, info *client.ConnInfo, g *site.Generation) {
 	x.initState(c, g, c.listenAddress, c.sniServer)
 	x.r.Reset(info, g.NumVariableSlots)
 	x.r.SubrequestRunner = x
+	x.r.SetShedFunc(c.front.shedConns)
 	x.r.ConnRequestCount, x.r.Start = uint64(c.requestCount), time.Now()
 	x.r.Log = c.listenAddress.DefaultServer.DefaultLocation.Log
 	if c.requestCount == 1 {

@@ -25,6 +25,7 @@ type Front struct {
 	clients                    *client.ConnSet
 	serverToken                []byte
 	serveNonHTTP               func(net.Conn, *listen.Socket) bool
+	shedConns                  func() bool
 	countConnsAwaitingData     func() int64            // counts accepted connections that the listener has not handed over yet because they have sent no data; may be nil
 	disconnectWatcher          *wire.DisconnectWatcher // detects disconnects of clients that are waiting for a response
 	limitRateDisconnectWatcher *wire.DisconnectWatcher // detects disconnects during limit_rate delays; separate because disconnectWatcher may already be watching the same socket
@@ -52,6 +53,8 @@ type Options struct {
 	Log                    *errorlog.Logger // the main error log
 	Version                string
 	CountConnsAwaitingData func() int64 // counts accepted connections that the listener has not handed over yet because they have sent no data
+	// ShedConns, if not nil, closes connections when descriptors run out, and reports whether there are any to close.
+	ShedConns func() bool
 	// ServeNonHTTP, if not nil, serves a non-HTTP connection and returns true. It returns false for HTTP connections.
 	ServeNonHTTP func(net.Conn, *listen.Socket) bool
 }
@@ -68,6 +71,7 @@ func New(o Options) (*Front, error) {
 	}
 	f := &Front{
 		log: o.Log, serverToken: []byte("weir/" + o.Version), countConnsAwaitingData: o.CountConnsAwaitingData, serveNonHTTP: o.ServeNonHTTP, disconnectWatcher: watcher, limitRateDisconnectWatcher: throttleWatcher,
+		shedConns: o.ShedConns,
 	}
 	if f.http2YieldSlots, err = yield.New(); err != nil {
 		return nil, errors.Join(err, watcher.Close(), throttleWatcher.Close())
@@ -128,9 +132,6 @@ func (f *Front) WakeIdle() { f.clients.WakeIdle() }
 func (f *Front) Drain(ctx context.Context, stop func() error) error {
 	return f.clients.Drain(ctx, stop)
 }
-
-// ShedIdle closes some idle connections to free file descriptors, and returns how many are idle.
-func (f *Front) ShedIdle() int { return f.clients.ShedIdle() }
 
 // SetDraining starts or stops asking clients to disconnect. New connections are still served.
 func (f *Front) SetDraining(on bool) { f.clients.SetDraining(on) }

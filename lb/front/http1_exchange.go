@@ -131,7 +131,7 @@ func (x *http1Exchange) readMoreBody() error {
 	}
 	space := x.bodyReadSpace()
 	x.c.SetReadTimeout(wire.Now(), x.loc.Conf.ClientBodyTimeout)
-	n, err := x.c.Read(space)
+	n, err := x.c.ReadMetered(space)
 	x.inputEnd += n
 	switch {
 	case n > 0:

@@ -206,7 +206,7 @@ func (m *http2Conn) shutdown() {
 	m.close(nil)
 }
 
-// Write implements http2.ServerTransport. TryWrite and Pending are promoted from wire.Stream.
+// Write implements http2.ServerTransport. Its other methods are promoted from wire.Stream.
 func (m *http2Conn) Write(p []byte) error {
 	_, err := m.conn.Stream.Write(p)
 	return err

@@ -74,6 +74,9 @@ func (m *http3Conn) Policy() http3.ClosePolicy {
 	}
 }
 
+// HasCapacity implements http3.Handler. WaitMeter is promoted from wire.Socket.
+func (m *http3Conn) HasCapacity() bool { return m.front.clients.HasQUICCapacity() }
+
 // NewStream implements http3.Handler.
 func (m *http3Conn) NewStream(early bool) *http3.Stream {
 	m.mu.Lock()
@@ -87,6 +90,7 @@ func (m *http3Conn) NewStream(early bool) *http3.Stream {
 	}
 	m.updateRemoteAfterMigration()
 	m.requestCount++
+	m.front.clients.BeginQUICRequest()
 	x := m.front.http3ExchangePool.Get().(*streamExchange)
 	x.begin(&m.conn, m.info, g)
 	x.r.EarlyData = early
@@ -123,6 +127,7 @@ func (m *http3Conn) Release(s *http3.Stream) {
 	x.release()
 	x.clearRefs()
 	m.front.http3ExchangePool.Put(x)
+	m.front.clients.EndQUICRequest()
 }
 
 // http3Stream implements clientStream for HTTP/3.

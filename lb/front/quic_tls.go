@@ -96,6 +96,7 @@ func (m *http3Conn) recordTLSState() {
 
 // OnHandshakeComplete implements http3.Handler.
 func (m *http3Conn) OnHandshakeComplete() {
+	m.MarkQUICEstablished()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.recordTLSState()

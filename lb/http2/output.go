@@ -93,6 +93,7 @@ func (c *ServerConn) flushNow() {
 		o.queuedBuf, o.queuedControlFrames, o.sending = nil, 0, true
 		c.mu.Unlock()
 		n, err := c.transport.TryWrite(b.b)
+		c.transport.WaitMeter().AddProgress(n)
 		wouldBlock := err == nil && (n < len(b.b) || c.transport.Pending())
 		c.mu.Lock()
 		if wouldBlock {

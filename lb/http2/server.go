@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/lb/multiplex"
+	"github.com/weir-lb/weir/lb/wire"
 )
 
 // A ServerTransport carries a ServerConn's output. Only one goroutine uses it at a time.
@@ -16,6 +17,8 @@ type ServerTransport interface {
 	Pending() bool
 	// Write sends any pending bytes and all of p. It may block, but must enforce a send timeout.
 	Write(p []byte) error
+	// WaitMeter returns the meter that records how long streams wait for the client.
+	WaitMeter() *wire.WaitMeter
 }
 
 // A Handler serves the requests of a ServerConn.

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/multiplex"
 	"github.com/weir-lb/weir/lb/request"
+	"github.com/weir-lb/weir/lb/wire"
 )
 
 // noAllocHandler is a Handler and ServerTransport that does not allocate.
@@ -17,6 +18,7 @@ type noAllocHandler struct {
 	body   []byte
 	done   chan struct{}
 	bytes  int
+	waits  wire.WaitMeter
 }
 
 func (h *noAllocHandler) NewStream() *ServerStream {
@@ -42,8 +44,9 @@ func (h *noAllocHandler) TryWrite(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (h *noAllocHandler) Pending() bool      { return false }
-func (h *noAllocHandler) Write([]byte) error { return nil }
+func (h *noAllocHandler) WaitMeter() *wire.WaitMeter { return &h.waits }
+func (h *noAllocHandler) Pending() bool              { return false }
+func (h *noAllocHandler) Write([]byte) error         { return nil }
 
 // newRequester returns a function that makes one request and waits for the response. The request's headers are already
 // in the HPACK tables.

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/multiplex"
 	"github.com/weir-lb/weir/lb/request"
+	"github.com/weir-lb/weir/lb/wire"
 )
 
 // serverTester drives a ServerConn without a socket. Client frames are written as text:
@@ -36,6 +37,7 @@ import (
 type serverTester struct {
 	t           testing.TB
 	c           *ServerConn
+	waits       wire.WaitMeter
 	serve       func(s *ServerStream)
 	freeStreams []*ServerStream // like a Handler's pool
 	gate        sync.Mutex      // held during Receive, so that a whole batch arrives before any of it is served
@@ -130,6 +132,8 @@ func (r *serverTester) TryWrite(p []byte) (int, error) {
 	}
 	return r.out.Write(p)
 }
+
+func (r *serverTester) WaitMeter() *wire.WaitMeter { return &r.waits }
 
 func (r *serverTester) Pending() bool { return false }
 

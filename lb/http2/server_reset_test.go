@@ -33,7 +33,7 @@ func TestResetWhileHeaderBlocked(t *testing.T) {
 	s := &ServerStream{c: c, id: 1, Stream: multiplex.Stream{SendTimeout: time.Nanosecond}} // expires before the wait starts
 	s.cond.L = &c.mu
 	fill := func() { c.output.commit(append(c.output.buf(), make([]byte, 2*outputHighWater)...)) }
-	c.transport = blockedTransport{testDone: t.Context().Done(), onWrite: func() { s.err = multiplex.ErrClientReset; fill() }}
+	c.transport = blockedTransport{ServerTransport: &serverTester{}, testDone: t.Context().Done(), onWrite: func() { s.err = multiplex.ErrClientReset; fill() }}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	fill()

@@ -70,7 +70,7 @@ func (s *ServerStream) waitForOutputQueueSpace() error {
 		}
 		s.waitingToSendHeader = true
 		c.writeQueue.push(s)
-		timedOut := !s.wait(waitWrite, until)
+		timedOut := !s.waitForClient(waitWrite, until)
 		c.writeQueue.remove(s)
 		if s.waitingToSendHeader = false; timedOut {
 			s.resetOnTimeout()

@@ -93,6 +93,18 @@ func (s *ServerStream) wait(kind int, until time.Time) bool {
 	return true
 }
 
+// waitForClient is like wait, for a change that only the client can bring about. The client of a tunnel owes no data.
+func (s *ServerStream) waitForClient(kind int, until time.Time) bool {
+	if kind == waitRead && s.ExtendedConnect {
+		return s.wait(kind, until)
+	}
+	meter, before := s.c.transport.WaitMeter(), s.bodyBytesReceived
+	meter.BeginWait()
+	inTime := s.wait(kind, until)
+	meter.EndWait(int(s.bodyBytesReceived - before))
+	return inTime
+}
+
 // setTimer arms the timer for a wait. c.mu must be held.
 func (s *ServerStream) setTimer(kind int, d time.Duration) {
 	s.timerMu.Store(&s.c.mu)
@@ -150,7 +162,7 @@ func (s *ServerStream) ReadWithTimeout(timeout time.Duration) ([]byte, error) {
 		case s.readCancelled:
 			return nil, multiplex.ErrCancelled
 		}
-		if !s.wait(waitRead, until) {
+		if !s.waitForClient(waitRead, until) {
 			return nil, multiplex.ErrClientTimeout
 		}
 	}
@@ -246,7 +258,7 @@ func (c *ServerConn) waitForRequestEnd(s *ServerStream) {
 	c.discardUnreadBody(s)
 	c.flush()
 	for until := deadlineFromNow(bodyDiscardTimeout); !s.recvClosed; {
-		if !s.wait(waitRead, until) {
+		if !s.waitForClient(waitRead, until) {
 			return
 		}
 	}
@@ -272,7 +284,7 @@ func (s *ServerStream) discardRequestBody() {
 	c.flush()
 	end := time.Now().Add(s.LingerTime)
 	for until, got := deadlineFromNow(bodyDiscardTimeout), s.bodyBytesReceived; !s.recvClosed; {
-		if !s.wait(waitRead, until) {
+		if !s.waitForClient(waitRead, until) {
 			break
 		}
 		if s.bodyBytesReceived != got && time.Now().Before(end) {

@@ -203,7 +203,7 @@ func (s *ServerStream) waitForSendProgress(until time.Time, limit int) bool {
 	s.sendBufLowWater = limit
 	defer func() { s.sendBufLowWater = 0 }()
 	for before := s.sendBuf.size; s.sendBuf.size > limit && s.sendBuf.size >= before && s.err == nil; {
-		if !s.wait(waitWrite, until) {
+		if !s.waitForClient(waitWrite, until) {
 			return false
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/quic-go/quic-go/quicvarint"
 
 	"github.com/weir-lb/weir/lb/multiplex"
+	"github.com/weir-lb/weir/lb/wire"
 )
 
 // A Handler serves the requests of a Conn. Its methods may be called concurrently.
@@ -18,6 +19,10 @@ type Handler interface {
 	OnHandshakeComplete()
 	// Policy returns the current settings for the connection. It is called periodically and after Wake.
 	Policy() ClosePolicy
+	// WaitMeter returns the meter that records how long streams wait for the client.
+	WaitMeter() *wire.WaitMeter
+	// HasCapacity reports whether the server has memory for another request. If not, the request waits.
+	HasCapacity() bool
 	// NewStream returns a stream with a fresh Request, or nil if no more requests are accepted. early means that the
 	// handshake is not complete, so the request may be a replay.
 	NewStream(early bool) *Stream
@@ -49,6 +54,13 @@ const (
 	closePollInterval = 250 * time.Millisecond
 	// maxRequestStreamID in a GOAWAY frame announces a shutdown without rejecting any request (RFC 9114, 5.2).
 	maxRequestStreamID = quicvarint.Max - 3
+
+	// guaranteedRequests is how many concurrent requests a connection may have even if the Handler has no capacity, so that
+	// other connections cannot starve it.
+	guaranteedRequests   = 2
+	capacityPollInterval = 25 * time.Millisecond
+	// closeIdleLingerTime is the ClosePolicy.LingerTime after CloseIdle.
+	closeIdleLingerTime = 2 * time.Second
 )
 
 // drainState is the stage of a graceful shutdown.
@@ -71,6 +83,7 @@ type Conn struct {
 	flood       floodGuard
 	tasks       sync.WaitGroup // counts the connection's goroutines and active requests
 	closeReason atomic.Pointer[ConnError]
+	closingIdle atomic.Bool // CloseIdle has been called
 
 	// Owned by the goroutine that runs Serve.
 	control                *quic.SendStream
@@ -116,6 +129,20 @@ func (c *Conn) Wake() {
 
 // Shutdown closes the connection immediately; active requests see a client disconnect.
 func (c *Conn) Shutdown() { _ = c.quic.CloseWithError(quic.ApplicationErrorCode(NoError), "") } // never fails
+
+// IdleTime reports whether the connection has no request, for how long, and whether it has had any.
+func (c *Conn) IdleTime() (d time.Duration, hadRequest, idle bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Since(c.idleSince), c.nextStreamID > 0, c.activeRequests == 0
+}
+
+// CloseIdle sends the final GOAWAY at once, and closes the connection as soon as its last response has been delivered. It
+// does not block.
+func (c *Conn) CloseIdle() {
+	c.closingIdle.Store(true)
+	c.Wake()
+}
 
 // closeOnError closes the connection if err is a *ConnError.
 func (c *Conn) closeOnError(err error) {
@@ -168,7 +195,7 @@ func (c *Conn) acceptUnidirectionalStreams() {
 func (c *Conn) acceptRequests() {
 	for {
 		qs, err := c.quic.AcceptStream(context.Background())
-		if err != nil {
+		if err != nil || !c.awaitCapacity() {
 			return
 		}
 		if !c.startRequest(qs) {
@@ -177,6 +204,24 @@ func (c *Conn) acceptRequests() {
 			c.closeOnError(c.flood.record(floodBadRequests))
 		}
 	}
+}
+
+// awaitCapacity waits until the connection may start another request. It returns false if the connection has ended.
+func (c *Conn) awaitCapacity() bool {
+	for !c.handler.HasCapacity() && c.numActiveRequests() >= guaranteedRequests {
+		select {
+		case <-time.After(capacityPollInterval):
+		case <-c.quic.Context().Done():
+			return false
+		}
+	}
+	return true
+}
+
+func (c *Conn) numActiveRequests() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.activeRequests
 }
 
 // startRequest passes a stream to a worker. It returns false if the connection takes no more requests.
@@ -233,12 +278,18 @@ func (c *Conn) enforceClosePolicy() {
 			return
 		}
 	}
+	c.mu.Lock()
+	c.idleSince = time.Now()
+	c.mu.Unlock()
 	c.handler.OnHandshakeComplete()
 	c.tasks.Go(c.acceptUnidirectionalStreams)
 	timer := time.NewTimer(pingInterval)
 	defer timer.Stop()
 	for {
 		policy := c.handler.Policy()
+		if c.closingIdle.Load() {
+			policy = ClosePolicy{Drain: true, LingerTime: closeIdleLingerTime}
+		}
 		timer.Reset(min(c.applyClosePolicy(&policy, time.Now()), pingInterval))
 		select {
 		case <-timer.C:

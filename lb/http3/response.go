@@ -249,9 +249,12 @@ func (s *Stream) transmit(p []byte, block bool, limiter func(int) int) (rest []b
 	if !block {
 		timeout, progress = multiplex.SlowClientWriteWait, slowClientThresholdBytes
 	}
+	meter := s.conn.handler.WaitMeter()
 	for len(p) > 0 {
 		_ = s.quic.SetWriteDeadline(deadlineFromNow(timeout)) // never fails
+		meter.BeginWait()
 		n, err := s.quic.WriteWithLimit(p, limiter)
+		meter.EndWait(n)
 		p = p[n:]
 		switch err = translateError(err); {
 		case err == nil, err == multiplex.ErrClientTimeout && n >= progress:

@@ -42,7 +42,7 @@ type streamTask Stream
 func (t *streamTask) Run() {
 	s, c := (*Stream)(t), t.conn
 	s.Stream.Reset(request.HTTP30)
-	s.reader.reset(&s.Stream, s.quic, &s.Limits, &c.flood)
+	s.reader.reset(&s.Stream, (*meteredReader)(s), &s.Limits, &c.flood)
 	s.responseWriter.reset()
 	s.LingerTime = 0
 	s.serve()
@@ -54,6 +54,22 @@ func (t *streamTask) Run() {
 	c.handler.Release(s)
 	c.requestEnded()
 }
+
+// meteredReader is the receiving side of a Stream. It records how long reads wait for the client.
+type meteredReader Stream
+
+func (r *meteredReader) Read(p []byte) (int, error) {
+	if r.ExtendedConnect { // the client of a tunnel owes no data
+		return r.quic.Read(p)
+	}
+	meter := r.conn.handler.WaitMeter()
+	meter.BeginWait()
+	n, err := r.quic.Read(p)
+	meter.EndWait(n)
+	return n, err
+}
+
+func (r *meteredReader) SetReadDeadline(t time.Time) error { return r.quic.SetReadDeadline(t) }
 
 // serve reads the request, passes it to the Handler and ends both directions of the stream.
 func (s *Stream) serve() {

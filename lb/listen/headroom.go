@@ -56,9 +56,26 @@ func (h *fdHeadroom) recordAccept(conns []*Conn, err error) {
 // in use. On older kernels lastFD, the most recently accepted descriptor, is a lower bound for it, since the kernel
 // always assigns the lowest free number.
 func countDescriptors(lastFD int) (all, free int) {
-	var files syscall.Rlimit // read the limit each time, because a reload may change it
+	all = OpenFileLimit()
 	var list syscall.Stat_t
-	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) // Getrlimit cannot fail with these arguments
-	_ = syscall.Stat("/proc/self/fd", &list)             // the size of /proc/self/fd is the number of open descriptors; it is 0 on error and before Linux 6.2
-	return int(files.Cur), int(files.Cur) - max(int(list.Size), lastFD)
+	_ = syscall.Stat("/proc/self/fd", &list) // the size of /proc/self/fd is the number of open descriptors; it is 0 on error and before Linux 6.2
+	return all, all - max(int(list.Size), lastFD)
+}
+
+// OpenFileLimit returns the process's descriptor limit, which a reload may change.
+func OpenFileLimit() int {
+	var files syscall.Rlimit
+	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) // cannot fail with these arguments
+	return int(files.Cur)
+}
+
+// LowOnDescriptors reports whether so few descriptors are free that connections should be shed.
+func LowOnDescriptors() bool {
+	lowestFree, err := syscall.Open("/", syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
+	if err != nil {
+		return err == syscall.EMFILE
+	}
+	_ = syscall.Close(lowestFree) // nothing was written
+	all, free := countDescriptors(lowestFree)
+	return free <= all/shedIdleAtOneInNFDsFree
 }

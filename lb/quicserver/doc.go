@@ -24,5 +24,5 @@
 // # Floods
 //
 // handshakes.go bounds the connections that have not completed their handshake, and with them the memory that a flood
-// of Initial packets can take.
+// of Initial packets can take. Established connections are bounded by Options.HasCapacity.
 package quicserver

@@ -100,7 +100,7 @@ func (e *endpoint) isUnused(now time.Time) bool {
 // needsAddressValidation reports whether a client without an address validation token must first be sent a QUIC Retry packet, to
 // prove its source address.
 func (e *endpoint) needsAddressValidation(net.Addr) bool {
-	if !e.key.settings.AlwaysSendRetry && e.server.handshakes.count() < handshakesBeforeRetryPacket {
+	if !e.key.settings.AlwaysSendRetry && !e.server.handshakes.needsRetry() {
 		return false
 	}
 	runtime.Gosched() // yield so that quic-go can send its queued Retry packets; it queues only eight

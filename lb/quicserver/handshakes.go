@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Limits on the handshakes in progress, each of which holds about 50 KB.
+// Limits on the handshakes in progress, each of which holds about 50 KB. SetMaxConns may lower them in proportion.
 const (
 	// handshakesBeforeRetryPacket is the number of pending handshakes at which new clients must first validate their address with a
 	// Retry packet, which costs the server no memory.
@@ -16,6 +16,7 @@ const (
 	// Beyond these numbers of pending handshakes, QUIC connections are refused and browsers fall back to TCP.
 	maxHandshakesPerClient = 1024 // per IPv4 address or IPv6 /64
 	maxHandshakes          = 4096
+	minHandshakeLimit      = 256 // the lowest value for maxHandshakes
 
 	maxHandshakeWait      = 4 * time.Second
 	handshakePollInterval = 5 * time.Millisecond
@@ -23,9 +24,28 @@ const (
 
 // handshakeLimiter counts the handshakes in progress.
 type handshakeLimiter struct {
-	mu       sync.Mutex
-	total    int
-	byClient map[netip.Prefix]int
+	mu         sync.Mutex
+	total      int
+	byClient   map[netip.Prefix]int
+	limitShift int // the limits are halved this many times
+}
+
+// SetMaxConns lowers the limits on handshakes in progress for a process that has memory for only n connections.
+func (s *Server) SetMaxConns(n int) {
+	h := &s.handshakes
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.limitShift = 0
+	for maxHandshakes>>h.limitShift > max(n, minHandshakeLimit) {
+		h.limitShift++
+	}
+}
+
+// needsRetry reports whether so many handshakes are in progress that new clients must validate their address.
+func (h *handshakeLimiter) needsRetry() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.total >= handshakesBeforeRetryPacket>>h.limitShift
 }
 
 func (h *handshakeLimiter) count() int {
@@ -40,7 +60,7 @@ func (h *handshakeLimiter) acquire(remote *net.UDPAddr) (release func()) {
 	client, _ := addr.Prefix(min(addr.BitLen(), 64)) // cannot fail: the prefix length fits the address
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.total >= maxHandshakes || h.byClient[client] >= maxHandshakesPerClient {
+	if h.total >= maxHandshakes>>h.limitShift || h.byClient[client] >= maxHandshakesPerClient>>h.limitShift {
 		return nil
 	}
 	if h.byClient == nil {

@@ -71,6 +71,7 @@ func newTestProcess(t *testing.T, name string) *testProcess {
 			}
 			return s
 		},
+		HasCapacity: func() bool { return true },
 		ConnContext: func(ctx context.Context, _ *listen.Socket) context.Context { return ctx },
 		Accept:      func(c *quic.Conn) { go p.echo(c) },
 	})

@@ -24,6 +24,9 @@ type Options struct {
 	TLSConfig *tls.Config
 	// Settings returns the settings for new connections to a local address. The zero value refuses them.
 	Settings func(socket *listen.Socket, local netip.AddrPort) Settings
+	// HasCapacity reports whether there is memory for another connection. If not, its first packets are dropped. The client
+	// repeats them, as with a full TCP backlog.
+	HasCapacity func() bool
 	// ConnContext returns the context of a new connection.
 	ConnContext func(context.Context, *listen.Socket) context.Context
 	// Accept receives each connection, usually before its handshake is complete. It must not block.
@@ -246,6 +249,9 @@ func (s *Server) settingsFor(k *socket, p *packet) (*listen.Socket, Settings, []
 
 // endpointForNewConn returns the endpoint for a packet that may start a connection, or nil to drop the packet.
 func (s *Server) endpointForNewConn(k *socket, p *packet) *endpoint {
+	if !s.options.HasCapacity() {
+		return nil
+	}
 	listener, settings, secrets := s.settingsFor(k, p)
 	key := endpointKey{socket: k, listener: listener, settings: settings, secret: secrets[0]}
 	s.mu.Lock()

@@ -25,7 +25,8 @@ type Body struct {
 	ChunkFramingBytes int64 // bytes of chunk framing and trailers read so far
 	ExpectContinue    bool  // the client waits for 100 Continue
 	Source            BodySource
-	Trailers          Header // the request's trailers; complete only after the whole body has been read
+	shedConns         func() bool // see Request.SetShedFunc
+	Trailers          Header      // the request's trailers; complete only after the whole body has been read
 
 	// Buffered is set once Buffer has read the whole body into InMemory or File.
 	Buffered            bool

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/lb/wire"
 )
 
 // BodyBufferOptions specifies where a request body is buffered.
@@ -103,7 +104,11 @@ func (b *Body) appendChunk(p []byte, opts BodyBufferOptions) error {
 			b.InMemory = append(b.InMemory, p...)
 			return nil
 		}
-		file, err := opts.createFile()
+		var file *os.File
+		err := wire.RetryOutOfFDs(b.shedConns, func() (err error) {
+			file, err = opts.createFile()
+			return err
+		})
 		if err != nil {
 			return fmt.Errorf("open() %q failed (%w)", opts.Dir, errno.Of(err))
 		}

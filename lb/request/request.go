@@ -119,6 +119,7 @@ type Metadata struct {
 	Out              ResponseWriter
 	Location         Location
 	SubrequestRunner SubrequestRunner
+	shedConns        func() bool // see SetShedFunc
 	// Parent is the request that issued this subrequest, or nil for a client request.
 	Parent          *Request
 	SubrequestDepth int // subrequest nesting depth

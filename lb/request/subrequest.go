@@ -54,6 +54,7 @@ func (r *Request) InitSubrequest(s *Request, path, args []byte) {
 	}
 	s.Header.shallowCopyFrom(&r.Header)
 	s.cachedVars = r.cachedVars
+	s.SetShedFunc(r.shedConns)
 }
 
 // MoveBodyTo gives the initialized subrequest s the method of r and transfers r's body to it.

@@ -47,7 +47,11 @@ func (f *FileHandler) openDir(r *request.Request, name []byte) (*os.File, reques
 	if !f.opener.isServable(r, name) {
 		return nil, f.rejectFileError(r, "opendir()", name, syscall.EACCES)
 	}
-	file, err := os.OpenFile(string(name), os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	var file *os.File
+	err := r.RetryOutOfFDs(func() (err error) {
+		file, err = os.OpenFile(string(name), os.O_RDONLY|syscall.O_DIRECTORY, 0)
+		return err
+	})
 	if err != nil {
 		return nil, f.rejectFileError(r, "opendir()", name, err)
 	}

@@ -197,11 +197,15 @@ func openFollowingSymlinks(r *request.Request, name []byte) (int, error) {
 
 // open opens a file under this disable_symlinks policy, bypassing open_file_cache.
 func (p symlinkPolicy) open(r *request.Request, name []byte) (f openFile, err error) {
-	if f.name = name; p.rule == config.SymlinksFollowed {
-		f.fd, err = openFollowingSymlinks(r, name)
-	} else {
-		f.fd, err = p.openCheckingSymlinks(string(name))
-	}
+	f.name = name
+	err = r.RetryOutOfFDs(func() (err error) {
+		if p.rule == config.SymlinksFollowed {
+			f.fd, err = openFollowingSymlinks(r, name)
+		} else {
+			f.fd, err = p.openCheckingSymlinks(string(name))
+		}
+		return err
+	})
 	if err != nil {
 		return f, err
 	}

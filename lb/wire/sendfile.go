@@ -33,10 +33,12 @@ func (s *Socket) sendFileBlocking(f *os.File, offset int64, n int) (moved int, e
 	if err := s.armWriteDeadline(); err != nil {
 		return 0, err
 	}
+	s.beginWriteWait()
 	waitErr := s.rawConn.Write(func(fd uintptr) bool {
 		moved, err = sendFile(fd, f, offset, n)
 		return err != syscall.EAGAIN
 	})
+	s.endWriteWait(moved)
 	if waitErr != nil {
 		return 0, mapTimeoutError(s.mapClosedError(waitErr))
 	}

@@ -30,8 +30,9 @@ type Socket struct {
 	readDeadlines
 	writeTimeout time.Duration // 0 means no timeout
 
-	readOp               *readOp // state for blocking reads; allocated on first use, because Serve does not need it
-	tryReadBeforePolling bool    // try the first read without the Go poller; conn is a lazilyPolledConn
+	// These are allocated on first use, because most connections never need them.
+	readOp    *readOp // state for blocking reads
+	waitMeter atomic.Pointer[WaitMeter]
 }
 
 var _ io.ReadWriteCloser = (*Socket)(nil)

@@ -55,7 +55,9 @@ func (s *Socket) writeBlocking(p []byte, n int) (int, error) {
 		if err := s.armWriteDeadline(); err != nil {
 			return n, err
 		}
+		s.beginWriteWait()
 		m, err := s.conn.Write(p[n:min(len(p), n+chunk)])
+		s.endWriteWait(m)
 		n += m
 		err = mapTimeoutError(err)
 		if slow := err == ErrTimeout && m > 0; err != nil && !slow {

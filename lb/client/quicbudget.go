@@ -1,0 +1,105 @@
+package client
+
+import (
+	"sync/atomic"
+
+	"github.com/weir-lb/weir/lb/wire"
+)
+
+// QUIC connections have no descriptors, so the open file limit does not bound them. They share a memory budget instead,
+// in which each connection and each request counts with a fixed estimate.
+const (
+	// QUICConnMemory is the estimate for a connection, in bytes. An idle one takes less than half of it. The rest is for the
+	// streams that its client can open before any is served.
+	QUICConnMemory    = 128 << 10
+	quicRequestMemory = 32 << 10
+
+	shedQUICAtOneInNFree = 8 // shedding starts when an eighth of the budget is left, so that new clients need not wait
+)
+
+// quicBudget is the estimated memory of all QUIC connections and its limit, in bytes.
+type quicBudget struct {
+	used      atomic.Int64
+	limit     atomic.Int64 // 0 means no limit
+	lowMemory atomic.Bool  // see SetLowMemory
+	reached   atomic.Bool  // shedding was necessary since the last call of CheckQUICBudget
+	nextShed  atomic.Int64 // earliest time of the next scan for connections to close, from wire.Now
+}
+
+// SetQUICBudget limits the estimated memory of QUIC connections and their requests, in bytes.
+func (s *ConnSet) SetQUICBudget(limit int64) { s.quicBudget.limit.Store(limit) }
+
+// SetLowMemory makes the QUIC budget count as exhausted while the process is short of memory, whatever the estimates say.
+func (s *ConnSet) SetLowMemory(low bool) { s.quicBudget.lowMemory.Store(low) }
+
+// HasQUICCapacity reports whether the budget allows another QUIC connection or request. If it is nearly used up, some idle
+// or slow QUIC connections are closed.
+func (s *ConnSet) HasQUICCapacity() bool {
+	b := &s.quicBudget
+	limit := b.limit.Load()
+	if b.lowMemory.Load() {
+		s.shedQUIC()
+		return false
+	}
+	if limit > 0 && b.used.Load() >= limit-limit/shedQUICAtOneInNFree {
+		b.reached.Store(true)
+		s.shedQUIC()
+	}
+	return limit == 0 || b.used.Load() < limit
+}
+
+// CheckQUICBudget sheds connections as HasQUICCapacity does, and reports whether the budget was nearly used up since the
+// previous call.
+func (s *ConnSet) CheckQUICBudget() (reached bool) {
+	s.HasQUICCapacity()
+	return s.quicBudget.reached.Swap(false)
+}
+
+// shedQUIC closes some idle or slow QUIC connections, at most once per shedInterval.
+func (s *ConnSet) shedQUIC() {
+	now, next := wire.Now(), s.quicBudget.nextShed.Load()
+	if now < next || !s.quicBudget.nextShed.CompareAndSwap(next, now+int64(shedInterval)) {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var found shedCandidates
+	for c, q := range s.quicConns {
+		found.addIfWaiting(c)
+		if idleTime, answered, idle := q.controller.IdleTime(); idle && q.inBudget {
+			found.addIdle(c, newIdleStamp(now-int64(idleTime), answered), toMillis(now))
+		}
+	}
+	if found.prefersSlow() && s.abortSlowest(found.slow, closeOneInNSlowConns) > 0 {
+		return
+	}
+	for _, victim := range found.longestIdle() {
+		q := s.quicConns[victim.conn]
+		s.releaseQUICConnMemory(q)
+		q.controller.CloseIdle()
+	}
+}
+
+// MarkQUICEstablished counts a connection that AddQUIC has registered toward the budget. Call it after the handshake, so
+// that packets with forged addresses cannot displace real clients.
+func (c *Conn) MarkQUICEstablished() {
+	s := c.set
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.quicConns[c].inBudget = true
+	s.quicBudget.used.Add(QUICConnMemory)
+}
+
+// releaseQUICConnMemory removes a connection that is closed or about to close from the budget. s.mu must be held.
+func (s *ConnSet) releaseQUICConnMemory(q *quicConn) {
+	if q.inBudget {
+		q.inBudget = false
+		s.quicBudget.used.Add(-QUICConnMemory)
+	}
+}
+
+// BeginQUICRequest counts a request toward the budget until EndQUICRequest.
+func (s *ConnSet) BeginQUICRequest() { s.quicBudget.used.Add(quicRequestMemory) }
+
+// EndQUICRequest undoes BeginQUICRequest.
+func (s *ConnSet) EndQUICRequest() { s.quicBudget.used.Add(-quicRequestMemory) }

@@ -1,0 +1,114 @@
+package client
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weir-lb/weir/lb/wire"
+)
+
+// fakeQUICConn is an established QUIC connection that records how it was closed.
+type fakeQUICConn struct {
+	Conn
+	idleSince time.Time // zero while it has requests
+	closed    string
+}
+
+func (c *fakeQUICConn) Wake()      {}
+func (c *fakeQUICConn) Shutdown()  { c.closed = "aborted" }
+func (c *fakeQUICConn) CloseIdle() { c.closed = "gracefully" }
+
+func (c *fakeQUICConn) IdleTime() (time.Duration, bool, bool) {
+	return time.Since(c.idleSince), true, !c.idleSince.IsZero()
+}
+
+// newSimulatedSet returns a set for a synctest bubble, whose clock starts before that of wire.Now.
+func newSimulatedSet(quicBudget int64) *ConnSet {
+	time.Sleep(-time.Duration(wire.Now())) // simulated
+	s := NewSet(nil, nil)
+	s.SetQUICBudget(quicBudget)
+	return s
+}
+
+// addQUICConn adds a connection with requests that wait for its client, or an idle one.
+func addQUICConn(s *ConnSet, waitingRequests int) *fakeQUICConn {
+	c := &fakeQUICConn{}
+	c.InitQUIC(s, nil)
+	s.AddQUIC(&c.Conn, c)
+	c.MarkQUICEstablished()
+	if waitingRequests == 0 {
+		c.idleSince = time.Now()
+	}
+	for range waitingRequests {
+		s.BeginQUICRequest()
+		c.WaitMeter().BeginWait()
+	}
+	return c
+}
+
+func TestQUICBudgetShedsLongestIdle(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSimulatedSet(8 * QUICConnMemory)
+		var all []*fakeQUICConn
+		for s.HasQUICCapacity() && len(all) < 100 {
+			all = append(all, addQUICConn(s, 0))
+			time.Sleep(5 * time.Millisecond) // simulated
+		}
+		if len(all) != 8 || !s.CheckQUICBudget() {
+			t.Fatalf("%d connections were admitted", len(all))
+		}
+		for range 10 {
+			time.Sleep(time.Second) // simulated
+			s.HasQUICCapacity()
+		}
+		for i, c := range all {
+			if (c.closed == "gracefully") != (i < 2) {
+				t.Errorf("connection %d: closed is %q", i, c.closed)
+			}
+			s.Remove(&c.Conn)
+		}
+		if used := s.quicBudget.used.Load(); used != 0 {
+			t.Errorf("%d bytes remain in the budget", used)
+		}
+	})
+}
+
+func TestLowMemoryHoldsBackQUIC(t *testing.T) {
+	t.Parallel()
+	s := NewSet(nil, nil)
+	for _, low := range []bool{true, false} {
+		s.SetLowMemory(low)
+		if s.HasQUICCapacity() == low {
+			t.Errorf("low memory is %v, and so is the capacity", low)
+		}
+	}
+}
+
+// The client that keeps the most requests waiting is closed first, whatever resource is short.
+func TestShedsSlowestClient(t *testing.T) {
+	t.Parallel()
+	for name, shed := range map[string]func(*ConnSet){
+		"descriptors": func(s *ConnSet) { s.Shed() },
+		"memory":      func(s *ConnSet) { s.ShedSlow() },
+		"QUIC budget": func(s *ConnSet) { s.HasQUICCapacity() },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSimulatedSet(QUICConnMemory)
+			paused := addQUICConn(s, 1)
+			time.Sleep(time.Hour) // simulated
+			idle, stalled, reading := addQUICConn(s, 0), addQUICConn(s, 100), addQUICConn(s, 200)
+			time.Sleep(time.Second) // simulated
+			reading.WaitMeter().AddProgress(10 << 20)
+			fresh := addQUICConn(s, 300)
+			time.Sleep(lagAllowance / 2) // simulated
+			shed(s)
+			synctest.Wait()
+			if stalled.closed != "aborted" || paused.closed+idle.closed+reading.closed+fresh.closed != "" {
+				t.Errorf("%s: stalled %q, paused %q, idle %q, reading %q, fresh %q",
+					name, stalled.closed, paused.closed, idle.closed, reading.closed, fresh.closed)
+			}
+		})
+	}
+}

@@ -1,0 +1,157 @@
+package lb_test
+
+import (
+	"crypto/tls"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/quic-go/quic-go"
+
+	"github.com/weir-lb/weir/lb/client"
+	"github.com/weir-lb/weir/lb/http2"
+	"github.com/weir-lb/weir/lb/http3"
+	"github.com/weir-lb/weir/lb/lbtest"
+)
+
+// When descriptors run out, clients that stop reading or sending are closed in every protocol. One that waits for its
+// upstream is not.
+func TestShedsStalledClients(t *testing.T) {
+	t.Parallel()
+	answer := make(chan struct{})
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
+		if c.Target == "/app/patient" {
+			<-answer
+			c.Respond(200, "done")
+			return
+		}
+		c.Send("HTTP/1.1 200 OK\r\n\r\n")
+		for chunk, err := make([]byte, 64<<10), error(nil); err == nil; {
+			_, err = c.Conn.Write(chunk)
+		}
+	})
+	b := startH3(t, `send_timeout 1h; client_body_timeout 1h; client_header_timeout 1h; proxy_read_timeout 1h;
+		location / { root .; try_files /file =404; } location /app { proxy_pass http://`+be.Addr()+`; proxy_max_temp_file_size 64k; }`)
+	if err := os.Truncate(b.Write("file", ""), 1<<30); err != nil {
+		t.Fatal(err)
+	}
+	patient1, patient2, patient3 := b.Dial(frontAddr), newFramer(t, b.Dial(frontAddr)), b.DialHTTP3(tlsAddr)
+	patient1.Send("GET /app/patient HTTP/1.1\r\nHost: a\r\n\r\n")
+	patient2.sendHeaders(1, true, "GET /app/patient")
+	patientStream := patient3.Start(lbtest.HTTP3Request("GET /app/patient"))
+	be.AwaitCalls(t, 3)
+
+	requests := append(stallDownloads(t, b, "/file"), stallDownloads(t, b, "/app")...)
+	requests = append(requests, stallUploads(t, b)...)
+	handshake := b.Dial(tlsAddr)
+	handshake.Send("\x16\x03\x01\x02\x00\x01")
+
+	for _, request := range requests {
+		isShed := func() bool {
+			b.ShedIdleConns()
+			return strings.Contains(b.Access.String(), request)
+		}
+		lbtest.Await(t, isShed, func() string { return request + " is not shed" })
+	}
+	lbtest.Await(t, func() bool { return !b.ShedIdleConns() }, func() string { return "a stalled connection remains" })
+	handshake.AwaitClose()
+
+	close(answer)
+	checkResponse(t, patient1.ReadResponse(), "200 done")
+	checkResponse(t, patientStream.ReadResponse(), "200 done")
+	if got := patient2.readResponse(1); got != "200 done" {
+		t.Error(got)
+	}
+}
+
+// stallDownloads starts to read a response in each protocol, and returns the request lines.
+func stallDownloads(t *testing.T, b *lbtest.Balancer, path string) []string {
+	t.Helper()
+	secure, err := b.Dial(tlsAddr).TLS(&tls.Config{InsecureSkipVerify: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for query, c := range map[string]*lbtest.Client{"?plain": b.Dial(frontAddr), "?tls": secure} {
+		c.Send("GET " + path + query + " HTTP/1.1\r\nHost: a\r\n\r\n")
+		c.Expect("HTTP/1.1 200")
+	}
+	for query, window := range map[string]uint32{"?window": 0, "?socket": 1 << 30} {
+		f := newFramer(t, b.Dial(frontAddr), http2.Setting{ID: http2.SettingInitialWindowSize, Value: window})
+		f.Send(string(http2.AppendWindowUpdate(nil, 0, 1<<30)))
+		f.sendHeaders(1, true, "GET "+path+query)
+		f.readUntil(http2.FrameHeaders, 1)
+	}
+	if _, _, err := b.DialHTTP3(tlsAddr).Start(lbtest.HTTP3Request("GET " + path)).ReadFrame(); err != nil {
+		t.Fatal(err)
+	}
+	return []string{path + "?plain", path + "?tls", path + "?window", path + "?socket", "GET " + path + " HTTP/3.0"}
+}
+
+// stallUploads announces a body in each protocol, and returns the request lines.
+func stallUploads(t *testing.T, b *lbtest.Balancer) []string {
+	t.Helper()
+	c := b.Dial(frontAddr)
+	c.Send("POST /app HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n")
+	c.Expect("HTTP/1.1 100")
+	f := newFramer(t, b.Dial(frontAddr))
+	f.sendHeaders(1, false, "POST /app", "expect: 100-continue")
+	f.readUntil(http2.FrameHeaders, 1)
+	checkResponse(t, b.DialHTTP3(tlsAddr).Open(lbtest.HTTP3Request("POST /app", "expect: 100-continue")).ReadResponse(), "100")
+	return []string{"POST /app HTTP/1.1", "POST /app HTTP/2.0", "POST /app HTTP/3.0"}
+}
+
+// New clients displace idle ones, which are closed gracefully.
+func TestHTTP3BudgetShedsIdleConns(t *testing.T) {
+	t.Parallel()
+	b := startH3(t, `keepalive_timeout 1h; return 204;`)
+	first := b.DialHTTP3(tlsAddr)
+	checkResponse(t, first.Do(lbtest.HTTP3Request("GET /")), "204")
+	b.SetQUICBudget(client.QUICConnMemory)
+	if _, err := b.DialHTTP3With(tlsAddr, &tls.Config{InsecureSkipVerify: true}, &quic.Config{}); err != nil {
+		t.Fatal(err)
+	}
+	if code := first.AwaitClose(); code != uint64(http3.NoError) {
+		t.Errorf("closed with code %#x", code)
+	}
+	b.Errors.Await(t, "for HTTP/3 are not enough, reusing connections")
+}
+
+// Streams with incomplete headers count toward the budget, and their connection is closed when it runs out.
+func TestHTTP3BudgetShedsSilentStreams(t *testing.T) {
+	t.Parallel()
+	b := startH3(t, `client_header_timeout 1h; return 204;`)
+	c := b.DialHTTP3(tlsAddr)
+	for range 100 {
+		c.Open("\x01")
+	}
+	checkResponse(t, c.Do(lbtest.HTTP3Request("GET /")), "204") // streams are accepted in order
+	b.SetQUICBudget(16 * client.QUICConnMemory)
+	c.AwaitClose()
+}
+
+// Without capacity, the requests of a connection wait for each other, but none fails.
+func TestHTTP3BudgetDelaysRequests(t *testing.T) {
+	t.Parallel()
+	answer := make(chan struct{})
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
+		<-answer
+		c.Respond(200, "done")
+	})
+	b := startH3(t, `location / { proxy_pass http://`+be.Addr()+`; } location = /status { stub_status; }`)
+	c := b.DialHTTP3(tlsAddr)
+	streams := []*lbtest.HTTP3Stream{c.Start(lbtest.HTTP3Request("GET /"))}
+	be.AwaitCalls(t, 1)
+	b.SetQUICBudget(1)
+	for range 5 {
+		streams = append(streams, c.Start(lbtest.HTTP3Request("GET /")))
+	}
+	be.AwaitCalls(t, 2)
+	if status := b.Get(frontAddr, "/status").Body; !strings.Contains(status, "Writing: 3 ") { // including this request
+		t.Errorf("more than two requests have started:\n%s", status)
+	}
+	b.SetQUICBudget(100 * client.QUICConnMemory)
+	close(answer)
+	for _, s := range streams {
+		checkResponse(t, s.ReadResponse(), "200 done")
+	}
+}
