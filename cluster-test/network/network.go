@@ -57,6 +57,14 @@ func New(t testing.TB, prefix string) *Network {
 // Host adds a host whose eth0 has addr, which must be in the network's prefix.
 func (n *Network) Host(name, addr string) *Host {
 	n.t.Helper()
+	h := &Host{namespace: newNamespace(n.t), Name: name, network: n}
+	h.Addr, h.port = n.attach(h.namespace, "eth0", addr)
+	return h
+}
+
+// attach connects a namespace to the switch through a new device with addr. It returns the address and the bridge port.
+func (n *Network) attach(ns *namespace, device, addr string) (at netip.Addr, port string) {
+	n.t.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	at, err := netip.ParseAddr(addr)
@@ -64,13 +72,13 @@ func (n *Network) Host(name, addr string) *Host {
 		n.t.Fatalf("%s is not in subnet %v", addr, n.prefix)
 	}
 	n.hosts++
-	h := &Host{namespace: newNamespace(n.t), Name: name, Addr: at, network: n, port: fmt.Sprint("port", n.hosts)}
+	port = fmt.Sprint("port", n.hosts)
 	n.ns.ip(
-		fmt.Sprintf("link add %s type veth peer name eth0 netns %s", h.port, h.path()),
-		fmt.Sprintf("link set %s master switch up", h.port),
+		fmt.Sprintf("link add %s type veth peer name %s netns %s", port, device, ns.path()),
+		fmt.Sprintf("link set %s master switch up", port),
 	)
-	h.ip("link set lo up", fmt.Sprintf("addr add %v/%d dev eth0", at, n.prefix.Bits()), "link set eth0 up")
-	return h
+	ns.ip("link set lo up", fmt.Sprintf("addr add %v/%d dev %s", at, n.prefix.Bits(), device), "link set "+device+" up")
+	return at, port
 }
 
 // Block drops packets from one host to another. The reverse direction stays open.

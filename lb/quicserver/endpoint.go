@@ -31,6 +31,10 @@ const (
 	maxUnidirectionalStreams    = 16
 	maxStreamWindowGrowthFactor = 16 // factor by which a stream's receive window may grow if its data is read quickly
 
+	// initialPacketSize is the size that every path must support (RFC 9000, 14); path MTU discovery then raises it. quic-go's
+	// default is 1,280 bytes, and it falls back only if the first link is too small, not one behind a router.
+	initialPacketSize = 1200
+
 	// maxHandshakeIdleTime limits how long a forged Initial packet occupies a handshake slot.
 	maxHandshakeIdleTime = 10 * time.Second
 	minIdleTimeout       = 30 * time.Second
@@ -52,6 +56,7 @@ func (s *Settings) quicConfig() *quic.Config {
 		MaxIncomingStreams: int64(s.MaxStreams), MaxIncomingUniStreams: maxUnidirectionalStreams,
 		RequireStreamCreditRelease: true, // a reset stream counts toward the stream limit until its request has ended
 		Allow0RTT:                  s.EarlyData,
+		InitialPacketSize:          initialPacketSize,
 	}
 }
 

@@ -184,6 +184,8 @@ type testClient struct {
 	retries   atomic.Int64
 	senders   sync.Map // address → true
 	lastShort atomic.Pointer[[]byte]
+
+	maxDatagramSize atomic.Int64 // if set, larger datagrams from the server are lost
 }
 
 func newTestClient(t *testing.T) *testClient {
@@ -200,6 +202,9 @@ func (c *testClient) SetWriteBuffer(int) error { return nil }
 
 func (c *testClient) ReadFrom(b []byte) (int, net.Addr, error) {
 	n, from, err := c.PacketConn.ReadFrom(b)
+	if limit := c.maxDatagramSize.Load(); limit > 0 && int64(n) > limit {
+		return c.ReadFrom(b)
+	}
 	if err == nil {
 		c.senders.Store(from.String(), true)
 		if b[0]&0xb0 == 0xb0 {

@@ -11,7 +11,9 @@ import (
 )
 
 const (
-	maxPacketSize = 1452 // the max_udp_payload_size that quic-go announces
+	// maxPacketSize covers a jumbo frame. quic-go announces a max_udp_payload_size of 1,452, but a client may fill its link
+	// before it has learned that.
+	maxPacketSize = 9216
 	longHeaderBit = 0x80
 	fixedBit      = 0x40
 )

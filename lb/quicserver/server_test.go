@@ -339,3 +339,27 @@ func FuzzPacketMessage(f *testing.F) {
 		}
 	})
 }
+
+func TestHandshakeLimitsFollowMaxConns(t *testing.T) {
+	t.Parallel()
+	for maxConns, want := range map[int]int{1: 64, 1024: 256, 1 << 20: maxHandshakesPerClient} {
+		s := &Server{}
+		s.SetMaxConns(maxConns)
+		admitted := 0
+		for s.handshakes.acquire(&net.UDPAddr{IP: net.IP{192, 0, 2, 1}}) != nil {
+			admitted++
+		}
+		if admitted != want || !s.handshakes.needsRetry() {
+			t.Errorf("%d connections: %d handshakes of one client, want %d", maxConns, admitted, want)
+		}
+	}
+}
+
+// Until the path MTU is known, no datagram is larger than every path must support.
+func TestHandshakeFitsSmallestPath(t *testing.T) {
+	t.Parallel()
+	addr, client := loopback.FreeAddr(t), newTestClient(t)
+	newTestProcess(t, "a").listen(addr)
+	client.maxDatagramSize.Store(1200)
+	client.dial(addr, "a")
+}
