@@ -2,9 +2,13 @@ package lb_test
 
 import (
 	"crypto/tls"
+	"fmt"
+	"maps"
 	"net"
+	"net/http"
 	"net/netip"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -142,24 +146,27 @@ func (c *sessionCache) Put(key string, s *tls.ClientSessionState) {
 	c.filled.Store(true)
 }
 
+// resumableConfig returns a client configuration that holds a session of the named server.
+func resumableConfig(t *testing.T, b *lbtest.Balancer, name string) *tls.Config {
+	t.Helper()
+	cache := &sessionCache{ClientSessionCache: tls.NewLRUClientSessionCache(1)}
+	config := &tls.Config{ServerName: name, InsecureSkipVerify: true, ClientSessionCache: cache}
+	if _, err := b.DialHTTP3With(tlsAddr, config, &quic.Config{}); err != nil {
+		t.Fatal(err)
+	}
+	lbtest.Await(t, cache.filled.Load, func() string { return "no session ticket" })
+	return config
+}
+
 func TestHTTP3EarlyData(t *testing.T) {
 	t.Parallel()
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "early="+c.Header("Early-Data")+".") })
 	b := startH3(t, `ssl_early_data on; keepalive_requests 1000000; location / { proxy_pass http://`+be.Addr()+`; proxy_set_header Early-Data $ssl_early_data; } }
 		server { listen 127.0.0.1:8443 quic; server_name late.test; return 204;`)
-	withSession := func(name string) *tls.Config {
-		cache := &sessionCache{ClientSessionCache: tls.NewLRUClientSessionCache(1)}
-		config := &tls.Config{ServerName: name, InsecureSkipVerify: true, ClientSessionCache: cache}
-		if _, err := b.DialHTTP3With(tlsAddr, config, &quic.Config{}); err != nil {
-			t.Fatal(err)
-		}
-		lbtest.Await(t, cache.filled.Load, func() string { return "no session ticket" })
-		return config
-	}
 
 	relay := startUDPRelay(t, b.Addr(tlsAddr))
 	relay.muted[0].Store(true) // the handshake cannot complete
-	c := relay.dial(t, withSession("a"))
+	c := relay.dial(t, resumableConfig(t, b, "a"))
 	post := lbtest.HTTP3Request("POST /post", "content-length: 1") + lbtest.HTTP3Data("a")
 	earlyGet, earlyPost := c.Start(lbtest.HTTP3Request("GET /get")), c.Start(post)
 	b.Access.AwaitLines(t, 2)
@@ -172,12 +179,63 @@ func TestHTTP3EarlyData(t *testing.T) {
 	<-c.HandshakeComplete()
 	lbtest.Await(t, func() bool { return c.Do(post).Body == "early=." }, func() string { return "the repeated request is refused" })
 
-	c = startUDPRelay(t, b.Addr(tlsAddr)).dial(t, withSession("late.test"))
+	c = startUDPRelay(t, b.Addr(tlsAddr)).dial(t, resumableConfig(t, b, "late.test"))
 	select {
 	case <-c.HandshakeComplete():
 	case <-c.Context().Done():
 	}
 	if state := c.ConnectionState(); state.Used0RTT || !state.TLS.DidResume {
 		t.Errorf("without ssl_early_data: early data %v, resumed %v", state.Used0RTT, state.TLS.DidResume)
+	}
+}
+
+// A request in early data is marked for every kind of upstream, unless the configuration sets the header itself.
+func TestEarlyDataHeaderIsAdded(t *testing.T) {
+	t.Parallel()
+	http1 := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "early="+c.Header("Early-Data")+".") }).Addr()
+	http2 := startHTTPUpstream(t, func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintf(w, "early=%s.", strings.Join(r.Header.Values("Early-Data"), "|"))
+	})
+	cases := map[string]string{ // location → the header's value at the upstream
+		"proxy_pass http://" + http1 + ";":                                 "1",
+		"proxy_pass http://" + http1 + "; proxy_pass_request_headers off;": "1",
+		"proxy_pass http://" + http1 + "; proxy_set_header early-data no;": "no",
+		"proxy_pass http://" + http1 + `; proxy_set_header Early-Data "";`: "",
+		"proxy_pass http://" + http2 + "; proxy_http_version 2;":           "1",
+		"grpc_pass " + http2 + ";":                                         "1",
+		"grpc_pass " + http2 + "; grpc_set_header Early-Data no;":          "no",
+	}
+	for _, protocol := range lbtest.CGIProtocols() {
+		addr := lbtest.StartCGIBackend(t, protocol, func(c *lbtest.Call) {
+			c.Exit("Status: 200\r\n\r\nearly=" + c.Param("HTTP_EARLY_DATA") + ".")
+		}).Addr()
+		cases[fmt.Sprintf("%s_pass %s;", protocol, addr)] = "1"
+		cases[fmt.Sprintf("%[1]s_pass %[2]s; %[1]s_param HTTP_EARLY_DATA no;", protocol, addr)] = "no"
+	}
+	locations := slices.Sorted(maps.Keys(cases))
+	conf := "ssl_early_data on; keepalive_requests 1000000;"
+	for i, directives := range locations {
+		conf += fmt.Sprintf("location = /%d { %s }", i, directives)
+	}
+	b := startH3(t, conf)
+	relay := startUDPRelay(t, b.Addr(tlsAddr))
+	relay.muted[0].Store(true) // the handshake cannot complete
+	c := relay.dial(t, resumableConfig(t, b, "a"))
+	var streams []*lbtest.HTTP3Stream
+	for i := range locations {
+		streams = append(streams, c.Start(lbtest.HTTP3Request(fmt.Sprint("GET /", i))))
+		streams = append(streams, c.Start(lbtest.HTTP3Request(fmt.Sprint("GET /", i), "early-data: 0")))
+	}
+	b.Access.AwaitLines(t, len(streams))
+	relay.muted[0].Store(false)
+	for i, s := range streams {
+		if got, want := s.ReadResponse().Body, "early="+cases[locations[i/2]]+"."; got != want {
+			t.Errorf("%s: got %q, want %q", locations[i/2], got, want)
+		}
+	}
+	late := b.DialHTTP3(tlsAddr)
+	for i, directives := range locations {
+		isUnmarked := func() bool { return late.Do(lbtest.HTTP3Request(fmt.Sprint("GET /", i))).Body != "early=1." }
+		lbtest.Await(t, isUnmarked, func() string { return directives + " marks a request after the handshake" })
 	}
 }

@@ -75,6 +75,9 @@ func (x *upstreamFetch) writeHTTPHeader(hops int) {
 		dst = x.appendSetHeaders(dst, r.ProxyHost) // HTTP/1.1 requires Host (RFC 9112, 3.2), so default to $proxy_host
 	}
 	dst = appendHops(dst, hops)
+	if x.addsEarlyDataHeader() {
+		dst = append(dst, earlyDataHeader+": 1\r\n"...)
+	}
 	dst = x.appendCacheHeaders(dst)
 	dst = x.appendFraming(dst)
 	if te, ok := r.Header.Get(request.HeaderTE); ok && h.forwardsTEHeader && bytes.Contains(ascii.ToLower(te), []byte("trailers")) {
@@ -186,6 +189,9 @@ func (x *upstreamFetch) filterClientHeaders() {
 	x.fetcher.strippedHeaders.markSkipped(header)
 	header.SkipForwardingUnknownName(hopsHeader)
 	header.SkipForwardingSet(x.clientHeadersToOmit())
+	if x.addsEarlyDataHeader() {
+		header.SkipForwardingUnknownName([]byte(earlyDataHeader))
+	}
 }
 
 // clientHeadersToOmit returns the client's headers that must not be forwarded when the upstream request is made for a

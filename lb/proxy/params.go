@@ -72,6 +72,9 @@ func (x *upstreamFetch) writeParams(e cgiParamEncoder) *attemptFailure {
 			buf = e.AppendParam(buf, cgi.AppendParamName(r.Arena().Scratch(), f.id.String()), f.value)
 		}
 	}
+	if x.addsEarlyDataHeader() {
+		buf = e.AppendParam(buf, []byte(earlyDataParam), []byte("1"))
+	}
 	if h.PassHeaders {
 		buf = x.appendHeaderParams(buf, e)
 	}
@@ -98,7 +101,7 @@ func (x *upstreamFetch) appendHeaderParams(buf []byte, e cgiParamEncoder) []byte
 			continue // skip a name such as If_Match, which maps to the same CGI parameter as the withheld If-Match
 		}
 		x.cgiScratch = cgi.AppendParamName(x.cgiScratch[:0], name)
-		if x.fetcher.isBlockedFromClient(x.cgiScratch) {
+		if x.fetcher.isBlockedFromClient(x.cgiScratch) || (x.addsEarlyDataHeader() && string(x.cgiScratch) == earlyDataParam) {
 			continue
 		}
 		n := len(x.cgiScratch)
