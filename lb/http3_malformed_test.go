@@ -184,3 +184,48 @@ func TestHTTP3ResetFlood(t *testing.T) {
 	}
 	b.Errors.Await(t, "client opened and reset too many streams")
 }
+
+// A request that waits without reading its body ends as soon as the client resets that body.
+func TestHTTP3UploadResetEndsWaitingRequest(t *testing.T) {
+	t.Parallel()
+	be := lbtest.StartBackend(t, (*lbtest.Call).Hang)
+	b := startH3(t, `location /delayed { limit_req zone=z burst=5; empty_gif; }
+		location /authorized { auth_request /auth; empty_gif; }
+		location = /auth { proxy_pass http://`+be.Addr()+`; proxy_pass_request_body off; proxy_read_timeout 1h; } }
+		limit_req_zone $host zone=z:1m rate=1r/m; server { listen 127.0.0.1:8081;`)
+	c := b.DialHTTP3(tlsAddr)
+	c.Do(lbtest.HTTP3Request("GET /delayed")) // uses up the rate
+	upload := func(path string) *lbtest.HTTP3Stream {
+		return c.Open(lbtest.HTTP3Request("POST "+path, "content-length: 10") + lbtest.HTTP3Data("half"))
+	}
+
+	s := upload("/delayed")
+	b.Errors.Await(t, "delaying request")
+	s.CancelWrite(quic.StreamErrorCode(http3.RequestCancelled))
+	b.Access.Await(t, "POST /delayed HTTP/3.0|499|")
+
+	s = upload("/authorized")
+	be.AwaitCalls(t, 1)
+	s.CancelWrite(quic.StreamErrorCode(http3.RequestCancelled))
+	b.Access.Await(t, "POST /authorized HTTP/3.0|499|")
+}
+
+// The regular end of a body does not cancel a delayed request.
+func TestHTTP3UploadEndsDuringDelay(t *testing.T) {
+	t.Parallel()
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, c.Body) })
+	b := startH3(t, `location / { limit_req zone=z burst=5; proxy_pass http://`+be.Addr()+`; } }
+		limit_req_zone $host zone=z:1m rate=10r/s; server { listen 127.0.0.1:8081;`)
+	c := b.DialHTTP3(tlsAddr)
+	var streams []*lbtest.HTTP3Stream
+	for range 3 {
+		streams = append(streams, c.Open(lbtest.HTTP3Request("POST /")+lbtest.HTTP3Data("a")))
+	}
+	for _, s := range streams {
+		s.Send(lbtest.HTTP3Data("b"))
+		s.Close()
+	}
+	for _, s := range streams {
+		checkResponse(t, s.ReadResponse(), "200 ab")
+	}
+}

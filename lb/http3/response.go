@@ -101,6 +101,9 @@ func (s *Stream) WriteHeader(o *multiplex.ResponseHeaderOptions) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.headerSent = true
+	if s.awaitsUpload.Swap(false) { // a client that has seen the response may stop sending and still want the rest
+		s.quic.SetReceiveFinalSizeCallback(nil)
+	}
 	s.encodeStatus(s.Request.Response.Status)
 	s.responseFields.EmitResponse(&s.Request.Response, o, s.encodeField)
 	s.queueHeaderBlock()
@@ -296,6 +299,7 @@ func (s *Stream) ReleaseConnLimits() { s.Request.ReleaseLimitConnSlots() }
 
 // Sleep blocks for d. It returns early if the stream ends.
 func (s *Stream) Sleep(d time.Duration) error {
+	s.cancelOnUploadReset()
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

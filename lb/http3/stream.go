@@ -2,8 +2,10 @@ package http3
 
 import (
 	"context"
+	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -31,6 +33,8 @@ type Stream struct {
 	quic    *quic.Stream
 	reader  requestReader
 	watcher *closeWatcher // nil until WatchClose is called
+	// awaitsUpload is set from the headers of a request with a body until its response starts; see cancelOnUploadReset.
+	awaitsUpload atomic.Bool
 	responseWriter
 }
 
@@ -86,6 +90,7 @@ func (s *Stream) serve() {
 		s.quic.SetPriority(int8(s.Priority.Urgency), true)
 	}
 	c.flood.requests.Add(1)
+	s.awaitsUpload.Store(s.reader.err != io.EOF)
 	c.handler.Serve(s)
 	if s.responseFullyQueued && s.sendErr == nil && s.Flush() == multiplex.ErrClientTimeout {
 		c.handler.OnStreamError(msgClientTimeout)
@@ -167,6 +172,23 @@ func closeReason(s *quic.Stream) error {
 	return translateError(context.Cause(ctx))
 }
 
+// cancelOnUploadReset makes a reset of the request body cancel the response too, until that starts. QUIC resets each
+// direction on its own, so a request that waits without reading its body would not notice.
+func (s *Stream) cancelOnUploadReset() {
+	if !s.awaitsUpload.Load() {
+		return
+	}
+	stream := s.quic
+	stream.SetReceiveFinalSizeCallback(func(int64) {
+		go func() { // the callback must not block, but a read waits for any other read
+			_, err := stream.Read(nil) // tells a reset from a regular end
+			if reset, ok := errors.AsType[*quic.StreamError](err); ok && reset.Remote {
+				stream.CancelWrite(quic.StreamErrorCode(RequestIncomplete))
+			}
+		}()
+	})
+}
+
 // closeWatcher holds the callbacks registered with WatchClose. It is not reused, because the close notification may
 // arrive after the request has ended.
 type closeWatcher struct {
@@ -180,6 +202,7 @@ type closeWatcher struct {
 // WatchClose calls onClose once if the client cancels the request or disconnects before UnwatchClose, or immediately if
 // it already has. onClose must not block or call the stream. Watches can be nested, as for subrequests.
 func (s *Stream) WatchClose(onClose func()) {
+	s.cancelOnUploadReset()
 	if s.watcher == nil {
 		w, stream := &closeWatcher{}, s.quic
 		w.stop = context.AfterFunc(stream.Context(), func() {
