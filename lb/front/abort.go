@@ -8,7 +8,7 @@ const maxVariableEvalFailures = 2
 
 // mustAbortOnVariableError reports whether a variable evaluation has failed, so that the pending response must not be sent.
 func (x *exchange) mustAbortOnVariableError() bool {
-	return x.r.EvalFailed() && x.variableEvalFailures < maxVariableEvalFailures && !x.requestMalformed
+	return x.r.EvalFailed() && x.variableEvalFailures < maxVariableEvalFailures
 }
 
 // handleVariableError replaces the response with a 500 after a $variable could not be evaluated. error_page applies only

@@ -90,21 +90,6 @@ func (x *exchange) clearRefs() {
 	x.c, x.gen, x.listenAddress, x.sniServer, x.srv, x.loc, x.r.Conn = nil, nil, nil, nil, nil, nil, nil
 }
 
-func (x *exchange) rejectMalformed(bad *request.Error) {
-	x.srv, x.loc = x.listenAddress.DefaultServer, x.listenAddress.DefaultServer.DefaultLocation
-	r := &x.r
-	r.ServerName, r.Location, r.Log = x.srv.Name, x.loc, x.loc.Log
-	r.LogError(errorlog.Info, bad.Error())
-	r.Response.CloseConn = true
-	r.Body.Framing = request.FramingNone
-	x.requestMalformed = true
-	if x.requestTruncated {
-		r.Response.Status, r.Response.Aborted = bad.Status, true
-		return
-	}
-	x.sendBuiltinPage(bad.Status)
-}
-
 // markForRSTIfConfigured applies reset_timedout_connection after a client timeout or status 444.
 func (x *exchange) markForRSTIfConfigured() {
 	x.closeWithRST = x.closeWithRST || x.loc.Conf.ResetTimedoutConnection

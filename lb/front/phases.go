@@ -57,6 +57,19 @@ func (x *exchange) runPhases(v request.Action) {
 
 // selectServer selects the virtual server and decodes the request path.
 func (x *exchange) selectServer() request.Action {
+	if action := x.findServer(); action != request.Next {
+		return action
+	}
+	if bad := x.decodePath(); bad != nil {
+		x.r.LogError(errorlog.Info, bad.Error())
+		x.r.Response.CloseConn = true
+		return x.r.Reject(bad.Status)
+	}
+	return x.checkClient()
+}
+
+// findServer selects the virtual server, and rejects the request if its connection may not reach that server.
+func (x *exchange) findServer() request.Action {
 	r := &x.r
 	x.srv = x.listenAddress.DefaultServer
 	r.Host = r.Header.Bytes(r.HostName)
@@ -80,17 +93,27 @@ func (x *exchange) selectServer() request.Action {
 		r.LogError(errorlog.Info, "client attempted to request the server name for which the negotiated protocol is disabled")
 		return r.Reject(421)
 	}
+	return request.Next
+}
+
+// decodePath sets the request's path and arguments from its target.
+func (x *exchange) decodePath() *request.Error {
+	r := &x.r
 	target, args, _ := http1.SplitTarget(r.URI())
 	path, plain, bad := http1.DecodePath(r.Arena().Scratch(), target, x.srv.Conf.MergeSlashes)
 	if bad != nil {
-		r.LogError(errorlog.Info, bad.Error())
-		r.Response.CloseConn = true
-		return r.Reject(bad.Status)
+		return bad
 	}
 	if !plain {
 		path = r.Arena().CommitScratch(path)
 	}
 	r.Path, r.Args = path, args
+	return nil
+}
+
+// checkClient applies the server's TLS requirements and its realip.
+func (x *exchange) checkClient() request.Action {
+	r := &x.r
 	if status := x.checkTLS(); status != 0 {
 		return r.Reject(status)
 	}

@@ -255,6 +255,7 @@ func (c *conn) serveBufferedRequests() connStep {
 			x.consumeRequestHeader(x.inputEnd) // treat all input as the header so that it can be logged; the connection closes afterwards
 			x.requestTruncated = c.requestCount == 1 && bad.Status == 400 && len(x.r.Header.Fields) == 0 && c.allowsH2C()
 			x.rejectMalformed(bad)
+			x.markInactive()
 			x.finish()
 			return stepClose
 		}

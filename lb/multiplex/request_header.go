@@ -277,6 +277,9 @@ func (b *RequestBuilder) handleHostHeader(value string) bool {
 func (b *RequestBuilder) buildRequestLine() {
 	if bad := b.checkPseudoHeaders(); bad != "" {
 		b.errMsg = cmp.Or(b.errMsg, bad)
+		if b.authority != "" && isPrintable(b.authority) {
+			b.header.AddString("host", b.authority) // it selects the server whose error_page applies
+		}
 		return
 	}
 	r := &b.stream.Request.Metadata
