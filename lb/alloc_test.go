@@ -92,7 +92,7 @@ func newRepeatClient(tb testing.TB, b *lbtest.Balancer, request string) *repeatC
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { conn.Close() })
-	conn.SetDeadline(time.Now().Add(time.Minute))
+	conn.SetDeadline(time.Now().Add(5 * time.Minute))
 	a := &repeatClient{conn: conn, request: []byte(request), in: make([]byte, 128<<10)}
 	if _, err := conn.Write(a.request); err != nil {
 		tb.Fatal(err)
@@ -215,10 +215,15 @@ func (c *steadyCase) start(tb testing.TB) *repeatClient {
 	return newRepeatClient(tb, b, request)
 }
 
+// maxCostRounds is how often a test may measure the cost of requests with a counter of the whole process. Timers, the
+// garbage collector and what earlier tests left running add to that counter, the more so the slower the machine is. A
+// cost of the requests themselves shows in every round, so one round within the limit is enough.
+const maxCostRounds = 300
+
 // TestSteadyRequestsAllocateNothing counts all allocations of the process during requests, so it must not run in
 // parallel.
 func TestSteadyRequestsAllocateNothing(t *testing.T) {
-	const warm, rounds, n = 200, 10, 100
+	const warm, n = 200, 100
 	for _, c := range steadyCases() {
 		t.Run(c.name, func(t *testing.T) {
 			a := c.start(t)
@@ -230,17 +235,16 @@ func TestSteadyRequestsAllocateNothing(t *testing.T) {
 				}
 			}
 			run(warm)
-			// A GC empties the pools and the next requests refill them. A per-request allocation shows in every round,
-			// so take the minimum.
+			limit := c.groups + 0.05
 			least := math.Inf(1)
-			for range rounds {
+			for round := 0; round < maxCostRounds && least >= limit; round++ {
 				var before, after runtime.MemStats
 				runtime.ReadMemStats(&before)
 				run(n)
 				runtime.ReadMemStats(&after)
 				least = min(least, float64(after.Mallocs-before.Mallocs)/n)
 			}
-			if least >= c.groups+0.05 {
+			if least >= limit {
 				t.Errorf("%.2f allocations per request", least)
 			}
 		})
@@ -340,8 +344,9 @@ func TestStreamUDPReuse(t *testing.T) {
 	c.roundTrip("a")
 	const sessions = 300
 	buf := make([]byte, 100)
-	least := uint64(math.MaxUint64) // of several rounds, because the first ones fill a buffer pool for each CPU
-	for range 5 {
+	const limit = 3000
+	least := uint64(math.MaxUint64)
+	for round := 0; round < maxCostRounds && least > limit; round++ {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		for range sessions {
@@ -355,7 +360,7 @@ func TestStreamUDPReuse(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		least = min(least, (after.TotalAlloc-before.TotalAlloc)/sessions)
 	}
-	if least > 3000 {
+	if least > limit {
 		t.Errorf("%d bytes for each session", least)
 	}
 }

@@ -168,13 +168,14 @@ func ioCalls(tb testing.TB) (calls int) {
 
 // TestClusterAddsNoRequestCost checks that cluster sync adds no allocations or I/O calls to requests.
 func TestClusterAddsNoRequestCost(t *testing.T) {
-	const warm, rounds, n = 200, 10, 100
+	const warm, minRounds, n = 200, 10, 100
 	alone, shared := startShared(t, false), startShared(t, true)
 	alone.cost(t, warm)
 	shared.cost(t, warm)
 	// Machine load changes how often the runtime wakes its poller. That affects some rounds, but not all.
 	without, with := alone.cost(t, n), shared.cost(t, n)
-	for range rounds - 1 {
+	isWithinLimits := func() bool { return with.allocations < 0.05 && with.calls <= without.calls+0.5 }
+	for round := 1; round < maxCostRounds && (round < minRounds || !isWithinLimits()); round++ {
 		without, with = without.lowest(alone.cost(t, n)), with.lowest(shared.cost(t, n))
 	}
 	t.Logf("without %+v, with %+v", without, with)

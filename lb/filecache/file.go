@@ -5,12 +5,18 @@ package filecache
 import (
 	"fmt"
 	"io"
+	"io/fs"
 	"math"
 	"os"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 // Cache is a set of files that share a parser. T is the parsed form of a file.
@@ -38,7 +44,7 @@ func (f *Cache[T]) Get(name []byte) *File[T] {
 		if len(f.byName) >= maxFiles {
 			clear(f.byName)
 		}
-		file = &File[T]{cache: f, name: string(name)}
+		file = &File[T]{cache: f, name: string(name), cName: append(slices.Clone(name), 0)}
 		f.byName[file.name] = file
 	}
 	return file
@@ -61,6 +67,7 @@ func (f *Cache[T]) NewInMemoryFile(name string, text []byte) (*File[T], error) {
 type File[T any] struct {
 	cache   *Cache[T]
 	name    string
+	cName   []byte     // name with a terminating NUL
 	mu      sync.Mutex // held while reloading
 	current atomic.Pointer[snapshot[T]]
 }
@@ -98,11 +105,10 @@ func (f *File[T]) Read() (value T, err error) {
 	if r := f.current.Load(); r != nil && now.UnixNano()-r.lastStatNanos.Load() < int64(minStatInterval) {
 		return r.parsedContent, nil
 	}
-	info, err := os.Stat(f.name)
+	s, err := f.stat()
 	if err != nil {
 		return value, err
 	}
-	s := stampOf(info)
 	if r := f.current.Load(); r.isCurrent(&s) {
 		r.lastStatNanos.Store(now.UnixNano())
 		return r.parsedContent, nil
@@ -114,8 +120,26 @@ func (r *snapshot[T]) isCurrent(s *fileStamp) bool {
 	return r != nil && r.stamp == *s && !r.recentlyModified
 }
 
-func stampOf(info os.FileInfo) fileStamp {
-	s := info.Sys().(*syscall.Stat_t)
+// stat returns the file's stamp. Unlike os.Stat it does not allocate, because it runs on the request path.
+func (f *File[T]) stat() (fileStamp, error) {
+	var stat syscall.Stat_t
+	code := syscall.EINTR
+	if strings.IndexByte(f.name, 0) >= 0 {
+		code = syscall.EINVAL
+	}
+	for code == syscall.EINTR {
+		_, _, code = syscall.Syscall6(unix.SYS_NEWFSTATAT, atFDCWD, uintptr(unsafe.Pointer(&f.cName[0])), uintptr(unsafe.Pointer(&stat)), 0, 0, 0)
+	}
+	if code != 0 {
+		return fileStamp{}, &fs.PathError{Op: "stat", Path: f.name, Err: code}
+	}
+	return stampOf(&stat), nil
+}
+
+// atFDCWD is AT_FDCWD as a system call argument.
+const atFDCWD = ^uintptr(-unix.AT_FDCWD - 1)
+
+func stampOf(s *syscall.Stat_t) fileStamp {
 	return fileStamp{device: uint64(s.Dev), inode: s.Ino, size: s.Size, mtime: s.Mtim, ctime: s.Ctim}
 }
 
@@ -132,7 +156,7 @@ func (f *File[T]) reload(now time.Time) (value T, err error) {
 	if err != nil {
 		return value, err
 	}
-	r := &snapshot[T]{stamp: stampOf(info), recentlyModified: now.Sub(info.ModTime()).Abs() < mtimeGranularity}
+	r := &snapshot[T]{stamp: stampOf(info.Sys().(*syscall.Stat_t)), recentlyModified: now.Sub(info.ModTime()).Abs() < mtimeGranularity}
 	r.lastStatNanos.Store(now.UnixNano())
 	if last := f.current.Load(); last.isCurrent(&r.stamp) {
 		return last.parsedContent, nil

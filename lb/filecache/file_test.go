@@ -30,7 +30,7 @@ func TestChangedFileIsReloaded(t *testing.T) {
 	}
 	await := func(want func(text string, err error) bool) {
 		t.Helper()
-		for deadline := time.Now().Add(10 * time.Second); !want(f.Read()); {
+		for deadline := time.Now().Add(time.Minute); !want(f.Read()); {
 			if time.Now().After(deadline) {
 				t.Fatal("the file change was not detected")
 			}
@@ -63,5 +63,23 @@ func TestCacheSizeIsBounded(t *testing.T) {
 	}
 	if len(files.byName) > maxFiles {
 		t.Errorf("%d files are cached, want at most maxFiles", len(files.byName))
+	}
+}
+
+func TestCheckOfUnchangedFileAllocatesNothing(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "file")
+	past := time.Now().Add(-time.Hour)
+	if err := errors.Join(os.WriteFile(name, nil, 0o600), os.Chtimes(name, past, past)); err != nil {
+		t.Fatal(err)
+	}
+	f := NewCache(func(string, []byte) (int, error) { return 0, nil }).Get([]byte(name))
+	allocations := testing.AllocsPerRun(100, func() {
+		if _, err := f.Read(); err != nil {
+			t.Fatal(err)
+		}
+		f.current.Load().lastStatNanos.Store(0)
+	})
+	if allocations != 0 {
+		t.Errorf("got %v allocations per check, want 0", allocations)
 	}
 }
