@@ -70,9 +70,9 @@ func DialForRelay(ctx context.Context, relay *wire.Relay, p *upstream.Peer, f *D
 	return c, nil
 }
 
-// CheckUnixSocketAllowed returns a permission error if to is a Unix socket outside AllowedUnixSockets. Addresses also come from
+// checkUnixSocketAllowed returns a permission error if to is a Unix socket outside AllowedUnixSockets. Addresses also come from
 // variables, state files and the API, so they cannot all be checked when the configuration is loaded.
-func (f *DialProfile) CheckUnixSocketAllowed(to *upstream.Addr) error {
+func (f *DialProfile) checkUnixSocketAllowed(to *upstream.Addr) error {
 	if to.Path != "" && !f.AllowedUnixSockets.Allows(to.Path) {
 		return dialError(syscall.EACCES)
 	}
@@ -81,7 +81,7 @@ func (f *DialProfile) CheckUnixSocketAllowed(to *upstream.Addr) error {
 
 // dial connects a socket, shedding idle connections if file descriptors run out.
 func dial(ctx context.Context, to *upstream.Addr, f *DialProfile, relay *wire.Relay) (net.Conn, error) {
-	if err := f.CheckUnixSocketAllowed(to); err != nil {
+	if err := f.checkUnixSocketAllowed(to); err != nil {
 		return nil, err
 	}
 	var nc net.Conn

@@ -10,6 +10,15 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 )
 
+// Dial opens the upstream socket of a flow for a caller that exchanges the datagrams itself.
+func Dial(f *Flow) (*os.File, error) {
+	fd, err := dial(f)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), "upstream socket"), nil
+}
+
 // dial creates and connects a flow's upstream socket.
 func dial(f *Flow) (fd int, err error) {
 	family, to := sockaddr(f.ServerAddr)

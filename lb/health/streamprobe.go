@@ -3,16 +3,15 @@ package health
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"errors"
 	"io"
-	"net"
 	"os"
 	"slices"
 	"syscall"
 	"time"
 
 	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/datagram"
 	"github.com/weir-lb/weir/lb/variable"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -68,11 +67,11 @@ func (s *StreamProber) dial(ctx context.Context, p *ProbeEndpoint) (io.ReadWrite
 		c.SetWriteTimeout(s.Timeout)
 		return c, nil
 	}
-	d, network, to := net.Dialer{}, "udp", p.peer.Addr.AddrPort.String()
-	if path := p.peer.Addr.Path; path != "" { // a Unix datagram socket receives responses only if it is bound to an address
-		d.LocalAddr, network, to = &net.UnixAddr{Net: "unixgram", Name: "@" + rand.Text()}, "unixgram", path
+	flow, err := s.ConnectProfile.DatagramFlow(p.peer)
+	if err != nil {
+		return nil, err
 	}
-	c, err := d.DialContext(ctx, network, to)
+	c, err := datagram.Dial(&flow)
 	if err != nil {
 		return nil, err
 	}

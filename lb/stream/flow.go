@@ -119,7 +119,8 @@ func (x *udpFlow) open() (to datagram.Flow, response []byte, ok bool) {
 
 // setPeer records the peer for the flow. UDP has no handshake, so only responses show whether the peer is up.
 func (x *udpFlow) setPeer(p *upstream.Peer, f *connect.DialProfile) error {
-	if err := f.CheckUnixSocketAllowed(&p.Addr); err != nil {
+	flow, err := f.DatagramFlow(p)
+	if err != nil {
 		return err
 	}
 	conf, rates := &x.server.Conf.Stream, x.evalRateLimits()
@@ -127,10 +128,12 @@ func (x *udpFlow) setPeer(p *upstream.Peer, f *connect.DialProfile) error {
 		return request.ErrEvaluation
 	}
 	x.r.Attempts[len(x.r.Attempts)-1].BytesSent = int64(len(f.Preamble)) // count the PROXY header as bytes sent
-	x.flowSpec = datagram.Flow{
-		ServerAddr: p.Addr.AddrPort, UnixPath: p.Addr.Path, SourceAddr: f.BindAddr, Transparent: f.Transparent, FirstDatagramPrefix: f.Preamble,
-		IdleTimeout: conf.Timeout, MaxClientDatagrams: conf.Requests, ResponsesPerRequest: conf.Responses, UploadRate: rates[0], DownloadRate: rates[1], Owner: x,
-	}
+	flow.IdleTimeout = conf.Timeout
+	flow.MaxClientDatagrams = conf.Requests
+	flow.ResponsesPerRequest = conf.Responses
+	flow.UploadRate, flow.DownloadRate = rates[0], rates[1]
+	flow.Owner = x
+	x.flowSpec = flow
 	return nil
 }
 
