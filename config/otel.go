@@ -19,13 +19,15 @@ type OTel struct {
 // OTelExporter is the otel_exporter block.
 type OTelExporter struct {
 	Pos                Pos
-	Endpoint           string // host:port
+	Endpoint           string // host:port, or unix:PATH
 	TLS                bool
 	TrustedCertificate string      // absolute path of a CA file; empty for the system's root CAs
 	Headers            []NamedText // headers sent to the collector; the values contain no variables
 	Interval           time.Duration
 	BatchSize          int // maximum number of spans per batch
 	BatchCount         int
+	HTTPPath           string `fingerprint:"omitzero"` // URL path for OTLP/HTTP; empty for OTLP/gRPC
+	MaxConcurrency     int    `fingerprint:"omitzero"` // exports in flight; 0 selects the default
 }
 
 // OTelTracing holds the OpenTelemetry settings of a location.
@@ -84,8 +86,16 @@ func setOTelTrace(s *blockScope, d *Directive) error {
 func setOTelExporter(s *blockScope, d *Directive) error {
 	e := &OTelExporter{Pos: d.Pos, Interval: 5 * time.Second, BatchSize: 512, BatchCount: 4}
 	s.httpBlock.OTel.Exporter = e
+	var endpoint *Directive
+	protocol := otlpProtocolUnset
 	setters := map[string]directiveSetter{
-		"endpoint":            e.setEndpoint,
+		"endpoint": func(_ *blockScope, d *Directive) error {
+			endpoint = d
+			return nil
+		},
+		"protocol": enumSetter(func(*blockScope) *otlpProtocol { return &protocol },
+			keywordValue[otlpProtocol]{"grpc", otlpGRPC}, keywordValue[otlpProtocol]{"http/protobuf", otlpHTTP}),
+		"max_concurrency":     boundedNumberSetter(1, 256, func(*blockScope) *int { return &e.MaxConcurrency }),
 		"header":              e.addHeader,
 		"trusted_certificate": confFileSetter(func(*blockScope) (*string, *Pos) { return &e.TrustedCertificate, new(Pos) }),
 		"interval":            msecSetter(func(*blockScope) *time.Duration { return &e.Interval }),
@@ -108,27 +118,18 @@ func setOTelExporter(s *blockScope, d *Directive) error {
 			return err
 		}
 	}
-	switch {
-	case e.Endpoint == "":
+	if endpoint == nil {
 		return d.Pos.Errorf(`no "endpoint" is defined in the "otel_exporter" block`)
+	}
+	if err := e.setEndpoint(s, endpoint, protocol); err != nil {
+		return err
+	}
+	switch {
 	case e.Interval <= 0:
 		return d.Pos.Errorf(`"interval" in the "otel_exporter" block must be greater than 0`)
 	case e.TrustedCertificate != "" && !e.TLS:
 		s.warn(d.Pos, `"trusted_certificate" has no effect, and spans are sent unencrypted`, `begin the endpoint with "https://"`)
 	}
-	return nil
-}
-
-func (e *OTelExporter) setEndpoint(_ *blockScope, d *Directive) error {
-	var addr string
-	if addr, e.TLS = cutPrefixFold(d.Args[0], "https://"); !e.TLS {
-		addr, _ = cutPrefixFold(addr, "http://")
-	}
-	hp, errMsg := parseHostPort(strings.TrimSuffix(addr, "/"), 0, false)
-	if errMsg != "" || !hp.portSet || hasVars(addr) {
-		return d.Pos.Errorf(`invalid endpoint "%s": expected [http[s]://]HOST:PORT of an OTLP/gRPC receiver, usually port 4317`, d.Args[0])
-	}
-	e.Endpoint = hp.String()
 	return nil
 }
 

@@ -10,7 +10,18 @@ import (
 // it installs no per-request hook, so that requests have no overhead.
 func (c *compiler) compileOTel(h *config.HTTP) (err error) {
 	if h.OTel.Exporter != nil {
-		c.g.spanExporter, err = c.b.spanExporters.NewExporter(&h.OTel, otel.Options{Log: c.b.options.Log, Version: c.b.options.Version, ReadFile: c.certFiles.Read})
+		o := otel.Options{
+			Log:                c.b.options.Log,
+			Tasks:              c.b.options.Tasks,
+			Version:            c.b.options.Version,
+			Hostname:           c.b.options.Hostname,
+			ReadFile:           c.certFiles.Read,
+			AllowedUnixSockets: c.g.conf.AllowedSockets(),
+		}
+		if cluster := c.g.conf.Cluster; cluster != nil {
+			o.Node = cluster.Node
+		}
+		c.g.spanExporter, err = c.b.spanExporters.NewExporter(&h.OTel, o)
 		if err != nil {
 			return err
 		}
@@ -29,7 +40,7 @@ func (c *compiler) compileTracing(l *site.Location) (err error) {
 	}
 	c.usesOTel = c.usesOTel || !conf.Trace.IsZero() || conf.Context != 0
 	if c.g.conf.HTTP.OTel.Exporter != nil || conf.Context != 0 {
-		l.Tracing, err = otel.Compile(conf, c.locationScope.location.Pattern, c.varTable)
+		l.Tracing, err = otel.Compile(conf, &c.locationScope.server.Tracing, c.locationScope.location.Pattern, c.varTable)
 	}
 	return err
 }

@@ -2,75 +2,128 @@ package otel
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
-	"net/url"
+	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/config"
 )
 
 const (
-	exportPath       = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
 	exportTimeout    = 10 * time.Second // OTLP's default
 	maxResponseBytes = 64 << 10
-	grpcPrefixLen    = 5 // a compression flag and the message length
+	// An idle connection is closed before it would be pinged, because gRPC servers object to that. The pings find a
+	// collector that has vanished while exports kept its connection busy.
+	idleConnTimeout, pingAfterSilence = 20 * time.Second, 30 * time.Second
 )
 
-// grpcClient sends spans to a collector with OTLP over gRPC.
-type grpcClient struct {
+// protocol is OTLP/gRPC or OTLP/HTTP.
+type protocol interface {
+	// frame returns the bytes that precede a request message of this length.
+	frame(length int) []byte
+	// unwrap returns the ExportTraceServiceResponse in a response, or why the export failed.
+	unwrap(resp *http.Response, body []byte) ([]byte, error)
+}
+
+// retryableError is a failure after which OTLP allows sending the same request again.
+type retryableError struct {
+	error
+	delay time.Duration // how long the collector asks all exports to wait; 0 if it does not say
+}
+
+// client sends batches of spans to a collector. It is safe for concurrent use.
+type client struct {
 	exportEnvelope
+	protocol  protocol
 	url       string
 	header    http.Header
 	transport *http.Transport
 }
 
-func newClient(conf *config.OTel, o *Options) (*grpcClient, error) {
+func newClient(conf *config.OTel, o *Options) (*client, error) {
 	e := conf.Exporter
-	c := &grpcClient{
-		exportEnvelope: newEnvelope(conf, o.Version), url: "http://" + e.Endpoint + exportPath, header: http.Header{},
-		transport: &http.Transport{Protocols: new(http.Protocols), DisableCompression: true, TLSHandshakeTimeout: exportTimeout},
+	transport, err := newTransport(e, o)
+	if err != nil {
+		return nil, err
 	}
+	c := &client{exportEnvelope: newEnvelope(conf, o), header: http.Header{}, transport: transport}
 	for _, h := range e.Headers {
 		c.header.Add(h.Name, h.Value.Value)
 	}
-	c.header.Set("Content-Type", "application/grpc")
-	c.header.Set("Te", "trailers")
 	c.header.Set("User-Agent", "weir/"+o.Version)
-	if !e.TLS {
-		c.transport.Protocols.SetUnencryptedHTTP2(true)
+	scheme, host := "http://", e.Endpoint
+	if e.TLS {
+		scheme = "https://"
+	}
+	if strings.HasPrefix(host, "unix:") {
+		host = "localhost"
+	}
+	if e.HTTPPath == "" {
+		c.protocol = grpcProtocol{}
+		c.url = scheme + host + grpcExportPath
+		c.header.Set("Content-Type", "application/grpc")
+		c.header.Set("Te", "trailers")
 		return c, nil
 	}
-	c.url = "https://" + e.Endpoint + exportPath
-	c.transport.Protocols.SetHTTP2(true)
-	if e.TrustedCertificate != "" {
-		text, err := o.ReadFile(e.TrustedCertificate)
-		roots := x509.NewCertPool()
-		if err == nil && !roots.AppendCertsFromPEM(bytes.TrimPrefix(text, []byte("\uFEFF"))) {
-			err = errors.New("the file contains no PEM certificate")
-		}
-		if err != nil {
-			return nil, e.Pos.Errorf("cannot load trusted_certificate %q: %v", e.TrustedCertificate, err)
-		}
-		c.transport.TLSClientConfig = &tls.Config{RootCAs: roots}
-	}
+	defaultPort := map[bool]string{false: ":80", true: ":443"}[e.TLS]
+	c.protocol = httpProtocol{}
+	c.url = scheme + strings.TrimSuffix(host, defaultPort) + e.HTTPPath
+	c.header.Set("Content-Type", protobufMediaType)
 	return c, nil
 }
 
-// export sends a batch and returns the number of spans that the collector accepted. If any were not accepted, err says
-// why.
-func (c *grpcClient) export(ctx context.Context, b spanBatch) (accepted int, err error) {
+func newTransport(e *config.OTelExporter, o *Options) (*http.Transport, error) {
+	t := &http.Transport{
+		Protocols:           new(http.Protocols),
+		DisableCompression:  true,
+		TLSHandshakeTimeout: exportTimeout,
+		IdleConnTimeout:     idleConnTimeout,
+		MaxIdleConnsPerHost: maxConcurrency(e),
+		HTTP2:               &http.HTTP2Config{SendPingTimeout: pingAfterSilence},
+	}
+	isGRPC := e.HTTPPath == ""
+	t.Protocols.SetHTTP1(!isGRPC)
+	t.Protocols.SetHTTP2(e.TLS)
+	t.Protocols.SetUnencryptedHTTP2(isGRPC && !e.TLS)
+	dialer := &net.Dialer{Timeout: exportTimeout}
+	t.DialContext = dialer.DialContext
+	if path, ok := strings.CutPrefix(e.Endpoint, "unix:"); ok {
+		t.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
+			if !o.AllowedUnixSockets.Allows(path) {
+				return nil, errors.New(`"sockets" in the "shared_config" block does not allow this socket`)
+			}
+			return dialer.DialContext(ctx, "unix", path)
+		}
+	}
+	if !e.TLS || e.TrustedCertificate == "" {
+		return t, nil
+	}
+	text, err := o.ReadFile(e.TrustedCertificate)
+	roots := x509.NewCertPool()
+	if err == nil && !roots.AppendCertsFromPEM(bytes.TrimPrefix(text, []byte("\uFEFF"))) {
+		err = errors.New("the file contains no PEM certificate")
+	}
+	if err != nil {
+		return nil, e.Pos.Errorf("cannot load trusted_certificate %q: %v", e.TrustedCertificate, err)
+	}
+	t.TLSClientConfig = &tls.Config{RootCAs: roots}
+	return t, nil
+}
+
+// export sends a batch once and returns the number of spans that the collector accepted. If any were not accepted, err
+// says why.
+func (c *client) export(ctx context.Context, b spanBatch) (accepted int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, exportTimeout)
 	defer cancel()
-	header := c.appendHeader(make([]byte, grpcPrefixLen), len(b.encodedSpans))
-	binary.BigEndian.PutUint32(header[1:], uint32(len(header)-grpcPrefixLen+len(b.encodedSpans)))
+	header := c.appendHeader(nil, len(b.encodedSpans))
+	header = append(c.protocol.frame(len(header)+len(b.encodedSpans)), header...)
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url, nil)
 	if err != nil {
 		return 0, err
@@ -78,11 +131,12 @@ func (c *grpcClient) export(ctx context.Context, b spanBatch) (accepted int, err
 	body := func() io.ReadCloser {
 		return io.NopCloser(io.MultiReader(bytes.NewReader(header), bytes.NewReader(b.encodedSpans)))
 	}
-	req.Header, req.Body, req.ContentLength = c.header, body(), int64(len(header)+len(b.encodedSpans))
+	req.Header = c.header
+	req.Body = body()
+	req.ContentLength = int64(len(header) + len(b.encodedSpans))
 	req.GetBody = func() (io.ReadCloser, error) { return body(), nil } // lets the transport resend the request after a GOAWAY
-	message, err := c.call(req)
+	message, err := c.roundTrip(req)
 	if err != nil {
-		c.transport.CloseIdleConnections() // the collector may have vanished without closing the connection
 		return 0, err
 	}
 	if rejected, reason := parseResponse(message); rejected > 0 {
@@ -91,25 +145,17 @@ func (c *grpcClient) export(ctx context.Context, b spanBatch) (accepted int, err
 	return b.spanCount, nil
 }
 
-// call makes a unary gRPC call and returns the response message.
-func (c *grpcClient) call(req *http.Request) ([]byte, error) {
+// roundTrip sends a request and returns the response message.
+func (c *client) roundTrip(req *http.Request) ([]byte, error) {
 	resp, err := c.transport.RoundTrip(req)
 	if err != nil {
-		return nil, err
+		c.transport.CloseIdleConnections() // the collector may have vanished without closing the connection
+		return nil, &retryableError{error: err}
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
-		return nil, err
+		return nil, &retryableError{error: err}
 	}
-	get := func(name string) string { return cmp.Or(resp.Trailer.Get(name), resp.Header.Get(name)) }
-	switch status := get("Grpc-Status"); status {
-	case "0":
-		return body[min(len(body), grpcPrefixLen):], nil
-	case "":
-		return nil, fmt.Errorf("HTTP status %d without a gRPC status; the endpoint must be an OTLP/gRPC receiver", resp.StatusCode)
-	default:
-		message, _ := url.PathUnescape(get("Grpc-Message")) // if Grpc-Message cannot be decoded, the error omits it
-		return nil, fmt.Errorf("gRPC status %s: %q", status, message)
-	}
+	return c.protocol.unwrap(resp, body)
 }

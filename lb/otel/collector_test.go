@@ -36,6 +36,10 @@ func startCollector(t *testing.T, respond responder, options ...grpc.ServerOptio
 	if err != nil {
 		t.Fatal(err)
 	}
+	return serveCollector(t, ln, respond, options...)
+}
+
+func serveCollector(t *testing.T, ln net.Listener, respond responder, options ...grpc.ServerOption) *collector {
 	c, s := &collector{addr: ln.Addr().String(), respond: respond}, grpc.NewServer(options...)
 	collectorpb.RegisterTraceServiceServer(s, c)
 	go s.Serve(ln)

@@ -18,6 +18,9 @@ const traceparent, tracestate = "traceparent", "tracestate"
 // Offsets in a traceparent value, "00-TRACEID-SPANID-FLAGS".
 const traceIDOffset, spanIDOffset, flagsOffset, traceparentLen = 3, 36, 53, 55
 
+// The trace flags. Any others are reserved, and must be sent as zero.
+const flagSampled, flagRandom = 1, 2
+
 // parseTraceparent returns the trace ID and the parent span ID in a traceparent value. Versions after 00 may have more
 // fields.
 func parseTraceparent(v []byte) (c request.TraceContext, ok bool) {
@@ -41,7 +44,8 @@ func parseTraceparent(v []byte) (c request.TraceContext, ok bool) {
 	_, _ = hex.Decode(c.TraceID[:], v[traceIDOffset:spanIDOffset-1]) // cannot fail: the hex digits were validated above
 	_, _ = hex.Decode(c.ParentID[:], v[spanIDOffset:flagsOffset-1])
 	_, _ = hex.Decode(flags[:], v[flagsOffset:traceparentLen])
-	c.ParentSampled = flags[0]&1 != 0
+	c.ParentSampled = flags[0]&flagSampled != 0
+	c.IsTraceIDRandom = flags[0]&flagRandom != 0
 	return c, c.TraceID != [16]byte{} && hasParent(&c)
 }
 
@@ -63,6 +67,23 @@ func findTraceparent(h *request.Header) (value []byte) {
 		}
 	}
 	return value
+}
+
+// joinTracestate returns the request's tracestate, which may be split over several header lines.
+func joinTracestate(r *request.Request) []byte {
+	h := &r.Header
+	state := r.Arena().Scratch()
+	for i := range h.Fields {
+		f := &h.Fields[i]
+		if !isHeader(h, f, tracestate) || f.Value.Len() == 0 {
+			continue
+		}
+		if len(state) > 0 {
+			state = append(state, ',')
+		}
+		state = append(state, h.Value(f)...)
+	}
+	return r.Arena().CommitScratch(state)
 }
 
 // putHex is hex.Encode for IDs, whose length is a multiple of 4. It converts 4 bytes at a time, because every request
@@ -104,15 +125,22 @@ func traceContextOf(r *request.Request) *request.TraceContext {
 func assignIDs(r *request.Request, l *LocationSettings) {
 	c := &r.Trace
 	c.SpanID, c.HasIDs = newID(), true
-	if l.propagation&config.TraceExtract != 0 {
-		if value := findTraceparent(&r.Header); value != nil {
-			if parent, ok := parseTraceparent(value); ok {
-				c.TraceID, c.ParentID, c.ParentSampled = parent.TraceID, parent.ParentID, parent.ParentSampled
-				return
-			}
-		}
+	if l.propagation&config.TraceExtract != 0 && extractParent(r) {
+		return
 	}
 	*(*[8]byte)(c.TraceID[:8]), *(*[8]byte)(c.TraceID[8:]) = newID(), newID()
+}
+
+// extractParent continues the client's trace, and reports whether it sent a valid traceparent.
+func extractParent(r *request.Request) bool {
+	parent, ok := parseTraceparent(findTraceparent(&r.Header))
+	if ok {
+		c := &r.Trace
+		c.TraceID, c.ParentID = parent.TraceID, parent.ParentID
+		c.ParentSampled = parent.ParentSampled
+		c.IsTraceIDRandom = parent.IsTraceIDRandom
+	}
+	return ok
 }
 
 // injectTraceparent replaces the request's traceparent header, as nginx does, so that every upstream protocol forwards it and
@@ -135,7 +163,10 @@ func injectTraceparent(r *request.Request, sampled bool) {
 	putHex(value[traceIDOffset:], c.TraceID[:])
 	putHex(value[spanIDOffset:], c.SpanID[:])
 	if sampled {
-		value[flagsOffset+1] = '1'
+		value[flagsOffset+1] += flagSampled
+	}
+	if c.IsTraceIDRandom {
+		value[flagsOffset+1] += flagRandom
 	}
 }
 

@@ -2,6 +2,9 @@ package otel
 
 import (
 	"bytes"
+	"cmp"
+	"iter"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -110,7 +113,7 @@ func newSpan(r *request.Request, kind uint64, id, parent [8]byte, offset time.Du
 		b = appendBytes(b, fieldSpanParentID, parent[:])
 	}
 	if hasParent(&r.Trace) {
-		if state, ok := r.Header.Find([]byte(tracestate)); ok {
+		if state := joinTracestate(r); len(state) > 0 {
 			b = appendString(b, fieldSpanTraceState, state)
 		}
 	}
@@ -150,22 +153,26 @@ func (s *spanBuilder) setError(message string) {
 // exportEnvelope holds the encoded fields that every export request repeats.
 type exportEnvelope struct{ encodedResource, encodedScope []byte }
 
-func newEnvelope(conf *config.OTel, version string) exportEnvelope {
-	const serviceKey = "service.name"
-	service, attrs := "unknown_service:nginx", []byte(nil) // nginx's default service name, so that existing trace queries keep working
+func newEnvelope(conf *config.OTel, o *Options) exportEnvelope {
+	values := map[string]string{
+		"service.name":        "unknown_service:nginx", // nginx's default, so that existing trace queries keep working
+		"service.instance.id": cmp.Or(o.Node, o.Hostname),
+		"host.name":           o.Hostname,
+	}
 	for _, a := range conf.ResourceAttrs {
-		if a.Name == serviceKey {
-			service = a.Value.Value
-		} else {
-			attrs = appendStringAttr(attrs, fieldResourceAttributes, a.Name, a.Value.Value, false)
-		}
+		values[a.Name] = a.Value.Value
 	}
 	if conf.ServiceName != "" {
-		service = conf.ServiceName
+		values["service.name"] = conf.ServiceName
 	}
+	var attrs []byte
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		attrs = appendStringAttr(attrs, fieldResourceAttributes, key, values[key], false)
+	}
+	scope := appendString(appendString(nil, fieldScopeName, "weir"), fieldScopeVersion, o.Version)
 	return exportEnvelope{
-		encodedResource: appendBytes(nil, fieldResourceSpansResource, appendStringAttr(attrs, fieldResourceAttributes, serviceKey, service, false)),
-		encodedScope:    appendBytes(nil, fieldScopeSpansScope, appendString(appendString(nil, fieldScopeName, "weir"), fieldScopeVersion, version)),
+		encodedResource: appendBytes(nil, fieldResourceSpansResource, attrs),
+		encodedScope:    appendBytes(nil, fieldScopeSpansScope, scope),
 	}
 }
 
@@ -178,18 +185,27 @@ func (e *exportEnvelope) appendHeader(b []byte, n int) []byte {
 	return append(protowire.AppendVarint(b, uint64(scopeSpans)), e.encodedScope...)
 }
 
-// findField returns the encoded value of a field of a message, or nil.
-func findField(message []byte, field protowire.Number) []byte {
-	for len(message) > 0 {
-		num, _, n := protowire.ConsumeField(message)
-		if n < 0 {
-			break
-		}
-		if num == field {
+// fieldValues yields the encoded values of a field of a message. It stops at malformed input.
+func fieldValues(message []byte, field protowire.Number) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for len(message) > 0 {
+			num, _, n := protowire.ConsumeField(message)
+			if n < 0 {
+				return
+			}
 			_, _, tag := protowire.ConsumeTag(message)
-			return message[tag:n]
+			if num == field && !yield(message[tag:n]) {
+				return
+			}
+			message = message[n:]
 		}
-		message = message[n:]
+	}
+}
+
+// findField returns the first encoded value of a field of a message, or nil.
+func findField(message []byte, field protowire.Number) []byte {
+	for value := range fieldValues(message, field) {
+		return value
 	}
 	return nil
 }

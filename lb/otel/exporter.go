@@ -1,6 +1,7 @@
 package otel
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"runtime"
@@ -11,6 +12,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/confine"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
@@ -19,21 +22,31 @@ const (
 	maxBatchBytes = 1 << 20
 	// shutdownTimeout is how long a collector may delay the end of the process.
 	shutdownTimeout = 2 * time.Second
+	// closeTimeout is how long the exporter of a replaced configuration may keep its spans. It bounds the memory that
+	// frequent reloads take while the collector is down.
+	closeTimeout = 30 * time.Second
+
+	defaultMaxConcurrency = 16
 )
 
-var errQueueFull = errors.New(`the export queue is full; check the collector, or raise "batch_count" in "otel_exporter"`)
+var errQueueFull = errors.New(`the export queue is full; check the collector, or raise "max_concurrency" or "batch_count" in "otel_exporter"`)
 
 // Options holds the dependencies of an Exporter.
 type Options struct {
 	Log      *errorlog.Logger
+	Tasks    *task.Supervisor
 	Version  string // weir's version
+	Hostname string
+	Node     string // the node's name in its cluster, or empty
 	ReadFile func(name string) ([]byte, error)
+
+	AllowedUnixSockets *confine.Dirs // the Unix sockets that may be dialed; nil allows all
 }
 
 // ExporterGroup holds what the exporters of all configurations of one balancer share. It is safe for concurrent use.
 type ExporterGroup struct {
-	exportedSpans, droppedSpans atomic.Uint64
-	errorLogLimiter             errorlog.WriteErrorLimiter
+	exportedSpans, droppedSpans     atomic.Uint64
+	dropLogLimiter, retryLogLimiter errorlog.WriteErrorLimiter
 
 	ctx           context.Context // canceled when the shutdown has timed out
 	cancelExports context.CancelFunc
@@ -74,12 +87,19 @@ type Exporter struct {
 	group  *ExporterGroup
 	conf   *config.OTelExporter
 	log    *errorlog.Logger
-	client *grpcClient
+	tasks  *task.Supervisor
+	client *client
+
+	ctx           context.Context // canceled when the group's is, or closeTimeout after Close
+	cancelExports context.CancelFunc
+	exportSlots   chan struct{} // holds one element for each export in flight
+	exports       sync.WaitGroup
+	throttle      throttle
 
 	batchShards             []batchShard   // one batch of spans per CPU, like nginx's workers, so that requests do not share a lock
 	fullBatches             chan spanBatch // full batches waiting to be sent
 	freeBuffers             chan []byte    // buffers of exported batches
-	numUnloggedDroppedSpans atomic.Uint64  // number of spans dropped because the queue was full, and not logged yet
+	numUnloggedDroppedSpans atomic.Uint64  // number of dropped spans that were not logged yet
 	flushRequests           chan struct{}
 	closing                 chan struct{}
 	done                    chan struct{}
@@ -109,7 +129,12 @@ func (s *ExporterGroup) NewExporter(conf *config.OTel, o Options) (*Exporter, er
 	return &Exporter{
 		group: s, conf: conf.Exporter, log: o.Log, client: c, batchShards: make([]batchShard, n), fullBatches: make(chan spanBatch, n*conf.Exporter.BatchCount),
 		freeBuffers: make(chan []byte, n), flushRequests: make(chan struct{}, 1), closing: make(chan struct{}), done: make(chan struct{}),
+		tasks: o.Tasks, exportSlots: make(chan struct{}, maxConcurrency(conf.Exporter)),
 	}, nil
+}
+
+func maxConcurrency(conf *config.OTelExporter) int {
+	return cmp.Or(conf.MaxConcurrency, defaultMaxConcurrency)
 }
 
 // Start starts sending spans. e may be nil.
@@ -120,8 +145,11 @@ func (e *Exporter) Start() {
 	e.group.mu.Lock()
 	defer e.group.mu.Unlock()
 	e.group.running[e] = true
+	e.ctx, e.cancelExports = context.WithCancel(e.group.ctx)
 	go func() {
-		e.run()
+		e.tasks.Loop(e.closing, "span exporter", e.run)
+		e.exports.Wait()
+		e.cancelExports()
 		e.client.transport.CloseIdleConnections()
 		close(e.done)
 		e.group.mu.Lock()
@@ -144,9 +172,15 @@ func (e *Exporter) Flush() {
 // Close asks the exporter to send the remaining spans and stop. It does not wait, because it may be called from a
 // request.
 func (e *Exporter) Close() {
-	if e != nil {
-		e.closeOnce.Do(func() { close(e.closing) })
+	if e == nil {
+		return
 	}
+	e.closeOnce.Do(func() {
+		close(e.closing)
+		if e.cancelExports != nil { // it was started
+			time.AfterFunc(closeTimeout, e.cancelExports)
+		}
+	})
 }
 
 // addSpan appends an encoded span to the batch of the shard that the connection number conn selects. It never waits for
@@ -215,26 +249,40 @@ func (e *Exporter) sendAll() {
 	e.send(all)
 }
 
-// send exports a batch once. Retrying would only displace newer spans from the queue.
+// send starts the export of a batch, after waiting for a free slot. Meanwhile the queue takes new batches.
 func (e *Exporter) send(b spanBatch) {
 	if b.spanCount == 0 {
 		return
 	}
-	accepted, err := e.client.export(e.group.ctx, b)
-	if err == nil { // reuse the buffer only on success: after an error the transport may still be reading it
+	e.exportSlots <- struct{}{}
+	e.exports.Go(func() {
+		defer func() { <-e.exportSlots }()
+		defer e.tasks.Recover("span export")
+		e.export(b)
+	})
+}
+
+// export delivers a batch and counts the result.
+func (e *Exporter) export(b spanBatch) {
+	accepted, isBufferFree, err := e.exportWithRetries(b)
+	if isBufferFree {
 		select {
 		case e.freeBuffers <- b.encodedSpans[:0]:
 		default:
 		}
 	}
+	dropped := uint64(b.spanCount - accepted)
 	e.group.exportedSpans.Add(uint64(accepted))
-	e.group.droppedSpans.Add(uint64(b.spanCount - accepted))
-	lost := uint64(b.spanCount-accepted) + e.numUnloggedDroppedSpans.Swap(0)
-	if lost == 0 || !e.group.errorLogLimiter.Allow() {
+	e.group.droppedSpans.Add(dropped)
+	if e.numUnloggedDroppedSpans.Add(dropped) == 0 || !e.group.dropLogLimiter.Allow() {
 		return
 	}
-	if err == nil {
-		err = errQueueFull
+	e.log.Logf(errorlog.Error, 0, "OpenTelemetry export to %s failed, %d spans dropped: %v",
+		e.conf.Endpoint, e.numUnloggedDroppedSpans.Swap(0), cmp.Or(err, errQueueFull))
+}
+
+func (e *Exporter) logRetry(err error) {
+	if e.group.retryLogLimiter.Allow() {
+		e.log.Logf(errorlog.Error, 0, "OpenTelemetry export to %s failed, retrying: %v", e.conf.Endpoint, err)
 	}
-	e.log.Logf(errorlog.Error, 0, "OpenTelemetry export to %s failed, %d spans dropped: %v", e.conf.Endpoint, lost, err)
 }

@@ -5,9 +5,11 @@ import (
 	"context"
 	"encoding/pem"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -77,12 +79,13 @@ func TestTraceAcrossRetry(t *testing.T) {
 		"net.host.name": "example.com", "net.host.port": int(b.AddrPort(b.Addr(front)).Port()), "net.sock.peer.addr": "127.0.0.1",
 	})
 	checkAttrs(t, refused, map[string]any{"net.sock.peer.port": int(dead.Port()), "http.status_code": nil, "http.resend_count": nil})
+	checkAttrs(t, refused, map[string]any{"http.method": "PUT", "net.peer.name": "app"})
 	checkAttrs(t, retried, map[string]any{"http.status_code": 503, "http.resend_count": 1})
 	checkAttrs(t, served, map[string]any{"http.status_code": 200, "http.resend_count": 2})
 	b.Access.Await(t, fmt.Sprintf(`"trace_id":"%s","span_id":"%x"`, traceID, server.SpanId))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if got := fmt.Sprint(c.resource, c.header["x-key"]); got != "map[env:prod service.name:edge] [secret]" {
+	if got := fmt.Sprint(c.resource, c.header["x-key"]); got != "map[env:prod host.name:host service.instance.id:host service.name:edge] [secret]" {
 		t.Errorf("resource and header: got %s", got)
 	}
 }
@@ -122,6 +125,8 @@ func TestTraceContext(t *testing.T) {
 		{"inject", sampled, ",0", "00-TRACE-SPAN-00 "},
 		{"propagate", sampled, parentID + ",1", "00-TRACE-SPAN-00 k=v"},
 		{"propagate", sampled[:54] + "0", parentID + ",0", "00-TRACE-SPAN-00 k=v"},
+		{"propagate", sampled[:54] + "3", parentID + ",1", "00-TRACE-SPAN-02 k=v"},
+		{"propagate", sampled[:53] + "ff", parentID + ",1", "00-TRACE-SPAN-02 k=v"},
 		{"propagate", sampled + "x", ",0", "00-TRACE-SPAN-00 "},
 		{"propagate", sampled + "\ntraceparent: " + sampled, ",0", "00-TRACE-SPAN-00 "},
 	} {
@@ -133,6 +138,31 @@ func TestTraceContext(t *testing.T) {
 		if want := strings.NewReplacer("TRACE", m[1], "SPAN", m[2]).Replace(tc.backend); r.Body != want {
 			t.Errorf("%s %q: the backend got %q, want %q", tc.mode, tc.header, r.Body, want)
 		}
+	}
+}
+
+// A PHP front controller is reached through try_files, and its otel_* directives must apply.
+func TestTracingAfterInternalRedirect(t *testing.T) {
+	t.Parallel()
+	backend := lbtest.StartBackend(t, echoContext)
+	for _, tc := range []struct{ server, first, last string }{
+		{"", "try_files /none /index.php;", "otel_trace on; otel_trace_context propagate;"},
+		{"", "rewrite ^ /index.php last;", "otel_trace $otel_parent_sampled; otel_trace_context propagate;"},
+		{"otel_trace_context propagate;", "error_page 404 = /index.php; return 404;", "otel_trace on;"},
+		{"otel_trace on;", "try_files /none /index.php;", "otel_trace_context propagate;"},
+	} {
+		c := startCollector(t, nil)
+		b := lbtest.Start(t, conf(c.addr+"; interval 10ms", "", fmt.Sprintf(
+			"%s location / { %s } location = /index.php { %s proxy_method POST; proxy_pass http://%s; }", tc.server, tc.first, tc.last, backend.Addr())))
+		r := b.Dial(front).Do("GET /page HTTP/1.1\nHost: a\ntraceparent: " + sampled[:54] + "3\ntracestate: a=1\ntracestate: b=2")
+		spans := c.await(t, 2)
+		if want := fmt.Sprintf("00-%s-%x-03 ", traceID, spans[1].SpanId); !strings.HasPrefix(r.Body, want) {
+			t.Errorf("%+v: the backend got %q, want %q", tc, r.Body, want)
+		}
+		if got := fmt.Sprintf("%x %s", spans[0].ParentSpanId, spans[0].TraceState); got != parentID+" a=1,b=2" {
+			t.Errorf("%+v: the server span has the parent and state %q", tc, got)
+		}
+		checkAttrs(t, spans[1], map[string]any{"http.method": "POST"})
 	}
 }
 
@@ -230,7 +260,6 @@ func TestCollectorFailures(t *testing.T) {
 		addr, message string
 		dropped       uint64
 	}{
-		{loopback.FreeAddr(t).String(), "connection refused", 2},
 		{failing.addr, `gRPC status 16: "bad key"`, 2},
 		{partial.addr, `1 spans dropped: rejected by the collector: "too old"`, 1},
 	} {
@@ -243,6 +272,19 @@ func TestCollectorFailures(t *testing.T) {
 			t.Errorf("%s: got %d exported and %d dropped, want %d of 2 dropped", tc.message, exported, dropped, tc.dropped)
 		}
 	}
+}
+
+func TestCollectorStartsLate(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "s")
+	b := startTracing(t, "unix:"+path, 2)
+	b.Errors.Await(t, "no such file")
+	ln, err := net.Listen("unix", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	serveCollector(t, ln, nil)
+	awaitSpanCounts(t, b, 2, 0)
 }
 
 func TestHungCollectorBlocksNothing(t *testing.T) {
@@ -296,8 +338,10 @@ func TestInvalidConfigurations(t *testing.T) {
 		"otel_trace_context all;":                                                `invalid value "all"`,
 		"otel_resource_attr a $host;":                                            "cannot contain variables",
 		"otel_exporter { }":                                                      `no "endpoint"`,
-		"otel_exporter { endpoint a; }":                                          "invalid endpoint",
-		"otel_exporter { endpoint a:1/v1; }":                                     "invalid endpoint",
+		"otel_exporter { endpoint a:b; }":                                        "invalid endpoint",
+		"otel_exporter { endpoint dns://a/b:1; }":                                "name server",
+		"otel_exporter { endpoint a:1/v1; protocol grpc; }":                      "has a path",
+		"otel_exporter { endpoint a:1; protocol thrift; }":                       "invalid value",
 		"otel_exporter { endpiont a:1; }":                                        `unknown directive "endpiont"`,
 		"otel_exporter { header a; }":                                            "invalid number of arguments",
 		`otel_exporter { header a "\n"; }`:                                       "printable ASCII",

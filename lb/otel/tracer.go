@@ -16,15 +16,16 @@ import (
 // LocationSettings holds a location's compiled otel_* directives.
 type LocationSettings struct {
 	sampleCondition *variable.Template // nil if otel_trace is off
+	overridesServer bool               // the location has an otel_trace of its own
 	propagation     config.TraceContextMode
 	locationName    string
 	spanName        *variable.Template
 	attrs           []variable.NamedTemplate
 }
 
-// Compile compiles the settings of the location named route.
-func Compile(conf *config.OTelTracing, route string, t *variable.Table) (l *LocationSettings, err error) {
-	l = &LocationSettings{propagation: conf.Context, locationName: route}
+// Compile compiles the settings of the location named route, in a server with the settings server.
+func Compile(conf, server *config.OTelTracing, route string, t *variable.Table) (l *LocationSettings, err error) {
+	l = &LocationSettings{propagation: conf.Context, locationName: route, overridesServer: conf.Trace != server.Trace}
 	if !conf.Trace.IsZero() {
 		if l.sampleCondition, err = variable.CompileConfig(t, conf.Trace); err != nil {
 			return nil, err
@@ -58,15 +59,39 @@ type Tracer struct {
 	Exporter *Exporter // may be nil if otel_trace is off everywhere
 }
 
-// RequestStarted implements request.Observer. The first location decides whether the request is sampled; internal
-// redirects keep that decision.
+// RequestStarted implements request.Observer.
 func (t *Tracer) RequestStarted(r *request.Request) {
+	l := locationSettingsOf(r)
 	if r.Trace.SamplingDecided {
+		t.enterLaterLocation(r, l)
 		return
 	}
-	l := locationSettingsOf(r)
-	if t.sample(r, l); l.propagation&config.TraceInject != 0 {
+	t.sample(r, l)
+	if l.propagation&config.TraceInject != 0 {
 		injectTraceparent(r, r.Observer != nil)
+	}
+}
+
+// enterLaterLocation applies the settings of a location that a request reaches by a rewrite or an internal redirect. They
+// can turn tracing and propagation on, but not off. An inherited otel_trace does not override an earlier location's.
+func (t *Tracer) enterLaterLocation(r *request.Request, l *LocationSettings) {
+	c := &r.Trace
+	wasInjected := c.InjectedTraceparent.Len() > 0
+	wasSampled := r.Observer != nil
+	mayExtract := c.HasIDs && !hasParent(c) && !wasInjected // once injected, the header is no longer the client's
+	if mayExtract && l.propagation&config.TraceExtract != 0 {
+		extractParent(r)
+	}
+	if !wasSampled && l.overridesServer {
+		t.sample(r, l)
+	}
+	isSampled := r.Observer != nil
+	mustInject := l.propagation&config.TraceInject != 0
+	if wasInjected {
+		mustInject = isSampled != wasSampled
+	}
+	if mustInject {
+		injectTraceparent(r, isSampled)
 	}
 }
 
@@ -162,11 +187,13 @@ func (t *Tracer) AttemptStarted(r *request.Request) {
 }
 
 // AttemptEnded implements request.Observer. It records a client span.
-func (t *Tracer) AttemptEnded(r *request.Request, upstream, problem string) {
+func (t *Tracer) AttemptEnded(r *request.Request, method []byte, upstream, problem string) {
 	c, last := &r.Trace, len(r.Attempts)-1
 	a := &r.Attempts[last]
 	s := newSpan(r, spanKindClient, c.AttemptSpanID, c.SpanID, c.AttemptStart)
 	setSpanName(s, upstream)
+	addStringAttr(s, "http.method", method)
+	addStringAttr(s, "net.peer.name", peerName(upstream))
 	if host, port, err := net.SplitHostPort(a.Addr); err == nil && host != "unix" {
 		n, _ := strconv.Atoi(port) // a peer's port is numeric
 		addStringAttr(s, "net.sock.peer.addr", host)
@@ -184,6 +211,17 @@ func (t *Tracer) AttemptEnded(r *request.Request, upstream, problem string) {
 		s.setError(problem)
 	}
 	t.recordSpan(r, s)
+}
+
+// peerName returns the name of an upstream without the port, which one that proxy_pass defines may have.
+func peerName(upstream string) string {
+	if strings.HasPrefix(upstream, "unix:") || !strings.Contains(upstream, ":") {
+		return upstream
+	}
+	if host, _, err := net.SplitHostPort(upstream); err == nil {
+		return host
+	}
+	return upstream
 }
 
 func (t *Tracer) recordSpan(r *request.Request, s *spanBuilder) {

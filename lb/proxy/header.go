@@ -55,17 +55,23 @@ var headersNotCopiedFromClient = request.NewHeaderSet(
 	request.HeaderHost, request.HeaderContentLength, request.HeaderExpect, request.HeaderHTTP2Settings,
 )
 
+// methodName returns the method that is sent to the upstream.
+func (x *upstreamFetch) methodName() []byte {
+	if x.fetcher.Method != nil {
+		return x.fetcher.Method.Value(x.r)
+	}
+	if x.method() == request.MethodGet { // a cache or an internal redirect may have changed the method to GET
+		return methodGet
+	}
+	return x.r.MethodName()
+}
+
+var methodGet = []byte("GET")
+
 // writeHTTPHeader writes the request line and headers to x.requestBuf, in HTTP/1 format.
 func (x *upstreamFetch) writeHTTPHeader(hops int) {
 	r, h := x.r, x.fetcher
-	dst := x.requestBuf[:0]
-	if h.Method != nil {
-		dst = h.Method.Append(dst, r)
-	} else if x.method() == request.MethodGet { // a cache or an internal redirect may have changed the method to GET
-		dst = append(dst, "GET"...)
-	} else {
-		dst = append(dst, r.MethodName()...)
-	}
+	dst := append(x.requestBuf[:0], x.methodName()...)
 	dst = append(dst, ' ')
 	dst = append(dst, x.uri...)
 	dst = append(dst, h.requestLineSuffix...)

@@ -189,7 +189,7 @@ func (x *upstreamFetch) recordSuccess(problem string) {
 
 func (x *upstreamFetch) notifyAttemptEnded(problem string) {
 	if o := x.r.Observer; o != nil {
-		o.AttemptEnded(x.r, x.Target.Name, problem)
+		o.AttemptEnded(x.r, x.methodName(), x.Target.Name, problem)
 	}
 }
 

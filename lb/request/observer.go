@@ -14,7 +14,7 @@ type Observer interface {
 	// AttemptStarted is called for each upstream attempt, the last entry of r.Attempts, before its request is built.
 	AttemptStarted(r *Request)
 	// AttemptEnded is called when an upstream attempt ends. problem is empty if its response arrived without an error.
-	AttemptEnded(r *Request, upstream, problem string)
+	AttemptEnded(r *Request, method []byte, upstream, problem string)
 }
 
 // TraceContext is a request's position in a distributed trace. Package otel maintains it.
@@ -22,6 +22,7 @@ type TraceContext struct {
 	TraceID          [16]byte
 	SpanID, ParentID [8]byte // ParentID is zero if the trace starts here
 	ParentSampled    bool
+	IsTraceIDRandom  bool // the caller has declared the trace ID random
 	HasIDs           bool // true once TraceID, SpanID, ParentID and ParentSampled have been filled in
 	SamplingDecided  bool // otel_trace has been evaluated
 
