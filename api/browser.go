@@ -19,19 +19,62 @@ func (s *Server) rejectCrossSiteWrite(origins *http.CrossOriginProtection, r *ht
 	if origins.Check(r) != nil {
 		return errorf(http.StatusForbidden, "CrossOrigin", "cross-origin write refused: the request comes from a page of another site (CSRF protection)")
 	}
-	// In a DNS rebinding attack, the attacker's host name resolves to this address, so the request looks same-origin
-	// and only the Host header reveals the attack. Browsers send Origin with every write.
-	browser := r.Header["Origin"] != nil || r.Header["Sec-Fetch-Site"] != nil
+	if !write || isRead(r) || !hasFetchHeaders(r) { // browsers send Origin with every write
+		return nil
+	}
+	return s.rejectUnknownHost(r)
+}
+
+func isRead(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
+
+func hasFetchHeaders(r *http.Request) bool {
+	return r.Header["Origin"] != nil || r.Header["Sec-Fetch-Site"] != nil
+}
+
+// rejectUnknownHost returns an error unless the client has logged in or has used one of this server's names. In a DNS
+// rebinding attack, the attacker's host name resolves to this address, so the request looks same-origin and only the
+// Host header reveals the attack.
+func (s *Server) rejectUnknownHost(r *http.Request) *apiError {
 	client := lb.AdminClientFrom(r.Context())
-	if !write || !browser || r.Method == http.MethodGet || r.Method == http.MethodHead || client.Authenticated || client.HostInServerName {
+	if client.Authenticated || client.HostInServerName {
 		return nil
 	}
 	host := strings.TrimSuffix(ascii.ToLower((&url.URL{Host: r.Host}).Hostname()), ".")
 	if s.isLocalOrNodeHost(host) {
 		return nil
 	}
-	return errorf(http.StatusForbidden, "UnknownHost", `write from a browser refused: host %q is not a name of this server (DNS rebinding protection); `+
+	return errorf(http.StatusForbidden, "UnknownHost", `request from a browser refused: host %q is not a name of this server (DNS rebinding protection); `+
 		`add it to "server_name", use the IP address, or require a login with "auth_basic"`, host)
+}
+
+// checkConfigAccess returns an error unless the response may quote the shared configuration.
+func (c *apiCall) checkConfigAccess() error {
+	if !c.writeAllowed {
+		return errorf(http.StatusForbidden, "WriteDisabled", `the contents of the shared configuration are hidden; add "write=on" to the "api" directive to show them`)
+	}
+	return c.checkPrivilegedRead()
+}
+
+// checkDetailsAccess returns an error unless the response may include client addresses, request paths and keyval keys.
+func (c *apiCall) checkDetailsAccess() error {
+	if !lb.AdminClientFrom(c.r.Context()).Details {
+		return errorf(http.StatusForbidden, "DetailsDisabled", `client addresses, paths and key-value entries are hidden; add "details=on" to the "api" directive to show them`)
+	}
+	return c.checkPrivilegedRead()
+}
+
+// checkPrivilegedRead returns an error for a read that may come from another site's page.
+func (c *apiCall) checkPrivilegedRead() error {
+	// A same-origin GET over plain HTTP has neither Origin nor Sec-Fetch-Site. A script can replace User-Agent in some
+	// browsers, but cannot remove Accept-Language.
+	isBrowser := hasFetchHeaders(c.r) || c.r.Header["Accept-Language"] != nil || strings.HasPrefix(c.r.UserAgent(), "Mozilla/")
+	if !isRead(c.r) || !isBrowser {
+		return nil
+	}
+	if err := c.rejectUnknownHost(c.r); err != nil {
+		return err
+	}
+	return nil
 }
 
 // isLocalOrNodeHost reports whether host is an IP address, localhost, or the name of this machine or of a node.

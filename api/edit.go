@@ -43,7 +43,7 @@ func readOnlyServerFields() []string {
 func (c *apiCall) readJSONBody() ([]byte, error) {
 	text, err := io.ReadAll(http.MaxBytesReader(nil, c.r.Body, admin.MaxRequestBodyBytes))
 	if errors.As(err, new(*http.MaxBytesError)) {
-		return nil, errorf(http.StatusRequestEntityTooLarge, "BodyTooLarge", "request body is larger than %d bytes", admin.MaxRequestBodyBytes)
+		return nil, bodyTooLarge(admin.MaxRequestBodyBytes)
 	} else if err != nil {
 		return nil, errorf(http.StatusBadRequest, "BodyReadError", "failed to read request body")
 	}

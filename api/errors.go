@@ -79,3 +79,7 @@ func nodeQueryErrorToAPIError(err error) error {
 	}[e.Code]
 	return errorf(cmp.Or(status, http.StatusGatewayTimeout), string(e.Code), "%s", e.Text)
 }
+
+func bodyTooLarge(maxBytes int64) *apiError {
+	return errorf(http.StatusRequestEntityTooLarge, "BodyTooLarge", "request body is larger than %d bytes", maxBytes)
+}

@@ -75,7 +75,7 @@ func listHistoryEvents(c *apiCall) (any, error) {
 	}
 	q := c.r.URL.Query()
 	out := c.admin.Events(c.r.Context(), admin.EventQuery{Since: time.Now().Add(-length), Kind: q.Get("kind"), Object: q.Get("object"), Limit: limit})
-	if !c.showSensitiveData {
+	if c.checkDetailsAccess() != nil {
 		for i := range out.Events {
 			out.Events[i].Key = ""
 		}

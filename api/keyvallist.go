@@ -50,7 +50,7 @@ type keyvalEntryObject struct {
 
 // searchKeyvalEntries responds with a page of the entries whose key or value contains the search text.
 func searchKeyvalEntries(c *apiCall) (any, error) {
-	if err := c.requireSensitiveDataAccess(); err != nil {
+	if err := c.checkDetailsAccess(); err != nil {
 		return nil, err
 	}
 	q, err := c.parsePageQuery()

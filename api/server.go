@@ -91,15 +91,14 @@ func isNumber(s string) bool {
 // apiCall is the state of one API request.
 type apiCall struct {
 	*Server
-	admin             *admin.Service // nil until the node has started
-	r                 *http.Request
-	successStatus     int         // status to send on success; if zero, 200 with a body and 204 without
-	responseHeader    http.Header // response headers
-	apiVersion        int
-	isStreamEndpoint  bool     // the request's URL path is under /stream
-	pathParams        []string // path segments that matched wildcards
-	showSensitiveData bool     // the response may include client addresses, request paths and keyval keys
-	writeAllowed      bool     // the location has write=on
+	admin            *admin.Service // nil until the node has started
+	r                *http.Request
+	successStatus    int         // status to send on success; if zero, 200 with a body and 204 without
+	responseHeader   http.Header // response headers
+	apiVersion       int
+	isStreamEndpoint bool     // the request's URL path is under /stream
+	pathParams       []string // path segments that matched wildcards
+	writeAllowed     bool     // the location has write=on
 
 	skipLeaderCatchUp   bool
 	leaderCatchUpFailed bool // this node could not catch up with the Raft leader
@@ -127,7 +126,7 @@ func (c *apiCall) requireAdminService() error {
 
 // respond returns the status and body for a request, converting errors to error responses.
 func (s *Server) respond(header http.Header, r *http.Request, path []string, write bool) (status int, resp any) {
-	c := &apiCall{Server: s, admin: s.adminService.Load(), r: r, responseHeader: header, writeAllowed: write, showSensitiveData: lb.AdminClientFrom(r.Context()).Details}
+	c := &apiCall{Server: s, admin: s.adminService.Load(), r: r, responseHeader: header, writeAllowed: write}
 	c.skipLeaderCatchUp = r.RemoteAddr == "" // in-process requests (Server.Get) have no RemoteAddr; their deadline is too short to wait for the Raft leader
 	resp, err := c.dispatch(path, write)
 	switch e, ok := errors.AsType[*apiError](err); {
@@ -153,7 +152,7 @@ func (s *Server) Get(ctx context.Context, path string) (status int, resp any) {
 
 // dispatch finds the endpoint for a path and runs its handler.
 func (c *apiCall) dispatch(path []string, write bool) (resp any, err error) {
-	reads := c.r.Method == http.MethodGet || c.r.Method == http.MethodHead
+	reads := isRead(c.r)
 	if !reads && !write {
 		return nil, errorf(http.StatusMethodNotAllowed, "MethodDisabled", "method disabled")
 	}

@@ -27,8 +27,8 @@ func sharedConfigEndpoints() []endpoint {
 // shared configuration.
 func withRolloutService(do func(*apiCall, *rollout.Service) (any, error)) endpointHandler {
 	return withAdminService(func(c *apiCall) (any, error) {
-		if !c.writeAllowed {
-			return nil, errorf(http.StatusForbidden, "WriteDisabled", `the contents of the shared configuration are hidden; add "write=on" to the "api" directive to show them`)
+		if err := c.checkConfigAccess(); err != nil {
+			return nil, err
 		}
 		service := c.rolloutService.Load()
 		if service == nil {
@@ -58,7 +58,7 @@ func getConfigStatus(c *apiCall) (any, error) {
 	}
 	c.catchUpWithLeader()
 	status, err := service.Status(c.r.Context())
-	if !c.writeAllowed {
+	if c.checkConfigAccess() != nil {
 		status.Redact()
 	}
 	return status, err
@@ -86,7 +86,7 @@ func diffConfig(c *apiCall, service *rollout.Service) (any, error) {
 
 func applyConfig(c *apiCall, service *rollout.Service) (any, error) {
 	var body rollout.ApplyRequest
-	w, err := c.decodeConfigChangeRequest(&body)
+	w, err := c.decodeConfigChangeRequest(&body, rollout.MaxRequestBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -95,17 +95,21 @@ func applyConfig(c *apiCall, service *rollout.Service) (any, error) {
 
 func rollbackConfig(c *apiCall, service *rollout.Service) (any, error) {
 	var body rollout.RollbackRequest
-	w, err := c.decodeConfigChangeRequest(&body)
+	w, err := c.decodeConfigChangeRequest(&body, admin.MaxRequestBodyBytes)
 	if err != nil {
 		return nil, err
 	}
 	return service.Rollback(c.r.Context(), w, body)
 }
 
-func (c *apiCall) decodeConfigChangeRequest(body any) (admin.WriteOptions, error) {
-	d := json.NewDecoder(http.MaxBytesReader(nil, c.r.Body, rollout.MaxRequestBytes))
+func (c *apiCall) decodeConfigChangeRequest(body any, maxBytes int64) (admin.WriteOptions, error) {
+	d := json.NewDecoder(http.MaxBytesReader(nil, c.r.Body, maxBytes))
 	d.DisallowUnknownFields()
-	if err := d.Decode(body); err != nil {
+	err := d.Decode(body)
+	if errors.As(err, new(*http.MaxBytesError)) {
+		return admin.WriteOptions{}, bodyTooLarge(maxBytes)
+	}
+	if err != nil {
 		return admin.WriteOptions{}, admin.Errorf(admin.BadRequest, "invalid JSON in request body: %v", err)
 	}
 	return c.writeOptions()

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"net/http"
 	"strings"
 
 	"github.com/weir-lb/weir/lb/stats"
@@ -14,14 +13,6 @@ func (c *apiCall) limitQueryParam(fallback, maximum int) (int, error) {
 	return c.intQueryParam("limit", fallback, 1, maximum)
 }
 
-// requireSensitiveDataAccess returns a 403 error unless the location has details=on.
-func (c *apiCall) requireSensitiveDataAccess() error {
-	if !c.showSensitiveData {
-		return errorf(http.StatusForbidden, "DetailsDisabled", `client addresses, paths and key-value entries are hidden; add "details=on" to the "api" directive to show them`)
-	}
-	return nil
-}
-
 func getRouteStats(c *apiCall) (any, error) {
 	query := c.r.URL.Query()
 	r, err := c.admin.Routes(c.r.Context(), admin.RouteQuery{Kind: stats.SeriesKind(query.Get("kind")), Node: query.Get("node")})
@@ -29,7 +20,7 @@ func getRouteStats(c *apiCall) (any, error) {
 }
 
 func getTopClientsAndPaths(c *apiCall) (any, error) {
-	if err := c.requireSensitiveDataAccess(); err != nil {
+	if err := c.checkDetailsAccess(); err != nil {
 		return nil, err
 	}
 	limit, err := c.limitQueryParam(10, admin.MaxTopListLen)
@@ -41,11 +32,12 @@ func getTopClientsAndPaths(c *apiCall) (any, error) {
 
 func (c *apiCall) parseRequestTraceQuery() (admin.TraceQuery, error) {
 	q, err := admin.ParseTraceQuery(c.r.URL.Query())
-	if q.Details = c.showSensitiveData; len(c.pathParams) > 0 {
+	q.Details = c.checkDetailsAccess() == nil
+	if len(c.pathParams) > 0 {
 		q.ID = c.pathParams[0]
 	}
 	if err == nil && q.Client.IsValid() {
-		return q, c.requireSensitiveDataAccess()
+		return q, c.checkDetailsAccess()
 	}
 	return q, nodeQueryErrorToAPIError(err)
 }

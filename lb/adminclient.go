@@ -69,10 +69,15 @@ func (l *authUserRecorder) Check(r *request.Request) int {
 	return status
 }
 
-// wrapChecksToRecordUser wraps the authentication checks of a writable API location so that they record a successful login. With
+// isPrivilegedAPI reports whether a location's API accepts changes or shows data about clients.
+func isPrivilegedAPI(conf *config.Location) bool {
+	return conf.API == config.APIWrite || conf.APIDetails
+}
+
+// wrapChecksToRecordUser wraps the authentication checks of a privileged API location so that they record a successful login. With
 // "satisfy any", a request can be admitted without one.
 func (c *compiler) wrapChecksToRecordUser(conf *config.Location, checks []access.Checker) {
-	if conf.API != config.APIWrite {
+	if !isPrivilegedAPI(conf) {
 		return
 	}
 	for i, check := range checks {
@@ -92,7 +97,7 @@ func (c *compiler) wrapChecksToRecordUser(conf *config.Location, checks []access
 	}
 }
 
-// adminClientInfoFunc returns the function that describes the clients of a writable API location.
+// adminClientInfoFunc returns the function that describes the clients of a privileged API location.
 func (c *compiler) adminClientInfoFunc(details bool) func(*request.Request) AdminClient {
 	slot, names := c.authUserVarSlot(), route.NewHostTable(false)
 	for _, name := range c.locationScope.server.Names {

@@ -27,10 +27,8 @@ func (c *compiler) adminHandler(conf *config.Location) request.Handler {
 		return c.dashboardHandler(conf)
 	}
 	h := httpAdapter{Handler: a.API(c.locationScope.location.Pattern, conf.API == config.APIWrite), adminRequestCount: &c.b.adminRequests}
-	if conf.API == config.APIWrite {
+	if isPrivilegedAPI(conf) {
 		h.adminClientInfo = c.adminClientInfoFunc(conf.APIDetails)
-	} else if conf.APIDetails {
-		h.adminClientInfo = func(*request.Request) AdminClient { return AdminClient{Details: true} }
 	}
 	return h
 }
