@@ -111,7 +111,7 @@ func (c *sharedCluster) mustApply(n *clusterNode, args ...string) string {
 // startRollout applies a file without waiting for the result.
 func (c *sharedCluster) startRollout(n *clusterNode, path string, watch time.Duration) *rollout.Rollout {
 	c.t.Helper()
-	b, err := bundle.Pack(path, nil)
+	b, err := bundle.Pack(path, bundle.PackOptions{})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -267,7 +267,7 @@ func TestSharedConfigGuide(t *testing.T) {
 	dir, blocks := t.TempDir(), regexp.MustCompile("(?s)```nginx\n(.*?)```").FindAllStringSubmatch(string(page), 2)
 	writeTree(t, dir, map[string]string{"weir.conf": blocks[0][1], "site.conf": blocks[1][1]})
 	own, ownErr := config.Load(config.Options{File: filepath.Join(dir, "weir.conf")})
-	b, err := bundle.Pack(filepath.Join(dir, "site.conf"), nil)
+	b, err := bundle.Pack(filepath.Join(dir, "site.conf"), bundle.PackOptions{})
 	if err = errors.Join(ownErr, err); err == nil {
 		_, err = config.LoadSharedConfig(own, b)
 	}

@@ -300,6 +300,9 @@ func (b *builder) checkDiscovery(u *Upstream) error {
 			continue
 		}
 		switch p := b.cfg.FindProvider(s.Discovery.Provider); {
+		case p == nil && b.opts.sharedConfigLoader != nil:
+			return s.Pos.Errorf(`unknown discovery provider "%s": define it with a "discovery" block in each node's own file, `+
+				`not in the shared configuration, and reload`, s.Discovery.Provider)
 		case p == nil:
 			return s.Pos.Errorf(`unknown discovery provider "%s": define it with a "discovery" block in the main context`, s.Discovery.Provider)
 		case u.Zone == "":

@@ -166,7 +166,7 @@ func (p *parser) expandInclude(d *Directive, depth int) ([]*Directive, error) {
 	p.includePatterns = append(p.includePatterns, name)
 	names, err := p.glob(name)
 	if err != nil {
-		return nil, &Error{Msg: "glob() \"" + name + "\" failed", File: d.Pos.File, Line: d.Pos.Line, Err: err}
+		return nil, &Error{Msg: "glob() \"" + name + "\" failed (" + errno.Text(err) + ")", File: d.Pos.File, Line: d.Pos.Line, Err: err}
 	}
 	var list []*Directive
 	for _, n := range names {

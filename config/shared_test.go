@@ -20,6 +20,8 @@ func (v testVersion) Include(name string) ([]byte, error) {
 	return data, err
 }
 
+func (v testVersion) IsNodeLocal(string) bool { return false }
+
 func (v testVersion) Data(path string) (string, []byte, error) {
 	name := strings.TrimPrefix(path, "/packed/")
 	if text, ok := v[name]; ok {

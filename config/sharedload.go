@@ -35,6 +35,8 @@ type SharedConfigFiles interface {
 	Include(name string) ([]byte, error)
 	// Glob returns the names of the configuration files that match a pattern.
 	Glob(pattern string) ([]string, error)
+	// IsNodeLocal reports whether the files at a path or pattern were left out, because each node has its own.
+	IsNodeLocal(path string) bool
 	// Data is like Include for a file that a directive names, such as a key. It also returns the file's name within the
 	// bundle.
 	Data(name string) (packedName string, data []byte, err error)
@@ -141,11 +143,13 @@ func (v *sharedConfigLoader) resolve(name string) (path string, isLocal bool) {
 
 var errReadNotAllowed = errors.New(`the file is not part of the shared configuration, and "read" or "local" in this node's "shared_config" block does not allow it`)
 
+var errNoLocalDir = errors.New(`this node's "shared_config" block has no "local" directory`)
+
 // readInclude reads an included file from the shared configuration's bundle, or from a local directory that
 // shared_config allows.
 func (v *sharedConfigLoader) readInclude(name string) ([]byte, error) {
 	if strings.HasPrefix(name, NodeLocalPathPrefix) {
-		return nil, errors.New(`this node's "shared_config" block has no "local" directory`)
+		return nil, errNoLocalDir
 	}
 	if text, err := v.files.Include(name); err != ErrNotPacked {
 		return text, err
@@ -156,14 +160,39 @@ func (v *sharedConfigLoader) readInclude(name string) ([]byte, error) {
 	return v.localConfigOpts.ReadFile(name)
 }
 
-// glob returns the shared configuration's bundled files that match a pattern, or else the matching local files that may
-// be read.
+// glob returns the bundled files that match a pattern, or else the local ones. It fails if this node may not read files
+// that the pattern is meant to include, because they may hold access rules.
 func (v *sharedConfigLoader) glob(pattern string) ([]string, error) {
-	names, err := v.files.Glob(pattern)
-	if len(names) > 0 || err != nil || !v.permissions.Readable.Allows(pattern) {
-		return names, err
+	if strings.HasPrefix(pattern, NodeLocalPathPrefix) {
+		return nil, errNoLocalDir
 	}
-	return v.localConfigOpts.Glob(pattern)
+	names, err := v.files.Glob(pattern)
+	switch {
+	case len(names) > 0 || err != nil:
+		return names, err
+	case v.permissions.Readable.Allows(pattern):
+		return v.localConfigOpts.Glob(pattern)
+	case v.files.IsNodeLocal(pattern) || v.isInLocalDir(pattern):
+		return nil, errReadNotAllowed
+	case IsBelow(v.mainFileDir, pattern): // all files there are bundled
+		return nil, nil
+	}
+	// The pattern matched nothing when the version was packed, or an older weir did not record that it left the files out.
+	names, err = v.localConfigOpts.Glob(pattern)
+	if len(names) > 0 || err != nil {
+		return nil, errReadNotAllowed
+	}
+	return nil, nil
+}
+
+func (v *sharedConfigLoader) isInLocalDir(path string) bool {
+	return v.permissions.LocalDir != "" && IsBelow(v.permissions.LocalDir, path)
+}
+
+// IsBelow reports whether path is dir or is below it, without resolving symbolic links.
+func IsBelow(dir, path string) bool {
+	rel, err := filepath.Rel(dir, path)
+	return err == nil && filepath.IsLocal(rel)
 }
 
 // sharedFilePath returns the path to store in Config for a file that a directive of the shared configuration reads.

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -32,7 +34,11 @@ func bundleConfigFiles(ctx context.Context, e *commandInvocation, path string) (
 	if err != nil {
 		return nil, explainOldVersionError(err)
 	}
-	return bundle.Pack(path, status.NodeDirs)
+	own, err := e.client.ActiveConfigIdentity(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return bundle.Pack(path, bundle.PackOptions{NodeDirs: status.NodeDirs, ConfDir: filepath.Dir(own.File)})
 }
 
 // rolloutWatchPeriod returns how long a rollout is monitored for failures, as set by --watch or --now.
@@ -127,9 +133,7 @@ func followRollout(ctx context.Context, e *commandInvocation, result rollout.Res
 	}
 	result.Diff.To = r.Version
 	err := e.printResult(result, func(w io.Writer) {
-		for _, m := range r.Errors {
-			writePrefixedLines(w, "node "+m.Node+": ", m.Text)
-		}
+		writeNodeErrors(w, r.Errors, !aborted)
 		if aborted || r.Phase == rollout.Done || r.Phase == rollout.DryRunPassed {
 			writePrefixedLines(w, "", describeRollout(r))
 		}
@@ -138,6 +142,34 @@ func followRollout(ctx context.Context, e *commandInvocation, result rollout.Res
 		return err
 	}
 	return &admin.Error{Code: map[rollout.Phase]admin.ErrorCode{rollout.FailedBeforeActivation: "Refused", rollout.RolledBack: "RolledBack"}[r.Phase], Text: describeRolloutFailure(r)}
+}
+
+// writeNodeErrors prints each distinct line of the nodes' errors once, with the nodes that reported it. If firstIsInResult
+// is set and all nodes reported the first line, it is omitted, because describeRolloutFailure includes it.
+func writeNodeErrors(w io.Writer, messages []rollout.NodeMessage, firstIsInResult bool) {
+	var lines []string
+	nodesByLine := map[string][]string{}
+	for _, m := range messages {
+		for line := range strings.SplitSeq(m.Text, "\n") {
+			if nodesByLine[line] == nil {
+				lines = append(lines, line)
+			}
+			if !slices.Contains(nodesByLine[line], m.Node) {
+				nodesByLine[line] = append(nodesByLine[line], m.Node)
+			}
+		}
+	}
+	for i, line := range lines {
+		nodes := nodesByLine[line]
+		if i == 0 && firstIsInResult && len(nodes) == len(messages) {
+			continue
+		}
+		prefix := "node "
+		if len(nodes) > 1 {
+			prefix = "nodes "
+		}
+		writePrefixedLines(w, prefix+strings.Join(nodes, ", ")+": ", line)
+	}
 }
 
 // describeRolloutFailure returns why a rollout failed, with the first error, so that stderr alone names node, file and line.

@@ -6,15 +6,11 @@ package bundle
 
 import (
 	"crypto/sha256"
-	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"unicode"
 
 	"github.com/weir-lb/weir/config"
@@ -32,6 +28,10 @@ type Bundle struct {
 	Dir   string `json:"dir"`  // absolute directory of the main configuration file when it was packed
 	Main  string `json:"main"` // name of the main configuration file
 	Files []File `json:"files"`
+
+	// NodeDirs are the directories whose files are left out, because each node has its own. They are the "read"
+	// directories of the node that receives the bundle, so they are not sent with it.
+	NodeDirs []string `json:"-"`
 }
 
 // File is a file of a bundle.
@@ -152,107 +152,11 @@ func (b *Bundle) Glob(pattern string) (paths []string, err error) {
 	return paths, nil
 }
 
-// Pack reads a configuration file and the files that it needs. Files in nodeDirs are left out, because each node has its
-// own, unless they are below the directory of the main file. Pack does not validate the configuration.
-func Pack(mainFile string, nodeDirs []string) (*Bundle, error) {
-	path, err := filepath.Abs(mainFile)
-	if err != nil {
-		return nil, err
+// IsNodeLocal implements config.SharedConfigFiles. Files below the directory of the main file are always packed.
+func (b *Bundle) IsNodeLocal(path string) bool {
+	isBelow := func(dir string) bool { return config.IsBelow(dir, path) }
+	if isBelow(config.PackedFilePathPrefix) {
+		return true
 	}
-	p := &packer{Bundle: &Bundle{Dir: filepath.Dir(path), Main: filepath.Base(path)}, nodeLocalDirs: nodeDirs}
-	for _, err := range config.RequestReferencedFiles(p) {
-		if p.firstErr != nil && errors.Is(err, p.firstErr) {
-			return nil, err
-		}
-	}
-	if p.firstErr != nil {
-		return nil, p.firstErr
-	}
-	return p.Bundle, p.Validate()
-}
-
-// packer is a config.SharedConfigFiles that adds each requested file to a bundle.
-type packer struct {
-	*Bundle
-	nodeLocalDirs []string
-	size          int
-	firstErr      error
-}
-
-func (p *packer) isNodeLocalFile(path string) bool {
-	path = filepath.Clean(path)
-	isBelow := func(dir string) bool { return strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/") }
-	return isBelow(config.PackedFilePathPrefix) || !isBelow(p.Dir) && slices.ContainsFunc(p.nodeLocalDirs, isBelow)
-}
-
-// add returns the bundle's entry for path, first reading the file into the bundle if it is not there. The pointer is
-// valid until the next call.
-func (p *packer) add(path string) (*File, error) {
-	if p.isNodeLocalFile(path) {
-		return nil, config.ErrNotPacked
-	}
-	name := p.bundleNameOf(path)
-	i, found := p.search(name)
-	if !found {
-		data, err := p.read(path)
-		if err != nil {
-			if p.firstErr == nil {
-				p.firstErr = err
-			}
-			return nil, err
-		}
-		p.Files, p.size = slices.Insert(p.Files, i, File{Name: name, Data: data}), p.size+len(data)
-	}
-	return &p.Files[i], nil
-}
-
-func (p *packer) read(path string) ([]byte, error) {
-	if len(p.Files) == MaxFiles {
-		return nil, errTooManyFiles
-	}
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // do not block on a FIFO
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	switch info, err := f.Stat(); {
-	case err != nil:
-		return nil, err
-	case !info.Mode().IsRegular():
-		return nil, errors.New("not a regular file")
-	case info.Size() > int64(MaxBytes-p.size):
-		return nil, errTooLarge
-	}
-	return io.ReadAll(io.LimitReader(f, MaxBytes+1))
-}
-
-// Include implements config.SharedConfigFiles.
-func (p *packer) Include(path string) ([]byte, error) {
-	f, err := p.add(path)
-	if err != nil {
-		return nil, err
-	}
-	return f.Data, nil
-}
-
-// Data implements config.SharedConfigFiles.
-func (p *packer) Data(path string) (name string, data []byte, err error) {
-	f, err := p.add(path)
-	if err != nil {
-		return "", nil, err
-	}
-	f.Hidden = true
-	return f.Name, f.Data, nil
-}
-
-// Glob implements config.SharedConfigFiles.
-func (p *packer) Glob(pattern string) ([]string, error) {
-	if p.isNodeLocalFile(pattern) {
-		return nil, nil
-	}
-	// filepath.Glob ignores an unreadable directory, whose files would silently be missing from the bundle.
-	if _, err := os.ReadDir(filepath.Dir(pattern)); errors.Is(err, fs.ErrPermission) && p.firstErr == nil {
-		p.firstErr = err
-	}
-	return filepath.Glob(pattern)
+	return !isBelow(b.Dir) && slices.ContainsFunc(b.NodeDirs, isBelow)
 }

@@ -35,7 +35,7 @@ func TestPack(t *testing.T) {
 		"conf/conf.d/.hidden.conf": "", "conf/users": "u:p", "conf/secret": "s", "conf/html/index.html": "", "ssl/a.crt": "c", "ssl/a.key": "k",
 		"node/ca.crt": "", "node/n.conf": "",
 	})
-	b, err := Pack(dir+"/conf/weir.conf", []string{dir + "/node"})
+	b, err := Pack(dir+"/conf/weir.conf", PackOptions{NodeDirs: []string{dir + "/node"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestPackErrors(t *testing.T) {
 		if err := syscall.Mkfifo(dir+"/fifo", 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Pack(dir+"/weir.conf", nil); !strings.Contains(fmt.Sprint(err), strings.ReplaceAll(want, "DIR", dir)) {
+		if _, err := Pack(dir+"/weir.conf", PackOptions{}); !strings.Contains(fmt.Sprint(err), strings.ReplaceAll(want, "DIR", dir)) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}

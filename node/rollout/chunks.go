@@ -30,6 +30,8 @@ type manifest struct {
 	Dir   string         `json:"dir"`
 	Main  string         `json:"main"`
 	Files []manifestFile `json:"files"`
+
+	NodeDirs []string `json:"node_dirs,omitempty"` // optional; see bundle.Bundle
 }
 
 type manifestFile struct {
@@ -52,7 +54,7 @@ func (set chunkSet) add(data []byte) (hashes []string) {
 // splitBundle splits a configuration bundle into chunks for storage. manifestHashes identifies the chunks that hold its
 // file list.
 func splitBundle(b *bundle.Bundle) (chunks chunkSet, manifestHashes []string) {
-	chunks, m := chunkSet{}, manifest{Dir: b.Dir, Main: b.Main}
+	chunks, m := chunkSet{}, manifest{Dir: b.Dir, Main: b.Main, NodeDirs: b.NodeDirs}
 	for _, f := range b.Files {
 		m.Files = append(m.Files, manifestFile{f.Name, f.Hidden, chunks.add(f.Data)})
 	}
@@ -114,7 +116,7 @@ func readBundle(s *store.Store, v *storedVersion) (*bundle.Bundle, error) {
 		return nil, nil
 	}
 	m, err := readManifest(s, v)
-	b, remaining := &bundle.Bundle{Dir: m.Dir, Main: m.Main}, bundle.MaxBytes
+	b, remaining := &bundle.Bundle{Dir: m.Dir, Main: m.Main, NodeDirs: m.NodeDirs}, bundle.MaxBytes
 	for i := 0; err == nil && i < len(m.Files); i++ {
 		f := bundle.File{Name: m.Files[i].Name, Hidden: m.Files[i].Hidden}
 		f.Data, err = readChunks(s, m.Files[i].Chunks, remaining)

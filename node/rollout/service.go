@@ -120,6 +120,7 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 	if err := b.Validate(); err != nil {
 		return Result{}, admin.Errorf(admin.BadRequest, "%v", err)
 	}
+	b.NodeDirs = s.nodeDirs()
 	r.Candidate = storedVersion{Version: Version{Created: r.Started, Author: r.Author, Why: r.Why, Files: len(b.Files), Bytes: b.Size()}, Digest: b.Digest()}
 	var chunks chunkSet
 	chunks, r.Candidate.Manifest = splitBundle(b)
@@ -374,6 +375,16 @@ func (s *Service) AwaitRollout(ctx context.Context, id string, known Phase) (Rol
 	}
 }
 
+// nodeDirs returns the "read" directories of this node's shared_config block.
+func (s *Service) nodeDirs() []string {
+	s.localState.mu.Lock()
+	defer s.localState.mu.Unlock()
+	if own := s.localState.localSharedConfigBlock; own != nil {
+		return own.Read
+	}
+	return nil
+}
+
 // Status returns the versions, the latest rollout and the state of each node.
 func (s *Service) Status(ctx context.Context) (Status, error) {
 	nodes := s.collectNodeReports(ctx, 0)
@@ -381,12 +392,7 @@ func (s *Service) Status(ctx context.Context) (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
-	status := Status{Current: c.Current, Nodes: []NodeStatus{}, Versions: []Version{}}
-	s.localState.mu.Lock()
-	if own := s.localState.localSharedConfigBlock; own != nil {
-		status.NodeDirs = own.Read
-	}
-	s.localState.mu.Unlock()
+	status := Status{Current: c.Current, Nodes: []NodeStatus{}, Versions: []Version{}, NodeDirs: s.nodeDirs()}
 	if r := c.latestRollout(); r != nil {
 		status.Rollout = &r.Rollout
 	}

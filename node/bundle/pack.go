@@ -1,0 +1,150 @@
+package bundle
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/weir-lb/weir/cmd/package/linux"
+	"github.com/weir-lb/weir/config"
+)
+
+// PackOptions describes the node that is to receive a bundle.
+type PackOptions struct {
+	NodeDirs []string // see Bundle.NodeDirs
+	ConfDir  string   // directory of the node's own configuration file; optional
+}
+
+// Pack reads a configuration file and the files that it needs. It does not validate the configuration.
+func Pack(mainFile string, o PackOptions) (*Bundle, error) {
+	path, err := filepath.Abs(mainFile)
+	if err != nil {
+		return nil, err
+	}
+	p := &packer{Bundle: &Bundle{Dir: filepath.Dir(path), Main: filepath.Base(path), NodeDirs: o.NodeDirs}, confDir: o.ConfDir}
+	for _, err := range config.RequestReferencedFiles(p) {
+		if p.firstErr != nil && errors.Is(err, p.firstErr) {
+			return nil, err
+		}
+	}
+	if p.firstErr != nil {
+		return nil, p.firstErr
+	}
+	return p.Bundle, p.Validate()
+}
+
+// packer is a config.SharedConfigFiles that adds each requested file to a bundle.
+type packer struct {
+	*Bundle
+	confDir  string
+	size     int
+	firstErr error
+}
+
+// fail records err if it is the first error, and returns it.
+func (p *packer) fail(err error) error {
+	if p.firstErr == nil {
+		p.firstErr = err
+	}
+	return err
+}
+
+// add returns the bundle's entry for path, first reading the file into the bundle if it is not there. The pointer is
+// valid until the next call.
+func (p *packer) add(path string) (*File, error) {
+	if p.IsNodeLocal(path) {
+		return nil, config.ErrNotPacked
+	}
+	name := p.bundleNameOf(path)
+	i, found := p.search(name)
+	if found {
+		return &p.Files[i], nil
+	}
+	data, err := p.read(path)
+	if errors.Is(err, fs.ErrNotExist) && name != p.Main {
+		data, err = p.readStandardInclude(name, err)
+	}
+	if err != nil {
+		return nil, p.fail(err)
+	}
+	p.Files = slices.Insert(p.Files, i, File{Name: name, Data: data})
+	p.size += len(data)
+	return &p.Files[i], nil
+}
+
+// readStandardInclude returns a file such as mime.types: the node's copy, which the operator may have edited, or else the
+// packaged one. For any other name it returns notFound.
+func (p *packer) readStandardInclude(name string, notFound error) ([]byte, error) {
+	packaged, found := linux.StandardInclude(name)
+	if !found {
+		return nil, notFound
+	}
+	if p.confDir == "" {
+		return packaged, nil
+	}
+	data, err := p.read(filepath.Join(p.confDir, name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return packaged, nil
+	}
+	return data, err
+}
+
+func (p *packer) read(path string) ([]byte, error) {
+	if len(p.Files) == MaxFiles {
+		return nil, errTooManyFiles
+	}
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // do not block on a FIFO
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	switch info, err := f.Stat(); {
+	case err != nil:
+		return nil, err
+	case !info.Mode().IsRegular():
+		return nil, errors.New("not a regular file")
+	case info.Size() > int64(MaxBytes-p.size):
+		return nil, errTooLarge
+	}
+	return io.ReadAll(io.LimitReader(f, MaxBytes+1))
+}
+
+// Include implements config.SharedConfigFiles.
+func (p *packer) Include(path string) ([]byte, error) {
+	f, err := p.add(path)
+	if err != nil {
+		return nil, err
+	}
+	return f.Data, nil
+}
+
+// Data implements config.SharedConfigFiles.
+func (p *packer) Data(path string) (name string, data []byte, err error) {
+	f, err := p.add(path)
+	if err != nil {
+		return "", nil, err
+	}
+	f.Hidden = true
+	return f.Name, f.Data, nil
+}
+
+// Glob implements config.SharedConfigFiles.
+func (p *packer) Glob(pattern string) ([]string, error) {
+	if p.IsNodeLocal(pattern) {
+		return nil, nil
+	}
+	names, err := config.StrictGlob(pattern)
+	if err != nil {
+		return nil, p.fail(err)
+	}
+	// A node would find only the packed matches.
+	if i := slices.IndexFunc(names, p.IsNodeLocal); i >= 0 {
+		return nil, p.fail(fmt.Errorf(`it matches %s in a "read" directory of "shared_config"; include that directory separately`, names[i]))
+	}
+	return names, nil
+}
