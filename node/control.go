@@ -54,7 +54,10 @@ func (n *Node) serveControl() {
 }
 
 // Reload implements control.Process.
-func (n *Node) Reload(user string) error { return n.submitCommand(user, Command{Kind: Reload}) }
+func (n *Node) Reload(user string) (control.ReloadResult, error) {
+	err := n.submitCommand(user, Command{Kind: Reload})
+	return control.ReloadResult{NotApplied: n.unapplied.messages()}, err
+}
 
 // ReopenLogs implements control.Process.
 func (n *Node) ReopenLogs(user string) error { return n.submitCommand(user, Command{Kind: ReopenLogs}) }

@@ -23,9 +23,9 @@ func TestEachReloadHasItsOwnOutcome(t *testing.T) {
 	}
 	n := h.run().node
 	first, second := make(chan error, 1), make(chan error, 1)
-	go func() { first <- n.Reload("ann") }()
+	go func() { first <- reloadAs(n, "ann") }()
 	<-building
-	go func() { second <- n.Reload("bob") }()
+	go func() { second <- reloadAs(n, "bob") }()
 	h.stderr.wait(t, `control socket command from user "bob", reconfiguring`)
 	close(unblock)
 	if err := <-first; err == nil || err.Error() != "the first is broken" {
@@ -38,7 +38,7 @@ func TestEachReloadHasItsOwnOutcome(t *testing.T) {
 		t.Errorf("reopening: %v", err)
 	}
 	h.stop()
-	if err := n.Reload("ann"); !errors.Is(err, errShuttingDown) {
+	if err := reloadAs(n, "ann"); !errors.Is(err, errShuttingDown) {
 		t.Errorf("after the end: %v", err)
 	}
 }
@@ -70,4 +70,9 @@ func TestShutdownDelay(t *testing.T) {
 			t.Errorf("calls: %s", got)
 		}
 	})
+}
+
+func reloadAs(n *Node, user string) error {
+	_, err := n.Reload(user)
+	return err
 }

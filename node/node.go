@@ -38,6 +38,7 @@ type Node struct {
 	privsep                *privsep.Client       // nil if the process keeps its initial privileges
 	oldProc                *upgrade.OldProcess   // nil unless started by an upgrade
 	cfg                    *config.Config
+	unapplied              unappliedChanges
 	pidFile                string
 	pprofServer            io.Closer           // nil unless pprof is served
 	oldProcessRaftState    *state.State        // the old process's replicated state, received in a binary upgrade if there is no data directory; otherwise nil

@@ -2,13 +2,10 @@ package node
 
 import (
 	"errors"
-	"reflect"
-	"slices"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/bundle"
-	"github.com/weir-lb/weir/node/privsep"
 	"github.com/weir-lb/weir/node/rollout"
 )
 
@@ -93,7 +90,6 @@ func (n *Node) applyReload(pending *pendingConfig, shuttingDown bool) error {
 		n.logger.logf(errorlog.Notice, "reload failed; the previous configuration stays active")
 		return err
 	}
-	prev := n.cfg
 	n.cfg, n.sharedConfigVersion = pending.cfg, pending.sharedConfigVersion
 	n.alertOnError("cannot close the previous error log", n.logger.replaceLog(pending.log, pending.logsToStderr))
 	if pending.cfg.Own != nil && !pending.reuseLocalConfig {
@@ -101,7 +97,7 @@ func (n *Node) applyReload(pending *pendingConfig, shuttingDown bool) error {
 	}
 	n.logger.logDiagnostics(pending.cfg)
 	n.logSharedConfigVersion()
-	n.warnRestartRequired(prev, pending.cfg)
+	n.recordUnappliedChanges(pending)
 	n.applyOpenFileLimit(pending.cfg)
 	n.setCrashOutput(pending.cfg)
 	n.logNewGeneration(pending.generation.Start())
@@ -135,43 +131,6 @@ func (n *Node) movePIDFile(cfg *config.Config) error {
 	n.moveControlSocket()
 	n.alertOnError("cannot remove the previous pid file", n.privsep.RemovePID(prev))
 	return nil
-}
-
-// warnRestartRequired warns about changes that take effect only at startup.
-func (n *Node) warnRestartRequired(prev, next *config.Config) {
-	warnIf := func(changed bool, directive string) {
-		if changed {
-			n.logger.logf(errorlog.Warn, "a change to the %s directive requires a restart; the reload does not apply it", directive)
-		}
-	}
-	warnIf(prev.Data != next.Data || !reflect.DeepEqual(clusterBlockWithoutFilePos(prev), clusterBlockWithoutFilePos(next)), `"data" or "cluster"`)
-	if !n.opts.ManagesProcessSettings {
-		return
-	}
-	warnIf(prev.User != next.User || prev.Group != next.Group, `"user"`)
-	warnIf(!slices.Equal(prev.Env, next.Env), `"env"`)
-	warnIf(prev.Daemon != next.Daemon, `"daemon"`)
-	if next.Transparent && n.privsep != nil && !privsep.HasCapNetRaw() {
-		n.logger.logf(errorlog.Warn, `"proxy_bind ... transparent" will fail until a restart or "weir upgrade": this process has dropped CAP_NET_RAW`)
-	}
-}
-
-// clusterBlockWithoutFilePos returns the cluster block with its file positions cleared.
-func clusterBlockWithoutFilePos(cfg *config.Config) config.Cluster {
-	if cfg.Cluster == nil {
-		return config.Cluster{}
-	}
-	block := *cfg.Cluster
-	block.Pos = config.Pos{}
-	block.Addresses = slices.Clone(block.Addresses)
-	for i := range block.Addresses {
-		block.Addresses[i].Pos = config.Pos{}
-	}
-	if block.DNS != nil {
-		dns := *block.DNS
-		dns.Pos, block.DNS = config.Pos{}, &dns
-	}
-	return block
 }
 
 // logNewGeneration counts and logs a newly activated configuration, and logs again when the previous one has finished

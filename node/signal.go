@@ -67,7 +67,7 @@ func (o *Options) deliverSignal(cfg *config.Config, name string, sig syscall.Sig
 		return err
 	}
 	logger.logf(errorlog.Notice, "signal process started")
-	if result, handled := tryControlSocket(cfg, name); handled {
+	if result, handled := tryControlSocket(cfg, name, logger); handled {
 		if result != nil {
 			for line := range strings.Lines(result.Error()) { // print only to stderr: the running weir has already logged the error
 				logger.printf("[emerg] %s", strings.TrimSuffix(line, "\n"))
@@ -96,9 +96,16 @@ func (o *Options) deliverSignal(cfg *config.Config, name string, sig syscall.Sig
 
 // tryControlSocket sends reload or reopen through the control socket. handled is false if no weir, or an older version,
 // is listening.
-func tryControlSocket(cfg *config.Config, name string) (result error, handled bool) {
+func tryControlSocket(cfg *config.Config, name string, logger *nodeLogger) (result error, handled bool) {
 	client := &control.Client{SocketPath: controlSocketPath(cfg)}
-	send := map[string]func(context.Context) error{"reload": client.Reload, "reopen": client.ReopenLogs}[name]
+	reload := func(ctx context.Context) error {
+		result, err := client.Reload(ctx)
+		for _, line := range result.NotApplied {
+			logger.printf("[warn] %s", line)
+		}
+		return err
+	}
+	send := map[string]func(context.Context) error{"reload": reload, "reopen": client.ReopenLogs}[name]
 	if send == nil {
 		return nil, false
 	}

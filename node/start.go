@@ -24,6 +24,7 @@ func (n *Node) start() error {
 		return err
 	}
 	cfg := n.cfg
+	n.unapplied.setStartupConfig(cfg)
 	var err error
 	n.balancer, err = n.opts.NewBalancer(BalancerOptions{
 		Logs: n.logSet, Log: n.logger.errorLogger(), Tasks: n.tasks, Version: n.opts.Version, Clustered: cfg.Cluster != nil,
@@ -178,6 +179,7 @@ func (n *Node) startCluster() error {
 		Version: n.opts.Version, Started: plane.startTime, ServeLocalAPIGet: plane.api.Get,
 		PurgeCache: plane.replication.ApplyPurge, PurgeService: n.cachePurgeService,
 	})
+	n.admin.AddProblemSource(n.unapplied.problems)
 	n.newRolloutService()
 	n.loadOldProcessStatsHistory()
 	if err := n.cluster.Open(); err != nil {

@@ -72,6 +72,7 @@ const (
 	KindConfigDrift            = "configuration_drift"
 	KindConfigVersionNotActive = "version_not_active"
 	KindConfigRollout          = "rollout"
+	KindRestartPending         = "restart_pending"
 	KindNodeOutdated           = "older_version"
 	KindPacketLoss             = "packet_loss"
 	KindVIPUnassigned          = "virtual_ip_unassigned"
@@ -113,6 +114,7 @@ var problemKinds = map[string]problemKind{
 	KindConfigDrift:            {Warning, "cluster", `copy the same configuration to all nodes and run "weir -s reload" on them`},
 	KindConfigVersionNotActive: {Warning, "node", `"weir config status" shows the error; correct the node's own file and reload it, or apply a corrected version`},
 	KindConfigRollout:          {Notice, "cluster", `see "weir config status"`},
+	KindRestartPending:         {Notice, "node", `run "weir upgrade" on the node, which restarts it without downtime`},
 	KindNodeOutdated:           {Warning, "cluster", `install the new version on the node and run "weir upgrade"`},
 	KindPacketLoss:             {Notice, "cluster", "check that the cluster port is open for UDP, and that no node is overloaded"},
 	KindVIPUnassigned:          {Critical, "cluster", "check the nodes' error logs for why they do not acquire the virtual IP"},

@@ -208,7 +208,9 @@ func (c *Client) Upgrade(ctx context.Context, u admin.UpgradeOptions) (admin.Upg
 }
 
 // Reload makes the process reload its configuration, and returns when the new one is active.
-func (c *Client) Reload(ctx context.Context) error { return c.sendProcessCommand(ctx, "reload", nil) }
+func (c *Client) Reload(ctx context.Context) (ReloadResult, error) {
+	return doWrite[ReloadResult](ctx, c, http.MethodPost, "/v1/process/reload", nil)
+}
 
 // ReopenLogs makes the process reopen its log files.
 func (c *Client) ReopenLogs(ctx context.Context) error {

@@ -66,7 +66,7 @@ func (s *Socket) routes() []route {
 		{"POST", "/v1/cluster/leave", withWriteOptions(s.handleLeave)},
 		{"POST", "/v1/cluster/recover", withWriteOptions(s.handleRecover)},
 		{"POST", "/v1/cluster/keys/rotate", withWriteOptions(s.handleRotateKeys)},
-		{"POST", "/v1/process/reload", s.processCommandEndpoint(Process.Reload)},
+		{"POST", "/v1/process/reload", s.handleReload},
 		{"POST", "/v1/process/reopen", s.processCommandEndpoint(Process.ReopenLogs)},
 		{"POST", "/v1/process/drain", s.processCommandEndpoint(Process.Drain)},
 		{"POST", "/v1/process/up", s.processCommandEndpoint(Process.Undrain)},
@@ -126,7 +126,7 @@ func withWriteOptions(do writeEndpointFunc) endpointFunc {
 	}
 }
 
-// processCommandEndpoint returns an endpoint that runs a Process command, such as a reload.
+// processCommandEndpoint returns an endpoint that runs a Process command, such as a drain.
 func (s *Socket) processCommandEndpoint(do func(p Process, user string) error) endpointFunc {
 	return func(r *request) (any, error) {
 		if _, err := r.parseQuery(); err != nil {
@@ -137,6 +137,17 @@ func (s *Socket) processCommandEndpoint(do func(p Process, user string) error) e
 		}
 		return struct{}{}, nil
 	}
+}
+
+func (s *Socket) handleReload(r *request) (any, error) {
+	if _, err := r.parseQuery(); err != nil {
+		return nil, err
+	}
+	result, err := s.process.Reload(r.user)
+	if err != nil {
+		return nil, admin.Errorf(admin.CommandFailed, "%v", err)
+	}
+	return result, nil
 }
 
 func (s *Socket) handleExplain(r *request) (any, error) {

@@ -55,7 +55,7 @@ type Service interface {
 // user argument identifies the caller.
 type Process interface {
 	// Reload reads the configuration files and activates them.
-	Reload(user string) error
+	Reload(user string) (ReloadResult, error)
 	// ReopenLogs reopens the log files.
 	ReopenLogs(user string) error
 	// Drain directs clients to other nodes, but still serves those that arrive. Undrain ends draining.
@@ -65,6 +65,11 @@ type Process interface {
 	Upgrade(user string, u admin.UpgradeOptions) (admin.UpgradeResult, error)
 	// StopOldProcess stops the old process that this one replaced in an upgrade, if it is still running.
 	StopOldProcess(user string, r StopOldProcessRequest) error
+}
+
+// ReloadResult is the result of a successful reload.
+type ReloadResult struct {
+	NotApplied []string `json:"not_applied,omitempty"` // what the reload left unchanged, and how to change it
 }
 
 // StopOldProcessRequest selects how the old process stops after an upgrade.

@@ -1,0 +1,124 @@
+package node
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/privsep"
+)
+
+// unappliedChanges tracks what the configuration files say but a reload cannot apply. Its methods are safe for
+// concurrent use.
+type unappliedChanges struct {
+	// The settings with which the process started. They do not change afterwards.
+	data, user, group string
+	cluster           config.Cluster
+	env               []config.Env
+	daemon            bool
+
+	mu            sync.Mutex
+	restartReason string // what waits for a restart, or ""
+	sharedReason  string // why a reload leaves the http and stream blocks unchanged, or ""
+}
+
+// setStartupConfig records the settings that only a start applies.
+func (u *unappliedChanges) setStartupConfig(cfg *config.Config) {
+	u.data = cfg.Data
+	u.user, u.group = cfg.User, cfg.Group
+	u.cluster = clusterBlockWithoutFilePos(cfg)
+	u.env = cfg.Env
+	u.daemon = cfg.Daemon
+}
+
+// messages describes what the latest reload has not applied.
+func (u *unappliedChanges) messages() []string {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return slices.DeleteFunc([]string{u.restartReason, u.sharedReason}, func(text string) bool { return text == "" })
+}
+
+// problems returns a pending restart, for the health summary.
+func (u *unappliedChanges) problems() []admin.Problem {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.restartReason == "" {
+		return nil
+	}
+	subject := "this node"
+	if u.cluster.Node != "" {
+		subject = "node " + u.cluster.Node
+	}
+	return []admin.Problem{admin.NewProblem(admin.KindRestartPending, u.cluster.Node, subject+" needs a restart", u.restartReason)}
+}
+
+// recordUnappliedChanges records and logs what a newly activated configuration asks for in vain.
+func (n *Node) recordUnappliedChanges(pending *pendingConfig) {
+	cfg := pending.cfg
+	var restartReason, sharedReason string
+	if changed := n.directivesAwaitingRestart(cfg); changed != nil {
+		restartReason = fmt.Sprintf(`a change to "%s" requires a restart; a reload does not apply it`, strings.Join(changed, `", "`))
+		n.logger.logf(errorlog.Warn, "%s", restartReason)
+	}
+	switch {
+	case cfg.Own == nil:
+	case cfg.Shared.HasOwnBlocks:
+		sharedReason = fmt.Sprintf(msgLocalBlocksIgnored, cfg.File)
+	default:
+		sharedReason = fmt.Sprintf(msgSharedBlocksKept, pending.sharedConfigVersion.Number())
+	}
+	u := &n.unapplied
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.restartReason = restartReason
+	u.sharedReason = sharedReason
+}
+
+const msgSharedBlocksKept = `the http and stream blocks are still those of version %d of the shared configuration; ` +
+	`change them with "weir config apply"`
+
+// directivesAwaitingRestart returns the directives whose values in cfg differ from those in effect.
+func (n *Node) directivesAwaitingRestart(cfg *config.Config) (names []string) {
+	u := &n.unapplied
+	addIf := func(changed bool, name string) {
+		if changed {
+			names = append(names, name)
+		}
+	}
+	addIf(!reflect.DeepEqual(u.cluster, clusterBlockWithoutFilePos(cfg)), "cluster")
+	addIf(u.data != cfg.Data, "data")
+	if !n.opts.ManagesProcessSettings {
+		return names
+	}
+	addIf(u.user != cfg.User || u.group != cfg.Group, "user")
+	addIf(!slices.Equal(u.env, cfg.Env), "env")
+	addIf(u.daemon != cfg.Daemon, "daemon")
+	if cfg.Transparent && n.privsep != nil && !privsep.HasCapNetRaw() {
+		n.logger.logf(errorlog.Warn, `"proxy_bind ... transparent" will fail until a restart or "weir upgrade": this process has dropped CAP_NET_RAW`)
+		names = append(names, "proxy_bind")
+	}
+	return names
+}
+
+// clusterBlockWithoutFilePos returns the cluster block with its file positions cleared.
+func clusterBlockWithoutFilePos(cfg *config.Config) config.Cluster {
+	if cfg.Cluster == nil {
+		return config.Cluster{}
+	}
+	block := *cfg.Cluster
+	block.Pos = config.Pos{}
+	block.Addresses = slices.Clone(block.Addresses)
+	for i := range block.Addresses {
+		block.Addresses[i].Pos = config.Pos{}
+	}
+	if block.DNS != nil {
+		dns := *block.DNS
+		dns.Pos, block.DNS = config.Pos{}, &dns
+	}
+	return block
+}
