@@ -46,6 +46,7 @@ func (g *Gossip) onPingAck(id nodeID, d pingAckPayload) {
 		return
 	}
 	time.AfterFunc(hashMismatchSyncDelay, func() {
+		defer g.opts.Tasks.Recover("gossip sync")
 		switch {
 		case g.ctx.Err() != nil:
 		case hashVersionVector(g.versionVector()) == d.versionVectorHash:
@@ -168,7 +169,8 @@ func (g *Gossip) syncMemberList(id nodeID) {
 // exchangeMemberLists exchanges member lists with a member over TCP, in the background. memberlist logs any error.
 func (g *Gossip) exchangeMemberLists(id nodeID) {
 	if m, known := g.members.find(id); known {
-		go g.memberlist.Join([]string{m.Addr}) // Gossip.Close does not wait for this goroutine, which can take TCPTimeout if the member is down
+		// Gossip.Close does not wait for this goroutine, which can take TCPTimeout if the member is down.
+		go g.opts.Tasks.Do("gossip join", func() { _, _ = g.memberlist.Join([]string{m.Addr}) })
 	}
 }
 

@@ -11,8 +11,14 @@ import (
 // delegate implements memberlist's callbacks. They run under its locks or in its receive loop, so they must not block.
 type delegate struct{ g *Gossip }
 
+// delegateTaskName identifies the callbacks to the supervisor. They recover their own panics, because memberlist does not.
+const delegateTaskName = "gossip membership"
+
 // NodeMeta implements memberlist.Delegate.
-func (d delegate) NodeMeta(int) []byte { return d.g.localMeta.Load().encode() }
+func (d delegate) NodeMeta(int) []byte {
+	defer d.g.opts.Tasks.Recover(delegateTaskName)
+	return d.g.localMeta.Load().encode()
+}
 
 // NotifyMsg implements memberlist.Delegate.
 func (d delegate) NotifyMsg(packet []byte) {
@@ -25,6 +31,7 @@ func (d delegate) NotifyMsg(packet []byte) {
 
 // GetBroadcasts implements memberlist.Delegate.
 func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
+	defer d.g.opts.Tasks.Recover(delegateTaskName)
 	return d.g.broadcasts.piggybackMessages(overhead, limit)
 }
 
@@ -36,10 +43,14 @@ func (d delegate) LocalState(bool) []byte { return nil }
 func (d delegate) MergeRemoteState([]byte, bool) {}
 
 // AckPayload implements memberlist.PingDelegate.
-func (d delegate) AckPayload() []byte { return d.g.ackPayload().encode() }
+func (d delegate) AckPayload() []byte {
+	defer d.g.opts.Tasks.Recover(delegateTaskName)
+	return d.g.ackPayload().encode()
+}
 
 // NotifyPingComplete implements memberlist.PingDelegate.
 func (d delegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, payload []byte) {
+	defer d.g.opts.Tasks.Recover(delegateTaskName)
 	id, err := parseID(n.Name)
 	if err != nil {
 		return
@@ -56,6 +67,11 @@ func (d delegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, payloa
 
 // NotifyAlive implements memberlist.AliveDelegate.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
+	return d.g.opts.Tasks.Run(delegateTaskName, func() error { return d.admit(n) })
+}
+
+// admit returns an error if n may not be a member.
+func (d delegate) admit(n *memberlist.Node) error {
 	if n.Name == d.g.opts.ID {
 		return nil
 	}
@@ -84,6 +100,7 @@ func (d delegate) parseMember(n *memberlist.Node) (Member, error) {
 
 // NotifyJoin implements memberlist.EventDelegate.
 func (d delegate) NotifyJoin(n *memberlist.Node) {
+	defer d.g.opts.Tasks.Recover(delegateTaskName)
 	m, err := d.parseMember(n)
 	if err != nil {
 		return // NotifyAlive has already rejected this node
@@ -97,6 +114,7 @@ func (d delegate) NotifyUpdate(n *memberlist.Node) { d.NotifyJoin(n) }
 
 // NotifyLeave implements memberlist.EventDelegate.
 func (d delegate) NotifyLeave(n *memberlist.Node) {
+	defer d.g.opts.Tasks.Recover(delegateTaskName)
 	if id, err := parseID(n.Name); err == nil {
 		d.g.onMemberDead(id)
 	}
@@ -104,6 +122,7 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 
 // NotifyConflict implements memberlist.ConflictDelegate.
 func (d delegate) NotifyConflict(known, other *memberlist.Node) {
+	defer d.g.opts.Tasks.Recover(delegateTaskName)
 	d.g.logger.logRejection(&d.g.counters.unknownSender, other.Address(), fmt.Sprintf("duplicate node ID: node %s is already running at %s", known.Name, known.Address()))
 }
 

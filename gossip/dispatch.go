@@ -36,10 +36,10 @@ func newDispatcher() *eventDispatcher {
 
 // updateAndWake runs f under the lock and wakes dispatchLoop.
 func (d *eventDispatcher) updateAndWake(f func()) {
+	defer notifyChan(d.wake)
 	d.mu.Lock()
+	defer d.mu.Unlock()
 	f()
-	d.mu.Unlock()
-	notifyChan(d.wake)
 }
 
 // notifyChan does a non-blocking send on a channel of capacity one.
@@ -82,7 +82,7 @@ func (d *eventDispatcher) queueSessions(zone string, list []StickySession) (ok b
 	return ok
 }
 
-// dispatchLoop runs the callbacks until Close.
+// dispatchLoop runs the callbacks until Close. A panic in one of them does not discard the events of the others.
 func (g *Gossip) dispatchLoop() {
 	d := g.dispatcher
 	for {
@@ -96,15 +96,15 @@ func (g *Gossip) dispatchLoop() {
 		d.membersChanged, d.inSyncEventPending, d.pendingRecords, d.pendingSessions, d.numPendingSessions = false, false, nil, nil, 0
 		d.mu.Unlock()
 		if list && g.opts.OnMembersChanged != nil {
-			g.opts.OnMembersChanged(g.members.all())
+			g.opts.Tasks.Do("member change handler", func() { g.opts.OnMembersChanged(g.members.all()) })
 		}
 		g.dispatchRecords(records)
 		if inSync && g.opts.OnRecordsInSync != nil {
-			g.opts.OnRecordsInSync(g.aliveIDs())
+			g.opts.Tasks.Do("health report handler", func() { g.opts.OnRecordsInSync(g.aliveIDs()) })
 		}
 		for _, s := range sessions {
 			if g.opts.OnStickySessions != nil {
-				g.opts.OnStickySessions(s.zone, s.sessions)
+				g.opts.Tasks.Do("sticky session handler", func() { g.opts.OnStickySessions(s.zone, s.sessions) })
 			}
 		}
 	}
@@ -127,10 +127,10 @@ func (g *Gossip) dispatchRecords(records map[recordKey]Record) {
 		}
 	}
 	if len(reports) > 0 && g.opts.OnHealthReports != nil {
-		g.opts.OnHealthReports(reports)
+		g.opts.Tasks.Do("health report handler", func() { g.opts.OnHealthReports(reports) })
 	}
 	if len(custom) > 0 && g.opts.OnRecords != nil {
-		g.opts.OnRecords(custom)
+		g.opts.Tasks.Do("gossip record handler", func() { g.opts.OnRecords(custom) })
 	}
 }
 

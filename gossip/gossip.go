@@ -107,23 +107,30 @@ func (g *Gossip) openMembership() error {
 }
 
 func (g *Gossip) start() {
-	loops := []func(){g.receiveLoop, g.broadcastLoop, g.neighborPushLoop, g.maintenanceLoop, g.dispatchLoop, g.reconnectLoop}
+	g.startLoop("gossip receiver", g.receiveLoop)
+	g.startLoop("gossip broadcast", g.broadcastLoop)
+	g.startLoop("gossip push", g.neighborPushLoop)
+	g.startLoop("gossip maintenance", g.maintenanceLoop)
+	g.startLoop("gossip events", g.dispatchLoop)
+	g.startLoop("gossip reconnect", g.reconnectLoop)
 	if g.opts.Stream != nil {
-		loops = append(loops, g.acceptLoop)
-	}
-	for _, loop := range loops {
-		g.startGoroutine(loop)
+		g.startLoop("gossip listener", g.acceptLoop)
 	}
 }
 
+// startLoop is like startGoroutine, but restarts loop after a panic.
+func (g *Gossip) startLoop(name string, loop func()) bool {
+	return g.startGoroutine(name, func() { g.opts.Tasks.Loop(g.ctx.Done(), name, loop) })
+}
+
 // startGoroutine runs f in a goroutine that Close waits for. After Close it does nothing and returns false.
-func (g *Gossip) startGoroutine(f func()) bool {
+func (g *Gossip) startGoroutine(name string, f func()) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.ctx.Err() != nil {
 		return false
 	}
-	g.wg.Go(f)
+	g.wg.Go(func() { g.opts.Tasks.Do(name, f) })
 	return true
 }
 

@@ -17,7 +17,10 @@ func (g *Gossip) Join(ctx context.Context, addrs []string) (joined int, err erro
 	results := make(chan error, len(addrs))
 	for _, addr := range addrs {
 		go func() {
-			_, err := g.memberlist.Join([]string{addr})
+			err := g.opts.Tasks.Run("gossip join", func() error {
+				_, err := g.memberlist.Join([]string{addr})
+				return err
+			})
 			if err != nil {
 				err = fmt.Errorf("%s: %s", addr, describeJoinError(err, addr))
 			}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // StreamLayer provides mutually authenticated connections between members.
@@ -58,6 +60,8 @@ type Options struct {
 	OnRateLimitCounts func(zone string, list []RateLimitCount, delay time.Duration)
 	// Log writes a log line. The level is error, warn, notice or info.
 	Log func(level, text string)
+	// Tasks supervises the goroutines and callbacks. It is optional.
+	Tasks *task.Supervisor
 
 	// Transport replaces memberlist's network transport in tests.
 	Transport memberlist.NodeAwareTransport

@@ -6,8 +6,9 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
+
+	"github.com/weir-lb/weir/internal/task"
 )
 
 const (
@@ -36,9 +37,9 @@ func (g *Gossip) reconnectLoop() {
 			lastTCP = time.Now()
 		} else if time.Since(lastTCP) > tcpReconnectInterval {
 			lastTCP = time.Now()
-			g.startGoroutine(func() { _, _ = g.Join(g.ctx, []string{dead[0].Addr}) }) // a failed join is retried in a later round
+			g.startGoroutine("gossip join", func() { _, _ = g.Join(g.ctx, []string{dead[0].Addr}) }) // a failed join is retried in a later round
 		}
-		var pings sync.WaitGroup
+		var pings task.Group
 		for _, m := range dead[:min(len(dead), maxReconnectPingsPerRound)] {
 			pings.Go(func() { g.rejoin(&m) })
 		}

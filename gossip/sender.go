@@ -108,7 +108,7 @@ func (s *memberSender) ensureRunning() {
 		notifyChan(s.stream.wakeWriter)
 	}
 	if !s.running {
-		s.running = s.g.startGoroutine(s.run)
+		s.running = s.g.startLoop("gossip sender", s.run)
 	}
 }
 
@@ -163,11 +163,12 @@ func (s *memberSender) connect() error {
 	s.mu.Lock()
 	t.sender, s.stream, s.sentVersionVector = s, t, map[nodeID]recordVersion{}
 	s.mu.Unlock()
-	err = t.run()
-	s.mu.Lock()
-	s.stream = nil
-	s.mu.Unlock()
-	return err
+	defer func() {
+		s.mu.Lock()
+		s.stream = nil
+		s.mu.Unlock()
+	}()
+	return t.run()
 }
 
 // pendingFrames returns the frames to send next on the current connection.

@@ -9,6 +9,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/weir-lb/weir/internal/task"
 )
 
 const (
@@ -75,7 +77,7 @@ func (g *Gossip) acceptLoop() {
 		if err != nil {
 			return
 		}
-		started := g.startGoroutine(func() {
+		started := g.startGoroutine("gossip stream", func() {
 			s := g.newStream(conn)
 			defer s.close()
 			if err := s.serverHandshake(); err != nil {
@@ -142,13 +144,14 @@ func (s *memberStream) readHello(frame byte) (streamHello, error) {
 
 // run serves the stream until the connection closes. writeLoop closes an idle connection.
 func (s *memberStream) run() error {
-	var writer sync.WaitGroup
+	var writer task.Group
 	writer.Go(s.writeLoop)
-	err := s.readLoop()
-	close(s.readerDone)
-	s.conn.Close()
-	writer.Wait()
-	return err
+	defer func() {
+		close(s.readerDone)
+		s.conn.Close()
+		writer.Wait()
+	}()
+	return s.readLoop()
 }
 
 func (s *memberStream) readLoop() error {

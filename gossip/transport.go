@@ -35,7 +35,7 @@ func (g *Gossip) newLimitedTransport(t memberlist.NodeAwareTransport) *limitedTr
 		NodeAwareTransport: t, allowAddr: g.opts.AllowAddr, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), done: make(chan struct{}),
 		onReject: func(from string) { g.logger.logRejection(&g.counters.disallowedAddr, from, errAddrNotAllowed.Error()) },
 	}
-	go b.run()
+	go g.opts.Tasks.Loop(nil, "gossip transport", b.run) // memberlist's Shutdown blocks unless its packets are read
 	return b
 }
 

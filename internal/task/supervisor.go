@@ -4,7 +4,8 @@
 //
 //	go tasks.Loop(stop, "cache manager", z.runManager)   // it starts again after a backoff
 //	go func() { done <- tasks.Run("reload", build) }()   // whoever waits for the result gets an error
-//	defer tasks.Recover("access log flush")              // a one-time goroutine, timer or library callback just ends
+//	go tasks.Do("OCSP renewal", s.renew)                 // it just ends
+//	defer tasks.Recover("access log flush")              // the same, within a goroutine, timer or library callback
 //	var calls task.Group                                 // Wait panics in the goroutine that started the work
 //
 // A panic runs only deferred calls. A supervised function must therefore use defer to unlock a mutex under which it does
@@ -61,6 +62,12 @@ func (s *Supervisor) Recover(name string) {
 	if value := recover(); value != nil {
 		s.report(name, capturePanic(value))
 	}
+}
+
+// Do calls f, and reports a panic like Recover.
+func (s *Supervisor) Do(name string, f func()) {
+	defer s.Recover(name)
+	f()
 }
 
 // Run calls f and returns its error. If f panics, Run reports the panic and returns a *PanicError.

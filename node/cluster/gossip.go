@@ -39,6 +39,7 @@ func (c *Cluster) openGossip() error {
 		AllowAddr:    res.addrFilter(),
 		AdmitMember:  c.admitMember, ExpectedMembers: c.knownGossipAddrs,
 		OnMembersChanged: c.onMembers,
+		Tasks:            c.opts.Tasks,
 		Log:              func(level, text string) { c.logf(level, "%s", text) },
 	}
 	c.opts.Observer.Subscribe(&options)
