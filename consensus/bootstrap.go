@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // A node without a Raft log first tries to join an existing cluster. It bootstraps a new cluster only if no other node
@@ -162,7 +163,7 @@ func (c *Consensus) collectHellos(ctx context.Context) (list []helloMessage) {
 	m := rpcRequest{Kind: rpcHello, Hello: c.localHello(nil)}
 	m.Hello.Join = c.newJoinNodeChange()
 	var mu sync.Mutex
-	var wg sync.WaitGroup
+	var wg task.Group
 	for _, addr := range c.remoteAddrs() {
 		wg.Go(func() {
 			h, ok := c.exchangeHello(ctx, addr, m)
@@ -219,17 +220,7 @@ func (c *Consensus) exchangeHello(ctx context.Context, addr string, m rpcRequest
 			f.pendingHellos = map[string]*helloCall{}
 		}
 		f.pendingHellos[addr] = g
-		go func() {
-			ctx, cancel := context.WithTimeout(c.ctx, helloTimeoutInHeartbeats*c.opts.Timeouts.Heartbeat)
-			defer cancel()
-			if r, err := c.callNode(ctx, addr, m); err == nil {
-				g.response = r.Hello
-			}
-			f.mu.Lock()
-			delete(f.pendingHellos, addr)
-			f.mu.Unlock()
-			close(g.done)
-		}()
+		go c.opts.Tasks.Do("Raft hello", func() { c.sendHello(g, addr, m) })
 	}
 	f.mu.Unlock()
 	select {
@@ -241,6 +232,21 @@ func (c *Consensus) exchangeHello(ctx context.Context, addr string, m rpcRequest
 		return h, false
 	}
 	return *g.response, true
+}
+
+// sendHello completes a pending hello call.
+func (c *Consensus) sendHello(call *helloCall, addr string, m rpcRequest) {
+	defer func() {
+		c.bootstrap.mu.Lock()
+		delete(c.bootstrap.pendingHellos, addr)
+		c.bootstrap.mu.Unlock()
+		close(call.done)
+	}()
+	ctx, cancel := context.WithTimeout(c.ctx, helloTimeoutInHeartbeats*c.opts.Timeouts.Heartbeat)
+	defer cancel()
+	if r, err := c.callNode(ctx, addr, m); err == nil {
+		call.response = r.Hello
+	}
 }
 
 // isInOtherCluster reports whether the sender of h belongs to a different cluster, which by mistake has the same name

@@ -52,7 +52,8 @@ func (i *raftInstance) notifyCommit() {
 		if wakeup == nil {
 			wakeup = make(chan struct{}, 1)
 			s.followerWakeups[to.id] = wakeup
-			s.wg.Go(func() { i.commitNotifyLoop(to, wakeup) })
+			loop := func() { i.commitNotifyLoop(to, wakeup) }
+			s.wg.Go(func() { i.opts.Tasks.Loop(s.stopped, "Raft commit notification", loop) })
 		}
 		signalNonBlocking(wakeup)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // Options configures a Consensus. ID, Name, PublicKey, Addr, Boot and Run identify this node; see [state.JoinNode].
@@ -63,6 +64,8 @@ type Options struct {
 	ValidateStore func(dir string) error
 	// Log receives messages for operators. If it is nil, they are discarded.
 	Log *slog.Logger
+	// Tasks supervises the goroutines and the state machine. It is optional.
+	Tasks *task.Supervisor
 	// Timeouts overrides the Raft timing defaults. It is optional.
 	Timeouts Timeouts
 
@@ -114,6 +117,7 @@ type Consensus struct {
 	opts         Options
 	appliedState *appliedStateHolder
 
+	saveMu         sync.Mutex      // serializes saveLastGood
 	stateTooNewErr error           // set if the state saved on disk was written by a newer weir version
 	ctx            context.Context // canceled by Close
 	cancel         context.CancelFunc
@@ -135,6 +139,7 @@ type Consensus struct {
 	warnedOtherClusterAddrs sync.Map               // addresses of nodes that were logged as belonging to another cluster
 	warnedClockSkewNodes    sync.Map               // IDs of nodes whose clock skew was logged
 	duplicateNodeAddr       atomic.Pointer[string] // address of another node that uses a copy of this node's data directory, or nil
+	checkedDataDir          bool                   // checkDataDir has run; accessed only by superviseRaft
 	lowDiskSpace            lowDiskSpaceState      // accessed only by maintenanceLoop
 	lowOnDiskSpace          atomic.Bool            // result of the last check by maintenanceLoop
 	logTimeInFutureSince    time.Time              // when the Raft log's latest timestamp got ahead of the local clock; accessed only by maintenanceLoop
@@ -172,7 +177,7 @@ type raftServer struct {
 // Open starts Raft on this node with the last known state. It does not wait for a leader. Later failures are reported
 // by Status and in the log.
 func Open(o Options) (*Consensus, error) {
-	standalone := o.RaftStreams == nil
+	standalone := o.isStandalone()
 	switch {
 	case !o.ID.Valid():
 		return nil, errors.New("consensus: Options.ID must be 32 hexadecimal digits")
@@ -212,17 +217,6 @@ func Open(o Options) (*Consensus, error) {
 	return c, nil
 }
 
-// setStandaloneCallbacks describes a standalone node as one that finds and reaches no other, so that code written for a
-// cluster needs no special case.
-func (o *Options) setStandaloneCallbacks() {
-	self := o.ID
-	o.DiscoveryAddrs = func() []string { return nil }
-	o.AliveNodeAppliedIndexes = func() map[state.NodeID]uint64 { return map[state.NodeID]uint64{self: 0} }
-	o.SendRPC = func(context.Context, string, []byte) ([]byte, error) {
-		return nil, &NotDeliveredError{Err: errors.New("this node is standalone")}
-	}
-}
-
 // start loads the initial state and starts the background goroutines.
 func (c *Consensus) start() error {
 	if c.opts.Dir != "" {
@@ -233,22 +227,28 @@ func (c *Consensus) start() error {
 	if c.opts.InitialState != nil {
 		c.appliedState.update(c.opts.InitialState)
 	}
-	c.wg.Go(c.publishLoop)
+	c.startTask("applying the replicated state", c.publishLoop)
 	if c.opts.Dir != "" {
-		c.wg.Go(c.saveLastGoodLoop)
+		loaded := c.State()
+		c.startTask("saving the last known good state", func() { c.saveLastGoodLoop(loaded) })
 	}
-	if c.opts.RaftStreams == nil && c.opts.Dir == "" {
+	if c.opts.isStandalone() && c.opts.Dir == "" {
 		c.setEngine(newMemoryEngine(c.opts.ID, c.appliedState), nil)
 		c.markAdmissionChecked()
 		return nil
 	}
 	var mux *streamMux
-	if c.opts.RaftStreams != nil {
+	if !c.opts.isStandalone() {
 		mux = newStreamMux(c)
-		c.wg.Go(c.registerNodeLoop)
+		c.startTask("node registration", c.registerNodeLoop)
 	}
-	c.wg.Go(func() { c.superviseRaft(mux) })
+	c.startTask("Raft supervisor", func() { c.superviseRaft(mux) })
 	return nil
+}
+
+// startTask runs loop in a goroutine that Close waits for, and restarts it after a panic.
+func (c *Consensus) startTask(name string, loop func()) {
+	c.wg.Go(func() { c.opts.Tasks.Loop(c.ctx.Done(), name, loop) })
 }
 
 // Close stops Raft. A leader first transfers leadership, and a voter has a non-voter promoted in its place if one is
@@ -256,7 +256,7 @@ func (c *Consensus) start() error {
 func (c *Consensus) Close() error {
 	c.requestVoterReplacement()
 	c.cancel()
-	if !finishesWithin(2*(c.opts.Timeouts.DiskOperation+c.opts.Timeouts.Heartbeat), c.wg.Wait) {
+	if !c.opts.finishesWithin(2*(c.opts.Timeouts.DiskOperation+c.opts.Timeouts.Heartbeat), c.wg.Wait) {
 		return errors.New("consensus: timed out closing the Raft log; the disk is not responding")
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -417,4 +418,20 @@ func TestPreallocate(t *testing.T) {
 			t.Errorf("%q became %q, %v", c.before, got, err)
 		}
 	}
+}
+
+// The disk may fill right after a certificate is stored, and a member of a cluster cannot replay its log without Raft.
+func TestConfidentialDocumentIsSavedAtOnce(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		n := newStandaloneNode(t)
+		n.start()
+		write := &state.WriteDocument{Key: "certificate", Document: &state.Document{Data: []byte("key"), Confidential: true}}
+		_, err := n.Propose(t.Context(), state.Command{Change: write})
+		n.must(err)
+		synctest.Wait()
+		saved, _, err := ReadLastGoodState(n.o.Dir)
+		if err != nil || saved.Document("certificate").Revision == 0 {
+			t.Errorf("the document was not saved: %v", err)
+		}
+	})
 }

@@ -32,6 +32,17 @@ func (o *Options) noSpaceError(free, needed uint64) error {
 	return fmt.Errorf("%w: %d MiB free in %s, at least %d MiB required; free up disk space", errLowSpace, free>>20, o.Dir, needed>>20)
 }
 
+// checkDisk returns an error unless Raft can start writing to the data directory.
+func (o *Options) checkDisk() error {
+	if free, err := o.freeSpace(o.Dir); err == nil && free < minFreeDiskToStart {
+		return o.noSpaceError(free, minFreeDiskToStart)
+	}
+	if err := o.makeDirs(); err != nil {
+		return err
+	}
+	return o.checkWritable(o.raftDir())
+}
+
 // checkDiskSpace transfers leadership when disk space is low and another voter has enough, and stops Raft before the
 // disk is full. It reports whether this node has enough space to lead.
 func (c *Consensus) checkDiskSpace(ctx context.Context, i *raftInstance) (canLead bool) {
@@ -81,7 +92,7 @@ func (c *Consensus) transferLeadershipOnLowDisk(ctx context.Context, i *raftInst
 	}
 	c.lowDiskSpace.warningLogged = true
 	problem := fmt.Sprintf("low disk space: %d MiB free in %s", free>>20, c.opts.Dir)
-	if c.opts.RaftStreams != nil {
+	if !c.opts.isStandalone() {
 		problem = fmt.Sprintf("cluster: low disk space on the leader: %d MiB free in %s, and no other voter has the %d MiB needed to take over",
 			free>>20, c.opts.Dir, minFreeDiskToLead>>20)
 	}

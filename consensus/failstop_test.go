@@ -187,7 +187,7 @@ func (s *memorySink) Cancel() error { s.cancelled = true; return nil }
 func TestFSMAppliesLogAndStops(t *testing.T) {
 	t.Parallel()
 	f := &errorRecorder{}
-	m := newFSM(f.add)
+	m := (&Options{decodeCommand: state.Decode}).newFSM(f.add)
 	b, err := (&state.Command{Change: &state.RaiseRecoveryEpoch{To: 3}}).Encode()
 	if err != nil {
 		t.Fatal(err)
@@ -211,7 +211,7 @@ func TestFSMAppliesLogAndStops(t *testing.T) {
 	}
 	snap.Release()
 
-	other := newFSM(f.add)
+	other := (&Options{decodeCommand: state.Decode}).newFSM(f.add)
 	if err := other.Restore(io.NopCloser(&text)); err != nil || other.state().Index() != 4 {
 		t.Fatalf("%v, index %d", err, other.state().Index())
 	}

@@ -6,12 +6,16 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // futureTracker counts pending Raft futures. hashicorp/raft leaves some futures unresolved at shutdown, which would
 // block their callers forever. So before shutdown, new requests are rejected and pending ones get a moment to complete.
 // The zero value is ready to use.
 type futureTracker struct {
+	tasks *task.Supervisor
+
 	mu              sync.Mutex
 	pendingCount    int
 	closed          bool
@@ -50,7 +54,7 @@ func (t *futureTracker) wait(ctx context.Context, result func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		defer t.done()
-		done <- result()
+		done <- t.tasks.Run("Raft request", result)
 	}()
 	select {
 	case err := <-done:

@@ -42,6 +42,7 @@ type raftInstance struct {
 func openInstance(o *Options, b *appliedStateHolder, mux *streamMux, changed *eventNotifier) (*raftInstance, error) {
 	defer o.warnIfSlow("opening the log")()
 	i := &raftInstance{opts: o, fatalErr: make(chan error, 1), engineOrLeaderChanged: changed, commitNotifier: newCommitNotifier(), verifyLeaderSem: make(chan struct{}, maxPendingVerifyLeader)}
+	i.futures.tasks = o.Tasks
 	i.followerLagging = make(chan struct{}, 1)
 	rawStore, snapshots, err := o.openStore()
 	if err != nil {
@@ -53,8 +54,9 @@ func openInstance(o *Options, b *appliedStateHolder, mux *streamMux, changed *ev
 		inner = o.wrapStore(inner)
 	}
 	i.store = newFailStopStore(inner, o.Timeouts.DiskOperation, i.fail)
-	i.fsm = newFSM(i.fail)
-	i.fsm.onState, i.fsm.decodeCommand, i.fsm.history = i.newFSMStateCallback(b), o.decodeCommand, &b.history
+	i.fsm = o.newFSM(i.fail)
+	i.fsm.onState = i.newFSMStateCallback(b)
+	i.fsm.history = &b.history
 	i.fsm.onRestore = func(s *state.State) {
 		if o.OnSnapshotInstall != nil && s.Index() > b.latest().Index() {
 			o.OnSnapshotInstall()
@@ -151,11 +153,10 @@ func (o *Options) raftConfig() *raft.Config {
 	return conf
 }
 
-// raftServerAddr returns this node's address in the Raft configuration. A standalone node has no address and uses the
-// dummy "alone".
+// raftServerAddr returns this node's address in the Raft configuration. A standalone node has none.
 func (o *Options) raftServerAddr() string {
 	if o.Addr == "" {
-		return "alone"
+		return standaloneAddr
 	}
 	return o.Addr
 }

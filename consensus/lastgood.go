@@ -24,10 +24,8 @@ const (
 // is quarantined, since it is only a cache. A file from a newer version is left in place and prevents Raft from
 // starting, because the state contains data that this version does not know.
 func (c *Consensus) loadLastGood() error {
-	for _, dir := range []string{c.opts.raftDir(), filepath.Dir(filepath.Join(c.opts.Dir, lastGoodFile))} {
-		if err := durable.MkdirAll(dir, 0o700); err != nil {
-			return fmt.Errorf("create data directory: %w", err)
-		}
+	if err := c.opts.makeDirs(); err != nil && !durable.IsDiskError(err) { // checkDataDir retries, and reports a disk error
+		return fmt.Errorf("create data directory: %w", err)
 	}
 	if err := c.appliedState.history.load(c.opts.Dir); err != nil {
 		c.opts.Log.Warn(err.Error())
@@ -52,14 +50,24 @@ func (c *Consensus) loadLastGood() error {
 	}
 	to, moveErr := c.opts.quarantine(path)
 	if moveErr != nil {
-		return fmt.Errorf("quarantine last known good state %s: %w", path, errors.Join(err, moveErr))
+		c.opts.Log.Warn(fmt.Sprintf("cluster: cannot load last known good state %s: %v; cannot move it either: %v", path, err, moveErr))
+		return nil
 	}
 	c.opts.Log.Warn(fmt.Sprintf("cluster: cannot load last known good state %s: %v; moved it to %s", path, err, to))
 	return nil
 }
 
+// makeDirs creates the subdirectories of the data directory.
+func (o *Options) makeDirs() error {
+	if err := durable.MkdirAll(o.raftDir(), 0o700); err != nil {
+		return err
+	}
+	return durable.MkdirAll(filepath.Dir(filepath.Join(o.Dir, lastGoodFile)), 0o700)
+}
+
 // publishLoop passes new states to Options.OnStateChange.
 func (c *Consensus) publishLoop() {
+	defer signalNonBlocking(c.appliedState.publishPending) // after a panic, pass the state again
 	for {
 		select {
 		case <-c.appliedState.publishPending:
@@ -71,15 +79,15 @@ func (c *Consensus) publishLoop() {
 }
 
 // saveLastGoodLoop saves the last known good state after changes. It runs in its own goroutine so that a hanging disk
-// cannot block publishLoop.
-func (c *Consensus) saveLastGoodLoop() {
-	written, failing := c.State(), false
+// cannot block publishLoop. written is the state that needs no saving.
+func (c *Consensus) saveLastGoodLoop(written *state.State) {
+	failing := false
 	save := func() {
 		s := c.State()
 		if s == written {
 			return
 		}
-		err := c.saveLastGood(s)
+		err := c.saveLastGood()
 		e, _ := c.engine()
 		switch {
 		case err == nil:
@@ -92,8 +100,18 @@ func (c *Consensus) saveLastGoodLoop() {
 	tick := time.NewTicker(lastGoodSaveInterval)
 	defer tick.Stop()
 	seen, ticks := written, 0
-	for {
+	for checked := written; ; {
+		published := c.appliedState.statePublished.wait()
+		if s := c.State(); s != checked {
+			if hasNewConfidentialDocument(s, checked) {
+				began := time.Now()
+				save()
+				sleep(c.ctx, 4*time.Since(began)) // leave most of the disk's time to the Raft log during a series of writes
+			}
+			checked = s
+		}
 		select {
+		case <-published:
 		case <-tick.C:
 			ticks++
 			if s := c.State(); s != seen && ticks < maxTicksBetweenSaves || ticks < minTicksBetweenSaves(written, s) {
@@ -109,6 +127,20 @@ func (c *Consensus) saveLastGoodLoop() {
 	}
 }
 
+// hasNewConfidentialDocument reports whether a document with a secret, such as a certificate, was written after the old
+// state. Those are rare and costly to replace, so they are saved at once.
+func hasNewConfidentialDocument(s, old *state.State) bool {
+	if s.DocumentsUnchangedSince(old) {
+		return false
+	}
+	for _, doc := range s.Documents("") {
+		if doc.Confidential && doc.Revision > old.Index() {
+			return true
+		}
+	}
+	return false
+}
+
 // minTicksBetweenSaves returns how many times lastGoodSaveInterval must pass between two saves of the last known good
 // state. Keyval changes are frequent and the whole file is rewritten, so the delay grows with the number of keyval
 // entries: about half a minute for a million. Until then the changes are only in the Raft log.
@@ -119,8 +151,10 @@ func minTicksBetweenSaves(written, s *state.State) int {
 	return s.KeyvalChunkCount() / 256
 }
 
-// saveLastGood atomically replaces the last known good state on disk.
-func (c *Consensus) saveLastGood(s *state.State) error {
+// saveLastGood atomically replaces the last known good state on disk with the current one.
+func (c *Consensus) saveLastGood() error {
+	c.saveMu.Lock()
+	defer c.saveMu.Unlock()
 	path := filepath.Join(c.opts.Dir, lastGoodFile)
 	f, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
@@ -129,7 +163,7 @@ func (c *Consensus) saveLastGood(s *state.State) error {
 	// Omit the cached command results: they would make up most of the file, and the saved state is never used to
 	// deduplicate retries.
 	w := bufio.NewWriter(f)
-	if err = s.WithoutCachedResults().WriteSnapshot(w); err == nil {
+	if err = c.State().WithoutCachedResults().WriteSnapshot(w); err == nil {
 		err = w.Flush()
 	}
 	if err == nil {

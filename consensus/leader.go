@@ -89,7 +89,7 @@ func (i *raftInstance) commitChange(ctx context.Context, change state.Change) er
 // forced recovery, the identity and first encryption keys of a new cluster, a reset of log timestamps that are in the
 // future, or a key rotation step.
 func (c *Consensus) nextMaintenanceProposal(ctx context.Context, i *raftInstance) state.Change {
-	s, standalone := i.fsm.state(), c.opts.RaftStreams == nil
+	s, standalone := i.fsm.state(), c.opts.isStandalone()
 	if s.Cluster().Epoch < i.recoveryEpoch {
 		return &state.RaiseRecoveryEpoch{To: i.recoveryEpoch}
 	}
@@ -191,7 +191,7 @@ func (t *livenessTracker) list(servers map[state.NodeID]raftServer, leader state
 // reconcileMembership takes one step to bring the Raft configuration in line with the node table. If they already
 // match, it calls adjustVoters.
 func (c *Consensus) reconcileMembership(ctx context.Context, i *raftInstance, health *livenessTracker) (acted bool, err error) {
-	if c.opts.RaftStreams == nil {
+	if c.opts.isStandalone() {
 		return false, nil
 	}
 	current, servers := i.fsm.state(), map[state.NodeID]raftServer{}

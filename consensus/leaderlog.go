@@ -29,7 +29,7 @@ type leaderLogger struct {
 // and when the leader or the node table changes.
 func (l *leaderLogger) logChanges(c *Consensus) {
 	s := c.State()
-	if c.opts.RaftStreams == nil || s.Cluster().ID == "" {
+	if c.opts.isStandalone() || s.Cluster().ID == "" {
 		return
 	}
 	if !l.loggedClusterMembership {

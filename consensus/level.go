@@ -50,7 +50,7 @@ func checkFeatureLevel(s *state.State, level uint16, servers []raftServer) error
 // cmd. The leader checks again.
 func (c *Consensus) checkCommandFeatureLevel(cmd state.Command) error {
 	level, err := c.opts.codec.FeatureLevel(cmd.Change)
-	if err != nil || cmd.SkipIfUnknown || c.opts.RaftStreams == nil {
+	if err != nil || cmd.SkipIfUnknown || c.opts.isStandalone() {
 		return err
 	}
 	return checkFeatureLevel(c.State(), level, nil)
@@ -60,7 +60,7 @@ func (c *Consensus) checkCommandFeatureLevel(cmd state.Command) error {
 // the entries of all earlier terms. For a standalone node it always returns nil.
 func (i *raftInstance) checkFeatureLevel(level uint16) error {
 	switch {
-	case i.opts.RaftStreams == nil || level <= state.FeatureLevelBase:
+	case i.opts.isStandalone() || level <= state.FeatureLevelBase:
 		return nil
 	case i.lastCaughtUpLeaderTerm.Load() != i.raft.CurrentTerm():
 		return errNoLeader

@@ -216,6 +216,9 @@ func (c *Consensus) waitForLeaderChange(ctx context.Context, changed <-chan stru
 func (c *Consensus) callLeaderOnce(ctx context.Context, m rpcRequest) (rpcResponse, error) {
 	e, why := c.engine()
 	if e == nil {
+		if m.Kind == rpcReadIndex && c.hasLatestStateWhileStopped(why) {
+			return rpcResponse{Index: c.State().Index()}, nil
+		}
 		return c.forwardViaOtherNodes(ctx, m, why, c.aliveAddrs)
 	}
 	id, _ := e.leader()
@@ -248,7 +251,7 @@ func (c *Consensus) forwardViaOtherNodes(ctx context.Context, m rpcRequest, why 
 		return rpcResponse{}, fmt.Errorf("%w: %w", errNoLeader, &NodeRejectedError{why})
 	}
 	err = fmt.Errorf("%w: %w", errNoLeader, why)
-	if m.Kind == rpcReadIndex || m.Hops > 0 || c.opts.RaftStreams == nil || c.ctx.Err() != nil {
+	if m.Kind == rpcReadIndex || m.Hops > 0 || c.opts.isStandalone() || c.ctx.Err() != nil {
 		return rpcResponse{}, err
 	}
 	m.Hops++
@@ -300,6 +303,7 @@ func (c *Consensus) relayToLeader(ctx context.Context, e commitEngine, leader st
 func (c *Consensus) cancelOnLeaderChange(ctx context.Context, e commitEngine, id state.NodeID) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
+		defer c.opts.Tasks.Recover("Raft request")
 		for {
 			changed := c.engineOrLeaderChanged.wait()
 			if now, _ := e.leader(); now != id && now != "" {
@@ -338,7 +342,7 @@ func (c *Consensus) handleAsLeader(ctx context.Context, e commitEngine, m rpcReq
 		var result state.Result
 		result, err = c.proposeIfConditionHolds(ctx, e, &m)
 		r.Result = &result
-		if ok && err == nil && c.opts.RaftStreams != nil {
+		if ok && err == nil && !c.opts.isStandalone() {
 			i.notifyCommit()
 		}
 	case rpcReadIndex:

@@ -36,7 +36,7 @@ func (c *Consensus) Recover(cluster string) error {
 	switch {
 	case e == nil && isPermanentError(why):
 		return fmt.Errorf("recover cluster: %w", why)
-	case c.opts.RaftStreams == nil || c.opts.Dir == "":
+	case c.opts.isStandalone() || c.opts.Dir == "":
 		return errors.New("recover cluster: this node is standalone or has no data directory")
 	case own.ID == "" || cluster != own.ID:
 		return fmt.Errorf("recover cluster: %q is not the ID of this node's cluster", cluster)
@@ -113,8 +113,8 @@ func (i *raftInstance) recoverLog(conf *raft.Config, snapshots raft.SnapshotStor
 	lost := !i.hadRaftState && lastGood.Index() > 0
 	switch {
 	case i.recoveryEpoch > lastGood.Cluster().Epoch && i.hadRaftState:
-		return raft.RecoverCluster(conf, newFSM(i.fail), i.store, i.store, snapshots, i.trans, self)
-	case lost && (i.recoveryEpoch > lastGood.Cluster().Epoch || i.opts.RaftStreams == nil):
+		return raft.RecoverCluster(conf, i.opts.newFSM(i.fail), i.store, i.store, snapshots, i.trans, self)
+	case lost && (i.recoveryEpoch > lastGood.Cluster().Epoch || i.opts.isStandalone()):
 		i.hadRaftState = true
 		return i.saveStateAsSnapshot(snapshots, self, lastGood)
 	}
@@ -127,7 +127,7 @@ func (i *raftInstance) saveStateAsSnapshot(snapshots raft.SnapshotStore, self ra
 	if err != nil {
 		return err
 	}
-	return fsmSnapshot{s}.Persist(sink)
+	return fsmSnapshot{s, i.opts.Tasks}.Persist(sink)
 }
 
 // finishRecovery archives recover.json under a timestamped name once the forced recovery is committed.

@@ -53,7 +53,7 @@ func (l *leavingNodes) markLeaving(nodes []raftServerHealth, s *state.State) {
 func (c *Consensus) requestVoterReplacement() {
 	e, _ := c.engine()
 	i, ok := e.(*raftInstance)
-	if leader, _ := c.Leader(); !ok || c.opts.RaftStreams == nil || leader == "" || !i.isVoter(c.opts.ID) || len(c.opts.AliveNodeAppliedIndexes()) < 2 {
+	if leader, _ := c.Leader(); !ok || c.opts.isStandalone() || leader == "" || !i.isVoter(c.opts.ID) || len(c.opts.AliveNodeAppliedIndexes()) < 2 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, 2*c.opts.Timeouts.Heartbeat)
@@ -111,7 +111,7 @@ func (c *Consensus) replaceLeavingVoter(ctx context.Context, i *raftInstance, id
 // a running node's data directory. The state machine cannot detect either. For other entries it returns nil.
 func (c *Consensus) precheckJoinOrRemoval(ctx context.Context, i *raftInstance, entry []byte) *state.Result {
 	cmd, err := i.opts.decodeCommand(entry)
-	if err != nil || c.opts.RaftStreams == nil {
+	if err != nil || c.opts.isStandalone() {
 		return nil
 	}
 	switch change := cmd.Change.(type) {

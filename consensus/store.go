@@ -12,7 +12,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
@@ -180,23 +179,14 @@ func CheckStore(dir string) error {
 // checkSnapshots returns the index of the newest readable snapshot, or 0 if there is none. A snapshot from a newer
 // version does not count as corrupt.
 func checkSnapshots(dir string) (snapshotIndex uint64, err error) {
-	if _, err := os.Stat(filepath.Join(dir, snapshotDirName)); errors.Is(err, fs.ErrNotExist) {
-		return 0, nil
-	}
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(dir, retainSnapshots, hclog.NewNullLogger())
-	if err != nil {
-		return 0, err
-	}
-	list, err := snapshots.List()
-	for _, meta := range list {
-		_, r, openErr := snapshots.Open(meta.ID)
-		if openErr != nil {
-			err = fmt.Errorf("%w: %w", state.ErrCorruptSnapshot, openErr)
-			continue
+	list, err := listSnapshots(dir)
+	for _, s := range list {
+		err = s.verify()
+		if err == nil {
+			_, err = s.decode()
 		}
-		_, err = state.ReadSnapshot(r)
-		if err = errors.Join(err, r.Close()); err == nil || errors.Is(err, state.ErrNewerFormat) {
-			return meta.Index, nil
+		if err == nil || errors.Is(err, state.ErrNewerFormat) {
+			return s.Index, nil
 		}
 	}
 	return 0, err

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // streamMux routes connections from Options.RaftStreams, which outlives Raft restarts, to the current Raft instance.
@@ -25,7 +26,7 @@ type streamMux struct {
 
 func newStreamMux(c *Consensus) *streamMux {
 	m := &streamMux{stream: c.opts.RaftStreams, resolveAddr: c.resolveAddr, remoteID: c.opts.RemoteNodeID}
-	m.acceptWG.Go(m.acceptLoop)
+	m.acceptWG.Go(func() { c.opts.Tasks.Loop(c.ctx.Done(), "Raft listener", m.acceptLoop) })
 	return m
 }
 
@@ -168,7 +169,7 @@ func (l *streamLayer) Close() error {
 		return nil
 	}
 	close(l.closed)
-	var all sync.WaitGroup
+	var all task.Group
 	for c := range conns { // in parallel: closing can block for seconds if the remote node does not read
 		all.Go(func() { _ = c.Conn.Close() }) // nothing reads from the connection any more
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // Reasons why a Raft instance stopped.
@@ -38,7 +39,11 @@ func (c *Consensus) superviseRaft(mux *streamMux) {
 	delay := c.opts.Timeouts.StoreReopenDelay
 	for c.ctx.Err() == nil {
 		began := time.Now()
-		err := c.runInstance(mux)
+		err := c.opts.Tasks.Run("Raft supervisor", func() error { return c.runInstance(mux) })
+		if isPanic(err) { // runInstance may not have come this far
+			c.markStopped(err)
+			c.markAdmissionChecked()
+		}
 		if c.ctx.Err() != nil || isPermanentError(err) {
 			break
 		}
@@ -54,7 +59,14 @@ func (c *Consensus) superviseRaft(mux *streamMux) {
 
 // isPermanentError reports whether err keeps Raft stopped until an operator intervenes.
 func isPermanentError(err error) bool {
-	return errors.Is(err, errNodeRejected) || errors.Is(err, state.ErrNewerFormat)
+	return errors.Is(err, errNodeRejected) || errors.Is(err, state.ErrNewerFormat) || errors.Is(err, errClusterData) || isPanic(err)
+}
+
+// isPanic reports whether Raft stopped because of a panic. Restarting it would not help: the state machine is deterministic,
+// and would panic at the same entry.
+func isPanic(err error) bool {
+	_, ok := errors.AsType[*task.PanicError](err)
+	return ok
 }
 
 // markStopped records that Raft has stopped on this node and logs each cause once. Call it before any blocking cleanup.
@@ -86,6 +98,10 @@ func recoveryHint(err error) string {
 	switch {
 	case errors.Is(err, state.ErrNewerFormat):
 		return ". Nothing on disk was changed. Run the weir version that wrote the data, or a newer one"
+	case isPanic(err):
+		return ". Report this bug, and restart the node with a version that fixes it"
+	case errors.Is(err, errClusterData):
+		return ". Restore that block, or start with an empty data directory"
 	case errors.Is(err, errNodeRemoved):
 		return ". To rejoin as a new node, stop it, empty its data directory and start it"
 	case errors.Is(err, errCopiedDataDir):
@@ -143,13 +159,16 @@ func (c *Consensus) runInstance(mux *streamMux) error {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	var wg sync.WaitGroup
-	wg.Go(func() { c.maintenanceLoop(ctx, i) })
+	startTask := func(name string, loop func()) {
+		wg.Go(func() { c.opts.Tasks.Loop(ctx.Done(), name, loop) })
+	}
+	startTask("Raft maintenance", func() { c.maintenanceLoop(ctx, i) })
 	if mux != nil {
-		wg.Go(func() { c.watchLeader(ctx, i) })
-		wg.Go(func() { i.triggerReplicationLoop(ctx) })
+		startTask("Raft leader watch", func() { c.watchLeader(ctx, i) })
+		startTask("Raft replication", func() { i.triggerReplicationLoop(ctx) })
 	}
 	if !i.hadRaftState {
-		wg.Go(func() { c.initRaftLog(ctx, i) })
+		startTask("Raft bootstrap", func() { c.initRaftLog(ctx, i) })
 	}
 	select {
 	case err = <-i.fatalErr:
@@ -180,9 +199,12 @@ func (c *Consensus) quarantineIfCorrupt(err error) error {
 	if moveErr == nil {
 		moveErr = durable.WriteFile(c.opts.lostLogMarkerPath(), []byte(err.Error()+"\n"), 0o600)
 	}
-	if moveErr != nil {
+	switch {
+	case moveErr != nil:
 		c.opts.Log.Error(fmt.Sprintf("cluster: cannot move the unusable Raft log to quarantine: %v", moveErr))
-	} else {
+	case c.opts.isStandalone():
+		c.opts.Log.Warn(fmt.Sprintf("moved the unusable Raft log to %s; continuing with the last known good state", to))
+	default:
 		c.opts.Log.Warn(fmt.Sprintf("cluster: moved the unusable Raft log to %s; this node will fetch a new one from the leader", to))
 	}
 	return err
@@ -192,20 +214,21 @@ func (c *Consensus) quarantineIfCorrupt(err error) error {
 // record of its vote.
 func (o *Options) lostLogMarkerPath() string { return filepath.Join(o.raftDir(), "lost") }
 
-// checkDataDir checks the disk and the store before the log is opened. lost reports whether this node had a log that is
-// now gone.
+// checkDataDir checks the disk and the store before the log is opened. lost reports whether this node of a cluster had a
+// log that is now gone.
 func (c *Consensus) checkDataDir() (lost bool, err error) {
 	if c.opts.Dir == "" || c.stateTooNewErr != nil {
 		return false, c.stateTooNewErr
 	}
 	defer c.opts.warnIfSlow("checking the data directory")()
-	if free, err := c.opts.freeSpace(c.opts.Dir); err == nil && free < minFreeDiskToStart {
-		return false, c.opts.noSpaceError(free, minFreeDiskToStart)
-	}
-	if err := durable.MkdirAll(c.opts.raftDir(), 0o700); err != nil {
-		return false, err
-	}
-	if err := c.opts.checkWritable(c.opts.raftDir()); err != nil {
+	isFirstCheck := !c.checkedDataDir
+	c.checkedDataDir = true
+	if err := c.opts.checkDisk(); err != nil {
+		if isFirstCheck && c.opts.isStandalone() {
+			if err := c.replayWithoutRaft(); err != nil {
+				c.opts.Log.Warn(fmt.Sprintf("cannot read the Raft log, so the latest runtime changes may be missing: %v", err))
+			}
+		}
 		return false, err
 	}
 	if err := c.opts.ValidateStore(c.opts.Dir); err != nil {
@@ -213,6 +236,9 @@ func (c *Consensus) checkDataDir() (lost bool, err error) {
 	}
 	if err := c.opts.removePartialSnapshots(); err != nil {
 		return false, err
+	}
+	if c.opts.isStandalone() {
+		return false, c.repairStandaloneLog()
 	}
 	if _, err := os.Stat(c.opts.lostLogMarkerPath()); err == nil {
 		return true, nil
@@ -224,7 +250,7 @@ func (c *Consensus) checkDataDir() (lost bool, err error) {
 // initRaftLog creates the log of a node that has none: immediately if it is standalone, and otherwise by joining or
 // bootstrapping a cluster.
 func (c *Consensus) initRaftLog(ctx context.Context, i *raftInstance) {
-	if c.opts.RaftStreams != nil {
+	if !c.opts.isStandalone() {
 		c.joinOrBootstrap(ctx, i)
 		return
 	}

@@ -41,7 +41,7 @@ func (i *raftInstance) transferTo(voters []raftServer) error {
 // voter during the transfer.
 func (c *Consensus) stepDown(e commitEngine) error {
 	i, ok := e.(*raftInstance)
-	if !ok || c.opts.RaftStreams == nil {
+	if !ok || c.opts.isStandalone() {
 		return e.transferLeadership()
 	}
 	i.stepDownsInProgress.Add(1)
@@ -103,6 +103,7 @@ func (i *raftInstance) firstCaughtUpServer(ctx context.Context, voters []raftSer
 	caughtUp := make(chan *raftServer, len(voters))
 	for _, s := range voters {
 		go func() {
+			defer i.opts.Tasks.Recover("Raft leadership transfer")
 			var resp raft.AppendEntriesResponse
 			if i.sendEmptyAppend(s, req, &resp) == nil && resp.Success {
 				caughtUp <- &s

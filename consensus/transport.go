@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // maxIdleConns is the number of idle connections pooled for each node.
@@ -20,6 +21,7 @@ const maxIdleConns = 3
 // stale connection is detected only on use, and a vote request lost that way would cost a second election.
 type transport struct {
 	*raft.NetworkTransport
+	tasks                *task.Supervisor
 	staleConnRetryWindow time.Duration // a request that fails after this long is not retried
 	raftInstance         atomic.Pointer[raftInstance]
 }
@@ -32,7 +34,7 @@ func (o *Options) newTransport(layer *streamLayer) raft.Transport {
 	}
 	return &transport{NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: layer, MaxPool: maxIdleConns, Timeout: max(10*o.Timeouts.Heartbeat, time.Second), Logger: newRaftLogger(o.Log), MsgpackUseNewTimeFormat: true,
-	}), staleConnRetryWindow: o.Timeouts.Heartbeat / 10}
+	}), tasks: o.Tasks, staleConnRetryWindow: o.Timeouts.Heartbeat / 10}
 }
 
 func closeTransport(t raft.Transport) error {
@@ -69,6 +71,10 @@ func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req 
 
 // AppendEntries implements raft.Transport.
 func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	return t.tasks.Run("Raft replication", func() error { return t.appendEntries(id, to, req, resp) })
+}
+
+func (t *transport) appendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	send := func() error { return t.NetworkTransport.AppendEntries(id, dialTarget(id, to), req, resp) }
 	if heartbeat := len(req.Entries) == 0 && req.PrevLogEntry == 0 && req.LeaderCommitIndex == 0; heartbeat { // the same test that hashicorp/raft uses to recognize a heartbeat
 		return t.sendHeartbeat(state.NodeID(id), resp, send)
@@ -122,7 +128,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 		return nil, err
 	}
 	p := &appendPipeline{AppendPipeline: inner, trans: t, followerID: state.NodeID(id), responses: make(chan raft.AppendFuture), closed: make(chan struct{})}
-	go p.forwardResponses()
+	go t.tasks.Do("Raft replication", p.forwardResponses)
 	return p, nil
 }
 
@@ -168,6 +174,7 @@ func (p *appendPipeline) Close() error {
 
 // forwardResponses forwards responses up to the first rejection, then closes the pipeline.
 func (p *appendPipeline) forwardResponses() {
+	defer p.Close()
 	for rejected := false; !rejected; {
 		select {
 		case future := <-p.AppendPipeline.Consumer():
@@ -181,7 +188,6 @@ func (p *appendPipeline) forwardResponses() {
 			return
 		}
 	}
-	_ = p.Close() // Close never returns an error
 }
 
 // InstallSnapshot implements raft.Transport.

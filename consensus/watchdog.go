@@ -10,6 +10,7 @@ import (
 // within Timeouts.DiskOperation.
 func (o *Options) warnIfSlow(activity string) (done func()) {
 	timer := time.AfterFunc(o.Timeouts.DiskOperation, func() {
+		defer o.Tasks.Recover("Raft watchdog")
 		o.Log.Warn(fmt.Sprintf("cluster: Raft stalled for %v while %s; check the disk", o.Timeouts.DiskOperation, activity))
 	})
 	return func() { timer.Stop() }
@@ -18,17 +19,17 @@ func (o *Options) warnIfSlow(activity string) (done func()) {
 // stopWithTimeout calls stop to shut down a Raft component, and stops waiting for it after the store timeout. Use it
 // only for components that are harmless if left running.
 func (o *Options) stopWithTimeout(what string, stop func()) {
-	if !finishesWithin(o.Timeouts.DiskOperation, stop) {
+	if !o.finishesWithin(o.Timeouts.DiskOperation, stop) {
 		o.Log.Warn(fmt.Sprintf("cluster: Raft %s did not shut down within %v; continuing without waiting", what, o.Timeouts.DiskOperation))
 	}
 }
 
 // finishesWithin runs f in a goroutine and reports whether it returns before the timeout.
-func finishesWithin(timeout time.Duration, f func()) bool {
+func (o *Options) finishesWithin(timeout time.Duration, f func()) bool {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		f()
+		o.Tasks.Do("Raft shutdown", f)
 	}()
 	select {
 	case <-done:

@@ -2,12 +2,15 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"strings"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
@@ -16,28 +19,38 @@ import (
 )
 
 // openControl creates the control socket after privileges are dropped, so the worker user and root can use it. The
-// socket is in the data directory, or else next to the pid file. In the latter case, failure to create it is only a
-// warning.
+// socket is in the data directory. Without one, or if its disk cannot be written, it is next to the pid file, and failure
+// to create it is only a warning.
 func (n *Node) openControl() error {
-	if n.admin == nil || n.clusterResources.DataDir == "" && !isPIDFile(n.pidFile) {
+	if n.admin == nil {
 		return nil
 	}
-	log := n.logger.errorLogger()
-	o := control.Options{
-		Service: n.admin, Process: n, Rollouts: n.rollouts,
-		Log: func(text string) { log.Logf(errorlog.Warn, 0, "%s", text) },
-	}
-	if n.clusterResources.DataDir != "" && !controlSocketBesidePIDFile(n.cfg) {
-		o.Path = control.SocketPath(n.clusterResources.DataDir)
-	} else {
-		var err error
-		if o.Listener, n.controlSocketFile, err = n.privsep.OpenControlSocket(pidfile.ControlSocketPath(n.pidFile)); err != nil {
-			n.logger.logf(errorlog.Warn, `failed to create the control socket: %s; "weir -s reload" cannot report whether a reload succeeded`, err)
-			return nil
+	if dir := n.clusterResources.DataDir; dir != "" && !controlSocketBesidePIDFile(n.cfg) {
+		err := n.openControlSocket(control.SocketPath(dir), nil)
+		if !durable.IsDiskError(err) {
+			return err
 		}
-		n.onStop("cannot remove the control socket", func() error { return n.controlSocketFile.Remove() })
+		n.logger.logf(errorlog.Warn, "cannot create the control socket in the data directory: %s", err)
 	}
-	socket, err := control.Open(o)
+	if !isPIDFile(n.pidFile) {
+		return nil
+	}
+	listener, file, err := n.privsep.OpenControlSocket(pidfile.ControlSocketPath(n.pidFile))
+	if err != nil {
+		n.logger.logf(errorlog.Warn, `failed to create the control socket: %s; "weir -s reload" cannot report whether a reload succeeded`, err)
+		return nil
+	}
+	n.controlSocketFile = file
+	n.onStop("cannot remove the control socket", func() error { return n.controlSocketFile.Remove() })
+	return n.openControlSocket("", listener)
+}
+
+// openControlSocket opens the control socket on listener, or at path if listener is nil.
+func (n *Node) openControlSocket(path string, listener *net.UnixListener) error {
+	socket, err := control.Open(control.Options{
+		Path: path, Listener: listener, Service: n.admin, Process: n, Rollouts: n.rollouts,
+		Log: func(text string) { n.logger.logf(errorlog.Warn, "%s", text) },
+	})
 	if err != nil {
 		return err
 	}
@@ -119,9 +132,22 @@ func controlSocketBesidePIDFile(cfg *config.Config) bool {
 	return cfg.DataIsDefault && isPIDFile(cfg.PID)
 }
 
+// controlSocketPath returns the path of the control socket of the weir that runs cfg; see openControl.
 func controlSocketPath(cfg *config.Config) string {
+	besidePIDFile := pidfile.ControlSocketPath(cfg.PID)
 	if cfg.Data == "" || controlSocketBesidePIDFile(cfg) {
-		return pidfile.ControlSocketPath(cfg.PID)
+		return besidePIDFile
+	}
+	if isPIDFile(cfg.PID) && runsConfigFile(besidePIDFile, cfg.File) { // the data directory could not be written at startup
+		return besidePIDFile
 	}
 	return control.SocketPath(cfg.Data)
+}
+
+// runsConfigFile reports whether a weir that was started with the configuration file responds on the socket.
+func runsConfigFile(socket, file string) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), socketProbeTimeout)
+	defer cancel()
+	running, err := (&control.Client{SocketPath: socket}).ActiveConfigIdentity(ctx)
+	return err == nil && sameFile(running.File, file)
 }

@@ -11,6 +11,11 @@ import (
 	"syscall"
 )
 
+// IsDiskError reports whether err means that the disk is full, read-only or failing.
+func IsDiskError(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EIO)
+}
+
 // WriteFile atomically replaces the named file with one that has the given contents and mode. Readers see either the
 // old or the new file in full. It returns once the new file is on disk. Errors come from package os.
 func WriteFile(name string, text []byte, mode fs.FileMode) error {

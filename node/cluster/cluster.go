@@ -214,6 +214,9 @@ const standaloneRaftStartTimeout = 2 * time.Second
 // openStandalone starts single-node Raft and waits until the log is applied. If the disk fails or hangs, the node
 // serves the state it has.
 func (c *Cluster) openStandalone(ctx context.Context, initial *state.State) error {
+	if err := c.startupResources.Identity.Replaced; err != nil {
+		c.log.Logf(errorlog.Warn, 0, "%v; created a new identity; runtime changes and certificates are kept", err)
+	}
 	if err := c.openConsensus(initial); err != nil {
 		return err
 	}
@@ -221,6 +224,7 @@ func (c *Cluster) openStandalone(ctx context.Context, initial *state.State) erro
 	defer cancel()
 	if _, err := c.Raft().Read(ctx); err != nil {
 		c.log.Logf(errorlog.Warn, 0, "cannot read the Raft log at startup; saved runtime changes are not applied yet: %v", err)
+		_ = c.Raft().WaitIndex(ctx, c.State().Index()) // apply the last known good state, if there is time left
 	}
 	return nil
 }
@@ -329,6 +333,7 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 	options := consensus.Options{
 		Dir: res.DataDir, ID: c.SelfID(), PublicKey: res.Identity.PublicKey(), BootCount: res.Identity.BootCount, RunID: res.Identity.RunID,
 		InitialState: initial, OnStateChange: c.applyState, ValidateStore: c.checkRaftStore, Log: slog.New(errorlog.NewSlogHandler(c.log)),
+		Tasks: c.opts.Tasks,
 	}
 	if res.ClusterConfig != nil {
 		options.Name, options.Addr = res.ClusterConfig.Node, config.NodeTCPAddr(res.ClusterConfig.Listen).String()

@@ -46,8 +46,12 @@ func OpenStartupResources(cfg *config.Config, owner link.FileOwner, retryAsUser 
 			return nil, err
 		}
 	}
+	openIdentity := link.OpenIdentity
+	if cfg.Cluster == nil {
+		openIdentity = link.OpenStandaloneIdentity
+	}
 	err = retryAsUser(func() (err error) {
-		r.Identity, err = link.OpenIdentity(r.DataDir, owner)
+		r.Identity, err = openIdentity(r.DataDir, owner)
 		return err
 	})
 	if err != nil {

@@ -37,7 +37,7 @@ func CheckRaftStore(dir string, stderr io.Writer) int {
 // checkRaftStore writes the node's start count to disk and checks the Raft store for corruption. It runs each time
 // before the Raft log is opened.
 func (c *Cluster) checkRaftStore(dir string) error {
-	if err := c.startupResources.Identity.PersistBootCount(); err != nil {
+	if err := c.startupResources.Identity.PersistBootCount(); err != nil && c.Config() != nil { // only other nodes need the count
 		return err
 	}
 	return c.opts.checkRaftStore(dir)

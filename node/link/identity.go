@@ -36,6 +36,10 @@ type Identity struct {
 	BootCount uint64
 	RunID     uint64
 
+	// Replaced is why a standalone node's previous identity was unusable, or nil.
+	Replaced error
+
+	standalone        bool
 	dataDirLock       *os.File
 	deferredFileWrite func(*Identity, FileOwner) error // writes the identity file; nil if no write is pending
 }
@@ -66,35 +70,52 @@ func newRunID() uint64 {
 type FileOwner struct{ UID, GID int }
 
 // OpenIdentity reads the identity in a data directory, or creates one if there is none. It increments the boot counter
-// on disk before it returns, unless the disk is full or failing: see PersistBootCount. The directory is locked until Close,
+// on disk before it returns, unless the disk cannot be written: see PersistBootCount. The directory is locked until Close,
 // so that two processes cannot run as one node. An unreadable file is an error and never yields a new identity.
 //
 // The files belong to owner, so that user can still use the directory if startup fails later.
 func OpenIdentity(dir string, owner FileOwner) (*Identity, error) {
-	return openIdentity(dir, owner, func(i *Identity, owner FileOwner) error { return i.write(dir, owner) })
+	return openIdentity(dir, owner, false, writeIdentityTo(dir))
 }
 
-func openIdentity(dir string, owner FileOwner, save func(*Identity, FileOwner) error) (*Identity, error) {
-	lock, err := lockDir(filepath.Join(dir, lockFile), owner)
+// OpenStandaloneIdentity is like OpenIdentity for a node without a cluster. No other node knows its identity, so a corrupt
+// one is replaced, and a new one need not be on disk before the node starts.
+func OpenStandaloneIdentity(dir string, owner FileOwner) (*Identity, error) {
+	return openIdentity(dir, owner, true, writeIdentityTo(dir))
+}
+
+func writeIdentityTo(dir string) func(*Identity, FileOwner) error {
+	return func(i *Identity, owner FileOwner) error { return i.write(dir, owner) }
+}
+
+func openIdentity(dir string, owner FileOwner, standalone bool, save func(*Identity, FileOwner) error) (*Identity, error) {
+	lock, err := lockDir(dir, owner)
 	if err != nil {
 		return nil, err
 	}
 	i, err := readIdentity(filepath.Join(dir, identityFile))
-	known := err == nil
-	if errors.Is(err, fs.ErrNotExist) {
-		i, err = NewIdentity(), nil
-		i.BootCount = 0
-	}
-	if err == nil {
+	isNew := err != nil
+	switch {
+	case err == nil:
 		i.BootCount++
-		err = save(i, owner)
+	case errors.Is(err, fs.ErrNotExist):
+		i = NewIdentity()
+	case !errors.Is(err, errCorruptIdentity):
+		return nil, errors.Join(err, lock.Close())
+	case standalone:
+		i = NewIdentity()
+		i.Replaced = err
+	default:
+		const advice = `to rejoin as a new node, move the data directory away, run "weir cluster remove" on another node, and start this one again`
+		return nil, errors.Join(fmt.Errorf("%w; %s", err, advice), lock.Close())
 	}
-	if known && isDiskError(err) {
-		i.deferredFileWrite, err = save, nil
-	}
-	if err != nil {
+	err = save(i, owner)
+	if durable.IsDiskError(err) && (standalone || !isNew) {
+		i.deferredFileWrite = save
+	} else if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
+	i.standalone = standalone
 	i.dataDirLock = lock
 	return i, nil
 }
@@ -102,20 +123,15 @@ func openIdentity(dir string, owner FileOwner, save func(*Identity, FileOwner) e
 // Reopen locks the data directory again after Close. It increments BootCount, because another process may have run as
 // this node in between.
 func (i *Identity) Reopen(dir string) error {
-	next, err := OpenIdentity(dir, FileOwner{-1, -1})
+	next, err := openIdentity(dir, FileOwner{-1, -1}, i.standalone, writeIdentityTo(dir))
 	if err != nil {
 		return err
 	}
-	if next.ID != i.ID {
+	if next.ID != i.ID && !i.standalone {
 		return errors.Join(fmt.Errorf("data directory %q now belongs to a different node ID", dir), next.Close())
 	}
 	i.BootCount, i.RunID, i.dataDirLock, i.deferredFileWrite = next.BootCount, next.RunID, next.dataDirLock, next.deferredFileWrite
 	return nil
-}
-
-// isDiskError reports whether err means that the disk is full or failing.
-func isDiskError(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EIO)
 }
 
 // PersistBootCount ensures that BootCount, the number of times the node has started, is on disk. Until it succeeds, the
@@ -144,16 +160,36 @@ func (i *Identity) Close() error {
 // PublicKey returns the key by which other nodes authenticate this node.
 func (i *Identity) PublicKey() ed25519.PublicKey { return i.PrivateKey.Public().(ed25519.PublicKey) }
 
-func lockDir(name string, owner FileOwner) (*os.File, error) {
+// openLockFile opens the file that locks a data directory. flock needs no write access, so a disk that cannot be written
+// does not keep the node from starting.
+func openLockFile(dir string, owner FileOwner) (*os.File, error) {
+	name := filepath.Join(dir, lockFile)
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|syscall.O_NOFOLLOW, 0o600)
+	if err == nil {
+		if err := f.Chown(owner.UID, owner.GID); err != nil && !durable.IsDiskError(err) {
+			return nil, errors.Join(fmt.Errorf("fchown() %q failed (%w)", name, errno.Of(err)), f.Close())
+		}
+		return f, nil
+	}
+	if durable.IsDiskError(err) {
+		f, err = os.OpenFile(name, os.O_RDONLY|syscall.O_NOFOLLOW, 0)
+		if errors.Is(err, fs.ErrNotExist) {
+			f, err = os.Open(dir)
+		}
+	}
 	if err != nil {
 		return nil, fmt.Errorf("open() %q failed (%w)", name, errno.Of(err))
 	}
-	if err := f.Chown(owner.UID, owner.GID); err != nil {
-		return nil, errors.Join(fmt.Errorf("fchown() %q failed (%w)", name, errno.Of(err)), f.Close())
+	return f, nil
+}
+
+func lockDir(dir string, owner FileOwner) (*os.File, error) {
+	f, err := openLockFile(dir, owner)
+	if err != nil {
+		return nil, err
 	}
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		err = fmt.Errorf("data directory %q is in use by another process (%w)", filepath.Dir(name), errno.Of(err))
+		err = fmt.Errorf("data directory %q is in use by another process (%w)", dir, errno.Of(err))
 		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil
@@ -177,9 +213,10 @@ func readIdentity(name string) (*Identity, error) {
 	return &Identity{ID: j.ID, PrivateKey: ed25519.NewKeyFromSeed(j.Seed), BootCount: j.Boot, RunID: newRunID()}, nil
 }
 
-// corruptIdentityError returns the error for a corrupt identity file, with recovery instructions.
+var errCorruptIdentity = errors.New("corrupt")
+
 func corruptIdentityError(name string, cause error) error {
-	return fmt.Errorf(`node identity file %q is corrupt: %w; to rejoin as a new node, move the data directory away, run "weir cluster remove" on another node, and start this one again`, name, cause)
+	return fmt.Errorf("node identity file %q is %w: %w", name, errCorruptIdentity, cause)
 }
 
 // isNodeID reports whether s is 32 lower-case hexadecimal digits.

@@ -55,11 +55,11 @@ func TestIdentityOnFullDisk(t *testing.T) {
 		}
 		return i.write(dir, owner)
 	}
-	if _, err := openIdentity(dir, currentOwner, count); !errors.Is(err, syscall.ENOSPC) {
+	if _, err := openIdentity(dir, currentOwner, false, count); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("a new node: %v", err)
 	}
 	for _, full = range []bool{false, true, true} {
-		i, err := openIdentity(dir, currentOwner, count)
+		i, err := openIdentity(dir, currentOwner, false, count)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -71,7 +71,7 @@ func TestIdentityOnFullDisk(t *testing.T) {
 		}
 	}
 	full = true
-	i, err := openIdentity(dir, currentOwner, count)
+	i, err := openIdentity(dir, currentOwner, false, count)
 	if err != nil {
 		t.Fatal(err)
 	}
