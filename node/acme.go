@@ -26,7 +26,7 @@ func (n *Node) setUpACME(plane *dataPlane) {
 	plane.ManagedCertificates().SetACMEChallengeCertFunc(responder.TLSALPN01Certificate)
 	n.cluster.SetTXTSource(responder.DNS01TXTValues)
 	n.cluster.HandleMembersOnly(acme.ConfirmChallengesRPC, manager.HandleConfirmChallenges)
-	n.cluster.RunWhileOpen(manager.Run)
+	n.cluster.RunWhileOpen("ACME manager", manager.Run)
 }
 
 // respondToChallenge returns the response to an ACME HTTP-01 challenge token, or nil.

@@ -374,7 +374,7 @@ func TestRemovedWhileOffline(t *testing.T) {
 	http := "upstream app { zone app 64k; server " + startBackend(t, "one") + "; }"
 	nodes := s.startThreeNodes(t, http)
 	stopping := nodes[3].cluster
-	stopping.Go(func() {
+	stopping.Go("test", func() {
 		<-stopping.Context().Done()
 		if problems := stopping.NodeProblems(); len(problems) > 0 {
 			t.Errorf("a stopping node reports its canceled queries as problems of other nodes: %v", problems)

@@ -48,7 +48,7 @@ func (n *Node) openControl() error {
 // openControlSocket opens the control socket on listener, or at path if listener is nil.
 func (n *Node) openControlSocket(path string, listener *net.UnixListener) error {
 	socket, err := control.Open(control.Options{
-		Path: path, Listener: listener, Service: n.admin, Process: n, Rollouts: n.rollouts,
+		Path: path, Listener: listener, Service: n.admin, Process: n, Rollouts: n.rollouts, Tasks: n.tasks,
 		Log: func(text string) { n.logger.logf(errorlog.Warn, "%s", text) },
 	})
 	if err != nil {

@@ -30,7 +30,7 @@ func newDataPlane(o BalancerOptions) (Balancer, error) {
 		syncer.ServiceRegistries.ReadFile = o.ReadFile
 	}
 	apiServer := &api.Server{Resolver: resolver, Version: o.Version}
-	replication := replica.New(replica.Options{Admin: apiServer, Log: o.Log})
+	replication := replica.New(replica.Options{Admin: apiServer, Log: o.Log, Tasks: o.Tasks})
 	acme := &acmeClient{readFile: o.ReadFile}
 	options := lb.Options{
 		Admin: replication, ACMEChallengeResponse: acme.respondToChallenge,

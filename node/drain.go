@@ -47,7 +47,7 @@ func (n *Node) startGracefulShutdown() chan error {
 			ctx, cancel = context.WithTimeout(ctx, limit)
 		}
 		defer cancel()
-		done <- n.balancer.Drain(ctx)
+		done <- n.tasks.Run("graceful shutdown", func() error { return n.balancer.Drain(ctx) })
 	}()
 	return done
 }

@@ -161,6 +161,7 @@ func (l *mainLoop) abortPendingCommands() {
 		return
 	}
 	go func() {
+		defer l.tasks.Recover("configuration load")
 		if pending := <-l.reloadDone; pending.err == nil {
 			pending.generation.Discard() // discard the unapplied configuration; the error log that it opened stays open until the process exits
 		}

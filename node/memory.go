@@ -165,7 +165,7 @@ func readHeapStats() heapStats {
 // startIdleMemoryReleaser starts releasing idle memory in the background, unless GOGC is set.
 func (n *Node) startIdleMemoryReleaser() {
 	if os.Getenv("GOGC") == "" {
-		go releaseIdleMemory(n.shutdownDone)
+		go n.tasks.Loop(n.shutdownDone, "idle memory release", func() { releaseIdleMemory(n.shutdownDone) })
 	}
 }
 

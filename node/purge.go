@@ -40,6 +40,6 @@ func (n *Node) newPurgeService(plane *dataPlane) *purge.Service {
 // startPurgeService runs the purge service until the cluster is closed. A configuration must be active.
 func (n *Node) startPurgeService() {
 	if n.cachePurgeService != nil {
-		n.cachePurgeService.Start(n.cluster.Context(), n.cluster.Go)
+		n.cachePurgeService.Start(n.cluster.Context(), func(loop func()) { n.cluster.Go("cache purge replication", loop) })
 	}
 }

@@ -10,13 +10,13 @@ import (
 func (n *Node) startCanaryReleases() {
 	c := n.admin.ReleaseController()
 	c.ApplyStoredReleases()
-	n.runUntilShutdown("cannot stop the canary release controller", c.Run)
+	n.runUntilShutdown("canary release controller", c.Run)
 }
 
-// runUntilShutdown calls run in a goroutine, and registers a stop hook that cancels it and waits for it.
-func (n *Node) runUntilShutdown(failureMsg string, run func(context.Context)) {
+// runUntilShutdown calls run in a goroutine, again after each panic, and registers a stop hook that cancels it and waits for it.
+func (n *Node) runUntilShutdown(name string, run func(context.Context)) {
 	ctx, cancel := context.WithCancel(context.Background())
-	var task sync.WaitGroup
-	task.Go(func() { run(ctx) })
-	n.onStop(failureMsg, func() error { cancel(); task.Wait(); return nil })
+	var running sync.WaitGroup
+	running.Go(func() { n.tasks.Loop(ctx.Done(), name, func() { run(ctx) }) })
+	n.onStop("cannot stop "+name, func() error { cancel(); running.Wait(); return nil })
 }

@@ -36,7 +36,7 @@ func (n *Node) prepareConfigInBackground(pending *pendingConfig) chan *pendingCo
 	}
 	built := make(chan *pendingConfig, 1)
 	go func() {
-		pending.err = pending.prepare(n)
+		pending.err = n.tasks.Run("configuration load", func() error { return pending.prepare(n) })
 		built <- pending
 	}()
 	return built
@@ -143,6 +143,7 @@ func (n *Node) logNewGeneration(retired <-chan struct{}) {
 		return
 	}
 	n.backgroundTasks.Go(func() {
+		defer n.tasks.Recover("configuration retirement")
 		select {
 		case <-retired:
 			n.logger.logf(errorlog.Notice, "generation %d exited with code 0", old)

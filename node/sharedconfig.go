@@ -43,7 +43,7 @@ func (n *Node) newRolloutService() {
 func (n *Node) runRollouts() {
 	if n.rollouts != nil {
 		ctx := n.cluster.Context()
-		n.cluster.Go(func() { n.rollouts.Run(ctx) })
+		n.cluster.Go("configuration rollout", func() { n.rollouts.Run(ctx) })
 	}
 }
 

@@ -1,10 +1,10 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"os"
 	"runtime"
-	"sync"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errno"
@@ -187,7 +187,7 @@ func (n *Node) startCluster() error {
 	}
 	n.onStop("cannot stop Raft and gossip", n.cluster.Close)
 	n.startCanaryReleases()
-	n.onStop("cannot stop installing certificates", installer.Start())
+	n.onStop("cannot stop installing certificates", installer.Start(n.tasks))
 	plane.api.SetAdmin(n.admin)
 	plane.replication.State, plane.replication.ApplyState = n.cluster.State, n.cluster.ApplyStateFromPrimary
 	n.onStop("cannot stop replication to old processes", func() error { plane.replication.Stop(); return nil })
@@ -204,11 +204,8 @@ func (n *Node) startHistoryRecorder() {
 		what = "upgraded to version "
 	}
 	n.admin.RecordLifecycleEvent(what+n.opts.Version, nil)
-	n.runUntilShutdown("cannot stop outlier detection", n.admin.OutlierDetector().Run)
-	stop := make(chan struct{})
-	var monitor sync.WaitGroup
-	monitor.Go(func() { n.admin.RunMonitor(stop) })
-	n.onStop("cannot stop recording the history", func() error { close(stop); monitor.Wait(); return nil })
+	n.runUntilShutdown("outlier detection", n.admin.OutlierDetector().Run)
+	n.runUntilShutdown("health monitor", func(ctx context.Context) { n.admin.RunMonitor(ctx.Done()) })
 }
 
 // passConfigToCluster passes a newly activated configuration to the cluster.

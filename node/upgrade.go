@@ -79,7 +79,7 @@ func (l *mainLoop) startUpgrade(cmd Command) error {
 		return err
 	}
 	l.newProc, err = upgrade.BeginHandover(conn, kill, upgrade.Options{
-		Node: l, Balancer: l.dataPlane().Balancer, Replication: l.dataPlane().replication, Log: l.logger.errorLogger(),
+		Node: l, Balancer: l.dataPlane().Balancer, Replication: l.dataPlane().replication, Log: l.logger.errorLogger(), Tasks: l.tasks,
 		Version: l.opts.Version, ControlSocket: controlSocketPath(l.cfg), Timeout: timeout, RollbackWindow: watch,
 	})
 	if err != nil {
@@ -230,6 +230,7 @@ func (n *Node) connectToOldProcess() (err error) {
 		return nil
 	}
 	if n.oldProc, err = upgrade.ConnectToOldProcess(n.opts.OldProcessConn, n.opts.Version); err == nil {
+		n.oldProc.Tasks = n.tasks
 		n.onStop("cannot close the connection to the old process", n.oldProc.Close)
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/task"
 )
 
 const (
@@ -47,6 +48,7 @@ type Options struct {
 	GetClusterView    func() ClusterView
 	GossipVIPClaims   func(claims string)                    // gossips which addresses this node holds or can hold; may block
 	Log               func(level, format string, arg ...any) // writes to the error log
+	Tasks             *task.Supervisor
 	// DrainIPs closes the client connections to virtual IPs that this node is about to release. The agent calls the
 	// returned function once it has released them. If lost is set, connections close immediately, with no grace period
 	// for requests in flight.
@@ -98,8 +100,8 @@ func (a *Agent) Start() {
 	if a == nil {
 		return
 	}
-	a.wg.Go(a.run)
-	a.wg.Go(a.publishLoop)
+	a.wg.Go(func() { a.opts.Tasks.Loop(a.stop, "virtual IP agent", a.run) })
+	a.wg.Go(func() { a.opts.Tasks.Loop(a.stop, "virtual IP announcement", a.publishLoop) })
 }
 
 // InitialClaims returns the encoded list of addresses that this node holds or can hold, for its first gossip metadata.
@@ -138,6 +140,7 @@ func (a *Agent) HandOver(limit time.Duration) error {
 	a.stopAndWait()
 	pending, err := a.opts.Holder.HandOver()
 	go func() {
+		defer a.opts.Tasks.Recover("virtual IP handover")
 		// Errors are ignored: the address lease then expires and another node takes over the virtual IP.
 		for end := time.Now().Add(limit); pending && time.Now().Before(end); {
 			time.Sleep(handoverPollInterval)

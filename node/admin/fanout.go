@@ -5,8 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"sync"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/cluster"
 )
 
@@ -60,7 +60,7 @@ func queryAllWithTimeout[T any](ctx context.Context, nodes []Node, query func(co
 func queryAll[T any](ctx context.Context, nodes []Node, query func(context.Context, Node) (T, error)) (results []T, c Coverage) {
 	slices.SortFunc(nodes, func(a, b Node) int { return cmp.Compare(a.DisplayName(), b.DisplayName()) })
 	all, errs := make([]T, len(nodes)), make([]error, len(nodes))
-	var wg sync.WaitGroup
+	var wg task.Group
 	for i, n := range nodes {
 		wg.Go(func() { all[i], errs[i] = query(ctx, n) })
 	}

@@ -44,7 +44,10 @@ func (svc *Service) localProcessStatus(upgrade *UpgradeRequest) (ProcessStatus, 
 }
 
 func (svc *Service) runUpgrade(upgrade *UpgradeRequest) {
-	_, err := svc.opts.Process.Upgrade(upgrade.Actor, upgrade.UpgradeOptions)
+	err := svc.opts.Tasks.Run("upgrade", func() error {
+		_, err := svc.opts.Process.Upgrade(upgrade.Actor, upgrade.UpgradeOptions)
+		return err
+	})
 	svc.processMu.Lock()
 	defer svc.processMu.Unlock()
 	if svc.processStatus.Upgrading = false; err != nil {

@@ -244,7 +244,7 @@ func (svc *Service) unreachableVoters(ctx context.Context, lost []state.NodeID) 
 	ctx, cancel := context.WithTimeout(ctx, cluster.RPCTimeout)
 	defer cancel()
 	var mu sync.Mutex
-	var calls sync.WaitGroup
+	var calls task.Group
 	out := slices.Clone(lost)
 	for _, id := range status.Voters {
 		if id == svc.cluster.SelfID() || slices.Contains(lost, id) {

@@ -86,7 +86,7 @@ func TestInstaller(t *testing.T) {
 		}
 		put(t, writer, "a", "one")
 		log.NoQuorum.Store(true)
-		defer installer.Start()()
+		defer installer.Start(nil)()
 		want("one")
 		log.NoQuorum.Store(false)
 

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/store"
@@ -31,22 +32,25 @@ func NewInstaller(s *store.Store, managed *cert.ManagedStore, log *errorlog.Logg
 }
 
 // Start installs the stored certificates, and then each change in the background until stop is called.
-func (in *Installer) Start() (stop func() error) {
-	changed, stopped := in.store.Changed(), make(chan struct{})
-	in.Sync()
+func (in *Installer) Start(tasks *task.Supervisor) (stop func() error) {
+	const name = "certificate installation"
+	tasks.Do(name, in.Sync)
+	stopped := make(chan struct{})
 	var running sync.WaitGroup
-	running.Go(func() {
-		for {
-			select {
-			case <-changed:
-			case <-stopped:
-				return
-			}
-			changed = in.store.Changed()
-			in.Sync()
-		}
-	})
+	running.Go(func() { tasks.Loop(stopped, name, func() { in.syncUntil(stopped) }) })
 	return func() error { close(stopped); running.Wait(); return nil }
+}
+
+func (in *Installer) syncUntil(stop <-chan struct{}) {
+	for {
+		changed := in.store.Changed()
+		in.Sync()
+		select {
+		case <-changed:
+		case <-stop:
+			return
+		}
+	}
 }
 
 // Sync returns once the balancer has the certificates that are in the local store now. If one cannot be read, its

@@ -37,7 +37,7 @@ type Cluster struct {
 	log                *errorlog.Logger
 	store              *store.Store
 	rpcHandlers        map[string]link.Handler
-	tasksToStartOnOpen []func(context.Context) // background tasks registered with RunWhileOpen
+	tasksToStartOnOpen []func() // each starts a background task registered with RunWhileOpen
 	dnsTXTRecordSource zone.TXTSource
 	link               atomic.Pointer[link.Link]           // nil on a standalone node
 	consensus          atomic.Pointer[consensus.Consensus] // nil until opened
@@ -131,16 +131,23 @@ func (c *Cluster) Open() error {
 // Context returns a context that Close cancels.
 func (c *Cluster) Context() context.Context { return *c.ctx.Load() }
 
-// Go runs f in a goroutine. Close cancels Context and waits for f to return.
-func (c *Cluster) Go(f func()) { c.backgroundTasks.Go(f) }
+// Go runs f in a goroutine, and runs it again if it panics; see task.Supervisor.Loop. Close cancels Context and waits for f
+// to return.
+func (c *Cluster) Go(name string, f func()) {
+	stop := c.Context().Done()
+	c.backgroundTasks.Go(func() { c.opts.Tasks.Loop(stop, name, f) })
+}
 
 // Tasks returns the supervisor of this node's background tasks.
 func (c *Cluster) Tasks() *task.Supervisor { return c.opts.Tasks }
 
 // RunWhileOpen registers a background task that Open and Reopen start and Close cancels. Raft keeps running until the
 // task returns. RunWhileOpen must be called before Open.
-func (c *Cluster) RunWhileOpen(task func(context.Context)) {
-	c.tasksToStartOnOpen = append(c.tasksToStartOnOpen, task)
+func (c *Cluster) RunWhileOpen(name string, run func(context.Context)) {
+	c.tasksToStartOnOpen = append(c.tasksToStartOnOpen, func() {
+		ctx := c.Context()
+		c.Go(name, func() { run(ctx) })
+	})
 }
 
 // ReportEmptyMemberList reports an empty member list to the Observer, so that this node stops relying on other nodes for work such as
@@ -183,8 +190,8 @@ func (c *Cluster) open(initial *state.State) error {
 	if err == nil {
 		c.vipAgent.Load().Start()
 		c.onStop("release virtual IPs", c.releaseVIPs)
-		for _, task := range c.tasksToStartOnOpen {
-			c.Go(func() { task(ctx) })
+		for _, startTask := range c.tasksToStartOnOpen {
+			startTask()
 		}
 	}
 	return err
@@ -202,9 +209,10 @@ func (c *Cluster) openClustered(ctx context.Context, initial *state.State) error
 		return err
 	}
 	c.onStop("leave gossip", c.leaveGossip)
-	c.Go(func() { c.discoverNodes(ctx) })
-	c.Go(func() { c.runPeriodicTasks(ctx) })
-	c.Go(func() { c.opts.Observer.Run(ctx) })
+	resolved := sync.OnceFunc(func() { close(c.joinAddrsResolved) })
+	c.Go("node discovery", func() { c.discoverNodes(ctx, resolved) })
+	c.Go("cluster maintenance", func() { c.runPeriodicTasks(ctx) })
+	c.Go("state synchronization", func() { c.opts.Observer.Run(ctx) })
 	return nil
 }
 
@@ -295,8 +303,8 @@ func (c *Cluster) openLink() error {
 	l, err := link.Open(link.Options{
 		Listener: res.linkListener, Identity: res.Identity, Cluster: res.ClusterConfig.Name, Secrets: []*link.Secret{res.configuredSecret},
 		AllowAddr: res.addrFilter(), AdmitNode: c.admitNode, AdmitRPCCaller: c.admitRPCCaller,
-		RPCHandlers: c.rpcHandlers,
-		Log:         func(text string) { c.log.Logf(errorlog.Warn, 0, "cluster: %s", text) },
+		RPCHandlers: c.rpcHandlers, Tasks: c.opts.Tasks,
+		Log: func(text string) { c.log.Logf(errorlog.Warn, 0, "cluster: %s", text) },
 	})
 	c.clusterSecrets = []*link.Secret{res.configuredSecret}
 	c.link.Store(l)
@@ -338,7 +346,7 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 	if res.ClusterConfig != nil {
 		options.Name, options.Addr = res.ClusterConfig.Node, config.NodeTCPAddr(res.ClusterConfig.Listen).String()
 		options.RaftStreams = c.Link().RaftLayer()
-		options.OnSnapshotInstall = func() { go c.SyncChangeHistory() } // the goroutine ends when c.Context() is canceled
+		options.OnSnapshotInstall = func() { go c.opts.Tasks.Do("change history sync", c.SyncChangeHistory) } // it ends with c.Context()
 		options.Cluster, options.BootstrapExpect = res.ClusterConfig.Name, res.ClusterConfig.Expect
 		key := res.configuredSecret.StickyKey()
 		options.InitialStickyKey = state.Key{ID: upstream.KeyID((*[upstream.KeySize]byte)(key)), Secret: key}
@@ -386,6 +394,7 @@ const removedNodeDisconnectDelay = time.Second
 func (c *Cluster) scheduleAdmissionRecheck() {
 	if c.admissionRecheckPending.CompareAndSwap(false, true) {
 		time.AfterFunc(removedNodeDisconnectDelay, func() {
+			defer c.opts.Tasks.Recover("cluster maintenance")
 			c.admissionRecheckPending.Store(false)
 			c.Link().DisconnectUnadmittedNodes()
 		})

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -230,10 +229,10 @@ func (c *Cluster) SetDraining(on bool) {
 }
 
 // discoverNodes looks for other nodes until ctx is done. It resolves the `join` names each time, because DNS may
-// change.
-func (c *Cluster) discoverNodes(ctx context.Context) {
+// change, and then calls resolved.
+func (c *Cluster) discoverNodes(ctx context.Context, resolved func()) {
 	conf := c.Config()
-	lastErr, resolved := "", sync.OnceFunc(func() { close(c.joinAddrsResolved) })
+	lastErr := ""
 	c.Gossip().JoinLoop(ctx, func() []string {
 		limit, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/link"
 )
 
@@ -92,7 +93,7 @@ func (c *Cluster) CallAll(ctx context.Context, method string, f func(id string, 
 	ctx, cancel := context.WithTimeout(ctx, RPCTimeout)
 	defer cancel()
 	var mu sync.Mutex
-	var calls sync.WaitGroup
+	var calls task.Group
 	for _, id := range c.OtherAliveNodes() {
 		calls.Go(func() {
 			response, err := c.Call(ctx, id, method, nil)

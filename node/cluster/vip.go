@@ -33,7 +33,7 @@ func (c *Cluster) prepareVIPs() (claims string, err error) {
 	}
 	agent := address.New(address.Options{
 		VirtualIPs: conf.Addresses, ClientFacingAddrs: clients, SelfID: string(c.SelfID()), NodeName: conf.Node,
-		Holder: holder, GetClusterView: c.clusterViewForVIPs, Log: c.logf, DrainIPs: c.opts.DrainIPs,
+		Holder: holder, GetClusterView: c.clusterViewForVIPs, Log: c.logf, Tasks: c.opts.Tasks, DrainIPs: c.opts.DrainIPs,
 		GossipVIPClaims: func(claims string) { c.updateGossipMeta(0, func(m *gossip.NodeMeta) { m.Addresses = claims }) },
 	})
 	c.vipAgent.Store(agent)

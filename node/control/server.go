@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/rollout"
 )
@@ -27,7 +28,8 @@ type Options struct {
 	Process  Process
 	Rollouts *rollout.Service // nil on a standalone node
 	// Log receives one line for each rejected user and each internal error.
-	Log func(text string)
+	Log   func(text string)
+	Tasks *task.Supervisor
 }
 
 // Socket is the server side of a control socket.
@@ -39,6 +41,7 @@ type Socket struct {
 	listener   *uidFilterListener
 	httpServer *http.Server
 	serveWG    sync.WaitGroup
+	tasks      *task.Supervisor
 }
 
 // Open creates the socket. Only root and the user of this process may connect. Connections wait until Serve is called.
@@ -51,12 +54,12 @@ func Open(o Options) (*Socket, error) {
 		}
 	}
 	owner := os.Geteuid()
-	s := &Socket{service: o.Service, process: o.Process, rollouts: o.Rollouts, log: o.Log}
+	s := &Socket{service: o.Service, process: o.Process, rollouts: o.Rollouts, log: o.Log, tasks: o.Tasks}
 	s.listener = &uidFilterListener{l, func(uid int) bool { return uid == 0 || uid == owner }, func(user string) {
 		s.log(fmt.Sprintf("control socket: rejected a connection from user %q; only root and the user that weir runs as may connect", user))
 	}}
 	s.httpServer = &http.Server{
-		Handler: s.mux(), ReadTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
+		Handler: reportPanics(o.Tasks, s.mux()), ReadTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
 		ErrorLog: log.New(io.Discard, "", 0), // ignore broken connections; the handlers log their own errors
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			if v, ok := c.(*authenticatedConn); ok {
@@ -68,9 +71,23 @@ func Open(o Options) (*Socket, error) {
 	return s, nil
 }
 
+// reportPanics passes a panic of h to the supervisor, and then aborts the response. net/http would only log it to ErrorLog.
+func reportPanics(tasks *task.Supervisor, h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		err := tasks.Run("control socket command", func() error {
+			h.ServeHTTP(w, r)
+			return nil
+		})
+		if err != nil {
+			panic(http.ErrAbortHandler)
+		}
+	})
+}
+
 // Serve starts serving in the background, until Close is called.
 func (s *Socket) Serve() {
 	s.serveWG.Go(func() {
+		defer s.tasks.Recover("control socket")
 		if err := s.httpServer.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
 			s.log(fmt.Sprintf("control socket: %v", err))
 		}

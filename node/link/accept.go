@@ -30,7 +30,11 @@ func (l *Link) acceptLoop() {
 		case err == nil && (!l.checkSourceAddr(c) || !l.trackHandshake(c)):
 			_ = c.Close()
 		case err == nil:
-			l.wg.Go(func() { l.serve(c) })
+			l.wg.Go(func() {
+				if err := l.opts.Tasks.Run("cluster connection", func() error { return l.serve(c) }); err != nil {
+					_ = c.Close()
+				}
+			})
 		case errors.Is(err, net.ErrClosed):
 			return
 		default:
@@ -62,14 +66,13 @@ func (l *Link) checkSourceAddr(raw net.Conn) bool {
 
 var errAddrNotAllowed = errors.New(`source address is not permitted by the "allow" directive`)
 
-// serve performs the handshake and dispatches the connection by protocol.
-func (l *Link) serve(raw net.Conn) {
+// serve performs the handshake and dispatches the connection by protocol. If it returns an error, the caller closes raw.
+func (l *Link) serve(raw net.Conn) error {
 	c, protocol, err := l.serverHandshake(raw)
 	l.untrackHandshake(raw)
 	if err != nil {
-		_ = raw.Close()
 		l.logHandshakeError(raw, err)
-		return
+		return err
 	}
 	switch protocol {
 	case protocolRaft:
@@ -79,6 +82,7 @@ func (l *Link) serve(raw net.Conn) {
 	default:
 		l.serveCalls(c)
 	}
+	return nil
 }
 
 // trackHandshake registers a TLS handshake in progress. At maxConcurrentHandshakes it closes the oldest, since a

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"runtime/debug"
 	"sync"
 	"time"
 )
@@ -215,7 +214,11 @@ func (l *Link) handleRequest(ctx context.Context, from RemoteNode, q *rpcRequest
 	if h == nil {
 		return encodeResponse(statusRefused, fmt.Appendf(nil, "RPC method %q is not supported by this version of weir", q.method))
 	}
-	body, err := l.runWithRecover(func() ([]byte, error) { return h(ctx, from, q.body) })
+	var body []byte
+	err := l.opts.Tasks.Run("cluster RPC handler", func() (err error) {
+		body, err = h(ctx, from, q.body)
+		return err
+	})
 	switch {
 	case err != nil:
 		return encodeResponse(statusHandlerFailed, []byte(err.Error()))
@@ -223,15 +226,4 @@ func (l *Link) handleRequest(ctx context.Context, from RemoteNode, q *rpcRequest
 		return encodeResponse(statusHandlerFailed, fmt.Appendf(nil, "RPC response of %d bytes exceeds the limit of %d", len(body), MaxBodySize))
 	}
 	return encodeResponse(statusOK, body)
-}
-
-// runWithRecover runs a handler and turns a panic into an error, so that the process keeps serving clients.
-func (l *Link) runWithRecover(h func() ([]byte, error)) (body []byte, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v", p)
-			l.opts.Log(fmt.Sprintf("%v\n%s", err, debug.Stack()))
-		}
-	}()
-	return h()
 }

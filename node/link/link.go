@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
@@ -47,6 +48,8 @@ type Options struct {
 
 	// Log receives one warning line, without a level prefix, for each kind of rejection.
 	Log func(text string)
+	// Tasks supervises the goroutines and the RPC handlers. It is optional.
+	Tasks *task.Supervisor
 }
 
 // Handler serves one RPC. The context ends at the caller's deadline.
@@ -95,7 +98,7 @@ func Open(o Options) (*Link, error) {
 		l.cancel()
 		return nil, err
 	}
-	l.wg.Go(l.acceptLoop)
+	l.wg.Go(func() { o.Tasks.Loop(l.ctx.Done(), "cluster listener", l.acceptLoop) })
 	return l, nil
 }
 

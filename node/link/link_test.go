@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 )
 
@@ -80,6 +81,7 @@ func start(t *testing.T, o Options) testNode {
 	}
 	n := testNode{addr: o.Listener.Addr().String(), logs: newTestLog()}
 	o.Log = n.logs.log
+	o.Tasks = task.NewSupervisor(n.logs.log)
 	if o.Identity == nil {
 		o.Identity = NewIdentity()
 	}
@@ -131,7 +133,7 @@ func TestCall(t *testing.T) {
 	}{
 		{"fail", 0, "not today", false},
 		{"long", 0, "response of 1048577 bytes exceeds the limit of 1048576", false},
-		{"trip", 0, "panic: tripped", false},
+		{"trip", 0, "internal error", false},
 		{"none", 0, `method "none" is not supported`, true},
 		{"echo", MaxBodySize + 1, "invalid RPC", true},
 		{"", 0, "invalid RPC", true},
@@ -145,7 +147,7 @@ func TestCall(t *testing.T) {
 	if got, err := a.Call(timeoutContext(t), b.addr, "echo", make([]byte, MaxBodySize-100)); err != nil || len(got) < MaxBodySize-100 {
 		t.Errorf("%d bytes, %v", len(got), err)
 	}
-	b.logs.waitFor(t, "panic: tripped")
+	b.logs.waitFor(t, `"cluster RPC handler": tripped`)
 }
 
 // TestConcurrentCallsKeepConnections checks that a burst of calls leaves its connections in the pool. Otherwise most

@@ -29,18 +29,25 @@ func (p *Replicator) StartFollowingPrimary() {
 		cancel()
 		wg.Wait()
 	}
-	wg.Go(func() { p.reportStats(ctx) })
 	wg.Go(func() {
-		for ctx.Err() == nil {
-			err := p.followPrimary(ctx)
-			if errors.Is(err, errNoListener) {
-				p.setReplicaRole(roleOrphanedReplica)
-				return
-			}
-			p.setReplicaRole(roleReplicaAwaitingPrimary)
-			time.Sleep(redialInterval)
-		}
+		p.Tasks.Loop(ctx.Done(), "statistics report to the new process", func() { p.reportStats(ctx) })
 	})
+	wg.Go(func() { p.Tasks.Loop(ctx.Done(), replicationTaskName, func() { p.followLoop(ctx) }) })
+}
+
+const replicationTaskName = "replication from the new process"
+
+// followLoop follows the primary, and reconnects until ctx is done or no process can become the primary.
+func (p *Replicator) followLoop(ctx context.Context) {
+	for ctx.Err() == nil {
+		err := p.followPrimary(ctx)
+		if errors.Is(err, errNoListener) {
+			p.setReplicaRole(roleOrphanedReplica)
+			return
+		}
+		p.setReplicaRole(roleReplicaAwaitingPrimary)
+		time.Sleep(redialInterval)
+	}
 }
 
 // setReplicaRole sets this replica's role, unless the process has become the primary again.
@@ -68,7 +75,10 @@ func (p *Replicator) followPrimary(ctx context.Context) error {
 		return err
 	}
 	out, in := gob.NewEncoder(conn), gob.NewDecoder(conn)
-	silence := time.AfterFunc(primaryResponseTimeout, func() { p.setReplicaRole(roleReplicaAwaitingPrimary) })
+	silence := time.AfterFunc(primaryResponseTimeout, func() {
+		defer p.Tasks.Recover(replicationTaskName)
+		p.setReplicaRole(roleReplicaAwaitingPrimary)
+	})
 	defer silence.Stop()
 	state := &state.State{}
 	for {

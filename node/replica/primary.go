@@ -48,6 +48,7 @@ func (p *Replicator) ServeReplicas(expected int) {
 	l, done := p.connQueue.Listen(), make(chan struct{})
 	go func() {
 		defer close(done)
+		defer p.Tasks.Recover("replication to old processes")
 		_ = p.replicationServer.Serve(l) // Serve returns when l is closed
 	}()
 	p.stopReplication = func() {

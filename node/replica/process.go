@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/errorlog"
 )
@@ -50,6 +51,7 @@ const (
 type Options struct {
 	Admin lb.AdminHandlerFactory // serves the API in this process
 	Log   *errorlog.Logger
+	Tasks *task.Supervisor
 	// State returns the primary's current cluster state. ApplyState activates a state on a replica.
 	State      func() *state.State
 	ApplyState func(*state.State)

@@ -5,9 +5,9 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/store"
 )
@@ -82,7 +82,7 @@ func (s *Service) collectNodeReports(ctx context.Context, revision uint64) (node
 	for _, m := range s.Cluster.Members() {
 		nodes = append(nodes, observedNode{id: m.ID, name: m.Name, alive: m.Alive})
 	}
-	var calls sync.WaitGroup
+	var calls task.Group
 	for i := range nodes {
 		if n := &nodes[i]; n.alive {
 			calls.Go(func() {

@@ -16,6 +16,15 @@ import (
 
 // OnState implements cluster.Observer. It passes a committed state to the balancer.
 func (f *Syncer) OnState(s *state.State) {
+	if f.applyingState { // the previous call panicked, so the balancer may lack what the builder has cached
+		f.overlayBuilder.Invalidate()
+	}
+	f.applyingState = true
+	f.applyState(s)
+	f.applyingState = false
+}
+
+func (f *Syncer) applyState(s *state.State) {
 	next, changed, err := f.overlayBuilder.Build(s)
 	if changed {
 		if failed := f.Balancer.SetUpstreamOverlay(next); failed != nil {

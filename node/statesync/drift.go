@@ -39,7 +39,7 @@ func (f *Syncer) updateFingerprint(cfg *config.Config) {
 	f.driftMu.Lock()
 	f.configDrift.localFingerprint = own
 	for id := range f.configDrift.configHashByNode {
-		go f.compareConfig(id)
+		f.startConfigComparison(id)
 	}
 	f.driftMu.Unlock()
 	f.putGossipRecord(recordKindConfigHash, 0, own.gossipRecordValue())
@@ -68,7 +68,7 @@ func (f *Syncer) onGossipRecords(list []gossip.Record) {
 		f.driftMu.Lock()
 		f.configDrift.configHashByNode[r.OriginNode] = bytes.Clone(r.Value)
 		f.driftMu.Unlock()
-		go f.compareConfig(r.OriginNode)
+		f.startConfigComparison(r.OriginNode)
 	}
 }
 
@@ -78,8 +78,12 @@ func (f *Syncer) retryConfigComparisons() {
 	defer f.driftMu.Unlock()
 	for id := range f.configDrift.fingerprintFetchFailed {
 		delete(f.configDrift.fingerprintFetchFailed, id)
-		go f.compareConfig(id)
+		f.startConfigComparison(id)
 	}
+}
+
+func (f *Syncer) startConfigComparison(id string) {
+	go f.cluster.Tasks().Do("configuration comparison", func() { f.compareConfig(id) })
 }
 
 // compareConfig compares a node's configuration with this node's and logs when the result changes.

@@ -133,12 +133,16 @@ func (s *endpointStore) get(q state.DNSQuery) ([]config.Record, bool) {
 	return e.records, e.revision != 0 && e.decodeErr == nil
 }
 
+func (s *endpointStore) lockAndLoad(q state.DNSQuery) *storedEndpoints {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.load(q)
+}
+
 // put stores records as the endpoints of service q if approve, called with the currently stored ones, returns true. It
 // reports whether they were stored.
 func (s *endpointStore) put(ctx context.Context, q state.DNSQuery, records []config.Record, approve func(old []config.Record) bool) bool {
-	s.mu.Lock()
-	e := s.load(q)
-	s.mu.Unlock()
+	e := s.lockAndLoad(q)
 	err := e.decodeErr // never overwrite a document that this weir version cannot decode
 	if err == nil {
 		if !approve(e.records) {

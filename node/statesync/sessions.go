@@ -6,11 +6,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/limit/zone"
@@ -48,6 +48,7 @@ type sessionSync struct {
 	sendRateLimitCounts      func(to []string, zone string, list []gossip.RateLimitCount)
 	callNode                 func(ctx context.Context, node, method string, body []byte) ([]byte, error)
 
+	tasks     *task.Supervisor
 	liveNodes *liveNodes // watched by runSessionRebalancer
 }
 
@@ -289,6 +290,7 @@ func (s *sessionSync) callAll(ctx context.Context, targets []string, method stri
 		}
 		pending++
 		go func() {
+			defer s.tasks.Recover("sticky session lookup")
 			response, err := s.callNode(ctx, node, method, body)
 			if err != nil {
 				response = nil // treat a failed RPC as a "not found" response
@@ -349,7 +351,7 @@ func (f *Syncer) flushRecentSessions() {
 	ctx, cancel := context.WithTimeout(context.Background(), sessionFlushTimeout)
 	defer cancel()
 	zones := f.Balancer.SessionsUsedSince(time.Now().Add(-recentSessionWindow))
-	var calls sync.WaitGroup
+	var calls task.Group
 	for zone, list := range zones {
 		if _, shared := f.Balancer.FindSession(zone, list[0].Key); !shared {
 			continue

@@ -84,13 +84,13 @@ func (f *Syncer) StartupSync() <-chan struct{} {
 		close(done)
 		return done
 	}
-	f.cluster.Go(func() {
+	markDone := sync.OnceFunc(func() { close(done) })
+	f.cluster.Go("startup sync", func() {
 		if f.clientPortsOpen.Load() { // the sync already ran during the upgrade that started this process
-			close(done)
+			markDone()
 			f.cluster.SyncChangeHistory()
 			return
 		}
-		markDone := sync.OnceFunc(func() { close(done) })
 		defer markDone()
 		for f.cluster.Context().Err() == nil {
 			summary, why := f.runSyncRound(syncTimeout)
@@ -105,7 +105,7 @@ func (f *Syncer) StartupSync() <-chan struct{} {
 				}
 				f.OpenClientPorts()
 				markDone()
-				f.cluster.Go(f.cluster.SyncChangeHistory)
+				f.cluster.Go("change history sync", f.cluster.SyncChangeHistory)
 				if missed {
 					f.retryStartupSync()
 				}
@@ -227,6 +227,7 @@ func (f *Syncer) runSyncRound(limit time.Duration) (summary syncRoundSummary, re
 	contacted := make(chan struct{})
 	go func() {
 		defer close(contacted)
+		defer f.cluster.Tasks().Recover("startup sync")
 		select {
 		case <-raft.AdmissionChecked():
 		case <-time.After(syncIdleTimeout):
@@ -300,9 +301,13 @@ func (f *Syncer) collectSyncResults(ctx context.Context) (sum syncRoundSummary) 
 			}
 			requested[addr], waiting = true, append(waiting, addr)
 			go func() {
-				leader, err := f.requestSync(ctx, addr)
+				r := nodeSyncResult{nodeAddr: addr}
+				r.err = f.cluster.Tasks().Run("startup sync", func() (err error) {
+					r.leaderKnown, err = f.requestSync(ctx, addr)
+					return err
+				})
 				select {
-				case results <- nodeSyncResult{addr, leader, err}:
+				case results <- r:
 				case <-done:
 				}
 			}()

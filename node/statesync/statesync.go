@@ -53,6 +53,8 @@ type Syncer struct {
 	bootstrapStickyKey     []byte       // sticky key derived from the cluster secret
 	lastAppliedKeyvalState *state.State // the state whose keyval entries were last applied to the balancer
 
+	applyingState bool // used only by OnState
+
 	peerIndex peerIndex // used only by gossip's callbacks
 
 	cancelStateFileImport context.CancelFunc // stops importing the upstreams' state files into Raft
@@ -89,6 +91,7 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 	}
 	self := string(c.SelfID())
 	f.sessionSync = &sessionSync{
+		tasks:  c.Tasks(),
 		selfID: self, balancer: f.Balancer, liveNodes: newLiveNodes(), callNode: c.Call, otherNodeIDs: c.OtherAliveNodes, nodeIDsNotInGossip: c.AliveNodesNotInGossip,
 		committedState: c.State, localOCSPResponse: f.Balancer.OCSPResponse, deriveBootstrapStickyKey: c.DeriveBootstrapStickyKey,
 		sendSessions: func(to []string, zone string, list []gossip.StickySession) error {
@@ -145,14 +148,18 @@ func (f *Syncer) Subscribe(o *gossip.Options) {
 
 // Run implements cluster.Observer.
 func (f *Syncer) Run(ctx context.Context) {
-	f.cluster.Go(func() { f.runDiscoveryCoordinator(ctx) })
-	f.cluster.Go(func() { f.runSessionRebalancer(ctx) })
+	f.cluster.Go("discovery coordinator", func() { f.runDiscoveryCoordinator(ctx) })
+	f.cluster.Go("sticky session rebalancing", func() { f.runSessionRebalancer(ctx) })
+	f.cluster.Tasks().Loop(ctx.Done(), "state synchronization", func() { f.runPeriodicTasks(ctx) })
+	f.flushRecentSessions()
+}
+
+func (f *Syncer) runPeriodicTasks(ctx context.Context) {
 	for sleepCtx(ctx, time.Second) {
 		f.updateReadiness()
 		f.cluster.Gossip().SetClientConns(uint16(min(f.Balancer.OpenClientConns(), math.MaxUint16)))
 		f.retryConfigComparisons()
 	}
-	f.flushRecentSessions()
 }
 
 // updateReadiness sets the balancer's readiness to RefusedByCluster while the cluster rejects this node, and back to
@@ -191,9 +198,9 @@ func (f *Syncer) ApplyConfig(cfg *config.Config) {
 	f.cancelStateFileImport()
 	ctx, cancel := context.WithCancel(f.cluster.Context())
 	f.cancelStateFileImport = cancel
-	f.cluster.Go(func() { f.importStateFiles(ctx, cfg) })
-	f.cluster.Go(func() { f.pruneEndpoints(ctx, cfg, unusedEndpointsTTL) })
+	f.cluster.Go("state file import", func() { f.importStateFiles(ctx, cfg) })
+	f.cluster.Go("endpoint cleanup", func() { f.pruneEndpoints(ctx, cfg, unusedEndpointsTTL) })
 	if !f.isClustered() && len(cfg.Providers) > 0 {
-		f.cluster.Go(func() { f.saveEndpoints(ctx) })
+		f.cluster.Go("endpoint storage", func() { f.saveEndpoints(ctx) })
 	}
 }

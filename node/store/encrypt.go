@@ -130,14 +130,7 @@ func (s *Store) reencryptLoop(ctx context.Context) {
 				s.logError(fmt.Errorf("cannot encrypt documents with the current cluster secret, retrying: %w", err))
 			}
 		}
-		s.mu.Lock()
-		done := ctx.Err() != nil || len(s.documentsToReencrypt(s.log.State())) == 0
-		s.reencrypting = !done
-		if ctx.Err() != nil {
-			s.lastState = &state.State{} // reset, so that OnState checks for re-encryption again if the Raft log is reopened
-		}
-		s.mu.Unlock()
-		if done {
+		if s.finishReencrypting(ctx) {
 			return
 		}
 		select {
@@ -145,6 +138,19 @@ func (s *Store) reencryptLoop(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
+}
+
+// finishReencrypting reports whether reencryptLoop can end, and if so, lets OnState start another.
+func (s *Store) finishReencrypting(ctx context.Context) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if ctx.Err() != nil {
+		s.lastState = &state.State{} // reset, so that OnState checks for re-encryption again if the Raft log is reopened
+	} else if len(s.documentsToReencrypt(s.log.State())) > 0 {
+		return false
+	}
+	s.reencrypting = false
+	return true
 }
 
 // reencrypt re-encrypts, with the active cluster secret, the documents still encrypted with an older one. A document

@@ -16,6 +16,7 @@ import (
 	"sync"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/link"
 )
 
@@ -36,6 +37,8 @@ type Log interface {
 	IsLeader() bool
 	// Context returns a context that is canceled when the log is closed.
 	Context() context.Context
+	// Tasks returns the supervisor of background work, or nil.
+	Tasks() *task.Supervisor
 }
 
 // Store gives access to the replicated documents. It is safe for concurrent use.
@@ -69,7 +72,8 @@ func (s *Store) OnState(st *state.State) {
 	}
 	if (documentsChanged || activeSecretID(st) != activeSecretID(previous)) && !s.reencrypting && len(s.documentsToReencrypt(st)) > 0 {
 		s.reencrypting = true
-		go s.reencryptLoop(s.log.Context())
+		ctx := s.log.Context()
+		go s.log.Tasks().Loop(ctx.Done(), "document encryption", func() { s.reencryptLoop(ctx) })
 	}
 }
 

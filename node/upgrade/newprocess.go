@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/control"
@@ -54,6 +55,7 @@ type Options struct {
 	Balancer      *lb.Balancer
 	Replication   *replica.Replicator
 	Log           *errorlog.Logger
+	Tasks         *task.Supervisor
 	Version       string // this process's weir version
 	ControlSocket string
 
@@ -122,6 +124,7 @@ func BeginHandover(f *os.File, kill func(), o Options) (*NewProcess, error) {
 	p.backgroundCtx, p.stopBackground = context.WithCancel(context.Background())
 	go func(messages chan<- HandoverMessage) {
 		defer close(messages)
+		defer o.Tasks.Recover("upgrade")
 		for {
 			m, err := c.receive()
 			if err != nil {
@@ -269,7 +272,9 @@ func (p *NewProcess) handOverClients() error {
 	}
 	// The new process is too old to replicate state to this one, so drain the remaining clients immediately.
 	b.SetDraining(true)
-	go func() { _ = b.ForwardStickySessions(p.backgroundCtx, messageWriter{p.conn, msgBalancerState}) }() // an error means that the new process has exited
+	go p.opts.Tasks.Do("upgrade", func() {
+		_ = b.ForwardStickySessions(p.backgroundCtx, messageWriter{p.conn, msgBalancerState}) // an error means that the new process has exited
+	})
 	return nil
 }
 

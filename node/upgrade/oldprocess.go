@@ -8,6 +8,7 @@ import (
 	"os"
 	"sync"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/fdpass"
@@ -20,6 +21,8 @@ import (
 //
 // Errors from sending a notification are ignored: they mean that the old process has exited, which the reader detects.
 type OldProcess struct {
+	Tasks *task.Supervisor // supervises the goroutines that read from the old process
+
 	conn                *handoverConn
 	remoteHello         helloBody
 	messages            chan HandoverMessage // set by NotifyServing; closed when the connection breaks
@@ -125,7 +128,7 @@ func (p *OldProcess) receiveState(b *lb.Balancer, log *errorlog.Logger) (drainin
 	go func() {
 		markLoaded := sync.OnceFunc(func() { close(loaded) })
 		for {
-			err := b.LoadUpgradeState(r)
+			err := p.Tasks.Run("upgrade", func() error { return b.LoadUpgradeState(r) })
 			if err != nil && !errors.Is(err, io.EOF) {
 				log.Logf(errorlog.Alert, 0, "upgrade: failed to load some runtime state (server health, sessions, rate limits) from the old process: %s", err)
 			}
@@ -158,6 +161,7 @@ func (p *OldProcess) NotifyServing(stop <-chan struct{}) {
 	p.messages = make(chan HandoverMessage)
 	go func(messages chan<- HandoverMessage) {
 		defer close(messages)
+		defer p.Tasks.Recover("upgrade")
 		if p.balancerStatePipe != nil {
 			defer p.balancerStatePipe.Close()
 		}

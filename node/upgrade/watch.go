@@ -39,7 +39,8 @@ func (p *NewProcess) startRollbackWindow() {
 			return nil
 		}
 	}
-	go func() { p.healthCheckResult <- monitorNewProcess(p.backgroundCtx, probe, p.opts.RollbackWindow) }()
+	monitor := func() error { return monitorNewProcess(p.backgroundCtx, probe, p.opts.RollbackWindow) }
+	go func() { p.healthCheckResult <- p.opts.Tasks.Run("upgrade", monitor) }()
 }
 
 // monitorNewProcess probes the new process throughout the watch period and once at its end. It returns the first probe

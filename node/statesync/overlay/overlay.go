@@ -34,7 +34,8 @@ type serverEditsCache struct {
 // whether it changed. A server that this weir version cannot parse is omitted, with an error.
 func (b *Builder) Build(s *state.State) (next upstream.Overlay, changed bool, err error) {
 	if c := s.Cluster(); c != b.cluster { // a different cluster has a different Raft log, so the cached log indexes are invalid
-		b.cluster, b.editsByUpstream, b.dnsAnswerLogIndexes = c, nil, nil
+		b.cluster = c
+		b.Invalidate()
 	}
 	edits := map[config.UpstreamKey]serverEditsCache{}
 	changed = b.editsByUpstream == nil
@@ -56,6 +57,12 @@ func (b *Builder) Build(s *state.State) (next upstream.Overlay, changed bool, er
 		next.Upstreams[name] = e.convertedServerEdits
 	}
 	return next, true, err
+}
+
+// Invalidate makes the next calls of Build and DNSAnswersChanged treat everything as changed.
+func (b *Builder) Invalidate() {
+	b.editsByUpstream = nil
+	b.dnsAnswerLogIndexes = nil
 }
 
 // DNSAnswersChanged reports whether DNS answers were committed since the last call.

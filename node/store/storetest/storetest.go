@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/link"
 	"github.com/weir-lb/weir/node/store"
 )
@@ -84,3 +85,5 @@ type node struct {
 }
 
 func (n node) IsLeader() bool { return n.Leader.Load() == n.index }
+
+func (node) Tasks() *task.Supervisor { return nil }
