@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
 )
@@ -36,7 +37,7 @@ type eventHub struct {
 
 // subscribe adds a subscriber to the event stream and returns its channel, or nil if there are too many subscribers.
 // The first subscriber starts poll.
-func (e *eventHub) subscribe(poll func(context.Context)) chan []byte {
+func (e *eventHub) subscribe(tasks *task.Supervisor, poll func(context.Context)) chan []byte {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if len(e.subscribers) >= maxEventSubscribers {
@@ -46,7 +47,7 @@ func (e *eventHub) subscribe(poll func(context.Context)) chan []byte {
 		var ctx context.Context
 		ctx, e.stopPolling = context.WithCancel(context.Background())
 		e.subscribers = map[chan []byte]bool{}
-		go poll(ctx)
+		go tasks.Loop(ctx.Done(), "API event stream", func() { poll(ctx) })
 	}
 	ch := make(chan []byte, maxQueuedEventBatches)
 	e.subscribers[ch] = true
@@ -96,7 +97,7 @@ func (e *eventHub) disconnectAll() {
 
 // streamEvents responds with a stream of server-sent events.
 func streamEvents(c *apiCall) (any, error) {
-	ch := c.events.subscribe(func(ctx context.Context) { c.pollEvents(ctx, c.admin) })
+	ch := c.events.subscribe(c.admin.Tasks(), func(ctx context.Context) { c.pollEvents(ctx, c.admin) })
 	if ch == nil {
 		return nil, errorf(http.StatusServiceUnavailable, "TooManyReaders", "too many event stream clients; the limit is %d", maxEventSubscribers)
 	}

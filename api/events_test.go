@@ -16,7 +16,7 @@ func TestSlowSubscriberIsDropped(t *testing.T) {
 		<-ctx.Done()
 		close(ended)
 	}
-	slow, quick := e.subscribe(poll), e.subscribe(nil)
+	slow, quick := e.subscribe(nil, poll), e.subscribe(nil, nil)
 	for range maxQueuedEventBatches + 1 {
 		e.broadcast([]byte("event"))
 		<-quick
@@ -29,9 +29,9 @@ func TestSlowSubscriberIsDropped(t *testing.T) {
 		t.Errorf("got %d buffered events and %d subscribers, want %d and 1", n, len(e.subscribers), maxQueuedEventBatches)
 	}
 	for len(e.subscribers) < maxEventSubscribers {
-		e.subscribe(nil)
+		e.subscribe(nil, nil)
 	}
-	if e.subscribe(nil) != nil {
+	if e.subscribe(nil, nil) != nil {
 		t.Error("subscribe succeeded beyond maxSubscribers")
 	}
 	e.unsubscribe(slow) // already disconnected

@@ -7,12 +7,12 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // maxConcurrentLookups limits the concurrent queries for the SRV targets of one name.
@@ -169,17 +169,17 @@ func (w *watcher) refreshAddrs(ctx context.Context, names []string) {
 		}
 	}
 	sem := make(chan struct{}, maxConcurrentLookups)
-	var wg sync.WaitGroup
+	var wg task.Group
 	for _, k := range w.cache.queriesDueForRefresh(wanted) {
 		e := w.cache[k]
 		sem <- struct{}{}
 		wg.Go(func() {
+			defer func() { <-sem }()
 			if ctx.Err() == nil {
 				w.refreshEntry(ctx, k, e)
 			} else if e.err == nil {
 				e.err = &Error{Code: TimedOut} // out of time before this query was sent; it stays due, so the next refresh sends it
 			}
-			<-sem
 		})
 	}
 	wg.Wait()

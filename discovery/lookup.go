@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/weir-lb/weir/internal/task"
 )
 
 const (
@@ -46,7 +48,7 @@ type lookupResult struct {
 // run resolves name, retrying until there is an answer or ctx is done.
 func (l *lookup) run(ctx context.Context, name string) lookupResult {
 	parts := make([]lookupResult, len(l.queryTypes))
-	var wg sync.WaitGroup
+	var wg task.Group
 	for i, qtype := range l.queryTypes {
 		wg.Go(func() { parts[i] = l.resolveFamily(ctx, name, qtype) })
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // Provider is a source of upstream servers. [Resolver] implements it for DNS, and [Registries] for Consul and Kubernetes.
@@ -56,6 +57,8 @@ func sameError(a, b error) bool {
 // watchTable shares one goroutine among all watches with the same key, so that a watch can be replaced without a new
 // lookup. The zero value is ready to use.
 type watchTable[K comparable] struct {
+	tasks *task.Supervisor
+
 	mu    sync.Mutex
 	byKey map[K]*sharedWatch
 }
@@ -83,7 +86,7 @@ func (t *watchTable[K]) subscribe(key K, notify func(WatchUpdate), run func(ctx 
 			t.byKey = map[K]*sharedWatch{}
 		}
 		t.byKey[key] = w
-		go run(ctx, w.publish)
+		go t.tasks.Loop(ctx.Done(), "service discovery", func() { run(ctx, w.publish) })
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()

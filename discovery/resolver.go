@@ -12,6 +12,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // maxCacheEntries limits the DNS cache, since clients may control the names that are looked up. When the limit is
@@ -25,9 +26,16 @@ type Resolver struct {
 	serverSelector nameServerSelector
 	statusZones    statusZones
 	watches        watchTable[watchKey]
+	tasks          *task.Supervisor
 
 	mu          sync.Mutex
 	lookupCache map[cacheKey]*lookupEntry
+}
+
+// SetTasks sets the supervisor of the lookups and watches. Call it before the first of them.
+func (r *Resolver) SetTasks(tasks *task.Supervisor) {
+	r.tasks = tasks
+	r.watches.tasks = tasks
 }
 
 // cacheKey is a DNS name plus the resolver settings that affect its answer.
@@ -143,14 +151,15 @@ func (r *Resolver) acquireLookup(k cacheKey, conf *config.Resolver) *lookupEntry
 		maps.DeleteFunc(r.lookupCache, func(_ cacheKey, e *lookupEntry) bool { return e.isDone() })
 	}
 	r.lookupCache[k] = e
-	go e.run(ctx, k)
+	go e.run(ctx, k, r.tasks)
 	return e
 }
 
 // run performs the lookup and wakes all waiters.
-func (e *lookupEntry) run(ctx context.Context, k cacheKey) {
+func (e *lookupEntry) run(ctx context.Context, k cacheKey, tasks *task.Supervisor) {
 	defer e.cancel(nil)
-	got := e.lookup.run(ctx, k.host)
+	got := lookupResult{err: &Error{Code: TimedOut}} // what the waiters get after a panic
+	tasks.Do("DNS lookup", func() { got = e.lookup.run(ctx, k.host) })
 	if got.err == nil && !got.oneAddrFamilyFailed && k.ttlOverride > 0 {
 		got.ttl = k.ttlOverride
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/connect"
 	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -20,6 +21,8 @@ import (
 // Their peers are never marked as failed: as in nginx, each request tries all addresses again, since they were not
 // configured as a group.
 type onDemandUpstreamCache struct {
+	tasks *task.Supervisor
+
 	mu            sync.RWMutex
 	byDestination map[proxyDestination]*onDemandUpstream
 }
@@ -81,6 +84,7 @@ func (t *onDemandUpstreamCache) add(k proxyDestination) *onDemandUpstream {
 	}
 	limits := config.DefaultKeepalive()
 	z := &onDemandUpstream{idleConns: connect.NewConnPool(keepaliveLimits(&limits))}
+	z.idleConns.Tasks = t.tasks
 	z.proxyTarget = &proxy.Target{UpstreamTarget: connect.UpstreamTarget{Name: k.host, PeerPool: &z.pool, IdleConns: z.idleConns, HostFromVariables: true}}
 	t.byDestination[k] = z
 	return z

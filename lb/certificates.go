@@ -61,6 +61,6 @@ func (b *Balancer) watchCertificates(g *generation) {
 		(*stopPrevious)()
 	}
 	if g != nil && g.certificates.watcher != nil {
-		go g.certificates.watcher.Run(ctx, b.options.Log)
+		go b.options.Tasks.Loop(ctx.Done(), "certificate file watcher", func() { g.certificates.watcher.Run(ctx, b.options.Log) })
 	}
 }

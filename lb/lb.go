@@ -31,17 +31,19 @@ func New(o Options) (*Balancer, error) {
 	}
 	warn := func(err error) { o.Log.Logf(errorlog.Warn, 0, "%v", err) }
 	b := &Balancer{stats: stats.NewCollector(), spanExporters: otel.NewExporterGroup(),
-		options: o, ticketKeys: cert.NewTicketKeys(), stickyKeys: newStickyKeys(o.ClusterSync), clusterPublisher: newPublisher(o.ClusterSync),
+		options: o, ticketKeys: cert.NewTicketKeys(), stickyKeys: newStickyKeys(o.ClusterSync, o.Tasks), clusterPublisher: newPublisher(o.ClusterSync),
 		passwordFiles: htpasswd.NewFileCache(warn), jwtKeyFiles: access.NewJWTKeyFileCache(warn), stop: make(chan struct{}),
 	}
 	var share cert.ClusterOCSPFetchFunc
-	checks := health.CheckerOptions{Log: o.Log}
+	checks := health.CheckerOptions{Log: o.Log, Tasks: o.Tasks}
 	if o.ClusterSync != nil {
 		share, checks.SendReport = o.ClusterSync.ShareStaple, o.ClusterSync.Report
 	}
 	b.ocsp = cert.NewOCSPClient(func(text string) { o.Log.Logf(errorlog.Error, 0, "%s", text) }, share)
+	b.ocsp.Tasks = o.Tasks
 	b.sockets = listen.New(listen.Config{
-		Bind: b.bindSocket, RemoveSocketFile: o.RemoveSocket, BlockNewConns: o.BlockNewConns,
+		Tasks: o.Tasks,
+		Bind:  b.bindSocket, RemoveSocketFile: o.RemoveSocket, BlockNewConns: o.BlockNewConns,
 		OnAccept:      func(nc net.Conn, s *listen.Socket) { b.httpServer.Accept(nc, s) },
 		ShedIdleConns: b.shedIdleConns,
 		ServeUDP:      b.serveUDP,
@@ -53,24 +55,25 @@ func New(o Options) (*Balancer, error) {
 	}
 	b.managedCerts = cert.NewManagedStore(b.rsaSigningCPUSlots)
 	if b.httpServer, err = front.New(front.Options{
-		Log: o.Log, Version: o.Version, CountConnsAwaitingData: b.sockets.NumConnsAwaitingData, ShedConns: b.shedIdleConns,
+		Log: o.Log, Tasks: o.Tasks, Version: o.Version, CountConnsAwaitingData: b.sockets.NumConnsAwaitingData, ShedConns: b.shedIdleConns,
 		ServeNonHTTP: func(nc net.Conn, s *listen.Socket) bool { return b.streamServer.Serve(nc, s) },
 	}); err != nil {
 		return nil, err
 	}
 	b.streamServer = stream.New(stream.Options{Log: o.Log, Clients: b.httpServer.Clients(), TLSStats: &b.httpServer.TLS, HandOffToListener: b.sockets.HandOff})
 	b.quicServer = quicserver.New(quicserver.Options{
-		Log: o.Log, Settings: b.quicSettings, HasCapacity: b.httpServer.Clients().HasQUICCapacity,
+		Log: o.Log, Tasks: o.Tasks, Settings: b.quicSettings, HasCapacity: b.httpServer.Clients().HasQUICCapacity,
 		TLSConfig: b.httpServer.QUICTLSConfig(), ConnContext: b.httpServer.QUICConnContext, Accept: b.httpServer.AcceptQUIC,
 	})
+	b.onDemandUpstreams.tasks = o.Tasks
 	b.upstreamTable.Now = wire.Now
 	b.healthChecker = health.NewChecker(checks)
 	b.updateQUICBudget()
-	go b.watchMemory()
-	go b.maintenanceLoop()
+	go o.Tasks.Loop(b.stop, "memory watch", b.watchMemory)
+	go o.Tasks.Loop(b.stop, "balancer maintenance", b.maintenanceLoop)
 	if o.ClusterSync != nil {
-		go b.publishSessionsLoop()
-		go b.publishLimitCountsLoop()
+		go o.Tasks.Loop(b.stop, "sticky session publishing", b.publishSessionsLoop)
+		go o.Tasks.Loop(b.stop, "rate limit publishing", b.publishLimitCountsLoop)
 	}
 	return b, nil
 }

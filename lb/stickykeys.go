@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -26,6 +27,7 @@ const (
 type stickyKeys struct {
 	activeKeys atomic.Pointer[upstream.KeyRing] // used by all upstreams; if nil, server IDs in sticky cookies are not encrypted
 	cluster    ClusterSync
+	tasks      *task.Supervisor
 
 	mu                sync.Mutex
 	clusterKeys       *upstream.KeyRing          // the generated keys; nil without a Raft log
@@ -35,8 +37,8 @@ type stickyKeys struct {
 	nonexistentKeyIDs map[uint16]bool            // IDs of sticky cookie keys that other nodes have confirmed not to exist
 }
 
-func newStickyKeys(o ClusterSync) *stickyKeys {
-	return &stickyKeys{cluster: o, recentKeyQueries: map[uint16]context.Context{}, nonexistentKeyIDs: map[uint16]bool{}}
+func newStickyKeys(o ClusterSync, tasks *task.Supervisor) *stickyKeys {
+	return &stickyKeys{cluster: o, tasks: tasks, recentKeyQueries: map[uint16]context.Context{}, nonexistentKeyIDs: map[uint16]bool{}}
 }
 
 func (k *stickyKeys) setFileKeys(files *upstream.KeyRing, standalone bool) {
@@ -87,7 +89,8 @@ func (k *stickyKeys) awaitMissingKey(id uint16) bool {
 
 // queryKey asks other nodes once for a missing sticky cookie key, on behalf of all requests that need it.
 func (k *stickyKeys) queryKey(ctx context.Context, id uint16, cancel context.CancelFunc) {
-	notFound := k.cluster.QueryKey(ctx, id)
+	notFound := false
+	k.tasks.Do("sticky key lookup", func() { notFound = k.cluster.QueryKey(ctx, id) })
 	k.mu.Lock()
 	if notFound {
 		k.nonexistentKeyIDs[id] = true

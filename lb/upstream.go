@@ -73,6 +73,7 @@ func (c *compiler) preparePool(cfg upstream.Config, limits connect.KeepaliveLimi
 		p.idleConns = known.idleConns
 	} else {
 		p.idleConns = connect.NewConnPool(limits)
+		p.idleConns.Tasks = c.b.options.Tasks
 	}
 	c.g.upstreams[cfg.Key] = p
 	return p, nil

@@ -61,7 +61,7 @@ func (c *compiler) compileVariableBlocks(h *config.HTTP) error {
 		deferred = append(deferred, keyval.NewVariable(t, k, c.g.keyvals))
 	}
 	for _, g := range h.Databases {
-		deferred = append(deferred, variable.NewGeoIP(t, g, variable.GeoIPOptions{Read: c.certFiles.Read, Log: c.b.options.Log}))
+		deferred = append(deferred, variable.NewGeoIP(t, g, variable.GeoIPOptions{Read: c.certFiles.Read, Log: c.b.options.Log, Tasks: c.b.options.Tasks}))
 	}
 	for _, l := range deferred {
 		c.addError(l.Compile(t))

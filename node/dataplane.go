@@ -25,6 +25,7 @@ type dataPlane struct {
 // newDataPlane returns the production Balancer.
 func newDataPlane(o BalancerOptions) (Balancer, error) {
 	resolver := discovery.New()
+	resolver.SetTasks(o.Tasks)
 	syncer := statesync.New(resolver, o.Log)
 	if o.ReadFile != nil {
 		syncer.ServiceRegistries.ReadFile = o.ReadFile

@@ -32,7 +32,9 @@ func (n *Node) newRolloutService() {
 	if n.cluster.Config() == nil {
 		return
 	}
-	n.rollouts = rollout.New(rollout.Options{Store: n.cluster.Store(), Host: rolloutHost{n}, Cluster: rolloutCluster{n.admin, n.cluster}, Log: n.logger.errorLogger()})
+	n.rollouts = rollout.New(rollout.Options{
+		Store: n.cluster.Store(), Host: rolloutHost{n}, Cluster: rolloutCluster{n.admin, n.cluster}, Log: n.logger.errorLogger(), Tasks: n.tasks,
+	})
 	n.cluster.HandleJSON(rollout.ReportRPC, n.rollouts.HandleReportRPC)
 	n.syncer.SharedConfigWaiter = n.rollouts
 	n.admin.AddProblemSource(n.rollouts.Problems)

@@ -14,6 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/internal/task"
 )
 
 const (
@@ -38,6 +39,7 @@ type TXTSource func(name, zone string) []string
 
 // Server serves the zone over UDP and TCP.
 type Server struct {
+	tasks     *task.Supervisor
 	zoneName  string
 	liveNodes func() []Node
 	lookupTXT TXTSource
@@ -46,16 +48,25 @@ type Server struct {
 	serveErrs chan error
 }
 
-// Serve starts serving on the two sockets and takes ownership of them. zone must be in lower case with a trailing dot.
-// nodes returns the live nodes and is called for each query. txt may be nil.
-func Serve(zone string, nodes func() []Node, txt TXTSource, udp net.PacketConn, tcp net.Listener) *Server {
-	s := &Server{zoneName: zone, liveNodes: nodes, lookupTXT: txt, serveErrs: make(chan error, 2)}
+// Options configures a Server.
+type Options struct {
+	Zone  string           // in lower case, with a trailing dot
+	Nodes func() []Node    // returns the live nodes; called for each query
+	TXT   TXTSource        // may be nil
+	Tasks *task.Supervisor // may be nil
+}
+
+const taskName = "DNS server"
+
+// Serve starts serving on the two sockets and takes ownership of them.
+func Serve(o Options, udp net.PacketConn, tcp net.Listener) *Server {
+	s := &Server{tasks: o.Tasks, zoneName: o.Zone, liveNodes: o.Nodes, lookupTXT: o.TXT, serveErrs: make(chan error, 2)}
 	s.udp = &dns.Server{PacketConn: udp, Handler: s}
 	s.tcp = &dns.Server{Listener: tcp, Handler: s, IdleTimeout: func() time.Duration { return tcpIdleTimeout }}
 	for _, srv := range []*dns.Server{s.udp, s.tcp} {
 		started := make(chan struct{})
 		srv.NotifyStartedFunc = func() { close(started) }
-		go func() { s.serveErrs <- srv.ActivateAndServe() }()
+		go func() { s.serveErrs <- s.tasks.Run(taskName, srv.ActivateAndServe) }()
 		<-started // wait, because Shutdown fails if the server has not started yet
 	}
 	return s
@@ -69,6 +80,7 @@ func (s *Server) Close() error {
 
 // ServeDNS implements dns.Handler.
 func (s *Server) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
+	defer s.tasks.Recover(taskName) // package dns does not recover
 	response := s.respond(q)
 	if w.LocalAddr().Network() == "udp" {
 		size := dns.MinMsgSize

@@ -30,7 +30,7 @@ func start(t *testing.T, list []zone.Node) string {
 	txt := func(name, _ string) []string {
 		return map[string][]string{"_acme-challenge.other.org.": {"one", "two"}}[name]
 	}
-	s := zone.Serve("lb.example.com.", func() []zone.Node { return list }, txt, udp, tcp)
+	s := zone.Serve(zone.Options{Zone: "lb.example.com.", Nodes: func() []zone.Node { return list }, TXT: txt}, udp, tcp)
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)

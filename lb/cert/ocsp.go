@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/crypto/ocsp"
+
+	"github.com/weir-lb/weir/internal/task"
 )
 
 const (
@@ -25,6 +27,8 @@ const (
 // OCSPClient queries OCSP responders (RFC 6960) and caches the responses for server certificates. It outlives
 // generations and is safe for concurrent use.
 type OCSPClient struct {
+	Tasks *task.Supervisor // supervises the renewals; set it before the first use
+
 	log             func(text string)
 	fetchViaCluster ClusterOCSPFetchFunc
 	client          http.Client

@@ -80,6 +80,7 @@ func (a *stapledResponse) responseIfValid(now time.Time) []byte {
 
 // renew tries to get a newer response. On failure the old one stays in use until it expires.
 func (s *ocspStapler) renew() {
+	defer s.client.Tasks.Recover("OCSP renewal")
 	if err := s.client.fetchViaCluster(s.client.ctx, s.id, s.fetch, s.acceptResponse); err != nil && s.client.ctx.Err() == nil {
 		s.client.log(fmt.Sprintf("%v while requesting certificate status for %q", err, s.leaf.Subject.CommonName))
 	}

@@ -80,7 +80,7 @@ func TestAnyProtocol(t *testing.T) {
 
 func TestParked(t *testing.T) {
 	t.Parallel()
-	w, err := wire.NewIdleWatcher(func() {})
+	w, err := wire.NewIdleWatcher(nil, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}

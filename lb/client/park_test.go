@@ -41,7 +41,7 @@ func (f resumeFunc) Resume() { f() }
 // Whatever unparks a connection, it resumes exactly once and sees the cause.
 func TestPark(t *testing.T) {
 	t.Parallel()
-	w, err := wire.NewIdleWatcher(func() {})
+	w, err := wire.NewIdleWatcher(nil, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +88,7 @@ func TestPark(t *testing.T) {
 // A woken connection is not parked.
 func TestParkWoken(t *testing.T) {
 	t.Parallel()
-	w, err := wire.NewIdleWatcher(func() {})
+	w, err := wire.NewIdleWatcher(nil, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -44,6 +45,12 @@ func NewSet(serve func(net.Conn, *listen.Socket), onClosed func()) *ConnSet {
 	s.workers.serveConn, s.workers.onNewGoroutine = serve, s.memTrimmer.recordConnSetup
 	return s
 }
+
+// SetTasks sets the supervisor of the goroutines that serve connections. Call it before Accept.
+func (s *ConnSet) SetTasks(tasks *task.Supervisor) { s.workers.tasks = tasks }
+
+// Tasks returns the supervisor that was passed to SetTasks, or nil.
+func (s *ConnSet) Tasks() *task.Supervisor { return s.workers.tasks }
 
 // Accept serves a connection on its own goroutine.
 func (s *ConnSet) Accept(nc net.Conn, socket *listen.Socket) {
@@ -171,7 +178,7 @@ func (s *ConnSet) RelayPool() (pool *wire.RelayPool, err error) {
 		return nil, net.ErrClosed
 	}
 	if s.relayPool == nil {
-		s.relayPool, err = wire.NewRelayPool()
+		s.relayPool, err = wire.NewRelayPool(s.Tasks())
 	}
 	return s.relayPool, err
 }

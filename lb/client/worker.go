@@ -4,6 +4,7 @@ import (
 	"net"
 	"sync"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
 )
 
@@ -22,6 +23,7 @@ type connTask struct {
 // workerPool runs one goroutine per connection and reuses it for a later connection. A new goroutine's stack is too
 // small for a request, and growing it costs more than everything else weir does for a new connection.
 type workerPool struct {
+	tasks          *task.Supervisor
 	serveConn      func(net.Conn, *listen.Socket)
 	onNewGoroutine func() // called for each new goroutine; may be nil
 
@@ -49,6 +51,7 @@ func (w *workerPool) dispatch(a connTask) {
 
 // run serves connections until the worker is no longer needed.
 func (w *workerPool) run(a connTask) {
+	defer w.tasks.Recover("client connection") // for the setup and cleanup; the protocols recover their own panics
 	var next chan connTask
 	for more := true; more; {
 		if a.parkedConn != nil {

@@ -157,7 +157,7 @@ func (c *http2Conn) connect(ctx context.Context, handshake time.Duration) error 
 
 // run reads until the connection ends, then removes it from the pool and closes it.
 func (c *http2Conn) run() {
-	c.client.CloseWithError(c.readLoop())
+	c.client.CloseWithError(c.pool.Tasks.Run("HTTP/2 upstream connection", c.readLoop))
 	g := c.pool
 	g.mu.Lock()
 	same := func(x *http2Conn) bool { return x == c }

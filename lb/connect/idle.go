@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -27,6 +28,8 @@ const minAutoPoolSize = 32
 
 // ConnPool is the keepalive connection pool of one upstream. It is safe for concurrent use.
 type ConnPool struct {
+	Tasks *task.Supervisor // supervises the readers of HTTP/2 connections; set it before the first use
+
 	mu     sync.Mutex
 	limits KeepaliveLimits
 

@@ -39,7 +39,7 @@ func (n *FlowOpenRequest) OpenAsync(open func() (f Flow, response []byte, ok boo
 	l.datagramsByOpeningClient[*n.key] = nil
 	d := asyncOpenResult{client: *n.key, firstDatagram: bytes.Clone(n.FirstDatagram)}
 	go func() {
-		d.flow, d.directResponse, d.opened = open()
+		l.Tasks.Do(taskName, func() { d.flow, d.directResponse, d.opened = open() })
 		l.mu.Lock()
 		late := l.asyncOpensStopped
 		if !late {

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/epoll"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -23,6 +24,7 @@ type Options struct {
 	Budget     *FDBudget // descriptor limit shared with other listeners, which may allow fewer than MaxFlows; if nil, the listener gets its own
 	// ReportError receives non-fatal errors, each of which loses at most one datagram.
 	ReportError func(error)
+	Tasks       *task.Supervisor // may be nil
 }
 
 // Listener proxies the datagrams of one listening socket.
@@ -32,7 +34,8 @@ type Listener struct {
 	fd        int
 	boundAddr netip.AddrPort
 	closing   atomic.Bool
-	paused    atomic.Bool // client datagrams are not being read; see Pause
+	paused    atomic.Bool   // client datagrams are not being read; see Pause
+	stop      chan struct{} // closed by Close
 	done      chan struct{}
 
 	// The following fields belong to the serve goroutine.
@@ -74,7 +77,10 @@ func Serve(socket *os.File, o Options) (*Listener, error) {
 	if o.Budget == nil {
 		o.Budget = NewFDBudget()
 	}
-	l := &Listener{Options: o, socket: socket, done: make(chan struct{}), flowsByClient: make(map[clientKey]*activeFlow), datagramsByOpeningClient: make(map[clientKey][][]byte)}
+	l := &Listener{
+		Options: o, socket: socket, stop: make(chan struct{}), done: make(chan struct{}),
+		flowsByClient: make(map[clientKey]*activeFlow), datagramsByOpeningClient: make(map[clientKey][][]byte),
+	}
 	raw, err := socket.SyscallConn()
 	if err != nil {
 		return nil, err
@@ -138,24 +144,39 @@ func (l *Listener) free() error {
 
 // Close closes all flows and returns once the socket is no longer in use.
 func (l *Listener) Close() error {
-	l.closing.Store(true)
+	if !l.closing.Swap(true) {
+		close(l.stop)
+	}
 	err := l.epoll.Close()
 	<-l.done
 	return err
 }
 
+const taskName = "UDP listener"
+
 func (l *Listener) serve() {
 	defer close(l.done)
+	l.Tasks.Loop(l.stop, taskName, l.runEventLoop)
+	l.Tasks.Do(taskName, l.release)
+}
+
+// runEventLoop handles events until the listener is closed.
+func (l *Listener) runEventLoop() {
 	l.handleEventsFunc = l.handleEvents
+	l.numUnsentResponses = 0 // after a panic, drop the batch that may have caused it
 	for {
 		err := l.epoll.Wait(l.handleEventsUntilIdle)
 		l.now = wire.Now()
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
-			break
+			return
 		}
 		l.runPendingWork()
 		l.expireFlows()
 	}
+}
+
+// release closes the flows and frees the buffers.
+func (l *Listener) release() {
 	l.dropAsyncOpenResults()
 	defer l.Budget.remove(l)
 	for _, f := range l.flowsByFD {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
@@ -52,7 +53,8 @@ type Front struct {
 type Options struct {
 	Log                    *errorlog.Logger // the main error log
 	Version                string
-	CountConnsAwaitingData func() int64 // counts accepted connections that the listener has not handed over yet because they have sent no data
+	Tasks                  *task.Supervisor // may be nil
+	CountConnsAwaitingData func() int64     // counts accepted connections that the listener has not handed over yet because they have sent no data
 	// ShedConns, if not nil, closes connections when descriptors run out, and reports whether there are any to close.
 	ShedConns func() bool
 	// ServeNonHTTP, if not nil, serves a non-HTTP connection and returns true. It returns false for HTTP connections.
@@ -61,11 +63,11 @@ type Options struct {
 
 // New returns a Front that has no configuration until SetGeneration is called.
 func New(o Options) (*Front, error) {
-	watcher, err := wire.NewDisconnectWatcher()
+	watcher, err := wire.NewDisconnectWatcher(o.Tasks)
 	if err != nil {
 		return nil, err
 	}
-	throttleWatcher, err := wire.NewDisconnectWatcher()
+	throttleWatcher, err := wire.NewDisconnectWatcher(o.Tasks)
 	if err != nil {
 		return nil, errors.Join(err, watcher.Close())
 	}
@@ -79,10 +81,11 @@ func New(o Options) (*Front, error) {
 	// The callback yields, so that when many idle connections become readable at once, responses to the first requests
 	// are relayed before more are read. Otherwise all would be in flight together, each with its own stack, buffers and
 	// upstream connection.
-	if f.idleWatcher, err = wire.NewIdleWatcher(func() { f.http2YieldSlots.Acquire(); f.http2YieldSlots.Release() }); err != nil {
+	if f.idleWatcher, err = wire.NewIdleWatcher(o.Tasks, func() { f.http2YieldSlots.Acquire(); f.http2YieldSlots.Release() }); err != nil {
 		return nil, errors.Join(err, watcher.Close(), throttleWatcher.Close(), f.http2YieldSlots.Close())
 	}
 	f.clients = client.NewSet(f.serve, f.closeWatchers)
+	f.clients.SetTasks(o.Tasks)
 	f.http1ExchangePool.New = func() any { return newHTTP1Exchange() }
 	f.outputBufferPool.New = func() any { out := make([]byte, outputBufferSize); return &out }
 	f.http2ExchangePool.New = func() any { return newHTTP2Exchange() }

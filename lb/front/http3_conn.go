@@ -41,7 +41,9 @@ func (f *Front) AcceptQUIC(qc *quic.Conn) {
 		return
 	}
 	go func() {
+		defer f.clients.Tasks().Recover("HTTP/3 connection")
 		defer f.clients.Remove(&m.Conn)
+		defer m.http3.Shutdown() // after a panic, the connection is still open
 		switch err := m.http3.Serve(maxHeaderSize); {
 		case err == nil:
 		case err.Code == http3.ExcessiveLoad:

@@ -21,7 +21,10 @@ type http3ConnKey struct{}
 func (f *Front) QUICConnContext(ctx context.Context, socket *listen.Socket) context.Context {
 	m := &http3Conn{conn: conn{front: f}}
 	m.InitQUIC(f.clients, socket)
-	m.stopHandshakeWatch = context.AfterFunc(ctx, func() { m.handshakeFailed(context.Cause(ctx)) })
+	m.stopHandshakeWatch = context.AfterFunc(ctx, func() {
+		defer f.clients.Tasks().Recover("QUIC handshake")
+		m.handshakeFailed(context.Cause(ctx))
+	})
 	return context.WithValue(ctx, http3ConnKey{}, m)
 }
 
@@ -30,8 +33,12 @@ func (f *Front) QUICConnContext(ctx context.Context, socket *listen.Socket) cont
 func (f *Front) QUICTLSConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, // session tickets are handled by the per-server tls.Config that SNI selects
-		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-			return hello.Context().Value(http3ConnKey{}).(*http3Conn).configForClient(hello)
+		GetConfigForClient: func(hello *tls.ClientHelloInfo) (config *tls.Config, err error) {
+			err = f.clients.Tasks().Run("QUIC handshake", func() (err error) { // crypto/tls calls this on a goroutine of its own
+				config, err = hello.Context().Value(http3ConnKey{}).(*http3Conn).configForClient(hello)
+				return err
+			})
+			return config, err
 		},
 	}
 }

@@ -36,7 +36,10 @@ func (f *Front) serve(nc net.Conn, socket *listen.Socket) {
 	case !c.readProxyHeaderAndHandshake():
 		f.clients.Remove(&c.Conn)
 	case c.Stream.TLS() != nil:
-		go c.startServing()
+		go func() {
+			defer f.clients.Tasks().Recover("client connection")
+			c.startServing()
+		}()
 	default:
 		c.startServing()
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/upstream"
 )
@@ -43,7 +44,8 @@ type UpstreamChecks struct {
 
 // CheckerOptions configures a Checker.
 type CheckerOptions struct {
-	Log *errorlog.Logger
+	Log   *errorlog.Logger
+	Tasks *task.Supervisor // may be nil
 	// SendReport, if not nil, receives this node's report on a peer when it changes, when requests to the peer fail, and
 	// when another node asks for it. It must not block.
 	SendReport func(PeerReport)
@@ -147,7 +149,7 @@ func NewChecker(o CheckerOptions) *Checker {
 		opts: o, bootID: uint64(time.Now().UnixNano()), ctx: ctx, cancel: cancel, wake: make(chan struct{}, 1), upstreams: map[config.UpstreamKey]*checkedUpstream{},
 		peersWithFailedRequests: make(chan upstream.PeerID, maxPendingFailureReports), nodes: newNodeList(ClusterNodes{}),
 	}
-	c.wg.Go(c.run)
+	c.wg.Go(func() { o.Tasks.Loop(ctx.Done(), "health check scheduler", c.run) })
 	return c
 }
 
@@ -171,7 +173,7 @@ func (c *Checker) Apply(plans []UpstreamChecks) {
 		if g == nil {
 			g = &checkedUpstream{upstream: p.Upstream, peers: map[upstream.PeerID]*checkedPeer{}, stop: make(chan struct{})}
 			c.upstreams[name] = g
-			c.wg.Go(func() { c.watchPeers(g) })
+			c.wg.Go(func() { c.opts.Tasks.Loop(g.stop, "health check scheduler", func() { c.watchPeers(g) }) })
 		}
 		g.checks = p.Checks
 		g.upstream.NotifyFailures(c.peersWithFailedRequests)
@@ -204,20 +206,22 @@ func (c *Checker) Close() {
 func (c *Checker) watchPeers(g *checkedUpstream) {
 	for {
 		changed := g.upstream.PeersChanged()
-		c.mu.Lock()
-		select {
-		case <-g.stop:
-			c.mu.Unlock()
-			return
-		default:
-		}
-		c.syncPeers(g, false)
-		c.mu.Unlock()
+		c.syncPeersUnlessStopped(g)
 		select {
 		case <-changed:
 		case <-g.stop:
 			return
 		}
+	}
+}
+
+func (c *Checker) syncPeersUnlessStopped(g *checkedUpstream) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	select {
+	case <-g.stop:
+	default:
+		c.syncPeers(g, false)
 	}
 }
 

@@ -27,10 +27,27 @@ func (j healthUpdates) apply() {
 }
 
 func (c *Checker) probe(t *probeTask, check *Check) {
-	began := time.Now()
-	f := check.Prober.Probe(c.ctx, t.endpoint)
-	f.Latency = time.Since(began)
-	c.handleProbeResult(t, f)
+	err := c.opts.Tasks.Run("health check", func() error {
+		began := time.Now()
+		f := check.Prober.Probe(c.ctx, t.endpoint)
+		f.Latency = time.Since(began)
+		c.handleProbeResult(t, f)
+		return nil
+	})
+	if err != nil {
+		c.repeatPanickedProbe(t)
+	}
+}
+
+// repeatPanickedProbe schedules the next probe without recording a result: a bug in weir says nothing about the peer, and
+// must not take all peers out of service.
+func (c *Checker) repeatPanickedProbe(t *probeTask) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t.isRunning = false
+	if !t.canceled && t.peer.isProbing() {
+		c.scheduleProbe(t, time.Now().Add(t.check.Interval))
+	}
 }
 
 // handleProbeResult records a probe result and schedules the next probe. Any health change is applied before it returns.

@@ -101,6 +101,7 @@ func (c *Checker) startDueProbes() time.Duration {
 		heap.Pop(&c.probeQueue)
 		if next.endpoint == nil {
 			next.endpoint = newProbeEndpoint(next.peer.peer, next.check)
+			next.endpoint.target.IdleConns.Tasks = c.opts.Tasks
 		}
 		next.isRunning, next.rerunWhenProbeEnds, next.startedAt = true, false, now
 		check := next.check // Read the pointer now, because a reload may replace next.check while the probe runs.

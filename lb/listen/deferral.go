@@ -11,6 +11,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
@@ -41,13 +42,13 @@ type connAwaitingData struct {
 	socket *Socket
 }
 
-func newFirstBytesWaiter(handle func(net.Conn, *Socket), numDeferred *atomic.Int64) (*firstBytesWaiter, error) {
+func newFirstBytesWaiter(tasks *task.Supervisor, handle func(net.Conn, *Socket), numDeferred *atomic.Int64) (*firstBytesWaiter, error) {
 	instance, err := epoll.Open()
 	if err != nil {
 		return nil, err
 	}
 	d := &firstBytesWaiter{handleConn: handle, epoll: instance, numAwaitingData: numDeferred, recentConns: map[int32]connAwaitingData{}, olderConns: map[int32]connAwaitingData{}}
-	go d.run()
+	go tasks.Loop(nil, "deferred accept", d.run)
 	return d, nil
 }
 

@@ -26,7 +26,7 @@ type testDeferral struct {
 func newTestDeferral(t *testing.T, sweeps bool) testDeferral {
 	t.Helper()
 	handed := make(chan net.Conn, 10)
-	d, err := newFirstBytesWaiter(func(c net.Conn, _ *Socket) { handed <- c }, new(atomic.Int64))
+	d, err := newFirstBytesWaiter(nil, func(c net.Conn, _ *Socket) { handed <- c }, new(atomic.Int64))
 	if err != nil {
 		t.Fatal(err)
 	}

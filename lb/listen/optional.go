@@ -37,6 +37,7 @@ func (s *SocketSet) reportUnbound(socket *Socket) {
 }
 
 func (s *SocketSet) rebind(socket *Socket) {
+	defer s.config.Tasks.Recover("listener rebinding")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.sockets[socket.specKey] != socket || len(socket.fds) > 0 {

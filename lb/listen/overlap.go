@@ -150,6 +150,7 @@ func (s *SocketSet) closeReplacedWildcards() error {
 	}
 	if again {
 		time.AfterFunc(queueOverflowGracePeriod, func() {
+			defer s.config.Tasks.Recover("listener replacement")
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if err := s.closeReplacedWildcards(); err != nil {

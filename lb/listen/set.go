@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // Config holds the callbacks and settings of a [SocketSet].
@@ -35,6 +37,8 @@ type Config struct {
 	// ReportError receives non-fatal errors: *OptionError, *AcceptError, *UnboundError, and *OpenError from a repeated
 	// listen(2). It may be called concurrently.
 	ReportError func(error)
+	// Tasks supervises the goroutines. It may be nil.
+	Tasks *task.Supervisor
 	// ReusePortSockets is the number of sockets opened for an address with reuseport; 0 means GOMAXPROCS.
 	ReusePortSockets int
 	// BindTries is how often an address that is in use is tried before Open fails; 0 means nginx's 5. BindRetryDelay is the time between
@@ -301,7 +305,7 @@ func (s *SocketSet) closeSocket(socket *Socket) error {
 
 func (s *SocketSet) startAccepting(socket *Socket) {
 	if s.firstBytesWaiter.Load() == nil {
-		d, err := newFirstBytesWaiter(s.config.OnAccept, &s.numConnsAwaitingData)
+		d, err := newFirstBytesWaiter(s.config.Tasks, s.config.OnAccept, &s.numConnsAwaitingData)
 		if err != nil {
 			s.reportError(err) // without a firstBytesWaiter, connections are dispatched without waiting for their first bytes
 		}
@@ -320,7 +324,7 @@ func (s *SocketSet) startAccepting(socket *Socket) {
 				continue
 			}
 			l.run(&acceptor{
-				socket: socket, accept: ln.accept, handleConn: s.dispatchConn, reportError: s.reportError,
+				socket: socket, accept: ln.accept, handleConn: s.dispatchConn, reportError: s.reportError, tasks: s.config.Tasks,
 				fdHeadroom: fdHeadroom{shedIdle: s.shedIdle, reaper: s.reaper},
 			})
 		}

@@ -82,7 +82,7 @@ func (l *listenFD) run(a *acceptor) {
 	l.stopAccept, l.acceptLoopDone = make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(l.acceptLoopDone)
-		a.run(l.stopAccept)
+		a.tasks.Loop(l.stopAccept, "accept loop", func() { a.run(l.stopAccept) })
 	}()
 }
 

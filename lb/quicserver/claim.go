@@ -56,7 +56,7 @@ func (k *socket) startReading() error {
 		stopped.Store(true)
 		go func() { _ = poller.Close() }() // in the background, because Close waits for readLoop, which may need Server.mu
 	}
-	go k.readLoop(raw, stopped)
+	go k.server.options.Tasks.Loop(nil, "QUIC listener", func() { k.readLoop(raw, stopped) })
 	return nil
 }
 

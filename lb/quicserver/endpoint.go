@@ -90,7 +90,7 @@ func newEndpoint(s *Server, id endpointID, key endpointKey) (*endpoint, error) {
 	if err != nil {
 		return nil, err
 	}
-	go e.acceptLoop(ln)
+	go s.options.Tasks.Loop(nil, "QUIC listener", func() { e.acceptLoop(ln) })
 	return e, nil
 }
 
@@ -129,6 +129,7 @@ func (e *endpoint) admitConn(ctx context.Context, client *quic.ClientInfo) (cont
 	}
 	e.numConns.Add(1)
 	context.AfterFunc(ctx, func() {
+		defer e.server.options.Tasks.Recover("QUIC handshake")
 		handshakeDone()
 		e.numConns.Add(-1)
 	})
@@ -143,6 +144,7 @@ func (e *endpoint) acceptLoop(ln *quic.EarlyListener) {
 		}
 		e.server.options.Accept(c)
 		go func() {
+			defer e.server.options.Tasks.Recover("QUIC handshake")
 			select {
 			case <-c.HandshakeComplete():
 				c.Context().Value(handshakeDoneKey{}).(func())()

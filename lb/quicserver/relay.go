@@ -91,10 +91,11 @@ func (s *Server) Load(saved SavedState) {
 		}
 		l := s.addProcessLink(id, conn, "dial")
 		go func() {
+			defer s.options.Tasks.Recover(relayTaskName)
+			defer s.removeProcessLink(l)
 			if peer, ok := s.readHello(conn, "accept"); ok && peer == l.remoteProcess {
 				s.readProcessLink(l)
 			}
-			s.removeProcessLink(l)
 		}()
 	}
 }
@@ -110,7 +111,7 @@ func (s *Server) listenForProcessLinks() error {
 		return err
 	}
 	s.relayListener = ln
-	go func() {
+	go s.options.Tasks.Loop(nil, relayTaskName, func() {
 		for {
 			switch conn, err := ln.AcceptUnix(); {
 			case err == nil:
@@ -121,11 +122,14 @@ func (s *Server) listenForProcessLinks() error {
 				time.Sleep(acceptRetryWait)
 			}
 		}
-	}()
+	})
 	return nil
 }
 
+const relayTaskName = "QUIC relay between processes"
+
 func (s *Server) acceptProcessLink(conn *net.UnixConn) {
+	defer s.options.Tasks.Recover(relayTaskName)
 	peer, ok := s.readHello(conn, "dial")
 	s.mu.Lock()
 	if !ok || s.closed {

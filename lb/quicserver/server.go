@@ -14,6 +14,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
 )
@@ -21,6 +22,7 @@ import (
 // Options connects a Server to the application protocol (HTTP/3).
 type Options struct {
 	Log       *errorlog.Logger
+	Tasks     *task.Supervisor // may be nil
 	TLSConfig *tls.Config
 	// Settings returns the settings for new connections to a local address. The zero value refuses them.
 	Settings func(socket *listen.Socket, local netip.AddrPort) Settings

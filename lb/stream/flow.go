@@ -39,7 +39,7 @@ func (s *Streams) ServeUDP(socket *os.File, listener *listen.Socket) (listen.Dat
 		s.udpFDBudget = datagram.NewFDBudget()
 	}
 	return datagram.Serve(socket, datagram.Options{
-		FlowOpener: &flowOpener{streams: s, socket: listener}, Budget: s.udpFDBudget,
+		FlowOpener: &flowOpener{streams: s, socket: listener}, Budget: s.udpFDBudget, Tasks: s.clients.Tasks(),
 		ReportError: func(err error) {
 			s.log.Logf(errorlog.Alert, 0, "%v on UDP listener %s", formatSyscallError(err), listener.Name())
 		},

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
@@ -28,8 +29,9 @@ type GeoIP struct {
 
 // GeoIPOptions provides the function that reads a database and the logger for reload errors.
 type GeoIPOptions struct {
-	Read func(name string) ([]byte, error)
-	Log  *errorlog.Logger
+	Read  func(name string) ([]byte, error)
+	Log   *errorlog.Logger
+	Tasks *task.Supervisor // may be nil
 }
 
 // loadedDB is one revision of the database. It is read into memory because overwriting a memory-mapped file would crash
@@ -127,7 +129,7 @@ func (g *GeoIP) database() *loadedDB {
 	if g.conf.Reload > 0 && !strings.HasPrefix(g.conf.File, config.PackedFilePathPrefix) {
 		lastCheck, now := g.lastReloadCheck.Load(), time.Now().Unix()
 		if now-lastCheck >= int64(g.conf.Reload/time.Second) && g.lastReloadCheck.CompareAndSwap(lastCheck, now) {
-			go g.reloadIfChanged() // requests do not wait for the reload
+			go g.opts.Tasks.Do("geoip2 reload", g.reloadIfChanged) // requests do not wait for the reload
 		}
 	}
 	return g.currentDB.Load()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"sync"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
@@ -11,6 +12,7 @@ import (
 // Unlike DisconnectWatcher, it keeps sockets registered with epoll between waits, so each wait costs one system call.
 type IdleWatcher struct {
 	epoll *epoll.Instance
+	tasks *task.Supervisor
 
 	mu   sync.Mutex
 	byFD map[int32]*IdleWatch
@@ -22,22 +24,24 @@ type IdleWatch struct {
 	registered bool
 }
 
+const idleTaskName = "idle connection watcher"
+
 // NewIdleWatcher starts a watcher. It calls yield after each full batch of events, so that the caller can let other
 // network I/O run before the next batch.
-func NewIdleWatcher(yield func()) (*IdleWatcher, error) {
+func NewIdleWatcher(tasks *task.Supervisor, yield func()) (*IdleWatcher, error) {
 	instance, err := epoll.Open()
 	if err != nil {
 		return nil, err
 	}
-	w := &IdleWatcher{epoll: instance, byFD: map[int32]*IdleWatch{}}
-	go func() {
+	w := &IdleWatcher{epoll: instance, tasks: tasks, byFD: map[int32]*IdleWatch{}}
+	go tasks.Loop(nil, idleTaskName, func() {
 		_ = instance.Wait(func(events []epoll.Event) { // Wait returns when the watcher is closed
 			w.dispatch(events)
 			if len(events) == epoll.BatchSize {
 				yield()
 			}
 		})
-	}()
+	})
 	return w, nil
 }
 
@@ -49,7 +53,7 @@ func (w *IdleWatcher) dispatch(events []epoll.Event) {
 	defer w.mu.Unlock()
 	for _, e := range events {
 		if watch := w.byFD[e.Fd]; watch != nil {
-			watch.OnReadable()
+			w.tasks.Do(idleTaskName, watch.OnReadable) // the other events of the batch are not reported again
 		}
 	}
 }

@@ -29,7 +29,7 @@ func TestEachSeesFINWithoutCloseNotify(t *testing.T) {
 			t.Fatal(err)
 		}
 		// Let the poller consume the events before Each begins to wait.
-		w, err := wire.NewDisconnectWatcher()
+		w, err := wire.NewDisconnectWatcher(nil)
 		if err != nil {
 			t.Fatal(err)
 		}

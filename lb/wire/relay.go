@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
@@ -21,6 +22,7 @@ type RelayPool struct {
 // relayLoop is one event loop goroutine and its relays.
 type relayLoop struct {
 	epoll          *epoll.Instance
+	tasks          *task.Supervisor
 	buf            [relayChunkSize]byte // buffer for user-space copies
 	finishedRelays []*Relay             // relays that ended during the current batch of events
 
@@ -28,17 +30,20 @@ type relayLoop struct {
 	relaysByFD []*Relay // each relay is stored under both of its descriptors
 }
 
+// relayTaskName identifies the event loops to the supervisor. A panic ends only the relay that caused it.
+const relayTaskName = "TCP relay"
+
 // NewRelayPool starts GOMAXPROCS event loops. Close stops them.
-func NewRelayPool() (*RelayPool, error) {
+func NewRelayPool(tasks *task.Supervisor) (*RelayPool, error) {
 	r := &RelayPool{}
 	for range runtime.GOMAXPROCS(0) {
 		instance, err := epoll.Open()
 		if err != nil {
 			return nil, errors.Join(err, r.Close())
 		}
-		l := &relayLoop{epoll: instance}
+		l := &relayLoop{epoll: instance, tasks: tasks}
 		r.loops = append(r.loops, l)
-		go func() { _ = instance.Wait(l.handleEvents) }() // Wait returns when the pool is closed
+		go tasks.Loop(nil, relayTaskName, func() { _ = instance.Wait(l.handleEvents) }) // Wait returns when the pool is closed
 	}
 	return r, nil
 }
@@ -176,7 +181,7 @@ func (l *relayLoop) handleEvents(list []epoll.Event) {
 		}
 	}
 	for i, x := range l.finishedRelays { // closing the relays back to back keeps the kernel's close path in the CPU cache
-		x.OnDone()
+		l.tasks.Do(relayTaskName, x.OnDone)
 		l.finishedRelays[i] = nil
 	}
 	l.finishedRelays = l.finishedRelays[:0]
@@ -191,6 +196,13 @@ func (x *Relay) handleEvent(e epoll.Event) (ended bool) {
 		x.connectCond.Signal()
 		return false
 	}
+	err := x.loop.tasks.Run(relayTaskName, func() error { return x.runBothDirections(e) })
+	done := err != nil || x.toServer.reachedEOF && x.toClient.reachedEOF || (x.toServer.reachedEOF || x.toClient.reachedEOF) && !x.AllowHalfClose
+	return x.finishAndUnlock(done, err)
+}
+
+// runBothDirections transfers data after an event, and updates the counters. x.mu must be held.
+func (x *Relay) runBothDirections(e epoll.Event) error {
 	sent, received := x.toServer.bytesTransferred, x.toClient.bytesTransferred
 	err := x.runDirection(&x.toServer, &x.toClient, e)
 	x.EndedByServer = x.EndedByServer || x.toServer.writeFailed
@@ -204,8 +216,7 @@ func (x *Relay) handleEvent(e epoll.Event) (ended bool) {
 			x.FirstServerByteAt = x.lastTransferAt
 		}
 	}
-	done := err != nil || x.toServer.reachedEOF && x.toClient.reachedEOF || (x.toServer.reachedEOF || x.toClient.reachedEOF) && !x.AllowHalfClose
-	return x.finishAndUnlock(done, err)
+	return err
 }
 
 // runDirection transfers data in direction f if the event affects it, and rearms epoll if work remains. back is the
@@ -269,7 +280,8 @@ func (x *Relay) checkTimeout() {
 	if left > 0 {
 		x.timer.Reset(left)
 	}
+	tasks := x.loop.tasks
 	if x.finishAndUnlock(left <= 0, ErrTimeout) {
-		x.OnDone()
+		tasks.Do(relayTaskName, x.OnDone)
 	}
 }

@@ -18,7 +18,7 @@ import (
 // newTestRelay returns an unstarted relay and the remote ends of its sockets.
 func newTestRelay(t *testing.T) (x *wire.Relay, client, server *net.TCPConn) {
 	t.Helper()
-	relays, err := wire.NewRelayPool()
+	relays, err := wire.NewRelayPool(nil)
 	if err != nil {
 		t.Fatal(err)
 	}

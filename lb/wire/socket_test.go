@@ -43,7 +43,7 @@ func (c retirableConn) CloseBatched() error { return c.Close() }
 // An already fetched event from an earlier watch on the same descriptor triggers no callback.
 func TestStaleEvent(t *testing.T) {
 	t.Parallel()
-	w, err := NewDisconnectWatcher()
+	w, err := NewDisconnectWatcher(nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
@@ -14,19 +15,22 @@ import (
 // subsystem. It costs one descriptor and one goroutine, and nothing for unwatched connections.
 type DisconnectWatcher struct {
 	epoll *epoll.Instance
+	tasks *task.Supervisor
 
 	mu          sync.Mutex
 	watchesByFD map[int32][]func() // each socket's onClose callbacks, in the order of its Watch calls
 }
 
+const disconnectTaskName = "disconnect watcher"
+
 // NewDisconnectWatcher starts a watcher. Close stops it.
-func NewDisconnectWatcher() (*DisconnectWatcher, error) {
+func NewDisconnectWatcher(tasks *task.Supervisor) (*DisconnectWatcher, error) {
 	instance, err := epoll.Open()
 	if err != nil {
 		return nil, err
 	}
-	w := &DisconnectWatcher{epoll: instance, watchesByFD: map[int32][]func(){}}
-	go func() { _ = instance.Wait(w.dispatch) }() // Wait returns when the watcher is closed
+	w := &DisconnectWatcher{epoll: instance, tasks: tasks, watchesByFD: map[int32][]func(){}}
+	go tasks.Loop(nil, disconnectTaskName, func() { _ = instance.Wait(w.dispatch) }) // Wait returns when the watcher is closed
 	return w, nil
 }
 
@@ -82,7 +86,7 @@ func (w *DisconnectWatcher) dispatch(list []epoll.Event) {
 		}
 		delete(w.watchesByFD, e.Fd)
 		for _, call := range due {
-			call()
+			w.tasks.Do(disconnectTaskName, call) // the other events of the batch are not reported again
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 // All nested watches are notified, and canceling an inner one keeps the outer one.
 func TestNestedWatches(t *testing.T) {
 	t.Parallel()
-	w, err := wire.NewDisconnectWatcher()
+	w, err := wire.NewDisconnectWatcher(nil)
 	if err != nil {
 		t.Fatal(err)
 	}

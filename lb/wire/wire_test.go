@@ -379,7 +379,7 @@ func TestFirstReadSkipsPoller(t *testing.T) {
 
 func TestWatcher(t *testing.T) {
 	t.Parallel()
-	w, err := wire.NewDisconnectWatcher()
+	w, err := wire.NewDisconnectWatcher(nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,10 @@
 package admin
 
-import "context"
+import (
+	"context"
+
+	"github.com/weir-lb/weir/internal/task"
+)
 
 // This file holds what services in higher layers, such as package rollout, need from the admin service.
 
@@ -14,6 +18,9 @@ func (svc *Service) AddProblemSource(source func() []Problem) {
 func NewProblem(kind, object, text, cause string) Problem {
 	return newProblem(kind, object, text, cause)
 }
+
+// Tasks returns the supervisor of this node's background tasks.
+func (svc *Service) Tasks() *task.Supervisor { return svc.opts.Tasks }
 
 // KnownNodes returns the nodes of the cluster as this node sees them, without contacting any.
 func (svc *Service) KnownNodes() []Node { return svc.members() }

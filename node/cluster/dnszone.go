@@ -31,7 +31,7 @@ func (c *Cluster) startDNSServer() error {
 		packets.Close()
 		return err
 	}
-	server := zone.Serve(conf.Zone, c.dnsZoneNodes, c.dnsTXTRecordSource, packets, connections)
+	server := zone.Serve(zone.Options{Zone: conf.Zone, Nodes: c.dnsZoneNodes, TXT: c.dnsTXTRecordSource, Tasks: c.opts.Tasks}, packets, connections)
 	c.onStop("stop DNS server", server.Close)
 	return nil
 }

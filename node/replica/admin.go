@@ -154,7 +154,7 @@ func (p *Replicator) forwardToPrimary(w http.ResponseWriter, r *http.Request, e 
 	var to io.Writer = w
 	if response.Header.Get("Content-Type") == "text/event-stream" {
 		to = flushingWriter{w}
-		go p.cancelOnDrain(ctx, cancel)
+		go p.Tasks.Do("event stream forwarding", func() { p.cancelOnDrain(ctx, cancel) })
 	}
 	_, _ = io.Copy(to, response.Body) // on error, the client sees a truncated response
 	return nil

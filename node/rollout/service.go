@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
@@ -60,6 +61,7 @@ type Options struct {
 	Host    Host
 	Cluster Cluster
 	Log     *errorlog.Logger
+	Tasks   *task.Supervisor
 }
 
 // Service runs the rollouts of the shared (cluster-wide) configuration on one node. Every node of a cluster has one,
@@ -78,8 +80,8 @@ func New(o Options) *Service {
 // Run applies rollouts on this node, and coordinates them while it is the leader, until ctx is done.
 func (s *Service) Run(ctx context.Context) {
 	var leader sync.WaitGroup
-	leader.Go(func() { s.runLeaderLoop(ctx) })
-	s.runReconcileLoop(ctx)
+	leader.Go(func() { s.Tasks.Loop(ctx.Done(), "rollout coordinator", func() { s.runLeaderLoop(ctx) }) })
+	s.Tasks.Loop(ctx.Done(), "configuration rollout", func() { s.runReconcileLoop(ctx) })
 	leader.Wait()
 }
 
