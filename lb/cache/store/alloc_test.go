@@ -17,6 +17,7 @@ func TestGetDoesNotAllocate(t *testing.T) {
 		z, key, text := hotZone(t, size)
 		now := time.Now().Unix()
 		n := testing.AllocsPerRun(1000, func() {
+			now++ // so that the path is checked too
 			z.Get(key, text, now).Release()
 		})
 		if n != 0 {

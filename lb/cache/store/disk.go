@@ -1,6 +1,8 @@
 package store
 
 import (
+	"cmp"
+	"encoding/hex"
 	"errors"
 	"hash/crc32"
 	"io"
@@ -9,45 +11,62 @@ import (
 	"syscall"
 )
 
-// appendKeyDir appends the directory of the cache file called name. As set by levels=, the subdirectory names are taken
-// from the end of the file name, working backwards.
-func (z *Zone) appendKeyDir(dst []byte, name string) []byte {
+// appendKeyDir appends the directory of a key's file, down to the given levels. The subdirectory names are taken from
+// the end of the file name, working backwards.
+func (z *Zone) appendKeyDir(dst []byte, key *Key, levels []int) []byte {
+	var name [2 * len(key)]byte
+	end := hex.Encode(name[:], key[:])
 	dst = append(dst, z.path...)
-	end := len(name)
-	for _, n := range z.dirLevels {
+	for _, n := range levels {
 		dst = append(append(dst, '/'), name[end-n:end]...)
 		end -= n
 	}
 	return dst
 }
 
-func (z *Zone) filePath(key Key) string {
-	name := key.String()
-	return string(append(append(z.appendKeyDir(make([]byte, 0, len(z.path)+48), name), '/'), name...))
+func (z *Zone) appendFilePath(dst []byte, key *Key) []byte {
+	dst = z.appendKeyDir(dst, key, z.dirLevels)
+	return hex.AppendEncode(append(dst, '/'), key[:])
 }
 
-// makeLevelDirs creates the subdirectories (levels=) for a key's cache file. It does not create the zone's own
-// directory, whose absence means that the cache disk is missing.
-func (z *Zone) makeLevelDirs(key Key) error {
-	name := key.String()
-	for i := range z.dirLevels {
-		part := Zone{path: z.path, dirLevels: z.dirLevels[:i+1]}
-		err := z.fsys.Mkdir(string(part.appendKeyDir(nil, name)))
-		if err != nil && !errors.Is(err, fs.ErrExist) {
-			return err
-		}
+// PathOf returns the path of the file for a key text, whether or not it exists.
+func (z *Zone) PathOf(keyText []byte) string { return z.filePath(KeyOf(keyText)) }
+
+func (z *Zone) filePath(key Key) string {
+	var buf [256]byte
+	return string(z.appendFilePath(buf[:0], &key))
+}
+
+// makeDir creates a directory unless it exists.
+func (z *Zone) makeDir(path string) error {
+	if err := z.fsys.Mkdir(path); !errors.Is(err, fs.ErrExist) {
+		return err
 	}
 	return nil
 }
 
+// makeZoneDirs creates the zone's directory and that for temporary files. It does not create the parent of the former,
+// whose absence may mean that the cache disk is not mounted.
+func (z *Zone) makeZoneDirs() error {
+	err := z.makeDir(z.path)
+	if temp := z.conf.Load().TempPath; temp != "" {
+		return cmp.Or(err, z.fsys.MkdirAll(temp))
+	}
+	return err
+}
+
 // retryAfterCreatingDirs runs op. If the key's directories are missing, it creates them and retries.
 func (z *Zone) retryAfterCreatingDirs(key Key, op func() error) error {
-	err := op()
-	if !errors.Is(err, fs.ErrNotExist) || len(z.dirLevels) == 0 {
+	if err := op(); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := z.makeLevelDirs(key); err != nil {
+	if err := z.makeZoneDirs(); err != nil {
 		return err
+	}
+	for i := range z.dirLevels {
+		if err := z.makeDir(string(z.appendKeyDir(nil, &key, z.dirLevels[:i+1]))); err != nil {
+			return err
+		}
 	}
 	return op()
 }

@@ -20,7 +20,8 @@
 //	update    update.go: revalidation replaces the header in place
 //	remove    evict.go: after `inactive`, or in LRU order when the zone exceeds
 //	          `max_size`, free space is below `min_free` or the index is full;
-//	          purge.go: by key or prefix
+//	          purge.go: by key or prefix; deleted.go: when another program deletes
+//	          the file
 //
 // # Crash safety
 //

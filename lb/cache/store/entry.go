@@ -3,7 +3,6 @@ package store
 import (
 	"os"
 	"sync/atomic"
-	"syscall"
 )
 
 // Entry is an immutable, reference-counted stored response; an update creates a new Entry. It stays readable until
@@ -16,6 +15,7 @@ type Entry struct {
 	body            *entryBody
 	fileFingerprint uint64 // hash of the cache file's identity, size and modification time when this entry last checked or wrote it
 	refs            atomic.Int32
+	pathCheckedAt   atomic.Int64 // when the file was last found at its path, in Unix seconds
 
 	// While the entry is in an index shard's openEntrySet, that shard's lock guards the fields below.
 	indexInOpenEntrySet uint32 // index into openEntrySet.entries
@@ -68,15 +68,6 @@ func (e *Entry) Bytes() (p []byte, ok bool) {
 // positional reads and sendfile with an offset are allowed.
 func (e *Entry) File() (f *os.File, offset int64) {
 	return e.body.file, e.body.fileOffset
-}
-
-// fileChanged reports whether the file was modified since it was verified. It is always false for an in-memory entry.
-func (e *Entry) fileChanged() bool {
-	if e.body.file == nil {
-		return false
-	}
-	var st syscall.Stat_t
-	return syscall.Fstat(int(e.body.file.Fd()), &st) != nil || statFingerprint(&st) != e.fileFingerprint
 }
 
 // Release drops the reference returned by a Zone method.

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io/fs"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -251,7 +253,7 @@ func (f *Fill) cleanup() {
 // removeTempFile removes the temporary file and drops the fill's reference to it.
 func (f *Fill) removeTempFile() {
 	if f.tempPath != "" {
-		if err := f.zone.fsys.Remove(f.tempPath); err != nil {
+		if err := f.zone.fsys.Remove(f.tempPath); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			f.zone.diskErrors.report(f.zone, opRemove, err)
 		}
 		f.tempPath = ""
@@ -295,6 +297,9 @@ func (f *Fill) writeFile() error {
 	if err != nil {
 		z.diskErrors.report(z, opWrite, err)
 		return fmt.Errorf("stat %q: %w", f.tempPath, err)
+	}
+	if st, ok := info.Sys().(*syscall.Stat_t); ok && st.Nlink == 0 { // the cache was cleared by deleting its files
+		return ErrPurged
 	}
 	return f.renameAndIndex(info.Size(), fileFingerprint(info))
 }

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"errors"
+	"io/fs"
 	"sync"
 	"time"
 )
@@ -17,12 +19,13 @@ func (w *backgroundTasks) init() {
 	w.stop, w.wakeManager = make(chan struct{}), make(chan struct{}, 1)
 }
 
-// start launches the loader and the cache manager on the first call. Later calls only wake the manager.
+// start launches the background goroutines on the first call. Later calls only wake the manager.
 func (w *backgroundTasks) start(z *Zone) {
 	w.once.Do(func() {
 		z.loadPurgeLog()
 		w.wg.Go(z.runLoader)
 		w.wg.Go(z.runManager)
+		w.wg.Go(z.runDeletedFileCheck)
 	})
 	z.wakeManager()
 }
@@ -135,11 +138,10 @@ func (z *Zone) needsEviction(o *Options) bool {
 		return false
 	}
 	free, err := z.fsys.FreeSpace(z.path)
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // a deleted directory holds nothing to evict
 		z.diskErrors.report(z, opListDir, err)
-		return false
 	}
-	return free < o.MinFree
+	return err == nil && free < o.MinFree
 }
 
 // nextEvictionDelay returns how long the manager may sleep before the oldest entry becomes inactive.

@@ -190,6 +190,7 @@ func (z *Zone) promoteToMemory(e *Entry) *Entry {
 	b.length = e.body.length
 	next := &Entry{key: e.key, keyText: e.keyText, meta: e.meta, headerSlot: e.headerSlot, body: b, fileFingerprint: e.fileFingerprint, hits: hitsToKeepLargeBodyInMemory}
 	next.refs.Store(1)
+	next.pathCheckedAt.Store(e.pathCheckedAt.Load())
 	z.replaceOpenEntry(e, next)
 	e.Release()
 	z.trimOpenEntries(&next.key)

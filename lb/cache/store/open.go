@@ -111,6 +111,7 @@ func (z *Zone) readEntry(f *os.File, req *openEntryParams) (e *Entry, size int64
 		size: h.slotSize, sequence: h.slotSequence, writtenAt: h.writtenAt, bodyChecksum: h.bodyChecksum,
 	}, hits: 1}
 	e.refs.Store(1)
+	e.pathCheckedAt.Store(req.now)
 	return e, info.Size(), nil
 }
 

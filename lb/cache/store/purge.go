@@ -88,7 +88,7 @@ func (z *Zone) variantKeys(key Key) (keys []Key, err error) {
 	if !z.indexIncomplete.Load() {
 		return keys, nil
 	}
-	d, err := z.fsys.Open(string(z.appendKeyDir(nil, key.String())))
+	d, err := z.fsys.Open(string(z.appendKeyDir(nil, &key, z.dirLevels)))
 	if errors.Is(err, fs.ErrNotExist) {
 		return keys, nil
 	}
@@ -173,6 +173,9 @@ func (z *Zone) setPurgeRules(list purgeRuleList) error {
 func (z *Zone) purgeLogPath() string { return filepath.Join(z.path, "purges") }
 
 func (z *Zone) writePurgeLog(path string, text []byte) error {
+	if err := z.makeDir(z.path); err != nil {
+		return err
+	}
 	temp := path + ".new"
 	if err := z.fsys.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

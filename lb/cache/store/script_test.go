@@ -45,7 +45,8 @@ import (
 //	advance T               advance the clock
 //	state                   print the zone's sizes
 //	files                   list the directory
-//	wipe                    remove the directory externally
+//	wipe [PATTERN]          remove the directory externally, or what matches in it
+//	move                    rename the directory externally
 //	yield on|off            pause or resume eviction
 //	another KEY [BYTES]     store an entry as another process would
 //	litter PATH             create an unrelated file
@@ -144,7 +145,7 @@ func (s *script) command(name string, args []string) string {
 		return s.files()
 	case "yield":
 		s.z.zoneSet.PauseEviction(args[0] == "on")
-	case "wipe", "another", "litter":
+	case "wipe", "move", "another", "litter":
 		s.externalChange(name, args)
 	case "many":
 		for i := range s.number(args[1]) {
@@ -166,7 +167,14 @@ func (s *script) command(name string, args []string) string {
 func (s *script) externalChange(name string, args []string) {
 	switch name {
 	case "wipe":
-		if err := os.RemoveAll(s.o.Path); err != nil {
+		paths, _ := filepath.Glob(filepath.Join(s.o.Path, strings.Join(args, "")))
+		for _, path := range paths {
+			if err := os.RemoveAll(path); err != nil {
+				s.t.Fatal(err)
+			}
+		}
+	case "move":
+		if err := os.Rename(s.o.Path, s.o.Path+".old"); err != nil {
 			s.t.Fatal(err)
 		}
 	case "another":

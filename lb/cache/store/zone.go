@@ -2,8 +2,6 @@ package store
 
 import (
 	"bytes"
-	"errors"
-	"io/fs"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -97,9 +95,12 @@ func (z *Zone) lockPath(key *Key) *sync.Mutex {
 // Name returns the zone's name in the most recently applied configuration.
 func (z *Zone) Name() string { return z.conf.Load().Name }
 
+// Dir returns the zone's directory.
+func (z *Zone) Dir() string { return z.path }
+
 // Get returns the entry for key, or nil. The caller must release it. keyText guards against hash collisions, and now
-// (Unix seconds) becomes the entry's last use time. Looking up an open entry does not allocate, and needs no system
-// call if its body is in memory.
+// (Unix seconds) becomes the entry's last use time. Looking up an open entry does not allocate. If its body is
+// in memory, it needs one system call per second.
 func (z *Zone) Get(key Key, keyText []byte, now int64) *Entry {
 	s, hash := z.shardAndHash(&key)
 	s.mu.Lock()
@@ -136,7 +137,7 @@ func (z *Zone) Get(key Key, keyText []byte, now int64) *Entry {
 		promote = e.hits == at && e.body.file != nil && e.body.length <= z.memoryBodyLimit()
 	}
 	s.mu.Unlock()
-	if e.fileChanged() {
+	if z.fileChanged(e, now) {
 		return z.reopen(e, now)
 	}
 	if promote {
@@ -228,13 +229,8 @@ func (z *Zone) Start(o Options) {
 	}
 	z.conf.Store(&o)
 	z.maxOpenFiles.Store(openFileLimit())
-	if err := z.fsys.Mkdir(z.path); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := z.makeZoneDirs(); err != nil {
 		z.diskErrors.report(z, opWrite, err)
-	}
-	if o.TempPath != "" {
-		if err := z.fsys.MkdirAll(o.TempPath); err != nil {
-			z.diskErrors.report(z, opWrite, err)
-		}
 	}
 	z.background.start(z)
 }
