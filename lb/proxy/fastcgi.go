@@ -26,6 +26,8 @@ type fastCGIResponse struct {
 	partialStderr      []byte // the part of the current STDERR record that has arrived
 	bodyRemaining      int64  // body bytes still expected, or -1 if unknown
 	skipRestOfResponse bool   // treat the response as complete without reading the remaining FastCGI records
+
+	noBody bool // as the application sent it; the cache may turn the response into a 304 and still read the body
 }
 
 func (p *fastCGIProtocol) writeHeader(x *upstreamFetch, _ int) *attemptFailure {
@@ -122,7 +124,9 @@ func (x *upstreamFetch) consumeRecordData(n int) bool {
 
 func (p *fastCGIProtocol) initFraming(x *upstreamFetch) *attemptFailure {
 	_, f := x.initCGIResponse()
-	if x.fastCGIResponse.bodyRemaining = x.r.Response.Length; x.r.Response.NoBody {
+	x.fastCGIResponse.bodyRemaining = x.r.Response.Length
+	x.fastCGIResponse.noBody = x.r.Response.NoBody
+	if x.fastCGIResponse.noBody {
 		x.fastCGIResponse.bodyRemaining = 0
 	}
 	x.connReusable = p.KeepConn
@@ -140,7 +144,7 @@ func (*fastCGIProtocol) nextChunk(x *upstreamFetch) ([]byte, error) {
 		return nil, err
 	case s.bodyRemaining > 0 && s.recordDecoder.StdoutClosed():
 		return nil, errStdoutClosed()
-	case x.r.Response.NoBody && !s.recordDecoder.Done(): // the response has no body, so do not wait for the application's remaining output, as in nginx
+	case s.noBody && !s.recordDecoder.Done(): // the response has no body, so do not wait for the application's remaining output, as in nginx
 		s.skipRestOfResponse, x.connReusable = true, false
 		return nil, nil
 	case s.bodyRemaining >= 0 && int64(len(data)) > s.bodyRemaining:
