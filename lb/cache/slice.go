@@ -122,11 +122,16 @@ func (s *slicedBody) applyPreconditionsAndRange() (request.ResponseBody, request
 	if s.r.MethodID == request.MethodHead {
 		s.rangeEnd = s.rangeStart
 	}
+	// The first slice was chosen before it was known whether the Range header applies, and where a suffix range starts.
+	if first := s.rangeStart / s.c.Slice * s.c.Slice; first != s.sliceRange.Start {
+		s.readOffset = first
+		s.sliceRange = request.Range{Start: first, End: first} // empty, so that Next opens the slice that follows
+	}
 	return body, action
 }
 
 func (s *slicedBody) Next() (request.Chunk, error) {
-	for s.readOffset < s.rangeEnd {
+	for s.Remaining() > 0 {
 		if s.readOffset == s.sliceRange.End {
 			if err := s.openNextSlice(); err != nil {
 				return request.Chunk{}, err
