@@ -50,6 +50,7 @@ type locationSettings struct {
 	slicesWhenCacheOff                                   bool // the slice directive applies even when proxy_cache is off
 	revalidatesInBackground                              bool // a stale response is served while a background request refreshes it
 	cgiUsesClientMethod                                  bool // the upstream is FastCGI, uwsgi or SCGI, which gets the client's method ($request_method) even in a subrequest
+	keyIncludesMethod                                    bool
 	keyIncludesSlice                                     bool
 	keyUsesOnlyURLVars                                   bool   // the cache key uses only URL variables, none that could identify a client
 	configuredRangeHeader                                string // value of "proxy_set_header Range"; empty if unset or cleared
@@ -66,6 +67,7 @@ func New(o Options) (*Cache, error) {
 	}
 	c.cgiUsesClientMethod = o.Location.Proxy != nil && o.Location.Proxy.Kind.IsCGI()
 	c.keyIncludesSlice = strings.Contains(conf.Key.Value, "$slice_range")
+	c.keyIncludesMethod = methodVariablePattern.MatchString(conf.Key.Value)
 	c.keyUsesOnlyURLVars = !strings.Contains(urlVariablePattern.ReplaceAllString(conf.Key.Value, ""), "$")
 	c.cachePolicy = cachePolicy{followsRFC9111: conf.RFC, statusLifetimes: conf.Valid, maxHeuristicSeconds: int64(conf.Heuristic / time.Second)}
 	for _, h := range ps.SetHeaders {
@@ -165,8 +167,18 @@ func (l *cacheLookup) releaseEntries() {
 	}
 }
 
-// findEntry returns the stored entry for the request's key and variant, or nil.
+// findEntry returns the stored entry for the request, or nil.
 func (l *cacheLookup) findEntry() *store.Entry {
+	e := l.findVariant()
+	if e != nil && e.Meta().Flags&flagHeadOnly != 0 && l.r.MethodID != request.MethodHead {
+		e.Release()
+		return nil
+	}
+	return e
+}
+
+// findVariant returns the stored entry for the request's key and variant, or nil.
+func (l *cacheLookup) findVariant() *store.Entry {
 	l.variantKey = l.primaryCacheKey
 	e := l.z.Get(l.primaryCacheKey, l.keyText, l.now)
 	if e == nil || len(e.Meta().Vary) == 0 || !l.c.honorsHeader(request.HeaderVary) {

@@ -14,6 +14,7 @@
 //	conditional.go      conditional and range requests
 //	serve.go            serving a stored response
 //	header.go           encoding of stored headers
+//	head.go             storing responses to HEAD
 //	slice.go            the slice directive
 //	partial.go          storing, serving and completing partial responses
 //	partset.go          assembling a full response from partial ones

@@ -71,7 +71,7 @@ func (l *cacheLookup) finishFetch(retry bool) {
 func (l *cacheLookup) fetchAndStore(s request.CacheStatus) (request.ResponseBody, request.Action) {
 	c, r := l.c, l.r
 	switch {
-	case r.MethodID == request.MethodHead && !c.ConvertHead, c.cgiUsesClientMethod && r.Main().MethodID == request.MethodHead:
+	case l.sendsHEADUpstream() && !l.canStoreHEADResponse():
 		return l.passThrough(s, ResponseToHEAD)
 	case c.MaxRangeOffset >= 0 && !l.isBackgroundUpdate && c.exceedsMaxRangeOffset(r):
 		return l.passThrough(s, RangeBeyondMaxOffset)
@@ -103,12 +103,14 @@ func (l *cacheLookup) fetchAndStore(s request.CacheStatus) (request.ResponseBody
 // request conditional, and reports whether it did.
 func (l *cacheLookup) prepareUpstreamRequest() (conditional bool) {
 	c, r := l.c, l.r
-	r.FetchOptions = request.FetchOptions{StripConditionalAndRange: true, ConvertHeadToGet: r.MethodID == request.MethodHead, IgnoreClientAbort: !l.isBackgroundUpdate, Range: r.Cache.SliceRange}
-	if l.staleEntry == nil {
+	r.FetchOptions = request.FetchOptions{StripConditionalAndRange: true, ConvertHeadToGet: r.MethodID == request.MethodHead && c.ConvertHead, IgnoreClientAbort: !l.isBackgroundUpdate, Range: r.Cache.SliceRange}
+	switch {
+	case l.sendsHEADUpstream(): // a conditional request would save nothing
+		return false
+	case l.staleEntry == nil:
 		l.requestMissingRange()
 		return false
-	}
-	if !c.followsRFC9111 && !c.Revalidate {
+	case !c.followsRFC9111 && !c.Revalidate, l.staleEntry.Meta().Flags&flagHeadOnly != 0:
 		return false
 	}
 	m := l.staleEntry.Meta()
@@ -188,10 +190,16 @@ func (l *cacheLookup) storeIfCacheable(body request.ResponseBody) (request.Respo
 	if reason == Stored && (anyConditionTrue(l.c.noCacheConditions, l.r) || l.r.EvalFailed()) {
 		reason = ProxyNoCache
 	}
+	if reason == Stored && l.sendsHEADUpstream() && l.needsRangeInCacheKey(&m) {
+		reason = ResponseToHEAD
+	}
 	if reason != Stored {
 		return l.serveWithoutStoring(body, reason)
 	}
 	m.Header = encodeHeader(l.r.Arena().Scratch(), l.r.Response.ReasonPhrase, &l.r.UpstreamHeader, l.headersNotToStore[:]...)
+	if l.sendsHEADUpstream() {
+		markHeadOnly(&m, l.r.Response.Length)
+	}
 	m.Header = l.r.Arena().CommitScratch(m.Header)
 	return l.startCacheFill(body, m)
 }
@@ -202,11 +210,15 @@ func (l *cacheLookup) startCacheFill(body request.ResponseBody, m store.Meta) (r
 	if isBodylessStatus(m.Status) {
 		length = 0
 	}
+	storedLength := length
+	if m.Flags&flagHeadOnly != 0 {
+		storedLength = 0
+	}
 	key, ok := l.storageKey(&m)
 	if !ok {
 		return l.serveWithoutStoring(body, PartialResponse)
 	}
-	fill, err := l.z.BeginFill(store.FillOptions{Key: key, KeyText: l.keyText, Meta: m, Length: length, PendingFetch: l.pendingFetch})
+	fill, err := l.z.BeginFill(store.FillOptions{Key: key, KeyText: l.keyText, Meta: m, Length: storedLength, PendingFetch: l.pendingFetch})
 	switch {
 	case errors.Is(err, store.ErrPurged):
 		l.finishFetch(true) // the key was purged during the fetch; requests waiting for the cache lock retry, since a new fetch can be stored
@@ -221,12 +233,17 @@ func (l *cacheLookup) startCacheFill(body request.ResponseBody, m store.Meta) (r
 		l.fetchHoldingLock = nil
 	}
 	f := &cacheFillBody{ResponseBody: body, fill: fill, lookup: *l}
-	l.pendingFetch = nil // the new response body f now owns the purge registration and must call its End
-	if l.fetchHoldingLock != nil {
-		l.z.inflightFetches.setFill(l.fetchHoldingLock, fill)
-		l.fetchHoldingLock = nil // the new response body f now holds the cache lock and must release it
+	l.pendingFetch = nil     // the new response body f now owns the purge registration and must call its End
+	l.fetchHoldingLock = nil // likewise, f must release the cache lock
+	f.commitIfComplete()
+	if lock := f.lookup.fetchHoldingLock; lock != nil {
+		l.z.inflightFetches.setFill(lock, fill)
 	}
-	return l.applyConditionalHeaders(dropBodyForHEAD(l.r, f), fill.Meta(), length)
+	body, action := l.applyConditionalHeaders(dropBodyForHEAD(l.r, f), fill.Meta(), length)
+	if body != nil && (l.r.Response.NoBody || l.r.MethodID == request.MethodHead) {
+		f.storeBufferedBody()
+	}
+	return body, action
 }
 
 // dropBodyForHEAD keeps a HEAD client from waiting for the body of the GET that was sent upstream.
@@ -342,12 +359,14 @@ type cacheFillBody struct {
 	lookup    cacheLookup
 	bytesRead int64
 	fillEnded bool // the write to the cache has been committed or aborted
+	awaitsEOF bool // the entry was committed at its declared length, and the upstream's end of the response is unread
 }
 
 func (f *cacheFillBody) Next() (request.Chunk, error) {
 	p, err := f.ResponseBody.Next()
 	switch {
 	case f.fillEnded:
+		f.awaitsEOF = f.awaitsEOF && err == nil
 	case err == io.EOF:
 		f.finish(f.fill.Commit() == nil)
 	case err != nil:
@@ -369,8 +388,27 @@ func (f *cacheFillBody) Next() (request.Chunk, error) {
 			f.finish(false)
 			f.lookup.explainNotStored(StoreFailed)
 		}
+		f.commitIfComplete()
 	}
 	return p, err
+}
+
+// commitIfComplete stores the entry once it has its declared length. A client takes the response for complete at that
+// length, so its next request could arrive before the upstream's io.EOF is read.
+func (f *cacheFillBody) commitIfComplete() {
+	if !f.fillEnded && f.bytesRead == f.fill.Length() {
+		f.awaitsEOF = true
+		f.finish(f.fill.Commit() == nil)
+	}
+}
+
+// storeBufferedBody stores a body that the client does not get, if that needs no waiting. For that client, the response
+// is complete with its header.
+func (f *cacheFillBody) storeBufferedBody() {
+	source, ok := f.ResponseBody.(request.BufferedBody)
+	for ok && !f.fillEnded && source.IsBuffered() {
+		_, _ = f.Next() // an error ends the fill and has been logged
+	}
 }
 
 // finish ends the write to the cache and wakes the requests that wait on the cache lock for this response.
@@ -389,7 +427,7 @@ func (f *cacheFillBody) finish(stored bool) {
 // Close implements request.ResponseBody. It reads and stores the rest of the body, even if the client disconnected or
 // requested only a range.
 func (f *cacheFillBody) Close() {
-	for !f.fillEnded {
+	for !f.fillEnded || f.awaitsEOF {
 		if _, err := f.Next(); err != nil {
 			break
 		}

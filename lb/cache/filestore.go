@@ -62,7 +62,9 @@ func (m *FileStore) Fetch(r *request.Request) (request.ResponseBody, request.Act
 		return body, action
 	}
 	r.FetchOptions.IgnoreClientAbort = true
-	return &fileStoreBody{ResponseBody: body, fileStore: m, r: r, file: file, targetPath: target, contentLength: r.Response.Length}, action
+	b := &fileStoreBody{ResponseBody: body, fileStore: m, r: r, file: file, targetPath: target, contentLength: r.Response.Length}
+	b.finishIfComplete()
+	return b, action
 }
 
 // targetPath returns the file to save the response in, or false if the path is invalid or could escape its directory.
@@ -138,8 +140,16 @@ func (b *fileStoreBody) Next() (request.Chunk, error) {
 			b.fileStore.logError(b.r, writeErr)
 			b.finish(false)
 		}
+		b.finishIfComplete()
 	}
 	return p, err
+}
+
+// finishIfComplete saves the file once it has its declared length, so that it exists when the client has the response.
+func (b *fileStoreBody) finishIfComplete() {
+	if b.file != nil && b.bytesWritten == b.contentLength {
+		b.finish(true)
+	}
 }
 
 // finish renames the file to its target if it is complete, and otherwise removes it.

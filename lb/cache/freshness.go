@@ -19,6 +19,7 @@ const (
 	flagAcceptRanges                         // the upstream supports ranges
 	flagRangesUnsupported                    // the upstream does not support ranges
 	flagPartialContent                       // the entry is a 206 response and is served unchanged
+	flagHeadOnly                             // the entry is a response to HEAD and has no body
 )
 
 // cachePolicy holds the settings that decide what is cached and for how long.

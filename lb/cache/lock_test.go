@@ -45,6 +45,9 @@ func (o *origin) fetch(r *request.Request) (request.ResponseBody, request.Action
 	}
 	r.Response.Status, r.Response.ReasonPhrase = 200, nil
 	r.Response.Length = int64(len(strings.Join(o.chunks, "")))
+	if o.truncates {
+		r.Response.Length++
+	}
 	if r.FetchOptions.ETag != nil {
 		r.Response.Status, r.Response.Length = 304, 0
 		return &scriptBody{}, request.Next
@@ -96,7 +99,7 @@ func TestLockCollapsesFetches(t *testing.T) {
 		{name: "no lock: as many as there are requests, as in nginx", conf: "proxy_cache_valid 10s;",
 			origin: &origin{chunks: []string{"a"}}, fetches: 5, want: map[string]int{"MISS a 2s": 5}},
 		{name: "lock: one, whose bytes all get as they arrive", conf: lock,
-			origin: &origin{latency: time.Second, chunks: []string{"a", "b"}}, fetches: 1, want: map[string]int{"MISS ab 4s": 1, "HIT ab 4s": 4}},
+			origin: &origin{latency: time.Second, chunks: []string{"a", "b"}}, fetches: 1, want: map[string]int{"MISS ab 4s": 1, "HIT ab 3s": 4}},
 		{name: "not for sharing: all go on when that is known", conf: lock,
 			origin: &origin{latency: time.Second, headers: "Cache-Control: private", chunks: []string{"a"}}, fetches: 5,
 			want: map[string]int{"MISS a 3s": 1, "MISS a 4s": 4}},
@@ -110,7 +113,7 @@ func TestLockCollapsesFetches(t *testing.T) {
 		{name: "one that breaks off looks so to all", conf: lock,
 			origin: &origin{chunks: []string{"a"}, truncates: true}, fetches: 1, want: map[string]int{"MISS a broken 2s": 1, "HIT a broken 2s": 4}},
 		{name: "expired, lock: one", conf: lock,
-			origin: &origin{chunks: []string{"a"}}, before: "GET /", wait: 20 * time.Second, fetches: 2, want: map[string]int{"EXPIRED a 2s": 1, "HIT a 2s": 4}},
+			origin: &origin{chunks: []string{"a"}}, before: "GET /", wait: 20 * time.Second, fetches: 2, want: map[string]int{"EXPIRED a 2s": 1, "HIT a 1s": 4}},
 		{name: "expired, revalidated: one", conf: lock,
 			origin: &origin{latency: time.Second, headers: `ETag: "1"`, chunks: []string{"a"}}, before: "GET /", wait: 20 * time.Second, fetches: 2,
 			want: map[string]int{"REVALIDATED a 1s": 1, "HIT a 1s": 4}},
@@ -224,7 +227,7 @@ func TestFillSurvivesClientDisconnect(t *testing.T) {
 		go func() { others <- w.requestConcurrently(2, "GET /") }()
 		synctest.Wait()
 		body.Close()
-		if got := <-others; got["HIT abc 3s"] != 2 {
+		if got := <-others; got["HIT abc 2s"] != 2 {
 			t.Errorf("the others got %v", got)
 		}
 		if got := w.requestConcurrently(1, "GET /"); got["HIT abc 0s"] != 1 || o.fetches.Load() != 1 {

@@ -228,6 +228,7 @@ func (b *scriptBody) Next() (request.Chunk, error) {
 }
 
 func (b *scriptBody) Remaining() int64 { return int64(len(strings.Join(b.chunks, ""))) }
+func (b *scriptBody) IsBuffered() bool { return len(b.chunks) > 0 && !b.truncates }
 func (b *scriptBody) SetLogContext()   {}
 func (b *scriptBody) Close()           {}
 

@@ -15,10 +15,18 @@ import (
 func (l *cacheLookup) serveEntry(e *store.Entry, s request.CacheStatus) (request.ResponseBody, request.Action) {
 	b := l.newStoredBody(e, s)
 	l.setResponseHeader(e.Meta(), e.Len())
-	body, action := l.applyConditionalHeaders(b, e.Meta(), e.Len())
-	if body != nil {
-		l.addAgeAndDateHeaders(e.Meta())
+	headOnly := e.Meta().Flags&flagHeadOnly != 0
+	if headOnly {
+		l.r.Response.Length = takeHeadOnlyLength(&l.r.UpstreamHeader)
 	}
+	body, action := l.applyConditionalHeaders(b, e.Meta(), l.r.Response.Length)
+	if body == nil {
+		return nil, action
+	}
+	if headOnly {
+		b.ranges = nil
+	}
+	l.addAgeAndDateHeaders(e.Meta())
 	return body, action
 }
 

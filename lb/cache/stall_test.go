@@ -27,7 +27,7 @@ func TestLockLimitsApplyToStalledBody(t *testing.T) {
 	t.Parallel()
 	for conf, want := range map[string]map[string]int{
 		"proxy_cache_lock_timeout 3s; proxy_cache_lock_age 1h;": {"MISS xy 2m0s": 1, "MISS a 5s": 2},
-		"proxy_cache_lock_timeout 1h; proxy_cache_lock_age 3s;": {"MISS xy 2m0s": 1, "MISS a 5s": 1, "HIT a 5s": 1},
+		"proxy_cache_lock_timeout 1h; proxy_cache_lock_age 3s;": {"MISS xy 2m0s": 1, "MISS a 5s": 1, "HIT a 4s": 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newFixture(t, "proxy_cache_lock on; proxy_cache_valid 1h;"+conf)
@@ -57,9 +57,10 @@ func TestLockSharesBodyThatKeepsArriving(t *testing.T) {
 		w.fetch = o.fetch
 		go w.requestConcurrently(1, "GET /")
 		time.Sleep(3500 * time.Millisecond)
-		if got := w.requestConcurrently(2, "GET /"); got["HIT abcdef 3.5s"] != 2 || o.fetches.Load() != 1 {
+		if got := w.requestConcurrently(2, "GET /"); got["HIT abcdef 2.5s"] != 2 || o.fetches.Load() != 1 {
 			t.Errorf("%v after %d fetches", got, o.fetches.Load())
 		}
+		time.Sleep(time.Second) // the first request reads the end of the body
 	})
 }
 

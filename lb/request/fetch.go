@@ -28,6 +28,12 @@ type ResponseBody interface {
 	Close()
 }
 
+// BufferedBody is a ResponseBody that can tell whether reading it would have to wait.
+type BufferedBody interface {
+	// IsBuffered reports whether the rest of the body has a known length, is not empty and has already been received.
+	IsBuffered() bool
+}
+
 // Chunk is a part of a body: either bytes or a section of a file.
 type Chunk struct {
 	Bytes           []byte
