@@ -60,7 +60,7 @@ type StickyKey struct {
 
 func stickyDirectives() []directiveSpec {
 	return []directiveSpec{
-		{name: "sticky", allowedContexts: InUpstream, allowedArgs: args2OrMore, apply: setSticky},
+		{name: "sticky", allowedContexts: InUpstream, allowedArgs: argsAny, apply: setSticky},
 		{name: "sticky_key", allowedContexts: InHTTP, allowedArgs: args1, repeatable: true, apply: setStickyKey},
 		{name: "sticky_accept", allowedContexts: InHTTP | InUpstream, allowedArgs: args1, apply: setStickyAcceptNginx},
 	}
@@ -68,6 +68,12 @@ func stickyDirectives() []directiveSpec {
 
 // setSticky parses an upstream's session persistence method.
 func setSticky(s *blockScope, d *Directive) error {
+	if len(d.Args) == 0 || !slices.Contains([]string{"cookie", "route", "learn"}, d.Args[0]) {
+		return setModuleSticky(s, d)
+	}
+	if len(d.Args) < 2 {
+		return argCountError(d)
+	}
 	t := Sticky{Pos: d.Pos}
 	var err error
 	switch d.Args[0] {
@@ -85,11 +91,28 @@ func setSticky(s *blockScope, d *Directive) error {
 	case "learn":
 		t.Kind = StickyLearnKind
 		err = t.parseLearn(s, d)
-	default:
-		return d.Pos.Errorf(`unknown parameter "%s"`, d.Args[0])
 	}
 	s.upstream.Sticky = t
 	return err
+}
+
+// setModuleSticky parses the syntax of the third-party nginx-sticky-module as the equivalent "sticky cookie".
+func setModuleSticky(s *blockScope, d *Directive) error {
+	cookie := &Directive{Name: d.Name, Pos: d.Pos, Args: []string{"cookie", "route"}}
+	for _, word := range d.Args {
+		switch name, value, _ := strings.Cut(word, "="); name {
+		case "name":
+			cookie.Args[1] = value
+		case "hash", "hmac", "hmac_key":
+			s.addCompatibilityNote(d, name+"=", Ignored, `weir chooses the cookie's value; "sticky_key" encrypts it`)
+		case "no_fallback":
+			return d.Pos.Errorf(`"no_fallback" is not supported by weir: a client whose server is unavailable always moves to another one`)
+		default:
+			cookie.Args = append(cookie.Args, word)
+		}
+	}
+	s.upstream.Sticky = Sticky{Pos: d.Pos, Kind: StickyCookieKind, Cookie: StickyCookie{Path: "/"}}
+	return s.upstream.Sticky.Cookie.parse(cookie)
 }
 
 // parse parses the arguments of sticky cookie.
