@@ -60,6 +60,8 @@ type CacheSettings struct {
 	// explicit one. Zero disables the estimate.
 	Heuristic time.Duration `fingerprint:"omitzero"`
 	Store     ProxyStore
+
+	PurgeMethod *PurgeMethod `fingerprint:"omitzero"` // nil if no method purges
 }
 
 // CacheValid is the TTL for responses with a given status that specify no freshness lifetime themselves.
@@ -133,7 +135,7 @@ func (k UpstreamKind) cacheDirectives() []directiveSpec {
 		httpDirectiveSpec(prefix+"cache_min_uses", args1, numberSetter(func(s *blockScope) *int { return &c(s).MinUses })),
 		repeatableHTTPSpec(prefix+"cache_bypass", args1OrMore, textListSetter(func(s *blockScope) *[]Text { return &c(s).Bypass })),
 		repeatableHTTPSpec(prefix+"no_cache", args1OrMore, textListSetter(func(s *blockScope) *[]Text { return &c(s).NoStore })),
-		repeatableHTTPSpec(prefix+"cache_purge", args1OrMore, textListSetter(func(s *blockScope) *[]Text { return &c(s).Purge })),
+		repeatableHTTPSpec(prefix+"cache_purge", args1OrMore, k.setCachePurge),
 		repeatableHTTPSpec(prefix+"cache_use_stale", args1OrMore, bitmaskSetter(func(s *blockScope) *UseStaleConditions { return &c(s).UseStale }, supportedFailureConditions(k, useStaleKeywords())...)),
 		httpDirectiveSpec(prefix+"cache_background_update", argsFlag, flagSetter(func(s *blockScope) *bool { return &c(s).Background })),
 		httpDirectiveSpec(prefix+"cache_revalidate", argsFlag, flagSetter(func(s *blockScope) *bool { return &c(s).Revalidate })),

@@ -90,5 +90,7 @@ func (b *builder) finishCGISettings(l *Location) error {
 // dropUnusedCaches removes the cache paths of CGI protocols that no location uses, so that their directories need not
 // exist.
 func (b *builder) dropUnusedCaches() {
-	b.cfg.HTTP.CachePaths = slices.DeleteFunc(b.cfg.HTTP.CachePaths, func(c *CachePath) bool { return c.Kind.IsCGI() && !c.Kind.isUsedByAnyLocation(b) })
+	b.cfg.HTTP.CachePaths = slices.DeleteFunc(b.cfg.HTTP.CachePaths, func(c *CachePath) bool {
+		return c.Kind.IsCGI() && !c.Kind.isUsedByAnyLocation(b) && !c.Kind.hasPurgeLocation(b)
+	})
 }

@@ -74,6 +74,9 @@ func (b *builder) checkHTTP() {
 			b.addError(b.checkHealthCheck(l, &l.HealthChecks[i]))
 		}
 		b.addError(b.checkCache(KindHTTP, l.ProxySettings.Cache.Zone))
+		if p := l.CachePurge; p != nil {
+			b.addError(b.checkCache(p.Kind, p.Zone))
+		}
 		b.addError(l.Charset.requireCharsetMap())
 		b.addError(b.checkProxy(l))
 	}

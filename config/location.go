@@ -56,6 +56,8 @@ type Location struct {
 
 	Pending  string // always empty; kept so that the configuration hash matches that of older binaries
 	Internal bool
+
+	CachePurge *PurgeLocation `fingerprint:"omitzero"` // another content handler: proxy_cache_purge ZONE KEY
 }
 
 // locationDirectives returns the location block and the content handlers that have no settings.
@@ -170,6 +172,7 @@ func contentHandlerSetter(handler Location) directiveSetter {
 func (l *Location) copyContentHandler(o *Location) {
 	l.Proxy, l.StubStatus, l.Ready, l.Live, l.EmptyGIF, l.PseudoStreaming, l.API = o.Proxy, o.StubStatus, o.Ready, o.Live, o.EmptyGIF, o.PseudoStreaming, o.API
 	l.Metrics, l.Dashboard, l.APIDetails = o.Metrics, o.Dashboard, o.APIDetails
+	l.CachePurge = o.CachePurge
 }
 
 // children returns the locations nested in l, including the bodies of if and limit_except.

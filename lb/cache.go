@@ -61,3 +61,15 @@ func (c *compiler) wrapWithCache(l *site.Location, upstream *proxy.Fetcher) (req
 	}
 	return upstream, nil
 }
+
+// addPurgeHandler adds the handler for a purge location or purge method to l. setProxyHost is nil without an upstream.
+func (c *compiler) addPurgeHandler(l *site.Location, setProxyHost func(*request.Request)) error {
+	h, err := cache.NewPurgeHandler(cache.Options{
+		Location: l.Conf, Variables: c.g.varTable, FindZone: c.g.caches.find, SetProxyHost: setProxyHost,
+	})
+	if err != nil {
+		return err
+	}
+	l.Handlers = append(l.Handlers, h)
+	return nil
+}

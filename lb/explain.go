@@ -86,15 +86,10 @@ func (q *ExplainRequest) client() netip.Addr {
 }
 
 func (b *Balancer) explainHTTP(g *generation, q *ExplainRequest) (*request.Explanation, error) {
-	header, err := q.rawHeader()
-	if err != nil {
-		return nil, err
-	}
 	m, err := g.dryRunRequest(q)
 	if err != nil {
 		return nil, err
 	}
-	m.RawHeader = header
 	return b.httpServer.Explain(g.Generation, m), nil
 }
 
@@ -155,6 +150,10 @@ func (q *ExplainRequest) rawHeader() ([]byte, error) {
 // dryRunRequest selects the listen address that the request would reach. Among those with the URL's port it prefers the
 // one equal to the URL's host, then a wildcard, then the first.
 func (g *generation) dryRunRequest(q *ExplainRequest) (*front.DryRunRequest, error) {
+	header, err := q.rawHeader()
+	if err != nil {
+		return nil, err
+	}
 	u, err := url.Parse(q.URL)
 	if err != nil {
 		return nil, err
@@ -191,5 +190,8 @@ func (g *generation) dryRunRequest(q *ExplainRequest) (*front.DryRunRequest, err
 		return nil, fmt.Errorf("the URL is https, but listen address %s has no ssl parameter", g.listenSpecs[best.ListenIndex].Name())
 	}
 	spec := &g.listenSpecs[best.ListenIndex]
-	return &front.DryRunRequest{Address: best, ListenName: spec.Name(), LocalAddr: spec.Addr, Client: q.client(), TLS: u.Scheme == "https", SNIName: u.Hostname()}, nil
+	return &front.DryRunRequest{
+		Address: best, ListenName: spec.Name(), LocalAddr: spec.Addr, Client: q.client(),
+		TLS: u.Scheme == "https", SNIName: u.Hostname(), RawHeader: header,
+	}, nil
 }

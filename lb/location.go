@@ -155,6 +155,8 @@ func (c *compiler) compileContent(l *site.Location) error {
 		l.Handlers = append(l.Handlers, &static.EmptyGIF{IfModifiedSince: l.Conf.IfModifiedSince})
 	case l.Conf.StubStatus:
 		l.Handlers = append(l.Handlers, &stubStatus{c.b.httpServer})
+	case l.Conf.CachePurge != nil:
+		return c.addPurgeHandler(l, nil)
 	case l.Conf.Proxy != nil:
 		h, err := proxy.New(l.Conf, &c.proxyEnv)
 		if err != nil {
@@ -163,6 +165,9 @@ func (c *compiler) compileContent(l *site.Location) error {
 		fetcher := h.Source.(*proxy.Fetcher)
 		if err := c.collectHealthChecks(l, fetcher); err != nil {
 			return err
+		}
+		if l.Conf.UpstreamSettings().Cache.PurgeMethod != nil {
+			c.addError(c.addPurgeHandler(l, fetcher.SetProxyHost))
 		}
 		if h.Source, err = c.wrapWithCache(l, fetcher); err != nil {
 			return err

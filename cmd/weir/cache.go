@@ -32,11 +32,20 @@ func purgeCache(ctx context.Context, e *commandInvocation) error {
 }
 
 func writePurgeResult(w io.Writer, r *admin.PurgeResult) {
-	note := ""
-	if !r.Found {
-		note = " (it was not cached on this node)"
+	keys := r.Keys
+	if len(keys) == 0 { // the node runs an older version
+		keys = []admin.PurgedKey{{Zone: r.Zone, Key: r.Key, Found: r.Found}}
 	}
-	fmt.Fprintf(w, "cache zone %s: key %q purged%s\n", escapeUnprintable(r.Zone), r.Key, note)
+	for _, k := range keys {
+		note := ""
+		if !k.Found {
+			note = " (it was not cached on this node)"
+		}
+		fmt.Fprintf(w, "cache zone %s: key %q purged%s\n", escapeUnprintable(k.Zone), k.Key, note)
+	}
+	for _, reason := range r.Skipped {
+		fmt.Fprintf(w, "not purged: %s\n", escapeUnprintable(reason))
+	}
 	if len(r.Nodes)+len(r.Missing) == 1 {
 		return
 	}

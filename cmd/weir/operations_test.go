@@ -40,6 +40,7 @@ http {
         %s
         location / { proxy_pass %s; proxy_cache pages; proxy_cache_valid 1h; proxy_cache_purge $purge; }
         location /uncached { return 200; }
+        location /uncached/but/ { proxy_pass %[4]s; proxy_cache pages; proxy_cache_valid 1h; }
     }
 }
 `, lines[1], s.address, lines[2], backend), "DIR", s.dir))
@@ -120,6 +121,11 @@ func TestKeyvalAndCacheCommandsStandalone(t *testing.T) {
 	s.command("cache purge page *", 1, `unknown cache zone "page"; choose from: pages`)
 	s.command("cache purge pages", 2, "usage")
 	s.command("cache purge http://"+s.address+"/uncached", 1, "does not reach a cache")
+	s.expect("GET", "/uncached/but/a", "200 v1")
+	version.Store(2)
+	s.command("cache purge http://"+s.address+"/uncached*", 0, `/uncached/but/*" purged`)
+	s.expect("GET", "/uncached/but/a", "200 v2")
+	version.Store(1)
 
 	s.command("keyval set blocked 127.1.2.3/8 1 --ttl 1h --why scanner", 0, `set to "1" until`)
 	s.expect("GET", "/a", "403")

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/lb/cache/store"
@@ -13,6 +14,7 @@ func (c *Cache) explain(r *request.Request, z *Zone) (request.ResponseBody, requ
 	r.Explainf("cache %q: key %q", z.Name(), l.keyText)
 	if e := r.Explanation; r.Main() == r {
 		e.CacheZone, e.CacheKey = z.Name(), string(l.keyText)
+		e.CacheSliced = c.slicingEnabled && (!c.keyIncludesSlice || strings.HasSuffix(c.Key.Value, "$slice_range"))
 	}
 	switch {
 	case anyConditionTrue(c.purgeConditions, r):

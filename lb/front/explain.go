@@ -30,7 +30,39 @@ type DryRunRequest struct {
 
 // Explain traces a request through generation g, step by step, up to the peer that it would be sent to.
 func (f *Front) Explain(g *site.Generation, m *DryRunRequest) *request.Explanation {
-	x := &dryRunExchange{}
+	x, ok := f.beginDryRun(g, m)
+	if ok {
+		x.handle()
+	}
+	return x.r.Explanation
+}
+
+// DryRunLocations returns the locations of the virtual server that a request would reach.
+func (f *Front) DryRunLocations(g *site.Generation, m *DryRunRequest) []*site.Location {
+	x, ok := f.beginDryRun(g, m)
+	if !ok || x.selectServer() != request.Next {
+		return nil
+	}
+	return x.srv.Locations.All()
+}
+
+// ExplainContent is like Explain, but assumes that the request reaches loc and is served by content, which is loc or
+// one of its if blocks. Rewrite directives run only to set variables and the path, and access is not checked.
+func (f *Front) ExplainContent(g *site.Generation, m *DryRunRequest, loc, content *site.Location) *request.Explanation {
+	x, ok := f.beginDryRun(g, m)
+	if ok && x.selectServer() == request.Next {
+		x.srv.Script.Run(&x.r, x)
+		x.enterLocation(loc)
+		loc.RewriteScript.Run(&x.r, x)
+		x.enterLocation(content)
+		content.Handlers[len(content.Handlers)-1].Serve(&x.r)
+	}
+	return x.r.Explanation
+}
+
+// beginDryRun parses a request into a new exchange. ok is false if the request is malformed.
+func (f *Front) beginDryRun(g *site.Generation, m *DryRunRequest) (x *dryRunExchange, ok bool) {
+	x = &dryRunExchange{}
 	c := &x.conn
 	c.front, c.listenAddress = f, m.Address
 	c.plainHTTPOnTLSPort = m.Address.TLS && !m.TLS
@@ -47,11 +79,10 @@ func (f *Front) Explain(g *site.Generation, m *DryRunRequest) *request.Explanati
 	r.Explainf("address: %s", m.ListenName)
 	if _, bad := m.Address.ParseRequest(r, m.RawHeader); bad != nil {
 		x.rejectMalformed(bad)
-		return r.Explanation
+		return x, false
 	}
 	r.Body.Source = x
-	x.handle()
-	return r.Explanation
+	return x, true
 }
 
 // dryRunExchange is the exchange of a DryRunRequest.
@@ -161,6 +192,8 @@ func (x *exchange) explainContentHandler(h request.Handler, last bool) {
 		x.r.Explainf("content: ready")
 	case conf.StubStatus:
 		x.r.Explainf("content: stub_status")
+	case conf.CachePurge != nil:
+		x.r.Explainf("content: %s", conf.CachePurge.Kind.DirectiveName("cache_purge"))
 	case conf.Proxy != nil:
 		x.r.Explainf("content: %s %s in %s", conf.Proxy.Kind.DirectiveName("pass"), conf.Proxy.URL.Value, conf.Proxy.Pos)
 	default:

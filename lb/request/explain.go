@@ -12,6 +12,7 @@ type Explanation struct {
 	Lines []string // in processing order
 
 	CacheZone, CacheKey string // empty unless the request reaches a cache
+	CacheSliced         bool   // the response is stored in slices, whose keys are CacheKey followed by "bytes=" and a range
 }
 
 // ExplainEnabled reports whether Explainf output is recorded, either in the request's Explanation or in a debug-level

@@ -2,6 +2,7 @@ package route
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -175,6 +176,30 @@ func (l *LocationTable[T]) buildIndex() {
 func (l *LocationTable[T]) Named(name []byte) (value T, found bool) {
 	value, found = l.namedLocations[string(name)]
 	return value, found
+}
+
+// All returns all locations, including nested ones, in a fixed order.
+func (l *LocationTable[T]) All() (list []T) {
+	add := func(loc *location[T]) {
+		if loc == nil {
+			return
+		}
+		list = append(list, loc.payload)
+		if loc.nested != nil {
+			list = append(list, loc.nested.All()...)
+		}
+	}
+	for i := range l.prefixes {
+		add(l.prefixes[i].exactLoc)
+		add(l.prefixes[i].prefixLoc)
+	}
+	for i := range l.regexes {
+		add(&l.regexes[i].location)
+	}
+	for _, name := range slices.Sorted(maps.Keys(l.namedLocations)) {
+		list = append(list, l.namedLocations[name])
+	}
+	return list
 }
 
 // locationMatchKind is the result of searching one nesting level of location blocks.

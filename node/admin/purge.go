@@ -20,9 +20,12 @@ type PurgeRequest struct {
 
 // PurgeResult is the result of Service.PurgeCache.
 type PurgeResult struct {
-	Zone  string `json:"zone"`
-	Key   string `json:"key"`
-	Found bool   `json:"found"` // this node had the response cached; always true for a prefix purge
+	Zone  string      `json:"zone"` // Zone and Key are those of the first of Keys
+	Key   string      `json:"key"`
+	Found bool        `json:"found"` // any of Keys was found
+	Keys  []PurgedKey `json:"keys"`
+	// Skipped has the reason for each key below a URL prefix that could not be purged.
+	Skipped []string `json:"skipped,omitempty"`
 	// Coverage lists the nodes that have confirmed the cache purge, and those that have not and will apply it later.
 	Coverage
 	// Uncommitted is the error from storing the purge in Raft, where nodes that missed it would find it later. It is
@@ -30,27 +33,44 @@ type PurgeResult struct {
 	Uncommitted string `json:"uncommitted,omitempty"`
 }
 
+// PurgedKey is one of the keys that a PurgeRequest selects.
+type PurgedKey struct {
+	Zone  string `json:"zone"`
+	Key   string `json:"key"`
+	Found bool   `json:"found"` // this node had the response cached; always true for a prefix
+}
+
 // PurgeCache purges cached responses on this node, and waits for the other nodes to confirm that they have too.
 func (svc *Service) PurgeCache(ctx context.Context, q PurgeRequest) (r PurgeResult, err error) {
+	targets := lb.PurgeTargets{Keys: []lb.CacheKey{{Zone: q.Zone, Key: q.Key}}}
 	if q.URL != "" {
-		if q.Zone, q.Key, err = svc.balancer.CacheKey(lb.ExplainRequest{URL: q.URL, Header: q.Header}); err != nil {
+		targets, err = svc.balancer.PurgeTargets(lb.ExplainRequest{URL: q.URL, Header: q.Header})
+		if err != nil {
 			return r, Errorf(BadRequest, "%v", err)
 		}
 	}
-	if q.Key == "" {
+	first := targets.Keys[0]
+	if first.Key == "" {
 		return r, Errorf(BadRequest, `the cache key is empty; use "*" to purge the whole zone`)
 	}
-	r = PurgeResult{Zone: q.Zone, Key: q.Key, Coverage: Coverage{Nodes: []string{}, Missing: []MissingNode{}}}
-	r.Found, err = svc.opts.PurgeCache(lb.Purge{Zone: q.Zone, Key: []byte(q.Key), Explicit: true})
-	if errors.Is(err, lb.ErrUnknownCacheZone) {
-		return r, &Error{Code: BadRequest, Text: err.Error(), Known: svc.balancer.CacheZoneNames()}
-	} else if err != nil {
-		return r, Errorf(CommandFailed, "cannot purge this node's cache: %v", err)
+	r = PurgeResult{Zone: first.Zone, Key: first.Key, Skipped: targets.Skipped, Coverage: Coverage{Nodes: []string{}, Missing: []MissingNode{}}}
+	var purges []purge.Purge
+	for _, k := range targets.Keys {
+		found, err := svc.opts.PurgeCache(lb.Purge{Zone: k.Zone, Key: []byte(k.Key), Explicit: true})
+		if errors.Is(err, lb.ErrUnknownCacheZone) {
+			return r, &Error{Code: BadRequest, Text: err.Error(), Known: svc.balancer.CacheZoneNames()}
+		} else if err != nil {
+			return r, Errorf(CommandFailed, "cannot purge this node's cache: %v", err)
+		}
+		r.Found = r.Found || found
+		r.Keys = append(r.Keys, PurgedKey{Zone: k.Zone, Key: k.Key, Found: found})
+		purges = append(purges, purge.Purge{Zone: k.Zone, Key: []byte(k.Key)})
 	}
 	members := svc.members()
 	var failed map[string]error
 	if svc.opts.PurgeService != nil {
-		if failed, err = svc.opts.PurgeService.Broadcast(ctx, purge.Purge{Zone: q.Zone, Key: []byte(q.Key)}); err != nil {
+		failed, err = svc.opts.PurgeService.Broadcast(ctx, purges...)
+		if err != nil {
 			r.Uncommitted = svc.toError(ctx, err, "the cache purge was not committed to the Raft log").Error()
 		}
 	}

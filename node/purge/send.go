@@ -137,11 +137,12 @@ func (s *Service) resendOutbox(ctx context.Context) {
 	calls.Wait()
 }
 
-// Broadcast sends a purge that this node has applied to the other nodes, and waits for them. failed holds an error, by
-// node ID, for each node that did not confirm it. Those nodes apply it later from the replicated purge log; commitErr
-// is set if it could not be committed there yet.
-func (s *Service) Broadcast(ctx context.Context, p Purge) (failed map[string]error, commitErr error) {
-	if failed = s.send(ctx, []Purge{p}); len(failed) > 0 {
+// Broadcast sends purges that this node has applied to the other nodes, and waits for them. failed holds an error, by
+// node ID, for each node that did not confirm them. Those nodes apply them later from the replicated purge log;
+// commitErr is set if they could not be committed there yet.
+func (s *Service) Broadcast(ctx context.Context, list ...Purge) (failed map[string]error, commitErr error) {
+	failed = s.send(ctx, list)
+	if len(failed) > 0 {
 		commitErr = s.flushOutbox(ctx)
 	}
 	return failed, commitErr
