@@ -39,6 +39,8 @@ http {
         listen %s;
         %s
         location / { proxy_pass %s; proxy_cache pages; proxy_cache_valid 1h; proxy_cache_purge $purge; }
+        location /module/ { proxy_pass %[4]s; proxy_cache pages; proxy_cache_key $uri; proxy_cache_valid 1h; proxy_cache_purge on; }
+        location ~ ^/purge(/.*) { proxy_cache_purge pages $1; }
         location /uncached { return 200; }
         location /uncached/but/ { proxy_pass %[4]s; proxy_cache pages; proxy_cache_valid 1h; }
     }
@@ -197,11 +199,19 @@ func TestClusterOperations(t *testing.T) {
 	c.command("keyval set local k v", 0, "only this node")
 	a.command("keyval undo "+c.lastKeyvalChange(), 1, `only node "n3"`)
 
+	for _, n := range nodes {
+		n.expect("GET", "/module/a", "200 v0")
+		n.expect("GET", "/module/b*", "200 v0")
+	}
 	version.Store(1)
+	b.expect("PURGE", "/module/a", "200")
+	b.expect("GET", "/purge/module/b*", "200")
 	b.expect("PURGE", "/a", "204")
 	b.expect("GET", "/a", "200 v1")
 	for _, n := range nodes {
 		n.await("/a", "200 v1")
+		n.await("/module/a", "200 v1")
+		n.await("/module/b*", "200 v1")
 		n.expect("GET", "/b", "200 v0")
 	}
 
